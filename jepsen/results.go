@@ -93,7 +93,7 @@ func again(p planned, seed uint64) string {
 	}
 	line = append(line, "-seed", fmt.Sprint(seed))
 	flag.Visit(func(f *flag.Flag) {
-		if !slices.Contains([]string{"workload", "nemesis", "mix", "seed", "out", "matrix"}, f.Name) {
+		if !slices.Contains([]string{"workload", "nemesis", "mix", "seed", "sample", "out", "matrix"}, f.Name) {
 			line = append(line, "-"+f.Name, f.Value.String())
 		}
 	})

@@ -90,6 +90,9 @@ func put(ctx context.Context, o options, p planned, t *report.Test) (ops []histo
 		return ops, wrong, errors.Join(err, saved)
 	}
 	t.Converge = time.Since(began).Seconds()
+	if err := c.SameDigests(); err != nil {
+		wrong = append(wrong, err.Error())
+	}
 	found, err := load.Check(c, ops)
 	return ops, append(append(wrong, found...), floors(*t)...), errors.Join(err, saved)
 }

@@ -4,6 +4,7 @@
 package cluster
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
@@ -170,5 +171,31 @@ func (c *Cluster) Converge(within time.Duration) error {
 			}
 		}
 		return true
+	})
+}
+
+// contents of a node's state, as `snapshot save -output json` says them.
+type contents struct {
+	Revision uint64 `json:"revision"`
+	Digest   string `json:"content"`
+}
+
+// SameDigests has each node take a snapshot of its own state. They are taken again until no change has come between them.
+func (c *Cluster) SameDigests() error {
+	return retry("all nodes' snapshots have the same digest", func() error {
+		all := make([]contents, len(c.Nodes))
+		for i, n := range c.Nodes {
+			out, err := n.Command("snapshot", "save", n.dir+"/snapshot", "-output", "json")
+			if err != nil {
+				return err
+			}
+			if err := json.Unmarshal([]byte(out), &all[i]); err != nil {
+				return err
+			}
+			if all[i] != all[0] || all[i].Digest == "" {
+				return fmt.Errorf("%s has %+v, %s has %+v", n.Name, all[i], c.Nodes[0].Name, all[0])
+			}
+		}
+		return nil
 	})
 }

@@ -11,14 +11,6 @@ import (
 	"trefoil.example/jepsen/cluster"
 )
 
-// Fault is something that was done, and whether it has had an effect.
-type Fault struct {
-	What  string        `json:"what"`
-	Begin time.Duration `json:"begin_ns"`
-	End   time.Duration `json:"end_ns"`
-	Seen  bool          `json:"seen"`
-}
-
 // Kind of fault: it begins, lasts for `hold`, and is over when the function returns.
 type Kind func(c *cluster.Cluster, dice *rand.Rand, hold time.Duration) (what string, seen bool, err error)
 
