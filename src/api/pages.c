@@ -65,7 +65,7 @@ static enum code check_signing(struct pages *pages, struct err *err)
 	OWN_STRUCT(arena) arena = arena_new();
 	OWN_STRUCT(keyring) keyring = keyring_current(pages->server->keyring);
 	OWN_BUF spki = { 0 };
-	struct x509_request request = { .ttl_s = 60, .now_s = clock_wall_s() };
+	struct x509_request request = { .ttl_s = 60, .now_s = replica_now_ms(pages->server->replica) / 1000 };
 	struct x509_svid svid;
 
 	if (keyring == NULL)

@@ -202,7 +202,7 @@ enum code cluster_token(struct call *call, const void *request, void *reply)
 	if (uses > TOKEN_USES_MAX)
 		return err_set(call->err, CODE_INVALID_ARGUMENT, "a join token has 1 to %d uses, not %" PRIu32,
 			       TOKEN_USES_MAX, uses);
-	out->expires_at = clock_wall_s() + ttl_s;
+	out->expires_at = call_now_s(call) + ttl_s;
 	TRY(explained(call, replica_token(call->server->replica, ttl_s, uses, in->signer, deadline_of(call), call->arena, &out->token,
 					  call->err)));
 	CALL_AUDIT_ADD(call, KV_NUM("ttl", ttl_s), KV_NUM("uses", (int64_t)uses));

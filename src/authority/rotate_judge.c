@@ -73,7 +73,7 @@ static void judge(struct judgement *j, const char *node, const char *authority_i
 {
 	const struct config_cluster *config = &j->r->server->config->cluster;
 	struct ripe_watch *watch = watch_of(j->r, authority_id, j->revision);
-	struct ripe_facts facts = { clock_mono_ms(), clock_wall_ms(), config->authority_spread_s * 1000, false,
+	struct ripe_facts facts = { clock_mono_ms(), replica_now_ms(j->r->server->replica), config->authority_spread_s * 1000, false,
 				    stamp_ms };
 	enum ripe_word word;
 
@@ -88,7 +88,7 @@ static void judge(struct judgement *j, const char *node, const char *authority_i
 
 static void judge_journal(struct judgement *j, const char *node, const Pb__Journal *journal)
 {
-	int64_t now_s = clock_wall_s();
+	int64_t now_s = replica_now_ms(j->r->server->replica) / 1000;
 
 	for (size_t i = 0; i < journal->n_x509; i++)
 		if ((int)journal->x509[i]->status == SLOT_PREPARED && !journal->x509[i]->ripe &&

@@ -95,7 +95,7 @@ bool sign_is_ready(const struct server *server)
 	struct replica_facts *members = NULL;
 	size_t n = 0;
 
-	if (keyring == NULL || keyring->server_key == NULL || keyring->server_not_after_s <= clock_wall_s() ||
+	if (keyring == NULL || keyring->server_key == NULL || keyring->server_not_after_s <= replica_now_ms(server->replica) / 1000 ||
 	    sign_check_begun(server, NULL) != CODE_OK)
 		return false;
 	if (!sign_may_use(server, keyring, AUTHORITY_X509) || !sign_may_use(server, keyring, last))

@@ -197,11 +197,16 @@ int64_t replica_median_ms(const struct replica *r)
 	return r == NULL ? clock_wall_ms() : median_now_ms(r);
 }
 
-int64_t replica_now_ms(const struct replica *r)
+int64_t replica_now_ms(struct replica *r)
 {
-	int64_t now_ms = clock_wall_ms(), median_ms = r == NULL ? now_ms : median_now_ms(r);
+	int64_t own_ms = clock_wall_ms(), median_ms = r == NULL ? own_ms : median_now_ms(r);
 
-	return median_ms < now_ms ? median_ms : now_ms;
+	if (median_ms < own_ms)
+		return median_ms;
+	/* Far behind, and it is not the others that have jumped: what is dated by this clock would be over before it is given out. */
+	if (median_ms - own_ms > CLOCK_APART_MS && replica_steady_ms(r) - own_ms > CLOCK_APART_MS)
+		return median_ms;
+	return own_ms;
 }
 
 enum code replica_may_prune(struct replica *r, struct err *err)

@@ -52,7 +52,7 @@ enum code replica_token(struct replica *r, int64_t ttl_s, uint32_t uses, bool si
 				for (size_t p = 0; p < cluster.members[i].n_pins && token.n_pins < JOIN_PINS_MAX; p++)
 					token.pins[token.n_pins++] = cluster.members[i].pins[p];
 			}
-	token.expires_at = clock_wall_s() + ttl_s;
+	token.expires_at = replica_now_ms(r) / 1000 + ttl_s;
 	join_token_secret(&token);
 	join_token_hash(token.secret, hash);
 	create.hash = (ProtobufCBinaryData){ sizeof hash, hash };

@@ -173,9 +173,9 @@ struct replica_facts {
 /* All members that are not removed, this node among them; a server without a cluster {} block is alone. -> how many. */
 size_t replica_census(struct replica *replica, struct arena *arena, struct replica_facts **out);
 
-/* Now, for what others are to believe: this node's clock or the median of the voters', whichever is behind (V13). Unix time. From
- * any thread; NULL: this node's clock. */
-int64_t replica_now_ms(const struct replica *replica);
+/* Now, for what others are to believe: this node's clock or the median of the voters', whichever is behind; a clock that is far
+ * behind is outvoted (V13). Unix time. From any thread; NULL: this node's clock. */
+int64_t replica_now_ms(struct replica *replica);
 int64_t replica_median_ms(const struct replica *replica); /* the median alone; as well */
 /* The same time as it was when it was last steady, counted on by a clock that nobody sets: a jump changes it only after 10 minutes.
  * A moment has passed for good when both replica_now_ms and this one are past it. Thread-safe; NULL: this node's clock. */

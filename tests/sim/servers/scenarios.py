@@ -370,3 +370,23 @@ def clock_ahead_for_minutes(sim):
     sim.clock(node, 0)
     sim.run(4500)  # an hour after a time that was set back, and the next round
     same("what is left", paths(), {"/month"})
+
+
+@scenario
+def one_wrong_clock(sim):
+    """V13: one clock of three is off by hours, either way. That node serves on, and its tokens and SVIDs live as long as those of the others."""
+    c = sim.form()
+    sim.run(3)
+    for n, off in enumerate(sim.dice.sample([-6 * 3600, 6 * 3600], 2)):
+        node = sim.dice.choice(c.nodes)
+        sim.clock(node, off)
+        sim.run(sim.dice.choice([0, 3, 20]))
+        who, _ = sim.attest(node, "agent%d" % n)
+        renewal = Call(node, "Agent.RenewAgent", {"params": {"csr": sim.csr("new%d" % n)[0]}}, who=who)
+        same("the renewal", (renewal.wait(20), renewal.text), (OK, ""))
+        for what, answered, life in ("an SVID", renewal.answer["svid"], 3600), ("a node's token", node.call("Cluster.Token"), 600):
+            left = int(answered["expires_at"]) - time.time()
+            check(abs(left - life) < 60, "%s ends in %d s, by a clock that is off by %d s" % (what, left, off))
+        sim.clock(node, 0)
+        sim.run(3)
+    sim.judge()
