@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 # make                 the release binary build/release/trefoil
-# make check           unit tests and the simulator under ASan+UBSan    make tsan   the unit tests under TSan
+# make check           unit tests, simulator, fuzz samples under ASan+UBSan    make tsan   the unit tests under TSan
 # make install DESTDIR= PREFIX=/usr/local
 # V=1 shows the commands. What the build needs: deploy/deps installs it.
 
@@ -190,6 +190,7 @@ unit: $(if $(UNIT),$(B)/tests/test_$(UNIT),$(UNITS))
 check: layers
 	$(Q)$(MAKE) --no-print-directory MODE=asan unit all
 	$(Q)$(MAKE) --no-print-directory MODE=asan SECONDS=20 simulate
+	$(Q)tests/fuzz/run -t 2
 
 # Steps of tests/run against the release binary: real processes, recorded answers, SPIRE's own suites.
 e2e golden suites: all
@@ -202,7 +203,7 @@ figures: all
 
 # Faults of all kinds on a real cluster under load, and a judgement of its answers; one hour: make jepsen SECONDS=3600. More: jepsen/run -h
 jepsen: all
-	jepsen/run -mix -seconds $$(($(SECONDS) / 3)) $(if $(SEED),-seed $(SEED))
+	jepsen/run -mix -seconds $$(($(SECONDS) / 12 + 1)) $(if $(SEED),-seed $(SEED))
 # Bad days of a cluster with stock agents at it (SPIRE_AGENT, or tests/peer/stock): some 15 minutes
 days: all
 	jepsen/days

@@ -17,6 +17,7 @@ import (
 	"syscall"
 	"time"
 
+	"trefoil.example/jepsen/cluster"
 	"trefoil.example/jepsen/nemesis"
 	"trefoil.example/jepsen/workload"
 )
@@ -186,6 +187,10 @@ func (c choice) plan() ([]planned, error) {
 	faults, err := choose("nemesis", c.faults, nemesis.Kinds)
 	if err != nil {
 		return nil, err
+	}
+	if c.faults == "all" && !cluster.HasLimits() {
+		fmt.Println("cpu-limit and memory-limit are left out: they need control groups of version 1")
+		faults = slices.DeleteFunc(faults, func(name string) bool { return strings.HasSuffix(name, "-limit") })
 	}
 	if c.sample < 0 {
 		return nil, errors.New("-sample: how many, or 0 for all")

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -20,6 +21,9 @@ import (
 
 // convergence is how long after the last fault all nodes may take to be the same again.
 const convergence = 10 * time.Second
+
+// overtime is how much longer a test goes on, at most, while too little has happened in it.
+const overtime = time.Minute
 
 var errStopped = errors.New("stopped")
 
@@ -61,7 +65,7 @@ func put(ctx context.Context, o options, p planned, t *report.Test) (ops []histo
 	leaders := watch(c, h)
 	go func() {
 		var err error
-		t.Faults, err = trouble(ctx, o, c, h, p.faults, t.Seed)
+		t.Faults, err = trouble(ctx, o, c, load, h, p.faults, t.Seed)
 		close(over)
 		troubled <- err
 	}()
@@ -94,14 +98,17 @@ func put(ctx context.Context, o options, p planned, t *report.Test) (ops []histo
 		wrong = append(wrong, err.Error())
 	}
 	found, err := load.Check(c, ops)
-	return ops, append(append(wrong, found...), floors(*t)...), errors.Join(err, saved)
+	return ops, append(append(wrong, found...), floors(load, ops, t.Faults)...), errors.Join(err, saved)
 }
 
 // trouble does one fault after the other, with a pause between them.
-func trouble(ctx context.Context, o options, c *cluster.Cluster, h *history.History, kinds []string, seed uint64) ([]history.Fault, error) {
+func trouble(ctx context.Context, o options, c *cluster.Cluster, load workload.Workload, h *history.History, kinds []string, seed uint64) ([]history.Fault, error) {
 	dice := rand.New(rand.NewPCG(seed, 0))
 	var faults []history.Fault
-	for end := time.Now().Add(time.Duration(o.seconds) * time.Second); time.Now().Before(end) && ctx.Err() == nil; {
+	for end := time.Now().Add(time.Duration(o.seconds) * time.Second); ctx.Err() == nil; {
+		if over := time.Since(end); over > overtime || over > 0 && len(floors(load, h.Ops(), faults)) == 0 {
+			break
+		}
 		time.Sleep(time.Duration(500+dice.IntN(1000)) * time.Millisecond)
 		hold := o.hold/4 + time.Duration(dice.Int64N(int64(o.hold*3/4)+1))
 		fault := history.Fault{Kind: kinds[dice.IntN(len(kinds))], Begin: h.Now()}
@@ -117,12 +124,12 @@ func trouble(ctx context.Context, o options, c *cluster.Cluster, h *history.Hist
 }
 
 // floors: a test in which little happened shows nothing.
-func floors(t report.Test) []string {
+func floors(load workload.Workload, ops []history.Op, faults []history.Fault) []string {
 	var wrong []string
-	if all := t.Ops.OK() + t.Ops.Failed() + t.Ops.Unknown(); t.Ops.OK() < 100 || t.Ops.OK() < all/20 {
-		wrong = append(wrong, fmt.Sprintf("too little was acknowledged to judge by: %d of %d operations", t.Ops.OK(), all))
+	if why := workload.Lacks(load, ops); why != "" {
+		wrong = append(wrong, why)
 	}
-	if t.Seen() == 0 {
+	if !slices.ContainsFunc(faults, func(f history.Fault) bool { return f.Seen }) {
 		wrong = append(wrong, "no fault has had an effect")
 	}
 	return wrong

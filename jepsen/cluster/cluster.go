@@ -40,6 +40,19 @@ type Status struct {
 		Role  string `json:"role"`
 		State string `json:"state"`
 	} `json:"members"`
+	Waiting []struct {
+		ID string `json:"authority_id"`
+	} `json:"waiting_authorities"`
+}
+
+// Waits tells whether agents cannot know that authority yet.
+func (s Status) Waits(authority string) bool {
+	for _, one := range s.Waiting {
+		if one.ID == authority {
+			return true
+		}
+	}
+	return false
 }
 
 // Role of a member; "": it is none.

@@ -14,6 +14,13 @@ import (
 // Each node has a control group (v1) of its own for its memory, and one for its processor: what it may use can be bounded while it runs.
 const groups = "/sys/fs/cgroup"
 
+// HasLimits tells whether this machine has them: many have version 2 alone.
+func HasLimits() bool {
+	_, memory := os.Stat(groups + "/memory/memory.limit_in_bytes")
+	_, processor := os.Stat(groups + "/cpu/cpu.cfs_quota_us")
+	return memory == nil && processor == nil
+}
+
 func (n *Node) group(controller, file string) string {
 	return filepath.Join(groups, controller, n.space, file)
 }

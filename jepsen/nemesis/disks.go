@@ -20,7 +20,10 @@ func failing(how string, fail func(victim *cluster.Node, dice *rand.Rand) error)
 		if err := fail(victim, dice); err != nil {
 			return what, false, err
 		}
-		ended := victim.Ends(10 * time.Second)
+		ended := victim.Ends(lastWords)
+		for end := time.Now().Add(time.Minute); !ended && time.Now().Before(end); ended = victim.Ends(0) {
+			writes(victim)
+		}
 		time.Sleep(hold)
 		if err := victim.SetDisk(cluster.DiskWhole); err != nil {
 			return what, ended, err
@@ -30,6 +33,12 @@ func failing(how string, fail func(victim *cluster.Node, dice *rand.Rand) error)
 		}
 		return what, true, victim.Start()
 	}
+}
+
+// writes has the node change something: not every load does, and a disk that nobody uses does not fail.
+func writes(n *cluster.Node) bool {
+	_, err := n.Command("token", "generate", "-timeout", "2s")
+	return err == nil
 }
 
 func syncFails(n *cluster.Node, _ *rand.Rand) error  { return n.SetDisk(cluster.SyncFails) }
@@ -50,6 +59,7 @@ func slowDisk(c *cluster.Cluster, dice *rand.Rand, hold time.Duration) (string, 
 			return what, false, err
 		}
 	}
+	writes(victims[0])
 	time.Sleep(hold)
 	for _, n := range victims {
 		hits += n.DiskHits()
@@ -69,13 +79,15 @@ func fullDisk(c *cluster.Cluster, dice *rand.Rand, hold time.Duration) (string, 
 			return what, false, err
 		}
 	}
-	time.Sleep(hold)
+	seen := false
+	for end := time.Now().Add(hold); time.Now().Before(end); time.Sleep(50 * time.Millisecond) {
+		seen = !writes(victims[0]) || seen
+	}
 	for _, n := range victims {
 		if err := n.FreeDisk(); err != nil {
 			return what, false, err
 		}
 	}
-	seen := false
 	for _, n := range victims {
 		seen = n.Ends(lastWords) || seen
 	}

@@ -74,6 +74,10 @@ func rotate(w *Worker, at *client) error {
 	var trailer metadata.MD
 	switch {
 	case state.Prepared != nil:
+		if status, err := at.node.Status(); err != nil || status.Waits(state.Prepared.AuthorityId) {
+			time.Sleep(spread / 5)
+			return nil
+		}
 		op.Kind, op.Key = "activate", state.Prepared.AuthorityId
 		_, err = service.ActivateX509Authority(ctx, &authorityv1.ActivateX509AuthorityRequest{AuthorityId: op.Key}, grpc.Trailer(&trailer))
 	case state.Old == nil || w.mine == state.Old.AuthorityId:
@@ -90,7 +94,7 @@ func rotate(w *Worker, at *client) error {
 		w.mine = op.Key // if it is still there after that, preparing the next one takes its place
 	}
 	w.heard(op, judge(err, nil, trailer))
-	time.Sleep(spread + spread/5) // until agents know what has been prepared
+	time.Sleep(spread / 2)
 	return nil
 }
 
@@ -164,12 +168,10 @@ func contents(bundle *types.Bundle) (string, string, error) {
 }
 
 func (b *bundles) Check(_ *cluster.Cluster, ops []history.Op) ([]string, error) {
-	wrong := append(judgeSequence(ops), judgeUse(ops)...)
-	if !slices.ContainsFunc(ops, func(op history.Op) bool { return op.Kind == "activate" && op.Outcome == history.OK }) {
-		wrong = append(wrong, "no authority was activated")
-	}
-	return wrong, nil
+	return append(judgeSequence(ops), judgeUse(ops)...), nil
 }
+
+func (b *bundles) needs() string { return "activate" }
 
 // judgeSequence: a node's bundle never gets older, and a sequence number stands for the same contents everywhere.
 func judgeSequence(ops []history.Op) []string {

@@ -75,21 +75,17 @@ func (m *member) change(w *Worker) {
 	w.history.Add(op)
 }
 
+func (m *member) needs() string { return "join" }
+
 // Check has the spare node removed: the others then are all that vote.
 func (m *member) Check(c *cluster.Cluster, ops []history.Op) ([]string, error) {
 	var creations []history.Op
-	done := map[string]int{}
 	for _, op := range ops {
 		if op.Kind == "create" {
 			creations = append(creations, op)
-		} else if op.Outcome == history.OK {
-			done[op.Kind]++
 		}
 	}
 	wrong, err := m.set.Check(c, creations)
-	if done["join"]+done["join as signer"] == 0 {
-		wrong = append(wrong, "the spare node has never joined")
-	}
 	for end := time.Now().Add(changePatience); ; time.Sleep(100 * time.Millisecond) {
 		status, failed := c.Nodes[0].Status()
 		role := status.Role(m.spare.Name)

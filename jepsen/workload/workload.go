@@ -6,6 +6,7 @@ package workload
 import (
 	"fmt"
 	"math/rand/v2"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -31,6 +32,27 @@ func First(load Workload, server string) (string, error) {
 		return update.from(server)
 	}
 	return server, nil
+}
+
+// Lacks says why there is too little in these operations to judge by; "" if there is enough.
+func Lacks(load Workload, ops []history.Op) string {
+	needed, done, ok := "", false, 0
+	if one, is := load.(interface{ needs() string }); is {
+		needed = one.needs()
+	}
+	for _, op := range ops {
+		if op.Outcome == history.OK {
+			ok++
+			done = done || strings.HasPrefix(op.Kind, needed)
+		}
+	}
+	if ok < 100 || ok < len(ops)/20 {
+		return fmt.Sprintf("too little was acknowledged to judge by: %d of %d operations", ok, len(ops))
+	}
+	if !done {
+		return fmt.Sprintf("no %q was acknowledged", needed)
+	}
+	return ""
 }
 
 // Kinds of workloads by their names.
