@@ -357,9 +357,9 @@ static enum code apply_step(struct store *store, const struct store_step *step, 
 	return CODE_OK;
 }
 
-/* V6: what takes trust away is on the disk before it is acknowledged. A node whose machine has lost power starts from its file, and may
- * answer agents before it hears a leader. */
-static bool takes_trust(const struct store_step *step)
+/* V6: what takes trust away is on the disk before it is acknowledged; V8: so is a new authority, before the leader hears that this
+ * node has it. A node whose machine has lost power starts from its file, and may answer agents before it hears a leader. */
+static bool changes_trust(const struct store_step *step)
 {
 	for (size_t p = 0; p < step->n_parcels; p++)
 		for (size_t i = 0; i < step->parcels[p].n; i++)
@@ -368,6 +368,7 @@ static bool takes_trust(const struct store_step *step)
 			case PB__COMMAND__KIND_AGENT_DELETE:
 			case PB__COMMAND__KIND_AUTHORITY_TAINT:
 			case PB__COMMAND__KIND_AUTHORITY_REVOKE:
+			case PB__COMMAND__KIND_BUNDLE_APPEND:
 			case PB__COMMAND__KIND_RESTORE:
 				return true;
 			default:
@@ -397,7 +398,7 @@ enum code store_apply_step(struct store *store, const struct store_step *step, s
 	if (step->index <= store->applied)
 		return err_set(err, CODE_INTERNAL, "index %llu comes after %llu has been applied to '%s'",
 			       (unsigned long long)step->index, (unsigned long long)store->applied, store->db->path);
-	if (!takes_trust(step))
+	if (!changes_trust(step))
 		return carry_out(store, step, arena, err);
 	TRY(db_exec(store->db, "PRAGMA synchronous = FULL", err));
 	TRY(carry_out(store, step, arena, err));

@@ -390,3 +390,19 @@ def one_wrong_clock(sim):
         sim.clock(node, 0)
         sim.run(3)
     sim.judge()
+
+
+@scenario
+def bundle_after_a_power_cut(sim):
+    """V8: a node that has lost power, and hears no leader since, serves no bundle that lacks an authority which it had before."""
+    c = sim.form()
+    sim.run(5)
+    node = sim.dice.choice(c.nodes)
+    sim.leader().call("LocalAuthority.PrepareX509Authority")
+    sim.run(sim.dice.uniform(1, 3))
+    before = node.call("Bundle.GetBundle")["x509_authorities"]
+    sim.power_cut(*c.nodes)
+    sim.start(node)
+    sim.until("it goes on alone", node.listens, 60)
+    same("authorities", len(node.call("Bundle.GetBundle", {}, "tcp")["x509_authorities"]), len(before))
+    sim.judge()
