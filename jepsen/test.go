@@ -111,9 +111,11 @@ func trouble(ctx context.Context, o options, c *cluster.Cluster, load workload.W
 		}
 		time.Sleep(time.Duration(500+dice.IntN(1000)) * time.Millisecond)
 		hold := o.hold/4 + time.Duration(dice.Int64N(int64(o.hold*3/4)+1))
+		c.Hands.Lock()
 		fault := history.Fault{Kind: kinds[dice.IntN(len(kinds))], Begin: h.Now()}
 		var err error
 		fault.What, fault.Seen, err = nemesis.Kinds[fault.Kind](c, dice, hold)
+		c.Hands.Unlock()
 		fault.End = h.Now()
 		faults = append(faults, fault)
 		if err != nil {

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"sync"
 	"time"
 )
 
@@ -26,6 +27,7 @@ cluster { name = "%[3]s" bind_address = "%[2]s" authority_spread = "1s" drain = 
 // Cluster of three or more nodes.
 type Cluster struct {
 	Nodes []*Node
+	Hands sync.Mutex // held by who does a fault, or updates a node: each expects the processes to be as it has left them
 	ends  []func()
 }
 

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"os/exec"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"trefoil.example/jepsen/cluster"
@@ -23,7 +22,6 @@ type upgrade struct {
 	ban
 	cluster *cluster.Cluster
 	today   string
-	busy    atomic.Bool // until the last node has been updated: the test is not over before
 	begun   bool
 }
 
@@ -40,7 +38,6 @@ func (u *upgrade) from(server string) (string, error) {
 
 func (u *upgrade) Prepare(c *cluster.Cluster) error {
 	u.cluster = c
-	u.busy.Store(true)
 	u.ban.keep = true // the released version may deny an agent whose first renewal was lost, and carried out late
 	return u.ban.Prepare(c)
 }
@@ -48,29 +45,29 @@ func (u *upgrade) Prepare(c *cluster.Cluster) error {
 func (u *upgrade) Work(w *Worker) error {
 	if w.Number == 0 && !u.begun {
 		u.begun = true
-		defer u.busy.Store(false)
-		return u.update()
+		return u.update(w)
 	}
-	for {
-		work := u.set.Work
-		if w.Number%2 == 0 {
-			work = u.ban.Work
-		}
-		if err := work(w); err != nil || !u.busy.Load() {
-			return err
-		}
+	if w.Number%2 == 0 {
+		return u.ban.Work(w)
 	}
+	return u.set.Work(w)
 }
 
-func (u *upgrade) update() error {
+func (u *upgrade) update(w *Worker) error {
+	op := history.Op{Kind: "update", Begin: w.history.Now()}
 	for _, n := range u.cluster.Nodes {
-		time.Sleep(3 * time.Second)
-		if err := n.Update(u.today); err != nil {
+		time.Sleep(2 * time.Second)
+		u.cluster.Hands.Lock()
+		err := n.Update(u.today)
+		u.cluster.Hands.Unlock()
+		if err != nil {
 			return err
 		}
 	}
-	return nil
+	return w.did(op, answer{outcome: history.OK})
 }
+
+func (u *upgrade) needs() string { return "update" }
 
 func (u *upgrade) Check(c *cluster.Cluster, ops []history.Op) ([]string, error) {
 	var creations []history.Op

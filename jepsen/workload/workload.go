@@ -6,6 +6,7 @@ package workload
 import (
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -73,11 +74,15 @@ var Kinds = map[string]func() Workload{
 
 const (
 	refusal     = 5 * time.Millisecond
+	settling    = 10 * time.Second
 	longestRest = 100 * time.Millisecond
 )
 
-// Stands tells whether a load can be judged under that kind of fault: the first release, with which an upgrade begins, answers from a disk that it cannot read.
-func Stands(load, fault string) bool { return load != "upgrade" || fault != "disk-read-error" }
+// Stands tells whether a load can be judged under that kind of fault. The first release, with which an upgrade begins, answers from a disk that it
+// cannot read, and believes a clock that has jumped back.
+func Stands(load, fault string) bool {
+	return load != "upgrade" || !slices.Contains([]string{"disk-read-error", "disk-gone", "clock-jump"}, fault)
+}
 
 // Worker is one client that does one thing after the other, at any node.
 type Worker struct {
@@ -171,8 +176,18 @@ func sameOnAll(c *cluster.Cluster) (map[string]int, []string, error) {
 	return compare(c, "entries", (*client).list)
 }
 
-// compare has what all nodes hold, and says where they differ.
+// compare has what all nodes hold, and says where they differ. A change whose caller has given up may be carried out while they are read,
+// so a difference counts when it stays.
 func compare[T comparable](c *cluster.Cluster, what string, list func(*client) (map[string]T, error)) (map[string]T, []string, error) {
+	for end := time.Now().Add(settling); ; time.Sleep(longestRest) {
+		found, wrong, err := compareOnce(c, what, list)
+		if len(wrong) == 0 || time.Now().After(end) {
+			return found, wrong, err
+		}
+	}
+}
+
+func compareOnce[T comparable](c *cluster.Cluster, what string, list func(*client) (map[string]T, error)) (map[string]T, []string, error) {
 	var first map[string]T
 	var wrong []string
 	for _, n := range c.Nodes {
