@@ -19,7 +19,7 @@
 #include <string.h>
 #include <unistd.h>
 
-enum { ROTATION_FAILURES_MAX = 10, STUCK_MS = 10 * 1000 };
+enum { ROTATION_FAILURES_MAX = 10 };
 
 struct pages {
 	struct server *server;
@@ -118,9 +118,9 @@ static bool put_stuck(struct buf *out)
 	struct err err = { 0 };
 	char name[LOOP_NAME];
 
-	if (!loops_are_stuck(STUCK_MS, name))
+	if (!loops_are_stuck(LOOP_STUCK_MS, name))
 		return false;
-	err_set(&err, CODE_INTERNAL, "the loop '%s' has not gone round for %d s", name, STUCK_MS / 1000);
+	err_set(&err, CODE_INTERNAL, "the loop '%s' has not gone round for %d s", name, LOOP_STUCK_MS / 1000);
 	put_check(out, NAME ".loops", "stuck_err", err.code, &err);
 	return true;
 }
@@ -162,6 +162,15 @@ static void put_plugins(struct buf *out)
 	buf_put(out, '}');
 }
 
+/* Why a node that is well is not ready all the same. Only when it is so, too. */
+static void put_service(const struct pages *pages, struct buf *out)
+{
+	struct err err = { 0 };
+
+	if (availability_check(pages->server, &err) != CODE_OK)
+		put_check(out, NAME ".service", "not_ready_err", err.code, &err);
+}
+
 static bool put_health(struct pages *pages, struct buf *out, bool *stuck)
 {
 	struct err err = { 0 };
@@ -181,6 +190,7 @@ static bool put_health(struct pages *pages, struct buf *out, bool *stuck)
 	well &= put_check(out, "server.ca.rotator", "rotation_err", rc, &err);
 	if (!has_no_cluster(pages->server->availability))
 		put_raft(pages, out);
+	put_service(pages, out);
 	put_plugins(out);
 	put_short(out);
 	*stuck = put_stuck(out);
@@ -203,7 +213,7 @@ static void serve_health(void *ctx, const struct http_request *request, struct h
 	answer->content_type = "application/json";
 	well = put_health(pages, &answer->body, &stuck);
 	if (ready)
-		well = well && availability_serves(state) && !quota_is_short() && !atomic_load(&pages->server->stopping);
+		well = well && availability_check(pages->server, NULL) == CODE_OK && !quota_is_short();
 	else if (!has_no_cluster(state))
 		well = !stuck; /* a node that may not answer is alive: to end it would not help it */
 	if (!well)

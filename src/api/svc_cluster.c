@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Cluster: who is a member and how it is; join tokens, removal, leadership (peers.md "Commands", "Status as JSON", "Metadata"). Any
  * member answers for the whole cluster. */
+#include "api/may_sign.h"
 #include "api/strays.h"
 #include "api/svc.h"
 #include "base/clock.h"
@@ -55,15 +56,43 @@ static const char *leader_name(const struct replica_cluster *cluster)
 
 /* --- status --- */
 
-/* The active authority stands in the member's journal. */
-static enum code add_authority(struct call *call, struct view *view, const char *node_id, Pb__ClusterMember *out)
+static void add_waiting(struct call *call, Pb__ClusterStatus *status, const char *node, bool x509, const char *id, int64_t known_ms)
+{
+	Pb__WaitingAuthority *waiting = pb_new(&pb__waiting_authority__descriptor, call->arena);
+	Pb__WaitingAuthority **all = arena_alloc(call->arena, (status->n_waiting_authorities + 1) * sizeof *all);
+
+	waiting->node = node;
+	waiting->x509 = x509;
+	waiting->authority_id = id;
+	waiting->ripe_at = (known_ms != 0 ? known_ms / 1000 : call_now_s(call)) + call->server->config->cluster.authority_spread_s + 1;
+	for (size_t i = 0; i < status->n_waiting_authorities; i++)
+		all[i] = status->waiting_authorities[i];
+	all[status->n_waiting_authorities++] = waiting;
+	status->waiting_authorities = all;
+}
+
+static void add_all_waiting(struct call *call, Pb__ClusterStatus *status, const char *node, const Pb__Journal *journal)
+{
+	for (size_t i = 0; i < journal->n_x509; i++)
+		if (journal->x509[i]->status == PB__JOURNAL__STATUS__PREPARED && !journal->x509[i]->ripe)
+			add_waiting(call, status, node, true, journal->x509[i]->authority_id, journal->x509[i]->known_ms);
+	for (size_t i = 0; i < journal->n_jwt; i++)
+		if (journal->jwt[i]->status == PB__JOURNAL__STATUS__PREPARED && !journal->jwt[i]->ripe)
+			add_waiting(call, status, node, false, journal->jwt[i]->authority_id, journal->jwt[i]->known_ms);
+}
+
+/* They stand in the member's journal. */
+static enum code add_authorities(struct call *call, struct view *view, const struct replica_member *member, Pb__ClusterStatus *status,
+				 Pb__ClusterMember *out)
 {
 	Pb__Journal *journal;
-	enum code rc = view_journal(view, node_id, call->arena, &journal, call->err);
+	enum code rc = view_journal(view, member->node_id, call->arena, &journal, call->err);
 
 	if (rc == CODE_NOT_FOUND)
 		return CODE_OK; /* it has none yet */
 	TRY(rc);
+	if (!member->removed)
+		add_all_waiting(call, status, member->name, journal);
 	for (size_t i = 0; i < journal->n_x509; i++) {
 		if (journal->x509[i]->status != PB__JOURNAL__STATUS__ACTIVE)
 			continue;
@@ -120,8 +149,9 @@ static const char *differs(struct call *call)
 	return replica_differs(call->server->replica, text) ? arena_strdup(call->arena, text) : "";
 }
 
-enum code cluster_status(struct call *call, const void *request __attribute__((unused)), void *reply)
+enum code cluster_status(struct call *call, const void *request, void *reply)
 {
+	const Pb__ClusterStatusRequest *in = request;
 	Pb__ClusterStatus *out = reply;
 	struct replica_cluster cluster;
 	struct replica_view now;
@@ -142,6 +172,7 @@ enum code cluster_status(struct call *call, const void *request __attribute__((u
 	out->revision = cluster.applied;
 	out->signing_budget_s = budget_s(call, &now);
 	out->differs = differs(call);
+	out->path_closed = in->path[0] != '\0' && call_check_fail_closed(call, "", in->path, NULL) != CODE_OK;
 	out->members = arena_alloc(call->arena, (cluster.n + 1) * sizeof *out->members);
 	TRY(call_view(call, &view));
 	for (size_t i = 0; i < cluster.n; i++)
@@ -152,7 +183,7 @@ enum code cluster_status(struct call *call, const void *request __attribute__((u
 		const char *asked, *why;
 
 		member->holds_back = !cluster.members[i].removed && cluster.members[i].features != known; /* V12 */
-		TRY(add_authority(call, view, cluster.members[i].node_id, member));
+		TRY(add_authorities(call, view, &cluster.members[i], out, member));
 		if (!cluster.quorum && (asked = availability_asked(call->server->availability, member->id, call->arena)) != NULL)
 			member->asked = asked;
 		if (cluster.members[i].up && (why = availability_unreachable(call->server->availability, member->id, call->arena)) != NULL)
@@ -476,6 +507,7 @@ enum code cluster_rotate_key(struct call *call, const void *request, void *reply
 /* What is missing, in words; NULL: nothing. */
 static const char *missing(struct call *call, const Pb__ClusterWaitRequest *in, const struct replica_cluster *cluster)
 {
+	const char *who = "";
 	uint32_t up = 0;
 
 	if (in->leader && cluster->leader == 0)
@@ -488,15 +520,20 @@ static const char *missing(struct call *call, const Pb__ClusterWaitRequest *in, 
 
 		if (member->removed)
 			continue;
-		up += member->up && member->answered;
+		if (!member->up || !member->answered)
+			who = arena_printf(call->arena, "; '%s' does not answer", member->name);
+		else if (!member->voter && !member->signer)
+			who = arena_printf(call->arena, "; '%s' has no vote yet", member->name);
+		else
+			up++;
 		if (in->all && member->up && (!member->answered || member->applied < in->revision))
 			return arena_printf(
 				call->arena, "node '%s' has not reached revision %" PRIu64 " (at %" PRIu64 ")",
 				member->name, in->revision, member->answered ? member->applied : member->match);
 	}
 	if (up < in->members)
-		return arena_printf(call->arena, "%" PRIu32 " of %" PRIu32 " members are up, as '%s' sees it", up,
-				    in->members, cluster->name);
+		return arena_printf(call->arena, "%" PRIu32 " of %" PRIu32 " members are up, as '%s' sees it%s", up,
+				    in->members, cluster->name, who);
 	return NULL;
 }
 

@@ -40,6 +40,7 @@ static _Atomic int fd_now = STDOUT_FILENO;
 static char *file_now; /* under write_lock; NULL: standard output */
 static void (*seal_now)(void *ctx, struct buf *line); /* under write_lock, too */
 static void *seal_ctx;
+static bool to_journal; /* under write_lock: journald reads the lines, and takes a priority off their beginning */
 
 static const char *const level_names[] = { NULL, "panic", "fatal", "error", "warning", "info", "debug", "trace" };
 
@@ -233,8 +234,20 @@ static void put_json_line(struct buf *b, const struct log_pair *own, const struc
 	buf_puts(b, "}\n");
 }
 
+static void put_priority(struct buf *line, enum log_level level)
+{
+	static const char priorities[][4] = { [LOG_PANIC] = "<2>", [LOG_FATAL] = "<2>", [LOG_ERROR] = "<3>", [LOG_WARN] = "<4>",
+					      [LOG_INFO] = "<6>",  [LOG_DEBUG] = "<7>", [LOG_TRACE] = "<7>" };
+	struct buf whole = { 0 };
+
+	buf_puts(&whole, priorities[level]);
+	buf_append(&whole, line->data, line->len);
+	buf_done(line);
+	*line = whole;
+}
+
 /* The whole line if the reader takes it; a full non-blocking pipe gets a second. */
-static void write_line(struct buf *line, bool record)
+static void write_line(struct buf *line, enum log_level level, bool record)
 {
 	const uint8_t *at;
 	size_t left;
@@ -242,6 +255,8 @@ static void write_line(struct buf *line, bool record)
 	pthread_mutex_lock(&write_lock);
 	if (record && seal_now != NULL)
 		seal_now(seal_ctx, line);
+	if (to_journal)
+		put_priority(line, level);
 	at = line->data;
 	left = line->len;
 	while (left > 0) {
@@ -281,7 +296,7 @@ static void put_line(enum log_level level, const char *msg, const struct log_pai
 		put_text_line(&line, own, sorted, n, form == FORM_NANOSECONDS);
 	if (sorted != few)
 		free(sorted);
-	write_line(&line, record);
+	write_line(&line, level, record);
 }
 
 void log_write(enum log_level level, const char *msg, const struct log_pair *pairs)
@@ -350,6 +365,19 @@ static void replace_fd(int fd)
 	close(fd);
 }
 
+/* systemd names the stream that it has connected; whoever has put a pipe in between has another one. */
+static bool is_journal(int fd)
+{
+	const char *stream = getenv("JOURNAL_STREAM");
+	struct stat st;
+	char own[48];
+
+	if (stream == NULL || fstat(fd, &st) != 0)
+		return false;
+	snprintf(own, sizeof own, "%ju:%ju", (uintmax_t)st.st_dev, (uintmax_t)st.st_ino);
+	return strcmp(own, stream) == 0;
+}
+
 enum code log_open(const struct log_options *options, struct err *err)
 {
 	const char *format = options->format != NULL ? options->format : "";
@@ -373,6 +401,7 @@ enum code log_open(const struct log_options *options, struct err *err)
 		close(fd_now);
 		fd_now = STDOUT_FILENO;
 	}
+	to_journal = is_journal(fd_now);
 	pthread_mutex_unlock(&write_lock);
 	form_now = form;
 	level_now = options->level;

@@ -42,6 +42,7 @@ int64_t loop_idle_ms(const struct loop *loop);
 /* For /live, from any thread: has a loop that runs not gone round for `ms`? `name`: which. What holds up the whole process (SIGSTOP,
  * a busy machine) is no loop's fault: the asking loop must have gone round meanwhile. */
 enum { LOOP_NAME = 16 }; /* what a thread's name may have, with the 0 */
+enum { LOOP_STUCK_MS = 10 * 1000 };
 bool loops_are_stuck(int64_t ms, char name[LOOP_NAME]);
 
 /* Every loop of the process, the oldest first. None is freed while `each` runs, which must not make or free any. Thread-safe. */

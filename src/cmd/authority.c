@@ -3,13 +3,13 @@
  * one field alone, so they are read by their descriptors. With -cluster each member is named in turn, by metadata of
  * the call: the one that is asked has it done there. */
 #include "base/gotime.h"
-#include "ca/serial.h"
+#include "cmd/authority_advice.h"
 #include "cmd/cli.h"
 #include "cmd/cluster_print.h"
 #include "cmd/commands.h"
+#include "cmd/interrupt.h"
 #include "cmd/print_json.h"
 
-#include "agent.pb-c.h"
 #include "cluster.pb-c.h"
 #include "localauthority.pb-c.h"
 
@@ -55,66 +55,24 @@ static void show_authority(const Pb__AuthorityState *authority, bool upstream)
 		printf("  Upstream authority ID: No upstream authority\n");
 }
 
-/* --- who still needs it --- */
-
-enum { PAGE = 1000 };
-
-static void count_page(const Pb__ListAgentsResponse *page, const char *authority_id, unsigned *n, int64_t *until_s)
+static bool does(const struct action *action, const char *verb)
 {
-	for (size_t i = 0; i < page->n_agents; i++) {
-		const Pb__Agent *agent = page->agents[i];
-
-		if (agent->banned || !serial_is_by(agent->x509svid_serial_number, authority_id))
-			continue;
-		++*n;
-		if (agent->x509svid_expires_at > *until_s)
-			*until_s = agent->x509svid_expires_at;
-	}
+	return strcmp(action->verb, verb) == 0;
 }
 
-/* Before an X.509 authority is revoked: the agents whose SVID is its. It is revoked all the same, also where they
- * cannot be listed. UNAVAILABLE: nor will the server do anything else now. */
-static enum code tell_who_hangs_on(struct cli *cli, const char *authority_id, struct err *err)
+static bool is_x509(const struct action *action)
 {
-	static const struct rpc rpc = { "/spire.api.server.agent.v1.Agent/ListAgents",
-					&pb__list_agents_response__descriptor };
-	Pb__ListAgentsRequest request = PB__LIST_AGENTS_REQUEST__INIT;
-	Pb__AgentMask mask = PB__AGENT_MASK__INIT;
-	Pb__ListAgentsResponse *page;
-	char when[GO_TIME_MAX];
-	int64_t until_s = 0;
-	unsigned n = 0;
-
-	mask.x509svid_serial_number = mask.x509svid_expires_at = mask.banned = true;
-	request.output_mask = &mask;
-	request.page_size = PAGE;
-	do {
-		enum code rc = cli_call(cli, &rpc, &request, &page, err);
-
-		if (rc != CODE_OK)
-			return rc == CODE_UNAVAILABLE ? rc : CODE_OK;
-		count_page(page, authority_id, &n, &until_s);
-		request.page_token = page->next_page_token;
-	} while (request.page_token[0] != '\0');
-	if (n > 0)
-		fprintf(stderr,
-			"Warning: %u %s still %s an SVID of authority %s, until %s at the latest. They can renew it, but what their workloads have of it is trusted no more: taint an authority first, and revoke it when they have renewed.\n",
-			n, cli_plural(n, "agent", "agents"), cli_plural(n, "has", "have"), authority_id,
-			go_time_utc(until_s, when));
-	return CODE_OK;
-}
-
-static bool revokes_x509(const struct action *action)
-{
-	return strcmp(action->verb, "revoke") == 0 && strcmp(action->kind, "X.509") == 0;
+	return strcmp(action->kind, "X.509") == 0;
 }
 
 static enum code call_action(struct cli *cli, const struct action *action, const char *id, ProtobufCMessage **reply,
 			     struct err *err)
 {
 	ProtobufCMessage *request = arena_alloc(cli->arena, action->request->sizeof_message);
-	enum code rc = revokes_x509(action) ? tell_who_hangs_on(cli, id, err) : CODE_OK;
+	enum code rc = is_x509(action) && does(action, "revoke") ? advise_against_revoking(cli, id, err) : CODE_OK;
 
+	if (does(action, "activate"))
+		advise_against_activating(cli, id);
 	action->request->message_init(request);
 	if (action->request->n_fields > 0)
 		*(const char **)only_field(request) = id;
@@ -123,14 +81,16 @@ static enum code call_action(struct cli *cli, const struct action *action, const
 	return rc == CODE_OK ? rc : err_wrap(err, rc, "could not %s %s authority", action->verb, action->kind);
 }
 
-static enum code show_done(const struct action *action, const ProtobufCMessage *reply, struct err *err)
+static enum code show_done(struct cli *cli, const struct action *action, const ProtobufCMessage *reply, struct err *err)
 {
 	const Pb__AuthorityState *authority = *(Pb__AuthorityState **)only_field(reply);
 
 	printf("%s %s authority:\n", action->done, action->kind);
 	if (authority == NULL)
 		return err_set(err, CODE_INTERNAL, "server response missing the authority");
-	show_authority(authority, strcmp(action->kind, "X.509") == 0);
+	show_authority(authority, is_x509(action));
+	if (is_x509(action) && does(action, "taint"))
+		advise_of_old(cli, authority->authority_id);
 	return CODE_OK;
 }
 
@@ -150,7 +110,10 @@ static enum code run_local(struct cli *cli, const struct action *action, const s
 	TRY(call_action(cli, action, id, &reply, err));
 	if (cli_json(cli))
 		return cli_print_json(reply, err);
-	return show_done(action, reply, err);
+	TRY(show_done(cli, action, reply, err));
+	if (does(action, "prepare"))
+		advise_of_waiting(cli, is_x509(action), false);
+	return CODE_OK;
 }
 
 /* Both replies to a Get have the same three fields, in two structs. */
@@ -194,7 +157,7 @@ static void tell_who_is_below(struct cli *cli, const char *id)
 
 	if (get_slots(cli, true, &reply, &slots, &err) == CODE_OK && slots.old != NULL &&
 	    strcasecmp(slots.old->upstream_authority_subject_key_id, id) == 0)
-		tell_who_hangs_on(cli, slots.old->authority_id, &err);
+		advise_against_revoking(cli, slots.old->authority_id, &err);
 }
 
 static enum code run_upstream(struct cli *cli, const struct action *action, const struct authority_options *options,
@@ -206,7 +169,7 @@ static enum code run_upstream(struct cli *cli, const struct action *action, cons
 	if (id[0] == '\0')
 		return err_set(err, CODE_INVALID_ARGUMENT,
 			       "the Subject Key ID of the X.509 upstream authority is required");
-	if (strcmp(action->verb, "revoke") == 0)
+	if (does(action, "revoke"))
 		tell_who_is_below(cli, id);
 	TRY(call_action(cli, action, id, &reply, err));
 	if (cli_json(cli))
@@ -226,14 +189,17 @@ static void show_slot(const char *title, const char *name, const char *kind, con
 		printf("  No %s %s authority found\n", name, kind);
 }
 
-static void show_slots(const char *kind, const Pb__AuthorityState *active, const Pb__AuthorityState *prepared,
-		       const Pb__AuthorityState *old, bool upstream)
+static void show_slots(struct cli *cli, const struct slots *slots, bool x509)
 {
-	show_slot("Active", "active", kind, active, upstream);
+	const char *kind = x509 ? "X.509" : "JWT";
+
+	show_slot("Active", "active", kind, slots->active, x509);
 	printf("\n");
-	show_slot("Prepared", "prepared", kind, prepared, upstream);
+	show_slot("Prepared", "prepared", kind, slots->prepared, x509);
 	printf("\n");
-	show_slot("Old", "old", kind, old, upstream);
+	show_slot("Old", "old", kind, slots->old, x509);
+	if (x509 && slots->old != NULL)
+		advise_of_old(cli, slots->old->authority_id);
 }
 
 /* --- on all members --- */
@@ -256,7 +222,7 @@ static enum code members(struct cli *cli, Pb__ClusterStatus **out, struct err *e
 /* The authority that the action is about: by its slot, and by `id`, if one is given. */
 static const char *chosen(const struct action *action, const struct slots *slots, const char *id)
 {
-	const Pb__AuthorityState *slot = strcmp(action->verb, "activate") == 0 ? slots->prepared : slots->old;
+	const Pb__AuthorityState *slot = does(action, "activate") ? slots->prepared : slots->old;
 
 	return slot == NULL || (id[0] != '\0' && strcmp(slot->authority_id, id) != 0) ? NULL : slot->authority_id;
 }
@@ -267,7 +233,7 @@ static enum code act_on(struct cli *cli, const struct action *action, const char
 	struct slots slots;
 
 	if (action->request->n_fields > 0) {
-		TRY(get_slots(cli, strcmp(action->kind, "X.509") == 0, &reply, &slots, err));
+		TRY(get_slots(cli, is_x509(action), &reply, &slots, err));
 		id = chosen(action, &slots, id);
 		if (id == NULL)
 			return CODE_OK;
@@ -296,7 +262,7 @@ static void print_told_json(struct buf *out, const struct told *told, bool first
 	buf_put(out, '}');
 }
 
-static enum code print_told(const struct action *action, const struct told *told, struct err *err)
+static enum code print_told(struct cli *cli, const struct action *action, const struct told *told, struct err *err)
 {
 	printf("Node %s:\n", told->node);
 	if (told->error != NULL)
@@ -304,7 +270,7 @@ static enum code print_told(const struct action *action, const struct told *told
 	else if (told->reply == NULL)
 		printf("  Nothing to %s\n", action->verb);
 	else
-		return show_done(action, told->reply, err);
+		return show_done(cli, action, told->reply, err);
 	return CODE_OK;
 }
 
@@ -316,6 +282,7 @@ static enum code run_everywhere(struct cli *cli, const struct action *action, co
 	OWN_BUF json = { 0 };
 
 	TRY(members(cli, &status, err));
+	interrupt_defer(); /* else the members would be at different steps */
 	for (size_t i = 0; i < status->n_members; i++) {
 		struct told told = { .node = status->members[i]->name };
 		struct err why = { 0 };
@@ -330,10 +297,12 @@ static enum code run_everywhere(struct cli *cli, const struct action *action, co
 		if (cli_json(cli))
 			print_told_json(&json, &told, json.len == 0);
 		else
-			TRY(print_told(action, &told, err));
+			TRY(print_told(cli, action, &told, err));
 	}
 	if (cli_json(cli))
 		printf("{\"nodes\":[%s]}\n", buf_text(&json));
+	else if (does(action, "prepare"))
+		advise_of_waiting(cli, is_x509(action), true);
 	if (failed > 0)
 		return err_set(err, CODE_UNAVAILABLE, "%u of the nodes did not do it", failed);
 	if (done == 0)
@@ -369,12 +338,14 @@ static enum code show_everywhere(struct cli *cli, bool x509, struct err *err)
 		}
 		printf("%sNode %s:\n", i == 0 ? "" : "\n", told.node);
 		if (told.reply != NULL)
-			show_slots(x509 ? "X.509" : "JWT", slots.active, slots.prepared, slots.old, x509);
+			show_slots(cli, &slots, x509);
 		else
 			printf("  %s\n", told.error);
 	}
 	if (cli_json(cli))
 		printf("{\"nodes\":[%s]}\n", buf_text(&json));
+	else
+		advise_of_waiting(cli, x509, true);
 	for (size_t i = 0; i < status->n_stray_authorities && !cli_json(cli); i++)
 		if (strcmp(status->stray_authorities[i]->kind, x509 ? "x509" : "jwt") == 0)
 			cluster_print_stray(stdout, status->stray_authorities[i]);
@@ -393,7 +364,8 @@ static enum code run_show(struct cli *cli, const struct authority_options *optio
 	TRY(get_slots(cli, x509, &reply, &slots, err));
 	if (cli_json(cli))
 		return cli_print_json(reply, err);
-	show_slots(x509 ? "X.509" : "JWT", slots.active, slots.prepared, slots.old, x509);
+	show_slots(cli, &slots, x509);
+	advise_of_waiting(cli, x509, false);
 	return CODE_OK;
 }
 

@@ -6,8 +6,10 @@
 #include "cmd/cli.h"
 #include "cmd/commands.h"
 #include "cmd/csr.h"
+#include "cmd/interrupt.h"
 #include "cmd/probe_agent.h"
 #include "cmd/reach.h"
+#include "cmd/terminal.h"
 
 #include "agent.pb-c.h"
 #include "bundle.pb-c.h"
@@ -188,7 +190,7 @@ static void *work(void *arg)
 {
 	struct worker *worker = arg;
 
-	while (clock_mono_ms() < worker->bench->end_ms) {
+	while (clock_mono_ms() < worker->bench->end_ms && !interrupted()) {
 		OWN_STRUCT(arena) arena = arena_new();
 		int64_t began_us = clock_mono_us();
 		enum code rc = worker->bench->load->once(worker, arena, &worker->err);
@@ -287,6 +289,7 @@ static enum code run_load(struct cli *cli, struct bench *bench, struct worker *w
 		workers[i] = (struct worker){ .bench = bench, .number = (unsigned)i, .arena = arena_new() };
 		TRY(open_admin(&workers[i], err));
 	}
+	terminal_busy(arena_printf(cli->arena, "Measuring %s", bench->load->name));
 	began_ms = clock_mono_ms();
 	bench->end_ms = began_ms + bench->options->duration_ns / 1000000;
 	while (started < clients && pthread_create(&workers[started].thread, NULL, work, &workers[started]) == 0)
@@ -297,6 +300,7 @@ static enum code run_load(struct cli *cli, struct bench *bench, struct worker *w
 		if (workers[i].failed > 0)
 			*err = workers[i].err;
 	}
+	terminal_idle();
 	if (started < clients)
 		return err_set(err, CODE_RESOURCE_EXHAUSTED, "only %" PRId64 " of %" PRId64 " threads could be started", started, clients);
 	report(cli, bench, workers, (double)(clock_mono_ms() - began_ms) / 1000);
@@ -364,7 +368,8 @@ static enum code run_bench(struct cli *cli, const void *options, struct err *err
 	snprintf(bench.run, sizeof bench.run, "%.8s", id);
 	TRY(cli_reach(cli, &bench.reach, err));
 	rc = learn_td(cli, &bench, err);
-	for (char *name = strtok_r(names, ",", &save); name != NULL && rc == CODE_OK; name = strtok_r(NULL, ",", &save)) {
+	interrupt_defer();
+	for (char *name = strtok_r(names, ",", &save); name != NULL && rc == CODE_OK && !interrupted(); name = strtok_r(NULL, ",", &save)) {
 		bench.load = find_load(name);
 		rc = run_one(cli, &bench, err);
 	}

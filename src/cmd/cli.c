@@ -7,9 +7,11 @@
 #include "base/limits.h"
 #include "client/client.h"
 #include "cmd/input.h"
+#include "cmd/interrupt.h"
 #include "cmd/print.h"
 #include "cmd/print_json.h"
 #include "cmd/reach.h"
+#include "cmd/terminal.h"
 #include "wire/metadata.h"
 
 #include <errno.h>
@@ -22,6 +24,8 @@
 #include <unistd.h>
 
 enum { SILENCE_MS = 2000 };
+
+const char cli_default_socket[] = CLI_SOCKET_PATH;
 
 static enum code flush(struct err *err)
 {
@@ -56,19 +60,25 @@ int cli_main(const struct cli_command *command, int argc, char **argv)
 	struct cli cli = { .arena = arena, .flags = options };
 	struct err err = { 0 }, broken = { 0 };
 	enum code rc, written;
+	const char *advice;
 	int status;
 
 	if (!parse(command, &cli, options, argc, argv, &status))
 		return status;
 	rc = command->run(&cli, options, &err);
 	client_close(cli.client);
+	advice = cli.reach == NULL || flags_are_spires() ? NULL : reach_advice(cli.reach, arena);
 	reach_free(cli.reach);
 	written = flush(&broken);
 	if (rc == CODE_OK && written != CODE_OK)
 		err = broken;
+	if (rc != CODE_OK || written != CODE_OK)
+		fprintf(stderr, "Error: %s\n", err.text);
+	if (rc != CODE_OK && advice != NULL)
+		fprintf(stderr, "%s\n", advice);
+	interrupt_deliver();
 	if (rc == CODE_OK && written == CODE_OK)
 		return 0;
-	fprintf(stderr, "Error: %s\n", err.text);
 	return cli.exit_code != 0 ? cli.exit_code : 1;
 }
 
@@ -84,8 +94,8 @@ enum code cli_set_output(void *field, const char *text, struct arena *arena __at
 		wanted = OUTPUT_PRETTY;
 	if (wanted == OUTPUT_UNSET) {
 		go_quote(&quoted, text);
-		return err_set(err, CODE_INVALID_ARGUMENT, "bad formatter flag: unknown format option: %s",
-			       buf_text(&quoted));
+		return err_set(err, CODE_INVALID_ARGUMENT, "bad formatter flag: unknown format option: %s%s",
+			       buf_text(&quoted), flags_are_spires() ? "" : " (pretty or json)");
 	}
 	if (*output != OUTPUT_UNSET && *output != wanted)
 		return err_set(err, CODE_INVALID_ARGUMENT, "the output format has already been set to \"%s\"",
@@ -110,8 +120,7 @@ static void warn_stale(struct cli *cli)
 	if (age_s == NULL || cli->said_stale)
 		return;
 	cli->said_stale = true;
-	fflush(stdout);
-	fprintf(stderr, "Warning: the server hears no leader: this is what it knew %s seconds ago\n", age_s);
+	terminal_say("Warning: the server hears no leader: this is what it knew %s seconds ago", age_s);
 }
 
 /* It is done, and these members have not said that they have it (V6). */
@@ -122,9 +131,7 @@ static void warn_pending(struct cli *cli)
 	if (names == NULL || (cli->said_pending != NULL && strcmp(cli->said_pending, names) == 0))
 		return;
 	cli->said_pending = arena_strdup(cli->arena, names);
-	fflush(stdout);
-	fprintf(stderr,
-		"Warning: not confirmed by %s: until such a node hears the others again, or gives up its ports, it goes by what it knew before\n",
+	terminal_say("Warning: not confirmed by %s: until such a node hears the others again, or gives up its ports, it goes by what it knew before",
 		printable(names));
 }
 
@@ -135,8 +142,7 @@ static void warn_naming(struct cli *cli)
 
 	if (finding == NULL)
 		return;
-	fflush(stdout);
-	fprintf(stderr, "Warning: naming: %s\n", printable(finding));
+	terminal_say("Warning: naming: %s", printable(finding));
 }
 
 /* It is done, but not as the caller may think. */
@@ -146,8 +152,7 @@ static void warn_other(struct cli *cli)
 
 	if (warning == NULL)
 		return;
-	fflush(stdout);
-	fprintf(stderr, "Warning: %s\n", warning);
+	terminal_say("Warning: %s", warning);
 }
 
 /* One attempt, at the server whose turn it is. */
@@ -194,7 +199,7 @@ static enum code call(struct cli *cli, const struct rpc *rpc, const void *reques
 		client_close(cli->client);
 		cli->client = NULL;
 		if (!told && clock_mono_ms() - begin_ms > SILENCE_MS) { /* who waits wants to know for what */
-			fprintf(stderr, "No server answers yet, trying on (-timeout): %s\n", err->text);
+			terminal_say("No server answers yet, trying on (-timeout): %s", err->text);
 			told = true;
 		}
 	} while (reach_next(reach));
@@ -204,13 +209,21 @@ static enum code call(struct cli *cli, const struct rpc *rpc, const void *reques
 enum code cli_call(struct cli *cli, const struct rpc *rpc, const void *request, void *reply, struct err *err)
 {
 	void *message = NULL;
-	enum code rc = call(cli, rpc, request, &message, err);
+	enum code rc = BUSY(CLI_WAITING, call(cli, rpc, request, &message, err));
 
 	if (rc != CODE_OK)
 		return err_set(err, rc, "rpc error: code = %s desc = %s", code_name((int)rc),
 			       printable(err->text));
 	memcpy(reply, &message, sizeof message);
 	return CODE_OK;
+}
+
+const char *cli_reason(const struct err *err)
+{
+	static const char before[] = " desc = ";
+	const char *at = strstr(err->text, before);
+
+	return at != NULL ? at + strlen(before) : err->text;
 }
 
 bool cli_json(const struct cli *cli)
@@ -350,21 +363,4 @@ const char *cli_quote(struct arena *arena, const char *text)
 const char *cli_plural(size_t n, const char *one, const char *many)
 {
 	return n == 1 ? one : many;
-}
-
-static int progress_width;
-
-void cli_progress(size_t done, size_t total, const char *what)
-{
-	if (isatty(STDERR_FILENO) == 0)
-		return;
-	fflush(stdout);
-	progress_width = fprintf(stderr, "\r%zu of %zu %s", done, total, what) - 1;
-}
-
-void cli_progress_clear(void)
-{
-	if (progress_width > 0)
-		fprintf(stderr, "\r%*s\r", progress_width, "");
-	progress_width = 0;
 }

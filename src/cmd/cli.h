@@ -21,10 +21,18 @@
  */
 
 #define CLI_SOCKET_PATH "/tmp/spire-server/private/api.sock"
+#define CLI_SERVICE_SOCKET "/run/" NAME "/api.sock" /* of deploy/trefoil.service */
+/* CLI_SOCKET_PATH as the default of -socketPath: by its address it is told from the same path that somebody has typed. */
+extern const char cli_default_socket[];
 /* Where SPIRE's own commands look since 1.14, when -socketPath does not say. */
 #define CLI_SOCKET_VARIABLE "SPIRE_SERVER_PRIVATE_SOCKET"
 #define CLI_TEMPLATE_VARIABLE "SPIRE_SERVER_PRIVATE_SOCKET_TEMPLATE"
 #define CLI_SERVERS_VARIABLE "TREFOIL_SERVERS" /* the name is part of the contract (peers.md "Commands") */
+#define CLI_OWN_SOCKET_VARIABLE "TREFOIL_SOCKET"
+#define CLI_SVID_VARIABLE "TREFOIL_SVID"
+#define CLI_KEY_VARIABLE "TREFOIL_KEY"
+#define CLI_BUNDLE_VARIABLE "TREFOIL_BUNDLE"
+#define CLI_WAITING "Waiting for the server"
 #define CLI_TIMEOUT_NS (30 * INT64_C(1000000000))
 
 enum output { OUTPUT_UNSET, OUTPUT_PRETTY, OUTPUT_JSON };
@@ -53,7 +61,7 @@ flag_set_fn cli_set_output;
 		 "-workloadSocket; the next "                                                                          \
 		 "one is tried when one is unavailable. Also " CLI_SERVERS_VARIABLE),                                  \
 		CLI_OURS(options, cli.svid, "svid", FLAG_TYPE_STRING, "", 0,                                           \
-			 "File of an admin's X509-SVID, with its intermediates (PEM)"),                                \
+			 "File of an admin's X509-SVID (PEM), or the folder of `x509 mint -write`. Also " CLI_SVID_VARIABLE), \
 		CLI_OURS(options, cli.key, "key", FLAG_TYPE_STRING, "", 0, "File of its private key (PEM)"),           \
 		CLI_OURS(options, cli.bundle, "bundle", FLAG_TYPE_STRING, "", 0,                                       \
 			 "File of the trust domain's bundle (PEM)"),                                                   \
@@ -63,15 +71,21 @@ flag_set_fn cli_set_output;
 		CLI_OURS(options, cli.timeout_ns, "timeout", FLAG_TYPE_DURATION, NULL, default_timeout_ns,             \
 			 "How long a call may take, over all servers")
 #define CLI_SOCKET_FLAG(options)                                                                                       \
-	FLAG_STRING(options, cli.socket_path, "socketPath", CLI_SOCKET_PATH, "Where the server's API socket is"),      \
+	FLAG_STRING(options, cli.socket_path, "socketPath", cli_default_socket, "Where the server's API socket is"),   \
 		CLI_SERVER_FLAGS(options, CLI_TIMEOUT_NS)
 #define CLI_OUTPUT_FLAG(options)                                                                                       \
 	FLAG_VALUE(options, cli.output, "output", cli_set_output, "How to print the answer: pretty (the default) or json")
+/* Where SPIRE's command has none. */
+#define CLI_OUR_OUTPUT_FLAG(options, field_)                                                                           \
+	{                                                                                                              \
+		.name = "output", .type = FLAG_TYPE_VALUE, .offset = offsetof(options, field_), .set = cli_set_output, \
+		.help = "How to print the answer: pretty (the default) or json", .ours = true                          \
+	}
 #define CLI_FLAGS(options) CLI_SOCKET_FLAG(options), CLI_OUTPUT_FLAG(options)
 /* A command that carries a whole file. */
 #define CLI_LONG_TIMEOUT_NS (600 * INT64_C(1000000000))
 #define CLI_LONG_FLAGS(options)                                                                                        \
-	FLAG_STRING(options, cli.socket_path, "socketPath", CLI_SOCKET_PATH, "Where the server's API socket is"),      \
+	FLAG_STRING(options, cli.socket_path, "socketPath", cli_default_socket, "Where the server's API socket is"),   \
 		CLI_SERVER_FLAGS(options, CLI_LONG_TIMEOUT_NS), CLI_OUTPUT_FLAG(options)
 
 struct client;
@@ -114,6 +128,7 @@ struct rpc {
  * id over all attempts, so it is done once. `reply` points at a pointer to the reply's type; the reply lives in the
  * arena (or in `replies`). The text of a refusal is grpc-go's: `rpc error: code = NotFound desc = agent not found`. */
 enum code cli_call(struct cli *cli, const struct rpc *rpc, const void *request, void *reply, struct err *err);
+const char *cli_reason(const struct err *err); /* of such a refusal: "agent not found" */
 
 bool cli_json(const struct cli *cli);                           /* -output json */
 enum code cli_print_json(const void *message, struct err *err); /* the message, a line on standard output */
@@ -131,11 +146,6 @@ enum code cli_ttl_seconds(int64_t ttl_ns, int32_t *out, struct err *err);
 enum code cli_int32(int64_t value, int32_t *out, struct err *err);
 
 const char *cli_quote(struct arena *arena, const char *text); /* as Go's %q */
-
-/* How far a command is that makes many calls, for whoever sits before it: on standard error, if that is a terminal. Clear it before
- * anything else is printed. */
-void cli_progress(size_t done, size_t total, const char *what);
-void cli_progress_clear(void);
 
 /* "one" for 1, else "many" (after "<n> "): "entry", "entries". */
 const char *cli_plural(size_t n, const char *one, const char *many);

@@ -1,9 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* `cluster ...`: what an operator asks of the cluster and orders it (peers.md "Commands"). The exit code
  * tells a refusal (1: nothing changed) from what may have happened (2). */
+#include "base/clock.h"
 #include "cmd/cluster_print.h"
 #include "cmd/commands.h"
+#include "cmd/interrupt.h"
 #include "cmd/reach.h"
+#include "cmd/terminal.h"
 
 #include "base/gotext.h"
 #include "cluster.pb-c.h"
@@ -12,7 +15,6 @@
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
-#include <time.h>
 
 #define RPC(method, reply_)                                                                                            \
 	{                                                                                                              \
@@ -168,9 +170,9 @@ static enum code end_authority(struct cli *cli, const Pb__StrayAuthority *stray,
 /* Whoever has an SVID of theirs gets another one in between. */
 static enum code end_authorities(struct cli *cli, const Pb__ClusterRemoved *removed, int64_t renew_ns, struct err *err)
 {
-	struct timespec pause = { renew_ns / GO_SECOND, renew_ns % GO_SECOND };
 	unsigned n = 0;
 
+	interrupt_defer();
 	for (size_t i = 0; i < removed->n_authorities; i++) {
 		const Pb__StrayAuthority *stray = removed->authorities[i];
 
@@ -182,8 +184,11 @@ static enum code end_authorities(struct cli *cli, const Pb__ClusterRemoved *remo
 			TRY(end_authority(cli, stray, false, err));
 		n++;
 	}
-	if (n > 0)
-		nanosleep(&pause, NULL);
+	terminal_busy(arena_printf(cli->arena, "Agents have %" PRId64 " s to renew what it has signed", renew_ns / GO_SECOND));
+	interrupt_sleep(n > 0 ? renew_ns / 1000000 : 0);
+	terminal_idle();
+	if (interrupted())
+		return err_set(err, CODE_CANCELLED, "the authorities of %s are tainted, and not revoked yet: the same command goes on", removed->name);
 	for (size_t i = 0; i < removed->n_authorities; i++)
 		if (removed->authorities[i]->upstream_authority_id[0] == '\0')
 			TRY(end_authority(cli, removed->authorities[i], true, err));
@@ -329,17 +334,40 @@ const struct cli_command cmd_cluster_rotate_key = { { "cluster rotate-key", rota
 
 /* --- wait --- */
 
+enum { WAIT_ASK_MS = 2000, WAIT_PAUSE_MS = 100, WAIT_LAST_MS = 1000 };
+
 struct wait_options {
 	struct cli_flags cli;
 	int64_t revision, members;
 	bool all, leader;
 };
 
+/* The server is asked for a moment at a time: each answer says what is missing. One that is not there yet is waited for, too. */
+static enum code wait_until(struct cli *cli, const Pb__ClusterWaitRequest *request, int64_t end_ms, struct err *err)
+{
+	bool moves = request->all && request->revision == 0; /* each call would wait for a later revision */
+	Pb__ClusterWaited *reached;
+	struct reach *reach;
+
+	TRY(cli_reach(cli, &reach, err));
+	for (;;) {
+		int64_t left_ms = end_ms - clock_mono_ms();
+		enum code rc;
+
+		reach_set_timeout(reach, moves || reach_by_tcp(reach) || left_ms < 2 * WAIT_ASK_MS ? left_ms : WAIT_ASK_MS);
+		rc = cli_call(cli, &wait_rpc, request, &reached, err);
+		if ((rc != CODE_UNAVAILABLE && rc != CODE_DEADLINE_EXCEEDED) || clock_mono_ms() + WAIT_LAST_MS >= end_ms)
+			return rc;
+		terminal_progress("Waiting: %s", cli->sent ? cli_reason(err) : "the server's socket does not answer");
+		client_close(TAKE(cli->client));
+		interrupt_sleep(WAIT_PAUSE_MS);
+	}
+}
+
 static enum code run_wait(struct cli *cli, const void *options, struct err *err)
 {
 	const struct wait_options *o = options;
 	Pb__ClusterWaitRequest request = PB__CLUSTER_WAIT_REQUEST__INIT;
-	Pb__ClusterWaited *reached;
 
 	if (o->revision < 0 || o->members < 0 || o->members > UINT16_MAX)
 		return err_set(err, CODE_INVALID_ARGUMENT, "-revision and -members are no negative numbers");
@@ -349,7 +377,10 @@ static enum code run_wait(struct cli *cli, const void *options, struct err *err)
 	request.members = (uint32_t)o->members;
 	request.all = o->all;
 	request.leader = o->leader;
-	return cli_call(cli, &wait_rpc, &request, &reached, err);
+	TRY(BUSY("Waiting", wait_until(cli, &request, clock_mono_ms() + o->cli.timeout_ns / 1000000, err)));
+	if (cli_json(cli))
+		printf("{}\n");
+	return CODE_OK;
 }
 
 static const struct flag wait_flags[] = {
@@ -357,7 +388,7 @@ static const struct flag wait_flags[] = {
 	FLAG_INT(struct wait_options, revision, "revision", 0, "The node holds this revision"),
 	FLAG_BOOL(struct wait_options, all, "all",
 		  "So does every member that can be reached (without -revision: what the node holds now)"),
-	FLAG_INT(struct wait_options, members, "members", 0, "So many members are up"),
+	FLAG_INT(struct wait_options, members, "members", 0, "So many members are up: voters and signers, not who is still joining"),
 	FLAG_BOOL(struct wait_options, leader, "leader", "There is a leader"),
 	FLAG_END,
 };

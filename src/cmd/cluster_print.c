@@ -4,6 +4,7 @@
 #include "base/clock.h"
 #include "base/gotime.h"
 #include "cmd/print.h"
+#include "cmd/terminal.h"
 
 #include <inttypes.h>
 #include <jansson.h>
@@ -11,6 +12,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+enum { WIDE = 124 }; /* the table of members with all its columns */
 enum { LAG_MAX = 1000, DISK_MIN_MB = 1024, CLOCK_MS = 1000, DAY_S = 24 * 3600, OVERDUE = 6, SOON_S = 60 };
 
 static void put_text(json_t *object, const char *key, const char *value)
@@ -80,6 +82,22 @@ static json_t *strays_list(Pb__StrayAuthority *const *strays, size_t n)
 	return list;
 }
 
+static json_t *waiting_list(Pb__WaitingAuthority *const *waiting, size_t n)
+{
+	json_t *list = json_array();
+
+	for (size_t i = 0; i < n; i++) {
+		json_t *object = json_object();
+
+		put_text(object, "node", waiting[i]->node);
+		put_text(object, "kind", waiting[i]->x509 ? "x509" : "jwt");
+		put_text(object, "authority_id", waiting[i]->authority_id);
+		put_time(object, "ripe_at", waiting[i]->ripe_at);
+		json_array_append_new(list, object);
+	}
+	return list;
+}
+
 void cluster_print_removed(FILE *out, const Pb__ClusterRemoved *removed)
 {
 	json_t *object = json_object();
@@ -114,6 +132,8 @@ void cluster_print_json(FILE *out, const Pb__ClusterStatus *status)
 	json_object_set_new(object, "members", members);
 	if (status->differs[0] != '\0')
 		put_text(object, "differs", status->differs);
+	if (status->n_waiting_authorities > 0)
+		json_object_set_new(object, "waiting_authorities", waiting_list(status->waiting_authorities, status->n_waiting_authorities));
 	if (status->n_stray_authorities > 0)
 		json_object_set_new(object, "stray_authorities",
 				    strays_list(status->stray_authorities, status->n_stray_authorities));
@@ -214,10 +234,21 @@ static void warn(FILE *out, const Pb__ClusterStatus *status)
 		cluster_print_stray(out, status->stray_authorities[i]);
 }
 
+/* A person's terminal that is too narrow gets fewer columns; pipes get all. */
+static bool is_narrow(FILE *out)
+{
+	return terminal_width(out) > 0 && terminal_width(out) < WIDE;
+}
+
 static void print_row(FILE *out, const Pb__ClusterMember *member)
 {
 	char contact[32] = "never";
 
+	if (is_narrow(out)) {
+		fprintf(out, "%-16s %-10s %-12s %-22s %6" PRIu64 "  %s\n", printable(member->name), member->role, member->state,
+			printable(member->peer_address), member->lag, printable(member->version));
+		return;
+	}
 	if (member->last_contact_ms >= 0)
 		snprintf(contact, sizeof contact, "%" PRId64 " ms", member->last_contact_ms);
 	fprintf(out, "%-16s %-10s %-12s %-22s %-22s %10" PRIu64 " %6" PRIu64 " %10s  %s\n", printable(member->name), member->role,
@@ -227,6 +258,10 @@ static void print_row(FILE *out, const Pb__ClusterMember *member)
 
 static void print_head(FILE *out)
 {
+	if (is_narrow(out)) {
+		fprintf(out, "%-16s %-10s %-12s %-22s %6s  %s\n", "NAME", "ROLE", "STATE", "PEER ADDRESS", "LAG", "VERSION");
+		return;
+	}
 	fprintf(out, "%-16s %-10s %-12s %-22s %-22s %10s %6s %10s  %s\n", "NAME", "ROLE", "STATE", "PEER ADDRESS",
 		"API ADDRESS", "APPLIED", "LAG", "CONTACT", "VERSION");
 }
@@ -254,6 +289,8 @@ static void print_reattestable(FILE *out, const Pb__ClusterStatus *status)
 
 void cluster_print_pretty(FILE *out, const Pb__ClusterStatus *status)
 {
+	size_t removed = 0;
+
 	fprintf(out, "Cluster          : %s (epoch %" PRIu64 ")\n", printable(status->cluster_id), status->epoch);
 	fprintf(out, "Trust domain     : %s\n", printable(status->trust_domain));
 	fprintf(out, "Node             : %s\n", printable(status->node));
@@ -266,6 +303,11 @@ void cluster_print_pretty(FILE *out, const Pb__ClusterStatus *status)
 	print_reattestable(out, status);
 	print_head(out);
 	for (size_t i = 0; i < status->n_members; i++)
-		print_row(out, status->members[i]);
+		if (is_present(status->members[i]) || terminal_width(out) == 0)
+			print_row(out, status->members[i]);
+		else
+			removed++;
+	if (removed > 0)
+		fprintf(out, "and %zu removed: see -output json\n", removed);
 	warn(out, status);
 }

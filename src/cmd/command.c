@@ -3,8 +3,12 @@
  * are groups. -h, -help and --help count wherever they stand, --version only before the command, and "--" ends both. */
 #include "cmd/command.h"
 
+#include "cmd/guess.h"
+#include "cmd/print.h"
+
 #include <assert.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 enum { EXIT_UNKNOWN = 127 };
@@ -97,7 +101,7 @@ static void read_line(struct line *line, int argc, char **argv)
 	bool found = false;
 
 	for (int i = 1; i < argc && strcmp(argv[i], "--") != 0; i++) {
-		if (is_help(argv[i])) {
+		if (is_help(argv[i]) || (i == 1 && !line->spire && strcmp(argv[i], "help") == 0)) {
 			line->help = true;
 		} else if (!found && is_version(argv[i])) {
 			line->version = true;
@@ -133,6 +137,32 @@ static bool is_leaf(const struct command *command, const char *group, const char
 	return strcmp(command->words + skip, child) == 0;
 }
 
+/* What the groups of the table are about. */
+static const char *subject_of(const char *group)
+{
+	static const char *const subjects[][2] = {
+		{ "agent", "Attested agents: list, ban, evict" },
+		{ "bundle", "Trust bundles: the own one, and those of others" },
+		{ "cluster", "Members: join, remove, leadership, a lost quorum" },
+		{ "debug", "What a server does now" },
+		{ "drill", "Tries a failover or a restore before it is needed" },
+		{ "entry", "Which workload gets which SPIFFE ID" },
+		{ "federation", "Trust domains whose bundles are followed" },
+		{ "jwt", "Mints JWT-SVIDs" },
+		{ "localauthority", "Changes the signing keys by hand" },
+		{ "logger", "The log's level; checks an audit log" },
+		{ "snapshot", "Backup and restore" },
+		{ "token", "Join tokens for agents" },
+		{ "upstreamauthority", "Ends an old authority above this server" },
+		{ "x509", "Mints X509-SVIDs" },
+	};
+
+	for (size_t i = 0; i < sizeof subjects / sizeof subjects[0]; i++)
+		if (strcmp(subjects[i][0], group) == 0)
+			return subjects[i][1];
+	return "";
+}
+
 /* The names in a group, each once, as the table is sorted; what a command does beside its name. */
 static void list_children(const struct line *line, const char *group)
 {
@@ -147,6 +177,8 @@ static void list_children(const struct line *line, const char *group)
 			continue;
 		if (is_leaf(command, group, child))
 			fprintf(stderr, "    %-*s    %s\n", width, child, command->summary);
+		else if (!line->spire && group[0] == '\0')
+			fprintf(stderr, "    %-*s    %s\n", width, child, subject_of(child));
 		else
 			fprintf(stderr, "    %s\n", child);
 		memcpy(last, child, sizeof last);
@@ -161,16 +193,33 @@ static void top_help(const struct line *line)
 	fputc('\n', stderr);
 }
 
-/* The flags of each command that is right in the group, then the list. */
+/* The list; as spire-server behind the flags of each command that is right in the group. */
 static void group_help(const struct line *line, const char *group)
 {
 	char child[64];
 
-	for (const struct command *command = line->commands; command->words != NULL; command++)
+	for (const struct command *command = line->commands; line->spire && command->words != NULL; command++)
 		if (child_of(line, command, group, child) && is_leaf(command, group, child) && command->client != NULL)
 			flags_usage(&command->client->flags, stderr);
 	fprintf(stderr, "This command is accessed by using one of the subcommands below.\n\nSubcommands:\n");
 	list_children(line, group);
+}
+
+/* Behind the list: the word that is not in it. */
+static void name_unknown(const struct line *line)
+{
+	struct guess guess = { .typed = line->argc > 0 ? line->argv[0] : "-" };
+	const char *blank = line->words[0] != '\0' ? " " : "";
+	char child[64];
+
+	if (line->spire || guess.typed[0] == '-')
+		return;
+	fprintf(stderr, "Unknown command: %s%s%s\n", line->words, blank, printable(guess.typed));
+	for (const struct command *command = line->commands; command->words != NULL; command++)
+		if (child_of(line, command, line->words, child))
+			guess_offer(&guess, child);
+	if (guess.best[0] != '\0')
+		fprintf(stderr, "Did you mean `%s %s%s%s`?\n", line->program, line->words, blank, guess.best);
 }
 
 const struct flag_set *command_flags(const struct command *command)
@@ -202,6 +251,8 @@ int command_main(const struct command *commands, int argc, char **argv)
 	line.spire = strcmp(line.program, "spire-server") == 0;
 	if (line.spire)
 		flags_as_spire();
+	if (getenv("COMP_LINE") != NULL && (argc < 2 || strcmp(argv[1], "complete") != 0))
+		return complete_line(commands, getenv("COMP_LINE"), getenv("COMP_POINT"));
 	read_line(&line, argc, argv);
 	if (line.version) {
 		fprintf(stderr, "%s\n", VERSION);
@@ -209,11 +260,13 @@ int command_main(const struct command *commands, int argc, char **argv)
 	}
 	if (line.words[0] == '\0') {
 		top_help(&line);
+		name_unknown(&line);
 		return line.help ? 0 : EXIT_UNKNOWN;
 	}
 	command = find(&line, line.words, false);
 	if (command == NULL) {
 		group_help(&line, line.words);
+		name_unknown(&line);
 		return line.help ? 0 : 1;
 	}
 	if (line.stray_flag)

@@ -31,5 +31,7 @@ const struct flag_set *command_flags(const struct command *command);
 int cmd_manual(const struct command *commands, int argc, char **argv);
 /* `complete -- PROGRAM WORD...`: what the last word may become, one a line, "WORD\tWHAT IT IS"; nothing where a file or a value belongs. Shells ask it. */
 int cmd_complete(const struct command *commands, int argc, char **argv);
+/* The same, the words alone, for bash's `complete -C`, as `spire-server -autocomplete-install` has set it up. `point` may be NULL. */
+int complete_line(const struct command *commands, const char *line, const char *point);
 
 #endif

@@ -2,6 +2,7 @@
 /* What may stand next on a command line. The scripts in deploy/completion hand over the line as far as it is written, and show the answer. */
 #include "cmd/command.h"
 
+#include <stdlib.h>
 #include <string.h>
 
 /* What is on the line before its last word. */
@@ -9,6 +10,8 @@ struct begun {
 	bool spire;               /* it is called as spire-server */
 	char words[128];          /* of the command, or of a group */
 	const struct flag *waits; /* the last word but one is a flag that takes the last one */
+	const char *part;         /* the last word */
+	bool bare;                /* words are offered without what they are */
 	bool flags;               /* there are some: no more words of a command */
 };
 
@@ -64,13 +67,17 @@ static struct begun read_begun(const struct command *commands, int argc, char **
 }
 
 /* If the word begins with the part that is there. */
-static void offer(const char *word, size_t len, const char *what, const char *part)
+static void offer(const struct begun *begun, const char *word, size_t len, const char *what)
 {
-	if (strlen(part) <= len && memcmp(word, part, strlen(part)) == 0)
+	if (strlen(begun->part) > len || memcmp(word, begun->part, strlen(begun->part)) != 0)
+		return;
+	if (begun->bare)
+		printf("%.*s\n", (int)len, word);
+	else
 		printf("%.*s\t%.*s\n", (int)len, word, (int)strcspn(what, "\n"), what);
 }
 
-static void offer_flags(const struct command *command, const char *part)
+static void offer_flags(const struct command *command, const struct begun *begun)
 {
 	const struct flag *sorted[FLAGS_MAX];
 	size_t n = command_flags(command) != NULL ? flags_sorted(command_flags(command), sorted) : 0;
@@ -79,12 +86,12 @@ static void offer_flags(const struct command *command, const char *part)
 		char word[64];
 
 		snprintf(word, sizeof word, "-%s", sorted[i]->name);
-		offer(word, strlen(word), sorted[i]->help, part);
+		offer(begun, word, strlen(word), sorted[i]->help);
 	}
 }
 
 /* The next words of commands, each once, and the flags of the command that is there already. */
-static void offer_next(const struct command *commands, const struct begun *begun, const char *part)
+static void offer_next(const struct command *commands, const struct begun *begun)
 {
 	char last[64] = "";
 
@@ -93,18 +100,48 @@ static void offer_next(const struct command *commands, const struct begun *begun
 		size_t len = rest != NULL ? strcspn(rest, " ") : 0;
 
 		if (rest != NULL && len == 0)
-			offer_flags(command, part);
+			offer_flags(command, begun);
 		else if (rest != NULL && !begun->flags && (strncmp(last, rest, len) != 0 || last[len] != '\0')) {
-			offer(rest, len, rest[len] == '\0' ? command->summary : "", part);
+			offer(begun, rest, len, rest[len] == '\0' ? command->summary : "");
 			snprintf(last, sizeof last, "%.*s", (int)len, rest);
 		}
 	}
 }
 
+static void complete(const struct command *commands, int argc, char **argv, bool bare)
+{
+	struct begun begun = read_begun(commands, argc - 1, argv);
+
+	begun.part = argv[argc - 1];
+	begun.bare = bare;
+	if (begun.spire)
+		flags_as_spire();
+	if (begun.waits == NULL)
+		offer_next(commands, &begun);
+	if (begun.waits != NULL && strcmp(begun.waits->name, "output") == 0) {
+		offer(&begun, "pretty", strlen("pretty"), "for people");
+		offer(&begun, "json", strlen("json"), "for programs");
+	}
+}
+
+int complete_line(const struct command *commands, const char *line, const char *point)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	size_t len = point != NULL ? strnlen(line, strtoul(point, NULL, 10)) : strlen(line);
+	char *text = arena_strndup(arena, line, len), **words = arena_alloc(arena, (len + 1) * sizeof *words), *save = NULL;
+	int n = 0;
+
+	for (char *word = strtok_r(text, " ", &save); word != NULL; word = strtok_r(NULL, " ", &save))
+		words[n++] = word;
+	if (len > 0 && line[len - 1] == ' ')
+		words[n++] = text + len;
+	if (n > 1)
+		complete(commands, n, words, true);
+	return 0;
+}
+
 int cmd_complete(const struct command *commands, int argc, char **argv)
 {
-	struct begun begun;
-
 	if (argc > 0 && strcmp(argv[0], "--") == 0) {
 		argc--;
 		argv++;
@@ -113,14 +150,6 @@ int cmd_complete(const struct command *commands, int argc, char **argv)
 		fprintf(stderr, "Usage of complete: -- PROGRAM WORD...\n");
 		return 1;
 	}
-	begun = read_begun(commands, argc - 1, argv);
-	if (begun.spire)
-		flags_as_spire();
-	if (begun.waits == NULL)
-		offer_next(commands, &begun, argv[argc - 1]);
-	if (begun.waits != NULL && strcmp(begun.waits->name, "output") == 0) {
-		offer("pretty", strlen("pretty"), "for people", argv[argc - 1]);
-		offer("json", strlen("json"), "for programs", argv[argc - 1]);
-	}
+	complete(commands, argc, argv, false);
 	return 0;
 }

@@ -13,7 +13,9 @@
 #include "base/rand.h"
 #include "cmd/cli.h"
 #include "cmd/commands.h"
+#include "cmd/interrupt.h"
 #include "cmd/reach.h"
+#include "cmd/terminal.h"
 
 #include "agent.pb-c.h"
 #include "cluster.pb-c.h"
@@ -123,8 +125,7 @@ static enum code find_targets(struct drill *drill, struct cli *cli, struct err *
 	struct reach *reach;
 
 	TRY(cli_reach(cli, &reach, err));
-	text = arena_strdup(drill->arena,
-			    cli->flags->socket_path[0] != '\0' ? cli->flags->socket_path : CLI_SOCKET_PATH);
+	text = arena_strdup(drill->arena, reach_socket(reach));
 	for (char *path = strtok_r(text, ",", &save); path != NULL; path = strtok_r(NULL, ",", &save)) {
 		drill->socket = drill->socket == NULL ? path : drill->socket;
 		if (reach_by_tcp(reach))
@@ -389,6 +390,9 @@ static enum code do_round(struct drill *drill, struct err *err)
 	struct drill_round *round = &drill->report.rounds[drill->report.n];
 	bool ends = strcmp(drill->options->kind, "transfer") != 0 && !steps_down(drill);
 
+	if (interrupted())
+		return err_set(err, CODE_CANCELLED, "interrupted");
+	terminal_progress("Round %zu of %" PRId64, (size_t)drill->report.n + 1, drill->options->rounds);
 	round->from_ms = drill->report.n > 0 ? round[-1].to_ms : 0;
 	TRY(ends ? end_own(drill, round, err) : move_leadership(drill, round, err));
 	round->to_ms = drill_load_age_ms(drill->load);
@@ -580,6 +584,7 @@ static enum code drill_all(struct drill *drill, struct err *err)
 	struct err why = { 0 };
 
 	TRY(drill_load_start(&load, &drill->load, err));
+	terminal_busy("Warming up");
 	sleep_ms(WARM_UP_MS);
 	while ((int64_t)drill->report.n < drill->options->rounds)
 		if (do_round(drill, &why) != CODE_OK) {
@@ -587,6 +592,7 @@ static enum code drill_all(struct drill *drill, struct err *err)
 			break;
 		}
 	drill_load_stop(drill->load);
+	terminal_idle();
 	drill->report.length_ms = drill_load_age_ms(drill->load);
 	for (size_t i = 0; i < drill->n; i++)
 		drill->report.nodes[i].waits = drill_load_waits(drill->load, (unsigned)i);
@@ -611,6 +617,7 @@ static enum code run_failover(struct cli *cli, const void *options, struct err *
 		rc = check_cluster(&drill, err);
 	if (rc == CODE_OK)
 		rc = check_report(o->report, err);
+	interrupt_defer();
 	if (rc == CODE_OK)
 		rc = join_agents(&drill, err);
 	if (rc == CODE_OK)

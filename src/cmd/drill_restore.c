@@ -8,7 +8,9 @@
 #include "base/clock.h"
 #include "base/log.h"
 #include "client/client.h"
+#include "cmd/interrupt.h"
 #include "cmd/print.h"
+#include "cmd/terminal.h"
 #include "entry.pb-c.h"
 #include "health.pb-c.h"
 #include "raft/offline.h"
@@ -237,7 +239,7 @@ static enum code compare(struct drill *drill, uint64_t entries, struct err *err)
 	enum code rc;
 
 	flags.socket_path = drill->sock;
-	flags.servers = "";
+	flags.servers = flags.instance = "";
 	flags.timeout_ns = CLI_LONG_TIMEOUT_NS;
 	rc = snapshot_fetch(&there, arena_printf(there.arena, "%s/again", drill->dir), &drill->after, err);
 	client_close(there.client);
@@ -285,6 +287,8 @@ static enum code drill_all(struct drill *drill, const char *path, struct err *er
 	uint64_t entries = 0;
 
 	TRY(offline_restore(data, path, NULL, drill->cli->arena, &made, err));
+	if (interrupted())
+		return err_set(err, CODE_CANCELLED, "interrupted");
 	check_ms = clock_mono_ms();
 	TRY(check_state(drill, data, err));
 	TRY(write_conf(drill, err));
@@ -303,9 +307,10 @@ static enum code run_drill(struct cli *cli, const void *options, struct err *err
 
 	log_set_level(LOG_ERROR); /* standard output is the report's */
 	TRY(snapshot_file(cli, &path, err));
-	TRY(snapshot_verify(path, NULL, cli->arena, &drill.before, err));
+	TRY(snapshot_check(cli, path, &drill.before, err));
+	interrupt_defer();
 	TRY(make_scratch(&drill, ((const struct drill_options *)options)->scratch, err));
-	rc = drill_all(&drill, path, err);
+	rc = BUSY("Restoring on the side", drill_all(&drill, path, err));
 	stop(&drill);
 	remove_tree(drill.dir, 3);
 	if (rc == CODE_OK)

@@ -7,6 +7,7 @@
 #include "cmd/entry_notes.h"
 #include "cmd/print.h"
 #include "cmd/print_json.h"
+#include "cmd/terminal.h"
 
 #include "entry.pb-c.h"
 
@@ -206,12 +207,13 @@ static enum code call_part(struct writing *w, const struct rpc *rpc, const struc
 	bool alone = w->total == part->n;
 	enum code rc;
 
+	terminal_busy(CLI_WAITING);
 	if (!alone)
-		cli_progress(part->before, w->total, "entries");
+		terminal_progress("%zu of %zu entries", part->before, w->total);
 	w->cli->replies = part->arena;
 	rc = cli_call(w->cli, rpc, request, reply, err);
 	w->cli->replies = NULL;
-	cli_progress_clear();
+	terminal_idle();
 	if (rc == CODE_OK || alone)
 		return rc;
 	return err_set(
@@ -253,6 +255,8 @@ static void show_written(struct writing *w, const Pb__Status *status, const Pb__
 	print_failure(status, ":", "Failed to %s the following entry", w->verb);
 	if (entry != NULL)
 		print_entry(stderr, entry);
+	if (!flags_are_spires() && status->code == CODE_INTERNAL && entry != NULL && entry->n_federates_with > 0)
+		terminal_say("The bundles that an entry federates with come first: `" NAME " bundle set` or `" NAME " federation create`");
 }
 
 static enum code create_part(void *ctx, const struct entry_part *part, struct err *err)

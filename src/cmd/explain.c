@@ -9,6 +9,7 @@
 #include "cmd/commands.h"
 #include "cmd/convert.h"
 #include "cmd/print.h"
+#include "cmd/terminal.h"
 
 #include "agent.pb-c.h"
 #include "bundle.pb-c.h"
@@ -26,6 +27,7 @@ static const struct rpc entries_rpc = { SPIRE "entry.v1.Entry/ListEntries", &pb_
 			agents_rpc = { SPIRE "agent.v1.Agent/ListAgents", &pb__list_agents_response__descriptor },
 			agent_rpc = { SPIRE "agent.v1.Agent/GetAgent", &pb__agent__descriptor },
 			bundle_rpc = { SPIRE "bundle.v1.Bundle/GetFederatedBundle", &pb__bundle__descriptor },
+			own_bundle_rpc = { SPIRE "bundle.v1.Bundle/GetBundle", &pb__bundle__descriptor },
 			federation_rpc = { "/" NAME ".cluster.v1.Cluster/Federation",
 					   &pb__cluster_federation__descriptor },
 			status_rpc = { "/" NAME ".cluster.v1.Cluster/Status", &pb__cluster_status__descriptor },
@@ -50,6 +52,7 @@ struct step {
 struct chain {
 	struct cli *cli;
 	const struct explain_options *options;
+	const char *td;            /* the server's */
 	const Pb__SPIFFEID *agent; /* the one that is asked about; NULL: any will do */
 	Pb__Selector **selectors;  /* of the workload */
 	size_t n_selectors;
@@ -87,6 +90,12 @@ static bool is_agent(const Pb__SPIFFEID *id)
 	return strncmp(id->path, "/spire/agent/", 13) == 0;
 }
 
+static bool may_have_entries(const struct chain *chain, const Pb__SPIFFEID *id)
+{
+	return strcmp(id->trust_domain, chain->td) == 0 && id->path[0] != '\0' && strcmp(id->path, "/spire") != 0 &&
+	       strncmp(id->path, "/spire/", 7) != 0;
+}
+
 static const char *selectors_text(const struct chain *chain, Pb__Selector *const *selectors, size_t n)
 {
 	OWN_BUF text = { 0 };
@@ -122,8 +131,12 @@ static enum code find_entries(const struct chain *chain, const Pb__SPIFFEID *id,
 {
 	Pb__ListEntriesRequest request = PB__LIST_ENTRIES_REQUEST__INIT;
 	Pb__ListEntriesRequest__Filter filter = PB__LIST_ENTRIES_REQUEST__FILTER__INIT;
+	static Pb__ListEntriesResponse none = PB__LIST_ENTRIES_RESPONSE__INIT;
 	Pb__SPIFFEID by = *id;
 
+	*out = &none;
+	if (!may_have_entries(chain, id)) /* the server refuses to look */
+		return CODE_OK;
 	filter.by_spiffe_id = &by;
 	request.filter = &filter;
 	request.page_size = PAGE;
@@ -181,6 +194,30 @@ static void check_agent(struct chain *chain, const Pb__Agent *agent)
 		    go_time_utc(agent->x509svid_expires_at, time));
 }
 
+static void miss_agent(struct chain *chain, const Pb__SPIFFEID *agent)
+{
+	static const char by_token[] = "/spire/agent/join_token/";
+
+	if (strncmp(agent->path, by_token, strlen(by_token)) == 0)
+		SAY(chain, LINK_BROKEN,
+		    "agent %s is not attested: start it by `spire-agent run -joinToken %s`. If that token is used up, too old or another server's, `" NAME " token generate -spiffeID ID` makes a new one, and ID is the parent for its workloads",
+		    id_text(chain, agent), agent->path + strlen(by_token));
+	else
+		SAY(chain, LINK_BROKEN, "agent %s is not attested: its log says why, and `" NAME " agent list` who is", id_text(chain, agent));
+}
+
+/* Banned agents and those that are gone count only where there is no other. */
+static void drop_absent(Pb__ListAgentsResponse *matching)
+{
+	size_t n = 0;
+
+	for (size_t i = 0; i < matching->n_agents; i++)
+		if (!matching->agents[i]->banned && matching->agents[i]->x509svid_expires_at > clock_wall_s())
+			matching->agents[n++] = matching->agents[i];
+	if (matching->n_agents > 0 && (n > 0 || matching->next_page_token[0] == '\0'))
+		matching->n_agents = n > 0 ? n : 1;
+}
+
 /* An entry below the server itself stands for all nodes with its selectors. */
 static enum code climb_to_nodes(struct chain *chain, const Pb__Entry *alias, struct err *err)
 {
@@ -196,7 +233,7 @@ static enum code climb_to_nodes(struct chain *chain, const Pb__Entry *alias, str
 
 		TRY(find_agent(chain, chain->agent, &agent, err));
 		if (agent == NULL) {
-			SAY(chain, LINK_BROKEN, "agent %s is not attested", id_text(chain, chain->agent));
+			miss_agent(chain, chain->agent);
 			return CODE_OK;
 		}
 		missing = lacking(chain, alias->selectors, alias->n_selectors, agent->selectors, agent->n_selectors);
@@ -208,8 +245,9 @@ static enum code climb_to_nodes(struct chain *chain, const Pb__Entry *alias, str
 		return CODE_OK;
 	}
 	TRY(find_matching(chain, alias, &matching, err));
+	drop_absent(matching);
 	if (matching->n_agents == 0)
-		SAY(chain, LINK_BROKEN, "no agent has the selectors %s", wanted);
+		SAY(chain, LINK_BROKEN, "no agent has the selectors %s; `" NAME " agent show -spiffeID ID` has those of one", wanted);
 	else if (matching->n_agents == 1)
 		check_agent(chain, matching->agents[0]);
 	else {
@@ -235,8 +273,8 @@ static enum code climb(struct chain *chain, const Pb__SPIFFEID *parent, int dept
 		check_agent(chain, agent);
 		return CODE_OK;
 	}
-	if (is_agent(parent)) { /* no entry can have such an id, and the server refuses to look for one */
-		SAY(chain, LINK_BROKEN, "agent %s is not attested", id);
+	if (is_agent(parent)) {
+		miss_agent(chain, parent);
 		return CODE_OK;
 	}
 	TRY(find_entries(chain, parent, &above, err));
@@ -244,7 +282,7 @@ static enum code climb(struct chain *chain, const Pb__SPIFFEID *parent, int dept
 		SAY(chain, LINK_BROKEN,
 		    depth == PARENTS_MAX ? "the way up from %s has no end: more than 16 parents"
 					 : "nobody has the id %s: no agent, and no entry. Give it to nodes by `" NAME
-					 " entry create -node -spiffeID ID -selector ...`, or take an agent's own id for the parent",
+					 " entry create -node -spiffeID ID -selector ...`, to one by `" NAME " token generate -spiffeID ID`, or take an agent's own id for the parent",
 		    id);
 		return CODE_OK;
 	}
@@ -353,7 +391,7 @@ static enum code look_at_federation(struct chain *chain, const Pb__Entry *entry,
 		rc = cli_call(chain->cli, &bundle_rpc, &request, &bundle, err);
 		if (rc == CODE_NOT_FOUND)
 			SAY(chain, LINK_NOTE,
-			    "the bundle of %s is not here: the workload cannot verify that trust domain", td);
+			    "the bundle of %s is not here: the workload cannot verify that trust domain. `" NAME " bundle set` or `" NAME " federation create` brings it", td);
 		else if (rc != CODE_OK)
 			return rc;
 		else if (bundle->n_x509_authorities == 0)
@@ -367,17 +405,21 @@ static enum code look_at_federation(struct chain *chain, const Pb__Entry *entry,
 }
 
 /* Whether this server signs; one without other members has no reason not to, one that is not ours does not say. */
-static enum code look_at_signer(struct chain *chain, struct err *err)
+static enum code look_at_signer(struct chain *chain, const Pb__Entry *entry, struct err *err)
 {
 	Pb__ClusterStatusRequest request = PB__CLUSTER_STATUS_REQUEST__INIT;
 	Pb__ClusterStatus *status;
-	enum code rc = cli_call(chain->cli, &status_rpc, &request, &status, err);
+	enum code rc;
 
+	request.path = entry->spiffe_id->path;
+	rc = cli_call(chain->cli, &status_rpc, &request, &status, err);
 	if (rc == CODE_UNIMPLEMENTED || rc == CODE_FAILED_PRECONDITION)
 		return CODE_OK;
 	if (rc != CODE_OK)
 		return rc;
-	if (status->quorum)
+	if (status->path_closed)
+		SAY(chain, LINK_BROKEN, "this server (%s) hears no leader, and fail_closed names this path; `" NAME " status` says who is away", status->node);
+	else if (status->quorum)
 		SAY(chain, LINK_OK, "this server (%s) has a leader, and signs", status->node);
 	else if (status->signing_budget_s > 0)
 		SAY(chain, LINK_NOTE, "this server (%s) hears no leader: it signs for another %" PRId64 " s",
@@ -412,7 +454,9 @@ static enum code follow(struct chain *chain, const Pb__Entry *entry, struct err 
 	SAY(chain, LINK_OK, "entry %s is for workloads with the selectors %s, and has the parent %s", entry->id, wanted,
 	    id_text(chain, entry->parent_id));
 	if (entry->expires_at != 0 && entry->expires_at <= clock_wall_s()) {
-		SAY(chain, LINK_BROKEN, "the entry has expired at %s", go_time_utc(entry->expires_at, time));
+		SAY(chain, LINK_BROKEN,
+		    "the entry has expired at %s: agents get SVIDs for it only until it is pruned, within minutes. `" NAME " entry update -entryID %s -entryExpiry 0`, with all its other flags, keeps it",
+		    go_time_utc(entry->expires_at, time), entry->id);
 		return CODE_OK;
 	}
 	if (strcmp(entry->parent_id->path, "/spire/server") == 0)
@@ -423,14 +467,17 @@ static enum code follow(struct chain *chain, const Pb__Entry *entry, struct err 
 		return CODE_OK;
 	missing = lacking(chain, entry->selectors, entry->n_selectors, chain->selectors, chain->n_selectors);
 	if (chain->n_selectors > 0 && missing != NULL) {
-		SAY(chain, LINK_BROKEN, "the workload lacks the selectors %s", missing);
+		SAY(chain, LINK_BROKEN, "the agent gets the entry, but the workload lacks the selectors %s: it has %s. `" NAME " entry update -entryID %s` changes the entry's",
+		    missing, selectors_text(chain, chain->selectors, chain->n_selectors), entry->id);
 		return CODE_OK;
 	}
 	if (chain->n_selectors > 0)
 		SAY(chain, LINK_OK, "the workload has the selectors");
+	if (entry->store_svid)
+		SAY(chain, LINK_NOTE, "the entry has -storeSVID: the agent hands it to an SVIDStore, and to no workload");
 	TRY(look_at_federation(chain, entry, err));
 	look_at_plugins(chain);
-	return look_at_signer(chain, err);
+	return look_at_signer(chain, entry, err);
 }
 
 /* --- printing --- */
@@ -545,6 +592,31 @@ static enum code read_options(struct chain *chain, Pb__SPIFFEID **id, struct err
 	return convert_selectors(&o->selectors, arena, &chain->selectors, &chain->n_selectors, err);
 }
 
+static enum code learn_td(struct chain *chain, struct err *err)
+{
+	Pb__GetBundleRequest request = PB__GET_BUNDLE_REQUEST__INIT;
+	Pb__Bundle *bundle;
+
+	TRY(cli_call(chain->cli, &own_bundle_rpc, &request, &bundle, err));
+	chain->td = bundle->trust_domain;
+	return CODE_OK;
+}
+
+/* A chain of one link: an agent has its own id by attestation; any other needs an entry. */
+static enum code follow_without_entry(struct chain *chain, const Pb__SPIFFEID *id, struct err *err)
+{
+	if (strcmp(id->trust_domain, chain->td) != 0)
+		SAY(chain, LINK_BROKEN, "this server's trust domain is %s: ask one of %s", chain->td, id->trust_domain);
+	else if (is_agent(id))
+		return climb(chain, id, 0, err);
+	else if (!may_have_entries(chain, id))
+		SAY(chain, LINK_BROKEN, "a workload's SPIFFE ID has a path, and not one below /spire");
+	else
+		SAY(chain, LINK_BROKEN, "no entry has this SPIFFE ID; `" NAME " entry create -spiffeID %s -parentID ID -selector TYPE:VALUE` makes one",
+		    id_text(chain, id));
+	return CODE_OK;
+}
+
 static enum code run_explain(struct cli *cli, const void *options, struct err *err)
 {
 	struct chain chain = { .cli = cli, .options = options };
@@ -555,7 +627,14 @@ static enum code run_explain(struct cli *cli, const void *options, struct err *e
 	bool issued = false;
 
 	TRY(read_options(&chain, &id, err));
+	TRY(learn_td(&chain, err));
 	TRY(find_entries(&chain, id, &found, err));
+	if (found->n_entries == 0) {
+		TRY(follow_without_entry(&chain, id, err));
+		issued = !is_broken(&chain);
+		if (issued && !cli_json(cli))
+			print_pretty(&chain);
+	}
 	for (size_t i = 0; i < found->n_entries; i++) {
 		TRY(follow(&chain, found->entries[i], err));
 		issued = issued || !is_broken(&chain);
@@ -573,11 +652,11 @@ static enum code run_explain(struct cli *cli, const void *options, struct err *e
 		printf("%s is issued\n", id_text(&chain, id));
 	if (!cli_json(cli))
 		print_pods(cli, pods);
+	if (issued && found->n_entries > 0 && chain.n_selectors == 0 && !cli_json(cli))
+		terminal_say("Only to workloads with all selectors of the entry. To check one, add -selector for each of its own:\nthe agent logs them in its line `No identity issued`.");
 	if (issued)
 		return CODE_OK;
-	return err_set(err, CODE_NOT_FOUND, "%s is not issued: %s", id_text(&chain, id),
-		       found->n_entries == 0 ? "no entry has this SPIFFE ID"
-					     : printable(chain.steps[chain.n - 1].text));
+	return err_set(err, CODE_NOT_FOUND, "%s is not issued: %s", id_text(&chain, id), printable(chain.steps[chain.n - 1].text));
 }
 
 static const struct flag explain_flags[] = {

@@ -4,6 +4,7 @@
 #include "cmd/flags.h"
 
 #include "base/gotext.h"
+#include "cmd/guess.h"
 
 #include <assert.h>
 #include <stdlib.h>
@@ -280,6 +281,23 @@ void flags_usage(const struct flag_set *set, FILE *out)
 	fputs(buf_text(&text), out);
 }
 
+void flags_suggest(const struct flag_set *set, int argc, char **argv)
+{
+	for (int i = 0; i < argc && !as_spire; i++) {
+		const char *name = argv[i] + strspn(argv[i], "-");
+		char typed[GUESS_MAX];
+		struct guess guess = { .typed = typed };
+
+		snprintf(typed, sizeof typed, "%.*s", (int)strcspn(name, "="), name);
+		if (name == argv[i] || find(set, typed, strlen(typed)) != NULL)
+			continue;
+		for (const struct flag *flag = set->flags; flag->type != FLAG_TYPE_END; flag++)
+			guess_offer(&guess, flag->name);
+		if (guess.best[0] != '\0')
+			fprintf(stderr, "Did you mean -%s?\n", guess.best);
+	}
+}
+
 bool flags_parse(const struct flag_set *set, void *options, struct arena *arena, int argc, char **argv,
 		 struct flag_rest *rest, int *status)
 {
@@ -291,8 +309,9 @@ bool flags_parse(const struct flag_set *set, void *options, struct arena *arena,
 	if (rc != CODE_CANCELLED)
 		fprintf(stderr, "%s\n", err.text);
 	flags_usage(set, stderr);
-	if (rc == CODE_CANCELLED)
+	if (rc == CODE_CANCELLED || !as_spire) /* the flags have pushed a mistake off the screen */
 		fprintf(stderr, "%s\n", err.text);
+	flags_suggest(set, argc, argv);
 	*status = rc == CODE_CANCELLED ? 0 : 1;
 	return false;
 }

@@ -117,6 +117,9 @@ size_t flags_sorted(const struct flag_set *set, const struct flag *out[FLAGS_MAX
 const char *flag_type_word(enum flag_type type);
 void flag_put_default(struct buf *out, const struct flag *flag);
 
+/* "Did you mean" on standard error, for flags that the set lacks. Not as spire-server. */
+void flags_suggest(const struct flag_set *set, int argc, char **argv);
+
 /* flags_read as every spire-server command answers for it on standard error: after a mistake its text and usage, after
  * -h usage and "flag: help requested". True: go on. False: end with *status (1 after a mistake, 0 after -h). */
 bool flags_parse(const struct flag_set *set, void *options, struct arena *arena, int argc, char **argv,

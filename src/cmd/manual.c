@@ -25,9 +25,10 @@ static const char about_commands[] =
 
 static const char about_environment[] =
 	".SH ENVIRONMENT\n"
-	".TP\n.B " CLI_SOCKET_VARIABLE "\nWhere the socket is when \\-socketPath does not say.\n"
+	".TP\n.B " CLI_OWN_SOCKET_VARIABLE ", " CLI_SOCKET_VARIABLE "\nWhere the socket is when \\-socketPath does not say. Without them: SPIRE's usual place, then the service's.\n"
 	".TP\n.B " CLI_TEMPLATE_VARIABLE "\nThe same for several servers: \\-instance stands for the %i in it.\n"
 	".TP\n.B " CLI_SERVERS_VARIABLE "\nWhat \\-server says.\n"
+	".TP\n.B " CLI_SVID_VARIABLE ", " CLI_KEY_VARIABLE ", " CLI_BUNDLE_VARIABLE "\nWhat \\-svid, \\-key and \\-bundle say. The first one is enough if it is the folder of x509 mint \\-write.\n"
 	".SH FILES\n"
 	".TP\n.I /etc/trefoil/server.conf\nThe configuration of the service.\n"
 	".TP\n.I /run/trefoil/api.sock\nThe socket of the API as that file has it. Who may open it is an administrator.\n"

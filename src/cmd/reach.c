@@ -10,13 +10,16 @@
 #include "federation/pem.h"
 #include "wire/metadata.h"
 
+#include <errno.h>
 #include <openssl/err.h>
 #include <openssl/pem.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <time.h>
+#include <unistd.h>
 
 OWNABLE(BIO, BIO_free_all)
 
@@ -27,6 +30,8 @@ struct reach {
 	EVP_PKEY *key;
 	struct own_svid *svid; /* of an agent; NULL: from files */
 	const char *servers[SERVERS_MAX]; /* none: the socket */
+	const char *socket;
+	bool searched, failed; /* nobody has named the socket; the last try to connect to it has failed */
 	size_t n, at;
 	unsigned asked; /* in this call */
 	int64_t timeout_ms, end_ms, pause_ms;
@@ -108,34 +113,52 @@ static enum code fetch_identity(struct reach *reach, const struct cli_flags *fla
 	return CODE_OK;
 }
 
-/* The servers are those of the trust domain of the SVID. */
-static enum code read_identity(struct reach *reach, const struct cli_flags *flags, struct arena *arena, struct err *err)
-{
-	struct client_options *options = &reach->options;
-	struct x509_facts facts;
-	struct spiffe_id id;
-
-	if (flags->workload_socket[0] != '\0')
-		return fetch_identity(reach, flags, arena, err);
-	if (flags->svid[0] == '\0' || flags->key[0] == '\0' || flags->bundle[0] == '\0')
-		return err_set(err, CODE_INVALID_ARGUMENT,
-			       "-server needs -svid, -key and -bundle, files of an admin's X509-SVID, or -workloadSocket of an agent that gives it");
-	TRY(read_certs("svid", flags->svid, arena, &options->chain, &options->n_chain, err));
-	TRY(read_certs("bundle", flags->bundle, arena, &options->roots, &options->n_roots, err));
-	TRY(read_key(flags->key, arena, &reach->key, err));
-	options->key = reach->key;
-	TRY(x509_read(options->chain[0], arena, &facts, err));
-	if (facts.n_uris != 1 || id_parse(facts.uri, arena, &id, err) != CODE_OK)
-		return err_set(err, CODE_INVALID_ARGUMENT, "-svid %s: not an X509-SVID", flags->svid);
-	options->server_id = id_of_server(id.td, arena);
-	return CODE_OK;
-}
-
 static const char *variable(const char *name)
 {
 	const char *text = getenv(name);
 
 	return text == NULL ? "" : text;
+}
+
+/* A flag, then its variable, then the file of that name in a folder that stands for the SVID. */
+static struct cli_flags find_identity(struct cli_flags flags, struct arena *arena)
+{
+	struct stat st;
+
+	flags.svid = flags.svid[0] != '\0' ? flags.svid : variable(CLI_SVID_VARIABLE);
+	flags.key = flags.key[0] != '\0' ? flags.key : variable(CLI_KEY_VARIABLE);
+	flags.bundle = flags.bundle[0] != '\0' ? flags.bundle : variable(CLI_BUNDLE_VARIABLE);
+	if (stat(flags.svid, &st) != 0 || !S_ISDIR(st.st_mode))
+		return flags;
+	flags.key = flags.key[0] != '\0' ? flags.key : cli_join_path(arena, flags.svid, "key.pem");
+	flags.bundle = flags.bundle[0] != '\0' ? flags.bundle : cli_join_path(arena, flags.svid, "bundle.pem");
+	flags.svid = cli_join_path(arena, flags.svid, "svid.pem");
+	return flags;
+}
+
+/* The servers are those of the trust domain of the SVID. */
+static enum code read_identity(struct reach *reach, const struct cli_flags *flags, struct arena *arena, struct err *err)
+{
+	struct client_options *options = &reach->options;
+	const struct cli_flags files = find_identity(*flags, arena);
+	struct x509_facts facts;
+	struct spiffe_id id;
+
+	if (flags->workload_socket[0] != '\0')
+		return fetch_identity(reach, flags, arena, err);
+	if (files.svid[0] == '\0' || files.key[0] == '\0' || files.bundle[0] == '\0')
+		return err_set(err, CODE_INVALID_ARGUMENT,
+			       "-server needs -svid, -key and -bundle, files of an admin's X509-SVID, or -workloadSocket of an agent that gives it"
+			       "\nOr -svid or " CLI_SVID_VARIABLE " (now '%s') names the folder of `" NAME " x509 mint -write`", files.svid);
+	TRY(read_certs("svid", files.svid, arena, &options->chain, &options->n_chain, err));
+	TRY(read_certs("bundle", files.bundle, arena, &options->roots, &options->n_roots, err));
+	TRY(read_key(files.key, arena, &reach->key, err));
+	options->key = reach->key;
+	TRY(x509_read(options->chain[0], arena, &facts, err));
+	if (facts.n_uris != 1 || id_parse(facts.uri, arena, &id, err) != CODE_OK)
+		return err_set(err, CODE_INVALID_ARGUMENT, "-svid %s: not an X509-SVID", files.svid);
+	options->server_id = id_of_server(id.td, arena);
+	return CODE_OK;
 }
 
 static bool names_a_socket(const struct cli_flags *flags)
@@ -151,12 +174,34 @@ static const char *server_list(const struct cli_flags *flags)
 	return names_a_socket(flags) || flags->instance[0] != '\0' ? "" : variable(CLI_SERVERS_VARIABLE);
 }
 
-/* spire-operation.md 2.1. */
-static enum code choose_socket(const struct cli_flags *flags, struct arena *arena, const char **out, struct err *err)
+static bool answers(const char *path)
 {
+	const struct client_options options = { .unix_path = path, .connect_timeout_ms = ATTEMPT_MIN_MS };
+	OWN_STRUCT(client) client = NULL;
+	struct err ignored;
+
+	return client_open(&options, &client, &ignored) == CODE_OK;
+}
+
+/* SPIRE's place comes first: scripts that name none have always meant it. */
+static const char *usual_socket(void)
+{
+	if (access(CLI_SERVICE_SOCKET, F_OK) != 0 && errno != EACCES)
+		return CLI_SOCKET_PATH;
+	if (!answers(CLI_SOCKET_PATH))
+		return CLI_SERVICE_SOCKET;
+	if (!flags_are_spires())
+		fprintf(stderr, "Warning: the server at " CLI_SOCKET_PATH " is asked, not that at " CLI_SERVICE_SOCKET ": choose by " CLI_OWN_SOCKET_VARIABLE "\n");
+	return CLI_SOCKET_PATH;
+}
+
+/* spire-operation.md 2.1. "": nobody names one. */
+static enum code named_socket(const struct cli_flags *flags, struct arena *arena, const char **out, struct err *err)
+{
+	bool typed = flags->socket_path != cli_default_socket && flags->socket_path[0] != '\0';
 	const char *template = variable(CLI_TEMPLATE_VARIABLE), *place;
 
-	*out = names_a_socket(flags) ? flags->socket_path : variable(CLI_SOCKET_VARIABLE);
+	*out = typed ? flags->socket_path : variable(CLI_OWN_SOCKET_VARIABLE);
 	if (!names_a_socket(flags) && flags->instance[0] != '\0') {
 		if (template[0] == '\0')
 			return err_set(err, CODE_INVALID_ARGUMENT, "you must define " CLI_TEMPLATE_VARIABLE " to use the instance flag");
@@ -166,7 +211,7 @@ static enum code choose_socket(const struct cli_flags *flags, struct arena *aren
 		*out = arena_printf(arena, "%.*s%s%s", (int)(place - template), template, flags->instance, place + 2);
 	}
 	if ((*out)[0] == '\0')
-		*out = CLI_SOCKET_PATH;
+		*out = variable(CLI_SOCKET_VARIABLE);
 	return CODE_OK;
 }
 
@@ -180,9 +225,14 @@ enum code reach_new(const struct cli_flags *flags, struct arena *arena, struct r
 		return err_set(err, CODE_INVALID_ARGUMENT, "-timeout must be longer than nothing");
 	snprintf(reach->request_keep, sizeof reach->request_keep, "%" PRId64, (reach->timeout_ms + 999) / 1000);
 	TRY(split(server_list(flags), arena, reach, err));
+	TRY(named_socket(flags, arena, &reach->socket, err));
+	reach->searched = reach->socket[0] == '\0';
+	if (reach->searched)
+		reach->socket = usual_socket();
 	if (reach->n > 0)
 		return read_identity(reach, flags, arena, err);
-	return choose_socket(flags, arena, &reach->options.unix_path, err);
+	reach->options.unix_path = reach->socket;
+	return CODE_OK;
 }
 
 void reach_free(struct reach *reach)
@@ -208,13 +258,40 @@ const struct client_options *reach_options(const struct reach *reach)
 	return &reach->options;
 }
 
+const char *reach_socket(const struct reach *reach)
+{
+	return reach->socket;
+}
+
+const char *reach_advice(const struct reach *reach, struct arena *arena)
+{
+	if (!reach->failed)
+		return NULL;
+	if (access(reach->socket, W_OK) != 0 && errno == EACCES)
+		return arena_printf(arena, "This user may not open %s: be root, or in the server's group", reach->socket);
+	if (!reach->searched)
+		return NULL;
+	return "No server answers at " CLI_SOCKET_PATH " or " CLI_SERVICE_SOCKET ".\nStart it, or say where it is: -socketPath or " CLI_OWN_SOCKET_VARIABLE ", -server or " CLI_SERVERS_VARIABLE;
+}
+
+void reach_set_timeout(struct reach *reach, int64_t ms)
+{
+	reach->timeout_ms = ms;
+}
+
 enum code reach_open(struct reach *reach, int64_t wait_ms, struct client **out, struct err *err)
 {
+	enum code rc;
+
 	if (reach->n > 0) {
 		reach->options.tcp = reach->servers[reach->at];
 		reach->options.connect_timeout_ms = wait_ms < CONNECT_MS ? wait_ms : CONNECT_MS;
+	} else if (reach->searched && reach->failed) { /* it may have been started since */
+		reach->options.unix_path = reach->socket = usual_socket();
 	}
-	return client_open(&reach->options, out, err);
+	rc = client_open(&reach->options, out, err);
+	reach->failed = reach->n == 0 && rc != CODE_OK;
+	return rc;
 }
 
 /* --- a call --- */

@@ -4,6 +4,7 @@
 
 #include "base/log.h"
 #include "cmd/print.h"
+#include "cmd/terminal.h"
 #include "raft/offline.h"
 
 #include <inttypes.h>
@@ -100,18 +101,12 @@ static enum code dry_run(struct cli *cli, const struct recover_options *o, struc
 
 static enum code ask(const struct offline_about *about, struct err *err)
 {
-	char answer[16] = "";
-
 	if (!isatty(STDIN_FILENO))
 		return err_set(err, CODE_FAILED_PRECONDITION,
 			       "this cannot be taken back, and nobody is there to be asked: say -yes");
 	print_about(about);
 	print_outlook(about, 1);
-	printf("\nThe other members must never run again with their present data. Type yes to go on: ");
-	fflush(stdout);
-	if (fgets(answer, sizeof answer, stdin) == NULL || strcmp(answer, "yes\n") != 0)
-		return err_set(err, CODE_CANCELLED, "nothing was changed");
-	return CODE_OK;
+	return terminal_confirm(stdout, "The other members must never run again with their present data.", err);
 }
 
 static void print_recovered(const struct cli *cli, const struct offline_about *before,
@@ -157,7 +152,7 @@ static enum code run_recover(struct cli *cli, const void *options, struct err *e
 	TRY(offline_look(o->data_dirs.items[0], cli->arena, &about, err));
 	if (!o->yes && !about.alone)
 		TRY(ask(&about, err));
-	TRY(offline_recover(about.data_dir, cli->arena, &report, &epoch, &revision, err));
+	TRY(BUSY("Recovering", offline_recover(about.data_dir, cli->arena, &report, &epoch, &revision, err)));
 	print_recovered(cli, &about, &report, epoch, revision);
 	return CODE_OK;
 }

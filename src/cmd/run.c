@@ -29,6 +29,7 @@
 #include "net/tls.h"
 #include "node/availability.h"
 #include "node/prune.h"
+#include "node/supervisor.h"
 #include "pod/pod.h"
 #include "raft/node.h"
 #include "registrar/registrar.h"
@@ -385,6 +386,7 @@ static enum code serve_until_stopped(struct run *run)
 		availability_run(server->availability, run->loop, sign_is_ready, set_port, run);
 		replay_run(server, run->loop);
 	}
+	supervisor_run(server, run->loop);
 	task_wait(&run->stop, INT64_MAX);
 	leave(run);
 	return CODE_OK;
@@ -449,6 +451,7 @@ static int finish(struct run *run, enum code rc)
 		log_info("Server stopped gracefully");
 		return 0;
 	}
+	supervisor_failed(run->err.text);
 	log_error("Fatal run error", KV("error", run->err.text));
 	log_error("Server crashed", KV("error", run->err.text));
 	return 1;
@@ -513,10 +516,13 @@ int cmd_run(int argc, char **argv)
 		fprintf(stderr, "%s\n", run->err.text);
 		flags_usage(&run_flags, stderr);
 		fprintf(stderr, "%s\n", run->err.text);
+		flags_suggest(&run_flags, argc, argv);
 		return 1;
 	}
 	run->options.config.joins = run->options.join[0] != '\0' || getenv(JOIN_TOKEN_VARIABLE) != NULL;
+	supervisor_open();
 	if (load(run, &run->options.config) != CODE_OK) {
+		supervisor_failed(run->err.text);
 		fprintf(stderr, "%s\n", run->err.text);
 		return 1;
 	}

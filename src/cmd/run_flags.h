@@ -26,7 +26,7 @@
 			  "Replace $NAME in the configuration file by the environment"),                               \
 		FLAG_STRING(type_, member.socket_path, "socketPath", "", "Path of the socket of the local API")
 
-extern const struct flag_set validate_flags; /* of struct config_flags */
+extern const struct flag_set validate_flags; /* validate.c has their struct */
 extern const struct flag_set run_flags;      /* run.c has their struct */
 
 int cmd_validate(int argc, char **argv); /* argv begins behind the word "validate" */

@@ -9,8 +9,10 @@
 #include "client/client.h"
 #include "cluster.pb-c.h"
 #include "cmd/commands.h"
+#include "cmd/interrupt.h"
 #include "cmd/print.h"
 #include "cmd/reach.h"
+#include "cmd/terminal.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -30,6 +32,11 @@ enum code snapshot_file(const struct cli *cli, const char **path, struct err *er
 			       "the name of a snapshot file is expected, and nothing behind it");
 	*path = cli->rest.argv[0];
 	return CODE_OK;
+}
+
+enum code snapshot_check(struct cli *cli, const char *path, struct snapshot_about *out, struct err *err)
+{
+	return BUSY("Verifying the snapshot", snapshot_verify(path, NULL, cli->arena, out, err));
 }
 
 /* --- printing --- */
@@ -153,12 +160,14 @@ static enum code fetch(struct cli *cli, const char *temporary, struct snapshot_a
 
 	if (fd < 0)
 		return err_errno(err, CODE_INVALID_ARGUMENT, errno, "open", temporary);
+	terminal_busy("Taking a snapshot");
 	rc = receive_from_any(cli, fd, temporary, err);
 	if (rc == CODE_OK && fsync(fd) != 0)
 		rc = err_errno(err, CODE_INTERNAL, errno, "sync", temporary);
 	close(fd);
+	terminal_idle();
 	TRY(rc);
-	return snapshot_verify(temporary, NULL, cli->arena, out, err);
+	return snapshot_check(cli, temporary, out, err);
 }
 
 enum code snapshot_fetch(struct cli *cli, const char *path, struct snapshot_about *out, struct err *err)
@@ -170,11 +179,13 @@ enum code snapshot_fetch(struct cli *cli, const char *path, struct snapshot_abou
 	if (stat(path, &st) == 0 && !S_ISREG(st.st_mode))
 		return err_set(err, CODE_INVALID_ARGUMENT,
 			       "%s is no regular file, and is not replaced: name another one, or - for the standard output", path);
+	interrupt_removes(temporary);
 	rc = fetch(cli, temporary, out, err);
 	if (rc == CODE_OK && (rename(temporary, path) != 0 || !file_sync_parent(path)))
 		rc = err_errno(err, CODE_INTERNAL, errno, "rename", temporary);
 	if (rc != CODE_OK)
 		unlink(temporary);
+	interrupt_removes(NULL);
 	return rc;
 }
 
@@ -206,7 +217,7 @@ static enum code open_unnamed(struct arena *arena, FILE **file, const char **pat
 /* Whole and verified before the first byte is printed. */
 static enum code fetch_to_stdout(struct cli *cli, struct snapshot_about *out, struct err *err)
 {
-	const char *path;
+	const char *path = NULL;
 	FILE *file;
 	enum code rc;
 
@@ -216,6 +227,14 @@ static enum code fetch_to_stdout(struct cli *cli, struct snapshot_about *out, st
 		rc = copy(file, stdout, err);
 	fclose(file);
 	return rc;
+}
+
+enum code snapshot_fetch_unnamed(struct cli *cli, const char **path, struct snapshot_about *out, struct err *err)
+{
+	FILE *file; /* open until this process ends */
+
+	TRY(open_unnamed(cli->arena, &file, path, err));
+	return fetch(cli, *path, out, err);
 }
 
 enum code snapshot_from_stdin(struct cli *cli, const char **path, struct err *err)
@@ -256,7 +275,7 @@ static enum code run_inspect(struct cli *cli, const void *options __attribute__(
 	const char *path;
 
 	TRY(snapshot_file(cli, &path, err));
-	TRY(snapshot_verify(path, NULL, cli->arena, &about, err));
+	TRY(snapshot_check(cli, path, &about, err));
 	snapshot_print(cli, stdout, path, &about);
 	return CODE_OK;
 }

@@ -11,6 +11,9 @@
 
 /* The file `path` is made from what a node sends: whole, verified and synced before it gets its name. */
 enum code snapshot_fetch(struct cli *cli, const char *path, struct snapshot_about *out, struct err *err);
+/* The same into a file that goes with this process. */
+enum code snapshot_fetch_unnamed(struct cli *cli, const char **path, struct snapshot_about *out, struct err *err);
+enum code snapshot_check(struct cli *cli, const char *path, struct snapshot_about *out, struct err *err); /* snapshot_verify */
 
 void snapshot_print(const struct cli *cli, FILE *out, const char *path, const struct snapshot_about *about);
 const char *snapshot_digest_hex(const struct snapshot_about *about, struct arena *arena);

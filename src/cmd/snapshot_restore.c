@@ -12,6 +12,8 @@
 #include "base/log.h"
 #include "client/client.h"
 #include "cmd/print.h"
+#include "cmd/restore_plan.h"
+#include "cmd/terminal.h"
 #include "raft/offline.h"
 #include "wire/metadata.h"
 
@@ -27,6 +29,7 @@
 struct restore_options {
 	struct cli_flags cli;
 	const char *data_dir, *as;
+	bool dry_run, missing_only, yes;
 };
 
 /* --- offline --- */
@@ -65,8 +68,11 @@ static enum code restore_offline(struct cli *cli, const struct restore_options *
 {
 	struct offline_restored made;
 
+	if (o->dry_run || o->missing_only)
+		return err_set(err, CODE_INVALID_ARGUMENT,
+			       "-dry-run and -missing-only are for a running cluster; -dataDir takes an empty directory, and `" NAME " drill restore` tries it");
 	log_set_level(LOG_ERROR); /* standard output is the report's */
-	TRY(offline_restore(o->data_dir, path, o->as[0] == '\0' ? NULL : o->as, cli->arena, &made, err));
+	TRY(BUSY("Restoring", offline_restore(o->data_dir, path, o->as[0] == '\0' ? NULL : o->as, cli->arena, &made, err)));
 	print_made(cli, o->data_dir, &made);
 	return CODE_OK;
 }
@@ -159,20 +165,16 @@ static void print_restored(const struct cli *cli, const Pb__SnapshotRestored *r)
 		printf("Without the file : %s: takes a copy of the state instead\n", r->missing);
 }
 
-static enum code restore_online(struct cli *cli, const struct restore_options *o, const char *path, struct err *err)
+static enum code restore_whole(struct cli *cli, const char *path, uint64_t len, struct err *err)
 {
-	struct snapshot_about about;
 	Pb__SnapshotRestored *restored = NULL;
 	enum code rc;
 	int fd;
 
-	if (o->as[0] != '\0')
-		return err_set(err, CODE_INVALID_ARGUMENT, "-as goes with -dataDir");
-	TRY(snapshot_verify(path, NULL, cli->arena, &about, err));
 	fd = open(path, O_RDONLY | O_CLOEXEC);
 	if (fd < 0)
 		return err_errno(err, CODE_INVALID_ARGUMENT, errno, "open", path);
-	rc = restore_at_any(cli, fd, path, about.len, &restored, err);
+	rc = BUSY("Restoring", restore_at_any(cli, fd, path, len, &restored, err));
 	close(fd);
 	if (rc != CODE_OK) {
 		cli->exit_code = cli->lost ? EXIT_UNKNOWN_OUTCOME : 0;
@@ -181,6 +183,49 @@ static enum code restore_online(struct cli *cli, const struct restore_options *o
 	}
 	print_restored(cli, restored);
 	return CODE_OK;
+}
+
+static enum code restore_missing(struct cli *cli, struct snapshot_change *plan, struct err *err)
+{
+	size_t refused;
+	enum code rc = BUSY("Creating what is missing", restore_plan_create(cli, &plan, &refused, err));
+
+	cli->exit_code = EXIT_UNKNOWN_OUTCOME;
+	if (rc != CODE_OK)
+		return err_set(err, rc, "%s\nA part may be done: do it again, which is harmless", err->text);
+	restore_plan_print(stdout, plan, cli_json(cli));
+	return refused == 0 ? CODE_OK : err_set(err, CODE_ABORTED, "%zu could not be created; all else is done", refused);
+}
+
+static enum code restore_online(struct cli *cli, const struct restore_options *o, const char *path, struct err *err)
+{
+	bool asks = !o->yes && isatty(STDIN_FILENO) && isatty(STDERR_FILENO);
+	struct snapshot_change *plan = NULL;
+	struct snapshot_about about;
+	enum code rc;
+
+	if (o->as[0] != '\0')
+		return err_set(err, CODE_INVALID_ARGUMENT, "-as goes with -dataDir");
+	TRY(snapshot_check(cli, path, &about, err));
+	rc = BUSY("Comparing the snapshot with what is there", restore_plan(cli, path, &about, &plan, err));
+	if (rc != CODE_OK && (asks || o->dry_run || o->missing_only || rc == CODE_UNAVAILABLE))
+		return rc;
+	if (rc != CODE_OK) /* a script's restore needs no room for a second snapshot */
+		terminal_say("Warning: what would be changed or deleted cannot be named: %s", err->text);
+	if (o->missing_only)
+		restore_plan_keep_missing(&plan);
+	if (o->dry_run) {
+		restore_plan_print(stdout, plan, cli_json(cli));
+		return CODE_OK;
+	}
+	if (o->missing_only)
+		return restore_missing(cli, plan, err);
+	if (restore_plan_loses(plan)) {
+		restore_plan_print(stderr, plan, false);
+		if (asks)
+			TRY(terminal_confirm(stderr, "What was made or changed since the snapshot will be lost; -missing-only keeps it.", err));
+	}
+	return restore_whole(cli, path, about.len, err);
 }
 
 static enum code run_restore(struct cli *cli, const void *options, struct err *err)
@@ -200,6 +245,9 @@ static const struct flag restore_flags[] = {
 		    "Make a new cluster of one in this empty directory, without a server"),
 	FLAG_STRING(struct restore_options, as, "as", "",
 		    "With -dataDir: the member whose place the new node takes, since its keys are here (default: who took the snapshot)"),
+	FLAG_BOOL(struct restore_options, dry_run, "dry-run", "Name what would be created, changed and deleted; change nothing"),
+	FLAG_BOOL(struct restore_options, missing_only, "missing-only", "Only create what the cluster lacks: nothing is changed or deleted"),
+	FLAG_BOOL(struct restore_options, yes, "yes", "Do not ask on a terminal"),
 	FLAG_END,
 };
 const struct cli_command cmd_snapshot_restore = {

@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* `validate`: reads the configuration as `run` does, and starts nothing. What this version refuses to run with
  * (config.h) it names. Plugins and their data are judged, too; called as spire-server they are not, as in SPIRE 1.13.3. */
+#include "base/gojson.h"
+#include "cmd/cli.h"
 #include "cmd/run_flags.h"
 
 #include "cmd/files.h"
@@ -8,6 +10,19 @@
 
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
+
+struct validate_options {
+	struct config_flags config;
+	enum output output;
+};
+
+static const struct flag validate_flag_rows[] = {
+	RUN_FLAGS(struct validate_options, config),
+	CLI_OUR_OUTPUT_FLAG(struct validate_options, output),
+	FLAG_END,
+};
+const struct flag_set validate_flags = { "validate", validate_flag_rows };
 
 static int invalid(const struct err *err)
 {
@@ -59,13 +74,30 @@ static void show_plugins(const struct config *config)
 		fprintf(stderr, "%s \"%s\": %s\n", config->plugins[i].type, config->plugins[i].name, what_it_is(&config->plugins[i]));
 }
 
+/* The log's lines go to standard error meanwhile. */
+static int validate_as_json(const struct config_flags *flags, struct arena *arena)
+{
+	int out = dup(STDOUT_FILENO);
+	struct err err = { 0 };
+	struct config config;
+	OWN_BUF text = { 0 };
+	bool valid;
+
+	dup2(STDERR_FILENO, STDOUT_FILENO);
+	valid = load(flags, arena, &config, &err) == CODE_OK;
+	json_put_string(&text, valid ? "" : err.text);
+	dprintf(out, "{\"valid\":%s,\"error\":%s}\n", valid ? "true" : "false", buf_text(&text));
+	close(out);
+	return valid ? 0 : 1;
+}
+
 int cmd_validate(int argc, char **argv)
 {
 	OWN_STRUCT(arena) arena = arena_new();
-	struct config_flags flags = { 0 };
+	struct validate_options options = { 0 };
 	struct config config;
 	struct err err = { 0 };
-	enum code rc = flags_read(&validate_flags, &flags, arena, argc, argv, NULL, &err);
+	enum code rc = flags_read(&validate_flags, &options, arena, argc, argv, NULL, &err);
 
 	if (rc == CODE_CANCELLED) {
 		flags_usage(&validate_flags, stderr);
@@ -75,9 +107,12 @@ int cmd_validate(int argc, char **argv)
 	if (rc != CODE_OK) {
 		fprintf(stderr, "%s\n", err.text);
 		flags_usage(&validate_flags, stderr);
+		flags_suggest(&validate_flags, argc, argv);
 		return invalid(&err);
 	}
-	if (load(&flags, arena, &config, &err) != CODE_OK)
+	if (options.output == OUTPUT_JSON)
+		return validate_as_json(&options.config, arena);
+	if (load(&options.config, arena, &config, &err) != CODE_OK)
 		return invalid(&err);
 	printf("SPIRE server configuration file is valid.\n");
 	if (!flags_are_spires())

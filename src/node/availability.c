@@ -466,6 +466,17 @@ enum code availability_refuse(const struct server *server, struct err *err)
 		       why == NULL ? "it is stopping" : why);
 }
 
+enum code availability_check(const struct server *server, struct err *err)
+{
+	if (atomic_load(&server->stopping))
+		return err_set(err, CODE_UNAVAILABLE, "this server is stopping");
+	if (availability_serves(server->availability))
+		return CODE_OK;
+	if (availability_now(server->availability) != NODE_OUT)
+		return err_set(err, CODE_UNAVAILABLE, "the port for agents is not open");
+	return availability_refuse(server, err);
+}
+
 struct availability *availability_for_test(struct server *server, enum node_state now)
 {
 	struct availability *self = new_availability(server);

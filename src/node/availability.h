@@ -99,6 +99,8 @@ void availability_fresh(struct availability *self, int64_t boot_ms, int64_t wall
 enum code availability_no_leader(const struct server *server, struct err *err);
 /* UNAVAILABLE "node 'n3' is out of service: ..." */
 enum code availability_refuse(const struct server *server, struct err *err);
+/* Should agents come here? UNAVAILABLE, and why not. */
+enum code availability_check(const struct server *server, struct err *err);
 
 struct availability *availability_for_test(struct server *server, enum node_state now); /* stays so; availability_close */
 void availability_force(struct availability *self, enum node_state now);

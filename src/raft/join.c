@@ -114,6 +114,23 @@ static enum code check_secret(struct replica *r, const uint8_t hash[32], const s
 	return look_up(r, hash, pin, err);
 }
 
+/* A file that was copied from another node, and not changed. A member that is gone may leave its address to a new one. */
+static enum code check_address(struct replica *r, const Pb__Member *joining, struct arena *arena, struct err *err)
+{
+	struct replica_cluster cluster;
+
+	TRY(replica_cluster(r, arena, &cluster, err));
+	for (size_t i = 0; i < cluster.n; i++) {
+		const struct replica_member *member = &cluster.members[i];
+
+		if (member->up && !member->removed && strcmp(member->name, joining->name) != 0 && strcmp(member->address, joining->address) == 0)
+			return err_set(err, CODE_ALREADY_EXISTS,
+				       "member '%s' runs at %s: set `advertise` of this node to an address of its own; the token has not been used",
+				       member->name, member->address);
+	}
+	return CODE_OK;
+}
+
 static enum code redeem(struct replica *r, const Pb__ClusterJoinRequest *in, const struct link_peer *joining,
 			struct arena *arena, struct buf *body, struct err *err)
 {
@@ -130,6 +147,7 @@ static enum code redeem(struct replica *r, const Pb__ClusterJoinRequest *in, con
 	TRY(clocks_check_joiner(r, in->member->name, in->clock_ms, err));
 	join_token_hash(in->secret.data, hash);
 	TRY(check_secret(r, hash, &joining->pin, err));
+	TRY(check_address(r, in->member, arena, err));
 	in->member->n_pins = 1; /* the key that it has shown, whatever it says */
 	in->member->pins = &pin;
 	redeem.hash = (ProtobufCBinaryData){ sizeof hash, hash };

@@ -126,37 +126,56 @@ static const char *note(void *ctx, const char *token, struct arena *arena __attr
 	return NULL;
 }
 
-enum code known_tokens_read(struct db *db, struct arena *arena, struct known_tokens **out, struct err *err)
+struct known_tokens *known_tokens_new(struct arena *arena)
 {
 	struct known_tokens *known = arena_zalloc(arena, sizeof *known);
+
+	known->arena = arena;
+	return known;
+}
+
+void known_tokens_add_agent(struct known_tokens *known, const char *id)
+{
+	swap(&id, note, known, known->arena);
+}
+
+void known_tokens_add_entry(struct known_tokens *known, struct span entry)
+{
+	OWN_STRUCT(arena) passing = arena_new();
+
+	swap_all(entry, note, known, passing);
+}
+
+void known_tokens_sort(struct known_tokens *known)
+{
+	if (known->n > 1)
+		qsort(known->items, known->n, sizeof *known->items, by_hidden);
+}
+
+enum code known_tokens_read(struct db *db, struct arena *arena, struct known_tokens **out, struct err *err)
+{
+	struct known_tokens *known = known_tokens_new(arena);
 	OWN_QUERY agents = { 0 };
 	OWN_QUERY entries = { 0 };
 	bool row;
 
-	known->arena = arena;
 	TRY(query_open(db, SQL_AGENT_ALL, &agents, err));
 	query_int(&agents, 1, 0);
 	for (;;) {
-		const char *id;
-
 		TRY(query_step(&agents, &row, err));
 		if (!row)
 			break;
-		id = column_text(&agents, 0);
-		swap(&id, note, known, arena);
+		known_tokens_add_agent(known, column_text(&agents, 0));
 	}
 	TRY(query_open(db, SQL_ENTRY_ALL, &entries, err));
 	query_int(&entries, 1, 0);
 	for (;;) {
-		OWN_STRUCT(arena) passing = arena_new();
-
 		TRY(query_step(&entries, &row, err));
 		if (!row)
 			break;
-		swap_all(column_blob(&entries, 2), note, known, passing);
+		known_tokens_add_entry(known, column_blob(&entries, 2));
 	}
-	if (known->n > 1)
-		qsort(known->items, known->n, sizeof *known->items, by_hidden);
+	known_tokens_sort(known);
 	*out = known;
 	return CODE_OK;
 }

@@ -34,13 +34,18 @@ def explained(w):
     # A token's alias, and the agent by it.
     token = s.cli("token", "generate", "-spiffeID", td + "/agent/node1").split(": ")[1].strip()
     agent = "%s/spire/agent/join_token/%s" % (td, token)
-    has("nobody has used the token", explain(s, "/service-a")[0][0][1], "agent %s is not attested" % agent)
+    has("nobody has used the token", explain(s, "/service-a")[0][0][1], "agent %s is not attested" % agent, "spire-agent run -joinToken " + token)
+    has("the agent's own id", explain(s, agent[len(td):])[1], "is not attested")
     w.attest(s, "agent", token)
+    explain(s, agent[len(td):], issued=True)
+    has("no workload's id", explain(s, "/spire/server")[1], "not one below /spire")
+    has("another trust domain", explain(s, ".uk/web")[1], "this server's trust domain is example.org")
+    has("without selectors", s.cli("explain", "-spiffeID", td + "/service-a", code=None)[2], "add -selector")
     steps, _ = explain(s, "/service-a", issued=True)
     has("agent", steps[0][1], agent + " is attested by join_token, until ")
     has("alias", steps[1][1], "has the id spiffe://example.org/agent/node1, and the parent " + agent)
     explain(s, "/service-a", "-agent", agent, "-selector", "k8s:sa:service-a", "-selector", "k8s:ns:x", issued=True)
-    has("selectors", explain(s, "/service-a", "-selector", "k8s:ns:x")[0][0][1], "the workload lacks the selectors k8s:sa:service-a")
+    has("selectors", explain(s, "/service-a", "-selector", "k8s:ns:x")[0][0][1], "the workload lacks the selectors k8s:sa:service-a: it has k8s:ns:x")
     has("another agent", explain(s, "/service-a", "-agent", td + "/spire/agent/join_token/x")[0][0][1], "gets it, spiffe://example.org/spire/agent/join_token/x does not")
     # Two levels up, a bundle that is not there, an entry that has expired.
     create_entry(s, "below", td + "/service-a", "unix:uid:1")
@@ -62,7 +67,7 @@ def explained(w):
 @test("explain-cluster")
 def explained_in_a_cluster(w):
     """Whether the node that is asked signs is a link, too."""
-    cluster = Cluster(w, 3, cluster='max_staleness = "30s"')  # a read awaits a leader for 10 s first, maybe more than one does
+    cluster = Cluster(w, 3, cluster='max_staleness = "30s" fail_closed = ["/node"]')  # a read awaits a leader for 10 s first, maybe more than one does
     node = cluster.nodes[2]
     create_entry(node, "web", "spiffe://example.org/node", "unix:uid:1")
     node.cli("entry", "create", "-node", "-spiffeID", "spiffe://example.org/node", "-selector", "join_token:x")
@@ -72,6 +77,7 @@ def explained_in_a_cluster(w):
     for other in cluster.nodes[:2]:
         other.kill()
     until("it signs by its budget", lambda: explain(node, "/web", issued=None)[0][0][1].startswith("this server (n3) hears no leader: it signs for another"), 30)
+    has("fail_closed", explain(node, "/node")[1], "fail_closed names this path")
     until("and then no more", lambda: "its time to sign without one is over" in explain(node, "/web", issued=None)[0][0][1], 60)
 
 
