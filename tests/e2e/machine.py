@@ -2,6 +2,7 @@
 """Machines with systemd, in namespaces: each sees this one's files as they are, writes into memory, and is gone with its first process.
 
     net = Network(w)                     one network, with nothing but its own 127.0.0.0/8
+    Switch(w).plug("10.0.0.1")           or one for each machine, with that address, and a cable to the others
     m = Machine(w, "n1", net).boot()
     m.run("systemctl is-active trefoil")  -> standard output; fails the test unless the exit status is `code`
 """
@@ -13,7 +14,7 @@ BOOT = r"""
 set -e
 hostname "$NAME"
 mount -t tmpfs -o mode=755 none "$D"
-mkdir "$D/new" "$D/work" "$D/root"
+mkdir "$D/new" "$D/work" "$D/root" "$D/new-sources" "$D/work-sources"
 mount -t overlay overlay -o "lowerdir=/,upperdir=$D/new,workdir=$D/work" "$D/root"
 cd "$D/root"
 mount -t proc proc proc
@@ -28,6 +29,8 @@ ln -s pts/ptmx dev/ptmx
 ln -s /proc/self/fd dev/fd
 mount -t tmpfs -o mode=755 none run
 mount -t tmpfs -o mode=1777 none tmp
+mkdir -p "./$SOURCES"                           # they may be on another file system, or below /tmp
+mount -t overlay overlay -o "lowerdir=$SOURCES,upperdir=$D/new-sources,workdir=$D/work-sources" "./$SOURCES"
 mkdir -p "./$SHARE"
 mount --bind "$SHARE" "./$SHARE"
 rm -rf etc/systemd/system/*.wants/* etc/machine-id var/log/journal
@@ -56,9 +59,27 @@ def needs_machines():
 
 
 class Network:
-    def __init__(self, world):
-        self.holder = Process(world, "network", ["unshare", "-n", "sh", "-c", "ip link set lo up && echo up && exec sleep infinity"]).spawn()
+    def __init__(self, world, name="network"):
+        self.holder = Process(world, name, ["unshare", "-n", "sh", "-c", "ip link set lo up && echo up && exec sleep infinity"]).spawn()
         self.holder.wait_log("up", 10)
+
+    def run(self, script):
+        tool("nsenter", "--net=/proc/%d/ns/net" % self.holder.pid, "sh", "-e", "-c", script)
+
+
+class Switch(Network):
+    """It leads nowhere but to those that are plugged in."""
+
+    def __init__(self, world):
+        super().__init__(world, "switch")
+        self.run("ip link add hub type bridge; ip link set hub up")
+
+    def plug(self, address):
+        port = "port" + address.split(".")[-1]
+        net = Network(self.holder.world, port)
+        self.run("ip link add %s type veth peer name eth0 netns %d; ip link set %s master hub up" % (port, net.holder.pid, port))
+        net.run("ip addr add %s/24 dev eth0; ip link set eth0 up" % address)
+        return net
 
 
 class Machine(Process):
@@ -67,7 +88,7 @@ class Machine(Process):
         os.mkdir(self.folder)
         super().__init__(world, name, ["sh", "-c", 'echo $$ > "$0/cgroup.procs" && exec "$@"', self.group, "nsenter", "--net=/proc/%d/ns/net" % net.holder.pid,
                                        "unshare", "-m", "-p", "-u", "-i", "-C", "--fork", "--kill-child", "--propagation", "private", "sh", "-c", BOOT],
-                         {"NAME": name, "D": self.folder, "SHARE": world.dir})
+                         {"NAME": name, "D": self.folder, "SHARE": world.dir, "SOURCES": ROOT})
 
     def boot(self):
         os.mkdir(self.group)

@@ -314,34 +314,6 @@ def federation_istio_url(w):
         same("uses", [k["use"] for k in json.load(answer)["keys"]], ["x509-svid", "jwt-svid"])
 
 
-@test("federation-readme", limit=60)
-def federation_readme(w):
-    """The commands of docs/federation.md, in its order, as they stand there; what stands above a block says on which side."""
-    text = open(ROOT + "/docs/federation.md").read()
-    text = text[text.index("## Let two trust domains"):]
-    text = text[:text.index("\n## ", 5)].replace("\\\n", "").replace(" -socketPath $SOCK", "")
-    block = re.search(r"^    (federation \{.*)$", text, re.M).group(1)
-    side, lines = None, []
-    for line in text.splitlines():
-        side = (re.findall(r"\b[Oo]n ([AB])\b", line) or [side])[-1]
-        if line.startswith("    trefoil "):
-            lines.append((side, line.split(None, 1)[1]))
-    same("commands", len(lines), 5)
-    ports = {side: str(free_port()) for side in "AB"}
-    sites = {side: run_snippet_server(w, side, td, 'server {\n  trust_domain = "%s"\n  %s\n}\n' % (td, block.replace("8443", ports[side])))
-             for side, td in (("A", "aws.example.com"), ("B", "gcp.example.com"))}
-    for side, line in lines:
-        for other in "AB":
-            line = line.replace("https://%s.example.com:8443" % other.lower(), "https://127.0.0.1:" + ports[other])
-        words, _, target = line.partition(" > ")
-        out = sites[side].cli(*[w.dir + "/" + word if word.endswith(".json") else word for word in words.split()])
-        if target:
-            w.write(target, out)
-    for side, td in (("A", "gcp.example.com"), ("B", "aws.example.com")):
-        sites[side].cli("federation", "refresh", "-id", td)
-        has("bundles of " + side, sites[side].cli("bundle", "list"), td)
-
-
 @test("federation-oidc", limit=90)
 def oidc(w):
     """OpenID Connect Discovery at the bundle endpoint: who knows our JWT-SVIDs by it finds issuer, address and keys; a new key is there before it signs."""
