@@ -68,7 +68,7 @@ enum code call_roots(struct call *call, const struct span **roots, size_t *n)
 static enum code keep_request(struct call *call, Pb__Command *command)
 {
 	const char *text = call_metadata(call, METADATA_REQUEST_KEEP);
-	int64_t now_ms = clock_wall_ms();
+	int64_t median_ms, steady_ms;
 	char *end;
 	long keep_s;
 
@@ -78,7 +78,10 @@ static enum code keep_request(struct call *call, Pb__Command *command)
 	if (*end != '\0' || end == text || keep_s < 1 || keep_s > REQUEST_KEEP_MAX_S)
 		return err_set(call->err, CODE_INVALID_ARGUMENT, "'" METADATA_REQUEST_KEEP "' must be 1 to %d seconds, not '%s'",
 			       REQUEST_KEEP_MAX_S, text);
-	command->request_until_ms = now_ms + REQUEST_LATE_MS;
+	/* It is held against the leader's stamp, which is one of these two, whatever this node's clock says (V13). */
+	median_ms = replica_median_ms(call->server->replica);
+	steady_ms = replica_steady_ms(call->server->replica);
+	command->request_until_ms = (median_ms > steady_ms ? median_ms : steady_ms) + REQUEST_LATE_MS;
 	command->request_kept_ms = command->request_until_ms + keep_s * 1000;
 	return CODE_OK;
 }

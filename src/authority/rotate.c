@@ -287,7 +287,7 @@ static enum code parse_all(const struct span *ders, size_t n, struct certs *out)
 	return CODE_OK;
 }
 
-bool rotate_leads_to(const struct span *chain, size_t n_chain, const struct span *authorities, size_t n)
+bool rotate_leads_to(const struct rotation *r, const struct span *chain, size_t n_chain, const struct span *authorities, size_t n)
 {
 	OWN_CERTS between = { 0 };
 	OWN_CERTS anchors = { 0 };
@@ -297,12 +297,12 @@ bool rotate_leads_to(const struct span *chain, size_t n_chain, const struct span
 	return n_chain > 0 && n > 0 && cert_parse(chain[0], &leaf, NULL) == CODE_OK &&
 	       parse_all(chain + 1, n_chain - 1, &between) == CODE_OK &&
 	       parse_all(authorities, n, &anchors) == CODE_OK &&
-	       chain_verify(leaf, &between, &anchors, clock_wall_s(), &issuers, NULL) == CODE_OK;
+	       chain_verify(leaf, &between, &anchors, rotate_now_s(r), &issuers, NULL) == CODE_OK;
 }
 
 enum code rotate_leave_tainted(struct rotation *r, const struct span *tainted, size_t n, struct err *err)
 {
-	if (!rotate_leads_to(r->server_chain, r->n_server_chain, tainted, n))
+	if (!rotate_leads_to(r, r->server_chain, r->n_server_chain, tainted, n))
 		return CODE_OK;
 	log_info("Server SVID signed using a tainted authority, forcing rotation of the Server SVID",
 		 KV("subsystem_name", "svid_rotator"));

@@ -218,7 +218,7 @@ struct lost {
 	size_t n;
 };
 
-static bool hangs_on(const struct slot *slot, const struct span *authorities, size_t n, struct arena *arena)
+static bool hangs_on(const struct rotation *r, const struct slot *slot, const struct span *authorities, size_t n, struct arena *arena)
 {
 	const struct x509_authority *authority = slot->x509;
 	struct span *chain;
@@ -228,7 +228,7 @@ static bool hangs_on(const struct slot *slot, const struct span *authorities, si
 	chain = arena_alloc(arena, authority->n_upstream * sizeof *chain); /* begins with its own certificate */
 	for (size_t i = 0; i < authority->n_upstream; i++)
 		chain[i] = (struct span){ authority->upstream[i].data, authority->upstream[i].len };
-	return rotate_leads_to(chain, authority->n_upstream, authorities, n);
+	return rotate_leads_to(r, chain, authority->n_upstream, authorities, n);
 }
 
 /* Gone is what was there when we looked last, or what we hang on, and is there no more: its operator has tainted and
@@ -244,7 +244,7 @@ static void find_lost(struct rotation *r, const Pb__Bundle *ours, const Pb__Bund
 		struct span der = { root->asn1.data, root->asn1.len };
 		bool gone = there == NULL &&
 			    (find_root(before->x509_authorities, before->n_x509_authorities, root) != NULL ||
-			     hangs_on(slots_current(&r->x509), &der, 1, arena));
+			     hangs_on(r, slots_current(&r->x509), &der, 1, arena));
 
 		if (root->tainted || (!gone && (there == NULL || !there->tainted)))
 			continue;
@@ -270,13 +270,13 @@ static enum code leave(struct rotation *r, const struct lost *lost, struct arena
 	struct comparison taints = { .commands = arena_alloc(arena, lost->n * sizeof *taints.commands) };
 
 	say_tainted(r, lost);
-	if (hangs_on(slots_current(&r->x509), lost->ders, lost->n, arena)) {
+	if (hangs_on(r, slots_current(&r->x509), lost->ders, lost->n, arena)) {
 		struct slot *next = slots_next(&r->x509);
 
 		log_info("Current root CA is signed by a tainted upstream authority, preparing rotation",
 			 KV("subsystem_name", "ca_manager"));
 		if (slot_is_empty(next) || !slot_is_in_time(next, rotate_now_s(r)) ||
-		    hangs_on(next, lost->ders, lost->n, arena))
+		    hangs_on(r, next, lost->ders, lost->n, arena))
 			TRY(rotate_prepare(r, &r->x509, next, err));
 		TRY(rotate_activate(r, &r->x509, next, err));
 	}

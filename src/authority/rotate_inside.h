@@ -70,7 +70,7 @@ void rotate_publish_keyring(struct rotation *r);
 /* A new server SVID if the present one's chain ends in one of these authorities (DER). */
 enum code rotate_leave_tainted(struct rotation *r, const struct span *tainted, size_t n, struct err *err);
 /* Does the chain (leaf first) lead to one of these authorities? */
-bool rotate_leads_to(const struct span *chain, size_t n_chain, const struct span *authorities, size_t n);
+bool rotate_leads_to(const struct rotation *r, const struct span *chain, size_t n_chain, const struct span *authorities, size_t n);
 
 /* --- rotate_ripe.c --- */
 

@@ -387,6 +387,8 @@ def one_wrong_clock(sim):
         for what, answered, life in ("an SVID", renewal.answer["svid"], 3600), ("a node's token", node.call("Cluster.Token"), 600):
             left = int(answered["expires_at"]) - time.time()
             check(abs(left - life) < 60, "%s ends in %d s, by a clock that is off by %d s" % (what, left, off))
+        kept = node.link().call("Agent.CreateJoinToken", [{"ttl": 60}], metadata=[(NAME + "-request-id", "id%016d" % n), (NAME + "-request-keep", "30")])
+        answer(kept, "a change whose request id is kept for a while")
         sim.clock(node, 0)
         sim.run(3)
     sim.judge()
