@@ -13,6 +13,7 @@ import (
 	"slices"
 	"sort"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -33,7 +34,10 @@ const spread = time.Second // `authority_spread` of the nodes: agents look for t
 
 // bundles: each node's authorities are prepared, activated, tainted and revoked, while others look at the bundle, at the nodes' own
 // certificates and at what they sign. An agent that has looked for the bundle within `authority_spread` knows whatever authority it meets.
-type bundles struct{ cluster *cluster.Cluster }
+type bundles struct {
+	cluster *cluster.Cluster
+	shown   sync.Map // node to the authority of the certificate that it has shown last
+}
 
 func (b *bundles) Prepare(c *cluster.Cluster) error {
 	b.cluster = c
@@ -52,7 +56,7 @@ func (b *bundles) Prepare(c *cluster.Cluster) error {
 
 func (b *bundles) Work(w *Worker) error {
 	if w.Number < len(w.clients) {
-		return rotate(w, w.clients[w.Number])
+		return b.rotate(w, w.clients[w.Number])
 	}
 	if w.Dice.IntN(2) == 0 {
 		return sign(w, w.anywhere())
@@ -61,7 +65,7 @@ func (b *bundles) Work(w *Worker) error {
 }
 
 // rotate does the next step of a node's rotation, as its operator would.
-func rotate(w *Worker, at *client) error {
+func (b *bundles) rotate(w *Worker, at *client) error {
 	ctx, cancel := context.WithTimeout(context.Background(), 12*deadline) // activation waits for other members
 	defer cancel()
 	service := authorityv1.NewLocalAuthorityClient(at.conn)
@@ -88,6 +92,9 @@ func rotate(w *Worker, at *client) error {
 		if _, err = service.TaintX509Authority(ctx, &authorityv1.TaintX509AuthorityRequest{AuthorityId: op.Key}, grpc.Trailer(&trailer)); err == nil {
 			w.heard(op, judge(nil, nil, trailer))
 			time.Sleep(2 * spread) // until agents have renewed what it has signed
+			if err := b.awaitLeft(w, op.Key); err != nil {
+				return err
+			}
 			op.Kind, op.Begin = "revoke", w.history.Now()
 			_, err = service.RevokeX509Authority(ctx, &authorityv1.RevokeX509AuthorityRequest{AuthorityId: op.Key}, grpc.Trailer(&trailer))
 		}
@@ -95,6 +102,26 @@ func rotate(w *Worker, at *client) error {
 	}
 	w.heard(op, judge(err, nil, trailer))
 	time.Sleep(spread / 2)
+	return nil
+}
+
+// awaitLeft waits until no node shows a certificate of a tainted authority. One that has joined has its first one from another node, and may be cut
+// off just now; operators give that a minute.
+func (b *bundles) awaitLeft(w *Worker, authority string) error {
+	end := time.Now().Add(time.Minute)
+	for _, n := range b.cluster.Nodes {
+		for b.shown.Delete(n); ; time.Sleep(longestRest) {
+			if err := b.look(w, n); err != nil {
+				return err
+			}
+			if shown, is := b.shown.Load(n); is && shown != authority {
+				break
+			}
+			if time.Now().After(end) {
+				return fmt.Errorf("%s shows no other certificate a minute after the taint of %s", n.Name, authority)
+			}
+		}
+	}
 	return nil
 }
 
@@ -142,6 +169,7 @@ func (b *bundles) look(w *Worker, node *cluster.Node) error {
 	op := history.Op{Node: node.Name, Kind: "bundle", Begin: began}
 	if hello := shown.Load(); hello != nil {
 		w.history.Add(*hello)
+		b.shown.Store(node, hello.Value)
 		op.Begin = hello.End
 	}
 	if err == nil {
