@@ -19,10 +19,10 @@ enum code cluster_pods(struct call *call, const void *request, void *reply)
 	struct span answer;
 	Pb__ClusterPods *word;
 
+	if (server->registrar == NULL)
+		return CODE_OK;
 	replica_view(server->replica, &now);
 	if (now.alone || now.is_leader) {
-		if (server->registrar == NULL)
-			return CODE_OK;
 		TRY(registrar_pods(server->registrar, ((const Pb__ClusterPodsRequest *)request)->path, until_ms, &own, call->err));
 		answer = (struct span){ own.data, own.len };
 	} else {

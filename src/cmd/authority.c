@@ -304,7 +304,8 @@ static enum code run_everywhere(struct cli *cli, const struct action *action, co
 	else if (does(action, "prepare"))
 		advise_of_waiting(cli, is_x509(action), true);
 	if (failed > 0)
-		return err_set(err, CODE_UNAVAILABLE, "%u of the nodes did not do it", failed);
+		return err_set(err, CODE_UNAVAILABLE, "%u of the nodes did not do it%s", failed,
+			       does(action, "prepare") ? ": prepare again before the next step, or they keep the keys that they have" : "");
 	if (done == 0)
 		return err_set(err, CODE_NOT_FOUND, "no node has %s %s authority to %s", id[0] == '\0' ? "a" : "that",
 			       action->kind, action->verb);

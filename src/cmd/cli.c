@@ -40,8 +40,14 @@ static bool parse(const struct cli_command *command, struct cli *cli, void *opti
 	int before = 0;
 	char **words;
 
-	if (!command->words)
-		return flags_parse(&command->flags, options, cli->arena, argc, argv, NULL, status);
+	if (!command->words) {
+		struct flag_rest rest = { 0 };
+		bool good = flags_parse(&command->flags, options, cli->arena, argc, argv, &rest, status);
+
+		if (rest.argc > 0 && !flags_are_spires())
+			terminal_say("Warning: %s is no flag: it has no effect, nor has what follows it", cli_quote(cli->arena, rest.argv[0]));
+		return good;
+	}
 	while (before < argc && (argv[before][0] != '-' || argv[before][1] == '\0')) /* "-": a standard stream */
 		before++;
 	if (!flags_parse(&command->flags, options, cli->arena, argc - before, argv + before, &cli->rest, status))

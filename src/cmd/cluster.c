@@ -220,6 +220,9 @@ static enum code run_leave(struct cli *cli, const void *options __attribute__((u
 
 	TRY(change(cli, &leave_rpc, &request, &removed, err));
 	print_removed(cli, removed);
+	if (!cli_json(cli))
+		terminal_say("Now disable its service. Its keys can sign until they end: `" NAME " cluster remove %s -revoke` on a member ends them",
+			     removed->name);
 	return CODE_OK;
 }
 
@@ -342,7 +345,8 @@ struct wait_options {
 	bool all, leader;
 };
 
-/* The server is asked for a moment at a time: each answer says what is missing. One that is not there yet is waited for, too. */
+/* For a person the server is asked for a while at a time: each answer says what is missing, and is a line in its log. A server that is
+ * not there yet is waited for, too. */
 static enum code wait_until(struct cli *cli, const Pb__ClusterWaitRequest *request, int64_t end_ms, struct err *err)
 {
 	bool moves = request->all && request->revision == 0; /* each call would wait for a later revision */
@@ -350,11 +354,11 @@ static enum code wait_until(struct cli *cli, const Pb__ClusterWaitRequest *reque
 	struct reach *reach;
 
 	TRY(cli_reach(cli, &reach, err));
-	for (;;) {
+	for (int64_t ask_ms = WAIT_ASK_MS;; ask_ms += cli->sent ? WAIT_ASK_MS : 0) {
 		int64_t left_ms = end_ms - clock_mono_ms();
 		enum code rc;
 
-		reach_set_timeout(reach, moves || reach_by_tcp(reach) || left_ms < 2 * WAIT_ASK_MS ? left_ms : WAIT_ASK_MS);
+		reach_set_timeout(reach, moves || reach_by_tcp(reach) || terminal_width(stderr) == 0 || left_ms < 2 * ask_ms ? left_ms : ask_ms);
 		rc = cli_call(cli, &wait_rpc, request, &reached, err);
 		if ((rc != CODE_UNAVAILABLE && rc != CODE_DEADLINE_EXCEEDED) || clock_mono_ms() + WAIT_LAST_MS >= end_ms)
 			return rc;

@@ -228,6 +228,8 @@ static void warn(FILE *out, const Pb__ClusterStatus *status)
 		version = member->version;
 		warn_of_member(out, member);
 	}
+	if (!status->quorum)
+		fprintf(out, "Start the voters that are away. If they are gone for good: `" NAME " cluster recover`, see docs/recovery.md\n");
 	if (mixed)
 		fprintf(out, "Warning: the members run different versions\n");
 	for (size_t i = 0; i < status->n_stray_authorities; i++)

@@ -103,7 +103,7 @@ static void read_line(struct line *line, int argc, char **argv)
 	for (int i = 1; i < argc && strcmp(argv[i], "--") != 0; i++) {
 		if (is_help(argv[i]) || (i == 1 && !line->spire && strcmp(argv[i], "help") == 0)) {
 			line->help = true;
-		} else if (!found && is_version(argv[i])) {
+		} else if (!found && (is_version(argv[i]) || (!line->spire && strcmp(argv[i], "version") == 0))) {
 			line->version = true;
 		} else if (!found && argv[i][0] == '-') {
 			line->stray_flag = true;
@@ -143,7 +143,7 @@ static const char *subject_of(const char *group)
 	static const char *const subjects[][2] = {
 		{ "agent", "Attested agents: list, ban, evict" },
 		{ "bundle", "Trust bundles: the own one, and those of others" },
-		{ "cluster", "Members: join, remove, leadership, a lost quorum" },
+		{ "cluster", "Members, their tokens, leadership, a lost quorum" },
 		{ "debug", "What a server does now" },
 		{ "drill", "Tries a failover or a restore before it is needed" },
 		{ "entry", "Which workload gets which SPIFFE ID" },
@@ -177,7 +177,7 @@ static void list_children(const struct line *line, const char *group)
 			continue;
 		if (is_leaf(command, group, child))
 			fprintf(stderr, "    %-*s    %s\n", width, child, command->summary);
-		else if (!line->spire && group[0] == '\0')
+		else if (!line->spire && group[0] == '\0' && subject_of(child)[0] != '\0')
 			fprintf(stderr, "    %-*s    %s\n", width, child, subject_of(child));
 		else
 			fprintf(stderr, "    %s\n", child);
@@ -240,6 +240,8 @@ static void command_help(const struct line *line, const struct command *command)
 	char *argv[] = { help, NULL };
 
 	run(line, command, 1, argv);
+	if (!line->spire)
+		fprintf(stderr, "\n%s.\n", command->summary);
 }
 
 int command_main(const struct command *commands, int argc, char **argv)

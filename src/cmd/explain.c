@@ -184,8 +184,8 @@ static void check_agent(struct chain *chain, const Pb__Agent *agent)
 	if (chain->agent != NULL && !same_id(agent->id, chain->agent))
 		SAY(chain, LINK_BROKEN, "agent %s gets it, %s does not", id, id_text(chain, chain->agent));
 	else if (agent->banned)
-		SAY(chain, LINK_BROKEN, "agent %s is banned; `%s agent evict -spiffeID %s` lets it attest again", id,
-		    NAME, id);
+		SAY(chain, LINK_BROKEN, "agent %s is banned; `%s agent evict -spiffeID %s` lets it attest again%s", id,
+		    NAME, id, strcmp(agent->attestation_type, "join_token") == 0 ? ", by a new token with the -spiffeID of before" : "");
 	else if (agent->x509svid_expires_at <= clock_wall_s())
 		SAY(chain, LINK_BROKEN, "agent %s is gone: its SVID ended at %s, and it has to attest again", id,
 		    go_time_utc(agent->x509svid_expires_at, time));
@@ -281,7 +281,7 @@ static enum code climb(struct chain *chain, const Pb__SPIFFEID *parent, int dept
 	if (above->n_entries == 0 || depth == PARENTS_MAX) {
 		SAY(chain, LINK_BROKEN,
 		    depth == PARENTS_MAX ? "the way up from %s has no end: more than 16 parents"
-					 : "nobody has the id %s: no agent, and no entry. Give it to nodes by `" NAME
+					 : "nobody has the id %s: no agent, and no entry. If it is spelled right, give it to nodes by `" NAME
 					 " entry create -node -spiffeID ID -selector ...`, to one by `" NAME " token generate -spiffeID ID`, or take an agent's own id for the parent",
 		    id);
 		return CODE_OK;
@@ -467,7 +467,7 @@ static enum code follow(struct chain *chain, const Pb__Entry *entry, struct err 
 		return CODE_OK;
 	missing = lacking(chain, entry->selectors, entry->n_selectors, chain->selectors, chain->n_selectors);
 	if (chain->n_selectors > 0 && missing != NULL) {
-		SAY(chain, LINK_BROKEN, "the agent gets the entry, but the workload lacks the selectors %s: it has %s. `" NAME " entry update -entryID %s` changes the entry's",
+		SAY(chain, LINK_BROKEN, "the agent gets the entry, but the workload lacks the selectors %s: it has %s. `" NAME " entry update -entryID %s`, with all flags of the entry, changes them",
 		    missing, selectors_text(chain, chain->selectors, chain->n_selectors), entry->id);
 		return CODE_OK;
 	}
@@ -602,6 +602,22 @@ static enum code learn_td(struct chain *chain, struct err *err)
 	return CODE_OK;
 }
 
+/* People know an agent by the name that its token gave it. */
+static enum code resolve_agent(struct chain *chain, struct err *err)
+{
+	Pb__ListEntriesResponse *named;
+	Pb__Agent *agent = NULL;
+
+	if (chain->agent == NULL)
+		return CODE_OK;
+	TRY(find_entries(chain, chain->agent, &named, err));
+	for (size_t i = named->n_entries; i > 0 && agent == NULL; i--) /* the latest one */
+		TRY(find_agent(chain, named->entries[i - 1]->parent_id, &agent, err));
+	if (agent != NULL)
+		chain->agent = agent->id;
+	return CODE_OK;
+}
+
 /* A chain of one link: an agent has its own id by attestation; any other needs an entry. */
 static enum code follow_without_entry(struct chain *chain, const Pb__SPIFFEID *id, struct err *err)
 {
@@ -628,6 +644,7 @@ static enum code run_explain(struct cli *cli, const void *options, struct err *e
 
 	TRY(read_options(&chain, &id, err));
 	TRY(learn_td(&chain, err));
+	TRY(resolve_agent(&chain, err));
 	TRY(find_entries(&chain, id, &found, err));
 	if (found->n_entries == 0) {
 		TRY(follow_without_entry(&chain, id, err));

@@ -14,6 +14,7 @@ static const char *const synonyms[][7] = {
 	{ "show", "list", "ls", "get", "status" },
 	{ "create", "add", "new", "generate" },
 	{ "delete", "remove", "rm", "evict" },
+	{ "token", "join" },
 	{ "save", "backup" },
 	{ "run", "start", "serve" },
 };

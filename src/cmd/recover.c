@@ -61,7 +61,7 @@ static void print_outlook(const struct offline_about *best, size_t n)
 	       ", with all that its log holds. Every other member is removed for good.\n"
 	       "May be lost           : what the others have acknowledged after %" PRIu64 "\n"
 	       "May come back         : what nobody has acknowledged up to there\n"
-	       "Agents                : each record adopts one later SVID of its agent; who attested after that attests again\n"
+	       "Agents                : who has renewed since goes on; who attested after that attests again\n"
 	       "Tokens                : join tokens of agents and of nodes are withdrawn\n",
 	       best->epoch + 1, best->last);
 }

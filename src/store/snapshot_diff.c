@@ -2,7 +2,7 @@
 /* What is there now is held in memory, sorted; the other file is read past it. */
 #include "store/snapshot_diff.h"
 
-#include "store/snapshot_sum.h"
+#include "store/codec.h"
 #include "store/snapshot_token.h"
 
 #include <stdlib.h>
@@ -70,10 +70,20 @@ static void note(struct diff *d, struct row row, const void *message, struct are
 	d->rows[d->n++] = kept(d, row);
 }
 
+/* Of an entry without revision and date: one that was deleted and made again is the same to its workloads. */
+static struct span meaning(const struct row *row, struct arena *passing)
+{
+	Pb__Entry *entry = row->kind == SNAPSHOT_ENTRY ? snapshot_message(row->kind, row->bytes, passing) : NULL;
+
+	if (entry == NULL)
+		return row->bytes;
+	entry->revision_number = entry->created_at = 0;
+	return message_pack_arena(entry, passing);
+}
+
 static bool is_same(const struct row *a, const struct row *b, struct arena *passing)
 {
-	struct span x = a->kind == SNAPSHOT_ENTRY ? snapshot_entry_core(a->bytes, passing) : a->bytes;
-	struct span y = b->kind == SNAPSHOT_ENTRY ? snapshot_entry_core(b->bytes, passing) : b->bytes;
+	struct span x = meaning(a, passing), y = meaning(b, passing);
 
 	return x.len == y.len && (x.len == 0 || memcmp(x.data, y.data, x.len) == 0);
 }

@@ -45,6 +45,7 @@ def explained(w):
     has("agent", steps[0][1], agent + " is attested by join_token, until ")
     has("alias", steps[1][1], "has the id spiffe://example.org/agent/node1, and the parent " + agent)
     explain(s, "/service-a", "-agent", agent, "-selector", "k8s:sa:service-a", "-selector", "k8s:ns:x", issued=True)
+    explain(s, "/service-a", "-agent", td + "/agent/node1", issued=True)
     has("selectors", explain(s, "/service-a", "-selector", "k8s:ns:x")[0][0][1], "the workload lacks the selectors k8s:sa:service-a: it has k8s:ns:x")
     has("another agent", explain(s, "/service-a", "-agent", td + "/spire/agent/join_token/x")[0][0][1], "gets it, spiffe://example.org/spire/agent/join_token/x does not")
     # Two levels up, a bundle that is not there, an entry that has expired.
@@ -74,6 +75,7 @@ def explained_in_a_cluster(w):
     token = node.cli("token", "generate", "-spiffeID", "spiffe://example.org/node").split(": ")[1].strip()
     w.attest(node, "agent", token)
     has("led", explain(node, "/web", issued=True)[0][0][1], "this server (n3) has a leader, and signs")
+    check("method=Pods" not in node.log(), "a follower without a registrar logs an error for each explain")
     for other in cluster.nodes[:2]:
         other.kill()
     until("it signs by its budget", lambda: explain(node, "/web", issued=None)[0][0][1].startswith("this server (n3) hears no leader: it signs for another"), 30)

@@ -58,6 +58,8 @@ def mistypes(w):
         same(typed, code, status)
         has(typed, err.splitlines()[-1], last)
         check(last not in run([spire] + typed.split())[2], "spire-server says " + last)
+    has("-h", run([SERVER, "cluster", "recover", "-h"])[2], "Makes a cluster of one")
+    has("a word too many", run([SERVER, "entry", "show", "-socketPath", w.dir + "/none", "web"])[2], 'Warning: "web" is no flag')
     commands = all_commands()
     same("commands without -output", [words for words, flags in commands.items() if "-output" not in flags], [("run",)])
     for group in {words[:-1] for words in commands}:
@@ -126,7 +128,7 @@ def restores(w):
     s.cli("entry", "create", "-data", "-", stdin=json.dumps({"entries": many}))
     s.cli("snapshot", "save", snap)
     w.attest(s, "agent", token)
-    before = entries(s)
+    before, saved = entries(s), time.time()
 
     def restore(*flags):
         return {action: sorted(c["id"] for c in some) for action, some in json.loads(s.cli("snapshot", "restore", snap, *flags, "-output", "json")).items()}
@@ -141,8 +143,10 @@ def restores(w):
     same("the plan", restore("-dry-run"), {"create": missing, "change": [changed], "delete": [later]})
     has("asked", Terminal(s, "snapshot", "restore", snap).shows("Type yes").ends(1, "no\n"), "delete entry %s spiffe://example.org/later" % later)
     same("entries after both", entries(s), now)
+    until("what is made gets a later date", lambda: time.time() > saved + 1, 5)
     same("brought back", restore("-missing-only"), {"create": missing, "change": [], "delete": []})
     same("entries", entries(s), {**before, **now})
+    same("the plan then", restore("-dry-run"), {"create": [], "change": [changed], "delete": [later]})
     s.cli("explain", "-spiffeID", "spiffe://example.org/federated")  # its agent is the one of the token
     status, _, err = s.cli("snapshot", "restore", snap, code=None)
     has("a script is told, and not asked", err, "delete entry " + later, "change entry " + changed)
