@@ -79,7 +79,7 @@ flag_set_fn cli_set_output;
 #define CLI_OUR_OUTPUT_FLAG(options, field_)                                                                           \
 	{                                                                                                              \
 		.name = "output", .type = FLAG_TYPE_VALUE, .offset = offsetof(options, field_), .set = cli_set_output, \
-		.help = "How to print the answer: pretty (the default) or json", .ours = true                          \
+		.help = "How to print the answer: pretty (the default) or json", .ours = true, .only_ours = true       \
 	}
 #define CLI_FLAGS(options) CLI_SOCKET_FLAG(options), CLI_OUTPUT_FLAG(options)
 /* A command that carries a whole file. */

@@ -104,7 +104,7 @@ static enum code set_value(const struct flag *flag, void *options, const char *t
 static const struct flag *find(const struct flag_set *set, const char *name, size_t len)
 {
 	for (const struct flag *flag = set->flags; flag->type != FLAG_TYPE_END; flag++)
-		if (strlen(flag->name) == len && memcmp(flag->name, name, len) == 0)
+		if (strlen(flag->name) == len && memcmp(flag->name, name, len) == 0 && !(flag->only_ours && as_spire))
 			return flag;
 	return NULL;
 }

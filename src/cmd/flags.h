@@ -49,6 +49,7 @@ struct flag {
 	flag_set_fn *set; /* of a value */
 	const char *help;
 	bool ours;   /* SPIRE 1.13 has no such flag: it works under the name spire-server, too, but is not in the list */
+	bool only_ours; /* under that name it is refused, as SPIRE does */
 	bool secret; /* every user of the machine can read our arguments: the text is taken out of them at once */
 };
 

@@ -6,7 +6,7 @@ import yaml
 from kubelet import Machine, StatefulSet
 from lib import *
 from sites import peer_tool
-from t_kubernetes import one_cluster
+from cluster import one_cluster
 
 CHART, REAL = ROOT + "/deploy/kubernetes/chart", os.environ.get("SPIRE_CHART")
 LABELS = {"app.kubernetes.io/name": "server", "app.kubernetes.io/instance": "spire", "app.kubernetes.io/component": "server"}
@@ -91,7 +91,7 @@ def three(w):
         left_by_spire(w, machine.claim("spire-data-spire-server-0", 1000, 0))
         nodes.scale(3)
         nodes.wait_ready()
-        one_cluster(nodes)
+        one_cluster(nodes.pods.values())
         ours = {int(line.split()[3].split(":")[-1]) for line in tool("nsenter", "-t", str(nodes.pods[0].pause.pid), "-n", "ss", "-Hltn").splitlines()}
         same("its ports", ours, {8080, 8081, 8092})
         if REAL:
