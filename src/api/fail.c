@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The lines of the log about what failed, in the words of SPIRE's handlers (spire-operation.md 7). */
 #include "api/call.h"
+#include "base/reason.h"
 
 #include "base/task.h"
 
@@ -9,8 +10,8 @@
 
 void call_log_failure(struct call *call, enum code code, const char *msg, const char *inner)
 {
-	enum log_level level =
-		task_cancelled() ? LOG_DEBUG : LOG_ERROR; /* a client that has left is no error of ours */
+	/* A client that has left is no error of ours, nor is one that asks whether there is a cluster. */
+	enum log_level level = task_cancelled() || call->err->reason == REASON_NO_CLUSTER ? LOG_DEBUG : LOG_ERROR;
 	char *text;
 
 	if (!log_enabled(level))

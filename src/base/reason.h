@@ -12,6 +12,7 @@ enum {
 	REASON_NO_TOKEN = -3,   /* a start that wants a join token */
 	REASON_UNVERIFIED = -4, /* a certificate that leads to no authority known here */
 	REASON_RETIRED = -5,    /* a data directory that the other members have refused for good */
+	REASON_NO_CLUSTER = -6, /* a single server: so commands find out that it is one */
 };
 
 static inline void err_reason(struct err *err, int reason)

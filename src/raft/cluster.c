@@ -25,8 +25,8 @@ enum {
 enum code cluster_is_configured(const struct replica *r, struct err *err)
 {
 	if (r->cluster == NULL)
-		return err_set(err, CODE_FAILED_PRECONDITION,
-			       "this server is no member of a cluster: its configuration has no cluster {} block");
+		return err_because(err, CODE_FAILED_PRECONDITION, REASON_NO_CLUSTER,
+				   "this server is no member of a cluster: its configuration has no cluster {} block");
 	return CODE_OK;
 }
 

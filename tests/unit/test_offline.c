@@ -138,7 +138,7 @@ TEST(v20_a_restored_directory_starts_as_a_cluster_of_one)
 	struct replica *replica;
 	struct node *node;
 	const char *file, *dir, *path;
-	struct state s, got;
+	struct state s, got = { 0 };
 
 	state_begin(&s);
 	fill(&s);
@@ -167,7 +167,6 @@ TEST(v20_a_restored_directory_starts_as_a_cluster_of_one)
 	node_close(node);
 	got.now_ms = s.now_ms;
 	got.arena = arena_new();
-	got.view = NULL;
 	CHECK_CODE(store_open(got.path, "example.org", &got.store, &err), CODE_OK);
 	CHECK_CODE(reader_open(got.path, &got.reader, &err), CODE_OK);
 	check_agents(&got);
