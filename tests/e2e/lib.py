@@ -57,7 +57,17 @@ def same(what, got, want):
     check(got == want, lambda: "%s: got %r, want %r" % (what, got, want))
 
 
+class Log(str):
+    """What a process has written so far."""
+    process, since = None, 0
+
+
 def has(what, text, *phrases):
+    """A log is waited for while its process runs: a line may come a moment after what it tells of."""
+    end = time.monotonic() + 10 * SLOW
+    while isinstance(text, Log) and not all(phrase in text for phrase in phrases) and text.process.alive() and time.monotonic() < end:
+        time.sleep(0.05)
+        text = text.process.log(text.since)
     for phrase in phrases:
         check(phrase in text, lambda: "%s: %r does not occur in:\n%s" % (what, phrase, text[-3000:]))
 
@@ -117,7 +127,9 @@ class Process:
     def log(self, since=0):
         with open(self.path, encoding="utf-8", errors="replace") as f:
             f.seek(since)
-            return f.read()
+            text = Log(f.read())
+        text.process, text.since = self, since
+        return text
 
     def mark(self):
         """The place in the log up to now, for log(since)."""

@@ -71,6 +71,6 @@ def clocks(w):
     for n in others:
         set_clock(w, n.name, 0)
     until("it is right again", lambda: made_at(leader, "/three-%d" % time.monotonic_ns()) < time.time() + 30, 20)
-    check(any("Time of the cluster was ahead and has been set back" in n.log() for n in c.nodes), "a WARN")
+    until("a WARN", lambda: any("Time of the cluster was ahead and has been set back" in n.log() for n in c.nodes), 10)
     for n in c.nodes:  # one whose certificate was made meanwhile says so until it has another one
         until("%s serves" % n.name, lambda: n.call("Health.Check").get("status") == "SERVING", 30)

@@ -27,6 +27,7 @@ def forms(w):
         check(all(m["disk_free_mb"] > 0 and m["version"] for m in s["members"]), json.dumps(s))
         until("each has an authority that agents know (V8)", lambda: all(m["x509_authority"] for m in n.status()["members"]), 20)
         n.serves()
+        n.wait_log("Cluster ready", 10)
         ready = re.search(r'msg="Cluster ready" leader=(\w+) name=%s role=(\w+) ' % n.name, n.log())  # who led then may have lost an election since
         check(ready and (ready[1] == n.name) == (ready[2] == "leader"), lambda: "%s does not say that the cluster is ready:\n%s" % (n.name, n.log()[-2000:]))
         has("pretty", n.cli("cluster", "status"), "Leader           : " + leader.name, "Voters           : 3 (survives 1)")

@@ -189,6 +189,7 @@ def publish_cluster(w):
     document = lambda: json.loads(store.objects["/spire-bundles/o"][0])["keys"]
     own = lambda node: json.loads(node.cli("bundle", "show", "-format", "spiffe"))["keys"]
     until("the bundle of three is published", lambda: "/spire-bundles/o" in store.objects and document() == own(leader), 20)
+    leader.wait_log("Bundle published", 10)
     led = [n.name for n in cluster.nodes if "Bundle published" in n.log()]
     check(leader.name in led and len(store.puts) <= 4 * len(led), "who leads has published, once a change: %r, %d uploads" % (led, len(store.puts)))
     leader.kill()

@@ -102,7 +102,7 @@ def refused(w):
     status, out, err = run([SERVER, "validate", "-config", s.conf])
     same("it is valid all the same", status, 0)
     has("validate", out, "The registrar cannot see a cluster as it is", "no such file or directory", "Nobody gets the entries of the registrar")
-    check("Registrar changed an entry" in s.log() and "type=audit" in s.log(), "the changes are in the audit log")
+    has("the audit log", s.log(), "Registrar changed an entry", "type=audit")
 
 
 @test("registrar-federates")
