@@ -42,7 +42,7 @@ else
 $(error MODE is release, asan or tsan, not '$(MODE)')
 endif
 
-PROTOS  := $(wildcard src/api/proto/*.proto src/store/*.proto src/raft/*/*.proto)
+PROTOS  := $(wildcard src/api/proto/*.proto src/store/*.proto src/store/*/*.proto src/raft/*/*.proto)
 GENC    := $(patsubst %.proto,$(GEN)/%.pb-c.c,$(notdir $(PROTOS)))
 SRC     := src/plugins.c $(wildcard src/*/*.c src/*/*/*.c)
 OBJ     := $(SRC:src/%.c=$(B)/%.o) $(GENC:$(GEN)/%.c=$(B)/gen/%.o)
@@ -154,6 +154,7 @@ FUZZ_log := $(FUZZ_id) $(wildcard src/raft/log/*.c) src/raft/consensus/entry.c
 FUZZ_record := $(FUZZ_log)
 FUZZ_join := $(FUZZ_id) src/raft/link/join_token.c src/store/codec.c $(GENC)
 FUZZ_snapshot := $(FUZZ_id) $(wildcard src/store/*.c) $(GENC)
+FUZZ_dump := $(FUZZ_snapshot) $(FUZZ_csr) $(wildcard src/store/spire/*.c)
 fuzz: gen
 	@mkdir -p build/fuzz/$(FUZZ)
 	clang -g -O1 -fsanitize=fuzzer,address,undefined -fno-sanitize-recover=undefined -fno-sanitize=pointer-overflow -std=gnu11 -D_GNU_SOURCE -DNAME='"$(NAME)"' -DVERSION='"$(VERSION)"' -iquote src \
@@ -181,7 +182,7 @@ $(GEN)/report.css.h: src/cmd/report.css
 $(GENC) $(GENC:.c=.h) &: $(PROTOS)
 	@echo "  PROTOC"
 	@mkdir -p $(GEN)
-	$(Q)protoc-c --proto_path=src/api/proto --proto_path=src/store --proto_path=src/raft/consensus --proto_path=src/raft/link --proto_path=/usr/include --c_out=$(GEN) $(PROTOS)
+	$(Q)protoc-c --proto_path=src/api/proto --proto_path=src/store/spire --proto_path=src/store --proto_path=src/raft/consensus --proto_path=src/raft/link --proto_path=/usr/include --c_out=$(GEN) $(PROTOS)
 
 # The tests of one mode. UNIT=NAME runs tests/unit/test_NAME.c alone.
 unit: $(if $(UNIT),$(B)/tests/test_$(UNIT),$(UNITS))
@@ -213,7 +214,7 @@ tsan:
 	$(Q)$(MAKE) --no-print-directory MODE=tsan unit
 
 # Who may include whom: each room those that stand before it here; net, store and ca do not see each other.
-ROOMS   := base config net,store,ca cloud raft/consensus raft/log raft/link raft wire client node pod external federation authority registrar api cmd
+ROOMS   := base config net,store,ca store/spire cloud raft/consensus raft/log raft/link raft wire client node pod external federation authority registrar takeover api cmd
 layers:
 	@grep -nE '^#include "[a-z/]+/[a-z0-9_]+\.h"' src/*/*.[ch] src/*/*/*.[ch] | awk -F: -v rooms='$(ROOMS)' ' \
 	BEGIN { for (n = split(rooms, row, " "); n > 0; n--) for (k = split(row[n], room, ","); k > 0; k--) place[room[k]] = n } \

@@ -81,7 +81,7 @@ struct whose {
 	bool own;                                 /* and this is one of its authorities */
 };
 
-/* Members that have been removed count for `adopt` alone. */
+/* Members that have been removed, and the SPIRE servers of before, count for `adopt` alone. */
 static enum code whose(struct call *call, struct view *view, struct whose *out)
 {
 	Pb__Member **members;
@@ -100,7 +100,7 @@ static enum code whose(struct call *call, struct view *view, struct whose *out)
 		if (out->signer != NULL && out->member == NULL && (!out->own || self))
 			out->member = members[i];
 	}
-	return CODE_OK;
+	return out->signer != NULL ? CODE_OK : has_signed(call, view, JOURNAL_OF_SPIRE, &out->signer);
 }
 
 enum code auth_late(struct call *call, struct view *view, const struct agent_record *record, struct late *out)

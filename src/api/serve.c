@@ -310,8 +310,7 @@ static void serve_free(struct serve *serve)
 
 	listener_close(serve->tcp);
 	listener_close(serve->local);
-	if (pthread_create(&thread, NULL, free_loops, serve) != 0)
-		abort(); /* no thread to be had: nothing ends in order any more */
+	thread = xthread(free_loops, serve);
 	pthread_join(thread, NULL);
 	free(serve->loops);
 	free(serve->tcp_address);

@@ -575,3 +575,11 @@ static enum code check(struct check *c, void *data, struct err *err)
 }
 
 PLUGIN(compose_external) = { .type = "CredentialComposer", .external = true, .check = check };
+
+struct x509_ca_subject compose_ca_subject(const struct config *config)
+{
+	const struct config_ca_subject *name = &config->ca_subject;
+
+	return (struct x509_ca_subject){ name->country.items,  name->country.n,   name->organization.items,
+					 name->organization.n, name->common_name, compose_x509(config) };
+}

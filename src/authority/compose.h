@@ -26,6 +26,7 @@ void composers_close(const struct config *config);
 
 /* For requests of ca/x509.h and ca/jwt.h that are about to be signed. With composers a signature is waited for: no view may be open. */
 struct x509_composing compose_x509(const struct config *config);
+struct x509_ca_subject compose_ca_subject(const struct config *config);
 void compose_jwt(const struct config *config, struct jwt_request *request);
 
 #endif

@@ -42,15 +42,6 @@ static struct disk *disk_of(struct key_manager *manager)
 
 /* --- whose keys --- */
 
-/* Where ours are if `path` has another server's. */
-static char *own_path(const char *path, const char *node)
-{
-	OWN_BUF own = { 0 };
-
-	buf_printf(&own, "%s." NAME "-%.8s", path, node);
-	return xstrdup(buf_text(&own));
-}
-
 static bool is_known(EVP_PKEY *key, const struct key_claim *known, size_t n)
 {
 	for (size_t i = 0; i < n; i++)
@@ -101,7 +92,7 @@ static enum code check_mode(const char *path, const struct key_table *table, str
 static enum code choose_file(struct disk *disk, const char *node, const struct key_claim *known, size_t n,
 			     struct key_table *aside, struct err *err)
 {
-	char *own = own_path(disk->path, node);
+	char *own = key_file_beside(disk->path, node);
 	struct key_table table;
 	enum code rc = key_file_read(own, &table, err);
 
@@ -198,7 +189,7 @@ static enum code check_directory(const char *path, struct err *err)
 }
 
 /* Settles which file is written. It is that of keys_path if the state knows all keys in it or they are marked as this node's. Else
- * that one is never touched, and own_path beside it is taken; keys that the state knows are found in either. FAILED_PRECONDITION:
+ * that one is never touched, and the one beside it is taken; keys that the state knows are found in either. FAILED_PRECONDITION:
  * everybody may write the file with our keys. */
 static enum code claim(struct key_manager *manager, const char *node, const struct key_claim *known, size_t n, struct err *err)
 {
@@ -458,7 +449,7 @@ static enum code look_at_files(const struct config *config, const char *path, co
 static enum code look(const struct config *config, const void *data, const char *node, struct err *err)
 {
 	const struct disk_keys *keys = data;
-	char *own = own_path(keys->keys_path, node[0] == '\0' ? "*" : node);
+	char *own = key_file_beside(keys->keys_path, node[0] == '\0' ? "*" : node);
 	enum code rc = look_at_files(config, keys->keys_path, node, own, err);
 
 	free(own);
@@ -468,7 +459,7 @@ static enum code look(const struct config *config, const void *data, const char 
 static enum code check(struct check *c, void *data, struct err *err)
 {
 	const struct disk_keys *keys = data;
-	const struct key_manager_plugin plugin = { "disk", keys, open_disk, look };
+	const struct key_manager_plugin plugin = { "disk", keys, open_disk, look, .file = keys->keys_path };
 
 	TRY(plugin_require(keys->keys_path, "keys_path", err));
 	c->out->key_manager = arena_memdup(c->arena, &plugin, sizeof plugin);

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* KeyManagers that are external plugins. Each signature is a call; the public halves are kept here, so all that needs no signature
  * goes on while the plugin does not run. There a key that is made replaces the former one of its id, so ours have ids of their own: a
- * SPIRE server that had this plugin before finds its keys when it comes back. */
+ * SPIRE server that had this plugin before finds its keys when it comes back. Unless its state was imported: then its keys are ours, under
+ * its ids, and so it finds those that sign by then. */
 #include "base/clock.h"
 #include "base/list.h"
 #include "ca/key_manager.h"
@@ -23,6 +24,7 @@ struct holder {
 	struct key_manager manager; /* first: what the others see */
 	const char *name;
 	struct external *plugin;
+	bool imported;        /* the state knows a key that has an id of SPIRE's */
 	pthread_mutex_t lock; /* for the table */
 	struct named {
 		char *id;
@@ -42,9 +44,9 @@ static struct holder *holder_of(struct key_manager *manager)
 	return LIST_ITEM(manager, struct holder, manager);
 }
 
-static const char *id_there(const char *id, char out[ID_MAX])
+static const char *id_there(const struct holder *holder, const char *id, char out[ID_MAX])
 {
-	snprintf(out, ID_MAX, NAME "-%s", id);
+	snprintf(out, ID_MAX, "%s%s", holder->imported ? "" : NAME "-", id);
 	return out;
 }
 
@@ -151,8 +153,8 @@ static void keep(struct holder *holder, const char *id, struct key *key) /* take
 /* --- the manager --- */
 
 /* What is there; whose key is whose, the journal knows. */
-static enum code claim(struct key_manager *manager, const char *node __attribute__((unused)), const struct key_claim *known __attribute__((unused)),
-		       size_t n __attribute__((unused)), struct err *err)
+static enum code claim(struct key_manager *manager, const char *node __attribute__((unused)), const struct key_claim *known, size_t n,
+		       struct err *err)
 {
 	struct holder *holder = holder_of(manager);
 	OWN_STRUCT(arena) arena = arena_new();
@@ -165,22 +167,30 @@ static enum code claim(struct key_manager *manager, const char *node __attribute
 		struct key *key;
 
 		TRY(take_key(holder, answer->public_keys[i], &key, err));
+		for (size_t k = 0; k < n; k++)
+			holder->imported |= strcmp(known[k].id, answer->public_keys[i]->id) == 0 && EVP_PKEY_eq(known[k].public_key, key_public(key)) == 1;
 		keep(holder, answer->public_keys[i]->id, key);
 	}
 	return CODE_OK;
 }
 
-static enum code get(struct key_manager *manager, const char *id, struct key **out, struct err *err)
+static enum code get_spires(struct key_manager *manager, const char *id, struct key **out, struct err *err)
 {
 	struct holder *holder = holder_of(manager);
 	const struct named *named;
-	char there[ID_MAX];
 
 	pthread_mutex_lock(&holder->lock);
-	named = find(holder, id_there(id, there));
+	named = find(holder, id);
 	*out = named == NULL ? NULL : key_ref(named->key);
 	pthread_mutex_unlock(&holder->lock);
 	return *out != NULL ? CODE_OK : err_set(err, CODE_NOT_FOUND, "no such key \"%s\"", id);
+}
+
+static enum code get(struct key_manager *manager, const char *id, struct key **out, struct err *err)
+{
+	char there[ID_MAX];
+
+	return get_spires(manager, id_there(holder_of(manager), id, there), out, err);
 }
 
 static enum code prepare(struct key_manager *manager, const char *id, enum key_type type, struct key **out, struct err *err)
@@ -191,7 +201,7 @@ static enum code prepare(struct key_manager *manager, const char *id, enum key_t
 	Pb__PluginGenerateKeyResponse *answer;
 	char there[ID_MAX];
 
-	request.key_id = id_there(id, there);
+	request.key_id = id_there(holder, id, there);
 	request.key_type = 1 + (int32_t)type;
 	TRY(external_call(holder->plugin, "GenerateKey", &request, &pb__plugin_generate_key_response__descriptor, arena, (void **)&answer,
 			  clock_mono_ms() + CALL_MS, err));
@@ -220,7 +230,7 @@ static void close_holder(struct key_manager *manager)
 static enum code open_holder(const struct config *config, const void *keys, struct key_manager **out, struct err *err)
 {
 	static const struct key_manager_ops ops = {
-		.claim = claim, .get = get, .prepare = prepare, .close = close_holder, .keeps_private = true
+		.claim = claim, .get = get, .get_spires = get_spires, .prepare = prepare, .close = close_holder, .keeps_private = true
 	};
 	const struct config_plugin *declared = keys;
 	struct external *plugin;
@@ -244,7 +254,7 @@ static enum code look(const struct config *config, const void *keys, const char 
 static enum code check(struct check *c, void *data, struct err *err)
 {
 	const struct config_plugin *declared = data;
-	const struct key_manager_plugin plugin = { .name = declared->name, .keys = declared, .open = open_holder, .look = look };
+	const struct key_manager_plugin plugin = { .name = declared->name, .keys = declared, .open = open_holder, .look = look, .external = true };
 
 	TRY(external_check(declared, err));
 	c->out->key_manager = arena_memdup(c->arena, &plugin, sizeof plugin);

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* KeyManager "memory": nothing is kept, each start makes new keys. */
+/* KeyManager "memory": nothing is kept, each start makes new keys. But agents of a SPIRE server have to know its successor: the keys
+ * that `import spire` has left are taken, and their file goes with the first new one. */
 #include "authority/new_pair.h"
 #include "base/arena.h"
 #include "base/list.h"
@@ -9,16 +10,40 @@
 
 #include <pthread.h>
 #include <stdlib.h>
+#include <unistd.h>
 
 struct memory {
 	struct key_manager manager; /* first: what the others see */
 	pthread_mutex_t lock;
 	struct key_table table, prepared; /* those that the state has yet to note */
+	struct buf left; /* path of the keys of `import spire` */
+	bool has_taken;
 };
 
 static struct memory *memory_of(struct key_manager *manager)
 {
 	return LIST_ITEM(manager, struct memory, manager);
+}
+
+static enum code claim(struct key_manager *manager, const char *node __attribute__((unused)), const struct key_claim *known, size_t n,
+		       struct err *err)
+{
+	struct memory *memory = memory_of(manager);
+	struct key_table left;
+
+	if (memory->left.len == 0)
+		return CODE_OK;
+	TRY(key_file_read(buf_text(&memory->left), &left, err));
+	for (size_t i = 0; i < n; i++) {
+		const struct key_entry *entry = key_table_find(&left, known[i].id);
+
+		if (entry != NULL && EVP_PKEY_eq(entry->key, known[i].public_key) == 1) {
+			key_table_put(&memory->table, entry->id, entry->key, true);
+			memory->has_taken = true;
+		}
+	}
+	key_table_done(&left);
+	return CODE_OK;
 }
 
 static enum code get(struct key_manager *manager, const char *id, struct key **out, struct err *err)
@@ -57,6 +82,8 @@ static enum code noted(struct key_manager *manager, const char *id, struct err *
 		key_table_put(&memory->table, id, entry->key, true);
 		key_table_drop(&memory->prepared, id);
 	}
+	if (memory->has_taken && unlink(buf_text(&memory->left)) == 0)
+		memory->has_taken = false;
 	pthread_mutex_unlock(&memory->lock);
 	return CODE_OK;
 }
@@ -67,19 +94,21 @@ static void close_memory(struct key_manager *manager)
 
 	key_table_done(&memory->table);
 	key_table_done(&memory->prepared);
+	buf_done(&memory->left);
 	pthread_mutex_destroy(&memory->lock);
 	free(memory);
 }
 
-static const struct key_manager_ops ops = { .get = get, .prepare = prepare, .noted = noted, .close = close_memory };
+static const struct key_manager_ops ops = { .claim = claim, .get = get, .prepare = prepare, .noted = noted, .close = close_memory };
 
-static enum code open_memory(const struct config *config __attribute__((unused)),
-			     const void *keys __attribute__((unused)), struct key_manager **out,
+static enum code open_memory(const struct config *config, const void *keys __attribute__((unused)), struct key_manager **out,
 			     struct err *err __attribute__((unused)))
 {
 	struct memory *memory = xcalloc(1, sizeof *memory);
 
 	memory->manager.ops = &ops;
+	if (config != NULL && config->data_dir != NULL)
+		buf_printf(&memory->left, "%s/" KEY_FILE_OF_TAKEOVER, config->data_dir);
 	pthread_mutex_init(&memory->lock, NULL);
 	*out = &memory->manager;
 	return CODE_OK;

@@ -40,11 +40,7 @@ static enum code check(struct rotation *r, const struct key *key, const struct u
 enum code rotate_mint(struct rotation *r, const struct key *key, struct arena *arena, struct upstream_minted *out,
 		      struct err *err)
 {
-	const struct config_ca_subject *names = &r->server->config->ca_subject;
-	const struct x509_ca_subject subject = {
-		names->country.items,  names->country.n,   names->organization.items,
-		names->organization.n, names->common_name, compose_x509(r->server->config),
-	};
+	const struct x509_ca_subject subject = compose_ca_subject(r->server->config);
 	const struct upstream *upstream = r->server->config->upstream;
 	struct upstream_request request = {
 		.ttl_s = r->server->config->ca_ttl_s,

@@ -94,11 +94,7 @@ static enum code self_sign(struct rotation *r, const struct key *key, struct are
 			   struct x509_authority **out, struct err *err)
 {
 	const struct config *config = r->server->config;
-	const struct x509_ca_subject subject = {
-		config->ca_subject.country.items,      config->ca_subject.country.n,
-		config->ca_subject.organization.items, config->ca_subject.organization.n,
-		config->ca_subject.common_name,	       compose_x509(config),
-	};
+	const struct x509_ca_subject subject = compose_ca_subject(config);
 	struct x509_svid cert;
 
 	TRY(x509_self_sign(key, &subject, r->server->td, config->ca_ttl_s, replica_now_ms(r->server->replica) / 1000,

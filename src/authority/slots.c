@@ -14,8 +14,6 @@
 enum { JOURNAL_MAX = 10 };
 
 #define DAY_S (24 * 3600)
-#define X509_KEY "x509-CA" /* ids of keys, before "-A" and "-B" */
-#define JWT_KEY "JWT-Signer"
 
 void slots_init(struct slots *slots, enum authority_kind kind)
 {
@@ -266,7 +264,7 @@ const Pb__Journal *journal_message(struct journal *journal)
 
 /* --- loading --- */
 
-static EVP_PKEY *key_of_cert(const ProtobufCBinaryData *der)
+EVP_PKEY *key_of_cert(const ProtobufCBinaryData *der)
 {
 	const uint8_t *at = der->data;
 	X509 *cert = d2i_X509(NULL, &at, (long)der->len);
@@ -276,7 +274,7 @@ static EVP_PKEY *key_of_cert(const ProtobufCBinaryData *der)
 	return key;
 }
 
-static EVP_PKEY *key_of_public(const ProtobufCBinaryData *der)
+EVP_PKEY *key_of_public(const ProtobufCBinaryData *der)
 {
 	const uint8_t *at = der->data;
 
@@ -311,7 +309,7 @@ static struct slot *slot_by_name(struct slots *slots, const char *name)
 	return strcmp(name, "A") == 0 ? &slots->slots[0] : strcmp(name, "B") == 0 ? &slots->slots[1] : NULL;
 }
 
-static bool publishes_cert(const Pb__Bundle *bundle, const ProtobufCBinaryData *cert)
+bool publishes_cert(const Pb__Bundle *bundle, const ProtobufCBinaryData *cert)
 {
 	for (size_t i = 0; bundle != NULL && i < bundle->n_x509_authorities; i++) {
 		const ProtobufCBinaryData *have = &bundle->x509_authorities[i]->asn1;

@@ -16,6 +16,9 @@
  *
  * Nothing here talks to the state or the key manager but through what it is given: rotate.c decides, this remembers. */
 
+#define X509_KEY "x509-CA" /* ids of keys, before "-A" and "-B" */
+#define JWT_KEY "JWT-Signer"
+
 enum slot_status { SLOT_UNKNOWN = 0, SLOT_PREPARED = 2, SLOT_ACTIVE = 3, SLOT_OLD = 4 }; /* the journal's numbers */
 
 struct slot {
@@ -77,6 +80,11 @@ const Pb__Journal *journal_message(struct journal *journal); /* valid until the 
  * still there. */
 bool slot_bring_back(const struct slots *slots, struct slot *slot, const struct journal *journal,
 		     const Pb__Bundle *bundle, struct key_manager *keys, int64_t now_s);
+
+/* Of what a journal holds; to be freed. NULL: it is none. */
+EVP_PKEY *key_of_cert(const ProtobufCBinaryData *der);
+EVP_PKEY *key_of_public(const ProtobufCBinaryData *der);
+bool publishes_cert(const Pb__Bundle *bundle, const ProtobufCBinaryData *cert);
 
 /* Tells the key manager which keys the state knows as this node's, before any is read or made. `stored` may be NULL. Waits. */
 enum code journal_claim_keys(const Pb__Journal *stored, struct key_manager *keys, const char *node, struct err *err);

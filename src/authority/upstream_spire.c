@@ -375,8 +375,10 @@ static void *run_caller(void *arg)
 /* With the first who needs it: until then the server can be stopped as any other program. Under the lock. */
 static void begin(struct above *a)
 {
-	if (!a->begun && (pthread_create(&a->workload, NULL, run_workload, a) != 0 || pthread_create(&a->caller, NULL, run_caller, a) != 0))
-		abort(); /* no thread to be had at the start */
+	if (!a->begun) {
+		a->workload = xthread(run_workload, a);
+		a->caller = xthread(run_caller, a);
+	}
 	a->begun = true;
 }
 

@@ -229,6 +229,14 @@ static void *thread_main(void *arg)
 	return NULL;
 }
 
+pthread_t xthread(void *(*run)(void *arg), void *arg)
+{
+	pthread_t thread;
+
+	must(-pthread_create(&thread, NULL, run, arg), "no memory for a thread, or too many of them (TasksMax, ulimit -u)");
+	return thread;
+}
+
 void loop_start(struct loop *loop)
 {
 	static const int faults[] = { SIGSEGV, SIGBUS, SIGFPE, SIGILL, SIGABRT, SIGTRAP, SIGSYS };
@@ -238,7 +246,7 @@ void loop_start(struct loop *loop)
 	for (size_t i = 0; i < sizeof faults / sizeof faults[0]; i++)
 		sigdelset(&none, faults[i]);
 	pthread_sigmask(SIG_SETMASK, &none, &before);
-	must(-pthread_create(&loop->thread, NULL, thread_main, loop), "pthread_create");
+	loop->thread = xthread(thread_main, loop);
 	pthread_sigmask(SIG_SETMASK, &before, NULL);
 	loop->has_thread = true;
 }

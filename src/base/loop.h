@@ -54,4 +54,7 @@ void loops_each(void (*each)(struct loop *loop, void *ctx), void *ctx);
 bool loop_turn(struct loop *loop);
 int64_t loop_next_deadline_ms(const struct loop *loop);
 
+/* A thread without which the process cannot go on: else it says so, and ends. */
+pthread_t xthread(void *(*run)(void *arg), void *arg);
+
 #endif

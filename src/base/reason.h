@@ -13,6 +13,7 @@ enum {
 	REASON_UNVERIFIED = -4, /* a certificate that leads to no authority known here */
 	REASON_RETIRED = -5,    /* a data directory that the other members have refused for good */
 	REASON_NO_CLUSTER = -6, /* a single server: so commands find out that it is one */
+	REASON_NOT_BUILT = -7,  /* a configuration has been read whole, and asks for what this version refuses */
 };
 
 static inline void err_reason(struct err *err, int reason)

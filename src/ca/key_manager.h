@@ -28,6 +28,8 @@ struct key_manager_ops {
 			   struct err *err);
 	/* At once, also while the place where the keys are is not in reach. NOT_FOUND: there is none of that id. */
 	enum code (*get)(struct key_manager *manager, const char *id, struct key **out, struct err *err);
+	/* The same as a SPIRE server would be answered there. NULL: it keeps no private keys for one. */
+	enum code (*get_spires)(struct key_manager *manager, const char *id, struct key **out, struct err *err);
 	/* A new key, for which the state has yet to note that `id` is this one. Waits. */
 	enum code (*prepare)(struct key_manager *manager, const char *id, enum key_type type, struct key **out,
 			     struct err *err);
@@ -60,6 +62,8 @@ struct key_manager_plugin {
 	/* For `validate`: what a start would stumble over, and, in the log, what it would do that is worth a word. `node`: this node's id; "":
 	 * it has none yet. NULL: there is nothing to look at. */
 	enum code (*look)(const struct config *config, const void *keys, const char *node, struct err *err);
+	const char *file; /* that has the keys (ca/keyfile.h); NULL: none */
+	bool external;
 };
 
 #endif

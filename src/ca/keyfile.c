@@ -248,3 +248,11 @@ enum code key_file_write(const char *path, const struct key_table *table, struct
 	TRY(encode_file(table, &text, err));
 	return file_replace(path, (struct span){ text.data, text.len }, "keys", err);
 }
+
+char *key_file_beside(const char *path, const char *node)
+{
+	OWN_BUF own = { 0 };
+
+	buf_printf(&own, "%s." NAME "-%.8s", path, node);
+	return xstrdup(buf_text(&own));
+}

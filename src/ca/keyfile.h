@@ -39,5 +39,9 @@ struct key_table key_table_copy(const struct key_table *table);
 enum code key_file_read(const char *path, struct key_table *out, struct err *err);
 /* Atomic and durable, 0600. Written by root, it belongs to whom the former file or the folder belongs to. */
 enum code key_file_write(const char *path, const struct key_table *table, struct err *err);
+char *key_file_beside(const char *path, const char *node); /* where a node's keys are if `path` has another server's; to be freed */
+
+/* In data_dir: keys for the move from SPIRE that no KeyManager has yet. */
+#define KEY_FILE_OF_TAKEOVER "takeover-keys.json"
 
 #endif

@@ -33,7 +33,7 @@
 #include "pod/pod.h"
 #include "raft/node.h"
 #include "registrar/registrar.h"
-#include "store/foreign.h"
+#include "takeover/import.h"
 
 #include <errno.h>
 #include <signal.h>
@@ -188,16 +188,11 @@ static enum code open_state(struct run *run)
 	return rc;
 }
 
-/* Who replaces a SPIRE server on its machine should hear that nothing of its database is taken over. */
-static void look_for_foreign_database(const char *path)
+static void warn_of_datastore(const struct config *config)
 {
-	struct foreign_rows rows;
-
-	if (path == NULL || !foreign_database_look(path, &rows))
-		return;
-	log_warn("The datastore of another server is there, and nothing of it is taken over: make the entries here again, then remove the file",
-		 KV("path", path), KV_NUM("entries", (int64_t)rows.entries), KV_NUM("agents", (int64_t)rows.agents),
-		 KV_NUM("bundles", (int64_t)rows.bundles));
+	if (config->datastore_path != NULL && access(config->datastore_path, F_OK) == 0 && !import_was_done(config->data_dir))
+		log_warn("The datastore of another server is there, and nothing of it is taken over: `" NAME " import spire` does that (docs/moving.md); else remove the file",
+			 KV("path", config->datastore_path));
 }
 
 /* SPIRE's servers and agents have it among each other. */
@@ -219,7 +214,7 @@ static enum code check(struct run *run)
 	write_notes(&notes);
 	TRY(rc);
 	forbid_dumps(run); /* it is known now what stands above, and no key has been read yet */
-	look_for_foreign_database(run->config.datastore_path);
+	warn_of_datastore(&run->config);
 	TRY(places_check_tls(&run->config, &run->err));
 	warn_of_key_exchange();
 	TRY(files_check_metrics(&run->config, &run->err));

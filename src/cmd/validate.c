@@ -30,6 +30,14 @@ static int invalid(const struct err *err)
 	return 1;
 }
 
+enum code validate_here(const struct config *config, struct err *err)
+{
+	TRY(places_check(config, err));
+	TRY(places_check_tls(config, err));
+	TRY(files_check_metrics(config, err));
+	return files_check_plugins(config, err);
+}
+
 static enum code load(const struct config_flags *flags, struct arena *arena, struct config *config, struct err *err)
 {
 	struct err ignored = { 0 };
@@ -50,12 +58,7 @@ static enum code load(const struct config_flags *flags, struct arena *arena, str
 		return rc;
 	rc = config_plugins(config, arena, &notes, err);
 	write_notes(&notes);
-	if (rc != CODE_OK)
-		return rc;
-	TRY(places_check(config, err));
-	TRY(places_check_tls(config, err));
-	TRY(files_check_metrics(config, err));
-	return files_check_plugins(config, err);
+	return rc != CODE_OK ? rc : validate_here(config, err);
 }
 
 static const char *what_it_is(const struct config_plugin *plugin)

@@ -5,6 +5,7 @@
 
 #include "base/gotext.h"
 #include "base/id.h"
+#include "base/reason.h"
 #include "base/resolve.h"
 #include "config/config_raw.h"
 
@@ -628,7 +629,7 @@ enum code check_findings(struct check *c, struct err *err)
 				   f->remark);
 	}
 	if (text.len > 0)
-		return err_set(err, CODE_INVALID_ARGUMENT, "%s", buf_text(&text));
+		return err_because(err, CODE_INVALID_ARGUMENT, REASON_NOT_BUILT, "%s", buf_text(&text));
 	return CODE_OK;
 }
 

@@ -142,7 +142,8 @@ struct config {
 	struct attestor *attestors; /* NodeAttestors but "join_token" (api/attest.h); NULL: none */
 	struct upstream *upstream;    /* the UpstreamAuthority (authority/upstream.h); NULL: none */
 	struct publish_place *places; /* where BundlePublishers and Notifiers put the bundle (federation/publish.h); NULL: nowhere */
-	const char *datastore_path; /* file of DataStore "sql" with sqlite3; NULL: none. It holds no state of ours */
+	const char *datastore_type, *datastore_connection; /* of DataStore "sql", for moving from SPIRE and back; NULL: none */
+	const char *datastore_path;                        /* its file, with sqlite3; else NULL */
 
 	/* health_checks, telemetry */
 	bool health_enabled;

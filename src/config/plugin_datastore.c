@@ -113,6 +113,8 @@ static enum code check(struct check *c, void *data, struct err *err)
 		return sql_error(err, "connection_string must be set");
 	if (!is_database_type(type))
 		return err_set(err, CODE_INVALID_ARGUMENT, "datastore-sql: unsupported database_type: %s", type);
+	c->out->datastore_type = type;
+	c->out->datastore_connection = raw->connection_string;
 	if (strcmp(type, "sqlite3") == 0)
 		TRY(sqlite_path(c, raw->connection_string, &c->out->datastore_path, err));
 	if (raw->conn_max_lifetime != NULL && go_parse_duration(raw->conn_max_lifetime, &ns, err) != CODE_OK)

@@ -183,7 +183,7 @@ enum code availability_open(struct server *server, struct availability **out, st
 	TRY(pair_open(path, &budget_kind, server->node, stat(path, &st) != 0 && errno == ENOENT, &self->saved,
 		      &self->file, err));
 	availability_machine_init(&self->machine, server->config->cluster.max_staleness_s * 1000, self->saved.fresh_wall_ms);
-	TRY(renewals_open(arena_printf(arena, "%s/node/renewals", server->config->data_dir), server->node, &self->renewals, err));
+	TRY(renewals_open(arena_printf(arena, "%s/" RENEWALS_FILE, server->config->data_dir), server->node, &self->renewals, err));
 	server->renewals = self->renewals;
 	self->others = others_new(server);
 	TRY(advertised_new(server, &self->advertised, err));

@@ -13,6 +13,7 @@
  * each agent, once a leader is heard. Until then it lies over the records of the state. Thread-safe; what is noted or
  * settled blocks on the disk. */
 struct renewals;
+#define RENEWALS_FILE "node/renewals" /* in data_dir */
 
 enum code renewals_open(const char *path, const char *owner, struct renewals **out, struct err *err);
 void renewals_close(struct renewals *renewals); /* NULL is fine */

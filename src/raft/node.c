@@ -172,7 +172,7 @@ enum code node_open(const char *data_dir, struct node **out, struct err *err)
 	TRY(check_retired(arena_printf(arena, "%s/" RETIRED, dir), err));
 	if (access(arena_printf(arena, "%s/" UNFINISHED, dir), F_OK) == 0)
 		return err_set(err, CODE_FAILED_PRECONDITION,
-			       "a restore into \"%s\" has not been finished: do `snapshot restore` again, or empty it", data_dir);
+			       "a restore into \"%s\" has not been finished: do `snapshot restore` or `import spire` again", data_dir);
 	TRY(read_id(node, arena_printf(arena, "%s/id", dir), err));
 	*out = TAKE(node);
 	return CODE_OK;
@@ -213,16 +213,32 @@ static void remove_remains(const char *data_dir, struct arena *arena)
 		closedir(list);
 }
 
-/* *name: something of a server's; NULL: nothing. */
-static enum code look_for_data(const char *data_dir, struct arena *arena, const char **name, struct err *err)
+static bool is_empty(const char *dir)
 {
-	DIR *list = opendir(data_dir);
+	DIR *list = opendir(dir);
+	int n = 0;
+
+	if (list == NULL)
+		return false;
+	while (readdir(list) != NULL)
+		n++;
+	closedir(list);
+	return n <= 2; /* "." and ".." */
+}
+
+enum code node_look_for_data(const char *data_dir, struct arena *arena, const char **name, struct err *err)
+{
+	DIR *list;
 
 	*name = NULL;
+	if (access(arena_printf(arena, "%s/node/" UNFINISHED, data_dir), F_OK) == 0)
+		return CODE_OK;
+	list = opendir(data_dir);
 	if (list == NULL)
 		return errno == ENOENT ? CODE_OK : err_errno(err, CODE_INVALID_ARGUMENT, errno, "open", data_dir);
 	for (struct dirent *file; (file = readdir(list)) != NULL;)
-		if (is_state(file->d_name) || strcmp(file->d_name, "node") == 0 || strcmp(file->d_name, "raft") == 0)
+		if (is_state(file->d_name) || strcmp(file->d_name, "raft") == 0 ||
+		    (strcmp(file->d_name, "node") == 0 && !is_empty(arena_printf(arena, "%s/node", data_dir))))
 			*name = arena_strdup(arena, file->d_name);
 	closedir(list);
 	return CODE_OK;
@@ -252,9 +268,8 @@ enum code node_make(const char *data_dir, const char *id, struct node **out, str
 
 	node->lock_fd = -1;
 	node->dir = xstrdup(arena_printf(arena, "%s/node", data_dir));
-	rmdir(node->dir); /* an empty one: made, and nothing written yet */
-	TRY(look_for_data(data_dir, arena, &name, err));
-	if (name != NULL && access(arena_printf(arena, "%s/" UNFINISHED, node->dir), F_OK) != 0)
+	TRY(node_look_for_data(data_dir, arena, &name, err));
+	if (name != NULL)
 		return err_set(err, CODE_FAILED_PRECONDITION,
 			       "\"%s\" holds a server's data (%s): name an empty directory, or empty this one", data_dir, name);
 	TRY(begin_making(node, data_dir, id, arena, err));

@@ -2,6 +2,7 @@
 #ifndef RAFT_NODE_H
 #define RAFT_NODE_H
 
+#include "base/arena.h"
 #include "base/err.h"
 #include "base/own.h"
 
@@ -15,6 +16,8 @@ enum code node_open(const char *data_dir, struct node **out, struct err *err);
 /* For a restore: the directory may hold no server's data (FAILED_PRECONDITION, by name), but what an earlier node_make without a
  * node_made left is removed. `id` becomes the node's; one of another form: a new one. Until node_made, node_open refuses it. */
 enum code node_make(const char *data_dir, const char *id, struct node **out, struct err *err);
+/* *name: what node_make would refuse it for; NULL: nothing. */
+enum code node_look_for_data(const char *data_dir, struct arena *arena, const char **name, struct err *err);
 enum code node_made(struct node *node, struct err *err); /* durable when it returns */
 /* The lock alone, of a directory that has a node/: to be closed. */
 enum code node_lock(const char *data_dir, int *fd, struct err *err);

@@ -321,6 +321,40 @@ enum code offline_recover(const char *data_dir, struct arena *arena, struct rest
 	return CODE_OK;
 }
 
+/* --- a look at all that it holds --- */
+
+static enum code read_copy(const struct directory *dir, const char *copy, offline_read_fn *look, void *ctx, struct arena *arena,
+			   struct err *err)
+{
+	__attribute__((cleanup(read_done))) struct store *store = NULL;
+	OWN_STRUCT(reader) reader = NULL;
+	OWN_STRUCT(view) view = NULL;
+	struct store_position copied;
+
+	TRY(store_copy(generations_path(dir->generations), copy, no_wal_limit, NULL, NULL, arena, &copied, err));
+	TRY(store_open(copy, "", &store, err));
+	TRY(apply_log(dir, store, err));
+	TRY(reader_open(copy, &reader, err));
+	TRY(view_open(reader, &view, err));
+	return look(ctx, view, node_id(dir->node), err);
+}
+
+enum code offline_read(const char *data_dir, offline_read_fn *look, void *ctx, struct err *err)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	OWN_DIRECTORY dir = { 0 };
+	struct offline_about about = { 0 };
+	const char *copy;
+	enum code rc;
+
+	TRY(directory_open(data_dir, arena, &dir, &about, err));
+	copy = generations_temporary(dir.generations, "read", arena);
+	store_remove_files(copy);
+	rc = read_copy(&dir, copy, look, ctx, arena, err);
+	store_remove_files(copy);
+	return rc;
+}
+
 /* --- restore --- */
 
 /* Who the new node is, and an id that no member has had. */
@@ -359,7 +393,7 @@ static enum code choose_member(const char *path, const char *as, struct arena *a
 	return CODE_OK;
 }
 
-static enum code make_state(const char *data_dir, const char *snapshot, const struct restore_place *place,
+static enum code make_state(const char *data_dir, const struct record_source *source, const struct restore_place *place,
 			    const Pb__Member *member, struct arena *arena, struct offline_restored *out,
 			    struct err *err)
 {
@@ -367,7 +401,7 @@ static enum code make_state(const char *data_dir, const char *snapshot, const st
 	OWN_STRUCT(store) store = NULL;
 
 	TRY(store_open(path, out->snapshot.head->trust_domain, &store, err));
-	TRY(store_restore(store, snapshot, place, member->node_id, member->name, &out->report, err));
+	TRY(store_restore(store, source, place, member->node_id, member->name, &out->report, err));
 	return settle(path, &store, err);
 }
 
@@ -394,30 +428,51 @@ static enum code make_raft(const char *data_dir, const char *owner, const struct
 	return CODE_OK;
 }
 
-enum code offline_restore(const char *data_dir, const char *snapshot, const char *as, struct arena *arena,
-			  struct offline_restored *out, struct err *err)
+static enum code make_data(const char *data_dir, struct node *node, const struct record_source *source, const Pb__Member *member,
+			   struct arena *arena, struct offline_restored *out, struct err *err)
 {
-	OWN_STRUCT(node) node = NULL;
 	struct restore_place place = { 0 };
 	OWN_BUF conf = { 0 };
 	char cluster[37];
+
+	rand_uuid4(cluster);
+	place.cluster_id = out->cluster_id = arena_strdup(arena, cluster);
+	place.epoch = out->epoch = out->snapshot.head->epoch + 1;
+	place.index = out->revision = out->snapshot.head->revision + 1;
+	place.term = out->snapshot.head->term + 1;
+	place.member = member->id;
+	TRY(conf_of_one(member->id, &conf, err));
+	place.conf = (struct span){ conf.data, conf.len };
+	out->name = arena_strdup(arena, member->name);
+	TRY(make_state(data_dir, source, &place, member, arena, out, err));
+	TRY(make_raft(data_dir, node_id(node), &place, arena, err));
+	owner_give(data_dir);
+	return node_made(node, err);
+}
+
+enum code offline_restore(const char *data_dir, const char *snapshot, const char *as, struct arena *arena,
+			  struct offline_restored *out, struct err *err)
+{
+	const struct record_source source = snapshot_records(snapshot);
+	OWN_STRUCT(node) node = NULL;
 	Pb__Member member;
 
 	*out = (struct offline_restored){ 0 };
 	TRY(snapshot_verify(snapshot, NULL, arena, &out->snapshot, err));
 	TRY(choose_member(snapshot, as, arena, out->snapshot.head, &member, err));
 	TRY(node_make(data_dir, member.node_id, &node, err));
-	rand_uuid4(cluster);
-	place.cluster_id = out->cluster_id = arena_strdup(arena, cluster);
-	place.epoch = out->epoch = out->snapshot.head->epoch + 1;
-	place.index = out->revision = out->snapshot.head->revision + 1;
-	place.term = out->snapshot.head->term + 1;
-	place.member = member.id;
-	TRY(conf_of_one(member.id, &conf, err));
-	place.conf = (struct span){ conf.data, conf.len };
-	out->name = arena_strdup(arena, member.name);
-	TRY(make_state(data_dir, snapshot, &place, &member, arena, out, err));
-	TRY(make_raft(data_dir, node_id(node), &place, arena, err));
-	owner_give(data_dir);
-	return node_made(node, err);
+	return make_data(data_dir, node, &source, &member, arena, out, err);
+}
+
+enum code offline_fill(const char *data_dir, struct node *node, const Pb__SnapshotHead *head, const struct record_source *source,
+		       struct err *err)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	struct offline_restored made = { .snapshot = { .head = head } };
+	Pb__Member member = PB__MEMBER__INIT;
+
+	member.id = 1;
+	member.node_id = node_id(node);
+	member.name = head->node;
+	return make_data(data_dir, node, source, &member, arena, &made, err);
 }

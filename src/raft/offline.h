@@ -47,5 +47,14 @@ struct offline_restored {
 };
 enum code offline_restore(const char *data_dir, const char *snapshot, const char *as, struct arena *arena,
 			  struct offline_restored *out, struct err *err);
+/* The same from records without members, for a node that node_make has begun; it ends with node_made. */
+struct node;
+enum code offline_fill(const char *data_dir, struct node *node, const Pb__SnapshotHead *head, const struct record_source *source,
+		       struct err *err);
+
+/* Shows a copy of the state with all that the log holds; the directory stays what it is. */
+struct view;
+typedef enum code offline_read_fn(void *ctx, struct view *view, const char *node_id, struct err *err);
+enum code offline_read(const char *data_dir, offline_read_fn *look, void *ctx, struct err *err);
 
 #endif

@@ -548,6 +548,7 @@ static void replica_init(struct replica *r, const struct replica_options *option
 
 static void replica_free(struct replica *r)
 {
+	core_end_reads(r->core);
 	peers_close(r);
 	core_free(r->core);
 	r->core = NULL;

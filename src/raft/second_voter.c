@@ -203,6 +203,7 @@ static void switch_over(struct replica *r, uint64_t term, const struct position 
 	r->triple = *both;
 	pthread_mutex_unlock(&r->lock);
 	release_store(r);
+	core_end_reads(r->core);
 	core_free(r->core);
 	r->core = NULL;
 	r->recovered = (struct core_recovered){ .term = term };

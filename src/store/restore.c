@@ -123,8 +123,8 @@ enum code store_recover(struct store *store, const struct restore_place *place, 
 /* --- restore --- */
 
 struct restoring {
-	struct snapshot *in;
-	const char *path;
+	struct store *store;
+	const struct record_source *source;
 	const struct restore_place *place;
 	const char *node_id, *name;
 	struct restore_report *report;
@@ -137,7 +137,7 @@ static enum code bring_head(struct store *store, const Pb__SnapshotHead *head, c
 
 	if (strcmp(head->trust_domain, store->trust_domain) != 0)
 		return err_set(err, CODE_FAILED_PRECONDITION, "snapshot '%s' is of trust domain '%s', not '%s'",
-			       r->path, head->trust_domain, store->trust_domain);
+			       r->source->name, head->trust_domain, store->trust_domain);
 	store->now_ms = head->stamp_ms;
 	self.id = r->place->member;
 	self.node_id = r->node_id;
@@ -151,7 +151,7 @@ static enum code bring_member(struct store *store, Pb__Member *member, const str
 {
 	if (member->id >= r->place->member)
 		return err_set(err, CODE_INTERNAL, "member %llu of '%s' has an id that is given anew",
-			       (unsigned long long)member->id, r->path);
+			       (unsigned long long)member->id, r->source->name);
 	r->report->members += !member->removed;
 	member->lost = member->lost || !member->removed;
 	member->removed = true;
@@ -201,6 +201,15 @@ static enum code bring_relationship(struct store *store, const Pb__FederationRel
 		       CELLS(TEXT(in->trust_domain), INT(++store->numbers[SEQ_RELATIONSHIP]), BLOB(blob)), err);
 }
 
+static enum code bring_token(struct store *store, const Pb__JoinToken *in, struct err *err)
+{
+	uint8_t bytes[32];
+	const struct span hash = { bytes, sizeof bytes };
+
+	store_token_hash(in->value, bytes);
+	return row_put(store, TABLE_TOKEN, CELLS(BLOB(hash), INT(in->expires_at)), err);
+}
+
 static enum code bring(struct store *store, enum snapshot_kind kind, void *message, const struct restoring *r,
 		       struct err *err)
 {
@@ -219,32 +228,30 @@ static enum code bring(struct store *store, enum snapshot_kind kind, void *messa
 		return entry_bring(store, message, err);
 	case SNAPSHOT_AGENT:
 		return bring_agent(store, message, r->report, err);
+	case SNAPSHOT_TOKEN:
+		return bring_token(store, message, err);
 	default:
 		return CODE_OK;
 	}
 }
 
+static enum code put_record(void *ctx, enum snapshot_kind kind, void *message, struct arena *arena, struct err *err)
+{
+	struct restoring *r = ctx;
+	struct arena *outer = r->store->arena;
+	enum code rc;
+
+	r->store->arena = arena;
+	rc = bring(r->store, kind, message, r, err);
+	r->store->arena = outer;
+	return rc;
+}
+
 static enum code restore(struct store *store, void *ctx, struct err *err)
 {
 	struct restoring *r = ctx;
-	struct arena *outer = store->arena;
-	enum snapshot_kind kind;
 
-	do { /* what one record takes is given back at its end */
-		OWN_STRUCT(arena) arena = arena_new();
-		struct span bytes;
-		void *message;
-		enum code rc;
-
-		TRY(snapshot_next(r->in, &kind, &bytes, err));
-		message = snapshot_message(kind, bytes, arena);
-		if (message == NULL)
-			return err_set(err, CODE_DATA_LOSS, "snapshot '%s' is damaged", r->path);
-		store->arena = arena;
-		rc = bring(store, kind, message, r, err);
-		store->arena = outer;
-		TRY(rc);
-	} while (kind != SNAPSHOT_END);
+	TRY(r->source->read(r->source, &(struct record_sink){ put_record, r }, err));
 	r->report->entries = store->numbers[N_ENTRIES];
 	r->report->agents = store->numbers[N_AGENTS];
 	r->report->bundles = store->numbers[N_BUNDLES];
@@ -252,15 +259,37 @@ static enum code restore(struct store *store, void *ctx, struct err *err)
 	return CODE_OK;
 }
 
-enum code store_restore(struct store *store, const char *snapshot, const struct restore_place *place,
+enum code store_restore(struct store *store, const struct record_source *source, const struct restore_place *place,
 			const char *node_id, const char *name, struct restore_report *out, struct err *err)
 {
 	const struct store_step step = step_at(store, place);
-	OWN_STRUCT(snapshot) in = NULL;
-	struct restoring r = { .path = snapshot, .place = place, .node_id = node_id, .name = name, .report = out };
+	struct restoring r = { .store = store, .source = source, .place = place, .node_id = node_id, .name = name, .report = out };
 
 	*out = (struct restore_report){ 0 };
-	TRY(snapshot_open(snapshot, &in, err));
-	r.in = in;
 	return store_edit(store, &step, restore, &r, err);
+}
+
+static enum code read_snapshot(const struct record_source *source, const struct record_sink *to, struct err *err)
+{
+	OWN_STRUCT(snapshot) in = NULL;
+	enum snapshot_kind kind;
+
+	TRY(snapshot_open(source->name, &in, err));
+	do {
+		OWN_STRUCT(arena) arena = arena_new();
+		struct span bytes;
+		void *message;
+
+		TRY(snapshot_next(in, &kind, &bytes, err));
+		message = snapshot_message(kind, bytes, arena);
+		if (message == NULL)
+			return err_set(err, CODE_DATA_LOSS, "snapshot '%s' is damaged", source->name);
+		TRY(to->put(to->ctx, kind, message, arena, err));
+	} while (kind != SNAPSHOT_END);
+	return CODE_OK;
+}
+
+struct record_source snapshot_records(const char *path)
+{
+	return (struct record_source){ .name = path, .read = read_snapshot };
 }

@@ -31,9 +31,21 @@ struct restore_report {
 enum code store_recover(struct store *store, const struct restore_place *place, struct restore_report *out,
 			struct err *err);
 
-/* An empty state that takes what the snapshot holds (snapshot_verify first). `member` is a new one: its row says
- * `node_id` and `name` until it speaks for itself. */
-enum code store_restore(struct store *store, const char *snapshot, const struct restore_place *place,
+/* Records of a snapshot on their way, the head first. The arena is that of the one record. */
+struct record_sink {
+	enum code (*put)(void *ctx, enum snapshot_kind kind, void *message, struct arena *arena, struct err *err);
+	void *ctx;
+};
+struct record_source {
+	const char *name;
+	enum code (*read)(const struct record_source *source, const struct record_sink *to, struct err *err);
+	void *ctx;
+};
+struct record_source snapshot_records(const char *path); /* snapshot_verify first */
+
+/* An empty state that takes what the source holds. `member` is a new one: its row says `node_id` and `name` until it
+ * speaks for itself. */
+enum code store_restore(struct store *store, const struct record_source *source, const struct restore_place *place,
 			const char *node_id, const char *name, struct restore_report *out, struct err *err);
 
 #endif

@@ -86,6 +86,7 @@ static const char *const texts[SQL_COUNT] = {
 	[SQL_AGENT_ALL] = AGENT_COLUMNS "WHERE seq > ? ORDER BY seq",
 	[SQL_AGENT_REATTESTABLE] =
 		"SELECT count(*), coalesce(min(not_after), 0) FROM agent WHERE not_after > ? AND serial <> '' AND can_reattest & 1",
+	[SQL_TOKEN_COUNT] = "SELECT count(*) FROM token WHERE expires_at > ?",
 	[SQL_AGENT_EXPIRED] = "SELECT id FROM agent WHERE not_after < ?1 AND serial <> '' AND (can_reattest & 1 OR ?2) ORDER BY not_after, id LIMIT ?3",
 
 	[SQL_BUNDLE_ALL] = "SELECT seq, td, blob FROM bundle WHERE seq > ? ORDER BY seq",

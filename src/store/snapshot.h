@@ -32,6 +32,7 @@ enum snapshot_kind {
 	SNAPSHOT_ENTRY, /* in order of creation */
 	SNAPSHOT_AGENT,
 	SNAPSHOT_END,
+	SNAPSHOT_TOKEN, /* a spire.api.types.JoinToken: in no file, but among the records of an import */
 };
 
 /* What a file says of itself. Messages live in the arena that was given. */

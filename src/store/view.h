@@ -106,6 +106,7 @@ enum code view_reattestable(struct view *view, int64_t now_s, uint64_t *n, int64
 
 /* Is there such a join token (used ones are gone), and until when? NOT_FOUND. */
 enum code view_token(struct view *view, const char *token, int64_t *expires_at, struct err *err);
+enum code view_token_count(struct view *view, int64_t now_s, uint64_t *out, struct err *err); /* of those that are good */
 
 /* Bundles, by the plain name of the trust domain. The blob is the encoding of spire.api.types.Bundle. */
 enum code view_bundle(struct view *view, const char *td, struct arena *arena, Pb__Bundle **out, struct err *err);
@@ -131,6 +132,8 @@ enum code view_join(struct view *view, struct span hash, struct arena *arena, Pb
 enum code join_check(const Pb__Join *join, int64_t now_ms, bool let_in, struct err *err);
 enum code view_members(struct view *view, struct arena *arena, Pb__Member ***out, size_t *n, struct err *err);
 
+/* In place of a node: the journal with the CAs of the SPIRE servers whose state was imported. Agents may have SVIDs of theirs. */
+#define JOURNAL_OF_SPIRE "spire"
 /* The CA journal of a node; NOT_FOUND before the first. */
 enum code view_journal(struct view *view, const char *node, struct arena *arena, Pb__Journal **out, struct err *err);
 

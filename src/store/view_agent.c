@@ -187,3 +187,15 @@ enum code view_token(struct view *view, const char *token, int64_t *expires_at, 
 	*expires_at = column_int(&q, 1);
 	return CODE_OK;
 }
+
+enum code view_token_count(struct view *view, int64_t now_s, uint64_t *out, struct err *err)
+{
+	OWN_QUERY q = { 0 };
+	bool row;
+
+	TRY(query_open(view->db, SQL_TOKEN_COUNT, &q, err));
+	query_int(&q, 1, now_s);
+	TRY(query_step(&q, &row, err));
+	*out = (uint64_t)column_int(&q, 0);
+	return CODE_OK;
+}

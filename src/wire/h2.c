@@ -310,7 +310,7 @@ static void begin_session(struct h2 *h2)
 	nghttp2_mem mem = h2_memory(h2->slab);
 
 	pthread_once(&set_up_once, set_up);
-	if (nghttp2_session_server_new3(&h2->session, callbacks, h2, option, h2->slab != NULL ? &mem : NULL) != 0)
+	if (nghttp2_session_server_new3(&h2->session, callbacks, h2, option, &mem) != 0)
 		out_of_memory(0);
 	nghttp2_submit_settings(h2->session, NGHTTP2_FLAG_NONE, settings, sizeof settings / sizeof settings[0]);
 	nghttp2_session_set_local_window_size(h2->session, NGHTTP2_FLAG_NONE, 0, CONNECTION_WINDOW);

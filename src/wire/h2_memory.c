@@ -1,29 +1,32 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The memory of nghttp2's sessions: its buffer for a frame, by far the largest piece, comes from the slab. */
+/* The memory of nghttp2's sessions: its buffer for a frame, by far the largest piece, comes from the slab, if there is one. None is
+ * ever refused: the library fails an assertion then. */
 #include "wire/h2_inside.h"
+
+#include "base/arena.h"
 
 #include <stdlib.h>
 #include <string.h>
 
 static bool is_large(const struct slab *slab, size_t size)
 {
-	return size > slab_size(slab) / 2 && size <= slab_size(slab);
+	return slab != NULL && size > slab_size(slab) / 2 && size <= slab_size(slab);
 }
 
 static void *mem_malloc(size_t size, void *slab)
 {
-	return is_large(slab, size) ? slab_get(slab) : malloc(size);
+	return is_large(slab, size) ? slab_get(slab) : xmalloc(size);
 }
 
 static void *mem_calloc(size_t n, size_t size, void *slab)
 {
 	(void)slab;
-	return calloc(n, size);
+	return xcalloc(n, size);
 }
 
 static void mem_free(void *held, void *slab)
 {
-	if (slab_has(slab, held))
+	if (slab != NULL && slab_has(slab, held))
 		slab_put(slab, held);
 	else
 		free(held);
@@ -35,13 +38,11 @@ static void *mem_realloc(void *held, size_t size, void *slab)
 
 	if (held == NULL)
 		return mem_malloc(size, slab);
-	if (!slab_has(slab, held))
-		return realloc(held, size);
+	if (slab == NULL || !slab_has(slab, held))
+		return xrealloc(held, size);
 	if (size <= slab_size(slab))
 		return held;
-	moved = malloc(size);
-	if (moved == NULL)
-		return NULL;
+	moved = xmalloc(size);
 	memcpy(moved, held, slab_size(slab));
 	slab_put(slab, held);
 	return moved;

@@ -99,7 +99,7 @@ def let_in(t):
         t.wait(lambda: n2.listens() or not n1.alive() or not n2.alive())
     t.end(n1, "-bootstrap")
     if n2.child is not None and not n2.alive():
-        n2.start("-join", n1.token())
+        n2.start("-join", n1.start().token())
 
 
 @scenario()

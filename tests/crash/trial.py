@@ -177,7 +177,7 @@ class Trial(lib.World):
         for node in [server, *beside]:
             self.judge_entries(node)
         until("it takes a change", lambda: self.takes_a_change(server), WAIT)
-        same("exit status of the next life", server.stop(), 0)
+        check(server.stop() == 0, lambda: "the next life ends with %s\n%s" % (server.child.returncode, server.log(mark)[-5000:]))
 
     def takes_a_change(self, server):
         before = len(self.acknowledged)

@@ -493,6 +493,36 @@ TEST(a_dead_leader_is_replaced_at_once)
 	core_free(box.core);
 }
 
+TEST(the_first_candidate_after_a_silent_leader_gets_the_vote)
+{
+	struct peer_message in, ask = { .kind = PEER_VOTE, .term = 3, .vote = { .candidate = 3, .last_index = 1, .last_term = 1 } };
+
+	start_founder(3, 1);
+	in = append(2, 1, 1, 0, 0);
+	receive(2, &in);
+	tick(200);
+	receive(3, &ask);
+	CHECK_NUM(box.role.leader, 2);
+	tick(99); /* its own timeout is yet to come */
+	receive(3, &ask);
+	CHECK_NUM(box.voted_for, 3);
+	core_free(box.core);
+}
+
+TEST(reads_end_before_their_core)
+{
+	struct core_read read = { .done = read_done };
+
+	start_founder(3, 1);
+	win_election();
+	list_init(&read.link);
+	reads_done = 0;
+	CHECK_CODE(core_read(box.core, &read, &err), CODE_OK);
+	core_end_reads(box.core);
+	CHECK_NUM(reads_done, 1);
+	core_free(box.core);
+}
+
 /* A signer: it never campaigns, and yet does not believe in its leader for ever. */
 TEST(one_without_a_vote_notices_that_its_leader_is_silent)
 {

@@ -3,11 +3,9 @@
  * on what we do not. */
 #include "lib/state.h"
 #include "store/codec.h"
-#include "store/foreign.h"
 
 #include "base/rand.h"
 
-#include <sqlite3.h>
 #include <stdlib.h>
 
 static bool is(struct span span, const char *text)
@@ -147,32 +145,4 @@ TEST(spiffe_id_is_written)
 	CHECK_STR(spiffe_id_text(&id, s.arena), "spiffe://example.org/a/b");
 	CHECK_STR(spiffe_id_text(NULL, s.arena), "");
 	state_end(&s);
-}
-
-TEST(database_of_spire_is_seen)
-{
-	struct foreign_rows rows;
-	char path[160], uri[180];
-	sqlite3 *handle;
-
-	snprintf(path, sizeof path, "%s/datastore.sqlite3", test_dir());
-	CHECK(!foreign_database_look(path, &rows));
-	CHECK(!foreign_database_look("", &rows));
-	CHECK_NUM(sqlite3_open(path, &handle), SQLITE_OK);
-	CHECK_NUM(sqlite3_exec(handle,
-			       "CREATE TABLE registered_entries(id); CREATE TABLE attested_node_entries(id); CREATE "
-			       "TABLE bundles(id)",
-			       NULL, NULL, NULL),
-		  SQLITE_OK);
-	CHECK(!foreign_database_look(path, &rows)); /* nothing in it */
-	CHECK_NUM(sqlite3_exec(handle, "INSERT INTO registered_entries VALUES(1), (2); INSERT INTO bundles VALUES(1)",
-			       NULL, NULL, NULL),
-		  SQLITE_OK);
-	sqlite3_close(handle);
-	CHECK(foreign_database_look(path, &rows));
-	CHECK_NUM(rows.entries, 2);
-	CHECK_NUM(rows.agents, 0);
-	CHECK_NUM(rows.bundles, 1);
-	snprintf(uri, sizeof uri, "file:%s", path);
-	CHECK(foreign_database_look(uri, &rows));
 }

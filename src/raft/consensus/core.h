@@ -104,6 +104,7 @@ struct core_recovered {
  * name. Callbacks run (write, apply, role, ...). */
 enum code core_start(const struct core_options *options, const struct core_recovered *recovered, struct core **out,
 		     struct err *err);
+void core_end_reads(struct core *core); /* before core_free: they fail. NULL is fine */
 void core_free(struct core *core); /* open submissions and reads are told nothing; NULL is fine */
 
 /* The entry at index 1, term 1 of a founded cluster: to be synced into the log before core_start. */

@@ -184,6 +184,15 @@ static enum code receive_append_result(struct core *core, uint64_t from, const s
 /* -- votes
  * ------------------------------------------------------------------------------------------------------------- */
 
+/* The library believes in its leader until its own timeout, which is later than the first candidate's. That one may have heard the leader
+ * last a heartbeat before we have. */
+static bool leader_is_overdue(struct core *core)
+{
+	const struct core_peer *leader = core->role.role == CORE_FOLLOWER ? core_peer_get(core, core->role.leader) : NULL;
+
+	return leader != NULL && core->now - leader->contact_ms >= (int64_t)(core->election - core->heartbeat);
+}
+
 static void receive_vote(struct core *core, uint64_t from, const struct peer_message *message)
 {
 	struct raft_message in = { .type = RAFT_REQUEST_VOTE };
@@ -193,7 +202,7 @@ static void receive_vote(struct core *core, uint64_t from, const struct peer_mes
 	in.request_vote.candidate_id = message->vote.candidate;
 	in.request_vote.last_log_index = message->vote.last_index;
 	in.request_vote.last_log_term = message->vote.last_term;
-	in.request_vote.disrupt_leader = message->vote.disrupt_leader;
+	in.request_vote.disrupt_leader = message->vote.disrupt_leader || leader_is_overdue(core);
 	in.request_vote.pre_vote = false;
 	step_receive(core, from, &in, NULL, 0);
 }

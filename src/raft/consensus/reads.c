@@ -171,6 +171,14 @@ void reads_tell(struct core *core)
 	}
 }
 
+void core_end_reads(struct core *core)
+{
+	if (core == NULL)
+		return;
+	reads_fail(core);
+	reads_tell(core);
+}
+
 enum code core_read(struct core *core, struct core_read *read, struct err *err)
 {
 	if (!core_is_leader(core))

@@ -1,10 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* OpenSSL's memory is ours, which never fails. Its own functions answer a refusal by NULL, as they answer a certificate that is
- * damaged, and some crash: whoever was healthy would be denied, or the process end without a word. */
+/* The memory of libraries is ours, which never fails. OpenSSL's functions answer a refusal by NULL, as they answer a certificate that is
+ * damaged, and some crash, as libuv's do: whoever was healthy would be denied, or the process end without a word. */
 #include "base/arena.h"
 
+#include <jansson.h>
 #include <openssl/crypto.h>
 #include <stdlib.h>
+#include <uv.h>
 
 static void *take(size_t size, const char *file __attribute__((unused)), int line __attribute__((unused)))
 {
@@ -24,8 +26,10 @@ static void *change(void *held, size_t size, const char *file, int line)
 	return NULL;
 }
 
-/* Before anybody has used OpenSSL. Where a preloaded library has, it keeps what it has. */
+/* Before anybody has used them. Where a preloaded library has, OpenSSL keeps what it has. */
 __attribute__((constructor)) static void configure(void)
 {
 	(void)CRYPTO_set_mem_functions(take, change, give);
+	uv_replace_allocator(xmalloc, xrealloc, xcalloc, free);
+	json_set_alloc_funcs(xmalloc, free);
 }

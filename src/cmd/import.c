@@ -1,0 +1,161 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* `import spire` (docs/moving.md). All that can be refused is, before the first byte is written. */
+#include "authority/slots.h"
+#include "base/gotime.h"
+#include "cmd/commands.h"
+#include "cmd/files.h"
+#include "cmd/import_report.h"
+#include "cmd/move.h"
+#include "cmd/print.h"
+#include "cmd/run_flags.h"
+#include "cmd/terminal.h"
+#include "takeover/publish.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <string.h>
+#include <unistd.h>
+
+enum { TWO_SYNCS_S = 11 }; /* of stock agents, and the second for which their server keeps a bundle */
+
+struct import_options {
+	struct cli_flags cli;
+	struct config_flags config;
+	const char *dump, *keys;
+	bool check, publish, without_attestors, without_keys;
+};
+
+static enum code publish(struct cli *cli, const struct import_options *o, const struct config *config, struct err *err)
+{
+	struct signers signers;
+	char time[GO_TIME_MAX];
+
+	if (o->check || o->dump[0] != '\0' || o->keys[0] != '\0')
+		return err_set(err, CODE_INVALID_ARGUMENT, "-publish is a step of its own: leave out -check, -dump and -keys");
+	TRY(BUSY("Making keys", publish_first(config, cli->arena, &signers, err)));
+	terminal_busy("Waiting for agents to fetch the bundle");
+	sleep(TWO_SYNCS_S);
+	terminal_idle();
+	if (cli_json(cli)) {
+		print_object(stdout, move_signers_json(&signers));
+		return CODE_OK;
+	}
+	move_print_signers(stdout, "Published", &signers, NULL);
+	move_print(stdout, "Known to", "agents that run; not yet to those that are down, to federated trust domains, to copies of the bundle");
+	move_print(stdout, "Next", "give them some minutes; stop SPIRE and import before %s",
+		   go_time_rfc3339(slot_activate_after_s(&(struct slot){ .issued_at_s = signers.ca->issued_at, .not_after_s = signers.ca->not_after }), time));
+	return CODE_OK;
+}
+
+static enum code open_dump(const char *path, struct import *import, struct err *err)
+{
+	FILE *in = strcmp(path, "-") == 0 ? stdin : fopen(path, "re");
+	enum code rc;
+
+	if (in == NULL)
+		return err_errno(err, CODE_INVALID_ARGUMENT, errno, "open", path);
+	import->name = in == stdin ? "standard input" : path;
+	rc = spire_open_dump(in, import->name, &import->spire, err);
+	fclose(in);
+	return rc;
+}
+
+static enum code open_source(const struct import_options *o, struct arena *arena, struct import_report *report, struct err *err)
+{
+	const struct config *config = report->import.config;
+
+	report->kind = o->dump[0] != '\0' ? "dump" : config->datastore_type;
+	if (o->dump[0] != '\0')
+		return open_dump(o->dump, &report->import, err);
+	if (config->datastore_type == NULL)
+		return err_set(err, CODE_INVALID_ARGUMENT, "the configuration has no DataStore: name the SPIRE server's file by -config, or a dump by -dump");
+	if (config->datastore_path == NULL)
+		return err_set(err, CODE_INVALID_ARGUMENT, "a datastore in %s comes as a dump, taken %s. Add `-dump spire.sql` after\n  %s > spire.sql",
+			       config->datastore_type, o->check ? "at any time for -check" : "when all servers have stopped", move_dump_command(config, arena));
+	report->import.name = config->datastore_path;
+	return spire_open(config->datastore_path, &report->import.spire, err);
+}
+
+static enum code look(const struct import_options *o, struct arena *arena, struct keys *keys, struct import_report *report, struct err *err)
+{
+	struct import *import = &report->import;
+	struct err invalid = { 0 };
+
+	if (!o->check)
+		TRY(import_check_stopped(import->config, err));
+	TRY(open_source(o, arena, report, err));
+	TRY(survey_take(import->config, import->spire, import->name, arena, &import->survey, err));
+	TRY(import_check_room(import, arena, &report->before, err));
+	if (report->before != NULL)
+		return CODE_OK;
+	TRY(keys_read(import->config, o->keys[0] == '\0' ? NULL : o->keys, arena, keys, err));
+	if (report->refused == NULL && (files_check_endpoint(import->config, &invalid) != CODE_OK || validate_here(import->config, &invalid) != CODE_OK))
+		report->refused = arena_strdup(arena, invalid.text);
+	return succession_find(import->config, import->spire, import->survey.bundle, keys, arena, &import->succession, err);
+}
+
+static enum code judge(const struct import_options *o, const struct import_report *report, struct err *err)
+{
+	const struct stranded *stranded = report->import.survey.stranded;
+
+	if (report->import.succession.by == SUCCESSION_NONE && !o->without_keys)
+		return err_set(err, CODE_FAILED_PRECONDITION,
+			       "no agent would know this server's CA: %s. Name the keys.json of one of the SPIRE servers by -keys, or use -publish while one runs; -without-keys goes on all the same",
+			       report->import.succession.why_none);
+	if (stranded != NULL && !o->without_attestors)
+		return err_set(err, CODE_FAILED_PRECONDITION,
+			       "agents of NodeAttestor \"%s\" would end: configure it, or build its program (docs/plugins.md); -without-attestors goes on all the same",
+			       printable(stranded->attestor));
+	if (report->refused != NULL && o->check)
+		return err_set(err, CODE_FAILED_PRECONDITION, "the server would not start with this configuration: %s", report->refused);
+	return CODE_OK;
+}
+
+static void show_progress(uint64_t done, uint64_t all)
+{
+	terminal_progress("Importing: %" PRIu64 " of %" PRIu64 " entries and agents", done, all);
+}
+
+static enum code look_and_import(struct cli *cli, const struct import_options *o, struct import_report *report, struct err *err)
+{
+	OWN_KEYS keys = { 0 };
+	enum code rc = CODE_OK;
+
+	TRY(BUSY("Reading the datastore", look(o, cli->arena, &keys, report, err)));
+	report->outcome = IMPORT_DONE;
+	if (report->before == NULL) {
+		rc = judge(o, report, err);
+		if (rc != CODE_OK || o->check)
+			report->outcome = rc == CODE_OK ? IMPORT_POSSIBLE : IMPORT_IMPOSSIBLE;
+		else if (BUSY("Importing", import_carry_out(&report->import, err)) != CODE_OK)
+			return err_wrap(err, CODE_ABORTED, "nothing is imported; do it again, or start SPIRE, whose datastore is as it was");
+	}
+	(cli_json(cli) ? import_report_print_json : import_report_print)(report);
+	return rc;
+}
+
+static enum code run_import(struct cli *cli, const void *options, struct err *err)
+{
+	const struct import_options *o = options;
+	struct config config;
+	struct import_report report = { .import = { .config = &config, .progress = show_progress } };
+	enum code rc;
+
+	TRY(move_load(&o->config, cli->arena, &config, &report.refused, err));
+	if (o->publish)
+		return publish(cli, o, &config, err);
+	rc = look_and_import(cli, o, &report, err);
+	spire_close(report.import.spire);
+	return rc;
+}
+
+static const struct flag import_flags[] = {
+	MOVE_FLAGS(struct import_options),
+	FLAG_BOOL(struct import_options, check, "check", "Only tell what would happen; SPIRE may run"),
+	FLAG_STRING(struct import_options, dump, "dump", "", "What pg_dump or mysqldump has written; - is standard input"),
+	FLAG_STRING(struct import_options, keys, "keys", "", "SPIRE's keys.json, if it is not at keys_path"),
+	FLAG_BOOL(struct import_options, publish, "publish", "Where keys cannot move: the running SPIRE publishes new ones"),
+	FLAG_BOOL(struct import_options, without_attestors, "without-attestors", "Go on though some agents cannot attest here"),
+	FLAG_END,
+};
+const struct cli_command cmd_import_spire = { { "import spire", import_flags }, sizeof(struct import_options), run_import };

@@ -1,0 +1,26 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef CMD_MOVE_H
+#define CMD_MOVE_H
+
+#include "cmd/cli.h"
+#include "takeover/succession.h"
+
+/* What `import spire` and `export spire` share. Their options have these three members. */
+#define MOVE_FLAGS(options)                                                                                            \
+	CLI_OUTPUT_FLAG(options), FLAG_STRING(options, config.config, "config", "", "The server's configuration file"), \
+		FLAG_BOOL(options, config.expand_env, "expandEnv", "Replace $NAME in it by the environment"),          \
+		FLAG_STRING(options, config.data_dir, "dataDir", "", "In place of its data_dir"),                      \
+		FLAG_BOOL(options, without_keys, "without-keys", "Go on though the next server's CA is new to all agents")
+
+/* *refused: what it asks for and is not built, which keeps a server from starting but no rows from moving; NULL: nothing. The time zone of
+ * this process is that of the datastore afterwards. */
+enum code move_load(const struct config_flags *flags, struct arena *arena, struct config *out, const char **refused, struct err *err);
+
+/* The command that dumps its PostgreSQL or MySQL database, without the password. */
+const char *move_dump_command(const struct config *config, struct arena *arena);
+
+void move_print(FILE *out, const char *label, const char *fmt, ...) __attribute__((format(printf, 3, 4))); /* a line of a report */
+void move_print_signers(FILE *out, const char *label, const struct signers *signers, const char *place);
+struct json_t *move_signers_json(const struct signers *signers);
+
+#endif

@@ -1,0 +1,186 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* SPIRE forgives nothing: an agent whose last renewal its datastore lacks deletes its SVID. So the rows are those of the state, of the log
+ * behind it, and of what this node has renewed without a leader, as the last one of a cluster does while the others stop. */
+#include "takeover/export.h"
+
+#include "base/clock.h"
+#include "client/client.h"
+#include "node/renewals.h"
+#include "raft/offline.h"
+#include "store/codec.h"
+
+#include <string.h>
+#include <unistd.h>
+
+#define BY_TOKEN "/spire/agent/join_token/"
+enum { KNOCK_MS = 2000 };
+
+struct exporting {
+	const struct config *config;
+	bool without_keys;
+	struct spire *to;
+	struct arena *arena;
+	struct export_report *out;
+	struct view *view;
+	struct renewals *renewals; /* NULL: none */
+	int64_t now_s;
+};
+
+static enum code put_bundle(uint64_t seq __attribute__((unused)), const char *td, struct span blob, void *ctx, struct err *err)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	const Pb__Bundle *bundle = message_unpack(&pb__bundle__descriptor, blob, arena);
+	struct exporting *e = ctx;
+
+	if (bundle == NULL)
+		return err_set(err, CODE_DATA_LOSS, "the bundle of %s in \"%s\" is damaged", td, e->config->data_dir);
+	e->out->bundles += strcmp(td, e->config->trust_domain) != 0;
+	return spire_put_bundle(e->to, bundle, err);
+}
+
+static enum code put_relationship(uint64_t seq __attribute__((unused)), const Pb__FederationRelationship *relationship, void *ctx,
+				  struct err *err)
+{
+	struct exporting *e = ctx;
+
+	e->out->relationships++;
+	return spire_put_relationship(e->to, relationship, err);
+}
+
+/* An entry below an agent that is yet to come has its token in the clear. */
+static enum code put_token_of(struct exporting *e, const char *parent_path, struct err *err)
+{
+	const char *token = strncmp(parent_path, BY_TOKEN, strlen(BY_TOKEN)) == 0 ? parent_path + strlen(BY_TOKEN) : NULL;
+	int64_t expires_at;
+	bool is_new;
+
+	if (token == NULL || view_token(e->view, token, &expires_at, NULL) != CODE_OK || expires_at <= e->now_s)
+		return CODE_OK;
+	TRY(spire_put_token(e->to, token, expires_at, &is_new, err));
+	e->out->tokens += is_new;
+	return CODE_OK;
+}
+
+static enum code put_entry(const struct entry_row *row, void *ctx, struct err *err)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	const Pb__Entry *entry = message_unpack(&pb__entry__descriptor, row->blob, arena);
+	struct exporting *e = ctx;
+
+	if (entry == NULL || entry->parent_id == NULL)
+		return err_set(err, CODE_DATA_LOSS, "entry %s in \"%s\" is damaged", row->id, e->config->data_dir);
+	e->out->entries++;
+	e->out->lost_attributes += entry->additional_attributes != NULL;
+	TRY(spire_put_entry(e->to, entry, err));
+	return put_token_of(e, entry->parent_id->path, err);
+}
+
+static enum code put_agent(const struct agent_record *stored, void *ctx, struct err *err)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	struct agent_record agent = *stored;
+	struct exporting *e = ctx;
+	Pb__Selector **selectors;
+	size_t n;
+
+	if (e->renewals != NULL)
+		renewals_overlay(e->renewals, &agent, arena);
+	TRY(view_agent_selectors(e->view, agent.id, arena, &selectors, &n, err));
+	e->out->agents++;
+	return spire_put_agent(e->to, &agent, selectors, n, err);
+}
+
+static enum code put_rows(struct exporting *e, const char *node, struct err *err)
+{
+	const char *journal = arena_printf(e->arena, "%s/" RENEWALS_FILE, e->config->data_dir);
+	const struct agent_filter all = AGENT_FILTER_ALL;
+	uint64_t tokens;
+
+	if (access(journal, F_OK) == 0)
+		TRY(renewals_open(journal, node, &e->renewals, err));
+	TRY(view_bundles(e->view, 0, 0, put_bundle, e, err));
+	TRY(view_relationships(e->view, 0, 0, e->arena, put_relationship, e, err));
+	TRY(view_entries(e->view, &(struct entry_filter){ 0 }, 0, 0, put_entry, e, err));
+	TRY(view_agents(e->view, &all, 0, 0, put_agent, e, err));
+	TRY(view_token_count(e->view, e->now_s, &tokens, err));
+	e->out->lost_tokens = tokens - e->out->tokens;
+	return CODE_OK;
+}
+
+static enum code check_others_stopped(struct exporting *e, const char *node, struct err *err)
+{
+	Pb__Member **members;
+	size_t n;
+
+	TRY(view_members(e->view, e->arena, &members, &n, err));
+	for (size_t i = 0; i < n; i++) {
+		const struct client_options options = { .tcp = members[i]->api_address, .connect_timeout_ms = KNOCK_MS };
+		OWN_STRUCT(client) client = NULL;
+		struct err silent = { 0 };
+
+		if (!members[i]->removed && strcmp(members[i]->node_id, node) != 0 && client_open(&options, &client, &silent) == CODE_OK)
+			return err_set(err, CODE_FAILED_PRECONDITION,
+				       "member %s answers at %s, and agents renew there: stop all nodes, one after the other, and export on the last one",
+				       members[i]->name, members[i]->api_address);
+	}
+	return CODE_OK;
+}
+
+/* SPIRE finds its journal by the key of the active CA. */
+static bool has_active(const Pb__Journal *journal, const struct key_table *keys)
+{
+	for (size_t i = 0; i < journal->n_x509; i++)
+		if (journal->x509[i]->status == PB__JOURNAL__STATUS__ACTIVE && keys_have_ca(keys, journal->x509[i]))
+			return true;
+	return false;
+}
+
+static enum code put_authorities(struct exporting *e, const char *node, struct keys *keys, bool *changed, struct err *err)
+{
+	Pb__Journal none = PB__JOURNAL__INIT, *journal = &none;
+	enum code rc = view_journal(e->view, node, e->arena, &journal, err);
+	Pb__Bundle *bundle;
+
+	TRY(rc == CODE_NOT_FOUND ? CODE_OK : rc);
+	if (view_bundle(e->view, e->config->trust_domain, e->arena, &bundle, err) != CODE_OK)
+		return err_wrap(err, CODE_FAILED_PRECONDITION, "\"%s\" has no state of trust domain %s", e->config->data_dir, e->config->trust_domain);
+	TRY(keys_read(e->config, NULL, e->arena, keys, err));
+	TRY(keys_gather(e->config, node, journal, keys, changed, err));
+	e->out->place = keys->place;
+	if (has_active(journal, &keys->spires))
+		e->out->signers = signers_of(journal, &keys->spires, bundle);
+	if (e->out->signers.ca != NULL)
+		return spire_put_journal(e->to, journal, err);
+	if (e->config->upstream != NULL || e->without_keys)
+		return CODE_OK;
+	return err_set(err, CODE_FAILED_PRECONDITION,
+		       "SPIRE would find no CA of this node in %s that signs on, and agents end at a new one: export on a node with KeyManager \"disk\" whose CA is active, or say -without-keys and give all agents the new bundle",
+		       keys->place);
+}
+
+static enum code put_all(void *ctx, struct view *view, const char *node, struct err *err)
+{
+	struct exporting *e = ctx;
+	OWN_KEYS keys = { 0 };
+	bool changed;
+
+	e->view = view;
+	e->out->revision = view_revision(view);
+	TRY(check_others_stopped(e, node, err));
+	TRY(put_authorities(e, node, &keys, &changed, err));
+	TRY(put_rows(e, node, err));
+	TRY(spire_commit(e->to, err));
+	return changed ? keys_install(e->config, &keys.spires, err) : CODE_OK;
+}
+
+enum code export_carry_out(const struct config *config, bool without_keys, struct spire *to, struct arena *arena, struct export_report *out,
+			   struct err *err)
+{
+	struct exporting e = { .config = config, .without_keys = without_keys, .to = to, .arena = arena, .out = out, .now_s = clock_wall_s() };
+	enum code rc;
+
+	*out = (struct export_report){ 0 };
+	rc = offline_read(config->data_dir, put_all, &e, err);
+	renewals_close(e.renewals);
+	return rc;
+}

@@ -1,0 +1,190 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* No private key is ever overwritten without a copy. */
+#include "takeover/keys.h"
+
+#include "authority/slots.h"
+#include "base/file.h"
+#include "base/task.h"
+
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+/* --- a KeyManager that is a program --- */
+
+struct use {
+	keys_use_fn *use;
+	void *ctx;
+	struct key_manager *manager;
+	enum code code;
+	struct err *err;
+};
+
+static void run_use(void *arg)
+{
+	struct use *u = arg;
+
+	u->code = u->manager == NULL ? CODE_OK : key_manager_claim(u->manager, "", NULL, 0, u->err);
+	if (u->code == CODE_OK)
+		u->code = u->use(u->ctx, u->manager, u->err);
+	loop_stop(loop_self());
+}
+
+enum code keys_with_manager(const struct config *config, keys_use_fn *use, void *ctx, struct err *err)
+{
+	struct use u = { .use = use, .ctx = ctx, .err = err };
+	struct loop *loop;
+
+	if (config->key_manager->external)
+		TRY(config->key_manager->open(config, config->key_manager->keys, &u.manager, err));
+	loop = loop_new("keys");
+	if (task_spawn(loop, "keys", run_use, &u) == NULL)
+		out_of_memory(0);
+	loop_run(loop);
+	loop_free(loop);
+	key_manager_close(u.manager);
+	return u.code;
+}
+
+static enum code ask_manager(void *ctx, struct key_manager *manager, struct err *err __attribute__((unused)))
+{
+	static const char *const ids[] = { X509_KEY "-A", X509_KEY "-B", JWT_KEY "-A", JWT_KEY "-B" };
+	struct keys *keys = ctx;
+
+	for (size_t i = 0; i < sizeof ids / sizeof ids[0]; i++) {
+		OWN_STRUCT(key) spires = NULL;
+		OWN_STRUCT(key) ours = NULL;
+
+		if (manager->ops->get_spires(manager, ids[i], &spires, NULL) == CODE_OK)
+			key_table_put(&keys->spires, ids[i], key_public(spires), true);
+		if (key_manager_get(manager, ids[i], &ours, NULL) == CODE_OK)
+			key_table_put(&keys->ours, ids[i], key_public(ours), true);
+	}
+	return CODE_OK;
+}
+
+/* --- finding --- */
+
+enum code keys_read(const struct config *config, const char *file, struct arena *arena, struct keys *out, struct err *err)
+{
+	const struct key_manager_plugin *manager = config->key_manager;
+
+	if (manager->external && file != NULL)
+		return err_set(err, CODE_INVALID_ARGUMENT, "KeyManager \"%s\" takes no keys from a file: leave out -keys, and use -publish", manager->name);
+	file = file != NULL ? file : manager->file;
+	out->place = file != NULL ? file : arena_printf(arena, "KeyManager \"%s\"", manager->name);
+	if (manager->external)
+		return keys_with_manager(config, ask_manager, out, err);
+	if (file != NULL && key_file_read(file, &out->spires, err) != CODE_OK)
+		return err_wrap(err, CODE_FAILED_PRECONDITION, "the keys in \"%s\" cannot be read", file);
+	return key_file_read(arena_printf(arena, "%s/" KEY_FILE_OF_TAKEOVER, config->data_dir), &out->ours, err);
+}
+
+void keys_done(struct keys *keys)
+{
+	key_table_done(&keys->spires);
+	key_table_done(&keys->ours);
+}
+
+static bool has(const struct key_table *table, const char *kind, const char *slot, const EVP_PKEY *key)
+{
+	OWN_BUF id = { 0 };
+	const struct key_entry *entry;
+
+	buf_printf(&id, "%s-%s", kind, slot);
+	entry = key_table_find(table, buf_text(&id));
+	return entry != NULL && key != NULL && EVP_PKEY_eq(entry->key, key) == 1;
+}
+
+bool keys_have_ca(const struct key_table *table, const Pb__Journal__X509Authority *ca)
+{
+	OWN(EVP_PKEY) key = key_of_cert(&ca->certificate);
+
+	return has(table, X509_KEY, ca->slot, key);
+}
+
+bool keys_have_jwt(const struct key_table *table, const Pb__Journal__JWTAuthority *jwt)
+{
+	OWN(EVP_PKEY) key = key_of_public(&jwt->public_key);
+
+	return has(table, JWT_KEY, jwt->slot, key);
+}
+
+/* --- moving --- */
+
+static enum code keep_copy(const char *path, struct arena *arena, struct err *err)
+{
+	const char *copy = arena_printf(arena, "%s.spire", path);
+	struct span now, kept;
+
+	TRY(file_read(path, arena, &now, err));
+	for (int n = 2; access(copy, F_OK) == 0; n++) {
+		if (file_read(copy, arena, &kept, NULL) == CODE_OK && kept.len == now.len && memcmp(kept.data, now.data, now.len) == 0)
+			return CODE_OK;
+		copy = arena_printf(arena, "%s.spire.%d", path, n);
+	}
+	return file_replace(copy, now, "keys", err);
+}
+
+static bool are_same(const struct key_table *a, const struct key_table *b)
+{
+	bool same = a->n == b->n;
+
+	for (size_t i = 0; same && i < a->n; i++)
+		same = strcmp(a->entries[i].id, b->entries[i].id) == 0 && EVP_PKEY_eq(a->entries[i].key, b->entries[i].key) == 1;
+	return same;
+}
+
+enum code keys_install(const struct config *config, const struct key_table *table, struct err *err)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	const char *path = config->key_manager->file;
+	__attribute__((cleanup(key_table_done))) struct key_table now = { 0 };
+
+	if (config->key_manager->external)
+		return CODE_OK; /* they have never left it */
+	if (path == NULL)
+		return key_file_write(arena_printf(arena, "%s/" KEY_FILE_OF_TAKEOVER, config->data_dir), table, err);
+	TRY(key_file_read(path, &now, err));
+	if (now.there)
+		TRY(keep_copy(path, arena, err));
+	return are_same(&now, table) ? CODE_OK : key_file_write(path, table, err);
+}
+
+/* Takes `wanted` over. -> whether it has been put there. */
+static bool gather(struct key_table *to, const struct key_table *from, const char *kind, const char *slot, EVP_PKEY *wanted)
+{
+	OWN(EVP_PKEY) key = wanted;
+	OWN_BUF id = { 0 };
+
+	buf_printf(&id, "%s-%s", kind, slot);
+	for (size_t i = 0; key != NULL && i < from->n; i++)
+		if (EVP_PKEY_eq(from->entries[i].key, key) == 1 && !has(to, kind, slot, key)) {
+			key_table_put(to, buf_text(&id), from->entries[i].key, true);
+			return true;
+		}
+	return false;
+}
+
+enum code keys_gather(const struct config *config, const char *node, const Pb__Journal *journal, struct keys *keys, bool *changed,
+		      struct err *err)
+{
+	__attribute__((cleanup(key_table_done))) struct key_table own = { 0 };
+	const char *path = config->key_manager->file;
+	char *beside;
+	enum code rc;
+
+	*changed = false;
+	if (path == NULL)
+		return CODE_OK;
+	beside = key_file_beside(path, node);
+	rc = key_file_read(access(beside, F_OK) == 0 ? beside : path, &own, err);
+	free(beside);
+	for (size_t i = 0; i < journal->n_x509; i++)
+		if (journal->x509[i]->status != PB__JOURNAL__STATUS__OLD)
+			*changed |= gather(&keys->spires, &own, X509_KEY, journal->x509[i]->slot, key_of_cert(&journal->x509[i]->certificate));
+	for (size_t i = 0; i < journal->n_jwt; i++)
+		if (journal->jwt[i]->status != PB__JOURNAL__STATUS__OLD)
+			*changed |= gather(&keys->spires, &own, JWT_KEY, journal->jwt[i]->slot, key_of_public(&journal->jwt[i]->public_key));
+	return rc;
+}

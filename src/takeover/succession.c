@@ -1,0 +1,121 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The keys of one SPIRE server are enough: what the others have signed stays valid by the bundle. */
+#include "takeover/succession.h"
+
+#include "authority/slots.h"
+#include "base/clock.h"
+#include "takeover/publish.h"
+
+#include <string.h>
+
+/* One whose successor is due counts no more: a start would replace it at once, before agents have heard of the new one. */
+static bool signs_on(Pb__Journal__Status status, int64_t issued_at_s, int64_t not_after_s)
+{
+	const struct slot slot = { .issued_at_s = issued_at_s, .not_after_s = not_after_s };
+
+	return status != PB__JOURNAL__STATUS__OLD && clock_wall_s() < slot_activate_after_s(&slot);
+}
+
+/* The oldest one first: the active one stands before the prepared one. */
+struct signers signers_of(const Pb__Journal *journal, const struct key_table *keys, const Pb__Bundle *bundle)
+{
+	struct signers out = { 0 };
+
+	for (size_t i = 0; i < journal->n_x509 && out.ca == NULL; i++) {
+		const Pb__Journal__X509Authority *ca = journal->x509[i];
+
+		if (signs_on(ca->status, ca->issued_at, ca->not_after) && keys_have_ca(keys, ca) &&
+		    (ca->n_upstream_chain > 0 || publishes_cert(bundle, &ca->certificate)))
+			out.ca = ca;
+	}
+	for (size_t i = 0; i < journal->n_jwt && out.jwt == NULL; i++) {
+		const Pb__Journal__JWTAuthority *jwt = journal->jwt[i];
+
+		if (signs_on(jwt->status, jwt->issued_at, jwt->not_after) && keys_have_jwt(keys, jwt))
+			out.jwt = jwt;
+	}
+	return out;
+}
+
+/* Nothing else ties a SPIRE server to its row. */
+static bool is_row_of(const Pb__SnapshotJournal *row, const struct key_table *keys)
+{
+	for (size_t i = 0; i < row->journal->n_x509; i++)
+		if (strcmp(row->journal->x509[i]->authority_id, row->node) == 0 && keys_have_ca(keys, row->journal->x509[i]))
+			return true;
+	return false;
+}
+
+/* Agents have had all that is in it for long enough. */
+static bool take(Pb__Journal *journal, const struct key_table *keys, const Pb__Bundle *bundle, struct succession *out)
+{
+	const struct signers signers = signers_of(journal, keys, bundle);
+
+	if (signers.ca == NULL)
+		return false;
+	for (size_t i = 0; i < journal->n_x509; i++) {
+		journal->x509[i]->ripe = true;
+		journal->x509[i]->known_ms = journal->x509[i]->issued_at * 1000;
+	}
+	for (size_t i = 0; i < journal->n_jwt; i++) {
+		journal->jwt[i]->ripe = true;
+		journal->jwt[i]->known_ms = journal->jwt[i]->issued_at * 1000;
+	}
+	out->signers = signers;
+	out->journal = journal;
+	out->keys = keys;
+	return true;
+}
+
+static void list_others(const Pb__SnapshotJournal *rows, size_t n, struct arena *arena, struct succession *out)
+{
+	OWN_BUF list = { 0 };
+
+	for (size_t i = 0; i < n; i++) {
+		const Pb__Journal *journal = rows[i].journal;
+
+		out->n_others += journal != out->journal;
+		for (size_t k = 0; journal != out->journal && k < journal->n_x509; k++)
+			if (journal->x509[k]->not_after > clock_wall_s())
+				buf_append(&list, &journal->x509[k], sizeof journal->x509[k]);
+	}
+	out->others.x509 = arena_memdup(arena, list.data, list.len);
+	out->others.n_x509 = list.len / sizeof *out->others.x509;
+}
+
+/* An UpstreamAuthority that comes into the file with the move has a root that no agent knows. */
+static bool were_below(const Pb__Journal *others)
+{
+	for (size_t i = 0; i < others->n_x509; i++)
+		if (others->x509[i]->n_upstream_chain > 0)
+			return true;
+	return others->n_x509 == 0;
+}
+
+enum code succession_find(const struct config *config, struct spire *spire, const Pb__Bundle *bundle, const struct keys *keys,
+			  struct arena *arena, struct succession *out, struct err *err)
+{
+	Pb__Journal *published = published_journal(config->data_dir, arena);
+	Pb__SnapshotJournal *rows;
+	size_t n;
+
+	*out = (struct succession){ .place = keys->place, .others = PB__JOURNAL__INIT };
+	out->why_none = arena_printf(arena, keys->spires.n == 0 ? "there are no keys in %s" : "no row of ca_journals is that of the keys in %s", keys->place);
+	TRY(spire_read_journals(spire, arena, &rows, &n, err));
+	for (size_t i = 0; i < n && out->by == SUCCESSION_NONE; i++) {
+		if (!is_row_of(&rows[i], &keys->spires))
+			continue;
+		out->why_none = arena_printf(arena, "the CAs of the keys in %s are at their end, or not in the bundle", keys->place);
+		if (take(rows[i].journal, &keys->spires, bundle, out))
+			out->by = SUCCESSION_KEYS;
+	}
+	if (out->by == SUCCESSION_NONE && published != NULL) {
+		out->why_none = "the CA of -publish is at its end, or not in this datastore's bundle";
+		if (take(published, &keys->ours, bundle, out))
+			out->by = SUCCESSION_PUBLISHED;
+	}
+	list_others(rows, n, arena, out);
+	if (out->by == SUCCESSION_NONE && config->upstream != NULL && were_below(&out->others))
+		out->by = SUCCESSION_UPSTREAM;
+	return CODE_OK;
+}
