@@ -227,7 +227,7 @@ layers:
 SHARE   := $(DESTDIR)$(PREFIX)/share
 install: all
 	install -D -m 755 $(B)/$(NAME) $(DESTDIR)$(PREFIX)/bin/$(NAME)
-	ln -sf $(NAME) $(DESTDIR)$(PREFIX)/bin/spire-server
+	test -e $(DESTDIR)$(PREFIX)/bin/spire-server || ln -sf $(NAME) $(DESTDIR)$(PREFIX)/bin/spire-server # SPIRE's own stays, for the way back
 	install -d $(SHARE)/man/man1 $(SHARE)/man/man5 $(SHARE)/$(NAME) $(SHARE)/doc/$(NAME)/docs $(SHARE)/doc/$(NAME)/LICENSES $(DESTDIR)$(PREFIX)/lib/systemd/system
 	umask 022 && $(B)/$(NAME) manual commands > $(SHARE)/man/man1/$(NAME).1
 	umask 022 && $(B)/$(NAME) manual configuration > $(SHARE)/man/man5/$(NAME).conf.5

@@ -112,7 +112,7 @@ static void print_report(FILE *out, const struct job *job, const char *where)
 		move_print(out, "Configuration", "take out the blocks that SPIRE does not know:%s%s%s%s", config->cluster.enabled ? " cluster {}" : "",
 			   config->naming.mode != NAMING_OFF ? " naming {}" : "", config->registrar != NULL ? " registrar {}" : "",
 			   config->istio != NULL ? " istio {}" : "");
-	move_print(out, "Next", "start SPIRE on it, on this host first. From then on no node of ours must run on its old state");
+	move_print(out, "Next", "start SPIRE on it. From then on no node of ours must run on its old state");
 }
 
 static json_t *report_json(const struct export_report *r)

@@ -107,7 +107,8 @@ static enum code put_rows(struct exporting *e, const char *node, struct err *err
 	return CODE_OK;
 }
 
-static enum code check_others_stopped(struct exporting *e, const char *node, struct err *err)
+/* Their journals go along: a SPIRE server on such a host finds the keys there, and so has a CA that agents know. */
+static enum code put_other_members(struct exporting *e, const char *node, struct err *err)
 {
 	Pb__Member **members;
 	size_t n;
@@ -117,22 +118,18 @@ static enum code check_others_stopped(struct exporting *e, const char *node, str
 		const struct client_options options = { .tcp = members[i]->api_address, .connect_timeout_ms = KNOCK_MS };
 		OWN_STRUCT(client) client = NULL;
 		struct err silent = { 0 };
+		Pb__Journal *journal;
 
-		if (!members[i]->removed && strcmp(members[i]->node_id, node) != 0 && client_open(&options, &client, &silent) == CODE_OK)
+		if (members[i]->removed || strcmp(members[i]->node_id, node) == 0)
+			continue;
+		if (client_open(&options, &client, &silent) == CODE_OK)
 			return err_set(err, CODE_FAILED_PRECONDITION,
 				       "member %s answers at %s, and agents renew there: stop all nodes, one after the other, and export on the last one",
 				       members[i]->name, members[i]->api_address);
+		if (view_journal(e->view, members[i]->node_id, e->arena, &journal, NULL) == CODE_OK)
+			TRY(spire_put_journal(e->to, journal, err));
 	}
 	return CODE_OK;
-}
-
-/* SPIRE finds its journal by the key of the active CA. */
-static bool has_active(const Pb__Journal *journal, const struct key_table *keys)
-{
-	for (size_t i = 0; i < journal->n_x509; i++)
-		if (journal->x509[i]->status == PB__JOURNAL__STATUS__ACTIVE && keys_have_ca(keys, journal->x509[i]))
-			return true;
-	return false;
 }
 
 static enum code put_authorities(struct exporting *e, const char *node, struct keys *keys, bool *changed, struct err *err)
@@ -147,14 +144,13 @@ static enum code put_authorities(struct exporting *e, const char *node, struct k
 	TRY(keys_read(e->config, NULL, e->arena, keys, err));
 	TRY(keys_gather(e->config, node, journal, keys, changed, err));
 	e->out->place = keys->place;
-	if (has_active(journal, &keys->spires))
-		e->out->signers = signers_of(journal, &keys->spires, bundle);
+	e->out->signers = signers_of(journal, &keys->spires, bundle);
 	if (e->out->signers.ca != NULL)
 		return spire_put_journal(e->to, journal, err);
 	if (e->config->upstream != NULL || e->without_keys)
 		return CODE_OK;
 	return err_set(err, CODE_FAILED_PRECONDITION,
-		       "SPIRE would find no CA of this node in %s that signs on, and agents end at a new one: export on a node with KeyManager \"disk\" whose CA is active, or say -without-keys and give all agents the new bundle",
+		       "SPIRE would find no CA of this node in %s that signs on, and agents end at a new one: export on a node with KeyManager \"disk\", or say -without-keys and give all agents the new bundle",
 		       keys->place);
 }
 
@@ -166,7 +162,7 @@ static enum code put_all(void *ctx, struct view *view, const char *node, struct 
 
 	e->view = view;
 	e->out->revision = view_revision(view);
-	TRY(check_others_stopped(e, node, err));
+	TRY(put_other_members(e, node, err));
 	TRY(put_authorities(e, node, &keys, &changed, err));
 	TRY(put_rows(e, node, err));
 	TRY(spire_commit(e->to, err));

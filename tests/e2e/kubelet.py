@@ -150,7 +150,7 @@ class Pod(Server):
             user.append("--no-new-privs")
         lines.append('exec /usr/sbin/chroot %s setpriv %s --pdeathsig=KILL -- "$@"' % (root, " ".join(user)))
         self.argv = (["nsenter", "-t", str(self.pause.pid), "-n", "--"] if self.pause else []) + [
-            "unshare", "-m", "-u", "--", "sh", "-c", "\n".join(lines), "sh"] + entry + self.container["args"]
+            "unshare", "-m", "-u", "--", "sh", "-c", "\n".join(lines), "sh"] + self.container.get("command", entry) + self.container["args"]
         self.env = self.environment()
         self.spawn()
         self.starts += 1
@@ -301,6 +301,17 @@ class Machine:
             {"apiVersion": "apps/v1", "kind": owner["kind"], "name": owner["metadata"]["name"], "uid": owner["metadata"]["uid"], "controller": True}]}, "spec": spec})
         self.pods.append(Pod(self, made, image))
         return self.pods[-1].start()
+
+    def once(self, made, program=lib.SERVER):
+        """A pod that the API server has taken, and that runs to its end -> its exit status and its log"""
+        made["spec"]["nodeName"] = "node-1"
+        pod = Pod(self, self.kube.call("POST", CORE + "namespaces/%s/pods" % made["metadata"]["namespace"], made), (program, ["/opt/spire/bin/spire-server"]))
+        mark = pod.mark() if os.path.exists(pod.path) else 0
+        pod.run()
+        status = pod.exit_code(60)
+        pod.pause.kill()
+        self.kube.call("DELETE", pod.where + "?gracePeriodSeconds=0")
+        return status, pod.log(mark)
 
     def beside(self, pod, container, image):
         """Another container of a pod that runs."""

@@ -151,7 +151,10 @@ class Host(Moves, Server):
         return self.cli("token", "generate", *flags).split()[1]
 
     def prepare(self, kind):
-        return json.loads(self.cli("localauthority", kind, "prepare", "-output", "json"))["prepared_authority"]["authority_id"]
+        before = self.call("Bundle.GetBundle")[kind + "_authorities"]
+        made = json.loads(self.cli("localauthority", kind, "prepare", "-output", "json"))["prepared_authority"]["authority_id"]
+        until("SPIRE's cache has it", lambda: len(self.call("Bundle.GetBundle")[kind + "_authorities"]) > len(before), 20)
+        return made
 
     def rotate(self, kind):
         self.cli("localauthority", kind, "activate", "-authorityID", self.prepare(kind))

@@ -99,3 +99,57 @@ def three(w):
             until("the controller-manager is ready", lambda: manager.ready, 60, (lambda: manager.starts > 1, manager.log))
             machine.kube.pod("web-1", account="web", namespace="shop")
             until("a pod has its entry", lambda: "spiffe://example.org/ns/shop/sa/web" in nodes.pods[1].cli("entry", "show"), 30)
+
+
+def stock_release(datastore):
+    """One server of SPIRE's, as the chart makes it without our values."""
+    if REAL:
+        return tool(peer_tool("helm"), "template", "spire", REAL, "-n", "spire", "--no-hooks", "--set", "spire-server.dataStore.sql.file=" + datastore)
+    return rendered().replace("dbname=spire", datastore + "?").replace("postgres", "sqlite3")
+
+
+@test("takeover-chart", cli=True, limit=500)
+def takeover(w):
+    """The steps of docs/moving.md, "From Kubernetes"."""
+    with Machine(w) as machine:
+        kube = machine.kube
+        env = {**os.environ, "PATH": os.path.dirname(peer_tool("kubectl")) + ":" + os.environ["PATH"], "IMAGE": "trefoil:0.2.0", "KUBECONFIG": kube.config("admin", kube.admin),
+               "KUBECACHEDIR": w.dir + "/kubectl"}
+
+        def upgrade(manifests, program):
+            kube.kubectl("delete", "-n", "spire", "statefulset/spire-server", "--ignore-not-found")
+            kube.kubectl("apply", "--server-side", "--force-conflicts", "-f", w.write("all.yaml", manifests))
+            nodes = StatefulSet(machine, "spire-server", program=program)
+            nodes.scale(1)
+            nodes.wait_ready()
+            return nodes
+
+        def on_volume(*words, code=0):
+            status, out, err = run([CHART + "/on-volume", "-print", *words], env=env)
+            same("on-volume: " + err, status, 0)
+            status, log = machine.once(json.loads(out))
+            same(log, status, code)
+            return log
+
+        def knows_agent(pod):
+            same("the agent's entries", len(pod.call("Entry.GetAuthorizedEntries", who=agent)["entries"]), 1)
+        kube.kubectl("create", "namespace", "spire")
+        if REAL:
+            kube.kubectl("apply", "--server-side", "-f", w.write("types.yaml", tool(peer_tool("helm"), "template", "crds", REAL + "/../spire-crds")))
+        nodes = upgrade(stock_release("/run/spire/data/datastore.sqlite3"), STOCK_SERVER)
+        agent, _ = w.attest(nodes.pods[0], "agent", nodes.pods[0].cli("token", "generate", "-spiffeID", "spiffe://example.org/host").split()[1])
+        signer = nodes.pods[0].cli("localauthority", "x509", "show")
+        has("-check", on_volume("import", "spire", "-check"), "entries 1, agents 1")
+        has("too early", on_volume("import", "spire", code=1), "stop it first")
+        nodes.scale(0)
+        on_volume("import", "spire")
+        nodes = upgrade(run([CHART + "/post-render"], stdin=rendered(), env=env)[1], SERVER)
+        nodes.scale(3)
+        nodes.wait_ready()
+        one_cluster(nodes.pods.values())
+        knows_agent(nodes.pods[2])
+        nodes.scale(0)
+        on_volume("export", "spire", "-to", "/run/spire/data/back.sqlite3")
+        nodes = upgrade(stock_release("/run/spire/data/back.sqlite3"), STOCK_SERVER)
+        knows_agent(nodes.pods[0])
+        same("who signs", nodes.pods[0].cli("localauthority", "x509", "show"), signer)

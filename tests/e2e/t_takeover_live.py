@@ -202,13 +202,13 @@ def three_servers(w):
             check(s.accepts(who), "an SVID of an old CA is refused")
             served.agent.api("validate", "jwt", "-audience", "a", "-svid", token, code=0)
 
-    who, due = w.attest(first, "last")[0], time.time() + 22
+    who, due = w.attest(first, "last")[0], time.time() + 32
     others[0].stop()
     has("too early", others[0].command("export", "-sql", "postgres", code=1), "stop all nodes")
     mark = first.mark()
     others[1].stop()
     first.wait_log("state=alone", 60, mark)
-    until("its SVID is due", lambda: time.time() > due, 30)
+    until("its SVID is due", lambda: time.time() > due, 40)
     renewed = first.renew(who, "alone")
     check(first.move_back().accepts(renewed), "SPIRE does not know the last renewal")
     all_served[0].goes_on(first)

@@ -126,8 +126,8 @@ enum code spire_put_journal(struct spire *spire, const Pb__Journal *journal, str
 	out.jwt = arena_alloc(arena, journal->n_jwt * sizeof *out.jwt);
 	for (size_t i = 0; i < journal->n_x509; i++) {
 		out.x509[out.n_x509++] = write_ca(journal->x509[i], arena);
-		if (journal->x509[i]->status == PB__JOURNAL__STATUS__ACTIVE)
-			active = journal->x509[i]->authority_id;
+		if (active[0] == '\0' && journal->x509[i]->status != PB__JOURNAL__STATUS__OLD)
+			active = journal->x509[i]->authority_id; /* or, of a node that has just joined, the prepared one, which SPIRE activates */
 	}
 	for (size_t i = 0; i < journal->n_jwt; i++)
 		out.jwt[out.n_jwt++] = write_jwt_key(journal->jwt[i], arena);

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* OpenSSL never answers that something is wrong with a certificate when there is no memory to look at it. */
-#include "base/crypto_memory.c"
+#include "base/library_memory.c"
 
 #include "lib/test.h"
 
