@@ -26,6 +26,8 @@ takes    = $(shell $(CC) $(1) -Werror -O2 -include stdio.h -x c -fsyntax-only /d
 HARDEN  := $(call takes,-fcf-protection=branch) $(or $(call takes,-D_FORTIFY_SOURCE=3),-D_FORTIFY_SOURCE=2)
 # Over a hundred tests are linked: by mold in a quarter of the time, where it is.
 MOLD    := $(if $(shell command -v mold),$(call takes,-fuse-ld=mold))
+# The agent takes of each file only what it uses.
+CFLAGS  += -ffunction-sections -fdata-sections
 # The same bytes wherever the sources lie.
 CFLAGS  += -ffile-prefix-map=$(CURDIR)=.
 

@@ -160,7 +160,8 @@ class Trial(lib.World):
         went_on = self.has_fired()
         check(status != 0 or not went_on, lambda: "a file whose sync had failed was used on: %s\n%s" % (went_on, text[-1500:]))
         if status < 0:
-            check(status == -signal.SIGABRT and "memory" in text and self.point.startswith("memory "), lambda: "it ended by signal %d\n%s" % (-status, text[-3000:]))
+            of_a_thread = "ld-linux" in (self.point or "")  # libuv says nothing if it gets none for its pool
+            check(status == -signal.SIGABRT and ("memory" in text or of_a_thread) and self.point.startswith("memory "), lambda: "it ended by signal %d\n%s" % (-status, text[-3000:]))
         elif status > 0:
             check(how, lambda: "it ended with %d, and nothing had failed\n%s" % (status, text[-3000:]))
             check(re.search(r"level=(fatal|error)|[Ee]rror|cannot|failed|failure", text), lambda: "it ended with %d and does not say why\n%s" % (status, text[-3000:]))

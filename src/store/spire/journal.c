@@ -115,22 +115,27 @@ static Pb__SpireJwtKey *write_jwt_key(const Pb__Journal__JWTAuthority *from, str
 	return arena_memdup(arena, &key, sizeof key);
 }
 
+/* The active CA; of a node that has just joined the newest one, which SPIRE activates. */
+static const char *who_signs(const Pb__Journal *journal)
+{
+	for (size_t i = journal->n_x509; i-- > 0;)
+		if (journal->x509[i]->status == PB__JOURNAL__STATUS__ACTIVE)
+			return journal->x509[i]->authority_id;
+	return journal->n_x509 == 0 ? "" : journal->x509[journal->n_x509 - 1]->authority_id;
+}
+
 enum code spire_put_journal(struct spire *spire, const Pb__Journal *journal, struct err *err)
 {
 	OWN_STRUCT(arena) arena = arena_new();
 	Pb__SpireJournal out = PB__SPIRE_JOURNAL__INIT;
-	const char *active = "";
 	struct span blob;
 
 	out.x509 = arena_alloc(arena, journal->n_x509 * sizeof *out.x509);
 	out.jwt = arena_alloc(arena, journal->n_jwt * sizeof *out.jwt);
-	for (size_t i = 0; i < journal->n_x509; i++) {
+	for (size_t i = 0; i < journal->n_x509; i++)
 		out.x509[out.n_x509++] = write_ca(journal->x509[i], arena);
-		if (active[0] == '\0' && journal->x509[i]->status != PB__JOURNAL__STATUS__OLD)
-			active = journal->x509[i]->authority_id; /* or, of a node that has just joined, the prepared one, which SPIRE activates */
-	}
 	for (size_t i = 0; i < journal->n_jwt; i++)
 		out.jwt[out.n_jwt++] = write_jwt_key(journal->jwt[i], arena);
 	blob = message_pack_arena(&out, arena);
-	return spire_run(spire, "INSERT INTO ca_journals VALUES(NULL, " SQL_NOW_TWICE ", ?, ?, '')", CELLS(BLOB(blob), TEXT(active)), err);
+	return spire_run(spire, "INSERT INTO ca_journals VALUES(NULL, " SQL_NOW_TWICE ", ?, ?, '')", CELLS(BLOB(blob), TEXT(who_signs(journal))), err);
 }
