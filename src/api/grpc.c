@@ -118,6 +118,19 @@ static void refuse(struct grpc_stream *stream, const char *http_status, const st
 
 /* --- the call's task --- */
 
+static void end_call(struct grpc_stream *stream, enum code rc)
+{
+	struct grpc_conn *conn = stream->conn;
+
+	if (conn->parked == stream)
+		conn->parked = NULL;
+	answer(stream, "200", rc, stream->call->err);
+	if (stream->call->hang_up && conn->h2 != NULL)
+		h2_drain(conn->h2, HANG_UP_PING_MS, INT64_MAX);
+	stream->call = NULL;
+	arena_free(TAKE(stream->arena));
+}
+
 static void run(void *arg)
 {
 	struct grpc_stream *stream = arg;
@@ -132,11 +145,8 @@ static void run(void *arg)
 		rc = call_serve(call);
 	if (rc == CODE_DEADLINE_EXCEEDED && call->err->text[0] == '\0')
 		err_set(call->err, rc, "context deadline exceeded");
-	answer(stream, "200", rc, call->err);
-	if (call->hang_up && stream->conn->h2 != NULL)
-		h2_drain(stream->conn->h2, HANG_UP_PING_MS, INT64_MAX);
-	stream->call = NULL;
-	arena_free(TAKE(stream->arena));
+	if (rc != CODE_OK || stream->conn->parked != stream)
+		end_call(stream, rc);
 	stream->task = NULL;
 	quota_end_call(stream->conn->quota);
 	free_if_over(stream);
@@ -178,7 +188,7 @@ static void start_held_off(struct grpc_conn *conn)
 	}
 }
 
-/* --- calls that have not begun --- */
+/* --- calls without a task: not begun, or parked --- */
 
 /* Without a certificate a call takes no task before it has something to say, if anybody may make it. (Else the task says no.) */
 static bool starts_silent(const struct grpc_stream *stream)
@@ -193,6 +203,33 @@ static int64_t silent_until_ms(const struct grpc_stream *stream)
 	return stream->begun_ms + (stream->conn->kind == QUOTA_ANONYMOUS ? LIMIT_ANON_MS : MESSAGE_MS);
 }
 
+static void set_wake(struct grpc_conn *conn)
+{
+	int64_t at_ms = list_empty(&conn->silent) ? INT64_MAX : silent_until_ms(LIST_ITEM(conn->silent.next, struct grpc_stream, silent));
+
+	h2_wake(conn->h2, conn->parked != NULL && conn->parked_until_ms < at_ms ? conn->parked_until_ms : at_ms);
+}
+
+void grpc_park(struct grpc_stream *stream, int64_t until_ms)
+{
+	struct grpc_conn *conn = stream->conn;
+
+	assert(conn->parked == NULL);
+	if (stream->h2 == NULL || conn->drains)
+		return;
+	conn->parked = stream;
+	conn->parked_until_ms = until_ms;
+	set_wake(conn);
+}
+
+void grpc_unpark(struct grpc_conn *conn)
+{
+	struct grpc_stream *stream = TAKE(conn->parked);
+
+	if (stream != NULL && stream->task == NULL) /* else that answers at its end */
+		end_call(stream, CODE_OK);
+}
+
 /* Its first message has to be here in time, whole. Over the UNIX socket somebody may be typing it. */
 static void await_message(struct grpc_stream *stream)
 {
@@ -201,9 +238,9 @@ static void await_message(struct grpc_stream *stream)
 	if (conn->kind == QUOTA_LOCAL)
 		return;
 	stream->begun_ms = clock_mono_ms();
-	if (list_empty(&conn->silent))
-		h2_wake(conn->h2, silent_until_ms(stream));
 	list_push(&conn->silent, &stream->silent);
+	if (conn->silent.next == &stream->silent)
+		set_wake(conn);
 }
 
 void grpc_streams_expire(struct grpc_conn *conn)
@@ -213,13 +250,14 @@ void grpc_streams_expire(struct grpc_conn *conn)
 	while (!list_empty(&conn->silent)) {
 		struct grpc_stream *stream = LIST_ITEM(conn->silent.next, struct grpc_stream, silent);
 
-		if (silent_until_ms(stream) > clock_mono_ms()) {
-			h2_wake(conn->h2, silent_until_ms(stream));
-			return;
-		}
+		if (silent_until_ms(stream) > clock_mono_ms())
+			break;
 		quota_refused(conn->kind, QUOTA_SILENCE, conn->id != NULL ? conn->id : conn->ip);
 		refuse(stream, "200", &silent);
 	}
+	if (conn->parked_until_ms <= clock_mono_ms())
+		grpc_unpark(conn);
+	set_wake(conn);
 }
 
 /* --- HTTP/2's events --- */
@@ -434,6 +472,8 @@ void grpc_stream_gone(void *user)
 	struct grpc_stream *stream = user;
 
 	stream->h2 = NULL;
+	if (stream->conn->parked == stream)
+		stream->conn->parked = NULL;
 	if (stream->task != NULL && !stream->done)
 		task_cancel(stream->task);
 	free_if_over(stream);

@@ -8,6 +8,7 @@
 #include "api/grpc.h"
 
 #include "api/grpc_inside.h"
+#include "api/news.h"
 #include "base/clock.h"
 #include "base/limits.h"
 #include "base/log.h"
@@ -40,6 +41,7 @@ void grpc_conn_unref(struct grpc_conn *conn)
 {
 	if (--conn->refs > 0)
 		return;
+	news_unwatch(conn->watch);
 	quota_hold(conn->quota, -conn->told);
 	quota_put(conn->quota);
 	free(conn->id);
@@ -227,6 +229,14 @@ static void on_woken(void *ctx)
 	grpc_streams_expire(ctx);
 }
 
+static void on_drains(void *ctx)
+{
+	struct grpc_conn *conn = ctx;
+
+	conn->drains = true;
+	grpc_unpark(conn);
+}
+
 static void on_opened(void *ctx)
 {
 	struct grpc_conn *conn = ctx; /* the caller is known since grpc_verify_client */
@@ -293,6 +303,7 @@ void grpc_accept(struct api_loop *api, int fd, struct tls_context *tls, const st
 		.closed = on_closed,
 		.held = on_held,
 		.woken = on_woken,
+		.drains = on_drains,
 	};
 	struct grpc_conn *conn;
 	struct h2_options options = {

@@ -26,6 +26,10 @@ struct grpc_conn {
 	size_t inbox;         /* bytes of messages of all streams */
 	struct link held_off; /* streams whose call waits for the backlog to shrink */
 	struct link silent;   /* streams whose first message is not here yet, the oldest first */
+	bool drains;          /* its client has been told to go */
+	struct grpc_stream *parked; /* see grpc_park; NULL: none */
+	int64_t parked_until_ms;
+	struct news_watch *watch; /* api/news.h; NULL: it has not asked for any */
 	/* what it may use up */
 	enum quota_kind kind;
 	struct quota *quota;
@@ -77,6 +81,11 @@ void grpc_stream_data(void *user, const uint8_t *data, size_t len);
 void grpc_stream_end(void *user);
 void grpc_stream_sent(void *user);
 void grpc_stream_gone(void *user);
-void grpc_streams_expire(struct grpc_conn *conn); /* those that have been silent for too long; `woken` */
+void grpc_streams_expire(struct grpc_conn *conn); /* those that have been silent or parked for too long; `woken` */
+
+/* For a unary handler, while no other call of the connection is parked: its task ends, and a good answer is held back until
+ * grpc_unpark, that moment, or the draining of the connection. Meanwhile stream->call stays, and its raw reply may be changed. */
+void grpc_park(struct grpc_stream *stream, int64_t until_ms);
+void grpc_unpark(struct grpc_conn *conn); /* harmless if none is */
 
 #endif

@@ -14,6 +14,7 @@
 #include "istio.pb-c.h"
 #include "localauthority.pb-c.h"
 #include "logger.pb-c.h"
+#include "news.pb-c.h"
 #include "svid.pb-c.h"
 #include "trustdomain.pb-c.h"
 
@@ -31,6 +32,7 @@
 #define LOGGER "spire.api.server.logger.v1.Logger"
 #define HEALTH "grpc.health.v1.Health"
 #define ISTIO "istio.v1.auth.IstioCertificateService"
+#define NEWS NAME ".agent.v1.News"
 #define CLUSTER NAME ".cluster.v1.Cluster"
 
 enum { TCP = 1, UDS_ONLY = 0 };        /* which listeners carry it */
@@ -149,6 +151,8 @@ const struct route routes[] = {
 	ABSENT(HEALTH, "List", LOCAL, UDS_ONLY, health_list_request, health_list_response),
 
 	UNARY(ISTIO, "CreateCertificate", ANYONE, TCP, AUDIT_CALL, istio_create_certificate, istio_certificate_request, istio_certificate_response),
+
+	UNARY(NEWS, "Await", AGENTS, TCP, AUDIT_NOT, news_await, news, news),
 
 	UNARY(CLUSTER, "Status", ONLOOKERS, TCP, AUDIT_NOT, cluster_status, cluster_status_request, cluster_status),
 	UNARY(CLUSTER, "Led", ANYONE, TCP, AUDIT_NOT, cluster_led, cluster_led_request, cluster_led),

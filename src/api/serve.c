@@ -7,6 +7,7 @@
 
 #include "api/auth.h"
 #include "api/grpc.h"
+#include "api/news.h"
 #include "base/clock.h"
 #include "base/limits.h"
 #include "base/log.h"
@@ -247,6 +248,7 @@ static void free_loop(struct serving *serving)
 	tls_context_free(serving->tls);
 	conn_pool_free(serving->api.pool);
 	slab_free(serving->api.slab);
+	news_free(serving->api.news);
 	reader_close(serving->api.reader);
 	trust_cache_free(serving->api.trust);
 	shown_done(&serving->shown);

@@ -23,6 +23,9 @@ stream_handler entry_sync_authorized;
 /* svc_svid.c */
 unary_handler svid_mint_x509, svid_mint_jwt, svid_new_x509, svid_new_jwt, svid_new_downstream_ca;
 
+/* svc_news.c */
+unary_handler news_await;
+
 /* svc_istio.c */
 unary_handler istio_create_certificate;
 

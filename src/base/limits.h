@@ -17,6 +17,9 @@ enum {
 	LIMIT_CALLS_LOCAL = 2000,       /* and over the UNIX socket; the rest is the server's own */
 	LIMIT_CALLS_CALLER = 4000,      /* for one SPIFFE ID */
 	LIMIT_CALLER_PART = 16,         /* who has less than this part of the memory for requests is not refused any */
+	LIMIT_NEWS = 20000,             /* connections on which agents wait for news; they take no task */
+	LIMIT_NEWS_CALLER = 4,          /* of one agent */
+	LIMIT_NEWS_TOPICS = 1000000,    /* parents, aliases and selectors of all of them: 32 bytes each */
 
 	/* Anonymous callers, who show no client certificate: who attests for the first time, and anybody else. */
 	LIMIT_ANON_CONNECTIONS = 3072,         /* connections at a time in the process; fewer where there is little memory */

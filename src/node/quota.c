@@ -29,7 +29,7 @@ struct quota {
 	struct quota *next;
 	enum quota_kind kind;
 	atomic_size_t connections;
-	atomic_int calls;
+	atomic_int calls, watches;
 	atomic_llong bytes;
 	char name[];
 };
@@ -37,7 +37,7 @@ struct quota {
 static struct quota *shelves[SHELVES];
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
 
-static atomic_int calls_of[QUOTA_KINDS];
+static atomic_int calls_of[QUOTA_KINDS], watches;
 static _Atomic int64_t short_ms = INT64_MIN / 2; /* when a call found all places taken */
 static atomic_llong bytes_of[QUOTA_KINDS];
 
@@ -62,6 +62,7 @@ static const struct {
 	[QUOTA_MEMORY] = { "memory", "Requests that wait take too much memory: the largest are refused" },
 	[QUOTA_SILENCE] = { "silence", "Calls without a message are ended" },
 	[QUOTA_LINES] = { "lines", "Too many calls fail: most of their lines are left out here" },
+	[QUOTA_NEWS] = { "news", "Too many agents wait for news: others have to poll" },
 };
 
 static void measure(void)
@@ -202,6 +203,22 @@ void quota_end_call(struct quota *quota)
 {
 	atomic_fetch_sub_explicit(&calls_of[quota->kind], 1, memory_order_relaxed);
 	atomic_fetch_sub_explicit(&quota->calls, 1, memory_order_relaxed);
+}
+
+bool quota_begin_watch(struct quota *quota)
+{
+	int of_all = atomic_fetch_add(&watches, 1), of_caller = atomic_fetch_add(&quota->watches, 1);
+
+	if (of_all < LIMIT_NEWS && of_caller < LIMIT_NEWS_CALLER)
+		return true;
+	quota_end_watch(quota);
+	return false;
+}
+
+void quota_end_watch(struct quota *quota)
+{
+	atomic_fetch_sub(&watches, 1);
+	atomic_fetch_sub(&quota->watches, 1);
 }
 
 /* --- memory --- */

@@ -22,6 +22,10 @@ size_t quota_connections(const struct quota *quota); /* that have it now */
 bool quota_begin_call(struct quota *quota);
 void quota_end_call(struct quota *quota);
 
+/* A connection may wait for news. False: too many do, of this caller or of all. */
+bool quota_begin_watch(struct quota *quota);
+void quota_end_watch(struct quota *quota);
+
 /* Memory that waits for somebody: `bytes` more, or less. */
 void quota_hold(struct quota *quota, ptrdiff_t bytes);
 /* There is no more to be had for this caller: all of its kind have too much together, and it has a large part of that. */
@@ -33,7 +37,7 @@ bool quota_anonymous_are_over(void);
 size_t quota_anonymous_max(void);
 
 /* Somebody was refused, or made to give way: counted, and told in the log, at most once a minute for each limit and kind. */
-enum quota_limit { QUOTA_CONNECTIONS, QUOTA_CALLS, QUOTA_MEMORY, QUOTA_SILENCE, QUOTA_LINES, QUOTA_LIMITS };
+enum quota_limit { QUOTA_CONNECTIONS, QUOTA_CALLS, QUOTA_MEMORY, QUOTA_SILENCE, QUOTA_LINES, QUOTA_NEWS, QUOTA_LIMITS };
 void quota_refused(enum quota_kind kind, enum quota_limit limit, const char *name);
 
 /* May the failed call of an anonymous caller have its line in the log? False: they have had too many, which is counted. */

@@ -50,6 +50,7 @@ struct api_loop {
 	struct conn_pool *pool;    /* net/conn.h */
 	struct slab *slab;         /* net/slab.h: buffers of HTTP/2 sessions */
 	struct fetcher *fetcher;   /* net/fetch.h: made by the first who needs it (api/attest.h); NULL: nobody did */
+	struct news *news;         /* api/news.h; NULL: no agent has asked for any */
 	struct link conns;         /* of struct grpc_conn */
 	atomic_size_t n_tcp, n_local; /* in `conns`: any thread may look */
 	struct link quiet[QUOTA_KINDS]; /* of struct grpc_conn: who has said nothing for the longest is first */

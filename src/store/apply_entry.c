@@ -81,6 +81,22 @@ static enum code is_named(struct store *store, const char *id, bool *out, struct
 	return query_found(&q, out, err);
 }
 
+/* No agent watches the number of a new parent yet: those are told who have an entry with its ID. */
+static enum code note_above(struct store *store, const char *id, struct err *err)
+{
+	OWN_QUERY q = { 0 };
+	bool row;
+
+	TRY(query_open(store->db, SQL_ENTRY_KEYS_BY_SPIFFE_ID, &q, err));
+	query_text(&q, 1, id);
+	for (;;) {
+		TRY(query_step(&q, &row, err));
+		if (!row)
+			return CODE_OK;
+		topics_add(&store->topics, (uint64_t)column_int(&q, 0) >> 32);
+	}
+}
+
 static enum code parent_take(struct store *store, const char *id, int64_t *out, struct err *err)
 {
 	bool named;
@@ -89,6 +105,9 @@ static enum code parent_take(struct store *store, const char *id, int64_t *out, 
 	if (*out != 0)
 		return CODE_OK;
 	TRY(is_named(store, id, &named, err));
+	topics_add(&store->topics, topic_of(id));
+	if (named)
+		TRY(note_above(store, id, err));
 	*out = (int64_t)++store->numbers[SEQ_PARENT];
 	return row_put(store, TABLE_PARENT, CELLS(INT(*out), TEXT(id), INT(named)), err);
 }
@@ -140,7 +159,23 @@ static enum code alias_file(struct store *store, int64_t key, const Pb__Entry *e
 			best = text;
 		}
 	}
+	if (best != NULL)
+		topics_add(&store->topics, topic_of(best));
 	return row_put(store, TABLE_ALIAS, CELLS(INT(key), TEXT(best)), err);
+}
+
+static enum code alias_drop(struct store *store, int64_t key, bool *found, struct err *err)
+{
+	OWN_QUERY q = { 0 };
+
+	TRY(query_open(store->db, SQL_ALIAS_GET, &q, err));
+	query_int(&q, 1, key);
+	TRY(query_step(&q, found, err));
+	if (!*found)
+		return CODE_OK;
+	topics_add(&store->topics, topic_of(column_text(&q, 1)));
+	query_done(&q);
+	return row_drop(store, TABLE_ALIAS, CELLS(INT(key)), NULL, err);
 }
 
 static int64_t key_of(int64_t parent, uint64_t seq)
@@ -175,7 +210,7 @@ static enum code rows_drop(struct store *store, int64_t key, const Pb__Entry *en
 
 	for (size_t i = 0; i < entry->n_federates_with; i++)
 		TRY(row_drop(store, TABLE_FEDERATES, CELLS(TEXT(entry->federates_with[i]), INT(key)), NULL, err));
-	TRY(row_drop(store, TABLE_ALIAS, CELLS(INT(key)), &alias, err));
+	TRY(alias_drop(store, key, &alias, err));
 	TRY(row_drop(store, TABLE_ENTRY, CELLS(INT(key)), NULL, err));
 	return alias ? CODE_OK : parent_name(store, spiffe_id_text(entry->spiffe_id, store->arena), false, err);
 }

@@ -10,6 +10,7 @@
 #include "base/list.h"
 #include "store/reader.h"
 #include "store/store.h"
+#include "store/topics.h"
 
 #include <assert.h>
 #include <pthread.h>
@@ -94,6 +95,7 @@ static void reader_leave(struct reader *reader)
 void seat_move(struct seat *seat, const char *path)
 {
 	struct seat_file *former;
+	struct buf topics = { 0 };
 
 	pthread_mutex_lock(&seat->lock);
 	former = seat->now;
@@ -109,6 +111,8 @@ void seat_move(struct seat *seat, const char *path)
 	}
 	let_go(former);
 	pthread_mutex_unlock(&seat->lock);
+	topics_add(&topics, TOPIC_ALL);
+	topics_publish(&topics);
 }
 
 const char *seat_path(struct seat *seat, struct arena *arena)

@@ -19,6 +19,7 @@ struct view {
 	struct query meta;
 	struct arena *arena; /* for what a view keeps; made at the first use */
 	struct start *start; /* view_authorized.c: where the walk of the last agent begins */
+	struct buf *topics;  /* there, too: gets what a walk depends on; NULL: nobody asks */
 };
 
 struct reader {

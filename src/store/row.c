@@ -139,6 +139,17 @@ static void bind(struct query *q, const struct cell *cells, int n)
 	}
 }
 
+/* Whom a row concerns that comes or goes. An agent's selectors never change without its record. */
+static void note_topic(struct store *store, enum table table, const struct cell *key)
+{
+	if (table == TABLE_ENTRY)
+		topics_add(&store->topics, (uint64_t)key->number >> 32);
+	else if (table == TABLE_AGENT)
+		topics_add(&store->topics, topic_of(key->data));
+	else if (table == TABLE_BUNDLE)
+		topics_add(&store->topics, TOPIC_ALL);
+}
+
 enum code row_put(struct store *store, enum table table, const struct cell *cells, struct err *err)
 {
 	OWN_QUERY q = { 0 };
@@ -150,6 +161,7 @@ enum code row_put(struct store *store, enum table table, const struct cell *cell
 	bind(&q, cells, tables[table].n_cells);
 	TRY(query_step(&q, &row, err));
 	digest_cells(store, table, cells);
+	note_topic(store, table, cells);
 	if (tables[table].count != 0)
 		store->numbers[tables[table].count]++;
 	return CODE_OK;
@@ -183,6 +195,7 @@ enum code row_drop(struct store *store, enum table table, const struct cell *key
 	TRY(query_open(store->db, tables[table].put + 2, &q, err));
 	bind(&q, key, tables[table].n_key);
 	TRY(query_step(&q, &row, err));
+	note_topic(store, table, key);
 	if (tables[table].count != 0)
 		store->numbers[tables[table].count]--;
 	return CODE_OK;

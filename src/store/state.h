@@ -5,6 +5,7 @@
 #include "store/codec.h"
 #include "store/db.h"
 #include "store/store.h"
+#include "store/topics.h"
 
 /* Inside of the state machine: what the appliers share. Every row is written through row_put and row_drop, which keep
  * the digest. */
@@ -40,6 +41,7 @@ struct store {
 	int64_t now_ms;
 	struct arena *arena;
 	const char *snapshot; /* the file that a restore names */
+	struct buf topics;    /* of what it has changed so far */
 };
 
 enum table {

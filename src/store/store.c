@@ -198,6 +198,7 @@ void store_close(struct store *store)
 	db_close(store->db);
 	hasher_free(store->hasher);
 	buf_done(&store->scratch);
+	buf_done(&store->topics);
 	free(store->trust_domain);
 	free(store);
 }
@@ -325,6 +326,7 @@ static enum code end_batch(struct store *store, const uint64_t numbers[NUMBERS],
 	store->applied = store->index;
 	store->term = store->index_term;
 	store->stamp_ms = store->now_ms;
+	topics_publish(&store->topics);
 	return CODE_OK;
 }
 

@@ -60,6 +60,8 @@ enum code view_authorized_entries(struct view *view, const char *agent_id, int64
 /* The same walk, the rows' bytes alone: answers to agents are made of them. */
 typedef enum code blob_fn(struct span blob, void *ctx, struct err *err);
 enum code view_authorized_blobs(struct view *view, const char *agent_id, int64_t now_s, blob_fn *each, void *ctx, struct err *err);
+/* Adds the topics (store/topics.h) of all changes after which that walk, the agent's record or a bundle may be another. */
+enum code view_authorized_topics(struct view *view, const char *agent_id, int64_t now_s, struct buf *out, struct err *err);
 /* The same question for one entry, from below: a lookup or two, whatever the agent's number of entries.
  * NOT_FOUND "entry not found or not authorized". */
 enum code view_authorized_entry(struct view *view, const char *agent_id, const char *entry_id, int64_t now_s,

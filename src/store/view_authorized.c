@@ -69,10 +69,17 @@ struct start {
 	struct numbers parents;
 };
 
+static void depends_on(struct view *view, const char *text)
+{
+	if (view->topics != NULL)
+		topics_add(view->topics, topic_of(text));
+}
+
 static enum code parent_of_id(struct view *view, const char *id, int64_t *out, struct err *err)
 {
 	bool named;
 
+	depends_on(view, id);
 	return parent_number(view->db, id, out, &named, err);
 }
 
@@ -83,6 +90,7 @@ static enum code add_aliases_of(struct view *view, const char *selector, const s
 	bool row;
 	int64_t parent;
 
+	depends_on(view, selector);
 	TRY(query_open(view->db, SQL_ALIAS_BY_SELECTOR, &q, err));
 	query_text(&q, 1, selector);
 	for (;;) {
@@ -167,7 +175,7 @@ static enum code add_named(struct view *view, const char *spiffe_id, struct numb
 	return CODE_OK;
 }
 
-/* What is told of each entry: all that a row says, or its bytes. */
+/* What is told of each entry: all that a row says, or its bytes. A walk without one looks for parents alone. */
 struct visitor {
 	entry_fn *row;
 	blob_fn *blob;
@@ -196,7 +204,7 @@ static enum code walk_children(struct view *view, int64_t parent, bool deeper, s
 		TRY(query_step(&q, &row, err));
 		if (!row)
 			return CODE_OK;
-		if (visitor->blob != NULL && !first && !deeper) { /* nothing of the row has to be looked at */
+		if (!deeper && !first && visitor->blob != NULL) { /* nothing of the row has to be looked at */
 			TRY(visitor->blob(column_blob(&q, 2), visitor->ctx, err));
 			continue;
 		}
@@ -205,7 +213,8 @@ static enum code walk_children(struct view *view, int64_t parent, bool deeper, s
 			return CODE_OK; /* aliases are never given out */
 		if (deeper)
 			TRY(add_named(view, out.spiffe_id, parents, err));
-		TRY(visit(visitor, &out, err));
+		if (visitor != NULL)
+			TRY(visit(visitor, &out, err));
 	}
 }
 
@@ -220,8 +229,12 @@ static enum code walk(struct view *view, const char *agent_id, int64_t now_s, co
 	TRY(any_named(view, &deeper, err));
 	for (size_t i = 0; i < start->parents.n; i++)
 		numbers_add(&parents, start->parents.items[i]);
-	for (size_t i = 0; i < parents.n; i++) /* grows while it runs */
-		TRY(walk_children(view, parents.items[i], deeper, &parents, visitor, err));
+	for (size_t i = 0; i < parents.n; i++) { /* grows while it runs */
+		if (view->topics != NULL)
+			topics_add(view->topics, (uint64_t)parents.items[i]);
+		if (visitor != NULL || deeper)
+			TRY(walk_children(view, parents.items[i], deeper, &parents, visitor, err));
+	}
 	return CODE_OK;
 }
 
@@ -235,6 +248,18 @@ enum code view_authorized_blobs(struct view *view, const char *agent_id, int64_t
 				struct err *err)
 {
 	return walk(view, agent_id, now_s, &(struct visitor){ .blob = each, .ctx = ctx }, err);
+}
+
+enum code view_authorized_topics(struct view *view, const char *agent_id, int64_t now_s, struct buf *out, struct err *err)
+{
+	enum code rc;
+
+	topics_add(out, TOPIC_ALL);
+	view->start = NULL; /* the way to it counts, too */
+	view->topics = out;
+	rc = walk(view, agent_id, now_s, NULL, err);
+	view->topics = NULL;
+	return rc;
 }
 
 /* The parents of the entries (no aliases) that have the SPIFFE ID of parent `number`. */

@@ -319,6 +319,8 @@ static void begin_session(struct h2 *h2)
 static void submit_drain(struct h2 *h2)
 {
 	nghttp2_submit_shutdown_notice(h2->session); /* the PING follows it: on_frame_sent */
+	if (h2->events->drains != NULL)
+		h2->events->drains(h2->ctx);
 }
 
 /* --- the connection's events --- */

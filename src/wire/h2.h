@@ -24,9 +24,10 @@ struct h2_events { /* to whom `ctx` (the connection's) and `user` (a stream's) b
 	void (*opened)(void *ctx); /* TLS: the handshake is done */
 	/* The connection has ended, after `gone` of all its streams; it is freed. `why` OK: as it should. */
 	void (*closed)(void *ctx, const struct err *why);
-	/* These two may be NULL. What the streams take of our memory has changed: headers, and answers that have not left. */
+	/* These three may be NULL. What the streams take of our memory has changed: headers, and answers that have not left. */
 	void (*held)(void *ctx, ptrdiff_t bytes);
 	void (*woken)(void *ctx); /* see h2_wake */
+	void (*drains)(void *ctx); /* a GOAWAY is on its way: by h2_drain, or for the connection's age */
 };
 
 enum { H2_SLAB = 20 << 10 }; /* nghttp2's buffer for a frame of 16 KiB, in whole pages */
