@@ -1,0 +1,134 @@
+# SPDX-License-Identifier: Apache-2.0
+"""News.Await: agents wait for a change in place of polling. Aliases, selectors and pruning: tests/unit/test_topics.c."""
+import base64, struct
+
+import h2, wire
+from cluster import *
+from lib import *
+from t_rights import DENIED, code, renew
+
+AWAIT, INVALID, EXHAUSTED = "News.Await", 3, 8
+
+
+class Waiter(h2.Peer):
+    """An agent's connection, and the last mark that it got."""
+
+    def __init__(self, server, who, mark=""):
+        super().__init__(server, secure=True, identity=who, timeout=25)  # less than a call waits by itself
+        self.mark, self.last = mark, -1
+        check(self.is_news(self.ask()), "the first answer of a connection is news")
+
+    def begin(self, method, raw=b"", **more):
+        self.last += 2
+        self.open(self.last, method, **more)
+        self.send_message(self.last, h2.message(raw))
+        return self.last
+
+    def ask(self, **more):
+        return self.begin(AWAIT, wire.encode("News", {"mark": self.mark}), **more)
+
+    def is_news(self, stream):
+        same("the status", self.status(stream), (0, ""))
+        before, self.mark = self.mark, wire.decode("News", self.bodies[stream][5:])["mark"]
+        return self.mark != before
+
+    def wait(self):
+        """-> the stream of a call that waits: a later one has been answered."""
+        stream = self.ask()
+        self.status(self.begin("Entry.GetAuthorizedEntries"))
+        return stream
+
+    def hears(self, what, change):
+        stream = self.wait()
+        check(stream not in self.ended, "an answer before " + what)
+        result = change()
+        check(self.is_news(stream), "no news of " + what)
+        return result
+
+    def follows(self, path):
+        """As an agent does it, until a sync shows the entry."""
+        while True:
+            stream = self.begin("Entry.GetAuthorizedEntries")
+            same("the sync", self.status(stream), (0, ""))
+            if path.encode() in self.bodies[stream]:
+                return
+            check(self.is_news(self.ask()), "no news of " + path)
+
+
+@test("news-changes")
+def changes(w):
+    """What concerns an agent ends its wait, also from between two calls; what concerns others does not."""
+    s = w.server(server="audit_log_enabled = true").start()
+    (who, me), (other, other_id) = w.attest(s, "a"), w.attest(s, "b")
+    s.cli("snapshot", "save", w.dir + "/empty")
+    a = Waiter(s, who)
+    create_entry(s, "theirs", other_id, "t:a")
+    other = renew(w, s, "renewed", other)
+    b = Waiter(s, other)
+    check(not a.is_news(a.ask(grpc_timeout="2S")), "news of another agent")
+    first = a.hears("an entry", lambda: create_entry(s, "first", me, "t:a"))
+    below = a.hears("one below it", lambda: create_entry(s, "below", "spiffe://%s/first" % TD, "t:a"))
+    a.hears("an update", lambda: s.call("Entry.BatchUpdateEntry", {"entries": [{"id": below, "hint": "h"}], "input_mask": {"hint": True}}))
+    a.hears("a deletion", lambda: s.cli("entry", "delete", "-entryID", first))
+    s.cli("entry", "delete", "-entryID", create_entry(s, "brief", me, "t:a"))
+    check(a.is_news(a.ask()), "no news of an entry that came and went between two calls")
+    b.hears("an eviction", lambda: s.cli("agent", "evict", "-spiffeID", other_id))
+    a.hears("another entry", lambda: create_entry(s, "second", me, "t:a"))
+    a.hears("a restore", lambda: s.cli("snapshot", "restore", w.dir + "/empty"))
+    a.hears("the own bundle", lambda: s.call("LocalAuthority.PrepareJWTAuthority"))
+    foreign = dict(s.call("Bundle.GetBundle"), trust_domain="other.org")
+    a.hears("a federated bundle", lambda: s.call("Bundle.BatchSetFederatedBundle", {"bundle": [foreign]}))
+    a.hears("a ban", lambda: s.cli("agent", "ban", "-spiffeID", me))
+    check("Await" not in s.log(), "calls that succeed are in the log")
+    for waiter, reason in ((a, "AGENT_BANNED"), (b, "AGENT_NOT_ATTESTED")):
+        stream = waiter.ask()
+        same("the next call", waiter.status(stream)[0], DENIED)
+        has("its details", wire.details(waiter.headers[stream]["grpc-status-details-bin"])[0], reason)
+
+
+@test("news-limits")
+def limits(w):
+    """Agents alone may wait, each a few times; who leaves makes room; a stop waits for none of them."""
+    s = w.server().start()
+    who, me = w.attest(s, "a")
+    same("who is no agent", [code(s, AWAIT, x) for x in (None, "tcp", w.mint(s, "w", "spiffe://%s/w" % TD))], [DENIED] * 3)
+    same("a long mark", code(s, AWAIT, who, {"mark": base64.b64encode(bytes(1000)).decode()}), INVALID)
+    waiters = [Waiter(s, who) for _ in range(4)]
+    streams = [waiter.wait() for waiter in waiters]
+    same("a fifth connection", code(s, AWAIT, who), EXHAUSTED)
+    a = waiters.pop()
+    same("a second call", a.status(a.ask())[0], EXHAUSTED)
+    has("the log", s.log(), "Too many agents wait for news")
+    a.send(h2.frame(h2.RST, 0, streams.pop(), struct.pack(">I", 8)))
+    check(a.wait() not in a.ended, "a cancelled call keeps its place")
+    a.close()
+    until("a closed connection makes room", lambda: code(s, AWAIT, who) == 0, 20)
+    s.child.terminate()
+    for waiter, stream in zip(waiters, streams):
+        check(not waiter.is_news(stream), "a stop is no news")
+        same("the GOAWAY came first", waiter.goaway, 0)
+        waiter.close()
+    same("the exit status", s.exit_code(), 0)
+
+
+@test("news-cluster", limit=180)
+def cluster(w):
+    """A change at one node is news at the others, at a signer, too; no node believes another one's mark; it takes no leader."""
+    c = Cluster(w, n=2)
+    n1, n2 = c.nodes
+    signer = c.add("-join", n1.token("-signer"))
+    who, me = w.attest(n1, "a")
+    mark = ""
+    for node in (n2, signer):
+        until("%s answers agents" % node.name, lambda: code(node, "Entry.GetAuthorizedEntries", who) == 0, 30)
+        a = Waiter(node, who, mark)
+        stream = a.wait()
+        create_entry(n1, "at-" + node.name, me, "t:a")
+        check(a.is_news(stream), "no news at " + node.name)
+        a.follows("at-" + node.name)
+        mark = a.mark
+    since = signer.mark()
+    n1.kill()
+    n2.kill()
+    signer.wait_log("state=alone", 60, since)
+    until("it answers alone", lambda: code(signer, AWAIT, who) == 0, 30)
