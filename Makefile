@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-# make                 the release binary build/release/trefoil
+# make                 build/release/trefoil, and trefoil-agent beside it
 # make check           unit tests, simulator, fuzz samples under ASan+UBSan    make tsan   the unit tests under TSan
 # make install DESTDIR= PREFIX=/usr/local
 # V=1 shows the commands. What the build needs: deploy/deps installs it.
@@ -44,19 +44,33 @@ else
 $(error MODE is release, asan or tsan, not '$(MODE)')
 endif
 
-PROTOS  := $(wildcard src/api/proto/*.proto src/store/*.proto src/store/*/*.proto src/raft/*/*.proto)
+PROTOS  := $(wildcard src/api/proto/*.proto src/store/*.proto src/store/*/*.proto src/raft/*/*.proto src/agent/*/*.proto)
 GENC    := $(patsubst %.proto,$(GEN)/%.pb-c.c,$(notdir $(PROTOS)))
-SRC     := src/plugins.c $(wildcard src/*/*.c src/*/*/*.c)
+SRC     := src/plugins.c $(filter-out src/agent/%,$(wildcard src/*/*.c src/*/*/*.c))
 OBJ     := $(SRC:src/%.c=$(B)/%.o) $(GENC:$(GEN)/%.c=$(B)/gen/%.o)
+AGENT   := $(patsubst src/%.c,$(B)/%.o,$(wildcard src/agent/*.c src/agent/*/*.c))
 LIBTEST := $(patsubst tests/lib/%.c,$(B)/tests/lib/%.o,$(wildcard tests/lib/*.c))
 UNITS   := $(patsubst tests/unit/%.c,$(B)/tests/%,$(wildcard tests/unit/test_*.c))
 
 .PHONY: all check unit tsan e2e golden suites install layers format clean
-all: $(B)/$(NAME)
+all: $(B)/$(NAME) $(B)/$(NAME)-agent
 
 $(B)/$(NAME): $(B)/main.o $(OBJ)
 	@echo "  LD $@"
 	$(Q)$(CC) $(LDFLAGS) -o $@ $^ $(LDLIBS)
+
+# The agent runs on every machine, and shared libraries would be much of its memory (docs/figures.md). AGENT_LINK=dynamic takes them all the same,
+# so that the machine's updates of OpenSSL reach it.
+AGENT_LINK ?= $(if $(filter release,$(MODE)),static,dynamic)
+$(B)/$(NAME)-agent: $(AGENT) $(B)/base/library_memory.o $(B)/libshared.a
+	@echo "  LD $@"
+	$(Q)$(CC) $(LDFLAGS) -Wl,--gc-sections,--as-needed -o $@ $^ -Wl,-B$(AGENT_LINK) -lssl -lcrypto -lnghttp2 -lprotobuf-c -ljansson -lunistring \
+		$(if $(filter static,$(AGENT_LINK)),-luv_a,-luv) -Wl,-Bdynamic -pthread -lm
+	$(Q)ln -sf $(NAME)-agent $(B)/spire-agent
+
+$(B)/libshared.a: $(filter-out $(B)/plugins.o $(B)/store/% $(B)/raft/% $(B)/api/%,$(OBJ))
+	@rm -f $@
+	$(Q)ar rcsT $@ $^
 
 # The flags of last time: when they are others, all is compiled anew.
 FLAGS   := $(B)/flags
@@ -84,7 +98,7 @@ $(B)/tests/%.o: tests/unit/%.c | gen
 	@mkdir -p $(@D)
 	$(Q)$(CC) $(CFLAGS) $(TESTFLAGS) -c -o $@ $<
 
-$(B)/libtested.a: $(OBJ) $(LIBTEST)
+$(B)/libtested.a: $(OBJ) $(filter-out $(B)/agent/main.o $(B)/agent/plugins.o,$(AGENT)) $(LIBTEST)
 	@rm -f $@
 	$(Q)ar rcs $@ $^
 
@@ -184,7 +198,7 @@ $(GEN)/report.css.h: src/cmd/report.css
 $(GENC) $(GENC:.c=.h) &: $(PROTOS)
 	@echo "  PROTOC"
 	@mkdir -p $(GEN)
-	$(Q)protoc-c --proto_path=src/api/proto --proto_path=src/store/spire --proto_path=src/store --proto_path=src/raft/consensus --proto_path=src/raft/link --proto_path=/usr/include --c_out=$(GEN) $(PROTOS)
+	$(Q)protoc-c --proto_path=src/api/proto --proto_path=src/store/spire --proto_path=src/store --proto_path=src/raft/consensus --proto_path=src/raft/link --proto_path=src/agent/cache --proto_path=src/agent/serve --proto_path=/usr/include --c_out=$(GEN) $(PROTOS)
 
 # The tests of one mode. UNIT=NAME runs tests/unit/test_NAME.c alone.
 unit: $(if $(UNIT),$(B)/tests/test_$(UNIT),$(UNITS))
@@ -216,7 +230,8 @@ tsan:
 	$(Q)$(MAKE) --no-print-directory MODE=tsan unit
 
 # Who may include whom: each room those that stand before it here; net, store and ca do not see each other.
-ROOMS   := base config net,store,ca store/spire cloud raft/consensus raft/log raft/link raft wire client node pod external federation authority registrar takeover api cmd
+ROOMS   := base config net,store,ca store/spire cloud raft/consensus raft/log raft/link raft wire client node pod external federation authority registrar takeover api cmd \
+	   agent/cache agent/attest agent/sync agent/serve agent
 layers:
 	@grep -nE '^#include "[a-z/]+/[a-z0-9_]+\.h"' src/*/*.[ch] src/*/*/*.[ch] | awk -F: -v rooms='$(ROOMS)' ' \
 	BEGIN { for (n = split(rooms, row, " "); n > 0; n--) for (k = split(row[n], room, ","); k > 0; k--) place[room[k]] = n } \
@@ -266,4 +281,4 @@ format:
 clean:
 	rm -rf build/release build/asan build/tsan build/gen
 
--include $(OBJ:.o=.d) $(B)/main.d $(LIBTEST:.o=.d) $(SIMOBJ:.o=.d) $(UNITS:=.d)
+-include $(OBJ:.o=.d) $(AGENT:.o=.d) $(B)/main.d $(LIBTEST:.o=.d) $(SIMOBJ:.o=.d) $(UNITS:=.d)

@@ -284,16 +284,7 @@ enum code pages_start(struct server *server, struct loop *loop, struct pages **o
 	pages = xcalloc(1, sizeof *pages);
 	pages->server = server;
 	pages->reader = reader;
-	gethostname(pages->host, sizeof pages->host - 1);
-	pages->page = (struct metric_page_options){
-		.prefix = config->metric_prefix,
-		.host = config->hostname_label ? pages->host : NULL,
-		.trust_domain = config->trust_domain_label ? server->td : NULL,
-		.allowed = config->allowed_prefixes.items,
-		.n_allowed = config->allowed_prefixes.n,
-		.blocked = config->blocked_prefixes.items,
-		.n_blocked = config->blocked_prefixes.n,
-	};
+	pages->page = config_metric_page(config, pages->host);
 	if (config->prometheus_enabled)
 		start_metrics(pages, loop);
 	if (config->health_enabled && start_health(pages, loop, err) != CODE_OK) {

@@ -7,29 +7,7 @@
 #include "debug.pb-c.h"
 #include "node/server.h"
 
-#include <openssl/x509.h>
 #include <string.h>
-
-OWNABLE(X509, X509_free)
-OWNABLE(BIO, BIO_free_all)
-
-/* The subject as Go's pkix.Name prints it: RFC 2253 with the serial number's name in capitals. */
-static const char *subject_text(struct call *call, struct span der)
-{
-	const uint8_t *at = der.data;
-	OWN(X509) cert = d2i_X509(NULL, &at, (long)der.len);
-	OWN(BIO) out = BIO_new(BIO_s_mem());
-	char *text, *serial;
-	long len;
-
-	if (cert == NULL || out == NULL || X509_NAME_print_ex(out, X509_get_subject_name(cert), 0, XN_FLAG_RFC2253) < 0)
-		return "";
-	len = BIO_get_mem_data(out, &text);
-	text = arena_strndup(call->arena, text, (size_t)len);
-	if ((serial = strstr(text, "serialNumber=")) != NULL)
-		memcpy(serial, "SERIALNUMBER", strlen("SERIALNUMBER"));
-	return text;
-}
 
 static enum code add_cert(struct call *call, struct span der, Pb__GetInfoResponse *reply)
 {
@@ -40,7 +18,7 @@ static enum code add_cert(struct call *call, struct span der, Pb__GetInfoRespons
 	if (facts.n_uris == 1 && strncmp(facts.uri, "spiffe://", strlen("spiffe://")) == 0)
 		cert->id = id_to_proto(call->arena, facts.uri);
 	cert->expires_at = facts.not_after_s;
-	cert->subject = subject_text(call, der);
+	cert->subject = x509_subject_text(der, call->arena);
 	reply->svid_chain[reply->n_svid_chain++] = cert;
 	return CODE_OK;
 }

@@ -28,6 +28,11 @@ void buf_vprintf(struct buf *buf, const char *fmt, va_list args) __attribute__((
 void buf_consume(struct buf *buf, size_t len); /* drops the first `len` bytes */
 const char *buf_text(struct buf *buf); /* NUL-terminated, the NUL not counted */
 
+static inline struct span buf_span(const struct buf *buf)
+{
+	return (struct span){ buf->data, buf->len };
+}
+
 #define OWN_BUF __attribute__((cleanup(buf_done))) struct buf
 
 /* base64: `url` picks base64url without padding (RFC 4648 section 5), else the standard alphabet with padding (section 4).

@@ -157,6 +157,11 @@ enum code file_replace(const char *path, struct span data, const char *fault, st
 
 enum code file_read(const char *path, struct arena *arena, struct span *out, struct err *err)
 {
+	return file_read_up_to(path, FILE_READ_MAX, arena, out, err);
+}
+
+enum code file_read_up_to(const char *path, size_t max, struct arena *arena, struct span *out, struct err *err)
+{
 	FILE *file = fopen(path, "re");
 	OWN_BUF text = { 0 };
 	char part[4096];
@@ -164,7 +169,7 @@ enum code file_read(const char *path, struct arena *arena, struct span *out, str
 
 	if (file == NULL)
 		return err_errno(err, CODE_UNAVAILABLE, errno, "open", path);
-	while (text.len <= FILE_READ_MAX) {
+	while (text.len <= max) {
 		size_t n = fread(part, 1, sizeof part, file);
 
 		if (n == 0)
@@ -175,8 +180,8 @@ enum code file_read(const char *path, struct arena *arena, struct span *out, str
 	fclose(file);
 	if (why != 0)
 		return err_errno(err, CODE_UNAVAILABLE, why, "read", path);
-	if (text.len > FILE_READ_MAX)
-		return err_set(err, CODE_UNAVAILABLE, "%s has more than %d bytes", path, FILE_READ_MAX);
+	if (text.len > max)
+		return err_set(err, CODE_UNAVAILABLE, "%s has more than %zu bytes", path, max);
 	out->len = text.len;
 	out->data = arena_memdup(arena, buf_text(&text), text.len + 1); /* which may have other NULs */
 	return CODE_OK;
@@ -193,4 +198,35 @@ enum code file_read_line(const char *path, struct arena *arena, const char **out
 		return err_set(err, CODE_UNAVAILABLE, "%s is empty", path);
 	*out = arena_strndup(arena, (const char *)text.data, len);
 	return CODE_OK;
+}
+
+static enum code make_dir(const char *path, mode_t mode, struct err *err)
+{
+	int fd;
+
+	if (mkdir(path, mode) != 0)
+		return errno == EEXIST ? CODE_OK : err_errno(err, CODE_INTERNAL, errno, "mkdir", path);
+	fd = open(path, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
+	if (fd >= 0) {
+		file_give(fd, path);
+		close(fd);
+	}
+	return CODE_OK;
+}
+
+enum code file_make_folders(const char *path, mode_t mode, struct err *err)
+{
+	OWN_BUF part = { 0 };
+
+	for (const char *at = path;;) {
+		const char *slash = strchrnul(at, '/');
+
+		part.len = 0;
+		buf_append(&part, path, (size_t)(slash - path));
+		if (part.len > 0)
+			TRY(make_dir(buf_text(&part), mode, err));
+		if (*slash == '\0')
+			return CODE_OK;
+		at = slash + 1;
+	}
 }

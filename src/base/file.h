@@ -22,6 +22,8 @@ bool file_sync_parent(const char *path);                             /* of the d
  * of the folder that it is in. Nothing happens for another user than root, or where root may not. */
 void file_give(int fd, const char *path);
 
+enum code file_make_folders(const char *path, mode_t mode, struct err *err); /* all levels, as mkdir -p; and file_give */
+
 /* An empty file is there: a mark, which one step makes. */
 enum code file_mark(const char *path, struct err *err);
 /* `path` has either what it had before or `data`, also after a crash; its owner alone may read it. fault: its fault points are FAULT.sync, between
@@ -32,6 +34,7 @@ enum code file_replace(const char *path, struct span data, const char *fault, st
  * FILE_READ_MAX bytes are not read. */
 enum { FILE_READ_MAX = 1 << 20 };
 enum code file_read(const char *path, struct arena *arena, struct span *out, struct err *err);
+enum code file_read_up_to(const char *path, size_t max, struct arena *arena, struct span *out, struct err *err);
 /* Its first line, which is not empty: a token. */
 enum code file_read_line(const char *path, struct arena *arena, const char **out, struct err *err);
 

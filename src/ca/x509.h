@@ -102,6 +102,9 @@ enum code x509_read(struct span cert, struct arena *arena, struct x509_facts *ou
 /* The subject of a certificate that OpenSSL has read before: its Name, DER, inside `cert`. */
 enum code x509_find_subject(struct span cert, struct span *out, struct err *err);
 
+/* As Go's pkix.Name prints it: RFC 2253 with the serial number's name in capitals. */
+const char *x509_subject_text(struct span der, struct arena *arena);
+
 /* Splits concatenated certificates (X509Certificate.asn1 may hold several); each is parsed by OpenSSL. None: an error.
  */
 enum code x509_split(struct span certs, struct arena *arena, struct span **out, size_t *n, struct err *err);

@@ -173,3 +173,22 @@ enum code key_check_pkix(struct span der, struct err *err)
 
 	return pubkey_parse(der, arena, &key, err);
 }
+
+OWNABLE(BIO, BIO_free)
+
+const char *x509_subject_text(struct span der, struct arena *arena)
+{
+	const uint8_t *at = der.data;
+	OWN(X509) cert = d2i_X509(NULL, &at, (long)der.len);
+	OWN(BIO) out = BIO_new(BIO_s_mem());
+	char *text, *serial;
+	long len;
+
+	if (cert == NULL || out == NULL || X509_NAME_print_ex(out, X509_get_subject_name(cert), 0, XN_FLAG_RFC2253) < 0)
+		return "";
+	len = BIO_get_mem_data(out, &text);
+	text = arena_strndup(arena, text, (size_t)len);
+	if ((serial = strstr(text, "serialNumber=")) != NULL)
+		memcpy(serial, "SERIALNUMBER", strlen("SERIALNUMBER"));
+	return text;
+}

@@ -252,7 +252,7 @@ int command_main(const struct command *commands, int argc, char **argv)
 	struct line line = { .commands = commands, .program = slash != NULL ? slash + 1 : called };
 	const struct command *command;
 
-	line.spire = strcmp(line.program, "spire-server") == 0;
+	line.spire = strcmp(line.program, "spire-server") == 0 || strcmp(line.program, "spire-agent") == 0;
 	if (line.spire)
 		flags_as_spire();
 	if (getenv("COMP_LINE") != NULL && (argc < 2 || strcmp(argv[1], "complete") != 0))

@@ -18,6 +18,7 @@
 #include "base/clock.h"
 #include "base/id.h"
 #include "base/reason.h"
+#include "base/systemd.h"
 #include "base/task.h"
 #include "base/utf8.h"
 #include "cmd/files.h"
@@ -446,7 +447,7 @@ static int finish(struct run *run, enum code rc)
 		log_info("Server stopped gracefully");
 		return 0;
 	}
-	supervisor_failed(run->err.text);
+	systemd_say("", run->err.text);
 	log_error("Fatal run error", KV("error", run->err.text));
 	log_error("Server crashed", KV("error", run->err.text));
 	return 1;
@@ -515,9 +516,9 @@ int cmd_run(int argc, char **argv)
 		return 1;
 	}
 	run->options.config.joins = run->options.join[0] != '\0' || getenv(JOIN_TOKEN_VARIABLE) != NULL;
-	supervisor_open();
+	systemd_open();
 	if (load(run, &run->options.config) != CODE_OK) {
-		supervisor_failed(run->err.text);
+		systemd_say("", run->err.text);
 		fprintf(stderr, "%s\n", run->err.text);
 		return 1;
 	}

@@ -74,12 +74,12 @@ static enum code read_ttl(struct check *c, const char *name, const char *text, c
 
 /* --- reading */
 
-static enum code parse_file(const struct config_flags *flags, struct check *c, struct raw_config *raw, struct err *err)
+enum code parse_file(const char *path, bool expand_env, const struct section *root, struct check *c, struct raw_config *raw, struct err *err)
 {
-	const char *path = flags->config[0] != '\0' ? flags->config : "conf/server/server.conf", *whole;
-	struct hcl_value *root;
+	const char *whole;
+	struct hcl_value *tree;
 	struct span text;
-	enum code rc = read_config_file(path, flags->expand_env, c->arena, &text, err);
+	enum code rc = read_config_file(path, expand_env, c->arena, &text, err);
 
 	if (rc == CODE_NOT_FOUND) {
 		TRY(absolute_path(c->arena, path, &whole, err));
@@ -88,15 +88,15 @@ static enum code parse_file(const struct config_flags *flags, struct check *c, s
 	}
 	if (rc != CODE_OK)
 		return err_wrap(err, rc, "unable to read configuration at %s", quoted(c->arena, path));
-	rc = hcl_parse((const char *)text.data, text.len, c->arena, &root, err);
+	rc = hcl_parse((const char *)text.data, text.len, c->arena, &tree, err);
 	if (rc == CODE_OK)
-		rc = decode_items(&c->decoder, &section_root, "", root->items, raw, err);
+		rc = decode_items(&c->decoder, root, "", tree->items, raw, err);
 	if (rc != CODE_OK)
 		return err_wrap(err, rc, "unable to decode configuration at %s", quoted(c->arena, path));
 	return CODE_OK;
 }
 
-static void lay_over(const char **field, const char *flag)
+void lay_over(const char **field, const char *flag)
 {
 	if (flag[0] != '\0')
 		*field = flag;
@@ -164,22 +164,21 @@ static enum code check_required(struct check *c, struct err *err)
 	return CODE_OK;
 }
 
-static enum code check_log(struct check *c, struct err *err)
+enum code check_log(struct check *c, const char *level, const char *file, const char *format, struct err *err)
 {
-	const struct raw_server *server = &c->raw->server;
 	struct log_options *log = &c->out->log;
 
-	if (!log_level_parse(server->log_level, &log->level))
+	if (!log_level_parse(level, &log->level))
 		return err_set(err, CODE_INVALID_ARGUMENT, "could not start logger: not a valid logrus Level: %s",
-			       quoted(c->arena, server->log_level));
-	log->file = server->log_file;
+			       quoted(c->arena, level));
+	log->file = file;
 	log->format = "";
-	if (server->log_format == NULL)
+	if (format == NULL)
 		return CODE_OK;
-	if (strcasecmp(server->log_format, "text") != 0 && strcasecmp(server->log_format, "json") != 0)
+	if (strcasecmp(format, "text") != 0 && strcasecmp(format, "json") != 0)
 		return err_set(err, CODE_INVALID_ARGUMENT, "could not start logger: unknown logger format: %s",
-			       quoted(c->arena, server->log_format));
-	log->format = strcasecmp(server->log_format, "json") == 0 ? "json" : "text";
+			       quoted(c->arena, format));
+	log->format = strcasecmp(format, "json") == 0 ? "json" : "text";
 	return CODE_OK;
 }
 
@@ -196,7 +195,7 @@ static void check_audit(struct check *c)
 		     KV("log_level", log_level_name(c->out->log.level)));
 }
 
-static const char *trim_brackets(struct arena *arena, const char *host)
+const char *trim_brackets(struct arena *arena, const char *host)
 {
 	size_t len;
 
@@ -513,94 +512,12 @@ static enum code check_experimental(struct check *c, struct err *err)
 	return check_duration(c, "could not parse event timeout interval", raw->event_timeout, err);
 }
 
-/* --- ours */
-
-static enum code check_health(struct check *c, struct err *err)
-{
-	const struct raw_health_checks *raw = &c->raw->health_checks;
-	struct config *out = c->out;
-	int64_t port;
-
-	out->health_enabled = raw->listener_enabled == TRI_TRUE;
-	out->health_address = trim_brackets(c->arena, raw->bind_address);
-	out->health_live_path = raw->live_path;
-	out->health_ready_path = raw->ready_path;
-	if (go_parse_int(raw->bind_port, &port) != GO_INT_OK || port < 0 || port > 65535)
-		return err_set(err, CODE_INVALID_ARGUMENT,
-			       "health_checks.bind_port: expected a port from 0 to 65535, got %s",
-			       quoted(c->arena, raw->bind_port));
-	out->health_port = (int)port;
-	return CODE_OK;
-}
-
-/* SPIRE's texts. */
-static enum code check_metrics_tls(struct check *c, const struct raw_prometheus_tls *raw, struct err *err)
-{
-	struct config_metrics_tls *out = &c->out->metrics_tls;
-	struct spiffe_id id;
-
-	*out = (struct config_metrics_tls){
-		.enabled = raw->there,
-		.own_svid = raw->use_spire_svid == TRI_TRUE,
-		.cert_file = raw->cert_file,
-		.key_file = raw->key_file,
-		.client_ca_file = raw->client_ca_file,
-		.authorized_ids = raw->authorized_spiffe_ids,
-	};
-	if (!raw->there)
-		return CODE_OK;
-	if (out->own_svid && (raw->cert_file != NULL || raw->key_file != NULL))
-		return err_set(err, CODE_INVALID_ARGUMENT, "cert_file and key_file cannot be configured when use_spire_svid is enabled");
-	if (!out->own_svid && (raw->cert_file == NULL || raw->key_file == NULL))
-		return err_set(err, CODE_INVALID_ARGUMENT,
-			       "cert_file and key_file must both be configured unless use_spire_svid is enabled");
-	if (raw->authorized_spiffe_ids.n > 0 && raw->client_ca_file != NULL)
-		return err_set(err, CODE_INVALID_ARGUMENT, "client_ca_file cannot be configured with authorized_spiffe_ids");
-	for (size_t i = 0; i < raw->authorized_spiffe_ids.n; i++)
-		if (id_parse(raw->authorized_spiffe_ids.items[i], c->arena, &id, err) != CODE_OK)
-			return err_wrap(err, CODE_INVALID_ARGUMENT, "invalid authorized SPIFFE ID %s",
-					quoted(c->arena, raw->authorized_spiffe_ids.items[i]));
-	return CODE_OK;
-}
-
 bool strings_have(const struct strings *strings, const char *text)
 {
 	for (size_t i = 0; i < strings->n; i++)
 		if (strcmp(strings->items[i], text) == 0)
 			return true;
 	return false;
-}
-
-/* Of the labels that all measurements have. The others tell them apart. */
-static bool has_label(struct check *c, const struct raw_telemetry *raw, const char *name)
-{
-	for (size_t i = 0; i < raw->blocked_labels.n; i++)
-		if (strcmp(raw->blocked_labels.items[i], "host") != 0 && strcmp(raw->blocked_labels.items[i], "trust_domain") != 0 &&
-		    strcmp(name, "host") == 0)
-			NOTE(c, LOG_WARN, "A label that tells measurements apart is published all the same", KV("label", raw->blocked_labels.items[i]));
-	return !strings_have(&raw->blocked_labels, name) && (raw->allowed_labels.n == 0 || strings_have(&raw->allowed_labels, name));
-}
-
-static enum code check_telemetry(struct check *c, struct err *err)
-{
-	const struct raw_telemetry *raw = &c->raw->telemetry;
-	struct config *out = c->out;
-	long long port = raw->prometheus.port;
-
-	out->prometheus_enabled = raw->prometheus.there;
-	out->prometheus_host = trim_brackets(c->arena, raw->prometheus.host);
-	out->prometheus_port = (int)port;
-	out->metric_prefix = raw->metric_prefix;
-	out->trust_domain_label = raw->trust_domain_label == TRI_TRUE && has_label(c, raw, "trust_domain");
-	out->hostname_label = raw->hostname_label == TRI_TRUE && has_label(c, raw, "host");
-	out->allowed_prefixes = raw->allowed_prefixes;
-	out->blocked_prefixes = raw->blocked_prefixes;
-	if (port < 0 || port > 65535)
-		return err_set(err, CODE_INVALID_ARGUMENT,
-			       "telemetry.Prometheus.port: expected a port from 0 to 65535, got %lld", port);
-	if (check_metrics_tls(c, &raw->prometheus.tls, err) != CODE_OK)
-		return err_wrap(err, CODE_INVALID_ARGUMENT, "telemetry.Prometheus.tls");
-	return CODE_OK;
 }
 
 static void note_finding(struct check *c, const struct finding *f)
@@ -648,7 +565,7 @@ static enum code check_server(struct check *c, struct err *err)
 
 	TRY(check_features(c, err));
 	TRY(check_required(c, err));
-	TRY(check_log(c, err));
+	TRY(check_log(c, server->log_level, server->log_file, server->log_format, err));
 	TRY(check_bind(c, err));
 	TRY(absolute_path(c->arena, server->socket_path, &out->socket_path, err));
 	out->data_dir = server->data_dir;
@@ -691,7 +608,7 @@ enum code config_load(const struct config_flags *flags, struct arena *arena, str
 	*out = (struct config){ 0 };
 	*notes = (struct config_notes){ 0 };
 	decoder_init(&c.decoder, arena);
-	TRY(parse_file(flags, &c, raw, err));
+	TRY(parse_file(flags->config[0] != '\0' ? flags->config : "conf/server/server.conf", flags->expand_env, &section_root, &c, raw, err));
 	apply_flags(flags, &raw->server);
 	apply_initial(&section_root, raw);
 	TRY(check_server(&c, err));

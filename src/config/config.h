@@ -6,6 +6,7 @@
 #include "base/ip_port.h"
 #include "base/err.h"
 #include "base/log.h"
+#include "base/metric.h"
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -166,7 +167,11 @@ struct config {
 	struct config_naming naming;
 	const struct config_registrar *registrar; /* config/registrar.h; NULL: none */
 	const struct config_istio *istio;         /* config/istio.h; NULL: none */
+
+	struct config_agent *agent; /* config/agent.h; NULL: it is a server's */
 };
+
+struct metric_page_options config_metric_page(const struct config *config, char host[256]);
 
 /* The flags of `run` and `validate` (spire-operation.md 1.8): what is set wins over the file. */
 struct config_flags {

@@ -150,7 +150,7 @@ static void look_for_program(struct check *c, struct config_plugin *plugin)
 
 	if ((here != NULL && here->check != NULL) || strchr(plugin->name, '/') != NULL)
 		return;
-	of_type = arena_printf(c->arena, "%s/%s", dir, plugin->type);
+	of_type = arena_printf(c->arena, "%s/%s%s", dir, c->out->agent != NULL ? "Agent" : "", plugin->type);
 	cmd = arena_printf(c->arena, "%s/%s", of_type, plugin->name);
 	if (access(cmd, X_OK) != 0)
 		return;
@@ -390,6 +390,11 @@ static enum code check_counts(const struct config *config, struct err *err)
 		return err_set(err, CODE_INVALID_ARGUMENT,
 			       "plugin type \"KeyManager\" constraint not satisfied: expected exactly 1 but got %zu",
 			       keys);
+	if (config->agent != NULL && count(config, "NodeAttestor") != 1)
+		return err_set(err, CODE_INVALID_ARGUMENT, "plugin type \"NodeAttestor\" constraint not satisfied: expected exactly 1 but got %zu",
+			       count(config, "NodeAttestor"));
+	if (config->agent != NULL && count(config, "WorkloadAttestor") == 0)
+		return err_set(err, CODE_INVALID_ARGUMENT, "plugin type \"WorkloadAttestor\" constraint not satisfied: expected at least 1 but got 0");
 	if (upstreams > 1)
 		return err_set(
 			err, CODE_INVALID_ARGUMENT,
@@ -407,9 +412,10 @@ enum code config_plugins(struct config *config, struct arena *arena, struct conf
 		err = &unread;
 	*notes = (struct config_notes){ 0 };
 	decoder_init(&c.decoder, arena);
-	TRY(check_datastores(&c, err));
+	if (config->agent == NULL)
+		TRY(check_datastores(&c, err));
 	for (size_t i = 0; i < config->n_plugins; i++)
-		if (strcmp(config->plugins[i].type, "DataStore") != 0)
+		if (config->agent != NULL || strcmp(config->plugins[i].type, "DataStore") != 0)
 			TRY(configure(&c, &config->plugins[i], err));
 	TRY(check_counts(config, err));
 	return check_findings(&c, err);

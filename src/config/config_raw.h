@@ -172,6 +172,7 @@ struct raw_config {
 	struct raw_cluster cluster;
 	struct raw_naming naming;
 	struct raw_node registrar, istio;
+	struct raw_node agent; /* of an agent's file */
 };
 
 /* What stands around plugin_data. */
@@ -183,7 +184,7 @@ struct raw_plugin {
 	enum tri enabled;
 };
 
-extern const struct section section_root, section_profile, section_plugin;
+extern const struct section section_root, section_profile, section_plugin, section_telemetry, section_health;
 
 /* Blocks whose keys stand in the files that check them. */
 extern const struct section section_registrar, section_istio, section_cluster_kubernetes;
@@ -236,6 +237,14 @@ enum code absolute_path(struct arena *arena, const char *path, const char **out,
 /* `text` as Go's duration, in seconds (a part of a second counts as none, unless there is nothing else); not negative.
  * A text of error begins with `what`: SPIRE's words. */
 enum code read_seconds(const char *what, const char *text, int64_t *out, struct err *err);
+
+/* What the files of servers and of agents have in common. */
+enum code parse_file(const char *path, bool expand_env, const struct section *root, struct check *c, struct raw_config *raw, struct err *err);
+void lay_over(const char **field, const char *flag); /* a flag that is given wins */
+enum code check_log(struct check *c, const char *level, const char *file, const char *format, struct err *err);
+const char *trim_brackets(struct arena *arena, const char *host);
+enum code check_health(struct check *c, struct err *err);
+enum code check_telemetry(struct check *c, struct err *err);
 
 enum code check_federation_urls(struct check *c, struct err *err); /* what SPIRE looks at first */
 enum code check_federation(struct check *c, struct err *err);

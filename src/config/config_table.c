@@ -215,7 +215,7 @@ static const struct option health_options[] = {
 	OPT(STRING, raw_health_checks, ready_path, "ready_path", "/ready", "Path of the readiness check"),
 	END,
 };
-static const struct section section_health = { "health check", ORDER_HEALTH, sizeof(struct raw_health_checks),
+const struct section section_health = { "health check", ORDER_HEALTH, sizeof(struct raw_health_checks),
 					       health_options };
 
 static const struct option prometheus_tls_options[] = {
@@ -274,7 +274,7 @@ static const struct option telemetry_options[] = {
 	OPT(STRINGS, raw_telemetry, blocked_labels, "BlockedLabels", NULL, "Of the labels host and trust_domain publish none of these"),
 	END,
 };
-static const struct section section_telemetry = { NULL, 0, sizeof(struct raw_telemetry), telemetry_options };
+const struct section section_telemetry = { NULL, 0, sizeof(struct raw_telemetry), telemetry_options };
 
 static const struct option cluster_options[] = {
 	OPT(STRING, raw_cluster, name, "name", NULL, "Name of this node, unique in the cluster (the host's name)"),

@@ -8,6 +8,7 @@
 #include <openssl/ecdsa.h>
 #include <openssl/err.h>
 #include <openssl/evp.h>
+#include <openssl/rsa.h>
 #include <string.h>
 
 OWNABLE(ECDSA_SIG, ECDSA_SIG_free)
@@ -23,6 +24,7 @@ struct algorithm {
 static const struct algorithm algorithms[] = {
 	{ "RS256", "SHA256", 0 },  { "RS384", "SHA384", 0 },  { "RS512", "SHA512", 0 },
 	{ "ES256", "SHA256", 32 }, { "ES384", "SHA384", 48 }, { "ES512", "SHA512", 66 },
+	{ "PS256", "SHA256", 0 },  { "PS384", "SHA384", 0 },  { "PS512", "SHA512", 0 },
 };
 
 static enum code bad(struct err *err, const char *what)
@@ -62,17 +64,17 @@ static enum code read_header(struct buf *text, struct arena *arena, const struct
 }
 
 /* ECDSA's two numbers as OpenSSL wants them; `signature` may be anything. */
-static bool to_der(const struct buf *signature, size_t width, struct buf *out)
+static bool to_der(struct span signature, size_t width, struct buf *out)
 {
 	OWN(ECDSA_SIG) numbers = ECDSA_SIG_new();
 	BIGNUM *r, *s;
 	uint8_t *at;
 	int len;
 
-	if (signature->len != 2 * width)
+	if (signature.len != 2 * width)
 		return false;
-	r = BN_bin2bn(signature->data, (int)width, NULL);
-	s = BN_bin2bn(signature->data + width, (int)width, NULL);
+	r = BN_bin2bn(signature.data, (int)width, NULL);
+	s = BN_bin2bn(signature.data + width, (int)width, NULL);
 	ECDSA_SIG_set0(numbers, r, s); /* they are its own now */
 	len = i2d_ECDSA_SIG(numbers, NULL);
 	buf_reserve(out, (size_t)len);
@@ -81,10 +83,13 @@ static bool to_der(const struct buf *signature, size_t width, struct buf *out)
 	return true;
 }
 
-static bool has_signed(EVP_PKEY *key, const struct algorithm *algorithm, struct span text, const struct buf *signature)
+bool jws_is_signed_by(const struct jws *jws, EVP_PKEY *key)
 {
+	const struct algorithm *algorithm = jws->algorithm;
+	struct span signature = jws->signature;
 	OWN(EVP_MD_CTX) context = EVP_MD_CTX_new();
 	OWN_BUF der = { 0 };
+	EVP_PKEY_CTX *of_key;
 	bool good;
 
 	if (!EVP_PKEY_is_a(key, algorithm->width == 0 ? "RSA" : "EC"))
@@ -93,44 +98,52 @@ static bool has_signed(EVP_PKEY *key, const struct algorithm *algorithm, struct 
 		if ((size_t)(EVP_PKEY_get_bits(key) + 7) / 8 != algorithm->width ||
 		    !to_der(signature, algorithm->width, &der))
 			return false;
-		signature = &der;
+		signature = (struct span){ der.data, der.len };
 	}
-	good = EVP_DigestVerifyInit_ex(context, NULL, algorithm->digest, NULL, NULL, key, NULL) == 1 &&
-	       EVP_DigestVerify(context, signature->data, signature->len, text.data, text.len) == 1;
+	good = EVP_DigestVerifyInit_ex(context, &of_key, algorithm->digest, NULL, NULL, key, NULL) == 1 &&
+	       (algorithm->name[0] != 'P' || EVP_PKEY_CTX_set_rsa_padding(of_key, RSA_PKCS1_PSS_PADDING) == 1) &&
+	       EVP_DigestVerify(context, signature.data, signature.len, jws->text.data, jws->text.len) == 1;
 	ERR_clear_error();
 	return good;
 }
 
-static enum code check(const char *token, const struct json *keys, struct buf parts[PARTS], struct arena *arena,
-		       const struct json **claims, struct err *err)
+static enum code read_parts(const char *token, struct buf parts[PARTS], struct arena *arena, struct jws *out, struct err *err)
 {
-	const struct json *list = json_get(keys, "keys");
-	const struct algorithm *algorithm;
-	struct span text = { .data = (const uint8_t *)token };
-	const char *kid;
+	*out = (struct jws){ .text = { .data = (const uint8_t *)token } };
+	TRY(split(token, parts, &out->text.len, err));
+	TRY(read_header(&parts[0], arena, &out->algorithm, &out->kid, err));
+	out->claims = (struct span){ arena_memdup(arena, parts[1].data, parts[1].len), parts[1].len };
+	out->signature = (struct span){ arena_memdup(arena, parts[2].data, parts[2].len), parts[2].len };
+	return CODE_OK;
+}
 
-	TRY(split(token, parts, &text.len, err));
-	TRY(read_header(&parts[0], arena, &algorithm, &kid, err));
-	for (const struct json *at = list == NULL ? NULL : list->first; at != NULL; at = at->next) {
-		OWN_JWK jwk = { 0 };
+enum code jws_read(const char *token, struct arena *arena, struct jws *out, struct err *err)
+{
+	struct buf parts[PARTS] = { 0 };
+	enum code rc = read_parts(token, parts, arena, out, err);
 
-		if (jwk_read(at, true, arena, &jwk, NULL) != CODE_OK || jwk.key == NULL || strcmp(jwk.kid, kid) != 0 ||
-		    !has_signed(jwk.key, algorithm, text, &parts[2]))
-			continue;
-		return json_parse(buf_text(&parts[1]), parts[1].len, arena, claims, NULL) == CODE_OK
-			       ? CODE_OK
-			       : bad(err, "its claims cannot be read");
-	}
-	return err_set(err, CODE_PERMISSION_DENIED, "none of the known keys has signed the token");
+	for (int i = 0; i < PARTS; i++)
+		buf_done(&parts[i]);
+	return rc;
+}
+
+enum code jws_claims(const struct jws *jws, struct arena *arena, const struct json **out, struct err *err)
+{
+	return json_parse((const char *)jws->claims.data, jws->claims.len, arena, out, NULL) == CODE_OK ? CODE_OK : bad(err, "its claims cannot be read");
 }
 
 enum code jws_verify(const char *token, const struct json *keys, struct arena *arena, const struct json **claims,
 		     struct err *err)
 {
-	struct buf parts[PARTS] = { 0 };
-	enum code rc = check(token, keys, parts, arena, claims, err);
+	const struct json *list = json_get(keys, "keys");
+	struct jws jws;
 
-	for (int i = 0; i < PARTS; i++)
-		buf_done(&parts[i]);
-	return rc;
+	TRY(jws_read(token, arena, &jws, err));
+	for (const struct json *at = list == NULL ? NULL : list->first; at != NULL; at = at->next) {
+		OWN_JWK jwk = { 0 };
+
+		if (jwk_read(at, true, arena, &jwk, NULL) == CODE_OK && jwk.key != NULL && strcmp(jwk.kid, jws.kid) == 0 && jws_is_signed_by(&jws, jwk.key))
+			return jws_claims(&jws, arena, claims, err);
+	}
+	return err_set(err, CODE_PERMISSION_DENIED, "none of the known keys has signed the token");
 }

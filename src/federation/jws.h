@@ -12,4 +12,15 @@
 enum code jws_verify(const char *token, const struct json *keys, struct arena *arena, const struct json **claims,
 		     struct err *err);
 
+/* The same in steps, where the claims say whose keys to try. */
+struct jws {
+	const char *kid; /* "": none */
+	const struct algorithm *algorithm;
+	struct span text, claims, signature; /* `text` is the token's own */
+};
+struct evp_pkey_st;
+enum code jws_read(const char *token, struct arena *arena, struct jws *out, struct err *err);
+enum code jws_claims(const struct jws *jws, struct arena *arena, const struct json **out, struct err *err);
+bool jws_is_signed_by(const struct jws *jws, struct evp_pkey_st *key);
+
 #endif

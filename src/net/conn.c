@@ -545,6 +545,11 @@ enum code conn_open(struct conn_pool *pool, const struct conn_options *options, 
 		set_tcp(conn->fd);
 	if (conn->tls != NULL)
 		uv_timer_start(&conn->timer, on_timer, (uint64_t)options->handshake_ms, 0);
+	if (options->server_name != NULL) {
+		tls_name_server(conn->tls, options->server_name);
+		tls_handshake(conn->tls, &pool->err); /* the hello; what fails here ends by the timer */
+		send_wire(conn);
+	}
 	watch(conn);
 	*out = conn;
 	return CODE_OK;

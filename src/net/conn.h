@@ -11,7 +11,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
-/* An accepted connection on one loop: bytes in and out, plain or through TLS. Everything on the loop's thread.
+/* A connection on one loop: bytes in and out, plain or through TLS. Everything on the loop's thread.
  *
  * Output is made when the connection asks for it (`writable`), once a turn of the loop and after the turn's tasks have
  * run, so that all that is due leaves in one write. A peer that does not read stops us: no more is asked for, and
@@ -42,6 +42,7 @@ struct conn_options {
 	bool tcp;                /* a TCP socket */
 	struct tls_context *tls; /* NULL: plain */
 	int64_t handshake_ms;    /* TLS: it is broken if the handshake takes longer */
+	const char *server_name; /* TLS: we are the client, and have dialled this name or address; NULL: the server */
 	bool any_protocol;       /* TLS: a client that does not agree to the context's protocol is welcome, too */
 	const struct conn_events *events;
 	void *ctx;  /* theirs */

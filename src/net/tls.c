@@ -349,6 +349,12 @@ void tls_free(struct tls *tls)
 	free(tls);
 }
 
+void tls_name_server(struct tls *tls, const char *host)
+{
+	if (strchr(host, ':') == NULL && host[strspn(host, "0123456789.")] != '\0')
+		SSL_set_tlsext_host_name(tls->ssl, host);
+}
+
 void tls_input(struct tls *tls, const void *data, size_t len)
 {
 	tls->in = data;

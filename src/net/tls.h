@@ -58,6 +58,8 @@ enum code tls_new(struct tls_context *context, void *peer, struct buf *wire, str
 void tls_free(struct tls *tls); /* NULL is fine */
 OWNABLE_STRUCT(tls, tls_free)
 
+void tls_name_server(struct tls *tls, const char *host); /* SNI, by which balancers choose; an IP address is not told */
+
 enum tls_result {
 	TLS_OK,
 	TLS_WANT, /* nothing more to be had from the bytes given: all of them are taken */

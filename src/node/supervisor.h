@@ -8,13 +8,8 @@
 /* What systemd hears of this node (sd_notify(3)): that it has started, how it is, that it does not hang. Without NOTIFY_SOCKET
  * nothing is said. */
 
-/* Before any thread or plugin starts: takes systemd's variables out of the environment. */
-void supervisor_open(void);
-
 /* Once the socket answers. "Started" is said when agents get answers, too; or when that takes long, for the next line of a
  * script may be what starts the node that this one waits for. */
 void supervisor_run(struct server *server, struct loop *loop);
-
-void supervisor_failed(const char *why); /* for `systemctl status` of a server that ends */
 
 #endif

@@ -31,38 +31,6 @@ struct node {
 	char id[ID_LEN + 1];
 };
 
-static enum code make_dir(const char *path, mode_t mode, struct err *err)
-{
-	int fd;
-
-	if (mkdir(path, mode) != 0)
-		return errno == EEXIST ? CODE_OK : err_errno(err, CODE_INTERNAL, errno, "mkdir", path);
-	fd = open(path, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
-	if (fd >= 0) {
-		file_give(fd, path);
-		close(fd);
-	}
-	return CODE_OK;
-}
-
-/* All levels of `path`, as mkdir -p. */
-static enum code make_dirs(const char *path, mode_t mode, struct err *err)
-{
-	OWN_BUF part = { 0 };
-
-	for (const char *at = path;;) {
-		const char *slash = strchrnul(at, '/');
-
-		part.len = 0;
-		buf_append(&part, path, (size_t)(slash - path));
-		if (part.len > 0)
-			TRY(make_dir(buf_text(&part), mode, err));
-		if (*slash == '\0')
-			return CODE_OK;
-		at = slash + 1;
-	}
-}
-
 enum code node_lock(const char *data_dir, int *fd, struct err *err)
 {
 	OWN_BUF path = { 0 };
@@ -165,9 +133,9 @@ enum code node_open(const char *data_dir, struct node **out, struct err *err)
 	const char *dir = arena_printf(arena, "%s/node", data_dir);
 
 	node->lock_fd = -1;
-	TRY(make_dirs(data_dir, 0755, err));
+	TRY(file_make_folders(data_dir, 0755, err));
 	TRY(owner_check(data_dir, err));
-	TRY(make_dir(dir, 0700, err));
+	TRY(file_make_folders(dir, 0700, err));
 	TRY(node_lock(data_dir, &node->lock_fd, err));
 	TRY(check_retired(arena_printf(arena, "%s/" RETIRED, dir), err));
 	if (access(arena_printf(arena, "%s/" UNFINISHED, dir), F_OK) == 0)
@@ -246,8 +214,8 @@ enum code node_look_for_data(const char *data_dir, struct arena *arena, const ch
 
 static enum code begin_making(struct node *node, const char *data_dir, const char *id, struct arena *arena, struct err *err)
 {
-	TRY(make_dirs(data_dir, 0755, err));
-	TRY(make_dir(node->dir, 0700, err));
+	TRY(file_make_folders(data_dir, 0755, err));
+	TRY(file_make_folders(node->dir, 0700, err));
 	TRY(file_mark(arena_printf(arena, "%s/" UNFINISHED, node->dir), err));
 	if (!file_sync_dir(data_dir))
 		return err_errno(err, CODE_INTERNAL, errno, "sync", data_dir);

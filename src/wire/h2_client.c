@@ -25,6 +25,8 @@ enum { WINDOW = 1 << 20, METADATA_MAX = 8 };
 struct h2_client {
 	struct conn *conn;
 	nghttp2_session *session;
+	const char *server_name; /* NULL: no TLS */
+	void (*opened)(void *ctx);
 	h2_client_closed_fn *closed;
 	void *ctx;
 	struct link calls;
@@ -298,19 +300,43 @@ static void conn_closed(void *ctx, const struct err *why)
 		finish(client, why);
 }
 
+static void conn_opened(void *ctx)
+{
+	struct h2_client *client = ctx;
+
+	conn_want_write(client->conn);
+	client->opened(client->ctx);
+}
+
+bool h2_client_takes_calls(struct h2_client *client)
+{
+	return nghttp2_session_check_request_allowed(client->session) != 0;
+}
+
 enum code h2_client_open(struct conn_pool *pool, int fd, h2_client_closed_fn *closed, void *ctx, struct h2_client **out, struct err *err)
 {
-	static const struct conn_events events = { .data = conn_data, .writable = conn_writable, .closed = conn_closed };
-	struct h2_client *client = xcalloc(1, sizeof *client);
-	const struct conn_options options = { .fd = fd, .events = &events, .ctx = client };
-	enum code rc = conn_open(pool, &options, &client->conn, err);
+	return h2_client_open_tls(pool, &(struct conn_options){ .fd = fd, .ctx = ctx }, NULL, closed, out, err);
+}
 
+enum code h2_client_open_tls(struct conn_pool *pool, const struct conn_options *options, void (*opened)(void *ctx), h2_client_closed_fn *closed,
+			     struct h2_client **out, struct err *err)
+{
+	static const struct conn_events events = { .opened = conn_opened, .data = conn_data, .writable = conn_writable, .closed = conn_closed };
+	struct h2_client *client = xcalloc(1, sizeof *client);
+	struct conn_options own = *options;
+	enum code rc;
+
+	own.events = &events;
+	own.ctx = client;
+	rc = conn_open(pool, &own, &client->conn, err);
 	if (rc != CODE_OK) {
 		free(client);
 		return rc;
 	}
 	client->closed = closed;
-	client->ctx = ctx;
+	client->opened = opened;
+	client->server_name = options->server_name;
+	client->ctx = options->ctx;
 	list_init(&client->calls);
 	client->session = new_session(client);
 	conn_want_write(client->conn);
@@ -338,9 +364,9 @@ struct h2_call *h2_call_begin(struct h2_client *client, const char *path, const 
 	list_push(&client->calls, &call->link);
 	client->begun++;
 	nv[n++] = pair(":method", "POST");
-	nv[n++] = pair(":scheme", "http");
+	nv[n++] = pair(":scheme", client->server_name != NULL ? "https" : "http");
 	nv[n++] = pair(":path", path);
-	nv[n++] = pair(":authority", "unused"); /* as SPIRE */
+	nv[n++] = pair(":authority", client->server_name != NULL ? client->server_name : "unused"); /* as SPIRE */
 	nv[n++] = pair("content-type", "application/grpc");
 	nv[n++] = pair("te", "trailers");
 	if (timeout_ms >= 0) {

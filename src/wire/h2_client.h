@@ -27,6 +27,10 @@ typedef void h2_client_closed_fn(void *ctx, const struct h2_client *client, cons
 
 /* Speaks HTTP/2 on a connected socket, without TLS and without asking first. `fd` is taken over, also on failure. */
 enum code h2_client_open(struct conn_pool *pool, int fd, h2_client_closed_fn *closed, void *ctx, struct h2_client **out, struct err *err);
+/* The same by TLS, as `options` say but for their events. `opened`: the handshake is done. `server_name` has to stay. */
+enum code h2_client_open_tls(struct conn_pool *pool, const struct conn_options *options, void (*opened)(void *ctx), h2_client_closed_fn *closed,
+			     struct h2_client **out, struct err *err);
+bool h2_client_takes_calls(struct h2_client *client); /* not after the server's GOAWAY */
 /* Ends what is under way with UNAVAILABLE, calls `closed`. Not from within an event. */
 void h2_client_close(struct h2_client *client, const char *why);
 void h2_client_retire(struct h2_client *client); /* no more calls; it closes itself when the last one has ended */

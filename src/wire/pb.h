@@ -25,6 +25,16 @@ void pb_encode(const void *message, struct buf *out); /* appended */
 /* A new message in the arena, as its *_INIT. */
 void *pb_new(const ProtobufCMessageDescriptor *type, struct arena *arena);
 
+static inline ProtobufCBinaryData pb_bytes(struct span bytes)
+{
+	return (ProtobufCBinaryData){ bytes.len, (uint8_t *)bytes.data };
+}
+
+static inline struct span pb_span(ProtobufCBinaryData bytes)
+{
+	return (struct span){ bytes.data, bytes.len };
+}
+
 size_t pb_size_of(ProtobufCType type); /* what a value of it takes in a message's struct */
 
 #endif

@@ -15,6 +15,7 @@ from wire import free_port
 
 TD = "example.org"
 SERVER = os.path.abspath(os.environ.get("SERVER") or os.path.join(ROOT, "build/release/trefoil"))  # the server under test, also its CLI
+OUR_AGENT = SERVER + "-agent"
 STOCK_AGENT = os.environ.get("SPIRE_AGENT")  # stock spire-agent 1.13.3
 STOCK_SERVER = os.environ.get("SPIRE_SERVER")  # stock spire-server 1.13.3, used as a CLI
 SANITIZED = "asan" in SERVER or "tsan" in SERVER  # memory is not measured then, and things are slower
@@ -271,30 +272,36 @@ AGENT = """agent {
   data_dir = "%(dir)s" log_level = "DEBUG" trust_domain = "%(td)s" insecure_bootstrap = true
   server_address = "%(address)s" server_port = "%(port)d" socket_path = "%(sock)s"
   experimental { sync_interval = "1s" }
+%(agent)s
 }
 plugins {
   NodeAttestor "%(attestor)s" { plugin_data { %(attestor_data)s } }
   KeyManager "disk" { plugin_data { directory = "%(dir)s" } }
   WorkloadAttestor "unix" { plugin_data {} }
+%(plugins)s
 }
+%(top)s
 """
 
 
 class Agent(Process):
     """A stock spire-agent. pop: (certificate file, key file) for x509pop; psat: (cluster, token file) for k8s_psat; else it attests by join token. server: what has a port, and a td
     if its trust domain is another; address: its name.
-    hosts: a file that is its /etc/hosts, in a mount namespace of its own (needs root)."""
+    hosts: a file that is its /etc/hosts, in a mount namespace of its own (needs root).
+    binary: another agent, as OUR_AGENT. agent, plugins, top: more text for its file."""
 
-    def __init__(self, world, server, name="agent", pop=None, psat=None, address="127.0.0.1", hosts=None):
+    def __init__(self, world, server, name="agent", pop=None, psat=None, address="127.0.0.1", hosts=None, binary=None, agent="", plugins="", top=""):
         folder = os.path.join(world.dir, name)
         os.makedirs(folder, exist_ok=True)
         self.sock = os.path.join(world.dir, name + ".sock")
         data = 'certificate_path = "%s" private_key_path = "%s"' % pop if pop else 'cluster = "%s" token_path = "%s"' % psat if psat else ""
         attestor = "x509pop" if pop else "k8s_psat" if psat else "join_token"
-        conf = world.write(name + ".conf", AGENT % dict(dir=folder, port=server.port, sock=self.sock, attestor=attestor,
+        self.conf = conf = world.write(name + ".conf", AGENT % dict(agent=agent, plugins=plugins, top=top, dir=folder, port=server.port, sock=self.sock, attestor=attestor,
                                                         attestor_data=data, address=address, td=getattr(server, "td", TD)))
         inside = ["unshare", "-m", "--", "sh", "-c", 'mount --bind "$0" /etc/hosts && exec "$@"', hosts] if hosts else []
-        super().__init__(world, name, inside + [STOCK_AGENT, "run", "-config", conf], {"GODEBUG": "netdns=go"} if hosts else None)
+        super().__init__(world, name, inside + [binary or STOCK_AGENT, "run", "-config", conf], {"RUNTIME_DIRECTORY": world.dir, **({"GODEBUG": "netdns=go"} if hosts else {})})
+        if binary:
+            world.servers.append(self)  # its log is shown, and searched for sanitizers' reports
 
     def start(self, token=None, seconds=40):
         if os.path.exists(self.sock):

@@ -1,0 +1,31 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef AGENT_ATTEST_NODE_H
+#define AGENT_ATTEST_NODE_H
+
+#include "config/plugin.h"
+
+/* NodeAttestors of the agent: node_*.c. Its check (config/plugin.h) sets config->agent->node_attestor. */
+
+/* The server's end of an attestation. The first thing that is said is the payload, then come responses. *challenge: what it asks next, in the
+ * arena; no data: it is satisfied. Waits. */
+struct attestation {
+	enum code (*say)(struct attestation *attestation, struct span bytes, struct span *challenge, struct err *err);
+	struct arena *arena;
+};
+
+struct node_attestor {
+	const char *name;
+	const void *keys;
+	/* Before the loop runs; may block. Both may be NULL. */
+	enum code (*open)(const struct config *config, struct node_attestor *attestor, struct err *err);
+	void (*close)(struct node_attestor *attestor);
+	/* In a task. Files are read anew each time: others renew them. */
+	enum code (*attest)(const struct node_attestor *attestor, struct attestation *attestation, struct err *err);
+	void *self; /* what `open` has made */
+};
+void node_attestor_set(struct check *c, const struct node_attestor *attestor); /* copied */
+
+/* A join token that is given goes before the plugin of the file. */
+struct node_attestor node_attestor_of(const struct config *config);
+
+#endif

@@ -1,0 +1,99 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* NodeAttestors "join_token" and "k8s_psat": a token is shown, and nothing is asked. */
+#include "agent/attest/node.h"
+
+#include "base/file.h"
+#include "base/gojson.h"
+#include "base/utf8.h"
+#include "config/agent.h"
+
+#include <string.h>
+
+#define BLANKS " \t\r\n"
+
+void node_attestor_set(struct check *c, const struct node_attestor *attestor)
+{
+	c->out->agent->node_attestor = arena_memdup(c->arena, attestor, sizeof *attestor);
+}
+
+static enum code read_token(const char *path, struct arena *arena, const char **out, struct err *err)
+{
+	struct span text;
+
+	if (file_read(path, arena, &text, err) != CODE_OK)
+		return err_wrap(err, CODE_INVALID_ARGUMENT, "unable to load token from %s", path);
+	TRY(utf8_begin(&text, path, err));
+	*out = (const char *)text.data + strspn((const char *)text.data, BLANKS);
+	*out = arena_strndup(arena, *out, strcspn(*out, BLANKS));
+	return (*out)[0] != '\0' ? CODE_OK : err_set(err, CODE_INVALID_ARGUMENT, "unable to load token from %s: it is empty", path);
+}
+
+static enum code show(struct attestation *attestation, const char *payload, struct err *err)
+{
+	struct span challenge;
+
+	return attestation->say(attestation, (struct span){ (const uint8_t *)payload, strlen(payload) }, &challenge, err);
+}
+
+static enum code attest_join(const struct node_attestor *attestor, struct attestation *attestation, struct err *err)
+{
+	const struct config_agent *agent = attestor->keys;
+	const char *token = agent->join_token;
+
+	if (agent->join_token_file != NULL)
+		TRY(read_token(agent->join_token_file, attestation->arena, &token, err));
+	if (token == NULL)
+		return err_set(err, CODE_INVALID_ARGUMENT, "join token was not provided: `" NAME " token generate` makes one for -joinToken");
+	return show(attestation, token, err);
+}
+
+struct node_attestor node_attestor_of(const struct config *config)
+{
+	const struct config_agent *agent = config->agent;
+
+	if (agent->node_attestor != NULL && agent->join_token == NULL && agent->join_token_file == NULL)
+		return *agent->node_attestor;
+	return (struct node_attestor){ .name = "join_token", .keys = agent, .attest = attest_join };
+}
+
+static enum code check_join(struct check *c __attribute__((unused)), void *data __attribute__((unused)), struct err *err __attribute__((unused)))
+{
+	return CODE_OK;
+}
+
+static const struct option no_options[] = { END };
+PLUGIN(node_join_token) = { .type = "NodeAttestor", .name = "join_token", .keys = { .options = no_options }, .check = check_join };
+
+struct psat {
+	const char *cluster, *token_path;
+};
+
+static const struct option psat_options[] = {
+	OPT(STRING, psat, cluster, "cluster", NULL, "Its name at the server"),
+	OPT(STRING, psat, token_path, "token_path", "/var/run/secrets/tokens/spire-agent", "The projected token"),
+	END,
+};
+
+static enum code attest_psat(const struct node_attestor *attestor, struct attestation *attestation, struct err *err)
+{
+	const struct psat *psat = attestor->keys;
+	OWN_BUF payload = { 0 };
+	const char *token;
+
+	TRY(read_token(psat->token_path, attestation->arena, &token, err));
+	buf_puts(&payload, "{\"cluster\":");
+	json_put_string(&payload, psat->cluster);
+	buf_puts(&payload, ",\"token\":");
+	json_put_string(&payload, token);
+	buf_puts(&payload, "}");
+	return show(attestation, buf_text(&payload), err);
+}
+
+static enum code check_psat(struct check *c, void *data, struct err *err)
+{
+	TRY(plugin_require(((const struct psat *)data)->cluster, "cluster", err));
+	node_attestor_set(c, &(struct node_attestor){ .name = "k8s_psat", .keys = data, .attest = attest_psat });
+	return CODE_OK;
+}
+
+PLUGIN(node_k8s_psat) = { .type = "NodeAttestor", .name = "k8s_psat", .keys = { .size = sizeof(struct psat), .options = psat_options }, .check = check_psat };

@@ -1,0 +1,150 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* NodeAttestor "x509pop": a certificate, and a signature by its key over the server's nonce and one of ours. */
+#include "agent/attest/node.h"
+
+#include "base/file.h"
+#include "base/gojson.h"
+#include "base/rand.h"
+#include "ca/chain.h"
+#include "ca/der.h"
+#include "ca/key.h"
+
+#include <openssl/pem.h>
+#include <openssl/rsa.h>
+
+OWNABLE(BIO, BIO_free)
+OWNABLE(EVP_MD_CTX, EVP_MD_CTX_free)
+
+enum { NONCE = 32 };
+
+struct pop {
+	const char *key_path, *certificate_path, *intermediates_path;
+};
+
+static const struct option options[] = {
+	OPT(STRING, pop, key_path, "private_key_path", NULL, "The machine's key, PEM"),
+	OPT(STRING, pop, certificate_path, "certificate_path", NULL, "Its certificate, and those above it"),
+	OPT(STRING, pop, intermediates_path, "intermediates_path", NULL, "More of those above it"),
+	END,
+};
+
+static enum code load(const struct pop *pop, struct certs *certs, EVP_PKEY **key, struct err *err)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	OWN(BIO) bio = NULL;
+	struct span text;
+
+	TRY(certs_load(pop->certificate_path, certs, err));
+	if (pop->intermediates_path != NULL)
+		TRY(certs_load(pop->intermediates_path, certs, err));
+	TRY(file_read(pop->key_path, arena, &text, err));
+	bio = BIO_new_mem_buf(text.data, (int)text.len);
+	*key = PEM_read_bio_PrivateKey(bio, NULL, NULL, (void *)"");
+	OPENSSL_cleanse((void *)text.data, text.len);
+	if (*key == NULL)
+		return err_crypto(err, CODE_INVALID_ARGUMENT, "%s holds no private key in PEM without a passphrase", pop->key_path);
+	if (X509_check_private_key(certs->list[0], *key) != 1)
+		return err_crypto(err, CODE_INVALID_ARGUMENT, "the key in %s is not that of the first certificate in %s", pop->key_path, pop->certificate_path);
+	return CODE_OK;
+}
+
+static void put_bytes(struct buf *out, const char *before, const void *data, size_t len)
+{
+	buf_printf(out, "%s\"", before);
+	buf_base64(out, data, len, 0);
+	buf_put(out, '"');
+}
+
+static void put_payload(struct buf *out, const struct certs *certs)
+{
+	for (size_t i = 0; i < certs->n; i++) {
+		uint8_t *der = NULL;
+		int len = i2d_X509(certs->list[i], &der);
+
+		put_bytes(out, i == 0 ? "{\"certificates\":[" : ",", der, len > 0 ? (size_t)len : 0);
+		OPENSSL_free(der);
+	}
+	buf_puts(out, "]}");
+}
+
+static enum code put_numbers(struct buf *out, struct span signature, struct err *err)
+{
+	struct der_item both, r, s;
+
+	TRY(der_next(&signature, &both, err));
+	TRY(der_next(&both.content, &r, err));
+	TRY(der_next(&both.content, &s, err));
+	put_bytes(out, ",\"r\":", r.content.data, r.content.len);
+	put_bytes(out, ",\"s\":", s.content.data, s.content.len);
+	return CODE_OK;
+}
+
+static enum code put_response(struct buf *out, EVP_PKEY *key, struct span challenge, struct arena *arena, struct err *err)
+{
+	bool rsa = EVP_PKEY_is_a(key, "RSA");
+	const char *kind = rsa ? "rsa_signature" : "ecdsa_signature";
+	OWN(EVP_MD_CTX) context = EVP_MD_CTX_new();
+	uint8_t own[NONCE], signature[SIGNATURE_MAX];
+	size_t len = sizeof signature;
+	const struct json *asked;
+	OWN_BUF nonces = { 0 };
+	EVP_PKEY_CTX *of_key;
+
+	TRY(json_parse((const char *)challenge.data, challenge.len, arena, &asked, err));
+	asked = json_get(asked, kind);
+	asked = asked == NULL ? NULL : json_get(asked, "nonce");
+	if (asked == NULL || asked->kind != JSON_STRING || !buf_unbase64(&nonces, asked->text, asked->len, 0) || nonces.len != NONCE)
+		return err_set(err, CODE_INTERNAL, "the server's challenge has no nonce for an %s", kind);
+	rand_bytes(own, NONCE);
+	buf_append(&nonces, own, NONCE);
+	if (EVP_DigestSignInit(context, &of_key, digest_md(DIGEST_SHA256), NULL, key) != 1 ||
+	    (rsa && EVP_PKEY_CTX_set_rsa_padding(of_key, RSA_PKCS1_PSS_PADDING) != 1) || EVP_DigestSign(context, signature, &len, nonces.data, nonces.len) != 1)
+		return err_crypto(err, CODE_INTERNAL, "failed to calculate challenge response");
+	buf_printf(out, "{\"%s\":", kind);
+	put_bytes(out, "{\"nonce\":", own, NONCE);
+	if (rsa)
+		put_bytes(out, ",\"signature\":", signature, len);
+	else
+		TRY(put_numbers(out, (struct span){ signature, len }, err));
+	buf_puts(out, "}}");
+	return CODE_OK;
+}
+
+static enum code attest(const struct node_attestor *attestor, struct attestation *attestation, struct err *err)
+{
+	OWN(EVP_PKEY) key = NULL;
+	OWN_CERTS certs = { 0 };
+	OWN_BUF text = { 0 };
+	struct span challenge;
+
+	TRY(load(attestor->keys, &certs, &key, err));
+	put_payload(&text, &certs);
+	TRY(attestation->say(attestation, buf_span(&text), &challenge, err));
+	if (challenge.data == NULL)
+		return CODE_OK;
+	text.len = 0;
+	TRY(put_response(&text, key, challenge, attestation->arena, err));
+	return attestation->say(attestation, buf_span(&text), &challenge, err);
+}
+
+static enum code try_files(const struct config *config __attribute__((unused)), struct node_attestor *attestor, struct err *err)
+{
+	OWN(EVP_PKEY) key = NULL;
+	OWN_CERTS certs = { 0 };
+
+	if (load(attestor->keys, &certs, &key, err) != CODE_OK)
+		return err_wrap(err, CODE_INVALID_ARGUMENT, "failed to configure plugin \"x509pop\": unable to load keypair");
+	return CODE_OK;
+}
+
+static enum code check(struct check *c, void *data, struct err *err)
+{
+	const struct pop *pop = data;
+
+	TRY(plugin_require(pop->key_path, "private_key_path", err));
+	TRY(plugin_require(pop->certificate_path, "certificate_path", err));
+	node_attestor_set(c, &(struct node_attestor){ .name = "x509pop", .keys = pop, .open = try_files, .attest = attest });
+	return CODE_OK;
+}
+
+PLUGIN(node_x509pop) = { .type = "NodeAttestor", .name = "x509pop", .keys = { .size = sizeof(struct pop), .options = options }, .check = check };

@@ -1,0 +1,118 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "agent/cache/cache.h"
+
+#include "agent/cache/kept.h"
+#include "base/log.h"
+#include "ca/der.h"
+#include "ca/x509.h"
+#include "federation/jwks.h"
+#include "wire/pb.h"
+
+struct bundle *cache_bundle(const struct cache *cache, const char *name)
+{
+	struct bundle *bundle = cache->bundles;
+
+	while (bundle != NULL && strcmp(bundle->message->trust_domain, name) != 0)
+		bundle = bundle->next;
+	return bundle;
+}
+
+/* -> where one of that name belongs; `name` may be its own. */
+static struct bundle **take_out(struct cache *cache, const char *name)
+{
+	struct bundle **at = &cache->bundles, *old;
+
+	while (*at != NULL && strcmp((*at)->message->trust_domain, name) < 0)
+		at = &(*at)->next;
+	old = *at;
+	if (old != NULL && strcmp(old->message->trust_domain, name) == 0) {
+		*at = old->next;
+		arena_free(old->arena);
+	}
+	cache->changes++;
+	return at;
+}
+
+static struct span copy(const struct buf *bytes, struct arena *arena)
+{
+	return (struct span){ arena_memdup(arena, bytes->data, bytes->len), bytes->len };
+}
+
+static void list_tainted(struct bundle *bundle, struct arena *arena)
+{
+	Pb__X509Certificate *const *roots = bundle->message->x509_authorities;
+	struct x509_facts facts;
+
+	bundle->tainted = arena_alloc(arena, bundle->message->n_x509_authorities * sizeof *bundle->tainted);
+	for (size_t i = 0; i < bundle->message->n_x509_authorities; i++)
+		if (roots[i]->tainted && x509_read(pb_span(roots[i]->asn1), arena, &facts, NULL) == CODE_OK)
+			bundle->tainted[bundle->n_tainted++] = facts.key_id;
+}
+
+const Pb__JWTKey *bundle_jwt_key(const Pb__Bundle *bundle, const char *kid)
+{
+	for (size_t i = 0; i < bundle->n_jwt_authorities; i++)
+		if (strcmp(bundle->jwt_authorities[i]->key_id, kid) == 0)
+			return bundle->jwt_authorities[i];
+	return NULL;
+}
+
+bool cache_put_bundle(struct cache *cache, const Pb__Bundle *message)
+{
+	struct bundle *bundle = cache_bundle(cache, message->trust_domain), **at;
+	OWN_STRUCT(arena) arena = arena_new();
+	OWN_BUF bytes = { 0 };
+
+	pb_encode(message, &bytes);
+	if (bundle != NULL && span_is(bundle->encoded, bytes.data, bytes.len))
+		return false;
+	bundle = arena_zalloc(arena, sizeof *bundle);
+	bundle->encoded = copy(&bytes, arena);
+	if (pb_parse(&pb__bundle__descriptor, bundle->encoded, arena, (void **)&bundle->message, NULL) != CODE_OK)
+		return false;
+	bundle->id = arena_printf(arena, "spiffe://%s", message->trust_domain);
+	bytes.len = 0;
+	for (size_t i = 0; i < message->n_x509_authorities; i++)
+		buf_append(&bytes, message->x509_authorities[i]->asn1.data, message->x509_authorities[i]->asn1.len);
+	bundle->roots = copy(&bytes, arena);
+	bundle->jwt_sum = sum_add(0, bundle->id, strlen(bundle->id));
+	bundle->x509_sum = sum_add(bundle->jwt_sum, bytes.data, bytes.len);
+	for (size_t i = 0; i < message->n_jwt_authorities; i++) {
+		const Pb__JWTKey *key = message->jwt_authorities[i];
+
+		bundle->jwt_sum = sum_add(sum_add(bundle->jwt_sum, key->key_id, strlen(key->key_id)), key->public_key.data, key->public_key.len);
+	}
+	list_tainted(bundle, arena);
+	bundle->arena = TAKE(arena);
+	at = take_out(cache, message->trust_domain);
+	bundle->next = *at;
+	*at = bundle;
+	kept_bundle(cache->kept, bundle);
+	return true;
+}
+
+void cache_remove_bundle(struct cache *cache, const char *name)
+{
+	if (cache_bundle(cache, name) == NULL)
+		return;
+	kept_gone(cache->kept, "", name);
+	take_out(cache, name);
+}
+
+struct span bundle_jwks(struct bundle *bundle)
+{
+	Pb__Bundle keys = *bundle->message;
+	OWN_BUF text = { 0 };
+	struct err err;
+
+	if (bundle->jwks.len > 0)
+		return bundle->jwks;
+	keys.n_x509_authorities = 0;
+	if (jwks_write(&keys, JWKS_PLAIN, &text, &err) != CODE_OK) { /* the bundles of others are served all the same */
+		log_error("The JWT keys of a bundle cannot be used", KV("trust_domain_id", bundle->id), KV("error", err.text));
+		text.len = 0;
+		buf_puts(&text, "{\"keys\": []}");
+	}
+	bundle->jwks = copy(&text, bundle->arena);
+	return bundle->jwks;
+}

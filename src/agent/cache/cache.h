@@ -1,0 +1,110 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef AGENT_CACHE_CACHE_H
+#define AGENT_CACHE_CACHE_H
+
+#include "agent/cache/texts.h"
+#include "base/arena.h"
+#include "base/list.h"
+#include "kept.pb-c.h"
+
+/* All that the agent serves from: entries, their SVIDs, bundles. Nothing here waits. Records and bundles come and go in the task of
+ * agent/sync alone: no other one holds them over a wait. */
+
+struct svid { /* an X509-SVID */
+	uint64_t number; /* no other one has it */
+	int64_t not_after_s, renew_at_s;
+	struct span chain, key; /* DER, one certificate behind the other; PKCS #8 */
+};
+
+struct record { /* an entry */
+	struct record *next_by_id, *next_by_selector;
+	const char *spiffe_id, *hint;
+	const char *selectors, *federates_with; /* texts.h; plain names */
+	const char *filed;                      /* the selector under which it is found */
+	struct svid *svid;                      /* NULL: none. It may have ended: record_svid */
+	int64_t revision, created_at;
+	int64_t refused_ms; /* when the server last refused its SVID; 0: it has not */
+	uint32_t used;      /* the last round in which a caller wanted its SVID */
+	uint32_t seen;      /* the last sync that had it */
+	bool is_privileged; /* admin or downstream */
+	bool is_stored;     /* its SVID goes to an SVIDStore, and to no caller */
+	bool on_demand;     /* its SVID is not fetched ahead */
+	bool has_jti;       /* each of its JWT-SVIDs is for one use */
+	char id[];
+};
+
+struct bundle {
+	struct bundle *next; /* by name */
+	struct arena *arena;
+	const char *id; /* spiffe://NAME */
+	const Pb__Bundle *message;
+	struct span encoded, roots; /* roots: DER, one behind the other */
+	struct span jwks;           /* bundle_jwks */
+	struct span *tainted;       /* key ids of roots */
+	size_t n_tainted;
+	uint64_t x509_sum, jwt_sum;
+};
+
+enum { JWT_KEY_LEN = 32 };
+struct jwt {
+	uint8_t key[JWT_KEY_LEN]; /* of entry and audiences */
+	struct link link;         /* the one that was used last is last */
+	int64_t issued_at_s, not_after_s, renew_at_s;
+	char token[];
+};
+
+enum { CACHE_BUCKETS = 4096 };
+
+struct cache {
+	struct record *by_id[CACHE_BUCKETS], *by_selector[CACHE_BUCKETS];
+	size_t n_records, n_svids, n_stored, n_by_name; /* n_stored: of n_svids; n_by_name: records that name a user or a group */
+	struct bundle *bundles;
+	void *jwts_by_key;
+	struct link jwts;
+	size_t n_jwts, jwt_bytes, jwts_max;
+	uint64_t changes; /* of records, X509-SVIDs and bundles */
+	uint32_t round;   /* records that were `used` in it are in use */
+	bool is_known;    /* a server has told all entries once: a caller without one has none */
+	struct kept *kept; /* kept.h: hears of each change; NULL: nobody does */
+};
+
+struct cache *cache_new(size_t jwts_max);
+void cache_clear(struct cache *cache);
+void cache_free(struct cache *cache);
+
+/* --- records --- */
+
+bool selector_is_well_formed(const Pb__Selector *selector);
+struct record *cache_find(const struct cache *cache, const char *id);
+struct record *cache_next(const struct cache *cache, size_t *bucket, const struct record *after);
+/* `bucket` is a size_t of the caller's. The body removes none. */
+#define CACHE_FOR(at, bucket, cache) for (struct record *at = cache_next(cache, &(bucket), NULL); at != NULL; at = cache_next(cache, &(bucket), at))
+
+/* In the place of the one with its id, whose SVID stays, due at once, if the SPIFFE ID is the same. NULL: it is not well formed. */
+struct record *cache_put(struct cache *cache, const Pb__Entry *entry);
+void cache_remove(struct cache *cache, struct record *record);
+Pb__Entry *record_entry(const struct record *record, struct arena *arena);
+bool record_has_id(const struct record *record, const Pb__SPIFFEID *id);
+bool record_is_of(const struct record *record, const Pb__Entry *entry); /* by SPIFFE ID and selectors */
+
+void cache_set_svid(struct cache *cache, struct record *record, const struct svid *svid); /* copied; NULL: none */
+const struct svid *record_svid(const struct record *record);                              /* NULL: none, or it has ended */
+
+/* Those for callers whose selectors are all among these, by their ids. */
+size_t cache_match(const struct cache *cache, const char *selectors, struct arena *arena, struct record ***out);
+
+/* --- bundles --- */
+
+struct bundle *cache_bundle(const struct cache *cache, const char *name);
+bool cache_put_bundle(struct cache *cache, const Pb__Bundle *message); /* false: it is there already */
+void cache_remove_bundle(struct cache *cache, const char *name);
+struct span bundle_jwks(struct bundle *bundle); /* of its JWT keys */
+const Pb__JWTKey *bundle_jwt_key(const Pb__Bundle *bundle, const char *kid); /* NULL: none */
+
+/* --- JWT-SVIDs --- */
+
+struct jwt *cache_jwt(struct cache *cache, const uint8_t key[JWT_KEY_LEN]); /* NULL: none, or it has ended */
+void cache_put_jwt(struct cache *cache, const Pb__KeptJwt *jwt);
+void cache_remove_jwt(struct cache *cache, struct jwt *jwt);
+
+#endif

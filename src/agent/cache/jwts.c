@@ -1,0 +1,56 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "agent/cache/cache.h"
+
+#include "agent/cache/kept.h"
+#include "base/clock.h"
+
+#include <search.h>
+#include <stdlib.h>
+
+enum { BYTES_EACH = 4096 }; /* on average: callers choose the audiences */
+
+static int by_key(const void *a, const void *b)
+{
+	return memcmp(a, b, JWT_KEY_LEN);
+}
+
+void cache_remove_jwt(struct cache *cache, struct jwt *jwt)
+{
+	tdelete(jwt, &cache->jwts_by_key, by_key);
+	list_remove(&jwt->link);
+	cache->n_jwts--;
+	cache->jwt_bytes -= strlen(jwt->token);
+	free(jwt);
+}
+
+struct jwt *cache_jwt(struct cache *cache, const uint8_t key[JWT_KEY_LEN])
+{
+	struct jwt **found = tfind(key, &cache->jwts_by_key, by_key);
+
+	if (found == NULL || clock_wall_s() >= (*found)->not_after_s)
+		return NULL;
+	list_remove(&(*found)->link);
+	list_push(&cache->jwts, &(*found)->link);
+	return *found;
+}
+
+void cache_put_jwt(struct cache *cache, const Pb__KeptJwt *from)
+{
+	struct jwt **old = tfind(from->key.data, &cache->jwts_by_key, by_key), *jwt;
+	size_t len = strlen(from->token);
+
+	if (old != NULL)
+		cache_remove_jwt(cache, *old);
+	while (cache->n_jwts > 0 && (cache->n_jwts >= cache->jwts_max || cache->jwt_bytes / BYTES_EACH >= cache->jwts_max))
+		cache_remove_jwt(cache, LIST_ITEM(cache->jwts.next, struct jwt, link));
+	jwt = xmalloc(sizeof *jwt + len + 1);
+	*jwt = (struct jwt){ .issued_at_s = from->issued_at, .not_after_s = from->not_after, .renew_at_s = from->renew_at };
+	memcpy(jwt->key, from->key.data, JWT_KEY_LEN);
+	memcpy(jwt->token, from->token, len + 1);
+	if (tsearch(jwt, &cache->jwts_by_key, by_key) == NULL)
+		out_of_memory(0);
+	list_push(&cache->jwts, &jwt->link);
+	cache->n_jwts++;
+	cache->jwt_bytes += len;
+	kept_jwt(cache->kept, jwt);
+}

@@ -1,0 +1,288 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The file is notes, each behind its length and its sum, in the order in which the cache has changed. An end that is cut off is what nobody
+ * was told yet; any other damage might hide a deletion, and then nothing counts. When it has doubled it is written anew. */
+#include "agent/cache/kept.h"
+
+#include "base/clock.h"
+#include "base/limits.h"
+#include "base/log.h"
+#include "ca/der.h"
+#include "wire/pb.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+enum { SLACK = 256 << 10, AGAIN_MS = 60 * 1000 };
+#define FILE_NAME "cache"
+#define NEW_NAME "cache.new"
+
+struct kept {
+	struct buf folder, owner;
+	FILE *file; /* NULL: it is to be written anew */
+	size_t len, whole_len;
+	int64_t again_ms;
+};
+
+struct head {
+	uint32_t len, sum;
+};
+
+/* Anybody can make a folder in /dev/shm before we do. */
+static int open_folder(struct kept *kept)
+{
+	struct stat st;
+	int fd;
+
+	mkdir(buf_text(&kept->folder), 0700);
+	fd = open(buf_text(&kept->folder), O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
+	if (fd < 0 || (fstat(fd, &st) == 0 && st.st_uid == geteuid() && (st.st_mode & 0007) == 0 && fchmod(fd, 0700) == 0))
+		return fd;
+	close(fd);
+	errno = EACCES;
+	return -1;
+}
+
+/* --- writing --- */
+
+static void note(struct kept *kept, const Pb__Kept *message)
+{
+	OWN_BUF bytes = { 0 };
+	struct head head;
+
+	if (kept == NULL || kept->file == NULL)
+		return;
+	pb_encode(message, &bytes);
+	head = (struct head){ (uint32_t)bytes.len, (uint32_t)sum_add(0, bytes.data, bytes.len) };
+	kept->len += fwrite(&head, 1, sizeof head, kept->file);
+	kept->len += fwrite(buf_text(&bytes), 1, bytes.len, kept->file);
+	explicit_bzero(bytes.data, bytes.len);
+}
+
+#define NOTE(kept, field, value)                                                                                       \
+	do {                                                                                                           \
+		Pb__Kept message = PB__KEPT__INIT;                                                                     \
+		message.field = (value);                                                                               \
+		note(kept, &message);                                                                                  \
+	} while (0)
+
+void kept_entry(struct kept *kept, const struct record *record)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+
+	if (kept != NULL && kept->file != NULL)
+		NOTE(kept, entry, record_entry(record, arena));
+}
+
+void kept_svid(struct kept *kept, const struct record *record)
+{
+	Pb__KeptSvid svid = PB__KEPT_SVID__INIT;
+
+	svid.entry_id = record->id;
+	if (record->svid != NULL) {
+		svid.chain = pb_bytes(record->svid->chain);
+		svid.key = pb_bytes(record->svid->key);
+		svid.not_after = record->svid->not_after_s;
+		svid.renew_at = record->svid->renew_at_s;
+	}
+	NOTE(kept, svid, &svid);
+}
+
+void kept_bundle(struct kept *kept, const struct bundle *bundle)
+{
+	NOTE(kept, bundle, (Pb__Bundle *)bundle->message);
+}
+
+void kept_jwt(struct kept *kept, const struct jwt *from)
+{
+	Pb__KeptJwt jwt = PB__KEPT_JWT__INIT;
+
+	jwt.key = pb_bytes((struct span){ from->key, JWT_KEY_LEN });
+	jwt.token = from->token;
+	jwt.issued_at = from->issued_at_s;
+	jwt.not_after = from->not_after_s;
+	jwt.renew_at = from->renew_at_s;
+	NOTE(kept, jwt, &jwt);
+}
+
+void kept_gone(struct kept *kept, const char *entry_id, const char *bundle)
+{
+	Pb__Kept message = PB__KEPT__INIT;
+
+	message.gone_entry = entry_id;
+	message.gone_bundle = bundle;
+	note(kept, &message);
+}
+
+static void close_file(struct kept *kept)
+{
+	if (kept->file != NULL)
+		fclose(TAKE(kept->file));
+}
+
+static void remove_files(struct kept *kept)
+{
+	int folder = open_folder(kept);
+
+	close_file(kept);
+	if (folder < 0)
+		return;
+	unlinkat(folder, FILE_NAME, 0);
+	unlinkat(folder, NEW_NAME, 0);
+	close(folder);
+	rmdir(buf_text(&kept->folder));
+}
+
+static bool write_anew(struct cache *cache, int folder)
+{
+	struct kept *kept = cache->kept;
+	size_t bucket;
+
+	close_file(kept);
+	kept->file = fdopen(openat(folder, NEW_NAME, O_WRONLY | O_CREAT | O_TRUNC | O_NOFOLLOW | O_CLOEXEC, 0600), "w");
+	if (kept->file == NULL)
+		return false;
+	kept->len = 0;
+	NOTE(kept, owner, pb_bytes(buf_span(&kept->owner)));
+	for (const struct bundle *bundle = cache->bundles; bundle != NULL; bundle = bundle->next)
+		kept_bundle(kept, bundle);
+	CACHE_FOR (record, bucket, cache) {
+		kept_entry(kept, record);
+		if (record_svid(record) != NULL)
+			kept_svid(kept, record);
+	}
+	LIST_FOR (item, &cache->jwts)
+		kept_jwt(kept, LIST_ITEM(item, struct jwt, link));
+	kept->whole_len = kept->len;
+	return fflush(kept->file) == 0 && !ferror(kept->file) && renameat(folder, NEW_NAME, folder, FILE_NAME) == 0;
+}
+
+/* logind empties /dev/shm of a user who logs out. */
+static bool goes_on(struct kept *kept)
+{
+	struct stat st;
+
+	return kept->file != NULL && kept->len < 2 * kept->whole_len + SLACK && fflush(kept->file) == 0 && !ferror(kept->file) &&
+	       fstat(fileno(kept->file), &st) == 0 && st.st_nlink > 0;
+}
+
+void kept_flush(struct cache *cache)
+{
+	struct kept *kept = cache->kept;
+	int folder;
+
+	if (kept == NULL || !cache->is_known || goes_on(kept) || clock_mono_ms() < kept->again_ms)
+		return;
+	folder = open_folder(kept);
+	if (folder < 0 || !write_anew(cache, folder)) {
+		log_warn("SVIDs cannot be kept: after a restart there are none until a server answers. RUNTIME_DIRECTORY names another place, in memory",
+			 KV("path", buf_text(&kept->folder)), KV("error", strerror(errno)));
+		remove_files(kept);
+		kept->again_ms = clock_mono_ms() + AGAIN_MS;
+	}
+	if (folder >= 0)
+		close(folder);
+}
+
+void kept_set_owner(struct cache *cache, struct span owner)
+{
+	if (cache->kept == NULL)
+		return;
+	cache->kept->owner.len = 0;
+	buf_append(&cache->kept->owner, owner.data, owner.len);
+	NOTE(cache->kept, owner, pb_bytes(owner));
+	kept_flush(cache);
+}
+
+/* --- reading --- */
+
+static void take(struct cache *cache, const Pb__Kept *message)
+{
+	const Pb__KeptSvid *svid = message->svid;
+	struct record *record = cache_find(cache, svid != NULL ? svid->entry_id : message->gone_entry);
+
+	if (message->bundle != NULL)
+		cache_put_bundle(cache, message->bundle);
+	else if (message->entry != NULL)
+		cache_put(cache, message->entry);
+	else if (message->jwt != NULL && message->jwt->key.len == JWT_KEY_LEN)
+		cache_put_jwt(cache, message->jwt);
+	else if (message->gone_bundle[0] != '\0')
+		cache_remove_bundle(cache, message->gone_bundle);
+	else if (record != NULL && svid == NULL)
+		cache_remove(cache, record);
+	else if (record != NULL)
+		cache_set_svid(cache, record, svid->key.len == 0 ? NULL : &(struct svid){ 0, svid->not_after, svid->renew_at, pb_span(svid->chain), pb_span(svid->key) });
+}
+
+/* -> whether it is sound, and that owner's. */
+static bool read_notes(struct cache *cache, FILE *file, struct span owner)
+{
+	OWN_BUF bytes = { 0 };
+	bool is_ours = false;
+	struct head head;
+
+	while (fread(&head, sizeof head, 1, file) == 1) {
+		OWN_STRUCT(arena) arena = arena_new();
+		Pb__Kept *message;
+
+		if (head.len > 2 * LIMIT_MESSAGE)
+			return false;
+		buf_reserve(&bytes, head.len + 1);
+		if (fread(bytes.data, 1, head.len, file) != head.len)
+			break;
+		if (head.sum != (uint32_t)sum_add(0, bytes.data, head.len) ||
+		    pb_parse(&pb__kept__descriptor, (struct span){ bytes.data, head.len }, arena, (void **)&message, NULL) != CODE_OK)
+			return false;
+		is_ours |= message->owner.len > 0 && span_is(owner, message->owner.data, message->owner.len);
+		take(cache, message);
+	}
+	return is_ours && !ferror(file);
+}
+
+void kept_open(struct cache *cache, const char *data_dir, struct span owner)
+{
+	const char *given = getenv("RUNTIME_DIRECTORY"), *base = given != NULL && given[0] == '/' ? given : "/dev/shm";
+	struct kept *kept = xcalloc(1, sizeof *kept);
+	char *whole = realpath(data_dir, NULL);
+	FILE *file;
+	int folder;
+
+	buf_printf(&kept->folder, "%.*s/" NAME "-agent-%u-%016" PRIx64, (int)strcspn(base, ":"), base, (unsigned)geteuid(),
+		   sum_add(0, whole, whole != NULL ? strlen(whole) : 0));
+	free(whole);
+	buf_append(&kept->owner, owner.data, owner.len);
+	folder = open_folder(kept);
+	file = folder < 0 ? NULL : fdopen(openat(folder, FILE_NAME, O_RDONLY | O_NOFOLLOW | O_CLOEXEC), "r");
+	cache->is_known = file != NULL && read_notes(cache, file, owner);
+	if (file != NULL)
+		fclose(file);
+	if (folder >= 0)
+		close(folder);
+	if (!cache->is_known) {
+		cache_clear(cache);
+		remove_files(kept);
+	}
+	cache->kept = kept;
+}
+
+void kept_close(struct cache *cache)
+{
+	if (cache->kept == NULL)
+		return;
+	close_file(cache->kept);
+	buf_done(&cache->kept->folder);
+	buf_done(&cache->kept->owner);
+	free(TAKE(cache->kept));
+}
+
+void kept_delete(struct cache *cache)
+{
+	if (cache->kept != NULL)
+		remove_files(cache->kept);
+	kept_close(cache);
+}

@@ -1,0 +1,24 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef AGENT_CACHE_KEPT_H
+#define AGENT_CACHE_KEPT_H
+
+#include "agent/cache/cache.h"
+
+/* The cache outlives the process, not the machine: it has workloads' keys, so its file is in memory, in $RUNTIME_DIRECTORY or below /dev/shm.
+ * What goes wrong with it is a line of the log; then nothing is kept. */
+
+/* From now on the cache is kept. Before that it is filled with what the agent of `data_dir` has left, if that one had this SVID (`owner`). */
+void kept_open(struct cache *cache, const char *data_dir, struct span owner);
+void kept_set_owner(struct cache *cache, struct span owner); /* before that SVID is stored */
+void kept_flush(struct cache *cache);                        /* before callers hear of a change */
+void kept_close(struct cache *cache);
+void kept_delete(struct cache *cache); /* and closes */
+
+/* For the cache. `kept` may be NULL. */
+void kept_entry(struct kept *kept, const struct record *record);
+void kept_svid(struct kept *kept, const struct record *record);
+void kept_bundle(struct kept *kept, const struct bundle *bundle);
+void kept_jwt(struct kept *kept, const struct jwt *jwt);
+void kept_gone(struct kept *kept, const char *entry_id, const char *bundle);
+
+#endif

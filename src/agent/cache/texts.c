@@ -1,0 +1,51 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "agent/cache/texts.h"
+
+#include "base/arena.h"
+
+#include <stdlib.h>
+
+void texts_add(struct buf *texts, const char *fmt, ...)
+{
+	size_t before = texts->len;
+	va_list args;
+
+	va_start(args, fmt);
+	buf_vprintf(texts, fmt, args);
+	va_end(args);
+	if (texts->len > before)
+		buf_put(texts, '\0');
+}
+
+bool texts_have(const char *texts, const char *text)
+{
+	TEXTS_FOR (at, texts)
+		if (strcmp(at, text) == 0)
+			return true;
+	return false;
+}
+
+char *texts_copy(struct buf *texts)
+{
+	return xmemdup(buf_text(texts), texts->len + 1);
+}
+
+static int by_text(const void *a, const void *b)
+{
+	return strcmp(*(const char *const *)a, *(const char *const *)b);
+}
+
+void texts_sort(const char **items, size_t n)
+{
+	if (n > 1)
+		qsort(items, n, sizeof *items, by_text);
+}
+
+/* FNV-1a. */
+uint64_t sum_add(uint64_t sum, const void *data, size_t len)
+{
+	sum ^= UINT64_C(0xcbf29ce484222325);
+	for (size_t i = 0; i < len; i++)
+		sum = (sum ^ ((const uint8_t *)data)[i]) * UINT64_C(0x100000001b3);
+	return sum;
+}

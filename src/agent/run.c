@@ -1,0 +1,190 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* `run` builds an agent, lets it live on the main thread's loop, and takes it down; `validate` reads the same file and starts nothing. */
+#include "agent/run.h"
+
+#include "agent/attest/workload.h"
+#include "agent/serve/sockets.h"
+#include "base/systemd.h"
+#include "base/task.h"
+#include "cmd/run_flags.h"
+
+#include <malloc.h>
+#include <signal.h>
+#include <stdlib.h>
+#include <sys/resource.h>
+#include <sys/stat.h>
+
+#define TEXT_FLAG(field, name, help) FLAG_STRING(struct config_agent_flags, field, name, "", help)
+#define BOOL_FLAG(field, name, help) FLAG_BOOL(struct config_agent_flags, field, name, help)
+
+static const struct flag flag_rows[] = {
+	FLAG_STRING(struct config_agent_flags, config, "config", "conf/agent/agent.conf", "Path of the configuration file"),
+	BOOL_FLAG(expand_env, "expandEnv", "Replace $NAME in it by the environment"),
+	TEXT_FLAG(data_dir, "dataDir", "Folder of the agent's SVID and bundle"),
+	{ .name = "joinToken", .type = FLAG_TYPE_STRING, .offset = offsetof(struct config_agent_flags, join_token), .text = "", .secret = true,
+	  .help = "For the first attestation" },
+	TEXT_FLAG(join_token_file, "joinTokenFile", "The same in a file"),
+	TEXT_FLAG(log_file, "logFile", "File that the log goes to"),
+	TEXT_FLAG(log_format, "logFormat", "'text' or 'json'"),
+	TEXT_FLAG(log_level, "logLevel", "'debug', 'info', 'warn' or 'error'"),
+	BOOL_FLAG(log_source_location, "logSourceLocation", "Has no effect"),
+	TEXT_FLAG(server_address, "serverAddress", "Name or address of the servers"),
+	FLAG_INT(struct config_agent_flags, server_port, "serverPort", 0, "Their port"),
+	TEXT_FLAG(socket_path, "socketPath", "Socket of the Workload API"),
+	TEXT_FLAG(trust_domain, "trustDomain", "The agent's trust domain"),
+	TEXT_FLAG(trust_bundle, "trustBundle", "File of the first bundle"),
+	TEXT_FLAG(trust_bundle_url, "trustBundleUrl", "URL of the first bundle"),
+	TEXT_FLAG(trust_bundle_format, "trustBundleFormat", "'pem' or 'spiffe'"),
+	BOOL_FLAG(insecure_bootstrap, "insecureBootstrap", "Believe the first server that answers"),
+	BOOL_FLAG(retry_bootstrap, "retryBootstrap", "It always does"),
+	TEXT_FLAG(rebootstrap_mode, "rebootstrapMode", "'never', 'auto' or 'always'"),
+	TEXT_FLAG(rebootstrap_delay, "rebootstrapDelay", "How long servers may be unknown"),
+	BOOL_FLAG(allow_unauthenticated_verifiers, "allowUnauthenticatedVerifiers", "Anybody gets the own bundle"),
+	FLAG_END,
+};
+const struct flag_set agent_run_flags = { "run", flag_rows }, agent_validate_flags = { "validate", flag_rows };
+
+enum { WATCHDOG_MS = 5000 };
+static const int signal_numbers[] = { SIGINT, SIGTERM, SIGUSR1, SIGUSR2 };
+enum { SIGNALS = sizeof signal_numbers / sizeof signal_numbers[0] };
+
+struct run {
+	struct config config;
+	struct agent agent;
+	struct sockets sockets;
+	uv_signal_t signals[SIGNALS];
+	struct task *life;
+	enum code code;
+	struct err err;
+};
+
+static enum code load(const struct config_agent_flags *flags, struct arena *arena, struct config *config, struct err *err)
+{
+	struct config_notes notes;
+	enum code rc = config_load_agent(flags, arena, config, &notes, err);
+
+	if (rc == CODE_OK)
+		TRY(log_open(&config->log, err));
+	write_notes(&notes);
+	TRY(rc);
+	rc = config_plugins(config, arena, &notes, err);
+	write_notes(&notes);
+	return rc;
+}
+
+static void heard(uv_signal_t *handle, int number)
+{
+	struct run *run = handle->data;
+	struct err err;
+
+	if (number == SIGINT || number == SIGTERM)
+		task_cancel(run->life);
+	else if (number == SIGUSR2 && log_reopen(&err) != CODE_OK)
+		log_error("failed to rotate log after signal", KV("error", err.text));
+}
+
+static void tell_systemd(void *arg)
+{
+	const struct agent *agent = arg;
+
+	do
+		systemd_say("READY=1\nWATCHDOG=1\n", agent->is_failing ? "No server answers: serving what is cached" : "Serving workloads");
+	while (task_sleep(WATCHDOG_MS) == CODE_OK);
+}
+
+static enum code ready(struct agent *agent, struct err *err)
+{
+	TRY(sockets_open(agent, err));
+	if (systemd_listens())
+		task_spawn(loop_self(), "tell systemd", tell_systemd, agent);
+	return CODE_OK;
+}
+
+static void live(void *arg)
+{
+	struct run *run = arg;
+
+	for (size_t i = 0; i < SIGNALS; i++) {
+		uv_signal_init(loop_uv(loop_self()), &run->signals[i]);
+		run->signals[i].data = run;
+		uv_signal_start(&run->signals[i], heard, signal_numbers[i]);
+	}
+	run->code = pages_open(&run->agent, &run->err);
+	if (run->code == CODE_OK)
+		run->code = agent_live(&run->agent, &run->err);
+	for (size_t i = 0; i < SIGNALS; i++)
+		uv_close((uv_handle_t *)&run->signals[i], NULL);
+	sockets_close(&run->agent);
+	conn_pool_abort(run->agent.pool);
+	loop_stop(loop_self());
+}
+
+static enum code build_and_live(struct run *run, struct loop *loop)
+{
+	TRY(listener_unix_check(run->config.socket_path, &run->err));
+	TRY(agent_open(&run->agent, &run->err));
+	TRY(workload_attestors_open(&run->config, &run->err));
+	run->life = task_spawn(loop, "live", live, run);
+	loop_run(loop);
+	return run->code;
+}
+
+static int run_configured(struct run *run)
+{
+	struct loop *loop = loop_new("agent");
+
+	log_info("Starting agent", KV("data_dir", run->config.data_dir), KV("version", VERSION));
+	run->agent = (struct agent){ .config = &run->config, .pool = conn_pool_new(loop), .ready = ready, .changed = sockets_tell, .sockets = &run->sockets };
+	run->code = build_and_live(run, loop);
+	conn_pool_abort(run->agent.pool);
+	loop_free(loop);
+	conn_pool_free(run->agent.pool);
+	workload_attestors_close(&run->config);
+	sockets_free(&run->agent);
+	agent_close(&run->agent);
+	if (run->code == CODE_OK) {
+		log_info("Agent stopped gracefully");
+		return 0;
+	}
+	systemd_say("", run->err.text);
+	log_error("Agent crashed", KV("error", run->err.text));
+	return 1;
+}
+
+int cmd_agent_run(int argc, char **argv)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	struct run *run = arena_zalloc(arena, sizeof *run);
+	struct config_agent_flags flags;
+	int status;
+
+	if (!flags_parse(&agent_run_flags, &flags, arena, argc, argv, NULL, &status))
+		return status;
+	systemd_open();
+	umask(umask(0) | 0027);
+	setrlimit(RLIMIT_CORE, &(struct rlimit){ 0, 0 }); /* a core would hold the workloads' keys */
+	mallopt(M_ARENA_MAX, 1);                          /* its other threads do little */
+	if (load(&flags, arena, &run->config, &run->err) == CODE_OK)
+		return run_configured(run);
+	systemd_say("", run->err.text);
+	fprintf(stderr, "%s\n", run->err.text);
+	return 1;
+}
+
+int cmd_agent_validate(int argc, char **argv)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	struct config_agent_flags flags;
+	struct config config;
+	struct err err;
+	int status;
+
+	if (!flags_parse(&agent_validate_flags, &flags, arena, argc, argv, NULL, &status))
+		return status;
+	if (load(&flags, arena, &config, &err) != CODE_OK || listener_unix_check(config.socket_path, &err) != CODE_OK) {
+		fprintf(stderr, "SPIRE agent configuration file is invalid: %s\n", err.text);
+		return 1;
+	}
+	printf("SPIRE agent configuration file is valid.\n");
+	return 0;
+}

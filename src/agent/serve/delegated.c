@@ -1,0 +1,138 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* SPIRE's delegated identity API: a workload of authorized_delegates asks for the SVIDs of others, as Cilium does. It is one for as long as
+ * it has its entry. The call's state is the selectors of the other one. */
+#include "agent/serve/identities.h"
+
+#include "agent_api.pb-c.h"
+#include "ca/der.h"
+#include "wire/pb.h"
+
+static enum code check_delegate(struct rpc_call *call, struct arena *arena, struct err *err)
+{
+	struct identities ids;
+
+	identities_of(call->agent, call->selectors, 0, arena, &ids);
+	if (ids.n == 0)
+		return no_identity(call, err);
+	for (size_t i = 0; i < ids.n; i++)
+		if (strings_have(&call->agent->config->agent->delegates, ids.records[i]->spiffe_id))
+			return CODE_OK;
+	log_error("Permission denied; caller not configured as an authorized delegate.", RPC_ABOUT(call));
+	return err_set(err, CODE_PERMISSION_DENIED, "caller not configured as an authorized delegate");
+}
+
+static enum code attest(struct rpc_call *call, const void *request __attribute__((unused)), struct arena *arena, struct err *err)
+{
+	TRY(rpc_attest(call, true, arena, err));
+	return check_delegate(call, arena, err);
+}
+
+static enum code attest_both(struct rpc_call *call, Pb__Selector *const *given, size_t n, int32_t pid, struct arena *arena, struct err *err)
+{
+	OWN_BUF selectors = { 0 };
+
+	TRY(attest(call, NULL, arena, err));
+	if ((n > 0) == (pid != 0))
+		return err_set(err, CODE_INVALID_ARGUMENT, "must provide either selectors or non-zero PID, but not both");
+	for (size_t i = 0; i < n; i++) {
+		if (!selector_is_well_formed(given[i]))
+			return err_set(err, CODE_INVALID_ARGUMENT, "could not parse provided selectors");
+		texts_add(&selectors, "%s:%s", given[i]->type, given[i]->value);
+	}
+	call->state = n > 0 ? texts_copy(&selectors) : selectors_of_process(call->agent, pid);
+	return CODE_OK;
+}
+
+static enum code begin_x509_svids(struct rpc_call *call, const void *message, struct arena *arena, struct err *err)
+{
+	const Pb__DelegatedX509Request *request = message;
+
+	return attest_both(call, request->selectors, request->n_selectors, request->pid, arena, err);
+}
+
+static Pb__DelegatedX509 *x509_of(const struct record *record, struct arena *arena)
+{
+	Pb__DelegatedX509 *out = pb_new(&pb__delegated_x509__descriptor, arena);
+	OWN_BUF chain = { 0 };
+	struct der_item item;
+
+	for (struct span rest = record->svid->chain; rest.len > 0 && der_next(&rest, &item, NULL) == CODE_OK;) {
+		ProtobufCBinaryData cert = pb_bytes(item.whole);
+
+		buf_append(&chain, &cert, sizeof cert);
+	}
+	out->key = pb_bytes(record->svid->key);
+	out->svid = pb_new(&pb__x509_svid__descriptor, arena);
+	out->svid->cert_chain = arena_memdup(arena, chain.data, chain.len);
+	out->svid->n_cert_chain = chain.len / sizeof *out->svid->cert_chain;
+	out->svid->id = record_entry(record, arena)->spiffe_id;
+	out->svid->expires_at = record->svid->not_after_s;
+	out->svid->hint = record->hint;
+	return out;
+}
+
+/* Without any it says so, and goes on. */
+static enum code tell_x509_svids(struct rpc_call *call, struct arena *arena, struct err *err)
+{
+	Pb__DelegatedX509Response out = PB__DELEGATED_X509_RESPONSE__INIT;
+	struct identities ids;
+	bool wait;
+
+	TRY(check_delegate(call, arena, err));
+	identities_of(call->agent, call->state, NOT_PRIVILEGED, arena, &ids);
+	TRY(identities_with_svids(call->agent, &ids, &wait, err));
+	if (wait || !rpc_is_news(call, identities_sum(&ids)))
+		return CODE_OK;
+	out.svids = arena_alloc(arena, ids.n * sizeof *out.svids);
+	for (size_t i = 0; i < ids.n; i++)
+		out.svids[out.n_svids++] = x509_of(ids.records[i], arena);
+	out.federates_with = arena_alloc(arena, ids.n_bundles * sizeof *out.federates_with);
+	for (size_t i = 1; i < ids.n_bundles; i++)
+		out.federates_with[out.n_federates_with++] = ids.bundles[i]->id;
+	return rpc_send(call, &out, err);
+}
+
+static enum code fetch_jwts(struct rpc_call *call, const void *message, struct arena *arena, struct err *err)
+{
+	Pb__DelegatedJwtResponse out = PB__DELEGATED_JWT_RESPONSE__INIT;
+	const Pb__DelegatedJwtRequest *request = message;
+	struct identities ids;
+
+	if (request->n_audience == 0)
+		return err_set(err, CODE_INVALID_ARGUMENT, "audience must be specified");
+	TRY(attest_both(call, request->selectors, request->n_selectors, request->pid, arena, err));
+	identities_of(call->agent, call->state, NOT_PRIVILEGED, arena, &ids);
+	TRY(identities_jwts(call, &ids, "", &(struct strings){ request->audience, request->n_audience }, arena, &out.svids, &out.n_svids, err));
+	return rpc_send(call, &out, err);
+}
+
+static enum code tell_all_bundles(struct rpc_call *call, bool jwt, struct arena *arena, struct err *err)
+{
+	OWN_BUF all = { 0 };
+
+	TRY(check_delegate(call, arena, err));
+	for (struct bundle *bundle = call->agent->cache->bundles; bundle != NULL; bundle = bundle->next)
+		buf_append(&all, &bundle, sizeof bundle);
+	return tell_bundles(call, (struct bundle *const *)(const void *)all.data, all.len / sizeof(struct bundle *), 1, jwt, err);
+}
+
+static enum code tell_x509_bundles(struct rpc_call *call, struct arena *arena, struct err *err)
+{
+	return tell_all_bundles(call, false, arena, err);
+}
+
+static enum code tell_jwt_bundles(struct rpc_call *call, struct arena *arena, struct err *err)
+{
+	return tell_all_bundles(call, true, arena, err);
+}
+
+static const struct rpc_method methods[] = {
+	{ "SubscribeToX509SVIDs", &pb__delegated_x509_request__descriptor, begin_x509_svids, tell_x509_svids },
+	{ "SubscribeToX509Bundles", &pb__empty__descriptor, attest, tell_x509_bundles },
+	{ "FetchJWTSVIDs", &pb__delegated_jwt_request__descriptor, fetch_jwts },
+	{ "SubscribeToJWTBundles", &pb__empty__descriptor, attest, tell_jwt_bundles },
+	{ 0 },
+};
+const struct rpc_service delegated_service = {
+	"spire.api.agent.delegatedidentity.v1.DelegatedIdentity", "DelegatedIdentity", "delegated_identity", "delegated_identity_api_connection", false, methods
+};

@@ -1,0 +1,140 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "agent/serve/identities.h"
+
+#include "agent/attest/workload.h"
+#include "wire/mask.h"
+
+char *selectors_of_process(struct agent *agent, pid_t pid)
+{
+	OWN_BUF selectors = { 0 };
+
+	workload_attest(agent->config, &(struct workload){ pid, agent->cache->n_by_name > 0, agent->pool }, &selectors);
+	return texts_copy(&selectors);
+}
+
+enum code rpc_attest(struct rpc_call *call, bool needs_identity, struct arena *arena, struct err *err)
+{
+	struct record **records;
+
+	TRY(agent_check_known(call->agent, err));
+	call->selectors = selectors_of_process(call->agent, call->pid);
+	if (needs_identity && cache_match(call->agent->cache, call->selectors, arena, &records) == 0)
+		agent_ask_server(call->agent);
+	return agent_check_known(call->agent, err); /* it may have been banned meanwhile */
+}
+
+enum code no_identity(const struct rpc_call *call, struct err *err)
+{
+	log_error("No identity issued", RPC_ABOUT(call), KV_BOOL("registered", false));
+	return err_set(err, CODE_PERMISSION_DENIED, "no identity issued");
+}
+
+/* Of those with one hint the oldest counts; of these the first. */
+static bool gives_way(struct record *const *records, size_t n, size_t at)
+{
+	for (size_t i = 0; records[at]->hint[0] != '\0' && i < n; i++)
+		if (strcmp(records[i]->hint, records[at]->hint) == 0 &&
+		    (records[i]->created_at < records[at]->created_at || (records[i]->created_at == records[at]->created_at && i < at)))
+			return true;
+	return false;
+}
+
+static bool any_federates(struct record *const *records, size_t n, const char *name)
+{
+	for (size_t i = 0; i < n; i++)
+		if (texts_have(records[i]->federates_with, name))
+			return true;
+	return false;
+}
+
+void identities_of(struct agent *agent, const char *selectors, unsigned how, struct arena *arena, struct identities *out)
+{
+	struct bundle *own = cache_bundle(agent->cache, agent->config->trust_domain);
+	struct record **all;
+	size_t n = cache_match(agent->cache, selectors, arena, &all), n_bundles = 0;
+
+	for (const struct bundle *bundle = agent->cache->bundles; bundle != NULL; bundle = bundle->next)
+		n_bundles++;
+	*out = (struct identities){ .records = arena_alloc(arena, n * sizeof *all), .bundles = arena_alloc(arena, n_bundles * sizeof own) };
+	if (own == NULL)
+		return;
+	for (size_t i = 0; i < n; i++)
+		if (!((how & ONE_A_HINT) && gives_way(all, n, i)) && !((how & NOT_PRIVILEGED) && all[i]->is_privileged))
+			out->records[out->n++] = all[i];
+	out->bundles[out->n_bundles++] = own;
+	for (struct bundle *bundle = agent->cache->bundles; bundle != NULL; bundle = bundle->next)
+		if (bundle != own && any_federates(all, n, bundle->message->trust_domain))
+			out->bundles[out->n_bundles++] = bundle;
+}
+
+enum code identities_with_svids(struct agent *agent, struct identities *ids, bool *wait, struct err *err)
+{
+	size_t entitled = ids->n;
+
+	*wait = false;
+	ids->n = 0;
+	for (size_t i = 0; i < entitled; i++)
+		if (agent_use_svid(agent, ids->records[i], wait) != NULL)
+			ids->records[ids->n++] = ids->records[i];
+	if (entitled > 0 && ids->n == 0 && !*wait)
+		return err_set(err, CODE_UNAVAILABLE, "the agent holds no valid X509-SVID for this caller, and no server signs one now");
+	return CODE_OK;
+}
+
+uint64_t identities_sum(const struct identities *ids)
+{
+	uint64_t sum = 0;
+
+	for (size_t i = 0; i < ids->n; i++)
+		sum = sum_add(sum, &ids->records[i]->svid->number, sizeof(uint64_t));
+	for (size_t i = 0; i < ids->n_bundles; i++)
+		sum = sum_add(sum, &ids->bundles[i]->x509_sum, sizeof(uint64_t));
+	return sum;
+}
+
+enum code identities_jwts(struct rpc_call *call, const struct identities *ids, const char *spiffe_id, const struct strings *audiences,
+			  struct arena *arena, Pb__JWTSVID ***out, size_t *n, struct err *err)
+{
+	Pb__Entry **entries = arena_alloc(arena, ids->n * sizeof *entries);
+
+	*n = 0;
+	*out = arena_alloc(arena, ids->n * sizeof **out);
+	for (size_t i = 0; i < ids->n; i++)
+		if (spiffe_id[0] == '\0' || strcmp(spiffe_id, ids->records[i]->spiffe_id) == 0)
+			entries[(*n)++] = record_entry(ids->records[i], arena);
+	for (size_t i = 0; i < *n; i++) {
+		const struct record *now;
+
+		if (agent_jwt(call->agent, entries[i]->id, audiences, arena, &(*out)[i], err) != CODE_OK) {
+			log_error("Could not fetch JWT-SVID", RPC_ABOUT(call), KV("entry_id", entries[i]->id), KV("error", err->text));
+			return err_wrap(err, CODE_UNAVAILABLE, "could not fetch JWT-SVID");
+		}
+		now = cache_find(call->agent->cache, entries[i]->id);
+		if (now == NULL || !record_is_of(now, entries[i]))
+			return err_set(err, CODE_UNAVAILABLE, "could not fetch JWT-SVID: its entry has changed meanwhile");
+		(*out)[i]->id = entries[i]->spiffe_id;
+		(*out)[i]->hint = entries[i]->hint;
+		log_debug("Fetched JWT SVID", RPC_ABOUT(call), KV("spiffe_id", now->spiffe_id), KV_BOOL("registered", true));
+	}
+	return *n > 0 ? CODE_OK : no_identity(call, err);
+}
+
+enum code tell_bundles(struct rpc_call *call, struct bundle *const *bundles, size_t n, unsigned number, bool jwt, struct err *err)
+{
+	OWN_BUF message = { 0 };
+	uint64_t sum = 0;
+
+	for (size_t i = 0; i < n; i++)
+		sum = sum_add(sum, jwt ? &bundles[i]->jwt_sum : &bundles[i]->x509_sum, sizeof sum);
+	if (!rpc_is_news(call, sum))
+		return CODE_OK;
+	for (size_t i = 0; i < n; i++) {
+		struct span value = jwt ? bundle_jwks(bundles[i]) : bundles[i]->roots;
+		OWN_BUF item = { 0 };
+
+		wire_text(&item, 1, bundles[i]->id);
+		wire_bytes(&item, 2, value.data, value.len);
+		wire_bytes(&message, number, item.data, item.len);
+	}
+	return rpc_send_raw(call, &message, err);
+}

@@ -1,0 +1,77 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Health and metrics over HTTP. An agent whose server is away is live, for a restart would not help it, and ready as long as it knows its entries. */
+#include "agent/serve/sockets.h"
+
+#include "base/clock.h"
+#include "net/http.h"
+
+static void serve_health(void *ctx, const struct http_request *request, struct http_answer *answer)
+{
+	const struct agent *agent = ctx;
+	bool ready = strcmp(request->path, agent->config->health_ready_path) == 0;
+
+	if (!ready && strcmp(request->path, agent->config->health_live_path) != 0) {
+		answer->status = 404;
+		buf_puts(&answer->body, "404 page not found\n");
+		return;
+	}
+	answer->content_type = "application/json";
+	answer->status = ready && !agent->cache->is_known ? 500 : 200;
+	buf_printf(&answer->body, "{\"agent\":{%s}}\n", answer->status == 200 ? "" : "\"make_new_x509_err\":\"the agent has not reached a server since its start\"");
+}
+
+static void gauge(const char *name, int64_t value)
+{
+	metric_set(metric_get(METRIC_GAUGE, name, NULL), (double)value);
+}
+
+static void count_open(const struct rpc_socket *socket)
+{
+	char name[64];
+
+	for (size_t i = 0; socket->services[i] != NULL; i++)
+		if (socket->services[i]->open_metric != NULL) {
+			snprintf(name, sizeof name, "%ss", socket->services[i]->open_metric);
+			gauge(name, (int64_t)socket->open[i]);
+		}
+}
+
+static void serve_metrics(void *ctx, const struct http_request *request __attribute__((unused)), struct http_answer *answer)
+{
+	const struct agent *agent = ctx;
+	const struct cache *cache = agent->cache;
+	int64_t bundles = 0;
+
+	for (const struct bundle *bundle = cache->bundles; bundle != NULL; bundle = bundle->next)
+		bundles++;
+	metric_set(metric_get(METRIC_GAUGE, "started", METRIC_LABELS({ "trust_domain_id", agent->config->trust_domain }, { "version", VERSION })), 1);
+	gauge("uptime_in_ms", clock_mono_ms() - agent->started_ms);
+	gauge("bootstraped", agent->has_cached_bundle);
+	gauge("bootstrap_attempts", agent->bootstrap_attempts);
+	gauge("sync_bundles_total", bundles);
+	gauge("sync_entries_total", (int64_t)cache->n_records);
+	gauge("lru_cache_record_map_size", (int64_t)cache->n_records);
+	gauge("lru_cache_svid_map_size", (int64_t)(cache->n_svids - cache->n_stored));
+	gauge(NAME "_agent_last_sync_timestamp_seconds", agent->synced_at_s);
+	gauge(NAME "_agent_svid_expiry_timestamp_seconds", agent->own.not_after_s);
+	count_open(&agent->sockets->public);
+	count_open(&agent->sockets->admin);
+	answer->content_type = "text/plain; version=0.0.4; charset=utf-8";
+	metric_page(&agent->sockets->page, &answer->body);
+}
+
+enum code pages_open(struct agent *agent, struct err *err)
+{
+	const struct config *config = agent->config;
+	struct sockets *sockets = agent->sockets;
+
+	sockets->page = config_metric_page(config, sockets->host);
+	if (config->prometheus_enabled &&
+	    http_listen(loop_self(), config->prometheus_host, config->prometheus_port, serve_metrics, agent, &sockets->metrics, err) != CODE_OK)
+		log_warn("There will be no metrics", KV("subsystem_name", "telemetry"), KV("error", err->text));
+	if (!config->health_enabled)
+		return CODE_OK;
+	TRY(http_listen(loop_self(), config->health_address, config->health_port, serve_health, agent, &sockets->health, err));
+	log_info("Serving health checks", KV("subsystem_name", "health"), KV("address", config->health_address), KV_NUM("port", config->health_port));
+	return CODE_OK;
+}

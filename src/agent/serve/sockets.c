@@ -1,0 +1,86 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "agent/serve/sockets.h"
+
+#include "base/file.h"
+#include "base/memory.h"
+#include "net/http.h"
+#include "net/slab.h"
+
+#include <errno.h>
+#include <sys/resource.h>
+#include <sys/stat.h>
+
+enum { CONNECTIONS_MAX = 8192, CONNECTION_BYTES = 16 << 10, BYTES_MAX = 64 << 20, ADMIN_CONNECTIONS = 128, FILES_KEPT = 128 };
+
+static size_t least(uint64_t a, uint64_t b)
+{
+	return (size_t)(a < b ? a : b);
+}
+
+/* Each takes two descriptors. */
+static size_t connections_max(uint64_t memory)
+{
+	struct rlimit files = { 0 };
+
+	getrlimit(RLIMIT_NOFILE, &files);
+	files.rlim_cur = files.rlim_max;
+	setrlimit(RLIMIT_NOFILE, &files);
+	return least(least(CONNECTIONS_MAX, memory / 2 / CONNECTION_BYTES), (files.rlim_cur - least(FILES_KEPT, files.rlim_cur / 2)) / 2);
+}
+
+/* Every workload has to get there, whatever our umask is. */
+static enum code open_public(struct rpc_socket *socket, const char *path, struct err *err)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	mode_t before = umask(0);
+	enum code rc = file_make_folders(arena_strndup(arena, path, (size_t)(strrchr(path, '/') - path)), 0755, err);
+
+	umask(before);
+	TRY(rc);
+	TRY(rpc_listen(socket, path, err));
+	return chmod(path, 0777) == 0 ? CODE_OK : err_errno(err, CODE_INTERNAL, errno, "chmod", path);
+}
+
+enum code sockets_open(struct agent *agent, struct err *err)
+{
+	const char *public = agent->config->socket_path, *admin = agent->config->agent->admin_socket_path;
+	struct sockets *sockets = agent->sockets;
+	uint64_t memory = memory_allowed();
+
+	sockets->public = (struct rpc_socket){ agent, { &workload_service, &sds_service, &health_service },
+					       .shares.max = { connections_max(memory), least(BYTES_MAX, memory / 4) } };
+	TRY(open_public(&sockets->public, public, err));
+	log_info("Starting Workload and SDS APIs", KV("subsystem_name", "endpoints"), KV("address", public), KV("network", "unix"));
+	if (admin == NULL)
+		return CODE_OK;
+	sockets->admin = (struct rpc_socket){ agent, { &delegated_service, &debug_service }, .shares.max = { ADMIN_CONNECTIONS, BYTES_MAX } };
+	TRY(rpc_listen(&sockets->admin, admin, err));
+	log_info("Starting Admin APIs", KV("subsystem_name", "debug_api"), KV("address", admin), KV("network", "unix"));
+	return CODE_OK;
+}
+
+void sockets_tell(struct agent *agent)
+{
+	agent->cache->round++;
+	rpc_tell_all(&agent->sockets->public);
+	if (agent->sockets->admin.listener != NULL)
+		rpc_tell_all(&agent->sockets->admin);
+}
+
+void sockets_close(struct agent *agent)
+{
+	struct sockets *sockets = agent->sockets;
+
+	if (sockets->public.listener != NULL)
+		log_info("Stopping Workload and SDS APIs", KV("subsystem_name", "endpoints"));
+	listener_close(TAKE(sockets->public.listener));
+	listener_close(TAKE(sockets->admin.listener));
+	http_close(TAKE(sockets->health));
+	http_close(TAKE(sockets->metrics));
+}
+
+void sockets_free(struct agent *agent)
+{
+	slab_free(agent->sockets->public.slab);
+	slab_free(agent->sockets->admin.slab);
+}

@@ -1,0 +1,21 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef AGENT_SERVE_SOCKETS_H
+#define AGENT_SERVE_SOCKETS_H
+
+#include "agent/serve/rpc.h"
+
+/* Where an agent listens. */
+struct sockets {
+	struct rpc_socket public, admin;
+	struct http_server *health, *metrics;
+	struct metric_page_options page;
+	char host[256];
+};
+
+enum code pages_open(struct agent *agent, struct err *err);   /* health and metrics: from the start */
+enum code sockets_open(struct agent *agent, struct err *err); /* once it has an SVID */
+void sockets_tell(struct agent *agent);                       /* begins a round of the cache */
+void sockets_close(struct agent *agent);                      /* and the pages */
+void sockets_free(struct agent *agent);                       /* after the loop */
+
+#endif

@@ -1,0 +1,187 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "agent/serve/validate_jwt.h"
+
+#include "base/clock.h"
+#include "base/gotext.h"
+#include "base/id.h"
+#include "base/little_endian.h"
+#include "federation/jws.h"
+#include "net/tls_provider.h"
+#include "wire/mask.h"
+
+#include <openssl/err.h>
+#include <stdlib.h>
+
+enum { LEEWAY_S = 60 /* for clocks, as SPIRE has it */, DEPTH_MAX = 32 };
+enum { VALUE_NULL = 1, VALUE_NUMBER, VALUE_STRING, VALUE_BOOL, VALUE_STRUCT, VALUE_LIST }; /* google.protobuf.Value */
+
+#define BAD(...) err_set(err, CODE_INVALID_ARGUMENT, __VA_ARGS__)
+
+/* --- claims as a google.protobuf.Struct --- */
+
+static bool put_value(struct buf *out, unsigned number, const struct json *value, int depth);
+
+static bool put_field(struct buf *out, const char *name, size_t len, const struct json *value, int depth)
+{
+	OWN_BUF item = { 0 };
+	bool fine;
+
+	wire_bytes(&item, 1, name, len);
+	fine = put_value(&item, 2, value, depth);
+	wire_bytes(out, 1, item.data, item.len);
+	return fine;
+}
+
+static bool put_value(struct buf *out, unsigned number, const struct json *value, int depth)
+{
+	OWN_BUF kind = { 0 };
+	OWN_BUF items = { 0 };
+
+	if (value->kind == JSON_NULL || value->kind == JSON_BOOL) {
+		wire_varint(&kind, (value->kind == JSON_NULL ? VALUE_NULL : VALUE_BOOL) << 3);
+		wire_varint(&kind, value->kind == JSON_BOOL && value->truth);
+	} else if (value->kind == JSON_NUMBER) {
+		union {
+			double real;
+			uint64_t bits;
+		} both = { strtod(value->text, NULL) };
+		uint8_t bytes[9] = { VALUE_NUMBER << 3 | 1 };
+
+		le_put64(bytes + 1, both.bits);
+		buf_append(&kind, bytes, sizeof bytes);
+	} else if (value->kind == JSON_STRING) {
+		wire_bytes(&kind, VALUE_STRING, value->text, value->len);
+	} else {
+		for (const struct json *at = value->first; at != NULL; at = at->next)
+			if (depth == DEPTH_MAX || !(value->kind == JSON_ARRAY ? put_value(&items, 1, at, depth + 1) : put_field(&items, at->name, at->name_len, at, depth + 1)))
+				return false;
+		wire_bytes(&kind, value->kind == JSON_ARRAY ? VALUE_LIST : VALUE_STRUCT, items.data, items.len);
+	}
+	wire_bytes(out, number, kind.data, kind.len);
+	return true;
+}
+
+static bool is_named(const struct json *member, const char *name)
+{
+	return member->name_len == strlen(name) && strcmp(member->name, name) == 0;
+}
+
+/* `allowed`: beside sub, exp and aud; NULL: all. */
+static enum code put_claims(struct buf *out, const struct json *claims, const struct json *audiences, const struct strings *allowed, struct err *err)
+{
+	for (const struct json *at = claims->first; at != NULL; at = at->next) {
+		bool passes = allowed == NULL || is_named(at, "sub") || is_named(at, "exp") || is_named(at, "aud") ||
+			      (is_named(at, at->name) && strings_have(allowed, at->name));
+
+		if (passes && !put_field(out, at->name, at->name_len, is_named(at, "aud") ? audiences : at, 0))
+			return BAD("its claims are nested more than %d deep", DEPTH_MAX);
+	}
+	return CODE_OK;
+}
+
+/* --- the judgement --- */
+
+static const char *text_of(const struct json *value)
+{
+	return value != NULL && value->kind == JSON_STRING && strlen(value->text) == value->len ? value->text : "";
+}
+
+static enum code check_signature(const struct identities *ids, const char *td, const struct jws *jws, struct arena *arena, struct err *err)
+{
+	const Pb__Bundle *bundle = NULL;
+	OWN(EVP_PKEY) public = NULL;
+	const Pb__JWTKey *key;
+	const uint8_t *at;
+
+	for (size_t i = 0; i < ids->n_bundles; i++)
+		if (strcmp(ids->bundles[i]->message->trust_domain, td) == 0)
+			bundle = ids->bundles[i]->message;
+	if (bundle == NULL)
+		return BAD("no keys found for trust domain \"%s\"", td);
+	key = bundle_jwt_key(bundle, jws->kid);
+	if (key == NULL)
+		return BAD("public key %s not found in trust domain \"%s\"", quoted(arena, jws->kid), td);
+	at = key->public_key.data;
+	public = d2i_PUBKEY_ex(NULL, &at, (long)key->public_key.len, lean_context(), NULL);
+	ERR_clear_error();
+	return public != NULL && jws_is_signed_by(jws, public) ? CODE_OK : BAD("go-jose/go-jose: error in cryptographic primitive");
+}
+
+static enum code check_times(const struct json *claims, struct err *err)
+{
+	const struct json *end = json_get(claims, "exp"), *begins[] = { json_get(claims, "nbf"), json_get(claims, "iat") };
+	double now_s = (double)clock_wall_s();
+
+	if (end == NULL || end->kind != JSON_NUMBER)
+		return BAD("token missing exp claim");
+	if (now_s - LEEWAY_S >= strtod(end->text, NULL))
+		return BAD("token has expired");
+	for (size_t i = 0; i < 2; i++)
+		if (begins[i] != NULL && begins[i]->kind != JSON_NULL && (begins[i]->kind != JSON_NUMBER || now_s + LEEWAY_S < strtod(begins[i]->text, NULL)))
+			return BAD("go-jose/go-jose/jwt: validation %s", i == 0 ? "failed, token not valid yet (nbf)" : "field, token issued in the future (iat)");
+	return CODE_OK;
+}
+
+/* Always a list. */
+static const struct json *audiences_of(const struct json *claims, struct arena *arena)
+{
+	const struct json *given = json_get(claims, "aud");
+	struct json list = { .kind = JSON_ARRAY };
+
+	if (given != NULL && given->kind == JSON_ARRAY)
+		return given;
+	if (given != NULL) {
+		list.first = arena_memdup(arena, given, sizeof *given);
+		list.first->next = NULL;
+	}
+	return arena_memdup(arena, &list, sizeof list);
+}
+
+static enum code check_audience(const struct json *audiences, const char *wanted, struct arena *arena, struct err *err)
+{
+	OWN_BUF all = { 0 };
+
+	for (const struct json *at = audiences->first; at != NULL; at = at->next) {
+		if (strcmp(text_of(at), wanted) == 0)
+			return CODE_OK;
+		buf_puts(&all, at == audiences->first ? "" : " ");
+		go_quote(&all, text_of(at));
+	}
+	return BAD("expected audience in [%s] (audience=[%s])", quoted(arena, wanted), buf_text(&all));
+}
+
+static enum code parse(const char *token, struct arena *arena, struct jws *jws, const struct json **claims, struct err *err)
+{
+	const char *dot = strchr(token, '.');
+
+	if (dot == NULL || strchr(dot + 1, '.') != strrchr(token, '.'))
+		return BAD("go-jose/go-jose: compact JWS format must have three parts");
+	TRY(jws_read(token, arena, jws, err));
+	return jws_claims(jws, arena, claims, err);
+}
+
+enum code validate_jwt(const struct config *config, const struct identities *ids, const Pb__WorkloadValidateRequest *request, struct arena *arena,
+		       Pb__WorkloadValidateResponse *out, struct err *err)
+{
+	const struct json *claims, *audiences;
+	OWN_BUF bytes = { 0 };
+	struct spiffe_id id;
+	struct jws jws;
+
+	if (parse(request->svid, arena, &jws, &claims, err) != CODE_OK)
+		return err_wrap(err, CODE_INVALID_ARGUMENT, "unable to parse JWT token");
+	if (jws.kid[0] == '\0')
+		return BAD("token header missing key id");
+	if (text_of(json_get(claims, "sub"))[0] == '\0')
+		return BAD("token missing subject claim");
+	if (id_parse(text_of(json_get(claims, "sub")), arena, &id, err) != CODE_OK)
+		return err_wrap(err, CODE_INVALID_ARGUMENT, "token has in invalid subject claim");
+	TRY(check_signature(ids, id.td, &jws, arena, err));
+	audiences = audiences_of(claims, arena);
+	TRY(check_audience(audiences, request->audience, arena, err));
+	TRY(check_times(claims, err));
+	TRY(put_claims(&bytes, claims, audiences, strcmp(id.td, config->trust_domain) == 0 ? NULL : &config->agent->foreign_jwt_claims, err));
+	out->spiffe_id = id.text;
+	out->claims = (ProtobufCBinaryData){ bytes.len, arena_memdup(arena, bytes.data, bytes.len) };
+	return CODE_OK;
+}

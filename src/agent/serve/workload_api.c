@@ -1,0 +1,120 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The SPIFFE Workload API. Each message of a stream is all there is for its caller; one comes when that has changed. */
+#include "agent/serve/validate_jwt.h"
+
+#include "base/id.h"
+#include "wire/pb.h"
+
+static enum code attest(struct rpc_call *call, const void *request __attribute__((unused)), struct arena *arena, struct err *err)
+{
+	return rpc_attest(call, true, arena, err);
+}
+
+static enum code attest_verifier(struct rpc_call *call, const void *request __attribute__((unused)), struct arena *arena, struct err *err)
+{
+	return rpc_attest(call, !call->agent->config->agent->allow_unauthenticated_verifiers, arena, err);
+}
+
+static enum code tell_x509_svids(struct rpc_call *call, struct arena *arena, struct err *err)
+{
+	Pb__WorkloadX509SVIDResponse out = PB__WORKLOAD_X509_SVIDRESPONSE__INIT;
+	struct identities ids;
+	bool wait;
+
+	identities_of(call->agent, call->selectors, ONE_A_HINT, arena, &ids);
+	if (ids.n == 0)
+		return no_identity(call, err);
+	TRY(identities_with_svids(call->agent, &ids, &wait, err));
+	if (wait || !rpc_is_news(call, identities_sum(&ids)))
+		return CODE_OK;
+	out.svids = arena_alloc(arena, ids.n * sizeof *out.svids);
+	for (size_t i = 0; i < ids.n; i++) {
+		Pb__WorkloadX509SVID *svid = out.svids[out.n_svids++] = pb_new(&pb__workload_x509_svid__descriptor, arena);
+
+		svid->spiffe_id = ids.records[i]->spiffe_id;
+		svid->hint = ids.records[i]->hint;
+		svid->x509_svid = pb_bytes(ids.records[i]->svid->chain);
+		svid->x509_svid_key = pb_bytes(ids.records[i]->svid->key);
+		svid->bundle = pb_bytes(ids.bundles[0]->roots);
+		log_debug("Fetched X.509 SVID", RPC_ABOUT(call), KV("spiffe_id", svid->spiffe_id), KV_NUM("count", (int64_t)ids.n), KV_BOOL("registered", true));
+	}
+	out.federated_bundles = arena_alloc(arena, ids.n_bundles * sizeof *out.federated_bundles);
+	for (size_t i = 1; i < ids.n_bundles; i++) {
+		Pb__WorkloadBundle *bundle = out.federated_bundles[out.n_federated_bundles++] = pb_new(&pb__workload_bundle__descriptor, arena);
+
+		bundle->key = ids.bundles[i]->id;
+		bundle->value = pb_bytes(ids.bundles[i]->roots);
+	}
+	return rpc_send(call, &out, err);
+}
+
+static enum code tell_its_bundles(struct rpc_call *call, bool jwt, struct arena *arena, struct err *err)
+{
+	struct identities ids;
+
+	identities_of(call->agent, call->selectors, 0, arena, &ids);
+	if (ids.n == 0 && !call->agent->config->agent->allow_unauthenticated_verifiers)
+		return no_identity(call, err);
+	return tell_bundles(call, ids.bundles, ids.n_bundles, jwt ? 1 : 2, jwt, err);
+}
+
+static enum code tell_x509_bundles(struct rpc_call *call, struct arena *arena, struct err *err)
+{
+	return tell_its_bundles(call, false, arena, err);
+}
+
+static enum code tell_jwt_bundles(struct rpc_call *call, struct arena *arena, struct err *err)
+{
+	return tell_its_bundles(call, true, arena, err);
+}
+
+static enum code fetch_jwts(struct rpc_call *call, const void *message, struct arena *arena, struct err *err)
+{
+	Pb__WorkloadJwtResponse out = PB__WORKLOAD_JWT_RESPONSE__INIT;
+	const Pb__WorkloadJwtRequest *request = message;
+	struct identities ids;
+	Pb__JWTSVID **svids;
+	struct spiffe_id id;
+
+	if (request->n_audience == 0)
+		return err_set(err, CODE_INVALID_ARGUMENT, "audience must be specified");
+	if (request->spiffe_id[0] != '\0' && id_parse(request->spiffe_id, arena, &id, err) != CODE_OK)
+		return err_wrap(err, CODE_INVALID_ARGUMENT, "invalid requested SPIFFE ID");
+	TRY(rpc_attest(call, true, arena, err));
+	identities_of(call->agent, call->selectors, ONE_A_HINT, arena, &ids);
+	TRY(identities_jwts(call, &ids, request->spiffe_id, &(struct strings){ request->audience, request->n_audience }, arena, &svids, &out.n_svids, err));
+	out.svids = arena_alloc(arena, out.n_svids * sizeof *out.svids);
+	for (size_t i = 0; i < out.n_svids; i++) {
+		out.svids[i] = pb_new(&pb__workload_jwt__descriptor, arena);
+		out.svids[i]->spiffe_id = arena_printf(arena, "spiffe://%s%s", svids[i]->id->trust_domain, svids[i]->id->path);
+		out.svids[i]->svid = svids[i]->token;
+		out.svids[i]->hint = svids[i]->hint;
+	}
+	return rpc_send(call, &out, err);
+}
+
+static enum code validate(struct rpc_call *call, const void *message, struct arena *arena, struct err *err)
+{
+	Pb__WorkloadValidateResponse out = PB__WORKLOAD_VALIDATE_RESPONSE__INIT;
+	const Pb__WorkloadValidateRequest *request = message;
+	struct identities ids;
+
+	if (request->audience[0] == '\0' || request->svid[0] == '\0')
+		return err_set(err, CODE_INVALID_ARGUMENT, "%s must be specified", request->audience[0] == '\0' ? "audience" : "svid");
+	TRY(rpc_attest(call, false, arena, err));
+	identities_of(call->agent, call->selectors, 0, arena, &ids);
+	if (validate_jwt(call->agent->config, &ids, request, arena, &out, err) == CODE_OK)
+		return rpc_send(call, &out, err);
+	log_warn("Failed to validate JWT", RPC_ABOUT(call), KV("error", err->text));
+	return CODE_INVALID_ARGUMENT;
+}
+
+static const struct rpc_method methods[] = {
+	{ "FetchX509SVID", &pb__empty__descriptor, attest, tell_x509_svids },
+	{ "FetchX509Bundles", &pb__empty__descriptor, attest_verifier, tell_x509_bundles },
+	{ "FetchJWTSVID", &pb__workload_jwt_request__descriptor, fetch_jwts },
+	{ "FetchJWTBundles", &pb__empty__descriptor, attest_verifier, tell_jwt_bundles },
+	{ "ValidateJWTSVID", &pb__workload_validate_request__descriptor, validate },
+	{ 0 },
+};
+const struct rpc_service workload_service = { "SpiffeWorkloadAPI", "WorkloadAPI", "workload_api", "workload_api_connection", true, methods };

@@ -1,0 +1,82 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef AGENT_SYNC_AGENT_H
+#define AGENT_SYNC_AGENT_H
+
+#include "agent/attest/node.h"
+#include "agent/cache/cache.h"
+#include "agent/sync/fresh_key.h"
+#include "agent/sync/uplink.h"
+#include "base/condition.h"
+#include "ca/keyfile.h"
+#include "config/agent.h"
+
+/* An agent, all on one loop. ONE task (agent_live) attests, renews, syncs and has SVIDs signed, in turn: so it alone changes records and bundles,
+ * and a denial that it hears is about the SVID that the agent has now. */
+
+struct node_svid {
+	struct arena *arena; /* NULL: there is none */
+	const char *spiffe_id, *key_id;
+	struct span *chain;
+	size_t n_chain;
+	int64_t not_after_s, renew_at_s;
+	bool can_reattest;
+};
+
+/* After a failure: not before then. */
+struct backoff {
+	int64_t until_ms, pause_ms;
+};
+
+struct agent {
+	const struct config *config;
+	struct conn_pool *pool;
+	struct cache *cache;
+	struct node_attestor attestor;
+	struct uplink *uplink, *stranger; /* with its SVID; without, for attestations */
+	int64_t started_ms;
+
+	struct node_svid own;
+	struct key_table keys;
+	const Pb__Bundle *trusted; /* servers are known by its roots; NULL: insecure_bootstrap */
+	struct arena *trusted_arena;
+	bool has_cached_bundle;
+	int64_t unverified_since_ms; /* 0: the last server that answered was known */
+	unsigned bootstrap_attempts;
+	bool must_attest;
+
+	struct condition work;     /* agent_live waits for it */
+	struct condition progress; /* a sync has ended, well or not; or the cache has changed */
+	uint32_t syncs_begun, syncs_ended;
+	int64_t sync_due_ms, asked_ms, synced_at_s;
+	int64_t sign_due_s;
+	struct backoff own_backoff, sync_backoff, sign_backoff;
+	bool is_told;    /* the server says when something is new */
+	bool is_failing; /* the last sync or signing has failed: nobody waits for the next */
+	struct fresh_key *spare_keys;
+	size_t batch;
+
+	/* From agent_live: it has an SVID for the first time, and may serve; what callers are to be told may have changed. */
+	enum code (*ready)(struct agent *agent, struct err *err);
+	void (*changed)(struct agent *agent);
+	struct sockets *sockets; /* agent/serve's */
+};
+
+/* Before the loop runs: reads what an earlier agent has left, SPIRE's or ours. `config` and `pool` are set. */
+enum code agent_open(struct agent *agent, struct err *err);
+/* In a task, until that is cancelled (OK) or the agent cannot go on. */
+enum code agent_live(struct agent *agent, struct err *err);
+void agent_close(struct agent *agent); /* after the loop */
+
+/* --- for callers --- */
+
+/* Somebody has no identity: the server is asked, once a second at most, and its answer waited for, for a moment. */
+void agent_ask_server(struct agent *agent);
+/* UNAVAILABLE: no server has told the entries yet. Waits for the first try. */
+enum code agent_check_known(struct agent *agent, struct err *err);
+/* Its SVID is in use from now on; NULL: there is none. *coming is set if it is worth waiting for. */
+const struct svid *agent_use_svid(struct agent *agent, struct record *record, bool *coming);
+/* From the cache, or the server; waits. Of *out, in the arena: token, issued_at, expires_at. */
+enum code agent_jwt(struct agent *agent, const char *entry_id, const struct strings *audiences, struct arena *arena, Pb__JWTSVID **out,
+		    struct err *err);
+
+#endif

@@ -1,0 +1,60 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* By which roots servers are known before one has told its bundle. Read anew for each try: others keep that file. */
+#include "agent/sync/inside.h"
+
+#include "base/file.h"
+#include "base/limits.h"
+#include "base/utf8.h"
+#include "federation/jwks.h"
+#include "federation/pem.h"
+#include "wire/pb.h"
+
+void trust_bundle(struct agent *agent, const Pb__Bundle *bundle)
+{
+	struct arena *arena = arena_new();
+	Pb__Bundle *copy = pb_new(&pb__bundle__descriptor, arena); /* if it cannot be copied, nobody is trusted */
+	OWN_BUF bytes = { 0 };
+
+	if (bundle != NULL) {
+		pb_encode(bundle, &bytes);
+		pb_parse(&pb__bundle__descriptor, buf_span(&bytes), arena, (void **)&copy, NULL);
+	}
+	arena_free(agent->trusted_arena);
+	agent->trusted_arena = arena;
+	agent->trusted = bundle != NULL ? copy : NULL;
+}
+
+static enum code parse(const struct config *config, struct span text, struct arena *arena, Pb__Bundle **out, struct err *err)
+{
+	size_t damaged;
+
+	TRY(utf8_begin(&text, "it", err));
+	if (config->agent->trust_bundle_is_spiffe)
+		TRY(jwks_read((const char *)text.data, text.len, JWKS_SPIRE, config->trust_domain, arena, out, err));
+	else
+		TRY(pem_read_bundle((const char *)text.data, text.len, config->trust_domain, arena, out, &damaged, err));
+	return (*out)->n_x509_authorities > 0 ? CODE_OK : err_set(err, CODE_INVALID_ARGUMENT, "no certificates found in trust bundle");
+}
+
+enum code bootstrap(struct agent *agent, struct err *err)
+{
+	const struct config_agent *config = agent->config->agent;
+	const char *source = config->trust_bundle_url != NULL ? config->trust_bundle_url : config->trust_bundle_path;
+	OWN_STRUCT(arena) arena = arena_new();
+	Pb__Bundle *bundle;
+	struct span text;
+
+	agent->bootstrap_attempts++;
+	if (source == NULL) {
+		log_warn("Insecure bootstrap enabled; skipping server certificate verification", ATTESTOR);
+		trust_bundle(agent, NULL);
+		return CODE_OK;
+	}
+	if (file_read_up_to(source, LIMIT_INPUT, arena, &text, err) != CODE_OK)
+		return err_wrap(err, CODE_INVALID_ARGUMENT, "could not parse trust bundle");
+	if (parse(agent->config, text, arena, &bundle, err) != CODE_OK)
+		return err_wrap(err, CODE_INVALID_ARGUMENT, "could not parse trust bundle %s, whose trust_bundle_format is %s", source,
+				config->trust_bundle_is_spiffe ? "spiffe" : "pem");
+	trust_bundle(agent, bundle);
+	return CODE_OK;
+}

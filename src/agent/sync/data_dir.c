@@ -1,0 +1,157 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Either agent goes on from what the other one has stored. A new key is on the disk before a server hears of it, and never in the place of the
+ * one in use: whenever the process ends, the stored SVID has its key. */
+#include "agent/sync/inside.h"
+
+#include "base/file.h"
+#include "base/gojson.h"
+#include "base/limits.h"
+#include "base/pem_text.h"
+#include "federation/pem.h"
+#include "wire/pb.h"
+
+#include <errno.h>
+#include <unistd.h>
+
+#define DATA_FILE "%s/agent-data.json"
+#define KEY_A "agent-svid-A"
+#define KEY_B "agent-svid-B"
+
+/* --- the KeyManagers --- */
+
+struct disk_keys {
+	const char *directory;
+};
+
+static const struct option disk_options[] = { OPT(STRING, disk_keys, directory, "directory", NULL, "Folder of the agent's own keys"), END };
+
+static enum code check_disk(struct check *c, void *data, struct err *err)
+{
+	const struct disk_keys *keys = data;
+
+	TRY(plugin_require(keys->directory, "directory", err));
+	c->out->agent->keys_path = arena_printf(c->arena, "%s/keys.json", keys->directory);
+	return CODE_OK;
+}
+
+static enum code check_memory(struct check *c, void *data __attribute__((unused)), struct err *err __attribute__((unused)))
+{
+	c->out->agent->keys_path = NULL;
+	return CODE_OK;
+}
+
+PLUGIN(agent_keys_disk) = { .type = "KeyManager", .name = "disk", .keys = { .size = sizeof(struct disk_keys), .options = disk_options }, .check = check_disk };
+PLUGIN(agent_keys_memory) = { .type = "KeyManager", .name = "memory", .check = check_memory };
+
+enum code data_dir_new_key(struct agent *agent, EVP_PKEY **pair, struct err *err)
+{
+	const char *path = agent->config->agent->keys_path, *id;
+	struct key_entry *entry;
+
+	id = agent->own.key_id != NULL && strcmp(agent->own.key_id, KEY_A) == 0 ? KEY_B : KEY_A;
+	entry = key_table_find(&agent->keys, id);
+	if (entry != NULL && entry->known) { /* made for a try that has failed */
+		*pair = entry->key;
+		return CODE_OK;
+	}
+	TRY(key_generate(KEY_EC_P256, pair, err));
+	key_table_put(&agent->keys, id, *pair, false);
+	EVP_PKEY_free(*pair);
+	if (path != NULL && key_file_write(path, &agent->keys, err) != CODE_OK) {
+		if (agent->own.arena == NULL) /* no token is spent on what a restart would lose */
+			return err_wrap(err, CODE_INVALID_ARGUMENT, "the agent's key cannot be stored");
+		log_error("Could not store the agent's key: after a restart it has to attest anew", MANAGER, KV("error", err->text));
+	}
+	key_table_find(&agent->keys, id)->known = true;
+	return CODE_OK;
+}
+
+/* --- SVID and bundle: each certificate as PEM, in base64 --- */
+
+static void put_cert(struct buf *out, struct span der)
+{
+	OWN_BUF pem = { 0 };
+
+	pem_write(&pem, "CERTIFICATE", der);
+	buf_puts(out, out->data[out->len - 1] == '[' ? "\"" : ",\"");
+	buf_base64(out, pem.data, pem.len, 0);
+	buf_put(out, '"');
+}
+
+enum code data_dir_store(const struct agent *agent, struct err *err)
+{
+	OWN_BUF text = { 0 };
+	OWN_BUF path = { 0 };
+
+	buf_puts(&text, "{\"svid\":[");
+	for (size_t i = 0; i < agent->own.n_chain; i++)
+		put_cert(&text, agent->own.chain[i]);
+	buf_puts(&text, "],\"bundle\":[");
+	for (size_t i = 0; agent->has_cached_bundle && i < agent->trusted->n_x509_authorities; i++)
+		put_cert(&text, pb_span(agent->trusted->x509_authorities[i]->asn1));
+	buf_printf(&text, "],\"reattestable\":%s}", agent->own.can_reattest ? "true" : "false");
+	buf_printf(&path, DATA_FILE, agent->config->data_dir);
+	return file_replace(buf_text(&path), buf_span(&text), "agent", err);
+}
+
+static enum code read_certs(const struct json *list, struct arena *arena, struct span **out, size_t *n, struct err *err)
+{
+	*n = 0;
+	*out = arena_alloc(arena, list == NULL ? 0 : list->n * sizeof **out);
+	for (const struct json *at = list == NULL ? NULL : list->first; at != NULL; at = at->next) {
+		OWN_BUF pem = { 0 };
+		bool decoded = at->kind == JSON_STRING && buf_unbase64(&pem, at->text, at->len, 0) && pem.len > 0;
+		struct pem_text text = pem_text((struct span){ (const uint8_t *)buf_text(&pem), pem.len });
+		struct pem_block block;
+
+		if (!decoded || !pem_next(&text, arena, &block))
+			return err_set(err, CODE_DATA_LOSS, "a certificate is damaged");
+		(*out)[(*n)++] = block.der;
+	}
+	return CODE_OK;
+}
+
+static enum code take_data(struct agent *agent, struct span text, struct arena *arena, struct err *err)
+{
+	Pb__Bundle bundle = PB__BUNDLE__INIT;
+	const struct json *data, *again;
+	struct span *certs;
+	size_t n;
+
+	TRY(json_parse((const char *)text.data, text.len, arena, &data, err));
+	TRY(read_certs(json_get(data, "bundle"), arena, &certs, &n, err));
+	bundle.x509_authorities = arena_alloc(arena, n * sizeof *bundle.x509_authorities);
+	for (size_t i = 0; i < n; i++) {
+		bundle.x509_authorities[bundle.n_x509_authorities++] = pb_new(&pb__x509_certificate__descriptor, arena);
+		bundle.x509_authorities[i]->asn1 = pb_bytes(certs[i]);
+	}
+	agent->has_cached_bundle = n > 0;
+	if (n > 0)
+		trust_bundle(agent, &bundle);
+	TRY(read_certs(json_get(data, "svid"), arena, &certs, &n, err));
+	again = json_get(data, "reattestable");
+	if (n > 0 && own_svid_set(agent, certs, n, again != NULL && again->truth, err) != CODE_OK)
+		log_warn("SVID recovered, but no SVID key found. Generating new keypair", ATTESTOR, KV("error", err->text));
+	return CODE_OK;
+}
+
+enum code data_dir_load(struct agent *agent, struct err *err)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	const char *dir = agent->config->data_dir, *path = arena_printf(arena, DATA_FILE, dir), *keys = agent->config->agent->keys_path;
+	struct span text;
+
+	TRY(file_make_folders(dir, 0755, err));
+	if (access(dir, W_OK) != 0)
+		return err_errno(err, CODE_INVALID_ARGUMENT, errno, "write to data_dir", dir);
+	if (keys != NULL) {
+		TRY(file_make_folders(arena_strndup(arena, keys, (size_t)(strrchr(keys, '/') - keys)), 0755, err));
+		TRY(key_file_read(keys, &agent->keys, err));
+	}
+	if (access(path, F_OK) != 0)
+		return CODE_OK;
+	TRY(file_read_up_to(path, LIMIT_INPUT, arena, &text, err));
+	if (take_data(agent, text, arena, err) != CODE_OK)
+		return err_wrap(err, CODE_DATA_LOSS, "%s is damaged; without it the agent attests anew", path);
+	return CODE_OK;
+}

@@ -1,0 +1,157 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* A call to a server, as straight-line code of a task. */
+#include "agent/sync/uplink_inside.h"
+
+#include "base/clock.h"
+#include "base/reason.h"
+#include "base/task.h"
+#include "wire/pb.h"
+
+#include <stdlib.h>
+
+struct exchange {
+	struct uplink *uplink;
+	uint64_t client;
+	struct h2_call *call; /* NULL: it has ended, with `status` */
+	int64_t patience_ms;
+	struct link answers;
+	struct wait wait;
+	struct err status;
+};
+
+struct answer {
+	struct link link;
+	struct buf bytes;
+};
+
+static void on_message(void *user, struct buf *message)
+{
+	struct exchange *exchange = user;
+	struct answer *answer = xmalloc(sizeof *answer);
+
+	answer->bytes = *message;
+	*message = (struct buf){ 0 };
+	list_push(&exchange->answers, &answer->link);
+	if (!exchange->wait.done)
+		wait_done(&exchange->wait);
+}
+
+static void on_ended(void *user, const struct err *status, bool lost __attribute__((unused)))
+{
+	struct exchange *exchange = user;
+
+	exchange->call = NULL;
+	exchange->status = *status;
+	if (!exchange->wait.done)
+		wait_done(&exchange->wait);
+}
+
+enum code exchange_open(struct uplink *uplink, const char *method, int64_t patience_ms, struct exchange **out, struct err *err)
+{
+	static const struct h2_call_events events = { on_message, on_ended };
+	struct exchange *exchange;
+
+	TRY(uplink_connect(uplink, err));
+	exchange = *out = xcalloc(1, sizeof *exchange);
+	exchange->uplink = uplink;
+	exchange->client = uplink->n_clients;
+	exchange->patience_ms = patience_ms;
+	list_init(&exchange->answers);
+	exchange->call = h2_call_begin(uplink->client, method, NULL, -1, &events, exchange);
+	return CODE_OK;
+}
+
+static void answer_free(struct answer *answer)
+{
+	list_remove(&answer->link);
+	buf_done(&answer->bytes);
+	free(answer);
+}
+
+void exchange_close(struct exchange *exchange)
+{
+	if (exchange->call != NULL)
+		h2_call_cancel(exchange->call);
+	LIST_FOR_SAFE (item, &exchange->answers)
+		answer_free(LIST_ITEM(item, struct answer, link));
+	free(exchange);
+}
+
+void exchange_send(struct exchange *exchange, const void *message, bool last)
+{
+	OWN_BUF bytes = { 0 };
+
+	if (exchange->call == NULL)
+		return; /* exchange_recv tells why */
+	if (message != NULL) {
+		pb_encode(message, &bytes);
+		h2_call_send(exchange->call, buf_span(&bytes));
+	}
+	if (last)
+		h2_call_send_end(exchange->call);
+}
+
+static enum code await(struct exchange *exchange, struct err *err)
+{
+	int64_t deadline_ms = clock_mono_ms() + exchange->patience_ms;
+	enum code rc = CODE_OK;
+
+	while (rc == CODE_OK && exchange->call != NULL && list_empty(&exchange->answers)) {
+		exchange->wait.done = false;
+		rc = task_wait(&exchange->wait, deadline_ms);
+	}
+	if (rc == CODE_DEADLINE_EXCEEDED && clock_mono_ms() >= deadline_ms) /* not the task's own limit */
+		uplink_move_on(exchange->uplink, exchange->client, true);
+	if (rc != CODE_OK)
+		return err_set(err, rc, "rpc error: code = %s desc = context %s", code_name((int)rc), rc == CODE_CANCELLED ? "canceled" : "deadline exceeded");
+	rc = list_empty(&exchange->answers) ? exchange->status.code : CODE_OK;
+	if (rc == CODE_UNAVAILABLE)
+		uplink_move_on(exchange->uplink, exchange->client, false);
+	if (rc != CODE_OK)
+		return err_because(err, rc, exchange->status.reason, "rpc error: code = %s desc = %s", code_name((int)rc), exchange->status.text);
+	return CODE_OK;
+}
+
+enum code exchange_recv(struct exchange *exchange, const ProtobufCMessageDescriptor *type, struct arena *arena, void *reply, struct err *err)
+{
+	struct answer *answer;
+	enum code rc;
+
+	*(void **)reply = NULL;
+	TRY(await(exchange, err));
+	if (list_empty(&exchange->answers))
+		return CODE_OK;
+	answer = LIST_ITEM(exchange->answers.next, struct answer, link);
+	rc = pb_parse(type, buf_span(&answer->bytes), arena, reply, err);
+	answer_free(answer);
+	return rc;
+}
+
+enum code exchange_expect(struct exchange *exchange, const ProtobufCMessageDescriptor *type, struct arena *arena, void *reply, struct err *err)
+{
+	TRY(exchange_recv(exchange, type, arena, reply, err));
+	return *(void **)reply != NULL ? CODE_OK : err_set(err, CODE_INTERNAL, "the server has ended the call without an answer");
+}
+
+/* A call that is reset instead is an error in the server's log, and counts against the connection. */
+void exchange_finish(struct exchange *exchange)
+{
+	exchange_send(exchange, NULL, true);
+	await(exchange, NULL);
+}
+
+enum code uplink_call(struct uplink *uplink, const struct method *method, const void *request, struct arena *arena, void *reply, struct err *err)
+{
+	enum code rc = CODE_UNAVAILABLE;
+
+	for (int tries = 0; rc == CODE_UNAVAILABLE && tries < 2; tries++) {
+		OWN_STRUCT(exchange) exchange = NULL;
+
+		TRY(exchange_open(uplink, method->path, method->patience_ms, &exchange, err));
+		exchange_send(exchange, request, true);
+		rc = exchange_expect(exchange, method->reply, arena, reply, err);
+		if (rc == CODE_OK)
+			exchange_finish(exchange);
+	}
+	return rc;
+}

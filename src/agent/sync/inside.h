@@ -1,0 +1,44 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef AGENT_SYNC_INSIDE_H
+#define AGENT_SYNC_INSIDE_H
+
+#include "agent/sync/agent.h"
+
+#define MANAGER KV("subsystem_name", "manager")
+#define ATTESTOR KV("subsystem_name", "attestor")
+
+/* data_dir.c: agent-data.json and keys.json, in SPIRE's forms. */
+enum code data_dir_load(struct agent *agent, struct err *err);
+enum code data_dir_store(const struct agent *agent, struct err *err);
+enum code data_dir_new_key(struct agent *agent, EVP_PKEY **pair, struct err *err); /* beside the one in use; the table has the pair */
+
+/* bootstrap.c */
+void trust_bundle(struct agent *agent, const Pb__Bundle *bundle); /* copied; NULL: anybody */
+enum code bootstrap(struct agent *agent, struct err *err);        /* trusts what the configuration names */
+
+/* own_svid.c */
+enum code own_svid_set(struct agent *agent, const struct span *chain, size_t n, bool can_reattest, struct err *err);
+enum code own_svid_attest(struct agent *agent, struct err *err);
+enum code own_svid_renew(struct agent *agent, struct err *err);
+void own_svid_forget(struct agent *agent); /* and all that it has got by it */
+
+/* sync.c */
+enum code fetch_own_bundle(struct uplink *uplink, struct arena *arena, Pb__Bundle **out, struct err *err);
+enum code sync_once(struct agent *agent, struct err *err);
+void await_news(void *agent); /* a task */
+
+/* sign.c */
+int64_t renewal_time_s(const struct agent *agent, int64_t from_s, int64_t not_after_s);
+void tidy_svids(struct agent *agent); /* those that have ended go, and those beyond the cache's size */
+enum code sign_some(struct agent *agent, struct err *err);
+
+/* taint.c */
+bool is_tainted(const struct agent *agent, struct span chain);
+void leave_tainted(struct agent *agent); /* what a tainted authority has signed is due */
+
+/* life.c */
+void count_call(const struct agent *agent, const char *name, enum code rc, int64_t began_ms);
+void sync_soon(struct agent *agent);
+void await_sync(struct agent *agent, uint32_t number, int64_t within_ms);
+
+#endif

@@ -1,0 +1,342 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* What is due when, and what a failure means. The agent ends only if a server says that it is none of theirs, or if its own SVID has ended, it
+ * cannot get another, and it has nothing left to serve. A server that is away, or unknown, is tried again. */
+#include "agent/sync/inside.h"
+
+#include "agent/cache/kept.h"
+#include "base/clock.h"
+#include "base/rand.h"
+#include "base/reason.h"
+#include "base/task.h"
+
+#include <malloc.h>
+
+enum {
+	FIRST_PAUSE_MS = 250,
+	LONGEST_PAUSE_MS = 5000,
+	LOOK_MS = 5000, /* at the clock, which may jump */
+	TOLD_SYNC_MS = 5 * 60 * 1000,
+	ASK_EVERY_MS = 1000,
+	MANY_CHANGES = 200,
+};
+
+enum code agent_open(struct agent *agent, struct err *err)
+{
+	agent->started_ms = clock_mono_ms();
+	agent->cache = cache_new(agent->config->agent->jwt_cache_max);
+	agent->attestor = node_attestor_of(agent->config);
+	condition_init(&agent->work);
+	condition_init(&agent->progress);
+	TRY(uplink_new(agent->config, agent->pool, &agent->trusted, &agent->uplink, err));
+	TRY(uplink_new(agent->config, agent->pool, &agent->trusted, &agent->stranger, err));
+	TRY(data_dir_load(agent, err));
+	if (agent->config->agent->keys_path != NULL)
+		kept_open(agent->cache, agent->config->data_dir, agent->own.n_chain > 0 ? agent->own.chain[0] : (struct span){ 0 });
+	leave_tainted(agent);
+	return agent->attestor.open == NULL ? CODE_OK : agent->attestor.open(agent->config, &agent->attestor, err);
+}
+
+void agent_close(struct agent *agent)
+{
+	if (agent->attestor.close != NULL && agent->attestor.self != NULL)
+		agent->attestor.close(&agent->attestor);
+	uplink_free(agent->uplink);
+	uplink_free(agent->stranger);
+	fresh_keys_free(agent->spare_keys);
+	key_table_done(&agent->keys);
+	arena_free(agent->own.arena);
+	arena_free(agent->trusted_arena);
+	if (agent->cache != NULL)
+		cache_free(agent->cache);
+}
+
+void count_call(const struct agent *agent, const char *name, enum code rc, int64_t began_ms)
+{
+	if (agent->config->prometheus_enabled)
+		metric_call(name, rc, (double)(clock_mono_ms() - began_ms));
+}
+
+static int64_t about(int64_t ms)
+{
+	return clock_mono_ms() + (int64_t)((double)ms * (0.9 + 0.2 * rand_unit()));
+}
+
+static void back_off(struct backoff *backoff, enum code rc)
+{
+	backoff->pause_ms = rc == CODE_OK ? 0 : backoff->pause_ms == 0 ? FIRST_PAUSE_MS : 2 * backoff->pause_ms;
+	backoff->pause_ms = backoff->pause_ms < LONGEST_PAUSE_MS ? backoff->pause_ms : LONGEST_PAUSE_MS;
+	backoff->until_ms = about(backoff->pause_ms);
+}
+
+/* --- for other tasks --- */
+
+void sync_soon(struct agent *agent)
+{
+	agent->sync_due_ms = 0;
+	condition_wake(&agent->work);
+}
+
+void await_sync(struct agent *agent, uint32_t number, int64_t within_ms)
+{
+	int64_t deadline_ms = clock_mono_ms() + within_ms;
+
+	while (agent->syncs_ended < number && condition_wait(&agent->progress, deadline_ms) == CODE_OK)
+		continue;
+}
+
+void agent_ask_server(struct agent *agent)
+{
+	if (agent->is_failing)
+		return;
+	if (agent->asked_ms == 0 || clock_mono_ms() >= agent->asked_ms + ASK_EVERY_MS) {
+		agent->asked_ms = clock_mono_ms();
+		sync_soon(agent);
+	}
+	await_sync(agent, agent->syncs_begun + (agent->sync_due_ms == 0), ASK_EVERY_MS);
+}
+
+enum code agent_check_known(struct agent *agent, struct err *err)
+{
+	if (!agent->cache->is_known && !agent->is_failing)
+		await_sync(agent, 1, PATIENCE_MS);
+	return agent->cache->is_known ? CODE_OK : err_set(err, CODE_UNAVAILABLE, "the agent has not reached a server since its start");
+}
+
+/* --- failures --- */
+
+static enum code give_up(struct agent *agent, const char *line, struct err *err)
+{
+	log_error(line, MANAGER, KV("error", err->text));
+	own_svid_forget(agent);
+	return err->code;
+}
+
+static void note_unverified(struct agent *agent)
+{
+	const struct config_agent *config = agent->config->agent;
+
+	if (agent->unverified_since_ms == 0)
+		agent->unverified_since_ms = clock_mono_ms();
+	if (config->rebootstrap == REBOOTSTRAP_NEVER || !agent->has_cached_bundle || (agent->own.arena != NULL && !agent->own.can_reattest) ||
+	    clock_mono_ms() - agent->unverified_since_ms < config->rebootstrap_delay_s * 1000)
+		return;
+	log_warn("No server is known by the cached bundle: rebootstrapping", MANAGER);
+	agent->has_cached_bundle = false;
+	agent->must_attest = true;
+}
+
+/* What a call has come to. Not OK: the agent ends. */
+static enum code judge(struct agent *agent, enum code rc, const char *line, struct err *err)
+{
+	if (rc == CODE_OK || task_cancelled())
+		return CODE_OK;
+	if (err->reason == REASON_UNVERIFIED)
+		note_unverified(agent);
+	if (rc != CODE_PERMISSION_DENIED || err->reason <= 0) {
+		log_error(line, MANAGER, KV("error", err->text));
+		return CODE_OK;
+	}
+	if (err->reason == PB__PERMISSION_DENIED_DETAILS__REASON__AGENT_BANNED)
+		return give_up(agent, "Agent is banned: removing SVID and shutting down", err);
+	if (!agent->own.can_reattest)
+		return give_up(agent, "Agent needs to re-attest: removing SVID and shutting down", err);
+	log_warn("Agent needs to re-attest; will attempt to re-attest", MANAGER, KV("error", err->text));
+	agent->must_attest = true;
+	return CODE_OK;
+}
+
+/* --- its own SVID --- */
+
+static bool has_ended(const struct agent *agent)
+{
+	return clock_wall_s() >= agent->own.not_after_s;
+}
+
+static bool is_final(enum code rc)
+{
+	return rc == CODE_PERMISSION_DENIED || rc == CODE_INVALID_ARGUMENT || rc == CODE_FAILED_PRECONDITION;
+}
+
+static enum code attest(struct agent *agent, struct err *err)
+{
+	bool is_first = agent->own.arena == NULL, starts_anew = !agent->has_cached_bundle;
+	int64_t began_ms = clock_mono_ms();
+	enum code rc = starts_anew ? bootstrap(agent, err) : CODE_OK;
+	size_t bucket;
+
+	if (rc == CODE_OK)
+		rc = own_svid_attest(agent, err);
+	count_call(agent, is_first ? "node_attestor_new_svid" : "node_attest", rc, began_ms);
+	TRY(rc);
+	if (is_first)
+		log_info("Node attestation was successful", ATTESTOR, KV("spiffe_id", agent->own.spiffe_id), KV_BOOL("reattestable", agent->own.can_reattest));
+	else
+		log_info("Successfully reattested node", MANAGER, KV("spiffe_id", agent->own.spiffe_id));
+	if (starts_anew) /* the CA of before may be gone */
+		CACHE_FOR (record, bucket, agent->cache)
+			cache_set_svid(agent->cache, record, NULL);
+	agent->must_attest = false;
+	return CODE_OK;
+}
+
+static enum code renew(struct agent *agent, struct err *err)
+{
+	int64_t began_ms = clock_mono_ms();
+	enum code rc = own_svid_renew(agent, err);
+
+	count_call(agent, "agent_svid_rotate", rc, began_ms);
+	if (rc == CODE_OK)
+		log_info("Successfully rotated agent SVID", MANAGER, KV("spiffe_id", agent->own.spiffe_id));
+	return rc;
+}
+
+static enum code keep_own(struct agent *agent, struct err *err)
+{
+	bool must = agent->must_attest || has_ended(agent), attests = must || agent->own.can_reattest;
+	enum code rc;
+
+	if ((!must && clock_wall_s() < agent->own.renew_at_s) || clock_mono_ms() < agent->own_backoff.until_ms)
+		return CODE_OK;
+	rc = attests ? attest(agent, err) : renew(agent, err);
+	back_off(&agent->own_backoff, rc);
+	if (rc == CODE_OK) {
+		agent->own_backoff.until_ms = about(agent->own.renew_at_s <= clock_wall_s() ? LONGEST_PAUSE_MS / 2 : FIRST_PAUSE_MS);
+		agent->sync_backoff = (struct backoff){ 0 };
+		sync_soon(agent); /* its first use tells the server that it has arrived */
+	}
+	if (agent->own.arena == NULL && is_final(rc))
+		return rc;
+	if (must && rc == CODE_PERMISSION_DENIED && (agent->must_attest || agent->own.can_reattest))
+		return give_up(agent, "Agent failed re-attestation; removing SVID and shutting down", err);
+	if (must && is_final(rc) && agent->cache->n_svids == 0) /* it keeps its SVID: the clock may be wrong */
+		return err_wrap(err, rc, "the agent's SVID has expired or is refused, and it cannot attest anew");
+	agent->is_failing |= must && rc != CODE_OK;
+	return judge(agent, rc, agent->own.arena == NULL ? "Failed to retrieve attestation result" : attests ? "Could not reattest agent" : "Could not rotate agent SVID", err);
+}
+
+/* --- those of its workloads --- */
+
+static bool may_call(const struct agent *agent, const struct backoff *backoff)
+{
+	return !agent->must_attest && !has_ended(agent) && clock_mono_ms() >= backoff->until_ms;
+}
+
+static enum code keep_in_sync(struct agent *agent, struct err *err)
+{
+	int64_t began_ms = clock_mono_ms();
+	uint64_t before = agent->cache->changes;
+	enum code rc;
+
+	if (began_ms < agent->sync_due_ms || !may_call(agent, &agent->sync_backoff))
+		return CODE_OK;
+	agent->sync_due_ms = about(agent->is_told ? TOLD_SYNC_MS : agent->config->agent->sync_interval_ms);
+	agent->syncs_begun++;
+	rc = agent->has_cached_bundle ? CODE_OK : bootstrap(agent, err);
+	if (rc == CODE_OK)
+		rc = sync_once(agent, err);
+	agent->syncs_ended++;
+	condition_wake(&agent->progress);
+	count_call(agent, "manager_sync_fetch_entries_updates", rc, began_ms);
+	back_off(&agent->sync_backoff, rc);
+	if (rc != CODE_OK)
+		agent->sync_due_ms = 0;
+	else
+		agent->unverified_since_ms = agent->sign_backoff.until_ms = 0;
+	if (agent->cache->changes != before)
+		agent->sign_due_s = 0;
+	agent->is_failing = rc != CODE_OK;
+	return judge(agent, rc, "Synchronize failed", err);
+}
+
+/* Not before a sync has gone well: an SVID may be of an authority that the bundle here lacks. */
+static bool may_sign(const struct agent *agent)
+{
+	return agent->syncs_ended > 0 && agent->sync_backoff.pause_ms == 0 && !agent->must_attest && !has_ended(agent);
+}
+
+static enum code keep_signed(struct agent *agent, struct err *err)
+{
+	enum code rc;
+
+	if (clock_wall_s() < agent->sign_due_s || !may_sign(agent) || !may_call(agent, &agent->sign_backoff))
+		return CODE_OK;
+	rc = sign_some(agent, err);
+	back_off(&agent->sign_backoff, rc);
+	agent->is_failing = rc != CODE_OK;
+	return judge(agent, rc, "SVID sync failed", err);
+}
+
+/* --- in turn --- */
+
+static int64_t moment_of(int64_t unix_s)
+{
+	return unix_s == INT64_MAX ? INT64_MAX : clock_mono_ms() + unix_s * 1000 - clock_wall_ms();
+}
+
+static int64_t sooner(int64_t next_ms, int64_t due_ms, const struct backoff *backoff)
+{
+	int64_t at_ms = due_ms > backoff->until_ms ? due_ms : backoff->until_ms;
+
+	return at_ms < next_ms ? at_ms : next_ms;
+}
+
+static int64_t next_moment(const struct agent *agent)
+{
+	bool must = agent->must_attest || has_ended(agent);
+	int64_t next_ms = agent->is_failing ? moment_of(clock_wall_s() + 1) : clock_mono_ms() + LOOK_MS; /* SVIDs end then */
+
+	next_ms = sooner(next_ms, must ? 0 : moment_of(agent->own.renew_at_s), &agent->own_backoff);
+	if (!must)
+		next_ms = sooner(next_ms, agent->sync_due_ms, &agent->sync_backoff);
+	return may_sign(agent) ? sooner(next_ms, moment_of(agent->sign_due_s), &agent->sign_backoff) : next_ms;
+}
+
+static enum code tidy(struct agent *agent, struct err *err __attribute__((unused)))
+{
+	tidy_svids(agent);
+	return CODE_OK;
+}
+
+static enum code take_turn(struct agent *agent, struct err *err)
+{
+	static enum code (*const steps[])(struct agent *, struct err *) = { tidy, keep_own, keep_in_sync, keep_signed };
+
+	for (size_t i = 0; i < sizeof steps / sizeof steps[0] && !task_cancelled(); i++) {
+		uint64_t changes = agent->cache->changes;
+		bool was_failing = agent->is_failing;
+
+		TRY(steps[i](agent, err));
+		if (agent->cache->changes == changes && agent->is_failing == was_failing)
+			continue;
+		kept_flush(agent->cache);
+		agent->changed(agent);
+		condition_wake(&agent->progress);
+	}
+	return CODE_OK;
+}
+
+enum code agent_live(struct agent *agent, struct err *err)
+{
+	uint64_t trimmed = 0;
+
+	log_info(agent->has_cached_bundle ? "Bundle loaded" : "Bundle is not found", ATTESTOR, KV("trust_domain_id", agent->config->trust_domain));
+	log_info(agent->own.arena != NULL ? "SVID loaded" : "SVID is not found. Starting node attestation", ATTESTOR, KV("spiffe_id", agent->own.spiffe_id));
+	while (agent->own.arena == NULL) {
+		if (condition_wait(&agent->work, agent->own_backoff.until_ms) == CODE_CANCELLED)
+			return CODE_OK;
+		TRY(keep_own(agent, err));
+		agent->is_failing = false;
+	}
+	if (agent->config->agent->rebootstrap == REBOOTSTRAP_ALWAYS && !agent->own.can_reattest)
+		return err_set(err, CODE_FAILED_PRECONDITION, "rebootstrap_mode is \"always\", and the server does not let this agent attest again: make it \"auto\"");
+	TRY(agent->ready(agent, err));
+	task_spawn(loop_self(), "await news", await_news, agent);
+	do {
+		TRY(take_turn(agent, err));
+		if (agent->sign_due_s > clock_wall_s() && (trimmed == 0 || agent->cache->changes > trimmed + MANY_CHANGES)) {
+			trimmed = agent->cache->changes;
+			malloc_trim(0); /* what the pages of a large sync have taken */
+		}
+	} while (condition_wait(&agent->work, next_moment(agent)) != CODE_CANCELLED);
+	return CODE_OK;
+}

@@ -1,0 +1,170 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The agent's own SVID. A new one is stored before it is used: from its first use on the server refuses the one before. */
+#include "agent/sync/inside.h"
+
+#include "agent.pb-c.h"
+#include "agent/cache/kept.h"
+#include "base/clock.h"
+#include "base/id.h"
+#include "ca/x509.h"
+#include "wire/pb.h"
+
+#include <openssl/err.h>
+
+enum code own_svid_set(struct agent *agent, const struct span *chain, size_t n, bool can_reattest, struct err *err)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	OWN_STRUCT(identity) identity = NULL;
+	struct node_svid own = { .n_chain = n, .can_reattest = can_reattest };
+	struct x509_facts facts;
+	struct spiffe_id id;
+
+	TRY(x509_read(chain[0], arena, &facts, err));
+	TRY(id_parse(facts.uri != NULL ? facts.uri : "", arena, &id, err));
+	TRY(id_check_member(&id, agent->config->trust_domain, err));
+	for (size_t i = 0; i < agent->keys.n && identity == NULL; i++)
+		if (identity_new(agent->keys.entries[i].key, chain, n, &identity, NULL) == CODE_OK) {
+			own.key_id = arena_strdup(arena, agent->keys.entries[i].id);
+			agent->keys.entries[i].known = false; /* it is spent */
+		}
+	ERR_clear_error();
+	if (identity == NULL)
+		return err_set(err, CODE_INTERNAL, "the KeyManager has no key of that SVID");
+	own.spiffe_id = id.text;
+	own.not_after_s = facts.not_after_s;
+	own.renew_at_s = renewal_time_s(agent, facts.not_before_s, facts.not_after_s);
+	own.chain = arena_alloc(arena, n * sizeof *own.chain);
+	for (size_t i = 0; i < n; i++)
+		own.chain[i] = (struct span){ arena_memdup(arena, chain[i].data, chain[i].len), chain[i].len };
+	own.arena = TAKE(arena);
+	arena_free(agent->own.arena);
+	agent->own = own;
+	uplink_set_identity(agent->uplink, identity);
+	return CODE_OK;
+}
+
+static enum code take_svid(struct agent *agent, const Pb__X509SVID *svid, bool can_reattest, struct arena *arena, struct err *err)
+{
+	size_t n = svid == NULL ? 0 : svid->n_cert_chain;
+	struct span *chain = arena_alloc(arena, n * sizeof *chain);
+
+	if (n == 0)
+		return err_set(err, CODE_INTERNAL, "the server's answer has no SVID");
+	for (size_t i = 0; i < n; i++)
+		chain[i] = pb_span(svid->cert_chain[i]);
+	TRY(own_svid_set(agent, chain, n, can_reattest, err));
+	for (size_t i = 0; i < n; i++)
+		if (is_tainted(agent, chain[i])) /* a server below has not moved on yet */
+			agent->own.renew_at_s = 0;
+	kept_set_owner(agent->cache, chain[0]);
+	if (data_dir_store(agent, err) != CODE_OK)
+		log_error("Could not store SVID", MANAGER, KV("error", err->text));
+	return CODE_OK;
+}
+
+static enum code new_request(struct agent *agent, struct arena *arena, Pb__AgentX509SVIDParams **out, struct err *err)
+{
+	OWN_BUF csr = { 0 };
+	EVP_PKEY *pair;
+
+	TRY(data_dir_new_key(agent, &pair, err));
+	TRY(request_for_pair(pair, &csr, err));
+	*out = pb_new(&pb__agent_x509_svidparams__descriptor, arena);
+	(*out)->csr = (ProtobufCBinaryData){ csr.len, arena_memdup(arena, csr.data, csr.len) };
+	return CODE_OK;
+}
+
+/* --- attesting --- */
+
+struct attesting {
+	struct attestation attestation; /* first */
+	struct agent *agent;
+	struct exchange *exchange;
+	Pb__Bundle *bundle;
+	const Pb__AttestAgentResponse__Result *result;
+};
+
+/* The bundle comes first: once a token is spent nothing may fail any more. */
+static enum code begin(struct attesting *a, struct span payload, Pb__AttestAgentRequest *request, struct err *err)
+{
+	struct arena *arena = a->attestation.arena;
+	struct agent *agent = a->agent;
+
+	if (!agent->has_cached_bundle) {
+		TRY(fetch_own_bundle(agent->stranger, arena, &a->bundle, err));
+		trust_bundle(agent, a->bundle);
+	}
+	request->step_case = PB__ATTEST_AGENT_REQUEST__STEP_PARAMS;
+	request->params = pb_new(&pb__attest_agent_request__params__descriptor, arena);
+	request->params->data = pb_new(&pb__attestation_data__descriptor, arena);
+	request->params->data->type = agent->attestor.name;
+	request->params->data->payload = pb_bytes(payload);
+	TRY(new_request(agent, arena, &request->params->params, err));
+	return exchange_open(agent->stranger, API "agent.v1.Agent/AttestAgent", PATIENCE_TO_SIGN_MS, &a->exchange, err);
+}
+
+static enum code say(struct attestation *attestation, struct span bytes, struct span *challenge, struct err *err)
+{
+	struct attesting *a = (struct attesting *)attestation;
+	Pb__AttestAgentRequest request = PB__ATTEST_AGENT_REQUEST__INIT;
+	Pb__AttestAgentResponse *answer;
+
+	if (a->exchange == NULL) {
+		TRY(begin(a, bytes, &request, err));
+	} else {
+		request.step_case = PB__ATTEST_AGENT_REQUEST__STEP_CHALLENGE_RESPONSE;
+		request.challenge_response = pb_bytes(bytes);
+	}
+	exchange_send(a->exchange, &request, false);
+	if (exchange_expect(a->exchange, &pb__attest_agent_response__descriptor, attestation->arena, &answer, err) != CODE_OK)
+		return err_wrap(err, err->code, "failed to receive attestation response");
+	*challenge = answer->step_case == PB__ATTEST_AGENT_RESPONSE__STEP_CHALLENGE ? pb_span(answer->challenge) : (struct span){ 0 };
+	a->result = answer->step_case == PB__ATTEST_AGENT_RESPONSE__STEP_RESULT ? answer->result : NULL;
+	return CODE_OK;
+}
+
+enum code own_svid_attest(struct agent *agent, struct err *err)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	struct attesting a = { .attestation = { say, arena }, .agent = agent };
+	enum code rc = agent->attestor.attest(&agent->attestor, &a.attestation, err);
+
+	if (a.result != NULL) {
+		agent->has_cached_bundle = true;
+		rc = take_svid(agent, a.result->svid, a.result->reattestable, arena, err);
+		exchange_finish(a.exchange);
+	} else if (rc == CODE_OK) {
+		rc = err_set(err, CODE_INTERNAL, "the server has asked NodeAttestor \"%s\" what it cannot answer", agent->attestor.name);
+	}
+	if (a.exchange != NULL)
+		exchange_close(a.exchange);
+	uplink_hang_up(agent->stranger);
+	return rc;
+}
+
+/* --- renewing, and the end --- */
+
+enum code own_svid_renew(struct agent *agent, struct err *err)
+{
+	static const struct method renew = { API "agent.v1.Agent/RenewAgent", &pb__renew_agent_response__descriptor, PATIENCE_TO_SIGN_MS };
+	Pb__RenewAgentRequest request = PB__RENEW_AGENT_REQUEST__INIT;
+	OWN_STRUCT(arena) arena = arena_new();
+	Pb__RenewAgentResponse *answer;
+
+	TRY(new_request(agent, arena, &request.params, err));
+	if (uplink_call(agent->uplink, &renew, &request, arena, &answer, err) != CODE_OK)
+		return err_wrap(err, err->code, "failed to renew agent");
+	return take_svid(agent, answer->svid, false, arena, err);
+}
+
+void own_svid_forget(struct agent *agent)
+{
+	struct err err;
+
+	kept_delete(agent->cache);
+	cache_clear(agent->cache);
+	arena_free(agent->own.arena);
+	agent->own = (struct node_svid){ 0 };
+	if (data_dir_store(agent, &err) != CODE_OK)
+		log_error("Failed to remove SVID", MANAGER, KV("error", err.text));
+}

@@ -1,0 +1,214 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* X509-SVIDs of entries, a batch at a time: first those that somebody waits for, then those that are due, then others ahead, as far as the cache
+ * has room. Batches begin small, for a caller may come meanwhile. */
+#include "agent/sync/inside.h"
+
+#include "base/clock.h"
+#include "base/rand.h"
+#include "svid.pb-c.h"
+#include "wire/pb.h"
+
+enum { BATCH_MIN = 4, BATCH_MAX = 64, AGAIN_S = 5, HOUR_S = 3600 };
+enum urgency { AWAITED, DUE, AHEAD, NOT_NOW };
+
+/* At half of its life, give or take a tenth of that, so that what was signed together is not renewed together. */
+int64_t renewal_time_s(const struct agent *agent, int64_t from_s, int64_t not_after_s)
+{
+	int64_t target_s = agent->config->agent->availability_target_s, life_s = not_after_s - from_s;
+	int64_t left_s = (int64_t)((double)life_s * (0.45 + 0.1 * rand_unit()));
+
+	if (target_s > left_s && life_s - target_s > (int64_t)12 * HOUR_S)
+		left_s = target_s + (int64_t)(600 * rand_unit());
+	return not_after_s - left_s;
+}
+
+static bool is_in_use(const struct cache *cache, const struct record *record)
+{
+	return record->used == cache->round || record->is_stored;
+}
+
+const struct svid *agent_use_svid(struct agent *agent, struct record *record, bool *coming)
+{
+	const struct svid *svid = record_svid(record);
+
+	record->used = agent->cache->round;
+	if (svid == NULL && record->refused_ms == 0) {
+		*coming |= !agent->is_failing;
+		agent->sign_due_s = 0;
+		condition_wake(&agent->work);
+	}
+	return svid;
+}
+
+/* --- room --- */
+
+static void evict(struct cache *cache, size_t max)
+{
+	while (cache->n_svids - cache->n_stored > max) {
+		struct record *oldest = NULL;
+		size_t bucket;
+
+		CACHE_FOR (record, bucket, cache)
+			if (record->svid != NULL && !is_in_use(cache, record) && (oldest == NULL || record->used < oldest->used)) {
+				oldest = record;
+				if (record->used == 0)
+					break;
+			}
+		if (oldest == NULL)
+			return;
+		cache_set_svid(cache, oldest, NULL);
+	}
+}
+
+void tidy_svids(struct agent *agent)
+{
+	struct cache *cache = agent->cache;
+	size_t max = agent->config->agent->x509_cache_max, bucket;
+
+	if (clock_wall_s() >= agent->sign_due_s)
+		CACHE_FOR (record, bucket, cache)
+			if (record->svid != NULL && record_svid(record) == NULL)
+				cache_set_svid(cache, record, NULL);
+	if (cache->n_svids - cache->n_stored <= max)
+		return;
+	agent->changed(agent); /* a new round: who is still there uses its SVIDs again */
+	evict(cache, max);
+}
+
+/* --- choosing --- */
+
+struct batch {
+	struct record *records[BATCH_MAX];
+	size_t n;
+};
+
+static enum urgency urgency_of(const struct cache *cache, const struct record *record, int64_t now_s, int64_t *next_s)
+{
+	int64_t at_s = record->svid != NULL ? record->svid->renew_at_s : 0;
+
+	if (record->refused_ms != 0 && clock_mono_ms() < record->refused_ms + (int64_t)AGAIN_S * 1000)
+		at_s = now_s + 1;
+	if (at_s > now_s) {
+		*next_s = at_s < *next_s ? at_s : *next_s;
+		return NOT_NOW;
+	}
+	return record->svid != NULL ? DUE : is_in_use(cache, record) ? AWAITED : record->on_demand ? NOT_NOW : AHEAD;
+}
+
+/* -> when the next one is due, if there is none now. */
+static int64_t choose(struct agent *agent, struct batch *out)
+{
+	const struct cache *cache = agent->cache;
+	size_t max = agent->config->agent->x509_cache_max, held = cache->n_svids - cache->n_stored, bucket;
+	int64_t now_s = clock_wall_s(), next_s = INT64_MAX;
+	enum urgency first = AHEAD;
+
+	out->n = 0;
+	CACHE_FOR (record, bucket, cache) {
+		enum urgency urgency = urgency_of(cache, record, now_s, &next_s);
+
+		if (urgency < first) {
+			first = urgency;
+			out->n = 0;
+		}
+		if (urgency == first && out->n < (urgency == AWAITED ? BATCH_MAX : agent->batch) && (urgency != AHEAD || held + out->n < max))
+			out->records[out->n++] = record;
+	}
+	return next_s;
+}
+
+/* --- signing --- */
+
+static enum code keep_spare(struct agent *agent, size_t wanted, struct err *err)
+{
+	struct fresh_key **at = &agent->spare_keys;
+	enum key_type type;
+
+	TRY(key_type_parse(agent->config->agent->workload_key_type, &type, err));
+	for (size_t i = 0; i < wanted; i++, at = &(*at)->next)
+		if (*at == NULL)
+			TRY(fresh_key_make(type, at, err));
+	return CODE_OK;
+}
+
+static void take_result(struct agent *agent, struct record *record, const Pb__BatchNewX509SVIDResponse__Result *result, const struct fresh_key *key)
+{
+	struct svid svid = { .key = buf_span(&key->key) };
+	int64_t now_s = clock_wall_s();
+	OWN_BUF chain = { 0 };
+
+	for (size_t i = 0; result->svid != NULL && i < result->svid->n_cert_chain; i++)
+		buf_append(&chain, result->svid->cert_chain[i].data, result->svid->cert_chain[i].len);
+	if (chain.len == 0 || result->svid->expires_at <= now_s || !record_has_id(record, result->svid->id)) {
+		log_warn("Failed to mint X509 SVID", MANAGER, KV("entry_id", record->id),
+			 KV("error", chain.len == 0 && result->status != NULL ? result->status->message : "it has ended by this machine's clock, or its entry has changed"));
+		record->refused_ms = clock_mono_ms();
+		agent->cache->changes++;
+		return;
+	}
+	svid.chain = buf_span(&chain);
+	svid.not_after_s = result->svid->expires_at;
+	svid.renew_at_s = is_tainted(agent, svid.chain) ? now_s + AGAIN_S : renewal_time_s(agent, now_s, svid.not_after_s);
+	record->refused_ms = 0;
+	cache_set_svid(agent->cache, record, &svid);
+}
+
+static void say_signing(const struct record *record)
+{
+	if (record->svid == NULL)
+		log_info("Creating X509-SVID", MANAGER, KV("entry_id", record->id), KV("spiffe_id", record->spiffe_id));
+	else
+		log_info("Renewing X509-SVID", MANAGER, KV("entry_id", record->id), KV("spiffe_id", record->spiffe_id), KV_TIME("expires_at", record->svid->not_after_s));
+}
+
+static enum code sign(struct agent *agent, const struct batch *batch, struct err *err)
+{
+	static const struct method method = { API "svid.v1.SVID/BatchNewX509SVID", &pb__batch_new_x509_svidresponse__descriptor, PATIENCE_TO_SIGN_MS };
+	Pb__BatchNewX509SVIDRequest request = PB__BATCH_NEW_X509_SVIDREQUEST__INIT;
+	OWN_STRUCT(arena) arena = arena_new();
+	OWN_STRUCT(fresh_key) keys = NULL;
+	Pb__NewX509SVIDParams *params[BATCH_MAX];
+	Pb__BatchNewX509SVIDResponse *answer;
+	struct fresh_key **at = &keys;
+
+	TRY(uplink_connect(agent->uplink, err)); /* else the keys would be made in vain */
+	TRY(keep_spare(agent, batch->n, err));
+	keys = agent->spare_keys;
+	for (size_t i = 0; i < batch->n; i++, at = &(*at)->next) {
+		say_signing(batch->records[i]);
+		params[i] = pb_new(&pb__new_x509_svidparams__descriptor, arena);
+		params[i]->entry_id = batch->records[i]->id;
+		params[i]->csr = pb_bytes(buf_span(&(*at)->csr));
+	}
+	agent->spare_keys = TAKE(*at);
+	request.params = params;
+	request.n_params = batch->n;
+	TRY(uplink_call(agent->uplink, &method, &request, arena, &answer, err));
+	if (answer->n_results != batch->n)
+		return err_set(err, CODE_INTERNAL, "the server has answered %zu of %zu requests", answer->n_results, batch->n);
+	at = &keys;
+	for (size_t i = 0; i < batch->n; i++, at = &(*at)->next)
+		take_result(agent, batch->records[i], answer->results[i], *at);
+	return CODE_OK;
+}
+
+enum code sign_some(struct agent *agent, struct err *err)
+{
+	bool is_quick = strcmp(agent->config->agent->workload_key_type, "ec-p256") == 0;
+	int64_t began_ms = clock_mono_ms(), next_s;
+	struct batch batch;
+	enum code rc;
+
+	agent->batch = agent->batch == 0 || !is_quick ? BATCH_MIN : agent->batch < BATCH_MAX ? 2 * agent->batch : BATCH_MAX;
+	next_s = choose(agent, &batch);
+	if (batch.n == 0) {
+		agent->batch = 0;
+		agent->sign_due_s = next_s;
+		return keep_spare(agent, BATCH_MIN, err);
+	}
+	if (agent->config->prometheus_enabled && batch.records[0]->svid != NULL)
+		metric_observe(metric_get(METRIC_SUMMARY, "cache_manager_expiring_svids", NULL), (double)batch.n);
+	rc = sign(agent, &batch, err);
+	count_call(agent, "manager_sync_fetch_svids_updates", rc, began_ms);
+	return rc == CODE_OK ? CODE_OK : err_wrap(err, rc, "failed to batch new X509 SVID(s)");
+}

@@ -1,0 +1,44 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef AGENT_SYNC_UPLINK_H
+#define AGENT_SYNC_UPLINK_H
+
+#include "config/config.h"
+#include "net/conn.h"
+#include "types.pb-c.h"
+
+/* Calls to the servers, from any task of the loop, over one connection. It is made when it is needed: to the addresses of all names in turn,
+ * beginning anywhere, and to the next one when a server is unavailable or silent. */
+struct uplink;
+
+/* *trusted is looked at in each handshake; NULL: any server of the trust domain's name will do. */
+enum code uplink_new(const struct config *config, struct conn_pool *pool, const Pb__Bundle *const *trusted, struct uplink **out, struct err *err);
+void uplink_free(struct uplink *uplink); /* after the pool's connections have ended; NULL is fine */
+void uplink_set_identity(struct uplink *uplink, struct identity *identity); /* for the calls from now on */
+void uplink_hang_up(struct uplink *uplink);                                 /* once its calls have ended */
+
+/* UNAVAILABLE; with REASON_UNVERIFIED if a server has answered whose CA is not trusted. */
+enum code uplink_connect(struct uplink *uplink, struct err *err);
+
+/* Texts of errors are grpc-go's; a denied agent's has its reason. `patience_ms` is for each answer. */
+struct exchange;
+enum code exchange_open(struct uplink *uplink, const char *method, int64_t patience_ms, struct exchange **out, struct err *err);
+void exchange_send(struct exchange *exchange, const void *message, bool last); /* NULL: nothing but the end */
+/* `reply` points at a pointer to that type; that is NULL at the call's good end. */
+enum code exchange_recv(struct exchange *exchange, const ProtobufCMessageDescriptor *type, struct arena *arena, void *reply, struct err *err);
+enum code exchange_expect(struct exchange *exchange, const ProtobufCMessageDescriptor *type, struct arena *arena, void *reply, struct err *err);
+void exchange_finish(struct exchange *exchange); /* waits for the server's end of it, whatever that says */
+void exchange_close(struct exchange *exchange);
+OWNABLE_STRUCT(exchange, exchange_close)
+
+struct method {
+	const char *path;
+	const ProtobufCMessageDescriptor *reply;
+	int64_t patience_ms;
+};
+#define API "/spire.api.server."
+enum { PATIENCE_MS = 10 * 1000, PATIENCE_TO_SIGN_MS = 30 * 1000 /* servers hold back what is beyond their rate limits */ };
+
+/* One message each way; made once more, elsewhere, if its server is unavailable. */
+enum code uplink_call(struct uplink *uplink, const struct method *method, const void *request, struct arena *arena, void *reply, struct err *err);
+
+#endif

@@ -1,0 +1,44 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* A message is one datagram of NAME=VALUE lines. */
+#include "base/systemd.h"
+
+#include "base/buf.h"
+
+#include <stdlib.h>
+#include <string.h>
+#include <sys/socket.h>
+#include <sys/un.h>
+
+static struct {
+	int fd; /* made at once: clients may hold all descriptors later */
+	struct sockaddr_un address;
+	socklen_t len;
+} systemd = { .fd = -1 };
+
+void systemd_open(void)
+{
+	const char *path = getenv("NOTIFY_SOCKET");
+
+	if (path == NULL || (path[0] != '/' && path[0] != '@') || strlen(path) >= sizeof systemd.address.sun_path)
+		return;
+	systemd.address.sun_family = AF_UNIX;
+	memcpy(systemd.address.sun_path, path, strlen(path) + 1);
+	if (path[0] == '@')
+		systemd.address.sun_path[0] = '\0';
+	systemd.len = (socklen_t)(offsetof(struct sockaddr_un, sun_path) + strlen(path));
+	systemd.fd = socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
+	unsetenv("NOTIFY_SOCKET");
+}
+
+bool systemd_say(const char *lines, const char *status)
+{
+	OWN_BUF text = { 0 };
+
+	buf_printf(&text, "%sSTATUS=%.*s\n", lines, (int)strcspn(status, "\n"), status);
+	return systemd.fd >= 0 && sendto(systemd.fd, text.data, text.len, MSG_NOSIGNAL, (const struct sockaddr *)&systemd.address, systemd.len) >= 0;
+}
+
+bool systemd_listens(void)
+{
+	return systemd.fd >= 0;
+}

@@ -1,0 +1,12 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef BASE_SYSTEMD_H
+#define BASE_SYSTEMD_H
+
+#include <stdbool.h>
+
+/* sd_notify(3). Without NOTIFY_SOCKET nothing is said. */
+void systemd_open(void); /* before any thread or plugin starts: takes the variable out of the environment */
+bool systemd_listens(void);
+bool systemd_say(const char *lines, const char *status); /* does not wait; false: it was not sent */
+
+#endif

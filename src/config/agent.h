@@ -1,0 +1,54 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef CONFIG_AGENT_H
+#define CONFIG_AGENT_H
+
+#include "config/config.h"
+
+/* SPIRE's agent.conf. Of struct config it fills trust_domain, data_dir, socket_path, require_pq_kem, log, plugins, and what health_checks {}
+ * and telemetry {} say; the rest is here. config_plugins follows, as for a server. */
+
+struct node_attestor;
+struct svid_store;
+struct workload_attestor;
+
+struct config_agent {
+	struct strings servers; /* names or IP addresses, without brackets */
+	int server_port;
+	const char *admin_socket_path; /* NULL: none */
+	const char *join_token, *join_token_file;
+
+	const char *trust_bundle_path, *trust_bundle_url, *trust_bundle_unix_socket; /* none of them: insecure_bootstrap */
+	bool trust_bundle_is_spiffe;                                                 /* else PEM */
+	enum { REBOOTSTRAP_NEVER, REBOOTSTRAP_AUTO, REBOOTSTRAP_ALWAYS } rebootstrap;
+	int64_t rebootstrap_delay_s;
+
+	int64_t sync_interval_ms, availability_target_s;
+	bool syncs_whole; /* by GetAuthorizedEntries */
+	const char *workload_key_type;
+	size_t x509_cache_max, jwt_cache_max;
+	bool allow_unauthenticated_verifiers;
+	struct strings foreign_jwt_claims, delegates;
+	struct {
+		const char *svid, *bundle, *all_bundles; /* names */
+		bool plain;                              /* no SPIFFE validator */
+	} sds;
+
+	/* by config_plugins */
+	const char *keys_path; /* of KeyManager "disk"; NULL: "memory" */
+	struct node_attestor *node_attestor;
+	struct workload_attestor *workload_attestors;
+	struct svid_store *svid_stores;
+};
+
+struct config_agent_flags { /* "", 0, false: not given */
+	const char *config, *data_dir, *join_token, *join_token_file, *log_file, *log_format, *log_level, *server_address, *socket_path;
+	const char *trust_domain, *trust_bundle, *trust_bundle_url, *trust_bundle_format, *rebootstrap_mode, *rebootstrap_delay;
+	int64_t server_port;
+	bool expand_env, log_source_location, allow_unauthenticated_verifiers, insecure_bootstrap, retry_bootstrap;
+};
+
+/* As config_load. */
+enum code config_load_agent(const struct config_agent_flags *flags, struct arena *arena, struct config *out, struct config_notes *notes,
+			    struct err *err);
+
+#endif

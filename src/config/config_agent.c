@@ -1,0 +1,301 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* agent {}: its keys, and SPIRE's checks of them in SPIRE's words. */
+#include "config/agent.h"
+
+#include "base/gotext.h"
+#include "base/id.h"
+#include "base/url.h"
+#include "config/config_raw.h"
+
+#include <string.h>
+
+struct raw_sds {
+	bool there;
+	const char *svid, *bundle, *all_bundles;
+	enum tri plain;
+};
+
+struct raw_trial {
+	bool there;
+	const char *sync_interval, *pipe, *jwt_hit_timeout;
+	enum tri use_sync, require_pq_kem;
+	struct strings feature_flags;
+	struct raw_node broker, ratelimit;
+};
+
+struct raw_agent {
+	bool there;
+	const char *trust_domain, *data_dir, *socket_path, *admin_socket_path, *server_address, *join_token, *join_token_file, *plugin_dir;
+	const char *bundle_path, *bundle_url, *bundle_socket, *bundle_format, *rebootstrap_mode, *rebootstrap_delay;
+	const char *log_file, *log_format, *log_level, *key_type, *availability_target;
+	int64_t server_port, x509_max, jwt_max, profiling_number;
+	enum tri insecure, retry, log_source, unauthenticated, profiling, no_workload_api, no_sds;
+	struct strings foreign_claims, delegates, profiling_names, log_selectors;
+	struct raw_sds sds;
+	struct raw_trial experimental;
+};
+
+static const struct option sds_options[] = {
+	OPT(STRING, raw_sds, svid, "default_svid_name", "default", "Name of a workload's first SVID"),
+	OPT(STRING, raw_sds, bundle, "default_bundle_name", "ROOTCA", "Name of the own bundle"),
+	OPT(STRING, raw_sds, all_bundles, "default_all_bundles_name", "ALL", "Name of the own and the federated bundles"),
+	OPT(BOOL, raw_sds, plain, "disable_spiffe_cert_validation", "false", "Plain roots in place of Envoy's SPIFFE validator"),
+	END,
+};
+static const struct section section_sds = { NULL, 0, sizeof(struct raw_sds), sds_options };
+
+#define NO_PIPE "it is for Windows; use socket_path"
+static const struct option trial_options[] = {
+	OPT(STRING, raw_trial, sync_interval, "sync_interval", "5s", "How often a server is asked that does not tell what is new"),
+	OPT(BOOL, raw_trial, use_sync, "use_sync_authorized_entries", "true", "Fetch only the entries that have changed"),
+	OPT(BOOL, raw_trial, require_pq_kem, "require_pq_kem", "false", "Only with a post-quantum key exchange"),
+	IGNORED(STRINGS, raw_trial, feature_flags, "feature_flags", "this agent has none", "SPIRE's trials"),
+	IGNORED(STRING, raw_trial, jwt_hit_timeout, "jwt_svid_cache_hit_timeout", "it is a second", "Until a cached JWT-SVID is taken"),
+	IGNORED(NODE, raw_trial, ratelimit, "ratelimit", "callers have shares instead (docs/agent.md)", "Calls a second"),
+	REFUSED(NODE, raw_trial, broker, "broker", "the broker API is not built; remove the block", "SPIFFE Broker API"),
+	REFUSED(STRING, raw_trial, pipe, "named_pipe_name", NO_PIPE, "Windows"),
+	REFUSED(STRING, raw_trial, pipe, "admin_named_pipe_name", NO_PIPE, "Windows"),
+	END,
+};
+static const struct section section_trial = { NULL, 0, sizeof(struct raw_trial), trial_options };
+
+#define NO_GO "it is Go's profiler"
+#define BOTH_APIS "the socket serves the Workload API and SDS; remove the key"
+static const struct option agent_options[] = {
+	OPT(STRING, raw_agent, trust_domain, "trust_domain", NULL, "The agent's trust domain"),
+	OPT(STRING, raw_agent, data_dir, "data_dir", ".", "Folder of its own SVID and bundle"),
+	OPT(STRING, raw_agent, socket_path, "socket_path", "/tmp/spire-agent/public/api.sock", "Socket of the Workload API and SDS"),
+	OPT(STRING, raw_agent, admin_socket_path, "admin_socket_path", NULL, "Socket of the debug and delegated identity APIs"),
+	OPT(STRING, raw_agent, server_address, "server_address", NULL, "Name or address of the servers; several with commas"),
+	OPT(INT, raw_agent, server_port, "server_port", NULL, "Their port"),
+	OPT(STRING, raw_agent, join_token, "join_token", NULL, "For the first attestation"),
+	OPT(STRING, raw_agent, join_token_file, "join_token_file", NULL, "The same in a file"),
+	OPT(STRING, raw_agent, plugin_dir, "plugin_dir", NULL, "Folder of SPIRE's plugins as programs"),
+	OPT(STRING, raw_agent, bundle_path, "trust_bundle_path", NULL, "File of the first bundle"),
+	OPT(STRING, raw_agent, bundle_url, "trust_bundle_url", NULL, "URL of the first bundle"),
+	OPT(STRING, raw_agent, bundle_socket, "trust_bundle_unix_socket", NULL, "Socket at which that URL is asked for"),
+	OPT(STRING, raw_agent, bundle_format, "trust_bundle_format", "pem", "pem or spiffe"),
+	OPT(BOOL, raw_agent, insecure, "insecure_bootstrap", "false", "Believe the first server that answers"),
+	OPT(BOOL, raw_agent, retry, "retry_bootstrap", "true", "It always tries again"),
+	OPT(STRING, raw_agent, rebootstrap_mode, "rebootstrap_mode", "never", "auto, always: take the first bundle anew if no server is known by the cached one"),
+	OPT(STRING, raw_agent, rebootstrap_delay, "rebootstrap_delay", "10m", "After so long"),
+	OPT(STRING, raw_agent, log_file, "log_file", NULL, "File of the log"),
+	OPT(STRING, raw_agent, log_format, "log_format", NULL, "text or json"),
+	OPT(STRING, raw_agent, log_level, "log_level", "INFO", "DEBUG, INFO, WARN or ERROR"),
+	OPT(STRING, raw_agent, key_type, "workload_x509_svid_key_type", "ec-p256", "ec-p256, ec-p384 or rsa-2048"),
+	OPT(STRING, raw_agent, availability_target, "availability_target", "0s", "SVIDs are renewed while they have so long left"),
+	OPT(INT, raw_agent, x509_max, "x509_svid_cache_max_size", "1000", "X509-SVIDs that are held, unless more are in use"),
+	OPT(INT, raw_agent, jwt_max, "jwt_svid_cache_max_size", "1000", "JWT-SVIDs that are held"),
+	OPT(BOOL, raw_agent, unauthenticated, "allow_unauthenticated_verifiers", "false", "Callers without an identity get the own bundle"),
+	OPT(STRINGS, raw_agent, foreign_claims, "allowed_foreign_jwt_claims", NULL, "Claims of other trust domains that are passed on"),
+	OPT(STRINGS, raw_agent, delegates, "authorized_delegates", NULL, "Who may ask for the SVIDs of others"),
+	IGNORED(BOOL, raw_agent, log_source, "log_source_location", "lines of the log name no source", "Source of each line"),
+	IGNORED(STRINGS, raw_agent, log_selectors, "log_selectors", "level DEBUG shows all selectors", "Selectors in the log"),
+	IGNORED(BOOL, raw_agent, profiling, "profiling_enabled", NO_GO, "Profiling"),
+	IGNORED(INT, raw_agent, profiling_number, "profiling_port", NO_GO, "Profiling"),
+	IGNORED(INT, raw_agent, profiling_number, "profiling_freq", NO_GO, "Profiling"),
+	IGNORED(STRINGS, raw_agent, profiling_names, "profiling_names", NO_GO, "Profiling"),
+	REFUSED(BOOL, raw_agent, no_workload_api, "disable_workload_api", BOTH_APIS, "No Workload API"),
+	REFUSED(BOOL, raw_agent, no_sds, "disable_sds_api", BOTH_APIS, "No SDS"),
+	BLOCK(BLOCK, raw_agent, sds, "sds", &section_sds, "Envoy's secret discovery"),
+	BLOCK(BLOCK, raw_agent, experimental, "experimental", &section_trial, "What SPIRE may still change"),
+	END,
+};
+static const struct section section_agent = { "agent", 1, sizeof(struct raw_agent), agent_options };
+
+static const struct option root_options[] = {
+	BLOCK(NODE, raw_config, agent, "agent", &section_agent, "The agent"),
+	OPT(NODE, raw_config, plugins, "plugins", NULL, "KeyManager, NodeAttestor, WorkloadAttestors, SVIDStores"),
+	BLOCK(BLOCK, raw_config, telemetry, "telemetry", &section_telemetry, "Measurements"),
+	BLOCK(BLOCK, raw_config, health_checks, "health_checks", &section_health, "Health checks over HTTP"),
+	END,
+};
+static const struct section section_file = { "top-level", 0, sizeof(struct raw_config), root_options };
+
+#define BAD(...) err_set(err, CODE_INVALID_ARGUMENT, __VA_ARGS__)
+
+static void apply_flags(const struct config_agent_flags *flags, struct raw_agent *raw)
+{
+	lay_over(&raw->data_dir, flags->data_dir);
+	lay_over(&raw->join_token, flags->join_token);
+	lay_over(&raw->join_token_file, flags->join_token_file);
+	lay_over(&raw->log_file, flags->log_file);
+	lay_over(&raw->log_format, flags->log_format);
+	lay_over(&raw->log_level, flags->log_level);
+	lay_over(&raw->server_address, flags->server_address);
+	lay_over(&raw->socket_path, flags->socket_path);
+	lay_over(&raw->trust_domain, flags->trust_domain);
+	lay_over(&raw->bundle_path, flags->trust_bundle);
+	lay_over(&raw->bundle_url, flags->trust_bundle_url);
+	lay_over(&raw->bundle_format, flags->trust_bundle_format);
+	lay_over(&raw->rebootstrap_mode, flags->rebootstrap_mode);
+	lay_over(&raw->rebootstrap_delay, flags->rebootstrap_delay);
+	raw->server_port = flags->server_port != 0 ? flags->server_port : raw->server_port;
+	raw->insecure = flags->insecure_bootstrap ? TRI_TRUE : raw->insecure;
+	raw->unauthenticated = flags->allow_unauthenticated_verifiers ? TRI_TRUE : raw->unauthenticated;
+}
+
+static enum code check_servers(struct check *c, const struct raw_agent *raw, struct err *err)
+{
+	struct config_agent *out = c->out->agent;
+	char *rest = arena_strdup(c->arena, raw->server_address != NULL ? raw->server_address : "");
+
+	out->servers.items = arena_alloc(c->arena, strlen(rest) * sizeof *out->servers.items);
+	for (const char *name; (name = strtok_r(rest, ", ", &rest)) != NULL;) {
+		if (strchr(name, '/') != NULL || (strchr(name, ':') != NULL && strchr(name, ':') == strrchr(name, ':')))
+			return BAD("server_address %s: expected a name or an IP address; the port is server_port", quoted(c->arena, name));
+		out->servers.items[out->servers.n++] = trim_brackets(c->arena, name);
+	}
+	if (out->servers.n == 0)
+		return BAD("server_address must be configured");
+	if (raw->server_port == 0)
+		return BAD("server_port must be configured");
+	if (raw->server_port < 0 || raw->server_port > 65535)
+		return BAD("server_port: expected a port from 1 to 65535, got %lld", (long long)raw->server_port);
+	out->server_port = (int)raw->server_port;
+	if (raw->trust_domain == NULL)
+		return BAD("trust_domain must be configured");
+	if (id_parse_td(raw->trust_domain, c->arena, &c->out->trust_domain, err) != CODE_OK)
+		return err_wrap(err, CODE_INVALID_ARGUMENT, "could not parse trust_domain %s", quoted(c->arena, raw->trust_domain));
+	if (raw->join_token != NULL && raw->join_token_file != NULL)
+		return BAD("only one of join_token or join_token_file can be specified, not both");
+	out->join_token = raw->join_token;
+	out->join_token_file = raw->join_token_file;
+	return CODE_OK;
+}
+
+static enum code check_bundle_url(struct check *c, const struct raw_agent *raw, struct err *err)
+{
+	const char *query;
+	struct url url;
+
+	if (raw->bundle_url == NULL)
+		return raw->bundle_socket == NULL ? CODE_OK : BAD("if trust_bundle_unix_socket is specified, so must be trust_bundle_url");
+	if (url_parse(raw->bundle_url, c->arena, &url, err) != CODE_OK)
+		return err_wrap(err, CODE_INVALID_ARGUMENT, "unable to parse trust bundle URL");
+	if (raw->bundle_socket == NULL)
+		return strcmp(url.scheme, "https") == 0 ? CODE_OK : BAD("trust bundle URL must start with https://");
+	if (strcmp(url.scheme, "http") != 0)
+		return BAD("trust bundle URL must start with http:// when used with trust bundle unix socket");
+	query = arena_printf(c->arena, "&%s", url.query);
+	if (strstr(query, "&spiffe-") != NULL || strstr(query, "&spire-") != NULL)
+		return BAD("trust_bundle_url query params can not start with %s", strstr(query, "&spiffe-") != NULL ? "spiffe-" : "spire-");
+	return CODE_OK;
+}
+
+static enum code check_bootstrap(struct check *c, const struct raw_agent *raw, struct err *err)
+{
+	bool insecure = raw->insecure == TRI_TRUE, path = raw->bundle_path != NULL, url = raw->bundle_url != NULL;
+	struct config_agent *out = c->out->agent;
+
+	if (insecure && path && url)
+		return BAD("only one of insecure_bootstrap, trust_bundle_url, or trust_bundle_path can be specified, not the three options");
+	if (insecure + path + url == 2)
+		return BAD("only one of %s or %s can be specified, not both", insecure ? "insecure_bootstrap" : "trust_bundle_url",
+			   path ? "trust_bundle_path" : "trust_bundle_url");
+	if (insecure + path + url == 0)
+		return BAD("trust_bundle_path or trust_bundle_url must be configured unless insecure_bootstrap is set");
+	out->trust_bundle_is_spiffe = strcmp(raw->bundle_format, "spiffe") == 0;
+	if (!out->trust_bundle_is_spiffe && strcmp(raw->bundle_format, "pem") != 0)
+		return BAD("invalid value for trust_bundle_format, expected \"pem\" or \"spiffe\"");
+	TRY(check_bundle_url(c, raw, err));
+	out->trust_bundle_path = raw->bundle_path;
+	out->trust_bundle_url = raw->bundle_url;
+	out->trust_bundle_unix_socket = raw->bundle_socket;
+	out->rebootstrap = strcmp(raw->rebootstrap_mode, "auto") == 0 ? REBOOTSTRAP_AUTO : strcmp(raw->rebootstrap_mode, "always") == 0 ? REBOOTSTRAP_ALWAYS : REBOOTSTRAP_NEVER;
+	if (out->rebootstrap == REBOOTSTRAP_NEVER && strcmp(raw->rebootstrap_mode, "never") != 0)
+		return BAD("unknown rebootstrap mode specified: %s", raw->rebootstrap_mode);
+	if (out->rebootstrap != REBOOTSTRAP_NEVER && insecure)
+		return BAD("insecure_bootstrap option can not be used with rebootstrapping");
+	return read_seconds("error parsing rebootstrap delay duration", raw->rebootstrap_delay, &out->rebootstrap_delay_s, err);
+}
+
+static enum code check_sockets(struct check *c, const struct raw_agent *raw, struct err *err)
+{
+	struct config_agent *out = c->out->agent;
+	const char *public;
+	struct spiffe_id id;
+
+	TRY(absolute_path(c->arena, raw->socket_path, &c->out->socket_path, err));
+	public = c->out->socket_path;
+	if (raw->admin_socket_path != NULL) {
+		TRY(absolute_path(c->arena, raw->admin_socket_path, &out->admin_socket_path, err));
+		if (strncmp(out->admin_socket_path, public, (size_t)(strrchr(public, '/') - public) + 1) == 0)
+			return BAD("admin socket cannot be in the same directory or a subdirectory as that containing the Workload API socket");
+	}
+	for (size_t i = 0; i < raw->delegates.n; i++)
+		if (id_parse(raw->delegates.items[i], c->arena, &id, err) != CODE_OK || id_check_member(&id, c->out->trust_domain, err) != CODE_OK)
+			return err_wrap(err, CODE_INVALID_ARGUMENT, "error validating authorized delegate");
+	out->delegates = raw->delegates;
+	out->foreign_jwt_claims = raw->foreign_claims;
+	out->allow_unauthenticated_verifiers = raw->unauthenticated == TRI_TRUE;
+	out->sds.svid = raw->sds.svid;
+	out->sds.bundle = raw->sds.bundle;
+	out->sds.all_bundles = raw->sds.all_bundles;
+	out->sds.plain = raw->sds.plain == TRI_TRUE;
+	return CODE_OK;
+}
+
+static enum code check_svids(struct check *c, const struct raw_agent *raw, struct err *err)
+{
+	static const char *types[] = { "ec-p256", "ec-p384", "rsa-2048" };
+	struct config_agent *out = c->out->agent;
+	int64_t ns;
+
+	if (go_parse_duration(raw->experimental.sync_interval, &ns, err) != CODE_OK)
+		return err_wrap(err, CODE_INVALID_ARGUMENT, "could not parse synchronization interval");
+	out->sync_interval_ms = ns < 1000000 ? 5000 : ns / 1000000;
+	out->syncs_whole = raw->experimental.use_sync != TRI_TRUE;
+	c->out->require_pq_kem = raw->experimental.require_pq_kem == TRI_TRUE;
+	TRY(read_seconds("unable to parse availability_target", raw->availability_target, &out->availability_target_s, err));
+	if (out->availability_target_s != 0 && out->availability_target_s < INT64_C(24) * 3600)
+		return BAD("availability_target must be at least 24h0m0s");
+	if (raw->x509_max < 0 || raw->jwt_max < 0)
+		return BAD("%s_svid_cache_max_size should not be negative", raw->x509_max < 0 ? "x509" : "jwt");
+	out->x509_cache_max = (size_t)raw->x509_max;
+	out->jwt_cache_max = (size_t)raw->jwt_max;
+	out->workload_key_type = raw->key_type;
+	if (!strings_have(&(struct strings){ types, sizeof types / sizeof types[0] }, raw->key_type))
+		return BAD("key type %s is unknown; must be one of [rsa-2048, ec-p256, ec-p384]", quoted(c->arena, raw->key_type));
+	return CODE_OK;
+}
+
+static enum code check_agent(struct check *c, const struct raw_agent *raw, struct err *err)
+{
+	TRY(check_servers(c, raw, err));
+	TRY(check_bootstrap(c, raw, err));
+	if (!c->raw->plugins.there)
+		return BAD("plugins section must be configured");
+	TRY(check_log(c, raw->log_level, raw->log_file, raw->log_format, err));
+	c->out->data_dir = raw->data_dir;
+	TRY(check_sockets(c, raw, err));
+	TRY(check_svids(c, raw, err));
+	TRY(check_plugin_blocks(c, err));
+	TRY(check_health(c, err));
+	TRY(check_telemetry(c, err));
+	if (c->out->metrics_tls.enabled)
+		return BAD("telemetry.Prometheus.tls: an agent serves its metrics without TLS; remove the block, and let host be localhost");
+	TRY(check_unknown(c, err));
+	return check_findings(c, err);
+}
+
+enum code config_load_agent(const struct config_agent_flags *flags, struct arena *arena, struct config *out, struct config_notes *notes,
+			    struct err *err)
+{
+	struct raw_config *file = arena_zalloc(arena, sizeof *file);
+	struct check c = { .raw = file, .arena = arena, .out = out, .notes = notes };
+	struct raw_agent raw = { 0 };
+
+	*out = (struct config){ .agent = arena_zalloc(arena, sizeof *out->agent) };
+	*notes = (struct config_notes){ 0 };
+	decoder_init(&c.decoder, arena);
+	TRY(parse_file(flags->config[0] != '\0' ? flags->config : "conf/agent/agent.conf", flags->expand_env, &section_file, &c, file, err));
+	TRY(decode_items(&c.decoder, &section_agent, "agent", file->agent.items, &raw, err));
+	apply_flags(flags, &raw);
+	if (file->telemetry.metric_prefix == NULL || file->telemetry.metric_prefix[0] == '\0')
+		file->telemetry.metric_prefix = "spire_agent";
+	apply_initial(&section_file, file);
+	apply_initial(&section_agent, &raw);
+	file->server.plugin_dir = raw.plugin_dir;
+	return check_agent(&c, &raw, err);
+}
