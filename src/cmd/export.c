@@ -99,9 +99,9 @@ static void print_report(FILE *out, const struct job *job, const char *where)
 	move_print(out, "Counts", "entries %" PRIu64 ", agents %" PRIu64 ", federated bundles %" PRIu64 ", relationships %" PRIu64 ", join tokens %" PRIu64,
 		   r->entries, r->agents, r->bundles, r->relationships, r->tokens);
 	if (r->signers.ca != NULL)
-		move_print_signers(out, "Signs on with", &r->signers, r->place);
+		move_print_signers(out, "Signs with", &r->signers, r->place);
 	else
-		move_print(out, "Signs on with", "a new CA, %s", config->upstream != NULL ? "from the UpstreamAuthority" : "which no agent knows");
+		move_print(out, "Signs with", "a new CA, %s", config->upstream != NULL ? "from the UpstreamAuthority" : "which no agent knows");
 	if (r->lost_tokens > 0)
 		move_print(out, "Lost", "%" PRIu64 " unused join %s, of which only digests are kept here: generate new ones", r->lost_tokens,
 			   cli_plural(r->lost_tokens, "token", "tokens"));

@@ -16,9 +16,9 @@ static void print_succession(const struct config *config, const struct successio
 	if (s->by == SUCCESSION_NONE)
 		LINE("Cannot go on", "any agent, until it has the new bundle: %s", s->why_none);
 	else if (s->by == SUCCESSION_UPSTREAM)
-		LINE("Signs on with", "a new CA from the UpstreamAuthority, whose root agents know, and a new JWT key");
+		LINE("Signs with", "a new CA from the UpstreamAuthority, whose root agents know, and a new JWT key");
 	else
-		move_print_signers(stdout, "Signs on with", &s->signers, s->by == SUCCESSION_KEYS ? s->place : "those of -publish");
+		move_print_signers(stdout, "Signs with", &s->signers, s->by == SUCCESSION_KEYS ? s->place : "those of -publish");
 	if (s->keys != NULL && config->key_manager->file == NULL && !config->key_manager->external)
 		LINE("", "KeyManager \"memory\": after the first rotation a restart ends all agents, and so does the way back; write KeyManager \"disk\"");
 	if (s->n_others > 0)

@@ -59,8 +59,8 @@ enum code import_check_room(const struct import *import, struct arena *arena, co
 		return CODE_OK;
 	if (file_read_line(arena_printf(arena, "%s" MARK, dir), arena, &mark, NULL) != CODE_OK || strncmp(mark, digest, strlen(digest)) != 0)
 		return err_set(err, CODE_FAILED_PRECONDITION,
-			       "\"%s\" holds a server's data already (%s). If it is of a trial, or from before a way back, move it aside there: mv node raft state.* $(mktemp -d former-XXXX)",
-			       dir, found);
+			       "\"%s\" holds a server's data already (%s). If it is of a trial, or from before a way back, move it aside: (cd '%s' && mv node raft state.* $(mktemp -d former-XXXX))",
+			       dir, found, strchr(dir, '\'') == NULL ? dir : "DATA_DIR");
 	*when = mark + strlen(digest);
 	return CODE_OK;
 }

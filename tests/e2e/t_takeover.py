@@ -171,11 +171,13 @@ def refusals(w):
     refused(s, ["-publish"], s.sock)
     has("all the same", s.command("import", "-check", "-without-keys"), "Cannot go on")
 
-    s.runs(SERVER).stop()  # a trial, whose keys are at keys_path then
+    shutil.copy(w.dir + "/elsewhere.json", s.data + "/keys.json")
+    s.runs(SERVER).stop()  # a start by mistake leaves SPIRE's keys alone
     has("its log", s.log(), "nothing of it is taken over")
     refused(s, ["-keys", w.dir + "/elsewhere.json"], "holds a server's data")
-    subprocess.run(s.command("import", code=1).split("there: ")[1], shell=True, cwd=s.data, check=True)
-    refused(s, [], "no row of ca_journals")
+    subprocess.run(s.command("import", code=1).split("aside: ")[1], shell=True, cwd=w.dir, check=True)
+    s.command("import", "-check")
+    os.unlink(s.data + "/keys.json")
     s.move("-keys", w.dir + "/elsewhere.json")
     knows_its_agents(s)
     refused(s, ["-to", w.dir + "/back"], "in use", verb="export")
