@@ -33,7 +33,7 @@ CFLAGS  += -ffile-prefix-map=$(CURDIR)=.
 
 ifeq ($(MODE),release)
 CFLAGS  += -O2 -g $(HARDEN) -Wframe-larger-than=8192 -fPIE
-LDFLAGS += -pie -Wl,-z,relro,-z,now
+LDFLAGS += -pie -Wl,-z,relro,-z,now,-z,pack-relative-relocs
 else ifeq ($(MODE),asan)
 CFLAGS  += -O1 -g -fsanitize=address,undefined -fno-sanitize-recover=undefined -fno-omit-frame-pointer
 LDFLAGS += -fsanitize=address,undefined $(MOLD)

@@ -37,12 +37,15 @@ class Peer:
         else:
             self.sock = socket.socket(socket.AF_UNIX)
             self.sock.settimeout(timeout)
-            self.sock.connect(server.sock)
+            self.connect(server.sock)
         self.secure, self.hpack, self.pending = secure, wire.HpackReader(), b""
         self.window, self.windows, self.initial = 65535, {}, 65535
         self.headers, self.bodies, self.ended, self.reset, self.goaway = {}, {}, set(), {}, None
         if begin:
             self.send(PREFACE + settings(**own_settings))
+
+    def connect(self, path):
+        self.sock.connect(path)
 
     def send(self, raw):
         self.sock.sendall(raw)

@@ -82,10 +82,10 @@ def towards(port, transport):
 class Service:
     """A server of a trust domain, its agent, and the entry of the workload, which gets the other's bundle."""
 
-    def __init__(self, w, site, other):
+    def __init__(self, w, site, other, agent=None):
         self.site, self.other, self.id = site, other, "spiffe://%s/service" % site.td
         token = json.loads(site.side("token", "generate", "-output", "json"))["value"]
-        self.agent = w.agent(site, site.name + "-agent").start(token)
+        self.agent = w.agent(site, site.name + "-agent", binary=agent).start(token)
         self.parent = "spiffe://%s/spire/agent/join_token/%s" % (site.td, token)
         self.entry = None
         self.federate(True)
@@ -137,12 +137,12 @@ def rotate(site, own, other, envoy):
 
 @test("envoy-federation", limit=240, agent=True)
 def envoy_federation(w):
-    """Rotations of both authorities under load: no request fails. A side whose entry no longer federates refuses the other."""
+    """Rotations of both authorities under load, a stock agent on one side and ours on the other: no request fails. A side whose entry no longer federates refuses the other."""
     peer_tool("envoy")
     a, b = Site(w, "a").start(), Site(w, "b").start()
     introduce(a, b)
     follow(a, b, "https_spiffe", "https_spiffe")
-    one, two = Service(w, a, b), Service(w, b, a)
+    one, two = Service(w, a, b), Service(w, b, a, OUR_AGENT)
     there = Envoy(w, "there", two.agent, {"direct_response": {"status": 200, "body": {"inline_string": "here I am\n"}}},
                   tls("DownstreamTlsContext", two.id, one.id, require_client_certificate=True)).start()
     here = Envoy(w, "here", one.agent, {"route": {"cluster": "there"}}, None, [towards(there.port, tls("UpstreamTlsContext", one.id, two.id))]).start()

@@ -205,7 +205,7 @@ class PilotAgent(Process):
 
 @test("istio-pilot-agent", agent=True, limit=300)
 def istio_pilot_agent(w):
-    """Istio's own agent gets its certificates of this server by the recipe, also after that was killed; where it finds a SPIRE agent's socket it leaves them
+    """Istio's own agent gets its certificates of this server by the recipe, also after that was killed; where it finds an agent's socket it leaves them
     to that one."""
     mesh = Mesh(w, role=False)
     above = 'UpstreamAuthority "disk" { plugin_data { cert_file_path = "%s" key_file_path = "%s/above.key" } }' % (authority(w, "above"), w.dir)
@@ -224,7 +224,7 @@ def istio_pilot_agent(w):
     s.start()
     p.certificate(but=second)
     p.stop()
-    a = w.agent(s).start(s.cli("token", "generate").split()[1])
+    a = w.agent(s, binary=OUR_AGENT).start(s.cli("token", "generate").split()[1])
     q = PilotAgent(w, mesh, "pilot-sds", s, roots)
     os.makedirs(q.home + "/var/run/secrets/workload-spiffe-uds")
     os.symlink(a.sock, q.home + "/var/run/secrets/workload-spiffe-uds/socket")
