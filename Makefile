@@ -231,7 +231,7 @@ tsan:
 
 # Who may include whom: each room those that stand before it here; net, store and ca do not see each other.
 ROOMS   := base config net,store,ca store/spire cloud raft/consensus raft/log raft/link raft wire client node pod external federation authority registrar takeover api cmd \
-	   agent/cache agent/attest agent/sync agent/serve agent
+	   agent/cache agent/attest agent/sync agent/serve agent/commands agent
 layers:
 	@grep -nE '^#include "[a-z/]+/[a-z0-9_]+\.h"' src/*/*.[ch] src/*/*/*.[ch] | awk -F: -v rooms='$(ROOMS)' ' \
 	BEGIN { for (n = split(rooms, row, " "); n > 0; n--) for (k = split(row[n], room, ","); k > 0; k--) place[room[k]] = n } \

@@ -5,12 +5,16 @@
 #include "cmd/run_flags.h"
 
 static const struct command commands[] = {
+	{ "agent api", "Asks this machine's agent for SVIDs, as a workload does", .of_agent = true, .ours = true },
 	{ "agent ban", "Bans an agent: it is not served and may not attest again", &cmd_agent_ban },
 	{ "agent count", "Counts attested agents", &cmd_agent_count },
 	{ "agent evict", "Removes an agent; it may attest again", &cmd_agent_evict },
+	{ "agent healthcheck", "Asks this machine's agent whether it is healthy", .of_agent = true, .ours = true },
 	{ "agent list", "Lists attested agents", &cmd_agent_list },
 	{ "agent purge", "Removes agents that expired a while ago and could attest again", &cmd_agent_purge },
+	{ "agent run", "Runs an agent on this machine", .of_agent = true, .ours = true },
 	{ "agent show", "Shows one agent", &cmd_agent_show },
+	{ "agent validate", "Checks an agent's configuration file", .of_agent = true, .ours = true },
 	{ "bench", "Puts load on a server and tells how much it takes", &cmd_bench, .ours = true },
 	{ "bundle count", "Counts trust bundles", &cmd_bundle_count },
 	{ "bundle delete", "Removes the bundle of a federated trust domain", &cmd_bundle_delete },

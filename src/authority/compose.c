@@ -10,6 +10,7 @@
 #include "external/external.h"
 #include "plugin.pb-c.h"
 #include "wire/pb.h"
+#include "wire/struct_json.h"
 
 #include <math.h>
 #include <openssl/asn1.h>
@@ -17,7 +18,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { ANSWER_MS = 10 * 1000, OID_MAX = 128, DEPTH_MAX = 32 };
+enum { ANSWER_MS = 10 * 1000, OID_MAX = 128 };
 
 enum method { SERVER_CA, SERVER_SVID, AGENT_SVID, WORKLOAD_SVID, WORKLOAD_JWT };
 static const char *const methods[] = { "ComposeServerX509CA", "ComposeServerX509SVID", "ComposeAgentX509SVID", "ComposeWorkloadX509SVID",
@@ -359,7 +360,7 @@ struct x509_composing compose_x509(const struct config *config)
 
 static Pb__PluginStruct *struct_of(const struct json *object, struct arena *arena);
 
-/* What is nested is no deeper than DEPTH_MAX: it is ours, or put_value has written it. */
+/* What is nested is not deep: it is ours, or struct_json has written it. */
 static Pb__PluginValue *value_of(const struct json *json, struct arena *arena)
 {
 	Pb__PluginValue *value = pb_new(&pb__plugin_value__descriptor, arena);
@@ -407,67 +408,6 @@ static Pb__PluginStruct *struct_of(const struct json *object, struct arena *aren
 		out->fields[out->n_fields++] = field;
 	}
 	return out;
-}
-
-static int by_key(const void *a, const void *b)
-{
-	return strcmp((*(const Pb__PluginField *const *)a)->key, (*(const Pb__PluginField *const *)b)->key);
-}
-
-static bool put_struct(struct buf *out, const Pb__PluginStruct *from, int depth);
-
-/* False: it is nested too deeply, or no JSON. */
-static bool put_value(struct buf *out, const Pb__PluginValue *value, int depth)
-{
-	bool fine = depth < DEPTH_MAX;
-
-	switch (value != NULL ? value->kind_case : PB__PLUGIN_VALUE__KIND__NOT_SET) {
-	case PB__PLUGIN_VALUE__KIND_STRUCT_VALUE:
-		return fine && put_struct(out, value->struct_value, depth + 1);
-	case PB__PLUGIN_VALUE__KIND_LIST_VALUE:
-		buf_put(out, '[');
-		for (size_t i = 0; fine && i < value->list_value->n_values; i++) {
-			if (i > 0)
-				buf_put(out, ',');
-			fine = put_value(out, value->list_value->values[i], depth + 1);
-		}
-		buf_put(out, ']');
-		return fine;
-	case PB__PLUGIN_VALUE__KIND_STRING_VALUE:
-		json_put_string(out, value->string_value);
-		return true;
-	case PB__PLUGIN_VALUE__KIND_NUMBER_VALUE:
-		/* exp and iat, for two, were integers */
-		if (value->number_value == trunc(value->number_value) && fabs(value->number_value) < 1e18)
-			buf_printf(out, "%lld", (long long)value->number_value);
-		else
-			buf_printf(out, "%.17g", value->number_value);
-		return isfinite(value->number_value);
-	case PB__PLUGIN_VALUE__KIND_BOOL_VALUE:
-		buf_puts(out, value->bool_value ? "true" : "false");
-		return true;
-	default:
-		buf_puts(out, "null");
-		return true;
-	}
-}
-
-static bool put_struct(struct buf *out, const Pb__PluginStruct *from, int depth)
-{
-	bool fine = true;
-
-	if (from->n_fields > 0)
-		qsort(from->fields, from->n_fields, sizeof *from->fields, by_key);
-	buf_put(out, '{');
-	for (size_t i = 0; fine && i < from->n_fields; i++) {
-		if (i > 0)
-			buf_put(out, ',');
-		json_put_string(out, from->fields[i]->key);
-		buf_put(out, ':');
-		fine = put_value(out, from->fields[i]->value, depth);
-	}
-	buf_put(out, '}');
-	return fine;
 }
 
 static const Pb__PluginValue *find_claim(const Pb__PluginStruct *claims, const char *key)
@@ -526,7 +466,7 @@ static enum code compose_claims(const void *ctx, const char *spiffe_id, struct b
 			return wrong(composer, "no claims", err);
 		TRY(check_claims(composer, response->attributes->claims, spiffe_id, latest_s, issued_s, expires_s, err));
 		claims->len = 0;
-		if (!put_struct(claims, response->attributes->claims, 0))
+		if (!struct_json(claims, response->attributes->claims))
 			return wrong(composer, "claims that cannot be written as JSON", err);
 	}
 	return CODE_OK;

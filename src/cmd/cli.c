@@ -79,7 +79,7 @@ int cli_main(const struct cli_command *command, int argc, char **argv)
 	if (rc == CODE_OK && written != CODE_OK)
 		err = broken;
 	if (rc != CODE_OK || written != CODE_OK)
-		fprintf(stderr, "Error: %s\n", err.text);
+		fprintf(stderr, "%s%s\n", command->bare ? "" : "Error: ", err.text);
 	if (rc != CODE_OK && advice != NULL)
 		fprintf(stderr, "%s\n", advice);
 	interrupt_deliver();
@@ -218,8 +218,7 @@ enum code cli_call(struct cli *cli, const struct rpc *rpc, const void *request, 
 	enum code rc = BUSY(CLI_WAITING, call(cli, rpc, request, &message, err));
 
 	if (rc != CODE_OK)
-		return err_set(err, rc, "rpc error: code = %s desc = %s", code_name((int)rc),
-			       printable(err->text));
+		return cli_refusal(rc, err);
 	memcpy(reply, &message, sizeof message);
 	return CODE_OK;
 }

@@ -6,6 +6,7 @@
 #include "base/buf.h"
 #include "base/err.h"
 #include "cmd/flags.h"
+#include "cmd/print.h"
 
 #include <protobuf-c/protobuf-c.h>
 #include <stdbool.h>
@@ -110,6 +111,7 @@ struct cli_command {
 	size_t options_size;
 	enum code (*run)(struct cli *cli, const void *options, struct err *err);
 	bool words; /* takes words, before its flags or behind them */
+	bool bare;  /* no "Error: " before its errors, as with spire-agent */
 };
 
 /* Reads the flags argv[0..argc), runs, prints the error. The exit code. */
@@ -128,6 +130,10 @@ struct rpc {
  * id over all attempts, so it is done once. `reply` points at a pointer to the reply's type; the reply lives in the
  * arena (or in `replies`). The text of a refusal is grpc-go's: `rpc error: code = NotFound desc = agent not found`. */
 enum code cli_call(struct cli *cli, const struct rpc *rpc, const void *request, void *reply, struct err *err);
+static inline enum code cli_refusal(enum code rc, struct err *err) /* makes that text of a client's error */
+{
+	return err_set(err, rc, "rpc error: code = %s desc = %s", code_name((int)rc), printable(err->text));
+}
 const char *cli_reason(const struct err *err); /* of such a refusal: "agent not found" */
 
 bool cli_json(const struct cli *cli);                           /* -output json */

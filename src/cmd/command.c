@@ -4,6 +4,7 @@
 #include "cmd/command.h"
 
 #include "cmd/guess.h"
+#include "cmd/hand_over.h"
 #include "cmd/print.h"
 
 #include <assert.h>
@@ -141,7 +142,8 @@ static bool is_leaf(const struct command *command, const char *group, const char
 static const char *subject_of(const char *group)
 {
 	static const char *const subjects[][2] = {
-		{ "agent", "Attested agents: list, ban, evict" },
+		{ "agent", "Runs an agent; lists, bans, evicts attested ones" },
+		{ "api", "Asks an agent for SVIDs, as a workload does" },
 		{ "bundle", "Trust bundles: the own one, and those of others" },
 		{ "cluster", "Members, their tokens, leadership, a lost quorum" },
 		{ "debug", "What a server does now" },
@@ -224,6 +226,11 @@ static void name_unknown(const struct line *line)
 		fprintf(stderr, "Did you mean `%s %s%s%s`?\n", line->program, line->words, blank, guess.best);
 }
 
+bool command_is_spire(const char *called)
+{
+	return strcmp(basename(called), "spire-server") == 0 || strcmp(basename(called), "spire-agent") == 0;
+}
+
 const struct flag_set *command_flags(const struct command *command)
 {
 	return command->client != NULL ? &command->client->flags : command->flags;
@@ -244,6 +251,16 @@ static void command_help(const struct line *line, const struct command *command)
 	run(line, command, 1, argv);
 	if (!line->spire)
 		fprintf(stderr, "\n%s.\n", command->summary);
+	if (find(line, line->words, true) != NULL) {
+		fprintf(stderr, "\nSubcommands:\n");
+		list_children(line, line->words);
+	}
+}
+
+/* `api fetch jtw`: a command that is a group, too. SPIRE runs it, without the flags behind that word. */
+static bool has_unknown_child(const struct line *line)
+{
+	return !line->spire && line->argc > 0 && line->argv[0][0] != '-' && find(line, line->words, true) != NULL;
 }
 
 int command_main(const struct command *commands, int argc, char **argv)
@@ -252,7 +269,7 @@ int command_main(const struct command *commands, int argc, char **argv)
 	struct line line = { .commands = commands, .program = slash != NULL ? slash + 1 : called };
 	const struct command *command;
 
-	line.spire = strcmp(line.program, "spire-server") == 0 || strcmp(line.program, "spire-agent") == 0;
+	line.spire = command_is_spire(called);
 	if (line.spire)
 		flags_as_spire();
 	if (getenv("COMP_LINE") != NULL && (argc < 2 || strcmp(argv[1], "complete") != 0))
@@ -268,11 +285,13 @@ int command_main(const struct command *commands, int argc, char **argv)
 		return line.help ? 0 : EXIT_UNKNOWN;
 	}
 	command = find(&line, line.words, false);
-	if (command == NULL) {
+	if (command == NULL || has_unknown_child(&line)) {
 		group_help(&line, line.words);
 		name_unknown(&line);
 		return line.help ? 0 : 1;
 	}
+	if (command->of_agent) /* its two words stand before line.argv */
+		return hand_over(argv + 1, (int)(line.argv - 2 - (argv + 1)), line.argv - 1, line.argc + 1);
 	if (line.stray_flag)
 		fprintf(stderr, "A flag stands before the command: flags follow it, %s %s [flags]\n\n", line.program,
 			line.words);

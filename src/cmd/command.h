@@ -16,6 +16,7 @@ struct command {
 	int (*run)(int argc, char **argv); /* anything else: what stands behind the words; the exit code. Knows -help */
 	const struct flag_set *flags;      /* of `run` */
 	int (*about)(const struct command *commands, int argc, char **argv); /* or: it tells of the other commands, and is in no list */
+	bool of_agent;                     /* or: the agent's program has it, without the first word (cmd/hand_over.h) */
 	bool ours;                         /* SPIRE has no such command: unknown under the name spire-server */
 	bool later;                        /* it came with SPIRE 1.14 or after: there, but not in the list, which is that of 1.13 */
 };
@@ -23,6 +24,8 @@ struct command {
 /* Runs what argv asks for. The table is ended by `words` NULL and sorted by them. The exit code: 127 for what is no
  * command. */
 int command_main(const struct command *commands, int argc, char **argv);
+
+bool command_is_spire(const char *called); /* argv[0] is a name of SPIRE's programs */
 
 /* The flags that it takes; NULL: none that are known. */
 const struct flag_set *command_flags(const struct command *command);

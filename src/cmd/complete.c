@@ -2,6 +2,8 @@
 /* What may stand next on a command line. The scripts in deploy/completion hand over the line as far as it is written, and show the answer. */
 #include "cmd/command.h"
 
+#include "cmd/hand_over.h"
+
 #include <stdlib.h>
 #include <string.h>
 
@@ -46,8 +48,7 @@ static const struct flag *find_flag(const struct command *commands, const char *
 
 static struct begun read_begun(const struct command *commands, int argc, char **argv)
 {
-	const char *slash = strrchr(argv[0], '/');
-	struct begun begun = { .spire = strcmp(slash != NULL ? slash + 1 : argv[0], "spire-server") == 0 };
+	struct begun begun = { .spire = command_is_spire(argv[0]) };
 
 	for (int i = 1; i < argc; i++) {
 		size_t used = strlen(begun.words);
@@ -140,6 +141,18 @@ int complete_line(const struct command *commands, const char *line, const char *
 	return 0;
 }
 
+/* Whether two whole words behind the program's name are a command of the agent. */
+static bool is_for_agent(const struct command *commands, int argc, char **argv)
+{
+	for (const struct command *command = commands; argc > 3 && command->words != NULL; command++) {
+		const char *rest = command->of_agent ? rest_behind(command, argv[1]) : NULL;
+
+		if (rest != NULL && strcmp(rest, argv[2]) == 0)
+			return !command_is_spire(argv[0]);
+	}
+	return false;
+}
+
 int cmd_complete(const struct command *commands, int argc, char **argv)
 {
 	if (argc > 0 && strcmp(argv[0], "--") == 0) {
@@ -150,6 +163,8 @@ int cmd_complete(const struct command *commands, int argc, char **argv)
 		fprintf(stderr, "Usage of complete: -- PROGRAM WORD...\n");
 		return 1;
 	}
+	if (is_for_agent(commands, argc, argv))
+		return hand_over((char *[]){ "complete", "--" }, 2, argv + 1, argc - 1);
 	complete(commands, argc, argv, false);
 	return 0;
 }

@@ -139,6 +139,8 @@ static void put_commands(struct buf *out, const struct command *commands)
 			continue;
 		buf_printf(out, ".SS %s%s%s\n", command->words, set != NULL && set->words != NULL ? " " : "", set != NULL && set->words != NULL ? set->words : "");
 		buf_printf(out, "%s.\n", command->summary);
+		if (command->of_agent)
+			buf_printf(out, "The same as\n.BR \"" NAME "\\-agent%s\" ,\nwith the flags of spire\\-agent: \\-h prints them.\n", strchr(command->words, ' '));
 		put_flags(out, command, false);
 	}
 	buf_puts(out, ".SH FLAGS OF ALL COMMANDS THAT ASK A SERVER\n");

@@ -8,6 +8,7 @@
 #include "base/utf8.h"
 
 #include "types.pb-c.h"
+#include "workload.pb-c.h"
 
 #include <assert.h>
 #include <inttypes.h>
@@ -141,6 +142,20 @@ static void put_list(struct buf *out, const ProtobufCFieldDescriptor *field, con
 	buf_put(out, ']');
 }
 
+/* The one map in our messages; protobuf-c knows it as a list. */
+static void put_bundles(struct buf *out, Pb__WorkloadBundle *const *items, size_t n)
+{
+	buf_put(out, '{');
+	for (size_t i = 0; i < n; i++) {
+		if (i > 0)
+			buf_put(out, ',');
+		put_string(out, items[i]->key);
+		buf_put(out, ':');
+		put_bytes(out, &items[i]->value);
+	}
+	buf_put(out, '}');
+}
+
 void print_json(struct buf *out, const ProtobufCMessage *message)
 {
 	const ProtobufCMessageDescriptor *type = message->descriptor;
@@ -155,7 +170,9 @@ void print_json(struct buf *out, const ProtobufCMessage *message)
 			continue;
 		buf_printf(out, "%s\"%s\":", any ? "," : "", field->name);
 		any = true;
-		if (is_repeated(field))
+		if (field->descriptor == &pb__workload_bundle__descriptor)
+			put_bundles(out, *(Pb__WorkloadBundle *const *const *)member, count_of(message, field));
+		else if (is_repeated(field))
 			put_list(out, field, *(const char *const *)member, count_of(message, field));
 		else
 			put_value(out, field, member);

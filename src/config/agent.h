@@ -4,6 +4,8 @@
 
 #include "config/config.h"
 
+#define CONFIG_AGENT_SOCKET "/tmp/spire-agent/public/api.sock" /* unless something says else */
+
 /* SPIRE's agent.conf. Of struct config it fills trust_domain, data_dir, socket_path, require_pq_kem, log, plugins, and what health_checks {}
  * and telemetry {} say; the rest is here. config_plugins follows, as for a server. */
 

@@ -64,7 +64,7 @@ static const struct section section_trial = { NULL, 0, sizeof(struct raw_trial),
 static const struct option agent_options[] = {
 	OPT(STRING, raw_agent, trust_domain, "trust_domain", NULL, "The agent's trust domain"),
 	OPT(STRING, raw_agent, data_dir, "data_dir", ".", "Folder of its own SVID and bundle"),
-	OPT(STRING, raw_agent, socket_path, "socket_path", "/tmp/spire-agent/public/api.sock", "Socket of the Workload API and SDS"),
+	OPT(STRING, raw_agent, socket_path, "socket_path", CONFIG_AGENT_SOCKET, "Socket of the Workload API and SDS"),
 	OPT(STRING, raw_agent, admin_socket_path, "admin_socket_path", NULL, "Socket of the debug and delegated identity APIs"),
 	OPT(STRING, raw_agent, server_address, "server_address", NULL, "Name or address of the servers; several with commas"),
 	OPT(INT, raw_agent, server_port, "server_port", NULL, "Their port"),

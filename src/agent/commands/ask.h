@@ -1,0 +1,25 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef AGENT_COMMANDS_ASK_H
+#define AGENT_COMMANDS_ASK_H
+
+#include "base/gotext.h"
+#include "cmd/cli.h"
+#include "config/agent.h"
+#include "workload.pb-c.h"
+
+/* Calls to an agent's socket, for commands in the frame of cmd/cli.h. `reply` and the texts of errors are as with cli_call. */
+
+#define ASK_SOCKET_FLAG(options) FLAG_STRING(options, cli.socket_path, "socketPath", CONFIG_AGENT_SOCKET, "Where the agent's socket is")
+#define ASK_FLAGS(options)                                                                                             \
+	ASK_SOCKET_FLAG(options), CLI_OUTPUT_FLAG(options),                                                            \
+		FLAG_DURATION(options, cli.timeout_ns, "timeout", 5 * GO_SECOND, "How long a call may take; 0: for ever")
+
+/* The first answer, on a new connection. */
+enum code ask(struct cli *cli, const struct rpc *rpc, const void *request, void *reply, struct err *err);
+/* The next one of that call. Its end is an error, too. */
+enum code ask_next(struct cli *cli, const struct rpc *rpc, void *reply, struct err *err);
+
+/* By trust domain: an agent sends them in any order. */
+void sort_bundles(Pb__WorkloadBundle **bundles, size_t n);
+
+#endif

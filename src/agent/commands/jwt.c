@@ -1,0 +1,141 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* `api fetch jwt` and `api validate jwt`. */
+#include "agent/commands/ask.h"
+#include "agent/commands/commands.h"
+#include "base/gojson.h"
+#include "cmd/print_json.h"
+#include "wire/pb.h"
+#include "wire/struct_json.h"
+
+#include <string.h>
+
+enum { CLAIMS_MAX = 64 << 10 }; /* pb_parse follows any depth: this bounds it */
+
+static const struct rpc bundles_rpc = { "/SpiffeWorkloadAPI/FetchJWTBundles", &pb__workload_jwt_bundles__descriptor };
+static const struct rpc fetch_rpc = { "/SpiffeWorkloadAPI/FetchJWTSVID", &pb__workload_jwt_response__descriptor };
+static const struct rpc validate_rpc = { "/SpiffeWorkloadAPI/ValidateJWTSVID", &pb__workload_validate_response__descriptor };
+
+struct fetch_options {
+	struct cli_flags cli;
+	struct strings audience;
+	const char *spiffe_id;
+};
+
+static enum code set_audience(void *field, const char *text, struct arena *arena, struct err *err __attribute__((unused)))
+{
+	struct strings *list = field;
+
+	*list = (struct strings){ arena_alloc(arena, (strlen(text) + 1) * sizeof *list->items), 0 };
+	for (char *rest = arena_strdup(arena, text); rest != NULL;)
+		list->items[list->n++] = strsep(&rest, ",");
+	return CODE_OK;
+}
+
+static void print_tokens(const Pb__WorkloadJwtResponse *tokens, const Pb__WorkloadJwtBundles *bundles, struct arena *arena)
+{
+	for (size_t i = 0; i < tokens->n_svids; i++) {
+		const Pb__WorkloadJwt *token = tokens->svids[i];
+
+		printf("token(%s):\n\t%s\n", printable(token->spiffe_id), printable(token->svid));
+		if (token->hint[0] != '\0')
+			printf("hint(%s):\n\t%s\n", printable(token->spiffe_id), printable(token->hint));
+	}
+	for (size_t i = 0; i < bundles->n_bundles; i++) {
+		const Pb__WorkloadBundle *bundle = bundles->bundles[i];
+
+		printf("bundle(%s):\n\t", printable(bundle->key));
+		for (char *rest = arena_printf(arena, "%.*s", (int)bundle->value.len, bundle->value.data); rest != NULL;)
+			puts(printable(strsep(&rest, "\n")));
+	}
+}
+
+static enum code fetch(struct cli *cli, const void *options, struct err *err)
+{
+	const struct fetch_options *o = options;
+	const Pb__Empty nothing = PB__EMPTY__INIT;
+	Pb__WorkloadJwtRequest request = PB__WORKLOAD_JWT_REQUEST__INIT;
+	Pb__WorkloadJwtResponse *tokens;
+	Pb__WorkloadJwtBundles *bundles;
+	OWN_BUF json = { 0 };
+	enum code rc;
+
+	if (o->audience.n == 0)
+		return err_set(err, CODE_INVALID_ARGUMENT, "audience must be specified");
+	rc = ask(cli, &bundles_rpc, &nothing, &bundles, err);
+	if (rc != CODE_OK)
+		return cli->sent ? rc : err_wrap(err, rc, "failed to receive JWT bundles");
+	sort_bundles(bundles->bundles, bundles->n_bundles);
+	request.audience = o->audience.items;
+	request.n_audience = o->audience.n;
+	request.spiffe_id = o->spiffe_id;
+	TRY(ask(cli, &fetch_rpc, &request, &tokens, err));
+	if (!cli_json(cli)) {
+		print_tokens(tokens, bundles, cli->arena);
+		return CODE_OK;
+	}
+	print_json(&json, &tokens->base);
+	buf_put(&json, ',');
+	print_json(&json, &bundles->base);
+	printf("[%s]\n", buf_text(&json));
+	return CODE_OK;
+}
+
+static const struct flag fetch_flags[] = {
+	ASK_FLAGS(struct fetch_options),
+	FLAG_VALUE(struct fetch_options, cli.output, "format", cli_set_output, "An old name of -output"),
+	FLAG_VALUE(struct fetch_options, audience, "audience", set_audience, "For whom the tokens are; several with commas"),
+	FLAG_STRING(struct fetch_options, spiffe_id, "spiffeID", "", "Only for this one of the caller's identities"),
+	FLAG_END,
+};
+const struct cli_command cmd_fetch_jwt = { { "fetch jwt", fetch_flags }, sizeof(struct fetch_options), fetch, .bare = true };
+
+struct validate_options {
+	struct cli_flags cli;
+	const char *audience, *svid;
+};
+
+static enum code print_valid(struct cli *cli, const Pb__WorkloadValidateResponse *reply, struct err *err)
+{
+	OWN_BUF claims = { 0 };
+	OWN_BUF id = { 0 };
+	void *fields;
+
+	if (reply->claims.len > CLAIMS_MAX)
+		return err_set(err, CODE_INTERNAL, "the SVID is valid, but its claims are too long to print: more than %d bytes", CLAIMS_MAX);
+	TRY(pb_parse(&pb__plugin_struct__descriptor, pb_span(reply->claims), cli->arena, &fields, err));
+	if (!struct_json(&claims, fields))
+		return err_set(err, CODE_INTERNAL, "the SVID is valid, but its claims cannot be written as JSON");
+	json_put_string(&id, reply->spiffe_id);
+	if (cli_json(cli))
+		printf("{\"claims\":%s,\"spiffe_id\":%s}\n", buf_text(&claims), buf_text(&id));
+	else
+		printf("SVID is valid.\nSPIFFE ID : %s\nClaims    : %s\n", printable(reply->spiffe_id), printable(buf_text(&claims)));
+	return CODE_OK;
+}
+
+static enum code validate(struct cli *cli, const void *options, struct err *err)
+{
+	const struct validate_options *o = options;
+	Pb__WorkloadValidateRequest request = PB__WORKLOAD_VALIDATE_REQUEST__INIT;
+	Pb__WorkloadValidateResponse *reply;
+	enum code rc;
+
+	if (o->audience[0] == '\0' || o->svid[0] == '\0')
+		return err_set(err, CODE_INVALID_ARGUMENT, "%s must be specified", o->audience[0] == '\0' ? "audience" : "svid");
+	request.audience = o->audience;
+	request.svid = o->svid;
+	rc = ask(cli, &validate_rpc, &request, &reply, err);
+	if (rc == CODE_INVALID_ARGUMENT)
+		return err_set(err, rc, "SVID is not valid: %s", cli_reason(err));
+	if (rc != CODE_OK)
+		return err_wrap(err, rc, "unable to validate JWT SVID");
+	return print_valid(cli, reply, err);
+}
+
+static const struct flag validate_flags[] = {
+	ASK_FLAGS(struct validate_options),
+	FLAG_STRING(struct validate_options, audience, "audience", "", "For whom the token must be"),
+	{ .name = "svid", .type = FLAG_TYPE_STRING, .offset = offsetof(struct validate_options, svid), .text = "", .secret = true, .help = "The token" },
+	FLAG_END,
+};
+const struct cli_command cmd_validate_jwt = { { "validate jwt", validate_flags }, sizeof(struct validate_options), validate, .bare = true };

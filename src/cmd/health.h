@@ -1,0 +1,27 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef CMD_HEALTH_H
+#define CMD_HEALTH_H
+
+#include "cmd/cli.h"
+
+/* What `healthcheck` of the server and of the agent share. */
+
+struct health_options {
+	struct cli_flags cli;
+	bool shallow, verbose;
+};
+
+#define HEALTH_FLAGS                                                                                                   \
+	CLI_OUR_OUTPUT_FLAG(struct health_options, cli.output),                                                        \
+		FLAG_BOOL(struct health_options, shallow, "shallow", "Kept for scripts: every check is the same"),     \
+		FLAG_BOOL(struct health_options, verbose, "verbose", "Say what goes on")
+
+struct health_subject {
+	const char *name, *capital; /* "server", "Server" */
+	enum code (*call)(struct cli *cli, const struct rpc *rpc, const void *request, void *reply, struct err *err);
+};
+
+/* Asks and prints. The error is why it is not healthy. */
+enum code health_report(struct cli *cli, const struct health_options *options, const struct health_subject *subject, struct err *err);
+
+#endif
