@@ -243,8 +243,9 @@ layers:
 # What a machine needs of it, in the folders where systemd, man and the shells look.
 SHARE   := $(DESTDIR)$(PREFIX)/share
 install: all
-	install -D -m 755 $(B)/$(NAME) $(DESTDIR)$(PREFIX)/bin/$(NAME)
+	install -D -m 755 -t $(DESTDIR)$(PREFIX)/bin $(B)/$(NAME) $(B)/$(NAME)-agent
 	test -e $(DESTDIR)$(PREFIX)/bin/spire-server || ln -sf $(NAME) $(DESTDIR)$(PREFIX)/bin/spire-server # SPIRE's own stays, for the way back
+	test -e $(DESTDIR)$(PREFIX)/bin/spire-agent || ln -sf $(NAME)-agent $(DESTDIR)$(PREFIX)/bin/spire-agent
 	install -d $(SHARE)/man/man1 $(SHARE)/man/man5 $(SHARE)/$(NAME) $(SHARE)/doc/$(NAME)/docs $(SHARE)/doc/$(NAME)/LICENSES $(DESTDIR)$(PREFIX)/lib/systemd/system
 	umask 022 && $(B)/$(NAME) manual commands > $(SHARE)/man/man1/$(NAME).1
 	umask 022 && $(B)/$(NAME) manual configuration > $(SHARE)/man/man5/$(NAME).conf.5
@@ -253,7 +254,8 @@ install: all
 	ln -sf $(NAME) $(SHARE)/bash-completion/completions/spire-server
 	install -D -m 644 deploy/completion/_trefoil $(SHARE)/zsh/site-functions/_trefoil
 	umask 022 && sed 's,/usr/local/,$(PREFIX)/,' deploy/trefoil.service > $(DESTDIR)$(PREFIX)/lib/systemd/system/$(NAME).service
-	install -m 644 deploy/server.conf deploy/cluster.conf deploy/alerts.yml $(SHARE)/$(NAME)
+	umask 022 && sed 's,/usr/local/,$(PREFIX)/,' deploy/trefoil-agent.service > $(DESTDIR)$(PREFIX)/lib/systemd/system/$(NAME)-agent.service
+	install -m 644 deploy/agent.conf deploy/server.conf deploy/cluster.conf deploy/alerts.yml $(SHARE)/$(NAME)
 	install -m 755 deploy/plugins deploy/restart $(SHARE)/$(NAME)
 	install -m 644 LICENSE THIRD-PARTY.md README.md $(SHARE)/doc/$(NAME)
 	install -m 644 LICENSES/* $(SHARE)/doc/$(NAME)/LICENSES
