@@ -215,3 +215,13 @@ def demo(w):
     status, out, err = run([os.path.join(ROOT, "deploy/demo"), "-server", SERVER, "cluster"], seconds=170)
     check(status == 0, lambda: "exit status %d\n%s%s" % (status, out[-3000:], err[-3000:]))
     has("its end", out, "none lost, none twice", "went on alone", "All of it worked")
+
+
+@test("demo-own-agent", limit=300)
+def demo_own_agent(w):
+    """All of deploy/demo where there is no stock agent; the link that `make install` leaves is not taken for one."""
+    os.symlink(OUR_AGENT, w.dir + "/spire-agent")
+    env = dict(os.environ, SPIRE_AGENT="", XDG_CACHE_HOME=w.dir, PATH=w.dir + ":" + os.environ["PATH"])
+    status, out, err = run([os.path.join(ROOT, "deploy/demo"), "-server", SERVER], seconds=290, env=env)
+    check(status == 0, lambda: "exit status %d\n%s%s" % (status, out[-3000:], err[-3000:]))
+    has("what it shows", out, "start it without a server", "trefoil-agent at three addresses", "All of it worked, with trefoil-agent")

@@ -11,7 +11,7 @@ import urllib.request
 @test("released-data", limit=300)
 def data(w):
     """What a single server and a cluster of three had stored opens whole, is answered alike, and is written to; their agents are served."""
-    status, out, err = run([HOME + "/data", "-check", SERVER, HOME + "/0bd362a.tar.gz"], seconds=280, env=dict(os.environ, PROBE=ROOT + "/deploy/probe"))
+    status, out, err = run([HOME + "/data", "-check", SERVER, HOME + "/0bd362a.tar.gz"], seconds=280)
     check(status == 0, out + err)
 
 
