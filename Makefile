@@ -52,21 +52,24 @@ AGENT   := $(patsubst src/%.c,$(B)/%.o,$(wildcard src/agent/*.c src/agent/*/*.c)
 LIBTEST := $(patsubst tests/lib/%.c,$(B)/tests/lib/%.o,$(wildcard tests/lib/*.c))
 UNITS   := $(patsubst tests/unit/%.c,$(B)/tests/%,$(wildcard tests/unit/test_*.c))
 
+# The agent runs on every machine, and shared libraries would be much of its memory (docs/figures.md). AGENT_LINK=dynamic takes them all the same,
+# so that the machine's updates of OpenSSL reach it; that program is in build/release/dynamic.
+AGENT_LINK ?= $(if $(filter release,$(MODE)),static,dynamic)
+AGENT_PROGRAM := $(B)/$(if $(filter release-dynamic,$(MODE)-$(AGENT_LINK)),dynamic/)$(NAME)-agent
+
 .PHONY: all check unit tsan e2e golden suites install layers format clean
-all: $(B)/$(NAME) $(B)/$(NAME)-agent
+all: $(B)/$(NAME) $(AGENT_PROGRAM)
 
 $(B)/$(NAME): $(B)/main.o $(OBJ)
 	@echo "  LD $@"
 	$(Q)$(CC) $(LDFLAGS) -o $@ $^ $(LDLIBS)
 
-# The agent runs on every machine, and shared libraries would be much of its memory (docs/figures.md). AGENT_LINK=dynamic takes them all the same,
-# so that the machine's updates of OpenSSL reach it.
-AGENT_LINK ?= $(if $(filter release,$(MODE)),static,dynamic)
-$(B)/$(NAME)-agent: $(AGENT) $(B)/base/library_memory.o $(B)/libshared.a
+$(AGENT_PROGRAM): $(AGENT) $(B)/base/library_memory.o $(B)/libshared.a
+	@mkdir -p $(@D)
 	@echo "  LD $@"
 	$(Q)$(CC) $(LDFLAGS) -Wl,--gc-sections,--as-needed -o $@ $^ -Wl,-B$(AGENT_LINK) -lssl -lcrypto -lnghttp2 -lprotobuf-c -ljansson -lunistring \
 		$(if $(filter static,$(AGENT_LINK)),-luv_a,-luv) -Wl,-Bdynamic -pthread -lm
-	$(Q)ln -sf $(NAME)-agent $(B)/spire-agent
+	$(Q)ln -sf $(NAME)-agent $(@D)/spire-agent
 
 $(B)/libshared.a: $(filter-out $(B)/plugins.o $(B)/store/% $(B)/raft/% $(B)/api/%,$(OBJ))
 	@rm -f $@
@@ -243,13 +246,15 @@ layers:
 # What a machine needs of it, in the folders where systemd, man and the shells look.
 SHARE   := $(DESTDIR)$(PREFIX)/share
 install: all
-	install -D -m 755 -t $(DESTDIR)$(PREFIX)/bin $(B)/$(NAME) $(B)/$(NAME)-agent
+	install -D -m 755 -t $(DESTDIR)$(PREFIX)/bin $(B)/$(NAME) $(AGENT_PROGRAM)
 	test -e $(DESTDIR)$(PREFIX)/bin/spire-server || ln -sf $(NAME) $(DESTDIR)$(PREFIX)/bin/spire-server # SPIRE's own stays, for the way back
 	test -e $(DESTDIR)$(PREFIX)/bin/spire-agent || ln -sf $(NAME)-agent $(DESTDIR)$(PREFIX)/bin/spire-agent
 	install -d $(SHARE)/man/man1 $(SHARE)/man/man5 $(SHARE)/$(NAME) $(SHARE)/doc/$(NAME)/docs $(SHARE)/doc/$(NAME)/LICENSES $(DESTDIR)$(PREFIX)/lib/systemd/system
 	umask 022 && $(B)/$(NAME) manual commands > $(SHARE)/man/man1/$(NAME).1
 	umask 022 && $(B)/$(NAME) manual configuration > $(SHARE)/man/man5/$(NAME).conf.5
 	ln -sf $(NAME).1 $(SHARE)/man/man1/spire-server.1
+	install -m 644 deploy/trefoil-agent.1 $(SHARE)/man/man1
+	ln -sf $(NAME)-agent.1 $(SHARE)/man/man1/spire-agent.1
 	install -D -m 644 deploy/completion/trefoil.bash $(SHARE)/bash-completion/completions/$(NAME)
 	ln -sf $(NAME) $(SHARE)/bash-completion/completions/spire-server
 	install -D -m 644 deploy/completion/_trefoil $(SHARE)/zsh/site-functions/_trefoil
@@ -270,7 +275,7 @@ deb: all
 # A container image as one archive, made without a container engine: deploy/image says what is in it. TAG=NAME:TAG names it; PLUGINS=FOLDER: with SPIRE's plugins.
 IMAGE   := build/$(NAME)-$(VERSION)-image.tar
 image: all
-	$(Q)deploy/image $(if $(PLUGINS),-p $(PLUGINS)) $(if $(TAG),-t $(TAG)) $(B)/$(NAME) $(IMAGE)
+	$(Q)deploy/image $(if $(PLUGINS),-p $(PLUGINS)) $(if $(TAG),-t $(TAG)) $(B)/$(NAME) $(AGENT_PROGRAM) $(IMAGE)
 .PHONY: image
 
 lint: gen

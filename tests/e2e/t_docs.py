@@ -4,7 +4,7 @@ import glob
 
 from pages import *
 from released import released
-from t_packages import needs_packages, packages
+from t_packages import agent_package, needs_packages, packages
 
 INSTALL, FOUND, JOIN, AGENT_STEP = "2. On each machine, once", "3. Found the cluster", "4. Let the others join", "6. A first agent, and its workload"
 WEB = "spiffe://example.org/web"
@@ -241,7 +241,11 @@ def machine(room, page, security):
 def install(room, page):
     needs_packages()
     packages(room.world)
-    page.type(room.boot(1), "From the Debian package", edit="s/example.org/prod.example.org/")
+    host = room.boot(1)
+    host.run("rm /usr/local/bin/spire-agent")
+    page.type(host, "From the Debian package", edit="s/example.org/prod.example.org/")
+    page.type(host, "The agent's package", edit='s/spire.example.org/localhost/; s/example.org/prod.example.org/')
+    agent_package(host, "prod.example.org")
 
 
 @types("docs-federation", "docs/federation.md")

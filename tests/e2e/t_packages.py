@@ -28,6 +28,10 @@ def build(*argv):
     return out
 
 
+def agent_conf(**values):
+    return AGENT % {**dict(td=TD, address="127.0.0.1", port=8081, attestor="join_token", attestor_data="", agent="", plugins="", top=""), **values}
+
+
 def unpack(archive, folder):
     """An image as runtimes read it -> its configuration, its files in `folder`. Each digest is checked."""
     blobs = {}
@@ -58,18 +62,20 @@ def unpack(archive, folder):
 
 @test("packages-image", limit=300, agent=True)
 def image(w):
-    """The image runs where there is no engine: user 1000, a read-only root, the chart's volumes; agents attest and workloads get SVIDs."""
+    """The image runs where there is no engine: user 1000, a read-only root, the chart's volumes; its agent attests and workloads get SVIDs."""
     if os.getuid() != 0 or SANITIZED:
         raise Skip("needs root, and no sanitizer")
     archive, again = w.dir + "/image.tar", w.dir + "/again.tar"
-    other = subprocess.Popen(["sh", "-c", "umask 077; exec %s/deploy/image %s %s" % (ROOT, SERVER, again)], stdout=subprocess.DEVNULL)
+    other = subprocess.Popen(["sh", "-c", "umask 077; exec %s/deploy/image %s %s %s" % (ROOT, SERVER, OUR_AGENT, again)], stdout=subprocess.DEVNULL)
     w.children.append(other)
-    has("what it says", build(ROOT + "/deploy/image", SERVER, archive), archive + ": trefoil:", "sha256:")
+    has("what it says", build(ROOT + "/deploy/image", SERVER, OUR_AGENT, archive), archive + ": trefoil:", "sha256:")
     root = w.dir + "/root"
     config = unpack(archive, root)["config"]
     same("the entry point", (config["Entrypoint"], config["User"], config["WorkingDir"]), (["/opt/spire/bin/spire-server", "run"], "1000:1000", "/opt/spire"))
     programs = [os.path.join(base, f) for base, _, files in os.walk(root) for f in files if os.access(os.path.join(base, f), os.X_OK) and ".so" not in f]
-    same("programs in it", sorted(p[len(root):] for p in programs), ["/opt/spire/bin/spire-server", "/opt/spire/bin/trefoil"])
+    same("programs in it", sorted(p[len(root):] for p in programs), ["/opt/spire/bin/" + name for name in ("spire-agent", "spire-server", "trefoil", "trefoil-agent")])
+    for package in "libssl3", "libnghttp2-14", "libprotobuf-c1", "libjansson4", "libunistring2", "libuv1":
+        check(os.path.exists("%s/usr/share/doc/%s/copyright" % (root, package)), "the notice of %s, which is within the agent" % package)
     for folder in "opt/spire", "run/spire/data", "var/lib/trefoil", "tmp/spire-server/private":
         same("the owner of " + folder, os.stat("%s/%s" % (root, folder)).st_uid, NOBODY)
 
@@ -94,13 +100,15 @@ def image(w):
     # libcurl is there, /etc/hosts counts, and strangers are told from the roots that the image has.
     s.wait_log("x509: unable to get local issuer certificate", 20)
 
-    def inside(*argv):
-        return run(["nsenter", "-t", str(s.pid), "-m", "--root", "--wd", "-S", "1000", "-G", "1000"] + list(argv))
-    same("healthcheck in it", inside("/opt/spire/bin/spire-server", "healthcheck"), (0, "Server is healthy.\n", ""))
+    inside = ["nsenter", "-t", str(s.pid), "-m", "--root", "--wd"]
+    same("healthcheck in it", run(inside + ["-S", "1000", "-G", "1000", "/opt/spire/bin/spire-server", "healthcheck"]), (0, "Server is healthy.\n", ""))
     token = json.loads(s.cli("token", "generate", "-spiffeID", "spiffe://example.org/node", "-output", "json"))["value"]
     create_entry(s, "web", "spiffe://example.org/node", OWN_UID)
-    a = w.agent(s).start(token)
-    a.wait_x509("web")
+    a = w.agent(s, binary=OUR_AGENT)
+    w.write("config/agent.conf", agent_conf(dir="/tmp/agent", sock="/run/spire/data/agent.sock", address="only-in-hosts.example.org", port=s.port))
+    a.argv = inside + ["/opt/spire/bin/spire-agent", "run", "-config", "/run/spire/config/agent.conf"]
+    a.sock, a.env = w.dir + "/data/agent.sock", {"RUNTIME_DIRECTORY": "/tmp"}
+    a.start(token).wait_x509("web")
     same("it ends when asked to", s.stop(), 0)
 
     same("the second build", other.wait(200), 0)
@@ -115,7 +123,7 @@ def image(w):
 def image_refused(w):
     for args, text in ((["-t", "Trefoil:1"], "'Trefoil:1' is no name of an image: NAME:TAG, the name in lower case"),
                        (["-p", w.dir], "there are no plugins in %s: deploy/plugins -o %s builds them" % (w.dir, w.dir))):
-        status, out, err = run([ROOT + "/deploy/image"] + args + [SERVER, w.dir + "/image.tar"])
+        status, out, err = run([ROOT + "/deploy/image"] + args + [SERVER, OUR_AGENT, w.dir + "/image.tar"])
         same(" ".join(args), (status, out, err), (1, "", "image: %s\n" % text))
     same("what it has left", os.listdir(w.dir), [])
 
@@ -131,8 +139,9 @@ def installed(w):
     for name in ("bin/spire-server", "share/doc/trefoil/LICENSE", "share/doc/trefoil/THIRD-PARTY.md", "share/doc/trefoil/LICENSES/LGPL-3.0.txt", "share/trefoil/server.conf",
                  "share/bash-completion/completions/trefoil", "share/zsh/site-functions/_trefoil"):
         check(os.path.exists(there + name), name + " is installed")
-    with open(there + "lib/systemd/system/trefoil.service") as f:
-        has("the unit", f.read(), "ExecStart=/opt/trefoil/bin/trefoil run ")
+    for name in "trefoil", "trefoil-agent":
+        with open(there + "lib/systemd/system/%s.service" % name) as f:
+            has("the unit", f.read(), "ExecStart=/opt/trefoil/bin/%s run " % name)
     for page, words in ("man1/trefoil.1", ["cluster recover", "-spiffeID string", "-allowDump"]), ("man5/trefoil.conf.5", ["trust_domain (string)", "server.federation"]):
         status, text, err = run(["man", "--warnings", "-E", "UTF-8", "-l", there + "share/man/" + page], env=dict(os.environ, MANWIDTH="200", LC_ALL="C.UTF-8"))
         same("warnings of man", (status, err), (0, ""))
@@ -140,7 +149,7 @@ def installed(w):
     s = w.server(binary=there + "bin/trefoil").start()
     token = json.loads(s.cli("token", "generate", "-spiffeID", "spiffe://example.org/node", "-output", "json", binary=there + "bin/spire-server"))["value"]
     create_entry(s, "web", "spiffe://example.org/node", OWN_UID)
-    w.agent(s).start(token).wait_x509("web")
+    w.agent(s, binary=there + "bin/spire-agent").start(token).wait_x509("web")
 
 
 # --- Debian packages --------------------------------------------------------
@@ -155,7 +164,7 @@ def packages(w):
     made = ROOT + "/build/deb"
     with open(made + ".lock", "w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)  # one folder for all tests, and the first makes it
-        sources = [SERVER, ROOT + "/Makefile"] + [os.path.join(base, f) for base, _, files in os.walk(ROOT + "/deploy") for f in files]
+        sources = [SERVER, OUR_AGENT, ROOT + "/Makefile"] + [os.path.join(base, f) for base, _, files in os.walk(ROOT + "/deploy") for f in files]
         if not glob.glob(made + "/trefoil_*.deb") or os.path.getmtime(made) < max(map(os.path.getmtime, sources)):
             build("make", "-s", "-C", ROOT, "deb")
         (path,) = glob.glob(made + "/trefoil_*.deb")
@@ -185,7 +194,8 @@ def deb(w):
     """From its installation to its purge: the main job, an update under an agent, one that must not be, and when the data goes."""
     needs_packages()
     first, later = packages(w)
-    lint = subprocess.Popen(["lintian", "--fail-on", "error,warning", first], stdout=open(w.dir + "/lint", "w"), stderr=subprocess.DEVNULL) if shutil.which("lintian") else None
+    lint = subprocess.Popen(["lintian", "--fail-on", "error,warning", first, *glob.glob(ROOT + "/build/deb/trefoil-agent_*.deb")],
+                            stdout=open(w.dir + "/lint", "w"), stderr=subprocess.DEVNULL) if shutil.which("lintian") else None
     m = Machine(w, "n1", Network(w)).boot()
     try:
         out = m.run("dpkg -i %s" % first)
@@ -199,7 +209,7 @@ def deb(w):
 
         token = json.loads(m.run("trefoil token generate -output json -spiffeID spiffe://prod.example.org/node -socketPath " + SOCK))["value"]
         m.run("trefoil entry create -parentID spiffe://prod.example.org/node -spiffeID spiffe://prod.example.org/web -selector unix:uid:0 -socketPath " + SOCK)
-        conf = w.write("agent.conf", AGENT % dict(dir="/var/lib/agent", td="prod.example.org", address="127.0.0.1", port=8081, sock="/run/agent.sock", attestor="join_token", attestor_data=""))
+        conf = w.write("agent.conf", agent_conf(dir="/var/lib/agent", td="prod.example.org", sock="/run/agent.sock"))
         m.run("mkdir /var/lib/agent && systemd-run -u agent %s run -config %s -joinToken %s" % (STOCK_AGENT, conf, token))
 
         def workload():
@@ -227,6 +237,36 @@ def deb(w):
         check(lint is None or lint.wait(60) == 0, lambda: "lintian: " + open(w.dir + "/lint").read())
     finally:
         m.off()
+
+
+def agent_package(m, td):
+    """The later days of a machine on which both packages run as docs/install.md leaves them."""
+    update, pid = "dpkg -i %s/build/deb/trefoil-agent_*.deb" % ROOT, "systemctl show -P MainPID trefoil-agent"
+
+    def served(flags=""):
+        fetch = "setpriv --reuid=1000 --regid=1000 --clear-groups spire-agent api fetch x509 " + flags
+        until("a workload gets its SVID", lambda: "spiffe://%s/web" % td in m.run(fetch, code=None), 40)
+    has("OpenSSL's updates reach it", m.run("dpkg-query -W -f '${Depends}' trefoil-agent"), "libssl3")
+    create = "trefoil entry create -parentID spiffe://{0}/host -spiffeID spiffe://{0}/web -selector unix:uid:1000 -selector unix:path:/usr/bin/trefoil-agent"
+    m.run(create.format(td) + """ && sed -i '/"unix"/s/{}/{ discover_workload_path = true }/' /etc/trefoil/agent.conf && systemctl restart trefoil-agent""")
+    served("-socketPath /run/trefoil-agent/public/api.sock")
+
+    # A file as SPIRE's users have it: variables, a relative folder that is another user's, the socket in /tmp.
+    m.run("set -e; systemctl stop trefoil-agent; mkdir -p /opt/spire; mv /var/lib/trefoil-agent /opt/spire/data; chown -R 1234 /opt/spire/data; cd /etc/trefoil;"
+          "sed -i '/socket_path/d; s,/var/lib/trefoil-agent,./data,; s/8081/$PORT/' agent.conf; (echo TREFOIL_FLAGS=-expandEnv; echo PORT=8081) > agent.env;"
+          "systemctl start trefoil-agent")
+    served()
+
+    before = m.run(pid)
+    m.run("dpkg -P trefoil && " + update)
+    check(m.run(pid) not in (before, "0\n"), "the new program runs, without a server")
+    served()
+    before = m.run(pid)
+    has("a version that does not take the configuration", m.run("sed -i /trust_domain/d /etc/trefoil/agent.conf; " + update),
+        "trust_domain must be configured", "goes on with the program that it has")
+    same("the process", m.run(pid), before)
+    m.run("dpkg -P trefoil-agent")
+    same("purged", m.run("systemctl is-active trefoil-agent; ls -d /etc/trefoil/agent.* /run/trefoil-agent /usr/bin/spire-agent 2> /dev/null", code=None), "inactive\n")
 
 
 def on_all(w, machines, name, *argv):
