@@ -1,4 +1,4 @@
-# SPIRE's agent on each machine of the cluster. It attests by a token that the kubelet gets for its pod; trust domain and cluster come from
+# Trefoil's agent on each machine of the cluster. It attests by a token that the kubelet gets for its pod; trust domain and cluster come from
 # the ConfigMap trefoil-settings of deploy/kubernetes.
 apiVersion: v1
 kind: ConfigMap
@@ -18,7 +18,9 @@ data:
     }
 
     plugins {
-      KeyManager "memory" { plugin_data {} }
+      KeyManager "disk" {
+        plugin_data { directory = "/var/lib/spire" } # a volume in memory
+      }
 
       NodeAttestor "k8s_psat" {
         plugin_data { cluster = "$KUBERNETES_CLUSTER" }
@@ -66,21 +68,24 @@ spec:
       hostNetwork: true # the kubelet is asked on this machine's own address
       dnsPolicy: ClusterFirstWithHostNet
       tolerations: [{ operator: Exists }]
+      securityContext: { runAsUser: 0, runAsGroup: 0, seccompProfile: { type: RuntimeDefault } } # the socket's folder is root's
       containers:
         - name: spire-agent
-          image: ghcr.io/spiffe/spire-agent:1.13.3
+          image: trefoil:0.2.0
+          command: [/opt/spire/bin/spire-agent, run]
           args: [-expandEnv, -config, /run/spire/config/agent.conf]
           env:
             - { name: POD_NAMESPACE, valueFrom: { fieldRef: { fieldPath: metadata.namespace } } }
-            - { name: MY_NODE_NAME, valueFrom: { fieldRef: { fieldPath: spec.nodeName } } }
+            - { name: RUNTIME_DIRECTORY, value: /var/lib/spire }
           envFrom:
             - { configMapRef: { name: trefoil-settings } }
           ports:
             - { name: healthz, containerPort: 9982 }
           livenessProbe: { httpGet: { path: /live, port: healthz }, initialDelaySeconds: 15, periodSeconds: 30 }
           readinessProbe: { httpGet: { path: /ready, port: healthz }, periodSeconds: 10 }
+          securityContext: { readOnlyRootFilesystem: true, allowPrivilegeEscalation: false, capabilities: { drop: [ALL] } }
           resources:
-            requests: { cpu: 50m, memory: 64Mi }
+            requests: { cpu: 50m, memory: 16Mi }
           volumeMounts:
             - { name: config, mountPath: /run/spire/config, readOnly: true }
             - { name: bundle, mountPath: /run/spire/bundle, readOnly: true }
@@ -96,4 +101,5 @@ spec:
             sources:
               - serviceAccountToken: { path: spire-agent, audience: spire-server, expirationSeconds: 7200 }
         - { name: sockets, hostPath: { path: /run/spire/agent-sockets, type: DirectoryOrCreate } }
-        - { name: data, emptyDir: {} }
+        # Its own SVID and the workloads': a container that is started again serves them while no server answers. A new pod attests anew.
+        - { name: data, emptyDir: { medium: Memory } }
