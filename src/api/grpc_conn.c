@@ -9,6 +9,7 @@
 
 #include "api/grpc_inside.h"
 #include "api/news.h"
+#include "api/sync_answer.h"
 #include "base/clock.h"
 #include "base/limits.h"
 #include "base/log.h"
@@ -42,6 +43,7 @@ void grpc_conn_unref(struct grpc_conn *conn)
 	if (--conn->refs > 0)
 		return;
 	news_unwatch(conn->watch);
+	sync_answer_unref(conn->synced);
 	quota_hold(conn->quota, -conn->told);
 	quota_put(conn->quota);
 	free(conn->id);

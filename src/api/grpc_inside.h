@@ -30,6 +30,7 @@ struct grpc_conn {
 	struct grpc_stream *parked; /* see grpc_park; NULL: none */
 	int64_t parked_until_ms;
 	struct news_watch *watch; /* api/news.h; NULL: it has not asked for any */
+	struct sync_answer *synced; /* api/sync_answer.h; may be NULL */
 	/* what it may use up */
 	enum quota_kind kind;
 	struct quota *quota;

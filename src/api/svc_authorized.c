@@ -8,6 +8,7 @@
  * is looked up afterwards: few ids one by one, many from one more walk whose entries are kept until the stream ends. An
  * entry may be newer than the revision announced; one that is gone by then is passed over, as an unknown id is. */
 #include "api/svc.h"
+#include "api/sync_answer.h"
 #include "entry.pb-c.h"
 #include "node/server.h"
 #include "wire/mask.h"
@@ -16,21 +17,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum {
-	SYNC_PAGE = 500,   /* entries or revisions in one message: SPIRE's */
-	SYNC_LOOKUPS = 64, /* up to so many ids are looked up one by one */
-};
-
-enum { /* SyncAuthorizedEntriesResponse */
-       F_REVISIONS = 1,
-       F_ENTRIES = 2,
-       F_MORE = 3,
-};
-
-static enum code damaged(struct err *err)
-{
-	return err_set(err, CODE_INTERNAL, "an entry in the state is damaged");
-}
+enum { SYNC_LOOKUPS = 64 }; /* up to so many ids are looked up one by one */
 
 static enum code failed(struct call *call)
 {
@@ -48,7 +35,7 @@ static enum code get_one(struct span blob, void *ctx, struct err *err)
 {
 	struct gathering *gathering = ctx;
 
-	return mask_embed(gathering->out, 1, blob, gathering->set) ? CODE_OK : damaged(err);
+	return mask_embed(gathering->out, 1, blob, gathering->set) ? CODE_OK : sync_damaged(err);
 }
 
 enum code entry_get_authorized(struct call *call, const void *request, void *reply __attribute__((unused)))
@@ -69,11 +56,6 @@ struct sync {
 	struct call *call;
 	struct arena *kept; /* the call's own, while a request has one of its own */
 	uint32_t set;
-	struct buf first;     /* the one message of a small answer: entries */
-	struct buf revisions; /* of all: fields of a message, one after the other */
-	size_t *page_ends;    /* where in `revisions` each full page ends */
-	size_t n_pages;
-	size_t n;
 	/* all entries, masked, once the client has asked for many: */
 	bool known;
 	struct buf entries;
@@ -88,57 +70,8 @@ struct sync_entry {
 
 static void sync_done(struct sync *sync)
 {
-	buf_done(&sync->first);
-	buf_done(&sync->revisions);
 	buf_done(&sync->entries);
-	free(sync->page_ends);
 	free(sync->index);
-}
-
-static size_t varint_len(uint64_t value)
-{
-	size_t len = 1;
-
-	while (value >= 0x80) {
-		value >>= 7;
-		len++;
-	}
-	return len;
-}
-
-static size_t number_len(uint64_t value)
-{
-	return value == 0 ? 0 : 1 + varint_len(value);
-}
-
-/* EntryRevision { id, revision_number, created_at } */
-static void add_revision(struct buf *out, const struct entry_version *version)
-{
-	size_t id_len = version->id.len;
-
-	wire_varint(out, F_REVISIONS << 3 | 2);
-	wire_varint(out,
-		    1 + varint_len(id_len) + id_len + number_len(version->revision) + number_len(version->created_at));
-	wire_bytes(out, 1, version->id.data, id_len);
-	wire_number(out, 2, version->revision);
-	wire_number(out, 3, version->created_at);
-}
-
-static enum code sync_one(struct span blob, void *ctx, struct err *err)
-{
-	struct sync *sync = ctx;
-	struct entry_version version;
-
-	if (!mask_entry_version(blob, &version))
-		return damaged(err);
-	add_revision(&sync->revisions, &version);
-	if (++sync->n % SYNC_PAGE == 0) {
-		sync->page_ends = xrealloc(sync->page_ends, (sync->n_pages + 1) * sizeof *sync->page_ends);
-		sync->page_ends[sync->n_pages++] = sync->revisions.len;
-	}
-	if (sync->n <= SYNC_PAGE && !mask_embed(&sync->first, F_ENTRIES, blob, sync->set))
-		return damaged(err);
-	return CODE_OK;
 }
 
 static enum code walk(struct sync *sync, blob_fn *each)
@@ -157,23 +90,18 @@ static enum code send_page(struct sync *sync, const void *data, size_t len, bool
 	OWN_BUF page = { 0 };
 
 	buf_append(&page, data, len);
-	wire_number(&page, F_MORE, more);
+	wire_number(&page, SYNC_FIELD_MORE, more);
 	return call_send_raw(sync->call, &page);
 }
 
-static enum code send_revisions(struct sync *sync)
+static enum code send_first(struct sync *sync, bool *is_whole)
 {
-	size_t from = 0;
+	OWN_STRUCT(sync_answer) answer = NULL;
 
-	for (size_t i = 0; i < sync->n_pages; i++) {
-		bool more = sync->page_ends[i] < sync->revisions.len;
-
-		TRY(send_page(sync, sync->revisions.data + from, sync->page_ends[i] - from, more));
-		from = sync->page_ends[i];
-	}
-	if (from < sync->revisions.len)
-		TRY(send_page(sync, sync->revisions.data + from, sync->revisions.len - from, false));
-	buf_done(&sync->revisions);
+	TRY(sync_answer_of(sync->call, sync->set, &answer));
+	for (size_t i = 0; i < answer->n_pages; i++)
+		TRY(call_send_raw(sync->call, &answer->pages[i]));
+	*is_whole = answer->n_pages == 1;
 	return CODE_OK;
 }
 
@@ -186,7 +114,7 @@ static enum code know_one(struct span blob, void *ctx, struct err *err)
 	struct entry_version version;
 
 	if (!mask_entry_version(blob, &version))
-		return damaged(err);
+		return sync_damaged(err);
 	if (sync->n_index == sync->index_cap) {
 		sync->index_cap = sync->index_cap == 0 ? 1024 : sync->index_cap * 2;
 		sync->index = xrealloc(sync->index, sync->index_cap * sizeof *sync->index);
@@ -194,8 +122,8 @@ static enum code know_one(struct span blob, void *ctx, struct err *err)
 	entry = &sync->index[sync->n_index++];
 	entry->id = arena_strndup(sync->kept, (const char *)version.id.data, version.id.len);
 	entry->at = sync->entries.len;
-	if (!mask_embed(&sync->entries, F_ENTRIES, blob, sync->set))
-		return damaged(err);
+	if (!mask_embed(&sync->entries, SYNC_FIELD_ENTRIES, blob, sync->set))
+		return sync_damaged(err);
 	entry->len = sync->entries.len - entry->at;
 	return CODE_OK;
 }
@@ -255,7 +183,7 @@ static enum code look_up(struct sync *sync, const char *id, struct buf *out)
 		return failed(call);
 	mask_message(entry, sync->set);
 	pb_encode(entry, &bytes);
-	wire_bytes(out, F_ENTRIES, bytes.data, bytes.len);
+	wire_bytes(out, SYNC_FIELD_ENTRIES, bytes.data, bytes.len);
 	return CODE_OK;
 }
 
@@ -330,6 +258,7 @@ static enum code run_sync(struct sync *sync)
 {
 	struct call *call = sync->call;
 	Pb__SyncAuthorizedEntriesRequest *request;
+	bool is_whole;
 
 	TRY(call_recv(call, &pb__sync_authorized_entries_request__descriptor, (void **)&request));
 	if (request == NULL)
@@ -339,12 +268,8 @@ static enum code run_sync(struct sync *sync)
 	if (request->output_mask != NULL && !request->output_mask->revision_number)
 		return refuse_first(call, "revision number cannot be masked");
 	sync->set = mask_of_entry(request->output_mask);
-	TRY(walk(sync, sync_one));
-	if (sync->n <= SYNC_PAGE)
-		return call_send_raw(call, &sync->first);
-	buf_done(&sync->first);
-	TRY(send_revisions(sync));
-	return serve_ids(sync);
+	TRY(send_first(sync, &is_whole));
+	return is_whole ? CODE_OK : serve_ids(sync);
 }
 
 enum code entry_sync_authorized(struct call *call)

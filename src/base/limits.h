@@ -20,6 +20,8 @@ enum {
 	LIMIT_NEWS = 20000,             /* connections on which agents wait for news; they take no task */
 	LIMIT_NEWS_CALLER = 4,          /* of one agent */
 	LIMIT_NEWS_TOPICS = 1000000,    /* parents, aliases and selectors of all of them: 32 bytes each */
+	LIMIT_SYNCS_KEPT = 64 << 20,    /* bytes of answers that are kept for agents that poll; the others' are made each time */
+	LIMIT_SYNCS_KEPT_PART = 32,     /* and no more than this part of the memory that the process may use */
 
 	/* Anonymous callers, who show no client certificate: who attests for the first time, and anybody else. */
 	LIMIT_ANON_CONNECTIONS = 3072,         /* connections at a time in the process; fewer where there is little memory */

@@ -97,6 +97,8 @@ void seat_move(struct seat *seat, const char *path)
 	struct seat_file *former;
 	struct buf topics = { 0 };
 
+	topics_add(&topics, TOPIC_ALL);
+	topics_announce(&topics);
 	pthread_mutex_lock(&seat->lock);
 	former = seat->now;
 	seat->now = file_new(path);
@@ -111,7 +113,6 @@ void seat_move(struct seat *seat, const char *path)
 	}
 	let_go(former);
 	pthread_mutex_unlock(&seat->lock);
-	topics_add(&topics, TOPIC_ALL);
 	topics_publish(&topics);
 }
 

@@ -318,6 +318,7 @@ static enum code end_batch(struct store *store, const uint64_t numbers[NUMBERS],
 	TRY(meta_write(store, err));
 	if (fault_at("store.commit"))
 		return err_set(err, CODE_INTERNAL, "cannot commit to '%s': fault injected", store->db->path);
+	topics_announce(&store->topics);
 	TRY(query_open(store->db, SQL_COMMIT, &q, err));
 	TRY(query_step(&q, &row, err));
 	if (fault_at("store.committed")) /* durable, and nobody has been told */

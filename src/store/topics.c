@@ -5,10 +5,11 @@
 #include <pthread.h>
 #include <string.h>
 
-enum { RING = 1 << 15 };
+enum { RING = 1 << 15, SLOTS = 16381 };
 
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
 static uint64_t ring[RING], published;
+static uint64_t touched[SLOTS]; /* when a topic of this slot was published last; UINT64_MAX: one is announced */
 
 uint64_t topic_of(const char *text)
 {
@@ -38,11 +39,21 @@ void topics_add(struct buf *topics, uint64_t topic)
 		buf_append(topics, &topic, sizeof topic);
 }
 
-void topics_publish(struct buf *topics)
+void topics_announce(const struct buf *topics)
 {
 	pthread_mutex_lock(&lock);
 	for (size_t i = 0; i < topics_count(topics); i++)
+		touched[topics_at(topics, i) % SLOTS] = UINT64_MAX;
+	pthread_mutex_unlock(&lock);
+}
+
+void topics_publish(struct buf *topics)
+{
+	pthread_mutex_lock(&lock);
+	for (size_t i = 0; i < topics_count(topics); i++) {
 		ring[published++ % RING] = topics_at(topics, i);
+		touched[topics_at(topics, i) % SLOTS] = published;
+	}
 	pthread_mutex_unlock(&lock);
 	buf_done(topics);
 }
@@ -57,4 +68,25 @@ void topics_since(uint64_t *cursor, struct buf *out)
 			topics_add(out, ring[i % RING]);
 	*cursor = published;
 	pthread_mutex_unlock(&lock);
+}
+
+uint64_t topics_now(void)
+{
+	uint64_t now;
+
+	pthread_mutex_lock(&lock);
+	now = published;
+	pthread_mutex_unlock(&lock);
+	return now;
+}
+
+bool topics_untouched(const struct buf *topics, uint64_t moment)
+{
+	bool untouched = true;
+
+	pthread_mutex_lock(&lock);
+	for (size_t i = 0; untouched && i < topics_count(topics); i++)
+		untouched = touched[topics_at(topics, i) % SLOTS] <= moment;
+	pthread_mutex_unlock(&lock);
+	return untouched;
 }

@@ -4,6 +4,8 @@
 
 #include "base/buf.h"
 
+#include <stdbool.h>
+
 /* What the latest changes of the state were about, as far as agents care. In this process's memory alone; thread-safe.
  *
  * A topic is a number. That of a parent (schema.c): an entry below it has come, changed or gone, or has got its first child. The
@@ -18,10 +20,16 @@ void topics_add(struct buf *topics, uint64_t topic);
 size_t topics_count(const struct buf *topics);
 uint64_t topics_at(const struct buf *topics, size_t i);
 
+/* Before any view can show the change. */
+void topics_announce(const struct buf *topics);
 /* Once new views show the change, never before. The list is empty afterwards. */
 void topics_publish(struct buf *topics);
 
 /* Adds what has been published since *cursor (0 at first), and moves that on. Who has fallen too far behind gets TOPIC_ALL. */
 void topics_since(uint64_t *cursor, struct buf *out);
+
+/* For who keeps what a view has shown: the moment is taken before the view is opened. Untouched: no view can have shown anything else since. */
+uint64_t topics_now(void);
+bool topics_untouched(const struct buf *topics, uint64_t moment);
 
 #endif

@@ -132,3 +132,32 @@ def cluster(w):
     n2.kill()
     signer.wait_log("state=alone", 60, since)
     until("it answers alone", lambda: code(signer, AWAIT, who) == 0, 30)
+
+
+@test("news-kept-sync")
+def kept_sync(w):
+    """The answer that a connection keeps is that of a fresh walk, after each of many changes to a tree of entries."""
+    seed = random.randrange(1 << 32)
+    print("seed", seed)
+    dice, s = random.Random(seed), w.server().start()
+    who, me = w.attest(s, "a")
+    admin, agent, paths = s.link(), s.link(who), [me.split(TD)[1], "/spire/server"] + ["/p%d" % n for n in range(5)]
+
+    def entry(name, parent):
+        return {"id": name, "parent_id": {"trust_domain": TD, "path": parent}, "spiffe_id": {"trust_domain": TD, "path": dice.choice(paths[2:]) if name[0] == "e" else "/leaf"},
+                "selectors": [{"type": "t", "value": name}], "hint": str(dice.random())}
+
+    def compare(request):
+        kept, fresh = (answer(agent.call("Entry.%sAuthorizedEntries" % verb, [request])) for verb in ("Sync", "Get"))
+        same("the entries", kept, fresh)
+    answer(admin.call("Entry.BatchCreateEntry", [{"entries": [entry("own%d" % n, paths[0]) for n in range(20)]}]))
+    s.cli("snapshot", "save", w.dir + "/before")
+    for _ in range(120):
+        one, verb = entry("e%d" % dice.randrange(10), dice.choice(paths)), dice.choice(["Create", "Update", "Delete"])
+        answer(admin.call("Entry.Batch%sEntry" % verb, [{"ids": [one["id"]]} if verb == "Delete" else {"entries": [one]}]))
+        compare({})
+    s.cli("entry", "delete", "-entryID", "own0")
+    compare({})
+    s.cli("snapshot", "restore", "-yes", w.dir + "/before")
+    compare({})
+    compare({"output_mask": {"revision_number": True}})
