@@ -1,8 +1,9 @@
 # SPDX-License-Identifier: Apache-2.0
 # Completion for bash. What fits the program knows: where it names nothing, a file is completed.
 _trefoil() {
-	local word
+	local word program=trefoil
+	[[ ${COMP_WORDS[0]} != *-agent ]] || program=trefoil-agent
 	COMPREPLY=()
-	while IFS=$'\t' read -r word _; do COMPREPLY+=("$word"); done < <(trefoil complete -- "${COMP_WORDS[@]:0:COMP_CWORD+1}" 2> /dev/null)
+	while IFS=$'\t' read -r word _; do COMPREPLY+=("$word"); done < <("$program" complete -- "${COMP_WORDS[@]:0:COMP_CWORD+1}" 2> /dev/null)
 }
-complete -o default -F _trefoil trefoil spire-server
+complete -o default -F _trefoil trefoil spire-server trefoil-agent spire-agent

@@ -53,6 +53,8 @@ def mistypes(w):
     for typed, status, last in (("cluser status", 127, "Did you mean `trefoil cluster`?"), ("entry list", 1, "Did you mean `trefoil entry show`?"),
                                 ("agnet list", 127, "Did you mean `trefoil agent`?"), ("entry frobnicate", 1, "Unknown command: entry frobnicate"),
                                 ("entry show -spiffeid x", 1, "Did you mean -spiffeID?"), ("run --confg=x", 1, "Did you mean -config?"),
+                                ("agent rnu", 1, "Did you mean `trefoil agent run`?"), ("agent run -confg x", 1, "Did you mean -config?"),
+                                ("agent api fetch jtw", 1, "Did you mean `trefoil agent api fetch jwt`?"),
                                 ("entry show -output yaml", 1, "(pretty or json)"), ("x" * 5000, 127, "Unknown command: xxx")):
         code, _, err = run([SERVER] + typed.split())
         same(typed, code, status)
@@ -61,7 +63,8 @@ def mistypes(w):
     has("-h", run([SERVER, "cluster", "recover", "-h"])[2], "Makes a cluster of one")
     has("a word too many", run([SERVER, "entry", "show", "-socketPath", w.dir + "/none", "web"])[2], 'Warning: "web" is no flag')
     commands = all_commands()
-    same("commands without -output", [words for words, flags in commands.items() if "-output" not in flags], [("run",)])
+    same("commands without -output", [words for words, flags in commands.items() if "-output" not in flags],
+         [("agent", "api", "watch"), ("agent", "run"), ("agent", "validate"), ("run",)])
     for group in {words[:-1] for words in commands}:
         code, _, err = run([SERVER, "help", *group])
         check(code == 0 and err.count("\n") < 30 and max(map(len, err.splitlines())) <= 80, "the help of %s is no screenful:\n%s" % (group, err))

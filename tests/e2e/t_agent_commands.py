@@ -1,0 +1,112 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The agent's commands beside the stock ones, at either agent; and as `trefoil agent ...` (docs/commands.md)."""
+from lib import *
+
+AS_SPIRE = os.path.join(os.path.dirname(SERVER), "spire-agent")
+
+
+def plain(text):
+    """Without what differs from call to call: how long it took, the order of a map, blanks that Go strews into JSON."""
+    head, *bundles = re.sub(r"after \S+s\n", "after\n", text).replace(', "', ',"').split("bundle(")
+    return [head] + sorted(bundles)
+
+
+def alike(status, *words):
+    stock, ours = ((code, plain(out), err) for code, out, err in (run([cli, *words]) for cli in (STOCK_AGENT, AS_SPIRE)))
+    same(" ".join(words), ours, stock)
+    same("exit code of " + " ".join(words), ours[0], status)
+
+
+def written(cli, folder, sock):
+    os.mkdir(folder)
+    said, files = tool(cli, "api", "fetch", "-silent", "-write", folder + "/./", "-socketPath", sock), tree(folder)
+    shutil.rmtree(folder)
+    return said, files
+
+
+def compare_at(w, binary):
+    key, root = w.dir + "/root.key", w.dir + "/root.pem"  # above the server, so that SVIDs have an intermediate
+    tool(*"openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=root".split(), "-keyout", key, "-out", root)
+    s = w.server(plugins='UpstreamAuthority "disk" { plugin_data { cert_file_path = "%s" key_file_path = "%s" } }' % (root, key)).start()
+    s.cli("bundle", "set", "-id", "spiffe://other.org", "-path", root)
+    a = w.agent(s, binary=binary).start(s.cli("token", "generate").split()[1])
+    at = "-socketPath", a.sock
+    alike(1, "api", "fetch", *at)
+    alike(1, "api", "fetch", "jwt", "-audience", "a", *at)
+    ours = Process(w, "our-watch", [AS_SPIRE, "api", "watch", *at]).spawn()
+    ours.wait_log("rpc error: code = PermissionDenied desc = no identity issued\n", 20)
+    create_entry(s, "web", a.id(s), OWN_UID, more=["-hint", "<first>"])
+    ours.wait_log("Received 1 svid after", 60)
+    alike(0, "api", "fetch", "-output", "json", *at)
+    create_entry(s, "db", a.id(s), OWN_UID, more=["-federatesWith", "other.org"])
+    a.wait_x509("web", "db")
+    stock = Process(w, "stock-watch", [STOCK_AGENT, "api", "watch", *at]).spawn()
+    stock.wait_log("[other.org] CA #1", 20)
+    until("both watches show the same", lambda: plain(ours.log().split("Received")[-1]) == plain(stock.log().split("Received")[-1]), 20)
+    for watch in ours, stock:
+        watch.child.send_signal(signal.SIGINT)
+    same("Ctrl-C", ours.exit_code(), stock.exit_code())
+
+    token = a.jwt("a,b", "web")
+    for status, line in ((0, "fetch x509"), (0, "fetch -silent -timeout 0"), (0, "fetch jwt -audience c -audience a,b"),
+                         (1, "fetch jwt -audience a -spiffeID spiffe://example.org/none"),
+                         (0, "validate jwt -audience b -svid " + token), (1, "validate jwt -audience c -svid " + token)):
+        for output in "pretty", "json":
+            alike(status, "api", *line.split(), "-output", output, *at)
+    alike(0, "api", "fetch", "jwt", "-audience", "a", "-format", "json", *at)
+    alike(1, "api", "fetch", "-write", w.dir + "/none", *at)
+    alike(0, "healthcheck", "-verbose", "-shallow", *at)
+    same("-write", *(written(cli, w.dir + "/out", a.sock) for cli in (AS_SPIRE, STOCK_AGENT)))
+
+
+@test("agent-commands-at-ours", agent=True)
+def at_ours(w):
+    compare_at(w, OUR_AGENT)
+
+
+@test("agent-commands-at-stock", agent=True)
+def at_stock(w):
+    compare_at(w, None)
+
+
+@test("agent-commands-alone", agent=True)
+def alone(w):
+    """No agent, or one that says nothing; and the flags."""
+    sock = w.dir + "/mute.sock"
+    for line in ("api fetch", "api fetch jwt", "api fetch jwt -audience a", "api validate jwt", "api validate jwt -audience a",
+                 "api validate jwt -audience a -svid b", "healthcheck", "healthcheck -verbose"):
+        alike(1, *line.split(), "-socketPath", sock)
+    with socket.socket(socket.AF_UNIX) as mute:
+        mute.bind(sock)
+        mute.listen()
+        for line in "api fetch", "healthcheck":
+            same(line, run([OUR_AGENT, *line.split(), "-timeout", "50ms", "-socketPath", sock])[:2], (1, ""))
+    for line in ("", "--version", "api", "api fetch x509 -h", "api fetch jwt -h", "api validate jwt -no", "api watch -h", "healthcheck -h", "run -h"):
+        same("flags and commands of %r" % line, *((code, out, set(re.findall(r"(?m)^(?:  -|    )\w+", err)))
+                                                  for code, out, err in (run([cli, *line.split()]) for cli in (AS_SPIRE, STOCK_AGENT))))
+
+
+@test("agent-commands-handed-over")
+def handed_over(w):
+    """The server's program becomes the agent's, and keeps its own commands about agents."""
+    s = w.server().start()
+    a = w.agent(s, binary=OUR_AGENT)
+    has("validate", tool(SERVER, "agent", "validate", "-config", a.conf), "is valid")
+    a.argv[:1] = [SERVER, "agent"]
+    a.start(s.cli("token", "generate").split()[1])
+    same("healthcheck", json.loads(tool(SERVER, "agent", "healthcheck", "-output", "json", "-socketPath", a.sock)), {"healthy": True})
+    create_entry(s, "web", a.id(s), OWN_UID)
+    watch = Process(w, "watch", [SERVER, "agent", "api", "watch", "-socketPath", a.sock]).spawn()
+    watch.wait_log("spiffe://example.org/web", 60)
+    same("exit code", a.stop(), 0)
+    mark = watch.mark()
+    a.start()
+    watch.wait_log("spiffe://example.org/web", 60, mark)
+
+    has("help", run([SERVER, "help", "agent", "api", "fetch"])[2], "-write", "\n    jwt ")
+    has("completion", tool(SERVER, "complete", "--", "trefoil", "agent", "run", "-join"), "-joinToken\t")
+    os.symlink(SERVER, w.dir + "/spire-server")
+    has("spire-server has no such command", run([w.dir + "/spire-server", "agent", "run", "-h"])[2], "Subcommands:")
+    code, _, err = run([shutil.copy(SERVER, w.dir), "agent", "run", "-h"])
+    same("exit code without the agent's program", code, 1)
+    has("its error", err, "/trefoil-agent: no such file", "install trefoil-agent")
