@@ -11,7 +11,7 @@ static const struct command commands[] = {
 	{ "agent evict", "Removes an agent; it may attest again", &cmd_agent_evict },
 	{ "agent healthcheck", "Asks this machine's agent whether it is healthy", .of_agent = true, .ours = true },
 	{ "agent list", "Lists attested agents", &cmd_agent_list },
-	{ "agent purge", "Removes agents that expired a while ago and could attest again", &cmd_agent_purge },
+	{ "agent purge", "Removes long expired agents that could attest again", &cmd_agent_purge },
 	{ "agent run", "Runs an agent on this machine", .of_agent = true, .ours = true },
 	{ "agent show", "Shows one agent", &cmd_agent_show },
 	{ "agent validate", "Checks an agent's configuration file", .of_agent = true, .ours = true },

@@ -27,6 +27,7 @@ struct client_options {
 	size_t n_chain;
 	struct evp_pkey_st *key;    /* its key (EVP_PKEY), borrowed until client_close */
 	bool only_pq; /* net/tls.h */
+	bool plain_path; /* errors name unix_path as spire-agent does, without the "//" of spire-server */
 	int64_t connect_timeout_ms; /* 0: 20 s, as grpc-go */
 	int stop_fd; /* > 0: once it is readable, whatever waits ends with UNAVAILABLE. Borrowed until client_close */
 };

@@ -116,12 +116,13 @@ static enum code connect_unix(int fd, const struct sockaddr_un *address, const c
 	return CODE_OK;
 }
 
-static enum code dial_unix(struct dial *dial, const char *path, int64_t deadline_ms, struct err *err)
+static enum code dial_unix(struct dial *dial, const struct client_options *options, int64_t deadline_ms, struct err *err)
 {
+	const char *path = options->unix_path;
 	struct sockaddr_un address = { .sun_family = AF_UNIX };
 	OWN_BUF what = { 0 };
 
-	buf_printf(&what, "dial unix %s%s: connect", path[0] == '/' ? "//" : "", path);
+	buf_printf(&what, "dial unix %s%s: connect", path[0] == '/' && !options->plain_path ? "//" : "", path);
 	if (strlen(path) >= sizeof address.sun_path)
 		return err_set(err, CODE_UNAVAILABLE, "%s: invalid argument", buf_text(&what));
 	memcpy(address.sun_path, path, strlen(path) + 1);
@@ -340,7 +341,7 @@ enum code dial_open(const struct client_options *options, int64_t deadline_ms, s
 	dial->fd = -1;
 	dial->stop_fd = options->stop_fd > 0 ? options->stop_fd : -1;
 	dial->options = options;
-	rc = options->unix_path != NULL ? dial_unix(dial, options->unix_path, deadline_ms, err)
+	rc = options->unix_path != NULL ? dial_unix(dial, options, deadline_ms, err)
 					: dial_tcp(dial, options->tcp, deadline_ms, err);
 	if (rc != CODE_OK)
 		return say(err, "transport: Error while dialing");

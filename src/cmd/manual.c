@@ -33,7 +33,7 @@ static const char about_environment[] =
 	".TP\n.I /etc/trefoil/server.conf\nThe configuration of the service.\n"
 	".TP\n.I /run/trefoil/api.sock\nThe socket of the API as that file has it. Who may open it is an administrator.\n"
 	".SH SEE ALSO\n"
-	".BR trefoil.conf (5),\nand the pages in share/doc/trefoil.\n";
+	".BR trefoil.conf (5),\n.BR trefoil\\-agent (1),\nand the pages in share/doc/trefoil.\n";
 
 static const char about_configuration[] =
 	".SH DESCRIPTION\n"

@@ -8,6 +8,8 @@
 #include "config/config_raw.h"
 
 #include <string.h>
+#include <strings.h>
+#include <unistd.h>
 
 struct raw_sds {
 	bool there;
@@ -159,6 +161,8 @@ static enum code check_servers(struct check *c, const struct raw_agent *raw, str
 		return err_wrap(err, CODE_INVALID_ARGUMENT, "could not parse trust_domain %s", quoted(c->arena, raw->trust_domain));
 	if (raw->join_token != NULL && raw->join_token_file != NULL)
 		return BAD("only one of join_token or join_token_file can be specified, not both");
+	if (raw->join_token_file != NULL && access(raw->join_token_file, R_OK) != 0)
+		NOTE(c, LOG_WARN, "join_token_file cannot be read: only an agent that has attested can do without it", KV("path", raw->join_token_file));
 	out->join_token = raw->join_token;
 	out->join_token_file = raw->join_token_file;
 	return CODE_OK;
@@ -199,6 +203,8 @@ static enum code check_bootstrap(struct check *c, const struct raw_agent *raw, s
 	if (!out->trust_bundle_is_spiffe && strcmp(raw->bundle_format, "pem") != 0)
 		return BAD("invalid value for trust_bundle_format, expected \"pem\" or \"spiffe\"");
 	TRY(check_bundle_url(c, raw, err));
+	if (raw->retry == TRI_FALSE)
+		NOTE(c, LOG_WARN, "retry_bootstrap = false has no effect: this agent always tries again");
 	out->trust_bundle_path = raw->bundle_path;
 	out->trust_bundle_url = raw->bundle_url;
 	out->trust_bundle_unix_socket = raw->bundle_socket;
@@ -219,8 +225,10 @@ static enum code check_sockets(struct check *c, const struct raw_agent *raw, str
 	TRY(absolute_path(c->arena, raw->socket_path, &c->out->socket_path, err));
 	public = c->out->socket_path;
 	if (raw->admin_socket_path != NULL) {
+		size_t folder_len = (size_t)(strrchr(public, '/') - public); /* 0: the root, which nobody mounts for a workload */
+
 		TRY(absolute_path(c->arena, raw->admin_socket_path, &out->admin_socket_path, err));
-		if (strncmp(out->admin_socket_path, public, (size_t)(strrchr(public, '/') - public) + 1) == 0)
+		if (strncmp(out->admin_socket_path, public, (folder_len > 0 ? folder_len : strlen(public)) + 1) == 0)
 			return BAD("admin socket cannot be in the same directory or a subdirectory as that containing the Workload API socket");
 	}
 	for (size_t i = 0; i < raw->delegates.n; i++)
@@ -229,6 +237,8 @@ static enum code check_sockets(struct check *c, const struct raw_agent *raw, str
 	out->delegates = raw->delegates;
 	out->foreign_jwt_claims = raw->foreign_claims;
 	out->allow_unauthenticated_verifiers = raw->unauthenticated == TRI_TRUE;
+	if (strcmp(raw->sds.bundle, raw->sds.all_bundles) == 0)
+		NOTE(c, LOG_WARN, "sds.default_all_bundles_name has no effect while default_bundle_name is the same: give that another name");
 	out->sds.svid = raw->sds.svid;
 	out->sds.bundle = raw->sds.bundle;
 	out->sds.all_bundles = raw->sds.all_bundles;
@@ -254,18 +264,20 @@ static enum code check_svids(struct check *c, const struct raw_agent *raw, struc
 		return BAD("%s_svid_cache_max_size should not be negative", raw->x509_max < 0 ? "x509" : "jwt");
 	out->x509_cache_max = (size_t)raw->x509_max;
 	out->jwt_cache_max = (size_t)raw->jwt_max;
-	out->workload_key_type = raw->key_type;
-	if (!strings_have(&(struct strings){ types, sizeof types / sizeof types[0] }, raw->key_type))
+	for (size_t i = 0; i < sizeof types / sizeof types[0]; i++)
+		if (strcasecmp(raw->key_type, types[i]) == 0)
+			out->workload_key_type = types[i];
+	if (out->workload_key_type == NULL)
 		return BAD("key type %s is unknown; must be one of [rsa-2048, ec-p256, ec-p384]", quoted(c->arena, raw->key_type));
 	return CODE_OK;
 }
 
 static enum code check_agent(struct check *c, const struct raw_agent *raw, struct err *err)
 {
-	TRY(check_servers(c, raw, err));
-	TRY(check_bootstrap(c, raw, err));
 	if (!c->raw->plugins.there)
 		return BAD("plugins section must be configured");
+	TRY(check_servers(c, raw, err));
+	TRY(check_bootstrap(c, raw, err));
 	TRY(check_log(c, raw->log_level, raw->log_file, raw->log_format, err));
 	c->out->data_dir = raw->data_dir;
 	TRY(check_sockets(c, raw, err));

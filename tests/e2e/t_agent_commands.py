@@ -110,3 +110,22 @@ def handed_over(w):
     code, _, err = run([shutil.copy(SERVER, w.dir), "agent", "run", "-h"])
     same("exit code without the agent's program", code, 1)
     has("its error", err, "/trefoil-agent: no such file", "install trefoil-agent")
+
+
+@test("agent-commands-validate", agent=True)
+def validate(w):
+    """Files in JSON, shaped as Helm's charts write them, get SPIRE's verdict in its words."""
+    def words(**keys):
+        agent = {"trust_domain": TD, "server_address": "127.0.0.1", "server_port": "443", "trust_bundle_path": "bundle.pem", "log_file": w.dir + "/log", **keys}
+        plugins = {kind: [{name: {"plugin_data": None}}] for kind, name in (("KeyManager", "memory"), ("NodeAttestor", "join_token"), ("WorkloadAttestor", "unix"))}
+        return "validate", "-config", w.write("agent.json", json.dumps({"agent": agent, "plugins": plugins, "health_checks": {"bind_port": "9982", "listener_enabled": True},
+                                                                        "telemetry": [{"Prometheus": [{"host": "127.0.0.1", "port": 9988}]}]}))
+    for keys in ({"sds": {"default_bundle_name": "null", "default_all_bundles_name": "ROOTCA"}, "retry_bootstrap": True}, {"workload_x509_svid_key_type": "RSA-2048"},
+                 {"socket_path": "/api.sock", "admin_socket_path": "/run/admin.sock"}):
+        alike(0, *words(**keys))
+    for keys in ({"server_address": ""}, {"insecure_bootstrap": True}, {"availability_target": "1h"}, {"rebootstrap_mode": "x"},
+                 {"socket_path": "/run/api.sock", "admin_socket_path": "/run/a/admin.sock"}, {"trust_bundle_path": "", "trust_bundle_url": "http://127.0.0.1"}):
+        alike(1, *words(**keys))
+    said = run([OUR_AGENT, *words(log_file="", retry_bootstrap=False, join_token_file=w.dir + "/none", sds={"default_all_bundles_name": "ROOTCA"})])
+    same("warnings are no errors", said[0], 0)
+    has("warnings", said[1] + said[2], "retry_bootstrap = false has no effect", "join_token_file cannot be read", "default_all_bundles_name has no effect")

@@ -10,7 +10,7 @@
 static enum code begin(struct cli *cli, const struct rpc *rpc, const void *request, struct err *err)
 {
 	int64_t ms = cli->flags->timeout_ns > 0 ? (cli->flags->timeout_ns - 1) / 1000000 + 1 : 0;
-	const struct client_options options = { .unix_path = cli->flags->socket_path, .connect_timeout_ms = ms };
+	const struct client_options options = { .unix_path = cli->flags->socket_path, .plain_path = true, .connect_timeout_ms = ms };
 
 	client_close(TAKE(cli->client));
 	TRY(client_open(&options, &cli->client, err));
