@@ -10,6 +10,7 @@
 #include "federation/pem.h"
 #include "wire/pb.h"
 
+#include <assert.h>
 #include <errno.h>
 #include <signal.h>
 #include <string.h>
@@ -50,6 +51,7 @@ static enum code verify(const Pb__WorkloadX509SVID *from, size_t index, struct e
 		return err_wrap(err, CODE_INTERNAL, "failed to parse svid entry %zu for spiffe id \"%s\"", index, printable(from->spiffe_id));
 	TRY(parse_all(svid->chain, svid->n_chain, &chain, err));
 	TRY(parse_all(svid->roots, svid->n_roots, &roots, err));
+	assert(chain.list != NULL); /* workload_svid has seen a leaf */
 	if (chain_verify(chain.list[0], &(struct certs){ chain.list + 1, chain.n - 1 }, &roots, clock_wall_s(), &issuers, err) != CODE_OK)
 		return err_wrap(err, CODE_INTERNAL, "\"%s\" SVID failed verification against bundle", svid->id);
 	return CODE_OK;
