@@ -257,6 +257,8 @@ install: all
 	ln -sf $(NAME)-agent.1 $(SHARE)/man/man1/spire-agent.1
 	install -D -m 644 deploy/completion/trefoil.bash $(SHARE)/bash-completion/completions/$(NAME)
 	ln -sf $(NAME) $(SHARE)/bash-completion/completions/spire-server
+	install -m 644 deploy/completion/trefoil.bash $(SHARE)/bash-completion/completions/$(NAME)-agent # no link: it is for another package
+	ln -sf $(NAME)-agent $(SHARE)/bash-completion/completions/spire-agent
 	install -D -m 644 deploy/completion/_trefoil $(SHARE)/zsh/site-functions/_trefoil
 	umask 022 && sed 's,/usr/local/,$(PREFIX)/,' deploy/trefoil.service > $(DESTDIR)$(PREFIX)/lib/systemd/system/$(NAME).service
 	umask 022 && sed 's,/usr/local/,$(PREFIX)/,' deploy/trefoil-agent.service > $(DESTDIR)$(PREFIX)/lib/systemd/system/$(NAME)-agent.service
