@@ -1,20 +1,22 @@
 # SPDX-License-Identifier: Apache-2.0
 """deploy/kubernetes at a real API server."""
-import shutil, yaml
+import contextlib, shutil, yaml
 
 from cluster import Load, one_cluster, same_entries
 from kube import CORE, Kube
-from kubelet import Machine, StatefulSet
+from kubelet import SETS, Machine, StatefulSet
 from lib import *
+from machine import cgroups, remove
+from web import Web
 
 MANIFESTS = ROOT + "/deploy/kubernetes"
 SET = "/apis/apps/v1/namespaces/spire/statefulsets/trefoil"
 
 
-def start_agent(machine, space="spire"):
+def start_agent(machine, space="spire", program=OUR_AGENT):
     """The pod of the agents' DaemonSet; it starts when the servers have published their bundle."""
     until("the bundle is published", lambda: machine.kube.call("GET", CORE + "namespaces/%s/configmaps/spire-bundle" % space).get("data"), 30)
-    agent = machine.daemon("spire-agent", space, (STOCK_AGENT, ["/opt/spire/bin/spire-agent", "run"]))
+    agent = machine.daemon("spire-agent", space, (program, ["/opt/spire/bin/spire-agent", "run"]))
     until("the agent is ready", lambda: agent.ready, 60, (lambda: agent.starts > 1, agent.log))
     return agent
 
@@ -49,7 +51,7 @@ def applied(w):
     template = kube.call("GET", SET)["spec"]["template"]
     template["spec"]["volumes"].append({"name": "data", "emptyDir": {}})
     kube.call("POST", CORE + "namespaces/strict/pods", {"metadata": {"name": "p"}, "spec": template["spec"]})
-    for conf, program, env in (("trefoil-config", [SERVER, "validate"], {"POD_NAME": "trefoil-0"}), ("spire-agent", [STOCK_AGENT, "validate"], {})):
+    for conf, program, env in (("trefoil-config", [SERVER, "validate"], {"POD_NAME": "trefoil-0"}), ("spire-agent", [OUR_AGENT, "validate"], {})):
         (text,) = kube.call("GET", maps + conf)["data"].values()
         env = {**os.environ, **kube.call("GET", maps + "trefoil-settings")["data"], "POD_NAMESPACE": "spire", **env}
         status, out, err = run(program + ["-expandEnv", "-config", w.write(conf, text)], env=env)
@@ -69,32 +71,66 @@ def overlay(w):
     return os.path.dirname(w.write("own/kustomization.yaml", shown("# kustomization.yaml")))
 
 
+@contextlib.contextmanager
+def workload(machine, pod, space):
+    """A pod that its kubelet lists -> what a fetch in it prints. The CSI driver's work is done here: the folder that its manifest names is mounted, for reading."""
+    w, container = machine.world, "c0" * 32
+    pair = w.dir + "/kubelet.pem", w.dir + "/kubelet.key"
+    tool("openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-subj", "/CN=node-1", "-out", pair[0], "-keyout", pair[1])
+    status = {"containerStatuses": [{"name": "web", "image": "web", "containerID": "containerd://" + container}]}
+    Web(w, pair, port=10250).serve("/pods", {"items": [{**pod, "status": status}]})
+
+    driver = machine.kube.call("GET", SETS % space + "daemonsets/spiffe-csi-driver")["spec"]["template"]["spec"]
+    sockets = w.dir + "/host" + next(v["hostPath"]["path"] for v in driver["volumes"] if v["name"] == "sockets")
+    os.mkdir(w.dir + "/csi")
+    holder = Process(w, "web", ["unshare", "-m", "sh", "-ec", 'mount --bind -o ro "$0" "$1"; echo mounted; exec sleep infinity', sockets, w.dir + "/csi"]).spawn()
+    holder.wait_log("mounted", 20)
+    os.chmod(w.dir, 0o755)
+    fetch = ["nsenter", "-t", str(holder.pid), "-m", "-S", "1000", "-G", "1000", shutil.copy(OUR_AGENT, w.dir), "api", "fetch", "x509", "-socketPath", w.dir + "/csi/socket"]
+
+    group = "%s/e2e-kubepods-pod%s/%s" % (cgroups(), pod["metadata"]["uid"], container)
+    os.makedirs(group)
+    try:
+        yield lambda: run(["sh", "-c", 'echo $$ > "$0/cgroup.procs" && exec "$@"', group] + fetch)[1]
+    finally:
+        until("its groups are gone", lambda: remove(group) and remove(os.path.dirname(group)), 10)
+
+
 @test("kubernetes-three", agent=True, limit=400)
 def three(w):
-    """Under names of one's own: three pods that start at the same moment are one cluster, and the manifests' agent attests to it through the Service."""
+    """Under names of one's own: three pods that start at the same moment are one cluster, and the manifests' agent attests to it through the Service, as does
+    SPIRE's in its place. The pod of the page gets its SVID, also from an agent that is started again without a server."""
+    if not cgroups():
+        raise Skip("needs cgroup v2")
     with Machine(w, "spire-server.identity.svc") as machine:
         machine.kube.kubectl("apply", "--validate=strict", "-k", overlay(w))
         nodes = StatefulSet(machine, "trefoil", "identity")
         nodes.scale(3)
         nodes.wait_ready()
         one_cluster(nodes.pods.values())
-        start_agent(machine, "identity")
+        start_agent(machine, "identity", STOCK_AGENT).remove()
+        agent = start_agent(machine, "identity")
         listed = json.loads(nodes.pods[1].cli("agent", "list", "-output", "json"))["agents"]
         same("agents", [(a["id"]["trust_domain"], a["id"]["path"]) for a in listed],
              [("prod.example.com", "/spire/agent/k8s_psat/eu-1/" + machine.kube.uid("nodes/node-1"))])
-        check(os.path.exists(w.dir + "/host/run/spire/agent-sockets/socket"), "its socket is there")
         pod = yaml.safe_load(shown("metadata:"))
         pod["metadata"]["name"], pod["spec"]["nodeName"] = "web", "node-1"
         machine.kube.account("production", "web")
-        machine.kube.call("POST", CORE + "namespaces/production/pods", pod)
+        pod = machine.kube.call("POST", CORE + "namespaces/production/pods", pod)
         until("the pod of the page has its entry", lambda: "spiffe://prod.example.com/ns/production/sa/web" in nodes.pods[2].cli("entry", "show"), 30)
         has("a command in a pod", nodes.pods[0].execute("trefoil", "cluster", "status"), "Voters", "survives 1")
         has("the file beside a server that runs", nodes.pods[0].execute("trefoil", "validate", "-expandEnv", "-config", "/run/spire/config/server.conf"), "valid")
+        with workload(machine, pod, "identity") as fetch:
+            until("the pod gets its SVID", lambda: "spiffe://prod.example.com/ns/production/sa/web" in fetch(), 60, (lambda: agent.starts > 1, agent.log))
+            for node in nodes.pods.values():
+                node.crash()
+            agent.kill()
+            until("and again", lambda: "spiffe://prod.example.com/ns/production/sa/web" in fetch(), 60, (lambda: agent.starts > 2, agent.log))
 
 
 @test("kubernetes-operated", agent=True, limit=900)
 def operated(w):
-    """What operators do with a StatefulSet, under writers and with a stock agent: scaled up and down, rolled out with another version, a machine drained,
+    """What operators do with a StatefulSet, under writers and with an agent: scaled up and down, rolled out with another version, a machine drained,
     a volume lost, all pods gone at once, its ConfigMap deleted, scaled to none."""
     with Machine(w) as machine:
         machine.kube.kubectl("apply", "-k", MANIFESTS)

@@ -4,7 +4,7 @@ import http.server, json, ssl, threading
 
 
 class Web:
-    def __init__(self, w, pair, name="localhost"):
+    def __init__(self, w, pair, name="localhost", port=0):
         self.answers, self.hits, web = {}, [], self
 
         class Handler(http.server.BaseHTTPRequestHandler):
@@ -20,7 +20,7 @@ class Web:
                 self.end_headers()
                 self.wfile.write(body)
 
-        self.server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler)
+        self.server = http.server.ThreadingHTTPServer(("127.0.0.1", port), Handler)
         self.server.daemon_threads = True
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         context.load_cert_chain(*pair)
