@@ -2,6 +2,7 @@
 /* The table of plugins: those that this server has, each in a file of its own (but notify_external), and those that SPIRE knows besides. The first row
  * that fits a block of plugins {} counts; docs/configuration.md has their keys in this order. */
 #include "config/plugin.h"
+#include "external/services.h"
 
 #define HERE(ROW)                                                                                                      \
 	ROW(datastore_sql)                                                                                             \
@@ -25,20 +26,13 @@
 	ROW(compose_uniqueid)                                                                                          \
 	ROW(compose_external)
 
-/* Without it the server would trust or allow more, or keys would lie elsewhere: it does not start. */
-#define LACKS(type_, name_, remark_)                                                                                   \
-	&(const struct plugin)                                                                                         \
-	{                                                                                                              \
-		.type = (type_), .name = (name_), .remark = (remark_), .refused = true                                 \
-	}
-/* It starts, with a line in the log. */
+/* The server starts without it, with a line in the log. */
 #define GOES_WITHOUT(type_, name_, remark_)                                                                            \
 	&(const struct plugin)                                                                                         \
 	{                                                                                                              \
 		.type = (type_), .name = (name_), .remark = (remark_)                                                  \
 	}
 
-#define BUILD_IT "build it with deploy/plugins, and this file may stay as it is"
 #define KEYS_ELSEWHERE "its keys are not in reach; " BUILD_IT ", or use KeyManager \"disk\" or \"memory\""
 #define NO_ATTESTOR "agents could not attest by it; " BUILD_IT ", or remove the block, or use NodeAttestor \"join_token\", \"x509pop\" or \"k8s_psat\""
 #define NO_UPSTREAM "the CA would not be signed by it; " BUILD_IT ", or use UpstreamAuthority \"disk\" or \"spire\", or remove the block"
@@ -72,3 +66,5 @@ const struct plugin *const plugin_table[] = {
 	GOES_WITHOUT("BundlePublisher", NULL, "the bundle is not published there; " BUILD_IT),
 	NULL,
 };
+
+const struct host_service *const host_services[] = { &host_identity_provider, &host_agent_store, &host_metrics, NULL };

@@ -1,10 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The table of the agent's plugins, as src/plugins.c is the server's. The first row that fits a block of plugins {} counts. */
 #include "config/plugin.h"
+#include "external/services.h"
 
 #define HERE(ROW)                                                                                                      \
 	ROW(agent_keys_disk)                                                                                           \
 	ROW(agent_keys_memory)                                                                                         \
+	ROW(node_external)                                                                                             \
+	ROW(store_external)                                                                                            \
+	ROW(workload_external)                                                                                         \
 	ROW(node_join_token)                                                                                           \
 	ROW(node_k8s_psat)                                                                                             \
 	ROW(node_x509pop)                                                                                              \
@@ -15,7 +19,23 @@
 
 HERE(DECLARE)
 
+#define NO_ATTESTOR "the agent could not attest by it; " BUILD_IT ", or use NodeAttestor \"join_token\", \"x509pop\" or \"k8s_psat\""
+#define NO_STORE "no SVID would be stored there; " BUILD_IT ", or remove the block"
+#define OWN_KEY "the agent holds its key itself and takes no KeyManager with plugin_cmd; use KeyManager \"disk\" or \"memory\""
+
 const struct plugin *const plugin_table[] = {
 	HERE(ADDRESS) /* before those that stand for all of a type */
+	&(const struct plugin){ .type = "KeyManager", .external = true, .remark = OWN_KEY, .refused = true },
+	LACKS("NodeAttestor", "aws_iid", NO_ATTESTOR),
+	LACKS("NodeAttestor", "azure_imds", NO_ATTESTOR),
+	LACKS("NodeAttestor", "azure_msi", NO_ATTESTOR),
+	LACKS("NodeAttestor", "gcp_iit", NO_ATTESTOR),
+	LACKS("NodeAttestor", "http_challenge", NO_ATTESTOR),
+	LACKS("NodeAttestor", "sshpop", NO_ATTESTOR),
+	LACKS("NodeAttestor", "tpm_devid", NO_ATTESTOR),
+	LACKS("SVIDStore", "aws_secretsmanager", NO_STORE),
+	LACKS("SVIDStore", "gcp_secretmanager", NO_STORE),
 	NULL,
 };
+
+const struct host_service *const host_services[] = { &host_metrics, NULL };

@@ -1,12 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* `run` builds an agent, lets it live on the main thread's loop, and takes it down; `validate` reads the same file and starts nothing. */
+/* `run` builds an agent, lets it live on the main thread's loop, and takes it down; `validate` reads the same file and starts nothing but external plugins, to ask them. */
 #include "agent/run.h"
 
 #include "agent/attest/workload.h"
 #include "agent/serve/sockets.h"
+#include "agent/sync/stores.h"
 #include "base/systemd.h"
 #include "base/task.h"
 #include "cmd/run_flags.h"
+#include "external/external.h"
 
 #include <malloc.h>
 #include <signal.h>
@@ -72,6 +74,17 @@ static enum code load(const struct config_agent_flags *flags, struct arena *aren
 	return rc;
 }
 
+/* Plugins may take long to start. These would end the process meanwhile, and so they wait. */
+static void mask_user_signals(int how)
+{
+	sigset_t set;
+
+	sigemptyset(&set);
+	sigaddset(&set, SIGUSR1);
+	sigaddset(&set, SIGUSR2);
+	pthread_sigmask(how, &set, NULL);
+}
+
 static void heard(uv_signal_t *handle, int number)
 {
 	struct run *run = handle->data;
@@ -79,6 +92,8 @@ static void heard(uv_signal_t *handle, int number)
 
 	if (number == SIGINT || number == SIGTERM)
 		task_cancel(run->life);
+	else if (number == SIGUSR1)
+		external_reload();
 	else if (number == SIGUSR2 && log_reopen(&err) != CODE_OK)
 		log_error("failed to rotate log after signal", KV("error", err.text));
 }
@@ -95,6 +110,7 @@ static void tell_systemd(void *arg)
 static enum code ready(struct agent *agent, struct err *err)
 {
 	TRY(sockets_open(agent, err));
+	task_spawn(loop_self(), "store SVIDs", stores_keep, agent);
 	if (systemd_listens())
 		task_spawn(loop_self(), "tell systemd", tell_systemd, agent);
 	return CODE_OK;
@@ -109,6 +125,7 @@ static void live(void *arg)
 		run->signals[i].data = run;
 		uv_signal_start(&run->signals[i], heard, signal_numbers[i]);
 	}
+	mask_user_signals(SIG_UNBLOCK);
 	run->code = pages_open(&run->agent, &run->err);
 	if (run->code == CODE_OK)
 		run->code = agent_live(&run->agent, &run->err);
@@ -124,6 +141,7 @@ static enum code build_and_live(struct run *run, struct loop *loop)
 	TRY(listener_unix_check(run->config.socket_path, &run->err));
 	TRY(agent_open(&run->agent, &run->err));
 	TRY(workload_attestors_open(&run->config, &run->err));
+	TRY(stores_open(&run->config, &run->err));
 	run->life = task_spawn(loop, "live", live, run);
 	loop_run(loop);
 	return run->code;
@@ -139,6 +157,7 @@ static int run_configured(struct run *run)
 	conn_pool_abort(run->agent.pool);
 	loop_free(loop);
 	conn_pool_free(run->agent.pool);
+	stores_close(&run->config);
 	workload_attestors_close(&run->config);
 	sockets_free(&run->agent);
 	agent_close(&run->agent);
@@ -160,6 +179,7 @@ int cmd_agent_run(int argc, char **argv)
 
 	if (!flags_parse(&agent_run_flags, &flags, arena, argc, argv, NULL, &status))
 		return status;
+	mask_user_signals(SIG_BLOCK);
 	systemd_open();
 	umask(umask(0) | 0027);
 	setrlimit(RLIMIT_CORE, &(struct rlimit){ 0, 0 }); /* a core would hold the workloads' keys */
@@ -169,6 +189,14 @@ int cmd_agent_run(int argc, char **argv)
 	systemd_say("", run->err.text);
 	fprintf(stderr, "%s\n", run->err.text);
 	return 1;
+}
+
+static enum code validate(const struct config *config, struct err *err)
+{
+	for (size_t i = 0; i < config->n_plugins; i++)
+		if (config->plugins[i].enabled && config->plugins[i].cmd != NULL)
+			TRY(external_validate(config, &config->plugins[i], err));
+	return listener_unix_check(config->socket_path, err);
 }
 
 int cmd_agent_validate(int argc, char **argv)
@@ -181,7 +209,7 @@ int cmd_agent_validate(int argc, char **argv)
 
 	if (!flags_parse(&agent_validate_flags, &flags, arena, argc, argv, NULL, &status))
 		return status;
-	if (load(&flags, arena, &config, &err) != CODE_OK || listener_unix_check(config.socket_path, &err) != CODE_OK) {
+	if (load(&flags, arena, &config, &err) != CODE_OK || validate(&config, &err) != CODE_OK) {
 		fprintf(stderr, "SPIRE agent configuration file is invalid: %s\n", err.text);
 		return 1;
 	}

@@ -102,8 +102,6 @@ static enum code check(struct check *c, void *data, struct err *err)
 		.type = declared->name, .external = true, .keys = declared, .open = open_plugin, .close = close_plugin, .attest = attest
 	};
 
-	if (strcmp(declared->name, "join_token") == 0)
-		return err_set(err, CODE_INVALID_ARGUMENT, "the built-in join_token node attestor cannot be overridden by an external plugin");
 	TRY(external_check(declared, err));
 	attest_add(c, &attestor);
 	return CODE_OK;

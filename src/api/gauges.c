@@ -224,14 +224,6 @@ static void fill_process(struct server *server, struct arena *arena)
 		gauge(NAME "_disk_free_bytes", (double)disk.f_bavail * (double)disk.f_frsize);
 }
 
-static void fill_plugin(const struct external_state *state, void *ctx __attribute__((unused)))
-{
-	const struct metric_label *who = METRIC_LABELS({ "type", state->type }, { "name", state->name });
-
-	metric_set(metric_get(METRIC_GAUGE, NAME "_plugin_runs", who), state->runs);
-	metric_get(METRIC_COUNTER, NAME "_plugin_restarts_total", who); /* it is there before it rises */
-}
-
 void gauges_fill(struct server *server, struct reader *reader)
 {
 	OWN_STRUCT(arena) arena = arena_new();
@@ -244,7 +236,7 @@ void gauges_fill(struct server *server, struct reader *reader)
 	if (server->config->cluster.enabled)
 		gauge(NAME "_cluster_state_differs", replica_differs(server->replica, text));
 	fill_members(server, arena);
-	external_each(fill_plugin, NULL);
+	external_fill_gauges();
 	if (view_open(reader, &view, NULL) != CODE_OK)
 		return;
 	if (!has_no_cluster(server->availability))

@@ -43,6 +43,14 @@ struct plugin {
 
 extern const struct plugin *const plugin_table[]; /* ended by NULL */
 
+/* The row of one that is not built in, and without which more would be trusted or allowed, or keys would lie elsewhere: nothing starts. */
+#define LACKS(type_, name_, remark_)                                                                                   \
+	&(const struct plugin)                                                                                         \
+	{                                                                                                              \
+		.type = (type_), .name = (name_), .remark = (remark_), .refused = true                                 \
+	}
+#define BUILD_IT "build it with deploy/plugins, and this file may stay as it is"
+
 /* Defines the plugin that a row names: PLUGIN(keys_disk) = { "KeyManager", "disk", ... }; */
 #define PLUGIN(row)                                                                                                    \
 	extern const struct plugin plugin_##row;                                                                       \

@@ -3,10 +3,11 @@
 """An external plugin for tests, without a package: SPIRE's plugin protocol by hand. usage, by a server: plugin.py TYPE FOLDER [LINE]
 
 FOLDER gets `pid`, and `calls`: each call as a line of JSON. What it finds there goes wrong: `fault` is "KIND METHOD", `start` is "KIND".
-KIND is die, fail, hang or noise. LINE is printed in place of the handshake.
+KIND is die, fail, deny, hang or noise. LINE is printed in place of the handshake.
 
 NodeAttestor: the payload is the agent's name; the challenge is its name turned round, and the answer has to be the name again. It asks
 AgentStore about the agent, and IdentityProvider who the server is. AgentNodeAttestor is the other side of it, for an agent named "one".
+AgentWorkloadAttestor gives each process "uid:" and its user.
 """
 import json, os, signal, socket, struct, sys, threading, time
 
@@ -27,6 +28,12 @@ Challenge: 1 challenge string
 Aided: 1 payload string; 2 challenge_response string
 Attributes: 1 spiffe_id string; 2 selector_values []string; 3 can_reattest bool
 Attested: 1 challenge string; 2 agent_attributes Attributes
+Process: 1 pid int32
+Values: 1 values []string
+Stored: 1 spiffe_id string; 2 cert_chain []bytes; 3 private_key bytes; 4 bundle []bytes; 5 expires_at int64
+Roots: 1 key string; 2 value bytes
+Put: 1 svid Stored; 2 metadata []string; 3 federated_bundles []Roots
+Count: 1 key []string
 AgentInfo: 1 agent_id string
 Identity: 1 cert_chain []bytes; 2 private_key bytes
 Identities: 1 identity Identity; 2 bundle Bundle
@@ -52,10 +59,12 @@ for line in SCHEMA.split("\n"):
 HOST = "spire.hostservice.server."
 wire.METHODS["GetAgentInfo"] = (HOST + "agentstore.v1.AgentStore/GetAgentInfo", "AgentInfo", "Empty")
 wire.METHODS["FetchX509Identity"] = (HOST + "identityprovider.v1.IdentityProvider/FetchX509Identity", "Empty", "Identities")
+wire.METHODS["SetGauge"] = ("spire.hostservice.common.metrics.v1.Metrics/SetGauge", "Count", "Empty")
 
 # method -> its request, its answer
 METHODS = {"Init": ("Init", "Inited"), "Deinit": ("Empty", "Empty"), "Configure": ("Configure", "Empty"), "Validate": ("Configure", "Validated"),
            "Attest": ("Attest", "Attested"), "AidAttestation": ("Challenge", "Aided"),
+           "AttestWorkload": ("Process", "Values"), "PutX509SVID": ("Put", "Empty"), "DeleteX509SVID": ("Values", "Empty"),
            "PublishBundle": ("Bundled", "Empty"), "Notify": ("Notified", "Empty"),
            "NotifyAndAdvise": ("Advised", "Empty"), "StartStream": ("ConnInfo", "ConnInfo"), "StreamStdio": ("Empty", "Empty"),
            "Shutdown": ("Empty", "Empty"), "ComposeServerX509CA": ("ComposeX509", "ComposeX509"),
@@ -87,6 +96,8 @@ def go_wrong(kind):
     if kind == "noise":
         os.write(2, b"[WARN] some text\n{\"@message\":7}\n{not json\n\xff\xfe\n" + b"x" * 100000 + b"\n[1,2]\n\n\n")
         os.write(1, b"y" * 200000 + b"\n")
+    if kind == "deny":
+        raise Refused(7, "it is told to deny")
     if kind == "fail":
         raise Refused(13, "it is told to fail")
 
@@ -95,7 +106,7 @@ class Call:
     """One stream: its messages come by `recv`, each call in a thread of its own."""
 
     def __init__(self, link, stream, path):
-        self.link, self.stream, self.method = link, stream, path.rsplit("/", 1)[-1]
+        self.link, self.stream, self.method = link, stream, path.replace("WorkloadAttestor/Attest", "/AttestWorkload").rsplit("/", 1)[-1]
         self.raw, self.ended, self.answered, self.changed = b"", False, False, threading.Condition()
 
     def recv(self):
@@ -198,11 +209,16 @@ class Plugin:
         call.send({"challenge_response": call.recv()["challenge"][::-1]})
         call.recv()
 
+    def AttestWorkload(call):
+        uid = os.stat("/proc/%d" % call.recv()["pid"]).st_uid
+        Plugin.ask("SetGauge", {"key": ["own", "asked"]})
+        call.send({"values": ["uid:%d" % uid]})
+
     def PublishBundle(call):
         call.recv()
         call.send({})
 
-    Notify = NotifyAndAdvise = PublishBundle
+    Notify = NotifyAndAdvise = PutX509SVID = DeleteX509SVID = PublishBundle
 
     def ComposeServerX509CA(call):
         attributes = call.recv()["attributes"]

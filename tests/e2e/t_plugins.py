@@ -14,7 +14,7 @@ class Plugin:
         self.folder = os.path.join(w.dir, name)
         os.makedirs(self.folder, exist_ok=True)
         arguments = ", ".join('"%s"' % a for a in [kind, self.folder] + ([line] if line else []))
-        self.block = (BLOCK % (kind, PLUGIN, arguments, more, data)).replace('"own"', '"%s"' % name)
+        self.block = (BLOCK % (kind.replace("Agent", ""), PLUGIN, arguments, more, data)).replace('"own"', '"%s"' % name)
 
     def read(self, name):
         try:
@@ -101,7 +101,7 @@ def stock_agent(w):
     agent, aid = w.agent(s), Plugin(w, "AgentNodeAttestor", "aid")
     with open(w.dir + "/agent.conf", encoding="utf-8") as f:
         config = f.read()
-    w.write("agent.conf", re.sub('NodeAttestor "join_token" .*', lambda _: aid.block.replace("AgentNodeAttestor", "NodeAttestor", 1).replace('"aid"', '"own"'),
+    w.write("agent.conf", re.sub('NodeAttestor "join_token" .*', lambda _: aid.block.replace('"aid"', '"own"'),
                                  config))
     agent.start()
     s.cli("entry", "create", "-parentID", agent.id(s), "-spiffeID", "spiffe://example.org/web", "-selector", "unix:uid:%d" % os.getuid())

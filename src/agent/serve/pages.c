@@ -3,6 +3,7 @@
 #include "agent/serve/sockets.h"
 
 #include "base/clock.h"
+#include "external/external.h"
 #include "net/http.h"
 
 static void serve_health(void *ctx, const struct http_request *request, struct http_answer *answer)
@@ -54,6 +55,7 @@ static void serve_metrics(void *ctx, const struct http_request *request __attrib
 	gauge("lru_cache_svid_map_size", (int64_t)(cache->n_svids - cache->n_stored));
 	gauge(NAME "_agent_last_sync_timestamp_seconds", agent->synced_at_s);
 	gauge(NAME "_agent_svid_expiry_timestamp_seconds", agent->own.not_after_s);
+	external_fill_gauges();
 	count_open(&agent->sockets->public);
 	count_open(&agent->sockets->admin);
 	answer->content_type = "text/plain; version=0.0.4; charset=utf-8";

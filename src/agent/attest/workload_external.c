@@ -1,0 +1,57 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* WorkloadAttestors that are external plugins. A call is made as a stream, which has two deadlines: a plugin that is away holds callers up for
+ * a moment, one that works may take its time. */
+#include "agent/attest/workload.h"
+
+#include "base/clock.h"
+#include "base/fault.h"
+#include "external/external.h"
+#include "plugin.pb-c.h"
+
+enum {
+	AWAIT_MS = 3000,
+	ANSWER_MS = 60 * 1000, /* SPIRE's k8s looks for a pod for half of that */
+};
+
+static enum code open_plugin(const struct config *config, struct workload_attestor *attestor, struct err *err)
+{
+	return external_open(config, attestor->keys, (struct external **)&attestor->self, err);
+}
+
+static void close_plugin(struct workload_attestor *attestor)
+{
+	external_close(attestor->self);
+}
+
+static enum code attest(const struct workload_attestor *attestor, const struct workload *workload, struct buf *selectors, struct err *err)
+{
+	Pb__PluginProcess request = PB__PLUGIN_PROCESS__INIT;
+	OWN_STRUCT(external_stream) stream = NULL;
+	OWN_STRUCT(arena) arena = arena_new();
+	Pb__PluginSelectors *answer, *more;
+	int64_t deadline_ms;
+
+	TRY(external_stream_open(attestor->self, "Attest", NULL, clock_mono_ms() + AWAIT_MS, &stream, err));
+	request.pid = workload->pid;
+	external_send(stream, &request);
+	external_send_end(stream);
+	deadline_ms = clock_mono_ms() + fault_number("plugin.answer_ms", ANSWER_MS);
+	TRY(external_recv(stream, &pb__plugin_selectors__descriptor, arena, (void **)&answer, deadline_ms, err));
+	TRY(external_recv(stream, &pb__plugin_selectors__descriptor, arena, (void **)&more, deadline_ms, err));
+	if (answer == NULL || more != NULL)
+		return err_set(err, CODE_INTERNAL, "workloadattestor(%s): the plugin has not answered with one message", attestor->name);
+	for (size_t i = 0; i < answer->n_values; i++)
+		texts_add(selectors, "%s:%s", attestor->name, answer->values[i]);
+	return CODE_OK;
+}
+
+static enum code check(struct check *c, void *data, struct err *err)
+{
+	const struct config_plugin *declared = data;
+
+	TRY(external_check(declared, err));
+	workload_attestor_add(c, &(struct workload_attestor){ .name = declared->name, .keys = declared, .open = open_plugin, .close = close_plugin, .attest = attest });
+	return CODE_OK;
+}
+
+PLUGIN(workload_external) = { .type = "WorkloadAttestor", .external = true, .check = check };
