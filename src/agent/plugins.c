@@ -33,6 +33,7 @@ const struct plugin *const plugin_table[] = {
 	LACKS("NodeAttestor", "http_challenge", NO_ATTESTOR),
 	LACKS("NodeAttestor", "sshpop", NO_ATTESTOR),
 	LACKS("NodeAttestor", "tpm_devid", NO_ATTESTOR),
+	LACKS("WorkloadAttestor", "slurm", "no caller would have its selectors; " BUILD_IT ", or remove the block"),
 	LACKS("SVIDStore", "aws_secretsmanager", NO_STORE),
 	LACKS("SVIDStore", "gcp_secretmanager", NO_STORE),
 	NULL,
