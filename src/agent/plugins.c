@@ -8,6 +8,7 @@
 	ROW(node_join_token)                                                                                           \
 	ROW(node_k8s_psat)                                                                                             \
 	ROW(node_x509pop)                                                                                              \
+	ROW(workload_k8s)                                                                                              \
 	ROW(workload_unix)
 
 #define DECLARE(row) extern const struct plugin plugin_##row;

@@ -497,6 +497,20 @@ const struct json *json_find(const struct json *object, const char *name)
 	return last_member(object, name, true);
 }
 
+const char *json_text_of(const struct json *object, const char *name)
+{
+	const struct json *value = json_get(object, name);
+
+	return value != NULL && value->kind == JSON_STRING ? value->text : "";
+}
+
+const struct json *json_first(const struct json *object, const char *name, enum json_kind kind)
+{
+	const struct json *value = json_get(object, name);
+
+	return value != NULL && value->kind == kind ? value->first : NULL;
+}
+
 const char *json_kind_name(const struct json *value)
 {
 	static const char *const names[] = {

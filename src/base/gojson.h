@@ -52,6 +52,9 @@ enum code json_walk(const struct json_source *source, const struct json_items *i
  * letters, as Go does for the fields of a struct. */
 const struct json *json_get(const struct json *object, const char *name);
 const struct json *json_find(const struct json *object, const char *name);
+const char *json_text_of(const struct json *object, const char *name); /* "" unless that member is a string */
+/* What comes first in that member; NULL unless it is of that kind, an array or an object. */
+const struct json *json_first(const struct json *object, const char *name, enum json_kind kind);
 
 /* "number", "object" ...: what Go calls the value when it is of the wrong type. */
 const char *json_kind_name(const struct json *value);

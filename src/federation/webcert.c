@@ -101,14 +101,14 @@ enum code webcert_identity_of(const struct certs *certs, const char *certs_name,
 	return CODE_OK;
 }
 
-static enum code make_identity(const struct webcert *w, struct identity **out, struct err *err)
+enum code webcert_read(const char *cert_path, const char *key_path, struct identity **out, struct err *err)
 {
 	OWN(EVP_PKEY) key = NULL;
 	OWN_CERTS certs = { 0 };
 
-	TRY(read_key(w->key_path, &key, err));
-	TRY(certs_load(w->cert_path, &certs, err));
-	return webcert_identity_of(&certs, w->cert_path, key, w->key_path, out, err);
+	TRY(read_key(key_path, &key, err));
+	TRY(certs_load(cert_path, &certs, err));
+	return webcert_identity_of(&certs, cert_path, key, key_path, out, err);
 }
 
 static enum code load(struct webcert *w, struct err *err)
@@ -122,7 +122,7 @@ static enum code load(struct webcert *w, struct err *err)
 	if (w->identity != NULL && memcmp(&cert, &w->cert_seen, sizeof cert) == 0 &&
 	    memcmp(&key, &w->key_seen, sizeof key) == 0)
 		return CODE_OK;
-	TRY(make_identity(w, &identity, err));
+	TRY(webcert_read(w->cert_path, w->key_path, &identity, err));
 	if (w->identity != NULL) {
 		buf_printf(&text, "%c%s certificate reloaded", toupper((unsigned char)w->of[0]), w->of + 1);
 		log_info(buf_text(&text), KV("path", w->cert_path), KV("subsystem_name", "endpoints"));

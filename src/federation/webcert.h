@@ -19,6 +19,8 @@ void webcert_sync(struct webcert *webcert);
 
 struct identity *webcert_identity(struct webcert *webcert); /* a reference */
 
+enum code webcert_read(const char *cert_path, const char *key_path, struct identity **out, struct err *err); /* such a pair, once */
+
 /* What those make of certificates, the endpoint's first, and their key; the names are for the text of an error. */
 enum code webcert_identity_of(const struct certs *certs, const char *certs_name, EVP_PKEY *key, const char *key_name,
 			      struct identity **out, struct err *err);

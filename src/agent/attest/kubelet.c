@@ -1,0 +1,137 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "agent/attest/kubelet.h"
+
+#include "agent/attest/get.h"
+#include "base/clock.h"
+#include "base/file.h"
+#include "base/log.h"
+#include "federation/webcert.h"
+#include "net/roots.h"
+
+#include <string.h>
+
+enum { ANSWER_MS = 10 * 1000, LIST_MAX = 128 << 20 };
+
+struct kubelet {
+	const struct kubelet_access *access;
+	struct talk_tls tls;
+	char *token;
+	int64_t reload_at_ms;
+};
+
+/* --- credentials: one that cannot be read anew stays as it was --- */
+
+static enum code load_roots(struct kubelet *kubelet, struct arena *arena, struct err *err)
+{
+	OWN_CERTS certs = { 0 };
+	struct span text;
+
+	TRY(file_read(kubelet->access->ca_path, arena, &text, err));
+	TRY(certs_read(text, kubelet->access->ca_path, &certs, err)); /* which says what is wrong */
+	X509_STORE_free(kubelet->tls.roots);
+	kubelet->tls.roots = roots_read(text);
+	return CODE_OK;
+}
+
+static enum code load_token(struct kubelet *kubelet, struct arena *arena, struct err *err)
+{
+	const char *token;
+
+	TRY(file_read_line(kubelet->access->token_path, arena, &token, err));
+	free(kubelet->token);
+	kubelet->token = xstrdup(token);
+	return CODE_OK;
+}
+
+static enum code load_pair(struct kubelet *kubelet, struct err *err)
+{
+	struct identity *identity;
+
+	TRY(webcert_read(kubelet->access->certificate_path, kubelet->access->key_path, &identity, err));
+	identity_unref(kubelet->tls.identity);
+	kubelet->tls.identity = identity;
+	return CODE_OK;
+}
+
+static enum code load(struct kubelet *kubelet, struct err *err)
+{
+	const struct kubelet_access *access = kubelet->access;
+	OWN_STRUCT(arena) arena = arena_new();
+
+	if (access->token_path != NULL && load_token(kubelet, arena, err) != CODE_OK)
+		return err_wrap(err, CODE_INVALID_ARGUMENT, "unable to load token (token_path)");
+	if (access->key_path != NULL && load_pair(kubelet, err) != CODE_OK)
+		return err_wrap(err, CODE_INVALID_ARGUMENT, "unable to load keypair (certificate_path, private_key_path)");
+	if (access->ca_path != NULL && load_roots(kubelet, arena, err) != CODE_OK)
+		return err_wrap(err, CODE_INVALID_ARGUMENT, "unable to load kubelet CA (kubelet_ca_path)");
+	kubelet->reload_at_ms = clock_mono_ms() + access->reload_ms;
+	return CODE_OK;
+}
+
+void kubelet_close(struct kubelet *kubelet)
+{
+	X509_STORE_free(kubelet->tls.roots);
+	identity_unref(kubelet->tls.identity);
+	free(kubelet->token);
+	free(kubelet);
+}
+OWNABLE_STRUCT(kubelet, kubelet_close)
+
+enum code kubelet_open(const struct kubelet_access *access, struct kubelet **out, struct err *err)
+{
+	OWN_STRUCT(kubelet) kubelet = xmemdup(&(struct kubelet){ .access = access, .tls.name = access->node_name }, sizeof *kubelet);
+
+	TRY(load(kubelet, err));
+	*out = TAKE(kubelet);
+	return CODE_OK;
+}
+
+/* --- its pods --- */
+
+struct walk {
+	struct arena **arena;
+	kubelet_pod_fn *each;
+	void *ctx;
+};
+
+static enum code hand_out(void *ctx, const struct json *pod, const struct json *list __attribute__((unused)), struct err *err __attribute__((unused)))
+{
+	struct walk *walk = ctx;
+
+	walk->each(walk->ctx, pod);
+	arena_free(*walk->arena);
+	*walk->arena = arena_new();
+	return CODE_OK;
+}
+
+static enum code read_pods(struct get *get, kubelet_pod_fn *each, void *ctx, struct err *err)
+{
+	OWN_STRUCT(arena) of_list = arena_new();
+	OWN_STRUCT(arena) of_pod = arena_new();
+	struct walk walk = { &of_pod, each, ctx };
+	const struct json *list;
+
+	TRY(get_check(get, err));
+	return json_walk(&(struct json_source){ get_some, get }, &(struct json_items){ "items", &of_pod, hand_out, &walk }, of_list, &list, err);
+}
+
+enum code kubelet_list(struct kubelet *kubelet, struct conn_pool *pool, kubelet_pod_fn *each, void *ctx, struct err *err)
+{
+	const struct kubelet_access *access = kubelet->access;
+	const char *host = access->node_name != NULL ? access->node_name : "127.0.0.1";
+	struct get_request request = { .to = { .pool = pool, .deadline_ms = clock_mono_ms() + ANSWER_MS, .max = LIST_MAX }, .target = "/pods" };
+	OWN_BUF address = { 0 };
+	OWN_GET get = { 0 };
+
+	if (clock_mono_ms() >= kubelet->reload_at_ms && load(kubelet, err) != CODE_OK)
+		log_warn("Unable to load kubelet client", KV("error", err->text));
+	buf_printf(&address, strchr(host, ':') != NULL && host[0] != '[' ? "[%s]:%d" : "%s:%d", host, (int)access->port);
+	request.host = request.to.address = buf_text(&address);
+	request.tls = access->is_secure ? &kubelet->tls : NULL;
+	request.token = kubelet->token;
+	if (get_begin(&request, &get, err) == CODE_OK && read_pods(&get, each, ctx, err) == CODE_OK)
+		return CODE_OK;
+	kubelet->reload_at_ms = 0; /* newer files may be the remedy */
+	return err_wrap(err, CODE_INTERNAL, "unable to list the pods of the kubelet at %s%s", request.host,
+			get.status == 403 ? " (the agent's account needs get on nodes/proxy)" : "");
+}

@@ -1,0 +1,186 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* WorkloadAttestor "k8s": the pod and the container of a process, as the kubelet lists them. One task asks for all callers, so that none who gives
+ * up ends the request of the others; it holds the list for half a poll_retry_interval. */
+#include "agent/attest/kubelet.h"
+#include "agent/attest/pod_list.h"
+
+#include "base/condition.h"
+#include "base/gotext.h"
+#include "base/task.h"
+
+#include <stdlib.h>
+
+#define ACCOUNT "/var/run/secrets/kubernetes.io/serviceaccount/"
+enum { SECURE_PORT = 10250, ATTEMPTS = 60, RETRY_MS = 500, RELOAD_MS = 60 * 1000, FAILURE_HELD_MS = 100 };
+
+struct k8s_keys {
+	int64_t read_only_port, attempts, retry_ms;
+	const char *retry, *reload, *node_name_env;
+	enum tri unverified, anonymous, without_containers;
+	struct kubelet_access access;
+	struct locator locator;
+};
+
+static const struct option options[] = {
+	OPT(INT, k8s_keys, read_only_port, "kubelet_read_only_port", NULL, "The kubelet's port without TLS, at 127.0.0.1"),
+	OPT(INT, k8s_keys, access.port, "kubelet_secure_port", NULL, "Its port with TLS; 10250 if neither is given"),
+	OPT(STRING, k8s_keys, access.node_name, "node_name", NULL, "Its name or address"),
+	OPT(STRING, k8s_keys, node_name_env, "node_name_env", "MY_NODE_NAME", "The variable that has that name"),
+	OPT(STRING, k8s_keys, access.ca_path, "kubelet_ca_path", ACCOUNT "ca.crt", "Who has signed its certificate"),
+	OPT(BOOL, k8s_keys, unverified, "skip_kubelet_verification", "false", "Take any certificate"),
+	OPT(STRING, k8s_keys, access.token_path, "token_path", ACCOUNT "token", "The token to show"),
+	OPT(STRING, k8s_keys, access.certificate_path, "certificate_path", NULL, "A certificate to show instead"),
+	OPT(STRING, k8s_keys, access.key_path, "private_key_path", NULL, "Its key"),
+	OPT(BOOL, k8s_keys, anonymous, "use_anonymous_authentication", "false", "Show nothing"),
+	OPT(STRING, k8s_keys, reload, "reload_interval", NULL, "How often these files are read; 1m"),
+	OPT(INT, k8s_keys, attempts, "max_poll_attempts", NULL, "How often a container is looked for; 60"),
+	OPT(STRING, k8s_keys, retry, "poll_retry_interval", NULL, "The pause in between; 500ms"),
+	OPT(BOOL, k8s_keys, without_containers, "disable_container_selectors", "false", "Those of the pod alone, before its containers are listed"),
+	LOCATOR_OPTIONS(k8s_keys),
+	END,
+};
+
+struct k8s {
+	const struct k8s_keys *keys;
+	struct kubelet *kubelet;
+	struct conn_pool *pool;
+	enum { LIST_NONE, LIST_COMING, LIST_THERE, LIST_FAILED } state;
+	struct condition news;
+	struct pod_list list;
+	struct err why;
+};
+
+/* --- attesting --- */
+
+static void hold_list(void *arg)
+{
+	struct k8s *k8s = arg;
+
+	k8s->list = (struct pod_list){ .arena = arena_new(), .without_containers = k8s->keys->without_containers == TRI_TRUE };
+	k8s->state = kubelet_list(k8s->kubelet, k8s->pool, pod_list_add, &k8s->list, &k8s->why) == CODE_OK ? LIST_THERE : LIST_FAILED;
+	condition_wake(&k8s->news);
+	task_sleep(k8s->state == LIST_THERE ? k8s->keys->retry_ms / 2 : FAILURE_HELD_MS);
+	arena_free(k8s->list.arena);
+	k8s->state = LIST_NONE;
+}
+
+static enum code look_up(struct k8s *k8s, const struct container *container, struct buf *selectors, struct err *err)
+{
+	while (k8s->state == LIST_NONE || k8s->state == LIST_COMING) {
+		if (k8s->state == LIST_NONE && task_spawn(loop_self(), "kubelet", hold_list, k8s) == NULL)
+			return err_set(err, CODE_RESOURCE_EXHAUSTED, "too many calls at a time");
+		k8s->state = LIST_COMING;
+		TRY(condition_wait(&k8s->news, INT64_MAX));
+	}
+	if (k8s->state == LIST_FAILED)
+		return err_set(err, CODE_INTERNAL, "%s", k8s->why.text);
+	return pod_list_select(&k8s->list, container, selectors, err);
+}
+
+/* A container runs before the kubelet lists it. */
+static enum code poll_for(struct k8s *k8s, const struct container *container, struct buf *selectors, struct err *err)
+{
+	for (int64_t attempt = 1;; attempt++) {
+		enum code rc = look_up(k8s, container, selectors, err);
+
+		if (rc != CODE_NOT_FOUND)
+			return rc;
+		if (attempt >= k8s->keys->attempts)
+			break;
+		log_debug("Container id not found", KV("pod_uid", container->pod), KV("container_id", container->id), KV_NUM("attempt", attempt));
+		TRY(task_sleep(k8s->keys->retry_ms));
+	}
+	log_warn("Container id not found; giving up", KV("pod_uid", container->pod), KV("container_id", container->id));
+	return err_set(err, CODE_DEADLINE_EXCEEDED, "no selectors found after max poll attempts");
+}
+
+static enum code attest(const struct workload_attestor *attestor, const struct workload *workload, struct buf *selectors, struct err *err)
+{
+	struct k8s *k8s = attestor->self;
+	struct container container;
+
+	TRY(container_locate(&k8s->keys->locator, workload, &container, err));
+	if (container.id[0] == '\0' || (k8s->keys->locator.by_mounts == TRI_FALSE && !container.of_kubernetes))
+		return CODE_OK;
+	if (container.user[0] != '\0')
+		return container.of_kubernetes ? err_set(err, CODE_PERMISSION_DENIED, "its cgroup is named by user %s, not by the kubelet", container.user) : CODE_OK;
+	k8s->pool = workload->pool;
+	return poll_for(k8s, &container, selectors, err);
+}
+
+/* --- the plugin --- */
+
+static enum code open_k8s(const struct config *config __attribute__((unused)), struct workload_attestor *attestor, struct err *err)
+{
+	const struct k8s_keys *keys = attestor->keys;
+	struct kubelet *kubelet;
+	struct k8s *k8s;
+
+	if (kubelet_open(&keys->access, &kubelet, err) != CODE_OK)
+		return err_wrap(err, CODE_INVALID_ARGUMENT, "failed to configure plugin \"k8s\"");
+	attestor->self = k8s = xmemdup(&(struct k8s){ .keys = keys, .kubelet = kubelet }, sizeof *k8s);
+	condition_init(&k8s->news);
+	return CODE_OK;
+}
+
+static void close_k8s(struct workload_attestor *attestor)
+{
+	kubelet_close(((struct k8s *)attestor->self)->kubelet);
+	free(attestor->self);
+}
+
+static enum code check_interval(const char *key, const char *text, int64_t initial_ms, int64_t *ms, struct err *err)
+{
+	int64_t ns = 0;
+	struct err why;
+
+	if (text != NULL && go_parse_duration(text, &ns, &why) != CODE_OK)
+		return WRONG(err, "unable to parse %s: %s", key, why.text);
+	*ms = ns > 0 ? ns / 1000000 : initial_ms;
+	return CODE_OK;
+}
+
+/* Leaves those paths that are used. */
+static enum code check_secure(struct k8s_keys *keys, struct err *err)
+{
+	struct kubelet_access *access = &keys->access;
+	const char *name = getenv(keys->node_name_env);
+
+	access->is_secure = true;
+	if (access->port <= 0)
+		access->port = SECURE_PORT;
+	if (access->node_name == NULL && name != NULL && name[0] != '\0')
+		access->node_name = name;
+	if (keys->unverified == TRI_TRUE)
+		access->ca_path = NULL;
+	if (keys->anonymous == TRI_TRUE)
+		access->token_path = access->certificate_path = access->key_path = NULL;
+	if ((access->certificate_path == NULL) != (access->key_path == NULL))
+		return WRONG(err, "certificate_path and private_key_path are required together");
+	if (access->key_path != NULL)
+		access->token_path = NULL;
+	return CODE_OK;
+}
+
+static enum code check(struct check *c, void *data, struct err *err)
+{
+	struct k8s_keys *keys = data;
+
+	TRY(locator_check(&keys->locator, err));
+	if (keys->read_only_port > 0 && keys->access.port > 0)
+		return WRONG(err, "cannot use both the read-only and secure port");
+	if (keys->read_only_port > 0)
+		keys->access = (struct kubelet_access){ .port = keys->read_only_port };
+	else
+		TRY(check_secure(keys, err));
+	if (keys->access.port > UINT16_MAX)
+		return WRONG(err, "the kubelet's port is above %d", UINT16_MAX);
+	TRY(check_interval("poll_retry_interval", keys->retry, RETRY_MS, &keys->retry_ms, err));
+	TRY(check_interval("reload_interval", keys->reload, RELOAD_MS, &keys->access.reload_ms, err));
+	if (keys->attempts <= 0)
+		keys->attempts = ATTEMPTS;
+	workload_attestor_add(c, &(struct workload_attestor){ .name = "k8s", .keys = keys, .open = open_k8s, .close = close_k8s, .attest = attest });
+	return CODE_OK;
+}
+
+PLUGIN(workload_k8s) = { .type = "WorkloadAttestor", .name = "k8s", .keys = { .size = sizeof(struct k8s_keys), .options = options }, .check = check };
