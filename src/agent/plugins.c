@@ -9,6 +9,8 @@
 	ROW(node_k8s_psat)                                                                                             \
 	ROW(node_x509pop)                                                                                              \
 	ROW(workload_k8s)                                                                                              \
+	ROW(workload_docker)                                                                                           \
+	ROW(workload_systemd)                                                                                          \
 	ROW(workload_unix)
 
 #define DECLARE(row) extern const struct plugin plugin_##row;

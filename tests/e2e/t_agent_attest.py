@@ -265,3 +265,125 @@ def kubelet_troubles(w):
         until("it is back", lambda: selectors(a, inside(group(0))), 20)
         hang()
         same("its end in the middle of a request", a.stop(), 0)
+
+
+# --- docker, systemd ---------------------------------------------------------
+def daemon(w, name, *numbers, pid=0):
+    answers = {"/containers/%s/json" % cid(n): {"Id": cid(n), "State": {"Pid": pid}, "Config": {
+        "Image": "%s:%d" % (name, n), "Labels": {"com.example.app": "a:b", "empty": ""}, "Env": ["A=b c", "ALONE"] if n == 1 else None}} for n in numbers}
+    return Mock({"/_ping": b"HTTP/1.0 200 OK\r\nApi-Version: 1.44\r\n\r\n", **answers}, "%s/%s.sock" % (w.dir, name))
+
+
+@test("agent-attest-docker", agent=True)
+def docker(w):
+    with groups(w) as inside:
+        s, mock, data = w.server().start(), daemon(w, "docker", 1, 2), 'docker_socket_path = "unix://%s/docker.sock" ' % w.dir
+        both = [started(w, s, "docker", data, b) for b in (OUR_AGENT, None)]
+        for path in ("/docker/%s", "/system.slice/docker-%s.scope", "/machine.slice/libpod-%s.scope/container"):
+            alike(*both, inside(path % cid(1)), "docker:env:A=b c")
+        for path, wanted in (("/docker/" + cid(2), "docker:image_id:docker:2"), ("/docker/" + cid(3), None), ("/plain", None)):
+            alike(*both, inside(path), wanted)
+        same("tries of both for one that is unknown", sum(cid(3) in path for path, _ in mock.asked), 8)
+        check("docker:image_id:docker:1" in selectors(both[0], inside("/docker/%s/docker/%s" % (cid(1), cid(2)))), "another's name below its own")
+
+        pattern = re.search(r"0::(.*)", tool(*inside("/own/*/<id>"), "cat", "/proc/self/cgroup"))[1]
+        more = 'docker_version = "1.41" use_new_container_locator = false container_id_cgroup_matchers = ["%s"]' % pattern
+        both = [started(w, s, "docker", data + more, b) for b in (OUR_AGENT, None)]
+        mock.asked.clear()
+        for path, wanted in (("/own/x/%s", "docker:env:ALONE"), ("/own/x/%s/below", None), ("/docker/%s", None)):
+            alike(*both, inside(path % cid(1)), wanted)
+        same("requests", mock.asked, [("/v1.41/containers/%s/json" % cid(1), None)] * 2)
+
+        of_user = "/user.slice/user@%d.service/%s-" + cid(1) + ".scope"
+        first = Process(w, "first", inside(of_user % (1000, "libpod")) + ["sh", "-c", "echo up; exec sleep 600"]).spawn()
+        first.wait_log("up", 10)
+        for name in ("podman", "podman1000", "podman1001"):
+            daemon(w, name, 1, pid=first.pid)
+        a = started(w, s, "docker", data + 'podman_socket_path = "unix://{0}/podman.sock" podman_socket_path_template = "unix://{0}/podman%d.sock"'.format(w.dir))
+        check("docker:image_id:podman:1" in selectors(a, inside("/libpod-%s.scope" % cid(1))), "root's Podman")
+        check("docker:image_id:podman1000:1" in selectors(a, inside(of_user % (1000, "libpod"))), "a user's")
+        for runtime in ("libpod", "docker"):
+            fails(a, inside(of_user % (1001, runtime)), "named by user 1001")
+        same("its end", a.stop(), 0)
+
+
+@test("agent-attest-systemd", agent=True)
+def systemd(w):
+    machine.needs_machines()
+    if not os.path.exists("/lib/systemd/system/dbus.service"):
+        raise Skip("needs dbus")
+    m = machine.Machine(w, "machine", machine.Network(w))
+    try:
+        s = w.server()
+        s.argv[:0] = m.boot().inside()
+        s.spawn()
+        until("the server answers", lambda: s.cli("healthcheck", code=None)[0] == 0, 20)
+        both = [started(w, s, "systemd", "", b, m.inside()) for b in (OUR_AGENT, STOCK_AGENT)]
+        for unit, kind in (("web@a-b.service", "--pipe"), ("job.scope", "--scope")):
+            got = []
+            for a in both:
+                got.append(selectors(a, m.inside("systemd-run", "-q", "-G", kind, "-u", unit)))
+                until("the unit is gone", lambda: "not-found" in m.run("systemctl show -p LoadState " + unit), 10)
+            same("selectors", got, [["systemd:fragment_path:/run/systemd/transient/" + unit, "systemd:id:" + unit]] * 2)
+        m.run("mv /run/dbus /run/away")
+        fails(both[0], m.inside(), "failed to open dbus connection")
+    finally:
+        m.off()
+
+
+@test("agent-attest-config")
+def config(w):
+    s = w.server()
+    for plugin, data, phrase in (
+            ("k8s", "experimental { sigstore {} }", "sigstore is not supported"), ("k8s", "sigstore {}", "sigstore is not supported"),
+            ("docker", 'experimental = { sigstore = { ignore_sct = true } }', "keep SPIRE's agent"),
+            ("k8s", "kubelet_read_only_port = 1 kubelet_secure_port = 2", "cannot use both"), ("k8s", "kubelet_secure_port = 70000", "above 65535"),
+            ("k8s", 'poll_retry_interval = "5"', "poll_retry_interval: time: missing unit"), ("k8s", 'certificate_path = "x"', "required together"),
+            ("docker", 'docker_socket_path = "x.sock"', "has to begin with unix://"), ("docker", 'podman_socket_path_template = "unix://x"', "needs %d"),
+            ("docker", 'container_id_cgroup_matchers = ["/<id>"]', "use_new_container_locator = false"),
+            ("docker", 'container_id_cgroup_matchers = ["/*"] use_new_container_locator = false', "exactly once")):
+        status, out, err = run([OUR_AGENT, "validate", "-config", configured(w, s, plugin, data).conf])
+        check(status == 1 and phrase in out + err, "%s: %d %s%s" % (data, status, out, err))
+    a = configured(w, s, "k8s", 'kubelet_secure_port = %d skip_kubelet_verification = true token_path = "none"' % s.port).spawn("-joinToken", "x")
+    same("without its token", a.exit_code(), 1)
+    has("the log", a.log(), "unable to load token (token_path)")
+
+
+# --- the first bundle --------------------------------------------------------
+@test("agent-bundle-url", agent=True)
+def bundle_url(w):
+    s, pair, far = w.server().start(), certificate(w, "localhost"), certificate(w, "bundle.test")
+    pem, moved = s.cli("bundle", "show").encode(), b"HTTP/1.1 302 Found\r\nLocation: %s\r\n\r\n"
+    answers = {"/a/pem": b"HTTP/1.1 200 OK\r\ncontent-length: %d\r\n\r\n%s" % (len(pem), pem), "/a/old": moved % b"pem", "/loop": moved % b"/loop",
+               "/spiffe": json.loads(s.cli("bundle", "show", "-format", "spiffe")), "/long": chunked(bytes(5 << 20)), "/empty": chunked(b""), "bundle.test:443": tls(far)}
+    web, plain, local = Mock(answers, pair=pair), Mock(answers), Mock(answers, w.dir + "/bundles.sock")
+    base = "https://localhost:%d" % web.port
+    answers.update({"/older": moved % (base + "/a/old").encode(), "/plain": moved % (b"http://127.0.0.1:%d/a/pem" % plain.port)})
+
+    def agent(url, more="", binary=OUR_AGENT, roots=pair):
+        a = w.agent(s, "agent%d" % len(w.children), binary=binary)
+        with open(a.conf) as f:
+            w.write(a.name + ".conf", f.read().replace("insecure_bootstrap = true", 'trust_bundle_url = "%s" %s' % (url, more)))
+        if binary:
+            a.env.update(SSL_CERT_FILE=roots[0], SSL_CERT_DIR=w.dir + "/none", HTTPS_PROXY="127.0.0.1:%d" % plain.port, NO_PROXY="", no_proxy="")
+        return a
+    for url, form, roots in ((base + "/older", "pem", pair), (base + "/spiffe", "spiffe", pair), ("https://bundle.test/a/pem", "pem", far)):
+        same("its end", agent(url, 'trust_bundle_format = "%s"' % form, roots=roots).start(token(s)).stop(), 0)
+    for url, roots, phrase in ((base + "/a/pem", far, "failed to verify certificate"), ("https://127.0.0.1:%d/a/pem" % web.port, pair, "not valid for 127.0.0.1"),
+                               (base + "/plain", pair, "from https to http is not followed"), (base + "/loop", pair, "after 10 redirects"),
+                               (base + "/long", pair, "longer than"), (base + "/empty", pair, "could not parse trust bundle from trust_bundle_url")):
+        a = agent(url, roots=roots).spawn("-joinToken", "unused")
+        a.wait_log(phrase, 20)
+        a.stop()
+    a = agent(base + "/late").spawn("-joinToken", token(s))
+    a.wait_log("unexpected status code 404", 20)
+    answers["/late"] = answers["/a/pem"]
+    a.wait_log("Node attestation was successful", 40)
+
+    asked = []
+    for binary in (OUR_AGENT, None):
+        local.asked.clear()
+        agent("http://localhost/a/pem?own=a%20b", 'trust_bundle_unix_socket = "%s/bundles.sock"' % w.dir, binary).start(token(s))
+        asked.append(urllib.parse.parse_qs(local.asked[0][0].split("?")[1]))
+        check(re.match(r"20\d\d-.*T", asked[-1].pop("spire-attest-start-time")[0]), "a time")
+    same("what the socket is told", *asked)

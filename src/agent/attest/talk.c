@@ -5,6 +5,7 @@
 #include "base/clock.h"
 #include "base/condition.h"
 #include "base/task.h"
+#include "base/turns.h"
 #include "net/peer_conn.h"
 #include "net/roots.h"
 
@@ -16,7 +17,7 @@
 #include <sys/un.h>
 #include <unistd.h>
 
-enum { LONGEST_LINE = 16 << 10, BACKLOG_PAUSE_MS = 10 };
+enum { LONGEST_LINE = 16 << 10, BACKLOG_PAUSE_MS = 10, AT_A_TIME = 16 };
 
 struct talk {
 	struct talk_to to;
@@ -25,7 +26,7 @@ struct talk {
 	struct conn *conn;
 	struct talk_tls tls;
 	struct tls_context *context;
-	bool is_secure;
+	bool has_turn, is_secure;
 	struct buf in, out;
 	size_t taken, received; /* of `in`; ever */
 	struct condition news;
@@ -140,6 +141,14 @@ static enum code attach(struct talk *talk, const char *server_name, struct err *
 	return options.fd < 0 ? err_errno(err, CODE_UNAVAILABLE, errno, "dup", NULL) : conn_open(talk->to.pool, &options, &talk->conn, err);
 }
 
+struct turns *talk_turns(struct arena *arena)
+{
+	struct turns *turns = arena_zalloc(arena, sizeof *turns);
+
+	turns_init(turns, AT_A_TIME);
+	return turns;
+}
+
 enum code talk_open(const struct talk_to *to, struct talk **out, struct err *err)
 {
 	OWN_STRUCT(talk) talk = xcalloc(1, sizeof *talk);
@@ -147,6 +156,9 @@ enum code talk_open(const struct talk_to *to, struct talk **out, struct err *err
 	talk->to = *to;
 	talk->fd = -1;
 	condition_init(&talk->news);
+	if (to->turns != NULL && turns_take(to->turns, to->deadline_ms) != CODE_OK)
+		return err_set(err, CODE_DEADLINE_EXCEEDED, "no answer in time to the requests before this one");
+	talk->has_turn = to->turns != NULL;
 	TRY(to->unix_path != NULL ? reach_unix(talk, err) : reach_tcp(talk, err));
 	TRY(attach(talk, NULL, err));
 	*out = TAKE(talk);
@@ -157,6 +169,8 @@ void talk_close(struct talk *talk)
 {
 	if (talk == NULL)
 		return;
+	if (talk->has_turn)
+		turns_give(talk->to.turns);
 	dialing_cancel(talk->dialing);
 	if (talk->conn != NULL)
 		conn_close(talk->conn, false);

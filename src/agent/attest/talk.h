@@ -2,6 +2,7 @@
 #ifndef AGENT_ATTEST_TALK_H
 #define AGENT_ATTEST_TALK_H
 
+#include "base/arena.h"
 #include "net/conn.h"
 
 /* A connection that one task makes, asks on, and ends. All of it is over by one deadline, and no more than `max` bytes are taken. */
@@ -10,9 +11,11 @@ struct talk;
 struct talk_to {
 	struct conn_pool *pool;
 	const char *unix_path, *address; /* the first that is set; HOST:PORT */
+	struct turns *turns;             /* NULL, or of talk_turns */
 	int64_t deadline_ms;
 	size_t max;
 };
+struct turns *talk_turns(struct arena *arena); /* a few talks at a time, however many callers come; the others wait */
 enum code talk_open(const struct talk_to *to, struct talk **out, struct err *err);
 void talk_close(struct talk *talk); /* NULL is fine */
 OWNABLE_STRUCT(talk, talk_close)

@@ -25,7 +25,7 @@ struct workload_attestor {
 	void (*close)(struct workload_attestor *attestor);
 	/* In a task, many at a time; it may wait, and be cancelled. Adds "NAME:..." by texts_add; after an error they do not count. */
 	enum code (*attest)(const struct workload_attestor *attestor, const struct workload *workload, struct buf *selectors, struct err *err);
-	void *self; /* what `open` has made */
+	void *self; /* what `open` or the check has made */
 	struct workload_attestor *next;
 };
 void workload_attestor_add(struct check *c, const struct workload_attestor *attestor); /* copied */

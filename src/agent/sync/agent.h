@@ -42,6 +42,8 @@ struct agent {
 	bool has_cached_bundle;
 	int64_t unverified_since_ms; /* 0: the last server that answered was known */
 	unsigned bootstrap_attempts;
+	int64_t bootstrap_since_s;
+	bool rebootstraps;
 	bool must_attest;
 
 	struct condition work;     /* agent_live waits for it */

@@ -2,6 +2,7 @@
 /* By which roots servers are known before one has told its bundle. Read anew for each try: others keep that file. */
 #include "agent/sync/inside.h"
 
+#include "base/clock.h"
 #include "base/file.h"
 #include "base/limits.h"
 #include "base/utf8.h"
@@ -39,19 +40,25 @@ static enum code parse(const struct config *config, struct span text, struct are
 enum code bootstrap(struct agent *agent, struct err *err)
 {
 	const struct config_agent *config = agent->config->agent;
-	const char *source = config->trust_bundle_url != NULL ? config->trust_bundle_url : config->trust_bundle_path;
+	const char *source = config->trust_bundle_url != NULL ? "from trust_bundle_url" : config->trust_bundle_path;
 	OWN_STRUCT(arena) arena = arena_new();
+	OWN_BUF body = { 0 };
 	Pb__Bundle *bundle;
 	struct span text;
 
-	agent->bootstrap_attempts++;
+	if (agent->bootstrap_attempts++ == 0)
+		agent->bootstrap_since_s = clock_wall_s();
 	if (source == NULL) {
 		log_warn("Insecure bootstrap enabled; skipping server certificate verification", ATTESTOR);
 		trust_bundle(agent, NULL);
 		return CODE_OK;
 	}
-	if (file_read_up_to(source, LIMIT_INPUT, arena, &text, err) != CODE_OK)
+	if (config->trust_bundle_url != NULL) {
+		TRY(download_bundle(agent, &body, err));
+		text = (struct span){ (const uint8_t *)buf_text(&body), body.len };
+	} else if (file_read_up_to(source, LIMIT_INPUT, arena, &text, err) != CODE_OK) {
 		return err_wrap(err, CODE_INVALID_ARGUMENT, "could not parse trust bundle");
+	}
 	if (parse(agent->config, text, arena, &bundle, err) != CODE_OK)
 		return err_wrap(err, CODE_INVALID_ARGUMENT, "could not parse trust bundle %s, whose trust_bundle_format is %s", source,
 				config->trust_bundle_is_spiffe ? "spiffe" : "pem");

@@ -16,6 +16,9 @@ enum code data_dir_new_key(struct agent *agent, EVP_PKEY **pair, struct err *err
 void trust_bundle(struct agent *agent, const Pb__Bundle *bundle); /* copied; NULL: anybody */
 enum code bootstrap(struct agent *agent, struct err *err);        /* trusts what the configuration names */
 
+/* download.c */
+enum code download_bundle(const struct agent *agent, struct buf *out, struct err *err);
+
 /* own_svid.c */
 enum code own_svid_set(struct agent *agent, const struct span *chain, size_t n, bool can_reattest, struct err *err);
 enum code own_svid_attest(struct agent *agent, struct err *err);

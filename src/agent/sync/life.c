@@ -121,6 +121,8 @@ static void note_unverified(struct agent *agent)
 	    clock_mono_ms() - agent->unverified_since_ms < config->rebootstrap_delay_s * 1000)
 		return;
 	log_warn("No server is known by the cached bundle: rebootstrapping", MANAGER);
+	agent->rebootstraps = true;
+	agent->bootstrap_attempts = 0;
 	agent->has_cached_bundle = false;
 	agent->must_attest = true;
 }

@@ -1,0 +1,147 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* WorkloadAttestor "docker": labels, environment and image of a process's container, as Docker or Podman tells them. */
+#include "agent/attest/container.h"
+#include "agent/attest/get.h"
+
+#include "base/clock.h"
+#include "base/gojson.h"
+#include "base/task.h"
+#include "base/url.h"
+
+#define UNIX "unix://"
+#define TCP "tcp://"
+enum { ANSWER_MS = 10 * 1000, ANSWER_MAX = 8 << 20, FIRST_PAUSE_MS = 100, LAST_PAUSE_MS = 400 };
+
+struct docker_keys {
+	const char *docker, *podman, *podman_of_user, *version;
+	struct locator locator;
+};
+
+static const struct option options[] = {
+	OPT(STRING, docker_keys, docker, "docker_socket_path", NULL, "Where Docker listens; unix:///var/run/docker.sock"),
+	OPT(STRING, docker_keys, podman, "podman_socket_path", NULL, "Where Podman does; docker_socket_path, else unix:///run/podman/podman.sock"),
+	OPT(STRING, docker_keys, podman_of_user, "podman_socket_path_template", NULL, "Where that of user %d does; each user is believed then"),
+	OPT(STRING, docker_keys, version, "docker_version", NULL, "Of the API; else the daemon's own"),
+	OPT(STRINGS, docker_keys, locator.matchers, "container_id_cgroup_matchers", NULL, "Paths of cgroups, with * and <id>"),
+	LOCATOR_OPTIONS(docker_keys),
+	END,
+};
+
+static const char *after(const char *text, const char *prefix)
+{
+	return strncmp(text, prefix, strlen(prefix)) == 0 ? text + strlen(prefix) : NULL;
+}
+
+static const char *daemon_of(const struct docker_keys *keys, const struct container *container, struct arena *arena)
+{
+	const char *pattern = keys->podman_of_user, *mark = pattern == NULL ? NULL : strstr(pattern, "%d");
+
+	if (!container->of_podman)
+		return keys->docker;
+	if (mark == NULL || container->user[0] == '\0')
+		return keys->podman;
+	return arena_printf(arena, "%.*s%s%s", (int)(mark - pattern), pattern, container->user, mark + strlen("%d"));
+}
+
+static enum code inspect(const struct get_request *request, struct arena *arena, const struct json **out, struct err *err)
+{
+	OWN_GET get = { 0 };
+
+	TRY(get_begin(request, &get, err));
+	TRY(get_check(&get, err));
+	return json_walk(&(struct json_source){ get_some, &get }, NULL, arena, out, err);
+}
+
+/* Any user can name a group of his own after any container. If it is his, its first process is among his groups, too. */
+static enum code check_owner(const struct locator *locator, const struct container *container, const struct json *about, struct err *err)
+{
+	const struct json *number = json_get(json_get(about, "State"), "Pid");
+	struct container first = { 0 };
+	int64_t pid;
+
+	if (container->user[0] == '\0')
+		return CODE_OK;
+	if (number != NULL && json_int64(number, &pid) && pid > 0)
+		TRY(container_locate(locator, &(struct workload){ .pid = (pid_t)pid }, &first, err));
+	if (strcmp(first.user, container->user) != 0)
+		return err_set(err, CODE_PERMISSION_DENIED, "the caller's cgroup is named by user %s, and the container does not run there", container->user);
+	return CODE_OK;
+}
+
+static void add_selectors(const struct json *config, struct buf *selectors)
+{
+	for (const struct json *label = json_first(config, "Labels", JSON_OBJECT); label != NULL; label = label->next)
+		if (label->kind == JSON_STRING)
+			texts_add(selectors, "docker:label:%s:%s", label->name, label->text);
+	for (const struct json *variable = json_first(config, "Env", JSON_ARRAY); variable != NULL; variable = variable->next)
+		if (variable->kind == JSON_STRING)
+			texts_add(selectors, "docker:env:%s", variable->text);
+	if (json_text_of(config, "Image")[0] != '\0')
+		texts_add(selectors, "docker:image_id:%s", json_text_of(config, "Image"));
+}
+
+static enum code ask(const struct docker_keys *keys, const struct container *container, struct talk_to to, struct buf *selectors, struct err *err)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	const char *daemon = daemon_of(keys, container, arena);
+	const struct json *about;
+	OWN_BUF target = { 0 };
+
+	to.unix_path = after(daemon, UNIX);
+	to.address = after(daemon, TCP);
+	if (keys->version != NULL)
+		buf_printf(&target, "/v%s", keys->version + (keys->version[0] == 'v'));
+	buf_puts(&target, "/containers/");
+	url_escape(&target, container->id, "");
+	buf_puts(&target, "/json");
+	if (inspect(&(struct get_request){ .to = to, .host = to.address != NULL ? to.address : "localhost", .target = buf_text(&target) }, arena, &about, err) != CODE_OK)
+		return err_wrap(err, CODE_UNAVAILABLE, "unable to inspect container %s at %s", container->id, daemon);
+	TRY(check_owner(&keys->locator, container, about, err));
+	add_selectors(json_get(about, "Config"), selectors);
+	return CODE_OK;
+}
+
+static enum code attest(const struct workload_attestor *attestor, const struct workload *workload, struct buf *selectors, struct err *err)
+{
+	const struct talk_to to = { .pool = workload->pool, .turns = attestor->self, .deadline_ms = clock_mono_ms() + ANSWER_MS, .max = ANSWER_MAX };
+	const struct docker_keys *keys = attestor->keys;
+	struct container container;
+
+	TRY(container_locate(&keys->locator, workload, &container, err));
+	if (container.id[0] == '\0')
+		return CODE_OK;
+	for (int64_t pause_ms = FIRST_PAUSE_MS;; pause_ms *= 2) {
+		enum code rc = ask(keys, &container, to, selectors, err);
+
+		if (rc == CODE_OK || pause_ms > LAST_PAUSE_MS || clock_mono_ms() + pause_ms >= to.deadline_ms)
+			return rc;
+		TRY(task_sleep(pause_ms));
+	}
+}
+
+static enum code check_daemon(const char *key, const char *daemon, struct err *err)
+{
+	if (daemon != NULL && after(daemon, UNIX) == NULL && after(daemon, TCP) == NULL)
+		return WRONG(err, "%s \"%s\" has to begin with " UNIX " or " TCP, key, daemon);
+	return CODE_OK;
+}
+
+static enum code check(struct check *c, void *data, struct err *err)
+{
+	struct docker_keys *keys = data;
+
+	TRY(locator_check(&keys->locator, err));
+	TRY(check_daemon("docker_socket_path", keys->docker, err));
+	TRY(check_daemon("podman_socket_path", keys->podman, err));
+	TRY(check_daemon("podman_socket_path_template", keys->podman_of_user, err));
+	if (keys->podman_of_user != NULL && strstr(keys->podman_of_user, "%d") == NULL)
+		return WRONG(err, "podman_socket_path_template needs %%d, for the number of the user");
+	if (keys->podman == NULL)
+		keys->podman = keys->docker != NULL ? keys->docker : UNIX "/run/podman/podman.sock";
+	if (keys->docker == NULL)
+		keys->docker = UNIX "/var/run/docker.sock";
+	workload_attestor_add(c, &(struct workload_attestor){ .name = "docker", .keys = keys, .attest = attest, .self = talk_turns(c->arena) });
+	return CODE_OK;
+}
+
+PLUGIN(workload_docker) = { .type = "WorkloadAttestor", .name = "docker", .keys = { .size = sizeof(struct docker_keys), .options = options }, .check = check };
