@@ -20,6 +20,17 @@ bool is_tainted(const struct agent *agent, struct span chain)
 	return false;
 }
 
+static void say_tainted(const struct bundle *own)
+{
+	OWN_BUF ids = { 0 };
+
+	for (size_t i = 0; i < own->n_tainted; i++) {
+		buf_append(&ids, ",", i > 0);
+		buf_hex(&ids, own->tainted[i].data, own->tainted[i].len);
+	}
+	log_debug("New tainted X.509 authorities found", MANAGER, KV("subject_key_ids", buf_text(&ids)));
+}
+
 static void leave_x509(struct agent *agent)
 {
 	size_t bucket, n = 0;
@@ -36,6 +47,7 @@ static void leave_x509(struct agent *agent)
 		}
 	if (n == 0)
 		return;
+	log_debug("Scheduled rotation for SVID entries due to tainted X.509 authorities", MANAGER, KV_NUM("count", (int64_t)n));
 	log_info("Tainted X.509 SVIDs", MANAGER, KV_NUM("tainted_x509_svids", (int64_t)n));
 	metric_observe(metric_get(METRIC_SUMMARY, "cache_manager_tainted_x509_svids_workload", NULL), (double)n);
 }
@@ -66,7 +78,9 @@ void leave_tainted(struct agent *agent)
 
 	if (own == NULL)
 		return;
-	if (own->n_tainted > 0)
+	if (own->n_tainted > 0) {
+		say_tainted(own);
 		leave_x509(agent);
+	}
 	leave_jwts(agent->cache, own->message);
 }
