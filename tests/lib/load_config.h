@@ -25,15 +25,15 @@ static struct err err;
 
 __attribute__((format(printf, 1, 2))) static inline const char *printed(const char *fmt, ...)
 {
-	char text[8192];
+	const char *text;
 	va_list args;
 
-	va_start(args, fmt);
-	vsnprintf(text, sizeof text, fmt, args);
-	va_end(args);
 	if (made == NULL)
 		made = arena_new();
-	return arena_strdup(made, text);
+	va_start(args, fmt);
+	text = arena_vprintf(made, fmt, args);
+	va_end(args);
+	return text;
 }
 
 __attribute__((destructor)) static void free_arenas(void)

@@ -347,6 +347,33 @@ static bool log_is_stale(const struct core_recovered *found)
 	return found->first + found->n - 1 < index || found->entries[index - found->first]->term != found->state.term;
 }
 
+static void *heap_malloc(void *data __attribute__((unused)), size_t size)
+{
+	return xmalloc(size);
+}
+
+static void *heap_calloc(void *data __attribute__((unused)), size_t n, size_t size)
+{
+	return xcalloc(n, size);
+}
+
+static void *heap_realloc(void *data __attribute__((unused)), void *held, size_t size)
+{
+	return xrealloc(held, size);
+}
+
+/* As base/library_memory.c: where the library is refused memory, it frees what it has never got. */
+__attribute__((constructor)) static void set_heap(void)
+{
+	static struct raft_heap heap;
+
+	heap = *raft_heap_get();
+	heap.malloc = heap_malloc;
+	heap.calloc = heap_calloc;
+	heap.realloc = heap_realloc;
+	raft_heap_set(&heap);
+}
+
 static void init_raft(struct core *core, const struct core_options *options)
 {
 	memset(&core->raft, 0, sizeof(core->raft));
