@@ -150,11 +150,12 @@ static void on_before_poll(uv_prepare_t *prepare)
 static enum code found_entry(void *ctx, struct entry *entry, struct err *err __attribute__((unused)))
 {
 	struct replica *r = ctx;
+	bool bare = entry->type == ENTRY_COMMAND && entry->index <= r->bare_up_to;
 
 	if (r->n_recovered == r->cap_recovered)
 		r->recovered_entries = xrealloc(r->recovered_entries, (r->cap_recovered = 2 * r->cap_recovered + 256) *
 									      sizeof *r->recovered_entries);
-	r->recovered_entries[r->n_recovered++] = entry_ref(entry);
+	r->recovered_entries[r->n_recovered++] = bare ? entry_new(entry->index, entry->term, entry->type, NULL, 0) : entry_ref(entry);
 	return CODE_OK;
 }
 
@@ -177,6 +178,9 @@ static enum code open_raft_dir(struct replica *r, bool is_new, struct err *err)
 		rand_uuid4(r->place.cluster_id);
 	}
 	TRY(pair_open(arena_printf(arena, "%s/member", r->raft_dir), &place_kind, r->node_id, is_new, &r->place, &r->place_file, err));
+	/* What the state has is not applied again, unless another state takes its place before the core starts. */
+	if (r->place.joined == 0 && !refill_wanted(r))
+		r->bare_up_to = r->triple.index;
 	TRY(wal_open(&options, &visitor, &r->wal, err));
 	return vote_open(arena_printf(arena, "%s/vote", r->raft_dir), r->node_id, is_new, &r->vote, &r->vote_state, err);
 }
@@ -318,6 +322,7 @@ enum code replica_start_core(struct replica *r, struct err *err)
 	};
 	enum code rc;
 
+	assert(r->n_recovered == 0 || r->triple.index >= r->bare_up_to);
 	/* an installed copy that the log does not reach: the log goes (consensus.md "Start") */
 	if ((r->n_recovered == 0 ? 0 : r->recovered_entries[r->n_recovered - 1]->index) < r->triple.index) {
 		for (size_t i = 0; i < r->n_recovered; i++)

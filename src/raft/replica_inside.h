@@ -144,6 +144,7 @@ struct replica {
 	struct core_recovered recovered; /* until the core has started */
 	struct entry **recovered_entries;
 	size_t n_recovered, cap_recovered;
+	uint64_t bare_up_to; /* recovered commands up to this index are without their payload */
 	struct core_role role;
 	uint64_t reset_index, reset_term; /* of the last log reset */
 	struct link submissions;

@@ -116,6 +116,9 @@ TEST(starts_with_a_state_in_the_middle_of_the_log)
 	CHECK_NUM(mirror_conf_at(mirror, 6)->index, 3);
 	CHECK_NUM(mirror_conf_last(mirror)->index, 7);
 	CHECK(mirror_open_bytes(mirror) > 0);
+	CHECK(mirror_entry(mirror, 5) == NULL); /* it may have come without its payload */
+	CHECK(mirror_entry(mirror, 6) == log[3]);
+	CHECK_NUM(mirror_term_of(mirror, 4), 2);
 	for (int i = 0; i < 6; i++)
 		entry_unref(log[i]);
 	mirror_free(mirror);

@@ -94,7 +94,7 @@ struct core_recovered {
 	uint64_t term, voted_for;     /* the vote record */
 	struct position state;     /* of the state file: applied index, its term, the configuration; index 0: none */
 	uint64_t first;               /* of the log: index of entries[0]; 0 with an empty log */
-	struct entry *const *entries; /* contiguous, terms not falling; references are taken */
+	struct entry *const *entries; /* contiguous, terms not falling; references are taken. Commands that the state has need no payload */
 	size_t n;
 	const uint64_t *removed; /* ids of members that were removed (R12) */
 	size_t n_removed;

@@ -164,7 +164,8 @@ void mirror_start(struct mirror *mirror, const struct position *state, uint64_t 
 	for (size_t i = 0; i < n; i++)
 		append(mirror, entries[i]);
 	assert(mirror->last >= state->index);
-	keep_budget(mirror);
+	while (mirror->held <= mirror->mark)
+		forget_oldest(mirror);
 }
 
 static void truncate_from(struct mirror *mirror, uint64_t first)

@@ -33,7 +33,7 @@ struct mirror *mirror_new(size_t budget);
 void mirror_free(struct mirror *mirror);
 
 /* Fills an empty mirror: the state's triple (index 0: none) and the log behind it, entries[0] at first <= index + 1,
- * contiguous. Takes references. */
+ * contiguous. Takes references to those above the index; of the others it keeps the terms alone. */
 void mirror_start(struct mirror *mirror, const struct position *state, uint64_t first, struct entry *const *entries,
 		  size_t n);
 /* Drops everything from `first` on, then appends. Takes references. first > offset and <= last + 1. */

@@ -36,6 +36,7 @@ enum {
 	SEGMENT_BYTES = 8 << 20,
 	SPARES = 2,
 	RUN_ENTRIES = 64, /* of one run at most: what a reader may have to skip */
+	RUN_BYTES = 64 << 10, /* the same, where entries are large */
 
 	/* types of records beside the entries' own */
 	RECORD_MARK = 0x80,

@@ -28,7 +28,7 @@ void wal_runs_add(struct wal *wal, uint64_t index, uint64_t term, struct segment
 
 	assert(end == NULL || index == end->last + 1);
 	if (end != NULL && !wal->run_ended && end->segment == segment && end->term == term &&
-	    index - end->first < RUN_ENTRIES) {
+	    index - end->first < RUN_ENTRIES && offset - end->offset < RUN_BYTES) {
 		end->last = index;
 		return;
 	}
