@@ -150,12 +150,11 @@ static void on_before_poll(uv_prepare_t *prepare)
 static enum code found_entry(void *ctx, struct entry *entry, struct err *err __attribute__((unused)))
 {
 	struct replica *r = ctx;
-	bool bare = entry->type == ENTRY_COMMAND && entry->index <= r->bare_up_to;
 
 	if (r->n_recovered == r->cap_recovered)
 		r->recovered_entries = xrealloc(r->recovered_entries, (r->cap_recovered = 2 * r->cap_recovered + 256) *
 									      sizeof *r->recovered_entries);
-	r->recovered_entries[r->n_recovered++] = bare ? entry_new(entry->index, entry->term, entry->type, NULL, 0) : entry_ref(entry);
+	r->recovered_entries[r->n_recovered++] = entry_ref(entry);
 	return CODE_OK;
 }
 
@@ -169,7 +168,7 @@ static enum code open_raft_dir(struct replica *r, bool is_new, struct err *err)
 	const struct wal_options options = {
 		.dir = arena_printf(arena, "%s/log", r->raft_dir), .owner = r->node_id, .make = is_new, .loop = r->loop
 	};
-	const struct wal_visitor visitor = { found_entry, r };
+	struct wal_visitor visitor = { .entry = found_entry, .ctx = r };
 
 	if (is_new && mkdir(r->raft_dir, 0700) != 0 && errno != EEXIST)
 		return err_errno(err, CODE_INTERNAL, errno, "mkdir", r->raft_dir);
@@ -180,7 +179,7 @@ static enum code open_raft_dir(struct replica *r, bool is_new, struct err *err)
 	TRY(pair_open(arena_printf(arena, "%s/member", r->raft_dir), &place_kind, r->node_id, is_new, &r->place, &r->place_file, err));
 	/* What the state has is not applied again, unless another state takes its place before the core starts. */
 	if (r->place.joined == 0 && !refill_wanted(r))
-		r->bare_up_to = r->triple.index;
+		visitor.bare_up_to = r->bare_up_to = r->triple.index;
 	TRY(wal_open(&options, &visitor, &r->wal, err));
 	return vote_open(arena_printf(arena, "%s/vote", r->raft_dir), r->node_id, is_new, &r->vote, &r->vote_state, err);
 }

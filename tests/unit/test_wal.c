@@ -63,6 +63,35 @@ static void check_reads(struct wal *wal, uint64_t from, const struct model *want
 	CHECK_NUM(from, want->last + 1);
 }
 
+enum { BARE_UP_TO = 400 };
+
+static enum code visit_bare(void *ctx, struct entry *entry, struct err *unused __attribute__((unused)))
+{
+	uint64_t *last = ctx;
+
+	++*last;
+	CHECK_NUM(entry->index, *last);
+	CHECK_NUM(entry->type, entry_type(entry->index, entry->term));
+	CHECK(entry->type == ENTRY_COMMAND && entry->index <= BARE_UP_TO ? entry->len == 0 : entry_is_sound(entry));
+	return CODE_OK;
+}
+
+TEST(a_visitor_may_do_without_old_commands_and_readers_still_get_them)
+{
+	static struct model want = { .first = 1 };
+	struct wal_options options = options_of(dir_of("bare"));
+	struct wal *wal = opened(options.dir, NULL);
+	uint64_t last = 0;
+
+	append(wal, 1, 600, 2);
+	model_append(&want, 1, 600, 2);
+	wal_close(wal);
+	CHECK_CODE(wal_open(&options, &(struct wal_visitor){ visit_bare, &last, BARE_UP_TO }, &wal, &err), CODE_OK);
+	CHECK_NUM(last, 600);
+	check_reads(wal, 1, &want);
+	wal_close(wal);
+}
+
 /* Waits for a condition on the status. */
 #define AWAIT(wal, status, condition)                                                                                  \
 	do {                                                                                                           \

@@ -33,6 +33,7 @@ struct wal_options {
 struct wal_visitor {
 	enum code (*entry)(void *ctx, struct entry *entry, struct err *err);
 	void *ctx;
+	uint64_t bare_up_to; /* commands up to this index come without their payload; it has been checked all the same */
 };
 
 /* Recovers the log. A write that a crash cut short is dropped from its first damaged record on; it had not completed.

@@ -167,4 +167,8 @@ uint64_t wal_term_before(const struct wal *wal, uint64_t index); /* of the entry
 /* wal_recover.c */
 enum code wal_recover(struct wal *wal, bool make, const struct wal_visitor *visitor, struct err *err);
 
+/* wal_read.c: wal_read, with the `bare_up_to` of a visitor */
+enum code wal_skim(struct wal *wal, uint64_t from, uint64_t bare_up_to, size_t max_bytes, struct entry **out, size_t max,
+		   size_t *n, struct err *err);
+
 #endif

@@ -9,10 +9,10 @@
 #include <errno.h>
 #include <string.h>
 
-enum { CHUNK = 64 << 10 };
+enum { CHUNK = 64 << 10, BARE_CHUNK = 4 << 10 };
 
 struct reading {
-	uint64_t next, end; /* indexes */
+	uint64_t next, end, bare_up_to; /* indexes */
 	size_t bytes_left, max, n;
 	struct entry **out;
 	struct buf chunk;
@@ -25,15 +25,27 @@ static enum code damaged(const struct segment *segment, uint32_t offset, struct 
 		       segment->path, (unsigned)offset);
 }
 
+static bool is_bare(const struct reading *r, const struct record *record)
+{
+	return record->type == ENTRY_COMMAND && record->index <= r->bare_up_to;
+}
+
+/* Has the chunk at `at` all that is wanted of a record? */
+static bool in_chunk(const struct reading *r, const struct segment *segment, uint32_t offset, size_t at, struct record *record)
+{
+	if (at >= r->chunk.len || !wal_record_decode_head(segment->chain, offset, r->chunk.data + at, r->chunk.len - at, record))
+		return false;
+	return is_bare(r, record) || wal_record_decode(segment->chain, offset, r->chunk.data + at, r->chunk.len - at, record);
+}
+
 /* The record at `offset`, of which the chunk holds the first bytes at `at`, or from a new chunk: then *at is 0. */
 static enum code record_at(struct reading *r, const struct segment *segment, uint32_t offset, size_t *at,
 			   struct record *record, struct err *err)
 {
-	size_t want = CHUNK;
+	size_t want = r->next <= r->bare_up_to ? BARE_CHUNK : CHUNK;
 	ssize_t got;
 
-	if (*at < r->chunk.len &&
-	    wal_record_decode(segment->chain, offset, r->chunk.data + *at, r->chunk.len - *at, record))
+	if (in_chunk(r, segment, offset, *at, record))
 		return CODE_OK;
 	for (*at = 0;;) {
 		r->chunk.len = 0;
@@ -42,7 +54,7 @@ static enum code record_at(struct reading *r, const struct segment *segment, uin
 		if (got < 0)
 			return err_errno(err, CODE_DATA_LOSS, errno, "read", segment->path);
 		r->chunk.len = (size_t)got;
-		if (wal_record_decode(segment->chain, offset, r->chunk.data, r->chunk.len, record))
+		if (in_chunk(r, segment, offset, 0, record))
 			return CODE_OK;
 		if (!wal_record_decode_head(segment->chain, offset, r->chunk.data, r->chunk.len, record) ||
 		    wal_record_size(record->len) <= want || wal_record_size(record->len) > segment->size - offset)
@@ -53,11 +65,12 @@ static enum code record_at(struct reading *r, const struct segment *segment, uin
 
 static bool take(struct reading *r, const struct record *record)
 {
+	size_t len = is_bare(r, record) ? 0 : record->len;
 	struct entry *entry;
 
-	if (r->n == r->max || (r->n > 0 && sizeof *entry + record->len > r->bytes_left))
+	if (r->n == r->max || (r->n > 0 && sizeof *entry + len > r->bytes_left))
 		return false;
-	entry = entry_new(record->index, record->term, record->type, record->data, record->len);
+	entry = entry_new(record->index, record->term, record->type, record->data, len);
 	r->bytes_left -= entry_cost(entry) < r->bytes_left ? entry_cost(entry) : r->bytes_left;
 	r->out[r->n++] = entry;
 	r->next++;
@@ -126,10 +139,10 @@ static enum code read_all(struct wal *wal, struct reading *r, struct err *err)
 	return CODE_OK;
 }
 
-enum code wal_read(struct wal *wal, uint64_t from, size_t max_bytes, struct entry **out, size_t max, size_t *n,
-		   struct err *err)
+enum code wal_skim(struct wal *wal, uint64_t from, uint64_t bare_up_to, size_t max_bytes, struct entry **out, size_t max,
+		   size_t *n, struct err *err)
 {
-	struct reading r = { .next = from, .bytes_left = max_bytes, .max = max, .out = out };
+	struct reading r = { .next = from, .bare_up_to = bare_up_to, .bytes_left = max_bytes, .max = max, .out = out };
 	uint64_t first;
 	enum code rc;
 
@@ -148,4 +161,10 @@ enum code wal_read(struct wal *wal, uint64_t from, size_t max_bytes, struct entr
 			       (unsigned long long)from, (unsigned long long)first);
 	*n = r.n;
 	return CODE_OK;
+}
+
+enum code wal_read(struct wal *wal, uint64_t from, size_t max_bytes, struct entry **out, size_t max, size_t *n,
+		   struct err *err)
+{
+	return wal_skim(wal, from, 0, max_bytes, out, max, n, err);
 }

@@ -298,7 +298,7 @@ static enum code visit(struct wal *wal, const struct wal_visitor *visitor, struc
 	size_t n;
 
 	for (uint64_t next = wal->status.first; rc == CODE_OK && next <= wal->last; next += n) {
-		TRY(wal_read(wal, next, BYTES, entries, AT_A_TIME, &n, err));
+		TRY(wal_skim(wal, next, visitor->bare_up_to, BYTES, entries, AT_A_TIME, &n, err));
 		assert(n > 0);
 		for (size_t i = 0; i < n; i++) {
 			if (rc == CODE_OK)
