@@ -21,6 +21,8 @@
 enum {
 	CHECKPOINT_STEP = 4096, /* frames since the last one (16 MiB) */
 	WAL_LONG = 16384,       /* frames from which on the writer stands still for the end of a checkpoint */
+	LAST_FRAMES = 512,      /* so few are not worth another round beside the writer */
+	ROUNDS = 4,             /* of those at most: the WAL grows meanwhile */
 	TRAILING = 50000,       /* entries that stay in the log for followers that lag (consensus.md "The log") */
 };
 
@@ -310,6 +312,34 @@ static void checkpoint_beside(struct replica *r)
 		tell_core(r, &triple);
 }
 
+/* The same. */
+static void sync_beside(struct replica *r)
+{
+	struct err err = { 0 };
+
+	pthread_mutex_unlock(&r->lock);
+	if (checkpointer_sync(r->checkpointer, &err) != CODE_OK)
+		replica_fail("State cannot be written, this server stops", &err);
+	pthread_mutex_lock(&r->lock);
+}
+
+/* The same. Leaves little to do while the writer stands still: each round moves what was written during the one before, as long as that
+ * gets less. */
+static void gain_on_writer(struct replica *r)
+{
+	uint32_t before = WAL_LONG;
+
+	for (int round = 0; round < ROUNDS && r->status.wal_frames >= WAL_LONG; round++) {
+		uint32_t from = r->status.wal_frames;
+
+		checkpoint_beside(r);
+		sync_beside(r);
+		if (r->status.wal_frames <= from + LAST_FRAMES || r->status.wal_frames >= from + before)
+			return;
+		before = r->status.wal_frames - from;
+	}
+}
+
 static void *checkpoint_main(void *arg)
 {
 	struct replica *r = arg;
@@ -323,6 +353,7 @@ static void *checkpoint_main(void *arg)
 		}
 		r->checkpointing = true;
 		checkpoint_beside(r);
+		gain_on_writer(r);
 		if (r->status.wal_frames >= WAL_LONG)
 			checkpoint_exclusive(r);
 		r->checkpoint_due = r->checkpointing = false;

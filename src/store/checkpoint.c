@@ -37,6 +37,18 @@ enum code checkpointer_run(struct checkpointer *checkpointer, bool exclusive, ui
 	return CODE_OK;
 }
 
+enum code checkpointer_sync(struct checkpointer *checkpointer, struct err *err)
+{
+	sqlite3_file *file = NULL; /* SQLite's own: closing another descriptor of the file would drop its locks */
+	int rc = sqlite3_file_control(checkpointer->db->handle, NULL, SQLITE_FCNTL_FILE_POINTER, (void *)&file);
+
+	if (rc == SQLITE_OK)
+		rc = file->pMethods->xSync(file, SQLITE_SYNC_NORMAL);
+	if (rc != SQLITE_OK)
+		return err_set(err, CODE_INTERNAL, "cannot checkpoint '%s': %s (%d)", checkpointer->db->path, sqlite3_errstr(rc), rc);
+	return CODE_OK;
+}
+
 void checkpointer_close(struct checkpointer *checkpointer)
 {
 	if (checkpointer == NULL)

@@ -105,6 +105,8 @@ uint32_t store_wal_frames(const struct store *store);
 struct checkpointer;
 enum code checkpointer_open(const char *path, struct checkpointer **out, struct err *err);
 enum code checkpointer_run(struct checkpointer *checkpointer, bool exclusive, uint32_t *left, struct err *err);
+/* What has been moved goes to the disk. SQLite leaves that to the checkpoint that no write has overtaken: under load, the exclusive one. */
+enum code checkpointer_sync(struct checkpointer *checkpointer, struct err *err);
 void checkpointer_close(struct checkpointer *checkpointer);
 
 /* SHA-256 of a join token: what the state keeps of it. */
