@@ -319,9 +319,14 @@ bool strings_match(struct span message, uint32_t field, const struct string_set 
 
 const char *spiffe_id_text(const Pb__SPIFFEID *id, struct arena *arena)
 {
+	static const char scheme[] = "spiffe://";
+	char *text;
+
 	if (id == NULL)
 		return "";
-	return arena_printf(arena, "spiffe://%s%s", id->trust_domain, id->path);
+	text = arena_alloc(arena, sizeof scheme + strlen(id->trust_domain) + strlen(id->path));
+	stpcpy(stpcpy(stpcpy(text, scheme), id->trust_domain), id->path); /* five times for each new entry: printf shows in a profile */
+	return text;
 }
 
 struct hasher {
