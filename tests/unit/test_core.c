@@ -518,8 +518,10 @@ TEST(reads_end_before_their_core)
 	list_init(&read.link);
 	reads_done = 0;
 	CHECK_CODE(core_read(box.core, &read, &err), CODE_OK);
+	read_at = UINT64_MAX;
 	core_end_reads(box.core);
-	CHECK_NUM(reads_done, 1);
+	CHECK_NUM(read_at, 0); /* it is told, and has failed */
+	CHECK_NUM(reads_done, 0);
 	core_free(box.core);
 }
 
