@@ -168,7 +168,7 @@ static enum code open_raft_dir(struct replica *r, bool is_new, struct err *err)
 	const struct wal_options options = {
 		.dir = arena_printf(arena, "%s/log", r->raft_dir), .owner = r->node_id, .make = is_new, .loop = r->loop
 	};
-	const struct wal_visitor visitor = { found_entry, r };
+	struct wal_visitor visitor = { .entry = found_entry, .ctx = r };
 
 	if (is_new && mkdir(r->raft_dir, 0700) != 0 && errno != EEXIST)
 		return err_errno(err, CODE_INTERNAL, errno, "mkdir", r->raft_dir);
@@ -177,6 +177,9 @@ static enum code open_raft_dir(struct replica *r, bool is_new, struct err *err)
 		rand_uuid4(r->place.cluster_id);
 	}
 	TRY(pair_open(arena_printf(arena, "%s/member", r->raft_dir), &place_kind, r->node_id, is_new, &r->place, &r->place_file, err));
+	/* What the state has is not applied again, unless another state takes its place before the core starts. */
+	if (r->place.joined == 0 && !refill_wanted(r))
+		visitor.bare_up_to = r->bare_up_to = r->triple.index;
 	TRY(wal_open(&options, &visitor, &r->wal, err));
 	return vote_open(arena_printf(arena, "%s/vote", r->raft_dir), r->node_id, is_new, &r->vote, &r->vote_state, err);
 }
@@ -318,6 +321,7 @@ enum code replica_start_core(struct replica *r, struct err *err)
 	};
 	enum code rc;
 
+	assert(r->n_recovered == 0 || r->triple.index >= r->bare_up_to);
 	/* an installed copy that the log does not reach: the log goes (consensus.md "Start") */
 	if ((r->n_recovered == 0 ? 0 : r->recovered_entries[r->n_recovered - 1]->index) < r->triple.index) {
 		for (size_t i = 0; i < r->n_recovered; i++)

@@ -36,6 +36,7 @@ enum {
 	SEGMENT_BYTES = 8 << 20,
 	SPARES = 2,
 	RUN_ENTRIES = 64, /* of one run at most: what a reader may have to skip */
+	RUN_BYTES = 64 << 10, /* the same, where entries are large */
 
 	/* types of records beside the entries' own */
 	RECORD_MARK = 0x80,
@@ -165,5 +166,9 @@ uint64_t wal_term_before(const struct wal *wal, uint64_t index); /* of the entry
 
 /* wal_recover.c */
 enum code wal_recover(struct wal *wal, bool make, const struct wal_visitor *visitor, struct err *err);
+
+/* wal_read.c: wal_read, with the `bare_up_to` of a visitor */
+enum code wal_skim(struct wal *wal, uint64_t from, uint64_t bare_up_to, size_t max_bytes, struct entry **out, size_t max,
+		   size_t *n, struct err *err);
 
 #endif
