@@ -216,7 +216,7 @@ check: layers
 e2e golden suites: all
 	$(Q)tests/run $@
 
-# What a cluster of three does on this machine, beside etcd, and bundles beside SPIRE: make figures PARTS="writes failover"
+# What a cluster of three does on this machine, and bundles beside SPIRE: make figures PARTS="failover visible"
 figures: all
 	tests/peer/figures $(PARTS)
 .PHONY: figures
