@@ -2,7 +2,7 @@
 """The load tool (tests/peer/load) at servers of a World, and a fleet of its agents that comes back all at once."""
 import concurrent.futures, functools, json, math, time, uuid
 
-import lib
+import h2, lib, wire
 from cluster import Cluster
 from lib import TD, answer, check, same, until
 
@@ -29,6 +29,22 @@ def at(*servers):
     """The flags for the servers of one trust domain: admins go to the first, which has the agents' files, too."""
     return ["-socket", servers[0].sock, "-agents", servers[0].data + "-agents", "-addr", ",".join("%s:%d" % (s.host, s.port) for s in servers),
             "-pid", ",".join(str(s.pid) for s in servers)]
+
+
+class Link(wire.Connection):
+    """By TCP, with each call in one piece: it does not wait for Nagle, and the server reads it in the same way each time."""
+    unsent = b""
+
+    def __init__(self, server, who):
+        super().__init__((server.host, server.port), who, timeout=120)
+
+    def frame(self, *parts):
+        self.unsent += h2.frame(*parts)
+
+    def receive(self, size):
+        self.sock.sendall(self.unsent)
+        self.unsent = b""
+        return super().receive(size)
 
 
 def p99(numbers):
@@ -87,5 +103,5 @@ class Fleet:
             n.spawn()
         until("all nodes listen", lambda: all(n.listens() for n in self.nodes), 60)
         self.cluster.leader(60)
-        (line,), (local, tcp) = with_admins([self.nodes[0].link(), self.nodes[1].link(self.admin)], "fleet", *at(*self.nodes), "-n", newcomers)
+        (line,), (local, tcp) = with_admins([self.nodes[0].link(), Link(self.nodes[1], self.admin)], "fleet", *at(*self.nodes), "-n", newcomers)
         return dict(line, admin_local_ms=p99(local), admin_tcp_ms=p99(tcp))

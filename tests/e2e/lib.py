@@ -373,6 +373,16 @@ class World:
     def agent(self, *args, **more):
         return Agent(self, *args, **more)
 
+    def preload(self, name):
+        """NAME.c of this folder -> a library for LD_PRELOAD."""
+        if SANITIZED:
+            raise Skip("no preload into a sanitizer's build")
+        library, compiler = "%s/%s.so" % (self.dir, name), shutil.which("gcc") or shutil.which("cc")
+        if not compiler:
+            raise Skip("no compiler for %s.c" % name)
+        tool(compiler, "-shared", "-fPIC", "-O1", "-Wall", "-Werror", "-o", library, "%s/%s.c" % (HERE, name))
+        return library
+
     def pop_authority(self):
         """pop-ca.pem, a CA for x509pop, and its key."""
         key, out = self.dir + "/pop-ca.key", self.dir + "/pop-ca.pem"

@@ -24,12 +24,7 @@ def made_at(n, path):
 def clocks(w):
     """The leader's clock is two hours ahead: times stay right. A joiner's is two days off: it is told so, and its token stays good. Two of
     three are ahead and are set right again: so is the time of the cluster."""
-    if SANITIZED:
-        raise Skip("no preload into a sanitizer's build")
-    shim, compiler = w.dir + "/faultclock.so", shutil.which("gcc") or shutil.which("cc")
-    if not compiler:
-        raise Skip("no compiler for the preloaded clock")
-    tool(compiler, "-shared", "-fPIC", "-O1", "-Wall", "-Werror", "-o", shim, HERE + "/faultclock.c")
+    shim = w.preload("faultclock")
     c = Cluster(w, env=lambda name: {"LD_PRELOAD": shim, "FAULTCLOCK": w.write("clock-" + name, "%-15d" % 0)})
     leader = c.leader()
     others = [n for n in c.nodes if n is not leader]

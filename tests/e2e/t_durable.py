@@ -242,13 +242,7 @@ def disk_full_of_one(w):
 
 def failing_disk(w):
     """-> a server, and what makes its disk fail in a way of faultio.c."""
-    if SANITIZED:
-        raise Skip("no preload into a sanitizer's build")
-    shim = w.dir + "/faultio.so"
-    compiler = shutil.which("gcc") or shutil.which("cc")
-    if not compiler:
-        raise Skip("no compiler for the preloaded fault")
-    tool(compiler, "-shared", "-fPIC", "-O1", "-Wall", "-Werror", "-o", shim, HERE + "/faultio.c")
+    shim = w.preload("faultio")
     control = w.write("control", "0")
 
     def fail(how):

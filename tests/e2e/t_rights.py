@@ -299,12 +299,7 @@ class Clock:
     """What a server's clock is off by."""
 
     def __init__(self, w):
-        if SANITIZED:
-            raise Skip("no preload into a sanitizer's build")
-        self.shim, self.path, compiler = w.dir + "/faultclock.so", w.write("clock", "%-15d" % 0), shutil.which("gcc") or shutil.which("cc")
-        if not compiler:
-            raise Skip("no compiler for the preloaded clock")
-        tool(compiler, "-shared", "-fPIC", "-O1", "-Wall", "-Werror", "-o", self.shim, HERE + "/faultclock.c")
+        self.shim, self.path = w.preload("faultclock"), w.write("clock", "%-15d" % 0)
         self.env = {"LD_PRELOAD": self.shim, "FAULTCLOCK": self.path}
 
     def set(self, seconds):

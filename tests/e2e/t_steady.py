@@ -10,12 +10,7 @@ HOUR, YEAR = 3600, 365 * 86400
 
 def wrong_clocks(w):
     """-> what makes the environment of a process, whose clock set_clock moves, of its name."""
-    if SANITIZED:
-        raise Skip("no preload into a sanitizer's build")
-    shim, compiler = w.dir + "/faultclock.so", shutil.which("gcc") or shutil.which("cc")
-    if not compiler:
-        raise Skip("no compiler for the preloaded clock")
-    tool(compiler, "-shared", "-fPIC", "-O1", "-Wall", "-Werror", "-o", shim, HERE + "/faultclock.c")
+    shim = w.preload("faultclock")
     return lambda name, ahead=0: {"LD_PRELOAD": shim, "FAULTCLOCK": w.write("clock-" + name, "%-15d" % ahead)}
 
 

@@ -1,0 +1,79 @@
+# SPDX-License-Identifier: Apache-2.0
+"""What the server's work costs, counted and not timed, and a fleet that comes back. Times are measured by tests/peer/bench."""
+import json, statistics, struct
+
+from crowd import NO_LIMITS, Fleet, Link, create
+from lib import *
+
+RECORDED = HERE + "/allocations.json"
+WORSE = 1.1
+TIMES = 41
+
+
+def operations(w, s):
+    """{name: what does it once}"""
+    who, agent = w.attest(s, "agent")
+    admin, link, (csr, _) = s.link(), Link(s, who), w.csr("workload")
+    ids = create(admin, agent.removeprefix("spiffe://" + TD), 100)
+
+    def svids(n):
+        results = answer(link.call("SVID.BatchNewX509SVID", [{"params": [{"entry_id": id, "csr": csr} for id in ids[:n]]}]))["results"]
+        same("SVIDs", sum("svid" in r for r in results), n)
+
+    def handshake():
+        new = Link(s, who)
+        answer(new.call("Bundle.GetBundle", [{"output_mask": {}}]))
+        new.close()
+    return {
+        "X.509-SVID": lambda: svids(1),
+        "10 X.509-SVIDs": lambda: svids(10),
+        "JWT-SVID": lambda: answer(link.call("SVID.NewJWTSVID", [{"entry_id": ids[0], "audience": ["a"]}])),
+        "handshake and a call": handshake,
+        "sync of 100 entries": lambda: answer(link.call("Entry.SyncAuthorizedEntries", [{}])),
+        "renewal": lambda: answer(link.call("Agent.RenewAgent", [{"params": {"csr": csr}}])),
+        "create": lambda: create(admin),
+    }
+
+
+def cost(path, operation):
+    """Medians: what the server does now and then by its clock, or only at first, does not count."""
+    marks = []
+    for _ in range(TIMES + 1):
+        operation()
+        with open(path, "rb") as f:
+            marks.append(struct.unpack("QQ", f.read()))
+    return {unit: statistics.median(b[i] - a[i] for a, b in zip(marks, marks[1:])) for i, unit in enumerate(("allocations", "bytes"))}
+
+
+@test("costs-allocations", limit=300)
+def _(w):
+    """RECORD=1 writes the numbers down anew. Most are OpenSSL's, so each of its releases has its own."""
+    counts = w.write("counts", bytes(16), "wb")
+    s = w.server(server=NO_LIMITS, env={"LD_PRELOAD": w.preload("allocations"), "ALLOCATIONS": counts})
+    s.argv += ["-logLevel", "WARN"]
+    got = {"%s, %s" % (name, unit): n for name, once in operations(w, s.start()).items() for unit, n in cost(counts, once).items()}
+    del got["handshake and a call, bytes"]  # TLS takes a buffer for each read, and how many those are is chance
+    check(any(got.values()), "nothing was counted")
+    library = re.match(r"\w+ \d+\.\d+", tool("openssl", "version"))[0]
+    with open(RECORDED) as f:
+        recorded = json.load(f)
+    if os.environ.get("RECORD") == "1":
+        recorded[library] = got
+        w.write(RECORDED, json.dumps(recorded, indent=2) + "\n")
+    if library not in recorded:
+        raise Skip("nothing is recorded for %s: RECORD=1 does it" % library)
+    was = recorded[library]
+    worse = ["%s: %d, was %s" % (what, n, was.get(what)) for what, n in got.items() if n > WORSE * was.get(what, 0)]
+    check(not worse, "more than a tenth dearer; if that is meant: RECORD=1 tests/e2e/run costs-allocations\n" + "\n".join(worse))
+    if any(n * WORSE < was[what] for what, n in got.items()):
+        w.note = "cheaper than recorded: RECORD=1 keeps the gain"
+
+
+@test("costs-fleet-comes-back", limit=300)
+def _(w):
+    """From one address, with the default rate limits, and with more SVIDs than those let through at once. Admins write meanwhile."""
+    fleet = Fleet(w, 150, 15)
+    fleet.limit_rates()
+    got = fleet.comes_back(3)
+    same("agents that are back, have renewed, have SVIDs, are new", [got[step] for step in ("back", "renewed", "signed", "attested")], [150, 150, 150, 3])
+    w.note = "renewed after %.1f s" % got["renewed_s"]
