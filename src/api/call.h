@@ -151,8 +151,11 @@ void call_trailer(struct call *call, const char *name, const char *value);
 
 /* Rate limits (spire-api.md 4.0). Waits for `n` tokens of that limiter for the caller's IP; local callers never wait.
  * RESOURCE_EXHAUSTED with SPIRE's text after "what: ". */
-enum limiter { LIMITER_ATTEST, LIMITER_CSR, LIMITER_JSR, LIMITER_PUSH_KEY, LIMITER_POST_STATUS, LIMITER_COUNT };
+enum limiter { LIMITER_ATTEST, LIMITER_CSR, LIMITER_RENEW, LIMITER_JSR, LIMITER_PUSH_KEY, LIMITER_POST_STATUS, LIMITER_COUNT };
 enum code call_limit(struct call *call, enum limiter limiter, unsigned n, const char *what);
+
+/* Waits while connections queue to be let in: a few seconds, and half of the call's time, at most. Fails if the call ends. */
+enum code call_give_way(struct call *call);
 
 /* --- For the transport (api/grpc.c) and tests. --- */
 

@@ -17,12 +17,13 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { SHELVES = 1024, IDLE_MS = 60 * 1000, ATTEST_WAIT_MS = 60 * 1000 };
+enum { SHELVES = 1024, IDLE_MS = 60 * 1000, ATTEST_WAIT_MS = 60 * 1000, GIVE_WAY_MS = 5000, LOOK_AGAIN_MS = 100 };
 
 static const double ROUNDING = 1e-6; /* of a token: what sums of parts may be off by */
 
 static const unsigned per_second[LIMITER_COUNT] = {
 	[LIMITER_ATTEST] = 1, [LIMITER_CSR] = 500, [LIMITER_JSR] = 500, [LIMITER_PUSH_KEY] = 500, [LIMITER_POST_STATUS] = 10,
+	[LIMITER_RENEW] = 500, /* not behind the many SVIDs of workloads: an agent whose own expires is out */
 };
 
 struct bucket {
@@ -47,7 +48,7 @@ struct limiters *limiters_new(bool attestation, bool signing)
 
 	pthread_mutex_init(&limiters->lock, NULL);
 	limiters->on[LIMITER_ATTEST] = attestation;
-	limiters->on[LIMITER_CSR] = limiters->on[LIMITER_JSR] = signing;
+	limiters->on[LIMITER_CSR] = limiters->on[LIMITER_RENEW] = limiters->on[LIMITER_JSR] = signing;
 	limiters->on[LIMITER_PUSH_KEY] = limiters->on[LIMITER_POST_STATUS] = true;
 	return limiters;
 }
@@ -178,6 +179,19 @@ static enum code wait_for_turn(struct call *call, enum limiter limiter, unsigned
 			return err_set(call->err, rc, "%s: the call ended while it waited", what);
 		}
 	}
+}
+
+enum code call_give_way(struct call *call)
+{
+	int64_t now = clock_mono_ms(), until_ms = now + (clock_sooner(call->deadline_ms, 2 * GIVE_WAY_MS) - now) / 2;
+
+	while (atomic_load_explicit(&call->api->n_queued, memory_order_relaxed) > 0 && clock_mono_ms() < until_ms) {
+		enum code rc = task_sleep(LOOK_AGAIN_MS);
+
+		if (rc != CODE_OK)
+			return err_set(call->err, rc, "the call ended while it waited for others");
+	}
+	return CODE_OK;
 }
 
 enum code call_limit(struct call *call, enum limiter limiter, unsigned n, const char *what)

@@ -2,7 +2,10 @@
 /* The API on its sockets. The accept loop (`main`) hands each descriptor to the next api loop in a message; from there
  * on the connection is that loop's alone. The UNIX socket has loops of its own: what strangers ask for by TCP would keep an
  * admin's command waiting for as long as a turn takes, while a thread that mostly sleeps gets its core at once. A stop goes
- * the same way: drain, wait, abort, end, as messages. */
+ * the same way: drain, wait, abort, end, as messages.
+ *
+ * A loop lets in a few connections by TCP each time it goes round, and the others queue. When a whole fleet comes at once, those
+ * that are in are so served between the handshakes, and handshakes end one by one instead of all too late. */
 #include "api/serve.h"
 
 #include "api/auth.h"
@@ -27,6 +30,7 @@
 #include <unistd.h>
 
 enum { LOOPS_MAX = 64, LOCAL_LOOPS_MAX = 8, STOP_POLL_MS = 10, PROXY_MS = 5000, PROXIED_MAX = 256 /* of a loop */, ANONYMOUS_MIN = 64 /* of a loop */, CLOSED_AT_ONCE = 4 };
+enum { LET_IN_A_ROUND = 8, QUEUED_MS = LIMIT_HANDSHAKE_MS / 2 /* however busy the loop is: clients give up */ };
 
 /* One api loop and what its handshakes show. */
 struct serving {
@@ -38,6 +42,8 @@ struct serving {
 	atomic_bool shrinking; /* and `shrink` */
 	atomic_bool told;    /* to drain: the connections that came before are counted */
 	unsigned n_proxied;  /* connections of balancers that have not said whom they are from */
+	struct link queue;   /* of handovers */
+	uv_idle_t door;      /* active while there are any */
 };
 
 enum network { TCP, LOCAL };
@@ -61,6 +67,8 @@ struct serve {
 /* A descriptor on its way. */
 struct handover {
 	struct message message;
+	struct link link;
+	int64_t due_ms;
 	struct serving *to;
 	int fd;
 	bool full; /* there are as many connections as there may be: another one has to make room */
@@ -104,9 +112,8 @@ static void let_in_proxied(void *arg)
 	free(handover);
 }
 
-static void deliver_handover(struct message *message)
+static void take_over(struct handover *handover)
 {
-	struct handover *handover = (struct handover *)message;
 	struct api_loop *api = &handover->to->api;
 	struct ip_port from;
 
@@ -123,6 +130,45 @@ static void deliver_handover(struct message *message)
 	free(handover);
 }
 
+static void take_queued(struct serving *serving, size_t at_least)
+{
+	int64_t now = clock_mono_ms();
+	size_t n = 0;
+
+	LIST_FOR_SAFE (item, &serving->queue) {
+		struct handover *handover = LIST_ITEM(item, struct handover, link);
+
+		if (n++ >= at_least && handover->due_ms > now)
+			return;
+		list_remove(item);
+		atomic_fetch_sub_explicit(&serving->api.n_queued, 1, memory_order_relaxed);
+		take_over(handover);
+	}
+	uv_idle_stop(&serving->door);
+}
+
+static void on_round(uv_idle_t *door)
+{
+	take_queued(door->data, LET_IN_A_ROUND);
+}
+
+static void deliver_handover(struct message *message)
+{
+	struct handover *handover = (struct handover *)message;
+	struct serving *serving = handover->to;
+
+	if (handover->full) /* descriptors are short, and only who is in can give way */
+		take_queued(serving, SIZE_MAX);
+	if (handover->full || serving->tls == NULL) {
+		take_over(handover);
+		return;
+	}
+	handover->due_ms = clock_mono_ms() + QUEUED_MS;
+	list_push(&serving->queue, &handover->link);
+	atomic_fetch_add_explicit(&serving->api.n_queued, 1, memory_order_relaxed);
+	uv_idle_start(&serving->door, on_round);
+}
+
 static size_t count(atomic_size_t *connections)
 {
 	return atomic_load_explicit(connections, memory_order_relaxed);
@@ -134,7 +180,7 @@ static bool is_full(const struct serve *serve)
 	size_t n = 0;
 
 	for (size_t i = 0; i < serve->n_loops; i++)
-		n += count(&serve->loops[i].api.n_tcp) + count(&serve->loops[i].api.n_local);
+		n += count(&serve->loops[i].api.n_tcp) + count(&serve->loops[i].api.n_local) + count(&serve->loops[i].api.n_queued);
 	return n >= serve->connections_max;
 }
 
@@ -192,6 +238,7 @@ static void deliver_drain(struct message *message)
 {
 	struct serving *serving = (struct serving *)((char *)message - offsetof(struct serving, drain));
 
+	take_queued(serving, SIZE_MAX);
 	grpc_drain_all(&serving->api, false);
 	atomic_store(&serving->told, true);
 }
@@ -201,6 +248,7 @@ static void deliver_leave(struct message *message)
 	struct serving *serving = (struct serving *)((char *)message - offsetof(struct serving, leave));
 
 	atomic_store(&serving->leaving, false); /* before it is done: what comes later is told by the next one */
+	take_queued(serving, SIZE_MAX);
 	grpc_drain_all(&serving->api, true);
 }
 
@@ -234,6 +282,9 @@ static enum code open_loop(struct serving *serving, struct server *server, enum 
 	for (enum quota_kind kind = 0; kind < QUOTA_KINDS; kind++)
 		list_init(&serving->api.quiet[kind]);
 	serving->api.loop = loop_new(name);
+	list_init(&serving->queue);
+	uv_idle_init(loop_uv(serving->api.loop), &serving->door);
+	serving->door.data = serving;
 	serving->api.pool = conn_pool_new(serving->api.loop);
 	serving->api.slab = slab_new(H2_SLAB);
 	serving->api.trust = trust_cache_new();

@@ -236,6 +236,7 @@ enum code agent_attest(struct call *call)
 	TRY(call_limit(call, LIMITER_ATTEST, 1, "rejecting request due to attest agent rate limiting"));
 	TRY(check_params(call, request));
 	CALL_AUDIT_ADD(call, KV("node_attestor_type", request->params->data->type));
+	TRY(call_give_way(call));    /* agents that have SVIDs to lose go first */
 	TRY(call_may_propose(call)); /* before anything is consumed */
 	TRY(run_attestor(call, request->params->data, &who));
 	CALL_AUDIT_ADD(call, KV("agent_id", who.id.text));
@@ -314,7 +315,7 @@ enum code agent_renew(struct call *call, const void *request, void *reply)
 	struct spiffe_id id;
 	enum code rc;
 
-	TRY(call_limit(call, LIMITER_CSR, 1, "rejecting request due to renew agent rate limiting"));
+	TRY(call_limit(call, LIMITER_RENEW, 1, "rejecting request due to renew agent rate limiting"));
 	if (alone)
 		TRY(check_due(call));
 	TRY(check_renewal(call, req, &record));

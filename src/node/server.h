@@ -53,6 +53,7 @@ struct api_loop {
 	struct news *news;         /* api/news.h; NULL: no agent has asked for any */
 	struct link conns;         /* of struct grpc_conn */
 	atomic_size_t n_tcp, n_local; /* in `conns`: any thread may look */
+	atomic_size_t n_queued;       /* accepted, and waiting to be let in (serve.c) */
 	struct link quiet[QUOTA_KINDS]; /* of struct grpc_conn: who has said nothing for the longest is first */
 	size_t n_anonymous, anonymous_max; /* over TCP without a certificate, or not yet with one; this loop's part of all */
 	struct message relief; /* anonymous callers take too much memory (api/grpc_conn.c) */

@@ -2,6 +2,7 @@
 """What the server's work costs, counted and not timed, and a fleet that comes back. Times are measured by tests/peer/bench."""
 import json, statistics, struct
 
+import h2
 from crowd import NO_LIMITS, Fleet, Link, create
 from lib import *
 
@@ -67,6 +68,19 @@ def _(w):
     check(not worse, "more than a tenth dearer; if that is meant: RECORD=1 tests/e2e/run costs-allocations\n" + "\n".join(worse))
     if any(n * WORSE < was[what] for what, n in got.items()):
         w.note = "cheaper than recorded: RECORD=1 keeps the gain"
+
+
+@test("costs-renewal-before-workloads")
+def _(w):
+    """Workloads' SVIDs have used up an address's rate for a minute: an agent there renews all the same."""
+    s = w.server().start()
+    (who, _), (csr, _) = w.attest(s, "agent"), w.csr("new")
+    path, kind, _ = wire.METHODS["SVID.BatchNewX509SVID"]
+    link, batch, soon = Link(s, who), {"params": [{"entry_id": "none"}] * 500}, [("grpc-timeout", "20S")]
+    for _ in range(60):
+        link.frame(h2.DATA, h2.END_STREAM, link.begin(path), h2.message(wire.encode(kind, batch)))
+    has("one more batch", link.call("SVID.BatchNewX509SVID", [batch], soon)[2], "would exceed context deadline")
+    answer(link.call("Agent.RenewAgent", [{"params": {"csr": csr}}], soon), "RenewAgent")
 
 
 @test("costs-fleet-comes-back", limit=300)
