@@ -11,7 +11,7 @@ def stock():
     """-> the stock server; lib has the agent."""
     done = subprocess.run([HERE + "/stock"], stdout=subprocess.PIPE, text=True)
     if done.returncode:
-        raise lib.Fail("no stock SPIRE")
+        sys.exit("no stock SPIRE")
     lib.STOCK_AGENT = done.stdout.strip() + "/spire-agent"
     return done.stdout.strip() + "/spire-server"
 
