@@ -91,7 +91,7 @@ def silent_calls(w):
     with Others(w, s):
         rss, descriptors = s.rss(), s.descriptors()
         peers = [flood(s, 1000, EVIL[i % 2]) for i in range(21)]
-        with Peer(s, True) as p:  # of few calls each has its answer
+        with Peer(s, True, timeout=60) as p:  # of few calls each has its answer
             p.open(1, "Agent.AttestAgent")
             same("a call without a message", p.status(1), (4, "the call's message did not come in time"))
         tasks = s.cli("debug", "tasks")
