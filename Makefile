@@ -101,7 +101,7 @@ $(B)/tests/%.o: tests/unit/%.c | gen
 	@mkdir -p $(@D)
 	$(Q)$(CC) $(CFLAGS) $(TESTFLAGS) -c -o $@ $<
 
-$(B)/libtested.a: $(OBJ) $(filter-out $(B)/agent/main.o $(B)/agent/plugins.o,$(AGENT)) $(LIBTEST)
+$(B)/libtested.a: $(OBJ) $(LIBTEST)
 	@rm -f $@
 	$(Q)ar rcs $@ $^
 

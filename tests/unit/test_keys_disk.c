@@ -62,7 +62,7 @@ static bool is_key(struct key_manager *manager, const char *id, struct key *key)
 
 static enum place place_of(const char *path, const char *node)
 {
-	char *own = own_path(path, node);
+	char *own = key_file_beside(path, node);
 	struct key_table table;
 	struct err err = { 0 };
 	enum place place;
@@ -305,7 +305,7 @@ static void check_content(const char *path, const char *wanted)
 TEST(keys_that_the_state_does_not_know_are_never_touched)
 {
 	const char *path = path_of("foreign.json");
-	char *own = own_path(path, NODE);
+	char *own = key_file_beside(path, NODE);
 	OWN_STRUCT(key_manager) manager = NULL;
 	OWN_STRUCT(key_manager) next = NULL;
 	OWN_STRUCT(key) made = NULL;
@@ -330,7 +330,7 @@ TEST(keys_that_the_state_does_not_know_are_never_touched)
 TEST(a_known_key_among_others_is_taken_along)
 {
 	const char *path = path_of("mixed.json");
-	char *own = own_path(path, NODE);
+	char *own = key_file_beside(path, NODE);
 	OWN_STRUCT(key_manager) reader = NULL;
 	OWN_STRUCT(key_manager) manager = NULL;
 	OWN_STRUCT(key_manager) next = NULL;
