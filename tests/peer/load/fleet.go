@@ -24,7 +24,7 @@ import (
 const (
 	callTimeout = 30 * time.Second // these two as the stock agent's
 	retryAfter  = 5 * time.Second
-	patience    = 3 * time.Minute
+	patience    = 2 * time.Minute // less than a server keeps the connection of an admin beside it
 )
 
 // A crowd is what the agents of one run share. They share the cores with the servers, too, so they spare
