@@ -578,9 +578,9 @@ def key_files(w):
 # --- the table --------------------------------------------------------------
 @test("threat-table")
 def table(w):
-    """docs/security.md has its 30 threats, and each row names tests that there are; tests/run has tests/named look whether they have passed, too."""
+    """docs/security.md has its 31 threats, and each row names tests that there are; tests/run has tests/named look whether they have passed, too."""
     with open(ROOT + "/docs/security.md") as f:
-        same("threats", [int(n) for n in re.findall(r"^\| (\d+) \|", f.read(), re.M)], list(range(1, 31)))
+        same("threats", [int(n) for n in re.findall(r"^\| (\d+) \|", f.read(), re.M)], list(range(1, 32)))
     status, said, err = run([ROOT + "/tests/named"])
     same("tests/named: " + said + err, status, 0)
 
