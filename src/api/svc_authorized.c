@@ -258,7 +258,7 @@ static enum code run_sync(struct sync *sync)
 {
 	struct call *call = sync->call;
 	Pb__SyncAuthorizedEntriesRequest *request;
-	bool is_whole;
+	bool is_whole = true;
 
 	TRY(call_recv(call, &pb__sync_authorized_entries_request__descriptor, (void **)&request));
 	if (request == NULL)
