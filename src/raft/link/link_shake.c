@@ -386,6 +386,8 @@ static void member_up(struct wire *wire, const struct link_peer *words)
 		if (old != NULL)
 			wire_end(old, LINK_DOWN_CLOSED, false, "the other side has dialled again");
 		links_moved(peer, words->address);
+		if (old == NULL) /* it is back, and would campaign if the leader took its time to dial (R20) */
+			peer->next_dial_ms = 0;
 		tell_rotated(wire);
 		return;
 	}
