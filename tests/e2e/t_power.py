@@ -97,6 +97,8 @@ def patience(w):
     same("exit status", told[0][0], 0)
     has("removed", told[0][1], "Removed %s; 4 voters left" % gone.name)
 
+    until("%s listens" % slow.name, slow.listens, 30)
+    gone.exit_code(60)
     leader = c.leader()
     leader.cli("cluster", "demote", third.name)
     time.sleep(15)
