@@ -30,7 +30,7 @@
 #include <unistd.h>
 
 enum { LOOPS_MAX = 64, LOCAL_LOOPS_MAX = 8, STOP_POLL_MS = 10, PROXY_MS = 5000, PROXIED_MAX = 256 /* of a loop */, ANONYMOUS_MIN = 64 /* of a loop */, CLOSED_AT_ONCE = 4 };
-enum { LET_IN_A_ROUND = 8, QUEUED_MS = LIMIT_HANDSHAKE_MS / 2 /* however busy the loop is: clients give up */ };
+enum { LET_IN_A_ROUND = 8, QUEUED_WHEN_FULL = 32, QUEUED_MS = LIMIT_HANDSHAKE_MS / 2 /* however busy the loop is: clients give up */ };
 
 /* One api loop and what its handshakes show. */
 struct serving {
@@ -157,16 +157,16 @@ static void deliver_handover(struct message *message)
 	struct handover *handover = (struct handover *)message;
 	struct serving *serving = handover->to;
 
-	if (handover->full) /* descriptors are short, and only who is in can give way */
-		take_queued(serving, SIZE_MAX);
-	if (handover->full || serving->tls == NULL) {
+	if (serving->tls == NULL) {
 		take_over(handover);
 		return;
 	}
 	handover->due_ms = clock_mono_ms() + QUEUED_MS;
 	list_push(&serving->queue, &handover->link);
-	atomic_fetch_add_explicit(&serving->api.n_queued, 1, memory_order_relaxed);
-	uv_idle_start(&serving->door, on_round);
+	if (handover->full) /* descriptors are short, and only who is in can give way */
+		take_queued(serving, SIZE_MAX);
+	else
+		uv_idle_start(&serving->door, on_round);
 }
 
 static size_t count(atomic_size_t *connections)
@@ -174,14 +174,29 @@ static size_t count(atomic_size_t *connections)
 	return atomic_load_explicit(connections, memory_order_relaxed);
 }
 
-/* The UNIX socket is served all the same, from what is kept. */
-static bool is_full(const struct serve *serve)
+static size_t count_queued(const struct serve *serve)
 {
 	size_t n = 0;
 
 	for (size_t i = 0; i < serve->n_loops; i++)
-		n += count(&serve->loops[i].api.n_tcp) + count(&serve->loops[i].api.n_local) + count(&serve->loops[i].api.n_queued);
+		n += count(&serve->loops[i].api.n_queued);
+	return n;
+}
+
+/* The UNIX socket is served all the same, from what is kept. */
+static bool is_full(const struct serve *serve)
+{
+	size_t n = count_queued(serve);
+
+	for (size_t i = 0; i < serve->n_loops; i++)
+		n += count(&serve->loops[i].api.n_tcp) + count(&serve->loops[i].api.n_local);
 	return n >= serve->connections_max;
+}
+
+/* Room is made on the loops: who accepts faster than they do that takes the descriptors that are kept for all else. */
+static bool is_behind(void *ctx)
+{
+	return count_queued(ctx) >= QUEUED_WHEN_FULL && is_full(ctx);
 }
 
 static void hand_over(struct serve *serve, int fd, enum network network)
@@ -193,6 +208,8 @@ static void hand_over(struct serve *serve, int fd, enum network network)
 	handover->to = &hands->first[hands->next++ % hands->n];
 	handover->fd = fd;
 	handover->full = network == TCP && is_full(serve);
+	if (network == TCP)
+		atomic_fetch_add_explicit(&handover->to->api.n_queued, 1, memory_order_relaxed);
 	loop_post(handover->to->api.loop, &handover->message);
 }
 
@@ -229,6 +246,7 @@ static bool make_room(void *ctx)
 static void accept_tcp(struct serve *serve)
 {
 	listener_when_short(serve->tcp, make_room, serve);
+	listener_hold_while(serve->tcp, is_behind);
 	listener_accept(serve->tcp, accepted_tcp, serve);
 }
 

@@ -25,7 +25,7 @@
 #include <sys/un.h>
 #include <unistd.h>
 
-enum { BACKLOG = 1024, ACCEPTS_A_TURN = 64, PAUSE_MS = 100, ROOM_MS = 10, WARN_AGAIN_MS = 60 * 1000, PORT_TRIES = 20 };
+enum { BACKLOG = 1024, ACCEPTS_A_TURN = 64, PAUSE_MS = 100, ROOM_MS = 10, BEHIND_MS = 1, WARN_AGAIN_MS = 60 * 1000, PORT_TRIES = 20 };
 
 /* One of its sockets: a name may have several addresses. */
 struct socket {
@@ -47,6 +47,7 @@ struct listener {
 	void *ctx;
 	bool (*make_room)(void *ctx); /* NULL: nobody can */
 	void *room_ctx;
+	bool (*is_behind)(void *ctx); /* NULL: never */
 	char address[256];
 };
 
@@ -65,6 +66,13 @@ static void pause_over(uv_timer_t *timer)
 	listen_on(timer->data);
 }
 
+static void pause_for(struct listener *l, uint64_t ms)
+{
+	for (size_t i = 0; i < l->n_sockets; i++)
+		uv_poll_stop(&l->sockets[i].poll);
+	uv_timer_start(&l->pause, pause_over, ms, 0);
+}
+
 static void take_a_break(struct listener *l, int why)
 {
 	int64_t now = clock_mono_ms();
@@ -75,9 +83,7 @@ static void take_a_break(struct listener *l, int why)
 			 KV("subsystem_name", "endpoints"));
 		l->warned_ms = now;
 	}
-	for (size_t i = 0; i < l->n_sockets; i++)
-		uv_poll_stop(&l->sockets[i].poll);
-	uv_timer_start(&l->pause, pause_over, room ? ROOM_MS : PAUSE_MS, 0);
+	pause_for(l, room ? ROOM_MS : PAUSE_MS);
 }
 
 static bool passes(int why) /* the connection's own trouble: the next one may do */
@@ -92,6 +98,10 @@ static void readable(uv_poll_t *poll, int status __attribute__((unused)), int ev
 	const struct socket *socket = poll->data;
 	struct listener *l = socket->listener;
 
+	if (l->is_behind != NULL && l->is_behind(l->ctx)) {
+		pause_for(l, BEHIND_MS);
+		return;
+	}
 	for (int n = 0; n < ACCEPTS_A_TURN; n++) {
 		int fd = accept4(socket->fd, NULL, NULL, SOCK_NONBLOCK | SOCK_CLOEXEC), one = 1;
 
@@ -119,6 +129,11 @@ void listener_when_short(struct listener *l, bool (*make_room)(void *ctx), void 
 {
 	l->make_room = make_room;
 	l->room_ctx = ctx;
+}
+
+void listener_hold_while(struct listener *l, bool (*is_behind)(void *ctx))
+{
+	l->is_behind = is_behind;
 }
 
 /* --- opening --- */

@@ -34,6 +34,9 @@ void listener_accept(struct listener *listener, listener_fn *accepted, void *ctx
  * ms in place of 100. On the loop's thread, before listener_accept; must not close the listener. */
 void listener_when_short(struct listener *listener, bool (*make_room)(void *ctx), void *ctx);
 
+/* Asked before each few connections, with the `ctx` of listener_accept. True: they wait in the kernel, where they take no descriptor. */
+void listener_hold_while(struct listener *listener, bool (*is_behind)(void *ctx));
+
 const char *listener_address(const struct listener *listener); /* "127.0.0.1:8081", "[::]:8081" or the path; of several
 								  the first, IPv4 before IPv6 */
 int listener_port(const struct listener *listener);            /* 0 for a UNIX socket */

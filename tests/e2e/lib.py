@@ -4,7 +4,7 @@
 A test is a function with the mark @test; it gets a World: a fresh folder, free ports on 127.0.0.1, and all that it starts. When it ends, however
 it ends, what it started is ended and the folder is removed. Children die with this process even if it is killed.
 """
-import base64, json, os, random, re, shutil, signal, socket, subprocess, sys, tempfile, time
+import base64, json, os, random, re, resource, shutil, signal, socket, subprocess, sys, tempfile, time
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 ROOT = os.path.dirname(os.path.dirname(HERE))
@@ -103,6 +103,11 @@ def tree(folder):
     return out
 
 
+def many_files():
+    most = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
+    resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
+
+
 class Process:
     """A child with its output in a file."""
 
@@ -135,6 +140,11 @@ class Process:
     def mark(self):
         """The place in the log up to now, for log(since)."""
         return os.path.getsize(self.path)
+
+    def freeze(self):
+        """With all of its threads, until SIGCONT."""
+        os.kill(self.pid, signal.SIGSTOP)
+        os.waitid(os.P_PID, self.pid, os.WSTOPPED)
 
     def kill(self):
         self.child.kill()

@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Our agent's sockets: what callers get, beside the stock agent, and callers that take too much or are not who they were."""
-import resource, urllib.request
+import urllib.request
 
 from sites import Site, peer_tool
 from workloads import *
@@ -123,11 +123,6 @@ def py_spiffe(w):
         same(kind, tool(python, "-c", PY_SPIFFE, a.sock).split(), ["spiffe://%s/a" % TD] * 3 + ["1"])
 
 
-def many_files():
-    most = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
-    resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
-
-
 @test("agent-full-machine", limit=400)
 def full_machine(w):
     """10,000 entries, 1,000 workloads: each gets its own SVID, and hears of a new root."""
@@ -188,7 +183,7 @@ def caller_dies(w):
     a = joined(w, s)
     served(a, "own")
     caller = Caller(a, 4242)
-    freeze(s)
+    s.freeze()
     caller.begin(API + "FetchJWTSVID", field(1, "x"))
     a.wait_log("uid:4242", 20)
     caller.process.kill()
@@ -219,7 +214,7 @@ def reuse_numbers(w):
     same("at first", caller.begin().next(), DENIED)
     take_number(w, caller)
     same("then", caller.begin().next()[0], 16)
-    freeze(a)  # and before it has accepted the connection
+    a.freeze()  # and before it has accepted the connection
     caller = Caller(a, 4242).begin()
     take_number(w, caller)
     os.kill(a.pid, signal.SIGCONT)

@@ -135,7 +135,7 @@ def servers(w):
         node.start()
         c.settle()
     address = re.search(r" (\S+):%d .*pid=%d," % (c.nodes[0].port, a.pid), tool("ss", "-tnp"))[1]
-    freeze(c.nodes[hosts.index(address)])
+    c.nodes[hosts.index(address)].freeze()
     until("a JWT-SVID of another", lambda: isinstance(ask(a, *JWT), bytes), 60)
 
 

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Clients that hold on to what they open. Most of them show no certificate, and come from addresses of their own (127.0.0.2, ...): agents, the
 admin's socket and new callers are served meanwhile, the server's memory has an end, and all is given back."""
-import re, resource, socket, threading
+import contextlib, re, socket, threading
 
 from cluster import *
 from fleet import Balancer
@@ -165,7 +165,7 @@ def dial_idle(s, n, sources, hello=b""):
 @test("limits-idle-connections", 200)
 def idle_connections(w):
     """More connections than the process may open files: the quiet ones make room, and the log and its files do not notice."""
-    resource.setrlimit(resource.RLIMIT_NOFILE, (min(20000, resource.getrlimit(resource.RLIMIT_NOFILE)[1]),) * 2)
+    many_files()
     s = started(w, files=1024)
     with Others(w, s):
         descriptors = s.descriptors()
@@ -176,6 +176,23 @@ def idle_connections(w):
     for c in held:
         c.close()
     until("descriptors come back", lambda: s.descriptors() <= descriptors + 2, 30)
+
+
+@test("limits-burst")
+def burst(w):
+    """More connections at one moment than it may open files, and the thread that accepts is faster than those that greet: descriptors never run out."""
+    many_files()
+    s = started(w, files=800)
+    s.freeze()
+    for thread in os.listdir("/proc/%d/task" % s.pid):
+        os.sched_setaffinity(int(thread), [min(os.sched_getaffinity(0))])
+    with contextlib.suppress(PermissionError):
+        os.setpriority(os.PRIO_PROCESS, s.pid, -20)
+    held = dial_idle(s, 1000, EVIL)
+    os.kill(s.pid, signal.SIGCONT)
+    s.serves()
+    s.stop()
+    check("Connections wait to be accepted" not in s.log(), "%d connections have taken all descriptors" % len(held))
 
 
 def quantile(times, part):

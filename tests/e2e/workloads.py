@@ -3,11 +3,11 @@
 import calendar, urllib.parse
 
 import h2
+from crowd import NO_LIMITS
 from lib import *
 
 API, SDS = "/SpiffeWorkloadAPI/", "/envoy.service.secret.v3.SecretDiscoveryService/"
 DELEGATED, X509 = "/spire.api.agent.delegatedidentity.v1.DelegatedIdentity/", API + "FetchX509SVID"
-NO_LIMITS = "ratelimit { attestation = false signing = false }"
 
 
 def field(number, value):
@@ -89,12 +89,6 @@ def ask(agent, *call, path=None, **more):
 def served(agent, *want):
     return until("the workload gets %s" % (want,), lambda: isinstance(got := ask(agent), bytes) and sorted(names(got)) == sorted(want) and got, 40,
                  (lambda: not agent.alive(), agent.log))
-
-
-def freeze(process):
-    """With all of its threads."""
-    os.kill(process.pid, signal.SIGSTOP)
-    os.waitid(os.P_PID, process.pid, os.WSTOPPED)
 
 
 def joined(w, server, name="agent", binary=OUR_AGENT, **more):
