@@ -7,6 +7,7 @@
 #include "base/clock.h"
 #include "base/cond.h"
 #include "base/metric.h"
+#include "base/sum.h"
 #include "base/task.h"
 #include "node/server.h"
 
@@ -81,12 +82,8 @@ void limiters_free(struct limiters *limiters)
 
 static struct bucket *find(struct limiters *limiters, enum limiter limiter, const char *ip, int64_t now_ms)
 {
-	uint64_t hash = 1469598103934665603u + limiter;
-	struct bucket **shelf, *bucket;
+	struct bucket **shelf = &limiters->shelves[sum_add(limiter, ip, strlen(ip)) % SHELVES], *bucket;
 
-	for (const char *c = ip; *c != '\0'; c++)
-		hash = (hash ^ (uint8_t)*c) * 1099511628211u;
-	shelf = &limiters->shelves[hash % SHELVES];
 	for (bucket = *shelf; bucket != NULL; bucket = bucket->next)
 		if (bucket->limiter == limiter && strcmp(bucket->ip, ip) == 0)
 			return bucket;

@@ -24,6 +24,14 @@ static enum code failed(struct call *call)
 	return err_wrap(call->err, CODE_INTERNAL, "failed to fetch entries");
 }
 
+static enum code walk(struct call *call, blob_fn *each, void *ctx)
+{
+	OWN_STRUCT(view) view = NULL;
+
+	TRY(call_view(call, &view));
+	return view_authorized_blobs(view, call->caller->id, call_agent_now_s(call), each, ctx, call->err) == CODE_OK ? CODE_OK : failed(call);
+}
+
 /* --- GetAuthorizedEntries --- */
 
 struct gathering {
@@ -42,12 +50,8 @@ enum code entry_get_authorized(struct call *call, const void *request, void *rep
 {
 	const Pb__GetAuthorizedEntriesRequest *req = request;
 	struct gathering gathering = { .out = call_reply_raw(call), .set = mask_of_entry(req->output_mask) };
-	OWN_STRUCT(view) view = NULL;
 
-	TRY(call_view(call, &view));
-	if (view_authorized_blobs(view, call->caller->id, call_agent_now_s(call), get_one, &gathering, call->err) != CODE_OK)
-		return failed(call);
-	return CODE_OK;
+	return walk(call, get_one, &gathering);
 }
 
 /* --- SyncAuthorizedEntries --- */
@@ -72,17 +76,6 @@ static void sync_done(struct sync *sync)
 {
 	buf_done(&sync->entries);
 	free(sync->index);
-}
-
-static enum code walk(struct sync *sync, blob_fn *each)
-{
-	struct call *call = sync->call;
-	OWN_STRUCT(view) view = NULL;
-
-	TRY(call_view(call, &view));
-	if (view_authorized_blobs(view, call->caller->id, call_agent_now_s(call), each, sync, call->err) != CODE_OK)
-		return failed(call);
-	return CODE_OK;
 }
 
 static enum code send_page(struct sync *sync, const void *data, size_t len, bool more)
@@ -137,7 +130,7 @@ static enum code know_all(struct sync *sync)
 {
 	if (sync->known)
 		return CODE_OK;
-	TRY(walk(sync, know_one));
+	TRY(walk(sync->call, know_one, sync));
 	qsort(sync->index, sync->n_index, sizeof *sync->index, compare_entries);
 	sync->known = true;
 	return CODE_OK;

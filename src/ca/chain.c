@@ -74,6 +74,17 @@ enum code cert_parse(struct span der, X509 **out, struct err *err)
 	return CODE_OK;
 }
 
+enum code certs_parse(const struct span *ders, size_t n, struct certs *out, struct err *err)
+{
+	for (size_t i = 0; i < n; i++) {
+		X509 *cert;
+
+		TRY(cert_parse(ders[i], &cert, err));
+		certs_add(out, cert);
+	}
+	return CODE_OK;
+}
+
 static enum code read_blocks(const char *name, struct pem_text *text, struct arena *arena, struct certs *out,
 			     struct err *err)
 {

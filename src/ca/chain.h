@@ -20,6 +20,7 @@ void certs_add(struct certs *certs, X509 *cert); /* takes the reference */
 
 /* One certificate in DER, and nothing behind it. INVALID_ARGUMENT. */
 enum code cert_parse(struct span der, X509 **out, struct err *err);
+enum code certs_parse(const struct span *ders, size_t n, struct certs *out, struct err *err); /* adds each */
 
 /* All CERTIFICATE blocks of a PEM file; other blocks are passed over, none is an error. What is damaged is passed over
  * with a warning that names file and line. INVALID_ARGUMENT. */

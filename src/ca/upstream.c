@@ -51,17 +51,6 @@ static enum code check_now(const struct x509_facts *facts, int64_t now_s, struct
 	return CODE_OK;
 }
 
-static enum code parse_all(const struct span *ders, size_t n, struct certs *out, struct err *err)
-{
-	for (size_t i = 0; i < n; i++) {
-		X509 *cert;
-
-		TRY(cert_parse(ders[i], &cert, err));
-		certs_add(out, cert);
-	}
-	return CODE_OK;
-}
-
 /* An SVID as it would be: signed with the new key, for nobody, verified as a peer would do it. */
 static enum code try_svid(const struct key *key, const struct span *chain, size_t n_chain, const struct span *roots,
 			  size_t n_roots, const char *trust_domain, int64_t now_s, struct arena *arena, struct err *err)
@@ -81,8 +70,8 @@ static enum code try_svid(const struct key *key, const struct span *chain, size_
 	request.spki = (struct span){ spki.data, spki.len };
 	TRY(x509_issue(authority, &request, arena, &svid, err));
 	TRY(cert_parse(svid.cert, &leaf, err));
-	TRY(parse_all(chain, n_chain, &intermediates, err));
-	TRY(parse_all(roots, n_roots, &anchors, err));
+	TRY(certs_parse(chain, n_chain, &intermediates, err));
+	TRY(certs_parse(roots, n_roots, &anchors, err));
 	return chain_verify(leaf, &intermediates, &anchors, now_s, &issuers, err);
 }
 

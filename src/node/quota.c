@@ -9,6 +9,7 @@
 #include "base/log.h"
 #include "base/memory.h"
 #include "base/metric.h"
+#include "base/sum.h"
 
 #include <malloc.h>
 #include <pthread.h>
@@ -112,11 +113,7 @@ static void take_memory(enum quota_kind kind, long long bytes) /* less than 0: g
 
 static struct quota **shelf_of(enum quota_kind kind, const char *name)
 {
-	uint64_t hash = 1469598103934665603u + kind;
-
-	for (const char *c = name; *c != '\0'; c++)
-		hash = (hash ^ (uint8_t)*c) * 1099511628211u;
-	return &shelves[hash % SHELVES];
+	return &shelves[sum_add(kind, name, strlen(name)) % SHELVES];
 }
 
 struct quota *quota_get(enum quota_kind kind, const char *name)

@@ -2,6 +2,8 @@
 /* A ring of the latest topics. The writer knows nothing of who reads it: a change costs it the same however many agents wait. */
 #include "store/topics.h"
 
+#include "base/sum.h"
+
 #include <pthread.h>
 #include <string.h>
 
@@ -13,11 +15,7 @@ static uint64_t touched[SLOTS]; /* when a topic of this slot was published last;
 
 uint64_t topic_of(const char *text)
 {
-	uint64_t hash = UINT64_C(14695981039346656037); /* FNV-1a; two texts with one hash cost a needless sync */
-
-	for (; *text != '\0'; text++)
-		hash = (hash ^ (uint8_t)*text) * UINT64_C(1099511628211);
-	return hash;
+	return sum_add(0, text, strlen(text)); /* two texts with one sum cost a needless sync */
 }
 
 size_t topics_count(const struct buf *topics)

@@ -156,6 +156,7 @@ def greedy(w):
     before, callers = a.descriptors(), [Caller(a) for _ in range(100)]
     answers = [caller.begin().next() for caller in callers for _ in range(100)]
     same("refusals but for its share", {got for got in answers if isinstance(got, tuple) and got[0] != 8}, set())
+    check(all(isinstance(got, bytes) for got in answers[:1000]) and isinstance(answers[-1], tuple), "it gets its share, and no more")
     try:
         while len(callers) < 1024:
             callers.append(Caller(a))

@@ -3,6 +3,7 @@
 
 #include "agent/cache/kept.h"
 #include "base/log.h"
+#include "base/sum.h"
 #include "ca/der.h"
 #include "ca/x509.h"
 #include "federation/jwks.h"

@@ -6,6 +6,7 @@
 #include "base/clock.h"
 #include "base/limits.h"
 #include "base/log.h"
+#include "base/sum.h"
 #include "ca/der.h"
 #include "wire/pb.h"
 

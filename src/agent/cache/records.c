@@ -6,6 +6,7 @@
 #include "agent/cache/kept.h"
 #include "base/clock.h"
 #include "base/id.h"
+#include "base/sum.h"
 #include "wire/pb.h"
 
 #include <stdlib.h>

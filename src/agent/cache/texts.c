@@ -40,12 +40,3 @@ void texts_sort(const char **items, size_t n)
 	if (n > 1)
 		qsort(items, n, sizeof *items, by_text);
 }
-
-/* FNV-1a. */
-uint64_t sum_add(uint64_t sum, const void *data, size_t len)
-{
-	sum ^= UINT64_C(0xcbf29ce484222325);
-	for (size_t i = 0; i < len; i++)
-		sum = (sum ^ ((const uint8_t *)data)[i]) * UINT64_C(0x100000001b3);
-	return sum;
-}

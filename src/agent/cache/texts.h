@@ -16,7 +16,4 @@ bool texts_have(const char *texts, const char *text);
 char *texts_copy(struct buf *texts); /* to be freed */
 void texts_sort(const char **items, size_t n);
 
-/* Of what has been told to a caller, and of keys in tables; `sum` begins as 0. */
-uint64_t sum_add(uint64_t sum, const void *data, size_t len);
-
 #endif

@@ -29,17 +29,6 @@ struct options {
 
 /* --- checking --- */
 
-static enum code parse_all(const struct span *ders, size_t n, struct certs *out, struct err *err)
-{
-	for (size_t i = 0; i < n; i++) {
-		X509 *cert;
-
-		TRY(cert_parse(ders[i], &cert, err));
-		certs_add(out, cert);
-	}
-	return CODE_OK;
-}
-
 static enum code verify(const Pb__WorkloadX509SVID *from, size_t index, struct err *err)
 {
 	OWN_STRUCT(own_svid) svid = NULL;
@@ -49,8 +38,8 @@ static enum code verify(const Pb__WorkloadX509SVID *from, size_t index, struct e
 
 	if (workload_svid(from, NULL, &svid, err) != CODE_OK)
 		return err_wrap(err, CODE_INTERNAL, "failed to parse svid entry %zu for spiffe id \"%s\"", index, printable(from->spiffe_id));
-	TRY(parse_all(svid->chain, svid->n_chain, &chain, err));
-	TRY(parse_all(svid->roots, svid->n_roots, &roots, err));
+	TRY(certs_parse(svid->chain, svid->n_chain, &chain, err));
+	TRY(certs_parse(svid->roots, svid->n_roots, &roots, err));
 	assert(chain.list != NULL); /* workload_svid has seen a leaf */
 	if (chain_verify(chain.list[0], &(struct certs){ chain.list + 1, chain.n - 1 }, &roots, clock_wall_s(), &issuers, err) != CODE_OK)
 		return err_wrap(err, CODE_INTERNAL, "\"%s\" SVID failed verification against bundle", svid->id);

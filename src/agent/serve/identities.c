@@ -2,6 +2,7 @@
 #include "agent/serve/identities.h"
 
 #include "agent/attest/workload.h"
+#include "base/sum.h"
 #include "wire/mask.h"
 
 char *selectors_of_process(struct agent *agent, pid_t pid)

@@ -6,6 +6,7 @@
 #include "agent_api.pb-c.h"
 #include "base/gotext.h"
 #include "base/rand.h"
+#include "base/sum.h"
 #include "ca/der.h"
 #include "federation/pem.h"
 #include "wire/mask.h"

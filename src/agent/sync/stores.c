@@ -4,6 +4,7 @@
 
 #include "agent/sync/inside.h"
 #include "base/clock.h"
+#include "base/sum.h"
 #include "base/task.h"
 #include "ca/der.h"
 #include "external/external.h"
