@@ -225,7 +225,7 @@ static enum code apply_log(const struct directory *dir, struct store *store, str
 			return err_set(err, CODE_FAILED_PRECONDITION,
 				       "the log restores, at %llu, a snapshot file that is not here: put it at \"%s\" (the name ends with its digest, as `snapshot inspect` shows it), then do this again",
 				       (unsigned long long)step.index, missing);
-		TRY(store_apply_step(store, &step, arena, err));
+		TRY(store_apply_steps(store, &step, 1, arena, err));
 	}
 	return CODE_OK;
 }

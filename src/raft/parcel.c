@@ -22,7 +22,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { WARN_AGAIN_MS = 60 * 1000 };
+enum { WARN_AGAIN_MS = 60 * 1000, UNDER_WAY = 2, GATHER_MS = 5 };
 
 /* --- the end of a proposal: under the lock --- */
 
@@ -103,6 +103,8 @@ void parcel_done(struct replica *r, uint64_t sequence, const struct store_parcel
 			piece_ended(r, parcel->pieces[i].owner);
 		}
 		parcel_free(parcel);
+		if (!list_empty(&r->proposals))
+			replica_kick(r);
 		return;
 	}
 }
@@ -164,10 +166,25 @@ static struct parcel *pack_one(struct replica *r)
 	return parcel;
 }
 
+/* Under the lock. Group commit: a parcel costs every member a sync and a transaction, whatever is in it. While some are under way,
+ * proposals gather: until one of those is done, and no longer than this moment. */
+static int64_t gather_until_ms(const struct replica *r)
+{
+	unsigned n = 0;
+
+	LIST_FOR(item, &r->parcels)
+		if (++n == UNDER_WAY)
+			return LIST_ITEM(r->parcels.prev, struct parcel, link)->made_ms + GATHER_MS;
+	return INT64_MIN;
+}
+
 void parcels_pack(struct replica *r)
 {
+	bool due;
+
 	pthread_mutex_lock(&r->lock);
-	while (!list_empty(&r->proposals))
+	due = !list_empty(&r->proposals) && gather_until_ms(r) <= clock_mono_ms();
+	while (due && !list_empty(&r->proposals))
 		seal(r, pack_one(r));
 	pthread_mutex_unlock(&r->lock);
 }
@@ -485,9 +502,10 @@ void parcels_expire(struct replica *r)
 
 int64_t parcels_deadline(struct replica *r)
 {
-	int64_t deadline_ms = INT64_MAX;
+	int64_t deadline_ms;
 
 	pthread_mutex_lock(&r->lock);
+	deadline_ms = list_empty(&r->proposals) ? INT64_MAX : gather_until_ms(r);
 	LIST_FOR(item, &r->parcels) {
 		struct parcel *parcel = LIST_ITEM(item, struct parcel, link);
 

@@ -663,6 +663,8 @@ enum code replica_await(struct replica *r, uint64_t index, int64_t deadline_ms, 
 	atomic_init(&waiter->refs, 2);
 	list_init(&waiter->link);
 	list_push(&r->waiters, &waiter->link);
+	if (r->resting)
+		pthread_cond_signal(&r->work);
 	pthread_mutex_unlock(&r->lock);
 	rc = task_wait(&waiter->wait, deadline_ms);
 	pthread_mutex_lock(&r->lock);

@@ -6,6 +6,7 @@
 #include "raft/replica_inside.h"
 
 #include "base/clock.h"
+#include "base/cond.h"
 #include "base/fault.h"
 #include "base/log.h"
 #include "base/metric.h"
@@ -19,7 +20,13 @@
 #include <string.h>
 
 enum {
-	CHECKPOINT_STEP = 4096, /* frames since the last one (16 MiB) */
+	GROUP_ENTRIES = 64,
+	GROUP_BYTES = 32 << 10, /* the first of a group waits for the last */
+	REST_MS = 5,
+};
+
+enum {
+	CHECKPOINT_STEP = 256,  /* frames since the last one (1 MiB): a sync of the cluster's log may have to wait for that of a step */
 	WAL_LONG = 16384,       /* frames from which on the writer stands still for the end of a checkpoint */
 	LAST_FRAMES = 512,      /* so few are not worth another round beside the writer */
 	ROUNDS = 4,             /* of those at most: the WAL grows meanwhile */
@@ -28,8 +35,16 @@ enum {
 
 /* --- the queue --- */
 
+/* Under the lock: somebody on this node may be waiting for what is in the queue. */
+static bool is_awaited(const struct replica *r)
+{
+	return !list_empty(&r->parcels) || !list_empty(&r->waiters) || r->install != NULL || r->stopping;
+}
+
 void pipeline_push(struct replica *r, struct entry *const *entries, size_t n)
 {
+	bool wake;
+
 	pthread_mutex_lock(&r->lock);
 	if (r->queue_n + n > r->queue_cap) {
 		size_t cap = 2 * (r->queue_n + n) + 64;
@@ -44,8 +59,10 @@ void pipeline_push(struct replica *r, struct entry *const *entries, size_t n)
 	}
 	for (size_t i = 0; i < n; i++)
 		r->queue[(r->queue_at + r->queue_n++) % r->queue_cap] = entry_ref(entries[i]);
-	pthread_cond_signal(&r->work);
+	wake = !r->resting || is_awaited(r);
 	pthread_mutex_unlock(&r->lock);
+	if (wake)
+		pthread_cond_signal(&r->work); /* after the lock, at which it would fall asleep again */
 }
 
 /* --- one entry --- */
@@ -100,20 +117,6 @@ void pipeline_step(const struct entry *entry, int64_t stamp_ms, struct store_ste
 		out->conf = (struct span){ entry->data, entry->len };
 }
 
-/* False: a copy of the state has taken its place, or this node stops. */
-static bool apply_entry(struct replica *r, const struct entry *entry, struct store_step *step, struct arena *arena)
-{
-	struct err err = { 0 };
-
-	pipeline_step(entry, store_stamp_ms(r->store), step, arena);
-	while (!restore_ready(r, step, arena))
-		if (!restore_await(r, entry->index) || entry->index <= store_applied(r->store))
-			return false;
-	if (store_apply_step(r->store, step, arena, &err) != CODE_OK)
-		replica_fail("State cannot be written, this server stops", &err);
-	return true;
-}
-
 /* Under the lock. */
 void pipeline_note(struct replica *r)
 {
@@ -140,7 +143,10 @@ static void finish(struct replica *r, const struct entry *entry, const struct st
 	int64_t stamp_ms = r->status.stamp_ms;
 	struct err err = { 0 };
 
-	pipeline_note(r);
+	r->status.applied = step->index;
+	r->status.stamp_ms = step->stamp_ms;
+	memcpy(r->status.digest, step->digest, sizeof step->digest);
+	census_note(r); /* of each index: the members group their entries differently */
 	clocks_applied(r, stamp_ms, r->status.stamp_ms);
 	r->triple.index = entry->index;
 	r->triple.term = entry->term;
@@ -151,7 +157,6 @@ static void finish(struct replica *r, const struct entry *entry, const struct st
 	}
 	if (entry->type == ENTRY_COMMAND)
 		r->status.batches++;
-	waiters_wake(r);
 	restore_note(r, step);
 	for (size_t i = 0; i < step->n_parcels; i++) {
 		for (size_t k = 0; k < step->parcels[i].n && !step->parcels[i].repeated; k++)
@@ -163,22 +168,66 @@ static void finish(struct replica *r, const struct entry *entry, const struct st
 	}
 }
 
-static void apply_one(struct replica *r, struct entry *entry)
-{
-	struct arena *arena = arena_new();
-	struct store_step step;
-	bool old;
+/* --- the entries that share a transaction --- */
 
-	old = entry->index <= store_applied(r->store); /* in the state file already: a restart hands it on again */
-	if (!old)
-		old = !apply_entry(r, entry, &step, arena);
-	pthread_mutex_lock(&r->lock);
-	if (!old)
-		finish(r, entry, &step);
-	pthread_mutex_unlock(&r->lock);
-	arena_free(arena);
-	entry_unref(entry);
+struct group {
+	struct entry *entries[GROUP_ENTRIES]; /* the first of the queue */
+	struct store_step *steps;
+	size_t n;
+};
+
+/* Under the lock. */
+static void group_take(const struct replica *r, struct group *g)
+{
+	size_t bytes = 0;
+
+	for (g->n = 0; g->n < r->queue_n && g->n < GROUP_ENTRIES; g->n++) {
+		g->entries[g->n] = r->queue[(r->queue_at + g->n) % r->queue_cap];
+		bytes += g->entries[g->n]->len;
+		if (g->n > 0 && bytes > GROUP_BYTES)
+			return;
+	}
 }
+
+/* Shortens the group so that a restore is alone: it may have to wait for its file. */
+static void group_decode(struct replica *r, struct group *g, struct arena *arena)
+{
+	g->steps = arena_alloc(arena, g->n * sizeof *g->steps);
+	for (size_t i = 0; i < g->n; i++) {
+		pipeline_step(g->entries[i], i == 0 ? store_stamp_ms(r->store) : g->steps[i - 1].stamp_ms, &g->steps[i], arena);
+		if (restore_of(&g->steps[i]) != NULL || (i > 0 && g->steps[i].index <= g->steps[i - 1].index))
+			g->n = i == 0 ? 1 : i;
+	}
+}
+
+/* False: its first entry is in the state already (a restart hands it on again, or a copy has taken its place), or this node stops. */
+static bool group_apply(struct replica *r, struct group *g, struct arena *arena)
+{
+	uint64_t first = g->entries[0]->index;
+	struct err err = { 0 };
+
+	if (first <= store_applied(r->store))
+		return false;
+	group_decode(r, g, arena);
+	while (!restore_ready(r, &g->steps[0], arena))
+		if (!restore_await(r, first) || first <= store_applied(r->store))
+			return false;
+	if (store_apply_steps(r->store, g->steps, g->n, arena, &err) != CODE_OK)
+		replica_fail("State cannot be written, this server stops", &err);
+	return true;
+}
+
+static void group_finish(struct replica *r, const struct group *g)
+{
+	pthread_mutex_lock(&r->lock);
+	for (size_t i = 0; i < g->n; i++)
+		finish(r, g->entries[i], &g->steps[i]);
+	pipeline_note(r);
+	waiters_wake(r);
+	pthread_mutex_unlock(&r->lock);
+}
+
+/* --- the apply thread --- */
 
 /* Under the lock. What was handed on goes first; at the end a copy is left to the next start. */
 static bool is_idle(const struct replica *r)
@@ -189,15 +238,36 @@ static bool is_idle(const struct replica *r)
 /* Under the lock, which it gives up meanwhile. */
 static void apply_next(struct replica *r)
 {
-	struct entry *entry = r->queue[r->queue_at];
+	struct arena *arena;
+	struct group g = { 0 };
 
-	r->queue_at = (r->queue_at + 1) % r->queue_cap;
-	r->queue_n--;
+	group_take(r, &g);
 	r->applying = true;
 	pthread_mutex_unlock(&r->lock);
-	apply_one(r, entry);
+	arena = arena_new();
+	if (group_apply(r, &g, arena))
+		group_finish(r, &g);
+	else
+		g.n = 1;
+	arena_free(arena);
+	for (size_t i = 0; i < g.n; i++)
+		entry_unref(g.entries[i]);
 	pthread_mutex_lock(&r->lock);
+	r->queue_at = (r->queue_at + g.n) % r->queue_cap;
+	r->queue_n -= g.n;
 	r->applying = false;
+}
+
+/* The same. A transaction writes a page of every tree that it touches, for one row as for fifty: what comes right after one, and
+ * nobody here waits for, is left to gather. */
+static void rest(struct replica *r)
+{
+	int64_t until_ms = cond_in(fault_number("state.rest", REST_MS));
+
+	r->resting = true;
+	while (!(is_awaited(r) && !is_idle(r)) && cond_wait_until(&r->work, &r->lock, until_ms) == 0)
+		;
+	r->resting = false;
 }
 
 /* The same. As long as `install` stands there, no checkpoint begins. */
@@ -229,6 +299,8 @@ static void *apply_main(void *arg)
 			break;
 		if (r->holds > 0)
 			pthread_cond_broadcast(&r->news);
+		if (r->queue_n == 0)
+			rest(r);
 	}
 	r->apply_ended = true;
 	pthread_cond_broadcast(&r->news);

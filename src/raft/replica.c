@@ -33,24 +33,20 @@ static void kicked(struct message *message)
 {
 	struct replica *r = LIST_ITEM(message, struct replica, kick);
 
-	pthread_mutex_lock(&r->lock);
-	r->kicked = false;
-	pthread_mutex_unlock(&r->lock);
+	atomic_store(&r->kicked, false);
 	replica_tick(r);
 }
 
-/* Under the lock: the raft loop will come round. */
-static void kick(struct replica *r)
+void replica_kick(struct replica *r)
 {
-	if (r->kicked)
-		return;
-	r->kicked = true;
-	loop_post(r->loop, &r->kick);
+	if (!atomic_exchange(&r->kicked, true))
+		loop_post(r->loop, &r->kick);
 }
 
 enum code replica_enqueue(struct replica *r, struct proposal *proposal, struct err *err)
 {
 	enum code rc = CODE_OK;
+	bool first = false;
 
 	pthread_mutex_lock(&r->lock);
 	if (r->closing) {
@@ -59,11 +55,13 @@ enum code replica_enqueue(struct replica *r, struct proposal *proposal, struct e
 		rc = err_set(err, CODE_UNAVAILABLE, "too many changes are waiting (%zu bytes): nothing was changed",
 			     r->proposals_bytes);
 	} else {
+		first = list_empty(&r->proposals); /* else the raft loop knows that some wait */
 		list_push(&r->proposals, &proposal_ref(proposal)->link);
 		r->proposals_bytes += proposal->commands.len;
-		kick(r);
 	}
 	pthread_mutex_unlock(&r->lock);
+	if (first)
+		replica_kick(r);
 	return rc;
 }
 
@@ -106,7 +104,7 @@ enum code replica_wait_thread(struct replica *r, struct proposal *proposal, int6
 
 /* --- the loop's turns --- */
 
-void replica_tick(struct replica *r)
+static void tick(struct replica *r)
 {
 	int64_t now_ms = clock_mono_ms();
 
@@ -118,7 +116,15 @@ void replica_tick(struct replica *r)
 
 static void on_timer(uv_timer_t *timer)
 {
-	replica_tick(timer->data);
+	tick(timer->data);
+}
+
+/* Messages and tasks have a turn after on_before_poll, too: the loop must not sleep on what they leave for it. */
+void replica_tick(struct replica *r)
+{
+	tick(r);
+	if (r->core != NULL)
+		uv_timer_start(&r->timer, on_timer, 0, 0);
 }
 
 /* Before the loop sleeps: everything that came in this turn goes on its way together. */
@@ -130,7 +136,7 @@ static void on_before_poll(uv_prepare_t *prepare)
 	spawn_late(r);
 	if (r->core == NULL)
 		return;
-	replica_tick(r);
+	tick(r);
 	capacity_tell(r);
 	parcels_pack(r);
 	parcels_dispatch(r);
@@ -540,7 +546,7 @@ static void replica_init(struct replica *r, const struct replica_options *option
 	r->ticked_ms = -1;
 	pthread_mutex_init(&r->lock, NULL);
 	pthread_mutex_init(&r->steady_lock, NULL);
-	pthread_cond_init(&r->work, NULL);
+	cond_init(&r->work);
 	cond_init(&r->news);
 	list_init(&r->proposals);
 	list_init(&r->parcels);

@@ -193,7 +193,7 @@ struct replica {
 	struct link proposals; /* struct proposal, waiting to be packed */
 	size_t proposals_bytes;
 	struct message kick;
-	bool kicked;
+	atomic_bool kicked;
 	struct link parcels; /* struct parcel, until their outcomes are told */
 	struct entry **queue; /* to be applied: a ring */
 	size_t queue_at, queue_n, queue_cap;
@@ -209,7 +209,7 @@ struct replica {
 	int64_t published_ms;
 	bool publish_now; /* the raft loop's: somebody leads, or a peer is connected, who did not before */
 	int64_t capacity_told_ms, refusing_warned_ms; /* the raft loop's */
-	bool started, closing /* takes nothing new */, stopping, applying, apply_ended;
+	bool started, closing /* takes nothing new */, stopping, applying, resting, apply_ended;
 	bool checkpoint_due, checkpointing;
 	unsigned holds; /* by whom the apply thread has to stand still for */
 	struct { /* V20: restore.c */
@@ -318,6 +318,7 @@ enum { CAPACITY_MIN = 128 }; /* units of 64 KiB: a segment of the log */
 void capacity_tell(struct replica *replica);
 
 /* replica.c */
+void replica_kick(struct replica *replica); /* from any thread: the raft loop will come round */
 void replica_tick(struct replica *replica); /* first of all in every entry point of the loop (R21) */
 __attribute__((noreturn)) void replica_fail(const char *msg, const struct err *err);
 
@@ -408,6 +409,7 @@ void copy_send(struct replica *replica, uint64_t peer, bool refill);
 enum code copy_send_file(struct replica *replica, uint64_t peer, const char *path, const Pb__CopyAbout *about, struct err *err);
 
 /* restore.c */
+const Pb__Restore *restore_of(const struct store_step *step); /* NULL: there is none in it */
 /* The file that a restore in the step names is there and right: it is named in the step, or there is no restore in it. Else: its
  * path, where it is missing. */
 const char *restore_name_file(const char *raft_dir, struct store_step *step, struct arena *arena);

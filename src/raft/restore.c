@@ -150,7 +150,7 @@ void restore_tidy(struct replica *r, uint64_t durable)
 
 /* --- the apply thread --- */
 
-static const Pb__Restore *restore_of(const struct store_step *step)
+const Pb__Restore *restore_of(const struct store_step *step)
 {
 	for (size_t p = 0; p < step->n_parcels; p++)
 		for (size_t i = 0; i < step->parcels[p].n; i++)

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The writer: opening the file, one batch = one transaction, the applied index and the digest in it. */
+/* The writer: opening the file, whole log entries in one transaction, the applied index and the digest in it. */
 #include "store/state.h"
 
 #include "base/fault.h"
@@ -306,15 +306,19 @@ enum code store_look(const char *path, const char *trust_domain, struct arena *a
 	return rc == CODE_FAILED_PRECONDITION ? err_set(err, rc, "%s", found.text) : CODE_OK;
 }
 
-static enum code end_batch(struct store *store, const uint64_t numbers[NUMBERS], struct err *err)
+static void renumber_digest(struct store *store, const uint64_t before[NUMBERS])
+{
+	if (memcmp(before, store->numbers, sizeof store->numbers) == 0)
+		return;
+	digest_numbers(store, store->digest, before, false);
+	digest_numbers(store, store->digest, store->numbers, true);
+}
+
+static enum code end_batch(struct store *store, struct err *err)
 {
 	OWN_QUERY q = { 0 };
 	bool row;
 
-	if (memcmp(numbers, store->numbers, sizeof store->numbers) != 0) {
-		digest_numbers(store, store->digest, numbers, false);
-		digest_numbers(store, store->digest, store->numbers, true);
-	}
 	TRY(meta_write(store, err));
 	if (fault_at("store.commit"))
 		return err_set(err, CODE_INTERNAL, "cannot commit to '%s': fault injected", store->db->path);
@@ -380,7 +384,7 @@ static bool changes_trust(const struct store_step *step)
 	return false;
 }
 
-static enum code carry_out(struct store *store, const struct store_step *step, struct arena *arena, struct err *err)
+static enum code carry_out(struct store *store, struct store_step *step, struct arena *arena, struct err *err)
 {
 	uint64_t numbers[NUMBERS];
 
@@ -390,33 +394,41 @@ static enum code carry_out(struct store *store, const struct store_step *step, s
 	store->now_ms = step->stamp_ms;
 	store->arena = arena;
 	store->snapshot = step->snapshot;
-	TRY(begin_batch(store, err));
 	TRY(apply_step(store, step, arena, err));
-	return end_batch(store, numbers, err);
+	renumber_digest(store, numbers);
+	store_digest(store, step->digest);
+	return CODE_OK;
 }
 
-enum code store_apply_step(struct store *store, const struct store_step *step, struct arena *arena, struct err *err)
+enum code store_apply_steps(struct store *store, struct store_step *steps, size_t n, struct arena *arena, struct err *err)
 {
+	uint64_t before = store->applied;
+	bool synced = false;
 
-	if (step->index <= store->applied)
-		return err_set(err, CODE_INTERNAL, "index %llu comes after %llu has been applied to '%s'",
-			       (unsigned long long)step->index, (unsigned long long)store->applied, store->db->path);
-	if (!changes_trust(step))
-		return carry_out(store, step, arena, err);
-	TRY(db_exec(store->db, "PRAGMA synchronous = FULL", err));
-	TRY(carry_out(store, step, arena, err));
-	return db_exec(store->db, "PRAGMA synchronous = NORMAL", err);
+	for (size_t i = 0; i < n; before = steps[i++].index) {
+		if (steps[i].index <= before)
+			return err_set(err, CODE_INTERNAL, "index %llu comes after %llu has been applied to '%s'",
+				       (unsigned long long)steps[i].index, (unsigned long long)before, store->db->path);
+		synced |= changes_trust(&steps[i]);
+	}
+	if (synced)
+		TRY(db_exec(store->db, "PRAGMA synchronous = FULL", err));
+	TRY(begin_batch(store, err));
+	for (size_t i = 0; i < n; i++)
+		TRY(carry_out(store, &steps[i], arena, err));
+	TRY(end_batch(store, err));
+	return synced ? db_exec(store->db, "PRAGMA synchronous = NORMAL", err) : CODE_OK;
 }
 
 enum code store_apply(struct store *store, uint64_t index, int64_t stamp_ms, struct store_item *items, size_t n,
 		      struct arena *arena, struct err *err)
 {
 	struct store_parcel parcel = { .items = items, .n = n };
-	const struct store_step step = {
+	struct store_step step = {
 		.index = index, .term = store->term, .stamp_ms = stamp_ms, .parcels = &parcel, .n_parcels = 1
 	};
 
-	return store_apply_step(store, &step, arena, err);
+	return store_apply_steps(store, &step, 1, arena, err);
 }
 
 enum code store_edit(struct store *store, const struct store_step *at,
@@ -434,7 +446,8 @@ enum code store_edit(struct store *store, const struct store_step *at,
 	TRY(begin_batch(store, err));
 	TRY(change(store, ctx, err));
 	TRY(conf_write(store, at->index, at->conf, err));
-	TRY(end_batch(store, numbers, err));
+	renumber_digest(store, numbers);
+	TRY(end_batch(store, err));
 	store->arena = NULL;
 	return db_exec(store->db, "PRAGMA synchronous = NORMAL", err);
 }
@@ -446,7 +459,7 @@ enum code store_rebase(struct store *store, struct span conf, struct err *err)
 	store->index_term = store->term;
 	TRY(begin_batch(store, err));
 	TRY(conf_write(store, store->applied, conf, err));
-	TRY(end_batch(store, store->numbers, err));
+	TRY(end_batch(store, err));
 	return db_exec(store->db, "PRAGMA synchronous = NORMAL", err);
 }
 

@@ -45,13 +45,14 @@ struct store_step {
 	size_t n_parcels;
 	struct span conf; /* of a change of members: the configuration from here on; else empty */
 	const char *snapshot; /* with a restore command: its file, which has been verified; else NULL */
+	uint8_t digest[32];   /* out: the state's after it */
 };
 
-/* Carries it out: one transaction, the applied index and its term in it. It is in the file when this returns, and on
+/* Carries them out: one transaction, the last index and its term in it. It is in the file when this returns, and on
  * the disk after the next checkpoint: the log is the durable copy. With a ban, a deleted agent, a taint or a revocation in it, it is
- * on the disk when this returns (V6). `index` must be above store_applied(). Anything but
+ * on the disk when this returns (V6). Indexes rise, from above store_applied(). Anything but
  * OK is fatal. */
-enum code store_apply_step(struct store *store, const struct store_step *step, struct arena *arena, struct err *err);
+enum code store_apply_steps(struct store *store, struct store_step *steps, size_t n, struct arena *arena, struct err *err);
 
 /* The same for commands of nobody: tests and tools. */
 enum code store_apply(struct store *store, uint64_t index, int64_t stamp_ms, struct store_item *items, size_t n,

@@ -32,13 +32,13 @@ class Node(Server):
     env: what its process gets besides, or what makes it of the name."""
 
     def __init__(self, world, name, server="", cluster="", top="", drain="0s", spread="1s", host="127.0.0.1", port=None, env=None, log="DEBUG",
-                 td=TD, plugins="", gate=lambda node, host, port: (host, port)):
+                 td=TD, plugins="", binary=lib.SERVER, gate=lambda node, host, port: (host, port)):
         folder = os.path.join(world.dir, name)
         os.makedirs(folder, exist_ok=True)
         self.name, self.host, self.peer_port, port, data = name, host, free_port(), port or free_port(), os.path.join(folder, "data")
         sock = os.path.join(folder, "api.sock")
         server, top = (text(name) if callable(text) else text for text in (server, top))
-        super().__init__(world, name, data=data, port=port, env=env(name) if callable(env) else env, config=CONFIG % dict(
+        super().__init__(world, name, data=data, port=port, binary=binary, env=env(name) if callable(env) else env, config=CONFIG % dict(
             td=td, plugins=plugins, log=log, port=port, sock=sock, data=data, name=name, peer_port=self.peer_port, server=server, cluster=cluster, top=top, drain=drain, spread=spread,
             host=host, advertise="%s:%d" % gate(self, "127.0.0.1", self.peer_port), api_advertise="%s:%d" % gate(self, host, port)))
         self.sock = sock

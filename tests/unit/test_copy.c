@@ -48,7 +48,7 @@ static void stand(struct state *s, uint64_t term)
 				   .stamp_ms = s->now_ms,
 				   .conf = { (const uint8_t *)"conf", 4 } };
 
-	CHECK_CODE(store_apply_step(s->store, &step, s->arena, &err), CODE_OK);
+	CHECK_CODE(store_apply_steps(s->store, &step, 1, s->arena, &err), CODE_OK);
 }
 
 static struct state *state_of(int entries)

@@ -291,7 +291,7 @@ static bool parcel(struct state *s, uint64_t boot, uint64_t sequence)
 	command.format = COMMAND_FORMAT;
 	command.kind_case = PB__COMMAND__KIND_TOKEN_CREATE;
 	command.token_create = &in;
-	CHECK_CODE(store_apply_step(s->store, &step, s->arena, &err), CODE_OK);
+	CHECK_CODE(store_apply_steps(s->store, &step, 1, s->arena, &err), CODE_OK);
 	return !parcel.repeated;
 }
 
@@ -327,9 +327,9 @@ TEST(the_triple_stands_with_the_rows)
 	state_begin(&s);
 	CHECK_CODE(store_position(s.store, s.arena, &triple, &err), CODE_OK);
 	CHECK_NUM(triple.conf_index, 0);
-	CHECK_CODE(store_apply_step(s.store, &step, s.arena, &err), CODE_OK);
+	CHECK_CODE(store_apply_steps(s.store, &step, 1, s.arena, &err), CODE_OK);
 	step = (struct store_step){ .index = 10, .term = 5, .stamp_ms = 5 };
-	CHECK_CODE(store_apply_step(s.store, &step, s.arena, &err), CODE_OK);
+	CHECK_CODE(store_apply_steps(s.store, &step, 1, s.arena, &err), CODE_OK);
 	state_reopen(&s);
 	CHECK_CODE(store_position(s.store, s.arena, &triple, &err), CODE_OK);
 	CHECK_NUM(triple.index, 10);

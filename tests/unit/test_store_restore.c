@@ -94,7 +94,7 @@ static Pb__Outcome *restore(struct state *s, const char *path, const struct snap
 	in.digest = (ProtobufCBinaryData){ SNAPSHOT_DIGEST, (uint8_t *)about->digest };
 	view_close(s->view);
 	s->view = NULL;
-	CHECK_CODE(store_apply_step(s->store, &step, s->arena, &err), CODE_OK);
+	CHECK_CODE(store_apply_steps(s->store, &step, 1, s->arena, &err), CODE_OK);
 	state_check_digest(s);
 	return item.outcome;
 }

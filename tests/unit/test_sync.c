@@ -115,7 +115,7 @@ TEST(v6_what_a_restore_takes_away_is_on_the_disk)
 	step.index = store_applied(s.store) + 1;
 	step.stamp_ms = s.now_ms;
 	before = synced;
-	CHECK_CODE(store_apply_step(s.store, &step, s.arena, &err), CODE_OK);
+	CHECK_CODE(store_apply_steps(s.store, &step, 1, s.arena, &err), CODE_OK);
 	CHECK_NUM(item.outcome->restored->deleted, 3);
 	CHECK(synced > before);
 	state_end(&s);

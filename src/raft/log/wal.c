@@ -405,8 +405,8 @@ static void ask(struct wal *wal, struct wal_write *write)
 	wal->status.queued_bytes += cost_of(write);
 	*wal->queue_tail = write;
 	wal->queue_tail = &write->next;
-	pthread_cond_signal(&wal->wake);
 	pthread_mutex_unlock(&wal->lock);
+	pthread_cond_signal(&wal->wake);
 }
 
 void wal_write(struct wal *wal, struct wal_write *write)
