@@ -32,7 +32,7 @@ CFLAGS  += -ffunction-sections -fdata-sections
 CFLAGS  += -ffile-prefix-map=$(CURDIR)=.
 
 ifeq ($(MODE),release)
-CFLAGS  += -O2 -g $(HARDEN) -Wframe-larger-than=8192 -fPIE
+CFLAGS  += -O2 -g $(HARDEN) -Wframe-larger-than=8192 -fPIE -fno-plt
 LDFLAGS += -pie -Wl,-z,relro,-z,now,-z,pack-relative-relocs
 else ifeq ($(MODE),asan)
 CFLAGS  += -O1 -g -fsanitize=address,undefined -fno-sanitize-recover=undefined -fno-omit-frame-pointer

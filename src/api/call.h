@@ -154,7 +154,9 @@ void call_trailer(struct call *call, const char *name, const char *value);
 enum limiter { LIMITER_ATTEST, LIMITER_CSR, LIMITER_RENEW, LIMITER_JSR, LIMITER_PUSH_KEY, LIMITER_POST_STATUS, LIMITER_COUNT };
 enum code call_limit(struct call *call, enum limiter limiter, unsigned n, const char *what);
 
-/* Waits while connections queue to be let in: a few seconds, and half of the call's time, at most. Fails if the call ends. */
+/* Connections queue to be let in, or have done so a moment ago. */
+bool call_is_in_crowd(const struct call *call);
+/* Waits while that is so: 15 s, and half of the call's time, at most. Fails if the call ends. */
 enum code call_give_way(struct call *call);
 
 /* --- For the transport (api/grpc.c) and tests. --- */

@@ -18,7 +18,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { SHELVES = 1024, IDLE_MS = 60 * 1000, ATTEST_WAIT_MS = 60 * 1000, GIVE_WAY_MS = 5000, LOOK_AGAIN_MS = 100 };
+enum { SHELVES = 1024, IDLE_MS = 60 * 1000, ATTEST_WAIT_MS = 60 * 1000, GIVE_WAY_MS = 15 * 1000, LOOK_AGAIN_MS = 100 };
 
 static const double ROUNDING = 1e-6; /* of a token: what sums of parts may be off by */
 
@@ -178,11 +178,16 @@ static enum code wait_for_turn(struct call *call, enum limiter limiter, unsigned
 	}
 }
 
+bool call_is_in_crowd(const struct call *call)
+{
+	return call->api->crowded_until_ms - clock_mono_ms() > LOOK_AGAIN_MS;
+}
+
 enum code call_give_way(struct call *call)
 {
 	int64_t now = clock_mono_ms(), until_ms = now + (clock_sooner(call->deadline_ms, 2 * GIVE_WAY_MS) - now) / 2;
 
-	while (atomic_load_explicit(&call->api->n_queued, memory_order_relaxed) > 0 && clock_mono_ms() < until_ms) {
+	while (call_is_in_crowd(call) && clock_mono_ms() < until_ms) {
 		enum code rc = task_sleep(LOOK_AGAIN_MS);
 
 		if (rc != CODE_OK)

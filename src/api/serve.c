@@ -68,7 +68,7 @@ struct serve {
 struct handover {
 	struct message message;
 	struct link link;
-	int64_t due_ms;
+	int64_t came_ms;
 	struct serving *to;
 	int fd;
 	bool full; /* there are as many connections as there may be: another one has to make room */
@@ -137,9 +137,12 @@ static void take_queued(struct serving *serving, size_t at_least)
 
 	LIST_FOR_SAFE (item, &serving->queue) {
 		struct handover *handover = LIST_ITEM(item, struct handover, link);
+		int64_t waited_ms = now - handover->came_ms;
 
-		if (n++ >= at_least && handover->due_ms > now)
+		if (n++ >= at_least && waited_ms < QUEUED_MS)
 			return;
+		if (serving->api.crowded_until_ms < now + waited_ms)
+			serving->api.crowded_until_ms = now + waited_ms;
 		list_remove(item);
 		atomic_fetch_sub_explicit(&serving->api.n_queued, 1, memory_order_relaxed);
 		take_over(handover);
@@ -161,7 +164,7 @@ static void deliver_handover(struct message *message)
 		take_over(handover);
 		return;
 	}
-	handover->due_ms = clock_mono_ms() + QUEUED_MS;
+	handover->came_ms = clock_mono_ms();
 	list_push(&serving->queue, &handover->link);
 	if (handover->full) /* descriptors are short, and only who is in can give way */
 		take_queued(serving, SIZE_MAX);

@@ -102,6 +102,26 @@ static enum code run_attestor(struct call *call, const Pb__AttestationData *data
 		       "error getting node attestor: could not find node attestor type \"%s\"", data->type);
 }
 
+static bool may_have_record(struct call *call, const char *id)
+{
+	OWN_STRUCT(view) view = NULL;
+	struct agent_record record;
+
+	return call_view(call, &view) != CODE_OK || view_agent(view, id, call->arena, &record, NULL) != CODE_NOT_FOUND;
+}
+
+/* Agents that have SVIDs to lose go first. Many of them renew by attesting again: only the attestor tells them from new ones. */
+static enum code give_way_if_new(struct call *call, const struct attested *who)
+{
+	if (!call_is_in_crowd(call) || may_have_record(call, who->id.text))
+		return CODE_OK;
+	TRY(call_give_way(call));
+	/* An attestor that trusts on first use has looked before the wait. */
+	if (!who->can_reattest && !who->by_token && may_have_record(call, who->id.text))
+		return err_set(call->err, CODE_UNAVAILABLE, "failed to attest: agent '%s' has attested while this call waited", who->id.text);
+	return CODE_OK;
+}
+
 /* What is refused at once is refused before anything is signed; the command checks it again. */
 static enum code check_agent(struct call *call, const struct attested *who)
 {
@@ -236,10 +256,10 @@ enum code agent_attest(struct call *call)
 	TRY(call_limit(call, LIMITER_ATTEST, 1, "rejecting request due to attest agent rate limiting"));
 	TRY(check_params(call, request));
 	CALL_AUDIT_ADD(call, KV("node_attestor_type", request->params->data->type));
-	TRY(call_give_way(call));    /* agents that have SVIDs to lose go first */
 	TRY(call_may_propose(call)); /* before anything is consumed */
 	TRY(run_attestor(call, request->params->data, &who));
 	CALL_AUDIT_ADD(call, KV("agent_id", who.id.text));
+	TRY(give_way_if_new(call, &who));
 	rc = check_agent(call, &who);
 	if (rc == CODE_OK)
 		rc = agent_svid(call, who.id.text, request->params->params->csr, 0, &svid);

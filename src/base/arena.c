@@ -236,14 +236,16 @@ char *arena_strndup(struct arena *arena, const char *text, size_t len)
 char *arena_vprintf(struct arena *arena, const char *fmt, va_list args)
 {
 	va_list again;
-	char *text;
+	char small[256], *text;
 	int len;
 
 	va_copy(again, args);
-	len = vsnprintf(NULL, 0, fmt, again);
+	len = vsnprintf(small, sizeof small, fmt, again);
 	va_end(again);
 	if (len < 0)
 		out_of_memory(INT_MAX); /* a text longer than an int can say */
+	if ((size_t)len < sizeof small)
+		return arena_memdup(arena, small, (size_t)len + 1);
 	text = arena_alloc(arena, (size_t)len + 1);
 	vsnprintf(text, (size_t)len + 1, fmt, args);
 	return text;

@@ -13,23 +13,18 @@ static void *take(size_t size, const char *file __attribute__((unused)), int lin
 	return size == 0 ? NULL : xmalloc(size);
 }
 
-static void give(void *held, const char *file __attribute__((unused)), int line __attribute__((unused)))
-{
-	free(held);
-}
-
-static void *change(void *held, size_t size, const char *file, int line)
+static void *change(void *held, size_t size, const char *file __attribute__((unused)), int line __attribute__((unused)))
 {
 	if (size > 0)
 		return xrealloc(held, size);
-	give(held, file, line);
+	free(held);
 	return NULL;
 }
 
 /* Before anybody has used them. Where a preloaded library has, OpenSSL keeps what it has. */
 __attribute__((constructor)) static void configure(void)
 {
-	(void)CRYPTO_set_mem_functions(take, change, give);
+	(void)CRYPTO_set_mem_functions(take, change, NULL); /* it frees as we do */
 	uv_replace_allocator(xmalloc, xrealloc, xcalloc, free);
 	json_set_alloc_funcs(xmalloc, free);
 }

@@ -45,6 +45,8 @@ static const struct curve {
 struct p256 {
 	EVP_PKEY *key;
 	EVP_PKEY_CTX *verify;
+	uint8_t point[65]; /* that `key` has, if has_point: a request's is taken to be parsed, and then to be checked */
+	bool has_point;
 };
 
 static pthread_key_t p256_key;
@@ -91,7 +93,7 @@ static struct p256 *p256_new(void)
 	verify = EVP_PKEY_CTX_new(key, NULL);
 	if (verify == NULL || EVP_PKEY_verify_init(verify) <= 0)
 		return NULL;
-	p256 = xmalloc(sizeof *p256);
+	p256 = xcalloc(1, sizeof *p256);
 	p256->key = TAKE(key);
 	p256->verify = TAKE(verify);
 	return p256;
@@ -115,7 +117,12 @@ static struct p256 *p256_mine(void)
 /* False: the point is not on the curve. */
 static bool p256_take_point(struct p256 *p256, struct span point)
 {
-	return EVP_PKEY_set1_encoded_public_key(p256->key, point.data, point.len) == 1;
+	if (p256->has_point && span_is(point, p256->point, sizeof p256->point))
+		return true;
+	p256->has_point = point.len == sizeof p256->point && EVP_PKEY_set1_encoded_public_key(p256->key, point.data, point.len) == 1;
+	if (p256->has_point)
+		memcpy(p256->point, point.data, point.len);
+	return p256->has_point;
 }
 
 /* ---- parsing ---- */

@@ -3,6 +3,7 @@
 
 #include "base/little_endian.h"
 #include "base/rand.h"
+#include "ca/crypto.h"
 
 #include <openssl/sha.h>
 #include <pthread.h>
@@ -30,8 +31,8 @@ static void bind_key(int64_t not_before_s, struct span spki, uint8_t serial[SERI
 
 	memcpy(all, serial, HEAD_LEN);
 	le_put64(all + HEAD_LEN, (uint64_t)not_before_s);
-	SHA256(spki.data, spki.len, all + HEAD_LEN + 8);
-	SHA256(all, sizeof all, hash);
+	digest_of(DIGEST_SHA256, spki.data, spki.len, all + HEAD_LEN + 8);
+	digest_of(DIGEST_SHA256, all, sizeof all, hash);
 	memcpy(serial + HEAD_LEN, hash, SERIAL_LEN - HEAD_LEN);
 }
 

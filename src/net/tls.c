@@ -361,6 +361,13 @@ void tls_input(struct tls *tls, const void *data, size_t len)
 	tls->in_end = tls->in + len;
 }
 
+/* SSL_get_error needs an empty queue. To look is cheaper than clearing it. */
+static void forget_errors(void)
+{
+	if (ERR_peek_error() != 0)
+		ERR_clear_error();
+}
+
 /* What an answer below 1 means. OpenSSL has written the alert already. */
 static enum tls_result outcome(struct tls *tls, int answer, const char *what, struct err *err)
 {
@@ -403,7 +410,9 @@ enum tls_result tls_read(struct tls *tls, void *out, size_t cap, size_t *n, stru
 {
 	int answer;
 
-	ERR_clear_error();
+	if (tls->in == tls->in_end && !SSL_has_pending(tls->ssl))
+		return TLS_WANT; /* OpenSSL would take a buffer to find that out */
+	forget_errors();
 	tls->err = err;
 	answer = SSL_read_ex(tls->ssl, out, cap, n);
 	tls->err = NULL;
@@ -414,7 +423,7 @@ enum code tls_write(struct tls *tls, const void *data, size_t len, struct err *e
 {
 	size_t n = 0;
 
-	ERR_clear_error();
+	forget_errors();
 	if (len == 0 || SSL_write_ex(tls->ssl, data, len, &n) == 1)
 		return CODE_OK; /* all of it: the BIO never refuses, and partial writes are off */
 	return tls_err(err, CODE_INTERNAL, "TLS");

@@ -54,6 +54,7 @@ struct api_loop {
 	struct link conns;         /* of struct grpc_conn */
 	atomic_size_t n_tcp, n_local; /* in `conns`: any thread may look */
 	atomic_size_t n_queued;       /* accepted, and waiting to be let in (serve.c) */
+	int64_t crowded_until_ms;     /* who has waited there is given as long again for what he has come for */
 	struct link quiet[QUOTA_KINDS]; /* of struct grpc_conn: who has said nothing for the longest is first */
 	size_t n_anonymous, anonymous_max; /* over TCP without a certificate, or not yet with one; this loop's part of all */
 	struct message relief; /* anonymous callers take too much memory (api/grpc_conn.c) */

@@ -7,7 +7,7 @@
  *   replica.c   the raft loop: the core, its callbacks, start and stop
  *   parcel.c    proposals -> parcels -> the leader's log entries; own and other nodes'
  *   capacity.c  the room that the log has
- *   pipeline.c  the apply thread and the checkpoint thread
+ *   pipeline.c  the apply thread; checkpoints.c: the checkpoint thread
  *   peers.c     the links: messages of consensus, forwarded parcels, confirmed reads
  *   cluster.c   who is a member: founding, tokens, joining, the reconciler, removal, transfer
  *   join.c      how a node becomes a member
@@ -462,6 +462,10 @@ void submission_fate(struct replica *replica, struct core_submission *submission
 /* from the apply thread, under the lock: this parcel of ours has been carried out; `outcomes` NULL: before, unseen */
 void parcel_done(struct replica *replica, uint64_t sequence, const struct store_parcel *outcomes);
 void parcels_fail_all(struct replica *replica, const char *why); /* at the end */
+
+/* checkpoints.c */
+void checkpoints_note(struct replica *replica, uint32_t frames); /* under the lock: the WAL has so many now */
+void *checkpoints_main(void *replica);                           /* ends after the apply thread */
 
 /* pipeline.c */
 void pipeline_start(struct replica *replica);

@@ -27,6 +27,7 @@ enum {
 	STREAM_COST = 5 << 10,          /* memory of a call that has no more than its headers */
 	KEEPALIVE_MS = 2 * 3600 * 1000, /* grpc-go's defaults */
 	KEEPALIVE_WAIT_MS = 20 * 1000,
+	ACK_MS = 20,               /* of a PING: want_write */
 	DRAIN_PING_MS = 60 * 1000, /* a client that does not answer the PING */
 };
 enum { BUCKET = 1000, BUCKET_PER_S = 33 }; /* as nghttp2's later versions do for resets */
@@ -46,7 +47,7 @@ static void set_timer(struct h2 *h2)
 	int64_t at = min64(min64(h2->settings_by_ms, h2->age_ms), min64(h2->drain_ms, h2->finish_ms));
 	int64_t now = clock_mono_ms();
 
-	at = min64(at, h2->wake_ms);
+	at = min64(at, min64(h2->wake_ms, h2->ack_ms));
 	at = min64(at, h2->ping_ms != INT64_MAX ? h2->ping_ms + KEEPALIVE_WAIT_MS : h2->heard_ms + KEEPALIVE_MS);
 	conn_timer(h2->conn, at > now ? at - now : 0);
 }
@@ -194,6 +195,7 @@ static void ping(struct h2 *h2, const nghttp2_ping *frame)
 		if (!h2->sent_since_ping)
 			charge(h2, COST_PING);
 		h2->sent_since_ping = false;
+		h2->pinged = true;
 		return;
 	}
 	h2->ping_ms = INT64_MAX;
@@ -338,15 +340,31 @@ static void conn_opened(void *ctx)
 	conn_want_write(h2->conn); /* our SETTINGS */
 }
 
+/* grpc-go sends a PING after each answer, which a busy client's next call brings along. To acknowledge it by itself would double
+ * the writes of both ends: it waits a moment for that call's answer. */
+static void want_write(struct h2 *h2)
+{
+	if (h2->reading) /* conn_data comes here when it is done */
+		return;
+	if (h2->ack_ms != INT64_MAX && h2->backlog == 0 && nghttp2_session_get_outbound_queue_size(h2->session) == 1)
+		return;
+	if (nghttp2_session_want_write(h2->session))
+		conn_want_write(h2->conn);
+}
+
 static void conn_data(void *ctx, const uint8_t *data, size_t len)
 {
 	struct h2 *h2 = ctx;
 	const struct err fine = { 0 };
 	struct err err = { 0 };
+	bool was_idle = list_empty(&h2->streams);
 	ssize_t taken;
 
+	h2->pinged = false;
 	h2->heard_ms = clock_mono_ms();
+	h2->reading = true;
 	taken = nghttp2_session_mem_recv(h2->session, data, len);
+	h2->reading = false;
 	if (taken < 0) {
 		if (taken == NGHTTP2_ERR_FLOODED)
 			nghttp2_session_terminate_session(h2->session, NGHTTP2_ENHANCE_YOUR_CALM);
@@ -354,8 +372,12 @@ static void conn_data(void *ctx, const uint8_t *data, size_t len)
 		give_up(h2, true, &err);
 	} else if (is_over(h2)) {
 		give_up(h2, true, &fine);
-	} else if (nghttp2_session_want_write(h2->session)) {
-		conn_want_write(h2->conn);
+	} else {
+		if (was_idle && h2->pinged && !list_empty(&h2->streams)) {
+			h2->ack_ms = min64(h2->ack_ms, h2->heard_ms + ACK_MS);
+			set_timer(h2);
+		}
+		want_write(h2);
 	}
 }
 
@@ -366,6 +388,7 @@ static void conn_writable(void *ctx)
 	struct err err = { 0 };
 	int status = nghttp2_session_send(h2->session);
 
+	h2->ack_ms = INT64_MAX;
 	if (h2->dead)
 		return; /* conn_close asks for the last output */
 	if (status != 0) {
@@ -384,6 +407,7 @@ static void conn_tick(void *ctx)
 	int64_t now = clock_mono_ms();
 	struct err err = { 0 };
 
+	h2->ack_ms = INT64_MAX;
 	if (h2->settings_by_ms <= now) {
 		err_set(&err, CODE_DEADLINE_EXCEEDED, "the client did not begin to speak HTTP/2");
 		give_up(h2, true, &err);
@@ -456,7 +480,7 @@ enum code h2_open(struct conn_pool *pool, const struct h2_options *options, stru
 	list_init(&h2->streams);
 	h2->tokens = BUCKET;
 	h2->tokens_ms = h2->heard_ms = now;
-	h2->ping_ms = h2->drain_ms = h2->finish_ms = h2->age_ms = h2->wake_ms = INT64_MAX;
+	h2->ping_ms = h2->drain_ms = h2->finish_ms = h2->age_ms = h2->wake_ms = h2->ack_ms = INT64_MAX;
 	if (options->max_age_ms > 0)
 		h2->age_ms = now + (int64_t)((double)options->max_age_ms * (0.9 + 0.2 * rand_unit()));
 	h2->conn = options->conn;
@@ -548,7 +572,7 @@ void h2_reset(struct h2_stream *stream, uint32_t code)
 void h2_consumed(struct h2_stream *stream, size_t n)
 {
 	nghttp2_session_consume_stream(stream->h2->session, stream->id, n);
-	conn_want_write(stream->h2->conn);
+	want_write(stream->h2);
 }
 
 void h2_expect(struct h2_stream *stream, size_t n)
@@ -557,5 +581,5 @@ void h2_expect(struct h2_stream *stream, size_t n)
 		n = STREAM_WINDOW_MAX;
 	if ((size_t)nghttp2_session_get_stream_effective_local_window_size(stream->h2->session, stream->id) < n)
 		nghttp2_session_set_local_window_size(stream->h2->session, NGHTTP2_FLAG_NONE, stream->id, (int32_t)n);
-	conn_want_write(stream->h2->conn);
+	want_write(stream->h2);
 }

@@ -78,11 +78,11 @@ def with_admins(links, *words):
 
 
 class Fleet:
-    """Three nodes, and attested agents with `entries` each."""
+    """Three nodes, and attested agents with `entries` each. Their SVIDs live for five minutes: one that expires is refused, and fails the run."""
 
     def __init__(self, world, agents, entries):
         admin = "spiffe://%s/admin" % TD
-        self.cluster = Cluster(world, log="WARN", server='admin_ids = ["%s"]' % admin)
+        self.cluster = Cluster(world, log="WARN", server='agent_ttl = "5m" admin_ids = ["%s"]' % admin)
         self.nodes = self.cluster.nodes
         self.admin = world.mint(self.nodes[0], "admin", admin, 3600)
         load("attest", *at(*self.nodes), "-n", agents, "-c", 48)

@@ -3,6 +3,7 @@
 import json, statistics, struct
 
 import h2
+from cluster import Cluster, entries
 from crowd import NO_LIMITS, Fleet, Link, create
 from lib import *
 
@@ -68,6 +69,47 @@ def _(w):
     check(not worse, "more than a tenth dearer; if that is meant: RECORD=1 tests/e2e/run costs-allocations\n" + "\n".join(worse))
     if any(n * WORSE < was[what] for what, n in got.items()):
         w.note = "cheaper than recorded: RECORD=1 keeps the gain"
+
+
+@test("costs-ping-with-a-call")
+def _(w):
+    """Its acknowledgement waits for the call's answer, and comes also where there is none."""
+    ping = h2.frame(h2.PING, 0, 0, b"12345678")
+
+    def acknowledged(sent):
+        peer.send(sent)
+        while peer.read()[:2] != (h2.PING, h2.ACK):
+            pass
+
+    def begin(stream):
+        return h2.frame(h2.HEADERS, h2.END_HEADERS, stream, peer.fields("/" + wire.METHODS["Bundle.GetBundle"][0]))
+    with h2.Peer(w.server().start(), timeout=8) as peer:  # before any other timer of the connection
+        acknowledged(ping)
+        acknowledged(ping + begin(1) + h2.frame(h2.DATA, h2.END_STREAM, 1, h2.message(b"")))
+        same("the call", peer.status(1)[0], 0)
+        acknowledged(ping + begin(3))
+        acknowledged(ping)
+        peer.send_message(3, h2.message(bytes.fromhex("7a80800c") + bytes(3 << 16)))  # an unknown field, of three windows
+        same("a call that needs its window opened", peer.status(3)[0], 0)
+
+
+@test("costs-gathering-holds-nobody-up", limit=120)
+def _(w):
+    """A follower that would let entries gather for an hour takes them at once for whoever waits."""
+    c = Cluster(w)
+    slow = next(n for n in c.nodes if n is not c.leader())
+    slow.stop()
+    slow.env = dict(slow.env, TREFOIL_SET="state.rest=3600000")
+    slow.start()
+    leader = c.leader()
+    for n, at in enumerate((leader, leader, slow, leader), 1):
+        create(at.link())
+        same("what an admin reads there", len(entries(slow)), n)
+    _, agent = w.attest(leader, "agent")
+    leader.cli("agent", "ban", "-spiffeID", agent)
+    create(leader.link())
+    slow.stop()
+    same("its exit", slow.child.returncode, 0)
 
 
 @test("costs-renewal-before-workloads")

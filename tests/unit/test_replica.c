@@ -536,7 +536,7 @@ int fdatasync(int fd)
 /* Writes go on while a checkpoint is made. */
 TEST(v11_the_log_is_cut_no_further_than_the_state_is_on_the_disk)
 {
-	enum { ROUNDS = 40, USUAL = 4096 };
+	enum { ROUNDS = 40, USUAL = 128 };
 	struct fixture f;
 	int made = 0;
 
@@ -556,4 +556,124 @@ TEST(v11_the_log_is_cut_no_further_than_the_state_is_on_the_disk)
 	replica_stop(f.replica);
 	atomic_store(&slow_disk, false);
 	fault_number_set("state.checkpoint", USUAL);
+}
+
+/* --- gathering --- */
+
+static void hold_applying(struct replica *r, bool hold)
+{
+	pthread_mutex_lock(&r->lock);
+	r->holds += hold ? 1 : -1u;
+	pthread_cond_broadcast(&r->work);
+	pthread_mutex_unlock(&r->lock);
+}
+
+static bool has_queued(struct replica *r, size_t n)
+{
+	bool has;
+
+	pthread_mutex_lock(&r->lock);
+	has = r->queue_n >= n;
+	pthread_mutex_unlock(&r->lock);
+	return has;
+}
+
+struct proposer {
+	pthread_t thread;
+	struct fixture *f;
+	int n;
+};
+
+static void *propose_beside(void *arg)
+{
+	struct proposer *proposer = arg;
+
+	propose_one(proposer->f, proposer->n);
+	return NULL;
+}
+
+/* More than are let under way at once: proposals do not gather for ever behind parcels that hang. */
+TEST(v11_entries_that_queue_share_a_transaction_and_keep_their_digests)
+{
+	enum { N = 6 };
+	const int64_t deadline_ms = clock_mono_ms() + 60000;
+	struct proposer proposers[N];
+	struct replica_status before, after;
+	struct fixture f;
+
+	begin(&f);
+	propose_one(&f, N);
+	while (has_queued(f.replica, 1))
+		CHECK(usleep(200) == 0 && clock_mono_ms() < deadline_ms);
+	replica_status(f.replica, &before);
+	hold_applying(f.replica, true);
+	for (int i = 0; i < N; i++) {
+		proposers[i] = (struct proposer){ .f = &f, .n = i };
+		proposers[i].thread = xthread(propose_beside, &proposers[i]);
+		while (!has_queued(f.replica, (size_t)i + 1))
+			CHECK(usleep(200) == 0 && clock_mono_ms() < deadline_ms);
+	}
+	fault_arm("store.begin", 2); /* a second transaction would end the process */
+	hold_applying(f.replica, false);
+	for (int i = 0; i < N; i++)
+		pthread_join(proposers[i].thread, NULL);
+	fault_disarm();
+	replica_status(f.replica, &after);
+	CHECK_NUM(after.applied - before.applied, N);
+	CHECK_NUM(count(&f), N + 1);
+	for (uint64_t index = before.applied; index < after.applied; index++) {
+		const struct census_mark *one = judge_at(census_history(f.replica), index), *next = judge_at(census_history(f.replica), index + 1);
+
+		CHECK(one != NULL && next != NULL && memcmp(one->sum, next->sum, sizeof one->sum) != 0);
+	}
+	replica_stop(f.replica);
+}
+
+struct late {
+	uv_prepare_t prepare;
+	struct message begin, last;
+	struct replica *replica;
+	int sleep_ms;
+	_Atomic int left;
+};
+
+static void late_closed(uv_handle_t *prepare)
+{
+	atomic_store(&((struct late *)prepare)->left, 0);
+}
+
+static void late_delivered(struct message *message)
+{
+	struct late *late = LIST_ITEM(message, struct late, last);
+
+	replica_tick(late->replica);
+	late->sleep_ms = uv_backend_timeout(loop_uv(loop_self()));
+	uv_close((uv_handle_t *)&late->prepare, late_closed);
+}
+
+static void late_post(uv_prepare_t *prepare)
+{
+	loop_post(loop_self(), &((struct late *)prepare)->last);
+}
+
+static void late_begin(struct message *message)
+{
+	struct late *late = LIST_ITEM(message, struct late, begin);
+
+	uv_prepare_init(loop_uv(loop_self()), &late->prepare);
+	uv_prepare_start(&late->prepare, late_post);
+}
+
+TEST(the_raft_loop_does_not_sleep_on_what_comes_just_before_its_poll)
+{
+	struct late late = { .begin.deliver = late_begin, .last.deliver = late_delivered, .left = 1 };
+	struct fixture f;
+
+	begin(&f);
+	propose_one(&f, 1);
+	late.replica = f.replica;
+	loop_post(f.replica->loop, &late.begin);
+	wait_zero(&late.left);
+	CHECK_NUM(late.sleep_ms, 0);
+	replica_stop(f.replica);
 }

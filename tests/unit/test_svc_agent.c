@@ -1,7 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Agents through the API: tokens, attestation, renewal and its activation, bans, what admins see of them. */
 #include "agent.pb-c.h"
+#include "api/attest.h"
 #include "base/clock.h"
+#include "base/task.h"
 #include "ca/x509.h"
 #include "lib/harness.h"
 #include "lib/pki.h"
@@ -103,6 +105,74 @@ TEST(a_token_attests_one_agent_once)
 	CHECK(!agent->can_reattest && !agent->banned);
 	CHECK_CODE(attest(h, "join_token", token, &svid), CODE_INVALID_ARGUMENT);
 	CHECK_STR(err.text, "failed to attest: join token does not exist or has already been used");
+	harness_close(h);
+}
+
+/* The payload is the agent's name. */
+static enum code believe(const struct attestor *attestor __attribute__((unused)), struct call *call, struct span payload, struct attested *out)
+{
+	const char *id = arena_printf(call->arena, "spiffe://example.org/spire/agent/any/%.*s", (int)payload.len, payload.data);
+
+	return id_parse(id, call->arena, &out->id, call->err);
+}
+
+static enum code crowd(struct call *call, void *until_ms)
+{
+	call->api->crowded_until_ms = *(int64_t *)until_ms;
+	return CODE_OK;
+}
+
+struct rival {
+	struct harness *h;
+	const char *id;
+	bool came;
+};
+
+/* Has its turn only when the attestation waits: it takes the same name, and then the crowd is gone. */
+static void rival_comes(void *arg)
+{
+	struct rival *rival = arg;
+	OWN_STRUCT(arena) arena = arena_new();
+	Pb__Command command = PB__COMMAND__INIT;
+	Pb__AgentAttest in = PB__AGENT_ATTEST__INIT;
+	Pb__AgentSvid svid = PB__AGENT_SVID__INIT;
+	Pb__Outcome *outcome;
+
+	svid.serial = "1";
+	in.id = rival->id;
+	in.attestation_type = "any";
+	in.svid = &svid;
+	command.kind_case = PB__COMMAND__KIND_AGENT_ATTEST;
+	command.agent_attest = &in;
+	rival->came = propose_blocking(rival->h->server->replica, &command, arena, &outcome, NULL) == CODE_OK && outcome->code == CODE_OK;
+	rival->h->api->crowded_until_ms = 0;
+}
+
+static enum code believe_two(const struct attestor *attestor, struct call *call, struct span payload, struct attested *out)
+{
+	task_spawn(call->api->loop, "rival", rival_comes, attestor->self);
+	return believe(attestor, call, payload, out);
+}
+
+TEST(in_a_crowd_new_agents_wait_and_known_ones_do_not)
+{
+	struct harness *h = harness_open();
+	struct rival rival = { h, "spiffe://example.org/spire/agent/any/new" };
+	struct attestor any = { .type = "any", .attest = believe, .self = &rival };
+	int64_t until_ms;
+	Pb__X509SVID *svid;
+
+	harness_authorities(h);
+	h->config->attestors = &any;
+	CHECK_CODE(attest(h, "any", "known", &svid), CODE_OK);
+	until_ms = clock_mono_ms() + 3600 * 1000;
+	CHECK_CODE(harness_run(h, harness_local(), crowd, &until_ms, &err), CODE_OK);
+	CHECK_CODE(attest(h, "any", "known", &svid), CODE_OK); /* had it waited, its record would have refused it */
+	any.attest = believe_two;
+	CHECK_CODE(attest(h, "any", "new", &svid), CODE_UNAVAILABLE);
+	CHECK_STR(err.text, "failed to attest: agent 'spiffe://example.org/spire/agent/any/new' has attested while this call waited");
+	CHECK(rival.came);
+	h->config->attestors = NULL;
 	harness_close(h);
 }
 

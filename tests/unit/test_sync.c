@@ -1,10 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* What must be on the disk before it is acknowledged, and what need not be. This process counts what is synced: one that
  * is only killed, as others are, finds what it wrote also without that. */
+#include "base/fault.h"
 #include "lib/state.h"
 #include "lib/wal_log.h"
 #include "node/renewals.h"
 #include "raft/log/vote.h"
+#include "wire/pb.h"
 
 #include <stdatomic.h>
 #include <sys/stat.h>
@@ -188,4 +190,60 @@ TEST(v4_a_renewal_is_on_the_disk_before_the_agent_has_it)
 	CHECK_CODE(renewals_note_renewal(renewals, &record, "7", &svid, &err), CODE_OK);
 	CHECK(synced > before);
 	renewals_close(renewals);
+}
+
+/* Two creates with a ban between them, a step each. */
+static struct store_step *three_steps(struct state *s)
+{
+	struct store_step *steps = arena_zalloc(s->arena, 3 * sizeof *steps);
+
+	for (int i = 0; i < 3; i++) {
+		struct store_parcel *parcel = arena_alloc(s->arena, sizeof *parcel);
+		Pb__Command *command = pb_new(&pb__command__descriptor, s->arena);
+
+		command->format = COMMAND_FORMAT;
+		command->kind_case = i == 1 ? PB__COMMAND__KIND_AGENT_BAN : PB__COMMAND__KIND_ENTRY_CREATE;
+		if (i == 1) {
+			command->agent_ban = pb_new(&pb__agent_ban__descriptor, s->arena);
+		} else {
+			command->entry_create = pb_new(&pb__entry_create__descriptor, s->arena);
+			command->entry_create->entry = state_entry(s, i == 0 ? "a" : "b", "/p", i == 0 ? "/a" : "/b", "t:1");
+		}
+		*parcel = (struct store_parcel){ 7, (uint64_t)i + 1, arena_zalloc(s->arena, sizeof *parcel->items), 1 };
+		parcel->items->command = command;
+		steps[i] = (struct store_step){ store_applied(s->store) + 1 + (uint64_t)i, 1, 5000L * i, parcel, 1 };
+	}
+	return steps;
+}
+
+TEST(v11_steps_in_one_transaction_come_to_the_same_or_to_nothing)
+{
+	struct store_step *apart, *together;
+	struct err err = { 0 };
+	struct state a, b;
+	int before;
+
+	state_begin(&a);
+	state_begin(&b);
+	together = three_steps(&b);
+	fault_arm("store.commit", 1);
+	CHECK_CODE(store_apply_steps(b.store, together, 3, b.arena, &err), CODE_INTERNAL);
+	state_reopen(&b);
+	CHECK_NUM(store_applied(b.store), store_applied(a.store));
+	state_add_entries(&a, 1);
+	state_add_entries(&b, 1); /* the WAL's header has had its sync */
+	apart = three_steps(&a);
+	together = three_steps(&b);
+	before = synced;
+	CHECK_CODE(store_apply_steps(b.store, together, 3, b.arena, &err), CODE_OK);
+	CHECK(synced > before); /* V6, wherever the ban stands */
+	for (int i = 0; i < 3; i++) {
+		CHECK_CODE(store_apply_steps(a.store, &apart[i], 1, a.arena, &err), CODE_OK);
+		state_check_digest(&a);
+		CHECK_BYTES(together[i].digest, apart[i].digest, 32);
+		CHECK_NUM(together[i].parcels->items->outcome->revision, apart[i].index);
+	}
+	state_check_digest(&b);
+	state_end(&a);
+	state_end(&b);
 }
