@@ -28,7 +28,7 @@ static void warn_of_others(const char *directory, const struct stat *st)
 	char mode[8];
 
 	snprintf(mode, sizeof mode, "%04o", (unsigned)st->st_mode & 07777);
-	log_warn("Other users may put a socket of their own in place of this server's, and the commands would talk to that: let root or this server's user own the directory, and nobody else write to it",
+	log_warn("Other users may put a socket of their own in place of this one, and its clients would talk to that: let root or this process's user own the directory, and nobody else write to it",
 		 KV("directory", directory), KV("mode", mode), KV_NUM("owner", st->st_uid),
 		 KV("subsystem_name", "endpoints"));
 }

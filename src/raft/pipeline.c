@@ -202,9 +202,9 @@ static bool group_apply(struct replica *r, struct group *g, struct arena *arena)
 static void group_finish(struct replica *r, const struct group *g)
 {
 	pthread_mutex_lock(&r->lock);
+	checkpoints_note(r, store_wal_frames(r->store));
 	for (size_t i = 0; i < g->n; i++)
 		finish(r, g->entries[i], &g->steps[i]);
-	pipeline_note(r);
 	waiters_wake(r);
 	pthread_mutex_unlock(&r->lock);
 }

@@ -104,6 +104,7 @@ def _(w):
     leader = c.leader()
     for n, at in enumerate((leader, leader, slow, leader), 1):
         create(at.link())
+        leader.status()  # long enough for the entry to be in the queue before its reader comes
         same("what an admin reads there", len(entries(slow)), n)
     _, agent = w.attest(leader, "agent")
     leader.cli("agent", "ban", "-spiffeID", agent)
