@@ -102,7 +102,7 @@ def _(w):
     slow.env = dict(slow.env, TREFOIL_SET="state.rest=3600000")
     slow.start()
     leader = c.leader()
-    for n, at in enumerate((leader, leader, slow, leader), 1):
+    for n, at in enumerate((leader, leader, slow) * 5, 1):  # the nodes' own changes would wake it a few times
         create(at.link())
         leader.status()  # long enough for the entry to be in the queue before its reader comes
         same("what an admin reads there", len(entries(slow)), n)
