@@ -6,7 +6,6 @@
 #include "base/arena.h"
 
 #include <assert.h>
-#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/mman.h>
@@ -16,7 +15,7 @@ enum { PAGE = 4096, REGION = 2 << 20 };
 struct slab {
 	size_t size;    /* of a slot */
 	void *free;     /* the next of a free slot stands at its beginning */
-	char **regions; /* in the order of their addresses */
+	char **regions;
 	size_t n_regions;
 };
 
@@ -38,11 +37,6 @@ void slab_free(struct slab *slab)
 	free(slab);
 }
 
-size_t slab_size(const struct slab *slab)
-{
-	return slab->size;
-}
-
 static void add_region(struct slab *slab)
 {
 	char *region = mmap(NULL, REGION, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
@@ -54,8 +48,6 @@ static void add_region(struct slab *slab)
 	}
 	madvise(region, REGION, MADV_NOHUGEPAGE); /* a huge page would be touched as a whole */
 	slab->regions = xrealloc(slab->regions, slab->n_regions * sizeof *slab->regions);
-	for (; at > 0 && slab->regions[at - 1] > region; at--)
-		slab->regions[at] = slab->regions[at - 1];
 	slab->regions[at] = region;
 	for (size_t n = REGION / slab->size; n-- > 0;)
 		slab_put(slab, region + n * slab->size);
@@ -77,24 +69,4 @@ void slab_put(struct slab *slab, void *buffer)
 {
 	*(void **)buffer = slab->free;
 	slab->free = buffer;
-}
-
-bool slab_has(const struct slab *slab, const void *pointer)
-{
-	size_t low = 0, high = slab->n_regions;
-	const char *at = pointer;
-
-	if ((uintptr_t)pointer % PAGE != 0)
-		return false;
-	while (low < high) {
-		size_t middle = (low + high) / 2;
-
-		if (at < slab->regions[middle])
-			high = middle;
-		else if (at >= slab->regions[middle] + REGION)
-			low = middle + 1;
-		else
-			return true;
-	}
-	return false;
 }

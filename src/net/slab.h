@@ -4,7 +4,6 @@
 
 #include "base/own.h"
 
-#include <stdbool.h>
 #include <stddef.h>
 
 /* Buffers of one size that are mostly not written to: each begins on a page of its own, so that what nobody has touched
@@ -16,9 +15,7 @@ struct slab *slab_new(size_t size);
 void slab_free(struct slab *slab); /* everything; NULL is fine */
 OWNABLE_STRUCT(slab, slab_free)
 
-size_t slab_size(const struct slab *slab);
 void *slab_get(struct slab *slab);
 void slab_put(struct slab *slab, void *buffer);
-bool slab_has(const struct slab *slab, const void *pointer); /* is it one of ours? Cheap for what is not */
 
 #endif

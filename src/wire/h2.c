@@ -97,6 +97,8 @@ static void finish(struct h2 *h2, const struct err *why)
 	while (!list_empty(&h2->streams))
 		drop_stream(LIST_ITEM(h2->streams.next, struct h2_stream, link));
 	nghttp2_session_del(h2->session);
+	if (h2->slot.bytes != NULL)
+		slab_put(h2->slab, h2->slot.bytes);
 	h2->events->closed(h2->ctx, why);
 	free(h2);
 }
@@ -309,8 +311,10 @@ static void begin_session(struct h2 *h2)
 		{ NGHTTP2_SETTINGS_MAX_HEADER_LIST_SIZE, (uint32_t)h2->headers_max },
 		{ NGHTTP2_SETTINGS_NO_RFC7540_PRIORITIES, 1 },
 	};
-	nghttp2_mem mem = h2_memory(h2->slab);
+	nghttp2_mem mem = h2_memory(h2->slab != NULL ? &h2->slot : NULL);
 
+	if (h2->slab != NULL)
+		h2->slot.bytes = slab_get(h2->slab);
 	pthread_once(&set_up_once, set_up);
 	if (nghttp2_session_server_new3(&h2->session, callbacks, h2, option, &mem) != 0)
 		out_of_memory(0);

@@ -30,7 +30,7 @@ struct h2_events { /* to whom `ctx` (the connection's) and `user` (a stream's) b
 	void (*drains)(void *ctx); /* a GOAWAY is on its way: by h2_drain, or for the connection's age */
 };
 
-enum { H2_SLAB = 20 << 10 }; /* nghttp2's buffer for a frame of 16 KiB, in whole pages */
+enum { H2_SLAB = 20 << 10 }; /* nghttp2's session and its buffer for a frame of 16 KiB, in whole pages */
 
 struct h2_options {
 	struct conn *conn; /* one that is open already (conn_hand_over); NULL: one is made of the next three */

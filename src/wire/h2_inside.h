@@ -15,10 +15,17 @@
 
 /* What only h2*.c share. On the connection's thread. */
 
+/* A session's place in the slab: h2_memory.c. */
+struct h2_slot {
+	uint8_t *bytes; /* H2_SLAB of them; NULL: it has none */
+	bool has_session, has_frame;
+};
+
 struct h2 {
 	struct conn *conn;
 	nghttp2_session *session; /* NULL before the TLS handshake is done: who never ends it costs little */
 	struct slab *slab;
+	struct h2_slot slot;
 	uint32_t streams_max;
 	size_t headers_max;
 	const struct h2_events *events;
@@ -60,7 +67,7 @@ void h2_free_answer(struct h2_stream *stream); /* what of it waits here */
 
 /* --- h2_memory.c, h2_request.c --- */
 
-nghttp2_mem h2_memory(struct slab *slab); /* of a session; on the slab's thread */
+nghttp2_mem h2_memory(struct h2_slot *slot); /* of one session, which the slot outlives; NULL: all from malloc */
 
 /* A request's headers one by one: may this one stand there? `seen` begins as 0 and is theirs. After the last one: is what a
  * request needs among them? No: the stream is reset with PROTOCOL_ERROR. */
