@@ -112,6 +112,14 @@ def roots(document):
     return sum(k["use"] == "x509-svid" for k in document["keys"])
 
 
+def roots_at(n):
+    """None: it has no port just now, for another copy has followed."""
+    try:
+        return roots(bundle(n))
+    except OSError:
+        return None
+
+
 @test("copy-federated", limit=240)
 def federated(w):
     """Its bundle endpoint and its refresh of another trust domain's bundle go on with the copy."""
@@ -132,22 +140,19 @@ def federated(w):
 
     def visit():
         while not over.is_set():
-            try:
-                answers[0] += roots(bundle(victim)) > 0
-            except OSError:
-                answers[1] += 1
+            answers[not roots_at(victim)] += 1
     visitors = [threading.Thread(target=visit, daemon=True) for _ in range(2)]
     for v in visitors:
         v.start()
     for _ in range(2):
         until("each has an authority of its own", lambda: all(m["x509_authority"] for m in leader.status()["members"]), 20)
-        before, mark = roots(bundle(victim)), victim.mark()
+        before, mark = until("its endpoint answers", lambda: roots_at(victim), 75), victim.mark()
         os.kill(victim.pid, signal.SIGSTOP)
         leader.cli("localauthority", "x509", "prepare")
         falls_behind(c, load, victim)
         os.kill(victim.pid, signal.SIGCONT)
         back(c, load, victim, mark)
-        until("its endpoint serves the new root", lambda: roots(bundle(victim)) == before + 1, 20)
+        until("its endpoint serves the new root", lambda: roots_at(victim) == before + 1, 75)
         site.new_root()
         if victim is not c.leader():
             leader.cli("cluster", "transfer", victim.name)

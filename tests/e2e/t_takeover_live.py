@@ -21,7 +21,9 @@ def agents_start(w):
     expired, pending = w.agent(s, "expired").start(s.token()), w.agent(s, "pending")
     expired.stop()
     w.write("pending.conf", open(w.dir + "/pending.conf").read().replace('"1s"', '"1h"'))  # so it does not use its next SVID
-    pending.start(s.token())
+    token = s.token()  # with an SVID to keep: an agent that has none syncs every 5 s all the same
+    s.cli("entry", "create", "-parentID", ID + "/spire/agent/join_token/" + token, "-spiffeID", ID + "/kept", "-selector", OWN_UID, "-x509SVIDTTL", "3600")
+    pending.start(token).wait_x509("kept")
     s.stop()
     s.edit('"%s"' % SHORT, '"1h"')
     mark = pending.mark()
