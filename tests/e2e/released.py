@@ -1,11 +1,12 @@
 # SPDX-License-Identifier: Apache-2.0
 """Clusters whose nodes go from the first release to this version, and an agent of ours that must never hear a no meanwhile."""
-import json, os, random, threading, time
+import functools, json, os, random, threading, time
 
 from cluster import *
 from lib import *
 
 HOME = os.path.join(ROOT, "tests", "released")
+RELEASES = {"0.1.0": "0bd362a", "0.2.0": "b9c9b0e"}  # version: commit
 DENIED = {7: "denied", 16: "unauthenticated"}
 
 
@@ -15,6 +16,15 @@ def released():
     if status:
         raise Skip(err.strip().splitlines()[-1])
     return out.strip()
+
+
+def for_each_release(name, **more):
+    """Registers the test NAME-VERSION for each release. The function gets the world and the version."""
+    def mark(function):
+        for release in RELEASES:
+            bound = functools.update_wrapper(functools.partial(function, release=release), function)
+            test("%s-%s" % (name, release), **more)(bound)
+    return mark
 
 
 class Caller(threading.Thread):

@@ -8,10 +8,10 @@ from released import *
 import urllib.request
 
 
-@test("released-data", limit=300)
-def data(w):
-    """What a single server and a cluster of three had stored opens whole, is answered alike, and is written to; their agents are served."""
-    status, out, err = run([HOME + "/data", "-check", SERVER, HOME + "/0bd362a.tar.gz"], seconds=280)
+@for_each_release("released-data", limit=300)
+def data(w, release):
+    """The data of a single server and of a cluster of three opens whole, and accepts writes. Its agents are served."""
+    status, out, err = run([HOME + "/data", "-check", SERVER, "%s/%s.tar.gz" % (HOME, RELEASES[release])], seconds=280)
     check(status == 0, out + err)
 
 

@@ -160,7 +160,7 @@ static void compare(const char *path, const struct buf *now)
 	CHECK(same);
 }
 
-TEST(api_and_commands_of_0bd362a_are_understood)
+TEST(api_and_commands_of_releases_are_understood)
 {
 	OWN_BUF now = { 0 };
 
@@ -170,7 +170,7 @@ TEST(api_and_commands_of_0bd362a_are_understood)
 	compare("tests/released/api.txt", &now);
 }
 
-TEST(configuration_keys_of_0bd362a_are_understood)
+TEST(configuration_keys_of_releases_are_understood)
 {
 	OWN_BUF now = { 0 };
 
