@@ -192,7 +192,7 @@ spec:
           labelSelector: { matchLabels: { app: trefoil } }
       containers:
         - name: spire-server
-          image: trefoil:0.2.0
+          image: trefoil:0.3.0
           args: [-expandEnv, -config, /run/spire/config/server.conf]
           env:
             - { name: POD_NAME, valueFrom: { fieldRef: { fieldPath: metadata.name } } }

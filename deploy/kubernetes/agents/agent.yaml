@@ -71,7 +71,7 @@ spec:
       securityContext: { runAsUser: 0, runAsGroup: 0, seccompProfile: { type: RuntimeDefault } } # the socket's folder is root's
       containers:
         - name: spire-agent
-          image: trefoil:0.2.0
+          image: trefoil:0.3.0
           command: [/opt/spire/bin/spire-agent, run]
           args: [-expandEnv, -config, /run/spire/config/agent.conf]
           env:

@@ -4,7 +4,7 @@ spire-server:
   image:
     registry: "" # where yours is
     repository: trefoil
-    tag: 0.2.0
+    tag: 0.3.0
   replicaCount: 3
   # No database is used. But the chart lets a server have replicas only if it names one; the server reads this and sets it aside.
   dataStore:
