@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 # make                 build/release/trefoil, and trefoil-agent beside it
-# make check           unit tests, simulator, fuzz samples under ASan+UBSan    make tsan   the unit tests under TSan
+# make check           runs tests/run; tests/README.md describes the tests
 # make install DESTDIR= PREFIX=/usr/local
 # V=1 shows the commands. What the build needs: deploy/deps installs it.
 
@@ -31,14 +31,18 @@ CFLAGS  += -ffunction-sections -fdata-sections
 # The same bytes wherever the sources lie.
 CFLAGS  += -ffile-prefix-map=$(CURDIR)=.
 
+# The builds with a sanitizer compile and link a third faster with line numbers as their only debug information.
+# Pass SANITIZED="-O0 -g" to see variables in a debugger. The release build checks for unset variables.
+SANITIZED := -Og -g1 -Wno-maybe-uninitialized
+
 ifeq ($(MODE),release)
 CFLAGS  += -O2 -g $(HARDEN) -Wframe-larger-than=8192 -fPIE -fno-plt
 LDFLAGS += -pie -Wl,-z,relro,-z,now,-z,pack-relative-relocs
 else ifeq ($(MODE),asan)
-CFLAGS  += -O1 -g -fsanitize=address,undefined -fno-sanitize-recover=undefined -fno-omit-frame-pointer
+CFLAGS  += $(SANITIZED) -fsanitize=address,undefined -fno-sanitize-recover=undefined -fno-omit-frame-pointer
 LDFLAGS += -fsanitize=address,undefined $(MOLD)
 else ifeq ($(MODE),tsan)
-CFLAGS  += -O1 -g -fsanitize=thread -fno-omit-frame-pointer
+CFLAGS  += $(SANITIZED) -fsanitize=thread -fno-omit-frame-pointer
 LDFLAGS += -fsanitize=thread $(MOLD)
 else
 $(error MODE is release, asan or tsan, not '$(MODE)')
@@ -57,7 +61,7 @@ UNITS   := $(patsubst tests/unit/%.c,$(B)/tests/%,$(wildcard tests/unit/test_*.c
 AGENT_LINK ?= $(if $(filter release,$(MODE)),static,dynamic)
 AGENT_PROGRAM := $(B)/$(if $(filter release-dynamic,$(MODE)-$(AGENT_LINK)),dynamic/)$(NAME)-agent
 
-.PHONY: all check unit tsan e2e golden suites install layers format clean
+.PHONY: all check unit tsan e2e golden suites lint install layers format clean
 all: $(B)/$(NAME) $(AGENT_PROGRAM)
 
 $(B)/$(NAME): $(B)/main.o $(OBJ)
@@ -203,17 +207,20 @@ $(GENC) $(GENC:.c=.h) &: $(PROTOS)
 	@mkdir -p $(GEN)
 	$(Q)protoc-c --proto_path=src/api/proto --proto_path=src/store/spire --proto_path=src/store --proto_path=src/raft/consensus --proto_path=src/raft/link --proto_path=src/agent/cache --proto_path=src/agent/serve --proto_path=/usr/include --c_out=$(GEN) $(PROTOS)
 
-# The tests of one mode. UNIT=NAME runs tests/unit/test_NAME.c alone.
+FUZZERS := $(patsubst tests/fuzz/fuzz_%.c,$(B)/fuzz/%,$(wildcard tests/fuzz/fuzz_*.c))
+unit-programs: $(UNITS)
+test-programs: $(UNITS) $(FUZZERS) $(B)/tests/simulator
+.PHONY: unit-programs test-programs
+
+# The unit tests of one mode. UNIT=NAME runs tests/unit/test_NAME.c alone.
 unit: $(if $(UNIT),$(B)/tests/test_$(UNIT),$(UNITS))
 	@fail=0; for t in $^; do echo "  RUN $$t"; $$t || fail=1; done; exit $$fail
 
-check: layers
-	$(Q)$(MAKE) --no-print-directory MODE=asan unit all
-	$(Q)$(MAKE) --no-print-directory MODE=asan SECONDS=20 simulate
-	$(Q)tests/fuzz/run -t 2
+check:
+	$(Q)tests/run
 
-# Steps of tests/run against the release binary: real processes, recorded answers, SPIRE's own suites.
-e2e golden suites: all
+# Steps and tiers of tests/run.
+e2e golden suites tsan lint:
 	$(Q)tests/run $@
 
 # What a cluster of three does on this machine, and bundles beside SPIRE: make figures PARTS="failover visible"
@@ -228,9 +235,6 @@ jepsen: all
 days: all
 	jepsen/days
 .PHONY: jepsen days
-
-tsan:
-	$(Q)$(MAKE) --no-print-directory MODE=tsan unit
 
 # Who may include whom: each room those that stand before it here; net, store and ca do not see each other.
 ROOMS   := base config net,store,ca store/spire cloud raft/consensus raft/log raft/link raft wire client node pod external federation authority registrar takeover api cmd \
@@ -280,14 +284,10 @@ image: all
 	$(Q)deploy/image $(if $(PLUGINS),-p $(PLUGINS)) $(if $(TAG),-t $(TAG)) $(B)/$(NAME) $(AGENT_PROGRAM) $(IMAGE)
 .PHONY: image
 
-lint: gen
-	tests/lint
-.PHONY: lint
-
 format:
 	clang-format -i src/*.c src/*/*.[ch] src/*/*/*.[ch] tests/*/*.[ch]
 
 clean:
 	rm -rf build/release build/asan build/tsan build/gen
 
--include $(OBJ:.o=.d) $(AGENT:.o=.d) $(B)/main.d $(LIBTEST:.o=.d) $(SIMOBJ:.o=.d) $(UNITS:=.d)
+-include $(OBJ:.o=.d) $(AGENT:.o=.d) $(B)/main.d $(LIBTEST:.o=.d) $(SIMOBJ:.o=.d) $(UNITS:=.d) $(wildcard $(B)/fuzz/*.d)

@@ -68,7 +68,7 @@ func main() {
 	faults := flag.String("nemesis", "all", "Which faults; each workload runs with each, or with -mix with all of them at random")
 	mix := flag.Bool("mix", false, "One test a workload, with faults of all given kinds")
 	sample := flag.Int("sample", 0, "So many of these tests, by chance, and as different as they can be; 0: all")
-	seed := flag.Uint64("seed", 0, "Of the faults and of the load; 0: a new one")
+	seed := flag.Uint64("seed", 0, "Of the sample, the faults and the load; 0: a new one")
 	flag.StringVar(&o.server, "server", "build/release/trefoil", "The program under test")
 	flag.StringVar(&o.out, "out", "build/jepsen/results", "Folder for what is found; it is emptied. With -matrix build/jepsen/matrix, which is not")
 	flag.IntVar(&o.nodes, "nodes", 3, "Three to seven")
@@ -155,8 +155,12 @@ func plan(loads, faults []string, mix bool) []planned {
 }
 
 // sampled has n tests of all. No load and no kind of fault comes again before each has had its turn.
-func sampled(all []planned, n int) []planned {
-	rand.Shuffle(len(all), func(i, k int) { all[i], all[k] = all[k], all[i] })
+// Seed 0 gives another sample each time.
+func sampled(all []planned, n int, seed uint64) []planned {
+	if seed == 0 {
+		seed = rand.Uint64()
+	}
+	rand.New(rand.NewPCG(seed, 0)).Shuffle(len(all), func(i, k int) { all[i], all[k] = all[k], all[i] })
 	turns := map[string]int{}
 	for i := range min(n, len(all)) {
 		next := i
@@ -179,7 +183,7 @@ type choice struct {
 	sample        int
 }
 
-func (c choice) plan() ([]planned, error) {
+func (c choice) plan(seed uint64) ([]planned, error) {
 	loads, err := choose("workload", c.loads, workload.Kinds)
 	if err != nil {
 		return nil, err
@@ -197,13 +201,13 @@ func (c choice) plan() ([]planned, error) {
 	}
 	all := plan(loads, faults, c.mix)
 	if c.sample > 0 {
-		all = sampled(all, c.sample)
+		all = sampled(all, c.sample, seed)
 	}
 	return all, nil
 }
 
 func run(ctx context.Context, o options, c choice, seed uint64) (bool, error) {
-	all, err := c.plan()
+	all, err := c.plan(seed)
 	if err != nil {
 		return false, err
 	}

@@ -13,7 +13,8 @@ import (
 	"trefoil.example/jepsen/history"
 )
 
-const release = "0bd362a" // the first one
+// releases are the versions that an upgrade can start from. tests/peer/tool builds them.
+var releases = []string{"0.1.0", "0.2.0"}
 
 // upgrade: a cluster of the released version becomes one of this version, node by node, while entries are made, and agents come, ask and are
 // thrown out. Members of both versions have to come to the same state.
@@ -25,13 +26,14 @@ type upgrade struct {
 	begun   bool
 }
 
-// from has the released version built, if need be.
-func (u *upgrade) from(server string) (string, error) {
+// from returns the server of the release that the seed chooses, and builds it if needed.
+func (u *upgrade) from(server string, seed uint64) (string, error) {
 	u.today = server
-	out, err := exec.Command("tests/released/binary", release).Output()
+	release := releases[seed/2%uint64(len(releases))] // the lowest bit chooses the cluster's settings
+	out, err := exec.Command("tests/peer/tool", release).Output()
 	var failed *exec.ExitError
 	if errors.As(err, &failed) {
-		return "", fmt.Errorf("no server of the first release: %s", strings.TrimSpace(string(failed.Stderr)))
+		return "", fmt.Errorf("no server of release %s: %s", release, strings.TrimSpace(string(failed.Stderr)))
 	}
 	return strings.TrimSpace(string(out)), err
 }

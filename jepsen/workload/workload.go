@@ -28,9 +28,9 @@ type Workload interface {
 }
 
 // First is the program that the nodes begin with: an older one, if the workload is about an update to `server`.
-func First(load Workload, server string) (string, error) {
-	if update, is := load.(interface{ from(string) (string, error) }); is {
-		return update.from(server)
+func First(load Workload, server string, seed uint64) (string, error) {
+	if update, is := load.(*upgrade); is {
+		return update.from(server, seed)
 	}
 	return server, nil
 }

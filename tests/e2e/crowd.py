@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """The load tool (tests/peer/load) at servers of a World, and a fleet of its agents that comes back all at once."""
-import concurrent.futures, functools, json, math, time, uuid
+import concurrent.futures, json, math, time, uuid
 
 import h2, lib, wire
 from cluster import Cluster
@@ -9,12 +9,8 @@ from lib import TD, answer, check, same, until
 NO_LIMITS = "ratelimit { attestation = false signing = false }"
 
 
-@functools.cache
 def program():
-    status, out, err = lib.run([lib.ROOT + "/tests/peer/tool", "load"], seconds=600)
-    if status:
-        raise lib.Skip("no load tool: " + err.strip())
-    return out.strip()
+    return lib.peer_tool("load")
 
 
 def load(*words):

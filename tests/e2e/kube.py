@@ -3,8 +3,7 @@
 itself where a pod runs, and nothing deletes what belongs to a deleted object."""
 import base64, http.server, json, os, ssl, threading, urllib.error, urllib.request
 
-from lib import Process, check, free_port, run, tool, until
-from sites import peer_tool
+from lib import Process, check, free_port, peer_tool, run, tool, until
 
 CORE, ROLES, TYPES = "/api/v1/", "/apis/rbac.authorization.k8s.io/v1/", {"PATCH": "application/merge-patch+json"}
 

@@ -4,7 +4,7 @@
 A test is a function with the mark @test; it gets a World: a fresh folder, free ports on 127.0.0.1, and all that it starts. When it ends, however
 it ends, what it started is ended and the folder is removed. Children die with this process even if it is killed.
 """
-import base64, json, os, random, re, resource, shutil, signal, socket, subprocess, sys, tempfile, time
+import base64, collections, functools, json, os, random, re, resource, shutil, signal, socket, subprocess, sys, tempfile, time
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 ROOT = os.path.dirname(os.path.dirname(HERE))
@@ -15,13 +15,18 @@ from wire import free_port
 
 TD = "example.org"
 SERVER = os.path.abspath(os.environ.get("SERVER") or os.path.join(ROOT, "build/release/trefoil"))  # the server under test, also its CLI
+with open(ROOT + "/Makefile") as makefile:
+    VERSION = re.search(r"^VERSION := (\S+)", makefile.read(), re.M)[1]
 OUR_AGENT = SERVER + "-agent"
 STOCK_AGENT = os.environ.get("SPIRE_AGENT")  # stock spire-agent 1.13.3
 STOCK_SERVER = os.environ.get("SPIRE_SERVER")  # stock spire-server 1.13.3, used as a CLI
 SANITIZED = "asan" in SERVER or "tsan" in SERVER  # memory is not measured then, and things are slower
 SLOW = 4 if SANITIZED else 1
 
-TESTS = []  # (name, function, limit in seconds)
+SEED = int(os.environ.get("SEED") or 1)  # of all random choices; the runner seeds `random` with it
+
+Test = collections.namedtuple("Test", "name function limit needs")
+TESTS = []
 WAITS = []  # (seconds, what for) of the test that runs
 
 
@@ -33,19 +38,37 @@ class Skip(Exception):
     pass
 
 
-def test(name, limit=120, agent=False, cli=False):
-    """Registers a test. agent, cli: it needs the stock agent, the stock CLI."""
+def test(name, limit=120, agent=False, cli=False, needs=""):
+    """Registers a test that may take `limit` seconds.
+
+    agent, cli: the test needs the stock agent, or the stock server and its CLI.
+    needs: words for what else the test needs beyond our programs and openssl: "root", or other programs.
+    A test that needs any of these belongs to the interop tier. Any other test may not skip itself.
+    """
+    words = needs.split() + ["spire"] * (agent or cli)
+
     def mark(function):
         def run(world):
-            if agent and not STOCK_AGENT:
-                raise Skip("no stock spire-agent (SPIRE_AGENT)")
-            if cli and not STOCK_SERVER:
-                raise Skip("no stock spire-server as a CLI (SPIRE_SERVER)")
+            if agent and not STOCK_AGENT or cli and not STOCK_SERVER:
+                raise Skip("no stock SPIRE: run tests/peer/tool spire")
+            if "root" in words and os.geteuid() != 0:
+                raise Skip("needs root")
             function(world)
         run.__module__ = function.__module__
-        TESTS.append((name, run, limit))
+        TESTS.append(Test(name, run, limit, words))
         return run
     return mark
+
+
+@functools.cache
+def peer_tool(name):
+    """The path of a program that tests/peer/tool provides. Without the program, the test is skipped."""
+    if os.environ.get("NO_PEERS"):
+        raise Skip("needs " + name)
+    status, out, err = run([ROOT + "/tests/peer/tool", name], seconds=3600)
+    if status != 0:
+        raise Skip((err.strip().splitlines() or ["no " + name])[-1])
+    return out.strip()
 
 
 # --- checks and waits -------------------------------------------------------
@@ -205,7 +228,9 @@ class Server(Process):
         self.sock = os.path.join(home, "api.sock")
         with open(self.conf, "w") as f:
             f.write(config or CONFIG % dict(port=self.port, dir=home, data=self.data, server=server, plugins=plugins, top=top))
-        super().__init__(world, name, [binary, "run", "-config", self.conf], env)
+        # Tests count descriptors in /proc, where only root may look at a server that forbids dumps.
+        visible = ["-allowDump"] if os.geteuid() != 0 and binary == SERVER else []
+        super().__init__(world, name, [binary, "run", "-config", self.conf] + visible, env)
 
     def start(self, seconds=20):
         before = self.mark() if os.path.exists(self.path) else 0

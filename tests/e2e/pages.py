@@ -119,7 +119,7 @@ class Room:
 TYPED = set()  # pages that have a test
 
 
-def types(name, *paths, limit=400):
+def types(name, *paths, limit=400, needs=""):
     """Registers a test that gets a Room and these Pages, and has to type all of their blocks."""
     TYPED.update(paths)
 
@@ -138,5 +138,5 @@ def types(name, *paths, limit=400):
                 same("blocks of %s that nobody has typed" % page.path, page.left(), [])
             world.note = "%d blocks" % sum(len(page.typed) for page in pages)
         typing.__module__ = function.__module__
-        return test(name, limit=limit, agent=True, cli=True)(typing)
+        return test(name, limit=limit, agent=True, cli=True, needs="root systemd " + needs)(typing)
     return mark

@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Clusters whose nodes go from the first release to this version, and an agent of ours that must never hear a no meanwhile."""
+"""Clusters whose nodes go from a release to this version, and an agent of ours that must never hear a no meanwhile."""
 import functools, json, os, random, threading, time
 
 from cluster import *
@@ -10,20 +10,13 @@ RELEASES = {"0.1.0": "0bd362a", "0.2.0": "b9c9b0e"}  # version: commit
 DENIED = {7: "denied", 16: "unauthenticated"}
 
 
-def released():
-    """The server as the first release had it."""
-    status, out, err = run([HOME + "/binary"], seconds=600)
-    if status:
-        raise Skip(err.strip().splitlines()[-1])
-    return out.strip()
-
-
-def for_each_release(name, **more):
-    """Registers the test NAME-VERSION for each release. The function gets the world and the version."""
+def for_each_release(register, name, *args, runs_it=True, **more):
+    """Registers the test NAME-VERSION for each release. The function gets the version as the argument `release`.
+    register: `test` or a decorator like it. runs_it: the test needs the release's server."""
     def mark(function):
         for release in RELEASES:
             bound = functools.update_wrapper(functools.partial(function, release=release), function)
-            test("%s-%s" % (name, release), **more)(bound)
+            register("%s-%s" % (name, release), *args, needs=release if runs_it else "", **more)(bound)
     return mark
 
 

@@ -5,7 +5,7 @@ import base64, collections, hashlib, json, os, random
 import lib
 from cluster import Cluster
 from fleet import Balancer
-from lib import SERVER, Skip, check, free_port, same, tool, until
+from lib import SERVER, check, free_port, peer_tool, same, tool, until
 
 SITE = """server {
   bind_address = "127.0.0.1"
@@ -197,14 +197,6 @@ def both_ways(w, a, b, to_a, to_b):
 def prints(roots):
     """SHA-256 of certificates, as tests/peer/trust tells them."""
     return sorted(hashlib.sha256(base64.b64decode(r)).hexdigest() for r in roots)
-
-
-def peer_tool(name):
-    """The path of a program that tests/peer/tool knows; without it the test is skipped."""
-    status, out, err = lib.run([lib.ROOT + "/tests/peer/tool", name], seconds=600)
-    if status != 0:
-        raise Skip((err.strip().splitlines() or ["no " + name])[-1])
-    return out.strip()
 
 
 class Go(lib.Process):

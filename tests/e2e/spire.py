@@ -27,7 +27,7 @@ class Database(Process):
 
     def __init__(self, w, program):
         if not program:
-            raise Skip("no %s (deploy/deps --tests)" % self.kind)
+            raise Skip("no %s (deploy/deps --interop)" % self.kind)
         super().__init__(w, self.kind, [])
         self.home, self.port, self.user = "%s/%s" % (w.dir, self.kind), free_port(), []
         os.mkdir(self.home)

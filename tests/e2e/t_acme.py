@@ -3,7 +3,7 @@
 import json, os, ssl, urllib.request
 
 from lib import *
-from sites import authority, peer_tool, web_pair
+from sites import authority, web_pair
 
 ACME = """server {
   bind_address = "127.0.0.1" bind_port = "%(port)d" socket_path = "%(dir)s/api.sock" trust_domain = "example.org" data_dir = "%(dir)s/data"
@@ -61,7 +61,7 @@ def fetch(endpoint, root):
         return json.load(answer)
 
 
-@test("acme", limit=150)
+@test("acme", limit=150, needs="pebble")
 def acme(w):
     endpoint = free_port()
     pebble = Pebble(w, endpoint, 30)
@@ -91,7 +91,7 @@ def acme(w):
     s.serves()
 
 
-@test("acme-refused", limit=60)
+@test("acme-refused", limit=60, needs="pebble")
 def acme_refused(w):
     """The CA does not reach the endpoint: its words, and another try; the server does all else."""
     endpoint = free_port()

@@ -2,7 +2,7 @@
 """Our agent's sockets: what callers get, beside the stock agent, and callers that take too much or are not who they were."""
 import urllib.request
 
-from sites import Site, peer_tool
+from sites import Site
 from workloads import *
 
 SECRET = field(4, "type.googleapis.com/envoy.extensions.transport_sockets.tls.v3.Secret")
@@ -113,9 +113,9 @@ with spiffe.WorkloadApiClient("unix://" + sys.argv[1]) as client:
 """
 
 
-@test("agent-py-spiffe")
+@test("agent-py-spiffe", needs="py-spiffe")
 def py_spiffe(w):
-    python, s = os.readlink(peer_tool("py-spiffe")), w.server(server=NO_LIMITS).start()
+    python, s = peer_tool("py-spiffe"), w.server(server=NO_LIMITS).start()
     create(s, entry("a"))
     for kind in "ec-p256", "ec-p384", "rsa-2048":
         a = joined(w, s, kind, agent='workload_x509_svid_key_type = "%s"' % kind)
@@ -123,7 +123,7 @@ def py_spiffe(w):
         same(kind, tool(python, "-c", PY_SPIFFE, a.sock).split(), ["spiffe://%s/a" % TD] * 3 + ["1"])
 
 
-@test("agent-full-machine", limit=400)
+@test("agent-full-machine", limit=400, needs="root")
 def full_machine(w):
     """10,000 entries, 1,000 workloads: each gets its own SVID, and hears of a new root."""
     many_files()
@@ -143,7 +143,7 @@ def full_machine(w):
     same("its end", a.stop(), 0)
 
 
-@test("agent-greedy", limit=300)
+@test("agent-greedy", limit=300, needs="root")
 def greedy(w):
     """One caller opens 10,000 streams, then connections until it gets none: another is served, and all is given back."""
     many_files()
@@ -176,7 +176,7 @@ def greedy(w):
     same("its end", a.stop(), 0)
 
 
-@test("agent-caller-dies")
+@test("agent-caller-dies", needs="root")
 def caller_dies(w):
     """Between its attestation and the server's answer; whoever has its socket gets nothing."""
     s = w.server().start()
@@ -226,7 +226,7 @@ def reuse_numbers(w):
     same("who has that user's right", names(Caller(a, 4243).begin().message()), ["later"])
 
 
-@test("agent-pid-reused")
+@test("agent-pid-reused", needs="root")
 def pid_reused(w):
     """Among process numbers of its own."""
     own = ["unshare", "--pid", "--fork", "--mount-proc", "--kill-child"]

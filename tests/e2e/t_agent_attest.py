@@ -190,7 +190,7 @@ def k8s(w):
             alike(*both, inside(path), wanted)
 
 
-@test("agent-attest-chosen-names")
+@test("agent-attest-chosen-names", needs="root")
 def chosen_names(w):
     with groups(w) as inside:
         s, data = w.server().start(), QUICK + "kubelet_read_only_port = %d" % Mock({"/pods": pods(3)}).port
@@ -215,7 +215,7 @@ def chosen_names(w):
         fails(a, v1(group(1), group(1, "side")), "multiple container IDs found")
 
 
-@test("agent-attest-kubelet-tls")
+@test("agent-attest-kubelet-tls", needs="root")
 def kubelet_tls(w):
     with groups(w) as inside:
         s, pair, clients, caller = w.server().start(), certificate(w, "localhost"), w.pop_authority(), inside(group(0))
@@ -231,7 +231,7 @@ def kubelet_tls(w):
         same("requests", kubelet.asked, [("/pods", None)])
 
 
-@test("agent-attest-kubelet-troubles")
+@test("agent-attest-kubelet-troubles", needs="root")
 def kubelet_troubles(w):
     with groups(w) as inside, concurrent.futures.ThreadPoolExecutor(8) as pool:
         lists = [pods(250), pods(1), {"items": None}, {"items": [1, {"metadata": {"uid": "x", "labels": [1]}, "status": {"containerStatuses": [[]]}}]}]

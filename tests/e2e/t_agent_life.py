@@ -21,7 +21,7 @@ def is_closed(stream):
         return True
 
 
-@test("agent-outlives", limit=300)
+@test("agent-outlives", limit=300, needs="root")
 def outlives(w):
     """The server is away for 60 s (short form: 10), over the time of their renewal; in the middle the agent is killed. 100 workloads hold streams."""
     away = 60 if os.environ.get("E2E_LONG") else 10
@@ -142,7 +142,7 @@ def servers(w):
 @test("agent-kills")
 def kills(w):
     """kill -9 at any moment of renewals, and a copy of the cache that is cut short."""
-    seed = random.randrange(1 << 32)
+    seed = SEED
     print("seed", seed)
     chance, s = random.Random(seed), w.server(server='agent_ttl = "30s" ' + NO_LIMITS).start()
     create(s, entry("a", x509_svid_ttl=3), *[entry("w%d" % n, 20000 + n, x509_svid_ttl=2) for n in range(10)])

@@ -3,7 +3,6 @@
 import base64, os, re, shutil, signal, ssl, urllib.request
 
 from lib import *
-from sites import peer_tool
 from t_plugins import Plugin, alive
 
 BY_PLUGIN = "own:uid:%d" % os.getuid()

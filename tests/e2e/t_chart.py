@@ -1,11 +1,13 @@
 # SPDX-License-Identifier: Apache-2.0
 """SPIRE's Helm chart with our values and our server: deploy/kubernetes/chart. SPIRE_CHART: the folder charts/spire of helm-charts-hardened, which is
 rendered then, and a stock spire-controller-manager runs beside a server; without it what it makes of these values stands in for it, as far as the servers go."""
-import yaml
+try:
+    import yaml
+except ImportError:  # only the interop tier runs these tests, but every tier imports this file
+    yaml = None
 
 from kubelet import Machine, StatefulSet
 from lib import *
-from sites import peer_tool
 from cluster import one_cluster
 
 CHART, REAL = ROOT + "/deploy/kubernetes/chart", os.environ.get("SPIRE_CHART")
@@ -114,7 +116,7 @@ def takeover(w):
     """The steps of docs/moving.md, "From Kubernetes"."""
     with Machine(w) as machine:
         kube = machine.kube
-        env = {**os.environ, "PATH": os.path.dirname(peer_tool("kubectl")) + ":" + os.environ["PATH"], "IMAGE": "trefoil:0.2.0", "KUBECONFIG": kube.config("admin", kube.admin),
+        env = {**os.environ, "PATH": os.path.dirname(peer_tool("kubectl")) + ":" + os.environ["PATH"], "IMAGE": "trefoil:" + VERSION, "KUBECONFIG": kube.config("admin", kube.admin),
                "KUBECACHEDIR": w.dir + "/kubectl"}
 
         def upgrade(manifests, program):

@@ -200,7 +200,7 @@ def configmap_trouble(w):
     same("what is another's", kube.maps["spire", "taken"]["else"], ("x", "kubectl"))
 
 
-@test("configmap-pod")
+@test("configmap-pod", needs="root")
 def configmap_pod(w):
     """Where there is no kubeconfig_path, the pod's service account counts: its files are there in a mount namespace of the server's own."""
     authority(w, "kube-ca")

@@ -53,7 +53,7 @@ class Consul:
         return (w.write(name + ".crt", leaf["CertPEM"]), w.write(name + ".key", leaf["PrivateKeyPEM"])), leaf["ServiceURI"]
 
 
-@test("consul-roots", limit=120)
+@test("consul-roots", limit=120, needs="consul")
 def roots(w):
     """The URL of Consul's roots is enough, without a token: ours follows them through a rotation, and keeps them while Consul is away."""
     env = {"SSL_CERT_FILE": authority(w)}
@@ -130,7 +130,7 @@ def services(w):
     asking.start("their_authority")
 
 
-@test("consul-one-root", limit=120)
+@test("consul-one-root", limit=120, needs="consul")
 def one_root(w):
     """Consul's CA and ours below one root: who has Consul's roots alone knows our workloads, too. Its proxy goes by the path of an ID."""
     authority(w)

@@ -37,7 +37,7 @@ def two_lines(name, first):
     return "%s %s" % (first, name), "127.0.0.1 %s" % name
 
 
-@test("dialing-peers", limit=120)
+@test("dialing-peers", limit=120, needs="root")
 def peers(w):
     """Members whose names have two addresses: the first refuses, or swallows packets. A follower's end must not end the others."""
     own_network()
@@ -58,7 +58,7 @@ def peers(w):
     nodes[0].cli("cluster", "wait", "-revision", str(nodes[1].status()["revision"]))
 
 
-@test("dialing-commands", limit=60)
+@test("dialing-commands", limit=60, needs="root")
 def commands(w):
     own_network()
     s = w.server(server='  admin_ids = ["spiffe://example.org/admin"]').start()
@@ -80,7 +80,7 @@ def commands(w):
     check(done[0] == 1 and took < 4 * SLOW, lambda: "a silent DNS server: %.1f s, %s" % (took, done))
 
 
-@test("dialing-federation", limit=120)
+@test("dialing-federation", limit=120, needs="root")
 def federation(w):
     """A foreign domain's endpoint at such a name; its authority is in a folder, under an ordinary name."""
     own_network()
@@ -113,7 +113,7 @@ def below(w):
         s.stop()
 
 
-@test("dialing-localhost", limit=60)
+@test("dialing-localhost", limit=60, needs="root")
 def localhost(w):
     """What listens on localhost answers at both loopbacks, also where there is no /etc/hosts."""
     own_network()

@@ -3,7 +3,7 @@
 import glob
 
 from pages import *
-from released import released
+from released import RELEASES, for_each_release
 from t_packages import agent_package, needs_packages, packages
 
 INSTALL, FOUND, JOIN, AGENT_STEP = "2. On each machine, once", "3. Found the cluster", "4. Let the others join", "6. A first agent, and its workload"
@@ -184,13 +184,15 @@ def recovery(room, page):
     is_served(agent, n1, "restored")
 
 
-@types("docs-updating", "docs/updating.md", limit=600)
-def updating(room, page):
-    old, nodes, at = released(), [room.boot(n) for n in (1, 2, 3)], " -socketPath /run/trefoil/api.sock"
+@for_each_release(types, "docs-updating", "docs/updating.md", limit=600)
+def updating(room, page, release):
+    old, nodes, at = peer_tool(release), [room.boot(n) for n in (1, 2, 3)], " -socketPath /run/trefoil/api.sock"
+    for blocks in page.blocks.values():  # the page shows the output for the latest release
+        blocks[:] = [[line.replace(list(RELEASES)[-1], release) for line in block] for block in blocks]
     n1, n2, n3 = nodes
     for n, host in enumerate(nodes, 1):
         for name, path in ("trefoil.service", "/etc/systemd/system/trefoil.service"), ("cluster.conf", "/etc/trefoil/server.conf"):
-            host.write(path, tool("git", "-C", ROOT, "show", "0bd362a:deploy/" + name))
+            host.write(path, tool("git", "-C", ROOT, "show", RELEASES[release] + ":deploy/" + name))
         flags = "-bootstrap" if host is n1 else "-join " + n1.type("trefoil cluster token" + at).split()[1]
         host.write("/etc/trefoil/first-start", "TREFOIL_FLAGS=%s\n" % flags)
         host.type("install %s /usr/local/bin/trefoil; editor /etc/trefoil/server.conf; systemctl enable --now trefoil" % old, edit=as_node(n))
@@ -204,7 +206,7 @@ def updating(room, page):
     n1.type("trefoil entry show" + at, WEB)
     for host in nodes:
         page.type(host, "Update a node")
-    until("all say one version", lambda: "0.1.0" not in n1.type("trefoil status"), 30)
+    until("all say one version", lambda: release not in n1.type("trefoil status"), 30)
     is_served(agent, n3, "updated")
 
 

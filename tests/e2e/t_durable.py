@@ -28,7 +28,7 @@ def kill9(w):
     s = w.server().start()
     writers = [Process(w, "writer%d" % n, [sys.executable, HERE + "/writer.py", s.sock, "%s/out%d.json" % (w.dir, n), str(32 * n), "32", str(seconds)]).spawn()
                for n in range(processes)]
-    dice, kills, slowest, end = random.Random(), 0, 0.0, time.monotonic() + seconds
+    dice, kills, slowest, end = random.Random(SEED), 0, 0.0, time.monotonic() + seconds
     while time.monotonic() < end - 1:
         time.sleep(3 if LONG else dice.uniform(0.3, 2.0))  # the instant of the kill is what is tried
         check(s.alive(), lambda: "it ended by itself: %s\n%s" % (s.child.returncode, s.log()[-3000:]))
@@ -95,8 +95,6 @@ def all_there(s, acknowledged):
 
 def small_disks(w, *folders):
     """Each of them is a small file system of its own."""
-    if os.getuid() != 0:
-        raise Skip("mounting a small file system needs root")
     libc = ctypes.CDLL(None, use_errno=True)
     # A mount namespace of this test's own: the mount goes with its last process.
     if libc.unshare(0x00020000) or libc.mount(b"none", b"/", None, 0x4000 | (1 << 18), None):
@@ -149,7 +147,7 @@ def founding_killed(w):
         s.kill()
 
 
-@test("disk-full")
+@test("disk-full", needs="root")
 def disk_full(w):
     """The disk fills up: writes are refused by name before it is full, all else goes on, and with space again writes do, too. Nothing is lost."""
     data = w.dir + "/data"
@@ -198,7 +196,7 @@ def disk_full(w):
     w.note = "%d acknowledged, full at once %d times" % (len(acknowledged), ended)
 
 
-@test("disk-full-of-one", limit=240)
+@test("disk-full-of-one", limit=240, needs="root")
 def disk_full_of_one(w):
     """Of three nodes one has a full disk: it stops itself with a FATAL line, follower or leader, and the others go on; with room it comes back.
     With little room on two of three writes are refused by name on each, and nobody ends."""

@@ -177,7 +177,7 @@ def status(url):
         return e.code, e.read().decode()
 
 
-@test("envoy-sample", limit=60)
+@test("envoy-sample", limit=60, needs="envoy")
 def sample(w):
     """deploy/envoy.yaml is a configuration that Envoy takes."""
     status, out, err = run([peer_tool("envoy"), "--mode", "validate", "-l", "error", "-c", ROOT + "/deploy/envoy.yaml"])

@@ -87,11 +87,9 @@ def federation_configured(w):
     check(time.monotonic() - began < 5 * SLOW, "it stops at once")
 
 
-@test("federation-without-libcurl", limit=60)
+@test("federation-without-libcurl", limit=60, needs="root")
 def federation_without_libcurl(w):
     """The library is loaded when something is fetched: without it all else goes, and who asks for a bundle hears what is missing."""
-    if os.geteuid() != 0:
-        raise Skip("needs root, to hide a file from one process")
     hidden = w.write("hidden", """#!/bin/sh
 exec unshare -m -- sh -c 'for f in $(ldconfig -p | sed -n "s/.*libcurl.so.4 .*=> //p"); do mount --bind /dev/null "$f"; done; exec "$@"' - %s "$@"
 """ % SERVER)

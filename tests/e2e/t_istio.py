@@ -6,7 +6,7 @@ import wire
 from cluster import Cluster
 from kube import CORE, Crowded, Kube
 from lib import *
-from sites import authority, peer_tool
+from sites import authority
 from t_envoy import Envoy, tls
 
 wire.MESSAGES["istio.Request"] = [(1, "csr", "string"), (3, "validity_duration", "int64")]
@@ -118,7 +118,7 @@ def istio(w):
     same("it comes again", mesh.ask(s, token)[1], 0)
 
 
-@test("istio-cluster", limit=240)
+@test("istio-cluster", limit=240, needs="kube")
 def istio_cluster(w):
     """Workloads trust each other, whichever of three members has signed for them; one that is left alone goes on."""
     mesh = Mesh(w)

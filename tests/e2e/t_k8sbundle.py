@@ -20,7 +20,7 @@ def bundles(kube, path):
     return [base64.b64decode(h.get("caBundle", "")).decode() for h in holders]
 
 
-@test("k8sbundle", limit=240)
+@test("k8sbundle", limit=240, needs="kube")
 def k8sbundle(w):
     """The authorities are in the ConfigMap, in webhooks and API services with the label, in new ones and after somebody has changed one; the role is enough."""
     kube = Kube(w)

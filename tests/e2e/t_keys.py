@@ -116,11 +116,9 @@ def all_his(folder):
             same("the owner of " + path, (os.lstat(path).st_uid, os.lstat(path).st_gid), (SERVICE, SERVICE))
 
 
-@test("root-recovers", limit=200)
+@test("root-recovers", limit=200, needs="root")
 def root_recovers(w):
     """What root makes in a service's data folder is the service's; what root's own server has left is named, with the way out."""
-    if os.getuid() != 0:
-        raise Skip("needs root")
     c = Cluster(w, 3)
     n, snap = c.nodes[0], w.dir + "/f.snap"
     n.cli("snapshot", "save", snap)
@@ -157,11 +155,9 @@ def root_recovers(w):
     n.start()
 
 
-@test("root-validates")
+@test("root-validates", needs="root")
 def root_validates(w):
     """`validate` by root makes the log's file in a service's folder, as SPIRE's does: the service can write it. In the data folder it leaves nothing."""
-    if os.getuid() != 0:
-        raise Skip("needs root")
     logs = w.dir + "/logs"
     os.mkdir(logs)
     s = w.server(server='  log_file = "%s/server.log"' % logs)
@@ -181,11 +177,9 @@ def root_validates(w):
     all_his(s.data)
 
 
-@test("keys-not-dumped", limit=90)
+@test("keys-not-dumped", limit=90, needs="root")
 def not_dumped(w):
     """Neither a core file nor another process of the same user gets at the memory that the private keys are in, unless a flag allows it."""
-    if os.getuid() != 0:
-        raise Skip("needs root")
     node = Node(w, "n1")
     as_service(w, node)
     plain = node.argv

@@ -162,7 +162,7 @@ def operated(w):
         settled("it was scaled down")
         newer = w.dir + "/newer"
         with open(SERVER, "rb") as old, open(newer, "wb") as new:
-            new.write(old.read().replace(b"\0000.2.0\0", b"\0000.2.1\0"))
+            new.write(old.read().replace(b"\0%s\0" % VERSION.encode(), b"\0009.9.9\0"))
         os.chmod(newer, 0o755)
         nodes.roll_out(newer)
         settled("a rollout")

@@ -5,7 +5,6 @@ import re, urllib.request
 from cluster import *
 from lib import *
 from small_kube import Pods
-from sites import peer_tool
 
 # peers.md "Metrics"; what only comes about by an event has its event below
 SERIES = """raft_is_leader raft_term raft_commit_index raft_applied_index raft_elections_total raft_peer_lag raft_peer_last_contact_seconds
@@ -68,7 +67,7 @@ def metrics_of_a_cluster(w):
     until("the quorum is lost", lambda: scrape(ports[leader.name])["trefoil_cluster_quorum", ""] == 0, 10)
 
 
-@test("alerts")
+@test("alerts", needs="promtool")
 def alerts(w):
     """deploy/alerts.yml fires when it should and only then."""
     tool(peer_tool("promtool"), "test", "rules", HERE + "/alerts.yml")

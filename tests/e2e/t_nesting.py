@@ -178,11 +178,9 @@ def outage(w):
     same("the authority above", leaf.active()["upstream_authority_subject_key_id"], root.active()["authority_id"])
 
 
-@test("nesting-service", limit=200, agent=True)
+@test("nesting-service", limit=200, agent=True, needs="root")
 def service(w):
     """A server below need not be root's, nor the agent that gives it its identity: he sees by /proc whose program asks."""
-    if os.getuid() != 0:
-        raise Skip("needs root")
     root = Level(w, "root", OURS).start()
     child = Level(w, "child", OURS, root).server
     for path, mode in (w.dir, 0o755), (child.conf, 0o644):

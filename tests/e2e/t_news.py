@@ -137,7 +137,7 @@ def cluster(w):
 @test("news-kept-sync")
 def kept_sync(w):
     """The answer that a connection keeps is that of a fresh walk, after each of many changes to a tree of entries."""
-    seed = random.randrange(1 << 32)
+    seed = SEED
     print("seed", seed)
     dice, s = random.Random(seed), w.server().start()
     who, me = w.attest(s, "a")

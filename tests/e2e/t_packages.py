@@ -282,7 +282,7 @@ def on_all(w, machines, name, *argv):
     return said
 
 
-@test("packages-cluster-updated", limit=500)
+@test("packages-cluster-updated", limit=500, needs="root systemd")
 def cluster_updated(w):
     """Three machines get the new package at the same moment: they restart one after the other."""
     needs_packages()

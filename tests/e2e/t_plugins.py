@@ -3,7 +3,6 @@
 import hashlib, json, os, re, signal, threading, time, urllib.request
 
 from lib import *
-from sites import peer_tool
 
 PLUGIN = HERE + "/plugin.py"
 BLOCK = '%s "own" { plugin_cmd = "%s" plugin_args = [%s] %s plugin_data { %s } }'
@@ -324,7 +323,7 @@ def spires(w, data):
                                  program("UpstreamAuthority", 'cert_file_path = "%s" key_file_path = "%s"' % (ca, ca.replace(".pem", ".key"))))
 
 
-@test("plugin-keeps-the-keys", limit=240)
+@test("plugin-keeps-the-keys", limit=240, needs="plugins")
 def keeps_the_keys(w):
     """SPIRE's KeyManager and UpstreamAuthority as programs: SVIDs go on when the one that signs is killed, and the CA is the same after a restart."""
     config, plugins = spires(w, w.dir + "/keys.json")
@@ -356,7 +355,7 @@ def keeps_the_keys(w):
     same("the CA after a restart", json.loads(s.cli("localauthority", "x509", "show", "-output", "json"))["active"], show)
 
 
-@test("plugin-found-by-name", limit=60)
+@test("plugin-found-by-name", limit=60, needs="plugins")
 def found_by_name(w):
     """A plugin of SPIRE's that is not built in is found as a program, and the configuration stays as it is."""
     folder = os.path.dirname(os.path.dirname(peer_tool("plugins")))

@@ -8,7 +8,7 @@ from lib import *
 from pods import Pods
 
 
-@test("pods-found", limit=240)
+@test("pods-found", limit=240, needs="kube")
 def found(w):
     """Three at the same moment, with one configuration; an entry; one comes back without its volume, then the first one."""
     pods = Pods(w)
@@ -31,11 +31,11 @@ def begin_anew(pods):
     pods.kube.call("PATCH", CORE + "namespaces/spire/configmaps/trefoil", {"data": None})
 
 
-@test("pods-first-lost", limit=900)
+@test("pods-first-lost", limit=900, needs="kube")
 def first_lost(w):
     """All start at once, and at a random moment the first one's data is deleted, or any one is killed: there is one cluster, and never a second one.
     ROUNDS=100 in the environment: for so many, with a line each."""
-    rounds, seed = int(os.environ.get("ROUNDS", "4")), random.randrange(1 << 30)
+    rounds, seed = int(os.environ.get("ROUNDS", "4")), SEED
     dice = random.Random(seed)
     pods = Pods(w)
     for pod in pods.all:
@@ -61,7 +61,7 @@ def first_lost(w):
     w.note = "%d rounds, seed %d" % (rounds, seed)
 
 
-@test("pods-scaled", limit=300)
+@test("pods-scaled", limit=300, needs="kube")
 def scaled(w):
     """Four become three: the member without a pod goes. It comes back with its old volume. All are started while the API server is away."""
     pods = Pods(w, 4, remove_after="2s")
@@ -83,7 +83,7 @@ def scaled(w):
     same("the cluster, without the API server", pods.one_cluster(), cluster)
 
 
-@test("pods-strangers", limit=240)
+@test("pods-strangers", limit=240, needs="kube")
 def strangers(w):
     """Who is not let in, and why; a ConfigMap that is missing, not ours, emptied; the log has no token."""
     pods = Pods(w)
@@ -120,11 +120,9 @@ def strangers(w):
             check(part not in "".join(p.log() for p in pods.all), "no token is in a log")
 
 
-@test("pods-alone", limit=60)
+@test("pods-alone", limit=60, needs="root")
 def alone(w):
     """The second replica of a StatefulSet without cluster {} would be a second server with a state of its own."""
-    if os.geteuid() != 0:
-        raise Skip("needs root, for a host name of its own")
     for name, head, starts in (("spire-server-1", "# Kubernetes-managed hosts file.", False), ("spire-server-0", "# Kubernetes-managed hosts file.", True),
                                ("worker-1", "# Kubernetes-managed hosts file (host network).", True), ("db-1", "127.0.0.1 localhost", True)):
         s = w.server(name=name, home=name)

@@ -4,7 +4,7 @@ import base64, hashlib, resource, socket, threading
 
 from cluster import *
 from lib import *
-from t_released import Caller, released
+from released import Caller
 from t_rights import ADMIN, COUNT, DENIED, ENTRIES, authority_of, code, sign
 
 
@@ -184,10 +184,10 @@ def permitted(w):
     fails(edge, "cluster", "promote", "n3", want=["'n3' is a signer, which serves agents: ask a voter ('n"])
 
 
-@test("power-signer-released", limit=240)
+@test("power-signer-released", limit=240, needs="0.1.0")
 def signer_released(w):
     """A signer of the released version beside voters of this one goes on serving agents, whatever an admin asks there meanwhile."""
-    old = released()
+    old = peer_tool("0.1.0")
     c = Cluster(w, 2)
     edge = Node(w, "n3")
     edge.argv[0] = old

@@ -5,7 +5,6 @@ import hashlib, hmac, http.server, json, os, re, threading, urllib.error, urllib
 
 from cluster import Cluster
 from lib import *
-from sites import peer_tool
 import lib
 
 KEY, SECRET, TOKEN = "AKIDEXAMPLE", "wJalrXUtnFEMI/K7MDENG+bPxRfiCYEXAMPLEKEY", "session/token+1=="
@@ -239,7 +238,7 @@ class Moto(Process):
         same("guard", self.ask("POST", "/moto-api/reset-auth", after.encode())[0], 200)
 
 
-@test("publish-s3-moto", limit=180)
+@test("publish-s3-moto", limit=180, needs="moto")
 def publish_s3_moto(w):
     aws = Moto(w)
     for name, rights in (("publisher", MAY_PUT), ("reader", MAY_PUT.replace("Put", "Get"))):

@@ -49,7 +49,7 @@ def annotated(kube, name, id, namespace="production", account="web-server", node
     return pod["metadata"]["uid"]
 
 
-@test("registrar", limit=240)
+@test("registrar", limit=240, needs="kube")
 def from_annotation(w):
     """The pod of the operator's document, as it stands there, gets its entry with the rights of deploy/kubernetes/registrar.yaml alone, and loses it with its end."""
     kube = Kube(w)
@@ -191,7 +191,7 @@ def is_right(s, pods, cluster="demo"):
     return want == have
 
 
-@test("registrar-quick", limit=240)
+@test("registrar-quick", limit=240, needs="kube")
 def quick(w):
     """From a pod's scheduling at a real API server to its entry, a hundred times (-v shows how long it took); and 10,000 pods of a small one."""
     kube, took, after = Kube(w), [], []

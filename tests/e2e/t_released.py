@@ -8,25 +8,24 @@ from released import *
 import urllib.request
 
 
-@for_each_release("released-data", limit=300)
+@for_each_release(test, "released-data", runs_it=False, limit=300)
 def data(w, release):
     """The data of a single server and of a cluster of three opens whole, and accepts writes. Its agents are served."""
     status, out, err = run([HOME + "/data", "-check", SERVER, "%s/%s.tar.gz" % (HOME, RELEASES[release])], seconds=280)
     check(status == 0, out + err)
 
 
-@test("released-update", limit=400)
-def update(w):
+@for_each_release(test, "released-update", limit=400, agent=True)
+def update(w, release):
     """A cluster of the released version becomes one of this version, node by node, under writers and agents; one step of it is taken back."""
-    c = Updated(w, released())
+    c = Updated(w, peer_tool(release))
     n1, n2, n3 = c.nodes
     load, caller = Load(c.nodes, 4, 0.05), Caller(w, c.nodes)
-    guard = None
-    if STOCK_AGENT:
-        agent = w.agent(Balancer(c.nodes)).start(n1.cli("token", "generate", "-spiffeID", "spiffe://example.org/fleet").split(": ")[1].split()[0])
-        create_entry(n1, "app", "spiffe://example.org/fleet", OWN_UID)
-        guard = Guard(agent)
-        guard.all_have(1)
+    token = n1.cli("token", "generate", "-spiffeID", "spiffe://example.org/fleet").split(": ")[1].split()[0]
+    agent = w.agent(Balancer(c.nodes)).start(token)
+    create_entry(n1, "app", "spiffe://example.org/fleet", OWN_UID)
+    guard = Guard(agent)
+    guard.all_have(1)
     load.goes_on()
     c.runs(n1, SERVER, load)
     c.orders(load)
@@ -38,7 +37,7 @@ def update(w):
     c.runs(n3, SERVER, load)
     same("the versions", len({m["version"] for m in n1.status()["members"]}), 1)
     caller.stop()
-    agents = "; " + guard.stop() if guard else ""
+    agents = "; " + guard.stop()
     want = load.stop()
     same_entries(c.settle(), want)
     w.note = "%d writes acknowledged, slowest %.2f s; an agent of ours made %d calls and %d renewals%s" % (

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Stock agents and their workloads go on while their trust domain moves here, and back."""
 from cluster import one_cluster
-from sites import Site, authority, follow, introduce, peer_tool, web_pair
+from sites import Site, authority, follow, introduce, web_pair
 from spire import *
 from t_takeover import refused, takes_over
 

@@ -6,7 +6,6 @@ import concurrent.futures, stat, threading
 from cluster import *
 from h2 import *
 from lib import *
-from sites import peer_tool
 
 DENIED, NOT_FOUND, INVALID, EXHAUSTED, UNAUTHENTICATED = 7, 5, 3, 8, 16
 
@@ -263,7 +262,7 @@ def existence(w):
     same("an entry of nobody", says(nobodys), unknown)
 
 
-@test("threat-local-socket")
+@test("threat-local-socket", needs="root")
 def local_socket(w):
     """The admin's socket is never wider than 0770, whatever the umask; another user is refused; what a stopped or killed server left there is in nobody's way."""
     check(os.getuid() == 0, "to be another user needs root")
@@ -578,7 +577,7 @@ def key_files(w):
 # --- the table --------------------------------------------------------------
 @test("threat-table")
 def table(w):
-    """docs/security.md has its 31 threats, and each row names tests that there are; tests/run has tests/named look whether they have passed, too."""
+    """docs/security.md has its 31 threats, and each row names tests that exist."""
     with open(ROOT + "/docs/security.md") as f:
         same("threats", [int(n) for n in re.findall(r"^\| (\d+) \|", f.read(), re.M)], list(range(1, 32)))
     status, said, err = run([ROOT + "/tests/named"])

@@ -8,7 +8,7 @@ from sites import *
 import lib
 
 
-@test("trust-go-spiffe-reads", limit=120)
+@test("trust-go-spiffe-reads", limit=120, needs="trust")
 def go_spiffe_reads(w):
     """go-spiffe's FetchBundle and WatchBundle read our endpoint in both profiles, and follow it through a change of the authority."""
     go, roots = peer_tool("trust"), authority(w)
@@ -37,7 +37,7 @@ def go_spiffe_reads(w):
         go.end()
 
 
-@test("trust-go-spiffe-serves", limit=120)
+@test("trust-go-spiffe-serves", limit=120, needs="trust")
 def go_spiffe_serves(w):
     """Ours reads an endpoint of go-spiffe's handler in both profiles, and follows it."""
     ours = Site(w, "ours", env={"SSL_CERT_FILE": authority(w)}).start()

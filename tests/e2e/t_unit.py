@@ -68,7 +68,7 @@ def program(text):
     return b"".join(struct.pack("=HBBI", *step) for step in code + [refuse])
 
 
-@test("unit-restrictions", limit=120)
+@test("unit-restrictions", limit=120, needs="root systemd")
 def restrictions(w):
     """As the unit's user, with its system calls, address families and memory, a node does all of its work, and nobody gets at its memory."""
     if SANITIZED or os.getuid() != 0 or platform.machine() != "x86_64" or not shutil.which("systemd-analyze"):

@@ -3,7 +3,6 @@
 import json, os, re, ssl, urllib.request
 
 from lib import *
-from sites import peer_tool
 
 POLICY = 'path "pki_int/root/sign-intermediate" { capabilities = ["update"] }'
 
@@ -58,7 +57,7 @@ class Vault:
         return 'cert_auth { client_cert_path = "%s" client_key_path = "%s" }' % (cert, key), {}
 
 
-@test("plugin-vault", limit=240)
+@test("plugin-vault", limit=240, needs="vault")
 def vault(w):
     """Each way to prove who we are; the chain leads to Vault's root; the token is renewed; and while Vault is away, also over a restart, SVIDs go on."""
     vault = Vault(w)

@@ -12,7 +12,7 @@ class Year:
     def __init__(self, w):
         check(os.getuid() == 0, "an agent's process is named by its user")
         self.w = w
-        self.c = Updated(w, released(), n=1, server='  agent_ttl = "30s" default_x509_svid_ttl = "30s"')
+        self.c = Updated(w, peer_tool("0.1.0"), n=1, server='  agent_ttl = "30s" default_x509_svid_ttl = "30s"')
         self.balancer = Balancer(self.c.nodes)
         first = self.c.nodes[0]
         self.agent = w.agent(self.balancer).start(first.cli("token", "generate", "-spiffeID", "spiffe://example.org/fleet").split(": ")[1].split()[0])

@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Runs a target of this folder without clang's fuzzer: on every sample, on each of its beginnings, and for SECONDS of
- * the processor's time on samples with something changed. The same SEED makes the same inputs. What ends the process,
- * or takes a second, is left in a file.
+/* Runs a target of this folder without clang's fuzzer: on every sample, on each of its beginnings, and on INPUTS
+ * mutated samples. The same SEED makes the same inputs. An input that ends the process, or takes a second of CPU time,
+ * is written to the file FAILED.
  *
- * fuzz_NAME SECONDS SEED FAILED SAMPLE... */
+ * fuzz_NAME INPUTS SEED FAILED SAMPLE... */
 #include <fcntl.h>
 #include <signal.h>
 #include <stdint.h>
@@ -132,11 +132,10 @@ static void change(struct input *input)
 int main(int argc, char **argv)
 {
 	struct input input = { malloc(LONGEST), 0 };
-	double end = argc > 4 ? strtod(argv[1], NULL) : 0;
-	long inputs = 0;
+	long inputs = argc > 4 ? strtol(argv[1], NULL, 10) : 0;
 
 	if (argc < 5) {
-		fprintf(stderr, "usage: %s SECONDS SEED FAILED SAMPLE...\n", argv[0]);
+		fprintf(stderr, "usage: %s INPUTS SEED FAILED SAMPLE...\n", argv[0]);
 		return 2;
 	}
 	random_state = strtoull(argv[2], NULL, 10) * 2654435761u + 1;
@@ -150,7 +149,7 @@ int main(int argc, char **argv)
 		for (size_t len = 0; len < samples[i].len && len < 2000; len++)
 			run(samples[i].data, len);
 	}
-	for (end += cpu_s(); cpu_s() < end; inputs++) {
+	for (long i = 0; i < inputs; i++) {
 		const struct input *sample = &samples[below(n_samples)];
 
 		memcpy(input.data, sample->data, sample->len);

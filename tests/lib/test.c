@@ -20,6 +20,15 @@ void test_register(const char *name, void (*run)(void **state))
 	tests[n_tests++] = (struct CMUnitTest){ .name = name, .test_func = run };
 }
 
+uint64_t test_seed(void)
+{
+	const char *given = getenv("SEED");
+	uint64_t seed = given != NULL ? strtoull(given, NULL, 10) : 1;
+
+	printf("SEED=%llu\n", (unsigned long long)seed);
+	return seed;
+}
+
 static int remove_one(const char *path, const struct stat *st __attribute__((unused)), int type __attribute__((unused)),
 		      struct FTW *ftw __attribute__((unused)))
 {

@@ -39,6 +39,9 @@ void test_register(const char *name, void (*run)(void **state));
 #define CHECK(condition) assert_true(condition)
 #define CHECK_BYTES(got, want, len) assert_memory_equal((got), (want), (len))
 
+/* The seed for a test's random choices: $SEED, or 1. It is printed, so that a failure can be repeated. */
+uint64_t test_seed(void);
+
 /* A directory of its own, removed at the end of the process. */
 const char *test_dir(void);
 

@@ -625,12 +625,10 @@ static bool names_a_host(const char *text)
 
 TEST(mutations_are_read_or_refused_with_a_text)
 {
-	const char *given = getenv("SEED");
-	uint64_t seed = given != NULL ? strtoull(given, NULL, 0) : (uint64_t)clock_wall_ms(), number = seed | 1;
+	uint64_t number = test_seed() * 2654435761u | 1;
 	OWN_BUF text = { 0 };
 	size_t good = 0;
 
-	printf("SEED=%llu\n", (unsigned long long)seed);
 	CHECK_CODE(load(sample), CODE_OK);
 	for (int i = 0; i < 4000; i++) {
 		mutate(&text, &number);

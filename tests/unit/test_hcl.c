@@ -315,12 +315,10 @@ static void mutate(struct buf *out, const char *text, size_t len, uint64_t *stat
 /* Answers a tree or a place, for whatever it is given. */
 TEST(mutations_are_refused_or_read)
 {
-	const char *given = getenv("SEED");
-	uint64_t seed = given != NULL ? strtoull(given, NULL, 0) : (uint64_t)clock_wall_ms(), random = seed | 1;
+	uint64_t random = test_seed() * 2654435761u | 1;
 	OWN_BUF text = { 0 };
 	OWN_BUF exact = { 0 };
 
-	printf("SEED=%llu\n", (unsigned long long)seed);
 	for (int i = 0; i < 20000; i++) {
 		OWN_STRUCT(arena) arena = arena_new();
 		struct hcl_value *root = NULL;

@@ -308,12 +308,8 @@ static void run(uint64_t seed, int steps)
 
 TEST(random_commands_do_what_the_model_does)
 {
-	const char *seed = getenv("SEED");
+	uint64_t seed = test_seed();
 
-	if (seed != NULL) {
-		run(strtoull(seed, NULL, 10), 2500);
-		return;
-	}
-	run(1, 1200);
-	run((uint64_t)getpid() * 2654435761u + (uint64_t)time(NULL), 1200);
+	run(seed, 1200);
+	run(seed * 2654435761u, 1200);
 }

@@ -1,0 +1,124 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The test tiers and their steps. tests/runner.py runs them, and tests/README.md describes them."""
+import os
+from typing import NamedTuple
+
+CORES = len(os.sched_getaffinity(0))
+
+
+class Step(NamedTuple):
+    """A shell command that prints a line for each test: "ok NAME", "FAIL NAME: why" or "skip NAME: why".
+
+    The steps of one lane run in order, and the lanes run side by side. Steps that keep all cores busy share the lane
+    "cpu". Steps that mostly wait have other lanes, so that the machine computes while they wait.
+    """
+    name: str
+    command: str
+    lane: str = "cpu"
+    after: tuple = ()     # the names of the steps that must have passed
+    single: bool = False  # the command is one test, and its exit status is the result
+
+
+class Tier(NamedTuple):
+    packages: str  # the option of deploy/deps
+    steps: list
+    peers: str = ""  # the programs that tests/peer/tool must provide
+
+
+def build(mode, targets="all"):
+    return Step("build-" + mode, "make -j%d MODE=%s %s" % (CORES, mode, targets), single=True)
+
+
+RELEASE, ASAN, TSAN = build("release"), build("asan", "all test-programs"), build("tsan", "all unit-programs")
+PEERS = "spire plugins ghostunnel pebble pilot-agent load trust envoy moto py-spiffe consul kube kubectl openssl " \
+        "vault promtool 0.1.0 0.2.0"
+GET_PEERS = Step("peers", 'for name in %s; do if why=$(tests/peer/tool $name 2>&1); then echo "ok $name"; '
+                          'else echo "skip $name: $(tail -n 1 <<< "$why")"; fi; done' % PEERS)
+WITH_RELEASE, WITH_ASAN, WITH_PEERS = (RELEASE.name,), (ASAN.name,), (RELEASE.name, GET_PEERS.name)
+
+E2E = "tests/e2e/run -v"
+GOLDEN = "tests/golden/run -v -j %d" % CORES
+SERVER, AGENT = "build/release/trefoil", "build/release/trefoil-agent"
+OUR_AGENT = "SPIRE_AGENT=$PWD/build/release/spire-agent"
+STOCK_AGENT = "SPIRE_AGENT=$(tests/peer/stock)/spire-agent"
+SUITES = "tests/peer/suites -j %d" % (2 * CORES)
+
+# Tests of the default tier that also use stock SPIRE when it is there.
+MORE_WITH_STOCK = "recover-quorum-lost restore-new-cluster"
+# End-to-end tests that run a second time on a build with a sanitizer: hostile input, and threads that hand work over.
+UNDER_ASAN = "abuse config kill9-writers agent-join-token agent-x509pop agent-as-stock agent-told agent-caller-dies " \
+             "kill-and-go-on federation-hostile federation-endpoint-abuse trust-go-spiffe-reads samedomain-broken-into"
+UNDER_TSAN = "cluster-leader-killed cluster-members states-alone days-kills plugin-killed"
+# SPIRE's suites that also run with our agent.
+AGENT_SUITES = "force-rotation-upstream-authority force-rotation-jwt-authority envoy-sds-v3 fetch-x509-svids " \
+               "delegatedidentity sync-authorized-entries"
+# One planted bug for the simulator, one for an end-to-end test, and two for unit tests.
+PLANTED = "ack-before-commit preallocated-page log-tail-unchecked token-check-then-delete"
+
+
+def planted(names, lane):
+    return Step("planted", "jepsen/canary %s | sed -u 's/^found /ok /'" % names, lane, WITH_RELEASE + WITH_ASAN)
+
+
+OWN = [
+    Step("layers", "make layers", single=True),
+    Step("named", "tests/named", single=True),
+    RELEASE,
+    Step("e2e", "%s -own -j %d" % (E2E, 6 * CORES), "e2e", WITH_RELEASE),
+    Step("golden", "%s %s %s" % (OUR_AGENT, GOLDEN, SERVER), "golden", WITH_RELEASE),
+    ASAN,
+    Step("unit", "tests/unit/run -v", after=WITH_ASAN),
+    Step("fuzz", "tests/fuzz/run -seed $SEED", after=WITH_ASAN),
+    Step("sim", "build/asan/tests/simulator -s $SEED -n 20", after=WITH_ASAN, single=True),
+    Step("sim-servers", "tests/sim/servers/run -t 0 -first $SEED", after=WITH_RELEASE),
+    Step("crash", "tests/crash/run -n 12 -seed $SEED", after=WITH_ASAN),
+]
+
+INTEROP = [
+    RELEASE,
+    ASAN,
+    GET_PEERS,
+    Step("e2e-interop", "%s -interop -j %d" % (E2E, 4 * CORES), "e2e", WITH_PEERS),
+    Step("suites", SUITES, "suites", WITH_PEERS),
+    Step("suites-our-agent", "%s -agent %s %s" % (SUITES, AGENT, AGENT_SUITES), "suites", WITH_PEERS),
+    Step("suites-stock-server", "%s -agent %s -server stock join-token" % (SUITES, AGENT), "suites", WITH_PEERS),
+    Step("e2e-stock", "%s -j %d %s" % (E2E, CORES, MORE_WITH_STOCK), "more", WITH_PEERS),
+    Step("golden-stock-agent", "%s %s %s agent-purge agent-stock agent-workload nested" % (STOCK_AGENT, GOLDEN, SERVER),
+         "more", WITH_PEERS),
+    Step("golden-cluster", "%s %s -cluster 3 %s" % (STOCK_AGENT, GOLDEN, SERVER), "more", WITH_PEERS),
+    Step("e2e-asan", "SERVER=build/asan/trefoil %s -j %d %s" % (E2E, CORES, UNDER_ASAN), "more",
+         WITH_PEERS + WITH_ASAN),
+    Step("jepsen-checkers", "go test -C jepsen ./...", "more", single=True),
+    Step("jepsen", "jepsen/run -sample 10 -seconds 6 -seed $SEED", "more", WITH_PEERS),
+    planted(PLANTED, "more"),
+]
+
+TSAN_STEPS = [
+    TSAN,
+    Step("unit-tsan", "tests/unit/run -v -tsan -j %d" % CORES, after=(TSAN.name,)),
+    GET_PEERS,
+    Step("e2e-tsan", "SERVER=build/tsan/trefoil %s -j %d %s" % (E2E, CORES, UNDER_TSAN),
+         after=(TSAN.name, GET_PEERS.name)),
+]
+
+SOAK = [
+    RELEASE,
+    ASAN,
+    GET_PEERS,
+    Step("unit-soak", "tests/unit/run config hcl store_random", after=WITH_ASAN),
+    Step("fuzz-soak", "tests/fuzz/run -n 1000000 -seed $SEED", after=WITH_ASAN),
+    Step("sim-soak", "build/asan/tests/simulator -s $SEED -n 2000", after=WITH_ASAN, single=True),
+    Step("sim-servers-soak", "tests/sim/servers/run -t 900 -first $SEED", after=WITH_RELEASE),
+    Step("crash-soak", "tests/crash/run", after=WITH_ASAN),
+    Step("e2e-soak", "%s -long -j %d" % (E2E, 3 * CORES), after=WITH_PEERS),
+    planted("all", "cpu")._replace(name="planted-soak"),
+    Step("jepsen-soak", "jepsen/run -seed $SEED", after=WITH_PEERS),
+]
+
+TIERS = {
+    "own": Tier("--tests", OWN),
+    "interop": Tier("--interop", INTEROP, PEERS),
+    "tsan": Tier("--interop", TSAN_STEPS, PEERS),
+    "lint": Tier("--interop", [Step("lint", "make -s gen && nice -n 19 tests/lint")]),
+    "soak": Tier("--interop", SOAK, PEERS),
+}
