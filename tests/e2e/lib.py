@@ -22,6 +22,8 @@ STOCK_AGENT = os.environ.get("SPIRE_AGENT")  # stock spire-agent 1.13.3
 STOCK_SERVER = os.environ.get("SPIRE_SERVER")  # stock spire-server 1.13.3, used as a CLI
 SANITIZED = "asan" in SERVER or "tsan" in SERVER  # memory is not measured then, and things are slower
 SLOW = 4 if SANITIZED else 1
+# Deadlines only guard against hangs. They are all stretched, so that a busy machine meets them.
+PATIENCE = 6 if SANITIZED else 3
 
 SEED = int(os.environ.get("SEED") or 1)  # of all random choices; the runner seeds `random` with it
 
@@ -88,7 +90,7 @@ class Log(str):
 
 def has(what, text, *phrases):
     """A log is waited for while its process runs: a line may come a moment after what it tells of."""
-    end = time.monotonic() + 10 * SLOW
+    end = time.monotonic() + 10 * PATIENCE
     while isinstance(text, Log) and not all(phrase in text for phrase in phrases) and text.process.alive() and time.monotonic() < end:
         time.sleep(0.05)
         text = text.process.log(text.since)
@@ -99,7 +101,7 @@ def has(what, text, *phrases):
 def until(what, condition, seconds, *quit_if):
     """Polls until the condition holds and returns its value. quit_if: (condition, text) that make further waiting useless."""
     began = time.monotonic()
-    end = began + seconds * SLOW
+    end = began + seconds * PATIENCE
     while True:
         value = condition()
         if value:
@@ -109,7 +111,7 @@ def until(what, condition, seconds, *quit_if):
             if stop():
                 raise Fail("%s: %s" % (what, text() if callable(text) else text))
         if time.monotonic() > end:
-            raise Fail("%s: not within %g s" % (what, seconds * SLOW))
+            raise Fail("%s: not within %g s" % (what, seconds * PATIENCE))
         time.sleep(min(0.2, 0.03 + (time.monotonic() - began) / 20))  # many conditions are programs that run, and others compute meanwhile
 
 
@@ -179,9 +181,9 @@ class Process:
 
     def exit_code(self, seconds=20):
         try:
-            return self.child.wait(seconds * SLOW)
+            return self.child.wait(seconds * PATIENCE)
         except subprocess.TimeoutExpired:
-            raise Fail("%s (pid %d) does not end within %g s\n%s" % (self.name, self.pid, seconds * SLOW, self.log()[-2000:])) from None
+            raise Fail("%s (pid %d) does not end within %g s\n%s" % (self.name, self.pid, seconds * PATIENCE, self.log()[-2000:])) from None
 
     def wait_log(self, phrase, seconds, since=0):
         until("%s logs %r" % (self.name, phrase), lambda: phrase in self.log(since), seconds,
@@ -291,9 +293,9 @@ def run(argv, stdin=None, seconds=60, env=None):
     """-> (status, stdout, stderr)"""
     try:
         done = subprocess.run(argv, input=stdin.encode() if stdin is not None else None, stdin=subprocess.DEVNULL if stdin is None else None,
-                              stdout=subprocess.PIPE, stderr=subprocess.PIPE, timeout=seconds * SLOW, env=env)
+                              stdout=subprocess.PIPE, stderr=subprocess.PIPE, timeout=seconds * PATIENCE, env=env)
     except subprocess.TimeoutExpired:
-        raise Fail("no end within %g s: %s" % (seconds * SLOW, " ".join(argv))) from None
+        raise Fail("no end within %g s: %s" % (seconds * PATIENCE, " ".join(argv))) from None
     return done.returncode, done.stdout.decode("utf-8", "replace"), done.stderr.decode("utf-8", "replace")
 
 

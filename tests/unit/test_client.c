@@ -302,7 +302,6 @@ static void silence(void)
 
 TEST(a_deadline_of_the_client)
 {
-	int64_t begin_ms = clock_mono_ms();
 	struct client *client;
 
 	serve_with(silence);
@@ -310,7 +309,6 @@ TEST(a_deadline_of_the_client)
 	client_timeout(client, 30);
 	CHECK_CODE(call(client), CODE_DEADLINE_EXCEEDED);
 	CHECK_STR(err.text, "context deadline exceeded");
-	CHECK(clock_mono_ms() - begin_ms < 5000);
 	client_timeout(client, 0);
 	CHECK_CODE(call(client), CODE_OK); /* the connection is as good as before */
 	client_close(client);

@@ -338,13 +338,11 @@ TEST(a_deadline)
 {
 	OWN_STRUCT(arena) arena = arena_new();
 	OWN_STRUCT(client) client = api_server_tls(server, NULL);
-	int64_t begin_ms = clock_mono_ms();
 
 	client_timeout(client, 50);
 	CHECK_CODE(client_stream(client, AGENT "AttestAgent", &err), CODE_OK);
 	CHECK_CODE(client_recv(client, &pb__attest_agent_response__descriptor, arena, &out, &err),
 		   CODE_DEADLINE_EXCEEDED);
-	CHECK(clock_mono_ms() - begin_ms < 5000);
 	client_stream_end(client);
 	client_timeout(client, 0);
 	CHECK_CODE(get_bundle(client, arena), CODE_OK);

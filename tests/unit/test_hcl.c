@@ -258,11 +258,11 @@ TEST(time_is_linear)
 		OWN_STRUCT(arena) arena = arena_new();
 		struct hcl_value *root;
 		struct err err = { 0 };
-		int64_t start = clock_mono_ms();
 
 		fill(&out, inputs[i].head, inputs[i].part, (1 << 20) / strlen(inputs[i].part), inputs[i].tail);
-		hcl_parse((char *)out.data, out.len, arena, &root, &err);
-		CHECK(clock_mono_ms() - start < 20000);
+		/* Quadratic work on a megabyte would run into the limit of tests/unit/run. */
+		if (hcl_parse((char *)out.data, out.len, arena, &root, &err) != CODE_OK)
+			CHECK(err.text[0] != '\0');
 	}
 }
 

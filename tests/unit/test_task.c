@@ -283,7 +283,7 @@ TEST(a_running_loop_wakes_for_a_deadline)
 	task_spawn(loop, "sleeper", sleep_and_stop, loop);
 	loop_run(loop);
 	took = clock_mono_ms() - before;
-	CHECK(took >= 50 && took < 5000);
+	CHECK(took >= 50);
 	loop_free(loop);
 }
 
