@@ -260,14 +260,14 @@ static enum code refused(const struct kube_request *request, struct fetch_answer
 }
 
 /* Go's url.Error: `Post "https://...": why`. */
-static enum code unanswered(const char *method, const char *url, struct err *err)
+static enum code unanswered(enum code rc, const char *method, const char *url, struct err *err)
 {
 	char verb[8];
 
 	snprintf(verb, sizeof verb, "%s", method == NULL ? "GET" : method);
 	for (char *at = verb + 1; *at != '\0'; at++)
 		*at = (char)(*at | 0x20);
-	return err_wrap(err, err->code, "%s \"%s\"", verb, url);
+	return err_wrap(err, rc, "%s \"%s\"", verb, url);
 }
 
 /* Headers and all else that it names live in the arena. */
@@ -302,10 +302,11 @@ enum code kube_ask(struct fetcher *fetcher, const struct kube *kube, const struc
 {
 	const struct fetch_request *how = new_request(kube, request, arena);
 	OWN_FETCH_ANSWER came = { 0 };
+	enum code rc;
 
 	*status = 0;
-	if (fetch(fetcher, how, &came, err) != CODE_OK)
-		return unanswered(request->method, how->url, err);
+	if ((rc = fetch(fetcher, how, &came, err)) != CODE_OK)
+		return unanswered(rc, request->method, how->url, err);
 	*status = came.status;
 	if (came.status < 200 || came.status > 299)
 		return refused(request, &came, arena, err);
@@ -336,10 +337,11 @@ enum code kube_open(struct fetcher *fetcher, const struct kube *kube, const stru
 {
 	const struct fetch_request *how = new_request(kube, request, arena);
 	OWN_STRUCT(fetch_stream) stream = NULL;
+	enum code rc;
 
 	*status = 0;
-	if (fetch_open(fetcher, how, &stream, status, err) != CODE_OK)
-		return unanswered(request->method, how->url, err);
+	if ((rc = fetch_open(fetcher, how, &stream, status, err)) != CODE_OK)
+		return unanswered(rc, request->method, how->url, err);
 	if (*status < 200 || *status > 299)
 		return read_refusal(request, stream, *status, arena, err);
 	*out = TAKE(stream);
