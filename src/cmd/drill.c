@@ -5,8 +5,9 @@
  *   look (quorum? all up?) -> agents attest -> load -> round: take leadership, wait for writes -> ...
  *     -> stop -> compare all nodes -> clean up
  *
- * The nodes: those of -server, or those whose sockets -socketPath lists ("a,b,c"). `stop` and `kill` end the process
- * behind the first socket, which must be restarted by whoever supervises it. */
+ * The nodes: those of -server, or those whose sockets -socketPath lists ("a,b,c"). `stop` and `kill` signal the local
+ * server, which listens on the first socket; its supervisor must restart it. The drill changes nothing unless all
+ * nodes and the local server are members of one cluster. */
 #include "cmd/drill.h"
 
 #include "base/clock.h"
@@ -60,8 +61,9 @@ struct drill {
 	struct drill_target targets[DRILL_TARGETS_MAX];
 	struct client *clients[DRILL_TARGETS_MAX];
 	size_t n;
-	const char *socket; /* of the node that may be ended */
-	pid_t ended;        /* the process that was */
+	const Pb__ClusterStatus *cluster; /* under test, as the first target reported it at the start */
+	const char *socket;               /* of the local server */
+	pid_t ended;                      /* the process that was signalled last */
 	char run[9];
 	const char *td;
 	struct drill_load *load;
@@ -140,20 +142,24 @@ static enum code find_targets(struct drill *drill, struct cli *cli, struct err *
 		drill->targets[drill->n] = (struct drill_target){ *reach_options(reach), server };
 		drill->targets[drill->n++].options.tcp = server;
 	}
-	return CODE_OK;
+	return drill->socket != NULL ? CODE_OK : err_set(err, CODE_INVALID_ARGUMENT, "-socketPath names no socket");
+}
+
+static bool sends_signal(const struct failover_options *o)
+{
+	return strcmp(o->kind, "stop") == 0 || strcmp(o->kind, "kill") == 0;
 }
 
 static enum code check_options(const struct failover_options *o, struct err *err)
 {
-	bool ends = strcmp(o->kind, "stop") == 0 || strcmp(o->kind, "kill") == 0;
+	bool ends = sends_signal(o);
 
 	if (!ends && strcmp(o->kind, "transfer") != 0 && strcmp(o->kind, "step-down") != 0)
 		return err_set(err, CODE_INVALID_ARGUMENT, "-kind: expected transfer, step-down, stop or kill, got '%s'", o->kind);
 	if (ends && !o->yes)
-		return err_set(
-			err, CODE_INVALID_ARGUMENT,
-			"-kind %s ends the server behind the first -socketPath in each round; it must be restarted by what supervises it. Say -yes if that is meant",
-			o->kind);
+		return err_set(err, CODE_INVALID_ARGUMENT,
+			       "-kind %s terminates the local server in each round, and its supervisor must restart it; "
+			       "pass -yes to confirm", o->kind);
 	if (o->rounds < 1 || o->rounds > DRILL_ROUNDS_MAX)
 		return err_set(err, CODE_INVALID_ARGUMENT, "-rounds: expected 1 to %d", DRILL_ROUNDS_MAX);
 	if (o->rate < 1 || o->rate > RATE_MAX)
@@ -173,6 +179,35 @@ static void warn_of_others(const struct drill *drill, const Pb__ClusterStatus *s
 			drill->n, up);
 }
 
+static const Pb__ClusterMember *find_member(const Pb__ClusterStatus *status, const char *name)
+{
+	for (size_t i = 0; i < status->n_members; i++)
+		if (strcmp(status->members[i]->name, name) == 0 && strcmp(status->members[i]->state, "removed") != 0)
+			return status->members[i];
+	return NULL;
+}
+
+/* Is the server that reported `status` a member of the cluster under test? Clusters that were restored from one
+ * snapshot can have the same ID, epoch and member names, so the peer keys are compared too. */
+static bool is_member(const struct drill *drill, const Pb__ClusterStatus *status)
+{
+	const Pb__ClusterMember *self = find_member(status, status->node);
+	const Pb__ClusterMember *listed = find_member(drill->cluster, status->node);
+
+	if (strcmp(status->cluster_id, drill->cluster->cluster_id) != 0 || status->epoch != drill->cluster->epoch ||
+	    self == NULL || listed == NULL)
+		return false;
+	/* After `cluster rotate-key`, one of the two may not know the new key yet. */
+	return strcmp(self->peer_key, listed->peer_key) == 0 || strcmp(self->former_peer_key, listed->peer_key) == 0 ||
+	       strcmp(self->peer_key, listed->former_peer_key) == 0;
+}
+
+static const char *describe(const struct drill *drill, const char *address, const Pb__ClusterStatus *status)
+{
+	return arena_printf(drill->arena, "%s (node \"%s\", cluster %s, epoch %" PRIu64 ")", address, status->node,
+			    status->cluster_id, status->epoch);
+}
+
 /* No drill on a cluster that could not stand it. */
 static enum code check_cluster(struct drill *drill, struct err *err)
 {
@@ -181,6 +216,14 @@ static enum code check_cluster(struct drill *drill, struct err *err)
 	for (size_t i = 0; i < drill->n; i++) {
 		if (status_of(drill, i, &status, err) != CODE_OK)
 			return err_set(err, CODE_FAILED_PRECONDITION, "%s: %s", drill->targets[i].label, err->text);
+		if (i == 0)
+			drill->cluster = status;
+		else if (!is_member(drill, status))
+			return err_set(err, CODE_FAILED_PRECONDITION,
+				       "%s and %s are not members of the same cluster; "
+				       "list the members of one cluster in -server or -socketPath",
+				       describe(drill, drill->targets[0].label, drill->cluster),
+				       describe(drill, drill->targets[i].label, status));
 		drill->report.nodes[i] = (struct drill_node){ .name = status->node, .label = drill->targets[i].label };
 	}
 	drill->report.n_nodes = drill->n;
@@ -303,11 +346,53 @@ static enum code own_pid(const char *path, pid_t *out, struct err *err)
 	close(fd);
 	if (rv != 0)
 		return CODE_UNAVAILABLE;
+	/* The kernel reports 0 for a process outside our PID namespace, and kill(0) would signal our process group.
+	 * PID 1 cannot be killed from inside its namespace. */
 	if (who.pid <= 1)
 		return err_set(err, CODE_FAILED_PRECONDITION,
-			       "the server behind '%s' runs in another process namespace", path);
+			       "the server at %s %s, so the drill cannot signal it; "
+			       "run the drill on the container's host, or use -kind step-down",
+			       path, who.pid == 1 ? "is PID 1" : "runs in another PID namespace");
 	*out = who.pid;
 	return CODE_OK;
+}
+
+/* Finds the process that `stop` and `kill` signal, and checks that the drill may signal it. The PID is read first, so
+ * a server that takes over the socket in between is never signalled unchecked. */
+static enum code find_local_server(struct drill *drill, pid_t *pid, Pb__ClusterStatus **status, struct err *err)
+{
+	const char *kind = drill->options->kind;
+	enum code rc = own_pid(drill->socket, pid, err);
+
+	if (rc == CODE_FAILED_PRECONDITION)
+		return rc;
+	if (rc != CODE_OK || (rc = own_status(drill, status, err)) != CODE_OK)
+		return err_wrap(err, rc, "-kind %s needs a member on this machine; name its socket with -socketPath",
+				kind);
+	if (!is_member(drill, *status))
+		return err_set(err, CODE_FAILED_PRECONDITION,
+			       "the local server at %s is not a member of the cluster at %s; "
+			       "run -kind %s on a member's machine, and name the member's socket with -socketPath",
+			       describe(drill, drill->socket, *status),
+			       describe(drill, drill->targets[0].label, drill->cluster), kind);
+	if (!find_member(*status, (*status)->node)->voter)
+		return err_set(err, CODE_FAILED_PRECONDITION,
+			       "the local server %s at %s is not a voter and cannot lead; "
+			       "run -kind %s on a voter's machine",
+			       (*status)->node, drill->socket, kind);
+	if (kill(*pid, 0) != 0)
+		return err_set(err, CODE_FAILED_PRECONDITION,
+			       "cannot signal process %d at %s: %s; run the drill as root or as the server's user",
+			       (int)*pid, drill->socket, strerror(errno));
+	return CODE_OK;
+}
+
+static enum code check_local_server(struct drill *drill, struct err *err)
+{
+	Pb__ClusterStatus *status;
+	pid_t pid;
+
+	return sends_signal(drill->options) ? find_local_server(drill, &pid, &status, err) : CODE_OK;
 }
 
 static void begin_round(struct drill *drill, struct drill_round *round)
@@ -321,7 +406,7 @@ static enum code end_own(struct drill *drill, struct drill_round *round, struct 
 	bool kills = strcmp(drill->options->kind, "kill") == 0;
 	Pb__ClusterStatus *status;
 
-	TRY(own_status(drill, &status, err));
+	TRY(find_local_server(drill, &drill->ended, &status, err));
 	snprintf(round->from, sizeof round->from, "%s", status->node);
 	if (strcmp(status->leader, status->node) != 0) {
 		struct drill_round ignored;
@@ -329,8 +414,10 @@ static enum code end_own(struct drill *drill, struct drill_round *round, struct 
 		TRY(transfer(drill, status->node, &ignored, err));
 		round->from_ms = drill_load_age_ms(drill->load);
 		sleep_ms(SETTLE_MS);
+		TRY(find_local_server(drill, &drill->ended, &status, err)); /* the process may have exited meanwhile */
 	}
-	TRY(own_pid(drill->socket, &drill->ended, err));
+	terminal_say("Sending %s to process %d (member %s at %s)", kills ? "SIGKILL" : "SIGTERM", (int)drill->ended,
+		     status->node, drill->socket);
 	begin_round(drill, round);
 	if (kill(drill->ended, kills ? SIGKILL : SIGTERM) != 0)
 		return err_set(err, CODE_FAILED_PRECONDITION, "process %d cannot be ended: %s", (int)drill->ended,
@@ -388,7 +475,7 @@ static enum code wait_restart(struct drill *drill, const char *name, struct err 
 static enum code do_round(struct drill *drill, struct err *err)
 {
 	struct drill_round *round = &drill->report.rounds[drill->report.n];
-	bool ends = strcmp(drill->options->kind, "transfer") != 0 && !steps_down(drill);
+	bool ends = sends_signal(drill->options);
 
 	if (interrupted())
 		return err_set(err, CODE_CANCELLED, "interrupted");
@@ -616,6 +703,8 @@ static enum code run_failover(struct cli *cli, const void *options, struct err *
 	if (rc == CODE_OK)
 		rc = check_cluster(&drill, err);
 	if (rc == CODE_OK)
+		rc = check_local_server(&drill, err);
+	if (rc == CODE_OK)
 		rc = check_report(o->report, err);
 	interrupt_defer();
 	if (rc == CODE_OK)
@@ -639,10 +728,12 @@ static const struct flag failover_flags[] = {
 	CLI_FLAGS(struct failover_options),
 	FLAG_INT(struct failover_options, rounds, "rounds", 5, "How often leadership is taken away"),
 	FLAG_STRING(struct failover_options, kind, "kind", "transfer",
-		    "How: transfer, step-down (an election follows), or the server behind the first -socketPath is ended by stop or kill"),
+		    "How: transfer, step-down (an election follows), stop (SIGTERM) or kill (SIGKILL). stop and kill "
+		    "signal the local server (the first -socketPath, else " CLI_OWN_SOCKET_VARIABLE " or the default "
+		    "socket), also with -server. That server must be a voter of the cluster under test"),
 	FLAG_INT(struct failover_options, rate, "rate", 50, "Writes a second, of all nodes together"),
 	FLAG_STRING(struct failover_options, report, "report", "", "File for the report as HTML"),
-	FLAG_BOOL(struct failover_options, yes, "yes", "stop and kill are meant"),
+	FLAG_BOOL(struct failover_options, yes, "yes", "Confirm -kind stop or -kind kill"),
 	FLAG_END,
 };
 const struct cli_command cmd_drill_failover = { { "drill failover", failover_flags },

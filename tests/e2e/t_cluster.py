@@ -325,7 +325,7 @@ def drill(w):
     def failover(*words, code=0):
         status, out, err = run([SERVER, "drill", "failover", "-socketPath", sockets, *words], seconds=150)
         check(status == code, lambda: "drill: exit status %d, want %d\n%s%s" % (status, code, out, err))
-        return out + err
+        return out if "json" in words and code == 0 else out + err
     report = os.path.join(w.dir, "report.html")
     has("pretty", failover("-rounds", "2", "-report", report), "Rounds           : 2 of 2 (transfer)", "Missing          : 0", "0 refused")
     page = open(report).read()
@@ -339,7 +339,7 @@ def drill(w):
     same("entries left", entries(c.nodes[0]), {})
     same("agents left", c.nodes[0].cli("agent", "count"), "0 attested agents\n")
 
-    has("no -yes", failover("-kind", "kill", code=1), "Say -yes")
+    has("no -yes", failover("-kind", "kill", code=1), "pass -yes")
     has("kind", failover("-kind", "fall", code=1), "transfer, step-down, stop or kill")
     terms = c.nodes[0].status()["term"]
     told = json.loads(failover("-kind", "step-down", "-rounds", "3", "-output", "json"))
