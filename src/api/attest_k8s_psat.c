@@ -6,6 +6,8 @@
 
 #include "api/attest.h"
 #include "api/psat_keys.h"
+#include "api/psat_outage.h"
+#include "base/clock.h"
 #include "base/gotext.h"
 #include "base/task.h"
 #include "cloud/kube_lane.h"
@@ -14,7 +16,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { KEYS_MS = 60 * 1000 }; /* a cluster's keys are read as often */
+enum { KEYS_MS = 60 * 1000 }; /* the interval of probes and of reading a cluster's keys */
 
 struct cluster {
 	bool there;
@@ -40,7 +42,7 @@ static const struct option cluster_options[] = {
 	OPT(BOOL, cluster, use_pod_uid, "use_pod_uid_for_agent_id", "false",
 	    "An agent's SPIFFE ID has its pod's UID, not its node's (1.15)"),
 	OPT(STRING, cluster, max_staleness, "max_staleness", "1h",
-	    "How long agents that are known attest while the API server does not answer; `0`: not at all"),
+	    "How long known agents can attest during an outage of the API server; `0`: not at all"),
 	END,
 };
 static const struct section section_cluster = { .size = sizeof(struct cluster), .options = cluster_options };
@@ -60,6 +62,7 @@ struct lane {
 	const struct cluster *cluster;
 	struct kube_lane kube;
 	struct psat_keys *keys;
+	struct psat_outage *outage;
 	struct psat *psat;
 };
 
@@ -77,7 +80,9 @@ struct attempt {
 	struct lane *lane;
 	const char *token;
 	struct kube_asking asking;
-	bool unanswered; /* not by a no, but not at all */
+	int64_t began_us;
+	enum psat_request request; /* the last one that was sent, or the first one */
+	bool unanswered;           /* `request` may have failed because of an outage */
 	struct kube_account account;
 	const char *pod_name, *pod_uid;
 	struct kube_pod pod;
@@ -150,13 +155,25 @@ static enum code failed(enum code rc, const char *what, struct err *err)
 	return err_wrap(err, rc == CODE_CANCELLED ? rc : CODE_INTERNAL, "%s", what);
 }
 
+/* Records how a request ended, and returns `rc`. */
+static enum code note(struct attempt *a, enum psat_request request, enum code rc)
+{
+	a->request = request;
+	a->unanswered = rc != CODE_OK && rc != CODE_CANCELLED && psat_outage_suspected(a->asking.status);
+	psat_outage_note(a->lane->outage, request, a->asking.status);
+	if (kube_has_judged(&a->asking))
+		psat_keys_heard(a->lane->keys);
+	return rc;
+}
+
 static enum code review(struct attempt *a, struct err *err)
 {
 	struct strings audiences = wanted_audiences(a->cluster);
 	struct kube_user user;
 	enum code rc;
 
-	if ((rc = kube_review_token(&a->asking, a->token, audiences.items, audiences.n, &user, err)) != CODE_OK)
+	rc = note(a, PSAT_REVIEW, kube_review_token(&a->asking, a->token, audiences.items, audiences.n, &user, err));
+	if (rc != CODE_OK)
 		return failed(rc, "unable to validate token with TokenReview API", err);
 	if (!user.authenticated)
 		return err_set(err, CODE_PERMISSION_DENIED, "token not authenticated according to TokenReview API");
@@ -170,7 +187,7 @@ static enum code review(struct attempt *a, struct err *err)
 
 static enum code find_node(struct attempt *a, struct err *err)
 {
-	enum code rc = kube_get_pod(&a->asking, a->account.namespace, a->pod_name, &a->pod, err);
+	enum code rc = note(a, PSAT_POD, kube_get_pod(&a->asking, a->account.namespace, a->pod_name, &a->pod, err));
 
 	if (rc != CODE_OK)
 		return failed(rc, "fail to get pod from k8s API server", err);
@@ -179,21 +196,12 @@ static enum code find_node(struct attempt *a, struct err *err)
 		return err_set(err, CODE_INTERNAL,
 			       "the token is of an earlier pod %s: its UID is %s, that of the present one %s",
 			       quoted(a->call->arena, a->pod_name), a->pod_uid, a->pod.uid);
-	if ((rc = kube_get_node(&a->asking, a->pod.node_name, &a->node, err)) != CODE_OK)
+	rc = kube_get_node(&a->asking, a->pod.node_name, &a->node, err);
+	if (a->pod.node_name[0] != '\0') /* otherwise no request was sent */
+		note(a, PSAT_NODE, rc);
+	if (rc != CODE_OK)
 		return failed(rc, "fail to get node from k8s API server", err);
 	return a->node.uid[0] != '\0' ? CODE_OK : err_set(err, CODE_INTERNAL, "node UID is empty");
-}
-
-static enum code ask(struct attempt *a, struct err *err)
-{
-	enum code rc;
-
-	if ((rc = review(a, err)) == CODE_OK)
-		rc = find_node(a, err);
-	a->unanswered = rc != CODE_OK && rc != CODE_CANCELLED && !kube_has_judged(&a->asking);
-	if (!a->unanswered)
-		psat_keys_heard(a->lane->keys);
-	return rc;
 }
 
 static enum code ask_in_turn(struct attempt *a, struct err *err)
@@ -205,7 +213,8 @@ static enum code ask_in_turn(struct attempt *a, struct err *err)
 		a->unanswered = rc == CODE_DEADLINE_EXCEEDED;
 		return failed(rc, "unable to validate token with TokenReview API", err);
 	}
-	rc = ask(a, err);
+	if ((rc = review(a, err)) == CODE_OK)
+		rc = find_node(a, err);
 	kube_lane_leave(&a->lane->kube);
 	return rc;
 }
@@ -303,9 +312,15 @@ static enum code take_record(const struct attempt *a, struct attested *out, stru
 /* An agent that the API server has vouched for goes on by its token's signature. */
 static enum code recall(struct attempt *a, struct attested *out, struct err *err)
 {
+	const struct psat_outage_query query = { .kind = a->request,
+						 .fetcher = attest_fetcher(a->call),
+						 .began_us = a->began_us,
+						 .deadline_ms = a->call->deadline_ms,
+						 .max_staleness_s = a->cluster->max_staleness_s };
 	struct psat_claims claims;
+	int64_t silent_s;
 
-	TRY(psat_keys_judge(a->lane->keys, a->token, a->cluster->max_staleness_s, a->call->arena, &claims, err));
+	TRY(psat_keys_judge(a->lane->keys, a->token, a->call->arena, &claims, err));
 	if (!is_for_us(a->cluster, &claims))
 		return err_set(err, CODE_PERMISSION_DENIED, "the token is for another audience");
 	TRY(check_account(a, &(struct kube_user){ .name = claims.user }, err));
@@ -314,17 +329,19 @@ static enum code recall(struct attempt *a, struct attested *out, struct err *err
 	a->pod_uid = claims.pod_uid;
 	a->node.uid = claims.node_uid;
 	TRY(set_id(a, out, err));
+	/* After the signature, so that a forged token causes no probe. Before the record, because this waits. */
+	TRY(psat_outage_confirm(a->lane->outage, &query, &silent_s, err));
 	TRY(take_record(a, out, err));
 	CALL_LOG(a->call, LOG_WARN,
 		 "The API server has not judged a token: an agent that is known goes on by its signature",
-		 KV("cluster", a->cluster->name), KV("agent_id", out->id.text), KV_NUM("silent_s", claims.silent_s),
+		 KV("cluster", a->cluster->name), KV("agent_id", out->id.text), KV_NUM("silent_s", silent_s),
 		 KV("error", a->call->err->text));
 	return CODE_OK;
 }
 
 static enum code attest(const struct attestor *attestor, struct call *call, struct span payload, struct attested *out)
 {
-	struct attempt attempt = { .call = call };
+	struct attempt attempt = { .call = call, .began_us = clock_mono_us(), .request = PSAT_REVIEW };
 	struct err why_not = { 0 };
 	enum code rc = read_payload(attestor->self, payload, &attempt, call->err);
 
@@ -356,6 +373,8 @@ static enum code open_clusters(const struct config *config __attribute__((unused
 		lane->psat = psat;
 		lane->cluster = (const struct cluster *)keys->clusters.items + i;
 		lane->keys = psat_keys_new(lane->cluster->name);
+		lane->outage = psat_outage_new(lane->cluster->kube_config_file,
+					       lane->cluster->service_account_allow_list.items[0]);
 		kube_lane_init(&lane->kube, lane->cluster->name, lane->cluster->kube_config_file,
 			       "Agents of a cluster cannot attest as it is");
 	}
@@ -367,9 +386,10 @@ static void keep_keys(void *arg)
 {
 	struct lane *lane = arg;
 
-	do
+	do {
+		psat_outage_probe(lane->outage, lane->psat->fetcher);
 		psat_keys_read(lane->keys, lane->psat->fetcher, lane->cluster->kube_config_file);
-	while (task_sleep(KEYS_MS) == CODE_OK);
+	} while (task_sleep(KEYS_MS) == CODE_OK);
 }
 
 static void run_clusters(void *self, struct loop *loop)
@@ -389,6 +409,7 @@ static void close_clusters(void *self)
 	for (size_t i = 0; psat != NULL && i < psat->n; i++) {
 		kube_lane_done(&psat->lanes[i].kube);
 		psat_keys_free(psat->lanes[i].keys);
+		psat_outage_free(psat->lanes[i].outage);
 	}
 	if (psat != NULL)
 		fetcher_free(psat->fetcher);

@@ -9,7 +9,7 @@
 #include <pthread.h>
 #include <stdlib.h>
 
-enum { ASK_MS = 15 * 1000, SECOND = 1000 };
+enum { ASK_MS = 15 * 1000 };
 
 struct psat_keys {
 	const char *cluster;
@@ -18,7 +18,7 @@ struct psat_keys {
 	pthread_mutex_t lock;
 	struct arena *arena;       /* of the document */
 	const struct json *keys;   /* JWKS; NULL: none has come yet */
-	int64_t heard_ms, heard_s; /* when the API server was heard last, by clock_mono_ms and by the wall clock */
+	int64_t heard_s;           /* when the API server last answered, by the wall clock */
 };
 
 struct psat_keys *psat_keys_new(const char *cluster)
@@ -42,7 +42,6 @@ void psat_keys_free(struct psat_keys *keys)
 void psat_keys_heard(struct psat_keys *keys)
 {
 	pthread_mutex_lock(&keys->lock);
-	keys->heard_ms = clock_mono_ms();
 	keys->heard_s = clock_wall_s();
 	pthread_mutex_unlock(&keys->lock);
 }
@@ -95,17 +94,14 @@ void psat_keys_read(struct psat_keys *keys, struct fetcher *fetcher, const char 
 		log_info("The keys of a cluster's tokens are at hand", KV("cluster", keys->cluster));
 }
 
-static enum code verify(struct psat_keys *keys, const char *token, int64_t most_s, struct arena *arena,
-			const struct json **claims, struct err *err)
+static enum code verify(struct psat_keys *keys, const char *token, struct arena *arena, const struct json **claims,
+			struct err *err)
 {
-	int64_t silent_s = (clock_mono_ms() - keys->heard_ms) / SECOND, expires_s;
+	int64_t expires_s;
 	const struct json *exp;
 
 	if (keys->keys == NULL)
 		return err_set(err, CODE_FAILED_PRECONDITION, "the keys of the cluster's tokens are not known");
-	if (silent_s >= most_s)
-		return err_set(err, CODE_FAILED_PRECONDITION, "the API server has not answered for %lld s",
-			       (long long)silent_s);
 	TRY(jws_verify(token, keys->keys, arena, claims, err));
 	exp = json_get(*claims, "exp");
 	if (exp == NULL || !json_int64(exp, &expires_s) || expires_s <= keys->heard_s)
@@ -113,16 +109,14 @@ static enum code verify(struct psat_keys *keys, const char *token, int64_t most_
 	return CODE_OK;
 }
 
-enum code psat_keys_judge(struct psat_keys *keys, const char *token, int64_t most_s, struct arena *arena,
-			  struct psat_claims *out, struct err *err)
+enum code psat_keys_judge(struct psat_keys *keys, const char *token, struct arena *arena, struct psat_claims *out,
+			  struct err *err)
 {
 	const struct json *claims, *kubernetes;
-	int64_t heard_ms;
 	enum code rc;
 
 	pthread_mutex_lock(&keys->lock);
-	rc = verify(keys, token, most_s, arena, &claims, err);
-	heard_ms = keys->heard_ms;
+	rc = verify(keys, token, arena, &claims, err);
 	pthread_mutex_unlock(&keys->lock);
 	TRY(rc);
 	kubernetes = json_get(claims, "kubernetes.io");
@@ -130,7 +124,6 @@ enum code psat_keys_judge(struct psat_keys *keys, const char *token, int64_t mos
 				     .issuer = kube_text(claims, "iss"),
 				     .pod_uid = kube_text(json_get(kubernetes, "pod"), "uid"),
 				     .node_uid = kube_text(json_get(kubernetes, "node"), "uid"),
-				     .audiences = json_get(claims, "aud"),
-				     .silent_s = (clock_mono_ms() - heard_ms) / SECOND };
+				     .audiences = json_get(claims, "aud") };
 	return CODE_OK;
 }

@@ -11,7 +11,7 @@ struct psat_keys;
 struct psat_keys *psat_keys_new(const char *cluster);
 void psat_keys_free(struct psat_keys *keys);
 
-/* The API server has answered, whatever it was. */
+/* The API server has answered, so kubelets could renew their tokens until now. Does not affect max_staleness. */
 void psat_keys_heard(struct psat_keys *keys);
 
 /* In a task, every minute: reads the keys. Why it cannot is told in the log, once. `kubeconfig`: as for kube_find. */
@@ -23,12 +23,11 @@ struct psat_claims {
 	const char *issuer;
 	const char *pod_uid, *node_uid;
 	const struct json *audiences; /* a string or a list of them */
-	int64_t silent_s;             /* since when the API server has not answered */
 };
 
-/* OK: this cluster has signed the token, and it had not expired when the API server was heard last, which is no longer ago than
- * `most_s`. Whether it has been withdrawn nobody can say. */
-enum code psat_keys_judge(struct psat_keys *keys, const char *token, int64_t most_s, struct arena *arena,
-			  struct psat_claims *out, struct err *err);
+/* OK: this cluster has signed the token, and the token had not expired when the API server last answered. The token may
+ * have been withdrawn: psat_outage.h decides whether the signature is enough. */
+enum code psat_keys_judge(struct psat_keys *keys, const char *token, struct arena *arena, struct psat_claims *out,
+			  struct err *err);
 
 #endif

@@ -141,8 +141,8 @@ class Crowded:
                 pass
 
             def do_GET(self):
-                self.rfile.read(int(self.headers.get("Content-Length", "0")))
-                if "openid" in self.path:  # the server's own, every minute
+                body = self.rfile.read(int(self.headers.get("Content-Length", "0"))).decode()
+                if "openid" in self.path or "trefoil-probe" in self.path + body:  # the server's own, every minute
                     return self.send_error(404)
                 with crowded.lock:
                     crowded.under_way += 1

@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Pods and nodes as an API server of Kubernetes lists and watches them, and what it does on bad days. A real one: kube.py."""
-import http.server, json, threading, time, urllib.parse, uuid
+import base64, http.server, json, subprocess, threading, time, urllib.parse, uuid
 
 KINDS = {"/api/v1/pods": "Pod", "/api/v1/nodes": "Node"}
 
@@ -165,3 +165,83 @@ class Pods:
                 break
         self.watches.discard(me)
         to.wfile.write(b"0\r\n\r\n")
+
+
+def base64url(data):
+    return base64.urlsafe_b64encode(data).rstrip(b"=").decode()
+
+
+class Tokens:
+    """An API server for k8s_psat with one agent pod: TokenReview, the pod, its node, and the signing key.
+
+    token: the pod's token. config: a kubeconfig. reviewed: the token of each TokenReview that has arrived.
+    on_review(token) may return an HTTP status, or "hang"; None gives the normal answer.
+    """
+    USER = "system:serviceaccount:spire:spire-agent"
+
+    def __init__(self, w):
+        self.on_review, self.reviewed, self.withdrawn = lambda token: None, [], False
+        key = w.dir + "/service-account.key"
+        subprocess.run(["openssl", "genrsa", "-out", key, "2048"], check=True, capture_output=True)
+        modulus = subprocess.check_output(["openssl", "rsa", "-in", key, "-noout", "-modulus"], text=True)
+        self.keys = {"keys": [{"kty": "RSA", "kid": "k", "e": "AQAB",
+                               "n": base64url(bytes.fromhex(modulus.strip().partition("=")[2]))}]}
+        claims = {"sub": self.USER, "aud": ["spire-server"], "exp": int(time.time()) + 3600,
+                  "kubernetes.io": {"pod": {"uid": "pod-uid"}, "node": {"uid": "node-uid"}}}
+        signed = ".".join(base64url(json.dumps(part).encode()) for part in ({"alg": "RS256", "kid": "k"}, claims))
+        signature = subprocess.check_output(["openssl", "dgst", "-sha256", "-sign", key], input=signed.encode())
+        self.token = signed + "." + base64url(signature)
+        tokens = self
+
+        class Server(http.server.ThreadingHTTPServer):
+            daemon_threads, request_queue_size = True, 64
+
+            def handle_error(self, *_):
+                pass  # the client has disconnected
+
+        class Handler(http.server.BaseHTTPRequestHandler):
+            def log_message(self, *_):
+                pass
+
+            def answer(self, status, body):
+                self.send_response(status)
+                self.end_headers()
+                self.wfile.write(json.dumps(body).encode())
+
+            def do_GET(self):
+                self.answer(*tokens.get(self.path))
+
+            def do_POST(self):
+                review = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
+                self.answer(*tokens.review(review["spec"]["token"]))
+
+        self.server = Server(("127.0.0.1", 0), Handler)
+        threading.Thread(target=self.server.serve_forever, kwargs={"poll_interval": 0.05}, daemon=True).start()
+        self.config = w.write("tokens.kubeconfig", json.dumps({
+            "current-context": "c", "contexts": [{"name": "c", "context": {"cluster": "k"}}],
+            "clusters": [{"name": "k", "cluster": {"server": "http://127.0.0.1:%d" % self.server.server_port}}]}))
+
+    def close(self):
+        """Connections are refused from now on."""
+        self.server.shutdown()
+        self.server.server_close()
+
+    def get(self, path):
+        pod = {"metadata": {"uid": "pod-uid"}, "spec": {"nodeName": "node-1"}}
+        found = {"/openid/v1/jwks": self.keys, "/api/v1/nodes/node-1": {"metadata": {"uid": "node-uid"}},
+                 "/api/v1/namespaces/spire/pods/agent": pod}
+        return (200, found[path]) if path in found else (404, {})
+
+    def review(self, token):
+        failure = self.on_review(token)
+        self.reviewed.append(token)
+        if failure == "hang":
+            threading.Event().wait()
+        if failure:
+            return failure, {}
+        if token != self.token or self.withdrawn:
+            return 201, {"status": {"error": "invalid bearer token"}}
+        extra = {"authentication.kubernetes.io/pod-name": ["agent"],
+                 "authentication.kubernetes.io/pod-uid": ["pod-uid"]}
+        return 201, {"status": {"authenticated": True, "audiences": ["spire-server"],
+                                "user": {"username": self.USER, "extra": extra}}}

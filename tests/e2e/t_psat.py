@@ -171,8 +171,9 @@ def psat_crowd(w):
     until("all have attested", lambda: len(done) == 100, 30)
     same("codes", set(done), {0})
     same("at a time", slow.most, 32)
-    # Each of the server's loops has its own.
-    check(slow.connections <= 1 + 32 * os.cpu_count() and quick.connections <= 1 + os.cpu_count(), "%d and %d connections" % (slow.connections, quick.connections))
+    # Each of the server's loops has its own. Three probes and the key fetch add four, because the mock closes those.
+    check(slow.connections <= 4 + 32 * os.cpu_count() and quick.connections <= 4 + os.cpu_count(),
+          "%d and %d connections" % (slow.connections, quick.connections))
     slow.open.clear()
 
     def left_alone():

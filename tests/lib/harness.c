@@ -154,7 +154,7 @@ static struct harness_call *new_call(struct harness *h, struct caller who)
 		.arena = made->arena,
 		.caller = &made->caller,
 		.request_id = "",
-		.deadline_ms = clock_mono_ms() + 60000,
+		.deadline_ms = clock_mono_ms() + (h->timeout_ms > 0 ? h->timeout_ms : 60000),
 		.reply = &made->answer,
 		.metadata = h->metadata,
 	};

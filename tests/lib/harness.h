@@ -17,6 +17,7 @@ struct harness {
 	struct api_loop api[1];
 	struct arena *arena; /* the harness' own, for requests */
 	struct header *metadata; /* of the calls from now on */
+	int64_t timeout_ms;      /* of the calls from now on; 0: a minute */
 	struct call **calls; /* made so far, with their arenas */
 	size_t n_calls;
 	const char *state_path;

@@ -13,14 +13,17 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-enum { KUBE_PLACES = 4, KUBE_CONNECTIONS = 64 };
+enum { KUBE_PLACES = 8, KUBE_CONNECTIONS = 64 };
+
+#define KUBE_SILENCE "-"
 
 struct kube_site {
 	struct {
 		const char
 			*path; /* what the request begins with, method and all: "GET /api/v1/nodes/"; before it opens */
-		const char *_Atomic answer; /* "200 {...}"; "" hangs up */
-	} places[KUBE_PLACES];
+		const char *_Atomic answer; /* "200 {...}"; "" hangs up; KUBE_SILENCE never answers */
+		const char *contains;       /* text that the request must also contain, or NULL */
+	} places[KUBE_PLACES]; /* the last match wins */
 	int fd, port;
 	atomic_bool closes; /* after each answer, without a word */
 	atomic_int connections, requests;
@@ -74,8 +77,11 @@ static inline void *kube_site_serve(void *arg)
 		pthread_mutex_unlock(&site->lock);
 		for (int i = 0; i < KUBE_PLACES; i++)
 			if (site->places[i].path != NULL &&
-			    strncmp(text, site->places[i].path, strlen(site->places[i].path)) == 0)
+			    strncmp(text, site->places[i].path, strlen(site->places[i].path)) == 0 &&
+			    (site->places[i].contains == NULL || strstr(text, site->places[i].contains) != NULL))
 				answer = site->places[i].answer;
+		if (strcmp(answer, KUBE_SILENCE) == 0)
+			continue;
 		goes_on = !site->closes && answer[0] != '\0';
 		if (answer[0] == '\0')
 			break;

@@ -85,7 +85,8 @@ TEST(the_registrar_needs_agents_by_the_uid_of_their_node)
 #define REVIEW "unable to validate token with TokenReview API: "
 #define ID "spiffe://example.org/spire/agent/k8s_psat/demo/node-uid"
 
-enum { REVIEWS, PODS, NODES, KEYS };
+/* PROBES + REVIEWS, PODS or NODES: the server's own request of that kind. */
+enum { REVIEWS, PODS, NODES, KEYS, PROBES };
 
 static struct kube_site site;
 static struct harness *h;
@@ -95,6 +96,14 @@ static void answer_well(void)
 	site.places[REVIEWS].answer = GOOD_REVIEW;
 	site.places[PODS].answer = GOOD_POD;
 	site.places[NODES].answer = GOOD_NODE;
+	site.places[PROBES + REVIEWS].answer = STATUS("\"error\":\"invalid bearer token\"");
+	site.places[PROBES + PODS].answer = site.places[PROBES + NODES].answer = "404 {}";
+}
+
+/* The API server fails this kind of request for every client. */
+static void fail_all(int kind, const char *answer)
+{
+	site.places[kind].answer = site.places[PROBES + kind].answer = answer;
 }
 
 static void open_all(const char *more)
@@ -106,6 +115,10 @@ static void open_all(const char *more)
 					       [PODS].path = "GET /api/v1/namespaces/spire/pods/agent-1 HTTP/1.1\r\n",
 					       [NODES].path = "GET /api/v1/nodes/node-1 HTTP/1.1\r\n",
 					       [KEYS] = { "GET /openid/v1/jwks HTTP/1.1\r\n", "404 {}" } } };
+	site.places[PROBES + REVIEWS].path = site.places[REVIEWS].path;
+	site.places[PROBES + REVIEWS].contains = "\"token\":\"trefoil-probe\"";
+	site.places[PROBES + PODS].path = "GET /api/v1/namespaces/spire/pods/trefoil-probe HTTP/1.1\r\n";
+	site.places[PROBES + NODES].path = "GET /api/v1/nodes/trefoil-probe HTTP/1.1\r\n";
 	answer_well();
 	kube_site_open(&site);
 	kubeconfig = printed("{current-context: c, contexts: [{name: c, context: {cluster: k, user: u}}], clusters: [{name: k, cluster: "
@@ -330,7 +343,7 @@ TEST(an_agent_that_is_known_goes_on_without_the_api_server)
 		{ ",\"kubernetes.io\":{\"pod\":{\"uid\":\"pod-2\"},\"node\":{\"uid\":\"node-uid\"}}", 60 },
 		{ ",\"kubernetes.io\":{\"pod\":{\"uid\":\"pod-uid\"},\"node\":{\"uid\":\"node-2\"}}", 60 },
 	};
-	static const char *const silences[] = { "", "503 {}", "429 {}", "401 {}", "403 {}" };
+	static const char *const silences[] = { "", "503 {}", "401 {}", "403 {}" };
 	Pb__AttestAgentResponse__Result *result;
 	const char *good;
 
@@ -338,8 +351,8 @@ TEST(an_agent_that_is_known_goes_on_without_the_api_server)
 	serve_keys();
 	good = signed_token("", later);
 	CHECK_CODE(attest_with(good, NULL), CODE_OK);
-	for (size_t i = 0; i < sizeof silences / sizeof silences[0]; i++) {
-		site.places[i % 3].answer = silences[i]; /* of tokens, pods, nodes */
+	for (size_t i = 0; i < 3 * (sizeof silences / sizeof silences[0]); i++) {
+		fail_all((int)(i % 3), silences[i / 3]); /* of tokens, pods, nodes */
 		CHECK_CODE(attest_with(good, &result), CODE_OK);
 		CHECK(result->reattestable);
 		CHECK_STR(result->svid->id->path, "/spire/agent/k8s_psat/demo/node-uid");
@@ -364,6 +377,140 @@ TEST(an_agent_that_is_known_goes_on_without_the_api_server)
 	close_all();
 }
 
+/* Returns the payload of an agent that has attested once. */
+static const char *open_with_known_agent(const char *more)
+{
+	const char *token;
+
+	open_all(more);
+	serve_keys();
+	token = signed_token("", clock_wall_s() + 3600);
+	EVP_PKEY_free(signer);
+	CHECK_CODE(attest_with(token, NULL), CODE_OK);
+	return token;
+}
+
+static void fetch_keys(void)
+{
+	CHECK_CODE(harness_run(h, harness_local(), read_keys, config.attestors->self, &err), CODE_OK);
+}
+
+TEST(the_failure_of_one_request_is_not_an_outage)
+{
+	static const char *const answers[] = { "",       "400 {}", "401 {}", "403 {}", "413 {}", "422 {}",
+					       "429 {}", "431 {}", "500 {}", "503 {}", "504 {}" };
+	const char *token = open_with_known_agent("");
+
+	for (int kind = REVIEWS; kind <= NODES; kind++)
+		for (size_t i = 0; i < sizeof answers / sizeof answers[0]; i++) {
+			answer_well();
+			site.places[kind].answer = answers[i];
+			CHECK_CODE(attest_with(token, NULL), CODE_INTERNAL);
+		}
+	close_all();
+}
+
+/* A flood of attestations can get the server's own requests throttled, too. */
+TEST(throttling_is_not_an_outage)
+{
+	const char *token = open_with_known_agent("");
+
+	for (int kind = REVIEWS; kind <= NODES; kind++) {
+		answer_well();
+		fail_all(kind, "429 {}");
+		CHECK_CODE(attest_with(token, NULL), CODE_INTERNAL);
+		site.places[kind].answer = "";
+		CHECK_CODE(attest_with(token, NULL), CODE_INTERNAL);
+	}
+	close_all();
+}
+
+TEST(an_outage_counts_only_for_its_kind_of_request_and_only_while_it_lasts)
+{
+	const char *token = open_with_known_agent("");
+
+	fail_all(NODES, "503 {}");
+	CHECK_CODE(attest_with(token, NULL), CODE_OK);
+	site.places[REVIEWS].answer = "503 {}";
+	CHECK_CODE(attest_with(token, NULL), CODE_INTERNAL);
+	fail_all(REVIEWS, "503 {}");
+	CHECK_CODE(attest_with(token, NULL), CODE_OK);
+	answer_well();
+	site.places[REVIEWS].answer = "503 {}";
+	CHECK_CODE(attest_with(token, NULL), CODE_INTERNAL);
+	close_all();
+}
+
+/* The later steps of AttestAgent fail on an expired deadline, which would hide a wrong result of the attestor. */
+static enum code run_attestor_only(struct call *call, void *payload)
+{
+	struct attested who = { 0 };
+
+	return attest(config.attestors, call, (struct span){ payload, strlen(payload) }, &who);
+}
+
+static enum code attest_within(int64_t timeout_ms, const char *payload)
+{
+	enum code rc;
+
+	h->timeout_ms = timeout_ms;
+	rc = harness_run(h, harness_client(NULL, NULL), run_attestor_only, (void *)payload, &err);
+	h->timeout_ms = 0;
+	return rc;
+}
+
+TEST(a_short_deadline_is_not_an_outage)
+{
+	const char *token = open_with_known_agent("");
+	struct lane *lane = ((struct psat *)config.attestors->self)->lanes;
+	size_t turns = lane->kube.turns.free;
+
+	for (int kind = REVIEWS; kind <= NODES; kind++) {
+		answer_well();
+		site.places[kind].answer = KUBE_SILENCE;
+		CHECK_CODE(attest_within(100, token), CODE_INTERNAL);
+	}
+	lane->kube.turns.free = 0; /* the lane is full */
+	CHECK_CODE(attest_within(100, token), CODE_INTERNAL);
+	lane->kube.turns.free = turns;
+	close_all();
+}
+
+TEST(reading_the_keys_does_not_extend_max_staleness)
+{
+	const char *token = open_with_known_agent("max_staleness = \"1s\"");
+
+	for (int kind = NODES; kind >= REVIEWS; kind--) {
+		enum code rc = CODE_OK;
+
+		fail_all(kind, "403 {}");
+		for (int i = 0; i < 30 && rc == CODE_OK; i++) {
+			usleep(100 * 1000);
+			fetch_keys();
+			rc = attest_with(token, NULL);
+		}
+		CHECK_CODE(rc, CODE_INTERNAL);
+	}
+	close_all();
+}
+
+TEST(a_restart_does_not_extend_max_staleness)
+{
+	const char *token = open_with_known_agent("");
+
+	fail_all(REVIEWS, "403 {}");
+	CHECK_CODE(attest_with(token, NULL), CODE_OK);
+	attest_close(config.attestors);
+	CHECK_CODE(attest_open(&config, config.attestors, &err), CODE_OK);
+	fetch_keys();
+	CHECK_CODE(attest_with(token, NULL), CODE_INTERNAL);
+	answer_well();
+	CHECK_CODE(attest_with(token, NULL), CODE_OK);
+	fail_all(REVIEWS, "403 {}");
+	CHECK_CODE(attest_with(token, NULL), CODE_OK);
+	close_all();
+}
+
 TEST(staleness_has_its_limit)
 {
 	const char *token;
@@ -372,7 +519,7 @@ TEST(staleness_has_its_limit)
 	serve_keys();
 	token = signed_token("", clock_wall_s() + 60);
 	CHECK_CODE(attest_with(token, NULL), CODE_OK);
-	site.places[REVIEWS].answer = "503 {}";
+	fail_all(REVIEWS, "503 {}");
 	CHECK_CODE(attest_with(token, NULL), CODE_INTERNAL);
 	EVP_PKEY_free(signer);
 	close_all();

@@ -197,6 +197,21 @@ TEST(who_was_not_judged_may_come_again)
 	close_all();
 }
 
+/* Unlike k8s_psat, the service has no fallback: a token that was accepted before gets nothing without a review. */
+TEST(no_certificate_is_issued_without_a_token_review)
+{
+	static const char *const answers[] = { "", "400 {}", "401 {}", "413 {}", "429 {}", "503 {}", KUBE_SILENCE };
+
+	open_all("");
+	CHECK_CODE(ask(NULL), CODE_OK);
+	for (size_t i = 0; i < sizeof answers / sizeof answers[0]; i++) {
+		site.places[0].answer = answers[i];
+		h->timeout_ms = strcmp(answers[i], KUBE_SILENCE) == 0 ? 100 : 0;
+		CHECK_CODE(ask(NULL), CODE_UNAVAILABLE);
+	}
+	close_all();
+}
+
 TEST(a_proxy_names_its_cluster_where_there_are_several)
 {
 	open_all("");
