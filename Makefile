@@ -178,10 +178,13 @@ FUZZ_record := $(FUZZ_log)
 FUZZ_join := $(FUZZ_id) src/raft/link/join_token.c src/store/codec.c $(GENC)
 FUZZ_snapshot := $(FUZZ_id) $(wildcard src/store/*.c) $(GENC)
 FUZZ_dump := $(FUZZ_snapshot) $(FUZZ_csr) $(wildcard src/store/spire/*.c)
+FUZZ_handlers := $(SRC) $(GENC) $(patsubst %,tests/lib/%.c,arena_bound harness members pki test_dir)
+FUZZLIBS_handlers := $(WRAP) -lcmocka
 fuzz: gen
 	@mkdir -p build/fuzz/$(FUZZ)
 	clang -g -O1 -fsanitize=fuzzer,address,undefined -fno-sanitize-recover=undefined -fno-sanitize=pointer-overflow -std=gnu11 -D_GNU_SOURCE -DNAME='"$(NAME)"' -DVERSION='"$(VERSION)"' -iquote src \
-		-iquote tests -iquote $(GEN) -o build/fuzz/fuzz_$(FUZZ) tests/fuzz/fuzz_$(FUZZ).c $(sort $(FUZZ_$(FUZZ)) $(FUZZBASE)) $(LDLIBS)
+		-iquote tests -iquote $(GEN) -o build/fuzz/fuzz_$(FUZZ) tests/fuzz/fuzz_$(FUZZ).c $(sort $(FUZZ_$(FUZZ)) $(FUZZBASE)) $(LDLIBS) \
+		$(FUZZLIBS_$(FUZZ))
 	cd build/fuzz && ./fuzz_$(FUZZ) -max_total_time=$(SECONDS) -max_len=4096 -print_final_stats=1 $(FUZZ) $(wildcard $(CURDIR)/tests/fuzz/samples/$(FUZZ))
 .PHONY: fuzz
 
@@ -192,7 +195,7 @@ $(B)/fuzz/%.o: tests/fuzz/%.c | gen
 
 $(B)/fuzz/%: $(B)/fuzz/fuzz_%.o $(B)/fuzz/replay.o $(B)/libtested.a
 	@echo "  LD $@"
-	$(Q)$(CC) $(LDFLAGS) -o $@ $^ $(LDLIBS)
+	$(Q)$(CC) $(LDFLAGS) -o $@ $^ $(LDLIBS) $(FUZZLIBS_$*)
 .PRECIOUS: $(B)/fuzz/%.o
 
 .PHONY: gen

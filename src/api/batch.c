@@ -3,8 +3,6 @@
 
 #include "wire/pb.h"
 
-#include <string.h>
-
 struct batch_item *batch_new(struct call *call, size_t n)
 {
 	struct batch_item *items = arena_zalloc(call->arena, n * sizeof *items);
@@ -113,21 +111,4 @@ struct pairs pairs_new(struct call *call, size_t max)
 void pairs_add(struct pairs *pairs, struct log_pair pair)
 {
 	pairs->items[pairs->n++] = pair;
-}
-
-const char *join_texts(struct arena *arena, const char *const *items, size_t n)
-{
-	size_t len = 1;
-	char *text, *at;
-
-	for (size_t i = 0; i < n; i++)
-		len += strlen(items[i]) + 1;
-	at = text = arena_alloc(arena, len);
-	for (size_t i = 0; i < n; i++) {
-		if (i > 0)
-			*at++ = ',';
-		at = stpcpy(at, items[i]);
-	}
-	*at = '\0';
-	return text;
 }

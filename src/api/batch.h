@@ -56,7 +56,4 @@ void pairs_add(struct pairs *pairs, struct log_pair pair);
 	((const struct log_pair *)arena_memdup((call)->arena, (const struct log_pair[]){ __VA_ARGS__, { 0 } },         \
 					       sizeof((const struct log_pair[]){ __VA_ARGS__, { 0 } })))
 
-/* One text of many, "," between. */
-const char *join_texts(struct arena *arena, const char *const *items, size_t n);
-
 #endif

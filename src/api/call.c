@@ -91,7 +91,6 @@ static enum code sign_command(struct call *call, Pb__Command *command)
 {
 	const struct caller *caller = call->caller;
 	const char *id = call_metadata(call, METADATA_REQUEST_ID);
-	uint8_t *digest;
 
 	command->format = 1;
 	command->caller = caller->id != NULL ? caller->id : "";
@@ -105,9 +104,10 @@ static enum code sign_command(struct call *call, Pb__Command *command)
 		return err_set(call->err, CODE_INVALID_ARGUMENT, "'" METADATA_REQUEST_ID "' must have %d to %d bytes",
 			       REQUEST_ID_MIN, REQUEST_ID_MAX);
 	command->request_id = (ProtobufCBinaryData){ strlen(id), (uint8_t *)id };
-	digest = arena_alloc(call->arena, SHA256_DIGEST_LENGTH);
-	SHA256(call->request.data, call->request.len, digest);
-	command->request_digest = (ProtobufCBinaryData){ SHA256_DIGEST_LENGTH, digest };
+	if (call->request_digest == NULL)
+		call->request_digest =
+			SHA256(call->request.data, call->request.len, arena_alloc(call->arena, SHA256_DIGEST_LENGTH));
+	command->request_digest = (ProtobufCBinaryData){ SHA256_DIGEST_LENGTH, call->request_digest };
 	return keep_request(call, command);
 }
 

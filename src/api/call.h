@@ -61,6 +61,7 @@ struct call {
 	struct buf *raw;       /* set by call_reply_raw */
 	struct buf *reply;     /* where a unary answer is gathered; NULL: call_reply_raw makes one */
 	struct span request;   /* a unary request as it came */
+	uint8_t *request_digest; /* its SHA-256, shared by all commands of a batch; NULL until one needs it */
 	bool confirmed;        /* what is read from here on is what the leader has confirmed since the call came */
 	int64_t sign_until_ms; /* clock_mono_ms: how long others may take to sign for all of its items; 0: nobody was asked yet */
 	bool hang_up;          /* the connection ends after this call: its certificate's authority is gone */
@@ -136,13 +137,16 @@ void call_log_err(struct call *call, const struct err *err);
 
 /* The audit log (spire-operation.md 7.6), if it is on. call_audit_add: fields of the call's own record, which is written at
  * its end with its status (on success only if the row says so); may be called several times. call_audit_item: a record of one item
- * of a batch, at once: `code` and `text` as in its Status. Texts are copied. Cheap when the log is off; call_audits tells. */
+ * of a batch, at once: `code` and `text` as in its Status. Texts are copied.
+ * The macros evaluate their fields only when the log is on; code that builds fields itself asks call_audits first. */
 bool call_audits(const struct call *call);
 void call_audit_add(struct call *call, const struct log_pair *pairs);
 void call_audit_item(struct call *call, enum code code, const char *text, const struct log_pair *pairs);
-#define CALL_AUDIT_ADD(call, ...) call_audit_add((call), (const struct log_pair[]){ __VA_ARGS__ __VA_OPT__(, ) { 0 } })
+#define CALL_AUDIT_ADD(call, ...)                                                                                      \
+	(call_audits(call) ? call_audit_add((call), (const struct log_pair[]){ __VA_ARGS__, { 0 } }) : (void)0)
 #define CALL_AUDIT_ITEM(call, code, text, ...)                                                                         \
-	call_audit_item((call), (code), (text), (const struct log_pair[]){ __VA_ARGS__ __VA_OPT__(, ) { 0 } })
+	(call_audits(call) ? call_audit_item((call), (code), (text), (const struct log_pair[]){ __VA_ARGS__, { 0 } })  \
+			   : (void)0)
 
 /* Metadata of the request by its lower-case name (the first of that name; NULL: none), and trailers of the answer (copied).
  * call_propose sets the trailer of peers.md "Metadata" itself. */

@@ -341,7 +341,7 @@ enum code agent_renew(struct call *call, const void *request, void *reply)
 	TRY(check_renewal(call, req, &record));
 	if (!alone)
 		TRY(replay_await(call, &record));
-	CALL_AUDIT_ADD(call, KV("csr", call_audits(call) ? audit_sha256(call->arena, req->params->csr.data, req->params->csr.len) : NULL));
+	CALL_AUDIT_ADD(call, KV("csr", audit_sha256(call->arena, req->params->csr.data, req->params->csr.len)));
 	CALL_LOG(call, LOG_INFO, "Renewing agent SVID");
 	TRY(id_parse(call->caller->id, call->arena, &id, call->err));
 	/* alone it is later than what it renews: so others see that they do not know it yet (auth_late.c) */

@@ -8,6 +8,7 @@
 #include "api/svc.h"
 #include "base/id.h"
 #include "base/rand.h"
+#include "base/string_list.h"
 #include "node/server.h"
 #include "store/codec.h"
 #include "wire/mask.h"
@@ -23,12 +24,12 @@ static const char *selectors_text(struct arena *arena, Pb__Selector *const *sele
 
 	for (size_t i = 0; i < n; i++)
 		texts[i] = arena_printf(arena, "%s:%s", selectors[i]->type, selectors[i]->value);
-	return join_texts(arena, texts, n);
+	return strings_join(arena, texts, n, ",");
 }
 
 static const char *list_text(struct arena *arena, const char *const *items, size_t n)
 {
-	return n == 0 ? NULL : join_texts(arena, items, n);
+	return n == 0 ? NULL : strings_join(arena, items, n, ",");
 }
 
 /* NULL for what is none. */
@@ -99,8 +100,8 @@ static void audit_filter(struct call *call, const Pb__ListEntriesRequest__Filter
 	}
 	if (in->by_federates_with != NULL) {
 		PAIR(&pairs, KV("federates_with_match", match_name(call->arena, (int)in->by_federates_with->match)));
-		PAIR(&pairs, KV("federates_with", join_texts(call->arena, in->by_federates_with->trust_domains,
-							     in->by_federates_with->n_trust_domains)));
+		PAIR(&pairs, KV("federates_with", strings_join(call->arena, in->by_federates_with->trust_domains,
+							       in->by_federates_with->n_trust_domains, ",")));
 	}
 	if (in->by_downstream != NULL)
 		PAIR(&pairs, KV_BOOL("downstream", in->by_downstream->value));

@@ -122,7 +122,7 @@ static enum code read_csr(struct call *call, const char *text, struct csr *out)
 
 	if (!pem_next(&pem, call->arena, &block))
 		return err_set(call->err, CODE_INVALID_ARGUMENT, "certificate signing request is not properly encoded");
-	CALL_AUDIT_ADD(call, KV("csr", call_audits(call) ? audit_sha256(call->arena, block.der.data, block.der.len) : NULL));
+	CALL_AUDIT_ADD(call, KV("csr", audit_sha256(call->arena, block.der.data, block.der.len)));
 	TRY(csr_parse(block.der.data, block.der.len, call->arena, out, call->err));
 	return csr_verify(out, call->err);
 }

@@ -6,6 +6,7 @@
 #include "api/may_sign.h"
 #include "api/svc.h"
 #include "base/id.h"
+#include "base/string_list.h"
 #include "ca/csr.h"
 #include "ca/jwt.h"
 #include "ca/x509.h"
@@ -16,7 +17,7 @@
 
 static const char *sha256_hex(struct call *call, ProtobufCBinaryData bytes)
 {
-	return call_audits(call) ? audit_sha256(call->arena, bytes.data, bytes.len) : NULL;
+	return audit_sha256(call->arena, bytes.data, bytes.len);
 }
 
 /* --- BatchNewX509SVID --- */
@@ -80,8 +81,6 @@ static enum code new_x509(struct call *call, struct view **view, struct keyring 
 static void audit_new_x509(struct call *call, const Pb__NewX509SVIDParams *params, enum code rc,
 			   const Pb__X509SVID *svid)
 {
-	if (!call_audits(call))
-		return;
 	CALL_AUDIT_ITEM(call, rc, call->err->text, KV("csr", sha256_hex(call, params->csr)),
 			KV("entry_id", params->entry_id),
 			KV("spiffe_id", svid == NULL ? NULL : audit_id(call->arena, svid->id)),
@@ -172,15 +171,6 @@ static enum code workload_id(struct call *call, const Pb__SPIFFEID *from, struct
 	return err_wrap(call->err, rc, "invalid SPIFFE ID");
 }
 
-static const char *joined(struct arena *arena, const char *const *items, size_t n)
-{
-	const char *text = "";
-
-	for (size_t i = 0; i < n; i++)
-		text = i == 0 ? items[0] : arena_printf(arena, "%s,%s", text, items[i]);
-	return text;
-}
-
 enum code svid_mint_jwt(struct call *call, const void *request, void *reply)
 {
 	const Pb__MintJWTSVIDRequest *req = request;
@@ -188,7 +178,8 @@ enum code svid_mint_jwt(struct call *call, const void *request, void *reply)
 	struct spiffe_id id;
 
 	CALL_AUDIT_ADD(call, KV("spiffe_id", req->id == NULL ? NULL : audit_id(call->arena, req->id)),
-		       KV_NUM("ttl", req->ttl), KV("audience", joined(call->arena, req->audience, req->n_audience)));
+		       KV_NUM("ttl", req->ttl),
+		       KV("audience", strings_join(call->arena, req->audience, req->n_audience, ",")));
 	TRY(sign_check_jwt(call->server, call->err));
 	TRY(workload_id(call, req->id, &id));
 	if (req->n_audience == 0)
@@ -205,7 +196,7 @@ enum code svid_new_jwt(struct call *call, const void *request, void *reply)
 	Pb__Entry *entry;
 
 	CALL_AUDIT_ADD(call, KV("entry_id", req->entry_id),
-		       KV("audience", joined(call->arena, req->audience, req->n_audience)));
+		       KV("audience", strings_join(call->arena, req->audience, req->n_audience, ",")));
 	TRY(call_limit(call, LIMITER_JSR, 1, "rejecting request due to JWT signing request rate limiting"));
 	TRY(sign_check_jwt(call->server, call->err));
 	TRY(call_view(call, &view));
@@ -273,7 +264,7 @@ enum code svid_mint_x509(struct call *call, const void *request, void *reply)
 		return call_sign_failed(call, "failed to sign X509-SVID");
 	out->svid = svid_to_proto(call, &svid, id.td, id.path);
 	CALL_AUDIT_ADD(call, KV("spiffe_id", id.text),
-		       KV("dns_name", joined(call->arena, csr.dns_names, csr.n_dns_names)),
+		       KV("dns_name", strings_join(call->arena, csr.dns_names, csr.n_dns_names, ",")),
 		       KV("expires_at", audit_time(call->arena, svid.svid.not_after_s)));
 	return CODE_OK;
 }

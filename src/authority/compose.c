@@ -134,27 +134,25 @@ static void fill_part(const struct part *part, const struct name *name, Pb__Plug
 static enum code fill_others(struct span name, Pb__PluginName *out, struct arena *arena, struct err *err)
 {
 	struct der_item rdns, set, pair, oid, value;
+	OWN_BUF extras = { 0 };
 
 	TRY(der_expect(&name, DER_SEQUENCE, "RDNSequence", &rdns, err));
 	while (rdns.content.len > 0) {
 		TRY(der_element(&rdns.content, DER_SET, &set, err));
 		while (set.content.len > 0) {
-			Pb__PluginExtraName *extra = pb_new(&pb__plugin_extra_name__descriptor, arena), **more;
+			Pb__PluginExtraName *extra = pb_new(&pb__plugin_extra_name__descriptor, arena);
 
 			TRY(der_element(&set.content, DER_SEQUENCE, &pair, err));
 			TRY(der_expect(&pair.content, DER_OID, "OID", &oid, err));
 			TRY(der_next(&pair.content, &value, err));
 			extra->oid = oid_text(oid.whole, arena);
 			extra->string_value = text_of(value.content, arena);
-			if (is_part(extra->oid))
-				continue;
-			more = arena_alloc(arena, (out->n_extra_names + 1) * sizeof *more);
-			if (out->n_extra_names > 0)
-				memcpy(more, out->extra_names, out->n_extra_names * sizeof *more);
-			more[out->n_extra_names++] = extra;
-			out->extra_names = more;
+			if (!is_part(extra->oid))
+				buf_append(&extras, &extra, sizeof extra);
 		}
 	}
+	out->extra_names = arena_memdup(arena, extras.data, extras.len);
+	out->n_extra_names = extras.len / sizeof *out->extra_names;
 	return CODE_OK;
 }
 

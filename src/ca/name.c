@@ -153,14 +153,14 @@ static int part_of(struct span oid)
 
 static void append(struct name *name, enum name_part part, struct span text, struct arena *arena)
 {
-	struct name_value **at = &name->first[part];
 	struct name_value *value = arena_alloc(arena, sizeof *value);
 
-	if (part != NAME_COMMON_NAME && part != NAME_SERIAL_NUMBER)
-		while (*at != NULL)
-			at = &(*at)->next;
 	*value = (struct name_value){ .text = text };
-	*at = value;
+	if (name->first[part] == NULL || part == NAME_COMMON_NAME || part == NAME_SERIAL_NUMBER)
+		name->first[part] = value;
+	else
+		name->last[part]->next = value;
+	name->last[part] = value;
 }
 
 static enum code read_attribute(struct span *set, struct arena *arena, struct name *name, struct err *err)

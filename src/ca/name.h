@@ -32,6 +32,7 @@ struct name_value {
 
 struct name {
 	struct name_value *first[NAME_PARTS];
+	struct name_value *last[NAME_PARTS]; /* valid if `first` is set; a CSR can hold 400,000 values */
 	bool others; /* there were attributes of other types */
 };
 

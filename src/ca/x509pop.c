@@ -598,9 +598,7 @@ static enum code read_leaf(const struct payload *payload, struct x509pop_attempt
 	TRY(read_serial(payload->leaf, attempt->arena, facts, err));
 	TRY(read_name(X509_get_subject_name(payload->leaf), attempt->arena, &facts->subject, err));
 	TRY(read_name(X509_get_issuer_name(payload->leaf), attempt->arena, &facts->issuer, err));
-	TRY(read_sans(payload->leaf, attempt->arena, facts, err));
-	read_san_selectors(facts, attempt->arena);
-	return CODE_OK;
+	return read_sans(payload->leaf, attempt->arena, facts, err);
 }
 
 static enum code make_challenge(X509 *leaf, struct x509pop_attempt *attempt, struct span *out, struct err *err)
@@ -636,6 +634,7 @@ enum code x509pop_begin(const struct x509pop *pop, const struct x509pop_input *i
 	TRY(read_payload(pop, input->payload, arena, &payload, err));
 	TRY(read_leaf(&payload, attempt, err));
 	TRY(verify(pop, &payload, input, attempt, err));
+	read_san_selectors(&attempt->facts, arena); /* quadratic in the URIs, so only for a verified certificate */
 	if (pop->verify_client_ip)
 		TRY(check_client_ip(&attempt->facts, input->client_ip, err));
 	TRY(make_challenge(payload.leaf, attempt, challenge, err));

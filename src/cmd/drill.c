@@ -12,6 +12,7 @@
 
 #include "base/clock.h"
 #include "base/rand.h"
+#include "base/string_list.h"
 #include "cmd/cli.h"
 #include "cmd/commands.h"
 #include "cmd/interrupt.h"
@@ -553,6 +554,8 @@ static enum code catch_up(struct drill *drill, size_t at, uint64_t revision, str
 
 static void compare(struct drill *drill, struct found *found)
 {
+	const char **unchecked = arena_alloc(drill->arena, drill->n * sizeof *unchecked);
+	size_t n_unchecked = 0;
 	uint64_t revision = 0;
 	struct err err = { 0 };
 
@@ -569,9 +572,8 @@ static void compare(struct drill *drill, struct found *found)
 		}
 		if (catch_up(drill, i, revision, &err) != CODE_OK ||
 		    list_probe(drill, i, found, found->n_ids == 0, &err) != CODE_OK) {
-			drill->report.unchecked = arena_printf(drill->arena, "%s%s%s (%s)", drill->report.unchecked,
-							       drill->report.unchecked[0] != '\0' ? ", " : "",
-							       drill->targets[i].label, err.text);
+			unchecked[n_unchecked++] =
+				arena_printf(drill->arena, "%s (%s)", drill->targets[i].label, err.text);
 			continue;
 		}
 		for (size_t w = 0; w < drill->n; w++) {
@@ -582,6 +584,7 @@ static void compare(struct drill *drill, struct found *found)
 				drill->report.missing += drill_load_acknowledged(drill->load, (unsigned)w, n) && !there[n];
 		}
 	}
+	drill->report.unchecked = strings_join(drill->arena, unchecked, n_unchecked, ", ");
 }
 
 /* What the probe made goes again; what cannot be deleted is said, and harms nobody. */

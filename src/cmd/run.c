@@ -18,6 +18,7 @@
 #include "base/clock.h"
 #include "base/id.h"
 #include "base/reason.h"
+#include "base/string_list.h"
 #include "base/systemd.h"
 #include "base/task.h"
 #include "base/utf8.h"
@@ -125,11 +126,10 @@ static void forbid_dumps(const struct run *run)
 
 static void log_configured(const struct config *config, struct arena *arena)
 {
-	const char *ids = config->admin_ids.n == 0 ? NULL : "";
+	const char *ids = strings_join(arena, config->admin_ids.items, config->admin_ids.n, "\",\"");
 
-	for (size_t i = 0; i < config->admin_ids.n; i++)
-		ids = arena_printf(arena, "%s%s\"%s\"", ids, i == 0 ? "" : ",", config->admin_ids.items[i]);
-	log_info("Configured", KV_LIST("admin_ids", ids == NULL ? "null" : arena_printf(arena, "[%s]", ids)),
+	log_info("Configured",
+		 KV_LIST("admin_ids", config->admin_ids.n == 0 ? "null" : arena_printf(arena, "[\"%s\"]", ids)),
 		 KV("data_dir", config->data_dir), KV("launch_log_level", log_level_name(config->log.level)),
 		 KV("version", VERSION));
 }

@@ -6,6 +6,7 @@
  *   restore   mark "unfinished" -> state, member record, log, vote record -> mark removed */
 #include "raft/offline.h"
 
+#include "base/string_list.h"
 #include "raft/node.h"
 #include "raft/owner.h"
 #include "raft/replica_inside.h"
@@ -164,6 +165,7 @@ static const char *name_of(const struct directory *dir, uint64_t id, struct aren
 static void describe(const struct directory *dir, struct arena *arena, struct offline_about *out)
 {
 	const struct entry *last = dir->n == 0 ? NULL : dir->entries[dir->n - 1];
+	const char *voters[CONF_MAX];
 
 	out->data_dir = dir->path;
 	out->member = dir->place.id;
@@ -175,11 +177,11 @@ static void describe(const struct directory *dir, struct arena *arena, struct of
 	out->applied = dir->state.index;
 	out->last = last == NULL || last->index < dir->state.index ? dir->state.index : last->index;
 	out->last_term = last == NULL || last->index < dir->state.index ? dir->state.term : last->term;
-	out->voters = "";
+	out->n_voters = 0;
 	for (unsigned i = 0; i < dir->conf.n; i++)
 		if (dir->conf.servers[i].role == CONF_VOTER)
-			out->voters = arena_printf(arena, "%s%s%s", out->voters, out->n_voters++ == 0 ? "" : ", ",
-						   name_of(dir, dir->conf.servers[i].id, arena));
+			voters[out->n_voters++] = name_of(dir, dir->conf.servers[i].id, arena);
+	out->voters = strings_join(arena, voters, out->n_voters, ", ");
 	out->alone = dir->conf.n == 1 && dir->conf.servers[0].id == dir->place.id;
 	out->votes = dir->place.joined != 2 && conf_is_voter(&dir->conf, dir->place.id);
 }

@@ -14,6 +14,7 @@
 #include "base/fault.h"
 #include "base/log.h"
 #include "base/reason.h"
+#include "base/string_list.h"
 #include "base/task.h"
 
 #include <stdio.h>
@@ -121,15 +122,14 @@ static enum code take_turn(struct replica *r, int64_t deadline_ms, struct err *e
 /* Who has not applied `index`: "n3,n4"; NULL: nobody. */
 static const char *behind(struct replica *r, uint64_t index, struct arena *arena)
 {
-	const char *names = NULL;
 	struct replica_facts *facts;
-	size_t n = replica_census(r, arena, &facts);
+	size_t n = replica_census(r, arena, &facts), n_names = 0;
+	const char **names = arena_alloc(arena, n * sizeof *names);
 
 	for (size_t i = 0; i < n; i++)
 		if (!facts[i].self && facts[i].applied < index)
-			names = arena_printf(arena, "%s%s%s", names == NULL ? "" : names, names == NULL ? "" : ",",
-					     facts[i].name);
-	return names;
+			names[n_names++] = facts[i].name;
+	return n_names == 0 ? NULL : strings_join(arena, names, n_names, ",");
 }
 
 static bool has_former(const struct replica *r)

@@ -3,6 +3,7 @@
  * as they were given, without taint marks). One table; the row's version is the index of its last change. */
 #include "store/state.h"
 
+#include <search.h>
 #include <string.h>
 
 enum code bundle_get(struct db *db, const char *td, struct arena *arena, Pb__Bundle **out, struct err *err)
@@ -53,15 +54,30 @@ static Pb__Bundle *bundle_new(struct apply *a, const char *td)
 	return bundle;
 }
 
-static bool same_bytes(ProtobufCBinaryData a, ProtobufCBinaryData b)
+static int compare_bytes(ProtobufCBinaryData a, ProtobufCBinaryData b)
 {
-	return a.len == b.len && (a.len == 0 || memcmp(a.data, b.data, a.len) == 0);
+	if (a.len != b.len || a.len == 0)
+		return (a.len > b.len) - (a.len < b.len);
+	return memcmp(a.data, b.data, a.len);
 }
 
-static bool same_key(const Pb__JWTKey *a, const Pb__JWTKey *b)
+static int compare_certs(const void *left, const void *right)
 {
-	return same_bytes(a->public_key, b->public_key) && strcmp(a->key_id, b->key_id) == 0 &&
-	       a->expires_at == b->expires_at && a->tainted == b->tainted;
+	const Pb__X509Certificate *a = left, *b = right;
+
+	return a->tainted != b->tainted ? a->tainted - b->tainted : compare_bytes(a->asn1, b->asn1);
+}
+
+static int compare_keys(const void *left, const void *right)
+{
+	const Pb__JWTKey *a = left, *b = right;
+	int order = strcmp(a->key_id, b->key_id);
+
+	if (order != 0)
+		return order;
+	if (a->expires_at != b->expires_at)
+		return a->expires_at > b->expires_at ? 1 : -1;
+	return a->tainted != b->tainted ? a->tainted - b->tainted : compare_bytes(a->public_key, b->public_key);
 }
 
 static Pb__X509Certificate *untainted_cert(const Pb__X509Certificate *cert, struct arena *arena)
@@ -80,23 +96,46 @@ static Pb__JWTKey *untainted_key(const Pb__JWTKey *key, struct arena *arena)
 	return copy;
 }
 
-static bool add_cert(Pb__Bundle *bundle, Pb__X509Certificate *cert)
+/* Adds `item` to a search tree. False: the tree has an equal item. One command can append tens of thousands of
+ * authorities, and every member's apply thread waits for it, so the bundle is not scanned for each of them. */
+static bool insert(void **tree, const void *item, int (*compare)(const void *, const void *))
 {
-	for (size_t i = 0; i < bundle->n_x509_authorities; i++)
-		if (same_bytes(bundle->x509_authorities[i]->asn1, cert->asn1) &&
-		    bundle->x509_authorities[i]->tainted == cert->tainted)
-			return false;
-	bundle->x509_authorities[bundle->n_x509_authorities++] = cert;
-	return true;
+	const void **found = tsearch(item, tree, compare);
+
+	if (found == NULL)
+		out_of_memory(0);
+	return *found == item;
 }
 
-static bool add_key(Pb__Bundle *bundle, Pb__JWTKey *key)
+static void keep_item(void *item __attribute__((unused)))
 {
+}
+
+/* Appends the authorities that the bundle lacks, in their order. Returns whether there were any. */
+static bool add_missing(Pb__Bundle *bundle, const Pb__BundleAppend *in, struct arena *arena)
+{
+	size_t before = bundle->n_x509_authorities + bundle->n_jwt_authorities;
+	void *certs = NULL, *keys = NULL;
+
+	for (size_t i = 0; i < bundle->n_x509_authorities; i++)
+		insert(&certs, bundle->x509_authorities[i], compare_certs);
+	for (size_t i = 0; i < in->n_x509_authorities; i++) {
+		Pb__X509Certificate *cert = untainted_cert(in->x509_authorities[i], arena);
+
+		if (insert(&certs, cert, compare_certs))
+			bundle->x509_authorities[bundle->n_x509_authorities++] = cert;
+	}
 	for (size_t i = 0; i < bundle->n_jwt_authorities; i++)
-		if (same_key(bundle->jwt_authorities[i], key))
-			return false;
-	bundle->jwt_authorities[bundle->n_jwt_authorities++] = key;
-	return true;
+		insert(&keys, bundle->jwt_authorities[i], compare_keys);
+	for (size_t i = 0; i < in->n_jwt_authorities; i++) {
+		Pb__JWTKey *key = untainted_key(in->jwt_authorities[i], arena);
+
+		if (insert(&keys, key, compare_keys))
+			bundle->jwt_authorities[bundle->n_jwt_authorities++] = key;
+	}
+	tdestroy(certs, keep_item);
+	tdestroy(keys, keep_item);
+	return bundle->n_x509_authorities + bundle->n_jwt_authorities > before;
 }
 
 /* Room for `certs` and `keys` more. */
@@ -117,7 +156,7 @@ enum code apply_bundle_append(struct apply *a, struct err *err)
 {
 	const Pb__BundleAppend *in = a->command->bundle_append;
 	Pb__Bundle *bundle;
-	bool is_new, added = false;
+	bool is_new, added;
 
 	if (in->trust_domain[0] == '\0')
 		return outcome_refuse(a, CODE_INVALID_ARGUMENT, "trust domain is missing");
@@ -126,10 +165,7 @@ enum code apply_bundle_append(struct apply *a, struct err *err)
 	if (is_new)
 		bundle = bundle_new(a, in->trust_domain);
 	bundle_grow(bundle, in->n_x509_authorities, in->n_jwt_authorities, a->arena);
-	for (size_t i = 0; i < in->n_x509_authorities; i++)
-		added |= add_cert(bundle, untainted_cert(in->x509_authorities[i], a->arena));
-	for (size_t i = 0; i < in->n_jwt_authorities; i++)
-		added |= add_key(bundle, untainted_key(in->jwt_authorities[i], a->arena));
+	added = add_missing(bundle, in, a->arena);
 	a->out->bundle = bundle;
 	if (!is_new && !added)
 		return CODE_OK;

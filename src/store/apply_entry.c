@@ -4,6 +4,8 @@
  * similar entry. */
 #include "store/state.h"
 
+#include "base/string_list.h"
+
 #include <string.h>
 
 enum { ENTRY_ID_MAX = 255, PRUNE_MAX = 10000 };
@@ -320,14 +322,9 @@ static Pb__Entry *normalise(const Pb__Entry *given, struct arena *arena)
 	Pb__Entry *entry = arena_memdup(arena, given, sizeof *given);
 	const Pb__Entry__AdditionalAttributes *more = given->additional_attributes;
 	const char **names = arena_memdup(arena, given->federates_with, given->n_federates_with * sizeof *names);
-	size_t n = 0;
 
-	strings_sort(names, given->n_federates_with);
-	for (size_t i = 0; i < given->n_federates_with; i++)
-		if (n == 0 || strcmp(names[n - 1], names[i]) != 0)
-			names[n++] = names[i];
 	entry->federates_with = names;
-	entry->n_federates_with = n;
+	entry->n_federates_with = strings_sort_unique(names, given->n_federates_with);
 	if (more != NULL && !more->disable_x509_svid_prefetch && !more->jwt_svid_include_jti)
 		entry->additional_attributes = NULL;
 	return entry;
@@ -397,13 +394,7 @@ static const char *fault_of_new(const Pb__Entry *entry)
 
 static bool has_duplicates(const char *const *strings, size_t n, struct arena *arena)
 {
-	const char **all = arena_memdup(arena, strings, n * sizeof *all);
-
-	strings_sort(all, n);
-	for (size_t i = 1; i < n; i++)
-		if (strcmp(all[i - 1], all[i]) == 0)
-			return true;
-	return false;
+	return strings_sort_unique(arena_memdup(arena, strings, n * sizeof *strings), n) != n;
 }
 
 /* SPIRE's words for what its indexes refuse. *ok: nothing is twice. */

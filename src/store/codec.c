@@ -209,21 +209,10 @@ static int compare_selectors(const void *left, const void *right)
 	return types != 0 ? types : strcmp((*a)->value, (*b)->value);
 }
 
-static int compare_strings(const void *left, const void *right)
-{
-	return strcmp(*(const char *const *)left, *(const char *const *)right);
-}
-
 void selectors_sort(Pb__Selector **selectors, size_t n)
 {
 	if (n > 1)
 		qsort(selectors, n, sizeof *selectors, compare_selectors);
-}
-
-void strings_sort(const char **strings, size_t n)
-{
-	if (n > 1)
-		qsort(strings, n, sizeof *strings, compare_strings);
 }
 
 size_t selectors_set(Pb__Selector *const *selectors, size_t n, struct arena *arena, Pb__Selector ***out)
@@ -239,14 +228,9 @@ size_t selectors_set(Pb__Selector *const *selectors, size_t n, struct arena *are
 	return kept;
 }
 
-static bool span_is(struct span span, const char *text)
-{
-	return strlen(text) == span.len && (span.len == 0 || memcmp(span.data, text, span.len) == 0);
-}
-
 static int span_compare(struct span span, const char *text)
 {
-	size_t len = strlen(text);
+	size_t len = strnlen(text, span.len + 1); /* a filter can hold megabytes, and is compared with every row */
 	int order = memcmp(span.data != NULL ? (const void *)span.data : "", text, span.len < len ? span.len : len);
 
 	return order != 0 ? order : (span.len > len) - (span.len < len);
@@ -301,6 +285,11 @@ bool selectors_match(struct span message, uint32_t field, const struct selector_
 	return behaviour_holds(behaviour, n, filter->n, hits);
 }
 
+static int compare_span_with_item(const void *span, const void *item)
+{
+	return span_compare(*(const struct span *)span, *(const char *const *)item);
+}
+
 bool strings_match(struct span message, uint32_t field, const struct string_set *filter, int behaviour)
 {
 	size_t n = 0, hits = 0;
@@ -308,11 +297,7 @@ bool strings_match(struct span message, uint32_t field, const struct string_set 
 
 	while (message_next(&message, field, &item)) {
 		n++;
-		for (size_t i = 0; i < filter->n; i++)
-			if (span_is(item, filter->items[i])) {
-				hits++;
-				break;
-			}
+		hits += bsearch(&item, filter->items, filter->n, sizeof *filter->items, compare_span_with_item) != NULL;
 	}
 	return behaviour_holds(behaviour, n, filter->n, hits);
 }

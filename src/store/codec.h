@@ -38,7 +38,6 @@ bool selector_peek(struct span selector, struct span *type, struct span *value);
 
 /* Sets of selectors. Order: type, then value, bytewise. */
 void selectors_sort(Pb__Selector **selectors, size_t n);
-void strings_sort(const char **strings, size_t n);
 /* Sorted and without duplicates, in the arena. */
 size_t selectors_set(Pb__Selector *const *selectors, size_t n, struct arena *arena, Pb__Selector ***out);
 
@@ -51,7 +50,7 @@ struct selector_set {
 };
 bool selectors_match(struct span message, uint32_t field, const struct selector_set *filter, int behaviour);
 struct string_set {
-	const char **items;
+	const char **items; /* as strings_sort_unique leaves them */
 	size_t n;
 };
 bool strings_match(struct span message, uint32_t field, const struct string_set *filter, int behaviour);

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Readers, views, and reading entries. */
+#include "base/string_list.h"
 #include "store/reader.h"
 #include "store/state.h"
 
@@ -212,16 +213,9 @@ static enum code matcher_prepare(const struct entry_filter *filter, struct arena
 		return CODE_OK;
 	if (!known_behaviour((int)federates->match))
 		return unhandled("federates with ", (int)federates->match, err);
-	out->federates_with.items = arena_alloc(arena, federates->n_trust_domains * sizeof(const char *));
-	for (size_t i = 0; i < federates->n_trust_domains; i++) {
-		size_t k = 0;
-
-		while (k < out->federates_with.n &&
-		       strcmp(out->federates_with.items[k], federates->trust_domains[i]) != 0)
-			k++;
-		if (k == out->federates_with.n)
-			out->federates_with.items[out->federates_with.n++] = federates->trust_domains[i];
-	}
+	out->federates_with.items =
+		arena_memdup(arena, federates->trust_domains, federates->n_trust_domains * sizeof(const char *));
+	out->federates_with.n = strings_sort_unique(out->federates_with.items, federates->n_trust_domains);
 	return CODE_OK;
 }
 
@@ -236,7 +230,8 @@ static bool matches(const struct matcher *m, struct span blob)
 		if (filter->downstream && !peek.downstream)
 			return false;
 		if (filter->hint != NULL && filter->hint[0] != '\0' &&
-		    (peek.hint.len != strlen(filter->hint) || memcmp(peek.hint.data, filter->hint, peek.hint.len) != 0))
+		    (peek.hint.len != strnlen(filter->hint, peek.hint.len + 1) ||
+		     memcmp(peek.hint.data, filter->hint, peek.hint.len) != 0))
 			return false;
 	}
 	if (filter->selectors != NULL &&

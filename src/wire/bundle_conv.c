@@ -2,6 +2,7 @@
 #include "wire/bundle_conv.h"
 
 #include "base/id.h"
+#include "base/string_list.h"
 #include "ca/x509.h"
 #include "wire/pb.h"
 
@@ -68,22 +69,18 @@ enum code jwt_authorities_from_proto(struct arena *arena, Pb__JWTKey *const *fro
 	return CODE_OK;
 }
 
-static bool knows_key(const Pb__Bundle *bundle, const char *key_id)
-{
-	for (size_t i = 0; i < bundle->n_jwt_authorities; i++)
-		if (strcmp(bundle->jwt_authorities[i]->key_id, key_id) == 0)
-			return true;
-	return false;
-}
-
 Pb__JWTKey **jwt_keys_missing(const Pb__Bundle *ours, Pb__JWTKey *const *theirs, size_t n, struct arena *arena,
 			      size_t *n_out)
 {
 	Pb__JWTKey **missing = arena_alloc(arena, n * sizeof *missing);
+	const char **known = arena_alloc(arena, ours->n_jwt_authorities * sizeof *known);
 
+	for (size_t i = 0; i < ours->n_jwt_authorities; i++)
+		known[i] = ours->jwt_authorities[i]->key_id;
+	strings_sort(known, ours->n_jwt_authorities);
 	*n_out = 0;
 	for (size_t i = 0; i < n; i++)
-		if (!knows_key(ours, theirs[i]->key_id) &&
+		if (!strings_sorted_have(known, ours->n_jwt_authorities, theirs[i]->key_id) &&
 		    jwt_authority_from_proto(arena, theirs[i], &missing[*n_out], NULL) == CODE_OK)
 			(*n_out)++;
 	return missing;

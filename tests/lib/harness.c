@@ -36,6 +36,7 @@ struct harness_call {
 	size_t n_requests, at_request;
 	struct harness_replies replies;
 	enum code code;
+	size_t arena_used; /* by the server, before the harness decodes a unary reply */
 	pthread_mutex_t lock;
 	pthread_cond_t cond;
 	bool done;
@@ -114,6 +115,7 @@ static enum code run_route(struct harness_call *h)
 	streaming = is_stream ? h : NULL;
 	rc = call_serve(call);
 	streaming = NULL;
+	h->arena_used = arena_used(h->arena);
 	if (rc != CODE_OK || is_stream)
 		return rc;
 	return pb_decode(call->route->reply, (struct span){ h->answer.data, h->answer.len }, call->arena, &h->reply,
@@ -182,7 +184,7 @@ static enum code run_call(struct harness *h, struct harness_call *call, struct e
 	return await_end(call, err);
 }
 
-static const struct route *find_route(const char *method)
+const struct route *harness_route(const char *method)
 {
 	for (size_t i = 0; i < n_routes; i++) {
 		const char *service = strrchr(routes[i].service, '.') + 1;
@@ -206,7 +208,7 @@ struct call *harness_begin(struct harness *h, struct caller who, const char *met
 {
 	struct harness_call *call = new_call(h, who);
 
-	call->call.route = find_route(method);
+	call->call.route = harness_route(method);
 	call->request = request;
 	loop_post(h->api->loop, &call->message);
 	return &call->call;
@@ -242,7 +244,7 @@ enum code harness_stream(struct harness *h, struct caller who, const char *metho
 	struct harness_call *call = new_call(h, who);
 	enum code rc;
 
-	call->call.route = find_route(method);
+	call->call.route = harness_route(method);
 	call->requests = requests;
 	call->n_requests = n;
 	rc = run_call(h, call, err);
@@ -264,6 +266,11 @@ enum code harness_run(struct harness *h, struct caller who, enum code (*run)(str
 const struct call *harness_last(const struct harness *h)
 {
 	return h->n_calls == 0 ? NULL : h->calls[h->n_calls - 1];
+}
+
+size_t harness_last_arena_used(const struct harness *h)
+{
+	return ((const struct harness_call *)harness_last(h))->arena_used;
 }
 
 struct caller harness_local(void)

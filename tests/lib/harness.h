@@ -51,6 +51,9 @@ enum code harness_stream(struct harness *h, struct caller who, const char *metho
 
 /* The call's arena-lived leftovers of the last call: its reason, trailers and so on. */
 const struct call *harness_last(const struct harness *h);
+size_t harness_last_arena_used(const struct harness *h); /* the bytes that serving the last call took from its arena */
+
+const struct route *harness_route(const char *method); /* of "Entry.GetEntry" */
 
 /* A command for the state, carried out when it returns. Ends the test if the trip fails; a refusal is an outcome. */
 Pb__Outcome *harness_propose(struct harness *h, Pb__Command *command);

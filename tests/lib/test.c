@@ -3,15 +3,12 @@
  * only the tests whose names contain it. */
 #include "lib/test.h"
 
-#include <ftw.h>
 #include <stdlib.h>
-#include <unistd.h>
 
 enum { TESTS_MAX = 512 };
 
 static struct CMUnitTest tests[TESTS_MAX];
 static size_t n_tests;
-static char dir[64];
 
 void test_register(const char *name, void (*run)(void **state))
 {
@@ -27,30 +24,6 @@ uint64_t test_seed(void)
 
 	printf("SEED=%llu\n", (unsigned long long)seed);
 	return seed;
-}
-
-static int remove_one(const char *path, const struct stat *st __attribute__((unused)), int type __attribute__((unused)),
-		      struct FTW *ftw __attribute__((unused)))
-{
-	return remove(path);
-}
-
-static void remove_dir(void)
-{
-	nftw(dir, remove_one, 16, FTW_DEPTH | FTW_PHYS);
-}
-
-const char *test_dir(void)
-{
-	if (dir[0] == '\0') {
-		const char *base = getenv("TMPDIR");
-
-		snprintf(dir, sizeof dir, "%s/unit-XXXXXX", base == NULL ? "/tmp" : base);
-		if (mkdtemp(dir) == NULL)
-			abort();
-		atexit(remove_dir);
-	}
-	return dir;
 }
 
 int main(int argc, char **argv)

@@ -3,8 +3,6 @@
 
 #include "base/arena.h"
 
-#include <stdlib.h>
-
 void texts_add(struct buf *texts, const char *fmt, ...)
 {
 	size_t before = texts->len;
@@ -28,15 +26,4 @@ bool texts_have(const char *texts, const char *text)
 char *texts_copy(struct buf *texts)
 {
 	return xmemdup(buf_text(texts), texts->len + 1);
-}
-
-static int by_text(const void *a, const void *b)
-{
-	return strcmp(*(const char *const *)a, *(const char *const *)b);
-}
-
-void texts_sort(const char **items, size_t n)
-{
-	if (n > 1)
-		qsort(items, n, sizeof *items, by_text);
 }

@@ -14,6 +14,5 @@
 void texts_add(struct buf *texts, const char *fmt, ...) __attribute__((format(printf, 2, 3))); /* an empty one is left out */
 bool texts_have(const char *texts, const char *text);
 char *texts_copy(struct buf *texts); /* to be freed */
-void texts_sort(const char **items, size_t n);
 
 #endif

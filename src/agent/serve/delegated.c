@@ -4,6 +4,7 @@
 #include "agent/serve/identities.h"
 
 #include "agent_api.pb-c.h"
+#include "base/string_list.h"
 #include "ca/der.h"
 #include "wire/pb.h"
 
@@ -29,6 +30,7 @@ static enum code attest(struct rpc_call *call, const void *request __attribute__
 
 static enum code attest_both(struct rpc_call *call, Pb__Selector *const *given, size_t n, int32_t pid, struct arena *arena, struct err *err)
 {
+	const char **unique = arena_alloc(arena, n * sizeof *unique);
 	OWN_BUF selectors = { 0 };
 
 	TRY(attest(call, NULL, arena, err));
@@ -37,8 +39,11 @@ static enum code attest_both(struct rpc_call *call, Pb__Selector *const *given, 
 	for (size_t i = 0; i < n; i++) {
 		if (!selector_is_well_formed(given[i]))
 			return err_set(err, CODE_INVALID_ARGUMENT, "could not parse provided selectors");
-		texts_add(&selectors, "%s:%s", given[i]->type, given[i]->value);
+		unique[i] = arena_printf(arena, "%s:%s", given[i]->type, given[i]->value);
 	}
+	n = strings_sort_unique(unique, n); /* cache_match would scan the whole list again for each duplicate */
+	for (size_t i = 0; i < n; i++)
+		texts_add(&selectors, "%s", unique[i]);
 	call->state = n > 0 ? texts_copy(&selectors) : selectors_of_process(call->agent, pid);
 	return CODE_OK;
 }

@@ -6,6 +6,7 @@
 #include "agent_api.pb-c.h"
 #include "base/gotext.h"
 #include "base/rand.h"
+#include "base/string_list.h"
 #include "base/sum.h"
 #include "ca/der.h"
 #include "federation/pem.h"
@@ -62,7 +63,7 @@ static void take_request(struct rpc_call *call, const void *message)
 		log_error("Envoy reported errors applying secrets", RPC_ABOUT(call), KV("error", request->error_detail->message));
 	if (sds->nonce[0] != '\0' && strcmp(sds->nonce, request->response_nonce) != 0) /* its answer to the last response is yet to come */
 		return;
-	texts_sort(request->resource_names, request->n_resource_names);
+	strings_sort(request->resource_names, request->n_resource_names);
 	for (size_t i = 0; i < request->n_resource_names; i++)
 		if (i == 0 || strcmp(request->resource_names[i], request->resource_names[i - 1]) != 0)
 			texts_add(&names, "%s", request->resource_names[i]);

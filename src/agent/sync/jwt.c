@@ -4,6 +4,7 @@
 
 #include "agent/cache/kept.h"
 #include "base/clock.h"
+#include "base/string_list.h"
 #include "base/task.h"
 #include "ca/crypto.h"
 #include "svid.pb-c.h"
@@ -19,7 +20,7 @@ static void key_of(const struct record *record, const struct strings *audiences,
 	const char **sorted = arena_memdup(arena, audiences->items, audiences->n * sizeof *sorted);
 	OWN_BUF text = { 0 };
 
-	texts_sort(sorted, audiences->n);
+	strings_sort(sorted, audiences->n);
 	buf_printf(&text, "%s %s %" PRId64 " %" PRId64 "%c", record->id, record->spiffe_id, record->revision, record->created_at, 0);
 	for (size_t i = 0; i < audiences->n; i++)
 		buf_append(&text, sorted[i], strlen(sorted[i]) + 1);
