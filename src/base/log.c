@@ -77,6 +77,15 @@ static void put_text(struct buf *b, const char *text)
 		go_quote(b, text);
 }
 
+/* An object of strings as Go prints a protobuf message: type:"unix" value:"uid:0". */
+static void put_message_text(struct buf *b, const struct json *object)
+{
+	for (const struct json *member = object->first; member != NULL; member = member->next) {
+		buf_printf(b, "%s%s:", member == object->first ? "" : " ", member->name);
+		go_quote(b, member->kind == JSON_STRING ? member->text : "");
+	}
+}
+
 /* A JSON list as Go's fmt prints one: [a b]. What is no JSON is taken as it is. */
 static void put_list_text(struct buf *b, const char *list)
 {
@@ -94,6 +103,8 @@ static void put_list_text(struct buf *b, const char *list)
 			buf_put(&words, ' ');
 		if (item->kind == JSON_STRING || item->kind == JSON_NUMBER)
 			buf_puts(&words, item->text);
+		else if (item->kind == JSON_OBJECT)
+			put_message_text(&words, item);
 	}
 	buf_put(&words, ']');
 	put_text(b, buf_text(&words));

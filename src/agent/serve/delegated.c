@@ -3,6 +3,7 @@
  * it has its entry. The call's state is the selectors of the other one. */
 #include "agent/serve/identities.h"
 
+#include "agent/serve/selectors_log.h"
 #include "agent_api.pb-c.h"
 #include "base/string_list.h"
 #include "ca/der.h"
@@ -10,15 +11,21 @@
 
 static enum code check_delegate(struct rpc_call *call, struct arena *arena, struct err *err)
 {
+	struct logged_selectors logged;
 	struct identities ids;
 
 	identities_of(call->agent, call->selectors, 0, arena, &ids);
-	if (ids.n == 0)
-		return no_identity(call, err);
 	for (size_t i = 0; i < ids.n; i++)
 		if (strings_have(&call->agent->config->agent->delegates, ids.records[i]->spiffe_id))
 			return CODE_OK;
-	log_error("Permission denied; caller not configured as an authorized delegate.", RPC_ABOUT(call));
+	logged = selectors_for_log(call->selectors, arena);
+	if (ids.n == 0) { /* SPIRE writes this message in lower case */
+		log_error("no identity issued", RPC_ABOUT(call), KV_SELECTORS("delegate_selectors", logged));
+		return err_set(err, CODE_PERMISSION_DENIED, "no identity issued");
+	}
+	log_error("Permission denied; caller not configured as an authorized delegate.", RPC_ABOUT(call),
+		  KV_SELECTORS("delegate_selectors", logged), KV_NUM("num_registered_entries", (int64_t)ids.n),
+		  KV("default_id", ids.records[0]->spiffe_id));
 	return err_set(err, CODE_PERMISSION_DENIED, "caller not configured as an authorized delegate");
 }
 

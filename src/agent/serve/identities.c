@@ -2,6 +2,7 @@
 #include "agent/serve/identities.h"
 
 #include "agent/attest/workload.h"
+#include "agent/serve/selectors_log.h"
 #include "base/sum.h"
 #include "wire/mask.h"
 
@@ -24,9 +25,12 @@ enum code rpc_attest(struct rpc_call *call, bool needs_identity, struct arena *a
 	return agent_check_known(call->agent, err); /* it may have been banned meanwhile */
 }
 
-enum code no_identity(const struct rpc_call *call, struct err *err)
+enum code no_identity(const struct rpc_call *call, const char *selectors, struct arena *arena, struct err *err)
 {
-	log_error("No identity issued", RPC_ABOUT(call), KV_BOOL("registered", false));
+	struct logged_selectors logged = selectors_for_log(selectors, arena);
+
+	log_error("No identity issued", RPC_ABOUT(call), KV_BOOL("registered", false),
+		  KV_SELECTORS("selectors", logged));
 	return err_set(err, CODE_PERMISSION_DENIED, "no identity issued");
 }
 
@@ -57,6 +61,7 @@ void identities_of(struct agent *agent, const char *selectors, unsigned how, str
 	for (const struct bundle *bundle = agent->cache->bundles; bundle != NULL; bundle = bundle->next)
 		n_bundles++;
 	*out = (struct identities){ .records = arena_alloc(arena, n * sizeof *all), .bundles = arena_alloc(arena, n_bundles * sizeof own) };
+	out->selectors = selectors;
 	if (own == NULL)
 		return;
 	for (size_t i = 0; i < n; i++)
@@ -117,7 +122,7 @@ enum code identities_jwts(struct rpc_call *call, const struct identities *ids, c
 		(*out)[i]->hint = entries[i]->hint;
 		log_debug("Fetched JWT SVID", RPC_ABOUT(call), KV("spiffe_id", now->spiffe_id), KV_BOOL("registered", true));
 	}
-	return *n > 0 ? CODE_OK : no_identity(call, err);
+	return *n > 0 ? CODE_OK : no_identity(call, ids->selectors, arena, err);
 }
 
 enum code tell_bundles(struct rpc_call *call, struct bundle *const *bundles, size_t n, unsigned number, bool jwt, struct err *err)

@@ -10,6 +10,7 @@ struct identities {
 	size_t n;
 	struct bundle **bundles; /* the own one, then those that they federate with, by name */
 	size_t n_bundles;
+	const char *selectors; /* the workload's, as given to identities_of */
 };
 
 enum { ONE_A_HINT = 1, NOT_PRIVILEGED = 2 };
@@ -29,6 +30,7 @@ enum code tell_bundles(struct rpc_call *call, struct bundle *const *bundles, siz
 char *selectors_of_process(struct agent *agent, pid_t pid); /* waits; to be freed */
 /* Sets the call's selectors. `needs_identity`: if it has none, the server is asked. */
 enum code rpc_attest(struct rpc_call *call, bool needs_identity, struct arena *arena, struct err *err);
-enum code no_identity(const struct rpc_call *call, struct err *err);
+/* Logs the selectors that match no entry, and returns PERMISSION_DENIED. */
+enum code no_identity(const struct rpc_call *call, const char *selectors, struct arena *arena, struct err *err);
 
 #endif

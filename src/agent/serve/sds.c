@@ -3,6 +3,7 @@
  * refused is not sent again. Its messages are deep and thin, so they are written from the inside out. */
 #include "agent/serve/identities.h"
 
+#include "agent/serve/selectors_log.h"
 #include "agent_api.pb-c.h"
 #include "base/gotext.h"
 #include "base/rand.h"
@@ -186,7 +187,7 @@ static enum code choose(const struct rpc_call *call, struct arena *arena, struct
 		return err_set(err, CODE_INTERNAL, "unable to use \"SPIFFE validator\" on Envoy below 1.17");
 	identities_of(call->agent, call->selectors, 0, arena, &ids);
 	if (ids.n_bundles == 0)
-		return no_identity(call, err);
+		return no_identity(call, ids.selectors, arena, err);
 	sorted = arena_memdup(arena, ids.bundles, ids.n_bundles * sizeof *sorted);
 	qsort(sorted, ids.n_bundles, sizeof *sorted, by_id);
 	*out = (struct choice){ sds->names, arena_alloc(arena, (ids.n + ids.n_bundles + 3) * sizeof *out->secrets) };
@@ -213,7 +214,11 @@ static enum code put_response(struct rpc_call *call, struct buf *out, bool *is_n
 	uint64_t sum = 0;
 
 	if (choose(call, arena, &choice, err) != CODE_OK) {
-		log_error("Error building stream secrets response", RPC_ABOUT(call), KV("error", err->text));
+		struct logged_selectors logged = selectors_for_log(call->selectors, arena);
+
+		log_error(call->method->more != NULL ? "Error building stream secrets response"
+						     : "Error building fetch secrets response",
+			  RPC_ABOUT(call), KV("error", err->text), KV_SELECTORS("selectors", logged));
 		return err->code;
 	}
 	for (struct secret *at = choice.secrets; at < choice.secrets + choice.n; at++) {

@@ -23,7 +23,7 @@ static enum code tell_x509_svids(struct rpc_call *call, struct arena *arena, str
 
 	identities_of(call->agent, call->selectors, ONE_A_HINT, arena, &ids);
 	if (ids.n == 0)
-		return no_identity(call, err);
+		return no_identity(call, ids.selectors, arena, err);
 	TRY(identities_with_svids(call->agent, &ids, &wait, err));
 	if (wait || !rpc_is_news(call, identities_sum(&ids)))
 		return CODE_OK;
@@ -54,7 +54,7 @@ static enum code tell_its_bundles(struct rpc_call *call, bool jwt, struct arena 
 
 	identities_of(call->agent, call->selectors, 0, arena, &ids);
 	if (ids.n == 0 && !call->agent->config->agent->allow_unauthenticated_verifiers)
-		return no_identity(call, err);
+		return no_identity(call, ids.selectors, arena, err);
 	return tell_bundles(call, ids.bundles, ids.n_bundles, jwt ? 1 : 2, jwt, err);
 }
 
