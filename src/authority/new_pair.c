@@ -17,7 +17,7 @@ static void make(void *ctx)
 {
 	struct order *order = ctx;
 
-	order->code = key_generate(order->type, &order->pair, &order->err);
+	order->code = key_generate_cancellable(order->type, offload_abandoned, &order->pair, &order->err);
 }
 
 static void order_free(void *ctx)

@@ -4,10 +4,10 @@
 #include "ca/key.h"
 
 #include "base/arena.h"
+#include "base/loop.h"
 #include "base/task.h"
 #include "ca/der.h"
 #include "ca/pubkey.h"
-#include "ca/rsa.h"
 
 #include <openssl/crypto.h>
 #include <openssl/ec.h>
@@ -79,7 +79,34 @@ enum code key_type_of(EVP_PKEY *key, enum key_type *out, struct err *err)
 		       EVP_PKEY_get0_type_name(key) == NULL ? "(unknown)" : EVP_PKEY_get0_type_name(key));
 }
 
+/* OpenSSL calls this for every candidate prime, and gives up when it returns 0. */
+static int on_progress(EVP_PKEY_CTX *ctx)
+{
+	key_cancelled_fn **cancelled = EVP_PKEY_CTX_get_app_data(ctx);
+
+	return *cancelled == NULL || !(*cancelled)();
+}
+
+static EVP_PKEY *generate_rsa(int bits, key_cancelled_fn *cancelled)
+{
+	OWN(EVP_PKEY_CTX) ctx = EVP_PKEY_CTX_new_from_name(NULL, "RSA", NULL);
+	OWN(EVP_PKEY) key = NULL;
+
+	assert(loop_self() == NULL); /* this takes seconds: a task calls new_pair instead */
+	if (ctx == NULL || EVP_PKEY_keygen_init(ctx) <= 0 || EVP_PKEY_CTX_set_rsa_keygen_bits(ctx, bits) <= 0)
+		return NULL;
+	EVP_PKEY_CTX_set_app_data(ctx, &cancelled);
+	EVP_PKEY_CTX_set_cb(ctx, on_progress);
+	/* A key whose primality tests may have been interrupted is never returned. */
+	return EVP_PKEY_generate(ctx, &key) > 0 && on_progress(ctx) ? TAKE(key) : NULL;
+}
+
 enum code key_generate(enum key_type type, EVP_PKEY **out, struct err *err)
+{
+	return key_generate_cancellable(type, NULL, out, err);
+}
+
+enum code key_generate_cancellable(enum key_type type, key_cancelled_fn *cancelled, EVP_PKEY **out, struct err *err)
 {
 	EVP_PKEY *key = NULL;
 
@@ -91,9 +118,11 @@ enum code key_generate(enum key_type type, EVP_PKEY **out, struct err *err)
 		key = EVP_EC_gen("P-384");
 		break;
 	case KEY_RSA_2048:
-		return rsa_generate(2048, out, err);
+		key = generate_rsa(2048, cancelled);
+		break;
 	case KEY_RSA_4096:
-		return rsa_generate(4096, out, err);
+		key = generate_rsa(4096, cancelled);
+		break;
 	}
 	if (key == NULL)
 		return err_crypto(err, CODE_INTERNAL, "failed to generate a key of type %s", key_type_name(type));

@@ -6,7 +6,7 @@
 #include "base/loop.h"
 #include "base/task.h"
 
-#include <stdbool.h>
+#include <stdatomic.h>
 #include <stdlib.h>
 
 struct offload {
@@ -15,14 +15,23 @@ struct offload {
 	void (*run)(void *ctx);
 	void (*release)(void *ctx);
 	void *ctx;
-	bool abandoned;
+	atomic_bool abandoned;
 };
+
+static _Thread_local struct offload *running; /* on this worker thread */
 
 static void run(uv_work_t *work)
 {
 	struct offload *offload = work->data;
 
+	running = offload;
 	offload->run(offload->ctx);
+	running = NULL;
+}
+
+bool offload_abandoned(void)
+{
+	return running != NULL && running->abandoned;
 }
 
 static void ended(uv_work_t *work, int status __attribute__((unused)))

@@ -1,66 +1,92 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* RSA keys: OpenSSL finds nothing wrong with them (both primes are, and all numbers belong together), and they sign. */
-#include "lib/pki.h"
+/* RSA keys come from OpenSSL's generator, which runs on a worker thread and stops when its task is cancelled. */
+#include "authority/new_pair.h"
+#include "base/loop.h"
+#include "base/task.h"
 #include "lib/test.h"
 
-#include "ca/rsa.h"
-#include "ca/crypto.h"
-
-#include <openssl/bn.h>
+#include <dlfcn.h>
 #include <openssl/core_names.h>
+#include <semaphore.h>
 
-#include <string.h>
+static struct {
+	struct loop *loop;
+	struct task *task;
+	struct message start, cancel;
+	sem_t task_ended;
+	bool cancels;  /* the task is cancelled while the generator runs */
+	int calls;     /* of the generator */
+	bool on_loop;  /* the generator ran on the loop's thread */
+	int result;    /* of the generator */
+	enum code code;
+	EVP_PKEY *key;
+} run;
 
-OWNABLE(EVP_PKEY_CTX, EVP_PKEY_CTX_free)
-OWNABLE(EVP_MD_CTX, EVP_MD_CTX_free)
-OWNABLE(BIGNUM, BN_clear_free)
-
-static BIGNUM *number(EVP_PKEY *key, const char *name)
+/* Takes the place of OpenSSL's function in this program, and calls it. */
+int EVP_PKEY_generate(EVP_PKEY_CTX *ctx, EVP_PKEY **key)
 {
-	BIGNUM *out = NULL;
+	int (*generate)(EVP_PKEY_CTX *, EVP_PKEY **) = dlsym(RTLD_NEXT, "EVP_PKEY_generate");
 
-	CHECK_NUM(EVP_PKEY_get_bn_param(key, name, &out), 1);
-	return out;
-}
-
-static void signs(EVP_PKEY *key)
-{
-	OWN(EVP_MD_CTX) ctx = EVP_MD_CTX_new();
-	uint8_t signature[SIGNATURE_MAX];
-	struct err err = { 0 };
-	size_t len;
-
-	CHECK_CODE(key_sign(pki_signer(key), (struct span){ (const uint8_t *)"words", 5 }, signature, &len, &err), CODE_OK);
-	CHECK_NUM(EVP_DigestVerifyInit(ctx, NULL, EVP_sha256(), NULL, key), 1);
-	CHECK_NUM(EVP_DigestVerify(ctx, signature, len, (const uint8_t *)"words", 5), 1);
-}
-
-TEST(keys_hold_together)
-{
-	OWN(BIGNUM) before = NULL;
-
-	for (int i = 0; i < 4; i++) {
-		OWN(EVP_PKEY) key = NULL;
-		OWN(EVP_PKEY_CTX) ctx = NULL;
-		OWN(BIGNUM) e = NULL;
-		OWN(BIGNUM) p = NULL;
-		OWN(BIGNUM) q = NULL;
-		struct err err = { 0 };
-
-		CHECK_CODE(rsa_generate(2048, &key, &err), CODE_OK);
-		CHECK_NUM(EVP_PKEY_get_bits(key), 2048);
-		ctx = EVP_PKEY_CTX_new(key, NULL);
-		CHECK_NUM(EVP_PKEY_check(ctx), 1);
-		e = number(key, OSSL_PKEY_PARAM_RSA_E);
-		p = number(key, OSSL_PKEY_PARAM_RSA_FACTOR1);
-		q = number(key, OSSL_PKEY_PARAM_RSA_FACTOR2);
-		CHECK(BN_is_word(e, 65537));
-		CHECK_NUM(BN_num_bits(p), 1024);
-		CHECK_NUM(BN_num_bits(q), 1024);
-		CHECK(BN_cmp(p, q) > 0);
-		CHECK(before == NULL || BN_cmp(before, p) != 0);
-		BN_clear_free(before);
-		before = TAKE(p);
-		signs(key);
+	run.calls++;
+	run.on_loop = loop_self() != NULL;
+	if (run.cancels && !run.on_loop) {
+		loop_post(run.loop, &run.cancel);
+		sem_wait(&run.task_ended);
+		sem_post(&run.task_ended);
 	}
+	return run.result = generate(ctx, key);
+}
+
+static void make_key(void *arg __attribute__((unused)))
+{
+	run.code = new_pair(KEY_RSA_2048, &run.key, NULL);
+	sem_post(&run.task_ended);
+}
+
+static void start_task(struct message *message __attribute__((unused)))
+{
+	run.task = task_spawn(run.loop, "key", make_key, NULL);
+}
+
+static void cancel_task(struct message *message __attribute__((unused)))
+{
+	task_cancel(run.task);
+}
+
+static void run_task(bool cancels)
+{
+	run = (typeof(run)){
+		.loop = loop_new("test"), .start.deliver = start_task, .cancel.deliver = cancel_task, .cancels = cancels
+	};
+	sem_init(&run.task_ended, 0, 0);
+	loop_start(run.loop);
+	loop_post(run.loop, &run.start);
+	sem_wait(&run.task_ended);
+	sem_post(&run.task_ended);
+	loop_stop(run.loop);
+	loop_join(run.loop);
+	loop_free(run.loop); /* waits for the worker thread, as a shutdown does */
+	sem_destroy(&run.task_ended);
+	CHECK_NUM(run.calls, 1);
+	CHECK(!run.on_loop);
+}
+
+TEST(openssl_generates_the_key_off_the_loop)
+{
+	size_t exponent = 0;
+
+	run_task(false);
+	CHECK_NUM(run.code, CODE_OK);
+	CHECK_NUM(EVP_PKEY_get_bits(run.key), 2048);
+	CHECK_NUM(EVP_PKEY_get_size_t_param(run.key, OSSL_PKEY_PARAM_RSA_E, &exponent), 1);
+	CHECK_NUM(exponent, 65537);
+	EVP_PKEY_free(run.key);
+}
+
+TEST(cancelling_the_task_stops_the_generator)
+{
+	run_task(true);
+	CHECK_NUM(run.code, CODE_CANCELLED);
+	CHECK(run.key == NULL);
+	CHECK(run.result <= 0);
 }
