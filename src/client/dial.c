@@ -362,7 +362,7 @@ void dial_close(struct dial *dial)
 		tls_goodbye(dial->tls);
 		flush_wire(dial, 0, &ignored);
 	}
-	tls_free(dial->tls);
+	tls_session_free(dial->tls);
 	tls_context_free(dial->context);
 	identity_unref(dial->identity);
 	if (dial->fd >= 0)

@@ -110,7 +110,7 @@ static void destroy(struct conn *conn)
 		return;
 	conn->state = CLOSED;
 	list_remove(&conn->ready);
-	tls_free(TAKE(conn->tls));
+	tls_session_free(TAKE(conn->tls));
 	buf_done(&conn->out);
 	uv_close((uv_handle_t *)&conn->poll, on_handle_closed);
 	uv_close((uv_handle_t *)&conn->timer, on_handle_closed);
@@ -525,7 +525,7 @@ enum code conn_open(struct conn_pool *pool, const struct conn_options *options, 
 	status = rc == CODE_OK ? uv_poll_init(loop_uv(pool->loop), &conn->poll, options->fd) : 0;
 	if (rc != CODE_OK || status != 0) {
 		close(options->fd);
-		tls_free(conn->tls);
+		tls_session_free(conn->tls);
 		free(conn);
 		return rc != CODE_OK ? rc : err_set(err, CODE_INTERNAL, "poll: %s", uv_strerror(status));
 	}

@@ -62,7 +62,7 @@ static void handle_closed(uv_handle_t *handle)
 
 	if (--stream->handles > 0)
 		return;
-	tls_free(stream->tls);
+	tls_session_free(stream->tls);
 	buf_done(&stream->out);
 	free(stream);
 }
@@ -371,7 +371,7 @@ enum code stream_open(const struct stream_options *options, struct stream **out,
 
 	if (rc != CODE_OK || status != 0) {
 		close(options->fd);
-		tls_free(stream->tls);
+		tls_session_free(stream->tls);
 		free(stream);
 		return rc != CODE_OK ? rc : err_set(err, CODE_INTERNAL, "poll: %s", uv_strerror(status));
 	}

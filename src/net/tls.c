@@ -2,7 +2,7 @@
 /* TLS over memory: OpenSSL talks to a BIO that reads from the bytes given by tls_input and appends to the `wire`
  * buffer.
  *
- *   tls_new --> tls_handshake (WANT: tls_input, again) --> tls_read / tls_write --> tls_goodbye --> tls_free
+ *   tls_new --> tls_handshake (WANT: tls_input, again) --> tls_read / tls_write --> tls_goodbye --> tls_session_free
  *                     |                                          |
  *                     +-- FAILED: the alert is in `wire`  -------+
  *
@@ -341,7 +341,7 @@ enum code tls_new(struct tls_context *context, void *peer, struct buf *wire, str
 	return CODE_OK;
 }
 
-void tls_free(struct tls *tls)
+void tls_session_free(struct tls *tls)
 {
 	if (tls == NULL)
 		return;

@@ -55,8 +55,8 @@ struct tls;
 
 /* What goes to the peer is appended to `wire`, which must live as long as the session (it may be shared by many). */
 enum code tls_new(struct tls_context *context, void *peer, struct buf *wire, struct tls **out, struct err *err);
-void tls_free(struct tls *tls); /* NULL is fine */
-OWNABLE_STRUCT(tls, tls_free)
+void tls_session_free(struct tls *tls); /* NULL is fine. OpenSSL 3.5's libssl.a defines the name tls_free. */
+OWNABLE_STRUCT(tls, tls_session_free)
 
 void tls_name_server(struct tls *tls, const char *host); /* SNI, by which balancers choose; an IP address is not told */
 

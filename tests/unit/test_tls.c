@@ -80,7 +80,7 @@ static void begin(struct end *end)
 
 static void finish(struct end *end)
 {
-	tls_free(end->tls);
+	tls_session_free(end->tls);
 	end->tls = NULL;
 	buf_done(&end->wire);
 	buf_done(&end->in);
