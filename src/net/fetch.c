@@ -387,13 +387,23 @@ static void set_request(struct transfer *t)
 	curl_easy_setopt(t->easy, CURLOPT_PASSWORD, sign->secret_access_key);
 }
 
+static bool has_dot_segment(const char *url)
+{
+	for (const char *at = url; (at = strstr(at, "/.")) != NULL; at++)
+		if (strchr("/?#", at[at[2] == '.' ? 3 : 2]) != NULL) /* strchr also finds the final NUL */
+			return true;
+	return false;
+}
+
 static void set_options(struct transfer *t, const char *url)
 {
 	CURL *easy = t->easy;
 	int64_t left = t->end_ms - clock_mono_ms();
 
 	curl_easy_setopt(easy, CURLOPT_URL, url);
-	curl_easy_setopt(easy, CURLOPT_PATH_AS_IS, 1L);
+	/* libcurl 8.14 refuses to sign a request that has this option. A signed request keeps it only if libcurl would
+	 * otherwise remove "." or ".." from the path: a refusal is better than a write to another object. */
+	curl_easy_setopt(easy, CURLOPT_PATH_AS_IS, (long)(t->request->signature == NULL || has_dot_segment(url)));
 	curl_easy_setopt(easy, CURLOPT_PRIVATE, t);
 	curl_easy_setopt(easy, CURLOPT_PROTOCOLS_STR, t->request->plain ? "https,http" : "https");
 	curl_easy_setopt(easy, CURLOPT_DISALLOW_USERNAME_IN_URL, 1L);

@@ -137,6 +137,19 @@ def publish_s3(w):
     until("it is published anew", lambda: len(store.puts) > before and json.loads(store.objects[path][0])["keys"] == own()["keys"], 10)
 
 
+@test("publish-s3-dots")
+def publish_s3_dots(w):
+    """A key with a "." or ".." segment is written as it is, or libcurl refuses it. It never names another object."""
+    store = Store(w)
+    w.server(plugins=block(store, STATIC, 'object_key = ".well-known/..b" format = "pem"'), env=QUIET).start()
+    published(store, "/spire-bundles/.well-known/..b")
+    for name, key in ("up", "a/../b"), ("end", "a/."):
+        store, plugin = Store(w), 'object_key = "%s" format = "pem"' % key
+        server = w.server(name, home=name, plugins=block(store, STATIC, plugin), env=QUIET).start()
+        until("an upload or a refusal", lambda: store.puts or "path-as-is" in server.log(), 60)
+        same("other objects", set(store.puts) - {"/spire-bundles/" + key}, set())
+
+
 @test("publish-formats")
 def publish_formats(w):
     store = Store(w)
