@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 # make                 build/release/trefoil, and trefoil-agent beside it
 # make check           runs tests/run; tests/README.md describes the tests
+# make agent           the agent alone, which needs fewer libraries (docs/install.md)
 # make install DESTDIR= PREFIX=/usr/local
 # V=1 shows the commands. What the build needs: deploy/deps installs it.
 
@@ -13,12 +14,23 @@ GEN     := build/gen
 Q       := $(if $(V),,@)
 
 PKGS    := libuv openssl sqlite3 libnghttp2 libprotobuf-c jansson libcurl yaml-0.1 zlib
+AGENT_PKGS := libuv openssl libnghttp2 libprotobuf-c jansson
+# pkg-config prints nothing if one package is missing, and `make agent` must work without the server's libraries.
+override PKGS := $(shell pkg-config --exists $(PKGS) && echo $(PKGS) || echo $(AGENT_PKGS))
 CFLAGS  += -std=gnu11 -iquote src -iquote $(GEN) -MMD -MP -fstack-protector-strong -fstack-clash-protection -pthread
 CFLAGS  += -Wall -Wextra -Wshadow -Wstrict-prototypes -Wmissing-prototypes -Wvla -Wno-missing-field-initializers -Werror
 CFLAGS  += -DNAME='"$(NAME)"' -DVERSION='"$(VERSION)"' -D_GNU_SOURCE $(shell pkg-config --cflags $(PKGS))
-LDLIBS  += $(filter-out -lcurl,$(shell pkg-config --libs $(PKGS))) -lunistring -pthread -lm # libcurl: src/net/libcurl.c loads it
-# The consensus library's core alone, and statically: its memory contract is that of one version (raft/consensus/core_inside.h).
-LDLIBS  += -Wl,-Bstatic -lraft -Wl,-Bdynamic
+
+# $(call static,FLAGS) replaces each -lNAME by its static archive. A library stays shared if the system has no archive
+# of it, or if it is a part of glibc.
+GLIBC   := -lc -ldl -lm -lpthread -lrt
+archive  = $(notdir $(wildcard $(shell $(CC) -print-file-name=$(1:-l%=lib%.a))))
+static   = $(foreach f,$(1),$(or $(if $(filter-out $(GLIBC),$(filter -l%,$(f))),$(addprefix -l:,$(call archive,$(f)))),$(f)))
+# src/net/libcurl.c loads libcurl on first use. libunistring is static because its soname differs between Debian releases.
+LDLIBS  += $(filter-out -lcurl,$(shell pkg-config --libs $(PKGS))) $(call static,-lunistring) -pthread -lm
+# libraft is static because the server depends on the memory ownership of one release.
+LIBRAFT := $(shell pkg-config --silence-errors --variable=libdir raft)/libraft.a
+LDLIBS  += $(LIBRAFT)
 
 # What not every compiler, machine and C library has: $(1), if a file compiles with it.
 takes    = $(shell $(CC) $(1) -Werror -O2 -include stdio.h -x c -fsyntax-only /dev/null 2> /dev/null && echo '$(1)')
@@ -37,7 +49,7 @@ SANITIZED := -Og -g1 -Wno-maybe-uninitialized
 
 ifeq ($(MODE),release)
 CFLAGS  += -O2 -g $(HARDEN) -Wframe-larger-than=8192 -fPIE -fno-plt
-LDFLAGS += -pie -Wl,-z,relro,-z,now,-z,pack-relative-relocs
+LDFLAGS += -pie -Wl,-z,relro,-z,now
 else ifeq ($(MODE),asan)
 CFLAGS  += $(SANITIZED) -fsanitize=address,undefined -fno-sanitize-recover=undefined -fno-omit-frame-pointer
 LDFLAGS += -fsanitize=address,undefined $(MOLD)
@@ -60,9 +72,24 @@ UNITS   := $(patsubst tests/unit/%.c,$(B)/tests/%,$(wildcard tests/unit/test_*.c
 # so that the machine's updates of OpenSSL reach it; that program is in build/release/dynamic.
 AGENT_LINK ?= $(if $(filter release,$(MODE)),static,dynamic)
 AGENT_PROGRAM := $(B)/$(if $(filter release-dynamic,$(MODE)-$(AGENT_LINK)),dynamic/)$(NAME)-agent
+AGENT_LIBS_dynamic = $(shell pkg-config --libs $(AGENT_PKGS)) -lunistring
+# Before libuv 1.45 the archive is libuv_a.a, and only the package libuv-static names it.
+UV_STATIC = $(shell pkg-config --exists libuv-static && echo libuv-static || echo libuv)
+AGENT_LIBS_static = $(call static,$(shell pkg-config --static --libs $(AGENT_PKGS:libuv=$(UV_STATIC))) -lunistring)
 
 .PHONY: all check unit tsan e2e golden suites lint install layers format clean
 all: $(B)/$(NAME) $(AGENT_PROGRAM)
+agent: $(AGENT_PROGRAM)
+.PHONY: agent
+
+# Every object waits for `gen`, so an unsuitable libraft stops the build at its start. The stamp's name holds a checksum
+# of the archive, because package managers install files with old modification times.
+ifneq ($(filter-out agent gen,$(or $(MAKECMDGOALS),all)),)
+gen: $(GEN)/libraft-checked-$(or $(firstword $(shell cksum $(LIBRAFT) 2> /dev/null)),none)
+endif
+$(GEN)/libraft-checked-%: src/raft/check-libraft src/raft/consensus/libraft_probe.h
+	$(Q)CC='$(CC)' $<
+	@mkdir -p $(@D) && touch $@
 
 $(B)/$(NAME): $(B)/main.o $(OBJ)
 	@echo "  LD $@"
@@ -71,11 +98,12 @@ $(B)/$(NAME): $(B)/main.o $(OBJ)
 $(AGENT_PROGRAM): $(AGENT) $(B)/base/library_memory.o $(B)/libshared.a
 	@mkdir -p $(@D)
 	@echo "  LD $@"
-	$(Q)$(CC) $(LDFLAGS) -Wl,--gc-sections,--as-needed -o $@ $^ -Wl,-B$(AGENT_LINK) -lssl -lcrypto -lnghttp2 -lprotobuf-c -ljansson -lunistring \
-		$(if $(filter static,$(AGENT_LINK)),-luv_a,-luv) -Wl,-Bdynamic -pthread -lm
+	$(Q)$(CC) $(LDFLAGS) -Wl,--gc-sections,--as-needed -o $@ $^ $(AGENT_LIBS_$(AGENT_LINK)) -pthread -lm
 	$(Q)ln -sf $(NAME)-agent $(@D)/spire-agent
 
-$(B)/libshared.a: $(filter-out $(B)/plugins.o $(B)/store/% $(B)/raft/% $(B)/api/%,$(OBJ))
+# The agent's share of the server's code. SERVER_ONLY covers each file that needs libraft, SQLite, libcurl, zlib or libyaml.
+SERVER_ONLY := plugins.o store/% raft/% api/% net/fetch% net/libcurl.o net/gzip.o base/yaml.o
+$(B)/libshared.a: $(filter-out $(addprefix $(B)/,$(SERVER_ONLY)),$(OBJ))
 	@rm -f $@
 	$(Q)ar rcsT $@ $^
 
@@ -204,11 +232,13 @@ gen: $(GENC) $(GEN)/report.css.h
 $(GEN)/report.css.h: src/cmd/report.css
 	@mkdir -p $(GEN)
 	$(Q)sed 's/[\\"]/\\&/g; s/.*/"&\\n"/' $< > $@
+# protobuf-c 1.5.1 deprecates its protoc-c wrapper. protoc runs the same generator as a plugin.
+PROTOC   = $(if $(shell command -v protoc),protoc,protoc-c)
 # The headers are named too: else what includes them is judged before they are made anew, and keeps the old structs.
 $(GENC) $(GENC:.c=.h) &: $(PROTOS)
 	@echo "  PROTOC"
 	@mkdir -p $(GEN)
-	$(Q)protoc-c --proto_path=src/api/proto --proto_path=src/store/spire --proto_path=src/store --proto_path=src/raft/consensus --proto_path=src/raft/link --proto_path=src/agent/cache --proto_path=src/agent/serve --proto_path=/usr/include --c_out=$(GEN) $(PROTOS)
+	$(Q)$(PROTOC) --proto_path=src/api/proto --proto_path=src/store/spire --proto_path=src/store --proto_path=src/raft/consensus --proto_path=src/raft/link --proto_path=src/agent/cache --proto_path=src/agent/serve --proto_path=/usr/include --c_out=$(GEN) $(PROTOS)
 
 FUZZERS := $(patsubst tests/fuzz/fuzz_%.c,$(B)/fuzz/%,$(wildcard tests/fuzz/fuzz_*.c))
 unit-programs: $(UNITS)

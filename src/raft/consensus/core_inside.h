@@ -11,11 +11,9 @@
 #include "raft/consensus/member.h"
 #include "raft/consensus/reads.h"
 
+/* This code depends on the memory ownership of one libraft release (libraft_probe.h). Before make compiles the server,
+ * src/raft/check-libraft refuses any other. */
 #include <raft.h>
-
-#if RAFT_VERSION_NUMBER != 2201
-#error "the rules that this code keeps are those of libraft 0.22.1: memory ownership changed after it"
-#endif
 
 /* A write that is under way. */
 struct core_write {
