@@ -5,9 +5,12 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <linux/filter.h>
 #include <linux/futex.h>
+#include <linux/seccomp.h>
 #include <poll.h>
 #include <signal.h>
+#include <stddef.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -232,6 +235,22 @@ static void be_born(struct process *process)
 	baton_await();
 }
 
+/* Since version 1.45, libuv passes its epoll_ctl calls to the kernel through io_uring, which bypasses polls.c. If the
+ * kernel appears to lack io_uring, libuv calls epoll_ctl. */
+static void hide_io_uring(void)
+{
+	struct sock_filter rules[] = {
+		BPF_STMT(BPF_LD | BPF_W | BPF_ABS, offsetof(struct seccomp_data, nr)),
+		BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, SYS_io_uring_setup, 0, 1),
+		BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_ERRNO | ENOSYS),
+		BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_ALLOW),
+	};
+	struct sock_fprog filter = { sizeof rules / sizeof *rules, rules };
+
+	if (prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) != 0 || prctl(PR_SET_SECCOMP, SECCOMP_MODE_FILTER, &filter) != 0)
+		world_fail("cannot turn off io_uring: %s", strerror(errno));
+}
+
 __attribute__((constructor)) static void enter(void)
 {
 	const char *path = getenv("SIM_WORLD"), *number = getenv("SIM_PROCESS"), *seed = getenv("SIM_SEED");
@@ -247,6 +266,7 @@ __attribute__((constructor)) static void enter(void)
 		world_fail("a simulated process has started one of its own");
 	me = &world->slots[process->main];
 	prctl(PR_SET_PDEATHSIG, SIGKILL);
+	hide_io_uring();
 	on_exit(at_exit, NULL);
 	threads_begin();
 	disk_begin();
