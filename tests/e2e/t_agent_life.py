@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Our agent outlives its server, and itself."""
-import glob
+import contextlib, glob, socket, struct
 
 from cluster import Cluster
 from t_rights import Clock
@@ -115,6 +115,19 @@ def attests_again(w):
     same("its end", a.stop(), 0)
 
 
+def connected_address(pid, port):
+    """The IPv4 address to which a process has an established TCP connection on that port."""
+    descriptors = set()
+    for path in glob.glob("/proc/%d/fd/*" % pid):
+        with contextlib.suppress(FileNotFoundError):
+            descriptors.add(os.readlink(path))
+    with open("/proc/%d/net/tcp" % pid) as f:
+        for _, _, remote, state, *rest in map(str.split, f):
+            if remote.endswith(":%04X" % port) and state == "01" and "socket:[%s]" % rest[5] in descriptors:
+                return socket.inet_ntoa(struct.pack("=I", int(remote[:8], 16)))
+    raise Fail("process %d has no connection to port %d" % (pid, port))
+
+
 @test("agent-servers", limit=200)
 def servers(w):
     """Of three at a list of addresses each dies in turn, and one hangs."""
@@ -134,7 +147,7 @@ def servers(w):
         goes_on_without(node)
         node.start()
         c.settle()
-    address = re.search(r" (\S+):%d .*pid=%d," % (c.nodes[0].port, a.pid), tool("ss", "-tnp"))[1]
+    address = connected_address(a.pid, c.nodes[0].port)
     c.nodes[hosts.index(address)].freeze()
     until("a JWT-SVID of another", lambda: isinstance(ask(a, *JWT), bytes), 60)
 

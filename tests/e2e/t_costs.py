@@ -62,8 +62,9 @@ def _(w):
     if os.environ.get("RECORD") == "1":
         recorded[library] = got
         w.write(RECORDED, json.dumps(recorded, indent=2) + "\n")
-    if library not in recorded:
-        raise Skip("nothing is recorded for %s: RECORD=1 does it" % library)
+    if library not in recorded:  # only on systems other than Debian 12 and 13, where tests/run should pass too
+        w.note = "not compared, because nothing is recorded for %s: run this test with RECORD=1" % library
+        return
     was = recorded[library]
     worse = ["%s: %d, was %s" % (what, n, was.get(what)) for what, n in got.items() if n > WORSE * was.get(what, 0)]
     check(not worse, "more than a tenth dearer; if that is meant: RECORD=1 tests/e2e/run costs-allocations\n" + "\n".join(worse))

@@ -5,6 +5,7 @@ import base64, json, os, re, shlex, ssl, time, urllib.error, urllib.request
 
 from fleet import Balancer
 from hostile import Hostile
+from http_client import http_get
 from lib import *
 from sites import *
 import lib
@@ -326,9 +327,11 @@ def oidc(w):
     s = w.server(server='jwt_issuer = "%s"\n' % issuer + endpoint).start()
 
     def get(path):
-        return json.loads(tool("curl", "-sf", "--cacert", ca, path))
+        status, body = http_get(path, ca)
+        same(path, status, 200)
+        return json.loads(body)
 
-    until("the endpoint serves", lambda: run(["curl", "-sf", "--cacert", ca, issuer + "/keys"])[0] == 0, 20)
+    until("the endpoint serves", lambda: http_get(issuer + "/keys", ca)[0] == 200, 20)
     found = get(issuer + "/.well-known/openid-configuration")
     same("issuer, keys", (found["issuer"], found["jwks_uri"]), (issuer, issuer + "/keys"))
     token = s.cli("jwt", "mint", "-spiffeID", "spiffe://example.org/a", "-audience", "x").strip()

@@ -205,7 +205,9 @@ def binary(w):
         has("branches have marks", tool("objdump", "-d", "--no-show-raw-insn", "--disassemble=cmd_run", SERVER), "endbr64")
         check("SHSTK" not in tool("readelf", "-nW", SERVER), "shadow stacks, which base/stack.c does not switch")
     with open(SERVER, "rb") as f:
-        check(ROOT.encode() not in f.read(), "the folder of the sources is in the binary")
+        # Only at the start of a string: with a clone in /trefoil, "/run/trefoil" must not match.
+        folder = rb"\0%s(\0|/src/|/build/)" % re.escape(ROOT.encode())
+        check(not re.search(folder, f.read()), "the folder of the sources is in the binary")
     listed = open(ROOT + "/THIRD-PARTY.md").read()
     for name in re.findall(r"NEEDED.*\[(lib[a-z]+)", links):
         has("THIRD-PARTY.md", listed, name)

@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """deploy/kubernetes at a real API server."""
-import contextlib, shutil, yaml
+import contextlib, shutil
 
 from cluster import Load, one_cluster, same_entries
 from kube import CORE, Kube
@@ -113,6 +113,7 @@ def three(w):
         listed = json.loads(nodes.pods[1].cli("agent", "list", "-output", "json"))["agents"]
         same("agents", [(a["id"]["trust_domain"], a["id"]["path"]) for a in listed],
              [("prod.example.com", "/spire/agent/k8s_psat/eu-1/" + machine.kube.uid("nodes/node-1"))])
+        import yaml  # only the interop tier installs it, but every tier imports this file
         pod = yaml.safe_load(shown("metadata:"))
         pod["metadata"]["name"], pod["spec"]["nodeName"] = "web", "node-1"
         machine.kube.account("production", "web")

@@ -3,6 +3,7 @@
 import re, urllib.request
 
 from cluster import *
+from http_client import http_get
 from lib import *
 from small_kube import Pods
 
@@ -106,11 +107,10 @@ def bench(w):
 def metrics_over_tls(w):
     """The page over TLS: by files that are renewed, for readers of a CA; by the server's SVID, for SPIFFE IDs."""
     def get(port, who=None):
-        status, out, err = run(["curl", "-s", "-k", "--max-time", "20", "https://127.0.0.1:%d/metrics" % port] + (["--cert", who[0], "--key", who[1]] if who else []))
-        return status == 0 and "spire_server_" in out
+        return "spire_server_" in http_get("https://127.0.0.1:%d/metrics" % port, certificate=who)[1]
 
     def shown(port):
-        return run(["openssl", "s_client", "-connect", "127.0.0.1:%d" % port], stdin="")[1]
+        return run(["openssl", "s_client", "-nameopt", "oneline", "-connect", "127.0.0.1:%d" % port], stdin="")[1]
 
     ca, port = w.pop_authority(), free_port()
     (cert, key), reader = w.pop_certificate("metrics"), w.pop_certificate("reader")
@@ -119,7 +119,7 @@ def metrics_over_tls(w):
     until("a reader of that CA gets the page", lambda: get(port, reader), 10)
     check(not get(port), "nobody gets it without a certificate")
     check(not get(port, w.mint(s, "svid", "spiffe://example.org/prometheus")), "an SVID is of another CA")
-    same("plain HTTP", run(["curl", "-s", "http://127.0.0.1:%d/metrics" % port])[1].count("spire_server_"), 0)
+    same("plain HTTP", http_get("http://127.0.0.1:%d/metrics" % port)[1].count("spire_server_"), 0)
     has("the certificate", shown(port), "CN = metrics")
     for old, new in zip((cert, key), w.pop_certificate("renewed")):
         os.rename(new, old)

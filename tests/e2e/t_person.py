@@ -3,6 +3,7 @@
 import glob, pty, select
 
 from cluster import *
+from http_client import http_get
 from lib import *
 
 
@@ -115,7 +116,9 @@ def waits(w):
     n1.child.send_signal(signal.SIGCONT)
     n1.child.terminate()
     n1.wait_log("Stopping", 30)
-    has("/ready", tool("curl", "-si", "http://127.0.0.1:%d/ready" % port), " 500 ", '"not_ready_err":"this server is stopping"')
+    status, body = http_get("http://127.0.0.1:%d/ready" % port)
+    same("the status of /ready", status, 500)
+    has("/ready", body, '"not_ready_err":"this server is stopping"')
 
 
 @test("person-restores")

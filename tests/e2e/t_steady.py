@@ -3,6 +3,7 @@
 import shutil
 
 from cluster import *
+from http_client import http_get
 from lib import *
 
 HOUR, YEAR = 3600, 365 * 86400
@@ -46,8 +47,9 @@ def ahead_at_start(w):
     s.start()
     set_clock(w, "server", 0)
     has("a client", problem(s), "not yet valid")
-    ready = run(["curl", "-s", "-w", "%{http_code}", "http://127.0.0.1:%d/ready" % health])[1]
-    has("/ready", ready, "begins in the future", "500")
+    status, body = http_get("http://127.0.0.1:%d/ready" % health)
+    same("the status of /ready", status, 500)
+    has("/ready", body, "begins in the future")
     check(s.cli("healthcheck", code=None)[0] != 0, "healthcheck says that all is well")
     until("clients connect", lambda: problem(s) == "", 25)
     minted_is_good(w, s, "first")
