@@ -7,6 +7,7 @@
 
 #include <stdbool.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <time.h>
 
@@ -230,8 +231,11 @@ const char *go_time_utc(int64_t unix_s, char out[GO_TIME_MAX])
 const char *go_time_local(int64_t unix_s, char out[GO_TIME_MAX])
 {
 	time_t when = (time_t)unix_s;
+	const char *zone = getenv("TZ");
 	struct tm tm;
 
+	if (zone != NULL && zone[0] == '\0') /* Go calls this zone "UTC". glibc on Debian 13 calls it "Universal". */
+		return go_time_utc(unix_s, out);
 	tzset();
 	return format(unix_s, localtime_r(&when, &tm), "%04Y-%m-%d %H:%M:%S %z %Z", out);
 }

@@ -11,6 +11,7 @@
 
 #include <openssl/sha.h>
 
+#include <fnmatch.h>
 #include <malloc.h>
 #include <pthread.h>
 #include <stdlib.h>
@@ -187,9 +188,9 @@ TEST(certificates_that_are_not_let_in)
 		struct client *client = NULL;
 
 		CHECK_CODE(client_open(&options, &client, &err), CODE_UNAVAILABLE);
-		CHECK_STR(
-			err.text,
-			"connection error: desc = \"error reading server preface: TLS: sslv3 alert bad certificate\"");
+		/* OpenSSL 3.0 writes "sslv3 alert", and OpenSSL 3.5 writes "ssl/tls alert". */
+		CHECK(fnmatch("connection error: desc = \"error reading server preface: "
+			      "TLS: ssl* alert bad certificate\"", err.text, 0) == 0);
 		EVP_PKEY_free(bad[i]->key);
 	}
 }

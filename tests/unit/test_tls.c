@@ -3,6 +3,7 @@
 #include "lib/test.h"
 #include "net/tls.h"
 
+#include <fnmatch.h>
 #include <openssl/ssl.h>
 #include <stdlib.h>
 
@@ -202,7 +203,7 @@ TEST(a_refused_certificate_is_alert_42)
 	CHECK_STR(server.err.text, "we do not like 'client'");
 	CHECK_NUM(client.result, TLS_OK);
 	CHECK_NUM(tls_read(client.tls, &byte, 1, &n, &err), TLS_FAILED);
-	CHECK_STR(err.text, "TLS: sslv3 alert bad certificate");
+	CHECK(fnmatch("TLS: ssl* alert bad certificate", err.text, 0) == 0); /* "sslv3" or "ssl/tls", by version */
 	done(&client);
 	done(&server);
 }
