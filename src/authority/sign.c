@@ -169,6 +169,7 @@ static enum code ask_members(struct server *server, enum authority_kind kind, co
 {
 	int64_t latest_ms = clock_sooner(deadline_ms, LIMIT_WAIT_LEADER_MS);
 	OWN_BUF body = { 0 }, why = { 0 };
+	bool denied = false;
 
 	pb_encode(request, &body);
 	do {
@@ -182,12 +183,15 @@ static enum code ask_members(struct server *server, enum authority_kind kind, co
 
 			if (rc == CODE_OK || is_final(rc))
 				return rc;
+			/* Another member may have other signer_permissions, so this round continues. A further round
+			 * would get the same denials, and use up the time that the rest of the caller's batch needs. */
+			denied |= rc == CODE_PERMISSION_DENIED;
 			buf_printf(&why, "%s%s: %s", why.len == 0 ? ": " : ", ", members[i].name, err->text);
 		}
 		*own = sign_own(server, kind);
 		if (*own != NULL)
 			return CODE_OK;
-	} while (clock_mono_ms() + RETRY_MS < latest_ms && task_sleep(RETRY_MS) == CODE_OK);
+	} while (!denied && clock_mono_ms() + RETRY_MS < latest_ms && task_sleep(RETRY_MS) == CODE_OK);
 	return err_set(err, CODE_UNAVAILABLE,
 		       "agents cannot know this node's authority yet, and no member that could sign can be reached%s",
 		       buf_text(&why));

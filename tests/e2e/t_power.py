@@ -288,10 +288,11 @@ def asks(w):
     entry = {name: create_entry(n1, name, agent_id, OWN_UID, more=more) for name, more in (("web", ()), ("adm", ("-admin",)), ("op", ()))}
     c.settle()
     csr, _ = w.csr("k")
-    link = edge.link(who)
-    for name, wanted in ("web", 0), ("adm", 14), ("op", 14):
-        result = answer(link.call("SVID.BatchNewX509SVID", [{"params": [{"entry_id": entry[name], "csr": csr}]}]))["results"][0]
-        same("%s: %s" % (name, result["status"]), result["status"].get("code", 0), wanted)
-        if wanted:
-            has("why", result["status"]["message"], "is an admin's, and the node that asks is a signer, which makes no admins")
-    link.close()
+    # One batch, with the denied items first: they must not use up the time of the item after them.
+    batch = [{"entry_id": entry[name], "csr": csr} for name in ("adm", "op", "web")]
+    *denied, signed = edge.call("SVID.BatchNewX509SVID", {"params": batch}, who)["results"]
+    check("svid" in signed, "the workload gets no SVID: %s" % signed["status"])
+    for result in denied:
+        same("the code of %s" % result["status"], result["status"].get("code"), UNAVAILABLE)
+        has("why", result["status"]["message"],
+            "is an admin's, and the node that asks is a signer, which makes no admins")
