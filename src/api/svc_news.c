@@ -13,6 +13,7 @@
 #include "api/news.h"
 #include "api/svc.h"
 #include "base/clock.h"
+#include "base/fault.h"
 #include "base/rand.h"
 #include "news.pb-c.h"
 #include "store/topics.h"
@@ -215,8 +216,9 @@ void news_unwatch(struct news_watch *watch)
 static int64_t wait_until_ms(const struct call *call)
 {
 	int64_t now_ms = clock_mono_ms(), most_ms = (call->deadline_ms - now_ms) / 10 * 9;
+	int64_t wait_ms = fault_number("news.wait_ms", WAIT_MS);
 
-	return now_ms + (most_ms < WAIT_MS ? most_ms : WAIT_MS);
+	return now_ms + (most_ms < wait_ms ? most_ms : wait_ms);
 }
 
 enum code news_await(struct call *call, const void *request, void *reply __attribute__((unused)))

@@ -7,6 +7,7 @@
 #include "authority/sign.h"
 #include "authority/compose.h"
 #include "base/clock.h"
+#include "base/fault.h"
 #include "base/log.h"
 #include "base/metric.h"
 #include "ca/chain.h"
@@ -467,9 +468,9 @@ static void run(void *arg)
 {
 	struct rotation *r = arg;
 	struct timer timers[] = {
-		{ CHECK_AUTHORITIES_MS, 0, pass },
+		{ fault_number("rotate.check_ms", CHECK_AUTHORITIES_MS), 0, pass },
 		{ LOOK_AROUND_MS, 0, look_around },
-		{ CHECK_SERVER_SVID_MS, 0, check_server_svid },
+		{ fault_number("rotate.check_ms", CHECK_SERVER_SVID_MS), 0, check_server_svid },
 		{ PRUNE_BUNDLE_MS, 0, prune_bundle },
 		{ PRUNE_JOURNAL_MS, 0, prune_journals },
 	};

@@ -4,6 +4,7 @@
 #include "cloud/kube_follow.h"
 
 #include "base/clock.h"
+#include "base/fault.h"
 #include "base/url.h"
 
 #include <string.h>
@@ -151,7 +152,8 @@ enum code kube_watch(struct kube_follow *f, struct err *err)
 	TRY(kube_find(f->kubeconfig, arena, &kube, err));
 	if (strcmp(kube_server(kube), buf_text(&f->server)) != 0)
 		return err_set(err, CODE_ABORTED, "the kubeconfig names another API server now");
-	buf_printf(&path, "%s?watch=1&allowWatchBookmarks=true&timeoutSeconds=%d&resourceVersion=", f->path, WATCH_S);
+	buf_printf(&path, "%s?watch=1&allowWatchBookmarks=true&timeoutSeconds=%ld&resourceVersion=", f->path,
+		   fault_number("kube.watch_s", WATCH_S));
 	url_escape(&path, buf_text(&f->version), "");
 	request.path = buf_text(&path);
 	rc = kube_open(f->fetcher, kube, &request, arena, &stream, &status, err);
@@ -161,7 +163,7 @@ enum code kube_watch(struct kube_follow *f, struct err *err)
 	for (;;) {
 		struct span line = { 0 };
 
-		TRY(fetch_line(stream, clock_mono_ms() + SILENT_MS, &line, err));
+		TRY(fetch_line(stream, clock_mono_ms() + fault_number("kube.silent_ms", SILENT_MS), &line, err));
 		if (line.data == NULL)
 			return CODE_OK;
 		if (line.len > 0)

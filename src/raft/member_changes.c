@@ -6,6 +6,7 @@
 
 #include "base/clock.h"
 #include "base/cond.h"
+#include "base/fault.h"
 #include "base/log.h"
 #include "base/reason.h"
 
@@ -30,7 +31,7 @@ static enum code check_leads(const struct replica *r, struct err *err)
 
 int64_t order_patience_ms(int64_t deadline_ms)
 {
-	return clock_sooner(deadline_ms - REPLY_MS, PATIENCE_MS);
+	return clock_sooner(deadline_ms - REPLY_MS, fault_number("member.patience_ms", PATIENCE_MS));
 }
 
 static bool is_up(struct replica *r, uint64_t id)
@@ -51,7 +52,7 @@ bool order_may_come(struct replica *r, uint64_t id)
 	struct link_status link;
 
 	return is_up(r, id) || (r->links != NULL && link_status(r->links, id, &link) &&
-				clock_mono_ms() - link.down_since_ms < RETURN_MS);
+				clock_mono_ms() - link.down_since_ms < fault_number("member.return_ms", RETURN_MS));
 }
 
 /* `may_pass`: the refusal does not stand for good. */

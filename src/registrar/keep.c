@@ -4,6 +4,7 @@
 #include "registrar/inside.h"
 
 #include "base/clock.h"
+#include "base/fault.h"
 #include "base/metric.h"
 #include "config/naming.h"
 #include "registrar/wish.h"
@@ -402,7 +403,7 @@ static enum code work(struct watch *w, int64_t *look_ms, struct err *err)
 			 KV_NUM("nodes", (int64_t)w->pods.n_nodes));
 	if (known && (w->look || clock_mono_ms() >= *look_ms)) {
 		w->look = false;
-		*look_ms = clock_mono_ms() + LOOK_MS;
+		*look_ms = clock_mono_ms() + fault_number("registrar.look_ms", LOOK_MS);
 		TRY(look_over(w, err));
 	}
 	while (w->nodes_known && (!list_empty(&w->pods.waiting) || !list_empty(&w->pods.routine))) {
