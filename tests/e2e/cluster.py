@@ -259,3 +259,8 @@ def same_entries(nodes, want):
         check(not (missing or twice or extra or wrong), lambda: "%s: %d acknowledged entries missing %s, %d twice %s, %d that were deleted %s, %d differ %s" % (
             node.name, len(missing), missing[:3], len(twice), twice[:3], len(extra), extra[:3], len(wrong),
             [(p, found[p], want[p]) for p in wrong[:3]]))
+
+
+# For the cluster {} block of a test that relies on who leads. With the default of 300 ms, a stall on a busy machine
+# starts an election.
+STABLE = '  election_timeout = "3s"\n'

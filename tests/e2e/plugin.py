@@ -118,9 +118,9 @@ class Call:
             size = struct.unpack(">I", self.raw[1:5])[0]
             raw, self.raw = self.raw[5:5 + size], self.raw[5 + size:]
         value = wire.decode(METHODS[self.method][0], raw)
+        fault = found("fault")  # first: a test that has seen the call may set the next fault
         with open(os.path.join(FOLDER, "calls"), "a", encoding="utf-8") as f:
             f.write(json.dumps([self.method, value]) + "\n")
-        fault = found("fault")
         if self.method in fault[1:]:
             go_wrong(fault[0])
         return value
@@ -150,7 +150,7 @@ class Call:
 
 
 class Plugin:
-    host, config = None, None
+    host, config, has_host = None, None, threading.Event()
 
     def StreamStdio(call):
         call.recv()
@@ -158,6 +158,7 @@ class Plugin:
 
     def StartStream(call):
         Plugin.host = call.recv()["address"]
+        Plugin.has_host.set()
         call.recv()
 
     def Init(call):
@@ -184,9 +185,7 @@ class Plugin:
         os._exit(0)
 
     def ask(method, value):
-        end = time.monotonic() + 5  # as go-plugin: each call has a thread, and the one that brings the address may be late
-        while Plugin.host is None and time.monotonic() < end:
-            time.sleep(0.001)
+        Plugin.has_host.wait()  # each call has a thread, and the one that brings the address may be late
         link = wire.Connection(Plugin.host)
         try:
             return link.call(method, [value])

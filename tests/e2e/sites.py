@@ -56,7 +56,10 @@ class Side:
 
     def knows(self, other, seconds=40):
         """Until all its servers have the roots that the other has now."""
-        until("%s has the bundle of %s" % (self.td, other.td), lambda: [r for r in self.all_roots(other.td) if r != other.own_roots()] == [], seconds)
+        def same_roots():
+            want = other.own_roots()
+            return all(roots == want for roots in self.all_roots(other.td))
+        until("%s has the bundle of %s" % (self.td, other.td), same_roots, seconds)
 
     def refresh(self, td, code=0):
         return self.side("federation", "refresh", "-id", td, code=code)
@@ -129,11 +132,16 @@ class Sites(Side, Cluster):
     def side(self, *words, code=0):
         return self.dice.choice(self.up()).cli(*words, code=code)
 
+    def own_roots(self):
+        return sorted(a["asn1"] for a in self.dice.choice(self.up()).call("Bundle.GetBundle")["x509_authorities"])
+
     def all_roots(self, td):
         out = []
         for node in self.up():
-            status, text, err = node.cli("bundle", "list", "-id", td, "-output", "json", code=None)
-            out.append(sorted(a["asn1"] for a in json.loads(text)["x509_authorities"]) if status == 0 and text.strip() else [])
+            link = node.link()
+            bundles = link.call("Bundle.GetFederatedBundle", [{"trust_domain": td}])[0]  # none after an error
+            link.close()
+            out.append(sorted(a["asn1"] for bundle in bundles for a in bundle["x509_authorities"]))
         return out
 
 
@@ -223,6 +231,14 @@ class Go(lib.Process):
 
     def last(self):
         return self.events()[-1]
+
+    def wait_renewals(self, name, times):
+        """For `bundles`: until the SVID of that workload has been renewed so many times from now on."""
+        spiffe_id, now = "spiffe://%s/%s" % (lib.TD, name), max(0, len(self.events()) - 1)
+
+        def serials():
+            return {e["svids"][spiffe_id]["serial"] for e in self.events()[now:] if spiffe_id in e.get("svids", {})}
+        until("%s is renewed %d times" % (name, times), lambda: len(serials()) > times, 40 * times)
 
     def end(self):
         """-> its last event"""

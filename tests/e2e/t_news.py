@@ -8,13 +8,14 @@ from lib import *
 from t_rights import DENIED, code, renew
 
 AWAIT, INVALID, EXHAUSTED = "News.Await", 3, 8
+ENDLESS = {"TREFOIL_SET": "news.wait_ms=3600000"}  # a call that is answered was woken, and has not just timed out
 
 
 class Waiter(h2.Peer):
     """An agent's connection, and the last mark that it got."""
 
     def __init__(self, server, who, mark=""):
-        super().__init__(server, secure=True, identity=who, timeout=25)  # less than a call waits by itself
+        super().__init__(server, secure=True, identity=who)
         self.mark, self.last = mark, -1
         check(self.is_news(self.ask()), "the first answer of a connection is news")
 
@@ -58,7 +59,7 @@ class Waiter(h2.Peer):
 @test("news-changes")
 def changes(w):
     """What concerns an agent ends its wait, also from between two calls; what concerns others does not."""
-    s = w.server(server="audit_log_enabled = true").start()
+    s = w.server(server="audit_log_enabled = true", env=ENDLESS).start()
     (who, me), (other, other_id) = w.attest(s, "a"), w.attest(s, "b")
     s.cli("snapshot", "save", w.dir + "/empty")
     a = Waiter(s, who)
@@ -89,7 +90,7 @@ def changes(w):
 @test("news-limits")
 def limits(w):
     """Agents alone may wait, each a few times; who leaves makes room; a stop waits for none of them."""
-    s = w.server().start()
+    s = w.server(env=ENDLESS).start()
     who, me = w.attest(s, "a")
     same("who is no agent", [code(s, AWAIT, x) for x in (None, "tcp", w.mint(s, "w", "spiffe://%s/w" % TD))], [DENIED] * 3)
     same("a long mark", code(s, AWAIT, who, {"mark": base64.b64encode(bytes(1000)).decode()}), INVALID)
@@ -114,7 +115,7 @@ def limits(w):
 @test("news-cluster", limit=180)
 def cluster(w):
     """A change at one node is news at the others, at a signer, too; no node believes another one's mark; it takes no leader."""
-    c = Cluster(w, n=2)
+    c = Cluster(w, n=2, env=ENDLESS)
     n1, n2 = c.nodes
     signer = c.add("-join", n1.token("-signer"))
     who, me = w.attest(n1, "a")
@@ -137,9 +138,7 @@ def cluster(w):
 @test("news-kept-sync")
 def kept_sync(w):
     """The answer that a connection keeps is that of a fresh walk, after each of many changes to a tree of entries."""
-    seed = SEED
-    print("seed", seed)
-    dice, s = random.Random(seed), w.server().start()
+    dice, s = random.Random(SEED), w.server().start()
     who, me = w.attest(s, "a")
     admin, agent, paths = s.link(), s.link(who), [me.split(TD)[1], "/spire/server"] + ["/p%d" % n for n in range(5)]
 

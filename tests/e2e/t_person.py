@@ -4,6 +4,7 @@ import glob, pty, select
 
 from cluster import *
 from lib import *
+from t_states import page
 
 
 class Terminal:
@@ -85,7 +86,7 @@ def mistypes(w):
 def waits(w):
     """What is waited for is shown; Ctrl-C leaves nothing behind."""
     port = free_port()
-    n1 = Node(w, "n1", spread="1h", drain="60s", top='health_checks { listener_enabled = true bind_address = "127.0.0.1" bind_port = "%d" }' % port)
+    n1 = Node(w, "n1", spread="1h", drain="10m", top='health_checks { listener_enabled = true bind_address = "127.0.0.1" bind_port = "%d" }' % port)
     wait = Terminal(n1, "cluster", "wait", "-members", "3", "-timeout", "200s").shows("socket does not answer")
     n1.start("-bootstrap")
     wait.shows("1 of 3 members are up")
@@ -109,13 +110,15 @@ def waits(w):
     check(max(map(len, table.splitlines())) <= 80 and "n3" not in table and "1 removed" in table, table)
     has("a pipe", n1.cli("status"), "API ADDRESS", "n3")
 
-    n1.child.send_signal(signal.SIGSTOP)
+    n1.freeze()
     Terminal(n1, "snapshot", "save", w.dir + "/f.snap").shows("Taking a snapshot (").ctrl_c()
     same("left by snapshot save", glob.glob(w.dir + "/f.snap*"), [])
     n1.child.send_signal(signal.SIGCONT)
     n1.child.terminate()
     n1.wait_log("Stopping", 30)
-    has("/ready", tool("curl", "-si", "http://127.0.0.1:%d/ready" % port), " 500 ", '"not_ready_err":"this server is stopping"')
+    status, body = page(port, "/ready")
+    same("/ready", status, 500)
+    has("/ready", json.dumps(body), '"not_ready_err": "this server is stopping"')
 
 
 @test("person-restores")

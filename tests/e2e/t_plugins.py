@@ -116,9 +116,9 @@ def killed(w):
     s = w.server(plugins=plugin.block, env={"TMPDIR": w.dir}).start()
     first = plugin.pid
     os.kill(first, signal.SIGKILL)
+    s.wait_log("plugin process exited", 5)  # before that, a call could still reach the dying process
     same("right after the kill", attest(w, s, "one")[1:], (0, ""))
     check(plugin.pid != first, "it is another process")
-    s.wait_log("plugin process exited", 5)
 
     plugin.go_wrong("die Attest")
     code, text = attest(w, s, "two")[1:]
@@ -332,7 +332,7 @@ def keeps_the_keys(w):
     show = json.loads(s.cli("localauthority", "x509", "show", "-output", "json"))["active"]
     check(show["upstream_authority_subject_key_id"], "the CA is signed from above")
     process = lambda: [p for p in json.loads(s.cli("debug", "tasks", "-output", "json"))["plugins"] if p["type"] == "KeyManager"][0]
-    before, done = process()["pid"], []
+    done = []
 
     def load():
         done.append(run([SERVER, "bench", "-socketPath", s.sock, "-clients", "8", "-for", "5s", "-load", "x509,jwt"], seconds=60))
@@ -340,8 +340,9 @@ def keeps_the_keys(w):
     thread = threading.Thread(target=load)
     thread.start()
     for n in range(3):
-        time.sleep(1)
-        os.kill(process()["pid"], signal.SIGKILL)
+        time.sleep(1)  # spreads the kills over the load
+        before = process()["pid"]
+        os.kill(before, signal.SIGKILL)
         until("it runs again", lambda: process()["runs"] and process()["pid"] != before, 30)
     thread.join()
     status, out, err = done[0]

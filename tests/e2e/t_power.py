@@ -18,8 +18,12 @@ def fails(node, *words, want):
 def no_task(w):
     """Each task of the cluster is refused once, as if clients held all: orders are carried out, a removed node ends, a joiner gets its copy."""
     faults = {"n1": "carry out an order:1", "n2": "answer a member:1", "n3": "removed:1"}
-    c = Cluster(w, env=lambda name: {"TREFOIL_FAULT": faults[name], "TREFOIL_SET": "log.trailing=20,state.checkpoint=8"} if name in faults else {})
+    short_log = {"TREFOIL_SET": "log.trailing=20,state.checkpoint=8"}
+    c = Cluster(w, cluster=STABLE,
+                env=lambda name: dict(short_log, TREFOIL_FAULT=faults[name]) if name in faults else {})
     n1, n2, n3 = c.nodes
+    if c.leader() is not n1:  # the second voter's arrival starts an election
+        n2.cli("cluster", "transfer", "n1")
     n1.cli("cluster", "transfer", "n2")
     has("n1", n1.log(), "Too many calls are in flight: a task of the cluster waits for its turn")
     until("n2 leads", lambda: n1.status()["leader"] == "n2", 10)
@@ -43,17 +47,17 @@ def no_task(w):
 
 def idle(node, sockets, stop):
     """Takes every descriptor that becomes free, as clients of the port do."""
-    while not stop.is_set():
+    while not stop.wait(0.005) and len(sockets) < 500:  # paces the load, and leaves descriptors for the test itself
         try:
             sockets.append(socket.create_connection((node.host, node.port), 1))
         except OSError:
-            time.sleep(0.05)
+            pass
 
 
 @test("power-descriptors", limit=240)
 def descriptors(w):
     """Clients hold all descriptors of a node while its log goes on to further segments: it does not end, and goes on when they are gone."""
-    c = Cluster(w, 1)
+    c = Cluster(w, 1, env={"TREFOIL_SET": "log.segment=262144,log.trailing=8,state.checkpoint=16"})
     n1 = c.nodes[0]
     link, sockets, stop = n1.link(), [], threading.Event()
     answer(link.call("Entry.CountEntries", [{}]))
@@ -62,50 +66,55 @@ def descriptors(w):
     taker = threading.Thread(target=idle, args=(n1, sockets, stop), daemon=True)
     taker.start()
     until("all descriptors are taken", lambda: n1.descriptors() >= most - 2, 20)
-    before = len(os.listdir(n1.data + "/raft/log"))
-    for n in range(900):  # some 100 KiB each: several segments of 8 MiB
+    before = set(os.listdir(n1.data + "/raft/log"))
+    for n in range(40):  # 60 KiB each: about ten segments
         results = answer(link.call("Entry.BatchCreateEntry", [{"entries": [{
             "spiffe_id": {"trust_domain": TD, "path": "/d/%d" % n}, "parent_id": {"trust_domain": TD, "path": "/node"},
             "selectors": [{"type": "unix", "value": "x" * 1000 + str(k)} for k in range(60)]}]}]))["results"]
         same("write %d" % n, results[0]["status"].get("code", 0), 0)
     check(n1.alive(), lambda: "it ended: " + n1.log()[-1500:])
+    check(set(os.listdir(n1.data + "/raft/log")) - before, "the log has no new segment: the test proves nothing")
     stop.set()
     taker.join()
     for s in sockets:
         s.close()
     until("descriptors are free", lambda: n1.descriptors() < most - 10, 20)
     n1.serves()
-    w.note = "%d connections held, %d files of the log before, %d after" % (len(sockets), before, len(os.listdir(n1.data + "/raft/log")))
+    w.note = "%d connections held" % len(sockets)
 
 
 @test("power-patience", limit=240)
 def patience(w):
     """A voter that is away for a moment is waited for; one that has been away for longer is not."""
-    c = Cluster(w, 5)
-    leader = c.leader()
-    gone, slow, third, _ = [n for n in c.nodes if n is not leader]
-    for n in (slow, third):
-        n.kill()
-        until("it is missed", lambda: leader.member(n.name)["state"] == "unreachable", 20)
-    told = []
-    asks = threading.Thread(target=lambda: told.append(leader.cli("cluster", "remove", gone.name, code=None)), daemon=True)
-    asks.start()
-    time.sleep(2)
-    check(not told, "it is not waited for: %s" % told)
-    slow.spawn()
-    asks.join(60 * lib.SLOW)
-    same("exit status", told[0][0], 0)
-    has("removed", told[0][1], "Removed %s; 4 voters left" % gone.name)
+    def waits_for(return_ms):
+        return {"TREFOIL_SET": "member.patience_ms=3600000,member.return_ms=%d" % return_ms}
 
-    until("%s listens" % slow.name, slow.listens, 30)
-    gone.exit_code(60)
+    def kill(node):
+        node.kill()
+        until("%s is missed" % node.name, lambda: leader.member(node.name)["state"] == "unreachable", 20)
+
+    c = Cluster(w, cluster=STABLE, env=waits_for(3600000))
     leader = c.leader()
-    leader.cli("cluster", "demote", third.name)
-    time.sleep(15)
-    began = time.monotonic()
-    fails(leader, "cluster", "promote", third.name, want=["cannot promote '%s': it cannot be reached; start it first" % third.name])
-    check(time.monotonic() - began < 5 * lib.SLOW, "a refusal that waiting does not change took %.1f s" % (time.monotonic() - began))
-    fails(leader, "cluster", "transfer", "n9", want=["no member is named 'n9'"])
+    gone, slow = [n for n in c.nodes if n is not leader]
+    kill(slow)
+    told = []
+    remove = ("cluster", "remove", gone.name, "-timeout", "1h")
+    threading.Thread(target=lambda: told.append(leader.cli(*remove, code=None)), daemon=True).start()
+    until("the order waits", lambda: "carry out an order" in leader.cli("debug", "tasks"), 20,
+          (lambda: told, lambda: "it is not waited for: %s" % told))
+    slow.spawn()
+    status, out, err = until("the order is carried out", lambda: told, 60)[0]
+    same("exit status: " + err, status, 0)
+    has("removed", out, "Removed %s; 2 voters left" % gone.name)
+    gone.exit_code(60)
+
+    # An order that waited would wait for an hour here, so any answer shows that it does not wait.
+    c = Cluster(w, 2, names="m%d", env=waits_for(1))
+    leader = c.leader()
+    kill(c.add("-join", leader.token("-signer")))
+    fails(leader, "cluster", "promote", "m3", "-timeout", "1h",
+          want=["cannot promote 'm3': it cannot be reached; start it first"])
+    fails(leader, "cluster", "transfer", "n9", "-timeout", "1h", want=["no member is named 'n9'"])
 
 
 @test("power-invented-token", limit=120)
@@ -142,7 +151,7 @@ OPEN = '  signer_permissions = ["entries", "agents"]'
 @test("power-signer", limit=240)
 def signer(w):
     """A signer serves agents; who is at it makes no entries, tokens or members, by its socket or by the link, unless the configuration says so."""
-    c = Cluster(w, 2)
+    c = Cluster(w, 2, cluster=STABLE)
     n1, n2 = c.nodes
     edge = c.add("-join", n1.token("-signer"))
     edge.serves()
@@ -211,7 +220,7 @@ def signer_released(w):
 @test("power-removed", limit=180)
 def removed(w):
     """Who removes a member hears what it could still sign with, and how that ends; -revoke ends it."""
-    c = Cluster(w, 4)
+    c = Cluster(w, 4, cluster=STABLE)
     n1 = c.leader()
     first, second = [n for n in c.nodes if n is not n1][:2]
     lost = {}

@@ -3,7 +3,7 @@
 signatures are those of AWS's own library."""
 import hashlib, hmac, http.server, json, os, re, threading, urllib.error, urllib.parse, urllib.request
 
-from cluster import Cluster
+from cluster import STABLE, Cluster
 from lib import *
 import lib
 
@@ -69,7 +69,7 @@ class Store:
                 body = self.body()
                 if self.path == "/latest/api/token":
                     return self.reply(200 if self.headers.get("X-aws-ec2-metadata-token-ttl-seconds") else 400, "m1")
-                store.puts.append(self.path)
+                store.puts.append(body)
                 why = store.broken or store.judge(self, body)
                 if why:
                     return self.reply(403, "<?xml version=\"1.0\"?><Error><Code>%s</Code><Message>No &amp; no.</Message></Error>" % why)
@@ -105,7 +105,8 @@ def block(store, *more):
 
 
 STATIC = 'access_key_id = "%s" secret_access_key = "%s"' % (KEY, SECRET)
-QUIET = dict(os.environ, AWS_EC2_METADATA_DISABLED="true")
+# The server must not find the credentials of whoever runs the tests. It treats an empty variable as unset.
+QUIET = dict({name: "" for name in os.environ if name.startswith("AWS_")}, AWS_EC2_METADATA_DISABLED="true")
 
 
 def published(store, path, seconds=15):
@@ -183,14 +184,16 @@ def publish_snippet(w):
 def publish_cluster(w):
     """One of the nodes publishes, the one that leads; after its end another one does."""
     store = Store(w)
-    cluster = Cluster(w, 3, top="plugins { %s }" % block(store, STATIC, 'object_key = "o" format = "spiffe"'))
+    cluster = Cluster(w, 3, cluster=STABLE, top="plugins { %s }" % block(store, STATIC, 'object_key = "o" format = "spiffe"'))
     leader = cluster.leader()
     document = lambda: json.loads(store.objects["/spire-bundles/o"][0])["keys"]
     own = lambda node: json.loads(node.cli("bundle", "show", "-format", "spiffe"))["keys"]
     until("the bundle of three is published", lambda: "/spire-bundles/o" in store.objects and document() == own(leader), 20)
     leader.wait_log("Bundle published", 10)
+    uploads = list(store.puts)
     led = [n.name for n in cluster.nodes if "Bundle published" in n.log()]
-    check(leader.name in led and len(store.puts) <= 4 * len(led), "who leads has published, once a change: %r, %d uploads" % (led, len(store.puts)))
+    check(set(led) <= {"n1", leader.name}, "only the founder and the leader have led, but %s have published" % led)
+    check(len(uploads) - len(set(uploads)) <= 1, "a bundle is uploaded again only by a new leader")
     leader.kill()
     rest = [n for n in cluster.nodes if n is not leader]
     cluster.leader()

@@ -1,8 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
 """The registrar: pods with the annotation spiffe.io/spiffe-id get entries. Against a real API server of Kubernetes, and a small one that does what a real one does on bad days."""
-import http.server, json, re, signal, threading, time, urllib.request
+import contextlib, http.server, json, re, signal, threading, time, urllib.request
 
-from cluster import Cluster
+from cluster import STABLE, Cluster
 from kube import CORE, Kube
 from lib import *
 from small_kube import Pods
@@ -20,6 +20,8 @@ def entries(s):
     return {e["id"]: e for e in shown if e["id"].startswith("registrar.")}
 
 
+# Short periods: of the comparison with the stored entries, of a watch, and of the silence that aborts a watch.
+QUICK = {"TREFOIL_SET": "registrar.look_ms=500,kube.watch_s=2,kube.silent_ms=4000"}
 TELEMETRY = ' telemetry { Prometheus { host = "127.0.0.1" port = %d } }'
 
 
@@ -33,6 +35,15 @@ def shown(port):
 def cpu_s(process):
     with open("/proc/%d/stat" % process.pid) as f:
         return sum(map(int, f.read().rsplit(")", 1)[1].split()[11:13])) / os.sysconf("SC_CLK_TCK")
+
+
+def sockets(process):
+    """How many sockets it has open. Files do not count: a thread opens the state when it first needs it."""
+    count = 0
+    for entry in os.scandir("/proc/%d/fd" % process.pid):
+        with contextlib.suppress(FileNotFoundError):  # closed meanwhile
+            count += os.readlink(entry.path).startswith("socket:")
+    return count
 
 
 def path(id):
@@ -63,8 +74,10 @@ def from_annotation(w):
         status, pod = kube.ask("POST", pods, f.read(), "application/yaml")
     same("the pod is taken", status, 201)
     uid = pod["metadata"]["uid"]
-    time.sleep(1)
-    same("before it has a node", entries(s), {})
+    later = annotated(kube, "later", "/ns/production/sa/web-server")  # the watch reports pods in order
+    until("a later pod has its entry", lambda: "registrar.demo." + later in entries(s), 10)
+    kube.delete_pod("later", "production")
+    until("the pod without a node has no entry", lambda: not entries(s), 10)
     kube.bind("web-server", "node-1", "production")
     entry = until("its entry", lambda: entries(s).get("registrar.demo." + uid), 10)
     same("its SPIFFE ID", path(entry["spiffe_id"]), "spiffe://example.org/ns/production/sa/web-server")
@@ -86,7 +99,7 @@ def refused(w):
     pods.pod("done", phase="Succeeded")
     s.wait_log('a pod of namespace \\"dev\\" and service account \\"web\\" may have /ns/dev/sa/web alone', 20)
     until("the good one has its entry", lambda: set(entries(s)) == {"registrar.demo." + good}, 20)
-    same("on the page", shown(port), {"registered": 1, "refused": 1, "waiting": 0})
+    until("the page counts them", lambda: shown(port) == {"registered": 1, "refused": 1, "waiting": 0}, 20)
     status, out, err = s.cli("explain", "-spiffeID", "spiffe://example.org/ns/production/sa/web", code=None)
     has("why", out, "pod dev/bad of cluster demo asks for it by its annotation, and does not get it: a pod of namespace", 'write "spiffe://example.org/ns/dev/sa/web"')
     same("exit status", (status, "no entry has this SPIFFE ID" in err), (1, True))
@@ -110,7 +123,7 @@ def federates(w):
     """An entry names the trust domains that there are bundles of, and each other one as soon as it has one. What somebody else has registered is left alone."""
     pods = Pods(w)
     pods.node("node-1")
-    s = w.server(top=registrar(demo=pods.config)).start()
+    s = w.server(top=registrar(demo=pods.config), env=QUICK).start()
     with open(w.write("other.pem", s.cli("bundle", "show"))) as f:
         bundle = f.read()
     s.cli("bundle", "set", "-id", "spiffe://a.org", stdin=bundle)
@@ -137,7 +150,8 @@ def leader(w):
     """Of three nodes the leader alone asks the API server. It is killed in the middle of 200 new pods: each has one entry."""
     pods = Pods(w)
     pods.node("node-1")
-    c = Cluster(w, 3, top=lambda name: registrar(demo=pods.kubeconfig(name, name)))
+    c = Cluster(w, 3, cluster=STABLE, env={"TREFOIL_SET": "registrar.look_ms=500"},
+                top=lambda name: registrar(demo=pods.kubeconfig(name, name)))
     first = c.leader()
     first_pod = pods.pod("first")
     until("it registers", lambda: "registrar.demo." + first_pod in entries(first), 20)
@@ -146,13 +160,14 @@ def leader(w):
     def make():
         for i in range(200):
             pods.pod("p%d" % i)
-            time.sleep(0.005)
+            time.sleep(0.005)  # paces the load
 
     making = threading.Thread(target=make)
     making.start()
     until("half of them are there", lambda: len(entries(first)) > 80, 20)
     first.kill()
     making.join()
+    until("another node leads", lambda: c.leader(20) is not first, 20)
     second = c.leader(20)
     until("each has its entry", lambda: is_right(second, pods), 30)
     paths = [p for e in entries(second).values() for p in [e["selectors"][0]["value"]]]
@@ -172,7 +187,7 @@ def leader(w):
 
     # It is frozen while it leads, and wakes up with pods in its ears that are long gone.
     other = next(n for n in c.nodes if n is not first)
-    first.child.send_signal(signal.SIGSTOP)
+    first.freeze()
     gone = [pods.pod("short-lived-%d" % i) for i in range(20)]
     until("another one leads", lambda: other.status()["leader"] not in ("", first.name), 20)
     for uid in gone:
@@ -222,9 +237,10 @@ def quick(w):
     t.start()
     until("10,000 have entries", lambda: answer(t.link().call("Entry.CountEntries", [{}])).get("count") == 10000, 60)
     print("     10,000 pods registered %.1f s after the server's start" % (time.monotonic() - began))
-    used = cpu_s(t)
-    time.sleep(30)
-    print("     processor time in 30 quiet s: %.2f s; memory %d MiB" % (cpu_s(t) - used, t.rss() >> 10))
+    if os.environ.get("E2E_LONG"):  # only a measurement
+        used = cpu_s(t)
+        time.sleep(30)
+        print("     processor time in 30 quiet s: %.2f s; memory %d MiB" % (cpu_s(t) - used, t.rss() >> 10))
 
 
 @test("registrar-lists", limit=240)
@@ -233,7 +249,7 @@ def lists(w):
     pods = Pods(w)
     pods.node("node-1")
     uids = [pods.pod("p%d" % i) for i in range(600)]
-    s = w.server(top=registrar(demo=pods.config)).start()
+    s = w.server(top=registrar(demo=pods.config), env=QUICK).start()
     until("all have entries", lambda: is_right(s, pods), 30)
     check(len([a for a in pods.asked if "continue" in a[1]]) >= 2, "the list came in pages")
 
@@ -255,7 +271,7 @@ def lists(w):
     check(min(lowest) >= 599, "%d entries meanwhile" % min(lowest))
 
     # Half-open: nobody says anything, not even that it is over.
-    until("pods and nodes are watched", lambda: len(pods.watches) == 2, 20)
+    until("pods and nodes are watched", lambda: len(pods.watches) >= 2, 20)
     pods.deaf |= pods.watches
     pods.pod("unheard")
     pods.delete(uids.pop())
@@ -274,7 +290,8 @@ def away(w):
     uids = [pods.pod("p%d" % i) for i in range(20)]
     s = w.server(top=registrar(**{"demo.b": pods.config, "demo": hangs.config})).start()
     until("the other cluster's pods have entries", lambda: is_right(s, pods, "demo.b"), 30)
-    held = s.descriptors()
+    until("pods and nodes are watched, and a list hangs", lambda: len(pods.watches) >= 2 and hangs.asked, 20)
+    held = sockets(s)
     pods.close()
     pods.delete(uids.pop())
     pods.pod("meanwhile")
@@ -284,10 +301,11 @@ def away(w):
     pods.open()
     until("it goes on", lambda: is_right(s, pods, "demo.b"), 40)
     same("with the new token", pods.asked[-1][2], "Bearer second")
-    until("what was cut is let go", lambda: s.descriptors() <= held, 10)
+    until("what was cut is let go", lambda: sockets(s) <= held, 10)
     s.stop()
     pods.delete(uids.pop())
     pods.pod("later")
+    s.env = QUICK
     s.start()
     until("it goes on after a start", lambda: is_right(s, pods, "demo.b"), 40)
     # The file names another API server from now on, whose numbers are behind.

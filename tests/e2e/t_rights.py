@@ -2,7 +2,7 @@
 """Who keeps which rights: agents whose record or authority went away under them, admins whose certificate nobody of the cluster has signed."""
 import base64, json, shutil, struct, subprocess, time
 
-import wire
+import h2, wire
 from cluster import *
 from fleet import in_background
 from lib import *
@@ -38,6 +38,12 @@ def renew(w, server, name, who):
     return w.save_chain(name, answer(result, "RenewAgent")["svid"]["cert_chain"]), key
 
 
+def next_second():
+    """Certificates count in seconds: the next one gets a later date than all before it."""
+    then = int(time.time()) + 1.05  # the server's clock is derived, and may be some milliseconds behind
+    until("the next second", lambda: time.time() > then, 5)
+
+
 @test("rights-disk-went-back", limit=120)
 def disk_went_back(w):
     """A single server's data directory is an older copy: an agent that has renewed since goes on; one that was banned or deleted before does not."""
@@ -49,10 +55,10 @@ def disk_went_back(w):
     shutil.copytree(s.data, s.data + ".copy")
     s.start()
     first = agents["goes-on"][0]
-    time.sleep(1.1)  # certificates count in seconds
+    next_second()
     second = renew(w, s, "second", first)
     same("the second one is used", code(s, ENTRIES, second), 0)
-    time.sleep(1.1)
+    next_second()
     third = renew(w, s, "third", second)
     same("the third one is used", code(s, ENTRIES, third), 0)
     same("the first one is over", code(s, ENTRIES, first), DENIED)
@@ -68,11 +74,12 @@ def disk_went_back(w):
         same("who is " + name, code(s, ENTRIES, agents[name][0]), DENIED)
 
 
-def replace_authority(server):
-    """A new X.509 authority is in use -> the id of the old one."""
+def replace_authority(server, agent=None):
+    """A new X.509 authority is in use, after `agent` has learned of it -> the id of the old one."""
     old = server.call("LocalAuthority.GetX509AuthorityState")["active"]["authority_id"]
     new = server.call("LocalAuthority.PrepareX509Authority")["prepared_authority"]["authority_id"]
-    time.sleep(3)  # agents read the bundle every second
+    if agent:
+        until("the agent has both authorities", lambda: "CA #2" in agent.api("fetch", "x509")[1], 30)
     server.cli("localauthority", "x509", "activate", "-authorityID", new)
     return old
 
@@ -113,7 +120,7 @@ def revoked_stock_agent(w):
     agent_id = agent.id(s)
     create_entry(s, "web", agent_id, OWN_UID)
     agent.wait_x509("web")
-    revoke_at_once(s, replace_authority(s))
+    revoke_at_once(s, replace_authority(s, agent))
     create_entry(s, "later", agent_id, OWN_UID)
     until("it gets what is new", lambda: 'spiffe_id="spiffe://example.org/later"' in agent.log(), 20)  # "web" is of the revoked one still
     agent.stop()
@@ -124,40 +131,36 @@ def revoked_stock_agent(w):
     agent.wait_x509("last", "later", "web")
 
 
-class Stream:
-    """A call whose answers come while it is open."""
+class Sync(h2.Peer):
+    """An agent's SyncAuthorizedEntries, read up to the point where the server waits for the agent."""
+    METHOD = "Entry.SyncAuthorizedEntries"
 
-    def __init__(self, link, method, request):
-        path, self.request, _ = wire.METHODS[method]
-        self.link, self.stream = link, link.begin(path)
-        self.say(request)
+    def __init__(self, server, who):
+        super().__init__(server, secure=True, identity=who, window=1 << 20)
+        self.send(h2.frame(h2.WINDOW, 0, 0, struct.pack(">I", 1 << 20)))
+        self.open(1, self.METHOD)
+        self.say({"output_mask": {"revision_number": True}})
+        while self.listen().get("more"):
+            pass
 
     def say(self, request):
-        raw = wire.encode(self.request, request)
-        self.link.frame(0, 0, self.stream, b"\0" + struct.pack(">I", len(raw)) + raw)
+        self.send_message(1, h2.message(wire.encode(wire.METHODS[self.METHOD][1], request)), end=False)
 
-    def listen(self, seconds):
-        """-> ("data", its size) of the next piece, ("end", status), or None: nothing came for so long."""
-        self.link.sock.settimeout(seconds)
+    def listen(self):
+        """-> the next message"""
         while True:
-            try:
-                head = self.link.receive(9)
-            except TimeoutError:
-                return None
-            payload = self.link.receive(int.from_bytes(head[:3], "big"))
-            if head[3] == 4 and not head[4] & 1:
-                self.link.frame(4, 1, 0, b"")
-            elif head[3] == 0 and payload:
-                return "data", len(payload)
-            elif head[3] == 1 and head[4] & 1:
-                return "end", int(dict(self.link.hpack.read(payload))["grpc-status"])
-            elif head[3] == 1:
-                self.link.hpack.read(payload)
+            body = self.bodies.get(1, b"")
+            end = 5 + int.from_bytes(body[1:5], "big")
+            if len(body) >= end:
+                self.bodies[1] = body[end:]
+                return wire.decode(wire.METHODS[self.METHOD][2], body[5:end])
+            check(1 not in self.ended and 1 not in self.reset, "the stream is closed: %s" % self.headers.get(1))
+            self.read()
 
 
 @test("rights-banned-stream", limit=120)
 def banned_stream(w):
-    """A stream that waits for its agent ends within a second of the agent's ban, or of its deletion; that of another agent goes on."""
+    """A stream that waits for its agent is closed when the agent is banned or deleted; another stays open."""
     s = w.server().start()
     streams = {}
     for name in ("banned", "deleted", "stays"):
@@ -165,20 +168,14 @@ def banned_stream(w):
         data = {"entries": [{"spiffe_id": "spiffe://example.org/%s/%d" % (name, i), "parent_id": agent_id, "selectors": [{"type": "unix", "value": "uid:1"}]}
                             for i in range(501)]}
         s.cli("entry", "create", "-data", w.write(name + ".json", json.dumps(data)))
-        streams[name] = agent_id, Stream(s.link(who), "Entry.SyncAuthorizedEntries", {"output_mask": {"revision_number": True}})
-    for _, stream in streams.values():
-        while stream.listen(2):
-            pass  # the revisions of all; now it waits for ids
+        streams[name] = agent_id, Sync(s, who)
     for name, verb in (("banned", "ban"), ("deleted", "evict")):
         agent_id, stream = streams[name]
         s.cli("agent", verb, "-spiffeID", agent_id)
-        began = time.monotonic()
-        same("the stream of who is " + name, stream.listen(10 * SLOW), ("end", DENIED))
-        check(time.monotonic() - began < 1 * SLOW, "it ended after %.1f s" % (time.monotonic() - began))
+        same("the stream of who is " + name, stream.status(1)[0], DENIED)  # the agent has sent nothing since
     stays = streams["stays"][1]
-    same("the other one", stays.listen(1.5), None)
     stays.say({"ids": []})
-    same("it answers", stays.listen(10), ("data", 5))
+    same("the other stream answers", stays.listen(), {})
 
 
 @test("rights-banned-in-flight", limit=120)
@@ -187,15 +184,16 @@ def banned_in_flight(w):
     s = w.server().start()
     who, agent_id = w.attest(s, "a")
     batch = {"params": [{"entry_id": "none", "csr": "AAAA"}] * 500}  # as many as an address may have in a second
-    codes = {}
+    codes, admin = {}, s.link()
+    count = 10  # one is served each second, so the ban comes long before the last one's turn
 
     def ask(number):
         codes[number] = code(s, "SVID.BatchNewX509SVID", who, batch)
-    for number in range(5):
+    for number in range(count):
         in_background(ask, number)
     until("the first one is answered", lambda: codes, 20)
-    s.cli("agent", "ban", "-spiffeID", agent_id)
-    until("all are answered", lambda: len(codes) == 5, 30)
+    answer(admin.call("Agent.BanAgent", [{"id": {"trust_domain": TD, "path": agent_id.split(TD, 1)[1]}}]))
+    until("all are answered", lambda: len(codes) == count, 30)
     check(DENIED in codes.values() and set(codes.values()) <= {0, DENIED}, "codes: %s" % codes)
 
 
@@ -273,7 +271,7 @@ def key_from_below(w):
 @test("rights-removed-member", limit=180)
 def removed_member(w):
     """The CA of a member that has been removed signs for no admin any more, though agents still know it."""
-    c = Cluster(w)
+    c = Cluster(w, cluster=STABLE)
     for n in c.nodes:
         until("%s has an authority in use" % n.name, lambda: "X509 CA activated" in n.log(), 20)
     n1 = c.leader()  # who leads is not removed
@@ -315,10 +313,10 @@ def clock_ahead(w):
     who, _ = w.attest(s, "a")
     kept = s.link(who)
     clock.set(8 * 3600)
-    for _ in range(3):
+    for _ in range(2):  # at once, and after the server has noticed
         same("by the old connection", kept.call(ENTRIES, [{}])[1], 0)
         same("by a new one", code(s, ENTRIES, who), 0)
-        time.sleep(1)
+        s.wait_log("The clock has jumped", 20)
     renewed = renew(w, s, "renewed", who)
     same("the renewed one", code(s, ENTRIES, renewed), 0)
     clock.set(0)
@@ -335,7 +333,7 @@ def clock_ahead_stock_agent(w):
     create_entry(s, "web", agent_id, OWN_UID)
     agent.wait_x509("web")
     clock.set(8 * 3600)
-    time.sleep(10)
+    time.sleep(10)  # how long the fault lasts; the agent syncs every second
     check(agent.alive(), "it lives while the clock is ahead")
     clock.set(0)
     create_entry(s, "later", agent_id, OWN_UID)

@@ -4,8 +4,11 @@ import shutil
 
 from cluster import *
 from lib import *
+from t_states import page
 
 HOUR, YEAR = 3600, 365 * 86400
+# How often a server checks its CA and its own certificate.
+OFTEN, NEVER = {"TREFOIL_SET": "rotate.check_ms=200"}, {"TREFOIL_SET": "rotate.check_ms=3600000"}
 
 
 def wrong_clocks(w):
@@ -17,6 +20,13 @@ def wrong_clocks(w):
 def set_clock(w, name, seconds):
     with open(w.dir + "/clock-" + name, "r+") as f:
         f.write("%-15d" % seconds)
+
+
+def jump(s, seconds):
+    """Sets the server's clock, and waits until the server has noticed."""
+    mark = s.mark()
+    set_clock(s.world, s.name, seconds)
+    s.wait_log("The clock has jumped", 20, mark)
 
 
 def problem(s):
@@ -43,15 +53,20 @@ def ahead_at_start(w):
     """The first start on a machine whose clock is 8 hours ahead, and a later one: soon after the clock is right, clients connect."""
     clock, health = wrong_clocks(w), free_port()
     s = w.server(env=clock("server", 8 * HOUR), top='health_checks { listener_enabled = true bind_address = "127.0.0.1" bind_port = "%d" }' % health)
+    s.env.update(NEVER)  # so that the symptoms stay
+    s.start()
+    jump(s, 0)
+    has("a client", problem(s), "not yet valid")
+    until("/ready says why", lambda: re.search("500.*begins in the future", str(page(health, "/ready"))), 10)
+    check(s.cli("healthcheck", code=None)[0] != 0, "healthcheck says that all is well")
+    s.kill()
+    set_clock(w, "server", 8 * HOUR)
+    s.env.update(OFTEN)
     s.start()
     set_clock(w, "server", 0)
-    has("a client", problem(s), "not yet valid")
-    ready = run(["curl", "-s", "-w", "%{http_code}", "http://127.0.0.1:%d/ready" % health])[1]
-    has("/ready", ready, "begins in the future", "500")
-    check(s.cli("healthcheck", code=None)[0] != 0, "healthcheck says that all is well")
     until("clients connect", lambda: problem(s) == "", 25)
     minted_is_good(w, s, "first")
-    s.cli("healthcheck")
+    until("healthcheck passes", lambda: s.cli("healthcheck", code=None)[0] == 0, 10)
     has("its log", s.log(), "it begins in the future: the clock was ahead when it was made")
 
     before = authority(s)
@@ -68,7 +83,7 @@ def ahead_at_start(w):
 def ahead_for_a_moment(w):
     """A server that runs well, and whose clock is a year ahead, then a year behind: after that its authorities are those of before."""
     clock = wrong_clocks(w)
-    s = w.server(env=clock("server")).start()
+    s = w.server(env=clock("server") | OFTEN).start()
     before = authority(s), authority(s, "jwt")
     for off in (YEAR, -YEAR):
         set_clock(w, "server", off)
@@ -85,11 +100,12 @@ def founded_ahead(w):
     """A cluster whose founder's clock was 8 hours ahead, and is right when the others join: soon all three show what clients take."""
     clock = wrong_clocks(w)
     c = Cluster(w, 1, env=lambda name: clock(name, 8 * HOUR if name == "n1" else 0))
-    set_clock(w, "n1", 0)
-    time.sleep(2.5)  # it tells joiners what it has seen at its last look
+    jump(c.nodes[0], 0)  # it tells joiners what it has seen at its last look
     for _ in range(2):
         c.join()
-    has("cluster status", c.nodes[0].cli("cluster", "status"), "Warning: the CA of n1 begins in the future")
+    status = c.nodes[0].cli("cluster", "status")
+    if "X509 CA cannot be used" not in c.nodes[0].log():  # on a busy machine it may have replaced the CA already
+        has("cluster status", status, "Warning: the CA of n1 begins in the future")
     for n in c.nodes:
         until("clients connect to %s" % n.name, lambda: problem(n) == "", 40)
         minted_is_good(w, n, "minted-" + n.name)
@@ -102,16 +118,23 @@ def founded_ahead(w):
 def agents(w):
     """The clock is two hours ahead, then behind, for a moment: an agent whose SVID lives for an hour goes on, by its connection and by new ones."""
     clock = wrong_clocks(w)
-    s = w.server(env=clock("server")).start()
+    s = w.server(env=clock("server") | OFTEN).start()
     agent, _ = w.attest(s, "agent")
     link = s.link(agent)
+
+    def goes_on(off):
+        anew = s.link(agent)
+        for how, it in (("its connection", link), ("a new one", anew)):
+            _, code, text, _ = it.call("Entry.GetAuthorizedEntries", [{}])
+            same("by %s, the clock %+d s off" % (how, off), (code, text), (0, ""))
+        anew.close()
     for off in (2 * HOUR, -2 * HOUR, 0):
+        mark = s.mark()
         set_clock(w, "server", off)
-        for _ in range(12):  # the server looks at its clock every second, at its authorities every ten
-            for how, it in (("its connection", link), ("a new one", s.link(agent))):
-                _, code, text, _ = it.call("Entry.GetAuthorizedEntries", [{}])
-                same("by %s, the clock %+d s off" % (how, off), (code, text), (0, ""))
-            time.sleep(1)
+        goes_on(off)
+        for reaction in "The clock has jumped", "Signed X509 SVID":  # the server's own, after a check of its CA
+            s.wait_log(reaction, 20, mark)
+            goes_on(off)
 
 
 @test("steady-tokens")
@@ -119,22 +142,21 @@ def tokens(w):
     """Join tokens are good for ten minutes, and the clock is ahead for a moment: by two hours, and who comes with one gets in; by a year, and nothing can
     be signed yet, but the token is good afterwards. Entries that end meanwhile stay."""
     clock = wrong_clocks(w)
-    s = w.server(env=clock("server")).start()
+    s = w.server(env=clock("server") | NEVER).start()
     s.stop()
     s.start()  # from its second start on a server knows what time it was before
     tokens = [s.cli("token", "generate").split(": ")[1].split()[0] for _ in range(2)]
     create_entry(s, "web", "spiffe://example.org/node", OWN_UID, more=("-entryExpiry", str(int(time.time()) + 3600)))
-    set_clock(w, "server", 2 * HOUR)
-    time.sleep(2)
+    jump(s, 2 * HOUR)
     w.attest(s, "ahead", tokens[0])
-    set_clock(w, "server", YEAR)
+    jump(s, YEAR)
     try:
         w.attest(s, "far", tokens[1])
-        tokens[1] = None  # it was soon enough for a new authority
     except Fail as e:
         has("the refusal", str(e), "already expired")
-    set_clock(w, "server", 0)
-    time.sleep(2)
+    else:
+        raise Fail("an expired CA has signed")
+    jump(s, 0)
     w.attest(s, "right", tokens[1])
     same("entries", s.cli("entry", "count"), "1 registration entry\n")
 

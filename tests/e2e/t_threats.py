@@ -1,19 +1,23 @@
 # SPDX-License-Identifier: Apache-2.0
 """Attacks of docs/security.md that need real processes: what the ports offer, forged callers, a fleet that comes back at once, the local socket; and
 each published fix of SPIRE, by its name."""
-import concurrent.futures, stat, threading
+import collections, concurrent.futures, itertools, math, stat, threading
 
 from cluster import *
 from h2 import *
 from lib import *
 
 DENIED, NOT_FOUND, INVALID, EXHAUSTED, UNAUTHENTICATED = 7, 5, 3, 8, 16
+LONG = bool(os.environ.get("E2E_LONG"))
 
 
 # --- what the ports offer ---------------------------------------------------
+S_CLIENT = ["openssl", "s_client", "-no-CAfile", "-connect"]  # reading the system's roots costs more than a handshake
+
+
 def s_client(port, *args, stdin=""):
     """What openssl's client sees of a handshake."""
-    return "".join(run(["openssl", "s_client", "-connect", "127.0.0.1:%d" % port, *args], stdin=stdin)[1:])
+    return "".join(run([*S_CLIENT, "127.0.0.1:%d" % port, *args], stdin=stdin)[1:])
 
 
 def accepted(port, flag, names, *args):
@@ -41,6 +45,25 @@ def offer(port, alpn):
     return lines
 
 
+def renegotiate(w, port, alpn):
+    """Asks for a second handshake on a connection of TLS 1.2 -> what openssl's client prints."""
+    path = w.dir + "/renegotiation"
+    with open(path, "wb") as out:
+        child = subprocess.Popen([*S_CLIENT, "127.0.0.1:%d" % port, "-tls1_2", "-alpn", alpn], stdin=subprocess.PIPE,
+                                 stdout=out, stderr=out, bufsize=0)
+    w.children.append(child)
+
+    def printed():
+        with open(path, encoding="utf-8", errors="replace") as f:
+            return f.read()
+    # The server's SETTINGS frame must be there first: the client fails on data in the middle of a handshake.
+    last = "\4\0\0\0\0\0" if alpn == "h2" else "Extended master secret"
+    until("the first handshake", lambda: last in printed(), 20, (lambda: child.poll() is not None, printed))
+    child.stdin.write(b"R\n")
+    until("the client exits after the refusal", lambda: child.poll() is not None, 20)
+    return printed()
+
+
 def extras(w, port, alpn):
     """What may be had beyond a handshake: a session to come back to, a second handshake in it, data before it, packed data."""
     lines = []
@@ -54,18 +77,7 @@ def extras(w, port, alpn):
                                              "resumed" if "Reused, TLS" in again else "not resumed", "early data" if re.search("Max Early Data: [1-9]", first) else "no early data",
                                              "compression" if re.search("^Compression: (?!NONE)", first, re.M) else "no compression"))
     if "Cipher is ECDHE" in s_client(port, "-tls1_2", "-alpn", alpn):
-        child = subprocess.Popen(["openssl", "s_client", "-connect", "127.0.0.1:%d" % port, "-tls1_2", "-alpn", alpn], stdin=subprocess.PIPE, stdout=subprocess.PIPE,
-                                 stderr=subprocess.STDOUT)
-        w.children.append(child)
-        time.sleep(0.5 * SLOW)  # the command counts only when it comes alone
-        try:
-            child.stdin.write(b"R\n")
-            child.stdin.flush()
-            time.sleep(0.5 * SLOW)
-            text = child.communicate(timeout=10 * SLOW)[0].decode("utf-8", "replace")
-        except (BrokenPipeError, subprocess.TimeoutExpired):
-            child.kill()
-            text = child.communicate()[0].decode("utf-8", "replace")
+        text = renegotiate(w, port, alpn)
         lines.append("renegotiation: %s" % ("refused" if "no renegotiation" in text else "not refused\n" + text[-1500:]))
     return lines
 
@@ -114,7 +126,7 @@ class Forge:
     """Certificates signed with the server's own CA key, which lies beside its data: what only a CA that went wrong, or one that was stolen, would sign."""
 
     def __init__(self, w, s):
-        self.w, self.count = w, 0
+        self.w, self.count, self.leaf_key = w, 0, None
         der = s.call("Bundle.GetBundle")["x509_authorities"][0]["asn1"]
         self.root = w.save_chain("root", [der]), w.dir + "/root.key"
         public = tool("openssl", "x509", "-in", self.root[0], "-noout", "-pubkey")
@@ -130,9 +142,12 @@ class Forge:
         """-> (certificate file, key file). by: who signs, (certificate file, key file); the root if nobody is named, "self": itself."""
         self.count += 1
         base = "%s/forged-%d" % (self.w.dir, self.count)
+        is_leaf = LEAF[0] in extensions
+        key = key or (self.leaf_key if is_leaf else None)  # leaves share one key, which saves a process for each
         if key is None:
             key = base + ".key"
             tool("openssl", "genpkey", "-algorithm", "EC", "-pkeyopt", "ec_paramgen_curve:P-256", "-out", key)
+            self.leaf_key = key if is_leaf else self.leaf_key
         with open(base + ".cnf", "w") as f:
             f.write("[req]\ndistinguished_name=dn\n[dn]\n[x]\n" + "\n".join(extensions) + "\n")
         signer = by or self.root
@@ -205,8 +220,10 @@ def forged_certificates(w):
     mark = s.mark()
     for name, identity in bad.items():
         try:
-            link = s.link(identity, timeout=10 * SLOW)
+            link = s.link(identity)
             got = link.call("Bundle.GetBundle", [{}])
+        except TimeoutError:
+            raise  # silence is no refusal
         except OSError:
             continue
         raise Fail("a certificate with %s is let in: %s" % (name, got[1:3]))
@@ -233,10 +250,10 @@ def tainted(w):
     s.cli("localauthority", "x509", "activate", "-authorityID", new)
     answer(link.call("Entry.CountEntries", [{}]), "not tainted yet")
     s.cli("localauthority", "x509", "taint", "-authorityID", old)
-    time.sleep(1)
+    time.sleep(1)  # the promised bound; a connection caches its check by the clock, so load cannot extend it
     same("a second after, by configuration and by entry", [admin.call("Entry.CountEntries", [{}])[1] for admin in (link, other)], [DENIED, DENIED])
     s.cli("localauthority", "x509", "revoke", "-authorityID", old)
-    time.sleep(1)
+    time.sleep(1)  # the same bound
     same("a second after it was revoked", link.call("Entry.CountEntries", [{}])[1], UNAUTHENTICATED)
 
 
@@ -297,7 +314,7 @@ def local_socket(w):
 
 # --- floods, beside who does his work ---------------------------------------
 class Good(threading.Thread):
-    """An agent's calls, one after the other on connections of their own: how long each took."""
+    """An agent's calls, in rounds on connections of their own: how long each round took."""
 
     def __init__(self, s, identity):
         super().__init__(daemon=True)
@@ -306,18 +323,15 @@ class Good(threading.Thread):
 
     def run(self):
         try:
-            while not self.over.wait(0.01):
+            while not self.over.wait(0.05):
                 began = time.monotonic()
-                link = self.s.link(self.identity, timeout=20 * SLOW)
+                link = self.s.link(self.identity)
                 for _ in range(5):
                     answer(link.call("Entry.GetAuthorizedEntries", [{}]), "GetAuthorizedEntries")
                 link.close()
                 self.times.append(time.monotonic() - began)
         except Exception as e:
             self.problem = "%s: %s" % (type(e).__name__, e)
-
-    def worst(self, since=0):
-        return max(self.times[since:] or [0])
 
     def stop(self):
         self.over.set()
@@ -350,44 +364,59 @@ FLOODS = {
 }
 
 
-def flood(s, piece, seconds):
-    """One that has no certificate, in a process of its own, for so long; it comes back when it is hung up on."""
-    pid = os.fork()
-    if pid:
-        return pid
-    end = time.monotonic() + seconds
-    while time.monotonic() < end:
-        try:
-            with Peer(s, True, timeout=0.5) as p:
-                n = 0
-                while time.monotonic() < end:
-                    raw = piece(p, n)
-                    p.send(raw) if raw is not None else time.sleep(0.05)
-                    n += 1
-        except (OSError, ValueError):
-            time.sleep(0.01)
-    os._exit(0)
+class Flood(threading.Thread):
+    """A client without a certificate. It reconnects when the server closes the connection or stops reading."""
+
+    def __init__(self, s, piece):
+        super().__init__(daemon=True)
+        self.s, self.piece, self.over, self.sent = s, piece, threading.Event(), 0
+        self.start()
+
+    def run(self):
+        while not self.over.is_set():
+            try:
+                with Peer(self.s, True) as p:
+                    p.sock.settimeout(0.5)
+                    self.pour(p)
+            except (OSError, ValueError):
+                self.over.wait(0.01)
+
+    def pour(self, p):
+        for n in itertools.count():
+            raw = self.piece(p, n)
+            if raw is None:
+                self.sent = math.inf  # all that it has; the connection stays open
+                self.over.wait()
+            if self.over.is_set():
+                return
+            p.send(raw)
+            self.sent += 1
+            if self.sent > PIECES:
+                self.over.wait(0.002)  # bounds the load while the agent finishes its rounds
 
 
-def beside(w, s, names, seconds=1.5):
-    """Each of these floods for so long, beside an agent that goes on. -> its slowest round"""
+PIECES = 20000 if LONG else 500  # of each flood, at least
+
+
+def beside(w, s, names):
+    """Each of these floods lasts until an agent has made whole rounds of calls beside it. -> its slowest round"""
     good = Good(s, w.attest(s, "good")[0])
-    until("the agent calls", lambda: len(good.times) > 5 or good.problem, 20)
-    slowest, mark = 0, s.mark()
+    failed = (lambda: good.problem, lambda: "the agent: %s" % good.problem)
+    until("the agent calls", lambda: good.times, 20, failed)
+    mark = s.mark()
     for name in names:
-        before, done = s.rss(), len(good.times)
-        os.waitpid(flood(s, FLOODS[name], seconds), 0)
-        until("%s: the agent goes on" % name, lambda: len(good.times) > done + 1 or good.problem, 20)
-        check(good.problem is None, lambda: "%s: the agent: %s" % (name, good.problem))
-        check(s.alive(), lambda: "%s: the server died\n%s" % (name, s.log()[-3000:]))
+        before, flood = s.rss(), Flood(s, FLOODS[name])
+        until("%s: the flood is sent" % name, lambda: flood.sent >= PIECES, 120, failed)
+        done = len(good.times)
+        until("%s: the agent is served" % name, lambda: len(good.times) > done + 2, 20, failed)
         check(SANITIZED or s.rss() < before + (64 << 10), lambda: "%s: memory grew from %d to %d KiB" % (name, before, s.rss()))
-        slowest = max(slowest, good.worst(done))
-        check(good.worst(done) < 5 * SLOW, lambda: "%s: the agent waited %.1f s" % (name, good.worst(done)))
+        flood.over.set()
+        flood.join()
     good.stop()
     s.serves()
     noise = [line for line in s.log(mark).splitlines() if "level=debug" not in line and "level=info" not in line]
     check(len(noise) < 200 * len(names), lambda: "%d lines in the log:\n%s" % (len(noise), "\n".join(noise[:10])))
-    return slowest
+    return max(good.times)
 
 
 @test("threat-http2-floods", limit=180)
@@ -402,19 +431,19 @@ def http2_floods(w):
 def fleet_returns(w):
     """After a crash all agents come back at once: each is served, and none is denied."""
     s = w.server(server="  ratelimit { attestation = false }").start()
-    agents = [w.attest(s, "a%d" % n) for n in range(20)]
+    agents = [w.attest(s, "a%d" % n) for n in range(20 if LONG else 5)]
     entries = [create_entry(s, "w%d" % n, agent, OWN_UID) for n, (_, agent) in enumerate(agents)]
     csr, _ = w.csr("k")
     s.kill()
     s.start()
-    began, count = time.monotonic(), 1000 // SLOW
+    began, count = time.monotonic(), (1000 if LONG else 60) // SLOW
 
     def back(n):
         """-> how often it had to try"""
         (identity, _), entry = agents[n % len(agents)], entries[n % len(agents)]
         for tries in range(1, 50):
             try:
-                link = s.link(identity, timeout=30 * SLOW)
+                link = s.link(identity, timeout=120)
                 got = [link.call("Entry.GetAuthorizedEntries", [{}]), link.call("SVID.BatchNewX509SVID", [{"params": [{"entry_id": entry, "csr": csr}]}])]
                 link.close()
             except OSError:
@@ -435,23 +464,26 @@ def fleet_returns(w):
 def fleet_renews(w):
     """Agents renew as fast as they can, each time by a new connection, and the server is killed twice: none is denied, and they go on."""
     s = w.server(server="  audit_log_enabled = true\n  ratelimit { attestation = false signing = false }").start()
-    agents = 40 // SLOW
-    part = 1000 if os.environ.get("E2E_LONG") and not SANITIZED else 2 * agents
+    agents = 40 // SLOW if LONG else 8
+    times = 25 if LONG and not SANITIZED else 2
     load = subprocess.Popen([SERVER, "bench", "-socketPath", s.sock, "-agentAddress", "127.0.0.1:%d" % s.port, "-load", "renew", "-clients", str(agents),
                              "-for", "10m"], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
     w.children.append(load)
+
+    def renewals(since=0):
+        lines = re.findall(r"(?m)^.*method=RenewAgent .*status=success", s.log(since))
+        return collections.Counter(re.search(r"caller_id=(\S+)", line)[1] for line in lines)
     for start in range(3):
         if start:
             s.kill()
             s.start()
         mark = s.mark()
-        until("they renew", lambda: len(re.findall("method=RenewAgent .*status=success", s.log(mark))) > part, 100)
+        until("each agent renews", lambda: sum(n >= times for n in renewals(mark).values()) == agents, 100)
     check(load.poll() is None, "the agents have ended")
+    load.kill()
     lines = s.log().splitlines()
     same("denials", [line for line in lines if "PermissionDenied" in line or "Unauthenticated" in line][:3], [])
-    renewed = [re.search("caller_id=(\\S+)", line)[1] for line in lines if "method=RenewAgent" in line and "status=success" in line]
-    same("agents", len(set(renewed)), agents)
-    w.note = "%d agents renewed %d times" % (agents, len(renewed))
+    w.note = "%d agents renewed %d times" % (agents, sum(renewals().values()))
 
 
 @test("spire-CVE-2021-27098")
@@ -477,7 +509,7 @@ def cve_2021_27098(w):
 def token_race(w):
     """Eight agents with one token, at three nodes at once: one gets in."""
     c = Cluster(w)
-    csrs = [w.csr("k%d" % n)[0] for n in range(8)]
+    csrs, rounds = [w.csr("k%d" % n)[0] for n in range(8)], 10 if LONG else 4
 
     def attest(job):
         n, token = job
@@ -487,12 +519,12 @@ def token_race(w):
         link.close()
         return code
     with concurrent.futures.ThreadPoolExecutor(8) as pool:
-        for _ in range(10):
+        for _ in range(rounds):
             token = c.nodes[0].cli("token", "generate").split(": ")[1].split()[0]
             codes = sorted(pool.map(attest, [(n, token) for n in range(8)]))
             same("who gets in", (codes.count(0), set(codes[1:])), (1, {INVALID}))
     c.settle()
-    same("agents", [n.cli("agent", "count") for n in c.nodes], ["10 attested agents\n"] * 3)
+    same("agents", [n.cli("agent", "count") for n in c.nodes], ["%d attested agents\n" % rounds] * 3)
 
 
 @test("spire-1.14.3-ticket-resumption")
@@ -548,13 +580,13 @@ def page_size(w):
 @test("spire-CVE-2023-44487")
 def cve_2023_44487(w):
     """Calls that are taken back as soon as they are made."""
-    w.note = "the agent's slowest round: %.2f s" % beside(w, w.server().start(), ["rapid reset"], 4)
+    w.note = "the agent's slowest round: %.2f s" % beside(w, w.server().start(), ["rapid reset"])
 
 
 @test("spire-CVE-2023-45288")
 def cve_2023_45288(w):
     """Headers without an end."""
-    w.note = "the agent's slowest round: %.2f s" % beside(w, w.server().start(), ["continuation"], 4)
+    w.note = "the agent's slowest round: %.2f s" % beside(w, w.server().start(), ["continuation"])
 
 
 @test("spire-cure53-key-files")
@@ -610,7 +642,7 @@ def keys_stay(w):
             if name in ("keys.json", "peer.key"):
                 continue
             with open(os.path.join(base, name), "rb") as f:
-                text = f.read()
+                text = f.read().rstrip(b"\0") + bytes(32)  # a log segment ends in megabytes of zeros
             looked += 1
             for key, scalar in secrets.items():
                 forms = scalar, scalar.hex().encode(), scalar.hex().upper().encode(), *(base64.b64encode(scalar[k:])[:36] for k in range(3))

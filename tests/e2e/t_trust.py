@@ -1,11 +1,14 @@
 # SPDX-License-Identifier: Apache-2.0
 """Trust between clusters and with the programs of others: two clusters, a stock server, go-spiffe on either side of ours; leaders killed meanwhile."""
-import json, ssl, threading, urllib.request
+import http.client, json, ssl, threading, urllib.request
 
+from cluster import STABLE
 from hostile import Hostile
 from lib import *
 from sites import *
 import lib
+
+POLL_SOON = {"TREFOIL_SET": "federation.poll_ms=1000"}
 
 
 @test("trust-go-spiffe-reads", limit=120, needs="trust")
@@ -65,7 +68,7 @@ def go_spiffe_serves(w):
 
 
 class Sequences(threading.Thread):
-    """Reads the documents of a cluster's endpoints without a pause: on no node does the sequence number ever fall, whoever dies."""
+    """Reads the documents of a cluster's endpoints again and again: on no node does the sequence number ever fall, whoever dies."""
 
     def __init__(self, sites):
         super().__init__(daemon=True)
@@ -76,12 +79,12 @@ class Sequences(threading.Thread):
         self.start()
 
     def run(self):
-        while not self.over.wait(0.02):
+        while not self.over.wait(0.5):
             for name, port in self.ports.items():
                 try:
                     with urllib.request.urlopen("https://127.0.0.1:%d/" % port, timeout=5, context=self.context) as answer:
                         number = json.load(answer)["spiffe_sequence"]
-                except OSError:
+                except (OSError, http.client.HTTPException):  # the node was killed
                     continue
                 self.read += 1
                 if number < self.last.get(name, 0):
@@ -89,10 +92,11 @@ class Sequences(threading.Thread):
                 self.last[name] = number
 
     def check(self):
+        before = self.read
+        until("all nodes are read once more", lambda: self.read > before + len(self.ports), 20)
         self.over.set()
         self.join()
         check(self.problem is None, self.problem)
-        check(self.read > 50, "documents were read: %d" % self.read)
 
 
 def new_leader(sites):
@@ -116,7 +120,7 @@ def rotations(*pairs, ask=False):
 @test("trust-two-clusters", limit=240)
 def two_clusters(w):
     """Two clusters of three from nothing, each in another profile: they follow each other, also after each of their leaders was killed."""
-    env = {"SSL_CERT_FILE": authority(w)}
+    env = {"SSL_CERT_FILE": authority(w), **POLL_SOON}
     a, b = Sites(w, "a", env=env), Sites(w, "b", env=env, web=web_pair(w, "b-web"))
     introduce(a, b)
     follow(a, b, "https_spiffe", "https_web")
@@ -140,12 +144,13 @@ def two_clusters(w):
 @test("trust-leader-killed-in-a-refresh", limit=120)
 def killed_in_a_refresh(w):
     """The leader dies with half of a document read: nobody stores half of it, the next leader reads it all."""
-    ours = Sites(w, "ours", env={"SSL_CERT_FILE": authority(w)})
+    ours = Sites(w, "ours", cluster=STABLE,
+                 env={"SSL_CERT_FILE": authority(w), "TREFOIL_SET": "federation.poll_ms=3600000"})
     source = Site(w, "source").start()
     source.new_root()
     document = Hostile(w, web_pair(w, "slow"), source.own())
     relate(ours, source.td, document.base + "/half")
-    check(document.half.wait(20 * SLOW), "half of it is read")
+    until("half of it is read", document.half.is_set, 20)
     new_leader(ours)
     until("all have the whole bundle, by the next leader", lambda: ours.all_roots(source.td) == [source.own_roots()] * 2, 30,
           (lambda: any(r not in ([], source.own_roots()) for r in ours.all_roots(source.td)), lambda: "a part was stored"))
@@ -155,7 +160,7 @@ def killed_in_a_refresh(w):
 @test("trust-cluster-and-stock", limit=300, cli=True)
 def cluster_and_stock(w):
     """A cluster of three, and a stock server as the other side: each reads the other's endpoint in both profiles, and goes on when the leader is killed."""
-    env = {"SSL_CERT_FILE": authority(w)}
+    env = {"SSL_CERT_FILE": authority(w), **POLL_SOON}
     ours, pair = Sites(w, "ours", env=env), web_pair(w, "stock-web")
     stock = Site(w, "stock", binary=STOCK_SERVER, env=env).start(60)
     introduce(ours, stock)
