@@ -64,7 +64,7 @@ def with_admins(links, *words):
             began = time.monotonic()
             create(link)
             took.append(1000 * (time.monotonic() - began))
-            time.sleep(0.02)
+            time.sleep(0.02)  # paces the load
         link.close()
         return took
     pool = concurrent.futures.ThreadPoolExecutor(1 + len(links))

@@ -204,8 +204,9 @@ def late(w):
     check(not os.path.exists(child.server.sock), "no API before the first CA")
     check("Starting Server APIs" not in child.server.log(), "no API before the first CA")
     same("exit status of a stop at the start", child.server.stop(), 0)
+    mark = child.server.mark()
     child.server.spawn()
-    child.server.wait_log("Failed to watch the Workload API", 20, child.server.mark())
+    child.server.wait_log("Failed to watch the Workload API", 20, mark)
     entry = create_entry(root.server, "child", root.agent_id, OWN_UID)  # not downstream: refused
     same("exit status after a refusal", child.server.exit_code(60), 1)
     has("the log", child.server.log(), "unable to request a new Downstream X509CA: rpc error: code = PermissionDenied")
@@ -244,6 +245,8 @@ class Talk:
               (lambda: any("failed" in e for e in self.load.events()), lambda: "a request failed: %s" % self.load.last()))
 
     def check(self, w):
+        for view, name in zip(self.views, ("asks", "answers")):
+            view.wait_renewals(name, 2)  # however quickly the rotations went
         count = self.load.end()
         failed = [e for e in self.load.events() if isinstance(e.get("failed"), str)]
         check(count["failed"] == 0 and failed == [], "requests: %s; %s" % (count, failed[:3]))

@@ -111,7 +111,8 @@ def image(w):
     a.start(token).wait_x509("web")
     same("it ends when asked to", s.stop(), 0)
 
-    same("the second build", other.wait(200), 0)
+    until("the second build exits", lambda: other.poll() is not None, 200)
+    same("the second build", other.returncode, 0)
     with open(archive, "rb") as one, open(again, "rb") as two:
         check(one.read() == two.read(), "the same program gives the same image")
     if shutil.which("skopeo"):
@@ -234,7 +235,8 @@ def deb(w):
              "inactive\nserver.conf\n/var/lib/trefoil/state.db\n")
         m.run("dpkg -P trefoil")
         same("purged", m.run("ls -d /etc/trefoil /var/lib/trefoil /var/lib/private/trefoil 2> /dev/null", code=None), "")
-        check(lint is None or lint.wait(60) == 0, lambda: "lintian: " + open(w.dir + "/lint").read())
+        until("lintian exits", lambda: lint is None or lint.poll() is not None, 200)
+        check(lint is None or lint.returncode == 0, lambda: "lintian: " + open(w.dir + "/lint").read())
     finally:
         m.off()
 
@@ -276,9 +278,9 @@ def on_all(w, machines, name, *argv):
     w.children.extend(running)
     said = []
     for m, process, path in zip(machines, running, paths):
-        status = process.wait(200)
+        until("%s exits on %s" % (argv[0], m.name), lambda: process.poll() is not None, 200)
         said.append(open(path).read())
-        same("%s on %s: %s" % (" ".join(argv), m.name, said[-1]), status, 0)
+        same("%s on %s: %s" % (" ".join(argv), m.name, said[-1]), process.returncode, 0)
     return said
 
 
@@ -328,6 +330,8 @@ with open(sys.argv[1], "w", buffering=1) as log:
         for n in (1, 2, 3):
             try:
                 socket.create_connection(("127.0.0.%d" % n, 8081), 1).close()
+            except TimeoutError:
+                pass  # a busy machine; a node that is down refuses the connection
             except OSError:
                 away += 1
         print(away, file=log)

@@ -48,7 +48,7 @@ def first_lost(w):
         after, victim, wipe = dice.uniform(0, 4), pods.all[0], True
         if number % 2:
             victim, wipe = dice.choice(pods.all), dice.random() < 0.5
-        time.sleep(after)
+        time.sleep(after)  # the instant of the kill
         victim.crash(wipe)
         victim.run()
         began = time.monotonic()
@@ -71,7 +71,7 @@ def scaled(w):
     last = pods.all[3]
     last.delete()
     until("the member without a pod is removed", lambda: [m["name"] for m in pods.all[0].status()["members"] if m["state"] == "removed"] == [last.name], 30)
-    check(last.name not in pods.roll(), "it has no row any more")
+    until("it has no row any more", lambda: last.name not in pods.roll(), 20)
     last.create()
     same("the cluster", pods.one_cluster(), cluster)
     has("its log", last.log(), "The data directory is set aside, and this node begins anew")

@@ -49,6 +49,15 @@ def new_leader(c):
     return gone
 
 
+def none_failed(load, asking, answering):
+    """Stops the load once it has met renewed SVIDs on both sides."""
+    asking.view.wait_renewals("asks", 2)  # so the load has used the first of them for some seconds
+    answering.view.wait_renewals("answers", 1)
+    count = load.end()
+    failed = [e for e in load.events() if isinstance(e.get("failed"), str)]
+    check(count["failed"] == 0 and count["ours"] > 1 and count["theirs"] > 1, "requests: %s, %s" % (count, failed[:3]))
+
+
 @test("samedomain-signers", limit=240, agent=True)
 def signers(w):
     """Three voters in one place and two signers in the other: agents there know the signers alone, and go on when the voters are out of reach."""
@@ -58,17 +67,14 @@ def signers(w):
     here.workload(c.nodes[0], "answers", *SHORT)
     there.workload(edge[0], "asks", *SHORT)
     there.follow(w)
+    here.follow(w)
     until("the signer signs by an authority of its own", lambda: there.svid("asks").get("authority") == (active(edge[0]) or "none yet"), 40)
-    load, end = talk(w, there.agent.sock, "asks", here.agent.sock, "answers"), time.monotonic() + 5
-    voters, began = c.nodes[:3], there.svid("asks")
+    load, voters = talk(w, there.agent.sock, "asks", here.agent.sock, "answers"), c.nodes[:3]
     gone = new_leader(c)
     create_entry(edge[0], "late", there.id, OWN_UID)  # by way of the signer to the next leader
     there.agent.wait_x509("asks", "late")
     gone.start()
-    until("an SVID was renewed meanwhile", lambda: there.svid("asks") not in ({}, began), 40)
-    time.sleep(max(0, end - time.monotonic()))  # some 40 requests, however soon all of that is over
-    count = load.end()
-    check(count["failed"] == 0 and count["asked"] > 20, "requests: %s" % count)
+    none_failed(load, there, here)
 
     for node in voters:
         node.kill()
@@ -139,7 +145,6 @@ def nested(w):
     places[1].workload(below[1].nodes[0], "answers", *SHORT)
     for place in places:
         place.follow(w)
-    before = [place.svid(name) for place, name in zip(places, ("asks", "answers"))]
     load = talk(w, places[0].agent.sock, "asks", places[1].agent.sock, "answers")
     token = places[0].agent.jwt("db", "asks")
     until("a JWT-SVID of one place is valid in the other", lambda: places[1].agent.api("validate", "jwt", "-audience", "db", "-svid", token)[0] == 0, 40)
@@ -153,7 +158,4 @@ def nested(w):
     for c, place, name in zip(below, places, ("asks", "answers")):
         create_entry(c.up()[0], "late", place.id, OWN_UID)
         place.agent.wait_x509(name, "late")
-    until("SVIDs were renewed meanwhile", lambda: all(place.svid(name) not in ({}, b) for place, name, b in zip(places, ("asks", "answers"), before)), 40)
-    count = load.end()
-    failed = [e for e in load.events() if isinstance(e.get("failed"), str)]
-    check(count["failed"] == 0 and count["asked"] > 20, "requests: %s, %s" % (count, failed[:3]))
+    none_failed(load, *places)

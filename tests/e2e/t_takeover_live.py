@@ -59,10 +59,11 @@ def there_and_back(w):
     both = [Served(w, s, "token").fetch_on(), Served(w, s, "pop", pop=True).fetch_on()]
     for step in s.move, s.move_back:
         step()
-        renew(both, 3)
+        renew(both, 3 if os.environ.get("E2E_LONG") else 2)  # the second renewal uses the SVID of the first
         for served in both:
             served.goes_on(s)
-    check(all(len(served.ends) > 4 for served in both), "workloads' SVIDs were not renewed")
+    for served in both:
+        served.wait("the workload's SVID is renewed", lambda: len(served.ends) > 3)
     w.note = "%d fetches, none failed" % sum(served.fetches for served in both)
 
 

@@ -10,7 +10,6 @@ class Year:
     """It begins as one server of the first release."""
 
     def __init__(self, w):
-        check(os.getuid() == 0, "an agent's process is named by its user")
         self.w = w
         self.c = Updated(w, peer_tool("0.1.0"), n=1, server='  agent_ttl = "30s" default_x509_svid_ttl = "30s"')
         self.balancer = Balancer(self.c.nodes)
@@ -106,7 +105,7 @@ class Year:
         self.load = Load(self.c.nodes, 4, 0.05)
 
 
-@test("year", limit=400, agent=True)
+@test("year", limit=400, agent=True, needs="root 0.1.0")
 def year(w):
     """From one server of the first release to five nodes of this one, all replaced, all keys new, back to three, a restore, a recovery: no write is lost, no agent denied."""
     y = Year(w)
