@@ -3,6 +3,7 @@
 #include "federation/poll.h"
 
 #include "base/clock.h"
+#include "base/fault.h"
 #include "base/id.h"
 #include "base/log.h"
 #include "ca/chain.h"
@@ -135,7 +136,7 @@ static enum code get_document(const struct poll *poll, struct expected *expected
 		.verify = poll->endpoint_id == NULL ? NULL : verify_endpoint,
 		.ctx = expected,
 		.max = DOCUMENT_MAX,
-		.timeout_ms = FETCH_MS,
+		.timeout_ms = fault_number("federation.fetch_ms", FETCH_MS),
 		.anywhere = poll->follow_redirects,
 	};
 
@@ -338,7 +339,7 @@ int64_t poll_delay_ms(const Pb__Bundle *known, unsigned failures)
 	if (known != NULL) {
 		hint_s = known->refresh_hint > 0 ? known->refresh_hint : hint_without_one_s(known);
 		hint_s = hint_s < HINT_LEAST_S ? HINT_LEAST_S : hint_s > most_s ? most_s : hint_s;
-		regular_ms = hint_s * 1000 / LOOKS_A_HINT;
+		regular_ms = fault_number("federation.poll_ms", hint_s * 1000 / LOOKS_A_HINT);
 	}
 	if (failures == 0)
 		return regular_ms;

@@ -5,6 +5,7 @@
 #include "federation/publish.h"
 
 #include "base/clock.h"
+#include "base/fault.h"
 #include "base/gotext.h"
 #include "base/log.h"
 #include "base/metric.h"
@@ -182,7 +183,7 @@ static void keep_published(void *arg)
 		rc = publish(p, &err);
 		if (rc == CODE_OK || rc == CODE_CANCELLED)
 			continue;
-		p->retry_ms = clock_mono_ms() + RETRY_MS;
+		p->retry_ms = clock_mono_ms() + fault_number("publish.retry_ms", RETRY_MS);
 		if (p->place->notifies)
 			log_warn("Notifier failed to handle event", KV("event", "bundle updated"), KV("notifier", p->place->plugin),
 				 KV("error", err.text));

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* BundlePublisher "k8s_configmap": a key of a ConfigMap, by server-side apply. The field manager is SPIRE's, so that a
  * key that a SPIRE server has kept goes over to this one; a key that belongs to somebody else stays his (409). */
+#include "base/fault.h"
 #include "base/gojson.h"
 #include "cloud/kube.h"
 #include "config/plugin.h"
@@ -82,7 +83,11 @@ static enum code apply(struct fetcher *fetcher, const struct map *map, struct sp
 {
 	OWN_STRUCT(arena) arena = arena_new();
 	OWN_BUF body = { 0 };
-	struct kube_request request = { .method = "PATCH", .type = "application/apply-patch+yaml", .timeout_ms = APPLY_MS };
+	struct kube_request request = {
+		.method = "PATCH",
+		.type = "application/apply-patch+yaml",
+		.timeout_ms = fault_number("configmap.apply_ms", APPLY_MS),
+	};
 	struct kube *kube;
 	int status;
 	enum code rc;

@@ -8,6 +8,7 @@
 #include "node/address_check.h"
 
 #include "base/clock.h"
+#include "base/fault.h"
 #include "base/log.h"
 #include "base/task.h"
 #include "client/dial.h"
@@ -45,7 +46,7 @@ bool address_watch_step(struct address_watch *watch, const char *address, bool o
 	if (!open || begins) {
 		watch->failures = 0;
 		watch->unreachable = false;
-		watch->next_ms = now_ms + LOOK_MS;
+		watch->next_ms = now_ms + fault_number("address.look_ms", LOOK_MS);
 		return false;
 	}
 	if (watch->failures >= FAILURES)
@@ -62,7 +63,7 @@ void address_watch_tried(struct address_watch *watch, const char *why, int64_t n
 		return;
 	}
 	watch->failures++;
-	watch->next_ms = now_ms + (watch->unreachable ? KNOWN_MS : AGAIN_MS);
+	watch->next_ms = now_ms + fault_number("address.retry_ms", watch->unreachable ? KNOWN_MS : AGAIN_MS);
 	snprintf(watch->why, sizeof watch->why, "%s", why);
 }
 
@@ -211,7 +212,7 @@ static enum code look(struct advertised *a)
 
 static void keep_looking(void *arg)
 {
-	while (task_sleep(LOOK_MS) == CODE_OK && look(arg) == CODE_OK)
+	while (task_sleep(fault_number("address.look_ms", LOOK_MS)) == CODE_OK && look(arg) == CODE_OK)
 		;
 }
 
