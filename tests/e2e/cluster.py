@@ -1,11 +1,13 @@
 # SPDX-License-Identifier: Apache-2.0
 """Clusters of real processes, and a load that knows what was acknowledged."""
-import json, os, random, threading, time, uuid
+import json, os, random, re, threading, time, urllib.request, uuid
 
 import lib, wire
 from lib import TD, Fail, Server, answer, check, free_port, same, until
 
 DEADLINE, DENIED, UNAVAILABLE = 4, 7, 14
+LONG = bool(os.environ.get("E2E_LONG"))
+STEADY_ELECTION_S = 2
 
 CONFIG = """server {
   bind_address = "%(host)s" bind_port = "%(port)d" socket_path = "%(sock)s" trust_domain = "%(td)s" data_dir = "%(data)s"
@@ -29,15 +31,23 @@ cluster {
 
 class Node(Server):
     """server, top: text for its block and below it, or what makes it of the name. host, port: where agents find it. gate: called with (node, host, port), gives the port that is advertised in place of that one.
-    env: what its process gets besides, or what makes it of the name."""
+    env: what its process gets besides, or what makes it of the name.
+    steady: a busy machine causes no election. For tests that rely on which node leads.
+    metrics: the node serves Prometheus metrics, for gauges()."""
 
     def __init__(self, world, name, server="", cluster="", top="", drain="0s", spread="1s", host="127.0.0.1", port=None, env=None, log="DEBUG",
-                 td=TD, plugins="", binary=lib.SERVER, gate=lambda node, host, port: (host, port)):
+                 td=TD, plugins="", binary=lib.SERVER, gate=lambda node, host, port: (host, port),
+                 steady=False, metrics=False):
         folder = os.path.join(world.dir, name)
         os.makedirs(folder, exist_ok=True)
         self.name, self.host, self.peer_port, port, data = name, host, free_port(), port or free_port(), os.path.join(folder, "data")
         sock = os.path.join(folder, "api.sock")
         server, top = (text(name) if callable(text) else text for text in (server, top))
+        if steady:
+            cluster += '\n  election_timeout = "%ds"' % STEADY_ELECTION_S
+        if metrics:
+            self.metrics_port = free_port()
+            top += '\ntelemetry { Prometheus { host = "127.0.0.1" port = %d } }' % self.metrics_port
         super().__init__(world, name, data=data, port=port, binary=binary, env=env(name) if callable(env) else env, config=CONFIG % dict(
             td=td, plugins=plugins, log=log, port=port, sock=sock, data=data, name=name, peer_port=self.peer_port, server=server, cluster=cluster, top=top, drain=drain, spread=spread,
             host=host, advertise="%s:%d" % gate(self, "127.0.0.1", self.peer_port), api_advertise="%s:%d" % gate(self, host, port)))
@@ -60,6 +70,12 @@ class Node(Server):
 
     def token(self, *more):
         return self.cli("cluster", "token", *more).split(": ")[1].strip()
+
+    def gauges(self, name):
+        """The values of a metric, one for each set of labels."""
+        url = "http://127.0.0.1:%d/metrics" % self.metrics_port
+        with urllib.request.urlopen(url, timeout=10 * lib.PATIENCE) as page:
+            return [float(value) for value in re.findall(r"(?m)^%s(?:\{.*\})? (\S+)$" % name, page.read().decode())]
 
 
 class Cluster:
@@ -93,16 +109,32 @@ class Cluster:
         """The node that leads, as all that run agree."""
         def agreed():
             names = {n.status()["leader"] for n in self.up()}
-            return names if len(names) == 1 and "" not in names else None
-        name = until("all hear one leader", agreed, seconds).pop()
-        return next(n for n in self.nodes if n.name == name)
+            # For a moment after a kill, the survivors still name the dead node.
+            return len(names) == 1 and next((n for n in self.up() if n.name in names), None)
+        return until("all hear one leader", agreed, seconds)
+
+    def follower(self):
+        leader = self.leader()
+        return next(n for n in self.up() if n is not leader)
+
+    def exchange_reports(self):
+        """Waits until each node has a report that each other node made after this call. Needs metrics=True."""
+        for _ in range(2):  # the first report may have been on its way already
+            began = time.monotonic()
+
+            def heard(node):
+                elapsed = time.monotonic() - began
+                ages = node.gauges("trefoil_raft_peer_last_contact_seconds")
+                return sum(age < elapsed for age in ages) == len(self.up()) - 1
+            for node in self.up():
+                until("%s has new reports" % node.name, lambda: heard(node), 10)
 
     def settle(self, *names, seconds=30):
         """Every one of them has applied what each of them holds."""
         nodes = [n for n in self.up() if not names or n.name in names]
         newest = max(n.status()["revision"] for n in nodes)
         for n in nodes:
-            n.cli("cluster", "wait", "-revision", str(newest), "-timeout", "%ds" % (seconds * lib.SLOW))
+            n.cli("cluster", "wait", "-revision", str(newest), "-timeout", "%ds" % (seconds * lib.PATIENCE))
         return nodes
 
 
@@ -118,6 +150,12 @@ def one_cluster(nodes, seconds=60):
             seen.add((about["cluster_id"], about["leader"], about["voters"]))
         return seen.pop()[0] if len(seen) == 1 and all(s[1] and s[2] == len(nodes) for s in seen) else None
     return until("one cluster of %d" % len(nodes), agreed, seconds)
+
+
+def next_second(later=0):
+    """Waits for the next second of the wall clock, and `later` more. Certificates and tokens count in whole seconds."""
+    end = int(time.time()) + 1 + later
+    until("the clock reaches the next second", lambda: time.time() >= end, 5 + later)
 
 
 def entries(node):
@@ -140,6 +178,7 @@ class Writer(threading.Thread):
         super().__init__(daemon=True)
         self.load, self.number = load, number
         self.links, self.entries, self.problem = {}, {}, None
+        self.node = None  # of the latest attempt
         self.dice = random.Random(number)
         self.caller = load.callers[number % len(load.callers)]
 
@@ -176,11 +215,12 @@ class Writer(threading.Thread):
     def one(self, method, request):
         """Follows the write to a definite answer -> its entry."""
         began, id = time.monotonic(), str(uuid.uuid4())
-        while time.monotonic() < began + self.load.patience * lib.SLOW:
-            node = self.dice.choice(self.load.targets)
+        while time.monotonic() < began + self.load.patience * lib.PATIENCE:
+            with self.load.lock:
+                node = self.node = self.dice.choice(self.load.targets)
             try:
                 if node.name not in self.links:
-                    self.links[node.name] = node.link(self.caller, timeout=30 * lib.SLOW)
+                    self.links[node.name] = node.link(self.caller, timeout=30 * lib.PATIENCE)
                 answers, code, text, _ = self.links[node.name].call(method, [request], [("trefoil-request-id", id), *self.load.metadata])
             except (OSError, ValueError, IndexError):
                 if node.name in self.links:
@@ -209,14 +249,16 @@ class Writer(threading.Thread):
 class Load:
     """threads writers over `targets`, which may be changed while they run. callers: who they are (the socket, or certificates over TCP: request ids
     are kept for 10,000 writes of a caller a day); patience: seconds in which each write must get a definite answer; metadata: sent with each.
-    renew: gives writer N another certificate, when the member that signed its old one has left."""
+    renew: gives writer N another certificate, when the member that signed its old one has left.
+    first: the number of the first writer. Loads on one cluster need different numbers."""
 
-    def __init__(self, targets, threads=8, pause=0.02, callers=(None,), patience=60, metadata=(), renew=None):
+    def __init__(self, targets, threads=8, pause=0.02, callers=(None,), patience=60, metadata=(), renew=None,
+                 first=0):
         self.renew = renew
         self.targets, self.pause, self.callers, self.patience, self.metadata = list(targets), pause, callers, patience, list(metadata)
         self.over, self.lock = threading.Event(), threading.Lock()
         self.acknowledged, self.slowest, self.failures, self.last = 0, 0.0, {}, time.monotonic()
-        self.writers = [Writer(self, n) for n in range(threads)]
+        self.writers = [Writer(self, n) for n in range(first, first + threads)]
         for w in self.writers:
             w.start()
 
@@ -229,8 +271,14 @@ class Load:
         with self.lock:
             self.failures[text] = self.failures.get(text, 0) + 1
 
+    def move_to(self, nodes):
+        """Changes the targets, and waits until no write is in flight at any other node."""
+        with self.lock:
+            self.targets = list(nodes)
+        until("the writers have moved", lambda: all(w.node in nodes or not w.is_alive() for w in self.writers), 30)
+
     def goes_on(self, writes=20, seconds=10):
-        """So many more writes are acknowledged within that time -> how long it took."""
+        """Waits until so many more writes are acknowledged -> how long it took."""
         began, before = time.monotonic(), self.acknowledged
         until("writes go on (%s)" % self.failures, lambda: self.acknowledged >= before + writes, seconds,
               (lambda: any(w.problem for w in self.writers), lambda: "; ".join(w.problem for w in self.writers if w.problem)))
@@ -241,11 +289,16 @@ class Load:
         self.over.set()
         want = {}
         for w in self.writers:
-            w.join(90 * lib.SLOW)
+            w.join(90 * lib.PATIENCE)
             check(not w.is_alive(), "a writer does not end")
             check(w.problem is None, w.problem)
             want.update(w.entries)
         return want
+
+
+def light_load(targets):
+    """For tests that need writes in the background, but not many."""
+    return Load(targets) if LONG else Load(targets, threads=2, pause=0.04)
 
 
 def same_entries(nodes, want):

@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Around a cluster: a TCP balancer, cuts between its nodes, and agents whose SVIDs are watched at every moment."""
-import calendar, os, re, socket, threading, time
+import calendar, contextlib, os, re, socket, threading, time
 
 import lib
 from lib import Process, check, free_port, until
@@ -94,8 +94,9 @@ class Cuts:
             folder = "/proc/%d/fd" % node.pid if node.alive() else ""
             try:
                 for name in os.listdir(folder) if folder else []:
-                    if os.readlink("%s/%s" % (folder, name)) == "socket:[%s]" % inode:
-                        return node
+                    with contextlib.suppress(FileNotFoundError):  # closed since the listing
+                        if os.readlink("%s/%s" % (folder, name)) == "socket:[%s]" % inode:
+                            return node
             except OSError:
                 continue
         return None

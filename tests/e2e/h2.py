@@ -25,7 +25,7 @@ def message(raw, length=None, flag=0):
 class Peer:
     """A connection that sends what it is told to. server: lib.Server; secure: over TLS instead of the UNIX socket."""
 
-    def __init__(self, server, secure=False, identity=None, begin=True, timeout=10, source=None, **own_settings):
+    def __init__(self, server, secure=False, identity=None, begin=True, timeout=10 * lib.PATIENCE, source=None, **own_settings):
         if secure:
             self.sock = socket.create_connection(("127.0.0.1", server.port), timeout, source and (source, 0))
             context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)

@@ -76,7 +76,7 @@ class Hostile:
     def answer_slow(self, h):
         h.send_response(200)
         h.end_headers()
-        for _ in range(600):
+        while True:  # until the client disconnects
             h.wfile.write(b" ")
             time.sleep(0.5)
 
@@ -87,7 +87,9 @@ class Hostile:
 
     def answer_headers(self, h):
         """Without an end."""
-        self.raw(h, b"HTTP/1.1 200 OK\r\n", *(b"X-%d: %s\r\n" % (n, b"x" * 1000) for n in range(100000)))
+        self.raw(h, b"HTTP/1.1 200 OK\r\n")
+        for n in range(100000):
+            self.raw(h, b"X-%d: %s\r\n" % (n, b"x" * 1000))
 
     def answer_cut(self, h):
         body = json.dumps(self.document).encode()
@@ -113,7 +115,7 @@ class Hostile:
         h.end_headers()
         h.wfile.write(body[:len(body) // 2])
         self.half.set()
-        h.connection.settimeout(60)
+        h.connection.settimeout(None)
         h.connection.recv(1)
 
     def answer_here(self, h):

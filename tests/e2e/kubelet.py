@@ -166,7 +166,8 @@ class Pod(Server):
         about = self.container[kind]
         port = next(p["containerPort"] for p in self.container["ports"] if p["name"] == about["httpGet"]["port"])
         try:
-            with urllib.request.urlopen("http://%s:%d%s" % (self.address, port, about["httpGet"]["path"]), timeout=about["timeoutSeconds"]) as answer:
+            url = "http://%s:%d%s" % (self.address, port, about["httpGet"]["path"])
+            with urllib.request.urlopen(url, timeout=about["timeoutSeconds"] * lib.PATIENCE) as answer:
                 return answer.status < 400
         except OSError:
             return False

@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """The bundle endpoint's certificate by ACME, from a CA of the real kind (pebble): got, kept, renewed; what the CA refuses is told."""
-import json, os, ssl, urllib.request
+import json, os, ssl, time, urllib.request
 
 from lib import *
 from sites import authority, web_pair
@@ -70,7 +70,7 @@ def acme(w):
     s.wait_log("are to be accepted: read them, then set tos_accepted = true", 20)
     s.stop()
     site.accept()
-    mark = s.mark()
+    mark, ordered = s.mark(), time.time()
     s.start()
     s.wait_log('msg="Bundle endpoint certificate obtained" domain=localhost expiration=', 60, mark)
     root = pebble.root(w)
@@ -83,7 +83,7 @@ def acme(w):
     s.kill()
     mark = s.mark()
     s.start()
-    same("after a start", site.shown(), first)
+    check(site.shown() == first or time.time() > ordered + 19, "a restart has replaced a certificate that was not due")
     # And renewed in the last third of its life.
     s.wait_log("Bundle endpoint certificate obtained", 60, mark)
     check(site.shown() != first, "it shows the new one")

@@ -23,17 +23,20 @@ def is_closed(stream):
 
 @test("agent-outlives", limit=300, needs="root")
 def outlives(w):
-    """The server is away for 60 s (short form: 10), over the time of their renewal; in the middle the agent is killed. 100 workloads hold streams."""
-    away = 60 if os.environ.get("E2E_LONG") else 10
-    s = w.server(server=NO_LIMITS).start()
-    create(s, entry("own"), *[entry("w%d" % n, 20000 + n, x509_svid_ttl=away + 40) for n in range(100)])
-    a = joined(w, s)
+    """The server is down when the SVIDs are due for renewal, and the agent is killed. 100 workloads hold streams."""
+    clock = Clock(w)
+    s = w.server(server=NO_LIMITS, env=clock.env).start()
+    create(s, entry("own", jwt_svid_ttl=3600), *[entry("w%d" % n, 20000 + n) for n in range(100)])
+    a = w.agent(s, binary=OUR_AGENT)
+    a.env.update(clock.env)
+    a.start(s.cli("token", "generate", "-spiffeID", "spiffe://%s/host" % TD).split()[1])
     served(a, "own")
     streams = [Caller(a, 20000 + n).begin() for n in range(100)]
     before, token = [stream.message() for stream in streams], ask(a, *JWT)
+    until("the agent has saved its cache", lambda: kept(w), 20)
     s.kill()
-    back = time.monotonic() + away
-    time.sleep(away / 2)
+    clock.set(40 * 60)  # the SVIDs live for an hour
+    a.wait_log("level=error", 30)
     a.kill()
     check(all(map(is_closed, streams)), "no error but a closed stream")
     a.start()
@@ -41,7 +44,6 @@ def outlives(w):
     check([stream.message() for stream in streams] == before, "each gets what it had")
     same("a JWT-SVID that it had", ask(a, *JWT), token)
     same("another one", ask(a, JWT[0], field(1, "y"))[0], 14)
-    time.sleep(max(0, back - time.monotonic()))
     s.start()
     for stream, old in zip(streams, before):  # an SVID that ends, ends its stream
         check(end_of(stream.message()) > end_of(old), "a renewed SVID")
@@ -57,6 +59,8 @@ def never_expired(w):
     stream = Caller(a).begin()
     ask(a, *JWT)
     s.kill()
+    # The stream may hold an older message without "brief", from a renewal that came late.
+    until("the brief SVID has expired", lambda: names(ask(a)) == ["long"], 30)
     until("the stream is left with the other one", lambda: names(stream.message()) == ["long"], 30)
     a.kill()
     same("after a restart", names(ask(a.start())), ["long"])
@@ -87,7 +91,7 @@ def ban_heard(w):
     create(s, entry("a"))
     a = joined(w, s)
     served(a, "a")
-    same("copies of the cache", len(kept(w)), 1)
+    same("copies of the cache", len(until("the agent has saved its cache", lambda: kept(w), 20)), 1)
     s.cli("agent", "ban", "-spiffeID", a.id(s))
     same("its end", a.exit_code(), 1)
     has("the log", a.log(), "Agent is banned: removing SVID and shutting down")
@@ -134,7 +138,8 @@ def servers(w):
         goes_on_without(node)
         node.start()
         c.settle()
-    address = re.search(r" (\S+):%d .*pid=%d," % (c.nodes[0].port, a.pid), tool("ss", "-tnp"))[1]
+    connection = r" (\S+):%d .*pid=%d," % (c.nodes[0].port, a.pid)
+    address = until("the agent is connected", lambda: re.search(connection, tool("ss", "-tnp")), 20)[1]
     c.nodes[hosts.index(address)].freeze()
     until("a JWT-SVID of another", lambda: isinstance(ask(a, *JWT), bytes), 60)
 
@@ -142,14 +147,12 @@ def servers(w):
 @test("agent-kills")
 def kills(w):
     """kill -9 at any moment of renewals, and a copy of the cache that is cut short."""
-    seed = SEED
-    print("seed", seed)
-    chance, s = random.Random(seed), w.server(server='agent_ttl = "30s" ' + NO_LIMITS).start()
+    chance, s = random.Random(SEED), w.server(server='agent_ttl = "30s" ' + NO_LIMITS).start()
     create(s, entry("a", x509_svid_ttl=3), *[entry("w%d" % n, 20000 + n, x509_svid_ttl=2) for n in range(10)])
     a = joined(w, s)
 
     def has_renewed():
-        time.sleep(chance.random())
+        time.sleep(chance.random())  # input: the instant of the kill
         a.kill()
         for path in kept(w) if chance.random() < 0.5 else []:
             os.truncate(path, chance.randrange(os.path.getsize(path)))

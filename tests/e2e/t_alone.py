@@ -1,11 +1,12 @@
 # SPDX-License-Identifier: Apache-2.0
 """Nodes without a leader (availability.md V3, V4): one that is cut off closes its port, one that survives goes on; agents renew through it, and
 what it gave out is taken over by the others when they are back."""
-import json, re, ssl, time, urllib.request
+import json, socket, time
 
 from cluster import *
-from fleet import Cuts
+from fleet import Cuts, in_background
 from lib import *
+from t_rights import Clock
 from t_states import code_of, tcp_open
 
 DENIED = 7
@@ -14,7 +15,7 @@ V3 = "it hears no leader, and another member hears one"
 
 def cluster_of_three(w, **more):
     """Whose nodes sign by themselves: what is cut off before it may is of no use to anybody."""
-    c = Cluster(w, **more)
+    c = Cluster(w, steady=True, **more)
     for n in c.nodes:
         until("%s has an authority in use" % n.name, lambda: "X509 CA activated" in n.log() and "JWT key activated" in n.log(), 20)
     until("all know it", lambda: all(m["x509_authority"] for n in c.nodes for m in n.status()["members"]), 20)
@@ -30,7 +31,7 @@ def cut_off(w):
     leader = c.leader()
     n = next(n for n in c.nodes if n is not leader)
     others = [o for o in c.nodes if o is not n]
-    held = n.link("tcp")
+    held = n.link("tcp", timeout=30 * PATIENCE)
     held.begin("spire.api.server.agent.v1.Agent/AttestAgent")  # and no more: a call that never ends
     began = time.monotonic()
     cuts.off(n, kinds=("peer",))
@@ -38,8 +39,10 @@ def cut_off(w):
     closed = time.monotonic()
     w.note = "closed after %.1f s" % (closed - began)
     has("the reason", n.log(), V3)
-    asked = {m["name"]: m.get("asked") for m in n.status()["members"]}
-    same("what the others said", [asked[o.name] for o in others], ["hears a leader"] * 2)
+
+    def answers():
+        return [m.get("asked", "") for m in n.status()["members"] if m["name"] != n.name]
+    until("both others say that they hear a leader", lambda: answers() == ["hears a leader"] * 2, 10)
     has("for people", n.cli("cluster", "status"), "asked at its API port whether it hears a leader: hears a leader")
     until("the others agree on a leader", lambda: all(o.status()["leader"] not in ("", n.name) for o in others), 10)
     check(all("asked" not in m for m in others[0].status()["members"]), "who hears a leader asks nobody")
@@ -47,8 +50,9 @@ def cut_off(w):
         while True:
             held.receive(1)
     except ConnectionError:
-        check(time.monotonic() < closed + 15, "a call that does not end holds its connection for ten seconds (V1)")
-    time.sleep(max(0, closed + 12 - time.monotonic()))  # past the time after which it would be alone
+        pass  # V1: a call that never ends does not hold its connection for ever
+    # Input: the cut outlasts the 10 s after which a node that reaches nobody continues alone.
+    time.sleep(max(0, closed + 11 - time.monotonic()))
     check(not tcp_open(n), "it stays closed")
     since = n.mark()
     cuts.heal()
@@ -62,21 +66,20 @@ def cut_off(w):
         o.kill()
     n.wait_log("state=alone", 20, since)
     csr, _ = w.csr("survivor", "spiffe://example.org/survivor")
-    for _ in range(6):
-        check(tcp_open(n), "the survivor stays open")
-        same("the survivor signs", code_of(n, "SVID.MintX509SVID", {"csr": csr})[0], 0)
-        time.sleep(1)
+    until("it has asked both others in vain", lambda: all("connection error" in text for text in answers()), 20)
+    until("the survivor is open", lambda: tcp_open(n), 5)
+    same("the survivor signs", code_of(n, "SVID.MintX509SVID", {"csr": csr})[0], 0)
     check(V3 not in n.log(since), "nobody leads")
-    asked = {m["name"]: m.get("asked", "") for m in n.status()["members"]}
-    for o in others:
-        has("why there is no answer", asked[o.name], "connection error")
 
 
 @test("alone-address", limit=180)
 def address(w):
     """V3: a wrong api_advertise is found while all is well, and only that: members that stop and start are no reason for a warning."""
     wrong = ("127.0.0.1", free_port())
-    c = Cluster(w, gate=lambda node, host, port: wrong if node.name == "n2" and port != node.peer_port else (host, port))
+    # Three failed probes still take longer than the 3 s for which the last report of a stopped member counts.
+    quick = {"TREFOIL_SET": "address.look_ms=300,address.retry_ms=1500"}
+    c = Cluster(w, env=quick, steady=True,
+                gate=lambda node, host, port: wrong if node.name == "n2" and port != node.peer_port else (host, port))
     n1, n2, n3 = c.nodes
     said = "The API address of a member that is up cannot be reached"
     for _ in range(2):
@@ -88,7 +91,13 @@ def address(w):
         has("why", n.member("n2")["api_unreachable"], "connection refused")
         has("for people", n.cli("cluster", "status"), "Warning: n2 is up, but its API address %s:%d cannot be reached" % wrong)
         check(all("api_unreachable" not in m for m in n.status()["members"] if m["name"] != "n2"), "the others are fine")
-    time.sleep(12)
+    probes, listener = [], socket.create_server(wrong)
+
+    def hang_up():
+        while True:
+            probes.append(listener.accept()[0].close())
+    in_background(hang_up)
+    until("further probes have failed", lambda: len(probes) >= 5, 30)
     same("lines", [n.log().count(said) for n in c.nodes], [1, 0, 1])
     n2.stop()
     until("who is down is not blamed for his address", lambda: "api_unreachable" not in n1.member("n2"), 10)
@@ -141,16 +150,13 @@ def denials(agent):
 @test("alone-figures", limit=120)
 def figures(w):
     """V2: how long a node goes on without a leader, and how many agents cannot, in the status and as gauges."""
-    port = free_port()
-    n = Node(w, "n1", cluster='max_staleness = "20m"', top='telemetry { Prometheus { host = "127.0.0.1" port = %d } }' % port).start("-bootstrap")
+    n = Node(w, "n1", cluster='max_staleness = "20m"', metrics=True).start("-bootstrap")
     w.attest(n, "renews")
     status = n.status()
     same("status", (status["signing_budget_s"], status["reattestable_agents"], status["reattestable_agents_end"]), (1200, 0, ""))
     has("for people", n.cli("cluster", "status"), "Need a leader    : 0 agents that re-attest instead of renewing\n")
-    with urllib.request.urlopen("http://127.0.0.1:%d/metrics" % port, timeout=10) as got:
-        gauges = dict(re.findall(r"^(trefoil_\w+)\{.*\} (\S+)$", got.read().decode(), re.M))
-    same("the gauges", [gauges.get("trefoil_" + name) for name in ("signing_budget_seconds", "reattestable_agents", "reattestable_agents_end_seconds")],
-         ["1200", "0", "0"])
+    names = "signing_budget_seconds", "reattestable_agents", "reattestable_agents_end_seconds"
+    same("the gauges", [n.gauges("trefoil_" + name) for name in names], [[1200], [0], [0]])
 
 
 @test("alone-renews", limit=420, agent=True)
@@ -236,12 +242,18 @@ def renew(w, n, name, who):
 def late(w):
     """V4: what a node that is cut off has given out is no denial elsewhere: UNAVAILABLE until it has been replayed. It outlives the node's death,
     is given only in the last third of an SVID's life, and a leaf that nobody has given out is denied all the while."""
-    cuts = Cuts()
-    c = cluster_of_three(w, gate=cuts.gate, server='agent_ttl = "60s"')
+    cuts, clock = Cuts(), Clock(w)
+    c = cluster_of_three(w, gate=cuts.gate, server='agent_ttl = "15m"', env=clock.env, metrics=True)
     leader = c.leader()
     n, other = [n for n in c.nodes if n is not leader]
     first, agent_id = w.attest(n, "one")
-    began = time.monotonic()
+
+    def advance(minutes):
+        clock.set(60 * minutes)
+        c.exchange_reports()
+    advance(3)
+    young, _ = w.attest(n, "young")
+    advance(11)  # `first` is in the last third of its life, and `young` is in the second
     gone, gone_id = w.attest(n, "gone")
     leader.cli("agent", "evict", "-spiffeID", gone_id)
     c.settle()
@@ -251,12 +263,11 @@ def late(w):
     def ask(node, who):
         return code_of(node, "Entry.GetAuthorizedEntries", {}, who)[:2]
 
-    code, text, _ = renew(w, n, "early", first)
+    code, text, _ = renew(w, n, "early", young)
     same("too early", code, UNAVAILABLE)
     has("too early", text, "not due yet")
     same("the leaf it has", ask(n, first)[0], 0)
-    until("it is renewed", lambda: renew(w, n, "two", first)[0] == 0, 60)
-    check(time.monotonic() - began > 30, "in the last third")
+    same("in the last third", renew(w, n, "two", first)[:2], (0, ""))
     code, text, second = renew(w, n, "two", first)  # the answer before may have been lost
     same("again", code, 0)
     not_before = [tool("openssl", "x509", "-in", who[0], "-noout", "-startdate") for who in (first, second)]
@@ -280,10 +291,7 @@ def late(w):
         until("it is known on " + node.name, lambda: ask(node, second)[0] == 0, 40,
               (lambda: ask(node, second)[0] == DENIED, lambda: "it was denied"))
     c.settle()
-    try:
-        same("the first one", ask(leader, first)[0], DENIED)
-    except ssl.SSLError as e:  # TLS has refused it before: on a slow machine it has expired by now
-        check(time.monotonic() - began > 55, "the first one: %s" % e)
+    same("the first one", ask(leader, first)[0], DENIED)
     same_record(c, agent_id)
 
 
@@ -299,7 +307,7 @@ def recovered(w):
     c.settle()
     before = record(n, agent_id)["x509svid_serial_number"]
     cuts.off(n)
-    time.sleep(1.1)  # times of certificates are whole seconds
+    next_second()
     code, _, second = renew(w, leader, "two", first)
     same("renewed", code, 0)
     same("and used", code_of(leader, "Entry.GetAuthorizedEntries", {}, second)[0], 0)

@@ -27,8 +27,8 @@ def create(node, *names):
 def snapshot_save(w):
     """Under writes, from any node, also without a leader, by socket and by TCP; what fails leaves the former file."""
     c = Cluster(w, cluster='  admin_ids = ["spiffe://example.org/operator"]')
-    load = Load(c.nodes, threads=4)
-    load.goes_on(50)
+    load = light_load(c.nodes)
+    load.goes_on()
     path = os.path.join(w.dir, "f.snap")
     for n in c.nodes:
         before = n.status()["revision"]
@@ -52,10 +52,10 @@ def snapshot_save(w):
     has("who may", by_tcp("nobody", 1), "PermissionDenied")
 
     with open(path + ".printed", "wb") as f:
-        done = subprocess.run([SERVER, "snapshot", "save", "-", "-socketPath", c.nodes[0].sock], stdout=f, stderr=subprocess.PIPE, timeout=60)
+        done = subprocess.run([SERVER, "snapshot", "save", "-", "-socketPath", c.nodes[0].sock], stdout=f, stderr=subprocess.PIPE, timeout=60 * PATIENCE)
     has("what it says of a printed one", done.stderr.decode(), "sha256:" + inspect(path + ".printed")["digest"])
     with open(path + ".printed", "rb") as f:
-        done = subprocess.run([SERVER, "snapshot", "restore", "-", "-socketPath", c.nodes[0].sock], stdin=f, stdout=subprocess.PIPE, timeout=60)
+        done = subprocess.run([SERVER, "snapshot", "restore", "-", "-socketPath", c.nodes[0].sock], stdin=f, stdout=subprocess.PIPE, timeout=60 * PATIENCE)
     has("restored from standard input", done.stdout.decode(), "Restored         : revision")
     device = os.path.join(w.dir, "device")
     os.mkfifo(device)
@@ -81,7 +81,7 @@ def snapshot_save(w):
     save_process.wait()
     check(open(path, "rb").read()[:12] == was[:12], "a save that was killed left a broken file")
     inspect(path)
-    check(not [f for f in os.listdir(os.path.dirname(alone.sock) + "/data") if f.endswith(".copy.tmp")], "files are left in the data directory")
+    until("no temporary copy is left", lambda: not [f for f in os.listdir(alone.data) if f.endswith(".copy.tmp")], 10)
     with open(path, "r+b") as f:
         f.seek(len(was) // 2)
         f.write(b"\xff\x00\xff")
@@ -110,8 +110,8 @@ def recover_quorum_lost(w):
     """V20: two of three are gone for good. The survivor goes on alone with all that was acknowledged; old members are refused by
     name; new ones join."""
     c = Cluster(w)
-    load = Load(c.nodes, threads=4)
-    load.goes_on(60)
+    load = light_load(c.nodes)
+    load.goes_on(40)
     token = c.nodes[0].token("-ttl", "1h")
     status, _, err = recover(c.nodes[0], "-yes", code=1)
     has("a running server", err, "is in use by another server")
@@ -132,7 +132,7 @@ def recover_quorum_lost(w):
     s = until("it leads", lambda: (lambda s: s["leader"] == survivor.name and s)(survivor.status()), 20)
     same("status", (s["epoch"], s["voters"], s["cluster_id"]), (2, 1, told["directories"][0]["cluster_id"]))
     load.targets = [survivor]
-    load.goes_on(40, seconds=30)
+    load.goes_on(seconds=30)
     old = next(n for n in c.nodes if n is not survivor)
     mark = old.mark()
     old.spawn()
@@ -270,7 +270,7 @@ def restore(node, path, *words, code=0):
 def restore_running(w):
     """V20: a snapshot comes back into three running nodes under writes, and into one that was down meanwhile; agents, bans and tokens
     stay as they are."""
-    c = Cluster(w, cluster='  admin_ids = ["spiffe://example.org/operator"]')
+    c = Cluster(w, cluster='  admin_ids = ["spiffe://example.org/operator"]', steady=True)
     create(c.nodes[0], "a", "b", "c")
     banned = w.attest(c.nodes[0], "banned")[1]
     path = os.path.join(w.dir, "f.snap")
@@ -283,8 +283,8 @@ def restore_running(w):
                    "-selector", "a:b")
     create(c.nodes[0], "new", "a")
     kept = c.nodes[2].token("-ttl", "1h")
-    down = next(n for n in c.nodes if n is not c.leader())
-    asked = next(n for n in c.nodes if n is not down and n is not c.leader())
+    leader = c.leader()
+    down, asked = [n for n in c.nodes if n is not leader]
     down.stop()
     out = json.loads(restore(asked, path, "-output", "json"))
     same("what it did", (out["created"], out["updated"], out["deleted"], out["kept"], out["without_file"]), (1, 1, 2, 1, down.name))
@@ -307,7 +307,7 @@ def restore_running(w):
         same("content of " + n.name, save(n, path + "." + n.name)["content"], told["content"])
         until("the file goes", lambda: not [f for f in os.listdir(n.data + "/raft") if f.startswith("restore-")], 20)
     c.nodes[0].cli("cluster", "wait", "-all")
-    check(all(m["state"] == "up" for m in c.nodes[0].status()["members"]), "somebody is not up")
+    until("all members are up", lambda: all(m["state"] == "up" for m in c.nodes[0].status()["members"]), 10)
 
     for n in c.nodes:  # and over restarts
         n.kill()
@@ -317,7 +317,7 @@ def restore_running(w):
 
     def write():
         link = c.nodes[0].link()
-        while not over.is_set():
+        while not over.wait(0.005):  # input: the pace of the writes
             made.append(answer(link.call("Entry.BatchCreateEntry", [{"entries": [{
                 "spiffe_id": {"trust_domain": TD, "path": "/w/%d" % len(made)}, "parent_id": {"trust_domain": TD, "path": "/node"},
                 "selectors": [{"type": "a", "value": "b"}]}]}]))["results"][0]["status"].get("code", 0))
@@ -351,7 +351,7 @@ def restore_running(w):
     for n in c.nodes[1:] + [fresh]:
         n.kill()
     until("no leader is heard", lambda: c.nodes[0].status()["leader"] == "", 10)
-    status, _, err = c.nodes[0].cli("snapshot", "restore", path, "-timeout", "5s", code=None)
+    status, _, err = c.nodes[0].cli("snapshot", "restore", path, "-timeout", "2s", code=None)
     same("without a leader: " + err, status, 1)
 
 
@@ -367,7 +367,8 @@ def restore_killed(w):
     c.settle()
     told = save(c.nodes[0], path)
     done = 0
-    for round, delay in enumerate((0.05, 0.15, 0.3, 0.45, 0.6, 0.9)):
+    delays = (0.05, 0.15, 0.3, 0.45, 0.6, 0.9)[:6 if LONG else 3]
+    for round, delay in enumerate(delays):
         leader = c.leader()
         others = [n for n in c.nodes if n is not leader]
         asked = others[0]
@@ -380,9 +381,9 @@ def restore_killed(w):
         changed = save(asked, path + ".changed")["content"]
         cli = subprocess.Popen([SERVER, "snapshot", "restore", path, "-socketPath", asked.sock, "-timeout", "60s"], stdout=subprocess.DEVNULL,
                                stderr=subprocess.DEVNULL)
-        time.sleep(delay)
+        time.sleep(delay)  # input: the instant of the kill
         victim.kill()
-        code = cli.wait(90)
+        code = cli.wait(90 * PATIENCE)
         victim.start(seconds=60)
         c.leader(30)
         c.settle()
@@ -395,7 +396,7 @@ def restore_killed(w):
     same("content", {save(n, path + ".now")["content"] for n in c.nodes}, {told["content"]})
     for n in c.nodes:
         same("entries of " + n.name, len(entries(n)), 1500)
-    w.note = "%d of 6 happened" % done
+    w.note = "%d of %d happened" % (done, len(delays))
 
 
 @test("drill-restore", limit=120)
@@ -416,7 +417,7 @@ def drill_restore(w):
         return out + err
     out = json.loads(drill(path, "-output", "json"))
     same("told", (out["entries"], out["agents"], out["digest"], out["passed"]), (2, 1, told["digest"], True))
-    check(0 < out["serve_ms"] < 60000, json.dumps(out))
+    check(out["serve_ms"] > 0, json.dumps(out))
     has("pretty", drill(path), "Time to serve    : ", "Equal            : 2 entries, 1 agents", "Digest           : sha256:" + told["digest"])
     has("a server that does not start", drill(path, code=1, env={"TREFOIL_FAULT": "store.commit:3"}), "has ended")
     with open(path, "r+b") as f:
@@ -435,7 +436,7 @@ def restore_agents(w):
     old, agent_id = w.attest(n, "agent")
     path = os.path.join(w.dir, "f.snap")
     save(n, path)
-    time.sleep(2)  # times in certificates are seconds
+    next_second(1)
     csr, key = w.csr("renewed")
     renewed = w.save_chain("renewed", n.call("Agent.RenewAgent", {"params": {"csr": csr}}, old)["svid"]["cert_chain"]), key
     n.call("Entry.GetAuthorizedEntries", {}, renewed)

@@ -119,10 +119,11 @@ def bundles_acme_sparing(w):
     shown = ssl.get_server_certificate(("localhost", s.endpoint))
     same("what it shows", shown.strip(), open(w.dir + "/acme-1.pem").read().strip())
     # One that is due at once is not replaced by another of its kind.
-    ca.dates = ("-startdate", "20200101000000Z", "-enddate", "20270101000000Z")
+    ca.dates = ("-startdate", "20200101000000Z", "-days", "7")
     late = acme_server(w, ca, "late").start()
     late.wait_log("near its end already", 20)
-    time.sleep(4)
+    pause = int(re.search(r"next_order_seconds=(\d+)", late.log())[1])
+    check(pause > 86400, "the next order follows after %d s" % pause)
     same("certificates", ca.certificates, 2)
     s.serves()
 

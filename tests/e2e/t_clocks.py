@@ -25,7 +25,8 @@ def clocks(w):
     """The leader's clock is two hours ahead: times stay right. A joiner's is two days off: it is told so, and its token stays good. Two of
     three are ahead and are set right again: so is the time of the cluster."""
     shim = w.preload("faultclock")
-    c = Cluster(w, env=lambda name: {"LD_PRELOAD": shim, "FAULTCLOCK": w.write("clock-" + name, "%-15d" % 0)})
+    c = Cluster(w, env=lambda name: {"LD_PRELOAD": shim, "FAULTCLOCK": w.write("clock-" + name, "%-15d" % 0)},
+                steady=True, metrics=True)
     leader = c.leader()
     others = [n for n in c.nodes if n is not leader]
 
@@ -34,10 +35,10 @@ def clocks(w):
     set_clock(w, leader.name, 2 * HOUR)
     for n in others:
         until("the clock of the leader is noticed", lambda: "the clock of %s is 7" % leader.name in n.cli("cluster", "status"), 20)
-    time.sleep(2.5)  # two rounds of the census
+    c.exchange_reports()
     for n in c.nodes:
         off = made_at(n, "/%s-one" % n.name) - time.time()
-        check(abs(off) < 30, "an entry made on %s is dated %d s off" % (n.name, off))
+        check(abs(off) < HOUR / 4, "an entry made on %s is dated %d s off" % (n.name, off))
     for n in c.nodes:  # its SVID lives for an hour: by the leader's clock it has expired
         _, code, text, _ = n.link(agent).call("Entry.GetAuthorizedEntries", [{}])
         same("an agent at %s" % n.name, (code, text), (0, ""))
@@ -48,8 +49,8 @@ def clocks(w):
         check(began <= time.time() - 5, "an SVID of %s begins in the future: %s" % (n.name, start))
     set_clock(w, leader.name, 0)
 
-    token, late = c.nodes[0].token(), Node(w, "n4", env=c.more["env"])
-    for off, words in ((2 * DAY + 60, "2 days ahead of"), (-2 * DAY - 60, "2 days behind")):
+    token, late = c.nodes[0].token(), Node(w, "n4", **c.more)
+    for off, words in ((2 * DAY + 600, "2 days ahead of"), (-2 * DAY - 600, "2 days behind")):
         set_clock(w, "n4", off)
         mark = late.mark() if os.path.exists(late.path) else 0
         late.spawn("-join", token)

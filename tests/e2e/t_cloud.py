@@ -16,7 +16,8 @@ class Cloud:
     """One HTTPS server with all these names, and the proxy that leads to it. `answer`: (method, host, path, headers in lower case, body) -> (status, object)."""
 
     def __init__(self, w, names, answer):
-        self.env = {"SSL_CERT_FILE": authority(w, "cloud-ca"), "AWS_EC2_METADATA_DISABLED": "true"}
+        self.env = {"SSL_CERT_FILE": authority(w, "cloud-ca"), "AWS_EC2_METADATA_DISABLED": "true",
+                    "TREFOIL_SET": "publish.retry_ms=1000"}
 
         class Handler(http.server.BaseHTTPRequestHandler):
             protocol_version = "HTTP/1.1"
@@ -60,7 +61,7 @@ class Cloud:
             if not data:
                 return client.close()
             head += data
-        upstream = socket.create_connection(self.server.server_address, 5)
+        upstream = socket.create_connection(self.server.server_address)
         client.sendall(b"HTTP/1.1 200 OK\r\n\r\n")
         in_background(pump, upstream, client)
         pump(client, upstream)
@@ -163,6 +164,7 @@ def publish_gcs_who(w):
     tool("openssl", "genpkey", "-algorithm", "RSA", "-pkeyopt", "rsa_keygen_bits:2048", "-out", w.dir + "/other.key")
     with open(w.dir + "/other.key") as f:
         other = f.read()
+    closed = "127.0.0.1:%d" % free_port()
     for name, path, why in (
             ("missing", w.dir + "/none", "the service account's key: open %s/none: no such file or directory" % w.dir),
             ("user", google.account("user.json", type="authorized_user"), 'is no key of a service account, but of type "authorized_user"; `gcloud iam'),
@@ -171,7 +173,7 @@ def publish_gcs_who(w):
             ("stranger", google.account("stranger.json", private_key=other), "status 400: invalid_grant: Invalid JWT Signature."),
             ("nobody", None, "no Google credentials: neither service_account_file nor GOOGLE_APPLICATION_CREDENTIALS is set")):
         who = 'service_account_file = "%s"' % path if path else ""
-        s = w.server(name, home=name, plugins=gcs('object_name = "%s" format = "jwks" %s' % (name, who)), env=dict(env, GCE_METADATA_HOST="127.0.0.1:1")).start()
+        s = w.server(name, home=name, plugins=gcs('object_name = "%s" format = "jwks" %s' % (name, who)), env=dict(env, GCE_METADATA_HOST=closed)).start()
         s.wait_log("Failed to publish bundle", 20)
         has(name, s.log().replace('\\"', '"'), 'error="failed to get an access token: ', why)
         s.stop()

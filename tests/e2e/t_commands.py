@@ -12,13 +12,14 @@ def find_the_socket(w):
     link = w.dir + "/spire-server"
     os.symlink(SERVER, link)
     template = {"SPIRE_SERVER_PRIVATE_SOCKET_TEMPLATE": s.sock.replace("api", "%i")}
+    # The default path is not dialed: a real server of this machine may listen there.
+    has("the default", run([link, "healthcheck", "-h"])[2], '(default "/tmp/spire-server/private/api.sock")')
     for more, argv, want in (
-            ({}, [], 1),
             ({"SPIRE_SERVER_PRIVATE_SOCKET": s.sock}, [], 0),
             ({"SPIRE_SERVER_PRIVATE_SOCKET": w.dir + "/none"}, ["-socketPath", s.sock], 0),
             (template, ["-instance", "api"], 0),
             ({**template, "SPIRE_SERVER_PRIVATE_SOCKET": s.sock}, ["-instance", "other"], 1),
-            ({**template, "TREFOIL_SERVERS": "127.0.0.1:1"}, ["-instance", "api"], 0)):
+            ({**template, "TREFOIL_SERVERS": "127.0.0.1:%d" % free_port()}, ["-instance", "api"], 0)):
         status, out, err = run([link, "healthcheck"] + argv, env={**os.environ, **more})
         same("%s %s: %s" % (more, argv, err), status, want)
     for more, why in ({}, "you must define SPIRE_SERVER_PRIVATE_SOCKET_TEMPLATE to use the instance flag"), \

@@ -16,7 +16,7 @@ def read(path):
 
 
 class Kubernetes:
-    """tokens: of those who may patch. maps: (namespace, name) -> {key: (text, its manager)}. trouble: name of a ConfigMap -> status, or seconds to wait."""
+    """tokens: of those who may patch. maps: (namespace, name) -> {key: (text, its manager)}. trouble: name of a ConfigMap -> status, or an event to wait for."""
 
     def __init__(self, w, ca):
         kube = self
@@ -69,9 +69,10 @@ class Kubernetes:
         if request.who() not in self.tokens:
             return 401, "Unauthorized"
         trouble = self.trouble.get(name, 0)
-        if trouble >= 500:
+        if isinstance(trouble, threading.Event):
+            trouble.wait()
+        elif trouble:
             return trouble, "etcdserver: request timed out"
-        time.sleep(trouble)
         if name == "forbidden":
             return 403, 'configmaps "forbidden" is forbidden: User "x" cannot patch resource "configmaps"'
         if namespace not in NAMESPACES:
@@ -162,7 +163,8 @@ def configmap_trouble(w):
     authority(w, "other-ca")
     kube = Kubernetes(w, "kube-ca")
     kube.tokens.add("t")
-    kube.trouble = {"broken": 503, "slow": 3, "silent": 40}
+    slow = threading.Event()
+    kube.trouble = {"broken": 503, "slow": slow, "silent": threading.Event()}
     kube.maps["spire", "taken"] = {"bundle": ("mine", "kubectl"), "else": ("x", "kubectl")}
     here, ca, other = "server: " + kube.url, "certificate-authority: kube-ca.pem", "certificate-authority: other-ca.pem"
     good = kubeconfig(w, "good.conf", [here, ca], ["token: t"])
@@ -171,11 +173,10 @@ def configmap_trouble(w):
         "forbidden": (good, 'status 403: configmaps "forbidden" is forbidden: User "x" cannot patch resource "configmaps"; its role needs the verbs "patch" and "create"'),
         "taken": (good, 'status 409: Apply failed with 1 conflict: conflict with "kubectl" using v1: .data.bundle; remove the key from the ConfigMap once'),
         "broken": (good, "status 503: etcdserver: request timed out"),
-        "silent": (good, "it took longer than 30 s"),
         "ca": (kubeconfig(w, "ca.conf", [here, other], ["token: t"]), "failed to verify certificate"),
         "system": (kubeconfig(w, "system.conf", [here], ["token: t"]), "failed to verify certificate"),
         "name": (kubeconfig(w, "name.conf", [here, ca, "tls-server-name: a.test"], ["token: t"]), "a.test"),
-        "down": (kubeconfig(w, "down.conf", ["server: https://127.0.0.1:1"], ["token: t"]), "connect: connection refused"),
+        "down": (kubeconfig(w, "down.conf", ["server: https://127.0.0.1:%d" % free_port()], ["token: t"]), "connect: connection refused"),
         "missing": (w.dir + "/none.conf", "kubeconfig: open %s/none.conf: no such file or directory" % w.dir),
         "exec": (kubeconfig(w, "exec.conf", [here, ca], ["exec: {command: aws}"]), 'exec of user "me" is not supported; give the user a token'),
         "yaml": (w.write("yaml.conf", "a: [\n"), "yaml.conf: line "),
@@ -183,21 +184,32 @@ def configmap_trouble(w):
         "pod": (None, "KUBERNETES_SERVICE_HOST and KUBERNETES_SERVICE_PORT must be defined; outside of a pod name a kubeconfig_path"),
     }
     s = w.server(plugins=plugin(*(place(name, path) for name, (path, _) in wrong.items()), place("slow", good), place("good", good),
-                                place("nowhere", good, namespace="nowhere"))).start()
+                                place("nowhere", good, namespace="nowhere")),
+                 env={"TREFOIL_SET": "publish.retry_ms=3000,configmap.apply_ms=3600000"}).start()
     wrong["nowhere"] = (good, 'status 404: namespaces "nowhere" not found')
-    until("the others have the bundle", lambda: kube.text("good") and kube.text("slow"), 20)
+    until("a cluster that hangs does not delay the others", lambda: "slow" in kube.seen and kube.text("good"), 20)
     for name, (_, why) in wrong.items():
         begins = 'msg="Failed to publish bundle" BundlePublisher=k8s_configmap error="failed to apply ConfigMap for cluster \\"%s\\": ' % name
         line = until("%s is told" % name, lambda: next((t for t in s.log().splitlines() if begins in t), None), 45)
         has(name, line.replace('\\"', '"'), why)
+    slow.set()
+    until("the slow cluster has the bundle", lambda: kube.text("slow"), 20)
     same("what was another's stays", kube.text("taken"), "mine")
     # Mended. It is tried again by itself.
-    kube.trouble = {}
+    del kube.trouble["broken"]
     del kube.maps["spire", "taken"]["bundle"]
     w.write("none.conf", read(good))
-    for name in ("broken", "silent", "taken", "missing"):
+    for name in ("broken", "taken", "missing"):
         until("%s has the bundle" % name, lambda: kube.text(name) == kube.text("good"), 45)
     same("what is another's", kube.maps["spire", "taken"]["else"], ("x", "kubectl"))
+    s.stop()
+    # A request that gets no response times out, and is sent again.
+    s = w.server("impatient", home="impatient", plugins=plugin(place("silent", good)),
+                 env={"TREFOIL_SET": "publish.retry_ms=1000,configmap.apply_ms=2000"}).start()
+    s.wait_log("it took longer than 2 s", 20)
+    has("the cluster", s.log(), 'failed to apply ConfigMap for cluster \\"silent\\"')
+    del kube.trouble["silent"]
+    until("the silent cluster has the bundle", lambda: kube.text("silent"), 45)
 
 
 @test("configmap-pod", needs="root")
@@ -223,7 +235,8 @@ def configmap_cluster(w):
     kube = Kubernetes(w, "kube-ca")
     kube.tokens.add("t")
     good = kubeconfig(w, "good.conf", ["server: " + kube.url, "certificate-authority: kube-ca.pem"], ["token: t"])
-    cluster = Cluster(w, 3, top=lambda name: "plugins { %s }" % plugin(place("map", good if name == "n1" else w.dir + "/none")))
+    cluster = Cluster(w, 3, top=lambda name: "plugins { %s }" % plugin(place("map", good if name == "n1" else w.dir + "/none")),
+                      steady=True)
     until("the founder has put the bundle there", lambda: kube.text("map"), 20)
     warned = 'msg="This node could not publish the bundle if it led" BundlePublisher=k8s_configmap error="cluster \\"map\\": kubeconfig: open '
     for node in cluster.nodes[1:]:  # who has come to lead meanwhile has an error of its own

@@ -1,17 +1,14 @@
 # SPDX-License-Identifier: Apache-2.0
 """V11: a node that lags behind the log takes a copy of the state while it serves; killed at any moment of it, it is sound when it is started again."""
-import glob, signal, ssl, urllib.request
+import contextlib, glob, signal, ssl, urllib.request
 
 from cluster import *
+from crowd import create
 from lib import *
 from t_federation import ENDPOINT, WITH_SPIFFE, Site
 
 SOON = {"TREFOIL_SET": "log.trailing=20,state.checkpoint=8"}  # the log is cut after some twenty entries
 TAKEN = "A copy of the state has taken its place"
-
-
-def follower(c):
-    return next(n for n in c.nodes if n is not c.leader())
 
 
 def state_files(n):
@@ -24,43 +21,60 @@ def one_file_left(n):
     check(state_files(n) != ["state.db"], "the state of %s is no copy" % n.name)
 
 
+def others(c, victim):
+    return [n for n in c.nodes if n is not victim]
+
+
 def falls_behind(c, load, victim):
-    """Writes go on without it, until the log no longer reaches where it stands."""
-    load.targets = [n for n in c.nodes if n is not victim]
-    load.goes_on(400, 60)
+    """The other nodes write far more entries than their logs keep. Batches make that cheap."""
+    load.move_to(others(c, victim))
+    if victim.alive():
+        # For one election timeout the leader keeps sending to a frozen node, which would catch up from its socket.
+        witness = others(c, victim)[0]
+        until("the leader has stopped sending",
+              lambda: max(witness.gauges("trefoil_raft_peer_last_contact_seconds")) > STEADY_ELECTION_S + 2, 20)
+    with contextlib.closing(others(c, victim)[0].link()) as link:
+        for _ in range(4):
+            answer(link.call("Entry.BatchDeleteEntry", [{"ids": create(link, n=50)}]))
+            load.goes_on(5, 60)  # a log is cut at checkpoints, which follow commits
 
 
 def back(c, load, victim, mark):
     """It has taken a copy, by the same process, and does all that it did."""
-    victim.wait_log(TAKEN, 60, mark)
-    check(victim.alive(), "%s has ended" % victim.name)
+    until("%s takes a copy" % victim.name, lambda: TAKEN in victim.log(mark), 60,
+          (lambda: not victim.alive(), lambda: "it exited with status %d" % victim.child.returncode))
     # Under load one copy may be followed by another one, and the port by 30 s without it.
     until("%s has its port, and serves" % victim.name,
           lambda: victim.listens() and victim.call("Health.Check") == {"status": "SERVING"}, 75)
     c.settle()
-    load.targets = [victim]
-    load.goes_on(20, 20)
+    load.move_to([victim])
+    load.goes_on(10, 20)
     load.targets = list(c.nodes)
 
 
 @test("copy-while-serving", limit=240)
 def while_serving(w):
-    """Stopped for longer than the log reaches, three times over, it goes on from a copy: no new process, one state file, the same state."""
-    c = Cluster(w, env=SOON)
-    load = Load(c.nodes)
+    """Stopped for longer than the log reaches, more than once, it goes on from a copy: no new process, one state file, the same state."""
+    c = Cluster(w, env=SOON, steady=True, metrics=True)
+    load, want = light_load(c.nodes), {}
     load.goes_on()
-    for _ in range(3):
-        victim = follower(c)
+    for turn in range(3 if LONG else 2):
+        victim = c.follower()
         mark, pid = victim.mark(), victim.pid
-        os.kill(pid, signal.SIGSTOP)
+        load.move_to(others(c, victim))
+        caught = Load([victim], threads=2, pause=0, first=100 + 2 * turn)  # its writes are in flight during the freeze
+        caught.goes_on(5)
+        victim.freeze()
+        caught.over.set()
         falls_behind(c, load, victim)
         os.kill(pid, signal.SIGCONT)
         back(c, load, victim, mark)
         same("process", victim.pid, pid)
+        want.update(caught.stop())
         one_file_left(victim)
     c.nodes[0].cli("cluster", "transfer", victim.name)  # what it took is good enough to lead with
     load.goes_on()
-    want = load.stop()
+    want.update(load.stop())
     same_entries(c.settle(), want)
     victim.stop()
     victim.start()
@@ -72,10 +86,10 @@ def while_serving(w):
 @test("copy-killed", limit=300)
 def killed(w):
     """kill -9 before the rename, before the pointer, after it, and at any moment: the next start takes what counts, or the copy again."""
-    c = Cluster(w, env=SOON)
-    load = Load(c.nodes, threads=4)
+    c = Cluster(w, env=SOON, steady=True)
+    load = light_load(c.nodes)
     load.goes_on()
-    victim = follower(c)
+    victim = c.follower()
     for point in ("copy.rename:1:kill", "copy.rename:2:kill", "copy.taken:1:kill"):
         victim.kill()
         falls_behind(c, load, victim)
@@ -84,15 +98,17 @@ def killed(w):
         victim.exit_code(60)
         victim.env = SOON
         victim.start()
-        load.targets = [victim]
-        load.goes_on(20, 20)
+        load.move_to([victim])
+        load.goes_on(10, 20)
         one_file_left(victim)
-    for i in range(6):
+    for i in range(6 if LONG else 3):
         victim.kill()
         falls_behind(c, load, victim)
         mark = victim.mark()
         victim.spawn()
-        time.sleep(0.05 + 0.04 * i)
+        if i == 0:
+            victim.wait_log("A copy of the state is on its way", 60, mark)
+        time.sleep(0.04 * i)  # input: the instant of the next kill
     victim.wait_log(TAKEN, 60, mark)
     until("its port", victim.listens, 45)
     load.targets = list(c.nodes)
@@ -104,7 +120,7 @@ def killed(w):
 
 def bundle(n, verify=ssl._create_unverified_context()):
     """What its bundle endpoint serves."""
-    with urllib.request.urlopen("https://127.0.0.1:%d/" % n.endpoint, timeout=5, context=verify) as f:
+    with urllib.request.urlopen("https://127.0.0.1:%d/" % n.endpoint, timeout=5 * PATIENCE, context=verify) as f:
         return json.load(f)
 
 
@@ -129,17 +145,17 @@ def federated(w):
     def federation(name):
         ports[name] = free_port()
         return "  federation {\n%s\n%s\n }" % (ENDPOINT % ports[name], WITH_SPIFFE % dict(td=site.td, url=site.url))
-    c = Cluster(w, env=SOON, server=federation)
+    c = Cluster(w, env=SOON, server=federation, steady=True, metrics=True)
     for n in c.nodes:
         n.endpoint = ports[n.name]
     c.nodes[0].cli("bundle", "set", "-id", site.td, "-path", site.save(), "-format", "spiffe")
-    load = Load(c.nodes)
+    load = light_load(c.nodes)
     load.goes_on()
-    victim, leader = follower(c), c.leader()
+    victim, leader = c.follower(), c.leader()
     over, answers = threading.Event(), [0, 0]
 
     def visit():
-        while not over.is_set():
+        while not over.wait(0 if LONG else 0.3):  # input: the pace of the visitors
             answers[not roots_at(victim)] += 1
     visitors = [threading.Thread(target=visit, daemon=True) for _ in range(2)]
     for v in visitors:
@@ -147,7 +163,8 @@ def federated(w):
     for _ in range(2):
         until("each has an authority of its own", lambda: all(m["x509_authority"] for m in leader.status()["members"]), 20)
         before, mark = until("its endpoint answers", lambda: roots_at(victim), 75), victim.mark()
-        os.kill(victim.pid, signal.SIGSTOP)
+        load.move_to(others(c, victim))
+        victim.freeze()
         leader.cli("localauthority", "x509", "prepare")
         falls_behind(c, load, victim)
         os.kill(victim.pid, signal.SIGCONT)
@@ -162,11 +179,11 @@ def federated(w):
         for n in c.nodes:
             got = json.loads(n.cli("bundle", "list", "-id", site.td, "-output", "json"))
             same("roots of %s on %s" % (site.td, n.name), sorted(a["asn1"] for a in got["x509_authorities"]), want)
-        leader, victim = victim, follower(c)
+        leader, victim = victim, c.follower()
+    until("the endpoints have answered", lambda: answers[0] > 10, 20)
     over.set()
     for v in visitors:
         v.join()
-    check(answers[0] > 10, "%d answers of the endpoint" % answers[0])
     want = load.stop()
     same_entries(c.settle(), want)
     w.note = "%d answers of endpoints, %d times no port" % tuple(answers)

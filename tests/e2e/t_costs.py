@@ -63,7 +63,8 @@ def _(w):
         recorded[library] = got
         w.write(RECORDED, json.dumps(recorded, indent=2) + "\n")
     if library not in recorded:
-        raise Skip("nothing is recorded for %s: RECORD=1 does it" % library)
+        w.note = "counted but not compared: nothing is recorded for %s; RECORD=1 records it" % library
+        return
     was = recorded[library]
     worse = ["%s: %d, was %s" % (what, n, was.get(what)) for what, n in got.items() if n > WORSE * was.get(what, 0)]
     check(not worse, "more than a tenth dearer; if that is meant: RECORD=1 tests/e2e/run costs-allocations\n" + "\n".join(worse))
@@ -96,8 +97,8 @@ def _(w):
 @test("costs-gathering-holds-nobody-up", limit=120)
 def _(w):
     """A follower that would let entries gather for an hour takes them at once for whoever waits."""
-    c = Cluster(w)
-    slow = next(n for n in c.nodes if n is not c.leader())
+    c = Cluster(w, steady=True)
+    slow = c.follower()
     slow.stop()
     slow.env = dict(slow.env, TREFOIL_SET="state.rest=3600000")
     slow.start()

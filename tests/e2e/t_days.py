@@ -73,11 +73,11 @@ class Days:
             self.load.targets = [n for n in self.nodes if n is not victim]
             victim.kill()
             stalls.append(self.load.goes_on(1))
-            time.sleep(max(0, began + down - time.monotonic()))
+            time.sleep(max(0, began + down - time.monotonic()))  # input: the length of the outage
             victim.start()
             self.load.targets = list(self.nodes)
             self.guard.check()
-            time.sleep(max(0, began + period - time.monotonic()))
+            time.sleep(max(0, began + period - time.monotonic()))  # input: the pace of the kills
         self.fetches()
         self.note("%d kills, stalled at most %.2f s", times, max(stalls))
 
@@ -174,16 +174,16 @@ class Days:
         self.w.note = "; ".join(self.notes)
 
 
-@test("days-kills", limit=180, agent=True)
+@test("days-kills", limit=180, agent=True, needs="root")
 def kills(w):
     """The leader is killed, twice, and comes back."""
     days = Days(w)
-    days.kills(2, 10)
+    days.kills(2, 6, down=3)
     days.guard.renewed(1, 60)
     days.finish()
 
 
-@test("days-members", limit=240, agent=True)
+@test("days-members", limit=240, agent=True, needs="root")
 def members(w):
     """A fourth node joins, the leader leaves; then all are restarted one by one."""
     days = Days(w)
@@ -192,7 +192,7 @@ def members(w):
     days.finish()
 
 
-@test("days-cut", limit=300, agent=True)
+@test("days-cut", limit=300, agent=True, needs="root")
 def cut(w):
     """A node is cut off from the others, not from the agents: in whole, then but for the others' APIs."""
     days = Days(w, ttl=40)
@@ -201,7 +201,7 @@ def cut(w):
     days.finish()
 
 
-@test("days-no-quorum", limit=240, agent=True)
+@test("days-no-quorum", limit=240, agent=True, needs="root")
 def no_quorum(w):
     """Two of three nodes are dead for longer than an agent's SVID lives."""
     days = Days(w, ttl=40)

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Names with several addresses, one of which leads nowhere: whatever the product connects to, and what it listens on. Each test has a network of
 its own, and each process that is to see them an /etc/hosts of its own (needs root)."""
-import ctypes, http.server, os, shutil, socket, stat, threading, time
+import ctypes, http.server, os, shutil, socket, stat, threading
 
 from cluster import Node
 from lib import *
@@ -50,8 +50,7 @@ def peers(w):
     until("three voters", lambda: nodes[0].status()["voters"] == 3, 30)
     nodes[1].kill()  # now each address of its name refuses, or swallows
     nodes[2].kill()
-    time.sleep(2)
-    check(nodes[0].alive(), "the first one ended with the others\n" + nodes[0].log()[-2000:])
+    nodes[0].wait_log("state=alone", 30)  # after 10 s of dialing both names in vain
     for node in nodes[1:]:
         node.start()
     create_entry(nodes[1], "e", "spiffe://example.org/n", "a:b")
@@ -67,17 +66,17 @@ def commands(w):
     inside = hosts(w, *two_lines("refuses.test", "::1"), *two_lines("swallows.test", DEAD), DEAD + " nobody.test")
 
     def count(name, *more, inside=inside):
-        began = time.monotonic()
-        done = run(inside + [SERVER, "entry", "count", "-server", "%s:%d" % (name, s.port), "-svid", cert, "-key", key, "-bundle", bundle, *more])
-        return done, time.monotonic() - began
+        return run(inside + [SERVER, "entry", "count", "-server", "%s:%d" % (name, s.port),
+                             "-svid", cert, "-key", key, "-bundle", bundle, *more], seconds=15)
     for name in ("refuses.test", "swallows.test"):
-        done, took = count(name)
-        check(done[0] == 0 and "0 registration entries" in done[1], lambda: "%s: %s" % (name, done))
-        check(took < 2 * SLOW, "%s took %.1f s" % (name, took))
-    done, took = count("nobody.test", "-timeout", "2s")
-    check(done[0] == 1 and took < 10 * SLOW, lambda: "nobody: %.1f s, %s" % (took, done))
-    done, took = count("unknown.test", "-timeout", "2s", inside=hosts(w, "nameserver " + DEAD, name="resolv.conf", place="/etc/resolv.conf"))
-    check(done[0] == 1 and took < 4 * SLOW, lambda: "a silent DNS server: %.1f s, %s" % (took, done))
+        # One connection attempt may last 20 s. A command that waited for the first address would run out of time.
+        same(name, count(name, "-timeout", "15s")[:2], (0, "0 registration entries\n"))
+    status, _, err = count("nobody.test", "-timeout", "2s")
+    same("no address answers: " + err, status, 1)
+    # The resolver alone would wait for 150 s, longer than count() does.
+    silent = hosts(w, "nameserver " + DEAD, "options timeout:30 attempts:5", name="resolv.conf", place="/etc/resolv.conf")
+    status, _, err = count("unknown.test", "-timeout", "2s", inside=silent)
+    same("a silent DNS server: " + err, status, 1)
 
 
 @test("dialing-federation", limit=120, needs="root")

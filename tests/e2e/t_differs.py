@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """States that differ (availability.md V15): a row of one node's file is changed behind its back, and the next write of it shows."""
-import glob, random, re, sqlite3, urllib.request
+import glob, re, sqlite3
 
 from cluster import *
 from lib import *
@@ -41,27 +41,22 @@ def refilled(n):
     n.wait_log("State of this node is that of the majority again", 30, mark)
 
 
-def agree(c, seconds=4):
-    """All go on, and hold the same."""
+def agree(c):
+    """All nodes take a write and compare their states. None exits, and all hold the same entries."""
     nodes = c.settle()
-    end = time.monotonic() + seconds * lib.SLOW
-    while time.monotonic() < end:
-        make(random.choice(nodes), "/agree/%d" % time.monotonic_ns())
-        time.sleep(0.2)
+    for n in nodes:
+        make(n, "/agree/%d" % time.monotonic_ns())
+    c.settle()
+    c.exchange_reports()
     held = [entries(n) for n in c.settle()]
     check(all(h == held[0] for h in held), "the nodes hold different entries")
     check(all(n.alive() for n in nodes), "a node has ended")
 
 
-def alarm(port):
-    with urllib.request.urlopen("http://127.0.0.1:%d/metrics" % port, timeout=10) as got:
-        return float(re.search(r"^trefoil_cluster_state_differs\S* (\S+)$", got.read().decode(), re.M).group(1))
-
-
 @test("v15-minority", limit=180)
 def minority(w):
     """One of three has another state: it finds that out, hands leadership on, stops, and is refilled by its next start. Also one that follows."""
-    c = Cluster(w)
+    c = Cluster(w, steady=True, metrics=True)
     for round, leads in ((1, True), (2, False)):
         ids = [make(c.nodes[i % 3], "/r%d/%d" % (round, i)) for i in range(20)]
         c.settle()
@@ -76,7 +71,8 @@ def minority(w):
             until("it leads", lambda: c.leader() is bad, 20)
         other = next(n for n in c.nodes if n is not bad)
         drop(other, ids[3])
-        time.sleep(2)
+        c.settle()
+        c.exchange_reports()  # nodes compare their states with each report
         check(bad.alive(), "a write of another row shows nothing")
         drop(other, ids[7])
         bad.exit_code(20)
@@ -91,13 +87,14 @@ def minority(w):
 @test("v15-split", limit=180)
 def split(w):
     """Of two none can know who is right: nothing can be changed, both go on, and say so. A third one decides: the other one is refilled."""
-    ports = {name: free_port() for name in ("n1", "n2")}
-    c = Cluster(w, 2, top=lambda name: 'telemetry { Prometheus { host = "127.0.0.1" port = %d } }' % ports[name])
-    alarms = lambda: [alarm(port) for port in ports.values()]
+    c = Cluster(w, 2, steady=True, metrics=True)
+
+    def alarms():
+        return [value for n in c.nodes[:2] for value in n.gauges("trefoil_cluster_state_differs")]
     same("the alarm", alarms(), [0, 0])
     ids = [make(c.nodes[0], "/%d" % i) for i in range(5)]
     c.settle()
-    bad = next(n for n in c.nodes if n is not c.leader())
+    bad = c.follower()
     bad.stop()
     spoil(bad, ids[2])
     bad.start()
@@ -117,7 +114,7 @@ def split(w):
         check("differ at revision" in n.status()["differs"], "in JSON")
         same("reads go on", n.cli("entry", "count"), "4 registration entries\n")
     same("the alarm", alarms(), [1, 1])
-    c.nodes += [Node(w, "n3")]
+    c.nodes += [Node(w, "n3", **c.more)]
     c.nodes[2].spawn("-join", good.token())
     refilled(bad)
     until("the third one serves", c.nodes[2].listens, 60)

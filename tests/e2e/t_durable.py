@@ -3,9 +3,8 @@
 import ctypes, os, random, shutil, sys, time, uuid
 
 import cluster
+from cluster import LONG
 from lib import *
-
-LONG = bool(os.environ.get("E2E_LONG"))
 
 
 def all_entries(s):
@@ -24,22 +23,28 @@ def all_entries(s):
 @test("kill9-writers", limit=240)
 def kill9(w):
     """64 writers while the server is killed and started again: at the end the store holds exactly what was acknowledged, once."""
-    seconds, processes = (60 if LONG else 15), 2
+    kills, processes = (20 if LONG else 5), 2
     s = w.server().start()
-    writers = [Process(w, "writer%d" % n, [sys.executable, HERE + "/writer.py", s.sock, "%s/out%d.json" % (w.dir, n), str(32 * n), "32", str(seconds)]).spawn()
+    writers = [Process(w, "writer%d" % n, [sys.executable, HERE + "/writer.py", s.sock, "%s/out%d.json" % (w.dir, n), str(32 * n), "32"]).spawn()
                for n in range(processes)]
-    dice, kills, slowest, end = random.Random(SEED), 0, 0.0, time.monotonic() + seconds
-    while time.monotonic() < end - 1:
-        time.sleep(3 if LONG else dice.uniform(0.3, 2.0))  # the instant of the kill is what is tried
+    for p in writers:
+        p.wait_log("writing", 20)
+    dice, slowest = random.Random(SEED), 0.0
+
+    def count():
+        return s.call("Entry.CountEntries").get("count", 0)
+    for _ in range(kills):
+        enough = count() + (2000 if LONG else 100)
+        until("the writers add entries", lambda: count() >= enough, 60)
+        time.sleep(dice.uniform(0, 0.1))  # input: the instant of the kill
         check(s.alive(), lambda: "it ended by itself: %s\n%s" % (s.child.returncode, s.log()[-3000:]))
         s.kill()
-        kills += 1
         began = time.monotonic()
         s.start()
         slowest = max(slowest, time.monotonic() - began)
     want, acknowledged, retries = {}, 0, 0
     for n, p in enumerate(writers):
-        same("writer's exit status (%s)" % p.log()[-500:], p.exit_code(90), 0)
+        same("writer's exit status (%s)" % p.log()[-500:], p.stop(90), 0)
         result = json.load(open("%s/out%d.json" % (w.dir, n)))
         check(not result["problems"], lambda: "\n".join(result["problems"][:5]))
         want.update(result["entries"])
@@ -54,16 +59,15 @@ def kill9(w):
             again, len(missing), missing[:3], len(twice), twice[:3], len(extra), extra[:3], len(wrong), [(p, found[p], want[p]) for p in wrong[:3]]))
         s.kill()
         s.start()
-    check(acknowledged >= 500 and kills >= (10 if LONG else 5), "too little was done to say anything: %d writes, %d kills" % (acknowledged, kills))
     w.note = "%d writes acknowledged, %d kills, %d retries, slowest start %.2f s" % (acknowledged, kills, retries, slowest)
 
 
-def fill(s, acknowledged, seconds):
-    """Creates entries until the server is gone or the time is over. acknowledged grows by what was."""
-    end, n = time.monotonic() + seconds, 0
+def fill(s, acknowledged, count):
+    """Tries to create so many entries, or fewer if the server exits. Appends the acknowledged ones to the list."""
+    n = 0
     try:
-        link = s.link(timeout=10)
-        while time.monotonic() < end and s.alive():
+        link = s.link(timeout=10 * PATIENCE)
+        for _ in range(count):
             path = "/w%d" % len(acknowledged) if n == 0 else "/w%d-%d" % (len(acknowledged), n)
             answers, code, text, _ = link.call("Entry.BatchCreateEntry", [{"entries": [{
                 "spiffe_id": {"trust_domain": TD, "path": path}, "parent_id": {"trust_domain": TD, "path": "/node"},
@@ -121,7 +125,7 @@ def blow_up(folder, left):
 
 def create(s):
     """-> code, text"""
-    link = s.link(timeout=20)
+    link = s.link(timeout=20 * PATIENCE)
     try:
         answers, code, text, _ = link.call("Entry.BatchCreateEntry", [{"entries": [{
             "spiffe_id": {"trust_domain": TD, "path": "/x/%s" % uuid.uuid4()}, "parent_id": {"trust_domain": TD, "path": "/node"},
@@ -155,7 +159,7 @@ def disk_full(w):
     s, acknowledged, ended = w.server(), [], 0
     for left in (0, 1_000_000, 7_000_000):
         s.start()
-        fill(s, acknowledged, 0.5)
+        fill(s, acknowledged, 20)
         mark = s.mark()
         blow_up(data, left)
         last = []
@@ -202,11 +206,11 @@ def disk_full_of_one(w):
     With little room on two of three writes are refused by name on each, and nobody ends."""
     folders = ["%s/n%d" % (w.dir, i) for i in (1, 2, 3)]
     small_disks(w, *folders)
-    c = cluster.Cluster(w)
+    c = cluster.Cluster(w, steady=True)
     load = cluster.Load(c.nodes, threads=4)
     load.goes_on()
     for leads in (False, True):
-        victim = next(n for n in c.nodes if (n is c.leader()) == leads)
+        victim = c.leader() if leads else c.follower()
         mark, folder = victim.mark(), folders[c.nodes.index(victim)]
 
         def fills():
@@ -255,10 +259,10 @@ def failed_fsync(w):
     (s, fail), acknowledged = failing_disk(w), []
     for _ in range(3):
         s.start()
-        fill(s, acknowledged, 0.5)
+        fill(s, acknowledged, 20)
         mark = s.mark()
         fail("1")
-        fill(s, acknowledged, 30)
+        fill(s, acknowledged, 1000)
         stops_itself(s, mark, "error")
         fail("0")
         s.start().serves()
@@ -273,10 +277,10 @@ def failed_read(w):
     """The state cannot be read: the process stops itself, and nobody is told more than that it is unavailable."""
     (s, fail), acknowledged, codes = failing_disk(w), [], set()
     s.start()
-    fill(s, acknowledged, 1)
+    fill(s, acknowledged, 200)
     s.kill()
     s.start().serves()  # few entries have been read yet
-    mark, link = s.mark(), s.link(timeout=10)
+    mark, link = s.mark(), s.link(timeout=10 * PATIENCE)
     fail("r")
     try:
         for _ in range(100):

@@ -68,7 +68,7 @@ def explained(w):
 @test("explain-cluster")
 def explained_in_a_cluster(w):
     """Whether the node that is asked signs is a link, too."""
-    cluster = Cluster(w, 3, cluster='max_staleness = "30s" fail_closed = ["/node"]')  # a read awaits a leader for 10 s first, maybe more than one does
+    cluster = Cluster(w, 3, cluster='max_staleness = "1h" fail_closed = ["/node"]', steady=True)
     node = cluster.nodes[2]
     create_entry(node, "web", "spiffe://example.org/node", "unix:uid:1")
     node.cli("entry", "create", "-node", "-spiffeID", "spiffe://example.org/node", "-selector", "join_token:x")
@@ -78,8 +78,14 @@ def explained_in_a_cluster(w):
     check("method=Pods" not in node.log(), "a follower without a registrar logs an error for each explain")
     for other in cluster.nodes[:2]:
         other.kill()
+    node.wait_log("state=alone", 30)  # until then, a read waits for a leader
     until("it signs by its budget", lambda: explain(node, "/web", issued=None)[0][0][1].startswith("this server (n3) hears no leader: it signs for another"), 30)
     has("fail_closed", explain(node, "/node")[1], "fail_closed names this path")
+    node.kill()
+    with open(node.conf) as f:
+        w.write("n3.conf", f.read().replace('max_staleness = "1h"', 'max_staleness = "1s"'))
+    mark = node.mark()
+    node.spawn().wait_log("network=unix", 30, mark)
     until("and then no more", lambda: "its time to sign without one is over" in explain(node, "/web", issued=None)[0][0][1], 60)
 
 
@@ -134,7 +140,7 @@ def explained_federation(w):
 @test("explain-federation-cluster", limit=180)
 def explained_federation_in_a_cluster(w):
     """One node looks by the clock. Whoever is asked knows what it has seen; and what is not known is said to be so."""
-    cluster = Cluster(w, 3)
+    cluster = Cluster(w, 3, steady=True)
     leader = cluster.leader()
     asked, third = [n for n in cluster.nodes if n is not leader]
     other = federated(w, asked)
@@ -143,15 +149,18 @@ def explained_federation_in_a_cluster(w):
     check("Bundle refreshed" not in asked.log() and "Polling for bundle update" not in asked.log(), "the node that is asked has not looked itself")
     other.kill()
     same("refresh by the leader", leader.cli("federation", "refresh", "-id", other.td, code=None)[0], 1)
-    link, text, members = looks(asked)
-    has("why", members.get("error", text), "connection refused")
+    # Members have one second to answer the node that is asked. On a busy machine, one call may miss an answer.
+    until("it knows why", lambda: "connection refused" in looks(asked)[2].get("error", ""), 20)
     # Who has looked is gone, and nobody else has seen it since: that is what is said, and who may know more.
     leader.kill()
-    until("another one leads, and has looked", lambda: any("; %s looks again at " % n.name in looks(asked)[1] for n in (asked, third)), 40)
-    link, text, members = looks(asked)
+
+    def new_leader_has_polled():
+        found = looks(asked)
+        return any("; %s looks again at " % n.name in found[1] for n in (asked, third)) and "error" in found[2] and found
+    link, text, members = until("another one leads, and has looked", new_leader_has_polled, 40)
     has("text", text, "has not been seen to be current since the servers started; who does not answer may know more: " + leader.name, "connection refused")
     same("link, and no time is made up", (link, "current_at" in members), ("note", False))
     # A look that another node was asked for counts as well.
     other.start()
     third.cli("federation", "refresh", "-id", other.td)
-    same("it is back", (looks(asked)[0], "error" in looks(asked)[2]), ("ok", False))
+    until("it is back", lambda: (found := looks(asked))[0] == "ok" and "error" not in found[2], 20)

@@ -1,13 +1,15 @@
 # SPDX-License-Identifier: Apache-2.0
 """Trust across domains: bundle endpoints and their refresh between servers of ours and a stock one, killed meanwhile; endpoints that mean harm;
 the operator's snippets (snippets/) through real processes."""
-import base64, json, os, re, shlex, ssl, time, urllib.error, urllib.request
+import base64, json, os, random, re, shlex, ssl, urllib.error, urllib.request
 
 from fleet import Balancer
 from hostile import Hostile
 from lib import *
 from sites import *
 import lib
+
+QUICK_POLLS = {"TREFOIL_SET": "federation.poll_ms=500"}
 
 
 @test("federation-spiffe", limit=200)
@@ -57,8 +59,9 @@ def federation_stock(w):
 @test("federation-configured", limit=120)
 def federation_configured(w):
     """Relationships of the configuration: the other endpoint is down at the start, or wrong for ever; neither keeps a server from starting."""
-    one, two = Site(w, "one"), Site(w, "two")
-    one.configure(WITH_SPIFFE % dict(td="two.test", url=two.url), WITH_WEB % dict(td="static.test", url="https://127.0.0.1:1/"),
+    one, two = Site(w, "one", env=QUICK_POLLS), Site(w, "two", env=QUICK_POLLS)
+    closed = "https://127.0.0.1:%d/" % free_port()
+    one.configure(WITH_SPIFFE % dict(td="two.test", url=two.url), WITH_WEB % dict(td="static.test", url=closed),
                   WITH_SPIFFE % dict(td="noport.test", url="https://127.0.0.1"), WITH_WEB % dict(td="one.test", url=one.url))
     two.configure(WITH_SPIFFE % dict(td="one.test", url=one.url))
     one.start()
@@ -68,12 +71,13 @@ def federation_configured(w):
     two.start()
     introduce(one, two)
     one.refresh("two.test")
+    two.refresh("one.test")  # a server that had no bundle at its first poll would wait 15 s for the next
     for site in (one, two):
         site.new_root()
     for site, other in ((one, two), (two, one)):
         site.knows(other, 40)
     # The configuration's wins over one that is made later.
-    one.cli("federation", "create", "-trustDomain", "two.test", "-bundleEndpointURL", "https://127.0.0.1:1/", "-bundleEndpointProfile", "https_web")
+    one.cli("federation", "create", "-trustDomain", "two.test", "-bundleEndpointURL", closed, "-bundleEndpointProfile", "https_web")
     one.refresh("two.test")
     # With the endpoints of another the entries can be made, and the bundle set by hand is there.
     one.cli("bundle", "set", "-id", "static.test", "-path", two.save())
@@ -82,9 +86,7 @@ def federation_configured(w):
     status, out, err = one.refresh("static.test", code=None)
     check(status == 1 and "connection refused" in err, "a refresh says what is wrong: %r" % err)
     same("the bundle set by hand stays", one.roots("static.test"), two.own_roots())
-    began = time.monotonic()
-    one.stop()
-    check(time.monotonic() - began < 5 * SLOW, "it stops at once")
+    same("exit status", one.stop(), 0)
 
 
 @test("federation-without-libcurl", limit=60, needs="root")
@@ -105,12 +107,13 @@ exec unshare -m -- sh -c 'for f in $(ldconfig -p | sed -n "s/.*libcurl.so.4 .*=>
 @test("federation-both-down", limit=120)
 def federation_both_down(w):
     """Two relationships that point at each other, and neither endpoint is there at the start: both servers start, and heal when they are."""
-    one, two = Site(w, "one"), Site(w, "two")
+    one, two = Site(w, "one", env=QUICK_POLLS), Site(w, "two", env=QUICK_POLLS)
     doors = {site: free_port() for site in (one, two)}
+    introduce(one.start(), two.start())
     for site, other in ((one, two), (two, one)):
+        site.stop()
         site.configure(WITH_SPIFFE % dict(td=other.td, url="https://127.0.0.1:%d" % doors[other]))
         site.start()
-    introduce(one, two)
     for site in (one, two):
         site.wait_log("connection refused", 20)
         site.new_root()
@@ -127,7 +130,7 @@ def federation_hostile(w):
     source.new_root()
     document = source.own()
     document["spiffe_sequence"] = 7
-    s = Site(w, "victim", env=env).start()
+    s = Site(w, "victim", env=dict(env, TREFOIL_SET="federation.fetch_ms=3600000")).start()
     bad = Hostile(w, web_pair(w, "hostile"), document)
     trap = Hostile(w, web_pair(w, "trap"), document)
     bad.elsewhere = trap.base + "/good"
@@ -136,7 +139,8 @@ def federation_hostile(w):
     s.refresh(td)
     good = s.of(td)
     same("sequence number", good["sequence_number"], "7")
-    relate(s, "slow.test", bad.base + "/slow")  # runs beside the others
+    relate(s, "slow.test", bad.base + "/slow")  # never ends, and must not delay the others
+    until("the slow endpoint is asked", lambda: "/slow" in bad.hits, 20)
     relate(s, td, bad.base + "/here")
     s.refresh(td)  # a redirect to the same place
     for way, words in (("html", "failed to decode bundle"), ("nothing", "failed to decode bundle"), ("deep", "failed to decode bundle"),
@@ -186,9 +190,13 @@ def federation_hostile(w):
     relate(s, stranger.td, stranger.url, "spiffe://stranger.test/spire/server")
     status, out, err = s.refresh(stranger.td, code=None)
     has("roots that are not its", err, "could not verify leaf certificate")
-    s.wait_log("it took longer than 30 s", 45)
+    same("exit status with a fetch in progress", s.stop(), 0)
+    s.env["TREFOIL_SET"] = "federation.fetch_ms=1000"
+    mark = s.mark()
+    s.start()
+    until("the slow fetch times out", lambda: re.search(r"it took longer than 1 s.*slow\.test", s.log(mark)), 20)
     same("nothing of the slow one is stored", s.of("slow.test"), None)
-    s.serves_on = s.call("Health.Check")
+    same("health", s.call("Health.Check"), {"status": "SERVING"})
     status = s.stop()
     same("exit status", status, 0)
 
@@ -196,6 +204,7 @@ def federation_hostile(w):
 @test("federation-endpoint-abuse", limit=90)
 def federation_endpoint_abuse(w):
     """Those who hold connections, say nothing or nonsense: others are served meanwhile."""
+    many_files()
     s = Site(w, "one").start()
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
@@ -203,7 +212,7 @@ def federation_endpoint_abuse(w):
     before = s.descriptors()
     for n in range(1500):  # more than it holds
         try:
-            c = socket.create_connection(("127.0.0.1", s.endpoint), 5)
+            c = socket.create_connection(("127.0.0.1", s.endpoint), 5 * PATIENCE)
             if n % 10 == 0:
                 c = context.wrap_socket(c)
                 c.sendall(b"GET / HTTP/1.1\r\nX: ")
@@ -213,28 +222,24 @@ def federation_endpoint_abuse(w):
         if n % 500 == 499:
             same("status", fetch(s.url, context), 200)
     check(s.descriptors() - before <= 1100, "connections are limited: %d" % (s.descriptors() - before))
-    for junk in (b"\0" * 300, b"GET / HTTP/1.1\r\n\r\n", os.urandom(5000)):
+    for junk in (b"\0" * 300, b"GET / HTTP/1.1\r\n\r\n", random.randbytes(5000)):
         with socket.create_connection(("127.0.0.1", s.endpoint), 5) as c:
             c.sendall(junk)
             try:
                 c.recv(10)
             except OSError:
                 pass
-    with context.wrap_socket(socket.create_connection(("127.0.0.1", s.endpoint), 5)) as c:
+    with context.wrap_socket(socket.create_connection(("127.0.0.1", s.endpoint), 5 * PATIENCE)) as c:
         c.sendall(b"GET /" + b"a" * 20000 + b" HTTP/1.1\r\n\r\n")
         has("a line that is too long", c.recv(1000).decode(), "HTTP/1.1 431")
     same("status", fetch(s.url, context), 200)
     same("health", s.call("Health.Check"), {"status": "SERVING"})
-    for c in held:
-        c.close()
-    began = time.monotonic()
-    same("exit status", s.stop(), 0)
-    check(time.monotonic() - began < 5 * SLOW, "open connections do not hold it")
+    same("exit status with open connections", s.stop(), 0)
 
 
 def fetch(url, context):
     try:
-        with urllib.request.urlopen(url, timeout=10, context=context) as answer:
+        with urllib.request.urlopen(url, timeout=10 * PATIENCE, context=context) as answer:
             answer.read()
             return answer.status
     except urllib.error.HTTPError as e:

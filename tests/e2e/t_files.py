@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """What users write and what they read: files of entries, configurations, the log, texts on a terminal."""
-import json, time
+import json
 
 from cluster import *
 from lib import *
@@ -40,20 +40,23 @@ def make(w, s, n, name="many.json", **more):
     return w.write(name, json.dumps({"entries": [entry(i, **more) for i in range(n)]}))
 
 
+def after_first_part(w, command):
+    """Starts a command and returns when the server has done its first part. The command then blocks on a full pipe."""
+    child = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, bufsize=0)
+    w.children.append(child)
+    return child, child.stdout.read(1)
+
+
 @test("files-many-entries", limit=240)
 def many_entries(w):
     """More than one message holds; a kill in the middle, and again."""
     s = w.server().start()
     path = make(w, s, 12000, hint="h" * 300)  # more than 4 MiB on the wire, too
     command = [SERVER, "entry", "create", "-data", path, "-socketPath", s.sock]
-    with open(w.dir + "/out", "w") as out:
-        first = subprocess.Popen(command, stdout=out, stderr=out)
-        until("some are there", lambda: not s.cli("entry", "count").startswith("0 "), 60)
-        first.kill()
-        first.wait()
-    counts = [-1]  # what was on its way may still be carried out
-    until("no more come", lambda: counts.append(s.cli("entry", "count")) or (time.sleep(1), counts[-1] == counts[-2])[1], 30)
-    there = int(counts[-1].split()[0])
+    first, _ = after_first_part(w, command)
+    first.kill()
+    first.wait()
+    there = s.call("Entry.CountEntries")["count"]
     check(0 < there < 12000, "it was killed in the middle: %d" % there)
     status, out, err = run(command, seconds=200)
     same("exit status", status, 1)  # as for one entry that is there already
@@ -88,14 +91,13 @@ def progress(w):
 def half_done(w):
     """The server goes in the middle: the text tells which entries it was about, and that the command can be given again."""
     s = w.server().start()
-    command = [SERVER, "entry", "create", "-data", make(w, s, 60000), "-output", "json", "-socketPath", s.sock]
-    with open(w.dir + "/out", "w") as out, open(w.dir + "/err", "w") as err:
-        child = subprocess.Popen(command, stdout=out, stderr=err)
-        until("the first part of 5,000 is there, and more", lambda: int(s.cli("entry", "count").split()[0]) > 5000, 60)
-        s.kill()
-        same("exit status", child.wait(), 1)
-    has("standard error", open(w.dir + "/err").read(), "Error: entries ", " of 60000: rpc error: code = ", "run the command again")
-    json.load(open(w.dir + "/out"))
+    command = [SERVER, "entry", "create", "-data", make(w, s, 6000), "-output", "json", "-socketPath", s.sock]
+    child, begun = after_first_part(w, command)
+    s.kill()
+    out, err = child.communicate()
+    same("exit status", child.returncode, 1)
+    has("standard error", err.decode(), "Error: entries 5001 ", " of 6000: rpc error: code = ", "run the command again")
+    same("results of the first part", len(json.loads(begun + out)["results"]), 5000)
 
 
 @test("files-in-vain")
@@ -164,7 +166,6 @@ def terminal(w):
     for version, code in (("1.14.0-dev+\xe9", 0), ("1.13.3\n\nSPIFFE ID         : spiffe://example.org/spire/agent/x", 3), ("\x1b[31m", 3), ("\x9b31m", 3),
                           ("\u202e", 3)):
         same("PostStatus %r" % version, link.call("Agent.PostStatus", [{"agent_version": version}])[1], code)
-        time.sleep(0.2)
     link.close()
     has("agent list", s.cli("agent", "list"), "1.14.0-dev+\xe9")
     hint = "a\n\x1b]0;title\x07\x9b\u202eb"

@@ -171,7 +171,7 @@ def operated(w):
         waiting = machine.kube.call("POST", CORE + "namespaces/spire/pods", {"metadata": {"name": "trefoil-2"}, "spec": {
             "serviceAccountName": "spire-server", "containers": [{"name": "c", "image": "i"}]}})["metadata"]["name"]
         load.targets = list(nodes.pods.values())
-        time.sleep(20)
+        time.sleep(15)  # input: the outage outlasts remove_after
         machine.kube.delete_pod(waiting)
         nodes.add(2)
         settled("a drained machine")

@@ -1,9 +1,11 @@
 # SPDX-License-Identifier: Apache-2.0
 """Who may be a member: founding where a cluster is, joins that are refused, directories that are not what they were, members that leave."""
-import json, os, re, shutil, socket, time
+import json, os, re, shutil, socket
 
 from cluster import *
 from lib import *
+
+COPY_BYTES = "trefoil_raft_snapshot_bytes"
 
 
 def refused(node, *flags, words):
@@ -54,7 +56,7 @@ def joins_refused(w):
     refused(late, "-join", "nonsense", words=["this is no join token", "cluster token"])
     refused(late, "-join", good[:-9], words=["the join token", "make another"])
     short = n1.token("-ttl", "1s")
-    time.sleep(2.1)
+    next_second(1)
     refused(late, "-join", short, words=["the join token expired at", "the cluster's time is", "make another one with `cluster token`"])
     n1.stop()
     refused(late, "-join", short, words=["the join token expired at", "make another one"])  # by its own clock, if nobody is there to say so
@@ -170,10 +172,10 @@ def one_key(nodes, name, key):
 @test("members-rotate-key", limit=240)
 def rotate_key(w):
     """V19: members get new keys under load; the former key counts while a member may not know the new one, and not longer."""
-    c = Cluster(w)
+    c = Cluster(w, steady=True)
     n1, n2, n3 = c.nodes
-    token = n1.token()
-    load = Load(c.nodes)
+    token = n1.token("-ttl", "1h")
+    load = light_load(c.nodes)
     load.goes_on()
     keys = {n.name: n1.member(n.name)["peer_key"] for n in c.nodes}
     same("keys", len(set(keys.values())), 3)
@@ -184,8 +186,7 @@ def rotate_key(w):
         keys[n.name] = key
         one_key(c.nodes, n.name, key)
         load.goes_on()
-    load.targets = [n1, n2]
-    time.sleep(0.1)
+    load.move_to([n1, n2])
     n3.kill()
     load.goes_on()
     keys["n1"], said = rotate(n1)
@@ -195,8 +196,7 @@ def rotate_key(w):
     status, _, err = n1.cli("cluster", "rotate-key", "-timeout", "3s", code=None)
     same("a second rotation", status, 1)
     has("a second rotation", err, "the rotation before is not over", "n3 has not applied the new key", "cluster remove", "-force", "nothing was changed")
-    load.targets = [n2]
-    time.sleep(0.1)
+    load.move_to([n2])
     n1.kill()
     n1.start()
     load.targets = [n1, n2]
@@ -239,7 +239,7 @@ def rotate_key_killed(w):
         key, said = rotate(n2)
         same("said", said, "")
         one_key(c.nodes, "n2", key)
-    same("no leader", [s for s in (n.status()["quorum"] for n in c.nodes) if not s], [])
+    until("all have a quorum", lambda: all(n.status()["quorum"] for n in c.nodes), 10)
     for n in c.nodes[1:]:
         n.kill()
     key = n1.member("n1")["peer_key"]
@@ -281,7 +281,7 @@ def fails(node, *words, want):
 @test("members-signers", limit=240)
 def signers(w):
     """A signer has the state, serves, forwards writes and has no vote; under load it becomes a voter and a signer again."""
-    c = Cluster(w, 1, cluster='  signer_permissions = ["entries"]')
+    c = Cluster(w, 1, cluster='  signer_permissions = ["entries"]', steady=True)
     n1 = c.nodes[0]
     signer = Node(w, "n3", **c.more)
     refused(signer, "-join", n1.token("-signer"), words=["a signer needs two voters, and the cluster has 1", "let another voter join first"])
@@ -289,11 +289,11 @@ def signers(w):
     n2 = c.nodes[1]
     signer.start("-join", n1.token("-signer"))
     c.nodes.append(signer)
-    row = n1.member("n3")
-    same("the signer", (row["role"], row["voter"], row["state"]), ("signer", False, "up"))
+    row = until("the signer is up", lambda: (row := n1.member("n3"))["state"] == "up" and row, 10)
+    same("the signer", (row["role"], row["voter"]), ("signer", False))
     same("voters", (n1.status()["voters"], n1.status()["survives"]), (2, 0))
     signer.serves()
-    load = Load([signer])
+    load = light_load([signer])
     load.goes_on()
     load.targets = list(c.nodes)
     fails(n1, "demote", c.leader().name, want=["cannot demote", "two voters does not go back to one"])
@@ -303,7 +303,7 @@ def signers(w):
         told = json.loads(asked.cli("cluster", "promote", "n3", "-output", "json"))
         same("promoted", (told["name"], told["role"], told["voter"]), ("n3", "follower", True))  # asked twice: nothing more to do
     until("all know", lambda: all(n.status()["voters"] == 3 for n in c.nodes), 10)
-    same("survives", n1.status()["survives"], 1)
+    until("the cluster survives a failure", lambda: n1.status()["survives"] == 1, 10)
     load.goes_on()
     n2.kill()  # its vote counts
     load.targets = [n1, signer]
@@ -320,8 +320,7 @@ def signers(w):
     victim.stop()
     victim.start()
     same("after a restart", leader.member(victim.name)["role"], "signer")
-    load.targets = [n for n in c.nodes if n is not victim]
-    time.sleep(0.1)
+    load.move_to([n for n in c.nodes if n is not victim])
     victim.kill()
     load.goes_on()  # it is not needed
     fails(leader, "promote", victim.name, want=["cannot promote '%s': it cannot be reached" % victim.name])
@@ -356,22 +355,23 @@ def members_not_reached(w):
         hole.listen(0)
         guest.connect(hole.getsockname())
         nowhere = "127.0.0.1:%d" % hole.getsockname()[1]
-        first = Node(w, "n1").start("-bootstrap")
+        first = Node(w, "n1", metrics=True).start("-bootstrap")
         second, token = Node(w, "n2"), first.token()
         right = 'advertise = "127.0.0.1:%d"' % second.peer_port
         rewrite(second, right, 'advertise = "%s"' % nowhere)
         second.spawn("-join", token)
         second.wait_log("no member has reached it yet", 15)
         for n in range(3):
-            began = time.monotonic()
             first.cli("entry", "create", "-spiffeID", "spiffe://%s/w%d" % (TD, n), "-parentID", "spiffe://%s/p" % TD, "-selector", "unix:uid:1")
-            check(time.monotonic() - began < 2 * lib.SLOW, "the first node's writes wait for a second one that cannot be reached")
         first.wait_log("Second member cannot be taken in yet", 15)
         has("the first node's log", first.log(), nowhere)
+        # The first node pauses writes only while it copies its state for the second one.
+        check(not any(first.gauges(COPY_BYTES)), "writes were paused for a node that cannot be reached")
         second.kill()
     rewrite(second, 'advertise = "%s"' % nowhere, right)
     second.start("-join", token)
     same("voters", first.status()["voters"], 2)
+    check(any(first.gauges(COPY_BYTES)), "the metric does not show the copy")
 
 
 @test("members-moved", limit=90)

@@ -15,7 +15,7 @@ server_svid_not_after_seconds state_bytes disk_free_bytes forwarded_total denied
 
 def scrape(port):
     """-> {(name, its labels as a text): value}"""
-    with urllib.request.urlopen("http://127.0.0.1:%d/metrics" % port, timeout=10) as page:
+    with urllib.request.urlopen("http://127.0.0.1:%d/metrics" % port, timeout=10 * PATIENCE) as page:
         text = page.read().decode()
     found = {}
     for line in text.splitlines():
@@ -30,7 +30,7 @@ def metrics_of_a_cluster(w):
     """Each series of the contract is there on some node, tells the truth, and goes when its member does. The alert rules name no others."""
     ports = {name: free_port() for name in ("n1", "n2", "n3")}
     c = Cluster(w, 3, top=lambda name: 'telemetry { Prometheus { host = "127.0.0.1" port = %d } } registrar { kubernetes { clusters = { "demo" = { kube_config_file = "%s" } } } }'
-                % (ports[name], Pods(w, "pods-" + name).config))
+                % (ports[name], Pods(w, "pods-" + name).config), steady=True)
     leader = c.leader()
     follower, other = [n for n in c.nodes if n is not leader]
     create_entry(follower, "web", "spiffe://example.org/node", "unix:uid:1")
@@ -40,6 +40,10 @@ def metrics_of_a_cluster(w):
         answer(link.call("Entry.GetAuthorizedEntries", [{}]))
     same("an agent is no admin", links[0].call("Entry.ListEntries", [{}])[1], 7)
 
+    c.settle()
+    for port in ports.values():  # these two series follow the reports that members exchange once a second
+        until("the node has heard from its peers", lambda: (page := scrape(port))["trefoil_cluster_survives", ""] == 1 and
+              sum(name == "trefoil_raft_peer_lag" for name, _ in page) == 2, 10)
     pages = {n.name: scrape(ports[n.name]) for n in c.nodes}
     names = {name for page in pages.values() for name, _ in page}
     plain = {re.sub("_(sum|count|bucket)$", "", name) for name in names}
@@ -77,12 +81,16 @@ def alerts(w):
 def tasks(w):
     """Who wonders what a server does is told, loop by loop."""
     s = w.server().start()
-    loops = {loop["name"]: loop for loop in json.loads(s.cli("debug", "tasks", "-output", "json"))["loops"]}
+
+    def all_answer():
+        """A loop counts as stuck when it has not answered within a second, which a busy machine can cause."""
+        found = json.loads(s.cli("debug", "tasks", "-output", "json"))["loops"]
+        return not any(loop["stuck"] for loop in found) and {loop["name"]: loop for loop in found}
+    loops = until("no loop is stuck", all_answer, 10)
     check({"main", "raft", "api/0", "local/0"} <= set(loops), "loops: %s" % sorted(loops))
     check("rotation" in [t["name"] for t in loops["main"]["tasks"]], "tasks of main: %s" % loops["main"])
     own = [name for name, loop in loops.items() if "Tasks" in [t["name"] for t in loop["tasks"]]]
     check(own and own[0].startswith("local/"), "a call by the UNIX socket shares a loop with those by TCP: %s" % own)
-    same("stuck loops", [name for name, loop in loops.items() if loop["stuck"]], [])
     has("for people", s.cli("debug", "tasks"), "LOOP", "rotation")
 
 

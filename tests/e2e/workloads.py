@@ -44,12 +44,14 @@ class Caller(h2.Peer):
 
     def __init__(self, agent, uid=None, path=None):
         self.agent, self.uid, self.path, self.last = agent, uid, path, -1
-        super().__init__(agent, timeout=60 * SLOW, window=1 << 30)
+        super().__init__(agent, timeout=60 * PATIENCE, window=1 << 30)
         self.send(h2.frame(h2.WINDOW, payload=(1 << 30).to_bytes(4, "big")))
 
     def connect(self, path):
         if self.uid is None:
-            return self.sock.connect(self.path or path)
+            # The socket file exists a moment before the agent listens on it.
+            return until("the agent listens", lambda: self.sock.connect_ex(self.path or path) == 0, 20,
+                         (lambda: not self.agent.alive(), self.agent.log))
         if os.getuid() != 0:
             raise Skip("only root starts processes of other users")
         os.chmod(self.agent.world.dir, 0o755)

@@ -1,11 +1,11 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: Apache-2.0
-"""writer.py SOCKET OUT FIRST THREADS SECONDS: writers that create, change and delete entries while the server is killed under them.
+"""writer.py SOCKET OUT FIRST THREADS: writers that create, change and delete entries while the server is killed under them.
 
 Each follows every write to a definite answer: after a lost connection it asks again, with the same content. What it writes to OUT is what must
-be in the store: {spiffe id path: [entry id, hint]}, and how many writes were acknowledged.
+be in the store: {spiffe id path: [entry id, hint]}, and how many writes were acknowledged. SIGTERM ends the writing.
 """
-import json, sys, threading, time
+import json, signal, sys, threading, time
 
 import lib, wire
 
@@ -20,11 +20,11 @@ class Writer(threading.Thread):
 
     def ask(self, method, request):
         """-> (the item's status code, its entry, whether an earlier try of it may have been carried out)"""
-        unsure, give_up = False, time.monotonic() + 60
+        unsure, give_up = False, time.monotonic() + 60 * lib.PATIENCE
         while time.monotonic() < give_up:
             try:
                 if self.link is None:
-                    self.link = wire.Connection(self.sock, timeout=20)
+                    self.link = wire.Connection(self.sock, timeout=20 * lib.PATIENCE)
                 answers, code, text, _ = self.link.call(method, [request])
                 if code == 0:
                     item = answers[0]["results"][0]
@@ -37,13 +37,13 @@ class Writer(threading.Thread):
                     self.link.close()
                     self.link, unsure = None, True
             self.retries += 1
-            time.sleep(0.02)
-        raise RuntimeError("%s: no answer in 60 s" % method)
+            time.sleep(0.1)
+        raise RuntimeError("%s: no answer" % method)
 
     def run(self):
         try:
             n = 0
-            while time.monotonic() < self.end:
+            while not self.end.is_set():
                 self.create("/w/%d/%d" % (self.number, n))
                 if n % 5 == 4:
                     self.change("/w/%d/%d" % (self.number, n - 2), "h%d" % n)
@@ -78,11 +78,13 @@ class Writer(threading.Thread):
         del self.entries[path]
 
 
-def main(sock, out, first, threads, seconds):
-    end = time.monotonic() + float(seconds)
+def main(sock, out, first, threads):
+    end = threading.Event()
+    signal.signal(signal.SIGTERM, lambda *_: end.set())
     writers = [Writer(int(first) + n, sock, end) for n in range(int(threads))]
     for w in writers:
         w.start()
+    print("writing", flush=True)
     for w in writers:
         w.join()
     result = {"entries": {}, "acknowledged": sum(w.acknowledged for w in writers), "retries": sum(w.retries for w in writers),
