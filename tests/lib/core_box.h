@@ -27,6 +27,7 @@ static struct {
 	unsigned n_applied;
 	struct core_role role;
 	unsigned fates[3];
+	uint64_t read_from; /* the first index of the last read from the disk */
 	uint64_t copy_for;
 	bool has_copy, installing;
 	unsigned confs;
@@ -75,7 +76,8 @@ static inline size_t io_queued(void *ctx, uint64_t to)
 
 static inline void io_read_log(void *ctx, uint64_t peer, uint64_t first, size_t max_bytes)
 {
-	(void)ctx, (void)peer, (void)first, (void)max_bytes;
+	(void)ctx, (void)peer, (void)max_bytes;
+	box.read_from = first;
 }
 
 static inline void io_apply(void *ctx, struct entry *const *entries, size_t n)

@@ -465,6 +465,48 @@ TEST(long_logs_go_in_pieces) /* R17 */
 	core_free(box.core);
 }
 
+/* The disk keeps whole segments, so it can return entries that a snapshot has dropped from the mirror. */
+TEST(a_snapshot_overtakes_the_stream_to_a_follower) /* R17 */
+{
+	struct position base = { 22, 2, 1, conf_of(3, 0) };
+	struct entry *dropped = entry_new(13, 2, ENTRY_COMMAND, "x", 1);
+
+	start_founder(3, 1);
+	win_election();
+	store_all();
+	acknowledge(2, 2);
+	acknowledge(3, 2);
+	core_link_changed(box.core, 3); /* the new stream sends one piece, while the library counts both as sent */
+	for (int i = 0; i < 2; i++) {
+		CHECK_CODE(submit(10), CODE_OK);
+		tick(1);
+	}
+	store_all();
+	acknowledge(2, 22);
+	CHECK_NUM(core_snapshot(box.core, &base, 2), 21);
+	acknowledge(3, 12);
+	CHECK_NUM(box.read_from, 13);
+	core_read_log(box.core, 3, &dropped, 1);
+	for (int i = 0; i < 20 && box.copy_for == 0; i++) {
+		const struct peer_message *sent;
+
+		box.n_sent = 0;
+		acknowledge(2, 22);
+		tick(60);
+		sent = last_sent(PEER_APPEND, 3);
+		if (sent != NULL && sent->append.prev_index > 12) {
+			struct peer_message rejection = { .kind = PEER_APPEND_RESULT, .term = box.term };
+
+			rejection.append_result.rejected = sent->append.prev_index;
+			rejection.append_result.last_index = 12;
+			receive(3, &rejection);
+		}
+	}
+	CHECK_NUM(box.copy_for, 3);
+	entry_unref(dropped);
+	core_free(box.core);
+}
+
 TEST(a_paused_leader_asks_itself_first) /* R21 */
 {
 	start_founder(3, 1);

@@ -225,7 +225,8 @@ void core_read_log(struct core *core, uint64_t id, struct entry *const *entries,
 	peer->reading = false;
 	if (!peer->streaming || !core_is_leader(core))
 		return;
-	if (n == 0) {
+	/* The disk keeps whole segments, so it may still return entries that a snapshot has dropped from the mirror. */
+	if (n == 0 || peer->next < mirror_first(core->mirror)) {
 		core_stream_reset(peer);
 		return;
 	}
