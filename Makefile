@@ -36,8 +36,8 @@ LDLIBS  += $(LIBRAFT)
 takes    = $(shell $(CC) $(1) -Werror -O2 -include stdio.h -x c -fsyntax-only /dev/null 2> /dev/null && echo '$(1)')
 # Branches alone: base/stack.c switches stacks and knows nothing of shadow ones, which `full`, the default of some, would promise.
 HARDEN  := $(call takes,-fcf-protection=branch) $(or $(call takes,-D_FORTIFY_SOURCE=3),-D_FORTIFY_SOURCE=2)
-# Over a hundred tests are linked: by mold in a quarter of the time, where it is.
-MOLD    := $(if $(shell command -v mold),$(call takes,-fuse-ld=mold))
+# The default linker would need two minutes of CPU for the test programs.
+FAST_LD := $(firstword $(foreach ld,mold gold,$(if $(shell command -v ld.$(ld)),$(call takes,-fuse-ld=$(ld)))))
 # The agent takes of each file only what it uses.
 CFLAGS  += -ffunction-sections -fdata-sections
 # The same bytes wherever the sources lie.
@@ -52,10 +52,10 @@ CFLAGS  += -O2 -g $(HARDEN) -Wframe-larger-than=8192 -fPIE -fno-plt
 LDFLAGS += -pie -Wl,-z,relro,-z,now
 else ifeq ($(MODE),asan)
 CFLAGS  += $(SANITIZED) -fsanitize=address,undefined -fno-sanitize-recover=undefined -fno-omit-frame-pointer
-LDFLAGS += -fsanitize=address,undefined $(MOLD)
+LDFLAGS += -fsanitize=address,undefined $(FAST_LD)
 else ifeq ($(MODE),tsan)
 CFLAGS  += $(SANITIZED) -fsanitize=thread -fno-omit-frame-pointer
-LDFLAGS += -fsanitize=thread $(MOLD)
+LDFLAGS += -fsanitize=thread $(FAST_LD)
 else
 $(error MODE is release, asan or tsan, not '$(MODE)')
 endif

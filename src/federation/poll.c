@@ -136,7 +136,7 @@ static enum code get_document(const struct poll *poll, struct expected *expected
 		.verify = poll->endpoint_id == NULL ? NULL : verify_endpoint,
 		.ctx = expected,
 		.max = DOCUMENT_MAX,
-		.timeout_ms = FETCH_MS,
+		.timeout_ms = fault_number("federation.fetch_ms", FETCH_MS),
 		.anywhere = poll->follow_redirects,
 	};
 

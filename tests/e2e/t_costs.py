@@ -97,8 +97,8 @@ def _(w):
 @test("costs-gathering-holds-nobody-up", limit=120)
 def _(w):
     """A follower that would let entries gather for an hour takes them at once for whoever waits."""
-    c = Cluster(w)
-    slow = next(n for n in c.nodes if n is not c.leader())
+    c = Cluster(w, steady=True)
+    slow = c.follower()
     slow.stop()
     slow.env = dict(slow.env, TREFOIL_SET="state.rest=3600000")
     slow.start()
