@@ -111,7 +111,7 @@ class Cluster:
             names = {n.status()["leader"] for n in self.up()}
             # For a moment after a kill, the survivors still name the dead node.
             return len(names) == 1 and next((n for n in self.up() if n.name in names), None)
-        return until("all hear one leader", agreed, seconds)
+        return until("all nodes name one leader", agreed, seconds)
 
     def follower(self):
         leader = self.leader()

@@ -190,9 +190,11 @@ def both_ways(w, a, b, to_a, to_b):
     same("roots of %s after a rotation" % b.td, a.roots(b.td), b.own_roots())
     # One side dies in the middle of things: the other keeps what it has and says so.
     a.new_root()
-    before = b.roots(a.td)
     a.kill()
+    b.refresh(a.td, code=None)  # a poll that began before the kill may still store the new root
+    before = b.roots(a.td)
     status, out, err = b.refresh(a.td, code=None)
+    check(before, "the roots are gone")
     check(status == 1 and "connection refused" in err, "the other side is down, and refresh says so: %r" % err)
     same("roots of %s while it is down" % a.td, b.roots(a.td), before)
     mark = a.mark()

@@ -42,7 +42,7 @@ def cut_off(w):
 
     def answers():
         return [m.get("asked", "") for m in n.status()["members"] if m["name"] != n.name]
-    until("both others say that they hear a leader", lambda: answers() == ["hears a leader"] * 2, 10)
+    until("both others report a leader", lambda: answers() == ["hears a leader"] * 2, 10)
     has("for people", n.cli("cluster", "status"), "asked at its API port whether it hears a leader: hears a leader")
     until("the others agree on a leader", lambda: all(o.status()["leader"] not in ("", n.name) for o in others), 10)
     check(all("asked" not in m for m in others[0].status()["members"]), "who hears a leader asks nobody")
@@ -50,7 +50,7 @@ def cut_off(w):
         while True:
             held.receive(1)
     except ConnectionError:
-        pass  # V1: a call that never ends does not hold its connection for ever
+        pass  # V1: an unfinished call does not keep its connection open
     # Input: the cut outlasts the 10 s after which a node that reaches nobody continues alone.
     time.sleep(max(0, closed + 11 - time.monotonic()))
     check(not tcp_open(n), "it stays closed")

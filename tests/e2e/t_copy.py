@@ -54,7 +54,7 @@ def back(c, load, victim, mark):
 
 @test("copy-while-serving", limit=240)
 def while_serving(w):
-    """Stopped for longer than the log reaches, more than once, it goes on from a copy: no new process, one state file, the same state."""
+    """A node that was frozen for longer than the log reaches installs a Raft snapshot without a restart."""
     c = Cluster(w, env=SOON, steady=True, metrics=True)
     load, want = light_load(c.nodes), {}
     load.goes_on()

@@ -74,7 +74,8 @@ def commands(w):
     status, _, err = count("nobody.test", "-timeout", "2s")
     same("no address answers: " + err, status, 1)
     # The resolver alone would wait for 150 s, longer than count() does.
-    silent = hosts(w, "nameserver " + DEAD, "options timeout:30 attempts:5", name="resolv.conf", place="/etc/resolv.conf")
+    silent = hosts(w, "nameserver " + DEAD, "options timeout:30 attempts:5",
+                   name="resolv.conf", place="/etc/resolv.conf")
     status, _, err = count("unknown.test", "-timeout", "2s", inside=silent)
     same("a silent DNS server: " + err, status, 1)
 

@@ -156,7 +156,8 @@ def explained_federation_in_a_cluster(w):
 
     def new_leader_has_polled():
         found = looks(asked)
-        return any("; %s looks again at " % n.name in found[1] for n in (asked, third)) and "error" in found[2] and found
+        polls = any("; %s looks again at " % n.name in found[1] for n in (asked, third))
+        return polls and "error" in found[2] and found
     link, text, members = until("another one leads, and has looked", new_leader_has_polled, 40)
     has("text", text, "has not been seen to be current since the servers started; who does not answer may know more: " + leader.name, "connection refused")
     same("link, and no time is made up", (link, "current_at" in members), ("note", False))

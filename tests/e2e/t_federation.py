@@ -140,7 +140,7 @@ def federation_hostile(w):
     s.refresh(td)
     good = s.of(td)
     same("sequence number", good["sequence_number"], "7")
-    relate(s, "slow.test", bad.base + "/slow")  # never ends, and must not delay the others
+    relate(s, "slow.test", bad.base + "/slow")  # hangs, and must not delay the others
     until("the slow endpoint is asked", lambda: "/slow" in bad.hits, 20)
     relate(s, td, bad.base + "/here")
     s.refresh(td)  # a redirect to the same place

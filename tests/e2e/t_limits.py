@@ -202,8 +202,10 @@ def quantile(times, part):
 
 
 def besieged(w, s, goes_on):
-    """What siege.py holds is held for a while, against `s`: a stock agent renews there, an admin's commands are answered,
-    memory has an end; then all is as before. For docs/figures.md it prints how long the commands take there and at an idle server."""
+    """While siege.py holds its connections to `s`, a stock agent renews, admin commands succeed, and memory is bounded.
+
+    For docs/figures.md, this also prints how long the commands take at `s` and at an idle server.
+    """
     seconds = float(os.environ.get("SIEGE_SECONDS", 30 if LONG else 5))
     token = s.call("Agent.CreateJoinToken", {"ttl": 600, "agent_id": {"trust_domain": TD, "path": "/node"}})["value"]
     agent = w.agent(s).start(token)
@@ -225,7 +227,7 @@ def besieged(w, s, goes_on):
         goes_on()
         return time.monotonic() > end and agent.log().count(rotated) > renewals
     until("the agent renews during the siege", ask, seconds + 30, (lambda: not agent.alive(), agent.log))
-    check(siege.alive(), "the siege has ended early")
+    check(siege.alive(), "siege.py has exited")
     siege.kill()
     for name, server in ("besieged", s), ("calm", calm):
         print("     entry count, %s: %d times, median %.0f ms, 99 of 100 within %.0f, all within %.0f" % (

@@ -43,7 +43,7 @@ def metrics_of_a_cluster(w):
 
     c.settle()
     for port in ports.values():  # these two series follow the reports that members exchange once a second
-        until("the node has heard from its peers", lambda: (page := scrape(port))["trefoil_cluster_survives", ""] == 1 and
+        until("the peers have reported", lambda: (page := scrape(port))["trefoil_cluster_survives", ""] == 1 and
               sum(name == "trefoil_raft_peer_lag" for name, _ in page) == 2, 10)
     pages = {n.name: scrape(ports[n.name]) for n in c.nodes}
     names = {name for page in pages.values() for name, _ in page}
