@@ -52,7 +52,7 @@ def new_leader(c):
 def none_failed(load, asking, answering):
     """Stops the load once it has met renewed SVIDs on both sides."""
     asking.view.wait_renewals("asks", 2)  # so the load has used the first of them for some seconds
-    answering.view.wait_renewals("answers", 1)
+    answering.view.wait_renewals("answers", 2)
     count = load.end()
     failed = [e for e in load.events() if isinstance(e.get("failed"), str)]
     check(count["failed"] == 0 and count["ours"] > 1 and count["theirs"] > 1, "requests: %s, %s" % (count, failed[:3]))
