@@ -7,7 +7,7 @@ from lib import TD, Fail, Server, answer, check, free_port, same, until
 
 DEADLINE, DENIED, UNAVAILABLE = 4, 7, 14
 LONG = bool(os.environ.get("E2E_LONG"))
-STEADY_ELECTION_S = 2
+STEADY_ELECTION_S = 3
 
 CONFIG = """server {
   bind_address = "%(host)s" bind_port = "%(port)d" socket_path = "%(sock)s" trust_domain = "%(td)s" data_dir = "%(data)s"
@@ -154,7 +154,7 @@ def one_cluster(nodes, seconds=60):
 
 def next_second(later=0):
     """Waits for the next second of the wall clock, and `later` more. Certificates and tokens count in whole seconds."""
-    end = int(time.time()) + 1 + later
+    end = int(time.time()) + 1.05 + later  # a server's clock may be some milliseconds behind
     until("the clock reaches the next second", lambda: time.time() >= end, 5 + later)
 
 
@@ -312,8 +312,3 @@ def same_entries(nodes, want):
         check(not (missing or twice or extra or wrong), lambda: "%s: %d acknowledged entries missing %s, %d twice %s, %d that were deleted %s, %d differ %s" % (
             node.name, len(missing), missing[:3], len(twice), twice[:3], len(extra), extra[:3], len(wrong),
             [(p, found[p], want[p]) for p in wrong[:3]]))
-
-
-# For the cluster {} block of a test that relies on who leads. With the default of 300 ms, a stall on a busy machine
-# starts an election.
-STABLE = '  election_timeout = "3s"\n'

@@ -133,6 +133,12 @@ def many_files():
     resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
 
 
+def accepts(path):
+    """Whether a process listens at this UNIX socket. The file exists a moment earlier."""
+    with socket.socket(socket.AF_UNIX) as s:
+        return s.connect_ex(path) == 0
+
+
 class Process:
     """A child with its output in a file."""
 
@@ -187,7 +193,8 @@ class Process:
 
     def wait_log(self, phrase, seconds, since=0):
         until("%s logs %r" % (self.name, phrase), lambda: phrase in self.log(since), seconds,
-              (lambda: not self.alive() and phrase not in self.log(since), lambda: "it ended\n" + self.log(since)[-2000:]))
+              (lambda: not self.alive() and phrase not in self.log(since),
+               lambda: "it exited with %d\n%s" % (self.child.returncode, self.log(since)[-2000:])))
 
     def rss(self, peak=False):
         """Resident memory in KiB; peak: the most that it ever was."""
@@ -291,6 +298,8 @@ def answer(result, what="the call"):
 
 def run(argv, stdin=None, seconds=60, env=None):
     """-> (status, stdout, stderr)"""
+    if argv[0] == "openssl":  # it would load the machine's CA certificates, which takes five times as long as its work
+        env = {**(env or os.environ), "SSL_CERT_FILE": "/dev/null"}
     try:
         done = subprocess.run(argv, input=stdin.encode() if stdin is not None else None, stdin=subprocess.DEVNULL if stdin is None else None,
                               stdout=subprocess.PIPE, stderr=subprocess.PIPE, timeout=seconds * PATIENCE, env=env)
@@ -344,7 +353,7 @@ class Agent(Process):
         if os.path.exists(self.sock):
             os.unlink(self.sock)
         self.spawn(*(["-joinToken", token] if token else []))
-        until("the agent attests and listens", lambda: os.path.exists(self.sock), seconds,
+        until("the agent attests and listens", lambda: accepts(self.sock), seconds,
               (lambda: not self.alive(), lambda: "it ended\n" + self.log()[-3000:]))
         return self
 

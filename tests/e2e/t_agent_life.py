@@ -129,7 +129,7 @@ def connected_address(pid, port):
         for _, _, remote, state, *rest in map(str.split, f):
             if remote.endswith(":%04X" % port) and state == "01" and "socket:[%s]" % rest[5] in descriptors:
                 return socket.inet_ntoa(struct.pack("=I", int(remote[:8], 16)))
-    raise Fail("process %d has no connection to port %d" % (pid, port))
+    return None
 
 
 @test("agent-servers", limit=200)

@@ -19,7 +19,7 @@ def no_task(w):
     """Each task of the cluster is refused once, as if clients held all: orders are carried out, a removed node ends, a joiner gets its copy."""
     faults = {"n1": "carry out an order:1", "n2": "answer a member:1", "n3": "removed:1"}
     short_log = {"TREFOIL_SET": "log.trailing=20,state.checkpoint=8"}
-    c = Cluster(w, cluster=STABLE,
+    c = Cluster(w, steady=True,
                 env=lambda name: dict(short_log, TREFOIL_FAULT=faults[name]) if name in faults else {})
     n1, n2, n3 = c.nodes
     if c.leader() is not n1:  # the second voter's arrival starts an election
@@ -93,7 +93,7 @@ def patience(w):
         node.kill()
         until("%s is missed" % node.name, lambda: leader.member(node.name)["state"] == "unreachable", 20)
 
-    c = Cluster(w, cluster=STABLE, env=waits_for(3600000))
+    c = Cluster(w, steady=True, env=waits_for(3600000))
     leader = c.leader()
     gone, slow = [n for n in c.nodes if n is not leader]
     kill(slow)
@@ -151,7 +151,7 @@ OPEN = '  signer_permissions = ["entries", "agents"]'
 @test("power-signer", limit=240)
 def signer(w):
     """A signer serves agents; who is at it makes no entries, tokens or members, by its socket or by the link, unless the configuration says so."""
-    c = Cluster(w, 2, cluster=STABLE)
+    c = Cluster(w, 2, steady=True)
     n1, n2 = c.nodes
     edge = c.add("-join", n1.token("-signer"))
     edge.serves()
@@ -220,7 +220,7 @@ def signer_released(w):
 @test("power-removed", limit=180)
 def removed(w):
     """Who removes a member hears what it could still sign with, and how that ends; -revoke ends it."""
-    c = Cluster(w, 4, cluster=STABLE)
+    c = Cluster(w, 4, steady=True)
     n1 = c.leader()
     first, second = [n for n in c.nodes if n is not n1][:2]
     lost = {}

@@ -3,7 +3,7 @@
 signatures are those of AWS's own library."""
 import hashlib, hmac, http.server, json, os, re, threading, urllib.error, urllib.parse, urllib.request
 
-from cluster import STABLE, Cluster
+from cluster import Cluster
 from lib import *
 import lib
 
@@ -197,7 +197,7 @@ def publish_snippet(w):
 def publish_cluster(w):
     """One of the nodes publishes, the one that leads; after its end another one does."""
     store = Store(w)
-    cluster = Cluster(w, 3, cluster=STABLE, top="plugins { %s }" % block(store, STATIC, 'object_key = "o" format = "spiffe"'))
+    cluster = Cluster(w, 3, steady=True, top="plugins { %s }" % block(store, STATIC, 'object_key = "o" format = "spiffe"'))
     leader = cluster.leader()
     document = lambda: json.loads(store.objects["/spire-bundles/o"][0])["keys"]
     own = lambda node: json.loads(node.cli("bundle", "show", "-format", "spiffe"))["keys"]

@@ -2,7 +2,7 @@
 """The registrar: pods with the annotation spiffe.io/spiffe-id get entries. Against a real API server of Kubernetes, and a small one that does what a real one does on bad days."""
 import contextlib, http.server, json, re, signal, threading, time, urllib.request
 
-from cluster import STABLE, Cluster
+from cluster import Cluster
 from kube import CORE, Kube
 from lib import *
 from small_kube import Pods
@@ -150,7 +150,7 @@ def leader(w):
     """Of three nodes the leader alone asks the API server. It is killed in the middle of 200 new pods: each has one entry."""
     pods = Pods(w)
     pods.node("node-1")
-    c = Cluster(w, 3, cluster=STABLE, env={"TREFOIL_SET": "registrar.look_ms=500"},
+    c = Cluster(w, 3, steady=True, env={"TREFOIL_SET": "registrar.look_ms=500"},
                 top=lambda name: registrar(demo=pods.kubeconfig(name, name)))
     first = c.leader()
     first_pod = pods.pod("first")

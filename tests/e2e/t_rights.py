@@ -38,12 +38,6 @@ def renew(w, server, name, who):
     return w.save_chain(name, answer(result, "RenewAgent")["svid"]["cert_chain"]), key
 
 
-def next_second():
-    """Certificates count in seconds: the next one gets a later date than all before it."""
-    then = int(time.time()) + 1.05  # the server's clock is derived, and may be some milliseconds behind
-    until("the next second", lambda: time.time() > then, 5)
-
-
 @test("rights-disk-went-back", limit=120)
 def disk_went_back(w):
     """A single server's data directory is an older copy: an agent that has renewed since goes on; one that was banned or deleted before does not."""
@@ -271,7 +265,7 @@ def key_from_below(w):
 @test("rights-removed-member", limit=180)
 def removed_member(w):
     """The CA of a member that has been removed signs for no admin any more, though agents still know it."""
-    c = Cluster(w, cluster=STABLE)
+    c = Cluster(w, steady=True)
     for n in c.nodes:
         until("%s has an authority in use" % n.name, lambda: "X509 CA activated" in n.log(), 20)
     n1 = c.leader()  # who leads is not removed

@@ -247,7 +247,7 @@ def alone(w):
 @test("authority-activate", limit=120)
 def activate(w):
     """V9: by hand an authority is used only when all that hold ports have it: a member that does not answer is named."""
-    c = Cluster(w, spread="1s", cluster=STABLE)
+    c = Cluster(w, spread="1s", steady=True)
     n1, n3 = c.nodes[0], c.nodes[2]
     for n in c.nodes:
         until(n.name + " signs with its own", lambda: "active" in authority(n) and "active" in authority(n, "jwt"), 30)

@@ -204,9 +204,9 @@ def joiner(w):
 def stop(w):
     """A planned stop: not ready, but serving for a moment; leadership goes to another first."""
     health = free_port()
-    c = Cluster(w, cluster=STABLE)
+    c = Cluster(w, steady=True)
     leader = c.leader()
-    last = Node(w, "last", drain="10m", cluster=STABLE,
+    last = Node(w, "last", drain="10m", steady=True,
                 top='health_checks { listener_enabled = true bind_address = "127.0.0.1" bind_port = "%d" }' % health)
     c.nodes.append(last.start("-join", leader.token()))
     until("it may lead", lambda: last.member("last")["voter"], 20)
@@ -249,7 +249,7 @@ def keys_lost(w):
 @test("states-fail-closed", limit=120)
 def fail_closed(w):
     """Ids under fail_closed are signed only while a leader is heard."""
-    c = Cluster(w, cluster=STABLE + 'fail_closed = [ "/bank" ]')
+    c = Cluster(w, steady=True, cluster='fail_closed = [ "/bank" ]')
     n1 = c.nodes[0]
     bank, _ = w.csr("bank", "spiffe://example.org/bank/teller")
     shop, _ = w.csr("shop", "spiffe://example.org/bankers")
@@ -282,7 +282,7 @@ def pending(trailers):
 @test("v6-bans", limit=120)
 def bans(w):
     """An acknowledged ban holds on every node at once (V6); a node that does not answer is not waited for, and is named."""
-    c = Cluster(w, cluster=STABLE)
+    c = Cluster(w, steady=True)
     agents = [w.attest(c.nodes[0], "agent%d" % i) for i in range(9)]
     c.settle()
     at_once = 0

@@ -8,7 +8,6 @@ from h2 import *
 from lib import *
 
 DENIED, NOT_FOUND, INVALID, EXHAUSTED, UNAUTHENTICATED = 7, 5, 3, 8, 16
-LONG = bool(os.environ.get("E2E_LONG"))
 
 
 # --- what the ports offer ---------------------------------------------------

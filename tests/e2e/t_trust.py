@@ -2,7 +2,6 @@
 """Trust between clusters and with the programs of others: two clusters, a stock server, go-spiffe on either side of ours; leaders killed meanwhile."""
 import http.client, json, ssl, threading, urllib.request
 
-from cluster import STABLE
 from hostile import Hostile
 from lib import *
 from sites import *
@@ -144,7 +143,7 @@ def two_clusters(w):
 @test("trust-leader-killed-in-a-refresh", limit=120)
 def killed_in_a_refresh(w):
     """The leader dies with half of a document read: nobody stores half of it, the next leader reads it all."""
-    ours = Sites(w, "ours", cluster=STABLE,
+    ours = Sites(w, "ours", steady=True,
                  env={"SSL_CERT_FILE": authority(w), "TREFOIL_SET": "federation.poll_ms=3600000"})
     source = Site(w, "source").start()
     source.new_root()
