@@ -147,8 +147,8 @@ def publish_s3_dots(w):
     for name, key in ("up", "a/../b"), ("end", "a/."):
         store, plugin = Store(w), 'object_key = "%s" format = "pem"' % key
         server = w.server(name, home=name, plugins=block(store, STATIC, plugin), env=QUIET).start()
-        until("an upload or a refusal", lambda: store.puts or "path-as-is" in server.log(), 60)
-        same("other objects", set(store.puts) - {"/spire-bundles/" + key}, set())
+        until("an upload or a refusal", lambda: store.objects or "path-as-is" in server.log(), 60)
+        same("other objects", set(store.objects) - {"/spire-bundles/" + key}, set())
 
 
 @test("publish-formats")
