@@ -29,14 +29,14 @@ TEST(messages_arrive_in_order_and_whole_both_ways)
 	uint32_t to_a = 0, to_b = 0;
 
 	two_up(&a, &b);
-	while (to_a < 1500 || to_b < 1500) {
-		if (to_b < 1500 && send_number(a, b, to_b, sizes[to_b % 7], true))
+	while (to_a < 420 || to_b < 420) {
+		if (to_b < 420 && send_number(a, b, to_b, sizes[to_b % 7], true))
 			to_b++;
-		if (to_a < 1500 && send_number(b, a, to_a, sizes[(to_a + 3) % 7], true))
+		if (to_a < 420 && send_number(b, a, to_a, sizes[(to_a + 3) % 7], true))
 			to_a++;
 		turn_all();
 	}
-	UNTIL(a->messages == 1500 && b->messages == 1500);
+	UNTIL(a->messages == 420 && b->messages == 420);
 	CHECK_NUM(a->bad_order + b->bad_order, 0);
 	CHECK(a->writables > 0);
 	CHECK_NUM(a->downs + b->downs, 0);

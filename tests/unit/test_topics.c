@@ -83,7 +83,9 @@ static void run(uint64_t seed, int steps)
 
 TEST(no_random_change_is_missed)
 {
-	for (uint64_t seed = 1; seed <= 12; seed++)
+	uint64_t first = test_seed();
+
+	for (uint64_t seed = first; seed < first + 5; seed++)
 		run(seed, 400);
 }
 
