@@ -185,7 +185,7 @@ class Run:
                         ", ".join(step.name for step in self.running)))
         finally:
             for child, _ in self.running.values():
-                os.killpg(child.pid, signal.SIGTERM)  # each harness then ends its servers and removes its folders
+                os.killpg(child.pid, signal.SIGTERM)  # each harness then stops its servers and removes its folders
             for child, _ in self.running.values():
                 child.wait()
 
@@ -206,7 +206,7 @@ def main(words):
     os.makedirs(LOGS, exist_ok=True)
     for number in signal.SIGINT, signal.SIGTERM, signal.SIGHUP:
         signal.signal(number, lambda number, _: sys.exit(128 + number))
-    run = Run(steps, environment(env["SEED"]), "-v" in flags)  # anew: ccache may have been installed meanwhile
+    run = Run(steps, environment(env["SEED"]), "-v" in flags)  # again, because deps may have installed ccache
     run.run()
     run.say("finished")
     print("".join("  %s\n" % line for line in run.problems), end="")

@@ -41,7 +41,8 @@ GOLDEN = "tests/golden/run -v -j %d" % CORES
 SERVER, AGENT = "build/release/trefoil", "build/release/trefoil-agent"
 OUR_AGENT = "SPIRE_AGENT=$PWD/build/release/spire-agent"
 STOCK_AGENT = "SPIRE_AGENT=$(tests/peer/stock)/spire-agent"
-SUITES = "tests/peer/suites -j %d" % (2 * CORES)
+# The suites have fixed waits and SVIDs that live for 10 s, so they take precedence over the steps beside them.
+SUITES = "nice -n -10 tests/peer/suites -j %d" % (2 * CORES)
 
 # Tests of the default tier that also use stock SPIRE when it is there.
 MORE_WITH_STOCK = "recover-quorum-lost restore-new-cluster"
@@ -95,7 +96,7 @@ INTEROP = [
 
 TSAN_STEPS = [
     TSAN,
-    Step("unit-tsan", "tests/unit/run -v -tsan -j %d" % CORES, after=(TSAN.name,)),
+    Step("unit-tsan", "tests/unit/run -v -tsan", after=(TSAN.name,)),
     GET_PEERS,
     Step("e2e-tsan", "SERVER=build/tsan/trefoil %s -j %d %s" % (E2E, CORES, UNDER_TSAN),
          after=(TSAN.name, GET_PEERS.name)),

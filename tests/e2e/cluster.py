@@ -8,6 +8,9 @@ from lib import TD, Fail, Server, answer, check, free_port, same, until
 DEADLINE, DENIED, UNAVAILABLE = 4, 7, 14
 LONG = bool(os.environ.get("E2E_LONG"))
 STEADY_ELECTION_S = 3
+# A node without a leader renews only in the last third of an SVID's life, and the stock agent backs off after each
+# refusal. With a shorter lifetime, its next attempt can come after the SVID has expired.
+ALONE_TTL = 60
 
 CONFIG = """server {
   bind_address = "%(host)s" bind_port = "%(port)d" socket_path = "%(sock)s" trust_domain = "%(td)s" data_dir = "%(data)s"

@@ -163,7 +163,7 @@ def figures(w):
 def renews(w):
     """V4: two of three nodes are dead for longer than two renewals of an agent's SVID: the survivor renews it, the agent never ends; when the two
     are back, every node has the new serial, and the agent goes on."""
-    c = cluster_of_three(w, server='agent_ttl = "40s"')
+    c = cluster_of_three(w, server='agent_ttl = "%ds"' % ALONE_TTL)
     n, others = c.nodes[0], c.nodes[1:]
     agent = w.agent(n).start(n.cli("token", "generate").split(": ")[1].split()[0])
     agent_id = agent.id(n)
@@ -203,7 +203,7 @@ def renews(w):
 def banned(w):
     """V4: a node that is cut off in whole renews an agent's SVID; meanwhile the others ban the agent: the ban wins over the journal."""
     cuts = Cuts()
-    c = cluster_of_three(w, gate=cuts.gate, server='agent_ttl = "40s"')
+    c = cluster_of_three(w, gate=cuts.gate, server='agent_ttl = "%ds"' % ALONE_TTL)
     leader = c.leader()
     n = next(n for n in c.nodes if n is not leader)
     agent = w.agent(n).start(n.cli("token", "generate").split(": ")[1].split()[0])

@@ -195,7 +195,7 @@ def members(w):
 @test("days-cut", limit=300, agent=True, needs="root")
 def cut(w):
     """A node is cut off from the others, not from the agents: in whole, then but for the others' APIs."""
-    days = Days(w, ttl=40)
+    days = Days(w, ttl=ALONE_TTL, rate=20)
     days.cut(1)
     days.cut(1, ("peer",))
     days.finish()
@@ -204,12 +204,12 @@ def cut(w):
 @test("days-no-quorum", limit=240, agent=True, needs="root")
 def no_quorum(w):
     """Two of three nodes are dead for longer than an agent's SVID lives."""
-    days = Days(w, ttl=40)
+    days = Days(w, ttl=ALONE_TTL, rate=20)
     days.quorum_lost(2)
     days.finish()
 
 
-@test("demo-cluster", limit=180)
+@test("demo-cluster", limit=180, agent=True)
 def demo(w):
     """What deploy/demo shows of a cluster works."""
     status, out, err = run([os.path.join(ROOT, "deploy/demo"), "-server", SERVER, "cluster"], seconds=170)
@@ -221,7 +221,7 @@ def demo(w):
 def demo_own_agent(w):
     """All of deploy/demo where there is no stock agent; the link that `make install` leaves is not taken for one."""
     os.symlink(OUR_AGENT, w.dir + "/spire-agent")
-    env = dict(os.environ, SPIRE_AGENT="", XDG_CACHE_HOME=w.dir, PATH=w.dir + ":" + os.environ["PATH"])
+    env = dict(os.environ, SPIRE_AGENT="", PEER_CACHE=w.dir, PATH=w.dir + ":" + os.environ["PATH"])
     status, out, err = run([os.path.join(ROOT, "deploy/demo"), "-server", SERVER], seconds=290, env=env)
     check(status == 0, lambda: "exit status %d\n%s%s" % (status, out[-3000:], err[-3000:]))
     has("what it shows", out, "start it without a server", "trefoil-agent at three addresses", "All of it worked, with trefoil-agent")

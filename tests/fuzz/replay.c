@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Runs a target of this folder without clang's fuzzer: on every sample, on each of its beginnings, and on INPUTS
- * mutated samples. The same SEED makes the same inputs. An input that ends the process, or takes a second of CPU time,
+ * mutated samples. The same SEED makes the same inputs. An input that crashes the target, or takes a second of CPU time,
  * is written to the file FAILED.
  *
  * fuzz_NAME INPUTS SEED FAILED SAMPLE... */
