@@ -24,8 +24,8 @@ void grpc_drain_all(struct api_loop *api, bool tcp_alone);
 void grpc_abort_all(struct api_loop *api);
 
 /* A quiet connection ends, for the process can open no more files: of somebody without a certificate, else one without a
- * call. False: there is none on this loop. */
-bool grpc_make_room(struct api_loop *api);
+ * call. `from`: the client that needs the place, or NULL. False: there is none on this loop. */
+bool grpc_make_room(struct api_loop *api, const struct ip_port *from);
 
 size_t grpc_agents(void); /* connections of agents, on all loops; from any thread */
 

@@ -51,15 +51,21 @@ void grpc_conn_unref(struct grpc_conn *conn)
 	free(conn);
 }
 
-static void set_tcp_caller(struct grpc_conn *conn, const struct ip_port *from)
+/* The name of an anonymous caller's quota. */
+static void network_of(const struct ip_port *from, char *name)
 {
 	struct ip_port net = *from;
 
-	ip_port_ip(from, conn->ip);
-	ip_port_text(from, conn->address);
 	if (!ip_port_is_ipv4(from))
 		memset(net.ip + 8, 0, 8); /* whoever has one IPv6 address has all of its /64 */
-	ip_port_ip(&net, conn->neighbours);
+	ip_port_ip(&net, name);
+}
+
+static void set_tcp_caller(struct grpc_conn *conn, const struct ip_port *from)
+{
+	ip_port_ip(from, conn->ip);
+	ip_port_text(from, conn->address);
+	network_of(from, conn->neighbours);
 }
 
 static void set_local_caller(struct grpc_conn *conn, int fd)
@@ -154,29 +160,70 @@ static struct grpc_conn *find_quiet(struct api_loop *api, enum quota_kind kind, 
 	return found;
 }
 
-static bool make_room(struct api_loop *api, enum quota_kind kind, int64_t quiet_ms)
+/* The anonymous connection of the address with the most connections, whether it is quiet or not. */
+static struct grpc_conn *find_greedy(struct api_loop *api)
 {
-	struct grpc_conn *conn = find_quiet(api, kind, quiet_ms);
+	struct grpc_conn *found = NULL;
+	int n = 0;
 
+	LIST_FOR (item, &api->quiet[QUOTA_ANONYMOUS]) {
+		struct grpc_conn *conn = LIST_ITEM(item, struct grpc_conn, quiet);
+
+		if (n++ == LOOK_AT)
+			break;
+		if (found == NULL || quota_connections(conn->quota) > quota_connections(found->quota))
+			found = conn;
+	}
+	return found;
+}
+
+/* How many anonymous connections the address has, with the new one. */
+static size_t connections_from(const struct ip_port *from)
+{
+	char name[sizeof((struct grpc_conn *)0)->neighbours];
+	struct quota *quota;
+	size_t n;
+
+	network_of(from, name);
+	quota = quota_get(QUOTA_ANONYMOUS, name);
+	n = quota_connections(quota);
+	quota_put(quota);
+	return n;
+}
+
+/* Closes `conn`, if there is one. */
+static bool evict(struct grpc_conn *conn)
+{
 	if (conn == NULL)
 		return false;
-	quota_refused(kind, QUOTA_CONNECTIONS, kind == QUOTA_KNOWN ? conn->id : conn->ip);
+	quota_refused(conn->kind, QUOTA_CONNECTIONS, conn->kind == QUOTA_KNOWN ? conn->id : conn->ip);
 	h2_end(conn->h2, "quiet, and others need its place");
 	return true;
 }
 
-bool grpc_make_room(struct api_loop *api)
+/* Unread input protects a connection, because a handshake is probably in progress. In a burst, though, all connections
+ * of a flood have unread input. So an address loses that protection if it has more than twice as many connections as
+ * the address that would otherwise suffer: that of the quiet connection, or else `from`, which would be refused. */
+static bool evict_anonymous(struct api_loop *api, const struct ip_port *from)
 {
-	return make_room(api, QUOTA_ANONYMOUS, 0) || make_room(api, QUOTA_KNOWN, IDLE_MS);
+	struct grpc_conn *quiet = find_quiet(api, QUOTA_ANONYMOUS, 0), *greedy = find_greedy(api);
+	size_t other = quiet != NULL ? quota_connections(quiet->quota) : from != NULL ? connections_from(from) : 0;
+
+	return evict(greedy != NULL && other > 0 && quota_connections(greedy->quota) > 2 * other ? greedy : quiet);
+}
+
+bool grpc_make_room(struct api_loop *api, const struct ip_port *from)
+{
+	return evict_anonymous(api, from) || evict(find_quiet(api, QUOTA_KNOWN, IDLE_MS));
 }
 
 /* Twice as many as there should be are borne for a moment: when all agents come at once, none of them is quiet. */
-static bool has_place(struct api_loop *api)
+static bool has_place(struct api_loop *api, const struct ip_port *from)
 {
 	if (api->n_anonymous >= 2 * api->anonymous_max)
-		return make_room(api, QUOTA_ANONYMOUS, 0);
+		return evict_anonymous(api, from);
 	if (api->n_anonymous >= api->anonymous_max)
-		make_room(api, QUOTA_ANONYMOUS, QUIET_MS);
+		evict(find_quiet(api, QUOTA_ANONYMOUS, QUIET_MS));
 	return true;
 }
 
@@ -318,7 +365,7 @@ void grpc_accept(struct api_loop *api, int fd, struct tls_context *tls, const st
 	};
 	struct err err = { 0 };
 
-	if (tls != NULL && !has_place(api)) {
+	if (tls != NULL && !has_place(api, from)) {
 		close(fd);
 		return;
 	}

@@ -78,7 +78,7 @@ struct handover {
 
 static void let_in(const struct handover *handover, const struct ip_port *from)
 {
-	if (handover->full && !grpc_make_room(&handover->to->api)) {
+	if (handover->full && !grpc_make_room(&handover->to->api, from)) {
 		quota_refused(QUOTA_KNOWN, QUOTA_CONNECTIONS, "");
 		close(handover->fd);
 	} else {
@@ -231,7 +231,7 @@ static void deliver_shrink(struct message *message)
 	struct serving *serving = (struct serving *)((char *)message - offsetof(struct serving, shrink));
 
 	atomic_store(&serving->shrinking, false);
-	for (int n = 0; n < CLOSED_AT_ONCE && grpc_make_room(&serving->api); n++)
+	for (int n = 0; n < CLOSED_AT_ONCE && grpc_make_room(&serving->api, NULL); n++)
 		;
 }
 

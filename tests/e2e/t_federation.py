@@ -147,13 +147,13 @@ def federation_hostile(w):
     for way, words in (("html", "failed to decode bundle"), ("nothing", "failed to decode bundle"), ("deep", "failed to decode bundle"),
                        ("error", "unexpected status 503 fetching bundle: xxx"), ("huge", "more than 1048576 bytes"), ("loop", "stopped after 10 redirects"),
                        ("plain", "is not followed"), ("elsewhere", "is not followed"), ("file", "is not followed"), ("headers", "more than 1048576 bytes"),
-                       ("cut", "transfer closed"), ("chunks", "chunked-encoding"), ("packed", "more than 1048576 bytes"), ("noise", "HTTP/0.9")):
+                       ("cut", "transfer closed|unexpected eof"), ("chunks", "chunked-encoding"), ("packed", "more than 1048576 bytes"), ("noise", "HTTP/0.9")):
         mark = s.mark()
         relate(s, td, "%s/%s" % (bad.base, way))
         status, out, err = s.refresh(td, code=None)
-        check(status == 1 and words in err, lambda: "%s: %r" % (way, err))
+        check(status == 1 and re.search(words, err), lambda: "%s: %r" % (way, err))
         lines = [line for line in s.log(mark).splitlines() if "level=error" in line and td in line]
-        check(len(lines) >= 1 and all(words in line for line in lines), lambda: "%s: it is logged: %s" % (way, lines))
+        check(len(lines) >= 1 and all(re.search(words, line) for line in lines), lambda: "%s: it is logged: %s" % (way, lines))
         check(len(err) < 3000, lambda: "%s: the error has %d characters" % (way, len(err)))
         same("the bundle after " + way, s.of(td), good)
     same("nothing was asked of another server", trap.hits, [])

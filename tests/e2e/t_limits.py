@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Clients that hold on to what they open. Most of them show no certificate, and come from addresses of their own (127.0.0.2, ...): agents, the
 admin's socket and new callers are served meanwhile, the server's memory has an end, and all is given back."""
-import contextlib, re, socket, threading
+import contextlib, re, socket, threading, select
 
 from cluster import *
 from fleet import Balancer
@@ -195,6 +195,28 @@ def burst(w):
     s.serves()
     s.stop()
     check("Connections wait to be accepted" not in s.log(), "%d connections have taken all descriptors" % len(held))
+
+
+@test("limits-burst-with-input")
+def burst_with_input(w):
+    """Connections whose input the server has not read yet do not keep other addresses out."""
+    many_files()
+    s = started(w, files=700)
+    s.freeze()
+
+    def flood_of(n):
+        held = dial_idle(s, n, EVIL)
+        for c in held:
+            c.sendall(b"\x16\x03\x01\x02\x00\x01\x00")
+        return held
+    held, others = flood_of(650), select.poll()
+    for _ in range(20):
+        held += dial_idle(s, 1, ["127.0.0.1"])
+        others.register(held[-1], select.POLLIN)
+        held += flood_of(10)
+    os.kill(s.pid, signal.SIGCONT)
+    s.serves()  # this connection is accepted after all others
+    same("closed connections of the other address", others.poll(0), [])
 
 
 def quantile(times, part):

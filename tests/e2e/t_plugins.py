@@ -373,7 +373,7 @@ def found_by_name(w):
 def unique_id(w):
     """CredentialComposer "uniqueid": a hash of the SPIFFE ID in the subject of workloads' SVIDs, minted ones too, and of no others."""
     s = w.server(plugins='CredentialComposer "uniqueid" {}').start()
-    subject = lambda who: tool("openssl", "x509", "-in", who[0], "-noout", "-subject")
+    subject = lambda who: tool("openssl", "x509", "-in", who[0], "-noout", "-subject", "-nameopt", "oneline")
     for name in "a", "b":
         uri = "spiffe://example.org/" + name
         has("the subject", subject(w.mint(s, name, uri)), "x500UniqueIdentifier = " + hashlib.sha256(uri.encode()).hexdigest()[:32])
