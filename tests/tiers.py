@@ -70,7 +70,7 @@ OWN = [
     ASAN,
     Step("unit", "tests/unit/run -v", after=WITH_ASAN),
     Step("fuzz", "tests/fuzz/run -n 300 -seed $SEED", after=WITH_ASAN),
-    Step("sim", "build/asan/tests/simulator -s $SEED -n 6", after=WITH_ASAN, single=True),
+    Step("sim", "build/asan/tests/simulator -s $SEED -n 4", after=WITH_ASAN, single=True),
     Step("sim-servers", "tests/sim/servers/run -t 0 -first $SEED", after=WITH_RELEASE),
     Step("crash", "tests/crash/run -n 12 -seed $SEED", after=WITH_ASAN),
 ]

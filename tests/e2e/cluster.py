@@ -255,7 +255,7 @@ class Load:
     renew: gives writer N another certificate, when the member that signed its old one has left.
     first: the number of the first writer. Loads on one cluster need different numbers."""
 
-    def __init__(self, targets, threads=8, pause=0.02 if LONG else 0.08, callers=(None,), patience=60, metadata=(), renew=None,
+    def __init__(self, targets, threads=8, pause=0.02 if LONG else 0.15, callers=(None,), patience=60, metadata=(), renew=None,
                  first=0):
         self.renew = renew
         self.targets, self.pause, self.callers, self.patience, self.metadata = list(targets), pause, callers, patience, list(metadata)

@@ -103,6 +103,7 @@ def until(what, condition, seconds, *quit_if):
     began = time.monotonic()
     end = began + seconds * PATIENCE
     while True:
+        asked = time.monotonic()
         value = condition()
         if value:
             WAITS.append((time.monotonic() - began, what))
@@ -112,7 +113,9 @@ def until(what, condition, seconds, *quit_if):
                 raise Fail("%s: %s" % (what, text() if callable(text) else text))
         if time.monotonic() > end:
             raise Fail("%s: not within %g s" % (what, seconds * PATIENCE))
-        time.sleep(min(0.2, 0.03 + (time.monotonic() - began) / 20))  # many conditions are programs that run, and others compute meanwhile
+        # Many conditions start a program. The longer a wait or a poll takes, the more CPU is left to the servers.
+        now = time.monotonic()
+        time.sleep(min(0.3, max(0.03 + (now - began) / 10, 3 * (now - asked))))
 
 
 # --- processes --------------------------------------------------------------

@@ -38,7 +38,7 @@ def forms(w):
 def leader_killed(w):
     """kill -9 of the leader under load, three times over: the others go on within 10 s, it comes back and catches up."""
     c = Cluster(w)
-    load = Load(c.nodes)
+    load = Load(c.nodes, pause=0.02)  # so that writes are in flight at each kill
     load.goes_on()
     stalls = []
     for _ in range(3):

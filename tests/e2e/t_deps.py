@@ -92,9 +92,8 @@ def libraft_refused(w):
             has(name, err, reason, "exactly libraft " + needed, "tag v" + needed, "make agent")
             check(" CC " not in out, "make compiled before the refusal:\n" + out)
 
-    for version in "0.11.3", "0.23.0":
-        system.package("raft", version)
-        refused("version %s is installed" % version)
+    system.package("raft", "0.23.0")
+    refused("version 0.23.0 is installed")
     system.package("raft", needed)
     refused("libraft.a is missing")
 

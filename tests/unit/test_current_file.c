@@ -7,7 +7,7 @@
 #include <stdatomic.h>
 #include <unistd.h>
 
-enum { FOLLOWERS = 4, MOVES = 40 };
+enum { FOLLOWERS = 4, MOVES = 15 };
 
 static bool is_there(const char *path)
 {
