@@ -79,7 +79,7 @@ INTEROP = [
     RELEASE,
     ASAN,
     GET_PEERS,
-    Step("e2e-interop", "%s -interop -j %d" % (E2E, 4 * CORES), "e2e", WITH_PEERS),
+    Step("e2e-interop", "%s -interop -j %d" % (E2E, 5 * CORES), "e2e", WITH_PEERS),
     Step("suites", SUITES, "suites", WITH_PEERS),
     Step("suites-our-agent", "%s -agent %s %s" % (SUITES, AGENT, AGENT_SUITES), "suites", WITH_PEERS),
     Step("suites-stock-server", "%s -agent %s -server stock join-token" % (SUITES, AGENT), "suites", WITH_PEERS),
