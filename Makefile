@@ -240,9 +240,8 @@ $(GENC) $(GENC:.c=.h) &: $(PROTOS)
 	@mkdir -p $(GEN)
 	$(Q)$(PROTOC) --proto_path=src/api/proto --proto_path=src/store/spire --proto_path=src/store --proto_path=src/raft/consensus --proto_path=src/raft/link --proto_path=src/agent/cache --proto_path=src/agent/serve --proto_path=/usr/include --c_out=$(GEN) $(PROTOS)
 
-FUZZERS := $(patsubst tests/fuzz/fuzz_%.c,$(B)/fuzz/%,$(wildcard tests/fuzz/fuzz_*.c))
 unit-programs: $(UNITS)
-test-programs: $(UNITS) $(FUZZERS) $(B)/tests/simulator
+test-programs: $(UNITS) $(B)/tests/simulator
 .PHONY: unit-programs test-programs
 
 # The unit tests of one mode. UNIT=NAME runs tests/unit/test_NAME.c alone.

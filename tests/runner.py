@@ -2,13 +2,14 @@
 """usage: tests/run [-v] [-strict] [-seed N] [-list] [TIER or STEP]...
 
   own      the default: the project's own tests, without root, Go or foreign programs
+  slow     the project's own tests that need the most CPU, fuzz samples and failing disk writes
   interop  the tests with foreign programs or root; it first lists what it will download
   tsan     the unit tests and some clusters under ThreadSanitizer
   lint     the linters
   soak     a random seed, long fuzzing, all faults and all planted bugs: many hours
 
   -v       prints each test's result, not only progress and failures
-  -strict  counts a skipped test as failed; always on for the default tier, and with CI=true
+  -strict  counts a skipped test as failed; always on for own and slow, and with CI=true
   -seed N  decides all random choices (default 1; for soak, a random number)
   -list    prints the steps and their commands
 
@@ -210,7 +211,7 @@ def main(words):
     run.run()
     run.say("finished")
     print("".join("  %s\n" % line for line in run.problems), end="")
-    strict = "-strict" in flags or os.environ.get("CI") == "true" or list(tiers) == ["own"]
+    strict = "-strict" in flags or os.environ.get("CI") == "true" or set(tiers) <= {"own", "slow"}
     if strict and run.count("skip"):
         print("A skipped test counts as failed in this run.")
     print("%d passed, %d failed, %d skipped" % (run.count("ok"), run.count("FAIL"), run.count("skip")))

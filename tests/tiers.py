@@ -69,9 +69,15 @@ OWN = [
     Step("golden", "%s %s %s" % (OUR_AGENT, GOLDEN, SERVER), "golden", WITH_RELEASE),
     ASAN,
     Step("unit", "tests/unit/run -v", after=WITH_ASAN),
-    Step("fuzz", "tests/fuzz/run -n 300 -seed $SEED", after=WITH_ASAN),
     Step("sim", "build/asan/tests/simulator -s $SEED -n 4", after=WITH_ASAN, single=True),
     Step("sim-servers", "tests/sim/servers/run -t 0 -first $SEED", after=WITH_RELEASE),
+]
+
+SLOW = [
+    RELEASE,
+    ASAN,
+    Step("e2e-slow", "%s -slow -j %d" % (E2E, 2 * CORES), "more", WITH_RELEASE),
+    Step("fuzz", "tests/fuzz/run -n 1000 -seed $SEED", after=WITH_ASAN),
     Step("crash", "tests/crash/run -n 12 -seed $SEED", after=WITH_ASAN),
 ]
 
@@ -118,6 +124,7 @@ SOAK = [
 
 TIERS = {
     "own": Tier("--tests", OWN),
+    "slow": Tier("--tests", SLOW),
     "interop": Tier("--interop", INTEROP, PEERS),
     "tsan": Tier("--interop", TSAN_STEPS, PEERS),
     "lint": Tier("--interop", [Step("lint", "make -s gen && nice -n 19 tests/lint")]),

@@ -27,7 +27,7 @@ PATIENCE = 6 if SANITIZED else 3
 
 SEED = int(os.environ.get("SEED") or 1)  # of all random choices; the runner seeds `random` with it
 
-Test = collections.namedtuple("Test", "name function limit needs")
+Test = collections.namedtuple("Test", "name function limit tier")
 TESTS = []
 WAITS = []  # (seconds, what for) of the test that runs
 
@@ -40,12 +40,13 @@ class Skip(Exception):
     pass
 
 
-def test(name, limit=120, agent=False, cli=False, needs=""):
+def test(name, limit=120, agent=False, cli=False, needs="", slow=False):
     """Registers a test that may take `limit` seconds.
 
     agent, cli: the test needs the stock agent, or the stock server and its CLI.
     needs: words for what else the test needs beyond our programs and openssl: "root", or other programs.
     A test that needs any of these belongs to the interop tier. Any other test may not skip itself.
+    slow: the test needs several seconds of CPU, and belongs to the slow tier instead of the default one.
     """
     words = needs.split() + ["spire"] * (agent or cli)
 
@@ -57,7 +58,7 @@ def test(name, limit=120, agent=False, cli=False, needs=""):
                 raise Skip("needs root")
             function(world)
         run.__module__ = function.__module__
-        TESTS.append(Test(name, run, limit, words))
+        TESTS.append(Test(name, run, limit, "interop" if words else "slow" if slow else "own"))
         return run
     return mark
 

@@ -167,7 +167,7 @@ def many_entries(s, count):
     link.close()
 
 
-@test("abuse-client-gone")
+@test("abuse-client-gone", slow=True)
 def client_gone(w):
     """Clients that leave in the middle of a call, at each stage of it."""
     s = started(w)

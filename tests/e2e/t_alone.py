@@ -103,7 +103,7 @@ def address(w):
     until("who is down is not blamed for his address", lambda: "api_unreachable" not in n1.member("n2"), 10)
 
 
-@test("alone-leader-cut-off", limit=180)
+@test("alone-leader-cut-off", limit=180, slow=True)
 def leader_cut_off(w):
     """V3: the node that is cut off was the leader. It is no witness of itself, and ends as any other."""
     cuts = Cuts()
@@ -238,7 +238,7 @@ def renew(w, n, name, who):
     return code, text, (w.save_chain(name, answers[0]["svid"]["cert_chain"]), key) if code == 0 else None
 
 
-@test("alone-late", limit=300)
+@test("alone-late", limit=300, slow=True)
 def late(w):
     """V4: what a node that is cut off has given out is no denial elsewhere: UNAVAILABLE until it has been replayed. It outlives the node's death,
     is given only in the last third of an SVID's life, and a leaf that nobody has given out is denied all the while."""

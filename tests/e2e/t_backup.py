@@ -156,7 +156,7 @@ def recover_quorum_lost(w):
     w.note = "%d writes acknowledged" % load.acknowledged
 
 
-@test("recover-killed", limit=240)
+@test("recover-killed", limit=240, slow=True)
 def recover_killed(w):
     """V20: recover is killed at each of its steps: then it is what it was, or it is done; a second one ends well, and nothing is lost."""
     c = Cluster(w, 2)
@@ -266,7 +266,7 @@ def restore(node, path, *words, code=0):
     return node.cli("snapshot", "restore", path, *words, code=code)
 
 
-@test("restore-running", limit=240)
+@test("restore-running", limit=240, slow=True)
 def restore_running(w):
     """V20: a snapshot comes back into three running nodes under writes, and into one that was down meanwhile; agents, bans and tokens
     stay as they are."""
@@ -355,7 +355,7 @@ def restore_running(w):
     same("without a leader: " + err, status, 1)
 
 
-@test("restore-killed", limit=300)
+@test("restore-killed", limit=300, slow=True)
 def restore_killed(w):
     """V20: nodes are killed in the middle of a restore: it happened on all or on none, and done again it is done."""
     c = Cluster(w)

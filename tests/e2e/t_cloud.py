@@ -151,7 +151,7 @@ def publish_gcs(w):
     until("the new root is there", lambda: there()["keys"] == own()["keys"], 45)
 
 
-@test("publish-gcs-who", limit=90)
+@test("publish-gcs-who", limit=90, slow=True)
 def publish_gcs_who(w):
     """The environment's file, the instance; and what is said of files that will not do."""
     google = Google(w)

@@ -83,7 +83,7 @@ def while_serving(w):
     w.note = "%d writes acknowledged, failures %s" % (load.acknowledged, sum(load.failures.values()))
 
 
-@test("copy-killed", limit=300)
+@test("copy-killed", limit=300, slow=True)
 def killed(w):
     """kill -9 before the rename, before the pointer, after it, and at any moment: the next start takes what counts, or the copy again."""
     c = Cluster(w, env=SOON, steady=True)
@@ -136,7 +136,7 @@ def roots_at(n):
         return None
 
 
-@test("copy-federated", limit=240)
+@test("copy-federated", limit=240, slow=True)
 def federated(w):
     """Its bundle endpoint and its refresh of another trust domain's bundle go on with the copy."""
     site = Site(w, "one").start()

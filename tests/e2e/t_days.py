@@ -217,7 +217,7 @@ def demo(w):
     has("its end", out, "none lost, none twice", "went on alone", "All of it worked")
 
 
-@test("demo-own-agent", limit=300)
+@test("demo-own-agent", limit=300, slow=True)
 def demo_own_agent(w):
     """All of deploy/demo where there is no stock agent; the link that `make install` leaves is not taken for one."""
     os.symlink(OUR_AGENT, w.dir + "/spire-agent")

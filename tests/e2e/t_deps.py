@@ -80,7 +80,7 @@ def other_system(w):
     has("the error", err, " sqlite3 ", " cmocka ", " raft")
 
 
-@test("deps-libraft-refused", limit=60)
+@test("deps-libraft-refused", limit=60, slow=True)
 def libraft_refused(w):
     """deploy/deps and make refuse an unsuitable libraft with the remedy, before make compiles anything."""
     system = Ubuntu(w)

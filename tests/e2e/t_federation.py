@@ -124,7 +124,7 @@ def federation_both_down(w):
     two.knows(one, 60)
 
 
-@test("federation-hostile", limit=180)
+@test("federation-hostile", limit=180, slow=True)
 def federation_hostile(w):
     env = {"SSL_CERT_FILE": authority(w)}
     source = Site(w, "source").start()
@@ -202,7 +202,7 @@ def federation_hostile(w):
     same("exit status", status, 0)
 
 
-@test("federation-endpoint-abuse", limit=90)
+@test("federation-endpoint-abuse", limit=90, slow=True)
 def federation_endpoint_abuse(w):
     """Those who hold connections, say nothing or nonsense: others are served meanwhile."""
     many_files()

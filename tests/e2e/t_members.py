@@ -169,7 +169,7 @@ def one_key(nodes, name, key):
     until("%s has one key" % name, held, 30)
 
 
-@test("members-rotate-key", limit=240)
+@test("members-rotate-key", limit=240, slow=True)
 def rotate_key(w):
     """V19: members get new keys under load; the former key counts while a member may not know the new one, and not longer."""
     c = Cluster(w, steady=True)
@@ -218,7 +218,7 @@ def rotate_key(w):
     w.note = "%d writes, slowest %.2f s" % (load.acknowledged, load.slowest)
 
 
-@test("members-rotate-key-killed", limit=240)
+@test("members-rotate-key-killed", limit=240, slow=True)
 def rotate_key_killed(w):
     """V19: kill -9 at each step of a rotation leaves a node that goes on, with the old key or with the new one."""
     c = Cluster(w)
@@ -250,7 +250,7 @@ def rotate_key_killed(w):
     same("the key", n1.member("n1")["peer_key"], key)
 
 
-@test("members-joiner-killed", limit=240)
+@test("members-joiner-killed", limit=240, slow=True)
 def joiner_killed(w):
     """kill -9 at each step of a join: the node finds its cluster by itself when it starts again, and until then it holds up nobody who joins after it."""
     c = Cluster(w)
@@ -278,7 +278,7 @@ def fails(node, *words, want):
     has("cluster %s" % " ".join(words), err, *want)
 
 
-@test("members-signers", limit=240)
+@test("members-signers", limit=240, slow=True)
 def signers(w):
     """A signer has the state, serves, forwards writes and has no vote; under load it becomes a voter and a signer again."""
     c = Cluster(w, 1, cluster='  signer_permissions = ["entries"]', steady=True)
@@ -333,7 +333,7 @@ def signers(w):
     w.note = "%d writes, slowest %.2f s" % (load.acknowledged, load.slowest)
 
 
-@test("members-nine", limit=240)
+@test("members-nine", limit=240, slow=True)
 def nine(w):
     """Nine members, voters and signers together, and no tenth."""
     c = Cluster(w, 2)

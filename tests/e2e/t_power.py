@@ -242,7 +242,7 @@ def removed(w):
     same("left", sorted(a["authority_id"] for a in n1.status()["stray_authorities"]), sorted(lost[first.name]))
 
 
-@test("power-signer-forges", limit=240)
+@test("power-signer-forges", limit=240, slow=True)
 def forges(w):
     """Who has a signer's keys can sign for an admin's or an operator's SPIFFE ID: that opens nothing at a voter, unless signers may make admins."""
     operator = "spiffe://example.org/op"

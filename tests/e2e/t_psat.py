@@ -153,7 +153,7 @@ def psat_away(w):
     check(warning not in s.log(mark), "the API server is asked again")
 
 
-@test("psat-crowd")
+@test("psat-crowd", slow=True)
 def psat_crowd(w):
     """A hundred agents at once cost an API server 32 requests at a time, on connections that stay open; while one hangs, agents of another cluster attest."""
     slow, quick = Crowded(w, "slow"), Crowded(w, "quick")

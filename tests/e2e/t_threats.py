@@ -418,7 +418,7 @@ def beside(w, s, names):
     return max(good.times)
 
 
-@test("threat-http2-floods", limit=180)
+@test("threat-http2-floods", limit=180, slow=True)
 def http2_floods(w):
     """Whatever one without a certificate pours into the port, an agent beside him is served, and memory stays."""
     s = w.server().start()
@@ -426,7 +426,7 @@ def http2_floods(w):
     w.note = "%d kinds; the agent's slowest round of 5 calls: %.2f s" % (len(names), beside(w, s, names))
 
 
-@test("threat-fleet-returns", limit=240)
+@test("threat-fleet-returns", limit=240, slow=True)
 def fleet_returns(w):
     """After a crash all agents come back at once: each is served, and none is denied."""
     s = w.server(server="  ratelimit { attestation = false }").start()

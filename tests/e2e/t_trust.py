@@ -116,7 +116,7 @@ def rotations(*pairs, ask=False):
         side.knows(other, 40)
 
 
-@test("trust-two-clusters", limit=240)
+@test("trust-two-clusters", limit=240, slow=True)
 def two_clusters(w):
     """Two clusters of three from nothing, each in another profile: they follow each other, also after each of their leaders was killed."""
     env = {"SSL_CERT_FILE": authority(w), **POLL_SOON}
@@ -140,7 +140,7 @@ def two_clusters(w):
     rotations((a, b), (b, a))
 
 
-@test("trust-leader-killed-in-a-refresh", limit=120)
+@test("trust-leader-killed-in-a-refresh", limit=120, slow=True)
 def killed_in_a_refresh(w):
     """The leader dies with half of a document read: nobody stores half of it, the next leader reads it all."""
     ours = Sites(w, "ours", steady=True,
