@@ -143,12 +143,12 @@ static enum code rotate_kind(struct rotation *r, struct slots *slots, bool publi
 		return replace(r, slots, publish, err);
 	if (current->status == SLOT_PREPARED) /* the start before this one ended in between */
 		return rotate_is_ripe(r, slots, current) ? rotate_activate(r, slots, current, err) : CODE_OK;
-	if (rotate_now_s(r) <= slot_prepare_after_s(current))
+	if (rotate_now_s(r) < slot_prepare_after_s(current))
 		return CODE_OK;
 	if (publish && (slot_is_empty(next) || !slot_is_in_time(next, rotate_now_s(r))))
 		TRY(rotate_prepare(r, slots, next, err));
 	if (slot_is_empty(next) || !slot_is_in_time(next, rotate_now_s(r)) ||
-	    rotate_now_s(r) <= slot_activate_after_s(current) || !rotate_is_ripe(r, slots, next))
+	    rotate_now_s(r) < slot_activate_after_s(current) || !rotate_is_ripe(r, slots, next))
 		return CODE_OK;
 	return rotate_activate(r, slots, next, err);
 }

@@ -234,7 +234,7 @@ def besieged(w, s, goes_on):
     calm = w.server("calm", home="calm").start()
     rss, descriptors, took, peak = s.rss(), s.descriptors(), {s: [], calm: []}, 0
     rotated = "Successfully rotated agent SVID"
-    siege = Process(w, "siege", ["nice", "-n", "10", sys.executable, HERE + "/siege.py", str(s.port), str(seconds + 3600)])
+    siege = Process(w, "siege", ["nice", "-n", "5", sys.executable, HERE + "/siege.py", str(s.port), str(seconds + 3600)])
     siege.spawn()
     siege.wait_log("all stand", 120)
     renewals, end = agent.log().count(rotated), time.monotonic() + seconds
@@ -278,7 +278,7 @@ def siege_leader(w):
     take_precedence()
     c = Cluster(w, server='agent_ttl = "20s"', steady=True)
     leader = c.leader()
-    load = light_load(c.nodes)
+    load = Load(c.nodes, threads=2, pause=0.25)  # slow enough to stay below the limit of request IDs
     besieged(w, leader, lambda: load.goes_on(1, 20))
     want = load.stop()
     same("the leader", c.leader(), leader)

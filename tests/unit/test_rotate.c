@@ -139,6 +139,32 @@ static void restart_at(struct node *node, int64_t ahead_ms)
 	CHECK_CODE(node_start(node), CODE_OK);
 }
 
+/* Restarts at the very beginning of that second of the wall clock. */
+static void restart_in_second(struct node *node, int64_t second)
+{
+	node_end(node);
+	node_shift(0);
+	node_shift(second * 1000 - clock_wall_ms());
+	CHECK_CODE(node_start(node), CODE_OK);
+}
+
+/* With ca_ttl = "1m" the periodic check falls into these seconds, and the next check comes after the CA has expired. */
+TEST(a_step_of_the_rotation_is_due_in_the_second_of_its_threshold)
+{
+	struct node node = node_new();
+	OWN_STRUCT(keyring) keyring = NULL;
+	const char *first;
+
+	CHECK_CODE(node_start(&node), CODE_OK);
+	first = node_signer(&node);
+	keyring = keyring_current(node.h->server->keyring);
+	restart_in_second(&node, keyring->x509->not_after_s - 12 * 3600);
+	CHECK_NUM(node_bundle(&node)->n_x509_authorities, 2);
+	restart_in_second(&node, keyring->x509->not_after_s - 4 * 3600);
+	CHECK(strcmp(node_signer(&node), first) != 0);
+	node_free(&node);
+}
+
 TEST(what_begins_in_the_future_is_made_anew)
 {
 	struct node node = node_new();
