@@ -102,7 +102,8 @@ INTEROP = [
 
 TSAN_STEPS = [
     TSAN,
-    Step("unit-tsan", "tests/unit/run -v -tsan", after=(TSAN.name,)),
+    # In this lane it follows e2e-interop, whose many processes would leave these slow programs too little CPU.
+    Step("unit-tsan", "tests/unit/run -v -tsan", "e2e", (TSAN.name,)),
     GET_PEERS,
     Step("e2e-tsan", "SERVER=build/tsan/trefoil %s -j %d %s" % (E2E, CORES, UNDER_TSAN),
          after=(TSAN.name, GET_PEERS.name)),

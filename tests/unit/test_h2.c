@@ -308,10 +308,11 @@ static void empty_data_one(struct rawh2 *wire, int i)
 
 TEST(floods)
 {
-	check_flood(reset_one, 1200);
-	check_flood(settings_one, 300);
-	check_flood(ping_one, 100);
-	check_flood(empty_data_one, 1200);
+	/* Several times the limits, because the allowances refill while a slow server reads. */
+	check_flood(reset_one, 5000);
+	check_flood(settings_one, 1500);
+	check_flood(ping_one, 500);
+	check_flood(empty_data_one, 5000);
 }
 
 TEST(a_client_that_pings_in_measure)
