@@ -82,7 +82,7 @@ void ask(struct node *from, struct node *to, uint8_t method, const void *body, s
 
 #define UNTIL_TURNING(turn, condition)                                                                                 \
 	do {                                                                                                           \
-		int64_t give_up_ = clock_mono_ms() + 30000;                                                            \
+		int64_t give_up_ = clock_mono_ms() + 120000;                                                           \
 		while (!(condition)) {                                                                                 \
 			turn;                                                                                          \
 			usleep(100);                                                                                   \

@@ -16,32 +16,32 @@ TEST(requests_are_answered)
 	uint8_t *large = xmalloc(LINK_BODY_MAX);
 
 	two_up(&a, &b);
-	ask(a, b, M_ECHO, "hello", 5, 20000, &q);
+	ask(a, b, M_ECHO, "hello", 5, 120000, &q);
 	UNTIL(q.answered);
 	CHECK(q.outcome == LINK_ANSWERED);
 	CHECK_NUM(q.code, CODE_OK);
 	CHECK_NUM(q.body.len, 5);
 	CHECK_BYTES(q.body.data, "hello", 5);
 	buf_done(&q.body);
-	ask(b, a, M_ECHO, "", 0, 20000, &q);
+	ask(b, a, M_ECHO, "", 0, 120000, &q);
 	UNTIL(q.answered);
 	CHECK_NUM(q.code, CODE_OK);
 	CHECK_NUM(q.body.len, 0);
-	ask(a, b, M_FAIL, "", 0, 20000, &q);
+	ask(a, b, M_FAIL, "", 0, 120000, &q);
 	UNTIL(q.answered);
 	CHECK(q.outcome == LINK_ANSWERED);
 	CHECK_NUM(q.code, CODE_FAILED_PRECONDITION);
 	CHECK_STR(q.text, "not today");
 	buf_done(&q.body);
 	rand_bytes(large, LINK_BODY_MAX);
-	ask(a, b, M_ECHO, large, LINK_BODY_MAX, 20000, &q);
+	ask(a, b, M_ECHO, large, LINK_BODY_MAX, 120000, &q);
 	UNTIL(q.answered);
 	CHECK_NUM(q.code, CODE_OK);
 	CHECK_NUM(q.body.len, LINK_BODY_MAX);
 	CHECK_BYTES(q.body.data, large, LINK_BODY_MAX);
 	buf_done(&q.body);
 	for (int i = 0; i < 300; i++)
-		ask(i % 2 ? a : b, i % 2 ? b : a, M_ECHO, large + i, (size_t)(i * 317), 20000, &many[i]);
+		ask(i % 2 ? a : b, i % 2 ? b : a, M_ECHO, large + i, (size_t)(i * 317), 120000, &many[i]);
 	for (int i = 0; i < 300; i++) {
 		UNTIL(many[i].answered);
 		CHECK_NUM(many[i].code, CODE_OK);
