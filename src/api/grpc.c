@@ -16,6 +16,7 @@
 #include "api/grpc_inside.h"
 #include "api/route.h"
 #include "base/clock.h"
+#include "base/fault.h"
 #include "base/limits.h"
 
 #include <assert.h>
@@ -200,7 +201,9 @@ static bool starts_silent(const struct grpc_stream *stream)
 
 static int64_t silent_until_ms(const struct grpc_stream *stream)
 {
-	return stream->begun_ms + (stream->conn->kind == QUOTA_ANONYMOUS ? LIMIT_ANON_MS : MESSAGE_MS);
+	if (stream->conn->kind == QUOTA_ANONYMOUS)
+		return stream->begun_ms + fault_number("anonymous.message_ms", LIMIT_ANON_MS);
+	return stream->begun_ms + MESSAGE_MS;
 }
 
 static void set_wake(struct grpc_conn *conn)

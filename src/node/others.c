@@ -10,6 +10,7 @@
 
 #include "base/clock.h"
 #include "base/cond.h"
+#include "base/fault.h"
 #include "base/log.h"
 #include "base/reason.h"
 #include "client/dial.h"
@@ -139,7 +140,7 @@ static void *ask(void *arg)
 	char text[OTHERS_WORD_MAX];
 	struct err err = { 0 };
 	Pb__ClusterLed *answer;
-	enum code rc = others_ask(&q->options, ANSWER_MS, arena, &answer, &err);
+	enum code rc = others_ask(&q->options, fault_number("others.answer_ms", ANSWER_MS), arena, &answer, &err);
 
 	if (rc == CODE_OK)
 		led_ms = others_weigh(q->cluster, answer, asked_ms, text);
@@ -184,7 +185,7 @@ static enum code ask_all(struct others *o, struct err *err)
 {
 	OWN_STRUCT(arena) arena = arena_new();
 	struct client_options options = { .server_id = o->server->server_id,
-					  .connect_timeout_ms = ANSWER_MS,
+					  .connect_timeout_ms = fault_number("others.answer_ms", ANSWER_MS),
 					  .stop_fd = o->stop_fd };
 	struct question questions[MEMBERS];
 	struct replica_cluster cluster;

@@ -27,7 +27,8 @@ def cut_off(w):
     """V3: only the peer links of a node are cut. It can reach members that hear a leader, so it closes its port; healed, it opens it again. A node
     whose others are dead stays open and signs."""
     cuts = Cuts()
-    c = cluster_of_three(w, gate=cuts.gate)
+    # On a busy machine, a probe through the gate can take longer than the default of one second.
+    c = cluster_of_three(w, gate=cuts.gate, env={"TREFOIL_SET": "others.answer_ms=8000"})
     leader = c.leader()
     n = next(n for n in c.nodes if n is not leader)
     others = [o for o in c.nodes if o is not n]

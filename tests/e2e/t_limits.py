@@ -14,10 +14,10 @@ EVIL = ("127.0.0.2", "127.0.0.3")
 
 def started(w, files=None, **more):
     """files: the most descriptors that it may have."""
+    s = w.server(**more)
     if files:
-        more["binary"] = w.write("limited", "#!/bin/sh\nulimit -n %d\nexec %s \"$@\"\n" % (files, SERVER))
-        os.chmod(more["binary"], 0o755)
-    s = w.server(**more).start()
+        s.argv = ["prlimit", "--nofile=%d" % files] + s.argv
+    s.start()
     s.cli("entry", "create", "-spiffeID", "spiffe://example.org/x", "-parentID", "spiffe://example.org/y", "-selector", "a:b")
     return s
 
@@ -107,7 +107,8 @@ def silent_calls(w):
 @test("limits-half-messages", 200)
 def half_messages(w):
     """Messages without their last byte, from many connections: the memory for all of them has an end, and who takes the most has to go."""
-    s, began = started(w), time.monotonic()
+    # The unfinished calls must not time out before they have used up the memory.
+    s, began = started(w, env={"TREFOIL_SET": "anonymous.message_ms=3600000"}), time.monotonic()
     with Others(w, s):
         rss, descriptors, peak, peers = s.rss(), s.descriptors(), 0, []
         with Peer(s, True) as p:
