@@ -279,11 +279,13 @@ enum code cli_write_file(const char *path, struct span data, unsigned mode, stru
 {
 	OWN_FD fd = open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, mode);
 	size_t done = 0;
+	struct stat st;
 	int held;
 
 	if (fd < 0)
 		return err_errno(err, CODE_INVALID_ARGUMENT, errno, "open", path);
-	if (fchmod(fd, mode) != 0)
+	/* A device such as /dev/null or a terminal keeps its mode. */
+	if (fstat(fd, &st) != 0 || (S_ISREG(st.st_mode) && fchmod(fd, mode) != 0))
 		return err_errno(err, CODE_INTERNAL, errno, "chmod", path);
 	while (done < data.len) {
 		ssize_t n = write(fd, data.data + done, data.len - done);

@@ -267,6 +267,7 @@ TEST(files_are_written_with_their_mode)
 	struct err err = { 0 };
 	struct stat st;
 	char path[128];
+	int reader;
 
 	snprintf(path, sizeof path, "%s/key.pem", test_dir());
 	fclose(fopen(path, "w"));
@@ -281,6 +282,13 @@ TEST(files_are_written_with_their_mode)
 	CHECK_STR(err.text, "open /nowhere/key.pem: no such file or directory");
 	CHECK_CODE(cli_write_file("/dev/full", data, 0666, &err), CODE_INTERNAL);
 	CHECK_STR(err.text, "write /dev/full: no space left on device");
+	snprintf(path, sizeof path, "%s/pipe", test_dir());
+	CHECK_NUM(mkfifo(path, 0600), 0);
+	reader = open(path, O_RDONLY | O_NONBLOCK);
+	CHECK_CODE(cli_write_file(path, data, 0644, &err), CODE_OK);
+	CHECK_NUM(fstat(reader, &st), 0);
+	CHECK_NUM(st.st_mode & 0777, 0600); /* only regular files get the mode */
+	close(reader);
 	CHECK_CODE(cli_read_file("/dev/zero", arena, &got, &err), CODE_INVALID_ARGUMENT);
 	CHECK_STR(err.text, "read /dev/zero: more than 64 MiB");
 }
