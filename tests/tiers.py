@@ -76,7 +76,7 @@ OWN = [
 SLOW = [
     RELEASE,
     ASAN,
-    Step("e2e-slow", "%s -slow -j %d" % (E2E, 2 * CORES), "more", WITH_RELEASE),
+    Step("e2e-slow", "%s -slow -j %d" % (E2E, 4 * CORES), "e2e", WITH_RELEASE),
     Step("fuzz", "tests/fuzz/run -n 1000 -seed $SEED", after=WITH_ASAN),
     Step("crash", "tests/crash/run -n 12 -seed $SEED", after=WITH_ASAN),
 ]

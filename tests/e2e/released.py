@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Clusters whose nodes go from a release to this version, and an agent of ours that must never hear a no meanwhile."""
+"""Clusters that are upgraded from a release to this version, and an API client that must never be denied meanwhile."""
 import functools, json, os, random, threading, time
 
 from cluster import *
