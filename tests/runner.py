@@ -72,6 +72,7 @@ def environment(seed):
     env = {k: v for k, v in os.environ.items() if k not in ("SERVER", "MODE", "MAKEFLAGS", "RECORD")}
     env.update(SEED=seed, ASAN_OPTIONS="detect_leaks=1", UBSAN_OPTIONS="print_stacktrace=1",
                TSAN_OPTIONS="halt_on_error=1 suppressions=%s/tests/tsan.supp" % os.getcwd(),
+               GOFLAGS="-buildvcs=false -gcflags=all=-dwarf=false",  # as in tests/peer/tool, to share Go's cache
                PATH=env["PATH"] + ":/usr/sbin:/usr/local/go/bin")
     if shutil.which("ccache") and "CC" not in env:
         env.update(CC="ccache cc", CCACHE_NOHASHDIR="1", CCACHE_BASEDIR=os.getcwd())
