@@ -52,10 +52,12 @@ def snapshot_save(w):
     has("who may", by_tcp("nobody", 1), "PermissionDenied")
 
     with open(path + ".printed", "wb") as f:
-        done = subprocess.run([SERVER, "snapshot", "save", "-", "-socketPath", c.nodes[0].sock], stdout=f, stderr=subprocess.PIPE, timeout=60 * PATIENCE)
+        done = subprocess.run([SERVER, "snapshot", "save", "-", "-socketPath", c.nodes[0].sock], stdout=f,
+                              stderr=subprocess.PIPE, timeout=60 * PATIENCE)
     has("what it says of a printed one", done.stderr.decode(), "sha256:" + inspect(path + ".printed")["digest"])
     with open(path + ".printed", "rb") as f:
-        done = subprocess.run([SERVER, "snapshot", "restore", "-", "-socketPath", c.nodes[0].sock], stdin=f, stdout=subprocess.PIPE, timeout=60 * PATIENCE)
+        done = subprocess.run([SERVER, "snapshot", "restore", "-", "-socketPath", c.nodes[0].sock], stdin=f,
+                              stdout=subprocess.PIPE, timeout=60 * PATIENCE)
     has("restored from standard input", done.stdout.decode(), "Restored         : revision")
     device = os.path.join(w.dir, "device")
     os.mkfifo(device)

@@ -116,7 +116,8 @@ def takeover(w):
     """The steps of docs/moving.md, "From Kubernetes"."""
     with Machine(w) as machine:
         kube = machine.kube
-        env = {**os.environ, "PATH": os.path.dirname(peer_tool("kubectl")) + ":" + os.environ["PATH"], "IMAGE": "trefoil:" + VERSION, "KUBECONFIG": kube.config("admin", kube.admin),
+        env = {**os.environ, "PATH": os.path.dirname(peer_tool("kubectl")) + ":" + os.environ["PATH"],
+               "IMAGE": "trefoil:" + VERSION, "KUBECONFIG": kube.config("admin", kube.admin),
                "KUBECACHEDIR": w.dir + "/kubectl"}
 
         def upgrade(manifests, program):

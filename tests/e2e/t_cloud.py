@@ -173,7 +173,8 @@ def publish_gcs_who(w):
             ("stranger", google.account("stranger.json", private_key=other), "status 400: invalid_grant: Invalid JWT Signature."),
             ("nobody", None, "no Google credentials: neither service_account_file nor GOOGLE_APPLICATION_CREDENTIALS is set")):
         who = 'service_account_file = "%s"' % path if path else ""
-        s = w.server(name, home=name, plugins=gcs('object_name = "%s" format = "jwks" %s' % (name, who)), env=dict(env, GCE_METADATA_HOST=closed)).start()
+        s = w.server(name, home=name, plugins=gcs('object_name = "%s" format = "jwks" %s' % (name, who)),
+                     env=dict(env, GCE_METADATA_HOST=closed)).start()
         s.wait_log("Failed to publish bundle", 20)
         has(name, s.log().replace('\\"', '"'), 'error="failed to get an access token: ', why)
         s.stop()

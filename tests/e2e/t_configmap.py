@@ -16,7 +16,8 @@ def read(path):
 
 
 class Kubernetes:
-    """tokens: of those who may patch. maps: (namespace, name) -> {key: (text, its manager)}. trouble: name of a ConfigMap -> status, or an event to wait for."""
+    """tokens: of those who may patch. maps: (namespace, name) -> {key: (text, its manager)}.
+    trouble: name of a ConfigMap -> status, or an event to wait for."""
 
     def __init__(self, w, ca):
         kube = self

@@ -25,7 +25,8 @@ def kill9(w):
     """64 writers while the server is killed and started again: at the end the store holds exactly what was acknowledged, once."""
     kills, processes = (20 if LONG else 5), 2
     s = w.server().start()
-    writers = [Process(w, "writer%d" % n, [sys.executable, HERE + "/writer.py", s.sock, "%s/out%d.json" % (w.dir, n), str(32 * n), "32"]).spawn()
+    writers = [Process(w, "writer%d" % n, [sys.executable, HERE + "/writer.py", s.sock,
+                                           "%s/out%d.json" % (w.dir, n), str(32 * n), "32"]).spawn()
                for n in range(processes)]
     for p in writers:
         p.wait_log("writing", 20)

@@ -147,7 +147,8 @@ def federation_hostile(w):
     for way, words in (("html", "failed to decode bundle"), ("nothing", "failed to decode bundle"), ("deep", "failed to decode bundle"),
                        ("error", "unexpected status 503 fetching bundle: xxx"), ("huge", "more than 1048576 bytes"), ("loop", "stopped after 10 redirects"),
                        ("plain", "is not followed"), ("elsewhere", "is not followed"), ("file", "is not followed"), ("headers", "more than 1048576 bytes"),
-                       ("cut", "transfer closed|unexpected eof"), ("chunks", "chunked-encoding"), ("packed", "more than 1048576 bytes"), ("noise", "HTTP/0.9")):
+                       ("cut", "transfer closed|unexpected eof"), ("chunks", "chunked-encoding"),
+                       ("packed", "more than 1048576 bytes"), ("noise", "HTTP/0.9")):
         mark = s.mark()
         relate(s, td, "%s/%s" % (bad.base, way))
         status, out, err = s.refresh(td, code=None)

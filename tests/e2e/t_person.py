@@ -86,7 +86,8 @@ def mistypes(w):
 def waits(w):
     """What is waited for is shown; Ctrl-C leaves nothing behind."""
     port = free_port()
-    n1 = Node(w, "n1", spread="1h", drain="10m", top='health_checks { listener_enabled = true bind_address = "127.0.0.1" bind_port = "%d" }' % port)
+    n1 = Node(w, "n1", spread="1h", drain="10m",
+              top='health_checks { listener_enabled = true bind_address = "127.0.0.1" bind_port = "%d" }' % port)
     wait = Terminal(n1, "cluster", "wait", "-members", "3", "-timeout", "200s").shows("socket does not answer")
     n1.start("-bootstrap")
     wait.shows("1 of 3 members are up")

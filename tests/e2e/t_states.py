@@ -160,7 +160,10 @@ def joiner(w):
     health = free_port()
     c = Cluster(w, 1, spread="1h")
     n1, endpoint = c.nodes[0], free_port()
-    late = Node(w, "late", spread="1h", cluster='election_timeout = "350ms"', server='federation { bundle_endpoint { address = "127.0.0.1" port = %d profile "https_spiffe" {} } }' % endpoint, top='health_checks { listener_enabled = true bind_address = "127.0.0.1" bind_port = "%d" }' % health)
+    late = Node(w, "late", spread="1h", cluster='election_timeout = "350ms"',
+                server='federation { bundle_endpoint { address = "127.0.0.1" port = %d profile "https_spiffe" {} } }'
+                % endpoint,
+                top='health_checks { listener_enabled = true bind_address = "127.0.0.1" bind_port = "%d" }' % health)
     first = w.write("first.pem", n1.cli("bundle", "show"))
     late.spawn("-join", n1.token())
     until("it serves", late.listens, 20)
@@ -175,7 +178,7 @@ def joiner(w):
     late.serves()
     csr, _ = w.csr("early", "spiffe://example.org/early")
     link = late.link()  # beforehand: 5 s after the kill, the node may fall back on its own authority
-    n1.kill()  # before the other's is ripe, and with it the quorum: nothing is signed, and it says so
+    n1.kill()  # the quorum is lost before the other node's CA has propagated, so that node must refuse to sign
     _, code, text, _ = link.call("SVID.MintX509SVID", [{"csr": csr}], [("grpc-timeout", "2S")])
     same("signing", (code, "no member that could sign can be reached" in text), (UNAVAILABLE, True))
     late.kill()

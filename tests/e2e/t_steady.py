@@ -100,7 +100,7 @@ def founded_ahead(w):
     """A cluster whose founder's clock was 8 hours ahead, and is right when the others join: soon all three show what clients take."""
     clock = wrong_clocks(w)
     c = Cluster(w, 1, env=lambda name: clock(name, 8 * HOUR if name == "n1" else 0))
-    jump(c.nodes[0], 0)  # it tells joiners what it has seen at its last look
+    jump(c.nodes[0], 0)  # a joining node receives the time of this node's last clock check
     for _ in range(2):
         c.join()
     status = c.nodes[0].cli("cluster", "status")

@@ -42,7 +42,8 @@ class Vault:
             return False
 
     def by_token(self, _):
-        return "token_auth {}", {"VAULT_TOKEN": self.write("auth/token/create", policies=["spire"], ttl="20s", renewable=True)["auth"]["client_token"]}
+        token = self.write("auth/token/create", policies=["spire"], ttl="20s", renewable=True)["auth"]["client_token"]
+        return "token_auth {}", {"VAULT_TOKEN": token}
 
     def by_role(self, _):
         self.write("auth/approle/role/spire", token_ttl="1m", policies="spire")
