@@ -31,6 +31,8 @@ mount -t tmpfs -o mode=755 none run
 mount -t tmpfs -o mode=1777 none tmp
 mkdir -p "./$SOURCES"                           # they may be on another file system, or below /tmp
 mount -t overlay overlay -o "lowerdir=$SOURCES,upperdir=$D/new-sources,workdir=$D/work-sources" "./$SOURCES"
+mkdir -p "./$PEERS"                             # the same holds for the cache of foreign programs
+mount --bind -o ro "$PEERS" "./$PEERS"
 mkdir -p "./$SHARE"
 mount --bind "$SHARE" "./$SHARE"
 rm -rf etc/systemd/system/*.wants/* etc/machine-id var/log/journal
@@ -88,7 +90,8 @@ class Machine(Process):
         os.mkdir(self.folder)
         super().__init__(world, name, ["sh", "-c", 'echo $$ > "$0/cgroup.procs" && exec "$@"', self.group, "nsenter", "--net=/proc/%d/ns/net" % net.holder.pid,
                                        "unshare", "-m", "-p", "-u", "-i", "-C", "--fork", "--kill-child", "--propagation", "private", "sh", "-c", BOOT],
-                         {"NAME": name, "D": self.folder, "SHARE": world.dir, "SOURCES": ROOT})
+                         {"NAME": name, "D": self.folder, "SHARE": world.dir, "SOURCES": ROOT,
+                          "PEERS": tool(ROOT + "/tests/peer/tool", "-folder").strip()})
 
     def boot(self):
         os.mkdir(self.group)
