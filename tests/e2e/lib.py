@@ -23,7 +23,7 @@ STOCK_SERVER = os.environ.get("SPIRE_SERVER")  # stock spire-server 1.13.3, used
 SANITIZED = "asan" in SERVER or "tsan" in SERVER  # memory is not measured then, and things are slower
 SLOW = 4 if SANITIZED else 1
 # Deadlines only guard against hangs. They are all stretched, so that a busy machine meets them.
-PATIENCE = 6 if SANITIZED else 3
+PATIENCE = 6
 
 SEED = int(os.environ.get("SEED") or 1)  # of all random choices; the runner seeds `random` with it
 
