@@ -69,7 +69,11 @@ def main():
     resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
     over, stand = threading.Event(), {"idle": False}
     half = [message(bytes(16000), length=250 << 10)] + [bytes(16000)] * 10
-    threads = [threading.Thread(target=idle, args=(port, over, stand), daemon=True)]
+    # The idle connections come first: beside the other threads, which keep this process busy, they take minutes.
+    threading.Thread(target=idle, args=(port, over, stand), daemon=True).start()
+    while not stand["idle"]:
+        time.sleep(0.1)
+    threads = []
     for n in range(SILENT):
         threads.append(threading.Thread(target=hold, args=(port, n, over, stand, 1000, ()), daemon=True))
     for n in range(HALVES):
