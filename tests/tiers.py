@@ -69,7 +69,7 @@ OWN = [
     Step("golden", "%s %s %s" % (OUR_AGENT, GOLDEN, SERVER), "golden", WITH_RELEASE),
     ASAN,
     Step("unit", "tests/unit/run -v", after=WITH_ASAN),
-    Step("sim", "build/asan/tests/simulator -s $SEED -n 4", after=WITH_ASAN, single=True),
+    Step("sim", "build/asan/tests/simulator -s $SEED -n 4", "golden", WITH_ASAN, single=True),
     Step("sim-servers", "tests/sim/servers/run -t 0 -first $SEED", after=WITH_RELEASE),
 ]
 
@@ -85,7 +85,7 @@ INTEROP = [
     RELEASE,
     ASAN,
     GET_PEERS,
-    Step("e2e-interop", "%s -interop -j %d" % (E2E, 5 * CORES), "e2e", WITH_PEERS),
+    Step("e2e-interop", "%s -interop -j %d" % (E2E, 4 * CORES), "e2e", WITH_PEERS),
     Step("suites", SUITES, "suites", WITH_PEERS),
     Step("suites-our-agent", "%s -agent %s %s" % (SUITES, AGENT, AGENT_SUITES), "suites", WITH_PEERS),
     Step("suites-stock-server", "%s -agent %s -server stock join-token" % (SUITES, AGENT), "suites", WITH_PEERS),

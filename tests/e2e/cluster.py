@@ -215,6 +215,11 @@ class Writer(threading.Thread):
             self.one("Entry.BatchDeleteEntry", {"ids": [self.entries[path][0]]})
             del self.entries[path]
 
+    def failed(self, why, began):
+        """Pauses before the next attempt: briefly during a failover, longer during an outage."""
+        self.load.note_failure(why)
+        time.sleep(min(0.5, 0.02 + (time.monotonic() - began) / 10))
+
     def one(self, method, request):
         """Follows the write to a definite answer -> its entry."""
         began, id = time.monotonic(), str(uuid.uuid4())
@@ -228,8 +233,7 @@ class Writer(threading.Thread):
             except (OSError, ValueError, IndexError):
                 if node.name in self.links:
                     self.links.pop(node.name).close()
-                self.load.note_failure("connection")
-                time.sleep(0.02)
+                self.failed("connection", began)
                 continue
             if code == DENIED and "it needs a new one" in text and self.load.renew:
                 for link in self.links.values():
@@ -237,8 +241,7 @@ class Writer(threading.Thread):
                 self.links, self.caller = {}, self.load.renew(self.number)
                 continue
             if code in (UNAVAILABLE, DEADLINE):
-                self.load.note_failure(text or wire.CODES[code])
-                time.sleep(0.02)
+                self.failed(text or wire.CODES[code], began)
                 continue
             check(code == 0, "%s on %s: %s %s" % (method, node.name, wire.CODES[code], text))
             item = answers[0]["results"][0]
@@ -302,6 +305,11 @@ class Load:
 def light_load(targets):
     """For tests that need writes in the background, but not many."""
     return Load(targets) if LONG else Load(targets, threads=2, pause=0.04)
+
+
+def long_load(targets):
+    """For tests that write for minutes, through many changes of the cluster."""
+    return Load(targets, threads=4, pause=0.05 if LONG else 0.2)
 
 
 def same_entries(nodes, want):

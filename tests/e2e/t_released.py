@@ -20,7 +20,7 @@ def update(w, release):
     """A cluster of the released version becomes one of this version, node by node, under writers and agents; one step of it is taken back."""
     c = Updated(w, peer_tool(release))
     n1, n2, n3 = c.nodes
-    load, caller = Load(c.nodes, 4, 0.05), Caller(w, c.nodes)
+    load, caller = long_load(c.nodes), Caller(w, c.nodes)
     token = n1.cli("token", "generate", "-spiffeID", "spiffe://example.org/fleet").split(": ")[1].split()[0]
     agent = w.agent(Balancer(c.nodes)).start(token)
     create_entry(n1, "app", "spiffe://example.org/fleet", OWN_UID)

@@ -18,7 +18,7 @@ class Year:
         create_entry(first, "app", "spiffe://example.org/fleet", OWN_UID)
         self.guard = Guard(self.agent)
         self.guard.all_have(1)
-        self.load = Load(self.c.nodes, 4, 0.05)
+        self.load = long_load(self.c.nodes)
         self.began, self.notes = time.monotonic(), []
 
     def month(self, what):
@@ -102,7 +102,7 @@ class Year:
         """Names of writers' entries begin anew."""
         first = self.c.nodes[0]
         first.call("Entry.BatchDeleteEntry", {"ids": [found[0][0] for path, found in entries(first).items() if path.startswith("/w/")]})
-        self.load = Load(self.c.nodes, 4, 0.05)
+        self.load = long_load(self.c.nodes)
 
 
 @test("year", limit=400, agent=True, needs="root 0.1.0")
