@@ -68,7 +68,8 @@ class Kube:
 
     def kubectl(self, *words, code=0, stdin=None):
         """kubectl as the admin -> its standard output. code: the exit status it must have (None: any; then (status, stdout, stderr))."""
-        done = run([peer_tool("kubectl"), "--kubeconfig=" + self.config("admin", self.admin), "--cache-dir=%s/kubectl" % self.world.dir, *words],
+        done = run([peer_tool("kubectl"), "--kubeconfig=" + self.config("admin", self.admin),
+                    "--cache-dir=%s/kubectl" % self.world.dir, *words],
                    stdin=stdin, env={**os.environ, **RARE_GC})
         if code is None:
             return done
