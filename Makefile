@@ -12,6 +12,8 @@ PREFIX  ?= /usr/local
 B       := build/$(MODE)
 GEN     := build/gen
 Q       := $(if $(V),,@)
+# Searching the built-in rules for each header would take most of the time of a small build.
+MAKEFLAGS += --no-builtin-rules
 
 PKGS    := libuv openssl sqlite3 libnghttp2 libprotobuf-c jansson libcurl yaml-0.1 zlib
 AGENT_PKGS := libuv openssl libnghttp2 libprotobuf-c jansson
@@ -19,7 +21,9 @@ AGENT_PKGS := libuv openssl libnghttp2 libprotobuf-c jansson
 override PKGS := $(shell pkg-config --exists $(PKGS) && echo $(PKGS) || echo $(AGENT_PKGS))
 CFLAGS  += -std=gnu11 -iquote src -iquote $(GEN) -MMD -MP -fstack-protector-strong -fstack-clash-protection -pthread
 CFLAGS  += -Wall -Wextra -Wshadow -Wstrict-prototypes -Wmissing-prototypes -Wvla -Wno-missing-field-initializers -Werror
-CFLAGS  += -DNAME='"$(NAME)"' -DVERSION='"$(VERSION)"' -D_GNU_SOURCE $(shell pkg-config --cflags $(PKGS))
+PKG_CFLAGS := $(shell pkg-config --cflags $(PKGS))
+PKG_LIBS   := $(shell pkg-config --libs $(PKGS))
+CFLAGS  += -DNAME='"$(NAME)"' -DVERSION='"$(VERSION)"' -D_GNU_SOURCE $(PKG_CFLAGS)
 
 # $(call static,FLAGS) replaces each -lNAME by its static archive. A library stays shared if the system has no archive
 # of it, or if it is a part of glibc.
@@ -27,7 +31,7 @@ GLIBC   := -lc -ldl -lm -lpthread -lrt
 archive  = $(notdir $(wildcard $(shell $(CC) -print-file-name=$(1:-l%=lib%.a))))
 static   = $(foreach f,$(1),$(or $(if $(filter-out $(GLIBC),$(filter -l%,$(f))),$(addprefix -l:,$(call archive,$(f)))),$(f)))
 # src/net/libcurl.c loads libcurl on first use. libunistring is static because its soname differs between Debian releases.
-LDLIBS  += $(filter-out -lcurl,$(shell pkg-config --libs $(PKGS))) $(call static,-lunistring) -pthread -lm
+LDLIBS  += $(filter-out -lcurl,$(PKG_LIBS)) $(call static,-lunistring) -pthread -lm
 # libraft is static because the server depends on the memory ownership of one release.
 LIBRAFT := $(shell pkg-config --silence-errors --variable=libdir raft)/libraft.a
 LDLIBS  += $(LIBRAFT)
@@ -46,15 +50,17 @@ CFLAGS  += -ffile-prefix-map=$(CURDIR)=.
 # The builds with a sanitizer compile and link a third faster with line numbers as their only debug information.
 # Pass SANITIZED="-O0 -g" to see variables in a debugger. The release build checks for unset variables.
 SANITIZED := -Og -g1 -Wno-maybe-uninitialized
+# For libtested.so.
+SHARED  := -fPIC -ftls-model=initial-exec
 
 ifeq ($(MODE),release)
 CFLAGS  += -O2 -g $(HARDEN) -Wframe-larger-than=8192 -fPIE -fno-plt
 LDFLAGS += -pie -Wl,-z,relro,-z,now
 else ifeq ($(MODE),asan)
-CFLAGS  += $(SANITIZED) -fsanitize=address,undefined -fno-sanitize-recover=undefined -fno-omit-frame-pointer
+CFLAGS  += $(SANITIZED) $(SHARED) -fsanitize=address,undefined -fno-sanitize-recover=undefined -fno-omit-frame-pointer
 LDFLAGS += -fsanitize=address,undefined $(FAST_LD)
 else ifeq ($(MODE),tsan)
-CFLAGS  += $(SANITIZED) -fsanitize=thread -fno-omit-frame-pointer
+CFLAGS  += $(SANITIZED) $(SHARED) -fsanitize=thread -fno-omit-frame-pointer
 LDFLAGS += -fsanitize=thread $(FAST_LD)
 else
 $(error MODE is release, asan or tsan, not '$(MODE)')
@@ -124,28 +130,36 @@ $(B)/gen/%.o: $(GEN)/%.c $(FLAGS)
 
 # The tests themselves run once or twice: to make them fast takes longer than they do.
 TESTFLAGS := $(if $(filter release,$(MODE)),,-O0) -iquote tests
-$(B)/tests/lib/%.o: tests/lib/%.c | gen
+$(B)/tests/lib/%.o: tests/lib/%.c $(FLAGS) | gen
 	@mkdir -p $(@D)
 	$(Q)$(CC) $(CFLAGS) $(TESTFLAGS) -c -o $@ $<
 
-$(B)/tests/%.o: tests/unit/%.c | gen
+$(B)/tests/%.o: tests/unit/%.c $(FLAGS) | gen
 	@echo "  CC $<"
 	@mkdir -p $(@D)
 	$(Q)$(CC) $(CFLAGS) $(TESTFLAGS) -c -o $@ $<
 
 $(B)/libtested.a: $(OBJ) $(LIBTEST)
 	@rm -f $@
-	$(Q)ar rcs $@ $^
+	$(Q)ar rcsT $@ $^
 
 # A stream's calls go through tests/lib/harness.c, which answers for its own and hands the others on; questions about
 # other members go through tests/lib/members.c.
 WRAP    := -Wl,--wrap=call_recv,--wrap=call_send,--wrap=call_send_raw,--wrap=replica_census,--wrap=replica_await_all
-$(B)/tests/test_%: $(B)/tests/test_%.o $(B)/libtested.a
+# Debian's archives cannot be part of a shared library, so each test program supplies them.
+$(B)/libtested.so: $(OBJ) $(LIBTEST)
 	@echo "  LD $@"
-	$(Q)$(CC) $(LDFLAGS) $(WRAP) -o $@ $< $(B)/libtested.a $(LDLIBS) -lcmocka
+	$(Q)$(CC) $(LDFLAGS) $(WRAP) -shared -Wl,-soname,$(@F) -o $@ $^ $(filter-out %.a,$(LDLIBS)) -lcmocka
 
-# Else make removes the objects when it is done, and compiles them again the next time.
-.SECONDARY: $(UNITS:%=%.o)
+# With the shared library a test links ten times faster. A test that includes a source file needs the archive, from
+# which the linker then omits that file.
+STATIC_UNITS := $(if $(filter release,$(MODE)),$(UNITS),\
+	$(patsubst tests/unit/%.c,$(B)/tests/%,$(shell grep -ls '^.include ".*\.c"' tests/unit/test_*.c)))
+$(STATIC_UNITS): $(B)/libtested.a
+$(filter-out $(STATIC_UNITS),$(UNITS)): $(B)/libtested.so
+$(UNITS): %: %.o
+	@echo "  LD $@"
+	$(Q)$(CC) $(LDFLAGS) $(WRAP) -Wl,-rpath,'$$ORIGIN/..' -o $@ $^ $(LDLIBS) -lcmocka
 
 # make bench/NAME: tests/bench/NAME.c, which uses what lies below the API.
 bench/%: $(B)/bench/%
@@ -162,7 +176,7 @@ SIMOBJ  := $(patsubst tests/sim/%.c,$(B)/tests/sim/%.o,$(wildcard tests/sim/*.c)
 SIMWITH := $(filter $(B)/base/%,$(OBJ)) $(patsubst %,$(B)/raft/consensus/%.o,codec conf core core_receive core_send core_update entry \
 	   member mirror reads)
 SECONDS := 40
-$(B)/tests/sim/%.o: tests/sim/%.c | gen
+$(B)/tests/sim/%.o: tests/sim/%.c $(FLAGS) | gen
 	@echo "  CC $<"
 	@mkdir -p $(@D)
 	$(Q)$(CC) $(CFLAGS) -iquote tests -c -o $@ $<
@@ -217,7 +231,7 @@ fuzz: gen
 .PHONY: fuzz
 
 # The same targets on changed samples, without clang: tests/fuzz/run builds and runs them.
-$(B)/fuzz/%.o: tests/fuzz/%.c | gen
+$(B)/fuzz/%.o: tests/fuzz/%.c $(FLAGS) | gen
 	@mkdir -p $(@D)
 	$(Q)$(CC) $(CFLAGS) -iquote tests -c -o $@ $<
 
