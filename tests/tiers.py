@@ -36,8 +36,10 @@ GET_PEERS = Step("peers", 'for name in %s; do if why=$(tests/peer/tool $name 2>&
                           'else echo "skip $name: $(tail -n 1 <<< "$why")"; fi; done' % PEERS)
 WITH_RELEASE, WITH_ASAN, WITH_PEERS = (RELEASE.name,), (ASAN.name,), (RELEASE.name, GET_PEERS.name)
 
-E2E = "tests/e2e/run -v"
-GOLDEN = "tests/golden/run -v -j %d" % CORES
+# Go programs need a third less CPU if they seldom collect garbage, and have no idle threads that look for work.
+LEAN_GO = "GOGC=400 GOMEMLIMIT=1GiB GOMAXPROCS=1"
+E2E = "%s tests/e2e/run -v" % LEAN_GO
+GOLDEN = "%s tests/golden/run -v -j %d" % (LEAN_GO, CORES)
 SERVER, AGENT = "build/release/trefoil", "build/release/trefoil-agent"
 OUR_AGENT = "SPIRE_AGENT=$PWD/build/release/spire-agent"
 STOCK_AGENT = "SPIRE_AGENT=$(tests/peer/stock)/spire-agent"

@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """HTTP/2 by hand, for tests that break its rules: frames as they are asked for, on the UNIX socket or over TLS."""
-import socket, ssl, struct
+import socket, struct
 
 import lib, wire
 
@@ -28,12 +28,7 @@ class Peer:
     def __init__(self, server, secure=False, identity=None, begin=True, timeout=120, source=None, **own_settings):
         if secure:
             self.sock = socket.create_connection(("127.0.0.1", server.port), timeout, source and (source, 0))
-            context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-            context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
-            context.set_alpn_protocols(["h2"])
-            if identity:
-                context.load_cert_chain(*identity)
-            self.sock = context.wrap_socket(self.sock)
+            self.sock = wire.tls_context(identity).wrap_socket(self.sock)
         else:
             self.sock = socket.socket(socket.AF_UNIX)
             self.sock.settimeout(timeout)

@@ -6,7 +6,6 @@ import base64, http.server, json, os, ssl, threading, urllib.error, urllib.reque
 from lib import Process, check, free_port, peer_tool, run, tool, until
 
 CORE, ROLES, TYPES = "/api/v1/", "/apis/rbac.authorization.k8s.io/v1/", {"PATCH": "application/merge-patch+json"}
-RARE_GC = {"GOGC": "400", "GOMEMLIMIT": "1GiB"}  # trades memory for the CPU time of Go's garbage collector
 
 
 class Kube:
@@ -22,12 +21,12 @@ class Kube:
         w.write("tokens", '%s,admin,admin,"system:masters"\n' % self.admin)
         Process(w, "etcd", [os.path.dirname(program) + "/etcd", "--data-dir=etcd", "--unsafe-no-fsync", "--listen-client-urls=" + etcd,
                             "--advertise-client-urls=" + etcd, "--listen-peer-urls=" + peer, "--initial-advertise-peer-urls=" + peer,
-                            "--initial-cluster=default=" + peer], RARE_GC).spawn()
+                            "--initial-cluster=default=" + peer]).spawn()
         self.process = Process(w, "kube-apiserver", [
             program, "--etcd-servers=" + etcd, "--bind-address=" + address, "--advertise-address=" + address, "--secure-port=%d" % self.port,
             "--cert-dir=certs", "--allow-privileged", "--token-auth-file=tokens", "--authorization-mode=RBAC", "--endpoint-reconciler-type=none",
             "--service-account-issuer=https://kubernetes.default.svc", "--service-account-key-file=sa.pub",
-            "--service-account-signing-key-file=sa.key", "--service-cluster-ip-range=10.96.0.0/16"], RARE_GC)
+            "--service-account-signing-key-file=sa.key", "--service-cluster-ip-range=10.96.0.0/16"])
         self.ca = w.dir + "/certs/apiserver.crt"
         self.start()
 
@@ -69,8 +68,7 @@ class Kube:
     def kubectl(self, *words, code=0, stdin=None):
         """kubectl as the admin -> its standard output. code: the exit status it must have (None: any; then (status, stdout, stderr))."""
         done = run([peer_tool("kubectl"), "--kubeconfig=" + self.config("admin", self.admin),
-                    "--cache-dir=%s/kubectl" % self.world.dir, *words],
-                   stdin=stdin, env={**os.environ, **RARE_GC})
+                    "--cache-dir=%s/kubectl" % self.world.dir, *words], stdin=stdin)
         if code is None:
             return done
         check(done[0] == code, lambda: "kubectl %s: exit status %d\n%s%s" % (" ".join(words), done[0], done[1], done[2]))
