@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """A real API server of Kubernetes with etcd behind it, on 127.0.0.1. There is no kubelet, no scheduler and no controller manager: a test says
 itself where a pod runs, and nothing deletes what belongs to a deleted object."""
-import base64, http.server, json, os, ssl, threading, urllib.error, urllib.request
+import base64, http.client, http.server, json, os, ssl, threading, time
 
 from lib import Process, check, free_port, peer_tool, run, tool, until
 
@@ -13,6 +13,7 @@ class Kube:
 
     def __init__(self, w, address="127.0.0.1"):
         self.world, self.admin, self.port = w, os.urandom(16).hex(), free_port()
+        self.address, self.idle, self.lock = address, [], threading.Lock()
         program = peer_tool("kube")
         etcd, peer = (("http://127.0.0.1:%d" % free_port()) for _ in range(2))
         self.url = "https://%s:%d" % (address, self.port)
@@ -38,18 +39,32 @@ class Kube:
     def stop(self):
         self.process.kill()
 
+    def connection(self):
+        """Reuses a recent connection to the running process, because a handshake costs more than most requests."""
+        with self.lock:
+            while self.idle:
+                link, pid, used = self.idle.pop()
+                if pid == self.process.pid and time.monotonic() - used < 30:  # the API server closes it after 90 s
+                    return link
+                link.close()
+        context = ssl.create_default_context(cafile=self.ca)
+        return http.client.HTTPSConnection(self.address, self.port, context=context, timeout=30)
+
     def ask(self, method, path, body=None, kind="application/json"):
         """-> (status, object); status 0: nobody answers."""
-        request = urllib.request.Request(self.url + path, method=method, data=body if isinstance(body, (bytes, type(None))) else json.dumps(body).encode(),
-                                         headers={"Authorization": "Bearer " + self.admin, "Content-Type": TYPES.get(method, kind)})
+        data = body if isinstance(body, (bytes, type(None))) else json.dumps(body).encode()
+        headers = {"Authorization": "Bearer " + self.admin, "Content-Type": TYPES.get(method, kind)}
         try:
-            with urllib.request.urlopen(request, context=ssl.create_default_context(cafile=self.ca), timeout=30) as answer:
-                text = answer.read()
-                return answer.status, json.loads(text) if text[:1] == b"{" else None
-        except urllib.error.HTTPError as e:
-            return e.code, e.read().decode("utf-8", "replace")
+            pid, link = self.process.pid, self.connection()
+            link.request(method, path, data, headers)
+            answer = link.getresponse()
+            text = answer.read()
         except OSError:
             return 0, None
+        self.idle.append((link, pid, time.monotonic()))
+        if answer.status >= 300:
+            return answer.status, text.decode("utf-8", "replace")
+        return answer.status, json.loads(text) if text[:1] == b"{" else None
 
     def call(self, method, path, body=None, *fine):
         """The object that comes back; None if the status is one that is fine, too."""
