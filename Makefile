@@ -42,6 +42,8 @@ takes    = $(shell $(CC) $(1) -Werror -O2 -include stdio.h -x c -fsyntax-only /d
 HARDEN  := $(call takes,-fcf-protection=branch) $(or $(call takes,-D_FORTIFY_SOURCE=3),-D_FORTIFY_SOURCE=2)
 # The default linker would need two minutes of CPU for the test programs.
 FAST_LD := $(firstword $(foreach ld,mold gold,$(if $(shell command -v ld.$(ld)),$(call takes,-fuse-ld=$(ld)))))
+# Make already runs a linker on each core.
+FAST_LD := $(if $(FAST_LD),$(FAST_LD) -Xlinker --no-threads)
 # The agent takes of each file only what it uses.
 CFLAGS  += -ffunction-sections -fdata-sections
 # The same bytes wherever the sources lie.

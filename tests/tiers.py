@@ -79,8 +79,9 @@ SLOW = [
     RELEASE,
     ASAN,
     Step("e2e-slow", "%s -slow -j %d" % (E2E, 4 * CORES), "e2e", WITH_RELEASE),
-    Step("fuzz", "tests/fuzz/run -n 1000 -seed $SEED", after=WITH_ASAN),
-    Step("crash", "tests/crash/run -n 12 -seed $SEED", after=WITH_ASAN),
+    # After the interop tier, this lane uses the CPU that the last tests of e2e-interop leave idle.
+    Step("fuzz", "tests/fuzz/run -n 1000 -seed $SEED", "more", WITH_ASAN),
+    Step("crash", "tests/crash/run -n 12 -seed $SEED", "more", WITH_ASAN),
 ]
 
 INTEROP = [
@@ -130,6 +131,6 @@ TIERS = {
     "slow": Tier("--tests", SLOW),
     "interop": Tier("--interop", INTEROP, PEERS),
     "tsan": Tier("--interop", TSAN_STEPS, PEERS),
-    "lint": Tier("--interop", [Step("lint", "make -s gen && nice -n 19 tests/lint")]),
+    "lint": Tier("--interop", [Step("lint", "make -s gen && nice -n 19 tests/lint", "more")]),
     "soak": Tier("--interop", SOAK, PEERS),
 }
