@@ -29,14 +29,15 @@ def falls_behind(c, load, victim):
     """The other nodes write far more entries than their logs keep. Batches make that cheap."""
     load.move_to(others(c, victim))
     if victim.alive():
-        # For one election timeout the leader keeps sending to a frozen node, which would catch up from its socket.
+        # For over one election timeout the leader keeps sending to a frozen node, which would catch up from its socket.
+        # The gauge counts from the node's last report, which may be more than a second older than the freeze.
         witness = others(c, victim)[0]
         until("the leader has stopped sending",
-              lambda: max(witness.gauges("trefoil_raft_peer_last_contact_seconds")) > STEADY_ELECTION_S + 2, 20)
+              lambda: max(witness.gauges("trefoil_raft_peer_last_contact_seconds")) > 2 * STEADY_ELECTION_S + 2, 20)
     with contextlib.closing(others(c, victim)[0].link()) as link:
         for _ in range(4):
             answer(link.call("Entry.BatchDeleteEntry", [{"ids": create(link, n=50)}]))
-            load.goes_on(5, 60)  # a log is cut at checkpoints, which follow commits
+            load.goes_on(10, 60)  # a log is cut at checkpoints, which follow commits
 
 
 def back(c, load, victim, mark):
