@@ -153,7 +153,7 @@ $(B)/libtested.so: $(OBJ) $(LIBTEST)
 	@echo "  LD $@"
 	$(Q)$(CC) $(LDFLAGS) $(WRAP) -shared -Wl,-soname,$(@F) -o $@ $^ $(filter-out %.a,$(LDLIBS)) -lcmocka
 
-# With the shared library a test links ten times faster. A test that includes a source file needs the archive, from
+# With the shared library a test links five times faster. A test that includes a source file needs the archive, from
 # which the linker then omits that file.
 STATIC_UNITS := $(if $(filter release,$(MODE)),$(UNITS),\
 	$(patsubst tests/unit/%.c,$(B)/tests/%,$(shell grep -ls '^.include ".*\.c"' tests/unit/test_*.c)))

@@ -36,7 +36,7 @@ GET_PEERS = Step("peers", 'for name in %s; do if why=$(tests/peer/tool $name 2>&
                           'else echo "skip $name: $(tail -n 1 <<< "$why")"; fi; done' % PEERS)
 WITH_RELEASE, WITH_ASAN, WITH_PEERS = (RELEASE.name,), (ASAN.name,), (RELEASE.name, GET_PEERS.name)
 
-# Go programs need a third less CPU if they seldom collect garbage, and have no idle threads that look for work.
+# Go programs need less CPU if they seldom collect garbage, and have no idle threads that look for work.
 LEAN_GO = "GOGC=400 GOMEMLIMIT=1GiB GOMAXPROCS=1"
 E2E = "%s tests/e2e/run -v" % LEAN_GO
 GOLDEN = "%s tests/golden/run -v -j %d" % (LEAN_GO, CORES)
