@@ -53,7 +53,7 @@ bool command_kind_known(Pb__Command__KindCase kind)
 
 uint64_t store_features(void)
 {
-	return FEATURE_FIRST | FEATURE_SECOND;
+	return FEATURE_FIRST | FEATURE_SECOND | FEATURE_THIRD;
 }
 
 /* The kinds of the first version by their numbers. A later release gives its kinds, and a format that it writes, a bit of their own. */

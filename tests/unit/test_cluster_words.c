@@ -110,7 +110,7 @@ TEST(v12_a_kind_that_a_member_does_not_know_is_not_proposed)
 	await_census(&trio.nodes[0], NODES);
 	r = trio.nodes[0].replica;
 	CHECK_CODE(replica_may_change(r, later, &err), CODE_OK);
-	CHECK_NUM(gate_required(r), FEATURE_SECOND);
+	CHECK_NUM(gate_required(r), FEATURE_SECOND | FEATURE_THIRD);
 	stop(&trio.nodes[2]);
 	pthread_mutex_lock(&r->lock);
 	words = census_of(r, 3);
