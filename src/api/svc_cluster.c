@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Cluster: who is a member and how it is; join tokens, removal, leadership (peers.md "Commands", "Status as JSON", "Metadata"). Any
+/* Cluster: join tokens, removal, leadership (peers.md "Commands", "Metadata"). Any
  * member answers for the whole cluster. */
-#include "api/may_sign.h"
+#include "api/cluster_status.h"
 #include "api/strays.h"
 #include "api/svc.h"
 #include "base/clock.h"
@@ -20,192 +20,9 @@ enum {
 	TOKEN_TTL_S = 600,
 	TOKEN_TTL_MAX_S = 7 * 24 * 3600,
 	TOKEN_USES_MAX = 100,
-	CALL_MS = 30 * 1000, /* of a call without a deadline */
-	LAGGING = 1000,      /* entries */
 	POLL_MS = 50,
-	REPLY_MS = 200, /* kept of the deadline for the answer */
 	BARRIER_MS = 10 * 1000
 };
-
-static int64_t deadline_of(const struct call *call)
-{
-	int64_t latest_ms = clock_mono_ms() + CALL_MS;
-
-	return call->deadline_ms == INT64_MAX ? latest_ms : call->deadline_ms - REPLY_MS;
-}
-
-static enum code survey(struct call *call, struct replica_cluster *out)
-{
-	return replica_survey(call->server->replica, deadline_of(call), call->arena, out, call->err);
-}
-
-static const struct replica_member *member_of(const struct replica_cluster *cluster, uint64_t id)
-{
-	for (size_t i = 0; i < cluster->n; i++)
-		if (cluster->members[i].id == id)
-			return &cluster->members[i];
-	return NULL;
-}
-
-static const char *leader_name(const struct replica_cluster *cluster)
-{
-	const struct replica_member *leader = cluster->leader == 0 ? NULL : member_of(cluster, cluster->leader);
-
-	return leader == NULL ? "" : leader->name;
-}
-
-/* --- status --- */
-
-static void add_waiting(struct call *call, Pb__ClusterStatus *status, const char *node, bool x509, const char *id, int64_t known_ms)
-{
-	Pb__WaitingAuthority *waiting = pb_new(&pb__waiting_authority__descriptor, call->arena);
-	Pb__WaitingAuthority **all = arena_alloc(call->arena, (status->n_waiting_authorities + 1) * sizeof *all);
-
-	waiting->node = node;
-	waiting->x509 = x509;
-	waiting->authority_id = id;
-	waiting->ripe_at = (known_ms != 0 ? known_ms / 1000 : call_now_s(call)) + call->server->config->cluster.authority_spread_s + 1;
-	for (size_t i = 0; i < status->n_waiting_authorities; i++)
-		all[i] = status->waiting_authorities[i];
-	all[status->n_waiting_authorities++] = waiting;
-	status->waiting_authorities = all;
-}
-
-static void add_all_waiting(struct call *call, Pb__ClusterStatus *status, const char *node, const Pb__Journal *journal)
-{
-	for (size_t i = 0; i < journal->n_x509; i++)
-		if (journal->x509[i]->status == PB__JOURNAL__STATUS__PREPARED && !journal->x509[i]->ripe)
-			add_waiting(call, status, node, true, journal->x509[i]->authority_id, journal->x509[i]->known_ms);
-	for (size_t i = 0; i < journal->n_jwt; i++)
-		if (journal->jwt[i]->status == PB__JOURNAL__STATUS__PREPARED && !journal->jwt[i]->ripe)
-			add_waiting(call, status, node, false, journal->jwt[i]->authority_id, journal->jwt[i]->known_ms);
-}
-
-/* They stand in the member's journal. */
-static enum code add_authorities(struct call *call, struct view *view, const struct replica_member *member, Pb__ClusterStatus *status,
-				 Pb__ClusterMember *out)
-{
-	Pb__Journal *journal;
-	enum code rc = view_journal(view, member->node_id, call->arena, &journal, call->err);
-
-	if (rc == CODE_NOT_FOUND)
-		return CODE_OK; /* it has none yet */
-	TRY(rc);
-	if (!member->removed)
-		add_all_waiting(call, status, member->name, journal);
-	for (size_t i = 0; i < journal->n_x509; i++) {
-		if (journal->x509[i]->status != PB__JOURNAL__STATUS__ACTIVE)
-			continue;
-		out->x509_authority = journal->x509[i]->authority_id;
-		out->x509_ca_expires_at = journal->x509[i]->not_after;
-		out->x509_ca_issued_at = journal->x509[i]->issued_at;
-	}
-	return CODE_OK;
-}
-
-static const char *pin_text(struct call *call, const struct pin *pin)
-{
-	return pin_hex(pin, arena_alloc(call->arena, PIN_HEX));
-}
-
-static Pb__ClusterMember *describe(struct call *call, const struct replica_cluster *cluster,
-				   const struct replica_member *from)
-{
-	Pb__ClusterMember *out = pb_new(&pb__cluster_member__descriptor, call->arena);
-	uint64_t newest = cluster->commit > cluster->applied ? cluster->commit : cluster->applied;
-
-	out->id = from->id;
-	out->name = from->name;
-	out->role = replica_role(from);
-	out->voter = from->voter;
-	out->peer_address = from->address;
-	out->api_address = from->api_address;
-	out->version = from->software;
-	out->last_contact_ms = from->last_contact_ms;
-	out->applied = from->answered || from->applied > from->match ? from->applied : from->match;
-	if (!from->up && !from->removed && from->why != NULL)
-		out->why = from->why;
-	out->lag = newest > out->applied ? newest - out->applied : 0;
-	out->disk_free_mb = from->disk_free_mb;
-	out->peer_key = from->n_pins > 0 ? pin_text(call, &from->pins[0]) : "";
-	out->former_peer_key = from->n_pins > 1 ? pin_text(call, &from->pins[1]) : "";
-	out->clock_ahead_ms = from->clock_ahead_ms;
-	out->state = from->removed ? "removed" : !from->up ? "unreachable" : out->lag > LAGGING ? "lagging" : "up";
-	return out;
-}
-
-/* How long this node goes on signing without hearing a leader (availability.md V2). */
-static int64_t budget_s(struct call *call, const struct replica_view *view)
-{
-	const struct server *server = call->server;
-
-	return view->hears_leader ? server->config->cluster.max_staleness_s : availability_budget_left_s(server->availability);
-}
-
-static const char *differs(struct call *call)
-{
-	char text[512];
-
-	return replica_differs(call->server->replica, text) ? arena_strdup(call->arena, text) : "";
-}
-
-enum code cluster_status(struct call *call, const void *request, void *reply)
-{
-	const Pb__ClusterStatusRequest *in = request;
-	Pb__ClusterStatus *out = reply;
-	struct replica_cluster cluster;
-	struct replica_view now;
-	uint64_t known = 0;
-	OWN_STRUCT(view) view = NULL;
-
-	TRY(survey(call, &cluster));
-	replica_view(call->server->replica, &now);
-	out->cluster_id = cluster.cluster_id;
-	out->trust_domain = call->server->td;
-	out->epoch = cluster.epoch;
-	out->node = cluster.name;
-	out->leader = leader_name(&cluster);
-	out->term = cluster.term;
-	out->quorum = cluster.quorum;
-	out->voters = cluster.voters;
-	out->survives = cluster.survives;
-	out->revision = cluster.applied;
-	out->signing_budget_s = budget_s(call, &now);
-	out->differs = differs(call);
-	out->path_closed = in->path[0] != '\0' && call_check_fail_closed(call, "", in->path, NULL) != CODE_OK;
-	out->members = arena_alloc(call->arena, (cluster.n + 1) * sizeof *out->members);
-	TRY(call_view(call, &view));
-	for (size_t i = 0; i < cluster.n; i++)
-		known |= cluster.members[i].removed ? 0 : cluster.members[i].features;
-	TRY(view_reattestable(view, clock_wall_s(), &out->reattestable_agents, &out->reattestable_agents_end, call->err));
-	for (size_t i = 0; i < cluster.n; i++) {
-		Pb__ClusterMember *member = describe(call, &cluster, &cluster.members[i]);
-		const char *asked, *why;
-
-		member->holds_back = !cluster.members[i].removed && cluster.members[i].features != known; /* V12 */
-		TRY(add_authorities(call, view, &cluster.members[i], out, member));
-		if (!cluster.quorum && (asked = availability_asked(call->server->availability, member->id, call->arena)) != NULL)
-			member->asked = asked;
-		if (cluster.members[i].up && (why = availability_unreachable(call->server->availability, member->id, call->arena)) != NULL)
-			member->api_unreachable = why;
-		out->members[out->n_members++] = member;
-	}
-	view_close(TAKE(view));
-	return strays_list(call, NULL, &out->stray_authorities, &out->n_stray_authorities);
-}
-
-enum code cluster_led(struct call *call, const void *request __attribute__((unused)), void *reply)
-{
-	Pb__ClusterLed *out = reply;
-	struct replica_cluster cluster;
-
-	TRY(replica_cluster(call->server->replica, call->arena, &cluster, call->err));
-	out->cluster_id = cluster.cluster_id;
-	out->epoch = cluster.epoch;
-	out->revision = cluster.applied;
-	out->led = cluster.leader != 0 && availability_is_led(call->server->availability, &out->confirmed_ms);
-	return CODE_OK;
-}
 
 /* --- changes --- */
 
@@ -234,8 +51,8 @@ enum code cluster_token(struct call *call, const void *request, void *reply)
 		return err_set(call->err, CODE_INVALID_ARGUMENT, "a join token has 1 to %d uses, not %" PRIu32,
 			       TOKEN_USES_MAX, uses);
 	out->expires_at = call_now_s(call) + ttl_s;
-	TRY(explained(call, replica_token(call->server->replica, ttl_s, uses, in->signer, deadline_of(call), call->arena, &out->token,
-					  call->err)));
+	TRY(explained(call, replica_token(call->server->replica, ttl_s, uses, in->signer, cluster_deadline_ms(call),
+					  call->arena, &out->token, call->err)));
 	CALL_AUDIT_ADD(call, KV_NUM("ttl", ttl_s), KV_NUM("uses", (int64_t)uses));
 	return CODE_OK;
 }
@@ -287,7 +104,7 @@ static enum code remove_member(struct call *call, const char *name, Pb__ClusterR
 	enum code rc;
 
 	do {
-		rc = replica_remove(call->server->replica, name, deadline_of(call), call->err);
+		rc = replica_remove(call->server->replica, name, cluster_deadline_ms(call), call->err);
 	} while (try_again(call, rc, end_ms));
 	if (rc == CODE_NOT_FOUND && was_removed(call, name, &gone) == CODE_OK && gone)
 		rc = CODE_OK;
@@ -321,14 +138,14 @@ static enum code describe_role(struct call *call, const char *name, bool voter, 
 
 	do {
 		last = clock_mono_ms() >= end_ms;
-		TRY(survey(call, &cluster));
+		TRY(cluster_survey(call, &cluster));
 		for (size_t i = 0; i < cluster.n; i++) {
 			const struct replica_member *member = &cluster.members[i];
 
 			if (member->removed || strcmp(member->name, name) != 0 ||
 			    ((member->voter != voter || member->signer == voter) && !last))
 				continue;
-			*out = *describe(call, &cluster, member);
+			*out = *cluster_describe_member(call, &cluster, member);
 			return CODE_OK;
 		}
 		TRY(task_sleep(POLL_MS));
@@ -344,7 +161,8 @@ static enum code change_role(struct call *call, const char *name, bool voter, Pb
 	if (name[0] == '\0')
 		return err_set(call->err, CODE_INVALID_ARGUMENT, "the name of a member must be given");
 	do {
-		rc = (voter ? replica_promote : replica_demote)(call->server->replica, name, deadline_of(call), call->err);
+		rc = (voter ? replica_promote : replica_demote)(call->server->replica, name, cluster_deadline_ms(call),
+								call->err);
 	} while (try_again(call, rc, end_ms));
 	TRY(explained(call, rc));
 	CALL_AUDIT_ADD(call, KV("member", name));
@@ -364,13 +182,13 @@ enum code cluster_demote(struct call *call, const void *request, void *reply)
 /* Waits until some node leads, and can say so: a round of its own has been confirmed. */
 static enum code confirmed(struct call *call, struct replica_cluster *cluster)
 {
-	TRY(replica_barrier(call->server->replica, clock_sooner(deadline_of(call), BARRIER_MS), call->err));
+	TRY(replica_barrier(call->server->replica, clock_sooner(cluster_deadline_ms(call), BARRIER_MS), call->err));
 	return replica_cluster(call->server->replica, call->arena, cluster, call->err);
 }
 
 static enum code transfer(struct call *call, const char *name, Pb__ClusterTransferred *out)
 {
-	int64_t begin_ms, end_ms = clock_sooner(deadline_of(call), BARRIER_MS);
+	int64_t begin_ms, end_ms = clock_sooner(cluster_deadline_ms(call), BARRIER_MS);
 	struct replica_cluster cluster;
 	enum code rc;
 
@@ -380,13 +198,14 @@ static enum code transfer(struct call *call, const char *name, Pb__ClusterTransf
 		if (rc != CODE_OK && rc != CODE_UNKNOWN)
 			continue;
 		TRY(confirmed(call, &cluster));
-		if (name[0] != '\0' && strcmp(leader_name(&cluster), name) != 0)
-			rc = err_set(call->err, CODE_UNAVAILABLE, "'%s' leads, not '%s'", leader_name(&cluster), name);
+		if (name[0] != '\0' && strcmp(cluster_leader_name(&cluster), name) != 0)
+			rc = err_set(call->err, CODE_UNAVAILABLE, "'%s' leads, not '%s'",
+				     cluster_leader_name(&cluster), name);
 		else
 			rc = CODE_OK;
 	} while (try_again(call, rc, end_ms));
 	TRY(explained(call, rc));
-	out->leader = leader_name(&cluster);
+	out->leader = cluster_leader_name(&cluster);
 	out->term = cluster.term;
 	out->stalled_ms = clock_mono_ms() - begin_ms;
 	return CODE_OK;
@@ -408,7 +227,7 @@ static enum code step_down(struct call *call, Pb__ClusterTransferred *out)
 	do /* the one before may be heard of for a moment */
 		TRY(confirmed(call, &cluster));
 	while (cluster.term <= out->term && clock_mono_ms() < end_ms);
-	out->leader = leader_name(&cluster);
+	out->leader = cluster_leader_name(&cluster);
 	out->term = cluster.term;
 	out->stalled_ms = clock_mono_ms() - begin_ms;
 	return CODE_OK;
@@ -477,7 +296,7 @@ enum code cluster_leave(struct call *call, const void *request __attribute__((un
 		TRY(transfer(call, "", &ignored));
 	}
 	do {
-		rc = replica_remove(call->server->replica, cluster.name, deadline_of(call), call->err);
+		rc = replica_remove(call->server->replica, cluster.name, cluster_deadline_ms(call), call->err);
 		replica_view(call->server->replica, &view);
 	} while (!view.removed && try_again(call, rc, end_ms));
 	if (!view.removed)
@@ -494,9 +313,9 @@ enum code cluster_rotate_key(struct call *call, const void *request, void *reply
 	Pb__ClusterKeyRotated *out = reply;
 	struct replica_peer_key key;
 
-	TRY(replica_rotate_key(call->server->replica, in->force, deadline_of(call), &key, call->err));
+	TRY(replica_rotate_key(call->server->replica, in->force, cluster_deadline_ms(call), &key, call->err));
 	out->name = call->server->config->cluster.name;
-	out->peer_key = pin_text(call, &key.pin);
+	out->peer_key = cluster_pin_text(call, &key.pin);
 	out->pending = arena_strdup(call->arena, key.pending);
 	CALL_AUDIT_ADD(call, KV("peer_key", out->peer_key));
 	return CODE_OK;
@@ -540,7 +359,7 @@ static const char *missing(struct call *call, const Pb__ClusterWaitRequest *in, 
 enum code cluster_wait(struct call *call, const void *request, void *reply)
 {
 	Pb__ClusterWaitRequest in = *(const Pb__ClusterWaitRequest *)request;
-	int64_t give_up_ms = deadline_of(call);
+	int64_t give_up_ms = cluster_deadline_ms(call);
 	Pb__ClusterWaited *out = reply;
 
 	if (in.all && in.revision == 0) { /* as far as this node is now */

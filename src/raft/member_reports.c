@@ -302,6 +302,23 @@ size_t replica_census(struct replica *r, struct arena *arena, struct replica_fac
 	return n;
 }
 
+struct member_health replica_member_health(struct replica *r, uint64_t member)
+{
+	struct member_health health = { 0 };
+	const struct census_words *words;
+
+	if (member == r->id)
+		return (struct member_health){ .healthy = true, .replicates = true };
+	pthread_mutex_lock(&r->lock);
+	words = census_of(r, member);
+	health.silent_ms = clock_mono_ms() - (words != NULL && words->heard_ms != 0 ? words->heard_ms : r->began_ms);
+	health.replicates = words != NULL && words->heard_ms != 0 && health.silent_ms < 2 * CENSUS_MS &&
+			    words->term == r->view.term && words->leader == r->view.leader;
+	health.healthy = health.replicates && words->holds_ports;
+	pthread_mutex_unlock(&r->lock);
+	return health;
+}
+
 void replica_set_ports(struct replica *r, bool holds)
 {
 	pthread_mutex_lock(&r->lock);

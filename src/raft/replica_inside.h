@@ -33,6 +33,7 @@
 #include "raft/clocks.h"
 #include "raft/compare_digests.h"
 #include "raft/consensus/core.h"
+#include "raft/health.h"
 #include "raft/link/link.h"
 #include "raft/log/member_starts.h"
 #include "raft/log/record_file.h"
@@ -277,6 +278,7 @@ struct census_words {
 	int64_t election_timeout_ms;
 };
 const struct census_words *census_of(const struct replica *replica, uint64_t member);
+struct member_health replica_member_health(struct replica *replica, uint64_t member); /* not under the lock */
 
 /* learned_members.c: on the raft loop, but for hearsay_load, which is called before it runs */
 enum code hearsay_keep(struct replica *replica, Pb__Member **members, size_t n, struct err *err); /* the join's: also for the next start */
