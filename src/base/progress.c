@@ -3,17 +3,26 @@
 #include "base/progress.h"
 
 #include "base/clock.h"
+#include "base/sort.h"
 
 #include <pthread.h>
+#include <string.h>
+
+enum { RECENT = 5 };
 
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
 static struct link running[PROGRESS_KINDS] = {
 	[PROGRESS_DISK] = { &running[PROGRESS_DISK], &running[PROGRESS_DISK] },
 	[PROGRESS_SIGNATURE] = { &running[PROGRESS_SIGNATURE], &running[PROGRESS_SIGNATURE] },
 };
+static struct {
+	int64_t ms[RECENT];
+	unsigned next;
+} recent[PROGRESS_KINDS];
 
 void progress_begin(struct progress *operation, enum progress_kind kind)
 {
+	operation->kind = kind;
 	operation->began_ms = clock_mono_ms();
 	pthread_mutex_lock(&lock);
 	list_push(&running[kind], &operation->link);
@@ -22,10 +31,21 @@ void progress_begin(struct progress *operation, enum progress_kind kind)
 
 int64_t progress_end(struct progress *operation)
 {
+	int64_t duration_ms = clock_mono_ms() - operation->began_ms;
+
+	pthread_mutex_lock(&lock);
+	list_remove(&operation->link);
+	recent[operation->kind].ms[recent[operation->kind].next] = duration_ms;
+	recent[operation->kind].next = (recent[operation->kind].next + 1) % RECENT;
+	pthread_mutex_unlock(&lock);
+	return duration_ms;
+}
+
+void progress_end_untimed(struct progress *operation)
+{
 	pthread_mutex_lock(&lock);
 	list_remove(&operation->link);
 	pthread_mutex_unlock(&lock);
-	return clock_mono_ms() - operation->began_ms;
 }
 
 int64_t progress_oldest_ms(enum progress_kind kind)
@@ -37,4 +57,15 @@ int64_t progress_oldest_ms(enum progress_kind kind)
 		age_ms = clock_mono_ms() - LIST_ITEM(running[kind].next, struct progress, link)->began_ms;
 	pthread_mutex_unlock(&lock);
 	return age_ms;
+}
+
+int64_t progress_typical_ms(enum progress_kind kind)
+{
+	int64_t ms[RECENT];
+
+	pthread_mutex_lock(&lock);
+	memcpy(ms, recent[kind].ms, sizeof ms);
+	pthread_mutex_unlock(&lock);
+	sort_numbers(ms, RECENT);
+	return ms[RECENT / 2];
 }

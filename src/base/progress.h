@@ -16,6 +16,7 @@ enum progress_kind {
 
 struct progress {
 	struct link link;
+	enum progress_kind kind;
 	int64_t began_ms;
 };
 
@@ -23,8 +24,12 @@ struct progress {
 void progress_begin(struct progress *operation, enum progress_kind kind);
 /* Returns the duration in milliseconds. */
 int64_t progress_end(struct progress *operation);
+/* The same for an operation whose duration is not comparable with the others of its kind. */
+void progress_end_untimed(struct progress *operation);
 
 /* The age of the oldest unfinished operation in milliseconds, or 0 if there is none. */
 int64_t progress_oldest_ms(enum progress_kind kind);
+/* The median duration of the last five operations in milliseconds. */
+int64_t progress_typical_ms(enum progress_kind kind);
 
 #endif

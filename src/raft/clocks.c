@@ -5,6 +5,7 @@
 
 #include "base/clock.h"
 #include "base/log.h"
+#include "base/sort.h"
 #include "raft/replica_inside.h"
 
 #include <inttypes.h>
@@ -12,18 +13,11 @@
 
 enum { CONTACT_MS = 5 * 1000 };
 
-static int compare(const void *a, const void *b)
-{
-	int64_t x = *(const int64_t *)a, y = *(const int64_t *)b;
-
-	return x < y ? -1 : x > y;
-}
-
 int64_t clocks_median(int64_t *base_ms, size_t n)
 {
 	if (n == 0)
 		return 0;
-	qsort(base_ms, n, sizeof *base_ms, compare);
+	sort_numbers(base_ms, n);
 	return base_ms[(n - 1) / 2];
 }
 

@@ -14,6 +14,7 @@
 #include "base/file.h"
 #include "base/little_endian.h"
 #include "base/log.h"
+#include "base/progress.h"
 
 #include <assert.h>
 #include <errno.h>
@@ -178,8 +179,10 @@ void pair_write(struct pair *pair, const void *body)
 {
 	uint8_t record[RECORD_MAX];
 	unsigned slot = pair->synced ^ 1;
+	struct progress progress;
 	size_t len;
 
+	progress_begin(&progress, PROGRESS_DISK);
 	pair->number++;
 	len = encode(pair, body, record);
 	put(pair, slot, record, len);
@@ -188,4 +191,5 @@ void pair_write(struct pair *pair, const void *body)
 		log_fatal("Disk failed", KV("path", pair->path), KV("step", "sync"), KV("error", strerror(errno)));
 	pair->synced = slot;
 	put(pair, slot ^ 1, record, len);
+	progress_end(&progress);
 }

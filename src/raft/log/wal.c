@@ -16,6 +16,7 @@
 #include "base/fd_reserve.h"
 #include "base/file.h"
 #include "base/log.h"
+#include "base/progress.h"
 #include "base/metric.h"
 
 #include <assert.h>
@@ -295,9 +296,13 @@ static void *run(void *arg)
 {
 	struct wal *wal = arg;
 	struct wal_write *writes;
+	struct progress progress;
+	enum work work;
 
-	for (;;) {
-		switch (wait_for_work(wal, &writes)) {
+	do {
+		work = wait_for_work(wal, &writes);
+		progress_begin(&progress, PROGRESS_DISK);
+		switch (work) {
 		case WORK_WRITES:
 			turn(wal, writes);
 			break;
@@ -312,9 +317,14 @@ static void *run(void *arg)
 			if (wal->marked_end < wal_newest(wal)->end)
 				mark(wal);
 			sync_newest(wal);
-			return NULL;
+			break;
 		}
-	}
+		if (work == WORK_WRITES)
+			progress_end(&progress);
+		else
+			progress_end_untimed(&progress);
+	} while (work != WORK_END);
+	return NULL;
 }
 
 static void start(struct wal *wal)
