@@ -4,9 +4,9 @@
 #include "api/replay.h"
 
 #include "base/clock.h"
+#include "base/offload.h"
 #include "base/task.h"
 #include "node/availability.h"
-#include "node/offload.h"
 #include "node/renewals.h"
 
 #include <stdlib.h>

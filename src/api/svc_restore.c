@@ -4,9 +4,9 @@
  * in contact; then one command does it. */
 #include "api/svc.h"
 #include "base/file.h"
+#include "base/offload.h"
 #include "cluster.pb-c.h"
 #include "node/availability.h"
-#include "node/offload.h"
 #include "node/server.h"
 #include "store/snapshot.h"
 

@@ -5,8 +5,8 @@
 #include "api/svc.h"
 #include "base/clock.h"
 #include "base/file.h"
+#include "base/offload.h"
 #include "cluster.pb-c.h"
-#include "node/offload.h"
 #include "node/server.h"
 
 #include <errno.h>

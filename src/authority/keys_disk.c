@@ -9,10 +9,10 @@
 #include "base/arena.h"
 #include "base/list.h"
 #include "base/log.h"
+#include "base/offload.h"
 #include "ca/key_manager.h"
 #include "ca/keyfile.h"
 #include "config/plugin.h"
-#include "node/offload.h"
 
 #include <errno.h>
 #include <libgen.h>

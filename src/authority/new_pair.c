@@ -2,7 +2,7 @@
 #include "authority/new_pair.h"
 
 #include "base/arena.h"
-#include "node/offload.h"
+#include "base/offload.h"
 
 #include <stdlib.h>
 

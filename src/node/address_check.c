@@ -10,9 +10,9 @@
 #include "base/clock.h"
 #include "base/fault.h"
 #include "base/log.h"
+#include "base/offload.h"
 #include "base/task.h"
 #include "client/dial.h"
-#include "node/offload.h"
 
 #include <pthread.h>
 #include <stdio.h>

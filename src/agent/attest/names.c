@@ -3,7 +3,7 @@
 
 #include "base/arena.h"
 #include "base/clock.h"
-#include "node/offload.h"
+#include "base/offload.h"
 
 #include <errno.h>
 #include <grp.h>

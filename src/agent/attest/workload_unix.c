@@ -3,8 +3,8 @@
 #include "agent/attest/names.h"
 #include "agent/attest/workload.h"
 
+#include "base/offload.h"
 #include "ca/crypto.h"
-#include "node/offload.h"
 
 #include <errno.h>
 #include <fcntl.h>

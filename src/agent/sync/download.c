@@ -5,9 +5,9 @@
 #include "agent/attest/get.h"
 #include "base/clock.h"
 #include "base/gotime.h"
+#include "base/offload.h"
 #include "net/proxy.h"
 #include "net/roots.h"
-#include "node/offload.h"
 
 enum { DOWNLOAD_MS = 20 * 1000, BUNDLE_MAX = 4 << 20, REDIRECTS = 10 };
 #define AS_WRITTEN "%/?:@!$&'()*+,;=[]"

@@ -3,6 +3,7 @@
 #include "agent/sync/uplink_inside.h"
 
 #include "base/clock.h"
+#include "base/offload.h"
 #include "base/rand.h"
 #include "base/reason.h"
 #include "base/resolve.h"
@@ -11,7 +12,6 @@
 #include "ca/leaf.h"
 #include "config/agent.h"
 #include "net/peer_conn.h"
-#include "node/offload.h"
 #include "wire/pb.h"
 
 #include <netdb.h>

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Work beside the loops: see offload.h. */
-#include "node/offload.h"
+#include "base/offload.h"
 
 #include "base/arena.h"
 #include "base/loop.h"

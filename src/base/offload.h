@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#ifndef NODE_OFFLOAD_H
-#define NODE_OFFLOAD_H
+#ifndef BASE_OFFLOAD_H
+#define BASE_OFFLOAD_H
 
 #include "base/err.h"
 
