@@ -8,13 +8,13 @@
 #include "base/clock.h"
 #include "node/availability.h"
 #include "node/server.h"
+#include "raft/health_text.h"
 
 #include <string.h>
 
 enum {
 	CALL_MS = 30 * 1000, /* the deadline of a call that has none */
 	REPLY_MS = 200,      /* reserved for the reply */
-	LAGGING = 1000,      /* entries */
 };
 
 int64_t cluster_deadline_ms(const struct call *call)
@@ -42,26 +42,6 @@ const char *cluster_leader_name(const struct replica_cluster *cluster)
 	const struct replica_member *leader = cluster->leader == 0 ? NULL : member_of(cluster, cluster->leader);
 
 	return leader == NULL ? "" : leader->name;
-}
-
-void cluster_add_problem(struct call *call, Pb__ClusterStatus *status, const struct cluster_problem *problem)
-{
-	Pb__ClusterProblem *out = pb_new(&pb__cluster_problem__descriptor, call->arena);
-	Pb__ClusterProblem **all = arena_alloc(call->arena, (status->n_problems + 1) * sizeof *all);
-
-	out->code = problem->code;
-	out->text = problem->text;
-	out->remedy = problem->remedy;
-	out->degrades = problem->degrades;
-	out->members = arena_alloc(call->arena, 2 * sizeof *out->members);
-	if (problem->member != NULL)
-		out->members[out->n_members++] = problem->member;
-	if (problem->other_member != NULL)
-		out->members[out->n_members++] = problem->other_member;
-	for (size_t i = 0; i < status->n_problems; i++)
-		all[i] = status->problems[i];
-	all[status->n_problems++] = out;
-	status->problems = all;
 }
 
 static void add_waiting(struct call *call, Pb__ClusterStatus *status, const char *node, bool x509, const char *id, int64_t known_ms)
@@ -116,8 +96,28 @@ const char *cluster_pin_text(struct call *call, const struct pin *pin)
 	return pin_hex(pin, arena_alloc(call->arena, PIN_HEX));
 }
 
+static void describe_health(const struct health *health, int i, Pb__ClusterMember *out)
+{
+	const struct member_health *verdict = &health->verdicts[i];
+	const struct health_report *report = &health->members[i].report;
+
+	out->healthy = verdict->healthy;
+	out->lag_ms = verdict->lag_ms;
+	if (out->last_contact_ms >= 0) /* a broken link can still pass some bytes, so only an answer counts */
+		out->last_contact_ms = verdict->silent_ms;
+	if (verdict->problem == HEALTH_UNREACHABLE || (verdict->problem == HEALTH_OK && !verdict->healthy)) {
+		out->state = "unreachable";
+		return;
+	}
+	out->state = verdict->healthy ? "up" : verdict->problem == HEALTH_LAGGING ? "lagging" : "unhealthy";
+	out->disk_wait_ms = report->disk_wait_ms;
+	out->apply_wait_ms = report->apply_wait_ms;
+	out->sign_wait_ms = report->sign_wait_ms;
+	out->out_of_service = report->out_of_service;
+}
+
 Pb__ClusterMember *cluster_describe_member(struct call *call, const struct replica_cluster *cluster,
-				   const struct replica_member *from)
+					   const struct replica_member *from)
 {
 	Pb__ClusterMember *out = pb_new(&pb__cluster_member__descriptor, call->arena);
 	uint64_t newest = cluster->commit > cluster->applied ? cluster->commit : cluster->applied;
@@ -133,12 +133,14 @@ Pb__ClusterMember *cluster_describe_member(struct call *call, const struct repli
 	out->applied = from->answered || from->applied > from->match ? from->applied : from->match;
 	if (!from->up && !from->removed && from->why != NULL)
 		out->why = from->why;
-	out->lag = newest > out->applied ? newest - out->applied : 0;
+	out->lag = !from->removed && newest > out->applied ? newest - out->applied : 0;
 	out->disk_free_mb = from->disk_free_mb;
 	out->peer_key = from->n_pins > 0 ? cluster_pin_text(call, &from->pins[0]) : "";
 	out->former_peer_key = from->n_pins > 1 ? cluster_pin_text(call, &from->pins[1]) : "";
 	out->clock_ahead_ms = from->clock_ahead_ms;
-	out->state = from->removed ? "removed" : !from->up ? "unreachable" : out->lag > LAGGING ? "lagging" : "up";
+	out->state = "removed";
+	if (from->health_index >= 0)
+		describe_health(cluster->health, from->health_index, out);
 	return out;
 }
 
@@ -155,6 +157,60 @@ static const char *differs(struct call *call)
 	char text[512];
 
 	return replica_differs(call->server->replica, text) ? arena_strdup(call->arena, text) : "";
+}
+
+unsigned cluster_survives_without_self(struct call *call, const struct replica_cluster *cluster)
+{
+	struct health *health = arena_alloc(call->arena, sizeof *health);
+
+	*health = *cluster->health;
+	for (unsigned i = 0; i < health->n; i++) {
+		if (!health->members[i].self || !health->members[i].voter)
+			continue;
+		health->members[i].voter = false;
+		health->voters--;
+	}
+	health_assess(health);
+	return health->survives;
+}
+
+static void add_health_problem(struct arena *arena, Pb__ClusterStatus *status, enum health_problem problem,
+			       struct cluster_problem about)
+{
+	about.code = health_code(problem);
+	about.remedy = health_remedy(problem, about.member, arena);
+	about.degrades = true;
+	cluster_add_problem(arena, status, &about);
+}
+
+/* cluster_conclude describes a closed connection better than the health model can: it has the address and the error. */
+static void add_health_problems(struct arena *arena, const struct replica_cluster *cluster, Pb__ClusterStatus *status)
+{
+	const struct health *health = cluster->health;
+
+	for (unsigned i = 0; i < health->n; i++) {
+		const struct replica_member *member = member_of(cluster, health->members[i].id);
+		enum health_problem problem = health->verdicts[i].problem;
+		struct cluster_problem about = { .member = member->name };
+
+		if (problem == HEALTH_OK || (problem == HEALTH_UNREACHABLE && !member->up))
+			continue;
+		about.text = health_member_text(health, i, member->name, arena);
+		add_health_problem(arena, status, problem, about);
+	}
+	for (unsigned a = 0; a < health->n; a++) {
+		for (unsigned b = a + 1; b < health->n; b++) {
+			const struct link_health *link = &health->links[a][b];
+			struct cluster_problem about = { 0 };
+
+			if (link->problem == HEALTH_OK)
+				continue;
+			about.member = member_of(cluster, health->members[a].id)->name;
+			about.other_member = member_of(cluster, health->members[b].id)->name;
+			about.text = health_link_text(link, about.member, about.other_member, arena);
+			add_health_problem(arena, status, link->problem, about);
+		}
+	}
 }
 
 enum code cluster_status(struct call *call, const void *request, void *reply)
@@ -199,7 +255,10 @@ enum code cluster_status(struct call *call, const void *request, void *reply)
 		out->members[out->n_members++] = member;
 	}
 	view_close(TAKE(view));
-	return strays_list(call, NULL, &out->stray_authorities, &out->n_stray_authorities);
+	TRY(strays_list(call, NULL, &out->stray_authorities, &out->n_stray_authorities));
+	add_health_problems(call->arena, &cluster, out);
+	cluster_conclude(call->arena, out);
+	return CODE_OK;
 }
 
 enum code cluster_led(struct call *call, const void *request __attribute__((unused)), void *reply)

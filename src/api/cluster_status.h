@@ -3,6 +3,7 @@
 #define API_CLUSTER_STATUS_H
 
 #include "api/call.h"
+#include "api/cluster_problems.h"
 #include "cluster.pb-c.h"
 #include "raft/replica.h"
 
@@ -15,13 +16,7 @@ const char *cluster_pin_text(struct call *call, const struct pin *pin);
 Pb__ClusterMember *cluster_describe_member(struct call *call, const struct replica_cluster *cluster,
 					   const struct replica_member *from);
 
-/* A ClusterProblem of cluster.proto. The strings must live as long as the call. */
-struct cluster_problem {
-	const char *code;
-	const char *member, *other_member; /* either may be NULL */
-	const char *text, *remedy;
-	bool degrades;
-};
-void cluster_add_problem(struct call *call, Pb__ClusterStatus *status, const struct cluster_problem *problem);
+/* What `survives` would be if this node left the cluster. */
+unsigned cluster_survives_without_self(struct call *call, const struct replica_cluster *cluster);
 
 #endif

@@ -8,6 +8,7 @@
 #include "ca/x509.h"
 #include "external/external.h"
 #include "node/availability.h"
+#include "raft/health_text.h"
 
 #include <string.h>
 #include <sys/stat.h>
@@ -50,16 +51,42 @@ static void fill_raft(struct server *server)
 	gauge(NAME "_cluster_quorum", now.hears_leader);
 }
 
-static void fill_peer(const struct replica_facts *member, uint64_t newest)
+static void set_seconds(const char *name, const struct metric_label *labels, int64_t ms)
 {
-	const struct metric_label *peer = METRIC_LABELS({ "peer", member->name });
-	int64_t silent_ms = clock_mono_ms() - member->heard_ms;
+	metric_set(metric_get(METRIC_GAUGE, name, labels), (double)ms / 1000);
+}
 
-	if (member->self || member->heard_ms == 0)
-		return; /* not heard of since this node started: that is for the members by role, and their number */
-	metric_set(metric_get(METRIC_GAUGE, NAME "_raft_peer_lag", peer),
-		   newest > member->applied ? (double)(newest - member->applied) : 0);
-	metric_set(metric_get(METRIC_GAUGE, NAME "_raft_peer_last_contact_seconds", peer), (double)silent_ms / 1000);
+static void fill_problem(const char *member, const char *other, enum health_problem problem)
+{
+	const struct metric_label *labels =
+		METRIC_LABELS({ "code", health_code(problem) }, { "member", member }, { "other", other });
+
+	if (problem != HEALTH_OK)
+		metric_set(metric_get(METRIC_GAUGE, NAME "_cluster_problem", labels), 1);
+}
+
+static void fill_member(const struct replica_cluster *cluster, const struct replica_member *member)
+{
+	const struct health *health = cluster->health;
+	const struct member_health *verdict = &health->verdicts[member->health_index];
+	const struct health_report *report = &health->members[member->health_index].report;
+	const struct metric_label *peer = METRIC_LABELS({ "peer", member->name });
+
+	fill_problem(member->name, "", verdict->problem);
+	for (const struct replica_member *other = member + 1; other < cluster->members + cluster->n; other++)
+		if (other->health_index >= 0)
+			fill_problem(member->name, other->name,
+				     health->links[member->health_index][other->health_index].problem);
+	if (member->self) {
+		set_seconds(NAME "_disk_wait_seconds", NULL, report->disk_wait_ms);
+		set_seconds(NAME "_apply_wait_seconds", NULL, report->apply_wait_ms);
+		set_seconds(NAME "_signing_wait_seconds", NULL, report->sign_wait_ms);
+	} else if (member->last_contact_ms >= 0) { /* nothing is known of a member that has never answered */
+		metric_set(metric_get(METRIC_GAUGE, NAME "_raft_peer_lag", peer),
+			   cluster->commit > member->applied ? (double)(cluster->commit - member->applied) : 0);
+		set_seconds(NAME "_raft_peer_lag_seconds", peer, verdict->lag_ms);
+		set_seconds(NAME "_raft_peer_last_contact_seconds", peer, verdict->silent_ms);
+	}
 }
 
 /* Members come and go, and so do their series. */
@@ -68,8 +95,6 @@ static void fill_members(struct server *server, struct arena *arena)
 	static const char *const roles[] = { "leader", "follower", "candidate", "learner", "signer" };
 	unsigned counts[sizeof roles / sizeof roles[0]] = { 0 };
 	struct replica_cluster cluster;
-	struct replica_facts *facts;
-	size_t n;
 
 	if (replica_cluster(server->replica, arena, &cluster, NULL) != CODE_OK)
 		return;
@@ -82,9 +107,12 @@ static void fill_members(struct server *server, struct arena *arena)
 		metric_set(metric_get(METRIC_GAUGE, NAME "_cluster_members", METRIC_LABELS({ "role", roles[r] })), counts[r]);
 	metric_forget(NAME "_raft_peer_lag");
 	metric_forget(NAME "_raft_peer_last_contact_seconds");
-	n = replica_census(server->replica, arena, &facts);
-	for (size_t i = 0; i < n; i++)
-		fill_peer(&facts[i], cluster.commit);
+	metric_forget(NAME "_raft_peer_lag_seconds");
+	metric_forget(NAME "_cluster_problem");
+	gauge(NAME "_cluster_healthy", cluster.quorum && !health_has_problems(cluster.health));
+	for (size_t i = 0; i < cluster.n; i++)
+		if (cluster.members[i].health_index >= 0)
+			fill_member(&cluster, &cluster.members[i]);
 }
 
 /* How long this node goes on without a leader, and who cannot (availability.md V2). */
@@ -206,6 +234,7 @@ static void show_counters(void)
 	for (size_t i = 0; i < sizeof kinds / sizeof kinds[0]; i++)
 		metric_get(METRIC_COUNTER, NAME "_svid_rotation_failures_total", METRIC_LABELS({ "kind", kinds[i] }));
 	metric_get(METRIC_COUNTER, NAME "_raft_elections_total", NULL);
+	metric_get(METRIC_COUNTER, NAME "_raft_handovers_total", NULL);
 }
 
 static void fill_process(struct server *server, struct arena *arena)

@@ -243,22 +243,13 @@ enum code cluster_transfer(struct call *call, const void *request, void *reply)
 }
 
 /* What the others are, without this node, by what was known of them before. */
-static void describe_rest(const struct replica_cluster *before, Pb__ClusterRemoved *out)
+static void describe_rest(struct call *call, const struct replica_cluster *before, Pb__ClusterRemoved *out)
 {
-	uint32_t up = 0;
-
 	out->name = before->name;
 	out->voters = before->voters;
-	for (size_t i = 0; i < before->n; i++) {
-		const struct replica_member *member = &before->members[i];
-
-		if (member->self && member->voter)
-			out->voters--;
-		else if (member->voter && member->up && !member->removed)
-			up++;
-	}
-	if (up > out->voters / 2)
-		out->survives = up - (out->voters / 2 + 1);
+	for (size_t i = 0; i < before->n; i++)
+		out->voters -= before->members[i].self && before->members[i].voter;
+	out->survives = cluster_survives_without_self(call, before);
 }
 
 /* One that is meant to vote has joined, and does not vote yet. */
@@ -302,7 +293,7 @@ enum code cluster_leave(struct call *call, const void *request __attribute__((un
 	if (!view.removed)
 		TRY(explained(call, rc));
 	CALL_AUDIT_ADD(call, KV("member", cluster.name));
-	describe_rest(&cluster, reply);
+	describe_rest(call, &cluster, reply);
 	return CODE_OK;
 }
 

@@ -26,7 +26,7 @@
 		"/spire.api.server.localauthority.v1.LocalAuthority/" method, &pb__##message##_response__descriptor    \
 	}
 
-static const struct rpc status_rpc = RPC("Status", cluster_status), wait_rpc = RPC("Wait", cluster_waited),
+static const struct rpc wait_rpc = RPC("Wait", cluster_waited),
 			token_rpc = RPC("Token", cluster_token_answer), remove_rpc = RPC("Remove", cluster_removed),
 			leave_rpc = RPC("Leave", cluster_removed), rotate_rpc = RPC("RotateKey", cluster_key_rotated),
 			promote_rpc = RPC("Promote", cluster_member), demote_rpc = RPC("Demote", cluster_member),
@@ -49,30 +49,6 @@ static enum code change(struct cli *cli, const struct rpc *rpc, const void *requ
 	}
 	return rc;
 }
-
-/* --- status --- */
-
-struct status_options {
-	struct cli_flags cli;
-};
-
-static enum code run_status(struct cli *cli, const void *options __attribute__((unused)), struct err *err)
-{
-	Pb__ClusterStatusRequest request = PB__CLUSTER_STATUS_REQUEST__INIT;
-	Pb__ClusterStatus *status;
-
-	TRY(cli_call(cli, &status_rpc, &request, &status, err));
-	if (cli_json(cli))
-		cluster_print_json(stdout, status);
-	else
-		cluster_print_pretty(stdout, status);
-	return CODE_OK;
-}
-
-static const struct flag status_flags[] = { CLI_FLAGS(struct status_options), FLAG_END };
-const struct cli_command cmd_cluster_status = { { "cluster status", status_flags },
-						sizeof(struct status_options),
-						run_status };
 
 /* --- token --- */
 

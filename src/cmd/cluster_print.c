@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "cmd/cluster_print.h"
 
+#include "api/cluster_problems.h"
 #include "base/clock.h"
 #include "base/gotime.h"
 #include "cmd/print.h"
@@ -13,7 +14,6 @@
 #include <string.h>
 
 enum { WIDE = 124 }; /* the table of members with all its columns */
-enum { LAG_MAX = 1000, DISK_MIN_MB = 1024, CLOCK_MS = 1000, DAY_S = 24 * 3600, OVERDUE = 6, SOON_S = 60 };
 
 static void put_text(json_t *object, const char *key, const char *value)
 {
@@ -53,6 +53,13 @@ static json_t *member_object(const Pb__ClusterMember *member)
 	put_text(object, "peer_key", member->peer_key);
 	put_text(object, "former_peer_key", member->former_peer_key);
 	json_object_set_new(object, "clock_ahead_ms", json_integer(member->clock_ahead_ms));
+	json_object_set_new(object, "healthy", json_boolean(member->healthy || strcmp(member->state, "up") == 0));
+	json_object_set_new(object, "lag_ms", json_integer(member->lag_ms));
+	json_object_set_new(object, "disk_wait_ms", json_integer(member->disk_wait_ms));
+	json_object_set_new(object, "apply_wait_ms", json_integer(member->apply_wait_ms));
+	json_object_set_new(object, "sign_wait_ms", json_integer(member->sign_wait_ms));
+	if (member->out_of_service[0] != '\0')
+		put_text(object, "out_of_service", member->out_of_service);
 	if (member->why[0] != '\0')
 		put_text(object, "why", member->why);
 	if (member->asked[0] != '\0')
@@ -98,6 +105,26 @@ static json_t *waiting_list(Pb__WaitingAuthority *const *waiting, size_t n)
 	return list;
 }
 
+json_t *cluster_problems_json(const Pb__ClusterStatus *status)
+{
+	json_t *list = json_array();
+
+	for (size_t i = 0; i < status->n_problems; i++) {
+		const Pb__ClusterProblem *problem = status->problems[i];
+		json_t *object = json_object(), *members = json_array();
+
+		for (size_t k = 0; k < problem->n_members; k++)
+			json_array_append_new(members, json_string_nocheck(problem->members[k]));
+		put_text(object, "code", problem->code);
+		json_object_set_new(object, "members", members);
+		put_text(object, "text", problem->text);
+		put_text(object, "remedy", problem->remedy);
+		json_object_set_new(object, "degrades", json_boolean(problem->degrades));
+		json_array_append_new(list, object);
+	}
+	return list;
+}
+
 void cluster_print_removed(FILE *out, const Pb__ClusterRemoved *removed)
 {
 	json_t *object = json_object();
@@ -114,6 +141,8 @@ void cluster_print_json(FILE *out, const Pb__ClusterStatus *status)
 {
 	json_t *object = json_object(), *members = json_array();
 
+	put_text(object, "health", status->health);
+	json_object_set_new(object, "problems", cluster_problems_json(status));
 	put_text(object, "cluster_id", status->cluster_id);
 	put_text(object, "trust_domain", status->trust_domain);
 	put_number(object, "epoch", status->epoch);
@@ -147,93 +176,28 @@ static bool is_present(const Pb__ClusterMember *member)
 	return strcmp(member->state, "removed") != 0;
 }
 
-static bool is_reachable(const Pb__ClusterMember *member)
+static void print_problem(FILE *out, const char *text, const char *remedy)
 {
-	return is_present(member) && strcmp(member->state, "unreachable") != 0;
+	OWN_STRUCT(arena) arena = arena_new();
+	char *rest = arena_strdup(arena, remedy), *line;
+
+	fprintf(out, "Warning: %s\n", printable(text));
+	for (const char *label = "Remedy:"; (line = strsep(&rest, "\n")) != NULL && line[0] != '\0'; label = "")
+		fprintf(out, "  %-7s %s\n", label, printable(line));
 }
 
-static void warn_of_member(FILE *out, const Pb__ClusterMember *member)
+void cluster_print_problems(FILE *out, const Pb__ClusterStatus *status)
 {
-	int64_t left_s = member->x509_ca_expires_at - clock_wall_s();
-	int64_t life_s = member->x509_ca_expires_at - member->x509_ca_issued_at;
-
-	if (member->former_peer_key[0] != '\0' && is_present(member))
-		fprintf(out, "Warning: the former peer key of %s counts until every member has applied the new one\n", printable(member->name));
-	if (member->asked[0] != '\0')
-		fprintf(out, "Warning: %s, asked at its API port whether it hears a leader: %s\n", printable(member->name), printable(member->asked));
-	if (!is_reachable(member)) {
-		fprintf(out, "Warning: %s cannot be reached at %s%s%s\n", printable(member->name), printable(member->peer_address),
-			member->why[0] != '\0' ? ": " : "", printable(member->why));
-		return;
-	}
-	if (member->api_unreachable[0] != '\0')
-		fprintf(out, "Warning: %s is up, but its API address %s cannot be reached from here: is its api_advertise right? (%s)\n",
-			printable(member->name), printable(member->api_address), printable(member->api_unreachable));
-	if (member->lag > LAG_MAX)
-		fprintf(out, "Warning: %s lags by %" PRIu64 " changes\n", printable(member->name), member->lag);
-	/* a CA that lives no longer than a day is replaced before its last sixth: then nothing is wrong */
-	if (member->x509_ca_expires_at != 0 && left_s < DAY_S && left_s < life_s / OVERDUE)
-		fprintf(out, "Warning: the CA of %s %s\n", printable(member->name),
-			left_s <= 0 ? "has expired" : "expires within a day");
-	if (member->x509_ca_issued_at > clock_wall_s() + SOON_S)
-		fprintf(out, "Warning: the CA of %s begins in the future: a clock was ahead when it was made. Another one takes its place soon\n",
-			printable(member->name));
-	if (member->disk_free_mb > 0 && member->disk_free_mb < DISK_MIN_MB)
-		fprintf(out, "Warning: %s has %" PRIu64 " MiB of disk left\n", printable(member->name), member->disk_free_mb);
-	if (member->holds_back)
-		fprintf(out, "Warning: %s (version %s) does not know all commands of the others: those wait until it is updated\n", printable(member->name),
-			printable(member->version));
-	if (llabs(member->clock_ahead_ms) > CLOCK_MS)
-		fprintf(out, "Warning: the clock of %s is %" PRId64 " ms %s\n", printable(member->name),
-			(int64_t)llabs(member->clock_ahead_ms), member->clock_ahead_ms > 0 ? "ahead" : "behind");
+	for (size_t i = 0; i < status->n_problems; i++)
+		print_problem(out, status->problems[i]->text, status->problems[i]->remedy);
 }
 
 void cluster_print_stray(FILE *out, const Pb__StrayAuthority *stray)
 {
-	bool x509 = strcmp(stray->kind, "x509") == 0;
-	const char *command = stray->upstream_authority_id[0] != '\0' ? "upstreamauthority" : x509 ? "localauthority x509" : "localauthority jwt";
-	const char *flag = stray->upstream_authority_id[0] != '\0' ? "-subjectKeyID" : "-authorityID";
-	const char *id = stray->upstream_authority_id[0] != '\0' ? stray->upstream_authority_id : stray->authority_id;
-	char end[GO_TIME_MAX];
+	OWN_STRUCT(arena) arena = arena_new();
+	struct cluster_problem problem = cluster_stray_problem(arena, stray);
 
-	fprintf(out, "Warning: %s was removed, and whoever has its keys can sign until %s by %s authority %s", stray->node,
-		go_time_rfc3339(stray->expires_at, end), x509 ? "X.509" : "JWT", stray->authority_id);
-	if (stray->upstream_authority_id[0] != '\0')
-		fprintf(out, ", which hangs on the upstream authority of all members");
-	fprintf(out, ". To end that:\n");
-	if (!stray->tainted)
-		fprintf(out, "  " NAME " %s taint %s %s\n", command, flag, id);
-	fprintf(out, "  " NAME " %s revoke %s %s     # once agents have renewed: they look every 5 s\n", command, flag, id);
-}
-
-static void warn(FILE *out, const Pb__ClusterStatus *status)
-{
-	const char *version = NULL;
-	bool mixed = false;
-
-	if (!status->quorum)
-		fprintf(out,
-			"Warning: no quorum: nothing can be changed; this node goes on signing for %" PRId64 " s\n",
-			status->signing_budget_s);
-	if (status->differs[0] != '\0')
-		fprintf(out, "Warning: %s\n", printable(status->differs));
-	if (status->voters == 2)
-		fprintf(out, "Warning: two voters survive no failure: add a third member\n");
-	for (size_t i = 0; i < status->n_members; i++) {
-		const Pb__ClusterMember *member = status->members[i];
-
-		if (!is_present(member))
-			continue;
-		mixed = mixed || (version != NULL && strcmp(version, member->version) != 0);
-		version = member->version;
-		warn_of_member(out, member);
-	}
-	if (!status->quorum)
-		fprintf(out, "Start the voters that are away. If they are gone for good: `" NAME " cluster recover`, see docs/recovery.md\n");
-	if (mixed)
-		fprintf(out, "Warning: the members run different versions\n");
-	for (size_t i = 0; i < status->n_stray_authorities; i++)
-		cluster_print_stray(out, status->stray_authorities[i]);
+	print_problem(out, problem.text, problem.remedy);
 }
 
 /* A person's terminal that is too narrow gets fewer columns; pipes get all. */
@@ -293,6 +257,7 @@ void cluster_print_pretty(FILE *out, const Pb__ClusterStatus *status)
 {
 	size_t removed = 0;
 
+	fprintf(out, "Health           : %s\n", printable(status->health));
 	fprintf(out, "Cluster          : %s (epoch %" PRIu64 ")\n", printable(status->cluster_id), status->epoch);
 	fprintf(out, "Trust domain     : %s\n", printable(status->trust_domain));
 	fprintf(out, "Node             : %s\n", printable(status->node));
@@ -311,5 +276,5 @@ void cluster_print_pretty(FILE *out, const Pb__ClusterStatus *status)
 			removed++;
 	if (removed > 0)
 		fprintf(out, "and %zu removed: see -output json\n", removed);
-	warn(out, status);
+	cluster_print_problems(out, status);
 }

@@ -4,13 +4,16 @@
 
 #include "cluster.pb-c.h"
 
+#include <jansson.h>
 #include <stdbool.h>
 #include <stdio.h>
 
-/* `cluster status`: one line of JSON with the fields of peers.md "Status as JSON"; for people a head, a table, and
- * a warning for each thing that is not as it should be. */
+/* `cluster status`: one line of JSON with the fields of peers.md "Status as JSON"; for people the verdict, the
+ * cluster's figures, a table of the members, and each problem with its remedy. */
 void cluster_print_json(FILE *out, const Pb__ClusterStatus *status);
 void cluster_print_pretty(FILE *out, const Pb__ClusterStatus *status);
+json_t *cluster_problems_json(const Pb__ClusterStatus *status);
+void cluster_print_problems(FILE *out, const Pb__ClusterStatus *status);
 void cluster_print_removed(FILE *out, const Pb__ClusterRemoved *removed); /* JSON */
 void cluster_print_stray(FILE *out, const Pb__StrayAuthority *stray); /* a warning, with what ends it */
 void cluster_print_member(FILE *out, const Pb__ClusterMember *member, bool json); /* one of them alone */

@@ -41,9 +41,17 @@ enum code health_report(struct cli *cli, const struct health_options *options, c
 	return rc;
 }
 
+static const struct health_subject server = { "server", "Server", cli_call };
+
+enum code health_check_server(struct cli *cli, struct err *err)
+{
+	static const struct health_options quiet;
+
+	return check(cli, &quiet, &server, err);
+}
+
 static enum code run_healthcheck(struct cli *cli, const void *options, struct err *err)
 {
-	static const struct health_subject server = { "server", "Server", cli_call };
 	enum code rc = health_report(cli, options, &server, err);
 
 	return rc == CODE_OK ? rc : err_wrap(err, rc, "server is unhealthy");

@@ -23,5 +23,6 @@ struct health_subject {
 
 /* Asks and prints. The error is why it is not healthy. */
 enum code health_report(struct cli *cli, const struct health_options *options, const struct health_subject *subject, struct err *err);
+enum code health_check_server(struct cli *cli, struct err *err); /* prints nothing */
 
 #endif

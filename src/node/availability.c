@@ -1,12 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The state of this node: the rules (pure), and the two tasks that feed them: one looks every 200 ms, the other asks
- * the leader for a confirmed read every second. That read is what the budget counts from: what stood here when its
- * round began was current. While no leader is heard, the other members are asked whether they hear one (V3; others.c). */
+/* The state of this node: the rules (pure), and the tasks that feed them. One steps the rules every 200 ms. Others ask
+ * the leader for a confirmed read every second. The budget counts from the start of the last such read, and a further
+ * task saves that time. No task waits for the disk on the loop. While no leader is heard, the other members are asked whether they hear one (V3; others.c). */
 #include "node/availability.h"
 
 #include "base/arena.h"
 #include "base/clock.h"
 #include "base/log.h"
+#include "base/offload.h"
 #include "base/task.h"
 #include "node/address_check.h"
 #include "node/others.h"
@@ -23,7 +24,11 @@ enum {
 	PORT_PAUSE_MS = 30 * 1000, /* out and back at most once in it */
 	LOOK_MS = 200,
 	CONFIRM_MS = 1000,
-	SAVE_MS = 10 * 1000,
+	CONFIRMERS = 4,        /* reads overlap, so a node that lags by some seconds still gets one confirmed each second */
+	SAVE_MS = 2000,        /* this write also shows a stalled disk in an idle cluster (raft/health.h) */
+	STALE_MS = 8500,       /* a deleted entry is signed for less than 10 s */
+	STALE_GRACE_MS = 1500, /* the next read may end the staleness, so the port stays open meanwhile */
+	LEADER_GAP_MS = 5000,  /* a node on a lossy link hears its leader only now and then */
 	CUT_OFF_MS = 1000,  /* V3: a leader was there for others so long after this node last heard one */
 };
 
@@ -36,6 +41,7 @@ void availability_machine_init(struct availability_machine *m, int64_t max_stale
 		.state = NODE_OUT,
 		.why = "it has not heard a leader yet",
 		.fresh_wall_ms = fresh_wall_ms,
+		.stale_since_ms = -1,
 		.unusable_since_ms = -1,
 		.closed_ms = -1,
 	};
@@ -58,6 +64,15 @@ int64_t availability_machine_age_ms(const struct availability_machine *m, int64_
 	if (m->fresh_boot_ms == 0)
 		return by_wall < 0 ? INT64_MAX : by_wall;
 	return by_boot > by_wall ? by_boot : by_wall;
+}
+
+bool availability_machine_is_stale(const struct availability_machine *m, int64_t boot_ms, int64_t wall_ms)
+{
+	if (!m->knows_leader)
+		return false;
+	if (m->fresh_boot_ms != 0) /* a wall clock that jumps makes nothing stale */
+		return boot_ms - m->fresh_boot_ms >= STALE_MS;
+	return availability_machine_age_ms(m, boot_ms, wall_ms) >= STALE_MS;
 }
 
 static bool has_budget(const struct availability_machine *m, const struct availability_facts *facts)
@@ -90,6 +105,8 @@ static bool is_cut_off(const struct availability_machine *m, const struct availa
 static void judge(struct availability_machine *m, const struct availability_facts *facts)
 {
 	const char *lacking = lack(m, facts);
+	bool stale = m->stale_since_ms >= 0 &&
+		     (m->state == NODE_OUT || facts->mono_ms - m->stale_since_ms >= STALE_GRACE_MS);
 
 	if (lacking == NULL)
 		m->unusable_since_ms = -1;
@@ -99,12 +116,14 @@ static void judge(struct availability_machine *m, const struct availability_fact
 		become(m, NODE_OUT, "it is no member any more");
 	else if (facts->installing)
 		become(m, NODE_OUT, "it takes a copy of the state");
+	else if (facts->stalled)
+		become(m, NODE_OUT, "its disk has stalled");
 	else if (lacking != NULL && (m->state == NODE_OUT || facts->mono_ms - m->unusable_since_ms >= PATIENCE_MS))
 		become(m, NODE_OUT, lacking);
-	else if (facts->hears_leader && !facts->caught_up)
-		become(m, NODE_OUT, "it lags behind its leader");
-	else if (facts->hears_leader && m->fresh_wall_ms == 0)
+	else if (stale && m->fresh_boot_ms == 0)
 		become(m, NODE_OUT, "its leader has not confirmed yet that it is current");
+	else if (stale)
+		become(m, NODE_OUT, "it lags behind its leader");
 	else if (facts->hears_leader)
 		become(m, NODE_LED, NULL);
 	else if (is_cut_off(m, facts))
@@ -117,6 +136,18 @@ static void judge(struct availability_machine *m, const struct availability_fact
 		become(m, NODE_ALONE, NULL);
 }
 
+static void note_staleness(struct availability_machine *m, const struct availability_facts *facts)
+{
+	bool was_paused = facts->mono_ms - m->stepped_ms >= STALE_GRACE_MS;
+
+	m->stepped_ms = facts->mono_ms;
+	m->knows_leader = facts->hears_leader || (m->knows_leader && facts->mono_ms - m->heard_ms < LEADER_GAP_MS);
+	if (!availability_machine_is_stale(m, facts->boot_ms, facts->wall_ms))
+		m->stale_since_ms = -1;
+	else if (m->stale_since_ms < 0 || was_paused)
+		m->stale_since_ms = facts->mono_ms;
+}
+
 void availability_machine_step(struct availability_machine *m, const struct availability_facts *facts)
 {
 	bool wanted;
@@ -125,6 +156,7 @@ void availability_machine_step(struct availability_machine *m, const struct avai
 		m->heard_ms = facts->mono_ms;
 	m->begun = true;
 	m->leaderless = facts->mono_ms - m->heard_ms >= PATIENCE_MS;
+	note_staleness(m, facts);
 	judge(m, facts);
 	wanted = m->state != NODE_OUT;
 	if (wanted) {
@@ -157,8 +189,10 @@ struct availability {
 	struct advertised *advertised; /* as well */
 	struct renewals *renewals;
 	struct pair *file;
-	struct budget saved;
-	int64_t saved_ms;
+	struct budget saved; /* a worker thread reads it during a save */
+	bool has_saved;      /* the file says that this node has been led */
+	int64_t next_confirm_ms;
+	unsigned confirming;
 
 	pthread_mutex_t lock; /* the machine is read by all loops */
 	struct availability_machine machine;
@@ -182,6 +216,7 @@ enum code availability_open(struct server *server, struct availability **out, st
 
 	TRY(pair_open(path, &budget_kind, server->node, stat(path, &st) != 0 && errno == ENOENT, &self->saved,
 		      &self->file, err));
+	self->has_saved = self->saved.fresh_wall_ms != 0;
 	availability_machine_init(&self->machine, server->config->cluster.max_staleness_s * 1000, self->saved.fresh_wall_ms);
 	TRY(renewals_open(arena_printf(arena, "%s/" RENEWALS_FILE, server->config->data_dir), server->node, &self->renewals, err));
 	server->renewals = self->renewals;
@@ -239,15 +274,54 @@ static void say(const struct availability *self, const struct availability_machi
 						  : NULL));
 }
 
-static void save(struct availability *self, const struct availability_machine *machine, int64_t now_ms)
+static void write_budget(void *arg)
 {
-	bool first = self->saved.fresh_wall_ms == 0 && machine->fresh_wall_ms != 0;
+	struct availability *self = arg;
 
-	if (machine->fresh_wall_ms == self->saved.fresh_wall_ms || (!first && now_ms - self->saved_ms < SAVE_MS))
-		return;
-	self->saved.fresh_wall_ms = machine->fresh_wall_ms;
-	self->saved_ms = now_ms;
 	pair_write(self->file, &self->saved);
+}
+
+static void keep(void *arg __attribute__((unused)))
+{
+}
+
+static void save(struct availability *self)
+{
+	self->saved.fresh_wall_ms = machine_of(self).fresh_wall_ms;
+	if (offload(write_budget, keep, self) == CODE_OK)
+		self->has_saved = true;
+}
+
+static void save_regularly(void *arg)
+{
+	struct availability *self = arg;
+
+	while (task_sleep(SAVE_MS) == CODE_OK)
+		if (self->has_saved)
+			save(self);
+}
+
+static void report_service(struct availability *self, const struct availability_machine *machine)
+{
+	int64_t confirmed_ms = machine->fresh_boot_ms - clock_boot_ms() + clock_mono_ms();
+	const char *reason = NULL;
+
+	if (atomic_load(&self->server->stopping))
+		reason = "it is stopping";
+	else if (machine->state == NODE_OUT)
+		reason = machine->why;
+	else if (!self->port_open)
+		reason = "its API port is not open";
+	replica_set_service(self->server->replica, reason, machine->fresh_boot_ms == 0 ? 0 : confirmed_ms);
+}
+
+static void set_port(struct availability *self, bool open)
+{
+	if (open) /* before the first client comes: what it reads counts (V6) */
+		replica_set_ports(self->server->replica, true);
+	if (self->port(self->ctx, open))
+		self->port_open = open;
+	replica_set_ports(self->server->replica, self->port_open);
 }
 
 static void look(struct availability *self)
@@ -262,28 +336,27 @@ static void look(struct availability *self)
 		.boot_ms = clock_boot_ms(),
 		.wall_ms = clock_wall_ms(),
 		.hears_leader = view.hears_leader,
-		.caught_up = view.caught_up,
 		.removed = view.removed,
 		.installing = view.installing,
+		.stalled = replica_is_stalled(self->server->replica),
 		.can_sign = self->can_sign(self->server),
 		.others_led_ms = others_led_ms(self->others),
 	};
 	if (!facts.hears_leader && !self->stopped)
 		others_want(self->others);
+	if (!facts.hears_leader && replica_others_confirmed_ms(self->server->replica) > facts.others_led_ms)
+		facts.others_led_ms = replica_others_confirmed_ms(self->server->replica);
 	pthread_mutex_lock(&self->lock);
 	before = self->machine;
 	availability_machine_step(&self->machine, &facts);
 	now = self->machine;
 	pthread_mutex_unlock(&self->lock);
-	save(self, &now, facts.mono_ms); /* before the port opens: what answers agents has been led */
+	if (!self->has_saved && now.fresh_wall_ms != 0) /* before the port opens: what answers agents has been led */
+		save(self);
 	say(self, &before, &now);
-	if (self->stopped || now.open == self->port_open)
-		return;
-	if (now.open) /* before the first client comes: what it reads counts (V6) */
-		replica_set_ports(self->server->replica, true);
-	if (self->port(self->ctx, now.open))
-		self->port_open = now.open;
-	replica_set_ports(self->server->replica, self->port_open);
+	if (!self->stopped && !task_cancelled() && now.open != self->port_open)
+		set_port(self, now.open);
+	report_service(self, &now);
 }
 
 static void watch(void *arg)
@@ -295,16 +368,26 @@ static void watch(void *arg)
 	while (task_sleep(LOOK_MS) == CODE_OK);
 }
 
+/* Several tasks run this. Whichever is free starts the read that is due. Without a leader, one waiting read suffices. */
 static void confirm(void *arg)
 {
 	struct availability *self = arg;
+	int64_t wait_ms;
 
 	do {
-		int64_t boot_ms = clock_boot_ms(), wall_ms = clock_wall_ms();
+		int64_t boot_ms = clock_boot_ms(), wall_ms = clock_wall_ms(), now_ms = clock_mono_ms();
+		struct replica_view view;
 
-		if (replica_barrier(self->server->replica, clock_mono_ms() + CONFIRM_MS, NULL) == CODE_OK)
-			availability_fresh(self, boot_ms, wall_ms);
-	} while (task_sleep(availability_may_say_yes(self) ? CONFIRM_MS : LOOK_MS) == CODE_OK);
+		replica_view(self->server->replica, &view);
+		if (now_ms >= self->next_confirm_ms && (view.hears_leader || self->confirming == 0)) {
+			self->next_confirm_ms = now_ms + (availability_may_say_yes(self) ? CONFIRM_MS : LOOK_MS);
+			self->confirming++;
+			if (replica_barrier(self->server->replica, now_ms + STALE_MS, NULL) == CODE_OK)
+				availability_fresh(self, boot_ms, wall_ms);
+			self->confirming--;
+		}
+		wait_ms = self->next_confirm_ms - clock_mono_ms();
+	} while (task_sleep(wait_ms > 0 ? wait_ms : LOOK_MS) == CODE_OK);
 }
 
 void availability_run(struct availability *self, struct loop *loop, bool (*can_sign)(const struct server *server), availability_port_fn *port, void *ctx)
@@ -314,7 +397,9 @@ void availability_run(struct availability *self, struct loop *loop, bool (*can_s
 	self->port = port;
 	self->ctx = ctx;
 	task_spawn(loop, "state of this node", watch, self);
-	task_spawn(loop, "confirm that this node is current", confirm, self);
+	for (int i = 0; i < CONFIRMERS; i++)
+		task_spawn(loop, "confirm that this node is current", confirm, self);
+	task_spawn(loop, "save the time of the last confirmation", save_regularly, self);
 	advertised_run(self->advertised, loop);
 }
 
@@ -415,9 +500,16 @@ int64_t availability_budget_left_s(const struct availability *self)
 
 bool availability_may_say_yes(const struct availability *self)
 {
-	int64_t max_ms;
+	int64_t boot_ms, wall_ms;
+	struct availability_machine machine;
 
-	return self == NULL || age_ms(self, &max_ms) < max_ms;
+	if (self == NULL)
+		return true;
+	machine = machine_of(self);
+	boot_ms = clock_boot_ms();
+	wall_ms = clock_wall_ms();
+	return availability_machine_age_ms(&machine, boot_ms, wall_ms) < machine.max_staleness_ms &&
+	       !availability_machine_is_stale(&machine, boot_ms, wall_ms);
 }
 
 static void describe_members(const struct replica_cluster *cluster, int64_t up, struct buf *out)

@@ -8,9 +8,9 @@
 
 /* May this node answer? (availability.md "States", "Calls".) A server without a cluster {} block always may.
  *
- *            hears a leader, caught up                 no leader for 10 s, budget left, and no other member hears one
+ *            hears a leader, confirmed                 no leader for 10 s, budget left, and no other member hears one
  *   OUT -------------------------------> LED ------------------------------------------> ALONE
- *    ^  <---- lags 10 s; 10 s without -- |  <------- hears a leader, caught up ----------- |
+ *    ^  <---- stale; 10 s without ------ |  <------- hears a leader ---------------------- |
  *    |        authority or budget; another                                                 |
  *    |        member hears a leader                                                        |
  *    +-------- 10 s without authority or budget; another member hears a leader ------------+
@@ -23,9 +23,9 @@ enum node_state { NODE_OUT, NODE_LED, NODE_ALONE };
 struct availability_facts { /* what the node sees of itself at one moment */
 	int64_t mono_ms, boot_ms, wall_ms;
 	bool hears_leader; /* or is it */
-	bool caught_up; /* at some moment of the last 10 s it had applied all it had heard committed when that began */
 	bool removed; /* no member any more */
 	bool installing; /* takes a copy of the state */
+	bool stalled;    /* its disk hangs, and another member is healthy */
 	bool can_sign;  /* has authorities that agents can know */
 
 	/* mono_ms: when a leader last confirmed another member as current, by the words of that one; 0: it is not known */
@@ -44,6 +44,9 @@ struct availability_machine {
 	int64_t fresh_wall_ms; /* 0: never since it joined */
 
 	int64_t heard_ms;          /* of the last step that heard a leader; at the start that of the first step */
+	bool knows_leader;         /* a leader was heard at the last step or shortly before */
+	int64_t stepped_ms;        /* of the last step */
+	int64_t stale_since_ms;    /* see availability_machine_is_stale; -1: it is not */
 	int64_t unusable_since_ms; /* without authority or budget; -1: it is not */
 	int64_t closed_ms;         /* when the port was last closed; -1: never */
 	bool begun;
@@ -57,6 +60,9 @@ void availability_machine_fresh(struct availability_machine *machine, int64_t bo
 /* How long ago that was, by the clock that says the longer time; INT64_MAX: never, or a clock went back over a restart.
  */
 int64_t availability_machine_age_ms(const struct availability_machine *machine, int64_t boot_ms, int64_t wall_ms);
+/* There is a leader, yet it has not confirmed this node's state for so long that the node must assume it has missed
+ * changes. This needs no further step, so it also holds while the loop that steps the machine is blocked. */
+bool availability_machine_is_stale(const struct availability_machine *machine, int64_t boot_ms, int64_t wall_ms);
 
 /* --- The node. Reading is thread-safe and cheap; NULL is a server without other members. --- */
 
@@ -89,7 +95,8 @@ bool has_no_cluster(const struct availability *self);        /* no cluster {} bl
 int64_t availability_stale_s(const struct availability *self);       /* since when nobody has confirmed what stands here */
 int64_t availability_budget_left_s(const struct availability *self); /* how long it goes on without a leader; 0: over */
 
-/* May a yes rest on this replica alone? False: the budget is over, or none is given (max_staleness = "0s"). */
+/* May a yes rest on this replica alone? False: the state is stale, the budget is over, or none is given
+ * (max_staleness = "0s"). */
 bool availability_may_say_yes(const struct availability *self);
 
 /* A confirmed read has come back that began then (clock_boot_ms, clock_wall_ms). */

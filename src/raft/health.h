@@ -2,15 +2,116 @@
 #ifndef RAFT_HEALTH_H
 #define RAFT_HEALTH_H
 
+#include "raft/consensus/conf.h"
+
 #include <stdbool.h>
 #include <stdint.h>
+
+/* The health model (docs/design/health.md). Every member reports its own progress and its links to the others four
+ * times a second. health_assess turns these reports into one verdict for each member and each link. Status, metrics,
+ * leadership and repair all use that verdict. This module is pure: it has no clock, lock or socket. */
+
+enum { HEALTH_REPORT_MS = 250, HEALTH_REASON_MAX = 128 };
+
+/* A duration that stands for "no answer" or "not measured". Sums of a few do not overflow. */
+enum { HEALTH_NEVER_MS = 1000 * 1000 * 1000 };
+
+/* A member's view of its connection to another member. */
+struct health_link {
+	uint64_t member;
+	int64_t silent_ms;   /* since the last answer; HEALTH_NEVER_MS without a connection */
+	int64_t rtt_ms;      /* the recent round-trip time, without its outliers */
+	int64_t rtt_peak_ms; /* a pessimistic estimate of the same */
+};
+
+/* What a member says about itself. A member of release 0.2.0 fills in only `stored` and `out_of_service`. */
+struct health_report {
+	uint64_t stored;                                   /* the last log index on its disk */
+	int64_t disk_wait_ms, apply_wait_ms, sign_wait_ms; /* the age of the oldest unfinished operation */
+	int64_t sync_ms;                                   /* what a synced write usually takes */
+	int64_t cpu_delay_ms;                              /* how late its timers usually fire */
+	int64_t confirmed_ms;                              /* since a leader confirmed that its state is current */
+	int64_t handed_over_ms;                            /* since it gave up leadership for being slow */
+	bool recovering;                                   /* it lost log entries, and must not vote yet */
+	char out_of_service[HEALTH_REASON_MAX];            /* why it does not serve agents; empty if it does */
+	struct health_link links[CONF_MAX];
+	unsigned n_links;
+};
+
+/* A member's last report, and what the observer adds to it. */
+struct health_member {
+	uint64_t id;
+	bool self, voter;
+	bool connected;       /* the observer's connection to the member is open */
+	int64_t silent_ms;    /* the age of the report */
+	int64_t unled_ms;     /* how long the member has not followed the observer's leader */
+	int64_t lag_ms;       /* the age of the oldest committed entry that it has not applied */
+	int64_t store_lag_ms; /* the age of the oldest committed entry that it has not stored */
+	struct health_report report;
+};
+
+/* Causes come before their symptoms, and a member is given the first problem that applies. */
+enum health_problem {
+	HEALTH_OK,
+	HEALTH_UNREACHABLE,
+	HEALTH_DISK_STALLED,
+	HEALTH_APPLY_STALLED,
+	HEALTH_SIGNING_STALLED,
+	HEALTH_RECOVERING,
+	HEALTH_SLOW_DISK,
+	HEALTH_SLOW_CPU,
+	HEALTH_SLOW_NETWORK,
+	HEALTH_NOT_FOLLOWING,
+	HEALTH_LAGGING,
+	HEALTH_OUT_OF_SERVICE,
+	/* of a link between two members that are otherwise fine */
+	HEALTH_LINK_DOWN,
+	HEALTH_LINK_SLOW,
+	HEALTH_PROBLEMS
+};
 
 /* The health of one member, as this node sees it. */
 struct member_health {
 	bool healthy;      /* the member has no problem at all */
-	bool replicates;   /* it answers, follows the current leader and stores the log, so it can be part of a quorum */
+	bool replicates;   /* it answers, follows the current leader and stores the log, so it can be in a quorum */
 	int64_t silent_ms; /* since its last answer, or since this process started if it has never answered */
 	int64_t lag_ms;    /* the age of the oldest committed entry that it has not applied */
+	enum health_problem problem;
+	int64_t measured_ms; /* the duration that shows the problem */
 };
+
+/* A link as both of its ends see it. */
+struct link_health {
+	int64_t silent_ms, rtt_ms, rtt_peak_ms;
+	enum health_problem problem;
+};
+
+/* The arrays are indexed by a member's place in `members`. */
+struct health {
+	/* filled in by the caller */
+	int64_t election_ms;
+	unsigned voters; /* in the Raft configuration */
+	struct health_member members[CONF_MAX];
+	unsigned n;
+
+	/* filled in by health_assess */
+	struct member_health verdicts[CONF_MAX];
+	struct link_health links[CONF_MAX][CONF_MAX]; /* symmetric */
+	unsigned survives; /* how many more voters can fail, whichever they are, before the quorum is lost */
+};
+
+void health_assess(struct health *health);
+
+int health_index(const struct health *health, uint64_t member); /* -1: not a member */
+bool health_has_problems(const struct health *health);
+/* Should the member stop serving agents, because its disk has stalled and another member can serve them? */
+bool health_should_withdraw(const struct health *health, unsigned i);
+
+/* An operation that takes longer than this has stalled. */
+int64_t health_stall_ms(const struct health *health);
+/* A difference in latency below this is not worth acting on. */
+int64_t health_margin_ms(const struct health *health);
+/* "Much slower" is this many times slower. */
+enum { HEALTH_FACTOR = 3 };
 
 #endif

@@ -1,11 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The census: each member's last words about itself, asked for every second over the links. The raft loop writes them,
+/* The census: each member's last words about itself, asked for four times a second. The raft loop writes them,
  * anybody reads them, under the lock. Beside them, the digests of this node's last indexes: what it can compare with
  * theirs (V15). */
 #include "raft/replica_inside.h"
 
 #include "base/clock.h"
 #include "base/log.h"
+#include "base/rand.h"
 #include "raft/rebuild.h"
 #include "store/codec.h"
 
@@ -13,7 +14,8 @@
 #include <string.h>
 
 enum {
-	CENSUS_MS = 1000,
+	JITTER_MS = 100, /* keeps the rounds from falling into step with a CPU quota's period */
+	FORGET_RTT_MS = 4000, /* round trips from before so long a silence say nothing about the link now */
 	ANSWER_MS = 900,
 	WORDS_MAX = 64 /* members that have been removed since the start count too */
 };
@@ -109,6 +111,17 @@ void census_died(struct replica *r, uint64_t member)
 	pthread_mutex_unlock(&r->lock);
 }
 
+void census_disconnected(struct replica *r, uint64_t member)
+{
+	struct census_words *words;
+
+	pthread_mutex_lock(&r->lock);
+	words = words_of(r, member);
+	if (words != NULL)
+		words->connected = false;
+	pthread_mutex_unlock(&r->lock);
+}
+
 struct question {
 	struct link_call call;
 	struct replica *replica;
@@ -148,15 +161,29 @@ static void compare_timeouts(const struct replica *r, uint64_t member, int64_t t
 			 KV_NUM("here", r->cluster->election_timeout_ms));
 }
 
-static void take_words(struct replica *r, const struct question *question, const Pb__AboutAnswer *body)
+static void take_health(const struct replica *r, struct census_words *words, const Pb__AboutAnswer *body,
+			int64_t now_ms)
 {
-	int64_t now_ms = clock_mono_ms(), way_ms = (now_ms - question->asked_ms) / 2;
+	bool returned = words->heard_ms == 0 || now_ms - words->heard_ms >= FORGET_RTT_MS;
+
+	if (returned)
+		words->rtt.n = 0;
+	if (returned || r->view.leader == 0 || (body->leader == r->view.leader && body->term == r->view.term))
+		words->led_ms = now_ms;
+	words->connected = true;
+	health_report_decode(body, &words->report);
+}
+
+static void take_words(struct replica *r, uint64_t member, int64_t asked_ms, const Pb__AboutAnswer *body)
+{
+	int64_t now_ms = clock_mono_ms(), way_ms = (now_ms - asked_ms) / 2;
 	struct census_words *words;
 	bool news = false;
 
 	pthread_mutex_lock(&r->lock);
-	words = words_of(r, question->member);
+	words = words_of(r, member);
 	if (words != NULL) {
+		take_health(r, words, body, now_ms);
 		news = words->election_timeout_ms != body->election_timeout_ms;
 		words->election_timeout_ms = body->election_timeout_ms;
 		words->heard_ms = now_ms;
@@ -178,23 +205,38 @@ static void take_words(struct replica *r, const struct question *question, const
 	}
 	pthread_mutex_unlock(&r->lock);
 	if (news)
-		compare_timeouts(r, question->member, body->election_timeout_ms);
+		compare_timeouts(r, member, body->election_timeout_ms);
 }
 
-static void answered(struct link_call *call, const struct link_answer *answer)
+void census_take(struct replica *r, uint64_t member, int64_t asked_ms, const struct link_answer *answer)
 {
-	struct question *question = LIST_ITEM(call, struct question, call);
 	OWN_STRUCT(arena) arena = arena_new();
 	const Pb__AboutAnswer *body = NULL;
 
 	if (answer->outcome == LINK_ANSWERED && answer->code == CODE_OK)
 		body = message_unpack(&pb__about_answer__descriptor, answer->body, arena);
-	if (body != NULL) {
-		take_words(question->replica, question, body);
-		hearsay_ask(question->replica, question->member, body->leader);
-		clocks_update(question->replica);
-		refill_judge(question->replica);
-	}
+	if (body == NULL)
+		return;
+	take_words(r, member, asked_ms, body);
+	hearsay_ask(r, member, body->leader);
+	clocks_update(r);
+	refill_judge(r);
+}
+
+/* A request that timed out counts as a round trip of that length. */
+static void answered(struct link_call *call, const struct link_answer *answer)
+{
+	struct question *question = LIST_ITEM(call, struct question, call);
+	struct replica *r = question->replica;
+	int64_t rtt_ms = clock_mono_ms() - question->asked_ms;
+	struct census_words *words;
+
+	census_take(r, question->member, question->asked_ms, answer);
+	pthread_mutex_lock(&r->lock);
+	words = words_of(r, question->member);
+	if (words != NULL && (answer->outcome == LINK_ANSWERED || rtt_ms >= ANSWER_MS))
+		samples_add(&words->rtt, rtt_ms);
+	pthread_mutex_unlock(&r->lock);
 	free(question);
 }
 
@@ -212,8 +254,10 @@ void census_ask(struct replica *r, uint64_t member)
 static void census_task(void *arg)
 {
 	struct replica *r = arg;
+	int64_t due_ms = clock_mono_ms(), pause_ms;
 
 	do {
+		health_monitor_tick(r, clock_mono_ms() - due_ms);
 		clocks_update(r);
 		for (size_t i = 0; i < r->n_members && r->links != NULL; i++) {
 			const Pb__Member *member = r->members[i];
@@ -223,7 +267,9 @@ static void census_task(void *arg)
 			    status.up)
 				census_ask(r, member->id);
 		}
-	} while (task_sleep(CENSUS_MS) == CODE_OK);
+		pause_ms = HEALTH_REPORT_MS - JITTER_MS / 2 + (int64_t)(rand_u64() % JITTER_MS);
+		due_ms = clock_mono_ms() + pause_ms;
+	} while (task_sleep(pause_ms) == CODE_OK);
 }
 
 void census_start(struct replica *r)
@@ -300,23 +346,6 @@ size_t replica_census(struct replica *r, struct arena *arena, struct replica_fac
 	}
 	pthread_mutex_unlock(&r->lock);
 	return n;
-}
-
-struct member_health replica_member_health(struct replica *r, uint64_t member)
-{
-	struct member_health health = { 0 };
-	const struct census_words *words;
-
-	if (member == r->id)
-		return (struct member_health){ .healthy = true, .replicates = true };
-	pthread_mutex_lock(&r->lock);
-	words = census_of(r, member);
-	health.silent_ms = clock_mono_ms() - (words != NULL && words->heard_ms != 0 ? words->heard_ms : r->began_ms);
-	health.replicates = words != NULL && words->heard_ms != 0 && health.silent_ms < 2 * CENSUS_MS &&
-			    words->term == r->view.term && words->leader == r->view.leader;
-	health.healthy = health.replicates && words->holds_ports;
-	pthread_mutex_unlock(&r->lock);
-	return health;
 }
 
 void replica_set_ports(struct replica *r, bool holds)

@@ -253,6 +253,7 @@ static void on_down(void *ctx, uint64_t member, enum link_down how __attribute__
 
 	log_info("Peer is disconnected", KV("subsystem_name", "raft"), KV("peer", row == NULL ? "" : row->name), KV("reason", why));
 	r->publish_now = true;
+	census_disconnected(r, member);
 	if (r->core == NULL)
 		return;
 	replica_tick(r);
@@ -557,8 +558,6 @@ static void leader_answered(struct link_call *call, const struct link_answer *an
 
 	if (answer->outcome == LINK_ANSWERED && answer->code == CODE_OK)
 		body = message_unpack(&pb__read_answer__descriptor, answer->body, arena);
-	if (body != NULL && body->index > barrier->replica->read_index)
-		barrier->replica->read_index = body->index;
 	barrier_done(barrier, body == NULL ? CODE_UNAVAILABLE : CODE_OK, body == NULL ? 0 : body->index);
 }
 

@@ -541,6 +541,7 @@ static void replica_init(struct replica *r, const struct replica_options *option
 	r->boot = rand_u64() >> 1 | 1;
 	r->began_ms = clock_mono_ms();
 	r->census = census_new();
+	r->monitor = health_monitor_new();
 	r->loop = loop_new("raft");
 	r->kick.deliver = kicked;
 	r->ticked_ms = -1;
@@ -575,6 +576,7 @@ static void replica_free(struct replica *r)
 	arena_free(r->members_arena);
 	buf_done(&r->hearsay);
 	census_free(r->census);
+	health_monitor_free(r->monitor);
 	for (size_t i = 0; i < r->n_recovered; i++)
 		entry_unref(r->recovered_entries[i]);
 	free(r->recovered_entries);

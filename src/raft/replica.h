@@ -7,6 +7,7 @@
 #include "base/err.h"
 #include "command.pb-c.h"
 #include "config/config.h"
+#include "raft/health.h"
 #include "raft/link/peer_key.h"
 #include "store/snapshot.h"
 #include "store/view.h"
@@ -107,7 +108,6 @@ struct replica_view {
 	bool is_leader, ready; /* ready: leader, and an entry of its term is committed */
 	bool removed;      /* another member said that this one is none any more: the process ends within REMOVED_MS */
 	bool installing;   /* a copy of the state is on its way here, or takes the state's place */
-	bool caught_up;    /* had applied, within the last 10 s, all that it had heard committed when that moment began */
 	int64_t leader_heard_ms; /* clock_mono_ms of the last word of a leader whose round a quorum confirmed; 0: never */
 	uint64_t applied, commit, term, self, leader; /* leader 0: none */
 };
@@ -124,20 +124,23 @@ struct replica_member {
 	size_t n_pins;
 	const char *node_id;
 
-	/* by its own words, of replica_survey; `answered`: they are there */
-	bool answered;
-	uint64_t applied, disk_free_mb; /* applied: without an answer, what it said last */
-	int64_t clock_ahead_ms; /* of this node's clock, by half of the way there and back at most wrong */
+	int health_index; /* its place in replica_cluster.health; -1 for a removed member */
+
+	/* from its last report */
+	bool answered; /* the report is an answer to this replica_survey */
+	uint64_t applied, disk_free_mb;
+	int64_t clock_ahead_ms; /* of this node's clock; the error is at most half a round trip */
 };
 struct replica_cluster {
 	const char *cluster_id, *name; /* name: this node's */
 	uint64_t epoch, term, leader, applied, commit, changing;
-	unsigned voters, survives; /* failures that leave a quorum of those that are up */
+	unsigned voters, survives; /* survives: as in `health` */
+	const struct health *health;
 	bool quorum;
 	struct replica_member *members;
 	size_t n;
 };
-const char *replica_role(const struct replica_member *member); /* "leader", "follower", "candidate", "learner", "signer" */
+const char *replica_role(const struct replica_member *member); /* "leader", "follower", "learner", "removed", ... */
 /* Strings live in the arena. */
 enum code replica_cluster(struct replica *replica, struct arena *arena, struct replica_cluster *out, struct err *err);
 
@@ -145,7 +148,7 @@ enum code replica_cluster(struct replica *replica, struct arena *arena, struct r
 enum code replica_survey(struct replica *replica, int64_t deadline_ms, struct arena *arena, struct replica_cluster *out,
 			 struct err *err);
 
-/* --- what every member says of itself, asked for every second over the links: from any thread --- */
+/* --- what every member says of itself, asked for four times a second: from any thread --- */
 
 struct replica_signing { /* of the authorities of a kind (V8) */
 	bool settled;    /* the member has set them up since it started */
@@ -189,6 +192,11 @@ enum code replica_may_prune(struct replica *replica, struct err *err);
 
 /* What this node says of itself. Without a cluster {} block nobody hears it. */
 void replica_set_ports(struct replica *replica, bool holds);
+/* `out_of_service`: why it does not serve agents, or NULL. `confirmed_at_ms`: when a leader last confirmed that its
+ * state was current (clock_mono_ms; 0: never). */
+void replica_set_service(struct replica *replica, const char *out_of_service, int64_t confirmed_at_ms);
+int64_t replica_others_confirmed_ms(struct replica *replica); /* the latest such time of another member */
+bool replica_is_stalled(struct replica *replica);             /* health_should_withdraw, for this node */
 void replica_set_journal(struct replica *replica, bool pending);
 void replica_set_signing(struct replica *replica, const struct replica_signing *x509, const struct replica_signing *jwt);
 

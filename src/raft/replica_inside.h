@@ -16,7 +16,7 @@
  *   bootstrap_check.c  what a founder asks before: is there a cluster already?
  *   status.c    what others may know of the replica; survey.c: what members say of themselves
  *   learned_members.c   members that the state does not have yet
- *   member_reports.c    each member's last words, asked for every second; await_members.c: waiting for members to hold an index
+ *   member_reports.c    each member's last report; health_monitor.c: the health model on them; await_members.c: waiting for members to hold an index
  *   second_voter.c    one voter to two; copies of the state to members
  *   install.c   copies of the state from a member, and how one takes the state's place
  *   member_service.c    requests between members that the layer above answers
@@ -33,7 +33,8 @@
 #include "raft/clocks.h"
 #include "raft/compare_digests.h"
 #include "raft/consensus/core.h"
-#include "raft/health.h"
+#include "raft/health_monitor.h"
+#include "raft/health_samples.h"
 #include "raft/link/link.h"
 #include "raft/log/member_starts.h"
 #include "raft/log/record_file.h"
@@ -174,7 +175,6 @@ struct replica {
 		struct position triple;
 		uint64_t attempt;
 	} copy;
-	uint64_t read_index; /* the highest that a leader has confirmed a read at: heard as committed */
 	bool pipeline_runs;
 	unsigned joins; /* under way here */
 	int64_t signer_told_ms; /* that one asked for more than it may */
@@ -204,9 +204,8 @@ struct replica {
 	struct message hand_over_message;
 	bool handed_over;
 	struct replica_view view;
-	int64_t caught_up_ms; /* when it last had applied all that it had heard committed */
 	struct core_status published; /* as of the loop's last turn but a few */
-	struct { uint64_t id; bool up; int64_t last_heard_ms; char why[64]; } published_links[CONF_MAX];
+	struct { uint64_t id; bool up; int64_t last_heard_ms; char why[sizeof((struct link_status *)0)->why]; } published_links[CONF_MAX];
 	int64_t published_ms;
 	bool publish_now; /* the raft loop's: somebody leads, or a peer is connected, who did not before */
 	int64_t capacity_told_ms, refusing_warned_ms; /* the raft loop's */
@@ -225,6 +224,7 @@ struct replica {
 	uint32_t checkpointed_at; /* frames of the WAL at the last checkpoint */
 	struct replica_status status;
 	struct census *census;
+	struct health_monitor *monitor;
 	struct { /* of this node's digests against the others' (rebuild.c) */
 		bool stopping, split;
 		uint64_t index, member; /* where it differs, from whom; split */
@@ -258,6 +258,9 @@ void census_free(struct census *census);
 void census_start(struct replica *replica); /* on the raft loop: the core runs */
 void census_ask(struct replica *replica, uint64_t member); /* on the raft loop: now, it has just been connected */
 const struct census_mark *census_history(const struct replica *replica); /* under the lock: JUDGE_HISTORY of them */
+void census_disconnected(struct replica *replica, uint64_t member); /* on the raft loop */
+/* On the raft loop: the answer to a METHOD_ABOUT request that was sent at `asked_ms`. */
+void census_take(struct replica *replica, uint64_t member, int64_t asked_ms, const struct link_answer *answer);
 void census_forget(struct replica *replica); /* under the lock: the state is another one */
 void census_note(struct replica *replica);  /* under the lock: status has another index and digest */
 /* What this node tells of its own digests. Under the lock. */
@@ -276,8 +279,14 @@ struct census_words {
 	struct census_mark marks[JUDGE_MARKS];
 	unsigned n_marks;
 	int64_t election_timeout_ms;
+	bool connected;      /* this node's connection to it is open */
+	int64_t led_ms;      /* when it last followed the same leader as this node */
+	struct samples rtt;
+	struct health_report report;
 };
 const struct census_words *census_of(const struct replica *replica, uint64_t member);
+
+/* health_monitor.c */
 struct member_health replica_member_health(struct replica *replica, uint64_t member); /* not under the lock */
 
 /* learned_members.c: on the raft loop, but for hearsay_load, which is called before it runs */

@@ -8,7 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { PUBLISH_MS = 20, CAUGHT_UP_MS = 10 * 1000 };
+enum { PUBLISH_MS = 20 };
 
 static int64_t heard_from(struct replica *r, uint64_t id)
 {
@@ -47,12 +47,9 @@ void status_publish(struct replica *r, bool now)
 		r->published_links[i].id = status.peers[i].id;
 		r->published_links[i].up = link.up;
 		r->published_links[i].last_heard_ms = link.last_heard_ms;
-		snprintf(r->published_links[i].why, sizeof r->published_links[i].why, "%.63s", link.up ? "" : link.why);
+		snprintf(r->published_links[i].why, sizeof r->published_links[i].why, "%s", link.up ? "" : link.why);
 	}
-	if (r->status.applied >= status.commit && r->status.applied >= r->read_index)
-		r->caught_up_ms = now_ms;
 	view.applied = r->status.applied;
-	view.caught_up = now_ms - r->caught_up_ms < CAUGHT_UP_MS;
 	r->view = view;
 	pthread_mutex_unlock(&r->lock);
 }
@@ -87,7 +84,11 @@ static void copy_member(struct replica *r, const Pb__Member *from, int64_t now_m
 	to->up = to->self;
 	to->last_contact_ms = to->self ? 0 : -1;
 	to->match = to->self ? r->status.applied : 0;
-	to->applied = words == NULL ? 0 : words->applied;
+	if (words != NULL && !from->removed) {
+		to->applied = words->applied;
+		to->disk_free_mb = words->connected ? words->disk_free_mb : 0;
+		to->clock_ahead_ms = words->connected ? words->clock_ahead_ms : 0;
+	}
 	for (size_t i = 0; i < from->n_pins; i++)
 		if (from->pins[i].len == PIN_LEN)
 			memcpy(pins[to->n_pins++].bytes, from->pins[i].data, PIN_LEN);
@@ -105,6 +106,8 @@ static void copy_member(struct replica *r, const Pb__Member *from, int64_t now_m
 
 const char *replica_role(const struct replica_member *member)
 {
+	if (member->removed)
+		return "removed";
 	if (member->leader)
 		return "leader";
 	if (member->signer)
@@ -117,11 +120,14 @@ const char *replica_role(const struct replica_member *member)
 enum code replica_cluster(struct replica *r, struct arena *arena, struct replica_cluster *out, struct err *err)
 {
 	int64_t now_ms = clock_mono_ms();
-	unsigned up = 0;
+	struct health *health;
 
 	TRY(cluster_is_configured(r, err));
 	*out = (struct replica_cluster){ .name = r->cluster->name };
+	out->health = health = arena_alloc(arena, sizeof *health);
 	pthread_mutex_lock(&r->lock);
+	health_monitor_assess(r, health);
+	out->survives = health->survives;
 	out->cluster_id = arena_strdup(arena, r->place.cluster_id);
 	out->epoch = r->place.epoch;
 	out->term = r->published.now.term;
@@ -136,10 +142,8 @@ enum code replica_cluster(struct replica *r, struct arena *arena, struct replica
 		struct replica_member *member = &out->members[out->n++];
 
 		copy_member(r, r->members[i], now_ms, arena, member);
-		up += member->voter && member->up && !member->removed;
+		member->health_index = health_index(health, member->id);
 	}
 	pthread_mutex_unlock(&r->lock);
-	if (up > out->voters / 2)
-		out->survives = up - (out->voters / 2 + 1);
 	return CODE_OK;
 }

@@ -69,6 +69,7 @@ static void about_self(struct replica *r, Pb__AboutAnswer *out, struct arena *ar
 	out->software = VERSION;
 	out->features = store_features();
 	out->election_timeout_ms = r->cluster->election_timeout_ms;
+	out->health = health_monitor_report(r, arena);
 	put_shared(r, out, arena);
 }
 
@@ -90,8 +91,6 @@ struct inquiry {
 	struct survey *survey;
 	uint64_t member;
 	bool answered;
-	uint64_t applied, disk_free_mb;
-	int64_t clock_ahead_ms;
 };
 
 struct survey {
@@ -113,17 +112,9 @@ static void answered(struct link_call *call, const struct link_answer *answer)
 {
 	struct inquiry *inquiry = LIST_ITEM(call, struct inquiry, call);
 	struct survey *survey = inquiry->survey;
-	OWN_STRUCT(arena) arena = arena_new();
-	const Pb__AboutAnswer *body = NULL;
 
-	if (answer->outcome == LINK_ANSWERED && answer->code == CODE_OK)
-		body = message_unpack(&pb__about_answer__descriptor, answer->body, arena);
-	if (body != NULL) {
-		inquiry->answered = true;
-		inquiry->applied = body->applied;
-		inquiry->disk_free_mb = body->disk_free_mb;
-		inquiry->clock_ahead_ms = body->clock_ms - (clock_wall_ms() - (clock_mono_ms() - survey->asked_ms) / 2);
-	}
+	inquiry->answered = answer->outcome == LINK_ANSWERED && answer->code == CODE_OK;
+	census_take(survey->replica, inquiry->member, survey->asked_ms, answer);
 	one_less(survey);
 }
 
@@ -157,16 +148,9 @@ static void take_words(const struct survey *survey, struct replica_cluster *clus
 	for (size_t i = 0; i < cluster->n; i++) {
 		struct replica_member *member = &cluster->members[i];
 
-		for (unsigned k = 0; k < survey->n; k++) {
-			const struct inquiry *inquiry = &survey->inquiries[k];
-
-			if (inquiry->member != member->id || !inquiry->answered)
-				continue;
-			member->answered = true;
-			member->applied = inquiry->applied;
-			member->disk_free_mb = inquiry->disk_free_mb;
-			member->clock_ahead_ms = inquiry->clock_ahead_ms;
-		}
+		for (unsigned k = 0; k < survey->n; k++)
+			if (survey->inquiries[k].member == member->id)
+				member->answered = survey->inquiries[k].answered;
 		if (member->self) {
 			member->answered = true;
 			member->applied = cluster->applied;

@@ -73,7 +73,8 @@ def mistypes(w):
     for line, want in ("spire-server entry cr", "create\n"), ("spire-server token ", "generate\n"), ("spire-server entry show -pa", "-parentID\n"):
         same(line, run([spire, "spire-server"], env={"COMP_LINE": line + "rest", "COMP_POINT": str(len(line))}), (0, want, ""))
     s = w.server().start()
-    same("status", json.loads(s.cli("status", "-output", "json")), {"cluster_id": "", "trust_domain": TD, "entries": 0, "agents": 0})
+    same("status", json.loads(s.cli("status", "-output", "json")), {"health": "healthy", "problems": [],
+         "cluster_id": "", "trust_domain": TD, "entries": 0, "agents": 0})
     same("healthcheck", json.loads(s.cli("healthcheck", "-output", "json")), {"healthy": True})
     for conf, valid in (s.conf, True), (w.dir + '/"none', False):
         code, out, _ = run([SERVER, "validate", "-config", conf, "-output", "json"])

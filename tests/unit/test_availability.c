@@ -24,6 +24,7 @@ enum { S = 1000 };
 struct course {
 	struct availability_machine machine;
 	struct availability_facts facts;
+	bool lags; /* no round is confirmed */
 };
 
 static struct course begin(int64_t staleness_s, int64_t fresh_wall_ms)
@@ -32,7 +33,6 @@ static struct course begin(int64_t staleness_s, int64_t fresh_wall_ms)
 					    .boot_ms = 70 * S,
 					    .wall_ms = 1000000 * (int64_t)S,
 					    .hears_leader = true,
-					    .caught_up = true,
 					    .can_sign = true } };
 
 	availability_machine_init(&course.machine, staleness_s * S, fresh_wall_ms);
@@ -45,7 +45,7 @@ static void pass(struct course *course, int64_t ms)
 		course->facts.mono_ms += 200;
 		course->facts.boot_ms += 200;
 		course->facts.wall_ms += 200;
-		if (course->facts.hears_leader && course->facts.caught_up)
+		if (course->facts.hears_leader && !course->lags)
 			availability_machine_fresh(&course->machine, course->facts.boot_ms, course->facts.wall_ms);
 		availability_machine_step(&course->machine, &course->facts);
 	}
@@ -208,15 +208,94 @@ TEST(the_longer_clock_counts)
 	CHECK_NUM(availability_machine_age_ms(&course.machine, course.facts.boot_ms, course.facts.wall_ms), 50 * S);
 }
 
-TEST(a_node_that_lags_is_out)
+static bool is_stale(const struct course *course, int64_t later_ms)
+{
+	return availability_machine_is_stale(&course->machine, course->facts.boot_ms + later_ms,
+					     course->facts.wall_ms + later_ms);
+}
+
+TEST(a_node_that_lags_stops_signing_and_then_is_out)
 {
 	struct course course = begin(3600, 0);
 
 	pass(&course, 1 * S);
-	course.facts.caught_up = false; /* which takes 10 s already */
-	pass(&course, 200);
+	course.lags = true;
+	pass(&course, 8 * S);
+	CHECK(!is_stale(&course, 0));
+	pass(&course, 1 * S);
+	CHECK(is_stale(&course, 0));
+	CHECK_IN(course, NODE_LED, true);
+	pass(&course, 2 * S);
 	CHECK_IN(course, NODE_OUT, false);
 	CHECK_STR(course.machine.why, "it lags behind its leader");
+}
+
+TEST(a_node_is_stale_even_if_its_main_loop_is_blocked)
+{
+	struct course course = begin(3600, 0);
+
+	pass(&course, 1 * S);
+	CHECK(!is_stale(&course, 8 * S));
+	CHECK(is_stale(&course, 9 * S));
+}
+
+TEST(a_node_that_hears_its_leader_only_now_and_then_is_stale)
+{
+	struct course course = begin(3600, 0);
+
+	pass(&course, 1 * S);
+	course.lags = true;
+	for (int i = 0; i < 4; i++) {
+		course.facts.hears_leader = true;
+		pass(&course, 200);
+		course.facts.hears_leader = false;
+		pass(&course, 3 * S);
+	}
+	CHECK(is_stale(&course, 0));
+	CHECK_IN(course, NODE_OUT, false);
+}
+
+TEST(a_node_without_a_leader_is_not_stale)
+{
+	struct course course = begin(3600, 0);
+
+	pass(&course, 1 * S);
+	course.facts.hears_leader = false;
+	for (int i = 0; i < 100; i++) {
+		pass(&course, 200);
+		CHECK(!is_stale(&course, 0));
+	}
+	course.facts.hears_leader = course.lags = true; /* a leader is back, and has not confirmed anything yet */
+	pass(&course, 1 * S);
+	CHECK(is_stale(&course, 0));
+	CHECK_IN(course, NODE_LED, true);
+}
+
+TEST(a_pause_or_a_jump_of_the_wall_clock_closes_no_port)
+{
+	struct course course = begin(100 * 3600, 0);
+
+	pass(&course, 1 * S);
+	course.lags = true;
+	course.facts.wall_ms += 24 * 3600 * S;
+	pass(&course, 2 * S);
+	CHECK(!is_stale(&course, 0));
+	course.facts.mono_ms += 60 * S;
+	course.facts.boot_ms += 60 * S;
+	pass(&course, 1 * S);
+	CHECK(is_stale(&course, 0));
+	CHECK_IN(course, NODE_LED, true);
+}
+
+TEST(a_node_with_a_stalled_disk_is_out)
+{
+	struct course course = begin(3600, 0);
+
+	pass(&course, 1 * S);
+	course.facts.stalled = true;
+	pass(&course, 200);
+	CHECK_IN(course, NODE_OUT, false);
+	CHECK_STR(course.machine.why, "its disk has stalled");
 }
 
 TEST(the_port_goes_out_and_back_once_in_30_s)
@@ -224,13 +303,13 @@ TEST(the_port_goes_out_and_back_once_in_30_s)
 	struct course course = begin(3600, 0);
 
 	pass(&course, 1 * S);
-	course.facts.caught_up = false;
+	course.facts.stalled = true;
 	pass(&course, 200);
 	CHECK_IN(course, NODE_OUT, false);
-	course.facts.caught_up = true;
+	course.facts.stalled = false;
 	pass(&course, 200);
 	CHECK_IN(course, NODE_LED, true);
-	course.facts.caught_up = false;
+	course.facts.stalled = true;
 	pass(&course, 20 * S);
 	CHECK_IN(course, NODE_OUT, true); /* it refuses calls, and keeps the port */
 	pass(&course, 11 * S);

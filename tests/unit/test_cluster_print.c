@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* What `cluster status` and `drill failover` print: the JSON is a contract (peers.md "Status as JSON"). */
+#include "api/cluster_problems.h"
 #include "cmd/cluster_print.h"
 #include "cmd/drill.h"
 #include "lib/test.h"
@@ -30,11 +31,14 @@ static Pb__ClusterMember member(uint64_t id, const char *name, const char *state
 
 static char *printed(void (*print)(FILE *, const Pb__ClusterStatus *), const Pb__ClusterStatus *status)
 {
+	OWN_STRUCT(arena) arena = arena_new();
+	Pb__ClusterStatus concluded = *status;
 	char *text = NULL;
 	size_t len;
 	FILE *out = open_memstream(&text, &len);
 
-	print(out, status);
+	cluster_conclude(arena, &concluded);
+	print(out, &concluded);
 	fclose(out);
 	return text;
 }
@@ -47,6 +51,8 @@ TEST(status_as_json)
 
 	one.x509_ca_expires_at = 1000000000;
 	one.last_contact_ms = -1;
+	one.lag_ms = 20;
+	status.quorum = true;
 	status.cluster_id = "c";
 	status.trust_domain = "example.org";
 	status.epoch = 1;
@@ -63,14 +69,18 @@ TEST(status_as_json)
 	text = printed(cluster_print_json, &status);
 	CHECK_STR(
 		text,
-		"{\"cluster_id\":\"c\",\"trust_domain\":\"example.org\",\"epoch\":1,\"node\":\"n1\",\"leader\":\"\","
+		"{\"health\":\"degraded\",\"problems\":[{\"code\":\"ca_expires\",\"members\":[\"n\\\"1\"],"
+		"\"text\":\"the CA of n\\\"1 has expired\",\"remedy\":\"Its log says why the CA has not been replaced.\","
+		"\"degrades\":true}],"
+		"\"cluster_id\":\"c\",\"trust_domain\":\"example.org\",\"epoch\":1,\"node\":\"n1\",\"leader\":\"\","
 		"\"term\":4,"
-		"\"quorum\":false,\"voters\":3,\"survives\":0,\"revision\":9007199254740993,\"signing_budget_s\":3600,"
+		"\"quorum\":true,\"voters\":3,\"survives\":0,\"revision\":9007199254740993,\"signing_budget_s\":3600,"
 		"\"reattestable_agents\":2,\"reattestable_agents_end\":\"2001-09-09T01:46:40Z\","
 		"\"members\":[{\"id\":1,\"name\":\"n\\\"1\",\"role\":\"leader\",\"voter\":true,\"state\":\"up\","
 		"\"peer_address\":\"h:1\",\"api_address\":\"h:2\",\"applied\":7,\"lag\":0,\"last_contact_ms\":-1,"
 		"\"version\":\"0.1.0\",\"x509_authority\":\"ab\",\"x509_ca_expires_at\":\"2001-09-09T01:46:40Z\","
-		"\"disk_free_mb\":5000,\"peer_key\":\"5f\",\"former_peer_key\":\"\",\"clock_ahead_ms\":0}]}\n");
+		"\"disk_free_mb\":5000,\"peer_key\":\"5f\",\"former_peer_key\":\"\",\"clock_ahead_ms\":0,"
+		"\"healthy\":true,\"lag_ms\":20,\"disk_wait_ms\":0,\"apply_wait_ms\":0,\"sign_wait_ms\":0}]}\n");
 	free(text);
 }
 
@@ -93,6 +103,7 @@ TEST(status_warns)
 	one.x509_ca_expires_at = now_s + 14 * 3600;
 	text = printed(cluster_print_pretty, &status);
 	assert_null(strstr(text, "Warning"));
+	assert_ptr_equal(strstr(text, "Health           : healthy\n"), text);
 	assert_non_null(strstr(text, "Need a leader    : 0 agents that re-attest instead of renewing\n"));
 	free(text);
 
@@ -104,6 +115,7 @@ TEST(status_warns)
 	one.former_peer_key = "4e";
 	one.clock_ahead_ms = -1500;
 	one.lag = 1001;
+	one.state = "lagging";
 	one.holds_back = true;
 	one.api_unreachable = "connection refused";
 	status.differs = "the states of 'n1' and 'n2' differ";
@@ -113,13 +125,15 @@ TEST(status_warns)
 	status.reattestable_agents_end = now_s - 5; /* it has just ended */
 	two.version = "0.2.0";
 	text = printed(cluster_print_pretty, &status);
-	assert_non_null(strstr(text, "no quorum"));
+	assert_ptr_equal(strstr(text, "Health           : no quorum\n"), text);
+	assert_non_null(strstr(text, " s\n  Remedy: Start the voters that are down."));
+	assert_true(strstr(text, "the clock of n1") < strstr(text, "n1 has 100 MiB")); /* advice comes last */
 	assert_non_null(strstr(text, "two voters survive no failure"));
 	assert_non_null(strstr(text, "n2 cannot be reached"));
 	assert_non_null(strstr(text, "n2, asked at its API port whether it hears a leader: hears a leader"));
 	assert_non_null(strstr(text, "Need a leader    : 3 agents that re-attest instead of renewing, the first SVID of them ends in 0 s\n"));
 	assert_non_null(strstr(text, "Warning: the states of 'n1' and 'n2' differ\n"));
-	assert_non_null(strstr(text, "n1 is up, but its API address h:2 cannot be reached from here: is its api_advertise right? (connection refused)"));
+	assert_non_null(strstr(text, "n1 is up, but its API address h:2 cannot be reached from here (connection refused)"));
 	assert_non_null(strstr(text, "n1 lags by 1001 changes"));
 	assert_non_null(strstr(text, "the CA of n1 expires within a day"));
 	assert_non_null(strstr(text, "n1 has 100 MiB of disk left"));
@@ -128,6 +142,24 @@ TEST(status_warns)
 	assert_non_null(strstr(text, "different versions"));
 	assert_non_null(strstr(text, "the former peer key of n1 counts until"));
 	assert_null(strstr(text, "n3 cannot"));
+	free(text);
+}
+
+TEST(status_blames_the_clock_that_differs_from_the_others)
+{
+	Pb__ClusterStatus status = PB__CLUSTER_STATUS__INIT;
+	Pb__ClusterMember one = member(1, "n1", "up"), two = member(2, "n2", "up"), three = member(3, "n3", "up");
+	Pb__ClusterMember *members[] = { &one, &two, &three };
+	char *text;
+
+	status.quorum = true;
+	status.voters = 3;
+	status.members = members;
+	status.n_members = 3;
+	two.clock_ahead_ms = three.clock_ahead_ms = -5000;
+	text = printed(cluster_print_pretty, &status);
+	assert_non_null(strstr(text, "the clock of n1 is 5000 ms ahead"));
+	assert_null(strstr(text, "the clock of n2"));
 	free(text);
 }
 

@@ -1,0 +1,305 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The rules of the health model. A stall is judged against a fixed limit. Slowness is judged against the other members,
+ * so a cluster that is slow everywhere has no sick member. The limits grow with the election timeout, which is how an
+ * operator declares a slow environment. */
+#include "raft/health.h"
+
+#include "base/sort.h"
+
+enum { STALL_MS = 2000, MARGIN_MS = 20 };
+
+static int64_t larger(int64_t a, int64_t b)
+{
+	return a > b ? a : b;
+}
+
+int64_t health_stall_ms(const struct health *health)
+{
+	return larger(STALL_MS, 2 * health->election_ms);
+}
+
+int64_t health_margin_ms(const struct health *health)
+{
+	return larger(MARGIN_MS, health->election_ms / 15);
+}
+
+/* A sync or a round trip that takes this long is worth a warning. */
+static int64_t slow_ms(const struct health *health)
+{
+	return 5 * health_margin_ms(health);
+}
+
+int health_index(const struct health *health, uint64_t member)
+{
+	for (unsigned i = 0; i < health->n; i++)
+		if (health->members[i].id == member)
+			return (int)i;
+	return -1;
+}
+
+/* Is the member's report recent enough to be used? */
+static bool answers(const struct health *health, unsigned i)
+{
+	const struct health_member *member = &health->members[i];
+
+	return member->self || (member->connected && member->silent_ms < health_stall_ms(health));
+}
+
+/* --- links --- */
+
+static const struct health_link *reported_link(const struct health *health, unsigned from, unsigned to)
+{
+	const struct health_report *report = &health->members[from].report;
+
+	for (unsigned i = 0; i < report->n_links && answers(health, from); i++)
+		if (report->links[i].member == health->members[to].id)
+			return &report->links[i];
+	return NULL;
+}
+
+/* The two ends connect at different moments after a restart, so a link is silent only if it is silent for both. A link
+ * that neither end reports is assumed to work, but is never preferred to a measured one. */
+static struct link_health merge_ends(const struct health_link *one, const struct health_link *other)
+{
+	if (one == NULL && other == NULL)
+		return (struct link_health){ .rtt_peak_ms = HEALTH_NEVER_MS };
+	if (one == NULL)
+		one = other;
+	if (other == NULL)
+		other = one;
+	return (struct link_health){
+		.silent_ms = one->silent_ms < other->silent_ms ? one->silent_ms : other->silent_ms,
+		.rtt_ms = larger(one->rtt_ms, other->rtt_ms),
+		.rtt_peak_ms = larger(one->rtt_peak_ms, other->rtt_peak_ms),
+	};
+}
+
+/* Returns the round-trip time of the fastest measured link. */
+static int64_t merge_links(struct health *health)
+{
+	int64_t fastest_ms = HEALTH_NEVER_MS;
+
+	for (unsigned a = 0; a < health->n; a++) {
+		health->links[a][a] = (struct link_health){ 0 };
+		for (unsigned b = 0; b < a; b++) {
+			struct link_health link = merge_ends(reported_link(health, a, b), reported_link(health, b, a));
+
+			health->links[a][b] = health->links[b][a] = link;
+			if (link.rtt_peak_ms < HEALTH_NEVER_MS && link.silent_ms < health_stall_ms(health) &&
+			    link.rtt_ms < fastest_ms)
+				fastest_ms = link.rtt_ms;
+		}
+	}
+	return fastest_ms;
+}
+
+static void assess_links(struct health *health, int64_t slow_above_ms)
+{
+	for (unsigned a = 0; a < health->n; a++) {
+		for (unsigned b = 0; b < health->n; b++) {
+			struct link_health *link = &health->links[a][b];
+
+			if (link->silent_ms >= health_stall_ms(health))
+				link->problem = HEALTH_LINK_DOWN;
+			else if (link->rtt_ms > slow_above_ms)
+				link->problem = HEALTH_LINK_SLOW;
+		}
+	}
+}
+
+/* The members notice a failure a moment apart. Half the limit keeps a witness from vouching for a dead member. */
+static bool is_heard_by_another(const struct health *health, unsigned i)
+{
+	for (unsigned witness = 0; witness < health->n; witness++) {
+		const struct health_link *link = reported_link(health, witness, i);
+
+		if (link != NULL && link->silent_ms < health_stall_ms(health) / 2)
+			return true;
+	}
+	return false;
+}
+
+static bool is_poor(const struct health *health, const struct link_health *link, int64_t slow_above_ms)
+{
+	return link->problem != HEALTH_OK || link->silent_ms >= health_stall_ms(health) / 2 ||
+	       (link->rtt_peak_ms > slow_above_ms && link->rtt_peak_ms < HEALTH_NEVER_MS);
+}
+
+/* A member's own network is to blame if it has a bad link and no good one, while others have good links. Packet loss
+ * makes a link vary, so one of the links may be merely poor at any moment. Returns its best round trip, or -1. */
+static int64_t bad_network_ms(const struct health *health, unsigned i, int64_t slow_above_ms)
+{
+	int64_t best_ms = HEALTH_NEVER_MS;
+	bool has_bad_link = false, others_are_fine = false;
+	unsigned links = 0;
+
+	for (unsigned other = 0; other < health->n; other++) {
+		const struct link_health *link = &health->links[i][other];
+		int64_t ms = link->problem == HEALTH_LINK_SLOW ? link->rtt_ms : link->rtt_peak_ms;
+
+		if (other == i || health->verdicts[other].problem == HEALTH_UNREACHABLE)
+			continue;
+		if (!is_poor(health, link, slow_above_ms))
+			return -1;
+		links++;
+		has_bad_link |= link->problem != HEALTH_OK;
+		if (ms < best_ms)
+			best_ms = ms;
+		for (unsigned third = 0; third < other; third++)
+			others_are_fine |= third != i && health->links[other][third].problem == HEALTH_OK;
+	}
+	return links >= 2 && has_bad_link && others_are_fine ? best_ms : -1;
+}
+
+/* --- members --- */
+
+static int64_t sync_ms(const struct health_report *report)
+{
+	return report->sync_ms;
+}
+
+static int64_t cpu_delay_ms(const struct health_report *report)
+{
+	return report->cpu_delay_ms;
+}
+
+/* Compares a member with the upper median of the others. */
+static bool is_much_slower(const struct health *health, unsigned i, int64_t (*measure)(const struct health_report *),
+			   int64_t at_least_ms)
+{
+	int64_t own_ms = measure(&health->members[i].report), others_ms[CONF_MAX];
+	unsigned n = 0;
+
+	for (unsigned other = 0; other < health->n; other++)
+		if (other != i && answers(health, other) && health->members[other].report.n_links > 0)
+			others_ms[n++] = measure(&health->members[other].report);
+	sort_numbers(others_ms, n);
+	return n > 0 && own_ms > at_least_ms && own_ms > HEALTH_FACTOR * others_ms[n / 2];
+}
+
+static void diagnose(struct member_health *verdict, bool applies, enum health_problem problem, int64_t measured_ms)
+{
+	if (!applies || (verdict->problem != HEALTH_OK && verdict->problem < problem))
+		return;
+	verdict->problem = problem;
+	verdict->measured_ms = measured_ms;
+}
+
+static void assess_report(struct health *health, unsigned i)
+{
+	const struct health_member *member = &health->members[i];
+	const struct health_report *report = &member->report;
+	struct member_health *verdict = &health->verdicts[i];
+	int64_t stall_ms = health_stall_ms(health);
+
+	diagnose(verdict, report->disk_wait_ms >= stall_ms, HEALTH_DISK_STALLED, report->disk_wait_ms);
+	diagnose(verdict, report->apply_wait_ms >= stall_ms, HEALTH_APPLY_STALLED, report->apply_wait_ms);
+	diagnose(verdict, report->sign_wait_ms >= stall_ms, HEALTH_SIGNING_STALLED, report->sign_wait_ms);
+	diagnose(verdict, report->recovering, HEALTH_RECOVERING, 0);
+	diagnose(verdict, is_much_slower(health, i, sync_ms, slow_ms(health)), HEALTH_SLOW_DISK, report->sync_ms);
+	diagnose(verdict, is_much_slower(health, i, cpu_delay_ms, health_margin_ms(health)), HEALTH_SLOW_CPU,
+		 report->cpu_delay_ms);
+	diagnose(verdict, member->unled_ms >= stall_ms, HEALTH_NOT_FOLLOWING, member->unled_ms);
+	diagnose(verdict, member->lag_ms >= stall_ms, HEALTH_LAGGING, member->lag_ms);
+	diagnose(verdict, report->out_of_service[0] != '\0', HEALTH_OUT_OF_SERVICE, 0);
+	verdict->replicates = report->disk_wait_ms < stall_ms && !report->recovering && member->unled_ms < stall_ms &&
+			      member->store_lag_ms < stall_ms;
+}
+
+/* A link to a member that is dead, starved or badly connected is that member's problem, not the link's. */
+static void clear_explained_links(struct health *health)
+{
+	for (unsigned i = 0; i < health->n; i++) {
+		enum health_problem problem = health->verdicts[i].problem;
+
+		if (problem != HEALTH_UNREACHABLE && problem != HEALTH_SLOW_CPU && problem != HEALTH_SLOW_NETWORK)
+			continue;
+		for (unsigned other = 0; other < health->n; other++)
+			health->links[i][other].problem = health->links[other][i].problem = HEALTH_OK;
+	}
+}
+
+/* --- fault tolerance --- */
+
+/* Can one of the voters in the bit set `alive` reach a majority of all voters, and so lead them? */
+static bool can_elect(const struct health *health, unsigned alive)
+{
+	for (unsigned leader = 0; leader < health->n; leader++) {
+		unsigned votes = 0;
+
+		for (unsigned i = 0; i < health->n && (alive >> leader & 1) != 0; i++)
+			votes += (alive >> i & 1) != 0 && health->links[leader][i].silent_ms < health_stall_ms(health);
+		if (votes > health->voters / 2)
+			return true;
+	}
+	return false;
+}
+
+/* Tries every set of failures. There are at most 512. */
+static unsigned count_survives(const struct health *health)
+{
+	unsigned usable = 0, fewest_fatal = CONF_MAX;
+
+	for (unsigned i = 0; i < health->n; i++)
+		if (health->members[i].voter && health->verdicts[i].replicates)
+			usable |= 1u << i;
+	for (unsigned failed = 0; failed <= usable; failed++) {
+		unsigned n = (unsigned)__builtin_popcount(failed);
+
+		if ((failed & ~usable) == 0 && n < fewest_fatal && !can_elect(health, usable & ~failed))
+			fewest_fatal = n;
+	}
+	return fewest_fatal > 0 ? fewest_fatal - 1 : 0;
+}
+
+void health_assess(struct health *health)
+{
+	int64_t slow_above_ms = larger(slow_ms(health), HEALTH_FACTOR * merge_links(health));
+
+	assess_links(health, slow_above_ms);
+	for (unsigned i = 0; i < health->n; i++) {
+		const struct health_member *member = &health->members[i];
+		struct member_health *verdict = &health->verdicts[i];
+
+		*verdict = (struct member_health){ .silent_ms = member->silent_ms, .lag_ms = member->lag_ms };
+		if (answers(health, i))
+			assess_report(health, i);
+		else
+			diagnose(verdict, !is_heard_by_another(health, i), HEALTH_UNREACHABLE, member->silent_ms);
+	}
+	for (unsigned i = 0; i < health->n; i++) {
+		int64_t network_ms = bad_network_ms(health, i, slow_above_ms);
+
+		diagnose(&health->verdicts[i], network_ms >= 0, HEALTH_SLOW_NETWORK, network_ms);
+		health->verdicts[i].healthy = answers(health, i) && health->verdicts[i].problem == HEALTH_OK;
+	}
+	clear_explained_links(health);
+	health->survives = count_survives(health);
+}
+
+bool health_has_problems(const struct health *health)
+{
+	for (unsigned a = 0; a < health->n; a++) {
+		if (!health->verdicts[a].healthy)
+			return true;
+		for (unsigned b = 0; b < a; b++)
+			if (health->links[a][b].problem != HEALTH_OK)
+				return true;
+	}
+	return false;
+}
+
+/* Closing a port makes every agent reconnect, so a short stall must not do it. And if no member is better off, it is
+ * better that all go on signing. */
+bool health_should_withdraw(const struct health *health, unsigned i)
+{
+	const struct member_health *verdict = &health->verdicts[i];
+
+	if ((verdict->problem != HEALTH_DISK_STALLED && verdict->problem != HEALTH_APPLY_STALLED) ||
+	    verdict->measured_ms < health_stall_ms(health) * 5 / 2)
+		return false;
+	for (unsigned other = 0; other < health->n; other++)
+		if (health->verdicts[other].healthy)
+			return true;
+	return false;
+}

@@ -1,0 +1,430 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "raft/health_monitor.h"
+
+#include "base/clock.h"
+#include "base/log.h"
+#include "base/metric.h"
+#include "base/progress.h"
+#include "raft/health_text.h"
+#include "raft/leadership.h"
+#include "raft/replica_inside.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+enum {
+	LOOP_BLOCKED_MS = 5000,
+	LOG_AFTER_MS = 2000, /* a shorter problem is not logged, and neither is a shorter recovery */
+};
+
+/* What the log has said about one member. */
+struct logged {
+	uint64_t member;
+	enum health_problem said, seen;
+	int64_t seen_since_ms;
+};
+
+struct health_monitor {
+	/* under the replica's lock */
+	struct commit_times commits;
+	struct samples cpu_delay;
+	uint64_t applied;       /* at the last tick */
+	int64_t apply_since_ms; /* entries have waited since then, and none was applied; 0: none wait */
+	int64_t confirmed_at_ms, handed_over_at_ms; /* 0: never */
+	char out_of_service[HEALTH_REASON_MAX];
+	char blocked_loop[LOOP_NAME];
+	bool withdraws;
+
+	/* the raft loop's */
+	struct replica *replica;
+	struct health health;
+	struct logged logged[CONF_MAX];
+	uint64_t term; /* of `leadership` */
+	struct leadership leadership;
+	struct core_transfer transfer;
+	struct handover handover;
+};
+
+struct health_monitor *health_monitor_new(void)
+{
+	struct health_monitor *monitor = xcalloc(1, sizeof *monitor);
+
+	snprintf(monitor->out_of_service, HEALTH_REASON_MAX, "it is starting");
+	return monitor;
+}
+
+void health_monitor_free(struct health_monitor *monitor)
+{
+	free(monitor);
+}
+
+/* --- this node's report --- */
+
+void replica_set_service(struct replica *r, const char *out_of_service, int64_t confirmed_at_ms)
+{
+	pthread_mutex_lock(&r->lock);
+	snprintf(r->monitor->out_of_service, HEALTH_REASON_MAX, "%s", out_of_service == NULL ? "" : out_of_service);
+	r->monitor->confirmed_at_ms = confirmed_at_ms;
+	pthread_mutex_unlock(&r->lock);
+}
+
+static int64_t age_ms(int64_t at_ms, int64_t now_ms, int64_t otherwise_ms)
+{
+	if (at_ms == 0)
+		return otherwise_ms;
+	return now_ms - at_ms < HEALTH_NEVER_MS ? now_ms - at_ms : HEALTH_NEVER_MS;
+}
+
+static int64_t silent_ms(const struct replica *r, const struct census_words *words, int64_t now_ms)
+{
+	return now_ms - (words != NULL && words->heard_ms != 0 ? words->heard_ms : r->began_ms);
+}
+
+static bool is_connected(const struct replica *r, uint64_t member)
+{
+	const struct census_words *words = census_of(r, member);
+
+	return words != NULL && words->connected && words->heard_ms != 0;
+}
+
+static void measure_links(const struct replica *r, int64_t now_ms, struct health_report *out)
+{
+	for (size_t i = 0; i < r->n_members && out->n_links < CONF_MAX; i++) {
+		uint64_t id = r->members[i]->id;
+		const struct census_words *words = census_of(r, id);
+		struct health_link *link = &out->links[out->n_links];
+
+		if (id == r->id || r->members[i]->removed)
+			continue;
+		out->n_links++;
+		*link = (struct health_link){ id, HEALTH_NEVER_MS, 0, HEALTH_NEVER_MS };
+		if (!is_connected(r, id))
+			continue;
+		link->silent_ms = silent_ms(r, words, now_ms);
+		link->rtt_ms = samples_typical_ms(&words->rtt);
+		link->rtt_peak_ms = samples_peak_ms(&words->rtt);
+	}
+}
+
+/* Under the lock. */
+static void measure(const struct replica *r, int64_t now_ms, struct health_report *out)
+{
+	const struct health_monitor *monitor = r->monitor;
+
+	*out = (struct health_report){
+		.stored = r->published.durable,
+		.disk_wait_ms = progress_oldest_ms(PROGRESS_DISK),
+		.apply_wait_ms = r->status.applied == monitor->applied ? age_ms(monitor->apply_since_ms, now_ms, 0) : 0,
+		.sign_wait_ms = progress_oldest_ms(PROGRESS_SIGNATURE),
+		.sync_ms = progress_typical_ms(PROGRESS_DISK),
+		.cpu_delay_ms = samples_typical_ms(&monitor->cpu_delay),
+		.confirmed_ms = age_ms(monitor->confirmed_at_ms, now_ms, HEALTH_NEVER_MS),
+		.handed_over_ms = age_ms(monitor->handed_over_at_ms, now_ms, HEALTH_NEVER_MS),
+	};
+	if (monitor->blocked_loop[0] != '\0')
+		snprintf(out->out_of_service, HEALTH_REASON_MAX, "its event loop '%s' is blocked",
+			 monitor->blocked_loop);
+	else
+		memcpy(out->out_of_service, monitor->out_of_service, HEALTH_REASON_MAX);
+	measure_links(r, now_ms, out);
+}
+
+Pb__MemberHealth *health_monitor_report(struct replica *r, struct arena *arena)
+{
+	Pb__MemberHealth *out = arena_alloc(arena, sizeof *out);
+	struct health_report report;
+
+	pthread_mutex_lock(&r->lock);
+	measure(r, clock_mono_ms(), &report);
+	pthread_mutex_unlock(&r->lock);
+	pb__member_health__init(out);
+	out->stored = report.stored;
+	out->disk_wait_ms = (uint32_t)report.disk_wait_ms;
+	out->apply_wait_ms = (uint32_t)report.apply_wait_ms;
+	out->sign_wait_ms = (uint32_t)report.sign_wait_ms;
+	out->sync_ms = (uint32_t)report.sync_ms;
+	out->cpu_delay_ms = (uint32_t)report.cpu_delay_ms;
+	out->confirmed_ms = (uint32_t)report.confirmed_ms;
+	out->handed_over_ms = (uint32_t)report.handed_over_ms;
+	out->recovering = report.recovering;
+	out->out_of_service = arena_strdup(arena, report.out_of_service);
+	out->links = arena_alloc(arena, CONF_MAX * sizeof *out->links);
+	for (unsigned i = 0; i < report.n_links; i++) {
+		Pb__LinkHealth *link = arena_alloc(arena, sizeof *link);
+
+		pb__link_health__init(link);
+		link->member = report.links[i].member;
+		link->silent_ms = (uint32_t)report.links[i].silent_ms;
+		link->rtt_ms = (uint32_t)report.links[i].rtt_ms;
+		link->rtt_peak_ms = (uint32_t)report.links[i].rtt_peak_ms;
+		out->links[out->n_links++] = link;
+	}
+	return out;
+}
+
+/* The text goes into logs, JSON and terminals, and a signer is not trusted with that. */
+static void copy_printable(char out[HEALTH_REASON_MAX], const char *text)
+{
+	snprintf(out, HEALTH_REASON_MAX, "%s", text);
+	for (char *c = out; *c != '\0'; c++)
+		if (*c < ' ' || *c > '~')
+			*c = '?';
+}
+
+void health_report_decode(const Pb__AboutAnswer *answer, struct health_report *out)
+{
+	const Pb__MemberHealth *from = answer->health;
+
+	if (from == NULL) { /* release 0.2.0 or older */
+		*out = (struct health_report){ .stored = answer->applied,
+					       .confirmed_ms = HEALTH_NEVER_MS,
+					       .handed_over_ms = HEALTH_NEVER_MS };
+		copy_printable(out->out_of_service, answer->holds_ports ? "" : "its API port is closed");
+		return;
+	}
+	*out = (struct health_report){
+		.stored = from->stored,
+		.disk_wait_ms = from->disk_wait_ms,
+		.apply_wait_ms = from->apply_wait_ms,
+		.sign_wait_ms = from->sign_wait_ms,
+		.sync_ms = from->sync_ms,
+		.cpu_delay_ms = from->cpu_delay_ms,
+		.confirmed_ms = from->confirmed_ms,
+		.handed_over_ms = from->handed_over_ms,
+		.recovering = from->recovering,
+	};
+	copy_printable(out->out_of_service, from->out_of_service);
+	for (size_t i = 0; i < from->n_links && i < CONF_MAX; i++) {
+		const Pb__LinkHealth *link = from->links[i];
+
+		out->links[out->n_links++] =
+			(struct health_link){ link->member, link->silent_ms, link->rtt_ms, link->rtt_peak_ms };
+	}
+}
+
+/* --- the assessment --- */
+
+static void describe_self(const struct replica *r, int64_t now_ms, struct health_member *out)
+{
+	const struct commit_times *commits = &r->monitor->commits;
+
+	measure(r, now_ms, &out->report);
+	out->connected = true;
+	out->lag_ms = commit_times_lag_ms(commits, r->status.applied, now_ms);
+	out->store_lag_ms = commit_times_lag_ms(commits, out->report.stored, now_ms);
+}
+
+static void describe_other(const struct replica *r, int64_t now_ms, struct health_member *out)
+{
+	const struct commit_times *commits = &r->monitor->commits;
+	const struct census_words *words = census_of(r, out->id);
+
+	out->silent_ms = silent_ms(r, words, now_ms);
+	out->connected = is_connected(r, out->id);
+	out->report.confirmed_ms = out->report.handed_over_ms = HEALTH_NEVER_MS;
+	out->lag_ms = commit_times_lag_ms(commits, words == NULL ? 0 : words->applied, now_ms);
+	if (words == NULL || words->heard_ms == 0)
+		return;
+	out->report = words->report;
+	out->unled_ms = words->heard_ms - words->led_ms;
+	out->store_lag_ms = commit_times_lag_ms(commits, words->report.stored, words->heard_ms);
+	if (out->connected && out->silent_ms < 4 * HEALTH_REPORT_MS) /* it has probably applied more since */
+		out->lag_ms = commit_times_lag_ms(commits, words->applied, words->heard_ms);
+}
+
+void health_monitor_assess(struct replica *r, struct health *out)
+{
+	int64_t now_ms = clock_mono_ms();
+
+	out->election_ms = r->cluster->election_timeout_ms;
+	out->voters = conf_voters(&r->published.conf);
+	out->n = 0;
+	for (size_t i = 0; i < r->n_members && out->n < CONF_MAX; i++) {
+		uint64_t id = r->members[i]->id;
+		struct health_member *member = &out->members[out->n];
+
+		if (r->members[i]->removed)
+			continue;
+		out->n++;
+		*member = (struct health_member){ .id = id, .self = id == r->id };
+		member->voter = conf_is_voter(&r->published.conf, id);
+		if (member->self)
+			describe_self(r, now_ms, member);
+		else
+			describe_other(r, now_ms, member);
+	}
+	health_assess(out);
+}
+
+struct member_health replica_member_health(struct replica *r, uint64_t member)
+{
+	struct health *health = xmalloc(sizeof *health);
+	struct member_health verdict = { .problem = HEALTH_UNREACHABLE };
+
+	pthread_mutex_lock(&r->lock);
+	health_monitor_assess(r, health);
+	pthread_mutex_unlock(&r->lock);
+	if (health_index(health, member) >= 0)
+		verdict = health->verdicts[health_index(health, member)];
+	free(health);
+	return verdict;
+}
+
+bool replica_is_stalled(struct replica *r)
+{
+	bool withdraws;
+
+	pthread_mutex_lock(&r->lock);
+	withdraws = r->monitor->withdraws;
+	pthread_mutex_unlock(&r->lock);
+	return withdraws;
+}
+
+int64_t replica_others_confirmed_ms(struct replica *r)
+{
+	int64_t latest_ms = 0;
+
+	pthread_mutex_lock(&r->lock);
+	for (size_t i = 0; i < r->n_members; i++) {
+		const struct census_words *words = census_of(r, r->members[i]->id);
+
+		if (words == NULL || words->heard_ms == 0 || r->members[i]->removed || r->members[i]->signer ||
+		    words->report.confirmed_ms >= HEALTH_NEVER_MS)
+			continue;
+		if (words->heard_ms - 2 * words->uncertain_ms - words->report.confirmed_ms > latest_ms)
+			latest_ms = words->heard_ms - 2 * words->uncertain_ms - words->report.confirmed_ms;
+	}
+	pthread_mutex_unlock(&r->lock);
+	return latest_ms;
+}
+
+/* --- the log --- */
+
+static const char *name_of(const struct replica *r, uint64_t member)
+{
+	const Pb__Member *row = cluster_member(r, member);
+
+	return row == NULL ? "" : row->name;
+}
+
+/* Each node logs its own problems, and the leader logs those of all members. Being out of service has its own line. */
+static void log_changes(const struct replica *r, unsigned i, int64_t now_ms)
+{
+	const struct health *health = &r->monitor->health;
+	const struct health_member *member = &health->members[i];
+	enum health_problem problem = health->verdicts[i].problem;
+	struct logged *logged = &r->monitor->logged[i];
+	const char *name = name_of(r, member->id);
+
+	if (logged->member != member->id)
+		*logged = (struct logged){ .member = member->id };
+	if (problem == HEALTH_OUT_OF_SERVICE || (problem == HEALTH_OK && !health->verdicts[i].healthy))
+		problem = logged->said;
+	if (problem != logged->seen) {
+		logged->seen = problem;
+		logged->seen_since_ms = now_ms;
+	}
+	if (problem == logged->said || now_ms - logged->seen_since_ms < LOG_AFTER_MS)
+		return;
+	if (problem == HEALTH_OK) {
+		log_info("Member is healthy again", KV("subsystem_name", "raft"), KV("member", name));
+	} else if (member->self || r->role.role == CORE_LEADER) {
+		OWN_STRUCT(arena) arena = arena_new();
+
+		log_warn("Member is unhealthy", KV("subsystem_name", "raft"), KV("member", name),
+			 KV("problem", health_code(problem)), KV("reason", health_member_text(health, i, name, arena)),
+			 KV("remedy", health_remedy(problem, name, arena)));
+	} else {
+		return;
+	}
+	logged->said = problem;
+}
+
+/* --- leadership --- */
+
+static void transferred(struct core_transfer *transfer, enum code code, const char *why)
+{
+	struct health_monitor *monitor = LIST_ITEM(transfer, struct health_monitor, transfer);
+	struct replica *r = monitor->replica;
+
+	if (code != CODE_OK && code != CODE_UNKNOWN) {
+		log_warn("Leadership could not be transferred", KV("subsystem_name", "raft"), KV("error", why));
+		return;
+	}
+	metric_add(metric_get(METRIC_COUNTER, NAME "_raft_handovers_total", NULL), 1);
+	if (!monitor->handover.for_slowness)
+		return;
+	pthread_mutex_lock(&r->lock);
+	monitor->handed_over_at_ms = clock_mono_ms();
+	pthread_mutex_unlock(&r->lock);
+}
+
+static void hand_over_if_sick(struct replica *r, int64_t now_ms)
+{
+	struct health_monitor *monitor = r->monitor;
+	struct handover handover;
+
+	if (r->role.role != CORE_LEADER || r->published.transferring)
+		return;
+	if (monitor->term != r->role.term) {
+		monitor->term = r->role.term;
+		monitor->leadership = (struct leadership){ 0 };
+	}
+	handover = leadership_decide(&monitor->leadership, &monitor->health, now_ms);
+	if (handover.to == 0)
+		return;
+	log_warn("This leader is transferring leadership to a healthier member", KV("subsystem_name", "raft"),
+		 KV("member", name_of(r, handover.to)), KV("problem", health_code(handover.problem)));
+	monitor->replica = r;
+	monitor->handover = handover;
+	monitor->transfer = (struct core_transfer){ .id = handover.to, .done = transferred };
+	(void)core_transfer(r->core, &monitor->transfer, NULL); /* after a refusal, leadership_decide tries again */
+}
+
+/* --- the tick --- */
+
+/* Under the lock. Other members' commit indexes count too: a node that is cut off from the leader has none itself. */
+static void note_progress(struct replica *r, int64_t now_ms)
+{
+	struct health_monitor *monitor = r->monitor;
+	uint64_t commit = r->published.commit;
+
+	for (size_t i = 0; i < r->n_members; i++) {
+		const struct census_words *words = census_of(r, r->members[i]->id);
+
+		if (words != NULL && conf_is_voter(&r->published.conf, words->id) && words->commit > commit)
+			commit = words->commit;
+	}
+	commit_times_add(&monitor->commits, commit, now_ms);
+	if (r->queue_n == 0)
+		monitor->apply_since_ms = 0;
+	else if (r->status.applied != monitor->applied || monitor->apply_since_ms == 0)
+		monitor->apply_since_ms = now_ms;
+	monitor->applied = r->status.applied;
+}
+
+void health_monitor_tick(struct replica *r, int64_t late_ms)
+{
+	struct health_monitor *monitor = r->monitor;
+	char blocked[LOOP_NAME] = "";
+	int64_t now_ms = clock_mono_ms();
+	int self;
+
+	if (r->core == NULL)
+		return;
+	replica_tick(r);
+	status_publish(r, true);
+	(void)loops_are_stuck(LOOP_BLOCKED_MS, blocked);
+	pthread_mutex_lock(&r->lock);
+	memcpy(monitor->blocked_loop, blocked, LOOP_NAME);
+	samples_add(&monitor->cpu_delay, late_ms);
+	note_progress(r, now_ms);
+	health_monitor_assess(r, &monitor->health);
+	self = health_index(&monitor->health, r->id);
+	monitor->withdraws = self >= 0 && health_should_withdraw(&monitor->health, (unsigned)self);
+	pthread_mutex_unlock(&r->lock);
+	for (unsigned i = 0; i < monitor->health.n; i++)
+		log_changes(r, i, now_ms);
+	hand_over_if_sick(r, now_ms);
+}

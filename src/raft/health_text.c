@@ -1,0 +1,93 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "raft/health_text.h"
+
+#include <inttypes.h>
+
+static const struct {
+	const char *code;
+	const char *text;   /* follows the member's name */
+	bool has_duration;  /* the measured duration follows the text */
+	const char *remedy; /* for a member */
+	bool may_be_lost;   /* the remedy adds how to remove the member */
+} problems[HEALTH_PROBLEMS] = {
+	[HEALTH_OK] = { "ok", "is healthy", false, "", false },
+	[HEALTH_UNREACHABLE] = { "unreachable", "has not answered for", true,
+				 "Check that its process runs and that its peer port can be reached.", true },
+	[HEALTH_DISK_STALLED] = { "disk_stalled", "has a stalled disk: a write has been waiting for", true,
+				  "Check the volume of its data_dir and its kernel log.", true },
+	[HEALTH_APPLY_STALLED] = { "apply_stalled", "has not been able to write its state file for", true,
+				   "Check the volume of its data_dir. A large restore also causes this for a while.",
+				   false },
+	[HEALTH_SIGNING_STALLED] = { "signing_stalled", "has been waiting for a signing plugin for", true,
+				     "Check its KeyManager and CredentialComposer plugins, and the services they call.",
+				     false },
+	[HEALTH_RECOVERING] = { "rolled_back", "has lost log entries, and does not vote until it has caught up", false,
+				"It catches up by itself. Do not restore a member's data_dir from a volume snapshot.",
+				false },
+	[HEALTH_SLOW_DISK] = { "slow_disk", "has a much slower disk than the other members: a sync takes", true,
+			       "Check the load and the I/O limits of the volume of its data_dir.", false },
+	[HEALTH_SLOW_CPU] = { "slow_cpu", "gets too little CPU time: its timers are late by", true,
+			      "Raise its CPU limit, or check its machine for overload and swapping.", false },
+	[HEALTH_SLOW_NETWORK] = { "slow_network", "has a slow or lossy network: a round trip takes up to", true,
+				  "Check its network for loss and delay. "
+				  "If the distance is intended, raise election_timeout on all members.",
+				  false },
+	[HEALTH_NOT_FOLLOWING] = { "not_following", "has not followed the leader for", true,
+				   "Check the network between it and the leader, including the MTU.", false },
+	[HEALTH_LAGGING] = { "lagging", "lags behind the leader by", true,
+			     "Wait for it to catch up. If the lag grows, check its disk and its network.", false },
+	[HEALTH_OUT_OF_SERVICE] = { "out_of_service", "does not serve agents", false,
+				    "This is normal while it starts. If it lasts, read its log.", false },
+	[HEALTH_LINK_DOWN] = { "link_down", "", false,
+			       "Check the routes, the firewalls and the MTU between their peer ports.", false },
+	[HEALTH_LINK_SLOW] = { "link_slow", "", false,
+			       "Check the network between them for loss and delay. "
+			       "If the distance is intended, raise election_timeout on all members.",
+			       false },
+};
+
+const char *health_code(enum health_problem problem)
+{
+	return problems[problem].code;
+}
+
+static const char *duration_text(int64_t ms, struct arena *arena)
+{
+	if (ms < 1000)
+		return arena_printf(arena, "%" PRId64 " ms", ms);
+	if (ms >= HEALTH_NEVER_MS)
+		return "longer than can be measured";
+	return arena_printf(arena, "%.1f s", (double)ms / 1000);
+}
+
+const char *health_member_text(const struct health *health, unsigned i, const char *name, struct arena *arena)
+{
+	const struct member_health *verdict = &health->verdicts[i];
+	const char *reason = health->members[i].report.out_of_service;
+	const char *text = arena_printf(arena, "%s %s", name, problems[verdict->problem].text);
+
+	if (problems[verdict->problem].has_duration)
+		text = arena_printf(arena, "%s %s", text, duration_text(verdict->measured_ms, arena));
+	if (verdict->problem == HEALTH_OUT_OF_SERVICE)
+		return arena_printf(arena, "%s: %s", text, reason);
+	if (verdict->problem != HEALTH_UNREACHABLE && reason[0] != '\0')
+		return arena_printf(arena, "%s, and it does not serve agents", text);
+	return text;
+}
+
+const char *health_link_text(const struct link_health *link, const char *name, const char *other_name,
+			     struct arena *arena)
+{
+	if (link->problem == HEALTH_LINK_DOWN)
+		return arena_printf(arena, "%s and %s cannot reach each other", name, other_name);
+	return arena_printf(arena, "the link between %s and %s is slow or lossy: a round trip takes %s", name,
+			    other_name, duration_text(link->rtt_ms, arena));
+}
+
+const char *health_remedy(enum health_problem problem, const char *name, struct arena *arena)
+{
+	if (!problems[problem].may_be_lost)
+		return problems[problem].remedy;
+	return arena_printf(arena, "%s If it is lost for good, run `" NAME " cluster remove %s -revoke`.",
+			    problems[problem].remedy, name);
+}
