@@ -9,12 +9,11 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
-	"google.golang.org/protobuf/encoding/protowire"
-	"google.golang.org/protobuf/types/known/emptypb"
 
 	"trefoil.example/jepsen/cluster"
 	"trefoil.example/jepsen/history"
 	"trefoil.example/jepsen/report"
+	"trefoil.example/jepsen/workload"
 )
 
 const (
@@ -78,29 +77,6 @@ func (l *leaders) note(name string, term uint64) {
 func leaderSaid(conn *grpc.ClientConn) (leader string, term uint64) {
 	ctx, cancel := context.WithTimeout(context.Background(), silence)
 	defer cancel()
-	var status emptypb.Empty // keeps all fields as those that it does not know
-	if err := conn.Invoke(ctx, "/trefoil.cluster.v1.Cluster/Status", &emptypb.Empty{}, &status); err != nil {
-		return "", 0
-	}
-	const leaderField, termField = 5, 6
-	for rest := []byte(status.ProtoReflect().GetUnknown()); len(rest) > 0; {
-		number, kind, n := protowire.ConsumeTag(rest)
-		if n < 0 {
-			return "", 0
-		}
-		rest = rest[n:]
-		switch {
-		case number == leaderField && kind == protowire.BytesType:
-			leader, n = protowire.ConsumeString(rest)
-		case number == termField && kind == protowire.VarintType:
-			term, n = protowire.ConsumeVarint(rest)
-		default:
-			n = protowire.ConsumeFieldValue(number, kind, rest)
-		}
-		if n < 0 {
-			return "", 0
-		}
-		rest = rest[n:]
-	}
-	return leader, term
+	status, _ := workload.ReadStatus(ctx, conn) // empty if the node does not answer
+	return status.Leader, status.Term
 }

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"trefoil.example/jepsen/cluster"
+	"trefoil.example/jepsen/keymanager"
 	"trefoil.example/jepsen/nemesis"
 	"trefoil.example/jepsen/workload"
 )
@@ -36,6 +37,10 @@ func usage() {
 	fmt.Fprintf(os.Stderr, "usage: jepsen/run [FLAG...]\n\nReal nodes, each with a network of its own, under load and faults. One line a test; exit status 1 if one failed.\n"+
 		"Histories, logs, results.json and report.html stay in -out.\n\n  workloads: %s\n  faults:    %s\n\n", strings.Join(known(workload.Kinds), " "), strings.Join(known(nemesis.Kinds), " "))
 	flag.PrintDefaults()
+	fmt.Fprint(os.Stderr, "\nThe liveness tests are subcommands; `jepsen/run COMMAND -h` lists their flags and cases:\n\n")
+	for _, name := range known(livenessCommands) {
+		fmt.Fprintf(os.Stderr, "  %-9s %s\n", name, livenessCommands[name].about)
+	}
 }
 
 func known[T any](kinds map[string]T) []string {
@@ -62,6 +67,17 @@ func choose[T any](what, text string, kinds map[string]T) ([]string, error) {
 }
 
 func main() {
+	if len(os.Args) == 4 && os.Args[1] == "keymanager" { // a node starts the harness as its plugin
+		keymanager.Serve(os.Args[2], os.Args[3])
+		return
+	}
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	context.AfterFunc(ctx, stop) // the second signal ends it at once
+	if len(os.Args) > 1 {
+		if command, found := livenessCommands[os.Args[1]]; found {
+			exit(command.main(ctx, os.Args[1], os.Args[2:]))
+		}
+	}
 	var o options
 	flag.Usage = usage
 	loads := flag.String("workload", "all", "Which, separated by commas")
@@ -77,9 +93,10 @@ func main() {
 	flag.DurationVar(&o.hold, "hold", 2*time.Second, "How long a fault lasts, at most")
 	flag.BoolVar(&o.matrix, "matrix", false, "For hours: can be stopped, and goes on where it was. What has passed is done again only if the program or the flags are others; of passed tests only figures stay")
 	flag.Parse()
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	context.AfterFunc(ctx, stop) // the second signal ends it at once
-	failed, err := run(ctx, o, choice{*loads, *faults, *mix, *sample}, *seed)
+	exit(run(ctx, o, choice{*loads, *faults, *mix, *sample}, *seed))
+}
+
+func exit(failed bool, err error) {
 	switch {
 	case errors.Is(err, errStopped):
 		os.Exit(130)
@@ -89,6 +106,7 @@ func main() {
 	case failed:
 		os.Exit(1)
 	}
+	os.Exit(0)
 }
 
 func (o *options) check() error {
@@ -193,8 +211,13 @@ func (c choice) plan(seed uint64) ([]planned, error) {
 		return nil, err
 	}
 	if c.faults == "all" && !cluster.HasLimits() {
-		fmt.Println("cpu-limit and memory-limit are left out: they need control groups of version 1")
-		faults = slices.DeleteFunc(faults, func(name string) bool { return strings.HasSuffix(name, "-limit") })
+		fmt.Println("cpu-limit, cpu-starved and memory-limit are left out: they need control groups of version 1")
+		faults = slices.DeleteFunc(faults, func(name string) bool {
+			return strings.HasSuffix(name, "-limit") || name == "cpu-starved"
+		})
+	}
+	if c.faults == "all" && c.mix {
+		faults = slices.DeleteFunc(faults, func(name string) bool { return nemesis.GrayNamed(name).Alone })
 	}
 	if c.sample < 0 {
 		return nil, errors.New("-sample: how many, or 0 for all")

@@ -52,7 +52,12 @@ func put(ctx context.Context, o options, p planned, t *report.Test) (ops []histo
 	if err != nil {
 		return nil, nil, err
 	}
-	c, err := cluster.Start(server, t.Folder, o.nodes, t.Seed%2 == 0)
+	needs := cluster.Options{ShortLog: t.Seed%2 == 0}
+	for _, name := range p.faults {
+		more := nemesis.GrayNamed(name).Needs
+		needs.Names, needs.Plugin = needs.Names || more.Names, needs.Plugin || more.Plugin
+	}
+	c, err := cluster.Start(server, t.Folder, o.nodes, needs)
 	if err != nil {
 		return nil, nil, err
 	}

@@ -18,10 +18,10 @@ const config = `server {
   ratelimit { attestation = false signing = false }
 }
 plugins {
-  KeyManager "disk" { plugin_data { keys_path = "%[1]s/disk/keys.json" } }
+  %[4]s
   NodeAttestor "join_token" { plugin_data {} }
 }
-cluster { name = "%[3]s" bind_address = "%[2]s" authority_spread = "1s" drain = "0s" }
+cluster { name = "%[3]s" bind_address = "%[2]s" authority_spread = "1s" drain = "0s" %[5]s}
 `
 
 // Cluster of three or more nodes.
@@ -29,6 +29,19 @@ type Cluster struct {
 	Nodes []*Node
 	Hands sync.Mutex // held by who does a fault, or updates a node: each expects the processes to be as it has left them
 	ends  []func()
+
+	options  Options
+	spaces   string    // the prefix of its network namespaces
+	resolver *resolver // nil unless options.Names is set
+	clone    *Node     // the machine of StartClone; nil until then
+}
+
+// Options select the parts of a cluster that only some tests need.
+type Options struct {
+	ShortLog bool // a node that was away for a moment needs a snapshot
+	Names    bool // the nodes advertise DNS names, which a resolver of the harness answers
+	Plugin   bool // the KeyManager is an external plugin
+	Etcd     bool // the program is etcd
 }
 
 // Status is what `cluster status -output json` says.
@@ -67,22 +80,15 @@ func (s Status) Role(name string) string {
 	return ""
 }
 
-// Start makes a cluster of n nodes below dir and waits until all of them vote. shortLog: who was away for a moment needs a copy of the state.
-func Start(server, dir string, n int, shortLog bool) (*Cluster, error) {
-	c := &Cluster{}
-	shims, err := buildTools(dir)
-	if err != nil {
+// Start makes a cluster of n nodes below dir and waits until all of them vote.
+func Start(server, dir string, n int, options Options) (*Cluster, error) {
+	c := &Cluster{options: options, spaces: newSpaces()}
+	if err := installTools(dir); err != nil {
 		return nil, err
 	}
 	for i := range n {
 		name := fmt.Sprintf("n%d", i+1)
-		home := filepath.Join(dir, name)
-		node := &Node{Name: name, Host: fmt.Sprintf("10.77.0.%d", i+1), Socket: home + "/api.sock", server: server, dir: home, tools: dir}
-		node.env = append(os.Environ(), "SHIMS="+shims, "FAULTIO="+node.switchOf("disk"), "FAULTCLOCK="+node.switchOf("clock"))
-		if shortLog {
-			node.env = append(node.env, "TREFOIL_SET=log.trailing=100,state.checkpoint=16")
-		}
-		c.Nodes = append(c.Nodes, node)
+		c.Nodes = append(c.Nodes, c.newNode(name, fmt.Sprintf("10.77.0.%d", i+1), server, filepath.Join(dir, name)))
 	}
 	if err := c.found(); err != nil {
 		c.Close()
@@ -91,9 +97,33 @@ func Start(server, dir string, n int, shortLog bool) (*Cluster, error) {
 	return c, nil
 }
 
+func (c *Cluster) newNode(name, host, server, dir string) *Node {
+	n := &Node{Name: name, Host: host, Socket: dir + "/api.sock", cluster: c, server: server, dir: dir,
+		tools: filepath.Dir(dir), space: c.spaces + filepath.Base(dir)}
+	n.env = append(os.Environ(), "FAULTIO="+n.switchOf("disk"), "FAULTCLOCK="+n.switchOf("clock"))
+	if !c.options.Etcd {
+		n.env = append(n.env, "SHIMS="+n.tools+"/faultio.so "+n.tools+"/faultclock.so")
+	}
+	if c.options.ShortLog {
+		n.env = append(n.env, "TREFOIL_SET=log.trailing=100,state.checkpoint=16")
+	}
+	if c.options.Names {
+		n.env = append(n.env, "RESOLV_CONF="+n.tools+"/resolv.conf")
+	}
+	return n
+}
+
 func (c *Cluster) found() error {
 	if err := c.wire(); err != nil {
 		return err
+	}
+	if c.options.Names {
+		if err := c.startResolver(); err != nil {
+			return err
+		}
+	}
+	if c.options.Etcd {
+		return c.foundEtcd()
 	}
 	for i, n := range c.Nodes {
 		if err := n.furnish(); err != nil {
@@ -118,10 +148,29 @@ func (n *Node) furnish() error {
 	if err := n.makeDisk(); err != nil {
 		return err
 	}
-	if err := os.WriteFile(n.dir+"/server.conf", fmt.Appendf(nil, config, n.dir, n.Host, n.Name), 0o600); err != nil {
-		return err
+	return errors.Join(n.configure(), n.SetDisk(DiskWhole), n.SetClock(0))
+}
+
+func (n *Node) configure() error {
+	keyManager := fmt.Sprintf(`KeyManager "disk" { plugin_data { keys_path = "%s/keys.json" } }`, n.disk())
+	if n.cluster.options.Plugin {
+		harness, err := os.Executable()
+		if err != nil {
+			return err
+		}
+		// The harness's file may be rebuilt during a test, and a node may start its plugin at any time.
+		if err := os.Link(harness, n.tools+"/keymanager"); err == nil || errors.Is(err, os.ErrExist) {
+			harness = n.tools + "/keymanager"
+		}
+		keyManager = fmt.Sprintf(`KeyManager "test" { plugin_cmd = %q plugin_args = ["keymanager", %q, %q] }`,
+			harness, n.disk(), n.switchOf("plugin"))
 	}
-	return errors.Join(n.SetDisk(DiskWhole), n.SetClock(0))
+	advertise := ""
+	if n.cluster.options.Names {
+		advertise = fmt.Sprintf(`advertise = "%[1]s:%[2]s" api_advertise = "%[1]s:%[3]s" `,
+			n.advertised(), peerPort, apiPort)
+	}
+	return os.WriteFile(n.dir+"/server.conf", fmt.Appendf(nil, config, n.dir, n.Host, n.Name, keyManager, advertise), 0o600)
 }
 
 // Close ends all nodes and removes their networks. What they have written stays: mount -o loop .../n1/disk.img

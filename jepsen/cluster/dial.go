@@ -11,28 +11,33 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-const apiPort = "8081"
+const apiPort, peerPort = "8081", "8082"
 
 // A process is in the network of its first thread: that one stays with main(), and never goes into another.
 func init() { runtime.LockOSThread() }
 
 // Dial connects to a node's API port as an agent on another machine does. Cables that are cut between nodes are whole for agents.
 func (c *Cluster) Dial(ctx context.Context, to *Node) (net.Conn, error) {
-	type result struct {
-		conn net.Conn
-		err  error
-	}
-	done := make(chan result, 1)
-	go func() { // a socket belongs to the namespace of the thread that makes it; this thread ends with the goroutine, as it is never unlocked
-		runtime.LockOSThread()
-		var r result
-		if r.err = enter(space("hub")); r.err == nil {
-			r.conn, r.err = new(net.Dialer).DialContext(ctx, "tcp", net.JoinHostPort(to.Host, apiPort))
+	var conn net.Conn
+	err := c.inHub(func() (err error) {
+		conn, err = new(net.Dialer).DialContext(ctx, "tcp", net.JoinHostPort(to.Host, apiPort))
+		return err
+	})
+	return conn, err
+}
+
+// inHub calls open in the switch's network: a socket belongs to the namespace of the thread that creates it.
+func (c *Cluster) inHub(open func() error) error {
+	done := make(chan error, 1)
+	go func() {
+		runtime.LockOSThread() // never unlocked, so the thread ends with the goroutine
+		err := enter(c.hub())
+		if err == nil {
+			err = open()
 		}
-		done <- r
+		done <- err
 	}()
-	r := <-done
-	return r.conn, r.err
+	return <-done
 }
 
 func enter(space string) error {

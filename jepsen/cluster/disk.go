@@ -16,7 +16,8 @@ import (
 
 // A node's disk is a file system in a file. It is mounted where the node's process alone sees it, and so is gone with the process, however that
 // ends: nothing is left to unmount. Without barriers what is synced goes as far as the file: no power cut of ours takes more than the mount.
-const mountAndRun = `mount -o loop,discard,barrier=0,errors=remount-ro "$0.img" "$0" && exec env LD_PRELOAD="$SHIMS" "$@"`
+const mountAndRun = `{ [ -z "$RESOLV_CONF" ] || mount --bind "$RESOLV_CONF" /etc/resolv.conf; } &&
+mount -o loop,discard,barrier=0,errors=remount-ro "$0.img" "$0" && exec env LD_PRELOAD="$SHIMS" "$@"`
 
 const diskBytes = 4 << 30 // only what is written takes room
 

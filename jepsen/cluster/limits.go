@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -90,4 +91,14 @@ func (n *Node) LimitMemory() (Undo, error) {
 		}
 		return n.limit("memory", "memory.limit_in_bytes", used+64<<10)
 	})
+}
+
+// BusyLoop starts a process that competes with the nodes for a processor.
+func BusyLoop() (Undo, error) {
+	loop := exec.Command("sh", "-c", "while :; do :; done")
+	return func() (int, error) {
+		err := loop.Process.Kill()
+		loop.Wait()
+		return int(loop.ProcessState.UserTime().Milliseconds()), err
+	}, startChild(loop)
 }

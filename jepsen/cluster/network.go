@@ -9,9 +9,10 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 )
 
-const prefix = "trefoil-jepsen-" // of the network namespaces: PREFIX PID "-" NAME
+const prefix = "trefoil-jepsen-" // of the network namespaces: PREFIX PID "-" CLUSTER "-" NAME
 
 // command runs a tool; its output is in the error if it fails.
 func command(name string, args ...string) (string, error) {
@@ -45,14 +46,20 @@ func removeStale() {
 	}
 }
 
-func space(name string) string { return prefix + strconv.Itoa(os.Getpid()) + "-" + name }
+var clusters atomic.Int32 // how many this process has started
+
+func newSpaces() string { return fmt.Sprintf("%s%d-%d-", prefix, os.Getpid(), clusters.Add(1)) }
+
+func (c *Cluster) hub() string { return c.spaces + "hub" }
+
+const hubHost = "10.77.0.254"
 
 // wire makes a switch, and a cable from it to each node.
 func (c *Cluster) wire() error {
 	removeStale()
-	hub := space("hub")
+	hub := c.hub()
 	if err := commands("ip netns add "+hub, "ip -n "+hub+" link add hub type bridge", "ip -n "+hub+" link set hub up",
-		"ip -n "+hub+" addr add 10.77.0.254/24 dev hub"); err != nil {
+		"ip -n "+hub+" addr add "+hubHost+"/24 dev hub"); err != nil {
 		return err
 	}
 	for i, n := range c.Nodes {
@@ -65,8 +72,7 @@ func (c *Cluster) wire() error {
 
 // plug gives the node a network of its own, with a cable to that port of the switch.
 func (n *Node) plug(port string) error {
-	hub := space("hub")
-	n.space = space(n.Name)
+	hub := n.cluster.hub()
 	return commands(
 		"ip netns add "+n.space,
 		"ip -n "+n.space+" link set lo up",
@@ -80,7 +86,7 @@ func (c *Cluster) unwire() {
 	for _, n := range c.Nodes {
 		n.remove()
 	}
-	(&Node{space: space("hub")}).remove()
+	(&Node{space: c.hub()}).remove()
 }
 
 // remove takes away the node's network and limits. Nothing runs there any more.

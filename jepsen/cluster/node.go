@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"os"
 	"os/exec"
 	"runtime"
 	"strings"
@@ -19,6 +18,8 @@ import (
 type Node struct {
 	Name, Host, Socket string
 
+	cluster                   *Cluster
+	log                       logPipe
 	server, dir, tools, space string
 	env                       []string
 	lock                      sync.Mutex
@@ -33,14 +34,7 @@ func (n *Node) Start(flags ...string) error {
 	if n.process != nil {
 		return nil
 	}
-	log, err := os.OpenFile(n.dir+"/log", os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
-	if err != nil {
-		return err
-	}
-	defer log.Close()
-	process := n.inside(append([]string{n.server, "run", "-config", n.dir + "/server.conf"}, flags...)...)
-	process.Stdout, process.Stderr = log, log
-	if err := n.run(process); err != nil {
+	if err := n.launch(flags...); err != nil {
 		return err
 	}
 	for end := time.Now().Add(30 * time.Second); time.Now().Before(end); time.Sleep(20 * time.Millisecond) {
@@ -50,11 +44,35 @@ func (n *Node) Start(flags ...string) error {
 			return fmt.Errorf("%s has ended at its start: see %s/log", n.Name, n.dir)
 		default:
 		}
-		if _, err := n.Command("healthcheck"); err == nil {
+		if n.answers() {
 			return nil
 		}
 	}
 	return fmt.Errorf("%s does not answer: see %s/log", n.Name, n.dir)
+}
+
+// launch starts the process and does not wait for it. The caller holds the lock.
+func (n *Node) launch(flags ...string) error {
+	output, err := n.log.open(n.LogFile())
+	if err != nil {
+		return err
+	}
+	defer output.Close()
+	args := []string{n.server, "run", "-config", n.dir + "/server.conf"}
+	if n.cluster.options.Etcd {
+		args = n.etcdCommand()
+	}
+	process := n.inside(append(args, flags...)...)
+	process.Stdout, process.Stderr = output, output
+	return n.run(process)
+}
+
+func (n *Node) answers() bool {
+	if n.cluster.options.Etcd {
+		return n.listens()
+	}
+	_, err := n.Command("healthcheck")
+	return err == nil
 }
 
 // starts are made by a thread that lasts as long as this process: what it has started is killed when it ends.
@@ -69,11 +87,16 @@ func init() {
 	}()
 }
 
-func (n *Node) run(process *exec.Cmd) error {
+// startChild starts a process that cannot outlive the harness.
+func startChild(process *exec.Cmd) error {
 	process.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	started := make(chan error)
 	starts <- func() { started <- process.Start() }
-	if err := <-started; err != nil {
+	return <-started
+}
+
+func (n *Node) run(process *exec.Cmd) error {
+	if err := startChild(process); err != nil {
 		return err
 	}
 	n.enterGroups(process.Process.Pid)

@@ -32,10 +32,18 @@ func (n *Node) filtered(rule string) (int, error) {
 		return 0, err
 	}
 	_, target, _ := strings.Cut(rule, "-j ")
-	for line := range strings.Lines(out) {
+	hits, found := 0, false
+	for line := range strings.Lines(out) { // a rule with several sources has a line for each
 		if words := strings.Fields(line); len(words) > 2 && words[2] == strings.Fields(target)[0] {
-			return strconv.Atoi(words[0])
+			count, err := strconv.Atoi(words[0])
+			if err != nil {
+				return 0, err
+			}
+			hits, found = hits+count, true
 		}
+	}
+	if found {
+		return hits, nil
 	}
 	return 0, fmt.Errorf("%s has no rule %s: %s", n.Name, rule, out)
 }
@@ -44,16 +52,48 @@ func by(percent int) string {
 	return fmt.Sprintf("-m statistic --mode random --probability %.2f ", float64(percent)/100)
 }
 
-// LosePackets drops some of what is sent to the node.
-func (n *Node) LosePackets(percent int) (Undo, error) { return n.filter(by(percent) + "-j DROP") }
+// sentBy matches the packets of these nodes, or all packets if there are none.
+func sentBy(nodes []*Node) string {
+	if len(nodes) == 0 {
+		return ""
+	}
+	var hosts []string
+	for _, n := range nodes {
+		hosts = append(hosts, n.Host)
+	}
+	return "-s " + strings.Join(hosts, ",") + " "
+}
+
+// LosePackets drops some of what is sent to the node: by the given nodes, or by anybody if none is given.
+func (n *Node) LosePackets(percent int, from ...*Node) (Undo, error) {
+	return n.filter(sentBy(from) + by(percent) + "-j DROP")
+}
+
+// DropLarger drops the packets above that size which the given nodes send to this one. The sender gets no error.
+func (n *Node) DropLarger(bytes int, from ...*Node) (Undo, error) {
+	return n.filter(fmt.Sprintf("%s-m length --length %d:65535 -j DROP", sentBy(from), bytes+1))
+}
+
+// ResetLinks resets the node's present TCP connections with the given nodes once, and counts them.
+func (n *Node) ResetLinks(with ...*Node) (int, error) {
+	count := 0
+	for _, other := range with {
+		out, err := command("ip", "netns", "exec", n.space, "ss", "-KHtn", "dst", other.Host)
+		if err != nil {
+			return count, err
+		}
+		count += strings.Count(out, other.Host+":")
+	}
+	return count, nil
+}
 
 // ResetConnections answers some of what is sent to the node with an end of the connection.
 func (n *Node) ResetConnections(percent int) (Undo, error) {
 	return n.filter("-p tcp " + by(percent) + "-j REJECT --reject-with tcp-reset")
 }
 
-// DelayPackets holds back what is sent to the node.
-func (n *Node) DelayPackets(delay, jitter time.Duration) (Undo, error) {
+// DelayPackets holds back what is sent to the node: by the given nodes, or by anybody if none is given.
+func (n *Node) DelayPackets(delay, jitter time.Duration, from ...*Node) (Undo, error) {
 	holder := exec.Command("ip", "netns", "exec", n.space, n.tools+"/faultnet", "0", fmt.Sprint(delay.Milliseconds()), fmt.Sprint(jitter.Milliseconds()))
 	in, err := holder.StdinPipe() // it ends when this is closed, or this process ends
 	if err != nil {
@@ -70,7 +110,7 @@ func (n *Node) DelayPackets(delay, jitter time.Duration) (Undo, error) {
 	if _, err := bufio.NewReader(out).ReadString('\n'); err != nil {
 		return nil, errors.Join(fmt.Errorf("packets to %s are not delayed: %w", n.Name, err), end())
 	}
-	pass, err := n.filter("-j NFQUEUE --queue-num 0 --queue-bypass")
+	pass, err := n.filter(sentBy(from) + "-j NFQUEUE --queue-num 0 --queue-bypass")
 	if err != nil {
 		return nil, errors.Join(err, end())
 	}

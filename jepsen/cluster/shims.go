@@ -4,30 +4,55 @@ package cluster
 
 import (
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
+	"sync"
+	"syscall"
 	"time"
 )
 
-// buildTools makes what is preloaded into servers, so that their disk and clock can be made to fail (the end-to-end tests use the same), and what
-// delays packets. It answers what LD_PRELOAD needs.
-func buildTools(dir string) (string, error) {
-	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return "", err
+// buildTools compiles, once for all clusters of a run, the programs and preloaded libraries that inject faults.
+// The end-to-end tests use the same libraries. It returns the contents of each file by name.
+var buildTools = sync.OnceValues(func() (map[string][]byte, error) {
+	dir, err := os.MkdirTemp("", "jepsen-tools")
+	if err != nil {
+		return nil, err
 	}
-	if _, err := command("cc", "-D_GNU_SOURCE", "-O1", "-o", dir+"/faultnet", "tests/e2e/faultnet.c"); err != nil {
-		return "", err
-	}
-	var all string
-	for _, name := range []string{"faultio", "faultclock"} {
-		shim := filepath.Join(dir, name+".so")
-		if _, err := command("cc", "-shared", "-fPIC", "-O1", "-o", shim, "tests/e2e/"+name+".c"); err != nil {
-			return "", err
+	defer os.RemoveAll(dir)
+	tools := map[string][]byte{}
+	for _, name := range []string{"faultnet", "faultcalls", "faultio.so", "faultclock.so"} {
+		source, isLibrary := strings.CutSuffix(name, ".so")
+		flags := []string{"-D_GNU_SOURCE"}
+		if isLibrary {
+			flags = []string{"-shared", "-fPIC"}
 		}
-		all += shim + " "
+		file := filepath.Join(dir, name)
+		if _, err := command("cc", append(flags, "-O1", "-o", file, "tests/e2e/"+source+".c")...); err != nil {
+			return nil, err
+		}
+		if tools[name], err = os.ReadFile(file); err != nil {
+			return nil, err
+		}
 	}
-	return all, nil
+	return tools, nil
+})
+
+func installTools(dir string) error {
+	tools, err := buildTools()
+	if err != nil {
+		return err
+	}
+	err = os.MkdirAll(dir, 0o700)
+	// A child that is forked meanwhile would inherit an open file, and the kernel would refuse to execute it.
+	syscall.ForkLock.RLock()
+	defer syscall.ForkLock.RUnlock()
+	for name, contents := range tools {
+		err = errors.Join(err, os.WriteFile(filepath.Join(dir, name), contents, 0o700))
+	}
+	return err
 }
 
 // switchOf names the file that a shim looks at.
@@ -54,6 +79,10 @@ const (
 	SyncFails  DiskFault = "1"
 	WriteFails DiskFault = "w"
 	ReadFails  DiskFault = "r"
+
+	SyncHangs     DiskFault = "h"
+	DatabaseHangs DiskFault = "d"
+	allHangs      DiskFault = "a"
 )
 
 // SlowSync has each fsync take so much longer.
@@ -81,4 +110,14 @@ func (n *Node) SetClock(by time.Duration) error {
 // SetClockRate has the node's wall clock gain so many percent from now on, or lose them. SetClock puts it right.
 func (n *Node) SetClockRate(percent int) error {
 	return n.set("clock", fmt.Sprintf("0 %d %d", time.Now().Unix(), percent*10000))
+}
+
+// HangPlugin makes the node's KeyManager plugin answer no request for a signature or a new key, even after a restart.
+func (n *Node) HangPlugin() (Undo, error) {
+	path := n.switchOf("plugin")
+	undo := func() (int, error) {
+		hits, err := os.ReadFile(path) // the plugin appends a byte for each call that hangs
+		return len(hits), errors.Join(err, os.Remove(path))
+	}
+	return undo, os.WriteFile(path, nil, 0o600)
 }

@@ -2,24 +2,22 @@
 
 package cluster
 
-import (
-	"path/filepath"
-	"strings"
-)
+import "path/filepath"
 
 // Spare is a machine that is no member yet, and none of c.Nodes: faults leave it alone.
 func (c *Cluster) Spare(name string) (*Node, error) {
+	return c.extraNode(name, name, "10.77.0.100")
+}
+
+// extraNode adds a machine with its files in a folder of that name. The machine is removed with the cluster.
+func (c *Cluster) extraNode(name, folder, host string) (*Node, error) {
 	like := c.Nodes[0]
-	dir := filepath.Join(filepath.Dir(like.dir), name)
-	n := &Node{Name: name, Host: "10.77.0.100", Socket: dir + "/api.sock", server: like.server, dir: dir, tools: like.tools}
-	for _, setting := range like.env {
-		n.env = append(n.env, strings.ReplaceAll(setting, like.dir+"/", dir+"/"))
-	}
+	n := c.newNode(name, host, like.server, filepath.Join(like.tools, folder))
 	c.AtEnd(func() {
 		n.Kill()
 		n.remove()
 	})
-	return n, n.plug("spare")
+	return n, n.plug("port-" + folder)
 }
 
 // JoinAnew has the node join with an empty disk, by a token of another one; flags are those of `cluster token`.

@@ -7,18 +7,25 @@
  *   w      writes to files fail with EIO
  *   r      reads of files fail with EIO
  *   s MS   fsync and fdatasync take MS milliseconds longer
+ *   h      fsync and fdatasync hang until the order changes
+ *   d      writes to the SQLite database and to its journal hang until the order changes
+ *   a      syncs, writes, reads and statvfs hang until the order changes
  *   t N    of the Nth write to a file from now on a part gets there; the process is killed in the middle of it
  *
  * Nothing else is changed. The file is mapped, so the test switches it while the server runs. At byte 60 it then has, as a 32-bit
  * number, how many calls were hit (t: how many writes there were); who switches sets it to 0.
  */
+#include <dlfcn.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <signal.h>
 #include <stdint.h>
+#include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 #include <sys/mman.h>
 #include <sys/stat.h>
+#include <sys/statvfs.h>
 #include <sys/syscall.h>
 #include <time.h>
 #include <unistd.h>
@@ -70,10 +77,21 @@ static int fail(void)
 	return -1;
 }
 
+static void hang_during(char which)
+{
+	if (order() != which)
+		return;
+	hit();
+	while (order() == which)
+		nanosleep(&(struct timespec){ 0, 10 * 1000000L }, NULL);
+}
+
 /* --- syncs --- */
 
 static int sync_file(long which, int fd)
 {
+	hang_during('h');
+	hang_during('a');
 	if (order() == '1')
 		return fail();
 	if (order() == 's') {
@@ -105,11 +123,27 @@ static int is_on_disk(int fd)
 	return fd > STDERR_FILENO && fstat(fd, &status) == 0 && S_ISREG(status.st_mode);
 }
 
+/* state.db, state.N.db, and the files that SQLite keeps beside them. */
+static int is_database(int fd)
+{
+	char link[32], path[4096];
+	ssize_t len;
+
+	snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
+	len = readlink(link, path, sizeof path - 1);
+	if (len < 0)
+		return 0;
+	path[len] = '\0';
+	return strstr(path, "/state.") != NULL && strstr(strrchr(path, '/'), ".db") != NULL;
+}
+
 /* How much of a write gets there; -1: it fails. */
 static ssize_t share(int fd, size_t len)
 {
 	char now = order();
 
+	if ((now == 'a' && is_on_disk(fd)) || (now == 'd' && is_database(fd)))
+		hang_during(now);
 	if ((now != 'w' && now != 't') || !is_on_disk(fd))
 		return (ssize_t)len;
 	if (now == 'w')
@@ -147,10 +181,20 @@ ssize_t pwrite64(int fd, const void *data, size_t len, off_t at)
 
 ssize_t pread(int fd, void *data, size_t len, off_t at)
 {
+	if (order() == 'a' && is_on_disk(fd))
+		hang_during('a');
 	return order() == 'r' && is_on_disk(fd) ? fail() : syscall(SYS_pread64, fd, data, len, at);
 }
 
 ssize_t pread64(int fd, void *data, size_t len, off_t at)
 {
 	return pread(fd, data, len, at);
+}
+
+int statvfs(const char *restrict path, struct statvfs *restrict out)
+{
+	int (*real)(const char *, struct statvfs *) = (int (*)(const char *, struct statvfs *))dlsym(RTLD_NEXT, "statvfs");
+
+	hang_during('a');
+	return real(path, out);
 }
