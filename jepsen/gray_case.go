@@ -161,6 +161,9 @@ func (b *bench) endure(o *grayOptions, g grayCase) (v liveness.Verdict, err erro
 		return v, err
 	}
 	r.Truth, r.Injecting = g.fault.Truth(target), b.now()
+	if g.etcd { // only Trefoil promises that such a fault does not even harm the node that has it
+		r.Truth.Sick = append(r.Truth.Sick, r.Truth.MayName...)
+	}
 	undo, err := g.fault.Inject(target)
 	if err != nil {
 		return v, err

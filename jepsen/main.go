@@ -164,7 +164,8 @@ func plan(loads, faults []string, mix bool) []planned {
 			continue
 		}
 		for _, fault := range faults {
-			if workload.Stands(load, fault) {
+			// The releases that an upgrade begins with fail the faults that run alone.
+			if workload.Stands(load, fault) && !(load == "upgrade" && nemesis.GrayNamed(fault).Alone) {
 				all = append(all, planned{load, []string{fault}})
 			}
 		}

@@ -6,6 +6,7 @@ import (
 	"net"
 	"net/netip"
 	"os"
+	"sync"
 	"sync/atomic"
 
 	"golang.org/x/net/dns/dnsmessage"
@@ -13,7 +14,7 @@ import (
 
 // resolver is the DNS server of a cluster's network. It knows only the nodes.
 type resolver struct {
-	hosts map[string]netip.Addr
+	hosts sync.Map // netip.Addr by absolute name
 	hangs atomic.Bool
 }
 
@@ -26,9 +27,9 @@ func (n *Node) advertised() string {
 }
 
 func (c *Cluster) startResolver() error {
-	c.resolver = &resolver{hosts: map[string]netip.Addr{}}
+	c.resolver = &resolver{}
 	for _, n := range c.Nodes {
-		c.resolver.hosts[n.advertised()+"."] = netip.MustParseAddr(n.Host)
+		c.resolver.add(n)
 	}
 	var socket net.PacketConn
 	if err := c.inHub(func() (err error) {
@@ -41,6 +42,8 @@ func (c *Cluster) startResolver() error {
 	go c.resolver.serve(socket)
 	return os.WriteFile(c.Nodes[0].tools+"/resolv.conf", []byte("nameserver "+hubHost+"\n"), 0o644)
 }
+
+func (r *resolver) add(n *Node) { r.hosts.Store(n.advertised()+".", netip.MustParseAddr(n.Host)) }
 
 func (r *resolver) serve(socket net.PacketConn) {
 	for packet := make([]byte, 1500); ; {
@@ -62,12 +65,12 @@ func (r *resolver) answer(query dnsmessage.Message) *dnsmessage.Message {
 	question := query.Questions[0]
 	reply := &dnsmessage.Message{Questions: query.Questions,
 		Header: dnsmessage.Header{ID: query.ID, Response: true, Authoritative: true, RecursionAvailable: true}}
-	host, known := r.hosts[question.Name.String()]
+	host, known := r.hosts.Load(question.Name.String())
 	switch {
 	case !known:
 		reply.RCode = dnsmessage.RCodeNameError
 	case question.Type == dnsmessage.TypeA:
-		reply.Answers = []dnsmessage.Resource{{Body: &dnsmessage.AResource{A: host.As4()},
+		reply.Answers = []dnsmessage.Resource{{Body: &dnsmessage.AResource{A: host.(netip.Addr).As4()},
 			Header: dnsmessage.ResourceHeader{Name: question.Name, Class: dnsmessage.ClassINET}}}
 	}
 	return reply

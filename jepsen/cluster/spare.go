@@ -6,7 +6,11 @@ import "path/filepath"
 
 // Spare is a machine that is no member yet, and none of c.Nodes: faults leave it alone.
 func (c *Cluster) Spare(name string) (*Node, error) {
-	return c.extraNode(name, name, "10.77.0.100")
+	n, err := c.extraNode(name, name, "10.77.0.100")
+	if c.resolver != nil {
+		c.resolver.add(n)
+	}
+	return n, err
 }
 
 // extraNode adds a machine with its files in a folder of that name. The machine is removed with the cluster.

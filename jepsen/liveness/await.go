@@ -64,20 +64,17 @@ const enough = 10
 // AwaitCoping waits for the cluster to cope with the fault: the healthy nodes write and tell the truth, and no node
 // signs for the deleted entry.
 func (r *Record) AwaitCoping() []Violation {
+	if r.deleted() == Never {
+		return []Violation{missing("pause", "the entry's deletion is not acknowledged")}
+	}
 	var open []Violation
 	for _, node := range r.healthy() {
-		if len(acknowledged(r.ops(Write, node, r.Injected, Never))) < enough {
+		if !r.writesAgain(node) {
 			open = append(open, missing("pause", "%s acknowledges no writes", node))
 		}
-		if answers := r.statuses(node, r.Injected, Never); !r.WritesOnly && !slices.ContainsFunc(answers, r.isTrue) {
+		if answers := r.statuses(node, r.deleted(), Never); !slices.ContainsFunc(answers, r.isTrue) {
 			open = append(open, missing("named", "status at %s says: %s", node, lastWord(answers)))
 		}
-	}
-	if r.WritesOnly || r.Truth.Calm {
-		return open
-	}
-	if r.deleted() == Never {
-		return append(open, missing("pause", "the entry's deletion is not acknowledged"))
 	}
 	for _, node := range r.Nodes {
 		asked := r.ops(SignDeleted, node, r.deleted(), Never)
@@ -89,11 +86,13 @@ func (r *Record) AwaitCoping() []Violation {
 	return open
 }
 
+func (r *Record) writesAgain(node string) bool {
+	return len(acknowledged(r.ops(Write, node, r.deleted(), Never))) >= enough
+}
+
 func (r *Record) isTrue(s Status) bool {
 	if r.Truth.Curable && r.isHealthy(s) {
-		return !slices.ContainsFunc(r.Truth.Sick, func(node string) bool {
-			return len(acknowledged(r.ops(Write, node, r.Injected, Never))) < enough
-		})
+		return !slices.ContainsFunc(r.Truth.Sick, func(node string) bool { return !r.writesAgain(node) })
 	}
 	accuses := slices.ContainsFunc(r.innocent(), func(node string) bool { return slices.Contains(s.Named, node) })
 	return !accuses && len(r.Truth.untruth(s)) == 0

@@ -180,7 +180,9 @@ func (v *Verdict) checkStatus(r *Record) {
 		truth.MustName, truth.Survives = nil, []int{len(r.Nodes) / 2}
 	}
 	for _, node := range r.healthy() {
-		answers := r.statuses(node, r.Injected+Noticed, r.Healing)
+		answers := slices.DeleteFunc(r.statuses(node, r.Injected, r.Healing), func(s Status) bool {
+			return s.End < r.Injected+Noticed
+		})
 		if len(answers) == 0 {
 			v.Fail("named", "status at %s does not answer", node)
 		}
@@ -228,7 +230,7 @@ func (v *Verdict) checkAccusations(r *Record) {
 					continue
 				}
 				since = min(since, s.End)
-				if s.End-since > maxConfusion || s.Begin >= r.Injected+Noticed && s.End < r.Healing {
+				if s.End-since > maxConfusion || s.End >= r.Injected+Noticed && s.End < r.Healing {
 					v.Fail("accused", "at %s, status at %s names the healthy node %s: %s",
 						Seconds(s.End-r.Injected), node, innocent, s.summary())
 				}
@@ -256,7 +258,8 @@ func (v *Verdict) checkSigning(r *Record) {
 		if !slices.Contains(r.Truth.Isolated, op.Node) {
 			v.Stale = max(v.Stale, op.Begin-deleted)
 			if v.Stale > MaxStale {
-				v.Fail("stale", "%s still signs for an entry %s after its deletion", op.Node, Seconds(v.Stale))
+				v.Fail("stale", "%s signs for an entry %s after its deletion (asked at %s, answered at %s)", op.Node,
+					Seconds(v.Stale), Seconds(op.Begin-r.Injected), Seconds(op.End-r.Injected))
 			}
 		}
 	}

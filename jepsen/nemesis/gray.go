@@ -6,6 +6,7 @@ import (
 	"errors"
 	"math/rand/v2"
 	"slices"
+	"sync"
 	"time"
 
 	"trefoil.example/jepsen/cluster"
@@ -129,8 +130,19 @@ func (g Gray) strike(c *cluster.Cluster, dice *rand.Rand, hold time.Duration) (s
 	if err != nil {
 		return what, false, err
 	}
+	// Not every workload writes and signs, and an unused disk or plugin does not hang.
+	var uses sync.WaitGroup
+	uses.Go(func() { writes(t.Node) })
+	uses.Go(func() { t.Node.Command("jwt", "mint", "-spiffeID", "spiffe://example.org/gray", "-audience", "gray") })
 	time.Sleep(hold)
 	hits, err := undo()
+	uses.Wait()
+	// The next fault must not meet a node that still lacks acknowledged entries.
+	for end := time.Now().Add(time.Minute); g.Prepare != nil && !writes(t.Node); time.Sleep(100 * time.Millisecond) {
+		if time.Now().After(end) {
+			return what, true, errors.Join(err, errors.New("the node does not write any more"))
+		}
+	}
 	return what, hits > 0, err
 }
 
