@@ -78,6 +78,14 @@ groups:
           summary: "The cluster survives no failure of a member, as {{ $labels.instance }} sees it"
           remedy: "Bring back the member that is down, or replace it: `cluster remove`, `cluster token`"
 
+      # A node without a quorum sees all others as unreachable, so only the nodes with a quorum count.
+      - alert: MemberIsUnhealthy
+        expr: max by (member) (trefoil_cluster_problem and on (instance) trefoil_cluster_quorum == 1) == 1
+        for: 5m
+        annotations:
+          summary: "Member {{ $labels.member }} or one of its links has been unhealthy for 5 minutes"
+          remedy: "`trefoil status` names the problem and its remedy"
+
       - alert: StatesDiffer
         expr: trefoil_cluster_state_differs == 1
         annotations:

@@ -56,13 +56,16 @@ static void set_seconds(const char *name, const struct metric_label *labels, int
 	metric_set(metric_get(METRIC_GAUGE, name, labels), (double)ms / 1000);
 }
 
-static void fill_problem(const char *member, const char *other, enum health_problem problem)
+/* A member without a problem of its own shows that of a link, if there is one. */
+static void fill_problem(const struct health *health, const struct replica_member *member)
 {
-	const struct metric_label *labels =
-		METRIC_LABELS({ "code", health_code(problem) }, { "member", member }, { "other", other });
+	enum health_problem problem = health->verdicts[member->health_index].problem;
 
-	if (problem != HEALTH_OK)
-		metric_set(metric_get(METRIC_GAUGE, NAME "_cluster_problem", labels), 1);
+	for (unsigned other = 0; other < health->n && problem == HEALTH_OK; other++)
+		problem = health->links[member->health_index][other].problem;
+	metric_set(metric_get(METRIC_GAUGE, NAME "_cluster_problem",
+			      METRIC_LABELS({ "code", health_code(problem) }, { "member", member->name })),
+		   problem != HEALTH_OK);
 }
 
 static void fill_member(const struct replica_cluster *cluster, const struct replica_member *member)
@@ -72,11 +75,7 @@ static void fill_member(const struct replica_cluster *cluster, const struct repl
 	const struct health_report *report = &health->members[member->health_index].report;
 	const struct metric_label *peer = METRIC_LABELS({ "peer", member->name });
 
-	fill_problem(member->name, "", verdict->problem);
-	for (const struct replica_member *other = member + 1; other < cluster->members + cluster->n; other++)
-		if (other->health_index >= 0)
-			fill_problem(member->name, other->name,
-				     health->links[member->health_index][other->health_index].problem);
+	fill_problem(health, member);
 	if (member->self) {
 		set_seconds(NAME "_disk_wait_seconds", NULL, report->disk_wait_ms);
 		set_seconds(NAME "_apply_wait_seconds", NULL, report->apply_wait_ms);

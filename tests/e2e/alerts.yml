@@ -118,6 +118,25 @@ tests:
               summary: "The cluster survives no failure of a member, as n1 sees it"
               remedy: "Bring back the member that is down, or replace it: `cluster remove`, `cluster token`"
 
+  - name: an unhealthy member, as the nodes with a quorum see it
+    interval: 1m
+    input_series:
+      - {series: 'trefoil_cluster_quorum{instance="n1"}', values: '1x20'}
+      - {series: 'trefoil_cluster_problem{instance="n1",member="n2",code="ok"}', values: '0x20'}
+      - {series: 'trefoil_cluster_problem{instance="n1",member="n3",code="slow_network"}', values: '1x2 stale'}
+      - {series: 'trefoil_cluster_problem{instance="n1",member="n3",code="unreachable"}', values: '_x3 1x17'}
+      - {series: 'trefoil_cluster_quorum{instance="n3"}', values: '0x20'}
+      - {series: 'trefoil_cluster_problem{instance="n3",member="n1",code="unreachable"}', values: '1x20'}
+    alert_rule_test:
+      - {eval_time: 4m, alertname: MemberIsUnhealthy, exp_alerts: []}
+      - eval_time: 6m
+        alertname: MemberIsUnhealthy
+        exp_alerts:
+          - exp_labels: {member: n3}
+            exp_annotations:
+              summary: "Member n3 or one of its links has been unhealthy for 5 minutes"
+              remedy: "`trefoil status` names the problem and its remedy"
+
   - name: a port scan is not worth a word, a siege is
     interval: 15s
     input_series:

@@ -133,6 +133,11 @@ class Cuts:
         with self.changed:
             self.cut |= {(kind, node.name, other.name) for kind in kinds for other in self.nodes if other is not node}
 
+    def between(self, a, b):
+        """Cuts the peer link between two nodes."""
+        with self.changed:
+            self.cut.add(("peer", a.name, b.name))
+
     def heal(self):
         with self.changed:
             self.cut.clear()

@@ -42,7 +42,7 @@ def metrics_of_a_cluster(w):
     same("an agent is no admin", links[0].call("Entry.ListEntries", [{}])[1], 7)
 
     c.settle()
-    for port in ports.values():  # these two series follow the reports that members exchange once a second
+    for port in ports.values():  # these two series follow the reports that members exchange
         until("the peers have reported", lambda: (page := scrape(port))["trefoil_cluster_survives", ""] == 1 and
               sum(name == "trefoil_raft_peer_lag" for name, _ in page) == 2, 10)
     pages = {n.name: scrape(ports[n.name]) for n in c.nodes}
