@@ -175,8 +175,7 @@ $(B)/bench/%: tests/bench/%.c $(filter $(B)/base/% $(B)/store/% $(B)/raft/replic
 
 # The simulator: `make sim` runs seeds for SECONDS, `make sim SEED=n` one again; MODE as above (asan is what counts).
 SIMOBJ  := $(patsubst tests/sim/%.c,$(B)/tests/sim/%.o,$(wildcard tests/sim/*.c))
-SIMWITH := $(filter $(B)/base/%,$(OBJ)) $(patsubst %,$(B)/raft/consensus/%.o,codec conf core core_receive core_send core_update entry \
-	   member mirror reads)
+SIMWITH := $(filter $(B)/base/% $(B)/raft/consensus/%,$(OBJ))
 SECONDS := 40
 $(B)/tests/sim/%.o: tests/sim/%.c $(FLAGS) | gen
 	@echo "  CC $<"

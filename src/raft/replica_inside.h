@@ -161,6 +161,7 @@ struct replica {
 	char *node_dir;
 	struct peer_key *key;
 	struct links *links;
+	struct peer_features *peer_features; /* peers.c */
 	struct seen *seen; /* the members' start numbers */
 	uint8_t link_boot[LINK_BOOT_LEN];
 	struct reader *reader;
@@ -456,6 +457,8 @@ enum code position_from_proto(const Pb__Triple *from, struct position *out, stru
 enum code replica_start_core(struct replica *replica, struct err *err); /* from replica->recovered and the state */
 
 /* peers.c */
+/* In a task of the raft loop, while no core writes the vote record: returns when the term is durable. */
+enum code replica_store_term(struct replica *replica, uint64_t term, struct err *err);
 void replica_log_reset(struct replica *replica, uint64_t index, uint64_t term);
 void replica_after_log(struct replica *replica, struct message *message); /* delivered once the resets before are on the disk */
 

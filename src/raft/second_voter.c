@@ -230,6 +230,8 @@ enum code growth_run(struct replica *r, uint64_t id, struct err *err)
 		replica_tick(r);
 		rc = core_grow(r->core, id, address, &term, &both, err);
 	}
+	if (rc == CODE_OK)
+		rc = replica_store_term(r, term, err);
 	r->growth.active = false;
 	if (rc != CODE_OK) {
 		if (r->core != NULL)
