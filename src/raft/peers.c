@@ -23,9 +23,59 @@ enum { FORWARD_MS = 10 * 1000, READ_MS = 5 * 1000, RETRY_MS = 20, TELL_AGAIN_MS 
 
 /* --- the core's callbacks --- */
 
+struct vote_write {
+	struct message done;
+	struct replica *replica;
+	uint64_t core;    /* which one hears of its end; 0: a task waits */
+	struct wait wait; /* that task's */
+	bool released;    /* by the task or by the completion; the second of them frees it */
+};
+
+static void vote_written(struct message *message)
+{
+	struct vote_write *write = LIST_ITEM(message, struct vote_write, done);
+	struct replica *r = write->replica;
+
+	if (write->core == 0 && !write->released) {
+		wait_done(&write->wait);
+		write->released = true;
+		return;
+	}
+	if (r->core != NULL && write->core == r->core_number) {
+		replica_tick(r);
+		core_vote_stored(r->core);
+	}
+	free(write);
+}
+
+static struct vote_write *begin_vote_write(struct replica *r, uint64_t core, uint64_t term, uint64_t voted_for)
+{
+	struct vote_write *write = xcalloc(1, sizeof *write);
+
+	write->done.deliver = vote_written;
+	write->replica = r;
+	write->core = core;
+	vote_write_async(r->vote, term, voted_for, r->loop, &write->done);
+	return write;
+}
+
 static void io_vote(void *ctx, uint64_t term, uint64_t voted_for)
 {
-	vote_write(((struct replica *)ctx)->vote, term, voted_for);
+	struct replica *r = ctx;
+
+	begin_vote_write(r, r->core_number, term, voted_for);
+}
+
+enum code replica_store_term(struct replica *r, uint64_t term, struct err *err)
+{
+	struct vote_write *write = begin_vote_write(r, 0, term, 0);
+	enum code rc = task_wait(&write->wait, INT64_MAX);
+
+	if (write->released)
+		free(write);
+	else
+		write->released = true;
+	return rc == CODE_OK ? rc : err_set(err, rc, "this node is stopping");
 }
 
 struct log_write {
@@ -120,6 +170,42 @@ static bool io_send(void *ctx, uint64_t to, const struct peer_message *message)
 		return false;
 	peer_encode(message, &bytes);
 	return link_send(r->links, to, bytes.data, bytes.len, message->kind == PEER_APPEND && message->append.n > 0);
+}
+
+/* What the peers announced when their links came up. A link can be older than the core, so the core cannot keep this. */
+struct peer_features {
+	size_t n;
+	struct {
+		uint64_t member, features;
+	} of[];
+};
+
+static void note_features(struct replica *r, uint64_t member, uint64_t features)
+{
+	size_t n = r->peer_features == NULL ? 0 : r->peer_features->n, i = 0;
+
+	while (i < n && r->peer_features->of[i].member != member)
+		i++;
+	if (i == n) {
+		r->peer_features = xrealloc(r->peer_features,
+					    sizeof *r->peer_features + (n + 1) * sizeof r->peer_features->of[0]);
+		r->peer_features->n = n + 1;
+	}
+	r->peer_features->of[i].member = member;
+	r->peer_features->of[i].features = features;
+}
+
+static enum core_link io_link(void *ctx, uint64_t peer)
+{
+	struct replica *r = ctx;
+	struct link_status status;
+
+	if (r->links == NULL || r->peer_features == NULL || !link_status(r->links, peer, &status) || !status.up)
+		return CORE_LINK_DOWN;
+	for (size_t i = 0; i < r->peer_features->n; i++)
+		if (r->peer_features->of[i].member == peer)
+			return (r->peer_features->of[i].features & FEATURE_THIRD) != 0 ? CORE_LINK_FULL : CORE_LINK_BASIC;
+	return CORE_LINK_DOWN;
 }
 
 static size_t io_queued(void *ctx, uint64_t to)
@@ -229,6 +315,7 @@ const struct core_io replica_io = {
 	.copy_ready = copy_ready,
 	.install = copy_install,
 	.fatal = io_fatal,
+	.link = io_link,
 };
 
 /* --- the links' events --- */
@@ -238,6 +325,7 @@ static void on_up(void *ctx, uint64_t member, uint64_t epoch __attribute__((unus
 	struct replica *r = ctx;
 
 	log_info("Peer is connected", KV("subsystem_name", "raft"), KV("peer", peer->name), KV("address", peer->address));
+	note_features(r, member, peer->features);
 	r->publish_now = true;
 	if (r->core == NULL)
 		return;
@@ -252,6 +340,7 @@ static void on_down(void *ctx, uint64_t member, enum link_down how __attribute__
 	const Pb__Member *row = cluster_member(r, member);
 
 	log_info("Peer is disconnected", KV("subsystem_name", "raft"), KV("peer", row == NULL ? "" : row->name), KV("reason", why));
+	note_features(r, member, 0); /* the next process there may be an earlier release */
 	r->publish_now = true;
 	census_disconnected(r, member);
 	if (r->core == NULL)
@@ -773,6 +862,7 @@ void peers_close(struct replica *r)
 	foreign_answer_all(r, "this node is stopping");
 	link_close(r->links);
 	r->links = NULL;
+	free(TAKE(r->peer_features));
 	peer_key_unref(r->key);
 	r->key = NULL;
 	seen_close(TAKE(r->seen));

@@ -375,7 +375,7 @@ static enum code found(struct start *start)
 	snprintf(address, sizeof address, "%llu", (unsigned long long)r->id);
 	TRY(conf_add(&conf, r->id, address, CONF_VOTER, &start->err));
 	start->entry = core_founding_entry(&conf);
-	vote_write(r->vote, start->entry->term, 0);
+	TRY(replica_store_term(r, start->entry->term, &start->err));
 	r->recovered.term = start->entry->term;
 	found_entry(r, start->entry, &start->err);
 	start->founding = (struct wal_write){ .done = { .deliver = founding_written }, .first = 1, .entries = &start->entry, .n = 1 };
@@ -432,7 +432,7 @@ static enum code join(struct start *start)
 	if (r->place.joined == 2) {
 		TRY(growth_await(r, &start->err));
 		if (r->recovered.term > 0)
-			vote_write(r->vote, r->recovered.term, 0);
+			TRY(replica_store_term(r, r->recovered.term, &start->err));
 		r->place.joined = 1;
 		pair_write(r->place_file, &r->place);
 	}
@@ -563,11 +563,11 @@ static void replica_free(struct replica *r)
 	peers_close(r);
 	core_free(r->core);
 	r->core = NULL;
+	vote_close(r->vote);
 	wal_close(r->wal);  /* stores what was asked for */
 	loop_free(r->loop); /* delivers the last completions */
 	LIST_FOR_SAFE(item, &r->submissions)
 		free(LIST_ITEM(item, struct submission, link));
-	vote_close(r->vote);
 	pair_close(r->place_file);
 	reader_close(r->reader);
 	checkpointer_close(r->checkpointer);

@@ -31,6 +31,8 @@ static struct {
 	uint64_t copy_for;
 	bool has_copy, installing;
 	unsigned confs;
+	bool vote_pending, disk_hangs; /* the vote record is stored at once, unless the disk hangs */
+	enum core_link links[CONF_MAX + 1];
 } box;
 static struct err err;
 static struct core_submission submissions[64]; /* of one test; those that were refused too */
@@ -41,6 +43,7 @@ static inline void io_vote(void *ctx, uint64_t term, uint64_t voted_for)
 	(void)ctx;
 	box.term = term;
 	box.voted_for = voted_for;
+	box.vote_pending = true;
 }
 
 static inline void io_write(void *ctx, uint64_t first, struct entry *const *entries, size_t n)
@@ -132,9 +135,29 @@ __attribute__((noreturn)) static inline void io_fatal(void *ctx, const char *why
 	abort();
 }
 
-static const struct core_io io = { io_vote,        io_write,      io_log_reset, io_send, io_queued,
-				   io_read_log,    io_apply,      io_fate,      io_role, io_conf,
-				   io_copy_wanted, io_copy_ready, io_install,   io_fatal };
+static inline enum core_link io_link(void *ctx, uint64_t peer)
+{
+	(void)ctx;
+	return peer <= CONF_MAX ? box.links[peer] : CORE_LINK_DOWN;
+}
+
+static const struct core_io io = { io_vote,        io_write,      io_log_reset, io_send,  io_queued,
+				   io_read_log,    io_apply,      io_fate,      io_role,  io_conf,
+				   io_copy_wanted, io_copy_ready, io_install,   io_fatal, io_link };
+
+static inline void store_votes(void)
+{
+	while (box.vote_pending && !box.disk_hangs) {
+		box.vote_pending = false;
+		core_vote_stored(box.core);
+	}
+}
+
+static inline void set_links(enum core_link link)
+{
+	for (unsigned i = 0; i <= CONF_MAX; i++)
+		box.links[i] = link;
+}
 
 static inline struct conf conf_of(unsigned voters, unsigned standbys)
 {
@@ -159,6 +182,7 @@ static inline enum code start(const struct core_recovered *found, uint64_t id)
 	memset(&box, 0, sizeof(box));
 	used = 0;
 	box.now = 1000;
+	set_links(CORE_LINK_BASIC); /* so that a timeout leads straight to a campaign */
 	rand_use_seed(1);
 	return core_start(&options, found, &box.core, &err);
 }
@@ -177,15 +201,18 @@ static inline void tick(int64_t ms)
 {
 	box.now += ms;
 	core_tick(box.core, box.now);
+	store_votes();
 	core_flush(box.core);
 }
 
 static inline void store_all(void)
 {
+	store_votes();
 	while (box.stored < box.writes) {
 		box.stored++;
 		core_stored(box.core);
 	}
+	store_votes();
 }
 
 static inline enum code submit(unsigned n)
@@ -208,6 +235,7 @@ static inline void receive(uint64_t from, struct peer_message *message)
 {
 	CHECK_CODE(core_receive(box.core, from, message, &err), CODE_OK);
 	peer_message_done(message);
+	store_votes();
 }
 
 /* An append with n commands of `entry_term` behind prev. */

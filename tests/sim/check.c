@@ -230,17 +230,28 @@ void check_commit(struct node *node)
 }
 
 /* What a node gives its word for is so, and on its disk: a vote, its own too, entries, and that it knows no newer term. */
-void check_sent(const struct node *node, uint64_t to, const struct peer_message *message)
+void check_sent(struct node *node, uint64_t to, const struct peer_message *message)
 {
 	bool granted = message->kind == PEER_VOTE_RESULT && message->vote_result.granted;
 	uint64_t voted_for = granted ? to : node->id, last;
 
-	if ((granted || message->kind == PEER_VOTE) && (node->term != message->term || node->voted_for != voted_for))
-		violation("node %" PRIu64 " votes for %" PRIu64 " in term %" PRIu64 " and has not stored it", node->id,
-			  voted_for, message->term);
-	if (message->kind == PEER_PROBE_ACK && node->term != message->term)
-		violation("node %" PRIu64 " confirms the leader of term %" PRIu64 ", and knows of term %" PRIu64,
-			  node->id, message->term, node->term);
+	if (message->kind >= PEER_PRE_VOTE && nodes[to].old)
+		violation("node %" PRIu64 " sends kind %d to an earlier release", node->id, message->kind);
+	if (granted || message->kind == PEER_VOTE) {
+		if (node->term < message->term || (node->term == message->term && node->voted_for != voted_for))
+			violation("node %" PRIu64 " votes for %" PRIu64 " in term %" PRIu64 " and has not stored it",
+				  node->id, voted_for, message->term);
+		if (message->term < node->sent_vote_term ||
+		    (message->term == node->sent_vote_term && voted_for != node->sent_vote_for))
+			violation("node %" PRIu64 " votes twice in term %" PRIu64, node->id, message->term);
+		node->sent_vote_term = message->term;
+		node->sent_vote_for = voted_for;
+	}
+	if ((message->kind == PEER_APPEND || message->kind == PEER_APPEND_RESULT) && node->term < message->term)
+		violation("node %" PRIu64 " acts in term %" PRIu64 " and has not stored it", node->id, message->term);
+	if (message->kind == PEER_PROBE_ACK && node->sent_vote_term > message->term)
+		violation("node %" PRIu64 " confirms the leader of term %" PRIu64 ", and has voted in term %" PRIu64,
+			  node->id, message->term, node->sent_vote_term);
 	if (message->kind != PEER_APPEND_RESULT || message->append_result.rejected)
 		return;
 	last = message->append_result.last_index;

@@ -192,8 +192,11 @@ static void restart(struct node *nobody, void *arg, uint64_t id)
 	struct node *node = &nodes[id];
 
 	(void)nobody, (void)arg;
-	if (!node->up && node->exists && !node->removed_told)
-		node_boot(node);
+	if (node->up || !node->exists || node->removed_told)
+		return;
+	if (node->old && sim_chance(100)) /* a rolling upgrade */
+		node->old = false;
+	node_boot(node);
 }
 
 static void heard_of_death(struct node *node, void *arg, uint64_t id)
@@ -303,6 +306,26 @@ static void mishap(struct node *nobody, void *arg, uint64_t number)
 		   a->paused_until <= now) { /* one at a time: its events wait for the end of it, in order */
 		counters.pauses++;
 		a->paused_until = now + sim_tailed(600, 8000);
+	}
+}
+
+/* A disk hangs, or takes long for each sync. Several disks may be sick at once. */
+static void sick_disk(struct node *nobody, void *arg, uint64_t number)
+{
+	struct node *node = sim_chance(400) ? random_leader() : random_up();
+
+	(void)nobody, (void)arg, (void)number;
+	if (healed)
+		return;
+	again(sick_disk, 200, 6000);
+	if (node == NULL)
+		return;
+	counters.sick_disks++;
+	if (sim_chance(500)) {
+		node->disk_hangs_until = now + sim_between(50, 4000);
+	} else {
+		node->disk_slow_until = now + sim_between(500, 5000);
+		node->disk_slow_ms = sim_between(20, 700);
 	}
 }
 
@@ -466,6 +489,8 @@ static void grow_copied(struct node *node, void *arg, uint64_t number)
 		core_thaw(node->core);
 		return;
 	}
+	node->term = growth.term;
+	node->voted_for = 0;
 	if (sim_chance(200) && !healed) { /* the term is raised, the state not switched */
 		sim_at(now, node, NULL, NULL, 0);
 		sim_at(now + 1, NULL, restart, NULL, 1);
@@ -536,6 +561,7 @@ static void found(void)
 void course_begin(void)
 {
 	static const unsigned sizes[] = { 3, 1, 3, 5 };
+	bool mixed = options.seed % 3 == 0 && !options.kills;
 
 	healed = false;
 	memset(&growth, 0, sizeof(growth));
@@ -545,6 +571,7 @@ void course_begin(void)
 		memset(&nodes[i], 0, sizeof(nodes[i]));
 		nodes[i].id = (uint64_t)i;
 		nodes[i].memory = sim_chance(500) ? 4096 << sim_rand(8) : 0;
+		nodes[i].old = mixed && sim_chance(500);
 	}
 	found();
 	again(client, 1, 400);
@@ -557,6 +584,7 @@ void course_begin(void)
 	again(crash, 1000, 8000);
 	again(partition, 1000, 5000);
 	again(mishap, 500, 2000);
+	again(sick_disk, 500, 6000);
 	again(operator_turn, 500, 3000);
 	again(transfer, 1000, 8000);
 	again(sweeper, 100, 500);

@@ -108,13 +108,24 @@ static void disk_done(struct node *node, void *arg, uint64_t number)
 	}
 }
 
+/* When a write ends that can begin at `from` and takes `took` on a healthy disk. */
+static int64_t disk_due(const struct node *node, int64_t from, int64_t took)
+{
+	int64_t earliest = now + (now < node->disk_slow_until ? node->disk_slow_ms : 0);
+
+	if (earliest < node->disk_hangs_until)
+		earliest = node->disk_hangs_until;
+	return (from > earliest ? from : earliest) + took;
+}
+
 static struct disk_op *push_op(struct node *node, int kind, uint64_t first, int64_t took)
 {
 	struct disk_op *op = calloc(1, sizeof(*op));
 
 	op->kind = kind;
 	op->first = first;
-	op->due = (now > node->disk_free_at ? now : node->disk_free_at) + took;
+	/* Writes that wait for a sick disk share one sync. */
+	op->due = disk_due(node, node->disk_free_at, node->disk_free_at > now + 50 && kind == DISK_WRITE ? 0 : took);
 	node->disk_free_at = op->due;
 	list_push(&node->ops, &op->link);
 	sim_at(op->due, node, disk_done, op, 0);
@@ -124,14 +135,33 @@ static struct disk_op *push_op(struct node *node, int kind, uint64_t first, int6
 /* -- what the core asks for
  * --------------------------------------------------------------------------------------------------- */
 
+static void store_vote(struct node *node)
+{
+	node->voting = false;
+	node->term = node->voting_term;
+	node->voted_for = node->voting_for;
+}
+
+static void vote_done(struct node *node, void *arg, uint64_t number)
+{
+	(void)arg, (void)number;
+	store_vote(node);
+	core_vote_stored(node->core);
+}
+
+/* The vote record has its own file and thread, so its writes are not ordered with those of the log. */
 static void io_vote(void *ctx, uint64_t term, uint64_t voted_for)
 {
 	struct node *node = ctx;
 
-	if (term < node->term || (term == node->term && node->voted_for != 0 && node->voted_for != voted_for))
+	if (node->voting)
+		violation("node %" PRIu64 " writes two vote records at once", node->id);
+	if (term < node->term || (term == node->sent_vote_term && voted_for != node->sent_vote_for))
 		violation("node %" PRIu64 " changes its vote of term %" PRIu64, node->id, term);
-	node->term = term;
-	node->voted_for = voted_for;
+	node->voting = true;
+	node->voting_term = term;
+	node->voting_for = voted_for;
+	sim_at(disk_due(node, now, sim_tailed(4, 300)), node, vote_done, NULL, 0);
 }
 
 static void io_write(void *ctx, uint64_t first, struct entry *const *entries, size_t n)
@@ -140,6 +170,8 @@ static void io_write(void *ctx, uint64_t first, struct entry *const *entries, si
 	struct disk_op *op = push_op(node, DISK_WRITE, first, sim_tailed(4, 300));
 	bool alone = node->state.triple.index > 0 && node->state.triple.conf.n == 1;
 
+	if (entries[n - 1]->term > node->term)
+		violation("node %" PRIu64 " writes an entry of a term that it has not stored", node->id);
 	op->n = n;
 	op->entries = malloc(n * sizeof(op->entries[0]));
 	for (size_t i = 0; i < n; i++) {
@@ -337,9 +369,21 @@ __attribute__((noreturn)) static void io_fatal(void *ctx, const char *why)
 	violation("node %" PRIu64 ": %s", ((struct node *)ctx)->id, why);
 }
 
-static const struct core_io io = { io_vote,        io_write,      io_log_reset, io_send, io_queued,
-				   io_read_log,    io_apply,      io_fate,      io_role, io_conf,
-				   io_copy_wanted, io_copy_ready, io_install,   io_fatal };
+/* A node of an earlier release asks nobody for a pre-vote, which is how the core treats peers of that release. */
+static enum core_link io_link(void *ctx, uint64_t peer)
+{
+	const struct node *node = ctx;
+
+	if (node->old)
+		return CORE_LINK_BASIC;
+	if (!nodes[peer].up)
+		return CORE_LINK_DOWN;
+	return nodes[peer].old ? CORE_LINK_BASIC : CORE_LINK_FULL;
+}
+
+static const struct core_io io = { io_vote,        io_write,      io_log_reset, io_send,  io_queued,
+				   io_read_log,    io_apply,      io_fate,      io_role,  io_conf,
+				   io_copy_wanted, io_copy_ready, io_install,   io_fatal, io_link };
 
 /* -- turns of the loop
  * ---------------------------------------------------------------------------------------------------------- */
@@ -443,6 +487,9 @@ static void tear(struct node *node)
 void node_crash(struct node *node, bool power)
 {
 	tear(node);
+	if (node->voting && sim_chance(500))
+		store_vote(node);
+	node->voting = false;
 	core_free(node->core);
 	node->core = NULL;
 	node->up = false;
@@ -486,6 +533,8 @@ void node_crash(struct node *node, bool power)
 /* A planned end of the process: everything that was queued is synced. */
 void node_stop(struct node *node)
 {
+	if (node->voting)
+		store_vote(node);
 	while (!list_empty(&node->ops)) {
 		struct disk_op *op = LIST_ITEM(node->ops.next, struct disk_op, link);
 

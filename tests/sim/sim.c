@@ -253,9 +253,9 @@ static void report(uint64_t seeds, uint64_t failed, const struct counters *sum)
 	       sum->committed, sum->elections, sum->crashes, sum->partitions, sum->pauses, sum->snapshots, sum->copies);
 	printf("changes %" PRIu64 " (promotions %" PRIu64 ", removals %" PRIu64 ", grown %" PRIu64
 	       "), transfers %" PRIu64 ", reads %" PRIu64 ", disk reads %" PRIu64 ", lost %" PRIu64
-	       ", doubtful %" PRIu64 ", fast %" PRIu64 ", events %" PRIu64 "\n",
+	       ", doubtful %" PRIu64 ", fast %" PRIu64 ", sick disks %" PRIu64 ", events %" PRIu64 "\n",
 	       sum->changes, sum->promotions, sum->removals, sum->grown, sum->transfers, sum->reads, sum->disk_reads,
-	       sum->lost, sum->doubtful, sum->fast, sum->events);
+	       sum->lost, sum->doubtful, sum->fast, sum->sick_disks, sum->events);
 }
 
 int main(int argc, char **argv)

@@ -92,6 +92,12 @@ struct node {
 	bool copying[NODES + 1];
 	bool changing, transferring, removed_told;
 	size_t memory;
+	bool voting; /* a write of the vote record is under way */
+	uint64_t voting_term, voting_for;
+
+	bool old; /* runs a release without pre-vote */
+	int64_t disk_hangs_until, disk_slow_until, disk_slow_ms;
+	uint64_t sent_vote_term, sent_vote_for; /* the last vote that has left it, in any life */
 };
 
 extern struct node nodes[NODES + 1]; /* by id */
@@ -144,7 +150,7 @@ void check_entry(const struct entry *entry); /* written anywhere */
 void check_applied(const struct entry *entry, uint64_t digest);
 void check_lost(uint64_t index, uint64_t term);
 void check_commit(struct node *node);
-void check_sent(const struct node *node, uint64_t to, const struct peer_message *message);
+void check_sent(struct node *node, uint64_t to, const struct peer_message *message);
 void check_end(void);
 uint64_t committed_digest(uint64_t index);
 uint64_t committed_term(uint64_t index);
@@ -160,7 +166,7 @@ extern uint64_t committed_last; /* the highest that was applied anywhere */
 
 struct counters {
 	uint64_t committed, elections, crashes, partitions, pauses, snapshots, copies, changes, promotions, removals,
-		transfers, reads, grown, disk_reads, lost, doubtful, fast, events;
+		transfers, reads, grown, disk_reads, lost, doubtful, fast, sick_disks, events;
 };
 extern struct counters counters;
 

@@ -124,10 +124,8 @@ TEST(growth_from_one_to_two)
 	CHECK_NUM(base.conf.n, 1);
 	core_set_removed(box.core, &removed, 1);
 	CHECK_CODE(core_grow(box.core, 3, "new", &term, &base, &err), CODE_FAILED_PRECONDITION); /* R8 */
-	CHECK_NUM(box.term, 0); /* nothing was promised */
 	CHECK_CODE(core_grow(box.core, 2, "new", &term, &base, &err), CODE_OK);
 	CHECK_NUM(term, 2);
-	CHECK_NUM(box.term, 2); /* in the vote record */
 	CHECK_NUM(base.conf.n, 2);
 	CHECK_NUM(base.conf_index, 3);
 	core_free(box.core);

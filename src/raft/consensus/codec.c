@@ -24,11 +24,13 @@ static const struct kind kinds[] = {
 	[PEER_TIMEOUT_NOW] = { "timeout now", 0, HEAD + 3 * NUMBER },
 	[PEER_PROBE] = { "probe", 0, HEAD + 2 * NUMBER },
 	[PEER_PROBE_ACK] = { "probe answer", 0, HEAD + 2 * NUMBER },
+	[PEER_PRE_VOTE] = { "pre-vote", 0, HEAD + 4 * NUMBER },
+	[PEER_PRE_VOTE_RESULT] = { "pre-vote result", 0, HEAD + 2 * NUMBER + 2 },
 };
 
 size_t peer_size_max(uint8_t kind)
 {
-	return kind >= PEER_APPEND && kind <= PEER_PROBE_ACK ? kinds[kind].max : 0;
+	return kind < sizeof(kinds) / sizeof(kinds[0]) ? kinds[kind].max : 0;
 }
 
 static void put(struct buf *out, uint64_t value, int bytes)
@@ -86,7 +88,7 @@ void peer_encode(const struct peer_message *message, struct buf *out)
 		put(out, message->vote.last_index, 8);
 		put(out, message->vote.last_term, 8);
 		put(out, message->vote.disrupt_leader, 1);
-		put(out, 0, 1); /* no pre-vote: R20 */
+		put(out, 0, 1); /* the library's pre-vote flag: R20 has its own messages */
 		break;
 	case PEER_VOTE_RESULT:
 		put(out, message->vote_result.granted, 1);
@@ -104,6 +106,16 @@ void peer_encode(const struct peer_message *message, struct buf *out)
 	case PEER_PROBE:
 	case PEER_PROBE_ACK:
 		put(out, message->probe.round, 8);
+		break;
+	case PEER_PRE_VOTE:
+		put(out, message->pre_vote.round, 8);
+		put(out, message->pre_vote.last_index, 8);
+		put(out, message->pre_vote.last_term, 8);
+		break;
+	case PEER_PRE_VOTE_RESULT:
+		put(out, message->pre_vote_result.round, 8);
+		put(out, message->pre_vote_result.granted, 1);
+		put(out, message->pre_vote_result.has_leader, 1);
 		break;
 	}
 }
@@ -274,6 +286,18 @@ static enum code decode_timeout_now(struct reader *reader, struct peer_message *
 	return CODE_OK;
 }
 
+static enum code decode_pre_vote(struct reader *reader, struct peer_message *message, struct err *err)
+{
+	message->pre_vote.round = get_number(reader);
+	message->pre_vote.last_index = get_number(reader);
+	message->pre_vote.last_term = get_number(reader);
+	if ((message->pre_vote.last_index == 0) != (message->pre_vote.last_term == 0))
+		return wrong(message, "index and term of the last entry do not fit", err);
+	if (message->pre_vote.last_term >= message->term)
+		return wrong(message, "the last entry's term is not older than the message's", err);
+	return CODE_OK;
+}
+
 static enum code decode_body(struct reader *reader, uint64_t from, struct peer_message *message, struct err *err)
 {
 	switch (message->kind) {
@@ -292,6 +316,13 @@ static enum code decode_body(struct reader *reader, uint64_t from, struct peer_m
 	case PEER_PROBE:
 	case PEER_PROBE_ACK:
 		message->probe.round = get_number(reader);
+		return CODE_OK;
+	case PEER_PRE_VOTE:
+		return decode_pre_vote(reader, message, err);
+	case PEER_PRE_VOTE_RESULT:
+		message->pre_vote_result.round = get_number(reader);
+		message->pre_vote_result.granted = get_bool(reader);
+		message->pre_vote_result.has_leader = get_bool(reader);
 		return CODE_OK;
 	}
 	return CODE_INTERNAL;

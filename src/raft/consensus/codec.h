@@ -20,6 +20,9 @@ enum peer_kind {
 	PEER_TIMEOUT_NOW = 6,
 	PEER_PROBE = 7, /* a round of confirmation for reads (consensus.md "Confirmed reads") */
 	PEER_PROBE_ACK = 8,
+	/* Releases up to 0.2.0 close the connection at the kinds from here on. */
+	PEER_PRE_VOTE = 9,         /* `term` is the term in which the sender would campaign */
+	PEER_PRE_VOTE_RESULT = 10, /* `term` is the voter's own term */
 };
 
 enum {
@@ -60,6 +63,13 @@ struct peer_message {
 		struct {
 			uint64_t round;
 		} probe; /* and its answer */
+		struct {
+			uint64_t round, last_index, last_term;
+		} pre_vote;
+		struct {
+			uint64_t round;
+			bool granted, has_leader;
+		} pre_vote_result;
 	};
 };
 

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The core of consensus: life, time, submissions, what follows from a step. See core.h and core_inside.h. Rules kept
- * here: R4, R6, R7, R13, R14, R20, R21. */
+ * here: R4, R6, R7, R13, R14, R21. */
 #include "raft/consensus/core_inside.h"
 
 #include "base/arena.h"
@@ -159,11 +159,27 @@ int core_step(struct core *core, struct raft_event *event, struct entry *const *
 	return rv;
 }
 
-void core_step_timeout(struct core *core)
+void core_step_message(struct core *core, uint64_t from, struct raft_message *message, struct entry *const *pending,
+		       unsigned n_pending)
 {
-	struct raft_event event = { .type = RAFT_TIMEOUT };
+	struct raft_event event = { .type = RAFT_RECEIVE, .receive.message = message };
 
-	core_step(core, &event, NULL, 0);
+	message->server_id = from;
+	message->server_address = "-"; /* only copied; addresses are the link's business */
+	core_step(core, &event, pending, n_pending);
+}
+
+/* The library has no call for this. It takes the term from a vote request, and refuses the vote because the log is
+ * empty. core_send drops that answer, which is addressed to this node. */
+void core_adopt_term(struct core *core, uint64_t term)
+{
+	struct raft_message in = { .type = RAFT_REQUEST_VOTE };
+
+	in.request_vote.version = 2;
+	in.request_vote.term = term;
+	in.request_vote.candidate_id = core->id;
+	in.request_vote.disrupt_leader = true;
+	core_step_message(core, core->id, &in, NULL, 0);
 }
 
 /* -- what follows from a step ------------------------------------------------------------------------------------- */
@@ -229,7 +245,7 @@ static void hand_on(struct core *core)
 
 	if (core_rule(core, 4) && upto > core->durable)
 		upto = core->durable;
-	if (core->installing)
+	if (core->installing || !promise_term_is_stored(core)) /* R23 */
 		return;
 	while (core->handed < upto) {
 		size_t room = upto - core->handed < 128 ? upto - core->handed : 128;
@@ -264,6 +280,7 @@ static void submit_barrier(struct core *core)
 
 void core_settle(struct core *core)
 {
+	election_check(core);
 	if (core->barrier_due)
 		submit_barrier(core);
 	while (give_next_conf(core))
@@ -386,7 +403,7 @@ static void init_raft(struct core *core, const struct core_options *options)
 	/* Soon, for all that it does is to ask the replica again, which ignores it while a copy is under way: a
 	 * rejection does not do it once the leader's own snapshot has moved on. */
 	raft_set_install_snapshot_timeout(&core->raft, 2 * core->election);
-	raft_set_pre_vote(&core->raft, false);               /* R20 */
+	raft_set_pre_vote(&core->raft, false);               /* R20: election.c has its own */
 	raft_set_max_inflight_entries(&core->raft, 1000000); /* R16, R17 */
 	raft_set_capacity_threshold(&core->raft, options->min_capacity);
 }
@@ -467,6 +484,9 @@ enum code core_start(const struct core_options *options, const struct core_recov
 	core->given = core->handed = found->state.index;
 	core_set_removed(core, found->removed, found->n_removed);
 	core_peers_sync(core);
+	core->promises.stored = (struct promise){ found->term, found->voted_for };
+	core->campaign.round = rand_u64() >> 2; /* an answer to an earlier process must not count */
+	election_reset(core);
 	if (stale)
 		core->io->log_reset(core->ctx, first);
 	step_start(core, found, first, n);
@@ -482,48 +502,18 @@ void core_free(struct core *core)
 		return;
 	raft_close(&core->raft, NULL);
 	mirror_free(core->mirror);
-	free(core->writes);
+	core_free_writes(core);
 	free(core->removed);
 	free(core);
 }
 
 /* -- time -------------------------------------------------------------------------------------------------------- */
 
-/* Steps the message that the dead leader would have sent had it handed over (consensus.md "A leader that has died"). The library does
- * nothing when an entry is still being written: then again a moment later. */
-static void campaign_for_dead(struct core *core)
+static void step_leader_timeout(struct core *core)
 {
-	struct raft_message message = { .type = RAFT_TIMEOUT_NOW,
-					.server_id = core->died.leader,
-					.server_address = "-" };
-	struct raft_event event = { .type = RAFT_RECEIVE, .receive.message = &message };
-	raft_id leader;
-	const char *address;
+	struct raft_event event = { .type = RAFT_TIMEOUT };
 
-	raft_leader(&core->raft, &leader, &address);
-	if (core->role.role != CORE_FOLLOWER || leader != core->died.leader || core->installing ||
-	    !conf_is_voter(core_newest_conf(core), core->id) || core->now >= core->died.until_ms) {
-		core->died.leader = 0;
-		return;
-	}
-	if (core->durable < mirror_last(core->mirror)) {
-		core->died.at_ms = core->now + 2;
-		return;
-	}
-	message.timeout_now.term = raft_current_term(&core->raft);
-	message.timeout_now.last_log_index = mirror_last(core->mirror);
-	message.timeout_now.last_log_term = mirror_last_term(core->mirror);
-	core->died.leader = 0;
 	core_step(core, &event, NULL, 0);
-}
-
-void core_leader_died(struct core *core, uint64_t peer)
-{
-	if (core->role.role != CORE_FOLLOWER || core->role.leader != peer || core->died.leader == peer)
-		return;
-	core->died.leader = peer;
-	core->died.at_ms = core->now + (int64_t)(rand_u64() % (2 * core->heartbeat + 1));
-	core->died.until_ms = core->died.at_ms + 2 * (int64_t)core->heartbeat;
 }
 
 /* R21: after a pause the messages that wait are older than they look; whether this leader still leads is asked first.
@@ -535,24 +525,16 @@ void core_tick(struct core *core, int64_t now_ms)
 	if (now_ms < core->now)
 		core_fatal(core, "the monotonic clock went back");
 	core->now = now_ms;
-	if (paused || (raft_time)now_ms >= raft_timeout(&core->raft))
-		core_step_timeout(core);
-	if (core->died.leader != 0 && now_ms >= core->died.at_ms)
-		campaign_for_dead(core);
+	if (core_is_leader(core) && (paused || (raft_time)now_ms >= raft_timeout(&core->raft)))
+		step_leader_timeout(core);
 	reads_tick(core);
 	core_settle(core);
 }
 
 int64_t core_deadline(const struct core *core)
 {
-	int64_t at = (int64_t)raft_timeout(&core->raft), silent_ms = CORE_SILENCE * (int64_t)core->election + 1;
+	int64_t at = core_is_leader(core) ? (int64_t)raft_timeout(&core->raft) : election_deadline(core);
 
-	for (unsigned i = 0; i < core->n_peers; i++) /* core_notice_role */
-		if (core->peers[i].id == core->role.leader && core->peers[i].contact_ms + silent_ms > core->now &&
-		    core->peers[i].contact_ms + silent_ms < at)
-			at = core->peers[i].contact_ms + silent_ms;
-	if (core->died.leader != 0 && core->died.at_ms < at)
-		at = core->died.at_ms;
 	if (core->tell.due_ms < at)
 		at = core->tell.due_ms;
 	if (core->member.state != MEMBER_IDLE && core->now + (int64_t)core->heartbeat < at)

@@ -9,7 +9,7 @@
 #include "raft/consensus/entry.h"
 #include "raft/consensus/mirror.h"
 
-/* Consensus behind one interface: the library's core, the rules R1 to R22 of consensus.md without which it is
+/* Consensus behind one interface: the library's core, the rules R1 to R24 of consensus.md without which it is
  * unsafe, the mirror of the log, membership, confirmed reads. One thread (R22), no file, no socket, no clock: it is
  * driven by calls and answers through the callbacks of `struct core_io`, which the replica and the simulator
  * (tests/sim) implement.
@@ -41,8 +41,16 @@ struct core_role {
 	bool ready;      /* leader: an entry of this term is committed; reads and changes of members may go */
 };
 
+/* The connection that this node has dialled to a peer. */
+enum core_link {
+	CORE_LINK_DOWN,
+	CORE_LINK_BASIC, /* a release up to 0.2.0: it must not get the kinds from PEER_PRE_VOTE on */
+	CORE_LINK_FULL,
+};
+
 struct core_io {
-	/* Both values in one synced record, durable on return. */
+	/* Writes both values in one synced record: asynchronous, one at a time; core_vote_stored follows. The term
+	 * never falls. Within a term, a vote for this node itself may be replaced if no message has shown it. */
 	void (*vote)(void *ctx, uint64_t term, uint64_t voted_for);
 	/* Drops the log from `first` on, then appends: asynchronous, in order; core_stored for each. A truncation must
 	 * be durable before what replaces it. */
@@ -75,6 +83,7 @@ struct core_io {
 	void (*install)(void *ctx, const struct position *state);
 	/* A broken invariant: says why and does not return. */
 	void (*fatal)(void *ctx, const char *why) __attribute__((noreturn));
+	enum core_link (*link)(void *ctx, uint64_t peer);
 };
 
 struct core_options {
@@ -130,12 +139,13 @@ void core_writable(struct core *core, uint64_t peer);
 /* Entries that read_log asked for, from its `first` on; n = 0: they are gone. References are taken. */
 void core_read_log(struct core *core, uint64_t peer, struct entry *const *entries, size_t n);
 /* The stream from this peer has ended and the redial was refused: the process that
- * spoke is dead. To be called at once, or not at all. If it led, this node campaigns after a short random wait
+ * spoke is dead. To be called at once, or not at all. If it led, this node asks for pre-votes after a short wait
  * (consensus.md "A leader that has died"). */
 void core_leader_died(struct core *core, uint64_t peer);
 
 /* The oldest write that is under way is durable. */
 void core_stored(struct core *core);
+void core_vote_stored(struct core *core); /* the record of core_io.vote is durable */
 void core_installed(struct core *core);
 void core_capacity(struct core *core, uint16_t units); /* free reserve of the log's disk */
 /* The state file is durable with this triple: the log may be cut so that `trailing` entries below it stay. Answers the
@@ -197,8 +207,8 @@ enum code core_step_down(struct core *core, struct err *err);
 
 /* One voter to two (R10, V18). All of it while nothing is submitted: core_freeze refuses submissions until core_thaw;
  * core_grow_base answers the triple of the copy (with today's configuration) once everything is applied and durable,
- * else UNAVAILABLE (ask again after the next apply). The replica ships it, then core_grow raises the term in the vote
- * record and answers from what both nodes start: { term, 0, { index, its term, index, {A,B} } }. The replica commits
+ * else UNAVAILABLE (ask again after the next apply). The replica ships it, then core_grow answers from what both nodes
+ * start: { term, 0, { index, its term, index, {A,B} } }. The replica stores that term in the vote record, then commits
  * that triple into its state file (this is the switch), frees this core and starts a new one from it. */
 void core_freeze(struct core *core);
 void core_thaw(struct core *core);

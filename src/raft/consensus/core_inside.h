@@ -2,13 +2,15 @@
 #ifndef RAFT_CONSENSUS_CORE_INSIDE_H
 #define RAFT_CONSENSUS_CORE_INSIDE_H
 
-/* What the files core*.c, member.c and reads.c share; nobody else includes this: it is the only door to <raft.h>.
+/* What the files of this directory share; nobody else includes this: it is the only door to <raft.h>.
  *
  * One call from outside runs one or more steps of the library (core_step) and ends with core_settle, which draws the
  * consequences: a barrier of a new leader, changes that are committed now, entries to apply, reads, member changes. */
 #include "base/list.h"
 #include "raft/consensus/core.h"
+#include "raft/consensus/election.h"
 #include "raft/consensus/member.h"
+#include "raft/consensus/promise.h"
 #include "raft/consensus/reads.h"
 
 /* This code depends on the memory ownership of one libraft release (libraft_probe.h). Before make compiles the server,
@@ -18,7 +20,9 @@
 /* A write that is under way. */
 struct core_write {
 	uint64_t first, last;
-	bool stale; /* a copy was installed since: says nothing any more */
+	bool stale;          /* a copy was installed since: says nothing any more */
+	struct entry **held; /* references, while the write waits for the vote record (R23) */
+	int64_t began_ms;
 };
 
 /* What this node, as the leader, is about to send to a peer: the library says "all from prev on", this cuts it (R17).
@@ -31,6 +35,7 @@ struct core_peer {
 	int64_t moved_ms;          /* when the stream began or an answer moved it */
 	uint64_t told;             /* the commit index that was last sent to it */
 	uint64_t hurry;            /* somebody there waits for the commit of this index */
+	enum election_answer answer;
 };
 
 struct core {
@@ -66,15 +71,12 @@ struct core {
 	size_t n_removed, cap_removed;
 
 	struct {
-		uint64_t leader; /* 0: none */
-		int64_t at_ms, until_ms;
-	} died;
-
-	struct {
 		uint64_t commit; /* that it grew to */
 		int64_t since_ms, due_ms; /* due: INT64_MAX, nobody is to be told */
 	} tell;
 
+	struct promises promises;
+	struct election campaign;
 	struct reads reads;
 	struct member member;
 };
@@ -99,7 +101,9 @@ static inline bool core_rule(const struct core *core, int rule)
 int core_step(struct core *core, struct raft_event *event, struct entry *const *pending, unsigned n_pending);
 void core_settle(struct core *core);
 void core_fatal(struct core *core, const char *fmt, ...) __attribute__((format(printf, 2, 3), noreturn));
-void core_step_timeout(struct core *core);
+void core_step_message(struct core *core, uint64_t from, struct raft_message *message, struct entry *const *pending,
+		       unsigned n_pending);
+void core_adopt_term(struct core *core, uint64_t term); /* a later one; this node becomes a follower without a leader */
 int core_submit_entries(struct core *core, struct entry *const *entries, unsigned n);
 bool core_is_leader(const struct core *core);
 bool core_ready(const struct core *core);
@@ -113,8 +117,12 @@ void core_peers_sync(struct core *core);
 /* core_update.c */
 void core_update(struct core *core, const struct raft_update *update, struct entry *const *pending, unsigned n_pending);
 void core_notice_role(struct core *core);
+void core_release_writes(struct core *core); /* those that waited for the vote record */
+void core_free_writes(struct core *core);
+int64_t core_oldest_write_ms(const struct core *core); /* the age of the oldest unfinished log write; 0: none */
 
 /* core_send.c */
+bool core_send(struct core *core, uint64_t to, const struct peer_message *message); /* every message leaves here */
 void core_send_message(struct core *core, const struct raft_message *message);
 void core_streams_reset(struct core *core);
 void core_stream_reset(struct core_peer *peer);

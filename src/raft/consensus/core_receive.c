@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Messages in: what must not reach the library is answered, cut, or dropped here. Rules kept here: R2, R3, R5, R9, R12,
- * R14, R18, R19, and the checks of the wire that need the state. */
+ * R14, R19, and the checks of the wire that need the state. */
 #include "raft/consensus/core_inside.h"
 
 #include "base/arena.h"
@@ -13,16 +13,6 @@
 
 enum { FEATURE_CAPACITY = 1 };
 
-static void step_receive(struct core *core, uint64_t from, struct raft_message *message, struct entry *const *pending,
-			 unsigned n)
-{
-	struct raft_event event = { .type = RAFT_RECEIVE, .receive.message = message };
-
-	message->server_id = from;
-	message->server_address = "-"; /* only copied; addresses are the link's business */
-	core_step(core, &event, pending, n);
-}
-
 /* -- appends
  * ----------------------------------------------------------------------------------------------------------- */
 
@@ -34,7 +24,7 @@ static void answer_stale(struct core *core, uint64_t from)
 
 	out.append_result.features = FEATURE_CAPACITY;
 	out.append_result.capacity = core->capacity;
-	core->io->send(core->ctx, from, &out);
+	core_send(core, from, &out);
 }
 
 /* One piece: at most its first entry is a change. The payloads that the library does not read are not copied for it. */
@@ -65,7 +55,7 @@ static void step_piece(struct core *core, uint64_t from, const struct peer_messa
 	out.append_entries.leader_commit = message->append.commit;
 	out.append_entries.entries = array;
 	out.append_entries.n_entries = n;
-	step_receive(core, from, &out, entries, n);
+	core_step_message(core, from, &out, entries, n);
 }
 
 /* R3: the library remembers a new change at the index of the first new entry, so a change must be that; and an earlier
@@ -133,6 +123,8 @@ static void receive_append(struct core *core, uint64_t from, const struct peer_m
 			  KV_NUM("term", (int64_t)term));
 		return;
 	}
+	if (message->term >= term)
+		election_heard_leader(core, from, message->term);
 	if (core->installing) {
 		/* R14: it keeps the leader known; entries and its commit index have to wait. */
 		struct peer_message empty = { .kind = PEER_APPEND, .term = message->term };
@@ -176,52 +168,12 @@ static enum code receive_append_result(struct core *core, uint64_t from, const s
 	in.append_entries_result.last_log_index = message->append_result.last_index;
 	in.append_entries_result.features = message->append_result.features;
 	in.append_entries_result.capacity = message->append_result.capacity;
-	step_receive(core, from, &in, NULL, 0);
+	core_step_message(core, from, &in, NULL, 0);
 	core_writable(core, from);
 	return CODE_OK;
 }
 
-/* -- votes
- * ------------------------------------------------------------------------------------------------------------- */
-
-/* The library believes in its leader until its own timeout, which is later than the first candidate's. That one may have heard the leader
- * last a heartbeat before we have. */
-static bool leader_is_overdue(struct core *core)
-{
-	const struct core_peer *leader = core->role.role == CORE_FOLLOWER ? core_peer_get(core, core->role.leader) : NULL;
-
-	return leader != NULL && core->now - leader->contact_ms >= (int64_t)(core->election - core->heartbeat);
-}
-
-static void receive_vote(struct core *core, uint64_t from, const struct peer_message *message)
-{
-	struct raft_message in = { .type = RAFT_REQUEST_VOTE };
-
-	in.request_vote.version = 2;
-	in.request_vote.term = message->term;
-	in.request_vote.candidate_id = message->vote.candidate;
-	in.request_vote.last_log_index = message->vote.last_index;
-	in.request_vote.last_log_term = message->vote.last_term;
-	in.request_vote.disrupt_leader = message->vote.disrupt_leader || leader_is_overdue(core);
-	in.request_vote.pre_vote = false;
-	step_receive(core, from, &in, NULL, 0);
-}
-
-static void receive_vote_result(struct core *core, uint64_t from, const struct peer_message *message)
-{
-	struct raft_message in = { .type = RAFT_REQUEST_VOTE_RESULT };
-
-	if (raft_state(&core->raft) != RAFT_CANDIDATE) /* R18: it reads a candidate's union member */
-		return;
-	in.request_vote_result.version = 2;
-	in.request_vote_result.term = message->term;
-	in.request_vote_result.vote_granted = message->vote_result.granted;
-	in.request_vote_result.features = message->vote_result.features;
-	in.request_vote_result.capacity = message->vote_result.capacity;
-	step_receive(core, from, &in, NULL, 0);
-}
-
-/* -- copies and hand-overs
+/* -- copies and probes
  * --------------------------------------------------------------------------------------------- */
 
 static void receive_snapshot(struct core *core, uint64_t from, const struct peer_message *message)
@@ -238,6 +190,11 @@ static void receive_snapshot(struct core *core, uint64_t from, const struct peer
 		log_error("another node says that it leads in this node's term", KV_NUM("member", (int64_t)from));
 		return;
 	}
+	election_heard_leader(core, from, message->term);
+	if (message->term > raft_current_term(&core->raft))
+		core_adopt_term(core, message->term);
+	if (!promise_term_is_stored(core)) /* R23: the leader offers the snapshot again */
+		return;
 	/* R9: once is enough. R15: the file is here, or this is not for us. A state behind what was applied is not
 	 * taken: the library answers that it has all that, which the leader has to hear. */
 	if (core->installing || (state.index > core->handed && !core->io->copy_ready(core->ctx, &state)))
@@ -247,19 +204,7 @@ static void receive_snapshot(struct core *core, uint64_t from, const struct peer
 	in.install_snapshot.last_term = state.term;
 	in.install_snapshot.conf_index = state.conf_index;
 	core_raft_conf(&state.conf, &in.install_snapshot.conf);
-	step_receive(core, from, &in, NULL, 0);
-}
-
-static void receive_timeout_now(struct core *core, uint64_t from, const struct peer_message *message)
-{
-	struct raft_message in = { .type = RAFT_TIMEOUT_NOW };
-
-	if (core->role.role != CORE_FOLLOWER || core->role.leader != from)
-		return;
-	in.timeout_now.term = message->term;
-	in.timeout_now.last_log_index = message->timeout_now.last_index;
-	in.timeout_now.last_log_term = message->timeout_now.last_term;
-	step_receive(core, from, &in, NULL, 0);
+	core_step_message(core, from, &in, NULL, 0);
 }
 
 /* A yes means: at this moment this node knows no newer term, so no newer leader has its vote. */
@@ -270,7 +215,7 @@ static void receive_probe(struct core *core, uint64_t from, const struct peer_me
 	if (message->term != raft_current_term(&core->raft))
 		return;
 	out.probe.round = message->probe.round;
-	core->io->send(core->ctx, from, &out);
+	core_send(core, from, &out);
 }
 
 static enum code dispatch(struct core *core, uint64_t from, const struct peer_message *message, struct err *err)
@@ -282,16 +227,14 @@ static enum code dispatch(struct core *core, uint64_t from, const struct peer_me
 	case PEER_APPEND_RESULT:
 		return receive_append_result(core, from, message, err);
 	case PEER_VOTE:
-		receive_vote(core, from, message);
-		break;
 	case PEER_VOTE_RESULT:
-		receive_vote_result(core, from, message);
+	case PEER_PRE_VOTE:
+	case PEER_PRE_VOTE_RESULT:
+	case PEER_TIMEOUT_NOW:
+		election_receive(core, from, message);
 		break;
 	case PEER_SNAPSHOT:
 		receive_snapshot(core, from, message);
-		break;
-	case PEER_TIMEOUT_NOW:
-		receive_timeout_now(core, from, message);
 		break;
 	case PEER_PROBE:
 		receive_probe(core, from, message);
@@ -315,8 +258,6 @@ enum code core_receive(struct core *core, uint64_t from, const struct peer_messa
 	peer = core_peer_get(core, from);
 	if (peer != NULL)
 		peer->contact_ms = core->now;
-	if (core->died.leader == from)
-		core->died.leader = 0; /* it lives */
 	TRY(dispatch(core, from, message, err));
 	core_settle(core);
 	return CODE_OK;

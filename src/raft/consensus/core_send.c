@@ -14,6 +14,13 @@
 
 enum { STALLED = 10 }; /* election timeouts without an answer */
 
+bool core_send(struct core *core, uint64_t to, const struct peer_message *message)
+{
+	if (to == core->id || (message->kind >= PEER_PRE_VOTE && core->io->link(core->ctx, to) != CORE_LINK_FULL))
+		return false;
+	return promise_hold(core, to, message) || core->io->send(core->ctx, to, message);
+}
+
 void core_stream_reset(struct core_peer *peer)
 {
 	peer->streaming = peer->probed = false;
@@ -39,7 +46,7 @@ static bool send_append(struct core *core, uint64_t to, uint64_t prev, uint64_t 
 	out.append.n = (unsigned)n;
 	if (n > 0)
 		memcpy(out.append.entries, entries, n * sizeof(entries[0]));
-	if (!core->io->send(core->ctx, to, &out))
+	if (!core_send(core, to, &out))
 		return false;
 	peer = core_peer_get(core, to);
 	if (peer != NULL)
@@ -264,7 +271,6 @@ static void convert(const struct raft_message *from, struct peer_message *to)
 		to->vote.candidate = from->request_vote.candidate_id;
 		to->vote.last_index = from->request_vote.last_log_index;
 		to->vote.last_term = from->request_vote.last_log_term;
-		to->vote.disrupt_leader = from->request_vote.disrupt_leader;
 		break;
 	case RAFT_REQUEST_VOTE_RESULT:
 		to->kind = PEER_VOTE_RESULT;
@@ -303,8 +309,10 @@ void core_send_message(struct core *core, const struct raft_message *message)
 		return;
 	default:
 		convert(message, &out);
+		if (out.kind == PEER_VOTE)
+			out.vote.disrupt_leader = core->campaign.disrupt;
 		if (out.kind != 0)
-			core->io->send(core->ctx, message->server_id, &out);
+			core_send(core, message->server_id, &out);
 	}
 }
 
@@ -318,5 +326,5 @@ void core_copy_sent(struct core *core, uint64_t id, const struct position *state
 	out.snapshot.term = state->term;
 	out.snapshot.conf_index = state->conf_index;
 	out.snapshot.conf = state->conf;
-	core->io->send(core->ctx, id, &out);
+	core_send(core, id, &out);
 }

@@ -12,13 +12,15 @@
 
 /* -- writes under way ---------------------------------------------------------------------------------------------- */
 
-static struct core_write *write_at(struct core *core, size_t i)
+static struct core_write *write_at(const struct core *core, size_t i)
 {
 	return &core->writes[(core->writes_front + i) % core->cap_writes];
 }
 
-static void push_write(struct core *core, uint64_t first, uint64_t last)
+static void push_write(struct core *core, uint64_t first, struct entry *const *entries, size_t n)
 {
+	struct core_write write = { .first = first, .last = first + n - 1, .began_ms = core->now };
+
 	if (core->n_writes == core->cap_writes) {
 		size_t cap = core->cap_writes * 2 + 16;
 		struct core_write *writes = xmalloc(cap * sizeof(*writes));
@@ -30,8 +32,45 @@ static void push_write(struct core *core, uint64_t first, uint64_t last)
 		core->cap_writes = cap;
 		core->writes_front = 0;
 	}
-	core->n_writes++;
-	*write_at(core, core->n_writes - 1) = (struct core_write){ first, last, false };
+	if (!promise_term_is_stored(core)) {
+		write.held = xmalloc(n * sizeof(write.held[0]));
+		for (size_t i = 0; i < n; i++)
+			write.held[i] = entry_ref(entries[i]);
+	}
+	*write_at(core, core->n_writes++) = write;
+	if (write.held == NULL)
+		core->io->write(core->ctx, first, entries, n);
+}
+
+static void free_held(struct core_write *write)
+{
+	for (size_t i = 0; write->held != NULL && i <= write->last - write->first; i++)
+		entry_unref(write->held[i]);
+	free(write->held);
+	write->held = NULL;
+}
+
+void core_release_writes(struct core *core)
+{
+	for (size_t i = 0; promise_term_is_stored(core) && i < core->n_writes; i++) {
+		struct core_write *write = write_at(core, i);
+
+		if (write->held != NULL)
+			core->io->write(core->ctx, write->first, write->held, write->last - write->first + 1);
+		free_held(write);
+	}
+}
+
+void core_free_writes(struct core *core)
+{
+	for (size_t i = 0; i < core->n_writes; i++)
+		free_held(write_at(core, i));
+	free(core->writes);
+}
+
+int64_t core_oldest_write_ms(const struct core *core)
+{
+	return core->n_writes > 0 ? core->now - write_at(core, 0)->began_ms : 0;
 }
 
 /* R1: of a write that has ended only that is durable and current which no later write, queued meanwhile, will replace.
@@ -59,7 +98,7 @@ void core_stored(struct core *core)
 {
 	struct core_write done;
 
-	if (core->n_writes == 0)
+	if (core->n_writes == 0 || write_at(core, 0)->held != NULL)
 		core_fatal(core, "a log write has ended that was not begun");
 	done = *write_at(core, 0);
 	core->writes_front = (core->writes_front + 1) % core->cap_writes;
@@ -117,8 +156,7 @@ static void write_entries(struct core *core, const struct raft_update *update, s
 	mirror_write(core->mirror, first, entries, n);
 	if (core->durable >= first)
 		core->durable = first - 1;
-	push_write(core, first, first + n - 1);
-	core->io->write(core->ctx, first, entries, n);
+	push_write(core, first, entries, n);
 	for (unsigned i = 0; i < n; i++)
 		entry_unref(entries[i]);
 	tell_new_confs(core, first, conf_before);
@@ -228,28 +266,15 @@ static void lost_leadership(struct core *core)
 	core->barrier_due = false;
 	reads_fail(core);
 	member_lost(core);
-}
-
-/* One that has no vote does not campaign, so the library keeps the last leader for ever. */
-static bool leader_is_silent(struct core *core, uint64_t leader)
-{
-	const struct core_peer *peer = core_peer_get(core, leader);
-
-	return peer != NULL && !conf_is_voter(core_newest_conf(core), core->id) &&
-	       core->now - peer->contact_ms > CORE_SILENCE * (int64_t)core->election;
+	election_reset(core);
 }
 
 void core_notice_role(struct core *core)
 {
 	struct core_role now = { .role = (int)raft_state(&core->raft), .term = raft_current_term(&core->raft) };
 	struct core_role before = core->role;
-	const char *address;
-	raft_id leader;
 
-	raft_leader(&core->raft, &leader, &address);
-	if (leader != 0 && leader_is_silent(core, leader))
-		leader = 0;
-	now.leader = now.role == CORE_LEADER ? core->id : leader;
+	now.leader = now.role == CORE_LEADER ? core->id : election_leader(core);
 	now.ready = core_ready(core);
 	if (now.role == before.role && now.term == before.term && now.leader == before.leader &&
 	    now.ready == before.ready)
@@ -259,10 +284,6 @@ void core_notice_role(struct core *core)
 		lost_leadership(core);
 	if (now.role == CORE_LEADER && (before.role != CORE_LEADER || now.term != before.term))
 		core->barrier_due = true; /* R6 */
-	/* Who has voted for another lets him win. */
-	if (core->died.leader != 0 &&
-	    (now.leader != core->died.leader || (now.term != before.term && raft_voted_for(&core->raft) != 0)))
-		core->died.leader = 0;
 	core->io->role(core->ctx, &now);
 }
 
@@ -273,11 +294,8 @@ void core_update(struct core *core, const struct raft_update *update, struct ent
 {
 	unsigned flags = update->flags;
 
-	if ((flags & ((RAFT_UPDATE_CURRENT_TERM) | (RAFT_UPDATE_VOTED_FOR))) != 0) {
-		if (raft_voted_for(&core->raft) == core->id)
-			core->elections++;
-		core->io->vote(core->ctx, raft_current_term(&core->raft), raft_voted_for(&core->raft));
-	}
+	if ((flags & ((RAFT_UPDATE_CURRENT_TERM) | (RAFT_UPDATE_VOTED_FOR))) != 0)
+		promise_sync(core);
 	if ((flags & (RAFT_UPDATE_ENTRIES)) != 0)
 		write_entries(core, update, pending, n_pending);
 	if ((flags & (RAFT_UPDATE_SNAPSHOT)) != 0)

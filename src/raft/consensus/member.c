@@ -364,26 +364,15 @@ void core_forget(struct core *core)
 	member->transfer_ended = false;
 }
 
-/* The library has no such order. It steps down, and has the raised term in the vote record, when it hears that a member
- * is in a later term; any server may be so at any time. */
 enum code core_step_down(struct core *core, struct err *err)
 {
-	struct raft_message message = { .type = RAFT_APPEND_ENTRIES_RESULT, .server_address = "-" };
-	struct raft_event event = { .type = RAFT_RECEIVE, .receive.message = &message };
-	const struct conf *conf = core_newest_conf(core);
-
 	if (!core_is_leader(core))
 		return err_set(err, CODE_UNAVAILABLE, "this node is not the leader");
 	if (core->member.transfer != NULL || core->frozen)
 		return err_set(err, CODE_UNAVAILABLE, "leadership is being handed over already");
-	for (unsigned i = 0; i < conf->n; i++)
-		if (conf->servers[i].role == CONF_VOTER && conf->servers[i].id != core->id)
-			message.server_id = conf->servers[i].id;
-	if (message.server_id == 0)
+	if (conf_voters(core_newest_conf(core)) < 2)
 		return err_set(err, CODE_FAILED_PRECONDITION, "there is no other voter");
-	message.append_entries_result.version = 2;
-	message.append_entries_result.term = raft_current_term(&core->raft) + 1;
-	core_step(core, &event, NULL, 0);
+	core_adopt_term(core, raft_current_term(&core->raft) + 1);
 	core_settle(core);
 	return CODE_OK;
 }
@@ -433,7 +422,6 @@ enum code core_grow(struct core *core, uint64_t id, const char *address, uint64_
 	 * what either of the two will write. */
 	state.conf_index = state.index;
 	*term = raft_current_term(&core->raft) + 1;
-	core->io->vote(core->ctx, *term, 0);
 	*out = state;
 	return CODE_OK;
 }

@@ -41,7 +41,7 @@ static void send_probes(struct core *core)
 	out.probe.round = core->reads.round;
 	for (unsigned i = 0; i < conf->n; i++)
 		if (conf->servers[i].role == CONF_VOTER && conf->servers[i].id != core->id)
-			core->io->send(core->ctx, conf->servers[i].id, &out);
+			core_send(core, conf->servers[i].id, &out);
 	core->reads.asked_ms = core->now;
 }
 

@@ -3,6 +3,7 @@
 #define RAFT_LOG_VOTE_H
 
 #include "base/err.h"
+#include "base/loop.h"
 #include "base/own.h"
 
 #include <stdbool.h>
@@ -21,11 +22,15 @@ struct vote_state {
  * node's file (FAILED_PRECONDITION), a damaged or missing one (DATA_LOSS). */
 enum code vote_open(const char *path, const char *owner, bool make, struct vote **out, struct vote_state *state,
 		    struct err *err);
-void vote_close(struct vote *vote); /* NULL is fine */
+void vote_close(struct vote *vote); /* waits for a background write and posts its message; NULL is fine */
 OWNABLE_STRUCT(vote, vote_close)
 
 /* Durable when it returns; a disk that fails ends the process. The term does not fall; in one term a vote once given
  * stays (asserted). */
 void vote_write(struct vote *vote, uint64_t term, uint64_t voted_for);
+
+/* Like vote_write, but on the record's own thread: it never waits for the disk. `done` is posted to `loop` when the
+ * record is durable, and no other write may begin before that. A vote that was never sent may be replaced. */
+void vote_write_async(struct vote *vote, uint64_t term, uint64_t voted_for, struct loop *loop, struct message *done);
 
 #endif

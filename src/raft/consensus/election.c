@@ -1,0 +1,387 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Leader election with PreVote: see election.h. Rules kept here: R18, R20.
+ *
+ * Nothing here makes a vote valid: the library checks the term and the log, and promise.c stores the vote. This file
+ * only withholds votes and chooses the moment to ask for them. */
+#include "raft/consensus/core_inside.h"
+
+#include "base/rand.h"
+
+enum { YIELD_PAUSE = 4 }; /* election timeouts */
+
+static uint64_t term_now(const struct core *core)
+{
+	return raft_current_term(&core->raft);
+}
+
+static bool is_voter(const struct core *core, uint64_t id)
+{
+	return conf_is_voter(core_newest_conf(core), id);
+}
+
+/* -- the timer -- */
+
+/* Voters take turns in the order of their ids, so that two of them seldom ask at once. */
+static unsigned rank(const struct core *core)
+{
+	unsigned before = 0;
+
+	for (unsigned i = 0; i < core->n_peers; i++) {
+		uint64_t id = core->peers[i].id;
+
+		before += id < core->id && id != core->campaign.last_leader && is_voter(core, id);
+	}
+	return before;
+}
+
+static int64_t ranked_timeout(const struct core *core)
+{
+	if (!is_voter(core, core->id))
+		return CORE_SILENCE * (int64_t)core->election + 1;
+	return core->election + (int64_t)(rank(core) + 1) * core->election / conf_voters(core_newest_conf(core));
+}
+
+/* For later attempts: a fixed order could repeat the same failure for ever. */
+static int64_t random_timeout(const struct core *core)
+{
+	return core->election + (int64_t)(rand_u64() % core->election);
+}
+
+/* The first candidate may have heard the leader a heartbeat earlier than this node has. */
+static void stay_loyal(struct core *core)
+{
+	core->campaign.loyal_until_ms = core->now + core->election - core->heartbeat;
+}
+
+void election_reset(struct core *core)
+{
+	core->campaign = (struct election){ .round = core->campaign.round };
+	core->campaign.due_ms = core->now + ranked_timeout(core);
+}
+
+uint64_t election_leader(const struct core *core)
+{
+	return core->campaign.leader_term == term_now(core) ? core->campaign.leader : 0;
+}
+
+static bool has_live_leader(const struct core *core)
+{
+	return core_is_leader(core) || (election_leader(core) != 0 && core->now < core->campaign.loyal_until_ms);
+}
+
+void election_heard_leader(struct core *core, uint64_t from, uint64_t term)
+{
+	struct election *election = &core->campaign;
+
+	if (election->state != ELECTION_PREPARING || !election->ordered)
+		election->state = ELECTION_IDLE;
+	election->leader = election->last_leader = from;
+	election->leader_term = term;
+	election->leader_died = false;
+	election->yield_again_ms = 0;
+	election->due_ms = core->now + ranked_timeout(core);
+	stay_loyal(core);
+}
+
+void election_voted(struct core *core)
+{
+	if (election_leader(core) != 0)
+		return;
+	core->campaign.state = ELECTION_IDLE;
+	core->campaign.due_ms = core->now + random_timeout(core);
+	stay_loyal(core);
+}
+
+/* The short delay lets the other voters notice the death, too. */
+void core_leader_died(struct core *core, uint64_t peer)
+{
+	struct election *election = &core->campaign;
+
+	if (core_is_leader(core) || election_leader(core) != peer)
+		return;
+	election->leader = 0;
+	election->leader_died = true;
+	election->loyal_until_ms = 0;
+	election->due_ms = core->now + core->heartbeat / 10 + (int64_t)rank(core) * core->heartbeat;
+	core_settle(core);
+}
+
+/* -- campaigning -- */
+
+static bool may_vote(const struct core *core, uint64_t term)
+{
+	(void)term;
+	return is_voter(core, core->id) && !core->installing;
+}
+
+static bool may_campaign(const struct core *core)
+{
+	return may_vote(core, term_now(core) + 1) && !core->promises.busy && core->durable == mirror_last(core->mirror);
+}
+
+static void begin_round(struct core *core)
+{
+	struct election *election = &core->campaign;
+
+	election->leader = 0;
+	election->due_ms = core->now + random_timeout(core);
+	if (election->state == ELECTION_PREPARING)
+		return;
+	election->state = ELECTION_POLLING;
+	election->term = term_now(core);
+	election->round++;
+	election->asked_ms = -1;
+	election->ask_ms = core->now;
+	for (unsigned i = 0; i < core->n_peers; i++)
+		core->peers[i].answer = ELECTION_UNANSWERED;
+}
+
+/* Asks again and again within a round, because a voter refuses until it has lost the leader, too. */
+static void ask(struct core *core)
+{
+	struct election *election = &core->campaign;
+	struct peer_message out = { .kind = PEER_PRE_VOTE, .term = term_now(core) + 1 };
+
+	out.pre_vote.round = election->round;
+	out.pre_vote.last_index = mirror_last(core->mirror);
+	out.pre_vote.last_term = mirror_last_term(core->mirror);
+	for (unsigned i = 0; i < core->n_peers; i++)
+		if (is_voter(core, core->peers[i].id) && core->peers[i].answer != ELECTION_GRANTED)
+			core_send(core, core->peers[i].id, &out);
+	if (election->asked_ms < 0)
+		election->asked_ms = core->now;
+	election->ask_ms = core->now + (election->leader_died ? core->heartbeat / 2 : core->heartbeat);
+}
+
+static void prepare(struct core *core, uint64_t last_index, uint64_t last_term, bool ordered, bool disrupt)
+{
+	struct election *election = &core->campaign;
+
+	election->state = ELECTION_PREPARING;
+	election->term = term_now(core);
+	election->until_ms = core->now + CORE_SILENCE * (int64_t)core->election;
+	election->last_index = last_index;
+	election->last_term = last_term;
+	election->ordered = ordered;
+	election->disrupt = disrupt;
+}
+
+/* A voter of an earlier release cannot be asked. It counts as a yes, unless a voter that can be asked has a leader. */
+static void tally(struct core *core)
+{
+	unsigned majority = conf_voters(core_newest_conf(core)) / 2 + 1, granted = 1, assumed = 0;
+	bool may_assume = true;
+
+	for (unsigned i = 0; i < core->n_peers; i++) {
+		const struct core_peer *peer = &core->peers[i];
+		enum core_link link = core->io->link(core->ctx, peer->id);
+
+		if (!is_voter(core, peer->id))
+			continue;
+		if (peer->answer == ELECTION_GRANTED)
+			granted++;
+		else if (link == CORE_LINK_BASIC || !core_rule(core, 20))
+			assumed++;
+		else if (peer->answer == ELECTION_HAS_LEADER)
+			may_assume = false;
+		else if (link == CORE_LINK_FULL && peer->answer == ELECTION_UNANSWERED)
+			may_assume &= core->now >= core->campaign.asked_ms + core->heartbeat;
+	}
+	if (granted + (may_assume ? assumed : 0) >= majority)
+		prepare(core, mirror_last(core->mirror), mirror_last_term(core->mirror), false,
+			granted >= majority || core->campaign.leader_died);
+}
+
+/* The library has no call for this. It campaigns when its timer has run out. */
+static void campaign(struct core *core)
+{
+	struct raft_event event = { .type = RAFT_TIMEOUT };
+
+	if (raft_state(&core->raft) == RAFT_FOLLOWER)
+		core->raft.follower_state.randomized_election_timeout = 0;
+	else
+		core->raft.candidate_state.randomized_election_timeout = 0;
+	core->elections++;
+	core->campaign.leader = 0;
+	core->campaign.leader_died = false;
+	election_voted(core);
+	core_step(core, &event, NULL, 0);
+}
+
+void election_check(struct core *core)
+{
+	struct election *election = &core->campaign;
+
+	if (core_is_leader(core))
+		return;
+	if (election->term != term_now(core) ||
+	    (election->state == ELECTION_PREPARING && core->now > election->until_ms))
+		election->state = ELECTION_IDLE;
+	if (core->now >= election->due_ms)
+		begin_round(core);
+	if (election->state == ELECTION_POLLING && may_campaign(core)) {
+		if (core->now >= election->ask_ms)
+			ask(core);
+		tally(core);
+	}
+	if (election->state == ELECTION_PREPARING && may_campaign(core) &&
+	    mirror_last(core->mirror) == election->last_index &&
+	    mirror_last_term(core->mirror) == election->last_term && promise_prepare_campaign(core))
+		campaign(core);
+}
+
+int64_t election_deadline(const struct core *core)
+{
+	const struct election *election = &core->campaign;
+	int64_t at = election->due_ms;
+
+	if (election->state != ELECTION_IDLE && is_voter(core, core->id)) {
+		bool asks = election->state == ELECTION_POLLING && election->ask_ms > core->now;
+		int64_t next = asks ? election->ask_ms : core->now + core->heartbeat;
+
+		if (next < at)
+			at = next;
+	}
+	return at;
+}
+
+/* -- messages -- */
+
+/* Above 0: the candidate's log is more complete than this node's. */
+static int compare_log(const struct core *core, uint64_t last_index, uint64_t last_term)
+{
+	uint64_t own_index = mirror_last(core->mirror), own_term = mirror_last_term(core->mirror);
+
+	if (last_term != own_term)
+		return last_term > own_term ? 1 : -1;
+	return (last_index > own_index) - (last_index < own_index);
+}
+
+/* This node has refused a candidate with a shorter log, so it does not wait for its own turn. */
+static void campaign_instead(struct core *core)
+{
+	if (core->campaign.state == ELECTION_IDLE || core->campaign.term != term_now(core))
+		core->campaign.due_ms = core->now;
+}
+
+/* Of two nodes that poll at once, the one with the longer log goes on, or else the one with the lower id. A node yields
+ * only now and then, because the other node may be unable to reach a majority. */
+static void yield_to(struct core *core, uint64_t from, int order)
+{
+	struct election *election = &core->campaign;
+
+	election->leader = 0;
+	if (core->now < election->yield_again_ms ||
+	    (election->state == ELECTION_POLLING && election->asked_ms >= 0 && order == 0 && core->id < from))
+		return;
+	election->state = ELECTION_IDLE;
+	election->due_ms = core->now + core->election;
+	election->yield_again_ms = core->now + YIELD_PAUSE * (int64_t)core->election;
+}
+
+/* A yes from a node that cannot store its vote would make the candidate raise its term in vain. */
+static bool would_vote(const struct core *core, uint64_t term)
+{
+	return may_vote(core, term) && core->campaign.state != ELECTION_PREPARING && !core->promises.busy &&
+	       core_oldest_write_ms(core) < core->election;
+}
+
+static void receive_pre_vote(struct core *core, uint64_t from, const struct peer_message *message)
+{
+	struct peer_message out = { .kind = PEER_PRE_VOTE_RESULT, .term = term_now(core) };
+	int order = compare_log(core, message->pre_vote.last_index, message->pre_vote.last_term);
+
+	if (out.term == 0) /* a new member that has not heard a leader yet */
+		return;
+	if (from == election_leader(core) && message->term > out.term) /* it has stepped down */
+		core->campaign.loyal_until_ms = 0;
+	out.pre_vote_result.round = message->pre_vote.round;
+	out.pre_vote_result.has_leader = has_live_leader(core);
+	if (!core_is_leader(core) && core->now >= core->campaign.loyal_until_ms && message->term > out.term) {
+		out.pre_vote_result.granted = order >= 0 && would_vote(core, message->term);
+		if (out.pre_vote_result.granted)
+			yield_to(core, from, order);
+		else if (order < 0)
+			campaign_instead(core);
+	}
+	core_send(core, from, &out);
+}
+
+static void receive_pre_vote_result(struct core *core, uint64_t from, const struct peer_message *message)
+{
+	struct election *election = &core->campaign;
+	struct core_peer *peer = core_peer_get(core, from);
+
+	if (election->state != ELECTION_POLLING || core_is_leader(core) || !is_voter(core, from) ||
+	    message->pre_vote_result.round != election->round)
+		return;
+	if (message->term > term_now(core)) {
+		core_adopt_term(core, message->term);
+		if (!message->pre_vote_result.has_leader)
+			election->due_ms = core->now + core->heartbeat; /* asks again, for the right term */
+	} else if (message->pre_vote_result.granted) {
+		peer->answer = ELECTION_GRANTED;
+	} else {
+		peer->answer = message->pre_vote_result.has_leader ? ELECTION_HAS_LEADER : ELECTION_REFUSED;
+	}
+}
+
+static void receive_vote(struct core *core, uint64_t from, const struct peer_message *message)
+{
+	struct raft_message in = { .type = RAFT_REQUEST_VOTE };
+	bool is_newer = message->term > term_now(core);
+
+	in.request_vote.version = 2;
+	in.request_vote.term = message->term;
+	in.request_vote.candidate_id = message->vote.candidate;
+	in.request_vote.disrupt_leader = message->vote.disrupt_leader || !has_live_leader(core);
+	if (may_vote(core, message->term)) { /* otherwise the library sees an empty log, and refuses */
+		in.request_vote.last_log_index = message->vote.last_index;
+		in.request_vote.last_log_term = message->vote.last_term;
+	}
+	core_step_message(core, from, &in, NULL, 0);
+	if (message->term != term_now(core))
+		return;
+	if (raft_voted_for(&core->raft) == from)
+		election_voted(core);
+	else if (is_newer && compare_log(core, message->vote.last_index, message->vote.last_term) < 0)
+		campaign_instead(core);
+}
+
+static void receive_vote_result(struct core *core, uint64_t from, const struct peer_message *message)
+{
+	struct raft_message in = { .type = RAFT_REQUEST_VOTE_RESULT };
+
+	if (raft_state(&core->raft) != RAFT_CANDIDATE) /* R18: it reads a candidate's union member */
+		return;
+	in.request_vote_result.version = 2;
+	in.request_vote_result.term = message->term;
+	in.request_vote_result.vote_granted = message->vote_result.granted && may_vote(core, message->term);
+	in.request_vote_result.features = message->vote_result.features;
+	in.request_vote_result.capacity = message->vote_result.capacity;
+	core_step_message(core, from, &in, NULL, 0);
+}
+
+void election_receive(struct core *core, uint64_t from, const struct peer_message *message)
+{
+	switch (message->kind) {
+	case PEER_PRE_VOTE:
+		receive_pre_vote(core, from, message);
+		break;
+	case PEER_PRE_VOTE_RESULT:
+		receive_pre_vote_result(core, from, message);
+		break;
+	case PEER_VOTE:
+		receive_vote(core, from, message);
+		break;
+	case PEER_VOTE_RESULT:
+		receive_vote_result(core, from, message);
+		break;
+	case PEER_TIMEOUT_NOW: /* the order may arrive before the last entries are stored */
+		if (message->term == term_now(core) && from == election_leader(core))
+			prepare(core, message->timeout_now.last_index, message->timeout_now.last_term, true, true);
+		break;
+	default:
+		break;
+	}
+}
