@@ -117,8 +117,6 @@ struct waiter {
 	enum code code;
 };
 
-enum { SUBMISSIONS_OPEN = 2 }; /* more wait until these are durable, and share entries */
-
 struct replica {
 	/* set once */
 	char *trust_domain, *node_id, *raft_dir;
@@ -150,7 +148,6 @@ struct replica {
 	struct core_role role;
 	uint64_t reset_index, reset_term; /* of the last log reset */
 	struct link submissions;
-	unsigned n_submissions;
 	int64_t last_stamp_ms;
 	uint64_t next_sequence;
 	struct link foreign;
