@@ -24,6 +24,10 @@
 
 enum { WARN_AGAIN_MS = 60 * 1000, UNDER_WAY = 2, GATHER_MS = 5 };
 
+/* Group commit on the leader: further parcels wait until a majority has stored one of these entries, and then share an
+ * entry. The leader's own disk need not be part of that majority. */
+enum { SUBMISSIONS_OPEN = 2 };
+
 /* --- the end of a proposal: under the lock --- */
 
 static void delivered(struct message *message)
@@ -277,7 +281,6 @@ static enum code submit(struct replica *r, struct span *parcels, size_t n, struc
 		return rc;
 	}
 	list_push(&r->submissions, &submission->link);
-	r->n_submissions++;
 	return CODE_OK;
 }
 
@@ -286,7 +289,6 @@ void submission_fate(struct replica *r, struct core_submission *core, enum core_
 	struct submission *submission = LIST_ITEM(core, struct submission, core);
 
 	list_remove(&submission->link);
-	r->n_submissions--;
 	free(submission);
 	if (fate != CORE_COMMITTED)
 		parcels_again(r);
@@ -400,7 +402,7 @@ static void lead(struct replica *r)
 	enum code rc = CODE_OK;
 	struct gathered g;
 
-	while (rc == CODE_OK && r->n_submissions < SUBMISSIONS_OPEN) {
+	while (rc == CODE_OK && core_uncommitted(r->core) < SUBMISSIONS_OPEN) {
 		struct err err = { 0 };
 
 		pthread_mutex_lock(&r->lock);

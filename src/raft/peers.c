@@ -300,6 +300,20 @@ __attribute__((noreturn)) static void io_fatal(void *ctx __attribute__((unused))
 	log_fatal("Consensus is broken, this server stops", KV("error", why));
 }
 
+__attribute__((noreturn)) static void io_diverged(void *ctx, uint64_t leader, uint64_t index, uint64_t commit)
+{
+	const Pb__Member *row = cluster_member(ctx, leader);
+
+	log_fatal("The cluster has lost acknowledged changes that this node still has, so this server stops",
+		  KV("subsystem_name", "raft"), KV("leader", row == NULL ? "" : row->name),
+		  KV_NUM("conflict_index", (int64_t)index), KV_NUM("commit_index", (int64_t)commit),
+		  KV("cause", "another member was restored from an older copy of its data directory, "
+			      "and helped to elect a leader while this node was away"),
+		  KV("remedy", "back up this node's data_dir. To keep the cluster's current state, run `cluster remove` "
+			       "for this node and join it again with an empty data_dir. To keep this node's state instead, "
+			       "stop all servers, run `cluster recover` here and join the others again"));
+}
+
 const struct core_io replica_io = {
 	.vote = io_vote,
 	.write = io_write,
@@ -316,6 +330,7 @@ const struct core_io replica_io = {
 	.install = copy_install,
 	.fatal = io_fatal,
 	.link = io_link,
+	.diverged = io_diverged,
 };
 
 /* --- the links' events --- */

@@ -8,6 +8,7 @@
 #include "lib/test.h"
 #include "raft/consensus/core.h"
 
+#include <setjmp.h>
 #include <stdlib.h>
 
 enum { SENT = 64, APPLIED = 4096 };
@@ -31,6 +32,7 @@ static struct {
 	uint64_t copy_for;
 	bool has_copy, installing;
 	unsigned confs;
+	uint64_t diverged_at;
 	bool vote_pending, disk_hangs; /* the vote record is stored at once, unless the disk hangs */
 	enum core_link links[CONF_MAX + 1];
 } box;
@@ -141,9 +143,20 @@ static inline enum core_link io_link(void *ctx, uint64_t peer)
 	return peer <= CONF_MAX ? box.links[peer] : CORE_LINK_DOWN;
 }
 
-static const struct core_io io = { io_vote,        io_write,      io_log_reset, io_send,  io_queued,
-				   io_read_log,    io_apply,      io_fate,      io_role,  io_conf,
-				   io_copy_wanted, io_copy_ready, io_install,   io_fatal, io_link };
+static jmp_buf *diverged; /* where a test that expects it goes on */
+
+__attribute__((noreturn)) static inline void io_diverged(void *ctx, uint64_t leader, uint64_t index, uint64_t commit)
+{
+	(void)leader, (void)commit;
+	box.diverged_at = index;
+	if (diverged == NULL)
+		io_fatal(ctx, "the histories have diverged");
+	longjmp(*diverged, 1);
+}
+
+static const struct core_io io = { io_vote,       io_write,   io_log_reset, io_send, io_queued,  io_read_log,
+				   io_apply,      io_fate,    io_role,      io_conf, io_copy_wanted,
+				   io_copy_ready, io_install, io_fatal,     io_link, io_diverged };
 
 static inline void store_votes(void)
 {

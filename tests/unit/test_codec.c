@@ -239,6 +239,41 @@ TEST(votes)
 	CHECK_CODE(round_trip(&in, &out), CODE_INVALID_ARGUMENT);
 }
 
+TEST(pre_votes)
+{
+	struct peer_message in = { .kind = PEER_PRE_VOTE, .term = 4, .pre_vote = { 7, 5, 3 } }, out;
+
+	CHECK_CODE(round_trip(&in, &out), CODE_OK);
+	CHECK(out.pre_vote.round == 7 && out.pre_vote.last_index == 5 && out.pre_vote.last_term == 3);
+	in.pre_vote.last_term = 4;
+	CHECK_CODE(round_trip(&in, &out), CODE_INVALID_ARGUMENT);
+	in.pre_vote.last_term = 0;
+	CHECK_CODE(round_trip(&in, &out), CODE_INVALID_ARGUMENT);
+	in = (struct peer_message){ .kind = PEER_PRE_VOTE_RESULT, .term = 3, .pre_vote_result = { 7, false, true } };
+	CHECK_CODE(round_trip(&in, &out), CODE_OK);
+	CHECK(out.pre_vote_result.round == 7 && !out.pre_vote_result.granted && out.pre_vote_result.has_leader);
+}
+
+TEST(watermarks)
+{
+	struct peer_message in = { .kind = PEER_WATERMARKS, .term = 4, .watermarks = { true, CONF_MAX } }, out;
+	OWN_BUF bytes = { 0 };
+
+	for (unsigned i = 0; i < CONF_MAX; i++)
+		in.watermarks.of[i] = (struct watermark){ i + 1, 10 * i, i, i + 2 };
+	CHECK_CODE(round_trip(&in, &out), CODE_OK);
+	CHECK(out.watermarks.wants_reply && out.watermarks.n == CONF_MAX);
+	CHECK(memcmp(in.watermarks.of, out.watermarks.of, sizeof(in.watermarks.of)) == 0);
+	peer_encode(&in, &bytes);
+	bytes.data[11] = CONF_MAX + 1;
+	CHECK_CODE(decode(&bytes, &out), CODE_INVALID_ARGUMENT);
+	CHECK(strstr(err.text, "too many members") != NULL);
+	in.watermarks.of[3].active_term = 2;
+	CHECK_CODE(round_trip(&in, &out), CODE_INVALID_ARGUMENT);
+	in.watermarks.of[3] = (struct watermark){ 4, 30, 0, 0 };
+	CHECK_CODE(round_trip(&in, &out), CODE_INVALID_ARGUMENT);
+}
+
 TEST(snapshots)
 {
 	struct peer_message in = { .kind = PEER_SNAPSHOT, .term = 9 }, out;
@@ -281,10 +316,10 @@ TEST(the_rest)
 	bytes.data[1] = 1;
 	CHECK_CODE(decode(&bytes, &out), CODE_INVALID_ARGUMENT);
 	CHECK(strstr(err.text, "version") != NULL);
-	bytes.data[0] = 9;
+	bytes.data[0] = 12;
 	CHECK_CODE(decode(&bytes, &out), CODE_INVALID_ARGUMENT);
 	CHECK_NUM(peer_size_max(0), 0);
-	CHECK_NUM(peer_size_max(9), 0);
+	CHECK_NUM(peer_size_max(12), 0);
 }
 
 /* Whatever is decoded encodes to the same bytes: so no two texts mean the same, and nothing unchecked gets through. */

@@ -26,6 +26,7 @@ static const struct kind kinds[] = {
 	[PEER_PROBE_ACK] = { "probe answer", 0, HEAD + 2 * NUMBER },
 	[PEER_PRE_VOTE] = { "pre-vote", 0, HEAD + 4 * NUMBER },
 	[PEER_PRE_VOTE_RESULT] = { "pre-vote result", 0, HEAD + 2 * NUMBER + 2 },
+	[PEER_WATERMARKS] = { "watermarks", 0, HEAD + NUMBER + 2 + CONF_MAX * 4 * NUMBER },
 };
 
 size_t peer_size_max(uint8_t kind)
@@ -66,6 +67,19 @@ static void encode_snapshot(const struct peer_message *message, struct buf *out)
 	put(out, message->snapshot.conf_index, 8);
 	put(out, conf.len, 4);
 	buf_append(out, conf.data, conf.len);
+}
+
+static void encode_watermarks(const struct peer_message *message, struct buf *out)
+{
+	assert(message->watermarks.n <= CONF_MAX);
+	put(out, message->watermarks.wants_reply, 1);
+	put(out, message->watermarks.n, 1);
+	for (unsigned i = 0; i < message->watermarks.n; i++) {
+		put(out, message->watermarks.of[i].id, 8);
+		put(out, message->watermarks.of[i].index, 8);
+		put(out, message->watermarks.of[i].term, 8);
+		put(out, message->watermarks.of[i].active_term, 8);
+	}
 }
 
 void peer_encode(const struct peer_message *message, struct buf *out)
@@ -116,6 +130,9 @@ void peer_encode(const struct peer_message *message, struct buf *out)
 		put(out, message->pre_vote_result.round, 8);
 		put(out, message->pre_vote_result.granted, 1);
 		put(out, message->pre_vote_result.has_leader, 1);
+		break;
+	case PEER_WATERMARKS:
+		encode_watermarks(message, out);
 		break;
 	}
 }
@@ -298,6 +315,27 @@ static enum code decode_pre_vote(struct reader *reader, struct peer_message *mes
 	return CODE_OK;
 }
 
+static enum code decode_watermarks(struct reader *reader, struct peer_message *message, struct err *err)
+{
+	message->watermarks.wants_reply = get_bool(reader);
+	message->watermarks.n = (unsigned)get(reader, 1);
+	if (message->watermarks.n > CONF_MAX)
+		return wrong(message, "too many members", err);
+	for (unsigned i = 0; i < message->watermarks.n; i++) {
+		struct watermark *mark = &message->watermarks.of[i];
+
+		mark->id = get_number(reader);
+		mark->index = get_number(reader);
+		mark->term = get_number(reader);
+		mark->active_term = get_number(reader);
+		if (reader->bad)
+			return wrong(message, "cut off or out of range", err);
+		if (mark->id == 0 || (mark->index == 0) != (mark->term == 0) || mark->term > mark->active_term)
+			return wrong(message, "member, index and terms do not fit", err);
+	}
+	return CODE_OK;
+}
+
 static enum code decode_body(struct reader *reader, uint64_t from, struct peer_message *message, struct err *err)
 {
 	switch (message->kind) {
@@ -324,6 +362,8 @@ static enum code decode_body(struct reader *reader, uint64_t from, struct peer_m
 		message->pre_vote_result.granted = get_bool(reader);
 		message->pre_vote_result.has_leader = get_bool(reader);
 		return CODE_OK;
+	case PEER_WATERMARKS:
+		return decode_watermarks(reader, message, err);
 	}
 	return CODE_INTERNAL;
 }

@@ -23,6 +23,14 @@ enum peer_kind {
 	/* Releases up to 0.2.0 close the connection at the kinds from here on. */
 	PEER_PRE_VOTE = 9,         /* `term` is the term in which the sender would campaign */
 	PEER_PRE_VOTE_RESULT = 10, /* `term` is the voter's own term */
+	PEER_WATERMARKS = 11,
+};
+
+/* What a member is known to have stored (R24). */
+struct watermark {
+	uint64_t id;
+	uint64_t index, term; /* a committed entry; 0: none is known */
+	uint64_t active_term; /* the highest term in which it has voted, led or followed; at least `term` */
 };
 
 enum {
@@ -70,6 +78,11 @@ struct peer_message {
 			uint64_t round;
 			bool granted, has_leader;
 		} pre_vote_result;
+		struct {
+			bool wants_reply; /* the sender has not got the receiver's watermarks yet */
+			unsigned n;
+			struct watermark of[CONF_MAX];
+		} watermarks;
 	};
 };
 

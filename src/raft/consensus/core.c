@@ -94,7 +94,8 @@ void core_peers_sync(struct core *core)
 
 		if (conf->servers[i].id == core->id)
 			continue;
-		peers[n++] = known != NULL ? *known : (struct core_peer){ .id = conf->servers[i].id, .contact_ms = -1 };
+		peers[n++] = known != NULL ? *known : (struct core_peer){ .id = conf->servers[i].id, .contact_ms = -1,
+									  .answered_ms = core->now, .share_due = true };
 	}
 	memcpy(core->peers, peers, n * sizeof(peers[0]));
 	core->n_peers = n;
@@ -280,6 +281,7 @@ static void submit_barrier(struct core *core)
 
 void core_settle(struct core *core)
 {
+	rollback_check(core);
 	election_check(core);
 	if (core->barrier_due)
 		submit_barrier(core);
@@ -485,8 +487,8 @@ enum code core_start(const struct core_options *options, const struct core_recov
 	core_set_removed(core, found->removed, found->n_removed);
 	core_peers_sync(core);
 	core->promises.stored = (struct promise){ found->term, found->voted_for };
-	core->campaign.round = rand_u64() >> 2; /* an answer to an earlier process must not count */
-	election_reset(core);
+	election_start(core);
+	core->rollback.wait_until_ms = core->now + core->election;
 	if (stale)
 		core->io->log_reset(core->ctx, first);
 	step_start(core, found, first, n);
@@ -509,10 +511,15 @@ void core_free(struct core *core)
 
 /* -- time -------------------------------------------------------------------------------------------------------- */
 
+/* The library stops pipelining to each follower that has not answered since `election_timer_start`, and it resets that
+ * time at every check that finds a quorum. The heartbeats of a silent follower cause checks between those of a healthy
+ * one, which would then get its entries only with the next heartbeat. So each check looks back over a fixed time. */
 static void step_leader_timeout(struct core *core)
 {
 	struct raft_event event = { .type = RAFT_TIMEOUT };
+	int64_t since_ms = core->now - CORE_SILENCE * (int64_t)core->election;
 
+	core->raft.election_timer_start = (raft_time)(since_ms > core->leads_since_ms ? since_ms : core->leads_since_ms);
 	core_step(core, &event, NULL, 0);
 }
 
@@ -552,6 +559,7 @@ void core_flush(struct core *core)
 	reads_flush(core);
 	core_settle(core);
 	core_tell_commit(core);
+	rollback_flush(core);
 }
 
 /* -- submissions ------------------------------------------------------------------------------------------------- */
@@ -594,6 +602,7 @@ static enum code may_submit(struct core *core, struct core_submission *const *su
 		return err_set(err, CODE_UNAVAILABLE, "the cluster is growing from one voter to two");
 	if (core->member.transfer != NULL || raft_transferee(&core->raft) != 0)
 		return err_set(err, CODE_UNAVAILABLE, "leadership is being handed over");
+	/* The bytes include committed entries that wait for this node's disk. */
 	if (mirror_last(core->mirror) - core_commit(core) + n > CORE_OPEN_ENTRIES ||
 	    mirror_open_bytes(core->mirror) > CORE_OPEN_BYTES)
 		return err_set(err, CODE_UNAVAILABLE, "too many writes wait for a majority");
@@ -638,6 +647,18 @@ enum code core_submit(struct core *core, struct core_submission *const *submissi
 	return CODE_OK;
 }
 
+unsigned core_uncommitted(const struct core *core)
+{
+	unsigned n = 0;
+
+	for (struct link *item = core->submissions.prev; item != &core->submissions; item = item->prev) {
+		if (LIST_ITEM(item, struct core_submission, link)->index <= core_commit(core))
+			break;
+		n++;
+	}
+	return n;
+}
+
 void core_withdraw(struct core *core, struct core_submission *submission)
 {
 	(void)core;
@@ -654,6 +675,9 @@ static void peer_status(const struct core *core, const struct core_peer *peer, s
 	out->role = server != NULL ? server->role : CONF_SPARE;
 	out->match = core_is_leader(core) ? core_match(core, peer->id) : 0;
 	out->last_contact_ms = peer->contact_ms;
+	out->acknowledged = peer->watermark.index;
+	out->acknowledged_term = peer->watermark.term;
+	out->active_term = peer->watermark.active_term;
 }
 
 void core_status(const struct core *core, struct core_status *out)
@@ -672,6 +696,7 @@ void core_status(const struct core *core, struct core_status *out)
 	out->frozen = core->frozen;
 	out->changing = core->member.state != MEMBER_IDLE;
 	out->transferring = core->member.transfer != NULL;
+	out->recovering = core->rollback.recovering;
 	out->elections = core->elections;
 	if (conf != NULL) {
 		out->conf = conf->conf;

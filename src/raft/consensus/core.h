@@ -84,6 +84,9 @@ struct core_io {
 	/* A broken invariant: says why and does not return. */
 	void (*fatal)(void *ctx, const char *why) __attribute__((noreturn));
 	enum core_link (*link)(void *ctx, uint64_t peer);
+	/* The leader has another entry at `index`, which is committed here: the cluster has lost acknowledged entries
+	 * (R24). Does not return. */
+	void (*diverged)(void *ctx, uint64_t leader, uint64_t index, uint64_t commit) __attribute__((noreturn));
 };
 
 struct core_options {
@@ -142,6 +145,9 @@ void core_read_log(struct core *core, uint64_t peer, struct entry *const *entrie
  * spoke is dead. To be called at once, or not at all. If it led, this node asks for pre-votes after a short wait
  * (consensus.md "A leader that has died"). */
 void core_leader_died(struct core *core, uint64_t peer);
+/* This node once stored the committed entry (index, term), and was active in `active_term`. If it is behind that, it
+ * neither votes nor campaigns until it has caught up (R24). The members' cores tell each other this by themselves. */
+void core_lost_data(struct core *core, uint64_t index, uint64_t term, uint64_t active_term);
 
 /* The oldest write that is under way is durable. */
 void core_stored(struct core *core);
@@ -160,6 +166,9 @@ enum { CORE_SUBMIT_MAX = PEER_ENTRIES_MAX };
  * leader, handing over, or too much under way; RESOURCE_EXHAUSTED: the disks are full. On error all are still the
  * caller's. */
 enum code core_submit(struct core *core, struct core_submission *const *submissions, size_t n, struct err *err);
+/* Leader: how many of this term's submissions wait for a majority. One that is committed does not count, even if its
+ * fate still waits for this node's disk (R4). */
+unsigned core_uncommitted(const struct core *core);
 /* No fate is told any more (nobody waits); the entry may still be committed. */
 void core_withdraw(struct core *core, struct core_submission *submission);
 
@@ -221,6 +230,9 @@ struct core_peer_status {
 	uint8_t role;
 	uint64_t match;          /* leader: durable there, as far as it is known */
 	int64_t last_contact_ms; /* of the clock of core_tick; -1: never in this run */
+	/* On any node: the highest committed entry that the peer is known to have stored, and the highest term in which
+	 * it has voted, led or followed. 0: not known. */
+	uint64_t acknowledged, acknowledged_term, active_term;
 };
 struct core_status {
 	struct core_role now;
@@ -228,6 +240,7 @@ struct core_status {
 	uint64_t first;                         /* lowest index that the log holds */
 	uint64_t snapshot;
 	bool installing, frozen, changing, transferring;
+	bool recovering;    /* it was rolled back, and does not vote until it has caught up (R24) */
 	uint64_t elections; /* that this node has begun */
 	uint64_t conf_index;
 	struct conf conf; /* the newest, committed or not */

@@ -12,6 +12,7 @@
 #include "raft/consensus/member.h"
 #include "raft/consensus/promise.h"
 #include "raft/consensus/reads.h"
+#include "raft/consensus/rollback.h"
 
 /* This code depends on the memory ownership of one libraft release (libraft_probe.h). Before make compiles the server,
  * src/raft/check-libraft refuses any other. */
@@ -23,6 +24,7 @@ struct core_write {
 	bool stale;          /* a copy was installed since: says nothing any more */
 	struct entry **held; /* references, while the write waits for the vote record (R23) */
 	int64_t began_ms;
+	size_t bytes;
 };
 
 /* What this node, as the leader, is about to send to a peer: the library says "all from prev on", this cuts it (R17).
@@ -35,7 +37,11 @@ struct core_peer {
 	int64_t moved_ms;          /* when the stream began or an answer moved it */
 	uint64_t told;             /* the commit index that was last sent to it */
 	uint64_t hurry;            /* somebody there waits for the commit of this index */
+	int64_t answered_ms;       /* its last answer to an append, or when it became a peer */
 	enum election_answer answer;
+	int64_t yield_again_ms; /* this node does not step back for its pre-votes before this time */
+	struct watermark watermark;
+	bool share_due, has_shared; /* it is to get this node's watermarks; it has sent its own */
 };
 
 struct core {
@@ -52,6 +58,7 @@ struct core {
 	struct mirror *mirror;
 	struct core_write *writes; /* a queue: [front, front + n) modulo cap */
 	size_t writes_front, n_writes, cap_writes;
+	size_t writes_bytes;
 	uint64_t durable; /* the highest index that is durable and still current: what the library was told (R1) */
 	uint64_t given;   /* changes up to here were given to the library as committed (R13) */
 	uint64_t handed;  /* to io->apply */
@@ -59,6 +66,7 @@ struct core {
 	struct position install;
 
 	struct core_role role;
+	int64_t leads_since_ms;
 	bool barrier_due; /* R6 */
 	bool frozen;
 	uint64_t elections;
@@ -77,6 +85,7 @@ struct core {
 
 	struct promises promises;
 	struct election campaign;
+	struct rollback rollback;
 	struct reads reads;
 	struct member member;
 };

@@ -108,6 +108,15 @@ static void step_pieces(struct core *core, uint64_t from, const struct peer_mess
 	}
 }
 
+static void check_history(struct core *core, uint64_t from, const struct peer_message *message)
+{
+	if (core->installing)
+		return;
+	rollback_check_entry(core, from, message->append.prev_index, message->append.prev_term);
+	for (unsigned i = 0; i < message->append.n; i++)
+		rollback_check_entry(core, from, message->append.entries[i]->index, message->append.entries[i]->term);
+}
+
 static void receive_append(struct core *core, uint64_t from, const struct peer_message *message)
 {
 	uint64_t term = raft_current_term(&core->raft), commit = core_commit(core);
@@ -123,13 +132,23 @@ static void receive_append(struct core *core, uint64_t from, const struct peer_m
 			  KV_NUM("term", (int64_t)term));
 		return;
 	}
-	if (message->term >= term)
+	if (message->term >= term) {
 		election_heard_leader(core, from, message->term);
+		check_history(core, from, message);
+	}
 	if (core->installing) {
 		/* R14: it keeps the leader known; entries and its commit index have to wait. */
 		struct peer_message empty = { .kind = PEER_APPEND, .term = message->term };
 
 		step_piece(core, from, &empty, core->install.index, core->install.term, 0, 0);
+		return;
+	}
+	if (core->writes_bytes > CORE_OPEN_BYTES) {
+		/* The disk hangs or is far behind. Taking only the heartbeat bounds the memory, and unlike a rejection it
+		 * does not make the leader send the same entries again and again. */
+		struct peer_message empty = { .kind = PEER_APPEND, .term = message->term };
+
+		step_piece(core, from, &empty, commit, mirror_term_of(core->mirror, commit), 0, 0);
 		return;
 	}
 	/* R5: what is committed here is not up for discussion. The library would append a late duplicate with prev 0
@@ -160,6 +179,8 @@ static enum code receive_append_result(struct core *core, uint64_t from, const s
 				       "member %" PRIu64 " says that it has entry %" PRIu64
 				       ", the leader's last is %" PRIu64,
 				       from, message->append_result.last_index, mirror_last(core->mirror));
+		if (message->append_result.rejected > 0)
+			rollback_rejected(core, from, message->append_result.rejected, message->append_result.last_index);
 		core_stream_answer(core, from, message->append_result.rejected, message->append_result.last_index);
 	}
 	in.append_entries_result.version = 2;
@@ -191,6 +212,7 @@ static void receive_snapshot(struct core *core, uint64_t from, const struct peer
 		return;
 	}
 	election_heard_leader(core, from, message->term);
+	rollback_check_entry(core, from, state.index, state.term);
 	if (message->term > raft_current_term(&core->raft))
 		core_adopt_term(core, message->term);
 	if (!promise_term_is_stored(core)) /* R23: the leader offers the snapshot again */
@@ -239,6 +261,8 @@ static enum code dispatch(struct core *core, uint64_t from, const struct peer_me
 	case PEER_PROBE:
 		receive_probe(core, from, message);
 		break;
+	case PEER_WATERMARKS: /* rollback_receive has taken them */
+		break;
 	case PEER_PROBE_ACK:
 		if (message->term == raft_current_term(&core->raft))
 			reads_ack(core, from, message->probe.round);
@@ -258,6 +282,7 @@ enum code core_receive(struct core *core, uint64_t from, const struct peer_messa
 	peer = core_peer_get(core, from);
 	if (peer != NULL)
 		peer->contact_ms = core->now;
+	rollback_receive(core, from, message);
 	TRY(dispatch(core, from, message, err));
 	core_settle(core);
 	return CODE_OK;

@@ -16,6 +16,10 @@ enum { STALLED = 10 }; /* election timeouts without an answer */
 
 bool core_send(struct core *core, uint64_t to, const struct peer_message *message)
 {
+	struct core_peer *peer = core_peer_get(core, to);
+
+	if (peer != NULL)
+		rollback_share(core, peer);
 	if (to == core->id || (message->kind >= PEER_PRE_VOTE && core->io->link(core->ctx, to) != CORE_LINK_FULL))
 		return false;
 	return promise_hold(core, to, message) || core->io->send(core->ctx, to, message);
@@ -152,6 +156,13 @@ static void begin_stream(struct core *core, struct core_peer *peer, uint64_t fir
 	peer->moved_ms = core->now;
 }
 
+static bool is_silent(const struct core *core, const struct core_peer *peer)
+{
+	int64_t since_ms = peer->answered_ms > core->leads_since_ms ? peer->answered_ms : core->leads_since_ms;
+
+	return core->now - since_ms > CORE_SILENCE * (int64_t)core->election;
+}
+
 /* The library wants [prev + 1, prev + n] at the peer. */
 static void append_out(struct core *core, uint64_t to, const struct raft_append_entries *want)
 {
@@ -164,7 +175,9 @@ static void append_out(struct core *core, uint64_t to, const struct raft_append_
 	if (peer->streaming && !peer->reading && core->now - peer->moved_ms > STALLED * (int64_t)core->election &&
 	    core->io->queued(core->ctx, to) == 0)
 		core_stream_reset(peer);
-	if (want->n_entries > 0) {
+	if (is_silent(core, peer)) { /* it gets only heartbeats until it answers */
+		core_stream_reset(peer);
+	} else if (want->n_entries > 0) {
 		if (!peer->streaming || first < peer->begin || first > peer->end + 1)
 			begin_stream(core, peer, first, last);
 		else if (last > peer->end)
@@ -188,7 +201,10 @@ void core_stream_answer(struct core *core, uint64_t from, uint64_t rejected, uin
 {
 	struct core_peer *peer = core_peer_get(core, from);
 
-	if (peer == NULL || !peer->streaming)
+	if (peer == NULL)
+		return;
+	peer->answered_ms = core->now;
+	if (!peer->streaming)
 		return;
 	if (rejected > 0) {
 		core_stream_reset(peer);
@@ -219,8 +235,10 @@ void core_link_changed(struct core *core, uint64_t id)
 {
 	struct core_peer *peer = core_peer_get(core, id);
 
-	if (peer != NULL)
-		core_stream_reset(peer);
+	if (peer == NULL)
+		return;
+	core_stream_reset(peer);
+	peer->share_due = true;
 }
 
 void core_read_log(struct core *core, uint64_t id, struct entry *const *entries, size_t n)

@@ -32,6 +32,9 @@ static void push_write(struct core *core, uint64_t first, struct entry *const *e
 		core->cap_writes = cap;
 		core->writes_front = 0;
 	}
+	for (size_t i = 0; i < n; i++)
+		write.bytes += entry_cost(entries[i]);
+	core->writes_bytes += write.bytes;
 	if (!promise_term_is_stored(core)) {
 		write.held = xmalloc(n * sizeof(write.held[0]));
 		for (size_t i = 0; i < n; i++)
@@ -103,6 +106,7 @@ void core_stored(struct core *core)
 	done = *write_at(core, 0);
 	core->writes_front = (core->writes_front + 1) % core->cap_writes;
 	core->n_writes--;
+	core->writes_bytes -= done.bytes;
 	report(core, &done);
 	core_settle(core);
 }
@@ -266,7 +270,7 @@ static void lost_leadership(struct core *core)
 	core->barrier_due = false;
 	reads_fail(core);
 	member_lost(core);
-	election_reset(core);
+	election_stepped_down(core);
 }
 
 void core_notice_role(struct core *core)
@@ -294,6 +298,8 @@ void core_update(struct core *core, const struct raft_update *update, struct ent
 {
 	unsigned flags = update->flags;
 
+	if (core->role.role != CORE_LEADER && core_is_leader(core)) /* before its first appends leave */
+		core->leads_since_ms = core->now;
 	if ((flags & ((RAFT_UPDATE_CURRENT_TERM) | (RAFT_UPDATE_VOTED_FOR))) != 0)
 		promise_sync(core);
 	if ((flags & (RAFT_UPDATE_ENTRIES)) != 0)

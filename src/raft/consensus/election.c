@@ -7,7 +7,7 @@
 
 #include "base/rand.h"
 
-enum { YIELD_PAUSE = 4 }; /* election timeouts */
+enum { YIELD_PAUSE = 6 }; /* election timeouts */
 
 static uint64_t term_now(const struct core *core)
 {
@@ -53,10 +53,17 @@ static void stay_loyal(struct core *core)
 	core->campaign.loyal_until_ms = core->now + core->election - core->heartbeat;
 }
 
-void election_reset(struct core *core)
+void election_start(struct core *core)
 {
-	core->campaign = (struct election){ .round = core->campaign.round };
+	core->campaign.round = rand_u64() >> 2; /* an answer to an earlier process must not count */
 	core->campaign.due_ms = core->now + ranked_timeout(core);
+}
+
+/* It has probably lost the lead for a reason, so its turn comes last. */
+void election_stepped_down(struct core *core)
+{
+	if (election_leader(core) == 0)
+		core->campaign.due_ms = core->now + CORE_SILENCE * (int64_t)core->election;
 }
 
 uint64_t election_leader(const struct core *core)
@@ -78,7 +85,6 @@ void election_heard_leader(struct core *core, uint64_t from, uint64_t term)
 	election->leader = election->last_leader = from;
 	election->leader_term = term;
 	election->leader_died = false;
-	election->yield_again_ms = 0;
 	election->due_ms = core->now + ranked_timeout(core);
 	stay_loyal(core);
 }
@@ -110,8 +116,7 @@ void core_leader_died(struct core *core, uint64_t peer)
 
 static bool may_vote(const struct core *core, uint64_t term)
 {
-	(void)term;
-	return is_voter(core, core->id) && !core->installing;
+	return is_voter(core, core->id) && !core->installing && rollback_may_vote(core, term);
 }
 
 static bool may_campaign(const struct core *core)
@@ -212,8 +217,10 @@ void election_check(struct core *core)
 {
 	struct election *election = &core->campaign;
 
-	if (core_is_leader(core))
+	if (core_is_leader(core)) { /* late votes may have elected it during its next round */
+		election->state = ELECTION_IDLE;
 		return;
+	}
 	if (election->term != term_now(core) ||
 	    (election->state == ELECTION_PREPARING && core->now > election->until_ms))
 		election->state = ELECTION_IDLE;
@@ -269,14 +276,18 @@ static void campaign_instead(struct core *core)
 static void yield_to(struct core *core, uint64_t from, int order)
 {
 	struct election *election = &core->campaign;
+	struct core_peer *peer = core_peer_get(core, from);
+	int64_t resume_ms = core->now + (core->election + (int64_t)rank(core) * core->heartbeat) / 2;
+	bool polls = election->state == ELECTION_POLLING;
 
 	election->leader = 0;
-	if (core->now < election->yield_again_ms ||
-	    (election->state == ELECTION_POLLING && election->asked_ms >= 0 && order == 0 && core->id < from))
+	if (peer == NULL || core->now < peer->yield_again_ms ||
+	    (polls && election->asked_ms >= 0 && order == 0 && core->id < from))
 		return;
+	if (polls || election->due_ms < resume_ms)
+		election->due_ms = resume_ms;
 	election->state = ELECTION_IDLE;
-	election->due_ms = core->now + core->election;
-	election->yield_again_ms = core->now + YIELD_PAUSE * (int64_t)core->election;
+	peer->yield_again_ms = core->now + YIELD_PAUSE * (int64_t)core->election;
 }
 
 /* A yes from a node that cannot store its vote would make the candidate raise its term in vain. */
@@ -356,7 +367,7 @@ static void receive_vote_result(struct core *core, uint64_t from, const struct p
 		return;
 	in.request_vote_result.version = 2;
 	in.request_vote_result.term = message->term;
-	in.request_vote_result.vote_granted = message->vote_result.granted && may_vote(core, message->term);
+	in.request_vote_result.vote_granted = message->vote_result.granted && !core->rollback.recovering; /* R24 */
 	in.request_vote_result.features = message->vote_result.features;
 	in.request_vote_result.capacity = message->vote_result.capacity;
 	core_step_message(core, from, &in, NULL, 0);

@@ -23,7 +23,6 @@ struct election {
 	bool leader_died;
 	int64_t due_ms;         /* the election timer */
 	int64_t loyal_until_ms; /* supports no other candidate before this time */
-	int64_t yield_again_ms; /* does not step back for another candidate before this time */
 
 	/* POLLING */
 	uint64_t round;
@@ -40,7 +39,8 @@ struct election {
 /* A peer's latest answer in the current pre-vote round. */
 enum election_answer { ELECTION_UNANSWERED, ELECTION_GRANTED, ELECTION_REFUSED, ELECTION_HAS_LEADER };
 
-void election_reset(struct core *core); /* at the start, and when this node stops leading */
+void election_start(struct core *core);
+void election_stepped_down(struct core *core);
 void election_check(struct core *core); /* after anything may have changed */
 int64_t election_deadline(const struct core *core);
 uint64_t election_leader(const struct core *core); /* the leader that this node follows; 0: none */

@@ -1,0 +1,246 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Watermarks and the detection of a rolled-back data directory: see rollback.h. Rule kept here: R24.
+ *
+ * A watermark is a lower bound that an intact disk can never fall below: the entry is committed and was stored there,
+ * and the term was stored there. So an intact node is never held back, and any member may pass a watermark on. */
+#include "raft/consensus/core_inside.h"
+
+#include "base/log.h"
+
+enum { SHARE_HEARTBEATS = 2 };
+
+/* Returns true if `known` has risen. */
+static bool merge(struct watermark *known, const struct watermark *other)
+{
+	bool later = other->term > known->term || (other->term == known->term && other->index > known->index);
+	bool newer = other->active_term > known->active_term;
+
+	if (later) {
+		known->index = other->index;
+		known->term = other->term;
+	}
+	if (newer)
+		known->active_term = other->active_term;
+	return later || newer;
+}
+
+/* -- this node -- */
+
+/* If the cluster has committed another history, the entry is lost for good and there is nothing to wait for. */
+static bool has_entry(const struct core *core, uint64_t index, uint64_t term)
+{
+	uint64_t commit = core_commit(core) < core->durable ? core_commit(core) : core->durable;
+
+	return commit >= index || mirror_term_of(core->mirror, commit) > term ||
+	       (core->durable >= index && mirror_term_of(core->mirror, index) == term);
+}
+
+static void lost_data(struct core *core, const struct watermark *held)
+{
+	struct rollback *rollback = &core->rollback;
+	uint64_t term = raft_current_term(&core->raft);
+
+	if (!merge(&rollback->own, held) || !core_rule(core, 24))
+		return;
+	if (rollback->own.active_term <= term && has_entry(core, rollback->own.index, rollback->own.term))
+		return;
+	if (!rollback->recovering)
+		log_warn("The data directory was rolled back: this node has lost data that it had acknowledged. "
+			 "It does not vote until it has caught up with a leader",
+			 KV("subsystem_name", "raft"), KV_NUM("last_index", (int64_t)mirror_last(core->mirror)),
+			 KV_NUM("acknowledged_index", (int64_t)rollback->own.index), KV_NUM("term", (int64_t)term),
+			 KV_NUM("acknowledged_term", (int64_t)rollback->own.active_term));
+	rollback->recovering = true;
+	if (rollback->own.active_term > term)
+		core_adopt_term(core, rollback->own.active_term);
+	else if (core_is_leader(core))
+		core_adopt_term(core, term + 1);
+}
+
+void core_lost_data(struct core *core, uint64_t index, uint64_t term, uint64_t active_term)
+{
+	lost_data(core, &(struct watermark){ core->id, index, term, active_term > term ? active_term : term });
+	core_settle(core);
+}
+
+/* The leader's watermark is the most recent one, so the other voters need not be heard as well. */
+static bool waits_for_watermarks(const struct core *core)
+{
+	bool missing = false;
+
+	if (core->now >= core->rollback.wait_until_ms)
+		return false;
+	for (unsigned i = 0; i < core->n_peers; i++) {
+		const struct core_peer *peer = &core->peers[i];
+
+		if (peer->has_shared && peer->id == election_leader(core))
+			return false;
+		missing |= !peer->has_shared && conf_is_voter(core_newest_conf(core), peer->id) &&
+			   core->io->link(core->ctx, peer->id) != CORE_LINK_BASIC;
+	}
+	return missing;
+}
+
+bool rollback_may_vote(const struct core *core, uint64_t term)
+{
+	if (!core_rule(core, 24))
+		return true;
+	return !core->rollback.recovering && term > core->rollback.own.active_term && !waits_for_watermarks(core);
+}
+
+/* -- the watermarks of the others -- */
+
+static struct watermark watermark_at(const struct core *core, uint64_t id, uint64_t stored)
+{
+	uint64_t index = stored < core_commit(core) ? stored : core_commit(core);
+	uint64_t term = mirror_term_of(core->mirror, index);
+
+	return (struct watermark){ id, term > 0 ? index : 0, term, term };
+}
+
+void rollback_check(struct core *core)
+{
+	struct rollback *rollback = &core->rollback;
+
+	for (unsigned i = 0; core_is_leader(core) && i < core->n_peers; i++) {
+		struct core_peer *peer = &core->peers[i];
+		struct watermark now = watermark_at(core, peer->id, core_match(core, peer->id));
+
+		rollback->changed |= merge(&peer->watermark, &now);
+	}
+	if (rollback->recovering && promise_term_is_stored(core) &&
+	    has_entry(core, rollback->own.index, rollback->own.term)) {
+		rollback->recovering = false;
+		log_info("This node has caught up after the rollback, and votes again", KV("subsystem_name", "raft"),
+			 KV_NUM("index", (int64_t)core->durable));
+	}
+}
+
+void rollback_share(struct core *core, struct core_peer *peer)
+{
+	struct peer_message out;
+
+	if (!peer->share_due || raft_current_term(&core->raft) == 0 ||
+	    core->io->link(core->ctx, peer->id) != CORE_LINK_FULL)
+		return;
+	out = (struct peer_message){ .kind = PEER_WATERMARKS, .term = raft_current_term(&core->raft) };
+	out.watermarks.wants_reply = !peer->has_shared;
+	for (unsigned i = 0; i < core->n_peers; i++) {
+		out.watermarks.of[out.watermarks.n] = core->peers[i].watermark;
+		out.watermarks.of[out.watermarks.n++].id = core->peers[i].id;
+	}
+	if (core_is_leader(core) && out.watermarks.n < CONF_MAX)
+		out.watermarks.of[out.watermarks.n++] = watermark_at(core, core->id, core->durable);
+	peer->share_due = !core->io->send(core->ctx, peer->id, &out);
+}
+
+/* Followers get the leader's watermarks now and then, so that they know them when the leader is gone. */
+void rollback_flush(struct core *core)
+{
+	struct rollback *rollback = &core->rollback;
+	bool periodic = core_is_leader(core) && rollback->changed &&
+			core->now - rollback->shared_ms >= SHARE_HEARTBEATS * (int64_t)core->heartbeat;
+
+	if (periodic) {
+		rollback->changed = false;
+		rollback->shared_ms = core->now;
+	}
+	for (unsigned i = 0; i < core->n_peers; i++) {
+		core->peers[i].share_due |= periodic;
+		rollback_share(core, &core->peers[i]);
+	}
+}
+
+static void receive_watermarks(struct core *core, uint64_t from, const struct peer_message *message)
+{
+	struct core_peer *sender = core_peer_get(core, from);
+
+	if (sender != NULL) {
+		sender->has_shared = true;
+		sender->share_due |= message->watermarks.wants_reply;
+	}
+	/* A signer must not be able to take the voters' votes away. */
+	if (!conf_is_voter(core_newest_conf(core), from) && from != election_leader(core))
+		return;
+	for (unsigned i = 0; i < message->watermarks.n; i++) {
+		const struct watermark *mark = &message->watermarks.of[i];
+		struct core_peer *peer = core_peer_get(core, mark->id);
+
+		if (mark->id == core->id)
+			lost_data(core, mark);
+		else if (peer != NULL)
+			merge(&peer->watermark, mark);
+	}
+}
+
+/* Has the sender voted in the message's term, or is that term's election over? Only then is the term stored there, and
+ * only then does it cost nothing that the sender casts no further vote in it. */
+static bool shows_active_term(const struct core *core, const struct peer_message *message)
+{
+	switch (message->kind) {
+	case PEER_APPEND:
+	case PEER_VOTE:
+		return true;
+	case PEER_VOTE_RESULT:
+		return message->vote_result.granted;
+	case PEER_APPEND_RESULT:
+		return core_is_leader(core) && message->term == raft_current_term(&core->raft);
+	default:
+		return false;
+	}
+}
+
+void rollback_receive(struct core *core, uint64_t from, const struct peer_message *message)
+{
+	struct core_peer *peer = core_peer_get(core, from);
+
+	if (message->kind == PEER_WATERMARKS)
+		receive_watermarks(core, from, message);
+	else if (peer != NULL && shows_active_term(core, message))
+		core->rollback.changed |= merge(&peer->watermark, &(struct watermark){ .active_term = message->term });
+}
+
+/* -- the leader of a follower that was rolled back -- */
+
+/* The library never lowers a match index, and has no call for it. This is the start of its private record of a
+ * follower, in the one release that the build accepts. */
+struct library_progress {
+	unsigned short state, catch_up, features, capacity;
+	raft_index next_index, match_index;
+	uint64_t rest[4];
+};
+
+enum { LIBRARY_PROBING = 0 };
+
+void rollback_rejected(struct core *core, uint64_t from, uint64_t rejected, uint64_t last_index)
+{
+	struct library_progress *progress = (struct library_progress *)core->raft.leader_state.progress;
+	uint64_t match = core_match(core, from);
+
+	if (last_index >= match || rejected > mirror_last(core->mirror) || !core_rule(core, 24))
+		return;
+	for (unsigned i = 0; core->raft.configuration.servers[i].id != from; i++)
+		progress++;
+	if (progress->match_index != match || progress->next_index <= match)
+		core_fatal(core, "the consensus library keeps a follower's progress in an unknown format");
+	progress->state = LIBRARY_PROBING;
+	progress->match_index = 0;
+	progress->next_index = rejected + 1; /* so that the library acts on this rejection */
+	log_warn("A member has lost log entries that it had acknowledged, so the leader sends them again. "
+		 "Its data directory was probably restored from an older copy",
+		 KV("subsystem_name", "raft"), KV_NUM("member", (int64_t)from),
+		 KV_NUM("last_index", (int64_t)last_index), KV_NUM("acknowledged_index", (int64_t)match));
+}
+
+/* -- a rollback that nobody could detect -- */
+
+void rollback_check_entry(struct core *core, uint64_t leader, uint64_t index, uint64_t term)
+{
+	uint64_t commit = core_commit(core), own;
+
+	if (index == 0 || index > commit)
+		return;
+	own = mirror_term_of(core->mirror, index);
+	if (own != 0 ? own != term : term > mirror_term_of(core->mirror, commit))
+		core->io->diverged(core->ctx, leader, index, commit);
+}
