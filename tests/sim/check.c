@@ -52,7 +52,6 @@ void violation(const char *fmt, ...)
 void check_init(void)
 {
 	memset(&book, 0, sizeof(book));
-	memset(&counters, 0, sizeof(counters));
 	memset(removed_at, 0, sizeof(removed_at));
 	acked = committed_last = 0;
 }
@@ -164,6 +163,8 @@ void check_applied(const struct entry *entry, uint64_t digest)
 		}
 		committed_last = entry->index;
 		counters.committed++;
+		if (gray)
+			gray_committed(entry);
 		return;
 	}
 	if (done->term != entry->term || done->hash != entry_hash(entry) || done->digest != digest)
@@ -227,6 +228,16 @@ void check_commit(struct node *node)
 	if (have <= conf_voters(&status.conf) / 2)
 		violation("node %" PRIu64 " commits %" PRIu64 " of term %" PRIu64 ", which is on %u of %u disks",
 			  node->id, status.commit, term, have, conf_voters(&status.conf));
+}
+
+/* A node with an intact disk never takes itself for rolled back. */
+void check_recovering(struct node *node)
+{
+	struct core_status status;
+
+	core_status(node->core, &status);
+	if (status.recovering && !node->rolled_back)
+		violation("node %" PRIu64 " believes that it was rolled back", node->id);
 }
 
 /* What a node gives its word for is so, and on its disk: a vote, its own too, entries, and that it knows no newer term. */

@@ -183,6 +183,11 @@ static void checkpoint(struct node *nobody, void *arg, uint64_t number)
 	sim_at_own(now + sim_between(10, 1500), node, checkpoint_done, triple, 0);
 }
 
+void course_checkpoints(void)
+{
+	again(checkpoint, 1, 400);
+}
+
 /* -- misfortune
  * -------------------------------------------------------------------------------------------------------------------
  */
@@ -208,15 +213,19 @@ static void heard_of_death(struct node *node, void *arg, uint64_t id)
 	core_leader_died(node->core, id);
 }
 
+void course_report_death(const struct node *node)
+{
+	for (int i = 1; i <= NODES; i++)
+		if (nodes[i].up && !net_blocked(node->id, nodes[i].id))
+			sim_at(now + sim_between(1, 15), &nodes[i], heard_of_death, NULL, node->id);
+}
+
 static void kill_node(struct node *node, bool power)
 {
 	node_crash(node, power);
 	sim_at(now + (sim_chance(200) ? sim_between(1, 20) : sim_between(50, 4000)), NULL, restart, NULL, node->id);
-	if (power)
-		return; /* a dead machine refuses nothing */
-	for (int i = 1; i <= NODES; i++)
-		if (nodes[i].up && !net_blocked(node->id, nodes[i].id))
-			sim_at(now + sim_between(1, 15), &nodes[i], heard_of_death, NULL, node->id);
+	if (!power) /* a dead machine refuses nothing */
+		course_report_death(node);
 }
 
 static void crash(struct node *nobody, void *arg, uint64_t number)
@@ -234,21 +243,6 @@ static void crash(struct node *nobody, void *arg, uint64_t number)
 	} else if (node != NULL) {
 		kill_node(node, sim_chance(500));
 	}
-}
-
-/* -k: nothing but killed leaders; how long it takes to the next commit is printed. */
-static void kill_leader(struct node *nobody, void *arg, uint64_t number)
-{
-	struct node *leader = random_leader();
-
-	(void)nobody, (void)arg, (void)number;
-	if (healed)
-		return;
-	again(kill_leader, 4000, 8000);
-	if (leader == NULL || !leader->role.ready)
-		return;
-	kill_node(leader, false);
-	killed_ms = now;
 }
 
 static void unblock(struct node *nobody, void *arg, uint64_t pair)
@@ -288,6 +282,12 @@ static void partition(struct node *nobody, void *arg, uint64_t number)
 		}
 }
 
+static void end_loss(struct node *nobody, void *arg, uint64_t pair)
+{
+	(void)nobody, (void)arg;
+	net_lose(pair / 100, pair % 100, 0);
+}
+
 static void mishap(struct node *nobody, void *arg, uint64_t number)
 {
 	struct node *a = random_up(), *b = random_up();
@@ -300,6 +300,9 @@ static void mishap(struct node *nobody, void *arg, uint64_t number)
 		return;
 	if (a != b && sim_chance(400)) {
 		net_reset(a->id, b->id);
+	} else if (a != b && sim_chance(200)) {
+		net_lose(a->id, b->id, (unsigned)sim_between(10, 300));
+		sim_at(now + sim_between(200, 4000), NULL, end_loss, NULL, a->id * 100 + b->id);
 	} else if (a != b && sim_chance(500)) {
 		net_stall(a->id, b->id, sim_between(10, 3000));
 	} else if (sim_chance(300) &&
@@ -535,12 +538,19 @@ static void grow(struct node *nobody, void *arg, uint64_t number)
 /* -- begin and end
  * ---------------------------------------------------------------------------------------------------------------- */
 
-static void found(void)
+void course_found(unsigned n, bool mixed)
 {
 	struct conf conf = { 0 };
 	struct entry *entry;
 	char address[16];
 
+	voters = n;
+	for (int i = 0; i <= NODES; i++) {
+		memset(&nodes[i], 0, sizeof(nodes[i]));
+		nodes[i].id = (uint64_t)i;
+		nodes[i].memory = sim_chance(500) ? 4096 << sim_rand(8) : 0;
+		nodes[i].old = mixed && sim_chance(500);
+	}
 	for (unsigned i = 1; i <= voters; i++) {
 		snprintf(address, sizeof(address), "n%u", i);
 		conf_add(&conf, i, address, CONF_VOTER, NULL);
@@ -561,26 +571,14 @@ static void found(void)
 void course_begin(void)
 {
 	static const unsigned sizes[] = { 3, 1, 3, 5 };
-	bool mixed = options.seed % 3 == 0 && !options.kills;
 
 	healed = false;
 	memset(&growth, 0, sizeof(growth));
-	voters = sizes[options.seed % 4];
+	course_found(sizes[options.seed % 4], options.seed % 3 == 0);
 	next_id = voters == 1 ? NODES + 1 : voters + 1; /* until it has grown */
-	for (int i = 0; i <= NODES; i++) {
-		memset(&nodes[i], 0, sizeof(nodes[i]));
-		nodes[i].id = (uint64_t)i;
-		nodes[i].memory = sim_chance(500) ? 4096 << sim_rand(8) : 0;
-		nodes[i].old = mixed && sim_chance(500);
-	}
-	found();
 	again(client, 1, 400);
-	if (options.kills) {
-		again(kill_leader, 4000, 8000);
-		return;
-	}
 	again(reader, 1, 400);
-	again(checkpoint, 1, 400);
+	course_checkpoints();
 	again(crash, 1000, 8000);
 	again(partition, 1000, 5000);
 	again(mishap, 500, 2000);

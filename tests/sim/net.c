@@ -18,6 +18,7 @@ struct wire {
 	uint64_t from, to;
 	unsigned epoch;
 	bool blocked;
+	unsigned loss; /* per mille */
 	int64_t last_ms, stalled_until;
 	size_t queued;
 	struct packet *first, **end; /* each has an event; the event takes the first, so that nothing overtakes */
@@ -60,6 +61,8 @@ static void schedule(struct wire *wire)
 {
 	int64_t at = now + sim_tailed(3, 400);
 
+	for (int64_t retry_ms = 200; wire->loss > 0 && retry_ms < 2000 && sim_chance(wire->loss); retry_ms *= 2)
+		at += retry_ms;
 	if (at < wire->last_ms)
 		at = wire->last_ms;
 	if (at < wire->stalled_until)
@@ -193,12 +196,19 @@ void net_stall(uint64_t from, uint64_t to, int64_t ms)
 	wires[from][to].stalled_until = now + ms;
 }
 
+void net_lose(uint64_t from, uint64_t to, unsigned per_mille)
+{
+	wires[from][to].loss = per_mille;
+}
+
 void net_heal(void)
 {
 	for (uint64_t i = 1; i <= NODES; i++)
-		for (uint64_t j = 1; j <= NODES; j++)
+		for (uint64_t j = 1; j <= NODES; j++) {
+			wires[i][j].loss = 0;
 			if (wires[i][j].blocked)
 				net_block(i, j, false);
+		}
 }
 
 void net_free(void)

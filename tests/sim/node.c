@@ -8,7 +8,6 @@
 #include <string.h>
 
 struct node nodes[NODES + 1];
-int64_t killed_ms;
 
 /* -- the log on disk
  * -------------------------------------------------------------------------------------------------------- */
@@ -156,7 +155,8 @@ static void io_vote(void *ctx, uint64_t term, uint64_t voted_for)
 
 	if (node->voting)
 		violation("node %" PRIu64 " writes two vote records at once", node->id);
-	if (term < node->term || (term == node->sent_vote_term && voted_for != node->sent_vote_for))
+	if (term < node->term || (term == node->sent_vote_term && voted_for != node->sent_vote_for &&
+				  !(node->rolled_back && voted_for == 0)))
 		violation("node %" PRIu64 " changes its vote of term %" PRIu64, node->id, term);
 	node->voting = true;
 	node->voting_term = term;
@@ -279,10 +279,6 @@ static void io_fate(void *ctx, struct core_submission *base, enum core_fate fate
 		acked = submission->base.index;
 		course_acknowledged(ctx);
 	}
-	if (fate == CORE_COMMITTED && killed_ms > 0) {
-		printf("stall %" PRId64 "\n", now - killed_ms);
-		killed_ms = 0;
-	}
 	if (fate == CORE_LOST)
 		check_lost(submission->base.index, submission->base.term);
 	if (fate == CORE_UNKNOWN)
@@ -381,9 +377,15 @@ static enum core_link io_link(void *ctx, uint64_t peer)
 	return nodes[peer].old ? CORE_LINK_BASIC : CORE_LINK_FULL;
 }
 
-static const struct core_io io = { io_vote,        io_write,      io_log_reset, io_send,  io_queued,
-				   io_read_log,    io_apply,      io_fate,      io_role,  io_conf,
-				   io_copy_wanted, io_copy_ready, io_install,   io_fatal, io_link };
+__attribute__((noreturn)) static void io_diverged(void *ctx, uint64_t leader, uint64_t index, uint64_t commit)
+{
+	violation("node %" PRIu64 " has committed up to %" PRIu64 ", and leader %" PRIu64 " has another entry %" PRIu64,
+		  ((struct node *)ctx)->id, commit, leader, index);
+}
+
+static const struct core_io io = { io_vote,       io_write,   io_log_reset, io_send, io_queued,  io_read_log,
+				   io_apply,      io_fate,    io_role,      io_conf, io_copy_wanted,
+				   io_copy_ready, io_install, io_fatal,     io_link, io_diverged };
 
 /* -- turns of the loop
  * ---------------------------------------------------------------------------------------------------------- */
@@ -410,6 +412,7 @@ void node_turn(struct node *node)
 		return;
 	core_flush(node->core);
 	check_commit(node);
+	check_recovering(node);
 	due = core_deadline(node->core);
 	if (due <= now)
 		violation("node %" PRIu64 " would spin", node->id);
@@ -460,6 +463,9 @@ void node_boot(struct node *node)
 	if (core_start(&with, &found, &node->core, &err) != CODE_OK)
 		violation("node %" PRIu64 " does not start: %s", node->id, err.text);
 	node_turn(node);
+	for (uint64_t id = 1; id <= NODES; id++)
+		if (id != node->id)
+			net_reset(node->id, id); /* the links come up */
 }
 
 /* The first write that was under way may be torn: truncation first, then entries in order. */
@@ -545,6 +551,41 @@ void node_stop(struct node *node)
 	}
 	node_crash(node, false);
 	counters.crashes--;
+}
+
+struct node_image {
+	struct node disk;
+};
+
+struct node_image *node_save(const struct node *node)
+{
+	struct node_image *image = malloc(sizeof(*image));
+
+	image->disk = *node;
+	image->disk.log = malloc((node->log_n + 1) * sizeof(node->log[0]));
+	for (size_t i = 0; i < node->log_n; i++)
+		image->disk.log[i] = entry_ref(node->log[i]);
+	return image;
+}
+
+void node_restore(struct node *node, struct node_image *image)
+{
+	const struct node *disk = &image->disk;
+
+	log_truncate(node, 0);
+	free(node->log);
+	node->log = disk->log;
+	node->log_first = disk->log_first;
+	node->log_n = node->log_cap = disk->log_n;
+	node->term = disk->term;
+	node->voted_for = disk->voted_for;
+	node->state = disk->state;
+	node->staged = disk->staged;
+	node->durable_index = disk->durable_index;
+	node->max_applied = disk->max_applied;
+	node->rolled_back = true;
+	counters.rollbacks++;
+	free(image);
 }
 
 void node_free(struct node *node)

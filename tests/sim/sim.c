@@ -1,5 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* sim [-s SEED] [-n SEEDS] [-t SECONDS OF WALL TIME] [-f FAULT SECONDS] [-w RULE LEFT OUT] [-x] [-k] [-u] [-v] [-m FROM MS]
+/* sim [-s SEED] [-n SEEDS] [-t SECONDS OF WALL TIME] [-f FAULT SECONDS] [-w RULE LEFT OUT] [-x] [-g] [-k] [-u] [-v] [-m FROM MS]
+ *
+ * A seed has two runs: many faults at once (course.c), then one fault at a time with checks of liveness (gray.c).
+ * -g: only the second run. -k: only killed and frozen leaders, with a line for each pause of the writes.
  *
  * Runs seeds one after the other, each in a process of its own, and says what was seen. -x: the first violation is the end. Exit status 1: a
  * violation. */
@@ -17,7 +20,7 @@
 #include <unistd.h>
 
 int64_t now;
-bool calm;
+bool calm, gray;
 struct sim_options options;
 
 /* -- chance
@@ -177,17 +180,10 @@ void sim_events_free(void)
  * ----------------------------------------------------------------------------------------------------------------------------
  */
 
-static void run(uint64_t seed)
+static void chaos_run(void)
 {
 	uint64_t before_end;
 
-	options.seed = chance = seed;
-	rand_use_seed(seed);
-	now = 1000;
-	calm = options.kills;
-	killed_ms = 0;
-	check_init();
-	net_init();
 	course_begin();
 	while (sim_next(options.fault_ms))
 		;
@@ -199,6 +195,21 @@ static void run(uint64_t seed)
 	while (sim_next(options.fault_ms + options.heal_ms))
 		;
 	course_check_end(before_end);
+}
+
+static void run(uint64_t seed, bool one_fault_at_a_time)
+{
+	options.seed = chance = seed;
+	rand_use_seed(seed);
+	now = 1000;
+	calm = gray = one_fault_at_a_time;
+	check_init();
+	net_init();
+	if (gray)
+		gray_run();
+	else
+		chaos_run();
+	counters.simulated_ms += (uint64_t)now;
 	check_end();
 	for (int i = 1; i <= NODES; i++)
 		node_free(&nodes[i]);
@@ -219,7 +230,9 @@ static bool run_child(uint64_t seed, struct counters *out)
 	child = fork();
 	if (child == 0) {
 		close(pipes[0]);
-		run(seed);
+		if (!options.gray_only)
+			run(seed, false);
+		run(seed, true);
 		if (write(pipes[1], &counters, sizeof(counters)) != (ssize_t)sizeof(counters))
 			_exit(1);
 		exit(0);
@@ -247,15 +260,17 @@ static void add(struct counters *sum, const struct counters *one)
 static void report(uint64_t seeds, uint64_t failed, const struct counters *sum)
 {
 	printf("%" PRIu64 " seeds, %.1f simulated hours, %" PRIu64 " failed\n", seeds,
-	       (double)seeds * (double)(options.fault_ms + options.heal_ms) / 3600000.0, failed);
+	       (double)sum->simulated_ms / 3600000.0, failed);
 	printf("committed %" PRIu64 ", elections %" PRIu64 ", crashes %" PRIu64 ", partitions %" PRIu64
 	       ", pauses %" PRIu64 ", checkpoints %" PRIu64 ", copies %" PRIu64 "\n",
 	       sum->committed, sum->elections, sum->crashes, sum->partitions, sum->pauses, sum->snapshots, sum->copies);
 	printf("changes %" PRIu64 " (promotions %" PRIu64 ", removals %" PRIu64 ", grown %" PRIu64
 	       "), transfers %" PRIu64 ", reads %" PRIu64 ", disk reads %" PRIu64 ", lost %" PRIu64
-	       ", doubtful %" PRIu64 ", fast %" PRIu64 ", sick disks %" PRIu64 ", events %" PRIu64 "\n",
+	       ", doubtful %" PRIu64 ", fast %" PRIu64 ", events %" PRIu64 "\n",
 	       sum->changes, sum->promotions, sum->removals, sum->grown, sum->transfers, sum->reads, sum->disk_reads,
-	       sum->lost, sum->doubtful, sum->fast, sum->sick_disks, sum->events);
+	       sum->lost, sum->doubtful, sum->fast, sum->events);
+	printf("sick disks %" PRIu64 ", rollbacks %" PRIu64 ", single faults %" PRIu64 "\n", sum->sick_disks,
+	       sum->rollbacks, sum->single_faults);
 }
 
 int main(int argc, char **argv)
@@ -269,7 +284,7 @@ int main(int argc, char **argv)
 
 	options.fault_ms = 60000;
 	options.heal_ms = 30000;
-	while ((opt = getopt(argc, argv, "s:n:t:f:w:m:xkuv")) != -1) {
+	while ((opt = getopt(argc, argv, "s:n:t:f:w:m:xgkuv")) != -1) {
 		if (opt == 's')
 			first = strtoull(optarg, NULL, 10);
 		else if (opt == 'n')
@@ -282,8 +297,10 @@ int main(int argc, char **argv)
 			options.without |= 1u << atoi(optarg);
 		else if (opt == 'x')
 			one_will_do = true;
+		else if (opt == 'g')
+			options.gray_only = true;
 		else if (opt == 'k')
-			options.kills = true;
+			options.gray_only = options.failovers = true;
 		else if (opt == 'u')
 			options.unsafe_reads = true;
 		else if (opt == 'm')

@@ -26,7 +26,8 @@ struct sim_options {
 	int64_t fault_ms, heal_ms;
 	uint32_t without;  /* core_options.without */
 	bool unsafe_reads; /* planted: leaders answer reads without a round */
-	bool kills;        /* only killed leaders, to measure */
+	bool gray_only;    /* only the run with one fault at a time (gray.c) */
+	bool failovers;    /* in that run: only killed and frozen leaders, and each pause is printed */
 	bool verbose;
 	int64_t trace_ms; /* prints each message from here on; 0: none */
 };
@@ -96,13 +97,14 @@ struct node {
 	uint64_t voting_term, voting_for;
 
 	bool old; /* runs a release without pre-vote */
+	bool rolled_back;
 	int64_t disk_hangs_until, disk_slow_until, disk_slow_ms;
 	uint64_t sent_vote_term, sent_vote_for; /* the last vote that has left it, in any life */
 };
 
 extern struct node nodes[NODES + 1]; /* by id */
-extern int64_t killed_ms;            /* -k: when the leader was killed; 0: a write was committed since */
 extern int64_t now;
+extern bool gray; /* this is the run of gray.c */
 extern bool calm; /* healed: no long delays any more */
 extern struct sim_options options;
 
@@ -113,6 +115,8 @@ void node_free(struct node *node);
 void node_log_cut(struct node *node, uint64_t keep); /* drops what is below */
 void node_turn(struct node *node);                   /* what a turn of its loop ends with */
 void node_begin_turn(struct node *node);
+struct node_image *node_save(const struct node *node);            /* a volume snapshot */
+void node_restore(struct node *node, struct node_image *image); /* of a node that is down; frees the image */
 bool disk_has(const struct node *node, uint64_t index, uint64_t term);
 
 /* -- events
@@ -135,6 +139,7 @@ bool net_send(struct node *from, uint64_t to, const struct peer_message *message
 size_t net_queued(const struct node *from, uint64_t to);
 void net_reset(uint64_t a, uint64_t b); /* the connection ends: what is under way is lost, both sides hear of it */
 void net_block(uint64_t from, uint64_t to, bool blocked);
+void net_lose(uint64_t from, uint64_t to, unsigned per_mille); /* of the packets; they are sent again later */
 void net_heal(void);
 void net_stall(uint64_t from, uint64_t to, int64_t ms);
 bool net_blocked(uint64_t from, uint64_t to);
@@ -150,6 +155,7 @@ void check_entry(const struct entry *entry); /* written anywhere */
 void check_applied(const struct entry *entry, uint64_t digest);
 void check_lost(uint64_t index, uint64_t term);
 void check_commit(struct node *node);
+void check_recovering(struct node *node);
 void check_sent(struct node *node, uint64_t to, const struct peer_message *message);
 void check_end(void);
 uint64_t committed_digest(uint64_t index);
@@ -166,16 +172,23 @@ extern uint64_t committed_last; /* the highest that was applied anywhere */
 
 struct counters {
 	uint64_t committed, elections, crashes, partitions, pauses, snapshots, copies, changes, promotions, removals,
-		transfers, reads, grown, disk_reads, lost, doubtful, fast, sick_disks, events;
+		transfers, reads, grown, disk_reads, lost, doubtful, fast, sick_disks, rollbacks,
+		single_faults, events, simulated_ms;
 };
 extern struct counters counters;
 
 /* -- the course of a run
  * -------------------------------------------------------------------------------------------------- */
 
+void course_found(unsigned voters, bool mixed); /* mixed: some nodes run a release without pre-vote */
+void course_checkpoints(void);
+void course_report_death(const struct node *node);
 void course_begin(void);
 void course_heal(void);
 void course_acknowledged(const struct node *by);
 void course_check_end(uint64_t committed_before);
+
+void gray_run(void);
+void gray_committed(const struct entry *entry); /* it is applied for the first time */
 
 #endif
