@@ -121,6 +121,7 @@ static void measure(const struct replica *r, int64_t now_ms, struct health_repor
 		.cpu_delay_ms = samples_typical_ms(&monitor->cpu_delay),
 		.confirmed_ms = age_ms(monitor->confirmed_at_ms, now_ms, HEALTH_NEVER_MS),
 		.handed_over_ms = age_ms(monitor->handed_over_at_ms, now_ms, HEALTH_NEVER_MS),
+		.recovering = r->published.recovering,
 	};
 	if (monitor->blocked_loop[0] != '\0')
 		snprintf(out->out_of_service, HEALTH_REASON_MAX, "its event loop '%s' is blocked",
