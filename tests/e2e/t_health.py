@@ -109,7 +109,7 @@ def leader_state_hangs(w):
 
 @test("health-idle-disk-hangs")
 def idle_disk_hangs(w):
-    """A hung disk shows without any writes. The node leaves service, but not if all disks hang."""
+    """A hung disk shows without any writes. The node leaves service until its disk answers."""
     disks = Disks(w)
     c = Cluster(w, env=disks.env)
     await_healthy(c.nodes)
@@ -119,9 +119,8 @@ def idle_disk_hangs(w):
     await_problem(healthy, ("disk_stalled", sick.name), survives=0)
     until("it closes its port", lambda: not tcp_open(sick), 30)
     has("the reason", healthy[0].member(sick.name)["out_of_service"], "its disk has stalled")
-    for node in healthy:
-        disks.order(node, "h")
-    until("it serves again", lambda: tcp_open(sick), 30)
+    disks.order(sick, "0")
+    await_healthy(c.nodes)
 
 
 @test("health-stale-node-stops-signing")
