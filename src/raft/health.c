@@ -59,19 +59,25 @@ static const struct health_link *reported_link(const struct health *health, unsi
 
 /* The two ends connect at different moments after a restart, so a link is silent only if it is silent for both. A link
  * that neither end reports is assumed to work, but is never preferred to a measured one. */
-static struct link_health merge_ends(const struct health_link *one, const struct health_link *other)
+static struct link_health merge_ends(const struct health *health, unsigned a, unsigned b)
 {
-	if (one == NULL && other == NULL)
-		return (struct link_health){ .rtt_peak_ms = HEALTH_NEVER_MS };
-	if (one == NULL)
-		one = other;
-	if (other == NULL)
-		other = one;
-	return (struct link_health){
-		.silent_ms = one->silent_ms < other->silent_ms ? one->silent_ms : other->silent_ms,
-		.rtt_ms = larger(one->rtt_ms, other->rtt_ms),
-		.rtt_peak_ms = larger(one->rtt_peak_ms, other->rtt_peak_ms),
-	};
+	const struct link_health unknown = { .rtt_peak_ms = HEALTH_NEVER_MS };
+	struct link_health link = { .silent_ms = INT64_MAX };
+	const unsigned ends[] = { a, b };
+
+	for (unsigned i = 0; i < 2; i++) {
+		const struct health_link *end = reported_link(health, ends[i], ends[1 - i]);
+		int64_t silent_ms;
+
+		if (end == NULL)
+			continue;
+		silent_ms = larger(end->silent_ms, health->members[ends[i]].silent_ms); /* a report can be old, too */
+		if (silent_ms < link.silent_ms)
+			link.silent_ms = silent_ms;
+		link.rtt_ms = larger(link.rtt_ms, end->rtt_ms);
+		link.rtt_peak_ms = larger(link.rtt_peak_ms, end->rtt_peak_ms);
+	}
+	return link.silent_ms == INT64_MAX ? unknown : link;
 }
 
 /* Returns the round-trip time of the fastest measured link. */
@@ -82,7 +88,7 @@ static int64_t merge_links(struct health *health)
 	for (unsigned a = 0; a < health->n; a++) {
 		health->links[a][a] = (struct link_health){ 0 };
 		for (unsigned b = 0; b < a; b++) {
-			struct link_health link = merge_ends(reported_link(health, a, b), reported_link(health, b, a));
+			struct link_health link = merge_ends(health, a, b);
 
 			health->links[a][b] = health->links[b][a] = link;
 			if (link.rtt_peak_ms < HEALTH_NEVER_MS && link.silent_ms < health_stall_ms(health) &&
@@ -108,15 +114,15 @@ static void assess_links(struct health *health, int64_t slow_above_ms)
 }
 
 /* The members notice a failure a moment apart. Half the limit keeps a witness from vouching for a dead member. */
-static bool is_heard_by_another(const struct health *health, unsigned i)
+static const struct health_link *find_witness(const struct health *health, unsigned i)
 {
 	for (unsigned witness = 0; witness < health->n; witness++) {
 		const struct health_link *link = reported_link(health, witness, i);
 
 		if (link != NULL && link->silent_ms < health_stall_ms(health) / 2)
-			return true;
+			return link;
 	}
-	return false;
+	return NULL;
 }
 
 static bool is_poor(const struct health *health, const struct link_health *link, int64_t slow_above_ms)
@@ -206,13 +212,27 @@ static void assess_report(struct health *health, unsigned i)
 			      member->store_lag_ms < stall_ms;
 }
 
-/* A link to a member that is dead, starved or badly connected is that member's problem, not the link's. */
+static void assess_silent(struct health *health, unsigned i)
+{
+	const struct health_link *witness = find_witness(health, i);
+
+	if (witness == NULL)
+		diagnose(&health->verdicts[i], true, HEALTH_UNREACHABLE, health->members[i].silent_ms);
+	else if (witness->problem > HEALTH_UNREACHABLE)
+		diagnose(&health->verdicts[i], true, witness->problem, witness->measured_ms);
+}
+
+static bool explains_bad_links(enum health_problem problem)
+{
+	return problem == HEALTH_UNREACHABLE || problem == HEALTH_SLOW_CPU || problem == HEALTH_SLOW_NETWORK ||
+	       problem == HEALTH_NOT_FOLLOWING || problem == HEALTH_LAGGING;
+}
+
+/* If only one end of a bad link suffers, the other end is not named. */
 static void clear_explained_links(struct health *health)
 {
 	for (unsigned i = 0; i < health->n; i++) {
-		enum health_problem problem = health->verdicts[i].problem;
-
-		if (problem != HEALTH_UNREACHABLE && problem != HEALTH_SLOW_CPU && problem != HEALTH_SLOW_NETWORK)
+		if (!explains_bad_links(health->verdicts[i].problem))
 			continue;
 		for (unsigned other = 0; other < health->n; other++)
 			health->links[i][other].problem = health->links[other][i].problem = HEALTH_OK;
@@ -265,7 +285,7 @@ void health_assess(struct health *health)
 		if (answers(health, i))
 			assess_report(health, i);
 		else
-			diagnose(verdict, !is_heard_by_another(health, i), HEALTH_UNREACHABLE, member->silent_ms);
+			assess_silent(health, i);
 	}
 	for (unsigned i = 0; i < health->n; i++) {
 		int64_t network_ms = bad_network_ms(health, i, slow_above_ms);

@@ -16,12 +16,36 @@ enum { HEALTH_REPORT_MS = 250, HEALTH_REASON_MAX = 128 };
 /* A duration that stands for "no answer" or "not measured". Sums of a few do not overflow. */
 enum { HEALTH_NEVER_MS = 1000 * 1000 * 1000 };
 
+/* Causes come before their symptoms, and a member is given the first problem that applies. The numbers go
+ * on the wire. */
+enum health_problem {
+	HEALTH_OK,
+	HEALTH_UNREACHABLE,
+	HEALTH_DISK_STALLED,
+	HEALTH_APPLY_STALLED,
+	HEALTH_SIGNING_STALLED,
+	HEALTH_RECOVERING,
+	HEALTH_SLOW_DISK,
+	HEALTH_SLOW_CPU,
+	HEALTH_SLOW_NETWORK,
+	HEALTH_NOT_FOLLOWING,
+	HEALTH_LAGGING,
+	HEALTH_OUT_OF_SERVICE,
+	/* of a link between two members that are otherwise fine */
+	HEALTH_LINK_DOWN,
+	HEALTH_LINK_SLOW,
+	HEALTH_PROBLEMS
+};
+
 /* A member's view of its connection to another member. */
 struct health_link {
 	uint64_t member;
 	int64_t silent_ms;   /* since the last answer; HEALTH_NEVER_MS without a connection */
 	int64_t rtt_ms;      /* the recent round-trip time, without its outliers */
 	int64_t rtt_peak_ms; /* a pessimistic estimate of the same */
+	/* its verdict on that member, for observers that cannot hear the member themselves */
+	enum health_problem problem;
+	int64_t measured_ms;
 };
 
 /* What a member says about itself. A member of release 0.2.0 fills in only `stored` and `out_of_service`. */
@@ -48,26 +72,6 @@ struct health_member {
 	int64_t lag_ms;       /* the age of the oldest committed entry that it has not applied */
 	int64_t store_lag_ms; /* the age of the oldest committed entry that it has not stored */
 	struct health_report report;
-};
-
-/* Causes come before their symptoms, and a member is given the first problem that applies. */
-enum health_problem {
-	HEALTH_OK,
-	HEALTH_UNREACHABLE,
-	HEALTH_DISK_STALLED,
-	HEALTH_APPLY_STALLED,
-	HEALTH_SIGNING_STALLED,
-	HEALTH_RECOVERING,
-	HEALTH_SLOW_DISK,
-	HEALTH_SLOW_CPU,
-	HEALTH_SLOW_NETWORK,
-	HEALTH_NOT_FOLLOWING,
-	HEALTH_LAGGING,
-	HEALTH_OUT_OF_SERVICE,
-	/* of a link between two members that are otherwise fine */
-	HEALTH_LINK_DOWN,
-	HEALTH_LINK_SLOW,
-	HEALTH_PROBLEMS
 };
 
 /* The health of one member, as this node sees it. */

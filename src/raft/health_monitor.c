@@ -35,10 +35,11 @@ struct health_monitor {
 	char out_of_service[HEALTH_REASON_MAX];
 	char blocked_loop[LOOP_NAME];
 	bool withdraws;
+	struct health health; /* of the last tick; the raft loop may read it without the lock */
 
 	/* the raft loop's */
 	struct replica *replica;
-	struct health health;
+	struct health next;
 	struct logged logged[CONF_MAX];
 	uint64_t term; /* of `leadership` */
 	struct leadership leadership;
@@ -94,16 +95,22 @@ static void measure_links(const struct replica *r, int64_t now_ms, struct health
 		uint64_t id = r->members[i]->id;
 		const struct census_words *words = census_of(r, id);
 		struct health_link *link = &out->links[out->n_links];
+		int assessed = health_index(&r->monitor->health, id);
 
 		if (id == r->id || r->members[i]->removed)
 			continue;
 		out->n_links++;
-		*link = (struct health_link){ id, HEALTH_NEVER_MS, 0, HEALTH_NEVER_MS };
+		*link = (struct health_link){ .member = id };
+		link->silent_ms = link->rtt_peak_ms = HEALTH_NEVER_MS;
 		if (!is_connected(r, id))
 			continue;
 		link->silent_ms = silent_ms(r, words, now_ms);
 		link->rtt_ms = samples_typical_ms(&words->rtt);
 		link->rtt_peak_ms = samples_peak_ms(&words->rtt);
+		if (assessed >= 0) {
+			link->problem = r->monitor->health.verdicts[assessed].problem;
+			link->measured_ms = r->monitor->health.verdicts[assessed].measured_ms;
+		}
 	}
 }
 
@@ -159,6 +166,8 @@ Pb__MemberHealth *health_monitor_report(struct replica *r, struct arena *arena)
 		link->silent_ms = (uint32_t)report.links[i].silent_ms;
 		link->rtt_ms = (uint32_t)report.links[i].rtt_ms;
 		link->rtt_peak_ms = (uint32_t)report.links[i].rtt_peak_ms;
+		link->problem = report.links[i].problem;
+		link->measured_ms = (uint32_t)report.links[i].measured_ms;
 		out->links[out->n_links++] = link;
 	}
 	return out;
@@ -199,8 +208,14 @@ void health_report_decode(const Pb__AboutAnswer *answer, struct health_report *o
 	for (size_t i = 0; i < from->n_links && i < CONF_MAX; i++) {
 		const Pb__LinkHealth *link = from->links[i];
 
-		out->links[out->n_links++] =
-			(struct health_link){ link->member, link->silent_ms, link->rtt_ms, link->rtt_peak_ms };
+		out->links[out->n_links++] = (struct health_link){
+			.member = link->member,
+			.silent_ms = link->silent_ms,
+			.rtt_ms = link->rtt_ms,
+			.rtt_peak_ms = link->rtt_peak_ms,
+			.problem = link->problem < HEALTH_LINK_DOWN ? (enum health_problem)link->problem : HEALTH_OK,
+			.measured_ms = link->measured_ms,
+		};
 	}
 }
 
@@ -421,7 +436,8 @@ void health_monitor_tick(struct replica *r, int64_t late_ms)
 	memcpy(monitor->blocked_loop, blocked, LOOP_NAME);
 	samples_add(&monitor->cpu_delay, late_ms);
 	note_progress(r, now_ms);
-	health_monitor_assess(r, &monitor->health);
+	health_monitor_assess(r, &monitor->next);
+	monitor->health = monitor->next;
 	self = health_index(&monitor->health, r->id);
 	monitor->withdraws = self >= 0 && health_should_withdraw(&monitor->health, (unsigned)self);
 	pthread_mutex_unlock(&r->lock);

@@ -68,8 +68,8 @@ const char *health_member_text(const struct health *health, unsigned i, const ch
 
 	if (problems[verdict->problem].has_duration)
 		text = arena_printf(arena, "%s %s", text, duration_text(verdict->measured_ms, arena));
-	if (verdict->problem == HEALTH_OUT_OF_SERVICE)
-		return arena_printf(arena, "%s: %s", text, reason);
+	if (verdict->problem == HEALTH_OUT_OF_SERVICE) /* a witness does not pass the reason on */
+		return reason[0] == '\0' ? text : arena_printf(arena, "%s: %s", text, reason);
 	if (verdict->problem != HEALTH_UNREACHABLE && reason[0] != '\0')
 		return arena_printf(arena, "%s, and it does not serve agents", text);
 	return text;

@@ -14,8 +14,8 @@ static struct health health;
 
 static void set_link(unsigned a, unsigned b, int64_t silent_ms, int64_t rtt_ms, int64_t peak_ms)
 {
-	health.members[a].report.links[b] = (struct health_link){ b + 1, silent_ms, rtt_ms, peak_ms };
-	health.members[b].report.links[a] = (struct health_link){ a + 1, silent_ms, rtt_ms, peak_ms };
+	health.members[a].report.links[b] = (struct health_link){ b + 1, silent_ms, rtt_ms, peak_ms, HEALTH_OK, 0 };
+	health.members[b].report.links[a] = (struct health_link){ a + 1, silent_ms, rtt_ms, peak_ms, HEALTH_OK, 0 };
 	if (a == 0 || b == 0)
 		health.members[a + b].silent_ms = silent_ms;
 }
@@ -166,6 +166,15 @@ TEST(a_cut_link_names_both_ends)
 	CHECK_STR(assessed(), "3-4:link_down survives 2");
 }
 
+/* With a broken MTU, only the connection that carries log entries hangs. */
+TEST(a_witness_says_what_is_wrong_with_a_member_that_the_observer_cannot_hear)
+{
+	begin(3, 1);
+	cut_link(0, 2, 3 * S);
+	health.members[1].report.links[2].problem = HEALTH_NOT_FOLLOWING;
+	CHECK_STR(assessed(), "2:not_following survives 0");
+}
+
 TEST(a_link_that_one_end_has_just_reopened_is_not_cut)
 {
 	begin(3, 1);
@@ -280,6 +289,7 @@ TEST(a_bad_link_of_the_leader_moves_leadership_to_the_voter_that_reaches_both_en
 {
 	begin_leading(3, 1);
 	cut_link(0, 1, 1100);
+	health.members[1].report.links[0].silent_ms = 100; /* its last report is from before the cut */
 	CHECK_NUM(successor_within(1 * S), 2);
 	begin_leading(3, 1);
 	delay_link(0, 2, 150);
