@@ -10,6 +10,7 @@
 #include "wire/h2_client.h"
 
 #include "base/arena.h"
+#include "base/clock.h"
 #include "base/limits.h"
 #include "base/list.h"
 #include "wire/frame.h"
@@ -31,6 +32,8 @@ struct h2_client {
 	void *ctx;
 	struct link calls;
 	uint32_t begun;
+	int64_t answered_ms, ping_ms; /* struct h2_activity */
+	bool has_pinged;              /* since the last answer */
 	struct err status; /* of the call that ends: too large for each stack frame */
 	bool dead;
 };
@@ -41,6 +44,7 @@ struct h2_call {
 	const struct h2_call_events *events; /* NULL: cancelled */
 	void *user;
 	int32_t stream;
+	int64_t answered_ms;
 	struct buf out; /* to be sent */
 	size_t out_at;
 	bool out_end, was_reset;
@@ -135,6 +139,12 @@ enum code h2_reset_status(uint32_t code, struct err *err)
 
 /* --- nghttp2's callbacks --- */
 
+static void note_answer(struct h2_call *call)
+{
+	call->answered_ms = call->client->answered_ms = clock_mono_ms();
+	call->client->has_pinged = false;
+}
+
 static int on_header(nghttp2_session *session, const nghttp2_frame *frame, const uint8_t *name, size_t name_len,
 		     const uint8_t *value, size_t value_len, uint8_t flags, void *arg)
 {
@@ -169,6 +179,8 @@ static int on_data(nghttp2_session *session, uint8_t flags, int32_t stream, cons
 	bool whole;
 
 	(void)flags, (void)arg;
+	if (call != NULL)
+		note_answer(call);
 	while (call != NULL && call->events != NULL && call->broken == NULL && at < end) {
 		if (frame_read(&call->reader, &at, end, &whole, &err) != CODE_OK) {
 			break_off(call, &err);
@@ -187,6 +199,8 @@ static int on_frame(nghttp2_session *session, const nghttp2_frame *frame, void *
 	(void)arg;
 	if (call != NULL && frame->hd.type == NGHTTP2_RST_STREAM)
 		call->was_reset = true;
+	if (call != NULL && frame->hd.type == NGHTTP2_HEADERS)
+		note_answer(call);
 	if (call != NULL && (frame->hd.type == NGHTTP2_HEADERS || frame->hd.type == NGHTTP2_DATA) &&
 	    (frame->hd.flags & NGHTTP2_FLAG_END_STREAM) && !call->out_end) /* it has its status, whatever we would still say */
 		nghttp2_submit_rst_stream(session, NGHTTP2_FLAG_NONE, frame->hd.stream_id, NGHTTP2_NO_ERROR);
@@ -258,6 +272,7 @@ static void conn_data(void *ctx, const uint8_t *data, size_t len)
 	ssize_t taken = nghttp2_session_mem_recv(client->session, data, len);
 	struct err err = { 0 };
 
+	client->ping_ms = 0;
 	if (taken < 0) {
 		err_set(&err, CODE_UNAVAILABLE, "HTTP/2: %s", nghttp2_strerror((int)taken));
 		give_up(client, &err);
@@ -396,6 +411,23 @@ void h2_call_send_end(struct h2_call *call)
 	call->out_end = true;
 	nghttp2_session_resume_data(call->client->session, call->stream);
 	conn_want_write(call->client->conn);
+}
+
+struct h2_activity h2_call_activity(const struct h2_call *call)
+{
+	return (struct h2_activity){ call->answered_ms, call->client->answered_ms, call->client->ping_ms };
+}
+
+void h2_call_ping(struct h2_call *call)
+{
+	struct h2_client *client = call->client;
+
+	if (client->has_pinged)
+		return;
+	client->has_pinged = true;
+	client->ping_ms = clock_mono_ms();
+	nghttp2_submit_ping(client->session, NGHTTP2_FLAG_NONE, NULL);
+	conn_want_write(client->conn);
 }
 
 void h2_call_cancel(struct h2_call *call)

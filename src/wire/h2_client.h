@@ -44,6 +44,16 @@ void h2_call_send(struct h2_call *call, struct span message); /* copied */
 void h2_call_send_end(struct h2_call *call);
 void h2_call_cancel(struct h2_call *call); /* no event comes any more */
 
+/* Signs of life on a call's connection, as clock_mono_ms; 0: none. */
+struct h2_activity {
+	int64_t call_ms;     /* the last bytes of an answer to this call */
+	int64_t any_call_ms; /* the last bytes of an answer to any call */
+	int64_t ping_ms;     /* a PING was sent, and no byte has arrived since */
+};
+struct h2_activity h2_call_activity(const struct h2_call *call);
+/* Sends a PING, but at most one between two answers: grpc-go closes a connection that sends more. */
+void h2_call_ping(struct h2_call *call);
+
 /* A stream that was reset with this code of RFC 9113, as grpc-go tells it. */
 enum code h2_reset_status(uint32_t code, struct err *err);
 
