@@ -18,6 +18,7 @@
 #include <string.h>
 
 enum { CALL_MS = 30 * 1000 }; /* as in SPIRE */
+enum { GENERATE_MS = 2 * 60 * 1000 }; /* an HSM can take more than 30 s for an RSA key */
 enum { ID_MAX = 128 };
 
 struct holder {
@@ -204,7 +205,7 @@ static enum code prepare(struct key_manager *manager, const char *id, enum key_t
 	request.key_id = id_there(holder, id, there);
 	request.key_type = 1 + (int32_t)type;
 	TRY(external_call(holder->plugin, "GenerateKey", &request, &pb__plugin_generate_key_response__descriptor, arena, (void **)&answer,
-			  clock_mono_ms() + CALL_MS, err));
+			  clock_mono_ms() + GENERATE_MS, err));
 	if (answer->public_key != NULL && strcmp(answer->public_key->id, there) != 0)
 		return err_set(err, CODE_INTERNAL, "keymanager(%s): plugin response has unexpected key ID \"%s\"", holder->name,
 			       answer->public_key->id);

@@ -23,15 +23,14 @@ static void close_plugin(struct workload_attestor *attestor)
 	external_close(attestor->self);
 }
 
-static enum code attest(const struct workload_attestor *attestor, const struct workload *workload, struct buf *selectors, struct err *err)
+static enum code ask(const struct workload_attestor *attestor, struct external_stream *stream,
+		     const struct workload *workload, struct buf *selectors, struct err *err)
 {
 	Pb__PluginProcess request = PB__PLUGIN_PROCESS__INIT;
-	OWN_STRUCT(external_stream) stream = NULL;
 	OWN_STRUCT(arena) arena = arena_new();
 	Pb__PluginSelectors *answer, *more;
 	int64_t deadline_ms;
 
-	TRY(external_stream_open(attestor->self, "Attest", NULL, clock_mono_ms() + AWAIT_MS, &stream, err));
 	request.pid = workload->pid;
 	external_send(stream, &request);
 	external_send_end(stream);
@@ -43,6 +42,22 @@ static enum code attest(const struct workload_attestor *attestor, const struct w
 	for (size_t i = 0; i < answer->n_values; i++)
 		texts_add(selectors, "%s:%s", attestor->name, answer->values[i]);
 	return CODE_OK;
+}
+
+/* A second attempt reaches the new process if the plugin was restarted during the first. */
+static enum code attest(const struct workload_attestor *attestor, const struct workload *workload,
+			struct buf *selectors, struct err *err)
+{
+	enum code rc = CODE_UNAVAILABLE;
+
+	for (int attempt = 0; rc == CODE_UNAVAILABLE && attempt < 2; attempt++) {
+		int64_t deadline_ms = clock_mono_ms() + AWAIT_MS;
+		OWN_STRUCT(external_stream) stream = NULL;
+
+		TRY(external_stream_open(attestor->self, "Attest", NULL, deadline_ms, &stream, err));
+		rc = ask(attestor, stream, workload, selectors, err);
+	}
+	return rc;
 }
 
 static enum code check(struct check *c, void *data, struct err *err)
