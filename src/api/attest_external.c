@@ -2,12 +2,14 @@
 /* NodeAttestors that are external plugins: a bridge between the agent's stream and the plugin's. */
 #include "api/attest.h"
 #include "base/clock.h"
+#include "base/cond.h"
 #include "external/external.h"
 #include "plugin.pb-c.h"
 
 #include <string.h>
 
 enum { AWAIT_MS = 10 * 1000 }; /* for a plugin that is being started again */
+enum { ANSWER_MS = 2 * 60 * 1000 }; /* without a limit, a hung plugin would never be noticed */
 
 static enum code open_plugin(const struct config *config, const void *keys, void **self, struct err *err)
 {
@@ -81,7 +83,8 @@ static enum code attest(const struct attestor *attestor, struct call *call, stru
 		struct span answer;
 
 		external_send(stream, &request);
-		TRY(external_recv(stream, &pb__plugin_attest_response__descriptor, call->arena, (void **)&response, call->deadline_ms, call->err));
+		TRY(external_recv(stream, &pb__plugin_attest_response__descriptor, call->arena, (void **)&response,
+				  clock_sooner(call->deadline_ms, ANSWER_MS), call->err));
 		if (response == NULL)
 			return err_set(call->err, CODE_INTERNAL, "nodeattestor(%s): plugin closed stream unexpectedly", attestor->type);
 		if (response->response_case == PB__PLUGIN_ATTEST_RESPONSE__RESPONSE_AGENT_ATTRIBUTES)
