@@ -7,6 +7,7 @@
 
 #include "authority/compose.h"
 #include "authority/sign.h"
+#include "authority/sign_stall.h"
 #include "base/cond.h"
 #include "base/id.h"
 #include "base/list.h"
@@ -165,22 +166,39 @@ static enum code sign_any_jwt(const struct server *server, const struct keyring 
 	return CODE_OK;
 }
 
+static void list_composers(const struct config *config, struct arena *arena, Pb__SignAnswer *out)
+{
+	out->lists_composers = true;
+	out->composers = arena_alloc(arena, (config->n_plugins + 1) * sizeof *out->composers);
+	for (const struct composer *composer = config->composers; composer != NULL; composer = composer->next)
+		out->composers[out->n_composers++] = composer->declared->name;
+}
+
 enum code deputy_sign(const struct server *server, struct span body, struct arena *arena, struct buf *answer,
 		      struct err *err)
 {
 	OWN_STRUCT(keyring) keyring = keyring_current(server->keyring);
 	Pb__SignAnswer out = PB__SIGN_ANSWER__INIT;
 	Pb__SignRequest *in;
-	bool jwt;
+	enum authority_kind kind;
+	bool needs_plugin;
+	enum code rc;
 
 	TRY(pb_parse(&pb__sign_request__descriptor, body, arena, (void **)&in, err));
 	if (in->what_case == PB__SIGN_REQUEST__WHAT__NOT_SET)
 		return err_set(err, CODE_UNIMPLEMENTED, "this version does not know what is to be signed");
-	jwt = in->what_case == PB__SIGN_REQUEST__WHAT_JWT;
-	if (keyring == NULL || !sign_may_use(server, keyring, jwt ? AUTHORITY_JWT : AUTHORITY_X509))
+	kind = in->what_case == PB__SIGN_REQUEST__WHAT_JWT ? AUTHORITY_JWT : AUTHORITY_X509;
+	if (keyring == NULL || !sign_may_use(server, keyring, kind))
 		return err_set(err, CODE_FAILED_PRECONDITION, "it has no authority that may be used");
-	TRY(jwt ? sign_any_jwt(server, keyring, in->jwt, arena, &out, err)
-		: sign_any_x509(server, keyring, in, arena, &out, err));
+	if (sign_is_stalled(kind))
+		return err_set(err, CODE_FAILED_PRECONDITION, "its KeyManager or a CredentialComposer does not answer");
+	needs_plugin = sign_needs_plugin(server, keyring, kind);
+	if (needs_plugin)
+		sign_stall_begin(kind);
+	rc = kind == AUTHORITY_JWT ? sign_any_jwt(server, keyring, in->jwt, arena, &out, err)
+				   : sign_any_x509(server, keyring, in, arena, &out, err);
+	TRY(needs_plugin ? sign_stall_end(kind, rc) : rc);
+	list_composers(server->config, arena, &out);
 	pb_encode(&out, answer);
 	return CODE_OK;
 }
@@ -202,7 +220,8 @@ static enum code has_admin_entry(const struct server *server, const char *id, bo
 	return rc;
 }
 
-/* Whether `member` is a signer whose `permissions` (CONFIG_SIGNER_*) are not among those of cluster { signer_permissions }. */
+/* Whether `member` is a signer whose `permissions` (CONFIG_SIGNER_*) are not among those of cluster { signer_permissions }.
+ * A member that this node does not know, or that was removed, has no permissions. */
 static bool signer_lacks(const struct server *server, uint64_t member, unsigned permissions)
 {
 	OWN_STRUCT(arena) arena = arena_new();
@@ -210,9 +229,9 @@ static bool signer_lacks(const struct server *server, uint64_t member, unsigned 
 	size_t n = replica_census(server->replica, arena, &facts);
 
 	for (size_t i = 0; i < n; i++)
-		if (facts[i].id == member && facts[i].signer)
-			return (permissions & ~server->config->cluster.signer_permissions) != 0;
-	return false;
+		if (facts[i].id == member)
+			return facts[i].signer && (permissions & ~server->config->cluster.signer_permissions) != 0;
+	return true;
 }
 
 /* What a signer signs itself gives nobody an admin's rights (api/signers.h), so we sign none of that for it. */

@@ -5,6 +5,7 @@
 
 #include "authority/new_pair.h"
 #include "authority/sign.h"
+#include "authority/sign_stall.h"
 #include "authority/compose.h"
 #include "base/clock.h"
 #include "base/fault.h"
@@ -191,12 +192,20 @@ static void keep_chain(struct rotation *r, const struct signed_x509 *svid)
 static enum code sign_leaf(struct rotation *r, const struct x509_request *request, struct arena *arena,
 			   struct signed_x509 *out, struct err *err)
 {
+	OWN_STRUCT(keyring) keyring = keyring_current(r->server->keyring);
+	bool needs_plugin = sign_needs_plugin(r->server, keyring, AUTHORITY_X509);
 	const struct slot *own = slots_current(&r->x509);
 	struct span *above;
+	enum code rc;
 
 	if (!has_no_cluster(r->server->availability) && !rotate_is_usable(r, own))
 		return sign_x509(r->server, NULL, request, clock_mono_ms() + SIGN_MS, arena, out, err);
-	TRY(x509_issue(own->x509, request, arena, &out->svid, err));
+	if (sign_is_stalled(AUTHORITY_X509) && sign_by_others(r->server, AUTHORITY_X509))
+		return sign_x509(r->server, keyring, request, clock_mono_ms() + SIGN_MS, arena, out, err);
+	if (needs_plugin)
+		sign_stall_begin(AUTHORITY_X509);
+	rc = x509_issue(own->x509, request, arena, &out->svid, err);
+	TRY(needs_plugin ? sign_stall_end(AUTHORITY_X509, rc) : rc);
 	above = arena_alloc(arena, (own->x509->n_upstream + 1) * sizeof *above);
 	for (size_t i = 0; i < own->x509->n_upstream; i++)
 		above[i] = (struct span){ own->x509->upstream[i].data, own->x509->upstream[i].len };
@@ -506,4 +515,5 @@ void rotation_run(struct rotation *r)
 	if (rotate_is_below(r))
 		upstream_watch(r->server->config->upstream, r->loop, rotate_hear_news, r);
 	task_spawn(r->loop, "rotation", run, r);
+	rotate_start_probes(r);
 }

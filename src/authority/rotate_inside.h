@@ -81,6 +81,10 @@ bool rotate_is_usable(const struct rotation *r, const struct slot *slot); /* it 
 bool rotate_is_ripe(struct rotation *r, struct slots *slots, struct slot *slot);
 void rotate_tell_members(struct rotation *r); /* what our authorities are good for, and what they wait for */
 
+/* --- rotate_probe.c --- */
+
+void rotate_start_probes(struct rotation *r); /* if signing needs an external plugin */
+
 /* --- rotate_watch.c --- */
 
 void rotate_watch(struct rotation *r); /* what has been tainted, by whomever */

@@ -7,6 +7,7 @@
 #include "authority/rotate_inside.h"
 
 #include "authority/sign.h"
+#include "authority/sign_stall.h"
 #include "base/clock.h"
 #include "node/availability.h"
 #include "store/view.h"
@@ -126,6 +127,7 @@ static struct replica_signing describe(const struct rotation *r, struct slots *s
 
 	if (!words.signs && waits->status == SLOT_PREPARED)
 		words.waits_s = waits->issued_at_s;
+	words.signs &= !sign_is_stalled(slots->kind);
 	return words;
 }
 

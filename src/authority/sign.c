@@ -1,10 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Own or other: who signs. A member is asked only if it has said itself, a second ago, that it has an authority that
  * may be used; the one that signed last comes first. What it refuses for reasons of the request is the answer; for all
- * else the next one is asked, until the time is over or the own authority may be used. */
+ * else the next one is asked, until the time is over or the own authority may be used. Members also sign while a
+ * plugin of this node does not answer (sign_stall.h). */
 #include "authority/sign.h"
 
 #include "authority/compose.h"
+#include "authority/sign_stall.h"
 #include "base/clock.h"
 #include "base/cond.h"
 #include "base/gotime.h"
@@ -67,6 +69,11 @@ bool sign_waits(const struct keyring *keyring, enum authority_kind kind)
 				      : keyring->jwt != NULL && key_waits(keyring->jwt->key);
 }
 
+bool sign_needs_plugin(const struct server *server, const struct keyring *keyring, enum authority_kind kind)
+{
+	return keyring != NULL && (server->config->composers != NULL || sign_waits(keyring, kind));
+}
+
 /* --- the others --- */
 
 static const struct replica_signing *signing_of(const struct replica_facts *member, enum authority_kind kind)
@@ -87,6 +94,16 @@ enum code sign_check_jwt(const struct server *server, struct err *err)
 	return CODE_OK;
 }
 
+enum code sign_check_plugins(const struct server *server, struct err *err)
+{
+	for (enum authority_kind kind = AUTHORITY_X509; kind <= AUTHORITY_JWT; kind++)
+		if (sign_stall_ms(kind) >= SIGN_STALL_UNREADY_MS && !sign_by_others(server, kind))
+			return err_set(err, CODE_UNAVAILABLE,
+				       "the KeyManager or a CredentialComposer has not answered for %d s, and no other "
+				       "member can sign", (int)(sign_stall_ms(kind) / 1000));
+	return CODE_OK;
+}
+
 bool sign_is_ready(const struct server *server)
 {
 	enum authority_kind last = server->config->disable_jwt_svids ? AUTHORITY_X509 : AUTHORITY_JWT;
@@ -96,7 +113,7 @@ bool sign_is_ready(const struct server *server)
 	size_t n = 0;
 
 	if (keyring == NULL || keyring->server_key == NULL || keyring->server_not_after_s <= replica_now_ms(server->replica) / 1000 ||
-	    sign_check_begun(server, NULL) != CODE_OK)
+	    sign_check_begun(server, NULL) != CODE_OK || sign_check_plugins(server, NULL) != CODE_OK)
 		return false;
 	if (!sign_may_use(server, keyring, AUTHORITY_X509) || !sign_may_use(server, keyring, last))
 		n = replica_census(server->replica, arena, &members);
@@ -150,22 +167,42 @@ static bool is_final(enum code rc)
 	return rc == CODE_INVALID_ARGUMENT || rc == CODE_INTERNAL || rc == CODE_CANCELLED;
 }
 
-static enum code ask_one(struct server *server, const struct replica_facts *member, struct span body, int64_t latest_ms,
-			 struct arena *arena, Pb__SignAnswer **out, struct err *err)
+/* A member must not sign without one of this node's CredentialComposers. Releases up to 0.2.0 do not list theirs. They
+ * are trusted only if `key_is_missing`, which is when they ask other members themselves. */
+static enum code check_composers(const struct server *server, const Pb__SignAnswer *answer, bool key_is_missing,
+				 struct err *err)
 {
+	const struct strings applied = { .items = answer->composers, .n = answer->n_composers };
+
+	if (!answer->lists_composers && key_is_missing)
+		return CODE_OK;
+	for (const struct composer *composer = server->config->composers; composer != NULL; composer = composer->next)
+		if (!strings_have(&applied, composer->declared->name))
+			return err_set(err, CODE_PERMISSION_DENIED, "it does not report CredentialComposer \"%s\"",
+				       composer->declared->name);
+	return CODE_OK;
+}
+
+static enum code ask_one(struct server *server, const struct replica_facts *member, struct span body,
+			 bool key_is_missing, int64_t latest_ms, struct arena *arena, Pb__SignAnswer **out,
+			 struct err *err)
+{
+	Pb__SignAnswer *parsed;
 	struct span answer;
 
 	TRY(replica_ask(server->replica, member->id, REPLICA_SIGN, body, clock_sooner(latest_ms, TRY_MS), arena, &answer, err));
-	if (pb_parse(&pb__sign_answer__descriptor, answer, arena, (void **)out, err) != CODE_OK)
+	if (pb_parse(&pb__sign_answer__descriptor, answer, arena, (void **)&parsed, err) != CODE_OK)
 		return err_set(err, CODE_UNAVAILABLE, "its answer makes no sense");
+	TRY(check_composers(server, parsed, key_is_missing, err));
+	*out = parsed;
 	atomic_store_explicit(&server->last_signer, member->id, memory_order_relaxed);
 	return CODE_OK;
 }
 
 /* *own: this node's authority may be used by now, nobody has been asked in vain. */
 static enum code ask_members(struct server *server, enum authority_kind kind, const Pb__SignRequest *request,
-			     int64_t deadline_ms, struct arena *arena, Pb__SignAnswer **out, struct keyring **own,
-			     struct err *err)
+			     bool key_is_missing, int64_t deadline_ms, struct arena *arena, Pb__SignAnswer **out,
+			     struct keyring **own, struct err *err)
 {
 	int64_t latest_ms = clock_sooner(deadline_ms, LIMIT_WAIT_LEADER_MS);
 	OWN_BUF body = { 0 }, why = { 0 };
@@ -178,7 +215,7 @@ static enum code ask_members(struct server *server, enum authority_kind kind, co
 
 		why.len = 0;
 		for (size_t i = 0; i < n; i++) {
-			enum code rc = ask_one(server, &members[i], (struct span){ body.data, body.len }, latest_ms,
+			enum code rc = ask_one(server, &members[i], buf_span(&body), key_is_missing, latest_ms,
 					       arena, out, err);
 
 			if (rc == CODE_OK || is_final(rc))
@@ -227,18 +264,26 @@ struct work {
 	Pb__SignRequest ask;
 };
 
-/* With a key that is elsewhere, when a member could sign just as well. */
+static enum code sign_here(const struct work *work, const struct keyring *keyring, struct arena *arena, struct err *err)
+{
+	if (!sign_needs_plugin(work->server, keyring, work->kind))
+		return work->here(work, keyring, arena, err);
+	sign_stall_begin(work->kind);
+	return sign_stall_end(work->kind, work->here(work, keyring, arena, err));
+}
+
+/* With a plugin, when a member could sign just as well. */
 static enum code try_here(const struct work *work, const struct keyring *keyring, struct arena *arena, struct err *err)
 {
 	int64_t former_ms = task_limit(clock_mono_ms() + TRY_MS);
-	enum code rc = work->here(work, keyring, arena, err);
+	enum code rc = sign_here(work, keyring, arena, err);
 
 	task_limit(former_ms);
 	return rc;
 }
 
-/* *answer: of the member that has signed; NULL: it was this node. Where the own key is elsewhere and cannot be had for a while, a
- * member signs, too. */
+/* *answer: of the member that has signed; NULL: it was this node. A member also signs if a plugin does not
+ * answer in time, and at once if the plugin is known to be stalled. */
 static enum code sign(struct server *server, const struct work *work, struct keyring *keyring, int64_t deadline_ms,
 		      struct arena *arena, Pb__SignAnswer **answer, struct err *err)
 {
@@ -246,14 +291,17 @@ static enum code sign(struct server *server, const struct work *work, struct key
 	enum code rc = CODE_UNAVAILABLE;
 
 	*answer = NULL;
-	if (has_no_cluster(server->availability) || !sign_waits(keyring, work->kind))
-		return work->here(work, keyring, arena, err);
-	if (keyring != NULL)
+	if (has_no_cluster(server->availability))
+		return sign_here(work, keyring, arena, err);
+	if (keyring != NULL && !(sign_needs_plugin(server, keyring, work->kind) && sign_by_others(server, work->kind)))
+		return sign_here(work, keyring, arena, err);
+	if (keyring != NULL && !sign_is_stalled(work->kind))
 		rc = try_here(work, keyring, arena, err);
 	if (rc != CODE_UNAVAILABLE && rc != CODE_DEADLINE_EXCEEDED)
 		return rc;
-	TRY(ask_members(server, work->kind, &work->ask, deadline_ms, arena, answer, &own, err));
-	return own == NULL ? CODE_OK : work->here(work, own, arena, err);
+	TRY(ask_members(server, work->kind, &work->ask, sign_waits(keyring, work->kind), deadline_ms, arena, answer,
+			&own, err));
+	return own == NULL ? CODE_OK : sign_here(work, own, arena, err);
 }
 
 /* --- X.509 --- */

@@ -40,6 +40,11 @@ enum code sign_downstream(struct server *server, struct keyring *keyring, struct
 enum code sign_jwt(struct server *server, struct keyring *keyring, const struct jwt_request *request,
 		   int64_t deadline_ms, struct arena *arena, struct jwt_svid *out, struct err *err);
 
+/* Does the node's own signature of that kind call an external KeyManager or CredentialComposer? */
+bool sign_needs_plugin(const struct server *server, const struct keyring *keyring, enum authority_kind kind);
+/* UNAVAILABLE: a plugin that signing needs does not answer, and no other member can sign. */
+enum code sign_check_plugins(const struct server *server, struct err *err);
+
 /* Can anything be signed for agents and shown to them: an own SVID, and for each kind an authority, here or in reach?
  */
 bool sign_is_ready(const struct server *server);
