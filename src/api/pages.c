@@ -71,6 +71,7 @@ static enum code check_signing(struct pages *pages, struct err *err)
 	if (keyring == NULL)
 		return err_set(err, CODE_INTERNAL, "X509 CA is not available for signing");
 	TRY(sign_check_begun(pages->server, err));
+	TRY(sign_check_plugins(pages->server, err));
 	if (keyring->x509 == NULL && !has_no_cluster(pages->server->availability))
 		return sign_is_ready(pages->server)
 			       ? CODE_OK

@@ -6,6 +6,7 @@
 #include "api/convert.h"
 #include "api/replay.h"
 #include "api/svc.h"
+#include "authority/sign_stall.h"
 #include "base/id.h"
 #include "base/metric.h"
 #include "base/utf8.h"
@@ -304,6 +305,8 @@ static enum code check_due(struct call *call)
 
 	if (keyring == NULL) /* others find by the authority who may know such an SVID */
 		return err_set(call->err, CODE_UNAVAILABLE, "no leader, and agents cannot know this node's authority yet");
+	if (sign_is_stalled(AUTHORITY_X509))
+		return err_set(call->err, CODE_UNAVAILABLE, "no leader, and a signing plugin does not answer");
 	if (left_s * ALONE_SHARE < life_s)
 		return CODE_OK;
 	availability_no_leader(call->server, call->err);

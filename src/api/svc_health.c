@@ -20,6 +20,8 @@ enum code health_check(struct call *call, const void *request, void *reply)
 		return CODE_OK; /* as /ready says */
 	if (sign_check_begun(call->server, NULL) != CODE_OK)
 		return CODE_OK; /* no client can connect */
+	if (sign_check_plugins(call->server, NULL) != CODE_OK)
+		return CODE_OK;
 	if (call_view(call, &view) == CODE_OK && view_bundle_version(view, call->server->td, &version, call->err) == CODE_OK && version != 0)
 		out->status = PB__HEALTH_CHECK_RESPONSE__SERVING_STATUS__SERVING;
 	return CODE_OK;
