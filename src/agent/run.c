@@ -102,9 +102,12 @@ static void tell_systemd(void *arg)
 {
 	const struct agent *agent = arg;
 
-	do
-		systemd_say("READY=1\nWATCHDOG=1\n", agent->is_failing ? "No server answers: serving what is cached" : "Serving workloads");
-	while (task_sleep(WATCHDOG_MS) == CODE_OK);
+	do {
+		const char *status = agent->is_failing ? "No server answers: serving what is cached"
+						       : "Serving workloads";
+
+		systemd_say("READY=1\nWATCHDOG=1\n", agent->is_unready ? "Not ready: no valid SVID to serve" : status);
+	} while (task_sleep(WATCHDOG_MS) == CODE_OK);
 }
 
 static enum code ready(struct agent *agent, struct err *err)

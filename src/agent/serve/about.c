@@ -15,8 +15,9 @@ static enum code check_health(struct rpc_call *call, const void *request, struct
 
 	if (((const Pb__HealthCheckRequest *)request)->service[0] != '\0')
 		return err_set(err, CODE_INVALID_ARGUMENT, "per-service health is not supported");
-	out.status = agent_check_known(call->agent, NULL) == CODE_OK ? PB__HEALTH_CHECK_RESPONSE__SERVING_STATUS__SERVING
-								     : PB__HEALTH_CHECK_RESPONSE__SERVING_STATUS__NOT_SERVING;
+	out.status = PB__HEALTH_CHECK_RESPONSE__SERVING_STATUS__NOT_SERVING;
+	if (agent_check_known(call->agent, NULL) == CODE_OK && agent_check_ready(call->agent, NULL) == CODE_OK)
+		out.status = PB__HEALTH_CHECK_RESPONSE__SERVING_STATUS__SERVING;
 	return rpc_send(call, &out, err);
 }
 

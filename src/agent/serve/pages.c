@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Health and metrics over HTTP. An agent whose server is away is live, for a restart would not help it, and ready as long as it knows its entries. */
+/* Health and metrics over HTTP. An agent whose server is away is live, because a restart would not help it; where a
+ * restart can help, the agent exits (sync/life.c). It is ready while it has something to serve. */
 #include "agent/serve/sockets.h"
 
 #include "base/clock.h"
@@ -10,6 +11,7 @@ static void serve_health(void *ctx, const struct http_request *request, struct h
 {
 	const struct agent *agent = ctx;
 	bool ready = strcmp(request->path, agent->config->health_ready_path) == 0;
+	struct err why = { 0 };
 
 	if (!ready && strcmp(request->path, agent->config->health_live_path) != 0) {
 		answer->status = 404;
@@ -17,8 +19,11 @@ static void serve_health(void *ctx, const struct http_request *request, struct h
 		return;
 	}
 	answer->content_type = "application/json";
-	answer->status = ready && !agent->cache->is_known ? 500 : 200;
-	buf_printf(&answer->body, "{\"agent\":{%s}}\n", answer->status == 200 ? "" : "\"make_new_x509_err\":\"the agent has not reached a server since its start\"");
+	answer->status = ready && agent_check_ready(agent, &why) != CODE_OK ? 500 : 200;
+	if (answer->status == 200)
+		buf_puts(&answer->body, "{\"agent\":{}}\n");
+	else
+		buf_printf(&answer->body, "{\"agent\":{\"make_new_x509_err\":\"%s\"}}\n", why.text);
 }
 
 static void gauge(const char *name, int64_t value)

@@ -54,6 +54,7 @@ struct agent {
 	struct backoff own_backoff, sync_backoff, sign_backoff;
 	bool is_told;    /* the server says when something is new */
 	bool is_failing; /* the last sync or signing has failed: nobody waits for the next */
+	bool is_unready; /* as last logged */
 	struct fresh_key *spare_keys;
 	size_t batch;
 
@@ -75,6 +76,8 @@ void agent_close(struct agent *agent); /* after the loop */
 void agent_ask_server(struct agent *agent);
 /* UNAVAILABLE: no server has told the entries yet. Waits for the first try. */
 enum code agent_check_known(struct agent *agent, struct err *err);
+/* UNAVAILABLE: the agent has nothing to serve, with the reason. An agent without entries is ready. Does not wait. */
+enum code agent_check_ready(const struct agent *agent, struct err *err);
 /* Its SVID is in use from now on; NULL: there is none. *coming is set if it is worth waiting for. */
 const struct svid *agent_use_svid(struct agent *agent, struct record *record, bool *coming);
 /* From the cache, or the server; waits. Of *out, in the arena: token, issued_at, expires_at. */

@@ -9,20 +9,39 @@
 
 #include <stdlib.h>
 
-struct exchange {
-	struct uplink *uplink;
-	uint64_t client;
-	struct h2_call *call; /* NULL: it has ended, with `status` */
-	int64_t patience_ms;
-	struct link answers;
-	struct wait wait;
-	struct err status;
-};
+enum { TRIES_MAX = 5 };
 
 struct answer {
 	struct link link;
 	struct buf bytes;
 };
+
+static void answer_free(struct answer *answer)
+{
+	list_remove(&answer->link);
+	buf_done(&answer->bytes);
+	free(answer);
+}
+
+static void exchange_free(struct exchange *exchange)
+{
+	silence_learn(exchange);
+	if (exchange->call != NULL)
+		h2_call_cancel(exchange->call);
+	LIST_FOR_SAFE (item, &exchange->answers)
+		answer_free(LIST_ITEM(item, struct answer, link));
+	list_remove(&exchange->link);
+	free(exchange);
+}
+
+static void end_wait(struct exchange *exchange)
+{
+	exchange->waiting_since_ms = 0;
+	if (exchange->abandoned)
+		exchange_free(exchange);
+	else if (!exchange->wait.done)
+		wait_done(&exchange->wait);
+}
 
 static void on_message(void *user, struct buf *message)
 {
@@ -32,21 +51,30 @@ static void on_message(void *user, struct buf *message)
 	answer->bytes = *message;
 	*message = (struct buf){ 0 };
 	list_push(&exchange->answers, &answer->link);
-	if (!exchange->wait.done)
-		wait_done(&exchange->wait);
+	exchange->was_answered = true;
+	end_wait(exchange);
 }
 
-static void on_ended(void *user, const struct err *status, bool lost __attribute__((unused)))
+static void on_ended(void *user, const struct err *status, bool lost)
 {
 	struct exchange *exchange = user;
 
 	exchange->call = NULL;
 	exchange->status = *status;
-	if (!exchange->wait.done)
-		wait_done(&exchange->wait);
+	exchange->was_answered = !lost && status->code != CODE_UNAVAILABLE;
+	end_wait(exchange);
 }
 
-enum code exchange_open(struct uplink *uplink, const char *method, int64_t patience_ms, struct exchange **out, struct err *err)
+void exchange_abort(struct exchange *exchange)
+{
+	struct err status = { 0 };
+
+	h2_call_cancel(exchange->call);
+	err_set(&status, CODE_UNAVAILABLE, "the server does not answer");
+	on_ended(exchange, &status, true);
+}
+
+enum code exchange_open(struct uplink *uplink, const struct method *method, struct exchange **out, struct err *err)
 {
 	static const struct h2_call_events events = { on_message, on_ended };
 	struct exchange *exchange;
@@ -55,26 +83,19 @@ enum code exchange_open(struct uplink *uplink, const char *method, int64_t patie
 	exchange = *out = xcalloc(1, sizeof *exchange);
 	exchange->uplink = uplink;
 	exchange->client = uplink->n_clients;
-	exchange->patience_ms = patience_ms;
+	exchange->method = method;
 	list_init(&exchange->answers);
-	exchange->call = h2_call_begin(uplink->client, method, NULL, -1, &events, exchange);
+	list_push(&uplink->exchanges, &exchange->link);
+	exchange->call = h2_call_begin(uplink->client, method->path, NULL, -1, &events, exchange);
 	return CODE_OK;
-}
-
-static void answer_free(struct answer *answer)
-{
-	list_remove(&answer->link);
-	buf_done(&answer->bytes);
-	free(answer);
 }
 
 void exchange_close(struct exchange *exchange)
 {
-	if (exchange->call != NULL)
-		h2_call_cancel(exchange->call);
-	LIST_FOR_SAFE (item, &exchange->answers)
-		answer_free(LIST_ITEM(item, struct answer, link));
-	free(exchange);
+	if (silence_keeps(exchange))
+		exchange->abandoned = true;
+	else
+		exchange_free(exchange);
 }
 
 void exchange_send(struct exchange *exchange, const void *message, bool last)
@@ -93,20 +114,29 @@ void exchange_send(struct exchange *exchange, const void *message, bool last)
 
 static enum code await(struct exchange *exchange, struct err *err)
 {
-	int64_t deadline_ms = clock_mono_ms() + exchange->patience_ms;
 	enum code rc = CODE_OK;
 
 	while (rc == CODE_OK && exchange->call != NULL && list_empty(&exchange->answers)) {
+		int64_t deadline_ms;
+
+		silence_expect(exchange);
+		deadline_ms = silence_deadline_ms(exchange);
 		exchange->wait.done = false;
 		rc = task_wait(&exchange->wait, deadline_ms);
-	}
-	if (rc == CODE_DEADLINE_EXCEEDED && clock_mono_ms() >= deadline_ms) /* not the task's own limit */
+		if (rc != CODE_DEADLINE_EXCEEDED || clock_mono_ms() < deadline_ms)
+			continue; /* includes the task's own limit */
+		if (exchange->waiting_since_ms == 0 || clock_mono_ms() < silence_deadline_ms(exchange)) {
+			rc = CODE_OK; /* a large answer is still arriving */
+			continue;
+		}
+		exchange->waiting_since_ms = 0;
 		uplink_move_on(exchange->uplink, exchange->client, true);
+	}
 	if (rc != CODE_OK)
 		return err_set(err, rc, "rpc error: code = %s desc = context %s", code_name((int)rc), rc == CODE_CANCELLED ? "canceled" : "deadline exceeded");
 	rc = list_empty(&exchange->answers) ? exchange->status.code : CODE_OK;
 	if (rc == CODE_UNAVAILABLE)
-		uplink_move_on(exchange->uplink, exchange->client, false);
+		uplink_avoid(exchange->uplink, exchange->client);
 	if (rc != CODE_OK)
 		return err_because(err, rc, exchange->status.reason, "rpc error: code = %s desc = %s", code_name((int)rc), exchange->status.text);
 	return CODE_OK;
@@ -144,10 +174,12 @@ enum code uplink_call(struct uplink *uplink, const struct method *method, const 
 {
 	enum code rc = CODE_UNAVAILABLE;
 
-	for (int tries = 0; rc == CODE_UNAVAILABLE && tries < 2; tries++) {
+	for (size_t tries = 0; rc == CODE_UNAVAILABLE && tries < TRIES_MAX; tries++) {
 		OWN_STRUCT(exchange) exchange = NULL;
 
-		TRY(exchange_open(uplink, method->path, method->patience_ms, &exchange, err));
+		if (tries >= 2 && tries >= uplink->n_places)
+			break;
+		TRY(exchange_open(uplink, method, &exchange, err));
 		exchange_send(exchange, request, true);
 		rc = exchange_expect(exchange, method->reply, arena, reply, err);
 		if (rc == CODE_OK)

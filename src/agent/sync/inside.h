@@ -39,6 +39,9 @@ enum code sign_some(struct agent *agent, struct err *err);
 bool is_tainted(const struct agent *agent, struct span chain);
 void leave_tainted(struct agent *agent); /* what a tainted authority has signed is due */
 
+/* health.c */
+bool holds_valid_svid(const struct agent *agent); /* of a workload, X.509 or JWT */
+
 /* life.c */
 void count_call(const struct agent *agent, const char *name, enum code rc, int64_t began_ms);
 void sync_soon(struct agent *agent);

@@ -39,7 +39,10 @@ static Pb__JWTSVID *copy_of(const struct jwt *jwt, struct arena *arena)
 
 static enum code ask(struct agent *agent, const char *entry_id, const struct strings *audiences, struct arena *arena, Pb__JWTSVID **out, struct err *err)
 {
-	static const struct method method = { API "svid.v1.SVID/NewJWTSVID", &pb__new_jwtsvidresponse__descriptor, PATIENCE_MS };
+	static const struct method method = {
+		API "svid.v1.SVID/NewJWTSVID", &pb__new_jwtsvidresponse__descriptor,
+		PATIENCE_MS, CALL_REPEATABLE
+	};
 	Pb__NewJWTSVIDRequest request = PB__NEW_JWTSVIDREQUEST__INIT;
 	Pb__NewJWTSVIDResponse *answer;
 	const struct record *record;

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* What is due when, and what a failure means. The agent ends only if a server says that it is none of theirs, or if its own SVID has ended, it
- * cannot get another, and it has nothing left to serve. A server that is away, or unknown, is tried again. */
+ * cannot get another, and it has nothing left to serve. A server that is away is always tried again; one with an
+ * unknown CA, until nothing is left to serve. */
 #include "agent/sync/inside.h"
 
 #include "agent/cache/kept.h"
@@ -111,13 +112,27 @@ static enum code give_up(struct agent *agent, const char *line, struct err *err)
 	return err->code;
 }
 
+#define UNVERIFIED_REMEDY                                                                                              \
+	"check this machine's clock; if the servers have a new CA, update the bootstrap bundle and empty data_dir, "   \
+	"or set rebootstrap_mode = \"auto\" (needs a NodeAttestor that can attest again)"
+
+/* Will the agent read its bootstrap bundle again without a restart? */
+static bool will_bootstrap(const struct agent *agent)
+{
+	bool can_attest = agent->own.arena == NULL || agent->own.can_reattest;
+
+	return !agent->has_cached_bundle || (agent->config->agent->rebootstrap != REBOOTSTRAP_NEVER && can_attest);
+}
+
 static void note_unverified(struct agent *agent)
 {
 	const struct config_agent *config = agent->config->agent;
 
+	if (agent->unverified_since_ms == 0 && !will_bootstrap(agent))
+		log_warn("The cached bundle does not verify the server", MANAGER, KV("remedy", UNVERIFIED_REMEDY));
 	if (agent->unverified_since_ms == 0)
 		agent->unverified_since_ms = clock_mono_ms();
-	if (config->rebootstrap == REBOOTSTRAP_NEVER || !agent->has_cached_bundle || (agent->own.arena != NULL && !agent->own.can_reattest) ||
+	if (!agent->has_cached_bundle || !will_bootstrap(agent) ||
 	    clock_mono_ms() - agent->unverified_since_ms < config->rebootstrap_delay_s * 1000)
 		return;
 	log_warn("No server is known by the cached bundle: rebootstrapping", MANAGER);
@@ -210,8 +225,15 @@ static enum code keep_own(struct agent *agent, struct err *err)
 		return rc;
 	if (must && rc == CODE_PERMISSION_DENIED && (agent->must_attest || agent->own.can_reattest))
 		return give_up(agent, "Agent failed re-attestation; removing SVID and shutting down", err);
-	if (must && is_final(rc) && agent->cache->n_svids == 0) /* it keeps its SVID: the clock may be wrong */
+	if (must && is_final(rc) && !holds_valid_svid(agent)) /* it keeps its SVID: the clock may be wrong */
 		return err_wrap(err, rc, "the agent's SVID has expired or is refused, and it cannot attest anew");
+	/* Like the stock agent, it exits: a restart with an empty data_dir reads the bootstrap bundle again. */
+	if (rc != CODE_OK && err->reason == REASON_UNVERIFIED && has_ended(agent) && !will_bootstrap(agent) &&
+	    !holds_valid_svid(agent)) {
+		log_error("Agent has nothing to serve and cannot verify the server: shutting down", MANAGER,
+			  KV("error", err->text), KV("remedy", UNVERIFIED_REMEDY));
+		return err_wrap(err, rc, "the agent's SVID has expired, and it cannot verify the server");
+	}
 	agent->is_failing |= must && rc != CODE_OK;
 	return judge(agent, rc, agent->own.arena == NULL ? "Failed to retrieve attestation result" : attests ? "Could not reattest agent" : "Could not rotate agent SVID", err);
 }
@@ -221,6 +243,18 @@ static enum code keep_own(struct agent *agent, struct err *err)
 static bool may_call(const struct agent *agent, const struct backoff *backoff)
 {
 	return !agent->must_attest && !has_ended(agent) && clock_mono_ms() >= backoff->until_ms;
+}
+
+/* A sync that has lost its server is repeated at once, before any waiting caller is told of a failure. */
+static enum code sync_with_retry(struct agent *agent, struct err *err)
+{
+	uint64_t generation = uplink_generation(agent->uplink);
+	enum code rc = sync_once(agent, err);
+
+	if (rc != CODE_UNAVAILABLE || uplink_generation(agent->uplink) == generation || agent->is_failing)
+		return rc;
+	agent->syncs_begun++; /* entries that only the first attempt has seen do not count */
+	return sync_once(agent, err);
 }
 
 static enum code keep_in_sync(struct agent *agent, struct err *err)
@@ -235,8 +269,8 @@ static enum code keep_in_sync(struct agent *agent, struct err *err)
 	agent->syncs_begun++;
 	rc = agent->has_cached_bundle ? CODE_OK : bootstrap(agent, err);
 	if (rc == CODE_OK)
-		rc = sync_once(agent, err);
-	agent->syncs_ended++;
+		rc = sync_with_retry(agent, err);
+	agent->syncs_ended = agent->syncs_begun;
 	condition_wake(&agent->progress);
 	count_call(agent, "manager_sync_fetch_entries_updates", rc, began_ms);
 	back_off(&agent->sync_backoff, rc);
@@ -299,6 +333,20 @@ static enum code tidy(struct agent *agent, struct err *err __attribute__((unused
 	return CODE_OK;
 }
 
+static void log_readiness(struct agent *agent)
+{
+	struct err why = { 0 };
+	bool is_unready = agent->cache->is_known && agent_check_ready(agent, &why) != CODE_OK;
+
+	if (is_unready && !agent->is_unready)
+		log_error("Agent is not ready", MANAGER, KV("error", why.text),
+			  KV("remedy", "see the previous errors; the agent keeps trying. If the servers have a new CA, "
+				       "see rebootstrap_mode"));
+	else if (!is_unready && agent->is_unready)
+		log_info("Agent is ready again", MANAGER);
+	agent->is_unready = is_unready;
+}
+
 static enum code take_turn(struct agent *agent, struct err *err)
 {
 	static enum code (*const steps[])(struct agent *, struct err *) = { tidy, keep_own, keep_in_sync, keep_signed };
@@ -335,6 +383,7 @@ enum code agent_live(struct agent *agent, struct err *err)
 	task_spawn(loop_self(), "await news", await_news, agent);
 	do {
 		TRY(take_turn(agent, err));
+		log_readiness(agent);
 		if (agent->sign_due_s > clock_wall_s() && (trimmed == 0 || agent->cache->changes > trimmed + MANY_CHANGES)) {
 			trimmed = agent->cache->changes;
 			malloc_trim(0); /* what the pages of a large sync have taken */

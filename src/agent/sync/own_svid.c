@@ -87,6 +87,7 @@ struct attesting {
 /* The bundle comes first: once a token is spent nothing may fail any more. */
 static enum code begin(struct attesting *a, struct span payload, Pb__AttestAgentRequest *request, struct err *err)
 {
+	static const struct method attest = { API "agent.v1.Agent/AttestAgent", NULL, PATIENCE_TO_SIGN_MS, CALL_ONCE };
 	struct arena *arena = a->attestation.arena;
 	struct agent *agent = a->agent;
 
@@ -100,7 +101,7 @@ static enum code begin(struct attesting *a, struct span payload, Pb__AttestAgent
 	request->params->data->type = agent->attestor.name;
 	request->params->data->payload = pb_bytes(payload);
 	TRY(new_request(agent, arena, &request->params->params, err));
-	return exchange_open(agent->stranger, API "agent.v1.Agent/AttestAgent", PATIENCE_TO_SIGN_MS, &a->exchange, err);
+	return exchange_open(agent->stranger, &attest, &a->exchange, err);
 }
 
 static enum code say(struct attestation *attestation, struct span bytes, struct span *challenge, struct err *err)
@@ -146,7 +147,10 @@ enum code own_svid_attest(struct agent *agent, struct err *err)
 
 enum code own_svid_renew(struct agent *agent, struct err *err)
 {
-	static const struct method renew = { API "agent.v1.Agent/RenewAgent", &pb__renew_agent_response__descriptor, PATIENCE_TO_SIGN_MS };
+	static const struct method renew = {
+		API "agent.v1.Agent/RenewAgent", &pb__renew_agent_response__descriptor, PATIENCE_TO_SIGN_MS,
+		CALL_RENEWAL
+	};
 	Pb__RenewAgentRequest request = PB__RENEW_AGENT_REQUEST__INIT;
 	OWN_STRUCT(arena) arena = arena_new();
 	Pb__RenewAgentResponse *answer;

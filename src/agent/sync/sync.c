@@ -76,12 +76,15 @@ static enum code take_pages(struct syncing *s, struct exchange *exchange, struct
 
 static enum code fetch_changed(struct syncing *s, Pb__EntryMask *mask, struct err *err)
 {
+	static const struct method sync = {
+		API "entry.v1.Entry/SyncAuthorizedEntries", NULL, PATIENCE_MS, CALL_REPEATABLE
+	};
 	Pb__SyncAuthorizedEntriesRequest request = PB__SYNC_AUTHORIZED_ENTRIES_REQUEST__INIT;
 	OWN_STRUCT(exchange) exchange = NULL;
 	OWN_BUF wanted = { 0 };
 	const char *ids[PAGE];
 
-	TRY(exchange_open(s->agent->uplink, API "entry.v1.Entry/SyncAuthorizedEntries", PATIENCE_MS, &exchange, err));
+	TRY(exchange_open(s->agent->uplink, &sync, &exchange, err));
 	request.output_mask = mask;
 	exchange_send(exchange, &request, false);
 	TRY(take_pages(s, exchange, err));
@@ -103,7 +106,10 @@ static enum code fetch_changed(struct syncing *s, Pb__EntryMask *mask, struct er
 
 static enum code fetch_entries(struct syncing *s, struct err *err)
 {
-	static const struct method get = { API "entry.v1.Entry/GetAuthorizedEntries", &pb__get_authorized_entries_response__descriptor, PATIENCE_MS };
+	static const struct method get = {
+		API "entry.v1.Entry/GetAuthorizedEntries", &pb__get_authorized_entries_response__descriptor,
+		PATIENCE_MS, CALL_REPEATABLE
+	};
 	Pb__GetAuthorizedEntriesRequest request = PB__GET_AUTHORIZED_ENTRIES_REQUEST__INIT;
 	OWN_STRUCT(arena) arena = arena_new();
 	Pb__EntryMask mask = PB__ENTRY_MASK__INIT;
@@ -143,7 +149,10 @@ static void drop_unseen(struct syncing *s, struct buf *domains)
 
 enum code fetch_own_bundle(struct uplink *uplink, struct arena *arena, Pb__Bundle **out, struct err *err)
 {
-	static const struct method get = { API "bundle.v1.Bundle/GetBundle", &pb__bundle__descriptor, PATIENCE_MS };
+	static const struct method get = {
+		API "bundle.v1.Bundle/GetBundle", &pb__bundle__descriptor,
+		PATIENCE_MS, CALL_REPEATABLE
+	};
 	Pb__GetBundleRequest request = PB__GET_BUNDLE_REQUEST__INIT;
 
 	if (uplink_call(uplink, &get, &request, arena, out, err) != CODE_OK)
@@ -182,7 +191,10 @@ static enum code sync_own_bundle(struct agent *agent, struct err *err)
 
 static enum code sync_federated(struct agent *agent, const char *name, struct err *err)
 {
-	static const struct method get = { API "bundle.v1.Bundle/GetFederatedBundle", &pb__bundle__descriptor, PATIENCE_MS };
+	static const struct method get = {
+		API "bundle.v1.Bundle/GetFederatedBundle", &pb__bundle__descriptor,
+		PATIENCE_MS, CALL_REPEATABLE
+	};
 	Pb__GetFederatedBundleRequest request = PB__GET_FEDERATED_BUNDLE_REQUEST__INIT;
 	OWN_STRUCT(arena) arena = arena_new();
 	Pb__Bundle *bundle;
@@ -253,7 +265,9 @@ enum code sync_once(struct agent *agent, struct err *err)
 
 static enum code hear_news(struct agent *agent, struct buf *mark)
 {
-	static const struct method await = { "/" NAME ".agent.v1.News/Await", &pb__news__descriptor, NEWS_PATIENCE_MS };
+	static const struct method await = {
+		"/" NAME ".agent.v1.News/Await", &pb__news__descriptor, NEWS_PATIENCE_MS, CALL_LONG_POLL
+	};
 	OWN_STRUCT(arena) arena = arena_new();
 	Pb__News request = PB__NEWS__INIT, *news;
 	struct err err;

@@ -16,8 +16,10 @@
 
 #include <netdb.h>
 
-/* A fleet that comes back at once waits for its handshakes: who gives up early makes it worse. */
-enum { DIAL_MS = 3000, HANDSHAKE_MS = 15 * 1000, HANDSHAKE_AMONG_MANY_MS = 5000 };
+/* Each address first gets one short attempt, so that a silent server costs little. Addresses that time out then get a
+ * long one: a fleet that reconnects at once must wait for its handshakes, and giving up early would make that worse. */
+enum { QUICK_MS = 2000, DIAL_MS = 3000, HANDSHAKE_MS = 15 * 1000, HANDSHAKE_AMONG_MANY_MS = 5000 };
+enum { MOVE_EVERY_MS = 5000 }; /* after a burst, when servers keep answering UNAVAILABLE */
 
 /* --- who answers --- */
 
@@ -70,6 +72,7 @@ enum code uplink_new(const struct config *config, struct conn_pool *pool, const 
 	uplink->trusted = trusted;
 	uplink->turn = (unsigned)rand_u64();
 	condition_init(&uplink->news);
+	list_init(&uplink->exchanges);
 	return tls_context_new(&options, &uplink->tls, err);
 }
 
@@ -77,6 +80,10 @@ void uplink_free(struct uplink *uplink)
 {
 	if (uplink == NULL)
 		return;
+	for (struct allowance *allowance = uplink->allowances, *next; allowance != NULL; allowance = next) {
+		next = allowance->next;
+		free(allowance);
+	}
 	tls_context_free(uplink->tls);
 	identity_unref(uplink->identity);
 	free(uplink);
@@ -109,6 +116,7 @@ static void lookup_free(void *ctx)
 struct server_place {
 	char address[96]; /* with the port */
 	const char *name;
+	bool has_failed; /* for another reason than a timeout */
 };
 
 static void add_places(struct uplink *uplink, const char *name, struct buf *places)
@@ -166,17 +174,19 @@ static void closed(void *ctx, const struct h2_client *client, const struct err *
 	err_because(&uplink->why, CODE_UNAVAILABLE, why->reason, "%s%s", uplink->is_open ? "" : "authentication handshake failed: ",
 		    why->code == CODE_OK ? "EOF" : why->text);
 	uplink->client = NULL;
+	uplink->generation += uplink->is_open;
 	uplink->is_open = false;
 	uplink->turn++;
 	condition_wake(&uplink->news);
 }
 
-static bool try_place(struct uplink *uplink, const struct server_place *place, int64_t handshake_ms)
+static bool try_place(struct uplink *uplink, struct server_place *place, int64_t dial_ms, int64_t handshake_ms)
 {
+	int64_t began_ms = clock_mono_ms();
 	struct conn_options options = { .tcp = true, .tls = uplink->tls, .handshake_ms = handshake_ms, .server_name = place->name, .ctx = uplink, .peer = uplink };
 
 	uplink->fd = -1;
-	uplink->dialing = dialing_start(loop_self(), place->address, DIAL_MS, dialled, uplink);
+	uplink->dialing = dialing_start(loop_self(), place->address, dial_ms, dialled, uplink);
 	while (uplink->dialing != NULL)
 		if (condition_wait(&uplink->news, INT64_MAX) != CODE_OK)
 			dialing_cancel(TAKE(uplink->dialing));
@@ -185,9 +195,31 @@ static bool try_place(struct uplink *uplink, const struct server_place *place, i
 	if (options.fd >= 0 && h2_client_open_tls(uplink->pool, &options, opened, closed, &uplink->client, &uplink->why) == CODE_OK)
 		while (uplink->client != NULL && !uplink->is_open && condition_wait(&uplink->news, INT64_MAX) == CODE_OK)
 			continue;
-	if (!uplink->is_open)
+	if (!uplink->is_open) {
+		place->has_failed = clock_mono_ms() - began_ms < QUICK_MS * 3 / 4;
 		err_wrap(&uplink->why, CODE_UNAVAILABLE, "dial tcp %s", place->address);
-	return uplink->is_open;
+		return false;
+	}
+	uplink->connects_slowly = clock_mono_ms() - began_ms >= QUICK_MS;
+	snprintf(uplink->address, sizeof uplink->address, "%s", place->address);
+	return true;
+}
+
+/* Tries each address once, beginning at `turn`. */
+static void try_places(struct uplink *uplink, struct server_place *places, unsigned turn, bool quickly,
+		       struct err *unverified)
+{
+	size_t n = uplink->n_places;
+	int64_t handshake_ms = quickly ? QUICK_MS : n > 1 ? HANDSHAKE_AMONG_MANY_MS : HANDSHAKE_MS;
+
+	for (size_t i = 0; i < n && !uplink->is_open && !task_cancelled(); i++, turn++) {
+		if (places[turn % n].has_failed)
+			continue;
+		if (try_place(uplink, &places[turn % n], quickly ? QUICK_MS : DIAL_MS, handshake_ms))
+			uplink->turn = turn;
+		else if (uplink->why.reason == REASON_UNVERIFIED)
+			*unverified = uplink->why;
+	}
 }
 
 static void connect_any(void *arg)
@@ -204,15 +236,14 @@ static void connect_any(void *arg)
 	n = places.len / sizeof(struct server_place);
 	if (n > 1) /* DNS gives them in any order */
 		qsort(places.data, n, sizeof(struct server_place), by_address);
-	for (size_t i = 0; i < n && !task_cancelled(); i++, turn++) {
-		if (try_place(uplink, (const struct server_place *)(const void *)places.data + turn % n, n > 1 ? HANDSHAKE_AMONG_MANY_MS : HANDSHAKE_MS))
-			break;
-		if (uplink->why.reason == REASON_UNVERIFIED)
-			unverified = uplink->why;
-	}
+	uplink->n_places = n;
+	if (!uplink->connects_slowly)
+		try_places(uplink, (struct server_place *)(void *)places.data, turn, true, &unverified);
+	try_places(uplink, (struct server_place *)(void *)places.data, turn, false, &unverified);
 	if (unverified.code != CODE_OK) /* it says more than that the next address refuses */
 		uplink->why = unverified;
-	uplink->turn = turn;
+	if (!uplink->is_open)
+		uplink->turn = turn;
 	uplink->is_connecting = false;
 	condition_wake(&uplink->news);
 }
@@ -249,7 +280,24 @@ void uplink_move_on(struct uplink *uplink, uint64_t client, bool silent)
 		return;
 	}
 	uplink->turn++;
+	uplink->generation++;
 	uplink_hang_up(uplink);
+}
+
+void uplink_avoid(struct uplink *uplink, uint64_t client)
+{
+	int64_t now_ms = clock_mono_ms(), burst = 2 * (int64_t)uplink->n_places;
+	int64_t paid_ms = uplink->moves_paid_ms > now_ms ? uplink->moves_paid_ms : now_ms;
+
+	if (client != uplink->n_clients || !uplink->is_open || paid_ms - now_ms > (burst - 1) * MOVE_EVERY_MS)
+		return;
+	uplink->moves_paid_ms = paid_ms + MOVE_EVERY_MS;
+	uplink_move_on(uplink, client, false);
+}
+
+uint64_t uplink_generation(const struct uplink *uplink)
+{
+	return uplink->generation;
 }
 
 void uplink_set_identity(struct uplink *uplink, struct identity *identity)

@@ -7,7 +7,7 @@
 #include "types.pb-c.h"
 
 /* Calls to the servers, from any task of the loop, over one connection. It is made when it is needed: to the addresses of all names in turn,
- * beginning anywhere, and to the next one when a server is unavailable or silent. */
+ * beginning anywhere, and to the next one when a server is unavailable or silent (silence.c). */
 struct uplink;
 
 /* *trusted is looked at in each handshake; NULL: any server of the trust domain's name will do. */
@@ -19,9 +19,27 @@ void uplink_hang_up(struct uplink *uplink);                                 /* o
 /* UNAVAILABLE; with REASON_UNVERIFIED if a server has answered whose CA is not trusted. */
 enum code uplink_connect(struct uplink *uplink, struct err *err);
 
-/* Texts of errors are grpc-go's; a denied agent's has its reason. `patience_ms` is for each answer. */
+/* Changes whenever a connection is lost or left: a call that has failed meanwhile is worth another attempt. */
+uint64_t uplink_generation(const struct uplink *uplink);
+
+/* When a call is given up before its patience is over. */
+enum call_kind {
+	CALL_REPEATABLE, /* when its server is silent, or answers no calls */
+	CALL_RENEWAL,    /* only when its server is silent: a late duplicate would replace the agent's new SVID */
+	CALL_ONCE,       /* never: it may spend a join token */
+	CALL_LONG_POLL,  /* together with other calls: its own silence is normal */
+};
+
+struct method {
+	const char *path; /* a constant */
+	const ProtobufCMessageDescriptor *reply; /* for uplink_call */
+	int64_t patience_ms; /* for each answer, or for the next bytes of one */
+	enum call_kind kind;
+};
+
+/* Texts of errors are grpc-go's; a denied agent's has its reason. `method` is static. */
 struct exchange;
-enum code exchange_open(struct uplink *uplink, const char *method, int64_t patience_ms, struct exchange **out, struct err *err);
+enum code exchange_open(struct uplink *uplink, const struct method *method, struct exchange **out, struct err *err);
 void exchange_send(struct exchange *exchange, const void *message, bool last); /* NULL: nothing but the end */
 /* `reply` points at a pointer to that type; that is NULL at the call's good end. */
 enum code exchange_recv(struct exchange *exchange, const ProtobufCMessageDescriptor *type, struct arena *arena, void *reply, struct err *err);
@@ -30,15 +48,10 @@ void exchange_finish(struct exchange *exchange); /* waits for the server's end o
 void exchange_close(struct exchange *exchange);
 OWNABLE_STRUCT(exchange, exchange_close)
 
-struct method {
-	const char *path;
-	const ProtobufCMessageDescriptor *reply;
-	int64_t patience_ms;
-};
 #define API "/spire.api.server."
 enum { PATIENCE_MS = 10 * 1000, PATIENCE_TO_SIGN_MS = 30 * 1000 /* servers hold back what is beyond their rate limits */ };
 
-/* One message each way; made once more, elsewhere, if its server is unavailable. */
+/* One message each way; repeated at other servers if its server is unavailable or silent. */
 enum code uplink_call(struct uplink *uplink, const struct method *method, const void *request, struct arena *arena, void *reply, struct err *err);
 
 #endif

@@ -1,0 +1,31 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Whether the agent has anything to serve. */
+#include "agent/sync/inside.h"
+
+#include "base/clock.h"
+
+bool holds_valid_svid(const struct agent *agent)
+{
+	size_t bucket;
+
+	CACHE_FOR (record, bucket, agent->cache)
+		if (record_svid(record) != NULL)
+			return true;
+	LIST_FOR (item, &agent->cache->jwts)
+		if (clock_wall_s() < LIST_ITEM(item, struct jwt, link)->not_after_s)
+			return true;
+	return false;
+}
+
+enum code agent_check_ready(const struct agent *agent, struct err *err)
+{
+	if (!agent->cache->is_known)
+		return err_set(err, CODE_UNAVAILABLE, "the agent has not reached a server since its start");
+	if (holds_valid_svid(agent))
+		return CODE_OK;
+	if (clock_wall_s() >= agent->own.not_after_s)
+		return err_set(err, CODE_UNAVAILABLE, "the agent's own SVID has expired, and it holds no valid SVID");
+	if (agent->is_failing && agent->cache->n_records > 0)
+		return err_set(err, CODE_UNAVAILABLE, "the agent holds no valid SVID, and no server signs one");
+	return CODE_OK;
+}

@@ -1,0 +1,179 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Decides when the agent leaves a server that does not answer.
+ *
+ * A call is quiet while it waits and its connection delivers no byte of any answer. Each method has an allowance for
+ * that, normally 2 s. After half of it the agent sends a PING. After all of it the agent
+ *  - closes the connection if the PING is unanswered, too: the server or the path is dead;
+ *  - otherwise moves to the next address, if there is one: the server is alive but its calls hang. With a single
+ *    address the call keeps waiting, because a busy server gains nothing from more handshakes.
+ *
+ * The allowance adapts like a retransmission timeout. It doubles each time the agent leaves, and then follows the
+ * delays of the answers. So the agent stops moving when all servers, or its own link, are slow.
+ *
+ * One call stays open after its caller has given up, so callers with short deadlines count, too. An idle connection is
+ * not probed: 100,000 agents would send 50,000 PINGs a second, and all would reconnect after one pause of a server. */
+#include "agent/sync/uplink_inside.h"
+
+#include "base/clock.h"
+#include "base/fault.h"
+#include "base/log.h"
+
+enum { ALLOWANCE_MS = 2000, LOOK_MS = 100 };
+
+static int64_t later(int64_t a_ms, int64_t b_ms)
+{
+	return a_ms > b_ms ? a_ms : b_ms;
+}
+
+/* --- allowances --- */
+
+static struct allowance *allowance_of(const struct exchange *exchange)
+{
+	struct allowance **at = &exchange->uplink->allowances;
+
+	while (*at != NULL && (*at)->method != exchange->method)
+		at = &(*at)->next;
+	if (*at == NULL) {
+		*at = xcalloc(1, sizeof **at);
+		(*at)->method = exchange->method;
+		(*at)->ms = fault_number("uplink.allowance_ms", ALLOWANCE_MS);
+	}
+	return *at;
+}
+
+static void allow(struct allowance *allowance, int64_t ms)
+{
+	ms = later(ms, fault_number("uplink.allowance_ms", ALLOWANCE_MS));
+	allowance->ms = ms < allowance->method->patience_ms ? ms : allowance->method->patience_ms;
+}
+
+void silence_learn(const struct exchange *exchange)
+{
+	struct allowance *allowance = allowance_of(exchange);
+
+	if (exchange->was_answered)
+		allow(allowance, later(2 * exchange->longest_quiet_ms, allowance->ms / 2));
+}
+
+/* --- the verdict --- */
+
+static bool is_watched(const struct exchange *exchange)
+{
+	enum call_kind kind = exchange->method->kind;
+
+	return exchange->waiting_since_ms != 0 && (kind == CALL_REPEATABLE || kind == CALL_RENEWAL);
+}
+
+bool silence_keeps(const struct exchange *exchange)
+{
+	if (!is_watched(exchange) || exchange->method->kind != CALL_REPEATABLE)
+		return false;
+	LIST_FOR (item, &exchange->uplink->exchanges) {
+		const struct exchange *other = LIST_ITEM(item, struct exchange, link);
+
+		if (other->abandoned && other->client == exchange->client)
+			return false;
+	}
+	return true;
+}
+
+int64_t silence_deadline_ms(const struct exchange *exchange)
+{
+	int64_t since_ms = later(exchange->waiting_since_ms, h2_call_activity(exchange->call).call_ms);
+
+	return since_ms + exchange->method->patience_ms;
+}
+
+/* Frees abandoned exchanges, possibly `cause` itself. The callers of the others repeat them on the next connection. */
+static void leave(struct exchange *cause, bool dead)
+{
+	struct allowance *allowance = allowance_of(cause);
+	struct uplink *uplink = cause->uplink;
+	uint64_t client = cause->client;
+
+	if (client == uplink->n_clients && uplink->is_open)
+		log_warn(dead ? "Server is silent; reconnecting" : "Server does not answer calls; reconnecting",
+			 KV("subsystem_name", "manager"), KV("address", uplink->address),
+			 KV("method", cause->method->path));
+	allow(allowance, 2 * allowance->ms);
+	uplink_move_on(uplink, client, dead);
+	LIST_FOR_SAFE (item, &uplink->exchanges) {
+		struct exchange *exchange = LIST_ITEM(item, struct exchange, link);
+		enum call_kind kind = exchange->method->kind;
+
+		if (exchange->client != client || exchange->call == NULL)
+			continue;
+		if (kind != CALL_ONCE && (dead || kind != CALL_RENEWAL))
+			exchange_abort(exchange);
+	}
+}
+
+/* Returns true if it has ended calls. */
+static bool look_at(struct exchange *exchange, int64_t now_ms)
+{
+	struct h2_activity activity = h2_call_activity(exchange->call);
+	int64_t quiet_ms = now_ms - later(exchange->waiting_since_ms, activity.any_call_ms);
+	int64_t half_ms = allowance_of(exchange)->ms / 2;
+
+	exchange->longest_quiet_ms = later(exchange->longest_quiet_ms, quiet_ms);
+	if (exchange->abandoned && now_ms >= silence_deadline_ms(exchange)) {
+		leave(exchange, true);
+		return true;
+	}
+	if (quiet_ms < half_ms) {
+		exchange->suspected_ms = 0;
+		return false;
+	}
+	if (exchange->suspected_ms == 0) {
+		exchange->suspected_ms = now_ms;
+		h2_call_ping(exchange->call);
+	}
+	/* The second half is measured by itself, so that a pause of the agent is not held against the server. */
+	if (now_ms - exchange->suspected_ms < half_ms)
+		return false;
+	if (activity.ping_ms != 0)
+		leave(exchange, true);
+	else if (exchange->uplink->n_places > 1 && exchange->method->kind == CALL_REPEATABLE)
+		leave(exchange, false);
+	else
+		return false;
+	return true;
+}
+
+/* Returns false if no answer is due any more. */
+static bool look(struct uplink *uplink)
+{
+	bool any = false;
+
+	LIST_FOR (item, &uplink->exchanges) {
+		struct exchange *exchange = LIST_ITEM(item, struct exchange, link);
+
+		if (!is_watched(exchange))
+			continue;
+		any = true;
+		if (look_at(exchange, clock_mono_ms()))
+			break; /* the list has changed */
+	}
+	return any;
+}
+
+static void watch(void *arg)
+{
+	struct uplink *uplink = arg;
+
+	while (task_sleep(LOOK_MS) == CODE_OK && look(uplink))
+		continue;
+	uplink->is_watching = false;
+}
+
+void silence_expect(struct exchange *exchange)
+{
+	struct uplink *uplink = exchange->uplink;
+
+	if (exchange->waiting_since_ms == 0) {
+		exchange->waiting_since_ms = clock_mono_ms();
+		exchange->suspected_ms = 0;
+	}
+	if (is_watched(exchange) && !uplink->is_watching)
+		uplink->is_watching = task_spawn(loop_self(), "watch the server", watch, uplink) != NULL;
+}
