@@ -3,13 +3,14 @@
 """An external plugin for tests, without a package: SPIRE's plugin protocol by hand. usage, by a server: plugin.py TYPE FOLDER [LINE]
 
 FOLDER gets `pid`, and `calls`: each call as a line of JSON. What it finds there goes wrong: `fault` is "KIND METHOD", `start` is "KIND".
-KIND is die, fail, deny, hang or noise. LINE is printed in place of the handshake.
+KIND is die, fail, deny, unavailable, hang, noise or slowN (N seconds). The METHOD Check is the health check.
+LINE is printed in place of the handshake.
 
 NodeAttestor: the payload is the agent's name; the challenge is its name turned round, and the answer has to be the name again. It asks
 AgentStore about the agent, and IdentityProvider who the server is. AgentNodeAttestor is the other side of it, for an agent named "one".
-AgentWorkloadAttestor gives each process "uid:" and its user.
+AgentWorkloadAttestor gives each process "uid:" and its user. KeyManager and UpstreamAuthority keep P-256 keys in FOLDER.
 """
-import json, os, signal, socket, struct, sys, threading, time
+import base64, json, os, signal, socket, struct, subprocess, sys, threading, time
 
 sys.dont_write_bytecode = True
 HERE = os.path.dirname(os.path.abspath(__file__))
@@ -51,6 +52,13 @@ Struct: 1 fields []Field
 List: 1 values []Value
 Claims: 1 claims Struct
 ComposeJWT: 1 attributes Claims; 2 spiffe_id string
+PublicKey: 1 id string; 2 type int32; 3 pkix_data bytes; 4 fingerprint string
+Generated: 1 public_key PublicKey
+PublicKeys: 1 public_keys []PublicKey
+Sign: 1 key_id string; 2 data bytes
+Signed: 1 signature bytes; 2 key_fingerprint string
+Mint: 1 csr bytes
+Minted: 1 x509_ca_chain []X509Certificate; 2 upstream_x509_roots []X509Certificate
 """
 for line in SCHEMA.split("\n"):
     name, _, fields = line.partition(":")
@@ -68,7 +76,9 @@ METHODS = {"Init": ("Init", "Inited"), "Deinit": ("Empty", "Empty"), "Configure"
            "PublishBundle": ("Bundled", "Empty"), "Notify": ("Notified", "Empty"),
            "NotifyAndAdvise": ("Advised", "Empty"), "StartStream": ("ConnInfo", "ConnInfo"), "StreamStdio": ("Empty", "Empty"),
            "Shutdown": ("Empty", "Empty"), "ComposeServerX509CA": ("ComposeX509", "ComposeX509"),
-           "ComposeWorkloadX509SVID": ("ComposeX509", "ComposeX509"), "ComposeWorkloadJWTSVID": ("ComposeJWT", "ComposeJWT")}
+           "ComposeWorkloadX509SVID": ("ComposeX509", "ComposeX509"), "ComposeWorkloadJWTSVID": ("ComposeJWT", "ComposeJWT"),
+           "GenerateKey": ("PublicKey", "Generated"), "GetPublicKeys": ("Empty", "PublicKeys"),
+           "SignData": ("Sign", "Signed"), "MintX509CAAndSubscribe": ("Mint", "Minted")}
 SIDE, TYPE, FOLDER = "agent" if sys.argv[1].startswith("Agent") else "server", sys.argv[1].replace("Agent", ""), sys.argv[2]
 
 
@@ -93,6 +103,10 @@ def go_wrong(kind):
         os.kill(os.getpid(), signal.SIGKILL)
     if kind == "hang":
         time.sleep(10000)
+    if kind.startswith("slow"):
+        time.sleep(float(kind[4:]))
+    if kind == "unavailable":
+        raise Refused(14, "it is told to be unavailable")
     if kind == "noise":
         os.write(2, b"[WARN] some text\n{\"@message\":7}\n{not json\n\xff\xfe\n" + b"x" * 100000 + b"\n[1,2]\n\n\n")
         os.write(1, b"y" * 200000 + b"\n")
@@ -100,6 +114,17 @@ def go_wrong(kind):
         raise Refused(7, "it is told to deny")
     if kind == "fail":
         raise Refused(13, "it is told to fail")
+
+
+def openssl(*args, data=""):
+    """Runs in FOLDER. Input and output are in base64, like the bytes of messages."""
+    done = subprocess.run(["openssl", *args], input=base64.b64decode(data), cwd=FOLDER, capture_output=True, check=True)
+    return base64.b64encode(done.stdout).decode()
+
+
+def public_key(name):
+    der = openssl("pkey", "-in", name + ".key", "-pubout", "-outform", "DER")
+    return {"id": name, "type": 1, "pkix_data": der, "fingerprint": name}
 
 
 class Call:
@@ -139,6 +164,8 @@ class Call:
 
     def run(self):
         try:
+            if self.method == "Check" and "Check" in found("fault"):
+                go_wrong("hang")
             if self.method not in METHODS or not hasattr(Plugin, self.method):
                 raise Refused(12, "unknown method " + self.method)
             getattr(Plugin, self.method)(self)
@@ -218,6 +245,33 @@ class Plugin:
         call.send({})
 
     Notify = NotifyAndAdvise = PutX509SVID = DeleteX509SVID = PublishBundle
+
+    def GenerateKey(call):
+        name = call.recv()["id"]
+        openssl("genpkey", "-algorithm", "EC", "-pkeyopt", "ec_paramgen_curve:P-256", "-out", name + ".key")
+        call.send({"public_key": public_key(name)})
+
+    def GetPublicKeys(call):
+        call.recv()
+        call.send({"public_keys": [public_key(name[:-4]) for name in os.listdir(FOLDER) if name.endswith(".key")]})
+
+    def SignData(call):
+        request = call.recv()
+        signature = openssl("pkeyutl", "-sign", "-inkey", request["key_id"] + ".key", data=request["data"])
+        call.send({"signature": signature, "key_fingerprint": request["key_id"]})
+
+    def MintX509CAAndSubscribe(call):
+        csr = call.recv()["csr"]
+        if not found("root.pem"):
+            openssl("req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-days", "9",
+                    "-subj", "/CN=root", "-keyout", "root.key", "-out", "root.pem")
+        ca = openssl("req", "-inform", "DER", "-in", "/dev/stdin", "-CA", "root.pem", "-CAkey", "root.key",
+                     "-days", "2", "-copy_extensions", "copy", "-addext", "keyUsage=critical,keyCertSign,cRLSign",
+                     "-outform", "DER", data=csr)
+        root = openssl("x509", "-in", "root.pem", "-outform", "DER")
+        call.send({"x509_ca_chain": [{"asn1": ca}], "upstream_x509_roots": [{"asn1": root}]})
+        call.recv()
+        threading.Event().wait()  # a subscription: it stays open and silent
 
     def ComposeServerX509CA(call):
         attributes = call.recv()["attributes"]

@@ -1,0 +1,263 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Plugins that hang: they are restarted, and other members sign meanwhile. The plugin is plugin.py."""
+import contextlib, signal, socket, urllib.error, urllib.request
+
+from cluster import Cluster
+from fleet import in_background
+from t_agent_plugins import BY_PLUGIN, our_agent, token
+from t_plugins import Plugin, attest
+from workloads import *
+
+HUNG = "Plugin is hung; restarting it"
+STALLED, RECOVERED = "does not answer; other members sign if they can", "The signing plugins answer again"
+MINT_JWT = {"id": {"trust_domain": TD, "path": "/web"}, "audience": ["x"]}
+COMPOSE = "ComposeWorkloadX509SVID ComposeWorkloadJWTSVID"
+HEALTH = 'health_checks { listener_enabled = true bind_address = "127.0.0.1" bind_port = "%d" }\n'
+METRICS = 'telemetry { Prometheus { host = "127.0.0.1" port = %d } }\n'
+
+
+def page(port, path):
+    """-> (status, body)"""
+    try:
+        with urllib.request.urlopen("http://127.0.0.1:%d%s" % (port, path), timeout=10 * PATIENCE) as got:
+            return got.status, got.read().decode()
+    except urllib.error.HTTPError as error:
+        with error:
+            return error.code, error.read().decode()
+
+
+def runs(port, kind):
+    return float(re.search(r'trefoil_plugin_runs\{.*type="%s"\} (\S+)' % kind, page(port, "/metrics")[1])[1])
+
+
+def edit_config(process, pattern, text):
+    with open(process.conf, encoding="utf-8") as f:
+        old = f.read()
+    with open(process.conf, "w", encoding="utf-8") as f:
+        f.write(re.sub(pattern, lambda _: text, old, count=1))
+
+
+def use_key_manager(server, plugin):
+    edit_config(server, 'KeyManager "disk".*', plugin.block)
+    return server
+
+
+def give_up_on(server, method, request):
+    """A caller with a short deadline."""
+    with contextlib.closing(server.link(timeout=0.5)) as link, contextlib.suppress(socket.timeout):
+        link.call(method, [request])
+
+
+def was_restarted(process, kind, cause, since=0):
+    lines = process.log(since).splitlines()
+    return any(HUNG in line and "plugin_type=" + kind in line and cause in line for line in lines)
+
+
+def server_with_all_types(w, **more):
+    kinds = "KeyManager", "CredentialComposer", "NodeAttestor", "UpstreamAuthority", "BundlePublisher", "Notifier"
+    plugins = {kind: Plugin(w, kind, "own" if kind == "NodeAttestor" else kind.lower()) for kind in kinds}
+    s = w.server(plugins="\n".join(plugins[kind].block for kind in kinds[1:]), server=NO_LIMITS, **more)
+    return use_key_manager(s, plugins["KeyManager"]).start(), plugins
+
+
+def agent_with_all_types(w, **more):
+    plugins = {kind: Plugin(w, "Agent" + kind, kind.lower()) for kind in ("NodeAttestor", "WorkloadAttestor", "SVIDStore")}
+    s = w.server(plugins=Plugin(w).block, server=NO_LIMITS).start()
+    own = {kind: plugin.block.replace('"%s"' % kind.lower(), '"own"') for kind, plugin in plugins.items()}
+    a = our_agent(w, s, own["NodeAttestor"], plugins=own["WorkloadAttestor"] + "\n" + own["SVIDStore"], **more)
+    return s, a, plugins
+
+
+def stop_all(process, plugins, port):
+    pids = {kind: plugin.pid for kind, plugin in plugins.items()}
+    for pid in pids.values():
+        os.kill(pid, signal.SIGSTOP)
+    for kind, plugin in plugins.items():
+        until(kind + " is restarted", lambda: was_restarted(process, kind, "stopped by a signal"), 10)
+        until(kind + " runs again", lambda: runs(port, kind) == 1 and plugin.pid != pids[kind], 20)
+    has("the log", process.log(), "remedy=")
+
+
+@test("hung-plugin-stopped")
+def stopped(w):
+    """Each of the server's types is restarted after SIGSTOP, although nobody calls it."""
+    port = free_port()
+    s, plugins = server_with_all_types(w, top=METRICS % port)
+    stop_all(s, plugins, port)
+    same("the composer's claim", claims(s.call("SVID.MintJWTSVID", MINT_JWT)["svid"]["token"])["team"][0], "a")
+    same("an attestation", attest(w, s, "one")[1:], (0, ""))
+    same("exit status", s.stop(), 0)
+
+
+@test("hung-plugin-calls")
+def calls(w):
+    """Each of the server's types is restarted when it answers health checks but no calls, even if callers give up."""
+    port = free_port()
+    s, plugins = server_with_all_types(w, top=METRICS % port, env={"TREFOIL_SET": "plugin.hung_ms=3000"})
+
+    def hang(trigger, **methods):
+        for kind, method in methods.items():
+            plugins[kind].go_wrong("hang " + method)
+        trigger()
+        for kind, method in methods.items():
+            until(kind + " is restarted", lambda: was_restarted(s, kind, "any %s call" % method), 20)
+
+    def attest_and_give_up():
+        with contextlib.suppress(socket.timeout):
+            attest(w, s, "one", timeout=1)
+        return plugins["NodeAttestor"].calls("Attest")
+
+    until("the Notifier has the bundle", lambda: plugins["Notifier"].calls("NotifyAndAdvise"), 20)
+    hang(lambda: s.cli("localauthority", "jwt", "prepare"), BundlePublisher="PublishBundle", Notifier="Notify")
+    hang(lambda: until("the plugin is called", attest_and_give_up, 20), NodeAttestor="Attest")
+    hang(lambda: s.cli("localauthority", "x509", "prepare", code=None), UpstreamAuthority="MintX509CAAndSubscribe")
+    for kind, method in ("KeyManager", "SignData"), ("CredentialComposer", "ComposeWorkloadJWTSVID"):
+        hang(lambda: give_up_on(s, "SVID.MintJWTSVID", MINT_JWT), **{kind: method})
+        until("the metric shows that the restart has not helped", lambda: runs(port, kind) == 0, 20)
+        plugins[kind].go_wrong(None)
+        until("the metric shows the recovery", lambda: runs(port, kind) == 1, 30)
+        s.call("SVID.MintJWTSVID", MINT_JWT)
+
+
+@test("hung-plugin-agent")
+def in_the_agent(w):
+    """Each of the agent's types is restarted in both cases. A caller outlasts a stopped WorkloadAttestor."""
+    port = free_port()
+    s, a, plugins = agent_with_all_types(w, top=METRICS % port)
+    a.env["TREFOIL_SET"] = "plugin.hung_ms=4000"
+    plugins["NodeAttestor"].go_wrong("hang AidAttestation")
+    a.spawn()
+    until("NodeAttestor is restarted", lambda: was_restarted(a, "NodeAttestor", "any AidAttestation call"), 20)
+    plugins["NodeAttestor"].go_wrong(None)
+    a.wait_log("Node attestation was successful", 30)
+    create_entry(s, "own", a.id(s), BY_PLUGIN)
+    served(a, "own")
+
+    stop_all(a, plugins, port)
+    os.kill(plugins["WorkloadAttestor"].pid, signal.SIGSTOP)
+    same("what a caller gets during the restart", names(ask(a)), ["own"])
+
+    plugins["WorkloadAttestor"].go_wrong("hang AttestWorkload")
+    plugins["SVIDStore"].go_wrong("hang PutX509SVID")
+    create_entry(s, "kept", a.id(s), "own:name:a", more=["-storeSVID"])
+    with Caller(a) as caller:
+        caller.begin()
+        for kind, method in ("WorkloadAttestor", "Attest"), ("SVIDStore", "PutX509SVID"):
+            until(kind + " is restarted", lambda: was_restarted(a, kind, "any %s call" % method), 20)
+    same("exit status", a.stop(), 0)
+
+
+@test("hung-plugin-mute")
+def mute(w):
+    """A process that is not stopped, but answers no health check, is reported first and then restarted."""
+    plugin, port = Plugin(w), free_port()
+    s = w.server(plugins=plugin.block, top=METRICS % port).start()
+    plugin.go_wrong("hang Check")
+    until("the metric shows it", lambda: runs(port, "NodeAttestor") == 0, 10)
+    until("it is restarted", lambda: was_restarted(s, "NodeAttestor", "has not answered a health check"), 20)
+    plugin.go_wrong(None)
+    until("it runs again", lambda: runs(port, "NodeAttestor") == 1, 20)
+
+
+@test("hung-plugin-only-slow")
+def only_slow(w):
+    """Slow calls, abandoned calls and a silent subscription cause no restart."""
+    s, plugins = server_with_all_types(w)
+    plugins["KeyManager"].go_wrong("slow3 SignData")
+    give_up_on(s, "SVID.MintJWTSVID", MINT_JWT)
+    s.call("SVID.MintJWTSVID", MINT_JWT)
+    plugins["KeyManager"].go_wrong("slow12 GenerateKey")  # longer than a silent process is tolerated
+    s.call("LocalAuthority.PrepareJWTAuthority")
+    check(HUNG not in s.log(), "a plugin was restarted")
+    s.serves()
+
+
+@test("hung-signing-single")
+def single(w):
+    """A single server is not ready while its composer hangs, and recovers without any request."""
+    plugin, port = Plugin(w, "CredentialComposer"), free_port()
+    s = w.server(plugins=plugin.block, top=HEALTH % port, env={"TREFOIL_SET": "sign.probe_ms=2000"}).start()
+    same("/ready", page(port, "/ready")[0], 200)
+    plugin.go_wrong("hang " + COMPOSE)
+    in_background(give_up_on, s, "SVID.MintJWTSVID", MINT_JWT)
+    until("it is not ready", lambda: page(port, "/ready")[0] == 500, 20)
+    has("/ready", page(port, "/ready")[1], "CredentialComposer has not answered", "no other member can sign")
+    same("healthcheck", s.cli("healthcheck", code=None)[0], 1)
+    s.wait_log(HUNG, 20)
+    same("/ready after a restart that has not helped", page(port, "/ready")[0], 500)
+    plugin.go_wrong(None)
+    until("it is ready", lambda: page(port, "/ready")[0] == 200, 30)
+    s.serves()
+
+
+class PluginCluster(Cluster):
+    """Each node has its own plugin process, `node.plugin`. name_of: the plugin's name at a node."""
+
+    def __init__(self, w, kind, name_of=lambda node: "own", **more):
+        self.kind, self.name_of = kind, name_of
+        super().__init__(w, env={"TREFOIL_SET": "sign.probe_ms=2000"}, **more)
+        until("each node signs with its own key", lambda: len(set(map(key_id, self.nodes))) == len(self.nodes), 30)
+
+    def prepared(self, node):
+        folder = node.name + "-plugin"
+        node.plugin = Plugin(self.world, self.kind, folder)
+        node.plugin.block = node.plugin.block.replace('"%s"' % folder, '"%s"' % self.name_of(node))
+        if self.kind == "KeyManager":
+            return use_key_manager(node, node.plugin)
+        edit_config(node, "plugins {", "plugins {\n" + node.plugin.block)
+        return node
+
+
+def mint(node):
+    """-> a JWT-SVID, or None"""
+    with contextlib.closing(node.link()) as link:
+        answers, code, _, _ = link.call("SVID.MintJWTSVID", [MINT_JWT])
+    return answers[0]["svid"]["token"] if code == 0 else None
+
+
+def key_id(node):
+    jwt = mint(node)
+    return jwt and json.loads(base64.urlsafe_b64decode(jwt.split(".")[0] + "=="))["kid"]
+
+
+def others_sign(w, kind, methods):
+    c = PluginCluster(w, kind)
+    sick, second, third = c.nodes
+    own, spare = key_id(sick), key_id(third)
+    sick.plugin.go_wrong("hang " + methods)
+    check(key_id(sick) not in (own, None), "another member signs for the call that finds the plugin hung")
+    w.mint(sick, "web", "spiffe://%s/web" % TD)
+    sick.wait_log(STALLED, 10)
+
+    def real_calls():
+        """Without the probes, which only a composer can tell apart."""
+        return [call for call in sick.plugin.calls("ComposeWorkloadJWTSVID") if call["spiffe_id"].endswith("/web")]
+
+    before = len(real_calls())
+    second.plugin.go_wrong("hang " + methods)
+    until("the third member signs for both", lambda: key_id(second) == key_id(sick) == spare, 20)
+    same("calls of the plugin that is known to be hung", len(real_calls()), before)
+    sick.serves()
+    jwt, mark = mint(sick), sick.mark()
+    sick.plugin.go_wrong(None)
+    sick.wait_log(RECOVERED, 30, mark)
+    until("the node signs with its own key again", lambda: key_id(sick) == own, 30)
+    return jwt
+
+
+@test("hung-signing-key-manager")
+def key_manager(w):
+    others_sign(w, "KeyManager", "SignData")
+
+
+@test("hung-signing-composer")
+def composer(w):
+    same("the composer's claim", claims(others_sign(w, "CredentialComposer", COMPOSE))["team"][0], "a")
+
+
+@test("hung-signing-never-skips")
+def never_skips(w):
+    """A member that lacks this node's composer does not sign for it."""
+    c = PluginCluster(w, "CredentialComposer", lambda node: "only-" + node.name, n=2)
+    c.nodes[0].plugin.go_wrong("hang " + COMPOSE)
+    same("the JWT-SVID", mint(c.nodes[0]), None)
