@@ -28,6 +28,8 @@ enum {
 	LOOK_MS = 25, /* between two looks at what has changed */
 	TURN_MS = 2,  /* of answering, before others have their turn */
 	SHELVES = 16381,
+	PINGS_PER_S = 1000,   /* of all waiting agents; also bounds the reconnects after a pause of this server */
+	PING_LEAST_MS = 1400, /* an agent then notices a silent server within 3 s */
 };
 
 struct interest {
@@ -53,7 +55,7 @@ struct news {
 	struct link shelves[SHELVES];
 };
 
-static atomic_size_t n_interests; /* on all loops */
+static atomic_size_t n_interests, n_all_watches; /* on all loops */
 
 /* --- a watch --- */
 
@@ -110,8 +112,11 @@ static enum code refresh(struct call *call, struct news_watch *watch)
 static void set_reply(struct call *call, struct news_watch *watch)
 {
 	struct buf *bytes = call_reply_raw(call);
+	size_t interval_ms = atomic_load(&n_all_watches) * 1000 / PINGS_PER_S;
+	size_t least_ms = (size_t)fault_number("news.ping_ms", PING_LEAST_MS);
 	Pb__News reply = PB__NEWS__INIT;
 
+	reply.ping_interval_ms = (uint32_t)(interval_ms > least_ms ? interval_ms : least_ms);
 	reply.mark = (ProtobufCBinaryData){ sizeof watch->mark, watch->mark };
 	bytes->len = 0;
 	pb_encode(&reply, bytes);
@@ -197,6 +202,7 @@ static bool begin_watch(struct news *news, struct grpc_conn *conn)
 	conn->watch->conn = conn;
 	list_init(&conn->watch->due);
 	news->n_watches++;
+	atomic_fetch_add(&n_all_watches, 1);
 	return true;
 }
 
@@ -207,6 +213,7 @@ void news_unwatch(struct news_watch *watch)
 	forget(watch);
 	quota_end_watch(watch->conn->quota);
 	watch->conn->api->news->n_watches--;
+	atomic_fetch_sub(&n_all_watches, 1);
 	free(watch);
 }
 
