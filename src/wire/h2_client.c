@@ -418,11 +418,11 @@ struct h2_activity h2_call_activity(const struct h2_call *call)
 	return (struct h2_activity){ call->answered_ms, call->client->answered_ms, call->client->ping_ms };
 }
 
-void h2_call_ping(struct h2_call *call)
+void h2_call_ping(struct h2_call *call, bool invited)
 {
 	struct h2_client *client = call->client;
 
-	if (client->has_pinged)
+	if (client->ping_ms != 0 || (client->has_pinged && !invited))
 		return;
 	client->has_pinged = true;
 	client->ping_ms = clock_mono_ms();

@@ -51,8 +51,9 @@ struct h2_activity {
 	int64_t ping_ms;     /* a PING was sent, and no byte has arrived since */
 };
 struct h2_activity h2_call_activity(const struct h2_call *call);
-/* Sends a PING, but at most one between two answers: grpc-go closes a connection that sends more. */
-void h2_call_ping(struct h2_call *call);
+/* Sends a PING, unless one is unanswered. If the server has not `invited` them, at most one goes out between two
+ * answers: grpc-go closes a connection that sends more. */
+void h2_call_ping(struct h2_call *call, bool invited);
 
 /* A stream that was reset with this code of RFC 9113, as grpc-go tells it. */
 enum code h2_reset_status(uint32_t code, struct err *err);

@@ -64,11 +64,12 @@ def agent_behind(w, server, proxy, **more):
 @test("agent-leaves-silent-path")
 def silent_path(w):
     """One address: the connection stops passing bytes, and later a new one never completes TLS."""
-    s = w.server().start()
+    s = w.server(env={"TREFOIL_SET": "news.ping_ms=3600000"}).start()  # as with a very large fleet
     create(s, entry("a"))
     proxy = Proxy(s)
     a = agent_behind(w, s, proxy)
     served(a, "a")
+    check(fetch(a), "a JWT-SVID is served")
 
     proxy.stall()
     fetch(a, timeout=0.5)
@@ -79,6 +80,26 @@ def silent_path(w):
     proxy.stall()
     check(fetch(a), "the waiting call is repeated on a working connection")
     same("connections that are still to be stalled", proxy.stall_next, 0)
+
+
+@test("agent-leaves-while-idle")
+def while_idle(w):
+    """No workload calls and no sync is due, so only the long poll is open."""
+    s = w.server().start()
+    create(s, entry("a"))
+    proxy = Proxy(s)
+    a = agent_behind(w, s, proxy)
+    served(a, "a")
+    with Caller(a) as stream:
+        stream.begin().message()
+        create(s, entry("b"))
+        same("the next message", names(stream.message()), ["a", "b"])
+        idle = time.monotonic() + 4
+        until("the agent has sent PINGs", lambda: time.monotonic() > idle, 10)
+        proxy.stall()
+        s.cli("entry", "delete", "-entryID", "b")
+        same("the next message", names(stream.message()), ["a"])
+    has("the log", a.log(), SILENT)
 
 
 def agent_of_cluster(w):

@@ -274,6 +274,7 @@ static enum code hear_news(struct agent *agent, struct buf *mark)
 
 	request.mark = pb_bytes(buf_span(mark));
 	TRY(uplink_call(agent->uplink, &await, &request, arena, &news, &err));
+	uplink_set_ping_interval(agent->uplink, news->ping_interval_ms);
 	if (mark->len == 0 || !span_is(pb_span(news->mark), mark->data, mark->len))
 		sync_soon(agent);
 	else if (!agent->is_failing)
@@ -297,8 +298,10 @@ void await_news(void *arg)
 		rc = hear_news(agent, &mark);
 		if (rc != CODE_OK && agent->is_told)
 			sync_soon(agent);
-		if (rc != CODE_OK)
+		if (rc != CODE_OK) {
 			mark.len = 0; /* so the next one is answered at once */
+			uplink_set_ping_interval(agent->uplink, 0);
+		}
 		if (rc == CODE_OK || agent->is_told)
 			pause_ms = NEWS_PAUSE_MS;
 		else

@@ -72,6 +72,7 @@ enum code uplink_new(const struct config *config, struct conn_pool *pool, const 
 	uplink->trusted = trusted;
 	uplink->turn = (unsigned)rand_u64();
 	condition_init(&uplink->news);
+	condition_init(&uplink->look_now);
 	list_init(&uplink->exchanges);
 	return tls_context_new(&options, &uplink->tls, err);
 }

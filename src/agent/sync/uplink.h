@@ -22,12 +22,15 @@ enum code uplink_connect(struct uplink *uplink, struct err *err);
 /* Changes whenever a connection is lost or left: a call that has failed meanwhile is worth another attempt. */
 uint64_t uplink_generation(const struct uplink *uplink);
 
+/* How often the server permits a PING during a long poll; 0: never. */
+void uplink_set_ping_interval(struct uplink *uplink, int64_t interval_ms);
+
 /* When a call is given up before its patience is over. */
 enum call_kind {
 	CALL_REPEATABLE, /* when its server is silent, or answers no calls */
 	CALL_RENEWAL,    /* only when its server is silent: a late duplicate would replace the agent's new SVID */
 	CALL_ONCE,       /* never: it may spend a join token */
-	CALL_LONG_POLL,  /* together with other calls: its own silence is normal */
+	CALL_LONG_POLL,  /* when a PING is not answered, or together with other calls: its own silence is normal */
 };
 
 struct method {

@@ -37,7 +37,10 @@ struct uplink {
 	/* silence.c */
 	struct link exchanges;
 	struct allowance *allowances;
+	int64_t ping_interval_ms;
 	bool is_watching;
+	int64_t next_look_ms;
+	struct condition look_now;
 };
 
 struct exchange {
@@ -54,6 +57,7 @@ struct exchange {
 	/* silence.c */
 	int64_t waiting_since_ms; /* 0: no answer is due */
 	int64_t suspected_ms;     /* when half of the allowance had passed; 0: not yet */
+	int64_t pinged_ms;        /* of a long poll: its last PING */
 	int64_t longest_quiet_ms;
 	bool was_answered;
 };
