@@ -21,7 +21,11 @@
 #include <stdio.h>
 #include <string.h>
 
-enum { TRY_MS = 3000, RETRY_MS = 100 };
+enum { TRY_MS = 3000, RETRY_MS = 100, PATIENT_MS = 60 * 1000 };
+
+/* When every member's plugin is slow, asking around only adds to the delay. Until this time the node waits for its own
+ * plugin instead. */
+static _Atomic int64_t patient_until_ms;
 
 bool sign_may_use(const struct server *server, const struct keyring *keyring, enum authority_kind kind)
 {
@@ -97,7 +101,8 @@ enum code sign_check_jwt(const struct server *server, struct err *err)
 enum code sign_check_plugins(const struct server *server, struct err *err)
 {
 	for (enum authority_kind kind = AUTHORITY_X509; kind <= AUTHORITY_JWT; kind++)
-		if (sign_stall_ms(kind) >= SIGN_STALL_UNREADY_MS && !sign_by_others(server, kind))
+		if (sign_stall_ms(kind) >= SIGN_STALL_UNREADY_MS &&
+		    (sign_stall_is_unaided(kind) || !sign_by_others(server, kind)))
 			return err_set(err, CODE_UNAVAILABLE,
 				       "the KeyManager or a CredentialComposer has not answered for %d s, and no other "
 				       "member can sign", (int)(sign_stall_ms(kind) / 1000));
@@ -183,18 +188,14 @@ static enum code check_composers(const struct server *server, const Pb__SignAnsw
 	return CODE_OK;
 }
 
-static enum code ask_one(struct server *server, const struct replica_facts *member, struct span body,
-			 bool key_is_missing, int64_t latest_ms, struct arena *arena, Pb__SignAnswer **out,
-			 struct err *err)
+static enum code ask_one(struct server *server, const struct replica_facts *member, struct span body, int64_t latest_ms,
+			 struct arena *arena, Pb__SignAnswer **out, struct err *err)
 {
-	Pb__SignAnswer *parsed;
 	struct span answer;
 
 	TRY(replica_ask(server->replica, member->id, REPLICA_SIGN, body, clock_sooner(latest_ms, TRY_MS), arena, &answer, err));
-	if (pb_parse(&pb__sign_answer__descriptor, answer, arena, (void **)&parsed, err) != CODE_OK)
+	if (pb_parse(&pb__sign_answer__descriptor, answer, arena, (void **)out, err) != CODE_OK)
 		return err_set(err, CODE_UNAVAILABLE, "its answer makes no sense");
-	TRY(check_composers(server, parsed, key_is_missing, err));
-	*out = parsed;
 	atomic_store_explicit(&server->last_signer, member->id, memory_order_relaxed);
 	return CODE_OK;
 }
@@ -207,6 +208,7 @@ static enum code ask_members(struct server *server, enum authority_kind kind, co
 	int64_t latest_ms = clock_sooner(deadline_ms, LIMIT_WAIT_LEADER_MS);
 	OWN_BUF body = { 0 }, why = { 0 };
 	bool denied = false;
+	size_t n_lacking = 0;
 
 	pb_encode(request, &body);
 	do {
@@ -215,9 +217,16 @@ static enum code ask_members(struct server *server, enum authority_kind kind, co
 
 		why.len = 0;
 		for (size_t i = 0; i < n; i++) {
-			enum code rc = ask_one(server, &members[i], buf_span(&body), key_is_missing, latest_ms,
-					       arena, out, err);
+			Pb__SignAnswer *answer = NULL;
+			enum code rc = ask_one(server, &members[i], buf_span(&body), latest_ms, arena, &answer, err);
 
+			if (rc == CODE_OK) {
+				rc = check_composers(server, answer, key_is_missing, err);
+				n_lacking += rc != CODE_OK;
+				sign_stall_set_unaided(kind, n_lacking == n);
+			}
+			if (rc == CODE_OK)
+				*out = answer;
 			if (rc == CODE_OK || is_final(rc))
 				return rc;
 			/* Another member may have other signer_permissions, so this round continues. A further round
@@ -282,6 +291,17 @@ static enum code try_here(const struct work *work, const struct keyring *keyring
 	return rc;
 }
 
+/* Without a time limit, because no member has been faster. */
+static enum code wait_here(const struct work *work, const struct keyring *keyring, struct arena *arena, struct err *err)
+{
+	int64_t began_ms = clock_mono_ms();
+
+	TRY(sign_here(work, keyring, arena, err));
+	if (clock_mono_ms() - began_ms >= SIGN_STALL_MS)
+		atomic_store(&patient_until_ms, clock_mono_ms() + PATIENT_MS);
+	return CODE_OK;
+}
+
 /* *answer: of the member that has signed; NULL: it was this node. A member also signs if a plugin does not
  * answer in time, and at once if the plugin is known to be stalled. */
 static enum code sign(struct server *server, const struct work *work, struct keyring *keyring, int64_t deadline_ms,
@@ -295,13 +315,16 @@ static enum code sign(struct server *server, const struct work *work, struct key
 		return sign_here(work, keyring, arena, err);
 	if (keyring != NULL && !(sign_needs_plugin(server, keyring, work->kind) && sign_by_others(server, work->kind)))
 		return sign_here(work, keyring, arena, err);
+	if (keyring != NULL && clock_mono_ms() < atomic_load(&patient_until_ms) &&
+	    sign_stall_ms(work->kind) < SIGN_STALL_UNREADY_MS)
+		return wait_here(work, keyring, arena, err);
 	if (keyring != NULL && !sign_is_stalled(work->kind))
 		rc = try_here(work, keyring, arena, err);
 	if (rc != CODE_UNAVAILABLE && rc != CODE_DEADLINE_EXCEEDED)
 		return rc;
 	TRY(ask_members(server, work->kind, &work->ask, sign_waits(keyring, work->kind), deadline_ms, arena, answer,
 			&own, err));
-	return own == NULL ? CODE_OK : sign_here(work, own, arena, err);
+	return own == NULL ? CODE_OK : wait_here(work, own, arena, err);
 }
 
 /* --- X.509 --- */

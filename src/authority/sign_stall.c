@@ -13,7 +13,7 @@ enum { PROBE_AFTER_MS = 1250 }; /* a plugin that answers within a second gets no
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
 static struct stall {
 	struct progress progress;
-	bool open;
+	bool open, unaided;
 	unsigned waiting; /* signatures */
 } stalls[AUTHORITY_JWT + 1];
 
@@ -28,7 +28,7 @@ static void restart_stall(struct stall *stall)
 {
 	if (stall->open)
 		progress_end(&stall->progress);
-	stall->open = false;
+	stall->open = stall->unaided = false;
 	if (stall->waiting > 0)
 		open_stall(stall);
 }
@@ -63,6 +63,23 @@ void sign_stall_clear(enum authority_kind kind)
 	pthread_mutex_lock(&lock);
 	restart_stall(&stalls[kind]);
 	pthread_mutex_unlock(&lock);
+}
+
+void sign_stall_set_unaided(enum authority_kind kind, bool unaided)
+{
+	pthread_mutex_lock(&lock);
+	stalls[kind].unaided = unaided && stalls[kind].open;
+	pthread_mutex_unlock(&lock);
+}
+
+bool sign_stall_is_unaided(enum authority_kind kind)
+{
+	bool unaided;
+
+	pthread_mutex_lock(&lock);
+	unaided = stalls[kind].unaided;
+	pthread_mutex_unlock(&lock);
+	return unaided;
 }
 
 static int64_t age_ms(const struct stall *stall)

@@ -19,6 +19,10 @@ enum code sign_stall_end(enum authority_kind kind, enum code rc);
 /* Ends a stall without a successful signature. */
 void sign_stall_clear(enum authority_kind kind);
 
+/* Whether other members have lacked one of this node's composers during the current stall. */
+void sign_stall_set_unaided(enum authority_kind kind, bool unaided);
+bool sign_stall_is_unaided(enum authority_kind kind);
+
 int64_t sign_stall_ms(enum authority_kind kind); /* 0: there is no stall */
 bool sign_is_stalled(enum authority_kind kind);  /* for at least SIGN_STALL_MS */
 /* Is there a stall that no waiting signature is likely to end? */

@@ -195,8 +195,9 @@ class PluginCluster(Cluster):
 
     def __init__(self, w, kind, name_of=lambda node: "own", **more):
         self.kind, self.name_of = kind, name_of
-        super().__init__(w, env={"TREFOIL_SET": "sign.probe_ms=2000"}, **more)
+        super().__init__(w, env={"TREFOIL_SET": "sign.probe_ms=2000"}, metrics=True, **more)
         until("each node signs with its own key", lambda: len(set(map(key_id, self.nodes))) == len(self.nodes), 30)
+        self.exchange_reports()
 
     def prepared(self, node):
         folder = node.name + "-plugin"
@@ -220,6 +221,11 @@ def key_id(node):
     return jwt and json.loads(base64.urlsafe_b64decode(jwt.split(".")[0] + "=="))["kid"]
 
 
+def real_calls(node):
+    """A composer's calls without the probes. A KeyManager cannot tell them apart."""
+    return [call for call in node.plugin.calls("ComposeWorkloadJWTSVID") if call["spiffe_id"].endswith("/web")]
+
+
 def others_sign(w, kind, methods):
     c = PluginCluster(w, kind)
     sick, second, third = c.nodes
@@ -228,15 +234,10 @@ def others_sign(w, kind, methods):
     check(key_id(sick) not in (own, None), "another member signs for the call that finds the plugin hung")
     w.mint(sick, "web", "spiffe://%s/web" % TD)
     sick.wait_log(STALLED, 10)
-
-    def real_calls():
-        """Without the probes, which only a composer can tell apart."""
-        return [call for call in sick.plugin.calls("ComposeWorkloadJWTSVID") if call["spiffe_id"].endswith("/web")]
-
-    before = len(real_calls())
+    before = len(real_calls(sick))
     second.plugin.go_wrong("hang " + methods)
     until("the third member signs for both", lambda: key_id(second) == key_id(sick) == spare, 20)
-    same("calls of the plugin that is known to be hung", len(real_calls()), before)
+    same("calls of the plugin that is known to be hung", len(real_calls(sick)), before)
     sick.serves()
     jwt, mark = mint(sick), sick.mark()
     sick.plugin.go_wrong(None)
@@ -257,7 +258,25 @@ def composer(w):
 
 @test("hung-signing-never-skips")
 def never_skips(w):
-    """A member that lacks this node's composer does not sign for it."""
+    """A member that lacks this node's composer does not sign for it, so the node goes out of service."""
     c = PluginCluster(w, "CredentialComposer", lambda node: "only-" + node.name, n=2)
     c.nodes[0].plugin.go_wrong("hang " + COMPOSE)
     same("the JWT-SVID", mint(c.nodes[0]), None)
+    until("it closes its port", lambda: not c.nodes[0].listens(), 30)
+    same("healthcheck", c.nodes[0].cli("healthcheck", code=None)[0], 1)
+    c.nodes[0].plugin.go_wrong(None)
+    until("it serves again", lambda: c.nodes[0].listens() and mint(c.nodes[0]), 30)
+
+
+@test("hung-signing-slow-everywhere")
+def slow_everywhere(w):
+    """Every node's composer takes longer than a member is waited for. Nodes sign, and stop asking each other."""
+    c = PluginCluster(w, "CredentialComposer", n=2)
+    first, second = c.nodes
+    own = key_id(first)
+    for node in c.nodes:
+        node.plugin.go_wrong("slow3.5 " + COMPOSE)
+    same("the key", key_id(first), own)
+    before = len(real_calls(first)) + len(real_calls(second))
+    same("the key", key_id(first), own)
+    same("calls for the second JWT-SVID", len(real_calls(first)) + len(real_calls(second)) - before, 1)

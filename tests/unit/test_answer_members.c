@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Signing for another member (availability.md V8): what is decided there is kept, what is wrong is refused, and nothing
  * lives longer than the authority that has signed it. */
-#include "authority/answer_members.h"
+#include "authority/answer_members.c" /* for signer_lacks */
 #include "base/clock.h"
 #include "ca/x509.h"
 #include "lib/harness.h"
@@ -149,5 +149,17 @@ TEST(v8_jwts_and_downstream_cas_are_signed_too)
 	CHECK_CODE(x509_read((struct span){ answer->cert.data, answer->cert.len }, h->arena, &facts, &err), CODE_OK);
 	CHECK(facts.is_ca);
 	CHECK_STR(facts.uri, "spiffe://example.org");
+	harness_close(h);
+}
+
+TEST(a_member_that_is_not_in_the_census_has_no_permissions)
+{
+	struct harness *h = harness_open();
+	struct replica_facts *members;
+
+	CHECK_NUM(replica_census(h->server->replica, h->arena, &members), 1);
+	CHECK(!signer_lacks(h->server, members[0].id, CONFIG_SIGNER_AUTHORITIES));
+	CHECK(signer_lacks(h->server, members[0].id + 1, CONFIG_SIGNER_AUTHORITIES));
+	CHECK(signer_lacks(h->server, members[0].id + 1, CONFIG_SIGNER_ENTRIES));
 	harness_close(h);
 }
