@@ -84,7 +84,7 @@ static bool has_budget(const struct availability_machine *m, const struct availa
 static const char *lack(const struct availability_machine *m, const struct availability_facts *facts)
 {
 	if (!facts->can_sign)
-		return "it has no authority that agents can know yet";
+		return "it has no authority that agents can know yet, or a signing plugin does not answer";
 	if (!facts->hears_leader && !has_budget(m, facts))
 		return "it hears no leader and its budget (max_staleness) is over";
 	return NULL;

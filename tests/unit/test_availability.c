@@ -78,7 +78,8 @@ TEST(without_an_authority_it_is_out_from_the_start)
 	course.facts.can_sign = false;
 	pass(&course, 30 * S);
 	CHECK_IN(course, NODE_OUT, false);
-	CHECK_STR(course.machine.why, "it has no authority that agents can know yet");
+	CHECK_STR(course.machine.why,
+		  "it has no authority that agents can know yet, or a signing plugin does not answer");
 	course.facts.can_sign = true;
 	pass(&course, 200);
 	CHECK_IN(course, NODE_LED, true);
