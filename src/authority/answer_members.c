@@ -220,8 +220,7 @@ static enum code has_admin_entry(const struct server *server, const char *id, bo
 	return rc;
 }
 
-/* Whether `member` is a signer whose `permissions` (CONFIG_SIGNER_*) are not among those of cluster { signer_permissions }.
- * A member that this node does not know, or that was removed, has no permissions. */
+/* Whether `member` is a signer whose `permissions` (CONFIG_SIGNER_*) are not among those of cluster { signer_permissions }. */
 static bool signer_lacks(const struct server *server, uint64_t member, unsigned permissions)
 {
 	OWN_STRUCT(arena) arena = arena_new();
@@ -231,7 +230,7 @@ static bool signer_lacks(const struct server *server, uint64_t member, unsigned 
 	for (size_t i = 0; i < n; i++)
 		if (facts[i].id == member)
 			return facts[i].signer && (permissions & ~server->config->cluster.signer_permissions) != 0;
-	return true;
+	return true; /* an unknown or removed member has no permissions */
 }
 
 /* What a signer signs itself gives nobody an admin's rights (api/signers.h), so we sign none of that for it. */

@@ -8,7 +8,8 @@ LINE is printed in place of the handshake.
 
 NodeAttestor: the payload is the agent's name; the challenge is its name turned round, and the answer has to be the name again. It asks
 AgentStore about the agent, and IdentityProvider who the server is. AgentNodeAttestor is the other side of it, for an agent named "one".
-AgentWorkloadAttestor gives each process "uid:" and its user. KeyManager and UpstreamAuthority keep P-256 keys in FOLDER.
+AgentWorkloadAttestor gives each process "uid:" and its user.
+KeyManager and UpstreamAuthority keep P-256 keys in FOLDER.
 """
 import base64, json, os, signal, socket, struct, subprocess, sys, threading, time
 
@@ -76,7 +77,8 @@ METHODS = {"Init": ("Init", "Inited"), "Deinit": ("Empty", "Empty"), "Configure"
            "PublishBundle": ("Bundled", "Empty"), "Notify": ("Notified", "Empty"),
            "NotifyAndAdvise": ("Advised", "Empty"), "StartStream": ("ConnInfo", "ConnInfo"), "StreamStdio": ("Empty", "Empty"),
            "Shutdown": ("Empty", "Empty"), "ComposeServerX509CA": ("ComposeX509", "ComposeX509"),
-           "ComposeWorkloadX509SVID": ("ComposeX509", "ComposeX509"), "ComposeWorkloadJWTSVID": ("ComposeJWT", "ComposeJWT"),
+           "ComposeWorkloadX509SVID": ("ComposeX509", "ComposeX509"),
+           "ComposeWorkloadJWTSVID": ("ComposeJWT", "ComposeJWT"),
            "GenerateKey": ("PublicKey", "Generated"), "GetPublicKeys": ("Empty", "PublicKeys"),
            "SignData": ("Sign", "Signed"), "MintX509CAAndSubscribe": ("Mint", "Minted")}
 SIDE, TYPE, FOLDER = "agent" if sys.argv[1].startswith("Agent") else "server", sys.argv[1].replace("Agent", ""), sys.argv[2]

@@ -1,14 +1,21 @@
 # SPDX-License-Identifier: Apache-2.0
 """Our agent leaves servers that do not answer, stays with slow ones, and reports when it has nothing to serve."""
-import contextlib, itertools, shutil, socket
+import contextlib
+import itertools
+import shutil
+import socket
+import time
 
+from crowd import NO_LIMITS
 from fleet import in_background
-from t_hung_plugins import COMPOSE, HEALTH, PluginCluster, page
+from lib import OUR_AGENT, OWN_UID, TD, check, create_entry, free_port, has, run, same, test, until
+from t_hung_plugins import COMPOSE, HEALTH, PluginCluster, page, real_calls
 from t_plugins import Plugin
-from workloads import *
+from workloads import API, Caller, create, entry, field, joined, names, served
 
 HOSTS = ["127.0.0.%d" % n for n in (2, 3, 4)]
 SILENT, NO_CALLS = "Server is silent; reconnecting", "Server does not answer calls; reconnecting"
+NO_IDLE_PINGS = {"TREFOIL_SET": "news.ping_ms=3600000"}  # as at a server with a very large fleet
 AUDIENCES = itertools.count()
 
 
@@ -64,7 +71,7 @@ def agent_behind(w, server, proxy, **more):
 @test("agent-leaves-silent-path")
 def silent_path(w):
     """One address: the connection stops passing bytes, and later a new one never completes TLS."""
-    s = w.server(env={"TREFOIL_SET": "news.ping_ms=3600000"}).start()  # as with a very large fleet
+    s = w.server(env=NO_IDLE_PINGS).start()
     create(s, entry("a"))
     proxy = Proxy(s)
     a = agent_behind(w, s, proxy)
@@ -72,9 +79,8 @@ def silent_path(w):
     check(fetch(a), "a JWT-SVID is served")
 
     proxy.stall()
-    fetch(a, timeout=0.5)
-    a.wait_log(SILENT, 5)  # although no caller waits any more
-    until("a JWT-SVID", lambda: fetch(a), 20)
+    until("callers with short deadlines are served again", lambda: fetch(a, timeout=0.5), 5)
+    has("the log", a.log(), SILENT)
 
     proxy.stall_next = 1
     proxy.stall()
@@ -118,10 +124,9 @@ def sick_server(w):
 
     def node_in_use():
         """The one that has composed the last JWT-SVID."""
-        before = [len(node.plugin.calls("ComposeWorkloadJWTSVID")) for node in c.nodes]
+        before = [len(real_calls(node, "/a")) for node in c.nodes]
         until("a JWT-SVID", lambda: fetch(a), 20)
-        return next(node for node, n in zip(c.nodes, before)
-                    if any(call["spiffe_id"].endswith("/a") for call in node.plugin.calls("ComposeWorkloadJWTSVID")[n:]))
+        return next(node for node, n in zip(c.nodes, before) if len(real_calls(node, "/a")) > n)
 
     node = node_in_use()
     for unavailable in node, c.nodes[(c.nodes.index(node) + 1) % 3]:
@@ -146,7 +151,7 @@ def sick_server(w):
 def slow_servers(w):
     """Every address takes 3 s for a JWT-SVID. The agent learns that, and stops moving."""
     plugin = Plugin(w, "CredentialComposer")
-    s = w.server(plugins=plugin.block).start()
+    s = w.server(plugins=plugin.block, env=NO_IDLE_PINGS).start()
     create(s, entry("a"))
     proxy = Proxy(s, HOSTS)
     a = agent_behind(w, s, proxy, address=", ".join(HOSTS))
@@ -174,7 +179,7 @@ def slow_link(w):
 def busy_server(w):
     """With one address, neither slow answers nor a flood of Unavailable cause many connections."""
     plugin = Plugin(w, "CredentialComposer")
-    s = w.server(plugins=plugin.block).start()
+    s = w.server(plugins=plugin.block, env=NO_IDLE_PINGS).start()
     create(s, entry("a"))
     proxy = Proxy(s)
     a = agent_behind(w, s, proxy)
@@ -219,7 +224,7 @@ class Health:
 
 @test("agent-ready-outage")
 def outage(w):
-    """Without entries it is ready. In an outage it is ready while it has a valid SVID, and it recovers by itself."""
+    """Without entries it is ready. In an outage it is ready while it has a valid SVID, and it recovers afterwards."""
     h = Health(w)
     until("it is ready without entries", lambda: h.state() == (200, 200, 0), 20)
     h.add_entry(6)

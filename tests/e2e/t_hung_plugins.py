@@ -1,12 +1,21 @@
 # SPDX-License-Identifier: Apache-2.0
 """Plugins that hang: they are restarted, and other members sign meanwhile. The plugin is plugin.py."""
-import contextlib, signal, socket, urllib.error, urllib.request
+import base64
+import contextlib
+import json
+import os
+import re
+import signal
+import socket
+import urllib.error
+import urllib.request
 
 from cluster import Cluster
-from fleet import in_background
-from t_agent_plugins import BY_PLUGIN, our_agent, token
+from crowd import NO_LIMITS
+from lib import PATIENCE, TD, check, claims, create_entry, free_port, has, same, test, until
+from t_agent_plugins import BY_PLUGIN, our_agent
 from t_plugins import Plugin, attest
-from workloads import *
+from workloads import Caller, ask, names, served
 
 HUNG = "Plugin is hung; restarting it"
 STALLED, RECOVERED = "does not answer; other members sign if they can", "The signing plugins answer again"
@@ -42,10 +51,16 @@ def use_key_manager(server, plugin):
     return server
 
 
-def give_up_on(server, method, request):
-    """A caller with a short deadline."""
-    with contextlib.closing(server.link(timeout=0.5)) as link, contextlib.suppress(socket.timeout):
-        link.call(method, [request])
+def mint_and_give_up(server, plugin, method):
+    """A caller with a short deadline, whose request reaches that method of the plugin."""
+    before = len(plugin.calls(method))
+
+    def has_reached():
+        with contextlib.suppress(socket.timeout), contextlib.closing(server.link(timeout=0.5)) as link:
+            link.call("SVID.MintJWTSVID", [MINT_JWT])
+        return len(plugin.calls(method)) > before
+
+    until("the plugin is called", has_reached, 20)
 
 
 def was_restarted(process, kind, cause, since=0):
@@ -61,7 +76,8 @@ def server_with_all_types(w, **more):
 
 
 def agent_with_all_types(w, **more):
-    plugins = {kind: Plugin(w, "Agent" + kind, kind.lower()) for kind in ("NodeAttestor", "WorkloadAttestor", "SVIDStore")}
+    kinds = "NodeAttestor", "WorkloadAttestor", "SVIDStore"
+    plugins = {kind: Plugin(w, "Agent" + kind, kind.lower()) for kind in kinds}
     s = w.server(plugins=Plugin(w).block, server=NO_LIMITS).start()
     own = {kind: plugin.block.replace('"%s"' % kind.lower(), '"own"') for kind, plugin in plugins.items()}
     a = our_agent(w, s, own["NodeAttestor"], plugins=own["WorkloadAttestor"] + "\n" + own["SVIDStore"], **more)
@@ -112,7 +128,7 @@ def calls(w):
     hang(lambda: until("the plugin is called", attest_and_give_up, 20), NodeAttestor="Attest")
     hang(lambda: s.cli("localauthority", "x509", "prepare", code=None), UpstreamAuthority="MintX509CAAndSubscribe")
     for kind, method in ("KeyManager", "SignData"), ("CredentialComposer", "ComposeWorkloadJWTSVID"):
-        hang(lambda: give_up_on(s, "SVID.MintJWTSVID", MINT_JWT), **{kind: method})
+        hang(lambda: mint_and_give_up(s, plugins[kind], method), **{kind: method})
         until("the metric shows that the restart has not helped", lambda: runs(port, kind) == 0, 20)
         plugins[kind].go_wrong(None)
         until("the metric shows the recovery", lambda: runs(port, kind) == 1, 30)
@@ -164,7 +180,7 @@ def only_slow(w):
     """Slow calls, abandoned calls and a silent subscription cause no restart."""
     s, plugins = server_with_all_types(w)
     plugins["KeyManager"].go_wrong("slow3 SignData")
-    give_up_on(s, "SVID.MintJWTSVID", MINT_JWT)
+    mint_and_give_up(s, plugins["KeyManager"], "SignData")
     s.call("SVID.MintJWTSVID", MINT_JWT)
     plugins["KeyManager"].go_wrong("slow12 GenerateKey")  # longer than a silent process is tolerated
     s.call("LocalAuthority.PrepareJWTAuthority")
@@ -179,7 +195,7 @@ def single(w):
     s = w.server(plugins=plugin.block, top=HEALTH % port, env={"TREFOIL_SET": "sign.probe_ms=2000"}).start()
     same("/ready", page(port, "/ready")[0], 200)
     plugin.go_wrong("hang " + COMPOSE)
-    in_background(give_up_on, s, "SVID.MintJWTSVID", MINT_JWT)
+    mint_and_give_up(s, plugin, "ComposeWorkloadJWTSVID")
     until("it is not ready", lambda: page(port, "/ready")[0] == 500, 20)
     has("/ready", page(port, "/ready")[1], "CredentialComposer has not answered", "no other member can sign")
     same("healthcheck", s.cli("healthcheck", code=None)[0], 1)
@@ -221,9 +237,9 @@ def key_id(node):
     return jwt and json.loads(base64.urlsafe_b64decode(jwt.split(".")[0] + "=="))["kid"]
 
 
-def real_calls(node):
+def real_calls(node, path="/web"):
     """A composer's calls without the probes. A KeyManager cannot tell them apart."""
-    return [call for call in node.plugin.calls("ComposeWorkloadJWTSVID") if call["spiffe_id"].endswith("/web")]
+    return [call for call in node.plugin.calls("ComposeWorkloadJWTSVID") if call["spiffe_id"].endswith(path)]
 
 
 def others_sign(w, kind, methods):
@@ -234,15 +250,19 @@ def others_sign(w, kind, methods):
     check(key_id(sick) not in (own, None), "another member signs for the call that finds the plugin hung")
     w.mint(sick, "web", "spiffe://%s/web" % TD)
     sick.wait_log(STALLED, 10)
+    until("status reports it", lambda: "signing_stalled" in json.dumps(third.status()["problems"]), 20)
     before = len(real_calls(sick))
     second.plugin.go_wrong("hang " + methods)
     until("the third member signs for both", lambda: key_id(second) == key_id(sick) == spare, 20)
     same("calls of the plugin that is known to be hung", len(real_calls(sick)), before)
     sick.serves()
+    has("status, after the callers were served", json.dumps(sick.status()["problems"]), "signing_stalled", sick.name)
     jwt, mark = mint(sick), sick.mark()
     sick.plugin.go_wrong(None)
     sick.wait_log(RECOVERED, 30, mark)
     until("the node signs with its own key again", lambda: key_id(sick) == own, 30)
+    second.plugin.go_wrong(None)
+    until("status reports no stall", lambda: "signing_stalled" not in json.dumps(third.status()), 30)
     return jwt
 
 

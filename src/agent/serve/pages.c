@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Health and metrics over HTTP. An agent whose server is away is live, because a restart would not help it; where a
+/* Health and metrics over HTTP. An agent whose server is down is live, because a restart would not help it; where a
  * restart can help, the agent exits (sync/life.c). It is ready while it has something to serve. */
 #include "agent/serve/sockets.h"
 

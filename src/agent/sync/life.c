@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* What is due when, and what a failure means. The agent ends only if a server says that it is none of theirs, or if its own SVID has ended, it
- * cannot get another, and it has nothing left to serve. A server that is away is always tried again; one with an
+ * cannot get another, and it has nothing left to serve. An unreachable server is always tried again; one with an
  * unknown CA, until nothing is left to serve. */
 #include "agent/sync/inside.h"
 

@@ -132,7 +132,7 @@ static enum verdict judge_call(struct exchange *exchange, int64_t now_ms, int64_
 		exchange->suspected_ms = now_ms;
 		h2_call_ping(exchange->call, exchange->uplink->ping_interval_ms > 0);
 	}
-	/* The second half is measured by itself, so that a pause of the agent is not held against the server. */
+	/* The second half is measured separately, so that a pause of the agent is not held against the server. */
 	if (now_ms - exchange->suspected_ms < half_ms)
 		return KEEP_WAITING;
 	if (activity.ping_ms != 0 && now_ms - activity.ping_ms >= half_ms)
