@@ -140,7 +140,7 @@ def in_the_agent(w):
     """Each of the agent's types is restarted in both cases. A caller outlasts a stopped WorkloadAttestor."""
     port = free_port()
     s, a, plugins = agent_with_all_types(w, top=METRICS % port)
-    a.env["TREFOIL_SET"] = "plugin.hung_ms=4000"
+    a.env["TREFOIL_SET"] = "plugin.hung_ms=4000,plugin.await_ms=60000"
     plugins["NodeAttestor"].go_wrong("hang AidAttestation")
     a.spawn()
     until("NodeAttestor is restarted", lambda: was_restarted(a, "NodeAttestor", "any AidAttestation call"), 20)

@@ -51,7 +51,7 @@ static enum code attest(const struct workload_attestor *attestor, const struct w
 	enum code rc = CODE_UNAVAILABLE;
 
 	for (int attempt = 0; rc == CODE_UNAVAILABLE && attempt < 2; attempt++) {
-		int64_t deadline_ms = clock_mono_ms() + AWAIT_MS;
+		int64_t deadline_ms = clock_mono_ms() + fault_number("plugin.await_ms", AWAIT_MS);
 		OWN_STRUCT(external_stream) stream = NULL;
 
 		TRY(external_stream_open(attestor->self, "Attest", NULL, deadline_ms, &stream, err));
