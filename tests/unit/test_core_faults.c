@@ -372,6 +372,17 @@ TEST(of_two_that_poll_at_once_the_lower_id_goes_on)
 	}
 }
 
+TEST(a_voter_backs_one_candidate_at_a_time)
+{
+	start_current(5, 5);
+	CHECK(grants_pre_vote(3, 2, 1, 1));
+	CHECK(!grants_pre_vote(2, 2, 1, 1));
+	tick(50);
+	CHECK(grants_pre_vote(3, 2, 1, 1)); /* a candidate that never wins does not keep the voter */
+	CHECK(grants_pre_vote(2, 2, 1, 1));
+	core_free(box.core);
+}
+
 TEST(the_longer_log_goes_at_once)
 {
 	struct peer_message in = append(1, 1, 1, 1, 1);

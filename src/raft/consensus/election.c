@@ -287,7 +287,18 @@ static void yield_to(struct core *core, uint64_t from, int order)
 	if (polls || election->due_ms < resume_ms)
 		election->due_ms = resume_ms;
 	election->state = ELECTION_IDLE;
+	election->backed = from;
+	election->backed_until_ms = core->now + core->heartbeat;
 	peer->yield_again_ms = core->now + YIELD_PAUSE * (int64_t)core->election;
+}
+
+/* Among five voters, two candidates could otherwise both collect a majority of pre-votes. */
+static bool is_taken(const struct core *core, uint64_t candidate)
+{
+	const struct election *election = &core->campaign;
+
+	return core_is_leader(core) || core->now < election->loyal_until_ms ||
+	       (core->now < election->backed_until_ms && election->backed != candidate);
 }
 
 /* A yes from a node that cannot store its vote would make the candidate raise its term in vain. */
@@ -308,7 +319,7 @@ static void receive_pre_vote(struct core *core, uint64_t from, const struct peer
 		core->campaign.loyal_until_ms = 0;
 	out.pre_vote_result.round = message->pre_vote.round;
 	out.pre_vote_result.has_leader = has_live_leader(core);
-	if (!core_is_leader(core) && core->now >= core->campaign.loyal_until_ms && message->term > out.term) {
+	if (message->term > out.term && !is_taken(core, from)) {
 		out.pre_vote_result.granted = order >= 0 && would_vote(core, message->term);
 		if (out.pre_vote_result.granted)
 			yield_to(core, from, order);

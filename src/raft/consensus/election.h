@@ -23,6 +23,8 @@ struct election {
 	bool leader_died;
 	int64_t due_ms;         /* the election timer */
 	int64_t loyal_until_ms; /* supports no other candidate before this time */
+	uint64_t backed;        /* it has yielded to this candidate, and supports no other before `backed_until_ms` */
+	int64_t backed_until_ms;
 
 	/* POLLING */
 	uint64_t round;
