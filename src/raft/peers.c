@@ -26,7 +26,7 @@ enum { FORWARD_MS = 10 * 1000, READ_MS = 5 * 1000, RETRY_MS = 20, TELL_AGAIN_MS 
 struct vote_write {
 	struct message done;
 	struct replica *replica;
-	uint64_t core;    /* which one hears of its end; 0: a task waits */
+	uint64_t core;    /* the core_number that asked for it; 0: a task waits */
 	struct wait wait; /* that task's */
 	bool released;    /* by the task or by the completion; the second of them frees it */
 };
@@ -308,7 +308,7 @@ __attribute__((noreturn)) static void io_diverged(void *ctx, uint64_t leader, ui
 		  KV("subsystem_name", "raft"), KV("leader", row == NULL ? "" : row->name),
 		  KV_NUM("conflict_index", (int64_t)index), KV_NUM("commit_index", (int64_t)commit),
 		  KV("cause", "another member was restored from an older copy of its data directory, "
-			      "and helped to elect a leader while this node was away"),
+			      "and helped to elect a leader while this node was unreachable"),
 		  KV("remedy", "back up this node's data_dir. To keep the cluster's current state, run `cluster remove` "
 			       "for this node and join it again with an empty data_dir. To keep this node's state instead, "
 			       "stop all servers, run `cluster recover` here and join the others again"));

@@ -12,6 +12,7 @@ enum { FAULT_MS = 3000, SETTLE_MS = 1500, CATCH_UP_MS = 60000, MEAN_LATENCY_MS =
 
 static unsigned voters;
 static bool writing;
+static int64_t idle_ms; /* added between two writes: some faults show only when heartbeats come in between */
 static const char *fault_name;
 
 /* Since the current fault began. */
@@ -52,7 +53,7 @@ static void client(struct node *nobody, void *arg, uint64_t number)
 	struct core_submission submission, *one = &submission;
 
 	(void)nobody, (void)arg, (void)number;
-	sim_at(now + sim_between(5, 25), NULL, client, NULL, 0);
+	sim_at(now + idle_ms + sim_between(5, 25), NULL, client, NULL, 0);
 	if (leader == NULL || !writing)
 		return;
 	node_begin_turn(leader);
@@ -281,6 +282,7 @@ static void try_fault(const struct fault *fault)
 {
 	struct node *leader = leader_now();
 	uint64_t elections = counters.elections, term = leader->role.term;
+	int64_t pause_ms = fault->pause_ms + 2 * idle_ms;
 
 	fault_name = fault->name;
 	if (options.verbose)
@@ -294,7 +296,7 @@ static void try_fault(const struct fault *fault)
 	heal();
 	if (options.failovers)
 		printf("%s: %" PRId64 " ms\n", fault_name, seen.longest_pause_ms);
-	if (seen.longest_pause_ms > fault->pause_ms || now - seen.last_commit_ms > fault->pause_ms)
+	if (seen.longest_pause_ms > pause_ms || now - seen.last_commit_ms > pause_ms)
 		violation("%s: no commit for %" PRId64 " ms", fault_name, seen.longest_pause_ms);
 	if (counters.elections - elections > fault->elections)
 		violation("%s: %" PRIu64 " elections", fault_name, counters.elections - elections);
@@ -303,8 +305,8 @@ static void try_fault(const struct fault *fault)
 	counters.single_faults++;
 }
 
-/* Of five voters, three store some entries. The leader dies, and the second one loses the entries. Together with the two
- * that never had them it is a majority, and only the third one can tell it that it must not vote. */
+/* Of five voters, three store some entries. The leader dies, and the second one loses the entries. It forms a majority
+ * with the two that never had them, and only the third one can tell it that it must not vote. */
 static void roll_back_without_leader(void)
 {
 	struct node *leader = leader_now(), *node[4];
@@ -344,6 +346,7 @@ void gray_run(void)
 	uint64_t first = sim_rand(FAULTS);
 
 	voters = options.seed % 2 == 1 ? 3 : 5;
+	idle_ms = options.seed % 3 == 1 && !options.failovers ? 110 : 0;
 	course_found(voters, false);
 	if (sim_chance(500))
 		course_checkpoints();

@@ -107,7 +107,7 @@ static void disk_done(struct node *node, void *arg, uint64_t number)
 	}
 }
 
-/* When a write ends that can begin at `from` and takes `took` on a healthy disk. */
+/* When a write completes that can begin at `from` and takes `took` on a healthy disk. */
 static int64_t disk_due(const struct node *node, int64_t from, int64_t took)
 {
 	int64_t earliest = now + (now < node->disk_slow_until ? node->disk_slow_ms : 0);

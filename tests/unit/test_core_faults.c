@@ -185,7 +185,7 @@ TEST(a_campaign_that_hangs_in_the_disk_disturbs_nobody)
 	disk_answers();
 	CHECK_NUM(box.role.term, 1);
 	CHECK(last_sent(PEER_VOTE, 3) == NULL);
-	CHECK(ask_vote(3, 2, 1, 1)->vote_result.granted); /* nobody has heard of its vote for itself */
+	CHECK(ask_vote(3, 2, 1, 1)->vote_result.granted); /* its vote for itself was never sent */
 	CHECK_NUM(box.voted_for, 3);
 	core_free(box.core);
 }
@@ -259,12 +259,15 @@ TEST(a_silent_follower_neither_slows_the_other_nor_gets_entries)
 
 	lead_three();
 	for (int i = 0; i < 50; i++) {
-		box.n_sent = 0;
-		tick(17);
-		tick(17);
+		for (int ms = 0; ms < 113; ms++) { /* the heartbeats of the two followers drift apart */
+			box.n_sent = 0;
+			tick(1);
+			if (last_sent(PEER_APPEND, 2) != NULL)
+				acknowledge(2, last);
+		}
 		CHECK_CODE(submit(1), CODE_OK);
 		CHECK(sent_entries(2));
-		CHECK(i < 20 || !sent_entries(3));
+		CHECK(i < 6 || !sent_entries(3));
 		store_all();
 		acknowledge(2, ++last);
 	}

@@ -146,7 +146,7 @@ void core_read_log(struct core *core, uint64_t peer, struct entry *const *entrie
  * (consensus.md "A leader that has died"). */
 void core_leader_died(struct core *core, uint64_t peer);
 /* This node once stored the committed entry (index, term), and was active in `active_term`. If it is behind that, it
- * neither votes nor campaigns until it has caught up (R24). The members' cores tell each other this by themselves. */
+ * neither votes nor campaigns until it has caught up (R24). Members exchange these numbers automatically. */
 void core_lost_data(struct core *core, uint64_t index, uint64_t term, uint64_t active_term);
 
 /* The oldest write that is under way is durable. */

@@ -47,7 +47,7 @@ static int64_t random_timeout(const struct core *core)
 	return core->election + (int64_t)(rand_u64() % core->election);
 }
 
-/* The first candidate may have heard the leader a heartbeat earlier than this node has. */
+/* The first candidate may have had its last heartbeat one interval earlier than this node. */
 static void stay_loyal(struct core *core)
 {
 	core->campaign.loyal_until_ms = core->now + core->election - core->heartbeat;
@@ -271,8 +271,8 @@ static void campaign_instead(struct core *core)
 		core->campaign.due_ms = core->now;
 }
 
-/* Of two nodes that poll at once, the one with the longer log goes on, or else the one with the lower id. A node yields
- * only now and then, because the other node may be unable to reach a majority. */
+/* Of two nodes that poll at once, the one with the longer log continues, or else the one with the lower id. A node
+ * yields only now and then, because the other node may be unable to reach a majority. */
 static void yield_to(struct core *core, uint64_t from, int order)
 {
 	struct election *election = &core->campaign;
@@ -313,7 +313,7 @@ static void receive_pre_vote(struct core *core, uint64_t from, const struct peer
 	struct peer_message out = { .kind = PEER_PRE_VOTE_RESULT, .term = term_now(core) };
 	int order = compare_log(core, message->pre_vote.last_index, message->pre_vote.last_term);
 
-	if (out.term == 0) /* a new member that has not heard a leader yet */
+	if (out.term == 0) /* a new member that has had no contact with a leader yet */
 		return;
 	if (from == election_leader(core) && message->term > out.term) /* it has stepped down */
 		core->campaign.loyal_until_ms = 0;

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The term and the vote on disk, and the messages that wait for them: see promise.h. Rule kept here: R23.
  *
- * The record may be one term ahead of the library, after a campaign that was prepared and then given up. Nobody has
- * heard of that vote, so a vote for another candidate may replace it. */
+ * The record may be one term ahead of the library, after a campaign that was prepared and then given up. That vote
+ * was never sent, so a vote for another candidate may replace it. */
 #include "raft/consensus/core_inside.h"
 
 static struct promise current(const struct core *core)
@@ -96,7 +96,7 @@ void core_vote_stored(struct core *core)
 	struct promises *promises = &core->promises;
 
 	if (!promises->busy)
-		core_fatal(core, "a write of the vote record has ended that was not begun");
+		core_fatal(core, "a write of the vote record has completed that was not begun");
 	promises->busy = false;
 	promises->stored = promises->writing;
 	promise_sync(core);

@@ -63,7 +63,7 @@ void core_lost_data(struct core *core, uint64_t index, uint64_t term, uint64_t a
 	core_settle(core);
 }
 
-/* The leader's watermark is the most recent one, so the other voters need not be heard as well. */
+/* The leader's watermark is the most recent one, so the other voters' watermarks are not needed. */
 static bool waits_for_watermarks(const struct core *core)
 {
 	bool missing = false;

@@ -7,7 +7,7 @@
 struct core;
 struct core_peer;
 
-/* Detects that this node's data directory was replaced by an older copy (R24). A node cannot see that by itself, so the
+/* Detects that this node's data directory was replaced by an older copy (R24). Its own files do not show that, so the
  * members keep a watermark for each other (struct watermark) and exchange the watermarks. A node that is behind its
  * own watermark does not vote until it has caught up. */
 struct rollback {
