@@ -283,6 +283,5 @@ func (g grayCase) describe(o *grayOptions, v liveness.Verdict) string {
 	if figures != "" {
 		details += "     " + figures + "\n"
 	}
-	return fmt.Sprintf("FAIL %s: %s; see %s/timeline.txt\n%s", g.name(), strings.Join(slices.Compact(rules), ", "),
-		o.folder(g), details)
+	return fmt.Sprintf("FAIL %s: %s; see %s\n%s", g.name(), strings.Join(slices.Compact(rules), ", "), o.folder(g), details)
 }
