@@ -46,16 +46,16 @@ var livenessCommands = map[string]livenessCommand{
 		runGray},
 	"calm": {"Checks that a slow but healthy cluster has no election and no degraded status.", nemesis.Calms,
 		10 * time.Minute, false, runGray},
-	"table": {"Runs the cases of `gray` on Trefoil and on etcd, and prints a Markdown table.", nemesis.Grays, faultHold,
-		true, runTable},
-	"failover": {"Measures how soon writes resume after the leader fails, beside etcd, and prints a Markdown table.",
+	"table": {"Runs the cases of `gray` on Trefoil and on etcd, and prints a Markdown table.",
+		nemesis.Grays, faultHold, true, runTable},
+	"failover": {"Measures how soon writes resume after the leader fails, and prints a table beside etcd.",
 		failoverFaults(), 0, true, runFailover},
 }
 
 func (c livenessCommand) flags(name string, o *grayOptions) *flag.FlagSet {
 	flags := flag.NewFlagSet(name, flag.ExitOnError)
 	flags.StringVar(&o.server, "server", "build/release/trefoil", "The program under test")
-	flags.StringVar(&o.out, "out", "build/jepsen/"+name, "Folder for logs and timelines; a case replaces its subfolder")
+	flags.StringVar(&o.out, "out", "build/jepsen/"+name, "Folder for logs; each case replaces its own subfolder")
 	flags.IntVar(&o.jobs, "j", 3, "Cases that run side by side")
 	flags.BoolVar(&o.keep, "keep", false, "Keep the nodes' disks and configuration files")
 	if c.etcd {
@@ -70,12 +70,12 @@ func (c livenessCommand) flags(name string, o *grayOptions) *flag.FlagSet {
 		flags.BoolVar(&o.verbose, "v", false, "Print each case's timeline")
 	}
 	if name == "gray" {
-		flags.BoolVar(&o.untimed, "untimed", false,
-			"For busy machines: wait for each condition, and judge no times or elections. -hold and -recovery default to 2m")
+		flags.BoolVar(&o.untimed, "untimed", false, "For busy machines: wait for each condition, "+
+			"and judge no times or elections. -hold and -recovery default to 2m")
 	}
 	flags.Usage = func() {
 		fmt.Fprintf(os.Stderr, "usage: jepsen/run %s [FLAG...] [CASE...]\n\n%s\n"+
-			"A CASE is FAULT or FAULT/PLACE, and may contain *. The default is all cases.\n\n", name, c.about)
+			"A CASE is FAULT or FAULT/PLACE, and may contain *. Default: all cases.\n\n", name, c.about)
 		for _, fault := range c.faults {
 			fmt.Fprintf(os.Stderr, "  %-20s %s %v\n", fault.Name, fault.Title, fault.AllPlaces())
 		}
@@ -109,7 +109,7 @@ func (c livenessCommand) cases(patterns []string, withEtcd bool) ([]grayCase, er
 		}
 	}
 	if i := slices.IndexFunc(patterns, func(pattern string) bool { return !used[pattern] }); i >= 0 {
-		return nil, fmt.Errorf("no case matches %q; flags come before the cases, and -h lists both", patterns[i])
+		return nil, fmt.Errorf("no case matches %q; put flags before cases, and see -h", patterns[i])
 	}
 	return cases, nil
 }
@@ -118,7 +118,8 @@ func (o *grayOptions) check(name string, flags *flag.FlagSet) error {
 	if o.untimed {
 		given := map[string]bool{}
 		flags.Visit(func(f *flag.Flag) { given[f.Name] = true })
-		for key, value := range map[string]time.Duration{"hold": generous, "recovery": generous, "normal": time.Second} {
+		defaults := map[string]time.Duration{"hold": generous, "recovery": generous, "normal": time.Second}
+		for key, value := range defaults {
 			if !given[key] {
 				flags.Set(key, value.String())
 			}

@@ -21,7 +21,7 @@ import (
 
 const (
 	deleteAfter = 1500 * time.Millisecond // since the fault
-	afterglow   = 5 * time.Second         // of watching after healing, at least: a returning node may cause an election
+	afterglow   = 5 * time.Second         // of watching after healing: a returning node may cause an election
 	generous    = 2 * time.Minute         // a deadline that only guards against a hang
 )
 
@@ -222,8 +222,8 @@ func (b *bench) logEvents() []liveness.Event {
 			if strings.HasPrefix(rest, "time=") {
 				_, rest, _ = strings.Cut(rest, " ")
 			}
-			node := filepath.Base(filepath.Dir(log))
-			events = append(events, liveness.Event{At: at.Sub(b.began), Text: fmt.Sprintf("log    %s  %.240s", node, rest)})
+			event := fmt.Sprintf("log    %s  %.240s", filepath.Base(filepath.Dir(log)), rest)
+			events = append(events, liveness.Event{At: at.Sub(b.began), Text: event})
 		}
 	}
 	return events
@@ -283,5 +283,6 @@ func (g grayCase) describe(o *grayOptions, v liveness.Verdict) string {
 	if figures != "" {
 		details += "     " + figures + "\n"
 	}
-	return fmt.Sprintf("FAIL %s: %s; see %s\n%s", g.name(), strings.Join(slices.Compact(rules), ", "), o.folder(g), details)
+	return fmt.Sprintf("FAIL %s: %s; see %s\n%s", g.name(), strings.Join(slices.Compact(rules), ", "),
+		o.folder(g), details)
 }

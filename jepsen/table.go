@@ -36,7 +36,8 @@ func describeEtcd(o *grayOptions) (string, error) {
 		return "", nil
 	}
 	version, err := cluster.EtcdVersion(o.etcd)
-	return fmt.Sprintf("\netcd %s ran with pre-vote and its default timers: a heartbeat of %v and an election timeout of %v.",
+	return fmt.Sprintf("\netcd %s ran with pre-vote and its default timers: "+
+		"a heartbeat of %v and an election timeout of %v.",
 		version, cluster.EtcdHeartbeat, cluster.EtcdElection), err
 }
 
@@ -55,8 +56,8 @@ func faultTable(cases []grayCase, verdicts []liveness.Verdict) string {
 		} else if g.fault.Needs.Plugin {
 			etcd = "does not apply"
 		}
-		text += fmt.Sprintf("| %s | %s | %s | %s | %s |\n", g.fault.Title, g.where(), ours.count(writesCell(verdicts[i])),
-			etcd, status.count(statusCell(verdicts[i])))
+		text += fmt.Sprintf("| %s | %s | %s | %s | %s |\n", g.fault.Title, g.where(),
+			ours.count(writesCell(verdicts[i])), etcd, status.count(statusCell(verdicts[i])))
 	}
 	return text + fmt.Sprintf("| **Cases passed** | | %v | %v | %v |\n", ours, theirs, status)
 }
@@ -102,7 +103,8 @@ func writesCell(v liveness.Verdict) (string, []string) {
 	if v.Violates("harness") {
 		return "", nil
 	}
-	return fmt.Sprintf("%s, %s, %d", liveness.Seconds(v.Pause), liveness.Millis(v.Latency), v.Elections), violated(v, false)
+	return fmt.Sprintf("%s, %s, %d", liveness.Seconds(v.Pause), liveness.Millis(v.Latency), v.Elections),
+		violated(v, false)
 }
 
 func statusCell(v liveness.Verdict) (string, []string) {

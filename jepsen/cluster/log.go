@@ -62,7 +62,7 @@ func (n *Node) StopLogReader() (Undo, error) {
 	if n.process == nil {
 		return nil, fmt.Errorf("%s does not run", n.Name)
 	}
-	// Opening the pipe anew gives a non-blocking descriptor, and leaves the node's descriptor blocking.
+	// Opening the pipe again gives a non-blocking descriptor, and leaves the node's descriptor blocking.
 	path := fmt.Sprintf("/proc/%d/fd/1", n.process.Process.Pid)
 	pipe, err := unix.Open(path, unix.O_WRONLY|unix.O_NONBLOCK|unix.O_CLOEXEC, 0)
 	if err != nil {

@@ -36,7 +36,8 @@ func (n *Node) openVolume() (*os.File, error) {
 // freezeVolume blocks all changes to a file system. A process that waits for a frozen file system cannot be killed,
 // so a process in a session of its own does the thawing. It also thaws when the harness is killed.
 func freezeVolume(root *os.File) (thaw func() error, err error) {
-	holder := exec.Command("sh", "-c", "fsfreeze -f /dev/fd/3 || exit; trap '' PIPE; echo; read _; fsfreeze -u /dev/fd/3")
+	const script = "fsfreeze -f /dev/fd/3 || exit; trap '' PIPE; echo; read _; fsfreeze -u /dev/fd/3"
+	holder := exec.Command("sh", "-c", script)
 	holder.ExtraFiles, holder.Stderr = []*os.File{root}, os.Stderr
 	holder.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	in, err := holder.StdinPipe()
@@ -64,8 +65,8 @@ func blockOpens(root *os.File) (int, error) {
 	if err != nil {
 		return -1, fmt.Errorf("fanotify: %w", err)
 	}
-	err = unix.FanotifyMark(group, unix.FAN_MARK_ADD|unix.FAN_MARK_FILESYSTEM, unix.FAN_OPEN_PERM, int(root.Fd()), ".")
-	if err != nil {
+	const flags = unix.FAN_MARK_ADD | unix.FAN_MARK_FILESYSTEM
+	if err := unix.FanotifyMark(group, flags, unix.FAN_OPEN_PERM, int(root.Fd()), "."); err != nil {
 		unix.Close(group)
 		return -1, fmt.Errorf("fanotify: %w", err)
 	}

@@ -15,7 +15,8 @@ func (r *Record) isHealthy(s Status) bool {
 	if s.Error != "" || s.Leader == "" {
 		return false
 	}
-	return r.WritesOnly || len(s.Named) == 0 && s.Survives == len(r.Nodes)/2 && (s.Health == "" || s.Health == "healthy")
+	degraded := len(s.Named) > 0 || s.Health != "" && s.Health != "healthy"
+	return r.WritesOnly || !degraded && s.Survives == len(r.Nodes)/2
 }
 
 func missing(rule, format string, args ...any) Violation {
@@ -52,7 +53,7 @@ func (r *Record) AwaitReady(since time.Duration) []Violation {
 	open := r.AwaitHealthy(since)
 	for _, node := range r.Nodes {
 		if !r.WritesOnly && len(acknowledged(r.ops(SignDeleted, node, since, Never))) == 0 {
-			open = append(open, missing("harness", "%s does not sign for the entry that is to be deleted", node))
+			open = append(open, missing("harness", "%s does not sign for the entry to be deleted", node))
 		}
 	}
 	return open

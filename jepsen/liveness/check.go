@@ -35,7 +35,7 @@ type Verdict struct {
 	Normal     time.Duration `json:"normal_ns"`  // the median write latency before the fault
 	Latency    time.Duration `json:"latency_ns"` // the median at the slowest healthy node
 	Elections  int           `json:"elections"`
-	Named      time.Duration `json:"named_ns"` // from when all healthy nodes named the sick one; Never: they did not
+	Named      time.Duration `json:"named_ns"` // from when all healthy nodes named the sick one, or Never
 	Stale      time.Duration `json:"stale_ns"` // how long the deleted entry was still signed for
 	Violations []Violation   `json:"violations"`
 }
@@ -139,13 +139,13 @@ func (v *Verdict) checkCalm(r *Record) {
 		}
 		for _, s := range r.statuses(node, r.Injecting, r.Healing) {
 			if !r.WritesOnly && !r.isHealthy(s) {
-				v.Fail("calm", "at %s, status at %s says: %s", Seconds(s.End-r.Injected), node, s.summary())
+				v.Fail("calm", "%s says: %s", r.cite(s), s.summary())
 			}
 		}
 	}
 }
 
-// cured tells whether the sick nodes work as well as healthy ones by the time that status would have to name them.
+// cured reports whether the sick nodes work as well as healthy ones by the time that status would have to name them.
 func (v *Verdict) cured(r *Record) bool {
 	return r.Truth.Curable && !slices.ContainsFunc(r.Truth.Sick, func(node string) bool {
 		return median(r.ops(Write, node, r.Injected+Noticed, r.Healing)) > v.latencyLimit()
@@ -188,7 +188,7 @@ func (v *Verdict) checkStatus(r *Record) {
 		}
 		for _, s := range answers {
 			for _, wrong := range truth.untruth(s) {
-				v.Fail(wrong.Rule, "at %s, status at %s %s", Seconds(s.End-r.Injected), node, wrong.Text)
+				v.Fail(wrong.Rule, "%s %s", r.cite(s), wrong.Text)
 			}
 		}
 	}
@@ -231,8 +231,8 @@ func (v *Verdict) checkAccusations(r *Record) {
 				}
 				since = min(since, s.End)
 				if s.End-since > maxConfusion || s.End >= r.Injected+Noticed && s.End < r.Healing {
-					v.Fail("accused", "at %s, status at %s names the healthy node %s: %s",
-						Seconds(s.End-r.Injected), node, innocent, s.summary())
+					v.Fail("accused", "%s names the healthy node %s: %s", r.cite(s), innocent,
+						s.summary())
 				}
 			}
 		}
@@ -258,11 +258,15 @@ func (v *Verdict) checkSigning(r *Record) {
 		if !slices.Contains(r.Truth.Isolated, op.Node) {
 			v.Stale = max(v.Stale, op.Begin-deleted)
 			if v.Stale > MaxStale {
-				v.Fail("stale", "%s signs for an entry %s after its deletion (asked at %s, answered at %s)", op.Node,
-					Seconds(v.Stale), Seconds(op.Begin-r.Injected), Seconds(op.End-r.Injected))
+				v.Fail("stale", "%s signs for an entry %s after its deletion (answered at %s)", op.Node,
+					Seconds(v.Stale), Seconds(op.End-r.Injected))
 			}
 		}
 	}
+}
+
+func (r *Record) cite(s Status) string {
+	return fmt.Sprintf("at %s, status at %s", Seconds(s.End-r.Injected), s.Node)
 }
 
 func Seconds(d time.Duration) string {

@@ -26,8 +26,8 @@ type Truth struct {
 	MayName  []string `json:"may_name"`  // further nodes that status may name
 	Survives []int    `json:"survives"`  // the correct values
 	Isolated []string `json:"isolated"`  // nodes that can reach no healthy member
-	// The product may overcome the fault. If the sick node then writes as fast as a healthy one must, status need not
-	// name it.
+	// The product may overcome the fault. If the sick node then writes as fast as a healthy one must,
+	// status need not name it.
 	Curable bool `json:"curable"`
 	Calm    bool `json:"calm"` // all nodes are equally affected, so nothing may happen
 }
@@ -66,9 +66,9 @@ type Record struct {
 	Healed    time.Duration `json:"healed_ns"`
 	End       time.Duration `json:"end_ns"`
 
-	Ops      []history.Op `json:"operations"` // in the order of their ends
+	Ops      []history.Op `json:"operations"` // in the order of completion
 	Statuses []Status     `json:"statuses"`   // likewise
-	Exited   []string     `json:"exited"`     // nodes whose process exited by itself
+	Exited   []string     `json:"exited"`     // nodes whose process exited unasked
 	Lost     []string     `json:"lost"`       // acknowledged writes that a node lacks at the end
 }
 

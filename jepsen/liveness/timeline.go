@@ -32,6 +32,12 @@ func (s Status) summary() string {
 	return text
 }
 
+const legend = `Times are seconds since the fault. A "load" line covers the requests of the next second. For each
+node it has the writes acknowledged/sent and their median latency, S if the node signed, and D if it signed
+for the entry that is deleted during the fault. A "status" line appears when a node's answer changes.
+
+`
+
 // Timeline shows a record in the order of time, together with further events such as log lines.
 func (r *Record) Timeline(more []Event) string {
 	events := slices.Concat(more, r.seconds(), r.statusChanges(), r.errorChanges(), []Event{
@@ -42,9 +48,7 @@ func (r *Record) Timeline(more []Event) string {
 	}
 	slices.SortStableFunc(events, func(a, b Event) int { return cmp.Compare(a.At, b.At) })
 	var text strings.Builder
-	text.WriteString("Times are seconds since the fault. A \"load\" line covers the requests of the next second. For each\n" +
-		"node it has the writes acknowledged/sent and their median latency, S if the node signed, and D if it signed\n" +
-		"for the entry that is deleted during the fault. A \"status\" line appears when a node's answer changes.\n\n")
+	text.WriteString(legend)
 	for _, e := range events {
 		if e.At >= r.Normal {
 			fmt.Fprintf(&text, "%7.2f  %s\n", (e.At - r.Injected).Seconds(), e.Text)
@@ -66,8 +70,8 @@ func (r *Record) seconds() []Event {
 				return "-"
 			}
 			writes := r.ops(Write, node, at, at+time.Second)
-			text += fmt.Sprintf(" | %s %d/%d %7s %s%s", node, len(acknowledged(slices.Clone(writes))), len(writes),
-				Millis(median(writes)), mark(Sign, "S"), mark(SignDeleted, "D"))
+			text += fmt.Sprintf(" | %s %d/%d %7s %s%s", node, len(acknowledged(slices.Clone(writes))),
+				len(writes), Millis(median(writes)), mark(Sign, "S"), mark(SignDeleted, "D"))
 		}
 		events = append(events, Event{at, text})
 	}

@@ -76,7 +76,8 @@ var Grays = []Gray{
 	{Name: "resolver-hangs", Title: "DNS hangs, and the node's connections are reset", Inject: hangResolver(false),
 		Truth: harmless, Needs: cluster.Options{Names: true}, Alone: true},
 	{Name: "resolver-hangs-all", Title: "DNS hangs, and all connections are reset", Inject: hangResolver(true),
-		Truth: harmlessEverywhere, Needs: cluster.Options{Names: true}, Alone: true, Places: []Place{Everywhere}},
+		Truth: harmlessEverywhere, Needs: cluster.Options{Names: true}, Alone: true,
+		Places: []Place{Everywhere}},
 	{Name: "restored", Title: "The node is restored from a copy of its current run", Prepare: snapshot,
 		Inject: restore, Truth: curable(0), Alone: true, Places: []Place{AtFollower}},
 	{Name: "cloned", Title: "A clone of the live node starts", Prepare: snapshot, Inject: clone, Truth: harmless,
@@ -138,7 +139,8 @@ func (g Gray) strike(c *cluster.Cluster, dice *rand.Rand, hold time.Duration) (s
 	hits, err := undo()
 	uses.Wait()
 	// The next fault must not meet a node that still lacks acknowledged entries.
-	for end := time.Now().Add(time.Minute); g.Prepare != nil && !writes(t.Node); time.Sleep(100 * time.Millisecond) {
+	for end := time.Now().Add(time.Minute); g.Prepare != nil && !writes(t.Node); {
+		time.Sleep(100 * time.Millisecond)
 		if time.Now().After(end) {
 			return what, true, errors.Join(err, errors.New("the node does not write any more"))
 		}

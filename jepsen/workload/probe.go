@@ -98,14 +98,14 @@ func (p *Probe) Attest(c *cluster.Cluster) error {
 	return errors.New("cannot attest an agent and create its entries")
 }
 
-// every starts a request after each interval, until ctx ends. Requests under way go on until Stop.
+// every starts a request after each interval, until ctx is done. Pending requests continue until Stop.
 func (p *Probe) every(ctx context.Context, interval time.Duration, request func(ctx context.Context, nth int)) {
 	p.running.Go(func() {
 		for nth := 0; ; nth++ {
 			select {
 			case <-ctx.Done():
 				return
-			case <-time.After(interval*9/10 + rand.N(interval/5)): // jitter avoids a fixed phase to the heartbeats
+			case <-time.After(interval*9/10 + rand.N(interval/5)): // no fixed phase to the heartbeats
 			}
 			p.running.Go(func() {
 				ctx, cancel := context.WithTimeout(p.ctx, probeDeadline)
@@ -131,7 +131,9 @@ func (p *Probe) Start() {
 			continue
 		}
 		for kind, entry := range map[string]string{liveness.Sign: p.kept, liveness.SignDeleted: p.doomed} {
-			p.every(p.ctx, signInterval, func(ctx context.Context, _ int) { p.sign(ctx, p.agent.at[i], kind, entry) })
+			p.every(p.ctx, signInterval, func(ctx context.Context, _ int) {
+				p.sign(ctx, p.agent.at[i], kind, entry)
+			})
 		}
 	}
 }
@@ -214,7 +216,9 @@ func (p *Probe) DeleteEntry(after time.Duration, sick []string) {
 func (p *Probe) FirstWrite(nodes []*cluster.Node, interval, within time.Duration) time.Duration {
 	ctx, cancel := context.WithTimeout(p.ctx, within)
 	defer cancel()
-	clients := slices.DeleteFunc(slices.Clone(p.admins), func(at *client) bool { return !slices.Contains(nodes, at.node) })
+	clients := slices.DeleteFunc(slices.Clone(p.admins), func(at *client) bool {
+		return !slices.Contains(nodes, at.node)
+	})
 	first := make(chan time.Duration, 1)
 	p.every(ctx, interval, func(ctx context.Context, nth int) {
 		if p.write(ctx, clients[nth%len(clients)], 0).code == codes.OK {

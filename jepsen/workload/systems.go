@@ -37,7 +37,8 @@ func (trefoil) write(ctx context.Context, at *client, key string, padding int) a
 	const selectorBytes = 200
 	entry := newEntry(key)
 	for i := range padding / selectorBytes {
-		entry.Selectors = append(entry.Selectors, &types.Selector{Type: "pad", Value: fmt.Sprintf("%0*d", selectorBytes, i)})
+		value := fmt.Sprintf("%0*d", selectorBytes, i)
+		entry.Selectors = append(entry.Selectors, &types.Selector{Type: "pad", Value: value})
 	}
 	var trailer metadata.MD
 	request := &entryv1.BatchCreateEntryRequest{Entries: []*types.Entry{entry}}
@@ -78,7 +79,8 @@ func decodeStatus(m message) liveness.Status {
 	}
 	for _, member := range m.all(members) {
 		if state := member.text(memberState); s.Health == "" && state != "up" { // releases up to 0.2.0
-			s.Problems = append(s.Problems, liveness.Problem{Code: state, Members: []string{member.text(memberName)}})
+			name := member.text(memberName)
+			s.Problems = append(s.Problems, liveness.Problem{Code: state, Members: []string{name}})
 		}
 	}
 	for _, p := range s.Problems {
@@ -96,14 +98,16 @@ type etcd struct {
 }
 
 func (e *etcd) dial(n *cluster.Node) (*client, error) {
-	conn, err := grpc.NewClient("passthrough:"+n.Host, grpc.WithTransportCredentials(insecure.NewCredentials()), patient,
-		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return e.cluster.Dial(ctx, n) }))
+	connect := func(ctx context.Context, _ string) (net.Conn, error) { return e.cluster.Dial(ctx, n) }
+	conn, err := grpc.NewClient("passthrough:"+n.Host, grpc.WithTransportCredentials(insecure.NewCredentials()),
+		patient, grpc.WithContextDialer(connect))
 	return &client{node: n, conn: conn}, err
 }
 
 func (*etcd) write(ctx context.Context, at *client, key string, padding int) answer {
 	const keyField, valueField, entryBytes = 1, 2, 150
-	request := message{}.with(keyField, []byte(key)).with(valueField, []byte(strings.Repeat("0", entryBytes+padding)))
+	value := strings.Repeat("0", entryBytes+padding)
+	request := message{}.with(keyField, []byte(key)).with(valueField, []byte(value))
 	_, err := invoke(ctx, at.conn, "/etcdserverpb.KV/Put", request)
 	return judge(err, nil, nil)
 }

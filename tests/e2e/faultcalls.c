@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /*
- * faultcalls PROGRAM [ARGUMENT...]: runs a program that makes its own system calls, such as etcd, with the slow and hung
- * disks of faultio.c. A preloaded library does not reach such a program.
+ * faultcalls PROGRAM [ARGUMENT...]: runs a program that makes its own system calls, such as etcd, with the slow and
+ * hung disks of faultio.c. A preloaded library does not reach such a program.
  *
- * A seccomp filter hands each fsync, fdatasync and pwrite to a supervisor, which lets the call go on when the file
+ * A seccomp filter hands each fsync, fdatasync and pwrite to a supervisor, which resumes the call when the file
  * $FAULTIO allows it. The orders are `s MS`, `h`, `a`, and `d` (writes to a file named "db"). Other calls run at full
  * speed. The program keeps the process id, and the supervisor exits with it.
  */

@@ -15,6 +15,9 @@
  * Nothing else is changed. The file is mapped, so the test switches it while the server runs. At byte 60 it then has, as a 32-bit
  * number, how many calls were hit (t: how many writes there were); who switches sets it to 0.
  */
+#ifndef _GNU_SOURCE
+#define _GNU_SOURCE /* for RTLD_NEXT */
+#endif
 #include <dlfcn.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -193,7 +196,7 @@ ssize_t pread64(int fd, void *data, size_t len, off_t at)
 
 int statvfs(const char *restrict path, struct statvfs *restrict out)
 {
-	int (*real)(const char *, struct statvfs *) = (int (*)(const char *, struct statvfs *))dlsym(RTLD_NEXT, "statvfs");
+	__typeof__(statvfs) *real = (__typeof__(statvfs) *)dlsym(RTLD_NEXT, "statvfs");
 
 	hang_during('a');
 	return real(path, out);
