@@ -57,6 +57,8 @@ AGENT_SUITES = "force-rotation-upstream-authority force-rotation-jwt-authority e
                "delegatedidentity sync-authorized-entries"
 # One planted bug for the simulator, one for an end-to-end test, and two for unit tests.
 PLANTED = "ack-before-commit preallocated-page log-tail-unchecked token-check-then-delete"
+# Liveness cases for a busy machine: a hung disk, a blocked log, a cut link, a hung plugin, a rollback and a clone.
+GRAY = "sync-hangs/leader log-blocked/leader link-cut/leader plugin-hangs/follower restored/follower cloned/follower"
 
 
 def planted(names, lane):
@@ -100,6 +102,7 @@ INTEROP = [
          WITH_PEERS + WITH_ASAN),
     Step("jepsen-checkers", "go test -C jepsen ./...", "more", single=True),
     Step("jepsen", "jepsen/run -sample 10 -seconds 6 -seed $SEED", "more", WITH_PEERS),
+    Step("jepsen-gray", "jepsen/run gray -untimed -j 6 %s" % GRAY, "more", WITH_RELEASE),
     planted(PLANTED, "more"),
 ]
 
@@ -124,6 +127,9 @@ SOAK = [
     Step("e2e-soak", "%s -long -j %d" % (E2E, 3 * CORES), after=WITH_PEERS),
     planted("all", "cpu")._replace(name="planted-soak"),
     Step("jepsen-soak", "jepsen/run -seed $SEED", after=WITH_PEERS),
+    # These two judge times, so they run in the lane "cpu", where no other step runs beside them.
+    Step("jepsen-gray-soak", "jepsen/run gray", after=WITH_RELEASE),
+    Step("jepsen-calm-soak", "jepsen/run calm", after=WITH_RELEASE),
 ]
 
 TIERS = {
