@@ -136,11 +136,8 @@ static void judge(struct availability_machine *m, const struct availability_fact
 		become(m, NODE_ALONE, NULL);
 }
 
-static void note_staleness(struct availability_machine *m, const struct availability_facts *facts)
+static void note_staleness(struct availability_machine *m, const struct availability_facts *facts, bool was_paused)
 {
-	bool was_paused = facts->mono_ms - m->stepped_ms >= STALE_GRACE_MS;
-
-	m->stepped_ms = facts->mono_ms;
 	m->knows_leader = facts->hears_leader || (m->knows_leader && facts->mono_ms - m->heard_ms < LEADER_GAP_MS);
 	if (!availability_machine_is_stale(m, facts->boot_ms, facts->wall_ms))
 		m->stale_since_ms = -1;
@@ -150,13 +147,16 @@ static void note_staleness(struct availability_machine *m, const struct availabi
 
 void availability_machine_step(struct availability_machine *m, const struct availability_facts *facts)
 {
-	bool wanted;
+	bool wanted, was_paused = facts->mono_ms - m->stepped_ms >= STALE_GRACE_MS;
 
 	if (facts->hears_leader || !m->begun)
 		m->heard_ms = facts->mono_ms;
+	else if (was_paused) /* a node that did not run has no reason to believe that there was no leader */
+		m->heard_ms += facts->mono_ms - m->stepped_ms;
+	m->stepped_ms = facts->mono_ms;
 	m->begun = true;
 	m->leaderless = facts->mono_ms - m->heard_ms >= PATIENCE_MS;
-	note_staleness(m, facts);
+	note_staleness(m, facts, was_paused);
 	judge(m, facts);
 	wanted = m->state != NODE_OUT;
 	if (wanted) {

@@ -6,7 +6,7 @@
 
 #include "base/sort.h"
 
-enum { STALL_MS = 2000, MARGIN_MS = 20 };
+enum { STALL_MS = 2000, MARGIN_MS = 20, SLOW_AFTER_MS = 2000, SLOW_GAP_MS = 3000 };
 
 static int64_t larger(int64_t a, int64_t b)
 {
@@ -195,15 +195,15 @@ static void assess_report(struct health *health, unsigned i)
 {
 	const struct health_member *member = &health->members[i];
 	const struct health_report *report = &member->report;
-	struct member_health *verdict = &health->verdicts[i];
+	struct member_health *verdict = &health->verdicts[i], *suspicion = &health->suspicions[i];
 	int64_t stall_ms = health_stall_ms(health);
 
 	diagnose(verdict, report->disk_wait_ms >= stall_ms, HEALTH_DISK_STALLED, report->disk_wait_ms);
 	diagnose(verdict, report->apply_wait_ms >= stall_ms, HEALTH_APPLY_STALLED, report->apply_wait_ms);
 	diagnose(verdict, report->sign_wait_ms >= stall_ms, HEALTH_SIGNING_STALLED, report->sign_wait_ms);
 	diagnose(verdict, report->recovering, HEALTH_RECOVERING, 0);
-	diagnose(verdict, is_much_slower(health, i, sync_ms, slow_ms(health)), HEALTH_SLOW_DISK, report->sync_ms);
-	diagnose(verdict, is_much_slower(health, i, cpu_delay_ms, health_margin_ms(health)), HEALTH_SLOW_CPU,
+	diagnose(suspicion, is_much_slower(health, i, sync_ms, slow_ms(health)), HEALTH_SLOW_DISK, report->sync_ms);
+	diagnose(suspicion, is_much_slower(health, i, cpu_delay_ms, health_margin_ms(health)), HEALTH_SLOW_CPU,
 		 report->cpu_delay_ms);
 	diagnose(verdict, member->unled_ms >= stall_ms, HEALTH_NOT_FOLLOWING, member->unled_ms);
 	diagnose(verdict, member->lag_ms >= stall_ms, HEALTH_LAGGING, member->lag_ms);
@@ -232,7 +232,8 @@ static bool explains_bad_links(enum health_problem problem)
 static void clear_explained_links(struct health *health)
 {
 	for (unsigned i = 0; i < health->n; i++) {
-		if (!explains_bad_links(health->verdicts[i].problem))
+		if (!explains_bad_links(health->verdicts[i].problem) &&
+		    !explains_bad_links(health->suspicions[i].problem))
 			continue;
 		for (unsigned other = 0; other < health->n; other++)
 			health->links[i][other].problem = health->links[other][i].problem = HEALTH_OK;
@@ -282,6 +283,9 @@ void health_assess(struct health *health)
 		struct member_health *verdict = &health->verdicts[i];
 
 		*verdict = (struct member_health){ .silent_ms = member->silent_ms, .lag_ms = member->lag_ms };
+		health->suspicions[i] = (struct member_health){ 0 };
+		diagnose(verdict, member->slowness.problem != HEALTH_OK, member->slowness.problem,
+			 member->slowness.measured_ms);
 		if (answers(health, i))
 			assess_report(health, i);
 		else
@@ -290,11 +294,27 @@ void health_assess(struct health *health)
 	for (unsigned i = 0; i < health->n; i++) {
 		int64_t network_ms = bad_network_ms(health, i, slow_above_ms);
 
-		diagnose(&health->verdicts[i], network_ms >= 0, HEALTH_SLOW_NETWORK, network_ms);
+		diagnose(&health->suspicions[i], network_ms >= 0 && health->verdicts[i].problem != HEALTH_UNREACHABLE,
+			 HEALTH_SLOW_NETWORK, network_ms);
 		health->verdicts[i].healthy = answers(health, i) && health->verdicts[i].problem == HEALTH_OK;
 	}
 	clear_explained_links(health);
 	health->survives = count_survives(health);
+}
+
+void slowness_update(struct slowness *slowness, const struct member_health *suspicion, int64_t now_ms)
+{
+	if (now_ms - slowness->last_ms >= SLOW_GAP_MS)
+		*slowness = (struct slowness){ 0 };
+	if (suspicion->problem == HEALTH_OK)
+		return;
+	if (slowness->first_ms == 0)
+		slowness->first_ms = now_ms;
+	slowness->last_ms = now_ms;
+	if (now_ms - slowness->first_ms < SLOW_AFTER_MS)
+		return;
+	slowness->problem = suspicion->problem;
+	slowness->measured_ms = suspicion->measured_ms;
 }
 
 bool health_has_problems(const struct health *health)

@@ -53,13 +53,21 @@ struct health_report {
 	uint64_t stored;                                   /* the last log index on its disk */
 	int64_t disk_wait_ms, apply_wait_ms, sign_wait_ms; /* the age of the oldest unfinished operation */
 	int64_t sync_ms;                                   /* what a synced write usually takes */
-	int64_t cpu_delay_ms;                              /* how late its timers usually fire */
+	int64_t cpu_delay_ms;                              /* how late a quarter of its timers fire */
 	int64_t confirmed_ms;                              /* since a leader confirmed that its state is current */
 	int64_t handed_over_ms;                            /* since it gave up leadership for being slow */
 	bool recovering;                                   /* it lost log entries, and must not vote yet */
 	char out_of_service[HEALTH_REASON_MAX];            /* why it does not serve agents; empty if it does */
 	struct health_link links[CONF_MAX];
 	unsigned n_links;
+};
+
+/* A comparison with other members flickers. So a member counts as slow only after it has seemed slow for a while, and
+ * then until it has not for a while. Starts as all zeros. */
+struct slowness {
+	enum health_problem problem; /* HEALTH_OK while it does not count */
+	int64_t measured_ms;
+	int64_t first_ms, last_ms; /* when it seemed slow, without a long gap */
 };
 
 /* A member's last report, and what the observer adds to it. */
@@ -71,6 +79,7 @@ struct health_member {
 	int64_t unled_ms;     /* how long the member has not followed the observer's leader */
 	int64_t lag_ms;       /* the age of the oldest committed entry that it has not applied */
 	int64_t store_lag_ms; /* the age of the oldest committed entry that it has not stored */
+	struct slowness slowness;
 	struct health_report report;
 };
 
@@ -100,11 +109,13 @@ struct health {
 
 	/* filled in by health_assess */
 	struct member_health verdicts[CONF_MAX];
+	struct member_health suspicions[CONF_MAX];    /* the slowness that the reports show at this moment */
 	struct link_health links[CONF_MAX][CONF_MAX]; /* symmetric */
 	unsigned survives; /* how many more voters can fail, whichever they are, before the quorum is lost */
 };
 
 void health_assess(struct health *health);
+void slowness_update(struct slowness *slowness, const struct member_health *suspicion, int64_t now_ms);
 
 int health_index(const struct health *health, uint64_t member); /* -1: not a member */
 bool health_has_problems(const struct health *health);

@@ -125,7 +125,7 @@ static void measure(const struct replica *r, int64_t now_ms, struct health_repor
 		.apply_wait_ms = r->status.applied == monitor->applied ? age_ms(monitor->apply_since_ms, now_ms, 0) : 0,
 		.sign_wait_ms = progress_oldest_ms(PROGRESS_SIGNATURE),
 		.sync_ms = progress_typical_ms(PROGRESS_DISK),
-		.cpu_delay_ms = samples_typical_ms(&monitor->cpu_delay),
+		.cpu_delay_ms = samples_upper_quartile_ms(&monitor->cpu_delay),
 		.confirmed_ms = age_ms(monitor->confirmed_at_ms, now_ms, HEALTH_NEVER_MS),
 		.handed_over_ms = age_ms(monitor->handed_over_at_ms, now_ms, HEALTH_NEVER_MS),
 		.recovering = r->published.recovering,
@@ -259,12 +259,15 @@ void health_monitor_assess(struct replica *r, struct health *out)
 	for (size_t i = 0; i < r->n_members && out->n < CONF_MAX; i++) {
 		uint64_t id = r->members[i]->id;
 		struct health_member *member = &out->members[out->n];
+		int before = health_index(&r->monitor->health, id);
 
 		if (r->members[i]->removed)
 			continue;
 		out->n++;
 		*member = (struct health_member){ .id = id, .self = id == r->id };
 		member->voter = conf_is_voter(&r->published.conf, id);
+		if (before >= 0)
+			member->slowness = r->monitor->health.members[before].slowness;
 		if (member->self)
 			describe_self(r, now_ms, member);
 		else
@@ -438,6 +441,8 @@ void health_monitor_tick(struct replica *r, int64_t late_ms)
 	note_progress(r, now_ms);
 	health_monitor_assess(r, &monitor->next);
 	monitor->health = monitor->next;
+	for (unsigned i = 0; i < monitor->health.n; i++)
+		slowness_update(&monitor->health.members[i].slowness, &monitor->health.suspicions[i], now_ms);
 	self = health_index(&monitor->health, r->id);
 	monitor->withdraws = self >= 0 && health_should_withdraw(&monitor->health, (unsigned)self);
 	pthread_mutex_unlock(&r->lock);

@@ -30,14 +30,22 @@ int64_t samples_typical_ms(const struct samples *samples)
 	return sum / (n - OUTLIERS);
 }
 
-int64_t samples_peak_ms(const struct samples *samples)
+static int64_t nth_largest(const struct samples *samples, unsigned nth)
 {
 	struct samples sorted = *samples;
 
-	if (samples->n < ENOUGH)
-		return HEALTH_NEVER_MS;
 	sort_numbers(sorted.ms, sorted.n);
-	return sorted.ms[sorted.n - 2];
+	return sorted.ms[sorted.n - nth];
+}
+
+int64_t samples_upper_quartile_ms(const struct samples *samples)
+{
+	return samples->n < ENOUGH ? 0 : nth_largest(samples, SAMPLES_KEPT / 4);
+}
+
+int64_t samples_peak_ms(const struct samples *samples)
+{
+	return samples->n < ENOUGH ? HEALTH_NEVER_MS : nth_largest(samples, 2);
 }
 
 /* Makes room by dropping the point that is closest to its predecessor for its age. The precision of a lag thus stays

@@ -15,6 +15,8 @@ struct samples {
 void samples_add(struct samples *samples, int64_t ms);
 /* The mean of the last ten without the three largest, so that one pause does not count. */
 int64_t samples_typical_ms(const struct samples *samples);
+/* The fourth largest, for something that is slow only part of the time. */
+int64_t samples_upper_quartile_ms(const struct samples *samples);
 /* The second largest. HEALTH_NEVER_MS while there are too few samples to trust. */
 int64_t samples_peak_ms(const struct samples *samples);
 

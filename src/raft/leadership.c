@@ -84,6 +84,7 @@ static enum health_problem reason_for(const struct health *health, unsigned cand
 	enum health_problem problem = health->verdicts[leader].problem;
 
 	if (candidate == leader || !health->members[candidate].voter || !health->verdicts[candidate].healthy ||
+	    health->suspicions[candidate].problem != HEALTH_OK ||
 	    write_ms(health, candidate, candidate, false) == HEALTH_NEVER_MS)
 		return HEALTH_OK;
 	if (own->disk_wait_ms >= urgent_ms(health) && has_much_faster_disk(health, candidate, leader))
@@ -94,7 +95,7 @@ static enum health_problem reason_for(const struct health *health, unsigned cand
 		return HEALTH_OUT_OF_SERVICE;
 	if (problem == HEALTH_SLOW_DISK && has_much_faster_disk(health, candidate, leader))
 		return problem;
-	if (problem == HEALTH_SLOW_CPU)
+	if (problem == HEALTH_SLOW_CPU && health->suspicions[leader].problem == problem)
 		return problem;
 	return is_much_faster(health, candidate, leader) ? HEALTH_SLOW_NETWORK : HEALTH_OK;
 }

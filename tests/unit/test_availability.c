@@ -288,6 +288,20 @@ TEST(a_pause_or_a_jump_of_the_wall_clock_closes_no_port)
 	CHECK_IN(course, NODE_LED, true);
 }
 
+TEST(a_node_that_wakes_from_a_pause_does_not_go_on_alone_at_once)
+{
+	struct course course = begin(3600, 0);
+
+	pass(&course, 1 * S);
+	course.facts.mono_ms += 60 * S;
+	course.facts.boot_ms += 60 * S;
+	course.facts.hears_leader = false;
+	pass(&course, 1 * S);
+	CHECK(is_stale(&course, 0) && !course.machine.leaderless);
+	pass(&course, 10 * S);
+	CHECK_IN(course, NODE_ALONE, true);
+}
+
 TEST(a_node_with_a_stalled_disk_is_out)
 {
 	struct course course = begin(3600, 0);

@@ -43,13 +43,27 @@ static void begin(unsigned voters, int64_t rtt_ms)
 	}
 }
 
-/* The problems as "2:disk_stalled 0-1:link_down", followed by `survives`. */
+static int64_t now_ms = 1000 * S;
+
+/* Assesses the same reports again and again, as the monitor does. */
+static void watch(int64_t ms)
+{
+	for (; ms > 0; ms -= HEALTH_REPORT_MS) {
+		health_assess(&health);
+		now_ms += HEALTH_REPORT_MS;
+		for (unsigned i = 0; i < health.n; i++)
+			slowness_update(&health.members[i].slowness, &health.suspicions[i], now_ms);
+	}
+	health_assess(&health);
+}
+
+/* The lasting problems as "2:disk_stalled 0-1:link_down", followed by `survives`. */
 static const char *assessed(void)
 {
 	static char text[512];
 	int at = 0;
 
-	health_assess(&health);
+	watch(4 * S);
 	for (unsigned a = 0; a < health.n; a++) {
 		if (health.verdicts[a].problem != HEALTH_OK)
 			at += sprintf(text + at, "%u:%s ", a, health_code(health.verdicts[a].problem));
@@ -117,6 +131,20 @@ TEST(each_symptom_names_its_member)
 	begin(3, 1);
 	strcpy(sick->report.out_of_service, "it is starting");
 	CHECK_STR(assessed(), "2:out_of_service survives 1");
+}
+
+TEST(slowness_neither_appears_nor_disappears_at_once)
+{
+	begin(3, 1);
+	health.members[1].report.sync_ms = 200;
+	watch(1 * S);
+	CHECK(health.verdicts[1].healthy);
+	watch(2 * S);
+	CHECK_NUM(health.verdicts[1].problem, HEALTH_SLOW_DISK);
+	health.members[1].report.sync_ms = 2;
+	watch(2 * S);
+	CHECK_NUM(health.verdicts[1].problem, HEALTH_SLOW_DISK);
+	CHECK_STR(assessed(), "survives 1");
 }
 
 TEST(the_cause_is_named_rather_than_its_symptoms)
@@ -227,15 +255,15 @@ TEST(a_stalled_member_withdraws_only_if_another_is_healthy)
 /* --- leadership --- */
 
 static struct leadership leader;
-static int64_t now_ms;
 
 /* Decides four times a second. Returns the index of the successor, or -1. */
 static int successor_within(int64_t ms)
 {
-	health_assess(&health);
 	for (; ms > 0; ms -= HEALTH_REPORT_MS) {
-		struct handover handover = leadership_decide(&leader, &health, now_ms += HEALTH_REPORT_MS);
+		struct handover handover;
 
+		watch(HEALTH_REPORT_MS);
+		handover = leadership_decide(&leader, &health, now_ms);
 		if (handover.to != 0)
 			return health_index(&health, handover.to);
 	}
@@ -246,7 +274,6 @@ static void begin_leading(unsigned voters, int64_t rtt_ms)
 {
 	begin(voters, rtt_ms);
 	leader = (struct leadership){ 0 };
-	now_ms = 1000 * S;
 }
 
 TEST(a_sick_leader_hands_over_to_a_healthy_voter)
@@ -257,8 +284,8 @@ TEST(a_sick_leader_hands_over_to_a_healthy_voter)
 	} cases[] = {
 		{ &own->disk_wait_ms, 1 * S, HEALTH_REPORT_MS },
 		{ &own->apply_wait_ms, 2 * S, 1 * S },
-		{ &own->sync_ms, 200, 1 * S },
-		{ &own->cpu_delay_ms, 35, 1 * S },
+		{ &own->sync_ms, 200, 3 * S },
+		{ &own->cpu_delay_ms, 35, 3 * S },
 	};
 
 	for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
@@ -337,7 +364,7 @@ TEST(overload_moves_leadership_only_once)
 	begin_leading(3, 1);
 	health.members[0].report.cpu_delay_ms = 50;
 	health.members[1].report.handed_over_ms = 3 * S;
-	CHECK_NUM(successor_within(2 * S), -1);
+	CHECK_NUM(successor_within(5 * S), -1);
 	health.members[1].report.handed_over_ms = 60 * S;
 	CHECK_NUM(successor_within(9 * 60 * S), -1);
 	health.members[0].report.disk_wait_ms = 1 * S; /* a stall is another matter */
@@ -345,7 +372,7 @@ TEST(overload_moves_leadership_only_once)
 	health.members[0].report.disk_wait_ms = health.members[0].report.cpu_delay_ms = 0;
 	CHECK_NUM(successor_within(30 * S), -1);
 	health.members[0].report.cpu_delay_ms = 50;
-	CHECK_NUM(successor_within(1 * S), 1);
+	CHECK_NUM(successor_within(3 * S), 1);
 }
 
 /* --- statistics --- */
@@ -360,6 +387,7 @@ TEST(one_pause_does_not_change_the_typical_duration)
 	for (int64_t ms = 750; ms > 0; ms -= 250)
 		samples_add(&samples, ms);
 	CHECK_NUM(samples_typical_ms(&samples), 2);
+	CHECK_NUM(samples_upper_quartile_ms(&samples), 2);
 	CHECK_NUM(samples_peak_ms(&samples), 500);
 	for (int i = 0; i < SAMPLES_KEPT; i++)
 		samples_add(&samples, 150);
