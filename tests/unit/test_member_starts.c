@@ -17,7 +17,7 @@ static struct seen *reopen(const char *path, struct seen *seen)
 	return seen;
 }
 
-TEST(the_highest_number_stays)
+TEST(the_last_admitted_start_stays)
 {
 	char path[300];
 	struct seen *seen;
@@ -27,10 +27,10 @@ TEST(the_highest_number_stays)
 	snprintf(path, sizeof path, "%s/seen", test_dir());
 	seen = reopen(path, NULL);
 	CHECK(!seen_get(seen, 1, &starts, boot));
-	seen_put(seen, 1, 7, boot_a);
+	seen_put(seen, 1, 9, boot_a);
 	seen_put(seen, UINT64_MAX, UINT64_MAX, boot_b);
-	seen_put(seen, 1, 6, boot_b);
 	seen_put(seen, 1, 7, boot_b);
+	seen_put(seen, 1, 7, boot_a);
 	for (int i = 0; i < 2; i++) {
 		CHECK(seen_get(seen, 1, &starts, boot));
 		CHECK_NUM(starts, 7);

@@ -85,27 +85,33 @@ void links_refused(struct links *links, struct peer *peer, bool by_us, enum link
 {
 	uint32_t bit = (unsigned)reason < 32 ? UINT32_C(1) << reason : 1;
 
+	if (!by_us && reason == LINK_REFUSED_DUPLICATE)
+		links->is_duplicate = true;
 	if (links->closed || (peer != NULL && (peer->told & bit) != 0) ||
 	    (peer == NULL && strncmp(links->told_stranger, text, sizeof links->told_stranger - 1) == 0))
 		return;
-	if (peer != NULL)
-		peer->told |= bit;
+	if (peer != NULL) /* a duplicate exits, so the next one is news */
+		peer->told |= by_us && reason == LINK_REFUSED_DUPLICATE ? 0 : bit;
 	else
 		snprintf(links->told_stranger, sizeof links->told_stranger, "%s", text);
 	links->events->refused(links->ctx, peer != NULL ? peer->id : 0, by_us, reason, text);
 }
 
-static bool is_self(const struct links *links, const struct peer *peer)
+bool links_is_self(const struct peer *peer)
 {
+	const struct links *links = peer->links;
+
 	return links->self.set && peer->node_id[0] != '\0' && strcmp(peer->node_id, links->self.node_id) == 0;
 }
 
-static void end_copies(struct peer *peer, const char *why)
+/* Ends all wires of the peer except `in` and `out`. */
+static void end_others(struct peer *peer, const char *why)
 {
+	clones_forget(peer);
 	LIST_FOR_SAFE (item, &peer->links->wires) {
 		struct wire *wire = LIST_ITEM(item, struct wire, link);
 
-		if (wire->peer == peer && wire->kind == LINK_KIND_COPY)
+		if (wire->peer == peer && wire != peer->in && wire != peer->out)
 			wire_end(wire, LINK_DOWN_CLOSED, true, why);
 	}
 }
@@ -122,7 +128,7 @@ static void cut(struct peer *peer, bool in_too, const char *why)
 	if (in_too && peer->in != NULL)
 		wire_hang_up(peer->in, reason, why);
 	if (in_too)
-		end_copies(peer, why);
+		end_others(peer, why);
 	peer->bereft = false;
 	peer->backoff_ms = 0;
 	peer->next_dial_ms = 0;
@@ -163,10 +169,7 @@ static void update_peer(struct peer *peer, const struct link_member *row)
 	memcpy(peer->pins, row->pins, sizeof peer->pins);
 	peer->n_pins = row->n_pins;
 	peer->keep = true;
-	if (row->starts > peer->starts) {
-		peer->starts = row->starts;
-		memcpy(peer->boot, row->boot, LINK_BOOT_LEN);
-	}
+	clones_take_row(peer, row);
 	if (row->removed && !peer->removed) {
 		char why[200];
 
@@ -233,7 +236,7 @@ void link_set_self(struct links *links, const struct link_self *self)
 
 		if (peer->in != NULL)
 			wire_end(peer->in, LINK_DOWN_CLOSED, true, "this node is of another cluster or epoch now");
-		end_copies(peer, "this node is of another cluster or epoch now");
+		end_others(peer, "this node is of another cluster or epoch now");
 		cut(peer, false, "this node is of another cluster or epoch now");
 	}
 }
@@ -260,15 +263,15 @@ void links_dial(struct links *links)
 {
 	int64_t now = clock_mono_ms();
 
-	if (!links->self.set || links->closed)
+	if (!links->self.set || links->closed || links->is_duplicate)
 		return;
 	LIST_FOR (item, &links->peers) {
 		struct peer *peer = LIST_ITEM(item, struct peer, link);
 
-		if (peer->out != NULL || peer->removed || peer->next_dial_ms > now || peer->address[0] == '\0' ||
-		    is_self(links, peer))
-			continue;
-		dial(peer);
+		if (links_is_self(peer))
+			clones_check_self(peer);
+		else if (peer->out == NULL && !peer->removed && peer->next_dial_ms <= now && peer->address[0] != '\0')
+			dial(peer);
 	}
 }
 
@@ -278,6 +281,8 @@ static void end_the_late(struct links *links, int64_t now)
 		struct wire *wire = LIST_ITEM(item, struct wire, link);
 		bool idle_joiner = wire->kind == LINK_KIND_JOIN && !wire->dialled && !wire->had_request;
 
+		if (links->is_duplicate)
+			wire_end(wire, LINK_DOWN_CLOSED, false, "another process is running as this member");
 		wire_call_expire(wire, now);
 		if ((wire->state < WIRE_UP || idle_joiner) && wire->deadline_ms <= now)
 			wire_end(wire, LINK_DOWN_ENDED, false, "no answer in time");
@@ -292,6 +297,7 @@ static void work(struct links *links)
 	end_the_late(links, now);
 	wire_copy_tick(links, now);
 	links_dial(links);
+	clones_step(links);
 }
 
 static void on_tick(uv_timer_t *tick)
@@ -400,6 +406,7 @@ void link_close(struct links *links)
 	while (!list_empty(&links->peers)) {
 		struct link *item = links->peers.next;
 
+		clones_forget(LIST_ITEM(item, struct peer, link));
 		list_remove(item);
 		list_push(&links->gone, item);
 	}

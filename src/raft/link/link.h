@@ -49,6 +49,8 @@ struct link_member {
 	bool removed;
 	uint64_t starts; /* highest that has been seen, with its boot; 0: none yet */
 	uint8_t boot[LINK_BOOT_LEN];
+	uint64_t committed_starts; /* those in the replicated state; 0: none */
+	uint8_t committed_boot[LINK_BOOT_LEN];
 };
 
 /* Why a side ends a connection with words. The numbers go on the wire. */
@@ -66,7 +68,8 @@ enum link_refusal {
 	LINK_REFUSED_SELF = 10,        /* it has dialled itself */
 	LINK_REFUSED_PROTOCOL = 11,    /* it sent what makes no sense */
 	LINK_REFUSED_NOT_A_MEMBER = 12, /* the side that was dialled is not in a cluster (yet) */
-	LINK_REFUSED_FEATURES = 13      /* an older version: it does not know what the state may hold */
+	LINK_REFUSED_FEATURES = 13,     /* an older version: it does not know what the state may hold */
+	LINK_REFUSED_DUPLICATE = 14     /* another process is the member; sent as ROLLED_BACK with a flag */
 };
 const char *link_refusal_name(enum link_refusal reason); /* "removed" */
 
@@ -88,7 +91,7 @@ enum link_down {
 struct link_request {
 	uint64_t from;  /* member; 0: a joiner */
 	struct pin pin; /* the key that it showed */
-	uint8_t method; /* the owner's numbers */
+	uint8_t method; /* the owner's numbers, below 254 */
 	struct span body;
 	int64_t deadline_ms;       /* clock_mono_ms of this node: nobody waits any longer */
 	struct link_peer *joining; /* a joiner's words, else NULL */
@@ -110,8 +113,8 @@ struct link_events {
 	void (*down)(void *ctx, uint64_t member, enum link_down how, const char *why);
 	/* The member's streams have ended and its port refuses a redial: its process is dead (consensus.md "A leader that has died"). */
 	void (*dead)(void *ctx, uint64_t member);
-	/* One side does not want the other: `by_us`: this node refused it. Told once for the same words on end. REMOVED
-	 * or ROLLED_BACK, said by the others: this node must stop. `member` 0: a stranger. */
+	/* One side does not want the other: `by_us`: this node refused it. Told once for the same words on end. REMOVED,
+	 * ROLLED_BACK or DUPLICATE, said by the others: this node must stop. `member` 0: a stranger. */
 	void (*refused)(void *ctx, uint64_t member, bool by_us, enum link_refusal reason, const char *text);
 	/* Room again after link_send has said no. */
 	void (*writable)(void *ctx, uint64_t member);
@@ -122,7 +125,7 @@ struct link_events {
 	void (*silent)(void *ctx, uint64_t member);
 	/* To be answered with link_answer, now or later. */
 	void (*request)(void *ctx, struct link_request *request);
-	/* A higher start counter of a member: to be durable on return (member_starts.h). */
+	/* Another process of a member has been admitted: to be recorded (member_starts.h). */
 	void (*started)(void *ctx, uint64_t member, uint64_t starts, const uint8_t boot[LINK_BOOT_LEN]);
 	/* A member shows a new key that its old one has signed: the owner may propose the new pin. NULL is fine. */
 	void (*rotated)(void *ctx, uint64_t member, const struct pin *old, const struct pin *now);

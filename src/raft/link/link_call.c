@@ -308,7 +308,12 @@ static void deliver_request(struct wire *wire)
 		incoming->joining = wire_words(&wire->joiner, incoming->arena);
 		incoming->pub.joining = &incoming->joining;
 	}
-	links->events->request(links->ctx, &incoming->pub);
+	if (wire->kind == LINK_KIND_MEMBER && incoming->pub.method == LINK_METHOD_PING)
+		link_answer(&incoming->pub, CODE_OK, (struct span){ 0 }, NULL);
+	else if (wire->kind == LINK_KIND_MEMBER && incoming->pub.method == LINK_METHOD_WITNESS)
+		clones_witness(links, &incoming->pub);
+	else
+		links->events->request(links->ctx, &incoming->pub);
 }
 
 static void take_request(struct wire *wire)

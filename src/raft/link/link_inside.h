@@ -25,6 +25,17 @@ enum link_kind {
 
 enum { WIRE_BUCKETS = 32, TICK_MS = 50 };
 
+/* Requests that the links answer themselves. */
+enum {
+	LINK_METHOD_WITNESS = 254, /* member (8) -> the incarnation that answers a ping, and the committed one */
+	LINK_METHOD_PING = 255,
+};
+
+struct incarnation { /* one run of a member's process */
+	uint64_t starts;
+	uint8_t boot[LINK_BOOT_LEN];
+};
+
 struct own { /* struct link_self with strings of its own */
 	bool set;
 	char cluster_id[LINK_ID_LEN + 1], node_id[LINK_ID_LEN + 1], name[LINK_NAME_MAX + 1], trust_domain[256];
@@ -42,8 +53,8 @@ struct peer {
 	struct pin pins[2];
 	size_t n_pins;
 	bool removed, keep;
-	uint64_t starts;
-	uint8_t boot[LINK_BOOT_LEN];
+	struct incarnation known, committed; /* the one that is admitted; the one in the replicated state */
+	struct contest *contest;             /* link_clones.c; NULL: none */
 
 	struct wire *out, *in; /* out: also while it is being dialled */
 	uint64_t epoch;        /* of the last `up` */
@@ -55,7 +66,7 @@ struct peer {
 	char why[256];
 };
 
-enum wire_state { WIRE_DIALING, WIRE_TLS, WIRE_WORDS, WIRE_UP, WIRE_DEAD };
+enum wire_state { WIRE_DIALING, WIRE_TLS, WIRE_WORDS, WIRE_HELD, WIRE_UP, WIRE_DEAD };
 
 struct outgoing { /* a request or reply on its way out */
 	struct link link;
@@ -106,7 +117,9 @@ struct wire {
 	struct copy_in *receiver;     /* COPY, accepted */
 	struct dialing *dialing;
 	struct stream *stream;
-	int64_t deadline_ms, up_since_ms;
+	int64_t deadline_ms, up_since_ms, heard_ms;
+	struct incarnation incarnation; /* of the other side */
+	bool is_committed;              /* that incarnation is in the replicated state, by its own account */
 	struct pin pins[PEER_PINS_MAX];
 	size_t n_pins;
 	bool rotated;
@@ -122,7 +135,7 @@ struct wire {
 	struct link requests;
 	size_t n_requests, request_bytes;
 	bool had_request; /* JOIN */
-	struct link_peer joiner;
+	struct link_peer joiner; /* also the handshake of a held wire */
 	struct arena *arena; /* of the joiner's words */
 
 	struct { /* a request or reply that comes in parts */
@@ -163,6 +176,9 @@ struct links {
 	size_t n_strangers; /* accepted wires that are not up */
 	struct buf scratch;
 	char told_stranger[512];
+	bool checked_self; /* link_clones.c */
+	bool is_duplicate; /* this process has been refused as a clone, and talks to nobody any more */
+	struct incarnation committed_at_start;
 };
 
 /* link.c */
@@ -171,6 +187,7 @@ void links_unref(struct links *links);
 struct peer *links_peer(const struct links *links, uint64_t id);
 struct peer *links_peer_by_pins(const struct links *links, const struct pin *pins, size_t n, bool *rotated);
 bool links_peer_has_pin(const struct peer *peer, const struct pin *pins, size_t n, bool *rotated);
+bool links_is_self(const struct peer *peer);
 void links_heard(struct peer *peer);
 void links_moved(struct peer *peer, const char *address); /* by its own words; the one that it is dialled at ends */
 void links_dial(struct links *links);
@@ -193,8 +210,20 @@ void links_want_flush(struct links *links);
 void shake_hello(struct wire *wire);                                /* TLS is done: a dialler's first words */
 void shake_take(struct wire *wire, const struct link_frame *frame); /* HELLO, WELCOME, REFUSE */
 void shake_ready(struct wire *wire, const struct link_peer *words); /* wire.c: it is up */
+void shake_release(struct wire *wire);                              /* a held wire is admitted */
 void shake_own(struct own *own, const struct link_self *self);
 void shake_put_refusal(struct buf *out, enum link_refusal reason, const char *text);
+
+/* link_clones.c */
+struct incarnation incarnation_of(uint64_t starts, const uint8_t boot[LINK_BOOT_LEN]);
+void clones_take_row(struct peer *peer, const struct link_member *row);
+bool clones_is_committed(const struct links *links); /* is this process in the own row? */
+bool clones_is_known(struct wire *wire); /* false: the wire must be held */
+void clones_step(struct links *links);   /* admits or refuses held wires; calls the owner */
+void clones_forget(struct peer *peer);   /* ends its contest without a verdict */
+void clones_witness(struct links *links, struct link_request *request);
+void clones_check_self(struct peer *self); /* once: is another process running at this member's last address? */
+void clones_met_self(struct wire *wire, const struct link_peer *words);
 
 /* link_call.c */
 void wire_ask(struct wire *wire, uint8_t method, struct span body, int64_t deadline_ms, struct link_call *call);

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The first words on a connection: who is there, of which cluster, since when. Each side judges the other's by the same
  * rules before anything else is said, and says why if it will not go on: the text names both, so that it reads right in
- * either log. The start counter comes last: it is noted only of a peer that is right in all else (V19). */
+ * either log. A peer that passes is then checked for being a clone or an old copy (link_clones.c). */
 #include "raft/link/link_inside.h"
 
 #include "base/arena.h"
@@ -48,6 +48,7 @@ const char *link_refusal_name(enum link_refusal reason)
 		[LINK_REFUSED_PROTOCOL] = "protocol",
 		[LINK_REFUSED_NOT_A_MEMBER] = "not-a-member",
 		[LINK_REFUSED_FEATURES] = "features",
+		[LINK_REFUSED_DUPLICATE] = "duplicate",
 	};
 
 	return (size_t)reason < sizeof names / sizeof names[0] ? names[reason] : "other";
@@ -55,13 +56,14 @@ const char *link_refusal_name(enum link_refusal reason)
 
 /* --- saying --- */
 
-static void put_words(struct buf *out, enum link_frame_type type, const struct own *own, enum link_kind kind)
+static void put_words(struct buf *out, enum link_frame_type type, const struct own *own, const struct wire *wire)
 {
 	Pb__NodeHello hello = PB__NODE_HELLO__INIT;
 	OWN_BUF bytes = { 0 };
 
 	hello.version_min = hello.version_max = LINK_VERSION;
-	hello.kind = kind;
+	hello.kind = wire->kind;
+	hello.committed = clones_is_committed(wire->links);
 	hello.cluster_id = own->cluster_id;
 	hello.epoch = own->epoch;
 	hello.trust_domain = own->trust_domain;
@@ -82,7 +84,8 @@ void shake_put_refusal(struct buf *out, enum link_refusal reason, const char *te
 	Pb__NodeRefusal refusal = PB__NODE_REFUSAL__INIT;
 	OWN_BUF bytes = { 0 };
 
-	refusal.reason = reason;
+	refusal.duplicate = reason == LINK_REFUSED_DUPLICATE;
+	refusal.reason = refusal.duplicate ? LINK_REFUSED_ROLLED_BACK : reason;
 	refusal.text = text;
 	message_pack(&refusal, &bytes);
 	link_frame_put(out, LINK_FRAME_REFUSE, bytes.data, bytes.len);
@@ -97,7 +100,7 @@ static void say(struct wire *wire, enum link_frame_type type)
 {
 	OWN_BUF out = { 0 };
 
-	put_words(&out, type, own_of(wire), wire->kind);
+	put_words(&out, type, own_of(wire), wire);
 	stream_write(wire->stream, out.data, out.len);
 	stream_flush(wire->stream);
 }
@@ -215,22 +218,6 @@ static void judge_member(struct wire *wire, const struct own *own, const Pb__Nod
 		       words->name, words->node_id, own->node_id);
 }
 
-static void judge_start(struct peer *peer, const Pb__NodeHello *words, struct verdict *v)
-{
-	struct links *links = peer->links;
-	bool same_start = memcmp(words->boot.data, peer->boot, LINK_BOOT_LEN) == 0;
-
-	if (words->starts > peer->starts) {
-		peer->starts = words->starts;
-		memcpy(peer->boot, words->boot.data, LINK_BOOT_LEN);
-		links->events->started(links->ctx, peer->id, peer->starts, peer->boot);
-	} else if (words->starts < peer->starts || !same_start) {
-		REFUSE(v, LINK_REFUSED_ROLLED_BACK,
-		       "'%s' comes with start number %llu, and number %llu has been seen: its data directory was rolled back to an older copy, or runs twice; remove it from the cluster and let it join again with an empty data directory",
-		       peer->name, (unsigned long long)words->starts, (unsigned long long)peer->starts);
-	}
-}
-
 /* V12: what all members know may stand in the log and in rows by now. */
 static void judge_features(const struct own *own, const Pb__NodeHello *words, struct verdict *v)
 {
@@ -265,8 +252,6 @@ static void judge(struct wire *wire, const Pb__NodeHello *words, struct verdict 
 		judge_features(own, words, v);
 	if (!v->refused && !stranger)
 		judge_member(wire, own, words, v);
-	if (!v->refused && !stranger)
-		judge_start(wire->peer, words, v);
 }
 
 /* --- taking --- */
@@ -307,11 +292,46 @@ static void tell_rotated(struct wire *wire)
 			}
 }
 
-static void take_hello(struct wire *wire, const Pb__NodeHello *words)
+static void complete(struct wire *wire, const struct link_peer *words)
+{
+	if (!wire->dialled)
+		say(wire, LINK_FRAME_WELCOME);
+	shake_ready(wire, words);
+}
+
+void shake_release(struct wire *wire)
+{
+	if (links_peer_has_pin(wire->peer, wire->pins, wire->n_pins, &wire->rotated))
+		complete(wire, &wire->joiner);
+	else
+		wire_end(wire, LINK_DOWN_CLOSED, true, "its key has changed");
+}
+
+static void take_words(struct wire *wire, const Pb__NodeHello *words)
 {
 	struct verdict v = { 0 };
 	struct link_peer peer;
 
+	judge(wire, words, &v);
+	if (v.refused) {
+		wire_refuse(wire, v.reason, v.why.text);
+		return;
+	}
+	peer = peer_words(wire, words);
+	wire->incarnation = incarnation_of(words->starts, words->boot.data);
+	wire->is_committed = words->committed;
+	if (peer.member == 0 || clones_is_known(wire)) {
+		complete(wire, &peer);
+		return;
+	}
+	wire->state = WIRE_HELD;
+	wire->arena = arena_new();
+	wire->joiner = wire_words(&peer, wire->arena);
+	links_want_flush(wire->links);
+}
+
+static void take_hello(struct wire *wire, const Pb__NodeHello *words)
+{
 	if (words->kind < LINK_KIND_MEMBER || words->kind > LINK_KIND_COPY) {
 		wire_refuse(wire, LINK_REFUSED_PROTOCOL, "an unknown kind of connection is asked for");
 		return;
@@ -319,38 +339,20 @@ static void take_hello(struct wire *wire, const Pb__NodeHello *words)
 	wire->kind = (enum link_kind)words->kind;
 	if (wire->kind == LINK_KIND_MEMBER || wire->kind == LINK_KIND_COPY)
 		wire->peer = links_peer_by_pins(wire->links, wire->pins, wire->n_pins, &wire->rotated);
-	judge(wire, words, &v);
-	if (v.refused)
-		wire_refuse(wire, v.reason, v.why.text);
-	if (wire->state == WIRE_DEAD)
-		return;
-	say(wire, LINK_FRAME_WELCOME);
-	peer = peer_words(wire, words);
-	shake_ready(wire, &peer);
-}
-
-static void take_welcome(struct wire *wire, const Pb__NodeHello *words)
-{
-	struct verdict v = { 0 };
-	struct link_peer peer;
-
-	judge(wire, words, &v);
-	if (v.refused)
-		wire_refuse(wire, v.reason, v.why.text);
-	if (wire->state == WIRE_DEAD)
-		return;
-	peer = peer_words(wire, words);
-	shake_ready(wire, &peer);
+	take_words(wire, words);
 }
 
 static void take_refusal(struct wire *wire, const struct link_frame *frame, struct arena *arena)
 {
 	const Pb__NodeRefusal *refusal = message_unpack(&pb__node_refusal__descriptor, frame->body, arena);
 	const char *text = refusal != NULL && plain(refusal->text, 1, 1024) ? refusal->text : "it does not say why";
+	enum link_refusal reason = refusal != NULL ? (enum link_refusal)refusal->reason : LINK_REFUSED_OTHER;
 
-	if (wire->joining == NULL)
-		links_refused(wire->links, wire->peer, false,
-			      refusal != NULL ? (enum link_refusal)refusal->reason : LINK_REFUSED_OTHER, text);
+	if (reason == LINK_REFUSED_ROLLED_BACK && refusal->duplicate)
+		reason = LINK_REFUSED_DUPLICATE;
+	/* A held process is not known to be the member, so it cannot make this node stop. */
+	if (wire->joining == NULL && wire->kind != LINK_KIND_ASK && wire->state != WIRE_HELD)
+		links_refused(wire->links, wire->peer, false, reason, text);
 	wire_end(wire, LINK_DOWN_CLOSED, false, text);
 }
 
@@ -369,7 +371,7 @@ void shake_take(struct wire *wire, const struct link_frame *frame)
 	else if (frame->type == LINK_FRAME_HELLO)
 		take_hello(wire, words);
 	else
-		take_welcome(wire, words);
+		take_words(wire, words);
 }
 
 /* --- up --- */
@@ -419,7 +421,9 @@ void shake_ready(struct wire *wire, const struct link_peer *words)
 		return;
 	case LINK_KIND_JOIN:
 	case LINK_KIND_ASK:
-		if (wire->dialled)
+		if (wire->dialled && wire->joining == NULL)
+			clones_met_self(wire, words);
+		else if (wire->dialled)
 			joining_welcome(wire, words);
 		else if (wire->kind == LINK_KIND_ASK)
 			wire_end(wire, LINK_DOWN_CLOSED, true, "answered");

@@ -5,6 +5,8 @@
  *   wire_accept ---------------------------^                                                 |
  *                          any of them --(end, refusal, deadline: wire_end)--> DEAD <--------+
  *
+ * A wire to a process that may be a clone is HELD between WORDS and UP (link_clones.c).
+ *
  * What goes out: messages of consensus in one buffer, whole frames in order; requests and replies as outgoings that are
  * cut into pieces of PIECE bytes, one outgoing after the other. Between frames of consensus a piece may go when SHARE
  * bytes of them have gone since the last, so neither starves the other and a heartbeat never waits behind a large
@@ -85,6 +87,7 @@ static void flush(struct message *message)
 	tell_notices(links);
 	wire_copy_settle(links);
 	links_dial(links);
+	clones_step(links);
 	list_init(&now);
 	list_move_all(&links->flushing, &now); /* what gets ready meanwhile is for the next time */
 	while (!list_empty(&now)) {
@@ -218,7 +221,8 @@ void wire_refuse(struct wire *wire, enum link_refusal reason, const char *text)
 {
 	if (wire->state == WIRE_DEAD)
 		return;
-	links_refused(wire->links, wire->peer, true, reason, text);
+	if (!wire->dialled || wire->kind != LINK_KIND_ASK || wire->joining != NULL) /* not of clones_check_self */
+		links_refused(wire->links, wire->peer, true, reason, text);
 	wire_hang_up(wire, reason, text);
 }
 
@@ -351,6 +355,8 @@ static uint32_t allowed(const struct wire *wire)
 
 	if (wire->state == WIRE_WORDS)
 		return wire->dialled ? 1u << LINK_FRAME_WELCOME | 1u << LINK_FRAME_REFUSE : 1u << LINK_FRAME_HELLO;
+	if (wire->state == WIRE_HELD)
+		return member;
 	if (wire->kind == LINK_KIND_COPY && wire->dialled)
 		return member | 1u << LINK_FRAME_COPY_DONE;
 	if (wire->kind == LINK_KIND_COPY)
@@ -414,6 +420,7 @@ static void on_data(void *ctx, const uint8_t *data, size_t len)
 	struct err err = { 0 };
 	bool bad = false;
 
+	wire->heard_ms = clock_mono_ms();
 	if (wire->peer != NULL && wire->state == WIRE_UP)
 		links_heard(wire->peer);
 	while (wire->state != WIRE_DEAD &&
@@ -453,7 +460,8 @@ static void on_closed(void *ctx, const struct err *why)
 	struct links *links = wire->links;
 
 	wire->stream = NULL;
-	if (wire->dialled && wire->state == WIRE_TLS && why->code == CODE_PERMISSION_DENIED && wire->joining == NULL)
+	if (wire->dialled && wire->state == WIRE_TLS && why->code == CODE_PERMISSION_DENIED && wire->joining == NULL &&
+	    wire->kind != LINK_KIND_ASK)
 		links_refused(links, wire->peer, true, LINK_REFUSED_UNKNOWN_KEY, why->text);
 	wire_end(wire, LINK_DOWN_ENDED, false,
 		 why->code == CODE_OK ? "the other side closed the connection" : why->text);
@@ -536,6 +544,10 @@ void wire_accept(struct links *links, int fd)
 {
 	struct wire *wire;
 
+	if (links->is_duplicate) {
+		close(fd);
+		return;
+	}
 	if (links->n_strangers >= STRANGERS_MAX) { /* the oldest makes room: members are quick */
 		LIST_FOR (item, &links->wires) {
 			struct wire *old = LIST_ITEM(item, struct wire, link);

@@ -193,7 +193,7 @@ void seen_put(struct seen *seen, uint64_t member, uint64_t starts, const uint8_t
 {
 	struct row *row = find(seen, member);
 
-	if (row != NULL && starts <= row->starts)
+	if (row != NULL && starts == row->starts && memcmp(boot, row->boot, SEEN_BOOT_LEN) == 0)
 		return;
 	if (row == NULL)
 		row = add(seen, member);

@@ -8,7 +8,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-/* The highest start number of each member that this node has seen, and which start that was (V19): what tells a member
+/* The start number of each member that this node has admitted last, and which start that was (V19): what tells a member
  * whose data directory was rolled back. A file of its own, `data_dir/node/seen`; on one thread. Feeds the rows of
  * link_set_members and keeps what link_events.started brings. */
 enum { SEEN_BOOT_LEN = 16 };
@@ -22,7 +22,7 @@ OWNABLE_STRUCT(seen, seen_close)
 
 /* False: never seen. */
 bool seen_get(const struct seen *seen, uint64_t member, uint64_t *starts, uint8_t boot[SEEN_BOOT_LEN]);
-/* Durable on return; a disk that fails ends the process. A lower number than is known changes nothing. */
+/* Durable on return; a disk that fails ends the process. A lower number counts too: an original displaced its clone. */
 void seen_put(struct seen *seen, uint64_t member, uint64_t starts, const uint8_t boot[SEEN_BOOT_LEN]);
 
 #endif
