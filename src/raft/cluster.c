@@ -71,6 +71,10 @@ static void take_starts(const struct replica *r, const Pb__Member *from, struct 
 		to->starts = from->starts;
 		memcpy(to->boot, from->boot.data, LINK_BOOT_LEN);
 	}
+	if (from->boot.len == LINK_BOOT_LEN) {
+		to->committed_starts = from->starts;
+		memcpy(to->committed_boot, from->boot.data, LINK_BOOT_LEN);
+	}
 }
 
 void cluster_tell_links(struct replica *r)

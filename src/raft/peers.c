@@ -403,13 +403,14 @@ static void on_refused(void *ctx, uint64_t member, bool by_us, enum link_refusal
 	/* while a node joins, members hear of it one after the other, and it of them */
 	enum log_level level = reason == LINK_REFUSED_UNKNOWN_KEY && r->place.joined != 0 ? LOG_DEBUG : LOG_WARN;
 	struct err err = { 0 };
+	bool is_copy = reason == LINK_REFUSED_ROLLED_BACK || reason == LINK_REFUSED_DUPLICATE;
 
 	LOG_(level, by_us ? "A node that connected was refused" : "A peer refuses this node", KV("subsystem_name", "raft"),
 	     KV_NUM("member", (int64_t)member), KV("reason", link_refusal_name(reason)), KV("error", text));
-	if (!by_us && (reason == LINK_REFUSED_ROLLED_BACK || (reason == LINK_REFUSED_REMOVED && r->attended)) &&
+	if (!by_us && (is_copy || (reason == LINK_REFUSED_REMOVED && r->attended)) &&
 	    node_retire(r->node_dir, text, &err) != CODE_OK)
 		log_error("The data directory could not be marked as refused", KV("subsystem_name", "raft"), KV("error", err.text));
-	if (!by_us && (reason == LINK_REFUSED_REMOVED || reason == LINK_REFUSED_ROLLED_BACK))
+	if (!by_us && (reason == LINK_REFUSED_REMOVED || is_copy))
 		on_removed(r, text);
 }
 
