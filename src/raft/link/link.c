@@ -284,6 +284,8 @@ static void end_the_late(struct links *links, int64_t now)
 		if (links->is_duplicate)
 			wire_end(wire, LINK_DOWN_CLOSED, false, "another process is running as this member");
 		wire_call_expire(wire, now);
+		if (wire->state == WIRE_DIALING) /* the dial has its own deadline, and knows the cause */
+			continue;
 		if ((wire->state < WIRE_UP || idle_joiner) && wire->deadline_ms <= now)
 			wire_end(wire, LINK_DOWN_ENDED, false, "no answer in time");
 	}
@@ -296,6 +298,8 @@ static void work(struct links *links)
 
 	end_the_late(links, now);
 	wire_copy_tick(links, now);
+	LIST_FOR (item, &links->peers)
+		stall_tick(LIST_ITEM(item, struct peer, link), now);
 	links_dial(links);
 	clones_step(links);
 }
@@ -457,6 +461,8 @@ bool link_status(const struct links *links, uint64_t member, struct link_status 
 		.heard = peer->in != NULL,
 		.last_heard_ms = peer->last_heard_ms,
 		.down_since_ms = peer->down_since_ms,
+		.unanswered_ms = stall_unanswered_ms(peer, clock_mono_ms()),
+		.replaced = peer->replaced,
 		.queued = link_queued(links, member),
 		.refused = peer->refused,
 	};

@@ -268,6 +268,8 @@ struct link_status {
 	bool heard;            /* an accepted one */
 	int64_t last_heard_ms; /* clock_mono_ms of the last bytes, 0: never */
 	int64_t down_since_ms; /* clock_mono_ms; 0: up */
+	int64_t unanswered_ms; /* up: how long a ping has been unanswered. Seconds mean a stuck link or a frozen peer */
+	uint64_t replaced;     /* stuck connections that were replaced since this process started */
 	size_t queued;
 	bool refused;  /* not up: its host says that nobody listens there */
 	char why[256]; /* not up: the last reason, "connection refused" */

@@ -197,6 +197,8 @@ static bool awaits(struct peer *subject, const struct peer *whom, int64_t now_ms
 	}
 	if (whom->out == NULL || whom->out->state != WIRE_UP)
 		return now_ms - subject->contest->began_ms < FIRST_DIAL_MS && is_first_dial(subject, whom);
+	if (stall_unanswered_ms(whom, now_ms) >= patience_ms())
+		return false;
 	ask(subject, whom);
 	return true;
 }

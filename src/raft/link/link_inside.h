@@ -57,6 +57,9 @@ struct peer {
 	struct contest *contest;             /* link_clones.c; NULL: none */
 
 	struct wire *out, *in; /* out: also while it is being dialled */
+	struct wire *spare;    /* being dialed to replace a stuck `out` (link_stall.c) */
+	int64_t spare_ended_ms;
+	uint64_t replaced;
 	uint64_t epoch;        /* of the last `up` */
 	int64_t next_dial_ms, backoff_ms, last_heard_ms, down_since_ms;
 	bool refused; /* the last dial of it was: nobody listens there */
@@ -117,7 +120,9 @@ struct wire {
 	struct copy_in *receiver;     /* COPY, accepted */
 	struct dialing *dialing;
 	struct stream *stream;
-	int64_t deadline_ms, up_since_ms, heard_ms;
+	int64_t deadline_ms, created_ms, opened_ms, up_since_ms;
+	int64_t heard_ms, acked_ms, pinged_ms; /* link_stall.c; pinged_ms 0: no ping is unanswered */
+	uint8_t source[16];                    /* accepted: the IP address of the other side */
 	struct incarnation incarnation; /* of the other side */
 	bool is_committed;              /* that incarnation is in the replicated state, by its own account */
 	struct pin pins[PEER_PINS_MAX];
@@ -224,6 +229,11 @@ void clones_forget(struct peer *peer);   /* ends its contest without a verdict *
 void clones_witness(struct links *links, struct link_request *request);
 void clones_check_self(struct peer *self); /* once: is another process running at this member's last address? */
 void clones_met_self(struct wire *wire, const struct link_peer *words);
+
+/* link_stall.c */
+void stall_heard(struct wire *wire); /* bytes have arrived */
+void stall_tick(struct peer *peer, int64_t now_ms);
+int64_t stall_unanswered_ms(const struct peer *peer, int64_t now_ms); /* age of the unanswered ping; 0: none */
 
 /* link_call.c */
 void wire_ask(struct wire *wire, uint8_t method, struct span body, int64_t deadline_ms, struct link_call *call);

@@ -18,6 +18,7 @@
 #include "raft/consensus/codec.h"
 
 #include <errno.h>
+#include <netinet/in.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -30,6 +31,7 @@ enum {
 	A_TURN = 2 << 20,   /* bytes that one wire may send before the others have their turn */
 	KEEP = 512 << 10,   /* what a buffer may keep allocated */
 	STRANGERS_MAX = 64, /* accepted connections that have not said who they are */
+	CONNECT_MS = 2000,  /* of a member's dial: TCP would wait longer and longer between its attempts */
 };
 
 /* --- the flush at the end of the turn --- */
@@ -146,7 +148,7 @@ static void lost_out(struct peer *peer, const struct wire *wire, enum wire_state
 		if (now - wire->up_since_ms >= 1000)
 			peer->backoff_ms = 0;
 	}
-	peer->next_dial_ms = now + peer->backoff_ms;
+	peer->next_dial_ms = (was == WIRE_UP ? now : wire->created_ms) + peer->backoff_ms;
 	peer->backoff_ms = peer->backoff_ms == 0 ? 20 : peer->backoff_ms * 2;
 	if (peer->backoff_ms > links->redial_max_ms)
 		peer->backoff_ms = links->redial_max_ms;
@@ -195,6 +197,10 @@ void wire_end(struct wire *wire, enum link_down how, bool flush_it, const char *
 		lost_out(peer, wire, was, how, why);
 	if (peer != NULL && peer->in == wire)
 		lost_in(peer);
+	if (peer != NULL && peer->spare == wire) {
+		peer->spare = NULL;
+		peer->spare_ended_ms = clock_mono_ms();
+	}
 	if (wire->joining != NULL)
 		joining_ended(wire, why);
 	if (wire->sender != NULL || wire->receiver != NULL)
@@ -353,6 +359,8 @@ static uint32_t allowed(const struct wire *wire)
 {
 	uint32_t member = 1u << LINK_FRAME_REFUSE;
 
+	if (wire->peer != NULL && wire->peer->spare == wire) /* it has not said hello */
+		return 0;
 	if (wire->state == WIRE_WORDS)
 		return wire->dialled ? 1u << LINK_FRAME_WELCOME | 1u << LINK_FRAME_REFUSE : 1u << LINK_FRAME_HELLO;
 	if (wire->state == WIRE_HELD)
@@ -420,7 +428,7 @@ static void on_data(void *ctx, const uint8_t *data, size_t len)
 	struct err err = { 0 };
 	bool bad = false;
 
-	wire->heard_ms = clock_mono_ms();
+	stall_heard(wire);
 	if (wire->peer != NULL && wire->state == WIRE_UP)
 		links_heard(wire->peer);
 	while (wire->state != WIRE_DEAD &&
@@ -440,7 +448,8 @@ static void on_opened(void *ctx)
 	struct wire *wire = ctx;
 
 	wire->state = WIRE_WORDS;
-	if (wire->dialled)
+	wire->opened_ms = clock_mono_ms();
+	if (wire->dialled && (wire->peer == NULL || wire->peer->spare != wire))
 		shake_hello(wire);
 }
 
@@ -448,6 +457,8 @@ static void on_drained(void *ctx)
 {
 	struct wire *wire = ctx;
 
+	if (wire->pinged_ms != 0) /* the peer is reading, and the ping may be behind that data */
+		wire->pinged_ms = clock_mono_ms();
 	if (wire->kind == LINK_KIND_COPY)
 		wire_copy_drained(wire);
 	else
@@ -498,17 +509,17 @@ static void on_dialled(void *ctx, int fd, int number, const char *why)
 	struct wire *wire = ctx;
 	struct peer *peer = wire->peer;
 	struct links *links = wire->links;
+	bool is_out = peer != NULL && peer->out == wire;
 
 	wire->dialing = NULL;
 	if (fd >= 0) {
 		start_tls(wire, fd);
 		return;
 	}
-	if (peer != NULL && wire->kind == LINK_KIND_MEMBER)
+	if (is_out)
 		peer->refused = number == ECONNREFUSED;
 	wire_end(wire, LINK_DOWN_ENDED, false, why);
-	if (peer == NULL || wire->kind != LINK_KIND_MEMBER || number != ECONNREFUSED || !peer->bereft ||
-	    peer->in != NULL || peer->removed)
+	if (!is_out || number != ECONNREFUSED || !peer->bereft || peer->in != NULL || peer->removed)
 		return;
 	peer->bereft = false;
 	tell_notices(links); /* `down` before `dead` */
@@ -524,7 +535,8 @@ struct wire *wire_new(struct links *links, enum link_kind kind, bool dialled)
 	wire->kind = kind;
 	wire->dialled = dialled;
 	wire->state = dialled ? WIRE_DIALING : WIRE_TLS;
-	wire->deadline_ms = clock_mono_ms() + links->handshake_ms;
+	wire->created_ms = clock_mono_ms();
+	wire->deadline_ms = wire->created_ms + links->handshake_ms;
 	list_init(&wire->flushing);
 	list_init(&wire->outgoings);
 	list_init(&wire->requests);
@@ -537,7 +549,68 @@ struct wire *wire_new(struct links *links, enum link_kind kind, bool dialled)
 void wire_dial(struct wire *wire, const char *address, int64_t timeout_ms)
 {
 	wire->deadline_ms = clock_mono_ms() + timeout_ms;
+	if (wire->kind == LINK_KIND_MEMBER && timeout_ms > CONNECT_MS)
+		timeout_ms = CONNECT_MS;
 	wire->dialing = dialing_start(wire->links->loop, address, timeout_ms, on_dialled, wire);
+}
+
+static bool is_stranger(const struct wire *wire)
+{
+	return !wire->dialled && wire->state != WIRE_UP;
+}
+
+static size_t strangers_from(struct links *links, const uint8_t source[16])
+{
+	size_t n = 0;
+
+	LIST_FOR (item, &links->wires) {
+		const struct wire *wire = LIST_ITEM(item, struct wire, link);
+
+		n += is_stranger(wire) && memcmp(wire->source, source, sizeof wire->source) == 0;
+	}
+	return n;
+}
+
+/* Closes the oldest connection of the address that has the most, so that a noisy client displaces only itself. A
+ * held connection has shown a member's key, and goes last. */
+static void evict_stranger(struct links *links)
+{
+	struct wire *victim = NULL;
+	size_t most = 0;
+
+	LIST_FOR (item, &links->wires) {
+		struct wire *wire = LIST_ITEM(item, struct wire, link);
+		size_t weight;
+
+		if (!is_stranger(wire))
+			continue;
+		weight = wire->state == WIRE_HELD ? 1 : 1 + strangers_from(links, wire->source);
+		if (weight > most) {
+			most = weight;
+			victim = wire;
+		}
+		if (most > STRANGERS_MAX / 2 + 1) /* no other address can have more */
+			break;
+	}
+	if (victim != NULL)
+		wire_end(victim, LINK_DOWN_CLOSED, false, "too many connections at a time");
+}
+
+static void note_source(struct wire *wire, int fd)
+{
+	union {
+		struct sockaddr any;
+		struct sockaddr_in v4;
+		struct sockaddr_in6 v6;
+	} from = { .v6 = { 0 } };
+	socklen_t len = sizeof from;
+
+	if (getpeername(fd, &from.any, &len) != 0)
+		return;
+	if (from.any.sa_family == AF_INET6)
+		memcpy(wire->source, &from.v6.sin6_addr, sizeof from.v6.sin6_addr);
+	else
+		memcpy(wire->source, &from.v4.sin_addr, sizeof from.v4.sin_addr);
 }
 
 void wire_accept(struct links *links, int fd)
@@ -548,17 +621,10 @@ void wire_accept(struct links *links, int fd)
 		close(fd);
 		return;
 	}
-	if (links->n_strangers >= STRANGERS_MAX) { /* the oldest makes room: members are quick */
-		LIST_FOR (item, &links->wires) {
-			struct wire *old = LIST_ITEM(item, struct wire, link);
-
-			if (!old->dialled && old->state != WIRE_UP) {
-				wire_end(old, LINK_DOWN_CLOSED, false, "too many connections at a time");
-				break;
-			}
-		}
-	}
+	if (links->n_strangers >= STRANGERS_MAX)
+		evict_stranger(links);
 	wire = wire_new(links, LINK_KIND_MEMBER, false);
+	note_source(wire, fd);
 	links->n_strangers++;
 	start_tls(wire, fd);
 }
