@@ -153,7 +153,9 @@ static enum code run_race(struct dial *dial, struct race *race, const char *host
 	while ((state = race_go_on(race)) == RACE_ON)
 		TRY(await_race(dial, race, err));
 	loss = race_loss(race);
-	if (loss.lookup != 0)
+	if (state == RACE_LOST && race_explain(race, err))
+		return CODE_UNAVAILABLE;
+	if (state == RACE_LOST && loss.lookup != 0)
 		return err_set(err, CODE_UNAVAILABLE, "dial tcp: lookup %s: %s", host, resolve_error(loss.lookup));
 	if (state == RACE_LOST && loss.number == ETIMEDOUT)
 		return err_set(err, CODE_DEADLINE_EXCEEDED, "context deadline exceeded");

@@ -62,15 +62,18 @@ static void lose(struct dialing *d)
 {
 	const struct race_loss loss = race_loss(d->race);
 	struct err err = { 0 };
+	int number = loss.number == ECONNREFUSED && !loss.refused ? EHOSTUNREACH : loss.number;
 
-	if (loss.lookup != 0) {
-		err_set(&err, CODE_UNAVAILABLE, "lookup %.100s: %s", d->host, resolve_error(loss.lookup));
-		finish(d, -1, 0, err.text);
-		return;
+	if (race_explain(d->race, &err)) {
+		finish(d, -1, number, err.text);
+	} else if (loss.lookup != 0 || loss.unanswered) {
+		err_set(&err, CODE_UNAVAILABLE, "lookup %s: %s", d->host,
+			loss.unanswered ? "i/o timeout" : resolve_error(loss.lookup));
+		finish(d, -1, number, err.text);
+	} else {
+		err_errno(&err, CODE_UNAVAILABLE, loss.number, "", NULL);
+		finish(d, -1, number, err.text + strlen(": "));
 	}
-	err_errno(&err, CODE_UNAVAILABLE, loss.number, "", NULL);
-	finish(d, -1, loss.number == ECONNREFUSED && !loss.refused ? EHOSTUNREACH : loss.number,
-	       err.text + strlen(": "));
 }
 
 static void go_on(struct dialing *d);
@@ -158,7 +161,7 @@ struct dialing *dialing_start(struct loop *loop, const char *address, int64_t ti
 	if (good)
 		d->race = race_new(d->host, d->port, clock_mono_ms() + timeout_ms);
 	else
-		snprintf(d->host, sizeof d->host, "%.100s", address);
+		snprintf(d->host, sizeof d->host, "%s", address);
 	uv_timer_start(&d->timer, good ? on_timer : refuse, 0, 0);
 	return d;
 }

@@ -1,44 +1,36 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Place 0 is the look-up's, place 1 + n that of address n.
  *
- * The look-up has two owners, the race and the thread that asks; the last one frees it. So a race can end while the
- * thread still waits for DNS. */
+ * The last addresses of a remembered name (net/lookup.h) start at once. When the lookup answers, its addresses join
+ * the race, and those that it no longer lists are dropped. */
 #include "net/race.h"
 
 #include "base/arena.h"
 #include "base/clock.h"
-#include "base/resolve.h"
+#include "net/lookup.h"
 
 #include <errno.h>
 #include <netdb.h>
+#include <netinet/in.h>
 #include <poll.h>
-#include <pthread.h>
-#include <stdatomic.h>
 #include <string.h>
-#include <sys/eventfd.h>
 #include <unistd.h>
 
 enum { DELAY_MS = 250 }; /* RFC 8305 section 8 */
 
 _Static_assert(RACE_PLACES == 1 + RESOLVE_MAX, "a place for each address");
 
-struct lookup {
-	atomic_int refs;
-	int fd; /* an eventfd: the answer is here */
-	int status;
-	struct addresses *found;
-	char *host, *port;
-};
-
 struct runner {
 	int fd;    /* -1: not started */
-	bool over; /* has failed */
+	bool over; /* has failed, or was dropped */
 };
 
 struct race {
 	struct lookup *lookup; /* NULL: there was nothing to ask */
 	bool asks;             /* the look-up has not answered */
-	struct addresses *found;
+	bool lingers;          /* all addresses have failed, and the look-up may bring others */
+	struct addresses *found; /* room for RESOLVE_MAX */
+	in_port_t port;
 	struct runner runners[RESOLVE_MAX];
 	size_t next; /* address to be tried */
 	int64_t deadline_ms, delay_ms, next_ms;
@@ -48,67 +40,70 @@ struct race {
 
 /* --- the look-up --- */
 
-static void lookup_unref(struct lookup *lookup)
+static in_port_t *port_of(struct address *address)
 {
-	if (atomic_fetch_sub(&lookup->refs, 1) != 1)
-		return;
-	close(lookup->fd);
-	free(lookup->found);
-	free(lookup->host);
-	free(lookup->port);
-	free(lookup);
+	return address->at.ss_family == AF_INET6 ? &((struct sockaddr_in6 *)&address->at)->sin6_port
+						 : &((struct sockaddr_in *)&address->at)->sin_port;
 }
 
-static void *look_up(void *arg)
+static bool lists(const struct addresses *all, const struct address *address)
 {
-	struct lookup *lookup = arg;
-
-	lookup->status = resolve(lookup->host, lookup->port, &lookup->found);
-	eventfd_write(lookup->fd, 1);
-	lookup_unref(lookup);
-	return NULL;
+	for (size_t i = 0; i < all->n; i++)
+		if (all->list[i].len == address->len && memcmp(&all->list[i].at, &address->at, address->len) == 0)
+			return true;
+	return false;
 }
 
-static void begin(struct race *race, struct addresses *found)
+/* Makes `found` the addresses to try, and frees it. */
+static void use_addresses(struct race *race, struct addresses *found)
 {
 	int64_t now = clock_mono_ms(), share = (race->deadline_ms - now) / (int64_t)(found->n + 1);
 
-	race->found = found;
+	if (race->found == NULL)
+		race->found = xcalloc(1, sizeof *found + RESOLVE_MAX * sizeof found->list[0]);
+	for (size_t i = 0; race->lookup != NULL && i < found->n; i++)
+		*port_of(&found->list[i]) = race->port;
+	for (size_t i = 0; i < race->found->n; i++)
+		race->runners[i].over = race->runners[i].over || !lists(found, &race->found->list[i]);
+	for (size_t i = 0; i < found->n && race->found->n < RESOLVE_MAX; i++)
+		if (!lists(race->found, &found->list[i]))
+			race->found->list[race->found->n++] = found->list[i];
 	race->delay_ms = share < DELAY_MS ? share : DELAY_MS;
-	race->next_ms = now;
+	free(found);
 }
 
 static void take_answer(struct race *race)
 {
-	struct lookup *lookup = race->lookup;
-	eventfd_t count;
+	struct addresses *found;
 
-	if (eventfd_read(lookup->fd, &count) != 0)
+	if (!lookup_answer(race->lookup, &race->loss.lookup, &found))
 		return;
 	race->asks = false;
-	race->loss.lookup = lookup->status;
-	if (lookup->status == 0)
-		begin(race, TAKE(lookup->found));
+	if (race->loss.lookup == 0)
+		use_addresses(race, found);
 }
 
 static void start_lookup(struct race *race, const char *host, const char *port)
 {
-	struct lookup *lookup = xcalloc(1, sizeof *lookup);
-	pthread_t thread = 0;
-	int number;
+	OWN_STRUCT(addresses) any = NULL;
+	struct addresses *last;
 
-	lookup->refs = 2;
-	lookup->host = xstrdup(host);
-	lookup->port = xstrdup(port);
-	lookup->fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
-	number = lookup->fd < 0 ? errno : pthread_create(&thread, NULL, look_up, lookup);
-	race->lookup = lookup;
-	race->loss.number = number;
-	race->asks = number == 0;
-	if (race->asks)
-		pthread_detach(thread);
-	else
-		lookup_unref(lookup); /* the thread's */
+	race->loss.lookup = resolve("0.0.0.0", port, &any); /* the port may be the name of a service */
+	if (race->loss.lookup != 0)
+		return;
+	race->port = *port_of(&any->list[0]);
+	race->lookup = lookup_start(host);
+	race->asks = race->lookup != NULL;
+	if (race->lookup == NULL)
+		race->loss.number = errno;
+	else if ((last = lookup_last(race->lookup)) != NULL)
+		use_addresses(race, last);
+}
+
+/* The last addresses have failed: until when is the lookup awaited? A hung one must not hide that a peer has died. */
+static int64_t grace_end_ms(const struct race *race)
+{
+	return lookup_began_ms(race->lookup) + LOOKUP_GRACE_MS;
 }
 
 /* --- the addresses --- */
@@ -134,6 +129,8 @@ static void start_next(struct race *race)
 	struct runner *runner = &race->runners[race->next];
 	const struct address *to = &race->found->list[race->next++];
 
+	if (runner->over)
+		return;
 	race->next_ms = clock_mono_ms() + race->delay_ms;
 	runner->fd = socket(to->at.ss_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
 	if (runner->fd < 0 ||
@@ -194,7 +191,10 @@ static enum race_state run(struct race *race)
 		start_next(race);
 		left = look(race);
 	}
-	return race->winner >= 0 ? RACE_WON : left > 0 ? RACE_ON : RACE_LOST;
+	if (race->winner >= 0)
+		return RACE_WON;
+	race->lingers = left == 0 && race->asks && clock_mono_ms() < grace_end_ms(race);
+	return left > 0 || race->lingers ? RACE_ON : RACE_LOST;
 }
 
 /* --- the interface --- */
@@ -210,10 +210,9 @@ struct race *race_new(const char *host, const char *port, int64_t deadline_ms)
 	for (size_t i = 0; i < RESOLVE_MAX; i++)
 		race->runners[i].fd = -1;
 	if (!resolve_at_once(host, port, &found, &race->loss.lookup)) {
-		race->loss.lookup = 0;
 		start_lookup(race, host, port);
 	} else if (race->loss.lookup == 0) {
-		begin(race, found);
+		use_addresses(race, found);
 	}
 	return race;
 }
@@ -225,8 +224,7 @@ void race_free(struct race *race)
 	for (size_t i = 0; i < RESOLVE_MAX; i++)
 		if (race->runners[i].fd >= 0)
 			close(race->runners[i].fd);
-	if (race->lookup != NULL)
-		lookup_unref(race->lookup);
+	lookup_close(race->lookup);
 	free(race->found);
 	free(race);
 }
@@ -250,6 +248,8 @@ int64_t race_due_ms(const struct race *race)
 {
 	bool more = race->found != NULL && race->next < race->found->n;
 
+	if (race->lingers && grace_end_ms(race) < race->deadline_ms)
+		return grace_end_ms(race);
 	return more && race->next_ms < race->deadline_ms ? race->next_ms : race->deadline_ms;
 }
 
@@ -259,7 +259,7 @@ int race_fd(const struct race *race, size_t place, short *events)
 
 	*events = place == 0 ? POLLIN : POLLOUT;
 	if (place == 0)
-		return race->asks ? race->lookup->fd : -1;
+		return race->asks ? lookup_fd(race->lookup) : -1;
 	return runner->over ? -1 : runner->fd;
 }
 
@@ -276,5 +276,20 @@ struct race_loss race_loss(const struct race *race)
 	struct race_loss loss = race->loss;
 
 	loss.refused = loss.refused && loss.number == ECONNREFUSED;
+	loss.unanswered = race->asks && race->found == NULL;
 	return loss;
+}
+
+bool race_explain(const struct race *race, struct err *err)
+{
+	if (race->lookup == NULL || !lookup_is_remembered(race->lookup) || (!race->asks && race->loss.lookup == 0))
+		return false;
+	lookup_explain(race->lookup, err);
+	if (race->found != NULL && err != NULL) {
+		struct err last = { 0 };
+
+		err_errno(&last, CODE_UNAVAILABLE, race->loss.number, "its last known address", NULL);
+		err_set(err, CODE_UNAVAILABLE, "%s; %s", err->text, last.text);
+	}
+	return true;
 }

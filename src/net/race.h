@@ -2,6 +2,7 @@
 #ifndef NET_RACE_H
 #define NET_RACE_H
 
+#include "base/err.h"
 #include "base/own.h"
 
 #include <stdbool.h>
@@ -16,8 +17,8 @@
  * Nothing here waits. The owner waits for the race's descriptors, or until race_due_ms, and then calls race_go_on. */
 struct race;
 
-/* The name is looked up on a thread of its own, so a silent DNS server holds up nobody. `deadline_ms`: clock_mono_ms.
- */
+/* The name is looked up by net/lookup.h, so a silent DNS server holds up nobody. The last addresses of a remembered
+ * name are tried meanwhile. `deadline_ms`: clock_mono_ms. */
 struct race *race_new(const char *host, const char *port, int64_t deadline_ms);
 void race_free(struct race *race); /* closes all its descriptors; NULL is fine */
 OWNABLE_STRUCT(race, race_free)
@@ -38,7 +39,10 @@ struct race_loss {
 	int lookup;   /* getaddrinfo's number, for resolve_error; 0: the name is known */
 	int number;   /* errno: why the last address that failed by itself did; ETIMEDOUT: none has */
 	bool refused; /* every address has refused */
+	bool unanswered; /* the time ran out before the resolver gave any address */
 };
 struct race_loss race_loss(const struct race *race);
+/* True if the lookup of a remembered name has failed or is pending: err then has the whole cause of the loss. */
+bool race_explain(const struct race *race, struct err *err);
 
 #endif

@@ -14,6 +14,7 @@
 #include "base/log.h"
 #include "base/reason.h"
 #include "client/dial.h"
+#include "net/lookup.h"
 #include "node/availability.h"
 
 #include <inttypes.h>
@@ -125,6 +126,7 @@ enum code others_ask(const struct client_options *options, int64_t answer_ms, st
 	OWN_STRUCT(client) client = NULL;
 	void *answer;
 
+	lookup_remember_address(options->tcp);
 	TRY(client_open(options, &client, err));
 	client_timeout(client, answer_ms);
 	TRY(client_call(client, METHOD, &request, &pb__cluster_led__descriptor, arena, &answer, err));

@@ -85,7 +85,7 @@ void joining_ended(struct wire *wire, const char *why)
 static bool knock(struct links *links, struct joining *joining, const char *address)
 {
 	const struct link_stranger *stranger = joining->stranger;
-	int64_t now = clock_mono_ms(), time = stranger->deadline_ms - now;
+	int64_t now = clock_mono_ms(), time = (stranger->deadline_ms - now) * 9 / 10; /* the dial knows the cause */
 	enum code rc;
 
 	joining->wait = (struct wait){ 0 };

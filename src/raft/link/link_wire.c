@@ -15,6 +15,7 @@
 
 #include "base/arena.h"
 #include "base/clock.h"
+#include "net/lookup.h"
 #include "raft/consensus/codec.h"
 
 #include <errno.h>
@@ -551,6 +552,8 @@ void wire_dial(struct wire *wire, const char *address, int64_t timeout_ms)
 	wire->deadline_ms = clock_mono_ms() + timeout_ms;
 	if (wire->kind == LINK_KIND_MEMBER && timeout_ms > CONNECT_MS)
 		timeout_ms = CONNECT_MS;
+	if (wire->peer != NULL) /* whoever answers has to show the member's key */
+		lookup_remember_address(address);
 	wire->dialing = dialing_start(wire->links->loop, address, timeout_ms, on_dialled, wire);
 }
 
