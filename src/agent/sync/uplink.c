@@ -11,6 +11,7 @@
 #include "ca/chain.h"
 #include "ca/leaf.h"
 #include "config/agent.h"
+#include "net/lookup.h"
 #include "net/peer_conn.h"
 #include "wire/pb.h"
 
@@ -102,7 +103,8 @@ static void look_up(void *ctx)
 {
 	struct lookup *lookup = ctx;
 
-	lookup->status = resolve(lookup->name, "0", &lookup->found);
+	lookup_remember(lookup->name);
+	lookup->status = lookup_wait(lookup->name, DIAL_MS, &lookup->found);
 }
 
 static void lookup_free(void *ctx)
