@@ -1,44 +1,66 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Errors as texts with a gRPC code. A text that is too long is cut between two characters, so that it stays valid
- * UTF-8. */
+/* Errors as texts with a gRPC code. A text that is too long loses its middle, because the cause is usually at the
+ * end. It stays valid UTF-8. */
 #include "base/err.h"
 
 #include <ctype.h>
 #include <stdarg.h>
+#include <stdbool.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
-/* Drops the beginning of a character whose end did not fit. */
-static void cut_clean(char *text, size_t len)
+static bool is_continuation(char byte)
 {
-	size_t tail = 0;
+	return ((unsigned char)byte & 0xc0) == 0x80;
+}
 
-	while (tail < 3 && tail < len && ((unsigned char)text[len - 1 - tail] & 0xc0) == 0x80)
-		tail++;
-	if (tail < len) {
-		unsigned char lead = (unsigned char)text[len - 1 - tail];
-		size_t want = lead >= 0xf0 ? 3 : lead >= 0xe0 ? 2 : lead >= 0xc0 ? 1 : 0;
+void err_shorten(char *out, size_t size, const char *text)
+{
+	static const char gap[] = "...";
+	size_t len = strlen(text), room = size - sizeof gap, head, tail = room * 2 / 3;
 
-		if (want > tail)
-			text[len - 1 - tail] = '\0';
+	if (len < size) {
+		memcpy(out, text, len + 1);
+		return;
 	}
+	for (int i = 0; i < 3 && tail > 0 && is_continuation(text[len - tail]); i++)
+		tail--;
+	head = room - tail;
+	for (int i = 0; i < 3 && head > 0 && is_continuation(text[head]); i++)
+		head--;
+	memcpy(out, text, head);
+	memcpy(out + head, gap, sizeof gap - 1);
+	memcpy(out + head + sizeof gap - 1, text + len - tail, tail + 1);
+}
+
+__attribute__((format(printf, 3, 0))) static void format(char *out, size_t size, const char *fmt, va_list args)
+{
+	va_list again;
+	char *whole;
+	int len;
+
+	va_copy(again, args);
+	len = vsnprintf(out, size, fmt, args);
+	if (len < 0) {
+		out[0] = '\0';
+	} else if ((size_t)len >= size && vasprintf(&whole, fmt, again) >= 0) {
+		err_shorten(out, size, whole);
+		free(whole);
+	}
+	va_end(again);
 }
 
 void err_set_text(struct err *err, enum code code, const char *fmt, ...)
 {
 	char text[ERR_TEXT_MAX]; /* an argument may be err->text itself */
 	va_list args;
-	int len;
 
 	if (err == NULL)
 		return;
 	va_start(args, fmt);
-	len = vsnprintf(text, sizeof text, fmt, args);
+	format(text, sizeof text, fmt, args);
 	va_end(args);
-	if (len < 0)
-		text[0] = '\0';
-	if (len >= (int)sizeof text)
-		cut_clean(text, sizeof text - 1);
 	err->code = code;
 	err->reason = 0;
 	err->msg_len = 0;
@@ -47,31 +69,26 @@ void err_set_text(struct err *err, enum code code, const char *fmt, ...)
 
 void err_wrap_text(struct err *err, enum code code, const char *fmt, ...)
 {
-	char prefix[ERR_TEXT_MAX];
-	size_t before, inner;
+	char text[ERR_TEXT_MAX];
+	size_t before, inner, reserved;
 	va_list args;
-	int len;
 
 	if (err == NULL)
 		return;
+	inner = strlen(err->text);
+	reserved = inner < ERR_TEXT_MAX / 3 ? inner : ERR_TEXT_MAX / 3; /* a long prefix must not displace the cause */
 	va_start(args, fmt);
-	len = vsnprintf(prefix, sizeof prefix - 2, fmt, args);
+	format(text, sizeof text - strlen(": ") - reserved, fmt, args);
 	va_end(args);
-	before = len < 0 ? 0 : strnlen(prefix, sizeof prefix - 3);
-	inner = strnlen(err->text, ERR_TEXT_MAX - 1);
+	before = strlen(text);
 	err->code = code;
 	err->msg_len = inner > 0 ? (unsigned)before : 0;
 	if (inner > 0) {
-		prefix[before++] = ':';
-		prefix[before++] = ' ';
+		text[before++] = ':';
+		text[before++] = ' ';
+		err_shorten(text + before, sizeof text - before, err->text);
 	}
-	if (inner > ERR_TEXT_MAX - 1 - before)
-		inner = ERR_TEXT_MAX - 1 - before;
-	memmove(err->text + before, err->text, inner);
-	memcpy(err->text, prefix, before);
-	err->text[before + inner] = '\0';
-	if (before + inner == ERR_TEXT_MAX - 1)
-		cut_clean(err->text, before + inner);
+	memcpy(err->text, text, strlen(text) + 1);
 }
 
 const char *code_name(int code)

@@ -2,6 +2,8 @@
 #ifndef BASE_ERR_H
 #define BASE_ERR_H
 
+#include <stddef.h>
+
 /* What went wrong, in the gRPC codes from SQLite to the wire. A function that can fail returns `enum code`, takes
  * `struct err *` last, and sets its out parameters on success only. Text: lower case, no full stop, the subject in
  * quotes. */
@@ -33,7 +35,7 @@ struct err {
 	int reason;       /* PermissionDeniedDetails.Reason of a denied agent, 0 if none */
 	unsigned msg_len; /* of the part that the last err_wrap put before (": " follows), 0: none. The log shows what
 			     follows as error= */
-	char text[ERR_TEXT_MAX]; /* cut, never overrun */
+	char text[ERR_TEXT_MAX]; /* shortened in the middle, never overrun */
 };
 
 /* Sets code and text, answers the code. `err` may be NULL where the text is not wanted. (A macro, so that the compiler
@@ -46,6 +48,10 @@ struct err {
 
 void err_set_text(struct err *err, enum code code, const char *fmt, ...) __attribute__((format(printf, 3, 4)));
 void err_wrap_text(struct err *err, enum code code, const char *fmt, ...) __attribute__((format(printf, 3, 4)));
+
+/* Copies a diagnostic into `size` bytes. If it does not fit, "..." replaces its middle; `size` must then be at least
+ * 4. The two must not overlap. */
+void err_shorten(char *out, size_t size, const char *text);
 
 static inline enum code err_same_code(enum code code)
 {

@@ -61,6 +61,31 @@ TEST(long_texts_are_cut_between_characters)
 	}
 }
 
+static void check_ends(const char *text, const char *beginning, const char *end)
+{
+	CHECK(strncmp(text, beginning, strlen(beginning)) == 0);
+	CHECK_STR(text + strlen(text) - strlen(end), end);
+}
+
+TEST(long_texts_keep_their_subject_and_their_cause)
+{
+	struct err err = { 0 };
+	char small[14];
+
+	err_set(&err, CODE_UNKNOWN, "subject %4000s: cause", "");
+	check_ends(err.text, "subject", ": cause");
+	err_wrap(&err, CODE_UNKNOWN, "outer");
+	check_ends(err.text, "outer: subject", ": cause");
+	err_set(&err, CODE_UNKNOWN, "cause");
+	err_wrap(&err, CODE_UNKNOWN, "outer %4000s!", "");
+	check_ends(err.text, "outer", "!: cause");
+	CHECK_STR(err.text + err.msg_len, ": cause");
+	err_shorten(small, sizeof small, "0123456789abc");
+	CHECK_STR(small, "0123456789abc");
+	err_shorten(small, sizeof small, "0123456789abcd");
+	CHECK_STR(small, "0123...89abcd");
+}
+
 TEST(codes_have_grpcs_names)
 {
 	CHECK_STR(code_name(CODE_OK), "OK");
