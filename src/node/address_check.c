@@ -64,7 +64,7 @@ void address_watch_tried(struct address_watch *watch, const char *why, int64_t n
 	}
 	watch->failures++;
 	watch->next_ms = now_ms + fault_number("address.retry_ms", watch->unreachable ? KNOWN_MS : AGAIN_MS);
-	snprintf(watch->why, sizeof watch->why, "%s", why);
+	err_shorten(watch->why, sizeof watch->why, why);
 }
 
 /* --- a try --- */

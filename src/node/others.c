@@ -150,7 +150,7 @@ static void *ask(void *arg)
 		snprintf(text, sizeof text,
 			 "its certificate cannot be checked by what this node knows, so its answer does not count");
 	else
-		snprintf(text, sizeof text, "%.*s", OTHERS_WORD_MAX - 1, err.text);
+		err_shorten(text, sizeof text, err.text);
 	if (rc != CODE_CANCELLED && keep(q->others, q->member->id, led_ms, text))
 		LOG_(led_ms > 0 ? LOG_WARN : LOG_INFO,
 		     "No leader is heard; another member was asked whether it hears one", KV("subsystem_name", "raft"),

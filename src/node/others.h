@@ -28,7 +28,7 @@ const char *others_word(struct others *others, uint64_t member, struct arena *ar
 
 /* What an answer comes to, for a node that sees its cluster like this: in words, and when a leader had confirmed the
  * one that answers, on our clock (it was asked at `asked_ms`); 0: the answer does not count. */
-enum { OTHERS_WORD_MAX = 200 };
+enum { OTHERS_WORD_MAX = 640 }; /* room for a DNS name of any length, and a cause */
 int64_t others_weigh(const struct replica_cluster *here, const Pb__ClusterLed *answer, int64_t asked_ms,
 		     char text[OTHERS_WORD_MAX]);
 

@@ -26,6 +26,7 @@
 struct links;
 
 enum { LINK_VERSION = 1, LINK_BOOT_LEN = 16, LINK_NAME_MAX = 63, LINK_ADDRESS_MAX = 255, LINK_ID_LEN = 36 };
+enum { LINK_WHY_MAX = 640 }; /* for a diagnostic with a member's name, its address, a cause and a remedy */
 
 /* What this node says of itself. */
 struct link_self {
@@ -272,7 +273,7 @@ struct link_status {
 	uint64_t replaced;     /* stuck connections that were replaced since this process started */
 	size_t queued;
 	bool refused;  /* not up: its host says that nobody listens there */
-	char why[256]; /* not up: the last reason, "connection refused" */
+	char why[LINK_WHY_MAX]; /* not up: the last reason, "connection refused" */
 };
 /* Somebody says that the member with this node id is to be dialled there: whoever answers has to show its key. */
 void link_moved(struct links *links, const char *node_id, const char *address);

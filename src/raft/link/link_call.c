@@ -67,11 +67,14 @@ static void tell(struct asking *asking, const struct link_answer *answer)
 /* It has not left, or nobody knows. To be told by the flush. */
 static void fail(struct links *links, struct asking *asking, enum code code, const char *why)
 {
+	size_t len;
+
 	asking->outcome = asking->outgoing != NULL ? LINK_NOT_SENT : LINK_UNKNOWN;
 	asking->outgoing = NULL;
 	asking->code = code;
-	snprintf(asking->why, sizeof asking->why, "%s%.380s",
-		 asking->outcome == LINK_UNKNOWN ? "outcome unknown: " : "", why);
+	strcpy(asking->why, asking->outcome == LINK_UNKNOWN ? "outcome unknown: " : "");
+	len = strlen(asking->why);
+	err_shorten(asking->why + len, sizeof asking->why - len, why);
 	list_remove(&asking->link);
 	list_push(&links->failed, &asking->link);
 	links_want_flush(links);
@@ -91,13 +94,13 @@ void wire_call_tell_failed(struct links *links)
 
 void wire_call_fail_all(struct wire *wire, const char *why)
 {
-	char text[300];
+	struct err err = { 0 };
 
-	snprintf(text, sizeof text, "the connection to '%s' ended: %.200s",
-		 wire->peer != NULL ? wire->peer->name : "the member", why);
+	err_set(&err, CODE_UNAVAILABLE, "the connection to '%s' ended: %s",
+		wire->peer != NULL ? wire->peer->name : "the member", why);
 	for (size_t i = 0; i < WIRE_BUCKETS; i++)
 		while (!list_empty(&wire->calls[i]))
-			fail(wire->links, LIST_ITEM(wire->calls[i].next, struct asking, link), CODE_UNAVAILABLE, text);
+			fail(wire->links, LIST_ITEM(wire->calls[i].next, struct asking, link), err.code, err.text);
 	while (!list_empty(&wire->outgoings)) {
 		struct outgoing *outgoing = LIST_ITEM(wire->outgoings.next, struct outgoing, link);
 
@@ -167,7 +170,7 @@ void link_call(struct links *links, uint64_t member, uint8_t method, struct span
 	       struct link_call *call)
 {
 	struct peer *peer = links->closed ? NULL : links_peer(links, member);
-	char why[400];
+	char why[LINK_WHY_MAX + LINK_NAME_MAX + 32];
 
 	if (links->closed)
 		refuse_call(links, call, CODE_UNAVAILABLE, "this node stops");

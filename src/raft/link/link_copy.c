@@ -40,7 +40,7 @@ struct link_copy_out {
 	uv_work_t work;
 	bool busy, ended, failed, waits_for_done;
 	enum code code;
-	char why[320];
+	char why[LINK_WHY_MAX];
 	uint8_t *chunk, sha256[32];
 	size_t n;
 	int error;
@@ -57,7 +57,7 @@ struct copy_in {
 	uv_work_t work;
 	bool busy, begun, end_seen, syncing, failed;
 	enum code code;
-	char why[320];
+	char why[LINK_WHY_MAX];
 	int fd, error;
 	uint64_t got, written;
 	struct buf about, pending, writing;
@@ -95,10 +95,10 @@ static void out_free(struct link_copy_out *copy)
 static void out_finish(struct link_copy_out *copy, enum code code, const char *why)
 {
 	struct wire *wire = copy->wire;
-	char text[320];
+	char text[LINK_WHY_MAX];
 
 	assert(!copy->ended);
-	snprintf(text, sizeof text, "%.300s", why);
+	err_shorten(text, sizeof text, why);
 	copy->ended = true;
 	list_remove(&copy->link);
 	copy->wire = NULL;
@@ -117,7 +117,7 @@ static void out_fail(struct link_copy_out *copy, enum code code, const char *why
 		return;
 	copy->failed = true;
 	copy->code = code;
-	snprintf(copy->why, sizeof copy->why, "%.300s", why);
+	err_shorten(copy->why, sizeof copy->why, why);
 	links_want_flush(copy->links);
 }
 
@@ -222,7 +222,7 @@ static void out_pump(struct link_copy_out *copy)
 static void take_done(struct wire *wire, const struct link_frame *frame)
 {
 	struct link_copy_out *copy = wire->sender;
-	char text[300];
+	char text[LINK_WHY_MAX];
 	enum code code;
 
 	if (frame->body.len < 1 || frame->body.data[0] > CODE_UNAUTHENTICATED ||
@@ -348,7 +348,7 @@ static void in_fail(struct copy_in *copy, enum code code, const char *why)
 	if (!copy->failed) {
 		copy->failed = true;
 		copy->code = code;
-		snprintf(copy->why, sizeof copy->why, "%.300s", why);
+		err_shorten(copy->why, sizeof copy->why, why);
 	}
 	links_want_flush(copy->links);
 }

@@ -66,7 +66,7 @@ struct peer {
 	bool bereft; /* a stream of it has ended since the last `up`, and `dead` has not been told */
 	struct pin told_pin;
 	uint32_t told; /* refusals since the last `up`, a bit each */
-	char why[256];
+	char why[LINK_WHY_MAX];
 };
 
 enum wire_state { WIRE_DIALING, WIRE_TLS, WIRE_WORDS, WIRE_HELD, WIRE_UP, WIRE_DEAD };
@@ -91,7 +91,7 @@ struct asking {           /* a request that waits for its answer */
 	struct outgoing *outgoing;  /* NULL: it has left whole */
 	enum link_outcome outcome;
 	enum code code;
-	char why[400];
+	char why[LINK_WHY_MAX];
 };
 
 struct incoming { /* a request that has come */
@@ -158,7 +158,7 @@ struct notice { /* a `down` or `silent` to be told */
 	uint64_t member;
 	bool down;
 	enum link_down how;
-	char why[256];
+	char why[LINK_WHY_MAX];
 };
 
 struct links {
@@ -180,7 +180,7 @@ struct links {
 	uint64_t next_id, next_epoch;
 	size_t n_strangers; /* accepted wires that are not up */
 	struct buf scratch;
-	char told_stranger[512];
+	char told_stranger[LINK_WHY_MAX];
 	bool checked_self; /* link_clones.c */
 	bool is_duplicate; /* this process has been refused as a clone, and talks to nobody any more */
 	struct incarnation committed_at_start;

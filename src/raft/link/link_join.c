@@ -20,7 +20,7 @@ struct joining {
 	struct link_call call;
 	struct link_answer answer;
 	bool welcomed, answered;
-	char why[320];
+	char why[LINK_WHY_MAX];
 };
 
 const struct own *joining_self(const struct wire *wire)
@@ -74,7 +74,7 @@ void joining_ended(struct wire *wire, const char *why)
 {
 	struct joining *joining = wire->joining;
 
-	snprintf(joining->why, sizeof joining->why, "%s", why);
+	err_shorten(joining->why, sizeof joining->why, why);
 	joining->wire = NULL;
 	wire->joining = NULL;
 	if (joining->call.inside == NULL) /* else the flush tells what became of the request */
@@ -110,7 +110,7 @@ static bool knock(struct links *links, struct joining *joining, const char *addr
 	if (stranger->n_pins == 0)
 		return joining->welcomed;
 	if (joining->answered && joining->answer.outcome != LINK_ANSWERED)
-		snprintf(joining->why, sizeof joining->why, "%s", joining->answer.text);
+		err_shorten(joining->why, sizeof joining->why, joining->answer.text);
 	return joining->answered && joining->answer.outcome == LINK_ANSWERED;
 }
 
@@ -120,11 +120,29 @@ static bool final(const struct joining *joining)
 	return joining->stranger->n_pins == 0 || joining->answer.code != CODE_UNAVAILABLE;
 }
 
+/* Each reason gets an equal share of an error text, so that no address is left without its cause. */
+static const char *list_reasons(const char *const *reasons, size_t n, struct arena *arena)
+{
+	enum { ROOM = ERR_TEXT_MAX - 256, SHARE_MIN = 64 }; /* callers add their own words */
+	size_t total = 0, share = n == 0 || ROOM / n < SHARE_MIN ? SHARE_MIN : ROOM / n;
+	char *shortened = arena_alloc(arena, share);
+	OWN_BUF text = { 0 };
+
+	for (size_t i = 0; i < n; i++)
+		total += strlen(reasons[i]);
+	for (size_t i = 0; i < n; i++) {
+		err_shorten(shortened, share, reasons[i]);
+		buf_printf(&text, "%s%s", i == 0 ? "" : "; ", total <= ROOM ? reasons[i] : shortened);
+	}
+	return arena_strdup(arena, buf_text(&text));
+}
+
 enum code link_join(struct links *links, const struct link_stranger *stranger, struct arena *arena,
 		    struct link_peer *peer, struct link_answer *answer, struct err *err)
 {
 	struct joining *joining = xcalloc(1, sizeof *joining);
-	OWN_BUF reasons = { 0 };
+	const char **reasons = arena_alloc(arena, (stranger->n_addresses + 1) * sizeof *reasons);
+	size_t n_reasons = 0;
 	enum code rc = CODE_UNAVAILABLE;
 
 	assert(loop_self() == links->loop && task_self() != NULL);
@@ -148,8 +166,8 @@ enum code link_join(struct links *links, const struct link_stranger *stranger, s
 			*answer = joining->answer;
 		if (answered && final(joining))
 			rc = answer->code;
-		buf_printf(&reasons, "%s%s: %s", i == 0 ? "" : "; ", stranger->addresses[i],
-			   answered && answer->text != NULL ? answer->text : joining->why);
+		reasons[n_reasons++] = arena_printf(arena, "%s: %s", stranger->addresses[i],
+						    answered && answer->text != NULL ? answer->text : joining->why);
 	}
 	free(joining);
 	links_unref(links);
@@ -159,7 +177,7 @@ enum code link_join(struct links *links, const struct link_stranger *stranger, s
 	if (rc == CODE_OK)
 		return CODE_OK;
 	if (answer->outcome != LINK_ANSWERED || rc == CODE_UNAVAILABLE)
-		answer->text = arena_strdup(arena, buf_text(&reasons));
+		answer->text = list_reasons(reasons, n_reasons, arena);
 	return err_set(err, rc, "%s", answer->text != NULL ? answer->text : "");
 }
 

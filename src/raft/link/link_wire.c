@@ -129,7 +129,7 @@ static void notify(struct links *links, uint64_t member, bool down, enum link_do
 	notice->member = member;
 	notice->down = down;
 	notice->how = how;
-	snprintf(notice->why, sizeof notice->why, "%s", why);
+	err_shorten(notice->why, sizeof notice->why, why);
 	list_push(&links->notices, &notice->link);
 }
 
@@ -141,7 +141,7 @@ static void lost_out(struct peer *peer, const struct wire *wire, enum wire_state
 	int64_t now = clock_mono_ms();
 
 	peer->out = NULL;
-	snprintf(peer->why, sizeof peer->why, "%s", why);
+	err_shorten(peer->why, sizeof peer->why, why);
 	if (was == WIRE_UP) {
 		notify(links, peer->id, true, how, why);
 		peer->bereft = peer->bereft || how == LINK_DOWN_ENDED;
