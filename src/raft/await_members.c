@@ -77,7 +77,7 @@ struct asked {
 	uint64_t member;
 	char name[LINK_NAME_MAX + 1];
 	bool holds, pending; /* neither: it is still asked */
-	char why[96];
+	char why[LINK_WHY_MAX];
 };
 
 struct roundup {
@@ -152,7 +152,7 @@ static bool ask_once(struct asked *one, struct span body)
 		one->pending = !one->holds && (!said->holds_ports || clock_mono_ms() - roundup->began_ms >= LAG_MS);
 		return one->holds || one->pending;
 	}
-	snprintf(one->why, sizeof one->why, "%.80s",
+	err_shorten(one->why, sizeof one->why,
 		 link.up               ? "it does not answer"
 		 : link.why[0] != '\0' ? link.why
 				       : "it is not connected");

@@ -203,13 +203,13 @@ enum code cluster_carry_out(struct replica *r, Pb__Command *command, struct aren
 struct told {
 	struct wait wait;
 	enum code code;
-	char why[256];
+	char why[LINK_WHY_MAX];
 };
 
 static void tell(struct told *told, enum code code, const char *why)
 {
 	told->code = code;
-	snprintf(told->why, sizeof told->why, "%s", why == NULL ? "" : why);
+	err_shorten(told->why, sizeof told->why, why == NULL ? "" : why);
 	wait_done(&told->wait);
 }
 

@@ -254,7 +254,7 @@ enum code replica_step_down(struct replica *replica, int64_t deadline_ms, struct
  * UNAVAILABLE without a leader, before anything is changed. From a task, on the member itself. */
 struct replica_peer_key {
 	struct pin pin;
-	char pending[256]; /* members for whose sake the former key still counts: "n3,n4"; "": it is gone */
+	char pending[9 * 64]; /* members for whose sake the former key still counts: "n3,n4"; "": it is gone */
 };
 enum code replica_rotate_key(struct replica *replica, bool force, int64_t deadline_ms, struct replica_peer_key *out, struct err *err);
 

@@ -351,7 +351,7 @@ struct staging {
 	struct replica *replica;
 	char *path;
 	uint8_t digest[SNAPSHOT_DIGEST];
-	char missing[256];
+	char missing[CONF_MAX * (LINK_NAME_MAX + 1)];
 	enum code code;
 	struct err err;
 };

@@ -67,7 +67,7 @@ struct sending {
 	struct wait wait;
 	struct replica *replica;
 	enum code code;
-	char why[256];
+	char why[LINK_WHY_MAX];
 };
 
 static void copy_done(void *ctx, enum code code, const char *why, const uint8_t sha256[32] __attribute__((unused)))
@@ -75,7 +75,7 @@ static void copy_done(void *ctx, enum code code, const char *why, const uint8_t 
 	struct sending *sending = ctx;
 
 	sending->code = code;
-	snprintf(sending->why, sizeof sending->why, "%s", why == NULL ? "" : why);
+	err_shorten(sending->why, sizeof sending->why, why == NULL ? "" : why);
 	wait_done(&sending->wait);
 }
 
