@@ -1,0 +1,116 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Members that advertise DNS names, with a resolver that hangs, fails or changes its answer. The names are as long as
+DNS allows, so every message must have room for its cause."""
+import os
+
+from cluster import Cluster
+from lib import TD, check, create_entry, has, same, test, until
+
+
+def long_name(name):
+    return ".".join([name, "m" * 63, "n" * 63, "s" * 63, "c" * 45, "svc", "test"])
+
+
+class Resolver:
+    def __init__(self, w):
+        self.dir = w.dir + "/resolver"
+        os.mkdir(self.dir)
+        self.env = {"LD_PRELOAD": w.preload("resolver"), "RESOLVER_DIR": self.dir}
+
+    def set(self, host, ip):
+        with open(self.dir + "/new", "w") as f:
+            f.write(ip)
+        os.rename(self.dir + "/new", os.path.join(self.dir, host))
+
+    def delete(self, host):
+        os.unlink(os.path.join(self.dir, host))
+
+    def gate(self, node, _, port):
+        self.set(long_name(node.name), "127.0.0.1")
+        return long_name(node.name), port
+
+    def hung(self):
+        """(pid, name) of each lookup that has blocked."""
+        with open(self.dir + "/hung") as f:
+            return [tuple(line.split()) for line in f]
+
+
+def start(w):
+    dns = Resolver(w)
+    c = Cluster(w, env=dns.env, gate=dns.gate)
+    c.settle()
+    for node in c.nodes:
+        until(node.name + " reaches all", lambda: all(m["state"] == "up" for m in node.status()["members"]), 10)
+    return dns, c
+
+
+def await_why(node, member, text):
+    until("%s says %r of %s" % (node.name, text, member), lambda: text in node.member(member).get("why", ""), 20)
+
+
+def writes(node, path):
+    create_entry(node, path, "spiffe://%s/node" % TD, "unix:uid:1")
+
+
+@test("resolver-hung")
+def hung(w):
+    """The connections to a member end while the resolver hangs for all others."""
+    dns, c = start(w)
+    n1, n2, n3 = c.nodes
+    dns.set("hang", "")
+    n3.kill()
+    n2.kill()
+    await_why(n1, "n3", "cannot resolve %s: the resolver does not answer; its last known address: connection refused"
+              % long_name("n3"))
+    until("n1 asks n3's API port at its last known address",
+          lambda: "last known address: connection refused" in n1.member("n3").get("asked", ""), 30)
+    has("the log", n1.log(), "Cannot resolve a name; using its last known addresses")
+    lookups = [name for pid, name in dns.hung() if int(pid) == n1.pid]
+    same("the hung lookups of n1", sorted(lookups), [long_name("n2"), long_name("n3")])
+
+    healthy = w.dir + "/healthy"  # n2 alone gets a resolver that works
+    os.mkdir(healthy)
+    for node in c.nodes:
+        w.write(os.path.join(healthy, long_name(node.name)), "127.0.0.1")
+    n2.env = dict(dns.env, RESOLVER_DIR=healthy)
+    n2.start()
+    writes(n1, "hung")
+
+    mark = n3.mark()
+    n3.spawn()  # a new process has no last known addresses
+    has("the log", n3.log(mark), 'msg="Cannot resolve a name" error="the resolver does not answer"')
+    dns.delete("hang")
+    has("the log", n3.log(mark), "A name can be resolved again")
+    until("n3 listens", n3.listens, 30)
+    writes(n3, "healed")
+
+
+@test("resolver-record-changes")
+def record_changes(w):
+    """A record disappears, points at a stranger, and then follows its member to a new IP address."""
+    dns, c = start(w)
+    n1, _, n3 = c.nodes
+    name = long_name("n3")
+    dns.delete(name)
+    n3.kill()
+    await_why(n1, "n3", "cannot resolve %s: no such host" % name)
+    writes(n3.start(), "no-record")
+
+    n3.kill()
+    with open(n3.conf) as f:
+        w.write(n3.conf, f.read().replace('bind_address = "127.0.0.1" bind_port = %d' % n3.peer_port,
+                                          'bind_address = "127.0.0.3" bind_port = %d' % n3.peer_port))
+    stranger = Cluster(w, 0, names="other%d")
+    stranger.prepared = lambda node: on_port(w, node, n3.peer_port)
+    stranger.add("-bootstrap")
+    await_why(n1, "n3", "another node has its address, or its data directory is new")
+    check(name in n1.member("n3")["why"], "the reason lacks the name")
+    dns.set(name, "127.0.0.3")
+    writes(n3.start(), "moved")
+
+
+def on_port(w, node, port):
+    with open(node.conf) as f:
+        text = f.read().replace("bind_port = %d" % node.peer_port, "bind_port = %d" % port)
+    w.write(node.conf, text.replace(":%d" % node.peer_port, ":%d" % port))
+    return node
