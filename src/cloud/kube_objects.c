@@ -181,6 +181,7 @@ enum code kube_get_pod(struct kube_asking *asking, const char *namespace, const 
 				  .node_name = text_or_empty(json_get(pod, "spec"), "nodeName"),
 				  .host_ip = text_or_empty(json_get(pod, "status"), "hostIP"),
 				  .owner_uid = controller_of(pod),
+				  .phase = text_or_empty(json_get(pod, "status"), "phase"),
 				  .labels = json_get(json_get(pod, "metadata"), "labels") };
 	return CODE_OK;
 }

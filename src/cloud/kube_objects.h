@@ -42,6 +42,7 @@ const char *kube_user_node(const struct kube_user *user);
 struct kube_pod {
 	const char *uid, *node_name, *host_ip; /* "": none */
 	const char *owner_uid;                 /* of the controller that made it: a StatefulSet, a DaemonSet; "": none */
+	const char *phase;                     /* "Pending", "Running" and so on; "": none */
 	const struct json *labels;             /* an object, or NULL */
 };
 enum code kube_get_pod(struct kube_asking *asking, const char *namespace, const char *name, struct kube_pod *out,
