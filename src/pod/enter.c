@@ -4,7 +4,8 @@
  *   all others say "none"  -> it writes that it founds a cluster, and does if it was the first
  *   somebody has a state   -> it writes "none", shows those its token, writes "joining", joins
  *
- * Before it founds, it also asks those whom the configuration knows: somebody may have emptied the ConfigMap. */
+ * Somebody may have emptied the ConfigMap. So before it founds, it waits for the rows of the other pods (siblings.c),
+ * and asks known_members. */
 #include "pod/pod_inside.h"
 
 #include "base/clock.h"
@@ -29,6 +30,8 @@ struct search {
 	struct way *way;
 	struct err err;
 	enum code code;
+	int64_t empty_since_ms; /* since when the roll has named nobody with a state; 0: it names somebody */
+	bool has_lost_state;    /* the roll had this pod's name as a member */
 	bool done;
 	pthread_cond_t over; /* with the pod's lock */
 };
@@ -128,17 +131,35 @@ static struct roll_row own_row(const struct search *search, enum roll_state stat
 
 static enum code found(struct search *search, const struct roll *roll, struct err *err)
 {
-	const struct roll_row row = own_row(search, ROLL_HELD), *before = roll_find(roll, row.name);
+	const struct roll_row row = own_row(search, ROLL_HELD);
 	char id[37];
 
 	TRY(ask_known(search, err));
 	rand_uuid4(id);
 	TRY(roll_write(&search->pod->roll, roll, &(struct roll_cluster){ .id = id, .epoch = 1 }, &row, err));
 	search->way->cluster_id = arena_strdup(search->pod->arena, id);
-	if (before != NULL && before->state == ROLL_HELD && strcmp(before->node_id, row.node_id) != 0)
+	if (search->has_lost_state)
 		log_warn("The only node with the cluster's state has lost it: a new cluster is founded", KV("subsystem_name", "raft"),
 			 KV("former_cluster_id", roll->cluster.id));
 	return CODE_OK;
+}
+
+/* Other pods wait for this pod's row just as it waits for theirs. */
+static enum code found_or_wait(struct search *search, const struct roll *roll, struct err *err)
+{
+	const struct roll_row row = own_row(search, ROLL_NONE), *before = roll_find(roll, row.name);
+	enum code rc;
+
+	if (before != NULL && before->state == ROLL_HELD && strcmp(before->node_id, row.node_id) != 0)
+		search->has_lost_state = true;
+	if (search->empty_since_ms == 0)
+		search->empty_since_ms = clock_mono_ms();
+	rc = pod_check_siblings(search->pod, roll, clock_mono_ms() - search->empty_since_ms, err);
+	if (rc == CODE_OK)
+		return found(search, roll, err);
+	if (rc != CODE_CANCELLED && (before == NULL || before->state != ROLL_NONE))
+		TRY(roll_write(&search->pod->roll, roll, NULL, &row, err));
+	return rc;
 }
 
 /* Others write theirs meanwhile. */
@@ -170,7 +191,8 @@ static enum code look(struct search *search, struct err *err)
 
 	TRY(roll_read(&search->pod->roll, arena, &roll, err));
 	if (roll_others(&roll, search->pod->config->cluster.name) == ROLL_NONE)
-		return found(search, &roll, err);
+		return found_or_wait(search, &roll, err);
+	search->empty_since_ms = 0;
 	TRY(write_row(search, ROLL_NONE, err));
 	TRY(knock(search, &roll, &search->way->join_token, err));
 	return write_row(search, ROLL_JOINING, err);

@@ -40,6 +40,9 @@ struct way {
 enum code pod_find_way(struct pod *pod, struct way *out, struct err *err);
 void pod_say_waiting(struct pod *pod, const char *why); /* a WARN line when it is another reason, and each minute */
 
+/* siblings.c: OK if every other pod of the StatefulSet has a row in the roll. From a task. */
+enum code pod_check_siblings(struct pod *pod, const struct roll *roll, int64_t waited_ms, struct err *err);
+
 void pod_keep(void *pod); /* keep.c: a task, for as long as the loop runs */
 
 void pod_admit(void *pod, struct link_request *request); /* admit.c: a replica_errand_fn */
