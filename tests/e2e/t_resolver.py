@@ -87,7 +87,7 @@ def hung(w):
 
 @test("resolver-record-changes")
 def record_changes(w):
-    """A record disappears, points at a stranger, and then follows its member to a new IP address."""
+    """A record disappears, points at another node, and then follows its member to a new IP address."""
     dns, c = start(w)
     n1, _, n3 = c.nodes
     name = long_name("n3")
@@ -100,9 +100,9 @@ def record_changes(w):
     with open(n3.conf) as f:
         w.write(n3.conf, f.read().replace('bind_address = "127.0.0.1" bind_port = %d' % n3.peer_port,
                                           'bind_address = "127.0.0.3" bind_port = %d' % n3.peer_port))
-    stranger = Cluster(w, 0, names="other%d")
-    stranger.prepared = lambda node: on_port(w, node, n3.peer_port)
-    stranger.add("-bootstrap")
+    other = Cluster(w, 0, names="other%d")
+    other.prepared = lambda node: on_port(w, node, n3.peer_port)
+    other.add("-bootstrap")
     await_why(n1, "n3", "another node has its address, or its data directory is new")
     check(name in n1.member("n3")["why"], "the reason lacks the name")
     dns.set(name, "127.0.0.3")

@@ -325,6 +325,26 @@ TEST(what_a_stranger_sends_is_bounded)
 	stop_all();
 }
 
+TEST(nine_long_addresses_keep_their_causes)
+{
+	struct node *c = node(3);
+	char address[LINK_ADDRESS_MAX + 1] = "";
+	const char *addresses[9];
+	struct joiner j;
+	int causes = 0;
+
+	memset(address, 'a', sizeof address - strlen(".localhost:1") - 1);
+	strcat(address, ".localhost:1");
+	for (int i = 0; i < 9; i++)
+		addresses[i] = address;
+	join(&j, c, addresses, 9, NULL, 0, 0);
+	for (const char *at = j.err.text; (at = strstr(at, ":1: connection refused")) != NULL; at++)
+		causes++;
+	CHECK_NUM(causes, 9);
+	arena_free(j.arena);
+	stop_all();
+}
+
 TEST(who_is_there_can_be_asked)
 {
 	struct node *a = node(1), *c = node(3);

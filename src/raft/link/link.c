@@ -104,7 +104,7 @@ bool links_is_self(const struct peer *peer)
 	return links->self.set && peer->node_id[0] != '\0' && strcmp(peer->node_id, links->self.node_id) == 0;
 }
 
-/* Ends all wires of the peer except `in` and `out`. */
+/* Closes all wires of the peer except `in` and `out`. */
 static void end_others(struct peer *peer, const char *why)
 {
 	clones_forget(peer);

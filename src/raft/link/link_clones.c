@@ -315,7 +315,7 @@ static void conclude(struct peer *peer, const struct evidence *evidence, bool in
 	}
 }
 
-/* A known incarnation that this node hears but cannot ping keeps its place. The newcomer may try again. */
+/* A known incarnation that still sends data but cannot be pinged keeps its place. The newcomer may try again. */
 static void step(struct peer *peer, int64_t now_ms)
 {
 	struct contest *contest = peer->contest;
@@ -365,7 +365,7 @@ void clones_check_self(struct peer *self)
 	wire_dial(wire, self->row_address, links->handshake_ms);
 }
 
-/* A process that the own row has superseded is not the original. And once another member has admitted this process
+/* A process that this node's row has superseded is not the original. And once another member has admitted this process
  * (next_epoch), that member's contest decides: two judges could refuse both processes. */
 void clones_met_self(struct wire *wire, const struct link_peer *words)
 {

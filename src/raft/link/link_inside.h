@@ -222,10 +222,10 @@ void shake_put_refusal(struct buf *out, enum link_refusal reason, const char *te
 /* link_clones.c */
 struct incarnation incarnation_of(uint64_t starts, const uint8_t boot[LINK_BOOT_LEN]);
 void clones_take_row(struct peer *peer, const struct link_member *row);
-bool clones_is_committed(const struct links *links); /* is this process in the own row? */
+bool clones_is_committed(const struct links *links); /* is this process in its member's row? */
 bool clones_is_known(struct wire *wire); /* false: the wire must be held */
 void clones_step(struct links *links);   /* admits or refuses held wires; calls the owner */
-void clones_forget(struct peer *peer);   /* ends its contest without a verdict */
+void clones_forget(struct peer *peer);   /* cancels its contest without a verdict */
 void clones_witness(struct links *links, struct link_request *request);
 void clones_check_self(struct peer *self); /* once: is another process running at this member's last address? */
 void clones_met_self(struct wire *wire, const struct link_peer *words);
