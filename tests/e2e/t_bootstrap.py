@@ -1,7 +1,9 @@
 # SPDX-License-Identifier: Apache-2.0
 """Pods with the minimal cluster { kubernetes {} } block never bootstrap a second cluster. The API server is a small
 imitation; t_pods.py uses a real one."""
-import http.server, json, threading
+import http.server
+import json
+import threading
 
 from cluster import Node, entries, one_cluster
 from lib import TD, check, create_entry, same, test, until

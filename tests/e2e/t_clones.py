@@ -1,6 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
 """Two processes with one member's identity (V19). tests/unit/test_link_clones.c has the cases with partitions."""
-import os, shutil, signal
+import os
+import shutil
+import signal
 
 from cluster import Cluster, Node, entries
 from lib import SERVER, TD, check, create_entry, has, peer_tool, same, test, until

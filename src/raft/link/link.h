@@ -114,8 +114,8 @@ struct link_events {
 	void (*down)(void *ctx, uint64_t member, enum link_down how, const char *why);
 	/* The member's streams have ended and its port refuses a redial: its process is dead (consensus.md "A leader that has died"). */
 	void (*dead)(void *ctx, uint64_t member);
-	/* One side does not want the other: `by_us`: this node refused it. Told once for the same words on end. REMOVED,
-	 * ROLLED_BACK or DUPLICATE, said by the others: this node must stop. `member` 0: a stranger. */
+	/* One side does not want the other: `by_us`: this node refused it. Told once for the same words on end.
+	 * REMOVED, ROLLED_BACK or DUPLICATE, said by the others: this node must stop. `member` 0: a stranger. */
 	void (*refused)(void *ctx, uint64_t member, bool by_us, enum link_refusal reason, const char *text);
 	/* Room again after link_send has said no. */
 	void (*writable)(void *ctx, uint64_t member);
