@@ -512,19 +512,28 @@ bool availability_may_say_yes(const struct availability *self)
 	       !availability_machine_is_stale(&machine, boot_ms, wall_ms);
 }
 
+static bool is_reachable_voter(const struct replica_cluster *cluster, const struct replica_member *member)
+{
+	return member->voter && member->health_index >= 0 && member->up &&
+	       cluster->health->verdicts[member->health_index].problem != HEALTH_UNREACHABLE;
+}
+
+/* The reasons share the room in one error text, so that a long one cannot push out the others. */
 static void describe_members(const struct replica_cluster *cluster, int64_t up, struct buf *out)
 {
 	const char *separator = " (";
+	char why[ERR_TEXT_MAX * 3 / 4];
 
 	buf_printf(out, "no leader: %d of %u voters reachable from '%s'", (int)up, cluster->voters, cluster->name);
 	for (size_t i = 0; i < cluster->n; i++) {
 		const struct replica_member *member = &cluster->members[i];
 
-		if (member->self || member->removed || !member->voter || member->up)
+		if (member->self || member->removed || !member->voter || is_reachable_voter(cluster, member))
 			continue;
 		buf_printf(out, "%s%s: ", separator, member->name);
-		if (member->why != NULL && member->why[0] != '\0')
-			buf_puts(out, member->why);
+		err_shorten(why, sizeof why / (cluster->voters - (size_t)up), member->why == NULL ? "" : member->why);
+		if (why[0] != '\0')
+			buf_puts(out, why);
 		else if (member->last_contact_ms >= 0)
 			buf_printf(out, "no answer for %.1f s", (double)member->last_contact_ms / 1000);
 		else
@@ -545,7 +554,7 @@ enum code availability_no_leader(const struct server *server, struct err *err)
 	if (replica_cluster(server->replica, arena, &cluster, NULL) != CODE_OK)
 		return err_set(err, CODE_UNAVAILABLE, "no leader");
 	for (size_t i = 0; i < cluster.n; i++)
-		up += cluster.members[i].voter && cluster.members[i].up && !cluster.members[i].removed;
+		up += is_reachable_voter(&cluster, &cluster.members[i]);
 	describe_members(&cluster, up, &text);
 	return err_set(err, CODE_UNAVAILABLE, "%s", buf_text(&text));
 }

@@ -132,11 +132,13 @@ static bool is_poor(const struct health *health, const struct link_health *link,
 }
 
 /* A member's own network is to blame if it has a bad link and no good one, while others have good links. Packet loss
- * makes a link vary, so one of the links may be merely poor at any moment. Returns its best round trip, or -1. */
+ * makes a link vary, so a link may be merely poor at any moment, or even good once the member counts as slow. Returns
+ * its best round trip, or -1. */
 static int64_t bad_network_ms(const struct health *health, unsigned i, int64_t slow_above_ms)
 {
 	int64_t best_ms = HEALTH_NEVER_MS;
 	bool has_bad_link = false, others_are_fine = false;
+	bool was_slow = health->members[i].slowness.problem == HEALTH_SLOW_NETWORK, has_good_link = false;
 	unsigned links = 0;
 
 	for (unsigned other = 0; other < health->n; other++) {
@@ -145,16 +147,16 @@ static int64_t bad_network_ms(const struct health *health, unsigned i, int64_t s
 
 		if (other == i || health->verdicts[other].problem == HEALTH_UNREACHABLE)
 			continue;
-		if (!is_poor(health, link, slow_above_ms))
-			return -1;
 		links++;
 		has_bad_link |= link->problem != HEALTH_OK;
-		if (ms < best_ms)
+		if (!is_poor(health, link, slow_above_ms))
+			has_good_link = true;
+		else if (ms < best_ms)
 			best_ms = ms;
 		for (unsigned third = 0; third < other; third++)
 			others_are_fine |= third != i && health->links[other][third].problem == HEALTH_OK;
 	}
-	return links >= 2 && has_bad_link && others_are_fine ? best_ms : -1;
+	return links >= 2 && has_bad_link && (was_slow || !has_good_link) && others_are_fine ? best_ms : -1;
 }
 
 /* --- members --- */

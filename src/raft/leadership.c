@@ -64,7 +64,8 @@ static bool is_much_faster(const struct health *health, unsigned candidate, unsi
 			continue;
 		if (is_much_more(health, write_ms(health, candidate, writer, false), now_ms))
 			return false;
-		gains |= is_much_more(health, now_ms, write_ms(health, candidate, writer, true));
+		if (health->members[writer].slowness.first_ms == 0) /* no leader can help a slow member */
+			gains |= is_much_more(health, now_ms, write_ms(health, candidate, writer, true));
 	}
 	return gains;
 }

@@ -219,6 +219,10 @@ TEST(slow_links_are_blamed_on_the_member_that_they_share)
 	CHECK_STR(assessed(), "1:slow_network survives 1");
 	set_link(1, 2, 100, 40, 600); /* packet loss: this link happens to be fast now */
 	CHECK_STR(assessed(), "1:slow_network survives 1");
+	delay_link(1, 2, 1);
+	CHECK_STR(assessed(), "1:slow_network survives 1");
+	delay_link(1, 0, 1);
+	CHECK_STR(assessed(), "survives 1");
 }
 
 TEST(members_of_an_older_release_report_no_links)
