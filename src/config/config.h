@@ -81,6 +81,12 @@ enum {
 	CONFIG_SIGNER_AUTHORITIES = 8, /* the own bundle by hand, authorities of other members */
 };
 
+enum { CONFIG_ZONE_MAX = 63 };
+struct config_autopilot {
+	unsigned voters;                           /* 3, 5 or 7; 0: every member with a voter's token votes */
+	int64_t replace_after_ms, remove_after_ms; /* 0: never */
+	int64_t stable_for_ms;
+};
 struct config_cluster {
 	bool enabled; /* the block is there */
 	const char *name;
@@ -93,8 +99,12 @@ struct config_cluster {
 	int64_t authority_spread_s, drain_s, max_staleness_s, election_timeout_ms;
 	unsigned signer_permissions; /* CONFIG_SIGNER_* */
 	const char *join_token_file; /* NULL: none */
+	const char *zone;            /* NULL: none */
+	struct config_autopilot autopilot;
 	const struct config_kubernetes *kubernetes; /* config/kubernetes.h; NULL: none */
 };
+
+bool config_is_zone(const char *text); /* a valid zone name; every Kubernetes label value but "" is one */
 
 /* naming {}: conventions for names (config/naming.h). */
 enum config_naming_mode { NAMING_OFF, NAMING_WARN, NAMING_ENFORCE };

@@ -25,6 +25,14 @@ static bool is_name(const char *text)
 	return len > 0 && len <= NAME_MAX_LEN && strspn(text, "abcdefghijklmnopqrstuvwxyz0123456789-") == len;
 }
 
+bool config_is_zone(const char *text)
+{
+	size_t len = strlen(text);
+
+	return len > 0 && len <= CONFIG_ZONE_MAX &&
+	       strspn(text, "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_.") == len;
+}
+
 static const char *own_host(struct check *c)
 {
 	char name[HOST_MAX_LEN + 1] = "";
@@ -239,12 +247,46 @@ static enum code check_staleness(struct check *c, struct err *err)
 	return CODE_OK;
 }
 
+static enum code check_zone(struct check *c, struct err *err)
+{
+	const char *zone = c->raw->cluster.zone;
+
+	if (zone != NULL && !config_is_zone(zone))
+		return bad_value(c, "zone", zone, "1 to 63 of A-Z, a-z, 0-9, '-', '_' and '.'", err);
+	c->out->cluster.zone = zone;
+	return CODE_OK;
+}
+
+static enum code check_autopilot_duration(struct check *c, const char *key, const char *text, int64_t *out_ms,
+					  struct err *err)
+{
+	int64_t seconds;
+
+	TRY(check_seconds(c, arena_printf(c->arena, "autopilot.%s", key), text, &seconds, err));
+	*out_ms = seconds * 1000;
+	return CODE_OK;
+}
+
+static enum code check_autopilot(struct check *c, struct err *err)
+{
+	const struct raw_autopilot *raw = &c->raw->cluster.autopilot;
+	struct config_autopilot *out = &c->out->cluster.autopilot;
+
+	if (raw->voters != 0 && raw->voters != 3 && raw->voters != 5 && raw->voters != 7)
+		return err_set(err, CODE_INVALID_ARGUMENT, "cluster.autopilot.voters: expected 3, 5 or 7, got %lld",
+			       (long long)raw->voters);
+	out->voters = (unsigned)raw->voters;
+	TRY(check_autopilot_duration(c, "replace_after", raw->replace_after, &out->replace_after_ms, err));
+	TRY(check_autopilot_duration(c, "stable_for", raw->stable_for, &out->stable_for_ms, err));
+	return check_autopilot_duration(c, "remove_after", raw->remove_after, &out->remove_after_ms, err);
+}
+
 enum code check_cluster(struct check *c, struct err *err)
 {
 	static enum code (*const checks[])(struct check *c, struct err *err) = {
 		check_name,	   check_listener,    check_api_advertise, check_known_members, check_admin_ids,
 		check_fail_closed, check_spread,      check_drain,	   check_staleness,	check_election_timeout,
-		check_signer_permissions,
+		check_signer_permissions, check_zone, check_autopilot,
 	};
 	OWN_BUF wrong = { 0 };
 

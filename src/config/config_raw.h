@@ -147,12 +147,20 @@ struct raw_telemetry {
 	struct strings allowed_prefixes, blocked_prefixes, allowed_labels, blocked_labels;
 };
 
+struct raw_autopilot {
+	bool there;
+	int64_t voters;
+	const char *replace_after, *stable_for, *remove_after;
+};
+
 struct raw_cluster {
 	bool there;
 	const char *name, *bind_address, *advertise, *api_advertise;
 	int64_t bind_port;
 	struct strings known_members, admin_ids, fail_closed, signer_permissions;
 	const char *authority_spread, *drain, *max_staleness, *election_timeout, *join_token_file;
+	const char *zone;
+	struct raw_autopilot autopilot;
 	struct raw_node kubernetes;
 };
 

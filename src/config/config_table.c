@@ -20,6 +20,7 @@ enum {
 	ORDER_IN_MEM,
 	ORDER_HEALTH,
 	ORDER_CLUSTER,
+	ORDER_AUTOPILOT,
 	ORDER_NAMING
 };
 
@@ -276,6 +277,20 @@ static const struct option telemetry_options[] = {
 };
 const struct section section_telemetry = { NULL, 0, sizeof(struct raw_telemetry), telemetry_options };
 
+static const struct option autopilot_options[] = {
+	OPT(INT, raw_autopilot, voters, "voters", NULL,
+	    "Number of voters: 3, 5 or 7. Further nodes join as spares (unset: all of them vote)"),
+	OPT(STRING, raw_autopilot, replace_after, "replace_after", "1m",
+	    "How long a voter must be unable to replicate before a spare gets its vote; 0: never"),
+	OPT(STRING, raw_autopilot, stable_for, "stable_for", "10s",
+	    "How long a spare must be healthy before it gets a vote"),
+	OPT(STRING, raw_autopilot, remove_after, "remove_after", "0",
+	    "How long a member without a vote must be silent before it is removed; 0: never"),
+	END,
+};
+static const struct section section_autopilot = { "cluster autopilot", ORDER_AUTOPILOT, sizeof(struct raw_autopilot),
+						  autopilot_options, true };
+
 static const struct option cluster_options[] = {
 	OPT(STRING, raw_cluster, name, "name", NULL, "Name of this node, unique in the cluster (the host's name)"),
 	OPT(STRING, raw_cluster, bind_address, "bind_address", "0.0.0.0",
@@ -302,6 +317,10 @@ static const struct option cluster_options[] = {
 	    "Without a leader for so long, one is elected"),
 	OPT(STRING, raw_cluster, join_token_file, "join_token_file", NULL,
 	    "File of the token that this node joins with"),
+	OPT(STRING, raw_cluster, zone, "zone", NULL,
+	    "Failure domain of this node, such as an availability zone (in Kubernetes, the node's zone label)"),
+	BLOCK(BLOCK, raw_cluster, autopilot, "autopilot", &section_autopilot,
+	      "Automatic replacement of failed voters (the leader's settings count)"),
 	BLOCK(NODE, raw_cluster, kubernetes, "kubernetes", &section_cluster_kubernetes,
 	      "Nodes found the cluster and join it by themselves, as pods of a StatefulSet"),
 	END,
