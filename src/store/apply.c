@@ -44,6 +44,7 @@ static applier *const appliers[] = {
 	[PB__COMMAND__KIND_JOIN_REDEEM] = apply_join_redeem,
 	[PB__COMMAND__KIND_RESTORE] = apply_restore,
 	[PB__COMMAND__KIND_MEMBER_ROLE] = apply_member_role,
+	[PB__COMMAND__KIND_MEMBER_PLAN] = apply_member_plan,
 };
 
 bool command_kind_known(Pb__Command__KindCase kind)
@@ -71,7 +72,7 @@ uint64_t command_feature(Pb__Command__KindCase kind)
 	for (size_t i = 0; i < sizeof ranges / sizeof ranges[0]; i++)
 		if ((int)kind >= ranges[i].first && (int)kind <= ranges[i].last)
 			return FEATURE_FIRST;
-	return FEATURE_SECOND;
+	return kind == PB__COMMAND__KIND_MEMBER_PLAN ? FEATURE_THIRD : FEATURE_SECOND;
 }
 
 enum code outcome_refuse(struct apply *a, enum code code, const char *fmt, ...)

@@ -116,6 +116,18 @@ enum code apply_cluster_found(struct apply *a, struct err *err)
 	return member_write(a, arena_memdup(a->arena, &member, sizeof member), err);
 }
 
+/* A member describes itself, but its role and zone are not its own to write. `known` is NULL for a new member. */
+static void keep_plan(Pb__Member *member, const Pb__Member *known)
+{
+	static const Pb__Member none = PB__MEMBER__INIT;
+	const Pb__Member *from = known != NULL ? known : &none;
+
+	member->spare = from->spare;
+	member->zone = from->zone;
+	member->replaces = from->replaces;
+	member->paused_until_ms = from->paused_until_ms;
+}
+
 enum code apply_member_put(struct apply *a, struct err *err)
 {
 	const Pb__Member *in = a->command->member_put->member;
@@ -132,6 +144,7 @@ enum code apply_member_put(struct apply *a, struct err *err)
 		return CODE_OK;
 	member = arena_memdup(a->arena, in, sizeof *in);
 	member->signer = known->signer; /* others say that: it may have been changed since this was proposed */
+	keep_plan(member, known);
 	if (member->starts < known->starts) { /* an old word that came late */
 		member->starts = known->starts;
 		member->boot = known->boot;
@@ -170,8 +183,26 @@ static enum code count_members(struct apply *a, unsigned *members, unsigned *vot
 		if (member == NULL)
 			return err_set(err, CODE_DATA_LOSS, "a member in '%s' is damaged", a->store->db->path);
 		*members += !member->removed;
-		*voters += !member->removed && !member->signer;
+		*voters += member_should_vote(member);
 	}
+}
+
+static bool replaces(const Pb__Member *member, const Pb__Member *given)
+{
+	return member->replaces == given->id;
+}
+
+/* The member's role changes again, so no other member counts as its successor any longer. */
+static enum code forget_successor(struct apply *a, uint64_t id, struct err *err)
+{
+	Pb__Member given = PB__MEMBER__INIT, *successor;
+
+	given.id = id;
+	TRY(member_find(a, replaces, &given, &successor, err));
+	if (successor == NULL)
+		return CODE_OK;
+	successor->replaces = 0;
+	return member_write(a, successor, err);
 }
 
 enum code apply_member_role(struct apply *a, struct err *err)
@@ -185,28 +216,120 @@ enum code apply_member_role(struct apply *a, struct err *err)
 	if (member == NULL || member->removed)
 		return outcome_refuse(a, CODE_NOT_FOUND, "no member has the id %llu", (unsigned long long)given.id);
 	TRY(count_members(a, &members, &voters, err));
-	if (in->signer && !member->signer && voters <= 2)
+	if (in->signer && member_should_vote(member) && voters <= 2)
 		return outcome_refuse(a, CODE_FAILED_PRECONDITION, "cannot demote '%s': signers need two voters; let another voter join first",
 				      member->name);
+	TRY(forget_successor(a, member->id, err));
 	member->signer = in->signer;
+	member->spare = false;
+	member->replaces = 0;
 	return member_write(a, member, err);
 }
 
-/* Is there a place for one more? */
-static enum code has_room(struct apply *a, bool signer, bool *ok, struct err *err)
+/* --- the autopilot --- */
+
+/* *out is NULL if no present member has this id. */
+static enum code find_present(struct apply *a, uint64_t id, Pb__Member **out, struct err *err)
 {
+	Pb__Member given = PB__MEMBER__INIT;
+
+	given.id = id;
+	TRY(member_find(a, same_id, &given, out, err));
+	if (*out != NULL && (*out)->removed)
+		*out = NULL;
+	return CODE_OK;
+}
+
+static enum code plan_roles(struct apply *a, const Pb__MemberPlan *in, struct err *err)
+{
+	Pb__Member *voter, *spare;
+	unsigned members, voters;
+
+	TRY(find_present(a, in->to_voter, &voter, err));
+	TRY(find_present(a, in->to_spare, &spare, err));
+	TRY(count_members(a, &members, &voters, err));
+	if (voter == NULL || (spare == NULL && in->to_spare != 0))
+		return outcome_refuse(a, CODE_NOT_FOUND, "no member has the id %llu",
+				      (unsigned long long)(voter == NULL ? in->to_voter : in->to_spare));
+	if (voter->signer)
+		return outcome_refuse(a, CODE_FAILED_PRECONDITION, "'%s' is a signer and cannot take a vote", voter->name);
+	if (spare != NULL && (!member_should_vote(spare) || spare->id == voter->id))
+		return outcome_refuse(a, CODE_FAILED_PRECONDITION, "'%s' has no vote to give up", spare->name);
+	if (spare != NULL && !voter->spare && voters <= 2)
+		return outcome_refuse(a, CODE_FAILED_PRECONDITION, "fewer than two voters would be left");
+	TRY(forget_successor(a, voter->id, err));
+	voter->spare = false;
+	voter->replaces = in->rollback ? 0 : in->to_spare;
+	TRY(member_write(a, voter, err));
+	if (spare == NULL)
+		return CODE_OK;
+	spare->spare = true;
+	spare->replaces = 0;
+	return member_write(a, spare, err);
+}
+
+static enum code plan_zone(struct apply *a, const Pb__MemberPlan__Zone *in, struct err *err)
+{
+	Pb__Member *member;
+
+	TRY(find_present(a, in->id, &member, err));
+	if (member == NULL)
+		return CODE_OK; /* it was removed meanwhile */
+	member->zone = in->zone;
+	return member_write(a, member, err);
+}
+
+static bool any_member(const Pb__Member *member __attribute__((unused)),
+		       const Pb__Member *given __attribute__((unused)))
+{
+	return true;
+}
+
+/* Rows are never deleted, so the first row can hold a value of the whole cluster without a change of the schema. */
+static enum code plan_pause(struct apply *a, int64_t until_ms, struct err *err)
+{
+	Pb__Member *first;
+
+	TRY(member_find(a, any_member, NULL, &first, err));
+	if (first == NULL)
+		return outcome_refuse(a, CODE_FAILED_PRECONDITION, "the cluster has no members yet");
+	first->paused_until_ms = until_ms;
+	return member_write(a, first, err);
+}
+
+enum code apply_member_plan(struct apply *a, struct err *err)
+{
+	const Pb__MemberPlan *in = a->command->member_plan;
+
+	if (in->term != 0 && in->term != a->store->index_term)
+		return outcome_refuse(a, CODE_UNAVAILABLE, "the leader has changed: nothing was changed");
+	if (in->to_voter != 0 || in->to_spare != 0)
+		TRY(plan_roles(a, in, err));
+	if (a->out->code != CODE_OK)
+		return CODE_OK;
+	for (size_t i = 0; i < in->n_zones; i++)
+		TRY(plan_zone(a, in->zones[i], err));
+	return in->sets_pause ? plan_pause(a, in->paused_until_ms, err) : CODE_OK;
+}
+
+/* --- joining --- */
+
+/* Is there a place for one more? */
+static enum code has_room(struct apply *a, const Pb__Join *join, bool *ok, struct err *err)
+{
+	const char *role = join->signer ? "signer" : "spare";
 	unsigned members, voters;
 
 	TRY(count_members(a, &members, &voters, err));
-	*ok = members < MEMBERS_MAX && (!signer || voters >= 2);
+	*ok = members < MEMBERS_MAX && ((!join->signer && !join->spare) || voters >= 2);
 	if (members >= MEMBERS_MAX)
 		return outcome_refuse(a, CODE_FAILED_PRECONDITION,
 				      "the cluster has %u members, voters and signers together, which is the most: remove one first (`cluster remove`)",
 				      members);
 	if (!*ok)
 		return outcome_refuse(a, CODE_FAILED_PRECONDITION,
-				      "a signer needs two voters, and the cluster has %u: let another voter join first (`cluster token` without -signer)",
-				      voters);
+				      "a %s needs two voters, and the cluster has %u: let another voter join first "
+				      "(`cluster token` without -%s)", role, voters, role);
 	return CODE_OK;
 }
 
@@ -256,6 +379,7 @@ enum code apply_join_create(struct apply *a, struct err *err)
 	join.expires_at = in->expires_at;
 	join.uses = in->uses;
 	join.signer = in->signer;
+	join.spare = in->spare;
 	blob = message_pack_arena(&join, a->arena);
 	a->out->changed = true;
 	return row_replace(a->store, TABLE_JOIN, CELLS(BLOB(hash), BLOB(blob)), err);
@@ -296,6 +420,7 @@ enum code apply_join_redeem(struct apply *a, struct err *err)
 	Pb__Member *known, *member;
 	struct err why = { 0 };
 	Pb__Join *join;
+	unsigned members, voters;
 	bool ok, let_in = false;
 
 	if (in->member == NULL || in->member->n_pins == 0)
@@ -318,13 +443,17 @@ enum code apply_join_redeem(struct apply *a, struct err *err)
 	if (!ok)
 		return CODE_OK;
 	if (known == NULL)
-		TRY(has_room(a, join->signer, &ok, err));
+		TRY(has_room(a, join, &ok, err));
 	if (!ok)
 		return CODE_OK;
 	if (known == NULL)
 		member->id = ++a->store->numbers[SEQ_MEMBER];
 	member->signer = known != NULL ? known->signer : join->signer;
 	member->removed = false;
+	keep_plan(member, known);
+	TRY(count_members(a, &members, &voters, err));
+	if (known == NULL && !member->signer)
+		member->spare = join->spare || (in->max_voters != 0 && voters >= in->max_voters);
 	TRY(join_take(a, hash, join, member->id, err));
 	return member_write(a, member, err);
 }

@@ -58,7 +58,7 @@ static enum code remove_others(struct store *store, const struct recovery *r, st
 		member = message_unpack(&pb__member__descriptor, column_blob(&q, 1), arena);
 		if (member == NULL)
 			return err_set(err, CODE_DATA_LOSS, "a member in '%s' is damaged", store->db->path);
-		if (!member->removed && (member->id != r->place->member || member->signer) &&
+		if (!member->removed && (member->id != r->place->member || !member_should_vote(member)) &&
 		    n < sizeof members / sizeof members[0])
 			members[n++] = member;
 	}
@@ -68,6 +68,7 @@ static enum code remove_others(struct store *store, const struct recovery *r, st
 
 		members[i]->removed = members[i]->lost = !self;
 		members[i]->signer &= !self; /* the survivor votes, whatever it was */
+		members[i]->spare &= !self;
 		r->report->members += !self;
 		TRY(member_put(store, members[i], err));
 	}

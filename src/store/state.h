@@ -112,6 +112,7 @@ applier apply_bundle_append, apply_bundle_create, apply_bundle_update, apply_bun
 	apply_bundle_prune, apply_authority_taint, apply_authority_revoke;
 applier apply_journal_set, apply_journal_prune, apply_authority_ripe, apply_authority_withdraw;
 applier apply_restore;
+applier apply_member_plan;
 applier apply_cluster_found, apply_member_put, apply_member_remove, apply_member_role, apply_join_create,
 	apply_join_redeem;
 

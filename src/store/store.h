@@ -87,6 +87,12 @@ enum { FEATURE_FIRST = 1 << 0, FEATURE_SECOND = 1 << 1, FEATURE_THIRD = 1 << 2 }
 uint64_t store_features(void);
 uint64_t command_feature(Pb__Command__KindCase kind);
 
+/* Whether the table of members gives this member a vote. The Raft configuration follows the table with a delay. */
+static inline bool member_should_vote(const Pb__Member *member)
+{
+	return !member->removed && !member->signer && !member->spare;
+}
+
 uint64_t store_applied(const struct store *store);
 int64_t store_stamp_ms(const struct store *store); /* of the last batch */
 
