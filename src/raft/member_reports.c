@@ -218,6 +218,7 @@ void census_take(struct replica *r, uint64_t member, int64_t asked_ms, const str
 	if (body == NULL)
 		return;
 	take_words(r, member, asked_ms, body);
+	autopilot_take_report(r, member, body->autopilot);
 	hearsay_ask(r, member, body->leader);
 	clocks_update(r);
 	refill_judge(r);

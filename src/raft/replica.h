@@ -116,6 +116,8 @@ void replica_view(struct replica *replica, struct replica_view *out); /* cheap: 
 struct replica_member {
 	uint64_t id, match; /* match: leader only, durable there */
 	const char *name, *address, *api_address, *software;
+	bool spare;       /* not meant to vote at present; `voter` is still set until its demotion */
+	const char *zone; /* "": none */
 	bool self, leader, candidate, voter, signer, removed, up; /* candidate: is known of this node alone */
 	int64_t last_contact_ms; /* since the last word; -1: never */
 	uint64_t features;       /* which commands it knows (V12) */
@@ -232,7 +234,8 @@ typedef void replica_errand_fn(void *ctx, struct link_request *request);
 void replica_serve(struct replica *replica, enum replica_errand errand, replica_errand_fn *serve, void *ctx);
 
 /* A join token for a new node (V17). From a task. */
-enum code replica_token(struct replica *replica, int64_t ttl_s, uint32_t uses, bool signer, int64_t deadline_ms,
+enum join_role { JOIN_AS_VOTER, JOIN_AS_SIGNER, JOIN_AS_SPARE };
+enum code replica_token(struct replica *replica, int64_t ttl_s, uint32_t uses, enum join_role role, int64_t deadline_ms,
 			struct arena *arena, const char **text, struct err *err);
 
 /* Removes a member, a dead one too; refuses what would lose the quorum, by name and remedy. From a task, on any member. */

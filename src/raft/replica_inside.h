@@ -97,6 +97,7 @@ extern const struct pair_kind place_kind;
 enum { METHOD_PARCEL = 1, METHOD_READ, METHOD_JOIN, METHOD_SWITCH, METHOD_REMOVE, METHOD_TRANSFER, METHOD_ABOUT, METHOD_HOLDS,
        METHOD_SIGN, METHOD_AUTHORITY, METHOD_COPY, METHOD_PROMOTE, METHOD_DEMOTE, METHOD_STATE, METHOD_STEP_DOWN,
        METHOD_FEDERATION, METHOD_MEMBERS, METHOD_ADMIT, METHOD_PODS };
+enum { METHOD_REPLACE = 30 };
 
 /* One voter to two, on the one that grows. */
 struct growth {
@@ -223,6 +224,7 @@ struct replica {
 	struct replica_status status;
 	struct census *census;
 	struct health_monitor *monitor;
+	struct autopilot *autopilot; /* autopilot_inside.h */
 	struct { /* of this node's digests against the others' (rebuild.c) */
 		bool stopping, split;
 		uint64_t index, member; /* where it differs, from whom; split */
@@ -357,8 +359,14 @@ bool cluster_is_signer(const struct replica *replica, uint64_t id);
 const Pb__Member *cluster_member_by_name(const struct replica *replica, const char *name); /* not removed; NULL: nobody */
 /* A command from a task of this loop: a refusal is an error. */
 enum code cluster_carry_out(struct replica *replica, Pb__Command *command, struct arena *arena, Pb__Outcome **out, struct err *err);
-/* Is this node in `conf` as what it is meant to be: a voter, or a signer's standby? */
-bool cluster_settled(const struct replica *replica, const struct conf *conf);
+/* Asked by a joiner that has caught up: may it serve? It waits some seconds for a vote that it is meant to get. */
+bool cluster_settled(struct replica *replica, const struct conf *conf);
+
+/* autopilot.c; autopilot_inside.h has the rest. The reports are made and taken on the raft loop. */
+struct autopilot *autopilot_new(const struct config_cluster *cluster); /* `cluster` may be NULL */
+void autopilot_free(struct autopilot *autopilot);
+Pb__AutopilotReport *autopilot_report(struct replica *replica, struct arena *arena);
+void autopilot_take_report(struct replica *replica, uint64_t member, const Pb__AutopilotReport *report); /* or NULL */
 
 /* join.c: in tasks of the raft loop */
 enum code cluster_join(struct replica *replica, const char *token, struct err *err); /* before the core */

@@ -79,6 +79,8 @@ static void copy_member(struct replica *r, const Pb__Member *from, int64_t now_m
 	to->candidate = to->self && r->view.candidate;
 	to->voter = conf_is_voter(&r->published.conf, from->id);
 	to->signer = from->signer;
+	to->spare = from->spare;
+	to->zone = arena_strdup(arena, from->zone);
 	to->features = gate_features(r, from);
 	to->removed = from->removed;
 	to->up = to->self;
@@ -113,7 +115,7 @@ const char *replica_role(const struct replica_member *member)
 	if (member->signer)
 		return "signer";
 	if (!member->voter)
-		return "learner";
+		return member->spare ? "spare" : "learner";
 	return member->candidate ? "candidate" : "follower";
 }
 

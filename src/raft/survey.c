@@ -70,6 +70,7 @@ static void about_self(struct replica *r, Pb__AboutAnswer *out, struct arena *ar
 	out->features = store_features();
 	out->election_timeout_ms = r->cluster->election_timeout_ms;
 	out->health = health_monitor_report(r, arena);
+	out->autopilot = autopilot_report(r, arena);
 	put_shared(r, out, arena);
 }
 
