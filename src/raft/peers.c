@@ -829,6 +829,7 @@ static void on_request(void *ctx, struct link_request *request)
 	case METHOD_TRANSFER:
 	case METHOD_PROMOTE:
 	case METHOD_DEMOTE:
+	case METHOD_REPLACE:
 	case METHOD_STEP_DOWN:
 		cluster_answer(r, request);
 		break;

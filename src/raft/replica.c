@@ -542,6 +542,7 @@ static void replica_init(struct replica *r, const struct replica_options *option
 	r->began_ms = clock_mono_ms();
 	r->census = census_new();
 	r->monitor = health_monitor_new();
+	r->autopilot = autopilot_new(r->cluster);
 	r->loop = loop_new("raft");
 	r->kick.deliver = kicked;
 	r->ticked_ms = -1;
@@ -577,6 +578,7 @@ static void replica_free(struct replica *r)
 	buf_done(&r->hearsay);
 	census_free(r->census);
 	health_monitor_free(r->monitor);
+	autopilot_free(r->autopilot);
 	for (size_t i = 0; i < r->n_recovered; i++)
 		entry_unref(r->recovered_entries[i]);
 	free(r->recovered_entries);
