@@ -35,6 +35,8 @@ static const struct {
 	{ ".Cluster", "Remove", MEMBERS },
 	{ ".Cluster", "Promote", MEMBERS },
 	{ ".Cluster", "Demote", MEMBERS },
+	{ ".Cluster", "Replace", MEMBERS },
+	{ ".Cluster", "PauseAutopilot", MEMBERS },
 	{ ".Cluster", "Transfer", MEMBERS },
 	{ ".Cluster", "SnapshotRestore", MEMBERS },
 };

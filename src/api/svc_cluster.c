@@ -12,6 +12,7 @@
 #include "cluster.pb-c.h"
 #include "node/availability.h"
 #include "node/server.h"
+#include "raft/autopilot.h"
 
 #include <inttypes.h>
 #include <string.h>
@@ -20,6 +21,7 @@ enum {
 	TOKEN_TTL_S = 600,
 	TOKEN_TTL_MAX_S = 7 * 24 * 3600,
 	TOKEN_USES_MAX = 100,
+	PAUSE_MAX_S = 30 * 24 * 3600,
 	POLL_MS = 50,
 	BARRIER_MS = 10 * 1000
 };
@@ -42,6 +44,7 @@ enum code cluster_token(struct call *call, const void *request, void *reply)
 	const Pb__ClusterTokenRequest *in = request;
 	int64_t ttl_s = in->ttl_s == 0 ? TOKEN_TTL_S : in->ttl_s;
 	uint32_t uses = in->uses == 0 ? 1 : in->uses;
+	enum join_role role = in->signer ? JOIN_AS_SIGNER : in->spare ? JOIN_AS_SPARE : JOIN_AS_VOTER;
 	Pb__ClusterTokenAnswer *out = reply;
 
 	if (ttl_s < 0 || ttl_s > TOKEN_TTL_MAX_S)
@@ -50,8 +53,11 @@ enum code cluster_token(struct call *call, const void *request, void *reply)
 	if (uses > TOKEN_USES_MAX)
 		return err_set(call->err, CODE_INVALID_ARGUMENT, "a join token has 1 to %d uses, not %" PRIu32,
 			       TOKEN_USES_MAX, uses);
+	if (in->signer && in->spare)
+		return err_set(call->err, CODE_INVALID_ARGUMENT, "a join token is for a signer or for a spare, not both");
+	out->spare = in->spare;
 	out->expires_at = call_now_s(call) + ttl_s;
-	TRY(explained(call, replica_token(call->server->replica, ttl_s, uses, in->signer, cluster_deadline_ms(call),
+	TRY(explained(call, replica_token(call->server->replica, ttl_s, uses, role, cluster_deadline_ms(call),
 					  call->arena, &out->token, call->err)));
 	CALL_AUDIT_ADD(call, KV_NUM("ttl", ttl_s), KV_NUM("uses", (int64_t)uses));
 	return CODE_OK;
@@ -143,7 +149,7 @@ static enum code describe_role(struct call *call, const char *name, bool voter, 
 			const struct replica_member *member = &cluster.members[i];
 
 			if (member->removed || strcmp(member->name, name) != 0 ||
-			    ((member->voter != voter || member->signer == voter) && !last))
+			    ((member->voter != voter || member->signer == voter || member->spare) && !last))
 				continue;
 			*out = *cluster_describe_member(call, &cluster, member);
 			return CODE_OK;
@@ -242,6 +248,89 @@ enum code cluster_transfer(struct call *call, const void *request, void *reply)
 	return CODE_OK;
 }
 
+/* --- the autopilot --- */
+
+static const struct replica_member *find_member(const struct replica_cluster *cluster, const char *name)
+{
+	for (size_t i = 0; i < cluster->n; i++)
+		if (!cluster->members[i].removed && strcmp(cluster->members[i].name, name) == 0)
+			return &cluster->members[i];
+	return NULL;
+}
+
+static bool has_candidate(const struct replica_cluster *cluster, const char *wanted)
+{
+	for (size_t i = 0; i < cluster->n; i++) {
+		const struct replica_member *member = &cluster->members[i];
+
+		if (!member->removed && !member->signer && !member->voter &&
+		    (wanted[0] == '\0' || strcmp(member->name, wanted) == 0))
+			return true;
+	}
+	return false;
+}
+
+/* A leader hands over first, unless the request is going to be refused anyway. */
+static enum code replace_once(struct call *call, const Pb__ClusterReplaceRequest *in, const char **successor)
+{
+	Pb__ClusterTransferred ignored = PB__CLUSTER_TRANSFERRED__INIT;
+	struct replica_cluster cluster;
+
+	TRY(replica_cluster(call->server->replica, call->arena, &cluster, call->err));
+	if (strcmp(cluster_leader_name(&cluster), in->name) == 0 && has_candidate(&cluster, in->successor))
+		TRY(transfer(call, "", &ignored));
+	return autopilot_replace(call->server->replica, in->name, in->successor, cluster_deadline_ms(call), call->arena,
+				 successor, call->err);
+}
+
+enum code cluster_replace(struct call *call, const void *request, void *reply)
+{
+	const Pb__ClusterReplaceRequest *in = request;
+	int64_t end_ms = clock_mono_ms() + BARRIER_MS;
+	Pb__ClusterReplaced *out = reply;
+	struct replica_cluster cluster;
+	enum code rc;
+
+	if (in->name[0] == '\0')
+		return err_set(call->err, CODE_INVALID_ARGUMENT, "the name of a member must be given");
+	do {
+		rc = replace_once(call, in, &out->successor);
+	} while (try_again(call, rc, end_ms));
+	TRY(explained(call, rc));
+	CALL_AUDIT_ADD(call, KV("member", in->name), KV("successor", out->successor));
+	for (;;) { /* this node hears of the promotion a little after the leader */
+		const struct replica_member *successor;
+
+		TRY(replica_cluster(call->server->replica, call->arena, &cluster, call->err));
+		successor = find_member(&cluster, out->successor);
+		if (successor == NULL || successor->voter || clock_mono_ms() >= end_ms)
+			break;
+		TRY(task_sleep(POLL_MS));
+	}
+	out->name = in->name;
+	out->voters = cluster.voters;
+	out->survives = cluster.survives;
+	return CODE_OK;
+}
+
+enum code cluster_pause_autopilot(struct call *call, const void *request, void *reply)
+{
+	const Pb__ClusterPauseAutopilotRequest *in = request;
+	Pb__ClusterAutopilotPaused *out = reply;
+
+	if (in->for_s < 0 || in->for_s > PAUSE_MAX_S)
+		return err_set(call->err, CODE_INVALID_ARGUMENT,
+			       "a pause lasts from 1 s to 30 days, not %" PRId64 " s; to turn replacement off, set "
+			       "replace_after = \"0\"", in->for_s);
+	out->until = in->for_s == 0 ? 0 : call_now_s(call) + in->for_s + 1; /* rounded up */
+	TRY(explained(call, autopilot_pause(call->server->replica, out->until * 1000, cluster_deadline_ms(call),
+					    call->err)));
+	CALL_AUDIT_ADD(call, KV_NUM("seconds", in->for_s));
+	return CODE_OK;
+}
+
+/* --- leaving --- */
+
 /* What the others are, without this node, by what was known of them before. */
 static void describe_rest(struct call *call, const struct replica_cluster *before, Pb__ClusterRemoved *out)
 {
@@ -256,7 +345,8 @@ static void describe_rest(struct call *call, const struct replica_cluster *befor
 static bool grows(const struct replica_cluster *cluster)
 {
 	for (size_t i = 0; i < cluster->n; i++)
-		if (!cluster->members[i].removed && !cluster->members[i].signer && !cluster->members[i].voter)
+		if (!cluster->members[i].removed && !cluster->members[i].signer && !cluster->members[i].spare &&
+		    !cluster->members[i].voter)
 			return true;
 	return false;
 }
@@ -332,7 +422,7 @@ static const char *missing(struct call *call, const Pb__ClusterWaitRequest *in, 
 			continue;
 		if (!member->up || !member->answered)
 			who = arena_printf(call->arena, "; '%s' does not answer", member->name);
-		else if (!member->voter && !member->signer)
+		else if (!member->voter && !member->signer && !member->spare)
 			who = arena_printf(call->arena, "; '%s' has no vote yet", member->name);
 		else
 			up++;

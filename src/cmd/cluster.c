@@ -9,6 +9,7 @@
 #include "cmd/terminal.h"
 
 #include "base/gotext.h"
+#include "base/gotime.h"
 #include "cluster.pb-c.h"
 #include "localauthority.pb-c.h"
 
@@ -30,7 +31,9 @@ static const struct rpc wait_rpc = RPC("Wait", cluster_waited),
 			token_rpc = RPC("Token", cluster_token_answer), remove_rpc = RPC("Remove", cluster_removed),
 			leave_rpc = RPC("Leave", cluster_removed), rotate_rpc = RPC("RotateKey", cluster_key_rotated),
 			promote_rpc = RPC("Promote", cluster_member), demote_rpc = RPC("Demote", cluster_member),
-			transfer_rpc = RPC("Transfer", cluster_transferred);
+			transfer_rpc = RPC("Transfer", cluster_transferred),
+			replace_rpc = RPC("Replace", cluster_replaced),
+			pause_rpc = RPC("PauseAutopilot", cluster_autopilot_paused);
 
 enum { EXIT_UNKNOWN_OUTCOME = 2 };
 
@@ -55,7 +58,7 @@ static enum code change(struct cli *cli, const struct rpc *rpc, const void *requ
 struct token_options {
 	struct cli_flags cli;
 	int64_t ttl_ns, uses;
-	bool signer;
+	bool signer, spare;
 };
 
 static enum code run_token(struct cli *cli, const void *options, struct err *err)
@@ -71,7 +74,10 @@ static enum code run_token(struct cli *cli, const void *options, struct err *err
 	request.ttl_s = o->ttl_ns / GO_SECOND;
 	request.uses = (uint32_t)o->uses;
 	request.signer = o->signer;
+	request.spare = o->spare;
 	TRY(cli_call(cli, &token_rpc, &request, &answer, err));
+	if (o->spare && !answer->spare)
+		return err_set(err, CODE_FAILED_PRECONDITION, "the server does not support spares; upgrade it first");
 	if (cli_json(cli))
 		printf("{\"token\":\"%s\",\"expires_at\":%" PRId64 "}\n", answer->token, answer->expires_at);
 	else
@@ -84,6 +90,7 @@ static const struct flag token_flags[] = {
 	FLAG_DURATION(struct token_options, ttl_ns, "ttl", 600 * GO_SECOND, "How long the token may be used"),
 	FLAG_INT(struct token_options, uses, "uses", 1, "How many nodes may join with it"),
 	FLAG_BOOL(struct token_options, signer, "signer", "The node serves and signs, and never votes"),
+	FLAG_BOOL(struct token_options, spare, "spare", "The node serves and signs, and votes when it replaces a voter"),
 	FLAG_END,
 };
 const struct cli_command cmd_cluster_token = { { "cluster token", token_flags },
@@ -248,6 +255,83 @@ const struct cli_command cmd_cluster_demote = {
 	{ "cluster demote", name_flags, "NAME" }, sizeof(struct remove_options), run_demote, .words = true
 };
 
+/* --- replace, autopilot --- */
+
+static enum code run_replace(struct cli *cli, const void *options __attribute__((unused)), struct err *err)
+{
+	Pb__ClusterReplaceRequest request = PB__CLUSTER_REPLACE_REQUEST__INIT;
+	Pb__ClusterReplaced *done;
+
+	if (cli->rest.argc < 1 || cli->rest.argc > 2)
+		return err_set(err, CODE_INVALID_ARGUMENT,
+			       "expected the name of a voter, and optionally the name of the spare that replaces it");
+	request.name = cli->rest.argv[0];
+	request.successor = cli->rest.argc == 2 ? cli->rest.argv[1] : "";
+	TRY(change(cli, &replace_rpc, &request, &done, err));
+	if (cli_json(cli))
+		printf("{\"replaced\":\"%s\",\"successor\":\"%s\",\"voters\":%" PRIu32 ",\"survives\":%" PRIu32 "}\n",
+		       done->name, done->successor, done->voters, done->survives);
+	else
+		printf("Replaced %s with %s; %s is a spare now; %" PRIu32 " voters, survives %" PRIu32 " %s\n",
+		       done->name, done->successor, done->name, done->voters, done->survives,
+		       cli_plural(done->survives, "failure", "failures"));
+	return CODE_OK;
+}
+
+const struct cli_command cmd_cluster_replace = {
+	{ "cluster replace", name_flags, "OLD [NEW]" }, sizeof(struct remove_options), run_replace, .words = true
+};
+
+struct pause_options {
+	struct cli_flags cli;
+	int64_t for_ns;
+};
+
+static enum code set_pause(struct cli *cli, int64_t for_s, struct err *err)
+{
+	Pb__ClusterPauseAutopilotRequest request = PB__CLUSTER_PAUSE_AUTOPILOT_REQUEST__INIT;
+	Pb__ClusterAutopilotPaused *paused;
+	char until[GO_TIME_MAX] = "";
+
+	request.for_s = for_s;
+	TRY(change(cli, &pause_rpc, &request, &paused, err));
+	if (paused->until != 0)
+		go_time_rfc3339(paused->until, until);
+	if (cli_json(cli))
+		printf("{\"paused\":%s,\"until\":\"%s\"}\n", paused->until != 0 ? "true" : "false", until);
+	else if (paused->until != 0)
+		printf("Autopilot paused until %s\n", until);
+	else
+		printf("Autopilot resumed\n");
+	return CODE_OK;
+}
+
+static enum code run_pause(struct cli *cli, const void *options, struct err *err)
+{
+	const struct pause_options *o = options;
+
+	if (o->for_ns < GO_SECOND)
+		return err_set(err, CODE_INVALID_ARGUMENT, "-for must be at least 1s");
+	return set_pause(cli, o->for_ns / GO_SECOND, err);
+}
+
+static enum code run_resume(struct cli *cli, const void *options __attribute__((unused)), struct err *err)
+{
+	return set_pause(cli, 0, err);
+}
+
+static const struct flag pause_flags[] = {
+	CLI_FLAGS(struct pause_options),
+	FLAG_DURATION(struct pause_options, for_ns, "for", 3600 * GO_SECOND, "How long the pause lasts"),
+	FLAG_END,
+};
+const struct cli_command cmd_cluster_pause = { { "cluster autopilot pause", pause_flags },
+					       sizeof(struct pause_options),
+					       run_pause };
+const struct cli_command cmd_cluster_resume = { { "cluster autopilot resume", status_flags },
+						sizeof(struct status_options),
+						run_resume };
+
 /* --- transfer --- */
 
 static enum code run_transfer(struct cli *cli, const void *options __attribute__((unused)), struct err *err)
@@ -368,7 +452,7 @@ static const struct flag wait_flags[] = {
 	FLAG_INT(struct wait_options, revision, "revision", 0, "The node holds this revision"),
 	FLAG_BOOL(struct wait_options, all, "all",
 		  "So does every member that can be reached (without -revision: what the node holds now)"),
-	FLAG_INT(struct wait_options, members, "members", 0, "So many members are up: voters and signers, not who is still joining"),
+	FLAG_INT(struct wait_options, members, "members", 0, "So many members are up: voters, spares and signers, but not learners"),
 	FLAG_BOOL(struct wait_options, leader, "leader", "There is a leader"),
 	FLAG_END,
 };

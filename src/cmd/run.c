@@ -317,7 +317,7 @@ static void say_ready(struct run *run)
 		if (member->leader)
 			leader = member->name;
 		if (member->self)
-			role = member->leader ? "leader" : member->signer ? "signer" : member->voter ? "follower" : "learner";
+			role = replica_role(member);
 	}
 	log_info("Cluster ready", KV("subsystem_name", "raft"), KV("name", cluster.name), KV("role", role), KV("leader", leader));
 }

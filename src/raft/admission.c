@@ -7,7 +7,8 @@
 
 static bool is_about_members(Pb__Command__KindCase kind)
 {
-	return kind >= PB__COMMAND__KIND_CLUSTER_FOUND && kind <= PB__COMMAND__KIND_JOIN_REDEEM;
+	return (kind >= PB__COMMAND__KIND_CLUSTER_FOUND && kind <= PB__COMMAND__KIND_JOIN_REDEEM) ||
+	       kind == PB__COMMAND__KIND_MEMBER_PLAN;
 }
 
 uint64_t gate_features(const struct replica *r, const Pb__Member *member)

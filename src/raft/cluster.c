@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Who is a member. The table stands in the state; the core's configuration follows it: on the leader a task compares the two and
- * makes one change at a time (a row without a server: add, then promote unless it is a signer's; a removed row: take it out). Everything on the raft
- * loop, what waits in tasks of it. */
-#include "raft/replica_inside.h"
+/* Who is a member. The table stands in the state; the core's configuration follows it (reconcile.c). Everything on the
+ * raft loop, what waits in tasks of it. */
+#include "raft/autopilot_inside.h"
 
 #include "base/clock.h"
+#include "base/fault.h"
 #include "base/limits.h"
 #include "base/log.h"
 #include "base/reason.h"
@@ -15,7 +15,7 @@
 #include <string.h>
 
 enum {
-	CHANGE_AGAIN_MS = 200,
+	VOTE_WAIT_MS = 5 * 1000, /* a joiner that has caught up serves without its vote after this long */
 	PROPOSE_MS = 30 * 1000,
 	DRAIN_MS = 10,
 	UNREACHED_MS = 5 * 1000, /* then it is told, and again each minute */
@@ -38,11 +38,22 @@ const Pb__Member *cluster_member(const struct replica *r, uint64_t id)
 	return NULL;
 }
 
-bool cluster_settled(const struct replica *r, const struct conf *conf)
+bool cluster_settled(struct replica *r, const struct conf *conf)
 {
 	const Pb__Member *self = cluster_member(r, r->id);
+	int64_t now_ms = clock_mono_ms();
 
-	return self != NULL && (self->signer || conf_is_voter(conf, r->id));
+	if (self == NULL)
+		return false;
+	if (self->signer || self->spare || conf_is_voter(conf, r->id))
+		return true;
+	if (r->autopilot->caught_up_ms == 0)
+		r->autopilot->caught_up_ms = now_ms;
+	if (now_ms - r->autopilot->caught_up_ms < fault_number("member.vote_wait_ms", VOTE_WAIT_MS))
+		return false;
+	log_warn("This node has caught up and serves without a vote; `" NAME " cluster status` shows the reason",
+		 KV("subsystem_name", "raft"));
+	return true;
 }
 
 bool cluster_is_signer(const struct replica *r, uint64_t id)
@@ -197,7 +208,7 @@ enum code cluster_carry_out(struct replica *r, Pb__Command *command, struct aren
 	return CODE_OK;
 }
 
-/* --- the reconciler: the leader's --- */
+/* --- changes of the configuration: the leader's --- */
 
 /* The core tells the end of each change and of each transfer, also when leadership is lost: nobody needs a deadline. */
 struct told {
@@ -233,10 +244,9 @@ static void changed(struct core_change *core, enum code code, const char *why)
 	tell(&LIST_ITEM(core, struct change, core)->end, code, why);
 }
 
-static enum code make_change(struct replica *r, enum core_change_kind kind, const Pb__Member *member)
+enum code cluster_change(struct replica *r, enum core_change_kind kind, const Pb__Member *member, struct err *err)
 {
 	struct change *change = xcalloc(1, sizeof *change);
-	struct err err = { 0 };
 	char address[32], name[LINK_NAME_MAX + 1];
 	enum code rc;
 
@@ -244,103 +254,23 @@ static enum code make_change(struct replica *r, enum core_change_kind kind, cons
 	snprintf(name, sizeof name, "%s", member->name); /* the table may be read anew while this waits */
 	change->core = (struct core_change){ .kind = kind, .id = member->id, .address = address, .done = changed };
 	replica_tick(r);
-	rc = core_change(r->core, &change->core, &err);
+	rc = core_change(r->core, &change->core, err);
 	if (rc == CODE_OK) {
 		if (!is_told(r, &change->end)) {
 			free(change);
-			return CODE_CANCELLED;
+			return err_set(err, CODE_CANCELLED, "this node is stopping");
 		}
 		rc = change->end.code;
-		snprintf(err.text, sizeof err.text, "%s", change->end.why);
+		if (rc != CODE_OK)
+			err_set(err, rc, "%s", change->end.why);
 	}
 	if (rc == CODE_OK)
 		log_info("Cluster has changed", KV("subsystem_name", "raft"), KV("member", name),
 			 KV("change", kind == CORE_ADD ? "added" : kind == CORE_PROMOTE ? "promoted" : kind == CORE_REMOVE ? "removed" : "demoted"));
 	else
-		log_debug("Cluster cannot change yet", KV("subsystem_name", "raft"), KV("member", name), KV("error", err.text));
+		log_debug("Cluster cannot change yet", KV("subsystem_name", "raft"), KV("member", name), KV("error", err->text));
 	free(change);
 	return rc;
-}
-
-/* Nothing is written while one voter becomes two: that begins only with somebody who can be reached. */
-static bool grow(struct replica *r, uint64_t id)
-{
-	int64_t now_ms = clock_mono_ms();
-	struct link_status link = { 0 };
-	const Pb__Member *member;
-	struct err err = { 0 };
-
-	if (r->links == NULL)
-		return false;
-	if (!link_status(r->links, id, &link) || !link.up)
-		err_set(&err, CODE_UNAVAILABLE, "%s", link.why[0] != '\0' ? link.why : "no connection yet");
-	else if (growth_run(r, id, &err) == CODE_OK)
-		return true;
-	member = cluster_member(r, id); /* the table may have been read anew */
-	if (r->put_off != id) {
-		r->put_off = id;
-		r->put_off_told_ms = now_ms + UNREACHED_MS - TELL_AGAIN_MS;
-	}
-	if (member == NULL || now_ms - r->put_off_told_ms < TELL_AGAIN_MS)
-		return false;
-	r->put_off_told_ms = now_ms;
-	log_warn("Second member cannot be taken in yet: is its cluster { advertise } right, and that port open?",
-		 KV("subsystem_name", "raft"), KV("member", member->name), KV("address", member->address), KV("error", err.text));
-	return false;
-}
-
-static bool is_up(const struct replica *r, uint64_t id)
-{
-	struct link_status link;
-
-	return r->links != NULL && link_status(r->links, id, &link) && link.up;
-}
-
-static bool reconcile_member(struct replica *r, const struct conf *conf, const Pb__Member *member)
-{
-	const struct conf_server *server = conf_get(conf, member->id);
-
-	if (member->id == r->id)
-		return false;
-	if (member->removed)
-		return server != NULL && make_change(r, CORE_REMOVE, member) == CODE_OK;
-	if (member->signer && conf_voters(conf) == 1)
-		return false;
-	if (server == NULL)
-		return conf_voters(conf) == 1 ? grow(r, member->id) : make_change(r, CORE_ADD, member) == CODE_OK;
-	if (server->role != CONF_VOTER && !member->signer) /* it has to catch up first */
-		return is_up(r, member->id) && make_change(r, CORE_PROMOTE, member) == CODE_OK;
-	return server->role == CONF_VOTER && member->signer && make_change(r, CORE_DEMOTE, member) == CODE_OK;
-}
-
-/* One step towards the table. True: something was done, look again at once. Who cannot be brought on holds up nobody else. */
-static bool reconcile_step(struct replica *r)
-{
-	struct core_status status;
-
-	core_status(r->core, &status);
-	for (size_t i = 0; i < r->n_members && r->core != NULL; i++) /* the table may be read anew in between */
-		if (reconcile_member(r, &status.conf, r->members[i]))
-			return true;
-	return false;
-}
-
-static void reconcile(void *arg)
-{
-	struct replica *r = arg;
-
-	r->reconciler = task_self();
-	for (;;) {
-		enum code rc = CODE_OK;
-
-		while (r->core != NULL && r->role.role == CORE_LEADER && r->role.ready && rc == CODE_OK && reconcile_step(r))
-			;
-		rc = task_wait(&r->reconcile, clock_mono_ms() + CHANGE_AGAIN_MS);
-		r->reconcile.done = false;
-		if (rc == CODE_CANCELLED)
-			break;
-	}
-	r->reconciler = NULL;
 }
 
 void cluster_role_changed(struct replica *r)
@@ -355,7 +285,8 @@ void cluster_start(struct replica *r)
 		return;
 	cluster_reload(r);
 	cluster_tell_links(r);
-	spawn_surely(r, "reconcile members", reconcile, r);
+	reconcile_start(r);
+	autopilot_start(r);
 	self_introduce(r);
 	founding_seek(r);
 	census_start(r);
@@ -399,8 +330,11 @@ static uint64_t successor(struct replica *r)
 
 	core_status(r->core, &status);
 	for (unsigned i = 0; i < status.n_peers; i++) {
+		const Pb__Member *member = cluster_member(r, status.peers[i].id);
 		struct link_status link;
 
+		if (member != NULL && !member_should_vote(member))
+			continue; /* it is about to lose its vote */
 		if (!conf_is_voter(&status.conf, status.peers[i].id) || !link_status(r->links, status.peers[i].id, &link) || !link.up)
 			continue;
 		if (id == 0 || status.peers[i].match > match) {
@@ -415,8 +349,7 @@ static uint64_t successor(struct replica *r)
 static bool has_others(struct replica *r)
 {
 	for (size_t i = 0; i < r->n_members; i++)
-		if (r->members[i]->id != r->id && !r->members[i]->removed && !r->members[i]->signer &&
-		    order_may_come(r, r->members[i]->id))
+		if (r->members[i]->id != r->id && member_should_vote(r->members[i]) && order_may_come(r, r->members[i]->id))
 			return true;
 	return false;
 }
@@ -438,7 +371,7 @@ static enum code choose(struct replica *r, const char *name, uint64_t *to, bool 
 	}
 	core_status(r->core, &status);
 	if (!conf_is_voter(&status.conf, *to)) {
-		*may_pass = member != NULL && !member->signer && order_may_come(r, *to); /* it has just joined */
+		*may_pass = member != NULL && member_should_vote(member) && order_may_come(r, *to); /* it has just joined */
 		return err_set(err, CODE_FAILED_PRECONDITION, "'%s' is no voter", name);
 	}
 	return CODE_OK;
@@ -512,9 +445,14 @@ struct job {
 };
 
 /* What is said of one member, by its name; on the leader. */
-static enum code by_name(struct replica *r, uint8_t method, const char *name, int64_t deadline_ms, struct err *err)
+static enum code by_name(struct replica *r, uint8_t method, const Pb__NameRequest *in, int64_t deadline_ms,
+			 struct buf *answer, struct err *err)
 {
+	const char *name = in->name;
+
 	switch (method) {
+	case METHOD_REPLACE:
+		return cluster_replace_member(r, name, in->successor, deadline_ms, answer, err);
 	case METHOD_REMOVE:
 		return cluster_remove_member(r, name, deadline_ms, err);
 	case METHOD_PROMOTE:
@@ -554,7 +492,7 @@ static enum code do_job(struct replica *r, struct link_request *request, struct 
 	if (in != NULL && cluster_is_signer(r, request->from))
 		TRY(check_signers_order(r, request, in->name, err));
 	return in == NULL ? err_set(err, CODE_INVALID_ARGUMENT, "the request makes no sense")
-			  : by_name(r, request->method, in->name, request->deadline_ms, err);
+			  : by_name(r, request->method, in, request->deadline_ms, body, err);
 }
 
 static void run_job(void *arg)
@@ -589,24 +527,42 @@ struct named_order {
 	uint8_t method;
 	int64_t deadline_ms;
 	char name[LINK_NAME_MAX + 1];
+	char successor[LINK_NAME_MAX + 1]; /* METHOD_REPLACE: as requested, then as the leader has chosen */
 };
 
 static enum code ask_leader(struct replica *r, struct order *order, struct err *err)
 {
-	const struct named_order *named = LIST_ITEM(order, struct named_order, order);
+	struct named_order *named = LIST_ITEM(order, struct named_order, order);
 	OWN_STRUCT(arena) arena = arena_new();
 	OWN_BUF body = { 0 };
+	OWN_BUF chosen = { 0 };
 	Pb__NameRequest request = PB__NAME_REQUEST__INIT;
 	struct link_answer answer;
 
 	if (r->role.leader == 0)
 		return err_because(err, CODE_UNAVAILABLE, REASON_NO_LEADER, "no leader");
-	if (r->role.leader == r->id)
-		return by_name(r, named->method, named->name, named->deadline_ms, err);
 	request.name = named->name;
-	message_pack(&request, &body);
-	return link_ask(r->links, r->role.leader, named->method, (struct span){ body.data, body.len }, named->deadline_ms,
-			arena, &answer, err);
+	request.successor = named->successor;
+	if (r->role.leader == r->id) {
+		TRY(by_name(r, named->method, &request, named->deadline_ms, &chosen, err));
+	} else {
+		message_pack(&request, &body);
+		TRY(link_ask(r->links, r->role.leader, named->method, (struct span){ body.data, body.len },
+			     named->deadline_ms, arena, &answer, err));
+		buf_append(&chosen, answer.body.data, answer.body.len);
+	}
+	snprintf(named->successor, sizeof named->successor, "%s", buf_text(&chosen));
+	return CODE_OK;
+}
+
+static struct named_order *new_order(uint8_t method, const char *name, int64_t deadline_ms)
+{
+	struct named_order *named = xcalloc(1, sizeof *named);
+
+	named->method = method;
+	named->deadline_ms = deadline_ms;
+	snprintf(named->name, sizeof named->name, "%s", name);
+	return named;
 }
 
 static enum code run_on_loop(struct replica *r, uint8_t method, const char *name, int64_t deadline_ms, struct err *err)
@@ -615,11 +571,28 @@ static enum code run_on_loop(struct replica *r, uint8_t method, const char *name
 	enum code rc;
 
 	TRY(cluster_is_configured(r, err));
-	named = xcalloc(1, sizeof *named);
-	named->method = method;
-	named->deadline_ms = deadline_ms;
-	snprintf(named->name, sizeof named->name, "%s", name);
+	named = new_order(method, name, deadline_ms);
 	rc = order_wait(r, &named->order, ask_leader, deadline_ms, err);
+	letter_unref(&named->order.letter);
+	return rc;
+}
+
+enum code autopilot_replace(struct replica *r, const char *name, const char *successor, int64_t deadline_ms,
+			    struct arena *arena, const char **chosen, struct err *err)
+{
+	struct named_order *named;
+	enum code rc;
+
+	TRY(cluster_is_configured(r, err));
+	pthread_mutex_lock(&r->lock);
+	rc = autopilot_check_active(r, err); /* an older leader would not understand the request */
+	pthread_mutex_unlock(&r->lock);
+	TRY(rc);
+	named = new_order(METHOD_REPLACE, name, deadline_ms);
+	snprintf(named->successor, sizeof named->successor, "%s", successor);
+	rc = order_wait(r, &named->order, ask_leader, deadline_ms, err);
+	if (rc == CODE_OK)
+		*chosen = arena_strdup(arena, named->successor);
 	letter_unref(&named->order.letter);
 	return rc;
 }

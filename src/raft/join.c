@@ -1,11 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* How a node becomes a member (availability.md V17): a member makes a token, a new node knocks with it, a member lets
  * it in. On the raft loop, but for replica_token. */
-#include "raft/replica_inside.h"
+#include "raft/autopilot_inside.h"
 
 #include "base/clock.h"
 #include "base/log.h"
 #include "base/reason.h"
+#include "base/string_list.h"
 #include "raft/link/join_token.h"
 #include "store/codec.h"
 
@@ -19,12 +20,23 @@ enum {
 	PATIENCE_MS = 15 * 1000,
 	ATTENDED_MS = 2000, /* the same where another token can be had at once */
 	AGAIN_MS = 500,
+	SILENT_MS = 2000,
 	FOUNDER_MS = 10 /* until the founder's row is looked for again */
 };
 
 /* --- tokens --- */
 
-enum code replica_token(struct replica *r, int64_t ttl_s, uint32_t uses, bool signer, int64_t deadline_ms,
+static enum code check_role(struct replica *r, enum join_role role, struct err *err)
+{
+	enum code rc;
+
+	pthread_mutex_lock(&r->lock);
+	rc = role == JOIN_AS_SPARE ? autopilot_check_active(r, err) : CODE_OK;
+	pthread_mutex_unlock(&r->lock);
+	return rc;
+}
+
+enum code replica_token(struct replica *r, int64_t ttl_s, uint32_t uses, enum join_role role, int64_t deadline_ms,
 			struct arena *arena, const char **text, struct err *err)
 {
 	struct join_token token = { .cluster_id = r->place.cluster_id, .trust_domain = r->trust_domain };
@@ -44,6 +56,7 @@ enum code replica_token(struct replica *r, int64_t ttl_s, uint32_t uses, bool si
 			return err_because(err, CODE_UNAVAILABLE, REASON_NO_LEADER, "no leader has written the table of members yet");
 		TRY(task_sleep(FOUNDER_MS));
 	}
+	TRY(check_role(r, role, err));
 	for (int self = 1; self >= 0; self--) /* this node's own address first; a signer lets nobody in */
 		for (size_t i = 0; i < cluster.n && token.n_addresses < JOIN_ADDRESSES_MAX; i++)
 			if (!cluster.members[i].removed && !cluster.members[i].signer &&
@@ -58,7 +71,8 @@ enum code replica_token(struct replica *r, int64_t ttl_s, uint32_t uses, bool si
 	create.hash = (ProtobufCBinaryData){ sizeof hash, hash };
 	create.expires_at = token.expires_at;
 	create.uses = uses;
-	create.signer = signer;
+	create.signer = role == JOIN_AS_SIGNER;
+	create.spare = role == JOIN_AS_SPARE;
 	command.kind_case = PB__COMMAND__KIND_JOIN_CREATE;
 	command.join_create = &create;
 	TRY(propose(r, &command, deadline_ms, arena, &outcome, err));
@@ -131,6 +145,25 @@ static enum code check_address(struct replica *r, const Pb__Member *joining, str
 	return CODE_OK;
 }
 
+/* Adds the members that could make room to the refusal of a full cluster. */
+static enum code name_silent_members(struct replica *r, enum code rc, struct arena *arena, struct err *err)
+{
+	const char **silent = arena_alloc(arena, (r->n_members + 1) * sizeof *silent);
+	size_t present = 0, n = 0;
+
+	for (size_t i = 0; i < r->n_members; i++) {
+		if (r->members[i]->removed)
+			continue;
+		present++;
+		if (replica_member_health(r, r->members[i]->id).silent_ms >= SILENT_MS)
+			silent[n++] = r->members[i]->name;
+	}
+	if (rc != CODE_FAILED_PRECONDITION || present < CONF_MAX || n == 0 || err == NULL)
+		return rc;
+	return err_set(err, rc, "%s; these members do not answer: %s", arena_strdup(arena, err->text),
+		       strings_join(arena, silent, n, ", "));
+}
+
 static enum code redeem(struct replica *r, const Pb__ClusterJoinRequest *in, const struct link_peer *joining,
 			struct arena *arena, struct buf *body, struct err *err)
 {
@@ -141,6 +174,7 @@ static enum code redeem(struct replica *r, const Pb__ClusterJoinRequest *in, con
 	struct core_status status;
 	uint8_t hash[32];
 	Pb__Outcome *out;
+	enum code rc;
 
 	if (in == NULL || in->member == NULL || in->secret.len != JOIN_SECRET_LEN)
 		return err_set(err, CODE_INVALID_ARGUMENT, "the join request makes no sense");
@@ -152,9 +186,12 @@ static enum code redeem(struct replica *r, const Pb__ClusterJoinRequest *in, con
 	in->member->pins = &pin;
 	redeem.hash = (ProtobufCBinaryData){ sizeof hash, hash };
 	redeem.member = in->member;
+	redeem.max_voters = autopilot_is_active(r) ? autopilot_leader_settings(r).voters : 0;
 	command.kind_case = PB__COMMAND__KIND_JOIN_REDEEM;
 	command.join_redeem = &redeem;
-	TRY(cluster_carry_out(r, &command, arena, &out, err));
+	rc = cluster_carry_out(r, &command, arena, &out, err);
+	if (rc != CODE_OK)
+		return name_silent_members(r, rc, arena, err);
 	cluster_reload(r);
 	core_status(r->core, &status);
 	answer.cluster_id = r->place.cluster_id;

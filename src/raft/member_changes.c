@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* What an operator orders of the table of members, on the leader: a member goes, a voter becomes a signer, a signer a
- * voter. The row is changed first, the configuration follows it (the reconciler of cluster.c); the answer waits for
- * that. In tasks of the raft loop, to which order_wait brings the orders of others. */
-#include "raft/replica_inside.h"
+ * voter, a spare replaces a voter. The row is changed first, the configuration follows it (reconcile.c); the answer
+ * waits for that. In tasks of the raft loop, to which order_wait brings the orders of others. */
+#include "raft/autopilot_inside.h"
 
 #include "base/clock.h"
 #include "base/cond.h"
@@ -64,7 +64,7 @@ static unsigned meant_to_vote(const struct replica *r)
 	unsigned n = 0;
 
 	for (size_t i = 0; i < r->n_members; i++)
-		n += !r->members[i]->removed && !r->members[i]->signer;
+		n += member_should_vote(r->members[i]);
 	return n;
 }
 
@@ -177,6 +177,27 @@ static bool has_role(struct replica *r, uint64_t id, bool signer)
 	       conf_is_voter(&status.conf, id) == !signer;
 }
 
+static void set_promote_now(struct replica *r, uint64_t id, bool value)
+{
+	struct autopilot_record *record = autopilot_record(r, id);
+
+	if (record != NULL)
+		record->promote_now = value;
+}
+
+static enum code await_role(struct replica *r, uint64_t id, const char *name, bool signer, int64_t deadline_ms,
+			    struct err *err)
+{
+	for (int64_t end_ms = wait_until_ms(deadline_ms); clock_mono_ms() < end_ms;) {
+		if (has_role(r, id, signer))
+			return CODE_OK;
+		TRY(task_sleep(POLL_MS));
+	}
+	return err_set(err, CODE_UNAVAILABLE,
+		       "'%s' is to be a %s, and the change of the quorum has not been committed yet", name,
+		       signer ? "signer" : "voter");
+}
+
 enum code cluster_change_role(struct replica *r, const char *name, bool signer, int64_t deadline_ms, struct err *err)
 {
 	OWN_STRUCT(arena) arena = arena_new();
@@ -184,11 +205,12 @@ enum code cluster_change_role(struct replica *r, const char *name, bool signer, 
 	Pb__MemberRole role = PB__MEMBER_ROLE__INIT;
 	Pb__Command command = PB__COMMAND__INIT;
 	Pb__Outcome *out;
+	enum code rc;
 
 	TRY(check_leads(r, err));
 	if (member == NULL)
 		return err_set(err, CODE_NOT_FOUND, "no member is named '%s'", name);
-	if (member->signer == signer && has_role(r, member->id, signer))
+	if (member->signer == signer && !member->spare && has_role(r, member->id, signer))
 		return CODE_OK; /* asked again: the first answer may have been lost */
 	TRY(await(r, name, signer ? check_quorum : check_reached, signer ? "demote" : "promote", deadline_ms, &member,
 		  err));
@@ -200,14 +222,136 @@ enum code cluster_change_role(struct replica *r, const char *name, bool signer, 
 	command.kind_case = PB__COMMAND__KIND_MEMBER_ROLE;
 	command.member_role = &role;
 	TRY(cluster_carry_out(r, &command, arena, &out, err));
-	for (int64_t end_ms = wait_until_ms(deadline_ms); clock_mono_ms() < end_ms;) {
-		if (has_role(r, role.id, signer))
-			return CODE_OK;
-		TRY(task_sleep(POLL_MS));
+	set_promote_now(r, role.id, !signer);
+	rc = await_role(r, role.id, name, signer, deadline_ms, err);
+	set_promote_now(r, role.id, false);
+	return rc;
+}
+
+/* --- replacing a voter --- */
+
+static const struct policy_member *find_member(const struct policy_cluster *cluster, const Pb__Member *row)
+{
+	for (size_t i = 0; row != NULL && i < cluster->n; i++)
+		if (cluster->members[i].id == row->id)
+			return &cluster->members[i];
+	return NULL;
+}
+
+/* The member that has taken, or is taking, the vote of `old`; NULL if there is none. */
+static const Pb__Member *successor_of(const struct replica *r, const Pb__Member *old)
+{
+	for (size_t i = 0; old->spare && i < r->n_members; i++)
+		if (member_should_vote(r->members[i]) && r->members[i]->replaces == old->id)
+			return r->members[i];
+	return NULL;
+}
+
+static enum code check_successor(const struct policy_member *successor, const char *name, bool *may_pass,
+				 struct err *err)
+{
+	if (successor == NULL)
+		return err_set(err, CODE_NOT_FOUND, "no member is named '%s'", name);
+	if (successor->signer)
+		return err_set(err, CODE_FAILED_PRECONDITION,
+			       "'%s' is a signer; name a spare, or use `cluster promote` to trust it with a vote", name);
+	if (successor->votes)
+		return err_set(err, CODE_FAILED_PRECONDITION, "'%s' is a voter already; name a spare", name);
+	*may_pass = true;
+	if (!successor->replicates)
+		return err_set(err, CODE_FAILED_PRECONDITION,
+			       "'%s' is unreachable or has not caught up; start it, or name another spare", name);
+	return CODE_OK;
+}
+
+static enum code choose_swap(struct replica *r, const Pb__Member *row, const char *wanted, struct policy_decision *out,
+			     bool *may_pass, struct err *err)
+{
+	const struct policy_member *old, *successor;
+	struct policy_cluster cluster;
+
+	autopilot_describe(r, &cluster);
+	old = find_member(&cluster, row);
+	if (old == NULL || !old->votes)
+		return err_set(err, CODE_FAILED_PRECONDITION, "'%s' is not a voter", row->name);
+	successor = wanted[0] == '\0' ? policy_candidate(&cluster, old, false)
+				      : find_member(&cluster, cluster_member_by_name(r, wanted));
+	if (wanted[0] != '\0')
+		TRY(check_successor(successor, wanted, may_pass, err));
+	for (size_t i = 0; i < cluster.n; i++)
+		*may_pass |= !cluster.members[i].signer && !cluster.members[i].votes;
+	if (successor == NULL)
+		return err_set(err, CODE_FAILED_PRECONDITION,
+			       "no spare is ready to replace '%s'; let a node join with `cluster token -spare`", row->name);
+	if (old->leader) {
+		*may_pass = false;
+		return err_set(err, CODE_UNAVAILABLE, "'%s' leads: transfer leadership first (`cluster transfer`)",
+			       row->name);
 	}
-	return err_set(err, CODE_UNAVAILABLE,
-		       "'%s' is to be a %s, and the change of the quorum has not been committed yet", name,
-		       signer ? "signer" : "voter");
+	if (policy_swap_in_progress(&cluster) || r->autopilot->planning)
+		return err_set(err, CODE_FAILED_PRECONDITION, "another swap is in progress; see `cluster status`");
+	if (!policy_quorum_without(&cluster, old))
+		return err_set(err, CODE_FAILED_PRECONDITION,
+			       "cannot replace '%s': the other voters would have no quorum during the swap; "
+			       "start or replace the failed voters first", row->name);
+	*out = (struct policy_decision){ POLICY_REPLACE, old->id, successor->id };
+	return CODE_OK;
+}
+
+/* Commits the plan, unless an earlier attempt of the same request has. */
+static enum code begin_swap(struct replica *r, const char *name, const char *wanted, int64_t deadline_ms,
+			    struct policy_decision *swap, struct err *err)
+{
+	int64_t until_ms = order_patience_ms(deadline_ms);
+
+	for (;;) {
+		const Pb__Member *old = cluster_member_by_name(r, name), *successor;
+		bool may_pass = false;
+		enum code rc;
+
+		TRY(check_leads(r, err));
+		TRY(autopilot_check_active(r, err));
+		if (old == NULL)
+			return err_set(err, CODE_NOT_FOUND, "no member is named '%s'", name);
+		successor = successor_of(r, old);
+		if (successor != NULL && (wanted[0] == '\0' || strcmp(wanted, successor->name) == 0)) {
+			*swap = (struct policy_decision){ POLICY_REPLACE, old->id, successor->id };
+			return CODE_OK;
+		}
+		rc = choose_swap(r, old, wanted, swap, &may_pass, err);
+		if (rc == CODE_OK)
+			return autopilot_plan(r, *swap, "cluster replace", err);
+		if (!may_pass || clock_mono_ms() >= until_ms)
+			return rc;
+		if (task_sleep(POLL_MS) != CODE_OK)
+			return err_set(err, CODE_CANCELLED, "this node is stopping: nothing was changed");
+	}
+}
+
+enum code cluster_replace_member(struct replica *r, const char *name, const char *successor, int64_t deadline_ms,
+				 struct buf *chosen, struct err *err)
+{
+	struct policy_decision swap = { 0 };
+	char differs[512];
+
+	if (replica_differs(r, differs))
+		return err_set(err, CODE_FAILED_PRECONDITION, "%s", differs);
+	TRY(begin_swap(r, name, successor, deadline_ms, &swap, err));
+	for (int64_t end_ms = wait_until_ms(deadline_ms); clock_mono_ms() < end_ms;) {
+		const Pb__Member *row = cluster_member(r, swap.in);
+
+		TRY(check_leads(r, err)); /* the caller asks the next leader, which continues the swap */
+		if (row == NULL || !member_should_vote(row))
+			return err_set(err, CODE_ABORTED,
+				       "the swap was given up because a member failed meanwhile; see `cluster status`");
+		if (has_role(r, swap.in, false)) {
+			buf_printf(chosen, "%s", row->name);
+			return CODE_OK;
+		}
+		if (task_sleep(POLL_MS) != CODE_OK)
+			return err_set(err, CODE_CANCELLED, "this node is stopping");
+	}
+	return err_set(err, CODE_UNKNOWN, "the replacement of '%s' has begun and is not complete yet", name);
 }
 
 /* --- from tasks of other loops --- */

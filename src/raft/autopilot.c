@@ -1,0 +1,251 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The autopilot's task. While this node leads, the task samples every member's health, asks the policy what to do, and
+ * writes the answer into the table of members. It never changes the Raft configuration itself: reconcile.c does. */
+#include "raft/autopilot_inside.h"
+
+#include "base/clock.h"
+#include "base/log.h"
+
+#include <stdio.h>
+#include <string.h>
+
+enum { OBSERVE_MS = 100, CONFIRM_MS = 2000, RETRY_MS = 1000 };
+
+static bool leads(const struct replica *r)
+{
+	return r->core != NULL && r->role.role == CORE_LEADER && r->role.ready;
+}
+
+/* --- observing --- */
+
+static bool receives_snapshot(const struct replica *r, uint64_t id)
+{
+	struct link_status link;
+
+	return (r->copying_to & 1ull << id % 64) != 0 && r->links != NULL && link_status(r->links, id, &link) && link.up;
+}
+
+/* What an earlier term has observed does not count. */
+static void begin_term(struct replica *r)
+{
+	r->autopilot->term = r->role.term;
+	r->autopilot->observed_ms = clock_mono_ms();
+	for (size_t i = 0; i < CONF_MAX; i++) {
+		struct autopilot_record *record = &r->autopilot->records[i];
+
+		record->timers = (struct member_timers){ 0 };
+		record->refused_since_ms = 0;
+		record->refusal_logged = false;
+	}
+}
+
+static void observe(struct replica *r)
+{
+	int64_t now_ms;
+
+	if (r->autopilot->term != r->role.term)
+		begin_term(r);
+	now_ms = clock_mono_ms();
+	for (size_t i = 0; i < r->n_members; i++) {
+		struct autopilot_record *record = autopilot_record(r, r->members[i]->id);
+		struct member_health health;
+
+		if (record == NULL)
+			continue;
+		health = replica_member_health(r, record->id);
+		member_timers_advance(&record->timers, &health, receives_snapshot(r, record->id),
+				      now_ms - r->autopilot->observed_ms);
+	}
+	r->autopilot->observed_ms = now_ms;
+}
+
+void autopilot_describe(struct replica *r, struct policy_cluster *out)
+{
+	struct core_status status;
+
+	core_status(r->core, &status);
+	out->settings = r->cluster->autopilot;
+	out->paused = !autopilot_is_active(r) || autopilot_paused_until_ms(r) != 0;
+	out->n = 0;
+	for (size_t i = 0; i < r->n_members && out->n < CONF_MAX; i++) {
+		const Pb__Member *row = r->members[i];
+		const struct autopilot_record *record = autopilot_record(r, row->id);
+
+		if (record == NULL)
+			continue;
+		out->members[out->n++] = (struct policy_member){
+			.id = row->id,
+			.replaces = row->replaces,
+			.zone = row->zone,
+			.signer = row->signer,
+			.spare = row->spare,
+			.votes = conf_is_voter(&status.conf, row->id),
+			.leader = row->id == r->id,
+			.replicates = row->id == r->id || replica_member_health(r, row->id).replicates,
+			.timers = r->autopilot->term == r->role.term ? record->timers : (struct member_timers){ 0 },
+		};
+	}
+}
+
+/* --- acting --- */
+
+static enum code commit_plan(struct replica *r, Pb__MemberPlan *plan, struct err *err)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	Pb__Command command = PB__COMMAND__INIT;
+	Pb__Outcome *outcome;
+
+	plan->term = r->role.term;
+	command.kind_case = PB__COMMAND__KIND_MEMBER_PLAN;
+	command.member_plan = plan;
+	TRY(cluster_carry_out(r, &command, arena, &outcome, err));
+	cluster_reload(r);
+	return CODE_OK;
+}
+
+static const char *name_of(const struct replica *r, uint64_t id)
+{
+	const Pb__Member *member = cluster_member(r, id);
+
+	return member == NULL ? "" : member->name;
+}
+
+enum code autopilot_plan(struct replica *r, struct policy_decision decision, const char *reason, struct err *err)
+{
+	Pb__MemberPlan plan = PB__MEMBER_PLAN__INIT;
+	enum code rc;
+
+	if (r->autopilot->planning)
+		return err_set(err, CODE_UNAVAILABLE, "another change of members is under way");
+	plan.to_voter = decision.in;
+	plan.to_spare = decision.out;
+	plan.rollback = decision.action == POLICY_ROLL_BACK;
+	r->autopilot->planning = true;
+	rc = commit_plan(r, &plan, err);
+	r->autopilot->planning = false;
+	TRY(rc);
+	log_info("Autopilot reassigns a vote", KV("subsystem_name", "raft"), KV("from", name_of(r, decision.out)),
+		 KV("to", name_of(r, decision.in)), KV("reason", reason));
+	return CODE_OK;
+}
+
+static enum code remove_silent(struct replica *r, uint64_t id, struct err *err)
+{
+	char name[LINK_NAME_MAX + 1];
+
+	snprintf(name, sizeof name, "%s", name_of(r, id));
+	TRY(cluster_remove_member(r, name, clock_mono_ms() + CONFIRM_MS, err));
+	log_warn("Autopilot has removed a silent member; its authorities stay valid until you revoke them",
+		 KV("subsystem_name", "raft"), KV("member", name));
+	return CODE_OK;
+}
+
+static struct policy_decision decide(struct replica *r)
+{
+	struct policy_cluster cluster;
+	struct core_status status;
+	char differs[512];
+
+	if (!leads(r) || !autopilot_is_active(r) || r->autopilot->planning || replica_differs(r, differs))
+		return (struct policy_decision){ POLICY_NOTHING, 0, 0 };
+	core_status(r->core, &status);
+	if (!status.conf_committed)
+		return (struct policy_decision){ POLICY_NOTHING, 0, 0 };
+	autopilot_describe(r, &cluster);
+	return policy_decide(&cluster);
+}
+
+static enum code act(struct replica *r, struct err *err)
+{
+	static const char *const reasons[] = {
+		[POLICY_REPLACE] = "the member cannot replicate",
+		[POLICY_REBALANCE] = "one zone holds a majority of the voters",
+		[POLICY_ROLL_BACK] = "a swap cannot be completed",
+		[POLICY_FILL] = "the cluster has too few voters",
+	};
+	struct policy_decision decision;
+
+	if (decide(r).action == POLICY_NOTHING)
+		return CODE_OK;
+	/* A new leader's table can be behind its log, so decide again on a table that is known to be current. */
+	TRY(replica_barrier(r, clock_mono_ms() + CONFIRM_MS, err));
+	cluster_reload(r);
+	decision = decide(r);
+	if (decision.action == POLICY_NOTHING)
+		return CODE_OK;
+	if (decision.action == POLICY_REMOVE)
+		return remove_silent(r, decision.out, err);
+	return autopilot_plan(r, decision, reasons[decision.action], err);
+}
+
+/* The table keeps the zones, so that the zone of a member that is down is known to every leader. */
+static enum code record_zones(struct replica *r, struct err *err)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	Pb__MemberPlan plan = PB__MEMBER_PLAN__INIT;
+	Pb__MemberPlan__Zone *zones[CONF_MAX];
+
+	plan.zones = zones;
+	pthread_mutex_lock(&r->lock);
+	for (size_t i = 0; i < CONF_MAX; i++) {
+		const struct autopilot_record *record = &r->autopilot->records[i];
+		const Pb__Member *row = cluster_member(r, record->id);
+		const char *zone = record->id == r->id ? r->autopilot->zone : record->zone;
+
+		if (row == NULL || row->removed || (!record->reported && record->id != r->id) ||
+		    strcmp(row->zone, zone) == 0)
+			continue;
+		zones[plan.n_zones] = arena_alloc(arena, sizeof **zones);
+		pb__member_plan__zone__init(zones[plan.n_zones]);
+		zones[plan.n_zones]->id = row->id;
+		zones[plan.n_zones++]->zone = arena_strdup(arena, zone);
+	}
+	pthread_mutex_unlock(&r->lock);
+	return plan.n_zones == 0 || !autopilot_is_active(r) ? CODE_OK : commit_plan(r, &plan, err);
+}
+
+static void run(void *arg)
+{
+	struct replica *r = arg;
+	int64_t retry_ms = 0;
+
+	while (task_sleep(OBSERVE_MS) == CODE_OK) {
+		struct err err = { 0 };
+
+		if (!leads(r))
+			continue;
+		observe(r);
+		if (clock_mono_ms() < retry_ms || (record_zones(r, &err) == CODE_OK && act(r, &err) == CODE_OK))
+			continue;
+		if (err.code == CODE_CANCELLED)
+			break;
+		log_debug("Autopilot will try again", KV("subsystem_name", "raft"), KV("error", err.text));
+		retry_ms = clock_mono_ms() + RETRY_MS;
+	}
+}
+
+void autopilot_start(struct replica *r)
+{
+	spawn_surely(r, "autopilot", run, r);
+}
+
+enum code autopilot_pause(struct replica *r, int64_t until_ms, int64_t deadline_ms, struct err *err)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	Pb__MemberPlan plan = PB__MEMBER_PLAN__INIT;
+	Pb__Command command = PB__COMMAND__INIT;
+	Pb__Outcome *outcome;
+	enum code rc;
+
+	TRY(cluster_is_configured(r, err));
+	pthread_mutex_lock(&r->lock);
+	rc = autopilot_check_active(r, err);
+	pthread_mutex_unlock(&r->lock);
+	TRY(rc);
+	plan.sets_pause = true;
+	plan.paused_until_ms = until_ms;
+	command.kind_case = PB__COMMAND__KIND_MEMBER_PLAN;
+	command.member_plan = &plan;
+	TRY(propose(r, &command, deadline_ms, arena, &outcome, err));
+	return outcome->code == CODE_OK ? CODE_OK : err_set(err, (enum code)outcome->code, "%s", outcome->message);
+}
