@@ -2,6 +2,7 @@
 /* Cluster.Status and Cluster.Led: the members and their health (peers.md "Status as JSON"). */
 #include "api/cluster_status.h"
 
+#include "api/cluster_autopilot.h"
 #include "api/may_sign.h"
 #include "api/strays.h"
 #include "api/svc.h"
@@ -126,6 +127,7 @@ Pb__ClusterMember *cluster_describe_member(struct call *call, const struct repli
 	out->name = from->name;
 	out->role = replica_role(from);
 	out->voter = from->voter;
+	out->zone = from->zone;
 	out->peer_address = from->address;
 	out->api_address = from->api_address;
 	out->version = from->software;
@@ -257,6 +259,7 @@ enum code cluster_status(struct call *call, const void *request, void *reply)
 	view_close(TAKE(view));
 	TRY(strays_list(call, NULL, &out->stray_authorities, &out->n_stray_authorities));
 	add_health_problems(call->arena, &cluster, out);
+	cluster_add_autopilot_problems(call, out);
 	cluster_conclude(call->arena, out);
 	return CODE_OK;
 }

@@ -39,6 +39,7 @@ static json_t *member_object(const Pb__ClusterMember *member)
 	put_number(object, "id", member->id);
 	put_text(object, "name", member->name);
 	put_text(object, "role", member->role);
+	put_text(object, "zone", member->zone);
 	json_object_set_new(object, "voter", json_boolean(member->voter));
 	put_text(object, "state", member->state);
 	put_text(object, "peer_address", member->peer_address);
