@@ -24,12 +24,18 @@ static const struct autopilot_member *failed_voter(const struct autopilot_status
 	return NULL;
 }
 
+/* 0: failed voters are not replaced at present. */
+static int64_t replace_after_ms(const struct autopilot_status *autopilot)
+{
+	return autopilot->active && autopilot->paused_until_ms == 0 ? autopilot->settings.replace_after_ms : 0;
+}
+
 static const char *failed_voter_remedy(struct call *call, const struct autopilot_status *autopilot, const char *voter)
 {
 	const char *remedy = arena_printf(call->arena, "Start %s. If it is gone for good: " NAME " cluster remove %s -revoke",
 					  voter, voter);
 
-	if (!autopilot->active || autopilot->paused_until_ms != 0 || autopilot->settings.replace_after_ms == 0)
+	if (replace_after_ms(autopilot) == 0)
 		return remedy;
 	return arena_printf(call->arena, "The autopilot replaces %s after %s. %s", voter,
 			    duration(call, autopilot->settings.replace_after_ms), remedy);
@@ -143,6 +149,7 @@ void cluster_add_autopilot_problems(struct call *call, Pb__ClusterStatus *status
 	struct autopilot_status autopilot;
 
 	autopilot_status(call->server->replica, call->arena, &autopilot);
+	status->replace_after_s = replace_after_ms(&autopilot) / 1000;
 	for (size_t i = 0; i < autopilot.n; i++) {
 		const struct autopilot_member *member = &autopilot.members[i];
 

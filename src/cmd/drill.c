@@ -6,7 +6,8 @@
  *     -> stop -> compare all nodes -> clean up
  *
  * The nodes: those of -server, or those whose sockets -socketPath lists ("a,b,c"). `stop` and `kill` signal the local
- * server, which listens on the first socket; its supervisor must restart it. The drill changes nothing unless all
+ * server, which listens on the first socket; its supervisor must restart it. `replace` freezes the local server
+ * until the autopilot has given its vote to a spare, and then gives the vote back. The drill changes nothing unless all
  * nodes and the local server are members of one cluster. */
 #include "cmd/drill.h"
 
@@ -15,6 +16,7 @@
 #include "base/string_list.h"
 #include "cmd/cli.h"
 #include "cmd/commands.h"
+#include "cmd/drill_freeze.h"
 #include "cmd/interrupt.h"
 #include "cmd/reach.h"
 #include "cmd/terminal.h"
@@ -151,12 +153,22 @@ static bool sends_signal(const struct failover_options *o)
 	return strcmp(o->kind, "stop") == 0 || strcmp(o->kind, "kill") == 0;
 }
 
+static bool replaces(const struct failover_options *o)
+{
+	return strcmp(o->kind, "replace") == 0;
+}
+
 static enum code check_options(const struct failover_options *o, struct err *err)
 {
 	bool ends = sends_signal(o);
 
-	if (!ends && strcmp(o->kind, "transfer") != 0 && strcmp(o->kind, "step-down") != 0)
-		return err_set(err, CODE_INVALID_ARGUMENT, "-kind: expected transfer, step-down, stop or kill, got '%s'", o->kind);
+	if (!ends && !replaces(o) && strcmp(o->kind, "transfer") != 0 && strcmp(o->kind, "step-down") != 0)
+		return err_set(err, CODE_INVALID_ARGUMENT,
+			       "-kind: expected transfer, step-down, stop, kill or replace, got '%s'", o->kind);
+	if (replaces(o) && !o->yes)
+		return err_set(err, CODE_INVALID_ARGUMENT,
+			       "-kind replace freezes the local server in each round until a spare has replaced it; "
+			       "pass -yes to confirm");
 	if (ends && !o->yes)
 		return err_set(err, CODE_INVALID_ARGUMENT,
 			       "-kind %s terminates the local server in each round, and its supervisor must restart it; "
@@ -388,12 +400,54 @@ static enum code find_local_server(struct drill *drill, pid_t *pid, Pb__ClusterS
 	return CODE_OK;
 }
 
+static enum code check_spare(const Pb__ClusterStatus *status, struct err *err)
+{
+	if (status->replace_after_s == 0)
+		return err_set(err, CODE_FAILED_PRECONDITION,
+			       "the autopilot is off, paused or inactive, so it would replace no voter; "
+			       "see `" NAME " cluster status` and cluster { autopilot { replace_after } }");
+	for (size_t i = 0; i < status->n_members; i++)
+		if (strcmp(status->members[i]->role, "spare") == 0 && strcmp(status->members[i]->state, "up") == 0)
+			return CODE_OK;
+	return err_set(err, CODE_FAILED_PRECONDITION,
+		       "-kind replace needs a running spare; let a node join with `" NAME " cluster token -spare`");
+}
+
+/* Calls to a frozen server would only measure the freeze, so the load uses the other members. */
+static enum code drop_target(struct drill *drill, const char *name, struct err *err)
+{
+	size_t n = 0;
+
+	for (size_t i = 0; i < drill->n; i++) {
+		struct client *client = TAKE(drill->clients[i]);
+
+		if (strcmp(drill->report.nodes[i].name, name) == 0) {
+			client_close(client);
+			continue;
+		}
+		drill->clients[n] = client;
+		drill->targets[n] = drill->targets[i];
+		drill->report.nodes[n++] = drill->report.nodes[i];
+	}
+	drill->n = drill->report.n_nodes = n;
+	if (n == 0)
+		return err_set(err, CODE_INVALID_ARGUMENT,
+			       "-kind replace freezes %s, so name the other members in -server or -socketPath", name);
+	return CODE_OK;
+}
+
 static enum code check_local_server(struct drill *drill, struct err *err)
 {
 	Pb__ClusterStatus *status;
 	pid_t pid;
 
-	return sends_signal(drill->options) ? find_local_server(drill, &pid, &status, err) : CODE_OK;
+	if (!sends_signal(drill->options) && !replaces(drill->options))
+		return CODE_OK;
+	TRY(find_local_server(drill, &pid, &status, err));
+	if (!replaces(drill->options))
+		return CODE_OK;
+	TRY(check_spare(status, err));
+	return drop_target(drill, status->node, err);
 }
 
 static void begin_round(struct drill *drill, struct drill_round *round)
@@ -473,6 +527,89 @@ static enum code wait_restart(struct drill *drill, const char *name, struct err 
 	return err_set(err, CODE_UNAVAILABLE, "%s has not come back within %d s", name, RESTART_MS / 1000);
 }
 
+/* --- a round of -kind replace --- */
+
+/* The member that votes `now` and did not vote `before`; NULL if there is none. */
+static const char *new_voter(const Pb__ClusterStatus *before, const Pb__ClusterStatus *now)
+{
+	for (size_t i = 0; i < now->n_members; i++) {
+		const Pb__ClusterMember *earlier = find_member(before, now->members[i]->name);
+
+		if (now->members[i]->voter && (earlier == NULL || !earlier->voter))
+			return now->members[i]->name;
+	}
+	return NULL;
+}
+
+static enum code wait_repair(struct drill *drill, const Pb__ClusterStatus *before, struct drill_round *round,
+			     struct err *err)
+{
+	int64_t began_ms = clock_mono_ms(), limit_s = before->replace_after_s + RESTART_MS / 1000;
+
+	for (size_t at = 0; clock_mono_ms() < began_ms + limit_s * 1000; at = (at + 1) % drill->n) {
+		Pb__ClusterStatus *now;
+
+		if (interrupted())
+			return err_set(err, CODE_CANCELLED, "interrupted");
+		sleep_ms(POLL_MS * 5);
+		if (status_of(drill, at, &now, err) != CODE_OK || now->survives < before->survives ||
+		    new_voter(before, now) == NULL)
+			continue;
+		round->repaired_ms = clock_mono_ms() - began_ms;
+		round->term = now->term;
+		snprintf(round->to, sizeof round->to, "%s", now->leader);
+		snprintf(round->successor, sizeof round->successor, "%s", new_voter(before, now));
+		return CODE_OK;
+	}
+	return err_set(err, CODE_UNAVAILABLE, "%s was not replaced within %" PRId64 " s", before->node, limit_s);
+}
+
+static enum code freeze_own(struct drill *drill, struct drill_round *round, struct err *err)
+{
+	struct drill_freeze freeze;
+	Pb__ClusterStatus *before;
+	enum code rc;
+	pid_t pid;
+
+	TRY(find_local_server(drill, &pid, &before, err));
+	TRY(check_spare(before, err));
+	snprintf(round->from, sizeof round->from, "%s", before->leader);
+	snprintf(round->replaced, sizeof round->replaced, "%s", before->node);
+	terminal_say("Freezing process %d (member %s at %s) for about %" PRId64 " s", (int)pid, before->node,
+		     drill->socket, before->replace_after_s);
+	begin_round(drill, round);
+	TRY(drill_freeze(pid, &freeze, err));
+	rc = wait_repair(drill, before, round, err);
+	drill_thaw(&freeze);
+	return rc;
+}
+
+/* Restores the roles, and waits until the local server is as it was before the round. */
+static enum code give_vote_back(struct drill *drill, const struct drill_round *round, struct err *err)
+{
+	Pb__ClusterReplaceRequest request = PB__CLUSTER_REPLACE_REQUEST__INIT;
+	int64_t end_ms = clock_mono_ms() + RESTART_MS;
+	bool swapped = false;
+
+	request.name = round->successor;
+	request.successor = round->replaced;
+	while (clock_mono_ms() < end_ms) {
+		const Pb__ClusterMember *self;
+		Pb__ClusterStatus *status;
+		void *answer;
+
+		swapped = swapped || call_any(drill, SERVICE "Replace", &request, &pb__cluster_replaced__descriptor,
+					      &answer, err) == CODE_OK;
+		if (swapped && own_status(drill, &status, err) == CODE_OK &&
+		    (self = find_member(status, round->replaced)) != NULL && self->voter &&
+		    status->survives >= drill->cluster->survives && check_spare(status, err) == CODE_OK)
+			return CODE_OK;
+		sleep_ms(POLL_MS * 5);
+	}
+	return err_set(err, CODE_UNAVAILABLE, "%s has not got its vote back within %d s; run `" NAME
+		       " cluster replace %s %s`", round->replaced, RESTART_MS / 1000, round->successor, round->replaced);
+}
+
 static enum code do_round(struct drill *drill, struct err *err)
 {
 	struct drill_round *round = &drill->report.rounds[drill->report.n];
@@ -482,10 +619,15 @@ static enum code do_round(struct drill *drill, struct err *err)
 		return err_set(err, CODE_CANCELLED, "interrupted");
 	terminal_progress("Round %zu of %" PRId64, (size_t)drill->report.n + 1, drill->options->rounds);
 	round->from_ms = drill->report.n > 0 ? round[-1].to_ms : 0;
-	TRY(ends ? end_own(drill, round, err) : move_leadership(drill, round, err));
+	if (replaces(drill->options))
+		TRY(freeze_own(drill, round, err));
+	else
+		TRY(ends ? end_own(drill, round, err) : move_leadership(drill, round, err));
 	round->to_ms = drill_load_age_ms(drill->load);
 	TRY(measure(drill, round, err));
 	drill->report.n++;
+	if (replaces(drill->options))
+		return give_vote_back(drill, round, err);
 	return ends ? wait_restart(drill, round->from, err) : CODE_OK;
 }
 
@@ -731,12 +873,13 @@ static const struct flag failover_flags[] = {
 	CLI_FLAGS(struct failover_options),
 	FLAG_INT(struct failover_options, rounds, "rounds", 5, "How often leadership is taken away"),
 	FLAG_STRING(struct failover_options, kind, "kind", "transfer",
-		    "How: transfer, step-down (an election follows), stop (SIGTERM) or kill (SIGKILL). stop and kill "
+		    "How: transfer, step-down (an election follows), stop (SIGTERM), kill (SIGKILL) or replace "
+		    "(SIGSTOP until a spare has taken over). stop, kill and replace "
 		    "signal the local server (the first -socketPath, else " CLI_OWN_SOCKET_VARIABLE " or the default "
 		    "socket), also with -server. That server must be a voter of the cluster under test"),
 	FLAG_INT(struct failover_options, rate, "rate", 50, "Writes a second, of all nodes together"),
 	FLAG_STRING(struct failover_options, report, "report", "", "File for the report as HTML"),
-	FLAG_BOOL(struct failover_options, yes, "yes", "Confirm -kind stop or -kind kill"),
+	FLAG_BOOL(struct failover_options, yes, "yes", "Confirm -kind stop, kill or replace"),
 	FLAG_END,
 };
 const struct cli_command cmd_drill_failover = { { "drill failover", failover_flags },

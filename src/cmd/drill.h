@@ -15,6 +15,9 @@ struct drill_round {
 	int64_t stalled_ms;       /* the slowest write of the round */
 	/* since the load began: `from` leads; the leadership is taken away; `to` leads */
 	int64_t from_ms, taken_ms, to_ms;
+	/* -kind replace: the frozen voter, the member that got its vote, and the time until `survives` was restored */
+	char replaced[64], successor[64];
+	int64_t repaired_ms;
 };
 
 struct drill_node {
@@ -23,7 +26,7 @@ struct drill_node {
 };
 
 struct drill_report {
-	const char *kind;           /* "transfer", "step-down", "stop", "kill" */
+	const char *kind;           /* "transfer", "step-down", "stop", "kill", "replace" */
 	int64_t wanted;             /* rounds */
 	struct drill_round *rounds; /* room for all: one that was not finished stands after the last of the `n` */
 	size_t n;

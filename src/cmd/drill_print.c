@@ -69,6 +69,11 @@ void drill_print_json(FILE *out, const struct drill_report *report)
 		json_object_set_new(round, "to", json_string(report->rounds[i].to));
 		put(round, "term", (int64_t)report->rounds[i].term);
 		put(round, "stalled_ms", report->rounds[i].stalled_ms);
+		if (report->rounds[i].replaced[0] != '\0') {
+			json_object_set_new(round, "replaced", json_string(report->rounds[i].replaced));
+			json_object_set_new(round, "successor", json_string(report->rounds[i].successor));
+			put(round, "repaired_ms", report->rounds[i].repaired_ms);
+		}
 		json_array_append_new(rounds, round);
 	}
 	json_object_set_new(object, "rounds", rounds);
@@ -106,12 +111,21 @@ void drill_print_failures(FILE *out, const struct drill_report *report)
 		fprintf(out, "none");
 }
 
+static void print_round(FILE *out, size_t number, const struct drill_round *round)
+{
+	fprintf(out, "Round %-3zu        : ", number);
+	if (round->replaced[0] != '\0')
+		fprintf(out, "%s replaced by %s, redundancy restored after %" PRId64 " ms", round->replaced,
+			round->successor, round->repaired_ms);
+	else
+		fprintf(out, "%s -> %s (term %" PRIu64 ")", round->from, round->to, round->term);
+	fprintf(out, ", writes stalled %" PRId64 " ms\n", round->stalled_ms);
+}
+
 void drill_print_pretty(FILE *out, const struct drill_report *report)
 {
 	for (size_t i = 0; i < report->n; i++)
-		fprintf(out, "Round %-3zu        : %s -> %s (term %" PRIu64 "), writes stalled %" PRId64 " ms\n", i + 1,
-			report->rounds[i].from, report->rounds[i].to, report->rounds[i].term,
-			report->rounds[i].stalled_ms);
+		print_round(out, i + 1, &report->rounds[i]);
 	fprintf(out, "Rounds           : %zu of %" PRId64 " (%s)\n", report->n, report->wanted, report->kind);
 	fprintf(out, "Stall of writes  : p50 %" PRId64 " ms, p99 %" PRId64 " ms, max %" PRId64 " ms\n", report->p50_ms,
 		report->p99_ms, report->max_ms);
