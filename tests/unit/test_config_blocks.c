@@ -124,6 +124,34 @@ TEST(static_relationships)
 		check_refused(cases[i].text, cases[i].error);
 }
 
+TEST(the_autopilot_block)
+{
+	static const char *const wrong[][2] = {
+		{ "zone = \"eu 1\"", "cluster.zone: expected 1 to 63" },
+		{ "autopilot { voters = 4 }", "cluster.autopilot.voters: expected 3, 5 or 7, got 4" },
+		{ "autopilot { replace_after = \"5\" }", "cluster.autopilot.replace_after" },
+		{ "autopilot { stable_for = \"-1s\" }", "must not be negative" },
+		{ "autopilot { replace = \"1m\" }", "replace" },
+	};
+
+	CHECK_CODE(load(SERVER("") " cluster { name = \"n1\" }"), CODE_OK);
+	CHECK(config.cluster.zone == NULL);
+	CHECK_NUM(config.cluster.autopilot.voters, 0);
+	CHECK_NUM(config.cluster.autopilot.replace_after_ms, 60000);
+	CHECK_NUM(config.cluster.autopilot.stable_for_ms, 10000);
+	CHECK_NUM(config.cluster.autopilot.remove_after_ms, 0);
+	CHECK_CODE(load(SERVER("") " cluster { name = \"n1\" zone = \"eu-1a\" "
+				   "autopilot { voters = 5 replace_after = \"0\" remove_after = \"1h\" } }"), CODE_OK);
+	CHECK_STR(config.cluster.zone, "eu-1a");
+	CHECK_NUM(config.cluster.autopilot.voters, 5);
+	CHECK_NUM(config.cluster.autopilot.replace_after_ms, 0);
+	CHECK_NUM(config.cluster.autopilot.remove_after_ms, 3600000);
+	for (size_t i = 0; i < sizeof wrong / sizeof wrong[0]; i++) {
+		CHECK(load(printed(SERVER("") " cluster { name = \"n1\" %s }", wrong[i][0])) != CODE_OK);
+		CHECK(strstr(err.text, wrong[i][1]) != NULL);
+	}
+}
+
 TEST(the_cluster_block)
 {
 	char host[256];

@@ -338,3 +338,105 @@ TEST(the_triple_stands_with_the_rows)
 	CHECK_BYTES(triple.conf.data, "conf", 4);
 	state_end(&s);
 }
+
+/* --- the autopilot --- */
+
+static Pb__Member *row(struct state *s, uint64_t id)
+{
+	struct err err = { 0 };
+	Pb__Member **members;
+	size_t n;
+
+	CHECK_CODE(view_members(state_view(s), s->arena, &members, &n, &err), CODE_OK);
+	return members[id - 1];
+}
+
+/* Members 1 to 3 vote, 4 is a spare because of the limit, and 5 is a signer. */
+static void begin_with_spare(struct state *s)
+{
+	static const char *const names[] = { "n1", "n2", "n3", "n4", "n5" };
+	uint8_t bytes[32] = { 1 };
+	ProtobufCBinaryData hash = { 32, bytes };
+
+	state_begin(s);
+	for (size_t i = 0; i < 5; i++) {
+		ProtobufCBinaryData pin = { 2, (uint8_t *)names[i] };
+		Pb__Member member = member_of(names[i], &pin);
+		Pb__JoinRedeem join = PB__JOIN_REDEEM__INIT;
+
+		if (i == 0) {
+			CHECK_NUM(found(s, &member)->code, CODE_OK);
+			continue;
+		}
+		create_join_for(s, hash, INT32_MAX, 1, i == 4);
+		member.spare = i == 1; /* a joiner cannot choose its role */
+		join.hash = hash;
+		join.member = &member;
+		join.max_voters = 3;
+		CHECK_NUM(state_do(s, PB__COMMAND__KIND_JOIN_REDEEM, &join)->code, CODE_OK);
+		CHECK_NUM(row(s, i + 1)->spare, i == 3);
+	}
+}
+
+static int plan_swap(struct state *s, uint64_t to_spare, uint64_t to_voter, uint64_t term)
+{
+	Pb__MemberPlan plan = PB__MEMBER_PLAN__INIT;
+
+	plan.to_spare = to_spare;
+	plan.to_voter = to_voter;
+	plan.term = term;
+	return state_do(s, PB__COMMAND__KIND_MEMBER_PLAN, &plan)->code;
+}
+
+TEST(a_plan_changes_both_roles_or_neither)
+{
+	struct state s;
+
+	begin_with_spare(&s);
+	CHECK_NUM(command_feature(PB__COMMAND__KIND_MEMBER_PLAN), FEATURE_THIRD);
+	CHECK_NUM(plan_swap(&s, 3, 4, 77), CODE_UNAVAILABLE); /* decided in another term */
+	CHECK_NUM(plan_swap(&s, 3, 5, 0), CODE_FAILED_PRECONDITION);
+	CHECK_NUM(plan_swap(&s, 5, 4, 0), CODE_FAILED_PRECONDITION);
+	CHECK_NUM(plan_swap(&s, 3, 3, 0), CODE_FAILED_PRECONDITION);
+	CHECK_NUM(plan_swap(&s, 3, 0, 0), CODE_NOT_FOUND);
+	CHECK_NUM(plan_swap(&s, 9, 4, 0), CODE_NOT_FOUND);
+	CHECK(!row(&s, 3)->spare && row(&s, 4)->spare);
+	CHECK_NUM(plan_swap(&s, 3, 4, 0), CODE_OK);
+	CHECK(row(&s, 3)->spare && !row(&s, 4)->spare);
+	CHECK_NUM(row(&s, 4)->replaces, 3);
+	CHECK_NUM(plan_swap(&s, 3, 4, 0), CODE_FAILED_PRECONDITION);
+	CHECK_NUM(set_role(&s, 3, false)->code, CODE_OK); /* cluster promote */
+	CHECK(!row(&s, 3)->spare);
+	CHECK_NUM(row(&s, 4)->replaces, 0);
+	state_check_digest(&s);
+	state_end(&s);
+}
+
+TEST(a_member_cannot_overwrite_the_plan)
+{
+	Pb__MemberPlan__Zone zone = PB__MEMBER_PLAN__ZONE__INIT, *zones[] = { &zone };
+	ProtobufCBinaryData pin = { 2, (uint8_t *)"n1" };
+	Pb__MemberPlan plan = PB__MEMBER_PLAN__INIT;
+	Pb__MemberPut put = PB__MEMBER_PUT__INIT;
+	Pb__Member member = member_of("n1", &pin);
+	struct state s;
+
+	begin_with_spare(&s);
+	zone.id = plan.to_spare = member.id = 1;
+	zone.zone = "a";
+	plan.to_voter = 4;
+	plan.zones = zones;
+	plan.n_zones = 1;
+	plan.sets_pause = true;
+	plan.paused_until_ms = 5000;
+	CHECK_NUM(state_do(&s, PB__COMMAND__KIND_MEMBER_PLAN, &plan)->code, CODE_OK);
+	member.replaces = 2;
+	put.member = &member;
+	CHECK_NUM(state_do(&s, PB__COMMAND__KIND_MEMBER_PUT, &put)->code, CODE_OK);
+	CHECK(row(&s, 1)->spare);
+	CHECK_STR(row(&s, 1)->zone, "a");
+	CHECK_NUM(row(&s, 1)->replaces, 0);
+	CHECK_NUM(row(&s, 1)->paused_until_ms, 5000);
+	state_check_digest(&s);
+	state_end(&s);
+}

@@ -1,6 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
 """What whole servers live through. A scenario gets a Sim; what it decides by chance it takes from sim.dice, so that seeds differ in it. Most end with
 sim.judge: all faults healed, all nodes equal, what was acknowledged there once."""
+import re
+
 from sim import *
 
 SCENARIOS = {}
@@ -407,4 +409,115 @@ def bundle_after_a_power_cut(sim):
     sim.start(node)
     sim.until("it goes on alone", node.listens, 60)
     same("authorities", len(node.call("Bundle.GetBundle", {}, "tcp")["x509_authorities"]), len(before))
+    sim.judge()
+
+
+AUTOPILOT = 'autopilot { voters = 3 replace_after = "%ds" stable_for = "1s" }'
+SWAP_STEPS = {"planned": "Autopilot reassigns a vote", "demoted": "change=demoted", "promoted": "change=promoted"}
+
+
+def voters_at(node):
+    return {m["name"] for m in node.status()["members"] if m["voter"]}
+
+
+def await_three_voters(sim, nodes):
+    """The nodes agree on three voters among themselves, and every other member is a spare."""
+    def settled():
+        try:
+            seen = [{m["name"]: "voter" if m["voter"] else m["role"] for m in n.status()["members"]} for n in nodes]
+        except (OSError, Fail):
+            return False
+        voters = {name for name, role in seen[0].items() if role == "voter"}
+        return (all(roles == seen[0] for roles in seen) and set(seen[0].values()) == {"voter", "spare"}
+                and len(voters) == 3 and voters <= {n.name for n in nodes})
+    sim.until("three live voters among %s" % [n.name for n in nodes], settled, 60, every=0.5)
+
+
+def interrupt_swap(sim, step, victim_role):
+    """Fails a voter, and hits the leader or the candidate when the swap reaches `step`. -> whether it did"""
+    nodes, leader = sim.cluster.nodes, sim.leader()
+    old = sim.dice.choice([n for n in nodes if n.name in voters_at(leader) and n is not leader])
+    mark = leader.mark()
+    sim.dice.choice([sim.kill, sim.cut_off])(old)
+    sim.run(1.9)
+    end = time.monotonic() + 5
+    while SWAP_STEPS[step] not in leader.log(mark) and time.monotonic() < end:
+        sim.run(0.004)
+    planned = re.search(r"reassigns a vote.* to=(\S+)", leader.log(mark))
+    if planned:
+        victim = next(n for n in nodes if n.name == planned[1]) if victim_role == "candidate" else leader
+        sim.run(sim.dice.choice([0, sim.dice.uniform(0, 0.02)]))
+        if victim_role == "transfer":
+            Call(leader, "Cluster.Transfer", {}).wait(20)
+        else:
+            sim.dice.choice([sim.kill, sim.power_cut])(victim)
+        if victim_role == "leader":  # two of the three voters are down, so one must return
+            sim.run(sim.dice.uniform(0, 3))
+            sim.start(victim)
+    await_three_voters(sim, [n for n in sim.cluster.up() if n is not old])
+    sim.recover()
+    await_three_voters(sim, nodes)
+    sim.run(1.5)  # the spares become stable
+    return bool(planned)
+
+
+@scenario
+def autopilot_swap(sim):
+    """A voter is killed or cut off. At a step of its replacement, the leader or the candidate dies, or leadership
+    moves. The cluster always ends with three live voters, and loses no write."""
+    c = sim.form(5, cluster=AUTOPILOT % 2, log="INFO")
+    await_three_voters(sim, c.nodes)
+    world.sim_network(3 * MS, 8 * MS)  # each step of a swap lasts long enough to be hit
+    load = Load(c.nodes, threads=1, pause=0.5, patience=120)
+    sim.run(2)
+    cases = zip(sim.dice.sample(list(SWAP_STEPS), 3), ("leader", "candidate", sim.dice.choice(["candidate", "transfer"])))
+    hit = ["%s/%s" % case for case in cases if interrupt_swap(sim, *case)]
+    check(hit, "no swap was interrupted")
+    sim.judge(load.stop())
+    sim.note = " ".join(hit)
+
+
+@scenario
+def autopilot_old_voter_returns(sim):
+    """The only candidate dies between the two steps of a swap. The old voter gets its vote back when it returns."""
+    c = sim.form(4, cluster=AUTOPILOT % 2, log="INFO")
+    await_three_voters(sim, c.nodes)
+    world.sim_network(3 * MS, 8 * MS)
+    leader, spare = sim.leader(), c.nodes[3]
+    old, mark = next(n for n in c.nodes if n is not leader), leader.mark()
+    sim.cut_off(old)
+    sim.until("the swap begins", lambda: SWAP_STEPS["planned"] in leader.log(mark), 20, every=0.004)
+    sim.kill(spare)
+    sim.until("two voters are left", lambda: len(voters_at(leader)) == 2, 10)
+    sim.heal()
+    await_three_voters(sim, c.up())
+    sim.judge()
+
+
+@scenario
+def autopilot_calm(sim):
+    """A link that flaps every second, a rolling restart, and clocks that jump by a day cause no swap."""
+    c = sim.form(4, cluster=AUTOPILOT % 10, log="INFO")
+    await_three_voters(sim, c.nodes)
+    leader, voters = sim.leader(), voters_at(c.nodes[0])
+    other = sim.dice.choice([n for n in c.nodes if n.name in voters and n is not leader])
+    for _ in range(12):
+        sim.cut(leader, other)
+        sim.run(1)
+        sim.heal()
+        sim.run(1)
+    for node in c.nodes:
+        same("exit status", node.stop(), 0)
+        sim.run(sim.dice.uniform(0, 3))
+        sim.recover()
+        sim.run(2)
+    sim.kill(other)
+    sim.run(3)
+    for node in c.nodes:
+        sim.clock(node, 24 * 3600)
+    sim.run(2)
+    sim.recover()
+    sim.run(3)
+    same("voters", voters_at(c.nodes[0]), voters)
+    check(not any(SWAP_STEPS["planned"] in n.log() for n in c.nodes), "a swap has begun")
     sim.judge()

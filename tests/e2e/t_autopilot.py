@@ -1,0 +1,421 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Self-repair: waiting learners, spares, swaps, zones, pauses and mixed versions."""
+import glob, json, os, signal, sqlite3, subprocess, threading, time
+
+from cluster import *
+from fleet import Balancer
+from lib import *
+
+ADMIN = "spiffe://example.org/admin"
+QUICK = {"TREFOIL_SET": "member.vote_wait_ms=1500"}
+IMPATIENT = {"TREFOIL_SET": "member.patience_ms=300"}
+
+
+def autopilot(replace_after="2s", more="", zone=None):
+    return '  autopilot { replace_after = "%s" stable_for = "1s" %s }\n%s' % (
+        replace_after, more, '  zone = "%s"' % zone if zone else "")
+
+
+def join(c, *token_flags, **more):
+    """A new member. `more` replaces arguments of Node for this member only."""
+    usual, c.more = c.more, dict(c.more, **more)
+    try:
+        return c.add("-join", c.up()[0].token(*token_flags))
+    finally:
+        c.more = usual
+
+
+def roles(node):
+    """{name: "voter", "spare", "learner" or "signer"}"""
+    return {m["name"]: "voter" if m["voter"] else m["role"] for m in node.status()["members"]
+            if m["state"] != "removed"}
+
+
+def wait_roles(nodes, **want):
+    """want: role=names, as in voter="n1 n2 n4"."""
+    want = {name: role for role, names in want.items() for name in names.split()}
+    for node in nodes:
+        try:
+            until("%s shows %s" % (node.name, want), lambda: roles(node) == want, 30)
+        except Fail as e:
+            raise Fail("%s; it shows %s" % (e, roles(node))) from None
+
+
+def problems(node, code):
+    return [p for p in node.status().get("problems", []) if p["code"] == code]
+
+
+def wait_problem(node, code, *members):
+    def found():
+        return next((p for p in problems(node, code) if p["members"][:len(members)] == list(members)), None)
+    return until("%s reports %s" % (node.name, code), found, 20)
+
+
+def swaps(c):
+    """How often a leader has logged a change of roles."""
+    return sum(n.log().count("Autopilot reassigns a vote") for n in c.nodes)
+
+
+def outlast(c, seconds):
+    """Waits until one leader has led for `seconds`. Every timer that is shorter has expired by then."""
+    since = {}
+
+    def long_enough():
+        status = c.up()[0].status()
+        return status["leader"] and time.monotonic() - since.setdefault(status["term"], time.monotonic()) > seconds
+    until("one leader leads for %d s" % seconds, long_enough, 30 + seconds)
+
+
+def refused(node, words, *phrases):
+    status, _, err = node.cli("cluster", *words.split(), code=None)
+    same("cluster %s: exit status (%s)" % (words, err), status, 1)
+    has("cluster " + words, err, *phrases)
+
+
+@test("autopilot-learner-serves")
+def learner_serves(w):
+    """With replacement turned off, the replacement of a dead voter serves, and status and log name the remedy."""
+    c = Cluster(w, cluster=autopilot("0"), env=QUICK)
+    n1, _, n3 = c.nodes
+    wait_roles([n1], voter="n1 n2 n3")
+    n3.kill()
+    n4 = join(c)
+    until("n4 is healthy", lambda: n4.cli("healthcheck", code=None)[0] == 0, 10)
+    w.attest(n4, "agent")
+    for node in c.up():
+        problem = wait_problem(node, "learner_waiting", "n4", "n3")
+        has("the remedy", problem["remedy"], "trefoil cluster remove n3 -revoke")
+    has("status", n4.cli("cluster", "status"), "n4 waits for a vote: n3 is unreachable")
+    until("a leader logs the remedy", lambda: any("cluster remove n3 -revoke" in n.log() for n in c.up()), 20)
+    wait_roles(c.up(), voter="n1 n2 n3", learner="n4")
+    n4.cli("cluster", "remove", "n3")
+    wait_roles(c.up(), voter="n1 n2 n4")
+    same("waiting learners", problems(n1, "learner_waiting"), [])
+    same("swaps", swaps(c), 0)
+
+
+@test("autopilot-replaces-dead-voter")
+def replaces_dead_voter(w):
+    """A new node replaces a dead voter without a command. The old voter returns as a spare, and replaces the next."""
+    c = Cluster(w, cluster=autopilot(), env=QUICK, metrics=True, server='  admin_ids = ["%s"]' % ADMIN)
+    n1, n2, n3 = c.nodes
+    wait_roles([n1], voter="n1 n2 n3")
+
+    def signed_by_n3():
+        files = w.mint(n3, "admin", ADMIN)
+        leaf = tool("openssl", "x509", "-in", files[0], "-noout", "-ext", "authorityKeyIdentifier")
+        authority = n3.member("n3")["x509_authority"]
+        return authority and authority in leaf.replace(":", "").lower() and files
+    admin = until("n3 signs with its own authority", signed_by_n3, 30)
+    load = Load([n1, n2], threads=2, callers=(admin,))
+    load.goes_on(5)
+    n3.kill()
+    n4 = join(c)
+    wait_roles(c.up(), voter="n1 n2 n4", spare="n3")
+    until("the cluster survives a failure", lambda: n1.status()["survives"] == 1, 15)
+    same("spares in the metrics", n1.gauges('trefoil_cluster_members(?=.*role="spare")'), [1])
+    has("status", n1.cli("cluster", "status"), "Spares")
+
+    load.move_to([n1, n4])
+    n2.kill()
+    load.goes_on(5, 20)
+    n3.start()
+    until("n3 is healthy", lambda: n3.cli("healthcheck", code=None)[0] == 0, 20)
+    load.move_to([n3])
+    load.goes_on(5, 20)
+    wait_roles(c.up(), voter="n1 n3 n4", spare="n2")
+    check(sum(sum(n.gauges("trefoil_autopilot_swaps_total")) for n in c.up()) >= 1, "no swap was counted")
+
+    n2.start()
+    load.move_to([n2])
+    load.goes_on(5, 20)
+    same("the role of the returned voter", roles(n2)["n2"], "spare")
+    want = load.stop()
+    same_entries(c.settle(), want)
+
+
+@test("autopilot-needs-candidate")
+def needs_candidate(w):
+    """A dead voter keeps its vote if there is no candidate. A signer is no candidate."""
+    c = Cluster(w, cluster=autopilot("1s"))
+    n1, _, n3 = c.nodes
+    wait_roles([n1], voter="n1 n2 n3")
+    n3.kill()
+    outlast(c, 4)
+    same("roles", roles(n1), dict(n1="voter", n2="voter", n3="voter"))
+    join(c, "-signer")
+    outlast(c, 4)
+    same("roles", roles(n1), dict(n1="voter", n2="voter", n3="voter", n4="signer"))
+    same("swaps", swaps(c), 0)
+
+
+@test("autopilot-stays-calm", limit=240)
+def stays_calm(w):
+    """Restarts and clock jumps cause no swap. The simulator's autopilot-calm has the flapping link."""
+    shim = w.preload("faultclock")
+    c = Cluster(w, cluster=autopilot("1h", "voters = 3"),
+                env=lambda name: {"LD_PRELOAD": shim, "FAULTCLOCK": w.write("clock-" + name, "%-15d" % 0)})
+    join(c)
+    wait_roles(c.nodes, voter="n1 n2 n3", spare="n4")
+    for node in c.nodes:
+        same("exit status", node.stop(), 0)
+        node.start()
+        c.leader(30)
+    c.nodes[2].kill()
+    outlast(c, 2)
+    for node in c.up():
+        with open(w.dir + "/clock-" + node.name, "r+") as f:
+            f.write("%-15d" % (24 * 3600))
+    outlast(c, 3)
+    wait_roles(c.up(), voter="n1 n2 n3", spare="n4")
+    same("swaps", swaps(c), 0)
+
+
+@test("autopilot-pause")
+def pause(w):
+    """A pause is kept in the state, so it outlives a leader. It ends by a command or by itself."""
+    c = Cluster(w, cluster=autopilot("1s"))
+    n1 = c.nodes[0]
+    refused(n1, "autopilot pause -for 0s", "-for must be at least 1s")
+    refused(n1, "autopilot pause -for 1000h", "30 days")
+    has("pause", n1.cli("cluster", "autopilot", "pause", "-for", "2h"), "Autopilot paused until 20")
+    n4 = join(c, "-spare")
+    for node in c.nodes:
+        has("the remedy", wait_problem(node, "autopilot_paused")["remedy"], "cluster autopilot resume")
+    dead = c.leader()
+    dead.kill()
+    outlast(c, 4)
+    same("swaps", swaps(c), 0)
+    same("resume", json.loads(n4.cli("cluster", "autopilot", "resume", "-output", "json")),
+         {"paused": False, "until": ""})
+    wait_roles([n4], voter=" ".join(n.name for n in c.up()), spare=dead.name)
+    n4.cli("cluster", "autopilot", "pause", "-for", "1s")
+    until("the pause ends", lambda: not problems(n4, "autopilot_paused"), 20)
+
+
+@test("autopilot-commands")
+def commands(w):
+    """cluster replace, and what the other commands do with a spare."""
+    c = Cluster(w, 1, cluster=autopilot("0"), env=IMPATIENT)
+    n1 = c.nodes[0]
+    refused(n1, "token -spare -signer", "not both")
+    early = Node(w, "early")
+    early.spawn("-join", n1.token("-spare"))
+    same("exit status", early.exit_code(), 1)
+    has("a spare beside one voter", early.log(), "a spare needs two voters")
+    n2, n3 = join(c), join(c)
+    wait_roles([n1], voter="n1 n2 n3")
+    refused(n1, "replace n3", "no spare is ready")
+    n4, n5 = join(c, "-spare"), join(c, "-signer", cluster=autopilot("5m"))
+    n1.cli("cluster", "wait", "-members", "5")
+    for node in (n2, n5):
+        has("settings", wait_problem(node, "autopilot_settings_differ", "n5")["text"], "replace_after is 5m0s")
+
+    refused(n1, "replace", "expected the name of a voter")
+    refused(n1, "replace nobody", "no member is named 'nobody'")
+    refused(n1, "replace n3 nobody", "no member is named 'nobody'")
+    refused(n1, "replace n4", "'n4' is not a voter")
+    refused(n1, "replace n3 n2", "'n2' is a voter already")
+    refused(n1, "replace n3 n5", "'n5' is a signer")
+    refused(n1, "transfer n4", "'n4' is no voter")
+    refused(n5, "replace n3", "is a signer")
+    refused(n5, "autopilot pause", "is a signer")
+
+    def replace(node, *names):
+        """The leader is impatient here, and a busy machine can delay a member's report."""
+        def attempt():
+            status, out, err = node.cli("cluster", "replace", *names, code=None)
+            check(status == 0 or "no spare is ready" in err or "not caught up" in err or "no quorum" in err, err)
+            return out
+        return until("cluster replace", attempt, 30)
+    old = c.leader().name
+    has("replace", replace(n4, old), "Replaced %s with n4" % old, "3 voters")
+    has("the same request again", replace(n2, old), "Replaced %s with n4" % old)
+    wait_roles([n1], voter=" ".join({"n1", "n2", "n3", "n4"} - {old}), spare=old, signer="n5")
+    done = json.loads(replace(n3, "n4", old, "-output", "json"))
+    same("replace", (done["replaced"], done["successor"], done["voters"]), ("n4", old, 3))
+
+    n4.cli("cluster", "demote", "n4")
+    wait_roles([n1], voter="n1 n2 n3", signer="n4 n5")
+    n6 = join(c, "-spare")
+    n6.cli("cluster", "promote", "n6")
+    wait_roles([n1], voter="n1 n2 n3 n6", signer="n4 n5")
+
+
+@test("autopilot-fills-and-removes")
+def fills_and_removes(w):
+    """A spare takes the place of a voter that leaves. A silent spare is removed, and its authorities are named."""
+    c = Cluster(w, 5, cluster=autopilot("0", 'voters = 3 remove_after = "5s"'))
+    n1, _, n3, n4, n5 = c.nodes
+    wait_roles([n1], voter="n1 n2 n3", spare="n4 n5")
+    until("n5 has an authority", lambda: n1.member("n5")["x509_authority"], 20)
+    n5.kill()
+    n3.cli("cluster", "leave")
+    wait_roles([n1, n4], voter="n1 n2 n4")
+    check("n5" in [a["node"] for a in n1.status()["stray_authorities"]], "the authorities of n5 are not named")
+
+
+@test("autopilot-five-voters")
+def five_voters(w):
+    """With five voters, a newcomer replaces the dead voter and does not become a sixth."""
+    c = Cluster(w, 5, cluster=autopilot(), env=QUICK)
+    n1 = c.nodes[0]
+    wait_roles([n1], voter="n1 n2 n3 n4 n5")
+    c.nodes[4].kill()
+    until("all have noticed", lambda: all(n.status()["survives"] == 1 for n in c.up()), 20)
+    join(c)
+    wait_roles([n1], voter="n1 n2 n3 n4 n6", spare="n5")
+    until("the cluster survives two failures", lambda: n1.status()["survives"] == 2, 20)
+
+
+@test("autopilot-zones")
+def zones(w):
+    """A spare in a third zone ends the majority of one zone. A replacement comes from the zone without a voter."""
+    c = Cluster(w, 2, cluster=autopilot("3s", zone="a"))
+    n3 = join(c, cluster=autopilot("3s", zone="b"))
+    for node in c.nodes:
+        until("%s warns" % node.name, lambda: "zone a holds 2 of 3 voters" in node.cli("cluster", "status"), 20)
+    has("status", n3.cli("cluster", "status"), "ZONE")
+    n4 = join(c, "-spare", cluster=autopilot("3s", zone="c"))
+
+    def voter_zones():
+        return sorted(m["zone"] for m in n3.status()["members"] if m["voter"])
+    until("each zone has one voter", lambda: voter_zones() == ["a", "b", "c"], 30)
+    same("warnings", problems(n3, "zone_majority"), [])
+    join(c, "-spare", cluster=autopilot("3s", zone="c"))
+    n4.kill()
+    until("n5 replaces n4", lambda: roles(n3)["n5"] == "voter" and voter_zones() == ["a", "b", "c"], 30)
+
+
+@test("autopilot-recover-spare")
+def recover_spare(w):
+    """A spare that is the only survivor becomes the voter of the recovered cluster."""
+    c = Cluster(w, cluster=autopilot("0"))
+    n4 = join(c, "-spare")
+    create_entry(n4, "kept", "spiffe://example.org/node", "unix:uid:1")
+    same("exit status", n4.stop(), 0)
+    for node in c.up():
+        node.kill()
+    tool(SERVER, "cluster", "recover", "-dataDir", n4.data, "-yes")
+    n4.start()
+    n5 = join(c)
+    wait_roles([n4, n5], voter="n4 n5")
+    check("/kept" in entries(n5), "the entry is missing")
+    n5.cli("cluster", "transfer", "n5")
+    outlast(c, 1)
+    same("role changes", swaps(c), 0)
+
+
+@test("autopilot-drill", limit=240)
+def drill(w):
+    """The drill measures the repair and restores the roles. A drill that is killed leaves no frozen server."""
+    c = Cluster(w, cluster=autopilot("3s"))
+    n1 = c.nodes[0]
+    until("the cluster survives a failure", lambda: all(n.status()["survives"] == 1 for n in c.nodes), 20)
+
+    def argv(nodes, *more):
+        return [SERVER, "drill", "failover", "-kind", "replace", "-rounds", "1", "-rate", "5",
+                "-socketPath", ",".join(n.sock for n in nodes), *more]
+    has("without -yes", run(argv(c.nodes))[2], "pass -yes")
+    has("without a spare", run(argv(c.nodes, "-yes"))[2], "needs a running spare")
+    join(c, "-spare")
+    until("n4 is up", lambda: n1.member("n4")["state"] == "up", 20)
+    has("without other members", run(argv([n1], "-yes"))[2], "name the other members")
+    status, out, err = run(argv(c.nodes, "-yes", "-output", "json"), seconds=180)
+    same("the drill: %s%s" % (out, err), status, 0)
+    result = json.loads(out)["rounds"][0]
+    same("the swap", (result["replaced"], result["successor"]), ("n1", "n4"))
+    check(result["repaired_ms"] >= 3000, "repaired before replace_after: %s" % result)
+    wait_roles([n1], voter="n1 n2 n3", spare="n4")
+
+    def frozen():
+        with open("/proc/%d/stat" % n1.pid) as f:
+            return f.read().rsplit(") ", 1)[1][0] == "T"
+    until("the cluster survives a failure", lambda: all(n.status()["survives"] == 1 for n in c.nodes), 20)
+    with subprocess.Popen(argv(c.nodes, "-yes"), stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as child:
+        try:
+            until("the drill freezes n1", frozen, 30)
+        finally:
+            child.send_signal(signal.SIGKILL)
+    until("n1 continues", lambda: not frozen(), 10)
+
+
+@test("autopilot-replace-all-machines", limit=300, agent=True)
+def replace_all_machines(w):
+    """All three machines are lost one after the other, and none is removed. A stock agent's fetches never fail."""
+    c = Cluster(w, cluster=autopilot(), env=QUICK)
+    first, balancer = list(c.nodes), Balancer(c.nodes)
+    token = first[0].cli("token", "generate").split(": ")[1].split()[0]
+    agent = w.agent(balancer).start(token)
+    create_entry(first[0], "web", agent.id(first[0]), OWN_UID)
+    agent.wait_x509("web")
+    over, fetched, failed = threading.Event(), [], []
+
+    def fetch():
+        while not over.wait(0.5):
+            try:
+                same("X.509-SVIDs", agent.x509(), ["spiffe://%s/web" % TD])
+                fetched.append(agent.jwt("audience-%d" % len(fetched), "web"))  # a new audience needs a server
+            except Fail as e:
+                failed.append(str(e))
+    fetcher = threading.Thread(target=fetch, daemon=True)
+    fetcher.start()
+    for old in first:
+        old.kill()
+        new = join(c)
+        balancer.servers = c.up()
+        until("%s votes" % new.name, lambda: roles(new)[new.name] == "voter" and new.status()["survives"] == 1, 30)
+    before = len(fetched)
+    until("more fetches", lambda: len(fetched) > before + 2 or failed, 30)
+    over.set()
+    fetcher.join()
+    same("failed fetches", failed, [])
+    wait_roles(c.up(), voter="n4 n5 n6", spare="n1 n2 n3")
+
+
+def digest(node):
+    """The applied index and the digest in the state file."""
+    link = sqlite3.connect("file:%s?mode=ro" % max(glob.glob(node.data + "/state*.db"), key=os.path.getmtime), uri=True)
+    try:
+        return link.execute("SELECT applied, digest FROM meta").fetchone()
+    finally:
+        link.close()
+
+
+@test("autopilot-old-member", limit=240, needs="0.2.0")
+def old_member(w):
+    """One member of 0.2.0 keeps the autopilot inactive, and the others can go back. Its upgrade activates it."""
+    old = peer_tool("0.2.0")
+    c = Cluster(w, 1, binary=old)
+    c.more = dict(cluster=autopilot("1s", "voters = 3", zone="a"), env=QUICK)
+    n1, n2, n3 = c.nodes[0], join(c), join(c)
+    wait_roles([n2], voter="n1 n2 n3")
+    n2.cli("cluster", "transfer", "n2")
+    n3.kill()
+    n4 = join(c)
+    for node in (n2, n4):
+        has("the warning", wait_problem(node, "autopilot_inactive", "n1")["text"], "n1 (version 0.2.0)")
+    for words in ("token -spare", "replace n3", "autopilot pause"):
+        refused(n2, words, "member 'n1' (version 0.2.0) does not support")
+    refused(n1, "token -spare", "does not support spares")
+    outlast(c, 4)
+    same("roles", roles(n2), dict(n1="voter", n2="voter", n3="voter", n4="learner"))
+    until("the digests are equal", lambda: len({digest(n) for n in c.up()}) == 1, 20)
+
+    def restart(node, binary):
+        """The old version does not know the new settings."""
+        same("exit status", node.stop(), 0)
+        with open(node.conf) as f:
+            config = f.read().replace(c.more["cluster"], "")
+        with open(node.conf, "w") as f:
+            f.write(config if binary == old else config.replace("cluster {", "cluster {\n" + c.more["cluster"]))
+        node.argv[0] = binary
+        node.start()
+        c.leader(30)
+    restart(n2, old)
+    create_entry(n2, "back", "spiffe://example.org/node", "unix:uid:1")
+    until("the digests are equal", lambda: len({digest(n) for n in c.up()}) == 1, 20)
+    restart(n2, SERVER)
+    restart(n1, SERVER)
+    wait_roles(c.up(), voter="n1 n2 n4", spare="n3")
+    same("warnings", problems(n2, "autopilot_inactive"), [])

@@ -1,0 +1,236 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The decisions of the autopilot. */
+#include "lib/test.h"
+#include "raft/autopilot_policy.h"
+
+#include <string.h>
+
+enum { REPLACE_MS = 60000, STABLE_MS = 10000, LONG_MS = 3600 * 1000 };
+
+/* One letter for each member, whose ids count from 1: Voter, Spare, Learner, siGner. Member 1 leads, and all are stable.
+ * `zones` has one of "abc-" for each member, or is NULL. */
+static struct policy_cluster cluster_of(const char *roles, const char *zones)
+{
+	static const char *const names[] = { "a", "b", "c" };
+	struct policy_cluster cluster = { .settings = { .replace_after_ms = REPLACE_MS, .stable_for_ms = STABLE_MS },
+					  .n = strlen(roles) };
+
+	for (size_t i = 0; i < cluster.n; i++)
+		cluster.members[i] = (struct policy_member){
+			.id = i + 1,
+			.zone = zones == NULL || zones[i] == '-' ? "" : names[zones[i] - 'a'],
+			.signer = roles[i] == 'G',
+			.spare = roles[i] == 'S',
+			.votes = roles[i] == 'V',
+			.leader = i == 0,
+			.replicates = true,
+			.timers.healthy_ms = LONG_MS,
+		};
+	return cluster;
+}
+
+static void take_down(struct policy_cluster *cluster, uint64_t id, int64_t for_ms)
+{
+	cluster->members[id - 1].replicates = false;
+	cluster->members[id - 1].timers = (struct member_timers){ .failed_ms = for_ms, .silent_ms = for_ms };
+}
+
+/* Three voters and two spares, after the plan to replace member 3 with member 4. */
+static struct policy_cluster planned_swap(void)
+{
+	struct policy_cluster cluster = cluster_of("VVVLS", NULL);
+
+	cluster.members[2].spare = true;
+	cluster.members[3].replaces = 3;
+	return cluster;
+}
+
+#define CHECK_DECISION(cluster, action_, out_, in_)                                                                    \
+	do {                                                                                                           \
+		struct policy_decision decided = policy_decide(cluster);                                               \
+		CHECK_NUM(decided.action, action_);                                                                    \
+		CHECK_NUM(decided.out, out_);                                                                          \
+		CHECK_NUM(decided.in, in_);                                                                            \
+	} while (0)
+#define CHECK_NOTHING(cluster) CHECK_DECISION(cluster, POLICY_NOTHING, 0, 0)
+
+TEST(a_failed_voter_is_replaced_after_both_delays)
+{
+	struct policy_cluster cluster = cluster_of("VVVS", NULL);
+
+	CHECK_NOTHING(&cluster);
+	take_down(&cluster, 3, REPLACE_MS - 1);
+	CHECK_NOTHING(&cluster);
+	take_down(&cluster, 3, REPLACE_MS);
+	CHECK_DECISION(&cluster, POLICY_REPLACE, 3, 4);
+	cluster.members[3].timers.healthy_ms = STABLE_MS - 1;
+	CHECK_NOTHING(&cluster);
+}
+
+TEST(nothing_is_replaced_when_paused_or_off)
+{
+	struct policy_cluster cluster = cluster_of("VVVS", NULL);
+
+	take_down(&cluster, 3, LONG_MS);
+	cluster.paused = true;
+	CHECK_NOTHING(&cluster);
+	cluster.paused = false;
+	cluster.settings.replace_after_ms = 0;
+	CHECK_NOTHING(&cluster);
+}
+
+TEST(a_signer_or_a_failed_spare_is_no_candidate)
+{
+	struct policy_cluster cluster = cluster_of("VVVGS", NULL);
+
+	take_down(&cluster, 3, LONG_MS);
+	take_down(&cluster, 5, 1);
+	CHECK_NOTHING(&cluster);
+}
+
+TEST(a_swap_needs_a_quorum_of_the_other_voters)
+{
+	struct policy_cluster cluster = cluster_of("VVVS", NULL);
+
+	take_down(&cluster, 3, LONG_MS);
+	take_down(&cluster, 2, 1);
+	CHECK_NOTHING(&cluster);
+	cluster = cluster_of("VVVVVSS", NULL);
+	take_down(&cluster, 4, REPLACE_MS);
+	take_down(&cluster, 5, LONG_MS);
+	CHECK_DECISION(&cluster, POLICY_REPLACE, 5, 6);
+}
+
+TEST(the_zone_with_the_fewest_live_voters_is_preferred)
+{
+	struct policy_cluster cluster = cluster_of("VVVLSS", "abca-c");
+
+	take_down(&cluster, 3, LONG_MS);
+	CHECK_DECISION(&cluster, POLICY_REPLACE, 3, 6);
+	cluster = cluster_of("VVVSL", NULL);
+	take_down(&cluster, 3, LONG_MS);
+	CHECK_DECISION(&cluster, POLICY_REPLACE, 3, 5);
+}
+
+TEST(a_healthy_voter_is_swapped_only_to_end_the_majority_of_a_zone)
+{
+	static const struct {
+		const char *roles, *zones;
+		uint64_t out, in;
+	} cases[] = {
+		{ "VVVS", "aabc", 2, 4 },   { "VVVS", "abca", 0, 0 },	    { "VVVS", "aabb", 0, 0 },
+		{ "VVVS", "aaab", 0, 0 },   { "VVVS", "aab-", 0, 0 },	    { "VVVS", "---c", 0, 0 },
+		{ "VVVSS", "aaabc", 3, 4 }, { "VVVVVSS", "aaabbbc", 3, 7 }, { "VVVG", "aabc", 0, 0 },
+	};
+
+	for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
+		struct policy_cluster cluster = cluster_of(cases[i].roles, cases[i].zones);
+
+		CHECK_DECISION(&cluster, cases[i].out != 0 ? POLICY_REBALANCE : POLICY_NOTHING, cases[i].out,
+			       cases[i].in);
+	}
+}
+
+TEST(one_swap_at_a_time)
+{
+	struct policy_cluster cluster = cluster_of("VVVVSLS", NULL);
+
+	cluster.members[5].replaces = 5;
+	take_down(&cluster, 4, LONG_MS);
+	CHECK(policy_swap_in_progress(&cluster));
+	CHECK_NOTHING(&cluster);
+}
+
+TEST(a_swap_that_cannot_begin_is_rolled_back)
+{
+	struct policy_cluster cluster = planned_swap();
+
+	CHECK_NOTHING(&cluster);
+	take_down(&cluster, 4, STABLE_MS); /* the successor */
+	CHECK_DECISION(&cluster, POLICY_ROLL_BACK, 4, 3);
+	cluster = planned_swap();
+	take_down(&cluster, 2, STABLE_MS); /* a voter that the demotion needs */
+	CHECK_DECISION(&cluster, POLICY_ROLL_BACK, 4, 3);
+	cluster = planned_swap();
+	cluster.n = 3; /* the successor was removed */
+	CHECK_DECISION(&cluster, POLICY_ROLL_BACK, 0, 3);
+}
+
+TEST(a_successor_that_fails_between_the_steps_is_replaced_even_in_a_pause)
+{
+	struct policy_cluster cluster = planned_swap();
+
+	cluster.paused = true;
+	cluster.members[2].votes = false;
+	take_down(&cluster, 4, STABLE_MS);
+	CHECK_DECISION(&cluster, POLICY_REPLACE, 4, 3);
+	take_down(&cluster, 3, LONG_MS);
+	CHECK_DECISION(&cluster, POLICY_REPLACE, 4, 5);
+	take_down(&cluster, 5, 1);
+	CHECK_NOTHING(&cluster);
+}
+
+TEST(a_spare_fills_a_vacancy)
+{
+	struct policy_cluster cluster = cluster_of("VVS", NULL);
+
+	CHECK_DECISION(&cluster, POLICY_FILL, 0, 3);
+	cluster = cluster_of("VVVS", NULL);
+	cluster.settings.voters = 5;
+	CHECK_DECISION(&cluster, POLICY_FILL, 0, 4);
+	cluster = cluster_of("VVLS", NULL);
+	take_down(&cluster, 3, REPLACE_MS - 1);
+	CHECK_NOTHING(&cluster);
+	take_down(&cluster, 3, REPLACE_MS);
+	CHECK_DECISION(&cluster, POLICY_REPLACE, 3, 4);
+	cluster = cluster_of("VVVVV", NULL);
+	cluster.settings.voters = 3;
+	CHECK_NOTHING(&cluster); /* a cluster never shrinks by itself */
+}
+
+TEST(only_silent_members_without_a_vote_are_removed)
+{
+	struct policy_cluster cluster = cluster_of("VVVS", NULL);
+
+	take_down(&cluster, 3, LONG_MS);
+	take_down(&cluster, 4, LONG_MS);
+	CHECK_NOTHING(&cluster);
+	cluster.settings.remove_after_ms = LONG_MS;
+	CHECK_DECISION(&cluster, POLICY_REMOVE, 4, 0);
+	cluster.members[3].timers.silent_ms = 0; /* it answers, but its disk hangs */
+	CHECK_NOTHING(&cluster);
+}
+
+TEST(a_learner_is_kept_for_a_failed_voter)
+{
+	struct policy_cluster cluster = cluster_of("VVVVVL", NULL);
+
+	CHECK(!policy_holds_promotion(&cluster));
+	take_down(&cluster, 5, 1);
+	CHECK(policy_holds_promotion(&cluster));
+	cluster.paused = true;
+	CHECK(!policy_holds_promotion(&cluster));
+	cluster = cluster_of("VVVVL", NULL);
+	take_down(&cluster, 4, 1);
+	CHECK(!policy_holds_promotion(&cluster)); /* a fifth voter raises the tolerance */
+}
+
+TEST(timers_count_only_what_the_leader_has_seen)
+{
+	const struct member_health up = { .healthy = true, .replicates = true }, down = { .silent_ms = LONG_MS };
+	struct member_timers timers = { 0 };
+
+	member_timers_advance(&timers, &down, false, 100);
+	CHECK_NUM(timers.failed_ms, 100);
+	CHECK_NUM(timers.silent_ms, 100);
+	member_timers_advance(&timers, &down, false, LONG_MS); /* the leader was frozen */
+	CHECK_NUM(timers.failed_ms, 1100);
+	member_timers_advance(&timers, &down, true, 100); /* the member receives a snapshot */
+	CHECK_NUM(timers.failed_ms, 1100);
+	CHECK_NUM(timers.silent_ms, 0);
+	member_timers_advance(&timers, &up, false, 100);
+	CHECK_NUM(timers.failed_ms, 0);
+	CHECK_NUM(timers.healthy_ms, 100);
+	member_timers_advance(&timers, &down, false, 100);
+	CHECK_NUM(timers.healthy_ms, 0);
+}
