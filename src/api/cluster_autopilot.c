@@ -3,7 +3,7 @@
  * has a problem of its own. */
 #include "api/cluster_autopilot.h"
 
-#include "api/cluster_status.h"
+#include "api/cluster_problems.h"
 #include "base/gotext.h"
 #include "base/gotime.h"
 #include "node/server.h"
@@ -32,12 +32,13 @@ static int64_t replace_after_ms(const struct autopilot_status *autopilot)
 
 static const char *failed_voter_remedy(struct call *call, const struct autopilot_status *autopilot, const char *voter)
 {
-	const char *remedy = arena_printf(call->arena, "Start %s. If it is gone for good: " NAME " cluster remove %s -revoke",
+	const char *remedy = arena_printf(call->arena,
+					  "Start %s. If it is gone for good, run `" NAME " cluster remove %s -revoke`.",
 					  voter, voter);
 
 	if (replace_after_ms(autopilot) == 0)
 		return remedy;
-	return arena_printf(call->arena, "The autopilot replaces %s after %s. %s", voter,
+	return arena_printf(call->arena, "The autopilot replaces %s after %s.\n%s", voter,
 			    duration(call, autopilot->settings.replace_after_ms), remedy);
 }
 
@@ -55,12 +56,12 @@ static void add_waiting_learner(struct call *call, Pb__ClusterStatus *status, co
 	} else if (learner->refusal[0] != '\0') {
 		problem.text = arena_printf(call->arena, "%s waits for a vote: %s", learner->name, learner->refusal);
 		problem.remedy = arena_printf(call->arena,
-					      "Check the log, disk and network of %s. If it is gone for good: " NAME
-					      " cluster remove %s", learner->name, learner->name);
+					      "Check the log, disk and network of %s. If it is gone for good, run `"
+					      NAME " cluster remove %s`.", learner->name, learner->name);
 	} else {
 		return; /* it has only just joined */
 	}
-	cluster_add_problem(call, status, &problem);
+	cluster_add_problem(call->arena, status, &problem);
 }
 
 static void add_zone_majority(struct call *call, Pb__ClusterStatus *status, const struct autopilot_status *autopilot)
@@ -75,12 +76,12 @@ static void add_zone_majority(struct call *call, Pb__ClusterStatus *status, cons
 		}
 		if (zone[0] == '\0' || voters < 3 || in_zone <= voters / 2)
 			continue;
-		cluster_add_problem(call, status, &(struct cluster_problem){
+		cluster_add_problem(call->arena, status, &(struct cluster_problem){
 			.code = "zone_majority",
 			.text = arena_printf(call->arena,
 					     "zone %s holds %u of %u voters, so the cluster loses its quorum if that zone fails",
 					     zone, in_zone, voters),
-			.remedy = "Run members in at least three zones. Add one with: " NAME " cluster token -spare" });
+			.remedy = "Use at least three zones: add a member with `" NAME " cluster token -spare`." });
 		return;
 	}
 }
@@ -113,23 +114,23 @@ static void add_settings(struct call *call, Pb__ClusterStatus *status, const str
 
 	if (what == NULL)
 		return;
-	cluster_add_problem(call, status, &(struct cluster_problem){
+	cluster_add_problem(call->arena, status, &(struct cluster_problem){
 		.code = "autopilot_settings_differ",
 		.member = member->name,
 		.other_member = autopilot->settings_of,
 		.text = arena_printf(call->arena, "the autopilot settings of %s differ from those of %s: %s", member->name,
 				     autopilot->settings_of, what),
-		.remedy = "The leader's settings apply. Use the same cluster { autopilot {} } block on every member" });
+		.remedy = "The leader's settings apply. Use the same cluster { autopilot {} } block on every member." });
 }
 
 static void add_inactive(struct call *call, Pb__ClusterStatus *status, const struct autopilot_member *member)
 {
-	cluster_add_problem(call, status, &(struct cluster_problem){
+	cluster_add_problem(call->arena, status, &(struct cluster_problem){
 		.code = "autopilot_inactive",
 		.member = member->name,
 		.text = arena_printf(call->arena, "the autopilot is inactive because %s (version %s) does not support it",
 				     member->name, member->software),
-		.remedy = arena_printf(call->arena, "Upgrade %s. Until then, failed voters are not replaced",
+		.remedy = arena_printf(call->arena, "Upgrade %s. Until then, failed voters are not replaced.",
 				       member->name) });
 }
 
@@ -137,11 +138,11 @@ static void add_paused(struct call *call, Pb__ClusterStatus *status, int64_t unt
 {
 	char until[GO_TIME_MAX];
 
-	cluster_add_problem(call, status, &(struct cluster_problem){
+	cluster_add_problem(call->arena, status, &(struct cluster_problem){
 		.code = "autopilot_paused",
 		.text = arena_printf(call->arena, "the autopilot is paused until %s, so failed voters are not replaced",
 				     go_time_rfc3339(until_ms / 1000, until)),
-		.remedy = "When the planned work is done: " NAME " cluster autopilot resume" });
+		.remedy = "When the planned work is done, run `" NAME " cluster autopilot resume`." });
 }
 
 void cluster_add_autopilot_problems(struct call *call, Pb__ClusterStatus *status)

@@ -9,7 +9,7 @@
 #include <stdio.h>
 #include <string.h>
 
-enum { OBSERVE_MS = 100, CONFIRM_MS = 2000, RETRY_MS = 1000 };
+enum { OBSERVE_MS = 200, CONFIRM_MS = 2000, RETRY_MS = 1000 };
 
 static bool leads(const struct replica *r)
 {
