@@ -91,7 +91,7 @@ static void fill_member(const struct replica_cluster *cluster, const struct repl
 /* Members come and go, and so do their series. */
 static void fill_members(struct server *server, struct arena *arena)
 {
-	static const char *const roles[] = { "leader", "follower", "candidate", "learner", "signer" };
+	static const char *const roles[] = { "leader", "follower", "candidate", "learner", "signer", "spare" };
 	unsigned counts[sizeof roles / sizeof roles[0]] = { 0 };
 	struct replica_cluster cluster;
 
@@ -233,6 +233,7 @@ static void show_counters(void)
 	for (size_t i = 0; i < sizeof kinds / sizeof kinds[0]; i++)
 		metric_get(METRIC_COUNTER, NAME "_svid_rotation_failures_total", METRIC_LABELS({ "kind", kinds[i] }));
 	metric_get(METRIC_COUNTER, NAME "_raft_elections_total", NULL);
+	metric_get(METRIC_COUNTER, NAME "_autopilot_swaps_total", NULL);
 	metric_get(METRIC_COUNTER, NAME "_raft_handovers_total", NULL);
 }
 

@@ -207,30 +207,42 @@ static bool is_narrow(FILE *out)
 	return terminal_width(out) > 0 && terminal_width(out) < WIDE;
 }
 
-static void print_row(FILE *out, const Pb__ClusterMember *member)
+/* The last columns. ZONE is shown only if a member has a zone. */
+static void end_row(FILE *out, const char *version, const char *zone, bool with_zones)
+{
+	if (!with_zones) {
+		fprintf(out, "  %s\n", printable(version));
+		return;
+	}
+	fprintf(out, "  %-8s %s\n", printable(version), zone[0] != '\0' ? printable(zone) : "-");
+}
+
+static void print_row(FILE *out, const Pb__ClusterMember *member, bool with_zones)
 {
 	char contact[32] = "never";
 
 	if (is_narrow(out)) {
-		fprintf(out, "%-16s %-10s %-12s %-22s %6" PRIu64 "  %s\n", printable(member->name), member->role, member->state,
-			printable(member->peer_address), member->lag, printable(member->version));
+		fprintf(out, "%-16s %-10s %-12s %-22s %6" PRIu64, printable(member->name), member->role, member->state,
+			printable(member->peer_address), member->lag);
+		end_row(out, member->version, member->zone, with_zones);
 		return;
 	}
 	if (member->last_contact_ms >= 0)
 		snprintf(contact, sizeof contact, "%" PRId64 " ms", member->last_contact_ms);
-	fprintf(out, "%-16s %-10s %-12s %-22s %-22s %10" PRIu64 " %6" PRIu64 " %10s  %s\n", printable(member->name), member->role,
-		member->state, printable(member->peer_address), printable(member->api_address), member->applied, member->lag, contact,
-		printable(member->version));
+	fprintf(out, "%-16s %-10s %-12s %-22s %-22s %10" PRIu64 " %6" PRIu64 " %10s", printable(member->name),
+		member->role, member->state, printable(member->peer_address), printable(member->api_address),
+		member->applied, member->lag, contact);
+	end_row(out, member->version, member->zone, with_zones);
 }
 
-static void print_head(FILE *out)
+static void print_head(FILE *out, bool with_zones)
 {
-	if (is_narrow(out)) {
-		fprintf(out, "%-16s %-10s %-12s %-22s %6s  %s\n", "NAME", "ROLE", "STATE", "PEER ADDRESS", "LAG", "VERSION");
-		return;
-	}
-	fprintf(out, "%-16s %-10s %-12s %-22s %-22s %10s %6s %10s  %s\n", "NAME", "ROLE", "STATE", "PEER ADDRESS",
-		"API ADDRESS", "APPLIED", "LAG", "CONTACT", "VERSION");
+	if (is_narrow(out))
+		fprintf(out, "%-16s %-10s %-12s %-22s %6s", "NAME", "ROLE", "STATE", "PEER ADDRESS", "LAG");
+	else
+		fprintf(out, "%-16s %-10s %-12s %-22s %-22s %10s %6s %10s", "NAME", "ROLE", "STATE", "PEER ADDRESS",
+			"API ADDRESS", "APPLIED", "LAG", "CONTACT");
+	end_row(out, "VERSION", "ZONE", with_zones);
 }
 
 void cluster_print_member(FILE *out, const Pb__ClusterMember *member, bool json)
@@ -239,8 +251,8 @@ void cluster_print_member(FILE *out, const Pb__ClusterMember *member, bool json)
 		print_object(out, member_object(member));
 		return;
 	}
-	print_head(out);
-	print_row(out, member);
+	print_head(out, member->zone[0] != '\0');
+	print_row(out, member, member->zone[0] != '\0');
 }
 
 /* Who cannot go on without a leader, however long this node does. */
@@ -256,8 +268,13 @@ static void print_reattestable(FILE *out, const Pb__ClusterStatus *status)
 
 void cluster_print_pretty(FILE *out, const Pb__ClusterStatus *status)
 {
-	size_t removed = 0;
+	size_t removed = 0, spares = 0;
+	bool with_zones = false;
 
+	for (size_t i = 0; i < status->n_members; i++) {
+		spares += strcmp(status->members[i]->role, "spare") == 0;
+		with_zones |= is_present(status->members[i]) && status->members[i]->zone[0] != '\0';
+	}
 	fprintf(out, "Health           : %s\n", printable(status->health));
 	fprintf(out, "Cluster          : %s (epoch %" PRIu64 ")\n", printable(status->cluster_id), status->epoch);
 	fprintf(out, "Trust domain     : %s\n", printable(status->trust_domain));
@@ -266,13 +283,14 @@ void cluster_print_pretty(FILE *out, const Pb__ClusterStatus *status)
 	fprintf(out, "Term             : %" PRIu64 "\n", status->term);
 	fprintf(out, "Quorum           : %s\n", status->quorum ? "yes" : "no");
 	fprintf(out, "Voters           : %" PRIu32 " (survives %" PRIu32 ")\n", status->voters, status->survives);
+	fprintf(out, "Spares           : %zu\n", spares);
 	fprintf(out, "Revision         : %" PRIu64 "\n", status->revision);
 	fprintf(out, "Signing budget   : %" PRId64 " s\n", status->signing_budget_s);
 	print_reattestable(out, status);
-	print_head(out);
+	print_head(out, with_zones);
 	for (size_t i = 0; i < status->n_members; i++)
 		if (is_present(status->members[i]) || terminal_width(out) == 0)
-			print_row(out, status->members[i]);
+			print_row(out, status->members[i], with_zones);
 		else
 			removed++;
 	if (removed > 0)
