@@ -9,7 +9,7 @@
  *   capacity.c  the room that the log has
  *   pipeline.c  the apply thread; checkpoints.c: the checkpoint thread
  *   peers.c     the links: messages of consensus, forwarded parcels, confirmed reads
- *   cluster.c   who is a member: founding, tokens, joining, the reconciler, removal, transfer
+ *   cluster.c   who is a member: the table, requests to the leader, transfer; autopilot_inside.h lists the rest
  *   join.c      how a node becomes a member
  *   member_changes.c    an operator's: how they come to this loop; removal, voter to signer and back
  *   own_row.c      this node's own row: at a start, and when its key changes
