@@ -2,6 +2,7 @@
 /* While a node runs: its row in the roll stays true. The leader removes members whose pods are gone for good: who scales a StatefulSet down
  * says nothing to us. And a node that hears nobody looks whether anybody else has the cluster's state at all. */
 #include "pod/pod_inside.h"
+#include "pod/zone.h"
 
 #include "base/clock.h"
 #include "base/log.h"
@@ -92,6 +93,8 @@ static bool others_are_lost(const struct roll *roll, const struct replica_cluste
 		const struct replica_member *member = &cluster->members[i];
 		const struct roll_row *row = roll_find(roll, member->name);
 
+		if (member->self && member->spare && !member->voter)
+			return false; /* a restart would set this copy of the state aside; `cluster recover` can use it */
 		if (member->self || !member->voter)
 			continue;
 		if (row == NULL || row->state != ROLL_NONE || strcmp(row->node_id, member->node_id) == 0)
@@ -203,6 +206,8 @@ static enum code look(struct pod *pod, struct err *err)
 	}
 	TRY(replica_cluster(replica, arena, &cluster, err));
 	check_cluster(pod, &roll, &cluster);
+	if (!pod->zone_known)
+		pod->zone_known = pod_find_zone(pod, replica);
 	if (hears_nobody(replica) && others_are_lost(&roll, &cluster))
 		end_as_last(pod);
 	TRY(write_row(pod, &roll, &cluster, err));

@@ -24,6 +24,7 @@ struct pod {
 	struct gone *gone;               /* keep.c: members whose pods are not there */
 	char waits_for[ERR_TEXT_MAX];    /* of pod_say_waiting, before it has started */
 	int64_t said_ms;
+	bool zone_known;
 
 	struct message begin;
 
