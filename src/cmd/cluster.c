@@ -328,8 +328,8 @@ static const struct flag pause_flags[] = {
 const struct cli_command cmd_cluster_pause = { { "cluster autopilot pause", pause_flags },
 					       sizeof(struct pause_options),
 					       run_pause };
-const struct cli_command cmd_cluster_resume = { { "cluster autopilot resume", status_flags },
-						sizeof(struct status_options),
+const struct cli_command cmd_cluster_resume = { { "cluster autopilot resume", name_flags },
+						sizeof(struct remove_options),
 						run_resume };
 
 /* --- transfer --- */
