@@ -39,7 +39,6 @@ static json_t *member_object(const Pb__ClusterMember *member)
 	put_number(object, "id", member->id);
 	put_text(object, "name", member->name);
 	put_text(object, "role", member->role);
-	put_text(object, "zone", member->zone);
 	json_object_set_new(object, "voter", json_boolean(member->voter));
 	put_text(object, "state", member->state);
 	put_text(object, "peer_address", member->peer_address);
@@ -61,6 +60,8 @@ static json_t *member_object(const Pb__ClusterMember *member)
 	json_object_set_new(object, "sign_wait_ms", json_integer(member->sign_wait_ms));
 	if (member->out_of_service[0] != '\0')
 		put_text(object, "out_of_service", member->out_of_service);
+	if (member->zone[0] != '\0')
+		put_text(object, "zone", member->zone);
 	if (member->why[0] != '\0')
 		put_text(object, "why", member->why);
 	if (member->asked[0] != '\0')
