@@ -94,7 +94,7 @@ static bool others_are_lost(const struct roll *roll, const struct replica_cluste
 		const struct roll_row *row = roll_find(roll, member->name);
 
 		if (member->self && member->spare && !member->voter)
-			return false; /* a restart would set this copy of the state aside; `cluster recover` can use it */
+			return false; /* a restart would set this last copy aside; `cluster recover` can use it */
 		if (member->self || !member->voter)
 			continue;
 		if (row == NULL || row->state != ROLL_NONE || strcmp(row->node_id, member->node_id) == 0)
