@@ -22,7 +22,7 @@ static const struct command commands[] = {
 	{ "bundle set", "Creates or replaces the bundle of a federated trust domain", &cmd_bundle_set },
 	{ "bundle show", "Prints the server's own trust bundle", &cmd_bundle_show },
 	{ "cluster autopilot pause", "Suspends the automatic replacement of voters", &cmd_cluster_pause, .ours = true },
-	{ "cluster autopilot resume", "Ends a pause of the autopilot", &cmd_cluster_resume, .ours = true },
+	{ "cluster autopilot resume", "Cancels a pause of the autopilot", &cmd_cluster_resume, .ours = true },
 	{ "cluster demote", "Makes a voter a signer, which serves and has no vote", &cmd_cluster_demote, .ours = true },
 	{ "cluster leave", "Takes this node out of the cluster", &cmd_cluster_leave, .ours = true },
 	{ "cluster promote", "Makes a signer or a spare a voter", &cmd_cluster_promote, .ours = true },

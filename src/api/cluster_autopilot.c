@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* What `cluster status` says about self-repair. None of these problems degrades the cluster by itself: a failed voter
+/* What `cluster status` says about self-repair. None of these problems degrades the cluster, because a failed voter
  * has a problem of its own. */
 #include "api/cluster_autopilot.h"
 
@@ -79,7 +79,8 @@ static void add_zone_majority(struct call *call, Pb__ClusterStatus *status, cons
 		cluster_add_problem(call->arena, status, &(struct cluster_problem){
 			.code = "zone_majority",
 			.text = arena_printf(call->arena,
-					     "zone %s holds %u of %u voters, so the cluster loses its quorum if that zone fails",
+					     "zone %s holds %u of %u voters, "
+					     "so the cluster loses its quorum if that zone fails",
 					     zone, in_zone, voters),
 			.remedy = "Use at least three zones: add a member with `" NAME " cluster token -spare`." });
 		return;
@@ -118,9 +119,9 @@ static void add_settings(struct call *call, Pb__ClusterStatus *status, const str
 		.code = "autopilot_settings_differ",
 		.member = member->name,
 		.other_member = autopilot->settings_of,
-		.text = arena_printf(call->arena, "the autopilot settings of %s differ from those of %s: %s", member->name,
-				     autopilot->settings_of, what),
-		.remedy = "The leader's settings apply. Use the same cluster { autopilot {} } block on every member." });
+		.text = arena_printf(call->arena, "the autopilot settings of %s differ from those of %s: %s",
+				     member->name, autopilot->settings_of, what),
+		.remedy = "The leader's settings apply. Use the same autopilot {} block on every member." });
 }
 
 static void add_inactive(struct call *call, Pb__ClusterStatus *status, const struct autopilot_member *member)
@@ -128,7 +129,8 @@ static void add_inactive(struct call *call, Pb__ClusterStatus *status, const str
 	cluster_add_problem(call->arena, status, &(struct cluster_problem){
 		.code = "autopilot_inactive",
 		.member = member->name,
-		.text = arena_printf(call->arena, "the autopilot is inactive because %s (version %s) does not support it",
+		.text = arena_printf(call->arena,
+				     "the autopilot is inactive because %s (version %s) does not support it",
 				     member->name, member->software),
 		.remedy = arena_printf(call->arena, "Upgrade %s. Until then, failed voters are not replaced.",
 				       member->name) });

@@ -298,7 +298,7 @@ enum code cluster_replace(struct call *call, const void *request, void *reply)
 	} while (try_again(call, rc, end_ms));
 	TRY(explained(call, rc));
 	CALL_AUDIT_ADD(call, KV("member", in->name), KV("successor", out->successor));
-	for (;;) { /* this node hears of the promotion a little after the leader */
+	for (;;) { /* this node learns of the promotion a little after the leader */
 		const struct replica_member *successor;
 
 		TRY(replica_cluster(call->server->replica, call->arena, &cluster, call->err));

@@ -22,7 +22,8 @@ static bool receives_snapshot(const struct replica *r, uint64_t id)
 {
 	struct link_status link;
 
-	return (r->copying_to & 1ull << id % 64) != 0 && r->links != NULL && link_status(r->links, id, &link) && link.up;
+	return (r->copying_to & 1ull << id % 64) != 0 && r->links != NULL && link_status(r->links, id, &link) &&
+	       link.up;
 }
 
 /* What an earlier term has observed does not count. */

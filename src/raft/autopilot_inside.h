@@ -65,7 +65,8 @@ enum code cluster_replace_member(struct replica *replica, const char *name, cons
 				 struct buf *chosen, struct err *err);
 
 /* cluster.c: in a task of the leader. One change of the Raft configuration. */
-enum code cluster_change(struct replica *replica, enum core_change_kind kind, const Pb__Member *member, struct err *err);
+enum code cluster_change(struct replica *replica, enum core_change_kind kind, const Pb__Member *member,
+			 struct err *err);
 
 /* reconcile.c */
 void reconcile_start(struct replica *replica);

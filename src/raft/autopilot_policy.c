@@ -253,7 +253,8 @@ static struct policy_decision rebalance(const struct policy_cluster *cluster)
 		    voters_beside(cluster, member, NULL) > voters / 2)
 			out = member;
 	EACH_MEMBER(member, cluster)
-		if (out != NULL && may_rebalance_to(cluster, member) && voters_beside(cluster, member, NULL) < voters / 2)
+		if (out != NULL && may_rebalance_to(cluster, member) &&
+		    voters_beside(cluster, member, NULL) < voters / 2)
 			return decision(POLICY_REBALANCE, out, member);
 	return nothing;
 }

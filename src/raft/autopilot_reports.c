@@ -210,8 +210,9 @@ void autopilot_status(struct replica *r, struct arena *arena, struct autopilot_s
 	pthread_mutex_lock(&r->lock);
 	out->active = autopilot_is_active(r);
 	out->settings = autopilot_leader_settings(r);
-	out->settings_of = leader_record(r) == NULL ? r->cluster->name
-						    : arena_strdup(arena, cluster_member(r, leader_record(r)->id)->name);
+	out->settings_of = r->cluster->name;
+	if (leader_record(r) != NULL)
+		out->settings_of = arena_strdup(arena, cluster_member(r, leader_record(r)->id)->name);
 	out->members = arena_alloc(arena, (r->n_members + 1) * sizeof *out->members);
 	for (size_t i = 0; i < r->n_members; i++)
 		if (!r->members[i]->removed)

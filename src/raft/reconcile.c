@@ -31,7 +31,7 @@ static bool grow(struct replica *r, uint64_t id)
 		err_set(&err, CODE_UNAVAILABLE, "%s", link.why[0] != '\0' ? link.why : "no connection yet");
 	else if (growth_run(r, id, &err) == CODE_OK)
 		return true;
-	member = cluster_member(r, id); /* the table may have been read anew */
+	member = cluster_member(r, id); /* the table may have been read again */
 	if (r->put_off != id) {
 		r->put_off = id;
 		r->put_off_told_ms = now_ms + UNREACHED_MS - TELL_AGAIN_MS;
@@ -40,7 +40,8 @@ static bool grow(struct replica *r, uint64_t id)
 		return false;
 	r->put_off_told_ms = now_ms;
 	log_warn("Second member cannot be taken in yet: is its cluster { advertise } right, and that port open?",
-		 KV("subsystem_name", "raft"), KV("member", member->name), KV("address", member->address), KV("error", err.text));
+		 KV("subsystem_name", "raft"), KV("member", member->name), KV("address", member->address),
+		 KV("error", err.text));
 	return false;
 }
 
@@ -140,7 +141,7 @@ static enum code try_promote(struct replica *r, const struct conf *conf, const P
 static bool promote(struct replica *r, const struct conf *conf, const Pb__Member *member)
 {
 	static struct metric_counter swaps;
-	uint64_t id = member->id; /* the table may be read anew during the change */
+	uint64_t id = member->id; /* the table may be read again during the change */
 	bool ends_swap = member->replaces != 0;
 	struct err err = { 0 };
 
@@ -217,7 +218,7 @@ static bool leads(const struct replica *r)
  * not hold up the others. */
 static bool reconcile_step(struct replica *r)
 {
-	for (size_t i = 0; i < r->n_members && leads(r); i++) { /* the table may be read anew in between */
+	for (size_t i = 0; i < r->n_members && leads(r); i++) { /* the table may be read again in between */
 		struct core_status status;
 
 		core_status(r->core, &status);

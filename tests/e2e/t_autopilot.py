@@ -4,7 +4,9 @@ import glob, json, os, signal, sqlite3, subprocess, threading, time
 
 from cluster import *
 from fleet import Balancer
+from kube import CORE
 from lib import *
+from pods import Pods
 
 ADMIN = "spiffe://example.org/admin"
 QUICK = {"TREFOIL_SET": "member.vote_wait_ms=1500"}
@@ -134,6 +136,24 @@ def replaces_dead_voter(w):
     same_entries(c.settle(), want)
 
 
+@test("autopilot-replaces-hung-disk")
+def replaces_hung_disk(w):
+    """A voter that answers but cannot store the log is replaced, even if it is the leader."""
+    shim = w.preload("faultio")
+    c = Cluster(w, 4, cluster=autopilot(more="voters = 3"),
+                env=lambda name: {"LD_PRELOAD": shim, "FAULTIO": w.write("disk-" + name, "0".ljust(64, "\0"))})
+    wait_roles(c.nodes, voter="n1 n2 n3", spare="n4")
+    sick = c.leader()
+    others = [n for n in c.nodes if n is not sick]
+    load = Load(others, threads=1)
+    w.write("disk-" + sick.name, "h", "r+")
+    wait_roles(others, voter=" ".join(n.name for n in others), spare=sick.name)
+    load.goes_on(3)
+    w.write("disk-" + sick.name, "0", "r+")
+    want = load.stop()
+    same_entries(c.settle(), want)
+
+
 @test("autopilot-needs-candidate")
 def needs_candidate(w):
     """A dead voter keeps its vote if there is no candidate. A signer is no candidate."""
@@ -173,7 +193,7 @@ def stays_calm(w):
 
 @test("autopilot-pause")
 def pause(w):
-    """A pause is kept in the state, so it outlives a leader. It ends by a command or by itself."""
+    """A pause is kept in the state, so it outlives a leader. It can be resumed, and it expires."""
     c = Cluster(w, cluster=autopilot("1s"))
     n1 = c.nodes[0]
     refused(n1, "autopilot pause -for 0s", "-for must be at least 1s")
@@ -190,7 +210,7 @@ def pause(w):
          {"paused": False, "until": ""})
     wait_roles([n4], voter=" ".join(n.name for n in c.up()), spare=dead.name)
     n4.cli("cluster", "autopilot", "pause", "-for", "1s")
-    until("the pause ends", lambda: not problems(n4, "autopilot_paused"), 20)
+    until("the pause expires", lambda: not problems(n4, "autopilot_paused"), 20)
 
 
 @test("autopilot-commands")
@@ -270,7 +290,7 @@ def five_voters(w):
 
 @test("autopilot-zones")
 def zones(w):
-    """A spare in a third zone ends the majority of one zone. A replacement comes from the zone without a voter."""
+    """A spare in a third zone breaks the majority of one zone. A replacement comes from the zone that lost."""
     c = Cluster(w, 2, cluster=autopilot("3s", zone="a"))
     n3 = join(c, cluster=autopilot("3s", zone="b"))
     for node in c.nodes:
@@ -279,12 +299,38 @@ def zones(w):
     n4 = join(c, "-spare", cluster=autopilot("3s", zone="c"))
 
     def voter_zones():
-        return sorted(m["zone"] for m in n3.status()["members"] if m["voter"])
+        return sorted(m.get("zone", "") for m in n3.status()["members"] if m["voter"])
     until("each zone has one voter", lambda: voter_zones() == ["a", "b", "c"], 30)
     same("warnings", problems(n3, "zone_majority"), [])
     join(c, "-spare", cluster=autopilot("3s", zone="c"))
     n4.kill()
     until("n5 replaces n4", lambda: roles(n3)["n5"] == "voter" and voter_zones() == ["a", "b", "c"], 30)
+
+
+@test("autopilot-pod-zones", limit=240, needs="kube")
+def pod_zones(w):
+    """A pod takes its zone from the label of its node, with the rights of the shipped manifests."""
+    pods = Pods(w)
+    node = pods.kube.call("GET", CORE + "nodes/node-1")
+    node["metadata"]["labels"] = {"topology.kubernetes.io/zone": "eu-1a"}
+    pods.kube.call("PUT", CORE + "nodes/node-1", node)
+    for pod in pods.all:
+        pod.create()
+    pods.one_cluster()
+    until("all have a zone", lambda: [m.get("zone") for m in pods.all[0].status()["members"]] == ["eu-1a"] * 3, 30)
+
+
+@test("autopilot-full-cluster", limit=240, slow=True)
+def full_cluster(w):
+    """The refusal of a tenth member names the members that could make room."""
+    c = Cluster(w, cluster=autopilot(more="voters = 3"), log="INFO")
+    for _ in range(6):
+        join(c).kill()
+    outlast(c, 3)
+    late = Node(w, "late")
+    late.spawn("-join", c.nodes[0].token())
+    same("exit status", late.exit_code(), 1)
+    has("the refusal", late.log(), "the cluster has 9 members", "these members do not answer: ", "n4, n5, n6, n7, n8")
 
 
 @test("autopilot-recover-spare")

@@ -7,8 +7,8 @@
 
 enum { REPLACE_MS = 60000, STABLE_MS = 10000, LONG_MS = 3600 * 1000 };
 
-/* One letter for each member, whose ids count from 1: Voter, Spare, Learner, siGner. Member 1 leads, and all are stable.
- * `zones` has one of "abc-" for each member, or is NULL. */
+/* One letter for each member, whose ids count from 1: Voter, Spare, Learner, siGner. Member 1 leads, and all are
+ * stable. `zones` has one of "abc-" for each member, or is NULL. */
 static struct policy_cluster cluster_of(const char *roles, const char *zones)
 {
 	static const char *const names[] = { "a", "b", "c" };
@@ -185,7 +185,7 @@ TEST(a_spare_fills_a_vacancy)
 	CHECK_DECISION(&cluster, POLICY_REPLACE, 3, 4);
 	cluster = cluster_of("VVVVV", NULL);
 	cluster.settings.voters = 3;
-	CHECK_NOTHING(&cluster); /* a cluster never shrinks by itself */
+	CHECK_NOTHING(&cluster); /* a cluster never shrinks automatically */
 }
 
 TEST(only_silent_members_without_a_vote_are_removed)
