@@ -54,7 +54,7 @@ enum code cluster_token(struct call *call, const void *request, void *reply)
 		return err_set(call->err, CODE_INVALID_ARGUMENT, "a join token has 1 to %d uses, not %" PRIu32,
 			       TOKEN_USES_MAX, uses);
 	if (in->signer && in->spare)
-		return err_set(call->err, CODE_INVALID_ARGUMENT, "a join token is for a signer or for a spare, not both");
+		return err_set(call->err, CODE_INVALID_ARGUMENT, "a join token is for a signer or a spare, not both");
 	out->spare = in->spare;
 	out->expires_at = call_now_s(call) + ttl_s;
 	TRY(explained(call, replica_token(call->server->replica, ttl_s, uses, role, cluster_deadline_ms(call),

@@ -90,7 +90,7 @@ static const struct flag token_flags[] = {
 	FLAG_DURATION(struct token_options, ttl_ns, "ttl", 600 * GO_SECOND, "How long the token may be used"),
 	FLAG_INT(struct token_options, uses, "uses", 1, "How many nodes may join with it"),
 	FLAG_BOOL(struct token_options, signer, "signer", "The node serves and signs, and never votes"),
-	FLAG_BOOL(struct token_options, spare, "spare", "The node serves and signs, and votes when it replaces a voter"),
+	FLAG_BOOL(struct token_options, spare, "spare", "The node serves and signs, and can replace a voter"),
 	FLAG_END,
 };
 const struct cli_command cmd_cluster_token = { { "cluster token", token_flags },
@@ -452,7 +452,8 @@ static const struct flag wait_flags[] = {
 	FLAG_INT(struct wait_options, revision, "revision", 0, "The node holds this revision"),
 	FLAG_BOOL(struct wait_options, all, "all",
 		  "So does every member that can be reached (without -revision: what the node holds now)"),
-	FLAG_INT(struct wait_options, members, "members", 0, "So many members are up: voters, spares and signers, but not learners"),
+	FLAG_INT(struct wait_options, members, "members", 0,
+		 "So many members are up: voters, spares and signers, but not learners"),
 	FLAG_BOOL(struct wait_options, leader, "leader", "There is a leader"),
 	FLAG_END,
 };

@@ -606,8 +606,9 @@ static enum code give_vote_back(struct drill *drill, const struct drill_round *r
 			return CODE_OK;
 		sleep_ms(POLL_MS * 5);
 	}
-	return err_set(err, CODE_UNAVAILABLE, "%s has not got its vote back within %d s; run `" NAME
-		       " cluster replace %s %s`", round->replaced, RESTART_MS / 1000, round->successor, round->replaced);
+	return err_set(err, CODE_UNAVAILABLE,
+		       "%s has not got its vote back within %d s; run `" NAME " cluster replace %s %s`",
+		       round->replaced, RESTART_MS / 1000, round->successor, round->replaced);
 }
 
 static enum code do_round(struct drill *drill, struct err *err)

@@ -63,10 +63,11 @@ static void observe(struct replica *r)
 void autopilot_describe(struct replica *r, struct policy_cluster *out)
 {
 	struct core_status status;
+	char differs[512];
 
 	core_status(r->core, &status);
 	out->settings = r->cluster->autopilot;
-	out->paused = !autopilot_is_active(r) || autopilot_paused_until_ms(r) != 0;
+	out->paused = !autopilot_is_active(r) || autopilot_paused_until_ms(r) != 0 || replica_differs(r, differs);
 	out->n = 0;
 	for (size_t i = 0; i < r->n_members && out->n < CONF_MAX; i++) {
 		const Pb__Member *row = r->members[i];

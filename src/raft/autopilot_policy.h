@@ -35,7 +35,7 @@ struct policy_member {
 
 struct policy_cluster {
 	struct config_autopilot settings;
-	bool paused;
+	bool paused; /* no new change may begin */
 	struct policy_member members[CONF_MAX]; /* without removed members */
 	size_t n;
 };

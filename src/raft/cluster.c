@@ -268,7 +268,8 @@ enum code cluster_change(struct replica *r, enum core_change_kind kind, const Pb
 		log_info("Cluster has changed", KV("subsystem_name", "raft"), KV("member", name),
 			 KV("change", kind == CORE_ADD ? "added" : kind == CORE_PROMOTE ? "promoted" : kind == CORE_REMOVE ? "removed" : "demoted"));
 	else
-		log_debug("Cluster cannot change yet", KV("subsystem_name", "raft"), KV("member", name), KV("error", err->text));
+		log_debug("Cluster cannot change yet", KV("subsystem_name", "raft"), KV("member", name),
+			  KV("error", err->text));
 	free(change);
 	return rc;
 }
@@ -349,7 +350,8 @@ static uint64_t successor(struct replica *r)
 static bool has_others(struct replica *r)
 {
 	for (size_t i = 0; i < r->n_members; i++)
-		if (r->members[i]->id != r->id && member_should_vote(r->members[i]) && order_may_come(r, r->members[i]->id))
+		if (r->members[i]->id != r->id && member_should_vote(r->members[i]) &&
+		    order_may_come(r, r->members[i]->id))
 			return true;
 	return false;
 }
@@ -371,7 +373,8 @@ static enum code choose(struct replica *r, const char *name, uint64_t *to, bool 
 	}
 	core_status(r->core, &status);
 	if (!conf_is_voter(&status.conf, *to)) {
-		*may_pass = member != NULL && member_should_vote(member) && order_may_come(r, *to); /* it has just joined */
+		/* it may have just joined */
+		*may_pass = member != NULL && member_should_vote(member) && order_may_come(r, *to);
 		return err_set(err, CODE_FAILED_PRECONDITION, "'%s' is no voter", name);
 	}
 	return CODE_OK;

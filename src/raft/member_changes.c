@@ -254,7 +254,8 @@ static enum code check_successor(const struct policy_member *successor, const ch
 		return err_set(err, CODE_NOT_FOUND, "no member is named '%s'", name);
 	if (successor->signer)
 		return err_set(err, CODE_FAILED_PRECONDITION,
-			       "'%s' is a signer; name a spare, or use `cluster promote` to trust it with a vote", name);
+			       "'%s' is a signer; name a spare, or use `cluster promote` to trust it with a vote",
+			       name);
 	if (successor->votes)
 		return err_set(err, CODE_FAILED_PRECONDITION, "'%s' is a voter already; name a spare", name);
 	*may_pass = true;
@@ -282,7 +283,8 @@ static enum code choose_swap(struct replica *r, const Pb__Member *row, const cha
 		*may_pass |= !cluster.members[i].signer && !cluster.members[i].votes;
 	if (successor == NULL)
 		return err_set(err, CODE_FAILED_PRECONDITION,
-			       "no spare is ready to replace '%s'; let a node join with `cluster token -spare`", row->name);
+			       "no spare is ready to replace '%s'; let a node join with `cluster token -spare`",
+			       row->name);
 	if (old->leader) {
 		*may_pass = false;
 		return err_set(err, CODE_UNAVAILABLE, "'%s' leads: transfer leadership first (`cluster transfer`)",

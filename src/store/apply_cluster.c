@@ -252,7 +252,8 @@ static enum code plan_roles(struct apply *a, const Pb__MemberPlan *in, struct er
 		return outcome_refuse(a, CODE_NOT_FOUND, "no member has the id %llu",
 				      (unsigned long long)(voter == NULL ? in->to_voter : in->to_spare));
 	if (voter->signer)
-		return outcome_refuse(a, CODE_FAILED_PRECONDITION, "'%s' is a signer and cannot take a vote", voter->name);
+		return outcome_refuse(a, CODE_FAILED_PRECONDITION, "'%s' is a signer and cannot take a vote",
+				      voter->name);
 	if (spare != NULL && (!member_should_vote(spare) || spare->id == voter->id))
 		return outcome_refuse(a, CODE_FAILED_PRECONDITION, "'%s' has no vote to give up", spare->name);
 	if (spare != NULL && !voter->spare && voters <= 2)

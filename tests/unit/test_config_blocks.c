@@ -131,7 +131,7 @@ TEST(the_autopilot_block)
 		{ "autopilot { voters = 4 }", "cluster.autopilot.voters: expected 3, 5 or 7, got 4" },
 		{ "autopilot { replace_after = \"5\" }", "cluster.autopilot.replace_after" },
 		{ "autopilot { stable_for = \"-1s\" }", "must not be negative" },
-		{ "autopilot { replace = \"1m\" }", "replace" },
+		{ "autopilot { replace = \"1m\" }", "unknown configuration" },
 	};
 
 	CHECK_CODE(load(SERVER("") " cluster { name = \"n1\" }"), CODE_OK);

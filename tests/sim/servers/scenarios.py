@@ -470,7 +470,7 @@ def autopilot_swap(sim):
     world.sim_network(3 * MS, 8 * MS)  # each step of a swap lasts long enough to be hit
     load = Load(c.nodes, threads=1, pause=0.5, patience=120)
     sim.run(2)
-    cases = zip(sim.dice.sample(list(SWAP_STEPS), 3), ("leader", "candidate", sim.dice.choice(["candidate", "transfer"])))
+    cases = zip(sim.dice.sample(list(SWAP_STEPS), 3), ("leader", "candidate", "transfer"))
     hit = ["%s/%s" % case for case in cases if interrupt_swap(sim, *case)]
     check(hit, "no swap was interrupted")
     sim.judge(load.stop())
