@@ -1,11 +1,18 @@
 # SPDX-License-Identifier: Apache-2.0
 """Self-repair: waiting learners, spares, swaps, zones, pauses and mixed versions."""
-import glob, json, os, signal, sqlite3, subprocess, threading, time
+import glob
+import json
+import os
+import signal
+import sqlite3
+import subprocess
+import threading
+import time
 
-from cluster import *
+from cluster import Cluster, Load, Node, entries, same_entries
 from fleet import Balancer
 from kube import CORE
-from lib import *
+from lib import OWN_UID, SERVER, TD, Fail, check, create_entry, has, peer_tool, run, same, test, tool, until
 from pods import Pods
 
 ADMIN = "spiffe://example.org/admin"

@@ -489,6 +489,7 @@ def autopilot_old_voter_returns(sim):
     sim.until("the swap begins", lambda: SWAP_STEPS["planned"] in leader.log(mark), 20, every=0.004)
     sim.kill(spare)
     sim.until("two voters are left", lambda: len(voters_at(leader)) == 2, 10)
+    leader.cli("cluster", "autopilot", "pause")  # a swap that has begun is completed even so
     sim.heal()
     await_three_voters(sim, c.up())
     sim.judge()
