@@ -138,7 +138,7 @@ static void check_member(const struct findings *findings)
 		    "the former peer key of %s counts until every member has applied the new one", member->name);
 	if (member->asked[0] != '\0')
 		add(findings, ADVICE, "asked_for_leader",
-		    "If it hears a leader, this node is cut off: check this node's peer connections.",
+		    "If it has a leader, this node is cut off: check this node's peer connections.",
 		    "%s, asked at its API port whether it hears a leader: %s", member->name, member->asked);
 	if (!is_reachable(member))
 		return;
@@ -202,7 +202,7 @@ void cluster_conclude(struct arena *arena, Pb__ClusterStatus *status)
 		add(&findings, DEGRADES, "no_quorum",
 		    "Start the voters that are down. If they are lost for good, run `" NAME
 		    " cluster recover` (docs/recovery.md).",
-		    "no quorum: nothing can be changed; this node goes on signing for %" PRId64 " s",
+		    "no quorum: nothing can be changed; this node continues to sign for %" PRId64 " s",
 		    status->signing_budget_s);
 	if (status->differs[0] != '\0')
 		add(&findings, DEGRADES, "state_differs", "Remove the member with the wrong state, or add a member.",

@@ -45,7 +45,8 @@ const char *cluster_leader_name(const struct replica_cluster *cluster)
 	return leader == NULL ? "" : leader->name;
 }
 
-static void add_waiting(struct call *call, Pb__ClusterStatus *status, const char *node, bool x509, const char *id, int64_t known_ms)
+static void add_waiting(struct call *call, Pb__ClusterStatus *status, const char *node, bool x509, const char *id,
+			int64_t known_ms)
 {
 	Pb__WaitingAuthority *waiting = pb_new(&pb__waiting_authority__descriptor, call->arena);
 	Pb__WaitingAuthority **all = arena_alloc(call->arena, (status->n_waiting_authorities + 1) * sizeof *all);
@@ -53,7 +54,8 @@ static void add_waiting(struct call *call, Pb__ClusterStatus *status, const char
 	waiting->node = node;
 	waiting->x509 = x509;
 	waiting->authority_id = id;
-	waiting->ripe_at = (known_ms != 0 ? known_ms / 1000 : call_now_s(call)) + call->server->config->cluster.authority_spread_s + 1;
+	waiting->ripe_at = (known_ms != 0 ? known_ms / 1000 : call_now_s(call)) +
+			   call->server->config->cluster.authority_spread_s + 1;
 	for (size_t i = 0; i < status->n_waiting_authorities; i++)
 		all[i] = status->waiting_authorities[i];
 	all[status->n_waiting_authorities++] = waiting;
@@ -64,15 +66,17 @@ static void add_all_waiting(struct call *call, Pb__ClusterStatus *status, const 
 {
 	for (size_t i = 0; i < journal->n_x509; i++)
 		if (journal->x509[i]->status == PB__JOURNAL__STATUS__PREPARED && !journal->x509[i]->ripe)
-			add_waiting(call, status, node, true, journal->x509[i]->authority_id, journal->x509[i]->known_ms);
+			add_waiting(call, status, node, true, journal->x509[i]->authority_id,
+				    journal->x509[i]->known_ms);
 	for (size_t i = 0; i < journal->n_jwt; i++)
 		if (journal->jwt[i]->status == PB__JOURNAL__STATUS__PREPARED && !journal->jwt[i]->ripe)
-			add_waiting(call, status, node, false, journal->jwt[i]->authority_id, journal->jwt[i]->known_ms);
+			add_waiting(call, status, node, false, journal->jwt[i]->authority_id,
+				    journal->jwt[i]->known_ms);
 }
 
 /* They stand in the member's journal. */
-static enum code add_authorities(struct call *call, struct view *view, const struct replica_member *member, Pb__ClusterStatus *status,
-				 Pb__ClusterMember *out)
+static enum code add_authorities(struct call *call, struct view *view, const struct replica_member *member,
+				 Pb__ClusterStatus *status, Pb__ClusterMember *out)
 {
 	Pb__Journal *journal;
 	enum code rc = view_journal(view, member->node_id, call->arena, &journal, call->err);
@@ -146,12 +150,13 @@ Pb__ClusterMember *cluster_describe_member(struct call *call, const struct repli
 	return out;
 }
 
-/* How long this node goes on signing without hearing a leader (availability.md V2). */
+/* How long this node continues to sign without a leader (availability.md V2). */
 static int64_t budget_s(struct call *call, const struct replica_view *view)
 {
 	const struct server *server = call->server;
 
-	return view->hears_leader ? server->config->cluster.max_staleness_s : availability_budget_left_s(server->availability);
+	return view->hears_leader ? server->config->cluster.max_staleness_s
+				  : availability_budget_left_s(server->availability);
 }
 
 static const char *differs(struct call *call)
@@ -243,16 +248,19 @@ enum code cluster_status(struct call *call, const void *request, void *reply)
 	TRY(call_view(call, &view));
 	for (size_t i = 0; i < cluster.n; i++)
 		known |= cluster.members[i].removed ? 0 : cluster.members[i].features;
-	TRY(view_reattestable(view, clock_wall_s(), &out->reattestable_agents, &out->reattestable_agents_end, call->err));
+	TRY(view_reattestable(view, clock_wall_s(), &out->reattestable_agents, &out->reattestable_agents_end,
+			      call->err));
 	for (size_t i = 0; i < cluster.n; i++) {
 		Pb__ClusterMember *member = cluster_describe_member(call, &cluster, &cluster.members[i]);
 		const char *asked, *why;
 
 		member->holds_back = !cluster.members[i].removed && cluster.members[i].features != known; /* V12 */
 		TRY(add_authorities(call, view, &cluster.members[i], out, member));
-		if (!cluster.quorum && (asked = availability_asked(call->server->availability, member->id, call->arena)) != NULL)
+		if (!cluster.quorum &&
+		    (asked = availability_asked(call->server->availability, member->id, call->arena)) != NULL)
 			member->asked = asked;
-		if (cluster.members[i].up && (why = availability_unreachable(call->server->availability, member->id, call->arena)) != NULL)
+		if (cluster.members[i].up &&
+		    (why = availability_unreachable(call->server->availability, member->id, call->arena)) != NULL)
 			member->api_unreachable = why;
 		out->members[out->n_members++] = member;
 	}

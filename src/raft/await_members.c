@@ -15,7 +15,7 @@
 #include <string.h>
 
 enum {
-	SILENT_MS = 2500,     /* the census asks every second, and waits less than one */
+	SILENT_MS = 2500,     /* several reports in a row are missing */
 	HOLD_MS = 1000,       /* an answer that has not come by then does not come */
 	LAG_MS = 10 * 1000,   /* who lags longer is Out */
 	AGAIN_MS = 50,        /* between questions to one who cannot be asked */

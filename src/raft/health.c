@@ -332,7 +332,7 @@ bool health_has_problems(const struct health *health)
 }
 
 /* Closing a port makes every agent reconnect, so a short stall must not do it. And if no member is better off, it is
- * better that all go on signing. */
+ * better that all continue to sign. */
 bool health_should_withdraw(const struct health *health, unsigned i)
 {
 	const struct member_health *verdict = &health->verdicts[i];

@@ -43,7 +43,7 @@ struct health_link {
 	int64_t silent_ms;   /* since the last answer; HEALTH_NEVER_MS without a connection */
 	int64_t rtt_ms;      /* the recent round-trip time, without its outliers */
 	int64_t rtt_peak_ms; /* a pessimistic estimate of the same */
-	/* its verdict on that member, for observers that cannot hear the member themselves */
+	/* its verdict on that member, for observers that cannot reach the member themselves */
 	enum health_problem problem;
 	int64_t measured_ms;
 };

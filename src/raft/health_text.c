@@ -22,7 +22,7 @@ static const struct {
 				     "Check its KeyManager and CredentialComposer plugins, and the services they call.",
 				     false },
 	[HEALTH_RECOVERING] = { "rolled_back", "has lost log entries, and does not vote until it has caught up", false,
-				"It catches up by itself. Do not restore a member's data_dir from a volume snapshot.",
+				"It catches up automatically. Do not restore a data_dir from a volume snapshot.",
 				false },
 	[HEALTH_SLOW_DISK] = { "slow_disk", "has a much slower disk than the other members: a sync takes", true,
 			       "Check the load and the I/O limits of the volume of its data_dir.", false },

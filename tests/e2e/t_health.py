@@ -125,7 +125,7 @@ def idle_disk_hangs(w):
 
 @test("health-stale-node-stops-signing")
 def stale_node(w):
-    """The followers hear their leader but cannot apply a deletion. Neither goes on signing for the deleted entry."""
+    """The followers have a leader but cannot apply a deletion. Both stop signing for the deleted entry."""
     disks = Disks(w)
     c = Cluster(w, env=disks.env, steady=True)
     await_healthy(c.nodes)

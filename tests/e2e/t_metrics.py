@@ -11,7 +11,9 @@ from small_kube import Pods
 SERIES = """raft_is_leader raft_term raft_commit_index raft_applied_index raft_elections_total raft_peer_lag raft_peer_last_contact_seconds
 raft_commit_seconds raft_log_sync_seconds raft_snapshot_bytes cluster_quorum cluster_members cluster_survives signing_budget_seconds revision epoch
 agents_connected agents entries svid_issue_seconds svid_rotation_failures_total x509_authority_not_after_seconds x509_authority_not_before_seconds
-server_svid_not_after_seconds state_bytes disk_free_bytes forwarded_total denied_total""".split()
+server_svid_not_after_seconds state_bytes disk_free_bytes forwarded_total denied_total
+cluster_healthy cluster_problem raft_peer_lag_seconds raft_handovers_total
+disk_wait_seconds apply_wait_seconds signing_wait_seconds""".split()
 
 
 def scrape(port):
