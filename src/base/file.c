@@ -4,6 +4,8 @@
 
 #include "base/fault.h"
 #include "base/fd_reserve.h"
+#include "base/offload.h"
+#include "base/progress.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -137,7 +139,7 @@ static enum code write_new(const char *path, const char *final, struct span data
 	return ok ? CODE_OK : err_errno(err, CODE_INTERNAL, why, "write", path);
 }
 
-enum code file_replace(const char *path, struct span data, const char *fault, struct err *err)
+static enum code replace_now(const char *path, struct span data, const char *fault, struct err *err)
 {
 	OWN_BUF temporary = { 0 };
 	const char *name;
@@ -155,36 +157,81 @@ enum code file_replace(const char *path, struct span data, const char *fault, st
 	return rc;
 }
 
+/* The arguments and the result of a call that runs on a worker thread. */
+struct file_call {
+	const char *path, *fault;
+	struct span data;
+	size_t max;
+	struct buf text;
+	struct err *err;
+	enum code code;
+};
+
+static void replace_work(void *ctx)
+{
+	struct file_call *call = ctx;
+	struct progress progress;
+
+	progress_begin(&progress, PROGRESS_DISK);
+	call->code = replace_now(call->path, call->data, call->fault, call->err);
+	progress_end(&progress);
+}
+
+enum code file_replace(const char *path, struct span data, const char *fault, struct err *err)
+{
+	struct file_call call = { .path = path, .data = data, .fault = fault, .err = err };
+
+	offload_wait_in_order(replace_work, &call);
+	return call.code;
+}
+
 enum code file_read(const char *path, struct arena *arena, struct span *out, struct err *err)
 {
 	return file_read_up_to(path, FILE_READ_MAX, arena, out, err);
 }
 
-enum code file_read_up_to(const char *path, size_t max, struct arena *arena, struct span *out, struct err *err)
+static enum code read_now(const char *path, size_t max, struct buf *text, struct err *err)
 {
 	FILE *file = fopen(path, "re");
-	OWN_BUF text = { 0 };
 	char part[4096];
 	int why;
 
 	if (file == NULL)
 		return err_errno(err, CODE_UNAVAILABLE, errno, "open", path);
-	while (text.len <= max) {
+	while (text->len <= max) {
 		size_t n = fread(part, 1, sizeof part, file);
 
 		if (n == 0)
 			break;
-		buf_append(&text, part, n);
+		buf_append(text, part, n);
 	}
 	why = ferror(file) ? errno : 0;
 	fclose(file);
 	if (why != 0)
 		return err_errno(err, CODE_UNAVAILABLE, why, "read", path);
-	if (text.len > max)
+	if (text->len > max)
 		return err_set(err, CODE_UNAVAILABLE, "%s has more than %zu bytes", path, max);
-	out->len = text.len;
-	out->data = arena_memdup(arena, buf_text(&text), text.len + 1); /* which may have other NULs */
 	return CODE_OK;
+}
+
+static void read_work(void *ctx)
+{
+	struct file_call *call = ctx;
+
+	call->code = read_now(call->path, call->max, &call->text, call->err);
+}
+
+enum code file_read_up_to(const char *path, size_t max, struct arena *arena, struct span *out, struct err *err)
+{
+	struct file_call call = { .path = path, .max = max, .err = err };
+
+	offload_wait(read_work, &call);
+	if (call.code == CODE_OK) {
+		out->len = call.text.len;
+		out->data = arena_memdup(arena, buf_text(&call.text), out->len + 1); /* which may have other NULs */
+	}
+	buf_done(&call.text);
+	return call.code;
 }
 
 enum code file_read_line(const char *path, struct arena *arena, const char **out, struct err *err)

@@ -11,7 +11,10 @@
 #include <stdint.h>
 #include <sys/types.h>
 
-/* Files whose bytes must be there after a crash. What fails leaves errno. */
+/* Files whose bytes must be there after a crash. What fails leaves errno.
+ *
+ * In a task, file_replace and the file_read functions run on a worker thread while the task waits, so no view may be
+ * open. All other functions block the calling thread. */
 
 bool file_pwrite(int fd, const void *data, size_t len, uint64_t at); /* all of it */
 ssize_t file_pread(int fd, void *out, size_t len, uint64_t at);      /* up to the end of the file; -1: failed */

@@ -46,6 +46,9 @@ struct loop {
 	_Atomic int64_t last_turn_ms;
 	int64_t steady_since_ms; /* it has gone round in time since then */
 	struct loop_tasks tasks;
+	pthread_mutex_t jobs_lock;
+	pthread_cond_t job_ended;
+	unsigned jobs; /* offloaded jobs that have not posted their completion */
 	pthread_t thread;
 	bool has_thread, ended;
 	char name[LOOP_NAME];
@@ -83,6 +86,16 @@ static bool has_work(struct loop *loop)
 	return !list_empty(&loop->tasks.ready) || atomic_load(&loop->inbox) != NULL;
 }
 
+static bool has_jobs(struct loop *loop)
+{
+	bool has;
+
+	pthread_mutex_lock(&loop->jobs_lock);
+	has = loop->jobs > 0;
+	pthread_mutex_unlock(&loop->jobs_lock);
+	return has;
+}
+
 static void turn(struct loop *loop)
 {
 	int64_t now = clock_mono_ms();
@@ -102,7 +115,7 @@ static void turn(struct loop *loop)
 		if (!has_work(loop))
 			break;
 	}
-	if (stopping && list_empty(&loop->tasks.all) && !has_work(loop)) {
+	if (stopping && list_empty(&loop->tasks.all) && !has_jobs(loop) && !has_work(loop)) {
 		loop->ended = true;
 		uv_stop(&loop->uv);
 	}
@@ -187,6 +200,8 @@ struct loop *loop_new(const char *name)
 	signal(SIGPIPE, SIG_IGN);
 	snprintf(loop->name, sizeof loop->name, "%s", name);
 	tasks_init(&loop->tasks);
+	pthread_mutex_init(&loop->jobs_lock, NULL);
+	pthread_cond_init(&loop->job_ended, NULL);
 	must(uv_loop_init(&loop->uv), "uv_loop_init");
 	loop->wake_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
 	must(loop->wake_fd < 0 ? -errno : 0, "eventfd");
@@ -237,18 +252,27 @@ pthread_t xthread(void *(*run)(void *arg), void *arg)
 	return thread;
 }
 
-void loop_start(struct loop *loop)
+bool thread_start(pthread_t *thread, void *(*run)(void *arg), void *arg, bool essential)
 {
 	static const int faults[] = { SIGSEGV, SIGBUS, SIGFPE, SIGILL, SIGABRT, SIGTRAP, SIGSYS };
 	sigset_t none, before;
+	bool started = true;
 
 	sigfillset(&none);
 	for (size_t i = 0; i < sizeof faults / sizeof faults[0]; i++)
 		sigdelset(&none, faults[i]);
 	pthread_sigmask(SIG_SETMASK, &none, &before);
-	loop->thread = xthread(thread_main, loop);
+	if (essential)
+		*thread = xthread(run, arg);
+	else
+		started = pthread_create(thread, NULL, run, arg) == 0;
 	pthread_sigmask(SIG_SETMASK, &before, NULL);
-	loop->has_thread = true;
+	return started;
+}
+
+void loop_start(struct loop *loop)
+{
+	loop->has_thread = thread_start(&loop->thread, thread_main, loop, true);
 }
 
 void loop_stop(struct loop *loop)
@@ -271,6 +295,15 @@ static void close_handle(uv_handle_t *handle, void *arg)
 		uv_close(handle, NULL);
 }
 
+/* Returns when the loop has something to do, or has no job left. */
+static void await_jobs(struct loop *loop)
+{
+	pthread_mutex_lock(&loop->jobs_lock);
+	while (loop->jobs > 0 && !has_work(loop))
+		pthread_cond_wait(&loop->job_ended, &loop->jobs_lock);
+	pthread_mutex_unlock(&loop->jobs_lock);
+}
+
 void loop_free(struct loop *loop)
 {
 	struct loop *outer = self;
@@ -283,13 +316,16 @@ void loop_free(struct loop *loop)
 	pthread_mutex_unlock(&loops_lock);
 	self = loop;
 	loop->stopping = true;
-	do /* what was posted since, and tasks that never ran: cancelled, they end */
+	do { /* what was posted since, and tasks that never ran: cancelled, they end */
 		turn(loop);
-	while (!list_empty(&loop->tasks.all) || has_work(loop));
+		await_jobs(loop);
+	} while (!list_empty(&loop->tasks.all) || has_work(loop));
 	uv_walk(&loop->uv, close_handle, NULL);
 	while (uv_loop_close(&loop->uv) == UV_EBUSY)
 		uv_run(&loop->uv, UV_RUN_DEFAULT);
 	close(loop->wake_fd);
+	pthread_mutex_destroy(&loop->jobs_lock);
+	pthread_cond_destroy(&loop->job_ended);
 	tasks_done(&loop->tasks);
 	self = outer;
 	free(loop);
@@ -326,6 +362,23 @@ void loop_post(struct loop *loop, struct message *message)
 	while (!atomic_compare_exchange_weak(&loop->inbox, &first, message));
 	if (self != loop && atomic_load(&loop->sleeps) && atomic_exchange(&loop->sleeps, false))
 		wake_up(loop);
+}
+
+void loop_job_began(struct loop *loop)
+{
+	pthread_mutex_lock(&loop->jobs_lock);
+	loop->jobs++;
+	pthread_mutex_unlock(&loop->jobs_lock);
+}
+
+/* The lock keeps the loop from being freed while loop_post still uses it. */
+void loop_job_ended(struct loop *loop, struct message *completion)
+{
+	pthread_mutex_lock(&loop->jobs_lock);
+	loop->jobs--;
+	loop_post(loop, completion);
+	pthread_cond_signal(&loop->job_ended);
+	pthread_mutex_unlock(&loop->jobs_lock);
 }
 
 int64_t loop_idle_ms(const struct loop *loop)

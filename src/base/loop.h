@@ -23,7 +23,8 @@ struct loop *loop_new(const char *name); /* not running yet: the caller's thread
 void loop_start(struct loop *loop);      /* runs on a thread of its own, which takes no signals */
 void loop_run(struct loop *loop);        /* runs on this thread until loop_stop */
 void loop_stop(struct loop *loop); /* from any thread, also from a signal handler: what was posted before is delivered,
-				      all tasks are cancelled, and once they have ended the loop returns */
+				      all tasks are cancelled, and once they and the offloaded jobs have ended the loop
+				      returns */
 void loop_join(struct loop *loop); /* waits for the thread of loop_start; harmless if there is none */
 void loop_free(struct loop *loop); /* one that does not run (NULL is fine); nobody may post to it any more. Delivers
 				      what was posted since, closes handles that are still open */
@@ -56,5 +57,7 @@ int64_t loop_next_deadline_ms(const struct loop *loop);
 
 /* A thread without which the process cannot go on: else it says so, and ends. */
 pthread_t xthread(void *(*run)(void *arg), void *arg);
+/* Starts a thread that receives no signals. Returns false if the system refuses; with `essential`, acts as xthread. */
+bool thread_start(pthread_t *thread, void *(*run)(void *arg), void *arg, bool essential);
 
 #endif

@@ -9,7 +9,7 @@
 
 #include <stddef.h>
 
-/* What a loop keeps for its tasks: between loop.c and task.c only. */
+/* What a loop keeps for its tasks: for loop.c, task.c and offload.c only. */
 struct loop_tasks {
 	struct link all;   /* struct task .all */
 	struct link ready; /* .ready: to be entered at the next pass */
@@ -33,5 +33,12 @@ void tasks_run(struct loop_tasks *tasks);
 void tasks_expire(struct loop_tasks *tasks, int64_t now_ms);
 int64_t tasks_next_deadline(const struct loop_tasks *tasks); /* INT64_MAX: none */
 void tasks_cancel_all(struct loop_tasks *tasks);             /* those to come too */
+
+/* Waits until wait_done, in spite of cancellation and task_limit. */
+void task_wait_uncancelled(struct wait *wait);
+
+/* A loop does not end between these two calls. The second one, from any thread, posts `completion`. */
+void loop_job_began(struct loop *loop);
+void loop_job_ended(struct loop *loop, struct message *completion);
 
 #endif

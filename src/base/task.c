@@ -243,6 +243,20 @@ enum code task_wait(struct wait *wait, int64_t deadline_ms)
 	return task->result;
 }
 
+void task_wait_uncancelled(struct wait *wait)
+{
+	struct task *task = self;
+
+	assert(task != NULL && task->pins == 0);
+	while (!wait->done) { /* a cancellation wakes the task, which then waits again */
+		task->wait = wait;
+		wait->waiter = task;
+		task->since_ms = clock_mono_ms();
+		task->deadline_ms = INT64_MAX;
+		stack_switch(task->stack, &loop_tasks(task->loop)->home, false);
+	}
+}
+
 int64_t task_limit(int64_t deadline_ms)
 {
 	int64_t former_ms = self->limit_ms;

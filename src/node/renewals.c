@@ -14,6 +14,7 @@
 
 #include "base/list.h"
 #include "base/log.h"
+#include "base/progress.h"
 #include "node/renewals_file.h"
 #include "store/codec.h"
 
@@ -225,6 +226,7 @@ static void write_notes(struct renewals *r)
 {
 	struct note *notes[AT_ONCE];
 	struct span records[AT_ONCE];
+	struct progress progress;
 	size_t n = 0;
 	struct err err = { 0 };
 	enum code rc;
@@ -237,7 +239,9 @@ static void write_notes(struct renewals *r)
 		n++;
 	}
 	pthread_mutex_unlock(&r->lock);
+	progress_begin(&progress, PROGRESS_DISK);
 	rc = renewals_file_append(r->file, records, n, &err);
+	progress_end(&progress);
 	pthread_mutex_lock(&r->lock);
 	while (rc != CODE_OK &&
 	       !list_empty(&r->notes)) { /* they may build on what is not there; back, the last one first */

@@ -1,0 +1,18 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef BASE_BLOCKING_H
+#define BASE_BLOCKING_H
+
+#include <stdbool.h>
+
+/* Declares when an event loop may block. Only the test library tests/e2e/loopguard.c reads these declarations; see
+ * docs/design/event-loops.md. */
+
+/* True from the end of start-up to the beginning of shutdown. No loop may block in that time. */
+void blocking_forbid(bool forbidden);
+
+/* The exception: this thread may block until the end of the enclosing scope. A task must not wait inside that scope. */
+#define BLOCKING_ALLOWED __attribute__((cleanup(blocking_allow_end), unused)) int blocking_scope = blocking_allow()
+int blocking_allow(void);
+void blocking_allow_end(const int *scope);
+
+#endif
