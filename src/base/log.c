@@ -1,17 +1,20 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The log: lines as logrus' text and JSON formatters write them, since people grep them.
  *
- * A line is made in a buffer of its own and leaves in one write(2) under a lock, so lines never mix. A write that fails
- * is forgotten: there is nobody to tell, and no server ends for its log. The file descriptor keeps its number when the
- * file is opened again (dup3), so a writer never sees a closed one. */
+ * A line is made in a buffer of its own and leaves in one write(2) under a lock, so lines never mix. In the server and
+ * the agent, only the thread of log_queue.c writes. A failed write never stops the process. The file descriptor keeps
+ * its number when the file is opened again (dup3), so a writer never sees a closed one. */
 #include "base/log.h"
 
 #include "base/arena.h"
+#include "base/blocking.h"
 #include "base/buf.h"
 #include "base/clock.h"
 #include "base/gojson.h"
 #include "base/gotext.h"
 #include "base/gotime.h"
+#include "base/log_inside.h"
+#include "base/log_queue.h"
 #include "base/log_seal.h"
 
 #include <errno.h>
@@ -38,7 +41,9 @@ static _Atomic int level_now = LOG_INFO;
 static _Atomic int form_now = FORM_SECONDS;
 static _Atomic int fd_now = STDOUT_FILENO;
 static char *file_now; /* under write_lock; NULL: standard output */
-static void (*seal_now)(void *ctx, struct buf *line); /* under write_lock, too */
+/* Not write_lock, which a blocked write holds: a shutdown removes the seal. */
+static pthread_mutex_t seal_lock = PTHREAD_MUTEX_INITIALIZER;
+static void (*seal_now)(void *ctx, struct buf *line); /* under seal_lock */
 static void *seal_ctx;
 static bool to_journal; /* under write_lock: journald reads the lines, and takes a priority off their beginning */
 
@@ -257,15 +262,22 @@ static void put_priority(struct buf *line, enum log_level level)
 	*line = whole;
 }
 
-/* The whole line if the reader takes it; a full non-blocking pipe gets a second. */
-static void write_line(struct buf *line, enum log_level level, bool record)
+static void seal_record(struct buf *line)
+{
+	pthread_mutex_lock(&seal_lock);
+	if (seal_now != NULL)
+		seal_now(seal_ctx, line);
+	pthread_mutex_unlock(&seal_lock);
+}
+
+bool log_output(struct buf *line, enum log_level level, bool record, int patience_ms)
 {
 	const uint8_t *at;
 	size_t left;
 
 	pthread_mutex_lock(&write_lock);
-	if (record && seal_now != NULL)
-		seal_now(seal_ctx, line);
+	if (record)
+		seal_record(line);
 	if (to_journal)
 		put_priority(line, level);
 	at = line->data;
@@ -279,21 +291,21 @@ static void write_line(struct buf *line, enum log_level level, bool record)
 		} else if (errno == EAGAIN) {
 			struct pollfd wait = { .fd = fd_now, .events = POLLOUT };
 
-			if (poll(&wait, 1, FULL_PIPE_MS) <= 0)
+			if (poll(&wait, 1, patience_ms) <= 0)
 				break;
 		} else if (errno != EINTR) {
 			break;
 		}
 	}
 	pthread_mutex_unlock(&write_lock);
+	return left == 0;
 }
 
-static void put_line(enum log_level level, const char *msg, const struct log_pair *pairs, bool record)
+void log_format(struct buf *line, enum log_level level, const char *msg, const struct log_pair *pairs)
 {
 	const struct log_pair own[2] = { KV("level", level_names[level]), KV("msg", msg) };
 	struct field few[PAIRS_ON_STACK], *sorted = few;
 	int form = form_now;
-	OWN_BUF line = { 0 };
 	size_t n = 0;
 
 	while (pairs[n].kind != LOG_KIND_END)
@@ -302,12 +314,20 @@ static void put_line(enum log_level level, const char *msg, const struct log_pai
 		sorted = xmalloc(n * sizeof *sorted);
 	n = sort_pairs(pairs, sorted);
 	if (form == FORM_JSON)
-		put_json_line(&line, own, sorted, n);
+		put_json_line(line, own, sorted, n);
 	else
-		put_text_line(&line, own, sorted, n, form == FORM_NANOSECONDS);
+		put_text_line(line, own, sorted, n, form == FORM_NANOSECONDS);
 	if (sorted != few)
 		free(sorted);
-	write_line(&line, level, record);
+}
+
+static void put_line(enum log_level level, const char *msg, const struct log_pair *pairs, bool record)
+{
+	OWN_BUF line = { 0 };
+
+	log_format(&line, level, msg, pairs);
+	if (!log_enqueue(&line, level, record))
+		log_output(&line, level, record, FULL_PIPE_MS);
 }
 
 void log_write(enum log_level level, const char *msg, const struct log_pair *pairs)
@@ -323,14 +343,18 @@ void log_record(const char *msg, const struct log_pair *pairs)
 
 void log_seal_records(void (*seal)(void *ctx, struct buf *line), void *ctx)
 {
-	pthread_mutex_lock(&write_lock);
+	log_flush(); /* the queued records get the seal that was set when they were logged */
+	pthread_mutex_lock(&seal_lock);
 	seal_now = seal;
 	seal_ctx = ctx;
-	pthread_mutex_unlock(&write_lock);
+	pthread_mutex_unlock(&seal_lock);
 }
 
 void log_end(void)
 {
+	BLOCKING_ALLOWED;
+
+	log_flush();
 	_exit(1);
 }
 

@@ -8,7 +8,8 @@
 #include <stdint.h>
 
 /* The log, in the form of SPIRE's logrus: a constant message and pairs, sorted by key; text (key=value) or JSON;
- * spire-operation.md 7.4. Thread-safe; one write(2) a line. No key, token or CSR goes in. */
+ * spire-operation.md 7.4. Thread-safe; one write(2) a line. No key, token or CSR goes in. In the server and the agent
+ * a thread writes the lines: see log_queue.h. */
 
 enum log_level { LOG_PANIC = 1, LOG_FATAL, LOG_ERROR, LOG_WARN, LOG_INFO, LOG_DEBUG, LOG_TRACE };
 
@@ -56,7 +57,7 @@ struct log_options {
 /* Until log_open: standard output, text, level INFO. log_open makes the process ignore SIGPIPE: a reader of the log who goes away
  * must not end the server. */
 enum code log_open(const struct log_options *options, struct err *err);
-enum code log_reopen(struct err *err); /* the same file by name again (SIGUSR2); on error the old handle stays */
+enum code log_reopen(struct err *err); /* the same file by name again; on error the old handle stays */
 void log_set_level(enum log_level level);
 enum log_level log_get_level(void);
 bool log_enabled(enum log_level level);
