@@ -3,6 +3,7 @@
  * call's deadline at most. Order as in SPIRE: a message that is none is refused before anybody asks who sent it. */
 #include "api/call.h"
 
+#include "api/audit_gate.h"
 #include "api/auth.h"
 #include "api/grpc.h"
 #include "api/route.h"
@@ -484,7 +485,9 @@ enum code call_serve(struct call *call)
 	assert(n_routes <= sizeof sites / sizeof sites[0]);
 	if (route->stream == NULL)
 		TRY(pb_decode(route->request, call->request, call->arena, &request, call->err));
-	rc = authorize_and_run(call, request);
+	rc = audit_admit(call);
+	if (rc == CODE_OK)
+		rc = audit_await(call, authorize_and_run(call, request));
 	if (rc != CODE_OK)
 		count_denied(call, rc);
 	if (rc != CODE_OK && call->err->reason == REASON_IN_DOUBT)

@@ -15,8 +15,11 @@
 #include "authority/rotate.h"
 #include "authority/sign.h"
 #include "authority/upstream.h"
+#include "base/blocking.h"
 #include "base/clock.h"
+#include "base/fault.h"
 #include "base/id.h"
+#include "base/log_queue.h"
 #include "base/reason.h"
 #include "base/string_list.h"
 #include "base/systemd.h"
@@ -48,6 +51,7 @@
 #include <unistd.h>
 
 enum { UMASK_LEAST = 0027, DRAIN_POLL_MS = 100, TRANSFER_MS = 5000, PORT_WARN_MS = 60 * 1000 };
+enum { LOG_QUEUE_BYTES = 4 << 20 };
 #define JOIN_TOKEN_VARIABLE "TREFOIL_JOIN_TOKEN" /* the name is part of the contract (peers.md "Configuration") */
 
 struct run_options {
@@ -268,7 +272,6 @@ static enum code build(struct run *run)
 static void heard(uv_signal_t *handle, int number)
 {
 	struct run *run = handle->data;
-	struct err err = { 0 };
 
 	switch (number) {
 	case SIGUSR1:
@@ -276,8 +279,7 @@ static void heard(uv_signal_t *handle, int number)
 		external_reload();
 		break;
 	case SIGUSR2:
-		if (log_reopen(&err) != CODE_OK)
-			log_error("failed to rotate log after signal", KV("error", err.text));
+		log_rotate();
 		break;
 	default:
 		if (!run->stop.done)
@@ -383,8 +385,10 @@ static enum code serve_until_stopped(struct run *run)
 		replay_run(server, run->loop);
 	}
 	supervisor_run(server, run->loop);
+	blocking_forbid(true);
 	task_wait(&run->stop, INT64_MAX);
 	leave(run);
+	blocking_forbid(false);
 	return CODE_OK;
 }
 
@@ -470,6 +474,7 @@ static void end_by_signals(void)
 static int run_configured(struct run *run)
 {
 	end_by_signals();
+	log_queue_start((size_t)fault_number("log.queue", LOG_QUEUE_BYTES));
 	tighten_umask();
 	log_configured(&run->config, run->arena);
 	signal(SIGPIPE, SIG_IGN);
