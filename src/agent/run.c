@@ -5,6 +5,8 @@
 #include "agent/attest/workload.h"
 #include "agent/serve/sockets.h"
 #include "agent/sync/stores.h"
+#include "base/blocking.h"
+#include "base/log_queue.h"
 #include "base/systemd.h"
 #include "base/task.h"
 #include "cmd/run_flags.h"
@@ -47,6 +49,8 @@ static const struct flag flag_rows[] = {
 const struct flag_set agent_run_flags = { "run", flag_rows }, agent_validate_flags = { "validate", flag_rows };
 
 enum { WATCHDOG_MS = 5000 };
+enum { LOG_QUEUE_BYTES = 256 << 10 };
+
 static const int signal_numbers[] = { SIGINT, SIGTERM, SIGUSR1, SIGUSR2 };
 enum { SIGNALS = sizeof signal_numbers / sizeof signal_numbers[0] };
 
@@ -88,14 +92,13 @@ static void mask_user_signals(int how)
 static void heard(uv_signal_t *handle, int number)
 {
 	struct run *run = handle->data;
-	struct err err;
 
 	if (number == SIGINT || number == SIGTERM)
 		task_cancel(run->life);
 	else if (number == SIGUSR1)
 		external_reload();
-	else if (number == SIGUSR2 && log_reopen(&err) != CODE_OK)
-		log_error("failed to rotate log after signal", KV("error", err.text));
+	else if (number == SIGUSR2)
+		log_rotate();
 }
 
 static void tell_systemd(void *arg)
@@ -113,6 +116,7 @@ static void tell_systemd(void *arg)
 static enum code ready(struct agent *agent, struct err *err)
 {
 	TRY(sockets_open(agent, err));
+	blocking_forbid(true);
 	task_spawn(loop_self(), "store SVIDs", stores_keep, agent);
 	if (systemd_listens())
 		task_spawn(loop_self(), "tell systemd", tell_systemd, agent);
@@ -132,6 +136,7 @@ static void live(void *arg)
 	run->code = pages_open(&run->agent, &run->err);
 	if (run->code == CODE_OK)
 		run->code = agent_live(&run->agent, &run->err);
+	blocking_forbid(false);
 	for (size_t i = 0; i < SIGNALS; i++)
 		uv_close((uv_handle_t *)&run->signals[i], NULL);
 	sockets_close(&run->agent);
@@ -154,6 +159,7 @@ static int run_configured(struct run *run)
 {
 	struct loop *loop = loop_new("agent");
 
+	log_queue_start(LOG_QUEUE_BYTES);
 	log_info("Starting agent", KV("data_dir", run->config.data_dir), KV("version", VERSION));
 	run->agent = (struct agent){ .config = &run->config, .pool = conn_pool_new(loop), .ready = ready, .changed = sockets_tell, .sockets = &run->sockets };
 	run->code = build_and_live(run, loop);
