@@ -8,11 +8,10 @@
 #include "ca/x509.h"
 #include "external/external.h"
 #include "node/availability.h"
+#include "raft/capacity.h"
 #include "raft/health_text.h"
 
 #include <string.h>
-#include <sys/stat.h>
-#include <sys/statvfs.h>
 
 static void gauge(const char *name, double value)
 {
@@ -237,20 +236,19 @@ static void show_counters(void)
 	metric_get(METRIC_COUNTER, NAME "_raft_handovers_total", NULL);
 }
 
-static void fill_process(struct server *server, struct arena *arena)
+static void fill_process(struct server *server)
 {
 	OWN_STRUCT(keyring) keyring = keyring_current(server->keyring);
-	struct statvfs disk;
-	struct stat state;
+	int64_t state_bytes = capacity_state_bytes(server->replica), free_bytes = capacity_free_bytes(server->replica);
 
 	gauge("uptime_in_ms", (double)(clock_mono_ms() - server->started_ms));
 	metric_set(metric_get(METRIC_GAUGE, "started", METRIC_LABELS({ "version", VERSION }, { "trust_domain_id", server->td })), 1);
 	if (keyring != NULL)
 		gauge(NAME "_server_svid_not_after_seconds", (double)keyring->server_not_after_s);
-	if (stat(replica_state_path(server->replica, arena), &state) == 0)
-		gauge(NAME "_state_bytes", (double)state.st_size);
-	if (statvfs(server->config->data_dir, &disk) == 0)
-		gauge(NAME "_disk_free_bytes", (double)disk.f_bavail * (double)disk.f_frsize);
+	if (state_bytes >= 0)
+		gauge(NAME "_state_bytes", (double)state_bytes);
+	if (free_bytes >= 0)
+		gauge(NAME "_disk_free_bytes", (double)free_bytes);
 }
 
 void gauges_fill(struct server *server, struct reader *reader)
@@ -260,7 +258,7 @@ void gauges_fill(struct server *server, struct reader *reader)
 	char text[512];
 
 	show_counters();
-	fill_process(server, arena);
+	fill_process(server);
 	fill_raft(server);
 	if (server->config->cluster.enabled)
 		gauge(NAME "_cluster_state_differs", replica_differs(server->replica, text));

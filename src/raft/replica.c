@@ -607,6 +607,7 @@ enum code replica_start(const struct replica_options *options, struct replica **
 	}
 	r->last_stamp_ms = store_stamp_ms(r->store);
 	clocks_begin(r);
+	capacity_measure(r);
 	pipeline_note(r);
 	rc = run(r, err);
 	if (rc != CODE_OK) {

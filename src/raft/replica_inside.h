@@ -30,6 +30,7 @@
 #include "base/letter.h"
 #include "base/list.h"
 #include "base/loop.h"
+#include "raft/capacity.h"
 #include "raft/clocks.h"
 #include "raft/compare_digests.h"
 #include "raft/consensus/core.h"
@@ -207,7 +208,8 @@ struct replica {
 	struct { uint64_t id; bool up; int64_t last_heard_ms; char why[sizeof((struct link_status *)0)->why]; } published_links[CONF_MAX];
 	int64_t published_ms;
 	bool publish_now; /* the raft loop's: somebody leads, or a peer is connected, who did not before */
-	int64_t capacity_told_ms, refusing_warned_ms; /* the raft loop's */
+	struct capacity capacity;
+	int64_t refusing_warned_ms; /* the raft loop's */
 	bool started, closing /* takes nothing new */, stopping, applying, resting, apply_ended;
 	bool checkpoint_due, checkpointing;
 	unsigned holds; /* by whom the apply thread has to stand still for */

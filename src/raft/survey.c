@@ -10,15 +10,14 @@
 
 #include <stdlib.h>
 #include <string.h>
-#include <sys/statvfs.h>
 
 enum { ABOUT_MS = 500 };
 
 static uint64_t disk_free_mb(const struct replica *r)
 {
-	struct statvfs fs;
+	int64_t bytes = capacity_free_bytes(r);
 
-	return statvfs(r->raft_dir, &fs) != 0 ? 0 : (uint64_t)fs.f_bavail * fs.f_frsize >> 20;
+	return bytes < 0 ? 0 : (uint64_t)bytes >> 20;
 }
 
 static Pb__Signing *signing_of(const struct replica_signing *from, struct arena *arena)
