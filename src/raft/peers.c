@@ -10,6 +10,7 @@
 #include "base/log.h"
 #include "base/metric.h"
 #include "base/rand.h"
+#include "raft/log_reads.h"
 #include "raft/node.h"
 #include "raft/rebuild.h"
 #include "raft/signer.h"
@@ -215,42 +216,6 @@ static size_t io_queued(void *ctx, uint64_t to)
 	return r->links == NULL ? 0 : link_queued(r->links, to);
 }
 
-/* Entries for a peer that lags behind memory are read when the core's call has ended. */
-struct log_read {
-	struct message message;
-	struct replica *replica;
-	uint64_t peer, first;
-	size_t max_bytes;
-};
-
-static void read_log(struct message *message)
-{
-	struct log_read *read = LIST_ITEM(message, struct log_read, message);
-	struct replica *r = read->replica;
-	struct entry *entries[PEER_ENTRIES_MAX];
-	struct err err = { 0 };
-	size_t n = 0;
-
-	if (r->core != NULL) {
-		if (wal_read(r->wal, read->first, read->max_bytes, entries, PEER_ENTRIES_MAX, &n, &err) == CODE_DATA_LOSS)
-			replica_fail("The log cannot be read, this server stops", &err);
-		replica_tick(r);
-		core_read_log(r->core, read->peer, entries, n);
-		for (size_t i = 0; i < n; i++)
-			entry_unref(entries[i]);
-	}
-	free(read);
-}
-
-static void io_read_log(void *ctx, uint64_t peer, uint64_t first, size_t max_bytes)
-{
-	struct replica *r = ctx;
-	struct log_read *read = xcalloc(1, sizeof *read);
-
-	*read = (struct log_read){ .message = { .deliver = read_log }, .replica = r, .peer = peer, .first = first, .max_bytes = max_bytes };
-	loop_post(r->loop, &read->message);
-}
-
 static void io_apply(void *ctx, struct entry *const *entries, size_t n)
 {
 	pipeline_push(ctx, entries, n);
@@ -320,7 +285,7 @@ const struct core_io replica_io = {
 	.log_reset = io_log_reset,
 	.send = io_send,
 	.queued = io_queued,
-	.read_log = io_read_log,
+	.read_log = log_reads_start,
 	.apply = io_apply,
 	.fate = io_fate,
 	.role = io_role,
