@@ -4,6 +4,7 @@
  * in contact; then one command does it. */
 #include "api/svc.h"
 #include "base/file.h"
+#include "base/file_later.h"
 #include "base/offload.h"
 #include "cluster.pb-c.h"
 #include "node/availability.h"
@@ -18,23 +19,48 @@
 
 /* --- the file comes --- */
 
-static enum code write_piece(struct call *call, int fd, const char *path, const Pb__SnapshotPiece *piece,
-			     uint64_t length, uint64_t *at)
+/* The file that receives the snapshot, and the piece that a worker thread writes next. */
+struct upload {
+	const char *path;
+	int fd, error;
+	uint64_t at;
+	ProtobufCBinaryData piece;
+};
+
+static void create_file(void *ctx)
 {
-	if (piece->data.len > length - *at)
+	struct upload *file = ctx;
+
+	file->fd = open(file->path, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
+	file->error = file->fd < 0 ? errno : 0;
+}
+
+static void append_piece(void *ctx)
+{
+	struct upload *file = ctx;
+
+	file->error = file_pwrite(file->fd, file->piece.data, file->piece.len, file->at) ? 0 : errno;
+}
+
+static enum code write_piece(struct call *call, struct upload *file, const Pb__SnapshotPiece *piece, uint64_t length)
+{
+	bool full;
+
+	if (piece->data.len > length - file->at)
 		return err_set(call->err, CODE_INVALID_ARGUMENT, "the snapshot is longer than it was said to be");
-	errno = ENOSPC;
-	if (!file_pwrite(fd, piece->data.data, piece->data.len, *at))
-		return err_errno(call->err,
-				 errno == ENOSPC || errno == EDQUOT ? CODE_RESOURCE_EXHAUSTED : CODE_INTERNAL, errno,
-				 "write", path);
-	*at += piece->data.len;
+	file->piece = piece->data;
+	offload_wait(append_piece, file);
+	full = file->error == ENOSPC || file->error == EDQUOT;
+	if (file->error != 0)
+		return err_errno(call->err, full ? CODE_RESOURCE_EXHAUSTED : CODE_INTERNAL, file->error, "write",
+				 file->path);
+	file->at += piece->data.len;
 	return CODE_OK;
 }
 
-static enum code receive(struct call *call, int fd, const char *path)
+static enum code receive(struct call *call, struct upload *file)
 {
-	uint64_t length = 0, at = 0;
+	uint64_t length = 0;
 	bool first = true;
 
 	for (;; first = false) {
@@ -45,23 +71,24 @@ static enum code receive(struct call *call, int fd, const char *path)
 			break;
 		if (first)
 			length = piece->length;
-		TRY(write_piece(call, fd, path, piece, length, &at));
+		TRY(write_piece(call, file, piece, length));
 	}
-	if (length == 0 || at != length)
+	if (length == 0 || file->at != length)
 		return err_set(call->err, CODE_INVALID_ARGUMENT, "the snapshot ended after %llu of %llu bytes",
-			       (unsigned long long)at, (unsigned long long)length);
+			       (unsigned long long)file->at, (unsigned long long)length);
 	return CODE_OK;
 }
 
 static enum code take_in(struct call *call, const char *path)
 {
-	int fd = open(path, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
+	struct upload file = { .path = path };
 	enum code rc;
 
-	if (fd < 0)
-		return err_errno(call->err, CODE_INTERNAL, errno, "open", path);
-	rc = receive(call, fd, path);
-	close(fd);
+	offload_wait(create_file, &file);
+	if (file.fd < 0)
+		return err_errno(call->err, CODE_INTERNAL, file.error, "open", path);
+	rc = receive(call, &file);
+	file_close_later(file.fd);
 	return rc;
 }
 
@@ -165,6 +192,7 @@ enum code cluster_snapshot_restore(struct call *call)
 	if (availability_is_leaderless(call->server->availability))
 		return availability_no_leader(call->server, call->err);
 	rc = restore(call, path);
-	unlink(path); /* if it is still there */
+	file_remove_later(path); /* if it is still there */
+	file_await_later();
 	return rc;
 }

@@ -5,6 +5,7 @@
 #include "api/svc.h"
 #include "base/clock.h"
 #include "base/file.h"
+#include "base/file_later.h"
 #include "base/offload.h"
 #include "cluster.pb-c.h"
 #include "node/server.h"
@@ -25,7 +26,7 @@ struct taking {
 	const struct server *server;
 	struct arena *arena;
 	struct snapshot_taker by;
-	const char *path; /* NULL: there is no file */
+	int fd; /* of the snapshot, whose name has been removed; -1: there is none */
 	struct snapshot_about about;
 	enum code code;
 	struct err err;
@@ -42,16 +43,20 @@ static void take(void *ctx)
 	const char *path;
 
 	t->code = replica_snapshot(t->server->replica, &t->by, go_on, t, t->arena, &path, &t->about, &t->err);
-	if (t->code == CODE_OK)
-		t->path = path;
+	if (t->code != CODE_OK)
+		return;
+	t->fd = open(path, O_RDONLY | O_CLOEXEC);
+	if (t->fd < 0)
+		t->code = err_errno(&t->err, CODE_INTERNAL, errno, "open", path);
+	unlink(path);
 }
 
 static void release(void *ctx)
 {
 	struct taking *t = ctx;
 
-	if (t->path != NULL)
-		unlink(t->path);
+	if (t->fd >= 0)
+		file_close_later(t->fd);
 	arena_free(t->arena);
 	free(t);
 	atomic_store(&taking, false);
@@ -62,10 +67,26 @@ static struct taking *taking_new(const struct server *server)
 	struct taking *t = xcalloc(1, sizeof *t);
 
 	t->server = server;
+	t->fd = -1;
 	t->arena = arena_new();
 	t->by.software = VERSION;
 	t->by.taken_at = clock_wall_s();
 	return t;
+}
+
+struct reading {
+	int fd, error;
+	uint64_t at;
+	uint8_t *out;
+	ssize_t got;
+};
+
+static void read_piece(void *ctx)
+{
+	struct reading *file = ctx;
+
+	file->got = file_pread(file->fd, file->out, PIECE, file->at);
+	file->error = errno;
 }
 
 static enum code send_file(struct call *call, int fd, uint64_t len)
@@ -73,37 +94,27 @@ static enum code send_file(struct call *call, int fd, uint64_t len)
 	OWN_BUF bytes = { 0 };
 
 	buf_reserve(&bytes, PIECE);
-	for (uint64_t at = 0; at < len;) {
+	for (struct reading file = { .fd = fd, .out = bytes.data }; file.at < len; file.at += (uint64_t)file.got) {
 		Pb__SnapshotPiece piece = PB__SNAPSHOT_PIECE__INIT;
-		ssize_t got = file_pread(fd, bytes.data, PIECE, at);
 
-		if (got <= 0)
+		offload_wait(read_piece, &file);
+		if (file.got <= 0)
 			return err_set(call->err, CODE_INTERNAL, "cannot read the snapshot back: %s",
-				       got < 0 ? strerror(errno) : "it has become shorter");
-		piece.length = at == 0 ? len : 0;
-		piece.data = (ProtobufCBinaryData){ (size_t)got, bytes.data };
+				       file.got < 0 ? strerror(file.error) : "it has become shorter");
+		piece.length = file.at == 0 ? len : 0;
+		piece.data = (ProtobufCBinaryData){ (size_t)file.got, bytes.data };
 		TRY(call_send(call, &piece));
-		at += (uint64_t)got;
 	}
 	return CODE_OK;
 }
 
 static enum code send_taken(struct call *call, const struct taking *t)
 {
-	enum code rc;
-	int fd;
-
 	if (t->code != CODE_OK)
 		return err_set(call->err, t->code, "%s", t->err.text);
-	fd = open(t->path, O_RDONLY | O_CLOEXEC);
-	if (fd < 0)
-		return err_errno(call->err, CODE_INTERNAL, errno, "open", t->path);
-	unlink(t->path);
 	CALL_AUDIT_ADD(call, KV_NUM("revision", (int64_t)t->about.head->revision),
 		       KV_NUM("bytes", (int64_t)t->about.len));
-	rc = send_file(call, fd, t->about.len);
-	close(fd);
-	return rc;
+	return send_file(call, t->fd, t->about.len);
 }
 
 enum code cluster_snapshot_save(struct call *call)

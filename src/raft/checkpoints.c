@@ -39,17 +39,19 @@ static void snapshot_is_durable(struct message *message)
 	if (r->core == NULL)
 		return;
 	replica_tick(r);
-	restore_tidy(r, triple.index);
 	keep = core_snapshot(r->core, &triple, (uint64_t)fault_number("log.trailing", TRAILING));
 	if (keep > 0)
 		wal_cut(r->wal, keep);
 }
 
-/* Under the lock: everything up to `triple` is in the file and synced. */
+/* Under the lock, which it gives up meanwhile: everything up to `triple` is in the file and synced. */
 static void tell_core(struct replica *r, const struct position *triple)
 {
 	if (triple->index == 0 || triple->conf_index == 0)
 		return;
+	pthread_mutex_unlock(&r->lock);
+	restore_tidy(r, triple->index);
+	pthread_mutex_lock(&r->lock);
 	r->durable = *triple;
 	if (r->durable_posted)
 		return;

@@ -17,10 +17,7 @@
 #include "store/codec.h"
 #include "store/copy.h"
 
-#include <errno.h>
-#include <fcntl.h>
 #include <stdlib.h>
-#include <unistd.h>
 
 struct install {
 	struct message message;
@@ -36,20 +33,17 @@ static const char *copy_in_path(struct replica *r, struct arena *arena)
 
 /* --- it comes --- */
 
-enum code copy_begin(void *ctx, struct link_copy_in *copy, int *fd, struct err *err)
+enum code copy_begin(void *ctx, struct link_copy_in *copy, struct buf *path, struct err *err)
 {
 	struct replica *r = ctx;
 	OWN_STRUCT(arena) arena = arena_new();
 	const Pb__CopyAbout *about = message_unpack(&pb__copy_about__descriptor, copy->about, arena);
-	const char *path = copy_in_path(r, arena);
 
 	if (about != NULL && about->snapshot.len > 0)
-		return restore_begin(r, copy->from, about->snapshot, fd, err);
+		return restore_begin(r, copy->from, about->snapshot, path, err);
 	if (r->copy.coming || r->copy.taken)
 		return err_set(err, CODE_UNAVAILABLE, "another copy is on its way");
-	*fd = open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
-	if (*fd < 0)
-		return err_errno(err, CODE_INTERNAL, errno, "open", path);
+	buf_puts(path, copy_in_path(r, arena));
 	if (r->core != NULL)
 		log_info("A copy of the state is on its way to this node", KV("subsystem_name", "raft"));
 	r->copy.here = false;
@@ -64,8 +58,10 @@ enum code copy_judge(void *ctx, const struct link_copy_in *copy, struct err *err
 	OWN_STRUCT(arena) arena = arena_new();
 	const Pb__CopyAbout *about = message_unpack(&pb__copy_about__descriptor, copy->about, arena);
 
+	if (about != NULL && about->snapshot.len > 0)
+		return restore_arrived(r, copy->from, about->snapshot, err);
 	if (about == NULL || about->triple == NULL)
-		return CODE_OK; /* a snapshot, or copy_end refuses it */
+		return CODE_OK; /* copy_end refuses it */
 	return store_check_copy(copy_in_path(r, arena), r->trust_domain, about->triple->index, about->triple->term, err);
 }
 
@@ -77,13 +73,11 @@ enum code copy_end(void *ctx, struct link_copy_in *copy, enum code code,
 	const Pb__CopyAbout *about = message_unpack(&pb__copy_about__descriptor, copy->about, arena);
 
 	if (about != NULL && about->snapshot.len > 0)
-		return restore_end(r, copy->from, about->snapshot, code, err);
+		return CODE_OK;
 	r->copy.coming = false;
 	r->publish_now = true;
-	if (code != CODE_OK) {
-		unlink(copy_in_path(r, arena)); /* it may be what fills the disk */
+	if (code != CODE_OK)
 		return CODE_OK;
-	}
 	if (about == NULL)
 		return err_set(err, CODE_INVALID_ARGUMENT, "a copy that does not say where it stands");
 	TRY(position_from_proto(about->triple, &r->copy.triple, err));

@@ -438,14 +438,16 @@ bool restore_ready(struct replica *replica, struct store_step *step, struct aren
 /* Then: waits for a copy of the state in its place, and takes it. False: this node stops. */
 bool restore_await(struct replica *replica, uint64_t index);
 void restore_note(struct replica *replica, const struct store_step *step); /* under the lock: it is in the state now */
-void restore_tidy(struct replica *replica, uint64_t durable);              /* on the raft loop */
+void restore_tidy(struct replica *replica, uint64_t durable);              /* the checkpoint thread's */
 void restore_answer(struct replica *replica, struct link_request *request); /* METHOD_STATE */
 /* Of link_events, for a snapshot file that comes. */
-enum code restore_begin(struct replica *replica, uint64_t from, ProtobufCBinaryData digest, int *fd, struct err *err);
-enum code restore_end(struct replica *replica, uint64_t from, ProtobufCBinaryData digest, enum code code, struct err *err);
+enum code restore_begin(struct replica *replica, uint64_t from, ProtobufCBinaryData digest, struct buf *path,
+			struct err *err);
+/* On a worker thread, once the file is complete. */
+enum code restore_arrived(struct replica *replica, uint64_t from, ProtobufCBinaryData digest, struct err *err);
 
 /* install.c: on the raft loop, but for what says else */
-enum code copy_begin(void *ctx, struct link_copy_in *copy, int *fd, struct err *err);
+enum code copy_begin(void *ctx, struct link_copy_in *copy, struct buf *path, struct err *err);
 enum code copy_judge(void *ctx, const struct link_copy_in *copy, struct err *err); /* on any thread */
 enum code copy_end(void *ctx, struct link_copy_in *copy, enum code code, const uint8_t sha256[32], struct err *err);
 /* The copy that has come takes the state's place: by whoever owns the store, the checkpoint thread idle. Durable, and read by

@@ -13,13 +13,13 @@
 #include "base/file.h"
 #include "base/letter.h"
 #include "base/log.h"
+#include "base/offload.h"
 #include "base/rand.h"
 #include "store/codec.h"
 
 #include <assert.h>
 #include <dirent.h>
 #include <errno.h>
-#include <fcntl.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -87,30 +87,21 @@ static enum code put_in_place(const char *from, const char *to, struct err *err)
 	return CODE_OK;
 }
 
-enum code restore_begin(struct replica *r, uint64_t from, ProtobufCBinaryData digest, int *fd, struct err *err)
+enum code restore_begin(struct replica *r, uint64_t from, ProtobufCBinaryData digest, struct buf *path, struct err *err)
 {
 	OWN_STRUCT(arena) arena = arena_new();
-	const char *path;
 
 	if (digest.len != SNAPSHOT_DIGEST)
 		return err_set(err, CODE_INVALID_ARGUMENT, "a snapshot without its digest");
-	path = coming_path(r, from, digest, arena);
-	*fd = open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
-	return *fd >= 0 ? CODE_OK : err_errno(err, CODE_INTERNAL, errno, "open", path);
+	buf_puts(path, coming_path(r, from, digest, arena));
+	return CODE_OK;
 }
 
-enum code restore_end(struct replica *r, uint64_t from, ProtobufCBinaryData digest, enum code code, struct err *err)
+enum code restore_arrived(struct replica *r, uint64_t from, ProtobufCBinaryData digest, struct err *err)
 {
 	OWN_STRUCT(arena) arena = arena_new();
-	const char *path;
 
-	if (digest.len != SNAPSHOT_DIGEST)
-		return CODE_OK;
-	path = coming_path(r, from, digest, arena);
-	if (code == CODE_OK)
-		return put_in_place(path, staged_path(r, digest.data, arena), err);
-	unlink(path);
-	return CODE_OK;
+	return put_in_place(coming_path(r, from, digest, arena), staged_path(r, digest.data, arena), err);
 }
 
 /* What nobody has named for a day, and (`applied`) the file of a restore that is durable. */
@@ -442,14 +433,29 @@ const char *replica_snapshot_temporary(struct replica *r, struct arena *arena)
 	return temporary(r, "restore", arena);
 }
 
+struct move {
+	const char *from, *to;
+	struct err *err;
+	enum code code;
+};
+
+static void move_file(void *ctx)
+{
+	struct move *move = ctx;
+
+	move->code = put_in_place(move->from, move->to, move->err);
+}
+
 enum code replica_stage(struct replica *r, const char *path, const uint8_t digest[SNAPSHOT_DIGEST], int64_t deadline_ms,
 			struct arena *arena, const char **missing, struct err *err)
 {
 	const char *staged = staged_path(r, digest, arena);
+	struct move move = { path, staged, err };
 	struct staging *staging;
 	enum code rc;
 
-	TRY(put_in_place(path, staged, err));
+	offload_wait(move_file, &move);
+	TRY(move.code);
 	staging = xcalloc(1, sizeof *staging);
 	letter_init(&staging->letter, staging_free);
 	staging->replica = r;

@@ -8,10 +8,13 @@
  * restart from its state alone. B never starts by a timeout. */
 #include "raft/replica_inside.h"
 
+#include "base/blocking.h"
 #include "base/clock.h"
+#include "base/file_later.h"
 #include "base/limits.h"
 #include "base/log.h"
 #include "base/metric.h"
+#include "base/offload.h"
 #include "store/codec.h"
 #include "store/copy.h"
 
@@ -79,24 +82,41 @@ static void copy_done(void *ctx, enum code code, const char *why, const uint8_t 
 	wait_done(&sending->wait);
 }
 
+struct opening {
+	const char *path;
+	int fd, error;
+	off_t length; /* -1: see `error` */
+};
+
+static void open_file(void *ctx)
+{
+	struct opening *file = ctx;
+
+	file->fd = open(file->path, O_RDONLY | O_CLOEXEC);
+	file->length = file->fd < 0 ? -1 : lseek(file->fd, 0, SEEK_END);
+	file->error = errno;
+}
+
 /* In a task. The struct outlives it: the links tell the end always. */
 enum code copy_send_file(struct replica *r, uint64_t peer, const char *path, const Pb__CopyAbout *about, struct err *err)
 {
 	struct sending *sending;
 	OWN_BUF words = { 0 };
 	struct link_copy copy = { .bytes_per_s = COPY_BYTES_PER_S, .done = copy_done };
-	off_t length;
+	struct opening file = { .path = path };
 	enum code rc;
 
-	if (r->links == NULL)
+	offload_wait(open_file, &file);
+	if (file.length < 0)
+		return err_errno(err, CODE_INTERNAL, file.error, "open", path);
+	if (r->links == NULL) {
+		file_close_later(file.fd);
 		return err_set(err, CODE_CANCELLED, "this node is stopping");
-	copy.fd = open(path, O_RDONLY | O_CLOEXEC);
-	length = copy.fd < 0 ? -1 : lseek(copy.fd, 0, SEEK_END);
-	if (length < 0)
-		return err_errno(err, CODE_INTERNAL, errno, "open", path);
+	}
+	copy.fd = file.fd;
 	message_pack(about, &words);
 	sending = xcalloc(1, sizeof *sending);
-	copy.length = (uint64_t)length;
+	copy.length = (uint64_t)file.length;
 	copy.about = (struct span){ words.data, words.len };
 	copy.ctx = sending;
 	link_copy_send(r->links, peer, &copy);
@@ -165,33 +185,60 @@ static enum code copy_present(struct replica *r, const char *to, struct arena *a
 	return rc;
 }
 
+struct outgoing {
+	struct offload_job job;
+	struct replica *replica;
+	uint64_t peer;
+	bool refill;
+	char path[4096];
+	struct arena *arena;
+	struct store_position triple;
+	enum code code;
+	struct err err;
+};
+
+static void make_copy(void *ctx)
+{
+	struct outgoing *out = ctx;
+
+	out->code = copy_present(out->replica, out->path, out->arena, &out->triple, &out->err);
+}
+
+static void remove_file(void *path)
+{
+	unlink(path);
+}
+
 static enum code ship(struct replica *r, uint64_t peer, const struct position *base, struct err *err)
 {
 	OWN_STRUCT(arena) arena = arena_new();
 	OWN_BUF conf = { 0 };
 	Pb__CopyAbout about = PB__COPY_ABOUT__INIT;
 	Pb__Triple triple;
-	struct store_position copied;
-	char path[4096];
+	struct outgoing out = { .replica = r, .arena = arena };
 	enum code rc;
 
-	path_in(r, "copy-out.db", path);
-	TRY(copy_present(r, path, arena, &copied, err));
-	if (copied.index != base->index)
-		return err_set(err, CODE_INTERNAL, "the copy stands at index %llu, not %llu", (unsigned long long)copied.index,
-			       (unsigned long long)base->index);
+	path_in(r, "copy-out.db", out.path);
+	offload_wait(make_copy, &out);
+	if (out.code != CODE_OK)
+		return err_set(err, out.code, "%s", out.err.text);
+	if (out.triple.index != base->index)
+		return err_set(err, CODE_INTERNAL, "the copy stands at index %llu, not %llu",
+			       (unsigned long long)out.triple.index, (unsigned long long)base->index);
 	position_to_proto(base, &triple, &conf);
 	about.triple = &triple;
 	about.grows = true;
 	about.attempt = base->index;
-	rc = copy_send_file(r, peer, path, &about, err);
-	unlink(path);
+	rc = copy_send_file(r, peer, out.path, &about, err);
+	offload_wait(remove_file, out.path);
 	return rc;
 }
 
-/* The switch: one transaction under which A needs B. Nothing is released before it is on the disk. */
+/* The switch: one transaction under which A needs B. Nothing is released before it is on the disk. The loop may
+ * block here: nothing may run between the two cores, and the only voter has no peer that could take over. */
 static void switch_over(struct replica *r, uint64_t term, const struct position *both)
 {
+	BLOCKING_ALLOWED;
 	OWN_BUF conf = { 0 };
 	struct err err = { 0 };
 
@@ -355,31 +402,29 @@ enum code growth_await(struct replica *r, struct err *err)
 
 /* --- copies to members that lag too far: the leader's --- */
 
-struct outgoing {
-	uv_work_t work;
-	struct replica *replica;
-	uint64_t peer;
-	bool refill;
-	char path[4096];
-	struct arena *arena;
-	struct store_position triple;
-	enum code code;
-	struct err err;
-};
-
-static void make_copy(uv_work_t *work)
+static void make_copy_job(struct offload_job *job)
 {
-	struct outgoing *out = work->data;
+	make_copy(LIST_ITEM(job, struct outgoing, job));
+}
 
-	out->code = copy_present(out->replica, out->path, out->arena, &out->triple, &out->err);
+static void remove_copy(struct offload_job *job)
+{
+	unlink(LIST_ITEM(job, struct outgoing, job)->path);
+}
+
+/* The next copy for this member has the same path, so it may begin only now. */
+static void copy_removed(struct offload_job *job)
+{
+	struct outgoing *out = LIST_ITEM(job, struct outgoing, job);
+
+	out->replica->copying_to &= ~(1ull << out->peer % 64);
+	arena_free(out->arena);
+	free(out);
 }
 
 static void end_outgoing(struct outgoing *out)
 {
-	out->replica->copying_to &= ~(1ull << out->peer % 64);
-	unlink(out->path);
-	arena_free(out->arena);
-	free(out);
+	offload_start(&out->job, remove_copy, copy_removed);
 }
 
 static void send_copy(void *arg)
@@ -411,9 +456,9 @@ static void send_copy(void *arg)
 	end_outgoing(out);
 }
 
-static void copy_made(uv_work_t *work, int status __attribute__((unused)))
+static void copy_made(struct offload_job *job)
 {
-	struct outgoing *out = work->data;
+	struct outgoing *out = LIST_ITEM(job, struct outgoing, job);
 
 	if (out->code == CODE_OK && out->replica->links != NULL) {
 		spawn_surely(out->replica, "send a copy", send_copy, out);
@@ -435,11 +480,9 @@ void copy_send(struct replica *r, uint64_t peer, bool refill)
 	out = xcalloc(1, sizeof *out);
 	snprintf(name, sizeof name, "copy-%llu.db", (unsigned long long)peer);
 	path_in(r, name, out->path);
-	out->work.data = out;
 	out->replica = r;
 	out->peer = peer;
 	out->refill = refill;
 	out->arena = arena_new();
-	if (uv_queue_work(loop_uv(r->loop), &out->work, make_copy, copy_made) != 0)
-		end_outgoing(out);
+	offload_start(&out->job, make_copy_job, copy_made);
 }

@@ -131,7 +131,7 @@ static void on_rotated(void *ctx, uint64_t member, const struct pin *old, const 
 	((struct node *)ctx)->rotations++;
 }
 
-static enum code on_copy_begin(void *ctx, struct link_copy_in *copy, int *fd, struct err *why)
+static enum code on_copy_begin(void *ctx, struct link_copy_in *copy, struct buf *path, struct err *why)
 {
 	struct node *n = ctx;
 
@@ -140,8 +140,7 @@ static enum code on_copy_begin(void *ctx, struct link_copy_in *copy, int *fd, st
 	n->copies_begun++;
 	n->copy_length = copy->length;
 	snprintf(n->copy_about, sizeof n->copy_about, "%.*s", (int)copy->about.len, (const char *)copy->about.data);
-	*fd = open(n->copy_path, O_RDWR | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
-	CHECK(*fd >= 0);
+	buf_puts(path, n->copy_path);
 	return CODE_OK;
 }
 

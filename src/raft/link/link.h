@@ -130,14 +130,14 @@ struct link_events {
 	void (*started)(void *ctx, uint64_t member, uint64_t starts, const uint8_t boot[LINK_BOOT_LEN]);
 	/* A member shows a new key that its old one has signed: the owner may propose the new pin. NULL is fine. */
 	void (*rotated)(void *ctx, uint64_t member, const struct pin *old, const struct pin *now);
-	/* A copy of the state comes: OK and a descriptor open for writing (the link's from then on), or why not. NULL:
-	 * copies are refused. */
-	enum code (*copy_begin)(void *ctx, struct link_copy_in *copy, int *fd, struct err *err);
+	/* A copy of the state comes: OK and the path of the file that the link is to create, or why not. The link
+	 * removes the file if the copy fails. NULL: copies are refused. */
+	enum code (*copy_begin)(void *ctx, struct link_copy_in *copy, struct buf *path, struct err *err);
 	/* On another thread: it is whole, its digest right, synced. Anything but OK: it is not to be used, and copy_end hears that. What is
 	 * written to it here is the owner's to sync. NULL is fine. */
 	enum code (*copy_judge)(void *ctx, const struct link_copy_in *copy, struct err *err);
-	/* OK: whole, its digest right, synced (fdatasync; the name is the owner's to sync). Else what is there is
-	 * worthless. The descriptor is closed. After OK the sender hears `accept`'s answer (its err, if it is not OK).
+	/* OK: whole, its digest right, synced (fdatasync; the name is the owner's to sync). Else the file has been
+	 * removed. After OK the sender hears `accept`'s answer (its err, if it is not OK).
 	 */
 	enum code (*copy_end)(void *ctx, struct link_copy_in *copy, enum code code, const uint8_t sha256[32],
 			      struct err *err);

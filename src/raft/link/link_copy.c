@@ -12,11 +12,14 @@
 #include "raft/link/link_inside.h"
 
 #include "base/clock.h"
+#include "base/file_later.h"
+#include "base/offload.h"
 #include "link.pb-c.h"
 #include "store/codec.h"
 
 #include <assert.h>
 #include <errno.h>
+#include <fcntl.h>
 #include <openssl/evp.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -37,7 +40,7 @@ struct link_copy_out {
 	struct wire *wire;
 	struct link_copy options;
 	struct buf about;
-	uv_work_t work;
+	struct offload_job job;
 	bool busy, ended, failed, waits_for_done;
 	enum code code;
 	char why[LINK_WHY_MAX];
@@ -54,13 +57,14 @@ struct copy_in {
 	struct link link; /* of links->receivers */
 	struct links *links;
 	struct wire *wire;
-	uv_work_t work;
+	struct offload_job job;
 	bool busy, begun, end_seen, syncing, failed;
+	bool created; /* the file exists */
 	enum code code;
 	char why[LINK_WHY_MAX];
 	int fd, error;
 	uint64_t got, written;
-	struct buf about, pending, writing;
+	struct buf path, about, pending, writing;
 	uint8_t want[32], sha256[32];
 	struct err judged;
 	int64_t progress_ms;
@@ -84,7 +88,7 @@ static void out_free(struct link_copy_out *copy)
 
 	EVP_MD_CTX_free(copy->hash);
 	if (copy->options.fd >= 0)
-		close(copy->options.fd);
+		file_close_later(copy->options.fd);
 	buf_done(&copy->about);
 	free(copy->chunk);
 	free(copy);
@@ -121,9 +125,9 @@ static void out_fail(struct link_copy_out *copy, enum code code, const char *why
 	links_want_flush(copy->links);
 }
 
-static void read_chunk(uv_work_t *work)
+static void read_chunk(struct offload_job *job)
 {
-	struct link_copy_out *copy = work->data;
+	struct link_copy_out *copy = LIST_ITEM(job, struct link_copy_out, job);
 	uint64_t left = copy->options.length - copy->read;
 	size_t want = left < CHUNK ? (size_t)left : CHUNK;
 
@@ -163,9 +167,9 @@ static void send_chunk(struct link_copy_out *copy)
 	stream_flush(copy->wire->stream);
 }
 
-static void chunk_read(uv_work_t *work, int status __attribute__((unused)))
+static void chunk_read(struct offload_job *job)
 {
-	struct link_copy_out *copy = work->data;
+	struct link_copy_out *copy = LIST_ITEM(job, struct link_copy_out, job);
 	struct err err = { 0 };
 
 	copy->busy = false;
@@ -214,9 +218,7 @@ static void out_pump(struct link_copy_out *copy)
 	if (!in_rate(copy))
 		return; /* the tick comes back */
 	copy->busy = true;
-	copy->work.data = copy;
-	if (uv_queue_work(loop_uv(copy->links->loop), &copy->work, read_chunk, chunk_read) != 0)
-		abort(); /* our own mistake */
+	offload_start(&copy->job, read_chunk, chunk_read);
 }
 
 static void take_done(struct wire *wire, const struct link_frame *frame)
@@ -294,8 +296,7 @@ static void in_free(struct copy_in *copy)
 		copy->wire->receiver = NULL;
 	list_remove(&copy->link);
 	EVP_MD_CTX_free(copy->hash);
-	if (copy->fd >= 0)
-		close(copy->fd);
+	buf_done(&copy->path);
 	buf_done(&copy->about);
 	buf_done(&copy->pending);
 	buf_done(&copy->writing);
@@ -314,6 +315,20 @@ static void say_done(struct wire *wire, enum code code, const char *text)
 	stream_write(wire->stream, out.data, out.len);
 }
 
+static void in_fail(struct copy_in *copy, enum code code, const char *why);
+static void after_work(struct offload_job *job);
+
+static void discard(struct offload_job *job)
+{
+	struct copy_in *copy = LIST_ITEM(job, struct copy_in, job);
+
+	if (copy->fd >= 0)
+		close(copy->fd);
+	copy->fd = -1;
+	unlink(buf_text(&copy->path)); /* it may be what fills the disk */
+	copy->created = false;
+}
+
 /* Whole, or not: the owner hears of it, then the sender. No thread holds it. */
 static void in_conclude(struct copy_in *copy, enum code code, const char *why)
 {
@@ -321,11 +336,14 @@ static void in_conclude(struct copy_in *copy, enum code code, const char *why)
 	struct err err = { 0 };
 
 	assert(!copy->busy);
+	if (code != CODE_OK && copy->created) { /* after_work comes back here */
+		in_fail(copy, code, why);
+		copy->busy = true;
+		offload_start(&copy->job, discard, after_work);
+		return;
+	}
 	if (code != CODE_OK)
 		err_set(&err, code, "%s", why);
-	if (copy->fd >= 0)
-		close(copy->fd);
-	copy->fd = -1;
 	if (copy->begun && !links->closed) {
 		enum code rc = links->events->copy_end(links->ctx, &copy->pub, code, copy->sha256, &err);
 
@@ -353,12 +371,22 @@ static void in_fail(struct copy_in *copy, enum code code, const char *why)
 	links_want_flush(copy->links);
 }
 
-static void write_pending(uv_work_t *work)
+static bool has_file(struct copy_in *copy)
 {
-	struct copy_in *copy = work->data;
+	if (!copy->created)
+		copy->fd = open(buf_text(&copy->path), O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
+	copy->created = copy->fd >= 0;
+	copy->error = copy->created ? 0 : errno;
+	return copy->created;
+}
+
+static void write_pending(struct offload_job *job)
+{
+	struct copy_in *copy = LIST_ITEM(job, struct copy_in, job);
 	size_t at = 0;
 
-	copy->error = 0;
+	if (!has_file(copy))
+		return;
 	while (at < copy->writing.len) {
 		ssize_t n =
 			pwrite(copy->fd, copy->writing.data + at, copy->writing.len - at, (off_t)(copy->written + at));
@@ -374,12 +402,16 @@ static void write_pending(uv_work_t *work)
 	EVP_DigestUpdate(copy->hash, copy->writing.data, copy->writing.len);
 }
 
-static void sync_all(uv_work_t *work)
+static void sync_all(struct offload_job *job)
 {
-	struct copy_in *copy = work->data;
+	struct copy_in *copy = LIST_ITEM(job, struct copy_in, job);
 
+	if (!has_file(copy))
+		return;
 	EVP_DigestFinal_ex(copy->hash, copy->sha256, NULL);
 	copy->error = fdatasync(copy->fd) == 0 ? 0 : errno;
+	close(copy->fd);
+	copy->fd = -1;
 	copy->judged = (struct err){ 0 };
 	if (memcmp(copy->want, copy->sha256, sizeof copy->want) != 0)
 		err_set(&copy->judged, CODE_DATA_LOSS, "the copy arrived with another digest");
@@ -389,9 +421,9 @@ static void sync_all(uv_work_t *work)
 
 static void in_pump(struct copy_in *copy);
 
-static void after_work(uv_work_t *work, int status __attribute__((unused)))
+static void after_work(struct offload_job *job)
 {
-	struct copy_in *copy = work->data;
+	struct copy_in *copy = LIST_ITEM(job, struct copy_in, job);
 	struct err err = { 0 };
 
 	copy->busy = false;
@@ -422,7 +454,6 @@ static void in_pump(struct copy_in *copy)
 	if (copy->pending.len == 0 && !copy->end_seen)
 		return;
 	copy->busy = true;
-	copy->work.data = copy;
 	copy->syncing = copy->pending.len == 0;
 	if (!copy->syncing) {
 		struct buf empty = copy->writing;
@@ -430,9 +461,7 @@ static void in_pump(struct copy_in *copy)
 		copy->writing = copy->pending;
 		copy->pending = empty;
 	}
-	if (uv_queue_work(loop_uv(copy->links->loop), &copy->work, copy->syncing ? sync_all : write_pending,
-			  after_work) != 0)
-		abort(); /* our own mistake */
+	offload_start(&copy->job, copy->syncing ? sync_all : write_pending, after_work);
 }
 
 static void take_head(struct wire *wire, const struct link_frame *frame)
@@ -455,10 +484,9 @@ static void take_head(struct wire *wire, const struct link_frame *frame)
 	if (links->events->copy_begin == NULL)
 		rc = err_set(&err, CODE_UNIMPLEMENTED, "this node takes no copies");
 	else
-		rc = links->events->copy_begin(links->ctx, &copy->pub, &copy->fd, &err);
+		rc = links->events->copy_begin(links->ctx, &copy->pub, &copy->path, &err);
 	copy->begun = rc == CODE_OK;
 	if (rc != CODE_OK && wire->state == WIRE_UP) {
-		copy->fd = -1;
 		say_done(wire, rc, err.text);
 		wire_end(wire, LINK_DOWN_CLOSED, true, "the copy was refused");
 	}
