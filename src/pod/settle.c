@@ -18,7 +18,7 @@ enum code settle_mark(const char *data_dir, struct err *err)
 {
 	OWN_STRUCT(arena) arena = arena_new();
 
-	return file_mark(arena_printf(arena, "%s/node/" LAST, data_dir), err);
+	return file_replace(arena_printf(arena, "%s/node/" LAST, data_dir), (struct span){ 0 }, NULL, err);
 }
 
 static enum code begin_anew(const char *data_dir, const char *why, struct arena *arena, struct err *err)

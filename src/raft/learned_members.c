@@ -12,11 +12,11 @@
 
 #include "base/clock.h"
 #include "base/file.h"
+#include "base/file_later.h"
 #include "base/log.h"
 #include "store/codec.h"
 
 #include <stdlib.h>
-#include <unistd.h>
 
 enum { ASK_MS = 900 };
 #define FILE_NAME "introduced" /* data_dir/raft/introduced: a MembersAnswer */
@@ -57,7 +57,7 @@ static void forget(struct replica *r)
 	OWN_STRUCT(arena) arena = arena_new();
 
 	r->hearsay.len = 0;
-	unlink(file_of(r, arena));
+	file_remove_later(file_of(r, arena));
 }
 
 void hearsay_answer(struct replica *r, struct link_request *request)

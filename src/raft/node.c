@@ -7,6 +7,7 @@
 #include "base/arena.h"
 #include "base/buf.h"
 #include "base/file.h"
+#include "base/file_later.h"
 #include "base/rand.h"
 #include "base/reason.h"
 
@@ -124,6 +125,15 @@ enum code node_retire(const char *node_dir, const char *why, struct err *err)
 	OWN_STRUCT(arena) arena = arena_new();
 
 	return write_text(arena_printf(arena, "%s/" RETIRED, node_dir), why, err);
+}
+
+void node_retire_later(const char *node_dir, const char *why)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	const struct span text = { (const uint8_t *)why, strlen(why) };
+
+	file_replace_later(arena_printf(arena, "%s/" RETIRED, node_dir), text, NULL, LOG_ERROR,
+			   "The data directory could not be marked as refused");
 }
 
 enum code node_open(const char *data_dir, struct node **out, struct err *err)

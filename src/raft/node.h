@@ -31,5 +31,6 @@ const char *node_id(const struct node *node); /* 36 characters, made at the firs
  * start raises the start number, so without this mark the copy would pass for the member once its number is high enough. */
 enum { NODE_WHY_MAX = 1024 };
 enum code node_retire(const char *node_dir, const char *why, struct err *err);
+void node_retire_later(const char *node_dir, const char *why); /* the same for a loop: see base/file_later.h */
 
 #endif

@@ -252,7 +252,8 @@ static enum code change_key(struct replica *r, bool force, struct replica_peer_k
 	fault_at("rotate.file");
 	peer_key_unref(r->key);
 	r->key = key;
-	link_set_key(r->links, key);
+	if (r->links != NULL) /* the node may have begun to stop during the write */
+		link_set_key(r->links, key);
 	now->pin = *peer_key_pin(key);
 	if (put_row(r, &pins, &why) != CODE_OK) {
 		self_introduce(r); /* goes on with it as a start would */

@@ -5,6 +5,7 @@
 
 #include "base/clock.h"
 #include "base/cond.h"
+#include "base/file_later.h"
 #include "base/letter.h"
 #include "base/limits.h"
 #include "base/log.h"
@@ -345,8 +346,10 @@ static void end_removed(void *arg)
 {
 	char *text = arg;
 
-	if (task_sleep(REMOVED_MS) == CODE_OK) /* else it ends already */
+	if (task_sleep(REMOVED_MS) == CODE_OK) { /* else it ends already */
+		file_await_later();
 		log_fatal("This node is no member any more, it stops", KV("error", text));
+	}
 	free(text);
 }
 
@@ -367,14 +370,12 @@ static void on_refused(void *ctx, uint64_t member, bool by_us, enum link_refusal
 	struct replica *r = ctx;
 	/* while a node joins, members hear of it one after the other, and it of them */
 	enum log_level level = reason == LINK_REFUSED_UNKNOWN_KEY && r->place.joined != 0 ? LOG_DEBUG : LOG_WARN;
-	struct err err = { 0 };
 	bool is_copy = reason == LINK_REFUSED_ROLLED_BACK || reason == LINK_REFUSED_DUPLICATE;
 
 	LOG_(level, by_us ? "A node that connected was refused" : "A peer refuses this node", KV("subsystem_name", "raft"),
 	     KV_NUM("member", (int64_t)member), KV("reason", link_refusal_name(reason)), KV("error", text));
-	if (!by_us && (is_copy || (reason == LINK_REFUSED_REMOVED && r->attended)) &&
-	    node_retire(r->node_dir, text, &err) != CODE_OK)
-		log_error("The data directory could not be marked as refused", KV("subsystem_name", "raft"), KV("error", err.text));
+	if (!by_us && (is_copy || (reason == LINK_REFUSED_REMOVED && r->attended)))
+		node_retire_later(r->node_dir, text);
 	if (!by_us && (reason == LINK_REFUSED_REMOVED || is_copy))
 		on_removed(r, text);
 }

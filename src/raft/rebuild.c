@@ -12,6 +12,7 @@
 #include "base/clock.h"
 #include "base/file.h"
 #include "base/log.h"
+#include "base/offload.h"
 #include "raft/replica_inside.h"
 #include "store/codec.h"
 
@@ -74,25 +75,34 @@ struct stop {
 	uint64_t index;
 };
 
-static void stop(void *arg)
+static void write_mark(void *arg)
 {
 	struct replica *r = ((struct stop *)arg)->replica;
 	struct mark mark = { .index = ((struct stop *)arg)->index };
 	OWN_STRUCT(arena) arena = arena_new();
-	struct pair *pair;
+	OWN_STRUCT(pair) pair = NULL;
 	struct err err = { 0 };
 
-	free(arg);
 	unlink(mark_path(r, arena)); /* none is left of an earlier time: a start removes it */
 	if (pair_open(mark_path(r, arena), &mark_kind, r->node_id, true, &mark, &pair, &err) != CODE_OK)
 		replica_fail("State of this node differs from that of the majority, and this cannot be noted: it stops",
 			     &err);
+}
+
+static void stop(void *arg)
+{
+	struct replica *r = ((struct stop *)arg)->replica;
+	uint64_t index = ((struct stop *)arg)->index;
+	struct err err = { 0 };
+
+	offload_wait(write_mark, arg);
+	free(arg);
 	if (r->core != NULL && r->role.role == CORE_LEADER && cluster_hand_on(r, &err) != CODE_OK)
 		log_warn("Leadership was not handed over before the end", KV("subsystem_name", "raft"),
 			 KV("error", err.text));
 	log_fatal(
 		"State of this node differs from that of the majority, it stops; its next start takes a copy of theirs",
-		KV("subsystem_name", "raft"), KV_NUM("index", (int64_t)mark.index));
+		KV("subsystem_name", "raft"), KV_NUM("index", (int64_t)index));
 }
 
 static void say_split(const struct replica *r, uint64_t index, uint64_t member)

@@ -7,6 +7,7 @@
 #include "base/cond.h"
 #include "base/limits.h"
 #include "base/log.h"
+#include "base/offload.h"
 #include "base/rand.h"
 #include "base/reason.h"
 #include "base/task.h"
@@ -415,6 +416,13 @@ static bool is_let_in(const struct replica *r)
 	return r->place.joined != 0 && r->triple.index == 0 && r->hearsay.len > 0;
 }
 
+static void write_place(void *ctx)
+{
+	struct replica *r = ctx;
+
+	pair_write(r->place_file, &r->place);
+}
+
 static enum code join(struct start *start)
 {
 	struct replica *r = start->replica;
@@ -441,7 +449,7 @@ static enum code join(struct start *start)
 	cluster_start(r);
 	TRY(catch_up(r, &start->err));
 	r->place.joined = 0;
-	pair_write(r->place_file, &r->place);
+	offload_wait(write_place, r); /* the node may vote by now */
 	tell_joining(r, 0);
 	return CODE_OK;
 }

@@ -6,6 +6,7 @@
 #include "base/arena.h"
 #include "base/buf.h"
 #include "base/file.h"
+#include "base/file_later.h"
 #include "base/log.h"
 
 #include <openssl/sha.h>
@@ -172,7 +173,6 @@ bool seen_get(const struct seen *seen, uint64_t member, uint64_t *starts, uint8_
 static void store(const struct seen *seen)
 {
 	OWN_BUF text = { 0 };
-	struct err err = { 0 };
 	uint8_t digest[32];
 
 	for (size_t i = 0; i < seen->n; i++) {
@@ -185,8 +185,8 @@ static void store(const struct seen *seen)
 	SHA256(text.data, text.len, digest);
 	buf_hex(&text, digest, sizeof digest);
 	buf_put(&text, '\n');
-	if (file_replace(seen->path, (struct span){ text.data, text.len }, "seen", &err) != CODE_OK)
-		log_fatal("Cannot write what has been seen of the members", KV("error", err.text));
+	file_replace_later(seen->path, buf_span(&text), "seen", LOG_FATAL,
+			   "Cannot write what has been seen of the members");
 }
 
 void seen_put(struct seen *seen, uint64_t member, uint64_t starts, const uint8_t boot[SEEN_BOOT_LEN])

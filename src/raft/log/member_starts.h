@@ -22,7 +22,8 @@ OWNABLE_STRUCT(seen, seen_close)
 
 /* False: never seen. */
 bool seen_get(const struct seen *seen, uint64_t member, uint64_t *starts, uint8_t boot[SEEN_BOOT_LEN]);
-/* Durable on return; a disk that fails ends the process. A lower number counts too: an original displaced its clone. */
+/* On a loop, a worker thread writes the file soon after the return. The process exits if that fails.
+ * A lower number counts too: an original displaced its clone. */
 void seen_put(struct seen *seen, uint64_t member, uint64_t starts, const uint8_t boot[SEEN_BOOT_LEN]);
 
 #endif
