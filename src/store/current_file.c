@@ -7,6 +7,7 @@
  * other way and only tries. */
 #include "store/current_file.h"
 
+#include "base/blocking.h"
 #include "base/list.h"
 #include "store/reader.h"
 #include "store/store.h"
@@ -77,6 +78,8 @@ void seat_unref(struct seat *seat)
 /* Under the lock. */
 static void let_go(struct seat_file *file)
 {
+	BLOCKING_ALLOWED; /* it removes files only after a copy has replaced them */
+
 	if (--file->holders > 0)
 		return;
 	store_remove_files(file->path);
@@ -179,6 +182,13 @@ static enum code go_over(struct reader *reader, struct err *err)
 	return rc;
 }
 
+static enum code reopen(struct reader *reader, struct err *err)
+{
+	BLOCKING_ALLOWED; /* once for each reader, after a copy has replaced the file */
+
+	return go_over(reader, err);
+}
+
 enum code reader_begin(struct reader *reader, struct err *err)
 {
 	enum code rc;
@@ -188,7 +198,7 @@ enum code reader_begin(struct reader *reader, struct err *err)
 	pthread_mutex_lock(&reader->lock);
 	if (!is_behind(reader))
 		return CODE_OK;
-	rc = go_over(reader, err);
+	rc = reader->number == 0 ? go_over(reader, err) : reopen(reader, err);
 	if (rc != CODE_OK)
 		pthread_mutex_unlock(&reader->lock);
 	return rc;

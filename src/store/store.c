@@ -400,6 +400,17 @@ static enum code carry_out(struct store *store, struct store_step *step, struct 
 	return CODE_OK;
 }
 
+/* The first read after a commit stores a read mark in SQLite's memory-mapped -shm file. On a frozen file system that
+ * store blocks. So the writer makes the first read, and the event loops find the mark in place. */
+static void set_read_mark(struct store *store)
+{
+	OWN_QUERY q = { 0 };
+	bool row;
+
+	if (query_open(store->db, SQL_VIEW, &q, NULL) == CODE_OK)
+		query_step(&q, &row, NULL);
+}
+
 enum code store_apply_steps(struct store *store, struct store_step *steps, size_t n, struct arena *arena, struct err *err)
 {
 	uint64_t before = store->applied;
@@ -417,6 +428,7 @@ enum code store_apply_steps(struct store *store, struct store_step *steps, size_
 	for (size_t i = 0; i < n; i++)
 		TRY(carry_out(store, &steps[i], arena, err));
 	TRY(end_batch(store, err));
+	set_read_mark(store);
 	return synced ? db_exec(store->db, "PRAGMA synchronous = NORMAL", err) : CODE_OK;
 }
 
