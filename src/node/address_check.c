@@ -71,8 +71,10 @@ void address_watch_tried(struct address_watch *watch, const char *why, int64_t n
 
 struct attempt {
 	struct arena *arena; /* of all of it */
+	const struct server *server;
 	struct client_options options;
 	const char *cluster_id;
+	bool made; /* false: there are no roots, which says nothing about the address */
 	const char *why; /* it was not reached */
 };
 
@@ -151,6 +153,16 @@ static bool is_open(const struct server *server, uint64_t member, struct arena *
 	return false;
 }
 
+/* On a worker thread. others_roots opens a reader, which blocks on a frozen file system. */
+static void attempt_run(void *ctx)
+{
+	struct attempt *attempt = ctx;
+
+	attempt->made = others_roots(attempt->server, attempt->arena, &attempt->options, NULL) == CODE_OK;
+	if (attempt->made)
+		attempt_make(attempt);
+}
+
 /* CANCELLED: this node stops. */
 static enum code try_address(struct advertised *a, const struct replica_cluster *cluster, const struct replica_member *member)
 {
@@ -163,8 +175,9 @@ static enum code try_address(struct advertised *a, const struct replica_cluster 
 						    .connect_timeout_ms = ANSWER_MS,
 						    .stop_fd = a->stop_fd };
 	attempt->cluster_id = arena_strdup(attempt->arena, cluster->cluster_id);
-	if (others_roots(a->server, attempt->arena, &attempt->options, NULL) == CODE_OK) { /* else that says nothing of the address */
-		TRY(offload(attempt_make, attempt_free, attempt));
+	attempt->server = a->server;
+	TRY(offload(attempt_run, attempt_free, attempt));
+	if (attempt->made) {
 		pthread_mutex_lock(&a->lock);
 		watch = watch_of(a, member->id);
 		address_watch_tried(watch, attempt->why, clock_mono_ms());
