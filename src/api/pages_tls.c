@@ -1,9 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A reader of metrics comes every few seconds: the files are looked at when one does, so new ones count at once. */
+/* A task reads the certificate files again every second, because a handshake must not wait for the disk. */
 #include "api/pages_tls.h"
 
 #include "api/auth.h"
 #include "base/clock.h"
+#include "base/offload.h"
+#include "base/task.h"
 #include "ca/chain.h"
 #include "federation/webcert.h"
 #include "node/server_identity.h"
@@ -11,32 +13,76 @@
 #include <stdlib.h>
 #include <string.h>
 
+enum { RELOAD_MS = 1000 };
+
+/* The content of client_ca_file, or the reason why it cannot be read. */
+struct client_cas {
+	const char *path;
+	struct certs roots;
+	struct err err;
+};
+
 struct pages_tls {
 	const struct config_metrics_tls *config;
 	struct api_loop api; /* as much of one as auth_verify_client needs */
 	struct tls_context *context;
 	struct shown shown;
 	struct webcert *webcert;
+	struct client_cas cas;
+	struct task *reloader;
+	bool closed; /* the reloader frees the struct when it returns */
 };
 
 static struct identity *identity_of_files(void *ctx)
 {
-	webcert_sync(ctx);
 	return webcert_identity(ctx);
+}
+
+static void read_cas(void *ctx)
+{
+	struct client_cas *cas = ctx;
+
+	certs_load(cas->path, &cas->roots, &cas->err);
+}
+
+static void reload_cas(struct pages_tls *tls)
+{
+	struct client_cas cas = { .path = tls->config->client_ca_file };
+
+	if (cas.path == NULL)
+		return;
+	offload_wait(read_cas, &cas);
+	certs_done(&tls->cas.roots);
+	tls->cas = cas;
+}
+
+static void reload_files(void *arg)
+{
+	struct pages_tls *tls = arg;
+
+	while (task_sleep(RELOAD_MS) == CODE_OK) {
+		if (tls->webcert != NULL)
+			webcert_sync(tls->webcert);
+		reload_cas(tls);
+	}
+	tls->reloader = NULL;
+	if (tls->closed)
+		pages_tls_free(tls);
 }
 
 static enum code check_by_ca(const struct pages_tls *tls, X509 *leaf, STACK_OF(X509) * chain, struct err *err)
 {
-	OWN_CERTS roots = { 0 }, issuers = { 0 };
+	OWN_CERTS issuers = { 0 };
 	struct certs between = { 0 };
 	enum code rc;
 
-	TRY(certs_load(tls->config->client_ca_file, &roots, err));
+	if (tls->cas.err.code != CODE_OK)
+		return err_set(err, tls->cas.err.code, "%s", tls->cas.err.text);
 	between.list = xcalloc((size_t)sk_X509_num(chain) + 1, sizeof(X509 *)); /* borrowed */
 	for (int i = 0; i < sk_X509_num(chain); i++)
 		if (sk_X509_value(chain, i) != leaf)
 			between.list[between.n++] = sk_X509_value(chain, i);
-	rc = chain_verify(leaf, &between, &roots, clock_wall_s(), &issuers, err);
+	rc = chain_verify(leaf, &between, &tls->cas.roots, clock_wall_s(), &issuers, err);
 	free(between.list);
 	return rc;
 }
@@ -78,6 +124,9 @@ enum code pages_tls_new(struct server *server, struct reader *reader, struct htt
 		how.mutual = true;
 	}
 	TRY(tls_context_new(&how, &tls->context, err));
+	reload_cas(tls);
+	if (tls->webcert != NULL || config->client_ca_file != NULL)
+		tls->reloader = task_spawn(loop_self(), "reload metrics certificates", reload_files, tls);
 	options->tls = tls->context;
 	options->peer = tls;
 	*out = TAKE(tls);
@@ -88,6 +137,12 @@ void pages_tls_free(struct pages_tls *tls)
 {
 	if (tls == NULL)
 		return;
+	if (tls->reloader != NULL) {
+		tls->closed = true;
+		task_cancel(tls->reloader);
+		return;
+	}
+	certs_done(&tls->cas.roots);
 	tls_context_free(tls->context);
 	shown_done(&tls->shown);
 	webcert_free(tls->webcert);

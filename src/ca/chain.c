@@ -9,6 +9,7 @@
 #include "base/gotext.h"
 #include "base/gotime.h"
 #include "base/log.h"
+#include "base/offload.h"
 #include "base/pem_text.h"
 #include "ca/crypto.h"
 
@@ -145,11 +146,27 @@ enum code certs_read(struct span pem, const char *name, struct certs *out, struc
 	return CODE_OK;
 }
 
+struct reading {
+	const char *path;
+	struct buf *file;
+	struct err *err;
+	enum code code;
+};
+
+static void read_work(void *ctx)
+{
+	struct reading *r = ctx;
+
+	r->code = read_file(r->path, r->file, r->err);
+}
+
 enum code certs_load(const char *path, struct certs *out, struct err *err)
 {
 	OWN_BUF file = { 0 };
+	struct reading reading = { path, &file, err };
 
-	TRY(read_file(path, &file, err));
+	offload_wait(read_work, &reading);
+	TRY(reading.code);
 	return certs_read((struct span){ file.data, file.len }, path, out, err);
 }
 

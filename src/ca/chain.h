@@ -24,7 +24,7 @@ enum code certs_parse(const struct span *ders, size_t n, struct certs *out, stru
 
 /* All CERTIFICATE blocks of a PEM file; other blocks are passed over, none is an error. What is damaged is passed over
  * with a warning that names file and line. INVALID_ARGUMENT. */
-enum code certs_load(const char *path, struct certs *out, struct err *err);
+enum code certs_load(const char *path, struct certs *out, struct err *err); /* a task waits for a worker thread */
 /* The same of a text; `name` says whose it is. */
 enum code certs_read(struct span text, const char *name, struct certs *out, struct err *err);
 

@@ -9,6 +9,7 @@
 #include "base/file.h"
 #include "base/gotime.h"
 #include "base/log.h"
+#include "base/offload.h"
 #include "base/task.h"
 #include "ca/keyfile.h"
 #include "cloud/acme.h"
@@ -118,12 +119,34 @@ static enum code find_own_key(const struct webacme *w, const char *id, EVP_PKEY 
 	return rc;
 }
 
+/* The arguments and the result of a function that uses the disk, and so runs on a worker thread. */
+struct disk_call {
+	const struct webacme *w;
+	const char *id;
+	EVP_PKEY **key;
+	struct err *err;
+	enum code code;
+};
+
+static enum code on_disk(void (*work)(void *ctx), struct disk_call call)
+{
+	offload_wait(work, &call);
+	return call.code;
+}
+
+static void find_own_key_work(void *ctx)
+{
+	struct disk_call *call = ctx;
+
+	call->code = find_own_key(call->w, call->id, call->key, call->err);
+}
+
 static enum code find_key(const struct webacme *w, struct key_manager *keys, const char *id, EVP_PKEY **out, struct err *err)
 {
 	OWN_STRUCT(key) key = NULL;
 
 	if (keys->ops->keeps_private)
-		return find_own_key(w, id, out, err);
+		return on_disk(find_own_key_work, (struct disk_call){ .w = w, .id = id, .key = out, .err = err });
 	if (key_manager_get(keys, id, &key, err) != CODE_OK)
 		TRY(key_manager_generate(keys, id, KEY_EC_P256, &key, err));
 	*out = key_pair(key);
@@ -204,13 +227,19 @@ static enum code write_beside(const struct webacme *w, const char *text, size_t 
 	return written ? CODE_OK : err_errno(err, CODE_UNAVAILABLE, errno, "write", beside);
 }
 
-static enum code take_room(const struct webacme *w, struct err *err)
+static void write_blank_work(void *ctx)
 {
+	struct disk_call *call = ctx;
 	OWN_BUF blank = { 0 };
 
 	for (int i = 0; i < ROOM; i++)
 		buf_put(&blank, '\n');
-	if (write_beside(w, buf_text(&blank), blank.len, err) != CODE_OK)
+	call->code = write_beside(call->w, buf_text(&blank), blank.len, call->err);
+}
+
+static enum code take_room(const struct webacme *w, struct err *err)
+{
+	if (on_disk(write_blank_work, (struct disk_call){ .w = w, .err = err }) != CODE_OK)
 		return err_wrap(err, err->code, "no certificate is ordered that could not be kept");
 	return CODE_OK;
 }
@@ -225,6 +254,13 @@ static enum code write_chain(const struct webacme *w, struct err *err)
 	return CODE_OK;
 }
 
+static void write_chain_work(void *ctx)
+{
+	struct disk_call *call = ctx;
+
+	call->code = write_chain(call->w, call->err);
+}
+
 /* Until it is written it serves from memory, and is lost with the process. */
 static void save(struct webacme *w)
 {
@@ -232,7 +268,7 @@ static void save(struct webacme *w)
 
 	if (w->unsaved == NULL || clock_mono_ms() < w->save_at_ms)
 		return;
-	if (write_chain(w, &err) == CODE_OK) {
+	if (on_disk(write_chain_work, (struct disk_call){ .w = w, .err = &err }) == CODE_OK) {
 		free(w->unsaved);
 		w->unsaved = NULL;
 		return;

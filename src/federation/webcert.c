@@ -4,7 +4,9 @@
 #include "federation/webcert.h"
 
 #include "base/arena.h"
+#include "base/clock.h"
 #include "base/log.h"
+#include "base/offload.h"
 #include "base/own.h"
 #include "ca/key.h"
 #include "net/tls.h"
@@ -21,6 +23,8 @@ enum { CHAIN_MAX = 16 };
 
 OWNABLE(BIO, BIO_free_all)
 
+enum { REPEAT_MS = 60 * 1000 };
+
 struct seen { /* of a file */
 	struct timespec changed;
 	off_t size;
@@ -32,6 +36,7 @@ struct webcert {
 	char *cert_path, *key_path;
 	struct seen cert_seen, key_seen;
 	struct identity *identity;
+	int64_t quiet_until_ms; /* a failure has been logged */
 };
 
 static enum code look(const char *path, struct seen *out, struct err *err)
@@ -101,7 +106,7 @@ enum code webcert_identity_of(const struct certs *certs, const char *certs_name,
 	return CODE_OK;
 }
 
-enum code webcert_read(const char *cert_path, const char *key_path, struct identity **out, struct err *err)
+static enum code read_pair(const char *cert_path, const char *key_path, struct identity **out, struct err *err)
 {
 	OWN(EVP_PKEY) key = NULL;
 	OWN_CERTS certs = { 0 };
@@ -111,26 +116,61 @@ enum code webcert_read(const char *cert_path, const char *key_path, struct ident
 	return webcert_identity_of(&certs, cert_path, key, key_path, out, err);
 }
 
+/* What a worker thread reads, while the loop keeps using the present identity. */
+struct reading {
+	const char *cert_path, *key_path;
+	const struct webcert *known; /* NULL: read the files in any case */
+	struct seen cert, key;
+	struct identity *identity; /* NULL: the files are unchanged */
+	struct err *err;
+	enum code code;
+};
+
+static enum code read_if_changed(struct reading *r)
+{
+	if (r->known != NULL) {
+		TRY(look(r->cert_path, &r->cert, r->err));
+		TRY(look(r->key_path, &r->key, r->err));
+		if (r->known->identity != NULL && memcmp(&r->cert, &r->known->cert_seen, sizeof r->cert) == 0 &&
+		    memcmp(&r->key, &r->known->key_seen, sizeof r->key) == 0)
+			return CODE_OK;
+	}
+	return read_pair(r->cert_path, r->key_path, &r->identity, r->err);
+}
+
+static void read_files(void *ctx)
+{
+	struct reading *r = ctx;
+
+	r->code = read_if_changed(r);
+}
+
+enum code webcert_read(const char *cert_path, const char *key_path, struct identity **out, struct err *err)
+{
+	struct reading r = { .cert_path = cert_path, .key_path = key_path, .err = err };
+
+	offload_wait(read_files, &r);
+	TRY(r.code);
+	*out = r.identity;
+	return CODE_OK;
+}
+
 static enum code load(struct webcert *w, struct err *err)
 {
-	struct seen cert, key;
-	struct identity *identity;
+	struct reading r = { .cert_path = w->cert_path, .key_path = w->key_path, .known = w, .err = err };
 	OWN_BUF text = { 0 };
 
-	TRY(look(w->cert_path, &cert, err));
-	TRY(look(w->key_path, &key, err));
-	if (w->identity != NULL && memcmp(&cert, &w->cert_seen, sizeof cert) == 0 &&
-	    memcmp(&key, &w->key_seen, sizeof key) == 0)
-		return CODE_OK;
-	TRY(webcert_read(w->cert_path, w->key_path, &identity, err));
+	offload_wait(read_files, &r);
+	if (r.code != CODE_OK || r.identity == NULL)
+		return r.code;
 	if (w->identity != NULL) {
 		buf_printf(&text, "%c%s certificate reloaded", toupper((unsigned char)w->of[0]), w->of + 1);
 		log_info(buf_text(&text), KV("path", w->cert_path), KV("subsystem_name", "endpoints"));
 	}
 	identity_unref(w->identity);
-	w->identity = identity;
-	w->cert_seen = cert;
-	w->key_seen = key;
+	w->identity = r.identity;
+	w->cert_seen = r.cert;
+	w->key_seen = r.key;
 	return CODE_OK;
 }
 
@@ -165,9 +205,13 @@ void webcert_sync(struct webcert *w)
 {
 	struct err err = { 0 };
 
-	if (load(w, &err) != CODE_OK)
-		log_error("Failed to reload a serving certificate: the old one stays", KV("of", w->of), KV("error", err.text),
-			  KV("subsystem_name", "endpoints"));
+	if (load(w, &err) == CODE_OK) {
+		w->quiet_until_ms = 0;
+	} else if (clock_mono_ms() >= w->quiet_until_ms) {
+		w->quiet_until_ms = clock_mono_ms() + REPEAT_MS;
+		log_error("Failed to reload a serving certificate: the old one stays", KV("of", w->of),
+			  KV("error", err.text), KV("subsystem_name", "endpoints"));
+	}
 }
 
 struct identity *webcert_identity(struct webcert *w)

@@ -6,7 +6,8 @@
 #include "ca/chain.h"
 #include "net/identity.h"
 
-/* A certificate with its chain and a key, in two PEM files that somebody else renews. On one thread. */
+/* A certificate with its chain and a key, in two PEM files that somebody else renews. On one thread. In a task,
+ * the functions that read the files wait for a worker thread. */
 struct webcert;
 
 /* `of`: whose it is, "bundle endpoint". INVALID_ARGUMENT: names the file and what is wrong with it. */

@@ -6,6 +6,7 @@
 
 #include "base/arena.h"
 #include "base/clock.h"
+#include "base/offload.h"
 #include "base/task.h"
 #include "base/url.h"
 #include "net/gzip.h"
@@ -142,11 +143,28 @@ struct fetcher *fetcher_new(struct loop *loop)
 	return f;
 }
 
-enum code fetcher_ready(struct fetcher *f, struct err *err)
+static void load_libcurl(void *err)
 {
-	if (f->multi != NULL)
+	libcurl_load(err);
+}
+
+static bool has_own_roots(const struct fetch_request *request)
+{
+	return request->tls != NULL && request->tls->roots.len > 0;
+}
+
+enum code fetcher_ready(struct fetcher *f, const struct fetch_request *request, const struct url *url, struct err *err)
+{
+	struct err why = { 0 };
+
+	if (strcmp(url->scheme, "https") == 0 && request->verify == NULL && !has_own_roots(request))
+		roots_refresh(f->roots);
+	if (f->multi == NULL)
+		offload_wait(load_libcurl, &why);
+	if (why.code != CODE_OK)
+		return err_set(err, why.code, "%s", why.text);
+	if (f->multi != NULL) /* another task may have made it meanwhile */
 		return CODE_OK;
-	TRY(libcurl_load(err));
 	f->multi = curl_multi_init();
 	if (f->multi == NULL)
 		out_of_memory(0);
@@ -262,8 +280,8 @@ static enum code check_chain(struct transfer *t, X509 *leaf, STACK_OF(X509) * ch
 	X509_STORE *own;
 	enum code rc;
 
-	if (tls == NULL || tls->roots.len == 0)
-		return roots_verify(roots_system(t->fetcher->roots), leaf, chain, &t->refused);
+	if (!has_own_roots(t->request))
+		return roots_verify(roots_current(t->fetcher->roots), leaf, chain, &t->refused);
 	own = roots_read(tls->roots);
 	rc = roots_verify(own, leaf, chain, &t->refused);
 	X509_STORE_free(own);
@@ -660,11 +678,11 @@ enum code fetch(struct fetcher *f, const struct fetch_request *request, struct f
 	struct url at, next;
 
 	TRY(fetch_read_url(text, request->plain, arena, &at, err));
-	TRY(fetcher_ready(f, err));
 	for (int n = 0;; n++) {
 		bool moves;
 
 		fetch_answer_done(out);
+		TRY(fetcher_ready(f, &now, &at, err));
 		TRY(make(f, &now, text, &at, arena, out, &to, err));
 		if (out->status < 300 || out->status > 399 || to == NULL || request->method != NULL)
 			return CODE_OK;

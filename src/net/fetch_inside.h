@@ -44,7 +44,9 @@ struct transfer {
 	char error[CURL_ERROR_SIZE];
 };
 
-enum code fetcher_ready(struct fetcher *fetcher, struct err *err); /* libcurl is there */
+/* Loads libcurl, and the system's roots if the request needs them. The task may wait. */
+enum code fetcher_ready(struct fetcher *fetcher, const struct fetch_request *request, const struct url *url,
+			struct err *err);
 enum code fetch_read_url(const char *text, bool plain, struct arena *arena, struct url *out, struct err *err);
 
 /* `place` is where it leads to; what the transfer knows of it lives in the arena, for transfer_run alone. */

@@ -37,7 +37,7 @@ enum code fetch_open(struct fetcher *f, const struct fetch_request *request, str
 	struct url place;
 
 	TRY(fetch_read_url(request->url, request->plain, arena, &place, err));
-	TRY(fetcher_ready(f, err));
+	TRY(fetcher_ready(f, request, &place, err));
 	s = xcalloc(1, sizeof *s);
 	s->fetcher = f;
 	s->transfer = transfer_new(f, request, &place, arena, &s->answer);

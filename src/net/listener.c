@@ -17,6 +17,7 @@
 #include <netinet/in.h>
 #include <netinet/tcp.h>
 #include <stdbool.h>
+#include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -292,6 +293,42 @@ static enum code bind_all(struct binding *b, struct addresses *all, int port, st
 	return CODE_OK;
 }
 
+struct known_name {
+	struct known_name *next;
+	struct addresses *addresses;
+	char name[];
+};
+
+static struct addresses *copy_of(const struct addresses *from)
+{
+	return xmemdup(from, sizeof *from + from->n * sizeof from->list[0]);
+}
+
+/* Each name is looked up once, at start-up, because a loop that opens its port again must not wait for DNS. */
+static int resolve_once(const char *name, struct addresses **out)
+{
+	static struct known_name *_Atomic known;
+	struct known_name *item;
+	int failure;
+
+	for (item = known; item != NULL; item = item->next) {
+		if (strcmp(item->name, name) == 0) {
+			*out = copy_of(item->addresses);
+			return 0;
+		}
+	}
+	failure = resolve(name, NULL, out);
+	if (failure != 0)
+		return failure;
+	item = xmalloc(sizeof *item + strlen(name) + 1);
+	item->addresses = copy_of(*out);
+	strcpy(item->name, name);
+	item->next = known;
+	while (!atomic_compare_exchange_weak(&known, &item->next, item))
+		;
+	return 0;
+}
+
 enum code listener_tcp(struct loop *loop, const char *address, int port, struct listener **out, struct err *err)
 {
 	bool every = strcmp(address, "0.0.0.0") == 0 || strcmp(address, "::") == 0 || address[0] == '\0';
@@ -300,7 +337,7 @@ enum code listener_tcp(struct loop *loop, const char *address, int port, struct 
 	char text[256];
 	struct binding binding = { .text = text, .both = both };
 	struct listener *l;
-	int failure = resolve(both ? "::" : every ? "0.0.0.0" : address, NULL, &all);
+	int failure = resolve_once(both ? "::" : every ? "0.0.0.0" : address, &all);
 
 	if (failure != 0)
 		return err_set(err, CODE_UNAVAILABLE, "listen tcp: lookup %s: %s", address, resolve_error(failure));

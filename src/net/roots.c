@@ -2,6 +2,8 @@
 #include "net/roots.h"
 
 #include "base/arena.h"
+#include "base/condition.h"
+#include "base/offload.h"
 
 #include <openssl/err.h>
 #include <openssl/pem.h>
@@ -23,6 +25,8 @@ OWNABLE(X509_STORE_CTX, X509_STORE_CTX_free)
 struct roots {
 	X509_STORE *store;
 	struct buf seen; /* which files there were, and in which state */
+	bool refreshing;
+	struct condition refreshed;
 };
 
 /* --- reading --- */
@@ -168,9 +172,46 @@ X509_STORE *roots_system(struct roots *roots)
 	return roots->store;
 }
 
+static void read_system(void *roots)
+{
+	roots_system(roots);
+}
+
+/* The worker has a copy, because handshakes use the present store meanwhile. */
+void roots_refresh(struct roots *roots)
+{
+	struct roots copy = { .store = roots->store };
+
+	if (roots->refreshing) {
+		condition_wait(&roots->refreshed, INT64_MAX);
+		return;
+	}
+	roots->refreshing = true;
+	if (copy.store != NULL)
+		X509_STORE_up_ref(copy.store);
+	copy.seen = roots->seen;
+	roots->seen = (struct buf){ 0 };
+	offload_wait(read_system, &copy);
+	X509_STORE_free(roots->store);
+	roots->store = copy.store;
+	roots->seen = copy.seen;
+	roots->refreshing = false;
+	condition_wake(&roots->refreshed);
+}
+
+X509_STORE *roots_current(struct roots *roots)
+{
+	if (roots->store == NULL)
+		roots->store = new_store();
+	return roots->store;
+}
+
 struct roots *roots_new(void)
 {
-	return xcalloc(1, sizeof(struct roots));
+	struct roots *roots = xcalloc(1, sizeof *roots);
+
+	condition_init(&roots->refreshed);
+	return roots;
 }
 
 void roots_free(struct roots *roots)

@@ -15,8 +15,13 @@ struct roots;
 struct roots *roots_new(void);
 void roots_free(struct roots *roots); /* NULL is fine */
 
-/* Read again when a file has changed. Borrowed until the next call. */
+/* Read again when a file has changed. Blocks on the disk. Borrowed until the next call. */
 X509_STORE *roots_system(struct roots *roots);
+
+/* The same for a loop, in two steps. roots_refresh waits in a task while a worker thread reads. roots_current returns
+ * what was read last, borrowed until the task waits; before any read, the store is empty. */
+void roots_refresh(struct roots *roots);
+X509_STORE *roots_current(struct roots *roots);
 
 /* Of PEM. The caller's. */
 X509_STORE *roots_read(struct span pem);

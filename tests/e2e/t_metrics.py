@@ -133,7 +133,7 @@ def metrics_over_tls(w):
     has("the certificate", shown(port), "CN = metrics")
     for old, new in zip((cert, key), w.pop_certificate("renewed")):
         os.rename(new, old)
-    has("the next one", shown(port), "CN = renewed")
+    until("the next one is shown", lambda: "CN = renewed" in shown(port), 10)
     s.stop()
     bad = w.server("bad", home="bad", top="telemetry { Prometheus { port = %d tls { %s } } }" % (port, files.replace(ca, ca + ".not")))
     for command in "validate", "run":

@@ -70,7 +70,7 @@ static enum code ask(const struct talk_to *to, struct roots *roots, const struct
 		url_escape(&target, arena_printf(arena, "?%s", url->query), AS_WRITTEN);
 	request.target = buf_text(&target);
 	if (to->unix_path == NULL) {
-		tls.roots = roots_system(roots);
+		tls.roots = roots_current(roots);
 		request.tls = &tls;
 		TRY(find_way(*url, arena, &request, err));
 	}
