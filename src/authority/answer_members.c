@@ -12,6 +12,7 @@
 #include "base/id.h"
 #include "base/list.h"
 #include "base/log.h"
+#include "base/offload.h"
 #include "base/task.h"
 #include "ca/name.h"
 #include "federation/federation.h"
@@ -220,6 +221,22 @@ static enum code has_admin_entry(const struct server *server, const char *id, bo
 	return rc;
 }
 
+struct admin_query {
+	const struct server *server;
+	const char *id;
+	bool admin;
+	struct err *err;
+	enum code code;
+};
+
+/* On a worker thread: opening a reader blocks on a frozen file system. */
+static void query_admin(void *ctx)
+{
+	struct admin_query *query = ctx;
+
+	query->code = has_admin_entry(query->server, query->id, &query->admin, query->err);
+}
+
 /* Whether `member` is a signer whose `permissions` (CONFIG_SIGNER_*) are not among those of cluster { signer_permissions }. */
 static bool signer_lacks(const struct server *server, uint64_t member, unsigned permissions)
 {
@@ -238,6 +255,7 @@ static enum code check_for_signer(const struct server *server, const struct link
 {
 	const struct config *config = server->config;
 	Pb__SignRequest *in;
+	struct admin_query query = { .server = server, .err = err };
 	bool admin;
 
 	if (!signer_lacks(server, request->from, CONFIG_SIGNER_ENTRIES))
@@ -245,7 +263,10 @@ static enum code check_for_signer(const struct server *server, const struct link
 	TRY(pb_parse(&pb__sign_request__descriptor, request->body, arena, (void **)&in, err));
 	if (in->what_case != PB__SIGN_REQUEST__WHAT_X509)
 		return CODE_OK;
-	TRY(has_admin_entry(server, in->x509->spiffe_id, &admin, err));
+	query.id = in->x509->spiffe_id;
+	offload_wait(query_admin, &query);
+	TRY(query.code);
+	admin = query.admin;
 	if (!admin && !strings_have(&config->admin_ids, in->x509->spiffe_id) && !strings_have(&config->cluster.admin_ids, in->x509->spiffe_id))
 		return CODE_OK;
 	return err_set(err, CODE_PERMISSION_DENIED, "'%s' is an admin's, and the node that asks is a signer, which makes no admins",

@@ -3,6 +3,7 @@
  * that `import spire` has left are taken, and their file goes with the first new one. */
 #include "authority/new_pair.h"
 #include "base/arena.h"
+#include "base/file_later.h"
 #include "base/list.h"
 #include "ca/key_manager.h"
 #include "ca/keyfile.h"
@@ -75,6 +76,7 @@ static enum code noted(struct key_manager *manager, const char *id, struct err *
 {
 	struct memory *memory = memory_of(manager);
 	const struct key_entry *entry;
+	bool had_taken;
 
 	pthread_mutex_lock(&memory->lock);
 	entry = key_table_find(&memory->prepared, id);
@@ -82,9 +84,11 @@ static enum code noted(struct key_manager *manager, const char *id, struct err *
 		key_table_put(&memory->table, id, entry->key, true);
 		key_table_drop(&memory->prepared, id);
 	}
-	if (memory->has_taken && unlink(buf_text(&memory->left)) == 0)
-		memory->has_taken = false;
+	had_taken = memory->has_taken;
+	memory->has_taken = false;
 	pthread_mutex_unlock(&memory->lock);
+	if (had_taken)
+		file_remove_later(buf_text(&memory->left));
 	return CODE_OK;
 }
 

@@ -7,6 +7,7 @@
 #include "base/gotime.h"
 #include "base/log.h"
 #include "base/metric.h"
+#include "base/offload.h"
 #include "ca/chain.h"
 #include "ca/csr.h"
 #include "ca/x509.h"
@@ -206,14 +207,31 @@ static const char *trouble(void *self, struct arena *arena)
 	return text;
 }
 
+struct loading {
+	const struct disk *disk;
+	int64_t now_s;
+	struct loaded *out;
+	struct err *err;
+	enum code code;
+};
+
+static void load_work(void *ctx)
+{
+	struct loading *l = ctx;
+
+	l->code = load(l->disk, l->now_s, l->out, l->err);
+}
+
 /* What was read last signs on until it ends, and with it all that hangs on it: long before, somebody has to know. */
 static void reload(struct disk *disk, int64_t now_s)
 {
 	struct loaded fresh = { 0 };
 	struct err err = { 0 };
+	struct loading loading = { disk, now_s, &fresh, &err };
 	char end[GO_TIME_MAX];
 
-	if (load(disk, now_s, &fresh, &err) != CODE_OK) {
+	offload_wait(load_work, &loading);
+	if (loading.code != CODE_OK) {
 		loaded_done(&fresh);
 		note_trouble(disk, err.text);
 		log_warn("The files of the upstream authority cannot be used: the CA that was read before signs on until it ends",
