@@ -35,9 +35,8 @@ static void look_in_file(struct name *name)
 	fclose(file);
 }
 
-static void ask_system(void *ctx)
+static void ask_system(struct name *name)
 {
-	struct name *name = ctx;
 	int rc = ERANGE;
 
 	for (size_t size = 4096; rc == ERANGE && size <= ROOM_MAX; size *= 8) {
@@ -50,6 +49,15 @@ static void ask_system(void *ctx)
 			name->text = xstrdup(found_user != NULL ? found_user->pw_name : found_group->gr_name);
 		free(room);
 	}
+}
+
+static void look_up(void *ctx)
+{
+	struct name *name = ctx;
+
+	look_in_file(name);
+	if (name->text == NULL && name->everywhere)
+		ask_system(name);
 }
 
 static void name_free(void *ctx)
@@ -69,8 +77,7 @@ const char *name_of_id(bool group, unsigned id, bool everywhere)
 	if (name != NULL && name->id == id && name->everywhere == everywhere && clock_mono_ms() < name->until_ms)
 		return name->text;
 	name = xmemdup(&(struct name){ .group = group, .everywhere = everywhere, .id = id }, sizeof *name);
-	look_in_file(name);
-	if (name->text == NULL && everywhere && offload(ask_system, name_free, name) != CODE_OK)
+	if (offload(look_up, name_free, name) != CODE_OK)
 		return NULL;
 	name->until_ms = clock_mono_ms() + HELD_MS;
 	name_free(*place);

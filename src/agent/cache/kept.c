@@ -3,6 +3,7 @@
  * was told yet; any other damage might hide a deletion, and then nothing counts. When it has doubled it is written anew. */
 #include "agent/cache/kept.h"
 
+#include "base/blocking.h"
 #include "base/clock.h"
 #include "base/limits.h"
 #include "base/log.h"
@@ -127,6 +128,7 @@ static void close_file(struct kept *kept)
 
 static void remove_files(struct kept *kept)
 {
+	BLOCKING_ALLOWED; /* the folder is in memory */
 	int folder = open_folder(kept);
 
 	close_file(kept);
@@ -173,6 +175,7 @@ static bool goes_on(struct kept *kept)
 
 void kept_flush(struct cache *cache)
 {
+	BLOCKING_ALLOWED; /* the folder is in memory */
 	struct kept *kept = cache->kept;
 	int folder;
 

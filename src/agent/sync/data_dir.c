@@ -4,6 +4,7 @@
 #include "agent/sync/inside.h"
 
 #include "base/file.h"
+#include "base/file_later.h"
 #include "base/gojson.h"
 #include "base/limits.h"
 #include "base/pem_text.h"
@@ -78,20 +79,32 @@ static void put_cert(struct buf *out, struct span der)
 	buf_put(out, '"');
 }
 
+static void put_data(const struct agent *agent, struct buf *text, struct buf *path)
+{
+	buf_puts(text, "{\"svid\":[");
+	for (size_t i = 0; i < agent->own.n_chain; i++)
+		put_cert(text, agent->own.chain[i]);
+	buf_puts(text, "],\"bundle\":[");
+	for (size_t i = 0; agent->has_cached_bundle && i < agent->trusted->n_x509_authorities; i++)
+		put_cert(text, pb_span(agent->trusted->x509_authorities[i]->asn1));
+	buf_printf(text, "],\"reattestable\":%s}", agent->own.can_reattest ? "true" : "false");
+	buf_printf(path, DATA_FILE, agent->config->data_dir);
+}
+
 enum code data_dir_store(const struct agent *agent, struct err *err)
 {
-	OWN_BUF text = { 0 };
-	OWN_BUF path = { 0 };
+	OWN_BUF text = { 0 }, path = { 0 };
 
-	buf_puts(&text, "{\"svid\":[");
-	for (size_t i = 0; i < agent->own.n_chain; i++)
-		put_cert(&text, agent->own.chain[i]);
-	buf_puts(&text, "],\"bundle\":[");
-	for (size_t i = 0; agent->has_cached_bundle && i < agent->trusted->n_x509_authorities; i++)
-		put_cert(&text, pb_span(agent->trusted->x509_authorities[i]->asn1));
-	buf_printf(&text, "],\"reattestable\":%s}", agent->own.can_reattest ? "true" : "false");
-	buf_printf(&path, DATA_FILE, agent->config->data_dir);
+	put_data(agent, &text, &path);
 	return file_replace(buf_text(&path), buf_span(&text), "agent", err);
+}
+
+void data_dir_store_later(const struct agent *agent, const char *failure)
+{
+	OWN_BUF text = { 0 }, path = { 0 };
+
+	put_data(agent, &text, &path);
+	file_replace_later(buf_text(&path), buf_span(&text), "agent", LOG_ERROR, failure);
 }
 
 static enum code read_certs(const struct json *list, struct arena *arena, struct span **out, size_t *n, struct err *err)

@@ -10,6 +10,7 @@
 /* data_dir.c: agent-data.json and keys.json, in SPIRE's forms. */
 enum code data_dir_load(struct agent *agent, struct err *err);
 enum code data_dir_store(const struct agent *agent, struct err *err);
+void data_dir_store_later(const struct agent *agent, const char *failure); /* does not wait; logs `failure` */
 enum code data_dir_new_key(struct agent *agent, EVP_PKEY **pair, struct err *err); /* beside the one in use; the table has the pair */
 
 /* bootstrap.c */

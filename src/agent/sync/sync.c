@@ -179,8 +179,7 @@ static enum code sync_own_bundle(struct agent *agent, struct err *err)
 	if (!same_roots(agent->trusted, bundle) || !agent->has_cached_bundle) {
 		trust_bundle(agent, bundle);
 		agent->has_cached_bundle = true;
-		if (data_dir_store(agent, err) != CODE_OK)
-			log_error("Could not store bundle", MANAGER, KV("error", err->text));
+		data_dir_store_later(agent, "Could not store bundle");
 	}
 	if (cache_put_bundle(agent->cache, bundle)) {
 		log_debug("Bundle updated", CACHE_MANAGER, KV("trust_domain_id", cache_bundle(agent->cache, bundle->trust_domain)->id));
