@@ -1,0 +1,40 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Preloads loopguard.c into servers and agents, and finds its reports in their logs (docs/design/event-loops.md)."""
+import os
+import re
+import shutil
+import subprocess
+
+HERE = os.path.dirname(os.path.abspath(__file__))
+SOURCE = HERE + "/loopguard.c"
+LIBRARY = os.path.normpath(HERE + "/../../build/loopguard.so")
+REPORT = re.compile(r"LOOP BLOCKED: (.*) of (\S+) at((?: 0x[0-9a-f]+)*)$", re.M)
+
+
+def library():
+    """Builds the library once. Tests that run in parallel may each build it, so the file is replaced atomically."""
+    if not os.path.exists(LIBRARY) or os.path.getmtime(LIBRARY) < os.path.getmtime(SOURCE):
+        os.makedirs(os.path.dirname(LIBRARY), exist_ok=True)
+        new = "%s.%d" % (LIBRARY, os.getpid())
+        subprocess.run(["cc", "-shared", "-fPIC", "-O1", "-ftls-model=initial-exec", "-Wall", "-Werror", "-o", new,
+                        SOURCE], check=True)
+        os.rename(new, LIBRARY)
+    return LIBRARY
+
+
+def preloaded(env):
+    """The environment with the guard before any other preloaded library."""
+    return dict(env, LD_PRELOAD=" ".join([library()] + env.get("LD_PRELOAD", "").split()))
+
+
+def backtrace(program, addresses):
+    if not shutil.which("addr2line"):
+        return " ".join(addresses)
+    return subprocess.run(["addr2line", "-f", "-i", "-p", "-s", "-e", program] + addresses, capture_output=True,
+                          text=True).stdout
+
+
+def reports(log):
+    """The blocking calls that the log reports, each with its backtrace."""
+    return "".join("%s\n%s" % (call, backtrace(program, addresses.split()))
+                   for call, program, addresses in REPORT.findall(log)[:5])

@@ -1,0 +1,252 @@
+# SPDX-License-Identifier: Apache-2.0
+"""No event loop waits for the log's reader or for a disk (docs/design/event-loops.md)."""
+import contextlib
+import ctypes
+import os
+import re
+import signal
+import subprocess
+
+import loopguard
+from cluster import UNAVAILABLE, Cluster, entries
+from lib import SERVER, TD, answer, check, has, run, same, test, tool, until
+from workloads import create, entry, joined, served
+
+NOT_FOUND = 5
+DROPPED = "Log lines were dropped"
+
+
+class LogPipe:
+    """A named pipe for log_file, whose reader can stop."""
+
+    def __init__(self, w, name):
+        self.path, self.text = "%s/%s.pipe" % (w.dir, name), ""
+        os.mkfifo(self.path)
+        self.fd = os.open(self.path, os.O_RDWR | os.O_NONBLOCK)
+        self.setting = '  log_file = "%s"\n' % self.path
+
+    def fill(self):
+        """The next write blocks, until `read` is called."""
+        for size in 4096, 1:
+            with contextlib.suppress(BlockingIOError):
+                while True:
+                    os.write(self.fd, b"\n" * size)
+
+    def read(self):
+        """All that has been logged so far."""
+        with contextlib.suppress(BlockingIOError):
+            while True:
+                self.text += re.sub(r"\n+", "\n", os.read(self.fd, 1 << 16).decode())
+        return self.text
+
+
+def sign_jwt(node, agent, entry_id):
+    """The status code."""
+    with contextlib.closing(node.link(agent)) as link:
+        return link.call("SVID.NewJWTSVID", [{"entry_id": entry_id, "audience": ["a"]}])[1]
+
+
+def log_an_error(server, times):
+    with contextlib.closing(server.link()) as link:
+        for _ in range(times):
+            same("a call that logs an error", link.call("Entry.GetEntry", [{"id": "none"}])[1], NOT_FOUND)
+
+
+@test("loops-log-pipe-full")
+def log_pipe_full(w):
+    """With full log pipes, nodes replicate, replace a peer connection, and stop signing for a deleted entry."""
+    pipes = {name: LogPipe(w, name) for name in ("n1", "n2", "n3")}
+    c = Cluster(w, server=lambda name: pipes[name].setting)
+    agent, agent_id = w.attest(c.leader(), "agent")
+    parent = {"trust_domain": TD, "path": agent_id.removeprefix("spiffe://" + TD)}
+    create(c.leader(), dict(entry("web"), parent_id=parent))
+    for node in c.settle():
+        until("%s signs" % node.name, lambda: sign_jwt(node, agent, "web") == 0, 20)
+    for pipe in pipes.values():
+        pipe.fill()
+    restarted = c.follower()
+    restarted.kill()  # the Raft loops of the others log this
+    pipes[restarted.name].read()
+    restarted.start()
+    c.leader().cli("entry", "delete", "-entryID", "web")
+    for node in c.settle():
+        same("entries at " + node.name, entries(node), {})
+        until("%s refuses to sign" % node.name, lambda: sign_jwt(node, agent, "web") == NOT_FOUND, 10)
+    stalled = next(node for node in c.nodes if node is not restarted)
+    same("exit status with a full pipe", stalled.stop(), 0)
+
+
+@test("loops-log-overflow")
+def log_overflow(w):
+    """Lines that do not fit are counted, in the metric and in one line. The others keep their order."""
+    pipe = LogPipe(w, "n1")
+    node = Cluster(w, 1, server=pipe.setting, metrics=True, env={"TREFOIL_SET": "log.queue=8192"}).nodes[0]
+    until("the start is logged", lambda: "Cluster ready" in pipe.read(), 10)
+    pipe.fill()
+    log_an_error(node, 100)
+    until("the loss is reported", lambda: DROPPED in pipe.read(), 10)
+    node.cli("logger", "set", "-level", "info")
+    until("a later line is written", lambda: "Log level changed" in pipe.read(), 10)
+    reported = sum(map(int, re.findall(DROPPED + r".* audit_records=0 lines=(\d+)", pipe.text)))
+    kept = pipe.text.count("method=GetEntry")
+    check(0 < kept < 100 <= kept + reported, "%d lines were kept and %d reported" % (kept, reported))
+    same("the metric", sorted(node.gauges("trefoil_log_dropped_total")), [0, reported])
+    check(pipe.text.rindex("method=GetEntry") < pipe.text.rindex(DROPPED), "the report does not follow the kept lines")
+
+
+@test("loops-log-audit")
+def log_audit(w):
+    """While the log is stalled, no audited call is acknowledged. Later ones are refused without effect."""
+    pipe = LogPipe(w, "n1")
+    settings = pipe.setting + "  audit_log_enabled = true\n  audit_log_chain = true"
+    node = Cluster(w, 1, server=settings, metrics=True, log="ERROR").nodes[0]
+
+    def try_create(name):
+        with contextlib.closing(node.link()) as link:
+            return link.call("Entry.BatchCreateEntry", [{"entries": [entry(name)]}])
+
+    answer(try_create("before"))
+    has("the log at the time of the reply", pipe.read(), "/before")
+    pipe.fill()
+    revision = node.status()["revision"]
+    first = subprocess.Popen([SERVER, "entry", "create", "-socketPath", node.sock, "-selector", "a:b",
+                              "-spiffeID", "spiffe://%s/first" % TD, "-parentID", "spiffe://%s/host" % TD],
+                             stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+    w.children.append(first)
+    until("a call takes effect", lambda: node.status()["revision"] > revision, 10)
+    attempts = iter(range(1000))
+
+    def refusal():
+        """A call that begins just after the stall is admitted, and then reaches its deadline."""
+        name = "refused%d" % next(attempts)
+        with contextlib.closing(node.link()) as link:
+            _, code, text, _ = link.call("Entry.BatchCreateEntry", [{"entries": [entry(name)]}],
+                                         [("grpc-timeout", "1S")])
+        check(code != 0, "a call was acknowledged without its record")
+        return code == UNAVAILABLE and "cannot write its audit log, so nothing was changed" in text and name
+    refused = until("a call is refused", refusal, 10)
+    check(first.poll() != 0, "a call was acknowledged without its record")
+    check(node.gauges("trefoil_audit_refused_total")[0] >= 1, "the refusal is not counted")
+
+    until("the record is written", lambda: "/first" in pipe.read(), 10)
+    until("calls are accepted again", lambda: try_create("after")[1] == 0, 10)
+    check("/" + refused not in entries(node), "the refused call had an effect")
+    same("exit status", node.stop(), 0)
+    status, out, err = run([SERVER, "logger", "verify", "-dataDir", node.data, w.write("audit.log", pipe.read())])
+    same("the chain: " + out + err, status, 0)
+
+
+@test("loops-log-rotated")
+def log_rotated(w):
+    """SIGUSR2 opens the file again, and the last line is written before the exit."""
+    path = w.dir + "/own.log"
+    s = w.server(server='  log_file = "%s"' % path).start()
+    os.rename(path, path + ".1")
+    os.kill(s.pid, signal.SIGUSR2)
+    until("there is a new file", lambda: os.path.exists(path), 10)
+    log_an_error(s, 1)
+    same("exit status", s.stop(), 0)
+    with open(path) as new:
+        has("the new file", new.read(), "method=GetEntry", "Server stopped gracefully")
+
+
+@test("loops-log-agent")
+def log_agent(w):
+    """An agent whose log pipe is full learns of new entries, serves them, and can be stopped."""
+    s, pipe = w.server().start(), LogPipe(w, "agent")
+    agent = joined(w, s, agent=pipe.setting)
+    pipe.fill()
+    create(s, entry("web"))
+    served(agent, "web")
+    same("exit status", agent.stop(), 0)
+
+
+BLOCKER = r"""
+#include <pthread.h>
+#include <stdbool.h>
+#include <stdio.h>
+#include <unistd.h>
+void loopguard_forbid(bool) __attribute__((weak));
+void loopguard_allow(int) __attribute__((weak));
+static pthread_mutex_t shared = PTHREAD_MUTEX_INITIALIZER;
+static void *other(void *arg)
+{
+    fsync(-1);
+    pthread_mutex_lock(&shared);
+    fdatasync(-1);
+    pthread_mutex_unlock(&shared);
+    return arg;
+}
+int main(void)
+{
+    pthread_t thread;
+    unlink("start-up");
+    loopguard_forbid(true);
+    pthread_mutex_lock(&shared);
+    pthread_mutex_unlock(&shared);
+    unlink("serving");
+    loopguard_allow(1);
+    pthread_create(&thread, NULL, other, NULL);
+    pthread_join(thread, NULL);
+    loopguard_allow(-1);
+    usleep(1);
+}
+"""
+
+
+@test("loops-guard")
+def guard(w):
+    """The guard reports a loop's blocking calls, and those under a loop's mutex. Our programs switch it on."""
+    tool("cc", "-fPIE", "-pie", "-pthread", "-o", w.dir + "/blocker", w.write("blocker.c", BLOCKER))
+    done = subprocess.run([w.dir + "/blocker"], cwd=w.dir, env=loopguard.preloaded({}), capture_output=True, text=True)
+    same("reports", [call.partition(" in thread")[0] for call, _, _ in loopguard.REPORT.findall(done.stderr)],
+         ["unlink(serving)", "fdatasync(while it holds a mutex that a loop locks)", "usleep()"])
+    for program in SERVER, SERVER + "-agent":
+        has("the imports of " + program, tool("nm", "-D", program), "w loopguard_forbid", "w loopguard_allow")
+
+
+@contextlib.contextmanager
+def frozen(folder):
+    """A process on a frozen file system cannot be killed, so a helper thaws it even if this test is killed."""
+    thaw = subprocess.Popen(["sh", "-c", 'read _; fsfreeze -u "$0"', folder], stdin=subprocess.PIPE,
+                            start_new_session=True)
+    try:
+        tool("fsfreeze", "-f", folder)
+        yield
+    finally:
+        thaw.communicate()
+
+
+@test("loops-frozen-disk", needs="root")
+def frozen_disk(w):
+    """A leader whose file system is frozen answers its peers and its socket, and hands over leadership."""
+    libc = ctypes.CDLL(None, use_errno=True)
+    new_mounts, recursive_private = 0x20000, 0x4000 | 1 << 18
+    check(libc.unshare(new_mounts) == 0 and libc.mount(b"none", b"/", None, recursive_private, None) == 0,
+          "no mount namespace")
+    image, folder = w.dir + "/disk.img", w.dir + "/n1/data"
+    os.makedirs(folder)
+    tool("mkfs.ext4", "-q", image, "256M")
+    tool("mount", "-o", "loop", image, folder)
+    w.mounts.append(folder)
+    os.rmdir(folder + "/lost+found")
+    c = Cluster(w, steady=True)
+    sick, healthy, third = c.nodes
+    if c.leader() is not sick:
+        healthy.cli("cluster", "transfer", sick.name)
+    create(healthy, entry("before"))
+    c.settle()
+    with frozen(folder):
+        third.kill()
+        before = sick.mark()
+        third.start()  # its peers store its new start number
+        until("the frozen node connects to the restarted one",
+              lambda: re.search(r'"Peer is connected".* peer=n3', sick.log(before)), 10)
+        until("leadership moves", lambda: healthy.status()["leader"] not in ("", sick.name) or
+              healthy.cli("cluster", "transfer", healthy.name, code=None) is None, 20)
+        create(healthy, entry("during"))
+        same("health", sick.call("Health.Check").keys(), {"status"})
+        until("the frozen node learns of the new leader",
+              lambda: sick.status()["leader"] in (healthy.name, third.name), 10)
+    c.settle()
+    same("entries", sorted(entries(sick)), ["/before", "/during"])
