@@ -4,13 +4,13 @@
 A test is a function with the mark @test; it gets a World: a fresh folder, free ports on 127.0.0.1, and all that it starts. When it ends, however
 it ends, what it started is ended and the folder is removed. Children die with this process even if it is killed.
 """
-import base64, collections, functools, json, os, random, re, resource, shutil, signal, socket, subprocess, sys, tempfile, time
+import base64, collections, functools, glob, json, os, pathlib, random, re, resource, shutil, signal, socket, subprocess, sys, tempfile, time
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 ROOT = os.path.dirname(os.path.dirname(HERE))
 sys.path.insert(0, os.path.join(ROOT, "tests", "golden"))
 sys.dont_write_bytecode = True
-import wire
+import loopguard, wire
 from wire import free_port
 
 TD = "example.org"
@@ -152,9 +152,12 @@ class Process:
         self.child = None
 
     def spawn(self, *more):
+        env = dict(os.environ, **self.env)
+        if self.argv[0] in (SERVER, OUR_AGENT) and not SANITIZED and "SIM_SEED" not in env:
+            env = loopguard.preloaded(env)
         with open(self.path, "ab") as log:
             self.child = subprocess.Popen(["setpriv", "--pdeathsig", "KILL", "--"] + self.argv + list(more), cwd=self.world.dir,
-                                          env=dict(os.environ, **self.env), stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+                                          env=env, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
         self.world.children.append(self.child)
         return self
 
@@ -165,7 +168,20 @@ class Process:
     def alive(self):
         return self.child is not None and self.child.poll() is None
 
+    def await_log_thread(self):
+        """Our programs queue their lines for a thread, which is runnable or in disk I/O until it has written them."""
+        def writes():
+            try:
+                return any(re.match(r"\d+ \(log\) [RD]", pathlib.Path(path).read_text())
+                           for path in glob.glob("/proc/%d/task/*/stat" % self.pid))
+            except OSError:  # a thread has exited meanwhile
+                return self.alive()
+        end = time.monotonic() + 1  # a busy server never stops logging
+        while self.alive() and writes() and time.monotonic() < end:
+            time.sleep(0.001)
+
     def log(self, since=0):
+        self.await_log_thread()
         with open(self.path, encoding="utf-8", errors="replace") as f:
             f.seek(since)
             text = Log(f.read())
@@ -174,6 +190,7 @@ class Process:
 
     def mark(self):
         """The place in the log up to now, for log(since)."""
+        self.await_log_thread()
         return os.path.getsize(self.path)
 
     def freeze(self):
@@ -488,6 +505,8 @@ class World:
         for s in self.servers:
             at = re.search(r"^.*(ERROR: \w+Sanitizer|WARNING: ThreadSanitizer|runtime error:)", s.log() if s.child else "", re.M)
             check(not at, lambda: "%s: a sanitizer's report\n%s" % (s.name, s.log()[at.start():][:6000]))
+            blocked = loopguard.reports(s.log() if s.child else "")
+            check(not blocked, "%s: an event loop made a blocking call\n%s" % (s.name, blocked))
 
     def close(self, keep=False):
         for child in reversed(self.children):
