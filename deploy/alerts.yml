@@ -30,6 +30,12 @@ groups:
           summary: "{{ $labels.instance }} refuses callers ({{ $labels.caller }}) for 10 minutes: too much of {{ $labels.limit }}"
           remedy: "The node's log names the last one; docs/limits.md has what each may use"
 
+      - alert: LogLinesAreLost
+        expr: sum by (instance, kind) (increase(trefoil_log_dropped_total[10m])) > 0
+        annotations:
+          summary: "{{ $labels.instance }} has dropped log output ({{ $labels.kind }})"
+          remedy: "Check the program that reads the server's output, or the disk of its log_file"
+
       - alert: EntriesChangeMuch
         expr: abs(max(trefoil_entries) - max(trefoil_entries offset 1h)) > 10 + 0.2 * max(trefoil_entries offset 1h)
         annotations:

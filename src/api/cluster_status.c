@@ -114,7 +114,12 @@ static void describe_health(const struct health *health, int i, Pb__ClusterMembe
 		out->state = "unreachable";
 		return;
 	}
-	out->state = verdict->healthy ? "up" : verdict->problem == HEALTH_LAGGING ? "lagging" : "unhealthy";
+	/* Programs wait for "up", and a member that is far away on purpose is slow for good. */
+	out->slow = health_is_slowness(verdict->problem) && verdict->replicates && report->out_of_service[0] == '\0';
+	if (verdict->healthy || out->slow)
+		out->state = "up";
+	else
+		out->state = verdict->problem == HEALTH_LAGGING ? "lagging" : "unhealthy";
 	out->disk_wait_ms = report->disk_wait_ms;
 	out->apply_wait_ms = report->apply_wait_ms;
 	out->sign_wait_ms = report->sign_wait_ms;

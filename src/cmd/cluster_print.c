@@ -53,7 +53,7 @@ static json_t *member_object(const Pb__ClusterMember *member)
 	put_text(object, "peer_key", member->peer_key);
 	put_text(object, "former_peer_key", member->former_peer_key);
 	json_object_set_new(object, "clock_ahead_ms", json_integer(member->clock_ahead_ms));
-	json_object_set_new(object, "healthy", json_boolean(member->healthy || strcmp(member->state, "up") == 0));
+	json_object_set_new(object, "healthy", json_boolean(strcmp(member->state, "up") == 0 && !member->slow));
 	json_object_set_new(object, "lag_ms", json_integer(member->lag_ms));
 	json_object_set_new(object, "disk_wait_ms", json_integer(member->disk_wait_ms));
 	json_object_set_new(object, "apply_wait_ms", json_integer(member->apply_wait_ms));
@@ -143,8 +143,6 @@ void cluster_print_json(FILE *out, const Pb__ClusterStatus *status)
 {
 	json_t *object = json_object(), *members = json_array();
 
-	put_text(object, "health", status->health);
-	json_object_set_new(object, "problems", cluster_problems_json(status));
 	put_text(object, "cluster_id", status->cluster_id);
 	put_text(object, "trust_domain", status->trust_domain);
 	put_number(object, "epoch", status->epoch);
@@ -168,6 +166,9 @@ void cluster_print_json(FILE *out, const Pb__ClusterStatus *status)
 	if (status->n_stray_authorities > 0)
 		json_object_set_new(object, "stray_authorities",
 				    strays_list(status->stray_authorities, status->n_stray_authorities));
+	/* Last, because the `restart` script of release 0.2.0 expects "node" before the first nested object. */
+	put_text(object, "health", status->health);
+	json_object_set_new(object, "problems", cluster_problems_json(status));
 	print_object(out, object);
 }
 
@@ -220,10 +221,11 @@ static void end_row(FILE *out, const char *version, const char *zone, bool with_
 
 static void print_row(FILE *out, const Pb__ClusterMember *member, bool with_zones)
 {
+	const char *state = member->slow ? "slow" : member->state;
 	char contact[32] = "never";
 
 	if (is_narrow(out)) {
-		fprintf(out, "%-16s %-10s %-12s %-22s %6" PRIu64, printable(member->name), member->role, member->state,
+		fprintf(out, "%-16s %-10s %-12s %-22s %6" PRIu64, printable(member->name), member->role, state,
 			printable(member->peer_address), member->lag);
 		end_row(out, member->version, member->zone, with_zones);
 		return;
@@ -231,7 +233,7 @@ static void print_row(FILE *out, const Pb__ClusterMember *member, bool with_zone
 	if (member->last_contact_ms >= 0)
 		snprintf(contact, sizeof contact, "%" PRId64 " ms", member->last_contact_ms);
 	fprintf(out, "%-16s %-10s %-12s %-22s %-22s %10" PRIu64 " %6" PRIu64 " %10s", printable(member->name),
-		member->role, member->state, printable(member->peer_address), printable(member->api_address),
+		member->role, state, printable(member->peer_address), printable(member->api_address),
 		member->applied, member->lag, contact);
 	end_row(out, member->version, member->zone, with_zones);
 }

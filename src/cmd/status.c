@@ -69,9 +69,9 @@ static enum code show_single(struct cli *cli, const struct status_options *optio
 	TRY(cli_call(cli, &agents_rpc, &count_agents, &agents, err));
 	assess_single(cli, &status);
 	if (cli_json(cli)) {
-		print_object(stdout, json_pack("{s:s, s:o, s:s, s:s, s:i, s:i}", "health", status.health, "problems",
-					       cluster_problems_json(&status), "cluster_id", "", "trust_domain",
-					       bundle->trust_domain, "entries", entries->count, "agents", agents->count));
+		print_object(stdout, json_pack("{s:s, s:s, s:i, s:i, s:s, s:o}", "cluster_id", "", "trust_domain",
+					       bundle->trust_domain, "entries", entries->count, "agents", agents->count,
+					       "health", status.health, "problems", cluster_problems_json(&status)));
 		return check_verdict(cli, options, &status, err);
 	}
 	printf("Health           : %s\n", status.health);

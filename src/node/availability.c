@@ -7,6 +7,7 @@
 #include "base/arena.h"
 #include "base/clock.h"
 #include "base/log.h"
+#include "base/log_queue.h"
 #include "base/offload.h"
 #include "base/task.h"
 #include "node/address_check.h"
@@ -118,6 +119,8 @@ static void judge(struct availability_machine *m, const struct availability_fact
 		become(m, NODE_OUT, "it takes a copy of the state");
 	else if (facts->stalled)
 		become(m, NODE_OUT, "its disk has stalled");
+	else if (facts->audit_stalled)
+		become(m, NODE_OUT, "its audit log has stalled");
 	else if (lacking != NULL && (m->state == NODE_OUT || facts->mono_ms - m->unusable_since_ms >= PATIENCE_MS))
 		become(m, NODE_OUT, lacking);
 	else if (stale && m->fresh_boot_ms == 0)
@@ -281,15 +284,11 @@ static void write_budget(void *arg)
 	pair_write(self->file, &self->saved);
 }
 
-static void keep(void *arg __attribute__((unused)))
-{
-}
-
 static void save(struct availability *self)
 {
 	self->saved.fresh_wall_ms = machine_of(self).fresh_wall_ms;
-	if (offload(write_budget, keep, self) == CODE_OK)
-		self->has_saved = true;
+	offload_wait(write_budget, self);
+	self->has_saved = true;
 }
 
 static void save_regularly(void *arg)
@@ -339,6 +338,7 @@ static void look(struct availability *self)
 		.removed = view.removed,
 		.installing = view.installing,
 		.stalled = replica_is_stalled(self->server->replica),
+		.audit_stalled = self->server->config->audit_log_enabled && log_is_stalled(),
 		.can_sign = self->can_sign(self->server),
 		.others_led_ms = others_led_ms(self->others),
 	};

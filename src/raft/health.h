@@ -117,6 +117,11 @@ struct health {
 void health_assess(struct health *health);
 void slowness_update(struct slowness *slowness, const struct member_health *suspicion, int64_t now_ms);
 
+static inline bool health_is_slowness(enum health_problem problem)
+{
+	return problem == HEALTH_SLOW_DISK || problem == HEALTH_SLOW_CPU || problem == HEALTH_SLOW_NETWORK;
+}
+
 int health_index(const struct health *health, uint64_t member); /* -1: not a member */
 bool health_has_problems(const struct health *health);
 /* Should the member stop serving agents, because its disk has stalled and another member can serve them? */

@@ -125,8 +125,7 @@ static struct handover best_handover(const struct health *health, unsigned leade
 		best.to = health->members[candidate].id;
 		best.problem = problem;
 	}
-	best.for_slowness = best.problem == HEALTH_SLOW_DISK || best.problem == HEALTH_SLOW_CPU ||
-			    best.problem == HEALTH_SLOW_NETWORK;
+	best.for_slowness = health_is_slowness(best.problem);
 	return best;
 }
 

@@ -137,6 +137,21 @@ tests:
               summary: "Member n3 or one of its links has been unhealthy for 5 minutes"
               remedy: "`trefoil status` names the problem and its remedy"
 
+  - name: the log's reader stops
+    interval: 1m
+    input_series:
+      - {series: 'trefoil_log_dropped_total{instance="n1",kind="line"}', values: '0x5 40x30'}
+    alert_rule_test:
+      - {eval_time: 4m, alertname: LogLinesAreLost, exp_alerts: []}
+      - eval_time: 8m
+        alertname: LogLinesAreLost
+        exp_alerts:
+          - exp_labels: {instance: n1, kind: line}
+            exp_annotations:
+              summary: "n1 has dropped log output (line)"
+              remedy: "Check the program that reads the server's output, or the disk of its log_file"
+      - {eval_time: 20m, alertname: LogLinesAreLost, exp_alerts: []}
+
   - name: a port scan is not worth a word, a siege is
     interval: 15s
     input_series:

@@ -69,10 +69,7 @@ TEST(status_as_json)
 	text = printed(cluster_print_json, &status);
 	CHECK_STR(
 		text,
-		"{\"health\":\"degraded\",\"problems\":[{\"code\":\"ca_expires\",\"members\":[\"n\\\"1\"],"
-		"\"text\":\"the CA of n\\\"1 has expired\",\"remedy\":\"Its log says why the CA has not been replaced.\","
-		"\"degrades\":true}],"
-		"\"cluster_id\":\"c\",\"trust_domain\":\"example.org\",\"epoch\":1,\"node\":\"n1\",\"leader\":\"\","
+		"{\"cluster_id\":\"c\",\"trust_domain\":\"example.org\",\"epoch\":1,\"node\":\"n1\",\"leader\":\"\","
 		"\"term\":4,"
 		"\"quorum\":true,\"voters\":3,\"survives\":0,\"revision\":9007199254740993,\"signing_budget_s\":3600,"
 		"\"reattestable_agents\":2,\"reattestable_agents_end\":\"2001-09-09T01:46:40Z\","
@@ -80,7 +77,10 @@ TEST(status_as_json)
 		"\"peer_address\":\"h:1\",\"api_address\":\"h:2\",\"applied\":7,\"lag\":0,\"last_contact_ms\":-1,"
 		"\"version\":\"0.1.0\",\"x509_authority\":\"ab\",\"x509_ca_expires_at\":\"2001-09-09T01:46:40Z\","
 		"\"disk_free_mb\":5000,\"peer_key\":\"5f\",\"former_peer_key\":\"\",\"clock_ahead_ms\":0,"
-		"\"healthy\":true,\"lag_ms\":20,\"disk_wait_ms\":0,\"apply_wait_ms\":0,\"sign_wait_ms\":0}]}\n");
+		"\"healthy\":true,\"lag_ms\":20,\"disk_wait_ms\":0,\"apply_wait_ms\":0,\"sign_wait_ms\":0}],"
+		"\"health\":\"degraded\",\"problems\":[{\"code\":\"ca_expires\",\"members\":[\"n\\\"1\"],"
+		"\"text\":\"the CA of n\\\"1 has expired\",\"remedy\":\"Its log says why the CA has not been replaced.\","
+		"\"degrades\":true}]}\n");
 	free(text);
 }
 
