@@ -43,6 +43,26 @@ TEST(full_disks_have_room_for_changes_of_members)
 	core_free(box.core);
 }
 
+/* The library appends a barrier of its own when it wins with entries that are not committed. */
+TEST(a_node_with_a_full_disk_can_win_an_election)
+{
+	struct peer_message entry = append(2, 1, 1, 1, 2);
+	struct peer_message vote = { .kind = PEER_VOTE_RESULT, .vote_result = { .granted = true, .features = 1 } };
+
+	min_capacity = 2;
+	start_founder(3, 1);
+	min_capacity = 0;
+	core_capacity(box.core, 1);
+	receive(2, &entry);
+	store_all();
+	tick(700);
+	vote.term = box.term;
+	receive(3, &vote);
+	CHECK_NUM(box.role.role, CORE_LEADER);
+	CHECK_CODE(submit(1), CODE_RESOURCE_EXHAUSTED);
+	core_free(box.core);
+}
+
 TEST(members_one_at_a_time)
 {
 	struct core_change add, other;

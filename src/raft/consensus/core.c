@@ -407,7 +407,7 @@ static void init_raft(struct core *core, const struct core_options *options)
 	raft_set_install_snapshot_timeout(&core->raft, 2 * core->election);
 	raft_set_pre_vote(&core->raft, false);               /* R20: election.c has its own */
 	raft_set_max_inflight_entries(&core->raft, 1000000); /* R16, R17 */
-	raft_set_capacity_threshold(&core->raft, options->min_capacity);
+	raft_set_capacity_threshold(&core->raft, 0);         /* see core_submit_entries */
 }
 
 static struct core *core_new(const struct core_options *options)
@@ -589,6 +589,7 @@ int core_submit_entries(struct core *core, struct entry *const *entries, unsigne
 	}
 	raft_set_capacity_threshold(&core->raft, entries[0]->type == ENTRY_COMMAND ? core->min_capacity : 0);
 	rv = core_step(core, &event, entries, n);
+	raft_set_capacity_threshold(&core->raft, 0); /* a new leader's barrier may come from the library itself */
 	if (rv != 0)
 		raft_free(batch);
 	return rv;
