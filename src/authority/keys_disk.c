@@ -29,7 +29,8 @@
 
 struct disk {
 	struct key_manager manager; /* first: what the others see */
-	pthread_mutex_t lock;       /* guards the table, and the file's order of writes */
+	pthread_mutex_t lock;       /* held by a writer, also while it waits for the disk */
+	pthread_mutex_t table_lock; /* held briefly to change `table`, and by readers, which run on a loop */
 	char *path;
 	struct key_table table;
 	bool claimed;
@@ -223,7 +224,9 @@ static enum code replace(struct disk *disk, struct key_table *table, struct err 
 	if (rc == CODE_OK) {
 		struct key_table former = disk->table;
 
+		pthread_mutex_lock(&disk->table_lock);
 		disk->table = *table;
+		pthread_mutex_unlock(&disk->table_lock);
 		*table = former;
 	} else {
 		err_wrap(err, rc, "unable to write entries");
@@ -263,7 +266,9 @@ static void settle_new(struct order *order)
 	entry = key_table_find(&disk->table, buf_text(&name));
 	if (entry == NULL)
 		return;
+	pthread_mutex_lock(&disk->table_lock);
 	settle(&disk->table, order->id, entry->key, NULL, 0); /* a write that fails now is made good by the next */
+	pthread_mutex_unlock(&disk->table_lock);
 	table = key_table_copy(&disk->table);
 	order->code = replace(disk, &table, &order->err);
 }
@@ -329,9 +334,9 @@ static enum code get(struct key_manager *manager, const char *id, struct key **o
 	struct disk *disk = disk_of(manager);
 	enum code rc;
 
-	pthread_mutex_lock(&disk->lock);
+	pthread_mutex_lock(&disk->table_lock);
 	rc = key_table_get(&disk->table, id, out, err);
-	pthread_mutex_unlock(&disk->lock);
+	pthread_mutex_unlock(&disk->table_lock);
 	return rc;
 }
 
@@ -341,6 +346,7 @@ static void close_disk(struct key_manager *manager)
 
 	key_table_done(&disk->table);
 	pthread_mutex_destroy(&disk->lock);
+	pthread_mutex_destroy(&disk->table_lock);
 	free(disk->path);
 	free(disk);
 }
@@ -374,6 +380,7 @@ static enum code open_disk(const struct config *config __attribute__((unused)), 
 	disk->path = xstrdup(keys->keys_path);
 	disk->table = table;
 	pthread_mutex_init(&disk->lock, NULL);
+	pthread_mutex_init(&disk->table_lock, NULL);
 	*out = &disk->manager;
 	return CODE_OK;
 }
