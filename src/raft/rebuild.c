@@ -239,6 +239,11 @@ static enum code take_from(struct replica *r, uint64_t member, uint64_t at_least
 	}
 	r->copy.here = false;
 	TRY(check(r, at_least, err));
+	if (r->copy.triple.term > r->recovered.term) { /* R23: a state must not be ahead of the vote record */
+		TRY(replica_store_term(r, r->copy.triple.term, err));
+		r->recovered.term = r->copy.triple.term;
+		r->recovered.voted_for = 0;
+	}
 	return copy_take_over(r, r->copy.triple.index, err);
 }
 

@@ -307,7 +307,9 @@ static void fetch(void *arg)
 	while (r->core != NULL && (index = wanted(r)) != 0) {
 		struct err err = { 0 };
 
-		if (copy_from_any(r, index, &err) == CODE_OK && wanted(r) == index) {
+		/* R23: a state of a later term must wait until this node has reached that term. */
+		if (copy_from_any(r, index, &err) == CODE_OK && wanted(r) == index &&
+		    r->copy.triple.term <= r->role.term) {
 			copy_install_beside(r);
 			break;
 		}

@@ -76,6 +76,7 @@ def minority(w):
         check(bad.alive(), "a write of another row shows nothing")
         drop(other, ids[7])
         bad.exit_code(20)
+        c.leader().cli("cluster", "transfer")  # the copy is then of a term that the node has not seen
         make(other, "/meanwhile/%d" % round)
         refilled(bad)
         agree(c)
