@@ -59,10 +59,10 @@ struct copy_in {
 	struct wire *wire;
 	struct offload_job job;
 	bool busy, begun, end_seen, syncing, failed;
-	bool created; /* the file exists */
 	enum code code;
 	char why[LINK_WHY_MAX];
 	int fd, error;
+	bool created; /* the file exists; a worker writes this, so it stands apart from the flags above */
 	uint64_t got, written;
 	struct buf path, about, pending, writing;
 	uint8_t want[32], sha256[32];
