@@ -197,10 +197,15 @@ def permitted(w):
 def signer_released(w):
     """A signer of the released version beside voters of this one goes on serving agents, whatever an admin asks there meanwhile."""
     old = peer_tool("0.1.0")
-    c = Cluster(w, 2)
-    edge = Node(w, "n3")
-    edge.argv[0] = old
+    c = Cluster(w, 2, binary=old)  # a cluster that has been updated in full admits no older version
+    edge = Node(w, "n3", binary=old)
     edge.start("-join", c.nodes[0].token("-signer"))
+    for voter in c.nodes:
+        voter.stop()
+        voter.argv[0] = SERVER
+        voter.start()
+    for node in c.nodes + [edge]:
+        node.serves()
     agent = Caller(w, c.nodes)
     agent.targets = [edge]
     for n in range(20):
