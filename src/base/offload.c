@@ -6,6 +6,7 @@
 
 #include "base/arena.h"
 #include "base/cond.h"
+#include "base/fault.h"
 #include "base/loop_task.h"
 #include "base/task.h"
 
@@ -58,7 +59,7 @@ static struct offload_job *take_first(struct link *list)
 /* Under the lock. Returns NULL after IDLE_MS without a job. */
 static struct offload_job *await_job(void)
 {
-	int64_t until_ms = cond_in(IDLE_MS);
+	int64_t until_ms = cond_in(fault_number("offload.idle_ms", IDLE_MS));
 
 	pool.idle++;
 	while (pool.n_ready == 0 && cond_wait_until(&pool.wake, &pool.lock, until_ms) == 0)
@@ -114,7 +115,6 @@ static void add_worker(void)
 /* A child process has none of the workers. Unit tests run loops in children. */
 static void reset_pool(void)
 {
-	pthread_mutex_init(&pool.lock, NULL);
 	cond_init(&pool.wake);
 	list_init(&pool.ready);
 	pool.n_ready = pool.workers = pool.idle = 0;
@@ -124,10 +124,26 @@ static void reset_pool(void)
 	}
 }
 
+static void lock_pool(void)
+{
+	pthread_mutex_lock(&pool.lock);
+}
+
+static void unlock_pool(void)
+{
+	pthread_mutex_unlock(&pool.lock);
+}
+
+static void reset_pool_in_child(void)
+{
+	reset_pool();
+	unlock_pool();
+}
+
 static void init_pool(void)
 {
 	cond_init(&pool.wake);
-	pthread_atfork(NULL, NULL, reset_pool);
+	pthread_atfork(lock_pool, unlock_pool, reset_pool_in_child);
 }
 
 static void deliver(struct message *message)

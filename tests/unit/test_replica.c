@@ -4,6 +4,7 @@
 
 #include "base/clock.h"
 #include "base/fault.h"
+#include "base/file.h"
 #include "base/limits.h"
 #include "base/task.h"
 #include "raft/proposal.h"
@@ -11,6 +12,7 @@
 #include "raft/replica_inside.h"
 #include "store/view.h"
 
+#include <glob.h>
 #include <pthread.h>
 #include <stdatomic.h>
 #include <sys/syscall.h>
@@ -21,6 +23,33 @@ struct fixture {
 	struct replica *replica;
 	char path[128];
 };
+
+__attribute__((constructor)) static void let_idle_workers_exit(void)
+{
+	fault_number_set("offload.idle_ms", 0);
+}
+
+static bool has_worker_thread(void)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	bool found = false;
+	const char *name;
+	glob_t threads;
+
+	CHECK(glob("/proc/self/task/*/comm", 0, NULL, &threads) == 0);
+	for (size_t i = 0; i < threads.gl_pathc; i++)
+		found |= file_read_line(threads.gl_pathv[i], arena, &name, NULL) == CODE_OK && strcmp(name, "worker") == 0;
+	globfree(&threads);
+	return found;
+}
+
+/* ThreadSanitizer lets a child start threads only if the parent had none at the fork. */
+static pid_t fork_without_workers(void)
+{
+	while (has_worker_thread())
+		usleep(1000);
+	return fork();
+}
 
 static void begin(struct fixture *f)
 {
@@ -380,7 +409,7 @@ TEST(failed_write_ends_the_process)
 	begin(&f);
 	replica_stop(f.replica);
 	fflush(NULL);
-	child = fork();
+	child = fork_without_workers();
 	if (child == 0) {
 		if (replica_start(&(struct replica_options){ f.path, "example.org" }, &f.replica, &err) != CODE_OK)
 			_exit(10);
@@ -451,7 +480,7 @@ TEST(what_the_log_holds_is_carried_out_by_the_next_start)
 		begin(&f);
 		replica_stop(f.replica);
 		fflush(NULL);
-		child = fork();
+		child = fork_without_workers();
 		if (child == 0) {
 			if (restart(&f, &err) != CODE_OK)
 				_exit(10);
