@@ -224,14 +224,16 @@ static void read_work(void *ctx)
 enum code file_read_up_to(const char *path, size_t max, struct arena *arena, struct span *out, struct err *err)
 {
 	struct file_call call = { .path = path, .max = max, .err = err };
+	enum code rc;
 
 	offload_wait(read_work, &call);
-	if (call.code == CODE_OK) {
+	rc = call.code;
+	if (rc == CODE_OK) {
 		out->len = call.text.len;
 		out->data = arena_memdup(arena, buf_text(&call.text), out->len + 1); /* which may have other NULs */
 	}
 	buf_done(&call.text);
-	return call.code;
+	return rc;
 }
 
 enum code file_read_line(const char *path, struct arena *arena, const char **out, struct err *err)

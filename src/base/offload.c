@@ -10,6 +10,7 @@
 #include "base/loop_task.h"
 #include "base/task.h"
 
+#include <assert.h>
 #include <stdatomic.h>
 #include <stdlib.h>
 
@@ -205,6 +206,7 @@ static _Thread_local struct awaited *running; /* on this worker thread */
 static void run(struct offload_job *job)
 {
 	running = LIST_ITEM(job, struct awaited, job);
+	assert(running->work != NULL);
 	running->work(running->ctx);
 	running = NULL;
 }

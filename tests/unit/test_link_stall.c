@@ -29,7 +29,7 @@ static void black_hole(int port)
 	const int off = 0;
 
 	for (int fd = 3; fd < 512; fd++) {
-		struct sockaddr_in here, there;
+		struct sockaddr_in here = { 0 }, there = { 0 };
 		socklen_t n_here = sizeof here, n_there = sizeof there;
 
 		if (getsockname(fd, (struct sockaddr *)&here, &n_here) != 0 || here.sin_family != AF_INET ||

@@ -9,6 +9,7 @@
 #include "link.pb-c.h"
 #include "store/codec.h"
 
+#include <assert.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -381,6 +382,7 @@ static void member_up(struct wire *wire, const struct link_peer *words)
 	struct links *links = wire->links;
 	struct peer *peer = wire->peer;
 
+	assert(peer != NULL); /* judge_member refuses a key that is no member's */
 	if (!wire->dialled) {
 		struct wire *old = peer->in;
 
