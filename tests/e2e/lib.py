@@ -21,6 +21,7 @@ OUR_AGENT = SERVER + "-agent"
 STOCK_AGENT = os.environ.get("SPIRE_AGENT")  # stock spire-agent 1.13.3
 STOCK_SERVER = os.environ.get("SPIRE_SERVER")  # stock spire-server 1.13.3, used as a CLI
 SANITIZED = "asan" in SERVER or "tsan" in SERVER  # memory is not measured then, and things are slower
+GUARD_LOOPS = False  # `run` sets it; benchmarks and the simulator use this module too, and must run without the guard
 SLOW = 4 if SANITIZED else 1
 # Deadlines only guard against hangs. They are all stretched, so that a busy machine meets them.
 PATIENCE = 6
@@ -153,7 +154,7 @@ class Process:
 
     def spawn(self, *more):
         env = dict(os.environ, **self.env)
-        if self.argv[0] in (SERVER, OUR_AGENT) and not SANITIZED and "SIM_SEED" not in env:
+        if GUARD_LOOPS and self.argv[0] in (SERVER, OUR_AGENT):
             env = loopguard.preloaded(env)
         with open(self.path, "ab") as log:
             self.child = subprocess.Popen(["setpriv", "--pdeathsig", "KILL", "--"] + self.argv + list(more), cwd=self.world.dir,
