@@ -159,6 +159,26 @@ static bool has_pod(const struct pod *pod, const char *name, struct arena *arena
 	return kube_get_pod(&asking, pod->roll.namespace, name, &found, NULL) == CODE_OK || asking.status != 404;
 }
 
+/* Other pods change the ConfigMap too. A new pod of the same name may have written the row meanwhile; that one stays. */
+static enum code delete_row(struct pod *pod, const struct roll *roll, const struct replica_member *member,
+			    struct arena *arena, struct err *err)
+{
+	enum { ATTEMPTS = 10 };
+	struct roll current = *roll;
+
+	for (int attempt = 1;; attempt++) {
+		const struct roll_row *row = roll_find(&current, member->name);
+		enum code rc;
+
+		if (row == NULL || (attempt > 1 && strcmp(row->node_id, member->node_id) != 0))
+			return CODE_OK;
+		rc = roll_strike(&pod->roll, &current, member->name, err);
+		if (rc != CODE_ABORTED || attempt == ATTEMPTS)
+			return rc;
+		TRY(roll_read(&pod->roll, arena, &current, err));
+	}
+}
+
 static void remove_gone(struct pod *pod, const struct roll *roll, const struct replica_member *member, struct arena *arena)
 {
 	const int64_t after_ms = pod->config->cluster.kubernetes->remove_after_s * 1000;
@@ -183,7 +203,7 @@ static void remove_gone(struct pod *pod, const struct roll *roll, const struct r
 		return;
 	}
 	log_info("A member whose pod is gone was removed", KV("subsystem_name", "raft"), KV("member", member->name));
-	if (roll_find(roll, member->name) != NULL && roll_strike(&pod->roll, roll, member->name, &err) != CODE_OK)
+	if (delete_row(pod, roll, member, arena, &err) != CODE_OK)
 		log_debug("A row of the ConfigMap stays", KV("subsystem_name", "raft"), KV("error", err.text));
 }
 
