@@ -30,6 +30,7 @@ OWNABLE(GENERAL_NAMES, GENERAL_NAMES_free)
 struct sock { /* of libcurl's, that it waits for */
 	uv_poll_t poll;
 	curl_socket_t fd;
+	int events; /* what libcurl waits for */
 	struct fetcher *fetcher;
 };
 
@@ -64,8 +65,12 @@ static void on_poll(uv_poll_t *poll, int status, int events)
 	struct fetcher *f = sock->fetcher;
 	int flags = 0, running;
 
-	if (status < 0)
-		flags |= CURL_CSELECT_ERR;
+	if (status < 0) {
+		/* libcurl must meet the error in its own read or write. Only then does it deliver the data that arrived
+		 * first, report the cause, and repeat a request whose kept connection was reset. */
+		events = sock->events;
+		uv_poll_start(poll, events, on_poll); /* libuv stops polling after an error */
+	}
 	if (events & UV_READABLE)
 		flags |= CURL_CSELECT_IN;
 	if (events & UV_WRITABLE)
@@ -128,6 +133,7 @@ static int want_socket(CURL *easy __attribute__((unused)), curl_socket_t fd, int
 		events |= UV_READABLE;
 	if (what & CURL_POLL_OUT)
 		events |= UV_WRITABLE;
+	sock->events = events;
 	uv_poll_start(&sock->poll, events, on_poll);
 	return 0;
 }

@@ -26,6 +26,7 @@ struct kube_site {
 	} places[KUBE_PLACES]; /* the last match wins */
 	int fd, port;
 	atomic_bool closes; /* after each answer, without a word */
+	atomic_bool resets; /* the second request on a connection gets a TCP reset */
 	atomic_int connections, requests;
 	pthread_mutex_t lock;
 	char asked[8192]; /* the last TokenReview, under the lock */
@@ -64,12 +65,17 @@ static inline void *kube_site_serve(void *arg)
 	struct kube_connection connection = *(struct kube_connection *)arg;
 	struct kube_site *site = connection.site;
 	char text[8192], head[128];
-	bool goes_on = true;
+	bool goes_on = true, reused = false;
 
 	free(arg);
 	while (goes_on && kube_site_read(connection.fd, text, sizeof text)) {
 		const char *answer = "404 {}";
 
+		if (reused && site->resets) { /* dissolving the connection sends the reset and keeps the descriptor */
+			(void)!connect(connection.fd, &(struct sockaddr){ AF_UNSPEC }, sizeof(struct sockaddr));
+			break;
+		}
+		reused = true;
 		site->requests++;
 		pthread_mutex_lock(&site->lock);
 		if (strncmp(text, "POST", 4) == 0)

@@ -527,6 +527,16 @@ TEST(staleness_has_its_limit)
 		      WRONG_DATA "max_staleness of cluster \"a\" is no duration such as \"1h\": \"x\"");
 }
 
+TEST(a_request_is_repeated_when_a_kept_connection_is_reset)
+{
+	open_all("");
+	site.resets = true; /* like a load balancer that has dropped the idle connection */
+	for (int i = 0; i < 10; i++)
+		CHECK_CODE(attest_with(TOKEN, NULL), CODE_OK);
+	CHECK_NUM(site.connections, 30);
+	close_all();
+}
+
 TEST(an_api_server_that_goes_and_comes_is_found_again)
 {
 	open_all("use_pod_uid_for_agent_id = true audience = []");
