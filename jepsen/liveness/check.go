@@ -239,11 +239,15 @@ func (v *Verdict) checkAccusations(r *Record) {
 	}
 }
 
+// onFaultyLink reports whether a healthy node is one of the two on a faulty link. Those may go out of service.
+func (t Truth) onFaultyLink(node string) bool {
+	return len(t.MustName) == 2 && slices.Contains(t.MustName, node)
+}
+
 func (v *Verdict) checkSigning(r *Record) {
 	for _, node := range r.healthy() {
-		// The ends of a faulty link may go out of service.
 		signed := acknowledged(r.ops(Sign, node, r.Injected+Noticed, r.Healing))
-		if len(signed) == 0 && !slices.Contains(r.Truth.MustName, node) {
+		if len(signed) == 0 && !r.Truth.onFaultyLink(node) {
 			v.Fail("signing", "the healthy node %s signs nothing", node)
 		}
 	}

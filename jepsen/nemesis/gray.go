@@ -60,9 +60,9 @@ var Grays = []Gray{
 	{Name: "database-hangs", Title: "Writes to the database file hang", Inject: disk(cluster.DatabaseHangs),
 		Truth: sick(1)},
 	{Name: "disk-frozen", Title: "All file operations hang", Inject: freezeDisk, Truth: sick(0)},
-	{Name: "log-blocked", Title: "The log's reader stops", Inject: blockLog, Truth: harmless},
+	{Name: "log-blocked", Title: "The log's reader stops", Inject: blockLog, Truth: harmlessButNamed},
 	{Name: "loss-30", Title: "30 % packet loss", Inject: links(lose(30)), Truth: sick(0, 1)},
-	{Name: "loss-5", Title: "5 % packet loss", Inject: links(lose(5)), Truth: curable(1)},
+	{Name: "loss-5", Title: "5 % packet loss", Inject: links(lose(5)), Truth: sick(1)},
 	{Name: "delay", Title: "150 ms more round trip", Inject: links(addRoundTrip(150)), Truth: sick(1)},
 	{Name: "mtu", Title: "Packets above 1,300 bytes are dropped", Inject: links(dropLarge), Truth: sick(0)},
 	{Name: "send-only", Title: "The node can only send", Inject: sendOnly, Truth: isolated},
@@ -179,6 +179,12 @@ func badLink(survives ...int) func(Target) liveness.Truth {
 
 func harmless(t Target) liveness.Truth {
 	return liveness.Truth{MayName: []string{t.Node.Name}, Survives: []int{1}}
+}
+
+func harmlessButNamed(t Target) liveness.Truth {
+	truth := harmless(t)
+	truth.MustName = truth.MayName
+	return truth
 }
 
 func harmlessEverywhere(Target) liveness.Truth { return liveness.Truth{Survives: []int{1}} }

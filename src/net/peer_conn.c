@@ -119,6 +119,12 @@ static void broke(struct stream *stream, int number)
 		uv_timer_start(&stream->timer, on_timer, 0, 0);
 }
 
+void stream_add_packets(const struct stream *stream, struct tcp_packets *sum)
+{
+	if (stream != NULL)
+		tcp_packets_add(sum, stream->fd);
+}
+
 size_t stream_waiting(const struct stream *stream)
 {
 	return stream->out.len - stream->out_at;

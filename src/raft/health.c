@@ -7,6 +7,7 @@
 #include "base/sort.h"
 
 enum { STALL_MS = 2000, MARGIN_MS = 20, SLOW_AFTER_MS = 2000, SLOW_GAP_MS = 3000 };
+enum { LOSS_PACKETS = 5, LOSS_SECONDS = 3 }; /* less is chance, or a single short outage */
 
 static int64_t larger(int64_t a, int64_t b)
 {
@@ -57,8 +58,8 @@ static const struct health_link *reported_link(const struct health *health, unsi
 	return NULL;
 }
 
-/* The two ends connect at different moments after a restart, so a link is silent only if it is silent for both. A link
- * that neither end reports is assumed to work, but is never preferred to a measured one. */
+/* Two members connect at different moments after a restart, so a link is silent only if it is silent for both. A link
+ * that neither reports is assumed to work, but is never preferred to a measured one. */
 static struct link_health merge_ends(const struct health *health, unsigned a, unsigned b)
 {
 	const struct link_health unknown = { .rtt_peak_ms = HEALTH_NEVER_MS };
@@ -76,6 +77,9 @@ static struct link_health merge_ends(const struct health *health, unsigned a, un
 			link.silent_ms = silent_ms;
 		link.rtt_ms = larger(link.rtt_ms, end->rtt_ms);
 		link.rtt_peak_ms = larger(link.rtt_peak_ms, end->rtt_peak_ms);
+		link.loss.sent += end->loss.sent;
+		link.loss.lost += end->loss.lost;
+		link.loss.seconds = (unsigned)larger(link.loss.seconds, end->loss.seconds);
 	}
 	return link.silent_ms == INT64_MAX ? unknown : link;
 }
@@ -210,6 +214,7 @@ static void assess_report(struct health *health, unsigned i)
 	diagnose(verdict, member->unled_ms >= stall_ms, HEALTH_NOT_FOLLOWING, member->unled_ms);
 	diagnose(verdict, member->lag_ms >= stall_ms, HEALTH_LAGGING, member->lag_ms);
 	diagnose(verdict, report->out_of_service[0] != '\0', HEALTH_OUT_OF_SERVICE, 0);
+	diagnose(verdict, report->log_stalled, HEALTH_LOG_STALLED, 0);
 	verdict->replicates = report->disk_wait_ms < stall_ms && !report->recovering && member->unled_ms < stall_ms &&
 			      member->store_lag_ms < stall_ms;
 }
@@ -220,7 +225,7 @@ static void assess_silent(struct health *health, unsigned i)
 
 	if (witness == NULL)
 		diagnose(&health->verdicts[i], true, HEALTH_UNREACHABLE, health->members[i].silent_ms);
-	else if (witness->problem > HEALTH_UNREACHABLE)
+	else if (witness->problem > HEALTH_UNREACHABLE && !health_is_minor(witness->problem))
 		diagnose(&health->verdicts[i], true, witness->problem, witness->measured_ms);
 }
 
@@ -239,6 +244,43 @@ static void clear_explained_links(struct health *health)
 			continue;
 		for (unsigned other = 0; other < health->n; other++)
 			health->links[i][other].problem = health->links[other][i].problem = HEALTH_OK;
+	}
+}
+
+/* --- packet loss that is too light to show in the round trips --- */
+
+static bool is_lossy(const struct health_loss *loss)
+{
+	return loss->lost >= LOSS_PACKETS && loss->seconds >= LOSS_SECONDS && loss->lost * 100 >= loss->sent;
+}
+
+/* Does another link of the member lose much less? A quiet link proves that only after enough packets. */
+static bool has_cleaner_link(const struct health *health, unsigned i, const struct health_loss *lossy)
+{
+	for (unsigned other = 0; other < health->n; other++) {
+		const struct health_loss *loss = &health->links[i][other].loss;
+		double expected = (double)lossy->lost * (double)loss->sent / (double)larger(lossy->sent, 1);
+
+		if (expected >= (double)(LOSS_PACKETS + HEALTH_FACTOR * loss->lost))
+			return true;
+	}
+	return false;
+}
+
+/* A member that has a cleaner link is not to blame. If neither member has one, the network is lossy everywhere. */
+static void assess_loss(struct health *health, unsigned a, unsigned b)
+{
+	struct link_health *link = &health->links[a][b];
+	struct member_health *verdict = &health->verdicts[a];
+
+	if (link->problem != HEALTH_OK || !verdict->healthy || !health->verdicts[b].healthy || !is_lossy(&link->loss) ||
+	    !has_cleaner_link(health, b, &link->loss))
+		return;
+	if (has_cleaner_link(health, a, &link->loss)) {
+		link->problem = HEALTH_LINK_LOSSY;
+	} else {
+		diagnose(verdict, true, HEALTH_PACKET_LOSS, 0);
+		verdict->loss = link->loss;
 	}
 }
 
@@ -295,11 +337,15 @@ void health_assess(struct health *health)
 	}
 	for (unsigned i = 0; i < health->n; i++) {
 		int64_t network_ms = bad_network_ms(health, i, slow_above_ms);
+		enum health_problem problem = health->verdicts[i].problem;
 
-		diagnose(&health->suspicions[i], network_ms >= 0 && health->verdicts[i].problem != HEALTH_UNREACHABLE,
-			 HEALTH_SLOW_NETWORK, network_ms);
-		health->verdicts[i].healthy = answers(health, i) && health->verdicts[i].problem == HEALTH_OK;
+		diagnose(&health->suspicions[i], network_ms >= 0 && problem != HEALTH_UNREACHABLE, HEALTH_SLOW_NETWORK,
+			 network_ms);
+		health->verdicts[i].healthy = answers(health, i) && (problem == HEALTH_OK || health_is_minor(problem));
 	}
+	for (unsigned a = 0; a < health->n; a++)
+		for (unsigned b = 0; b < health->n; b++)
+			assess_loss(health, a, b);
 	clear_explained_links(health);
 	health->survives = count_survives(health);
 }
@@ -322,7 +368,7 @@ void slowness_update(struct slowness *slowness, const struct member_health *susp
 bool health_has_problems(const struct health *health)
 {
 	for (unsigned a = 0; a < health->n; a++) {
-		if (!health->verdicts[a].healthy)
+		if (!health->verdicts[a].healthy || health->verdicts[a].problem != HEALTH_OK)
 			return true;
 		for (unsigned b = 0; b < a; b++)
 			if (health->links[a][b].problem != HEALTH_OK)

@@ -31,10 +31,21 @@ enum health_problem {
 	HEALTH_NOT_FOLLOWING,
 	HEALTH_LAGGING,
 	HEALTH_OUT_OF_SERVICE,
+	/* minor: the member can still lead, vote and serve */
+	HEALTH_LOG_STALLED,
+	HEALTH_PACKET_LOSS,
 	/* of a link between two members that are otherwise fine */
 	HEALTH_LINK_DOWN,
 	HEALTH_LINK_SLOW,
+	HEALTH_LINK_LOSSY,
 	HEALTH_PROBLEMS
+};
+
+/* The packets on a link during the last LOSS_WINDOW_S seconds. */
+enum { LOSS_WINDOW_S = 15 };
+struct health_loss {
+	int64_t sent, lost;
+	unsigned seconds; /* in how many of these seconds a packet was lost */
 };
 
 /* A member's view of its connection to another member. */
@@ -46,6 +57,7 @@ struct health_link {
 	/* its verdict on that member, for observers that cannot reach the member themselves */
 	enum health_problem problem;
 	int64_t measured_ms;
+	struct health_loss loss; /* of the packets that this member sent */
 };
 
 /* What a member says about itself. A member of release 0.2.0 fills in only `stored` and `out_of_service`. */
@@ -57,6 +69,7 @@ struct health_report {
 	int64_t confirmed_ms;                              /* since a leader confirmed that its state is current */
 	int64_t handed_over_ms;                            /* since it gave up leadership for being slow */
 	bool recovering;                                   /* it lost log entries, and must not vote yet */
+	bool log_stalled;                                  /* the reader or the disk of its log output blocks */
 	char out_of_service[HEALTH_REASON_MAX];            /* why it does not serve agents; empty if it does */
 	struct health_link links[CONF_MAX];
 	unsigned n_links;
@@ -85,17 +98,19 @@ struct health_member {
 
 /* The health of one member, as this node sees it. */
 struct member_health {
-	bool healthy;      /* the member has no problem at all */
+	bool healthy;      /* it answers, and has no problem or only a minor one */
 	bool replicates;   /* it answers, follows the current leader and stores the log, so it can be in a quorum */
 	int64_t silent_ms; /* since its last answer, or since this process started if it has never answered */
 	int64_t lag_ms;    /* the age of the oldest committed entry that it has not applied */
 	enum health_problem problem;
 	int64_t measured_ms; /* the duration that shows the problem */
+	struct health_loss loss; /* for HEALTH_PACKET_LOSS: of a link that shows it */
 };
 
-/* A link as both of its ends see it. */
+/* A link as the members on both sides see it. */
 struct link_health {
 	int64_t silent_ms, rtt_ms, rtt_peak_ms;
+	struct health_loss loss;
 	enum health_problem problem;
 };
 
@@ -120,6 +135,11 @@ void slowness_update(struct slowness *slowness, const struct member_health *susp
 static inline bool health_is_slowness(enum health_problem problem)
 {
 	return problem == HEALTH_SLOW_DISK || problem == HEALTH_SLOW_CPU || problem == HEALTH_SLOW_NETWORK;
+}
+
+static inline bool health_is_minor(enum health_problem problem)
+{
+	return problem == HEALTH_LOG_STALLED || problem == HEALTH_PACKET_LOSS;
 }
 
 int health_index(const struct health *health, uint64_t member); /* -1: not a member */

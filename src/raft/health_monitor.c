@@ -3,6 +3,7 @@
 
 #include "base/clock.h"
 #include "base/log.h"
+#include "base/log_queue.h"
 #include "base/metric.h"
 #include "base/progress.h"
 #include "raft/health_text.h"
@@ -107,6 +108,7 @@ static void measure_links(const struct replica *r, int64_t now_ms, struct health
 		link->silent_ms = silent_ms(r, words, now_ms);
 		link->rtt_ms = samples_typical_ms(&words->rtt);
 		link->rtt_peak_ms = samples_peak_ms(&words->rtt);
+		link->loss = loss_window_sum(&words->loss);
 		if (assessed >= 0) {
 			link->problem = r->monitor->health.verdicts[assessed].problem;
 			link->measured_ms = r->monitor->health.verdicts[assessed].measured_ms;
@@ -129,6 +131,7 @@ static void measure(const struct replica *r, int64_t now_ms, struct health_repor
 		.confirmed_ms = age_ms(monitor->confirmed_at_ms, now_ms, HEALTH_NEVER_MS),
 		.handed_over_ms = age_ms(monitor->handed_over_at_ms, now_ms, HEALTH_NEVER_MS),
 		.recovering = r->published.recovering,
+		.log_stalled = log_is_stalled(),
 	};
 	if (monitor->blocked_loop[0] != '\0')
 		snprintf(out->out_of_service, HEALTH_REASON_MAX, "its event loop '%s' is blocked",
@@ -156,6 +159,7 @@ Pb__MemberHealth *health_monitor_report(struct replica *r, struct arena *arena)
 	out->confirmed_ms = (uint32_t)report.confirmed_ms;
 	out->handed_over_ms = (uint32_t)report.handed_over_ms;
 	out->recovering = report.recovering;
+	out->log_stalled = report.log_stalled;
 	out->out_of_service = arena_strdup(arena, report.out_of_service);
 	out->links = arena_alloc(arena, CONF_MAX * sizeof *out->links);
 	for (unsigned i = 0; i < report.n_links; i++) {
@@ -168,6 +172,9 @@ Pb__MemberHealth *health_monitor_report(struct replica *r, struct arena *arena)
 		link->rtt_peak_ms = (uint32_t)report.links[i].rtt_peak_ms;
 		link->problem = report.links[i].problem;
 		link->measured_ms = (uint32_t)report.links[i].measured_ms;
+		link->packets_sent = (uint32_t)report.links[i].loss.sent;
+		link->packets_lost = (uint32_t)report.links[i].loss.lost;
+		link->lossy_seconds = report.links[i].loss.seconds;
 		out->links[out->n_links++] = link;
 	}
 	return out;
@@ -203,6 +210,7 @@ void health_report_decode(const Pb__AboutAnswer *answer, struct health_report *o
 		.confirmed_ms = from->confirmed_ms,
 		.handed_over_ms = from->handed_over_ms,
 		.recovering = from->recovering,
+		.log_stalled = from->log_stalled,
 	};
 	copy_printable(out->out_of_service, from->out_of_service);
 	for (size_t i = 0; i < from->n_links && i < CONF_MAX; i++) {
@@ -215,6 +223,7 @@ void health_report_decode(const Pb__AboutAnswer *answer, struct health_report *o
 			.rtt_peak_ms = link->rtt_peak_ms,
 			.problem = link->problem < HEALTH_LINK_DOWN ? (enum health_problem)link->problem : HEALTH_OK,
 			.measured_ms = link->measured_ms,
+			.loss = { link->packets_sent, link->packets_lost, link->lossy_seconds },
 		};
 	}
 }

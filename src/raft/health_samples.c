@@ -2,7 +2,6 @@
 #include "raft/health_samples.h"
 
 #include "base/sort.h"
-#include "raft/health.h"
 
 #include <string.h>
 
@@ -46,6 +45,35 @@ int64_t samples_upper_quartile_ms(const struct samples *samples)
 int64_t samples_peak_ms(const struct samples *samples)
 {
 	return samples->n < ENOUGH ? HEALTH_NEVER_MS : nth_largest(samples, 2);
+}
+
+void loss_window_add(struct loss_window *window, struct tcp_packets total, int64_t now_ms)
+{
+	/* A counter that has fallen belongs to a new connection. */
+	if (window->began_ms == 0 || total.sent < window->total.sent ||
+	    now_ms - window->began_ms >= LOSS_WINDOW_S * 1000)
+		*window = (struct loss_window){ .total = total, .began_ms = now_ms };
+	for (; now_ms - window->began_ms >= 1000; window->began_ms += 1000) {
+		memmove(window->seconds + 1, window->seconds, (LOSS_WINDOW_S - 1) * sizeof window->seconds[0]);
+		window->seconds[0] = (struct tcp_packets){ 0 };
+	}
+	window->seconds[0].sent += total.sent - window->total.sent;
+	window->seconds[0].lost += total.lost - window->total.lost;
+	window->total = total;
+}
+
+struct health_loss loss_window_sum(const struct loss_window *window)
+{
+	struct health_loss sum = { 0 };
+
+	for (unsigned i = 0; i < LOSS_WINDOW_S; i++) {
+		sum.sent += window->seconds[i].sent;
+		sum.lost += window->seconds[i].lost;
+		sum.seconds += window->seconds[i].lost > 0;
+	}
+	if (sum.lost < 0)
+		sum.lost = 0;
+	return sum;
 }
 
 /* Makes room by dropping the point that is closest to its predecessor for its age. The precision of a lag thus stays

@@ -2,9 +2,12 @@
 #ifndef RAFT_HEALTH_SAMPLES_H
 #define RAFT_HEALTH_SAMPLES_H
 
+#include "net/tcp_packets.h"
+#include "raft/health.h"
+
 #include <stdint.h>
 
-/* The statistics behind a health report. Both structs start as all zeros. */
+/* The statistics behind a health report. The structs start as all zeros. */
 
 /* The last durations of something that is measured once for each report. */
 enum { SAMPLES_KEPT = 16 };
@@ -19,6 +22,15 @@ int64_t samples_typical_ms(const struct samples *samples);
 int64_t samples_upper_quartile_ms(const struct samples *samples);
 /* The second largest. HEALTH_NEVER_MS while there are too few samples to trust. */
 int64_t samples_peak_ms(const struct samples *samples);
+
+/* Turns the kernel's counters for the connections to one member into the loss of the last seconds. */
+struct loss_window {
+	struct tcp_packets total;                  /* at the last sample */
+	struct tcp_packets seconds[LOSS_WINDOW_S]; /* the newest comes first */
+	int64_t began_ms;                          /* of the newest second; 0: there is no sample */
+};
+void loss_window_add(struct loss_window *window, struct tcp_packets total, int64_t now_ms);
+struct health_loss loss_window_sum(const struct loss_window *window);
 
 /* When the commit index reached which value: turns a lag in entries into a lag in time. */
 enum { COMMIT_TIMES_KEPT = 64 };

@@ -38,12 +38,18 @@ static const struct {
 			     "Wait for it to catch up. If the lag grows, check its disk and its network.", false },
 	[HEALTH_OUT_OF_SERVICE] = { "out_of_service", "does not serve agents", false,
 				    "This is normal while it starts. If it lasts, read its log.", false },
+	[HEALTH_LOG_STALLED] = { "log_stalled", "cannot write its log output, and may drop log lines", false,
+				 "Check the program that reads its output, or the volume of its log_file.", false },
+	[HEALTH_PACKET_LOSS] = { "packet_loss", "has a lossy network", false,
+				 "Check its network interface, its switch port and its traffic limits.", false },
 	[HEALTH_LINK_DOWN] = { "link_down", "", false,
 			       "Check the routes, the firewalls and the MTU between their peer ports.", false },
 	[HEALTH_LINK_SLOW] = { "link_slow", "", false,
 			       "Check the network between them for loss and delay. "
 			       "If the distance is intended, raise election_timeout on all members.",
 			       false },
+	[HEALTH_LINK_LOSSY] = { "link_lossy", "", false, "Check the network between them for errors and congestion.",
+				false },
 };
 
 const char *health_code(enum health_problem problem)
@@ -60,6 +66,12 @@ static const char *duration_text(int64_t ms, struct arena *arena)
 	return arena_printf(arena, "%.1f s", (double)ms / 1000);
 }
 
+static const char *loss_text(const struct health_loss *loss, struct arena *arena)
+{
+	return arena_printf(arena, "%" PRId64 " of %" PRId64 " packets were lost in the last %d s", loss->lost,
+			    loss->sent, LOSS_WINDOW_S);
+}
+
 const char *health_member_text(const struct health *health, unsigned i, const char *name, struct arena *arena)
 {
 	const struct member_health *verdict = &health->verdicts[i];
@@ -68,6 +80,8 @@ const char *health_member_text(const struct health *health, unsigned i, const ch
 
 	if (problems[verdict->problem].has_duration)
 		text = arena_printf(arena, "%s %s", text, duration_text(verdict->measured_ms, arena));
+	if (verdict->problem == HEALTH_PACKET_LOSS)
+		return arena_printf(arena, "%s: %s", text, loss_text(&verdict->loss, arena));
 	if (verdict->problem == HEALTH_OUT_OF_SERVICE) /* a witness does not pass the reason on */
 		return reason[0] == '\0' ? text : arena_printf(arena, "%s: %s", text, reason);
 	if (verdict->problem != HEALTH_UNREACHABLE && reason[0] != '\0')
@@ -80,6 +94,9 @@ const char *health_link_text(const struct link_health *link, const char *name, c
 {
 	if (link->problem == HEALTH_LINK_DOWN)
 		return arena_printf(arena, "%s and %s cannot reach each other", name, other_name);
+	if (link->problem == HEALTH_LINK_LOSSY)
+		return arena_printf(arena, "the link between %s and %s is lossy: %s", name, other_name,
+				    loss_text(&link->loss, arena));
 	return arena_printf(arena, "the link between %s and %s is slow or lossy: a round trip takes %s", name,
 			    other_name, duration_text(link->rtt_ms, arena));
 }

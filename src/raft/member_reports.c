@@ -17,6 +17,7 @@ enum {
 	JITTER_MS = 100, /* keeps the rounds from falling into step with a CPU quota's period */
 	FORGET_RTT_MS = 4000, /* round trips from before so long a silence say nothing about the link now */
 	ANSWER_MS = 900,
+	OUTAGE_MS = 2000,
 	WORDS_MAX = 64 /* members that have been removed since the start count too */
 };
 
@@ -252,6 +253,23 @@ void census_ask(struct replica *r, uint64_t member)
 	link_call(r->links, member, METHOD_ABOUT, (struct span){ 0 }, question->asked_ms + ANSWER_MS, &question->call);
 }
 
+/* An outage causes retransmissions too, but it is reported as an outage. So the count starts again after a silence. */
+static void count_packets(struct replica *r, uint64_t member)
+{
+	struct tcp_packets total = link_packets(r->links, member);
+	int64_t now_ms = clock_mono_ms();
+	struct census_words *words;
+
+	pthread_mutex_lock(&r->lock);
+	words = words_of(r, member);
+	if (words != NULL) {
+		if (now_ms - words->heard_ms >= OUTAGE_MS)
+			words->loss.began_ms = 0;
+		loss_window_add(&words->loss, total, now_ms);
+	}
+	pthread_mutex_unlock(&r->lock);
+}
+
 static void census_task(void *arg)
 {
 	struct replica *r = arg;
@@ -265,8 +283,10 @@ static void census_task(void *arg)
 			struct link_status status;
 
 			if (!member->removed && member->id != r->id && link_status(r->links, member->id, &status) &&
-			    status.up)
+			    status.up) {
+				count_packets(r, member->id);
 				census_ask(r, member->id);
+			}
 		}
 		pause_ms = HEALTH_REPORT_MS - JITTER_MS / 2 + (int64_t)(rand_u64() % JITTER_MS);
 		due_ms = clock_mono_ms() + pause_ms;

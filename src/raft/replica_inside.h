@@ -284,6 +284,7 @@ struct census_words {
 	bool connected;      /* this node's connection to it is open */
 	int64_t led_ms;      /* when it last followed the same leader as this node */
 	struct samples rtt;
+	struct loss_window loss;
 	struct health_report report;
 };
 const struct census_words *census_of(const struct replica *replica, uint64_t member);

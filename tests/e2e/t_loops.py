@@ -10,6 +10,7 @@ import subprocess
 import loopguard
 from cluster import UNAVAILABLE, Cluster, entries
 from lib import SERVER, TD, answer, check, has, run, same, test, tool, until
+from t_health import problems
 from workloads import create, entry, joined, served
 
 NOT_FOUND = 5
@@ -73,6 +74,8 @@ def log_pipe_full(w):
         same("entries at " + node.name, entries(node), {})
         until("%s refuses to sign" % node.name, lambda: sign_jwt(node, agent, "web") == NOT_FOUND, 10)
     stalled = next(node for node in c.nodes if node is not restarted)
+    log_an_error(stalled, 1)
+    until("status reports the stalled log", lambda: ("log_stalled", stalled.name) in problems(restarted), 20)
     same("exit status with a full pipe", stalled.stop(), 0)
 
 

@@ -14,8 +14,11 @@ static struct health health;
 
 static void set_link(unsigned a, unsigned b, int64_t silent_ms, int64_t rtt_ms, int64_t peak_ms)
 {
-	health.members[a].report.links[b] = (struct health_link){ b + 1, silent_ms, rtt_ms, peak_ms, HEALTH_OK, 0 };
-	health.members[b].report.links[a] = (struct health_link){ a + 1, silent_ms, rtt_ms, peak_ms, HEALTH_OK, 0 };
+	struct health_link link = { .member = b + 1, .silent_ms = silent_ms, .rtt_ms = rtt_ms, .rtt_peak_ms = peak_ms };
+
+	health.members[a].report.links[b] = link;
+	link.member = a + 1;
+	health.members[b].report.links[a] = link;
 	if (a == 0 || b == 0)
 		health.members[a + b].silent_ms = silent_ms;
 }
@@ -131,6 +134,9 @@ TEST(each_symptom_names_its_member)
 	begin(3, 1);
 	strcpy(sick->report.out_of_service, "it is starting");
 	CHECK_STR(assessed(), "2:out_of_service survives 1");
+	begin(3, 1);
+	sick->report.log_stalled = true;
+	CHECK_STR(assessed(), "2:log_stalled survives 1");
 }
 
 TEST(slowness_neither_appears_nor_disappears_at_once)
@@ -223,6 +229,67 @@ TEST(slow_links_are_blamed_on_the_member_that_they_share)
 	CHECK_STR(assessed(), "1:slow_network survives 1");
 	delay_link(1, 0, 1);
 	CHECK_STR(assessed(), "survives 1");
+}
+
+/* The leader's links carry five times as many packets as the link between the followers. */
+static void lose(int64_t lost_01, int64_t lost_02, int64_t lost_12, unsigned seconds)
+{
+	begin(3, 1);
+	health.members[0].report.links[1].loss = (struct health_loss){ 1000, lost_01, seconds };
+	health.members[0].report.links[2].loss = (struct health_loss){ 1000, lost_02, seconds };
+	health.members[2].report.links[1].loss = (struct health_loss){ 200, lost_12, seconds };
+}
+
+TEST(light_packet_loss_is_blamed_on_the_member_or_the_link_that_has_it)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	const struct {
+		int64_t lost_01, lost_02, lost_12;
+		unsigned seconds;
+		const char *want;
+	} cases[] = {
+		{ 50, 50, 0, 10, "0:packet_loss survives 1" },
+		{ 50, 0, 10, 10, "1:packet_loss survives 1" },
+		{ 50, 0, 0, 10, "0-1:link_lossy survives 1" },
+		{ 0, 0, 10, 10, "1-2:link_lossy survives 1" },
+		{ 50, 2, 1, 10, "0-1:link_lossy survives 1" }, /* every network loses a few packets */
+		{ 15, 0, 0, 3, "1:packet_loss survives 1" },   /* the quiet link has not cleared member 1 yet */
+		{ 50, 50, 10, 10, "survives 1" },              /* lossy everywhere */
+		{ 9, 0, 0, 9, "survives 1" },                  /* below 1 % */
+		{ 0, 0, 4, 4, "survives 1" },                  /* too few packets */
+		{ 50, 50, 0, 2, "survives 1" },                /* one short outage */
+	};
+
+	for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
+		lose(cases[i].lost_01, cases[i].lost_02, cases[i].lost_12, cases[i].seconds);
+		CHECK_STR(assessed(), cases[i].want);
+	}
+	lose(50, 50, 0, 10);
+	health_assess(&health);
+	CHECK_STR(health_member_text(&health, 0, "n1", arena),
+		  "n1 has a lossy network: 50 of 1000 packets were lost in the last 15 s");
+}
+
+TEST(the_loss_window_forgets_old_seconds_and_old_connections)
+{
+	struct loss_window window = { 0 };
+	struct tcp_packets total = { 5000, 500 }; /* from before the first sample */
+	int64_t at_ms = 1000 * S;
+
+	loss_window_add(&window, total, at_ms);
+	for (int second = 0; second < 2 * LOSS_WINDOW_S; second++) {
+		total.sent += 100;
+		total.lost += second < LOSS_WINDOW_S + 4 ? 2 : 0;
+		loss_window_add(&window, total, at_ms += S);
+	}
+	CHECK_NUM(loss_window_sum(&window).sent, 100 * LOSS_WINDOW_S);
+	CHECK_NUM(loss_window_sum(&window).lost, 8);
+	CHECK_NUM(loss_window_sum(&window).seconds, 4);
+	total.lost -= 9; /* the peer reports these retransmissions as duplicates */
+	loss_window_add(&window, total, at_ms);
+	CHECK_NUM(loss_window_sum(&window).lost, 0);
+	loss_window_add(&window, (struct tcp_packets){ 10, 3 }, at_ms);
+	CHECK_NUM(loss_window_sum(&window).sent, 0);
 }
 
 TEST(members_of_an_older_release_report_no_links)
@@ -325,6 +392,17 @@ TEST(a_bad_link_of_the_leader_moves_leadership_to_the_voter_that_reaches_both_en
 	begin_leading(3, 1);
 	delay_link(0, 2, 150);
 	CHECK_NUM(successor_within(1 * S), 1);
+}
+
+/* A log collector that hangs on every machine must not take away the successors of a sick leader. */
+TEST(minor_problems_neither_move_leadership_nor_prevent_a_handover)
+{
+	begin_leading(3, 1);
+	health.members[0].report.log_stalled = true;
+	CHECK_NUM(successor_within(20 * S), -1);
+	health.members[1].report.log_stalled = health.members[2].report.log_stalled = true;
+	health.members[0].report.disk_wait_ms = 1500;
+	CHECK(successor_within(1 * S) > 0);
 }
 
 TEST(a_healthy_leader_stays)

@@ -448,6 +448,18 @@ size_t link_queued(const struct links *links, uint64_t member)
 	return peer == NULL || peer->out == NULL ? 0 : peer->out->raft.len - peer->out->raft_at;
 }
 
+struct tcp_packets link_packets(const struct links *links, uint64_t member)
+{
+	const struct peer *peer = links_peer(links, member);
+	struct tcp_packets sum = { 0 };
+
+	if (peer != NULL && peer->out != NULL)
+		stream_add_packets(peer->out->stream, &sum);
+	if (peer != NULL && peer->in != NULL)
+		stream_add_packets(peer->in->stream, &sum);
+	return sum;
+}
+
 bool link_status(const struct links *links, uint64_t member, struct link_status *out)
 {
 	const struct peer *peer = links_peer(links, member);

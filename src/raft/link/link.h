@@ -7,6 +7,7 @@
 #include "base/err.h"
 #include "base/list.h"
 #include "base/loop.h"
+#include "net/tcp_packets.h"
 #include "raft/link/peer_key.h"
 
 #include <stdbool.h>
@@ -278,5 +279,7 @@ struct link_status {
 /* Somebody says that the member with this node id is to be dialled there: whoever answers has to show its key. */
 void link_moved(struct links *links, const char *node_id, const char *address);
 bool link_status(const struct links *links, uint64_t member, struct link_status *out);
+/* What this node has sent to the member on the two current connections. */
+struct tcp_packets link_packets(const struct links *links, uint64_t member);
 
 #endif
