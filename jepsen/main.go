@@ -37,7 +37,7 @@ func usage() {
 	fmt.Fprintf(os.Stderr, "usage: jepsen/run [FLAG...]\n\nReal nodes, each with a network of its own, under load and faults. One line a test; exit status 1 if one failed.\n"+
 		"Histories, logs, results.json and report.html stay in -out.\n\n  workloads: %s\n  faults:    %s\n\n", strings.Join(known(workload.Kinds), " "), strings.Join(known(nemesis.Kinds), " "))
 	flag.PrintDefaults()
-	fmt.Fprint(os.Stderr, "\nThe liveness tests are subcommands; `jepsen/run COMMAND -h` lists their flags and cases:\n\n")
+	fmt.Fprint(os.Stderr, "\nLiveness tests (`jepsen/run COMMAND -h` lists their flags and cases):\n\n")
 	for _, name := range known(livenessCommands) {
 		fmt.Fprintf(os.Stderr, "  %-9s %s\n", name, livenessCommands[name].about)
 	}
@@ -72,7 +72,7 @@ func main() {
 		return
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	context.AfterFunc(ctx, stop) // the second signal ends it at once
+	context.AfterFunc(ctx, stop) // the second signal kills the process
 	if len(os.Args) > 1 {
 		if command, found := livenessCommands[os.Args[1]]; found {
 			exit(command.main(ctx, os.Args[1], os.Args[2:]))
@@ -212,7 +212,7 @@ func (c choice) plan(seed uint64) ([]planned, error) {
 		return nil, err
 	}
 	if c.faults == "all" && !cluster.HasLimits() {
-		fmt.Println("cpu-limit, cpu-starved and memory-limit are left out: they need control groups of version 1")
+		fmt.Println("cpu-limit, cpu-starved and memory-limit are left out: they need cgroup v1")
 		faults = slices.DeleteFunc(faults, func(name string) bool {
 			return strings.HasSuffix(name, "-limit") || name == "cpu-starved"
 		})

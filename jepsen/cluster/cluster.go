@@ -38,7 +38,7 @@ type Cluster struct {
 
 // Options select the parts of a cluster that only some tests need.
 type Options struct {
-	ShortLog bool // a node that was away for a moment needs a snapshot
+	ShortLog bool // a node that was down for a moment needs a snapshot
 	Names    bool // the nodes advertise DNS names, which a resolver of the harness answers
 	Plugin   bool // the KeyManager is an external plugin
 	Etcd     bool // the program is etcd
@@ -88,7 +88,8 @@ func Start(server, dir string, n int, options Options) (*Cluster, error) {
 	}
 	for i := range n {
 		name := fmt.Sprintf("n%d", i+1)
-		c.Nodes = append(c.Nodes, c.newNode(name, fmt.Sprintf("10.77.0.%d", i+1), server, filepath.Join(dir, name)))
+		host := fmt.Sprintf("10.77.0.%d", i+1)
+		c.Nodes = append(c.Nodes, c.newNode(name, host, server, filepath.Join(dir, name)))
 	}
 	if err := c.found(); err != nil {
 		c.Close()
@@ -170,7 +171,8 @@ func (n *Node) configure() error {
 		advertise = fmt.Sprintf(`advertise = "%[1]s:%[2]s" api_advertise = "%[1]s:%[3]s" `,
 			n.advertised(), peerPort, apiPort)
 	}
-	return os.WriteFile(n.dir+"/server.conf", fmt.Appendf(nil, config, n.dir, n.Host, n.Name, keyManager, advertise), 0o600)
+	text := fmt.Appendf(nil, config, n.dir, n.Host, n.Name, keyManager, advertise)
+	return os.WriteFile(n.dir+"/server.conf", text, 0o600)
 }
 
 // Close ends all nodes and removes their networks. What they have written stays: mount -o loop .../n1/disk.img

@@ -24,7 +24,7 @@ type logPipe struct {
 
 func (n *Node) LogFile() string { return n.dir + "/log" }
 
-// open returns the writing end of a new pipe. The reader ends when all writers have closed that end.
+// open returns the writing end of a new pipe. The reader stops when all writers have closed that end.
 func (p *logPipe) open(path string) (*os.File, error) {
 	file, err := os.OpenFile(path, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {

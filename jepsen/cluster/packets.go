@@ -3,7 +3,6 @@
 package cluster
 
 import (
-	"bufio"
 	"errors"
 	"fmt"
 	"os/exec"
@@ -95,20 +94,9 @@ func (n *Node) ResetConnections(percent int) (Undo, error) {
 // DelayPackets holds back what is sent to the node: by the given nodes, or by anybody if none is given.
 func (n *Node) DelayPackets(delay, jitter time.Duration, from ...*Node) (Undo, error) {
 	holder := exec.Command("ip", "netns", "exec", n.space, n.tools+"/faultnet", "0", fmt.Sprint(delay.Milliseconds()), fmt.Sprint(jitter.Milliseconds()))
-	in, err := holder.StdinPipe() // it ends when this is closed, or this process ends
+	end, err := startHolder(holder)
 	if err != nil {
-		return nil, err
-	}
-	out, err := holder.StdoutPipe()
-	if err != nil {
-		return nil, err
-	}
-	if err := holder.Start(); err != nil {
-		return nil, err
-	}
-	end := func() error { return errors.Join(in.Close(), holder.Wait()) }
-	if _, err := bufio.NewReader(out).ReadString('\n'); err != nil {
-		return nil, errors.Join(fmt.Errorf("packets to %s are not delayed: %w", n.Name, err), end())
+		return nil, fmt.Errorf("packets to %s are not delayed: %w", n.Name, err)
 	}
 	pass, err := n.filter(sentBy(from) + "-j NFQUEUE --queue-num 0 --queue-bypass")
 	if err != nil {

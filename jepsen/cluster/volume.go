@@ -40,20 +40,8 @@ func freezeVolume(root *os.File) (thaw func() error, err error) {
 	holder := exec.Command("sh", "-c", script)
 	holder.ExtraFiles, holder.Stderr = []*os.File{root}, os.Stderr
 	holder.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
-	in, err := holder.StdinPipe()
-	if err != nil {
-		return nil, err
-	}
-	out, err := holder.StdoutPipe()
-	if err != nil {
-		return nil, err
-	}
-	if err := holder.Start(); err != nil {
-		return nil, err
-	}
-	thaw = func() error { return errors.Join(in.Close(), holder.Wait()) }
-	if _, err := out.Read(make([]byte, 1)); err != nil {
-		return nil, fmt.Errorf("cannot freeze %s: %w", root.Name(), errors.Join(err, thaw()))
+	if thaw, err = startHolder(holder); err != nil {
+		return nil, fmt.Errorf("cannot freeze %s: %w", root.Name(), err)
 	}
 	return thaw, nil
 }

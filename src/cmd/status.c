@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* `status` and `cluster status`: the verdict, and each problem with its remedy. `status` also works on a single server. */
+/* `status` and `cluster status`: the verdict, and each problem with its remedy. `status` needs no cluster. */
 #include "api/cluster_problems.h"
 #include "cmd/cluster_print.h"
 #include "cmd/commands.h"
@@ -107,7 +107,8 @@ static enum code show_any(struct cli *cli, const void *options, struct err *err)
 
 static const struct flag status_flags[] = {
 	CLI_FLAGS(struct status_options),
-	FLAG_BOOL(struct status_options, check, "check", "Exit with 3 if the health is degraded, and 4 without a quorum"),
+	FLAG_BOOL(struct status_options, check, "check",
+		  "Exit with 3 if the health is degraded, and 4 without a quorum"),
 	FLAG_END,
 };
 const struct cli_command cmd_status = { { "status", status_flags }, sizeof(struct status_options), show_any };

@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The state of this node: the rules (pure), and the tasks that feed them. One steps the rules every 200 ms. Others ask
  * the leader for a confirmed read every second. The budget counts from the start of the last such read, and a further
- * task saves that time. No task waits for the disk on the loop. While no leader is heard, the other members are asked whether they hear one (V3; others.c). */
+ * task saves that time. No task waits for the disk on the loop. A node without a leader asks the other members
+ * whether they have one (V3; others.c). */
 #include "node/availability.h"
 
 #include "base/arena.h"
@@ -25,11 +26,11 @@ enum {
 	PORT_PAUSE_MS = 30 * 1000, /* out and back at most once in it */
 	LOOK_MS = 200,
 	CONFIRM_MS = 1000,
-	CONFIRMERS = 4,        /* reads overlap, so a node that lags by some seconds still gets one confirmed each second */
+	CONFIRMERS = 4,        /* reads overlap, so a node that lags by seconds still gets one confirmed each second */
 	SAVE_MS = 2000,        /* this write also shows a stalled disk in an idle cluster (raft/health.h) */
 	STALE_MS = 8500,       /* a deleted entry is signed for less than 10 s */
 	STALE_GRACE_MS = 1500, /* the next read may end the staleness, so the port stays open meanwhile */
-	LEADER_GAP_MS = 5000,  /* a node on a lossy link hears its leader only now and then */
+	LEADER_GAP_MS = 5000,  /* a lossy link interrupts the contact with the leader */
 	CUT_OFF_MS = 1000,  /* V3: a leader was there for others so long after this node last heard one */
 };
 
@@ -368,7 +369,7 @@ static void watch(void *arg)
 	while (task_sleep(LOOK_MS) == CODE_OK);
 }
 
-/* Several tasks run this. Whichever is free starts the read that is due. Without a leader, one waiting read suffices. */
+/* Several tasks run this. Whichever is free starts the next read. Without a leader, one waiting read suffices. */
 static void confirm(void *arg)
 {
 	struct availability *self = arg;

@@ -8,12 +8,12 @@
 
 /* May this node answer? (availability.md "States", "Calls".) A server without a cluster {} block always may.
  *
- *            hears a leader, confirmed                 no leader for 10 s, budget left, and no other member hears one
- *   OUT -------------------------------> LED ------------------------------------------> ALONE
- *    ^  <---- stale; 10 s without ------ |  <------- hears a leader ---------------------- |
- *    |        authority or budget; another                                                 |
- *    |        member hears a leader                                                        |
- *    +-------- 10 s without authority or budget; another member hears a leader ------------+
+ *   From         To      When
+ *   OUT          LED     it has contact with a leader, which has confirmed that its state is current
+ *   LED          ALONE   it has had no leader for 10 s, has budget left, and no other member has a leader
+ *   ALONE        LED     it has contact with a leader again
+ *   LED          OUT     its state is stale
+ *   LED, ALONE   OUT     it has had no authority or no budget for 10 s, or only other members have a leader
  *
  * A leader that has gone is waited for: until 10 s are over a node stays what it was, and calls wait. */
 enum node_state { NODE_OUT, NODE_LED, NODE_ALONE };
@@ -45,7 +45,7 @@ struct availability_machine {
 	int64_t fresh_wall_ms; /* 0: never since it joined */
 
 	int64_t heard_ms;          /* of the last step that heard a leader; at the start that of the first step */
-	bool knows_leader;         /* a leader was heard at the last step or shortly before */
+	bool knows_leader;         /* it had contact with a leader at the last step or shortly before */
 	int64_t stepped_ms;        /* of the last step */
 	int64_t stale_since_ms;    /* see availability_machine_is_stale; -1: it is not */
 	int64_t unusable_since_ms; /* without authority or budget; -1: it is not */

@@ -16,7 +16,8 @@
  *   bootstrap_check.c  what a founder asks before: is there a cluster already?
  *   status.c    what others may know of the replica; survey.c: what members say of themselves
  *   learned_members.c   members that the state does not have yet
- *   member_reports.c    each member's last report; health_monitor.c: the health model on them; await_members.c: waiting for members to hold an index
+ *   member_reports.c    each member's last report; health_monitor.c: the health model on them
+ *   await_members.c     waiting for members to hold an index
  *   second_voter.c    one voter to two; copies of the state to members
  *   install.c   copies of the state from a member, and how one takes the state's place
  *   member_service.c    requests between members that the layer above answers
@@ -205,7 +206,7 @@ struct replica {
 	bool handed_over;
 	struct replica_view view;
 	struct core_status published; /* as of the loop's last turn but a few */
-	struct { uint64_t id; bool up; int64_t last_heard_ms; char why[sizeof((struct link_status *)0)->why]; } published_links[CONF_MAX];
+	struct { uint64_t id; bool up; int64_t last_heard_ms; char why[LINK_WHY_MAX]; } published_links[CONF_MAX];
 	int64_t published_ms;
 	bool publish_now; /* the raft loop's: somebody leads, or a peer is connected, who did not before */
 	struct capacity capacity;

@@ -4,7 +4,8 @@
 A test is a function with the mark @test; it gets a World: a fresh folder, free ports on 127.0.0.1, and all that it starts. When it ends, however
 it ends, what it started is ended and the folder is removed. Children die with this process even if it is killed.
 """
-import base64, collections, functools, glob, json, os, pathlib, random, re, resource, shutil, signal, socket, subprocess, sys, tempfile, time
+import base64, collections, functools, glob, json, os, pathlib, random, re, resource, shutil, signal, socket
+import subprocess, sys, tempfile, time
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 ROOT = os.path.dirname(os.path.dirname(HERE))

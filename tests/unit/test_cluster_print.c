@@ -79,7 +79,8 @@ TEST(status_as_json)
 		"\"disk_free_mb\":5000,\"peer_key\":\"5f\",\"former_peer_key\":\"\",\"clock_ahead_ms\":0,"
 		"\"healthy\":true,\"lag_ms\":20,\"disk_wait_ms\":0,\"apply_wait_ms\":0,\"sign_wait_ms\":0}],"
 		"\"health\":\"degraded\",\"problems\":[{\"code\":\"ca_expires\",\"members\":[\"n\\\"1\"],"
-		"\"text\":\"the CA of n\\\"1 has expired\",\"remedy\":\"Its log says why the CA has not been replaced.\","
+		"\"text\":\"the CA of n\\\"1 has expired\","
+		"\"remedy\":\"Its log says why the CA has not been replaced.\","
 		"\"degrades\":true}]}\n");
 	free(text);
 }
@@ -133,7 +134,8 @@ TEST(status_warns)
 	assert_non_null(strstr(text, "n2, asked at its API port whether it hears a leader: hears a leader"));
 	assert_non_null(strstr(text, "Need a leader    : 3 agents that re-attest instead of renewing, the first SVID of them ends in 0 s\n"));
 	assert_non_null(strstr(text, "Warning: the states of 'n1' and 'n2' differ\n"));
-	assert_non_null(strstr(text, "n1 is up, but its API address h:2 cannot be reached from here (connection refused)"));
+	assert_non_null(strstr(text, "n1 is up, but its API address h:2 cannot be reached from here "
+				     "(connection refused)"));
 	assert_non_null(strstr(text, "n1 lags by 1001 changes"));
 	assert_non_null(strstr(text, "the CA of n1 expires within a day"));
 	assert_non_null(strstr(text, "n1 has 100 MiB of disk left"));

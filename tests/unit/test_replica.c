@@ -38,7 +38,8 @@ static bool has_worker_thread(void)
 
 	CHECK(glob("/proc/self/task/*/comm", 0, NULL, &threads) == 0);
 	for (size_t i = 0; i < threads.gl_pathc; i++)
-		found |= file_read_line(threads.gl_pathv[i], arena, &name, NULL) == CODE_OK && strcmp(name, "worker") == 0;
+		found |= file_read_line(threads.gl_pathv[i], arena, &name, NULL) == CODE_OK &&
+			 strcmp(name, "worker") == 0;
 	globfree(&threads);
 	return found;
 }
