@@ -8,7 +8,8 @@
  *   parcel.c    proposals -> parcels -> the leader's log entries; own and other nodes'
  *   capacity.c  the room that the log has
  *   pipeline.c  the apply thread; checkpoints.c: the checkpoint thread
- *   peers.c     the links: messages of consensus, forwarded parcels, confirmed reads
+ *   peers.c     the links: messages of consensus, forwarded writes
+ *   disk_writes.c, log_reads.c   the core's disk callbacks; confirmed_reads.c: ReadIndex, waiting for an index
  *   cluster.c   who is a member: the table, requests to the leader, transfer; autopilot_inside.h lists the rest
  *   join.c      how a node becomes a member
  *   member_changes.c    an operator's: how they come to this loop; removal, voter to signer and back
@@ -343,7 +344,9 @@ void peers_close(struct replica *replica);
 extern const struct core_io replica_io;
 bool peers_forward(struct replica *replica, struct parcel *parcel); /* to the leader; false: not now */
 void foreign_answer_all(struct replica *replica, const char *why);  /* not taken: try elsewhere */
-void waiters_wake(struct replica *replica);                         /* under the lock */
+
+/* confirmed_reads.c */
+void waiters_wake(struct replica *replica); /* under the lock */
 
 /* cluster.c */
 enum code cluster_is_configured(const struct replica *replica, struct err *err); /* else there is no cluster {} block */
@@ -467,7 +470,7 @@ enum code position_from_proto(const Pb__Triple *from, struct position *out, stru
 /* replica.c */
 enum code replica_start_core(struct replica *replica, struct err *err); /* from replica->recovered and the state */
 
-/* peers.c */
+/* disk_writes.c */
 /* In a task of the raft loop, while no core writes the vote record: returns when the term is durable. */
 enum code replica_store_term(struct replica *replica, uint64_t term, struct err *err);
 void replica_log_reset(struct replica *replica, uint64_t index, uint64_t term);
