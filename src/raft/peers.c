@@ -1,16 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* What the core wants done, and the links: messages of consensus, parcels for the leader, confirmed reads. All on the raft loop, but
- * for replica_barrier and replica_await, which tasks of any loop call. */
+/* Connects the core to the links: Raft messages, link events, requests of other members, and forwarded writes.
+ * Everything here runs on the raft loop. */
 #include "raft/replica_inside.h"
 
 #include "base/clock.h"
-#include "base/cond.h"
 #include "base/file_later.h"
-#include "base/letter.h"
 #include "base/limits.h"
 #include "base/log.h"
 #include "base/metric.h"
 #include "base/rand.h"
+#include "raft/confirmed_reads.h"
+#include "raft/disk_writes.h"
 #include "raft/log_reads.h"
 #include "raft/node.h"
 #include "raft/rebuild.h"
@@ -21,147 +21,9 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { FORWARD_MS = 10 * 1000, READ_MS = 5 * 1000, RETRY_MS = 20, TELL_AGAIN_MS = 60 * 1000 };
+enum { FORWARD_MS = 10 * 1000, RETRY_MS = 20, TELL_AGAIN_MS = 60 * 1000 };
 
 /* --- the core's callbacks --- */
-
-struct vote_write {
-	struct message done;
-	struct replica *replica;
-	uint64_t core;    /* the core_number that asked for it; 0: a task waits */
-	struct wait wait; /* that task's */
-	bool released;    /* by the task or by the completion; the second of them frees it */
-};
-
-static void vote_written(struct message *message)
-{
-	struct vote_write *write = LIST_ITEM(message, struct vote_write, done);
-	struct replica *r = write->replica;
-
-	if (write->core == 0 && !write->released) {
-		wait_done(&write->wait);
-		write->released = true;
-		return;
-	}
-	if (r->core != NULL && write->core == r->core_number) {
-		replica_tick(r);
-		core_vote_stored(r->core);
-	}
-	free(write);
-}
-
-static struct vote_write *begin_vote_write(struct replica *r, uint64_t core, uint64_t term, uint64_t voted_for)
-{
-	struct vote_write *write = xcalloc(1, sizeof *write);
-
-	write->done.deliver = vote_written;
-	write->replica = r;
-	write->core = core;
-	vote_write_async(r->vote, term, voted_for, r->loop, &write->done);
-	return write;
-}
-
-static void io_vote(void *ctx, uint64_t term, uint64_t voted_for)
-{
-	struct replica *r = ctx;
-
-	begin_vote_write(r, r->core_number, term, voted_for);
-}
-
-enum code replica_store_term(struct replica *r, uint64_t term, struct err *err)
-{
-	struct vote_write *write = begin_vote_write(r, 0, term, 0);
-	enum code rc = task_wait(&write->wait, INT64_MAX);
-
-	if (write->released)
-		free(write);
-	else
-		write->released = true;
-	return rc == CODE_OK ? rc : err_set(err, rc, "this node is stopping");
-}
-
-struct log_write {
-	struct wal_write wal; /* first: `done` is its first */
-	struct replica *replica;
-	uint64_t core; /* which one hears of its end; 0: none */
-	struct entry *entries[];
-};
-
-static void log_written(struct message *message)
-{
-	struct log_write *write = (struct log_write *)message;
-	struct replica *r = write->replica;
-	uint64_t core = write->core;
-
-	for (size_t i = 0; i < write->wal.n; i++)
-		entry_unref(write->entries[i]);
-	free(write);
-	if (core == 0 || r->core == NULL || core != r->core_number) /* a core that is gone asked for it */
-		return;
-	replica_tick(r);
-	core_stored(r->core);
-}
-
-static struct log_write *new_write(struct replica *r, uint64_t first, struct entry *const *entries, size_t n)
-{
-	struct log_write *write = xcalloc(1, sizeof *write + n * sizeof *write->entries);
-
-	write->replica = r;
-	write->wal.done.deliver = log_written;
-	write->wal.first = first;
-	write->wal.entries = write->entries;
-	write->wal.n = n;
-	for (size_t i = 0; i < n; i++)
-		write->entries[i] = entry_ref(entries[i]);
-	return write;
-}
-
-static void io_write(void *ctx, uint64_t first, struct entry *const *entries, size_t n)
-{
-	struct replica *r = ctx;
-	struct log_write *write = new_write(r, first, entries, n);
-
-	write->core = r->core_number;
-	wal_write(r->wal, &write->wal);
-}
-
-static void io_log_reset(void *ctx, uint64_t next)
-{
-	struct replica *r = ctx;
-
-	replica_log_reset(r, next - 1, core_term_of(r->core, next - 1));
-}
-
-void replica_log_reset(struct replica *r, uint64_t index, uint64_t term)
-{
-	r->reset_index = index;
-	r->reset_term = term;
-	wal_reset(r->wal, &new_write(r, 0, NULL, 0)->wal, index, term);
-}
-
-struct after_log {
-	struct wal_write wal; /* first */
-	struct message *then;
-};
-
-static void log_settled(struct message *message)
-{
-	struct after_log *after = (struct after_log *)message;
-	struct message *then = after->then;
-
-	free(after);
-	then->deliver(then);
-}
-
-/* The same reset once more: its completion comes after all that was asked for before. */
-void replica_after_log(struct replica *r, struct message *message)
-{
-	struct after_log *after = xcalloc(1, sizeof *after);
-
-	after->wal.done.deliver = log_settled;
-	after->then = message;
-	wal_reset(r->wal, &after->wal, r->reset_index, r->reset_term);
-}
 
 static bool io_send(void *ctx, uint64_t to, const struct peer_message *message)
 {
@@ -281,9 +143,9 @@ __attribute__((noreturn)) static void io_diverged(void *ctx, uint64_t leader, ui
 }
 
 const struct core_io replica_io = {
-	.vote = io_vote,
-	.write = io_write,
-	.log_reset = io_log_reset,
+	.vote = disk_write_vote,
+	.write = disk_write_log,
+	.log_reset = disk_reset_log,
 	.send = io_send,
 	.queued = io_queued,
 	.read_log = log_reads_start,
@@ -550,207 +412,6 @@ bool peers_forward(struct replica *r, struct parcel *parcel)
 	return true;
 }
 
-/* --- confirmed reads --- */
-
-struct read_request {
-	struct core_read core;
-	struct replica *replica;
-	struct link_request *request; /* another node's */
-	struct barrier *barrier;      /* or a task of this node */
-};
-
-struct barrier {
-	struct letter letter;
-	struct link_call call;
-	struct replica *replica;
-	enum code code;
-	uint64_t index;
-};
-
-static void barrier_done(struct barrier *barrier, enum code code, uint64_t index)
-{
-	barrier->code = code;
-	barrier->index = index;
-	letter_answer(&barrier->letter);
-}
-
-static void read_confirmed(struct core_read *core, enum code code, uint64_t index)
-{
-	struct read_request *read = LIST_ITEM(core, struct read_request, core);
-
-	if (read->barrier != NULL) {
-		barrier_done(read->barrier, code, index);
-	} else {
-		Pb__ReadAnswer answer = PB__READ_ANSWER__INIT;
-		OWN_BUF body = { 0 };
-		struct err err = { 0 };
-
-		answer.index = index;
-		if (code == CODE_OK)
-			core_hurry(read->replica->core, read->request->from);
-		message_pack(&answer, &body);
-		err_set(&err, CODE_UNAVAILABLE, "leadership was lost");
-		link_answer(read->request, code, (struct span){ body.data, body.len }, &err);
-	}
-	free(read);
-}
-
-static enum code begin_read(struct replica *r, struct link_request *request, struct barrier *barrier, struct err *err)
-{
-	struct read_request *read = xcalloc(1, sizeof *read);
-	enum code rc;
-
-	read->core.done = read_confirmed;
-	read->replica = r;
-	read->request = request;
-	read->barrier = barrier;
-	rc = core_read(r->core, &read->core, err);
-	if (rc != CODE_OK)
-		free(read);
-	return rc;
-}
-
-static void answer_read(struct replica *r, struct link_request *request)
-{
-	struct err err = { 0 };
-
-	if (r->core == NULL || begin_read(r, request, NULL, &err) != CODE_OK) {
-		if (err.code == CODE_OK)
-			err_set(&err, CODE_UNAVAILABLE, "this node has not started");
-		link_answer(request, CODE_UNAVAILABLE, (struct span){ 0 }, &err);
-	}
-}
-
-static void leader_answered(struct link_call *call, const struct link_answer *answer)
-{
-	struct barrier *barrier = LIST_ITEM(call, struct barrier, call);
-	OWN_STRUCT(arena) arena = arena_new();
-	const Pb__ReadAnswer *body = NULL;
-
-	if (answer->outcome == LINK_ANSWERED && answer->code == CODE_OK)
-		body = message_unpack(&pb__read_answer__descriptor, answer->body, arena);
-	barrier_done(barrier, body == NULL ? CODE_UNAVAILABLE : CODE_OK, body == NULL ? 0 : body->index);
-}
-
-static void barrier_begin(struct letter *letter)
-{
-	struct barrier *barrier = LIST_ITEM(letter, struct barrier, letter);
-	struct replica *r = barrier->replica;
-
-	replica_tick(r);
-	if (r->core == NULL || r->role.leader == 0) {
-		barrier_done(barrier, CODE_UNAVAILABLE, 0);
-	} else if (r->role.leader == r->id) {
-		if (begin_read(r, NULL, barrier, NULL) != CODE_OK)
-			barrier_done(barrier, CODE_UNAVAILABLE, 0);
-	} else if (r->links == NULL) {
-		barrier_done(barrier, CODE_UNAVAILABLE, 0);
-	} else {
-		barrier->call.done = leader_answered;
-		link_call(r->links, r->role.leader, METHOD_READ, (struct span){ 0 }, clock_mono_ms() + READ_MS, &barrier->call);
-	}
-}
-
-static enum code ask_index(struct replica *r, int64_t deadline_ms, uint64_t *index)
-{
-	struct barrier *barrier = xcalloc(1, sizeof *barrier);
-	enum code rc;
-
-	letter_init(&barrier->letter, NULL);
-	barrier->replica = r;
-	letter_send(&barrier->letter, r->loop, barrier_begin);
-	rc = letter_wait(&barrier->letter, deadline_ms);
-	if (rc == CODE_OK) {
-		rc = barrier->code;
-		*index = barrier->index;
-	}
-	letter_unref(&barrier->letter);
-	return rc;
-}
-
-enum code replica_barrier(struct replica *r, int64_t deadline_ms, struct err *err)
-{
-	int64_t latest_ms = clock_sooner(deadline_ms, LIMIT_WAIT_LEADER_MS);
-	uint64_t index = 0;
-	enum code rc;
-
-	if (r->cluster == NULL)
-		return CODE_OK; /* what one voter has acknowledged, it has applied */
-	while ((rc = ask_index(r, latest_ms, &index)) == CODE_UNAVAILABLE && clock_mono_ms() + RETRY_MS < latest_ms)
-		if ((rc = task_sleep(RETRY_MS)) != CODE_OK)
-			break;
-	if (rc == CODE_CANCELLED)
-		return err_set(err, rc, "the call was cancelled");
-	if (rc != CODE_OK)
-		return err_set(err, CODE_UNAVAILABLE, "no leader has confirmed that this node's state is current");
-	return replica_await(r, index, latest_ms, err);
-}
-
-/* --- waiting for an index --- */
-
-static void waiter_unref(struct waiter *waiter)
-{
-	if (atomic_fetch_sub(&waiter->refs, 1) == 1)
-		free(waiter);
-}
-
-static void waiter_delivered(struct message *message)
-{
-	struct waiter *waiter = LIST_ITEM(message, struct waiter, message);
-
-	wait_done(&waiter->wait);
-	waiter_unref(waiter);
-}
-
-void waiters_wake(struct replica *r)
-{
-	LIST_FOR_SAFE(item, &r->waiters) {
-		struct waiter *waiter = LIST_ITEM(item, struct waiter, link);
-
-		if (waiter->index > r->status.applied)
-			continue;
-		list_remove(&waiter->link);
-		waiter->message.deliver = waiter_delivered;
-		loop_post(waiter->home, &waiter->message);
-	}
-}
-
-enum code replica_await(struct replica *r, uint64_t index, int64_t deadline_ms, struct err *err)
-{
-	struct waiter *waiter;
-	uint64_t at;
-	enum code rc;
-
-	pthread_mutex_lock(&r->lock);
-	at = r->status.applied;
-	if (at >= index) {
-		pthread_mutex_unlock(&r->lock);
-		return CODE_OK;
-	}
-	waiter = xcalloc(1, sizeof *waiter);
-	waiter->index = index;
-	waiter->home = loop_self();
-	atomic_init(&waiter->refs, 2);
-	list_init(&waiter->link);
-	list_push(&r->waiters, &waiter->link);
-	if (r->resting)
-		pthread_cond_signal(&r->work);
-	pthread_mutex_unlock(&r->lock);
-	rc = task_wait(&waiter->wait, deadline_ms);
-	pthread_mutex_lock(&r->lock);
-	at = r->status.applied;
-	if (rc != CODE_OK && waiter->link.next != &waiter->link) { /* nobody will deliver it */
-		list_remove(&waiter->link);
-		waiter_unref(waiter);
-	}
-	pthread_mutex_unlock(&r->lock);
-	waiter_unref(waiter);
-	if (rc == CODE_OK)
-		return CODE_OK;
-	return err_set(err, rc == CODE_CANCELLED ? rc : CODE_UNAVAILABLE, "node '%s' has not reached revision %llu (at %llu)",
-		       r->cluster == NULL ? r->node_id : r->cluster->name, (unsigned long long)index, (unsigned long long)at);
-}
-
 /* --- requests --- */
 
 static void on_request(void *ctx, struct link_request *request)
@@ -766,7 +427,7 @@ static void on_request(void *ctx, struct link_request *request)
 		restore_answer(r, request);
 		break;
 	case METHOD_READ:
-		answer_read(r, request);
+		confirmed_read_answer(r, request);
 		break;
 	case METHOD_SWITCH:
 		growth_answer(r, request);
