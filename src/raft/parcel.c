@@ -24,7 +24,7 @@
 
 enum { WARN_AGAIN_MS = 60 * 1000, UNDER_WAY = 2, GATHER_MS = 5 };
 
-/* Group commit on the leader: further parcels wait until a majority has stored one of these entries, and then share an
+/* Group commit on the leader: further writes wait until a majority has stored one of these entries, and then share an
  * entry. The leader's own disk need not be part of that majority. */
 enum { SUBMISSIONS_OPEN = 2 };
 

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* sim [-s SEED] [-n SEEDS] [-t SECONDS OF WALL TIME] [-f FAULT SECONDS] [-w RULE LEFT OUT] [-x] [-g] [-k] [-u] [-v] [-m FROM MS]
+/* sim [-s SEED] [-n SEEDS] [-t SECONDS OF WALL TIME] [-f FAULT SECONDS] [-w RULE LEFT OUT]
+ *     [-x] [-g] [-k] [-u] [-v] [-m FROM MS]
  *
  * A seed has two runs: many faults at once (course.c), then one fault at a time with checks of liveness (gray.c).
  * -g: only the second run. -k: only killed and frozen leaders, with a line for each pause of the writes.

@@ -144,8 +144,8 @@ static void receive_append(struct core *core, uint64_t from, const struct peer_m
 		return;
 	}
 	if (core->writes_bytes > CORE_OPEN_BYTES) {
-		/* The disk hangs or is far behind. Taking only the heartbeat bounds the memory, and unlike a rejection it
-		 * does not make the leader send the same entries again and again. */
+		/* The disk hangs or is far behind. Taking only the heartbeat bounds the memory, and unlike a rejection
+		 * it does not make the leader send the same entries again and again. */
 		struct peer_message empty = { .kind = PEER_APPEND, .term = message->term };
 
 		step_piece(core, from, &empty, commit, mirror_term_of(core->mirror, commit), 0, 0);
@@ -180,7 +180,8 @@ static enum code receive_append_result(struct core *core, uint64_t from, const s
 				       ", the leader's last is %" PRIu64,
 				       from, message->append_result.last_index, mirror_last(core->mirror));
 		if (message->append_result.rejected > 0)
-			rollback_rejected(core, from, message->append_result.rejected, message->append_result.last_index);
+			rollback_rejected(core, from, message->append_result.rejected,
+					  message->append_result.last_index);
 		core_stream_answer(core, from, message->append_result.rejected, message->append_result.last_index);
 	}
 	in.append_entries_result.version = 2;

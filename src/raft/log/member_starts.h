@@ -8,8 +8,8 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-/* The start number of each member that this node has admitted last, and which start that was (V19): what tells a member
- * whose data directory was rolled back. A file of its own, `data_dir/node/seen`; on one thread. Feeds the rows of
+/* The start number and boot ID that this node has last admitted for each member (V19). They reveal a member whose data
+ * directory was rolled back. A file of its own, `data_dir/node/seen`; on one thread. Feeds the rows of
  * link_set_members and keeps what link_events.started brings. */
 enum { SEEN_BOOT_LEN = 16 };
 struct seen;
