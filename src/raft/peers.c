@@ -14,6 +14,7 @@
 #include "raft/log_reads.h"
 #include "raft/node.h"
 #include "raft/rebuild.h"
+#include "raft/rollback_record.h"
 #include "raft/signer.h"
 #include "store/codec.h"
 
@@ -36,7 +37,7 @@ static bool io_send(void *ctx, uint64_t to, const struct peer_message *message)
 	return link_send(r->links, to, bytes.data, bytes.len, message->kind == PEER_APPEND && message->append.n > 0);
 }
 
-/* What the peers announced when their links came up. A link can be older than the core, so the core cannot keep this. */
+/* What the peers announced when their links came up. The core cannot keep this: a link can be older than the core. */
 struct peer_features {
 	size_t n;
 	struct {
@@ -64,11 +65,13 @@ static enum core_link io_link(void *ctx, uint64_t peer)
 	struct replica *r = ctx;
 	struct link_status status;
 
-	if (r->links == NULL || r->peer_features == NULL || !link_status(r->links, peer, &status) || !status.up)
+	if (r->links == NULL || !link_status(r->links, peer, &status))
 		return CORE_LINK_DOWN;
-	for (size_t i = 0; i < r->peer_features->n; i++)
+	if (!status.up)
+		return status.opening ? CORE_LINK_OPENING : CORE_LINK_DOWN;
+	for (size_t i = 0; r->peer_features != NULL && i < r->peer_features->n; i++)
 		if (r->peer_features->of[i].member == peer)
-			return (r->peer_features->of[i].features & FEATURE_THIRD) != 0 ? CORE_LINK_FULL : CORE_LINK_BASIC;
+			return r->peer_features->of[i].features & FEATURE_THIRD ? CORE_LINK_FULL : CORE_LINK_BASIC;
 	return CORE_LINK_DOWN;
 }
 
@@ -137,9 +140,10 @@ __attribute__((noreturn)) static void io_diverged(void *ctx, uint64_t leader, ui
 		  KV_NUM("conflict_index", (int64_t)index), KV_NUM("commit_index", (int64_t)commit),
 		  KV("cause", "another member was restored from an older copy of its data directory, "
 			      "and helped to elect a leader while this node was unreachable"),
-		  KV("remedy", "back up this node's data_dir. To keep the cluster's current state, run `cluster remove` "
-			       "for this node and join it again with an empty data_dir. To keep this node's state instead, "
-			       "stop all servers, run `cluster recover` here and join the others again"));
+		  KV("remedy", "back up this node's data_dir. To keep the cluster's current state, run "
+			       "`cluster remove` for this node and join it again with an empty data_dir. To keep this "
+			       "node's state instead, stop all servers, run `cluster recover` here and join the others "
+			       "again"));
 }
 
 const struct core_io replica_io = {
@@ -159,6 +163,7 @@ const struct core_io replica_io = {
 	.fatal = io_fatal,
 	.link = io_link,
 	.diverged = io_diverged,
+	.rolled_back = rollback_record_write,
 };
 
 /* --- the links' events --- */
@@ -208,7 +213,7 @@ static void end_removed(void *arg)
 {
 	char *text = arg;
 
-	if (task_sleep(REMOVED_MS) == CODE_OK) { /* else it ends already */
+	if (task_sleep(REMOVED_MS) == CODE_OK) { /* otherwise it is already stopping */
 		file_await_later();
 		log_fatal("This node is no member any more, it stops", KV("error", text));
 	}

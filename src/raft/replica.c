@@ -13,6 +13,7 @@
 #include "base/task.h"
 #include "raft/link/join_token.h"
 #include "raft/rebuild.h"
+#include "raft/rollback_record.h"
 
 #include <assert.h>
 #include <errno.h>
@@ -326,9 +327,11 @@ enum code replica_start_core(struct replica *r, struct err *err)
 		.io = &replica_io,
 		.ctx = r,
 	};
+	struct watermark lost;
 	enum code rc;
 
 	assert(r->n_recovered == 0 || r->triple.index >= r->bare_up_to);
+	TRY(rollback_record_read(r, &lost, err));
 	/* an installed copy that the log does not reach: the log goes (consensus.md "Start") */
 	if ((r->n_recovered == 0 ? 0 : r->recovered_entries[r->n_recovered - 1]->index) < r->triple.index) {
 		for (size_t i = 0; i < r->n_recovered; i++)
@@ -343,6 +346,8 @@ enum code replica_start_core(struct replica *r, struct err *err)
 	r->core_number++;
 	r->role = (struct core_role){ .role = CORE_FOLLOWER };
 	rc = core_start(&options, &r->recovered, &r->core, err);
+	if (rc == CODE_OK && lost.id != 0)
+		core_lost_data(r->core, lost.index, lost.term, lost.active_term);
 	for (size_t i = 0; i < r->n_recovered; i++)
 		entry_unref(r->recovered_entries[i]);
 	free(r->recovered_entries);

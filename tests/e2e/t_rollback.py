@@ -1,10 +1,14 @@
 # SPDX-License-Identifier: Apache-2.0
 """A member whose data directory is replaced by a volume snapshot of its current run (consensus.md R24)."""
+import os
+import pathlib
 import shutil
 import signal
 
 from cluster import Cluster, entries
-from lib import TD, check, test, until
+from lib import SERVER, TD, check, has, run, same, test, until
+
+ROLLED_BACK = "The data directory was rolled back"
 
 
 def create(node, prefix, count):
@@ -29,9 +33,9 @@ def restore_volume_snapshot(node):
     shutil.move(node.data + ".snapshot", node.data)
 
 
-def three_nodes(w):
+def three_nodes(w, steady=True):
     """Returns the cluster, its leader and the two followers."""
-    c = Cluster(w, steady=True)
+    c = Cluster(w, steady=steady)
     until("there are three voters", lambda: all(n.status()["voters"] == 3 for n in c.nodes), 30)
     leader = c.leader()
     return (c, leader, *(n for n in c.nodes if n is not leader))
@@ -49,10 +53,66 @@ def catches_up(w):
     mark = restored.mark()
     restored.start()
     until("the follower has caught up", lambda: "has caught up after the rollback" in restored.log(mark), 30)
-    check(restored.log(mark).count("The data directory was rolled back") == 1, restored.log(mark))
+    check(restored.log(mark).count(ROLLED_BACK) == 1, restored.log(mark))
     other.kill()
     paths |= create(restored, "after", 1)
     check(paths <= set(entries(restored)), "entries are missing")
+
+
+def restarted_without_witness(w):
+    """A follower learns of its rollback from the former leader. That node dies, and the follower restarts.
+
+    Returns the cluster, the former leader, the follower, the third node (stopped, without the entries), and the paths.
+    """
+    c, leader, restored, other = three_nodes(w, steady=False)
+    c.settle()
+    other.kill()
+    take_volume_snapshot(restored)
+    paths = create(leader, "acknowledged", 15)
+    restored.kill()
+    until("there is no leader that could repair the follower", lambda: leader.status()["leader"] == "", 30)
+    restore_volume_snapshot(restored)
+    mark = restored.mark()
+    restored.spawn()
+    until("the follower detects the rollback", lambda: ROLLED_BACK in restored.log(mark), 30)
+    until("the follower has recorded the rollback", lambda: os.path.exists(restored.data + "/raft/rollback"), 30)
+    leader.kill()
+    restored.kill()
+    mark = restored.mark()
+    restored.spawn()
+    until("the follower remembers the rollback", lambda: ROLLED_BACK in restored.log(mark), 30)
+    return c, leader, restored, other, paths
+
+
+@test("rollback-outlasts-restart")
+def outlasts_restart(w):
+    """The two nodes without the acknowledged entries wait for the node that has them."""
+    c, leader, restored, other, paths = restarted_without_witness(w)
+    mark = restored.mark()
+    other.spawn()
+    until("the two followers are connected", lambda: "Peer is connected" in restored.log(mark), 30)
+    leader.start()
+    until("the follower has caught up", lambda: "has caught up after the rollback" in restored.log(mark), 30)
+    check(paths <= set(entries(restored)), "entries are missing")
+    restored.stop()
+    mark = restored.mark()
+    check(ROLLED_BACK not in restored.start().log(mark), restored.log(mark))
+
+
+@test("rollback-recover")
+def recover(w):
+    """A damaged record stops the start. `cluster recover` accepts the loss, so the record no longer applies."""
+    _, _, restored, _, _ = restarted_without_witness(w)
+    restored.kill()
+    record = pathlib.Path(restored.data, "raft", "rollback")
+    intact = record.read_text()
+    record.write_text(intact[:-3])
+    mark = restored.mark()
+    same("exit code", restored.spawn().exit_code(), 1)
+    has("the log", restored.log(mark), "raft/rollback", "is damaged", "cluster remove")
+    record.write_text(intact)
+    same("exit code of recover", run([SERVER, "cluster", "recover", "-yes", "-dataDir", restored.data])[0], 0)
+    create(restored.start(), "recovered", 1)
 
 
 @test("rollback-undetected")

@@ -33,6 +33,7 @@ static struct {
 	bool has_copy, installing;
 	unsigned confs;
 	uint64_t diverged_at;
+	struct watermark lost;
 	bool vote_pending, disk_hangs; /* the vote record is stored at once, unless the disk hangs */
 	enum core_link links[CONF_MAX + 1];
 } box;
@@ -143,7 +144,7 @@ static inline enum core_link io_link(void *ctx, uint64_t peer)
 	return peer <= CONF_MAX ? box.links[peer] : CORE_LINK_DOWN;
 }
 
-static jmp_buf *diverged; /* where a test that expects it goes on */
+static jmp_buf *diverged; /* where a test that expects it continues */
 
 __attribute__((noreturn)) static inline void io_diverged(void *ctx, uint64_t leader, uint64_t index, uint64_t commit)
 {
@@ -154,9 +155,16 @@ __attribute__((noreturn)) static inline void io_diverged(void *ctx, uint64_t lea
 	longjmp(*diverged, 1);
 }
 
+static inline void io_rolled_back(void *ctx, const struct watermark *own)
+{
+	(void)ctx;
+	box.lost = *own;
+}
+
 static const struct core_io io = { io_vote,       io_write,   io_log_reset, io_send, io_queued,  io_read_log,
 				   io_apply,      io_fate,    io_role,      io_conf, io_copy_wanted,
-				   io_copy_ready, io_install, io_fatal,     io_link, io_diverged };
+				   io_copy_ready, io_install, io_fatal,     io_link, io_diverged,
+				   io_rolled_back };
 
 static inline void store_votes(void)
 {

@@ -337,6 +337,12 @@ static void roll_back_without_leader(void)
 	run_for(FAULT_MS);
 	if (counters.elections != elections)
 		violation("%s: a node without the acknowledged entries was elected", fault_name);
+	node_crash(node[0], false); /* it must remember the rollback without the third one */
+	block_between(node[1], node[0]);
+	node_boot(node[0]);
+	run_for(2 * FAULT_MS);
+	if (counters.elections != elections)
+		violation("%s: a restart has made a node forget the rollback", fault_name);
 	heal();
 }
 

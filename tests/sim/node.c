@@ -383,9 +383,15 @@ __attribute__((noreturn)) static void io_diverged(void *ctx, uint64_t leader, ui
 		  ((struct node *)ctx)->id, commit, leader, index);
 }
 
+static void io_rolled_back(void *ctx, const struct watermark *own)
+{
+	((struct node *)ctx)->lost = *own;
+}
+
 static const struct core_io io = { io_vote,       io_write,   io_log_reset, io_send, io_queued,  io_read_log,
 				   io_apply,      io_fate,    io_role,      io_conf, io_copy_wanted,
-				   io_copy_ready, io_install, io_fatal,     io_link, io_diverged };
+				   io_copy_ready, io_install, io_fatal,     io_link, io_diverged,
+				   io_rolled_back };
 
 /* -- turns of the loop
  * ---------------------------------------------------------------------------------------------------------- */
@@ -462,6 +468,8 @@ void node_boot(struct node *node)
 	node->last_turn = now;
 	if (core_start(&with, &found, &node->core, &err) != CODE_OK)
 		violation("node %" PRIu64 " does not start: %s", node->id, err.text);
+	if (node->lost.active_term != 0)
+		core_lost_data(node->core, node->lost.index, node->lost.term, node->lost.active_term);
 	node_turn(node);
 	for (uint64_t id = 1; id <= NODES; id++)
 		if (id != node->id)
@@ -583,6 +591,7 @@ void node_restore(struct node *node, struct node_image *image)
 	node->staged = disk->staged;
 	node->durable_index = disk->durable_index;
 	node->max_applied = disk->max_applied;
+	node->lost = disk->lost;
 	node->rolled_back = true;
 	counters.rollbacks++;
 	free(image);

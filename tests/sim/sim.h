@@ -98,6 +98,7 @@ struct node {
 
 	bool old; /* runs a release without pre-vote */
 	bool rolled_back;
+	struct watermark lost; /* the rollback record on its disk */
 	int64_t disk_hangs_until, disk_slow_until, disk_slow_ms;
 	uint64_t sent_vote_term, sent_vote_for; /* the last vote that has left it, in any life */
 };

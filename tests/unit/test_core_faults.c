@@ -450,9 +450,9 @@ TEST(r24_no_vote_until_it_has_caught_up)
 
 	start_current(3, 1);
 	watermark_from(2, (struct watermark){ 1, 1, 1, 1 });
-	CHECK(!status_now().recovering);
+	CHECK(!status_now().recovering && box.lost.index == 0);
 	watermark_from(2, (struct watermark){ 1, 3, 1, 1 });
-	CHECK(status_now().recovering);
+	CHECK(status_now().recovering && box.lost.index == 3);
 	CHECK(!grants_pre_vote(3, 2, 9, 1));
 	CHECK(!ask_vote(3, 2, 9, 1)->vote_result.granted);
 	tick(700);
@@ -480,13 +480,88 @@ TEST(r24_no_second_vote_in_a_lost_term)
 TEST(r24_a_restarted_node_waits_briefly_for_the_watermarks)
 {
 	start_founder(3, 1);
-	set_links(CORE_LINK_FULL);
+	box.links[2] = CORE_LINK_FULL;
+	box.links[3] = CORE_LINK_DOWN;
 	watermark_from(2, (struct watermark){ .id = 1 });
 	CHECK(!grants_pre_vote(2, 2, 1, 1));
-	tick(1);
-	CHECK(last_sent(PEER_WATERMARKS, 3)->watermarks.wants_reply);
-	tick(299);
+	tick(300);
 	CHECK(grants_pre_vote(2, 2, 1, 1));
+	core_free(box.core);
+}
+
+/* Voter 3 holds the connection while it checks for a clone, which takes longer than an election timeout. */
+TEST(r24_a_restarted_node_waits_longer_for_a_voter_that_runs)
+{
+	start_founder(3, 1);
+	box.links[2] = CORE_LINK_FULL;
+	box.links[3] = CORE_LINK_OPENING;
+	watermark_from(2, (struct watermark){ .id = 1 });
+	tick(2000);
+	CHECK(!grants_pre_vote(2, 2, 1, 1));
+	box.links[3] = CORE_LINK_FULL;
+	tick(200);
+	CHECK(last_sent(PEER_WATERMARKS, 3)->watermarks.wants_reply);
+	CHECK(!grants_pre_vote(2, 2, 1, 1));
+	tick(1800); /* the watermarks never arrive */
+	CHECK(grants_pre_vote(2, 2, 1, 1));
+	core_free(box.core);
+}
+
+TEST(r24_the_watermarks_of_a_leader_suffice_after_its_death)
+{
+	start_founder(3, 1);
+	set_links(CORE_LINK_FULL);
+	watermark_from(2, (struct watermark){ .id = 1 });
+	heartbeat(2, 1);
+	core_leader_died(box.core, 2);
+	CHECK(grants_pre_vote(3, 2, 1, 1));
+	core_free(box.core);
+}
+
+/* Voter 3 has lost entries 2 and 3, and does not know it: it runs 0.2.0, or it takes this node for a learner. */
+TEST(r24_a_node_that_knows_of_a_missing_entry_does_not_take_the_lead)
+{
+	struct peer_message in = append(1, 1, 1, 2, 1);
+
+	start_current(3, 1);
+	watermark_from(2, (struct watermark){ 3, 3, 1, 1 });
+	tick(700);
+	answer_pre_vote(3, 1, true, false);
+	CHECK(box.role.role == CORE_FOLLOWER && box.role.term == 1);
+	CHECK(grants_pre_vote(2, 2, 3, 1));
+	receive(2, &in);
+	store_all();
+	tick(700);
+	answer_pre_vote(3, 1, true, false);
+	CHECK_NUM(box.role.role, CORE_CANDIDATE);
+	core_free(box.core);
+}
+
+TEST(r24_a_candidate_that_learns_of_a_missing_entry_does_not_win)
+{
+	struct peer_message vote = { .kind = PEER_VOTE_RESULT, .term = 2, .vote_result.granted = true };
+
+	start_current(3, 1);
+	tick(700);
+	answer_pre_vote(3, 1, true, false);
+	watermark_from(3, (struct watermark){ 2, 3, 1, 1 });
+	receive(3, &vote);
+	CHECK_NUM(box.role.role, CORE_CANDIDATE);
+	core_free(box.core);
+}
+
+/* The follower ignored the first watermarks if its old log does not show the leader as a voter. */
+TEST(r24_a_rejection_is_answered_with_the_watermarks)
+{
+	struct peer_message rejection = { .kind = PEER_APPEND_RESULT, .term = 2, .append_result = { 2, 1 } };
+
+	lead_three();
+	set_links(CORE_LINK_FULL);
+	tick(100);
+	box.n_sent = 0;
+	receive(3, &rejection);
+	core_flush(box.core);
+	CHECK(last_sent(PEER_WATERMARKS, 3) != NULL);
 	core_free(box.core);
 }
 

@@ -162,6 +162,23 @@ TEST(a_committed_successor_displaces_the_original_at_a_member_that_lags)
 	stop_all();
 }
 
+TEST(a_held_successor_sees_that_the_member_runs)
+{
+	struct link_status status;
+	struct loop *paused;
+
+	start_cluster(FOREVER_MS);
+	paused = pause_node(original);
+	start_copy(6, N3);
+	UNTIL(link_status(copy->links, 1, &status) && status.opening);
+	CHECK(!status.up);
+	original->loop = paused;
+	stop(original);
+	UNTIL(is_up(copy, n1));
+	CHECK(link_status(copy->links, 1, &status) && !status.opening);
+	stop_all();
+}
+
 TEST(a_restart_after_a_crash_waits_for_no_timeout)
 {
 	start_cluster(FOREVER_MS);

@@ -488,7 +488,7 @@ enum code core_start(const struct core_options *options, const struct core_recov
 	core_peers_sync(core);
 	core->promises.stored = (struct promise){ found->term, found->voted_for };
 	election_start(core);
-	core->rollback.wait_until_ms = core->now + core->election;
+	core->rollback.started_ms = core->now;
 	if (stale)
 		core->io->log_reset(core->ctx, first);
 	step_start(core, found, first, n);
@@ -519,7 +519,9 @@ static void step_leader_timeout(struct core *core)
 	struct raft_event event = { .type = RAFT_TIMEOUT };
 	int64_t since_ms = core->now - CORE_SILENCE * (int64_t)core->election;
 
-	core->raft.election_timer_start = (raft_time)(since_ms > core->leads_since_ms ? since_ms : core->leads_since_ms);
+	if (since_ms < core->leads_since_ms)
+		since_ms = core->leads_since_ms;
+	core->raft.election_timer_start = (raft_time)since_ms;
 	core_step(core, &event, NULL, 0);
 }
 

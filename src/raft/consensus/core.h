@@ -44,6 +44,7 @@ struct core_role {
 /* The connection that this node has dialled to a peer. */
 enum core_link {
 	CORE_LINK_DOWN,
+	CORE_LINK_OPENING, /* not usable yet, but the peer's process has completed the TLS handshake */
 	CORE_LINK_BASIC, /* a release up to 0.2.0: it must not get the kinds from PEER_PRE_VOTE on */
 	CORE_LINK_FULL,
 };
@@ -87,6 +88,8 @@ struct core_io {
 	/* The leader has another entry at `index`, which is committed here: the cluster has lost acknowledged entries
 	 * (R24). Does not return. */
 	void (*diverged)(void *ctx, uint64_t leader, uint64_t index, uint64_t commit) __attribute__((noreturn));
+	/* This node is behind its watermark (R24). Store it, and pass it to core_lost_data after each later start. */
+	void (*rolled_back)(void *ctx, const struct watermark *own);
 };
 
 struct core_options {
@@ -146,7 +149,7 @@ void core_read_log(struct core *core, uint64_t peer, struct entry *const *entrie
  * (consensus.md "A leader that has died"). */
 void core_leader_died(struct core *core, uint64_t peer);
 /* This node once stored the committed entry (index, term), and was active in `active_term`. If it is behind that, it
- * neither votes nor campaigns until it has caught up (R24). Members exchange these numbers automatically. */
+ * neither votes nor campaigns until it has caught up (R24). The numbers come from core_io.rolled_back. */
 void core_lost_data(struct core *core, uint64_t index, uint64_t term, uint64_t active_term);
 
 /* The oldest write that is under way is durable. */

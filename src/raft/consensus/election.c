@@ -192,7 +192,7 @@ static void tally(struct core *core)
 		else if (link == CORE_LINK_FULL && peer->answer == ELECTION_UNANSWERED)
 			may_assume &= core->now >= core->campaign.asked_ms + core->heartbeat;
 	}
-	if (granted + (may_assume ? assumed : 0) >= majority)
+	if (granted + (may_assume ? assumed : 0) >= majority && rollback_may_lead(core))
 		prepare(core, mirror_last(core->mirror), mirror_last_term(core->mirror), false,
 			granted >= majority || core->campaign.leader_died);
 }
@@ -378,7 +378,7 @@ static void receive_vote_result(struct core *core, uint64_t from, const struct p
 		return;
 	in.request_vote_result.version = 2;
 	in.request_vote_result.term = message->term;
-	in.request_vote_result.vote_granted = message->vote_result.granted && !core->rollback.recovering; /* R24 */
+	in.request_vote_result.vote_granted = message->vote_result.granted && rollback_may_lead(core); /* R24 */
 	in.request_vote_result.features = message->vote_result.features;
 	in.request_vote_result.capacity = message->vote_result.capacity;
 	core_step_message(core, from, &in, NULL, 0);

@@ -7,7 +7,10 @@
 
 #include "base/log.h"
 
-enum { SHARE_HEARTBEATS = 2 };
+enum {
+	SHARE_HEARTBEATS = 2,
+	RUNNING_VOTER_MS = 4000, /* a member may hold a restarted node's connection for 2 s (link_clones.c) */
+};
 
 /* Returns true if `known` has risen. */
 static bool merge(struct watermark *known, const struct watermark *other)
@@ -51,6 +54,7 @@ static void lost_data(struct core *core, const struct watermark *held)
 			 KV_NUM("acknowledged_index", (int64_t)rollback->own.index), KV_NUM("term", (int64_t)term),
 			 KV_NUM("acknowledged_term", (int64_t)rollback->own.active_term));
 	rollback->recovering = true;
+	core->io->rolled_back(core->ctx, &rollback->own);
 	if (rollback->own.active_term > term)
 		core_adopt_term(core, rollback->own.active_term);
 	else if (core_is_leader(core))
@@ -63,22 +67,23 @@ void core_lost_data(struct core *core, uint64_t index, uint64_t term, uint64_t a
 	core_settle(core);
 }
 
-/* The leader's watermark is the most recent one, so the other voters' watermarks are not needed. */
 static bool waits_for_watermarks(const struct core *core)
 {
-	bool missing = false;
+	int64_t waited_ms = core->now - core->rollback.started_ms;
 
-	if (core->now >= core->rollback.wait_until_ms)
-		return false;
-	for (unsigned i = 0; i < core->n_peers; i++) {
+	for (unsigned i = 0; !core->rollback.leader_has_shared && i < core->n_peers; i++) {
 		const struct core_peer *peer = &core->peers[i];
+		enum core_link link;
 
-		if (peer->has_shared && peer->id == election_leader(core))
-			return false;
-		missing |= !peer->has_shared && conf_is_voter(core_newest_conf(core), peer->id) &&
-			   core->io->link(core->ctx, peer->id) != CORE_LINK_BASIC;
+		if (peer->has_shared || !conf_is_voter(core_newest_conf(core), peer->id))
+			continue;
+		link = core->io->link(core->ctx, peer->id);
+		if (link == CORE_LINK_BASIC)
+			continue;
+		if (waited_ms < core->election || (link != CORE_LINK_DOWN && waited_ms < RUNNING_VOTER_MS))
+			return true;
 	}
-	return missing;
+	return false;
 }
 
 bool rollback_may_vote(const struct core *core, uint64_t term)
@@ -89,6 +94,27 @@ bool rollback_may_vote(const struct core *core, uint64_t term)
 }
 
 /* -- the watermarks of the others -- */
+
+/* Every watermark is a committed entry. A majority of intact voters never elects a node that lacks one. */
+bool rollback_may_lead(struct core *core)
+{
+	uint64_t index = mirror_last(core->mirror), term = mirror_last_term(core->mirror);
+
+	for (unsigned i = 0; core_rule(core, 24) && i < core->n_peers; i++) {
+		const struct watermark *mark = &core->peers[i].watermark;
+
+		if (mark->term < term || (mark->term == term && mark->index <= index))
+			continue;
+		if (core->rollback.warned_index != mark->index)
+			log_warn("This node cannot become the leader, because it lacks committed log entries. "
+				 "It waits for a voter that has them",
+				 KV("subsystem_name", "raft"), KV_NUM("last_index", (int64_t)index),
+				 KV_NUM("commit_index", (int64_t)mark->index));
+		core->rollback.warned_index = mark->index;
+		return false;
+	}
+	return !core->rollback.recovering;
+}
 
 static struct watermark watermark_at(const struct core *core, uint64_t id, uint64_t stored)
 {
@@ -101,7 +127,9 @@ static struct watermark watermark_at(const struct core *core, uint64_t id, uint6
 void rollback_check(struct core *core)
 {
 	struct rollback *rollback = &core->rollback;
+	const struct core_peer *leader = core_peer_get(core, election_leader(core));
 
+	rollback->leader_has_shared |= leader != NULL && leader->has_shared;
 	for (unsigned i = 0; core_is_leader(core) && i < core->n_peers; i++) {
 		struct core_peer *peer = &core->peers[i];
 		struct watermark now = watermark_at(core, peer->id, core_match(core, peer->id));
@@ -215,8 +243,12 @@ enum { LIBRARY_PROBING = 0 };
 void rollback_rejected(struct core *core, uint64_t from, uint64_t rejected, uint64_t last_index)
 {
 	struct library_progress *progress = (struct library_progress *)core->raft.leader_state.progress;
+	struct core_peer *peer = core_peer_get(core, from);
 	uint64_t match = core_match(core, from);
 
+	/* An old log may not show this node as a voter. The follower accepts the watermarks now, from its leader. */
+	if (peer != NULL)
+		peer->share_due = true;
 	if (last_index >= match || rejected > mirror_last(core->mirror) || !core_rule(core, 24))
 		return;
 	for (unsigned i = 0; core->raft.configuration.servers[i].id != from; i++)

@@ -13,12 +13,16 @@ struct core_peer;
 struct rollback {
 	struct watermark own; /* the highest that any member has reported for this node */
 	bool recovering;
-	int64_t wait_until_ms; /* after a start, votes wait for the other voters' watermarks until this time */
-	int64_t shared_ms;     /* leader: when it last sent the watermarks to all followers */
-	bool changed;          /* leader: since then */
+	int64_t started_ms;     /* after a start, votes wait a limited time for the other voters' watermarks */
+	bool leader_has_shared; /* a leader's watermarks are the most recent ones, so that wait is over */
+	uint64_t warned_index;  /* the missing entry that rollback_may_lead has logged */
+	int64_t shared_ms;      /* leader: when it last sent the watermarks to all followers */
+	bool changed;           /* leader: since then */
 };
 
 bool rollback_may_vote(const struct core *core, uint64_t term);
+/* False if this node knows of a committed entry that its log lacks. Only a rolled-back voter could elect it. */
+bool rollback_may_lead(struct core *core);
 void rollback_check(struct core *core); /* after anything may have changed */
 void rollback_flush(struct core *core); /* at the end of a turn */
 /* Sends the watermarks if the peer is due to get them. They precede every other message on a new connection. */

@@ -470,6 +470,7 @@ bool link_status(const struct links *links, uint64_t member, struct link_status 
 		.member = member,
 		.epoch = peer->epoch,
 		.up = peer->out != NULL && peer->out->state == WIRE_UP,
+		.opening = peer->out != NULL && (peer->out->state == WIRE_WORDS || peer->out->state == WIRE_HELD),
 		.heard = peer->in != NULL,
 		.last_heard_ms = peer->last_heard_ms,
 		.down_since_ms = peer->down_since_ms,

@@ -116,7 +116,7 @@ struct link_events {
 	/* The member's streams have ended and its port refuses a redial: its process is dead (consensus.md "A leader that has died"). */
 	void (*dead)(void *ctx, uint64_t member);
 	/* One side does not want the other: `by_us`: this node refused it. Told once for the same words on end.
-	 * REMOVED, ROLLED_BACK or DUPLICATE, said by the others: this node must stop. `member` 0: a stranger. */
+	 * REMOVED, ROLLED_BACK or DUPLICATE, said by the others: this node must stop. `member` 0: an unknown node. */
 	void (*refused)(void *ctx, uint64_t member, bool by_us, enum link_refusal reason, const char *text);
 	/* Room again after link_send has said no. */
 	void (*writable)(void *ctx, uint64_t member);
@@ -131,14 +131,14 @@ struct link_events {
 	void (*started)(void *ctx, uint64_t member, uint64_t starts, const uint8_t boot[LINK_BOOT_LEN]);
 	/* A member shows a new key that its old one has signed: the owner may propose the new pin. NULL is fine. */
 	void (*rotated)(void *ctx, uint64_t member, const struct pin *old, const struct pin *now);
-	/* A copy of the state comes: OK and the path of the file that the link is to create, or why not. The link
-	 * removes the file if the copy fails. NULL: copies are refused. */
+	/* A Raft snapshot arrives. Returns OK and the path of the file that the link is to create, or an error. The
+	 * link removes the file if the copy fails. NULL: copies are refused. */
 	enum code (*copy_begin)(void *ctx, struct link_copy_in *copy, struct buf *path, struct err *err);
 	/* On another thread: it is whole, its digest right, synced. Anything but OK: it is not to be used, and copy_end hears that. What is
 	 * written to it here is the owner's to sync. NULL is fine. */
 	enum code (*copy_judge)(void *ctx, const struct link_copy_in *copy, struct err *err);
 	/* OK: whole, its digest right, synced (fdatasync; the name is the owner's to sync). Else the file has been
-	 * removed. After OK the sender hears `accept`'s answer (its err, if it is not OK).
+	 * removed. After OK the sender receives this callback's result (its err, if it is not OK).
 	 */
 	enum code (*copy_end)(void *ctx, struct link_copy_in *copy, enum code code, const uint8_t sha256[32],
 			      struct err *err);
@@ -267,6 +267,7 @@ uint64_t link_copy_sent(const struct link_copy_out *copy); /* bytes so far */
 struct link_status {
 	uint64_t member, epoch;
 	bool up;               /* the dialled connection */
+	bool opening;          /* not up yet, but its TLS handshake is complete: the member's process runs */
 	bool heard;            /* an accepted one */
 	int64_t last_heard_ms; /* clock_mono_ms of the last bytes, 0: never */
 	int64_t down_since_ms; /* clock_mono_ms; 0: up */
