@@ -111,7 +111,8 @@ static void barrier_begin(struct letter *letter)
 		barrier_done(barrier, CODE_UNAVAILABLE, 0);
 	} else {
 		barrier->call.done = leader_answered;
-		link_call(r->links, r->role.leader, METHOD_READ, (struct span){ 0 }, clock_mono_ms() + READ_MS, &barrier->call);
+		link_call(r->links, r->role.leader, METHOD_READ, (struct span){ 0 }, clock_mono_ms() + READ_MS,
+			  &barrier->call);
 	}
 }
 
@@ -211,6 +212,8 @@ enum code replica_await(struct replica *r, uint64_t index, int64_t deadline_ms, 
 	waiter_unref(waiter);
 	if (rc == CODE_OK)
 		return CODE_OK;
-	return err_set(err, rc == CODE_CANCELLED ? rc : CODE_UNAVAILABLE, "node '%s' has not reached revision %llu (at %llu)",
-		       r->cluster == NULL ? r->node_id : r->cluster->name, (unsigned long long)index, (unsigned long long)at);
+	return err_set(err, rc == CODE_CANCELLED ? rc : CODE_UNAVAILABLE,
+		       "node '%s' has not reached revision %llu (at %llu)",
+		       r->cluster == NULL ? r->node_id : r->cluster->name, (unsigned long long)index,
+		       (unsigned long long)at);
 }

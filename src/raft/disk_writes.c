@@ -65,7 +65,7 @@ enum code replica_store_term(struct replica *r, uint64_t term, struct err *err)
 struct log_write {
 	struct wal_write wal; /* first: `done` is its first */
 	struct replica *replica;
-	uint64_t core; /* which one hears of its end; 0: none */
+	uint64_t core; /* the core_number that gets the completion; 0: none */
 	struct entry *entries[];
 };
 
