@@ -190,7 +190,8 @@ static enum code renew(struct harness *h, struct caller who, struct x509_facts *
 	request.params = &params;
 	TRY(harness_call(h, who, "Agent.RenewAgent", &request, &reply, err));
 	answer = reply;
-	return x509_read((struct span){ answer->svid->cert_chain[0].data, answer->svid->cert_chain[0].len }, h->arena, out, err);
+	return x509_read((struct span){ answer->svid->cert_chain[0].data, answer->svid->cert_chain[0].len }, h->arena,
+			 out, err);
 }
 
 static enum code use(struct harness *h, struct caller who, struct err *err)
@@ -266,7 +267,7 @@ TEST(v4_a_ban_is_seen_through_what_was_given_out_before)
 	close_with_journal(h);
 }
 
-/* The record may end before the SVID that a node without a leader has given out: what goes with the agent's selectors stays. */
+/* An SVID from a node without a leader may outlive the agent's record. The agent keeps the entries of its selectors. */
 TEST(v4_what_an_agent_may_have_does_not_end_with_its_record)
 {
 	struct harness *h = open_as(NODE_ALONE);
@@ -312,7 +313,9 @@ TEST(v4_what_an_agent_may_have_does_not_end_with_its_record)
 	server.path = "/nodes/one";
 	id.path = "/web";
 	CHECK_NUM(harness_propose(h, &command)->code, CODE_OK);
-	CHECK_CODE(harness_call(h, harness_client(AGENT_ID, "7"), "Entry.GetAuthorizedEntries", &request, &reply, &err), CODE_OK);
+	CHECK_CODE(harness_call(h, harness_client(AGENT_ID, "7"), "Entry.GetAuthorizedEntries",
+				&request, &reply, &err),
+		   CODE_OK);
 	answer = reply;
 	CHECK_NUM(answer->n_entries, 1);
 	close_it(h);
