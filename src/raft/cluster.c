@@ -114,6 +114,7 @@ void cluster_tell_links(struct replica *r)
 		*to = (struct link_member){
 			.id = from->id, .name = from->name, .node_id = from->node_id, .address = from->address, .removed = from->removed
 		};
+		to->signer = from->signer;
 		for (size_t p = 0; p < from->n_pins && to->n_pins < 2; p++)
 			if (from->pins[p].len == PIN_LEN)
 				memcpy(to->pins[to->n_pins++].bytes, from->pins[p].data, PIN_LEN);

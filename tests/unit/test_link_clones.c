@@ -11,11 +11,14 @@ enum { FOREVER_MS = 600 * 1000, SHORT_MS = 300 };
 
 static struct node *const n1 = &nodes[1], *const n2 = &nodes[2], *const original = &nodes[3], *const copy = &nodes[4];
 
+static bool n2_is_signer;
+
 /* Gives `to` the member table with `committed` in n3's row. The members in the mask `unreachable` have no address. */
 static void give_table(struct node *to, const struct node *committed, unsigned unreachable)
 {
 	struct link_member rows[3] = { row_of(n1), row_of(n2), row_of(original) };
 
+	rows[1].signer = n2_is_signer;
 	rows[2].address = committed->address;
 	rows[2].starts = rows[2].committed_starts = committed->starts;
 	memcpy(rows[2].boot, committed->boot, LINK_BOOT_LEN);
@@ -30,6 +33,7 @@ enum { N1 = 1 << 1, N2 = 1 << 2, N3 = 1 << 3 };
 
 static void start_members(long patience_ms)
 {
+	n2_is_signer = false;
 	fault_number_set("link.contest_ms", patience_ms);
 	for (int i = 1; i <= 3; i++)
 		node(i);
@@ -189,5 +193,39 @@ TEST(a_restart_after_a_crash_waits_for_no_timeout)
 	start_copy(6, 0);
 	UNTIL(is_up(copy, n1) && is_up(copy, n2));
 	CHECK_NUM(copy->refusals, 0);
+	stop_all();
+}
+
+/* n2 is a signer. Its table falsely shows that a later process has replaced n3. */
+static void start_with_lying_signer(void)
+{
+	struct node successor;
+
+	start_members(FOREVER_MS);
+	n2_is_signer = true;
+	successor = *original;
+	successor.starts += 10;
+	give_table(n1, original, 0);
+	give_table(n2, &successor, 0);
+	give_table(original, original, 0);
+	UNTIL(is_up(n1, n2) && is_up(n1, original));
+}
+
+TEST(the_refusal_of_a_signer_does_not_retire_a_member)
+{
+	start_with_lying_signer();
+	UNTIL(original->refusals > 0);
+	CHECK_NUM(original->reason, LINK_REFUSED_OTHER);
+	CHECK(strstr(original->why, "was rolled back") != NULL);
+	stop_all();
+}
+
+TEST(a_signer_is_no_witness_against_a_restarted_member)
+{
+	start_with_lying_signer();
+	stop(original);
+	start_copy(original->starts + 1, N2 | N3);
+	UNTIL(is_up(copy, n1) || (n1->refusals > 0 && n1->by_us));
+	CHECK(is_up(copy, n1));
 	stop_all();
 }

@@ -181,6 +181,7 @@ static void update_peer(struct peer *peer, const struct link_member *row)
 		cut(peer, true, why);
 	}
 	peer->removed = row->removed;
+	peer->signer = row->signer;
 	if (moved)
 		cut(peer, false, "its address has changed");
 	/* a pin that is gone does not speak for it any more */

@@ -49,6 +49,7 @@ struct link_member {
 	struct pin pins[2];  /* two while a key rotates */
 	size_t n_pins;
 	bool removed;
+	bool signer;     /* not trusted to say who is a member */
 	uint64_t starts; /* highest that has been seen, with its boot; 0: none yet */
 	uint8_t boot[LINK_BOOT_LEN];
 	uint64_t committed_starts; /* those in the replicated state; 0: none */

@@ -3,7 +3,7 @@
  *
  * An incarnation is one run of a member: its start number and its boot ID. A connection from an incarnation other
  * than the known one is held, and starts a contest. This node pings the known incarnation, and asks every other
- * member to ping the incarnation that it knows. Then:
+ * member, except signers, to ping the incarnation that it knows. Then:
  *
  *   - an incarnation that a committed row of the member table supersedes is out;
  *   - of the others that answered a ping, the oldest wins;
@@ -327,8 +327,9 @@ static void step(struct peer *peer, int64_t now_ms)
 	contest->stepped_ms = now_ms;
 	LIST_FOR (item, &peer->links->peers) {
 		const struct peer *whom = LIST_ITEM(item, struct peer, link);
+		bool is_trusted = whom == peer || !whom->signer;
 
-		if (!whom->removed && !links_is_self(whom) && awaits(peer, whom, now_ms))
+		if (!whom->removed && !links_is_self(whom) && is_trusted && awaits(peer, whom, now_ms))
 			waits = true;
 	}
 	evidence = weigh(peer);

@@ -52,7 +52,7 @@ struct peer {
 	char address[LINK_ADDRESS_MAX + 1], row_address[LINK_ADDRESS_MAX + 1]; /* as it says itself, or its row: what came last */
 	struct pin pins[2];
 	size_t n_pins;
-	bool removed, keep;
+	bool removed, signer, keep;
 	struct incarnation known, committed; /* the one that is admitted; the one in the replicated state */
 	struct contest *contest;             /* link_clones.c; NULL: none */
 

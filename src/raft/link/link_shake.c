@@ -351,6 +351,10 @@ static void take_refusal(struct wire *wire, const struct link_frame *frame, stru
 
 	if (reason == LINK_REFUSED_ROLLED_BACK && refusal->duplicate)
 		reason = LINK_REFUSED_DUPLICATE;
+	/* These reasons retire this node for good, and a signer may not change the members. The voters will judge. */
+	if (wire->peer != NULL && wire->peer->signer &&
+	    (reason == LINK_REFUSED_REMOVED || reason == LINK_REFUSED_ROLLED_BACK || reason == LINK_REFUSED_DUPLICATE))
+		reason = LINK_REFUSED_OTHER;
 	/* A held process is not known to be the member, so it cannot make this node stop. */
 	if (wire->joining == NULL && wire->kind != LINK_KIND_ASK && wire->state != WIRE_HELD)
 		links_refused(wire->links, wire->peer, false, reason, text);
