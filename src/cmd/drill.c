@@ -7,16 +7,15 @@
  *
  * The nodes: those of -server, or those whose sockets -socketPath lists ("a,b,c"). `stop` and `kill` signal the local
  * server, which listens on the first socket; its supervisor must restart it. `replace` freezes the local server
- * until the autopilot has given its vote to a spare, and then gives the vote back. The drill changes nothing unless all
+ * until the autopilot has given its vote to a spare (drill_replace.c). The drill changes nothing unless all
  * nodes and the local server are members of one cluster. */
-#include "cmd/drill.h"
+#include "cmd/drill_inside.h"
 
 #include "base/clock.h"
 #include "base/rand.h"
 #include "base/string_list.h"
 #include "cmd/cli.h"
 #include "cmd/commands.h"
-#include "cmd/drill_freeze.h"
 #include "cmd/interrupt.h"
 #include "cmd/reach.h"
 #include "cmd/terminal.h"
@@ -38,42 +37,17 @@
 
 enum {
 	RATE_MAX = 1000,
-	POLL_MS = 20,
 	WARM_UP_MS = 500,
 	SETTLE_MS = 300,
 	ROUND_MS = 30 * 1000,
-	RESTART_MS = 60 * 1000,
 	CALL_MS = 12 * 1000,
 	PAGE = 1000,
 	DELETE_AT_ONCE = 200
 };
 
-#define SERVICE "/" NAME ".cluster.v1.Cluster/"
 #define ENTRY "/spire.api.server.entry.v1.Entry/"
 
-struct failover_options {
-	struct cli_flags cli;
-	int64_t rounds, rate;
-	const char *kind, *report;
-	bool yes;
-};
-
-struct drill {
-	struct arena *arena;
-	const struct failover_options *options;
-	struct drill_target targets[DRILL_TARGETS_MAX];
-	struct client *clients[DRILL_TARGETS_MAX];
-	size_t n;
-	const Pb__ClusterStatus *cluster; /* under test, as the first target reported it at the start */
-	const char *socket;               /* of the local server */
-	pid_t ended;                      /* the process that was signalled last */
-	char run[9];
-	const char *td;
-	struct drill_load *load;
-	struct drill_report report;
-};
-
-static void sleep_ms(int64_t ms)
+void drill_sleep_ms(int64_t ms)
 {
 	nanosleep(&(struct timespec){ ms / 1000, ms % 1000 * 1000000 }, NULL);
 }
@@ -97,8 +71,8 @@ static enum code call_at(struct drill *drill, size_t at, const char *method, con
 }
 
 /* At whichever node is available. */
-static enum code call_any(struct drill *drill, const char *method, const void *request,
-			  const ProtobufCMessageDescriptor *type, void **out, struct err *err)
+enum code drill_call_any(struct drill *drill, const char *method, const void *request,
+			 const ProtobufCMessageDescriptor *type, void **out, struct err *err)
 {
 	enum code rc = CODE_UNAVAILABLE;
 
@@ -110,7 +84,7 @@ static enum code call_any(struct drill *drill, const char *method, const void *r
 	return rc;
 }
 
-static enum code status_of(struct drill *drill, size_t at, Pb__ClusterStatus **out, struct err *err)
+enum code drill_status_of(struct drill *drill, size_t at, Pb__ClusterStatus **out, struct err *err)
 {
 	Pb__ClusterStatusRequest request = PB__CLUSTER_STATUS_REQUEST__INIT;
 	void *answer = NULL;
@@ -192,7 +166,7 @@ static void warn_of_others(const struct drill *drill, const Pb__ClusterStatus *s
 			drill->n, up);
 }
 
-static const Pb__ClusterMember *find_member(const Pb__ClusterStatus *status, const char *name)
+const Pb__ClusterMember *drill_find_member(const Pb__ClusterStatus *status, const char *name)
 {
 	for (size_t i = 0; i < status->n_members; i++)
 		if (strcmp(status->members[i]->name, name) == 0 && strcmp(status->members[i]->state, "removed") != 0)
@@ -204,8 +178,8 @@ static const Pb__ClusterMember *find_member(const Pb__ClusterStatus *status, con
  * snapshot can have the same ID, epoch and member names, so the peer keys are compared too. */
 static bool is_member(const struct drill *drill, const Pb__ClusterStatus *status)
 {
-	const Pb__ClusterMember *self = find_member(status, status->node);
-	const Pb__ClusterMember *listed = find_member(drill->cluster, status->node);
+	const Pb__ClusterMember *self = drill_find_member(status, status->node);
+	const Pb__ClusterMember *listed = drill_find_member(drill->cluster, status->node);
 
 	if (strcmp(status->cluster_id, drill->cluster->cluster_id) != 0 || status->epoch != drill->cluster->epoch ||
 	    self == NULL || listed == NULL)
@@ -227,7 +201,7 @@ static enum code check_cluster(struct drill *drill, struct err *err)
 	Pb__ClusterStatus *status = NULL;
 
 	for (size_t i = 0; i < drill->n; i++) {
-		if (status_of(drill, i, &status, err) != CODE_OK)
+		if (drill_status_of(drill, i, &status, err) != CODE_OK)
 			return err_set(err, CODE_FAILED_PRECONDITION, "%s: %s", drill->targets[i].label, err->text);
 		if (i == 0)
 			drill->cluster = status;
@@ -261,7 +235,7 @@ static enum code api_address(struct drill *drill, size_t at, const char **out, s
 	*out = drill->targets[at].options.tcp;
 	if (*out != NULL)
 		return CODE_OK;
-	TRY(status_of(drill, at, &status, err));
+	TRY(drill_status_of(drill, at, &status, err));
 	for (size_t i = 0; i < status->n_members; i++)
 		if (strcmp(status->members[i]->name, status->node) == 0)
 			*out = status->members[i]->api_address;
@@ -294,7 +268,7 @@ static enum code transfer(struct drill *drill, const char *name, struct drill_ro
 
 	request.name = name;
 	request.step_down = name[0] == '\0' && steps_down(drill);
-	TRY(call_any(drill, SERVICE "Transfer", &request, &pb__cluster_transferred__descriptor, &answer, err));
+	TRY(drill_call_any(drill, SERVICE "Transfer", &request, &pb__cluster_transferred__descriptor, &answer, err));
 	done = answer;
 	snprintf(round->to, sizeof round->to, "%s", done->leader);
 	round->term = done->term;
@@ -310,19 +284,19 @@ static enum code wait_leader(struct drill *drill, const char *but, struct drill_
 		for (size_t i = 0; i < drill->n; i++) {
 			Pb__ClusterStatus *status;
 
-			if (status_of(drill, i, &status, err) != CODE_OK || status->leader[0] == '\0' ||
+			if (drill_status_of(drill, i, &status, err) != CODE_OK || status->leader[0] == '\0' ||
 			    strcmp(status->leader, but) == 0)
 				continue;
 			snprintf(round->to, sizeof round->to, "%s", status->leader);
 			round->term = status->term;
 			return CODE_OK;
 		}
-		sleep_ms(POLL_MS);
+		drill_sleep_ms(POLL_MS);
 	}
 	return err_set(err, CODE_UNAVAILABLE, "no other leader within %d s", ROUND_MS / 1000);
 }
 
-static enum code own_status(struct drill *drill, Pb__ClusterStatus **out, struct err *err)
+enum code drill_own_status(struct drill *drill, Pb__ClusterStatus **out, struct err *err)
 {
 	const struct client_options options = { .unix_path = drill->socket };
 	Pb__ClusterStatusRequest request = PB__CLUSTER_STATUS_REQUEST__INIT;
@@ -372,14 +346,14 @@ static enum code own_pid(const char *path, pid_t *out, struct err *err)
 
 /* Finds the process that `stop` and `kill` signal, and checks that the drill may signal it. The PID is read first, so
  * a server that takes over the socket in between is never signalled unchecked. */
-static enum code find_local_server(struct drill *drill, pid_t *pid, Pb__ClusterStatus **status, struct err *err)
+enum code drill_find_local_server(struct drill *drill, pid_t *pid, Pb__ClusterStatus **status, struct err *err)
 {
 	const char *kind = drill->options->kind;
 	enum code rc = own_pid(drill->socket, pid, err);
 
 	if (rc == CODE_FAILED_PRECONDITION)
 		return rc;
-	if (rc != CODE_OK || (rc = own_status(drill, status, err)) != CODE_OK)
+	if (rc != CODE_OK || (rc = drill_own_status(drill, status, err)) != CODE_OK)
 		return err_wrap(err, rc, "-kind %s needs a member on this machine; name its socket with -socketPath",
 				kind);
 	if (!is_member(drill, *status))
@@ -388,7 +362,7 @@ static enum code find_local_server(struct drill *drill, pid_t *pid, Pb__ClusterS
 			       "run -kind %s on a member's machine, and name the member's socket with -socketPath",
 			       describe(drill, drill->socket, *status),
 			       describe(drill, drill->targets[0].label, drill->cluster), kind);
-	if (!find_member(*status, (*status)->node)->voter)
+	if (!drill_find_member(*status, (*status)->node)->voter)
 		return err_set(err, CODE_FAILED_PRECONDITION,
 			       "the local server %s at %s is not a voter and cannot lead; "
 			       "run -kind %s on a voter's machine",
@@ -400,42 +374,6 @@ static enum code find_local_server(struct drill *drill, pid_t *pid, Pb__ClusterS
 	return CODE_OK;
 }
 
-static enum code check_spare(const Pb__ClusterStatus *status, struct err *err)
-{
-	if (status->replace_after_s == 0)
-		return err_set(err, CODE_FAILED_PRECONDITION,
-			       "the autopilot is off, paused or inactive, so it would replace no voter; "
-			       "see `" NAME " cluster status` and cluster { autopilot { replace_after } }");
-	for (size_t i = 0; i < status->n_members; i++)
-		if (strcmp(status->members[i]->role, "spare") == 0 && strcmp(status->members[i]->state, "up") == 0)
-			return CODE_OK;
-	return err_set(err, CODE_FAILED_PRECONDITION,
-		       "-kind replace needs a running spare; let a node join with `" NAME " cluster token -spare`");
-}
-
-/* Calls to a frozen server would only measure the freeze, so the load uses the other members. */
-static enum code drop_target(struct drill *drill, const char *name, struct err *err)
-{
-	size_t n = 0;
-
-	for (size_t i = 0; i < drill->n; i++) {
-		struct client *client = TAKE(drill->clients[i]);
-
-		if (strcmp(drill->report.nodes[i].name, name) == 0) {
-			client_close(client);
-			continue;
-		}
-		drill->clients[n] = client;
-		drill->targets[n] = drill->targets[i];
-		drill->report.nodes[n++] = drill->report.nodes[i];
-	}
-	drill->n = drill->report.n_nodes = n;
-	if (n == 0)
-		return err_set(err, CODE_INVALID_ARGUMENT,
-			       "-kind replace freezes %s, so name the other members in -server or -socketPath", name);
-	return CODE_OK;
-}
-
 static enum code check_local_server(struct drill *drill, struct err *err)
 {
 	Pb__ClusterStatus *status;
@@ -443,14 +381,14 @@ static enum code check_local_server(struct drill *drill, struct err *err)
 
 	if (!sends_signal(drill->options) && !replaces(drill->options))
 		return CODE_OK;
-	TRY(find_local_server(drill, &pid, &status, err));
+	TRY(drill_find_local_server(drill, &pid, &status, err));
 	if (!replaces(drill->options))
 		return CODE_OK;
-	TRY(check_spare(status, err));
-	return drop_target(drill, status->node, err);
+	TRY(drill_check_spare(status, err));
+	return drill_drop_target(drill, status->node, err);
 }
 
-static void begin_round(struct drill *drill, struct drill_round *round)
+void drill_begin_round(struct drill *drill, struct drill_round *round)
 {
 	drill_load_round(drill->load);
 	round->taken_ms = drill_load_age_ms(drill->load);
@@ -461,19 +399,20 @@ static enum code end_own(struct drill *drill, struct drill_round *round, struct 
 	bool kills = strcmp(drill->options->kind, "kill") == 0;
 	Pb__ClusterStatus *status;
 
-	TRY(find_local_server(drill, &drill->ended, &status, err));
+	TRY(drill_find_local_server(drill, &drill->ended, &status, err));
 	snprintf(round->from, sizeof round->from, "%s", status->node);
 	if (strcmp(status->leader, status->node) != 0) {
 		struct drill_round ignored;
 
 		TRY(transfer(drill, status->node, &ignored, err));
 		round->from_ms = drill_load_age_ms(drill->load);
-		sleep_ms(SETTLE_MS);
-		TRY(find_local_server(drill, &drill->ended, &status, err)); /* the process may have exited meanwhile */
+		drill_sleep_ms(SETTLE_MS);
+		/* The process may have exited meanwhile. */
+		TRY(drill_find_local_server(drill, &drill->ended, &status, err));
 	}
 	terminal_say("Sending %s to process %d (member %s at %s)", kills ? "SIGKILL" : "SIGTERM", (int)drill->ended,
 		     status->node, drill->socket);
-	begin_round(drill, round);
+	drill_begin_round(drill, round);
 	if (kill(drill->ended, kills ? SIGKILL : SIGTERM) != 0)
 		return err_set(err, CODE_FAILED_PRECONDITION, "process %d cannot be ended: %s", (int)drill->ended,
 			       strerror(errno));
@@ -486,7 +425,7 @@ static enum code move_leadership(struct drill *drill, struct drill_round *round,
 
 	TRY(wait_leader(drill, "", &before, err));
 	snprintf(round->from, sizeof round->from, "%s", before.to);
-	begin_round(drill, round);
+	drill_begin_round(drill, round);
 	return transfer(drill, "", round, err);
 }
 
@@ -498,7 +437,7 @@ static enum code measure(struct drill *drill, struct drill_round *round, struct 
 
 	drill_load_slowest_ms(drill->load, &before);
 	for (;;) {
-		sleep_ms(SETTLE_MS);
+		drill_sleep_ms(SETTLE_MS);
 		round->stalled_ms = drill_load_slowest_ms(drill->load, &writes);
 		if (writes >= before + drill->n)
 			return CODE_OK;
@@ -516,99 +455,15 @@ static enum code wait_restart(struct drill *drill, const char *name, struct err 
 		Pb__ClusterStatus *status;
 		pid_t pid;
 
-		sleep_ms(POLL_MS * 5);
+		drill_sleep_ms(POLL_MS * 5);
 		if (own_pid(drill->socket, &pid, err) != CODE_OK || pid == drill->ended ||
-		    own_status(drill, &status, err) != CODE_OK || status->leader[0] == '\0')
+		    drill_own_status(drill, &status, err) != CODE_OK || status->leader[0] == '\0')
 			continue;
 		for (size_t i = 0; i < status->n_members; i++)
 			if (strcmp(status->members[i]->name, name) == 0 && strcmp(status->members[i]->state, "up") == 0)
 				return CODE_OK;
 	}
 	return err_set(err, CODE_UNAVAILABLE, "%s has not come back within %d s", name, RESTART_MS / 1000);
-}
-
-/* --- a round of -kind replace --- */
-
-/* The member that votes `now` and did not vote `before`; NULL if there is none. */
-static const char *new_voter(const Pb__ClusterStatus *before, const Pb__ClusterStatus *now)
-{
-	for (size_t i = 0; i < now->n_members; i++) {
-		const Pb__ClusterMember *earlier = find_member(before, now->members[i]->name);
-
-		if (now->members[i]->voter && (earlier == NULL || !earlier->voter))
-			return now->members[i]->name;
-	}
-	return NULL;
-}
-
-static enum code wait_repair(struct drill *drill, const Pb__ClusterStatus *before, struct drill_round *round,
-			     struct err *err)
-{
-	int64_t began_ms = clock_mono_ms(), limit_s = before->replace_after_s + RESTART_MS / 1000;
-
-	for (size_t at = 0; clock_mono_ms() < began_ms + limit_s * 1000; at = (at + 1) % drill->n) {
-		Pb__ClusterStatus *now;
-
-		if (interrupted())
-			return err_set(err, CODE_CANCELLED, "interrupted");
-		sleep_ms(POLL_MS * 5);
-		if (status_of(drill, at, &now, err) != CODE_OK || now->survives < before->survives ||
-		    new_voter(before, now) == NULL)
-			continue;
-		round->repaired_ms = clock_mono_ms() - began_ms;
-		round->term = now->term;
-		snprintf(round->to, sizeof round->to, "%s", now->leader);
-		snprintf(round->successor, sizeof round->successor, "%s", new_voter(before, now));
-		return CODE_OK;
-	}
-	return err_set(err, CODE_UNAVAILABLE, "%s was not replaced within %" PRId64 " s", before->node, limit_s);
-}
-
-static enum code freeze_own(struct drill *drill, struct drill_round *round, struct err *err)
-{
-	struct drill_freeze freeze;
-	Pb__ClusterStatus *before;
-	enum code rc;
-	pid_t pid;
-
-	TRY(find_local_server(drill, &pid, &before, err));
-	TRY(check_spare(before, err));
-	snprintf(round->from, sizeof round->from, "%s", before->leader);
-	snprintf(round->replaced, sizeof round->replaced, "%s", before->node);
-	terminal_say("Freezing process %d (member %s at %s) for about %" PRId64 " s", (int)pid, before->node,
-		     drill->socket, before->replace_after_s);
-	begin_round(drill, round);
-	TRY(drill_freeze(pid, &freeze, err));
-	rc = wait_repair(drill, before, round, err);
-	drill_thaw(&freeze);
-	return rc;
-}
-
-/* Restores the roles, and waits until the local server is as it was before the round. */
-static enum code give_vote_back(struct drill *drill, const struct drill_round *round, struct err *err)
-{
-	Pb__ClusterReplaceRequest request = PB__CLUSTER_REPLACE_REQUEST__INIT;
-	int64_t end_ms = clock_mono_ms() + RESTART_MS;
-	bool swapped = false;
-
-	request.name = round->successor;
-	request.successor = round->replaced;
-	while (clock_mono_ms() < end_ms) {
-		const Pb__ClusterMember *self;
-		Pb__ClusterStatus *status;
-		void *answer;
-
-		swapped = swapped || call_any(drill, SERVICE "Replace", &request, &pb__cluster_replaced__descriptor,
-					      &answer, err) == CODE_OK;
-		if (swapped && own_status(drill, &status, err) == CODE_OK &&
-		    (self = find_member(status, round->replaced)) != NULL && self->voter &&
-		    status->survives >= drill->cluster->survives && check_spare(status, err) == CODE_OK)
-			return CODE_OK;
-		sleep_ms(POLL_MS * 5);
-	}
-	return err_set(err, CODE_UNAVAILABLE,
-		       "%s has not got its vote back within %d s; run `" NAME " cluster replace %s %s`",
-		       round->replaced, RESTART_MS / 1000, round->successor, round->replaced);
 }
 
 static enum code do_round(struct drill *drill, struct err *err)
@@ -621,14 +476,14 @@ static enum code do_round(struct drill *drill, struct err *err)
 	terminal_progress("Round %zu of %" PRId64, (size_t)drill->report.n + 1, drill->options->rounds);
 	round->from_ms = drill->report.n > 0 ? round[-1].to_ms : 0;
 	if (replaces(drill->options))
-		TRY(freeze_own(drill, round, err));
+		TRY(drill_freeze_own(drill, round, err));
 	else
 		TRY(ends ? end_own(drill, round, err) : move_leadership(drill, round, err));
 	round->to_ms = drill_load_age_ms(drill->load);
 	TRY(measure(drill, round, err));
 	drill->report.n++;
 	if (replaces(drill->options))
-		return give_vote_back(drill, round, err);
+		return drill_give_vote_back(drill, round, err);
 	return ends ? wait_restart(drill, round->from, err) : CODE_OK;
 }
 
@@ -705,7 +560,7 @@ static void compare(struct drill *drill, struct found *found)
 	for (size_t i = 0; i < drill->n; i++) {
 		Pb__ClusterStatus *status;
 
-		if (status_of(drill, i, &status, &err) == CODE_OK && status->revision > revision)
+		if (drill_status_of(drill, i, &status, &err) == CODE_OK && status->revision > revision)
 			revision = status->revision;
 	}
 	for (size_t i = 0; i < drill->n; i++) {
@@ -741,8 +596,8 @@ static void clean_up(struct drill *drill, const struct found *found)
 
 		request.ids = found->ids + at;
 		request.n_ids = found->n_ids - at < DELETE_AT_ONCE ? found->n_ids - at : DELETE_AT_ONCE;
-		if (call_any(drill, ENTRY "BatchDeleteEntry", &request, &pb__batch_delete_entry_response__descriptor,
-			     &answer, &err) != CODE_OK) {
+		if (drill_call_any(drill, ENTRY "BatchDeleteEntry", &request,
+				   &pb__batch_delete_entry_response__descriptor, &answer, &err) != CODE_OK) {
 			fprintf(stderr, "Entries below /drill/%s could not all be deleted: %s\n", drill->run, err.text);
 			return;
 		}
@@ -765,7 +620,8 @@ static void dismiss_agents(struct drill *drill)
 		id.trust_domain = drill->td;
 		id.path = probe_agent_path(agent);
 		request.id = &id;
-		if (call_any(drill, "/spire.api.server.agent.v1.Agent/DeleteAgent", &request, &pb__empty__descriptor, &answer, &err) != CODE_OK)
+		if (drill_call_any(drill, "/spire.api.server.agent.v1.Agent/DeleteAgent", &request,
+				   &pb__empty__descriptor, &answer, &err) != CODE_OK)
 			fprintf(stderr, "The agent spiffe://%s%s could not be deleted: %s\n", drill->td, id.path, err.text);
 		probe_agent_free(agent);
 	}
@@ -818,7 +674,7 @@ static enum code drill_all(struct drill *drill, struct err *err)
 
 	TRY(drill_load_start(&load, &drill->load, err));
 	terminal_busy("Warming up");
-	sleep_ms(WARM_UP_MS);
+	drill_sleep_ms(WARM_UP_MS);
 	while ((int64_t)drill->report.n < drill->options->rounds)
 		if (do_round(drill, &why) != CODE_OK) {
 			drill->report.ended = arena_strdup(drill->arena, why.text);
