@@ -11,7 +11,7 @@
 
 enum { OBSERVE_MS = 200, CONFIRM_MS = 2000, RETRY_MS = 1000 };
 
-static bool leads(const struct replica *r)
+bool autopilot_leads(const struct replica *r)
 {
 	return r->core != NULL && r->role.role == CORE_LEADER && r->role.ready;
 }
@@ -89,6 +89,17 @@ void autopilot_describe(struct replica *r, struct policy_cluster *out)
 	}
 }
 
+const Pb__Member *autopilot_failed_voter(struct replica *r)
+{
+	struct policy_cluster cluster;
+
+	autopilot_describe(r, &cluster);
+	for (size_t i = 0; i < cluster.n; i++)
+		if (cluster.members[i].votes && !cluster.members[i].replicates)
+			return cluster_member(r, cluster.members[i].id);
+	return NULL;
+}
+
 /* --- acting --- */
 
 static enum code commit_plan(struct replica *r, Pb__MemberPlan *plan, struct err *err)
@@ -148,7 +159,7 @@ static struct policy_decision decide(struct replica *r)
 	struct core_status status;
 	char differs[512];
 
-	if (!leads(r) || !autopilot_is_active(r) || r->autopilot->planning || replica_differs(r, differs))
+	if (!autopilot_leads(r) || !autopilot_is_active(r) || r->autopilot->planning || replica_differs(r, differs))
 		return (struct policy_decision){ POLICY_NOTHING, 0, 0 };
 	core_status(r->core, &status);
 	if (!status.conf_committed)
@@ -214,7 +225,7 @@ static void run(void *arg)
 	while (task_sleep(OBSERVE_MS) == CODE_OK) {
 		struct err err = { 0 };
 
-		if (!leads(r))
+		if (!autopilot_leads(r))
 			continue;
 		observe(r);
 		if (clock_mono_ms() < retry_ms || (record_zones(r, &err) == CODE_OK && act(r, &err) == CODE_OK))

@@ -55,8 +55,11 @@ int64_t autopilot_paused_until_ms(struct replica *replica);
 
 /* autopilot.c */
 void autopilot_start(struct replica *replica);
+bool autopilot_leads(const struct replica *replica); /* and has committed an entry in its term */
 /* The cluster as the leader sees it. The zones are valid until the task waits. */
 void autopilot_describe(struct replica *replica, struct policy_cluster *out);
+/* A voter that cannot replicate, as this node sees it; NULL if there is none. */
+const Pb__Member *autopilot_failed_voter(struct replica *replica);
 /* In a task of the leader: writes a decision that changes roles into the table. `reason` is for the log. */
 enum code autopilot_plan(struct replica *replica, struct policy_decision decision, const char *reason, struct err *err);
 

@@ -15,7 +15,7 @@
 #include <string.h>
 
 enum {
-	VOTE_WAIT_MS = 5 * 1000, /* a joiner that has caught up serves without its vote after this long */
+	VOTE_WAIT_MS = 5 * 1000, /* a joiner that has caught up serves without its vote after this long at most */
 	PROPOSE_MS = 30 * 1000,
 	DRAIN_MS = 10,
 	UNREACHED_MS = 5 * 1000, /* then it is told, and again each minute */
@@ -38,6 +38,15 @@ const Pb__Member *cluster_member(const struct replica *r, uint64_t id)
 	return NULL;
 }
 
+/* The leader has refused this node's promotion, and a voter has failed. Waiting longer would only delay the repair,
+ * because stable_for counts from when this node serves. */
+static bool vote_is_blocked(struct replica *r)
+{
+	const struct autopilot_record *record = autopilot_record(r, r->id);
+
+	return record != NULL && record->refusal[0] != '\0' && autopilot_failed_voter(r) != NULL;
+}
+
 bool cluster_settled(struct replica *r, const struct conf *conf)
 {
 	const Pb__Member *self = cluster_member(r, r->id);
@@ -49,7 +58,8 @@ bool cluster_settled(struct replica *r, const struct conf *conf)
 		return true;
 	if (r->autopilot->caught_up_ms == 0)
 		r->autopilot->caught_up_ms = now_ms;
-	if (now_ms - r->autopilot->caught_up_ms < fault_number("member.vote_wait_ms", VOTE_WAIT_MS))
+	if (now_ms - r->autopilot->caught_up_ms < fault_number("member.vote_wait_ms", VOTE_WAIT_MS) &&
+	    !vote_is_blocked(r))
 		return false;
 	log_warn("This node has caught up and serves without a vote; `" NAME " cluster status` shows the reason",
 		 KV("subsystem_name", "raft"));

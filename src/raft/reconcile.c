@@ -5,7 +5,6 @@
 #include "raft/autopilot_inside.h"
 
 #include "base/clock.h"
-#include "base/fault.h"
 #include "base/log.h"
 #include "base/metric.h"
 
@@ -61,18 +60,6 @@ static bool change(struct replica *r, enum core_change_kind kind, const Pb__Memb
 
 /* --- promotion --- */
 
-/* A voter that cannot replicate, or NULL. */
-static const Pb__Member *failed_voter(struct replica *r)
-{
-	struct policy_cluster cluster;
-
-	autopilot_describe(r, &cluster);
-	for (size_t i = 0; i < cluster.n; i++)
-		if (cluster.members[i].votes && !cluster.members[i].replicates)
-			return cluster_member(r, cluster.members[i].id);
-	return NULL;
-}
-
 static void log_refusal(const Pb__Member *learner, const Pb__Member *blocker, const char *reason)
 {
 	OWN_BUF remedy = { 0 };
@@ -103,7 +90,7 @@ static void note_refusal(struct replica *r, uint64_t id, const char *reason)
 	if (now_ms - record->refused_since_ms < REFUSED_MS)
 		return;
 	autopilot_set_refusal(r, id, reason);
-	blocker = is_up(r, id) ? failed_voter(r) : NULL;
+	blocker = is_up(r, id) ? autopilot_failed_voter(r) : NULL;
 	if (record->refusal_logged && record->logged_blocker == (blocker == NULL ? 0 : blocker->id))
 		return;
 	record->refusal_logged = true;
@@ -209,16 +196,11 @@ static bool reconcile_member(struct replica *r, const struct conf *conf, const P
 	return votes && may_demote(r, conf, member) && change(r, CORE_DEMOTE, member);
 }
 
-static bool leads(const struct replica *r)
-{
-	return r->core != NULL && r->role.role == CORE_LEADER && r->role.ready;
-}
-
 /* One step towards the table. True: something was done, so look again at once. A member that cannot be changed does
  * not hold up the others. */
 static bool reconcile_step(struct replica *r)
 {
-	for (size_t i = 0; i < r->n_members && leads(r); i++) { /* the table may be read again in between */
+	for (size_t i = 0; i < r->n_members && autopilot_leads(r); i++) { /* the table may be read again in between */
 		struct core_status status;
 
 		core_status(r->core, &status);

@@ -83,8 +83,9 @@ def refused(node, words, *phrases):
 
 @test("autopilot-learner-serves")
 def learner_serves(w):
-    """With replacement turned off, the replacement of a dead voter serves, and status and log name the remedy."""
-    c = Cluster(w, cluster=autopilot("0"), env=QUICK)
+    """With replacement turned off, the replacement of a dead voter serves, and status and log name the remedy.
+    The newcomer does not wait for a vote that the leader has refused."""
+    c = Cluster(w, cluster=autopilot("0"), env={"TREFOIL_SET": "member.vote_wait_ms=3600000"})
     n1, _, n3 = c.nodes
     wait_roles([n1], voter="n1 n2 n3")
     n3.kill()
