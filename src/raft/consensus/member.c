@@ -9,7 +9,7 @@
 #include <stdio.h>
 #include <string.h>
 
-enum { CATCH_UP_TRIES = 3, TRANSFER_TRIES = 3 };
+enum { TRANSFER_TRIES = 3 };
 
 static void end_change(struct core *core, enum code code, const char *why)
 {
@@ -169,7 +169,6 @@ static void begin_catch_up(struct core *core)
 	uint64_t id = core->member.change->id;
 
 	core->member.state = MEMBER_CATCHING_UP;
-	core->member.tries++;
 	event.catch_up.server_id = id;
 	core_step(core, &event, NULL, 0);
 	if (core->member.state == MEMBER_CATCHING_UP)
@@ -189,10 +188,8 @@ static void check_catch_up(struct core *core)
 		if (rc != CODE_OK)
 			end_change(core, rc, err.text);
 	} else if (status != RAFT_CATCH_UP_RUNNING) {
-		if (core->member.tries < CATCH_UP_TRIES)
-			begin_catch_up(core);
-		else
-			end_change(core, CODE_UNAVAILABLE, "the member does not catch up with the log");
+		/* No retry here: it would block every other change. The caller decides whom to promote next. */
+		end_change(core, CODE_UNAVAILABLE, "the member does not catch up with the log");
 	}
 }
 
@@ -292,7 +289,6 @@ enum code core_change(struct core *core, struct core_change *change, struct err 
 		return err_set(err, CODE_UNAVAILABLE, "another change of members is under way");
 	TRY(next_conf(core, change, &next, err));
 	member->change = change;
-	member->tries = 0;
 	if (change->kind == CORE_PROMOTE) {
 		begin_catch_up(core);
 	} else {

@@ -21,7 +21,6 @@ struct member {
 	enum { MEMBER_IDLE, MEMBER_CATCHING_UP, MEMBER_COMMITTING } state;
 	struct core_change *change;
 	uint64_t index; /* COMMITTING: of the change */
-	unsigned tries; /* CATCHING_UP */
 	/* What has ended and is told at the end of the outer call. */
 	struct core_change *ended;
 	enum code ended_code;
