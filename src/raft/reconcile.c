@@ -119,6 +119,9 @@ static enum code try_promote(struct replica *r, const struct conf *conf, const P
 		return err_set(err, CODE_UNAVAILABLE, "the leader cannot reach it");
 	if (old != NULL && old->spare && conf_is_voter(conf, old->id))
 		return err_set(err, CODE_UNAVAILABLE, "%s must give up its vote first", old->name);
+	/* A failed attempt takes 5 s, and the next candidate would have to wait for it. */
+	if (old != NULL && !replica_member_health(r, member->id).replicates)
+		return err_set(err, CODE_UNAVAILABLE, "it cannot replicate");
 	autopilot_describe(r, &cluster);
 	if (old == NULL && record != NULL && !record->promote_now && policy_holds_promotion(&cluster))
 		return err_set(err, CODE_UNAVAILABLE, "it is kept as the replacement for a failed voter");

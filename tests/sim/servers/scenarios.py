@@ -479,7 +479,8 @@ def autopilot_swap(sim):
 
 @scenario
 def autopilot_old_voter_returns(sim):
-    """The only candidate dies between the two steps of a swap. The old voter gets its vote back when it returns."""
+    """The only candidate freezes between the two steps of a swap. The old voter gets its vote back when it
+    returns, and the candidate's pending promotion delays that by one catch-up round at most."""
     c = sim.form(4, cluster=AUTOPILOT % 2, log="INFO")
     await_three_voters(sim, c.nodes)
     world.sim_network(3 * MS, 8 * MS)
@@ -487,11 +488,13 @@ def autopilot_old_voter_returns(sim):
     old, mark = next(n for n in c.nodes if n is not leader), leader.mark()
     sim.cut_off(old)
     sim.until("the swap begins", lambda: SWAP_STEPS["planned"] in leader.log(mark), 20, every=0.004)
-    sim.kill(spare)
+    sim.pause(spare)  # unlike a dead process, it keeps its connections, so its promotion begins
     sim.until("two voters are left", lambda: len(voters_at(leader)) == 2, 10)
     leader.cli("cluster", "autopilot", "pause")  # a swap that has begun is completed even so
     sim.heal()
-    await_three_voters(sim, c.up())
+    sim.until("the old voter votes again", lambda: old.name in voters_at(leader), 8, every=0.25)
+    await_three_voters(sim, [n for n in c.nodes if n is not spare])
+    sim.kill(spare)
     sim.judge()
 
 
