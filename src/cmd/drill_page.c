@@ -26,6 +26,11 @@ static void put_escaped(FILE *out, const char *text)
 	}
 }
 
+static bool replaces(const struct drill_report *report)
+{
+	return strcmp(report->kind, "replace") == 0;
+}
+
 /* The next of 1, 2, 5, 10, 20, ... */
 static int64_t round_up(int64_t value)
 {
@@ -77,8 +82,9 @@ static void put_verdict(FILE *out, const struct drill_report *report)
 	put_escaped(out, report->td);
 	fprintf(out,
 		", %s, " NAME " " VERSION "</p>\n<p>%zu of %" PRId64
-		" rounds by %s: the leadership was taken away while clients wrote and agents renewed.",
-		date, report->n, report->wanted, report->kind);
+		" rounds by %s: %s while clients wrote and agents renewed.",
+		date, report->n, report->wanted, report->kind,
+		replaces(report) ? "a voter was frozen and replaced" : "the leadership was taken away");
 	if (drill_passed(report))
 		fprintf(out, " Nothing that was acknowledged is missing, and nobody was refused.</p>\n");
 	else {
@@ -144,6 +150,8 @@ static void put_reigns(FILE *out, const struct drill_report *report, const char 
 
 		if (strcmp(round->from, name) == 0)
 			put_band(out, report, "leads", round->from_ms, round->taken_ms, FLOOR, LINE);
+		if (replaces(report) && strcmp(round->from, name) == 0 && strcmp(round->to, name) == 0)
+			put_band(out, report, "leads", round->taken_ms, round->to_ms, FLOOR, LINE);
 		if (strcmp(round->to, name) == 0)
 			put_band(out, report, "leads", round->to_ms, was_begun(report, i + 1) ? round[1].from_ms : report->length_ms, FLOOR,
 				 LINE);
@@ -200,16 +208,29 @@ static void put_picture(FILE *out, const struct drill_report *report)
 	put_time(out, report);
 	fputs("<figcaption><svg class=\"key\" aria-hidden=\"true\"><rect class=\"late\" width=\"100%\" height=\"100%\"/></svg>until a write was acknowledged"
 	      "<svg class=\"key\" aria-hidden=\"true\"><rect class=\"leads\" width=\"100%\" height=\"100%\"/></svg>the node leads"
-	      "<svg class=\"key\" aria-hidden=\"true\"><rect class=\"fault\" width=\"100%\" height=\"100%\"/></svg>from the end of one leadership to the next. Writes before and between the rounds are shown, too.</figcaption>\n</figure>\n",
+	      "<svg class=\"key\" aria-hidden=\"true\"><rect class=\"fault\" width=\"100%\" height=\"100%\"/></svg>",
 	      out);
+	fprintf(out, "%s. Writes before and between the rounds are shown, too.</figcaption>\n</figure>\n",
+		replaces(report) ? "while the voter was frozen" : "from the end of one leadership to the next");
 }
 
 /* --- the tables --- */
 
+static void put_swap(FILE *out, const struct drill_round *round)
+{
+	fputs("<td class=\"text\">", out);
+	put_escaped(out, round->replaced);
+	fputs(" → ", out);
+	put_escaped(out, round->successor);
+	fprintf(out, "</td><td class=\"number\">%" PRId64 " ms</td>", round->repaired_ms);
+}
+
 static void put_round_table(FILE *out, const struct drill_report *report)
 {
-	fputs("<h2>Rounds</h2>\n<div class=\"wide\"><table><tr><th>Round</th><th class=\"number\">Second</th><th class=\"number\">Stall of writes</th><th>Leader</th><th class=\"number\">Term</th></tr>\n",
-	      out);
+	fprintf(out,
+		"<h2>Rounds</h2>\n<div class=\"wide\"><table><tr><th>Round</th><th class=\"number\">Second</th>"
+		"<th class=\"number\">Stall of writes</th><th>Leader</th><th class=\"number\">Term</th>%s</tr>\n",
+		replaces(report) ? "<th>Vote</th><th class=\"number\">Redundancy restored after</th>" : "");
 	for (size_t i = 0; i < report->n; i++) {
 		const struct drill_round *round = &report->rounds[i];
 
@@ -218,7 +239,10 @@ static void put_round_table(FILE *out, const struct drill_report *report)
 		put_escaped(out, round->from);
 		fputs(" → ", out);
 		put_escaped(out, round->to);
-		fprintf(out, "</td><td class=\"number\">%" PRIu64 "</td></tr>\n", round->term);
+		fprintf(out, "</td><td class=\"number\">%" PRIu64 "</td>", round->term);
+		if (replaces(report))
+			put_swap(out, round);
+		fputs("</tr>\n", out);
 	}
 	fputs("</table></div>\n", out);
 }

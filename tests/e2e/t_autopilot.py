@@ -375,11 +375,14 @@ def drill(w):
     join(c, "-spare")
     until("n4 is up", lambda: n1.member("n4")["state"] == "up", 20)
     has("without other members", run(argv([n1], "-yes"))[2], "name the other members")
-    status, out, err = run(argv(c.nodes, "-yes", "-output", "json"), seconds=180)
+    report = os.path.join(w.dir, "report.html")
+    status, out, err = run(argv(c.nodes, "-yes", "-output", "json", "-report", report), seconds=180)
     same("the drill: %s%s" % (out, err), status, 0)
     result = json.loads(out)["rounds"][0]
     same("the swap", (result["replaced"], result["successor"]), ("n1", "n4"))
     check(result["repaired_ms"] >= 3000, "repaired before replace_after: %s" % result)
+    with open(report, encoding="utf-8") as f:
+        has("the report", f.read(), "a voter was frozen and replaced", "n1 → n4", ">%d ms<" % result["repaired_ms"])
     wait_roles([n1], voter="n1 n2 n3", spare="n4")
 
     def frozen():
