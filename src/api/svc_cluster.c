@@ -23,6 +23,7 @@ enum {
 	TOKEN_USES_MAX = 100,
 	PAUSE_MAX_S = 30 * 24 * 3600,
 	POLL_MS = 50,
+	LAST_TRY_MS = 500, /* a later attempt would replace the leader's reason with "deadline passed" */
 	BARRIER_MS = 10 * 1000
 };
 
@@ -162,6 +163,7 @@ static enum code describe_role(struct call *call, const char *name, bool voter, 
 static enum code change_role(struct call *call, const char *name, bool voter, Pb__ClusterMember *out)
 {
 	int64_t end_ms = clock_mono_ms() + BARRIER_MS;
+	int64_t retry_ms = clock_sooner(cluster_deadline_ms(call) - LAST_TRY_MS, BARRIER_MS);
 	enum code rc;
 
 	if (name[0] == '\0')
@@ -169,7 +171,7 @@ static enum code change_role(struct call *call, const char *name, bool voter, Pb
 	do {
 		rc = (voter ? replica_promote : replica_demote)(call->server->replica, name, cluster_deadline_ms(call),
 								call->err);
-	} while (try_again(call, rc, end_ms));
+	} while (try_again(call, rc, retry_ms));
 	TRY(explained(call, rc));
 	CALL_AUDIT_ADD(call, KV("member", name));
 	return describe_role(call, name, voter, end_ms, out);

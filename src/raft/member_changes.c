@@ -188,11 +188,19 @@ static void set_promote_now(struct replica *r, uint64_t id, bool value)
 static enum code await_role(struct replica *r, uint64_t id, const char *name, bool signer, int64_t deadline_ms,
 			    struct err *err)
 {
+	const Pb__Member *failed;
+
 	for (int64_t end_ms = wait_until_ms(deadline_ms); clock_mono_ms() < end_ms;) {
 		if (has_role(r, id, signer))
 			return CODE_OK;
 		TRY(task_sleep(POLL_MS));
 	}
+	failed = signer || !autopilot_leads(r) ? NULL : autopilot_failed_voter(r);
+	if (failed != NULL)
+		return err_set(err, CODE_UNAVAILABLE,
+			       "'%s' waits for a vote because voter '%s' is unreachable or cannot replicate; "
+			       "start or remove that voter, or run `cluster replace %s %s`",
+			       name, failed->name, failed->name, name);
 	return err_set(err, CODE_UNAVAILABLE,
 		       "'%s' is to be a %s, and the change of the quorum has not been committed yet", name,
 		       signer ? "signer" : "voter");

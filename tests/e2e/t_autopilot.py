@@ -98,6 +98,8 @@ def learner_serves(w):
     has("status", n4.cli("cluster", "status"), "n4 waits for a vote: n3 is unreachable")
     until("a leader logs the remedy", lambda: any("cluster remove n3 -revoke" in n.log() for n in c.up()), 20)
     wait_roles(c.up(), voter="n1 n2 n3", learner="n4")
+    until("promote names the remedy",  # a busy machine can miss the short deadline
+          lambda: "cluster replace n3 n4" in n4.cli("cluster", "promote", "n4", "-timeout", "2s", code=None)[2], 20)
     n4.cli("cluster", "remove", "n3")
     wait_roles(c.up(), voter="n1 n2 n4")
     same("waiting learners", problems(n1, "learner_waiting"), [])
