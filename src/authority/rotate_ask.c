@@ -245,6 +245,17 @@ static enum code op_above(struct rotation *r, const struct request *request, str
 	return taint ? leave_tainted(r, request->authority_id, err) : CODE_OK;
 }
 
+/* Tainting or revoking the authority of a removed member needs no active authority on this node. */
+static bool needs_active_authority(struct rotation *r, const struct request *request)
+{
+	struct authority_state stray;
+	struct err ignored = { 0 };
+
+	if (request->op == AUTHORITY_TAINT || request->op == AUTHORITY_REVOKE)
+		return rotate_find_stray(r, request->kind, request->authority_id, &stray, "", &ignored) != CODE_OK;
+	return request->op != AUTHORITY_STATE && request->op != AUTHORITY_ACTIVATE;
+}
+
 static void serve_request(struct rotation *r, struct request *request)
 {
 	struct slots *slots = request->kind == AUTHORITY_X509 ? &r->x509 : &r->jwt;
@@ -253,7 +264,7 @@ static void serve_request(struct rotation *r, struct request *request)
 	struct err *err = &request->err;
 	enum slot_status status = slots_current(slots)->status;
 
-	if (status == SLOT_PREPARED && request->op != AUTHORITY_STATE && request->op != AUTHORITY_ACTIVATE) {
+	if (status == SLOT_PREPARED && needs_active_authority(r, request)) {
 		request->code =
 			err_set(err, CODE_UNAVAILABLE,
 				"this node's first authority, '%s', is not active yet: other members sign for it",
