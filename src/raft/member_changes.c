@@ -300,6 +300,12 @@ static enum code choose_swap(struct replica *r, const Pb__Member *row, const cha
 	}
 	if (policy_swap_in_progress(&cluster) || r->autopilot->planning)
 		return err_set(err, CODE_FAILED_PRECONDITION, "another swap is in progress; see `cluster status`");
+	if (meant_to_vote(r) <= 2) {
+		*may_pass = false;
+		return err_set(err, CODE_FAILED_PRECONDITION,
+			       "cannot replace '%s': a swap needs three voters; "
+			       "give a spare a vote with `cluster promote` first", row->name);
+	}
 	if (!policy_quorum_without(&cluster, old))
 		return err_set(err, CODE_FAILED_PRECONDITION,
 			       "cannot replace '%s': the other voters would have no quorum during the swap; "
