@@ -146,6 +146,22 @@ def replaces_dead_voter(w):
     same_entries(c.settle(), want)
 
 
+@test("autopilot-revoke-at-newcomer")
+def revoke_at_newcomer(w):
+    """The remedy for a lost voter also works at a node whose own authority is not active yet."""
+    c = Cluster(w, spread="10m")
+    n1, n2, n3 = c.nodes
+    wait_roles([n1], voter="n1 n2 n3")
+
+    def authorities():
+        return n2.cli("bundle", "show").count("BEGIN CERTIFICATE")
+    until("each member has an authority", lambda: authorities() == 3, 20)
+    n3.kill()
+    n2.cli("cluster", "remove", "n3", "-revoke", "-renewIn", "0s")
+    same("authorities of removed members", n2.status().get("stray_authorities", []), [])
+    same("certificates in the bundle", authorities(), 2)
+
+
 @test("autopilot-replaces-hung-disk")
 def replaces_hung_disk(w):
     """A voter that answers but cannot store the log is replaced, even if it is the leader."""
@@ -358,6 +374,9 @@ def recover_spare(w):
     wait_roles([n4, n5], voter="n4 n5")
     check("/kept" in entries(n5), "the entry is missing")
     n5.cli("cluster", "transfer", "n5")
+    n5.cli("cluster", "autopilot", "pause")
+    join(c, "-spare")
+    refused(n5, "replace n4 n6", "a swap needs three voters")
     outlast(c, 1)
     same("role changes", swaps(c), 0)
 
