@@ -159,7 +159,7 @@ static bool has_pod(const struct pod *pod, const char *name, struct arena *arena
 	return kube_get_pod(&asking, pod->roll.namespace, name, &found, NULL) == CODE_OK || asking.status != 404;
 }
 
-/* Other pods change the ConfigMap too. A new pod of the same name may have written the row meanwhile; that one stays. */
+/* Other pods change the ConfigMap too. If a new pod of the same name has written the row meanwhile, the row stays. */
 static enum code delete_row(struct pod *pod, const struct roll *roll, const struct replica_member *member,
 			    struct arena *arena, struct err *err)
 {
