@@ -84,7 +84,7 @@ static void look_at_others(struct rotation *r, enum authority_kind kind, const s
 			continue;
 		out->sign |= sign_reaches(&members[i], kind, now_ms);
 		out->all_said &= fresh && members[i].up && words->settled;
-		out->starting |= fresh ? !words->settled : members[i].up;
+		out->starting |= fresh ? !words->settled : members[i].up && !members[i].has_reported;
 		out->older |= fresh && words->waits_s > 0 &&
 			      (words->waits_s < slot->issued_at_s ||
 			       (words->waits_s == slot->issued_at_s && members[i].id < self));

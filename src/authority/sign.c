@@ -154,7 +154,7 @@ static size_t signers(struct server *server, enum authority_kind kind, struct ar
 	for (size_t i = 0; i < all; i++) {
 		struct replica_facts member = (*out)[i];
 
-		if (member.self || !member.up || !signing_of(&member, kind)->signs)
+		if (!member.up || !sign_reaches(&member, kind, clock_mono_ms()))
 			continue;
 		(*out)[n] = member;
 		if (member.id == last) {

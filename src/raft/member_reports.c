@@ -323,6 +323,7 @@ static void fill_other(struct replica *r, struct replica_facts *out)
 			out->up = r->published_links[i].up;
 	if (words == NULL)
 		return;
+	out->has_reported = words->connected;
 	out->dead = words->dead && !out->up;
 	out->heard_ms = words->heard_ms;
 	out->applied = words->applied;

@@ -163,6 +163,7 @@ struct replica_facts {
 	const char *name;
 	bool self, voter, signer;
 	bool up;          /* connected now */
+	bool has_reported; /* on its current connection */
 	bool dead;        /* its process has ended: it holds no port */
 	int64_t heard_ms; /* clock_mono_ms of its last answer; 0: none since this node started. This node itself: now */
 

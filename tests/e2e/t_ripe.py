@@ -81,6 +81,21 @@ def unripe(w):
     same("n1 signs with its own", issuer(mint(w, n1, "again")), first["active"])
 
 
+@test("authority-unripe-frozen")
+def unripe_frozen(w):
+    """V8: the only member with an active CA freezes. A call that waits for it is signed with the next oldest CA."""
+    c = Cluster(w, spread="10m")
+    n1, n2, n3 = c.nodes
+    waiting = {authority(n)["prepared"] for n in (n2, n3)}
+    same("issuer before the fault", issuer(mint(w, n3, "before")), authority(n1)["active"])
+    n1.freeze()
+    try:
+        for n in n3, n2:
+            check(issuer(mint(w, n, "after-" + n.name)) in waiting, "%s signs with a CA of n2 or n3" % n.name)
+    finally:
+        n1.kill()
+
+
 @test("authority-ripens", limit=180)
 def ripens(w):
     """V8: once all have it and authority_spread is over, each signs with its own; over restarts too, and a new leader takes it up."""
