@@ -159,6 +159,7 @@ static int run_configured(struct run *run)
 {
 	struct loop *loop = loop_new("agent");
 
+	loop_disable_heartbeat(loop);
 	log_queue_start(LOG_QUEUE_BYTES);
 	log_info("Starting agent", KV("data_dir", run->config.data_dir), KV("version", VERSION));
 	run->agent = (struct agent){ .config = &run->config, .pool = conn_pool_new(loop), .ready = ready, .changed = sockets_tell, .sockets = &run->sockets };

@@ -50,7 +50,7 @@ struct loop {
 	pthread_cond_t job_ended;
 	unsigned jobs; /* offloaded jobs that have not posted their completion */
 	pthread_t thread;
-	bool has_thread, ended;
+	bool has_thread, ended, no_heartbeat;
 	char name[LOOP_NAME];
 };
 
@@ -153,7 +153,7 @@ static void set_timer(struct loop *loop)
 	int64_t now = atomic_load_explicit(&loop->last_turn_ms, memory_order_relaxed);
 	int64_t next = tasks_next_deadline(&loop->tasks);
 
-	if (next > now + HEARTBEAT_MS)
+	if (!loop->no_heartbeat && next > now + HEARTBEAT_MS)
 		next = now + HEARTBEAT_MS;
 	if (next >= loop->timer_at_ms)
 		return; /* it fires earlier, and is set again then */
@@ -384,6 +384,11 @@ void loop_job_ended(struct loop *loop, struct message *completion)
 int64_t loop_idle_ms(const struct loop *loop)
 {
 	return clock_mono_ms() - atomic_load_explicit(&loop->last_turn_ms, memory_order_relaxed);
+}
+
+void loop_disable_heartbeat(struct loop *loop)
+{
+	loop->no_heartbeat = true;
 }
 
 bool loops_are_stuck(int64_t ms, char name[LOOP_NAME])

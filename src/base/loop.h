@@ -39,6 +39,9 @@ void loop_post(struct loop *loop, struct message *message);
 
 /* How long ago the loop last went round, in ms: a second at most, unless something holds it up. Thread-safe. */
 int64_t loop_idle_ms(const struct loop *loop);
+/* Before the loop runs: lets it sleep until an event or a deadline, which saves CPU time in an idle process. Only for a
+ * process that calls neither loop_idle_ms nor loops_are_stuck. */
+void loop_disable_heartbeat(struct loop *loop);
 
 /* For /live, from any thread: has a loop that runs not gone round for `ms`? `name`: which. What holds up the whole process (SIGSTOP,
  * a busy machine) is no loop's fault: the asking loop must have gone round meanwhile. */
