@@ -20,23 +20,39 @@ struct name {
 	char *text;
 };
 
-static void look_in_file(struct name *name)
+/* Returns ERANGE if a line does not fit into `size` bytes. fgetpwent and fgetgrent would share one result between the
+ * worker threads, so a workload could get the name of another user. */
+static int search_file(struct name *name, FILE *file, size_t size)
 {
+	struct passwd user, *found_user;
+	struct group group, *found_group;
+	char *room = xmalloc(size);
+	int rc = 0;
+
+	rewind(file);
+	while (!name->group && name->text == NULL && (rc = fgetpwent_r(file, &user, room, size, &found_user)) == 0)
+		name->text = user.pw_uid == name->id ? xstrdup(user.pw_name) : NULL;
+	while (name->group && name->text == NULL && (rc = fgetgrent_r(file, &group, room, size, &found_group)) == 0)
+		name->text = group.gr_gid == name->id ? xstrdup(group.gr_name) : NULL;
+	free(room);
+	return rc;
+}
+
+static void look_in_file(void *ctx)
+{
+	struct name *name = ctx;
 	FILE *file = fopen(name->group ? "/etc/group" : "/etc/passwd", "re");
-	const struct passwd *user;
-	const struct group *group;
 
 	if (file == NULL)
 		return;
-	while (!name->group && name->text == NULL && (user = fgetpwent(file)) != NULL)
-		name->text = user->pw_uid == name->id ? xstrdup(user->pw_name) : NULL;
-	while (name->group && name->text == NULL && (group = fgetgrent(file)) != NULL)
-		name->text = group->gr_gid == name->id ? xstrdup(group->gr_name) : NULL;
+	for (size_t size = 4096; size <= ROOM_MAX && search_file(name, file, size) == ERANGE;)
+		size *= 8;
 	fclose(file);
 }
 
-static void ask_system(struct name *name)
+static void ask_system(void *ctx)
 {
+	struct name *name = ctx;
 	int rc = ERANGE;
 
 	for (size_t size = 4096; rc == ERANGE && size <= ROOM_MAX; size *= 8) {
@@ -49,15 +65,6 @@ static void ask_system(struct name *name)
 			name->text = xstrdup(found_user != NULL ? found_user->pw_name : found_group->gr_name);
 		free(room);
 	}
-}
-
-static void look_up(void *ctx)
-{
-	struct name *name = ctx;
-
-	look_in_file(name);
-	if (name->text == NULL && name->everywhere)
-		ask_system(name);
 }
 
 static void name_free(void *ctx)
@@ -77,7 +84,10 @@ const char *name_of_id(bool group, unsigned id, bool everywhere)
 	if (name != NULL && name->id == id && name->everywhere == everywhere && clock_mono_ms() < name->until_ms)
 		return name->text;
 	name = xmemdup(&(struct name){ .group = group, .everywhere = everywhere, .id = id }, sizeof *name);
-	if (offload(look_up, name_free, name) != CODE_OK)
+	/* Two kinds of jobs, so that a hung directory service does not delay local users. */
+	if (offload(look_in_file, name_free, name) != CODE_OK)
+		return NULL;
+	if (name->text == NULL && everywhere && offload(ask_system, name_free, name) != CODE_OK)
 		return NULL;
 	name->until_ms = clock_mono_ms() + HELD_MS;
 	name_free(*place);
