@@ -54,6 +54,7 @@ static struct offload_job *take_first(struct link *list)
 	struct offload_job *job = LIST_ITEM(list->next, struct offload_job, link);
 
 	list_remove(&job->link);
+	job->waits = false;
 	return job;
 }
 
@@ -169,6 +170,7 @@ static void start(struct offload_job *job, offload_fn *work, offload_fn *done, u
 	pthread_mutex_lock(&pool.lock);
 	job->kind = kind_of(key);
 	if (job->kind->active == (key == IN_ORDER ? 1 : JOBS_OF_A_KIND)) {
+		job->waits = true;
 		list_push(&job->kind->waiting, &job->link);
 	} else {
 		job->kind->active++;
@@ -228,6 +230,19 @@ bool offload_abandoned(void)
 	return running != NULL && running->abandoned;
 }
 
+/* Otherwise callers that give up and try again would fill the queue behind hung jobs without a limit. */
+static bool withdraw(struct offload_job *job)
+{
+	bool waits;
+
+	pthread_mutex_lock(&pool.lock);
+	waits = job->waits;
+	if (waits)
+		list_remove(&job->link);
+	pthread_mutex_unlock(&pool.lock);
+	return waits;
+}
+
 enum code offload(void (*work)(void *ctx), void (*release)(void *ctx), void *ctx)
 {
 	struct awaited *awaited;
@@ -242,6 +257,8 @@ enum code offload(void (*work)(void *ctx), void (*release)(void *ctx), void *ctx
 	/* The job can end between the cancellation and this task's next turn. */
 	if (task_wait(&awaited->wait, INT64_MAX) != CODE_OK && !awaited->wait.done) {
 		awaited->abandoned = true;
+		if (withdraw(&awaited->job))
+			loop_job_ended(awaited->job.loop, &awaited->job.message);
 		return CODE_CANCELLED;
 	}
 	free(awaited);

@@ -17,7 +17,7 @@
 
 /* Calls `work(ctx)` on a worker thread while the task waits. OK: the work is complete. CANCELLED: the task was
  * cancelled or reached its task_limit. The caller must then not touch `ctx`: the loop calls `release(ctx)` after the
- * work. */
+ * work. Work that still waits behind other jobs of its kind is skipped. */
 enum code offload(void (*work)(void *ctx), void (*release)(void *ctx), void *ctx);
 
 /* Like offload, but the task waits for the end even if it is cancelled. So `ctx` may be on the task's stack. */
@@ -40,6 +40,7 @@ struct offload_job {
 	void (*work)(struct offload_job *job);
 	void (*done)(struct offload_job *job);
 	struct offload_kind *kind;
+	bool waits; /* behind other jobs of its kind */
 };
 typedef void offload_fn(struct offload_job *job);
 

@@ -135,3 +135,38 @@ TEST(abandoned_work_is_released_after_its_end)
 	CHECK_NUM(result, CODE_CANCELLED);
 	CHECK_NUM(n_done, 1);
 }
+
+static void count_run(void *ctx)
+{
+	if (ctx == NULL)
+		sem_wait(&gate);
+	running++;
+}
+
+static void count_release(void *ctx __attribute__((unused)))
+{
+	n_done++;
+}
+
+static int released_while_hung;
+
+static void abandon_many(void *arg __attribute__((unused)))
+{
+	task_limit(0);
+	for (int i = 0; i < JOBS; i++)
+		result = offload(count_run, count_release, i < 4 ? NULL : &jobs[i]);
+	task_sleep(0);
+	released_while_hung = n_done;
+	loop_stop(loop_self());
+	for (int i = 0; i < 4; i++)
+		sem_post(&gate);
+}
+
+TEST(abandoned_jobs_do_not_pile_up_behind_hung_ones)
+{
+	run_task(abandon_many);
+	CHECK_NUM(result, CODE_CANCELLED);
+	CHECK_NUM(released_while_hung, JOBS - 4);
+	CHECK_NUM(running, 4);
+	CHECK_NUM(n_done, JOBS);
+}
