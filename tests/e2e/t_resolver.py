@@ -1,10 +1,11 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Members that advertise DNS names, with a resolver that hangs, fails or changes its answer. The names are as long as
-DNS allows, so every message must have room for its cause."""
+"""Members and agents that dial DNS names, with a resolver that hangs, fails or changes its answer. The names are as
+long as DNS allows, so every message must have room for its cause."""
 import os
 
 from cluster import Cluster
-from lib import TD, check, create_entry, has, same, test, until
+from lib import OUR_AGENT, TD, check, create_entry, has, same, test, until
+from workloads import create, entry, served
 
 
 def long_name(name):
@@ -114,3 +115,43 @@ def on_port(w, node, port):
         text = f.read().replace("bind_port = %d" % node.peer_port, "bind_port = %d" % port)
     w.write(node.conf, text.replace(":%d" % node.peer_port, ":%d" % port))
     return node
+
+
+@test("resolver-agent")
+def agent(w):
+    """The agent reconnects to its server's last address while DNS fails or hangs, and then follows a new record."""
+    dns, name, paths = Resolver(w), long_name("server"), []
+    dns.set(name, "127.0.0.1")
+    s = w.server().start()
+    a = w.agent(s, binary=OUR_AGENT, address=name)
+    a.env.update(dns.env)
+    a.start(s.cli("token", "generate", "-spiffeID", "spiffe://%s/host" % TD).split()[1])
+
+    def reconnects(path):
+        s.kill()
+        create(s.start(), entry(path))
+        paths.append(path)
+        served(a, *paths)
+
+    dns.delete(name)
+    reconnects("a-no-record")
+    a.wait_log("Cannot resolve a name; using its last known addresses", 20)
+    dns.set(name, "")
+    reconnects("b-server-failure")
+    dns.set("hang", "")
+    reconnects("c-hung")
+    reconnects("d-still-hung")
+    same("the hung lookups", dns.hung(), [(str(a.pid), name)])
+
+    dns.set(name, "127.0.0.3")
+    dns.delete("hang")
+    a.wait_log("A name can be resolved again", 20)
+    with open(s.conf) as f:
+        w.write(s.conf, f.read().replace('bind_address = "127.0.0.1"', 'bind_address = "127.0.0.3"'))
+    s.host = "127.0.0.3"
+    reconnects("e-moved")
+
+    dns.set("hang", "")
+    s.kill()
+    until("another lookup hangs", lambda: len(dns.hung()) == 2, 20)
+    same("exit status during a hung lookup", a.stop(), 0)
