@@ -45,6 +45,7 @@ static char *file_now; /* under write_lock; NULL: standard output */
 static pthread_mutex_t seal_lock = PTHREAD_MUTEX_INITIALIZER;
 static void (*seal_now)(void *ctx, struct buf *line); /* under seal_lock */
 static void *seal_ctx;
+static bool seal_removed;
 static bool to_journal; /* under write_lock: journald reads the lines, and takes a priority off their beginning */
 
 static const char *const level_names[] = { NULL, "panic", "fatal", "error", "warning", "info", "debug", "trace" };
@@ -262,12 +263,17 @@ static void put_priority(struct buf *line, enum log_level level)
 	*line = whole;
 }
 
-static void seal_record(struct buf *line)
+/* Returns false if the record has outlived its seal in the queue. Without a seal it would look forged. */
+static bool seal_record(struct buf *line)
 {
+	bool may_write;
+
 	pthread_mutex_lock(&seal_lock);
+	may_write = !seal_removed;
 	if (seal_now != NULL)
 		seal_now(seal_ctx, line);
 	pthread_mutex_unlock(&seal_lock);
+	return may_write;
 }
 
 bool log_output(struct buf *line, enum log_level level, bool record, int patience_ms)
@@ -276,8 +282,10 @@ bool log_output(struct buf *line, enum log_level level, bool record, int patienc
 	size_t left;
 
 	pthread_mutex_lock(&write_lock);
-	if (record)
-		seal_record(line);
+	if (record && !seal_record(line)) {
+		pthread_mutex_unlock(&write_lock);
+		return false;
+	}
 	if (to_journal)
 		put_priority(line, level);
 	at = line->data;
@@ -345,6 +353,7 @@ void log_seal_records(void (*seal)(void *ctx, struct buf *line), void *ctx)
 {
 	log_flush(); /* the queued records get the seal that was set when they were logged */
 	pthread_mutex_lock(&seal_lock);
+	seal_removed = seal == NULL;
 	seal_now = seal;
 	seal_ctx = ctx;
 	pthread_mutex_unlock(&seal_lock);

@@ -8,6 +8,7 @@
 
 #include "base/arena.h"
 #include "base/cond.h"
+#include "base/fault.h"
 #include "base/letter.h"
 #include "base/list.h"
 #include "base/log_inside.h"
@@ -205,7 +206,7 @@ void log_rotate(void)
 
 void log_flush(void)
 {
-	int64_t give_up_ms = cond_in(FLUSH_MS);
+	int64_t give_up_ms = cond_in(fault_number("log.flush_ms", FLUSH_MS));
 
 	pthread_mutex_lock(&queue.lock);
 	for (uint64_t last = queue.n_queued; queue.n_finished < last && !is_stalled() && cond_in(0) < give_up_ms;)

@@ -5,7 +5,7 @@
 #include "base/buf.h"
 
 /* `seal` sees each line of log_record (base/log.h) as it is about to be written, one after the other, and may change its end. It must
- * not log. NULL: none. */
+ * not log. NULL removes the seal at shutdown: records that a slow log has not taken by then are dropped and counted. */
 void log_seal_records(void (*seal)(void *ctx, struct buf *line), void *ctx);
 
 #endif

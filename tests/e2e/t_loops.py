@@ -6,6 +6,7 @@ import os
 import re
 import signal
 import subprocess
+import time
 
 import loopguard
 from cluster import UNAVAILABLE, Cluster, entries
@@ -137,6 +138,30 @@ def log_audit(w):
     same("exit status", node.stop(), 0)
     status, out, err = run([SERVER, "logger", "verify", "-dataDir", node.data, w.write("audit.log", pipe.read())])
     same("the chain: " + out + err, status, 0)
+
+
+@test("loops-log-audit-at-exit")
+def log_audit_at_exit(w):
+    """A reader is too slow to take all queued records before the exit. No record is written without its link."""
+    pipe = LogPipe(w, "server")
+    s = w.server(server=pipe.setting + "  audit_log_enabled = true\n  audit_log_chain = true",
+                 env={"TREFOIL_SET": "log.flush_ms=1000"}).start()
+    pipe.fill()
+    with contextlib.closing(s.link()) as link:
+        batch = {"entries": [entry("e%d" % n) for n in range(400)]}
+        code = link.call("Entry.BatchCreateEntry", [batch], [("grpc-timeout", "1S")])[1]
+    check(code != 0, "a call was acknowledged without its records")
+    os.kill(s.pid, signal.SIGTERM)
+    text, deadline = b"", time.monotonic() + 60
+    while s.alive() and time.monotonic() < deadline:
+        with contextlib.suppress(BlockingIOError):
+            text += os.read(pipe.fd, 4096)
+        time.sleep(0.1)
+    same("exit status", s.exit_code(10), 0)
+    with contextlib.suppress(BlockingIOError):
+        text += os.read(pipe.fd, 1 << 20)
+    records = [line for line in text.decode().splitlines() if "API accessed" in line]
+    same("records without a link", len([line for line in records if " chain=" not in line]), 0)
 
 
 @test("loops-log-rotated")
