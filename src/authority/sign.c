@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Own or other: who signs. A member is asked only if it has said itself, a second ago, that it has an authority that
  * may be used; the one that signed last comes first. What it refuses for reasons of the request is the answer; for all
- * else the next one is asked, until the time is over or the own authority may be used. Members also sign while a
+ * else the next one is asked, until the time is over or the local authority may be used. Members also sign while a
  * plugin of this node does not answer (sign_stall.h). */
 #include "authority/sign.h"
 

@@ -245,7 +245,7 @@ static bool may_call(const struct agent *agent, const struct backoff *backoff)
 	return !agent->must_attest && !has_ended(agent) && clock_mono_ms() >= backoff->until_ms;
 }
 
-/* A sync that has lost its server is repeated at once, before any waiting caller is told of a failure. */
+/* A sync that has lost its server is repeated at once, before any waiting caller sees a failure. */
 static enum code sync_with_retry(struct agent *agent, struct err *err)
 {
 	uint64_t generation = uplink_generation(agent->uplink);

@@ -93,7 +93,7 @@ void uplink_free(struct uplink *uplink)
 
 /* --- where they are --- */
 
-struct lookup {
+struct query {
 	char *name;
 	struct addresses *found;
 	int status;
@@ -101,19 +101,19 @@ struct lookup {
 
 static void look_up(void *ctx)
 {
-	struct lookup *lookup = ctx;
+	struct query *query = ctx;
 
-	lookup_remember(lookup->name);
-	lookup->status = lookup_wait(lookup->name, DIAL_MS, &lookup->found);
+	lookup_remember(query->name);
+	query->status = lookup_wait(query->name, DIAL_MS, &query->found);
 }
 
-static void lookup_free(void *ctx)
+static void query_free(void *ctx)
 {
-	struct lookup *lookup = ctx;
+	struct query *query = ctx;
 
-	free(lookup->name);
-	free(lookup->found);
-	free(lookup);
+	free(query->name);
+	free(query->found);
+	free(query);
 }
 
 struct server_place {
@@ -124,14 +124,15 @@ struct server_place {
 
 static void add_places(struct uplink *uplink, const char *name, struct buf *places)
 {
-	struct lookup *lookup = xmemdup(&(struct lookup){ .name = xstrdup(name) }, sizeof *lookup);
+	struct query *query = xmemdup(&(struct query){ .name = xstrdup(name) }, sizeof *query);
 
-	if (!resolve_at_once(name, "0", &lookup->found, &lookup->status) && offload(look_up, lookup_free, lookup) != CODE_OK)
+	if (!resolve_at_once(name, "0", &query->found, &query->status) &&
+	    offload(look_up, query_free, query) != CODE_OK)
 		return;
-	if (lookup->status != 0)
-		err_set(&uplink->why, CODE_UNAVAILABLE, "lookup %s: %s", name, resolve_error(lookup->status));
-	for (size_t i = 0; lookup->status == 0 && i < lookup->found->n; i++) {
-		const struct address *at = &lookup->found->list[i];
+	if (query->status != 0)
+		err_set(&uplink->why, CODE_UNAVAILABLE, "lookup %s: %s", name, resolve_error(query->status));
+	for (size_t i = 0; query->status == 0 && i < query->found->n; i++) {
+		const struct address *at = &query->found->list[i];
 		struct server_place place = { .name = name };
 		char ip[64] = "";
 
@@ -139,7 +140,7 @@ static void add_places(struct uplink *uplink, const char *name, struct buf *plac
 		snprintf(place.address, sizeof place.address, strchr(ip, ':') != NULL ? "[%s]:%d" : "%s:%d", ip, uplink->config->agent->server_port);
 		buf_append(places, &place, sizeof place);
 	}
-	lookup_free(lookup);
+	query_free(query);
 }
 
 static int by_address(const void *a, const void *b)

@@ -48,7 +48,7 @@ struct exchange {
 	struct uplink *uplink;
 	const struct method *method;
 	uint64_t client;
-	struct h2_call *call; /* NULL: it has ended, with `status` */
+	struct h2_call *call; /* NULL: the call is complete, with `status` */
 	struct link answers;
 	struct wait wait;
 	struct err status;
@@ -71,7 +71,7 @@ void uplink_avoid(struct uplink *uplink, uint64_t client);
 
 /* --- exchange.c --- */
 
-void exchange_abort(struct exchange *exchange); /* ends it with UNAVAILABLE; frees it if it is abandoned */
+void exchange_abort(struct exchange *exchange); /* fails it with UNAVAILABLE; frees it if it is abandoned */
 
 /* --- silence.c --- */
 
