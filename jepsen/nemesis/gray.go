@@ -6,6 +6,7 @@ import (
 	"errors"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -131,9 +132,10 @@ func (g Gray) strike(c *cluster.Cluster, dice *rand.Rand, hold time.Duration) (s
 	if err != nil {
 		return what, false, err
 	}
-	// Not every workload writes and signs, and an unused disk or plugin does not hang.
+	// Not every workload writes, signs and sends large packets, and a fault in an unused part has no effect.
 	var uses sync.WaitGroup
 	uses.Go(func() { writes(t.Node) })
+	uses.Go(func() { proposeLargeChange(t.Node) })
 	uses.Go(func() { t.Node.Command("jwt", "mint", "-spiffeID", "spiffe://example.org/gray", "-audience", "gray") })
 	time.Sleep(hold)
 	hits, err := undo()
@@ -146,6 +148,16 @@ func (g Gray) strike(c *cluster.Cluster, dice *rand.Rand, hold time.Duration) (s
 		}
 	}
 	return what, hits > 0, err
+}
+
+// proposeLargeChange sends 2 KB through the Raft log. The entry does not exist, so no workload sees a change.
+func proposeLargeChange(n *cluster.Node) {
+	args := []string{"entry", "update", "-entryID", "no-such-entry", "-timeout", "2s",
+		"-parentID", "spiffe://example.org/gray", "-spiffeID", "spiffe://example.org/gray/large"}
+	for letter := range strings.SplitSeq("abcdefghij", "") {
+		args = append(args, "-selector", "gray:"+strings.Repeat(letter, 200))
+	}
+	n.Command(args...)
 }
 
 // --- the truth, for three voters ---
