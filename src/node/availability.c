@@ -34,6 +34,8 @@ enum {
 	CUT_OFF_MS = 1000,  /* V3: a leader was there for others so long after this node last heard one */
 };
 
+static const char REMOVED[] = "it is no member any more";
+
 /* --- the rules --- */
 
 void availability_machine_init(struct availability_machine *m, int64_t max_staleness_ms, int64_t fresh_wall_ms)
@@ -115,7 +117,7 @@ static void judge(struct availability_machine *m, const struct availability_fact
 	else if (m->unusable_since_ms < 0)
 		m->unusable_since_ms = facts->mono_ms;
 	if (facts->removed)
-		become(m, NODE_OUT, "it is no member any more");
+		become(m, NODE_OUT, REMOVED);
 	else if (facts->installing)
 		become(m, NODE_OUT, "it takes a copy of the state");
 	else if (facts->stalled)
@@ -257,6 +259,9 @@ static struct availability_machine machine_of(const struct availability *self)
 	pthread_mutex_lock(&s->lock);
 	machine = s->machine;
 	pthread_mutex_unlock(&s->lock);
+	/* This cannot wait for the next step: the others already acknowledge bans without this node (V6). */
+	if (replica_is_removed(self->server->replica))
+		become(&machine, NODE_OUT, REMOVED);
 	return machine;
 }
 

@@ -222,13 +222,7 @@ static void end_removed(void *arg)
 
 static void on_removed(struct replica *r, const char *text)
 {
-	bool known;
-
-	pthread_mutex_lock(&r->lock);
-	known = r->removed;
-	r->removed = true;
-	pthread_mutex_unlock(&r->lock);
-	if (!known)
+	if (!atomic_exchange(&r->removed, true))
 		spawn_surely(r, "removed", end_removed, xstrdup(text));
 }
 

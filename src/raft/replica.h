@@ -112,6 +112,7 @@ struct replica_view {
 	uint64_t applied, commit, term, self, leader; /* leader 0: none */
 };
 void replica_view(struct replica *replica, struct replica_view *out); /* cheap: for each call, each probe */
+bool replica_is_removed(const struct replica *replica); /* replica_view.removed, without taking a lock */
 
 struct replica_member {
 	uint64_t id, match; /* match: leader only, durable there */

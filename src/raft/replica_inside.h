@@ -240,7 +240,7 @@ struct replica {
 	struct steady steady;
 	int64_t clocks_apart_ms;
 	int64_t stepped_ms; /* clock_mono_ms when a stamp was applied that went back; 0: none was */
-	bool removed; /* this node is no member any more */
+	atomic_bool removed; /* this node is no longer a member; needs no lock */
 	bool holds_ports, journal_pending; /* as the layer above says */
 	struct replica_signing x509_signing, jwt_signing; /* likewise */
 	struct {

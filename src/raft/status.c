@@ -54,6 +54,11 @@ void status_publish(struct replica *r, bool now)
 	pthread_mutex_unlock(&r->lock);
 }
 
+bool replica_is_removed(const struct replica *r)
+{
+	return atomic_load(&r->removed);
+}
+
 void replica_view(struct replica *r, struct replica_view *out)
 {
 	pthread_mutex_lock(&r->lock);

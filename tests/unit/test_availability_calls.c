@@ -11,6 +11,7 @@
 #include "lib/test.h"
 #include "node/availability.h"
 #include "node/renewals.h"
+#include "raft/replica_inside.h"
 #include "svid.pb-c.h"
 #include "wire/header.h"
 
@@ -443,5 +444,21 @@ TEST(out_only_the_local_socket_is_answered)
 		   CODE_UNAVAILABLE);
 	CHECK_STR(err.text, "node 'n1' is out of service: a test says so");
 	CHECK_CODE(harness_call(h, harness_local(), "Agent.CountAgents", &count, NULL, &err), CODE_OK);
+	close_it(h);
+}
+
+/* The others acknowledge a ban without waiting for a removed member, so it must not wait for its next step. */
+TEST(a_node_refuses_as_soon_as_it_learns_of_its_removal)
+{
+	struct harness *h = open_as(NODE_LED);
+	Pb__GetBundleRequest bundle = PB__GET_BUNDLE_REQUEST__INIT;
+	struct err err = { 0 };
+
+	harness_authorities(h);
+	CHECK_CODE(harness_call(h, harness_client(NULL, NULL), "Bundle.GetBundle", &bundle, NULL, &err), CODE_OK);
+	h->server->replica->removed = true;
+	CHECK_CODE(harness_call(h, harness_client(NULL, NULL), "Bundle.GetBundle", &bundle, NULL, &err),
+		   CODE_UNAVAILABLE);
+	CHECK_STR(err.text, "node 'n1' is out of service: it is no member any more");
 	close_it(h);
 }
