@@ -103,6 +103,18 @@ static bool still_votes(struct call *call, const char *name)
 	return false;
 }
 
+/* Until this node has applied the removal, it would list no authorities of the member, and none would be revoked. */
+static enum code await_removal(struct call *call, const char *name)
+{
+	int64_t deadline_ms = clock_sooner(cluster_deadline_ms(call) - LAST_TRY_MS, BARRIER_MS);
+
+	if (replica_barrier(call->server->replica, deadline_ms, call->err) == CODE_OK)
+		return CODE_OK;
+	return err_set(call->err, CODE_UNAVAILABLE,
+		       "'%s' is not a member now, but this node has not caught up with the leader; "
+		       "run the same command again, or on another member", name);
+}
+
 static enum code remove_member(struct call *call, const char *name, Pb__ClusterRemoved *out)
 {
 	int64_t end_ms = clock_mono_ms() + BARRIER_MS;
@@ -113,6 +125,11 @@ static enum code remove_member(struct call *call, const char *name, Pb__ClusterR
 	do {
 		rc = replica_remove(call->server->replica, name, cluster_deadline_ms(call), call->err);
 	} while (try_again(call, rc, end_ms));
+	if (rc == CODE_OK || rc == CODE_NOT_FOUND) {
+		out->is_self = strcmp(name, call->server->config->cluster.name) == 0;
+		if (!out->is_self)
+			TRY(await_removal(call, name));
+	}
 	if (rc == CODE_NOT_FOUND && was_removed(call, name, &gone) == CODE_OK && gone)
 		rc = CODE_OK;
 	if (rc == CODE_NOT_FOUND)

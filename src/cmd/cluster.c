@@ -189,6 +189,10 @@ static enum code run_remove(struct cli *cli, const void *options, struct err *er
 	TRY(one_name(cli, false, &request.name, err));
 	TRY(change(cli, &remove_rpc, &request, &removed, err));
 	print_removed(cli, removed);
+	if (o->revoke && removed->is_self)
+		return err_set(err, CODE_FAILED_PRECONDITION,
+			       "%s cannot revoke its own authorities: run the same command on another member",
+			       removed->name);
 	if (o->revoke)
 		return end_authorities(cli, removed, o->renew_ns, err);
 	for (size_t i = 0; i < removed->n_authorities; i++)

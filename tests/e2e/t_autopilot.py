@@ -14,6 +14,7 @@ from fleet import Balancer
 from kube import CORE
 from lib import OWN_UID, SERVER, TD, Fail, check, create_entry, has, peer_tool, run, same, test, tool, until
 from pods import Pods
+from t_health import Disks
 
 ADMIN = "spiffe://example.org/admin"
 QUICK = {"TREFOIL_SET": "member.vote_wait_ms=1500"}
@@ -160,6 +161,32 @@ def revoke_at_newcomer(w):
     n2.cli("cluster", "remove", "n3", "-revoke", "-renewIn", "0s")
     same("authorities of removed members", n2.status().get("stray_authorities", []), [])
     same("certificates in the bundle", authorities(), 2)
+
+
+@test("autopilot-revoke-is-never-skipped")
+def revoke_is_never_skipped(w):
+    """A node that has not applied a removal cannot list the member's authorities, so it must not report success."""
+    disks = Disks(w)
+    c = Cluster(w, 4, env=disks.env, steady=True)
+    until("each member has an authority", lambda: all(
+        n.cli("bundle", "show").count("BEGIN CERTIFICATE") == 4 for n in c.nodes), 20)
+    wait_roles(c.nodes, voter="n1 n2 n3 n4")
+    leader = c.leader()
+    lagging, lost, other = [n for n in c.nodes if n is not leader]
+
+    def remove(at, member, *flags, **more):
+        return at.cli("cluster", "remove", member.name, "-revoke", "-renewIn", "0s", *flags, **more)
+    disks.order(lagging, "d")
+    status, out, _ = remove(lagging, lost, "-timeout", "2s", code=None)
+    check(status != 0, "a lagging node reported success: " + out)
+    disks.order(lagging, "0")
+    has("the second attempt", remove(lagging, lost), "Revoked 2 authorities")
+
+    status, out, err = remove(other, other, code=None)
+    check(status != 0, "a node claimed to revoke its own authorities: " + out)
+    if "Removed" in out:  # otherwise the others closed its connections before it got the answer
+        has("the remedy", err, "run the same command on another member")
+    has("at another member", remove(leader, other), "Revoked 2 authorities")
 
 
 @test("autopilot-replaces-hung-disk")
