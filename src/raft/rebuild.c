@@ -114,6 +114,13 @@ static void say_split(const struct replica *r, uint64_t index, uint64_t member)
 		  KV("peer", row == NULL ? "" : row->name));
 }
 
+/* Digests prove a damaged state only if the logs are equal. Otherwise the cluster may have lost entries that this node
+ * still has (R24), and a copy would destroy them. A committed entry of the member's current term rules that out. */
+static bool shares_log_with(const struct replica *r, uint64_t member)
+{
+	return r->core != NULL && core_term_of(r->core, r->published.commit) >= census_of(r, member)->term;
+}
+
 void refill_judge(struct replica *r)
 {
 	struct judge_result result;
@@ -122,7 +129,7 @@ void refill_judge(struct replica *r)
 
 	pthread_mutex_lock(&r->lock);
 	result = judge_now(r, census_history(r), &member);
-	stops = result.verdict == JUDGE_MINORITY && !r->judged.stopping;
+	stops = result.verdict == JUDGE_MINORITY && !r->judged.stopping && shares_log_with(r, member);
 	r->judged.stopping |= stops;
 	if (result.verdict == JUDGE_AGREES && result.index > r->judged.agreed)
 		r->judged.agreed = result.index;

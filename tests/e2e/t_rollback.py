@@ -123,6 +123,8 @@ def undetected(w):
     other.kill()
     take_volume_snapshot(restored)
     create(leader, "lost", 5)
+    while (revision := int(leader.status()["revision"])) % 8 != 0:  # members compare their digests at these revisions
+        create(leader, "lost-%d" % revision, 1)
     leader.kill()
     restored.kill()
     restore_volume_snapshot(restored)
@@ -130,9 +132,10 @@ def undetected(w):
     restored.start()
     until("the other follower listens", other.listens, 30)
     c.leader(30)
-    create(restored, "new", 8)
-    mark = leader.mark()
-    leader.spawn()
-    until("the former leader exits", lambda: not leader.alive(), 30)
-    for words in ("has lost acknowledged changes", "restored from an older copy", "cluster recover"):
-        check(words in leader.log(mark), leader.log(mark))
+    create(restored, "new", 16)
+    for _ in range(4):  # a service manager restarts it, and it must never take the digests for a damaged state
+        mark = leader.mark()
+        leader.spawn()
+        until("the former leader exits", lambda: not leader.alive(), 30)
+        for words in ("has lost acknowledged changes", "restored from an older copy", "cluster recover"):
+            check(words in leader.log(mark), leader.log(mark))
