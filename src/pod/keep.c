@@ -126,7 +126,11 @@ static void end_as_last(const struct pod *pod)
 /* A join waits for a founder that never comes back; others may wait for the same. */
 static void watch_join(const struct pod *pod, const struct roll *roll)
 {
-	if (roll->cluster.epoch > atomic_load(&pod->joining))
+	uint64_t epoch = atomic_load(&pod->joining);
+
+	if (epoch == 0) /* the join has completed while the ConfigMap was being read */
+		return;
+	if (roll->cluster.epoch > epoch)
 		end_left_behind(pod);
 	if (roll->n > 1 && roll_others(roll, pod->config->cluster.name) != ROLL_HELD)
 		end_as_last(pod);
