@@ -232,7 +232,7 @@ TEST(v4_the_start_of_its_life_never_falls)
 {
 	struct harness *h = open_as(NODE_ALONE);
 	struct caller ahead = aged("7", -30, 10); /* signed by a clock that was ahead */
-	struct x509_facts got;
+	struct x509_facts got = { 0 };
 	struct err err = { 0 };
 
 	open_journal(h);
