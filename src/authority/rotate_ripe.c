@@ -62,7 +62,15 @@ struct others {
 	bool older;     /* one in reach has published one before ours, and waits as we do */
 	bool all_said;  /* every one has told lately how its authorities are */
 	bool starting;  /* one in reach has not told yet */
+	bool lost;      /* one that signed has exited, and waiting for its restart would protect no agent */
 };
+
+/* Agents at the members that run have had time to learn it. Only members that are down keep it from being recorded. */
+static bool has_spread(const struct rotation *r, const struct slot *slot)
+{
+	return rotate_hears_leader(r) &&
+	       rotate_now_s(r) - slot->issued_at_s > r->server->config->cluster.authority_spread_s;
+}
 
 static void look_at_others(struct rotation *r, enum authority_kind kind, const struct slot *slot, struct others *out)
 {
@@ -82,7 +90,10 @@ static void look_at_others(struct rotation *r, enum authority_kind kind, const s
 
 		if (members[i].self)
 			continue;
-		out->sign |= sign_reaches(&members[i], kind, now_ms);
+		if (members[i].dead && words->signs && has_spread(r, slot))
+			out->lost = true;
+		else
+			out->sign |= sign_reaches(&members[i], kind, now_ms);
 		out->all_said &= fresh && members[i].up && words->settled;
 		out->starting |= fresh ? !words->settled : members[i].up && !members[i].has_reported;
 		out->older |= fresh && words->waits_s > 0 &&
@@ -103,7 +114,7 @@ static bool falls_back(struct rotation *r, struct slots *slots, const struct oth
 		*since_ms = now_ms;
 	if (others->older || (others->starting && now_ms - *since_ms < SIGN_REACH_MS))
 		return false;
-	return others->all_said || now_ms - r->server->started_ms >= SETTLE_MS;
+	return others->all_said || others->lost || now_ms - r->server->started_ms >= SETTLE_MS;
 }
 
 bool rotate_is_ripe(struct rotation *r, struct slots *slots, struct slot *slot)
