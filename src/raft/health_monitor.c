@@ -299,6 +299,13 @@ struct member_health replica_member_health(struct replica *r, uint64_t member)
 	return verdict;
 }
 
+bool health_monitor_was_healthy(const struct replica *r, uint64_t member)
+{
+	int i = health_index(&r->monitor->health, member);
+
+	return i >= 0 && r->monitor->health.verdicts[i].healthy;
+}
+
 bool replica_is_stalled(struct replica *r)
 {
 	bool withdraws;

@@ -17,7 +17,6 @@ enum {
 	JITTER_MS = 100, /* keeps the rounds from falling into step with a CPU quota's period */
 	FORGET_RTT_MS = 4000, /* round trips from before so long a silence say nothing about the link now */
 	ANSWER_MS = 900,
-	OUTAGE_MS = 2000,
 	WORDS_MAX = 64 /* members that have been removed since the start count too */
 };
 
@@ -253,7 +252,8 @@ void census_ask(struct replica *r, uint64_t member)
 	link_call(r->links, member, METHOD_ABOUT, (struct span){ 0 }, question->asked_ms + ANSWER_MS, &question->call);
 }
 
-/* An outage causes retransmissions too, but it is reported as an outage. So the count starts again after a silence. */
+/* Larger faults cause retransmissions too, and those must not be blamed on a link after the fault has healed. So the
+ * count starts again for as long as either member is unhealthy. */
 static void count_packets(struct replica *r, uint64_t member)
 {
 	struct tcp_packets total = link_packets(r->links, member);
@@ -263,7 +263,7 @@ static void count_packets(struct replica *r, uint64_t member)
 	pthread_mutex_lock(&r->lock);
 	words = words_of(r, member);
 	if (words != NULL) {
-		if (now_ms - words->heard_ms >= OUTAGE_MS)
+		if (!health_monitor_was_healthy(r, member) || !health_monitor_was_healthy(r, r->id))
 			words->loss.began_ms = 0;
 		loss_window_add(&words->loss, total, now_ms);
 	}
