@@ -68,7 +68,7 @@ else
 $(error MODE must be release, asan or tsan, not '$(MODE)')
 endif
 
-PROTOS  := $(wildcard src/api/proto/*.proto src/store/*.proto src/store/*/*.proto src/raft/*/*.proto src/agent/*/*.proto)
+PROTOS  := $(wildcard src/proto/*.proto src/store/*.proto src/store/*/*.proto src/raft/*/*.proto src/agent/*/*.proto)
 GENC    := $(patsubst %.proto,$(GEN)/%.pb-c.c,$(notdir $(PROTOS)))
 SRC     := src/plugins.c $(filter-out src/agent/%,$(wildcard src/*/*.c src/*/*/*.c))
 OBJ     := $(SRC:src/%.c=$(B)/%.o) $(GENC:$(GEN)/%.c=$(B)/gen/%.o)
@@ -109,9 +109,13 @@ $(AGENT_PROGRAM): $(AGENT) $(B)/base/library_memory.o $(B)/libshared.a
 	$(Q)$(CC) $(LDFLAGS) -Wl,--gc-sections,--as-needed -o $@ $^ $(AGENT_LIBS_$(AGENT_LINK)) -pthread -lm
 	$(Q)ln -sf $(NAME)-agent $(@D)/spire-agent
 
-# The agent's share of the server's code. SERVER_ONLY covers each file that needs libraft, SQLite, libcurl, zlib or libyaml.
-SERVER_ONLY := plugins.o store/% raft/% api/% net/fetch% net/libcurl.o net/gzip.o base/yaml.o
-$(B)/libshared.a: $(filter-out $(addprefix $(B)/,$(SERVER_ONLY)),$(OBJ))
+# The shared layer, without the files that need libcurl, zlib or libyaml.
+SHARED_DIRS := gen $(shell sed -n 's/^shared *//p' src/layers)
+NOT_FOR_AGENT := $(addprefix $(B)/,net/fetch% net/libcurl.o net/gzip.o base/yaml.o)
+$(B)/libshared.a: $(filter-out $(NOT_FOR_AGENT),$(filter $(SHARED_DIRS:%=$(B)/%/%),$(OBJ)))
+$(B)/libagent.a: $(filter-out $(B)/agent/main.o,$(AGENT))
+$(B)/libtested.a: $(OBJ) $(LIBTEST)
+$(B)/libshared.a $(B)/libagent.a $(B)/libtested.a:
 	@rm -f $@
 	$(Q)ar rcsT $@ $^
 
@@ -141,10 +145,6 @@ $(B)/tests/%.o: tests/unit/%.c $(FLAGS) | gen
 	@mkdir -p $(@D)
 	$(Q)$(CC) $(CFLAGS) $(TESTFLAGS) -c -o $@ $<
 
-$(B)/libtested.a: $(OBJ) $(LIBTEST)
-	@rm -f $@
-	$(Q)ar rcsT $@ $^
-
 # A stream's calls go through tests/lib/harness.c, which answers for its own and hands the others on; questions about
 # other members go through tests/lib/members.c.
 WRAP    := -Wl,--wrap=call_recv,--wrap=call_send,--wrap=call_send_raw,--wrap=replica_census,--wrap=replica_await_all
@@ -157,10 +157,11 @@ $(B)/libtested.so: $(OBJ) $(LIBTEST)
 # which the linker then omits that file.
 STATIC_UNITS := $(if $(filter release,$(MODE)),$(UNITS),\
 	$(patsubst tests/unit/%.c,$(B)/tests/%,$(shell grep -ls '^.include ".*\.c"' tests/unit/test_*.c)))
-# This test needs the agent's plugin_table. It links the archive, from which the linker then omits the server's table.
-AGENT_UNIT := $(B)/tests/test_agent_config_page
-STATIC_UNITS := $(sort $(STATIC_UNITS) $(AGENT_UNIT))
-$(AGENT_UNIT): $(filter-out $(B)/agent/main.o,$(AGENT))
+# Tests named test_agent_* link the agent. Its plugin_table comes first, so the linker omits the server's.
+WITH_AGENT := $(B)/agent/plugins.o $(B)/libagent.a
+AGENT_UNITS := $(filter $(B)/tests/test_agent_%,$(UNITS))
+STATIC_UNITS := $(sort $(STATIC_UNITS) $(AGENT_UNITS))
+$(AGENT_UNITS): $(WITH_AGENT)
 $(STATIC_UNITS): $(B)/libtested.a
 $(filter-out $(STATIC_UNITS),$(UNITS)): $(B)/libtested.so
 $(UNITS): %: %.o
@@ -206,19 +207,19 @@ sim-servers: all
 FUZZ    := peer
 FUZZBASE := $(addprefix src/base/,err.c buf.c arena.c)
 FUZZ_peer := src/raft/consensus/codec.c src/raft/consensus/conf.c src/raft/consensus/entry.c
-FUZZ_message := src/wire/pb.c src/base/utf8.c $(addprefix $(GEN)/,$(addsuffix .pb-c.c,types agent bundle entry rpcstatus svid trustdomain))
-FUZZ_frame := src/wire/frame.c src/base/gotext.c $(FUZZ_message)
+FUZZ_message := src/proto/pb.c src/base/utf8.c $(addprefix $(GEN)/,$(addsuffix .pb-c.c,types agent bundle entry rpcstatus svid trustdomain))
+FUZZ_frame := src/grpc/frame.c src/base/gotext.c $(FUZZ_message)
 FUZZ_id := $(wildcard src/base/*.c)
 FUZZ_hcl := $(FUZZ_id) $(addprefix src/config/,hcl.c hcl_scan.c)
 FUZZ_csr := $(FUZZ_id) $(wildcard src/ca/*.c)
-FUZZ_jwks := $(FUZZ_csr) $(addprefix src/federation/,jwk.c jwks.c pem.c) $(GEN)/types.pb-c.c
-FUZZ_jws := $(FUZZ_csr) $(addprefix src/federation/,jwk.c jws.c pem.c) $(GEN)/types.pb-c.c
+FUZZ_jwks := $(FUZZ_csr) $(addprefix src/bundle/,jwk.c jwks.c pem.c) $(GEN)/types.pb-c.c
+FUZZ_jws := $(FUZZ_csr) $(addprefix src/bundle/,jwk.c jws.c pem.c) $(GEN)/types.pb-c.c
 FUZZ_json := $(FUZZ_id)
 FUZZ_x509pop := $(FUZZ_id) $(patsubst %,src/ca/%.c,chain crypto der leaf name pubkey template x509pop x509read)
-FUZZ_certs := $(FUZZ_x509pop) src/federation/pem.c $(GEN)/types.pb-c.c
+FUZZ_certs := $(FUZZ_x509pop) src/bundle/pem.c $(GEN)/types.pb-c.c
 FUZZ_proxy := $(FUZZ_id) src/net/proxy_protocol.c
 FUZZ_h2 := $(FUZZ_id) $(patsubst %,src/net/%.c,conn identity slab tls tls_provider) $(patsubst %,$(GEN)/%.pb-c.c,plugin rpcstatus types) \
-	   src/wire/frame.c src/wire/pb.c $(wildcard src/wire/h2*.c)
+	   src/grpc/frame.c src/proto/pb.c $(wildcard src/grpc/h2*.c)
 FUZZ_plugin := $(FUZZ_h2)
 FUZZ_log := $(FUZZ_id) $(wildcard src/raft/log/*.c) src/raft/consensus/entry.c
 FUZZ_record := $(FUZZ_log)
@@ -248,7 +249,7 @@ $(B)/fuzz/%: $(B)/fuzz/fuzz_%.o $(B)/fuzz/replay.o $(B)/libtested.a
 .PHONY: gen
 gen: $(GENC) $(GEN)/report.css.h
 # The look of reports, as a C string.
-$(GEN)/report.css.h: src/cmd/report.css
+$(GEN)/report.css.h: src/cmd/drill/report.css
 	@mkdir -p $(GEN)
 	$(Q)sed 's/[\\"]/\\&/g; s/.*/"&\\n"/' $< > $@
 # protobuf-c 1.5.1 deprecates its protoc-c wrapper. protoc runs the same generator as a plugin.
@@ -257,7 +258,7 @@ PROTOC   = $(if $(shell command -v protoc),protoc,protoc-c)
 $(GENC) $(GENC:.c=.h) &: $(PROTOS)
 	@echo "  PROTOC"
 	@mkdir -p $(GEN)
-	$(Q)$(PROTOC) --proto_path=src/api/proto --proto_path=src/store/spire --proto_path=src/store --proto_path=src/raft/consensus --proto_path=src/raft/link --proto_path=src/agent/cache --proto_path=src/agent/serve --proto_path=/usr/include --c_out=$(GEN) $(PROTOS)
+	$(Q)$(PROTOC) --proto_path=src/proto --proto_path=src/store/spire --proto_path=src/store --proto_path=src/raft/consensus --proto_path=src/raft/link --proto_path=src/agent/cache --proto_path=src/agent/serve --proto_path=/usr/include --c_out=$(GEN) $(PROTOS)
 
 unit-programs: $(UNITS)
 test-programs: $(UNITS) $(B)/tests/simulator
@@ -287,16 +288,8 @@ days: all
 	jepsen/days
 .PHONY: jepsen days
 
-# Who may include whom: each room those that stand before it here; net, store and ca do not see each other.
-ROOMS   := base config net,store,ca store/spire cloud raft/consensus raft/log raft/link raft wire client node pod external federation authority registrar takeover api cmd \
-	   agent/cache agent/attest agent/sync agent/serve agent/commands agent
 layers:
-	@grep -nE '^#include "[a-z/]+/[a-z0-9_]+\.h"' src/*/*.[ch] src/*/*/*.[ch] | awk -F: -v rooms='$(ROOMS)' ' \
-	BEGIN { for (n = split(rooms, row, " "); n > 0; n--) for (k = split(row[n], room, ","); k > 0; k--) place[room[k]] = n } \
-	{ from = $$1; sub("^src/", "", from); sub("/[^/]*$$", "", from); split($$0, part, "\""); to = part[2]; sub("/[^/]*$$", "", to); \
-	  if (!(from in place)) { print $$1 ": its room has no place"; bad = 1 } \
-	  else if (to in place && from != to && place[to] >= place[from]) { print $$1 ": may not include " to "/"; bad = 1 } } \
-	END { exit bad }'
+	$(Q)tests/layers
 
 # What a machine needs of it, in the folders where systemd, man and the shells look.
 SHARE   := $(DESTDIR)$(PREFIX)/share
@@ -341,8 +334,9 @@ image: all
 	$(Q)deploy/image $(if $(PLUGINS),-p $(PLUGINS)) $(if $(TAG),-t $(TAG)) $(B)/$(NAME) $(AGENT_PROGRAM) $(IMAGE)
 .PHONY: image
 
+# Formats the lines that you have changed.
 format:
-	clang-format -i src/*.c src/*/*.[ch] src/*/*/*.[ch] tests/*/*.[ch]
+	$(Q)tests/format -fix
 
 clean:
 	rm -rf build/release build/asan build/tsan build/gen

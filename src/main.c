@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The server's commands, sorted by words, and their help. -h, trefoil(1) and docs/cli.md are printed from these tables.
  * After a change, record the page again: RECORD=1 tests/e2e/run help-page */
-#include "cmd/command.h"
+#include "cli/command.h"
 #include "cmd/commands.h"
-#include "cmd/run_flags.h"
+#include "cmd/run/run_flags.h"
 
 static const struct command commands[] = {
 	{ "agent api", "Calls the Workload API of the local agent", .of_agent = true, .ours = true,

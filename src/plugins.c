@@ -2,7 +2,7 @@
 /* The table of plugins: those that this server has, each in a file of its own (but notify_external), and those that SPIRE knows besides. The first row
  * that fits a block of plugins {} counts; docs/server-config.md has their keys in this order. */
 #include "config/plugin.h"
-#include "external/services.h"
+#include "plugin_host/services.h"
 
 #define HERE(ROW)                                                                                                      \
 	ROW(datastore_sql)                                                                                             \

@@ -14,7 +14,7 @@ import (
 )
 
 // look is that of the product's own reports.
-const look = "src/cmd/report.css"
+const look = "src/cmd/drill/report.css"
 
 //go:embed page.html
 var form string

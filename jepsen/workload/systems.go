@@ -59,7 +59,7 @@ func ReadStatus(ctx context.Context, conn *grpc.ClientConn) (liveness.Status, er
 	return decodeStatus(reply), err
 }
 
-// decodeStatus reads a ClusterStatus of src/api/proto/cluster.proto.
+// decodeStatus reads a ClusterStatus of src/proto/cluster.proto.
 func decodeStatus(m message) liveness.Status {
 	const (
 		leader, term, survives, members, health, problems = 5, 6, 9, 12, 19, 20

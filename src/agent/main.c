@@ -3,7 +3,7 @@
  * tables. After a change, record the page again: RECORD=1 tests/e2e/run help-page */
 #include "agent/commands/commands.h"
 #include "agent/run.h"
-#include "cmd/command.h"
+#include "cli/command.h"
 
 static const struct command commands[] = {
 	{ "api fetch", "Fetches SVIDs; X509-SVIDs by default", &cmd_fetch_x509,

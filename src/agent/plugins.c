@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The table of the agent's plugins, as src/plugins.c is the server's. The first row that fits a block of plugins {} counts. */
 #include "config/plugin.h"
-#include "external/services.h"
+#include "plugin_host/services.h"
 
 #define HERE(ROW)                                                                                                      \
 	ROW(agent_keys_disk)                                                                                           \

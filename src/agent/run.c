@@ -9,8 +9,7 @@
 #include "base/log_queue.h"
 #include "base/systemd.h"
 #include "base/task.h"
-#include "cmd/run_flags.h"
-#include "external/external.h"
+#include "plugin_host/external.h"
 
 #include <malloc.h>
 #include <signal.h>
@@ -80,10 +79,10 @@ static enum code load(const struct config_agent_flags *flags, struct arena *aren
 
 	if (rc == CODE_OK)
 		TRY(log_open(&config->log, err));
-	write_notes(&notes);
+	config_notes_log(&notes);
 	TRY(rc);
 	rc = config_plugins(config, arena, &notes, err);
-	write_notes(&notes);
+	config_notes_log(&notes);
 	return rc;
 }
 

@@ -2,7 +2,7 @@
 #ifndef AGENT_RUN_H
 #define AGENT_RUN_H
 
-#include "cmd/flags.h"
+#include "cli/flags.h"
 
 extern const struct flag_set agent_run_flags, agent_validate_flags;
 int cmd_agent_run(int argc, char **argv);

@@ -2,10 +2,10 @@
 #ifndef API_GRPC_H
 #define API_GRPC_H
 
-#include "api/call.h"
+#include "api/call/call.h"
 #include "base/ip_port.h"
 #include "net/tls.h"
-#include "node/server.h"
+#include "server/server.h"
 
 /* gRPC over HTTP/2: connections, and on each of them calls. spire-api.md 1.10, 3. On the api loop's thread.
  */

@@ -8,8 +8,8 @@
 #include "api/grpc.h"
 
 #include "api/grpc_inside.h"
-#include "api/news.h"
-#include "api/sync_answer.h"
+#include "api/handlers/news.h"
+#include "api/handlers/sync_answer.h"
 #include "base/clock.h"
 #include "base/limits.h"
 #include "base/log.h"

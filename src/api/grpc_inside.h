@@ -2,13 +2,13 @@
 #ifndef API_GRPC_INSIDE_H
 #define API_GRPC_INSIDE_H
 
-#include "api/auth.h"
-#include "api/call.h"
+#include "api/auth/auth.h"
+#include "api/call/call.h"
 #include "base/task.h"
-#include "node/quota.h"
-#include "node/server.h"
-#include "wire/frame.h"
-#include "wire/h2.h"
+#include "grpc/frame.h"
+#include "grpc/h2.h"
+#include "grpc/quota.h"
+#include "server/server.h"
 
 /* What grpc.c (streams) and grpc_conn.c (connections) share. On the api loop's thread. */
 
@@ -29,8 +29,8 @@ struct grpc_conn {
 	bool drains;          /* its client has been told to go */
 	struct grpc_stream *parked; /* see grpc_park; NULL: none */
 	int64_t parked_until_ms;
-	struct news_watch *watch; /* api/news.h; NULL: it has not asked for any */
-	struct sync_answer *synced; /* api/sync_answer.h; may be NULL */
+	struct news_watch *watch; /* api/handlers/news.h; NULL: it has not asked for any */
+	struct sync_answer *synced; /* api/handlers/sync_answer.h; may be NULL */
 	/* what it may use up */
 	enum quota_kind kind;
 	struct quota *quota;
@@ -75,7 +75,7 @@ void grpc_conn_unref(struct grpc_conn *conn);
 void grpc_conn_heard(struct grpc_conn *conn); /* the client does something: others are quieter */
 void grpc_conn_hold(struct grpc_conn *conn, ptrdiff_t bytes); /* more memory, or less, waits for it */
 
-/* --- grpc.c: the events of a connection's streams (wire/h2.h) --- */
+/* --- grpc.c: the events of a connection's streams (grpc/h2.h) --- */
 
 void *grpc_stream_begin(void *conn, struct h2_stream *h2, struct arena *arena, struct header *headers);
 void grpc_stream_data(void *user, const uint8_t *data, size_t len);

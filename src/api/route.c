@@ -4,7 +4,7 @@
 #include "api/route.h"
 
 #include "agent.pb-c.h"
-#include "api/svc.h"
+#include "api/handlers/svc.h"
 #include "base/metric.h"
 #include "bundle.pb-c.h"
 #include "cluster.pb-c.h"

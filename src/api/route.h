@@ -2,7 +2,7 @@
 #ifndef API_ROUTE_H
 #define API_ROUTE_H
 
-#include "api/call.h"
+#include "api/call/call.h"
 
 /* The API and its policy on one screen: route.c has a row for each RPC. */
 

@@ -8,19 +8,19 @@
  * that are in are so served between the handshakes, and handshakes end one by one instead of all too late. */
 #include "api/serve.h"
 
-#include "api/auth.h"
+#include "api/auth/auth.h"
 #include "api/grpc.h"
-#include "api/news.h"
+#include "api/handlers/news.h"
 #include "base/clock.h"
 #include "base/limits.h"
 #include "base/log.h"
 #include "base/task.h"
+#include "grpc/h2.h"
 #include "net/conn.h"
 #include "net/fetch.h"
 #include "net/listener.h"
 #include "net/proxy_protocol.h"
-#include "node/server_identity.h"
-#include "wire/h2.h"
+#include "server/server_identity.h"
 
 #include <pthread.h>
 #include <sched.h>

@@ -3,7 +3,7 @@
 #define API_SERVE_H
 
 #include "base/loop.h"
-#include "node/server.h"
+#include "server/server.h"
 
 /* The API on its sockets: one api loop per core for TCP, others for the UNIX socket, and one accept loop that deals connections to them
  * in turn (availability.md V21). */

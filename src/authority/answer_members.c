@@ -17,8 +17,8 @@
 #include "ca/name.h"
 #include "federation/federation.h"
 #include "peer.pb-c.h"
+#include "proto/pb.h"
 #include "raft/link/link.h"
-#include "wire/pb.h"
 
 #include <pthread.h>
 #include <stdio.h>
@@ -251,7 +251,7 @@ static bool signer_lacks(const struct server *server, uint64_t member, unsigned 
 	return true; /* an unknown or removed member has no permissions */
 }
 
-/* What a signer signs itself gives nobody an admin's rights (api/signers.h), so we sign none of that for it. */
+/* What a signer signs itself gives nobody an admin's rights (api/auth/signers.h), so we sign none of that for it. */
 static enum code check_for_signer(const struct server *server, const struct link_request *request, struct arena *arena, struct err *err)
 {
 	const struct config *config = server->config;

@@ -3,7 +3,7 @@
 #define AUTHORITY_ANSWER_MEMBERS_H
 
 #include "authority/rotate.h"
-#include "node/server.h"
+#include "server/server.h"
 
 /* What this node does for other members of its cluster: it signs for those whose authority agents cannot know yet
  * (availability.md V8), and carries out what an operator has asked another member to have done here. On a loop of its

@@ -7,10 +7,10 @@
 #include "ca/der.h"
 #include "ca/name.h"
 #include "config/plugin.h"
-#include "external/external.h"
 #include "plugin.pb-c.h"
-#include "wire/pb.h"
-#include "wire/struct_json.h"
+#include "plugin_host/external.h"
+#include "proto/pb.h"
+#include "proto/struct_json.h"
 
 #include <math.h>
 #include <openssl/asn1.h>

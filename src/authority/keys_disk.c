@@ -5,13 +5,13 @@
  * maybe, is read and never written: ours go into one beside it. And a new authority's key stands beside the one that it
  * is to follow, as "x509-CA-A.new", until the state has noted it: whenever the process ends, the file holds what the
  * state says. */
-#include "authority/new_pair.h"
 #include "base/arena.h"
 #include "base/list.h"
 #include "base/log.h"
 #include "base/offload.h"
 #include "ca/key_manager.h"
 #include "ca/keyfile.h"
+#include "ca/new_pair.h"
 #include "config/plugin.h"
 
 #include <errno.h>

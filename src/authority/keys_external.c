@@ -7,8 +7,8 @@
 #include "base/list.h"
 #include "ca/key_manager.h"
 #include "config/plugin.h"
-#include "external/external.h"
 #include "plugin.pb-c.h"
+#include "plugin_host/external.h"
 
 #include <openssl/err.h>
 #include <openssl/x509.h>

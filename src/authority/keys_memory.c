@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* KeyManager "memory": nothing is kept, each start makes new keys. But agents of a SPIRE server have to know its successor: the keys
  * that `import spire` has left are taken, and their file goes with the first new one. */
-#include "authority/new_pair.h"
 #include "base/arena.h"
 #include "base/file_later.h"
 #include "base/list.h"
 #include "ca/key_manager.h"
 #include "ca/keyfile.h"
+#include "ca/new_pair.h"
 #include "config/plugin.h"
 
 #include <pthread.h>

@@ -3,8 +3,8 @@
  * server below has published its JWT key, and may be gone. No slot of anybody has them, so any member may taint and revoke
  * them. One of a present member is that member's. */
 #include "authority/rotate_inside.h"
+#include "availability/availability.h"
 #include "ca/x509.h"
-#include "node/availability.h"
 #include "store/view.h"
 
 #include <string.h>

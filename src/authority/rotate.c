@@ -3,7 +3,7 @@
 #include "authority/upstream.h"
 #include "authority/rotate_inside.h"
 
-#include "authority/new_pair.h"
+#include "ca/new_pair.h"
 #include "authority/sign.h"
 #include "authority/sign_stall.h"
 #include "authority/compose.h"
@@ -14,7 +14,7 @@
 #include "ca/chain.h"
 #include "ca/x509.h"
 #include "config/istio.h"
-#include "node/availability.h"
+#include "availability/availability.h"
 
 #include <stdlib.h>
 

@@ -6,7 +6,7 @@
 #include "base/err.h"
 #include "base/loop.h"
 #include "ca/key_manager.h"
-#include "node/server.h"
+#include "server/server.h"
 
 /* The node as its own caller: it prepares its authorities, publishes them in the bundle before they sign anything,
  * activates them when due, renews the server's own SVID and prunes the bundle (spire-operation.md section 3;

@@ -8,10 +8,10 @@
 #include "base/clock.h"
 #include "base/fault.h"
 #include "base/log.h"
+#include "bundle/bundle_conv.h"
 #include "ca/upstream.h"
 #include "ca/x509.h"
-#include "wire/bundle_conv.h"
-#include "wire/pb.h"
+#include "proto/pb.h"
 
 #include <string.h>
 

@@ -2,11 +2,11 @@
 /* LocalAuthority, as the rotation carries it out: a request is a letter to the rotation's loop, answered between
  * passes, so that a timer and an operator never cross. The letter has two owners: who asks may give up first. */
 #include "authority/rotate_inside.h"
+#include "availability/availability.h"
 #include "base/clock.h"
 #include "base/letter.h"
 #include "base/log.h"
 #include "ca/x509.h"
-#include "node/availability.h"
 
 #include <stdlib.h>
 #include <string.h>

@@ -5,14 +5,14 @@
 #include "authority/rotate_inside.h"
 
 #include "authority/compose.h"
+#include "availability/availability.h"
 #include "base/clock.h"
 #include "base/fault.h"
 #include "base/log.h"
 #include "base/metric.h"
 #include "ca/jwt.h"
 #include "ca/x509.h"
-#include "node/availability.h"
-#include "wire/pb.h"
+#include "proto/pb.h"
 
 #include <assert.h>
 #include <stdio.h>

@@ -11,7 +11,7 @@
 #include "base/clock.h"
 #include "base/fault.h"
 #include "base/log.h"
-#include "external/external.h"
+#include "plugin_host/external.h"
 
 #include <string.h>
 

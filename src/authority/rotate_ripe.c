@@ -8,8 +8,8 @@
 
 #include "authority/sign.h"
 #include "authority/sign_stall.h"
+#include "availability/availability.h"
 #include "base/clock.h"
-#include "node/availability.h"
 #include "store/view.h"
 
 #include <string.h>

@@ -4,8 +4,8 @@
  * does all of it (rotate_ask.c), as in SPIRE. */
 #include "authority/rotate_inside.h"
 
+#include "availability/availability.h"
 #include "base/log.h"
-#include "node/availability.h"
 #include "store/view.h"
 
 #include <string.h>

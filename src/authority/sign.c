@@ -7,15 +7,15 @@
 
 #include "authority/compose.h"
 #include "authority/sign_stall.h"
+#include "availability/availability.h"
 #include "base/clock.h"
 #include "base/cond.h"
 #include "base/gotime.h"
 #include "base/limits.h"
 #include "base/metric.h"
 #include "base/task.h"
-#include "node/availability.h"
 #include "peer.pb-c.h"
-#include "wire/pb.h"
+#include "proto/pb.h"
 
 #include <assert.h>
 #include <stdio.h>

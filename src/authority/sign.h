@@ -6,7 +6,7 @@
 #include "base/arena.h"
 #include "ca/jwt.h"
 #include "ca/x509.h"
-#include "node/server.h"
+#include "server/server.h"
 
 /* What a node serves and signs is signed by its own authority, or, as long as agents cannot know that one, by a member
  * with one that they do (availability.md V8). The template is decided here: the other one adds issuer, serial and

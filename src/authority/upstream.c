@@ -3,7 +3,7 @@
 #include "authority/upstream.h"
 
 #include "base/list.h"
-#include "wire/pb.h"
+#include "proto/pb.h"
 
 static void deliver(struct message *message)
 {

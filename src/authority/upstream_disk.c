@@ -11,7 +11,7 @@
 #include "ca/chain.h"
 #include "ca/csr.h"
 #include "ca/x509.h"
-#include "wire/pb.h"
+#include "proto/pb.h"
 
 #include <openssl/pem.h>
 #include <openssl/x509v3.h>

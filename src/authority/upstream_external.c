@@ -6,8 +6,8 @@
 #include "base/cond.h"
 #include "base/log.h"
 #include "base/task.h"
-#include "external/external.h"
 #include "plugin.pb-c.h"
+#include "plugin_host/external.h"
 
 #include <stdlib.h>
 

@@ -22,8 +22,8 @@
 #include "client/dial.h"
 #include "client/workload.h"
 #include "net/tls.h"
+#include "proto/pb.h"
 #include "svid.pb-c.h"
-#include "wire/pb.h"
 
 #include <assert.h>
 #include <ctype.h>

@@ -34,7 +34,7 @@ void log_write(enum log_level level, const char *msg, const struct log_pair *pai
 /* A line of level INFO that no level holds back: what an auditor asks for later must not hang on how much is logged today. */
 void log_record(const char *msg, const struct log_pair *pairs);
 
-/* The messages of all records. `logger verify` recognizes a record by its message (api/audit_chain.c), also in the logs
+/* The messages of all records. `logger verify` recognizes a record by its message (api/call/audit_chain.c), also in the logs
  * of earlier releases, so list each new message there and never reword one. */
 #define RECORD_CALL "API accessed"
 #define RECORD_LOG_LEVEL "Log level changed"

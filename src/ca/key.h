@@ -24,7 +24,7 @@ enum code key_type_parse(const char *text, enum key_type *out,
 const char *key_type_name(enum key_type type);
 /* INVALID_ARGUMENT for a key that is none of these. */
 enum code key_type_of(EVP_PKEY *key, enum key_type *out, struct err *err);
-/* An RSA key takes seconds, and may not be generated on a loop's thread: see authority/new_pair.h. */
+/* An RSA key takes seconds, and may not be generated on a loop's thread: see ca/new_pair.h. */
 enum code key_generate(enum key_type type, EVP_PKEY **out, struct err *err);
 /* The same, but the generation of an RSA key fails soon after `cancelled` returns true. */
 typedef bool key_cancelled_fn(void);

@@ -13,11 +13,11 @@
 #include "base/gotext.h"
 #include "base/limits.h"
 #include "client/dial.h"
-#include "wire/frame.h"
-#include "wire/h2_client.h"
-#include "wire/h2_client_session.h"
-#include "wire/header.h"
-#include "wire/pb.h"
+#include "grpc/frame.h"
+#include "grpc/h2_client.h"
+#include "grpc/h2_client_session.h"
+#include "grpc/header.h"
+#include "proto/pb.h"
 
 #include <nghttp2/nghttp2.h>
 

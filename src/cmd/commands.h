@@ -2,7 +2,7 @@
 #ifndef CMD_COMMANDS_H
 #define CMD_COMMANDS_H
 
-#include "cmd/cli.h"
+#include "cli/cli.h"
 
 /* Every command that talks to a server, for the table in main.c. */
 

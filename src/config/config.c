@@ -593,6 +593,12 @@ static enum code check_server(struct check *c, struct err *err)
 	return check_experimental(c, err);
 }
 
+void config_notes_log(const struct config_notes *notes)
+{
+	for (size_t i = 0; i < notes->n; i++)
+		log_write(notes->items[i].level, notes->items[i].msg, notes->items[i].pairs);
+}
+
 enum code config_load(const struct config_flags *flags, struct arena *arena, struct config *out,
 		      struct config_notes *notes, struct err *err)
 {

@@ -150,9 +150,9 @@ struct config {
 	const struct key_manager_plugin *key_manager; /* ca/key_manager.h */
 	bool unique_id;             /* in workloads' X509-SVIDs (authority/compose_uniqueid.c) */
 	struct composer *composers; /* external CredentialComposers (authority/compose.h); NULL: none */
-	struct attestor *attestors; /* NodeAttestors but "join_token" (api/attest.h); NULL: none */
+	struct attestor *attestors; /* NodeAttestors but "join_token" (api/attest/attest.h); NULL: none */
 	struct upstream *upstream;    /* the UpstreamAuthority (authority/upstream.h); NULL: none */
-	struct publish_place *places; /* where BundlePublishers and Notifiers put the bundle (federation/publish.h); NULL: nowhere */
+	struct publish_place *places; /* where BundlePublishers and Notifiers put the bundle (publish/publish.h); NULL: nowhere */
 	const char *datastore_type, *datastore_connection; /* of DataStore "sql", for moving from SPIRE and back; NULL: none */
 	const char *datastore_path;                        /* its file, with sqlite3; else NULL */
 
@@ -206,6 +206,7 @@ struct config_notes {
 	struct config_note *items;
 	size_t n;
 };
+void config_notes_log(const struct config_notes *notes);
 
 /* Reads, merges, checks: what `validate` finds. Texts of errors are SPIRE's (1.1 to 1.9). Nothing is written, no file
  * but the configuration is opened (the host name in bind_address is looked up). The contents of plugin_data, and how

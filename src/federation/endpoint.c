@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* One page over net/http.h (HTTP/1.1) or wire/h2.h, as the client's ALPN has it. Nothing waits here but the task that
+/* One page over net/http.h (HTTP/1.1) or grpc/h2.h, as the client's ALPN has it. Nothing waits here but the task that
  * looks at the files of https_web; what a request needs of the state is one version number.
  *
  * Limits of HTTP/2: a number of connections, where one more takes the place of the oldest; two minutes for each, then a
@@ -11,13 +11,13 @@
 #include "base/gotext.h"
 #include "base/log.h"
 #include "base/task.h"
-#include "federation/jwks.h"
+#include "bundle/jwks.h"
 #include "federation/webacme.h"
-#include "federation/webcert.h"
+#include "grpc/h2.h"
 #include "net/http.h"
 #include "net/listener.h"
-#include "node/server_identity.h"
-#include "wire/h2.h"
+#include "net/webcert.h"
+#include "server/server_identity.h"
 
 #include <stdio.h>
 #include <stdlib.h>

@@ -4,7 +4,7 @@
 
 #include "base/err.h"
 #include "ca/key_manager.h"
-#include "node/server.h"
+#include "server/server.h"
 
 /* The bundle endpoint (spire-operation.md 4.1): the own trust bundle for whoever asks, over TLS without a client
  * certificate, HTTP/1.1 and HTTP/2, at `/` and `/bundle`. A loop and a thread of its own: what strangers do to it, the

@@ -6,7 +6,7 @@
 #include "base/buf.h"
 #include "base/err.h"
 #include "cluster.pb-c.h"
-#include "node/server.h"
+#include "server/server.h"
 
 /* What the members of a cluster have seen of another trust domain's bundle. Who leads looks by the clock, others when
  * they are asked to (federation/refresh.h); each knows its own looks alone, and forgets them when it ends. */

@@ -6,9 +6,9 @@
 #include "base/fault.h"
 #include "base/id.h"
 #include "base/log.h"
+#include "bundle/consul.h"
 #include "ca/chain.h"
 #include "ca/leaf.h"
-#include "federation/consul.h"
 #include "raft/replica.h"
 
 #include <inttypes.h>

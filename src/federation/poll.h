@@ -3,9 +3,9 @@
 #define FEDERATION_POLL_H
 
 #include "base/arena.h"
-#include "federation/jwks.h"
+#include "bundle/jwks.h"
 #include "net/fetch.h"
-#include "node/server.h"
+#include "server/server.h"
 #include "types.pb-c.h"
 
 /* One look at the bundle endpoint of another trust domain (spire-operation.md 4.2). */

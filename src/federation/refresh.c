@@ -16,7 +16,7 @@
 #include "base/rand.h"
 #include "base/task.h"
 #include "federation/poll.h"
-#include "federation/publish.h"
+#include "publish/publish.h"
 #include "raft/replica.h"
 
 #include <pthread.h>

@@ -4,12 +4,12 @@
 
 #include "base/arena.h"
 #include "base/err.h"
-#include "node/server.h"
+#include "server/server.h"
 
 /* Keeps the bundles of the trust domains that this one federates with (spire-operation.md 4.2): those of the
  * configuration and those of the API, the configuration first. A loop and a thread of its own with a task for each.
  * Only the node that leads polls by the clock, and another one within seconds when it is gone; whoever is asked polls.
- * The publisher of our own bundle (federation/publish.h) is a task of the same loop. */
+ * The publisher of our own bundle (publish/publish.h) is a task of the same loop. */
 struct refresher;
 
 /* Opens a reader of the state. */

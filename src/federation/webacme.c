@@ -12,9 +12,9 @@
 #include "base/offload.h"
 #include "base/task.h"
 #include "ca/keyfile.h"
-#include "cloud/acme.h"
-#include "federation/webcert.h"
+#include "federation/acme.h"
 #include "net/tls.h"
+#include "net/webcert.h"
 
 #include <assert.h>
 #include <errno.h>

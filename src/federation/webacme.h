@@ -5,7 +5,7 @@
 #include "base/err.h"
 #include "ca/key_manager.h"
 #include "net/identity.h"
-#include "node/server.h"
+#include "server/server.h"
 
 /* The bundle endpoint's certificate by ACME (profile https_web with acme; spire-operation.md 4.1), in data_dir/bundle-acme. Its keys are
  * in the KeyManager ("bundle-acme-account", "bundle-acme-" and the domain), or beside it if the KeyManager keeps private ones to itself.

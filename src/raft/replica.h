@@ -219,8 +219,8 @@ enum code replica_await_ports(struct replica *replica, uint64_t index, int64_t d
 enum replica_errand {
 	REPLICA_SIGN,      /* peer.proto SignRequest */
 	REPLICA_AUTHORITY, /* an operator's word about the other one's authorities: authority/answer_members.c */
-	REPLICA_FEDERATION, /* what it has seen of another trust domain's bundle: api/svc_federation.c */
-	REPLICA_ADMIT,      /* a pod that is no member shows its token, and gets a join token: pod/admit.c */
+	REPLICA_FEDERATION, /* what it has seen of another trust domain's bundle: api/cluster/svc_federation.c */
+	REPLICA_ADMIT,      /* a pod that is no member shows its token, and gets a join token: kube_bootstrap/admit.c */
 	REPLICA_PODS,       /* which pods ask for a SPIFFE ID in vain: registrar/tell.c */
 	REPLICA_ERRANDS
 };

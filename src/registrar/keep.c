@@ -8,8 +8,8 @@
 #include "base/log_queue.h"
 #include "base/metric.h"
 #include "config/naming.h"
+#include "proto/pb.h"
 #include "registrar/wish.h"
-#include "wire/pb.h"
 
 #include <stdlib.h>
 #include <string.h>

@@ -3,7 +3,7 @@
 #include "registrar/pods.h"
 
 #include "base/arena.h"
-#include "cloud/kube.h"
+#include "kube/kube.h"
 
 #include <search.h>
 #include <stdlib.h>

@@ -8,7 +8,7 @@
 #include "base/clock.h"
 #include "base/metric.h"
 #include "base/rand.h"
-#include "cloud/kube_follow.h"
+#include "kube/kube_follow.h"
 #include "registrar/wish.h"
 
 #include <stdlib.h>

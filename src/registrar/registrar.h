@@ -3,7 +3,7 @@
 #define REGISTRAR_REGISTRAR_H
 
 #include "base/err.h"
-#include "node/server.h"
+#include "server/server.h"
 
 /* Keeps an entry for each pod that asks for a SPIFFE ID by its annotation (config/registrar.h): on a loop and a thread of its own, and only
  * while this node leads. */

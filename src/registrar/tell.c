@@ -5,9 +5,9 @@
 
 #include "base/letter.h"
 #include "cluster.pb-c.h"
+#include "proto/pb.h"
 #include "raft/link/link.h"
 #include "registrar/wish.h"
-#include "wire/pb.h"
 
 #include <stdlib.h>
 #include <string.h>

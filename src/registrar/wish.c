@@ -2,7 +2,7 @@
 #include "registrar/wish.h"
 
 #include "config/plugin.h"
-#include "wire/pb.h"
+#include "proto/pb.h"
 
 #include <stdlib.h>
 #include <string.h>

@@ -3,9 +3,9 @@
  * behind it, and of what this node has renewed without a leader, as the last one of a cluster does while the others stop. */
 #include "takeover/export.h"
 
+#include "availability/renewals.h"
 #include "base/clock.h"
 #include "client/client.h"
-#include "node/renewals.h"
 #include "raft/offline.h"
 #include "store/codec.h"
 

@@ -3,14 +3,14 @@
 #include "takeover/publish.h"
 
 #include "authority/compose.h"
-#include "authority/new_pair.h"
 #include "authority/slots.h"
 #include "base/clock.h"
 #include "base/file.h"
 #include "bundle.pb-c.h"
+#include "ca/new_pair.h"
 #include "client/client.h"
+#include "proto/pb.h"
 #include "store/codec.h"
-#include "wire/pb.h"
 
 #include <string.h>
 #include <sys/stat.h>

@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Certificates that strangers show, as PEM or as DER: a refusal has a reason, and what is read of one lies within it. */
+#include "bundle/pem.h"
 #include "ca/chain.h"
 #include "ca/leaf.h"
 #include "ca/x509.h"
-#include "federation/pem.h"
 
 #include <stdlib.h>
 

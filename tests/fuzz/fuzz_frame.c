@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* gRPC's frames: the same bytes give the same messages however they are cut, and timeouts never go wrong. The first
  * byte says how. */
-#include "wire/frame.h"
+#include "grpc/frame.h"
 
 #include <stdio.h>
 #include <stdlib.h>

@@ -2,8 +2,8 @@
 /* HTTP/2 as the server reads it, with HPACK and gRPC's messages in it: frames of a client after its preface. Each stream
  * that begins goes, the connection ends, and what they held is given back. */
 #include "fuzz/sent.h"
-#include "wire/frame.h"
-#include "wire/h2.h"
+#include "grpc/frame.h"
+#include "grpc/h2.h"
 
 #include <string.h>
 

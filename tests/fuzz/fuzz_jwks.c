@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Bundles, as people and other trust domains hand them over: a refusal has a reason, and what is taken can be written
  * and comes back the same. */
-#include "federation/jwks.h"
+#include "bundle/jwks.h"
 
 #include <stdlib.h>
 #include <string.h>

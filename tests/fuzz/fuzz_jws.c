@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Tokens, as anybody sends them for another's. The sample is the one that this key has ever signed: no other may pass. */
-#include "federation/jws.h"
+#include "bundle/jws.h"
 
 #include <stdlib.h>
 #include <string.h>

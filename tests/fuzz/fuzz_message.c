@@ -4,10 +4,10 @@
 #include "agent.pb-c.h"
 #include "bundle.pb-c.h"
 #include "entry.pb-c.h"
+#include "proto/pb.h"
 #include "rpcstatus.pb-c.h"
 #include "svid.pb-c.h"
 #include "trustdomain.pb-c.h"
-#include "wire/pb.h"
 
 #include <stdlib.h>
 #include <string.h>

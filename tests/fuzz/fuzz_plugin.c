@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* What a plugin, or another server, answers to a call of ours: HTTP/2, gRPC, the message. Each call has one end. */
 #include "fuzz/sent.h"
+#include "grpc/h2_client.h"
 #include "plugin.pb-c.h"
-#include "wire/h2_client.h"
-#include "wire/pb.h"
+#include "proto/pb.h"
 
 #include <string.h>
 

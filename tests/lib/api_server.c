@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "lib/api_server.h"
 
-#include "api/limit.h"
+#include "api/call/limit.h"
 #include "api/serve.h"
 #include "base/clock.h"
 #include "base/task.h"

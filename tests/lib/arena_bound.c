@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "lib/arena_bound.h"
 
-#include "api/limit.h"
+#include "api/call/limit.h"
 #include "api/route.h"
 #include "base/clock.h"
-#include "wire/metadata.h"
+#include "grpc/metadata.h"
 
 #include <stdlib.h>
 #include <unistd.h>

@@ -4,8 +4,8 @@
  * functions below (Makefile), which answer for a call of the harness from its lists and hand any other call on. */
 #include "lib/harness.h"
 
-#include "api/auth.h"
-#include "api/limit.h"
+#include "api/auth/auth.h"
+#include "api/call/limit.h"
 #include "api/route.h"
 #include "base/clock.h"
 #include "base/task.h"
@@ -14,8 +14,8 @@
 #include "lib/pki.h"
 #include "lib/test.h"
 #include "net/fetch.h"
+#include "proto/pb.h"
 #include "raft/replica.h"
-#include "wire/pb.h"
 
 #include <pthread.h>
 #include <stdlib.h>

@@ -2,10 +2,10 @@
 #ifndef TESTS_LIB_HARNESS_H
 #define TESTS_LIB_HARNESS_H
 
-#include "api/call.h"
+#include "api/call/call.h"
 #include "command.pb-c.h"
 #include "config/config.h"
-#include "node/server.h"
+#include "server/server.h"
 
 /* Handlers, one call at a time, as a server runs them but without a socket: a real state and replica under test_dir(),
  * a loop on a thread of its own; authorize() and the handler run there as a task. Trust domain "example.org". What a

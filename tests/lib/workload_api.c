@@ -2,7 +2,7 @@
 #include "lib/workload_api.h"
 
 #include "lib/test.h"
-#include "wire/pb.h"
+#include "proto/pb.h"
 
 #include <nghttp2/nghttp2.h>
 

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* What is made for an ACME CA. The talk with one: tests/e2e/t_acme.py. */
-#include "cloud/acme.h"
+#include "federation/acme.h"
 #include "lib/pki.h"
 #include "lib/test.h"
 

@@ -7,7 +7,7 @@
 #include "lib/harness.h"
 #include "lib/test.h"
 #include "peer.pb-c.h"
-#include "wire/pb.h"
+#include "proto/pb.h"
 
 static struct err err;
 

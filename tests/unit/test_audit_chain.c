@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "lib/test.h"
 
-#include "api/audit_chain.h"
+#include "api/call/audit_chain.h"
 #include "base/log.h"
 
 #include <fcntl.h>

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Who may call what, and which certificates open the door. */
-#include "api/auth.h"
+#include "api/auth/auth.h"
 
-#include "api/signers.h"
+#include "api/auth/signers.h"
 #include "base/clock.h"
 #include "ca/x509.h"
 #include "entry.pb-c.h"

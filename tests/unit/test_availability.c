@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The rules of a node's state (availability.md V1 to V3), under a simulated clock. */
+#include "availability/address_check.h"
+#include "availability/availability.h"
+#include "availability/others.h"
 #include "lib/test.h"
-#include "node/address_check.h"
-#include "node/availability.h"
-#include "node/others.h"
 
 enum { S = 1000 };
 

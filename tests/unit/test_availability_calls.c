@@ -1,19 +1,19 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* What calls return in each state of a node (availability.md). test_availability.c tests the states themselves. */
 #include "agent.pb-c.h"
+#include "availability/availability.h"
+#include "availability/renewals.h"
 #include "base/clock.h"
 #include "bundle.pb-c.h"
 #include "ca/x509.h"
 #include "entry.pb-c.h"
+#include "grpc/header.h"
 #include "lib/harness.h"
 #include "lib/members.h"
 #include "lib/pki.h"
 #include "lib/test.h"
-#include "node/availability.h"
-#include "node/renewals.h"
 #include "raft/replica_inside.h"
 #include "svid.pb-c.h"
-#include "wire/header.h"
 
 #include <unistd.h>
 

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The frame of the commands: which words run what, exit codes, files, numbers. */
-#include "cmd/cli.h"
-#include "cmd/command.h"
-#include "cmd/help.h"
+#include "cli/cli.h"
+#include "cli/command.h"
+#include "cli/help.h"
 
 #include "lib/test.h"
 

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* What `cluster status` and `drill failover` print: the JSON is a contract (peers.md "Status as JSON"). */
-#include "api/cluster_problems.h"
-#include "cmd/cluster_print.h"
-#include "cmd/drill.h"
+#include "api/cluster/cluster_problems.h"
+#include "cmd/cluster/cluster_print.h"
+#include "cmd/drill/drill.h"
 #include "lib/test.h"
 
 #include "base/clock.h"

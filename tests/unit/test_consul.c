@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* What Consul answers at /v1/connect/ca/roots; a real one: tests/e2e/t_consul.py. */
-#include "federation/consul.h"
+#include "bundle/consul.h"
 
-#include "federation/pem.h"
+#include "bundle/pem.h"
 #include "lib/pki.h"
 #include "lib/test.h"
 

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The files of -data and -file. The texts are those of spire-server 1.13.3. */
-#include "cmd/entry_data.h"
-#include "cmd/federation_data.h"
-#include "wire/pb.h"
+#include "cmd/admin/entry_data.h"
+#include "cmd/admin/federation_data.h"
+#include "proto/pb.h"
 
 #include "lib/test.h"
 

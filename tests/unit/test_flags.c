@@ -2,7 +2,7 @@
 /* Flags behave as Go's package flag: the forms of a flag, the texts of mistakes, the layout of usage; and Go's texts of
  * values. */
 #include "base/gotext.h"
-#include "cmd/flags.h"
+#include "cli/flags.h"
 #include "lib/test.h"
 
 #include <stdlib.h>

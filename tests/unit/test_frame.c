@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "base/limits.h"
+#include "grpc/frame.h"
 #include "lib/test.h"
+#include "proto/pb.h"
 #include "rpcstatus.pb-c.h"
 #include "types.pb-c.h"
-#include "wire/frame.h"
-#include "wire/pb.h"
 
 static struct err err;
 

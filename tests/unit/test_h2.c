@@ -3,11 +3,11 @@
 #include "base/limits.h"
 #include "base/rand.h"
 #include "entry.pb-c.h"
+#include "grpc/h2.h"
 #include "lib/api_server.h"
 #include "lib/rawh2.h"
 #include "lib/test.h"
 #include "net/conn.h"
-#include "wire/h2.h"
 
 #include <pthread.h>
 #include <stdlib.h>

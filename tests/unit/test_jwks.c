@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The bundle document and PEM: the texts are those of spire-server 1.13.3 for the same input (`bundle set -format
  * spiffe`). */
-#include "federation/jwks.h"
-#include "federation/pem.h"
+#include "bundle/jwks.h"
+#include "bundle/pem.h"
 
 #include "lib/test.h"
 

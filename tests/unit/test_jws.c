@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Signatures of others' tokens: those that ca/jwt.c makes, by each kind of key, and what is left of them when somebody has touched them. */
+#include "bundle/jwk.h"
+#include "bundle/jws.h"
 #include "ca/jwt.h"
-#include "federation/jwk.h"
-#include "federation/jws.h"
 #include "lib/pki.h"
 #include "lib/test.h"
 

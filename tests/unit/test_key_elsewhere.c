@@ -9,8 +9,8 @@
 #include "lib/pki.h"
 #include "lib/test.h"
 #include "peer.pb-c.h"
+#include "proto/pb.h"
 #include "svid.pb-c.h"
-#include "wire/pb.h"
 
 enum { SEVERAL = 5 };
 

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Which kubeconfigs are understood, and what is said of the others. What comes of them: e2e t_configmap.py. */
-#include "cloud/kube.h"
+#include "kube/kube.h"
 #include "lib/test.h"
 
 #include <stdio.h>

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "api/limit.h"
+#include "api/call/limit.h"
 #include "lib/test.h"
 
 static struct err err;

@@ -3,11 +3,11 @@
  * quadratic time. */
 #include "api/route.h"
 #include "base/string_list.h"
+#include "bundle/bundle_conv.h"
 #include "ca/name.h"
 #include "lib/arena_bound.h"
 #include "lib/pki.h"
 #include "lib/test.h"
-#include "wire/bundle_conv.h"
 
 #include <signal.h>
 #include <stdlib.h>

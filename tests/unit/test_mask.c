@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Masks on encoded messages give what decoding, emptying and encoding gives. */
-#include "wire/mask.h"
+#include "proto/mask.h"
 
 #include "base/rand.h"
 #include "lib/test.h"
-#include "wire/pb.h"
+#include "proto/pb.h"
 
 static Pb__SPIFFEID web = PB__SPIFFEID__INIT, host = PB__SPIFFEID__INIT;
 static Pb__Selector one = PB__SELECTOR__INIT, two = PB__SELECTOR__INIT, *selectors[] = { &one, &two };

@@ -4,8 +4,8 @@
 #include "base/rand.h"
 #include "entry.pb-c.h"
 #include "lib/test.h"
+#include "proto/pb.h"
 #include "types.pb-c.h"
-#include "wire/pb.h"
 
 #include <stdbool.h>
 #include <stdlib.h>

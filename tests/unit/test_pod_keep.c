@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The periodic check of a pod against the ConfigMap. tests/e2e/t_pods.py tests the rest with a real API server. */
-#include "pod/keep.c"
+#include "kube_bootstrap/keep.c"
 
 #include "lib/test.h"
 

@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* pod/admit.c and pod/keep.c: a failed request to the API server neither admits a pod nor counts a pod as deleted. */
-#include "pod/admit.c"
+/* kube_bootstrap/admit.c and kube_bootstrap/keep.c: a failed request to the API server neither admits a pod nor counts a pod as deleted. */
+#include "kube_bootstrap/admit.c"
 /* Both files define these constants. */
 #define ASK_MS KEEP_ASK_MS
 #define REMOVE_MS KEEP_REMOVE_MS
-#include "pod/keep.c"
+#include "kube_bootstrap/keep.c"
 
-#include "api/attest.h"
+#include "api/attest/attest.h"
 #include "lib/harness.h"
 #include "lib/kube_site.h"
 #include "lib/load_config.h"

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "cmd/print.h"
-#include "cmd/print_json.h"
+#include "cli/print.h"
+#include "cli/print_json.h"
 
 #include "entry.pb-c.h"
 #include "trustdomain.pb-c.h"

@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* What all BundlePublishers share: the documents, and what AWS answers. Each one: test_publish_*.c. */
 #include "base/url.h"
-#include "cloud/aws.h"
-#include "federation/jwks.h"
-#include "federation/publish.h"
+#include "bundle/jwks.h"
+#include "publish/aws.h"
+#include "publish/publish.h"
 
 #include "lib/test.h"
 

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* What one caller takes in full, another one still has. */
-#include "node/quota.h"
+#include "grpc/quota.h"
 
 #include "base/buf.h"
 #include "base/limits.h"

@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The journal of renewals without a leader (availability.md V4): its file under cuts, damage and a full disk; what lies
  * over a record. */
+#include "availability/renewals.h"
+#include "availability/renewals_file.h"
 #include "base/fault.h"
 #include "lib/test.h"
-#include "node/renewals.h"
-#include "node/renewals_file.h"
 
 #include <fcntl.h>
 #include <pthread.h>

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* pod/roll.c: what stands in the ConfigMap, and who has the cluster's state by it. */
-#include "pod/roll.h"
+/* kube_bootstrap/roll.c: what stands in the ConfigMap, and who has the cluster's state by it. */
+#include "kube_bootstrap/roll.h"
 #include "lib/test.h"
 
 #include <string.h>

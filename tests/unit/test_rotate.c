@@ -3,6 +3,7 @@
  * steps that fail half-way. */
 #include "authority/rotate_inside.h"
 #include "authority/sign.h"
+#include "availability/availability.h"
 #include "base/clock.h"
 #include "base/fault.h"
 #include "base/task.h"
@@ -10,7 +11,6 @@
 #include "lib/node.h"
 #include "lib/test.h"
 #include "localauthority.pb-c.h"
-#include "node/availability.h"
 
 #define err node_err
 

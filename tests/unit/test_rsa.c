@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* RSA keys come from OpenSSL's generator, which runs on a worker thread and stops when its task is cancelled. */
-#include "authority/new_pair.h"
 #include "base/loop.h"
 #include "base/task.h"
+#include "ca/new_pair.h"
 #include "lib/test.h"
 
 #include <dlfcn.h>

@@ -1,15 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Whose signature gives a caller its rights. */
-#include "api/signers.h"
+#include "api/auth/signers.h"
 
 #include "authority/upstream.h"
+#include "availability/availability.h"
 #include "base/clock.h"
 #include "ca/key.h"
 #include "ca/x509.h"
 #include "lib/harness.h"
 #include "lib/pki.h"
 #include "lib/test.h"
-#include "node/availability.h"
 
 #define TD "spiffe://example.org"
 

@@ -4,7 +4,7 @@
  * The stored outcome is part of the state digest. If two versions word one refusal differently, their states diverge
  * during a rolling upgrade and a member exits. To show users other words, add them to `rewordings` in store/apply.c.
  *
- * Only the admin API attaches request IDs (sign_command in api/call.c), so this file covers the commands that it
+ * Only the admin API attaches request IDs (sign_command in api/call/call.c), so this file covers the commands that it
  * proposes. */
 #include "lib/state.h"
 #include "store/state.h"

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Agents through the API: tokens, attestation, renewal and its activation, bans, what admins see of them. */
 #include "agent.pb-c.h"
-#include "api/attest.h"
+#include "api/attest/attest.h"
 #include "base/clock.h"
 #include "base/task.h"
 #include "ca/x509.h"

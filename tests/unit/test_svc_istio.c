@@ -1,18 +1,18 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Istio's certificate service: who gets a certificate, for what, and what the others hear. With a real API server and a real pilot-agent:
  * tests/e2e/t_istio.py. */
-#include "api/auth.h"
-#include "api/istio.h"
+#include "api/attest/istio.h"
+#include "api/auth/auth.h"
 #include "base/clock.h"
 #include "base/pem_text.h"
 #include "ca/x509.h"
+#include "grpc/header.h"
 #include "istio.pb-c.h"
 #include "lib/harness.h"
 #include "lib/key_home.h"
 #include "lib/kube_site.h"
 #include "lib/load_config.h"
 #include "lib/pki.h"
-#include "wire/header.h"
 
 #define USER(name, groups, extra)                                                                                      \
 	"201 {\"spec\":{\"token\":\"secret\"},\"status\":{\"authenticated\":true,\"audiences\":[\"istio-ca\"],\"user\":{\"username\":\"" name   \

@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* What must be on the disk before it is acknowledged, and what need not be. This process counts what is synced: one that
  * is only killed, as others are, finds what it wrote also without that. */
+#include "availability/renewals.h"
 #include "base/fault.h"
 #include "lib/state.h"
 #include "lib/wal_log.h"
-#include "node/renewals.h"
+#include "proto/pb.h"
 #include "raft/log/vote.h"
-#include "wire/pb.h"
 
 #include <stdatomic.h>
 #include <sys/stat.h>

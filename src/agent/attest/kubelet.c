@@ -5,8 +5,8 @@
 #include "base/clock.h"
 #include "base/file.h"
 #include "base/log.h"
-#include "federation/webcert.h"
 #include "net/roots.h"
+#include "net/webcert.h"
 
 #include <string.h>
 

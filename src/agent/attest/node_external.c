@@ -4,9 +4,9 @@
 
 #include "base/clock.h"
 #include "base/fault.h"
-#include "external/external.h"
 #include "plugin.pb-c.h"
-#include "wire/pb.h"
+#include "plugin_host/external.h"
+#include "proto/pb.h"
 
 enum {
 	AWAIT_MS = 3000,       /* for a plugin that is being started again */

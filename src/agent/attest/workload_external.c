@@ -5,8 +5,8 @@
 
 #include "base/clock.h"
 #include "base/fault.h"
-#include "external/external.h"
 #include "plugin.pb-c.h"
+#include "plugin_host/external.h"
 
 enum {
 	AWAIT_MS = 3000,

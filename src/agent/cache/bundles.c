@@ -4,10 +4,10 @@
 #include "agent/cache/kept.h"
 #include "base/log.h"
 #include "base/sum.h"
+#include "bundle/jwks.h"
 #include "ca/der.h"
 #include "ca/x509.h"
-#include "federation/jwks.h"
-#include "wire/pb.h"
+#include "proto/pb.h"
 
 struct bundle *cache_bundle(const struct cache *cache, const char *name)
 {

@@ -9,7 +9,7 @@
 #include "base/log.h"
 #include "base/sum.h"
 #include "ca/der.h"
-#include "wire/pb.h"
+#include "proto/pb.h"
 
 #include <errno.h>
 #include <fcntl.h>

@@ -7,7 +7,7 @@
 #include "base/clock.h"
 #include "base/id.h"
 #include "base/sum.h"
-#include "wire/pb.h"
+#include "proto/pb.h"
 
 #include <stdlib.h>
 

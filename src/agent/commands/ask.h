@@ -3,11 +3,11 @@
 #define AGENT_COMMANDS_ASK_H
 
 #include "base/gotext.h"
-#include "cmd/cli.h"
+#include "cli/cli.h"
 #include "config/agent.h"
 #include "workload.pb-c.h"
 
-/* Calls to an agent's socket, for commands in the frame of cmd/cli.h. `reply` and the texts of errors are as with cli_call. */
+/* Calls to an agent's socket, for commands in the frame of cli/cli.h. `reply` and the texts of errors are as with cli_call. */
 
 #define ASK_SOCKET_FLAG(options)                                                                                       \
 	FLAG_STRING(options, cli.socket_path, "socketPath", CONFIG_AGENT_SOCKET,                                       \

@@ -2,7 +2,7 @@
 #ifndef AGENT_COMMANDS_COMMANDS_H
 #define AGENT_COMMANDS_COMMANDS_H
 
-#include "cmd/cli.h"
+#include "cli/cli.h"
 
 extern const struct cli_command cmd_fetch_x509, cmd_watch;       /* x509.c */
 extern const struct cli_command cmd_fetch_jwt, cmd_validate_jwt; /* jwt.c */

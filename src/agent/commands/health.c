@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "agent/commands/ask.h"
 #include "agent/commands/commands.h"
-#include "cmd/health.h"
+#include "cli/health.h"
 
 static enum code healthcheck(struct cli *cli, const void *options, struct err *err)
 {

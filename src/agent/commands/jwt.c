@@ -3,9 +3,9 @@
 #include "agent/commands/ask.h"
 #include "agent/commands/commands.h"
 #include "base/gojson.h"
-#include "cmd/print_json.h"
-#include "wire/pb.h"
-#include "wire/struct_json.h"
+#include "cli/print_json.h"
+#include "proto/pb.h"
+#include "proto/struct_json.h"
 
 #include <string.h>
 

@@ -4,11 +4,11 @@
 #include "agent/commands/commands.h"
 #include "base/clock.h"
 #include "base/gotime.h"
+#include "bundle/pem.h"
 #include "ca/chain.h"
 #include "ca/x509.h"
 #include "client/workload.h"
-#include "federation/pem.h"
-#include "wire/pb.h"
+#include "proto/pb.h"
 
 #include <assert.h>
 #include <errno.h>

@@ -7,7 +7,7 @@
 #include "base/id.h"
 #include "ca/x509.h"
 #include "health.pb-c.h"
-#include "wire/pb.h"
+#include "proto/pb.h"
 
 static enum code check_health(struct rpc_call *call, const void *request, struct arena *arena __attribute__((unused)), struct err *err)
 {

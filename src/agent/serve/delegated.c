@@ -7,7 +7,7 @@
 #include "agent_api.pb-c.h"
 #include "base/string_list.h"
 #include "ca/der.h"
-#include "wire/pb.h"
+#include "proto/pb.h"
 
 static enum code check_delegate(struct rpc_call *call, struct arena *arena, struct err *err)
 {

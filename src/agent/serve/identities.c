@@ -4,7 +4,7 @@
 #include "agent/attest/workload.h"
 #include "agent/serve/selectors_log.h"
 #include "base/sum.h"
-#include "wire/mask.h"
+#include "proto/mask.h"
 
 char *selectors_of_process(struct agent *agent, pid_t pid)
 {

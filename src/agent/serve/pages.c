@@ -4,8 +4,8 @@
 #include "agent/serve/sockets.h"
 
 #include "base/clock.h"
-#include "external/external.h"
 #include "net/http.h"
+#include "plugin_host/external.h"
 
 static void serve_health(void *ctx, const struct http_request *request, struct http_answer *answer)
 {

@@ -8,8 +8,8 @@
 #include "base/clock.h"
 #include "base/task.h"
 #include "ca/der.h"
-#include "wire/h2.h"
-#include "wire/pb.h"
+#include "grpc/h2.h"
+#include "proto/pb.h"
 
 #include <stdlib.h>
 #include <unistd.h>

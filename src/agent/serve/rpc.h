@@ -5,8 +5,8 @@
 #include "agent/serve/caller.h"
 #include "agent/sync/agent.h"
 #include "base/metric.h"
+#include "grpc/frame.h"
 #include "net/listener.h"
-#include "wire/frame.h"
 
 /* gRPC at the agent's sockets. A call begins as a task, which may wait. One that watches goes on without: a stack would be most of its memory. */
 

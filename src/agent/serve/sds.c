@@ -9,9 +9,9 @@
 #include "base/rand.h"
 #include "base/string_list.h"
 #include "base/sum.h"
+#include "bundle/pem.h"
 #include "ca/der.h"
-#include "federation/pem.h"
-#include "wire/mask.h"
+#include "proto/mask.h"
 
 #include <inttypes.h>
 #include <stdlib.h>

@@ -5,9 +5,9 @@
 #include "base/gotext.h"
 #include "base/id.h"
 #include "base/little_endian.h"
-#include "federation/jws.h"
+#include "bundle/jws.h"
 #include "net/tls_provider.h"
-#include "wire/mask.h"
+#include "proto/mask.h"
 
 #include <openssl/err.h>
 #include <stdlib.h>

@@ -3,7 +3,7 @@
 #include "agent/serve/validate_jwt.h"
 
 #include "base/id.h"
-#include "wire/pb.h"
+#include "proto/pb.h"
 
 static enum code attest(struct rpc_call *call, const void *request __attribute__((unused)), struct arena *arena, struct err *err)
 {

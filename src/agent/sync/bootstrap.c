@@ -6,9 +6,9 @@
 #include "base/file.h"
 #include "base/limits.h"
 #include "base/utf8.h"
-#include "federation/jwks.h"
-#include "federation/pem.h"
-#include "wire/pb.h"
+#include "bundle/jwks.h"
+#include "bundle/pem.h"
+#include "proto/pb.h"
 
 void trust_bundle(struct agent *agent, const Pb__Bundle *bundle)
 {

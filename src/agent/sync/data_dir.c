@@ -8,8 +8,8 @@
 #include "base/gojson.h"
 #include "base/limits.h"
 #include "base/pem_text.h"
-#include "federation/pem.h"
-#include "wire/pb.h"
+#include "bundle/pem.h"
+#include "proto/pb.h"
 
 #include <errno.h>
 #include <unistd.h>

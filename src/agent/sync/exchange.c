@@ -5,7 +5,7 @@
 #include "base/clock.h"
 #include "base/reason.h"
 #include "base/task.h"
-#include "wire/pb.h"
+#include "proto/pb.h"
 
 #include <stdlib.h>
 

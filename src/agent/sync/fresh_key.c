@@ -2,9 +2,9 @@
 /* Keys of P-256 are written here: OpenSSL 3.0 takes ten times as long to find its encoder as to make the key. */
 #include "agent/sync/fresh_key.h"
 
-#include "authority/new_pair.h"
 #include "base/arena.h"
 #include "ca/der.h"
+#include "ca/new_pair.h"
 
 #include <openssl/core_names.h>
 #include <openssl/x509.h>

@@ -7,8 +7,8 @@
 #include "base/string_list.h"
 #include "base/task.h"
 #include "ca/crypto.h"
+#include "proto/pb.h"
 #include "svid.pb-c.h"
-#include "wire/pb.h"
 
 #include <inttypes.h>
 #include <stdlib.h>

@@ -7,7 +7,7 @@
 #include "base/clock.h"
 #include "base/id.h"
 #include "ca/x509.h"
-#include "wire/pb.h"
+#include "proto/pb.h"
 
 #include <openssl/err.h>
 

@@ -5,8 +5,8 @@
 
 #include "base/clock.h"
 #include "base/rand.h"
+#include "proto/pb.h"
 #include "svid.pb-c.h"
-#include "wire/pb.h"
 
 enum { BATCH_MIN = 4, BATCH_MAX = 64, AGAIN_S = 5, HOUR_S = 3600 };
 enum urgency { AWAITED, DUE, AHEAD, NOT_NOW };

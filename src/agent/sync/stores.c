@@ -7,9 +7,9 @@
 #include "base/sum.h"
 #include "base/task.h"
 #include "ca/der.h"
-#include "external/external.h"
 #include "plugin.pb-c.h"
-#include "wire/pb.h"
+#include "plugin_host/external.h"
+#include "proto/pb.h"
 
 #include <search.h>
 

@@ -8,7 +8,7 @@
 #include "ca/der.h"
 #include "entry.pb-c.h"
 #include "news.pb-c.h"
-#include "wire/pb.h"
+#include "proto/pb.h"
 
 #define CACHE_MANAGER KV("subsystem_name", "cache_manager")
 enum { PAGE = 500, NEWS_PATIENCE_MS = 45 * 1000, NEWS_PAUSE_MS = 100, NEWS_AGAIN_MS = 2000, NEWS_UNKNOWN_MS = 5 * 60 * 1000 };

@@ -3,7 +3,7 @@
  * those bytes stands below it. */
 #include "agent/sync/inside.h"
 
-#include "federation/jws.h"
+#include "bundle/jws.h"
 
 static bool holds(struct span chain, struct span key_id)
 {

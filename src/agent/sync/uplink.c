@@ -13,7 +13,7 @@
 #include "config/agent.h"
 #include "net/lookup.h"
 #include "net/peer_conn.h"
-#include "wire/pb.h"
+#include "proto/pb.h"
 
 #include <netdb.h>
 

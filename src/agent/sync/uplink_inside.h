@@ -5,7 +5,7 @@
 #include "agent/sync/uplink.h"
 #include "base/condition.h"
 #include "base/task.h"
-#include "wire/h2_client.h"
+#include "grpc/h2_client.h"
 
 /* How long the servers may take for a method, learned from their answers (silence.c). */
 struct allowance {

@@ -44,7 +44,7 @@ subprocess.Popen = Popen
 def read_schema():
     """The messages of the Cluster service, for wire.py: tests/golden/schema.txt has SPIRE's."""
     kinds, message = {"uint32": "uint64"}, None
-    with open(os.path.join(lib.ROOT, "src/api/proto/cluster.proto")) as f:
+    with open(os.path.join(lib.ROOT, "src/proto/cluster.proto")) as f:
         lines = [line.split("//")[0].strip(" \t\n;") for line in f]
     for words in (line.split() for line in lines):
         if words[:1] == ["message"]:

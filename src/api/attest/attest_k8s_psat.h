@@ -1,0 +1,11 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef API_ATTEST_ATTEST_K8S_PSAT_H
+#define API_ATTEST_ATTEST_K8S_PSAT_H
+
+#include "config/config.h"
+
+/* The SPIFFE IDs that the agent of a Kubernetes node may have, one for each cluster that agents attest from. (Not where they are named by
+ * their pods.) In the arena. */
+struct strings psat_agents_of_node(const struct config *config, const char *node_uid, struct arena *arena);
+
+#endif

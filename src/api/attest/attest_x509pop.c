@@ -1,0 +1,129 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* NodeAttestor "x509pop": the agent shows a certificate and proves that it has the key. What is judged, and the texts, are in
+ * ca/x509pop.h. */
+#include "agent.pb-c.h"
+#include "api/attest/attest.h"
+#include "ca/x509pop.h"
+
+#include <limits.h>
+
+struct keys {
+	const char *mode, *spiffe_prefix, *ca_bundle_path, *agent_path_template;
+	struct strings ca_bundle_paths;
+	int64_t max_intermediates, max_rsa_key_size;
+	enum tri verify_client_ip;
+};
+
+static const struct option options[] = {
+	OPT(STRING, keys, mode, "mode", "external_pki",
+	    "Which certificates agents present: `external_pki` (from your own CA) or `spiffe` (X509-SVIDs)"),
+	OPT(STRING, keys, ca_bundle_path, "ca_bundle_path", NULL,
+	    "PEM file with the CA certificates that verify agent certificates. In `external_pki` mode, this key or "
+	    "`ca_bundle_paths` is required"),
+	OPT(STRINGS, keys, ca_bundle_paths, "ca_bundle_paths", NULL,
+	    "Paths to several PEM files with CA certificates; use instead of `ca_bundle_path`"),
+	OPT(STRING, keys, agent_path_template, "agent_path_template", NULL,
+	    "Go template for the path of an agent's SPIFFE ID, as in SPIRE. Default: `/x509pop/` followed by the "
+	    "certificate's fingerprint, or in `spiffe` mode by the SVID's path without `spiffe_prefix`"),
+	{ .key = "spiffe_prefix",
+	  .type = OPTION_STRING,
+	  .offset = offsetof(struct keys, spiffe_prefix),
+	  .empty_counts = true,
+	  .help = "In `spiffe` mode, only SVIDs under this path prefix may attest. Default: `/spire-exchange`" },
+	OPT(INT, keys, max_intermediates, "max_intermediates", NULL,
+	    "Maximum number of intermediate certificates in an agent's chain. Default: 4 (SPIRE 1.14)"),
+	OPT(INT, keys, max_rsa_key_size, "max_rsa_key_size", NULL,
+	    "Maximum RSA key size in bits. Default: 8192 (SPIRE 1.14)"),
+	OPT(BOOL, keys, verify_client_ip, "verify_client_ip", "false",
+	    "Require the agent's certificate to contain the IP address that it connects from (SPIRE 1.14)"),
+	END,
+};
+
+static enum code open_files(const struct config *config, const void *data, void **self, struct err *err)
+{
+	const struct keys *keys = data;
+	const struct x509pop_options given = {
+		.trust_domain = config->trust_domain,
+		.mode = keys->mode,
+		.spiffe_prefix = keys->spiffe_prefix,
+		.ca_bundle_path = keys->ca_bundle_path,
+		.ca_bundle_paths = keys->ca_bundle_paths.items,
+		.n_ca_bundle_paths = keys->ca_bundle_paths.n,
+		.agent_path_template = keys->agent_path_template,
+		.max_intermediates = (int)keys->max_intermediates,
+		.max_rsa_key_size = (int)keys->max_rsa_key_size,
+		.verify_client_ip = keys->verify_client_ip == TRI_TRUE,
+	};
+	struct x509pop *pop;
+
+	TRY(x509pop_open(&given, &pop, err));
+	*self = pop;
+	return CODE_OK;
+}
+
+static void close_files(void *self)
+{
+	x509pop_close(self);
+}
+
+static void take_selectors(struct call *call, const struct x509pop_result *from, struct attested *out)
+{
+	out->selectors = arena_alloc(call->arena, (from->n_selectors + 1) * sizeof *out->selectors);
+	for (size_t i = 0; i < from->n_selectors; i++) {
+		Pb__Selector *selector = pb_new(&pb__selector__descriptor, call->arena);
+
+		selector->type = "x509pop";
+		selector->value = from->selectors[i];
+		out->selectors[out->n_selectors++] = selector;
+	}
+}
+
+static enum code attest(const struct attestor *attestor, struct call *call, struct span payload, struct attested *out)
+{
+	const struct x509pop *pop = attestor->self;
+	struct x509pop_input input = { .payload = payload,
+				       .client_ip = call->caller->ip,
+				       .now_s = call_now_s(call) };
+	struct x509pop_attempt *attempt;
+	struct x509pop_result result;
+	struct span challenge, response;
+	enum code rc;
+
+	if (x509pop_wants_bundle(pop))
+		TRY(call_roots(call, &input.bundle, &input.n_bundle));
+	if ((rc = x509pop_begin(pop, &input, call->arena, &attempt, &challenge, call->err)) != CODE_OK)
+		return err_wrap(call->err, rc, "nodeattestor(x509pop)");
+	TRY(attest_ask(call, challenge, &response));
+	if ((rc = x509pop_finish(attempt, response, &result, call->err)) != CODE_OK)
+		return err_wrap(call->err, rc, "nodeattestor(x509pop)");
+	if (id_parse(result.agent_id, call->arena, &out->id, call->err) != CODE_OK)
+		return err_wrap(call->err, CODE_INTERNAL, "invalid agent ID");
+	take_selectors(call, &result, out);
+	out->can_reattest = result.can_reattest;
+	return CODE_OK;
+}
+
+static enum code check(struct check *c, void *data, struct err *err)
+{
+	const struct keys *keys = data;
+	struct attestor attestor = { .type = "x509pop", .keys = keys, .open = open_files, .close = close_files, .attest = attest };
+	const char **files;
+
+	if (keys->max_intermediates < 0 || keys->max_intermediates > INT_MAX || keys->max_rsa_key_size < 0 ||
+	    keys->max_rsa_key_size > INT_MAX)
+		return WRONG(err, "max_intermediates and max_rsa_key_size must not be negative");
+	files = arena_alloc(c->arena, (keys->ca_bundle_paths.n + 1) * sizeof *files);
+	files[attestor.files.n++] = keys->ca_bundle_path;
+	for (size_t i = 0; i < keys->ca_bundle_paths.n; i++)
+		files[attestor.files.n++] = keys->ca_bundle_paths.items[i];
+	attestor.files.items = files;
+	attest_add(c, &attestor);
+	return CODE_OK;
+}
+
+PLUGIN(attest_x509pop) = {
+	.type = "NodeAttestor",
+	.name = "x509pop",
+	.keys = { .size = sizeof(struct keys), .options = options },
+	.check = check,
+};

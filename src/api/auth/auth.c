@@ -1,0 +1,388 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Who may call what (spire-api.md 2.2 to 2.4). One look at the state decides; a yes stands on this replica
+ * alone, a no that rests on the state is given only after call_confirm (availability.md "Calls"). The check of a
+ * client's certificate at the handshake is auth_tls.c.
+ *
+ *   authorize ---> look: rights, agent record (one view) ---> yes
+ *      ^              | no                         | renewed serial
+ *      |              v                            v
+ *      +---- newer --- call_confirm             activate (a command; without a leader a note in the journal)
+ *      |              | not newer                  | refused: look again
+ *      |              v                            v
+ *      +--- adopted - auth_late: an SVID          yes
+ *                     | that is later than the record
+ *                     v
+ *                   denied; UNAVAILABLE if a member that is cut off may have given it out (V4)
+ */
+#include "api/auth/auth.h"
+
+#include "api/auth/auth_late.h"
+#include "api/auth/replay.h"
+#include "api/auth/signers.h"
+#include "api/route.h"
+#include "availability/availability.h"
+#include "availability/renewals.h"
+#include "base/clock.h"
+#include "base/cond.h"
+#include "command.pb-c.h"
+#include "server/server.h"
+#include "types.pb-c.h"
+
+#include <string.h>
+
+enum {
+	LOOKS = 4,         /* a state that changes between each two looks is not waited for forever */
+	ACTIVATE_MS = 3000 /* longer than an election */
+};
+
+enum answer {
+	NO,
+	NO_BY_STATE, /* it may be a yes in a newer state */
+	YES,
+	YES_IF_LED,  /* an admin's right by an entry */
+	YES_ACTIVATE /* once the renewed serial is the current one */
+};
+
+/* What one look at the state says. */
+struct verdict {
+	enum answer answer;
+	int reason;                      /* of the agent check */
+	const char *line;                /* its line in the log */
+	const char *serial, *new_serial; /* the record's */
+	struct agent_record record;      /* allowed as an agent: as the state has it */
+	bool stranger;                   /* it would have a right, if a member had signed its certificate */
+	bool by_signer;                  /* one has, but a signer */
+	bool moved_on;                   /* by this node without a leader: not yet replayed */
+	struct late late;                /* not active */
+};
+
+static void admit(struct call *call, enum who as, const char *via)
+{
+	call->caller->as = as;
+	call->caller->via = via;
+}
+
+static enum code deny_agent(struct verdict *verdict, enum answer no, int reason, const char *line)
+{
+	verdict->answer = no;
+	verdict->reason = reason;
+	verdict->line = line;
+	return CODE_OK;
+}
+
+/* spire-api.md 2.4. */
+static enum code check_agent(struct call *call, struct view *view, struct verdict *verdict)
+{
+	const struct caller *caller = call->caller;
+	struct agent_record agent;
+	enum code rc;
+
+	if (auth_is_over(call->server, caller->not_after_s))
+		return deny_agent(verdict, NO, PB__PERMISSION_DENIED_DETAILS__REASON__AGENT_EXPIRED, "Agent SVID is expired");
+	rc = view_agent(view, caller->id, call->arena, &agent, call->err);
+	if (rc == CODE_NOT_FOUND)
+		return deny_agent(verdict, NO_BY_STATE, PB__PERMISSION_DENIED_DETAILS__REASON__AGENT_NOT_ATTESTED, "Agent is not attested");
+	if (rc != CODE_OK)
+		return err_wrap(call->err, CODE_INTERNAL, "unable to look up agent information");
+	if (agent.serial[0] == '\0')
+		return deny_agent(verdict, NO_BY_STATE, PB__PERMISSION_DENIED_DETAILS__REASON__AGENT_BANNED, "Agent is banned");
+	verdict->record = agent;
+	verdict->moved_on = renewals_overlay(call->server->renewals, &agent, call->arena);
+	if (strcmp(agent.serial, caller->serial) == 0 || strcmp(agent.new_serial, caller->serial) == 0) {
+		verdict->answer = strcmp(agent.serial, caller->serial) == 0 ? YES : YES_ACTIVATE;
+		admit(call, WHO_AGENT, "datastore");
+		return CODE_OK;
+	}
+	deny_agent(verdict, NO_BY_STATE, PB__PERMISSION_DENIED_DETAILS__REASON__AGENT_NOT_ACTIVE, "Agent SVID is not active");
+	verdict->serial = agent.serial;
+	verdict->new_serial = agent.new_serial[0] == '\0' ? NULL : agent.new_serial;
+	return auth_late(call, view, &verdict->record, &verdict->late);
+}
+
+/* Which of the route's classes the configuration gives the caller; 0: none. */
+static enum who by_config(const struct call *call)
+{
+	const struct config *config = call->server->config;
+
+	if ((call->route->who & WHO_ADMIN) && strings_have(&config->admin_ids, call->caller->id))
+		return WHO_ADMIN;
+	return (call->route->who & WHO_OPERATOR) && strings_have(&config->cluster.admin_ids, call->caller->id) ? WHO_OPERATOR : 0;
+}
+
+/* One look at the state, for a TCP caller with a certificate. Who is no agent needs one that a member has signed. */
+static enum code look(struct call *call, struct verdict *verdict)
+{
+	unsigned who = call->route->who, rights = WHO_ADMIN | WHO_DOWNSTREAM | WHO_OPERATOR;
+	unsigned vouched = (who & rights) == 0 ? 0 : signers_vouch(call->api, call->caller, who & rights);
+	enum signers_word word = (who & WHO_AGENT) ? signers_judge(call->api, call->caller) : SIGNERS_BELIEVE;
+	enum who configured = by_config(call);
+	OWN_STRUCT(view) view = NULL;
+
+	*verdict = (struct verdict){ .stranger = (configured & ~vouched) != 0 };
+	verdict->by_signer = vouched != (who & rights) && signers_vouch(call->api, call->caller, WHO_DOWNSTREAM) != 0;
+	if ((configured & vouched) != 0 && !call->caller->tainted) {
+		verdict->answer = YES;
+		admit(call, configured, "config");
+		return CODE_OK;
+	}
+	verdict->answer = verdict->stranger ? NO_BY_STATE : NO;
+	TRY(call_view(call, &view));
+	if (who & (WHO_ADMIN | WHO_DOWNSTREAM)) {
+		bool admin, downstream;
+
+		if (view_caller_rights(view, call->caller->id, &admin, &downstream, call->err) != CODE_OK)
+			return err_wrap(call->err, CODE_INTERNAL, "failed to fetch caller entries");
+		verdict->stranger |= ((admin ? WHO_ADMIN : 0) & who & ~vouched) != 0 || ((downstream ? WHO_DOWNSTREAM : 0) & who & ~vouched) != 0;
+		admin = admin && (vouched & WHO_ADMIN) != 0 && !call->caller->tainted;
+		downstream = downstream && (vouched & WHO_DOWNSTREAM) != 0;
+		verdict->answer = admin ? YES_IF_LED : downstream ? YES : NO_BY_STATE;
+		if (verdict->answer != NO_BY_STATE) {
+			admit(call, admin ? WHO_ADMIN : WHO_DOWNSTREAM, "entries");
+			return CODE_OK;
+		}
+	}
+	if (word == SIGNERS_REFUTE)
+		return deny_agent(verdict, NO_BY_STATE, PB__PERMISSION_DENIED_DETAILS__REASON__AGENT_NOT_ACTIVE,
+				  "Agent SVID is not the one that was issued to this agent");
+	if (who & WHO_AGENT)
+		TRY(check_agent(call, view, verdict));
+	if (word == SIGNERS_DOUBT && (verdict->answer == YES || verdict->answer == YES_ACTIVATE))
+		return err_set(call->err, CODE_UNAVAILABLE,
+			       "the agent's SVID was issued by a signer and has the serial number of another SVID; "
+			       "renew it at that signer");
+	return CODE_OK;
+}
+
+/* The first use of a renewed certificate. *again: the state says no by now. Where the leader cannot be reached the agent is not kept
+ * waiting, for what its workloads have ends meanwhile: both serials stay good, and the next use, or renewal, activates it. */
+static enum code activate(struct call *call, bool *again)
+{
+	Pb__Command command = PB__COMMAND__INIT;
+	Pb__AgentActivate activate = PB__AGENT_ACTIVATE__INIT;
+	const int64_t deadline_ms = call->deadline_ms;
+	Pb__Outcome *outcome = NULL;
+	enum code rc;
+
+	activate.id = call->caller->id;
+	activate.serial = call->caller->serial;
+	command.kind_case = PB__COMMAND__KIND_AGENT_ACTIVATE;
+	command.agent_activate = &activate;
+	call->deadline_ms = clock_sooner(deadline_ms, ACTIVATE_MS);
+	rc = call_propose(call, &command, &outcome);
+	call->deadline_ms = deadline_ms;
+	*again = outcome != NULL && outcome->code != CODE_OK;
+	if (rc == CODE_OK || rc == CODE_UNAVAILABLE || *again)
+		return CODE_OK;
+	call_log_failure(call, rc, "unable to activate the new agent SVID", call->err->text);
+	return err_wrap(call->err, rc, "unable to activate the new agent SVID");
+}
+
+/* The record takes over the SVID that its agent has shown: as one that was brought back, or from the serial number that
+ * it has on. */
+static enum code adopt(struct call *call, const struct verdict *verdict, bool *again)
+{
+	Pb__Command command = PB__COMMAND__INIT;
+	Pb__AgentAdopt what = PB__AGENT_ADOPT__INIT;
+	Pb__AgentReplay replay = PB__AGENT_REPLAY__INIT;
+	Pb__AgentSvid svid = PB__AGENT_SVID__INIT;
+	Pb__Outcome *outcome = NULL;
+	enum code rc;
+
+	svid.serial = call->caller->serial;
+	svid.not_before = call->caller->not_before_s;
+	svid.not_after = call->caller->not_after_s;
+	what.id = replay.id = call->caller->id;
+	what.incarnation = replay.incarnation = verdict->record.incarnation;
+	what.svid = replay.current = &svid;
+	replay.parent = verdict->record.serial;
+	command.kind_case = verdict->late.adopt ? PB__COMMAND__KIND_AGENT_ADOPT : PB__COMMAND__KIND_AGENT_REPLAY;
+	if (verdict->late.adopt)
+		command.agent_adopt = &what;
+	else
+		command.agent_replay = &replay;
+	rc = call_propose(call, &command, &outcome);
+	if (outcome == NULL)
+		return rc;
+	*again = rc == CODE_OK;
+	if (*again)
+		CALL_LOG(call, LOG_INFO, "Agent presented an SVID that is newer than its record; updated the record",
+			 KV("svid_serial_num", call->caller->serial),
+			 KV("reason", verdict->late.went_back   ? "the data directory was restored from an older copy"
+				      : verdict->late.overtaken ? "an earlier renewal was committed after this one"
+								: NULL));
+	return CODE_OK;
+}
+
+/* A no that the leader has confirmed. */
+static enum code late_or_denied(struct call *call, const struct verdict *verdict, const char *elsewhere, bool *again)
+{
+	if (verdict->late.adopt || verdict->late.went_back || (verdict->late.overtaken && elsewhere == NULL))
+		TRY(adopt(call, verdict, again));
+	if (*again || elsewhere == NULL)
+		return CODE_OK;
+	return err_set(call->err, CODE_UNAVAILABLE,
+		       "the SVID of '%s' may have been renewed by member '%s' while that member had no leader",
+		       call->caller->id, elsewhere);
+}
+
+static enum code deny(struct call *call, const struct verdict *verdict)
+{
+	if (verdict->line != NULL)
+		CALL_LOG(call, LOG_ERROR, verdict->line, KV("serial_num", verdict->serial),
+			 KV("new_serial_num", verdict->new_serial),
+			 KV("svid_serial_num", verdict->serial == NULL ? NULL : call->caller->serial));
+	err_set(call->err, CODE_PERMISSION_DENIED, "authorization denied for method %s%s", call->route->path,
+		!verdict->stranger   ? ""
+		: verdict->by_signer ? ": the caller's certificate was issued by a signer, which cannot grant these "
+				       "rights; use a certificate issued by a voter"
+				     : ": the caller's certificate was not issued by a current member of this cluster; "
+				       "get a new certificate");
+	call->err->reason = verdict->reason;
+	return CODE_PERMISSION_DENIED;
+}
+
+/* The first use of a renewed certificate, if there is somebody to tell. */
+static enum code activate_if_led(struct call *call, const struct verdict *verdict, bool *again)
+{
+	if (availability_is_leaderless(call->server->availability))
+		replay_note_use(call, &verdict->record); /* or not: both serials stay good, and the next use activates it */
+	else if (!verdict->moved_on) /* else the replay comes first */
+		TRY(activate(call, again));
+	return CODE_OK;
+}
+
+static enum code by_state(struct call *call)
+{
+	const char *elsewhere = NULL; /* as of before the no was confirmed: what was replayed before is seen by then */
+	struct verdict verdict;
+
+	for (unsigned n = 0; n < LOOKS; n++) {
+		bool again = false;
+
+		TRY(look(call, &verdict));
+		if (verdict.answer == YES_IF_LED && availability_is_leaderless(call->server->availability))
+			return availability_no_leader(call->server, call->err);
+		if (verdict.answer == YES_ACTIVATE)
+			TRY(activate_if_led(call, &verdict, &again));
+		call->caller->record = verdict.record.seq;
+		if (verdict.answer >= YES && !again)
+			return CODE_OK;
+		admit(call, WHO_ANY, "");
+		if (n == 0) {
+			elsewhere = verdict.late.elsewhere;
+			call->confirmed = call->confirmed && !verdict.late.possible;
+		}
+		if (!again && verdict.answer == NO_BY_STATE)
+			TRY(call_confirm(call, &again));
+		if (!again && verdict.late.possible)
+			TRY(late_or_denied(call, &verdict, elsewhere, &again));
+		if (!again)
+			return deny(call, &verdict);
+	}
+	return err_set(call->err, CODE_UNAVAILABLE, "cannot authorize '%s': its record keeps changing; try again",
+		       call->caller->id);
+}
+
+static enum code decide(struct call *call)
+{
+	unsigned who = call->route->who;
+
+	admit(call, WHO_ANY, "");
+	if (who & WHO_ANY)
+		return CODE_OK;
+	if (call->caller->local) {
+		if (!(who & WHO_LOCAL))
+			return deny(call, &(struct verdict){ 0 });
+		admit(call, WHO_LOCAL, "transport");
+		return CODE_OK;
+	}
+	if (call->caller->id == NULL || !(who & (WHO_ADMIN | WHO_DOWNSTREAM | WHO_AGENT | WHO_OPERATOR)))
+		return deny(call, &(struct verdict){ 0 });
+	return by_state(call);
+}
+
+/* An agent that shows the very SVID of its record. Its authority has been revoked, but that SVID is of no other key
+ * than the one that it was given for: the agent goes on until it renews. (A stock agent that is started anew reads its
+ * entries first.) */
+static bool is_on_record(struct call *call)
+{
+	const struct caller *caller = call->caller;
+	OWN_STRUCT(view) view = NULL;
+	struct agent_record agent;
+
+	return caller->peer->bound && (call->route->who & (WHO_AGENT | WHO_ANY)) && call_view(call, &view) == CODE_OK &&
+	       view_agent(view, caller->id, call->arena, &agent, NULL) == CODE_OK && agent.serial[0] != '\0' &&
+	       (strcmp(agent.serial, caller->serial) == 0 || strcmp(agent.new_serial, caller->serial) == 0);
+}
+
+/* The authority of the caller's certificate may have been tainted or revoked since the handshake. A tainted one is kept
+ * for those that come to get another certificate: agents, servers below us. Their connection is kept, too: an agent that
+ * does not know our new authority yet would end at the next handshake. */
+static enum code check_standing(struct call *call)
+{
+	struct caller *caller = call->caller;
+
+	if (caller->local || caller->id == NULL || caller->peer == NULL)
+		return CODE_OK;
+	switch (auth_standing(call->api, caller->id, caller->peer->anchor)) {
+	case AUTH_GOOD:
+		caller->tainted = false;
+		return CODE_OK;
+	case AUTH_TAINTED:
+		caller->tainted = true;
+		return CODE_OK;
+	case AUTH_GONE:
+		caller->tainted = true;
+		break;
+	}
+	if (is_on_record(call))
+		return CODE_OK;
+	call->hang_up = true;
+	if (call->route->who & WHO_ANY)
+		return CODE_OK;
+	return err_set(call->err, CODE_UNAUTHENTICATED,
+		       "the CA that issued the caller's certificate is no longer trusted");
+}
+
+enum code authorize(struct call *call)
+{
+	enum code rc = check_standing(call);
+
+	call->authorized_ms = clock_mono_ms();
+	if (rc == CODE_OK)
+		rc = decide(call);
+
+	if (rc != CODE_OK) { /* SPIRE's line has no authorized_as: nobody has been authorized */
+		call->caller->as = 0;
+		call->logged = true;
+		CALL_LOG(call, LOG_ERROR, "Failed to authenticate caller",
+			 KV("error", arena_printf(call->arena, "rpc error: code = %s desc = %s", code_name((int)rc),
+						  call->err->text)));
+	}
+	return rc;
+}
+
+/* It has the record by which it was let in. That cannot be read: it is told elsewhere. */
+static bool has_its_record(struct call *call)
+{
+	OWN_STRUCT(view) view = NULL;
+	struct agent_record agent;
+	enum code rc;
+
+	if (call_view(call, &view) != CODE_OK)
+		return true;
+	rc = view_agent(view, call->caller->id, call->arena, &agent, NULL);
+	return rc == CODE_OK ? agent.serial[0] != '\0' && agent.seq == call->caller->record : rc != CODE_NOT_FOUND;
+}
+
+enum code auth_again(struct call *call)
+{
+	if (call->caller->local || (call->route->who & WHO_ANY) ||
+	    clock_mono_ms() - call->authorized_ms < AUTH_AGAIN_MS)
+		return CODE_OK;
+	call->authorized_ms = clock_mono_ms();
+	if (call->caller->as == WHO_AGENT && has_its_record(call))
+		return CODE_OK;
+	call->confirmed = call->unconfirmed = false; /* that was then */
+	return authorize(call);
+}

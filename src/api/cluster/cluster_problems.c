@@ -1,0 +1,234 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "api/cluster/cluster_problems.h"
+
+#include "base/clock.h"
+#include "base/gotime.h"
+#include "base/sort.h"
+#include "proto/pb.h"
+#include "raft/health_text.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+
+enum {
+	DISK_LOW_MB = 1024,
+	DISK_FULL_MB = 64,
+	CLOCK_MS = 1000,
+	DAY_S = 24 * 3600,
+	OVERDUE = 6, /* a CA is replaced before the last sixth of its life */
+	SOON_S = 60,
+};
+
+void cluster_add_problem(struct arena *arena, Pb__ClusterStatus *status, const struct cluster_problem *problem)
+{
+	Pb__ClusterProblem *out = pb_new(&pb__cluster_problem__descriptor, arena);
+	Pb__ClusterProblem **all = arena_alloc(arena, (status->n_problems + 1) * sizeof *all);
+	size_t at = status->n_problems++;
+
+	out->code = problem->code;
+	out->text = problem->text;
+	out->remedy = problem->remedy;
+	out->degrades = problem->degrades;
+	out->members = arena_alloc(arena, 2 * sizeof *out->members);
+	if (problem->member != NULL)
+		out->members[out->n_members++] = problem->member;
+	if (problem->other_member != NULL)
+		out->members[out->n_members++] = problem->other_member;
+	for (size_t i = 0; i < at; i++)
+		all[i] = status->problems[i];
+	for (; at > 0 && out->degrades && !all[at - 1]->degrades; at--)
+		all[at] = all[at - 1];
+	all[at] = out;
+	status->problems = all;
+}
+
+struct findings {
+	struct arena *arena;
+	Pb__ClusterStatus *status;
+	const Pb__ClusterMember *member; /* the one that the next problems concern, or NULL */
+};
+
+enum severity { ADVICE, DEGRADES };
+
+__attribute__((format(printf, 5, 6))) static void add(const struct findings *findings, enum severity severity,
+						      const char *code, const char *remedy, const char *format, ...)
+{
+	struct cluster_problem problem = { .code = code, .remedy = remedy, .degrades = severity == DEGRADES };
+	va_list args;
+
+	va_start(args, format);
+	problem.text = arena_vprintf(findings->arena, format, args);
+	va_end(args);
+	problem.member = findings->member == NULL ? NULL : findings->member->name;
+	cluster_add_problem(findings->arena, findings->status, &problem);
+}
+
+static bool has_state(const Pb__ClusterMember *member, const char *state)
+{
+	return strcmp(member->state, state) == 0;
+}
+
+static bool is_reachable(const Pb__ClusterMember *member)
+{
+	return !has_state(member, "removed") && !has_state(member, "unreachable");
+}
+
+static bool is_named(const Pb__ClusterStatus *status, const char *name)
+{
+	for (size_t i = 0; i < status->n_problems; i++)
+		for (size_t k = 0; k < status->problems[i]->n_members; k++)
+			if (status->problems[i]->degrades && strcmp(status->problems[i]->members[k], name) == 0)
+				return true;
+	return false;
+}
+
+/* The health model has named the member already, unless its connection is closed or the server is too old. */
+static void check_state(const struct findings *findings)
+{
+	const Pb__ClusterMember *member = findings->member;
+
+	if (is_named(findings->status, member->name))
+		return;
+	if (has_state(member, "unreachable"))
+		add(findings, DEGRADES, health_code(HEALTH_UNREACHABLE),
+		    health_remedy(HEALTH_UNREACHABLE, member->name, findings->arena), "%s cannot be reached at %s%s%s",
+		    member->name, member->peer_address, member->why[0] != '\0' ? ": " : "", member->why);
+	else if (has_state(member, "lagging"))
+		add(findings, DEGRADES, health_code(HEALTH_LAGGING),
+		    health_remedy(HEALTH_LAGGING, member->name, findings->arena), "%s lags by %" PRIu64 " changes",
+		    member->name, member->lag);
+}
+
+static void check_ca(const struct findings *findings)
+{
+	const Pb__ClusterMember *member = findings->member;
+	int64_t left_s = member->x509_ca_expires_at - clock_wall_s();
+	int64_t life_s = member->x509_ca_expires_at - member->x509_ca_issued_at;
+
+	if (member->x509_ca_expires_at != 0 && left_s < DAY_S && left_s < life_s / OVERDUE)
+		add(findings, DEGRADES, "ca_expires", "Check the member's log to see why its CA was not rotated.",
+		    "the CA of %s %s", member->name, left_s <= 0 ? "has expired" : "expires within a day");
+	if (member->x509_ca_issued_at > clock_wall_s() + SOON_S)
+		add(findings, DEGRADES, "ca_not_yet_valid", "Correct the clocks. The member then rotates its CA.",
+		    "the CA of %s is not valid yet: a clock was ahead when it was issued", member->name);
+}
+
+/* With three clocks or more, the one that differs from the median is wrong, even if it is the answering node's. */
+static int64_t reference_clock_ms(const Pb__ClusterStatus *status)
+{
+	int64_t ahead_ms[CONF_MAX];
+	size_t n = 0;
+
+	for (size_t i = 0; i < status->n_members && n < CONF_MAX; i++)
+		if (is_reachable(status->members[i]))
+			ahead_ms[n++] = status->members[i]->clock_ahead_ms;
+	sort_numbers(ahead_ms, n);
+	return n < 3 ? 0 : ahead_ms[n / 2];
+}
+
+static void check_member(const struct findings *findings)
+{
+	const Pb__ClusterMember *member = findings->member;
+	int64_t ahead_ms = member->clock_ahead_ms - reference_clock_ms(findings->status);
+
+	check_state(findings);
+	if (member->former_peer_key[0] != '\0')
+		add(findings, ADVICE, "former_peer_key", "Start the members that are down, or remove them.",
+		    "the previous peer key of %s stays valid until every member has applied the new key", member->name);
+	if (member->asked[0] != '\0')
+		add(findings, ADVICE, "asked_for_leader",
+		    "If that member has a leader, this node is partitioned: check this node's peer connections.",
+		    "leader check at the API port of %s: %s", member->name, member->asked);
+	if (!is_reachable(member))
+		return;
+	if (member->api_unreachable[0] != '\0')
+		add(findings, ADVICE, "api_unreachable",
+		    "Check the member's api_advertise setting and the firewall rules for that port.",
+		    "%s is up, but this node cannot reach its API address %s (%s)", member->name, member->api_address,
+		    member->api_unreachable);
+	check_ca(findings);
+	if (member->disk_free_mb > 0 && member->disk_free_mb < DISK_LOW_MB)
+		add(findings, member->disk_free_mb < DISK_FULL_MB ? DEGRADES : ADVICE, "disk_low",
+		    "Free up space on the volume that holds its data_dir, or enlarge the volume.",
+		    "%s has only %" PRIu64 " MiB of free disk space", member->name, member->disk_free_mb);
+	if (member->holds_back)
+		add(findings, ADVICE, "old_version", "Upgrade the member. Newer features are unavailable until then.",
+		    "%s (version %s) does not support all features of the other members", member->name,
+		    member->version);
+	if (llabs(ahead_ms) > CLOCK_MS)
+		add(findings, DEGRADES, "clock_skew", "Check time synchronization (NTP) on that node.",
+		    "the clock of %s is %lld ms %s", member->name, llabs(ahead_ms), ahead_ms > 0 ? "ahead" : "behind");
+}
+
+static bool has_mixed_versions(const Pb__ClusterStatus *status)
+{
+	const char *version = NULL;
+
+	for (size_t i = 0; i < status->n_members; i++) {
+		if (has_state(status->members[i], "removed"))
+			continue;
+		if (version != NULL && strcmp(version, status->members[i]->version) != 0)
+			return true;
+		version = status->members[i]->version;
+	}
+	return false;
+}
+
+struct cluster_problem cluster_stray_problem(struct arena *arena, const Pb__StrayAuthority *stray)
+{
+	bool x509 = strcmp(stray->kind, "x509") == 0, upstream = stray->upstream_authority_id[0] != '\0';
+	const char *command = upstream ? "upstreamauthority" : x509 ? "localauthority x509" : "localauthority jwt";
+	const char *flag = upstream ? "-subjectKeyID" : "-authorityID";
+	const char *id = upstream ? stray->upstream_authority_id : stray->authority_id;
+	const char *taint = stray->tainted ? "" : arena_printf(arena, NAME " %s taint %s %s\n", command, flag, id);
+	char end[GO_TIME_MAX];
+
+	return (struct cluster_problem){
+		.code = "orphaned_authority",
+		.member = stray->node,
+		.text = arena_printf(arena,
+				     "former member %s can still sign until %s with its orphaned %s authority %s%s",
+				     stray->node, go_time_rfc3339(stray->expires_at, end), x509 ? "X.509" : "JWT",
+				     stray->authority_id,
+				     upstream ? ", which chains to the upstream CA that all members share" : ""),
+		.remedy = arena_printf(arena, "%s" NAME " %s revoke %s %s     # one minute after the taint",
+				       taint, command, flag, id),
+	};
+}
+
+void cluster_conclude(struct arena *arena, Pb__ClusterStatus *status)
+{
+	struct findings findings = { arena, status, NULL };
+
+	if (!status->quorum)
+		add(&findings, DEGRADES, "no_quorum",
+		    "Start the voters that are down. If they are permanently lost, run `" NAME
+		    " cluster recover` (docs/disaster-recovery.md).",
+		    "no quorum: writes are unavailable; this node can sign for another %" PRId64 " s",
+		    status->signing_budget_s);
+	if (status->differs[0] != '\0')
+		add(&findings, DEGRADES, "state_differs",
+		    "Remove the member whose state is wrong, or add a member to break the tie.", "%s", status->differs);
+	for (size_t i = 0; i < status->n_members; i++) {
+		findings.member = status->members[i];
+		if (!has_state(findings.member, "removed"))
+			check_member(&findings);
+	}
+	findings.member = NULL;
+	if (status->voters == 2)
+		add(&findings, ADVICE, "two_voters", "Add a third member: run `" NAME " cluster token`.",
+		    "a cluster of two voters cannot survive a failure");
+	if (has_mixed_versions(status))
+		add(&findings, ADVICE, "mixed_versions", "Finish the upgrade (docs/upgrade.md).",
+		    "the members run different versions");
+	for (size_t i = 0; i < status->n_stray_authorities; i++) {
+		struct cluster_problem problem = cluster_stray_problem(arena, status->stray_authorities[i]);
+
+		cluster_add_problem(arena, status, &problem);
+	}
+	if (!status->quorum)
+		status->health = "no quorum";
+	else
+		status->health = status->n_problems > 0 && status->problems[0]->degrades ? "degraded" : "healthy";
+}

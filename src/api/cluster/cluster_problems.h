@@ -1,0 +1,27 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef API_CLUSTER_CLUSTER_PROBLEMS_H
+#define API_CLUSTER_CLUSTER_PROBLEMS_H
+
+#include "base/arena.h"
+#include "cluster.pb-c.h"
+
+#include <stdbool.h>
+
+/* The problems and the verdict of a ClusterStatus. Strings must live as long as the arena. */
+
+struct cluster_problem { /* see ClusterProblem in cluster.proto */
+	const char *code;
+	const char *member, *other_member; /* either may be NULL */
+	const char *text, *remedy;         /* a remedy may have several lines */
+	bool degrades;
+};
+/* Problems that degrade the cluster are kept before mere advice. */
+void cluster_add_problem(struct arena *arena, Pb__ClusterStatus *status, const struct cluster_problem *problem);
+
+/* Adds the problems that the other fields of `status` show, and sets the verdict. The CLI
+ * calls this for a server of release 0.2.0, which sends neither problems nor a verdict. */
+void cluster_conclude(struct arena *arena, Pb__ClusterStatus *status);
+
+struct cluster_problem cluster_stray_problem(struct arena *arena, const Pb__StrayAuthority *stray);
+
+#endif

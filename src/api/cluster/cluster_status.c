@@ -1,0 +1,291 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Cluster.Status and Cluster.Led: the members and their health (peers.md "Status as JSON"). */
+#include "api/cluster/cluster_status.h"
+
+#include "api/auth/may_sign.h"
+#include "api/cluster/cluster_autopilot.h"
+#include "api/cluster/strays.h"
+#include "api/handlers/svc.h"
+#include "availability/availability.h"
+#include "base/clock.h"
+#include "raft/health_text.h"
+#include "server/server.h"
+
+#include <string.h>
+
+enum {
+	CALL_MS = 30 * 1000, /* the deadline of a call that has none */
+	REPLY_MS = 200,      /* reserved for the reply */
+};
+
+int64_t cluster_deadline_ms(const struct call *call)
+{
+	int64_t latest_ms = clock_mono_ms() + CALL_MS;
+
+	return call->deadline_ms == INT64_MAX ? latest_ms : call->deadline_ms - REPLY_MS;
+}
+
+enum code cluster_survey(struct call *call, struct replica_cluster *out)
+{
+	return replica_survey(call->server->replica, cluster_deadline_ms(call), call->arena, out, call->err);
+}
+
+static const struct replica_member *member_of(const struct replica_cluster *cluster, uint64_t id)
+{
+	for (size_t i = 0; i < cluster->n; i++)
+		if (cluster->members[i].id == id)
+			return &cluster->members[i];
+	return NULL;
+}
+
+const char *cluster_leader_name(const struct replica_cluster *cluster)
+{
+	const struct replica_member *leader = cluster->leader == 0 ? NULL : member_of(cluster, cluster->leader);
+
+	return leader == NULL ? "" : leader->name;
+}
+
+static void add_waiting(struct call *call, Pb__ClusterStatus *status, const char *node, bool x509, const char *id,
+			int64_t known_ms)
+{
+	Pb__WaitingAuthority *waiting = pb_new(&pb__waiting_authority__descriptor, call->arena);
+	Pb__WaitingAuthority **all = arena_alloc(call->arena, (status->n_waiting_authorities + 1) * sizeof *all);
+
+	waiting->node = node;
+	waiting->x509 = x509;
+	waiting->authority_id = id;
+	waiting->ripe_at = (known_ms != 0 ? known_ms / 1000 : call_now_s(call)) +
+			   call->server->config->cluster.authority_spread_s + 1;
+	for (size_t i = 0; i < status->n_waiting_authorities; i++)
+		all[i] = status->waiting_authorities[i];
+	all[status->n_waiting_authorities++] = waiting;
+	status->waiting_authorities = all;
+}
+
+static void add_all_waiting(struct call *call, Pb__ClusterStatus *status, const char *node, const Pb__Journal *journal)
+{
+	for (size_t i = 0; i < journal->n_x509; i++)
+		if (journal->x509[i]->status == PB__JOURNAL__STATUS__PREPARED && !journal->x509[i]->ripe)
+			add_waiting(call, status, node, true, journal->x509[i]->authority_id,
+				    journal->x509[i]->known_ms);
+	for (size_t i = 0; i < journal->n_jwt; i++)
+		if (journal->jwt[i]->status == PB__JOURNAL__STATUS__PREPARED && !journal->jwt[i]->ripe)
+			add_waiting(call, status, node, false, journal->jwt[i]->authority_id,
+				    journal->jwt[i]->known_ms);
+}
+
+/* They stand in the member's journal. */
+static enum code add_authorities(struct call *call, struct view *view, const struct replica_member *member,
+				 Pb__ClusterStatus *status, Pb__ClusterMember *out)
+{
+	Pb__Journal *journal;
+	enum code rc = view_journal(view, member->node_id, call->arena, &journal, call->err);
+
+	if (rc == CODE_NOT_FOUND)
+		return CODE_OK; /* it has none yet */
+	TRY(rc);
+	if (!member->removed)
+		add_all_waiting(call, status, member->name, journal);
+	for (size_t i = 0; i < journal->n_x509; i++) {
+		if (journal->x509[i]->status != PB__JOURNAL__STATUS__ACTIVE)
+			continue;
+		out->x509_authority = journal->x509[i]->authority_id;
+		out->x509_ca_expires_at = journal->x509[i]->not_after;
+		out->x509_ca_issued_at = journal->x509[i]->issued_at;
+	}
+	return CODE_OK;
+}
+
+const char *cluster_pin_text(struct call *call, const struct pin *pin)
+{
+	return pin_hex(pin, arena_alloc(call->arena, PIN_HEX));
+}
+
+static void describe_health(const struct health *health, int i, Pb__ClusterMember *out)
+{
+	const struct member_health *verdict = &health->verdicts[i];
+	const struct health_report *report = &health->members[i].report;
+
+	out->healthy = verdict->healthy;
+	out->lag_ms = verdict->lag_ms;
+	if (out->last_contact_ms >= 0) /* a broken link can still pass some bytes, so only an answer counts */
+		out->last_contact_ms = verdict->silent_ms;
+	if (verdict->problem == HEALTH_UNREACHABLE || (verdict->problem == HEALTH_OK && !verdict->healthy)) {
+		out->state = "unreachable";
+		return;
+	}
+	/* Programs wait for "up", and a member that is far away on purpose is slow for good. */
+	out->slow = health_is_slowness(verdict->problem) && verdict->replicates && report->out_of_service[0] == '\0';
+	if (verdict->healthy || out->slow)
+		out->state = "up";
+	else
+		out->state = verdict->problem == HEALTH_LAGGING ? "lagging" : "unhealthy";
+	out->disk_wait_ms = report->disk_wait_ms;
+	out->apply_wait_ms = report->apply_wait_ms;
+	out->sign_wait_ms = report->sign_wait_ms;
+	out->out_of_service = report->out_of_service;
+}
+
+Pb__ClusterMember *cluster_describe_member(struct call *call, const struct replica_cluster *cluster,
+					   const struct replica_member *from)
+{
+	Pb__ClusterMember *out = pb_new(&pb__cluster_member__descriptor, call->arena);
+	uint64_t newest = cluster->commit > cluster->applied ? cluster->commit : cluster->applied;
+
+	out->id = from->id;
+	out->name = from->name;
+	out->role = replica_role(from);
+	out->voter = from->voter;
+	out->zone = from->zone;
+	out->peer_address = from->address;
+	out->api_address = from->api_address;
+	out->version = from->software;
+	out->last_contact_ms = from->last_contact_ms;
+	out->applied = from->answered || from->applied > from->match ? from->applied : from->match;
+	if (!from->up && !from->removed && from->why != NULL)
+		out->why = from->why;
+	out->lag = !from->removed && newest > out->applied ? newest - out->applied : 0;
+	out->disk_free_mb = from->disk_free_mb;
+	out->peer_key = from->n_pins > 0 ? cluster_pin_text(call, &from->pins[0]) : "";
+	out->former_peer_key = from->n_pins > 1 ? cluster_pin_text(call, &from->pins[1]) : "";
+	out->clock_ahead_ms = from->clock_ahead_ms;
+	out->state = "removed";
+	if (from->health_index >= 0)
+		describe_health(cluster->health, from->health_index, out);
+	return out;
+}
+
+/* How long this node continues to sign without a leader (availability.md V2). */
+static int64_t budget_s(struct call *call, const struct replica_view *view)
+{
+	const struct server *server = call->server;
+
+	return view->hears_leader ? server->config->cluster.max_staleness_s
+				  : availability_budget_left_s(server->availability);
+}
+
+static const char *differs(struct call *call)
+{
+	char text[512];
+
+	return replica_differs(call->server->replica, text) ? arena_strdup(call->arena, text) : "";
+}
+
+unsigned cluster_survives_without_self(struct call *call, const struct replica_cluster *cluster)
+{
+	struct health *health = arena_alloc(call->arena, sizeof *health);
+
+	*health = *cluster->health;
+	for (unsigned i = 0; i < health->n; i++) {
+		if (!health->members[i].self || !health->members[i].voter)
+			continue;
+		health->members[i].voter = false;
+		health->voters--;
+	}
+	health_assess(health);
+	return health->survives;
+}
+
+static void add_health_problem(struct arena *arena, Pb__ClusterStatus *status, enum health_problem problem,
+			       struct cluster_problem about)
+{
+	about.code = health_code(problem);
+	about.remedy = health_remedy(problem, about.member, arena);
+	about.degrades = true;
+	cluster_add_problem(arena, status, &about);
+}
+
+/* cluster_conclude describes a closed connection better than the health model can: it has the address and the error. */
+static void add_health_problems(struct arena *arena, const struct replica_cluster *cluster, Pb__ClusterStatus *status)
+{
+	const struct health *health = cluster->health;
+
+	for (unsigned i = 0; i < health->n; i++) {
+		const struct replica_member *member = member_of(cluster, health->members[i].id);
+		enum health_problem problem = health->verdicts[i].problem;
+		struct cluster_problem about = { .member = member->name };
+
+		if (problem == HEALTH_OK || (problem == HEALTH_UNREACHABLE && !member->up))
+			continue;
+		about.text = health_member_text(health, i, member->name, arena);
+		add_health_problem(arena, status, problem, about);
+	}
+	for (unsigned a = 0; a < health->n; a++) {
+		for (unsigned b = a + 1; b < health->n; b++) {
+			const struct link_health *link = &health->links[a][b];
+			struct cluster_problem about = { 0 };
+
+			if (link->problem == HEALTH_OK)
+				continue;
+			about.member = member_of(cluster, health->members[a].id)->name;
+			about.other_member = member_of(cluster, health->members[b].id)->name;
+			about.text = health_link_text(link, about.member, about.other_member, arena);
+			add_health_problem(arena, status, link->problem, about);
+		}
+	}
+}
+
+enum code cluster_status(struct call *call, const void *request, void *reply)
+{
+	const Pb__ClusterStatusRequest *in = request;
+	Pb__ClusterStatus *out = reply;
+	struct replica_cluster cluster;
+	struct replica_view now;
+	uint64_t known = 0;
+	OWN_STRUCT(view) view = NULL;
+
+	TRY(cluster_survey(call, &cluster));
+	replica_view(call->server->replica, &now);
+	out->cluster_id = cluster.cluster_id;
+	out->trust_domain = call->server->td;
+	out->epoch = cluster.epoch;
+	out->node = cluster.name;
+	out->leader = cluster_leader_name(&cluster);
+	out->term = cluster.term;
+	out->quorum = cluster.quorum;
+	out->voters = cluster.voters;
+	out->survives = cluster.survives;
+	out->revision = cluster.applied;
+	out->signing_budget_s = budget_s(call, &now);
+	out->differs = differs(call);
+	out->path_closed = in->path[0] != '\0' && call_check_fail_closed(call, "", in->path, NULL) != CODE_OK;
+	out->members = arena_alloc(call->arena, (cluster.n + 1) * sizeof *out->members);
+	TRY(call_view(call, &view));
+	for (size_t i = 0; i < cluster.n; i++)
+		known |= cluster.members[i].removed ? 0 : cluster.members[i].features;
+	TRY(view_reattestable(view, clock_wall_s(), &out->reattestable_agents, &out->reattestable_agents_end,
+			      call->err));
+	for (size_t i = 0; i < cluster.n; i++) {
+		Pb__ClusterMember *member = cluster_describe_member(call, &cluster, &cluster.members[i]);
+		const char *asked, *why;
+
+		member->holds_back = !cluster.members[i].removed && cluster.members[i].features != known; /* V12 */
+		TRY(add_authorities(call, view, &cluster.members[i], out, member));
+		if (!cluster.quorum &&
+		    (asked = availability_asked(call->server->availability, member->id, call->arena)) != NULL)
+			member->asked = asked;
+		if (cluster.members[i].up &&
+		    (why = availability_unreachable(call->server->availability, member->id, call->arena)) != NULL)
+			member->api_unreachable = why;
+		out->members[out->n_members++] = member;
+	}
+	view_close(TAKE(view));
+	TRY(strays_list(call, NULL, &out->stray_authorities, &out->n_stray_authorities));
+	add_health_problems(call->arena, &cluster, out);
+	cluster_add_autopilot_problems(call, out);
+	cluster_conclude(call->arena, out);
+	return CODE_OK;
+}
+
+enum code cluster_led(struct call *call, const void *request __attribute__((unused)), void *reply)
+{
+	Pb__ClusterLed *out = reply;
+	struct replica_cluster cluster;
+
+	TRY(replica_cluster(call->server->replica, call->arena, &cluster, call->err));
+	out->cluster_id = cluster.cluster_id;
+	out->epoch = cluster.epoch;
+	out->revision = cluster.applied;
+	out->led = cluster.leader != 0 && availability_is_led(call->server->availability, &out->confirmed_ms);
+	return CODE_OK;
+}

@@ -1,0 +1,200 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Cluster.SnapshotRestore: a snapshot file comes in pieces and replaces entries, relationships and bundles of other
+ * trust domains (availability.md V20). Nothing is changed before the whole file is here, verified, and on every member
+ * in contact; then one command does it. */
+#include "api/handlers/svc.h"
+#include "availability/availability.h"
+#include "base/file.h"
+#include "base/file_later.h"
+#include "base/offload.h"
+#include "cluster.pb-c.h"
+#include "server/server.h"
+#include "store/snapshot.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+/* --- the file comes --- */
+
+/* The file that receives the snapshot, and the piece that a worker thread writes next. */
+struct upload {
+	const char *path;
+	int fd, error;
+	uint64_t at;
+	ProtobufCBinaryData piece;
+};
+
+static void create_file(void *ctx)
+{
+	struct upload *file = ctx;
+
+	file->fd = open(file->path, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
+	file->error = file->fd < 0 ? errno : 0;
+}
+
+static void append_piece(void *ctx)
+{
+	struct upload *file = ctx;
+
+	file->error = file_pwrite(file->fd, file->piece.data, file->piece.len, file->at) ? 0 : errno;
+}
+
+static enum code write_piece(struct call *call, struct upload *file, const Pb__SnapshotPiece *piece, uint64_t length)
+{
+	bool full;
+
+	if (piece->data.len > length - file->at)
+		return err_set(call->err, CODE_INVALID_ARGUMENT,
+			       "the uploaded snapshot file is longer than its declared length");
+	file->piece = piece->data;
+	offload_wait(append_piece, file);
+	full = file->error == ENOSPC || file->error == EDQUOT;
+	if (file->error != 0)
+		return err_errno(call->err, full ? CODE_RESOURCE_EXHAUSTED : CODE_INTERNAL, file->error, "write",
+				 file->path);
+	file->at += piece->data.len;
+	return CODE_OK;
+}
+
+static enum code receive(struct call *call, struct upload *file)
+{
+	uint64_t length = 0;
+	bool first = true;
+
+	for (;; first = false) {
+		const Pb__SnapshotPiece *piece;
+
+		TRY(call_recv(call, &pb__snapshot_piece__descriptor, (void **)&piece));
+		if (piece == NULL)
+			break;
+		if (first)
+			length = piece->length;
+		TRY(write_piece(call, file, piece, length));
+	}
+	if (length == 0 || file->at != length)
+		return err_set(call->err, CODE_INVALID_ARGUMENT,
+			       "the snapshot upload is incomplete: received %llu of %llu bytes",
+			       (unsigned long long)file->at, (unsigned long long)length);
+	return CODE_OK;
+}
+
+static enum code take_in(struct call *call, const char *path)
+{
+	struct upload file = { .path = path };
+	enum code rc;
+
+	offload_wait(create_file, &file);
+	if (file.fd < 0)
+		return err_errno(call->err, CODE_INTERNAL, file.error, "open", path);
+	rc = receive(call, &file);
+	file_close_later(file.fd);
+	return rc;
+}
+
+/* --- it is judged, beside the loop --- */
+
+struct judging {
+	struct arena *arena;
+	const char *path, *td, *state_path;
+	struct snapshot_about about;
+	enum code code;
+	struct err err;
+};
+
+static void judge(void *ctx)
+{
+	struct judging *j = ctx;
+	int fd;
+
+	j->code = snapshot_verify(j->path, j->td, j->arena, &j->about, &j->err);
+	if (j->code == CODE_OK)
+		j->code = snapshot_show_tokens(j->path, j->state_path, j->arena, &j->about, &j->err);
+	fd = open(j->path, O_RDWR | O_CLOEXEC);
+	if (j->code == CODE_OK && (fd < 0 || fsync(fd) != 0))
+		j->code = err_errno(&j->err, CODE_INTERNAL, errno, "sync", j->path);
+	if (fd >= 0)
+		close(fd);
+}
+
+static void judging_free(void *ctx)
+{
+	struct judging *j = ctx;
+
+	arena_free(j->arena);
+	free(j);
+}
+
+static enum code judge_file(struct call *call, const char *path, uint8_t digest[SNAPSHOT_DIGEST])
+{
+	struct judging *j = xcalloc(1, sizeof *j);
+	enum code rc;
+
+	j->arena = arena_new();
+	j->path = arena_strdup(j->arena, path);
+	j->td = arena_strdup(j->arena, call->server->td);
+	j->state_path = replica_state_path(call->server->replica, j->arena);
+	if (offload(judge, judging_free, j) != CODE_OK)
+		return err_set(call->err, CODE_UNAVAILABLE, "this node is stopping; nothing was changed");
+	rc = j->code == CODE_DATA_LOSS ? CODE_INVALID_ARGUMENT : j->code; /* it is the caller's file, not our state */
+	if (rc == CODE_OK)
+		memcpy(digest, j->about.digest, SNAPSHOT_DIGEST);
+	else
+		err_set(call->err, rc, "%s", j->err.text);
+	judging_free(j);
+	return rc;
+}
+
+/* --- it is restored --- */
+
+static enum code carry_out(struct call *call, uint8_t digest[SNAPSHOT_DIGEST], Pb__SnapshotRestored *out)
+{
+	Pb__Restore restore = PB__RESTORE__INIT;
+	Pb__Command command = PB__COMMAND__INIT;
+	Pb__Outcome *outcome;
+
+	restore.digest = (ProtobufCBinaryData){ SNAPSHOT_DIGEST, digest };
+	command.kind_case = PB__COMMAND__KIND_RESTORE;
+	command.restore = &restore;
+	TRY(call_propose(call, &command, &outcome));
+	out->revision = outcome->revision;
+	if (outcome->restored != NULL) {
+		out->created = outcome->restored->created;
+		out->updated = outcome->restored->updated;
+		out->deleted = outcome->restored->deleted;
+		out->kept = outcome->restored->kept;
+		out->bundles = outcome->restored->bundles;
+		out->relationships = outcome->restored->relationships;
+	}
+	CALL_AUDIT_ADD(call, KV_NUM("revision", (int64_t)out->revision), KV_NUM("created", (int64_t)out->created),
+		       KV_NUM("updated", (int64_t)out->updated), KV_NUM("deleted", (int64_t)out->deleted));
+	return call_await_members(call);
+}
+
+static enum code restore(struct call *call, const char *path)
+{
+	Pb__SnapshotRestored out = PB__SNAPSHOT_RESTORED__INIT;
+	uint8_t digest[SNAPSHOT_DIGEST];
+
+	TRY(take_in(call, path));
+	TRY(judge_file(call, path, digest));
+	TRY(replica_stage(call->server->replica, path, digest, call->deadline_ms, call->arena, &out.missing,
+			  call->err));
+	TRY(carry_out(call, digest, &out));
+	return call_send(call, &out);
+}
+
+enum code cluster_snapshot_restore(struct call *call)
+{
+	const char *path = replica_snapshot_temporary(call->server->replica, call->arena);
+	enum code rc;
+
+	if (availability_is_leaderless(call->server->availability))
+		return availability_no_leader(call->server, call->err);
+	rc = restore(call, path);
+	file_remove_later(path); /* if it is still there */
+	file_await_later();
+	return rc;
+}

@@ -1,0 +1,12 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef API_HANDLERS_NEWS_H
+#define API_HANDLERS_NEWS_H
+
+/* What News.Await (svc_news.c) keeps between calls: of an api loop, and of a connection. NULL is fine for both. */
+struct news;
+struct news_watch;
+
+void news_free(struct news *news); /* after the loop's last task and connection */
+void news_unwatch(struct news_watch *watch);
+
+#endif

@@ -1,0 +1,399 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Agent, as agents see it: attestation, renewal, status (spire-api.md 4.1, section 7). An attestation that succeeds is
+ * one command: it takes the token, writes the record and its selectors, or nothing of it (availability.md V5). */
+#include "agent.pb-c.h"
+#include "api/attest/attest.h"
+#include "api/auth/replay.h"
+#include "api/handlers/convert.h"
+#include "api/handlers/svc.h"
+#include "authority/sign_stall.h"
+#include "availability/availability.h"
+#include "base/id.h"
+#include "base/metric.h"
+#include "base/utf8.h"
+#include "ca/csr.h"
+#include "ca/x509.h"
+#include "server/server.h"
+#include "store/store.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+enum {
+	ALONE_SHARE = 3, /* without a leader an SVID is renewed in the last third of its life */
+	CLOCK_OFF_MS = 60 * 1000,
+};
+
+/* Not valid before `least_s`. */
+static enum code agent_svid(struct call *call, const char *agent_id, ProtobufCBinaryData csr_der, int64_t least_s, struct signed_x509 *svid)
+{
+	OWN_STRUCT(keyring) keyring = NULL;
+	struct x509_request request = { .kind = "agent", .spiffe_id = agent_id, .ttl_s = call->server->config->agent_ttl_s, .now_s = call_now_s(call),
+					.not_before_least_s = least_s };
+	struct csr csr;
+
+	if (csr_parse(csr_der.data, csr_der.len, call->arena, &csr, call->err) != CODE_OK)
+		return err_wrap(call->err, CODE_INVALID_ARGUMENT, "failed to parse CSR");
+	request.spki = csr.spki; /* all else is ignored, the signature too: 5.5 */
+	keyring = sign_own(call->server, AUTHORITY_X509);
+	if (sign_x509(call->server, keyring, &request, call_sign_until_ms(call), call->arena, svid, call->err) != CODE_OK)
+		return call_sign_failed(call, "failed to sign X509 SVID");
+	return CODE_OK;
+}
+
+static void svid_command(const struct x509_svid *svid, Pb__AgentSvid *out)
+{
+	pb__agent_svid__init(out);
+	out->serial = svid->serial;
+	out->not_before = svid->not_before_s;
+	out->not_after = svid->not_after_s;
+}
+
+/* --- AttestAgent --- */
+
+enum code attest_ask(struct call *call, struct span challenge, struct span *response)
+{
+	Pb__AttestAgentResponse out = PB__ATTEST_AGENT_RESPONSE__INIT;
+	Pb__AttestAgentRequest *in;
+
+	out.step_case = PB__ATTEST_AGENT_RESPONSE__STEP_CHALLENGE;
+	out.challenge = (ProtobufCBinaryData){ challenge.len, (uint8_t *)challenge.data };
+	if (call_send(call, &out) != CODE_OK)
+		return err_wrap(call->err, CODE_INTERNAL, "failed to send challenge to agent");
+	if (call_recv(call, &pb__attest_agent_request__descriptor, (void **)&in) != CODE_OK)
+		return err_wrap(call->err, CODE_INTERNAL, "failed to receive challenge from agent");
+	if (in == NULL)
+		return err_set(call->err, CODE_INTERNAL, "failed to receive challenge from agent: EOF");
+	*response = (struct span){ 0 };
+	if (in->step_case == PB__ATTEST_AGENT_REQUEST__STEP_CHALLENGE_RESPONSE)
+		*response = (struct span){ in->challenge_response.data, in->challenge_response.len };
+	return CODE_OK;
+}
+
+static enum code check_params(struct call *call, const Pb__AttestAgentRequest *request)
+{
+	const Pb__AttestAgentRequest__Params *params =
+		request->step_case == PB__ATTEST_AGENT_REQUEST__STEP_PARAMS ? request->params : NULL;
+	const char *missing = params == NULL			     ? "params"
+			      : params->data == NULL		     ? "attestation data"
+			      : params->params == NULL		     ? "X509-SVID parameters"
+			      : params->params->csr.len == 0	     ? "CSR"
+			      : params->data->type[0] == '\0'	     ? "attestation data type"
+			      : params->data->payload.len == 0	     ? "attestation data payload"
+								     : NULL;
+
+	if (missing != NULL) {
+		err_set(call->err, CODE_INVALID_ARGUMENT, "missing %s", missing);
+		return err_wrap(call->err, CODE_INVALID_ARGUMENT, "malformed param");
+	}
+	return CODE_OK;
+}
+
+static enum code run_attestor(struct call *call, const Pb__AttestationData *data, struct attested *out)
+{
+	const struct span payload = { data->payload.data, data->payload.len };
+
+	*out = (struct attested){ .type = data->type };
+	if (strcmp(data->type, "join_token") == 0)
+		return attest_token(call, payload, out);
+	for (const struct attestor *attestor = call->server->config->attestors; attestor != NULL; attestor = attestor->next)
+		if (strcmp(data->type, attestor->type) == 0)
+			return attestor->attest(attestor, call, payload, out);
+	return err_set(call->err, CODE_FAILED_PRECONDITION,
+		       "error getting node attestor: could not find node attestor type \"%s\"", data->type);
+}
+
+static bool may_have_record(struct call *call, const char *id)
+{
+	OWN_STRUCT(view) view = NULL;
+	struct agent_record record;
+
+	return call_view(call, &view) != CODE_OK || view_agent(view, id, call->arena, &record, NULL) != CODE_NOT_FOUND;
+}
+
+/* Agents that have SVIDs to lose go first. Many of them renew by attesting again: only the attestor tells them from new ones. */
+static enum code give_way_if_new(struct call *call, const struct attested *who)
+{
+	if (!call_is_in_crowd(call) || may_have_record(call, who->id.text))
+		return CODE_OK;
+	TRY(call_give_way(call));
+	/* An attestor that trusts on first use has looked before the wait. */
+	if (!who->can_reattest && !who->by_token && may_have_record(call, who->id.text))
+		return err_set(call->err, CODE_UNAVAILABLE,
+			       "failed to attest: agent '%s' attested in another call while this call waited",
+			       who->id.text);
+	return CODE_OK;
+}
+
+/* What is refused at once is refused before anything is signed; the command checks it again. */
+static enum code check_agent(struct call *call, const struct attested *who)
+{
+	OWN_STRUCT(view) view = NULL;
+	struct agent_record record;
+	enum code rc;
+
+	if (strcmp(who->id.text, call->server->server_id) == 0)
+		return err_set(call->err, CODE_INTERNAL, "agent ID cannot collide with the server ID");
+	TRY(call_view(call, &view));
+	do {
+		rc = view_agent(view, who->id.text, call->arena, &record, call->err);
+		if (rc == CODE_NOT_FOUND)
+			return CODE_OK;
+		if (rc != CODE_OK)
+			return err_wrap(call->err, CODE_INTERNAL, "failed to fetch agent");
+		if (record.serial[0] == '\0')
+			rc = err_set(call->err, CODE_PERMISSION_DENIED, "failed to attest: agent is banned");
+	} while (rc == CODE_PERMISSION_DENIED && call_look_again(call, &view, &rc));
+	return rc;
+}
+
+static int by_type_and_value(const void *a, const void *b)
+{
+	const Pb__Selector *x = *(Pb__Selector *const *)a, *y = *(Pb__Selector *const *)b;
+	int order = strcmp(x->type, y->type);
+
+	return order != 0 ? order : strcmp(x->value, y->value);
+}
+
+/* So that an alias can mean one node. */
+static void add_own_id(struct call *call, struct attested *who)
+{
+	Pb__Selector *own = pb_new(&pb__selector__descriptor, call->arena), **all;
+
+	if (!call->server->config->agent_id_as_selector)
+		return;
+	own->type = "spiffe_id";
+	own->value = who->id.text;
+	all = arena_alloc(call->arena, (who->n_selectors + 1) * sizeof *all);
+	if (who->n_selectors > 0)
+		memcpy(all, who->selectors, who->n_selectors * sizeof *all);
+	all[who->n_selectors++] = own;
+	who->selectors = all;
+}
+
+static enum code write_record(struct call *call, struct attested *who, const struct x509_svid *svid)
+{
+	Pb__AgentAttest attest = PB__AGENT_ATTEST__INIT;
+	Pb__AgentSvid written;
+	Pb__Command command = PB__COMMAND__INIT;
+	Pb__Outcome *outcome;
+	size_t kept = 0;
+
+	add_own_id(call, who);
+	if (who->n_selectors > 0)
+		qsort(who->selectors, who->n_selectors, sizeof *who->selectors, by_type_and_value);
+	for (size_t i = 0; i < who->n_selectors; i++)
+		if (kept == 0 || by_type_and_value(&who->selectors[kept - 1], &who->selectors[i]) != 0)
+			who->selectors[kept++] = who->selectors[i];
+	svid_command(svid, &written);
+	attest.id = who->id.text;
+	attest.attestation_type = who->type;
+	attest.svid = &written;
+	attest.can_reattest = who->can_reattest;
+	attest.n_selectors = kept;
+	attest.selectors = who->selectors;
+	if (who->by_token)
+		attest.token_hash = (ProtobufCBinaryData){ sizeof who->token_hash, who->token_hash };
+	command.kind_case = PB__COMMAND__KIND_AGENT_ATTEST;
+	command.agent_attest = &attest;
+	return call_propose(call, &command, &outcome);
+}
+
+/* What a clock that jumps spoils is no fault of the token's: by it the authority has expired, say. */
+static bool has_jumped(const struct call *call)
+{
+	struct replica *replica = call->server->replica;
+
+	return llabs(replica_now_ms(replica) - replica_steady_ms(replica)) > CLOCK_OFF_MS;
+}
+
+/* The attestation fails after its token was found good: the token is spent, as in SPIRE, whatever becomes of that. */
+static enum code spend_token(struct call *call, const struct attested *who, enum code rc)
+{
+	Pb__AgentAttest attest = PB__AGENT_ATTEST__INIT;
+	Pb__Command command = PB__COMMAND__INIT;
+	Pb__Outcome *outcome;
+	struct err why = *call->err;
+
+	if (!who->by_token || rc == CODE_CANCELLED || (rc == CODE_INTERNAL && has_jumped(call)))
+		return rc;
+	attest.id = who->id.text;
+	attest.token_hash = (ProtobufCBinaryData){ sizeof who->token_hash, (uint8_t *)who->token_hash };
+	command.kind_case = PB__COMMAND__KIND_AGENT_ATTEST;
+	command.agent_attest = &attest;
+	if (call_propose(call, &command, &outcome) == CODE_OK)
+		*call->err = why;
+	else
+		rc = call->err->code; /* "join token expired", or no leader */
+	return rc;
+}
+
+static enum code send_result(struct call *call, const struct attested *who, const struct signed_x509 *svid)
+{
+	Pb__AttestAgentResponse out = PB__ATTEST_AGENT_RESPONSE__INIT;
+	Pb__AttestAgentResponse__Result result = PB__ATTEST_AGENT_RESPONSE__RESULT__INIT;
+
+	result.svid = svid_to_proto(call, svid, who->id.td, who->id.path);
+	result.reattestable = who->can_reattest;
+	out.step_case = PB__ATTEST_AGENT_RESPONSE__STEP_RESULT;
+	out.result = &result;
+	if (call_send(call, &out) != CODE_OK)
+		return err_wrap(call->err, CODE_INTERNAL, "failed to send response over stream");
+	CALL_LOG(call, LOG_INFO, "Agent attestation request completed", KV("address", call->caller->address),
+		 KV("agent_id", who->id.text), KV("node_attestor_type", who->type));
+	return CODE_OK;
+}
+
+enum code agent_attest(struct call *call)
+{
+	Pb__AttestAgentRequest *request;
+	struct attested who;
+	struct signed_x509 svid;
+	enum code rc;
+
+	if (call_recv(call, &pb__attest_agent_request__descriptor, (void **)&request) != CODE_OK)
+		return err_wrap(call->err, CODE_INVALID_ARGUMENT, "failed to receive request from stream");
+	if (request == NULL)
+		return err_set(call->err, CODE_INVALID_ARGUMENT, "failed to receive request from stream: EOF");
+	/* not before: who says nothing takes no place in the queue of its address */
+	TRY(call_limit(call, LIMITER_ATTEST, 1, "rejecting request due to attest agent rate limiting"));
+	TRY(check_params(call, request));
+	CALL_AUDIT_ADD(call, KV("node_attestor_type", request->params->data->type));
+	TRY(call_may_propose(call)); /* before anything is consumed */
+	TRY(run_attestor(call, request->params->data, &who));
+	CALL_AUDIT_ADD(call, KV("agent_id", who.id.text));
+	TRY(give_way_if_new(call, &who));
+	rc = check_agent(call, &who);
+	if (rc == CODE_OK)
+		rc = agent_svid(call, who.id.text, request->params->params->csr, 0, &svid);
+	if (rc != CODE_OK)
+		return spend_token(call, &who, rc);
+	TRY(write_record(call, &who, &svid.svid));
+	return send_result(call, &who, &svid);
+}
+
+/* --- RenewAgent, PostStatus --- */
+
+/* *record: as the state has it. */
+static enum code check_renewal(struct call *call, const Pb__RenewAgentRequest *req, struct agent_record *record)
+{
+	OWN_STRUCT(view) view = NULL;
+	enum code rc;
+
+	TRY(call_view(call, &view));
+	do {
+		rc = view_agent(view, call->caller->id, call->arena, record, call->err);
+		if (rc == CODE_OK && record->can_reattest) { /* before the CSR is looked at */
+			rc = err_set(call->err, CODE_PERMISSION_DENIED, "agent must reattest instead of renew");
+			call->err->reason = PB__PERMISSION_DENIED_DETAILS__REASON__AGENT_MUST_REATTEST;
+		}
+		if (rc != CODE_OK && rc != CODE_NOT_FOUND && rc != CODE_PERMISSION_DENIED)
+			return err_wrap(call->err, CODE_INTERNAL, "failed to fetch agent");
+	} while (rc != CODE_OK && call_look_again(call, &view, &rc));
+	TRY(rc);
+	if (req->params == NULL)
+		return err_set(call->err, CODE_INVALID_ARGUMENT, "params cannot be nil");
+	if (req->params->csr.len == 0)
+		return err_set(call->err, CODE_INVALID_ARGUMENT, "missing CSR");
+	return CODE_OK;
+}
+
+/* V4: without a leader only what cannot wait for one. Agents try again, at other nodes too. */
+static enum code check_due(struct call *call)
+{
+	const struct caller *caller = call->caller;
+	int64_t life_s = caller->not_after_s - caller->not_before_s, left_s = caller->not_after_s - call_now_s(call);
+	OWN_STRUCT(keyring) keyring = sign_own(call->server, AUTHORITY_X509);
+
+	if (keyring == NULL) /* others find by the authority who may know such an SVID */
+		return err_set(call->err, CODE_UNAVAILABLE,
+			       "no leader, and this node's CA has not propagated to agents yet");
+	if (sign_is_stalled(AUTHORITY_X509))
+		return err_set(call->err, CODE_UNAVAILABLE, "no leader, and a signing plugin is not responding");
+	if (left_s * ALONE_SHARE < life_s)
+		return CODE_OK;
+	availability_no_leader(call->server, call->err);
+	return err_wrap(call->err, CODE_UNAVAILABLE,
+			"the SVID is not close enough to expiry to be renewed without a leader");
+}
+
+static enum code write_renewal(struct call *call, const Pb__AgentSvid *svid)
+{
+	Pb__AgentRenew renew = PB__AGENT_RENEW__INIT;
+	Pb__Command command = PB__COMMAND__INIT;
+	Pb__Outcome *outcome;
+
+	renew.id = call->caller->id;
+	renew.presented = call->caller->serial;
+	renew.svid = (Pb__AgentSvid *)svid;
+	command.kind_case = PB__COMMAND__KIND_AGENT_RENEW;
+	command.agent_renew = &renew;
+	return call_propose(call, &command, &outcome);
+}
+
+enum code agent_renew(struct call *call, const void *request, void *reply)
+{
+	const Pb__RenewAgentRequest *req = request;
+	static struct metric_counter failures;
+	bool alone = availability_is_leaderless(call->server->availability);
+	struct agent_record record;
+	Pb__AgentSvid written;
+	struct signed_x509 svid;
+	struct spiffe_id id;
+	enum code rc;
+
+	TRY(call_limit(call, LIMITER_RENEW, 1, "rejecting request due to renew agent rate limiting"));
+	if (alone)
+		TRY(check_due(call));
+	TRY(check_renewal(call, req, &record));
+	if (!alone)
+		TRY(replay_await(call, &record));
+	CALL_AUDIT_ADD(call, KV("csr", audit_sha256(call->arena, req->params->csr.data, req->params->csr.len)));
+	CALL_LOG(call, LOG_INFO, "Renewing agent SVID");
+	TRY(id_parse(call->caller->id, call->arena, &id, call->err));
+	/* alone it is later than what it renews: so others see that they do not know it yet (auth_late.c) */
+	TRY(agent_svid(call, id.text, req->params->csr, call->caller->not_before_s + alone, &svid));
+	svid_command(&svid.svid, &written);
+	rc = alone ? replay_note_renewal(call, &record, &written) : write_renewal(call, &written);
+	if (rc != CODE_OK && rc != CODE_CANCELLED)
+		metric_count(&failures, NAME "_svid_rotation_failures_total", METRIC_LABELS({ "kind", "agent" }));
+	TRY(rc);
+	((Pb__RenewAgentResponse *)reply)->svid = svid_to_proto(call, &svid, id.td, id.path);
+	return CODE_OK;
+}
+
+enum { AGENT_VERSION_MAX = 255 };
+
+/* Admins read it on their terminals. (The decoder has seen to it that it is UTF-8.) */
+static bool prints(const char *text)
+{
+	uint32_t rune;
+
+	for (size_t size; (size = utf8_next(text, strlen(text), &rune)) > 0; text += size)
+		if (!utf8_prints(rune))
+			return false;
+	return true;
+}
+
+/* From SPIRE 1.14 on; 1.13.3 denies it to everybody. */
+enum code agent_post_status(struct call *call, const void *request, void *reply __attribute__((unused)))
+{
+	const Pb__PostStatusRequest *req = request;
+	Pb__AgentStatus status = PB__AGENT_STATUS__INIT;
+	Pb__Command command = PB__COMMAND__INIT;
+	Pb__Outcome *outcome;
+
+	TRY(call_limit(call, LIMITER_POST_STATUS, 1, "rejecting request due to post status rate limiting"));
+	CALL_AUDIT_ADD(call, KV("spiffe_id", call->caller->id), KV("agent_version", req->agent_version));
+	if (strlen(req->agent_version) > AGENT_VERSION_MAX)
+		return err_set(call->err, CODE_INVALID_ARGUMENT, "agent version is too long (max %d characters)", AGENT_VERSION_MAX);
+	if (!prints(req->agent_version))
+		return err_set(call->err, CODE_INVALID_ARGUMENT, "agent version must not contain control characters");
+	if (req->agent_version[0] == '\0')
+		return CODE_OK;
+	status.id = call->caller->id;
+	status.agent_version = req->agent_version;
+	command.kind_case = PB__COMMAND__KIND_AGENT_STATUS;
+	command.agent_status = &status;
+	return call_propose(call, &command, &outcome);
+}

@@ -1,0 +1,234 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* IstioCertificateService: certificates for the pods of a mesh whose proxies ask a CA themselves. They need no entry and no agent, so
+ * what is known of an identity here may only take something from it: entries limit its lifetime, a ban refuses it, and one that has
+ * rights at this server is not given out at all.
+ *
+ *   token ---> identity (istio.c) ---> state: limits ---> CSR: its key alone ---> signature ---> chain and roots
+ *
+ * A refusal is told as istiod tells it: a stranger hears no reason. That stands in the log and in the audit log. */
+#include "api/attest/attest_k8s_psat.h"
+#include "api/attest/istio.h"
+#include "api/auth/auth.h"
+#include "api/auth/may_sign.h"
+#include "api/handlers/convert.h"
+#include "api/handlers/svc.h"
+#include "authority/sign.h"
+#include "base/clock.h"
+#include "base/id.h"
+#include "base/pem_text.h"
+#include "bundle/pem.h"
+#include "ca/csr.h"
+#include "istio.pb-c.h"
+#include "server/server.h"
+
+#include <string.h>
+
+/* call->err has the reason. At UNAVAILABLE proxies try again. */
+static enum code refuse(struct call *call, enum code code, const char *text)
+{
+	CALL_AUDIT_ADD(call, KV("reason", call->err->text));
+	call_log_failure(call, code, text, call->err->text);
+	call->logged = true;
+	return err_set(call->err, code, "%s", text);
+}
+
+/* --- what the state has of the identity --- */
+
+struct known {
+	struct view *view;
+	struct arena *arena;
+	int64_t ttl_s;          /* of entries, the least; 0: none says */
+	bool entries, in_reach; /* there are some; one of them has a parent that is not banned */
+	bool rights;
+};
+
+static enum code is_banned(struct view *view, const char *id, struct arena *arena, bool *out, struct err *err)
+{
+	struct agent_record agent;
+	enum code rc = view_agent(view, id, arena, &agent, err);
+
+	*out = rc == CODE_OK && agent.serial[0] == '\0';
+	return rc == CODE_NOT_FOUND ? CODE_OK : rc;
+}
+
+static enum code add_entry(const struct entry_row *row, void *ctx, struct err *err)
+{
+	struct known *known = ctx;
+	const Pb__Entry *entry;
+	bool banned;
+
+	TRY(pb_parse(&pb__entry__descriptor, row->blob, known->arena, (void **)&entry, err));
+	if (entry->x509_svid_ttl > 0 && (known->ttl_s == 0 || entry->x509_svid_ttl < known->ttl_s))
+		known->ttl_s = entry->x509_svid_ttl;
+	known->entries = true;
+	known->rights |= row->admin || row->downstream;
+	if (known->in_reach)
+		return CODE_OK;
+	TRY(is_banned(known->view, row->parent_id, known->arena, &banned, err));
+	known->in_reach = !banned;
+	return CODE_OK;
+}
+
+static enum code check_node(struct call *call, struct view *view, const struct istio_caller *who)
+{
+	struct strings agents = { 0 };
+	bool banned;
+
+	if (who->node_uid != NULL)
+		agents = psat_agents_of_node(call->server->config, who->node_uid, call->arena);
+	for (size_t i = 0; i < agents.n; i++) {
+		TRY(is_banned(view, agents.items[i], call->arena, &banned, call->err));
+		if (banned)
+			return err_set(call->err, CODE_UNAUTHENTICATED, "the agent on the pod's node is banned: '%s'",
+				       agents.items[i]);
+	}
+	return CODE_OK;
+}
+
+static enum code judge(struct call *call, struct view *view, const struct istio_caller *who, const char *id, int64_t *ttl_s)
+{
+	const struct config *config = call->server->config;
+	struct known known = { .view = view, .arena = call->arena };
+
+	TRY(view_entries(view, &(struct entry_filter){ .spiffe_id = id }, 0, 0, add_entry, &known, call->err));
+	if (known.rights || strings_have(&config->admin_ids, id) || strings_have(&config->cluster.admin_ids, id))
+		return err_set(
+			call->err, CODE_UNAUTHENTICATED,
+			"'%s' has admin or downstream rights on this server, so it is issued only through agents", id);
+	if (known.entries && !known.in_reach)
+		return err_set(call->err, CODE_UNAUTHENTICATED, "all agents that are authorized for '%s' are banned",
+			       id);
+	TRY(check_node(call, view, who));
+	if (known.ttl_s > 0 && known.ttl_s < *ttl_s)
+		*ttl_s = known.ttl_s;
+	return CODE_OK;
+}
+
+/* A no is said only once the leader has confirmed the state that it rests on. */
+static enum code limit(struct call *call, const struct istio_caller *who, const char *id, int64_t *ttl_s)
+{
+	OWN_STRUCT(view) view = NULL;
+	enum code rc;
+
+	TRY(call_view(call, &view));
+	do
+		rc = judge(call, view, who, id, ttl_s);
+	while (rc == CODE_UNAUTHENTICATED && call_look_again(call, &view, &rc));
+	return rc == CODE_UNAUTHENTICATED ? refuse(call, rc, "request authenticate failure") : rc;
+}
+
+/* --- the certificate --- */
+
+static enum code read_csr(struct call *call, const char *text, struct csr *out)
+{
+	struct pem_text pem = pem_text((struct span){ (const uint8_t *)text, strlen(text) });
+	struct pem_block block;
+
+	if (!pem_next(&pem, call->arena, &block))
+		return err_set(call->err, CODE_INVALID_ARGUMENT, "certificate signing request is not properly encoded");
+	CALL_AUDIT_ADD(call, KV("csr", audit_sha256(call->arena, block.der.data, block.der.len)));
+	TRY(csr_parse(block.der.data, block.der.len, call->arena, out, call->err));
+	return csr_verify(out, call->err);
+}
+
+static const char *pem_of(struct arena *arena, const struct span *certs, size_t n)
+{
+	OWN_BUF text = { 0 };
+
+	for (size_t i = 0; i < n; i++)
+		pem_write(&text, "CERTIFICATE", certs[i]);
+	return arena_strdup(arena, buf_text(&text));
+}
+
+/* Whatever stands last is what the proxy trusts, and nothing else: there all roots are together, those of every member. */
+static enum code write_chain(struct call *call, const struct signed_x509 *svid, Pb__IstioCertificateResponse *out)
+{
+	const struct span *roots;
+	size_t n;
+
+	TRY(call_roots(call, &roots, &n));
+	out->cert_chain = arena_alloc(call->arena, (svid->n_above + 2) * sizeof *out->cert_chain);
+	out->cert_chain[out->n_cert_chain++] = pem_of(call->arena, &svid->svid.cert, 1);
+	for (size_t i = 0; i < svid->n_above; i++)
+		out->cert_chain[out->n_cert_chain++] = pem_of(call->arena, &svid->above[i], 1);
+	out->cert_chain[out->n_cert_chain++] = pem_of(call->arena, roots, n);
+	return CODE_OK;
+}
+
+static enum code sign(struct call *call, const struct spiffe_id *id, struct span spki, int64_t ttl_s, struct signed_x509 *out)
+{
+	OWN_STRUCT(keyring) keyring = NULL;
+	const struct x509_request request = { .spiffe_id = id->text,
+					      .spki = spki,
+					      .ttl_s = ttl_s,
+					      .now_s = call_now_s(call),
+					      .unique_id = call->server->config->unique_id };
+
+	TRY(call_check_fail_closed(call, id->text, id->path, call->err));
+	TRY(call_keyring(call, &keyring));
+	if (sign_x509(call->server, keyring, &request, call_sign_until_ms(call), call->arena, out, call->err) != CODE_OK)
+		return call_sign_failed(call, "CSR signing error");
+	return CODE_OK;
+}
+
+/* ztunnel asks so for the pods of its node. */
+static bool impersonates(const Pb__IstioMetadata *metadata)
+{
+	for (size_t i = 0; metadata != NULL && i < metadata->n_fields; i++)
+		if (strcmp(metadata->fields[i]->key, "ImpersonatedIdentity") == 0 && metadata->fields[i]->value != NULL &&
+		    metadata->fields[i]->value->string_value[0] != '\0')
+			return true;
+	return false;
+}
+
+static enum code identify(struct call *call, struct istio_caller *who, struct spiffe_id *id)
+{
+	const char *path;
+
+	TRY(istio_identify(call, who, call->err));
+	CALL_AUDIT_ADD(call, KV("cluster", who->cluster));
+	if (id_check_segment(who->account.namespace, call->err) != CODE_OK || id_check_segment(who->account.name, call->err) != CODE_OK)
+		return err_wrap(call->err, CODE_UNAUTHENTICATED,
+				"the namespace or service account name is not valid in a SPIFFE ID");
+	path = arena_printf(call->arena, "/ns/%s/sa/%s", who->account.namespace, who->account.name);
+	TRY(id_from_parts(call->server->td, path, call->arena, id, call->err));
+	CALL_AUDIT_ADD(call, KV("spiffe_id", id->text));
+	return CODE_OK;
+}
+
+enum code istio_create_certificate(struct call *call, const void *request, void *reply)
+{
+	const Pb__IstioCertificateRequest *req = request;
+	int64_t ttl_s = call->server->config->default_x509_svid_ttl_s;
+	struct istio_caller who;
+	struct signed_x509 svid;
+	struct spiffe_id id;
+	struct csr csr;
+	int64_t begin_ms;
+	enum code rc;
+
+	if (call->server->istio == NULL) {
+		call->logged = true; /* as for any service that is not there */
+		return err_set(call->err, CODE_UNIMPLEMENTED, "unknown service %s", call->route->service);
+	}
+	TRY(call_limit(call, LIMITER_CSR, 1, "rejecting request due to certificate signing rate limiting"));
+	if ((rc = identify(call, &who, &id)) != CODE_OK)
+		return rc == CODE_CANCELLED ? rc : refuse(call, rc, "request authenticate failure");
+	if (impersonates(req->metadata)) {
+		rc = err_set(call->err, CODE_UNAUTHENTICATED,
+			     "certificates on behalf of other pods are not supported; Istio's ambient mode requires "
+			     "istiod's CA");
+		return refuse(call, rc, "request impersonation authentication failure");
+	}
+	TRY(limit(call, &who, id.text, &ttl_s));
+	if (read_csr(call, req->csr, &csr) != CODE_OK)
+		return err_wrap(call->err, CODE_INVALID_ARGUMENT, "CSR signing error");
+	if (req->validity_duration > 0 && req->validity_duration < ttl_s)
+		ttl_s = req->validity_duration;
+	begin_ms = clock_mono_ms();
+	TRY(sign(call, &id, csr.spki, ttl_s, &svid));
+	if (clock_mono_ms() - begin_ms >= AUTH_AGAIN_MS) /* another member has signed, maybe: is it banned meanwhile? */
+		TRY(limit(call, &who, id.text, &ttl_s));
+	CALL_AUDIT_ADD(call, KV("expires_at", audit_time(call->arena, svid.svid.not_after_s)), KV("serial_num", svid.svid.serial));
+	return write_chain(call, &svid, reply);
+}

@@ -1,0 +1,254 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* News.Await: an agent hears that a sync would show it something new (spire-api.md 4.8).
+ *
+ * A connection that has asked has a watch: a random mark, and the topics (store/topics.h) on which the agent's sync depended when
+ * the mark was made. A change with one of them makes the mark stale, whether a call waits or not. Topics are looked up and changes
+ * are taken in on the same loop, so each change is either in the view or still to be taken in.
+ *
+ * A mark counts on its connection alone. A checksum of what the agent has would count everywhere, but miss an entry that came
+ * before the agent's sync and went after it, and a sync at a node that was behind.
+ *
+ * A call that waits has no task (grpc_park). One task of the loop answers them, in turns with other work. */
+#include "api/grpc_inside.h"
+#include "api/handlers/news.h"
+#include "api/handlers/svc.h"
+#include "base/clock.h"
+#include "base/fault.h"
+#include "base/rand.h"
+#include "news.pb-c.h"
+#include "store/topics.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+enum {
+	MARK_LEN = 16,
+	REQUEST_MAX = 256, /* it is kept while the call waits */
+	WAIT_MS = 30 * 1000,
+	LOOK_MS = 25, /* between two looks at what has changed */
+	TURN_MS = 2,  /* of answering, before others have their turn */
+	SHELVES = 16381,
+	PINGS_PER_S = 1000,   /* of all waiting agents; also bounds the reconnects after a pause of this server */
+	PING_LEAST_MS = 1400, /* an agent then notices a silent server within 3 s */
+};
+
+struct interest {
+	struct link link; /* of its topic's shelf */
+	uint64_t topic;
+	struct news_watch *watch;
+};
+
+struct news_watch {
+	struct grpc_conn *conn;
+	uint8_t mark[MARK_LEN];
+	bool fresh;      /* nothing has happened since the mark was made */
+	struct link due; /* of news->due */
+	struct interest *interests;
+	size_t n_interests;
+};
+
+struct news {
+	struct task *task; /* while there are watches */
+	size_t n_watches;
+	uint64_t cursor;
+	struct link due; /* watches that have become stale: a call may wait there */
+	struct link shelves[SHELVES];
+};
+
+static atomic_size_t n_interests, n_all_watches; /* on all loops */
+
+/* --- a watch --- */
+
+static enum code refuse(struct call *call, const char *why)
+{
+	call->logged = true;
+	quota_refused(QUOTA_KNOWN, QUOTA_NEWS, call->caller->id);
+	return err_set(call->err, CODE_RESOURCE_EXHAUSTED, "%s; poll instead, and try again later", why);
+}
+
+static void forget(struct news_watch *watch)
+{
+	for (size_t i = 0; i < watch->n_interests; i++)
+		list_remove(&watch->interests[i].link);
+	atomic_fetch_sub(&n_interests, watch->n_interests);
+	watch->n_interests = 0;
+	free(TAKE(watch->interests));
+	list_remove(&watch->due);
+}
+
+static enum code subscribe(struct call *call, struct news_watch *watch, const struct buf *topics)
+{
+	size_t n = topics_count(topics);
+
+	if (atomic_fetch_add(&n_interests, n) + n > LIMIT_NEWS_TOPICS) {
+		atomic_fetch_sub(&n_interests, n);
+		return refuse(call,
+			      "the agents that watch for changes have too many parent IDs and selectors in total");
+	}
+	watch->interests = xcalloc(n, sizeof *watch->interests);
+	watch->n_interests = n;
+	for (size_t i = 0; i < n; i++) {
+		struct interest *interest = &watch->interests[i];
+
+		*interest = (struct interest){ .topic = topics_at(topics, i), .watch = watch };
+		list_push(&call->api->news->shelves[interest->topic % SHELVES], &interest->link);
+	}
+	watch->fresh = true;
+	return CODE_OK;
+}
+
+/* A stale watch gets another mark, also if this fails. */
+static enum code refresh(struct call *call, struct news_watch *watch)
+{
+	OWN_STRUCT(view) view = NULL;
+	OWN_BUF topics = { 0 };
+
+	forget(watch);
+	rand_bytes(watch->mark, sizeof watch->mark);
+	TRY(call_view(call, &view));
+	TRY(view_authorized_topics(view, call->caller->id, call_agent_now_s(call), &topics, call->err));
+	return subscribe(call, watch, &topics);
+}
+
+static void set_reply(struct call *call, struct news_watch *watch)
+{
+	struct buf *bytes = call_reply_raw(call);
+	size_t interval_ms = atomic_load(&n_all_watches) * 1000 / PINGS_PER_S;
+	size_t least_ms = (size_t)fault_number("news.ping_ms", PING_LEAST_MS);
+	Pb__News reply = PB__NEWS__INIT;
+
+	reply.ping_interval_ms = (uint32_t)(interval_ms > least_ms ? interval_ms : least_ms);
+	reply.mark = (ProtobufCBinaryData){ sizeof watch->mark, watch->mark };
+	bytes->len = 0;
+	pb_encode(&reply, bytes);
+}
+
+/* --- the loop's task --- */
+
+static void make_stale(struct news *news, uint64_t topic)
+{
+	LIST_FOR_SAFE (item, &news->shelves[topic % SHELVES]) {
+		struct interest *interest = LIST_ITEM(item, struct interest, link);
+
+		if (interest->topic != topic)
+			continue;
+		list_remove(item); /* more changes of the kind cost nothing */
+		if (interest->watch->fresh)
+			list_push(&news->due, &interest->watch->due);
+		interest->watch->fresh = false;
+	}
+}
+
+static void take_in(struct news *news)
+{
+	OWN_BUF topics = { 0 };
+
+	topics_since(&news->cursor, &topics);
+	for (size_t i = 0; i < topics_count(&topics); i++)
+		make_stale(news, topics_at(&topics, i));
+}
+
+static void tell(struct news_watch *watch)
+{
+	struct grpc_stream *stream = watch->conn->parked;
+
+	list_remove(&watch->due);
+	if (stream == NULL)
+		return;
+	refresh(stream->call, watch); /* or it stays stale, and the next call hears why */
+	set_reply(stream->call, watch);
+	grpc_unpark(watch->conn);
+}
+
+static void run(void *arg)
+{
+	struct news *news = arg;
+
+	while (task_sleep(list_empty(&news->due) ? LOOK_MS : 0) == CODE_OK && news->n_watches > 0) {
+		int64_t until_ms;
+
+		take_in(news);
+		until_ms = clock_mono_ms() + TURN_MS;
+		while (!list_empty(&news->due) && clock_mono_ms() < until_ms)
+			tell(LIST_ITEM(news->due.next, struct news_watch, due));
+	}
+	news->task = NULL;
+}
+
+/* --- beginnings and ends --- */
+
+static struct news *news_of(struct api_loop *api)
+{
+	if (api->news == NULL) {
+		api->news = xcalloc(1, sizeof *api->news);
+		list_init(&api->news->due);
+		for (size_t i = 0; i < SHELVES; i++)
+			list_init(&api->news->shelves[i]);
+	}
+	return api->news;
+}
+
+void news_free(struct news *news)
+{
+	free(news);
+}
+
+static bool begin_watch(struct news *news, struct grpc_conn *conn)
+{
+	if (news->task == NULL)
+		news->task = task_spawn(conn->api->loop, "news", run, news);
+	if (news->task == NULL || !quota_begin_watch(conn->quota))
+		return false;
+	conn->watch = xcalloc(1, sizeof *conn->watch);
+	conn->watch->conn = conn;
+	list_init(&conn->watch->due);
+	news->n_watches++;
+	atomic_fetch_add(&n_all_watches, 1);
+	return true;
+}
+
+void news_unwatch(struct news_watch *watch)
+{
+	if (watch == NULL)
+		return;
+	forget(watch);
+	quota_end_watch(watch->conn->quota);
+	watch->conn->api->news->n_watches--;
+	atomic_fetch_sub(&n_all_watches, 1);
+	free(watch);
+}
+
+/* --- the call --- */
+
+/* A caller with less time than that gets its answer, too. */
+static int64_t wait_until_ms(const struct call *call)
+{
+	int64_t now_ms = clock_mono_ms(), most_ms = (call->deadline_ms - now_ms) / 10 * 9;
+	int64_t wait_ms = fault_number("news.wait_ms", WAIT_MS);
+
+	return now_ms + (most_ms < wait_ms ? most_ms : wait_ms);
+}
+
+enum code news_await(struct call *call, const void *request, void *reply __attribute__((unused)))
+{
+	const Pb__News *req = request;
+	struct grpc_conn *conn = call->stream->conn;
+	struct news *news = news_of(call->api);
+
+	if (call->request.len > REQUEST_MAX)
+		return err_set(call->err, CODE_INVALID_ARGUMENT,
+			       "the request is too large: %zu bytes, the limit is %d; send only the mark from the last "
+			       "response",
+			       call->request.len, REQUEST_MAX);
+	if (conn->parked != NULL)
+		return refuse(call, "another call is already watching for changes on this connection");
+	if (conn->watch == NULL && !begin_watch(news, conn))
+		return refuse(call, "too many connections are watching for changes");
+	take_in(news);
+	if (!conn->watch->fresh)
+		TRY(refresh(call, conn->watch));
+	set_reply(call, conn->watch);
+	if (req->mark.len == MARK_LEN && memcmp(req->mark.data, conn->watch->mark, MARK_LEN) == 0)
+		grpc_park(call->stream, wait_until_ms(call));
+	return CODE_OK;
+}

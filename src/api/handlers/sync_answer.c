@@ -1,0 +1,160 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "api/handlers/sync_answer.h"
+
+#include "api/grpc_inside.h"
+#include "base/limits.h"
+#include "base/memory.h"
+#include "proto/mask.h"
+#include "store/topics.h"
+
+#include <pthread.h>
+#include <stdlib.h>
+
+enum { WORTH_KEEPING = 16 }; /* entries */
+
+enum code sync_damaged(struct err *err)
+{
+	return err_set(err, CODE_INTERNAL, "an entry in the state database is corrupt");
+}
+
+/* --- making one --- */
+
+static size_t varint_len(uint64_t value)
+{
+	size_t len = 1;
+
+	while (value >= 0x80) {
+		value >>= 7;
+		len++;
+	}
+	return len;
+}
+
+static size_t number_len(uint64_t value)
+{
+	return value == 0 ? 0 : 1 + varint_len(value);
+}
+
+/* EntryRevision { id, revision_number, created_at } */
+static void add_revision(struct buf *out, const struct entry_version *version)
+{
+	size_t id_len = version->id.len;
+
+	wire_varint(out, SYNC_FIELD_REVISIONS << 3 | 2);
+	wire_varint(out,
+		    1 + varint_len(id_len) + id_len + number_len(version->revision) + number_len(version->created_at));
+	wire_bytes(out, 1, version->id.data, id_len);
+	wire_number(out, 2, version->revision);
+	wire_number(out, 3, version->created_at);
+}
+
+struct making {
+	struct sync_answer *answer;
+	struct buf *entries; /* of the first page */
+	size_t n;
+};
+
+static void add_page(struct sync_answer *answer)
+{
+	if (answer->n_pages > 0)
+		wire_number(&answer->pages[answer->n_pages - 1], SYNC_FIELD_MORE, true);
+	answer->pages = xrealloc(answer->pages, (answer->n_pages + 1) * sizeof *answer->pages);
+	answer->pages[answer->n_pages++] = (struct buf){ 0 };
+}
+
+static enum code add_entry(struct span blob, void *ctx, struct err *err)
+{
+	struct making *making = ctx;
+	struct sync_answer *answer = making->answer;
+	struct entry_version version;
+
+	if (!mask_entry_version(blob, &version))
+		return sync_damaged(err);
+	if (making->n++ == answer->n_pages * SYNC_PAGE)
+		add_page(answer);
+	add_revision(&answer->pages[answer->n_pages - 1], &version);
+	return answer->n_pages > 1 || mask_embed(making->entries, SYNC_FIELD_ENTRIES, blob, answer->set) ? CODE_OK : sync_damaged(err);
+}
+
+/* One that is to be kept gets its topics. */
+static enum code fill(struct call *call, struct view *view, bool may_keep, struct sync_answer *answer)
+{
+	OWN_BUF entries = { 0 };
+	struct making making = { answer, &entries };
+
+	add_page(answer);
+	TRY(view_authorized_blobs(view, call->caller->id, call_agent_now_s(call), add_entry, &making, call->err));
+	if (answer->n_pages == 1) {
+		buf_done(&answer->pages[0]);
+		answer->pages[0] = entries;
+		entries = (struct buf){ 0 };
+	}
+	if (!may_keep || making.n < WORTH_KEEPING)
+		return CODE_OK;
+	return view_authorized_topics(view, call->caller->id, call_agent_now_s(call), &answer->topics, call->err);
+}
+
+/* --- keeping it --- */
+
+static atomic_size_t kept_bytes; /* on all loops */
+static size_t kept_max;
+
+static void set_kept_max(void)
+{
+	uint64_t part = memory_allowed() / LIMIT_SYNCS_KEPT_PART;
+
+	kept_max = part < LIMIT_SYNCS_KEPT ? (size_t)part : LIMIT_SYNCS_KEPT;
+}
+
+static void keep(struct grpc_conn *conn, struct sync_answer *answer)
+{
+	static pthread_once_t once = PTHREAD_ONCE_INIT;
+	size_t bytes = answer->topics.cap;
+
+	pthread_once(&once, set_kept_max);
+	for (size_t i = 0; i < answer->n_pages; i++)
+		bytes += answer->pages[i].cap;
+	if (atomic_fetch_add(&kept_bytes, bytes) + bytes > kept_max) {
+		atomic_fetch_sub(&kept_bytes, bytes);
+		return;
+	}
+	answer->kept_bytes = bytes;
+	answer->refs++;
+	conn->synced = answer;
+}
+
+void sync_answer_unref(struct sync_answer *answer)
+{
+	if (answer == NULL || --answer->refs > 0)
+		return;
+	atomic_fetch_sub(&kept_bytes, answer->kept_bytes);
+	for (size_t i = 0; i < answer->n_pages; i++)
+		buf_done(&answer->pages[i]);
+	buf_done(&answer->topics);
+	free(answer->pages);
+	free(answer);
+}
+
+enum code sync_answer_of(struct call *call, uint32_t set, struct sync_answer **out)
+{
+	struct grpc_conn *conn = call->stream != NULL && call->caller->as == WHO_AGENT ? call->stream->conn : NULL;
+	OWN_STRUCT(sync_answer) answer = NULL;
+	OWN_STRUCT(view) view = NULL;
+
+	if (conn != NULL && conn->synced != NULL) {
+		if (conn->synced->set == set && topics_untouched(&conn->synced->topics, conn->synced->moment)) {
+			conn->synced->refs++;
+			*out = conn->synced;
+			return CODE_OK;
+		}
+		sync_answer_unref(TAKE(conn->synced));
+	}
+	answer = xmemdup(&(struct sync_answer){ .refs = 1, .set = set, .moment = topics_now() }, sizeof *answer);
+	TRY(call_view(call, &view));
+	if (fill(call, view, conn != NULL && conn->watch == NULL, answer) != CODE_OK) /* who is told of news asks only when there are some */
+		return err_wrap(call->err, CODE_INTERNAL, "failed to fetch entries");
+	if (conn != NULL && answer->topics.len > 0)
+		keep(conn, answer);
+	*out = TAKE(answer);
+	return CODE_OK;
+}

@@ -1,0 +1,273 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Gauges as of now: the disk, the state, the budget, consensus and members, authorities. What happens is counted where it happens. */
+#include "api/monitoring/gauges.h"
+
+#include "api/grpc.h"
+#include "availability/availability.h"
+#include "base/clock.h"
+#include "base/metric.h"
+#include "ca/x509.h"
+#include "plugin_host/external.h"
+#include "raft/capacity.h"
+#include "raft/health_text.h"
+
+#include <string.h>
+
+static void gauge(const char *name, double value)
+{
+	metric_set(metric_get(METRIC_GAUGE, name, NULL), value);
+}
+
+static void fill_counts(struct view *view)
+{
+	const struct entry_filter entries = { 0 };
+	struct agent_filter agents = AGENT_FILTER_ALL;
+	uint64_t n;
+
+	if (view_entry_count(view, &entries, &n, NULL) == CODE_OK)
+		gauge(NAME "_entries", (double)n);
+	for (int banned = 0; banned <= 1; banned++) {
+		agents.banned = banned;
+		if (view_agent_count(view, &agents, &n, NULL) == CODE_OK)
+			metric_set(metric_get(METRIC_GAUGE, NAME "_agents", METRIC_LABELS({ "state", banned ? "banned" : "attested" })),
+				   (double)n);
+	}
+	gauge(NAME "_revision", (double)view_revision(view));
+	gauge(NAME "_agents_connected", (double)grpc_agents());
+}
+
+/* --- consensus and members --- */
+
+static void fill_raft(struct server *server)
+{
+	struct replica_view now;
+
+	replica_view(server->replica, &now);
+	gauge(NAME "_raft_is_leader", now.is_leader);
+	gauge(NAME "_raft_term", (double)now.term);
+	gauge(NAME "_raft_commit_index", (double)now.commit);
+	gauge(NAME "_raft_applied_index", (double)now.applied);
+	gauge(NAME "_cluster_quorum", now.hears_leader);
+}
+
+static void set_seconds(const char *name, const struct metric_label *labels, int64_t ms)
+{
+	metric_set(metric_get(METRIC_GAUGE, name, labels), (double)ms / 1000);
+}
+
+/* A member without a problem of its own shows that of a link, if there is one. */
+static void fill_problem(const struct health *health, const struct replica_member *member)
+{
+	enum health_problem problem = health->verdicts[member->health_index].problem;
+
+	for (unsigned other = 0; other < health->n && problem == HEALTH_OK; other++)
+		problem = health->links[member->health_index][other].problem;
+	metric_set(metric_get(METRIC_GAUGE, NAME "_cluster_problem",
+			      METRIC_LABELS({ "code", health_code(problem) }, { "member", member->name })),
+		   problem != HEALTH_OK);
+}
+
+static void fill_member(const struct replica_cluster *cluster, const struct replica_member *member)
+{
+	const struct health *health = cluster->health;
+	const struct member_health *verdict = &health->verdicts[member->health_index];
+	const struct health_report *report = &health->members[member->health_index].report;
+	const struct metric_label *peer = METRIC_LABELS({ "peer", member->name });
+
+	fill_problem(health, member);
+	if (member->self) {
+		set_seconds(NAME "_disk_wait_seconds", NULL, report->disk_wait_ms);
+		set_seconds(NAME "_apply_wait_seconds", NULL, report->apply_wait_ms);
+		set_seconds(NAME "_signing_wait_seconds", NULL, report->sign_wait_ms);
+	} else if (member->last_contact_ms >= 0) { /* nothing is known of a member that has never answered */
+		metric_set(metric_get(METRIC_GAUGE, NAME "_raft_peer_lag", peer),
+			   cluster->commit > member->applied ? (double)(cluster->commit - member->applied) : 0);
+		set_seconds(NAME "_raft_peer_lag_seconds", peer, verdict->lag_ms);
+		set_seconds(NAME "_raft_peer_last_contact_seconds", peer, verdict->silent_ms);
+	}
+}
+
+/* Members come and go, and so do their series. */
+static void fill_members(struct server *server, struct arena *arena)
+{
+	static const char *const roles[] = { "leader", "follower", "candidate", "learner", "signer", "spare" };
+	unsigned counts[sizeof roles / sizeof roles[0]] = { 0 };
+	struct replica_cluster cluster;
+
+	if (replica_cluster(server->replica, arena, &cluster, NULL) != CODE_OK)
+		return;
+	gauge(NAME "_cluster_survives", cluster.survives);
+	gauge(NAME "_epoch", (double)cluster.epoch);
+	for (size_t i = 0; i < cluster.n; i++)
+		for (size_t r = 0; r < sizeof roles / sizeof roles[0]; r++)
+			counts[r] += !cluster.members[i].removed && strcmp(replica_role(&cluster.members[i]), roles[r]) == 0;
+	for (size_t r = 0; r < sizeof roles / sizeof roles[0]; r++)
+		metric_set(metric_get(METRIC_GAUGE, NAME "_cluster_members", METRIC_LABELS({ "role", roles[r] })), counts[r]);
+	metric_forget(NAME "_raft_peer_lag");
+	metric_forget(NAME "_raft_peer_last_contact_seconds");
+	metric_forget(NAME "_raft_peer_lag_seconds");
+	metric_forget(NAME "_cluster_problem");
+	gauge(NAME "_cluster_healthy", cluster.quorum && !health_has_problems(cluster.health));
+	for (size_t i = 0; i < cluster.n; i++)
+		if (cluster.members[i].health_index >= 0)
+			fill_member(&cluster, &cluster.members[i]);
+}
+
+/* How long this node goes on without a leader, and who cannot (availability.md V2). */
+static void fill_budget(struct server *server, struct view *view)
+{
+	struct replica_view now;
+	uint64_t n;
+	int64_t end_s;
+
+	replica_view(server->replica, &now);
+	gauge(NAME "_signing_budget_seconds",
+	      (double)(now.hears_leader ? server->config->cluster.max_staleness_s : availability_budget_left_s(server->availability)));
+	if (view_reattestable(view, clock_wall_s(), &n, &end_s, NULL) != CODE_OK)
+		return;
+	gauge(NAME "_reattestable_agents", (double)n);
+	gauge(NAME "_reattestable_agents_end_seconds", (double)end_s);
+}
+
+/* --- authorities --- */
+
+struct owner { /* whose CA it is */
+	const char *node;
+	const Pb__Journal__X509Authority *authority;
+};
+
+struct owners {
+	struct owner *items;
+	size_t n;
+};
+
+static void add_journal(struct view *view, const char *node_id, const char *name, struct arena *arena, struct owners *owners)
+{
+	struct owner *items;
+	Pb__Journal *journal;
+
+	if (view_journal(view, node_id, arena, &journal, NULL) != CODE_OK || journal->n_x509 == 0)
+		return;
+	items = arena_alloc(arena, (owners->n + journal->n_x509) * sizeof *items);
+	if (owners->n > 0)
+		memcpy(items, owners->items, owners->n * sizeof *items);
+	for (size_t i = 0; i < journal->n_x509; i++)
+		items[owners->n++] = (struct owner){ name, journal->x509[i] };
+	owners->items = items;
+}
+
+static void find_owners(struct server *server, struct view *view, struct arena *arena, struct owners *owners)
+{
+	struct replica_cluster cluster;
+
+	if (replica_cluster(server->replica, arena, &cluster, NULL) != CODE_OK) {
+		add_journal(view, server->node, "", arena, owners);
+		return;
+	}
+	for (size_t i = 0; i < cluster.n; i++)
+		add_journal(view, cluster.members[i].node_id, cluster.members[i].name, arena, owners);
+}
+
+static void put_authority(const struct x509_facts *facts, const char *state, const char *role, const char *node)
+{
+	const struct metric_label *labels =
+		METRIC_LABELS({ "authority_id", facts->subject_key_id }, { "node", node }, { "role", role }, { "state", state });
+
+	metric_set(metric_get(METRIC_GAUGE, NAME "_x509_authority_not_after_seconds", labels), (double)facts->not_after_s);
+	metric_set(metric_get(METRIC_GAUGE, NAME "_x509_authority_not_before_seconds", labels), (double)facts->not_before_s);
+}
+
+static const char *state_name(const Pb__Journal__X509Authority *authority)
+{
+	return authority->status == PB__JOURNAL__STATUS__ACTIVE	    ? "active"
+	       : authority->status == PB__JOURNAL__STATUS__PREPARED ? "prepared"
+								    : "old";
+}
+
+/* A root of the bundle is a node's, or stands above the nodes. */
+static void put_root(const Pb__X509Certificate *root, const struct owners *owners, struct arena *arena)
+{
+	const char *state = "upstream", *node = "";
+	struct x509_facts facts;
+
+	if (x509_read((struct span){ root->asn1.data, root->asn1.len }, arena, &facts, NULL) != CODE_OK)
+		return;
+	for (size_t i = 0; i < owners->n; i++) {
+		if (strcmp(owners->items[i].authority->authority_id, facts.subject_key_id) != 0)
+			continue;
+		state = state_name(owners->items[i].authority);
+		node = owners->items[i].node;
+	}
+	put_authority(&facts, root->tainted ? "tainted" : state, "root", node);
+}
+
+static void fill_authorities(struct server *server, struct view *view, struct arena *arena)
+{
+	struct owners owners = { 0 };
+	Pb__Bundle *bundle;
+
+	metric_forget(NAME "_x509_authority_not_after_seconds");
+	metric_forget(NAME "_x509_authority_not_before_seconds");
+	find_owners(server, view, arena, &owners);
+	if (view_bundle(view, server->td, arena, &bundle, NULL) == CODE_OK)
+		for (size_t i = 0; i < bundle->n_x509_authorities; i++)
+			put_root(bundle->x509_authorities[i], &owners, arena);
+	for (size_t i = 0; i < owners.n; i++) {
+		const Pb__Journal__X509Authority *authority = owners.items[i].authority;
+		struct span certificate = { authority->certificate.data, authority->certificate.len };
+		struct x509_facts facts;
+
+		if (authority->upstream_authority_id[0] != '\0' && x509_read(certificate, arena, &facts, NULL) == CODE_OK)
+			put_authority(&facts, state_name(authority), "intermediate", owners.items[i].node);
+	}
+}
+
+/* --- all --- */
+
+/* Whoever watches for a rise must have seen the counter before. */
+static void show_counters(void)
+{
+	static const char *const kinds[] = { "agent", "jwt", "server", "x509", "x509_ca" };
+
+	for (size_t i = 0; i < sizeof kinds / sizeof kinds[0]; i++)
+		metric_get(METRIC_COUNTER, NAME "_svid_rotation_failures_total", METRIC_LABELS({ "kind", kinds[i] }));
+	metric_get(METRIC_COUNTER, NAME "_raft_elections_total", NULL);
+	metric_get(METRIC_COUNTER, NAME "_autopilot_swaps_total", NULL);
+	metric_get(METRIC_COUNTER, NAME "_raft_handovers_total", NULL);
+}
+
+static void fill_process(struct server *server)
+{
+	OWN_STRUCT(keyring) keyring = keyring_current(server->keyring);
+	int64_t state_bytes = capacity_state_bytes(server->replica), free_bytes = capacity_free_bytes(server->replica);
+
+	gauge("uptime_in_ms", (double)(clock_mono_ms() - server->started_ms));
+	metric_set(metric_get(METRIC_GAUGE, "started", METRIC_LABELS({ "version", VERSION }, { "trust_domain_id", server->td })), 1);
+	if (keyring != NULL)
+		gauge(NAME "_server_svid_not_after_seconds", (double)keyring->server_not_after_s);
+	if (state_bytes >= 0)
+		gauge(NAME "_state_bytes", (double)state_bytes);
+	if (free_bytes >= 0)
+		gauge(NAME "_disk_free_bytes", (double)free_bytes);
+}
+
+void gauges_fill(struct server *server, struct reader *reader)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	OWN_STRUCT(view) view = NULL;
+	char text[512];
+
+	show_counters();
+	fill_process(server);
+	fill_raft(server);
+	if (server->config->cluster.enabled)
+		gauge(NAME "_cluster_state_differs", replica_differs(server->replica, text));
+	fill_members(server, arena);
+	external_fill_gauges();
+	if (view_open(reader, &view, NULL) != CODE_OK)
+		return;
+	if (!has_no_cluster(server->availability))
+		fill_budget(server, view);
+	fill_counts(view);
+	fill_authorities(server, view, arena);
+}

@@ -1,0 +1,36 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef BUNDLE_JWK_H
+#define BUNDLE_JWK_H
+
+#include "base/arena.h"
+#include "base/buf.h"
+#include "base/err.h"
+#include "base/gojson.h"
+
+#include <openssl/types.h>
+#include <stdbool.h>
+
+/* One entry of `keys` in a bundle document (bundle/jwks.h), as far as a bundle needs it. */
+struct jwk {
+	const char *use, *kid;
+	EVP_PKEY *key; /* NULL: oct */
+	size_t n_certs;
+	struct span cert; /* DER, the first of x5c */
+};
+
+void jwk_done(struct jwk *jwk);
+#define OWN_JWK __attribute__((cleanup(jwk_done))) struct jwk
+
+/* Texts are go-jose's. UNIMPLEMENTED: a type of key or a curve that is not known here; INVALID_ARGUMENT: no such key.
+ * `first_only`: of several certificates in x5c the others are not looked at. */
+enum code jwk_read(const struct json *entry, bool first_only, struct arena *arena, struct jwk *jwk, struct err *err);
+
+/* A member that is a string, "" if it is absent or null. */
+enum code jwk_string(const struct json *entry, const char *name, const char **out, struct err *err);
+enum code jwk_not_of_type(const struct json *value, const char *type, struct err *err);
+
+/* Into an object that was opened with '{': a comma if one is due, name and colon; the members of a public key. */
+void jwk_put_member(struct buf *out, const char *name);
+enum code jwk_put(struct buf *out, EVP_PKEY *key, const char *kid, struct err *err);
+
+#endif

@@ -1,0 +1,348 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The bundle document; its keys one by one: bundle/jwk.c. */
+#include "bundle/jwks.h"
+
+#include "base/gotext.h"
+#include "base/own.h"
+#include "bundle/jwk.h"
+
+#include <inttypes.h>
+#include <openssl/err.h>
+#include <openssl/evp.h>
+#include <openssl/x509.h>
+#include <stdbool.h>
+#include <string.h>
+
+#define JOSE "go-jose/go-jose: "
+
+OWNABLE(X509, X509_free)
+OWNABLE(EVP_PKEY, EVP_PKEY_free)
+
+/* ---- reading ---- */
+
+/* What the JSON layer refuses has another prefix with each reader. */
+static enum code unreadable(enum jwks_rules rules, struct err *err)
+{
+	return err_wrap(err, CODE_INVALID_ARGUMENT, rules == JWKS_GO_SPIFFE ? "unable to parse JWKS" : "failed to decode bundle");
+}
+
+static void add_cert(Pb__Bundle *bundle, struct span der, struct arena *arena)
+{
+	Pb__X509Certificate *cert;
+
+	for (size_t i = 0; i < bundle->n_x509_authorities; i++) {
+		const Pb__X509Certificate *known = bundle->x509_authorities[i];
+
+		if (known->asn1.len == der.len && memcmp(known->asn1.data, der.data, der.len) == 0)
+			return;
+	}
+	cert = arena_alloc(arena, sizeof *cert);
+	pb__x509_certificate__init(cert);
+	cert->asn1.data = (uint8_t *)der.data;
+	cert->asn1.len = der.len;
+	bundle->x509_authorities[bundle->n_x509_authorities++] = cert;
+}
+
+static enum code add_key(Pb__Bundle *bundle, const struct jwk *jwk, struct arena *arena, struct err *err)
+{
+	uint8_t *der = NULL;
+	int len = jwk->key != NULL ? i2d_PUBKEY(jwk->key, &der) : -1;
+	Pb__JWTKey *key = NULL;
+
+	ERR_clear_error();
+	if (len <= 0)
+		return err_set(err, CODE_INVALID_ARGUMENT, "x509: unsupported public key type: []uint8");
+	for (size_t i = 0; i < bundle->n_jwt_authorities; i++)
+		if (strcmp(bundle->jwt_authorities[i]->key_id, jwk->kid) == 0)
+			key = bundle->jwt_authorities[i];
+	if (key == NULL) {
+		key = arena_alloc(arena, sizeof *key);
+		bundle->jwt_authorities[bundle->n_jwt_authorities++] = key;
+	}
+	pb__jwtkey__init(key);
+	key->key_id = jwk->kid;
+	key->public_key.data = arena_memdup(arena, der, (size_t)len);
+	key->public_key.len = (size_t)len;
+	OPENSSL_free(der);
+	return CODE_OK;
+}
+
+static enum code no_kid(size_t index, enum jwks_rules rules, struct err *err)
+{
+	if (rules != JWKS_GO_SPIFFE)
+		return err_set(err, CODE_INVALID_ARGUMENT, "missing key ID in jwt-svid entry %zu", index);
+	return err_set(err, CODE_INVALID_ARGUMENT, "error adding authority %zu of JWKS: keyID cannot be empty", index);
+}
+
+static enum code other_use(const char *use, size_t index, enum jwks_rules rules, struct err *err)
+{
+	OWN_BUF quoted = { 0 };
+
+	if (rules != JWKS_SPIRE)
+		return CODE_OK;
+	if (use[0] == '\0')
+		return err_set(err, CODE_INVALID_ARGUMENT, "missing use for key entry %zu", index);
+	go_quote(&quoted, use);
+	return err_set(err, CODE_INVALID_ARGUMENT, "unrecognized use %s for key entry %zu", buf_text(&quoted), index);
+}
+
+static enum code add_entry(Pb__Bundle *bundle, const struct jwk *jwk, size_t index, enum jwks_rules rules,
+			   struct arena *arena, struct err *err)
+{
+	if (strcmp(jwk->use, "x509-svid") == 0) {
+		if (jwk->n_certs != 1)
+			return err_set(err, CODE_INVALID_ARGUMENT,
+				       "expected a single certificate in x509-svid entry %zu; got %zu", index,
+				       jwk->n_certs);
+		add_cert(bundle, jwk->cert, arena);
+		return CODE_OK;
+	}
+	if (strcmp(jwk->use, "jwt-svid") == 0)
+		return jwk->kid[0] == '\0' ? no_kid(index, rules, err) : add_key(bundle, jwk, arena, err);
+	return other_use(jwk->use, index, rules, err);
+}
+
+/* ---- documents of others ---- */
+
+/* Meant for another use than SVIDs, or for later. What is malformed is not: the reader of keys says so. */
+static bool is_for_others(const struct json *entry)
+{
+	const char *use;
+
+	return jwk_string(entry, "use", &use, NULL) == CODE_OK && strcmp(use, "x509-svid") != 0 &&
+	       strcmp(use, "jwt-svid") != 0;
+}
+
+static enum code read_usable(const struct json *entry, size_t index, Pb__Bundle *bundle, struct arena *arena,
+			     struct err *err)
+{
+	OWN_JWK jwk = { 0 };
+
+	if (jwk_read(entry, true, arena, &jwk, err) != CODE_OK)
+		return err_wrap(err, err->code, "unable to parse JWKS");
+	return add_entry(bundle, &jwk, index, JWKS_FETCHED, arena, err);
+}
+
+static void pass_over(const struct json *entry, size_t index, Pb__Bundle *bundle, struct arena *arena,
+		      struct jwks_passed *passed)
+{
+	struct err err = { 0 };
+	enum code rc = is_for_others(entry) ? CODE_UNIMPLEMENTED : read_usable(entry, index, bundle, arena, &err);
+
+	if (rc == CODE_UNIMPLEMENTED)
+		passed->n_others++;
+	else if (rc != CODE_OK && passed->n_damaged++ == 0)
+		passed->why = arena_printf(arena, "entry %zu: %s", index, err.text);
+}
+
+/* One key that cannot be used does not make the others unusable (RFC 7517, section 5). */
+static enum code read_fetched(const struct json *keys, Pb__Bundle *bundle, struct arena *arena,
+			      struct jwks_passed *passed, struct err *err)
+{
+	size_t index = 0;
+
+	for (const struct json *entry = keys->first; entry != NULL; entry = entry->next, index++) {
+		if (entry->kind != JSON_OBJECT) {
+			jwk_not_of_type(entry, "jose.rawJSONWebKey", err);
+			return unreadable(JWKS_FETCHED, err);
+		}
+		pass_over(entry, index, bundle, arena, passed);
+	}
+	return CODE_OK;
+}
+
+/* ---- the whole ---- */
+
+static enum code no_keys(enum jwks_rules rules, struct err *err)
+{
+	if (rules == JWKS_GO_SPIFFE)
+		return err_set(err, CODE_INVALID_ARGUMENT, "no authorities found");
+	if (rules == JWKS_FETCHED) /* only an array says that there are none */
+		return err_set(err, CODE_INVALID_ARGUMENT, "failed to decode bundle: the document has no 'keys' array");
+	return CODE_OK;
+}
+
+/* Every key must be readable before the first is judged by its use, as the whole document is parsed first. */
+static enum code read_strictly(const struct json *keys, enum jwks_rules rules, Pb__Bundle *bundle, struct arena *arena,
+			       struct err *err)
+{
+	struct err first = { 0 };
+	size_t index = 0;
+
+	for (const struct json *entry = keys->first; entry != NULL; entry = entry->next, index++) {
+		OWN_JWK jwk = { 0 };
+
+		if (jwk_read(entry, false, arena, &jwk, err) != CODE_OK)
+			return unreadable(rules, err);
+		if (first.code == CODE_OK)
+			(void)add_entry(bundle, &jwk, index, rules, arena, &first);
+	}
+	if (first.code != CODE_OK)
+		return err_set(err, first.code, "%s", first.text);
+	return CODE_OK;
+}
+
+static enum code read_keys(const struct json *keys, enum jwks_rules rules, Pb__Bundle *bundle, struct arena *arena,
+			   struct jwks_passed *passed, struct err *err)
+{
+	if (keys == NULL || keys->kind == JSON_NULL)
+		return no_keys(rules, err);
+	if (keys->kind != JSON_ARRAY) {
+		err_set(err, CODE_INVALID_ARGUMENT, "json: cannot unmarshal %s into Go struct field bundleDoc.JSONWebKeySet.keys of type []jose.JSONWebKey",
+			json_kind_name(keys));
+		return unreadable(rules, err);
+	}
+	bundle->x509_authorities = arena_alloc(arena, keys->n * sizeof *bundle->x509_authorities);
+	bundle->jwt_authorities = arena_alloc(arena, keys->n * sizeof *bundle->jwt_authorities);
+	return rules == JWKS_FETCHED ? read_fetched(keys, bundle, arena, passed, err)
+				     : read_strictly(keys, rules, bundle, arena, err);
+}
+
+static enum code bad_number(const struct json *value, const char *name, const char *type, struct err *err)
+{
+	return err_set(
+		err, CODE_INVALID_ARGUMENT,
+		"json: cannot unmarshal %s%s%s into Go struct field bundleDoc.%s of type %s",
+		json_kind_name(value), value->kind == JSON_NUMBER ? " " : "",
+		value->kind == JSON_NUMBER ? value->text : "", name, type);
+}
+
+static enum code read_numbers(const struct json *doc, enum jwks_rules rules, Pb__Bundle *bundle, struct err *err)
+{
+	static const char sequence_name[] = "spiffe_sequence", hint_name[] = "spiffe_refresh_hint";
+	const struct json *sequence = json_find(doc, sequence_name), *hint = json_find(doc, hint_name);
+	uint64_t number = 0;
+
+	if (sequence != NULL && sequence->kind != JSON_NULL && !json_uint64(sequence, &number))
+		return bad_number(sequence, sequence_name, "uint64", err);
+	if (rules != JWKS_SPIRE)
+		bundle->sequence_number = number;
+	if (hint != NULL && hint->kind != JSON_NULL && !json_int64(hint, &bundle->refresh_hint))
+		return bad_number(hint, hint_name, "int64", err);
+	return CODE_OK;
+}
+
+static enum code read_doc(const struct json *doc, enum jwks_rules rules, const char *trust_domain, struct arena *arena,
+			  Pb__Bundle **out, struct jwks_passed *passed, struct err *err)
+{
+	Pb__Bundle *bundle = arena_alloc(arena, sizeof *bundle);
+
+	pb__bundle__init(bundle);
+	bundle->trust_domain = arena_strdup(arena, trust_domain);
+	if ((doc->kind != JSON_OBJECT && doc->kind != JSON_NULL &&
+	     jwk_not_of_type(doc, rules != JWKS_GO_SPIFFE ? "bundleutil.bundleDoc" : "spiffebundle.bundleDoc", err) != CODE_OK) ||
+	    read_numbers(doc, rules, bundle, err) != CODE_OK)
+		return unreadable(rules, err);
+	TRY(read_keys(json_find(doc, "keys"), rules, bundle, arena, passed, err));
+	*out = bundle;
+	return CODE_OK;
+}
+
+enum code jwks_read_json(const struct json *doc, enum jwks_rules rules, const char *trust_domain, struct arena *arena,
+			 Pb__Bundle **out, struct err *err)
+{
+	return read_doc(doc, rules, trust_domain, arena, out, NULL, err);
+}
+
+enum code jwks_read(const char *text, size_t len, enum jwks_rules rules, const char *trust_domain, struct arena *arena,
+		    Pb__Bundle **out, struct err *err)
+{
+	const struct json *doc;
+
+	if (json_parse(text, len, arena, &doc, err) != CODE_OK)
+		return unreadable(rules, err);
+	return read_doc(doc, rules, trust_domain, arena, out, NULL, err);
+}
+
+enum code jwks_read_fetched(const char *text, size_t len, const char *trust_domain, struct arena *arena,
+			    Pb__Bundle **out, struct jwks_passed *passed, struct err *err)
+{
+	const struct json *doc;
+
+	*passed = (struct jwks_passed){ .why = "" };
+	if (json_parse(text, len, arena, &doc, err) != CODE_OK)
+		return unreadable(JWKS_FETCHED, err);
+	return read_doc(doc, JWKS_FETCHED, trust_domain, arena, out, passed, err);
+}
+
+/* ---- writing ---- */
+
+/* `use` NULL: without one. */
+static void open_entry(struct buf *out, bool first, const char *use)
+{
+	buf_puts(out, first ? "[\n        {" : ",\n        {");
+	if (use == NULL)
+		return;
+	jwk_put_member(out, "use");
+	buf_printf(out, "\"%s\"", use);
+}
+
+/* X509Certificate.asn1 may hold several certificates, each is an entry. */
+static enum code put_certs(struct buf *out, const Pb__X509Certificate *certs, enum jwks_rules rules, size_t *n,
+			   struct err *err)
+{
+	const uint8_t *at = certs->asn1.data, *end = at + certs->asn1.len;
+
+	do {
+		const uint8_t *from = at;
+		OWN(X509) cert = d2i_X509(NULL, &at, (long)(end - at));
+
+		if (cert == NULL || X509_get0_pubkey(cert) == NULL) {
+			ERR_clear_error();
+			return err_set(err, CODE_INTERNAL, "unable to parse root CA %zu: x509: malformed certificate",
+				       *n);
+		}
+		open_entry(out, (*n)++ == 0, rules == JWKS_PLAIN ? NULL : "x509-svid");
+		TRY(jwk_put(out, X509_get0_pubkey(cert), "", err));
+		jwk_put_member(out, "x5c");
+		buf_puts(out, "[\n                \"");
+		buf_base64(out, from, (size_t)(at - from), 0);
+		buf_puts(out, "\"\n            ]\n        }");
+	} while (at < end);
+	return CODE_OK;
+}
+
+static const char *algorithm_of(EVP_PKEY *key)
+{
+	return EVP_PKEY_get_base_id(key) == EVP_PKEY_RSA ? "RS256" : EVP_PKEY_get_bits(key) == 384 ? "ES384" : "ES256";
+}
+
+static enum code put_jwt_key(struct buf *out, const Pb__JWTKey *jwt, enum jwks_rules rules, size_t *n, struct err *err)
+{
+	const uint8_t *at = jwt->public_key.data;
+	OWN(EVP_PKEY) key = d2i_PUBKEY(NULL, &at, (long)jwt->public_key.len);
+
+	if (key == NULL || at != jwt->public_key.data + jwt->public_key.len) {
+		ERR_clear_error();
+		return err_set(err, CODE_INTERNAL, "unable to parse JWT signing key '%s'", jwt->key_id);
+	}
+	open_entry(out, (*n)++ == 0, rules == JWKS_PLAIN ? NULL : rules == JWKS_OIDC ? "sig" : "jwt-svid");
+	TRY(jwk_put(out, key, jwt->key_id, err));
+	if (rules == JWKS_OIDC) {
+		jwk_put_member(out, "alg");
+		buf_printf(out, "\"%s\"", algorithm_of(key));
+	}
+	buf_puts(out, "\n        }");
+	return CODE_OK;
+}
+
+enum code jwks_write(const Pb__Bundle *bundle, enum jwks_rules rules, struct buf *out, struct err *err)
+{
+	size_t n = 0;
+
+	buf_puts(out, "{\n    \"keys\": ");
+	for (size_t i = 0; rules != JWKS_OIDC && i < bundle->n_x509_authorities; i++)
+		TRY(put_certs(out, bundle->x509_authorities[i], rules, &n, err));
+	for (size_t i = 0; i < bundle->n_jwt_authorities; i++)
+		TRY(put_jwt_key(out, bundle->jwt_authorities[i], rules, &n, err));
+	if (n > 0)
+		buf_puts(out, "\n    ]");
+	else
+		buf_puts(out, rules == JWKS_GO_SPIFFE ? "null" : "[]");
+	if (rules < JWKS_PLAIN && bundle->sequence_number > 0)
+		buf_printf(out, ",\n    \"spiffe_sequence\": %" PRIu64, bundle->sequence_number);
+	if (rules < JWKS_PLAIN && bundle->refresh_hint > 0)
+		buf_printf(out, ",\n    \"spiffe_refresh_hint\": %" PRId64, bundle->refresh_hint);
+	buf_puts(out, "\n}");
+	return CODE_OK;
+}

@@ -1,0 +1,375 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The frame of the commands that talk to a server: flags, the connection, files, how errors look. */
+#include "cli/cli.h"
+
+#include "base/clock.h"
+#include "base/gotext.h"
+#include "base/limits.h"
+#include "cli/input.h"
+#include "cli/interrupt.h"
+#include "cli/print.h"
+#include "cli/print_json.h"
+#include "cli/reach.h"
+#include "cli/terminal.h"
+#include "client/client.h"
+#include "grpc/metadata.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+#include <strings.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+enum { SILENCE_MS = 2000 };
+
+const char cli_default_socket[] = CLI_SOCKET_PATH;
+
+static enum code flush(struct err *err)
+{
+	if (fflush(stdout) != 0 || ferror(stdout) != 0)
+		return err_errno(err, CODE_INTERNAL, errno, "write", "/dev/stdout");
+	return CODE_OK;
+}
+
+/* Words may stand before the flags, too: `cluster remove n3 -socketPath x`. */
+static bool parse(const struct cli_command *command, struct cli *cli, void *options, int argc, char **argv, int *status)
+{
+	int before = 0;
+	char **words;
+
+	if (!command->words) {
+		struct flag_rest rest = { 0 };
+		bool good = flags_parse(&command->flags, options, cli->arena, argc, argv, &rest, status);
+
+		if (rest.argc > 0 && !flags_are_spires())
+			terminal_say("Warning: ignoring the unexpected argument %s and everything after it",
+				     cli_quote(cli->arena, rest.argv[0]));
+		return good;
+	}
+	while (before < argc && (argv[before][0] != '-' || argv[before][1] == '\0')) /* "-": a standard stream */
+		before++;
+	if (!flags_parse(&command->flags, options, cli->arena, argc - before, argv + before, &cli->rest, status))
+		return false;
+	words = arena_alloc(cli->arena, (size_t)(before + cli->rest.argc + 1) * sizeof *words);
+	memcpy(words, argv, (size_t)before * sizeof *words);
+	memcpy(words + before, cli->rest.argv, (size_t)cli->rest.argc * sizeof *words);
+	cli->rest = (struct flag_rest){ before + cli->rest.argc, words };
+	return true;
+}
+
+int cli_main(const struct cli_command *command, int argc, char **argv)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	void *options = arena_zalloc(arena, command->options_size);
+	struct cli cli = { .arena = arena, .flags = options };
+	struct err err = { 0 }, broken = { 0 };
+	enum code rc, written;
+	const char *advice;
+	int status;
+
+	if (!parse(command, &cli, options, argc, argv, &status))
+		return status;
+	rc = command->run(&cli, options, &err);
+	client_close(cli.client);
+	advice = cli.reach == NULL || flags_are_spires() ? NULL : reach_advice(cli.reach, arena);
+	reach_free(cli.reach);
+	written = flush(&broken);
+	if (rc == CODE_OK && written != CODE_OK)
+		err = broken;
+	if (rc != CODE_OK || written != CODE_OK)
+		fprintf(stderr, "%s%s\n", command->bare ? "" : "Error: ", err.text);
+	if (rc != CODE_OK && advice != NULL)
+		fprintf(stderr, "%s\n", advice);
+	interrupt_deliver();
+	if (rc == CODE_OK && written == CODE_OK)
+		return 0;
+	return cli.exit_code != 0 ? cli.exit_code : 1;
+}
+
+/* Each use must agree with the one before. */
+enum code cli_set_output(void *field, const char *text, struct arena *arena __attribute__((unused)), struct err *err)
+{
+	enum output *output = field, wanted = OUTPUT_UNSET;
+	OWN_BUF quoted = { 0 };
+
+	if (strcasecmp(text, "json") == 0)
+		wanted = OUTPUT_JSON;
+	else if (strcasecmp(text, "pretty") == 0 || strcasecmp(text, "prettyprint") == 0)
+		wanted = OUTPUT_PRETTY;
+	if (wanted == OUTPUT_UNSET) {
+		go_quote(&quoted, text);
+		return err_set(err, CODE_INVALID_ARGUMENT, "bad formatter flag: unknown format option: %s%s",
+			       buf_text(&quoted), flags_are_spires() ? "" : " (pretty or json)");
+	}
+	if (*output != OUTPUT_UNSET && *output != wanted)
+		return err_set(err, CODE_INVALID_ARGUMENT, "the output format has already been set to \"%s\"",
+			       *output == OUTPUT_JSON ? "json" : "pretty");
+	*output = wanted;
+	return CODE_OK;
+}
+
+enum code cli_reach(struct cli *cli, struct reach **out, struct err *err)
+{
+	if (cli->reach == NULL)
+		TRY(reach_new(cli->flags, cli->arena, &cli->reach, err));
+	*out = cli->reach;
+	return CODE_OK;
+}
+
+/* A node without a leader has answered with what it knows (peers.md "Metadata"): said once, beside the answer. */
+static void warn_stale(struct cli *cli)
+{
+	const char *age_s = client_trailer(cli->client, TRAILER_STALE);
+
+	if (age_s == NULL || cli->said_stale)
+		return;
+	cli->said_stale = true;
+	terminal_say("Warning: the server has no contact with the leader; its data is %s seconds old", age_s);
+}
+
+/* It is done, and these members have not said that they have it (V6). */
+static void warn_pending(struct cli *cli)
+{
+	const char *names = client_trailer(cli->client, TRAILER_PENDING);
+
+	if (names == NULL || (cli->said_pending != NULL && strcmp(cli->said_pending, names) == 0))
+		return;
+	cli->said_pending = arena_strdup(cli->arena, names);
+	terminal_say("Warning: not confirmed by %s; a node that has not confirmed the change keeps serving its old "
+		     "state until it reconnects or goes out of service",
+		     printable(names));
+}
+
+/* It is done, and a name in it is not as naming {} of the server wants it. */
+static void warn_naming(struct cli *cli)
+{
+	const char *finding = client_trailer(cli->client, TRAILER_NAMING);
+
+	if (finding == NULL)
+		return;
+	terminal_say("Warning: naming: %s", printable(finding));
+}
+
+/* It is done, but not as the caller may think. */
+static void warn_other(struct cli *cli)
+{
+	const char *warning = client_trailer(cli->client, TRAILER_WARNING);
+
+	if (warning == NULL)
+		return;
+	terminal_say("Warning: %s", warning);
+}
+
+/* One attempt, at the server whose turn it is. */
+static enum code attempt(struct cli *cli, const struct rpc *rpc, const void *request, int64_t left_ms, void **reply,
+			 struct err *err)
+{
+	enum code rc;
+
+	if (cli->client == NULL)
+		TRY(reach_open(cli->reach, left_ms, &cli->client, err));
+	client_metadata(cli->client, METADATA_REQUEST_ID, reach_request_id(cli->reach));
+	client_metadata(cli->client, METADATA_REQUEST_KEEP, reach_request_keep(cli->reach));
+	client_metadata(cli->client, METADATA_NODE, cli->node);
+	client_timeout(cli->client, left_ms);
+	cli->sent = true;
+	rc = client_call(cli->client, rpc->method, request, rpc->reply,
+			 cli->replies != NULL ? cli->replies : cli->arena, reply, err);
+	if (rc != CODE_OK && reach_was_lost(cli->client))
+		cli->lost = true;
+	if (rc == CODE_OK) {
+		warn_stale(cli);
+		warn_pending(cli);
+		warn_naming(cli);
+		warn_other(cli);
+	}
+	return rc;
+}
+
+static enum code call(struct cli *cli, const struct rpc *rpc, const void *request, void **reply, struct err *err)
+{
+	int64_t begin_ms = clock_mono_ms(), left_ms;
+	struct reach *reach;
+	bool told = false;
+	enum code rc;
+
+	cli->sent = cli->lost = false;
+	TRY(cli_reach(cli, &reach, err));
+	reach_begin(reach, rpc->method);
+	do {
+		left_ms = reach_left_ms(reach);
+		rc = attempt(cli, rpc, request, left_ms, reply, err);
+		if ((rc != CODE_UNAVAILABLE && rc != CODE_DEADLINE_EXCEEDED) || !reach_has_others(reach))
+			return rc;
+		client_close(cli->client);
+		cli->client = NULL;
+		if (!told && clock_mono_ms() - begin_ms > SILENCE_MS) { /* who waits wants to know for what */
+			terminal_say("No server has answered yet; retrying until -timeout expires: %s", err->text);
+			told = true;
+		}
+	} while (reach_next(reach));
+	return rc;
+}
+
+enum code cli_call(struct cli *cli, const struct rpc *rpc, const void *request, void *reply, struct err *err)
+{
+	void *message = NULL;
+	enum code rc = BUSY(CLI_WAITING, call(cli, rpc, request, &message, err));
+
+	if (rc != CODE_OK)
+		return cli_refusal(rc, err);
+	memcpy(reply, &message, sizeof message);
+	return CODE_OK;
+}
+
+const char *cli_reason(const struct err *err)
+{
+	static const char before[] = " desc = ";
+	const char *at = strstr(err->text, before);
+
+	return at != NULL ? at + strlen(before) : err->text;
+}
+
+bool cli_json(const struct cli *cli)
+{
+	return cli->flags->output == OUTPUT_JSON;
+}
+
+enum code cli_print_json(const void *message, struct err *err)
+{
+	OWN_BUF out = { 0 };
+
+	print_json(&out, message);
+	buf_put(&out, '\n');
+	fwrite(out.data, 1, out.len, stdout);
+	return flush(err);
+}
+
+/* ---- files ---- */
+
+static void close_fd(int *fd)
+{
+	if (*fd > STDERR_FILENO)
+		close(*fd);
+}
+
+#define OWN_FD __attribute__((cleanup(close_fd))) int
+
+enum code cli_read_file(const char *path, struct arena *arena, struct span *out, struct err *err)
+{
+	OWN_STRUCT(input) input = NULL;
+	OWN_BUF bytes = { 0 };
+	size_t got;
+
+	TRY(input_open(path, &input, err));
+	do {
+		if (bytes.len > LIMIT_INPUT)
+			return err_set(err, CODE_INVALID_ARGUMENT, "read %s: input is larger than %d MiB", path,
+				       LIMIT_INPUT >> 20);
+		buf_reserve(&bytes, 64 << 10);
+		TRY(input_read(input, bytes.data + bytes.len, bytes.cap - bytes.len, &got, err));
+		bytes.len += got;
+	} while (got != 0);
+	*out = (struct span){ arena_memdup(arena, bytes.data, bytes.len), bytes.len };
+	return CODE_OK;
+}
+
+enum code cli_write_file(const char *path, struct span data, unsigned mode, struct err *err)
+{
+	OWN_FD fd = open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, mode);
+	size_t done = 0;
+	struct stat st;
+	int held;
+
+	if (fd < 0)
+		return err_errno(err, CODE_INVALID_ARGUMENT, errno, "open", path);
+	/* A device such as /dev/null or a terminal keeps its mode. */
+	if (fstat(fd, &st) != 0 || (S_ISREG(st.st_mode) && fchmod(fd, mode) != 0))
+		return err_errno(err, CODE_INTERNAL, errno, "chmod", path);
+	while (done < data.len) {
+		ssize_t n = write(fd, data.data + done, data.len - done);
+
+		if (n < 0 && errno != EINTR)
+			return err_errno(err, CODE_INTERNAL, errno, "write", path);
+		done += n > 0 ? (size_t)n : 0;
+	}
+	held = fd;
+	fd = -1;
+	if (close(held) != 0)
+		return err_errno(err, CODE_INTERNAL, errno, "close", path);
+	return CODE_OK;
+}
+
+/* Drops the last segment of `out` for a ".."; false: there is none to drop. */
+static bool drop_segment(struct buf *out, bool rooted)
+{
+	size_t len = out->len, start = rooted ? 1 : 0;
+
+	if (len <= start ||
+	    (len >= 2 && memcmp(out->data + len - 2, "..", 2) == 0 && (len == 2 || out->data[len - 3] == '/')))
+		return rooted; /* "/.." is "/" */
+	while (len > start && out->data[len - 1] != '/')
+		len--;
+	out->len = len > start ? len - 1 : len;
+	return true;
+}
+
+const char *cli_join_path(struct arena *arena, const char *dir, const char *name)
+{
+	const char *whole = name == NULL ? dir : arena_printf(arena, "%s%s%s", dir, dir[0] != '\0' ? "/" : "", name);
+	bool rooted = whole[0] == '/';
+	OWN_BUF out = { 0 };
+
+	if (rooted)
+		buf_put(&out, '/');
+	for (const char *at = whole; *at != '\0';) {
+		size_t len = strcspn(at, "/");
+		bool up = len == 2 && at[0] == '.' && at[1] == '.';
+
+		if (len > 0 && !(len == 1 && at[0] == '.') && !(up && drop_segment(&out, rooted))) {
+			if (out.len > 0 && out.data[out.len - 1] != '/')
+				buf_put(&out, '/');
+			buf_append(&out, at, len);
+		}
+		at += len + (at[len] == '/' ? 1 : 0);
+	}
+	return out.len == 0 ? "." : arena_strndup(arena, buf_text(&out), out.len);
+}
+
+/* ---- numbers and words ---- */
+
+enum code cli_ttl_seconds(int64_t ttl_ns, int32_t *out, struct err *err)
+{
+	int64_t seconds = (int64_t)((uint64_t)ttl_ns + (uint64_t)GO_SECOND - 1) / GO_SECOND; /* wraps as Go's does */
+	char text[GO_DURATION_MAX];
+
+	if (seconds > INT32_MAX || seconds < INT32_MIN)
+		return err_set(err, CODE_INVALID_ARGUMENT, "overflow converting time.Duration(%s) to int32",
+			       go_format_duration(seconds, text));
+	*out = (int32_t)seconds;
+	return CODE_OK;
+}
+
+enum code cli_int32(int64_t value, int32_t *out, struct err *err)
+{
+	if (value > INT32_MAX || value < INT32_MIN)
+		return err_set(err, CODE_INVALID_ARGUMENT, "overflow converting int(%" PRId64 ") to int32", value);
+	*out = (int32_t)value;
+	return CODE_OK;
+}
+
+const char *cli_quote(struct arena *arena, const char *text)
+{
+	OWN_BUF out = { 0 };
+
+	go_quote(&out, text);
+	return arena_strdup(arena, buf_text(&out));
+}
+
+const char *cli_plural(size_t n, const char *one, const char *many)
+{
+	return n == 1 ? one : many;
+}

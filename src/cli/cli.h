@@ -1,0 +1,165 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef CLI_CLI_H
+#define CLI_CLI_H
+
+#include "base/arena.h"
+#include "base/buf.h"
+#include "base/err.h"
+#include "cli/flags.h"
+#include "cli/print.h"
+
+#include <protobuf-c/protobuf-c.h>
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+
+/* What every command that talks to a server shares. A command is a struct cli_command: its flags, and a function that
+ * calls, prints and answers an error, which is shown as `Error: <text>` with exit code 1.
+ *
+ *   struct ban_options { struct cli_flags cli; const char *spiffe_id; };
+ *   static const struct flag ban_flags[] = { CLI_FLAGS(struct ban_options), FLAG_STRING(...), FLAG_END };
+ *   const struct cli_command cmd_agent_ban = { { "agent ban", ban_flags }, sizeof(struct ban_options), agent_ban };
+ */
+
+#define CLI_SOCKET_PATH "/tmp/spire-server/private/api.sock"
+#define CLI_SERVICE_SOCKET "/run/" NAME "/api.sock" /* of deploy/trefoil.service */
+/* CLI_SOCKET_PATH as the default of -socketPath: by its address it is told from the same path that somebody has typed. */
+extern const char cli_default_socket[];
+/* Where SPIRE's own commands look since 1.14, when -socketPath does not say. */
+#define CLI_SOCKET_VARIABLE "SPIRE_SERVER_PRIVATE_SOCKET"
+#define CLI_TEMPLATE_VARIABLE "SPIRE_SERVER_PRIVATE_SOCKET_TEMPLATE"
+#define CLI_SERVERS_VARIABLE "TREFOIL_SERVERS" /* the name is part of the contract (peers.md "Commands") */
+#define CLI_OWN_SOCKET_VARIABLE "TREFOIL_SOCKET"
+#define CLI_SVID_VARIABLE "TREFOIL_SVID"
+#define CLI_KEY_VARIABLE "TREFOIL_KEY"
+#define CLI_BUNDLE_VARIABLE "TREFOIL_BUNDLE"
+#define CLI_WAITING "Waiting for the server"
+#define CLI_TIMEOUT_NS (30 * INT64_C(1000000000))
+
+enum output { OUTPUT_UNSET, OUTPUT_PRETTY, OUTPUT_JSON };
+
+struct cli_flags { /* the first member of every command's options, by the name of `cli` */
+	const char *socket_path, *instance;
+	const char *servers;             /* HOST:PORT[,HOST:PORT...]: by TCP instead, */
+	const char *svid, *key, *bundle; /* as an admin: files of an X509-SVID; or: */
+	const char *workload_socket;     /* of an agent that gives it */
+	int64_t timeout_ns;              /* of a whole call */
+	enum output output;
+};
+
+flag_set_fn cli_set_output;
+
+#define CLI_OURS(options, field_, name_, type_, text_, number_, help_)                                                 \
+	{                                                                                                              \
+		.name = (name_), .type = (type_), .offset = offsetof(options, field_), .text = (text_),                \
+		.number = (number_), .help = (help_), .ours = true                                                     \
+	}
+#define CLI_SERVER_FLAGS(options, default_timeout_ns)                                                                  \
+	CLI_OURS(options, cli.instance, "instance", FLAG_TYPE_STRING, "", 0,                                           \
+		 "Name of a local server instance; it replaces %i in " CLI_TEMPLATE_VARIABLE),                         \
+		CLI_OURS(options, cli.servers, "server", FLAG_TYPE_STRING, "", 0,                                      \
+			 "Comma-separated HOST:PORT addresses of servers to call instead of the socket. If one is "    \
+			 "unavailable, the next is tried. Requires -svid or -workloadSocket "                          \
+			 "(environment: " CLI_SERVERS_VARIABLE ")"),                                                   \
+		CLI_OURS(options, cli.svid, "svid", FLAG_TYPE_STRING, "", 0,                                           \
+			 "Admin X509-SVID for -server: a PEM file, with -key and -bundle, or a directory written by "  \
+			 "`x509 mint -write` (environment: " CLI_SVID_VARIABLE ")"),                                   \
+		CLI_OURS(options, cli.key, "key", FLAG_TYPE_STRING, "", 0,                                             \
+			 "PEM file with the private key of -svid (environment: " CLI_KEY_VARIABLE ")"),                \
+		CLI_OURS(options, cli.bundle, "bundle", FLAG_TYPE_STRING, "", 0,                                       \
+			 "PEM file with the trust bundle that verifies the servers "                                   \
+			 "(environment: " CLI_BUNDLE_VARIABLE ")"),                                                    \
+		CLI_OURS(options, cli.workload_socket, "workloadSocket", FLAG_TYPE_STRING, "", 0,                      \
+			 "Workload API socket of an agent that issues an admin X509-SVID to this command; replaces "   \
+			 "-svid, -key and -bundle"),                                                                   \
+		CLI_OURS(options, cli.timeout_ns, "timeout", FLAG_TYPE_DURATION, NULL, default_timeout_ns,             \
+			 "Time limit for each call, including retries on other servers")
+#define CLI_SOCKET_HELP                                                                                                \
+	"Path of the server's API socket (environment: " CLI_OWN_SOCKET_VARIABLE "). If you set neither, the command " \
+	"also finds the service's socket, " CLI_SERVICE_SOCKET
+#define CLI_OUTPUT_HELP "Output format: pretty (the default) or json"
+#define CLI_SOCKET_FLAG(options)                                                                                       \
+	FLAG_STRING(options, cli.socket_path, "socketPath", cli_default_socket, CLI_SOCKET_HELP),                      \
+		CLI_SERVER_FLAGS(options, CLI_TIMEOUT_NS)
+#define CLI_OUTPUT_FLAG(options) FLAG_VALUE(options, cli.output, "output", cli_set_output, CLI_OUTPUT_HELP)
+/* Where SPIRE's command has none. */
+#define CLI_OUR_OUTPUT_FLAG(options, field_)                                                                           \
+	{                                                                                                              \
+		.name = "output", .type = FLAG_TYPE_VALUE, .offset = offsetof(options, field_), .set = cli_set_output, \
+		.help = CLI_OUTPUT_HELP, .ours = true, .only_ours = true                                               \
+	}
+#define CLI_FLAGS(options) CLI_SOCKET_FLAG(options), CLI_OUTPUT_FLAG(options)
+/* A command that carries a whole file. */
+#define CLI_LONG_TIMEOUT_NS (600 * INT64_C(1000000000))
+#define CLI_LONG_FLAGS(options)                                                                                        \
+	FLAG_STRING(options, cli.socket_path, "socketPath", cli_default_socket, CLI_SOCKET_HELP),                      \
+		CLI_SERVER_FLAGS(options, CLI_LONG_TIMEOUT_NS), CLI_OUTPUT_FLAG(options)
+
+struct client;
+struct reach; /* cli/reach.h */
+
+struct cli {
+	struct arena *arena; /* of the whole command */
+	struct arena *replies; /* where replies are made, if not there: a command with many calls has room for one */
+	const struct cli_flags *flags;
+	struct flag_rest rest; /* words behind the command, if it takes some */
+	struct reach *reach;   /* NULL until the first call */
+	struct client *client; /* NULL until the first call */
+	const char *node;      /* the member that is to do what is asked; NULL: the one that is asked */
+	int exit_code;         /* of a failure, if not 0; else 1 */
+	bool sent, lost;       /* of the last call: it left this process; of (one of) its attempts nobody knows the outcome */
+	bool said_stale;       /* the warning about it is out */
+	const char *said_pending; /* those whom the last such warning named */
+};
+
+struct cli_command {
+	struct flag_set flags;
+	size_t options_size;
+	enum code (*run)(struct cli *cli, const void *options, struct err *err);
+	bool words; /* takes words, before its flags or behind them */
+	bool bare;  /* no "Error: " before its errors, as with spire-agent */
+};
+
+/* Reads the flags argv[0..argc), runs, prints the error. The exit code. */
+int cli_main(const struct cli_command *command, int argc, char **argv);
+
+/* The one place that knows how a server is reached: by the socket of -socketPath, or by TCP (cli/reach.h); cli_call connects by
+ * itself. Checks the flags about it, without connecting; by TCP, calls may be made more than once. */
+enum code cli_reach(struct cli *cli, struct reach **out, struct err *err);
+
+struct rpc {
+	const char *method; /* "/package.Service/Method" */
+	const ProtobufCMessageDescriptor *reply;
+};
+
+/* One call; with -server, servers that are unavailable are passed over until -timeout ends, and a write has one request
+ * id over all attempts, so it is done once. `reply` points at a pointer to the reply's type; the reply lives in the
+ * arena (or in `replies`). The text of a refusal is grpc-go's: `rpc error: code = NotFound desc = agent not found`. */
+enum code cli_call(struct cli *cli, const struct rpc *rpc, const void *request, void *reply, struct err *err);
+static inline enum code cli_refusal(enum code rc, struct err *err) /* makes that text of a client's error */
+{
+	return err_set(err, rc, "rpc error: code = %s desc = %s", code_name((int)rc), printable(err->text));
+}
+const char *cli_reason(const struct err *err); /* of such a refusal: "agent not found" */
+
+bool cli_json(const struct cli *cli);                           /* -output json */
+enum code cli_print_json(const void *message, struct err *err); /* the message, a line on standard output */
+
+/* A whole file, "-" is standard input (cli/input.h). */
+enum code cli_read_file(const char *path, struct arena *arena, struct span *out, struct err *err);
+/* Made or overwritten, with that mode in any case. */
+enum code cli_write_file(const char *path, struct span data, unsigned mode, struct err *err);
+/* A path without "//", "." and "..", `name` (NULL: none) put behind it. */
+const char *cli_join_path(struct arena *arena, const char *dir, const char *name);
+
+/* seconds from a duration in ns, rounded up, as an int32; and a number: `overflow converting int(2147483648) to int32`.
+ */
+enum code cli_ttl_seconds(int64_t ttl_ns, int32_t *out, struct err *err);
+enum code cli_int32(int64_t value, int32_t *out, struct err *err);
+
+const char *cli_quote(struct arena *arena, const char *text); /* as Go's %q */
+
+/* "one" for 1, else "many" (after "<n> "): "entry", "entries". */
+const char *cli_plural(size_t n, const char *one, const char *many);
+
+#endif

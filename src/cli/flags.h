@@ -1,0 +1,135 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef CLI_FLAGS_H
+#define CLI_FLAGS_H
+
+#include "base/arena.h"
+#include "base/buf.h"
+#include "base/err.h"
+#include "config/config.h"
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <stdio.h>
+
+/* The flags of a command, as Go's package flag reads and prints them (spire-operation.md 2.1).
+ *
+ *   struct options { struct api_flags api; const char *spiffe_id; struct strings selectors; int64_t ttl; };
+ *
+ *   static const struct flag flags[] = {
+ *           FLAG_STRING(struct options, spiffe_id, "spiffeID", "", "The SPIFFE ID of the entry"),
+ *           FLAG_STRINGS(struct options, selectors, "selector", "A colon-delimited type:value selector"),
+ *           FLAG_INT(struct options, ttl, "ttl", 600, "Lifetime in seconds"),
+ *           FLAG_END,
+ *   };
+ *   const struct flag_set entry_create_flags = { "entry create", flags };
+ *
+ * The order of the table does not matter: usage is sorted by name. Rows that commands share are a macro over the
+ * member. */
+
+enum flag_type {
+	FLAG_TYPE_END,
+	FLAG_TYPE_STRING,   /* const char *; never NULL */
+	FLAG_TYPE_BOOL,     /* bool: -x, -x=false; takes no argument of its own */
+	FLAG_TYPE_INT,      /* int64_t; 0x10, 0b1, 0o7, 1_000 */
+	FLAG_TYPE_DURATION, /* int64_t, nanoseconds; Go's text: 1h30m */
+	FLAG_TYPE_STRINGS,  /* struct strings (config/config.h): each use adds one */
+	FLAG_TYPE_VALUE,    /* whatever `set` writes; called once for each use */
+};
+
+/* Reads `text` into `field`. Its text of error becomes that of the flag: `invalid value "x" for flag -y: <text>`. */
+typedef enum code flag_set_fn(void *field, const char *text, struct arena *arena, struct err *err);
+
+struct flag {
+	const char *name;
+	enum flag_type type;
+	size_t offset;    /* of the field in the command's options */
+	const char *text; /* default of a string */
+	int64_t number;   /* default of the others */
+	flag_set_fn *set; /* of a value */
+	const char *help;
+	bool ours;   /* SPIRE 1.13 has no such flag: it works under the name spire-server, too, but is not in the list */
+	bool only_ours; /* under that name it is refused, as SPIRE does */
+	bool secret; /* every user of the machine can read our arguments: the text is taken out of them at once */
+};
+
+#define FLAG_STRING(type_, field, name_, default_, help_)                                                              \
+	{                                                                                                              \
+		.name = (name_), .type = FLAG_TYPE_STRING, .offset = offsetof(type_, field), .text = (default_),       \
+		.help = (help_)                                                                                        \
+	}
+#define FLAG_BOOL(type_, field, name_, help_)                                                                          \
+	{                                                                                                              \
+		.name = (name_), .type = FLAG_TYPE_BOOL, .offset = offsetof(type_, field), .help = (help_)             \
+	}
+#define FLAG_INT(type_, field, name_, default_, help_)                                                                 \
+	{                                                                                                              \
+		.name = (name_), .type = FLAG_TYPE_INT, .offset = offsetof(type_, field), .number = (default_),        \
+		.help = (help_)                                                                                        \
+	}
+#define FLAG_DURATION(type_, field, name_, default_ns, help_)                                                          \
+	{                                                                                                              \
+		.name = (name_), .type = FLAG_TYPE_DURATION, .offset = offsetof(type_, field), .number = (default_ns), \
+		.help = (help_)                                                                                        \
+	}
+#define FLAG_STRINGS(type_, field, name_, help_)                                                                       \
+	{                                                                                                              \
+		.name = (name_), .type = FLAG_TYPE_STRINGS, .offset = offsetof(type_, field), .help = (help_)          \
+	}
+#define FLAG_VALUE(type_, field, name_, set_, help_)                                                                   \
+	{                                                                                                              \
+		.name = (name_), .type = FLAG_TYPE_VALUE, .offset = offsetof(type_, field), .set = (set_),             \
+		.help = (help_)                                                                                        \
+	}
+#define FLAG_END                                                                                                       \
+	{                                                                                                              \
+		.type = FLAG_TYPE_END                                                                                  \
+	}
+
+struct flag_set {
+	const char *name;         /* "entry create"; what usage calls the command */
+	const struct flag *flags; /* ended by FLAG_END */
+	const char *words;        /* what stands beside the flags, for usage: "NAME"; NULL: nothing */
+};
+
+/* What is left of the command line: the words from the first that is no flag on. */
+struct flag_rest {
+	int argc;
+	char **argv;
+};
+
+/* Writes every default into `options`, then what argv[0..argc) says (flags only, the words of the command are gone).
+ * Strings are argv's own, lists come from the arena. FLAG_TYPE_VALUE fields are left as the caller set them until used.
+ * `rest` may be NULL. Prints nothing. CODE_CANCELLED: -h, -help or --help was there (text "flag: help requested").
+ * CODE_INVALID_ARGUMENT: the text is Go's, without usage. */
+enum code flags_read(const struct flag_set *set, void *options, struct arena *arena, int argc, char **argv,
+		     struct flag_rest *rest, struct err *err);
+
+/* From now on usage shows what spire-server has, and nothing else. */
+void flags_as_spire(void);
+bool flags_are_spires(void);
+
+/* Sets the short text that follows a usage error unless the program runs under one of SPIRE's names. */
+void flags_set_usage_hint(const char *text);
+
+/* That text. Under SPIRE's names, or without one: "Usage of <name>:" and the flags sorted by name, as Go's
+ * PrintDefaults lays them out. */
+void flags_usage(const struct flag_set *set, FILE *out);
+
+/* What usage is made of: the flags that it has, sorted by name, and their number; " string", "" for a bool; " (default 30s)" or nothing. */
+enum { FLAGS_MAX = 64 }; /* of one command: a table of ours */
+size_t flags_sorted(const struct flag_set *set, const struct flag *out[FLAGS_MAX]);
+const char *flag_type_word(enum flag_type type);
+void flag_put_default(struct buf *out, const struct flag *flag);
+bool flag_put_default_value(struct buf *out, const struct flag *flag); /* "30s"; false if there is no default */
+
+/* "Did you mean" on standard error, for flags that the set lacks. Not as spire-server. */
+void flags_suggest(const struct flag_set *set, int argc, char **argv);
+
+/* flags_read as every spire-server command answers for it on standard error: after a mistake its text and usage, after
+ * -h usage and, under SPIRE's names, "flag: help requested". True: continue. False: exit with *status (1 after a
+ * mistake, 0 after -h). */
+bool flags_parse(const struct flag_set *set, void *options, struct arena *arena, int argc, char **argv,
+		 struct flag_rest *rest, int *status);
+
+#endif

@@ -1,0 +1,49 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "cli/health.h"
+
+#include "health.pb-c.h"
+
+#include <stdio.h>
+
+static const struct rpc check_rpc = { "/grpc.health.v1.Health/Check", &pb__health_check_response__descriptor };
+
+static enum code check(struct cli *cli, const struct health_options *o, const struct health_subject *subject, struct err *err)
+{
+	Pb__HealthCheckRequest request = PB__HEALTH_CHECK_REQUEST__INIT;
+	const ProtobufCEnumValue *name;
+	Pb__HealthCheckResponse *reply;
+
+	if (o->verbose && !cli_json(cli))
+		printf("Checking %s health...\n", subject->name);
+	if (subject->call(cli, &check_rpc, &request, &reply, err) != CODE_OK) {
+		if (o->verbose)
+			fprintf(stderr, "Failed to check health: %s\n", err->text);
+		return err_set(err, CODE_UNAVAILABLE, "unable to determine health");
+	}
+	name = protobuf_c_enum_descriptor_get_value(&pb__health_check_response__serving_status__descriptor,
+						    (int)reply->status);
+	if (reply->status != PB__HEALTH_CHECK_RESPONSE__SERVING_STATUS__SERVING)
+		return err_set(err, CODE_UNAVAILABLE, "%s returned status \"%s\"", subject->name,
+			       name != NULL ? name->name : "unknown");
+	return CODE_OK;
+}
+
+enum code health_report(struct cli *cli, const struct health_options *options, const struct health_subject *subject, struct err *err)
+{
+	enum code rc = check(cli, options, subject, err);
+
+	if (cli_json(cli))
+		printf("{\"healthy\":%s}\n", rc == CODE_OK ? "true" : "false");
+	else if (rc == CODE_OK)
+		printf("%s is healthy.\n", subject->capital);
+	return rc;
+}
+
+const struct health_subject health_server = { "server", "Server", cli_call };
+
+enum code health_check_server(struct cli *cli, struct err *err)
+{
+	static const struct health_options quiet;
+
+	return check(cli, &quiet, &health_server, err);
+}

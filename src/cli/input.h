@@ -1,0 +1,23 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef CLI_INPUT_H
+#define CLI_INPUT_H
+
+#include "base/err.h"
+#include "base/own.h"
+
+#include <stddef.h>
+
+/* A file that the user names, "-" for standard input, of any length: it can be read again from its beginning, also when
+ * it is a pipe. A byte-order mark is not part of it. The texts are Go's: `open x: no such file or directory`. */
+struct input;
+
+enum code input_open(const char *path, struct input **out, struct err *err);
+void input_close(struct input *input); /* NULL is fine */
+
+/* Up to `room` bytes that come next; *got 0: the end. (The `read` of a struct json_source.) */
+enum code input_read(void *input, void *out, size_t room, size_t *got, struct err *err);
+void input_rewind(struct input *input); /* once it was read to its end */
+
+OWNABLE_STRUCT(input, input_close)
+
+#endif

@@ -1,0 +1,128 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Commands block while they wait, so a thread draws the line of progress. It is there from the outer terminal_busy to its
+ * terminal_idle, and only on a terminal. */
+#include "cli/terminal.h"
+
+#include "base/cond.h"
+
+#include <stdarg.h>
+#include <string.h>
+#include <sys/ioctl.h>
+#include <unistd.h>
+
+enum { USUAL_WIDTH = 80, TICK_MS = 1000 };
+
+static struct {
+	unsigned depth; /* the command's own thread alone */
+	pthread_t thread;
+	pthread_mutex_t lock;
+	pthread_cond_t over;
+	bool ticks;
+	char what[256];
+	int64_t began_ms;
+	int drawn; /* columns */
+} line = { .lock = PTHREAD_MUTEX_INITIALIZER };
+
+int terminal_width(FILE *out)
+{
+	struct winsize size;
+
+	if (!isatty(fileno(out)))
+		return 0;
+	return ioctl(fileno(out), TIOCGWINSZ, &size) == 0 && size.ws_col > 0 ? size.ws_col : USUAL_WIDTH;
+}
+
+static void erase(void)
+{
+	if (line.drawn > 0)
+		fprintf(stderr, "\r%*s\r", line.drawn, "");
+	line.drawn = 0;
+}
+
+/* Shorter than the terminal is wide: a line that wraps cannot be taken back. */
+static void draw(void)
+{
+	int seconds = (int)((cond_in(0) - line.began_ms) / 1000), room = terminal_width(stderr) - 1;
+	char since[24] = "";
+
+	if (seconds > 0)
+		room -= snprintf(since, sizeof since, " (%d s)", seconds);
+	erase();
+	if (room > 0)
+		line.drawn = fprintf(stderr, "\r%.*s%s", room, line.what, since) - 1;
+}
+
+static void *tick(void *arg)
+{
+	pthread_mutex_lock(&line.lock);
+	while (line.ticks)
+		if (cond_wait_until(&line.over, &line.lock, cond_in(TICK_MS)) != 0)
+			draw();
+	erase();
+	pthread_mutex_unlock(&line.lock);
+	return arg;
+}
+
+void terminal_busy(const char *what)
+{
+	if (line.depth++ > 0 || !isatty(STDERR_FILENO))
+		return;
+	fflush(stdout);
+	snprintf(line.what, sizeof line.what, "%s", what);
+	line.began_ms = cond_in(0);
+	cond_init(&line.over);
+	line.ticks = true;
+	if (pthread_create(&line.thread, NULL, tick, NULL) != 0)
+		line.ticks = false;
+}
+
+void terminal_idle(void)
+{
+	if (--line.depth > 0 || !line.ticks)
+		return;
+	pthread_mutex_lock(&line.lock);
+	line.ticks = false;
+	pthread_cond_signal(&line.over);
+	pthread_mutex_unlock(&line.lock);
+	pthread_join(line.thread, NULL);
+	pthread_cond_destroy(&line.over);
+}
+
+void terminal_progress(const char *fmt, ...)
+{
+	va_list args;
+
+	if (!line.ticks)
+		return;
+	pthread_mutex_lock(&line.lock);
+	va_start(args, fmt);
+	vsnprintf(line.what, sizeof line.what, fmt, args);
+	va_end(args);
+	draw();
+	pthread_mutex_unlock(&line.lock);
+}
+
+void terminal_say(const char *fmt, ...)
+{
+	va_list args;
+
+	pthread_mutex_lock(&line.lock);
+	erase();
+	fflush(stdout);
+	va_start(args, fmt);
+	vfprintf(stderr, fmt, args);
+	va_end(args);
+	fputc('\n', stderr);
+	pthread_mutex_unlock(&line.lock);
+}
+
+enum code terminal_confirm(FILE *out, const char *what, struct err *err)
+{
+	char answer[16] = "";
+
+	fprintf(out, "\n%s Type yes to continue: ", what);
+	fflush(out);
+	if (fgets(answer, sizeof answer, stdin) == NULL || strcmp(answer, "yes\n") != 0)
+		return err_set(err, CODE_CANCELLED, "canceled; nothing was changed");
+	return CODE_OK;
+}

@@ -1,0 +1,149 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* `debug getinfo`: SPIRE's, of one server. `debug tasks`: a line for each task of it, and for each of its external plugins (peers.md "Commands"). */
+#include "cli/cli.h"
+#include "cmd/commands.h"
+
+#include "base/gojson.h"
+#include "base/gotext.h"
+#include "base/gotime.h"
+#include "cli/print.h"
+
+#include "cluster.pb-c.h"
+#include "debug.pb-c.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+static const struct rpc tasks_rpc = { "/" NAME ".cluster.v1.Cluster/Tasks", &pb__cluster_tasks__descriptor };
+
+struct tasks_options {
+	struct cli_flags cli;
+};
+
+static void print_plugins_json(const Pb__ClusterTasks *tasks)
+{
+	printf("],\"plugins\":[");
+	for (size_t i = 0; i < tasks->n_plugins; i++) {
+		const Pb__ClusterPlugin *plugin = tasks->plugins[i];
+		OWN_BUF out = { 0 };
+
+		buf_puts(&out, i == 0 ? "{\"type\":" : ",{\"type\":");
+		json_put_string(&out, plugin->type);
+		buf_puts(&out, ",\"name\":");
+		json_put_string(&out, plugin->name);
+		buf_printf(&out, ",\"runs\":%s,\"for_ms\":%" PRId64 ",\"pid\":%d,\"restarts\":%u,\"calls\":%u,\"why\":",
+			   plugin->runs ? "true" : "false", plugin->for_ms, plugin->pid, plugin->restarts, plugin->calls);
+		json_put_string(&out, plugin->why);
+		printf("%s}", buf_text(&out));
+	}
+}
+
+static void print_plugins(const Pb__ClusterTasks *tasks)
+{
+	if (tasks->n_plugins > 0)
+		printf("\n%-18s  %-20s  %-8s  %-8s  %-5s  %s\n", "PLUGIN", "NAME", "PID", "RESTARTS", "CALLS", "STATE");
+	for (size_t i = 0; i < tasks->n_plugins; i++) {
+		const Pb__ClusterPlugin *plugin = tasks->plugins[i];
+
+		printf("%-18s  %-20s  %-8d  %-8u  %-5u  %s for %" PRId64 " s%s%s\n", plugin->type, plugin->name,
+		       plugin->pid, plugin->restarts, plugin->calls, plugin->runs ? "running" : "not running",
+		       plugin->for_ms / 1000, plugin->why[0] != '\0' ? ": " : "", plugin->why);
+	}
+}
+
+static void print_json(const Pb__ClusterTasks *tasks)
+{
+	printf("{\"node\":\"%s\",\"loops\":[", tasks->node);
+	for (size_t i = 0; i < tasks->n_loops; i++) {
+		const Pb__ClusterLoop *loop = tasks->loops[i];
+
+		printf("%s{\"name\":\"%s\",\"idle_ms\":%" PRId64 ",\"stuck\":%s,\"tasks\":[", i == 0 ? "" : ",", loop->name,
+		       loop->idle_ms, loop->stuck ? "true" : "false");
+		for (size_t t = 0; t < loop->n_tasks; t++)
+			printf("%s{\"name\":\"%s\",\"waits_ms\":%" PRId64 "}", t == 0 ? "" : ",", loop->tasks[t]->name,
+			       loop->tasks[t]->waits_ms);
+		printf("]}");
+	}
+	print_plugins_json(tasks);
+	printf("]}\n");
+}
+
+static void print_pretty(const Pb__ClusterTasks *tasks)
+{
+	printf("%-15s  %-20s  %s\n", "LOOP", "TASK", "WAITS");
+	for (size_t i = 0; i < tasks->n_loops; i++) {
+		const Pb__ClusterLoop *loop = tasks->loops[i];
+
+		if (loop->stuck)
+			printf("%-15s  %-20s  no progress for %" PRId64 " ms\n", loop->name, "(stuck)", loop->idle_ms);
+		else if (loop->n_tasks == 0)
+			printf("%-15s  %-20s  -\n", loop->name, "(none)");
+		for (size_t t = 0; t < loop->n_tasks; t++)
+			if (loop->tasks[t]->waits_ms < 0)
+				printf("%-15s  %-20s  running\n", loop->name, loop->tasks[t]->name);
+			else
+				printf("%-15s  %-20s  %" PRId64 " ms\n", loop->name, loop->tasks[t]->name, loop->tasks[t]->waits_ms);
+	}
+	print_plugins(tasks);
+}
+
+static enum code run_tasks(struct cli *cli, const void *options __attribute__((unused)), struct err *err)
+{
+	Pb__ClusterTasksRequest request = PB__CLUSTER_TASKS_REQUEST__INIT;
+	Pb__ClusterTasks *tasks;
+
+	TRY(cli_call(cli, &tasks_rpc, &request, &tasks, err));
+	if (cli_json(cli))
+		print_json(tasks);
+	else
+		print_pretty(tasks);
+	return CODE_OK;
+}
+
+static const struct flag tasks_flags[] = { CLI_FLAGS(struct tasks_options), FLAG_END };
+const struct cli_command cmd_debug_tasks = { { "debug tasks", tasks_flags }, sizeof(struct tasks_options), run_tasks };
+
+/* --- getinfo --- */
+
+static const struct rpc info_rpc = { "/spire.api.server.debug.v1.Debug/GetInfo", &pb__get_info_response__descriptor };
+
+struct info_options {
+	struct cli_flags cli;
+};
+
+static void print_info(const Pb__GetInfoResponse *info)
+{
+	char text[GO_DURATION_MAX], when[GO_TIME_MAX];
+
+	printf("Server Debug Info:\n");
+	printf("  Uptime:                  %s\n", go_format_duration(info->uptime * INT64_C(1000000000), text));
+	printf("  Registered Agents:       %d\n", info->agents_count);
+	printf("  Registration Entries:    %d\n", info->entries_count);
+	printf("  Federated Bundles:       %d\n", info->federated_bundles_count);
+	if (info->n_svid_chain > 0)
+		printf("  SVID Chain:\n");
+	for (size_t i = 0; i < info->n_svid_chain; i++) {
+		const Pb__GetInfoResponse__Cert *cert = info->svid_chain[i];
+
+		printf("    [%zu] SPIFFE ID:  ", i);
+		if (cert->id != NULL)
+			printf("spiffe://%s%s", printable(cert->id->trust_domain), printable(cert->id->path));
+		printf("\n        Subject:    %s\n", printable(cert->subject));
+		printf("        Expires At: %s\n", go_time_rfc3339(cert->expires_at, when));
+	}
+}
+
+static enum code run_getinfo(struct cli *cli, const void *options __attribute__((unused)), struct err *err)
+{
+	Pb__GetInfoRequest request = PB__GET_INFO_REQUEST__INIT;
+	Pb__GetInfoResponse *info;
+
+	TRY(cli_call(cli, &info_rpc, &request, &info, err));
+	if (cli_json(cli))
+		return cli_print_json(info, err);
+	print_info(info);
+	return CODE_OK;
+}
+
+static const struct flag info_flags[] = { CLI_FLAGS(struct info_options), FLAG_END };
+const struct cli_command cmd_debug_getinfo = { { "debug getinfo", info_flags }, sizeof(struct info_options), run_getinfo };

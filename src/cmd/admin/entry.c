@@ -1,0 +1,458 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* entry create, update, delete: what writes. entry_show.c has what reads. */
+#include "cli/cli.h"
+#include "cli/print.h"
+#include "cli/print_json.h"
+#include "cli/terminal.h"
+#include "cmd/admin/convert.h"
+#include "cmd/admin/entry_data.h"
+#include "cmd/admin/entry_notes.h"
+#include "cmd/admin/print_records.h"
+#include "cmd/commands.h"
+
+#include "entry.pb-c.h"
+
+#include <stdio.h>
+
+#define SERVICE "/spire.api.server.entry.v1.Entry/"
+
+static const struct rpc create_rpc = { SERVICE "BatchCreateEntry", &pb__batch_create_entry_response__descriptor };
+static const struct rpc get_rpc = { SERVICE "GetEntry", &pb__entry__descriptor };
+static const struct rpc update_rpc = { SERVICE "BatchUpdateEntry", &pb__batch_update_entry_response__descriptor };
+static const struct rpc delete_rpc = { SERVICE "BatchDeleteEntry", &pb__batch_delete_entry_response__descriptor };
+
+struct write_options {
+	struct cli_flags cli;
+	const char *data, *entry_id, *parent_id, *spiffe_id, *hint;
+	struct strings selectors, federates_with, dns_names;
+	bool downstream, admin, store_svid, node, no_prefetch, include_jti;
+	int64_t x509_svid_ttl, jwt_svid_ttl, expires_at;
+};
+
+#define WRITE_FLAGS                                                                                                    \
+	CLI_FLAGS(struct write_options),                                                                               \
+		FLAG_STRING(struct write_options, data, "data", "",                                                    \
+			    "JSON file with the entries, or - for standard input"),                                    \
+		FLAG_STRING(struct write_options, parent_id, "parentID", "", "SPIFFE ID of the entry's parent"),       \
+		FLAG_STRING(struct write_options, spiffe_id, "spiffeID", "",                                           \
+			    "SPIFFE ID to issue to matching workloads"),                                               \
+		FLAG_STRINGS(struct write_options, selectors, "selector", "Selector, as type:value (repeatable)"),     \
+		FLAG_STRINGS(struct write_options, federates_with, "federatesWith",                                    \
+			     "SPIFFE ID of a trust domain to federate with (repeatable)"),                             \
+		FLAG_BOOL(struct write_options, downstream, "downstream", "Mark the entry as a downstream server"),    \
+		FLAG_BOOL(struct write_options, admin, "admin", "Grant the SPIFFE ID access to the admin APIs"),       \
+		FLAG_BOOL(struct write_options, store_svid, "storeSVID", "Store the SVID with an SVIDStore plugin"),   \
+		FLAG_STRINGS(struct write_options, dns_names, "dns",                                                   \
+			     "DNS name to include in X509-SVIDs (repeatable)"),                                        \
+		FLAG_INT(struct write_options, x509_svid_ttl, "x509SVIDTTL", 0, "Lifetime of X509-SVIDs in seconds"),  \
+		FLAG_INT(struct write_options, jwt_svid_ttl, "jwtSVIDTTL", 0, "Lifetime of JWT-SVIDs in seconds"),     \
+		FLAG_INT(struct write_options, expires_at, "entryExpiry", 0,                                           \
+			 "Expiry time of the entry, in seconds since the Unix epoch"),                                 \
+		FLAG_STRING(struct write_options, hint, "hint", "",                                                    \
+			    "Hint that helps a workload choose between SVIDs"),                                        \
+		CLI_OURS(struct write_options, no_prefetch, "disableX509SVIDPrefetch", FLAG_TYPE_BOOL, NULL, 0,        \
+			 "Make agents fetch the X509-SVID only when a workload requests it"),                          \
+		CLI_OURS(struct write_options, include_jti, "jwtSVIDIncludeJTI", FLAG_TYPE_BOOL, NULL, 0,              \
+			 "Give each JWT-SVID a unique ID (jti); agents do not cache these SVIDs")
+
+static enum code invalid(const char *text, struct err *err)
+{
+	return err_set(err, CODE_INVALID_ARGUMENT, "%s", text);
+}
+
+static enum code check_create(const struct write_options *o, struct err *err)
+{
+	if (o->selectors.n == 0)
+		return invalid("at least one selector is required", err);
+	if (o->node && o->federates_with.n > 0)
+		return invalid("node entries can not federate", err);
+	if (o->parent_id[0] == '\0' && !o->node)
+		return invalid("a parent ID is required if the node flag is not set", err);
+	return CODE_OK;
+}
+
+static enum code check_update(const struct write_options *o, struct err *err)
+{
+	if (o->entry_id[0] == '\0')
+		return invalid("entry ID is required", err);
+	if (o->selectors.n == 0)
+		return invalid("at least one selector is required", err);
+	if (o->parent_id[0] == '\0')
+		return invalid("a parent ID is required", err);
+	return CODE_OK;
+}
+
+static enum code check_both(const struct write_options *o, struct err *err)
+{
+	if (o->spiffe_id[0] == '\0')
+		return invalid("a SPIFFE ID is required", err);
+	if (o->x509_svid_ttl < 0)
+		return invalid("a positive x509-SVID TTL is required", err);
+	if (o->jwt_svid_ttl < 0)
+		return invalid("a positive JWT-SVID TTL is required", err);
+	return CODE_OK;
+}
+
+static enum code convert_ttl(int64_t ttl, const char *what, int32_t *out, struct err *err)
+{
+	if (cli_int32(ttl, out, err) != CODE_OK)
+		return err_wrap(err, CODE_INVALID_ARGUMENT, "invalid value for %s TTL", what);
+	return CODE_OK;
+}
+
+/* The parent of a node entry is the server itself. */
+static enum code convert_parent(const struct write_options *o, Pb__Entry *entry, struct arena *arena, struct err *err)
+{
+	if (!o->node)
+		return convert_id(o->parent_id, arena, &entry->parent_id, err);
+	entry->parent_id = arena_memdup(arena, entry->spiffe_id, sizeof *entry->spiffe_id);
+	entry->parent_id->path = "/spire/server";
+	return CODE_OK;
+}
+
+/* Of two ids that are both wrong create names the entry's own, update the parent. */
+static enum code convert_ids(const struct write_options *o, bool parent_first, Pb__Entry *entry, struct arena *arena,
+			     struct err *err)
+{
+	if (parent_first)
+		TRY(convert_id(o->parent_id, arena, &entry->parent_id, err));
+	TRY(convert_id(o->spiffe_id, arena, &entry->spiffe_id, err));
+	return convert_parent(o, entry, arena, err);
+}
+
+static void set_attributes(const struct write_options *o, Pb__Entry *entry, struct arena *arena)
+{
+	if (!o->no_prefetch && !o->include_jti)
+		return;
+	entry->additional_attributes = arena_alloc(arena, sizeof *entry->additional_attributes);
+	pb__entry__additional_attributes__init(entry->additional_attributes);
+	entry->additional_attributes->disable_x509_svid_prefetch = o->no_prefetch;
+	entry->additional_attributes->jwt_svid_include_jti = o->include_jti;
+}
+
+/* An update replaces both: the one that no flag sets stays what it is. */
+static enum code keep_attributes(struct cli *cli, Pb__Entry *entry, struct err *err)
+{
+	Pb__Entry__AdditionalAttributes *given = entry->additional_attributes;
+	Pb__GetEntryRequest request = PB__GET_ENTRY_REQUEST__INIT;
+	Pb__Entry *now;
+
+	if (given == NULL || (given->disable_x509_svid_prefetch && given->jwt_svid_include_jti))
+		return CODE_OK;
+	request.id = entry->id;
+	TRY(cli_call(cli, &get_rpc, &request, &now, err));
+	if (now->additional_attributes != NULL) {
+		given->disable_x509_svid_prefetch |= now->additional_attributes->disable_x509_svid_prefetch;
+		given->jwt_svid_include_jti |= now->additional_attributes->jwt_svid_include_jti;
+	}
+	return CODE_OK;
+}
+
+static enum code from_flags(const struct write_options *o, bool update, struct arena *arena, Pb__Entry *entry,
+			    struct err *err)
+{
+	pb__entry__init(entry);
+	TRY(convert_ids(o, update, entry, arena, err));
+	TRY(convert_ttl(o->x509_svid_ttl, "X509 SVID", &entry->x509_svid_ttl, err));
+	TRY(convert_ttl(o->jwt_svid_ttl, "JWT SVID", &entry->jwt_svid_ttl, err));
+	TRY(convert_selectors(&o->selectors, arena, &entry->selectors, &entry->n_selectors, err));
+	entry->id = o->entry_id;
+	entry->federates_with = o->federates_with.items;
+	entry->n_federates_with = o->federates_with.n;
+	entry->dns_names = o->dns_names.items;
+	entry->n_dns_names = o->dns_names.n;
+	entry->downstream = o->downstream;
+	entry->admin = o->admin;
+	entry->store_svid = o->store_svid;
+	entry->expires_at = o->expires_at;
+	entry->hint = o->hint;
+	set_attributes(o, entry, arena);
+	return CODE_OK;
+}
+
+/* --- calls: one for an entry that was given by flags, one for each part of a file --- */
+
+struct writing {
+	struct cli *cli;
+	const char *verb; /* "create" */
+	size_t total;     /* entries of the file */
+	size_t deleted, failed;
+	bool open; /* a JSON document has been begun */
+};
+
+/* A server that answers without a status has failed the item. */
+static Pb__Status *status_of(Pb__Status *status, struct arena *arena)
+{
+	if (status != NULL)
+		return status;
+	status = arena_alloc(arena, sizeof *status);
+	pb__status__init(status);
+	status->code = CODE_UNKNOWN;
+	status->message = "server response missing status";
+	return status;
+}
+
+static const char *name_in(const struct entry_part *part, size_t i)
+{
+	const Pb__SPIFFEID *id;
+
+	if (part->ids != NULL)
+		return part->ids[i];
+	id = part->entries[i]->spiffe_id;
+	return arena_printf(part->arena, "spiffe://%s%s", id->trust_domain, id->path);
+}
+
+/* One call. If it fails among others, the text says which entries it was about, and that nothing stands in the way of a
+ * second try. */
+static enum code call_part(struct writing *w, const struct rpc *rpc, const struct entry_part *part, const void *request,
+			   void *reply, struct err *err)
+{
+	bool alone = w->total == part->n;
+	enum code rc;
+
+	terminal_busy(CLI_WAITING);
+	if (!alone)
+		terminal_progress("%zu of %zu entries", part->before, w->total);
+	w->cli->replies = part->arena;
+	rc = cli_call(w->cli, rpc, request, reply, err);
+	w->cli->replies = NULL;
+	terminal_idle();
+	if (rc == CODE_OK || alone)
+		return rc;
+	return err_set(err, rc,
+		       "failed at entries %zu (%s) to %zu (%s) of %zu: %s; earlier entries were processed and later "
+		       "entries were not sent; run the command again (it creates no duplicates)",
+		       part->before + 1, name_in(part, 0), part->before + part->n, name_in(part, part->n - 1), w->total,
+		       arena_strdup(part->arena, err->text));
+}
+
+/* The replies of all parts are one document: {"results":[...]}. */
+static void put_results(struct writing *w, const ProtobufCMessage *reply)
+{
+	static const char head[] = "{\"results\":[", tail[] = "]}";
+	OWN_BUF text = { 0 };
+	size_t from = sizeof head - 1, end;
+
+	print_json(&text, reply);
+	end = text.len - (sizeof tail - 1);
+	fputs(w->open ? "," : head, stdout);
+	fwrite(text.data + from, 1, end - from, stdout);
+	w->open = true;
+}
+
+static void end_results(const struct writing *w)
+{
+	if (w->open)
+		puts("]}");
+}
+
+/* What is shown of one result. */
+static void show_written(struct writing *w, const Pb__Status *status, const Pb__Entry *entry)
+{
+	if (status->code == CODE_OK) {
+		if (entry != NULL)
+			print_entry(stdout, entry);
+		return;
+	}
+	w->failed++;
+	print_failure(status, ":", "Failed to %s the following entry", w->verb);
+	if (entry != NULL)
+		print_entry(stderr, entry);
+	if (!flags_are_spires() && status->code == CODE_INTERNAL && entry != NULL && entry->n_federates_with > 0)
+		terminal_say(
+			"A federated bundle must exist before an entry can federate with it. Add the bundle with `" NAME
+			" bundle set` or `" NAME " federation create`");
+}
+
+static enum code create_part(void *ctx, const struct entry_part *part, struct err *err)
+{
+	Pb__BatchCreateEntryRequest request = PB__BATCH_CREATE_ENTRY_REQUEST__INIT;
+	Pb__BatchCreateEntryResponse *reply;
+	struct writing *w = ctx;
+
+	request.entries = part->entries;
+	request.n_entries = part->n;
+	TRY(call_part(w, &create_rpc, part, &request, &reply, err));
+	for (size_t i = 0; i < reply->n_results; i++) {
+		Pb__BatchCreateEntryResponse__Result *result = reply->results[i];
+
+		result->status = status_of(result->status, part->arena);
+		if (result->status->code != CODE_OK && i < part->n)
+			result->entry = part->entries[i]; /* so that one sees what failed */
+		if (!cli_json(w->cli))
+			show_written(w, result->status, result->entry);
+	}
+	if (cli_json(w->cli))
+		put_results(w, &reply->base);
+	return CODE_OK;
+}
+
+static enum code update_part(void *ctx, const struct entry_part *part, struct err *err)
+{
+	Pb__BatchUpdateEntryRequest request = PB__BATCH_UPDATE_ENTRY_REQUEST__INIT;
+	Pb__BatchUpdateEntryResponse *reply;
+	struct writing *w = ctx;
+
+	request.entries = part->entries;
+	request.n_entries = part->n;
+	TRY(call_part(w, &update_rpc, part, &request, &reply, err));
+	for (size_t i = 0; i < reply->n_results; i++) {
+		Pb__BatchUpdateEntryResponse__Result *result = reply->results[i];
+
+		result->status = status_of(result->status, part->arena);
+		if (result->status->code != CODE_OK && i < part->n)
+			result->entry = part->entries[i];
+		if (!cli_json(w->cli))
+			show_written(w, result->status, result->entry);
+	}
+	if (cli_json(w->cli))
+		put_results(w, &reply->base);
+	return CODE_OK;
+}
+
+static void note_selectors(const Pb__Entry *entry, struct arena *arena)
+{
+	for (size_t i = 0; i < entry->n_selectors; i++) {
+		const char *odd = entry_odd_selector(entry->selectors[i]->type, entry->selectors[i]->value, arena);
+
+		if (odd != NULL)
+			fprintf(stderr, "Warning: %s\n", odd);
+	}
+}
+
+/* -data wins over everything else. */
+static enum code run_write(struct cli *cli, const struct write_options *o, bool update, struct err *err)
+{
+	struct writing w = { .cli = cli, .verb = update ? "update" : "create", .total = 1 };
+	entry_part_fn *run = update ? update_part : create_part;
+	OWN_STRUCT(entry_file) file = NULL;
+	Pb__Entry entry, *entries[] = { &entry };
+	enum code rc;
+
+	if (o->data[0] != '\0') {
+		TRY(entry_file_open(o->data, ENTRY_FILE_DATA, &file, err));
+		w.total = entry_file_size(file);
+		rc = entry_file_parts(file, run, &w, err);
+	} else {
+		TRY(update ? check_update(o, err) : check_create(o, err));
+		TRY(check_both(o, err));
+		TRY(from_flags(o, update, cli->arena, &entry, err));
+		if (update)
+			TRY(keep_attributes(cli, &entry, err));
+		note_selectors(&entry, cli->arena);
+		rc = run(&w, &(struct entry_part){ .entries = entries, .n = 1, .arena = cli->arena }, err);
+	}
+	end_results(&w);
+	if (rc == CODE_OK && w.failed > 0)
+		return err_set(err, CODE_UNKNOWN, "failed to %s one or more entries", w.verb);
+	return rc;
+}
+
+static enum code run_create(struct cli *cli, const void *options, struct err *err)
+{
+	return run_write(cli, options, false, err);
+}
+
+static enum code run_update(struct cli *cli, const void *options, struct err *err)
+{
+	return run_write(cli, options, true, err);
+}
+
+struct delete_options {
+	struct cli_flags cli;
+	const char *entry_id, *file;
+};
+
+static enum code delete_part(void *ctx, const struct entry_part *part, struct err *err)
+{
+	Pb__BatchDeleteEntryRequest request = PB__BATCH_DELETE_ENTRY_REQUEST__INIT;
+	Pb__BatchDeleteEntryResponse *reply;
+	struct writing *w = ctx;
+
+	request.ids = part->ids;
+	request.n_ids = part->n;
+	TRY(call_part(w, &delete_rpc, part, &request, &reply, err));
+	if (cli_json(w->cli)) {
+		put_results(w, &reply->base);
+		return CODE_OK;
+	}
+	for (size_t i = 0; i < reply->n_results; i++) {
+		const Pb__BatchDeleteEntryResponse__Result *result = reply->results[i];
+		const Pb__Status *status = status_of(result->status, part->arena);
+
+		if (status->code == CODE_OK) {
+			printf("Deleted entry with ID: %s\n", printable(result->id));
+			w->deleted++;
+		} else {
+			print_failure(status, "", "Failed to delete entry with ID %s", printable(result->id));
+			w->failed++;
+		}
+	}
+	return CODE_OK;
+}
+
+static enum code end_delete(const struct writing *w, struct err *err)
+{
+	if (w->deleted > 0)
+		printf("\n\n");
+	if (w->failed == 0) {
+		printf("Deleted %zu entries successfully", w->deleted);
+		return CODE_OK;
+	}
+	if (w->deleted == 0)
+		printf("\n\nFailed to delete %zu entries", w->failed);
+	else
+		printf("\n\nDeleted %zu entries successfully, but failed to delete %zu entries", w->deleted, w->failed);
+	return err_set(err, CODE_UNKNOWN, "failed to delete one or more entries");
+}
+
+static enum code run_delete(struct cli *cli, const void *options, struct err *err)
+{
+	const struct delete_options *o = options;
+	struct writing w = { .cli = cli, .verb = "delete", .total = 1 };
+	OWN_STRUCT(entry_file) file = NULL;
+	const char *id = o->entry_id;
+	enum code rc;
+
+	if (o->file[0] != '\0') {
+		TRY(entry_file_open(o->file, ENTRY_FILE_IDS, &file, err));
+		w.total = entry_file_size(file);
+		rc = entry_file_parts(file, delete_part, &w, err);
+	} else {
+		if (id[0] == '\0')
+			return invalid("an entry ID is required", err);
+		rc = delete_part(&w, &(struct entry_part){ .ids = &id, .n = 1, .arena = cli->arena }, err);
+	}
+	end_results(&w);
+	return rc == CODE_OK && !cli_json(cli) ? end_delete(&w, err) : rc;
+}
+
+static const struct flag create_flags[] = {
+	WRITE_FLAGS,
+	FLAG_STRING(struct write_options, entry_id, "entryID", "",
+		    "ID for the new entry; the server generates one if omitted"),
+	FLAG_BOOL(struct write_options, node, "node",
+		  "Create a node entry, which matches agents and has the server as parent"),
+	FLAG_END,
+};
+static const struct flag update_flags[] = {
+	WRITE_FLAGS,
+	FLAG_STRING(struct write_options, entry_id, "entryID", "", "ID of the entry to update"),
+	FLAG_END,
+};
+static const struct flag delete_flags[] = {
+	CLI_FLAGS(struct delete_options),
+	FLAG_STRING(struct delete_options, entry_id, "entryID", "", "ID of the entry to delete"),
+	FLAG_STRING(struct delete_options, file, "file", "", "JSON file with the entry IDs, or - for standard input"),
+	FLAG_END,
+};
+
+const struct cli_command cmd_entry_create = { { "entry create", create_flags },
+					      sizeof(struct write_options),
+					      run_create };
+const struct cli_command cmd_entry_update = { { "entry update", update_flags },
+					      sizeof(struct write_options),
+					      run_update };
+const struct cli_command cmd_entry_delete = { { "entry delete", delete_flags },
+					      sizeof(struct delete_options),
+					      run_delete };

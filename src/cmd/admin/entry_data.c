@@ -1,0 +1,351 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* A file is read twice: to judge it as a whole, and to hand out its parts. If it has several lists of that name, the
+ * last one counts, as in Go. */
+#include "cmd/admin/entry_data.h"
+
+#include "cli/input.h"
+#include "cmd/admin/convert.h"
+#include "cmd/admin/entry_notes.h"
+#include "cmd/admin/json_read.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+enum { PART_ITEMS = 5000, PART_BYTES = 2 << 20, JUDGED_BYTES = 1 << 20 };
+
+struct selector_data {
+	const char *type, *value;
+};
+
+struct entry_data {
+	struct json_list selectors; /* struct selector_data */
+	const char *parent_id, *spiffe_id, *entry_id, *hint;
+	int32_t x509_svid_ttl, jwt_svid_ttl;
+	struct strings federates_with, dns_names;
+	bool admin, downstream, store_svid;
+	int64_t expires_at, revision_number, created_at;
+	const struct json *attributes; /* struct attributes_data */
+};
+
+struct attributes_data {
+	bool no_prefetch, include_jti;
+};
+
+struct entries_data {
+	struct json_list entries; /* struct entry_data */
+};
+
+static const struct json_field selector_fields[] = {
+	{ "type", JSON_READ_STRING, offsetof(struct selector_data, type), NULL },
+	{ "value", JSON_READ_STRING, offsetof(struct selector_data, value), NULL },
+	{ 0 },
+};
+static const struct json_shape selector_shape = { "common", "Selector", sizeof(struct selector_data), selector_fields };
+
+static const struct json_field attributes_fields[] = {
+	{ "disable_x509_svid_prefetch", JSON_READ_BOOL, offsetof(struct attributes_data, no_prefetch), NULL },
+	{ "jwt_svid_include_jti", JSON_READ_BOOL, offsetof(struct attributes_data, include_jti), NULL },
+	{ 0 },
+};
+static const struct json_shape attributes_shape = { "common", "RegistrationEntry_AdditionalAttributes",
+						    sizeof(struct attributes_data), attributes_fields };
+
+static const struct json_field entry_fields[] = {
+	{ "selectors", JSON_READ_OBJECTS, offsetof(struct entry_data, selectors), &selector_shape },
+	{ "parent_id", JSON_READ_STRING, offsetof(struct entry_data, parent_id), NULL },
+	{ "spiffe_id", JSON_READ_STRING, offsetof(struct entry_data, spiffe_id), NULL },
+	{ "x509_svid_ttl", JSON_READ_INT32, offsetof(struct entry_data, x509_svid_ttl), NULL },
+	{ "federates_with", JSON_READ_STRINGS, offsetof(struct entry_data, federates_with), NULL },
+	{ "entry_id", JSON_READ_STRING, offsetof(struct entry_data, entry_id), NULL },
+	{ "admin", JSON_READ_BOOL, offsetof(struct entry_data, admin), NULL },
+	{ "downstream", JSON_READ_BOOL, offsetof(struct entry_data, downstream), NULL },
+	{ "entryExpiry", JSON_READ_INT64, offsetof(struct entry_data, expires_at), NULL },
+	{ "dns_names", JSON_READ_STRINGS, offsetof(struct entry_data, dns_names), NULL },
+	{ "revision_number", JSON_READ_INT64, offsetof(struct entry_data, revision_number), NULL },
+	{ "store_svid", JSON_READ_BOOL, offsetof(struct entry_data, store_svid), NULL },
+	{ "jwt_svid_ttl", JSON_READ_INT32, offsetof(struct entry_data, jwt_svid_ttl), NULL },
+	{ "hint", JSON_READ_STRING, offsetof(struct entry_data, hint), NULL },
+	{ "created_at", JSON_READ_INT64, offsetof(struct entry_data, created_at), NULL },
+	{ "additional_attributes", JSON_READ_ANY, offsetof(struct entry_data, attributes), NULL },
+	{ 0 },
+};
+static const struct json_shape entry_shape = { "common", "RegistrationEntry", sizeof(struct entry_data), entry_fields };
+
+static const struct json_field entries_fields[] = {
+	{ "entries", JSON_READ_OBJECTS, offsetof(struct entries_data, entries), &entry_shape },
+	{ 0 },
+};
+static const struct json_shape entries_shape = { "common", "RegistrationEntries", sizeof(struct entries_data),
+						 entries_fields };
+
+static const struct json_field ids_fields[] = { { "ids", JSON_READ_STRINGS, 0, NULL }, { 0 } };
+static const struct json_shape ids_shape = { "entryv1", "BatchDeleteEntryRequest", sizeof(struct strings), ids_fields };
+
+static enum code parse_id(const char *text, const char *what, struct arena *arena, Pb__SPIFFEID **out, struct err *err)
+{
+	enum code rc = convert_id(text, arena, out, err);
+
+	return rc == CODE_OK ? rc : err_wrap(err, rc, "invalid %s", what);
+}
+
+static void copy_selectors(const struct json_list *list, Pb__Entry *out, struct arena *arena)
+{
+	out->selectors = arena_alloc(arena, list->n * sizeof *out->selectors);
+	for (size_t i = 0; i < list->n; i++) {
+		const struct selector_data *data = list->items[i];
+		Pb__Selector *selector = arena_alloc(arena, sizeof *selector);
+
+		pb__selector__init(selector);
+		if (data != NULL) {
+			selector->type = data->type;
+			selector->value = data->value;
+		}
+		out->selectors[out->n_selectors++] = selector;
+	}
+}
+
+static enum code copy_attributes(const struct json *given, Pb__Entry *out, struct arena *arena, struct err *err)
+{
+	struct attributes_data data = { 0 };
+
+	if (given == NULL || given->kind == JSON_NULL)
+		return CODE_OK;
+	TRY(json_read_value(given, &attributes_shape, &data, arena, err));
+	out->additional_attributes = arena_alloc(arena, sizeof *out->additional_attributes);
+	pb__entry__additional_attributes__init(out->additional_attributes);
+	out->additional_attributes->disable_x509_svid_prefetch = data.no_prefetch;
+	out->additional_attributes->jwt_svid_include_jti = data.include_jti;
+	return CODE_OK;
+}
+
+static enum code to_proto(const struct entry_data *data, struct arena *arena, Pb__Entry **entry, struct err *err)
+{
+	Pb__Entry *out = arena_alloc(arena, sizeof *out);
+
+	if (data == NULL)
+		return err_set(err, CODE_INVALID_ARGUMENT, "missing registration entry");
+	pb__entry__init(out);
+	TRY(parse_id(data->spiffe_id, "SPIFFE ID", arena, &out->spiffe_id, err));
+	TRY(parse_id(data->parent_id, "parent ID", arena, &out->parent_id, err));
+	copy_selectors(&data->selectors, out, arena);
+	out->id = data->entry_id;
+	out->hint = data->hint;
+	out->x509_svid_ttl = data->x509_svid_ttl;
+	out->jwt_svid_ttl = data->jwt_svid_ttl;
+	out->federates_with = data->federates_with.items;
+	out->n_federates_with = data->federates_with.n;
+	out->dns_names = data->dns_names.items;
+	out->n_dns_names = data->dns_names.n;
+	out->admin = data->admin;
+	out->downstream = data->downstream;
+	out->store_svid = data->store_svid;
+	out->expires_at = data->expires_at;
+	out->revision_number = data->revision_number;
+	out->created_at = data->created_at;
+	TRY(copy_attributes(data->attributes, out, arena, err));
+	*entry = out;
+	return CODE_OK;
+}
+
+/* --- the file --- */
+
+struct entry_file {
+	enum entry_file_kind kind;
+	const struct json_shape *shape;
+	struct input *input;
+	size_t n;
+	size_t list; /* which of its lists of that name counts, from 1; 0: none has anything in it */
+};
+
+/* One way through the file. */
+struct walk {
+	struct entry_file *file;
+	struct arena *arena;     /* of the items since it was changed last */
+	const struct json *list; /* where the items come from now, */
+	size_t lists;            /* the how manieth that is */
+	/* judging */
+	struct err mistyped, unusable; /* the first of each kind; the former goes before the latter */
+	struct entry_notes *notes;
+	/* handing out */
+	entry_part_fn *run;
+	void *ctx;
+	const void *items[PART_ITEMS];
+	size_t n, bytes, before;
+};
+
+static enum code convert_item(const struct walk *walk, const void **item, struct err *err)
+{
+	Pb__Entry *entry;
+
+	if (walk->file->kind == ENTRY_FILE_IDS)
+		return CODE_OK;
+	TRY(to_proto(*item, walk->arena, &entry, err));
+	*item = entry;
+	return CODE_OK;
+}
+
+static void note_item(struct walk *walk, const struct json *item, const void *read)
+{
+	const struct entry_data *data = read;
+
+	if (walk->file->kind == ENTRY_FILE_DATA && data != NULL)
+		entry_note(walk->notes, item, &entry_shape, walk->file->n, data->spiffe_id, walk->arena);
+}
+
+static enum code judge_item(void *ctx, const struct json *item, const struct json *list,
+			    struct err *err __attribute__((unused)))
+{
+	struct walk *walk = ctx;
+	const void *read;
+
+	if (list != walk->list) {
+		walk->list = list;
+		walk->lists++;
+		walk->file->n = 0;
+		walk->unusable = (struct err){ 0 };
+	}
+	walk->file->n++;
+	if (walk->mistyped.code == CODE_OK &&
+	    json_read_item(item, walk->file->shape, &read, walk->arena, &walk->mistyped) == CODE_OK) {
+		note_item(walk, item, read);
+		if (walk->unusable.code == CODE_OK)
+			convert_item(walk, &read, &walk->unusable);
+	}
+	if (arena_used(walk->arena) > JUDGED_BYTES) {
+		arena_free(walk->arena);
+		walk->arena = arena_new();
+	}
+	return CODE_OK;
+}
+
+static const struct json *last_list(const struct entry_file *file, const struct json *doc)
+{
+	const struct json *found = NULL;
+
+	for (const struct json *at = doc->kind == JSON_OBJECT ? doc->first : NULL; at != NULL; at = at->next)
+		if (json_field_of(file->shape, at) != NULL && at->kind != JSON_NULL)
+			found = at;
+	return found;
+}
+
+static enum code walk_file(struct walk *walk,
+			   enum code (*each)(void *, const struct json *, const struct json *, struct err *),
+			   struct arena *arena, const struct json **doc, struct err *err)
+{
+	const struct json_source source = { input_read, walk->file->input };
+	const struct json_items items = { walk->file->shape->fields->name, &walk->arena, each, walk };
+
+	return json_walk(&source, &items, arena, doc, err);
+}
+
+static enum code judge(struct walk *walk, struct arena *arena, struct err *err)
+{
+	struct entry_file *file = walk->file;
+	const struct json *doc, *list;
+	void *read = arena_alloc(arena, file->shape->size);
+
+	TRY(walk_file(walk, judge_item, arena, &doc, err));
+	if (walk->mistyped.code != CODE_OK) {
+		*err = walk->mistyped;
+		return err->code;
+	}
+	TRY(json_read_value(doc, file->shape, read, arena, err));
+	list = last_list(file, doc);
+	if (list == NULL)
+		entry_note_no_list(walk->notes, file->shape->fields->name);
+	if (list == NULL || list != walk->list) { /* that one is empty */
+		file->n = 0;
+		return CODE_OK;
+	}
+	file->list = walk->lists;
+	if (walk->unusable.code != CODE_OK)
+		*err = walk->unusable;
+	return walk->unusable.code;
+}
+
+enum code entry_file_open(const char *path, enum entry_file_kind kind, struct entry_file **out, struct err *err)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	OWN_STRUCT(entry_file) file = xcalloc(1, sizeof *file);
+	struct entry_notes notes = { .arena = arena };
+	struct walk *walk = arena_zalloc(arena, sizeof *walk);
+	enum code rc;
+
+	file->kind = kind;
+	file->shape = kind == ENTRY_FILE_DATA ? &entries_shape : &ids_shape;
+	TRY(input_open(path, &file->input, err));
+	walk->file = file;
+	walk->notes = &notes;
+	walk->arena = arena_new();
+	rc = judge(walk, arena, err);
+	arena_free(walk->arena);
+	TRY(rc);
+	entry_notes_print(&notes);
+	*out = TAKE(file);
+	return CODE_OK;
+}
+
+void entry_file_close(struct entry_file *file)
+{
+	if (file == NULL)
+		return;
+	input_close(file->input);
+	free(file);
+}
+
+size_t entry_file_size(const struct entry_file *file)
+{
+	return file->n;
+}
+
+/* --- its parts --- */
+
+static enum code hand_out(struct walk *walk, struct err *err)
+{
+	struct entry_part part = { .n = walk->n, .before = walk->before, .arena = walk->arena };
+
+	if (walk->file->kind == ENTRY_FILE_DATA)
+		part.entries = (Pb__Entry **)walk->items;
+	else
+		part.ids = (const char **)walk->items;
+	TRY(walk->run(walk->ctx, &part, err));
+	walk->before += walk->n;
+	walk->n = walk->bytes = 0;
+	arena_free(walk->arena);
+	walk->arena = arena_new();
+	return CODE_OK;
+}
+
+static enum code gather_item(void *ctx, const struct json *item, const struct json *list, struct err *err)
+{
+	struct walk *walk = ctx;
+	const void *read;
+
+	if (list != walk->list) {
+		walk->list = list;
+		walk->lists++;
+	}
+	if (walk->lists != walk->file->list)
+		return CODE_OK;
+	TRY(json_read_item(item, walk->file->shape, &read, walk->arena, err));
+	TRY(convert_item(walk, &read, err));
+	walk->items[walk->n++] = read;
+	walk->bytes += walk->file->kind == ENTRY_FILE_DATA ? protobuf_c_message_get_packed_size(read) : strlen(read);
+	return walk->n == PART_ITEMS || walk->bytes >= PART_BYTES ? hand_out(walk, err) : CODE_OK;
+}
+
+enum code entry_file_parts(struct entry_file *file, entry_part_fn *run, void *ctx, struct err *err)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	struct walk *walk = arena_zalloc(arena, sizeof *walk);
+	const struct json *doc;
+	enum code rc;
+
+	*walk = (struct walk){ .file = file, .arena = arena_new(), .run = run, .ctx = ctx };
+	input_rewind(file->input);
+	rc = walk_file(walk, gather_item, arena, &doc, err);
+	if (rc == CODE_OK && (walk->n > 0 || walk->before == 0))
+		rc = hand_out(walk, err);
+	arena_free(walk->arena);
+	return rc;
+}

@@ -1,0 +1,477 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* `cluster ...`: what an operator asks of the cluster and orders it (peers.md "Commands"). The exit code
+ * tells a refusal (1: nothing changed) from what may have happened (2). */
+#include "base/clock.h"
+#include "cli/interrupt.h"
+#include "cli/reach.h"
+#include "cli/terminal.h"
+#include "cmd/cluster/cluster_print.h"
+#include "cmd/commands.h"
+
+#include "base/gotext.h"
+#include "base/gotime.h"
+#include "cluster.pb-c.h"
+#include "localauthority.pb-c.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#define RPC(method, reply_)                                                                                            \
+	{                                                                                                              \
+		"/" NAME ".cluster.v1.Cluster/" method, &pb__##reply_##__descriptor                                    \
+	}
+
+#define AUTHORITY_RPC(method, message)                                                                                 \
+	{                                                                                                              \
+		"/spire.api.server.localauthority.v1.LocalAuthority/" method, &pb__##message##_response__descriptor    \
+	}
+
+static const struct rpc wait_rpc = RPC("Wait", cluster_waited),
+			token_rpc = RPC("Token", cluster_token_answer), remove_rpc = RPC("Remove", cluster_removed),
+			leave_rpc = RPC("Leave", cluster_removed), rotate_rpc = RPC("RotateKey", cluster_key_rotated),
+			promote_rpc = RPC("Promote", cluster_member), demote_rpc = RPC("Demote", cluster_member),
+			transfer_rpc = RPC("Transfer", cluster_transferred),
+			replace_rpc = RPC("Replace", cluster_replaced),
+			pause_rpc = RPC("PauseAutopilot", cluster_autopilot_paused);
+
+enum { EXIT_UNKNOWN_OUTCOME = 2 };
+
+/* A change that was asked for and of which no refusal has come may have been made. */
+static enum code change(struct cli *cli, const struct rpc *rpc, const void *request, void *reply, struct err *err)
+{
+	enum code rc = cli_call(cli, rpc, request, reply, err);
+
+	if (rc == CODE_OK || !cli->sent)
+		return rc;
+	if (rc == CODE_DEADLINE_EXCEEDED || rc == CODE_CANCELLED || rc == CODE_UNKNOWN ||
+	    (rc == CODE_UNAVAILABLE && cli->lost)) {
+		cli->exit_code = EXIT_UNKNOWN_OUTCOME;
+		return err_set(err, rc,
+			       "%s\nThe change may still have been applied (outcome unknown). Check with `" NAME
+			       " cluster status`",
+			       err->text);
+	}
+	return rc;
+}
+
+/* --- token --- */
+
+struct token_options {
+	struct cli_flags cli;
+	int64_t ttl_ns, uses;
+	bool signer, spare;
+};
+
+static enum code run_token(struct cli *cli, const void *options, struct err *err)
+{
+	const struct token_options *o = options;
+	Pb__ClusterTokenRequest request = PB__CLUSTER_TOKEN_REQUEST__INIT;
+	Pb__ClusterTokenAnswer *answer;
+
+	if (o->ttl_ns < GO_SECOND)
+		return err_set(err, CODE_INVALID_ARGUMENT, "-ttl must be at least 1s");
+	if (o->uses < 1 || o->uses > UINT16_MAX)
+		return err_set(err, CODE_INVALID_ARGUMENT, "-uses must be between 1 and %d", UINT16_MAX);
+	request.ttl_s = o->ttl_ns / GO_SECOND;
+	request.uses = (uint32_t)o->uses;
+	request.signer = o->signer;
+	request.spare = o->spare;
+	TRY(cli_call(cli, &token_rpc, &request, &answer, err));
+	if (o->spare && !answer->spare)
+		return err_set(err, CODE_FAILED_PRECONDITION, "the server does not support spares; upgrade it first");
+	if (cli_json(cli))
+		printf("{\"token\":\"%s\",\"expires_at\":%" PRId64 "}\n", answer->token, answer->expires_at);
+	else
+		printf("Token: %s\n", answer->token);
+	return CODE_OK;
+}
+
+static const struct flag token_flags[] = {
+	CLI_FLAGS(struct token_options),
+	FLAG_DURATION(struct token_options, ttl_ns, "ttl", 600 * GO_SECOND, "How long the cluster token is valid"),
+	FLAG_INT(struct token_options, uses, "uses", 1, "Number of nodes that can join with the token"),
+	FLAG_BOOL(struct token_options, signer, "signer",
+		  "Join the node as a signer, a member that serves agents but never votes"),
+	FLAG_BOOL(struct token_options, spare, "spare",
+		  "Join the node as a spare, a non-voting member that serves agents and can replace a voter"),
+	FLAG_END,
+};
+const struct cli_command cmd_cluster_token = { { "cluster token", token_flags },
+					       sizeof(struct token_options),
+					       run_token };
+
+/* --- remove, leave --- */
+
+struct remove_options {
+	struct cli_flags cli;
+	bool revoke;
+	int64_t renew_ns;
+};
+
+static void print_removed(const struct cli *cli, const Pb__ClusterRemoved *removed)
+{
+	if (cli_json(cli))
+		cluster_print_removed(stdout, removed);
+	else
+		printf("Removed %s; %" PRIu32 " %s left, survives %" PRIu32 " %s\n", removed->name, removed->voters,
+		       cli_plural(removed->voters, "voter", "voters"), removed->survives,
+		       cli_plural(removed->survives, "failure", "failures"));
+}
+
+/* The one name behind the words; `optional`: none is fine. */
+static enum code one_name(const struct cli *cli, const char *verb, bool optional, const char **name, struct err *err)
+{
+	*name = "";
+	if (cli->rest.argc > 1 || (cli->rest.argc == 0 && !optional))
+		return err_set(err, CODE_INVALID_ARGUMENT, "usage: " NAME " cluster %s %s", verb,
+			       optional ? "[NAME]" : "NAME");
+	if (cli->rest.argc == 1)
+		*name = cli->rest.argv[0];
+	return CODE_OK;
+}
+
+/* One of the four calls by which an authority is ended. */
+static enum code end_authority(struct cli *cli, const Pb__StrayAuthority *stray, bool revoke, struct err *err)
+{
+	Pb__TaintX509AuthorityRequest taint_x509 = PB__TAINT_X509_AUTHORITY_REQUEST__INIT;
+	Pb__TaintJWTAuthorityRequest taint_jwt = PB__TAINT_JWTAUTHORITY_REQUEST__INIT;
+	Pb__RevokeX509AuthorityRequest revoke_x509 = PB__REVOKE_X509_AUTHORITY_REQUEST__INIT;
+	Pb__RevokeJWTAuthorityRequest revoke_jwt = PB__REVOKE_JWTAUTHORITY_REQUEST__INIT;
+	static const struct rpc rpcs[2][2] = {
+		{ AUTHORITY_RPC("TaintJWTAuthority", taint_jwtauthority), AUTHORITY_RPC("TaintX509Authority", taint_x509_authority) },
+		{ AUTHORITY_RPC("RevokeJWTAuthority", revoke_jwtauthority), AUTHORITY_RPC("RevokeX509Authority", revoke_x509_authority) },
+	};
+	const void *const requests[2][2] = { { &taint_jwt, &taint_x509 }, { &revoke_jwt, &revoke_x509 } };
+	bool x509 = strcmp(stray->kind, "x509") == 0;
+	enum code rc;
+	void *reply;
+
+	taint_x509.authority_id = taint_jwt.authority_id = revoke_x509.authority_id = revoke_jwt.authority_id = stray->authority_id;
+	rc = cli_call(cli, &rpcs[revoke][x509], requests[revoke][x509], &reply, err);
+	return rc == CODE_OK ? rc
+			     : err_wrap(err, rc, "could not %s %s authority %s", revoke ? "revoke" : "taint", x509 ? "X.509" : "JWT",
+					stray->authority_id);
+}
+
+/* Whoever has an SVID of theirs gets another one in between. */
+static enum code end_authorities(struct cli *cli, const Pb__ClusterRemoved *removed, int64_t renew_ns, struct err *err)
+{
+	unsigned n = 0;
+
+	interrupt_defer();
+	for (size_t i = 0; i < removed->n_authorities; i++) {
+		const Pb__StrayAuthority *stray = removed->authorities[i];
+
+		if (stray->upstream_authority_id[0] != '\0') {
+			cluster_print_stray(stderr, stray); /* all members hang on it: nothing to do unasked */
+			continue;
+		}
+		if (!stray->tainted)
+			TRY(end_authority(cli, stray, false, err));
+		n++;
+	}
+	terminal_busy(arena_printf(cli->arena, "Waiting %" PRId64 " s for agents to renew their SVIDs",
+				   renew_ns / GO_SECOND));
+	interrupt_sleep(n > 0 ? renew_ns / 1000000 : 0);
+	terminal_idle();
+	if (interrupted())
+		return err_set(err, CODE_CANCELLED,
+			       "interrupted: the authorities of %s are tainted but not yet revoked; run the same "
+			       "command again to finish",
+			       removed->name);
+	for (size_t i = 0; i < removed->n_authorities; i++)
+		if (removed->authorities[i]->upstream_authority_id[0] == '\0')
+			TRY(end_authority(cli, removed->authorities[i], true, err));
+	if (!cli_json(cli))
+		printf("Revoked %u %s of %s\n", n, cli_plural(n, "authority", "authorities"), removed->name);
+	return CODE_OK;
+}
+
+static enum code run_remove(struct cli *cli, const void *options, struct err *err)
+{
+	const struct remove_options *o = options;
+	Pb__ClusterRemoveRequest request = PB__CLUSTER_REMOVE_REQUEST__INIT;
+	Pb__ClusterRemoved *removed;
+
+	TRY(one_name(cli, "remove", false, &request.name, err));
+	TRY(change(cli, &remove_rpc, &request, &removed, err));
+	print_removed(cli, removed);
+	if (o->revoke && removed->is_self)
+		return err_set(err, CODE_FAILED_PRECONDITION,
+			       "%s cannot revoke its own authorities: run the same command on another member",
+			       removed->name);
+	if (o->revoke)
+		return end_authorities(cli, removed, o->renew_ns, err);
+	for (size_t i = 0; i < removed->n_authorities; i++)
+		cluster_print_stray(stderr, removed->authorities[i]);
+	return CODE_OK;
+}
+
+static enum code run_leave(struct cli *cli, const void *options __attribute__((unused)), struct err *err)
+{
+	Pb__ClusterLeaveRequest request = PB__CLUSTER_LEAVE_REQUEST__INIT;
+	Pb__ClusterRemoved *removed;
+
+	TRY(change(cli, &leave_rpc, &request, &removed, err));
+	print_removed(cli, removed);
+	if (!cli_json(cli))
+		terminal_say("Now disable the service on that node. Its authorities stay trusted until they expire; to "
+			     "revoke them now, run `" NAME " cluster remove %s -revoke` on a remaining member",
+			     removed->name);
+	return CODE_OK;
+}
+
+static const struct flag name_flags[] = { CLI_FLAGS(struct remove_options), FLAG_END };
+static const struct flag remove_flags[] = {
+	CLI_FLAGS(struct remove_options),
+	FLAG_BOOL(struct remove_options, revoke, "revoke", "Also taint and revoke the member's CAs and JWT keys"),
+	FLAG_DURATION(struct remove_options, renew_ns, "renewIn", 30 * GO_SECOND,
+		      "With -revoke: how long to wait between tainting and revoking, so that agents can renew"),
+	FLAG_END,
+};
+const struct cli_command cmd_cluster_remove = {
+	{ "cluster remove", remove_flags, "NAME" }, sizeof(struct remove_options), run_remove, .words = true
+};
+const struct cli_command cmd_cluster_leave = { { "cluster leave", name_flags },
+					       sizeof(struct remove_options),
+					       run_leave };
+
+/* --- promote, demote --- */
+
+static enum code run_promote(struct cli *cli, const void *options __attribute__((unused)), struct err *err)
+{
+	Pb__ClusterPromoteRequest request = PB__CLUSTER_PROMOTE_REQUEST__INIT;
+	Pb__ClusterMember *member;
+
+	TRY(one_name(cli, "promote", false, &request.name, err));
+	TRY(change(cli, &promote_rpc, &request, &member, err));
+	cluster_print_member(stdout, member, cli_json(cli));
+	return CODE_OK;
+}
+
+static enum code run_demote(struct cli *cli, const void *options __attribute__((unused)), struct err *err)
+{
+	Pb__ClusterDemoteRequest request = PB__CLUSTER_DEMOTE_REQUEST__INIT;
+	Pb__ClusterMember *member;
+
+	TRY(one_name(cli, "demote", false, &request.name, err));
+	TRY(change(cli, &demote_rpc, &request, &member, err));
+	cluster_print_member(stdout, member, cli_json(cli));
+	return CODE_OK;
+}
+
+const struct cli_command cmd_cluster_promote = {
+	{ "cluster promote", name_flags, "NAME" }, sizeof(struct remove_options), run_promote, .words = true
+};
+const struct cli_command cmd_cluster_demote = {
+	{ "cluster demote", name_flags, "NAME" }, sizeof(struct remove_options), run_demote, .words = true
+};
+
+/* --- replace, autopilot --- */
+
+static enum code run_replace(struct cli *cli, const void *options __attribute__((unused)), struct err *err)
+{
+	Pb__ClusterReplaceRequest request = PB__CLUSTER_REPLACE_REQUEST__INIT;
+	Pb__ClusterReplaced *done;
+
+	if (cli->rest.argc < 1 || cli->rest.argc > 2)
+		return err_set(err, CODE_INVALID_ARGUMENT,
+			       "usage: " NAME " cluster replace OLD [NEW] (OLD is a voter, NEW is a spare)");
+	request.name = cli->rest.argv[0];
+	request.successor = cli->rest.argc == 2 ? cli->rest.argv[1] : "";
+	TRY(change(cli, &replace_rpc, &request, &done, err));
+	if (cli_json(cli))
+		printf("{\"replaced\":\"%s\",\"successor\":\"%s\",\"voters\":%" PRIu32 ",\"survives\":%" PRIu32 "}\n",
+		       done->name, done->successor, done->voters, done->survives);
+	else
+		printf("Replaced %s with %s; %s is now a spare; %" PRIu32 " voters, survives %" PRIu32 " %s\n",
+		       done->name, done->successor, done->name, done->voters, done->survives,
+		       cli_plural(done->survives, "failure", "failures"));
+	return CODE_OK;
+}
+
+const struct cli_command cmd_cluster_replace = {
+	{ "cluster replace", name_flags, "OLD [NEW]" }, sizeof(struct remove_options), run_replace, .words = true
+};
+
+struct pause_options {
+	struct cli_flags cli;
+	int64_t for_ns;
+};
+
+static enum code set_pause(struct cli *cli, int64_t for_s, struct err *err)
+{
+	Pb__ClusterPauseAutopilotRequest request = PB__CLUSTER_PAUSE_AUTOPILOT_REQUEST__INIT;
+	Pb__ClusterAutopilotPaused *paused;
+	char until[GO_TIME_MAX] = "";
+
+	request.for_s = for_s;
+	TRY(change(cli, &pause_rpc, &request, &paused, err));
+	if (paused->until != 0)
+		go_time_rfc3339(paused->until, until);
+	if (cli_json(cli))
+		printf("{\"paused\":%s,\"until\":\"%s\"}\n", paused->until != 0 ? "true" : "false", until);
+	else if (paused->until != 0)
+		printf("Autopilot paused until %s\n", until);
+	else
+		printf("Autopilot resumed\n");
+	return CODE_OK;
+}
+
+static enum code run_pause(struct cli *cli, const void *options, struct err *err)
+{
+	const struct pause_options *o = options;
+
+	if (o->for_ns < GO_SECOND)
+		return err_set(err, CODE_INVALID_ARGUMENT, "-for must be at least 1s");
+	return set_pause(cli, o->for_ns / GO_SECOND, err);
+}
+
+static enum code run_resume(struct cli *cli, const void *options __attribute__((unused)), struct err *err)
+{
+	return set_pause(cli, 0, err);
+}
+
+static const struct flag pause_flags[] = {
+	CLI_FLAGS(struct pause_options),
+	FLAG_DURATION(struct pause_options, for_ns, "for", 3600 * GO_SECOND, "How long to pause the autopilot"),
+	FLAG_END,
+};
+const struct cli_command cmd_cluster_pause = { { "cluster autopilot pause", pause_flags },
+					       sizeof(struct pause_options),
+					       run_pause };
+const struct cli_command cmd_cluster_resume = { { "cluster autopilot resume", name_flags },
+						sizeof(struct remove_options),
+						run_resume };
+
+/* --- transfer --- */
+
+static enum code run_transfer(struct cli *cli, const void *options __attribute__((unused)), struct err *err)
+{
+	Pb__ClusterTransferRequest request = PB__CLUSTER_TRANSFER_REQUEST__INIT;
+	Pb__ClusterTransferred *done;
+
+	TRY(one_name(cli, "transfer", true, &request.name, err));
+	TRY(change(cli, &transfer_rpc, &request, &done, err));
+	if (cli_json(cli))
+		printf("{\"leader\":\"%s\",\"term\":%" PRIu64 ",\"stalled_ms\":%" PRId64 "}\n", done->leader,
+		       done->term, done->stalled_ms);
+	else
+		printf("Leader: %s (term %" PRIu64 "), writes stalled %" PRId64 " ms\n", done->leader, done->term,
+		       done->stalled_ms);
+	return CODE_OK;
+}
+
+const struct cli_command cmd_cluster_transfer = {
+	{ "cluster transfer", name_flags, "[NAME]" }, sizeof(struct remove_options), run_transfer, .words = true
+};
+
+/* --- rotate-key --- */
+
+struct rotate_options {
+	struct cli_flags cli;
+	bool force;
+};
+
+static enum code run_rotate(struct cli *cli, const void *options, struct err *err)
+{
+	Pb__ClusterRotateKeyRequest request = PB__CLUSTER_ROTATE_KEY_REQUEST__INIT;
+	Pb__ClusterKeyRotated *rotated;
+	struct reach *reach;
+
+	TRY(cli_reach(cli, &reach, err));
+	if (reach_server(reach, 1) != NULL)
+		return err_set(err, CODE_INVALID_ARGUMENT,
+			       "-server must list exactly one server: the node whose peer key to rotate");
+	request.force = ((const struct rotate_options *)options)->force;
+	TRY(change(cli, &rotate_rpc, &request, &rotated, err));
+	if (cli_json(cli)) {
+		printf("{\"node\":\"%s\",\"peer_key\":\"%s\",\"pending\":\"%s\"}\n", rotated->name, rotated->peer_key,
+		       rotated->pending);
+		return CODE_OK;
+	}
+	printf("Peer key of %s: %s\n", rotated->name, rotated->peer_key);
+	if (rotated->pending[0] != '\0')
+		fprintf(stderr,
+			"Warning: the previous peer key stays valid until %s %s applied the new key; to revoke it now, "
+			"run `cluster rotate-key -force`\n",
+			rotated->pending, strchr(rotated->pending, ',') == NULL ? "has" : "have");
+	return CODE_OK;
+}
+
+static const struct flag rotate_flags[] = {
+	CLI_FLAGS(struct rotate_options),
+	FLAG_BOOL(struct rotate_options, force, "force",
+		  "Revoke the previous peer key immediately, even if some members do not have the new key yet"),
+	FLAG_END,
+};
+const struct cli_command cmd_cluster_rotate_key = { { "cluster rotate-key", rotate_flags },
+						    sizeof(struct rotate_options),
+						    run_rotate };
+
+/* --- wait --- */
+
+enum { WAIT_ASK_MS = 2000, WAIT_PAUSE_MS = 100, WAIT_LAST_MS = 1000 };
+
+struct wait_options {
+	struct cli_flags cli;
+	int64_t revision, members;
+	bool all, leader;
+};
+
+/* For a person the server is asked for a while at a time: each answer says what is missing, and is a line in its log. A server that is
+ * not there yet is waited for, too. */
+static enum code wait_until(struct cli *cli, const Pb__ClusterWaitRequest *request, int64_t end_ms, struct err *err)
+{
+	bool moves = request->all && request->revision == 0; /* each call would wait for a later revision */
+	Pb__ClusterWaited *reached;
+	struct reach *reach;
+
+	TRY(cli_reach(cli, &reach, err));
+	for (int64_t ask_ms = WAIT_ASK_MS;; ask_ms += cli->sent ? WAIT_ASK_MS : 0) {
+		int64_t left_ms = end_ms - clock_mono_ms();
+		enum code rc;
+
+		reach_set_timeout(reach, moves || reach_by_tcp(reach) || terminal_width(stderr) == 0 || left_ms < 2 * ask_ms ? left_ms : ask_ms);
+		rc = cli_call(cli, &wait_rpc, request, &reached, err);
+		if ((rc != CODE_UNAVAILABLE && rc != CODE_DEADLINE_EXCEEDED) || clock_mono_ms() + WAIT_LAST_MS >= end_ms)
+			return rc;
+		terminal_progress("Waiting: %s", cli->sent ? cli_reason(err) : "cannot connect to the server");
+		client_close(TAKE(cli->client));
+		interrupt_sleep(WAIT_PAUSE_MS);
+	}
+}
+
+static enum code run_wait(struct cli *cli, const void *options, struct err *err)
+{
+	const struct wait_options *o = options;
+	Pb__ClusterWaitRequest request = PB__CLUSTER_WAIT_REQUEST__INIT;
+
+	if (o->revision < 0 || o->members < 0 || o->members > UINT16_MAX)
+		return err_set(err, CODE_INVALID_ARGUMENT,
+			       "-revision and -members must not be negative, and -members must be at most 65535");
+	if (o->revision == 0 && o->members == 0 && !o->all && !o->leader)
+		return err_set(err, CODE_INVALID_ARGUMENT,
+			       "specify what to wait for: -revision, -all, -members or -leader");
+	request.revision = (uint64_t)o->revision;
+	request.members = (uint32_t)o->members;
+	request.all = o->all;
+	request.leader = o->leader;
+	TRY(BUSY("Waiting", wait_until(cli, &request, clock_mono_ms() + o->cli.timeout_ns / 1000000, err)));
+	if (cli_json(cli))
+		printf("{}\n");
+	return CODE_OK;
+}
+
+static const struct flag wait_flags[] = {
+	CLI_FLAGS(struct wait_options),
+	FLAG_INT(struct wait_options, revision, "revision", 0, "Wait until the node has applied this revision"),
+	FLAG_BOOL(struct wait_options, all, "all",
+		  "Wait until every reachable member has applied -revision (default: the node's current revision)"),
+	FLAG_INT(struct wait_options, members, "members", 0,
+		 "Wait until this many members are up (voters, spares and signers, but not learners)"),
+	FLAG_BOOL(struct wait_options, leader, "leader", "Wait until the cluster has a leader"),
+	FLAG_END,
+};
+const struct cli_command cmd_cluster_wait = { { "cluster wait", wait_flags }, sizeof(struct wait_options), run_wait };

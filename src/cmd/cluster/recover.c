@@ -1,0 +1,175 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* `cluster recover` (peers.md "Commands"): offline, on a data directory whose server is stopped. */
+#include "cmd/commands.h"
+
+#include "base/log.h"
+#include "cli/print.h"
+#include "cli/terminal.h"
+#include "raft/offline.h"
+
+#include <inttypes.h>
+#include <jansson.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+struct recover_options {
+	struct cli_flags cli;
+	struct strings data_dirs;
+	bool dry_run, yes;
+};
+
+/* --- what each directory holds --- */
+
+/* In the order of consensus: who would be elected. */
+static bool is_further(const struct offline_about *a, const struct offline_about *b)
+{
+	return a->last_term != b->last_term ? a->last_term > b->last_term : a->last > b->last;
+}
+
+static void print_about(const struct offline_about *about)
+{
+	printf("Data directory   : %s\n", about->data_dir);
+	printf("Node             : %s (member %" PRIu64 " of cluster %s, epoch %" PRIu64 ")\n",
+	       about->name[0] == '\0' ? "-" : about->name, about->member, about->cluster_id, about->epoch);
+	printf("Trust domain     : %s\n", about->trust_domain);
+	printf("Voters           : %u (%s)\n", about->n_voters, about->voters);
+	printf("State            : revision %" PRIu64 "\n", about->applied);
+	printf("Log              : up to revision %" PRIu64 " (term %" PRIu64 ")\n", about->last, about->last_term);
+}
+
+static json_t *about_object(const struct offline_about *about)
+{
+	return json_pack("{s:s, s:s, s:I, s:s, s:I, s:s, s:i, s:s, s:I, s:I, s:I, s:b}", "data_dir", about->data_dir,
+			 "name", about->name, "member", (json_int_t)about->member, "cluster_id", about->cluster_id,
+			 "epoch", (json_int_t)about->epoch, "trust_domain", about->trust_domain, "voters",
+			 (int)about->n_voters, "voter_names", about->voters, "applied", (json_int_t)about->applied,
+			 "last", (json_int_t)about->last, "last_term", (json_int_t)about->last_term, "alone",
+			 about->alone);
+}
+
+static void print_outlook(const struct offline_about *best, size_t n)
+{
+	if (n > 1)
+		printf("\n%s has the most recent Raft log. Recover only that data directory.\n", best->data_dir);
+	if (best->alone) {
+		printf("\nThis node is already a single-node cluster and needs no recovery. Start the server.\n");
+		return;
+	}
+	printf("\nRecovery would make this node a single-node cluster (epoch %" PRIu64
+	       ") and apply its whole Raft log.\nAll other members would be removed permanently.\n"
+	       "May be lost           : what other members committed after revision %" PRIu64 "\n"
+	       "May come back         : what was written up to that revision but never acknowledged to a client\n"
+	       "Agents                : those that renewed after that revision keep working; those that first "
+	       "attested after it must attest again\n"
+	       "Tokens                : join tokens and cluster tokens are revoked\n",
+	       best->epoch + 1, best->last);
+}
+
+static enum code dry_run(struct cli *cli, const struct recover_options *o, struct err *err)
+{
+	struct offline_about best = { 0 };
+	json_t *all = json_array();
+
+	for (size_t i = 0; i < o->data_dirs.n; i++) {
+		struct offline_about about;
+		enum code rc = offline_look(o->data_dirs.items[i], cli->arena, &about, err);
+
+		if (rc != CODE_OK) {
+			json_decref(all);
+			return rc;
+		}
+		if (i == 0 || is_further(&about, &best))
+			best = about;
+		json_array_append_new(all, about_object(&about));
+		if (cli_json(cli))
+			continue;
+		printf("%s", i == 0 ? "" : "\n");
+		print_about(&about);
+	}
+	if (cli_json(cli)) {
+		print_object(stdout, json_pack("{s:s, s:I, s:O}", "furthest", best.data_dir, "epoch",
+				       (json_int_t)best.epoch + !best.alone, "directories", all));
+	} else {
+		print_outlook(&best, o->data_dirs.n);
+	}
+	json_decref(all);
+	return CODE_OK;
+}
+
+/* --- doing it --- */
+
+static enum code ask(const struct offline_about *about, struct err *err)
+{
+	if (!isatty(STDIN_FILENO))
+		return err_set(err, CODE_FAILED_PRECONDITION,
+			       "recovery cannot be undone and standard input is not a terminal; pass -yes to confirm");
+	print_about(about);
+	print_outlook(about, 1);
+	return terminal_confirm(
+		stdout, "The other members must never be started again with their current data directories.", err);
+}
+
+static void print_recovered(const struct cli *cli, const struct offline_about *before,
+			    const struct restore_report *report, uint64_t epoch, uint64_t revision)
+{
+	if (cli_json(cli)) {
+		print_object(stdout, json_pack("{s:s, s:s, s:I, s:I, s:I, s:I, s:I, s:I, s:I}", "name", before->name,
+				       "cluster_id", before->cluster_id, "epoch", (json_int_t)epoch, "revision",
+				       (json_int_t)revision, "entries", (json_int_t)report->entries, "agents",
+				       (json_int_t)report->agents, "agents_marked", (json_int_t)report->marked,
+				       "tokens_withdrawn", (json_int_t)report->tokens, "members_removed",
+				       (json_int_t)report->members));
+		return;
+	}
+	printf("Recovered        : %s is now a single-node cluster, epoch %" PRIu64 ", revision %" PRIu64 "\n",
+	       before->name[0] == '\0' ? before->data_dir : before->name, epoch, revision);
+	printf("Entries          : %" PRIu64 "\n", report->entries);
+	printf("Agents           : %" PRIu64 " (%" PRIu64
+	       " may present one SVID that is newer than the recovered state)\n",
+	       report->agents, report->marked);
+	printf("Withdrawn        : %" PRIu64 " join tokens, and all cluster tokens\n", report->tokens);
+	printf("Removed          : %" PRIu64 " members; empty their data directories before they rejoin\n",
+	       report->members);
+	printf("May be lost      : what other members committed after revision %" PRIu64 "\n", before->last);
+	printf("Now start the server, then add nodes with `" NAME " cluster token`\n");
+}
+
+static enum code run_recover(struct cli *cli, const void *options, struct err *err)
+{
+	const struct recover_options *o = options;
+	struct offline_about about;
+	struct restore_report report;
+	uint64_t epoch, revision;
+
+	log_set_level(LOG_ERROR); /* standard output is the report's */
+	if (o->data_dirs.n == 0)
+		return err_set(err, CODE_INVALID_ARGUMENT,
+			       "-dataDir is required: the data directory of the surviving node");
+	if (o->dry_run)
+		return dry_run(cli, o, err);
+	if (o->data_dirs.n > 1)
+		return err_set(
+			err, CODE_INVALID_ARGUMENT,
+			"only one node can be recovered: pass a single -dataDir, or add -dry-run to compare several");
+	TRY(offline_look(o->data_dirs.items[0], cli->arena, &about, err));
+	if (!o->yes && !about.alone)
+		TRY(ask(&about, err));
+	TRY(BUSY("Recovering", offline_recover(about.data_dir, cli->arena, &report, &epoch, &revision, err)));
+	print_recovered(cli, &about, &report, epoch, revision);
+	return CODE_OK;
+}
+
+static const struct flag recover_flags[] = {
+	CLI_OUTPUT_FLAG(struct recover_options),
+	FLAG_STRINGS(struct recover_options, data_dirs, "dataDir",
+		     "Data directory of the surviving node, whose server must be stopped (repeatable with -dry-run)"),
+	FLAG_BOOL(struct recover_options, dry_run, "dry-run",
+		  "Show the state of each data directory and what may be lost, and change nothing"),
+	FLAG_BOOL(struct recover_options, yes, "yes", "Do not ask for confirmation"),
+	FLAG_END,
+};
+const struct cli_command cmd_cluster_recover = { { "cluster recover", recover_flags },
+						 sizeof(struct recover_options),
+						 run_recover };

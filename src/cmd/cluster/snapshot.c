@@ -1,0 +1,289 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* `snapshot save` and `snapshot inspect` (peers.md "Commands"). A file that is fetched has a name of its own
+ * until it is whole, verified and synced: a save that is cut short leaves what was there before. */
+#include "cmd/cluster/snapshot.h"
+
+#include "base/clock.h"
+#include "base/file.h"
+#include "base/gotime.h"
+#include "cli/interrupt.h"
+#include "cli/print.h"
+#include "cli/reach.h"
+#include "cli/terminal.h"
+#include "client/client.h"
+#include "cluster.pb-c.h"
+#include "cmd/commands.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <jansson.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#define SAVE "/" NAME ".cluster.v1.Cluster/SnapshotSave"
+
+enum code snapshot_file(const struct cli *cli, const char *command, const char **path, struct err *err)
+{
+	if (cli->rest.argc != 1)
+		return err_set(err, CODE_INVALID_ARGUMENT,
+			       "expected exactly one snapshot file; usage: " NAME " %s FILE", command);
+	*path = cli->rest.argv[0];
+	return CODE_OK;
+}
+
+enum code snapshot_check(struct cli *cli, const char *path, struct snapshot_about *out, struct err *err)
+{
+	return BUSY("Verifying the snapshot", snapshot_verify(path, NULL, cli->arena, out, err));
+}
+
+/* --- printing --- */
+
+const char *snapshot_digest_hex(const struct snapshot_about *about, struct arena *arena)
+{
+	OWN_BUF hex = { 0 };
+
+	buf_hex(&hex, about->digest, sizeof about->digest);
+	return arena_strdup(arena, buf_text(&hex));
+}
+
+static void print_json(const struct cli *cli, FILE *out, const char *path, const struct snapshot_about *about)
+{
+	const Pb__SnapshotHead *head = about->head;
+	const Pb__SnapshotEnd *end = about->end;
+	OWN_BUF content = { 0 };
+	char time[GO_TIME_MAX];
+	json_t *object;
+
+	buf_hex(&content, end->content.data, end->content.len);
+	object = json_pack("{s:s, s:s, s:s, s:I, s:I, s:s, s:s, s:s, s:I, s:I, s:I, s:I, s:I, s:I, s:s, s:s}", "file",
+			   path, "trust_domain", head->trust_domain, "cluster_id", head->cluster_id, "epoch",
+			   (json_int_t)head->epoch, "revision", (json_int_t)head->revision, "taken_at",
+			   go_time_rfc3339(head->taken_at, time), "node", head->node, "version", head->software,
+			   "entries", (json_int_t)end->entries, "agents", (json_int_t)end->agents, "bundles",
+			   (json_int_t)end->bundles, "relationships", (json_int_t)end->relationships, "members",
+			   (json_int_t)end->members, "bytes", (json_int_t)about->len, "content", buf_text(&content),
+			   "digest", snapshot_digest_hex(about, cli->arena));
+	print_object(out, object);
+}
+
+void snapshot_print(const struct cli *cli, FILE *out, const char *path, const struct snapshot_about *about)
+{
+	const Pb__SnapshotHead *head = about->head;
+	const Pb__SnapshotEnd *end = about->end;
+	char time[GO_TIME_MAX];
+
+	if (cli_json(cli)) {
+		print_json(cli, out, path, about);
+		return;
+	}
+	fprintf(out, "Snapshot         : %s (%" PRIu64 " bytes)\n", path, about->len);
+	fprintf(out, "Trust domain     : %s\n", printable(head->trust_domain));
+	if (head->cluster_id[0] != '\0')
+		fprintf(out, "Cluster          : %s\n", printable(head->cluster_id));
+	fprintf(out, "Epoch            : %" PRIu64 "\n", head->epoch);
+	fprintf(out, "Revision         : %" PRIu64 "\n", head->revision);
+	fprintf(out, "Taken at         : %s%s%s\n", go_time_rfc3339(head->taken_at, time),
+		head->node[0] != '\0' ? " on " : "", printable(head->node));
+	fprintf(out, "Entries          : %" PRIu64 "\n", end->entries);
+	fprintf(out, "Agents           : %" PRIu64 "\n", end->agents);
+	fprintf(out, "Federated bundles: %" PRIu64 "\n", end->bundles);
+	fprintf(out, "Relationships    : %" PRIu64 "\n", end->relationships);
+	fprintf(out, "Digest           : sha256:%s\n", snapshot_digest_hex(about, cli->arena));
+}
+
+/* --- save --- */
+
+static enum code write_piece(int fd, const char *path, const Pb__SnapshotPiece *piece, uint64_t *at, struct err *err)
+{
+	if (!file_pwrite(fd, piece->data.data, piece->data.len, *at))
+		return err_errno(err, CODE_INTERNAL, errno, "write", path);
+	*at += piece->data.len;
+	return CODE_OK;
+}
+
+static enum code receive(struct client *client, int fd, const char *path, uint64_t *at, struct err *err)
+{
+	Pb__SnapshotSaveRequest request = PB__SNAPSHOT_SAVE_REQUEST__INIT;
+	uint64_t length = 0;
+
+	TRY(client_stream(client, SAVE, err));
+	TRY(client_send(client, &request, err));
+	TRY(client_send_end(client, err));
+	for (;;) {
+		OWN_STRUCT(arena) arena = arena_new();
+		void *message = NULL;
+
+		TRY(client_recv(client, &pb__snapshot_piece__descriptor, arena, &message, err));
+		if (message == NULL)
+			break;
+		if (*at == 0)
+			length = ((const Pb__SnapshotPiece *)message)->length;
+		TRY(write_piece(fd, path, message, at, err));
+	}
+	if (*at != length || length == 0)
+		return err_set(err, CODE_DATA_LOSS,
+			       "incomplete snapshot: the server sent %" PRIu64 " of %" PRIu64 " bytes", *at, length);
+	return CODE_OK;
+}
+
+/* The next server is asked as long as nothing has come of one. */
+static enum code receive_from_any(struct cli *cli, int fd, const char *path, struct err *err)
+{
+	struct reach *reach;
+	uint64_t at = 0;
+	enum code rc;
+
+	TRY(cli_reach(cli, &reach, err));
+	reach_begin(reach, SAVE);
+	do {
+		rc = cli->client != NULL ? CODE_OK : reach_open(reach, reach_left_ms(reach), &cli->client, err);
+		if (rc == CODE_OK) {
+			client_timeout(cli->client, reach_left_ms(reach));
+			rc = receive(cli->client, fd, path, &at, err);
+			client_stream_end(cli->client);
+		}
+		if (rc != CODE_UNAVAILABLE || at > 0 || !reach_has_others(reach))
+			break;
+		client_close(TAKE(cli->client));
+	} while (reach_next(reach));
+	if (rc != CODE_OK)
+		return err_set(err, rc, "rpc error: code = %s desc = %s", code_name((int)rc), err->text);
+	return CODE_OK;
+}
+
+static enum code fetch(struct cli *cli, const char *temporary, struct snapshot_about *out, struct err *err)
+{
+	int fd = open(temporary, O_RDWR | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
+	enum code rc;
+
+	if (fd < 0)
+		return err_errno(err, CODE_INVALID_ARGUMENT, errno, "open", temporary);
+	terminal_busy("Taking a snapshot");
+	rc = receive_from_any(cli, fd, temporary, err);
+	if (rc == CODE_OK && fsync(fd) != 0)
+		rc = err_errno(err, CODE_INTERNAL, errno, "sync", temporary);
+	close(fd);
+	terminal_idle();
+	TRY(rc);
+	return snapshot_check(cli, temporary, out, err);
+}
+
+enum code snapshot_fetch(struct cli *cli, const char *path, struct snapshot_about *out, struct err *err)
+{
+	const char *temporary = arena_printf(cli->arena, "%s.part", path);
+	struct stat st;
+	enum code rc;
+
+	if (stat(path, &st) == 0 && !S_ISREG(st.st_mode))
+		return err_set(err, CODE_INVALID_ARGUMENT,
+			       "refusing to replace \"%s\", which is not a regular file; choose another path, or - for "
+			       "standard output",
+			       path);
+	interrupt_removes(temporary);
+	rc = fetch(cli, temporary, out, err);
+	if (rc == CODE_OK && (rename(temporary, path) != 0 || !file_sync_parent(path)))
+		rc = err_errno(err, CODE_INTERNAL, errno, "rename", temporary);
+	if (rc != CODE_OK)
+		unlink(temporary);
+	interrupt_removes(NULL);
+	return rc;
+}
+
+/* --- standard streams: into and out of a container that has no shell and no place for files --- */
+
+static enum code copy(FILE *from, FILE *to, struct err *err)
+{
+	char piece[4096];
+	size_t n;
+
+	while ((n = fread(piece, 1, sizeof piece, from)) > 0)
+		if (fwrite(piece, 1, n, to) != n)
+			return err_errno(err, CODE_INTERNAL, errno, "write", "the snapshot");
+	if (ferror(from) || fflush(to) != 0)
+		return err_errno(err, CODE_INTERNAL, errno, "copy", "the snapshot");
+	return CODE_OK;
+}
+
+/* A file without a name, and a path that leads to it as long as it is open. */
+static enum code open_unnamed(struct arena *arena, FILE **file, const char **path, struct err *err)
+{
+	*file = tmpfile();
+	if (*file == NULL)
+		return err_errno(err, CODE_INTERNAL, errno, "create a temporary file in", P_tmpdir);
+	*path = arena_printf(arena, "/proc/self/fd/%d", fileno(*file));
+	return CODE_OK;
+}
+
+/* Whole and verified before the first byte is printed. */
+static enum code fetch_to_stdout(struct cli *cli, struct snapshot_about *out, struct err *err)
+{
+	const char *path = NULL;
+	FILE *file;
+	enum code rc;
+
+	TRY(open_unnamed(cli->arena, &file, &path, err));
+	rc = fetch(cli, path, out, err);
+	if (rc == CODE_OK)
+		rc = copy(file, stdout, err);
+	fclose(file);
+	return rc;
+}
+
+enum code snapshot_fetch_unnamed(struct cli *cli, const char **path, struct snapshot_about *out, struct err *err)
+{
+	FILE *file; /* open until this process ends */
+
+	TRY(open_unnamed(cli->arena, &file, path, err));
+	return fetch(cli, *path, out, err);
+}
+
+enum code snapshot_from_stdin(struct cli *cli, const char **path, struct err *err)
+{
+	FILE *file; /* open until this process ends */
+
+	TRY(open_unnamed(cli->arena, &file, path, err));
+	return copy(stdin, file, err);
+}
+
+struct save_options {
+	struct cli_flags cli;
+};
+
+static enum code run_save(struct cli *cli, const void *options __attribute__((unused)), struct err *err)
+{
+	struct snapshot_about about;
+	const char *path;
+	bool printed;
+
+	TRY(snapshot_file(cli, "snapshot save", &path, err));
+	printed = strcmp(path, "-") == 0;
+	TRY(printed ? fetch_to_stdout(cli, &about, err) : snapshot_fetch(cli, path, &about, err));
+	snapshot_print(cli, printed ? stderr : stdout, path, &about);
+	return CODE_OK;
+}
+
+static const struct flag save_flags[] = { CLI_LONG_FLAGS(struct save_options), FLAG_END };
+const struct cli_command cmd_snapshot_save = {
+	{ "snapshot save", save_flags, "FILE" }, sizeof(struct save_options), run_save, .words = true
+};
+
+/* --- inspect --- */
+
+static enum code run_inspect(struct cli *cli, const void *options __attribute__((unused)), struct err *err)
+{
+	struct snapshot_about about;
+	const char *path;
+
+	TRY(snapshot_file(cli, "snapshot inspect", &path, err));
+	TRY(snapshot_check(cli, path, &about, err));
+	snapshot_print(cli, stdout, path, &about);
+	return CODE_OK;
+}
+
+static const struct flag inspect_flags[] = { CLI_OUTPUT_FLAG(struct save_options), FLAG_END };
+const struct cli_command cmd_snapshot_inspect = {
+	{ "snapshot inspect", inspect_flags, "FILE" }, sizeof(struct save_options), run_inspect, .words = true
+};

@@ -1,0 +1,27 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef CMD_CLUSTER_SNAPSHOT_H
+#define CMD_CLUSTER_SNAPSHOT_H
+
+#include "cli/cli.h"
+#include "store/snapshot.h"
+
+#include <stdio.h>
+
+/* What the commands about snapshots share. */
+
+/* The file `path` is made from what a node sends: whole, verified and synced before it gets its name. */
+enum code snapshot_fetch(struct cli *cli, const char *path, struct snapshot_about *out, struct err *err);
+/* The same into a file that goes with this process. */
+enum code snapshot_fetch_unnamed(struct cli *cli, const char **path, struct snapshot_about *out, struct err *err);
+enum code snapshot_check(struct cli *cli, const char *path, struct snapshot_about *out, struct err *err); /* snapshot_verify */
+
+void snapshot_print(const struct cli *cli, FILE *out, const char *path, const struct snapshot_about *about);
+const char *snapshot_digest_hex(const struct snapshot_about *about, struct arena *arena);
+
+/* What standard input has, as a file. */
+enum code snapshot_from_stdin(struct cli *cli, const char **path, struct err *err);
+
+/* The one word behind the command: the file. */
+enum code snapshot_file(const struct cli *cli, const char *command, const char **path, struct err *err);
+
+#endif

@@ -1,0 +1,118 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* `status` and `cluster status`: the verdict, and each problem with its remedy. `status` needs no cluster. */
+#include "api/cluster/cluster_problems.h"
+#include "cli/health.h"
+#include "cli/print.h"
+#include "cmd/cluster/cluster_print.h"
+#include "cmd/commands.h"
+
+#include "agent.pb-c.h"
+#include "bundle.pb-c.h"
+#include "entry.pb-c.h"
+
+#include <jansson.h>
+#include <string.h>
+
+#define SPIRE "/spire.api.server."
+static const struct rpc bundle_rpc = { SPIRE "bundle.v1.Bundle/GetBundle", &pb__bundle__descriptor },
+			entries_rpc = { SPIRE "entry.v1.Entry/CountEntries", &pb__count_entries_response__descriptor },
+			agents_rpc = { SPIRE "agent.v1.Agent/CountAgents", &pb__count_agents_response__descriptor };
+
+static const struct rpc status_rpc = { "/" NAME ".cluster.v1.Cluster/Status", &pb__cluster_status__descriptor };
+
+enum { EXIT_DEGRADED = 3, EXIT_NO_QUORUM = 4 }; /* 1 and 2 mean that the command itself failed */
+
+struct status_options {
+	struct cli_flags cli;
+	bool check;
+};
+
+static enum code check_verdict(struct cli *cli, const struct status_options *options, const Pb__ClusterStatus *status,
+			       struct err *err)
+{
+	if (!options->check || strcmp(status->health, "healthy") == 0)
+		return CODE_OK;
+	cli->exit_code = status->quorum ? EXIT_DEGRADED : EXIT_NO_QUORUM;
+	return err_set(err, CODE_ABORTED, "health check failed: %s", printable(status->health));
+}
+
+static void assess_single(struct cli *cli, Pb__ClusterStatus *status)
+{
+	struct err why = { 0 };
+
+	status->quorum = true;
+	if (health_check_server(cli, &why) != CODE_OK) {
+		struct cluster_problem problem = {
+			.code = "out_of_service",
+			.text = arena_printf(cli->arena, "the server is unhealthy: %s", why.text),
+			.remedy =
+				"Check the server's log. The /ready endpoint of health_checks shows which check fails.",
+			.degrades = true,
+		};
+
+		cluster_add_problem(cli->arena, status, &problem);
+	}
+	cluster_conclude(cli->arena, status);
+}
+
+static enum code show_single(struct cli *cli, const struct status_options *options, struct err *err)
+{
+	Pb__GetBundleRequest get_bundle = PB__GET_BUNDLE_REQUEST__INIT;
+	Pb__CountEntriesRequest count_entries = PB__COUNT_ENTRIES_REQUEST__INIT;
+	Pb__CountAgentsRequest count_agents = PB__COUNT_AGENTS_REQUEST__INIT;
+	Pb__ClusterStatus status = PB__CLUSTER_STATUS__INIT;
+	Pb__CountEntriesResponse *entries;
+	Pb__CountAgentsResponse *agents;
+	Pb__Bundle *bundle;
+
+	TRY(cli_call(cli, &bundle_rpc, &get_bundle, &bundle, err));
+	TRY(cli_call(cli, &entries_rpc, &count_entries, &entries, err));
+	TRY(cli_call(cli, &agents_rpc, &count_agents, &agents, err));
+	assess_single(cli, &status);
+	if (cli_json(cli)) {
+		print_object(stdout, json_pack("{s:s, s:s, s:i, s:i, s:s, s:o}", "cluster_id", "", "trust_domain",
+					       bundle->trust_domain, "entries", entries->count, "agents", agents->count,
+					       "health", status.health, "problems", cluster_problems_json(&status)));
+		return check_verdict(cli, options, &status, err);
+	}
+	printf("Health           : %s\n", status.health);
+	printf("Cluster          : none, a single server\n");
+	printf("Trust domain     : %s\n", printable(bundle->trust_domain));
+	printf("Entries          : %d\n", entries->count);
+	printf("Agents           : %d\n", agents->count);
+	cluster_print_problems(stdout, &status);
+	return check_verdict(cli, options, &status, err);
+}
+
+static enum code show_cluster(struct cli *cli, const void *options, struct err *err)
+{
+	Pb__ClusterStatusRequest request = PB__CLUSTER_STATUS_REQUEST__INIT;
+	Pb__ClusterStatus *status;
+
+	TRY(cli_call(cli, &status_rpc, &request, &status, err));
+	if (status->health[0] == '\0')
+		cluster_conclude(cli->arena, status);
+	if (cli_json(cli))
+		cluster_print_json(stdout, status);
+	else
+		cluster_print_pretty(stdout, status);
+	return check_verdict(cli, options, status, err);
+}
+
+static enum code show_any(struct cli *cli, const void *options, struct err *err)
+{
+	enum code rc = show_cluster(cli, options, err);
+
+	return rc == CODE_FAILED_PRECONDITION || rc == CODE_UNIMPLEMENTED ? show_single(cli, options, err) : rc;
+}
+
+static const struct flag status_flags[] = {
+	CLI_FLAGS(struct status_options),
+	FLAG_BOOL(struct status_options, check, "check",
+		  "Exit with status 3 if the health is degraded, or 4 if there is no quorum"),
+	FLAG_END,
+};
+const struct cli_command cmd_status = { { "status", status_flags }, sizeof(struct status_options), show_any };
+const struct cli_command cmd_cluster_status = { { "cluster status", status_flags },
+						sizeof(struct status_options),
+						show_cluster };

@@ -1,0 +1,131 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* `drill failover -kind replace`: freezes the local voter until the autopilot has given its vote to a spare, and then
+ * gives the vote back. */
+#include "cmd/drill/drill_inside.h"
+
+#include "base/clock.h"
+#include "cli/interrupt.h"
+#include "cli/terminal.h"
+#include "cmd/drill/drill_freeze.h"
+
+#include <inttypes.h>
+#include <string.h>
+
+enum code drill_check_spare(const Pb__ClusterStatus *status, struct err *err)
+{
+	if (status->replace_after_s == 0)
+		return err_set(err, CODE_FAILED_PRECONDITION,
+			       "the autopilot is off, paused or inactive, so it would not replace the voter; "
+			       "see `" NAME " cluster status` and cluster { autopilot { replace_after } }");
+	for (size_t i = 0; i < status->n_members; i++)
+		if (strcmp(status->members[i]->role, "spare") == 0 && strcmp(status->members[i]->state, "up") == 0)
+			return CODE_OK;
+	return err_set(err, CODE_FAILED_PRECONDITION,
+		       "-kind replace needs a running spare; "
+		       "add one with a token from `" NAME " cluster token -spare`");
+}
+
+/* Calls to a frozen server would only measure the freeze, so the load uses the other members. */
+enum code drill_drop_target(struct drill *drill, const char *name, struct err *err)
+{
+	size_t n = 0;
+
+	for (size_t i = 0; i < drill->n; i++) {
+		struct client *client = TAKE(drill->clients[i]);
+
+		if (strcmp(drill->report.nodes[i].name, name) == 0) {
+			client_close(client);
+			continue;
+		}
+		drill->clients[n] = client;
+		drill->targets[n] = drill->targets[i];
+		drill->report.nodes[n++] = drill->report.nodes[i];
+	}
+	drill->n = drill->report.n_nodes = n;
+	if (n == 0)
+		return err_set(err, CODE_INVALID_ARGUMENT,
+			       "-kind replace freezes %s, so list the other members in -server or -socketPath", name);
+	return CODE_OK;
+}
+
+/* The member that votes `now` and did not vote `before`; NULL if there is none. */
+static const char *new_voter(const Pb__ClusterStatus *before, const Pb__ClusterStatus *now)
+{
+	for (size_t i = 0; i < now->n_members; i++) {
+		const Pb__ClusterMember *earlier = drill_find_member(before, now->members[i]->name);
+
+		if (now->members[i]->voter && (earlier == NULL || !earlier->voter))
+			return now->members[i]->name;
+	}
+	return NULL;
+}
+
+static enum code wait_repair(struct drill *drill, const Pb__ClusterStatus *before, struct drill_round *round,
+			     struct err *err)
+{
+	int64_t began_ms = clock_mono_ms(), limit_s = before->replace_after_s + RESTART_MS / 1000;
+
+	for (size_t at = 0; clock_mono_ms() < began_ms + limit_s * 1000; at = (at + 1) % drill->n) {
+		Pb__ClusterStatus *now;
+
+		if (interrupted())
+			return err_set(err, CODE_CANCELLED, "interrupted");
+		drill_sleep_ms(POLL_MS * 5);
+		if (drill_status_of(drill, at, &now, err) != CODE_OK || now->survives < before->survives ||
+		    new_voter(before, now) == NULL)
+			continue;
+		round->repaired_ms = clock_mono_ms() - began_ms;
+		round->term = now->term;
+		snprintf(round->to, sizeof round->to, "%s", now->leader);
+		snprintf(round->successor, sizeof round->successor, "%s", new_voter(before, now));
+		return CODE_OK;
+	}
+	return err_set(err, CODE_UNAVAILABLE, "%s was not replaced within %" PRId64 " s", before->node, limit_s);
+}
+
+enum code drill_freeze_own(struct drill *drill, struct drill_round *round, struct err *err)
+{
+	struct drill_freeze freeze;
+	Pb__ClusterStatus *before;
+	enum code rc;
+	pid_t pid;
+
+	TRY(drill_find_local_server(drill, &pid, &before, err));
+	TRY(drill_check_spare(before, err));
+	snprintf(round->from, sizeof round->from, "%s", before->leader);
+	snprintf(round->replaced, sizeof round->replaced, "%s", before->node);
+	terminal_say("Freezing process %d (member %s at %s) for about %" PRId64 " s", (int)pid, before->node,
+		     drill->socket, before->replace_after_s);
+	drill_begin_round(drill, round);
+	TRY(drill_freeze(pid, &freeze, err));
+	rc = wait_repair(drill, before, round, err);
+	drill_thaw(&freeze);
+	return rc;
+}
+
+/* Restores the roles, and waits until the local server is as it was before the round. */
+enum code drill_give_vote_back(struct drill *drill, const struct drill_round *round, struct err *err)
+{
+	Pb__ClusterReplaceRequest request = PB__CLUSTER_REPLACE_REQUEST__INIT;
+	int64_t end_ms = clock_mono_ms() + RESTART_MS;
+	bool swapped = false;
+
+	request.name = round->successor;
+	request.successor = round->replaced;
+	while (clock_mono_ms() < end_ms) {
+		const Pb__ClusterMember *self;
+		Pb__ClusterStatus *status;
+		void *answer;
+
+		swapped = swapped || drill_call_any(drill, SERVICE "Replace", &request,
+						    &pb__cluster_replaced__descriptor, &answer, err) == CODE_OK;
+		if (swapped && drill_own_status(drill, &status, err) == CODE_OK &&
+		    (self = drill_find_member(status, round->replaced)) != NULL && self->voter &&
+		    status->survives >= drill->cluster->survives && drill_check_spare(status, err) == CODE_OK)
+			return CODE_OK;
+		drill_sleep_ms(POLL_MS * 5);
+	}
+	return err_set(err, CODE_UNAVAILABLE,
+		       "%s did not become a voter again within %d s; run `" NAME " cluster replace %s %s`",
+		       round->replaced, RESTART_MS / 1000, round->successor, round->replaced);
+}

@@ -1,0 +1,329 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* `drill restore F`: does this snapshot come back? It is restored into a directory of its own, a server of this program
+ * is started on it, on a socket there and a free port of loopback, and what that serves is compared with the file. The
+ * directory goes at the end, whatever came out; so does the server if this process is killed. */
+#include "cmd/cluster/snapshot.h"
+#include "cmd/commands.h"
+
+#include "base/clock.h"
+#include "base/log.h"
+#include "cli/interrupt.h"
+#include "cli/print.h"
+#include "cli/terminal.h"
+#include "client/client.h"
+#include "entry.pb-c.h"
+#include "health.pb-c.h"
+#include "raft/offline.h"
+
+#include <arpa/inet.h>
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <jansson.h>
+#include <signal.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/prctl.h>
+#include <sys/stat.h>
+#include <sys/wait.h>
+#include <time.h>
+#include <unistd.h>
+
+enum { SERVE_MS = 60 * 1000, POLL_MS = 20, STOP_MS = 10 * 1000 };
+
+struct drill_options {
+	struct cli_flags cli;
+	const char *scratch;
+};
+
+struct drill {
+	struct cli *cli;
+	const char *dir, *conf, *sock, *log;
+	pid_t server; /* 0: none */
+	int64_t serve_ms;
+	struct snapshot_about before, after;
+};
+
+/* --- the scratch directory --- */
+
+static enum code make_scratch(struct drill *drill, const char *parent, struct err *err)
+{
+	const char *base = parent[0] != '\0' ? parent : getenv("TMPDIR");
+	char *dir = arena_printf(drill->cli->arena, "%s/" NAME "-drill-XXXXXX",
+				 base == NULL || base[0] == '\0' ? "/tmp" : base);
+
+	if (mkdtemp(dir) == NULL)
+		return err_errno(err, CODE_INVALID_ARGUMENT, errno, "mkdir", dir);
+	drill->dir = dir;
+	drill->conf = arena_printf(drill->cli->arena, "%s/server.conf", dir);
+	drill->sock = arena_printf(drill->cli->arena, "%s/api.sock", dir);
+	drill->log = arena_printf(drill->cli->arena, "%s/log", dir);
+	return CODE_OK;
+}
+
+/* Files in directories in it, three deep at most: data/raft/log. What we did not make is not followed. */
+static void remove_tree(const char *path, unsigned depth)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	DIR *dir = opendir(path);
+
+	for (struct dirent *file; dir != NULL && (file = readdir(dir)) != NULL;) {
+		const char *name = arena_printf(arena, "%s/%s", path, file->d_name);
+		struct stat st;
+
+		if (strcmp(file->d_name, ".") == 0 || strcmp(file->d_name, "..") == 0 || lstat(name, &st) != 0)
+			continue;
+		if (!S_ISDIR(st.st_mode))
+			unlink(name);
+		else if (depth > 0)
+			remove_tree(name, depth - 1);
+	}
+	if (dir != NULL)
+		closedir(dir);
+	rmdir(path);
+}
+
+/* One that was free a moment ago. */
+static int free_port(void)
+{
+	struct sockaddr_in at = { .sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK) };
+	socklen_t len = sizeof at;
+	int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0), port = 0;
+
+	if (fd >= 0 && bind(fd, (struct sockaddr *)&at, sizeof at) == 0 &&
+	    getsockname(fd, (struct sockaddr *)&at, &len) == 0)
+		port = ntohs(at.sin_port);
+	if (fd >= 0)
+		close(fd);
+	return port;
+}
+
+static enum code write_conf(const struct drill *drill, struct err *err)
+{
+	OWN_BUF text = { 0 };
+
+	buf_printf(
+		&text,
+		"server { bind_address = \"127.0.0.1\" bind_port = \"%d\" socket_path = \"%s\" trust_domain = \"%s\"\n"
+		"data_dir = \"%s/data\" log_level = \"WARN\" }\n"
+		"plugins { KeyManager \"memory\" { plugin_data {} } NodeAttestor \"join_token\" { plugin_data {} } }\n",
+		free_port(), drill->sock, drill->before.head->trust_domain, drill->dir);
+	return cli_write_file(drill->conf, (struct span){ text.data, text.len }, 0600, err);
+}
+
+/* --- the server --- */
+
+static enum code start(struct drill *drill, struct err *err)
+{
+	pid_t parent = getpid();
+	int log = open(drill->log, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
+
+	if (log < 0)
+		return err_errno(err, CODE_INTERNAL, errno, "open", drill->log);
+	fflush(NULL);
+	drill->server = fork();
+	if (drill->server == 0) {
+		prctl(PR_SET_PDEATHSIG, SIGKILL);
+		if (getppid() != parent)
+			_exit(1);
+		dup2(log, STDOUT_FILENO);
+		dup2(log, STDERR_FILENO);
+		execl("/proc/self/exe", NAME, "run", "-config", drill->conf, (char *)NULL);
+		_exit(127);
+	}
+	close(log);
+	if (drill->server < 0) {
+		drill->server = 0;
+		return err_set(err, CODE_INTERNAL, "cannot start the temporary server: %s", strerror(errno));
+	}
+	return CODE_OK;
+}
+
+static void sleep_ms(int64_t ms)
+{
+	nanosleep(&(struct timespec){ ms / 1000, ms % 1000 * 1000000 }, NULL);
+}
+
+/* SIGTERM, then SIGKILL. */
+static void stop(struct drill *drill)
+{
+	int64_t end_ms = clock_mono_ms() + STOP_MS;
+
+	if (drill->server <= 0)
+		return;
+	kill(drill->server, SIGTERM);
+	while (waitpid(drill->server, NULL, WNOHANG) == 0) {
+		if (clock_mono_ms() > end_ms)
+			kill(drill->server, SIGKILL);
+		sleep_ms(POLL_MS);
+	}
+	drill->server = 0;
+}
+
+static const char *last_words(const struct drill *drill)
+{
+	struct span text;
+	size_t at;
+
+	if (cli_read_file(drill->log, drill->cli->arena, &text, NULL) != CODE_OK || text.len == 0)
+		return "no log output";
+	for (at = text.len - 1; at > 0 && text.data[at - 1] != '\n'; at--)
+		;
+	return arena_strndup(drill->cli->arena, (const char *)text.data + at,
+			     text.len - at - (text.data[text.len - 1] == '\n'));
+}
+
+/* It answers a read: all of it is there, and it would sign. */
+static enum code ask(struct drill *drill, uint64_t *entries, struct err *err)
+{
+	const struct client_options options = { .unix_path = drill->sock };
+	Pb__CountEntriesRequest request = PB__COUNT_ENTRIES_REQUEST__INIT;
+	Pb__HealthCheckRequest health = PB__HEALTH_CHECK_REQUEST__INIT;
+	OWN_STRUCT(client) client = NULL;
+	void *reply = NULL;
+
+	TRY(client_open(&options, &client, err));
+	client_timeout(client, SERVE_MS);
+	TRY(client_call(client, "/grpc.health.v1.Health/Check", &health, &pb__health_check_response__descriptor,
+			drill->cli->arena, &reply, err));
+	TRY(client_call(client, "/spire.api.server.entry.v1.Entry/CountEntries", &request,
+			&pb__count_entries_response__descriptor, drill->cli->arena, &reply, err));
+	*entries = (uint64_t)((const Pb__CountEntriesResponse *)reply)->count;
+	return CODE_OK;
+}
+
+static enum code await_service(struct drill *drill, uint64_t *entries, struct err *err)
+{
+	int64_t end_ms = clock_mono_ms() + SERVE_MS;
+
+	for (;;) {
+		if (access(drill->sock, F_OK) == 0 && ask(drill, entries, err) == CODE_OK)
+			return CODE_OK;
+		if (waitpid(drill->server, NULL, WNOHANG) != 0) {
+			drill->server = 0;
+			return err_set(err, CODE_INTERNAL, "the temporary server exited: %s", last_words(drill));
+		}
+		if (clock_mono_ms() > end_ms)
+			return err_set(err, CODE_DEADLINE_EXCEEDED,
+				       "the temporary server was not ready within %d s: %s",
+				       SERVE_MS / 1000, last_words(drill));
+		sleep_ms(POLL_MS);
+	}
+}
+
+/* --- comparing --- */
+
+/* The state as it was made, before the server ran: from then on it may fetch other bundles of other trust domains. */
+static enum code check_state(struct drill *drill, const char *data, struct err *err)
+{
+	const struct snapshot_taker taker = { "", "", VERSION, 0 };
+	const Pb__SnapshotEnd *want = drill->before.end;
+	struct snapshot_about made;
+
+	TRY(snapshot_take(arena_printf(drill->cli->arena, "%s/state.db", data),
+			  arena_printf(drill->cli->arena, "%s/made", drill->dir), &taker, NULL, NULL, drill->cli->arena,
+			  &made, err));
+	if (made.end->content.len != want->content.len ||
+	    memcmp(made.end->content.data, want->content.data, want->content.len) != 0)
+		return err_set(err, CODE_DATA_LOSS,
+			       "the digest of the restored state does not match the snapshot file");
+	return CODE_OK;
+}
+
+static enum code compare(struct drill *drill, uint64_t entries, struct err *err)
+{
+	struct cli_flags flags = *drill->cli->flags;
+	struct cli there = { .arena = drill->cli->arena, .flags = &flags };
+	const Pb__SnapshotEnd *want = drill->before.end, *got;
+	enum code rc;
+
+	flags.socket_path = drill->sock;
+	flags.servers = flags.instance = "";
+	flags.timeout_ns = CLI_LONG_TIMEOUT_NS;
+	rc = snapshot_fetch(&there, arena_printf(there.arena, "%s/again", drill->dir), &drill->after, err);
+	client_close(there.client);
+	TRY(rc);
+	got = drill->after.end;
+	if (entries != want->entries || got->entries != want->entries || got->agents != want->agents ||
+	    got->bundles != want->bundles || got->relationships != want->relationships)
+		return err_set(err, CODE_DATA_LOSS,
+			       "the restored state differs from the snapshot file: the server has %" PRIu64
+			       " entries, %" PRIu64 " agents, %" PRIu64 " federated bundles and %" PRIu64
+			       " federation relationships; expected %" PRIu64 ", %" PRIu64 ", %" PRIu64 " and %" PRIu64,
+			       entries, got->agents, got->bundles, got->relationships, want->entries, want->agents,
+			       want->bundles, want->relationships);
+	return CODE_OK;
+}
+
+static void print_drill(const struct drill *drill, const char *path)
+{
+	const char *digest = snapshot_digest_hex(&drill->before, drill->cli->arena);
+	const Pb__SnapshotEnd *end = drill->before.end;
+	json_t *object;
+
+	if (!cli_json(drill->cli)) {
+		printf("Restored         : %s, revision %" PRIu64 "\n", path, drill->before.head->revision);
+		printf("Time to serve    : %" PRId64 " ms\n", drill->serve_ms);
+		printf("Equal            : %" PRIu64 " entries, %" PRIu64 " agents, %" PRIu64
+		       " federated bundles, %" PRIu64 " federation relationships\n",
+		       end->entries, end->agents, end->bundles, end->relationships);
+		printf("Digest           : sha256:%s\n", digest);
+		return;
+	}
+	object = json_pack("{s:s, s:I, s:I, s:I, s:I, s:I, s:I, s:s, s:b}", "file", path, "revision",
+			   (json_int_t)drill->before.head->revision, "serve_ms", (json_int_t)drill->serve_ms, "entries",
+			   (json_int_t)end->entries, "agents", (json_int_t)end->agents, "bundles",
+			   (json_int_t)end->bundles, "relationships", (json_int_t)end->relationships, "digest", digest,
+			   "passed", 1);
+	print_object(stdout, object);
+}
+
+static enum code drill_all(struct drill *drill, const char *path, struct err *err)
+{
+	const char *data = arena_printf(drill->cli->arena, "%s/data", drill->dir);
+	int64_t begin_ms = clock_mono_ms(), check_ms;
+	struct offline_restored made;
+	uint64_t entries = 0;
+
+	TRY(offline_restore(data, path, NULL, drill->cli->arena, &made, err));
+	if (interrupted())
+		return err_set(err, CODE_CANCELLED, "interrupted");
+	check_ms = clock_mono_ms();
+	TRY(check_state(drill, data, err));
+	TRY(write_conf(drill, err));
+	begin_ms += clock_mono_ms() - check_ms;
+	TRY(start(drill, err));
+	TRY(await_service(drill, &entries, err));
+	drill->serve_ms = clock_mono_ms() - begin_ms;
+	return compare(drill, entries, err);
+}
+
+static enum code run_drill(struct cli *cli, const void *options, struct err *err)
+{
+	struct drill drill = { .cli = cli };
+	const char *path;
+	enum code rc;
+
+	log_set_level(LOG_ERROR); /* standard output is the report's */
+	TRY(snapshot_file(cli, "drill restore", &path, err));
+	TRY(snapshot_check(cli, path, &drill.before, err));
+	interrupt_defer();
+	TRY(make_scratch(&drill, ((const struct drill_options *)options)->scratch, err));
+	rc = BUSY("Restoring into a temporary directory", drill_all(&drill, path, err));
+	stop(&drill);
+	remove_tree(drill.dir, 3);
+	if (rc == CODE_OK)
+		print_drill(&drill, path);
+	return rc;
+}
+
+static const struct flag drill_flags[] = {
+	CLI_OUTPUT_FLAG(struct drill_options),
+	FLAG_STRING(struct drill_options, scratch, "scratch", "",
+		    "Create the temporary directory in this directory (default: $TMPDIR or /tmp)"),
+	FLAG_END,
+};
+const struct cli_command cmd_drill_restore = {
+	{ "drill restore", drill_flags, "FILE" }, sizeof(struct drill_options), run_drill, .words = true
+};

@@ -1,0 +1,217 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "cmd/drill/probe_agent.h"
+
+#include "ca/key.h"
+#include "cmd/admin/csr.h"
+#include "config/config.h"
+
+#include "agent.pb-c.h"
+#include "bundle.pb-c.h"
+
+#include <openssl/x509.h>
+#include <stdlib.h>
+#include <string.h>
+#include <time.h>
+
+#define AGENT "/spire.api.server.agent.v1.Agent/"
+
+enum {
+	CALL_MS = 12 * 1000, /* a node waits 10 s for a leader (V7) */
+	CONNECT_MS = 1000,
+	TOKEN_TTL_S = 60,
+	ATTEMPTS = 10 /* attestations from one address are limited to one a second */
+};
+
+struct probe_agent {
+	const char *address, *td;
+	struct arena *bundle; /* of `roots` */
+	struct span *roots;
+	size_t n_roots;
+	char path[128]; /* of its SPIFFE ID */
+	struct arena *svid; /* of `chain` */
+	struct span *chain;
+	size_t n_chain;
+	EVP_PKEY *key;
+};
+
+/* What it asks to have signed; *key is the key that comes with it. */
+static enum code make_request(const struct probe_agent *agent, struct buf *csr, EVP_PKEY **key, struct err *err)
+{
+	const struct strings none = { 0 };
+	OWN_BUF der = { 0 };
+	OWN_STRUCT(arena) arena = arena_new();
+	const uint8_t *at;
+
+	TRY(csr_make(arena_printf(arena, "spiffe://%s/probe", agent->td), &none, csr, &der, err));
+	at = der.data;
+	*key = d2i_AutoPrivateKey(NULL, &at, (long)der.len);
+	explicit_bzero(der.data, der.len);
+	return *key != NULL ? CODE_OK : err_set(err, CODE_INTERNAL, "cannot parse the generated private key");
+}
+
+/* Takes the key, and `arena`, in which the SVID lies. */
+static enum code take_svid(struct probe_agent *agent, const Pb__X509SVID *svid, EVP_PKEY *key, struct arena *arena, struct err *err)
+{
+	if (svid == NULL || svid->n_cert_chain == 0 || svid->id == NULL || strlen(svid->id->path) >= sizeof agent->path) {
+		EVP_PKEY_free(key);
+		arena_free(arena);
+		return err_set(err, CODE_INTERNAL, "the response from %s contains no X509-SVID", agent->address);
+	}
+	strcpy(agent->path, svid->id->path);
+	arena_free(agent->svid);
+	EVP_PKEY_free(agent->key);
+	agent->svid = arena;
+	agent->key = key;
+	agent->n_chain = svid->n_cert_chain;
+	agent->chain = arena_alloc(arena, agent->n_chain * sizeof *agent->chain);
+	for (size_t i = 0; i < agent->n_chain; i++)
+		agent->chain[i] = (struct span){ svid->cert_chain[i].data, svid->cert_chain[i].len };
+	return CODE_OK;
+}
+
+static enum code open_client(const struct probe_agent *agent, struct client **out, struct err *err)
+{
+	const struct client_options options = { .tcp = agent->address,
+						.roots = agent->roots,
+						.n_roots = agent->n_roots,
+						.chain = agent->chain,
+						.n_chain = agent->n_chain,
+						.key = agent->key,
+						.connect_timeout_ms = CONNECT_MS };
+
+	TRY(client_open(&options, out, err));
+	client_timeout(*out, CALL_MS);
+	return CODE_OK;
+}
+
+/* --- attestation --- */
+
+static enum code learn_bundle(struct probe_agent *agent, struct client *admin, struct err *err)
+{
+	Pb__GetBundleRequest request = PB__GET_BUNDLE_REQUEST__INIT;
+	const Pb__Bundle *bundle;
+	void *answer;
+
+	TRY(client_call(admin, "/spire.api.server.bundle.v1.Bundle/GetBundle", &request, &pb__bundle__descriptor, agent->bundle, &answer, err));
+	bundle = answer;
+	agent->roots = arena_alloc(agent->bundle, (bundle->n_x509_authorities + 1) * sizeof *agent->roots);
+	for (size_t i = 0; i < bundle->n_x509_authorities; i++)
+		agent->roots[agent->n_roots++] =
+			(struct span){ bundle->x509_authorities[i]->asn1.data, bundle->x509_authorities[i]->asn1.len };
+	return CODE_OK;
+}
+
+static enum code exchange(struct client *client, const Pb__AttestAgentRequest *request, struct arena *arena,
+			  const Pb__AttestAgentResponse **out, struct err *err)
+{
+	void *answer = NULL;
+	enum code rc = client_stream(client, AGENT "AttestAgent", err);
+
+	if (rc == CODE_OK)
+		rc = client_send(client, request, err);
+	if (rc == CODE_OK)
+		rc = client_recv(client, &pb__attest_agent_response__descriptor, arena, &answer, err);
+	client_stream_end(client);
+	*out = answer;
+	if (rc == CODE_OK && (answer == NULL || (*out)->step_case != PB__ATTEST_AGENT_RESPONSE__STEP_RESULT))
+		return err_set(err, CODE_INTERNAL, "the attestation response contains no result");
+	return rc;
+}
+
+static enum code attest(struct probe_agent *agent, const char *token, struct err *err)
+{
+	struct arena *arena;
+	Pb__AttestAgentRequest request = PB__ATTEST_AGENT_REQUEST__INIT;
+	Pb__AttestAgentRequest__Params params = PB__ATTEST_AGENT_REQUEST__PARAMS__INIT;
+	Pb__AttestationData data = PB__ATTESTATION_DATA__INIT;
+	Pb__AgentX509SVIDParams svid = PB__AGENT_X509_SVIDPARAMS__INIT;
+	const Pb__AttestAgentResponse *response;
+	OWN_STRUCT(client) client = NULL;
+	OWN_BUF csr = { 0 };
+	OWN(EVP_PKEY) key = NULL;
+	enum code rc;
+
+	TRY(make_request(agent, &csr, &key, err));
+	TRY(open_client(agent, &client, err));
+	data.type = "join_token";
+	data.payload = (ProtobufCBinaryData){ strlen(token), (uint8_t *)token };
+	svid.csr = (ProtobufCBinaryData){ csr.len, csr.data };
+	params.data = &data;
+	params.params = &svid;
+	request.step_case = PB__ATTEST_AGENT_REQUEST__STEP_PARAMS;
+	request.params = &params;
+	arena = arena_new();
+	rc = exchange(client, &request, arena, &response, err);
+	if (rc == CODE_OK)
+		return take_svid(agent, response->result->svid, TAKE(key), arena, err);
+	arena_free(arena);
+	return rc;
+}
+
+enum code probe_agent_join(struct client *admin, const char *address, const char *td, struct probe_agent **out, struct err *err)
+{
+	OWN_STRUCT(probe_agent) agent = xcalloc(1, sizeof *agent);
+	Pb__CreateJoinTokenRequest request = PB__CREATE_JOIN_TOKEN_REQUEST__INIT;
+	OWN_STRUCT(arena) arena = arena_new();
+	enum code rc = CODE_OK;
+	void *token;
+
+	agent->address = address;
+	agent->td = td;
+	agent->bundle = arena_new();
+	TRY(learn_bundle(agent, admin, err));
+	request.ttl = TOKEN_TTL_S;
+	TRY(client_call(admin, AGENT "CreateJoinToken", &request, &pb__join_token__descriptor, arena, &token, err));
+	for (int i = 0; i < ATTEMPTS; i++) {
+		rc = attest(agent, ((Pb__JoinToken *)token)->value, err);
+		if (rc != CODE_RESOURCE_EXHAUSTED && rc != CODE_UNAVAILABLE)
+			break;
+		nanosleep(&(struct timespec){ 1, 0 }, NULL);
+	}
+	if (rc != CODE_OK)
+		return err_wrap(err, rc, "the test agent cannot attest at %s", address);
+	*out = TAKE(agent);
+	return CODE_OK;
+}
+
+/* --- its life --- */
+
+enum code probe_agent_renew(struct probe_agent *agent, bool *answered, struct err *err)
+{
+	Pb__RenewAgentRequest request = PB__RENEW_AGENT_REQUEST__INIT;
+	Pb__AgentX509SVIDParams params = PB__AGENT_X509_SVIDPARAMS__INIT;
+	OWN_STRUCT(client) client = NULL;
+	OWN_BUF csr = { 0 };
+	OWN(EVP_PKEY) key = NULL;
+	struct arena *arena;
+	void *answer;
+	enum code rc;
+
+	*answered = false;
+	TRY(make_request(agent, &csr, &key, err));
+	TRY(open_client(agent, &client, err));
+	params.csr = (ProtobufCBinaryData){ csr.len, csr.data };
+	request.params = &params;
+	arena = arena_new();
+	rc = client_call(client, AGENT "RenewAgent", &request, &pb__renew_agent_response__descriptor, arena, &answer, err);
+	*answered = client_trailer(client, "grpc-status") != NULL;
+	if (rc == CODE_OK)
+		return take_svid(agent, ((Pb__RenewAgentResponse *)answer)->svid, TAKE(key), arena, err);
+	arena_free(arena);
+	return rc;
+}
+
+const char *probe_agent_path(const struct probe_agent *agent)
+{
+	return agent->path;
+}
+
+void probe_agent_free(struct probe_agent *agent)
+{
+	if (agent == NULL)
+		return;
+	arena_free(agent->bundle);
+	arena_free(agent->svid);
+	EVP_PKEY_free(agent->key);
+	free(agent);
+}

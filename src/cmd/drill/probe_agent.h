@@ -1,0 +1,19 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef CMD_DRILL_PROBE_AGENT_H
+#define CMD_DRILL_PROBE_AGENT_H
+
+#include "client/client.h"
+
+/* An agent of our own, for drills and loads. It attests by a join token and renews its X509-SVID as a stock agent does: at the API address of
+ * one node, over TLS, with the SVID that it has. One thread at a time. */
+struct probe_agent;
+
+/* `admin`: a connection as an operator, for the token and the bundle; `address` (HOST:PORT) and `td` outlive the agent. */
+enum code probe_agent_join(struct client *admin, const char *address, const char *td, struct probe_agent **out, struct err *err);
+/* One renewal. *answered: not OK is the node's word; else there was no connection, or it was lost. */
+enum code probe_agent_renew(struct probe_agent *agent, bool *answered, struct err *err);
+const char *probe_agent_path(const struct probe_agent *agent); /* of its SPIFFE ID: who has made it deletes it */
+void probe_agent_free(struct probe_agent *agent); /* NULL is fine */
+OWNABLE_STRUCT(probe_agent, probe_agent_free)
+
+#endif

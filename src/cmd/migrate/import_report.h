@@ -1,0 +1,18 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef CMD_MIGRATE_IMPORT_REPORT_H
+#define CMD_MIGRATE_IMPORT_REPORT_H
+
+#include "takeover/import.h"
+
+struct import_report {
+	struct import import;
+	const char *kind;    /* of its source */
+	const char *refused; /* by `validate`; NULL: nothing */
+	const char *before;  /* it was done already, "from ... at ..."; else NULL */
+	enum { IMPORT_IMPOSSIBLE, IMPORT_POSSIBLE, IMPORT_DONE } outcome;
+};
+
+void import_report_print(const struct import_report *report);
+void import_report_print_json(const struct import_report *report);
+
+#endif

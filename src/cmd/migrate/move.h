@@ -1,0 +1,28 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef CMD_MIGRATE_MOVE_H
+#define CMD_MIGRATE_MOVE_H
+
+#include "cli/cli.h"
+#include "takeover/succession.h"
+
+/* What `import spire` and `export spire` share. Their options have these three members. */
+#define MOVE_FLAGS(options)                                                                                            \
+	CLI_OUTPUT_FLAG(options),                                                                                      \
+		FLAG_STRING(options, config.config, "config", "", "Path to the server's configuration file"),          \
+		FLAG_BOOL(options, config.expand_env, "expandEnv",                                                     \
+			  "Expand environment variables in the configuration"),                                        \
+		FLAG_STRING(options, config.data_dir, "dataDir", "", "Data directory; overrides data_dir"),            \
+		FLAG_BOOL(options, without_keys, "without-keys", "Continue even if agents will not trust the new CA")
+
+/* *refused: what it asks for and is not built, which keeps a server from starting but no rows from moving; NULL: nothing. The time zone of
+ * this process is that of the datastore afterwards. */
+enum code move_load(const struct config_flags *flags, struct arena *arena, struct config *out, const char **refused, struct err *err);
+
+/* The command that dumps its PostgreSQL or MySQL database, without the password. */
+const char *move_dump_command(const struct config *config, struct arena *arena);
+
+void move_print(FILE *out, const char *label, const char *fmt, ...) __attribute__((format(printf, 3, 4))); /* a line of a report */
+void move_print_signers(FILE *out, const char *label, const struct signers *signers, const char *place);
+struct json_t *move_signers_json(const struct signers *signers);
+
+#endif

@@ -1,0 +1,551 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* `run`: builds every layer in order and takes them down in reverse (spire-operation.md 8.1 to 8.3). The main
+ * thread runs the main loop: it accepts connections, serves the pages, keeps the authorities, and hears the signals. */
+#include "cmd/run/run_flags.h"
+
+#include "api/attest/attest.h"
+#include "api/attest/istio.h"
+#include "api/auth/replay.h"
+#include "api/call/audit_chain.h"
+#include "api/call/limit.h"
+#include "api/monitoring/pages.h"
+#include "api/serve.h"
+#include "authority/answer_members.h"
+#include "authority/compose.h"
+#include "authority/rotate.h"
+#include "authority/sign.h"
+#include "authority/upstream.h"
+#include "availability/availability.h"
+#include "availability/supervisor.h"
+#include "base/blocking.h"
+#include "base/clock.h"
+#include "base/fault.h"
+#include "base/id.h"
+#include "base/log_queue.h"
+#include "base/reason.h"
+#include "base/string_list.h"
+#include "base/systemd.h"
+#include "base/task.h"
+#include "base/utf8.h"
+#include "cmd/run/files.h"
+#include "cmd/run/places.h"
+#include "federation/endpoint.h"
+#include "federation/refresh.h"
+#include "kube_bootstrap/pod.h"
+#include "net/tls.h"
+#include "plugin_host/external.h"
+#include "publish/publish.h"
+#include "raft/node.h"
+#include "registrar/registrar.h"
+#include "server/prune.h"
+#include "takeover/import.h"
+
+#include <errno.h>
+#include <signal.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/prctl.h>
+#include <sys/resource.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+enum { UMASK_LEAST = 0027, DRAIN_POLL_MS = 100, TRANSFER_MS = 5000, PORT_WARN_MS = 60 * 1000 };
+enum { LOG_QUEUE_BYTES = 4 << 20 };
+#define JOIN_TOKEN_VARIABLE "TREFOIL_JOIN_TOKEN" /* the name is part of the contract (peers.md "Configuration") */
+
+struct run_options {
+	struct config_flags config;
+	bool bootstrap;
+	bool allow_dump;
+	const char *join;
+};
+
+static const struct flag run_flag_rows[] = {
+	RUN_FLAGS(struct run_options, config),
+	{ .name = "allowDump",
+	  .type = FLAG_TYPE_BOOL,
+	  .offset = offsetof(struct run_options, allow_dump),
+	  .ours = true,
+	  .help = "Allow core dumps and debuggers, which expose private keys (by default only root can attach a "
+		  "debugger)" },
+	{ .name = "bootstrap",
+	  .type = FLAG_TYPE_BOOL,
+	  .offset = offsetof(struct run_options, bootstrap),
+	  .ours = true,
+	  .help = "Bootstrap a new cluster (applies only to a node that has no data yet)" },
+	{ .name = "join",
+	  .type = FLAG_TYPE_STRING,
+	  .offset = offsetof(struct run_options, join),
+	  .text = "",
+	  .ours = true,
+	  .secret = true,
+	  .help = "Join a cluster with this cluster token (applies only to a node that has no data yet)" },
+	FLAG_END,
+};
+const struct flag_set run_flags = { "run", run_flag_rows };
+
+struct run {
+	struct arena *arena;
+	struct run_options options;
+	struct config config;
+	struct server server;
+	struct node *node;
+	struct audit_chain *audit;
+	struct key_manager *keys;
+	struct loop *loop;
+	struct serve *serve;
+	struct pages *pages;
+	struct endpoint *endpoint;
+	struct deputy *deputy;
+	struct pod *pod;
+	uv_signal_t signals[4];
+	size_t n_signals;
+	struct wait stop;      /* ended by SIGINT or SIGTERM */
+	bool hurry;            /* it came again */
+	int64_t port_warned_ms;
+	bool said_ready;
+	const char *no_token; /* why join_token_file has given none */
+	struct task *starting; /* ended by them too, as long as it waits for others */
+	enum code code;        /* how it went */
+	struct err err;
+};
+
+/* --- before the loop --- */
+
+static void tighten_umask(void)
+{
+	mode_t present = umask(0);
+	mode_t wanted = present | UMASK_LEAST;
+	char text[96];
+
+	umask(wanted);
+	if (wanted == present)
+		return;
+	snprintf(text, sizeof text, "Current umask %#04o is too permissive; setting umask %#04o", (unsigned)present,
+		 (unsigned)wanted);
+	log_warn(text);
+}
+
+/* Private keys are in our memory. An agent that gives us our identity by its Workload API has to see by /proc who we are, which
+ * for another user than root is no longer so after PR_SET_DUMPABLE: below a server of another cluster there is just no core. */
+static void forbid_dumps(const struct run *run)
+{
+	static const struct rlimit none = { 0, 0 };
+
+	if (run->options.allow_dump)
+		return;
+	if (setrlimit(RLIMIT_CORE, &none) != 0 ||
+	    ((run->config.upstream == NULL || !run->config.upstream->is_server || geteuid() == 0) && prctl(PR_SET_DUMPABLE, 0) != 0))
+		log_warn("Failed to disable core dumps; a dump of this process would contain private keys",
+			 KV("error", strerror(errno)));
+}
+
+static void log_configured(const struct config *config, struct arena *arena)
+{
+	const char *ids = strings_join(arena, config->admin_ids.items, config->admin_ids.n, "\",\"");
+
+	log_info("Configured",
+		 KV_LIST("admin_ids", config->admin_ids.n == 0 ? "null" : arena_printf(arena, "[\"%s\"]", ids)),
+		 KV("data_dir", config->data_dir), KV("launch_log_level", log_level_name(config->log.level)),
+		 KV("version", VERSION));
+}
+
+/* Given by flag, environment or file, in this order; used only by a node without data. */
+static enum code read_join_token(struct run *run, const char **token)
+{
+	const char *path = run->config.cluster.join_token_file, *from_environment = getenv(JOIN_TOKEN_VARIABLE);
+	char text[4096];
+	struct span read = { (const uint8_t *)text, 0 };
+	FILE *file;
+
+	if ((*token)[0] != '\0')
+		return CODE_OK;
+	if (from_environment != NULL && from_environment[0] != '\0') {
+		*token = from_environment;
+		return CODE_OK;
+	}
+	if (!run->config.cluster.enabled || path == NULL || run->options.bootstrap)
+		return CODE_OK;
+	file = fopen(path, "re");
+	if (file == NULL) { /* a member does not need it any more */
+		run->no_token = arena_printf(run->arena, "%s: %s", path, strerror(errno));
+		return CODE_OK;
+	}
+	read.len = fread(text, 1, sizeof text - 1, file);
+	fclose(file);
+	TRY(utf8_begin(&read, path, &run->err));
+	*token = arena_strndup(run->arena, (const char *)read.data, read.len);
+	return CODE_OK;
+}
+
+static enum code open_state(struct run *run)
+{
+	struct server *server = &run->server;
+	const char *token = run->options.join;
+	struct replica_options options = {
+		.trust_domain = server->td,
+		.data_dir = run->config.data_dir,
+		.node_id = server->node,
+		.cluster = &run->config.cluster,
+		.bootstrap = run->options.bootstrap,
+	};
+	enum code rc;
+
+	if (run->config.cluster.kubernetes != NULL && (options.bootstrap || token[0] != '\0'))
+		return err_set(&run->err, CODE_INVALID_ARGUMENT,
+			       "-bootstrap and -join cannot be used with cluster { kubernetes {} }, which bootstraps "
+			       "and joins automatically");
+	if (run->config.cluster.kubernetes != NULL)
+		return pod_start(&run->config, &options, &run->pod, &server->replica, &run->err);
+	TRY(read_join_token(run, &token));
+	options.join_token = token;
+	rc = replica_start(&options, &server->replica, &run->err);
+	if (rc != CODE_OK && run->err.reason == REASON_NO_TOKEN && run->no_token != NULL)
+		return err_set(&run->err, rc, "%s; cannot read cluster { join_token_file }: %s",
+			       arena_strdup(run->arena, run->err.text), run->no_token);
+	return rc;
+}
+
+static void warn_of_datastore(const struct config *config)
+{
+	if (config->datastore_path != NULL && access(config->datastore_path, F_OK) == 0 && !import_was_done(config->data_dir))
+		log_warn("Found a SPIRE datastore that has not been imported and is ignored; import it with `" NAME
+			 " import spire` (docs/migrate-from-spire.md) or remove the file",
+			 KV("path", config->datastore_path));
+}
+
+/* SPIRE's servers and agents have it among each other. */
+static void warn_of_key_exchange(void)
+{
+	struct err why = { 0 };
+
+	if (tls_check_pq(&why) != CODE_OK)
+		log_warn("Post-quantum key exchange is not available for TLS connections", KV("reason", why.text));
+}
+
+/* What can be wrong without our having written anything: another server's port, keys that cannot be read, bad options.
+ */
+static enum code check(struct run *run)
+{
+	struct config_notes notes;
+	enum code rc = config_plugins(&run->config, run->arena, &notes, &run->err);
+
+	config_notes_log(&notes);
+	TRY(rc);
+	forbid_dumps(run); /* it is known now what stands above, and no key has been read yet */
+	warn_of_datastore(&run->config);
+	TRY(places_check_tls(&run->config, &run->err));
+	warn_of_key_exchange();
+	TRY(files_check_metrics(&run->config, &run->err));
+	for (struct attestor *attestor = run->config.attestors; attestor != NULL; attestor = attestor->next)
+		TRY(attest_open(&run->config, attestor, &run->err));
+	TRY(publish_open(&run->config, &run->err));
+	TRY(composers_open(&run->config, &run->err));
+	TRY(upstream_open(&run->config, &run->err));
+	TRY(run->config.key_manager->open(&run->config, run->config.key_manager->keys, &run->keys, &run->err));
+	if (run->config.bundle_endpoint.enabled)
+		TRY(endpoint_bind(&run->server, &run->endpoint, &run->err));
+	return serve_bind(&run->server, run->loop, &run->serve, &run->err);
+}
+
+static enum code build(struct run *run)
+{
+	struct server *server = &run->server;
+
+	server->config = &run->config;
+	server->td = run->config.trust_domain;
+	server->server_id = id_of_server(server->td, run->arena);
+	server->started_ms = clock_mono_ms();
+	server->launch_level = run->config.log.level;
+	server->limiters = limiters_new(run->config.ratelimit_attestation, run->config.ratelimit_signing);
+	server->keyring = keyring_slot_new();
+	server->istio = istio_open(&run->config);
+	run->loop = loop_new("main");
+	TRY(check(run));
+	if (run->config.cluster.kubernetes != NULL)
+		TRY(pod_settle(run->config.data_dir, &run->err));
+	if (!run->config.cluster.enabled)
+		TRY(pod_check_single(run->config.data_dir, &run->err));
+	TRY(node_open(run->config.data_dir, &run->node, &run->err));
+	server->node = node_id(run->node);
+	if (run->config.audit_log_chain)
+		TRY(audit_chain_open(run->config.data_dir, &run->audit, &run->err));
+	TRY(open_state(run));
+	if (run->config.cluster.enabled)
+		TRY(availability_open(server, &server->availability, &run->err));
+	TRY(refresher_new(server, &server->refresher, &run->err));
+	TRY(registrar_new(server, &server->registrar, &run->err));
+	TRY(rotation_new(server, run->loop, run->keys, &server->rotation, &run->err));
+	if (server->availability != NULL)
+		run->deputy = deputy_open(server);
+	return CODE_OK;
+}
+
+/* --- on the loop --- */
+
+static void heard(uv_signal_t *handle, int number)
+{
+	struct run *run = handle->data;
+
+	switch (number) {
+	case SIGUSR1:
+		log_info("Reconfigure signal received", KV("subsystem_name", "reconfigurer"));
+		external_reload();
+		break;
+	case SIGUSR2:
+		log_rotate();
+		break;
+	default:
+		if (!run->stop.done)
+			wait_done(&run->stop);
+		else
+			run->hurry = true;
+		if (run->starting != NULL)
+			task_cancel(run->starting);
+	}
+}
+
+static void listen_for_signals(struct run *run)
+{
+	static const int numbers[] = { SIGINT, SIGTERM, SIGUSR1, SIGUSR2 };
+
+	for (run->n_signals = 0; run->n_signals < sizeof numbers / sizeof numbers[0]; run->n_signals++) {
+		uv_signal_t *handle = &run->signals[run->n_signals];
+
+		uv_signal_init(loop_uv(run->loop), handle);
+		handle->data = run;
+		uv_signal_start(handle, heard, numbers[run->n_signals]);
+	}
+}
+
+/* Once, when this node first answers. */
+static void say_ready(struct run *run)
+{
+	const char *role = "learner", *leader = "";
+	struct replica_cluster cluster;
+
+	if (run->said_ready || replica_cluster(run->server.replica, run->arena, &cluster, NULL) != CODE_OK)
+		return;
+	run->said_ready = true;
+	for (size_t i = 0; i < cluster.n; i++) {
+		const struct replica_member *member = &cluster.members[i];
+
+		if (member->leader)
+			leader = member->name;
+		if (member->self)
+			role = replica_role(member);
+	}
+	log_info("Cluster ready", KV("subsystem_name", "raft"), KV("name", cluster.name), KV("role", role), KV("leader", leader));
+}
+
+/* A node that may not answer holds no port (availability.md V1). */
+static bool set_port(void *ctx, bool open)
+{
+	struct run *run = ctx;
+	struct err err = { 0 };
+
+	if (run->endpoint != NULL)
+		endpoint_set_port(run->endpoint, open);
+	if (serve_tcp(run->serve, open, &err) == CODE_OK) {
+		if (open)
+			say_ready(run);
+		return true;
+	}
+	if (run->port_warned_ms == 0 || clock_mono_ms() - run->port_warned_ms >= PORT_WARN_MS) {
+		run->port_warned_ms = clock_mono_ms();
+		log_error("Failed to open the API port; retrying", KV("subsystem_name", "endpoints"),
+			  KV("error", err.text));
+	}
+	return false;
+}
+
+/* A planned stop: not ready, but serving, so that balancers leave; then somebody else leads. A second signal cuts it short. */
+static void leave(struct run *run)
+{
+	const struct config_cluster *cluster = &run->config.cluster;
+	int64_t end_ms = clock_mono_ms() + cluster->drain_s * 1000;
+	struct replica_view view;
+	struct err err = { 0 };
+
+	if (!cluster->enabled)
+		return;
+	atomic_store(&run->server.stopping, true);
+	log_info("Draining before shutdown: reporting not ready but still serving requests",
+		 KV("subsystem_name", "endpoints"), KV_NUM("seconds", cluster->drain_s));
+	while (!run->hurry && clock_mono_ms() < end_ms)
+		if (task_sleep(DRAIN_POLL_MS) != CODE_OK)
+			return;
+	replica_view(run->server.replica, &view);
+	if (view.is_leader && replica_transfer(run->server.replica, NULL, clock_mono_ms() + TRANSFER_MS, &err) != CODE_OK)
+		log_info("Failed to transfer leadership before shutdown", KV("subsystem_name", "raft"),
+			 KV("reason", err.text));
+}
+
+static enum code serve_until_stopped(struct run *run)
+{
+	struct server *server = &run->server;
+
+	TRY(rotation_init(server->rotation, &run->err));
+	TRY(external_serve(server, &run->err));
+	TRY(pages_start(server, run->loop, &run->pages, &run->err)); /* first: who reaches the API reaches the pages, too */
+	TRY(serve_start(run->serve, &run->err));
+	if (run->endpoint != NULL)
+		TRY(endpoint_start(run->endpoint, run->keys, &run->err));
+	refresher_start(server->refresher);
+	registrar_start(server->registrar);
+	rotation_run(server->rotation);
+	prune_run(server, run->loop);
+	attest_run(&run->config, run->loop);
+	run->starting = NULL;
+	if (server->availability != NULL) {
+		availability_run(server->availability, run->loop, sign_is_ready, set_port, run);
+		replay_run(server, run->loop);
+	}
+	supervisor_run(server, run->loop);
+	blocking_forbid(true);
+	task_wait(&run->stop, INT64_MAX);
+	leave(run);
+	blocking_forbid(false);
+	return CODE_OK;
+}
+
+/* The life of the server as one task of the main loop. */
+static void live(void *arg)
+{
+	struct run *run = arg;
+
+	run->starting = task_self();
+	if (run->code == CODE_OK)
+		run->code = serve_until_stopped(run);
+	run->starting = NULL;
+	if (run->code != CODE_OK && run->stop.done)
+		run->code = CODE_OK; /* it was told to stop before it had started */
+	atomic_store(&run->server.stopping, true);
+	availability_stop(run->server.availability);
+	registrar_stop(run->server.registrar);
+	refresher_stop(run->server.refresher); /* answers who waits for it, while they are there */
+	endpoint_stop(run->endpoint);
+	serve_stop(run->serve);
+	pages_stop(run->pages);
+	for (size_t i = 0; i < run->n_signals; i++)
+		uv_close((uv_handle_t *)&run->signals[i], NULL);
+	loop_stop(run->loop);
+}
+
+static void take_down(struct run *run)
+{
+	struct server *server = &run->server;
+
+	deputy_close(run->deputy); /* not in a task: its loop ends here */
+	endpoint_free(run->endpoint);
+	external_unserve();
+	upstream_close(&run->config);
+	rotation_free(server->rotation);
+	availability_stop_asking(server->availability);
+	pod_close(run->pod);
+	replica_stop(server->replica);
+	pod_free(run->pod);
+	deputy_free(run->deputy);
+	refresher_free(server->refresher);
+	registrar_free(server->registrar);
+	loop_free(run->loop);
+	availability_close(server->availability);
+	for (struct attestor *attestor = run->config.attestors; attestor != NULL; attestor = attestor->next)
+		attest_close(attestor);
+	publish_close(&run->config);
+	composers_close(&run->config);
+	keyring_slot_free(server->keyring);
+	key_manager_close(run->keys); /* no key is left */
+	limiters_free(server->limiters);
+	istio_close(server->istio);
+	audit_chain_close(run->audit);
+	node_close(run->node);
+}
+
+static int finish(struct run *run, enum code rc)
+{
+	if (rc == CODE_OK) {
+		log_info("Server stopped gracefully");
+		return 0;
+	}
+	systemd_say("", run->err.text);
+	log_error("Fatal run error", KV("error", run->err.text));
+	log_error("Server crashed", KV("error", run->err.text));
+	return 1;
+}
+
+static void quit(int number)
+{
+	_exit(128 + number);
+}
+
+/* The first process of a container gets no signal that it does not handle, and a start may wait for others for long. */
+static void end_by_signals(void)
+{
+	if (getpid() != 1)
+		return;
+	signal(SIGTERM, quit);
+	signal(SIGINT, quit);
+}
+
+static int run_configured(struct run *run)
+{
+	end_by_signals();
+	log_queue_start((size_t)fault_number("log.queue", LOG_QUEUE_BYTES));
+	tighten_umask();
+	log_configured(&run->config, run->arena);
+	signal(SIGPIPE, SIG_IGN);
+	run->code = build(run);
+	if (run->code == CODE_OK)
+		listen_for_signals(run);
+	task_spawn(run->loop, "run", live, run); /* takes down what stands, if the building failed */
+	loop_run(run->loop);
+	take_down(run);
+	return finish(run, run->code);
+}
+
+static enum code load(struct run *run, const struct config_flags *flags)
+{
+	struct config_notes notes = { 0 };
+	struct err ignored = { 0 };
+	enum code rc = config_load(flags, run->arena, &run->config, &notes, &run->err);
+
+	if (rc == CODE_OK)
+		TRY(log_open(&run->config.log, &run->err));
+	else if (notes.n > 0)
+		log_open(&run->config.log, &ignored); /* what is wrong is in its lines */
+	config_notes_log(&notes);
+	return rc;
+}
+
+int cmd_run(int argc, char **argv)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	struct run *run = arena_zalloc(arena, sizeof *run);
+	enum code rc = flags_read(&run_flags, &run->options, arena, argc, argv, NULL, &run->err);
+
+	run->arena = arena;
+	if (rc == CODE_CANCELLED) {
+		flags_usage(&run_flags, stderr);
+		if (flags_are_spires())
+			fprintf(stderr, "%s\n", run->err.text);
+		return 0;
+	}
+	if (rc != CODE_OK) {
+		fprintf(stderr, "%s\n", run->err.text);
+		flags_usage(&run_flags, stderr);
+		if (flags_are_spires())
+			fprintf(stderr, "%s\n", run->err.text);
+		flags_suggest(&run_flags, argc, argv);
+		return 1;
+	}
+	run->options.config.joins = run->options.join[0] != '\0' || getenv(JOIN_TOKEN_VARIABLE) != NULL;
+	systemd_open();
+	if (load(run, &run->options.config) != CODE_OK) {
+		systemd_say("", run->err.text);
+		fprintf(stderr, "%s\n", run->err.text);
+		return 1;
+	}
+	return run_configured(run);
+}

@@ -1,0 +1,124 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* `validate`: reads the configuration as `run` does, and starts nothing. What this version refuses to run with
+ * (config.h) it names. Plugins and their data are judged, too; called as spire-server they are not, as in SPIRE 1.13.3. */
+#include "base/gojson.h"
+#include "cli/cli.h"
+#include "cmd/run/run_flags.h"
+
+#include "cmd/run/files.h"
+#include "cmd/run/places.h"
+
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+struct validate_options {
+	struct config_flags config;
+	enum output output;
+};
+
+static const struct flag validate_flag_rows[] = {
+	RUN_FLAGS(struct validate_options, config),
+	CLI_OUR_OUTPUT_FLAG(struct validate_options, output),
+	FLAG_END,
+};
+const struct flag_set validate_flags = { "validate", validate_flag_rows };
+
+static int invalid(const struct err *err)
+{
+	fprintf(stderr, "SPIRE server configuration file is invalid: %s\n", err->text);
+	return 1;
+}
+
+enum code validate_here(const struct config *config, struct err *err)
+{
+	TRY(places_check(config, err));
+	TRY(places_check_tls(config, err));
+	TRY(files_check_metrics(config, err));
+	return files_check_plugins(config, err);
+}
+
+static enum code load(const struct config_flags *flags, struct arena *arena, struct config *config, struct err *err)
+{
+	struct err ignored = { 0 };
+	struct config_notes notes;
+	enum code rc = config_load(flags, arena, config, &notes, err);
+
+	/* Notes are there only once the log's options have been found good; lines go where `run` would write them. */
+	if (rc != CODE_OK && notes.n == 0)
+		return rc;
+	if (rc == CODE_OK)
+		TRY(log_open(&config->log, err));
+	else
+		log_open(&config->log, &ignored);
+	config_notes_log(&notes);
+	if (rc == CODE_OK)
+		rc = files_check_endpoint(config, err);
+	if (rc != CODE_OK || flags_are_spires())
+		return rc;
+	rc = config_plugins(config, arena, &notes, err);
+	config_notes_log(&notes);
+	return rc != CODE_OK ? rc : validate_here(config, err);
+}
+
+static const char *what_it_is(const struct config_plugin *plugin)
+{
+	if (!plugin->enabled)
+		return "not enabled";
+	if (strcmp(plugin->type, "DataStore") == 0)
+		return "ignored (the state is stored in data_dir)";
+	return plugin->cmd != NULL ? plugin->cmd : config_has_plugin(plugin) ? "built in" : "ignored";
+}
+
+/* Beside the answer, which scripts read. */
+static void show_plugins(const struct config *config)
+{
+	for (size_t i = 0; i < config->n_plugins; i++)
+		fprintf(stderr, "%s \"%s\": %s\n", config->plugins[i].type, config->plugins[i].name, what_it_is(&config->plugins[i]));
+}
+
+/* The log's lines go to standard error meanwhile. */
+static int validate_as_json(const struct config_flags *flags, struct arena *arena)
+{
+	int out = dup(STDOUT_FILENO);
+	struct err err = { 0 };
+	struct config config;
+	OWN_BUF text = { 0 };
+	bool valid;
+
+	dup2(STDERR_FILENO, STDOUT_FILENO);
+	valid = load(flags, arena, &config, &err) == CODE_OK;
+	json_put_string(&text, valid ? "" : err.text);
+	dprintf(out, "{\"valid\":%s,\"error\":%s}\n", valid ? "true" : "false", buf_text(&text));
+	close(out);
+	return valid ? 0 : 1;
+}
+
+int cmd_validate(int argc, char **argv)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	struct validate_options options = { 0 };
+	struct config config;
+	struct err err = { 0 };
+	enum code rc = flags_read(&validate_flags, &options, arena, argc, argv, NULL, &err);
+
+	if (rc == CODE_CANCELLED) {
+		flags_usage(&validate_flags, stderr);
+		fprintf(stderr, "%s\n", err.text);
+		return 0;
+	}
+	if (rc != CODE_OK) {
+		fprintf(stderr, "%s\n", err.text);
+		flags_usage(&validate_flags, stderr);
+		flags_suggest(&validate_flags, argc, argv);
+		return invalid(&err);
+	}
+	if (options.output == OUTPUT_JSON)
+		return validate_as_json(&options.config, arena);
+	if (load(&options.config, arena, &config, &err) != CODE_OK)
+		return invalid(&err);
+	printf("SPIRE server configuration file is valid.\n");
+	if (!flags_are_spires())
+		show_plugins(&config);
+	return 0;
+}

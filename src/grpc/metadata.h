@@ -1,0 +1,20 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef GRPC_METADATA_H
+#define GRPC_METADATA_H
+
+/* Metadata of this server's own, beside gRPC's (docs/design/spire-api.md, "Trefoil's own metadata"). */
+
+#define METADATA_REQUEST_ID NAME "-request-id"
+#define METADATA_REQUEST_KEEP NAME "-request-keep"
+#define METADATA_MIN_REVISION NAME "-min-revision"
+#define METADATA_NODE NAME "-node"
+
+#define TRAILER_NODE NAME "-node"
+#define TRAILER_REVISION NAME "-revision" /* of the state that the answer knows of, at the least; of a change, its own */
+#define TRAILER_STALE NAME "-stale"
+#define TRAILER_PENDING NAME "-pending"
+#define TRAILER_NAMING NAME "-naming"
+#define TRAILER_WARNING NAME "-warning"
+#define TRAILER_OUTCOME NAME "-outcome" /* "unknown": what has failed may have been done, or may yet be */
+
+#endif

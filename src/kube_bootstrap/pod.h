@@ -1,0 +1,28 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef KUBE_BOOTSTRAP_POD_H
+#define KUBE_BOOTSTRAP_POD_H
+
+#include "config/config.h"
+#include "raft/replica.h"
+
+/* A node that is a pod of a StatefulSet, with cluster { kubernetes {} } (docs/design/peers.md "Pods"). One that has data needs no API
+ * server to start. */
+struct pod;
+
+/* Before the data directory is opened. What the others have refused is set aside, and a node that is the last with the cluster's state
+ * becomes a cluster of one: an earlier run has found out that it is so. */
+enum code pod_settle(const char *data_dir, struct err *err);
+
+/* Without cluster {} each replica of a StatefulSet would be a server with a state of its own, behind one Service. FAILED_PRECONDITION: this
+ * is a pod that is not the first of its set, and it has no data. */
+enum code pod_check_single(const char *data_dir, struct err *err);
+
+/* replica_start, and where there is no data the way to them: founding, or a join. Waits for as long as neither can be, and says for what.
+ * `options` names the data directory and the node's id; both outlive the pod. */
+enum code pod_start(const struct config *config, struct replica_options *options, struct pod **out, struct replica **replica,
+		    struct err *err);
+void pod_close(struct pod *pod); /* before replica_stop; NULL is fine */
+void pod_free(struct pod *pod);  /* after it */
+OWNABLE_STRUCT(pod, pod_free)
+
+#endif

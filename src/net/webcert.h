@@ -1,0 +1,29 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef NET_WEBCERT_H
+#define NET_WEBCERT_H
+
+#include "base/err.h"
+#include "ca/chain.h"
+#include "net/identity.h"
+
+/* A certificate with its chain and a key, in two PEM files that somebody else renews. On one thread. In a task,
+ * the functions that read the files wait for a worker thread. */
+struct webcert;
+
+/* `of`: whose it is, "bundle endpoint". INVALID_ARGUMENT: names the file and what is wrong with it. */
+enum code webcert_open(const char *of, const char *cert_path, const char *key_path, struct webcert **out, struct err *err);
+void webcert_free(struct webcert *webcert); /* NULL is fine */
+
+/* Reads the files again if one of them is another than before, by its time, size or inode. A pair that cannot be used
+ * leaves the old one; either goes to the log. */
+void webcert_sync(struct webcert *webcert);
+
+struct identity *webcert_identity(struct webcert *webcert); /* a reference */
+
+enum code webcert_read(const char *cert_path, const char *key_path, struct identity **out, struct err *err); /* such a pair, once */
+
+/* What those make of certificates, the endpoint's first, and their key; the names are for the text of an error. */
+enum code webcert_identity_of(const struct certs *certs, const char *certs_name, EVP_PKEY *key, const char *key_name,
+			      struct identity **out, struct err *err);
+
+#endif

@@ -1,0 +1,120 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The log of a plugin in ours. Plugins made with go-plugin print one JSON object a line, others what they like. */
+#include "plugin_host/inside.h"
+
+#include "base/gojson.h"
+#include "base/log.h"
+
+#include <string.h>
+
+enum { PAIRS_MAX = 24 };
+
+#define SOURCE(plugin)                                                                                                 \
+	KV_BOOL("external", true), KV("plugin_name", (plugin)->name), KV("plugin_type", (plugin)->type), KV("subsystem_name", (plugin)->subsystem)
+
+/* LOG_TRACE: not to be shown, as in SPIRE. */
+static enum log_level level_of(const char *name)
+{
+	enum log_level level;
+
+	return name != NULL && log_level_parse(name, &level) ? level : LOG_DEBUG;
+}
+
+static enum log_level level_of_text(struct external *plugin, const char *line)
+{
+	static const struct {
+		const char *prefix;
+		enum log_level level;
+	} marks[] = { { "[TRACE]", LOG_TRACE }, { "[DEBUG]", LOG_DEBUG }, { "[INFO]", LOG_INFO }, { "[WARN]", LOG_WARN }, { "[ERROR]", LOG_ERROR } };
+
+	if (strncmp(line, "panic:", 6) == 0 || strncmp(line, "fatal error:", 12) == 0)
+		plugin->panics = true;
+	if (plugin->panics)
+		return LOG_ERROR;
+	for (size_t i = 0; i < sizeof marks / sizeof marks[0]; i++)
+		if (strncmp(line, marks[i].prefix, strlen(marks[i].prefix)) == 0)
+			return marks[i].level;
+	return LOG_DEBUG;
+}
+
+enum { NESTED_MAX = 16 };
+
+/* As it came, without white space. */
+static void put_value(struct buf *out, const struct json *value, int depth)
+{
+	bool object = value->kind == JSON_OBJECT;
+
+	if (value->kind == JSON_STRING) {
+		json_put_string(out, value->text);
+	} else if (value->kind == JSON_NUMBER) {
+		buf_puts(out, value->text);
+	} else if (value->kind != JSON_ARRAY && !object) {
+		buf_puts(out, value->kind == JSON_NULL ? "null" : value->truth ? "true" : "false");
+	} else {
+		buf_put(out, object ? '{' : '[');
+		for (const struct json *item = depth < NESTED_MAX ? value->first : NULL; item != NULL; item = item->next) {
+			if (object) {
+				json_put_string(out, item->name);
+				buf_put(out, ':');
+			}
+			put_value(out, item, depth + 1);
+			if (item->next != NULL)
+				buf_put(out, ',');
+		}
+		buf_put(out, object ? '}' : ']');
+	}
+}
+
+static const char *text_of(const struct json *value, struct arena *arena)
+{
+	OWN_BUF out = { 0 };
+
+	if (value->kind == JSON_STRING)
+		return value->text;
+	put_value(&out, value, 0);
+	return arena_strdup(arena, buf_text(&out));
+}
+
+static const char *member(const struct json *line, const char *name)
+{
+	const struct json *value = json_get(line, name);
+
+	return value != NULL && value->kind == JSON_STRING ? value->text : NULL;
+}
+
+static bool is_plain(const char *key)
+{
+	return key[0] != '\0' && strpbrk(key, " \t\r\n=\"") == NULL;
+}
+
+static bool log_object(const struct external *plugin, const struct json *line, struct arena *arena)
+{
+	const char *message = member(line, "@message");
+	enum log_level level = level_of(member(line, "@level"));
+	struct log_pair pairs[PAIRS_MAX + 1] = { SOURCE(plugin), KV("timestamp", member(line, "@timestamp")) };
+	size_t n = 5;
+
+	if (message == NULL)
+		return false;
+	if (level >= LOG_TRACE)
+		return true;
+	for (const struct json *value = line->first; value != NULL; value = value->next)
+		if (n < PAIRS_MAX && is_plain(value->name) && strcmp(value->name, "@message") != 0 && strcmp(value->name, "@level") != 0 &&
+		    strcmp(value->name, "@timestamp") != 0)
+			pairs[n++] = (struct log_pair)KV(value->name, text_of(value, arena));
+	log_write(level < LOG_ERROR ? LOG_ERROR : level, message, pairs);
+	return true;
+}
+
+void output_log(struct external *plugin, const char *line, size_t len)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	const struct json *object;
+	enum log_level level;
+
+	if (len == 0 || (line[0] == '{' && json_parse(line, len, arena, &object, NULL) == CODE_OK && log_object(plugin, object, arena)))
+		return;
+	level = level_of_text(plugin, line);
+	if (level < LOG_TRACE)
+		LOG_(level, line, SOURCE(plugin));
+}

@@ -1,0 +1,365 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* From a process that has just begun to a plugin that may be called, and back: the line by which it says where it listens, the streams
+ * of go-plugin, Init, Configure; Deinit, Shutdown. In this order, as SPIRE does it. */
+#include "plugin_host/inside.h"
+
+#include "base/clock.h"
+#include "base/file_later.h"
+#include "base/log.h"
+#include "base/offload.h"
+#include "base/string_list.h"
+#include "plugin.pb-c.h"
+#include "plugin_host/process.h"
+#include "plugin_host/services.h"
+#include "proto/pb.h"
+#include "types.pb-c.h"
+
+#include <errno.h>
+#include <openssl/sha.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/socket.h>
+#include <sys/un.h>
+#include <unistd.h>
+
+enum {
+	LINE_MS = 60 * 1000,
+	INIT_MS = 30 * 1000, /* a plugin gives up after 5 s to wait for our services */
+	CONFIGURE_MS = 60 * 1000,
+	DEINIT_MS = 10 * 1000,
+	SHUTDOWN_MS = 2000,
+	FIELDS = 5, /* of the line */
+};
+
+#define CONFIG_SERVICE "spire.service.common.config.v1.Config"
+#define ADVICE "; check that the binary is a plugin for the %s and has the configured type"
+
+/* --- the line --- */
+
+/* 1|1|unix|/tmp/plugin101594316|grpc| */
+static enum code parse_line(struct external *plugin, struct err *err)
+{
+	char line[512], *rest = line, *fields[FIELDS] = { NULL };
+	size_t n = 0;
+
+	snprintf(line, sizeof line, "%s", buf_text(&plugin->first_line));
+	while (n < FIELDS && rest != NULL)
+		fields[n++] = strsep(&rest, "|");
+	if (n < 4)
+		return err_set(err, CODE_UNAVAILABLE, "Unrecognized remote plugin message: %.200s" ADVICE, line, plugin->side);
+	if (strcmp(fields[0], "1") != 0)
+		return err_set(err, CODE_UNAVAILABLE, "Incompatible core API version with plugin. Plugin version: %s, Core version: 1", fields[0]);
+	if (strcmp(fields[1], "1") != 0)
+		return err_set(err, CODE_UNAVAILABLE, "incompatible API version with plugin. Plugin version: %s, Client versions: [1]", fields[1]);
+	if (strcmp(fields[2], "unix") != 0)
+		return err_set(err, CODE_UNAVAILABLE, "Unknown address type: %s", fields[2]);
+	if (n < FIELDS || strcmp(fields[4], "grpc") != 0)
+		return err_set(err, CODE_UNAVAILABLE, "Unsupported plugin protocol \"%s\". Supported: [grpc]", n < FIELDS ? "netrpc" : fields[4]);
+	plugin->socket = xstrdup(fields[3]);
+	return CODE_OK;
+}
+
+static enum code await_line(struct external *plugin, struct err *err)
+{
+	int64_t until_ms = clock_mono_ms() + LINE_MS;
+
+	while (!plugin->has_line && !plugin->output_ended && !plugin->told_to_end) {
+		plugin->event.done = false;
+		if (task_wait(&plugin->event, until_ms) != CODE_OK)
+			return err_set(err, CODE_UNAVAILABLE, "timeout while waiting for plugin to start");
+	}
+	if (!plugin->has_line)
+		return err_set(err, CODE_UNAVAILABLE, "plugin exited before we could connect");
+	return parse_line(plugin, err);
+}
+
+/* --- the connection --- */
+
+static void lost(void *ctx, const struct h2_client *client, const struct err *why __attribute__((unused)))
+{
+	struct external *plugin = ctx;
+
+	if (client == plugin->first)
+		plugin->first = NULL;
+	if (client == plugin->client)
+		plugin->client = NULL;
+	life_wake(plugin);
+}
+
+static enum code connect_to(struct external *plugin, struct h2_client **out, struct err *err)
+{
+	struct sockaddr_un at = { .sun_family = AF_UNIX };
+	int fd;
+
+	if (strlen(plugin->socket) >= sizeof at.sun_path)
+		return err_set(err, CODE_UNAVAILABLE, "the plugin's socket path is too long: %s", plugin->socket);
+	strcpy(at.sun_path, plugin->socket);
+	fd = socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
+	if (fd < 0 || connect(fd, (const struct sockaddr *)&at, sizeof at) != 0) { /* a UNIX socket answers at once */
+		int number = errno;
+
+		if (fd >= 0)
+			close(fd);
+		return err_errno(err, CODE_UNAVAILABLE, number, "dial unix", plugin->socket);
+	}
+	return h2_client_open(plugin->host->pool, fd, lost, plugin, out, err);
+}
+
+void session_renew(struct external *plugin)
+{
+	struct h2_client *former = plugin->client;
+	struct err err = { 0 };
+
+	if (connect_to(plugin, &plugin->client, &err) != CODE_OK)
+		return; /* with the next call */
+	if (former != plugin->first)
+		h2_client_retire(former);
+}
+
+/* --- go-plugin's streams --- */
+
+/* What its code prints has to be read, or it blocks. Our address has to be known before Init. */
+static enum code open_streams(struct external *plugin, struct err *err)
+{
+	Pb__PluginConnInfo info = PB__PLUGIN_CONN_INFO__INIT;
+	Pb__Empty empty = PB__EMPTY__INIT;
+	OWN_STRUCT(arena) arena = arena_new();
+
+	TRY(stream_early(plugin, "/plugin.GRPCStdio/StreamStdio", true, &plugin->output, err));
+	external_send(plugin->output, &empty);
+	external_send_end(plugin->output);
+	TRY(stream_early(plugin, "/plugin.GRPCBroker/StartStream", true, &plugin->broker, err));
+	info.service_id = 1;
+	info.network = "unix";
+	info.address = arena_printf(arena, "%s/services", plugin->host->folder);
+	external_send(plugin->broker, &info);
+	return CODE_OK;
+}
+
+/* --- Init, Configure --- */
+
+static const char *list_names(struct arena *arena, const Pb__PluginInitResponse *names)
+{
+	const char *list = strings_join(arena, names->plugin_service_names, names->n_plugin_service_names, "\" \"");
+
+	return names->n_plugin_service_names == 0 ? "" : arena_printf(arena, "\"%s\"", list);
+}
+
+static void offer_services(Pb__PluginInitRequest *request, struct arena *arena)
+{
+	while (host_services[request->n_host_service_names] != NULL)
+		request->n_host_service_names++;
+	request->host_service_names = arena_alloc(arena, request->n_host_service_names * sizeof *request->host_service_names);
+	for (size_t i = 0; i < request->n_host_service_names; i++)
+		request->host_service_names[i] = host_services[i]->name;
+}
+
+static enum code init(struct external *plugin, struct err *err)
+{
+	Pb__PluginInitRequest request = PB__PLUGIN_INIT_REQUEST__INIT;
+	Pb__PluginInitResponse *names;
+	OWN_STRUCT(arena) arena = arena_new();
+	bool has_service = false;
+
+	offer_services(&request, arena);
+	TRY(call_early(plugin, "/spire.service.private.init.v1.Init/Init", &request, &pb__plugin_init_response__descriptor, arena,
+		       (void **)&names, clock_mono_ms() + INIT_MS, err));
+	plugin->has_config = false;
+	for (size_t i = 0; i < names->n_plugin_service_names; i++) {
+		const char *name = names->plugin_service_names[i];
+
+		if (strcmp(name, plugin->service) == 0)
+			has_service = true;
+		else if (strcmp(name, CONFIG_SERVICE) == 0)
+			plugin->has_config = true;
+		else
+			log_warn("Unsupported plugin service found", ABOUT(plugin), KV("plugin_service", name));
+	}
+	if (!has_service)
+		return err_set(err, CODE_FAILED_PRECONDITION, "no supported plugin interface found in: [%s]" ADVICE, list_names(arena, names), plugin->side);
+	return CODE_OK;
+}
+
+struct data_file {
+	const struct config_plugin *declared;
+	struct arena *arena;
+	const char **text;
+	struct err *err;
+	enum code code;
+};
+
+static void read_data_file(void *ctx)
+{
+	struct data_file *file = ctx;
+
+	file->code = config_read_data(file->declared, file->arena, file->text, file->err);
+}
+
+/* What it is to be configured with; NULL: nothing. */
+static enum code read_text(struct external *plugin, struct arena *arena, const char **out, struct err *err)
+{
+	struct data_file file = { plugin->declared, arena, out, err, CODE_OK };
+
+	*out = plugin->declared->text;
+	if (plugin->declared->data_file != NULL)
+		offload_wait(read_data_file, &file);
+	return file.code;
+}
+
+static enum code ask_config(struct external *plugin, const char *method, const char *text, const ProtobufCMessageDescriptor *type,
+			    struct arena *arena, void **out, struct err *err)
+{
+	Pb__PluginConfigureRequest__Core core = PB__PLUGIN_CONFIGURE_REQUEST__CORE__INIT;
+	Pb__PluginConfigureRequest request = PB__PLUGIN_CONFIGURE_REQUEST__INIT;
+	enum code rc;
+
+	core.trust_domain = (char *)plugin->trust_domain;
+	request.core_configuration = &core;
+	request.hcl_configuration = text != NULL ? (char *)text : "";
+	plugin->configures = true;
+	rc = call_early(plugin, arena_printf(arena, "/" CONFIG_SERVICE "/%s", method), &request, type, arena, out,
+			clock_mono_ms() + CONFIGURE_MS, err);
+	plugin->configures = false;
+	if (rc == CODE_DEADLINE_EXCEEDED)
+		return err_set(err, rc, "%s%s call timed out after %d s", plugin->prefix, method, CONFIGURE_MS / 1000);
+	return rc;
+}
+
+static void sum_up(const char *text, char sum[65])
+{
+	uint8_t digest[32];
+	OWN_BUF hex = { 0 };
+
+	SHA256((const uint8_t *)text, strlen(text), digest);
+	buf_hex(&hex, digest, sizeof digest);
+	snprintf(sum, 65, "%s", buf_text(&hex));
+}
+
+static enum code configure(struct external *plugin, struct err *err)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	const char *text;
+	void *ignored;
+
+	TRY(read_text(plugin, arena, &text, err));
+	if (!plugin->has_config)
+		return text == NULL ? CODE_OK : err_set(err, CODE_FAILED_PRECONDITION, "no supported configuration interface found");
+	sum_up(text != NULL ? text : "", plugin->sum);
+	return ask_config(plugin, "Configure", text, &pb__empty__descriptor, arena, &ignored, err);
+}
+
+static enum code validate(struct external *plugin, struct err *err)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	Pb__PluginValidateResponse *answer;
+	const char *text;
+	enum code rc;
+
+	TRY(read_text(plugin, arena, &text, err));
+	if (!plugin->has_config)
+		return text == NULL ? CODE_OK : err_set(err, CODE_FAILED_PRECONDITION, "no supported configuration interface found");
+	rc = ask_config(plugin, "Validate", text, &pb__plugin_validate_response__descriptor, arena, (void **)&answer, err);
+	if (rc == CODE_UNIMPLEMENTED)
+		return CODE_OK;
+	TRY(rc);
+	if (answer->valid)
+		return CODE_OK;
+	return err_set(err, CODE_INVALID_ARGUMENT, "%s", strings_join(arena, answer->notes, answer->n_notes, "; "));
+}
+
+void session_reload(struct external *plugin)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	struct err err = { 0 };
+	const char *text;
+	void *ignored;
+	char sum[65];
+	enum code rc = read_text(plugin, arena, &text, &err);
+
+	if (rc == CODE_OK) {
+		sum_up(text, sum);
+		if (strcmp(sum, plugin->sum) == 0) {
+			log_info("Plugin not reconfigured since the config is unchanged", ABOUT(plugin), KV("hash", sum));
+			return;
+		}
+		rc = ask_config(plugin, "Configure", text, &pb__empty__descriptor, arena, &ignored, &err);
+	}
+	if (rc != CODE_OK) {
+		log_error("Failed to reconfigure plugin", ABOUT(plugin), KV("error", err.text));
+		return;
+	}
+	log_info("Plugin reconfigured", ABOUT(plugin), KV("old_hash", plugin->sum), KV("new_hash", sum));
+	snprintf(plugin->sum, sizeof plugin->sum, "%s", sum);
+}
+
+/* SPIRE tells what the plugin itself says as grpc-go prints it. */
+static enum code as_rpc_error(struct err *err, enum code rc, const char *what, const struct external *plugin, const struct err *why)
+{
+	const char *text = why->text;
+
+	if (strncmp(text, plugin->prefix, strlen(plugin->prefix)) != 0)
+		return err_set(err, rc, "failed to %s plugin \"%s\": %s", what, plugin->name, text);
+	return err_set(err, rc, "failed to %s plugin \"%s\": rpc error: code = %s desc = %s", what, plugin->name, code_name(why->code),
+		       text + strlen(plugin->prefix));
+}
+
+static enum code load(struct external *plugin, struct err *err)
+{
+	if (await_line(plugin, err) != CODE_OK || connect_to(plugin, &plugin->first, err) != CODE_OK)
+		return err_wrap(err, CODE_UNAVAILABLE, "failed to launch plugin");
+	plugin->client = plugin->first;
+	TRY(open_streams(plugin, err));
+	return init(plugin, err);
+}
+
+enum code session_begin(struct external *plugin, struct err *err)
+{
+	struct err why = { 0 };
+	enum code rc = load(plugin, &why);
+
+	if (rc != CODE_OK)
+		return as_rpc_error(err, rc, "load", plugin, &why);
+	if (plugin->validates) {
+		rc = validate(plugin, &why);
+		return rc == CODE_OK ? rc : as_rpc_error(err, rc, "validate", plugin, &why);
+	}
+	log_info("Plugin loaded", ABOUT(plugin));
+	rc = configure(plugin, &why);
+	if (rc != CODE_OK)
+		return as_rpc_error(err, rc, "configure", plugin, &why);
+	log_info("Configured plugin", ABOUT(plugin), KV_BOOL("reconfigurable", plugin->declared->data_file != NULL));
+	return CODE_OK;
+}
+
+/* --- the end --- */
+
+/* UNIMPLEMENTED is fine, and Shutdown ends without an answer. */
+static void say(struct external *plugin, const char *path, int64_t limit_ms, bool told)
+{
+	Pb__Empty empty = PB__EMPTY__INIT;
+	OWN_STRUCT(arena) arena = arena_new();
+	struct err err = { 0 };
+	void *ignored;
+	enum code rc = call_early(plugin, path, &empty, &pb__empty__descriptor, arena, &ignored, clock_mono_ms() + limit_ms, &err);
+
+	if (told && rc != CODE_OK && rc != CODE_UNIMPLEMENTED)
+		log_error("Failed to deinitialize plugin", ABOUT(plugin), KV("error", err.text));
+}
+
+void session_end(struct external *plugin, bool kindly)
+{
+	kindly = kindly && plugin->client != NULL;
+	if (kindly)
+		say(plugin, "/spire.service.private.init.v1.Init/Deinit", DEINIT_MS, true);
+	external_stream_close(TAKE(plugin->broker));
+	if (kindly)
+		say(plugin, "/plugin.GRPCController/Shutdown", SHUTDOWN_MS, false);
+	external_stream_close(TAKE(plugin->output));
+	if (plugin->client != NULL && plugin->client != plugin->first)
+		h2_client_close(plugin->client, "the plugin has exited");
+	if (plugin->first != NULL)
+		h2_client_close(plugin->first, "the plugin has exited");
+	if (plugin->socket != NULL)
+		file_remove_later(plugin->socket); /* one that was killed leaves it behind */
+	free(TAKE(plugin->socket));
+}

@@ -1,0 +1,251 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Masks. On encoded messages: one pass over the keys of the top level finds the runs of bytes that stay; the length is
+ * then known and they are copied. The answer to an agent with ten thousand entries is made of these copies, so this is
+ * a hot path. */
+#include "proto/mask.h"
+
+#include "proto/pb.h"
+
+#include <string.h>
+
+static const char *const no_text = "";
+static const ProtobufCBinaryData nothing; /* as large as any value */
+
+/* The fields of the message that a name in its mask stands for: the one of that name, or those of the oneof. */
+static uint32_t fields_named(const ProtobufCMessageDescriptor *type, const char *name)
+{
+	const ProtobufCFieldDescriptor *field = protobuf_c_message_descriptor_get_field_by_name(type, name);
+	uint32_t set = 0;
+
+	if (field != NULL)
+		return 1u << field->id;
+	for (unsigned i = 0; i < type->n_fields; i++)
+		if (type->fields[i].flags & PROTOBUF_C_FIELD_FLAG_ONEOF)
+			set |= 1u << type->fields[i].id;
+	return set;
+}
+
+uint32_t mask_of(const ProtobufCMessageDescriptor *type, const void *mask)
+{
+	const ProtobufCMessageDescriptor *names;
+	uint32_t set = 1u << 1;
+
+	if (mask == NULL)
+		return (uint32_t)MASK_ALL;
+	names = ((const ProtobufCMessage *)mask)->descriptor;
+	for (unsigned i = 0; i < names->n_fields; i++)
+		if (*(const protobuf_c_boolean *)((const char *)mask + names->fields[i].offset))
+			set |= fields_named(type, names->fields[i].name);
+	return set;
+}
+
+void mask_message(void *message, uint32_t set)
+{
+	const ProtobufCMessageDescriptor *type = ((const ProtobufCMessage *)message)->descriptor;
+
+	for (unsigned i = 0; set != (uint32_t)MASK_ALL && i < type->n_fields; i++) {
+		const ProtobufCFieldDescriptor *field = &type->fields[i];
+		char *value = (char *)message + field->offset, *counter = (char *)message + field->quantifier_offset;
+
+		if (mask_has(set, field->id))
+			continue;
+		if (field->label == PROTOBUF_C_LABEL_REPEATED)
+			*(size_t *)counter = 0;
+		else if (!(field->flags & PROTOBUF_C_FIELD_FLAG_ONEOF))
+			memcpy(value, field->type == PROTOBUF_C_TYPE_STRING ? (const void *)&no_text : &nothing, pb_size_of(field->type));
+		else if (*(uint32_t *)counter == field->id)
+			*(uint32_t *)counter = 0; /* none of them */
+	}
+}
+
+/* --- encoded messages --- */
+
+static bool read_varint(const uint8_t **at, const uint8_t *end, uint64_t *out)
+{
+	uint64_t value = 0;
+
+	if (*at < end && **at < 0x80) { /* nearly all of them */
+		*out = *(*at)++;
+		return true;
+	}
+	for (unsigned shift = 0; shift < 64 && *at < end; shift += 7) {
+		uint8_t byte = *(*at)++;
+
+		value |= (uint64_t)(byte & 0x7f) << shift;
+		if (byte < 0x80) {
+			*out = value;
+			return true;
+		}
+	}
+	return false;
+}
+
+/* Passes one field: its number (0 for what is none) and its value, or for bytes their length; *at is behind it. */
+static unsigned pass_field(const uint8_t **at, const uint8_t *end, uint64_t *value)
+{
+	uint64_t key;
+
+	if (!read_varint(at, end, &key) || key >> 3 == 0 || key >> 3 > 31)
+		return 0;
+	switch (key & 7) {
+	case 0:
+		if (!read_varint(at, end, value))
+			return 0;
+		break;
+	case 2:
+		if (!read_varint(at, end, value) || *value > (uint64_t)(end - *at))
+			return 0;
+		*at += *value;
+		break;
+	default: /* fixed-width and group fields: no message of ours has any */
+		return 0;
+	}
+	return (unsigned)(key >> 3);
+}
+
+enum { RUNS_MAX = 32 }; /* fields come in order, so a run ends at most once a number */
+
+struct runs {
+	struct span runs[RUNS_MAX];
+	unsigned n;
+	size_t len;
+};
+
+static bool find_runs(struct span message, uint32_t set, struct runs *out)
+{
+	const uint8_t *at = message.data, *end = message.data + message.len, *start = NULL;
+
+	out->n = 0;
+	out->len = 0;
+	if (set == (uint32_t)MASK_ALL) {
+		out->runs[out->n++] = message;
+		out->len = message.len;
+		return true;
+	}
+	while (at < end) {
+		const uint8_t *field = at;
+		uint64_t value;
+		unsigned number = pass_field(&at, end, &value);
+
+		if (number == 0)
+			return false;
+		if (mask_has(set, number)) {
+			if (start == NULL)
+				start = field;
+		} else if (start != NULL) {
+			if (out->n == RUNS_MAX - 1)
+				return false;
+			out->runs[out->n++] = (struct span){ start, (size_t)(field - start) };
+			out->len += (size_t)(field - start);
+			start = NULL;
+		}
+	}
+	if (start != NULL) {
+		out->runs[out->n++] = (struct span){ start, (size_t)(end - start) };
+		out->len += (size_t)(end - start);
+	}
+	return true;
+}
+
+/* Into memory that has been reserved. */
+static uint8_t *put_varint(uint8_t *to, uint64_t value)
+{
+	while (value >= 0x80) {
+		*to++ = (uint8_t)(value | 0x80);
+		value >>= 7;
+	}
+	*to++ = (uint8_t)value;
+	return to;
+}
+
+static uint8_t *put_runs(uint8_t *to, const struct runs *runs)
+{
+	for (unsigned i = 0; i < runs->n; i++) {
+		if (runs->runs[i].len > 0) /* an empty message may have no address */
+			memcpy(to, runs->runs[i].data, runs->runs[i].len);
+		to += runs->runs[i].len;
+	}
+	return to;
+}
+
+bool mask_copy(struct buf *out, struct span message, uint32_t set)
+{
+	struct runs runs;
+
+	if (!find_runs(message, set, &runs))
+		return false;
+	buf_reserve(out, runs.len + 1); /* never no memory at all */
+	put_runs(out->data + out->len, &runs);
+	out->len += runs.len;
+	return true;
+}
+
+bool mask_embed(struct buf *out, unsigned number, struct span message, uint32_t set)
+{
+	struct runs runs;
+	uint8_t *to;
+
+	if (!find_runs(message, set, &runs))
+		return false;
+	buf_reserve(out, runs.len + 11);
+	to = out->data + out->len;
+	*to++ = (uint8_t)(number << 3 | 2);
+	to = put_varint(to, runs.len);
+	out->len = (size_t)(put_runs(to, &runs) - out->data);
+	return true;
+}
+
+bool mask_entry_version(struct span entry, struct entry_version *out)
+{
+	const uint8_t *at = entry.data, *end = entry.data + entry.len;
+	struct entry_version version = { 0 };
+
+	while (at < end) {
+		uint64_t value;
+
+		switch (pass_field(&at, end, &value)) {
+		case 0:
+			return false;
+		case 1:
+			version.id = (struct span){ at - value, value };
+			break;
+		case 11:
+			version.revision = value;
+			break;
+		case 15:
+			version.created_at = value;
+			break;
+		default:
+			break;
+		}
+	}
+	*out = version;
+	return true;
+}
+
+void wire_varint(struct buf *out, uint64_t value)
+{
+	buf_reserve(out, 10);
+	out->len = (size_t)(put_varint(out->data + out->len, value) - out->data);
+}
+
+void wire_bytes(struct buf *out, unsigned number, const void *data, size_t len)
+{
+	wire_varint(out, number << 3 | 2);
+	wire_varint(out, len);
+	buf_append(out, data, len);
+}
+
+void wire_text(struct buf *out, unsigned number, const char *text)
+{
+	if (text[0] != '\0')
+		wire_bytes(out, number, text, strlen(text));
+}
+
+void wire_number(struct buf *out, unsigned number, uint64_t value)
+{
+	if (value == 0)
+		return;
+	wire_varint(out, number << 3);
+	wire_varint(out, value);
+}

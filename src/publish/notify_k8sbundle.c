@@ -1,0 +1,241 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Notifier "k8sbundle": the X.509 authorities in a ConfigMap, from which agents begin, and as caBundle of the webhooks and API services
+ * that carry a label. Those are looked for again and again: one may be new, or somebody has put an old file of his in place. */
+#include "base/gojson.h"
+#include "base/url.h"
+#include "config/plugin.h"
+#include "kube/kube.h"
+#include "publish/publish.h"
+
+#include <string.h>
+
+enum { ASK_MS = 30 * 1000, AGAIN_MS = 10 * 1000 };
+
+struct cluster {
+	const char *namespace, *config_map, *config_map_key, *webhook_label, *api_service_label;
+	const char *kubeconfig; /* NULL: the pod's own service account */
+};
+
+struct keys {
+	struct cluster own;
+	struct blocks clusters; /* struct cluster */
+};
+
+#define CLUSTER_KEYS(of, at)                                                                                           \
+	OPT(STRING, of, at namespace, "namespace", NULL, "Namespace of the ConfigMap. Default: `spire`"),           \
+	OPT(STRING, of, at config_map, "config_map", NULL,                                                             \
+	    "Name of the ConfigMap, which must already exist. Default: `spire-bundle`"),                            \
+	OPT(STRING, of, at config_map_key, "config_map_key", NULL,                                                     \
+	    "ConfigMap key to write the CA certificates (PEM) to. Default: `bundle.crt`"),                          \
+	OPT(STRING, of, at webhook_label, "webhook_label", NULL,                                                       \
+	    "Also update `caBundle` in webhook configurations that have this label set to `true`"),                    \
+	OPT(STRING, of, at api_service_label, "api_service_label", NULL,                                               \
+	    "Also update `caBundle` in API services that have this label set to `true`"),                              \
+	OPT(STRING, of, at kubeconfig, "kube_config_file_path", NULL,                                                  \
+	    "Path to a kubeconfig file for the cluster. Default: the pod's service account")
+
+static const struct option cluster_options[] = { CLUSTER_KEYS(cluster, ), END };
+static const struct section section_cluster = { .size = sizeof(struct cluster), .options = cluster_options };
+static const struct option options[] = {
+	CLUSTER_KEYS(keys, own.),
+	BLOCK(BLOCKS, keys, clusters, "clusters", &section_cluster,
+	      "Additional clusters to update. Each cluster must set `kube_config_file_path`"),
+	END,
+};
+
+/* One way through a cluster. */
+struct round {
+	struct fetcher *fetcher;
+	const struct cluster *cluster;
+	struct kube *kube;
+	struct arena *arena;
+	const char *pem, *base64;
+};
+
+static const char *rights(int status)
+{
+	return status == 403 ? "; the account's role needs the verb \"patch\" on this resource, and \"list\" on "
+			       "resources selected by label"
+			     : "";
+}
+
+static enum code ask(const struct round *r, const char *method, const char *type, const char *path, struct span body, const struct json **answer,
+		     struct err *err)
+{
+	const struct kube_request request = { .method = method, .path = path, .type = type, .body = body, .timeout_ms = ASK_MS };
+	int status;
+	enum code rc = kube_ask(r->fetcher, r->kube, &request, r->arena, answer, &status, err);
+
+	return rc == CODE_OK || status == 0 ? rc : err_set(err, rc, "%s: status %d: %s%s", path, status, err->text, rights(status));
+}
+
+static enum code patch(const struct round *r, const char *type, const char *path, const struct buf *body, struct err *err)
+{
+	return ask(r, "PATCH", type, path, (struct span){ body->data, body->len }, NULL, err);
+}
+
+static const char *path_of(const struct round *r, const char *above, const char *name)
+{
+	OWN_BUF path = { 0 };
+
+	buf_puts(&path, above);
+	buf_put(&path, '/');
+	url_escape(&path, name, "");
+	return arena_strdup(r->arena, buf_text(&path));
+}
+
+static enum code put_config_map(const struct round *r, struct err *err)
+{
+	const char *path = kube_path(r->cluster->namespace, "configmaps", r->cluster->config_map, r->arena);
+	OWN_BUF body = { 0 };
+
+	buf_puts(&body, "{\"data\":{");
+	json_put_string(&body, r->cluster->config_map_key);
+	buf_put(&body, ':');
+	json_put_string(&body, r->pem);
+	buf_puts(&body, "}}");
+	return patch(r, "application/merge-patch+json", path, &body, err);
+}
+
+/* --- what has a label --- */
+
+static bool is_ours(const struct round *r, const struct json *holder)
+{
+	const char *there = kube_text(holder, "caBundle");
+
+	return there != NULL && strcmp(there, r->base64) == 0;
+}
+
+/* False: each has it already. Webhooks are told apart by their names. */
+static bool write_webhooks(const struct round *r, const struct json *object, struct buf *body)
+{
+	const struct json *hooks = json_get(object, "webhooks");
+	bool any = false;
+
+	buf_puts(body, "{\"webhooks\":[");
+	for (const struct json *hook = hooks == NULL ? NULL : hooks->first; hook != NULL; hook = hook->next) {
+		const char *name = kube_text(hook, "name");
+
+		if (name == NULL || is_ours(r, json_get(hook, "clientConfig")))
+			continue;
+		buf_puts(body, any ? ",{\"name\":" : "{\"name\":");
+		json_put_string(body, name);
+		buf_printf(body, ",\"clientConfig\":{\"caBundle\":\"%s\"}}", r->base64);
+		any = true;
+	}
+	buf_puts(body, "]}");
+	return any;
+}
+
+static bool write_api_service(const struct round *r, const struct json *object, struct buf *body)
+{
+	buf_printf(body, "{\"spec\":{\"caBundle\":\"%s\"}}", r->base64);
+	return !is_ours(r, json_get(object, "spec"));
+}
+
+/* A kind of objects, and how one gets our authorities. */
+struct kind {
+	const char *path, *patch_type;
+	bool (*write)(const struct round *r, const struct json *object, struct buf *body);
+};
+static const struct kind webhooks[] = {
+	{ "/apis/admissionregistration.k8s.io/v1/mutatingwebhookconfigurations", "application/strategic-merge-patch+json", write_webhooks },
+	{ "/apis/admissionregistration.k8s.io/v1/validatingwebhookconfigurations", "application/strategic-merge-patch+json", write_webhooks },
+};
+static const struct kind api_services = { "/apis/apiregistration.k8s.io/v1/apiservices", "application/merge-patch+json", write_api_service };
+
+/* One that cannot be changed holds up no other. */
+static enum code put_labelled(const struct round *r, const struct kind *kind, const char *label, struct err *err)
+{
+	const struct json *answer, *items;
+	OWN_BUF path = { 0 };
+	struct err first = { 0 };
+
+	buf_printf(&path, "%s?labelSelector=", kind->path);
+	url_escape(&path, label, "");
+	buf_puts(&path, "%3Dtrue");
+	TRY(ask(r, "GET", NULL, arena_strdup(r->arena, buf_text(&path)), (struct span){ 0 }, &answer, err));
+	items = json_get(answer, "items");
+	for (const struct json *item = items == NULL ? NULL : items->first; item != NULL; item = item->next) {
+		const char *name = kube_text(json_get(item, "metadata"), "name");
+		OWN_BUF body = { 0 };
+		struct err why = { 0 };
+
+		if (name != NULL && kind->write(r, item, &body) && patch(r, kind->patch_type, path_of(r, kind->path, name), &body, &why) != CODE_OK &&
+		    first.code == CODE_OK)
+			first = why;
+	}
+	return first.code == CODE_OK ? CODE_OK : err_set(err, first.code, "%s", first.text);
+}
+
+/* --- a place --- */
+
+static enum code put(struct fetcher *fetcher, const void *at, struct span document, struct err *err)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	struct round r = { .fetcher = fetcher, .cluster = at, .arena = arena };
+	OWN_BUF base64 = { 0 };
+
+	TRY(kube_find(r.cluster->kubeconfig, arena, &r.kube, err));
+	r.pem = arena_strndup(arena, (const char *)document.data, document.len);
+	buf_base64(&base64, document.data, document.len, 0);
+	r.base64 = buf_text(&base64);
+	TRY(put_config_map(&r, err));
+	for (size_t i = 0; r.cluster->webhook_label != NULL && i < 2; i++)
+		TRY(put_labelled(&r, &webhooks[i], r.cluster->webhook_label, err));
+	return r.cluster->api_service_label == NULL ? CODE_OK : put_labelled(&r, &api_services, r.cluster->api_service_label, err);
+}
+
+static enum code look(const void *at, struct err *err)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	const struct cluster *cluster = at;
+	struct kube *kube;
+
+	return kube_find(cluster->kubeconfig, arena, &kube, err);
+}
+
+static void add(struct check *c, struct cluster *cluster)
+{
+	bool labelled = cluster->webhook_label != NULL || cluster->api_service_label != NULL;
+	const struct publish_place place = {
+		.plugin = "k8sbundle", .put = put, .look = look, .at = cluster, .format = PUBLISH_PEM, .notifies = true, .again_ms = labelled ? AGAIN_MS : 0,
+	};
+
+	if (cluster->namespace == NULL)
+		cluster->namespace = "spire";
+	if (cluster->config_map == NULL)
+		cluster->config_map = "spire-bundle";
+	if (cluster->config_map_key == NULL)
+		cluster->config_map_key = "bundle.crt";
+	publish_add(c, &place);
+}
+
+static bool is_empty(const struct cluster *cluster)
+{
+	return cluster->namespace == NULL && cluster->config_map == NULL && cluster->config_map_key == NULL && cluster->webhook_label == NULL &&
+	       cluster->api_service_label == NULL && cluster->kubeconfig == NULL;
+}
+
+/* The keys beside `clusters` name one more cluster; without either it is the pod's own. */
+static enum code check(struct check *c, void *data, struct err *err)
+{
+	struct keys *keys = data;
+	struct cluster *clusters = keys->clusters.items;
+
+	if (keys->clusters.n == 0 || !is_empty(&keys->own))
+		add(c, &keys->own);
+	for (size_t i = 0; i < keys->clusters.n; i++) {
+		if (clusters[i].kubeconfig == NULL)
+			return WRONG(err, "cluster configuration is missing kube_config_file_path");
+		add(c, &clusters[i]);
+	}
+	return CODE_OK;
+}
+
+PLUGIN(notify_k8sbundle) = {
+	.type = "Notifier",
+	.name = "k8sbundle",
+	.keys = { .size = sizeof(struct keys), .options = options },
+	.check = check,
+};

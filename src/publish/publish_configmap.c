@@ -1,0 +1,169 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* BundlePublisher "k8s_configmap": a key of a ConfigMap, by server-side apply. The field manager is SPIRE's, so that a
+ * key that a SPIRE server has kept goes over to this one; a key that belongs to somebody else stays his (409). */
+#include "base/fault.h"
+#include "base/gojson.h"
+#include "config/plugin.h"
+#include "kube/kube.h"
+#include "publish/publish.h"
+
+#include <string.h>
+
+enum { APPLY_MS = 30 * 1000 };
+
+#define MANAGER "spire-bundlepublisher-k8s_configmap"
+
+struct map {
+	bool there;
+	const char *cluster; /* the label */
+	const char *name, *key, *namespace, *format, *refresh_hint;
+	const char *kubeconfig_path; /* NULL: the pod's own service account */
+};
+
+static const struct option map_options[] = {
+	OPT(STRING, map, name, "configmap_name", NULL,
+	    "Name of the ConfigMap, which is created if it does not exist. Required"),
+	OPT(STRING, map, key, "configmap_key", NULL, "ConfigMap key to write the bundle to. Required"),
+	OPT(STRING, map, namespace, "namespace", NULL, "Namespace of the ConfigMap. Required"),
+	OPT(STRING, map, kubeconfig_path, "kubeconfig_path", NULL,
+	    "Path to a kubeconfig file for the cluster. Default: the pod's service account"),
+	OPT(STRING, map, format, "format", NULL, "Bundle format: `spiffe`, `jwks` or `pem`. Required"),
+	OPT(STRING, map, refresh_hint, "refresh_hint", NULL,
+	    "Refresh hint to publish instead of the bundle's own (a duration)"),
+	END,
+};
+static const struct section section_map = { .size = sizeof(struct map), .options = map_options };
+
+struct clusters {
+	struct blocks maps; /* struct map */
+};
+
+static const struct option options[] = {
+	BLOCK(LABELLED, clusters, maps, "clusters", &section_map,
+	      "Kubernetes clusters to publish to, by name. Each block describes one ConfigMap"),
+	END,
+};
+
+static const char *remedy(int status)
+{
+	switch (status) {
+	case 401:
+		return "; the cluster rejected the token or client certificate";
+	case 403:
+		return "; the account's role needs the verbs \"patch\" and \"create\" on configmaps";
+	case 409:
+		return "; remove the key from the ConfigMap once, so that this server can take ownership of it";
+	default:
+		return "";
+	}
+}
+
+static enum code find(const struct map *map, struct arena *arena, struct kube **out, struct err *err)
+{
+	enum code rc = kube_find(map->kubeconfig_path, arena, out, err);
+
+	if (rc == CODE_OK || map->kubeconfig_path != NULL)
+		return rc;
+	return err_set(err, rc, "%s; set kubeconfig_path if the server runs outside a pod", err->text);
+}
+
+/* What is applied: the ConfigMap with nothing but this key. */
+static void write_body(const struct map *map, const char *document, struct buf *out)
+{
+	buf_puts(out, "{\"kind\":\"ConfigMap\",\"apiVersion\":\"v1\",\"metadata\":{\"name\":");
+	json_put_string(out, map->name);
+	buf_puts(out, ",\"namespace\":");
+	json_put_string(out, map->namespace);
+	buf_puts(out, "},\"data\":{");
+	json_put_string(out, map->key);
+	buf_put(out, ':');
+	json_put_string(out, document);
+	buf_puts(out, "}}");
+}
+
+static enum code apply(struct fetcher *fetcher, const struct map *map, struct span document, struct err *err)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	OWN_BUF body = { 0 };
+	struct kube_request request = {
+		.method = "PATCH",
+		.type = "application/apply-patch+yaml",
+		.timeout_ms = fault_number("configmap.apply_ms", APPLY_MS),
+	};
+	struct kube *kube;
+	int status;
+	enum code rc;
+
+	TRY(find(map, arena, &kube, err));
+	write_body(map, arena_strndup(arena, (const char *)document.data, document.len), &body);
+	request.path = arena_printf(arena, "%s?fieldManager=" MANAGER "&force=false", kube_path(map->namespace, "configmaps", map->name, arena));
+	request.body = (struct span){ body.data, body.len };
+	rc = kube_ask(fetcher, kube, &request, arena, NULL, &status, err);
+	if (rc == CODE_OK || status == 0)
+		return rc;
+	return err_set(err, rc, "status %d: %s%s", status, err->text, remedy(status));
+}
+
+static enum code look(const void *at, struct err *err)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	const struct map *map = at;
+	struct kube *kube;
+	enum code rc = find(map, arena, &kube, err);
+
+	return rc == CODE_OK ? rc : err_wrap(err, rc, "cluster \"%s\"", map->cluster);
+}
+
+static enum code put(struct fetcher *fetcher, const void *at, struct span document, struct err *err)
+{
+	const struct map *map = at;
+	enum code rc = apply(fetcher, map, document, err);
+
+	if (rc == CODE_OK || rc == CODE_CANCELLED)
+		return rc;
+	return err_wrap(err, rc, "failed to apply ConfigMap for cluster \"%s\"", map->cluster);
+}
+
+static enum code check_map(struct check *c, const struct map *map, struct err *err)
+{
+	struct publish_place place = { .plugin = "k8s_configmap", .put = put, .look = look, .at = map };
+	const char *where = arena_printf(c->arena, "cluster %s", quoted(c->arena, map->cluster));
+	const struct {
+		const char *value, *what;
+	} required[] = { { map->format, "bundle format" },
+			 { map->namespace, "namespace" },
+			 { map->name, "configmap name" },
+			 { map->key, "configmap key" } };
+
+	for (size_t i = 0; i < sizeof required / sizeof required[0]; i++)
+		if (required[i].value == NULL)
+			return WRONG(err, "missing %s in %s", required[i].what, where);
+	TRY(publish_read_format(c, where, map->format, &place.format, err));
+	TRY(publish_read_hint(arena_printf(c->arena, " from %s", where), map->refresh_hint, &place.refresh_hint_s, err));
+	publish_add(c, &place);
+	return CODE_OK;
+}
+
+static enum code check(struct check *c, void *data, struct err *err)
+{
+	const struct clusters *clusters = data;
+	const struct map *maps = clusters->maps.items;
+
+	if (clusters->maps.n == 0)
+		NOTE(c, LOG_WARN, "No clusters configured, bundle will not be published", KV("plugin", "k8s_configmap"));
+	for (size_t i = 0; i < clusters->maps.n; i++) {
+		TRY(check_map(c, &maps[i], err));
+		for (size_t k = 0; k < i; k++)
+			if (strcmp(maps[k].cluster, maps[i].cluster) == 0)
+				return WRONG(err, "cluster %s is configured twice; give each cluster a unique name",
+					     quoted(c->arena, maps[i].cluster));
+	}
+	return CODE_OK;
+}
+
+PLUGIN(publish_configmap) = {
+	.type = "BundlePublisher",
+	.name = "k8s_configmap",
+	.keys = { .size = sizeof(struct clusters), .options = options },
+	.check = check,
+};

@@ -1,0 +1,107 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* BundlePublisher "gcp_cloudstorage": an object in a bucket of Google Cloud Storage. */
+#include "base/gojson.h"
+#include "base/url.h"
+#include "config/plugin.h"
+#include "publish/gcp.h"
+#include "publish/publish.h"
+
+enum { PUT_MS = 30 * 1000, ANSWER_MAX = 64 << 10 };
+
+#define BOUNDARY "bundle-boundary" /* no line of JSON or PEM begins with it */
+
+struct gcs {
+	const char *bucket, *object, *format, *refresh_hint;
+	const char *service_account_file; /* NULL: who we are is looked for elsewhere (publish/gcp.h) */
+};
+
+static const struct option options[] = {
+	OPT(STRING, gcs, bucket, "bucket_name", NULL, "Name of the Cloud Storage bucket. Required"),
+	OPT(STRING, gcs, object, "object_name", NULL, "Name of the object to write the bundle to. Required"),
+	OPT(STRING, gcs, format, "format", NULL, "Bundle format: `spiffe`, `jwks` or `pem`. Required"),
+	OPT(STRING, gcs, service_account_file, "service_account_file", NULL,
+	    "Path to a service account key file (JSON). Default: `GOOGLE_APPLICATION_CREDENTIALS`, then the "
+	    "instance's service account"),
+	OPT(STRING, gcs, refresh_hint, "refresh_hint", NULL,
+	    "Refresh hint to publish instead of the bundle's own (a duration)"),
+	END,
+};
+
+static const char *remedy(int status)
+{
+	return status == 403 ? "; the service account needs storage.objects.create and storage.objects.delete" : "";
+}
+
+static enum code look(const void *at, struct err *err)
+{
+	return gcp_check(((const struct gcs *)at)->service_account_file, err);
+}
+
+/* Metadata and document in one. Without `cacheControl` an object that everybody may read is served from caches for an
+ * hour, and with it keys that are revoked. */
+static void write_upload(const struct gcs *gcs, struct span document, struct buf *out)
+{
+	buf_puts(out, "--" BOUNDARY "\r\nContent-Type: application/json; charset=utf-8\r\n\r\n"
+		      "{\"cacheControl\":\"no-cache\",\"name\":");
+	json_put_string(out, gcs->object);
+	buf_puts(out,
+		 "}\r\n--" BOUNDARY "\r\nContent-Type: text/plain; charset=utf-8\r\n\r\n"); /* as SPIRE's are called */
+	buf_append(out, document.data, document.len);
+	buf_puts(out, "\r\n--" BOUNDARY "--\r\n");
+}
+
+static enum code put(struct fetcher *fetcher, const void *at, struct span document, struct err *err)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	const struct gcs *gcs = at;
+	OWN_FETCH_ANSWER answer = { 0 };
+	OWN_BUF url = { 0 };
+	OWN_BUF upload = { 0 };
+	const char *token, *headers[2] = { "Content-Type: multipart/related; boundary=" BOUNDARY };
+
+	if (gcp_token(fetcher, gcs->service_account_file, arena, &token, err) != CODE_OK)
+		return err_wrap(err, err->code, "failed to get an access token");
+	headers[1] = arena_printf(arena, "Authorization: Bearer %s", token);
+	buf_puts(&url, "https://storage.googleapis.com/upload/storage/v1/b/");
+	url_escape(&url, gcs->bucket, "");
+	buf_puts(&url, "/o?uploadType=multipart");
+	write_upload(gcs, document, &upload);
+	if (fetch(fetcher,
+		  &(struct fetch_request){ .url = buf_text(&url),
+					   .method = "POST",
+					   .body = { upload.data, upload.len },
+					   .headers = headers,
+					   .n_headers = 2,
+					   .max = ANSWER_MAX,
+					   .timeout_ms = PUT_MS },
+		  &answer, err) != CODE_OK)
+		return err_wrap(err, err->code, "failed to write object");
+	if (answer.status < 200 || answer.status > 299)
+		return err_set(err, CODE_INTERNAL, "failed to write object: status %d: %s%s", answer.status,
+			       gcp_complaint(buf_text(&answer.body), arena), remedy(answer.status));
+	return CODE_OK;
+}
+
+static enum code check(struct check *c, void *data, struct err *err)
+{
+	struct publish_place place = { .plugin = "gcp_cloudstorage", .put = put, .look = look, .at = data };
+	const struct gcs *gcs = data;
+
+	if (gcs->bucket == NULL)
+		return publish_lacks("bucket name", err);
+	if (gcs->object == NULL)
+		return publish_lacks("object name", err);
+	if (gcs->format == NULL)
+		return publish_lacks("bundle format", err);
+	TRY(publish_read_format(c, "configuration", gcs->format, &place.format, err));
+	TRY(publish_read_hint("", gcs->refresh_hint, &place.refresh_hint_s, err));
+	publish_add(c, &place);
+	return CODE_OK;
+}
+
+PLUGIN(publish_gcs) = {
+	.type = "BundlePublisher",
+	.name = "gcp_cloudstorage",
+	.keys = { .size = sizeof(struct gcs), .options = options },
+	.check = check,
+};

@@ -1,0 +1,64 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef SERVER_SERVER_H
+#define SERVER_SERVER_H
+
+#include "base/list.h"
+#include "base/loop.h"
+#include "ca/keyring.h"
+#include "config/config.h"
+#include "grpc/quota.h"
+#include "raft/replica.h"
+#include "store/view.h"
+
+#include <stdatomic.h>
+
+/* What all loops of a server share. Filled by cmd/run/run.c in order; nothing in it changes while loops run but what says
+ * so. */
+struct istio;
+struct refresher;
+struct renewals;
+struct registrar;
+struct rotation;
+struct availability;
+
+struct server {
+	const struct config *config;
+	const char *td;         /* the trust domain's name */
+	const char *server_id;  /* spiffe://<td>/spire/server */
+	const char *node;       /* this node's id: whose CA journal is ours */
+	struct replica *replica;
+	struct keyring_slot *keyring; /* what signs now */
+	struct rotation *rotation;    /* authority/rotate.h: prepares, activates, prunes */
+	struct availability *availability; /* availability/availability.h: may it answer; NULL: no cluster {} block */
+	struct renewals *renewals;    /* availability/renewals.h: given out to agents without a leader; NULL: no cluster {} block */
+	struct refresher *refresher;  /* federation/refresh.h: fetches the bundles of other trust domains; NULL in tests */
+	struct registrar *registrar;  /* registrar/registrar.h: entries for pods; NULL: no registrar {} block */
+	struct istio *istio;          /* api/attest/istio.h: whom the proxies of a mesh are asked about; NULL: they get nothing */
+	struct limiters *limiters;           /* api/call/limit.h: the token buckets */
+	int64_t started_ms;                  /* clock_mono_ms */
+	enum log_level launch_level;
+	_Atomic uint64_t last_signer; /* the member that signed for this one last; 0: none (authority/sign.c) */
+	atomic_bool stopping; /* /ready says so first */
+};
+
+/* One of the loops that serve: what belongs to its thread alone. */
+struct api_loop {
+	struct server *server;
+	struct loop *loop;
+	struct reader *reader;
+	struct trust_cache *trust; /* api/auth/auth.c: parsed bundles */
+	struct conn_pool *pool;    /* net/conn.h */
+	struct slab *slab;         /* net/slab.h: buffers of HTTP/2 sessions */
+	struct fetcher *fetcher;   /* net/fetch.h: made by the first who needs it (api/attest/attest.h); NULL: nobody did */
+	struct news *news;         /* api/handlers/news.h; NULL: no agent has asked for any */
+	struct link conns;         /* of struct grpc_conn */
+	atomic_size_t n_tcp, n_local; /* in `conns`: any thread may look */
+	atomic_size_t n_queued;       /* accepted, and waiting to be let in (serve.c) */
+	int64_t crowded_until_ms;     /* who has waited there is given as long again for what he has come for */
+	struct link quiet[QUOTA_KINDS]; /* of struct grpc_conn: who has said nothing for the longest is first */
+	size_t n_anonymous, anonymous_max; /* over TCP without a certificate, or not yet with one; this loop's part of all */
+	struct message relief; /* anonymous callers take too much memory (api/grpc_conn.c) */
+	bool relief_posted;
+};
+
+#endif
