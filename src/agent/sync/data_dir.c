@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Either agent goes on from what the other one has stored. A new key is on the disk before a server hears of it, and never in the place of the
- * one in use: whenever the process ends, the stored SVID has its key. */
+/* The agent's data directory. The file agent-data.json holds the agent's own SVID and the cached trust bundle, with
+ * each certificate as PEM in base64. The format is SPIRE Agent's, so either agent can start from the other's directory.
+ * The file is always replaced atomically. */
 #include "agent/sync/inside.h"
 
 #include "base/file.h"
@@ -15,64 +16,6 @@
 #include <unistd.h>
 
 #define DATA_FILE "%s/agent-data.json"
-#define KEY_A "agent-svid-A"
-#define KEY_B "agent-svid-B"
-
-/* --- the KeyManagers --- */
-
-struct disk_keys {
-	const char *directory;
-};
-
-static const struct option disk_options[] = {
-	OPT(STRING, disk_keys, directory, "directory", NULL,
-	    "Directory where the agent stores the private keys of its own SVID, in the file `keys.json`. Required"),
-	END,
-};
-
-static enum code check_disk(struct check *c, void *data, struct err *err)
-{
-	const struct disk_keys *keys = data;
-
-	TRY(plugin_require(keys->directory, "directory", err));
-	c->out->agent->keys_path = arena_printf(c->arena, "%s/keys.json", keys->directory);
-	return CODE_OK;
-}
-
-static enum code check_memory(struct check *c, void *data __attribute__((unused)), struct err *err __attribute__((unused)))
-{
-	c->out->agent->keys_path = NULL;
-	return CODE_OK;
-}
-
-PLUGIN(agent_keys_disk) = { .type = "KeyManager", .name = "disk", .keys = { .size = sizeof(struct disk_keys), .options = disk_options }, .check = check_disk };
-PLUGIN(agent_keys_memory) = { .type = "KeyManager", .name = "memory", .check = check_memory };
-
-enum code data_dir_new_key(struct agent *agent, EVP_PKEY **pair, struct err *err)
-{
-	const char *path = agent->config->agent->keys_path, *id;
-	struct key_entry *entry;
-
-	id = agent->own.key_id != NULL && strcmp(agent->own.key_id, KEY_A) == 0 ? KEY_B : KEY_A;
-	entry = key_table_find(&agent->keys, id);
-	if (entry != NULL && entry->known) { /* made for a try that has failed */
-		*pair = entry->key;
-		return CODE_OK;
-	}
-	TRY(key_generate(KEY_EC_P256, pair, err));
-	key_table_put(&agent->keys, id, *pair, false);
-	EVP_PKEY_free(*pair);
-	if (path != NULL && key_file_write(path, &agent->keys, err) != CODE_OK) {
-		if (agent->own.arena == NULL) /* no token is spent on what a restart would lose */
-			return err_wrap(err, CODE_INVALID_ARGUMENT, "failed to store the agent's private key");
-		log_error("Failed to store the agent's private key; the agent must attest again after a restart",
-			  MANAGER, KV("error", err->text));
-	}
-	key_table_find(&agent->keys, id)->known = true;
-	return CODE_OK;
-}
-
-/* --- SVID and bundle: each certificate as PEM, in base64 --- */
 
 static void put_cert(struct buf *out, struct span der)
 {
@@ -129,10 +72,10 @@ static enum code read_certs(const struct json *list, struct arena *arena, struct
 	return CODE_OK;
 }
 
-static enum code take_data(struct agent *agent, struct span text, struct arena *arena, struct err *err)
+static enum code restore(struct agent *agent, struct span text, struct arena *arena, struct err *err)
 {
 	Pb__Bundle bundle = PB__BUNDLE__INIT;
-	const struct json *data, *again;
+	const struct json *data, *reattestable;
 	struct span *certs;
 	size_t n;
 
@@ -147,29 +90,27 @@ static enum code take_data(struct agent *agent, struct span text, struct arena *
 	if (n > 0)
 		trust_bundle(agent, &bundle);
 	TRY(read_certs(json_get(data, "svid"), arena, &certs, &n, err));
-	again = json_get(data, "reattestable");
-	if (n > 0 && own_svid_set(agent, certs, n, again != NULL && again->truth, err) != CODE_OK)
-		log_warn("SVID recovered, but no SVID key found. Generating new keypair", ATTESTOR, KV("error", err->text));
+	reattestable = json_get(data, "reattestable");
+	if (n > 0 && own_svid_set(agent, certs, n, reattestable != NULL && reattestable->truth, err) != CODE_OK)
+		log_warn("SVID recovered, but no SVID key found. Generating new keypair", ATTESTOR,
+			 KV("error", err->text));
 	return CODE_OK;
 }
 
 enum code data_dir_load(struct agent *agent, struct err *err)
 {
 	OWN_STRUCT(arena) arena = arena_new();
-	const char *dir = agent->config->data_dir, *path = arena_printf(arena, DATA_FILE, dir), *keys = agent->config->agent->keys_path;
+	const char *dir = agent->config->data_dir, *path = arena_printf(arena, DATA_FILE, dir);
 	struct span text;
 
 	TRY(file_make_folders(dir, 0755, err));
 	if (access(dir, W_OK) != 0)
 		return err_errno(err, CODE_INVALID_ARGUMENT, errno, "write to data_dir", dir);
-	if (keys != NULL) {
-		TRY(file_make_folders(arena_strndup(arena, keys, (size_t)(strrchr(keys, '/') - keys)), 0755, err));
-		TRY(key_file_read(keys, &agent->keys, err));
-	}
+	TRY(svid_key_load(agent, err));
 	if (access(path, F_OK) != 0)
 		return CODE_OK;
 	TRY(file_read_up_to(path, LIMIT_INPUT, arena, &text, err));
-	if (take_data(agent, text, arena, err) != CODE_OK)
+	if (restore(agent, text, arena, err) != CODE_OK)
 		return err_wrap(err, CODE_DATA_LOSS, "%s is corrupt (delete the file to make the agent attest again)",
 				path);
 	return CODE_OK;

@@ -7,11 +7,18 @@
 #define MANAGER KV("subsystem_name", "manager")
 #define ATTESTOR KV("subsystem_name", "attestor")
 
-/* data_dir.c: agent-data.json and keys.json, in SPIRE's forms. */
+/* data_dir.c */
+/* Creates the directory, and restores the keys, the SVID and the bundle. An SVID without a key is ignored. DATA_LOSS:
+ * the file is corrupt. */
 enum code data_dir_load(struct agent *agent, struct err *err);
 enum code data_dir_store(const struct agent *agent, struct err *err);
 void data_dir_store_later(const struct agent *agent, const char *failure); /* does not wait; logs `failure` */
-enum code data_dir_new_key(struct agent *agent, EVP_PKEY **pair, struct err *err); /* beside the one in use; the table has the pair */
+
+/* svid_key.c */
+enum code svid_key_load(struct agent *agent, struct err *err); /* fills agent->keys */
+/* Returns the key for the agent's next SVID, which agent->keys owns. Returns the same key until an SVID uses it. A
+ * failure to store the key is an error only if the agent has no SVID yet. */
+enum code svid_key_next(struct agent *agent, EVP_PKEY **out, struct err *err);
 
 /* bootstrap.c */
 void trust_bundle(struct agent *agent, const Pb__Bundle *bundle); /* copied; NULL: anybody */

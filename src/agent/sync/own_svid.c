@@ -67,7 +67,7 @@ static enum code new_request(struct agent *agent, struct arena *arena, Pb__Agent
 	OWN_BUF csr = { 0 };
 	EVP_PKEY *pair;
 
-	TRY(data_dir_new_key(agent, &pair, err));
+	TRY(svid_key_next(agent, &pair, err));
 	TRY(request_for_pair(pair, &csr, err));
 	*out = pb_new(&pb__agent_x509_svidparams__descriptor, arena);
 	(*out)->csr = (ProtobufCBinaryData){ csr.len, arena_memdup(arena, csr.data, csr.len) };
