@@ -6,6 +6,7 @@
 #include "agent/serve/sockets.h"
 #include "agent/sync/stores.h"
 #include "base/blocking.h"
+#include "base/fault.h"
 #include "base/log_queue.h"
 #include "base/systemd.h"
 #include "base/task.h"
@@ -79,6 +80,7 @@ static enum code load(const struct config_agent_flags *flags, struct arena *aren
 
 	if (rc == CODE_OK)
 		TRY(log_open(&config->log, err));
+	fault_log();
 	config_notes_log(&notes);
 	TRY(rc);
 	rc = config_plugins(config, arena, &notes, err);

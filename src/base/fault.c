@@ -2,7 +2,8 @@
 /* Fault points. One can be armed at a time. */
 #include "base/fault.h"
 
-#include <ctype.h>
+#include "base/log.h"
+
 #include <signal.h>
 #include <stdatomic.h>
 #include <stdio.h>
@@ -89,49 +90,67 @@ void fault_number_set(const char *name, long value)
 	atomic_store(&n_numbers, n + 1);
 }
 
-/* --- the environment: what cannot be read is said and ends the process, for a test that arms nothing proves nothing --- */
+/* --- the environment --- */
 
-static const char *variable_named(const char *end, char variable[64])
+#define SET_VARIABLE "TREFOIL_SET"
+#define FAULT_VARIABLE "TREFOIL_FAULT"
+
+static bool allowed;
+
+/* A test that silently injects nothing would prove nothing. */
+static _Noreturn void exit_malformed(const char *variable, const char *expected)
 {
-	snprintf(variable, 64, "%s_%s", NAME, end);
-	for (char *c = variable; *c != '\0'; c++)
-		*c = (char)toupper((unsigned char)*c);
-	return getenv(variable);
+	fprintf(stderr, "%s=%s: expected %s\n", variable, getenv(variable), expected);
+	_exit(2);
 }
 
-/* NAME_SET="name=number,..." */
-__attribute__((constructor)) static void set_from_environment(void)
+static void set_numbers(const char *text)
 {
-	char variable[64], name[64];
-	const char *text = variable_named("SET", variable);
+	char name[64];
 	long value;
-	int used;
 
-	for (const char *at = text; at != NULL && *at != '\0'; at += used) {
-		used = 0;
-		if (sscanf(at, "%63[^=]=%ld%n", name, &value, &used) != 2 || (at[used] != '\0' && at[used] != ',')) {
-			fprintf(stderr, "%s=%s: expected name=number,...\n", variable, text);
-			_exit(2);
-		}
+	for (int used = 0; *text != '\0'; text += used + (text[used] == ',')) {
+		if (sscanf(text, "%63[^=]=%ld%n", name, &value, &used) != 2 || strchr(",", text[used]) == NULL)
+			exit_malformed(SET_VARIABLE, "name=number,...");
 		fault_number_set(name, value);
-		used += at[used] == ',';
 	}
 }
 
-/* NAME_FAULT="point:n[:kill]". */
-__attribute__((constructor)) static void arm_from_environment(void)
+static void arm_point(const char *text)
 {
-	char variable[64], name[64];
-	const char *text = variable_named("FAULT", variable);
+	char name[64];
 	unsigned nth;
 	int used = 0;
 
-	if (text == NULL)
-		return;
 	if (sscanf(text, "%63[^:]:%u%n", name, &nth, &used) != 2 || nth == 0 ||
-	    (text[used] != '\0' && strcmp(text + used, ":kill") != 0)) {
-		fprintf(stderr, "%s=%s: expected point:n or point:n:kill\n", variable, text);
-		_exit(2);
-	}
+	    (text[used] != '\0' && strcmp(text + used, ":kill") != 0))
+		exit_malformed(FAULT_VARIABLE, "point:n or point:n:kill");
 	arm(name, nth, text[used] != '\0');
+}
+
+void fault_allow(void)
+{
+	const char *numbers_text = getenv(SET_VARIABLE), *point_text = getenv(FAULT_VARIABLE);
+
+	allowed = true;
+	if (numbers_text != NULL)
+		set_numbers(numbers_text);
+	if (point_text != NULL)
+		arm_point(point_text);
+}
+
+bool fault_is_allowed(void)
+{
+	return allowed;
+}
+
+void fault_log(void)
+{
+	const char *numbers_text = getenv(SET_VARIABLE), *point_text = getenv(FAULT_VARIABLE);
+
+	if (allowed)
+		log_warn("Fault injection is enabled; never use " FAULT_FLAG " in production",
+			 KV("limits", numbers_text), KV("fault", point_text));
+	else if (numbers_text != NULL || point_text != NULL)
+		log_warn("Ignoring " SET_VARIABLE " and " FAULT_VARIABLE "; they are for tests and need " FAULT_FLAG);
 }

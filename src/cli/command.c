@@ -3,6 +3,7 @@
  * are groups. -h, -help and --help count wherever they stand, --version only before the command, and "--" ends both. */
 #include "cli/command.h"
 
+#include "base/fault.h"
 #include "cli/guess.h"
 #include "cli/hand_over.h"
 #include "cli/help.h"
@@ -310,6 +311,11 @@ int command_main(const struct program *program, int argc, char **argv)
 	struct line line = { .about = program, .commands = commands, .program = slash != NULL ? slash + 1 : called };
 	const struct command *command;
 
+	if (argc > 1 && strcmp(argv[1], FAULT_FLAG) == 0) {
+		fault_allow();
+		argc--;
+		argv++; /* the flag takes the place of the program's name, which is not read again */
+	}
 	line.spire = command_is_spire(called);
 	if (line.spire)
 		flags_as_spire();

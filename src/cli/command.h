@@ -32,6 +32,7 @@ struct term {
 };
 
 /* The environment variables that both the server and the agent read. */
+/* clang-format off */
 #define COMMON_ENVIRONMENT                                                                                             \
 	{ "NOTIFY_SOCKET, JOURNAL_STREAM",                                                                             \
 	  "Set by systemd, for readiness and watchdog notifications and for logging to the journal." },                \
@@ -39,8 +40,9 @@ struct term {
 	{ "COMP_LINE, COMP_POINT",                                                                                     \
 	  "Set by bash during completion. If COMP_LINE is set, the program prints completions and runs no command." }, \
 	{ "TREFOIL_SET, TREFOIL_FAULT",                                                                                \
-	  "For tests only: they override internal limits and inject failures. Release builds also honor them, so "     \
-	  "never set them in production. A malformed value makes the program exit with 2." }
+	  "For tests only: they override internal limits and inject failures. They are ignored unless the program's "  \
+	  "first argument is -allowFaultInjection, which the log reports." }
+/* clang-format on */
 
 /* Everything that -h, the manual page and docs/cli.md say about a program. */
 struct program {

@@ -21,6 +21,7 @@ with open(ROOT + "/Makefile") as makefile:
 OUR_AGENT = SERVER + "-agent"
 STOCK_AGENT = os.environ.get("SPIRE_AGENT")  # stock spire-agent 1.13.3
 STOCK_SERVER = os.environ.get("SPIRE_SERVER")  # stock spire-server 1.13.3, used as a CLI
+FAULT_FLAG = "-allowFaultInjection"
 SANITIZED = "asan" in SERVER or "tsan" in SERVER  # memory is not measured then, and things are slower
 GUARD_LOOPS = False  # `run` sets it; benchmarks and the simulator use this module too, and must run without the guard
 SLOW = 4 if SANITIZED else 1
@@ -155,10 +156,11 @@ class Process:
 
     def spawn(self, *more):
         env = dict(os.environ, **self.env)
+        argv = ["setpriv", "--pdeathsig", "KILL", "--"] + allowing_faults(self.argv, env) + list(more)
         if GUARD_LOOPS and self.argv[0] in (SERVER, OUR_AGENT):
             env = loopguard.preloaded(env)
         with open(self.path, "ab") as log:
-            self.child = subprocess.Popen(["setpriv", "--pdeathsig", "KILL", "--"] + self.argv + list(more), cwd=self.world.dir,
+            self.child = subprocess.Popen(argv, cwd=self.world.dir,
                                           env=env, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
         self.world.children.append(self.child)
         return self
@@ -319,10 +321,26 @@ def answer(result, what="the call"):
     return answers[0]
 
 
+@functools.cache
+def knows_fault_flag(path):
+    """Releases up to 0.2.0 inject faults without the flag, and reject it."""
+    return os.path.isfile(path) and FAULT_FLAG.encode() in pathlib.Path(path).read_bytes()
+
+
+def allowing_faults(argv, env):
+    """Adds FAULT_FLAG after the program if `env` injects faults. A wrapper may precede the program."""
+    if "TREFOIL_SET" in env or "TREFOIL_FAULT" in env:
+        for i, word in enumerate(argv):
+            if os.access(word, os.X_OK) and knows_fault_flag(word):
+                return [*argv[:i + 1], FAULT_FLAG, *argv[i + 1:]]
+    return argv
+
+
 def run(argv, stdin=None, seconds=60, env=None):
     """-> (status, stdout, stderr)"""
     if argv[0] == "openssl":  # it would load the machine's CA certificates, which takes five times as long as its work
         env = {**(env or os.environ), "SSL_CERT_FILE": "/dev/null"}
+    argv = allowing_faults(argv, env or {})
     try:
         done = subprocess.run(argv, input=stdin.encode() if stdin is not None else None, stdin=subprocess.DEVNULL if stdin is None else None,
                               stdout=subprocess.PIPE, stderr=subprocess.PIPE, timeout=seconds * PATIENCE, env=env)

@@ -152,6 +152,29 @@ def founding_killed(w):
         s.kill()
 
 
+@test("fault-injection-needs-flag")
+def fault_injection_needs_flag(w):
+    """Both programs ignore the variables without the flag, even malformed ones. The log reports either case."""
+    stray = ["env", "TREFOIL_FAULT=wal.write:1:kill", "TREFOIL_SET=malformed"]
+    s = w.server()
+    s.argv = stray + s.argv
+    s.start()
+    same("a change", create(s)[0], 0)
+    a = w.agent(s, binary=OUR_AGENT)
+    a.argv = stray + a.argv
+    a.start(s.cli("token", "generate").split()[1])
+    for process in (a, s):
+        has("the log", process.log(), "Ignoring TREFOIL_SET and TREFOIL_FAULT")
+        process.stop()
+    for process in (s, a):
+        process.argv = process.argv[len(stray):]
+        process.env = {"TREFOIL_SET": "log.trailing=100"}
+        process.start()
+        has("the log", process.log(), "Fault injection is enabled", "log.trailing=100")
+    status, _, err = run([SERVER, "--version"], env={"TREFOIL_SET": "malformed"})
+    same("a malformed value with the flag", (status, err), (2, "TREFOIL_SET=malformed: expected name=number,...\n"))
+
+
 @test("disk-full", needs="root")
 def disk_full(w):
     """The disk fills up: writes are refused by name before it is full, all else goes on, and with space again writes do, too. Nothing is lost."""

@@ -214,6 +214,8 @@ TEST(under_the_variable)
 {
 	if (getenv(variable()) == NULL)
 		return; /* run_again's part */
+	CHECK(!fault_at("test.point") && !fault_at("test.point")); /* the variable alone does nothing */
+	fault_allow();
 	CHECK(!fault_at("test.point"));
 	CHECK(fault_at("test.point"));
 }

@@ -6,6 +6,7 @@
 #include "cmd/commands.h"
 
 #include "base/clock.h"
+#include "base/fault.h"
 #include "base/log.h"
 #include "cli/interrupt.h"
 #include "cli/print.h"
@@ -129,7 +130,10 @@ static enum code start(struct drill *drill, struct err *err)
 			_exit(1);
 		dup2(log, STDOUT_FILENO);
 		dup2(log, STDERR_FILENO);
-		execl("/proc/self/exe", NAME, "run", "-config", drill->conf, (char *)NULL);
+		if (fault_is_allowed())
+			execl("/proc/self/exe", NAME, FAULT_FLAG, "run", "-config", drill->conf, (char *)NULL);
+		else
+			execl("/proc/self/exe", NAME, "run", "-config", drill->conf, (char *)NULL);
 		_exit(127);
 	}
 	close(log);

@@ -515,6 +515,7 @@ static enum code load(struct run *run, const struct config_flags *flags)
 		TRY(log_open(&run->config.log, &run->err));
 	else if (notes.n > 0)
 		log_open(&run->config.log, &ignored); /* what is wrong is in its lines */
+	fault_log();
 	config_notes_log(&notes);
 	return rc;
 }
