@@ -15,8 +15,8 @@ Q       := $(if $(V),,@)
 # Searching the built-in rules for each header would take most of the time of a small build.
 MAKEFLAGS += --no-builtin-rules
 
-PKGS    := libuv openssl sqlite3 libnghttp2 libprotobuf-c jansson libcurl yaml-0.1 zlib
-AGENT_PKGS := libuv openssl libnghttp2 libprotobuf-c jansson
+PKGS    := libuv openssl sqlite3 libnghttp2 libprotobuf-c libcurl yaml-0.1 zlib
+AGENT_PKGS := libuv openssl libnghttp2 libprotobuf-c
 # pkg-config prints nothing if one package is missing, and `make agent` must work without the server's libraries.
 override PKGS := $(shell pkg-config --exists $(PKGS) && echo $(PKGS) || echo $(AGENT_PKGS))
 CFLAGS  += -std=gnu11 -iquote src -iquote $(GEN) -MMD -MP -fstack-protector-strong -fstack-clash-protection -pthread

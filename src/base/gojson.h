@@ -63,7 +63,4 @@ const char *json_kind_name(const struct json *value);
 bool json_int64(const struct json *value, int64_t *out);
 bool json_uint64(const struct json *value, uint64_t *out);
 
-/* A string with its quotes as Go writes it: <, > and & escaped, U+2028 and U+2029 too. */
-void json_put_string(struct buf *out, const char *text);
-
 #endif

@@ -3,7 +3,6 @@
  * damaged, and some crash, as libuv's do: whoever was healthy would be denied, or the process end without a word. */
 #include "base/arena.h"
 
-#include <jansson.h>
 #include <openssl/crypto.h>
 #include <stdlib.h>
 #include <uv.h>
@@ -26,5 +25,4 @@ __attribute__((constructor)) static void configure(void)
 {
 	(void)CRYPTO_set_mem_functions(take, change, NULL); /* it frees as we do */
 	uv_replace_allocator(xmalloc, xrealloc, xcalloc, free);
-	json_set_alloc_funcs(xmalloc, free);
 }

@@ -13,6 +13,7 @@
 #include "base/gojson.h"
 #include "base/gotext.h"
 #include "base/gotime.h"
+#include "base/json_writer.h"
 #include "base/log_inside.h"
 #include "base/log_queue.h"
 #include "base/log_seal.h"
@@ -34,7 +35,7 @@
 #include <unistd.h>
 
 enum form { FORM_SECONDS, FORM_NANOSECONDS, FORM_JSON };
-enum { PAIRS_ON_STACK = 32, FULL_PIPE_MS = 1000 };
+enum { PAIRS_ON_STACK = 32, FULL_PIPE_MS = 1000, RFC3339_MAX = 96 };
 
 static pthread_mutex_t write_lock = PTHREAD_MUTEX_INITIALIZER;
 static _Atomic int level_now = LOG_INFO;
@@ -53,26 +54,29 @@ static const char *const level_names[] = { NULL, "panic", "fatal", "error", "war
 /* --- values --- */
 
 /* RFC 3339; with nanoseconds as Go's RFC3339Nano: without the zeros at the end. */
-static void put_rfc3339(struct buf *b, int64_t unix_s, int nanos)
+static const char *format_rfc3339(int64_t unix_s, int nanos, char out[RFC3339_MAX])
 {
 	time_t when = (time_t)unix_s;
 	struct tm tm;
 	long minutes;
+	int len;
 
 	if (localtime_r(&when, &tm) == NULL)
 		memset(&tm, 0, sizeof tm);
-	buf_printf(b, "%04d-%02d-%02dT%02d:%02d:%02d", tm.tm_year + 1900, tm.tm_mon + 1, tm.tm_mday, tm.tm_hour,
-		   tm.tm_min, tm.tm_sec);
+	len = snprintf(out, RFC3339_MAX, "%04d-%02d-%02dT%02d:%02d:%02d", tm.tm_year + 1900, tm.tm_mon + 1, tm.tm_mday,
+		       tm.tm_hour, tm.tm_min, tm.tm_sec);
 	if (nanos > 0) {
-		buf_printf(b, ".%09d", nanos);
-		while (b->data[b->len - 1] == '0')
-			b->len--;
+		len += snprintf(out + len, RFC3339_MAX - (size_t)len, ".%09d", nanos);
+		while (out[len - 1] == '0')
+			len--;
 	}
 	minutes = labs(tm.tm_gmtoff) / 60;
 	if (minutes == 0)
-		buf_put(b, 'Z');
+		memcpy(out + len, "Z", 2);
 	else
-		buf_printf(b, "%c%02ld:%02ld", tm.tm_gmtoff < 0 ? '-' : '+', minutes / 60, minutes % 60);
+		snprintf(out + len, RFC3339_MAX - (size_t)len, "%c%02ld:%02ld", tm.tm_gmtoff < 0 ? '-' : '+',
+			 minutes / 60, minutes % 60);
+	return out;
 }
 
 static void put_text(struct buf *b, const char *text)
@@ -116,44 +120,20 @@ static void put_list_text(struct buf *b, const char *list)
 	put_text(b, buf_text(&words));
 }
 
-static void put_value(struct buf *b, const struct log_pair *pair, bool json)
+static void put_text_value(struct buf *b, const struct log_pair *pair)
 {
-	switch (pair->kind) {
-	case LOG_KIND_TEXT:
-		(json ? json_put_string : put_text)(b, pair->text);
-		break;
-	case LOG_KIND_NUMBER:
-		buf_printf(b, "%" PRId64, pair->number);
-		break;
-	case LOG_KIND_BOOL:
-		buf_puts(b, pair->number ? "true" : "false");
-		break;
-	case LOG_KIND_TIME:
-		if (json) {
-			buf_put(b, '"');
-			put_rfc3339(b, pair->number, 0);
-			buf_put(b, '"');
-		} else {
-			char text[GO_TIME_MAX];
+	char time[GO_TIME_MAX];
 
-			put_text(b, go_time_local(pair->number, text));
-		}
-		break;
-	case LOG_KIND_LIST:
-		if (json)
-			buf_puts(b, pair->text);
-		else
-			put_list_text(b, pair->text);
-		break;
-	case LOG_KIND_CODE:
-		if (json)
-			buf_printf(b, "%" PRId64, pair->number);
-		else
-			put_text(b, code_name((int)pair->number));
-		break;
-	case LOG_KIND_END:
-		break;
-	}
+	if (pair->kind == LOG_KIND_NUMBER)
+		buf_printf(b, "%" PRId64, pair->number);
+	else if (pair->kind == LOG_KIND_BOOL)
+		buf_puts(b, pair->number ? "true" : "false");
+	else if (pair->kind == LOG_KIND_TIME)
+		put_text(b, go_time_local(pair->number, time));
+	else if (pair->kind == LOG_KIND_LIST)
+		put_list_text(b, pair->text);
+	else
+		put_text(b, pair->kind == LOG_KIND_CODE ? code_name((int)pair->number) : pair->text);
 }
 
 /* --- lines --- */
@@ -207,38 +187,46 @@ static size_t sort_pairs(const struct log_pair *pairs, struct field *out)
 static void put_text_line(struct buf *b, const struct log_pair *own, const struct field *fields, size_t n, bool nanos)
 {
 	int64_t now = clock_wall_ns();
+	char time[RFC3339_MAX];
 
-	buf_puts(b, "time=\"");
-	put_rfc3339(b, now / 1000000000, nanos ? (int)(now % 1000000000) : 0);
-	buf_printf(b, "\" level=%s msg=", own[0].text);
+	format_rfc3339(now / 1000000000, nanos ? (int)(now % 1000000000) : 0, time);
+	buf_printf(b, "time=\"%s\" level=%s msg=", time, own[0].text);
 	put_text(b, own[1].text);
 	for (size_t i = 0; i < n; i++) {
 		buf_put(b, ' ');
 		buf_puts(b, fields[i].key);
 		buf_put(b, '=');
-		put_value(b, fields[i].pair, false);
+		put_text_value(b, fields[i].pair);
 	}
 	buf_put(b, '\n');
 }
 
 static void put_json_field(struct buf *b, const char *key, const struct log_pair *pair)
 {
-	buf_put(b, b->len == 0 ? '{' : ',');
-	json_put_string(b, key);
-	buf_put(b, ':');
-	put_value(b, pair, true);
+	char time[RFC3339_MAX];
+
+	if (pair->kind == LOG_KIND_TEXT)
+		json_write(b, J_STR(key, pair->text));
+	else if (pair->kind == LOG_KIND_BOOL)
+		json_write(b, J_BOOL(key, pair->number));
+	else if (pair->kind == LOG_KIND_TIME)
+		json_write(b, J_STR(key, format_rfc3339(pair->number, 0, time)));
+	else if (pair->kind == LOG_KIND_LIST)
+		json_write(b, J_RAW(key, pair->text));
+	else
+		json_write(b, J_NUM(key, pair->number));
 }
 
 /* All keys are sorted, the line's own three among the others. */
 static void put_json_line(struct buf *b, const struct log_pair *own, const struct field *fields, size_t n)
 {
 	int64_t now = clock_wall_ns();
-	OWN_BUF time = { 0 };
+	char time[RFC3339_MAX];
 	struct log_pair own_now[3] = { own[0], own[1], KV("time", NULL) };
 	size_t o = 0, i = 0;
 
-	put_rfc3339(&time, now / 1000000000, (int)(now % 1000000000));
-	own_now[2].text = buf_text(&time);
+	own_now[2].text = format_rfc3339(now / 1000000000, (int)(now % 1000000000), time);
+	json_write(b, J_BEGIN_OBJECT(NULL));
 	while (o < 3 || i < n) {
 		if (i == n || (o < 3 && strcmp(own_now[o].key, fields[i].key) < 0)) {
 			put_json_field(b, own_now[o].key, &own_now[o]);
@@ -248,7 +236,8 @@ static void put_json_line(struct buf *b, const struct log_pair *own, const struc
 			i++;
 		}
 	}
-	buf_puts(b, "}\n");
+	json_write(b, J_END_OBJECT);
+	buf_put(b, '\n');
 }
 
 static void put_priority(struct buf *line, enum log_level level)

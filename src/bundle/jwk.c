@@ -2,6 +2,7 @@
 /* Public keys go through OpenSSL in both directions, so a point that is not on its curve gets nowhere. */
 #include "bundle/jwk.h"
 
+#include "base/json_writer.h"
 #include "base/own.h"
 #include "bundle/pem.h"
 
@@ -314,11 +315,6 @@ enum code jwk_read(const struct json *entry, bool first_only, struct arena *aren
 
 /* ---- writing ---- */
 
-void jwk_put_member(struct buf *out, const char *name)
-{
-	buf_printf(out, "%s\n            \"%s\": ", out->data[out->len - 1] == '{' ? "" : ",", name);
-}
-
 static enum code put_number(struct buf *out, const char *name, EVP_PKEY *key, const char *param, size_t width,
 			    struct err *err)
 {
@@ -337,10 +333,7 @@ static enum code put_number(struct buf *out, const char *name, EVP_PKEY *key, co
 		ERR_clear_error();
 		return err_set(err, CODE_INTERNAL, "public key has no usable '%s'", name);
 	}
-	jwk_put_member(out, name);
-	buf_put(out, '"');
-	buf_base64(out, bytes, (size_t)len, 1);
-	buf_put(out, '"');
+	json_write(out, J_BASE64URL(name, bytes, (size_t)len));
 	return CODE_OK;
 }
 
@@ -357,48 +350,29 @@ static const struct curve *curve_of(EVP_PKEY *key)
 	return NULL;
 }
 
-static void put_kid(struct buf *out, const char *kid)
-{
-	if (kid[0] == '\0')
-		return;
-	jwk_put_member(out, "kid");
-	json_put_string(out, kid);
-}
-
 enum code jwk_put(struct buf *out, EVP_PKEY *key, const char *kid, struct err *err)
 {
 	const struct curve *curve = NULL;
 	uint8_t raw[32];
 	size_t len = sizeof raw;
 
-	jwk_put_member(out, "kty");
 	switch (EVP_PKEY_get_base_id(key)) {
 	case EVP_PKEY_RSA:
-		buf_puts(out, "\"RSA\"");
-		put_kid(out, kid);
+		json_write(out, J_STR("kty", "RSA"), J_OPT("kid", kid));
 		TRY(put_number(out, "n", key, OSSL_PKEY_PARAM_RSA_N, 0, err));
 		return put_number(out, "e", key, OSSL_PKEY_PARAM_RSA_E, 0, err);
 	case EVP_PKEY_EC:
 		curve = curve_of(key);
 		if (curve == NULL)
 			break;
-		buf_puts(out, "\"EC\"");
-		put_kid(out, kid);
-		jwk_put_member(out, "crv");
-		buf_printf(out, "\"%s\"", curve->jose);
+		json_write(out, J_STR("kty", "EC"), J_OPT("kid", kid), J_STR("crv", curve->jose));
 		TRY(put_number(out, "x", key, OSSL_PKEY_PARAM_EC_PUB_X, curve->width, err));
 		return put_number(out, "y", key, OSSL_PKEY_PARAM_EC_PUB_Y, curve->width, err);
 	case EVP_PKEY_ED25519:
 		if (EVP_PKEY_get_raw_public_key(key, raw, &len) != 1)
 			break;
-		buf_puts(out, "\"OKP\"");
-		put_kid(out, kid);
-		jwk_put_member(out, "crv");
-		buf_puts(out, "\"Ed25519\"");
-		jwk_put_member(out, "x");
-		buf_put(out, '"');
-		buf_base64(out, raw, len, 1);
-		buf_put(out, '"');
+		json_write(out, J_STR("kty", "OKP"), J_OPT("kid", kid), J_STR("crv", "Ed25519"),
+			   J_BASE64URL("x", raw, len));
 		return CODE_OK;
 	default:
 		break;

@@ -29,8 +29,7 @@ enum code jwk_read(const struct json *entry, bool first_only, struct arena *aren
 enum code jwk_string(const struct json *entry, const char *name, const char **out, struct err *err);
 enum code jwk_not_of_type(const struct json *value, const char *type, struct err *err);
 
-/* Into an object that was opened with '{': a comma if one is due, name and colon; the members of a public key. */
-void jwk_put_member(struct buf *out, const char *name);
+/* Appends the members of a public key to an open JSON object. An empty `kid` is omitted. */
 enum code jwk_put(struct buf *out, EVP_PKEY *key, const char *kid, struct err *err);
 
 #endif

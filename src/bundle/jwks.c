@@ -3,10 +3,10 @@
 #include "bundle/jwks.h"
 
 #include "base/gotext.h"
+#include "base/json_writer.h"
 #include "base/own.h"
 #include "bundle/jwk.h"
 
-#include <inttypes.h>
 #include <openssl/err.h>
 #include <openssl/evp.h>
 #include <openssl/x509.h>
@@ -267,16 +267,6 @@ enum code jwks_read_fetched(const char *text, size_t len, const char *trust_doma
 
 /* ---- writing ---- */
 
-/* `use` NULL: without one. */
-static void open_entry(struct buf *out, bool first, const char *use)
-{
-	buf_puts(out, first ? "[\n        {" : ",\n        {");
-	if (use == NULL)
-		return;
-	jwk_put_member(out, "use");
-	buf_printf(out, "\"%s\"", use);
-}
-
 /* X509Certificate.asn1 may hold several certificates, each is an entry. */
 static enum code put_certs(struct buf *out, const Pb__X509Certificate *certs, enum jwks_rules rules, size_t *n,
 			   struct err *err)
@@ -292,12 +282,10 @@ static enum code put_certs(struct buf *out, const Pb__X509Certificate *certs, en
 			return err_set(err, CODE_INTERNAL, "unable to parse root CA %zu: x509: malformed certificate",
 				       *n);
 		}
-		open_entry(out, (*n)++ == 0, rules == JWKS_PLAIN ? NULL : "x509-svid");
+		++*n;
+		json_write(out, J_BEGIN_OBJECT(NULL), J_IF(rules != JWKS_PLAIN, J_STR("use", "x509-svid")));
 		TRY(jwk_put(out, X509_get0_pubkey(cert), "", err));
-		jwk_put_member(out, "x5c");
-		buf_puts(out, "[\n                \"");
-		buf_base64(out, from, (size_t)(at - from), 0);
-		buf_puts(out, "\"\n            ]\n        }");
+		json_write(out, J_ARRAY("x5c", J_BASE64(NULL, from, (size_t)(at - from))), J_END_OBJECT);
 	} while (at < end);
 	return CODE_OK;
 }
@@ -307,7 +295,7 @@ static const char *algorithm_of(EVP_PKEY *key)
 	return EVP_PKEY_get_base_id(key) == EVP_PKEY_RSA ? "RS256" : EVP_PKEY_get_bits(key) == 384 ? "ES384" : "ES256";
 }
 
-static enum code put_jwt_key(struct buf *out, const Pb__JWTKey *jwt, enum jwks_rules rules, size_t *n, struct err *err)
+static enum code put_jwt_key(struct buf *out, const Pb__JWTKey *jwt, enum jwks_rules rules, struct err *err)
 {
 	const uint8_t *at = jwt->public_key.data;
 	OWN(EVP_PKEY) key = d2i_PUBKEY(NULL, &at, (long)jwt->public_key.len);
@@ -316,33 +304,37 @@ static enum code put_jwt_key(struct buf *out, const Pb__JWTKey *jwt, enum jwks_r
 		ERR_clear_error();
 		return err_set(err, CODE_INTERNAL, "unable to parse JWT signing key '%s'", jwt->key_id);
 	}
-	open_entry(out, (*n)++ == 0, rules == JWKS_PLAIN ? NULL : rules == JWKS_OIDC ? "sig" : "jwt-svid");
+	json_write(out, J_BEGIN_OBJECT(NULL),
+		   J_IF(rules != JWKS_PLAIN, J_STR("use", rules == JWKS_OIDC ? "sig" : "jwt-svid")));
 	TRY(jwk_put(out, key, jwt->key_id, err));
-	if (rules == JWKS_OIDC) {
-		jwk_put_member(out, "alg");
-		buf_printf(out, "\"%s\"", algorithm_of(key));
-	}
-	buf_puts(out, "\n        }");
+	json_write(out, J_OPT("alg", rules == JWKS_OIDC ? algorithm_of(key) : NULL), J_END_OBJECT);
+	return CODE_OK;
+}
+
+enum code jwks_write_compact(const Pb__Bundle *bundle, enum jwks_rules rules, struct buf *out, struct err *err)
+{
+	OWN_BUF keys = { 0 };
+	size_t n = 0;
+	bool null;
+
+	for (size_t i = 0; rules != JWKS_OIDC && i < bundle->n_x509_authorities; i++)
+		TRY(put_certs(&keys, bundle->x509_authorities[i], rules, &n, err));
+	for (size_t i = 0; i < bundle->n_jwt_authorities; i++)
+		TRY(put_jwt_key(&keys, bundle->jwt_authorities[i], rules, err));
+	null = keys.len == 0 && rules == JWKS_GO_SPIFFE;
+	json_write_object(out, J_IF(null, J_NULL("keys")), J_IF(!null, J_ARRAY("keys", J_FROM(&keys))),
+			  J_IF(rules < JWKS_PLAIN && bundle->sequence_number > 0,
+			       J_NUM("spiffe_sequence", bundle->sequence_number)),
+			  J_IF(rules < JWKS_PLAIN && bundle->refresh_hint > 0,
+			       J_NUM("spiffe_refresh_hint", bundle->refresh_hint)));
 	return CODE_OK;
 }
 
 enum code jwks_write(const Pb__Bundle *bundle, enum jwks_rules rules, struct buf *out, struct err *err)
 {
-	size_t n = 0;
+	OWN_BUF compact = { 0 };
 
-	buf_puts(out, "{\n    \"keys\": ");
-	for (size_t i = 0; rules != JWKS_OIDC && i < bundle->n_x509_authorities; i++)
-		TRY(put_certs(out, bundle->x509_authorities[i], rules, &n, err));
-	for (size_t i = 0; i < bundle->n_jwt_authorities; i++)
-		TRY(put_jwt_key(out, bundle->jwt_authorities[i], rules, &n, err));
-	if (n > 0)
-		buf_puts(out, "\n    ]");
-	else
-		buf_puts(out, rules == JWKS_GO_SPIFFE ? "null" : "[]");
-	if (rules < JWKS_PLAIN && bundle->sequence_number > 0)
-		buf_printf(out, ",\n    \"spiffe_sequence\": %" PRIu64, bundle->sequence_number);
-	if (rules < JWKS_PLAIN && bundle->refresh_hint > 0)
-		buf_printf(out, ",\n    \"spiffe_refresh_hint\": %" PRId64, bundle->refresh_hint);
-	buf_puts(out, "\n}");
+	TRY(jwks_write_compact(bundle, rules, &compact, err));
+	json_indent(out, buf_span(&compact), "    ");
 	return CODE_OK;
 }

@@ -50,7 +50,9 @@ enum code jwks_read_fetched(const char *text, size_t len, const char *trust_doma
 
 /* Appends the document: indented by four blanks, without a newline at the end. No authority at all: `"keys": null` with
  * JWKS_GO_SPIFFE, `"keys": []` with JWKS_SPIRE. `spiffe_sequence` and `spiffe_refresh_hint` only above 0. INTERNAL:
- * what the bundle holds is no certificate or no key that a JWK can carry; `out` may then hold a part. */
+ * what the bundle holds is no certificate or no key that a JWK can carry. */
 enum code jwks_write(const Pb__Bundle *bundle, enum jwks_rules rules, struct buf *out, struct err *err);
+/* The same without white space. */
+enum code jwks_write_compact(const Pb__Bundle *bundle, enum jwks_rules rules, struct buf *out, struct err *err);
 
 #endif

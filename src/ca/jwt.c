@@ -5,71 +5,9 @@
 
 #include "base/buf.h"
 #include "base/gotime.h"
+#include "base/json_writer.h"
 #include "base/metric.h"
 #include "base/rand.h"
-#include "base/utf8.h"
-
-#include <string.h>
-
-static bool is_plain(unsigned char c)
-{
-	return c >= ' ' && c < 0x80 && c != '"' && c != '\\' && c != '<' && c != '>' && c != '&';
-}
-
-static void put_escaped(struct buf *out, uint32_t point)
-{
-	switch (point) {
-	case '"':
-	case '\\':
-		buf_put(out, '\\');
-		buf_put(out, (uint8_t)point);
-		break;
-	case '\b':
-		buf_puts(out, "\\b");
-		break;
-	case '\f':
-		buf_puts(out, "\\f");
-		break;
-	case '\n':
-		buf_puts(out, "\\n");
-		break;
-	case '\r':
-		buf_puts(out, "\\r");
-		break;
-	case '\t':
-		buf_puts(out, "\\t");
-		break;
-	default:
-		buf_printf(out, "\\u%04x", point);
-	}
-}
-
-static void put_json_string(struct buf *out, const char *text)
-{
-	const char *at = text, *end = text + strlen(text);
-
-	buf_put(out, '"');
-	while (at < end) {
-		const char *plain = at;
-		uint32_t point;
-		size_t n;
-
-		while (is_plain((unsigned char)*at))
-			at++;
-		buf_append(out, plain, (size_t)(at - plain));
-		if (at == end)
-			break;
-		n = utf8_next(at, (size_t)(end - at), &point);
-		if (n == 0) /* not UTF-8: U+FFFD in its place */
-			buf_puts(out, "\\ufffd");
-		else if (n == 1 || point == 0x2028 || point == 0x2029)
-			put_escaped(out, point);
-		else
-			buf_append(out, at, n);
-		at += n == 0 ? 1 : n;
-	}
-	buf_put(out, '"');
-}
 
 /* 22 characters: 16 octets of a random UUID (version 4) in base64url. */
 static void put_jti(struct buf *out)
@@ -79,7 +17,7 @@ static void put_jti(struct buf *out)
 	rand_bytes(uuid, sizeof uuid);
 	uuid[6] = (uint8_t)(0x40 | (uuid[6] & 0x0f));
 	uuid[8] = (uint8_t)(0x80 | (uuid[8] & 0x3f));
-	buf_base64(out, uuid, sizeof uuid, 1);
+	json_write(out, J_BASE64URL("jti", uuid, sizeof uuid));
 }
 
 /* Answers how many audiences there are. */
@@ -87,27 +25,16 @@ static size_t put_claims(struct buf *out, const struct jwt_request *request, int
 {
 	size_t n = 0;
 
-	buf_puts(out, "{\"aud\":[");
+	json_write(out, J_BEGIN_OBJECT(NULL), J_BEGIN_ARRAY("aud"));
 	for (size_t i = 0; i < request->n_audience; i++) {
-		if (request->audience[i][0] == '\0')
-			continue;
-		if (n++ > 0)
-			buf_put(out, ',');
-		put_json_string(out, request->audience[i]);
+		json_write(out, J_OPT(NULL, request->audience[i]));
+		n += request->audience[i][0] != '\0';
 	}
-	buf_printf(out, "],\"exp\":%lld,\"iat\":%lld", (long long)expires_s, (long long)request->now_s);
-	if (request->issuer != NULL && request->issuer[0] != '\0') {
-		buf_puts(out, ",\"iss\":");
-		put_json_string(out, request->issuer);
-	}
-	if (request->jti) {
-		buf_puts(out, ",\"jti\":\"");
+	json_write(out, J_END_ARRAY, J_NUM("exp", expires_s), J_NUM("iat", request->now_s),
+		   J_OPT("iss", request->issuer));
+	if (request->jti)
 		put_jti(out);
-		buf_put(out, '"');
-	}
-	buf_puts(out, ",\"sub\":");
-	put_json_string(out, request->spiffe_id);
-	buf_put(out, '}');
+	json_write(out, J_STR("sub", request->spiffe_id), J_END_OBJECT);
 	return n;
 }
 

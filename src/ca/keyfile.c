@@ -5,6 +5,7 @@
 
 #include "base/file.h"
 #include "base/gojson.h"
+#include "base/json_writer.h"
 #include "base/secret.h"
 #include "ca/crypto.h"
 
@@ -215,7 +216,7 @@ static enum code encode_key(const struct key_entry *entry, struct buf *out, stru
 
 	if (len <= 0)
 		return err_crypto(err, CODE_INTERNAL, "cannot encode key \"%s\"", entry->id);
-	buf_base64(out, der, (size_t)len, 0);
+	json_write(out, J_BASE64(entry->id, der, (size_t)len));
 	OPENSSL_clear_free(der, (size_t)len);
 	return CODE_OK;
 }
@@ -223,22 +224,16 @@ static enum code encode_key(const struct key_entry *entry, struct buf *out, stru
 /* The same bytes as SPIRE's, but for the node: tabs, keys in order, no newline at the end. */
 static enum code encode_file(const struct key_table *table, struct buf *out, struct err *err)
 {
-	const struct key_entry *entries = table->entries;
-	size_t n = table->n;
+	OWN_SECRET compact = { 0 };
 
-	buf_reserve(out, 256 + n * 4096); /* mostly no reallocation, which would leave keys behind in freed memory */
-	buf_puts(out, n == 0 ? "{\n\t\"keys\": {" : "{\n\t\"keys\": {\n");
-	for (size_t i = 0; i < n; i++) {
-		buf_puts(out, "\t\t");
-		json_put_string(out, entries[i].id);
-		buf_puts(out, ": \"");
-		TRY(encode_key(&entries[i], out, err));
-		buf_puts(out, i + 1 < n ? "\",\n" : "\"\n\t");
-	}
-	buf_puts(out, "}");
-	if (table->node != NULL)
-		buf_printf(out, ",\n\t\"node\": \"%s\"", table->node);
-	buf_puts(out, "\n}");
+	/* A reallocation would leave keys behind in freed memory. This size avoids one in most cases. */
+	buf_reserve(&compact, 256 + table->n * 4096);
+	buf_reserve(out, compact.cap);
+	json_write(&compact, J_BEGIN_OBJECT(NULL), J_BEGIN_OBJECT("keys"));
+	for (size_t i = 0; i < table->n; i++)
+		TRY(encode_key(&table->entries[i], &compact, err));
+	json_write(&compact, J_END_OBJECT, J_IF(table->node != NULL, J_STR("node", table->node)), J_END_OBJECT);
+	json_indent(out, buf_span(&compact), "\t");
 	return CODE_OK;
 }
 

@@ -5,6 +5,7 @@
 #include "ca/keyring.h"
 
 #include "base/arena.h"
+#include "base/json_writer.h"
 #include "ca/x509.h"
 
 #include <openssl/x509.h>
@@ -107,7 +108,7 @@ enum code jwt_authority_new(const struct key *key, const char *kid, int64_t not_
 		return err_set(err, CODE_INVALID_ARGUMENT, "JWT key ID is longer than %d characters",
 			       AUTHORITY_ID_MAX - 1);
 	TRY(key_type_of(key_public(key), &type, err)); /* each of them can sign tokens */
-	buf_printf(&json, "{\"alg\":\"%s\",\"kid\":\"%s\",\"typ\":\"JWT\"}", key_jws_algorithm(key), kid);
+	json_write_object(&json, J_STR("alg", key_jws_algorithm(key)), J_STR("kid", kid), J_STR("typ", "JWT"));
 	buf_base64(&header, json.data, json.len, 1);
 	authority = xcalloc(1, sizeof *authority);
 	authority->key = key_ref(key);

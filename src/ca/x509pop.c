@@ -7,11 +7,12 @@
 #include "base/gojson.h"
 #include "base/gotext.h"
 #include "base/id.h"
+#include "base/json_writer.h"
 #include "base/rand.h"
 #include "ca/chain.h"
+#include "ca/crypto.h"
 #include "ca/name.h"
 #include "ca/pubkey.h"
-#include "ca/crypto.h"
 #include "ca/template.h"
 
 #include <openssl/bn.h>
@@ -603,7 +604,7 @@ static enum code read_leaf(const struct payload *payload, struct x509pop_attempt
 
 static enum code make_challenge(X509 *leaf, struct x509pop_attempt *attempt, struct span *out, struct err *err)
 {
-	OWN_BUF nonce = { 0 };
+	bool rsa = attempt->key.kind == PUBKEY_RSA;
 	const char *text;
 
 	if (!(X509_get_extension_flags(leaf) & EXFLAG_KUSAGE) || !(X509_get_key_usage(leaf) & KU_DIGITAL_SIGNATURE))
@@ -613,12 +614,10 @@ static enum code make_challenge(X509 *leaf, struct x509pop_attempt *attempt, str
 		return err_set(err, CODE_INTERNAL,
 			       "unable to generate challenge: unsupported public key type ed25519.PublicKey");
 	rand_bytes(attempt->nonce, sizeof attempt->nonce);
-	buf_base64(&nonce, attempt->nonce, sizeof attempt->nonce, 0);
-	text = arena_printf(attempt->arena,
-			    attempt->key.kind == PUBKEY_RSA
-				    ? "{\"rsa_signature\":{\"nonce\":\"%s\"},\"ecdsa_signature\":null}"
-				    : "{\"rsa_signature\":null,\"ecdsa_signature\":{\"nonce\":\"%s\"}}",
-			    buf_text(&nonce));
+	text = json_object_text(attempt->arena, J_IF(!rsa, J_NULL("rsa_signature")),
+				J_OBJECT(rsa ? "rsa_signature" : "ecdsa_signature",
+					 J_BASE64("nonce", attempt->nonce, sizeof attempt->nonce)),
+				J_IF(rsa, J_NULL("ecdsa_signature")));
 	*out = (struct span){ (const uint8_t *)text, strlen(text) };
 	return CODE_OK;
 }

@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "cli/health.h"
 
+#include "cli/print.h"
+
 #include "health.pb-c.h"
 
 #include <stdio.h>
@@ -33,7 +35,7 @@ enum code health_report(struct cli *cli, const struct health_options *options, c
 	enum code rc = check(cli, options, subject, err);
 
 	if (cli_json(cli))
-		printf("{\"healthy\":%s}\n", rc == CODE_OK ? "true" : "false");
+		print_object(stdout, J_BOOL("healthy", rc == CODE_OK));
 	else if (rc == CODE_OK)
 		printf("%s is healthy.\n", subject->capital);
 	return rc;

@@ -4,8 +4,6 @@
 #include "base/gotext.h"
 #include "base/utf8.h"
 
-#include <jansson.h>
-#include <stdlib.h>
 #include <string.h>
 
 static void escape(struct buf *out, const char *bytes, size_t size)
@@ -45,11 +43,11 @@ const char *printable(const char *text)
 	return buf_text(out);
 }
 
-void print_object(FILE *out, json_t *object)
+void print_json_tokens(FILE *out, const struct json_token *tokens, size_t n)
 {
-	char *text = object == NULL ? NULL : json_dumps(object, JSON_COMPACT | JSON_PRESERVE_ORDER);
+	OWN_BUF text = { 0 };
 
-	fprintf(out, "%s\n", text == NULL ? "{}" : text);
-	free(text);
-	json_decref(object);
+	json_write_tokens(&text, tokens, n);
+	json_escape_for_terminal(&text, 0);
+	fprintf(out, "%s\n", buf_text(&text));
 }

@@ -2,6 +2,7 @@
 #ifndef CLI_PRINT_H
 #define CLI_PRINT_H
 
+#include "base/json_writer.h"
 #include "types.pb-c.h"
 
 #include <stdio.h>
@@ -10,8 +11,9 @@
  * turn it around is escaped as Go's %q does, all else is as it was. Good until eight more have been made. */
 const char *printable(const char *text);
 
-/* An object of our own, in a line, in the order in which it was made. It is gone afterwards. */
-struct json_t; /* jansson's */
-void print_object(FILE *out, struct json_t *object);
+/* Print one line of JSON that is safe for a terminal: any value, or an object with these members. */
+#define print_document(out, ...) print_json_tokens(out, J_TOKENS(__VA_ARGS__))
+#define print_object(out, ...) print_document(out, J_OBJECT(NULL, __VA_ARGS__))
+void print_json_tokens(FILE *out, const struct json_token *tokens, size_t n);
 
 #endif

@@ -3,9 +3,8 @@
  * handful. */
 #include "cli/print_json.h"
 
-#include "base/gojson.h"
-#include "base/gotext.h"
-#include "base/utf8.h"
+#include "base/json_writer.h"
+#include "proto/pb.h"
 
 #include "types.pb-c.h"
 #include "workload.pb-c.h"
@@ -13,6 +12,7 @@
 #include <assert.h>
 #include <inttypes.h>
 #include <stdbool.h>
+#include <stdio.h>
 #include <string.h>
 
 static const void *at(const ProtobufCMessage *message, unsigned offset)
@@ -58,124 +58,89 @@ static bool is_absent(const ProtobufCMessage *message, const ProtobufCFieldDescr
 	return is_later(message, field) && is_empty_string(member);
 }
 
-static void put_enum(struct buf *out, const ProtobufCEnumDescriptor *type, int value)
+static void put_message(struct buf *out, const char *key, const ProtobufCMessage *message);
+
+static void put_value(struct buf *out, const char *key, const ProtobufCFieldDescriptor *field, const void *member)
 {
-	const ProtobufCEnumValue *known = protobuf_c_enum_descriptor_get_value(type, value);
-
-	if (known != NULL)
-		json_put_string(out, known->name);
-	else
-		buf_printf(out, "%d", value);
-}
-
-static void put_bytes(struct buf *out, const ProtobufCBinaryData *bytes)
-{
-	buf_put(out, '"');
-	buf_base64(out, bytes->data, bytes->len, 0);
-	buf_put(out, '"');
-}
-
-/* JSON lets characters through that a terminal takes for orders. */
-static void put_string(struct buf *out, const char *text)
-{
-	OWN_BUF plain = { 0 };
-	uint32_t rune;
-
-	json_put_string(&plain, text);
-	for (size_t at = 0, size; at < plain.len; at += size) {
-		for (size = 0; at + size < plain.len && plain.data[at + size] < 0x7f; size++)
-			;
-		if (size == 0)
-			size = go_decode_rune((const char *)plain.data + at, plain.len - at, &rune);
-		else
-			rune = ' '; /* a run of plain ASCII */
-		if (utf8_prints(rune))
-			buf_append(out, plain.data + at, size);
-		else
-			buf_printf(out, "\\u%04x", rune);
-	}
-}
-
-/* The value at `member`; answers its size in a list. */
-static size_t put_value(struct buf *out, const ProtobufCFieldDescriptor *field, const void *member)
-{
-	const char *text;
+	const ProtobufCBinaryData *bytes = member;
+	const ProtobufCEnumValue *known;
+	char digits[24];
 
 	switch (field->type) {
 	case PROTOBUF_C_TYPE_INT32:
-		buf_printf(out, "%" PRId32, *(const int32_t *)member);
-		return sizeof(int32_t);
+		json_write(out, J_NUM(key, *(const int32_t *)member));
+		break;
 	case PROTOBUF_C_TYPE_INT64:
-		buf_printf(out, "\"%" PRId64 "\"", *(const int64_t *)member);
-		return sizeof(int64_t);
 	case PROTOBUF_C_TYPE_UINT64:
-		buf_printf(out, "\"%" PRIu64 "\"", *(const uint64_t *)member);
-		return sizeof(uint64_t);
+		snprintf(digits, sizeof digits, field->type == PROTOBUF_C_TYPE_INT64 ? "%" PRId64 : "%" PRIu64,
+			 *(const uint64_t *)member);
+		json_write(out, J_STR(key, digits));
+		break;
 	case PROTOBUF_C_TYPE_BOOL:
-		buf_puts(out, *(const protobuf_c_boolean *)member ? "true" : "false");
-		return sizeof(protobuf_c_boolean);
+		json_write(out, J_BOOL(key, *(const protobuf_c_boolean *)member));
+		break;
 	case PROTOBUF_C_TYPE_ENUM:
-		put_enum(out, field->descriptor, *(const int *)member);
-		return sizeof(int);
+		known = protobuf_c_enum_descriptor_get_value(field->descriptor, *(const int *)member);
+		if (known != NULL)
+			json_write(out, J_STR(key, known->name));
+		else
+			json_write(out, J_NUM(key, *(const int *)member));
+		break;
 	case PROTOBUF_C_TYPE_STRING:
-		text = *(const char *const *)member;
-		put_string(out, text != NULL ? text : "");
-		return sizeof text;
+		json_write(out, J_STR(key, is_empty_string(member) ? "" : *(const char *const *)member));
+		break;
 	case PROTOBUF_C_TYPE_BYTES:
-		put_bytes(out, member);
-		return sizeof(ProtobufCBinaryData);
+		json_write(out, J_BASE64(key, bytes->data, bytes->len));
+		break;
 	default:
 		assert(field->type == PROTOBUF_C_TYPE_MESSAGE);
-		print_json(out, *(const ProtobufCMessage *const *)member);
-		return sizeof(ProtobufCMessage *);
+		put_message(out, key, *(const ProtobufCMessage *const *)member);
 	}
 }
 
 static void put_list(struct buf *out, const ProtobufCFieldDescriptor *field, const char *items, size_t n)
 {
-	buf_put(out, '[');
-	for (size_t i = 0; i < n; i++) {
-		if (i > 0)
-			buf_put(out, ',');
-		items += put_value(out, field, items);
-	}
-	buf_put(out, ']');
+	json_write(out, J_BEGIN_ARRAY(field->name));
+	for (size_t i = 0; i < n; i++)
+		put_value(out, NULL, field, items + i * pb_size_of(field->type));
+	json_write(out, J_END_ARRAY);
 }
 
-/* The one map in our messages; protobuf-c knows it as a list. */
-static void put_bundles(struct buf *out, Pb__WorkloadBundle *const *items, size_t n)
+/* The only map in our messages. protobuf-c represents it as a list. */
+static void put_bundles(struct buf *out, const char *key, Pb__WorkloadBundle *const *items, size_t n)
 {
-	buf_put(out, '{');
-	for (size_t i = 0; i < n; i++) {
-		if (i > 0)
-			buf_put(out, ',');
-		put_string(out, items[i]->key);
-		buf_put(out, ':');
-		put_bytes(out, &items[i]->value);
-	}
-	buf_put(out, '}');
+	json_write(out, J_BEGIN_OBJECT(key));
+	for (size_t i = 0; i < n; i++)
+		json_write(out, J_BASE64(items[i]->key, items[i]->value.data, items[i]->value.len));
+	json_write(out, J_END_OBJECT);
 }
 
-void print_json(struct buf *out, const ProtobufCMessage *message)
+static void put_message(struct buf *out, const char *key, const ProtobufCMessage *message)
 {
 	const ProtobufCMessageDescriptor *type = message->descriptor;
-	bool any = false;
 
-	buf_put(out, '{');
+	json_write(out, J_BEGIN_OBJECT(key));
 	for (unsigned i = 0; i < type->n_fields; i++) {
 		const ProtobufCFieldDescriptor *field = &type->fields[type->fields_sorted_by_name[i]];
 		const void *member = at(message, field->offset);
 
 		if (is_absent(message, field))
 			continue;
-		buf_printf(out, "%s\"%s\":", any ? "," : "", field->name);
-		any = true;
 		if (field->descriptor == &pb__workload_bundle__descriptor)
-			put_bundles(out, *(Pb__WorkloadBundle *const *const *)member, count_of(message, field));
+			put_bundles(out, field->name, *(Pb__WorkloadBundle *const *const *)member,
+				    count_of(message, field));
 		else if (is_repeated(field))
 			put_list(out, field, *(const char *const *)member, count_of(message, field));
 		else
-			put_value(out, field, member);
+			put_value(out, field->name, field, member);
 	}
-	buf_put(out, '}');
+	json_write(out, J_END_OBJECT);
+}
+
+void print_json(struct buf *out, const ProtobufCMessage *message)
+{
+	size_t from = out->len;
+
+	put_message(out, NULL, message);
+	json_escape_for_terminal(out, from);
 }

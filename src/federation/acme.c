@@ -7,6 +7,7 @@
 
 #include "base/clock.h"
 #include "base/gojson.h"
+#include "base/json_writer.h"
 #include "base/task.h"
 #include "net/tls.h"
 
@@ -67,14 +68,6 @@ static const char *base64url(const void *data, size_t len, struct arena *arena)
 	return arena_strdup(arena, buf_text(&out));
 }
 
-static const char *json_text(const char *text, struct arena *arena)
-{
-	OWN_BUF out = { 0 };
-
-	json_put_string(&out, text);
-	return arena_strdup(arena, buf_text(&out));
-}
-
 static enum code coordinate(EVP_PKEY *key, const char *name, struct arena *arena, const char **out, struct err *err)
 {
 	uint8_t bytes[32];
@@ -95,7 +88,7 @@ static enum code write_jwk(EVP_PKEY *key, struct arena *arena, const char **out,
 
 	TRY(coordinate(key, OSSL_PKEY_PARAM_EC_PUB_X, arena, &x, err));
 	TRY(coordinate(key, OSSL_PKEY_PARAM_EC_PUB_Y, arena, &y, err));
-	*out = arena_printf(arena, "{\"crv\":\"P-256\",\"kty\":\"EC\",\"x\":\"%s\",\"y\":\"%s\"}", x, y);
+	*out = json_object_text(arena, J_STR("crv", "P-256"), J_STR("kty", "EC"), J_STR("x", x), J_STR("y", y));
 	return CODE_OK;
 }
 
@@ -121,16 +114,15 @@ static enum code sign(EVP_PKEY *key, const char *text, struct arena *arena, cons
 static enum code write_jws(struct acme *acme, const char *url, const char *payload, const char **out, struct err *err)
 {
 	struct arena *arena = acme->arena;
-	const char *who = acme->kid == NULL ? arena_printf(arena, "\"jwk\":%s", acme->jwk)
-					    : arena_printf(arena, "\"kid\":%s", json_text(acme->kid, arena));
-	const char *head = arena_printf(arena, "{\"alg\":\"ES256\",%s,\"nonce\":%s,\"url\":%s}", who,
-					json_text(acme->nonce, arena), json_text(url, arena));
+	const char *head = json_object_text(
+		arena, J_STR("alg", "ES256"), J_IF(acme->kid == NULL, J_RAW("jwk", acme->jwk)),
+		J_IF(acme->kid != NULL, J_STR("kid", acme->kid)), J_STR("nonce", acme->nonce), J_STR("url", url));
 	const char *protected = base64url(head, strlen(head), arena), *signature = NULL;
 	const char *body = base64url(payload, strlen(payload), arena);
 
 	TRY(sign(acme->request->account, arena_printf(arena, "%s.%s", protected, body), arena, &signature, err));
-	*out = arena_printf(arena, "{\"protected\":\"%s\",\"payload\":\"%s\",\"signature\":\"%s\"}", protected, body,
-			    signature);
+	*out = json_object_text(arena, J_STR("protected", protected), J_STR("payload", body),
+				J_STR("signature", signature));
 	return CODE_OK;
 }
 
@@ -283,14 +275,14 @@ static enum code read_directory(struct acme *acme, struct err *err)
 
 static enum code find_account(struct acme *acme, struct err *err)
 {
-	const char *email = acme->request->email, *contact = "";
+	const char *email = acme->request->email, *contact = NULL, *account;
 	struct answer answer;
 
 	if (email != NULL && email[0] != '\0')
-		contact = arena_printf(acme->arena, ",\"contact\":[%s]",
-				       json_text(arena_printf(acme->arena, "mailto:%s", email), acme->arena));
-	TRY(post(acme, acme->new_account, arena_printf(acme->arena, "{\"termsOfServiceAgreed\":true%s}", contact),
-		 "newAccount", &answer, err));
+		contact = arena_printf(acme->arena, "mailto:%s", email);
+	account = json_object_text(acme->arena, J_BOOL("termsOfServiceAgreed", true),
+				   J_IF(contact != NULL, J_ARRAY("contact", J_STR(NULL, contact))));
+	TRY(post(acme, acme->new_account, account, "newAccount", &answer, err));
 	acme->kid = answer.location;
 	return acme->kid != NULL ? CODE_OK
 				 : err_set(err, CODE_UNAVAILABLE, "newAccount: the response contains no account URL");
@@ -345,12 +337,12 @@ static enum code authorize(struct acme *acme, const char *url, struct err *err)
 
 static enum code place_order(struct acme *acme, struct answer *order, struct err *err)
 {
-	const char *domain = json_text(acme->request->domain, acme->arena);
+	const char *request = json_object_text(
+		acme->arena,
+		J_ARRAY("identifiers", J_OBJECT(NULL, J_STR("type", "dns"), J_STR("value", acme->request->domain))));
 	const struct json *list;
 
-	TRY(post(acme, acme->new_order,
-		 arena_printf(acme->arena, "{\"identifiers\":[{\"type\":\"dns\",\"value\":%s}]}", domain), "newOrder",
-		 order, err));
+	TRY(post(acme, acme->new_order, request, "newOrder", order, err));
 	list = json_get(order->doc, "authorizations");
 	if (order->location == NULL || list == NULL || list->kind != JSON_ARRAY ||
 	    text_of(order->doc, "finalize")[0] == '\0')
@@ -367,8 +359,7 @@ static enum code finalize(struct acme *acme, const struct answer *order, const c
 	struct answer answer;
 
 	TRY(post(acme, text_of(order->doc, "finalize"),
-		 arena_printf(acme->arena, "{\"csr\":\"%s\"}", base64url(csr.data, csr.len, acme->arena)), "finalize",
-		 &answer, err));
+		 json_object_text(acme->arena, J_BASE64URL("csr", csr.data, csr.len)), "finalize", &answer, err));
 	TRY(poll(acme, order->location, "processing", "pending", "order", &answer, err));
 	if (strcmp(text_of(answer.doc, "status"), "valid") != 0 || text_of(answer.doc, "certificate")[0] == '\0')
 		return err_set(err, CODE_PERMISSION_DENIED, "order has status %.32s and no certificate: %.*s",

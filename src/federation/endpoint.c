@@ -7,8 +7,8 @@
 #include "federation/endpoint.h"
 
 #include "base/clock.h"
-#include "base/gojson.h"
 #include "base/gotext.h"
+#include "base/json_writer.h"
 #include "base/log.h"
 #include "base/task.h"
 #include "bundle/jwks.h"
@@ -106,17 +106,18 @@ static enum code refresh_body(struct endpoint *e, struct document *document, str
 /* OpenID Connect Discovery 1.0, section 3: what it requires, as SPIRE's provider has it. */
 static void write_discovery(const struct config *config, struct buf *out)
 {
+	static const char *const algorithms[3] = { "RS256", "ES256", "ES384" };
 	const char *issuer = config->jwt_issuer;
 	int len = (int)strlen(issuer) - (issuer[strlen(issuer) - 1] == '/');
-	OWN_BUF keys = { 0 };
+	OWN_BUF keys = { 0 }, compact = { 0 };
 
 	buf_printf(&keys, "%.*s/keys", len, issuer);
-	buf_puts(out, "{\n  \"issuer\": ");
-	json_put_string(out, issuer);
-	buf_puts(out, ",\n  \"jwks_uri\": ");
-	json_put_string(out, buf_text(&keys));
-	buf_puts(out, ",\n  \"authorization_endpoint\": \"\",\n  \"response_types_supported\": [\"id_token\"],\n"
-		      "  \"subject_types_supported\": [\"public\"],\n  \"id_token_signing_alg_values_supported\": [\"RS256\", \"ES256\", \"ES384\"]\n}");
+	json_write_object(&compact, J_STR("issuer", issuer), J_STR("jwks_uri", buf_text(&keys)),
+			  J_STR("authorization_endpoint", ""),
+			  J_ARRAY("response_types_supported", J_STR(NULL, "id_token")),
+			  J_ARRAY("subject_types_supported", J_STR(NULL, "public")),
+			  J_STRINGS("id_token_signing_alg_values_supported", algorithms, 3));
+	json_indent(out, buf_span(&compact), "  ");
 }
 
 /* `path` is `name` below the issuer's. */

@@ -5,6 +5,7 @@
 
 #include "base/clock.h"
 #include "base/gotext.h"
+#include "base/json_writer.h"
 #include "base/url.h"
 
 #include <string.h>
@@ -37,15 +38,8 @@ static const char *text_or_empty(const struct json *object, const char *name)
 
 static void write_review(const char *token, const char *const *audiences, size_t n, struct buf *out)
 {
-	buf_puts(out, "{\"apiVersion\":\"authentication.k8s.io/v1\",\"kind\":\"TokenReview\",\"spec\":{\"token\":");
-	json_put_string(out, token);
-	if (n > 0)
-		buf_puts(out, ",\"audiences\":[");
-	for (size_t i = 0; i < n; i++) {
-		json_put_string(out, audiences[i]);
-		buf_puts(out, i + 1 < n ? "," : "]");
-	}
-	buf_puts(out, "}}");
+	json_write_object(out, J_STR("apiVersion", "authentication.k8s.io/v1"), J_STR("kind", "TokenReview"),
+			  J_OBJECT("spec", J_STR("token", token), J_IF(n > 0, J_STRINGS("audiences", audiences, n))));
 }
 
 static bool is_in(const struct json *list, const char *text)

@@ -3,6 +3,8 @@
  * one key, so that labels and annotations of others stay. */
 #include "kube_bootstrap/roll.h"
 
+#include "base/json_writer.h"
+
 #include <stdio.h>
 #include <string.h>
 
@@ -82,11 +84,8 @@ void roll_put_row(const struct roll_row *row, struct buf *out)
 {
 	char hex[PIN_HEX];
 
-	buf_printf(out, "{\"state\":\"%s\",\"address\":", states[row->state]);
-	json_put_string(out, row->address);
-	buf_printf(out, ",\"key\":\"%s\",\"node\":", pin_hex(&row->pin, hex));
-	json_put_string(out, row->node_id);
-	buf_put(out, '}');
+	json_write_object(out, J_STR("state", states[row->state]), J_STR("address", row->address),
+			  J_STR("key", pin_hex(&row->pin, hex)), J_STR("node", row->node_id));
 }
 
 const struct roll_row *roll_find(const struct roll *roll, const char *name)
@@ -154,20 +153,12 @@ static enum code patch(const struct roll_place *place, const struct roll *seen, 
 	OWN_STRUCT(arena) arena = arena_new();
 	OWN_BUF body = { 0 };
 	struct kube_request request = { .method = "PATCH", .type = "application/merge-patch+json" };
+	const char *identity = NULL;
 
-	buf_puts(&body, "{\"metadata\":{\"resourceVersion\":");
-	json_put_string(&body, seen->version);
-	buf_puts(&body, "},\"data\":{");
 	if (cluster != NULL)
-		buf_printf(&body, "\"" CLUSTER "\":\"{\\\"id\\\":\\\"%s\\\",\\\"epoch\\\":%llu}\",", cluster->id,
-			   (unsigned long long)cluster->epoch);
-	json_put_string(&body, name);
-	buf_put(&body, ':');
-	if (value == NULL)
-		buf_puts(&body, "null");
-	else
-		json_put_string(&body, value);
-	buf_puts(&body, "}}");
+		identity = json_object_text(arena, J_STR("id", cluster->id), J_NUM("epoch", cluster->epoch));
+	json_write_object(&body, J_OBJECT("metadata", J_STR("resourceVersion", seen->version)),
+			  J_OBJECT("data", J_OPT(CLUSTER, identity), J_STR(name, value)));
 	request.body = (struct span){ body.data, body.len };
 	return ask(place, &request, "patch", arena, NULL, err);
 }

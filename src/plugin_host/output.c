@@ -3,6 +3,7 @@
 #include "plugin_host/inside.h"
 
 #include "base/gojson.h"
+#include "base/json_writer.h"
 #include "base/log.h"
 
 #include <string.h>
@@ -40,28 +41,22 @@ static enum log_level level_of_text(struct external *plugin, const char *line)
 enum { NESTED_MAX = 16 };
 
 /* As it came, without white space. */
-static void put_value(struct buf *out, const struct json *value, int depth)
+static void put_value(struct buf *out, const char *key, const struct json *value, int depth)
 {
 	bool object = value->kind == JSON_OBJECT;
 
 	if (value->kind == JSON_STRING) {
-		json_put_string(out, value->text);
+		json_write(out, J_STR(key, value->text));
 	} else if (value->kind == JSON_NUMBER) {
-		buf_puts(out, value->text);
+		json_write(out, J_RAW(key, value->text));
 	} else if (value->kind != JSON_ARRAY && !object) {
-		buf_puts(out, value->kind == JSON_NULL ? "null" : value->truth ? "true" : "false");
+		json_write(out, J_RAW(key, value->kind == JSON_NULL ? "null" : value->truth ? "true" : "false"));
 	} else {
-		buf_put(out, object ? '{' : '[');
-		for (const struct json *item = depth < NESTED_MAX ? value->first : NULL; item != NULL; item = item->next) {
-			if (object) {
-				json_put_string(out, item->name);
-				buf_put(out, ':');
-			}
-			put_value(out, item, depth + 1);
-			if (item->next != NULL)
-				buf_put(out, ',');
-		}
-		buf_put(out, object ? '}' : ']');
+		json_write(out, J_IF(object, J_BEGIN_OBJECT(key)), J_IF(!object, J_BEGIN_ARRAY(key)));
+		for (const struct json *item = depth < NESTED_MAX ? value->first : NULL; item != NULL;
+		     item = item->next)
+			put_value(out, object ? item->name : NULL, item, depth + 1);
+		json_write(out, J_IF(object, J_END_OBJECT), J_IF(!object, J_END_ARRAY));
 	}
 }
 
@@ -71,7 +66,7 @@ static const char *text_of(const struct json *value, struct arena *arena)
 
 	if (value->kind == JSON_STRING)
 		return value->text;
-	put_value(&out, value, 0);
+	put_value(&out, NULL, value, 0);
 	return arena_strdup(arena, buf_text(&out));
 }
 

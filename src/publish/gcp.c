@@ -5,9 +5,9 @@
 #include "base/clock.h"
 #include "base/file.h"
 #include "base/gojson.h"
+#include "base/json_writer.h"
 #include "base/url.h"
 
-#include <inttypes.h>
 #include <openssl/err.h>
 #include <openssl/evp.h>
 #include <openssl/pem.h>
@@ -113,18 +113,10 @@ static enum code assertion(const struct account *account, struct buf *out, struc
 	int64_t now_s = clock_wall_s() - SKEW_S;
 	OWN_BUF header = { 0 }, claims = { 0 };
 
-	buf_puts(&header, "{\"alg\":\"RS256\",\"typ\":\"JWT\"");
-	if (account->key_id != NULL) {
-		buf_puts(&header, ",\"kid\":");
-		json_put_string(&header, account->key_id);
-	}
-	buf_put(&header, '}');
-	buf_puts(&claims, "{\"iss\":");
-	json_put_string(&claims, account->email);
-	buf_puts(&claims, ",\"aud\":");
-	json_put_string(&claims, account->token_uri);
-	buf_printf(&claims, ",\"scope\":\"" SCOPE "\",\"iat\":%" PRId64 ",\"exp\":%" PRId64 "}", now_s,
-		   now_s + VALID_S);
+	json_write_object(&header, J_STR("alg", "RS256"), J_STR("typ", "JWT"),
+			  J_IF(account->key_id != NULL, J_STR("kid", account->key_id)));
+	json_write_object(&claims, J_STR("iss", account->email), J_STR("aud", account->token_uri),
+			  J_STR("scope", SCOPE), J_NUM("iat", now_s), J_NUM("exp", now_s + VALID_S));
 	buf_base64(out, header.data, header.len, 1);
 	buf_put(out, '.');
 	buf_base64(out, claims.data, claims.len, 1);

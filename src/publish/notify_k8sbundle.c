@@ -2,6 +2,7 @@
 /* Notifier "k8sbundle": the X.509 authorities in a ConfigMap, from which agents begin, and as caBundle of the webhooks and API services
  * that carry a label. Those are looked for again and again: one may be new, or somebody has put an old file of his in place. */
 #include "base/gojson.h"
+#include "base/json_writer.h"
 #include "base/url.h"
 #include "config/plugin.h"
 #include "kube/kube.h"
@@ -89,11 +90,7 @@ static enum code put_config_map(const struct round *r, struct err *err)
 	const char *path = kube_path(r->cluster->namespace, "configmaps", r->cluster->config_map, r->arena);
 	OWN_BUF body = { 0 };
 
-	buf_puts(&body, "{\"data\":{");
-	json_put_string(&body, r->cluster->config_map_key);
-	buf_put(&body, ':');
-	json_put_string(&body, r->pem);
-	buf_puts(&body, "}}");
+	json_write_object(&body, J_OBJECT("data", J_STR(r->cluster->config_map_key, r->pem)));
 	return patch(r, "application/merge-patch+json", path, &body, err);
 }
 
@@ -110,26 +107,22 @@ static bool is_ours(const struct round *r, const struct json *holder)
 static bool write_webhooks(const struct round *r, const struct json *object, struct buf *body)
 {
 	const struct json *hooks = json_get(object, "webhooks");
-	bool any = false;
+	OWN_BUF stale = { 0 };
 
-	buf_puts(body, "{\"webhooks\":[");
 	for (const struct json *hook = hooks == NULL ? NULL : hooks->first; hook != NULL; hook = hook->next) {
 		const char *name = kube_text(hook, "name");
 
-		if (name == NULL || is_ours(r, json_get(hook, "clientConfig")))
-			continue;
-		buf_puts(body, any ? ",{\"name\":" : "{\"name\":");
-		json_put_string(body, name);
-		buf_printf(body, ",\"clientConfig\":{\"caBundle\":\"%s\"}}", r->base64);
-		any = true;
+		if (name != NULL && !is_ours(r, json_get(hook, "clientConfig")))
+			json_write_object(&stale, J_STR("name", name),
+					  J_OBJECT("clientConfig", J_STR("caBundle", r->base64)));
 	}
-	buf_puts(body, "]}");
-	return any;
+	json_write_object(body, J_ARRAY("webhooks", J_FROM(&stale)));
+	return stale.len > 0;
 }
 
 static bool write_api_service(const struct round *r, const struct json *object, struct buf *body)
 {
-	buf_printf(body, "{\"spec\":{\"caBundle\":\"%s\"}}", r->base64);
+	json_write_object(body, J_OBJECT("spec", J_STR("caBundle", r->base64)));
 	return !is_ours(r, json_get(object, "spec"));
 }
 

@@ -38,31 +38,10 @@ struct publisher {
 
 /* --- the document --- */
 
-/* White space outside strings goes. */
-static void compact(struct buf *json)
-{
-	bool inside = false;
-	size_t n = 0;
-
-	for (size_t i = 0; i < json->len; i++) {
-		uint8_t c = json->data[i];
-
-		if (!inside && (c == ' ' || c == '\n'))
-			continue;
-		json->data[n++] = c;
-		if (inside && c == '\\')
-			json->data[n++] = json->data[++i];
-		else if (c == '"')
-			inside = !inside;
-	}
-	json->len = n;
-}
-
 enum code publish_document(const Pb__Bundle *bundle, enum publish_format format, int64_t refresh_hint_s,
 			   struct buf *out, struct err *err)
 {
 	Pb__Bundle shown = *bundle;
-	OWN_BUF json = { 0 };
 
 	if (format == PUBLISH_PEM) {
 		for (size_t i = 0; i < bundle->n_x509_authorities; i++) {
@@ -78,10 +57,7 @@ enum code publish_document(const Pb__Bundle *bundle, enum publish_format format,
 	}
 	if (refresh_hint_s > 0)
 		shown.refresh_hint = refresh_hint_s;
-	TRY(jwks_write(&shown, format == PUBLISH_JWKS ? JWKS_PLAIN : JWKS_SPIRE, &json, err));
-	compact(&json);
-	buf_append(out, json.data, json.len);
-	return CODE_OK;
+	return jwks_write_compact(&shown, format == PUBLISH_JWKS ? JWKS_PLAIN : JWKS_SPIRE, out, err);
 }
 
 /* --- when --- */

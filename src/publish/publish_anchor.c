@@ -2,6 +2,7 @@
 /* BundlePublisher "aws_rolesanywhere_trustanchor": the X.509 authorities as the source of a trust anchor of IAM Roles
  * Anywhere. */
 #include "base/gojson.h"
+#include "base/json_writer.h"
 #include "config/plugin.h"
 #include "publish/aws.h"
 #include "publish/publish.h"
@@ -39,6 +40,7 @@ static enum code put(struct fetcher *fetcher, const void *at, struct span docume
 	OWN_STRUCT(arena) arena = arena_new();
 	const struct anchor *anchor = at;
 	const struct aws_credentials fixed = { anchor->access_key_id, anchor->secret_access_key, NULL };
+	const char *pem = arena_strndup(arena, (const char *)document.data, document.len);
 	const char *slash = strrchr(anchor->id, '/'); /* of an ARN, whose last part is the id */
 	struct fetch_request request = {
 		.method = "PATCH", .headers = headers, .n_headers = 1, .max = ANSWER_MAX, .timeout_ms = PUT_MS
@@ -51,9 +53,8 @@ static enum code put(struct fetcher *fetcher, const void *at, struct span docume
 			       "bundle too large: %zu characters; a trust anchor accepts at most %d characters and two "
 			       "CAs; use an UpstreamAuthority so that all servers share one root CA",
 			       document.len, PEM_MAX);
-	buf_puts(&body, "{\"source\":{\"sourceType\":\"CERTIFICATE_BUNDLE\",\"sourceData\":{\"x509CertificateData\":");
-	json_put_string(&body, arena_strndup(arena, (const char *)document.data, document.len));
-	buf_puts(&body, "}}}");
+	json_write_object(&body, J_OBJECT("source", J_STR("sourceType", "CERTIFICATE_BUNDLE"),
+					  J_OBJECT("sourceData", J_STR("x509CertificateData", pem))));
 	request.body = (struct span){ body.data, body.len };
 	request.url = arena_printf(arena, "https://rolesanywhere.%s.%s/trustanchor/%s", anchor->region,
 				   aws_domain(anchor->region), slash == NULL ? anchor->id : slash + 1);

@@ -2,7 +2,7 @@
 /* BundlePublisher "k8s_configmap": a key of a ConfigMap, by server-side apply. The field manager is SPIRE's, so that a
  * key that a SPIRE server has kept goes over to this one; a key that belongs to somebody else stays his (409). */
 #include "base/fault.h"
-#include "base/gojson.h"
+#include "base/json_writer.h"
 #include "config/plugin.h"
 #include "kube/kube.h"
 #include "publish/publish.h"
@@ -70,15 +70,9 @@ static enum code find(const struct map *map, struct arena *arena, struct kube **
 /* What is applied: the ConfigMap with nothing but this key. */
 static void write_body(const struct map *map, const char *document, struct buf *out)
 {
-	buf_puts(out, "{\"kind\":\"ConfigMap\",\"apiVersion\":\"v1\",\"metadata\":{\"name\":");
-	json_put_string(out, map->name);
-	buf_puts(out, ",\"namespace\":");
-	json_put_string(out, map->namespace);
-	buf_puts(out, "},\"data\":{");
-	json_put_string(out, map->key);
-	buf_put(out, ':');
-	json_put_string(out, document);
-	buf_puts(out, "}}");
+	json_write_object(out, J_STR("kind", "ConfigMap"), J_STR("apiVersion", "v1"),
+			  J_OBJECT("metadata", J_STR("name", map->name), J_STR("namespace", map->namespace)),
+			  J_OBJECT("data", J_STR(map->key, document)));
 }
 
 static enum code apply(struct fetcher *fetcher, const struct map *map, struct span document, struct err *err)

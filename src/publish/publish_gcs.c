@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* BundlePublisher "gcp_cloudstorage": an object in a bucket of Google Cloud Storage. */
-#include "base/gojson.h"
+#include "base/json_writer.h"
 #include "base/url.h"
 #include "config/plugin.h"
 #include "publish/gcp.h"
@@ -41,11 +41,10 @@ static enum code look(const void *at, struct err *err)
  * hour, and with it keys that are revoked. */
 static void write_upload(const struct gcs *gcs, struct span document, struct buf *out)
 {
-	buf_puts(out, "--" BOUNDARY "\r\nContent-Type: application/json; charset=utf-8\r\n\r\n"
-		      "{\"cacheControl\":\"no-cache\",\"name\":");
-	json_put_string(out, gcs->object);
+	buf_puts(out, "--" BOUNDARY "\r\nContent-Type: application/json; charset=utf-8\r\n\r\n");
+	json_write_object(out, J_STR("cacheControl", "no-cache"), J_STR("name", gcs->object));
 	buf_puts(out,
-		 "}\r\n--" BOUNDARY "\r\nContent-Type: text/plain; charset=utf-8\r\n\r\n"); /* as SPIRE's are called */
+		 "\r\n--" BOUNDARY "\r\nContent-Type: text/plain; charset=utf-8\r\n\r\n"); /* as SPIRE's are called */
 	buf_append(out, document.data, document.len);
 	buf_puts(out, "\r\n--" BOUNDARY "--\r\n");
 }

@@ -2,7 +2,8 @@
 /* What a signature costs: microseconds of each step of issuing, beside the floor that OpenSSL sets. By hand:
  *
  *   make MODE=release && gcc -O2 -std=gnu11 -D_GNU_SOURCE -iquote src -o /tmp/ca_bench tests/bench/ca_bench.c \
- *       build/release/ca/[a-z]*.o build/release/base/[a-z]*.o $(pkg-config --libs libuv openssl jansson yaml-0.1) -lunistring -lm
+ *       build/release/ca/[a-z]*.o build/release/base/[a-z]*.o \
+ *       $(pkg-config --libs libuv openssl yaml-0.1) -lunistring -lm
  *   /tmp/ca_bench [threads]
  *
  * With threads all of them sign with one authority at the same time: the rate of each is shown, so contention is seen.

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* What Consul answers at /v1/connect/ca/roots; a real one: tests/e2e/t_consul.py. */
+#include "base/json_writer.h"
 #include "bundle/consul.h"
 
 #include "bundle/pem.h"
@@ -21,7 +22,7 @@ static void put_root(struct buf *out, const char *subject)
 
 	pki_der(&der, cert);
 	pem_write(&pem, "CERTIFICATE", (struct span){ der.data, der.len });
-	json_put_string(out, buf_text(&pem));
+	json_write(out, J_STR(NULL, buf_text(&pem)));
 }
 
 static enum code read_text(const char *text, const char *td, struct arena *arena, Pb__Bundle **out, struct err *err)

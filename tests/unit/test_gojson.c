@@ -219,15 +219,6 @@ TEST(numbers_of_whole_numbers_only)
 	CHECK(!json_uint64(parse("-1", arena), &u));
 }
 
-TEST(strings_are_written_as_go_writes_them)
-{
-	OWN_BUF out = { 0 };
-
-	json_put_string(&out, "a <b> & \"c\" \\ \b\f\n\r\t\x01\x1f\x7f \xc3\xa9 \xe2\x80\xa8 \xf0\x9f\x98\x80 \xff");
-	CHECK_STR(buf_text(&out), "\"a \\u003cb\\u003e \\u0026 \\\"c\\\" \\\\ \\b\\f\\n\\r\\t\\u0001\\u001f\x7f "
-				  "\xc3\xa9 \\u2028 \xf0\x9f\x98\x80 \\ufffd\"");
-}
-
 /* Input in pieces of `step` bytes; it breaks at `broken`. */
 struct trickle {
 	const char *at, *end, *broken;

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* kube_bootstrap/roll.c: what stands in the ConfigMap, and who has the cluster's state by it. */
+#include "base/json_writer.h"
 #include "kube_bootstrap/roll.h"
 #include "lib/test.h"
 
@@ -25,9 +26,7 @@ static const char *row_text(const char *name, enum roll_state state)
 
 	memset(row.pin.bytes, 0xa7, PIN_LEN);
 	roll_put_row(&row, &value);
-	json_put_string(&out, name);
-	buf_put(&out, ':');
-	json_put_string(&out, buf_text(&value));
+	json_write(&out, J_STR(name, buf_text(&value)));
 	return arena_strdup(arena, buf_text(&out));
 }
 

@@ -3,7 +3,7 @@
 #include "agent/attest/node.h"
 
 #include "base/file.h"
-#include "base/gojson.h"
+#include "base/json_writer.h"
 #include "base/utf8.h"
 #include "config/agent.h"
 
@@ -88,11 +88,7 @@ static enum code attest_psat(const struct node_attestor *attestor, struct attest
 	const char *token;
 
 	TRY(read_token(psat->token_path, attestation->arena, &token, err));
-	buf_puts(&payload, "{\"cluster\":");
-	json_put_string(&payload, psat->cluster);
-	buf_puts(&payload, ",\"token\":");
-	json_put_string(&payload, token);
-	buf_puts(&payload, "}");
+	json_write_object(&payload, J_STR("cluster", psat->cluster), J_STR("token", token));
 	return show(attestation, buf_text(&payload), err);
 }
 

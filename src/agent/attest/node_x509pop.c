@@ -4,6 +4,7 @@
 
 #include "base/file.h"
 #include "base/gojson.h"
+#include "base/json_writer.h"
 #include "base/rand.h"
 #include "ca/chain.h"
 #include "ca/der.h"
@@ -55,23 +56,17 @@ static enum code load(const struct pop *pop, struct certs *certs, EVP_PKEY **key
 	return CODE_OK;
 }
 
-static void put_bytes(struct buf *out, const char *before, const void *data, size_t len)
-{
-	buf_printf(out, "%s\"", before);
-	buf_base64(out, data, len, 0);
-	buf_put(out, '"');
-}
-
 static void put_payload(struct buf *out, const struct certs *certs)
 {
+	json_write(out, J_BEGIN_OBJECT(NULL), J_BEGIN_ARRAY("certificates"));
 	for (size_t i = 0; i < certs->n; i++) {
 		uint8_t *der = NULL;
 		int len = i2d_X509(certs->list[i], &der);
 
-		put_bytes(out, i == 0 ? "{\"certificates\":[" : ",", der, len > 0 ? (size_t)len : 0);
+		json_write(out, J_BASE64(NULL, der, len > 0 ? (size_t)len : 0));
 		OPENSSL_free(der);
 	}
-	buf_puts(out, "]}");
+	json_write(out, J_END_ARRAY, J_END_OBJECT);
 }
 
 static enum code put_numbers(struct buf *out, struct span signature, struct err *err)
@@ -81,8 +76,7 @@ static enum code put_numbers(struct buf *out, struct span signature, struct err 
 	TRY(der_next(&signature, &both, err));
 	TRY(der_next(&both.content, &r, err));
 	TRY(der_next(&both.content, &s, err));
-	put_bytes(out, ",\"r\":", r.content.data, r.content.len);
-	put_bytes(out, ",\"s\":", s.content.data, s.content.len);
+	json_write(out, J_BASE64("r", r.content.data, r.content.len), J_BASE64("s", s.content.data, s.content.len));
 	return CODE_OK;
 }
 
@@ -107,13 +101,12 @@ static enum code put_response(struct buf *out, EVP_PKEY *key, struct span challe
 	if (EVP_DigestSignInit(context, &of_key, digest_md(DIGEST_SHA256), NULL, key) != 1 ||
 	    (rsa && EVP_PKEY_CTX_set_rsa_padding(of_key, RSA_PKCS1_PSS_PADDING) != 1) || EVP_DigestSign(context, signature, &len, nonces.data, nonces.len) != 1)
 		return err_crypto(err, CODE_INTERNAL, "failed to calculate challenge response");
-	buf_printf(out, "{\"%s\":", kind);
-	put_bytes(out, "{\"nonce\":", own, NONCE);
+	json_write(out, J_BEGIN_OBJECT(NULL), J_BEGIN_OBJECT(kind), J_BASE64("nonce", own, NONCE));
 	if (rsa)
-		put_bytes(out, ",\"signature\":", signature, len);
+		json_write(out, J_BASE64("signature", signature, len));
 	else
 		TRY(put_numbers(out, (struct span){ signature, len }, err));
-	buf_puts(out, "}}");
+	json_write(out, J_END_OBJECT, J_END_OBJECT);
 	return CODE_OK;
 }
 

@@ -2,6 +2,7 @@
 #include "agent/cache/cache.h"
 
 #include "agent/cache/kept.h"
+#include "base/json_writer.h"
 #include "base/log.h"
 #include "base/sum.h"
 #include "bundle/jwks.h"
@@ -112,8 +113,7 @@ struct span bundle_jwks(struct bundle *bundle)
 	if (jwks_write(&keys, JWKS_PLAIN, &text, &err) != CODE_OK) { /* the bundles of others are served all the same */
 		log_error("Failed to encode the JWT keys of a bundle; serving an empty key set",
 			  KV("trust_domain_id", bundle->id), KV("error", err.text));
-		text.len = 0;
-		buf_puts(&text, "{\"keys\": []}");
+		json_write_object(&text, J_ARRAY("keys"));
 	}
 	bundle->jwks = copy(&text, bundle->arena);
 	return bundle->jwks;

@@ -2,7 +2,6 @@
 /* `api fetch jwt` and `api validate jwt`. */
 #include "agent/commands/ask.h"
 #include "agent/commands/commands.h"
-#include "base/gojson.h"
 #include "cli/print_json.h"
 #include "proto/pb.h"
 #include "proto/struct_json.h"
@@ -74,9 +73,8 @@ static enum code fetch(struct cli *cli, const void *options, struct err *err)
 		return CODE_OK;
 	}
 	print_json(&json, &tokens->base);
-	buf_put(&json, ',');
 	print_json(&json, &bundles->base);
-	printf("[%s]\n", buf_text(&json));
+	print_document(stdout, J_ARRAY(NULL, J_FROM(&json)));
 	return CODE_OK;
 }
 
@@ -98,7 +96,6 @@ struct validate_options {
 static enum code print_valid(struct cli *cli, const Pb__WorkloadValidateResponse *reply, struct err *err)
 {
 	OWN_BUF claims = { 0 };
-	OWN_BUF id = { 0 };
 	void *fields;
 
 	if (reply->claims.len > CLAIMS_MAX)
@@ -106,9 +103,8 @@ static enum code print_valid(struct cli *cli, const Pb__WorkloadValidateResponse
 	TRY(pb_parse(&pb__plugin_struct__descriptor, pb_span(reply->claims), cli->arena, &fields, err));
 	if (!struct_json(&claims, fields))
 		return err_set(err, CODE_INTERNAL, "the SVID is valid, but its claims cannot be written as JSON");
-	json_put_string(&id, reply->spiffe_id);
 	if (cli_json(cli))
-		printf("{\"claims\":%s,\"spiffe_id\":%s}\n", buf_text(&claims), buf_text(&id));
+		print_object(stdout, J_RAW("claims", buf_text(&claims)), J_STR("spiffe_id", reply->spiffe_id));
 	else
 		printf("SVID is valid.\nSPIFFE ID : %s\nClaims    : %s\n", printable(reply->spiffe_id), printable(buf_text(&claims)));
 	return CODE_OK;

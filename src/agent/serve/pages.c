@@ -4,6 +4,7 @@
 #include "agent/serve/sockets.h"
 
 #include "base/clock.h"
+#include "base/json_writer.h"
 #include "net/http.h"
 #include "plugin_host/external.h"
 
@@ -20,10 +21,9 @@ static void serve_health(void *ctx, const struct http_request *request, struct h
 	}
 	answer->content_type = "application/json";
 	answer->status = ready && agent_check_ready(agent, &why) != CODE_OK ? 500 : 200;
-	if (answer->status == 200)
-		buf_puts(&answer->body, "{\"agent\":{}}\n");
-	else
-		buf_printf(&answer->body, "{\"agent\":{\"make_new_x509_err\":\"%s\"}}\n", why.text);
+	json_write_object(&answer->body,
+			  J_OBJECT("agent", J_IF(answer->status != 200, J_STR("make_new_x509_err", why.text))));
+	buf_put(&answer->body, '\n');
 }
 
 static void gauge(const char *name, int64_t value)

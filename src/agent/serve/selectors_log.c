@@ -2,7 +2,7 @@
 #include "agent/serve/selectors_log.h"
 
 #include "agent/cache/texts.h"
-#include "base/gojson.h"
+#include "base/json_writer.h"
 
 enum {
 	/* Bytes of JSON. The text format can take five times as many, and journald splits a line at 48 KiB. */
@@ -13,16 +13,11 @@ enum {
 static bool append_selector(struct buf *list, const char *selector)
 {
 	size_t before = list->len, type_len = strcspn(selector, ":");
-	OWN_BUF type = { 0 };
 
 	if (strlen(selector) > SELECTOR_MAX)
 		return false;
-	buf_append(&type, selector, type_len);
-	buf_puts(list, before > 0 ? ",{\"type\":" : "{\"type\":");
-	json_put_string(list, buf_text(&type));
-	buf_puts(list, ",\"value\":");
-	json_put_string(list, selector + type_len + (selector[type_len] == ':'));
-	buf_put(list, '}');
+	json_write_object(list, J_STRN("type", selector, type_len),
+			  J_STR("value", selector + type_len + (selector[type_len] == ':')));
 	if (list->len <= LIST_MAX)
 		return true;
 	list->len = before;
@@ -37,7 +32,7 @@ struct logged_selectors selectors_for_log(const char *selectors, struct arena *a
 
 	TEXTS_FOR (selector, selectors)
 		omitted += !append_selector(&list, selector);
-	out.json = arena_printf(arena, "[%s]", buf_text(&list));
+	out.json = json_text(arena, J_ARRAY(NULL, J_FROM(&list)));
 	if (omitted > 0)
 		out.omitted = (struct log_pair)KV_NUM("selectors_omitted", omitted);
 	return out;

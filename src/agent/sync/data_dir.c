@@ -7,6 +7,7 @@
 #include "base/file.h"
 #include "base/file_later.h"
 #include "base/gojson.h"
+#include "base/json_writer.h"
 #include "base/limits.h"
 #include "base/pem_text.h"
 #include "bundle/pem.h"
@@ -22,20 +23,18 @@ static void put_cert(struct buf *out, struct span der)
 	OWN_BUF pem = { 0 };
 
 	pem_write(&pem, "CERTIFICATE", der);
-	buf_puts(out, out->data[out->len - 1] == '[' ? "\"" : ",\"");
-	buf_base64(out, pem.data, pem.len, 0);
-	buf_put(out, '"');
+	json_write(out, J_BASE64(NULL, pem.data, pem.len));
 }
 
 static void put_data(const struct agent *agent, struct buf *text, struct buf *path)
 {
-	buf_puts(text, "{\"svid\":[");
+	json_write(text, J_BEGIN_OBJECT(NULL), J_BEGIN_ARRAY("svid"));
 	for (size_t i = 0; i < agent->own.n_chain; i++)
 		put_cert(text, agent->own.chain[i]);
-	buf_puts(text, "],\"bundle\":[");
+	json_write(text, J_END_ARRAY, J_BEGIN_ARRAY("bundle"));
 	for (size_t i = 0; agent->has_cached_bundle && i < agent->trusted->n_x509_authorities; i++)
 		put_cert(text, pb_span(agent->trusted->x509_authorities[i]->asn1));
-	buf_printf(text, "],\"reattestable\":%s}", agent->own.can_reattest ? "true" : "false");
+	json_write(text, J_END_ARRAY, J_BOOL("reattestable", agent->own.can_reattest), J_END_OBJECT);
 	buf_printf(path, DATA_FILE, agent->config->data_dir);
 }
 

@@ -6,6 +6,7 @@
 
 #include "base/arena.h"
 #include "base/file.h"
+#include "base/json_writer.h"
 #include "base/log.h"
 #include "base/log_seal.h"
 
@@ -53,13 +54,19 @@ static void seal(void *ctx, struct buf *line)
 {
 	struct audit_chain *chain = ctx;
 	bool json = line->data[0] == '{';
-	char before[AUDIT_LINK + 1];
+	char links[2 * AUDIT_LINK + 2]; /* PREVIOUS-OWN */
 
-	memcpy(before, chain->last, sizeof before);
+	memcpy(links, chain->last, AUDIT_LINK);
+	links[AUDIT_LINK] = '-';
 	follow(chain->last, line->data, line->len - 1);
 	(void)!pwrite(chain->fd, chain->last, AUDIT_LINK, 0); /* over bytes that are there; the next record does it again */
+	memcpy(links + AUDIT_LINK + 1, chain->last, AUDIT_LINK + 1);
 	line->len -= json ? 2 : 1;
-	buf_printf(line, json ? JSON_FIELD "%s-%s" JSON_END "\n" : TEXT_FIELD "%s-%s\n", before, chain->last);
+	if (json)
+		json_write(line, J_STR("chain", links), J_END_OBJECT);
+	else
+		buf_printf(line, TEXT_FIELD "%s", links);
+	buf_put(line, '\n');
 }
 
 static enum code open_file(const char *data_dir, int flags, int *fd, char link[AUDIT_LINK + 1], struct err *err)

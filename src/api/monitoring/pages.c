@@ -8,7 +8,7 @@
 #include "authority/sign.h"
 #include "availability/availability.h"
 #include "base/clock.h"
-#include "base/gojson.h"
+#include "base/json_writer.h"
 #include "base/limits.h"
 #include "base/metric.h"
 #include "ca/x509.h"
@@ -35,17 +35,7 @@ struct pages {
 /* One member of the body: {} when fine, {"key":"why"} when not. */
 static bool put_check(struct buf *out, const char *name, const char *key, enum code rc, const struct err *err)
 {
-	buf_printf(out, "%s\"%s\":{", out->len > 1 ? "," : "", name);
-	if (rc != CODE_OK) {
-		buf_printf(out, "\"%s\":\"", key);
-		for (const char *c = err->text; *c != '\0'; c++)
-			if (*c == '"' || *c == '\\')
-				buf_printf(out, "\\%c", *c);
-			else if ((unsigned char)*c >= 0x20)
-				buf_put(out, (uint8_t)*c);
-		buf_put(out, '"');
-	}
-	buf_put(out, '}');
+	json_write(out, J_OBJECT(name, J_IF(rc != CODE_OK, J_STR(key, err->text))));
 	return rc == CODE_OK;
 }
 
@@ -111,7 +101,7 @@ static void put_raft(struct pages *pages, struct buf *out)
 		if (member->self)
 			role = replica_role(member);
 	}
-	buf_printf(out, ",\"" NAME ".raft\":{\"role\":\"%s\",\"leader\":\"%s\",\"lag\":%llu}", role, leader, (unsigned long long)lag);
+	json_write(out, J_OBJECT(NAME ".raft", J_STR("role", role), J_STR("leader", leader), J_NUM("lag", lag)));
 }
 
 /* Only when it is so: the body is SPIRE's else. */
@@ -141,16 +131,12 @@ static void put_short(struct buf *out)
 
 static void put_plugin(const struct external_state *state, void *ctx)
 {
-	struct buf *out = ctx;
+	OWN_BUF key = { 0 };
 
 	if (state->runs)
 		return;
-	if (out->len == 0)
-		buf_puts(out, ",\"" NAME ".plugins\":{");
-	else
-		buf_put(out, ',');
-	buf_printf(out, "\"%s %s\":", state->type, state->name);
-	json_put_string(out, state->why[0] != '\0' ? state->why : "the plugin is starting");
+	buf_printf(&key, "%s %s", state->type, state->name);
+	json_write(ctx, J_STR(buf_text(&key), state->why[0] != '\0' ? state->why : "the plugin is starting"));
 }
 
 /* External plugins that do not run, only when there are any. They are started again by themselves, and what needs none of them goes on. */
@@ -159,10 +145,8 @@ static void put_plugins(struct buf *out)
 	OWN_BUF list = { 0 };
 
 	external_each(put_plugin, &list);
-	if (list.len == 0)
-		return;
-	buf_append(out, list.data, list.len);
-	buf_put(out, '}');
+	if (list.len > 0)
+		json_write(out, J_OBJECT(NAME ".plugins", J_FROM(&list)));
 }
 
 /* Why a node that is well is not ready all the same. Only when it is so, too. */
@@ -181,7 +165,7 @@ static bool put_health(struct pages *pages, struct buf *out, bool *stuck)
 	bool well = true;
 	enum code rc;
 
-	buf_put(out, '{');
+	json_write(out, J_BEGIN_OBJECT(NULL));
 	rc = check_store(pages, &bundles, &own, &err);
 	well &= put_check(out, "catalog.datastore", "list_bundle_err", rc, &err);
 	if (rc == CODE_OK && own == 0)
@@ -197,7 +181,8 @@ static bool put_health(struct pages *pages, struct buf *out, bool *stuck)
 	put_plugins(out);
 	put_short(out);
 	*stuck = put_stuck(out);
-	buf_puts(out, "}\n");
+	json_write(out, J_END_OBJECT);
+	buf_put(out, '\n');
 	return well && !*stuck;
 }
 

@@ -2,7 +2,6 @@
 /* agent purge: agents whose SVID ended a while ago. Only such as can attest again: they come back when they live. One
  * that cannot be removed is reported and does not stop the others. */
 #include "base/clock.h"
-#include "base/gojson.h"
 #include "base/gotext.h"
 #include "cli/cli.h"
 #include "cli/print.h"
@@ -76,21 +75,13 @@ static struct expired purge_one(struct cli *cli, Pb__Agent *agent, bool dry_run)
 
 static void show_json(const struct expired *agents, size_t n)
 {
-	OWN_BUF out = { 0 };
+	OWN_BUF list = { 0 };
 
-	buf_puts(&out, "[{\"expired_agents\":[");
-	for (size_t i = 0; i < n; i++) {
-		buf_puts(&out, i > 0 ? ",{\"agent_id\":" : "{\"agent_id\":");
-		json_put_string(&out, printable(agents[i].id));
-		buf_printf(&out, ",\"deleted\":%s", agents[i].deleted ? "true" : "false");
-		if (agents[i].error != NULL) {
-			buf_puts(&out, ",\"error\":");
-			json_put_string(&out, agents[i].error);
-		}
-		buf_put(&out, '}');
-	}
-	buf_puts(&out, "]}]\n");
-	fwrite(out.data, 1, out.len, stdout);
+	for (size_t i = 0; i < n; i++)
+		json_write_object(&list, J_STR("agent_id", printable(agents[i].id)),
+				  J_BOOL("deleted", agents[i].deleted),
+				  J_IF(agents[i].error != NULL, J_STR("error", agents[i].error)));
+	print_document(stdout, J_ARRAY(NULL, J_OBJECT(NULL, J_ARRAY("expired_agents", J_FROM(&list)))));
 }
 
 static void show_some(const char *title, const struct expired *agents, size_t n, bool deleted)

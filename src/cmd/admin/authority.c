@@ -5,6 +5,7 @@
 #include "base/gotime.h"
 #include "cli/cli.h"
 #include "cli/interrupt.h"
+#include "cli/print.h"
 #include "cli/print_json.h"
 #include "cmd/admin/authority_advice.h"
 #include "cmd/cluster/cluster_print.h"
@@ -243,23 +244,14 @@ static enum code act_on(struct cli *cli, const struct action *action, const char
 	return CODE_OK;
 }
 
-static void print_told_json(struct buf *out, const struct told *told, bool first)
+static void print_told_json(struct buf *out, const struct told *told)
 {
-	buf_printf(out, "%s{\"node\":\"%s\"", first ? "" : ",", told->node); /* a name needs no escapes */
-	if (told->reply != NULL) {
-		buf_puts(out, ",\"reply\":");
-		print_json(out, told->reply);
-	} else if (told->error != NULL) {
-		buf_puts(out, ",\"error\":\"");
-		for (const char *c = told->error; *c != '\0'; c++)
-			buf_printf(out,
-				   *c == '"' || *c == '\\'   ? "\\%c"
-				   : (unsigned char)*c < ' ' ? "\\u%04x"
-							     : "%c",
-				   *c);
-		buf_put(out, '"');
-	}
-	buf_put(out, '}');
+	OWN_BUF reply = { 0 };
+
+	if (told->reply != NULL)
+		print_json(&reply, told->reply);
+	json_write_object(out, J_STR("node", told->node), J_IF(told->reply != NULL, J_RAW("reply", buf_text(&reply))),
+			  J_IF(told->reply == NULL && told->error != NULL, J_STR("error", told->error)));
 }
 
 static enum code print_told(struct cli *cli, const struct action *action, const struct told *told, struct err *err)
@@ -295,12 +287,12 @@ static enum code run_everywhere(struct cli *cli, const struct action *action, co
 		failed += told.error != NULL;
 		done += told.reply != NULL;
 		if (cli_json(cli))
-			print_told_json(&json, &told, json.len == 0);
+			print_told_json(&json, &told);
 		else
 			TRY(print_told(cli, action, &told, err));
 	}
 	if (cli_json(cli))
-		printf("{\"nodes\":[%s]}\n", buf_text(&json));
+		print_object(stdout, J_ARRAY("nodes", J_FROM(&json)));
 	else if (does(action, "prepare"))
 		advise_of_waiting(cli, is_x509(action), true);
 	if (failed > 0)
@@ -337,7 +329,7 @@ static enum code show_everywhere(struct cli *cli, bool x509, struct err *err)
 			told.error = arena_strdup(cli->arena, why.text);
 		failed += told.error != NULL;
 		if (cli_json(cli)) {
-			print_told_json(&json, &told, json.len == 0);
+			print_told_json(&json, &told);
 			continue;
 		}
 		printf("%sNode %s:\n", i == 0 ? "" : "\n", told.node);
@@ -347,7 +339,7 @@ static enum code show_everywhere(struct cli *cli, bool x509, struct err *err)
 			printf("  %s\n", told.error);
 	}
 	if (cli_json(cli))
-		printf("{\"nodes\":[%s]}\n", buf_text(&json));
+		print_object(stdout, J_ARRAY("nodes", J_FROM(&json)));
 	else
 		advise_of_waiting(cli, x509, true);
 	for (size_t i = 0; i < status->n_stray_authorities && !cli_json(cli); i++)

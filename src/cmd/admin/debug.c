@@ -3,7 +3,6 @@
 #include "cli/cli.h"
 #include "cmd/commands.h"
 
-#include "base/gojson.h"
 #include "base/gotext.h"
 #include "base/gotime.h"
 #include "cli/print.h"
@@ -20,24 +19,6 @@ struct tasks_options {
 	struct cli_flags cli;
 };
 
-static void print_plugins_json(const Pb__ClusterTasks *tasks)
-{
-	printf("],\"plugins\":[");
-	for (size_t i = 0; i < tasks->n_plugins; i++) {
-		const Pb__ClusterPlugin *plugin = tasks->plugins[i];
-		OWN_BUF out = { 0 };
-
-		buf_puts(&out, i == 0 ? "{\"type\":" : ",{\"type\":");
-		json_put_string(&out, plugin->type);
-		buf_puts(&out, ",\"name\":");
-		json_put_string(&out, plugin->name);
-		buf_printf(&out, ",\"runs\":%s,\"for_ms\":%" PRId64 ",\"pid\":%d,\"restarts\":%u,\"calls\":%u,\"why\":",
-			   plugin->runs ? "true" : "false", plugin->for_ms, plugin->pid, plugin->restarts, plugin->calls);
-		json_put_string(&out, plugin->why);
-		printf("%s}", buf_text(&out));
-	}
-}
-
 static void print_plugins(const Pb__ClusterTasks *tasks)
 {
 	if (tasks->n_plugins > 0)
@@ -53,19 +34,27 @@ static void print_plugins(const Pb__ClusterTasks *tasks)
 
 static void print_json(const Pb__ClusterTasks *tasks)
 {
-	printf("{\"node\":\"%s\",\"loops\":[", tasks->node);
+	OWN_BUF loops = { 0 }, plugins = { 0 };
+
 	for (size_t i = 0; i < tasks->n_loops; i++) {
 		const Pb__ClusterLoop *loop = tasks->loops[i];
+		OWN_BUF waiting = { 0 };
 
-		printf("%s{\"name\":\"%s\",\"idle_ms\":%" PRId64 ",\"stuck\":%s,\"tasks\":[", i == 0 ? "" : ",", loop->name,
-		       loop->idle_ms, loop->stuck ? "true" : "false");
 		for (size_t t = 0; t < loop->n_tasks; t++)
-			printf("%s{\"name\":\"%s\",\"waits_ms\":%" PRId64 "}", t == 0 ? "" : ",", loop->tasks[t]->name,
-			       loop->tasks[t]->waits_ms);
-		printf("]}");
+			json_write_object(&waiting, J_STR("name", loop->tasks[t]->name),
+					  J_NUM("waits_ms", loop->tasks[t]->waits_ms));
+		json_write_object(&loops, J_STR("name", loop->name), J_NUM("idle_ms", loop->idle_ms),
+				  J_BOOL("stuck", loop->stuck), J_ARRAY("tasks", J_FROM(&waiting)));
 	}
-	print_plugins_json(tasks);
-	printf("]}\n");
+	for (size_t i = 0; i < tasks->n_plugins; i++) {
+		const Pb__ClusterPlugin *p = tasks->plugins[i];
+
+		json_write_object(&plugins, J_STR("type", p->type), J_STR("name", p->name), J_BOOL("runs", p->runs),
+				  J_NUM("for_ms", p->for_ms), J_NUM("pid", p->pid), J_NUM("restarts", p->restarts),
+				  J_NUM("calls", p->calls), J_STR("why", p->why));
+	}
+	print_object(stdout, J_STR("node", tasks->node), J_ARRAY("loops", J_FROM(&loops)),
+		     J_ARRAY("plugins", J_FROM(&plugins)));
 }
 
 static void print_pretty(const Pb__ClusterTasks *tasks)

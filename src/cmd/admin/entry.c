@@ -177,7 +177,7 @@ struct writing {
 	const char *verb; /* "create" */
 	size_t total;     /* entries of the file */
 	size_t deleted, failed;
-	bool open; /* a JSON document has been begun */
+	struct buf json; /* the unprinted end of the JSON document; empty if none has been begun */
 };
 
 /* A server that answers without a status has failed the item. */
@@ -227,23 +227,22 @@ static enum code call_part(struct writing *w, const struct rpc *rpc, const struc
 }
 
 /* The replies of all parts are one document: {"results":[...]}. */
-static void put_results(struct writing *w, const ProtobufCMessage *reply)
+static void put_results(struct writing *w, const void *results, size_t n)
 {
-	static const char head[] = "{\"results\":[", tail[] = "]}";
-	OWN_BUF text = { 0 };
-	size_t from = sizeof head - 1, end;
-
-	print_json(&text, reply);
-	end = text.len - (sizeof tail - 1);
-	fputs(w->open ? "," : head, stdout);
-	fwrite(text.data + from, 1, end - from, stdout);
-	w->open = true;
+	if (w->json.len == 0)
+		json_write(&w->json, J_BEGIN_OBJECT(NULL), J_BEGIN_ARRAY("results"));
+	for (size_t i = 0; i < n; i++)
+		print_json(&w->json, ((ProtobufCMessage *const *)results)[i]);
+	/* Keep the last byte, which tells the writer whether a comma is due. */
+	fwrite(w->json.data, 1, w->json.len - 1, stdout);
+	buf_consume(&w->json, w->json.len - 1);
 }
 
-static void end_results(const struct writing *w)
+static void end_results(struct writing *w)
 {
-	if (w->open)
-		puts("]}");
+	if (w->json.len > 0)
+		print_document(stdout, J_FROM(&w->json), J_END_ARRAY, J_END_OBJECT);
+	buf_done(&w->json);
 }
 
 /* What is shown of one result. */
@@ -283,7 +282,7 @@ static enum code create_part(void *ctx, const struct entry_part *part, struct er
 			show_written(w, result->status, result->entry);
 	}
 	if (cli_json(w->cli))
-		put_results(w, &reply->base);
+		put_results(w, reply->results, reply->n_results);
 	return CODE_OK;
 }
 
@@ -306,7 +305,7 @@ static enum code update_part(void *ctx, const struct entry_part *part, struct er
 			show_written(w, result->status, result->entry);
 	}
 	if (cli_json(w->cli))
-		put_results(w, &reply->base);
+		put_results(w, reply->results, reply->n_results);
 	return CODE_OK;
 }
 
@@ -373,7 +372,7 @@ static enum code delete_part(void *ctx, const struct entry_part *part, struct er
 	request.n_ids = part->n;
 	TRY(call_part(w, &delete_rpc, part, &request, &reply, err));
 	if (cli_json(w->cli)) {
-		put_results(w, &reply->base);
+		put_results(w, reply->results, reply->n_results);
 		return CODE_OK;
 	}
 	for (size_t i = 0; i < reply->n_results; i++) {

@@ -3,7 +3,6 @@
  * the way that an agent's entries come: from the entry up, parent by parent, to an agent that is there; then down to
  * what else has to be so. Each entry of the SPIFFE ID is a chain of its own; the first link that is broken ends it. */
 #include "base/clock.h"
-#include "base/gojson.h"
 #include "base/gotime.h"
 #include "cli/cli.h"
 #include "cli/print.h"
@@ -526,38 +525,35 @@ static void put_time(struct buf *out, const char *name, int64_t unix_ms)
 	char time[GO_TIME_MAX];
 
 	if (unix_ms != 0)
-		buf_printf(out, ",\"%s\":\"%s\"", name, go_time_rfc3339(unix_ms / 1000, time));
+		json_write(out, J_STR(name, go_time_rfc3339(unix_ms / 1000, time)));
 }
 
 /* A time that nobody knows is left out. */
 static void put_looks(struct buf *out, const struct step *step)
 {
-	buf_puts(out, ",\"refresh\":{\"trust_domain\":");
-	json_put_string(out, step->td);
+	json_write(out, J_BEGIN_OBJECT("refresh"), J_STR("trust_domain", step->td));
 	put_time(out, "current_at", step->looks->current_at);
 	put_time(out, "next_at", step->looks->next_at);
 	if (step->looks->failed_at != 0) {
 		put_time(out, "failing_since", step->looks->failing_since);
-		buf_puts(out, ",\"error\":");
-		json_put_string(out, step->looks->error);
+		json_write(out, J_STR("error", step->looks->error));
 	}
-	buf_put(out, '}');
+	json_write(out, J_END_OBJECT);
 }
 
 static void print_json(const struct chain *chain, const Pb__Entry *entry, struct buf *out)
 {
 	static const char *const words[] = { "ok", "note", "broken" };
+	OWN_BUF steps = { 0 };
 
-	buf_printf(out, "%s{\"entry_id\":\"%s\",\"issued\":%s,\"steps\":[", out->len > 0 ? "," : "", entry->id,
-		   is_broken(chain) ? "false" : "true");
-	for (size_t i = 0; i < chain->n; i++) {
-		buf_printf(out, "%s{\"link\":\"%s\",\"text\":", i > 0 ? "," : "", words[chain->steps[i].link]);
-		json_put_string(out, chain->steps[i].text);
-		if (chain->steps[i].looks != NULL)
-			put_looks(out, &chain->steps[i]);
-		buf_put(out, '}');
+	for (const struct step *step = chain->steps; step < chain->steps + chain->n; step++) {
+		json_write(&steps, J_BEGIN_OBJECT(NULL), J_STR("link", words[step->link]), J_STR("text", step->text));
+		if (step->looks != NULL)
+			put_looks(&steps, step);
+		json_write(&steps, J_END_OBJECT);
 	}
-	buf_puts(out, "]}");
+	json_write_object(out, J_STR("entry_id", entry->id), J_BOOL("issued", !is_broken(chain)),
+			  J_ARRAY("steps", J_FROM(&steps)));
 }
 
 /* --- pods that ask for it by their annotation, and do not get it --- */
@@ -590,21 +586,17 @@ static void print_pods(struct cli *cli, const Pb__ClusterPods *pods)
 
 static void put_pods(const Pb__ClusterPods *pods, struct buf *out)
 {
+	OWN_BUF some = { 0 };
+
 	if (pods == NULL)
 		return;
-	buf_printf(out, ",\"pods\":{\"refused\":%" PRIu32 ",\"some\":[", pods->count);
 	for (size_t i = 0; i < pods->n_pods; i++) {
 		const Pb__ClusterPod *pod = pods->pods[i];
-		const char *const members[][2] = { { "cluster", pod->cluster }, { "namespace", pod->namespace_ }, { "pod", pod->name },
-						   { "reason", pod->reason },	{ "remedy", pod->remedy } };
 
-		for (size_t k = 0; k < sizeof members / sizeof members[0]; k++) {
-			buf_printf(out, "%s\"%s\":", k > 0 ? "," : i > 0 ? ",{" : "{", members[k][0]);
-			json_put_string(out, members[k][1]);
-		}
-		buf_put(out, '}');
+		json_write_object(&some, J_STR("cluster", pod->cluster), J_STR("namespace", pod->namespace_),
+				  J_STR("pod", pod->name), J_STR("reason", pod->reason), J_STR("remedy", pod->remedy));
 	}
-	buf_puts(out, "]}");
+	json_write(out, J_OBJECT("pods", J_NUM("refused", pods->count), J_ARRAY("some", J_FROM(&some))));
 }
 
 static enum code read_options(struct chain *chain, Pb__SPIFFEID **id, struct err *err)
@@ -698,8 +690,8 @@ static enum code run_explain(struct cli *cli, const void *options, struct err *e
 	pods = find_pods(cli, id);
 	put_pods(pods, &asking);
 	if (cli_json(cli))
-		printf("{\"spiffe_id\":\"%s\",\"issued\":%s,\"entries\":[%s]%s}\n", id_text(&chain, id),
-		       issued ? "true" : "false", buf_text(&json), buf_text(&asking));
+		print_object(stdout, J_STR("spiffe_id", id_text(&chain, id)), J_BOOL("issued", issued),
+			     J_ARRAY("entries", J_FROM(&json)), J_FROM(&asking));
 	else if (issued)
 		printf("%s is issued\n", id_text(&chain, id));
 	if (!cli_json(cli))

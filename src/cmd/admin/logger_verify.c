@@ -8,7 +8,6 @@
 
 #include <errno.h>
 #include <inttypes.h>
-#include <jansson.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -23,7 +22,7 @@ struct reading {
 	char kept[AUDIT_LINK + 1]; /* by the server; "": none, or nobody asked */
 	bool kept_seen, elsewhere; /* elsewhere: records from before these files */
 	uint64_t records, loose, broken;
-	json_t *places; /* of what is broken */
+	struct buf *places; /* of the broken records, as JSON objects */
 };
 
 static void take_line(struct reading *r, const char *path, uint64_t number, const char *line, size_t len)
@@ -44,7 +43,7 @@ static void take_line(struct reading *r, const char *path, uint64_t number, cons
 	r->broken++;
 	fprintf(stderr, "%s:%" PRIu64 ": this record was modified, or does not follow the previous record\n", path,
 		number);
-	json_array_append_new(r->places, json_pack("{s:s, s:I}", "file", path, "line", (json_int_t)number));
+	json_write_object(r->places, J_STR("file", path), J_NUM("line", number));
 }
 
 static enum code read_log(struct reading *r, const char *path, struct err *err)
@@ -69,8 +68,6 @@ static enum code read_log(struct reading *r, const char *path, struct err *err)
 
 static void print(const struct cli *cli, struct reading *r)
 {
-	json_t *object;
-
 	if (!cli_json(cli)) {
 		printf("Records          : %" PRIu64 "\n", r->records);
 		if (r->loose > 0)
@@ -80,9 +77,9 @@ static void print(const struct cli *cli, struct reading *r)
 		printf("Last link        : %s\n", r->link[0] != '\0' ? r->link : "none");
 		return;
 	}
-	object = json_pack("{s:I, s:I, s:b, s:O, s:s}", "records", (json_int_t)r->records, "before_the_chain", (json_int_t)r->loose,
-			   "begins_elsewhere", r->elsewhere, "broken", r->places, "last_link", r->link);
-	print_object(stdout, object);
+	print_object(stdout, J_NUM("records", r->records), J_NUM("before_the_chain", r->loose),
+		     J_BOOL("begins_elsewhere", r->elsewhere), J_ARRAY("broken", J_FROM(r->places)),
+		     J_STR("last_link", r->link));
 }
 
 static enum code judge(const struct reading *r, struct err *err)
@@ -103,22 +100,18 @@ static enum code judge(const struct reading *r, struct err *err)
 static enum code run_verify(struct cli *cli, const void *options, struct err *err)
 {
 	const struct verify_options *o = options;
-	struct reading r = { .places = json_array() };
-	enum code rc = CODE_OK;
+	OWN_BUF places = { 0 };
+	struct reading r = { .places = &places };
 
 	if (cli->rest.argc == 0)
-		rc = err_set(err, CODE_INVALID_ARGUMENT,
-			     "usage: " NAME " logger verify FILE... (oldest file first, or - for standard input)");
-	if (rc == CODE_OK && o->data_dir[0] != '\0')
-		rc = audit_chain_last(o->data_dir, r.kept, err); /* first: a server that runs writes on */
-	for (int i = 0; i < cli->rest.argc && rc == CODE_OK; i++)
-		rc = read_log(&r, cli->rest.argv[i], err);
-	if (rc == CODE_OK) {
-		print(cli, &r);
-		rc = judge(&r, err);
-	}
-	json_decref(r.places);
-	return rc;
+		return err_set(err, CODE_INVALID_ARGUMENT,
+			       "usage: " NAME " logger verify FILE... (oldest file first, or - for standard input)");
+	if (o->data_dir[0] != '\0')
+		TRY(audit_chain_last(o->data_dir, r.kept, err)); /* first: a server that runs writes on */
+	for (int i = 0; i < cli->rest.argc; i++)
+		TRY(read_log(&r, cli->rest.argv[i], err));
+	print(cli, &r);
+	return judge(&r, err);
 }
 
 static const struct flag verify_flags[] = {

@@ -6,6 +6,7 @@
 #include "base/gotext.h"
 #include "base/gotime.h"
 #include "base/id.h"
+#include "base/json_writer.h"
 #include "base/secret.h"
 #include "bundle/pem.h"
 #include "cli/cli.h"
@@ -74,7 +75,6 @@ static void minted_done(struct minted *minted)
 	secret_done(&minted->key);
 }
 
-
 static struct span span_of(const ProtobufCBinaryData *bytes)
 {
 	return (struct span){ bytes->data, bytes->len };
@@ -125,26 +125,22 @@ static enum code show_minted(struct arena *arena, const struct minted *minted, c
 	return write_one(arena, dir, "bundle.pem", &roots, 0644, "Root CAs", "bundle", err);
 }
 
-static void put_base64(struct buf *out, const char *before, struct span der)
-{
-	buf_printf(out, "%s\"", before);
-	buf_base64(out, der.data, der.len, 0);
-	buf_put(out, '"');
-}
-
 static void show_minted_json(const struct minted *minted)
 {
+	const ProtobufCBinaryData *chain = minted->svid->cert_chain;
+	Pb__X509Certificate *const *roots = minted->bundle->x509_authorities;
 	OWN_SECRET out = { 0 };
 
 	buf_reserve(&out, 4096);
-	buf_puts(&out, "[{\"x509_svid\":[");
+	json_write(&out, J_BEGIN_ARRAY(NULL), J_BEGIN_OBJECT(NULL), J_BEGIN_ARRAY("x509_svid"));
 	for (size_t i = 0; i < minted->svid->n_cert_chain; i++)
-		put_base64(&out, i > 0 ? "," : "", span_of(&minted->svid->cert_chain[i]));
-	put_base64(&out, "],\"private_key\":", (struct span){ minted->key.data, minted->key.len });
-	buf_puts(&out, ",\"root_cas\":[");
+		json_write(&out, J_BASE64(NULL, chain[i].data, chain[i].len));
+	json_write(&out, J_END_ARRAY, J_BASE64("private_key", minted->key.data, minted->key.len),
+		   J_BEGIN_ARRAY("root_cas"));
 	for (size_t i = 0; i < minted->bundle->n_x509_authorities; i++)
-		put_base64(&out, i > 0 ? "," : "", span_of(&minted->bundle->x509_authorities[i]->asn1));
-	buf_puts(&out, "]}]\n");
+		json_write(&out, J_BASE64(NULL, roots[i]->asn1.data, roots[i]->asn1.len));
+	json_write(&out, J_END_ARRAY, J_END_OBJECT, J_END_ARRAY);
+	buf_put(&out, '\n');
 	fwrite(out.data, 1, out.len, stdout);
 }
 

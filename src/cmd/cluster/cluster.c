@@ -3,6 +3,7 @@
  * tells a refusal (1: nothing changed) from what may have happened (2). */
 #include "base/clock.h"
 #include "cli/interrupt.h"
+#include "cli/print.h"
 #include "cli/reach.h"
 #include "cli/terminal.h"
 #include "cmd/cluster/cluster_print.h"
@@ -81,7 +82,7 @@ static enum code run_token(struct cli *cli, const void *options, struct err *err
 	if (o->spare && !answer->spare)
 		return err_set(err, CODE_FAILED_PRECONDITION, "the server does not support spares; upgrade it first");
 	if (cli_json(cli))
-		printf("{\"token\":\"%s\",\"expires_at\":%" PRId64 "}\n", answer->token, answer->expires_at);
+		print_object(stdout, J_STR("token", answer->token), J_NUM("expires_at", answer->expires_at));
 	else
 		printf("Token: %s\n", answer->token);
 	return CODE_OK;
@@ -282,8 +283,8 @@ static enum code run_replace(struct cli *cli, const void *options __attribute__(
 	request.successor = cli->rest.argc == 2 ? cli->rest.argv[1] : "";
 	TRY(change(cli, &replace_rpc, &request, &done, err));
 	if (cli_json(cli))
-		printf("{\"replaced\":\"%s\",\"successor\":\"%s\",\"voters\":%" PRIu32 ",\"survives\":%" PRIu32 "}\n",
-		       done->name, done->successor, done->voters, done->survives);
+		print_object(stdout, J_STR("replaced", done->name), J_STR("successor", done->successor),
+			     J_NUM("voters", done->voters), J_NUM("survives", done->survives));
 	else
 		printf("Replaced %s with %s; %s is now a spare; %" PRIu32 " voters, survives %" PRIu32 " %s\n",
 		       done->name, done->successor, done->name, done->voters, done->survives,
@@ -311,7 +312,7 @@ static enum code set_pause(struct cli *cli, int64_t for_s, struct err *err)
 	if (paused->until != 0)
 		go_time_rfc3339(paused->until, until);
 	if (cli_json(cli))
-		printf("{\"paused\":%s,\"until\":\"%s\"}\n", paused->until != 0 ? "true" : "false", until);
+		print_object(stdout, J_BOOL("paused", paused->until != 0), J_STR("until", until));
 	else if (paused->until != 0)
 		printf("Autopilot paused until %s\n", until);
 	else
@@ -355,8 +356,8 @@ static enum code run_transfer(struct cli *cli, const void *options __attribute__
 	TRY(one_name(cli, "transfer", true, &request.name, err));
 	TRY(change(cli, &transfer_rpc, &request, &done, err));
 	if (cli_json(cli))
-		printf("{\"leader\":\"%s\",\"term\":%" PRIu64 ",\"stalled_ms\":%" PRId64 "}\n", done->leader,
-		       done->term, done->stalled_ms);
+		print_object(stdout, J_STR("leader", done->leader), J_NUM("term", done->term),
+			     J_NUM("stalled_ms", done->stalled_ms));
 	else
 		printf("Leader: %s (term %" PRIu64 "), writes stalled %" PRId64 " ms\n", done->leader, done->term,
 		       done->stalled_ms);
@@ -387,8 +388,8 @@ static enum code run_rotate(struct cli *cli, const void *options, struct err *er
 	request.force = ((const struct rotate_options *)options)->force;
 	TRY(change(cli, &rotate_rpc, &request, &rotated, err));
 	if (cli_json(cli)) {
-		printf("{\"node\":\"%s\",\"peer_key\":\"%s\",\"pending\":\"%s\"}\n", rotated->name, rotated->peer_key,
-		       rotated->pending);
+		print_object(stdout, J_STR("node", rotated->name), J_STR("peer_key", rotated->peer_key),
+			     J_STR("pending", rotated->pending));
 		return CODE_OK;
 	}
 	printf("Peer key of %s: %s\n", rotated->name, rotated->peer_key);
@@ -460,7 +461,7 @@ static enum code run_wait(struct cli *cli, const void *options, struct err *err)
 	request.leader = o->leader;
 	TRY(BUSY("Waiting", wait_until(cli, &request, clock_mono_ms() + o->cli.timeout_ns / 1000000, err)));
 	if (cli_json(cli))
-		printf("{}\n");
+		print_document(stdout, J_OBJECT(NULL));
 	return CODE_OK;
 }
 

@@ -8,168 +8,102 @@
 #include "cli/terminal.h"
 
 #include <inttypes.h>
-#include <jansson.h>
 #include <stdbool.h>
 #include <stdlib.h>
 #include <string.h>
 
 enum { WIDE = 124 }; /* the table of members with all its columns */
 
-static void put_text(json_t *object, const char *key, const char *value)
+static const char *time_or_empty(int64_t unix_s, char text[GO_TIME_MAX])
 {
-	json_object_set_new(object, key, json_stringn_nocheck(value, strlen(value)));
+	return unix_s == 0 ? "" : go_time_rfc3339(unix_s, text);
 }
 
-static void put_number(json_t *object, const char *key, uint64_t value)
+static void put_member(struct buf *out, const Pb__ClusterMember *m)
 {
-	json_object_set_new(object, key, json_integer((json_int_t)value));
+	char time[GO_TIME_MAX];
+
+	json_write_object(
+		out, J_NUM("id", m->id), J_STR("name", m->name), J_STR("role", m->role), J_BOOL("voter", m->voter),
+		J_STR("state", m->state), J_STR("peer_address", m->peer_address), J_STR("api_address", m->api_address),
+		J_NUM("applied", m->applied), J_NUM("lag", m->lag), J_NUM("last_contact_ms", m->last_contact_ms),
+		J_STR("version", m->version), J_STR("x509_authority", m->x509_authority),
+		J_STR("x509_ca_expires_at", time_or_empty(m->x509_ca_expires_at, time)),
+		J_NUM("disk_free_mb", m->disk_free_mb), J_STR("peer_key", m->peer_key),
+		J_STR("former_peer_key", m->former_peer_key), J_NUM("clock_ahead_ms", m->clock_ahead_ms),
+		J_BOOL("healthy", strcmp(m->state, "up") == 0 && !m->slow), J_NUM("lag_ms", m->lag_ms),
+		J_NUM("disk_wait_ms", m->disk_wait_ms), J_NUM("apply_wait_ms", m->apply_wait_ms),
+		J_NUM("sign_wait_ms", m->sign_wait_ms), J_OPT("out_of_service", m->out_of_service),
+		J_OPT("zone", m->zone), J_OPT("why", m->why), J_OPT("asked", m->asked),
+		J_OPT("api_unreachable", m->api_unreachable), J_IF(m->holds_back, J_BOOL("holds_back", true)));
 }
 
-static void put_time(json_t *object, const char *key, int64_t unix_s)
+static void put_stray(struct buf *out, const Pb__StrayAuthority *stray)
 {
-	char text[GO_TIME_MAX] = "";
+	char time[GO_TIME_MAX];
 
-	put_text(object, key, unix_s == 0 ? "" : go_time_rfc3339(unix_s, text));
+	json_write_object(
+		out, J_STR("node", stray->node), J_STR("kind", stray->kind), J_STR("authority_id", stray->authority_id),
+		J_STR("upstream_authority_id", stray->upstream_authority_id),
+		J_STR("expires_at", time_or_empty(stray->expires_at, time)), J_BOOL("tainted", stray->tainted));
 }
 
-static json_t *member_object(const Pb__ClusterMember *member)
+static void put_waiting(struct buf *out, const Pb__WaitingAuthority *waiting)
 {
-	json_t *object = json_object();
+	char time[GO_TIME_MAX];
 
-	put_number(object, "id", member->id);
-	put_text(object, "name", member->name);
-	put_text(object, "role", member->role);
-	json_object_set_new(object, "voter", json_boolean(member->voter));
-	put_text(object, "state", member->state);
-	put_text(object, "peer_address", member->peer_address);
-	put_text(object, "api_address", member->api_address);
-	put_number(object, "applied", member->applied);
-	put_number(object, "lag", member->lag);
-	json_object_set_new(object, "last_contact_ms", json_integer(member->last_contact_ms));
-	put_text(object, "version", member->version);
-	put_text(object, "x509_authority", member->x509_authority);
-	put_time(object, "x509_ca_expires_at", member->x509_ca_expires_at);
-	put_number(object, "disk_free_mb", member->disk_free_mb);
-	put_text(object, "peer_key", member->peer_key);
-	put_text(object, "former_peer_key", member->former_peer_key);
-	json_object_set_new(object, "clock_ahead_ms", json_integer(member->clock_ahead_ms));
-	json_object_set_new(object, "healthy", json_boolean(strcmp(member->state, "up") == 0 && !member->slow));
-	json_object_set_new(object, "lag_ms", json_integer(member->lag_ms));
-	json_object_set_new(object, "disk_wait_ms", json_integer(member->disk_wait_ms));
-	json_object_set_new(object, "apply_wait_ms", json_integer(member->apply_wait_ms));
-	json_object_set_new(object, "sign_wait_ms", json_integer(member->sign_wait_ms));
-	if (member->out_of_service[0] != '\0')
-		put_text(object, "out_of_service", member->out_of_service);
-	if (member->zone[0] != '\0')
-		put_text(object, "zone", member->zone);
-	if (member->why[0] != '\0')
-		put_text(object, "why", member->why);
-	if (member->asked[0] != '\0')
-		put_text(object, "asked", member->asked);
-	if (member->api_unreachable[0] != '\0')
-		put_text(object, "api_unreachable", member->api_unreachable);
-	if (member->holds_back)
-		json_object_set_new(object, "holds_back", json_true());
-	return object;
+	json_write_object(out, J_STR("node", waiting->node), J_STR("kind", waiting->x509 ? "x509" : "jwt"),
+			  J_STR("authority_id", waiting->authority_id),
+			  J_STR("ripe_at", time_or_empty(waiting->ripe_at, time)));
 }
 
-static json_t *strays_list(Pb__StrayAuthority *const *strays, size_t n)
+void cluster_put_health(struct buf *out, const Pb__ClusterStatus *status)
 {
-	json_t *list = json_array();
-
-	for (size_t i = 0; i < n; i++) {
-		json_t *object = json_object();
-
-		put_text(object, "node", strays[i]->node);
-		put_text(object, "kind", strays[i]->kind);
-		put_text(object, "authority_id", strays[i]->authority_id);
-		put_text(object, "upstream_authority_id", strays[i]->upstream_authority_id);
-		put_time(object, "expires_at", strays[i]->expires_at);
-		json_object_set_new(object, "tainted", json_boolean(strays[i]->tainted));
-		json_array_append_new(list, object);
-	}
-	return list;
-}
-
-static json_t *waiting_list(Pb__WaitingAuthority *const *waiting, size_t n)
-{
-	json_t *list = json_array();
-
-	for (size_t i = 0; i < n; i++) {
-		json_t *object = json_object();
-
-		put_text(object, "node", waiting[i]->node);
-		put_text(object, "kind", waiting[i]->x509 ? "x509" : "jwt");
-		put_text(object, "authority_id", waiting[i]->authority_id);
-		put_time(object, "ripe_at", waiting[i]->ripe_at);
-		json_array_append_new(list, object);
-	}
-	return list;
-}
-
-json_t *cluster_problems_json(const Pb__ClusterStatus *status)
-{
-	json_t *list = json_array();
+	OWN_BUF problems = { 0 };
 
 	for (size_t i = 0; i < status->n_problems; i++) {
-		const Pb__ClusterProblem *problem = status->problems[i];
-		json_t *object = json_object(), *members = json_array();
+		const Pb__ClusterProblem *p = status->problems[i];
 
-		for (size_t k = 0; k < problem->n_members; k++)
-			json_array_append_new(members, json_string_nocheck(problem->members[k]));
-		put_text(object, "code", problem->code);
-		json_object_set_new(object, "members", members);
-		put_text(object, "text", problem->text);
-		put_text(object, "remedy", problem->remedy);
-		json_object_set_new(object, "degrades", json_boolean(problem->degrades));
-		json_array_append_new(list, object);
+		json_write_object(&problems, J_STR("code", p->code), J_STRINGS("members", p->members, p->n_members),
+				  J_STR("text", p->text), J_STR("remedy", p->remedy), J_BOOL("degrades", p->degrades));
 	}
-	return list;
+	json_write(out, J_STR("health", status->health), J_ARRAY("problems", J_FROM(&problems)));
 }
 
 void cluster_print_removed(FILE *out, const Pb__ClusterRemoved *removed)
 {
-	json_t *object = json_object();
+	OWN_BUF strays = { 0 };
 
-	put_text(object, "removed", removed->name);
-	put_number(object, "voters", removed->voters);
-	put_number(object, "survives", removed->survives);
-	if (removed->n_authorities > 0)
-		json_object_set_new(object, "authorities", strays_list(removed->authorities, removed->n_authorities));
-	print_object(out, object);
+	for (size_t i = 0; i < removed->n_authorities; i++)
+		put_stray(&strays, removed->authorities[i]);
+	print_object(out, J_STR("removed", removed->name), J_NUM("voters", removed->voters),
+		     J_NUM("survives", removed->survives),
+		     J_IF(strays.len > 0, J_ARRAY("authorities", J_FROM(&strays))));
 }
 
 void cluster_print_json(FILE *out, const Pb__ClusterStatus *status)
 {
-	json_t *object = json_object(), *members = json_array();
+	OWN_BUF members = { 0 }, waiting = { 0 }, strays = { 0 }, health = { 0 };
+	char time[GO_TIME_MAX];
 
-	put_text(object, "cluster_id", status->cluster_id);
-	put_text(object, "trust_domain", status->trust_domain);
-	put_number(object, "epoch", status->epoch);
-	put_text(object, "node", status->node);
-	put_text(object, "leader", status->leader);
-	put_number(object, "term", status->term);
-	json_object_set_new(object, "quorum", json_boolean(status->quorum));
-	put_number(object, "voters", status->voters);
-	put_number(object, "survives", status->survives);
-	put_number(object, "revision", status->revision);
-	json_object_set_new(object, "signing_budget_s", json_integer(status->signing_budget_s));
-	put_number(object, "reattestable_agents", status->reattestable_agents);
-	put_time(object, "reattestable_agents_end", status->reattestable_agents_end);
 	for (size_t i = 0; i < status->n_members; i++)
-		json_array_append_new(members, member_object(status->members[i]));
-	json_object_set_new(object, "members", members);
-	if (status->differs[0] != '\0')
-		put_text(object, "differs", status->differs);
-	if (status->n_waiting_authorities > 0)
-		json_object_set_new(object, "waiting_authorities", waiting_list(status->waiting_authorities, status->n_waiting_authorities));
-	if (status->n_stray_authorities > 0)
-		json_object_set_new(object, "stray_authorities",
-				    strays_list(status->stray_authorities, status->n_stray_authorities));
-	/* Last, because the `restart` script of release 0.2.0 expects "node" before the first nested object. */
-	put_text(object, "health", status->health);
-	json_object_set_new(object, "problems", cluster_problems_json(status));
-	print_object(out, object);
+		put_member(&members, status->members[i]);
+	for (size_t i = 0; i < status->n_waiting_authorities; i++)
+		put_waiting(&waiting, status->waiting_authorities[i]);
+	for (size_t i = 0; i < status->n_stray_authorities; i++)
+		put_stray(&strays, status->stray_authorities[i]);
+	cluster_put_health(&health, status);
+	/* The `restart` script of release 0.2.0 expects "node" before the first nested object. */
+	print_object(out, J_STR("cluster_id", status->cluster_id), J_STR("trust_domain", status->trust_domain),
+		     J_NUM("epoch", status->epoch), J_STR("node", status->node), J_STR("leader", status->leader),
+		     J_NUM("term", status->term), J_BOOL("quorum", status->quorum), J_NUM("voters", status->voters),
+		     J_NUM("survives", status->survives), J_NUM("revision", status->revision),
+		     J_NUM("signing_budget_s", status->signing_budget_s),
+		     J_NUM("reattestable_agents", status->reattestable_agents),
+		     J_STR("reattestable_agents_end", time_or_empty(status->reattestable_agents_end, time)),
+		     J_ARRAY("members", J_FROM(&members)), J_OPT("differs", status->differs),
+		     J_IF(waiting.len > 0, J_ARRAY("waiting_authorities", J_FROM(&waiting))),
+		     J_IF(strays.len > 0, J_ARRAY("stray_authorities", J_FROM(&strays))), J_FROM(&health));
 }
 
 /* --- for people --- */
@@ -251,7 +185,10 @@ static void print_head(FILE *out, bool with_zones)
 void cluster_print_member(FILE *out, const Pb__ClusterMember *member, bool json)
 {
 	if (json) {
-		print_object(out, member_object(member));
+		OWN_BUF object = { 0 };
+
+		put_member(&object, member);
+		print_document(out, J_FROM(&object));
 		return;
 	}
 	print_head(out, member->zone[0] != '\0');

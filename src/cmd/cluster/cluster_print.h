@@ -2,9 +2,9 @@
 #ifndef CMD_CLUSTER_CLUSTER_PRINT_H
 #define CMD_CLUSTER_CLUSTER_PRINT_H
 
+#include "base/buf.h"
 #include "cluster.pb-c.h"
 
-#include <jansson.h>
 #include <stdbool.h>
 #include <stdio.h>
 
@@ -12,7 +12,7 @@
  * cluster's figures, a table of the members, and each problem with its remedy. */
 void cluster_print_json(FILE *out, const Pb__ClusterStatus *status);
 void cluster_print_pretty(FILE *out, const Pb__ClusterStatus *status);
-json_t *cluster_problems_json(const Pb__ClusterStatus *status);
+void cluster_put_health(struct buf *out, const Pb__ClusterStatus *status); /* the JSON members health and problems */
 void cluster_print_problems(FILE *out, const Pb__ClusterStatus *status);
 void cluster_print_removed(FILE *out, const Pb__ClusterRemoved *removed); /* JSON */
 void cluster_print_stray(FILE *out, const Pb__StrayAuthority *stray); /* a warning, with what ends it */

@@ -8,7 +8,6 @@
 #include "raft/offline.h"
 
 #include <inttypes.h>
-#include <jansson.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -39,14 +38,14 @@ static void print_about(const struct offline_about *about)
 	printf("Log              : up to revision %" PRIu64 " (term %" PRIu64 ")\n", about->last, about->last_term);
 }
 
-static json_t *about_object(const struct offline_about *about)
+static void put_about(struct buf *out, const struct offline_about *about)
 {
-	return json_pack("{s:s, s:s, s:I, s:s, s:I, s:s, s:i, s:s, s:I, s:I, s:I, s:b}", "data_dir", about->data_dir,
-			 "name", about->name, "member", (json_int_t)about->member, "cluster_id", about->cluster_id,
-			 "epoch", (json_int_t)about->epoch, "trust_domain", about->trust_domain, "voters",
-			 (int)about->n_voters, "voter_names", about->voters, "applied", (json_int_t)about->applied,
-			 "last", (json_int_t)about->last, "last_term", (json_int_t)about->last_term, "alone",
-			 about->alone);
+	json_write_object(out, J_STR("data_dir", about->data_dir), J_STR("name", about->name),
+			  J_NUM("member", about->member), J_STR("cluster_id", about->cluster_id),
+			  J_NUM("epoch", about->epoch), J_STR("trust_domain", about->trust_domain),
+			  J_NUM("voters", about->n_voters), J_STR("voter_names", about->voters),
+			  J_NUM("applied", about->applied), J_NUM("last", about->last),
+			  J_NUM("last_term", about->last_term), J_BOOL("alone", about->alone));
 }
 
 static void print_outlook(const struct offline_about *best, size_t n)
@@ -70,31 +69,25 @@ static void print_outlook(const struct offline_about *best, size_t n)
 static enum code dry_run(struct cli *cli, const struct recover_options *o, struct err *err)
 {
 	struct offline_about best = { 0 };
-	json_t *all = json_array();
+	OWN_BUF all = { 0 };
 
 	for (size_t i = 0; i < o->data_dirs.n; i++) {
 		struct offline_about about;
-		enum code rc = offline_look(o->data_dirs.items[i], cli->arena, &about, err);
 
-		if (rc != CODE_OK) {
-			json_decref(all);
-			return rc;
-		}
+		TRY(offline_look(o->data_dirs.items[i], cli->arena, &about, err));
 		if (i == 0 || is_further(&about, &best))
 			best = about;
-		json_array_append_new(all, about_object(&about));
+		put_about(&all, &about);
 		if (cli_json(cli))
 			continue;
 		printf("%s", i == 0 ? "" : "\n");
 		print_about(&about);
 	}
-	if (cli_json(cli)) {
-		print_object(stdout, json_pack("{s:s, s:I, s:O}", "furthest", best.data_dir, "epoch",
-				       (json_int_t)best.epoch + !best.alone, "directories", all));
-	} else {
+	if (cli_json(cli))
+		print_object(stdout, J_STR("furthest", best.data_dir), J_NUM("epoch", best.epoch + !best.alone),
+			     J_ARRAY("directories", J_FROM(&all)));
+	else
 		print_outlook(&best, o->data_dirs.n);
-	}
-	json_decref(all);
 	return CODE_OK;
 }
 
@@ -115,12 +108,10 @@ static void print_recovered(const struct cli *cli, const struct offline_about *b
 			    const struct restore_report *report, uint64_t epoch, uint64_t revision)
 {
 	if (cli_json(cli)) {
-		print_object(stdout, json_pack("{s:s, s:s, s:I, s:I, s:I, s:I, s:I, s:I, s:I}", "name", before->name,
-				       "cluster_id", before->cluster_id, "epoch", (json_int_t)epoch, "revision",
-				       (json_int_t)revision, "entries", (json_int_t)report->entries, "agents",
-				       (json_int_t)report->agents, "agents_marked", (json_int_t)report->marked,
-				       "tokens_withdrawn", (json_int_t)report->tokens, "members_removed",
-				       (json_int_t)report->members));
+		print_object(stdout, J_STR("name", before->name), J_STR("cluster_id", before->cluster_id),
+			     J_NUM("epoch", epoch), J_NUM("revision", revision), J_NUM("entries", report->entries),
+			     J_NUM("agents", report->agents), J_NUM("agents_marked", report->marked),
+			     J_NUM("tokens_withdrawn", report->tokens), J_NUM("members_removed", report->members));
 		return;
 	}
 	printf("Recovered        : %s is now a single-node cluster, epoch %" PRIu64 ", revision %" PRIu64 "\n",

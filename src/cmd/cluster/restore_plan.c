@@ -9,7 +9,6 @@
 #include "entry.pb-c.h"
 #include "trustdomain.pb-c.h"
 
-#include <jansson.h>
 #include <string.h>
 
 enum { BATCH = 200, BATCH_BYTES = 1 << 20 };
@@ -69,7 +68,7 @@ static const char *spiffe_id_of(const struct snapshot_change *change, struct are
 
 void restore_plan_print(FILE *out, const struct snapshot_change *plan, bool json)
 {
-	json_t *lists = json ? json_pack("{s:[], s:[], s:[]}", actions[0], actions[1], actions[2]) : NULL;
+	struct buf lists[SNAPSHOT_ACTIONS] = { 0 };
 	size_t n[SNAPSHOT_ACTIONS] = { 0 };
 
 	for (; plan != NULL; plan = plan->next) {
@@ -78,16 +77,19 @@ void restore_plan_print(FILE *out, const struct snapshot_change *plan, bool json
 
 		n[plan->action]++;
 		if (json)
-			json_array_append_new(json_object_get(lists, actions[plan->action]),
-					      json_pack("{s:s, s:s, s:s*}", "kind", kinds[plan->kind], "id", plan->name, "spiffe_id", id));
+			json_write_object(&lists[plan->action], J_STR("kind", kinds[plan->kind]),
+					  J_STR("id", plan->name), J_OPT("spiffe_id", id));
 		else
 			fprintf(out, "%s %s %s%s%s\n", actions[plan->action], kinds[plan->kind], printable(plan->name), id != NULL ? " " : "",
 				id != NULL ? printable(id) : "");
 	}
 	if (json)
-		print_object(out, lists);
+		print_object(out, J_ARRAY(actions[0], J_FROM(&lists[0])), J_ARRAY(actions[1], J_FROM(&lists[1])),
+			     J_ARRAY(actions[2], J_FROM(&lists[2])));
 	else
 		fprintf(out, "In all: create %zu, change %zu, delete %zu\n", n[SNAPSHOT_CREATE], n[SNAPSHOT_CHANGE], n[SNAPSHOT_DELETE]);
+	for (size_t i = 0; i < SNAPSHOT_ACTIONS; i++)
+		buf_done(&lists[i]);
 }
 
 /* --- what is missing --- */

@@ -17,7 +17,6 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
-#include <jansson.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -55,18 +54,16 @@ static void print_json(const struct cli *cli, FILE *out, const char *path, const
 	const Pb__SnapshotEnd *end = about->end;
 	OWN_BUF content = { 0 };
 	char time[GO_TIME_MAX];
-	json_t *object;
 
 	buf_hex(&content, end->content.data, end->content.len);
-	object = json_pack("{s:s, s:s, s:s, s:I, s:I, s:s, s:s, s:s, s:I, s:I, s:I, s:I, s:I, s:I, s:s, s:s}", "file",
-			   path, "trust_domain", head->trust_domain, "cluster_id", head->cluster_id, "epoch",
-			   (json_int_t)head->epoch, "revision", (json_int_t)head->revision, "taken_at",
-			   go_time_rfc3339(head->taken_at, time), "node", head->node, "version", head->software,
-			   "entries", (json_int_t)end->entries, "agents", (json_int_t)end->agents, "bundles",
-			   (json_int_t)end->bundles, "relationships", (json_int_t)end->relationships, "members",
-			   (json_int_t)end->members, "bytes", (json_int_t)about->len, "content", buf_text(&content),
-			   "digest", snapshot_digest_hex(about, cli->arena));
-	print_object(out, object);
+	print_object(out, J_STR("file", path), J_STR("trust_domain", head->trust_domain),
+		     J_STR("cluster_id", head->cluster_id), J_NUM("epoch", head->epoch),
+		     J_NUM("revision", head->revision), J_STR("taken_at", go_time_rfc3339(head->taken_at, time)),
+		     J_STR("node", head->node), J_STR("version", head->software), J_NUM("entries", end->entries),
+		     J_NUM("agents", end->agents), J_NUM("bundles", end->bundles),
+		     J_NUM("relationships", end->relationships), J_NUM("members", end->members),
+		     J_NUM("bytes", about->len), J_STR("content", buf_text(&content)),
+		     J_STR("digest", snapshot_digest_hex(about, cli->arena)));
 }
 
 void snapshot_print(const struct cli *cli, FILE *out, const char *path, const struct snapshot_about *about)

@@ -20,7 +20,6 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
-#include <jansson.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -40,13 +39,13 @@ static void print_made(const struct cli *cli, const char *data_dir, const struct
 	char time[GO_TIME_MAX];
 
 	if (cli_json(cli)) {
-		print_object(stdout, json_pack("{s:s, s:s, s:s, s:I, s:I, s:I, s:I, s:I, s:I, s:I, s:I, s:s}", "data_dir", data_dir,
-				  "name", made->name, "cluster_id", made->cluster_id, "epoch", (json_int_t)made->epoch,
-				  "revision", (json_int_t)made->revision, "entries", (json_int_t)report->entries,
-				  "agents", (json_int_t)report->agents, "agents_marked", (json_int_t)report->marked,
-				  "bundles", (json_int_t)made->snapshot.end->bundles, "relationships",
-				  (json_int_t)report->relationships, "members_removed", (json_int_t)report->members,
-				  "digest", snapshot_digest_hex(&made->snapshot, cli->arena)));
+		print_object(stdout, J_STR("data_dir", data_dir), J_STR("name", made->name),
+			     J_STR("cluster_id", made->cluster_id), J_NUM("epoch", made->epoch),
+			     J_NUM("revision", made->revision), J_NUM("entries", report->entries),
+			     J_NUM("agents", report->agents), J_NUM("agents_marked", report->marked),
+			     J_NUM("bundles", made->snapshot.end->bundles),
+			     J_NUM("relationships", report->relationships), J_NUM("members_removed", report->members),
+			     J_STR("digest", snapshot_digest_hex(&made->snapshot, cli->arena)));
 		return;
 	}
 	printf("Restored         : %s, cluster %s, epoch %" PRIu64 ", revision %" PRIu64 "\n", data_dir,
@@ -150,11 +149,10 @@ static enum code restore_at_any(struct cli *cli, int fd, const char *path, uint6
 static void print_restored(const struct cli *cli, const Pb__SnapshotRestored *r)
 {
 	if (cli_json(cli)) {
-		print_object(stdout, json_pack("{s:I, s:I, s:I, s:I, s:I, s:I, s:I, s:s}", "revision", (json_int_t)r->revision,
-				       "created", (json_int_t)r->created, "updated", (json_int_t)r->updated, "deleted",
-				       (json_int_t)r->deleted, "kept", (json_int_t)r->kept, "bundles",
-				       (json_int_t)r->bundles, "relationships", (json_int_t)r->relationships,
-				       "without_file", r->missing));
+		print_object(stdout, J_NUM("revision", r->revision), J_NUM("created", r->created),
+			     J_NUM("updated", r->updated), J_NUM("deleted", r->deleted), J_NUM("kept", r->kept),
+			     J_NUM("bundles", r->bundles), J_NUM("relationships", r->relationships),
+			     J_STR("without_file", r->missing));
 		return;
 	}
 	printf("Restored         : revision %" PRIu64 "\n", r->revision);

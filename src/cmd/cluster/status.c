@@ -10,7 +10,6 @@
 #include "bundle.pb-c.h"
 #include "entry.pb-c.h"
 
-#include <jansson.h>
 #include <string.h>
 
 #define SPIRE "/spire.api.server."
@@ -70,9 +69,11 @@ static enum code show_single(struct cli *cli, const struct status_options *optio
 	TRY(cli_call(cli, &agents_rpc, &count_agents, &agents, err));
 	assess_single(cli, &status);
 	if (cli_json(cli)) {
-		print_object(stdout, json_pack("{s:s, s:s, s:i, s:i, s:s, s:o}", "cluster_id", "", "trust_domain",
-					       bundle->trust_domain, "entries", entries->count, "agents", agents->count,
-					       "health", status.health, "problems", cluster_problems_json(&status)));
+		OWN_BUF health = { 0 };
+
+		cluster_put_health(&health, &status);
+		print_object(stdout, J_STR("cluster_id", ""), J_STR("trust_domain", bundle->trust_domain),
+			     J_NUM("entries", entries->count), J_NUM("agents", agents->count), J_FROM(&health));
 		return check_verdict(cli, options, &status, err);
 	}
 	printf("Health           : %s\n", status.health);

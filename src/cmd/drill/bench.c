@@ -5,6 +5,7 @@
 #include "base/rand.h"
 #include "cli/cli.h"
 #include "cli/interrupt.h"
+#include "cli/print.h"
 #include "cli/reach.h"
 #include "cli/terminal.h"
 #include "cmd/admin/csr.h"
@@ -255,6 +256,7 @@ static double percentile_ms(const uint32_t *sorted, uint64_t n, unsigned p)
 static void report(const struct cli *cli, const struct bench *bench, const struct worker *workers, double seconds)
 {
 	uint64_t n = 0, failed = 0, at = 0;
+	double p50, p99, max;
 	uint32_t *all;
 
 	for (int64_t i = 0; i < bench->options->clients; i++) {
@@ -267,13 +269,19 @@ static void report(const struct cli *cli, const struct bench *bench, const struc
 		at += workers[i].n;
 	}
 	qsort(all, n, sizeof *all, by_size);
-	printf(cli_json(cli) ? "{\"load\":\"%s\",\"clients\":%" PRId64 ",\"seconds\":%.1f,\"done\":%" PRIu64
-			       ",\"failed\":%" PRIu64
-			       ",\"per_s\":%.1f,\"p50_ms\":%.2f,\"p99_ms\":%.2f,\"max_ms\":%.2f}\n"
-			     : "%-6s clients %" PRId64 ", %.1f s: done %" PRIu64 ", failed %" PRIu64
-			       ", %.1f per second; p50 %.2f ms, p99 %.2f ms, max %.2f ms\n",
-	       bench->load->name, bench->options->clients, seconds, n, failed, (double)n / seconds,
-	       percentile_ms(all, n, 50), percentile_ms(all, n, 99), percentile_ms(all, n, 100));
+	p50 = percentile_ms(all, n, 50);
+	p99 = percentile_ms(all, n, 99);
+	max = percentile_ms(all, n, 100);
+	if (cli_json(cli))
+		print_object(stdout, J_STR("load", bench->load->name), J_NUM("clients", bench->options->clients),
+			     J_REAL("seconds", "%.1f", seconds), J_NUM("done", n), J_NUM("failed", failed),
+			     J_REAL("per_s", "%.1f", (double)n / seconds), J_REAL("p50_ms", "%.2f", p50),
+			     J_REAL("p99_ms", "%.2f", p99), J_REAL("max_ms", "%.2f", max));
+	else
+		printf("%-6s clients %" PRId64 ", %.1f s: done %" PRIu64 ", failed %" PRIu64
+		       ", %.1f per second; p50 %.2f ms, p99 %.2f ms, max %.2f ms\n",
+		       bench->load->name, bench->options->clients, seconds, n, failed, (double)n / seconds, p50, p99,
+		       max);
 	fflush(stdout);
 	free(all);
 }

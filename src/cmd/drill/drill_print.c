@@ -3,7 +3,6 @@
 #include "cmd/drill/drill.h"
 
 #include <inttypes.h>
-#include <jansson.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -39,60 +38,30 @@ bool drill_passed(const struct drill_report *report)
 	       report->ended[0] == '\0';
 }
 
-static void put(json_t *object, const char *key, int64_t value)
-{
-	json_object_set_new(object, key, json_integer(value));
-}
-
-static json_t *failures(const struct drill_report *report)
-{
-	json_t *object = json_object();
-
-	for (int i = 0; i < DRILL_CODES; i++)
-		if (report->load.failed[i] > 0)
-			put(object, code_name(i), (int64_t)report->load.failed[i]);
-	if (report->load.lost > 0)
-		put(object, "ConnectionLost", (int64_t)report->load.lost);
-	return object;
-}
-
 void drill_print_json(FILE *out, const struct drill_report *report)
 {
-	json_t *object = json_object(), *rounds = json_array(), *stall = json_object();
+	OWN_BUF rounds = { 0 }, failed = { 0 };
 
-	json_object_set_new(object, "kind", json_string(report->kind));
-	put(object, "rounds_wanted", report->wanted);
-	for (size_t i = 0; i < report->n; i++) {
-		json_t *round = json_object();
-
-		json_object_set_new(round, "from", json_string(report->rounds[i].from));
-		json_object_set_new(round, "to", json_string(report->rounds[i].to));
-		put(round, "term", (int64_t)report->rounds[i].term);
-		put(round, "stalled_ms", report->rounds[i].stalled_ms);
-		if (report->rounds[i].replaced[0] != '\0') {
-			json_object_set_new(round, "replaced", json_string(report->rounds[i].replaced));
-			json_object_set_new(round, "successor", json_string(report->rounds[i].successor));
-			put(round, "repaired_ms", report->rounds[i].repaired_ms);
-		}
-		json_array_append_new(rounds, round);
-	}
-	json_object_set_new(object, "rounds", rounds);
-	put(stall, "p50", report->p50_ms);
-	put(stall, "p99", report->p99_ms);
-	put(stall, "max", report->max_ms);
-	json_object_set_new(object, "stalled_ms", stall);
-	put(object, "writes", (int64_t)report->load.writes);
-	put(object, "given_up", (int64_t)report->load.given_up);
-	json_object_set_new(object, "failed_calls", failures(report));
-	put(object, "svids", (int64_t)report->load.svids);
-	put(object, "svids_refused", (int64_t)report->load.svids_refused);
-	put(object, "renewals", (int64_t)report->load.renewals);
-	put(object, "renewals_refused", (int64_t)report->load.renewals_refused);
-	put(object, "missing", (int64_t)report->missing);
-	json_object_set_new(object, "unchecked", json_string(report->unchecked));
-	json_object_set_new(object, "ended", json_string(report->ended));
-	json_object_set_new(object, "passed", json_boolean(drill_passed(report)));
-	print_object(out, object);
+	for (const struct drill_round *r = report->rounds; r < report->rounds + report->n; r++)
+		json_write_object(&rounds, J_STR("from", r->from), J_STR("to", r->to), J_NUM("term", r->term),
+				  J_NUM("stalled_ms", r->stalled_ms),
+				  J_IF(r->replaced[0] != '\0', J_STR("replaced", r->replaced),
+				       J_STR("successor", r->successor), J_NUM("repaired_ms", r->repaired_ms)));
+	for (int i = 0; i < DRILL_CODES; i++)
+		if (report->load.failed[i] > 0)
+			json_write(&failed, J_NUM(code_name(i), report->load.failed[i]));
+	if (report->load.lost > 0)
+		json_write(&failed, J_NUM("ConnectionLost", report->load.lost));
+	print_object(out, J_STR("kind", report->kind), J_NUM("rounds_wanted", report->wanted),
+		     J_ARRAY("rounds", J_FROM(&rounds)),
+		     J_OBJECT("stalled_ms", J_NUM("p50", report->p50_ms), J_NUM("p99", report->p99_ms),
+			      J_NUM("max", report->max_ms)),
+		     J_NUM("writes", report->load.writes), J_NUM("given_up", report->load.given_up),
+		     J_OBJECT("failed_calls", J_FROM(&failed)), J_NUM("svids", report->load.svids),
+		     J_NUM("svids_refused", report->load.svids_refused), J_NUM("renewals", report->load.renewals),
+		     J_NUM("renewals_refused", report->load.renewals_refused), J_NUM("missing", report->missing),
+		     J_STR("unchecked", report->unchecked), J_STR("ended", report->ended),
+		     J_BOOL("passed", drill_passed(report)));
 }
 
 void drill_print_failures(FILE *out, const struct drill_report *report)

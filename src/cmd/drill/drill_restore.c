@@ -21,7 +21,6 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
-#include <jansson.h>
 #include <signal.h>
 #include <stdlib.h>
 #include <string.h>
@@ -264,7 +263,6 @@ static void print_drill(const struct drill *drill, const char *path)
 {
 	const char *digest = snapshot_digest_hex(&drill->before, drill->cli->arena);
 	const Pb__SnapshotEnd *end = drill->before.end;
-	json_t *object;
 
 	if (!cli_json(drill->cli)) {
 		printf("Restored         : %s, revision %" PRIu64 "\n", path, drill->before.head->revision);
@@ -275,12 +273,10 @@ static void print_drill(const struct drill *drill, const char *path)
 		printf("Digest           : sha256:%s\n", digest);
 		return;
 	}
-	object = json_pack("{s:s, s:I, s:I, s:I, s:I, s:I, s:I, s:s, s:b}", "file", path, "revision",
-			   (json_int_t)drill->before.head->revision, "serve_ms", (json_int_t)drill->serve_ms, "entries",
-			   (json_int_t)end->entries, "agents", (json_int_t)end->agents, "bundles",
-			   (json_int_t)end->bundles, "relationships", (json_int_t)end->relationships, "digest", digest,
-			   "passed", 1);
-	print_object(stdout, object);
+	print_object(stdout, J_STR("file", path), J_NUM("revision", drill->before.head->revision),
+		     J_NUM("serve_ms", drill->serve_ms), J_NUM("entries", end->entries), J_NUM("agents", end->agents),
+		     J_NUM("bundles", end->bundles), J_NUM("relationships", end->relationships),
+		     J_STR("digest", digest), J_BOOL("passed", true));
 }
 
 static enum code drill_all(struct drill *drill, const char *path, struct err *err)

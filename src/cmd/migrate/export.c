@@ -12,7 +12,6 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
-#include <jansson.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -123,12 +122,13 @@ static void print_report(FILE *out, const struct job *job, const char *where)
 		   " node on its old data directory");
 }
 
-static json_t *report_json(const struct export_report *r)
+static void print_report_json(FILE *out, const struct export_report *r, struct arena *arena)
 {
-	return json_pack("{s:I, s:I, s:I, s:I, s:I, s:I, s:I, s:I, s:o}", "revision", (json_int_t)r->revision, "entries", (json_int_t)r->entries, "agents",
-			 (json_int_t)r->agents, "bundles", (json_int_t)r->bundles, "relationships", (json_int_t)r->relationships, "join_tokens",
-			 (json_int_t)r->tokens, "lost_join_tokens", (json_int_t)r->lost_tokens, "lost_attributes", (json_int_t)r->lost_attributes,
-			 "signs_with", move_signers_json(&r->signers));
+	print_object(out, J_NUM("revision", r->revision), J_NUM("entries", r->entries), J_NUM("agents", r->agents),
+		     J_NUM("bundles", r->bundles), J_NUM("relationships", r->relationships),
+		     J_NUM("join_tokens", r->tokens), J_NUM("lost_join_tokens", r->lost_tokens),
+		     J_NUM("lost_attributes", r->lost_attributes),
+		     J_RAW("signs_with", move_signers_json(&r->signers, arena)));
 }
 
 static enum code run_export(struct cli *cli, const void *options, struct err *err)
@@ -144,7 +144,7 @@ static enum code run_export(struct cli *cli, const void *options, struct err *er
 			       "specify a destination: -sql postgres, -sql mysql, or -to FILE for sqlite3");
 	TRY(sql ? write_sql(&job, err) : write_file(&job, where, err));
 	if (cli_json(cli))
-		print_object(sql ? stderr : stdout, report_json(&job.report));
+		print_report_json(sql ? stderr : stdout, &job.report, cli->arena);
 	else
 		print_report(sql ? stderr : stdout, &job, where);
 	return CODE_OK;

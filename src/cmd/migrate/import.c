@@ -38,7 +38,7 @@ static enum code publish(struct cli *cli, const struct import_options *o, const 
 	sleep(TWO_SYNCS_S);
 	terminal_idle();
 	if (cli_json(cli)) {
-		print_object(stdout, move_signers_json(&signers));
+		print_document(stdout, J_RAW(NULL, move_signers_json(&signers, cli->arena)));
 		return CODE_OK;
 	}
 	move_print_signers(stdout, "Published", &signers, NULL);

@@ -7,7 +7,6 @@
 #include "cmd/migrate/move.h"
 
 #include <inttypes.h>
-#include <jansson.h>
 
 #define LINE(...) move_print(stdout, __VA_ARGS__)
 
@@ -98,21 +97,24 @@ void import_report_print_json(const struct import_report *report)
 	const struct import *import = &report->import;
 	const struct spire_about *about = spire_about(import->spire);
 	const struct survey *s = &import->survey;
-	json_t *stranded = json_array(), *left, *out;
+	OWN_STRUCT(arena) arena = arena_new();
+	OWN_BUF stranded = { 0 };
 
 	for (const struct stranded *at = s->stranded; at != NULL; at = at->next)
-		json_array_append_new(stranded, json_pack("{s:s, s:I, s:I}", "attestor", printable(at->attestor), "agents", (json_int_t)at->agents,
-							  "first_due_at", (json_int_t)at->first_due_s));
-	left = json_pack("{s:I, s:I, s:I, s:I, s:s}", "join_tokens", (json_int_t)s->expired_tokens, "selectors", (json_int_t)s->left_out.selectors, "agents",
-			 (json_int_t)s->left_out.agents, "entries", (json_int_t)s->left_out.entries, "columns", printable(about->unknown));
-	out = json_pack("{s:s, s:b, s:s, s:i, s:s}", "outcome", outcomes[report->outcome], "done_already", report->before != NULL, "source",
-			printable(import->name), "schema", about->schema, "spire_version", printable(about->version));
-	json_object_update_new(out, json_pack("{s:I, s:I, s:I, s:I, s:I, s:I, s:I, s:I}", "entries", (json_int_t)s->entries, "agents", (json_int_t)s->agents,
-					      "banned", (json_int_t)s->banned, "expired", (json_int_t)s->expired, "renewed", (json_int_t)s->renewed, "bundles",
-					      (json_int_t)s->bundles, "relationships", (json_int_t)s->relationships, "join_tokens", (json_int_t)s->tokens));
-	json_object_update_new(out, json_pack("{s:s, s:o, s:I, s:o, s:o, s:I, s:s}", "known_by", ways[import->succession.by], "signs_with",
-					      move_signers_json(&import->succession.signers), "other_journals", (json_int_t)import->succession.n_others,
-					      "cannot_go_on", stranded, "left_out", left, "svids_hold_seconds", (json_int_t)s->gap_s, "configuration_error",
-					      printable(report->refused != NULL ? report->refused : "")));
-	print_object(stdout, out);
+		json_write_object(&stranded, J_STR("attestor", printable(at->attestor)), J_NUM("agents", at->agents),
+				  J_NUM("first_due_at", at->first_due_s));
+	print_object(stdout, J_STR("outcome", outcomes[report->outcome]),
+		     J_BOOL("done_already", report->before != NULL), J_STR("source", printable(import->name)),
+		     J_NUM("schema", about->schema), J_STR("spire_version", printable(about->version)),
+		     J_NUM("entries", s->entries), J_NUM("agents", s->agents), J_NUM("banned", s->banned),
+		     J_NUM("expired", s->expired), J_NUM("renewed", s->renewed), J_NUM("bundles", s->bundles),
+		     J_NUM("relationships", s->relationships), J_NUM("join_tokens", s->tokens),
+		     J_STR("known_by", ways[import->succession.by]),
+		     J_RAW("signs_with", move_signers_json(&import->succession.signers, arena)),
+		     J_NUM("other_journals", import->succession.n_others), J_ARRAY("cannot_go_on", J_FROM(&stranded)),
+		     J_OBJECT("left_out", J_NUM("join_tokens", s->expired_tokens),
+			      J_NUM("selectors", s->left_out.selectors), J_NUM("agents", s->left_out.agents),
+			      J_NUM("entries", s->left_out.entries), J_STR("columns", printable(about->unknown))),
+		     J_NUM("svids_hold_seconds", s->gap_s),
+		     J_STR("configuration_error", printable(report->refused != NULL ? report->refused : "")));
 }

@@ -5,7 +5,6 @@
 #include "base/reason.h"
 #include "cli/print.h"
 
-#include <jansson.h>
 #include <regex.h>
 #include <signal.h>
 #include <stdlib.h>
@@ -133,9 +132,10 @@ void move_print_signers(FILE *out, const char *label, const struct signers *sign
 		move_print(out, "", "keys: %s", place);
 }
 
-json_t *move_signers_json(const struct signers *signers)
+const char *move_signers_json(const struct signers *signers, struct arena *arena)
 {
-	return json_pack("{s:s, s:I, s:s}", "x509_authority_id", signers->ca == NULL ? "" : signers->ca->authority_id, "expires_at",
-			 (json_int_t)(signers->ca == NULL ? 0 : signers->ca->not_after), "jwt_authority_id",
-			 signers->jwt == NULL ? "" : printable(signers->jwt->authority_id));
+	return json_object_text(
+		arena, J_STR("x509_authority_id", signers->ca == NULL ? "" : signers->ca->authority_id),
+		J_NUM("expires_at", signers->ca == NULL ? 0 : signers->ca->not_after),
+		J_STR("jwt_authority_id", signers->jwt == NULL ? "" : printable(signers->jwt->authority_id)));
 }

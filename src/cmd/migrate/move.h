@@ -23,6 +23,6 @@ const char *move_dump_command(const struct config *config, struct arena *arena);
 
 void move_print(FILE *out, const char *label, const char *fmt, ...) __attribute__((format(printf, 3, 4))); /* a line of a report */
 void move_print_signers(FILE *out, const char *label, const struct signers *signers, const char *place);
-struct json_t *move_signers_json(const struct signers *signers);
+const char *move_signers_json(const struct signers *signers, struct arena *arena); /* a JSON object */
 
 #endif

@@ -21,6 +21,7 @@
 #include "base/clock.h"
 #include "base/fault.h"
 #include "base/id.h"
+#include "base/json_writer.h"
 #include "base/log_queue.h"
 #include "base/reason.h"
 #include "base/string_list.h"
@@ -143,10 +144,9 @@ static void forbid_dumps(const struct run *run)
 
 static void log_configured(const struct config *config, struct arena *arena)
 {
-	const char *ids = strings_join(arena, config->admin_ids.items, config->admin_ids.n, "\",\"");
+	const char *ids = json_text(arena, J_STRINGS(NULL, config->admin_ids.items, config->admin_ids.n));
 
-	log_info("Configured",
-		 KV_LIST("admin_ids", config->admin_ids.n == 0 ? "null" : arena_printf(arena, "[\"%s\"]", ids)),
+	log_info("Configured", KV_LIST("admin_ids", config->admin_ids.n == 0 ? "null" : ids),
 		 KV("data_dir", config->data_dir), KV("launch_log_level", log_level_name(config->log.level)),
 		 KV("version", VERSION));
 }

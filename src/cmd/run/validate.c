@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* `validate`: reads the configuration as `run` does, and starts nothing. What this version refuses to run with
  * (config.h) it names. Plugins and their data are judged, too; called as spire-server they are not, as in SPIRE 1.13.3. */
-#include "base/gojson.h"
+#include "base/json_writer.h"
 #include "cli/cli.h"
 #include "cmd/run/run_flags.h"
 
@@ -83,13 +83,11 @@ static int validate_as_json(const struct config_flags *flags, struct arena *aren
 	int out = dup(STDOUT_FILENO);
 	struct err err = { 0 };
 	struct config config;
-	OWN_BUF text = { 0 };
 	bool valid;
 
 	dup2(STDERR_FILENO, STDOUT_FILENO);
 	valid = load(flags, arena, &config, &err) == CODE_OK;
-	json_put_string(&text, valid ? "" : err.text);
-	dprintf(out, "{\"valid\":%s,\"error\":%s}\n", valid ? "true" : "false", buf_text(&text));
+	dprintf(out, "%s\n", json_object_text(arena, J_BOOL("valid", valid), J_STR("error", valid ? "" : err.text)));
 	close(out);
 	return valid ? 0 : 1;
 }
