@@ -5,6 +5,7 @@
 #include "proto/mask.h"
 
 #include "proto/pb.h"
+#include "proto/pb_wire.h"
 
 #include <string.h>
 
@@ -60,47 +61,10 @@ void mask_message(void *message, uint32_t set)
 
 /* --- encoded messages --- */
 
-static bool read_varint(const uint8_t **at, const uint8_t *end, uint64_t *out)
+/* A set has room only for field numbers below 32. */
+static inline bool next_field(struct span *message, struct pb_wire_field *out)
 {
-	uint64_t value = 0;
-
-	if (*at < end && **at < 0x80) { /* nearly all of them */
-		*out = *(*at)++;
-		return true;
-	}
-	for (unsigned shift = 0; shift < 64 && *at < end; shift += 7) {
-		uint8_t byte = *(*at)++;
-
-		value |= (uint64_t)(byte & 0x7f) << shift;
-		if (byte < 0x80) {
-			*out = value;
-			return true;
-		}
-	}
-	return false;
-}
-
-/* Passes one field: its number (0 for what is none) and its value, or for bytes their length; *at is behind it. */
-static unsigned pass_field(const uint8_t **at, const uint8_t *end, uint64_t *value)
-{
-	uint64_t key;
-
-	if (!read_varint(at, end, &key) || key >> 3 == 0 || key >> 3 > 31)
-		return 0;
-	switch (key & 7) {
-	case 0:
-		if (!read_varint(at, end, value))
-			return 0;
-		break;
-	case 2:
-		if (!read_varint(at, end, value) || *value > (uint64_t)(end - *at))
-			return 0;
-		*at += *value;
-		break;
-	default: /* fixed-width and group fields: no message of ours has any */
-		return 0;
-	}
-	return (unsigned)(key >> 3);
+	return pb_wire_next(message, out) && out->number > 0 && out->number < 32;
 }
 
 enum { RUNS_MAX = 32 }; /* fields come in order, so a run ends at most once a number */
@@ -113,7 +77,7 @@ struct runs {
 
 static bool find_runs(struct span message, uint32_t set, struct runs *out)
 {
-	const uint8_t *at = message.data, *end = message.data + message.len, *start = NULL;
+	const uint8_t *end = message.data + message.len, *start = NULL;
 
 	out->n = 0;
 	out->len = 0;
@@ -122,14 +86,13 @@ static bool find_runs(struct span message, uint32_t set, struct runs *out)
 		out->len = message.len;
 		return true;
 	}
-	while (at < end) {
-		const uint8_t *field = at;
-		uint64_t value;
-		unsigned number = pass_field(&at, end, &value);
+	while (message.len > 0) {
+		const uint8_t *field = message.data;
+		struct pb_wire_field found;
 
-		if (number == 0)
+		if (!next_field(&message, &found))
 			return false;
-		if (mask_has(set, number)) {
+		if (mask_has(set, found.number)) {
 			if (start == NULL)
 				start = field;
 		} else if (start != NULL) {
@@ -145,17 +108,6 @@ static bool find_runs(struct span message, uint32_t set, struct runs *out)
 		out->len += (size_t)(end - start);
 	}
 	return true;
-}
-
-/* Into memory that has been reserved. */
-static uint8_t *put_varint(uint8_t *to, uint64_t value)
-{
-	while (value >= 0x80) {
-		*to++ = (uint8_t)(value | 0x80);
-		value >>= 7;
-	}
-	*to++ = (uint8_t)value;
-	return to;
 }
 
 static uint8_t *put_runs(uint8_t *to, const struct runs *runs)
@@ -190,62 +142,26 @@ bool mask_embed(struct buf *out, unsigned number, struct span message, uint32_t 
 	buf_reserve(out, runs.len + 11);
 	to = out->data + out->len;
 	*to++ = (uint8_t)(number << 3 | 2);
-	to = put_varint(to, runs.len);
+	to = pb_wire_store_varint(to, runs.len);
 	out->len = (size_t)(put_runs(to, &runs) - out->data);
 	return true;
 }
 
 bool mask_entry_version(struct span entry, struct entry_version *out)
 {
-	const uint8_t *at = entry.data, *end = entry.data + entry.len;
 	struct entry_version version = { 0 };
+	struct pb_wire_field field;
 
-	while (at < end) {
-		uint64_t value;
-
-		switch (pass_field(&at, end, &value)) {
-		case 0:
+	while (entry.len > 0) {
+		if (!next_field(&entry, &field))
 			return false;
-		case 1:
-			version.id = (struct span){ at - value, value };
-			break;
-		case 11:
-			version.revision = value;
-			break;
-		case 15:
-			version.created_at = value;
-			break;
-		default:
-			break;
-		}
+		if (field.number == 1)
+			version.id = field.bytes;
+		else if (field.number == 11)
+			version.revision = field.varint;
+		else if (field.number == 15)
+			version.created_at = field.varint;
 	}
 	*out = version;
 	return true;
-}
-
-void wire_varint(struct buf *out, uint64_t value)
-{
-	buf_reserve(out, 10);
-	out->len = (size_t)(put_varint(out->data + out->len, value) - out->data);
-}
-
-void wire_bytes(struct buf *out, unsigned number, const void *data, size_t len)
-{
-	wire_varint(out, number << 3 | 2);
-	wire_varint(out, len);
-	buf_append(out, data, len);
-}
-
-void wire_text(struct buf *out, unsigned number, const char *text)
-{
-	if (text[0] != '\0')
-		wire_bytes(out, number, text, strlen(text));
-}
-
-void wire_number(struct buf *out, unsigned number, uint64_t value)
-{
-	if (value == 0)
-		return;
-	wire_varint(out, number << 3);
-	wire_varint(out, value);
 }

@@ -52,10 +52,4 @@ struct entry_version {
 };
 bool mask_entry_version(struct span entry, struct entry_version *out);
 
-/* Field numbers and values for those who write messages by hand. */
-void wire_varint(struct buf *out, uint64_t value);
-void wire_bytes(struct buf *out, unsigned number, const void *data, size_t len);
-void wire_text(struct buf *out, unsigned number, const char *text); /* nothing for "" */
-void wire_number(struct buf *out, unsigned number, uint64_t value); /* nothing for 0 */
-
 #endif

@@ -6,6 +6,7 @@
 
 #include "base/limits.h"
 #include "base/utf8.h"
+#include "proto/pb_wire.h"
 
 #include <assert.h>
 #include <stdbool.h>
@@ -31,20 +32,11 @@ static enum code malformed(struct reader *r)
 
 static enum code get_varint(struct reader *r, uint64_t *out)
 {
-	uint64_t value = 0;
+	const uint8_t *start = r->at;
 
-	for (unsigned shift = 0; shift < 70 && r->at < r->end; shift += 7) {
-		uint8_t byte = *r->at++;
-
-		if (shift == 63 && byte > 1)
-			break; /* above 64 bits */
-		value |= (uint64_t)(byte & 0x7f) << shift;
-		if (byte < 0x80) {
-			*out = value;
-			return CODE_OK;
-		}
-	}
-	return malformed(r);
+	if (!pb_wire_get_varint(&r->at, r->end, out) || (r->at - start == 10 && r->at[-1] > 1)) /* above 64 bits */
+		return malformed(r);
+	return CODE_OK;
 }
 
 static enum code get_fixed(struct reader *r, size_t size, uint64_t *out)

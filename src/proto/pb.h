@@ -8,10 +8,14 @@
 
 #include <protobuf-c/protobuf-c.h>
 
-/* Messages of protobuf-c over an arena: what is decoded lives as long as the call. Decoding is our own walk over protobuf-c's
- * descriptors and agrees with Go about what is a message: unknown fields and fields of another wire type are dropped, a message
- * that comes twice is merged, strings are UTF-8. One thing more: a string with a NUL in it is refused, as C would cut it. What it
- * may take of the arena is limited (LIMIT_DECODED). */
+/* Encodes and decodes whole protobuf messages, as the structs that protoc-c generates. protobuf-c does the encoding.
+ *
+ * Use this decoder for everything that clients, agents, plugins and API servers send. It accepts what Go accepts: it
+ * drops unknown fields and fields of the wrong wire type, merges a message that occurs twice, and requires UTF-8 in
+ * strings. It also rejects a string that contains a NUL, which C would truncate, and it takes at most LIMIT_DECODED
+ * bytes of the arena. protobuf-c's decoder checks neither strings nor memory, and rejects some input that Go accepts.
+ *
+ * Replicated and stored data is decoded by message_unpack; store/codec.h says why. For single fields, see pb_wire.h. */
 
 /* Go's words for what is no such message: INTERNAL "proto: cannot parse invalid wire-format data" or "string field contains
  * invalid UTF-8". Strings and bytes are copied: `bytes` need not live on. */

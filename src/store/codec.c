@@ -4,6 +4,7 @@
 #include "store/codec.h"
 
 #include "base/log.h"
+#include "proto/pb_wire.h"
 
 #include <openssl/evp.h>
 #include <stdlib.h>
@@ -78,52 +79,14 @@ void *message_copy(const void *message, struct arena *arena)
 			      arena);
 }
 
-/* The walker. Wire types 0 (varint) and 2 (bytes) are all that an Entry has. */
-struct field {
-	uint32_t number;
-	uint64_t varint;
-	struct span bytes;
-};
-
-static bool varint_next(struct span *at, uint64_t *out)
-{
-	uint64_t value = 0;
-
-	for (unsigned i = 0; i < 10 && i < at->len; i++) {
-		value |= (uint64_t)(at->data[i] & 0x7f) << (7 * i);
-		if ((at->data[i] & 0x80) == 0) {
-			at->data += i + 1;
-			at->len -= i + 1;
-			*out = value;
-			return true;
-		}
-	}
-	return false;
-}
-
-static bool field_next(struct span *at, struct field *out)
-{
-	uint64_t tag, len;
-
-	if (!varint_next(at, &tag))
-		return false;
-	*out = (struct field){ .number = (uint32_t)(tag >> 3) };
-	if ((tag & 7) == 0)
-		return varint_next(at, &out->varint);
-	if ((tag & 7) != 2 || !varint_next(at, &len) || len > at->len)
-		return false;
-	out->bytes = (struct span){ at->data, (size_t)len };
-	at->data += len;
-	at->len -= len;
-	return true;
-}
+/* --- reading without decoding --- */
 
 bool message_next(struct span *at, uint32_t number, struct span *value)
 {
-	struct field field;
+	struct pb_wire_field field;
 
 	while (at->len > 0) {
-		if (!field_next(at, &field)) {
+		if (!pb_wire_next(at, &field)) {
 			at->len = 0;
 			return false;
 		}
@@ -137,11 +100,11 @@ bool message_next(struct span *at, uint32_t number, struct span *value)
 
 static bool two_strings(struct span message, struct span *one, struct span *two)
 {
-	struct field field;
+	struct pb_wire_field field;
 
 	*one = *two = (struct span){ NULL, 0 };
 	while (message.len > 0) {
-		if (!field_next(&message, &field))
+		if (!pb_wire_next(&message, &field))
 			return false;
 		if (field.number == 1)
 			*one = field.bytes;
@@ -158,11 +121,11 @@ bool selector_peek(struct span selector, struct span *type, struct span *value)
 
 bool entry_peek(struct span blob, struct entry_peek *out)
 {
-	struct field field;
+	struct pb_wire_field field;
 
 	*out = (struct entry_peek){ 0 };
 	while (blob.len > 0) {
-		if (!field_next(&blob, &field))
+		if (!pb_wire_next(&blob, &field))
 			return false;
 		switch (field.number) {
 		case 1:

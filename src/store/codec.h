@@ -15,7 +15,10 @@
  * a row or an outcome; what is written is canonical: fields by number, no defaults (protobuf-c does so), hence the same
  * bytes on every node. */
 
-/* Decodes into the arena; NULL for what is no such message. */
+/* Decodes into the arena with protobuf-c's decoder; NULL if the bytes are malformed. Use it for commands, rows,
+ * snapshots and the Raft peer protocol, and pb_parse for other input. Every release must accept exactly the same
+ * committed bytes, or members would diverge. pb_parse differs: it rejects invalid UTF-8, a NUL in a string and very
+ * large messages, and it skips a field of the wrong wire type. */
 void *message_unpack(const ProtobufCMessageDescriptor *type, struct span bytes, struct arena *arena);
 /* Appends the encoding. */
 void message_pack(const void *message, struct buf *out);

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Masks on encoded messages give what decoding, emptying and encoding gives. */
 #include "proto/mask.h"
+#include "proto/pb_wire.h"
 
 #include "base/rand.h"
 #include "lib/test.h"
@@ -204,12 +205,33 @@ TEST(wire_helpers_write_what_the_encoder_writes)
 	status.code = -1;
 	status.message = "text";
 	encoded(&status, &want);
-	wire_number(&got, 1, (uint64_t)status.code);
-	wire_text(&got, 2, status.message);
+	pb_wire_put_number(&got, 1, (uint64_t)status.code);
+	pb_wire_put_text(&got, 2, status.message);
 	CHECK_NUM(got.len, want.len);
 	CHECK_BYTES(got.data, want.data, want.len);
 	got.len = 0;
-	wire_number(&got, 1, 0);
-	wire_text(&got, 2, "");
+	pb_wire_put_number(&got, 1, 0);
+	pb_wire_put_text(&got, 2, "");
 	CHECK_NUM(got.len, 0);
+}
+
+TEST(varints_round_trip_at_each_size)
+{
+	for (unsigned bits = 0; bits <= 64; bits++) {
+		uint64_t value = bits == 0 ? 0 : UINT64_MAX >> (64 - bits);
+		OWN_BUF bytes = { 0 };
+		struct pb_wire_field field;
+		struct span message;
+
+		pb_wire_put_varint(&bytes, 3 << 3);
+		pb_wire_put_varint(&bytes, value);
+		CHECK_NUM(bytes.len, 1 + pb_wire_varint_size(value));
+		message = (struct span){ bytes.data, bytes.len - 1 };
+		CHECK(!pb_wire_next(&message, &field));
+		message = buf_span(&bytes);
+		CHECK(pb_wire_next(&message, &field));
+		CHECK_NUM(field.number, 3);
+		CHECK_NUM(field.varint, value);
+		CHECK_NUM(message.len, 0);
+	}
 }

@@ -4,7 +4,7 @@
 #include "agent/attest/workload.h"
 #include "agent/serve/selectors_log.h"
 #include "base/sum.h"
-#include "proto/mask.h"
+#include "proto/pb_wire.h"
 
 char *selectors_of_process(struct agent *agent, pid_t pid)
 {
@@ -141,9 +141,9 @@ enum code tell_bundles(struct rpc_call *call, struct bundle *const *bundles, siz
 		struct span value = jwt ? bundle_jwks(bundles[i]) : bundles[i]->roots;
 		OWN_BUF item = { 0 };
 
-		wire_text(&item, 1, bundles[i]->id);
-		wire_bytes(&item, 2, value.data, value.len);
-		wire_bytes(&message, number, item.data, item.len);
+		pb_wire_put_text(&item, 1, bundles[i]->id);
+		pb_wire_put_bytes(&item, 2, value.data, value.len);
+		pb_wire_put_bytes(&message, number, item.data, item.len);
 	}
 	return rpc_send_raw(call, &message, err);
 }

@@ -11,7 +11,7 @@
 #include "base/sum.h"
 #include "bundle/pem.h"
 #include "ca/der.h"
-#include "proto/mask.h"
+#include "proto/pb_wire.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
@@ -90,8 +90,8 @@ static void wrap(struct buf *inner, const char *name, unsigned number)
 {
 	struct buf outer = { 0 };
 
-	wire_text(&outer, NAME_FIELD, name);
-	wire_bytes(&outer, number, inner->data, inner->len);
+	pb_wire_put_text(&outer, NAME_FIELD, name);
+	pb_wire_put_bytes(&outer, number, inner->data, inner->len);
 	buf_done(inner);
 	*inner = outer;
 }
@@ -104,7 +104,7 @@ static void put_pem(struct buf *out, unsigned number, const char *type, struct s
 	while (ders.len > 0 && der_next(&ders, &item, NULL) == CODE_OK)
 		pem_write(&pem, type, item.whole);
 	wrap(&pem, "", INLINE_BYTES);
-	wire_bytes(out, number, pem.data, pem.len);
+	pb_wire_put_bytes(out, number, pem.data, pem.len);
 }
 
 static void put_validator(struct buf *out, struct bundle *const *bundles, size_t n)
@@ -112,10 +112,10 @@ static void put_validator(struct buf *out, struct bundle *const *bundles, size_t
 	for (size_t i = 0; i < n; i++) {
 		OWN_BUF domain = { 0 };
 
-		wire_text(&domain, NAME_FIELD, bundles[i]->message->trust_domain);
+		pb_wire_put_text(&domain, NAME_FIELD, bundles[i]->message->trust_domain);
 		put_pem(&domain, NAMED, "CERTIFICATE", bundles[i]->roots);
 		if (bundles[i]->roots.len > 0 || n == 1) /* Envoy refuses all for one without roots */
-			wire_bytes(out, VALIDATOR_DOMAINS, domain.data, domain.len);
+			pb_wire_put_bytes(out, VALIDATOR_DOMAINS, domain.data, domain.len);
 	}
 	wrap(out, TLS_V3 "SPIFFECertValidatorConfig", NAMED);
 	wrap(out, "envoy.tls.cert_validator.spiffe", NAMED);
@@ -143,7 +143,7 @@ static void put_secret(struct buf *out, const struct secret *secret, bool plain)
 	}
 	wrap(&bytes, secret->name, secret->record != NULL ? SECRET_CERTIFICATE : SECRET_VALIDATION);
 	wrap(&bytes, TLS_V3 "Secret", NAMED);
-	wire_bytes(out, RESPONSE_RESOURCES, bytes.data, bytes.len);
+	pb_wire_put_bytes(out, RESPONSE_RESOURCES, bytes.data, bytes.len);
 }
 
 /* --- which ones --- */
@@ -233,7 +233,7 @@ static enum code put_response(struct rpc_call *call, struct buf *out, bool *is_n
 	*is_news = !waits && rpc_is_news(call, sum);
 	for (size_t i = 0; *is_news && i < choice.n; i++)
 		put_secret(out, &choice.secrets[i], sds->plain);
-	wire_text(out, RESPONSE_TYPE, sds->type_url);
+	pb_wire_put_text(out, RESPONSE_TYPE, sds->type_url);
 	return CODE_OK;
 }
 
@@ -247,8 +247,8 @@ static enum code tell_stream(struct rpc_call *call, struct arena *arena, struct 
 	if (!is_news)
 		return CODE_OK;
 	snprintf(sds->nonce, sizeof sds->nonce, "%08" PRIx32, (uint32_t)rand_u64());
-	wire_text(&out, RESPONSE_VERSION, arena_printf(arena, "%" PRIu64, ++sds->version));
-	wire_text(&out, RESPONSE_NONCE, sds->nonce);
+	pb_wire_put_text(&out, RESPONSE_VERSION, arena_printf(arena, "%" PRIu64, ++sds->version));
+	pb_wire_put_text(&out, RESPONSE_NONCE, sds->nonce);
 	log_debug("Sending StreamSecrets response", RPC_ABOUT(call), KV_NUM("version_info", (int64_t)sds->version), KV("nonce", sds->nonce));
 	return rpc_send_raw(call, &out, err);
 }

@@ -7,7 +7,7 @@
 #include "base/little_endian.h"
 #include "bundle/jws.h"
 #include "net/tls_provider.h"
-#include "proto/mask.h"
+#include "proto/pb_wire.h"
 
 #include <openssl/err.h>
 #include <stdlib.h>
@@ -26,9 +26,9 @@ static bool put_field(struct buf *out, const char *name, size_t len, const struc
 	OWN_BUF item = { 0 };
 	bool fine;
 
-	wire_bytes(&item, 1, name, len);
+	pb_wire_put_bytes(&item, 1, name, len);
 	fine = put_value(&item, 2, value, depth);
-	wire_bytes(out, 1, item.data, item.len);
+	pb_wire_put_bytes(out, 1, item.data, item.len);
 	return fine;
 }
 
@@ -38,8 +38,8 @@ static bool put_value(struct buf *out, unsigned number, const struct json *value
 	OWN_BUF items = { 0 };
 
 	if (value->kind == JSON_NULL || value->kind == JSON_BOOL) {
-		wire_varint(&kind, (value->kind == JSON_NULL ? VALUE_NULL : VALUE_BOOL) << 3);
-		wire_varint(&kind, value->kind == JSON_BOOL && value->truth);
+		pb_wire_put_varint(&kind, (value->kind == JSON_NULL ? VALUE_NULL : VALUE_BOOL) << 3);
+		pb_wire_put_varint(&kind, value->kind == JSON_BOOL && value->truth);
 	} else if (value->kind == JSON_NUMBER) {
 		union {
 			double real;
@@ -50,14 +50,14 @@ static bool put_value(struct buf *out, unsigned number, const struct json *value
 		le_put64(bytes + 1, both.bits);
 		buf_append(&kind, bytes, sizeof bytes);
 	} else if (value->kind == JSON_STRING) {
-		wire_bytes(&kind, VALUE_STRING, value->text, value->len);
+		pb_wire_put_bytes(&kind, VALUE_STRING, value->text, value->len);
 	} else {
 		for (const struct json *at = value->first; at != NULL; at = at->next)
 			if (depth == DEPTH_MAX || !(value->kind == JSON_ARRAY ? put_value(&items, 1, at, depth + 1) : put_field(&items, at->name, at->name_len, at, depth + 1)))
 				return false;
-		wire_bytes(&kind, value->kind == JSON_ARRAY ? VALUE_LIST : VALUE_STRUCT, items.data, items.len);
+		pb_wire_put_bytes(&kind, value->kind == JSON_ARRAY ? VALUE_LIST : VALUE_STRUCT, items.data, items.len);
 	}
-	wire_bytes(out, number, kind.data, kind.len);
+	pb_wire_put_bytes(out, number, kind.data, kind.len);
 	return true;
 }
 

@@ -12,6 +12,7 @@
 #include "entry.pb-c.h"
 #include "proto/mask.h"
 #include "proto/pb.h"
+#include "proto/pb_wire.h"
 #include "server/server.h"
 
 #include <stdlib.h>
@@ -83,7 +84,7 @@ static enum code send_page(struct sync *sync, const void *data, size_t len, bool
 	OWN_BUF page = { 0 };
 
 	buf_append(&page, data, len);
-	wire_number(&page, SYNC_FIELD_MORE, more);
+	pb_wire_put_number(&page, SYNC_FIELD_MORE, more);
 	return call_send_raw(sync->call, &page);
 }
 
@@ -176,7 +177,7 @@ static enum code look_up(struct sync *sync, const char *id, struct buf *out)
 		return failed(call);
 	mask_message(entry, sync->set);
 	pb_encode(entry, &bytes);
-	wire_bytes(out, SYNC_FIELD_ENTRIES, bytes.data, bytes.len);
+	pb_wire_put_bytes(out, SYNC_FIELD_ENTRIES, bytes.data, bytes.len);
 	return CODE_OK;
 }
 

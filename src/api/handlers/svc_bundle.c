@@ -13,6 +13,7 @@
 #include "federation/emptied.h"
 #include "proto/mask.h"
 #include "proto/pb.h"
+#include "proto/pb_wire.h"
 #include "server/server.h"
 
 #include <string.h>
@@ -299,7 +300,7 @@ enum code bundle_list_federated(struct call *call, const void *request, void *re
 	if (view_bundles(view, after, limit, list_one, &listing, call->err) != CODE_OK)
 		return err_wrap(call->err, CODE_INTERNAL, "failed to list bundles");
 	if (limit > 0 && listing.last > 0)
-		wire_text(listing.out, 2, arena_printf(call->arena, "%llu", (unsigned long long)listing.last));
+		pb_wire_put_text(listing.out, 2, arena_printf(call->arena, "%llu", (unsigned long long)listing.last));
 	return CODE_OK;
 }
 

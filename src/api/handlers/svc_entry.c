@@ -11,6 +11,7 @@
 #include "base/string_list.h"
 #include "proto/mask.h"
 #include "proto/pb.h"
+#include "proto/pb_wire.h"
 #include "server/server.h"
 #include "store/codec.h"
 
@@ -195,7 +196,7 @@ enum code entry_list(struct call *call, const void *request, void *reply __attri
 	if (view_entries(view, &filter, after, limit, list_one, &listing, call->err) != CODE_OK)
 		return err_wrap(call->err, CODE_INTERNAL, "failed to list entries");
 	if (limit > 0 && listing.last > 0)
-		wire_text(listing.out, 2, arena_printf(call->arena, "%llu", (unsigned long long)listing.last));
+		pb_wire_put_text(listing.out, 2, arena_printf(call->arena, "%llu", (unsigned long long)listing.last));
 	return CODE_OK;
 }
 

@@ -5,6 +5,7 @@
 #include "base/limits.h"
 #include "base/memory.h"
 #include "proto/mask.h"
+#include "proto/pb_wire.h"
 #include "store/topics.h"
 
 #include <pthread.h>
@@ -19,20 +20,9 @@ enum code sync_damaged(struct err *err)
 
 /* --- making one --- */
 
-static size_t varint_len(uint64_t value)
-{
-	size_t len = 1;
-
-	while (value >= 0x80) {
-		value >>= 7;
-		len++;
-	}
-	return len;
-}
-
 static size_t number_len(uint64_t value)
 {
-	return value == 0 ? 0 : 1 + varint_len(value);
+	return value == 0 ? 0 : 1 + pb_wire_varint_size(value);
 }
 
 /* EntryRevision { id, revision_number, created_at } */
@@ -40,12 +30,12 @@ static void add_revision(struct buf *out, const struct entry_version *version)
 {
 	size_t id_len = version->id.len;
 
-	wire_varint(out, SYNC_FIELD_REVISIONS << 3 | 2);
-	wire_varint(out,
-		    1 + varint_len(id_len) + id_len + number_len(version->revision) + number_len(version->created_at));
-	wire_bytes(out, 1, version->id.data, id_len);
-	wire_number(out, 2, version->revision);
-	wire_number(out, 3, version->created_at);
+	pb_wire_put_varint(out, SYNC_FIELD_REVISIONS << 3 | 2);
+	pb_wire_put_varint(out, 1 + pb_wire_varint_size(id_len) + id_len + number_len(version->revision) +
+					number_len(version->created_at));
+	pb_wire_put_bytes(out, 1, version->id.data, id_len);
+	pb_wire_put_number(out, 2, version->revision);
+	pb_wire_put_number(out, 3, version->created_at);
 }
 
 struct making {
@@ -57,7 +47,7 @@ struct making {
 static void add_page(struct sync_answer *answer)
 {
 	if (answer->n_pages > 0)
-		wire_number(&answer->pages[answer->n_pages - 1], SYNC_FIELD_MORE, true);
+		pb_wire_put_number(&answer->pages[answer->n_pages - 1], SYNC_FIELD_MORE, true);
 	answer->pages = xrealloc(answer->pages, (answer->n_pages + 1) * sizeof *answer->pages);
 	answer->pages[answer->n_pages++] = (struct buf){ 0 };
 }
