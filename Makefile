@@ -160,7 +160,8 @@ STATIC_UNITS := $(if $(filter release,$(MODE)),$(UNITS),\
 # Tests named test_agent_* link the agent. Its plugin_table comes first, so the linker omits the server's.
 WITH_AGENT := $(B)/agent/plugins.o $(B)/libagent.a
 AGENT_UNITS := $(filter $(B)/tests/test_agent_%,$(UNITS))
-STATIC_UNITS := $(sort $(STATIC_UNITS) $(AGENT_UNITS))
+# test_entry_feature defines its own entry_fields.
+STATIC_UNITS := $(sort $(STATIC_UNITS) $(AGENT_UNITS) $(B)/tests/test_entry_feature)
 $(AGENT_UNITS): $(WITH_AGENT)
 $(STATIC_UNITS): $(B)/libtested.a
 $(filter-out $(STATIC_UNITS),$(UNITS)): $(B)/libtested.so
@@ -171,7 +172,7 @@ $(UNITS): %: %.o
 # make bench/NAME: tests/bench/NAME.c, which uses what lies below the API.
 bench/%: $(B)/bench/%
 	@:
-$(B)/bench/%: tests/bench/%.c $(filter $(B)/base/% $(B)/store/% $(B)/raft/replica.o $(B)/raft/propose.o $(B)/raft/log/wal% $(B)/raft/log/record_file.o $(B)/raft/consensus/entry.o $(addprefix $(B)/gen/,types.pb-c.o entry.pb-c.o command.pb-c.o),$(OBJ)) | gen
+$(B)/bench/%: tests/bench/%.c $(filter $(B)/base/% $(B)/store/% $(B)/proto/entry_fields.o $(B)/proto/mask.o $(B)/proto/pb.o $(B)/raft/replica.o $(B)/raft/propose.o $(B)/raft/log/wal% $(B)/raft/log/record_file.o $(B)/raft/consensus/entry.o $(addprefix $(B)/gen/,types.pb-c.o entry.pb-c.o command.pb-c.o),$(OBJ)) | gen
 	@echo "  LD $@"
 	@mkdir -p $(@D)
 	$(Q)$(CC) $(CFLAGS) $(LDFLAGS) -o $@ $^ $(LDLIBS)
@@ -224,7 +225,7 @@ FUZZ_plugin := $(FUZZ_h2)
 FUZZ_log := $(FUZZ_id) $(wildcard src/raft/log/*.c) src/raft/consensus/entry.c
 FUZZ_record := $(FUZZ_log)
 FUZZ_join := $(FUZZ_id) src/raft/link/join_token.c src/store/codec.c $(GENC)
-FUZZ_snapshot := $(FUZZ_id) $(wildcard src/store/*.c) $(GENC)
+FUZZ_snapshot := $(FUZZ_id) $(wildcard src/store/*.c) $(patsubst %,src/proto/%.c,entry_fields mask pb) $(GENC)
 FUZZ_dump := $(FUZZ_snapshot) $(FUZZ_csr) $(wildcard src/store/spire/*.c)
 FUZZ_handlers := $(SRC) $(GENC) $(patsubst %,tests/lib/%.c,arena_bound harness members pki test_dir)
 FUZZLIBS_handlers := $(WRAP) -lcmocka

@@ -7,10 +7,8 @@
 #include "proto/pb.h"
 #include "proto/pb_wire.h"
 
+#include <assert.h>
 #include <string.h>
-
-static const char *const no_text = "";
-static const ProtobufCBinaryData nothing; /* as large as any value */
 
 /* The fields of the message that a name in its mask stands for: the one of that name, or those of the oneof. */
 static uint32_t fields_named(const ProtobufCMessageDescriptor *type, const char *name)
@@ -40,23 +38,31 @@ uint32_t mask_of(const ProtobufCMessageDescriptor *type, const void *mask)
 	return set;
 }
 
+void mask_merge(void *to, const void *from, uint32_t set)
+{
+	const ProtobufCMessageDescriptor *type = ((const ProtobufCMessage *)to)->descriptor;
+
+	for (const ProtobufCFieldDescriptor *field = type->fields; field < type->fields + type->n_fields; field++) {
+		bool repeated = field->label == PROTOBUF_C_LABEL_REPEATED;
+
+		if (!mask_has(set, field->id))
+			continue;
+		memcpy((char *)to + field->offset, (const char *)from + field->offset,
+		       repeated ? sizeof(void *) : pb_size_of(field->type));
+		if (repeated || (field->flags & PROTOBUF_C_FIELD_FLAG_ONEOF)) /* the count, or the case */
+			memcpy((char *)to + field->quantifier_offset, (const char *)from + field->quantifier_offset,
+			       repeated ? sizeof(size_t) : sizeof(uint32_t));
+	}
+}
+
 void mask_message(void *message, uint32_t set)
 {
 	const ProtobufCMessageDescriptor *type = ((const ProtobufCMessage *)message)->descriptor;
+	_Alignas(max_align_t) char empty[512];
 
-	for (unsigned i = 0; set != (uint32_t)MASK_ALL && i < type->n_fields; i++) {
-		const ProtobufCFieldDescriptor *field = &type->fields[i];
-		char *value = (char *)message + field->offset, *counter = (char *)message + field->quantifier_offset;
-
-		if (mask_has(set, field->id))
-			continue;
-		if (field->label == PROTOBUF_C_LABEL_REPEATED)
-			*(size_t *)counter = 0;
-		else if (!(field->flags & PROTOBUF_C_FIELD_FLAG_ONEOF))
-			memcpy(value, field->type == PROTOBUF_C_TYPE_STRING ? (const void *)&no_text : &nothing, pb_size_of(field->type));
-		else if (*(uint32_t *)counter == field->id)
-			*(uint32_t *)counter = 0; /* none of them */
-	}
+	assert(type->sizeof_message <= sizeof empty);
+	protobuf_c_message_init(type, empty);
+	mask_merge(message, empty, ~set);
 }
 
 /* --- encoded messages --- */

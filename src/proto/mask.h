@@ -35,6 +35,9 @@ static inline bool mask_has(uint32_t set, unsigned field)
 	return set >> field & 1;
 }
 
+/* Copies the fields of the set, without what they point to. Both messages must declare the same fields, and the set
+ * must have all members of a oneof or none. */
+void mask_merge(void *to, const void *from, uint32_t set);
 /* Empties the fields that are not in the set. */
 void mask_message(void *message, uint32_t set);
 

@@ -30,7 +30,7 @@ static enum code check_feature(struct replica *r, uint64_t feature, struct err *
 	for (size_t i = 0; i < r->n_members && rc == CODE_OK; i++) {
 		const Pb__Member *member = r->members[i];
 
-		if (!member->removed && (gate_features(r, member) & feature) == 0)
+		if (!member->removed && (gate_features(r, member) & feature) != feature)
 			rc = err_set(err, CODE_UNAVAILABLE,
 				     "member '%s' (version %s) does not support this change: nothing was changed; "
 				     "upgrade that member first",
@@ -40,13 +40,13 @@ static enum code check_feature(struct replica *r, uint64_t feature, struct err *
 	return rc;
 }
 
-enum code replica_may_change(struct replica *r, Pb__Command__KindCase kind, struct err *err)
+enum code replica_may_change(struct replica *r, const Pb__Command *command, struct err *err)
 {
 	char text[512];
 
-	if (!is_about_members(kind) && replica_differs(r, text))
+	if (!is_about_members(command->kind_case) && replica_differs(r, text))
 		return err_set(err, CODE_UNAVAILABLE, "%s", text);
-	return check_feature(r, command_feature(kind), err);
+	return check_feature(r, command_needs(command), err);
 }
 
 uint64_t gate_required(const struct replica *r)

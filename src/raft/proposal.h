@@ -35,8 +35,8 @@ struct proposal *proposal_new(struct loop *home, size_t n);
 struct proposal *proposal_ref(struct proposal *proposal);
 void proposal_unref(struct proposal *proposal);
 
-/* admission.c: may a command of this kind be proposed now? */
-enum code replica_may_change(struct replica *replica, Pb__Command__KindCase kind, struct err *err);
+/* admission.c: may this command be proposed now? */
+enum code replica_may_change(struct replica *replica, const Pb__Command *command, struct err *err);
 /* replica.c: takes a reference of its own on success. */
 enum code replica_enqueue(struct replica *replica, struct proposal *proposal, struct err *err);
 /* For a waiter that gives up: true if no command has come into anybody's log; none will. */

@@ -63,7 +63,7 @@ static enum code add(struct replica *replica, struct proposal *proposal, const P
 	if (framed.format == 0)
 		framed.format = COMMAND_FORMAT;
 	TRY(command_check(&framed, err));
-	TRY(replica_may_change(replica, framed.kind_case, err));
+	TRY(replica_may_change(replica, &framed, err));
 	len = protobuf_c_message_get_packed_size(&framed.base);
 	if (len > LIMIT_COMMAND) {
 		*out = too_large(len, arena);

@@ -52,9 +52,20 @@ bool command_kind_known(Pb__Command__KindCase kind)
 	return (size_t)kind < sizeof appliers / sizeof appliers[0] && appliers[kind] != NULL;
 }
 
+/* The features of the fields that `entry` sets, or of all fields if it is NULL. */
+static uint64_t field_features(const Pb__Entry *entry)
+{
+	uint64_t features = 0;
+
+	ENTRY_FIELDS_FOR (field)
+		if (entry_fields[field->id].feature != 0 && (entry == NULL || field_is_set(entry, field)))
+			features |= entry_fields[field->id].feature;
+	return features;
+}
+
 uint64_t store_features(void)
 {
-	return FEATURE_FIRST | FEATURE_SECOND | FEATURE_THIRD;
+	return FEATURE_FIRST | FEATURE_SECOND | FEATURE_THIRD | field_features(NULL);
 }
 
 /* The kinds of the first version by their numbers. A later release gives its kinds, and a format that it writes, a bit of their own. */
@@ -73,6 +84,22 @@ uint64_t command_feature(Pb__Command__KindCase kind)
 		if ((int)kind >= ranges[i].first && (int)kind <= ranges[i].last)
 			return FEATURE_FIRST;
 	return kind == PB__COMMAND__KIND_MEMBER_PLAN ? FEATURE_THIRD : FEATURE_SECOND;
+}
+
+uint64_t command_needs(const Pb__Command *command)
+{
+	uint64_t features = command_feature(command->kind_case);
+	const Pb__Entry *entry = NULL;
+
+	if (command->kind_case == PB__COMMAND__KIND_RESTORE) /* the entries of the snapshot may set any field */
+		return features | field_features(NULL);
+	if (command->kind_case == PB__COMMAND__KIND_ENTRY_CREATE)
+		entry = command->entry_create->entry;
+	else if (command->kind_case == PB__COMMAND__KIND_ENTRY_UPDATE)
+		entry = command->entry_update->entry;
+	else if (command->kind_case == PB__COMMAND__KIND_TOKEN_CREATE)
+		entry = command->token_create->alias;
+	return entry == NULL ? features : features | field_features(entry);
 }
 
 enum code outcome_refuse(struct apply *a, enum code code, const char *fmt, ...)

@@ -222,7 +222,6 @@ enum code apply_bundle_set(struct apply *a, struct err *err)
 
 enum code apply_bundle_update(struct apply *a, struct err *err)
 {
-	const Pb__BundleMask *mask = a->command->bundle_update->mask;
 	Pb__Bundle *in = given_bundle(a, a->command->bundle_update->bundle, "updating"), *bundle;
 
 	if (in == NULL)
@@ -230,18 +229,7 @@ enum code apply_bundle_update(struct apply *a, struct err *err)
 	TRY(bundle_get(a->store->db, in->trust_domain, a->arena, &bundle, err));
 	if (bundle == NULL)
 		return outcome_refuse(a, CODE_NOT_FOUND, "bundle not found");
-	if (mask == NULL || mask->x509_authorities) {
-		bundle->n_x509_authorities = in->n_x509_authorities;
-		bundle->x509_authorities = in->x509_authorities;
-	}
-	if (mask == NULL || mask->jwt_authorities) {
-		bundle->n_jwt_authorities = in->n_jwt_authorities;
-		bundle->jwt_authorities = in->jwt_authorities;
-	}
-	if (mask == NULL || mask->refresh_hint)
-		bundle->refresh_hint = in->refresh_hint;
-	if (mask == NULL || mask->sequence_number)
-		bundle->sequence_number = in->sequence_number;
+	mask_merge(bundle, in, mask_of_bundle(a->command->bundle_update->mask));
 	return changed(a, bundle, err);
 }
 

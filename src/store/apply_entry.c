@@ -68,11 +68,6 @@ enum code parent_number(struct db *db, const char *id, int64_t *out, bool *named
 	return CODE_OK;
 }
 
-static enum code query_found(struct query *q, bool *found, struct err *err)
-{
-	return query_step(q, found, err);
-}
-
 /* Has an entry that is no alias this SPIFFE ID? */
 static enum code is_named(struct store *store, const char *id, bool *out, struct err *err)
 {
@@ -80,7 +75,7 @@ static enum code is_named(struct store *store, const char *id, bool *out, struct
 
 	TRY(query_open(store->db, SQL_ENTRY_IS_NAMED, &q, err));
 	query_text(&q, 1, id);
-	return query_found(&q, out, err);
+	return query_step(&q, out, err);
 }
 
 /* No agent watches the number of a new parent yet: those are told who have an entry with its ID. */
@@ -121,7 +116,7 @@ static enum code parent_release(struct store *store, int64_t n, struct err *err)
 
 	TRY(query_open(store->db, SQL_PARENT_HAS_CHILD, &q, err));
 	query_int(&q, 1, n);
-	TRY(query_found(&q, &found, err));
+	TRY(query_step(&q, &found, err));
 	return found ? CODE_OK : row_drop(store, TABLE_PARENT, CELLS(INT(n)), NULL, err);
 }
 
@@ -236,9 +231,8 @@ enum code entry_drop(struct store *store, int64_t key, const Pb__Entry *entry, s
 	return parent_release(store, key >> 32, err);
 }
 
-/* `new` in the place of `old`: a parent that both have keeps its number. */
-static enum code entry_swap(struct store *store, int64_t key, const Pb__Entry *old, const Pb__Entry *new,
-			    struct err *err)
+/* A parent that both entries have keeps its number. */
+enum code entry_replace(struct store *store, int64_t key, const Pb__Entry *old, const Pb__Entry *new, struct err *err)
 {
 	int64_t parent;
 
@@ -246,11 +240,6 @@ static enum code entry_swap(struct store *store, int64_t key, const Pb__Entry *o
 	TRY(rows_drop(store, key, old, err));
 	TRY(rows_put(store, parent, (uint32_t)key, new, err));
 	return parent == key >> 32 ? CODE_OK : parent_release(store, key >> 32, err);
-}
-
-enum code entry_replace(struct store *store, int64_t key, const Pb__Entry *old, const Pb__Entry *new, struct err *err)
-{
-	return entry_swap(store, key, old, new, err);
 }
 
 static enum code entry_read(struct query *q, struct arena *arena, struct entry_at *out, struct err *err)
@@ -315,23 +304,29 @@ static enum code entry_similar(struct store *store, const Pb__Entry *entry, stru
 	return CODE_OK;
 }
 
-/* What is stored: federated trust domains in order and none twice, no attributes that say nothing. `given` stays as it
- * is. */
-static Pb__Entry *normalise(const Pb__Entry *given, struct arena *arena)
+Pb__Entry *entry_normalized(const Pb__Entry *entry, struct arena *arena)
 {
-	Pb__Entry *entry = arena_memdup(arena, given, sizeof *given);
-	const Pb__Entry__AdditionalAttributes *more = given->additional_attributes;
-	const char **names = arena_memdup(arena, given->federates_with, given->n_federates_with * sizeof *names);
+	Pb__Entry *out = arena_memdup(arena, entry, sizeof *entry);
 
-	entry->federates_with = names;
-	entry->n_federates_with = strings_sort_unique(names, given->n_federates_with);
-	if (more != NULL && !more->disable_x509_svid_prefetch && !more->jwt_svid_include_jti)
-		entry->additional_attributes = NULL;
-	return entry;
+	ENTRY_FIELDS_FOR (field) {
+		void **value = field_value(out, field);
+
+		if (!(entry_fields[field->id].flags & ENTRY_NORMALIZED) || !field_is_set(out, field))
+			continue;
+		if (field->label == PROTOBUF_C_LABEL_REPEATED) {
+			size_t *n = field_count(out, field);
+
+			*value = arena_memdup(arena, *value, *n * sizeof(const char *));
+			*n = strings_sort_unique(*value, *n);
+		} else if (protobuf_c_message_get_packed_size(*value) == 0) {
+			*value = NULL;
+		}
+	}
+	return out;
 }
 
-/* The form of results of create and update: selectors and DNS names sorted (in SPIRE an effect of an index). */
-static Pb__Entry *sorted(const Pb__Entry *entry, struct arena *arena)
+/* SPIRE's results have sorted selectors and DNS names, as an effect of its indexes. */
+Pb__Entry *entry_sorted(const Pb__Entry *entry, struct arena *arena)
 {
 	Pb__Entry *out = arena_memdup(arena, entry, sizeof *entry);
 
@@ -371,7 +366,20 @@ static const char *fault_of(const Pb__Entry *entry)
 	return NULL;
 }
 
-static const char *fault_of_new(const Pb__Entry *entry)
+const char *entry_check_update(const Pb__Entry *entry, uint32_t set)
+{
+	enum { X509_SVID_TTL = 5, JWT_SVID_TTL = 13 };
+
+	if (mask_has(set, ENTRY_SELECTORS) && entry->n_selectors == 0)
+		return INVALID "missing selector list";
+	if (mask_has(set, X509_SVID_TTL) && entry->x509_svid_ttl < 0)
+		return INVALID "X509SvidTtl is not set";
+	if (mask_has(set, JWT_SVID_TTL) && entry->jwt_svid_ttl < 0)
+		return INVALID "JwtSvidTtl is not set";
+	return NULL;
+}
+
+const char *entry_check_create(const Pb__Entry *entry)
 {
 	const char *fault;
 
@@ -385,11 +393,8 @@ static const char *fault_of_new(const Pb__Entry *entry)
 		return INVALID "entry ID too long";
 	if (!id_characters(entry->id))
 		return INVALID "entry ID contains invalid characters";
-	if (entry->x509_svid_ttl < 0)
-		return INVALID "X509SvidTtl is not set";
-	if (entry->jwt_svid_ttl < 0)
-		return INVALID "JwtSvidTtl is not set";
-	return entry->id[0] == '\0' ? INVALID "missing entry ID" : NULL;
+	fault = entry_check_update(entry, (uint32_t)MASK_ALL);
+	return fault == NULL && entry->id[0] == '\0' ? INVALID "missing entry ID" : fault;
 }
 
 static bool has_duplicates(const char *const *strings, size_t n, struct arena *arena)
@@ -436,8 +441,8 @@ static enum code check_bundles(struct apply *a, const Pb__Entry *entry, bool *ok
 enum code entry_create(struct apply *a, const Pb__Entry *given, struct err *err)
 {
 	struct store *store = a->store;
-	Pb__Entry *entry = normalise(given, a->arena);
-	const char *fault = fault_of_new(entry);
+	Pb__Entry *entry = entry_normalized(given, a->arena);
+	const char *fault = entry_check_create(entry);
 	struct entry_at other;
 	bool ok;
 
@@ -462,7 +467,7 @@ enum code entry_create(struct apply *a, const Pb__Entry *given, struct err *err)
 	entry->revision_number = 0;
 	entry->created_at = (store->now_ms + 500) / 1000;
 	TRY(entry_put(store, ++store->numbers[SEQ_ENTRY], entry, err));
-	a->out->entry = sorted(entry, a->arena);
+	a->out->entry = entry_sorted(entry, a->arena);
 	a->out->changed = true;
 	return CODE_OK;
 }
@@ -476,69 +481,10 @@ enum code apply_entry_create(struct apply *a, struct err *err)
 	return entry_create(a, in->entry, err);
 }
 
-#define TAKES(field) (mask == NULL || mask->field)
-
-/* The faults of the masked-in fields of an update; NULL: none. */
-static const char *fault_of_update(const Pb__Entry *in, const Pb__EntryMask *mask)
-{
-	if (TAKES(selectors) && in->n_selectors == 0)
-		return INVALID "missing selector list";
-	if (TAKES(x509_svid_ttl) && in->x509_svid_ttl < 0)
-		return INVALID "X509SvidTtl is not set";
-	if (TAKES(jwt_svid_ttl) && in->jwt_svid_ttl < 0)
-		return INVALID "JwtSvidTtl is not set";
-	return NULL;
-}
-
-static void entry_merge(Pb__Entry *entry, const Pb__Entry *in, const Pb__EntryMask *mask)
-{
-	if (TAKES(spiffe_id))
-		entry->spiffe_id = in->spiffe_id;
-	if (TAKES(parent_id))
-		entry->parent_id = in->parent_id;
-	if (TAKES(selectors)) {
-		entry->selectors = in->selectors;
-		entry->n_selectors = in->n_selectors;
-	}
-	if (TAKES(x509_svid_ttl))
-		entry->x509_svid_ttl = in->x509_svid_ttl;
-	if (TAKES(federates_with)) {
-		entry->federates_with = in->federates_with;
-		entry->n_federates_with = in->n_federates_with;
-	}
-	if (TAKES(admin))
-		entry->admin = in->admin;
-	if (TAKES(downstream))
-		entry->downstream = in->downstream;
-	if (TAKES(expires_at))
-		entry->expires_at = in->expires_at;
-	if (TAKES(dns_names)) {
-		entry->dns_names = in->dns_names;
-		entry->n_dns_names = in->n_dns_names;
-	}
-	if (TAKES(store_svid))
-		entry->store_svid = in->store_svid;
-	if (TAKES(jwt_svid_ttl))
-		entry->jwt_svid_ttl = in->jwt_svid_ttl;
-	if (TAKES(hint))
-		entry->hint = in->hint;
-	if (TAKES(additional_attributes))
-		entry->additional_attributes = in->additional_attributes;
-}
-
-static enum code entry_change(struct apply *a, int64_t key, const Pb__Entry *old, const Pb__Entry *new, struct err *err)
-{
-	struct store *store = a->store;
-
-	TRY(entry_swap(store, key, old, new, err));
-	a->out->entry = sorted(new, a->arena);
-	a->out->changed = true;
-	return CODE_OK;
-}
-
 enum code apply_entry_update(struct apply *a, struct err *err)
 {
 	const Pb__EntryUpdate *in = a->command->entry_update;
+	uint32_t set = mask_of_entry(in->mask) & entry_fields_with(ENTRY_UPDATED);
 	Pb__Entry *old, *new;
 	struct entry_at at;
 	const char *fault;
@@ -546,7 +492,7 @@ enum code apply_entry_update(struct apply *a, struct err *err)
 
 	if (in->entry == NULL)
 		return outcome_refuse(a, CODE_INVALID_ARGUMENT, "missing entry");
-	fault = fault_of_update(in->entry, in->mask);
+	fault = entry_check_update(in->entry, set);
 	if (fault != NULL)
 		return outcome_refuse(a, CODE_INVALID_ARGUMENT, "%s", fault);
 	TRY(entry_by_id(a->store->db, in->entry->id, a->arena, &at, err));
@@ -554,8 +500,8 @@ enum code apply_entry_update(struct apply *a, struct err *err)
 		return outcome_refuse(a, CODE_NOT_FOUND, "failed to update entry");
 	TRY(entry_decode(a->store->db, at.blob, a->arena, &old, err));
 	new = arena_memdup(a->arena, old, sizeof *old);
-	entry_merge(new, in->entry, in->mask);
-	new = normalise(new, a->arena);
+	mask_merge(new, in->entry, set);
+	new = entry_normalized(new, a->arena);
 	fault = fault_of(new);
 	if (fault != NULL)
 		return outcome_refuse(a, CODE_INVALID_ARGUMENT, "%s", fault);
@@ -565,7 +511,10 @@ enum code apply_entry_update(struct apply *a, struct err *err)
 	if (!ok)
 		return CODE_OK;
 	new->revision_number++;
-	return entry_change(a, at.key, old, new, err);
+	TRY(entry_replace(a->store, at.key, old, new, err));
+	a->out->entry = entry_sorted(new, a->arena);
+	a->out->changed = true;
+	return CODE_OK;
 }
 
 enum code apply_entry_delete(struct apply *a, struct err *err)
@@ -622,7 +571,7 @@ static enum code dissociate(struct store *store, int64_t key, Pb__Entry *old, co
 		if (strcmp(old->federates_with[i], td) != 0)
 			new->federates_with[n++] = old->federates_with[i];
 	new->n_federates_with = n;
-	return entry_swap(store, key, old, new, err);
+	return entry_replace(store, key, old, new, err);
 }
 
 enum code entry_dissociate(struct store *store, int64_t key, const char *td, struct err *err)

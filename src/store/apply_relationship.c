@@ -98,12 +98,7 @@ enum code apply_relationship_update(struct apply *a, struct err *err)
 	TRY(relationship_get(a, in->trust_domain, &now, &seq, err));
 	if (now == NULL)
 		return outcome_refuse(a, CODE_INTERNAL, "unable to fetch federation relationship: record not found");
-	if (mask == NULL || mask->bundle_endpoint_url)
-		now->bundle_endpoint_url = in->bundle_endpoint_url;
-	if (mask == NULL || mask->bundle_endpoint_profile) {
-		now->bundle_endpoint_profile_case = in->bundle_endpoint_profile_case;
-		now->https_spiffe = in->https_spiffe; /* the union: whichever it is */
-	}
+	mask_merge(now, in, mask_of_relationship(mask));
 	if (mask == NULL || mask->trust_domain_bundle)
 		TRY(bundle_take(a, in->trust_domain_bundle, err));
 	TRY(relationship_put(a, seq, now, err));

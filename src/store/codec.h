@@ -5,7 +5,7 @@
 #include "base/arena.h"
 #include "base/buf.h"
 #include "base/err.h"
-#include "types.pb-c.h"
+#include "proto/entry_fields.h"
 
 #include <protobuf-c/protobuf-c.h>
 #include <stdbool.h>
@@ -58,7 +58,7 @@ struct string_set {
 };
 bool strings_match(struct span message, uint32_t field, const struct string_set *filter, int behaviour);
 
-enum { ENTRY_SELECTORS = 4, ENTRY_FEDERATES_WITH = 6, SELECTOR_LIST = 1 }; /* field numbers */
+enum { SELECTOR_LIST = 1 }; /* a field number */
 
 /* "spiffe://td/path" in the arena. */
 const char *spiffe_id_text(const Pb__SPIFFEID *id, struct arena *arena);

@@ -86,6 +86,16 @@ enum code command_check(const Pb__Command *command, struct err *err);
 enum { FEATURE_FIRST = 1 << 0, FEATURE_SECOND = 1 << 1, FEATURE_THIRD = 1 << 2 };
 uint64_t store_features(void);
 uint64_t command_feature(Pb__Command__KindCase kind);
+/* The features that a member needs to apply the command: those of its kind and of the entry fields that it sets. */
+uint64_t command_needs(const Pb__Command *command);
+
+/* The validation of SPIRE's datastore for a new entry, and for the fields of an update that are in `set`. Returns the
+ * text of the refusal, or NULL. The API checks this before it proposes a command, and the applier checks it again. */
+const char *entry_check_create(const Pb__Entry *entry);
+const char *entry_check_update(const Pb__Entry *entry, uint32_t set);
+/* Shallow copies of an entry: as it is stored (ENTRY_NORMALIZED), and as create and update return it. */
+Pb__Entry *entry_normalized(const Pb__Entry *entry, struct arena *arena);
+Pb__Entry *entry_sorted(const Pb__Entry *entry, struct arena *arena);
 
 /* Whether the table of members gives this member a vote. The Raft configuration follows the table with a delay. */
 static inline bool member_should_vote(const Pb__Member *member)

@@ -66,12 +66,14 @@ static enum code put_entry(const struct entry_row *row, void *ctx, struct err *e
 	OWN_STRUCT(arena) arena = arena_new();
 	const Pb__Entry *entry = message_unpack(&pb__entry__descriptor, row->blob, arena);
 	struct exporting *e = ctx;
+	uint32_t lost;
 
 	if (entry == NULL || entry->parent_id == NULL)
 		return err_set(err, CODE_DATA_LOSS, "entry %s in \"%s\" is corrupt", row->id, e->config->data_dir);
 	e->out->entries++;
-	e->out->lost_attributes += entry->additional_attributes != NULL;
-	TRY(spire_put_entry(e->to, entry, err));
+	TRY(spire_put_entry(e->to, entry, &lost, err));
+	e->out->lost_attributes += lost != 0;
+	e->out->lost_fields |= lost;
 	return put_token_of(e, entry->parent_id->path, err);
 }
 

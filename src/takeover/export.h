@@ -8,7 +8,8 @@ struct export_report {
 	uint64_t revision;
 	uint64_t entries, agents, bundles, relationships, tokens;
 	uint64_t lost_tokens;     /* the state has their digests alone */
-	uint64_t lost_attributes; /* entries with some, for which schema 23 has no column */
+	uint64_t lost_attributes; /* entries that set a field for which schema 23 has no column */
+	uint32_t lost_fields;     /* the set of those fields (proto/mask.h) */
 	struct signers signers;
 	const char *place; /* of their keys */
 };

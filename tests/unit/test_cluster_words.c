@@ -95,21 +95,23 @@ TEST(v6_members_are_waited_for_and_those_that_are_not_are_named)
 /* A kind of command waits until every member knows it; those that all know go on. */
 TEST(v12_a_kind_that_a_member_does_not_know_is_not_proposed)
 {
-	const Pb__Command__KindCase later = PB__COMMAND__KIND_AUTHORITY_RIPE, first = PB__COMMAND__KIND_ENTRY_CREATE;
+	Pb__EntryCreate create = PB__ENTRY_CREATE__INIT;
+	const Pb__Command later = { .kind_case = PB__COMMAND__KIND_AUTHORITY_RIPE };
+	const Pb__Command first = { .kind_case = PB__COMMAND__KIND_ENTRY_CREATE, .entry_create = &create };
 	struct err err = { 0 };
 	struct trio trio;
 	struct replica *r;
 	const struct census_words *words;
 
-	CHECK_NUM(command_feature(first), FEATURE_FIRST);
+	CHECK_NUM(command_feature(first.kind_case), FEATURE_FIRST);
 	CHECK_NUM(command_feature(PB__COMMAND__KIND_JOIN_REDEEM), FEATURE_FIRST);
-	CHECK_NUM(command_feature(later), FEATURE_SECOND);
+	CHECK_NUM(command_feature(later.kind_case), FEATURE_SECOND);
 	make_trio(&trio);
 	for (int i = 0; i < NODES; i++)
 		replica_set_ports(trio.nodes[i].replica, true);
 	await_census(&trio.nodes[0], NODES);
 	r = trio.nodes[0].replica;
-	CHECK_CODE(replica_may_change(r, later, &err), CODE_OK);
+	CHECK_CODE(replica_may_change(r, &later, &err), CODE_OK);
 	CHECK_NUM(gate_required(r), FEATURE_SECOND | FEATURE_THIRD);
 	stop(&trio.nodes[2]);
 	pthread_mutex_lock(&r->lock);
@@ -117,12 +119,12 @@ TEST(v12_a_kind_that_a_member_does_not_know_is_not_proposed)
 	CHECK(words != NULL);
 	((struct census_words *)words)->features = 0; /* as a member of the first version says */
 	pthread_mutex_unlock(&r->lock);
-	CHECK_CODE(replica_may_change(r, later, &err), CODE_UNAVAILABLE);
+	CHECK_CODE(replica_may_change(r, &later, &err), CODE_UNAVAILABLE);
 	CHECK(strstr(err.text, "member 'n3' (version " VERSION ") does not support this change") != NULL);
-	CHECK_CODE(replica_may_change(r, first, &err), CODE_OK);
+	CHECK_CODE(replica_may_change(r, &first, &err), CODE_OK);
 	start(&trio.nodes[2]);
 	started(&trio.nodes[2]);
-	for (int64_t end_ms = clock_mono_ms() + WAIT_MS; replica_may_change(r, later, &err) != CODE_OK; usleep(20000))
+	for (int64_t end_ms = clock_mono_ms() + WAIT_MS; replica_may_change(r, &later, &err) != CODE_OK; usleep(20000))
 		CHECK(clock_mono_ms() < end_ms);
 	end_trio(&trio);
 }

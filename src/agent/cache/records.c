@@ -7,8 +7,10 @@
 #include "base/clock.h"
 #include "base/id.h"
 #include "base/sum.h"
+#include "proto/entry_fields.h"
 #include "proto/pb.h"
 
+#include <assert.h>
 #include <stdlib.h>
 
 static size_t bucket_of(const char *text)
@@ -82,14 +84,22 @@ static bool is_well_formed(const Pb__Entry *entry)
 	return entry->id[0] != '\0' && entry->spiffe_id != NULL && entry->n_selectors > 0;
 }
 
+/* The fields for which struct record has members. Any other synced field is stored encoded, between the hint and the
+ * selectors, and takes no memory in an entry that does not set it. */
+enum { MEMBERS = 1 << 2 | 1 << 4 | 1 << 6 | 1 << 7 | 1 << 8 | 1 << 11 | 1 << 12 | 1 << 14 | 1 << 15 | 1 << 16 };
+
 static struct record *record_new(const Pb__Entry *entry, const char *spiffe_id)
 {
 	const Pb__Entry__AdditionalAttributes *more = entry->additional_attributes;
 	OWN_BUF texts = { 0 };
 	struct record *record;
-	size_t federates_at;
+	Pb__Entry rest = *entry;
+	size_t selectors_at, federates_at;
 
 	buf_printf(&texts, "%s%c%s%c%s%c", entry->id, 0, spiffe_id, 0, entry->hint, 0);
+	mask_message(&rest, entry_fields_with(ENTRY_SYNCED) & ~MEMBERS);
+	pb_encode(&rest, &texts);
+	selectors_at = texts.len;
 	for (size_t i = 0; i < entry->n_selectors; i++)
 		texts_add(&texts, "%s:%s", entry->selectors[i]->type, entry->selectors[i]->value);
 	buf_put(&texts, '\0');
@@ -100,7 +110,7 @@ static struct record *record_new(const Pb__Entry *entry, const char *spiffe_id)
 	memcpy(record->id, texts.data, texts.len);
 	record->spiffe_id = strchr(record->id, '\0') + 1;
 	record->hint = strchr(record->spiffe_id, '\0') + 1;
-	record->selectors = strchr(record->hint, '\0') + 1;
+	record->selectors = record->id + selectors_at;
 	record->federates_with = record->id + federates_at;
 	record->revision = entry->revision_number;
 	record->created_at = entry->created_at;
@@ -122,9 +132,12 @@ static size_t count(const char *texts)
 
 Pb__Entry *record_entry(const struct record *record, struct arena *arena)
 {
-	Pb__Entry *entry = pb_new(&pb__entry__descriptor, arena);
-	const char *name = record->spiffe_id + strlen("spiffe://");
+	const char *name = record->spiffe_id + strlen("spiffe://"), *rest = strchr(record->hint, '\0') + 1;
+	struct span encoded = { (const uint8_t *)rest, (size_t)(record->selectors - rest) };
+	Pb__Entry *entry;
+	enum code rc = pb_parse(&pb__entry__descriptor, encoded, arena, (void **)&entry, NULL);
 
+	assert(rc == CODE_OK);
 	entry->id = arena_strdup(arena, record->id);
 	entry->spiffe_id = pb_new(&pb__spiffeid__descriptor, arena);
 	entry->spiffe_id->trust_domain = arena_strndup(arena, name, strcspn(name, "/"));

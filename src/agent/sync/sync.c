@@ -8,6 +8,7 @@
 #include "ca/der.h"
 #include "entry.pb-c.h"
 #include "news.pb-c.h"
+#include "proto/entry_fields.h"
 #include "proto/pb.h"
 
 #define CACHE_MANAGER KV("subsystem_name", "cache_manager")
@@ -115,8 +116,11 @@ static enum code fetch_entries(struct syncing *s, struct err *err)
 	Pb__EntryMask mask = PB__ENTRY_MASK__INIT;
 	Pb__GetAuthorizedEntriesResponse *all;
 
-	mask.spiffe_id = mask.selectors = mask.federates_with = mask.admin = mask.downstream = true;
-	mask.revision_number = mask.store_svid = mask.hint = mask.created_at = mask.additional_attributes = true;
+	for (unsigned i = 0; i < pb__entry_mask__descriptor.n_fields; i++) {
+		const ProtobufCFieldDescriptor *flag = &pb__entry_mask__descriptor.fields[i];
+
+		*(protobuf_c_boolean *)field_value(&mask, flag) = (entry_fields[flag->id].flags & ENTRY_SYNCED) != 0;
+	}
 	if (!s->agent->config->agent->syncs_whole)
 		return fetch_changed(s, &mask, err);
 	request.output_mask = &mask;

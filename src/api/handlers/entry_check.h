@@ -14,10 +14,6 @@
  */
 enum code entry_from_proto(struct call *call, const Pb__Entry *from, uint32_t set, Pb__Entry **out, struct err *err);
 
-/* What SPIRE's datastore refuses before it looks at its rows: INVALID_ARGUMENT "datastore-validation: ...". */
-enum code entry_check_create(const Pb__Entry *entry, struct err *err);
-enum code entry_check_update(const Pb__Entry *entry, uint32_t set, struct err *err);
-
 /* `in` is that of ListEntries or CountEntries (the same fields). `what`: "list" or "count". */
 enum code entry_filter_from_proto(struct call *call, const Pb__ListEntriesRequest__Filter *in, const char *what,
 				  struct entry_filter *out, struct err *err);

@@ -4,12 +4,10 @@
 #include "base/log.h"
 #include "config/naming.h"
 #include "grpc/metadata.h"
-#include "proto/mask.h"
+#include "proto/entry_fields.h"
 #include "server/server.h"
 
 #include <string.h>
-
-enum { F_SPIFFE_ID = 2, F_PARENT_ID = 3, F_SELECTORS = 4 }; /* of Entry */
 
 static enum code judge(struct call *call, const char *finding, struct err *err)
 {
@@ -38,10 +36,10 @@ static bool carries(const void *ctx, const char *type, const char *value)
 enum code policy_entry(struct call *call, const Pb__Entry *entry, uint32_t set, struct err *err)
 {
 	const struct naming_entry named = {
-		.path = mask_has(set, F_SPIFFE_ID) ? entry->spiffe_id->path : NULL,
-		.parent_path = mask_has(set, F_PARENT_ID) ? entry->parent_id->path : NULL,
+		.path = mask_has(set, ENTRY_SPIFFE_ID) ? entry->spiffe_id->path : NULL,
+		.parent_path = mask_has(set, ENTRY_PARENT_ID) ? entry->parent_id->path : NULL,
 		.downstream = entry->downstream,
-		.has_selectors = mask_has(set, F_SELECTORS),
+		.has_selectors = mask_has(set, ENTRY_SELECTORS),
 		.carries = carries,
 		.ctx = entry,
 	};

@@ -6,6 +6,7 @@
 #include "api/handlers/svc.h"
 #include "base/id.h"
 #include "base/rand.h"
+#include "proto/mask.h"
 #include "server/server.h"
 #include "store/store.h"
 
@@ -21,18 +22,13 @@ static Pb__Agent *agent_to_proto(struct arena *arena, const struct agent_record 
 	Pb__Agent *agent = pb_new(&pb__agent__descriptor, arena);
 
 	agent->id = id_to_proto(arena, record->id);
-	if (mask == NULL || mask->attestation_type)
-		agent->attestation_type = arena_strdup(arena, record->attestation_type);
-	if (mask == NULL || mask->x509svid_serial_number)
-		agent->x509svid_serial_number = arena_strdup(arena, record->serial);
-	if (mask == NULL || mask->x509svid_expires_at)
-		agent->x509svid_expires_at = record->not_after;
-	if (mask == NULL || mask->banned)
-		agent->banned = record->serial[0] == '\0';
-	if (mask == NULL || mask->can_reattest)
-		agent->can_reattest = record->can_reattest;
-	if (mask == NULL || mask->agent_version)
-		agent->agent_version = arena_strdup(arena, record->agent_version == NULL ? "" : record->agent_version);
+	agent->attestation_type = arena_strdup(arena, record->attestation_type);
+	agent->x509svid_serial_number = arena_strdup(arena, record->serial);
+	agent->x509svid_expires_at = record->not_after;
+	agent->banned = record->serial[0] == '\0';
+	agent->can_reattest = record->can_reattest;
+	agent->agent_version = arena_strdup(arena, record->agent_version == NULL ? "" : record->agent_version);
+	mask_message(agent, mask_of(&pb__agent__descriptor, mask));
 	return agent;
 }
 
@@ -98,13 +94,8 @@ enum code agent_count(struct call *call, const void *request, void *reply)
 	struct agent_filter filter;
 	uint64_t count;
 
-	if (req->filter != NULL) {
-		same.by_attestation_type = req->filter->by_attestation_type;
-		same.by_selector_match = req->filter->by_selector_match;
-		same.by_banned = req->filter->by_banned;
-		same.by_can_reattest = req->filter->by_can_reattest;
-		same.by_expires_before = req->filter->by_expires_before;
-	}
+	if (req->filter != NULL)
+		mask_merge(&same, req->filter, (uint32_t)MASK_ALL);
 	audit_filter(call, &same);
 	TRY(parse_filter(call, &same, &filter, "count"));
 	TRY(call_view(call, &view));

@@ -9,13 +9,11 @@
 #include "base/id.h"
 #include "base/rand.h"
 #include "base/string_list.h"
-#include "proto/mask.h"
+#include "proto/entry_fields.h"
 #include "proto/pb.h"
 #include "proto/pb_wire.h"
 #include "server/server.h"
-#include "store/codec.h"
-
-#include <string.h>
+#include "store/store.h"
 
 /* --- the audit log --- */
 
@@ -28,11 +26,6 @@ static const char *selectors_text(struct arena *arena, Pb__Selector *const *sele
 	return strings_join(arena, texts, n, ",");
 }
 
-static const char *list_text(struct arena *arena, const char *const *items, size_t n)
-{
-	return n == 0 ? NULL : strings_join(arena, items, n, ",");
-}
-
 /* NULL for what is none. */
 static const char *id_text(struct arena *arena, const Pb__SPIFFEID *id)
 {
@@ -42,37 +35,38 @@ static const char *id_text(struct arena *arena, const Pb__SPIFFEID *id)
 													: NULL;
 }
 
-/* The fields of an entry as the client sent it: those of the set. */
-static const struct log_pair *audit_entry(struct call *call, const Pb__Entry *entry, uint32_t set)
+/* Like SPIRE's record, this omits an empty ID, an empty list and a malformed SPIFFE ID, but no other empty value. */
+static struct log_pair audit_field(struct arena *arena, const Pb__Entry *entry, const ProtobufCFieldDescriptor *field)
 {
-	struct arena *arena = call->arena;
-	struct pairs pairs = pairs_new(call, 16);
-	const struct {
-		unsigned field;
-		struct log_pair pair;
-	} all[] = {
-		{ 1, KV("entry_id", entry->id[0] == '\0' ? NULL : entry->id) },
-		{ 2, KV("spiffe_id", id_text(arena, entry->spiffe_id)) },
-		{ 3, KV("parent_id", id_text(arena, entry->parent_id)) },
-		{ 4, KV("selectors",
-			entry->n_selectors == 0 ? NULL : selectors_text(arena, entry->selectors, entry->n_selectors)) },
-		{ 5, KV_NUM("x509_svid_ttl", entry->x509_svid_ttl) },
-		{ 6, KV("federates_with", list_text(arena, entry->federates_with, entry->n_federates_with)) },
-		{ 7, KV_BOOL("admin", entry->admin) },
-		{ 8, KV_BOOL("downstream", entry->downstream) },
-		{ 9, KV_NUM("expires_at", entry->expires_at) },
-		{ 10, KV("dns_name", list_text(arena, entry->dns_names, entry->n_dns_names)) },
-		{ 11, KV_NUM("revision_number", entry->revision_number) },
-		{ 12, KV_BOOL("store_svid", entry->store_svid) },
-		{ 13, KV_NUM("jwt_svid_ttl", entry->jwt_svid_ttl) },
-		{ 14, KV("hint", entry->hint) },
-		{ 15, KV_NUM("created_at", entry->created_at) },
-	};
+	const char *key = entry_fields[field->id].audit_key;
+	void *items;
+	size_t n;
 
-	for (size_t i = 0; i < sizeof all / sizeof all[0]; i++)
-		if (mask_has(set, all[i].field))
-			pairs_add(&pairs, all[i].pair);
-	return pairs.items;
+	if (field->type == PROTOBUF_C_TYPE_BOOL)
+		return (struct log_pair)KV_BOOL(key, field_number(entry, field));
+	if (field->type != PROTOBUF_C_TYPE_STRING && field->type != PROTOBUF_C_TYPE_MESSAGE)
+		return (struct log_pair)KV_NUM(key, field_number(entry, field));
+	items = field_items(entry, field, &n);
+	if (field->descriptor == &pb__spiffeid__descriptor)
+		return (struct log_pair)KV(key, id_text(arena, *(Pb__SPIFFEID **)items));
+	if (n == 0 && (field->id == ENTRY_ID || field->label == PROTOBUF_C_LABEL_REPEATED))
+		return (struct log_pair)KV(key, NULL);
+	return (struct log_pair)KV(key, field->id == ENTRY_SELECTORS ? selectors_text(arena, items, n)
+								     : strings_join(arena, items, n, ","));
+}
+
+/* Records the fields of the set, as the client sent them. */
+static void audit_entry(struct call *call, const struct batch_item *item, const Pb__Entry *entry, uint32_t set)
+{
+	struct pairs pairs;
+
+	if (!call_audits(call))
+		return;
+	pairs = pairs_new(call, pb__entry__descriptor.n_fields);
+	ENTRY_FIELDS_FOR (field)
+		if (mask_has(set, field->id) && entry_fields[field->id].audit_key != NULL)
+			pairs_add(&pairs, audit_field(call->arena, entry, field));
+	batch_audit(call, item, pairs.items);
 }
 
 static const char *match_name(struct arena *arena, int match)
@@ -141,14 +135,8 @@ enum code entry_count(struct call *call, const void *request, void *reply)
 	struct entry_filter filter;
 	uint64_t count;
 
-	if (req->filter != NULL) {
-		same.by_spiffe_id = req->filter->by_spiffe_id;
-		same.by_parent_id = req->filter->by_parent_id;
-		same.by_selectors = req->filter->by_selectors;
-		same.by_federates_with = req->filter->by_federates_with;
-		same.by_hint = req->filter->by_hint;
-		same.by_downstream = req->filter->by_downstream;
-	}
+	if (req->filter != NULL)
+		mask_merge(&same, req->filter, (uint32_t)MASK_ALL);
 	audit_filter(call, &same);
 	TRY(entry_filter_from_proto(call, &same, "count", &filter, call->err));
 	TRY(call_view(call, &view));
@@ -202,29 +190,32 @@ enum code entry_list(struct call *call, const void *request, void *reply __attri
 
 /* --- writing --- */
 
-/* An entry as the client gets it. The state's own order of selectors and DNS names is the given one; the answers to
- * create and update have them sorted. */
-static Pb__Entry *answer(struct call *call, const Pb__Entry *entry, bool sorted, uint32_t set)
+/* The entry of an outcome as the client gets it. The store sorts a successful result unless it is a replay. */
+static Pb__Entry *answer(struct call *call, const Pb__Outcome *outcome, uint32_t set)
 {
-	Pb__Entry *out = arena_memdup(call->arena, entry, sizeof *entry);
+	Pb__Entry *out = outcome->code == CODE_OK && outcome->replayed
+				 ? entry_sorted(outcome->entry, call->arena)
+				 : arena_memdup(call->arena, outcome->entry, sizeof *out);
 
-	if (sorted && entry->n_selectors > 1) {
-		out->selectors =
-			arena_memdup(call->arena, entry->selectors, entry->n_selectors * sizeof *entry->selectors);
-		selectors_sort(out->selectors, out->n_selectors);
-	}
-	if (sorted && entry->n_dns_names > 1) {
-		out->dns_names =
-			arena_memdup(call->arena, entry->dns_names, entry->n_dns_names * sizeof *entry->dns_names);
-		strings_sort(out->dns_names, out->n_dns_names);
-	}
 	mask_message(out, set);
 	return out;
 }
 
+/* Fails the item if the store would refuse the entry with `fault`, or if the entry violates the naming policy. */
+static bool admit(struct call *call, struct batch_item *item, const Pb__Entry *entry, uint32_t set, const char *fault,
+		  const char *failed)
+{
+	struct err err = { 0 };
+
+	if (fault != NULL)
+		batch_fail_status(call, item, CODE_INVALID_ARGUMENT, failed, CODE_INVALID_ARGUMENT, fault);
+	else if (policy_entry(call, entry, set, &err) != CODE_OK)
+		batch_fail(call, item, CODE_INVALID_ARGUMENT, failed, err.text);
+	return item->code == CODE_OK;
+}
+
 static void create_prepare(struct call *call, const Pb__Entry *from, struct batch_item *item)
 {
-	Pb__EntryCreate *create;
 	Pb__Entry *entry;
 	struct err err = { 0 };
 
@@ -233,26 +224,17 @@ static void create_prepare(struct call *call, const Pb__Entry *from, struct batc
 		return;
 	}
 	item->fields = CALL_PAIRS(call, KV("spiffe_id", audit_id(call->arena, entry->spiffe_id)));
-	if (entry_check_create(entry, &err) != CODE_OK) {
-		batch_fail_status(call, item, CODE_INVALID_ARGUMENT, "failed to create entry", CODE_INVALID_ARGUMENT,
-				  err.text);
-		return;
-	}
-	if (policy_entry(call, entry, (uint32_t)MASK_ALL, &err) != CODE_OK) {
-		batch_fail(call, item, CODE_INVALID_ARGUMENT, "failed to create entry", err.text);
-		return;
-	}
 	if (entry->id[0] == '\0') {
 		char id[37];
 
 		rand_uuid7(id);
 		entry->id = arena_strdup(call->arena, id);
 	}
-	create = pb_new(&pb__entry_create__descriptor, call->arena);
-	create->entry = entry;
-	item->command = pb_new(&pb__command__descriptor, call->arena);
-	item->command->kind_case = PB__COMMAND__KIND_ENTRY_CREATE;
-	item->command->entry_create = create;
+	if (!admit(call, item, entry, (uint32_t)MASK_ALL, entry_check_create(entry), "failed to create entry"))
+		return;
+	item->command = call_command(call, PB__COMMAND__KIND_ENTRY_CREATE);
+	item->command->entry_create = pb_new(&pb__entry_create__descriptor, call->arena);
+	item->command->entry_create->entry = entry;
 }
 
 static Pb__Entry *create_finish(struct call *call, struct batch_item *item, uint32_t set)
@@ -262,11 +244,11 @@ static Pb__Entry *create_finish(struct call *call, struct batch_item *item, uint
 	if (outcome == NULL)
 		return NULL;
 	if (outcome->code == CODE_OK)
-		return answer(call, outcome->entry, true, set);
+		return answer(call, outcome, set);
 	if (outcome->code == CODE_ALREADY_EXISTS && outcome->entry != NULL) { /* a similar one: no line in the log */
 		item->code = CODE_ALREADY_EXISTS;
 		item->text = "similar entry already exists";
-		return answer(call, outcome->entry, false, set);
+		return answer(call, outcome, set);
 	}
 	batch_refused(call, item, "failed to create entry", "failed to create entry");
 	return NULL;
@@ -288,17 +270,15 @@ enum code entry_batch_create(struct call *call, const void *request, void *reply
 
 		result->entry = create_finish(call, &items[i], mask_of_entry(req->output_mask));
 		result->status = batch_status(call, &items[i]);
-		if (call_audits(call))
-			batch_audit(call, &items[i], audit_entry(call, req->entries[i], (uint32_t)MASK_ALL));
+		audit_entry(call, &items[i], req->entries[i], (uint32_t)MASK_ALL);
 		out->results[out->n_results++] = result;
 	}
 	return CODE_OK;
 }
 
-static void update_prepare(struct call *call, const Pb__Entry *from, Pb__EntryMask *mask, struct batch_item *item)
+static void update_prepare(struct call *call, const Pb__Entry *from, Pb__EntryMask *mask, uint32_t set,
+			   struct batch_item *item)
 {
-	uint32_t set = mask_of_entry(mask);
-	Pb__EntryUpdate *update;
 	Pb__Entry *entry;
 	struct err err = { 0 };
 
@@ -307,21 +287,12 @@ static void update_prepare(struct call *call, const Pb__Entry *from, Pb__EntryMa
 		batch_fail(call, item, CODE_INVALID_ARGUMENT, "failed to convert entry", err.text);
 		return;
 	}
-	if (entry_check_update(entry, set, &err) != CODE_OK) {
-		batch_fail_status(call, item, CODE_INVALID_ARGUMENT, "failed to update entry", CODE_INVALID_ARGUMENT,
-				  err.text);
+	if (!admit(call, item, entry, set, entry_check_update(entry, set), "failed to update entry"))
 		return;
-	}
-	if (policy_entry(call, entry, set, &err) != CODE_OK) {
-		batch_fail(call, item, CODE_INVALID_ARGUMENT, "failed to update entry", err.text);
-		return;
-	}
-	update = pb_new(&pb__entry_update__descriptor, call->arena);
-	update->entry = entry;
-	update->mask = mask;
-	item->command = pb_new(&pb__command__descriptor, call->arena);
-	item->command->kind_case = PB__COMMAND__KIND_ENTRY_UPDATE;
-	item->command->entry_update = update;
+	item->command = call_command(call, PB__COMMAND__KIND_ENTRY_UPDATE);
+	item->command->entry_update = pb_new(&pb__entry_update__descriptor, call->arena);
+	item->command->entry_update->entry = entry;
+	item->command->entry_update->mask = mask;
 }
 
 enum code entry_batch_update(struct call *call, const void *request, void *reply)
@@ -329,9 +300,10 @@ enum code entry_batch_update(struct call *call, const void *request, void *reply
 	const Pb__BatchUpdateEntryRequest *req = request;
 	Pb__BatchUpdateEntryResponse *out = reply;
 	struct batch_item *items = batch_new(call, req->n_entries);
+	uint32_t input = mask_of_entry(req->input_mask), output = mask_of_entry(req->output_mask);
 
 	for (size_t i = 0; i < req->n_entries; i++)
-		update_prepare(call, req->entries[i], req->input_mask, &items[i]);
+		update_prepare(call, req->entries[i], req->input_mask, input, &items[i]);
 	TRY(batch_run(call, items, req->n_entries));
 	out->results = arena_alloc(call->arena, req->n_entries * sizeof *out->results);
 	for (size_t i = 0; i < req->n_entries; i++) {
@@ -341,13 +313,10 @@ enum code entry_batch_update(struct call *call, const void *request, void *reply
 		if (items[i].outcome != NULL) {
 			batch_refused(call, &items[i], "failed to update entry", "failed to update entry");
 			if (items[i].code == CODE_OK)
-				result->entry =
-					answer(call, items[i].outcome->entry, true, mask_of_entry(req->output_mask));
+				result->entry = answer(call, items[i].outcome, output);
 		}
 		result->status = batch_status(call, &items[i]);
-		if (call_audits(call))
-			batch_audit(call, &items[i],
-				    audit_entry(call, req->entries[i], mask_of_entry(req->input_mask)));
+		audit_entry(call, &items[i], req->entries[i], input);
 		out->results[out->n_results++] = result;
 	}
 	return CODE_OK;
@@ -355,18 +324,14 @@ enum code entry_batch_update(struct call *call, const void *request, void *reply
 
 static void delete_prepare(struct call *call, const char *id, struct batch_item *item)
 {
-	Pb__EntryDelete *delete;
-
 	if (id[0] == '\0') {
 		batch_fail(call, item, CODE_INVALID_ARGUMENT, "missing entry ID", NULL);
 		return;
 	}
 	item->fields = CALL_PAIRS(call, KV("entry_id", id));
-	delete = pb_new(&pb__entry_delete__descriptor, call->arena);
-	delete->id = id;
-	item->command = pb_new(&pb__command__descriptor, call->arena);
-	item->command->kind_case = PB__COMMAND__KIND_ENTRY_DELETE;
-	item->command->entry_delete = delete;
+	item->command = call_command(call, PB__COMMAND__KIND_ENTRY_DELETE);
+	item->command->entry_delete = pb_new(&pb__entry_delete__descriptor, call->arena);
+	item->command->entry_delete->id = id;
 }
 
 enum code entry_batch_delete(struct call *call, const void *request, void *reply)

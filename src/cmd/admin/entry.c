@@ -6,6 +6,7 @@
 #include "cli/terminal.h"
 #include "cmd/admin/convert.h"
 #include "cmd/admin/entry_data.h"
+#include "cmd/admin/entry_input.h"
 #include "cmd/admin/entry_notes.h"
 #include "cmd/admin/print_records.h"
 #include "cmd/commands.h"
@@ -23,13 +24,19 @@ static const struct rpc delete_rpc = { SERVICE "BatchDeleteEntry", &pb__batch_de
 
 struct write_options {
 	struct cli_flags cli;
-	const char *data, *entry_id, *parent_id, *spiffe_id, *hint;
-	struct strings selectors, federates_with, dns_names;
-	bool downstream, admin, store_svid, node, no_prefetch, include_jti;
-	int64_t x509_svid_ttl, jwt_svid_ttl, expires_at;
+	const char *data, *entry_id, *parent_id, *spiffe_id;
+	struct strings selectors;
+	bool node, no_prefetch, include_jti;
+	struct entry_input in;
 };
 
+#define FLAG_TYPE_INT32 FLAG_TYPE_INT
+#define FLAG_TYPE_INT64 FLAG_TYPE_INT
+#define INPUT_FLAG(field, type, key, flag, label, is_ours, text)                                                       \
+	{ flag, FLAG_TYPE_##type, offsetof(struct write_options, in.field), "", .help = text, .ours = is_ours },
+
 #define WRITE_FLAGS                                                                                                    \
+	ENTRY_INPUT_FIELDS(INPUT_FLAG)                                                                                 \
 	CLI_FLAGS(struct write_options),                                                                               \
 		FLAG_STRING(struct write_options, data, "data", "",                                                    \
 			    "JSON file with the entries, or - for standard input"),                                    \
@@ -37,19 +44,6 @@ struct write_options {
 		FLAG_STRING(struct write_options, spiffe_id, "spiffeID", "",                                           \
 			    "SPIFFE ID to issue to matching workloads"),                                               \
 		FLAG_STRINGS(struct write_options, selectors, "selector", "Selector, as type:value (repeatable)"),     \
-		FLAG_STRINGS(struct write_options, federates_with, "federatesWith",                                    \
-			     "SPIFFE ID of a trust domain to federate with (repeatable)"),                             \
-		FLAG_BOOL(struct write_options, downstream, "downstream", "Mark the entry as a downstream server"),    \
-		FLAG_BOOL(struct write_options, admin, "admin", "Grant the SPIFFE ID access to the admin APIs"),       \
-		FLAG_BOOL(struct write_options, store_svid, "storeSVID", "Store the SVID with an SVIDStore plugin"),   \
-		FLAG_STRINGS(struct write_options, dns_names, "dns",                                                   \
-			     "DNS name to include in X509-SVIDs (repeatable)"),                                        \
-		FLAG_INT(struct write_options, x509_svid_ttl, "x509SVIDTTL", 0, "Lifetime of X509-SVIDs in seconds"),  \
-		FLAG_INT(struct write_options, jwt_svid_ttl, "jwtSVIDTTL", 0, "Lifetime of JWT-SVIDs in seconds"),     \
-		FLAG_INT(struct write_options, expires_at, "entryExpiry", 0,                                           \
-			 "Expiry time of the entry, in seconds since the Unix epoch"),                                 \
-		FLAG_STRING(struct write_options, hint, "hint", "",                                                    \
-			    "Hint that helps a workload choose between SVIDs"),                                        \
 		CLI_OURS(struct write_options, no_prefetch, "disableX509SVIDPrefetch", FLAG_TYPE_BOOL, NULL, 0,        \
 			 "Make agents fetch the X509-SVID only when a workload requests it"),                          \
 		CLI_OURS(struct write_options, include_jti, "jwtSVIDIncludeJTI", FLAG_TYPE_BOOL, NULL, 0,              \
@@ -64,7 +58,7 @@ static enum code check_create(const struct write_options *o, struct err *err)
 {
 	if (o->selectors.n == 0)
 		return invalid("at least one selector is required", err);
-	if (o->node && o->federates_with.n > 0)
+	if (o->node && o->in.federates_with.n > 0)
 		return invalid("node entries can not federate", err);
 	if (o->parent_id[0] == '\0' && !o->node)
 		return invalid("a parent ID is required if the node flag is not set", err);
@@ -86,9 +80,9 @@ static enum code check_both(const struct write_options *o, struct err *err)
 {
 	if (o->spiffe_id[0] == '\0')
 		return invalid("a SPIFFE ID is required", err);
-	if (o->x509_svid_ttl < 0)
+	if (o->in.x509_svid_ttl < 0)
 		return invalid("a positive x509-SVID TTL is required", err);
-	if (o->jwt_svid_ttl < 0)
+	if (o->in.jwt_svid_ttl < 0)
 		return invalid("a positive JWT-SVID TTL is required", err);
 	return CODE_OK;
 }
@@ -153,21 +147,12 @@ static enum code from_flags(const struct write_options *o, bool update, struct a
 {
 	pb__entry__init(entry);
 	TRY(convert_ids(o, update, entry, arena, err));
-	TRY(convert_ttl(o->x509_svid_ttl, "X509 SVID", &entry->x509_svid_ttl, err));
-	TRY(convert_ttl(o->jwt_svid_ttl, "JWT SVID", &entry->jwt_svid_ttl, err));
+	TRY(convert_ttl(o->in.x509_svid_ttl, "X509 SVID", &entry->x509_svid_ttl, err));
+	TRY(convert_ttl(o->in.jwt_svid_ttl, "JWT SVID", &entry->jwt_svid_ttl, err));
 	TRY(convert_selectors(&o->selectors, arena, &entry->selectors, &entry->n_selectors, err));
 	entry->id = o->entry_id;
-	entry->federates_with = o->federates_with.items;
-	entry->n_federates_with = o->federates_with.n;
-	entry->dns_names = o->dns_names.items;
-	entry->n_dns_names = o->dns_names.n;
-	entry->downstream = o->downstream;
-	entry->admin = o->admin;
-	entry->store_svid = o->store_svid;
-	entry->expires_at = o->expires_at;
-	entry->hint = o->hint;
 	set_attributes(o, entry, arena);
-	return CODE_OK;
+	return entry_input_copy(&o->in, entry, err);
 }
 
 /* --- calls: one for an entry that was given by flags, one for each part of a file --- */
@@ -245,9 +230,18 @@ static void end_results(struct writing *w)
 	buf_done(&w->json);
 }
 
-/* What is shown of one result. */
-static void show_written(struct writing *w, const Pb__Status *status, const Pb__Entry *entry)
+/* Completes and prints result `i` of a part. A failed result gets the entry that was sent. */
+static void take_result(struct writing *w, const struct entry_part *part, size_t i, Pb__Status **result_status,
+			Pb__Entry **result_entry)
 {
+	const Pb__Status *status = *result_status = status_of(*result_status, part->arena);
+	const Pb__Entry *entry;
+
+	if (status->code != CODE_OK && i < part->n)
+		*result_entry = part->entries[i];
+	entry = *result_entry;
+	if (cli_json(w->cli))
+		return;
 	if (status->code == CODE_OK) {
 		if (entry != NULL)
 			print_entry(stdout, entry);
@@ -272,15 +266,8 @@ static enum code create_part(void *ctx, const struct entry_part *part, struct er
 	request.entries = part->entries;
 	request.n_entries = part->n;
 	TRY(call_part(w, &create_rpc, part, &request, &reply, err));
-	for (size_t i = 0; i < reply->n_results; i++) {
-		Pb__BatchCreateEntryResponse__Result *result = reply->results[i];
-
-		result->status = status_of(result->status, part->arena);
-		if (result->status->code != CODE_OK && i < part->n)
-			result->entry = part->entries[i]; /* so that one sees what failed */
-		if (!cli_json(w->cli))
-			show_written(w, result->status, result->entry);
-	}
+	for (size_t i = 0; i < reply->n_results; i++)
+		take_result(w, part, i, &reply->results[i]->status, &reply->results[i]->entry);
 	if (cli_json(w->cli))
 		put_results(w, reply->results, reply->n_results);
 	return CODE_OK;
@@ -295,15 +282,8 @@ static enum code update_part(void *ctx, const struct entry_part *part, struct er
 	request.entries = part->entries;
 	request.n_entries = part->n;
 	TRY(call_part(w, &update_rpc, part, &request, &reply, err));
-	for (size_t i = 0; i < reply->n_results; i++) {
-		Pb__BatchUpdateEntryResponse__Result *result = reply->results[i];
-
-		result->status = status_of(result->status, part->arena);
-		if (result->status->code != CODE_OK && i < part->n)
-			result->entry = part->entries[i];
-		if (!cli_json(w->cli))
-			show_written(w, result->status, result->entry);
-	}
+	for (size_t i = 0; i < reply->n_results; i++)
+		take_result(w, part, i, &reply->results[i]->status, &reply->results[i]->entry);
 	if (cli_json(w->cli))
 		put_results(w, reply->results, reply->n_results);
 	return CODE_OK;

@@ -5,6 +5,7 @@
 
 #include "cli/input.h"
 #include "cmd/admin/convert.h"
+#include "cmd/admin/entry_input.h"
 #include "cmd/admin/entry_notes.h"
 #include "cmd/admin/json_read.h"
 
@@ -19,11 +20,9 @@ struct selector_data {
 
 struct entry_data {
 	struct json_list selectors; /* struct selector_data */
-	const char *parent_id, *spiffe_id, *entry_id, *hint;
-	int32_t x509_svid_ttl, jwt_svid_ttl;
-	struct strings federates_with, dns_names;
-	bool admin, downstream, store_svid;
-	int64_t expires_at, revision_number, created_at;
+	const char *parent_id, *spiffe_id, *entry_id;
+	int64_t revision_number, created_at;
+	struct entry_input in;
 	const struct json *attributes; /* struct attributes_data */
 };
 
@@ -50,26 +49,20 @@ static const struct json_field attributes_fields[] = {
 static const struct json_shape attributes_shape = { "common", "RegistrationEntry_AdditionalAttributes",
 						    sizeof(struct attributes_data), attributes_fields };
 
-static const struct json_field entry_fields[] = {
+#define INPUT_KEY(field, type, key, ...) { key, JSON_READ_##type, offsetof(struct entry_data, in.field), NULL },
+
+static const struct json_field entry_keys[] = {
 	{ "selectors", JSON_READ_OBJECTS, offsetof(struct entry_data, selectors), &selector_shape },
 	{ "parent_id", JSON_READ_STRING, offsetof(struct entry_data, parent_id), NULL },
 	{ "spiffe_id", JSON_READ_STRING, offsetof(struct entry_data, spiffe_id), NULL },
-	{ "x509_svid_ttl", JSON_READ_INT32, offsetof(struct entry_data, x509_svid_ttl), NULL },
-	{ "federates_with", JSON_READ_STRINGS, offsetof(struct entry_data, federates_with), NULL },
 	{ "entry_id", JSON_READ_STRING, offsetof(struct entry_data, entry_id), NULL },
-	{ "admin", JSON_READ_BOOL, offsetof(struct entry_data, admin), NULL },
-	{ "downstream", JSON_READ_BOOL, offsetof(struct entry_data, downstream), NULL },
-	{ "entryExpiry", JSON_READ_INT64, offsetof(struct entry_data, expires_at), NULL },
-	{ "dns_names", JSON_READ_STRINGS, offsetof(struct entry_data, dns_names), NULL },
 	{ "revision_number", JSON_READ_INT64, offsetof(struct entry_data, revision_number), NULL },
-	{ "store_svid", JSON_READ_BOOL, offsetof(struct entry_data, store_svid), NULL },
-	{ "jwt_svid_ttl", JSON_READ_INT32, offsetof(struct entry_data, jwt_svid_ttl), NULL },
-	{ "hint", JSON_READ_STRING, offsetof(struct entry_data, hint), NULL },
 	{ "created_at", JSON_READ_INT64, offsetof(struct entry_data, created_at), NULL },
 	{ "additional_attributes", JSON_READ_ANY, offsetof(struct entry_data, attributes), NULL },
+	ENTRY_INPUT_FIELDS(INPUT_KEY) /* the other fields */
 	{ 0 },
 };
-static const struct json_shape entry_shape = { "common", "RegistrationEntry", sizeof(struct entry_data), entry_fields };
+static const struct json_shape entry_shape = { "common", "RegistrationEntry", sizeof(struct entry_data), entry_keys };
 
 static const struct json_field entries_fields[] = {
 	{ "entries", JSON_READ_OBJECTS, offsetof(struct entries_data, entries), &entry_shape },
@@ -129,17 +122,7 @@ static enum code to_proto(const struct entry_data *data, struct arena *arena, Pb
 	TRY(parse_id(data->parent_id, "parent ID", arena, &out->parent_id, err));
 	copy_selectors(&data->selectors, out, arena);
 	out->id = data->entry_id;
-	out->hint = data->hint;
-	out->x509_svid_ttl = data->x509_svid_ttl;
-	out->jwt_svid_ttl = data->jwt_svid_ttl;
-	out->federates_with = data->federates_with.items;
-	out->n_federates_with = data->federates_with.n;
-	out->dns_names = data->dns_names.items;
-	out->n_dns_names = data->dns_names.n;
-	out->admin = data->admin;
-	out->downstream = data->downstream;
-	out->store_svid = data->store_svid;
-	out->expires_at = data->expires_at;
+	TRY(entry_input_copy(&data->in, out, err));
 	out->revision_number = data->revision_number;
 	out->created_at = data->created_at;
 	TRY(copy_attributes(data->attributes, out, arena, err));

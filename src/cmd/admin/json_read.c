@@ -120,10 +120,7 @@ static enum code read_int(const struct json *value, const struct where *where, v
 		return wrong_type(value, false, where, type, err);
 	if (!json_int64(value, &number) || (!wide && (number < INT32_MIN || number > INT32_MAX)))
 		return wrong_type(value, true, where, type, err);
-	if (wide)
-		*(int64_t *)member = number;
-	else
-		*(int32_t *)member = (int32_t)number;
+	*(int64_t *)member = number;
 	return CODE_OK;
 }
 

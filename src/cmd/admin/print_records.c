@@ -5,6 +5,8 @@
 #include "base/gotext.h"
 #include "base/gotime.h"
 #include "cli/print.h"
+#include "cmd/admin/entry_input.h"
+#include "proto/field.h"
 
 #include <inttypes.h>
 #include <stdarg.h>
@@ -29,6 +31,26 @@ static void put_flag(FILE *out, const char *label, protobuf_c_boolean set)
 		fprintf(out, "%s: true\n", label);
 }
 
+/* Prints one line for each value of the field, and none for its default. */
+static void put_field(FILE *out, const char *label, const Pb__Entry *entry, const char *name)
+{
+	const ProtobufCFieldDescriptor *field =
+		protobuf_c_message_descriptor_get_field_by_name(&pb__entry__descriptor, name);
+	size_t n;
+
+	if (label == NULL || !field_is_set(entry, field))
+		return;
+	if (field->type == PROTOBUF_C_TYPE_BOOL)
+		fprintf(out, "%-17s: true\n", label);
+	else if (field->type != PROTOBUF_C_TYPE_STRING)
+		fprintf(out, "%-17s: %" PRId64 "\n", label, field_number(entry, field));
+	else
+		for (const char **item = field_items(entry, field, &n); n > 0; n--)
+			fprintf(out, "%-17s: %s\n", label, printable(*item++));
+}
+
+#define PUT_FIELD(field, type, key, flag, label, ...) put_field(out, label, entry, #field);
+
 void print_entry(FILE *out, const Pb__Entry *entry)
 {
 	char when[GO_TIME_MAX];
@@ -45,14 +67,7 @@ void print_entry(FILE *out, const Pb__Entry *entry)
 	for (size_t i = 0; i < entry->n_selectors; i++)
 		fprintf(out, "Selector         : %s:%s\n", printable(entry->selectors[i]->type),
 			printable(entry->selectors[i]->value));
-	for (size_t i = 0; i < entry->n_federates_with; i++)
-		fprintf(out, "FederatesWith    : %s\n", printable(entry->federates_with[i]));
-	for (size_t i = 0; i < entry->n_dns_names; i++)
-		fprintf(out, "DNS name         : %s\n", printable(entry->dns_names[i]));
-	put_flag(out, "Admin            ", entry->admin);
-	put_flag(out, "StoreSvid        ", entry->store_svid);
-	if (entry->hint[0] != '\0')
-		fprintf(out, "Hint             : %s\n", printable(entry->hint));
+	ENTRY_INPUT_FIELDS(PUT_FIELD)
 	if (entry->additional_attributes != NULL) {
 		put_flag(out, "DisableX509SvidPrefetch", entry->additional_attributes->disable_x509_svid_prefetch);
 		put_flag(out, "JwtSvidIncludeJti", entry->additional_attributes->jwt_svid_include_jti);

@@ -8,6 +8,7 @@
 #include "cli/terminal.h"
 #include "cmd/commands.h"
 #include "cmd/migrate/move.h"
+#include "proto/entry_fields.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -96,7 +97,13 @@ static void print_report(FILE *out, const struct job *job, const char *where)
 {
 	const struct export_report *r = &job->report;
 	const struct config *config = &job->config;
+	OWN_BUF lost = { 0 };
 
+	ENTRY_FIELDS_FOR (field)
+		if (mask_has(r->lost_fields, field->id))
+			buf_printf(&lost, "%s%s", lost.len > 0 ? ", " : "",
+				   field->id == ENTRY_ATTRIBUTES ? "-disableX509SVIDPrefetch and -jwtSVIDIncludeJTI"
+								 : field->name);
 	move_print(out, "Exported", "revision %" PRIu64 " to %s", r->revision, where);
 	move_print(out, "Counts", "entries %" PRIu64 ", agents %" PRIu64 ", federated bundles %" PRIu64 ", relationships %" PRIu64 ", join tokens %" PRIu64,
 		   r->entries, r->agents, r->bundles, r->relationships, r->tokens);
@@ -110,8 +117,8 @@ static void print_report(FILE *out, const struct job *job, const char *where)
 			   "%" PRIu64 " unused join %s (only hashes are stored); generate new ones on SPIRE",
 			   r->lost_tokens, cli_plural(r->lost_tokens, "token", "tokens"));
 	if (r->lost_attributes > 0)
-		move_print(out, "Lost", "-disableX509SVIDPrefetch and -jwtSVIDIncludeJTI settings of %" PRIu64 " %s",
-			   r->lost_attributes, cli_plural(r->lost_attributes, "entry", "entries"));
+		move_print(out, "Lost", "%s settings of %" PRIu64 " %s", buf_text(&lost), r->lost_attributes,
+			   cli_plural(r->lost_attributes, "entry", "entries"));
 	if (config->cluster.enabled || config->naming.mode != NAMING_OFF || config->registrar != NULL || config->istio != NULL)
 		move_print(out, "Configuration", "remove these blocks, which SPIRE does not support:%s%s%s%s",
 			   config->cluster.enabled ? " cluster {}" : "",

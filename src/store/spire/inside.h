@@ -8,16 +8,20 @@
 #define SCHEME "spiffe://"
 
 enum column_type { COLUMN_ID, COLUMN_INT, COLUMN_BIGINT, COLUMN_BOOL, COLUMN_TEXT, COLUMN_BLOB, COLUMN_TIME };
-enum { COLUMNS_MAX = 16, STATEMENTS_MAX = 24, AGENT_BACKDATE_S = 10 /* an SVID begins so long before it is signed */ };
+enum { COLUMNS_MAX = 24, STATEMENTS_MAX = 24, AGENT_BACKDATE_S = 10 /* an SVID begins so long before it is signed */ };
 
 struct spire_table {
 	const char *name;
 	struct spire_column {
 		const char *name; /* NULL: the end */
 		enum column_type type;
-		bool later; /* SPIRE_SCHEMA has it not yet */
+		/* The field of Entry that the column holds. Outside registered_entries, this is a repeated string
+		 * with a row for each value, and the table has the columns of dns_names. */
+		const char *field;
+		bool later; /* SPIRE_SCHEMA lacks the column: it is imported if present, and not exported */
 	} columns[COLUMNS_MAX];
 	bool is_hint; /* for SPIRE's caches: not read, and left empty */
+	bool later;   /* as for a column */
 };
 extern const struct spire_table spire_tables[]; /* ended by one without a name */
 
@@ -34,7 +38,7 @@ struct spire {
 /* open.c */
 enum code spire_open_scratch(const char *name, struct spire **out, struct err *err); /* temporary, with the columns of all schemas */
 enum code spire_read_about(struct spire *spire, struct err *err);
-/* `sql` is a constant, compiled once; `values` has one for each of its parameters, and lives as long as the query. */
+/* Each `sql` is compiled once; `values` has one for each of its parameters, and lives as long as the query. */
 enum code spire_query(struct spire *spire, const char *sql, const struct cell *values, struct query *out, struct err *err);
 enum code spire_query_once(struct spire *spire, const char *sql, struct query *out, struct err *err);
 enum code spire_run(struct spire *spire, const char *sql, const struct cell *values, struct err *err);
@@ -42,6 +46,8 @@ enum code spire_damaged(const struct spire *spire, const char *what, const char 
 
 /* tables.c */
 const struct spire_table *spire_table(const char *name); /* NULL: none of SPIRE's */
+const ProtobufCFieldDescriptor *spire_field(const struct spire_column *column); /* NULL: it holds no field of Entry */
+const struct spire_column *spire_list_column(const struct spire_table *table);  /* NULL: it holds no list of Entry */
 /* A column that the source has: it counts in *seen. NULL: an unknown one, which is noted. */
 const struct spire_column *spire_see_column(struct spire *spire, const struct spire_table *table, const char *name, unsigned *seen);
 enum code spire_check_seen(const struct spire *spire, const struct spire_table *table, unsigned seen, struct err *err);

@@ -61,12 +61,12 @@ enum code spire_query(struct spire *spire, const char *sql, const struct cell *v
 {
 	size_t at = 0;
 
-	while (spire->kept[at].sql != NULL && spire->kept[at].sql != sql)
+	while (spire->kept[at].sql != NULL && strcmp(spire->kept[at].sql, sql) != 0)
 		at++;
 	assert(at < STATEMENTS_MAX - 1);
 	if (spire->kept[at].sql == NULL) {
 		TRY(spire_query_once(spire, sql, out, err));
-		spire->kept[at].sql = sql;
+		spire->kept[at].sql = arena_strdup(spire->arena, sql);
 		spire->kept[at].statement = out->statement;
 	}
 	*out = (struct query){ .db = &spire->db, .statement = spire->kept[at].statement };

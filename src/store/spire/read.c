@@ -155,43 +155,70 @@ static enum code read_relationship(struct reading *r, const struct query *q, str
 
 /* --- entries --- */
 
+static bool has_column(const struct spire *spire, const char *table, const char *column)
+{
+	return sqlite3_table_column_metadata(spire->db.handle, NULL, table, column, NULL, NULL, NULL, NULL, NULL) ==
+	       SQLITE_OK;
+}
+
 static enum code read_lists(struct reading *r, struct cell id, Pb__Entry *entry, struct err *err)
 {
 	TRY(read_selectors(r, "SELECT type, value FROM selectors WHERE registered_entry_id = ? ORDER BY id", id, &entry->selectors,
 			   &entry->n_selectors, err));
-	/* The first one becomes the CN. */
-	TRY(read_texts(r, "SELECT value FROM dns_names WHERE registered_entry_id = ? ORDER BY id", id, &entry->dns_names, &entry->n_dns_names, err));
+	for (const struct spire_table *table = spire_tables; table->name != NULL; table++) {
+		const struct spire_column *list = spire_list_column(table);
+		const char *sql;
+
+		if (list == NULL || (table->later && !has_column(r->spire, table->name, list->name)))
+			continue;
+		/* The order matters: the first DNS name becomes the CN. */
+		sql = arena_printf(r->arena, "SELECT %s FROM %s WHERE registered_entry_id = ? ORDER BY id", list->name,
+				   table->name);
+		TRY(read_texts(r, sql, id, field_value(entry, spire_field(list)), field_count(entry, spire_field(list)),
+			       err));
+	}
 	return read_texts(r,
 			  "SELECT substr(trust_domain, length('" SCHEME "') + 1) FROM federated_registration_entries"
 			  " CROSS JOIN bundles ON bundles.id = bundle_id WHERE registered_entry_id = ? ORDER BY 1",
 			  id, &entry->federates_with, &entry->n_federates_with, err);
 }
 
-#define ENTRY_COLUMNS "id, entry_id, spiffe_id, parent_id, ttl, jwt_svid_ttl, admin, downstream, store_svid, expiry, hint, revision_number, created_at"
+static enum code read_field(struct reading *r, const struct query *q, int at, const struct spire_column *column,
+			    Pb__Entry *entry, struct err *err)
+{
+	const ProtobufCFieldDescriptor *field = spire_field(column);
+	void *value = field_value(entry, field);
+
+	if (column->type == COLUMN_TIME)
+		return read_time(r, q, at, 500, value, err); /* SPIRE reports the nearest second */
+	if (column->type == COLUMN_BLOB) {
+		*(void **)value = message_unpack(field->descriptor, column_blob(q, at), r->arena);
+		if (*(void **)value == NULL)
+			return spire_damaged(r->spire, "cannot parse the additional attributes of entry ", entry->id,
+					     err);
+	} else if (field->descriptor == &pb__spiffeid__descriptor) {
+		*(Pb__SPIFFEID **)value = own_id(r, column_text(q, at));
+	} else if (column->type == COLUMN_TEXT) {
+		*(const char **)value = column_text(q, at);
+	} else if (field->type == PROTOBUF_C_TYPE_INT64) {
+		*(int64_t *)value = column_int(q, at);
+	} else {
+		*(int32_t *)value = column->type == COLUMN_BOOL ? column_int(q, at) != 0 : (int32_t)column_int(q, at);
+	}
+	return CODE_OK;
+}
 
 static enum code read_entry(struct reading *r, const struct query *q, struct err *err)
 {
-	Pb__Entry__AdditionalAttributes *more = message_unpack(&pb__entry__additional_attributes__descriptor, column_blob(q, 13), r->arena);
+	const struct spire_column *columns = spire_table("registered_entries")->columns;
 	Pb__Entry entry = PB__ENTRY__INIT;
 
-	entry.id = column_text(q, 1);
-	entry.spiffe_id = own_id(r, column_text(q, 2));
-	entry.parent_id = own_id(r, column_text(q, 3));
-	entry.x509_svid_ttl = (int32_t)column_int(q, 4);
-	entry.jwt_svid_ttl = (int32_t)column_int(q, 5);
-	entry.admin = column_int(q, 6) != 0;
-	entry.downstream = column_int(q, 7) != 0;
-	entry.store_svid = column_int(q, 8) != 0;
-	entry.expires_at = column_int(q, 9);
-	entry.hint = column_text(q, 10);
-	entry.revision_number = column_int(q, 11);
-	TRY(read_time(r, q, 12, 500, &entry.created_at, err)); /* SPIRE tells the nearest second */
-	if (more == NULL)
-		return spire_damaged(r->spire, "cannot parse the additional attributes of entry ", entry.id, err);
-	entry.additional_attributes = more->disable_x509_svid_prefetch || more->jwt_svid_include_jti ? more : NULL;
+	for (int i = 0; columns[i].name != NULL; i++)
+		if (columns[i].field != NULL)
+			TRY(read_field(r, q, i, &columns[i], &entry, err));
 	TRY(read_lists(r, INT(column_int(q, 0)), &entry, err));
 	if (entry.id[0] != '\0' && entry.spiffe_id != NULL && entry.parent_id != NULL && entry.n_selectors > 0)
-		return put(r, SNAPSHOT_ENTRY, &entry, err);
+		return put(r, SNAPSHOT_ENTRY, entry_normalized(&entry, r->arena), err);
 	if (r->left->entries++ == 0)
 		r->left->first_entry = arena_strdup(r->spire->arena, entry.id);
 	return CODE_OK;
@@ -255,26 +282,36 @@ static enum code read_token(struct reading *r, const struct query *q, struct err
 /* --- all of them --- */
 
 static const struct part {
-	const char *table, *columns;
+	const char *table, *columns; /* columns: NULL for those of tables.c */
 	enum code (*read)(struct reading *r, const struct query *q, struct err *err);
 	const char *later; /* one more column, where the table has it; else NULL stands there */
 } parts[] = {
 	{ "bundles", "trust_domain, data", read_bundle },
-	{ "federated_trust_domains", "trust_domain, bundle_endpoint_url, bundle_endpoint_profile, endpoint_spiffe_id", read_relationship },
-	{ "registered_entries", ENTRY_COLUMNS, read_entry, "additional_attributes" },
+	{ "federated_trust_domains", "trust_domain, bundle_endpoint_url, bundle_endpoint_profile, endpoint_spiffe_id",
+	  read_relationship },
+	{ "registered_entries", NULL, read_entry },
 	{ "attested_node_entries", AGENT_COLUMNS, read_agent, "agent_version" },
 	{ "join_tokens", "token, expiry", read_token },
 };
 
+/* The column's name, or NULL as an SQL expression if the source lacks the column. */
+static const char *if_present(const struct spire *spire, const char *table, const char *column)
+{
+	return column != NULL && has_column(spire, table, column) ? column : "NULL";
+}
+
 static enum code read_part(const struct reading *all, const struct part *part, struct err *err)
 {
+	const struct spire_column *column = spire_table(part->table)->columns;
 	struct spire *spire = all->spire;
-	bool has_later = part->later != NULL &&
-			 sqlite3_table_column_metadata(spire->db.handle, NULL, part->table, part->later, NULL, NULL, NULL, NULL, NULL) == SQLITE_OK;
-	const char *sql = arena_printf(spire->arena, "SELECT %s, %s FROM %s ORDER BY id", part->columns, has_later ? part->later : "NULL", part->table);
+	OWN_BUF sql = { 0 };
 	OWN_QUERY q = { 0 };
 
-	TRY(spire_query_once(spire, sql, &q, err));
+	buf_printf(&sql, "SELECT %s", part->columns != NULL ? part->columns : "id");
+	while (part->columns == NULL && (++column)->name != NULL)
+		buf_printf(&sql, ", %s", if_present(spire, part->table, column->field != NULL ? column->name : NULL));
+	buf_printf(&sql, ", %s FROM %s ORDER BY id", if_present(spire, part->table, part->later), part->table);
+	TRY(spire_query_once(spire, buf_text(&sql), &q, err));
 	for (;;) {
 		OWN_STRUCT(arena) arena = arena_new();
 		struct reading r = *all;

@@ -50,7 +50,8 @@ enum code spire_read_journals(struct spire *spire, struct arena *arena, Pb__Snap
 enum code spire_create(const char *path, struct spire **out, struct err *err);
 enum code spire_put_bundle(struct spire *spire, const Pb__Bundle *bundle, struct err *err); /* before the entries that name it */
 enum code spire_put_relationship(struct spire *spire, const Pb__FederationRelationship *relationship, struct err *err);
-enum code spire_put_entry(struct spire *spire, const Pb__Entry *entry, struct err *err);
+/* *lost: the set (proto/mask.h) of the fields that the entry sets and SPIRE_SCHEMA cannot hold. */
+enum code spire_put_entry(struct spire *spire, const Pb__Entry *entry, uint32_t *lost, struct err *err);
 struct agent_record;
 enum code spire_put_agent(struct spire *spire, const struct agent_record *agent, Pb__Selector *const *selectors, size_t n,
 			  struct err *err);

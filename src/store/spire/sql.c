@@ -82,7 +82,7 @@ enum code spire_print_sql(struct spire *spire, enum spire_dialect dialect, FILE 
 {
 	fputs(beginnings[dialect], out);
 	for (const struct spire_table *table = spire_tables; table->name != NULL; table++)
-		if (strcmp(table->name, "migrations") != 0)
+		if (strcmp(table->name, "migrations") != 0 && !table->later)
 			TRY(print_table(spire, table, dialect, out, err));
 	if (!ferror(out))
 		fputs("COMMIT;\n", out);

@@ -14,21 +14,24 @@ const struct spire_table spire_tables[] = {
 	{ "migrations", { ROW, { "version", COLUMN_INT }, { "code_version", COLUMN_TEXT } } },
 	{ "bundles", { ROW, { "trust_domain", COLUMN_TEXT }, { "data", COLUMN_BLOB } } },
 	{ "registered_entries",
-	  { ROW,
-	    { "entry_id", COLUMN_TEXT },
-	    { "spiffe_id", COLUMN_TEXT },
-	    { "parent_id", COLUMN_TEXT },
-	    { "ttl", COLUMN_INT },
-	    { "admin", COLUMN_BOOL },
-	    { "downstream", COLUMN_BOOL },
-	    { "expiry", COLUMN_BIGINT },
-	    { "revision_number", COLUMN_BIGINT },
-	    { "store_svid", COLUMN_BOOL },
-	    { "hint", COLUMN_TEXT },
-	    { "jwt_svid_ttl", COLUMN_INT },
-	    { "additional_attributes", COLUMN_BLOB, .later = true } } },
-	{ "selectors", { ROW, { "registered_entry_id", COLUMN_INT }, { "type", COLUMN_TEXT }, { "value", COLUMN_TEXT } } },
-	{ "dns_names", { ROW, { "registered_entry_id", COLUMN_INT }, { "value", COLUMN_TEXT } } },
+	  { { "id", COLUMN_ID },
+	    { "created_at", COLUMN_TIME, "created_at" },
+	    { "updated_at", COLUMN_TIME },
+	    { "entry_id", COLUMN_TEXT, "id" },
+	    { "spiffe_id", COLUMN_TEXT, "spiffe_id" },
+	    { "parent_id", COLUMN_TEXT, "parent_id" },
+	    { "ttl", COLUMN_INT, "x509_svid_ttl" },
+	    { "admin", COLUMN_BOOL, "admin" },
+	    { "downstream", COLUMN_BOOL, "downstream" },
+	    { "expiry", COLUMN_BIGINT, "expires_at" },
+	    { "revision_number", COLUMN_BIGINT, "revision_number" },
+	    { "store_svid", COLUMN_BOOL, "store_svid" },
+	    { "hint", COLUMN_TEXT, "hint" },
+	    { "jwt_svid_ttl", COLUMN_INT, "jwt_svid_ttl" },
+	    { "additional_attributes", COLUMN_BLOB, "additional_attributes", .later = true } } },
+	{ "selectors",
+	  { ROW, { "registered_entry_id", COLUMN_INT }, { "type", COLUMN_TEXT }, { "value", COLUMN_TEXT } } },
+	{ "dns_names", { ROW, { "registered_entry_id", COLUMN_INT }, { "value", COLUMN_TEXT, "dns_names" } } },
 	{ "federated_registration_entries", { { "bundle_id", COLUMN_INT }, { "registered_entry_id", COLUMN_INT } } },
 	{ "attested_node_entries",
 	  { ROW,
@@ -40,7 +43,8 @@ const struct spire_table spire_tables[] = {
 	    { "new_expires_at", COLUMN_TIME },
 	    { "can_reattest", COLUMN_BOOL },
 	    { "agent_version", COLUMN_TEXT, .later = true } } },
-	{ "node_resolver_map_entries", { ROW, { "spiffe_id", COLUMN_TEXT }, { "type", COLUMN_TEXT }, { "value", COLUMN_TEXT } } },
+	{ "node_resolver_map_entries",
+	  { ROW, { "spiffe_id", COLUMN_TEXT }, { "type", COLUMN_TEXT }, { "value", COLUMN_TEXT } } },
 	{ "join_tokens", { ROW, { "token", COLUMN_TEXT }, { "expiry", COLUMN_BIGINT } } },
 	{ "federated_trust_domains",
 	  { ROW,
@@ -50,7 +54,10 @@ const struct spire_table spire_tables[] = {
 	    { "endpoint_spiffe_id", COLUMN_TEXT },
 	    { "implicit", COLUMN_BOOL } } },
 	{ "ca_journals",
-	  { ROW, { "data", COLUMN_BLOB }, { "active_x509_authority_id", COLUMN_TEXT }, { "active_jwt_authority_id", COLUMN_TEXT } } },
+	  { ROW,
+	    { "data", COLUMN_BLOB },
+	    { "active_x509_authority_id", COLUMN_TEXT },
+	    { "active_jwt_authority_id", COLUMN_TEXT } } },
 	{ "registered_entries_events", { ROW, { "entry_id", COLUMN_TEXT } }, .is_hint = true },
 	{ "attested_node_entries_events", { ROW, { "spiffe_id", COLUMN_TEXT } }, .is_hint = true },
 	{ 0 },
@@ -58,7 +65,12 @@ const struct spire_table spire_tables[] = {
 
 /* By SPIRE's names: its later migrations look for them. */
 static const struct {
-	enum { UNIQUE, READ, SPIRES } use; /* READ: read.c needs it; SPIRES: nobody else does */
+	enum {
+		UNIQUE,
+		READ,
+		SPIRES,
+		LATER
+	} use; /* READ: read.c needs it; SPIRES: only SPIRE does; LATER: see `later` */
 	const char *name, *on;
 } indexes[] = {
 	{ UNIQUE, "uix_bundles_trust_domain", "bundles(trust_domain)" },
@@ -88,6 +100,20 @@ const struct spire_table *spire_table(const char *name)
 	return NULL;
 }
 
+const ProtobufCFieldDescriptor *spire_field(const struct spire_column *column)
+{
+	if (column->field == NULL)
+		return NULL;
+	return protobuf_c_message_descriptor_get_field_by_name(&pb__entry__descriptor, column->field);
+}
+
+const struct spire_column *spire_list_column(const struct spire_table *table)
+{
+	const struct spire_column *value = &table->columns[4]; /* after ROW and registered_entry_id */
+
+	return value->field != NULL && value[1].name == NULL ? value : NULL;
+}
+
 const struct spire_column *spire_see_column(struct spire *spire, const struct spire_table *table, const char *name, unsigned *seen)
 {
 	enum { TOLD_MAX = 500 };
@@ -108,7 +134,7 @@ const struct spire_column *spire_see_column(struct spire *spire, const struct sp
 enum code spire_check_seen(const struct spire *spire, const struct spire_table *table, unsigned seen, struct err *err)
 {
 	for (unsigned i = 0; table->columns[i].name != NULL; i++)
-		if ((seen & 1U << i) == 0 && !table->columns[i].later)
+		if ((seen & 1U << i) == 0 && !table->columns[i].later && !(table->later && seen == 0))
 			return err_set(err, CODE_FAILED_PRECONDITION,
 				       "\"%s\"%s lacks the column %s.%s: this version supports the datastores of SPIRE "
 				       "1.8 to 1.16",
@@ -132,6 +158,8 @@ enum code spire_make_tables(struct spire *spire, bool scratch, struct err *err)
 	for (const struct spire_table *table = spire_tables; table->name != NULL; table++) {
 		const struct spire_column *first = table->columns;
 
+		if (table->later && !scratch)
+			continue;
 		buf_printf(&sql, "CREATE TABLE \"%s\" ", table->name);
 		for (const struct spire_column *column = first; column->name != NULL; column++)
 			if (scratch || !column->later)
@@ -142,7 +170,7 @@ enum code spire_make_tables(struct spire *spire, bool scratch, struct err *err)
 		buf_puts(&sql, ");");
 	}
 	for (size_t i = 0; i < sizeof indexes / sizeof indexes[0]; i++)
-		if (!scratch || indexes[i].use != SPIRES)
+		if (indexes[i].use != (scratch ? SPIRES : LATER))
 			buf_printf(&sql, "CREATE %sINDEX %s ON %s;", indexes[i].use == UNIQUE ? "UNIQUE " : "", indexes[i].name, indexes[i].on);
 	return db_exec(&spire->db, buf_text(&sql), err);
 }
