@@ -193,11 +193,11 @@ static void must(int status, const char *what)
 	abort();
 }
 
-struct loop *loop_new(const char *name)
+struct loop *loop_new_private(const char *name)
 {
 	struct loop *loop = xcalloc(1, sizeof *loop);
 
-	signal(SIGPIPE, SIG_IGN);
+	list_init(&loop->link);
 	snprintf(loop->name, sizeof loop->name, "%s", name);
 	tasks_init(&loop->tasks);
 	pthread_mutex_init(&loop->jobs_lock, NULL);
@@ -216,6 +216,14 @@ struct loop *loop_new(const char *name)
 	uv_check_start(&loop->after, on_after);
 	loop->timer_at_ms = INT64_MAX;
 	loop->last_turn_ms = loop->steady_since_ms = clock_mono_ms();
+	return loop;
+}
+
+struct loop *loop_new(const char *name)
+{
+	struct loop *loop = loop_new_private(name);
+
+	signal(SIGPIPE, SIG_IGN);
 	pthread_mutex_lock(&loops_lock);
 	list_push(&loops, &loop->link);
 	pthread_mutex_unlock(&loops_lock);
@@ -233,6 +241,31 @@ void loop_run(struct loop *loop)
 		uv_run(&loop->uv, UV_RUN_DEFAULT);
 	atomic_store(&loop->runs, false);
 	self = outer;
+}
+
+struct root_task {
+	void (*run)(void *arg);
+	void *arg;
+};
+
+static void run_root_task(void *arg)
+{
+	const struct root_task *task = arg;
+
+	task->run(task->arg);
+	self->ended = true;
+	uv_stop(&self->uv);
+}
+
+bool loop_run_task(struct loop *loop, void (*run)(void *arg), void *arg)
+{
+	struct root_task task = { run, arg };
+
+	if (task_spawn(loop, loop->name, run_root_task, &task) == NULL)
+		return false;
+	loop_run(loop);
+	loop->ended = false;
+	return true;
 }
 
 static void *thread_main(void *arg)

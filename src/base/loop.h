@@ -29,6 +29,12 @@ void loop_join(struct loop *loop); /* waits for the thread of loop_start; harmle
 void loop_free(struct loop *loop); /* one that does not run (NULL is fine); nobody may post to it any more. Delivers
 				      what was posted since, closes handles that are still open */
 
+/* A loop for blocking code, which runs only inside loop_run_task. Unlike loop_new it leaves SIGPIPE alone, and
+ * loops_each does not list it. It may move between threads. */
+struct loop *loop_new_private(const char *name);
+/* Runs `run(arg)` as a task, and the loop until that task returns. Not from a task. False: no task could start. */
+bool loop_run_task(struct loop *loop, void (*run)(void *arg), void *arg);
+
 uv_loop_t *loop_uv(struct loop *loop);
 struct loop *loop_self(void); /* the loop of this thread, or NULL */
 const char *loop_name(const struct loop *loop);

@@ -6,6 +6,7 @@
 
 #include "ca/chain.h"
 
+#include "base/clock.h"
 #include "base/gotext.h"
 #include "base/gotime.h"
 #include "base/log.h"
@@ -396,4 +397,15 @@ enum code chain_verify(X509 *leaf, const struct certs *intermediates, const stru
 	if (search.found)
 		return CODE_OK;
 	return search.told ? CODE_PERMISSION_DENIED : tell_unknown(&search);
+}
+
+enum code chain_verify_presented(X509 *leaf, STACK_OF(X509) * chain, const struct certs *roots, struct err *err)
+{
+	OWN_CERTS intermediates = { 0 };
+	OWN_CERTS issuers = { 0 };
+
+	for (int i = 0; i < sk_X509_num(chain); i++)
+		if (sk_X509_value(chain, i) != leaf && X509_up_ref(sk_X509_value(chain, i)) == 1)
+			certs_add(&intermediates, sk_X509_value(chain, i));
+	return chain_verify(leaf, &intermediates, roots, clock_wall_s(), &issuers, err);
 }

@@ -35,4 +35,7 @@ enum code certs_read(struct span text, const char *name, struct certs *out, stru
 enum code chain_verify(X509 *leaf, const struct certs *intermediates, const struct certs *roots, int64_t now_s,
 		       struct certs *issuers, struct err *err);
 
+/* chain_verify at the current time, for the certificates that a TLS peer presented. `chain` may include the leaf. */
+enum code chain_verify_presented(X509 *leaf, STACK_OF(X509) * chain, const struct certs *roots, struct err *err);
+
 #endif

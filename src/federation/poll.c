@@ -7,8 +7,8 @@
 #include "base/id.h"
 #include "base/log.h"
 #include "bundle/consul.h"
-#include "ca/chain.h"
 #include "ca/leaf.h"
+#include "ca/svid.h"
 #include "raft/replica.h"
 
 #include <inttypes.h>
@@ -30,55 +30,6 @@ enum {
 };
 
 OWNABLE(X509, X509_free)
-
-/* --- the endpoint's certificate (https_spiffe) --- */
-
-struct expected {
-	struct certs roots; /* of the trust domain of: */
-	const char *id;
-};
-
-static void add_roots(struct certs *roots, const Pb__Bundle *bundle)
-{
-	for (size_t i = 0; i < bundle->n_x509_authorities; i++) {
-		const uint8_t *at = bundle->x509_authorities[i]->asn1.data;
-		const uint8_t *end = at + bundle->x509_authorities[i]->asn1.len;
-
-		while (at < end) { /* what people put there may be several, or none */
-			X509 *cert = d2i_X509(NULL, &at, end - at);
-
-			if (cert == NULL)
-				break;
-			certs_add(roots, cert);
-		}
-	}
-	ERR_clear_error();
-}
-
-static enum code verify_endpoint(void *ctx, X509 *leaf, STACK_OF(X509) * chain, struct err *err)
-{
-	const struct expected *expected = ctx;
-	OWN_STRUCT(arena) arena = arena_new();
-	OWN_CERTS between = { 0 };
-	OWN_CERTS ignored = { 0 };
-	struct spiffe_id id;
-
-	TRY(leaf_id(leaf, arena, &id, err));
-	TRY(leaf_check(leaf, err));
-	if (strcmp(id.text, expected->id) != 0)
-		return err_set(err, CODE_PERMISSION_DENIED, "unexpected ID \"%s\"", id.text);
-	for (int i = 0; i < sk_X509_num(chain); i++) {
-		X509 *cert = sk_X509_value(chain, i);
-
-		if (cert == leaf)
-			continue;
-		X509_up_ref(cert);
-		certs_add(&between, cert);
-	}
-	if (chain_verify(leaf, &between, &expected->roots, clock_wall_s(), &ignored, err) != CODE_OK)
-		return err_wrap(err, CODE_PERMISSION_DENIED, "x509svid: could not verify leaf certificate");
-	return CODE_OK;
-}
 
 /* --- fetching --- */
 
@@ -129,13 +80,13 @@ static enum code judge_failure(const struct poll *poll, const struct fetch_answe
 	return err_wrap(err, rc, "failed to fetch bundle");
 }
 
-static enum code get_document(const struct poll *poll, struct expected *expected, struct fetch_answer *answer,
+static enum code get_document(const struct poll *poll, struct svid_trust *trust, struct fetch_answer *answer,
 			      struct err *err)
 {
 	const struct fetch_request request = {
 		.url = poll->url,
-		.verify = poll->endpoint_id == NULL ? NULL : verify_endpoint,
-		.ctx = expected,
+		.verify = poll->endpoint_id == NULL ? NULL : svid_verify_peer,
+		.ctx = trust,
 		.max = DOCUMENT_MAX,
 		.timeout_ms = fault_number("federation.fetch_ms", FETCH_MS),
 		.anywhere = poll->follow_redirects,
@@ -263,29 +214,26 @@ static enum code store_bundle(const struct poll *poll, Pb__Bundle *bundle, struc
 	return CODE_OK;
 }
 
-static enum code fetch_bundle(const struct poll *poll, struct expected *expected, struct poll_found *found,
+static enum code fetch_bundle(const struct poll *poll, struct svid_trust *trust, struct poll_found *found,
 			      Pb__Bundle **out, struct err *err)
 {
 	OWN_FETCH_ANSWER answer = { 0 };
 
-	TRY(get_document(poll, expected, &answer, err));
+	TRY(get_document(poll, trust, &answer, err));
 	return read_document(poll, &answer, found->known, &found->passed, out, err);
 }
 
-static enum code poll_with(const struct poll *poll, struct expected *expected, struct poll_found *found,
-			   struct err *err)
+enum code poll_bundle(const struct poll *poll, struct poll_found *found, struct err *err)
 {
 	Pb__Bundle *bundle, *endpoint = NULL;
 	struct spiffe_id id = { 0 };
 	enum code rc;
 
+	*found = (struct poll_found){ .passed = { .why = "" } };
 	if (poll->endpoint_id != NULL)
 		TRY(id_parse(poll->endpoint_id, poll->arena, &id, err));
 	TRY(read_stored(poll, id.td, &found->known, &endpoint, err));
-	expected->id = id.text;
-	if (endpoint != NULL)
-		add_roots(&expected->roots, endpoint);
-	rc = fetch_bundle(poll, expected, found, &bundle, err);
+	rc = fetch_bundle(poll, &(struct svid_trust){ .id = id.text, .bundle = endpoint }, found, &bundle, err);
 	if (rc != CODE_OK)
 		return rc == CODE_CANCELLED ? rc : err_wrap(err, rc, "failed to fetch federated bundle from endpoint");
 	if (found->known != NULL && same_bundle(found->known, bundle))
@@ -297,17 +245,6 @@ static enum code poll_with(const struct poll *poll, struct expected *expected, s
 	found->changed = true;
 	found->known = bundle;
 	return CODE_OK;
-}
-
-enum code poll_bundle(const struct poll *poll, struct poll_found *found, struct err *err)
-{
-	struct expected expected = { 0 };
-	enum code rc;
-
-	*found = (struct poll_found){ .passed = { .why = "" } };
-	rc = poll_with(poll, &expected, found, err);
-	certs_done(&expected.roots);
-	return rc;
 }
 
 /* --- when again --- */

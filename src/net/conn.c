@@ -244,7 +244,7 @@ static void push(struct conn *conn)
 {
 	struct buf *gathered = &conn->pool->gathered;
 
-	if (gathered->len == 0)
+	if (gathered->len == 0 || conn->state != OPEN)
 		return;
 	if (conn->tls == NULL)
 		send_or_keep(conn, gathered->data, gathered->len);
@@ -359,6 +359,7 @@ static void begin_flush(struct conn *conn)
 	if (conn->tls != NULL) {
 		tls_goodbye(conn->tls);
 		send_wire(conn);
+		tls_session_free(TAKE(conn->tls)); /* its context may be freed before the peer closes */
 	}
 	if (conn->broken) {
 		destroy(conn);

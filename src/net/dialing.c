@@ -1,14 +1,17 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* A race (net/race.h) on a loop: a handle for each of its places, which is made once and never again, as libuv closes a
  * handle later than it is told to. */
-#include "net/peer_conn.h"
+#include "net/dialing.h"
 
 #include "base/arena.h"
 #include "base/clock.h"
 #include "base/resolve.h"
+#include "base/task.h"
 #include "net/race.h"
 
 #include <errno.h>
+#include <netinet/in.h>
+#include <netinet/tcp.h>
 #include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -24,7 +27,8 @@ struct dialing {
 	dialing_fn *done; /* NULL: cancelled */
 	void *ctx;
 	int handles; /* that will still be closed */
-	char host[256], port[8];
+	char host[DIALING_HOST_MAX], port[DIALING_PORT_MAX];
+	enum { FAILED_TO_CONNECT, FAILED_TO_RESOLVE, FAILED_WITH_EXPLANATION } failure;
 };
 
 static void handle_closed(uv_handle_t *handle)
@@ -65,8 +69,10 @@ static void lose(struct dialing *d)
 	int number = loss.number == ECONNREFUSED && !loss.refused ? EHOSTUNREACH : loss.number;
 
 	if (race_explain(d->race, &err)) {
+		d->failure = FAILED_WITH_EXPLANATION;
 		finish(d, -1, number, err.text);
 	} else if (loss.lookup != 0 || loss.unanswered) {
+		d->failure = FAILED_TO_RESOLVE;
 		err_set(&err, CODE_UNAVAILABLE, "lookup %s: %s", d->host,
 			loss.unanswered ? "i/o timeout" : resolve_error(loss.lookup));
 		finish(d, -1, number, err.text);
@@ -121,8 +127,7 @@ static void go_on(struct dialing *d)
 	}
 }
 
-/* HOST:PORT, [HOST]:PORT. */
-static bool split(struct dialing *d, const char *address)
+bool dialing_split(const char *address, char host[DIALING_HOST_MAX], char port[DIALING_PORT_MAX])
 {
 	const char *colon = strrchr(address, ':');
 	size_t len = colon != NULL ? (size_t)(colon - address) : 0;
@@ -131,10 +136,10 @@ static bool split(struct dialing *d, const char *address)
 		address++;
 		len -= 2;
 	}
-	if (len == 0 || len >= sizeof d->host || strlen(colon + 1) >= sizeof d->port)
+	if (len == 0 || len >= DIALING_HOST_MAX || strlen(colon + 1) >= DIALING_PORT_MAX)
 		return false;
-	memcpy(d->host, address, len);
-	snprintf(d->port, sizeof d->port, "%s", colon + 1);
+	snprintf(host, DIALING_HOST_MAX, "%.*s", (int)len, address);
+	snprintf(port, DIALING_PORT_MAX, "%s", colon + 1);
 	return true;
 }
 
@@ -150,7 +155,7 @@ static void refuse(uv_timer_t *timer)
 struct dialing *dialing_start(struct loop *loop, const char *address, int64_t timeout_ms, dialing_fn *done, void *ctx)
 {
 	struct dialing *d = xcalloc(1, sizeof *d);
-	bool good = split(d, address);
+	bool good = dialing_split(address, d->host, d->port);
 
 	d->loop = loop;
 	d->done = done;
@@ -172,4 +177,50 @@ void dialing_cancel(struct dialing *d)
 		return;
 	d->done = NULL;
 	finish(d, -1, 0, "");
+}
+
+/* --- for tasks --- */
+
+struct waiter {
+	struct wait wait;
+	struct dialing *dialing;
+	const char *address;
+	int fd;
+	struct err *err;
+};
+
+static void wake_waiter(void *ctx, int fd, int number, const char *why)
+{
+	struct waiter *waiter = ctx;
+
+	waiter->fd = fd;
+	wait_done(&waiter->wait);
+	if (fd >= 0)
+		return;
+	if (waiter->dialing->failure != FAILED_TO_CONNECT)
+		err_set(waiter->err, CODE_UNAVAILABLE, "%s%s",
+			waiter->dialing->failure == FAILED_TO_RESOLVE ? "dial tcp: " : "", why);
+	else if (number == ETIMEDOUT)
+		err_set(waiter->err, CODE_UNAVAILABLE, "dial tcp %s: i/o timeout", waiter->address);
+	else
+		err_set(waiter->err, CODE_UNAVAILABLE, "dial tcp %s: connect: %s", waiter->address, why);
+}
+
+enum code dialing_connect(const char *address, int64_t timeout_ms, int *fd, struct err *err)
+{
+	struct waiter waiter = { .address = address, .err = err };
+
+	if (strchr(address, ':') == NULL)
+		return err_set(err, CODE_UNAVAILABLE, "dial tcp: address %s: missing port in address", address);
+	waiter.dialing = dialing_start(loop_self(), address, timeout_ms, wake_waiter, &waiter);
+	task_wait(&waiter.wait, INT64_MAX);
+	if (!waiter.wait.done) {
+		dialing_cancel(waiter.dialing);
+		return err_set(err, CODE_UNAVAILABLE, "dial tcp %s: operation was canceled", address);
+	}
+	if (waiter.fd < 0)
+		return CODE_UNAVAILABLE;
+	setsockopt(waiter.fd, IPPROTO_TCP, TCP_NODELAY, &(int){ 1 }, sizeof(int));
+	*fd = waiter.fd;
+	return CODE_OK;
 }

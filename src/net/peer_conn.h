@@ -5,6 +5,7 @@
 #include "base/err.h"
 #include "base/list.h"
 #include "base/loop.h"
+#include "net/dialing.h"
 #include "net/tcp_packets.h"
 #include "net/tls.h"
 
@@ -12,8 +13,16 @@
 #include <stddef.h>
 #include <stdint.h>
 
-/* A TLS connection between nodes, either end of it, on one loop. Unlike conn.h each direction flows on its own: a peer
- * that does not read what we send does not keep us from reading, so two ends that both talk cannot block each other.
+/* A TLS connection between cluster members, on one event loop. It exists beside conn.h, which all other protocols use,
+ * because the peer protocol needs different flow control:
+ *
+ *  - conn.h stops reading while 64 KiB of output is unsent, which protects a server from clients that do not read. Both
+ *    members send Raft traffic unprompted, so two such ends could wait for each other forever. Here reading never
+ *    depends on writing; the owner pauses it with stream_pause.
+ *  - conn.h asks its owner for output once in each turn of the loop, after the tasks. Here the owner writes and flushes
+ *    at any time, and sees how much is unsent. It keeps that amount and the kernel's queue (TCP_NOTSENT_LOWAT) small,
+ *    so that a heartbeat does not wait behind a snapshot.
+ *
  * Events come from the loop, never from within a call here. */
 struct stream;
 
@@ -47,13 +56,5 @@ void stream_add_packets(const struct stream *stream, struct tcp_packets *sum); /
 void stream_close(struct stream *stream, bool flush);
 /* Breaks what is in the list, without events: before the loop ends. */
 void stream_close_all(struct link *all);
-
-/* A TCP connection to HOST:PORT, whichever of the name's addresses answers first (net/race.h). */
-struct dialing;
-/* fd >= 0, or errno's number and the words: ECONNREFUSED only if every address refused, 0 if the name is not known. Once, never from within
- * dialing_start; the dialing is gone then. */
-typedef void dialing_fn(void *ctx, int fd, int number, const char *why);
-struct dialing *dialing_start(struct loop *loop, const char *address, int64_t timeout_ms, dialing_fn *done, void *ctx);
-void dialing_cancel(struct dialing *dialing); /* `done` is not called; NULL is fine */
 
 #endif

@@ -11,8 +11,7 @@
 
 /* A TCP connection to a name, whichever of its addresses answers first (RFC 8305): a further one is tried 250 ms after
  * the one before, or at once when all that were tried have failed; with many addresses and little time, sooner. None is
- * given up before the time is over. Everything that this product opens goes this way: on a loop by dialing_start
- * (net/peer_conn.h), for who may block by client/dial.c.
+ * given up before the time is over. Every outgoing TCP connection is made this way, by net/dialing.h.
  *
  * Nothing here waits. The owner waits for the race's descriptors, or until race_due_ms, and then calls race_go_on. */
 struct race;

@@ -1,16 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* `api fetch x509` and `api watch`. */
+#include "ca/x509.h"
 #include "agent/commands/ask.h"
 #include "agent/commands/commands.h"
 #include "base/clock.h"
 #include "base/gotime.h"
 #include "bundle/pem.h"
-#include "ca/chain.h"
-#include "ca/x509.h"
-#include "client/workload.h"
+#include "ca/svid.h"
+#include "grpc/workload.h"
 #include "proto/pb.h"
 
-#include <assert.h>
 #include <errno.h>
 #include <signal.h>
 #include <string.h>
@@ -32,16 +31,12 @@ struct options {
 static enum code verify(const Pb__WorkloadX509SVID *from, size_t index, struct err *err)
 {
 	OWN_STRUCT(own_svid) svid = NULL;
-	OWN_CERTS chain = { 0 };
-	OWN_CERTS roots = { 0 };
-	OWN_CERTS issuers = { 0 };
+	struct svid_trust trust;
 
 	if (workload_svid(from, NULL, &svid, err) != CODE_OK)
 		return err_wrap(err, CODE_INTERNAL, "failed to parse svid entry %zu for spiffe id \"%s\"", index, printable(from->spiffe_id));
-	TRY(certs_parse(svid->chain, svid->n_chain, &chain, err));
-	TRY(certs_parse(svid->roots, svid->n_roots, &roots, err));
-	assert(chain.list != NULL); /* workload_svid has seen a leaf */
-	if (chain_verify(chain.list[0], &(struct certs){ chain.list + 1, chain.n - 1 }, &roots, clock_wall_s(), &issuers, err) != CODE_OK)
+	trust = (struct svid_trust){ .roots = svid->roots, .n_roots = svid->n_roots };
+	if (svid_verify(&trust, identity_leaf(svid->identity), identity_rest(svid->identity), err) != CODE_OK)
 		return err_wrap(err, CODE_INTERNAL, "\"%s\" SVID failed verification against bundle", svid->id);
 	return CODE_OK;
 }

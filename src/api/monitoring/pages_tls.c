@@ -72,19 +72,9 @@ static void reload_files(void *arg)
 
 static enum code check_by_ca(const struct pages_tls *tls, X509 *leaf, STACK_OF(X509) * chain, struct err *err)
 {
-	OWN_CERTS issuers = { 0 };
-	struct certs between = { 0 };
-	enum code rc;
-
 	if (tls->cas.err.code != CODE_OK)
 		return err_set(err, tls->cas.err.code, "%s", tls->cas.err.text);
-	between.list = xcalloc((size_t)sk_X509_num(chain) + 1, sizeof(X509 *)); /* borrowed */
-	for (int i = 0; i < sk_X509_num(chain); i++)
-		if (sk_X509_value(chain, i) != leaf)
-			between.list[between.n++] = sk_X509_value(chain, i);
-	rc = chain_verify(leaf, &between, &tls->cas.roots, clock_wall_s(), &issuers, err);
-	free(between.list);
-	return rc;
+	return chain_verify_presented(leaf, chain, &tls->cas.roots, err);
 }
 
 static enum code check_reader(void *peer, X509 *leaf, STACK_OF(X509) * chain, struct err *err)

@@ -1,0 +1,466 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* A gRPC client channel with the pick-first policy: name resolution, dialing and failover.
+ *
+ *   idle --a stream or channel_connect--> connecting --an endpoint answers--> connected
+ *     ^                                       |                                   |
+ *     +-----------all endpoints fail----------+-------lost, GOAWAY, disconnect----+
+ *
+ * At most one transport takes new streams; earlier ones stay until their streams end. A task of the channel makes the
+ * connection, so a caller that gives up does not end the attempt for the others. The channel never retries by itself:
+ * its callers decide when to call again. */
+#include "grpc/transport.h"
+
+#include "base/clock.h"
+#include "base/condition.h"
+#include "base/gotext.h"
+#include "base/offload.h"
+#include "base/rand.h"
+#include "base/reason.h"
+#include "net/dialing.h"
+#include "net/lookup.h"
+
+#include <errno.h>
+#include <netdb.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/un.h>
+#include <unistd.h>
+
+/* Without a connect timeout, each endpoint first gets one short attempt, so that a silent server costs little. Those
+ * that time out then get a long one: a fleet that reconnects at once must wait for its handshakes, and giving up early
+ * would make that worse. */
+enum { QUICK_MS = 2000, DIAL_MS = 3000, HANDSHAKE_MS = 15 * 1000, HANDSHAKE_AMONG_MANY_MS = 5000 };
+enum { WINDOW = 1 << 20, MAX_STREAMS = 1 << 29, BACKLOG_RETRY_MS = 10 };
+
+#define DIAL_FAILED "transport: Error while dialing"
+
+struct channel {
+	struct arena *arena; /* of the strings in `options` */
+	struct channel_options options;
+	struct conn_pool *own_pool;
+	struct tls_context *tls;
+	struct identity *identity;
+
+	struct link transports;
+	struct transport *current; /* takes new streams */
+	struct transport *pending; /* the connector waits for it */
+	char address[DIALING_ADDRESS_MAX];
+	uint64_t generation;
+	struct link queue; /* streams that wait for a connection */
+
+	struct task *connector;
+	struct condition changed;
+	unsigned first; /* the endpoint to try first, modulo their number */
+	size_t n_endpoints;
+	bool connects_slowly;  /* the last connection took long, so the next one skips the short attempts */
+	bool identity_changed; /* during the handshake of `pending` */
+	bool freed;            /* the connector releases the channel */
+	struct err error;      /* why there is no connection */
+};
+
+struct endpoint {
+	const char *address; /* to dial */
+	const char *target;  /* as configured */
+	bool has_failed;     /* for another reason than a timeout */
+};
+
+/* Wraps `error` as grpc-go does. */
+static void connection_error(struct channel *channel, const char *stage)
+{
+	OWN_BUF quoted = { 0 };
+
+	err_wrap(&channel->error, CODE_UNAVAILABLE, "%s", stage);
+	go_quote(&quoted, channel->error.text);
+	err_because(&channel->error, CODE_UNAVAILABLE, channel->error.reason, "connection error: desc = %s",
+		    buf_text(&quoted));
+}
+
+/* --- name resolution --- */
+
+struct query {
+	char host[DIALING_HOST_MAX], port[DIALING_PORT_MAX];
+	struct addresses *found;
+	int status;
+};
+
+static void query_run(void *ctx)
+{
+	struct query *query = ctx;
+
+	lookup_remember(query->host);
+	query->status = lookup_wait(query->host, DIAL_MS, &query->found);
+}
+
+static void query_free(void *ctx)
+{
+	free(((struct query *)ctx)->found);
+	free(ctx);
+}
+
+static void add_resolved(struct channel *channel, const char *target, struct arena *arena, struct buf *endpoints)
+{
+	struct query *query = xcalloc(1, sizeof *query);
+
+	dialing_split(target, query->host, query->port);
+	if (!resolve_at_once(query->host, "0", &query->found, &query->status) &&
+	    offload(query_run, query_free, query) != CODE_OK)
+		return;
+	if (query->status != 0) {
+		err_set(&channel->error, CODE_UNAVAILABLE, "dial tcp: lookup %s: %s", query->host,
+			resolve_error(query->status));
+		connection_error(channel, DIAL_FAILED);
+	}
+	for (size_t i = 0; query->status == 0 && i < query->found->n; i++) {
+		const struct address *at = &query->found->list[i];
+		struct endpoint endpoint = { .target = target };
+		char ip[64] = "";
+
+		getnameinfo((const struct sockaddr *)&at->at, at->len, ip, sizeof ip, NULL, 0, NI_NUMERICHOST);
+		endpoint.address = arena_printf(arena, strchr(ip, ':') != NULL ? "[%s]:%s" : "%s:%s", ip, query->port);
+		buf_append(endpoints, &endpoint, sizeof endpoint);
+	}
+	query_free(query);
+}
+
+static int by_address(const void *a, const void *b)
+{
+	return strcmp(((const struct endpoint *)a)->address, ((const struct endpoint *)b)->address);
+}
+
+static void list_endpoints(struct channel *channel, struct arena *arena, struct buf *endpoints)
+{
+	const struct channel_options *options = &channel->options;
+
+	if (options->unix_path != NULL)
+		buf_append(endpoints, &(struct endpoint){ options->unix_path, "localhost" }, sizeof(struct endpoint));
+	for (size_t i = 0; i < options->n_addresses; i++) {
+		const struct endpoint endpoint = { options->addresses[i], options->addresses[i] };
+
+		if (options->round_robin)
+			add_resolved(channel, endpoint.target, arena, endpoints);
+		else
+			buf_append(endpoints, &endpoint, sizeof endpoint);
+	}
+	channel->n_endpoints = endpoints->len / sizeof(struct endpoint);
+	if (options->round_robin && channel->n_endpoints > 1) /* DNS returns them in any order */
+		qsort(endpoints->data, channel->n_endpoints, sizeof(struct endpoint), by_address);
+}
+
+/* --- one endpoint --- */
+
+static enum code dial_unix(const struct channel_options *options, int64_t deadline_ms, int *fd, struct err *err)
+{
+	struct sockaddr_un at = { .sun_family = AF_UNIX };
+	int number = EINVAL;
+
+	*fd = socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
+	if (*fd < 0)
+		return err_errno(err, CODE_UNAVAILABLE, errno, "socket", NULL);
+	/* A listener with a full backlog answers EAGAIN, and no event says when it has room. */
+	if ((size_t)snprintf(at.sun_path, sizeof at.sun_path, "%s", options->unix_path) < sizeof at.sun_path)
+		do
+			number = connect(*fd, (const struct sockaddr *)&at, sizeof at) == 0 ? 0 : errno;
+		while (number == EAGAIN && clock_mono_ms() < deadline_ms && task_sleep(BACKLOG_RETRY_MS) == CODE_OK);
+	if (number == 0)
+		return CODE_OK;
+	close(*fd);
+	err_errno(err, CODE_UNAVAILABLE, number, "connect", NULL);
+	return err_wrap(err, CODE_UNAVAILABLE, "dial unix %s", options->unix_name);
+}
+
+static void on_ready(void *ctx)
+{
+	condition_wake(&((struct channel *)ctx)->changed);
+}
+
+static void on_closed(void *ctx, struct transport *transport, const struct err *why)
+{
+	struct channel *channel = ctx;
+	bool connecting = transport == channel->pending;
+
+	list_remove(&transport->link);
+	if (connecting || transport == channel->current) {
+		channel->error = *why;
+		connection_error(channel, transport->state == TRANSPORT_HANDSHAKE
+						  ? "transport: authentication handshake failed"
+					  : connecting ? "error reading server preface"
+						       : "error reading from server");
+	}
+	if (connecting) {
+		channel->pending = NULL;
+		condition_wake(&channel->changed);
+	} else if (transport == channel->current) {
+		channel->current = NULL;
+		channel->generation++;
+		channel->first++;
+	}
+	if (!connecting && why != NULL && !channel->freed && channel->options.on_failure != NULL)
+		channel->options.on_failure(channel->options.ctx);
+}
+
+/* Takes over the socket. Sets `current` or `error`. */
+static void handshake(struct channel *channel, const struct endpoint *endpoint, int fd, int64_t deadline_ms)
+{
+	static const struct transport_events events = { on_ready, on_closed };
+	const struct channel_options *options = &channel->options;
+	struct conn_options conn = { .fd = fd, .ctx = channel };
+	char host[DIALING_HOST_MAX], port[DIALING_PORT_MAX];
+	enum code rc = CODE_OK;
+
+	if (channel->tls != NULL) {
+		dialing_split(endpoint->target, host, port);
+		conn.tcp = true;
+		conn.tls = channel->tls;
+		conn.server_name = host;
+		conn.peer = (void *)options->server;
+		conn.handshake_ms = INT32_MAX; /* the wait below has the deadline */
+	}
+	channel->identity_changed = false;
+	if (transport_open(options->pool, &conn, options->authority != NULL ? options->authority : endpoint->target,
+			   options->window, &events, &channel->pending, &channel->error) != CODE_OK) {
+		connection_error(channel, "transport: authentication handshake failed");
+		return;
+	}
+	list_push(&channel->transports, &channel->pending->link);
+	while (rc == CODE_OK && channel->pending != NULL && channel->pending->state != TRANSPORT_READY)
+		rc = context_error(condition_wait(&channel->changed, deadline_ms), &channel->error);
+	if (channel->pending != NULL && rc != CODE_OK)
+		transport_close(channel->pending, false, channel->error.text);
+	channel->current = TAKE(channel->pending);
+}
+
+static void connect_endpoint(struct channel *channel, struct endpoint *endpoint, bool quickly)
+{
+	const struct channel_options *options = &channel->options;
+	int64_t total_ms = options->connect_timeout_ms, began_ms = clock_mono_ms();
+	int64_t dial_ms = total_ms > 0 ? total_ms : quickly ? QUICK_MS : DIAL_MS;
+	int64_t handshake_ms = quickly ? QUICK_MS : channel->n_endpoints > 1 ? HANDSHAKE_AMONG_MANY_MS : HANDSHAKE_MS;
+	int fd;
+	enum code rc = options->unix_path != NULL ? dial_unix(options, began_ms + dial_ms, &fd, &channel->error)
+						  : dialing_connect(endpoint->address, dial_ms, &fd, &channel->error);
+
+	if (rc != CODE_OK)
+		connection_error(channel, DIAL_FAILED);
+	else if (task_cancelled())
+		close(fd);
+	else
+		handshake(channel, endpoint, fd, total_ms > 0 ? began_ms + total_ms : clock_mono_ms() + handshake_ms);
+	if (channel->current != NULL) {
+		channel->connects_slowly = clock_mono_ms() - began_ms >= QUICK_MS;
+		snprintf(channel->address, sizeof channel->address, "%s", endpoint->address);
+		return;
+	}
+	endpoint->has_failed = clock_mono_ms() - began_ms < QUICK_MS * 3 / 4;
+	if (rc == CODE_OK && options->round_robin) /* only the errors of dialing name the address */
+		err_because(&channel->error, CODE_UNAVAILABLE, channel->error.reason, "%s (server %s)",
+			    channel->error.text, endpoint->address);
+}
+
+/* --- all endpoints --- */
+
+static void connect_any(struct channel *channel, struct endpoint *endpoints, bool quickly, struct err *unverified)
+{
+	for (size_t i = 0; i < channel->n_endpoints && channel->current == NULL && !task_cancelled(); i++) {
+		struct endpoint *endpoint = &endpoints[(channel->first + i) % channel->n_endpoints];
+
+		if (endpoint->has_failed)
+			continue;
+		connect_endpoint(channel, endpoint, quickly);
+		while (channel->current != NULL && channel->identity_changed) {
+			transport_drain(TAKE(channel->current));
+			connect_endpoint(channel, endpoint, quickly);
+		}
+		if (channel->current != NULL)
+			channel->first += (unsigned)i;
+		else if (channel->error.reason == REASON_UNVERIFIED)
+			*unverified = channel->error;
+	}
+}
+
+/* Starts the queued streams, or fails them. */
+static void empty_queue(struct channel *channel)
+{
+	while (!list_empty(&channel->queue)) {
+		struct channel_stream *stream = LIST_ITEM(channel->queue.next, struct channel_stream, link);
+
+		list_remove(&stream->link);
+		if (channel->current != NULL) {
+			transport_start_stream(channel->current, stream);
+		} else {
+			stream->status = channel->error;
+			transport_end_stream(stream, true);
+		}
+	}
+}
+
+static void finish_connecting(struct channel *channel)
+{
+	if (channel->current == NULL && channel->options.on_failure != NULL)
+		channel->options.on_failure(channel->options.ctx);
+	empty_queue(channel);
+	condition_wake(&channel->changed);
+}
+
+static void release(struct channel *channel)
+{
+	tls_context_free(channel->tls);
+	identity_unref(channel->identity);
+	arena_free(channel->arena);
+	free(channel);
+}
+
+static void run_connector(void *arg)
+{
+	struct channel *channel = arg;
+	OWN_STRUCT(arena) arena = arena_new();
+	OWN_BUF endpoints = { 0 };
+	struct err unverified = { 0 };
+
+	err_set(&channel->error, CODE_UNAVAILABLE, "grpc: the client connection is closing"); /* if cancelled */
+	list_endpoints(channel, arena, &endpoints);
+	if (channel->options.connect_timeout_ms == 0 && !channel->connects_slowly)
+		connect_any(channel, (struct endpoint *)(void *)endpoints.data, true, &unverified);
+	connect_any(channel, (struct endpoint *)(void *)endpoints.data, false, &unverified);
+	if (unverified.code != CODE_OK) /* this explains more than a refused connection to the next endpoint */
+		channel->error = unverified;
+	channel->connector = NULL;
+	if (channel->freed)
+		release(channel);
+	else
+		finish_connecting(channel);
+}
+
+/* Afterwards the channel has a usable connection or a connector, unless no task can be started. */
+static void start_connecting(struct channel *channel)
+{
+	if (channel->current != NULL && channel->current->n_started >= channel->options.max_streams)
+		channel_disconnect(channel, CHANNEL_RECONNECT);
+	if (channel->current != NULL && !transport_takes_streams(channel->current))
+		channel_disconnect(channel, CHANNEL_FAILOVER);
+	if (channel->current != NULL || channel->connector != NULL)
+		return;
+	if (channel->options.pool == NULL)
+		channel->options.pool = channel->own_pool = conn_pool_new(loop_self());
+	channel->connector = task_spawn(loop_self(), "connect", run_connector, channel);
+	if (channel->connector == NULL)
+		err_set(&channel->error, CODE_UNAVAILABLE, "cannot connect: too many tasks");
+}
+
+/* --- the interface --- */
+
+enum code channel_connect(struct channel *channel, struct err *err)
+{
+	start_connecting(channel);
+	while (channel->connector != NULL)
+		TRY(context_error(condition_wait(&channel->changed, INT64_MAX), err));
+	if (channel->current != NULL)
+		return CODE_OK;
+	return err_because(err, CODE_UNAVAILABLE, channel->error.reason, "%s", channel->error.text);
+}
+
+void channel_start_stream(struct channel *channel, struct channel_stream *stream)
+{
+	start_connecting(channel);
+	list_push(&channel->queue, &stream->link);
+	if (channel->connector == NULL)
+		empty_queue(channel);
+}
+
+void channel_disconnect(struct channel *channel, enum channel_disconnect how)
+{
+	if (channel->current == NULL)
+		return;
+	if (how == CHANNEL_ABORT) {
+		transport_close(channel->current, false, "the server is not responding");
+		return;
+	}
+	transport_drain(TAKE(channel->current));
+	channel->generation++;
+	channel->first += how == CHANNEL_FAILOVER;
+	err_set(&channel->error, CODE_UNAVAILABLE, "the connection is draining");
+}
+
+static struct identity *get_identity(void *ctx)
+{
+	const struct channel *channel = ctx;
+
+	return channel->identity != NULL ? identity_ref(channel->identity) : NULL;
+}
+
+void channel_set_identity(struct channel *channel, struct identity *identity)
+{
+	identity_unref(channel->identity);
+	channel->identity = identity_ref(identity);
+	channel->identity_changed = true;
+	channel_disconnect(channel, CHANNEL_RECONNECT);
+}
+
+static const char *copy_string(struct arena *arena, const char *text)
+{
+	return text != NULL ? arena_strdup(arena, text) : NULL;
+}
+
+enum code channel_new(const struct channel_options *options, struct channel **out, struct err *err)
+{
+	OWN_STRUCT(channel) channel = xcalloc(1, sizeof *channel);
+	struct arena *arena = channel->arena = arena_new();
+	const char **addresses = arena_alloc(arena, options->n_addresses * sizeof *addresses);
+	struct channel_options *own = &channel->options;
+	const struct tls_options tls = { .client = true,
+					 .only_pq = options->only_pq,
+					 .identity = get_identity,
+					 .ctx = channel,
+					 .verify = svid_verify_peer };
+
+	*own = *options;
+	for (size_t i = 0; i < options->n_addresses; i++)
+		addresses[i] = arena_strdup(arena, options->addresses[i]);
+	own->addresses = addresses;
+	own->unix_path = copy_string(arena, options->unix_path);
+	own->unix_name = options->unix_name != NULL ? arena_strdup(arena, options->unix_name) : own->unix_path;
+	own->authority = copy_string(arena, options->authority);
+	own->window = options->window > 0 ? options->window : WINDOW;
+	own->max_streams = options->max_streams > 0 ? options->max_streams : MAX_STREAMS;
+	channel->first = options->round_robin ? (unsigned)rand_u64() : 0;
+	list_init(&channel->transports);
+	list_init(&channel->queue);
+	condition_init(&channel->changed);
+	if (options->unix_path == NULL)
+		TRY(tls_context_new(&tls, &channel->tls, err));
+	*out = TAKE(channel);
+	return CODE_OK;
+}
+
+void channel_free(struct channel *channel)
+{
+	static const char closing[] = "grpc: the client connection is closing";
+
+	if (channel == NULL)
+		return;
+	channel->freed = true;
+	if (channel->connector != NULL)
+		task_cancel(channel->connector);
+	while (!list_empty(&channel->transports))
+		transport_close(LIST_ITEM(channel->transports.next, struct transport, link), true, closing);
+	err_set(&channel->error, CODE_UNAVAILABLE, "%s", closing);
+	empty_queue(channel);
+	if (channel->own_pool != NULL)
+		conn_pool_end(channel->own_pool, NULL, NULL);
+	if (channel->connector == NULL)
+		release(channel);
+}
+
+uint64_t channel_generation(const struct channel *channel)
+{
+	return channel->generation;
+}
+
+const char *channel_address(const struct channel *channel)
+{
+	return channel->current != NULL ? channel->address : NULL;
+}
+
+size_t channel_n_endpoints(const struct channel *channel)
+{
+	return channel->n_endpoints;
+}
