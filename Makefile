@@ -14,6 +14,11 @@ GEN     := build/gen
 Q       := $(if $(V),,@)
 # Searching the built-in rules for each header would take most of the time of a small build.
 MAKEFLAGS += --no-builtin-rules
+# The mode of `make fuzz`. Only clang has libFuzzer.
+CLANG   ?= clang
+ifeq ($(MODE),libfuzzer)
+override CC := $(CLANG)
+endif
 
 PKGS    := libuv openssl sqlite3 libnghttp2 libprotobuf-c libcurl yaml-0.1 zlib
 AGENT_PKGS := libuv openssl libnghttp2 libprotobuf-c
@@ -64,8 +69,13 @@ LDFLAGS += -fsanitize=address,undefined $(FAST_LD)
 else ifeq ($(MODE),tsan)
 CFLAGS  += $(SANITIZED) $(SHARED) -fsanitize=thread -fno-omit-frame-pointer
 LDFLAGS += -fsanitize=thread $(FAST_LD)
+else ifeq ($(MODE),libfuzzer)
+# clang reports NULL + 0 as a pointer overflow, and empty spans compute it. The other modes check for warnings.
+CFLAGS  += -O1 -gline-tables-only -w -fsanitize=fuzzer-no-link,address,undefined -fno-sanitize=pointer-overflow
+CFLAGS  += -fno-sanitize-recover=undefined -fno-omit-frame-pointer
+LDFLAGS += -fsanitize=fuzzer,address,undefined $(FAST_LD)
 else
-$(error MODE must be release, asan or tsan, not '$(MODE)')
+$(error MODE must be release, asan, tsan or libfuzzer, not '$(MODE)')
 endif
 
 PROTOS  := $(wildcard src/proto/*.proto src/store/*.proto src/store/*/*.proto src/raft/*/*.proto src/agent/*/*.proto)
@@ -203,49 +213,29 @@ sim-servers: all
 	tests/sim/servers/run $(if $(SEED),-seed $(SEED) -v,-t $(SECONDS)) $(SCENARIOS)
 .PHONY: sim-servers
 
-# make fuzz FUZZ=peer SECONDS=60: tests/fuzz/fuzz_NAME.c under clang's fuzzer; what it finds is left in build/fuzz.
-# (To clang NULL + 0 is an overflow; it is what an empty span has.)
+# make fuzz FUZZ=peer SECONDS=60 runs tests/fuzz/fuzz_peer.c under libFuzzer. FUZZFLAGS adds options for libFuzzer.
+# The corpus and any failing input are kept in build/fuzz.
 FUZZ    := peer
-FUZZBASE := $(addprefix src/base/,err.c buf.c arena.c)
-FUZZ_peer := src/raft/consensus/codec.c src/raft/consensus/conf.c src/raft/consensus/entry.c
-FUZZ_message := src/proto/pb.c src/base/utf8.c $(addprefix $(GEN)/,$(addsuffix .pb-c.c,types agent bundle entry rpcstatus svid trustdomain))
-FUZZ_frame := src/grpc/frame.c src/base/gotext.c $(FUZZ_message)
-FUZZ_id := $(wildcard src/base/*.c)
-FUZZ_hcl := $(FUZZ_id) $(addprefix src/config/,hcl.c hcl_scan.c)
-FUZZ_csr := $(FUZZ_id) $(wildcard src/ca/*.c)
-FUZZ_jwks := $(FUZZ_csr) $(addprefix src/bundle/,jwk.c jwks.c pem.c) $(GEN)/types.pb-c.c
-FUZZ_jws := $(FUZZ_csr) $(addprefix src/bundle/,jwk.c jws.c pem.c) $(GEN)/types.pb-c.c
-FUZZ_json := $(FUZZ_id)
-FUZZ_x509pop := $(FUZZ_id) $(patsubst %,src/ca/%.c,chain crypto der leaf name pubkey template x509pop x509read)
-FUZZ_certs := $(FUZZ_x509pop) src/bundle/pem.c $(GEN)/types.pb-c.c
-FUZZ_proxy := $(FUZZ_id) src/net/proxy_protocol.c
-FUZZ_h2 := $(FUZZ_id) $(patsubst %,src/net/%.c,conn identity slab tls tls_provider) $(patsubst %,$(GEN)/%.pb-c.c,plugin rpcstatus types) \
-	   src/grpc/frame.c src/proto/pb.c $(wildcard src/grpc/h2*.c)
-FUZZ_plugin := $(FUZZ_h2)
-FUZZ_log := $(FUZZ_id) $(wildcard src/raft/log/*.c) src/raft/consensus/entry.c
-FUZZ_record := $(FUZZ_log)
-FUZZ_join := $(FUZZ_id) src/raft/link/join_token.c src/store/codec.c $(GENC)
-FUZZ_snapshot := $(FUZZ_id) $(wildcard src/store/*.c) $(patsubst %,src/proto/%.c,entry_fields mask pb) $(GENC)
-FUZZ_dump := $(FUZZ_snapshot) $(FUZZ_csr) $(wildcard src/store/spire/*.c)
-FUZZ_handlers := $(SRC) $(GENC) $(patsubst %,tests/lib/%.c,arena_bound harness members pki test_dir)
-FUZZLIBS_handlers := $(WRAP) -lcmocka
-fuzz: gen
+fuzz:
+	$(Q)$(MAKE) --no-print-directory MODE=libfuzzer build/libfuzzer/fuzz/$(FUZZ)
 	@mkdir -p build/fuzz/$(FUZZ)
-	clang -g -O1 -fsanitize=fuzzer,address,undefined -fno-sanitize-recover=undefined -fno-sanitize=pointer-overflow -std=gnu11 -D_GNU_SOURCE -DNAME='"$(NAME)"' -DVERSION='"$(VERSION)"' -iquote src \
-		-iquote tests -iquote $(GEN) -o build/fuzz/fuzz_$(FUZZ) tests/fuzz/fuzz_$(FUZZ).c $(sort $(FUZZ_$(FUZZ)) $(FUZZBASE)) $(LDLIBS) \
-		$(FUZZLIBS_$(FUZZ))
-	cd build/fuzz && ./fuzz_$(FUZZ) -max_total_time=$(SECONDS) -max_len=4096 -print_final_stats=1 $(FUZZ) $(wildcard $(CURDIR)/tests/fuzz/samples/$(FUZZ))
+	cd build/fuzz && ../libfuzzer/fuzz/$(FUZZ) -max_total_time=$(SECONDS) -max_len=4096 -print_final_stats=1 \
+		$(FUZZFLAGS) $(FUZZ) $(wildcard $(CURDIR)/tests/fuzz/samples/$(FUZZ))
 .PHONY: fuzz
 
-# The same targets on changed samples, without clang: tests/fuzz/run builds and runs them.
+# A fuzz target takes what it needs from the archives. In the modes without libFuzzer, replay.c supplies main.
+# Targets named agent_* link the agent.
+FUZZERS := $(patsubst tests/fuzz/fuzz_%.c,$(B)/fuzz/%,$(wildcard tests/fuzz/fuzz_*.c))
+FUZZLIBS_handlers := $(WRAP) -lcmocka
 $(B)/fuzz/%.o: tests/fuzz/%.c $(FLAGS) | gen
 	@mkdir -p $(@D)
 	$(Q)$(CC) $(CFLAGS) -iquote tests -c -o $@ $<
 
-$(B)/fuzz/%: $(B)/fuzz/fuzz_%.o $(B)/fuzz/replay.o $(B)/libtested.a
+$(filter $(B)/fuzz/agent_%,$(FUZZERS)): $(WITH_AGENT)
+$(FUZZERS): $(B)/libtested.a $(if $(filter libfuzzer,$(MODE)),,$(B)/fuzz/replay.o)
+$(FUZZERS): $(B)/fuzz/%: $(B)/fuzz/fuzz_%.o
 	@echo "  LD $@"
-	$(Q)$(CC) $(LDFLAGS) -o $@ $^ $(LDLIBS) $(FUZZLIBS_$*)
-.PRECIOUS: $(B)/fuzz/%.o
+	$(Q)$(CC) $(LDFLAGS) -o $@ $(filter %.o,$^) $(filter %.a,$^) $(LDLIBS) $(FUZZLIBS_$*)
 
 .PHONY: gen
 gen: $(GENC) $(GEN)/report.css.h
@@ -340,6 +330,6 @@ format:
 	$(Q)tests/format -fix
 
 clean:
-	rm -rf build/release build/asan build/tsan build/gen
+	rm -rf build/release build/asan build/tsan build/libfuzzer build/gen
 
 -include $(OBJ:.o=.d) $(AGENT:.o=.d) $(B)/main.d $(LIBTEST:.o=.d) $(SIMOBJ:.o=.d) $(UNITS:=.d) $(wildcard $(B)/fuzz/*.d)
