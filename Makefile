@@ -21,7 +21,7 @@ override CC := $(CLANG)
 endif
 
 PKGS    := libuv openssl sqlite3 libnghttp2 libprotobuf-c libcurl yaml-0.1 zlib
-AGENT_PKGS := libuv openssl libnghttp2 libprotobuf-c
+AGENT_PKGS := libuv openssl libnghttp2 libprotobuf-c zlib
 # pkg-config prints nothing if one package is missing, and `make agent` must work without the server's libraries.
 override PKGS := $(shell pkg-config --exists $(PKGS) && echo $(PKGS) || echo $(AGENT_PKGS))
 CFLAGS  += -std=gnu11 -iquote src -iquote $(GEN) -MMD -MP -fstack-protector-strong -fstack-clash-protection -pthread
@@ -119,9 +119,9 @@ $(AGENT_PROGRAM): $(AGENT) $(B)/base/library_memory.o $(B)/libshared.a
 	$(Q)$(CC) $(LDFLAGS) -Wl,--gc-sections,--as-needed -o $@ $^ $(AGENT_LIBS_$(AGENT_LINK)) -pthread -lm
 	$(Q)ln -sf $(NAME)-agent $(@D)/spire-agent
 
-# The shared layer, without the files that need libcurl, zlib or libyaml.
+# The shared layer, without the files that need libcurl or libyaml.
 SHARED_DIRS := gen $(shell sed -n 's/^shared *//p' src/layers)
-NOT_FOR_AGENT := $(addprefix $(B)/,net/fetch% net/libcurl.o net/gzip.o base/yaml.o)
+NOT_FOR_AGENT := $(addprefix $(B)/,net/fetch% net/libcurl.o base/yaml.o)
 $(B)/libshared.a: $(filter-out $(NOT_FOR_AGENT),$(filter $(SHARED_DIRS:%=$(B)/%/%),$(OBJ)))
 $(B)/libagent.a: $(filter-out $(B)/agent/main.o,$(AGENT))
 $(B)/libtested.a: $(OBJ) $(LIBTEST)

@@ -24,7 +24,7 @@ enum { AHEAD = 16, WINDOW = 64 << 10 };
 struct scan {
 	const uint8_t *at, *end;
 	const uint8_t *token;             /* the number that is being read: it stays in the window; NULL: none */
-	const struct json_source *source; /* of what follows `end`; NULL: nothing */
+	const struct io_reader *source;   /* of what follows `end`; NULL: nothing */
 	struct buf window;
 	enum code broken; /* the source could not be read on: */
 	struct err why;
@@ -461,7 +461,7 @@ enum code json_parse(const char *data, size_t len, struct arena *arena, const st
 	return CODE_OK;
 }
 
-enum code json_walk(const struct json_source *source, const struct json_items *items, struct arena *arena,
+enum code json_walk(const struct io_reader *source, const struct json_items *items, struct arena *arena,
 		    const struct json **out, struct err *err)
 {
 	struct scan s = { .source = source, .items = items, .arena = arena, .whole = arena, .err = err };

@@ -3,8 +3,7 @@
 #define BASE_GOJSON_H
 
 #include "base/arena.h"
-#include "base/buf.h"
-#include "base/err.h"
+#include "base/io.h"
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -34,18 +33,13 @@ enum code json_parse(const char *data, size_t len, struct arena *arena, const st
 
 /* The same for input of any length, whose long list is not held as a whole: the items of the array `member` of the
  * outermost object are handed out one by one, and the answer has that array empty (`n` is their number). */
-struct json_source {
-	/* Up to `room` bytes that come next; *got 0: the end. */
-	enum code (*read)(void *ctx, void *out, size_t room, size_t *got, struct err *err);
-	void *ctx;
-};
 struct json_items {
 	const char *member;   /* in any case of letters */
 	struct arena **arena; /* of the next item: `each` may put another one there */
 	enum code (*each)(void *ctx, const struct json *item, const struct json *list, struct err *err);
 	void *ctx;
 };
-enum code json_walk(const struct json_source *source, const struct json_items *items, struct arena *arena,
+enum code json_walk(const struct io_reader *source, const struct json_items *items, struct arena *arena,
 		    const struct json **out, struct err *err);
 
 /* The last member of that name, NULL if there is none or `object` is no object. json_find ignores the case of ASCII

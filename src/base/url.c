@@ -265,6 +265,15 @@ const char *url_text(const struct url *url, struct arena *arena)
 	return arena_strdup(arena, buf_text(&out));
 }
 
+const char *url_address(const struct url *url, struct arena *arena)
+{
+	const char *colon = strrchr(url->host, ':');
+
+	if (colon != NULL && strchr(colon, ']') == NULL)
+		return url->host;
+	return arena_printf(arena, "%s:%d", url->host, strcmp(url->scheme, "http") == 0 ? 80 : 443);
+}
+
 void url_escape(struct buf *out, const char *text, const char *keep)
 {
 	for (const char *c = text; *c != '\0'; c++)

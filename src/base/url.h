@@ -27,6 +27,9 @@ enum code url_parse(const char *text, struct arena *arena, struct url *out, stru
 /* In Go's form: what has to be escaped is. Not for one with a user. */
 const char *url_text(const struct url *url, struct arena *arena);
 
+/* Returns HOST:PORT. The default port is 80 for http, and 443 otherwise. */
+const char *url_address(const struct url *url, struct arena *arena);
+
 /* Appends %XX for all but what RFC 3986 section 2.3 calls unreserved, and the bytes of `keep`. */
 void url_escape(struct buf *out, const char *text, const char *keep);
 

@@ -14,7 +14,7 @@ struct input;
 enum code input_open(const char *path, struct input **out, struct err *err);
 void input_close(struct input *input); /* NULL is fine */
 
-/* Up to `room` bytes that come next; *got 0: the end. (The `read` of a struct json_source.) */
+/* Up to `room` bytes that come next; *got 0: the end. (The `read` of a struct io_reader.) */
 enum code input_read(void *input, void *out, size_t room, size_t *got, struct err *err);
 void input_rewind(struct input *input); /* once it was read to its end */
 

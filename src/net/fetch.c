@@ -9,23 +9,22 @@
 #include "base/offload.h"
 #include "base/task.h"
 #include "base/url.h"
+#include "ca/leaf.h"
 #include "net/gzip.h"
 #include "net/libcurl.h"
 #include "net/proxy.h"
 #include "net/roots.h"
+#include "net/task_conn.h"
 
 #include <errno.h>
 #include <openssl/err.h>
 #include <openssl/ssl.h>
-#include <openssl/x509v3.h>
 #include <stdlib.h>
 #include <string.h>
 #include <strings.h>
 #include <unistd.h>
 
-enum { REDIRECTS = 10, CONNECT_MS = 30 * 1000, HEADERS_MAX = 64 << 10, KEPT_MAX = 64 };
-
-OWNABLE(GENERAL_NAMES, GENERAL_NAMES_free)
+enum { CONNECT_MS = 30 * 1000, KEPT_MAX = 64 };
 
 struct sock { /* of libcurl's, that it waits for */
 	uv_poll_t poll;
@@ -205,22 +204,11 @@ void fetch_answer_done(struct fetch_answer *answer)
 
 const char *fetch_header(const struct fetch_answer *answer, const char *name, struct arena *arena)
 {
-	const char *at = (const char *)answer->headers.data, *end = at + answer->headers.len;
-	size_t len = strlen(name);
+	struct http_head head;
 
-	while (at < end) {
-		const char *newline = memchr(at, '\n', (size_t)(end - at)), *stop = newline == NULL ? end : newline;
-
-		if ((size_t)(stop - at) > len && strncasecmp(at, name, len) == 0 && at[len] == ':') {
-			for (at += len + 1; at < stop && (*at == ' ' || *at == '\t'); at++)
-				;
-			for (; stop > at && (stop[-1] == '\r' || stop[-1] == ' '); stop--)
-				;
-			return arena_strndup(arena, at, (size_t)(stop - at));
-		}
-		at = stop + 1;
-	}
-	return NULL;
+	if (http_head_parse(buf_span(&answer->headers), arena, &head, NULL) != CODE_OK)
+		return NULL;
+	return http_head_field(&head, name);
 }
 
 /* --- what libcurl asks of a transfer --- */
@@ -240,7 +228,7 @@ static size_t take_header(char *data, size_t size, size_t n, void *arg)
 
 	if (len >= 5 && memcmp(data, "HTTP/", 5) == 0)
 		t->answer->headers.len = 0; /* the one before was no last answer: 100 Continue, a proxy's */
-	if (len > HEADERS_MAX - t->answer->headers.len)
+	if (len > HTTP_RESPONSE_HEAD_MAX - t->answer->headers.len)
 		return 0;
 	buf_append(&t->answer->headers, data, len);
 	if (t->stream != NULL && (data[0] == '\r' || data[0] == '\n') && transfer_status(t) >= 200) {
@@ -255,29 +243,10 @@ static size_t take_body(char *data, size_t size, size_t n, void *arg)
 	struct transfer *t = arg;
 	size_t len = size * n;
 
-	if (len > t->request->max - t->answer->body.len) {
-		t->too_large = true;
+	if (len > t->request->max - t->answer->body.len)
 		return 0;
-	}
 	buf_append(&t->answer->body, data, len);
 	return len;
-}
-
-static char *first_uri(X509 *leaf)
-{
-	OWN(GENERAL_NAMES) names = X509_get_ext_d2i(leaf, NID_subject_alt_name, NULL, NULL);
-
-	for (int i = 0; i < sk_GENERAL_NAME_num(names); i++) {
-		const GENERAL_NAME *name = sk_GENERAL_NAME_value(names, i);
-		const ASN1_IA5STRING *uri = name->d.uniformResourceIdentifier;
-		OWN_BUF text = { 0 };
-
-		if (name->type != GEN_URI)
-			continue;
-		buf_append(&text, ASN1_STRING_get0_data(uri), (size_t)ASN1_STRING_length(uri));
-		return xstrdup(buf_text(&text)); /* up to a NUL: it goes into messages alone */
-	}
-	return NULL;
 }
 
 static enum code check_chain(struct transfer *t, X509 *leaf, STACK_OF(X509) * chain)
@@ -298,10 +267,12 @@ static int on_verify(X509_STORE_CTX *store, void *arg)
 {
 	struct transfer *t = arg;
 	X509 *leaf = X509_STORE_CTX_get0_cert(store);
+	OWN_STRUCT(arena) arena = arena_new();
+	struct spiffe_id id;
 	enum code rc;
 
-	if (t->answer->leaf_uri == NULL)
-		t->answer->leaf_uri = first_uri(leaf);
+	if (t->answer->leaf_uri == NULL && leaf_id(leaf, arena, &id, NULL) == CODE_OK)
+		t->answer->leaf_uri = xstrdup(id.text);
 	rc = t->request->verify != NULL
 		     ? t->request->verify(t->request->ctx, leaf, X509_STORE_CTX_get0_untrusted(store), &t->refused)
 		     : check_chain(t, leaf, X509_STORE_CTX_get0_untrusted(store));
@@ -526,37 +497,6 @@ void transfer_end(struct fetcher *f, struct transfer *t)
 	free(t);
 }
 
-static void dialled(void *ctx, int fd, int number, const char *why)
-{
-	struct transfer *t = ctx;
-
-	t->dialing = NULL;
-	t->fd = fd;
-	t->dial_number = number;
-	snprintf(t->dial_why, sizeof t->dial_why, "%s", why);
-	wait_done(&t->dialled);
-}
-
-static enum code dial(struct fetcher *f, struct transfer *t, const struct url *place, struct err *err)
-{
-	int64_t time = t->request->timeout_ms;
-	enum code rc;
-
-	t->dialing = dialing_start(f->loop, place->host, time < CONNECT_MS ? time : CONNECT_MS, dialled, t);
-	rc = task_wait(&t->dialled, INT64_MAX); /* the dialing keeps the time */
-	if (rc != CODE_OK) {
-		dialing_cancel(t->dialing);
-		return err_set(err, rc, GIVEN_UP);
-	}
-	if (t->fd >= 0)
-		return CODE_OK;
-	if (t->dial_number == ETIMEDOUT)
-		return too_late(t, err);
-	if (t->dial_number == 0)
-		return err_set(err, CODE_UNAVAILABLE, "dial tcp: %s", t->dial_why);
-	return err_set(err, CODE_UNAVAILABLE, "dial tcp %s: connect: %s", place->host, t->dial_why);
-}
-
 static enum code carry_out(struct fetcher *f, struct transfer *t, const char *text, struct err *err)
 {
 	enum code rc;
@@ -580,25 +520,18 @@ static enum code carry_out(struct fetcher *f, struct transfer *t, const char *te
 
 enum code transfer_run(struct fetcher *f, struct transfer *t, const struct url *place, const char *text, struct err *err)
 {
-	if (t->keeps || t->proxy != NULL) {
-		enum code rc = carry_out(f, t, text, err);
+	int64_t timeout_ms = t->request->timeout_ms;
+	enum code rc;
 
+	if (t->keeps || t->proxy != NULL) {
+		rc = carry_out(f, t, text, err);
 		if (!t->none_open)
 			return rc;
 	}
-	TRY(dial(f, t, place, err));
-	return carry_out(f, t, text, err);
-}
-
-/* An object that was stored packed comes so, whatever is asked for. Some servers only say that it is. */
-static enum code unpack(struct transfer *t, struct arena *arena, struct err *err)
-{
-	const char *coding = fetch_header(t->answer, "Content-Encoding", arena);
-	struct buf *body = &t->answer->body;
-
-	if (coding == NULL || strcasecmp(coding, "gzip") != 0 || !gzip_is_packed(body))
-		return CODE_OK;
-	return gzip_unpack(body, t->request->max, err);
+	rc = task_conn_dial(place->host, timeout_ms < CONNECT_MS ? timeout_ms : CONNECT_MS, &t->fd, err);
+	if (rc == CODE_DEADLINE_EXCEEDED)
+		return too_late(t, err);
+	return rc == CODE_OK ? carry_out(f, t, text, err) : rc;
 }
 
 struct transfer *transfer_new(struct fetcher *f, const struct fetch_request *request, struct url *place, struct arena *arena,
@@ -625,6 +558,7 @@ static enum code make(struct fetcher *f, const struct fetch_request *request, co
 	struct url place = *url;
 	struct transfer *t = transfer_new(f, request, &place, arena, out);
 	char *location = NULL;
+	struct http_head head;
 	enum code rc;
 
 	rc = transfer_run(f, t, &place, text, err);
@@ -632,20 +566,10 @@ static enum code make(struct fetcher *f, const struct fetch_request *request, co
 		curl_easy_getinfo(t->easy, CURLINFO_REDIRECT_URL, &location);
 	out->status = t->easy == NULL ? 0 : transfer_status(t);
 	*to = location == NULL ? NULL : arena_strdup(arena, location);
-	if (rc == CODE_OK)
-		rc = unpack(t, arena, err);
 	transfer_end(f, t);
-	return rc;
-}
-
-/* "host:port" of an authority: an IPv6 address has colons of its own, in brackets. */
-static const char *authority(const struct url *url, struct arena *arena)
-{
-	const char *colon = strrchr(url->host, ':'), *bracket = strrchr(url->host, ']');
-
-	if (colon != NULL && (bracket == NULL || colon > bracket))
-		return url->host;
-	return arena_printf(arena, "%s:%d", url->host, strcmp(url->scheme, "http") == 0 ? 80 : 443);
+	TRY(rc);
+	TRY(http_head_parse(buf_span(&out->headers), arena, &head, err));
+	return gzip_decode_body(&head, &out->body, request->max, err);
 }
 
 enum code fetch_read_url(const char *text, bool plain, struct arena *arena, struct url *out, struct err *err)
@@ -658,7 +582,7 @@ enum code fetch_read_url(const char *text, bool plain, struct arena *arena, stru
 		return err_set(err, CODE_PERMISSION_DENIED,
 			       "\"%s\" must be an %s URL with a host and without user info", text,
 			       plain ? "http or https" : "https");
-	out->host = authority(out, arena);
+	out->host = url_address(out, arena);
 	return CODE_OK;
 }
 
@@ -694,8 +618,8 @@ enum code fetch(struct fetcher *f, const struct fetch_request *request, struct f
 		TRY(make(f, &now, text, &at, arena, out, &to, err));
 		if (out->status < 300 || out->status > 399 || to == NULL || request->method != NULL)
 			return CODE_OK;
-		if (n == REDIRECTS)
-			return err_set(err, CODE_PERMISSION_DENIED, "stopped after %d redirects", REDIRECTS);
+		if (n == HTTP_REDIRECTS_MAX)
+			return err_set(err, CODE_PERMISSION_DENIED, "stopped after %d redirects", HTTP_REDIRECTS_MAX);
 		if (fetch_read_url(to, request->plain, arena, &next, err) != CODE_OK)
 			return err_wrap(err, CODE_PERMISSION_DENIED, "refusing to follow a redirect");
 		moves = strcasecmp(next.host, at.host) != 0;

@@ -60,7 +60,7 @@ struct fetch_answer {
 	int status;
 	struct buf body;
 	struct buf headers; /* "name: value" lines; of the last answer, if there were several */
-	char *leaf_uri;     /* the first URI in the server's certificate, NULL if it has none: set on failure too */
+	char *leaf_uri;     /* the SPIFFE ID in the server's certificate, NULL if it has none: set on failure too */
 	bool unauthentic;   /* it failed at who the server is */
 };
 void fetch_answer_done(struct fetch_answer *answer);

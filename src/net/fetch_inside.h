@@ -5,7 +5,6 @@
 #include "base/task.h"
 #include "base/url.h"
 #include "net/fetch.h"
-#include "net/peer_conn.h"
 #include "net/roots.h"
 
 #include <curl/curl.h>
@@ -27,17 +26,13 @@ struct transfer {
 	struct fetch_answer *answer;
 	int64_t end_ms;
 	const char *proxy; /* NULL: none */
-	struct dialing *dialing;
 	int fd; /* connected, for libcurl to take; -1: none */
 	bool keeps; /* over a connection that is open, and it stays open */
 	bool none_open; /* ...but there was none */
-	int dial_number;
-	char dial_why[160];
 	CURL *easy;
 	struct curl_slist *headers, *dial;
-	struct wait dialled, wait;
+	struct wait wait;
 	CURLcode result;
-	bool too_large;
 	struct fetch_stream *stream; /* NULL: the answer is wanted whole */
 	bool begun, ended; /* the head of a stream's answer is there; nothing comes any more */
 	struct err refused; /* by `verify`, or by the chain's check */

@@ -6,6 +6,7 @@
 
 #include "base/arena.h"
 #include "base/list.h"
+#include "net/http_head.h"
 
 #include <assert.h>
 #include <stdbool.h>
@@ -97,95 +98,52 @@ static void refuse(struct connection *c, int status)
 	buf_done(&answer.body);
 }
 
-/* The value of a header in `head` (NUL-terminated lines, CR stripped later), or NULL. */
-static const char *header(const char *head, const char *name, size_t *len)
+/* Splits "GET /path?query HTTP/1.1" in place. Returns the version, or NULL if the line is malformed. */
+static const char *split_request_line(char *line, struct http_request *request)
 {
-	size_t name_len = strlen(name);
+	char *method = strsep(&line, " "), *target = strsep(&line, " ");
 
-	for (const char *line = strstr(head, "\r\n"); line != NULL; line = strstr(line, "\r\n")) {
-		line += 2;
-		if (strncasecmp(line, name, name_len) == 0 && line[name_len] == ':') {
-			const char *value = line + name_len + 1;
-
-			value += strspn(value, " \t");
-			*len = strcspn(value, "\r\n");
-			return value;
-		}
-	}
-	return NULL;
+	if (line == NULL || method[0] == '\0' || target[0] != '/')
+		return NULL;
+	*request = (struct http_request){ method, strsep(&target, "?") };
+	return strcmp(line, "HTTP/1.1") == 0 || strcmp(line, "HTTP/1.0") == 0 ? line : NULL;
 }
 
-static bool header_is(const char *head, const char *name, const char *want)
-{
-	size_t len;
-	const char *value = header(head, name, &len);
-
-	return value != NULL && len == strlen(want) && strncasecmp(value, want, len) == 0;
-}
-
-/* "GET /path?query HTTP/1.1": cut in place. */
-static bool split_request_line(char *head, struct http_request *request, bool *http_1_0)
-{
-	char *end = strstr(head, "\r\n"), *method = head, *target, *version;
-
-	if (end == NULL)
-		return false;
-	*end = '\0';
-	target = strchr(method, ' ');
-	if (target == NULL)
-		return false;
-	*target++ = '\0';
-	version = strchr(target, ' ');
-	if (version == NULL || target[0] != '/')
-		return false;
-	*version++ = '\0';
-	target[strcspn(target, "?")] = '\0';
-	*http_1_0 = strcmp(version, "HTTP/1.0") == 0;
-	request->method = method;
-	request->path = target;
-	return method[0] != '\0' && (*http_1_0 || strcmp(version, "HTTP/1.1") == 0);
-}
-
-static void serve_head(struct connection *c, char *head)
+static void serve_head(struct connection *c, struct span text)
 {
 	const struct http_options *options = &c->server->options;
 	struct http_answer answer = { .status = 200, .content_type = "text/plain; charset=utf-8" };
+	OWN_STRUCT(arena) arena = arena_new();
+	const char *version, *connection;
 	struct http_request request;
-	bool http_1_0 = false;
-	size_t len;
-	bool close = header_is(head, "Connection", "close") || header(head, "Transfer-Encoding", &len) != NULL ||
-		     (header(head, "Content-Length", &len) != NULL && !header_is(head, "Content-Length", "0"));
+	struct http_head head;
 
-	if (!split_request_line(head, &request, &http_1_0)) {
+	if (http_head_parse(text, arena, &head, NULL) != CODE_OK ||
+	    (version = split_request_line(head.start_line, &request)) == NULL) {
 		refuse(c, 400);
 		return;
 	}
-	c->last = close || http_1_0;
+	connection = http_head_field(&head, "Connection");
+	c->last = strcmp(version, "HTTP/1.0") == 0 || (connection != NULL && strcasecmp(connection, "close") == 0) ||
+		  head.content_length > 0 || http_head_field(&head, "Transfer-Encoding") != NULL;
 	options->handler(options->ctx, &request, &answer);
 	send_answer(c, &answer, strcmp(request.method, "HEAD") == 0);
 	buf_done(&answer.body);
 }
 
-/* One request of those that have come. False: there is none, wait. */
+/* Answers the next buffered request. Returns false if no complete head has arrived. */
 static bool next_request(struct connection *c)
 {
-	uint8_t *end = c->in.len == 0 ? NULL : memmem(c->in.data, c->in.len, "\r\n\r\n", 4);
-	OWN_BUF head = { 0 };
+	size_t len = http_head_length((struct span){ c->in.data, c->in.len < HEAD_MAX ? c->in.len : HEAD_MAX });
 
-	if (end == NULL && c->in.len < HEAD_MAX)
+	if (len == 0 && c->in.len < HEAD_MAX)
 		return false;
-	if (end == NULL || end - c->in.data >= HEAD_MAX) {
+	if (len == 0)
 		refuse(c, 431);
-		return true;
-	}
-	if (memchr(c->in.data, '\0', (size_t)(end - c->in.data)) != NULL) {
-		refuse(c, 400);
-		return true;
-	}
-	buf_append(&head, c->in.data, (size_t)(end - c->in.data) + 2);
-	buf_consume(&c->in, (size_t)(end - c->in.data) + 4);
+	else
+		serve_head(c, (struct span){ c->in.data, len });
+	buf_consume(&c->in, len);
 	c->begun = false;
-	serve_head(c, (char *)(uintptr_t)buf_text(&head));
 	return true;
 }
 
@@ -314,11 +272,6 @@ enum code http_listen(struct loop *loop, const char *address, int port, http_han
 	TRY(listener_tcp(loop, address, port, &listener, err));
 	*out = http_serve(loop, listener, &options);
 	return CODE_OK;
-}
-
-int http_port(const struct http_server *server)
-{
-	return listener_port(server->listener);
 }
 
 static void pool_ended(void *ctx)

@@ -44,10 +44,9 @@ struct http_options {
 struct http_server *http_serve(struct loop *loop, struct listener *listener, const struct http_options *options);
 
 /* Listens at once, or an error in the form "listen tcp 127.0.0.1:80: bind: address already in use". `address` is a name
- * or an IP address. Port 0: any, see http_port. On the loop's thread or before it runs. */
+ * or an IP address. On the loop's thread or before it runs. */
 enum code http_listen(struct loop *loop, const char *address, int port, http_handler *handler, void *ctx,
 		      struct http_server **out, struct err *err);
-int http_port(const struct http_server *server);
 
 /* Stops listening, closes every connection at once, those that `other` took too. Freed by the loop once all handles are
  * closed; `http_close_then` calls `done` after that. NULL is fine. */

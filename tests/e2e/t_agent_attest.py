@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Our agent's workload attestors beside the stock agent's, and its first bundle by URL. Callers are in real cgroups that the test makes;
 kubelet and Docker are mocks, systemd is real."""
-import concurrent.futures, contextlib, hashlib, http.server, re, socketserver, ssl, threading, types, urllib.parse, uuid
+import concurrent.futures, contextlib, gzip, hashlib, http.server, re, socketserver, ssl, threading, types, urllib.parse, uuid
 
 import h2, machine
 from lib import *
@@ -393,3 +393,19 @@ def bundle_url(w):
         asked.append(urllib.parse.parse_qs(local.asked[0][0].split("?")[1]))
         check(re.match(r"20\d\d-.*T", asked[-1].pop("spire-attest-start-time")[0]), "a time")
     same("what the socket is told", *asked)
+
+
+@test("agent-bundle-url-gzip")
+def bundle_url_gzip(w):
+    """An object store returns a compressed bundle. Its host name ends with a dot, which no certificate contains."""
+    s, pair = w.server().start(), certificate(w, "bundle.test")
+    body = gzip.compress(s.cli("bundle", "show").encode())
+    response = b"HTTP/1.1 200 OK\r\nContent-Encoding: gzip\r\nContent-Length: %d\r\n\r\n%s" % (len(body), body)
+    proxy = Mock({"bundle.test.:443": tls(pair), "/pem": response})
+    a = w.agent(s, "agent", binary=OUR_AGENT)
+    with open(a.conf) as f:
+        text = f.read().replace("insecure_bootstrap = true", 'trust_bundle_url = "https://bundle.test./pem"')
+    w.write(a.name + ".conf", text)
+    a.env.update(SSL_CERT_FILE=pair[0], HTTPS_PROXY="127.0.0.1:%d" % proxy.port, NO_PROXY="", no_proxy="")
+    same("the exit code", a.start(token(s)).stop(), 0)
+    same("the requests", proxy.asked, [("bundle.test.:443", None), ("/pem", None)])

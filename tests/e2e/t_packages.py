@@ -74,7 +74,7 @@ def image(w):
     same("the entry point", (config["Entrypoint"], config["User"], config["WorkingDir"]), (["/opt/spire/bin/spire-server", "run"], "1000:1000", "/opt/spire"))
     programs = [os.path.join(base, f) for base, _, files in os.walk(root) for f in files if os.access(os.path.join(base, f), os.X_OK) and ".so" not in f]
     same("programs in it", sorted(p[len(root):] for p in programs), ["/opt/spire/bin/" + name for name in ("spire-agent", "spire-server", "trefoil", "trefoil-agent")])
-    for package in "libssl3*", "libnghttp2-14", "libprotobuf-c1", "libunistring*", "libuv1*":
+    for package in "libssl3*", "libnghttp2-14", "libprotobuf-c1", "libunistring*", "libuv1*", "zlib1g":
         check(glob.glob("%s/usr/share/doc/%s/copyright" % (root, package)), "the notice of %s, which is within the agent" % package)
     for folder in "opt/spire", "run/spire/data", "var/lib/trefoil", "tmp/spire-server/private":
         same("the owner of " + folder, os.stat("%s/%s" % (root, folder)).st_uid, NOBODY)

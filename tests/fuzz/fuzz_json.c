@@ -153,7 +153,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	OWN_STRUCT(arena) arena = arena_new();
 	OWN_STRUCT(arena) items = arena_new();
 	struct pieces pieces = { data, data + size, 0 };
-	const struct json_source source = { read_piece, &pieces };
+	const struct io_reader source = { read_piece, &pieces };
 	const struct json_items each = { "keys", &items, count, &pieces };
 	const struct json *whole = NULL, *rest = NULL, *list;
 	struct err err = { 0 }, again = { 0 };

@@ -266,7 +266,7 @@ static enum code take(void *ctx, const struct json *item, const struct json *lis
 static enum code walk(struct trickle from, struct handed_out *out, struct arena *arena, const struct json **doc,
 		      struct err *err)
 {
-	const struct json_source source = { trickle_read, &from };
+	const struct io_reader source = { trickle_read, &from };
 	struct arena *items = arena;
 	const struct json_items each = { "list", &items, take, out };
 

@@ -29,9 +29,12 @@ struct fixture {
 
 static void start(struct fixture *f)
 {
+	struct listener *listener;
+
 	f->loop = loop_new("http");
-	CHECK_CODE(http_listen(f->loop, "127.0.0.1", 0, answer_page, "hello", &f->server, &err), CODE_OK);
-	f->port = http_port(f->server);
+	CHECK_CODE(listener_tcp(f->loop, "127.0.0.1", 0, &listener, &err), CODE_OK);
+	f->port = listener_port(listener);
+	f->server = http_serve(f->loop, listener, &(struct http_options){ .handler = answer_page, .ctx = "hello" });
 	loop_start(f->loop);
 }
 
@@ -154,6 +157,52 @@ TEST(a_body_is_not_read)
 	fd = dial(f.port);
 	put(fd, "POST / HTTP/1.1\r\nContent-Length: 5\r\n\r\nhello");
 	CHECK(strstr(read_until(fd, NULL), "Connection: close\r\n\r\nhello POST /") != NULL);
+	close(fd);
+	stop(&f);
+}
+
+/* A proxy in front of the server could take the second request for the body of the first. */
+TEST(a_body_is_never_served_as_a_request)
+{
+	static const struct {
+		const char *fields, *status;
+	} cases[] = {
+		{ "Content-Length: 0\r\nContent-Length: 25", "400" },
+		{ "Content-Length: +25", "400" },
+		{ "X: y\rContent-Length: 25", "400" },
+		{ "Content-Length 25", "400" },
+		{ "Content-Length : 25", "200" },
+		{ "X: y\nContent-Length: 25", "200" },
+		{ "Content-Length:\r\n 25", "200" },
+		{ "Transfer-Encoding : chunked", "200" },
+	};
+	struct fixture f;
+
+	start(&f);
+	for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
+		OWN_BUF request = { 0 };
+		int fd = dial(f.port);
+		const char *got;
+
+		buf_printf(&request, "POST / HTTP/1.1\r\n%s\r\n\r\nGET /smuggle HTTP/1.0\r\n\r\n", cases[i].fields);
+		put(fd, buf_text(&request));
+		got = read_until(fd, NULL);
+		CHECK_BYTES(got + strlen("HTTP/1.1 "), cases[i].status, 3);
+		CHECK(strstr(got, "/smuggle") == NULL);
+		close(fd);
+	}
+	stop(&f);
+}
+
+TEST(lines_may_end_with_a_bare_line_feed)
+{
+	struct fixture f;
+	int fd;
+
+	start(&f);
+	fd = dial(f.port);
+	put(fd, "GET /a HTTP/1.1\nHost: x\n\nGET /b HTTP/1.0\n\n");
+	CHECK(strstr(read_until(fd, NULL), "hello GET /aHTTP/1.1 200 OK") != NULL);
 	close(fd);
 	stop(&f);
 }

@@ -8,24 +8,11 @@
 #include <unistd.h>
 
 #define HEX "0123456789abcdefABCDEF"
+#define WORD HEX "ghijklmnopqrstuvwxyzGHIJKLMNOPQRSTUVWXYZ_"
 #define ID_TOKEN "<id>"
 enum { ID_LEN = 64 };
 
 /* --- one path --- */
-
-static bool is_of_word(char c)
-{
-	return isalnum((unsigned char)c) || c == '_';
-}
-
-static size_t word_length(const char *at)
-{
-	size_t len = 0;
-
-	while (is_of_word(at[len]))
-		len++;
-	return len;
-}
 
 /* systemd has underscores for its dashes. */
 static void take_pod(const char *at, struct container *out)
@@ -39,7 +26,7 @@ static void take_pod(const char *at, struct container *out)
 		if (*to != '-')
 			*to = *at;
 	}
-	if (!is_of_word(*at))
+	if (strspn(at, WORD) == 0)
 		memcpy(out->pod, uid, sizeof uid);
 }
 
@@ -67,7 +54,7 @@ static void read_path(const char *path, const char *own, struct container *out)
 	struct container next = { 0 };
 
 	for (const char *at = path; *at != '\0';) {
-		size_t len = word_length(at);
+		size_t len = strspn(at, WORD);
 
 		take_word(at, &next);
 		if (len == ID_LEN && strspn(at, HEX) == ID_LEN) {

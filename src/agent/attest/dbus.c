@@ -70,9 +70,9 @@ static void send_call(struct dbus *bus, const struct dbus_call *call)
 	put_number(&head, ++bus->serial);
 	put_number(&head, fields.len);
 	pad(&fields, 8);
-	talk_send(bus->talk, buf_span(&head));
-	talk_send(bus->talk, buf_span(&fields));
-	talk_send(bus->talk, buf_span(&body));
+	task_conn_send(bus->conn, buf_span(&head));
+	task_conn_send(bus->conn, buf_span(&fields));
+	task_conn_send(bus->conn, buf_span(&body));
 }
 
 /* --- reading: beyond the end there are zeros, and the message is bad --- */
@@ -128,40 +128,39 @@ static void take_field(struct reader *r)
 }
 
 /* The reader is left before the body. */
-static enum code receive(struct dbus *bus, struct buf *bytes, struct reader *r, struct err *err)
+static enum code receive(struct io_reader in, struct buf *bytes, struct reader *r, struct err *err)
 {
 	size_t body, fields;
 
 	*r = (struct reader){ .bytes = bytes, .at = 4, .signature = "" };
 	bytes->len = 0;
-	TRY(talk_exactly(bus->talk, FIXED_HEAD, bytes, err));
+	TRY(io_read_full(in, FIXED_HEAD, bytes, err));
 	body = take_number(r);
 	take_number(r); /* its own serial number */
 	fields = take_number(r);
 	if (body > PART_MAX || fields > PART_MAX)
 		return err_set(err, CODE_INTERNAL, "D-Bus message exceeds %d bytes", PART_MAX);
-	TRY(talk_exactly(bus->talk, aligned(fields, 8) + body, bytes, err));
+	TRY(io_read_full(in, aligned(fields, 8) + body, bytes, err));
 	/* Anybody may send us a signal, with any fields. */
 	while ((bytes->data[1] == METHOD_RETURN || bytes->data[1] == METHOD_ERROR) && r->at < FIXED_HEAD + fields && !r->is_bad)
 		take_field(r);
 	return CODE_OK;
 }
 
-enum code dbus_call(struct dbus *bus, const struct dbus_call *call, struct buf *answer, struct err *err)
+enum code dbus_read_reply(struct io_reader in, uint32_t serial, struct buf *answer, struct err *err)
 {
 	OWN_BUF bytes = { 0 };
 	struct reader r;
 	const char *text;
 
-	send_call(bus, call);
 	do
-		TRY(receive(bus, &bytes, &r, err));
-	while (r.answers != bus->serial && !r.is_bad);
+		TRY(receive(in, &bytes, &r, err));
+	while (r.answers != serial && !r.is_bad);
 	if (r.signature[0] == 'v')
 		r.signature = take_text(&r, 'g');
 	text = take_text(&r, r.signature[0]);
 	if (r.is_bad || bytes.data[1] == METHOD_ERROR)
-		return err_set(err, CODE_INTERNAL, "%s: %s", call->member,
+		return err_set(err, CODE_INTERNAL, "%s",
 			       r.is_bad ? "the D-Bus reply is malformed or is not a string" : text);
 	buf_puts(answer, text);
 	return CODE_OK;
@@ -169,7 +168,15 @@ enum code dbus_call(struct dbus *bus, const struct dbus_call *call, struct buf *
 
 /* --- the connection --- */
 
-static enum code authenticate(struct talk *talk, struct err *err)
+enum code dbus_call(struct dbus *bus, const struct dbus_call *call, struct buf *answer, struct err *err)
+{
+	send_call(bus, call);
+	if (dbus_read_reply(task_conn_reader(bus->conn), bus->serial, answer, err) != CODE_OK)
+		return err_wrap(err, err->code, "%s", call->member);
+	return CODE_OK;
+}
+
+static enum code authenticate(struct task_conn *conn, struct err *err)
 {
 	OWN_BUF line = { 0 };
 	char user[16];
@@ -179,16 +186,16 @@ static enum code authenticate(struct talk *talk, struct err *err)
 	buf_puts(&line, "AUTH EXTERNAL ");
 	buf_hex(&line, user, strlen(user));
 	buf_puts(&line, "\r\n");
-	talk_send(talk, buf_span(&line));
-	TRY(talk_line(talk, &line, err));
+	task_conn_send(conn, buf_span(&line));
+	TRY(io_read_line(task_conn_reader(conn), &line, err));
 	if (strncmp(buf_text(&line), "OK ", 3) != 0)
 		return err_set(err, CODE_INTERNAL, "D-Bus authentication failed for user %s: %.60s", user,
 			       buf_text(&line));
-	talk_send(talk, (struct span){ (const uint8_t *)"BEGIN\r\n", 7 });
+	task_conn_send(conn, (struct span){ (const uint8_t *)"BEGIN\r\n", 7 });
 	return CODE_OK;
 }
 
-enum code dbus_open(struct talk_to to, struct dbus *bus, struct err *err)
+enum code dbus_open(struct task_conn_options options, struct dbus *bus, struct err *err)
 {
 	const char *address = getenv("DBUS_SYSTEM_BUS_ADDRESS");
 	OWN_BUF path = { 0 }, name = { 0 };
@@ -199,13 +206,13 @@ enum code dbus_open(struct talk_to to, struct dbus *bus, struct err *err)
 		return err_set(err, CODE_INTERNAL, "DBUS_SYSTEM_BUS_ADDRESS must start with " BY_PATH);
 	address += strlen(BY_PATH);
 	buf_append(&path, address, strcspn(address, ",;"));
-	to.unix_path = buf_text(&path);
-	TRY(talk_open(&to, &bus->talk, err));
-	TRY(authenticate(bus->talk, err));
+	options.unix_path = buf_text(&path);
+	TRY(task_conn_open(&options, &bus->conn, err));
+	TRY(authenticate(bus->conn, err));
 	return dbus_call(bus, &(struct dbus_call){ BUS, "/org/freedesktop/DBus", BUS, "Hello", "" }, &name, err);
 }
 
 void dbus_done(struct dbus *bus)
 {
-	talk_close(bus->talk);
+	task_conn_close(bus->conn);
 }

@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "agent/attest/kubelet.h"
 
-#include "agent/attest/get.h"
 #include "base/clock.h"
 #include "base/file.h"
 #include "base/log.h"
+#include "net/http_client.h"
 #include "net/roots.h"
 #include "net/webcert.h"
 
@@ -14,7 +14,7 @@ enum { ANSWER_MS = 10 * 1000, LIST_MAX = 128 << 20 };
 
 struct kubelet {
 	const struct kubelet_access *access;
-	struct talk_tls tls;
+	struct task_conn_tls tls;
 	char *token;
 	int64_t reload_at_ms;
 };
@@ -88,51 +88,28 @@ enum code kubelet_open(const struct kubelet_access *access, struct kubelet **out
 
 /* --- its pods --- */
 
-struct walk {
-	struct arena **arena;
-	kubelet_pod_fn *each;
-	void *ctx;
-};
-
-static enum code hand_out(void *ctx, const struct json *pod, const struct json *list __attribute__((unused)), struct err *err __attribute__((unused)))
-{
-	struct walk *walk = ctx;
-
-	walk->each(walk->ctx, pod);
-	arena_free(*walk->arena);
-	*walk->arena = arena_new();
-	return CODE_OK;
-}
-
-static enum code read_pods(struct get *get, kubelet_pod_fn *each, void *ctx, struct err *err)
-{
-	OWN_STRUCT(arena) of_list = arena_new();
-	OWN_STRUCT(arena) of_pod = arena_new();
-	struct walk walk = { &of_pod, each, ctx };
-	const struct json *list;
-
-	TRY(get_check(get, err));
-	return json_walk(&(struct json_source){ get_some, get }, &(struct json_items){ "items", &of_pod, hand_out, &walk }, of_list, &list, err);
-}
-
-enum code kubelet_list(struct kubelet *kubelet, struct conn_pool *pool, kubelet_pod_fn *each, void *ctx, struct err *err)
+enum code kubelet_list(struct kubelet *kubelet, struct conn_pool *pool, struct pod_list *list, struct err *err)
 {
 	const struct kubelet_access *access = kubelet->access;
 	const char *host = access->node_name != NULL ? access->node_name : "127.0.0.1";
-	struct get_request request = { .to = { .pool = pool, .deadline_ms = clock_mono_ms() + ANSWER_MS, .max = LIST_MAX }, .target = "/pods" };
+	struct http_client_request request = { .conn = { .pool = pool, .max = LIST_MAX }, .target = "/pods" };
 	OWN_BUF address = { 0 };
-	OWN_GET get = { 0 };
+	OWN_HTTP_CLIENT client = { 0 };
+	struct io_reader body;
 
 	if (clock_mono_ms() >= kubelet->reload_at_ms && load(kubelet, err) != CODE_OK)
 		log_warn("Unable to load kubelet client", KV("error", err->text));
 	buf_printf(&address, strchr(host, ':') != NULL && host[0] != '[' ? "[%s]:%d" : "%s:%d", host, (int)access->port);
-	request.host = request.to.address = buf_text(&address);
+	request.host = request.conn.address = buf_text(&address);
+	request.conn.deadline_ms = clock_mono_ms() + ANSWER_MS;
 	request.tls = access->is_secure ? &kubelet->tls : NULL;
 	request.token = kubelet->token;
-	if (get_begin(&request, &get, err) == CODE_OK && read_pods(&get, each, ctx, err) == CODE_OK)
+	if (http_client_get(&client, &request, err) == CODE_OK && http_client_body(&client, &body, err) == CODE_OK &&
+	    pod_list_read(list, body, err) == CODE_OK)
 		return CODE_OK;
 	kubelet->reload_at_ms = 0; /* newer files may be the remedy */
 	return err_wrap(err, CODE_INTERNAL, "unable to list pods from the kubelet at %s%s", request.host,
-			get.status == 403 ? " (the agent's service account needs the \"get\" permission on nodes/proxy)"
-					  : "");
+			client.status == 403
+				? " (the agent's service account needs the \"get\" permission on nodes/proxy)"
+				: "");
 }

@@ -2,7 +2,7 @@
 #ifndef AGENT_ATTEST_KUBELET_H
 #define AGENT_ATTEST_KUBELET_H
 
-#include "base/gojson.h"
+#include "agent/attest/pod_list.h"
 #include "net/conn.h"
 
 /* The kubelet of this machine, and what it takes to ask it. */
@@ -18,8 +18,7 @@ struct kubelet_access {
 enum code kubelet_open(const struct kubelet_access *access, struct kubelet **out, struct err *err); /* reads the files; keeps `access` */
 void kubelet_close(struct kubelet *kubelet);
 
-/* By one task at a time. A list has megabytes, so each pod is handed out as it arrives, and is gone afterwards. */
-typedef void kubelet_pod_fn(void *ctx, const struct json *pod);
-enum code kubelet_list(struct kubelet *kubelet, struct conn_pool *pool, kubelet_pod_fn *each, void *ctx, struct err *err);
+/* Adds the kubelet's pods to `list`. Only one task may call this at a time. */
+enum code kubelet_list(struct kubelet *kubelet, struct conn_pool *pool, struct pod_list *list, struct err *err);
 
 #endif

@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "agent/attest/pod_list.h"
 
+#include "base/gojson.h"
+
 /* A pod, or a container of one. */
 struct listed {
 	const char *id;
@@ -45,10 +47,9 @@ static void add_containers(struct arena *arena, const char *kind, const struct j
 	texts_add(of_pod, "k8s:%s-image-count:%zu", kind, n);
 }
 
-void pod_list_add(void *ctx, const struct json *pod)
+static void add_pod(struct pod_list *list, const struct json *pod)
 {
 	const struct json *meta = json_get(pod, "metadata"), *spec = json_get(pod, "spec"), *status = json_get(pod, "status");
-	struct pod_list *list = ctx;
 	struct listed *containers = NULL;
 	OWN_BUF own = { 0 };
 
@@ -69,6 +70,29 @@ void pod_list_add(void *ctx, const struct json *pod)
 		texts_add(&own, "k8s:pod-owner-uid:%s:%s", json_text_of(owner, "kind"), json_text_of(owner, "uid"));
 	}
 	keep(list->arena, json_text_of(meta, "uid"), &own, containers, &list->pods);
+}
+
+static enum code on_pod(void *ctx, const struct json *pod, const struct json *items __attribute__((unused)),
+			struct err *err __attribute__((unused)))
+{
+	struct pod_list *list = ctx;
+
+	add_pod(list, pod);
+	arena_free(list->pod_arena);
+	list->pod_arena = arena_new();
+	return CODE_OK;
+}
+
+enum code pod_list_read(struct pod_list *list, struct io_reader in, struct err *err)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	const struct json *document;
+	enum code rc;
+
+	list->pod_arena = arena_new();
+	rc = json_walk(&in, &(struct json_items){ "items", &list->pod_arena, on_pod, list }, arena, &document, err);
+	arena_free(TAKE(list->pod_arena));
+	return rc;
 }
 
 static const struct listed *find(const struct listed *at, const char *id)

@@ -1,12 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* WorkloadAttestor "docker": labels, environment and image of a process's container, as Docker or Podman tells them. */
 #include "agent/attest/container.h"
-#include "agent/attest/get.h"
 
 #include "base/clock.h"
 #include "base/gojson.h"
 #include "base/task.h"
-#include "base/url.h"
+#include "net/http_client.h"
 
 #define UNIX "unix://"
 #define TCP "tcp://"
@@ -52,13 +51,15 @@ static const char *daemon_of(const struct docker_keys *keys, const struct contai
 	return arena_printf(arena, "%.*s%s%s", (int)(mark - pattern), pattern, container->user, mark + strlen("%d"));
 }
 
-static enum code inspect(const struct get_request *request, struct arena *arena, const struct json **out, struct err *err)
+static enum code inspect(const struct http_client_request *request, struct arena *arena, const struct json **out,
+			 struct err *err)
 {
-	OWN_GET get = { 0 };
+	OWN_HTTP_CLIENT client = { 0 };
+	struct io_reader body;
 
-	TRY(get_begin(request, &get, err));
-	TRY(get_check(&get, err));
-	return json_walk(&(struct json_source){ get_some, &get }, NULL, arena, out, err);
+	TRY(http_client_get(&client, request, err));
+	TRY(http_client_body(&client, &body, err));
+	return json_walk(&body, NULL, arena, out, err);
 }
 
 /* Any user can name a group of his own after any container. If it is his, its first process is among his groups, too. */
@@ -92,21 +93,25 @@ static void add_selectors(const struct json *config, struct buf *selectors)
 		texts_add(selectors, "docker:image_id:%s", json_text_of(config, "Image"));
 }
 
-static enum code ask(const struct docker_keys *keys, const struct container *container, struct talk_to to, struct buf *selectors, struct err *err)
+static enum code ask(const struct docker_keys *keys, const struct container *container, struct task_conn_options to,
+		     struct buf *selectors, struct err *err)
 {
 	OWN_STRUCT(arena) arena = arena_new();
 	const char *daemon = daemon_of(keys, container, arena);
 	const struct json *about;
 	OWN_BUF target = { 0 };
+	const char *host;
 
 	to.unix_path = after(daemon, UNIX);
 	to.address = after(daemon, TCP);
+	host = to.address != NULL ? to.address : "localhost";
 	if (keys->version != NULL)
 		buf_printf(&target, "/v%s", keys->version + (keys->version[0] == 'v'));
 	buf_puts(&target, "/containers/");
 	url_escape(&target, container->id, "");
 	buf_puts(&target, "/json");
-	if (inspect(&(struct get_request){ .to = to, .host = to.address != NULL ? to.address : "localhost", .target = buf_text(&target) }, arena, &about, err) != CODE_OK)
+	if (inspect(&(struct http_client_request){ to, .host = host, .target = buf_text(&target) }, arena, &about,
+		    err) != CODE_OK)
 		return err_wrap(err, CODE_UNAVAILABLE, "unable to inspect container %s at %s", container->id, daemon);
 	TRY(check_owner(&keys->locator, container, about, err));
 	add_selectors(json_get(about, "Config"), selectors);
@@ -115,10 +120,11 @@ static enum code ask(const struct docker_keys *keys, const struct container *con
 
 static enum code attest(const struct workload_attestor *attestor, const struct workload *workload, struct buf *selectors, struct err *err)
 {
-	const struct talk_to to = { .pool = workload->pool, .turns = attestor->self, .deadline_ms = clock_mono_ms() + ANSWER_MS, .max = ANSWER_MAX };
+	struct task_conn_options to = { .pool = workload->pool, .semaphore = attestor->self, .max = ANSWER_MAX };
 	const struct docker_keys *keys = attestor->keys;
 	struct container container;
 
+	to.deadline_ms = clock_mono_ms() + ANSWER_MS;
 	TRY(container_locate(&keys->locator, workload, &container, err));
 	if (container.id[0] == '\0')
 		return CODE_OK;
@@ -152,7 +158,9 @@ static enum code check(struct check *c, void *data, struct err *err)
 		keys->podman = keys->docker != NULL ? keys->docker : UNIX "/run/podman/podman.sock";
 	if (keys->docker == NULL)
 		keys->docker = UNIX "/var/run/docker.sock";
-	workload_attestor_add(c, &(struct workload_attestor){ .name = "docker", .keys = keys, .attest = attest, .self = talk_turns(c->arena) });
+	workload_attestor_add(
+		c, &(struct workload_attestor){
+			   .name = "docker", .keys = keys, .attest = attest, .self = task_conn_semaphore(c->arena) });
 	return CODE_OK;
 }
 

@@ -2,7 +2,6 @@
 /* WorkloadAttestor "k8s": the pod and the container of a process, as the kubelet lists them. One task asks for all callers, so that none who gives
  * up ends the request of the others; it holds the list for half a poll_retry_interval. */
 #include "agent/attest/kubelet.h"
-#include "agent/attest/pod_list.h"
 
 #include "base/condition.h"
 #include "base/gotext.h"
@@ -76,7 +75,7 @@ static void hold_list(void *arg)
 	struct k8s *k8s = arg;
 
 	k8s->list = (struct pod_list){ .arena = arena_new(), .without_containers = k8s->keys->without_containers == TRI_TRUE };
-	k8s->state = kubelet_list(k8s->kubelet, k8s->pool, pod_list_add, &k8s->list, &k8s->why) == CODE_OK ? LIST_THERE : LIST_FAILED;
+	k8s->state = kubelet_list(k8s->kubelet, k8s->pool, &k8s->list, &k8s->why) == CODE_OK ? LIST_THERE : LIST_FAILED;
 	condition_wake(&k8s->news);
 	task_sleep(k8s->state == LIST_THERE ? k8s->keys->retry_ms / 2 : FAILURE_HELD_MS);
 	arena_free(k8s->list.arena);

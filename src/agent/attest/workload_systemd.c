@@ -21,13 +21,14 @@ static enum code add_property(struct dbus *bus, const char *unit, const char *pr
 
 static enum code attest(const struct workload_attestor *attestor, const struct workload *workload, struct buf *selectors, struct err *err)
 {
-	const struct talk_to to = { .pool = workload->pool, .turns = attestor->self, .deadline_ms = clock_mono_ms() + ANSWER_MS, .max = ANSWERS_MAX };
+	struct task_conn_options to = { .pool = workload->pool, .semaphore = attestor->self, .max = ANSWERS_MAX };
 	const struct dbus_call find = { SYSTEMD, "/org/freedesktop/systemd1", SYSTEMD ".Manager", "GetUnitByPID", "u", (uint32_t)workload->pid };
 	OWN_DBUS bus = { 0 };
 	OWN_BUF unit = { 0 };
 
 	if (workload->pid <= 0) /* to systemd 0 means the one who asks */
 		return err_set(err, CODE_INVALID_ARGUMENT, "invalid process ID %d", (int)workload->pid);
+	to.deadline_ms = clock_mono_ms() + ANSWER_MS;
 	if (dbus_open(to, &bus, err) != CODE_OK)
 		return err_wrap(err, CODE_INTERNAL, "failed to open dbus connection");
 	if (dbus_call(&bus, &find, &unit, err) != CODE_OK)
@@ -38,7 +39,8 @@ static enum code attest(const struct workload_attestor *attestor, const struct w
 
 static enum code check(struct check *c, void *data __attribute__((unused)), struct err *err __attribute__((unused)))
 {
-	workload_attestor_add(c, &(struct workload_attestor){ .name = "systemd", .attest = attest, .self = talk_turns(c->arena) });
+	workload_attestor_add(c, &(struct workload_attestor){
+					 .name = "systemd", .attest = attest, .self = task_conn_semaphore(c->arena) });
 	return CODE_OK;
 }
 

@@ -4,11 +4,15 @@
 
 #include "base/clock.h"
 #include "base/file.h"
+#include "base/gotime.h"
 #include "base/limits.h"
 #include "base/utf8.h"
 #include "bundle/jwks.h"
 #include "bundle/pem.h"
+#include "net/http_client.h"
 #include "proto/pb.h"
+
+enum { DOWNLOAD_MS = 20 * 1000, BUNDLE_MAX = 4 << 20 };
 
 void trust_bundle(struct agent *agent, const Pb__Bundle *bundle)
 {
@@ -37,6 +41,40 @@ static enum code parse(const struct config *config, struct span text, struct are
 	return (*out)->n_x509_authorities > 0 ? CODE_OK : err_set(err, CODE_INVALID_ARGUMENT, "no certificates found in trust bundle");
 }
 
+/* The service behind trust_bundle_unix_socket may use these query parameters to choose a bundle. */
+static void add_query(const struct agent *agent, struct url *url, struct arena *arena)
+{
+	const struct config_agent *config = agent->config->agent;
+	char since[GO_TIME_MAX];
+
+	url->query = arena_printf(arena,
+				  "%s%sspiffe-trust-domain=%s&spire-attest-mode=%s&spire-attest-start-time=%s"
+				  "&spire-connection-attempts=%u&spire-server-address=%s&spire-server-port=%d",
+				  url->has_query ? url->query : "", url->has_query ? "&" : "",
+				  agent->config->trust_domain, agent->rebootstraps ? "rebootstrap" : "bootstrap",
+				  go_time_rfc3339(agent->bootstrap_since_s, since), agent->bootstrap_attempts,
+				  config->servers.items[0], config->server_port);
+	url->has_query = true;
+}
+
+static enum code download(const struct agent *agent, struct buf *out, struct err *err)
+{
+	const struct config_agent *config = agent->config->agent;
+	struct task_conn_options options = { .pool = agent->pool, .unix_path = config->trust_bundle_unix_socket };
+	OWN_STRUCT(arena) arena = arena_new();
+	struct url url;
+
+	options.deadline_ms = clock_mono_ms() + DOWNLOAD_MS;
+	options.max = BUNDLE_MAX;
+	TRY(url_parse(config->trust_bundle_url, arena, &url, err));
+	if (options.unix_path != NULL)
+		add_query(agent, &url, arena);
+	if (http_client_download(&options, url, out, err) == CODE_OK)
+		return CODE_OK;
+	/* The query may contain a secret. */
+	return err_wrap(err, err->code, "unable to fetch trust bundle URL %s://%s%s", url.scheme, url.host, url.path);
+}
+
 enum code bootstrap(struct agent *agent, struct err *err)
 {
 	const struct config_agent *config = agent->config->agent;
@@ -54,7 +92,7 @@ enum code bootstrap(struct agent *agent, struct err *err)
 		return CODE_OK;
 	}
 	if (config->trust_bundle_url != NULL) {
-		TRY(download_bundle(agent, &body, err));
+		TRY(download(agent, &body, err));
 		text = (struct span){ (const uint8_t *)buf_text(&body), body.len };
 	} else if (file_read_up_to(source, LIMIT_INPUT, arena, &text, err) != CODE_OK) {
 		return err_wrap(err, CODE_INVALID_ARGUMENT, "could not parse trust bundle");

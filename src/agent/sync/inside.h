@@ -24,9 +24,6 @@ enum code svid_key_next(struct agent *agent, EVP_PKEY **out, struct err *err);
 void trust_bundle(struct agent *agent, const Pb__Bundle *bundle); /* copied; NULL: anybody */
 enum code bootstrap(struct agent *agent, struct err *err);        /* trusts what the configuration names */
 
-/* download.c */
-enum code download_bundle(const struct agent *agent, struct buf *out, struct err *err);
-
 /* own_svid.c */
 enum code own_svid_set(struct agent *agent, const struct span *chain, size_t n, bool can_reattest, struct err *err);
 enum code own_svid_attest(struct agent *agent, struct err *err);

@@ -215,7 +215,7 @@ static enum code walk_file(struct walk *walk,
 			   enum code (*each)(void *, const struct json *, const struct json *, struct err *),
 			   struct arena *arena, const struct json **doc, struct err *err)
 {
-	const struct json_source source = { input_read, walk->file->input };
+	const struct io_reader source = { input_read, walk->file->input };
 	const struct json_items items = { walk->file->shape->fields->name, &walk->arena, each, walk };
 
 	return json_walk(&source, &items, arena, doc, err);
