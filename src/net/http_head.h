@@ -20,7 +20,7 @@ struct http_head {
 /* Returns the length of the head at the start of `text`, including the empty line, or 0 if it is incomplete. */
 size_t http_head_length(struct span text);
 
-/* Copies the head into the arena. Fails as http_head_malformed does on a NUL, a stray CR, a field without a colon, an
+/* Copies the head into the arena. Fails as http_head_malformed does on a NUL, a field with a CR or without a colon, an
  * invalid Content-Length, or differing values of Content-Length or Transfer-Encoding. */
 enum code http_head_parse(struct span text, struct arena *arena, struct http_head *out, struct err *err);
 

@@ -71,7 +71,7 @@ static enum code check_owner(const struct locator *locator, const struct contain
 
 	if (container->user[0] == '\0')
 		return CODE_OK;
-	if (number != NULL && json_int64(number, &pid) && pid > 0)
+	if (number != NULL && json_int64(number, &pid) && pid > 0 && pid <= INT32_MAX)
 		TRY(container_locate(locator, &(struct workload){ .pid = (pid_t)pid }, &first, err));
 	if (strcmp(first.user, container->user) != 0)
 		return err_set(err, CODE_PERMISSION_DENIED,

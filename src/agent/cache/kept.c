@@ -220,8 +220,12 @@ static void take(struct cache *cache, const Pb__Kept *message)
 		cache_remove_bundle(cache, message->gone_bundle);
 	else if (record != NULL && svid == NULL)
 		cache_remove(cache, record);
+	else if (record != NULL && (svid->chain.len == 0 || svid->key.len == 0))
+		cache_set_svid(cache, record, NULL);
 	else if (record != NULL)
-		cache_set_svid(cache, record, svid->key.len == 0 ? NULL : &(struct svid){ 0, svid->not_after, svid->renew_at, pb_span(svid->chain), pb_span(svid->key) });
+		cache_set_svid(
+			cache, record,
+			&(struct svid){ 0, svid->not_after, svid->renew_at, pb_span(svid->chain), pb_span(svid->key) });
 }
 
 /* -> whether it is sound, and that owner's. */
