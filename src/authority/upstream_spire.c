@@ -571,7 +571,7 @@ static enum code check(struct check *c, void *data, struct err *err)
 	TRY(plugin_require(keys->workload_api_socket, "workload_api_socket", err));
 	port = strtoul(keys->server_port, &after, 10);
 	if (!isdigit((unsigned char)keys->server_port[0]) || *after != '\0' || port == 0 || port > 65535)
-		return WRONG(err, "server_port %s is not a valid port number", quoted(c->arena, keys->server_port));
+		return WRONG(err, "server_port %s is not a valid port number", go_quoted(c->arena, keys->server_port));
 	if (keys->experimental.require_pq_kem == TRI_TRUE && tls_check_pq(err) != CODE_OK)
 		return err_wrap(err, CODE_FAILED_PRECONDITION, "experimental.require_pq_kem = true");
 	upstream_add(c, &upstream);

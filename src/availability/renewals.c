@@ -16,6 +16,7 @@
 #include "base/list.h"
 #include "base/log.h"
 #include "base/progress.h"
+#include "base/sum.h"
 #include "store/codec.h"
 
 #include <pthread.h>
@@ -60,11 +61,9 @@ struct renewals {
 
 static struct entry **place_of(struct renewals *r, const char *id)
 {
-	uint32_t hash = 2166136261u; /* FNV-1a */
+	uint64_t hash = sum_add(0, id, strlen(id));
 	struct entry **at;
 
-	for (const char *c = id; *c != '\0'; c++)
-		hash = (hash ^ (uint8_t)*c) * 16777619u;
 	for (at = &r->buckets[hash % BUCKETS]; *at != NULL && strcmp((*at)->id, id) != 0; at = &(*at)->next)
 		;
 	return at;

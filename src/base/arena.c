@@ -6,6 +6,7 @@
  * piece. */
 #include "base/arena.h"
 
+#include "base/buf.h"
 #include "base/sanitize.h"
 
 #include <limits.h>
@@ -260,6 +261,22 @@ char *arena_printf(struct arena *arena, const char *fmt, ...)
 	text = arena_vprintf(arena, fmt, args);
 	va_end(args);
 	return text;
+}
+
+char *arena_hex(struct arena *arena, const void *data, size_t len)
+{
+	return hex_encode(arena_alloc(arena, 2 * len + 1), data, len);
+}
+
+void *arena_grow(struct arena *arena, void *items, size_t n, size_t item_size)
+{
+	if ((n & (n - 1)) == 0) { /* 0 or a power of two: the array is full */
+		void *larger = arena_alloc(arena, (n > 0 ? 2 * n : 1) * item_size);
+
+		items = n > 0 ? memcpy(larger, items, n * item_size) : larger;
+	}
+	memset((char *)items + n * item_size, 0, item_size);
+	return items;
 }
 
 size_t arena_used(const struct arena *arena)

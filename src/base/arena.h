@@ -24,6 +24,11 @@ char *arena_strndup(struct arena *arena, const char *text, size_t len);
 char *arena_printf(struct arena *arena, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
 
 char *arena_vprintf(struct arena *arena, const char *fmt, va_list args) __attribute__((format(printf, 2, 0)));
+char *arena_hex(struct arena *arena, const void *data, size_t len); /* lowercase */
+
+/* Returns the array `items` of n elements, or a larger copy, with room for one more zeroed element. The count implies
+ * the capacity, so the array must start as NULL and grow only through this function, one element at a time. */
+void *arena_grow(struct arena *arena, void *items, size_t n, size_t item_size);
 
 /* Bytes handed out since arena_new: what a test of limits looks at. */
 size_t arena_used(const struct arena *arena);

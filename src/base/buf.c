@@ -176,13 +176,29 @@ int buf_unbase64(struct buf *buf, const char *text, size_t len, int url)
 	return 1;
 }
 
-void buf_hex(struct buf *buf, const void *data, size_t len)
+char *hex_encode(char *out, const void *data, size_t len)
 {
 	const uint8_t *in = data;
 
-	buf_reserve(buf, 2 * len);
 	for (size_t i = 0; i < len; i++) {
-		buf->data[buf->len++] = (uint8_t) "0123456789abcdef"[in[i] >> 4];
-		buf->data[buf->len++] = (uint8_t) "0123456789abcdef"[in[i] & 15];
+		out[2 * i] = "0123456789abcdef"[in[i] >> 4];
+		out[2 * i + 1] = "0123456789abcdef"[in[i] & 15];
 	}
+	out[2 * len] = '\0';
+	return out;
+}
+
+void buf_hex(struct buf *buf, const void *data, size_t len)
+{
+	buf_reserve(buf, 2 * len + 1);
+	hex_encode((char *)buf->data + buf->len, data, len);
+	buf->len += 2 * len;
+}
+
+int hex_digit(int c)
+{
+	if (c >= '0' && c <= '9')
+		return c - '0';
+	c |= 0x20;
+	return c >= 'a' && c <= 'f' ? c - 'a' + 10 : -1;
 }

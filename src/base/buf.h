@@ -39,6 +39,9 @@ static inline struct span buf_span(const struct buf *buf)
  * Decoding is strict; answers 0 for anything that is not canonical base64 (a line break too), and the buffer is as before. */
 void buf_base64(struct buf *buf, const void *data, size_t len, int url);
 int buf_unbase64(struct buf *buf, const char *text, size_t len, int url);
-void buf_hex(struct buf *buf, const void *data, size_t len); /* lower case */
+/* Lowercase hexadecimal. hex_encode writes 2 * len characters and a NUL, and returns `out`. */
+void buf_hex(struct buf *buf, const void *data, size_t len);
+char *hex_encode(char *out, const void *data, size_t len);
+int hex_digit(int c); /* the value of a digit in either case, or -1 */
 
 #endif

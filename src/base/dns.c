@@ -5,6 +5,7 @@
 #include "base/buf.h"
 #include "base/gotext.h"
 #include "base/idna.h"
+#include "base/string_list.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -47,11 +48,6 @@ enum code dns_check(const char *name, struct err *err)
 	return check_plain(name + 2, err);
 }
 
-static int by_text(const void *a, const void *b)
-{
-	return strcmp(*(const char *const *)a, *(const char *const *)b);
-}
-
 static enum code overlap(const char *name, struct err *err)
 {
 	OWN_BUF quoted = { 0 };
@@ -71,11 +67,11 @@ enum code dns_check_overlap(const char *const *names, size_t n, struct err *err)
 	for (size_t i = 0; i < n; i++)
 		if (names[i][0] == '*')
 			wild[n_wild++] = names[i] + 1;
-	qsort(wild, n_wild, sizeof *wild, by_text);
+	strings_sort(wild, n_wild);
 	for (size_t i = 0; i < n && rc == CODE_OK; i++) {
 		const char *rest = names[i] + strcspn(names[i], ".");
 
-		if (names[i][0] != '*' && bsearch(&rest, wild, n_wild, sizeof *wild, by_text) != NULL)
+		if (names[i][0] != '*' && strings_sorted_have(wild, n_wild, rest))
 			rc = overlap(names[i], err);
 	}
 	free(wild);

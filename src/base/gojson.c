@@ -177,22 +177,14 @@ static enum code scan_literal(struct scan *s, const char *word, enum json_kind k
 	return CODE_OK;
 }
 
-static int hex_of(uint8_t c)
-{
-	if (is_digit(c))
-		return c - '0';
-	c |= 0x20;
-	return c >= 'a' && c <= 'f' ? c - 'a' + 10 : -1;
-}
-
 /* The four digits behind \u. */
 static enum code scan_hex(struct scan *s, uint32_t *rune)
 {
 	*rune = 0;
 	for (int i = 0; i < 4; i++, s->at++) {
-		if (s->at == s->end || hex_of(*s->at) < 0)
+		if (s->at == s->end || hex_digit(*s->at) < 0)
 			return invalid(s, peek(s), "in \\u hexadecimal character escape");
-		*rune = *rune << 4 | (uint32_t)hex_of(*s->at);
+		*rune = *rune << 4 | (uint32_t)hex_digit(*s->at);
 	}
 	return CODE_OK;
 }

@@ -3,6 +3,8 @@
  * given. */
 #include "base/gotext.h"
 
+#include "base/utf8.h"
+
 #include <string.h>
 #include <unictype.h>
 
@@ -286,24 +288,12 @@ enum { RUNE_ERROR = 0xFFFD };
 
 size_t go_decode_rune(const char *data, size_t len, uint32_t *rune)
 {
-	const uint8_t *at = (const uint8_t *)data;
-	size_t need = at[0] < 0x80 ? 1 : at[0] < 0xC2 ? 0 : at[0] < 0xE0 ? 2 : at[0] < 0xF0 ? 3 : at[0] < 0xF5 ? 4 : 0;
-	uint32_t value;
+	size_t size = utf8_next(data, len, rune);
 
+	if (size > 0)
+		return size;
 	*rune = RUNE_ERROR;
-	if (need == 0 || need > len)
-		return 1;
-	value = need == 1 ? at[0] : at[0] & (0x7Fu >> need);
-	for (size_t i = 1; i < need; i++) {
-		if ((at[i] & 0xC0) != 0x80)
-			return 1;
-		value = value << 6 | (at[i] & 0x3F);
-	}
-	if ((need == 3 && value < 0x800) || (need == 4 && (value < 0x10000 || value > 0x10FFFF)) ||
-	    (value >= 0xD800 && value < 0xE000))
-		return 1;
-	*rune = value;
-	return need;
+	return 1;
 }
 
 void go_put_rune(struct buf *out, uint32_t rune)
@@ -371,4 +361,12 @@ void go_quote_bytes(struct buf *out, const char *data, size_t len)
 void go_quote(struct buf *out, const char *text)
 {
 	go_quote_bytes(out, text, strlen(text));
+}
+
+const char *go_quoted(struct arena *arena, const char *text)
+{
+	OWN_BUF out = { 0 };
+
+	go_quote(&out, text);
+	return arena_strdup(arena, buf_text(&out));
 }

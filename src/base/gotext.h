@@ -2,6 +2,7 @@
 #ifndef BASE_GOTEXT_H
 #define BASE_GOTEXT_H
 
+#include "base/arena.h"
 #include "base/buf.h"
 #include "base/err.h"
 
@@ -32,6 +33,7 @@ bool go_parse_bool(const char *text, bool *out);
 /* fmt's %q: double quotes, escapes; what is not UTF-8 as \x.. . */
 void go_quote(struct buf *out, const char *text);
 void go_quote_bytes(struct buf *out, const char *data, size_t len);
+const char *go_quoted(struct arena *arena, const char *text);
 
 /* One UTF-8 sequence at `data`: its length, and the code point; length 1 and 0xFFFD for what is none (as Go decodes).
  * `len` > 0. */

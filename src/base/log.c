@@ -472,6 +472,16 @@ bool log_enabled(enum log_level level)
 	return (int)level <= atomic_load_explicit(&level_now, memory_order_relaxed);
 }
 
+bool log_is_due(int64_t *last_ms, int64_t interval_ms)
+{
+	int64_t now_ms = clock_mono_ms();
+
+	if (*last_ms != 0 && now_ms - *last_ms < interval_ms)
+		return false;
+	*last_ms = now_ms;
+	return true;
+}
+
 bool log_level_parse(const char *text, enum log_level *out)
 {
 	for (int i = LOG_PANIC; i <= LOG_TRACE; i++) {

@@ -68,6 +68,10 @@ void log_set_level(enum log_level level);
 enum log_level log_get_level(void);
 bool log_enabled(enum log_level level);
 
+/* Limits a repeating line to one in `interval_ms`. Returns true, and sets `*last_ms` to the present time, if the line
+ * is due. A `*last_ms` of 0 makes it due at once. The caller serializes access to `*last_ms`. */
+bool log_is_due(int64_t *last_ms, int64_t interval_ms);
+
 /* panic fatal error warn|warning info debug trace, any case. */
 bool log_level_parse(const char *text, enum log_level *out);
 const char *log_level_name(enum log_level level); /* "warning" for LOG_WARN */

@@ -40,17 +40,6 @@ static bool is_valid_written(char c, enum part part)
 	return is_in("!$&'()*+,;=:@[]%", c) || !must_escape(c, part);
 }
 
-static int unhex(char c)
-{
-	if (c >= '0' && c <= '9')
-		return c - '0';
-	if (c >= 'a' && c <= 'f')
-		return c - 'a' + 10;
-	if (c >= 'A' && c <= 'F')
-		return c - 'A' + 10;
-	return -1;
-}
-
 static enum code bad_escape(const char *at, struct err *err)
 {
 	return err_set(err, CODE_INVALID_ARGUMENT, "invalid URL escape \"%.3s\"", at);
@@ -61,7 +50,7 @@ static enum code check(const char *text, enum part part, struct err *err)
 {
 	for (const char *at = text; *at != '\0'; at++) {
 		if (*at == '%') {
-			if (unhex(at[1]) < 0 || unhex(at[2]) < 0 || (part == PART_HOST && unhex(at[1]) < 8))
+			if (hex_digit(at[1]) < 0 || hex_digit(at[2]) < 0 || (part == PART_HOST && hex_digit(at[1]) < 8))
 				return bad_escape(at, err);
 			at += 2;
 		} else if (part == PART_HOST && (unsigned char)*at < 0x80 && must_escape(*at, part)) {
@@ -77,7 +66,7 @@ static const char *decode(const char *text, struct arena *arena)
 
 	for (const char *at = text; *at != '\0'; at++) {
 		if (*at == '%') {
-			*to++ = (char)(unhex(at[1]) << 4 | unhex(at[2]));
+			*to++ = (char)(hex_digit(at[1]) << 4 | hex_digit(at[2]));
 			at += 2;
 		} else {
 			*to++ = *at;
@@ -112,7 +101,7 @@ static void put_written(struct buf *out, const char *text, enum part part)
 	}
 	for (; *text != '\0'; text++) {
 		if (*text == '%') {
-			encode_one(out, (char)((unsigned)unhex(text[1]) << 4 | (unsigned)unhex(text[2])), part);
+			encode_one(out, (char)((unsigned)hex_digit(text[1]) << 4 | (unsigned)hex_digit(text[2])), part);
 			text += 2;
 		} else {
 			encode_one(out, *text, part);
@@ -227,7 +216,6 @@ static enum code parse_parts(char *rest, struct arena *arena, struct url *out, s
 enum code url_parse(const char *text, struct arena *arena, struct url *out, struct err *err)
 {
 	struct url url = { .scheme = "", .opaque = "", .host = "", .path = "", .query = "", .fragment = "" };
-	OWN_BUF quoted = { 0 };
 	enum code rc = CODE_OK;
 
 	for (const char *at = text; *at != '\0' && rc == CODE_OK; at++)
@@ -235,10 +223,8 @@ enum code url_parse(const char *text, struct arena *arena, struct url *out, stru
 			rc = err_set(err, CODE_INVALID_ARGUMENT, "net/url: invalid control character in URL");
 	if (rc == CODE_OK)
 		rc = parse_parts(arena_strdup(arena, text), arena, &url, err);
-	if (rc != CODE_OK) {
-		go_quote(&quoted, text);
-		return err_wrap(err, rc, "parse %s", buf_text(&quoted));
-	}
+	if (rc != CODE_OK)
+		return err_wrap(err, rc, "parse %s", go_quoted(arena, text));
 	*out = url;
 	return CODE_OK;
 }
@@ -277,8 +263,7 @@ const char *url_address(const struct url *url, struct arena *arena)
 void url_escape(struct buf *out, const char *text, const char *keep)
 {
 	for (const char *c = text; *c != '\0'; c++)
-		if ((*c >= 'a' && *c <= 'z') || (*c >= 'A' && *c <= 'Z') || (*c >= '0' && *c <= '9') ||
-		    strchr("-._~", *c) != NULL || strchr(keep, *c) != NULL)
+		if (is_plain(*c) || is_in(keep, *c))
 			buf_put(out, (uint8_t)*c);
 		else
 			buf_printf(out, "%%%02X", (unsigned char)*c);

@@ -46,21 +46,14 @@ enum code pem_read_certs(const char *text, size_t len, struct arena *arena, stru
 	struct err own = { 0 };
 	struct pem_text rest = pem_text((struct span){ (const uint8_t *)text, len });
 	struct span *certs = NULL;
-	size_t count = 0, cap = 0;
+	size_t count = 0;
 	struct pem_block block;
 
 	if (err == NULL)
 		err = &own;
 	while (pem_next(&rest, arena, &block)) {
 		TRY(check_block(&block, count + 1, err));
-		if (count == cap) {
-			struct span *more = arena_alloc(arena, 2 * (cap + 4) * sizeof *more);
-
-			if (count > 0)
-				memcpy(more, certs, count * sizeof *more);
-			certs = more;
-			cap = 2 * (cap + 4);
-		}
+		certs = arena_grow(arena, certs, count, sizeof *certs);
 		certs[count++] = block.der;
 	}
 	if (count == 0)

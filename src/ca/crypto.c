@@ -45,6 +45,13 @@ size_t digest_of(enum digest digest, const void *data, size_t len, uint8_t *out)
 	return out_len;
 }
 
+const char *digest_hex(enum digest digest, const void *data, size_t len, struct arena *arena)
+{
+	uint8_t sum[EVP_MAX_MD_SIZE];
+
+	return arena_hex(arena, sum, digest_of(digest, data, len, sum));
+}
+
 /* --- errors --- */
 
 void err_crypto_text(struct err *err, enum code code, const char *fmt, ...)

@@ -2,6 +2,7 @@
 #ifndef CA_CRYPTO_H
 #define CA_CRYPTO_H
 
+#include "base/arena.h"
 #include "base/buf.h"
 #include "base/err.h"
 
@@ -12,6 +13,7 @@
 enum digest { DIGEST_SHA1, DIGEST_SHA256, DIGEST_SHA384, DIGEST_SHA512 };
 const EVP_MD *digest_md(enum digest digest);
 size_t digest_of(enum digest digest, const void *data, size_t len, uint8_t *out);
+const char *digest_hex(enum digest digest, const void *data, size_t len, struct arena *arena);
 
 /* Drains OpenSSL's error queue: sets "<fmt>: <its first reason>". */
 #define err_crypto(err, code, ...) (err_crypto_text((err), (code), __VA_ARGS__), err_same_code(code)) /* base/err.h */

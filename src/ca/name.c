@@ -4,6 +4,7 @@
 
 #include "ca/name.h"
 
+#include "base/gotext.h"
 #include "base/utf8.h"
 
 #include <stdlib.h>
@@ -59,32 +60,16 @@ static enum code check_utf8(struct span text, struct err *err)
 	return CODE_OK;
 }
 
-static size_t put_utf8(uint8_t *out, unsigned point)
+/* Converts text whose characters are big-endian code points of `width` bytes to UTF-8. */
+static struct span to_utf8(struct span text, size_t width, struct arena *arena)
 {
-	if (point < 0x80) {
-		out[0] = (uint8_t)point;
-		return 1;
-	}
-	if (point < 0x800) {
-		out[0] = (uint8_t)(0xc0 | point >> 6);
-		out[1] = (uint8_t)(0x80 | (point & 0x3f));
-		return 2;
-	}
-	out[0] = (uint8_t)(0xe0 | point >> 12);
-	out[1] = (uint8_t)(0x80 | (point >> 6 & 0x3f));
-	out[2] = (uint8_t)(0x80 | (point & 0x3f));
-	return 3;
-}
+	OWN_BUF out = { 0 };
 
-/* T.61 is read as Latin-1, as everybody does. */
-static struct span from_latin1(struct span text, struct arena *arena)
-{
-	uint8_t *out = arena_alloc(arena, 2 * text.len);
-	size_t len = 0;
-
-	for (size_t i = 0; i < text.len; i++)
-		len += put_utf8(out + len, text.data[i]);
-	return (struct span){ out, len };
+	if (width == 2 && text.len >= 2 && text.data[text.len - 1] == 0 && text.data[text.len - 2] == 0)
+		text.len -= 2; /* a terminator that some encoders leave in */
+	for (size_t i = 0; i < text.len; i += width)
+		go_put_rune(&out, width == 1 ? text.data[i] : (uint32_t)text.data[i] << 8 | text.data[i + 1]);
+	return (struct span){ arena_memdup(arena, out.data, out.len), out.len };
 }
 
 static enum code check_bmp(struct span text, struct err *err)
@@ -98,18 +83,6 @@ static enum code check_bmp(struct span text, struct err *err)
 			return err_set(err, CODE_INVALID_ARGUMENT, "invalid BMPString");
 	}
 	return CODE_OK;
-}
-
-static struct span from_bmp(struct span text, struct arena *arena)
-{
-	uint8_t *out = arena_alloc(arena, text.len / 2 * 3);
-	size_t len = 0;
-
-	if (text.len >= 2 && text.data[text.len - 1] == 0 && text.data[text.len - 2] == 0)
-		text.len -= 2; /* a terminator that some encoders leave in */
-	for (size_t i = 0; i < text.len; i += 2)
-		len += put_utf8(out + len, (unsigned)text.data[i] << 8 | text.data[i + 1]);
-	return (struct span){ out, len };
 }
 
 /* A value as text. `arena` NULL: the check alone. `*is_text` false: it is of a type that is not a string. */
@@ -127,14 +100,14 @@ static enum code read_value(const struct der_item *value, struct arena *arena, s
 		return check_ascii(value->content, err);
 	case DER_UTF8_STRING:
 		return check_utf8(value->content, err);
-	case DER_T61_STRING:
+	case DER_T61_STRING: /* read as Latin-1, as everybody does */
 		if (arena != NULL)
-			*text = from_latin1(value->content, arena);
+			*text = to_utf8(value->content, 1, arena);
 		return CODE_OK;
 	case DER_BMP_STRING:
 		TRY(check_bmp(value->content, err));
 		if (arena != NULL)
-			*text = from_bmp(value->content, arena);
+			*text = to_utf8(value->content, 2, arena);
 		return CODE_OK;
 	default:
 		*is_text = false;

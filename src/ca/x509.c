@@ -258,9 +258,7 @@ static void put_unique_id(struct der_out *out, const char *spiffe_id)
 	const uint8_t *end = out->at;
 
 	digest_of(DIGEST_SHA256, spiffe_id, strlen(spiffe_id), digest);
-	for (int i = 0; i < 16; i++)
-		snprintf(hex + 2 * i, 3, "%02x", digest[i]);
-	der_put_string(out, hex, 32);
+	der_put_string(out, hex_encode(hex, digest, 16), 32);
 	der_put_tlv(out, DER_OID, oid, sizeof oid);
 	der_head(out, DER_SEQUENCE, end);
 	der_head(out, DER_SET, end);

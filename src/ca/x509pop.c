@@ -349,21 +349,6 @@ struct x509pop_attempt {
 	struct texts issuers; /* SHA-1 fingerprints of the certificates above the leaf */
 };
 
-static const char *hex_text(const void *data, size_t len, struct arena *arena)
-{
-	OWN_BUF hex = { 0 };
-
-	buf_hex(&hex, data, len);
-	return arena_strdup(arena, buf_text(&hex));
-}
-
-static const char *fingerprint(struct span der, struct arena *arena)
-{
-	uint8_t digest[EVP_MAX_MD_SIZE];
-
-	return hex_text(digest, digest_of(DIGEST_SHA1, der.data, der.len, digest), arena);
-}
-
 static enum code read_serial(const X509 *cert, struct arena *arena, struct facts *out, struct err *err)
 {
 	OWN(BIGNUM) number = ASN1_INTEGER_to_BN(X509_get0_serialNumber(cert), NULL);
@@ -376,7 +361,7 @@ static enum code read_serial(const X509 *cert, struct arena *arena, struct facts
 			       "unable to parse leaf certificate: x509: serial number too long");
 	len = BN_num_bytes(number);
 	BN_bn2bin(number, octets);
-	out->serial_hex = hex_text(octets, len == 0 ? 1 : (size_t)len, arena);
+	out->serial_hex = arena_hex(arena, octets, len == 0 ? 1 : (size_t)len);
 	decimal = BN_bn2dec(number);
 	out->serial = arena_strdup(arena, decimal == NULL ? "" : decimal);
 	OPENSSL_free(decimal);
@@ -455,13 +440,6 @@ static const char *uri_path(const char *uri, struct arena *arena)
 	at += 3;
 	at += strcspn(at, "/?#");
 	return arena_strndup(arena, at, strcspn(at, "?#"));
-}
-
-static int hex_digit(char c)
-{
-	const char *digits = "0123456789abcdefABCDEF", *hit = c == '\0' ? NULL : strchr(digits, c);
-
-	return hit == NULL ? -1 : hit - digits > 15 ? (int)(hit - digits) - 6 : (int)(hit - digits);
 }
 
 /* Percent-decodes in place. An encoded NUL stays as it is. */
@@ -577,7 +555,7 @@ static enum code verify(const struct x509pop *pop, const struct payload *payload
 		unsigned int len = 0;
 
 		X509_digest(issuers.list[i], digest_md(DIGEST_SHA1), digest, &len);
-		add_text(&attempt->issuers, hex_text(digest, len, attempt->arena));
+		add_text(&attempt->issuers, arena_hex(attempt->arena, digest, len));
 	}
 	return CODE_OK;
 }
@@ -595,7 +573,7 @@ static enum code read_leaf(const struct payload *payload, struct x509pop_attempt
 	if (pubkey_parse(der, attempt->arena, &attempt->key, err) != CODE_OK)
 		return err_wrap(err, CODE_INVALID_ARGUMENT, "unable to parse leaf certificate");
 	facts->trust_domain = attempt->pop->trust_domain;
-	facts->fingerprint = fingerprint(payload->leaf_der, attempt->arena);
+	facts->fingerprint = digest_hex(DIGEST_SHA1, payload->leaf_der.data, payload->leaf_der.len, attempt->arena);
 	TRY(read_serial(payload->leaf, attempt->arena, facts, err));
 	TRY(read_name(X509_get_subject_name(payload->leaf), attempt->arena, &facts->subject, err));
 	TRY(read_name(X509_get_issuer_name(payload->leaf), attempt->arena, &facts->issuer, err));
@@ -692,13 +670,11 @@ static enum code make_agent_id(const struct x509pop_attempt *attempt, const stru
 {
 	struct spiffe_id id;
 	const char *suffix;
-	OWN_BUF quoted = { 0 };
 
 	if (template_run(attempt->pop->path, look_up, facts, attempt->arena, &suffix, err) != CODE_OK)
 		return err_wrap(err, CODE_INTERNAL, "failed to make spiffe id");
 	if (id_from_parts(attempt->pop->trust_domain, suffix, attempt->arena, &id, err) != CODE_OK) {
-		go_quote(&quoted, suffix);
-		err_wrap(err, CODE_INTERNAL, "invalid agent path suffix %s", buf_text(&quoted));
+		err_wrap(err, CODE_INTERNAL, "invalid agent path suffix %s", go_quoted(attempt->arena, suffix));
 		return err_wrap(err, CODE_INTERNAL, "failed to make spiffe id");
 	}
 	*out = arena_printf(attempt->arena, "spiffe://%s/spire/agent%s", attempt->pop->trust_domain, suffix);

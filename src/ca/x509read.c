@@ -67,15 +67,12 @@ static enum code read_uris(X509 *cert, struct arena *arena, struct x509_facts *o
 
 static enum code read_key_id(const ASN1_OCTET_STRING *id, char out[AUTHORITY_ID_MAX], struct err *err)
 {
-	OWN_BUF hex = { 0 };
-
 	out[0] = '\0';
 	if (id == NULL)
 		return CODE_OK;
 	if (ASN1_STRING_length(id) > SUBJECT_KEY_ID_MAX)
 		return err_set(err, CODE_INVALID_ARGUMENT, "key ID is longer than %d octets", SUBJECT_KEY_ID_MAX);
-	buf_hex(&hex, ASN1_STRING_get0_data(id), (size_t)ASN1_STRING_length(id));
-	snprintf(out, AUTHORITY_ID_MAX, "%s", buf_text(&hex));
+	hex_encode(out, ASN1_STRING_get0_data(id), (size_t)ASN1_STRING_length(id));
 	return CODE_OK;
 }
 

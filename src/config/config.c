@@ -7,6 +7,7 @@
 #include "base/id.h"
 #include "base/reason.h"
 #include "base/resolve.h"
+#include "base/string_list.h"
 #include "config/config_raw.h"
 
 #include <arpa/inet.h>
@@ -19,14 +20,6 @@
 enum { TRUST_DOMAIN_MAX = 255, FEATURES_SHOWN = 512 };
 
 static const int64_t HOUR = 3600, DAY = 24 * HOUR;
-
-const char *quoted(struct arena *arena, const char *text)
-{
-	OWN_BUF out = { 0 };
-
-	go_quote(&out, text);
-	return arena_strdup(arena, buf_text(&out));
-}
 
 void add_note(struct check *c, enum log_level level, const char *msg, const struct log_pair *pairs)
 {
@@ -64,7 +57,7 @@ enum code read_seconds(const char *what, const char *text, int64_t *out, struct 
 static enum code read_ttl(struct check *c, const char *name, const char *text, const char *initial, int64_t *out,
 			  struct err *err)
 {
-	const char *what = arena_printf(c->arena, "could not parse %s %s", name, quoted(c->arena, text));
+	const char *what = arena_printf(c->arena, "could not parse %s %s", name, go_quoted(c->arena, text));
 
 	TRY(read_seconds(what, text, out, err));
 	if (*out == 0 && initial != NULL)
@@ -87,12 +80,12 @@ enum code parse_file(const char *path, bool expand_env, const struct section *ro
 			       whole);
 	}
 	if (rc != CODE_OK)
-		return err_wrap(err, rc, "unable to read configuration at %s", quoted(c->arena, path));
+		return err_wrap(err, rc, "unable to read configuration at %s", go_quoted(c->arena, path));
 	rc = hcl_parse((const char *)text.data, text.len, c->arena, &tree, err);
 	if (rc == CODE_OK)
 		rc = decode_items(&c->decoder, root, "", tree->items, raw, err);
 	if (rc != CODE_OK)
-		return err_wrap(err, rc, "unable to decode configuration at %s", quoted(c->arena, path));
+		return err_wrap(err, rc, "unable to decode configuration at %s", go_quoted(c->arena, path));
 	return CODE_OK;
 }
 
@@ -117,11 +110,6 @@ static void apply_flags(const struct config_flags *flags, struct raw_server *ser
 
 /* --- SPIRE's checks */
 
-static int by_text(const void *a, const void *b)
-{
-	return strcmp(*(const char *const *)a, *(const char *const *)b);
-}
-
 static enum code check_features(struct check *c, struct err *err)
 {
 	static const char *const known[] = { "i_am_a_test_flag", "wit-svid" };
@@ -135,7 +123,7 @@ static enum code check_features(struct check *c, struct err *err)
 			bad[n++] = flags->items[i];
 	if (n == 0)
 		return CODE_OK;
-	qsort(bad, n, sizeof *bad, by_text);
+	strings_sort(bad, n);
 	for (size_t i = 0; i < n && list.len < FEATURES_SHOWN; i++)
 		buf_printf(&list, "%s%s", i > 0 ? " " : "", bad[i]);
 	return err_set(err, CODE_INVALID_ARGUMENT, "error loading feature flags: unknown feature flag(s): [%s]",
@@ -170,14 +158,14 @@ enum code check_log(struct check *c, const char *level, const char *file, const 
 
 	if (!log_level_parse(level, &log->level))
 		return err_set(err, CODE_INVALID_ARGUMENT, "could not start logger: not a valid logrus Level: %s",
-			       quoted(c->arena, level));
+			       go_quoted(c->arena, level));
 	log->file = file;
 	log->format = "";
 	if (format == NULL)
 		return CODE_OK;
 	if (strcasecmp(format, "text") != 0 && strcasecmp(format, "json") != 0)
 		return err_set(err, CODE_INVALID_ARGUMENT, "could not start logger: unknown logger format: %s",
-			       quoted(c->arena, format));
+			       go_quoted(c->arena, format));
 	log->format = strcasecmp(format, "json") == 0 ? "json" : "text";
 	return CODE_OK;
 }
@@ -260,7 +248,7 @@ static enum code check_labels(struct check *c, const char *td, struct err *err)
 	if (td[0] != '.' && td[strlen(td) - 1] != '.' && strstr(td, "..") == NULL)
 		return CODE_OK;
 	if (!holds_state(c->arena, raw->server.data_dir) && !c->joins && raw->cluster.join_token_file == NULL)
-		return err_set(err, CODE_INVALID_ARGUMENT, "trust_domain %s %s", quoted(c->arena, td), why);
+		return err_set(err, CODE_INVALID_ARGUMENT, "trust_domain %s %s", go_quoted(c->arena, td), why);
 	NOTE(c, LOG_WARN, arena_printf(c->arena, "The trust domain %s", why), KV("trust_domain", td));
 	return CODE_OK;
 }
@@ -270,7 +258,8 @@ static enum code check_trust_domain(struct check *c, struct err *err)
 	const char *text = c->raw->server.trust_domain;
 
 	if (id_parse_td(text, c->arena, &c->out->trust_domain, err) != CODE_OK)
-		return err_wrap(err, CODE_INVALID_ARGUMENT, "could not parse trust_domain %s", quoted(c->arena, text));
+		return err_wrap(err, CODE_INVALID_ARGUMENT, "could not parse trust_domain %s",
+				go_quoted(c->arena, text));
 	if (strlen(c->out->trust_domain) > TRUST_DOMAIN_MAX)
 		NOTE(c, LOG_WARN,
 		     "Configured trust domain name should be less than 255 characters to be SPIFFE compliant; a longer trust domain name may impact interoperability",
@@ -288,7 +277,7 @@ static enum code check_admins(struct check *c, struct err *err)
 
 		if (id_parse(raw->items[i], c->arena, &id, err) != CODE_OK)
 			return err_wrap(err, CODE_INVALID_ARGUMENT, "could not parse admin ID %s",
-					quoted(c->arena, raw->items[i]));
+					go_quoted(c->arena, raw->items[i]));
 		ids[i] = id.text;
 	}
 	c->out->admin_ids = (struct strings){ ids, raw->n };
@@ -387,7 +376,7 @@ static enum code check_key_type(struct check *c, const char *key, const char *te
 	return err_set(
 		err, CODE_INVALID_ARGUMENT,
 		"error parsing %s: key type %s is unknown; must be one of [rsa-2048, rsa-4096, ec-p256, ec-p384]", key,
-		quoted(c->arena, text));
+		go_quoted(c->arena, text));
 }
 
 static enum code check_keys(struct check *c, struct err *err)
@@ -579,7 +568,7 @@ static enum code check_server(struct check *c, struct err *err)
 	if (server->max_attested_node_info_staleness != NULL)
 		TRY(check_duration(c,
 				   arena_printf(c->arena, "could not parse max attested node staleness %s",
-						quoted(c->arena, server->max_attested_node_info_staleness)),
+						go_quoted(c->arena, server->max_attested_node_info_staleness)),
 				   server->max_attested_node_info_staleness, err));
 	TRY(check_admins(c, err));
 	TRY(check_proxies(c, err));

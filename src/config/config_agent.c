@@ -238,7 +238,7 @@ static enum code check_servers(struct check *c, const struct raw_agent *raw, str
 		if (strchr(name, '/') != NULL || (strchr(name, ':') != NULL && strchr(name, ':') == strrchr(name, ':')))
 			return BAD(
 				"server_address %s: expected a DNS name or an IP address; put the port in server_port",
-				quoted(c->arena, name));
+				go_quoted(c->arena, name));
 		out->servers.items[out->servers.n++] = trim_brackets(c->arena, name);
 	}
 	if (out->servers.n == 0)
@@ -251,7 +251,8 @@ static enum code check_servers(struct check *c, const struct raw_agent *raw, str
 	if (raw->trust_domain == NULL)
 		return BAD("trust_domain must be configured");
 	if (id_parse_td(raw->trust_domain, c->arena, &c->out->trust_domain, err) != CODE_OK)
-		return err_wrap(err, CODE_INVALID_ARGUMENT, "could not parse trust_domain %s", quoted(c->arena, raw->trust_domain));
+		return err_wrap(err, CODE_INVALID_ARGUMENT, "could not parse trust_domain %s",
+				go_quoted(c->arena, raw->trust_domain));
 	if (raw->join_token != NULL && raw->join_token_file != NULL)
 		return BAD("only one of join_token or join_token_file can be specified, not both");
 	if (raw->join_token_file != NULL && access(raw->join_token_file, R_OK) != 0)
@@ -364,7 +365,8 @@ static enum code check_svids(struct check *c, const struct raw_agent *raw, struc
 		if (strcasecmp(raw->key_type, types[i]) == 0)
 			out->workload_key_type = types[i];
 	if (out->workload_key_type == NULL)
-		return BAD("key type %s is unknown; must be one of [rsa-2048, ec-p256, ec-p384]", quoted(c->arena, raw->key_type));
+		return BAD("key type %s is unknown; must be one of [rsa-2048, ec-p256, ec-p384]",
+			   go_quoted(c->arena, raw->key_type));
 	return CODE_OK;
 }
 

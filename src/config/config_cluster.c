@@ -15,7 +15,7 @@ enum { NAME_MAX_LEN = 63, HOST_MAX_LEN = 255, ELECTION_LEAST_MS = 60, ELECTION_M
 static enum code bad_value(struct check *c, const char *key, const char *value, const char *allowed, struct err *err)
 {
 	return err_set(err, CODE_INVALID_ARGUMENT, "cluster.%s: expected %s, got %s", key, allowed,
-		       quoted(c->arena, value));
+		       go_quoted(c->arena, value));
 }
 
 static bool is_name(const char *text)
@@ -54,7 +54,7 @@ static enum code check_name(struct check *c, struct err *err)
 	return err_set(err, CODE_INVALID_ARGUMENT,
 		       "cluster.name: must be configured, because the host name %s is not 1 to 63 characters from a-z, "
 		       "0-9 and '-'",
-		       quoted(c->arena, host));
+		       go_quoted(c->arena, host));
 }
 
 /* HOST:PORT, [v6]:PORT. */
@@ -155,7 +155,8 @@ static enum code check_admin_ids(struct check *c, struct err *err)
 		if (rc == CODE_OK)
 			rc = id_check_member(&id, c->out->trust_domain, err);
 		if (rc != CODE_OK)
-			return err_wrap(err, CODE_INVALID_ARGUMENT, "cluster.admin_ids: %s", quoted(c->arena, ids->items[i]));
+			return err_wrap(err, CODE_INVALID_ARGUMENT, "cluster.admin_ids: %s",
+					go_quoted(c->arena, ids->items[i]));
 	}
 	c->out->cluster.admin_ids = *ids;
 	return CODE_OK;
@@ -200,7 +201,7 @@ static enum code check_signer_permissions(struct check *c, struct err *err)
 
 static enum code check_seconds(struct check *c, const char *key, const char *text, int64_t *out, struct err *err)
 {
-	return read_seconds(arena_printf(c->arena, "cluster.%s: %s", key, quoted(c->arena, text)), text, out, err);
+	return read_seconds(arena_printf(c->arena, "cluster.%s: %s", key, go_quoted(c->arena, text)), text, out, err);
 }
 
 static enum code check_spread(struct check *c, struct err *err)
@@ -219,7 +220,7 @@ static enum code check_election_timeout(struct check *c, struct err *err)
 	int64_t ns;
 
 	if (go_parse_duration(text, &ns, err) != CODE_OK)
-		return err_wrap(err, CODE_INVALID_ARGUMENT, "cluster.election_timeout: %s", quoted(c->arena, text));
+		return err_wrap(err, CODE_INVALID_ARGUMENT, "cluster.election_timeout: %s", go_quoted(c->arena, text));
 	c->out->cluster.election_timeout_ms = ns / 1000000;
 	if (ns / 1000000 < ELECTION_LEAST_MS || ns / 1000000 > ELECTION_MOST_MS)
 		return bad_value(c, "election_timeout", text, "60ms to 1m", err);

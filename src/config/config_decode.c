@@ -143,15 +143,7 @@ static enum code decode_block(struct decoder *d, const struct section *section, 
 
 static void *new_block(struct decoder *d, const struct section *section, struct blocks *blocks)
 {
-	if (blocks->n == blocks->room) {
-		void *more;
-
-		blocks->room = blocks->room == 0 ? 4 : 2 * blocks->room;
-		more = arena_zalloc(d->arena, blocks->room * section->size);
-		if (blocks->n > 0)
-			memcpy(more, blocks->items, blocks->n * section->size);
-		blocks->items = more;
-	}
+	blocks->items = arena_grow(d->arena, blocks->items, blocks->n, section->size);
 	return (char *)blocks->items + section->size * blocks->n++;
 }
 

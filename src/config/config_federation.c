@@ -80,8 +80,9 @@ enum code check_federation_urls(struct check *c, struct err *err)
 				       items[i].label);
 		if (!is_https(items[i].bundle_endpoint_url))
 			return err_set(err, CODE_INVALID_ARGUMENT,
-				       "federation.federates_with[\"%s\"].bundle_endpoint_url must use the HTTPS protocol; URL found: %s",
-				       items[i].label, quoted(c->arena, items[i].bundle_endpoint_url));
+				       "federation.federates_with[\"%s\"].bundle_endpoint_url must use the HTTPS "
+				       "protocol; URL found: %s",
+				       items[i].label, go_quoted(c->arena, items[i].bundle_endpoint_url));
 	}
 	c->n_federates_with = blocks.n;
 	return CODE_OK;
@@ -177,7 +178,7 @@ static enum code check_oidc(struct check *c, const struct raw_bundle_endpoint *r
 		return err_set(err, CODE_INVALID_ARGUMENT,
 			       "federation.bundle_endpoint.oidc_discovery needs server.jwt_issuer to be the https URL "
 			       "of the bundle endpoint%s%s",
-			       issuer == NULL ? "" : ", got ", issuer == NULL ? "" : quoted(c->arena, issuer));
+			       issuer == NULL ? "" : ", got ", issuer == NULL ? "" : go_quoted(c->arena, issuer));
 	*path = strcmp(url.path, "/") == 0 ? "" : url.path;
 	return CODE_OK;
 }
@@ -204,8 +205,9 @@ static enum code check_endpoint(struct check *c, struct err *err)
 		return err_set(err, CODE_INVALID_ARGUMENT,
 			       "federation.bundle_endpoint.port: expected a port from 0 to 65535, got %lld", port);
 	out->port = (int)port;
-	TRY(read_seconds(arena_printf(c->arena, "could not parse refresh_hint %s", quoted(c->arena, raw->refresh_hint)),
-			 raw->refresh_hint, &out->refresh_hint_s, err));
+	TRY(read_seconds(
+		arena_printf(c->arena, "could not parse refresh_hint %s", go_quoted(c->arena, raw->refresh_hint)),
+		raw->refresh_hint, &out->refresh_hint_s, err));
 	if (out->refresh_hint_s >= 24 * 3600)
 		NOTE(c, LOG_WARN,
 		     "Bundle endpoint refresh hint set to a high value. To cover the case of unscheduled trust bundle updates, it's recommended to have a smaller value, e.g. 5m");
@@ -247,13 +249,13 @@ static enum code check_relationship(struct check *c, const struct raw_federates_
 	if (!raw->bundle_endpoint_profile.there)
 		return err_set(err, CODE_INVALID_ARGUMENT,
 			       "federation configuration for trust domain %s: missing bundle endpoint configuration",
-			       quoted(c->arena, raw->label));
+			       go_quoted(c->arena, raw->label));
 	out->bundle_endpoint_url = raw->bundle_endpoint_url;
 	out->follow_redirects =
 		raw->follow_redirects == TRI_UNSET ? c->out->follow_redirects : raw->follow_redirects == TRI_TRUE;
 	if (check_other_endpoint(c, raw, out, err) != CODE_OK)
 		return err_wrap(err, CODE_INVALID_ARGUMENT, "error parsing federation relationship for trust domain %s",
-				quoted(c->arena, raw->label));
+				go_quoted(c->arena, raw->label));
 	return CODE_OK;
 }
 

@@ -48,7 +48,7 @@ static enum code check_dns_names(struct check *c, const struct strings *names, s
 			       "istio.dns_names must list the host name of Istio's caAddress, such as "
 			       "\"spire-server\"; proxies verify that name in the server's certificate");
 	for (size_t i = 0; i < names->n; i++) {
-		const char *name = quoted(c->arena, names->items[i]);
+		const char *name = go_quoted(c->arena, names->items[i]);
 
 		if (is_address(names->items[i]))
 			return err_set(
@@ -66,7 +66,7 @@ static enum code check_dns_names(struct check *c, const struct strings *names, s
 
 static enum code check_one_cluster(struct check *c, const struct config_istio_cluster *cluster, struct err *err)
 {
-	const char *name = quoted(c->arena, cluster->name);
+	const char *name = go_quoted(c->arena, cluster->name);
 
 	if (cluster->namespaces.n == 0)
 		return err_set(err, CODE_INVALID_ARGUMENT,
@@ -74,7 +74,7 @@ static enum code check_one_cluster(struct check *c, const struct config_istio_cl
 	for (size_t i = 0; i < cluster->namespaces.n; i++)
 		if (id_check_segment(cluster->namespaces.items[i], err) != CODE_OK)
 			return err_wrap(err, CODE_INVALID_ARGUMENT, "istio.clusters: cluster %s: invalid namespace %s",
-					name, quoted(c->arena, cluster->namespaces.items[i]));
+					name, go_quoted(c->arena, cluster->namespaces.items[i]));
 	return CODE_OK;
 }
 
@@ -94,7 +94,7 @@ static enum code check_clusters(struct check *c, const struct blocks *blocks, st
 		       ? CODE_OK
 		       : err_set(err, CODE_INVALID_ARGUMENT,
 				 "istio.clusters: cluster %s is configured twice; give each cluster a unique name",
-				 quoted(c->arena, twice));
+				 go_quoted(c->arena, twice));
 }
 
 /* A proxy learns our authorities when it gets a certificate, and no sooner. So a new one is used only when all certificates are later

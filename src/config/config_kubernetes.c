@@ -47,7 +47,7 @@ enum code check_cluster_kubernetes(struct check *c, struct err *err)
 	if (raw->object == NULL || !is_object_name(raw->object))
 		return err_set(err, CODE_INVALID_ARGUMENT,
 			       "cluster.kubernetes.object: expected the name of a ConfigMap, got %s",
-			       quoted(c->arena, raw->object == NULL ? "" : raw->object));
+			       go_quoted(c->arena, raw->object == NULL ? "" : raw->object));
 	if (c->out->cluster.join_token_file != NULL)
 		return err_set(err, CODE_INVALID_ARGUMENT,
 			       "cluster.join_token_file: nodes join without a cluster token when cluster.kubernetes is "
@@ -57,8 +57,9 @@ enum code check_cluster_kubernetes(struct check *c, struct err *err)
 					   .namespace = raw->namespace,
 					   .kube_config_file = raw->kube_config_file,
 					   .token_path = raw->token_path };
-	TRY(read_seconds(arena_printf(c->arena, "cluster.kubernetes.remove_after: %s", quoted(c->arena, raw->remove_after)),
-			 raw->remove_after, &out->remove_after_s, err));
+	TRY(read_seconds(
+		arena_printf(c->arena, "cluster.kubernetes.remove_after: %s", go_quoted(c->arena, raw->remove_after)),
+		raw->remove_after, &out->remove_after_s, err));
 	c->out->cluster.kubernetes = out;
 	return CODE_OK;
 }

@@ -16,7 +16,7 @@ static enum code read_mode(struct check *c, enum config_naming_mode *out, struct
 			return CODE_OK;
 		}
 	return err_set(err, CODE_INVALID_ARGUMENT, "naming.mode: expected warn, enforce or off, got %s",
-		       quoted(c->arena, text));
+		       go_quoted(c->arena, text));
 }
 
 static enum code read_environments(struct check *c, struct strings *out, struct err *err)
@@ -32,7 +32,7 @@ static enum code read_environments(struct check *c, struct strings *out, struct 
 			return err_set(
 				err, CODE_INVALID_ARGUMENT,
 				"naming.environments: expected labels with characters from a-z, 0-9 and '-', got %s",
-				quoted(c->arena, out->items[i]));
+				go_quoted(c->arena, out->items[i]));
 	return CODE_OK;
 }
 

@@ -21,7 +21,7 @@ enum code check_health(struct check *c, struct err *err)
 	if (go_parse_int(raw->bind_port, &port) != GO_INT_OK || port < 0 || port > 65535)
 		return err_set(err, CODE_INVALID_ARGUMENT,
 			       "health_checks.bind_port: expected a port from 0 to 65535, got %s",
-			       quoted(c->arena, raw->bind_port));
+			       go_quoted(c->arena, raw->bind_port));
 	out->health_port = (int)port;
 	return CODE_OK;
 }
@@ -52,7 +52,7 @@ static enum code check_metrics_tls(struct check *c, const struct raw_prometheus_
 	for (size_t i = 0; i < raw->authorized_spiffe_ids.n; i++)
 		if (id_parse(raw->authorized_spiffe_ids.items[i], c->arena, &id, err) != CODE_OK)
 			return err_wrap(err, CODE_INVALID_ARGUMENT, "invalid authorized SPIFFE ID %s",
-					quoted(c->arena, raw->authorized_spiffe_ids.items[i]));
+					go_quoted(c->arena, raw->authorized_spiffe_ids.items[i]));
 	return CODE_OK;
 }
 

@@ -35,7 +35,7 @@ bool is_plugin_type(const char *type)
 struct list {
 	struct check *c;
 	struct config_plugin *items;
-	size_t n, room;
+	size_t n;
 };
 
 bool config_has_plugin(const struct config_plugin *plugin)
@@ -47,15 +47,7 @@ bool config_has_plugin(const struct config_plugin *plugin)
 
 static struct config_plugin *new_plugin(struct list *list)
 {
-	if (list->n == list->room) {
-		struct config_plugin *more;
-
-		list->room = list->room == 0 ? 8 : 2 * list->room;
-		more = arena_zalloc(list->c->arena, list->room * sizeof *more);
-		if (list->n > 0)
-			memcpy(more, list->items, list->n * sizeof *more);
-		list->items = more;
-	}
+	list->items = arena_grow(list->c->arena, list->items, list->n, sizeof *list->items);
 	return &list->items[list->n++];
 }
 
@@ -108,8 +100,9 @@ static enum code fill_plugin(struct check *c, const struct raw_plugin *raw, cons
 {
 	if (raw->plugin_data.there && raw->plugin_data_file != NULL)
 		return err_set(err, CODE_INVALID_ARGUMENT,
-			       "failed to create plugin config for %s/%s: only one of [plugin_data, plugin_data_file] can be used",
-			       quoted(c->arena, out->type), quoted(c->arena, name));
+			       "failed to create plugin config for %s/%s: only one of "
+			       "[plugin_data, plugin_data_file] can be used",
+			       go_quoted(c->arena, out->type), go_quoted(c->arena, name));
 	if (raw->plugin_data.literal != NULL)
 		return err_set(err, CODE_INVALID_ARGUMENT,
 			       "failed to decode plugins config: At %d:%d: plugins.%s.%s.plugin_data: expected a block, got %s",
@@ -170,7 +163,7 @@ static void look_for_program(struct check *c, struct config_plugin *plugin)
 static void judge(struct check *c, const struct config_plugin *declared, struct hcl_pos pos)
 {
 	const struct plugin *plugin = find(declared);
-	const char *key = arena_printf(c->arena, "plugins.%s %s", declared->type, quoted(c->arena, declared->name));
+	const char *key = arena_printf(c->arena, "plugins.%s %s", declared->type, go_quoted(c->arena, declared->name));
 
 	if (!declared->enabled || strcmp(declared->type, "DataStore") == 0)
 		return;
@@ -245,8 +238,8 @@ static enum code check_unique(const struct list *list, struct err *err)
 	for (size_t i = 1; i < list->n; i++)
 		if (by_identity(&sorted[i - 1], &sorted[i]) == 0)
 			return err_set(err, CODE_INVALID_ARGUMENT, "plugin %s/%s declared more than once",
-				       quoted(list->c->arena, sorted[i]->type),
-				       quoted(list->c->arena, sorted[i]->name));
+				       go_quoted(list->c->arena, sorted[i]->type),
+				       go_quoted(list->c->arena, sorted[i]->name));
 	return CODE_OK;
 }
 
@@ -325,16 +318,17 @@ static enum code check_data(struct check *c, const struct config_plugin *declare
 static enum code configure(struct check *c, const struct config_plugin *declared, struct err *err)
 {
 	const struct plugin *plugin = find(declared);
-	const char *name = quoted(c->arena, declared->name);
+	const char *name = go_quoted(c->arena, declared->name);
 
 	if (!is_plugin_type(declared->type))
 		return err_set(err, CODE_INVALID_ARGUMENT, "unsupported plugin type %s",
-			       quoted(c->arena, declared->type));
+			       go_quoted(c->arena, declared->type));
 	if (!declared->enabled || (plugin != NULL && plugin->check == NULL))
 		return CODE_OK;
 	if (plugin == NULL)
-		return err_set(err, CODE_INVALID_ARGUMENT, "failed to load plugin %s: no built-in plugin %s for type %s",
-			       name, name, quoted(c->arena, declared->type));
+		return err_set(err, CODE_INVALID_ARGUMENT,
+			       "failed to load plugin %s: no built-in plugin %s for type %s", name, name,
+			       go_quoted(c->arena, declared->type));
 	if (plugin->external)
 		return plugin->check(c, (void *)declared, err);
 	if (check_data(c, declared, plugin, err) != CODE_OK)

@@ -67,10 +67,10 @@ static enum code check_clusters(struct check *c, const struct blocks *raw, struc
 				   "`clusters = { \"demo\" = {} }`");
 	if (twice != NULL)
 		return REFUSE(err, "clusters: %s is configured twice; give each cluster a unique name",
-			      quoted(c->arena, twice));
+			      go_quoted(c->arena, twice));
 	out->clusters = arena_alloc(c->arena, raw->n * sizeof *out->clusters);
 	for (size_t i = 0; i < raw->n; i++) {
-		const char *name = quoted(c->arena, clusters[i].name), *file = clusters[i].kube_config_file;
+		const char *name = go_quoted(c->arena, clusters[i].name), *file = clusters[i].kube_config_file;
 
 		if (id_check_segment(clusters[i].name, err) != CODE_OK)
 			return err_wrap(err, CODE_INVALID_ARGUMENT, "registrar.kubernetes.clusters: %s cannot be part of a SPIFFE ID", name);
@@ -90,16 +90,17 @@ static enum code check_path(struct check *c, const char *namespace, const char *
 	const char *whole;
 
 	if (path[0] != '/')
-		return REFUSE(err, "allow: %s of namespace %s does not begin with \"/\"", quoted(c->arena, path), quoted(c->arena, namespace));
+		return REFUSE(err, "allow: %s of namespace %s does not begin with \"/\"", go_quoted(c->arena, path),
+			      go_quoted(c->arena, namespace));
 	if (len == 1)
 		return CODE_OK; /* all */
 	whole = arena_printf(c->arena, "spiffe://%s%.*s", c->out->trust_domain, (int)(path[len - 1] == '/' ? len - 1 : len), path);
 	if (id_parse(whole, c->arena, &id, err) != CODE_OK)
-		return err_wrap(err, CODE_INVALID_ARGUMENT, "registrar.kubernetes.allow: %s of namespace %s", quoted(c->arena, path),
-				quoted(c->arena, namespace));
+		return err_wrap(err, CODE_INVALID_ARGUMENT, "registrar.kubernetes.allow: %s of namespace %s",
+				go_quoted(c->arena, path), go_quoted(c->arena, namespace));
 	if (id_path_is_reserved(id.path))
 		return REFUSE(err, "allow: %s of namespace %s is reserved for servers and agents",
-			      quoted(c->arena, path), quoted(c->arena, namespace));
+			      go_quoted(c->arena, path), go_quoted(c->arena, namespace));
 	return CODE_OK;
 }
 

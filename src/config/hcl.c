@@ -51,17 +51,10 @@ static struct hcl_value *new_value(struct parser *p, enum hcl_kind kind)
 /* The keys before '=', '{' or, in JSON, ':'. The token behind them is current afterwards. */
 static enum code parse_keys(struct parser *p, struct hcl_item *item, struct err *err)
 {
-	size_t room = 2;
-	struct hcl_key *keys = arena_alloc(p->arena, room * sizeof *keys);
+	struct hcl_key *keys = NULL;
 
 	for (; p->token.word == WORD_STRING || p->token.word == WORD_IDENT; item->n_keys++) {
-		if (item->n_keys == room) {
-			struct hcl_key *more = arena_alloc(p->arena, 2 * room * sizeof *keys);
-
-			memcpy(more, keys, room * sizeof *keys);
-			keys = more;
-			room *= 2;
-		}
+		keys = arena_grow(p->arena, keys, item->n_keys, sizeof *keys);
 		keys[item->n_keys].text = p->token.text;
 		keys[item->n_keys].pos = p->token.pos;
 		keys[item->n_keys].quoted = p->token.word == WORD_STRING && !p->scan.json;

@@ -120,15 +120,6 @@ static bool is_digit(int c)
 	return c >= '0' && c <= '9';
 }
 
-static int hex_digit(int c)
-{
-	if (is_digit(c))
-		return c - '0';
-	if ((c | 0x20) >= 'a' && (c | 0x20) <= 'f')
-		return (c | 0x20) - 'a' + 10;
-	return END;
-}
-
 /* Letters beyond ASCII are told from signs and blanks by their blocks. */
 static bool is_letter_rune(uint32_t rune)
 {
@@ -233,9 +224,9 @@ static enum code scan_number(struct hcl_scan *scan, struct hcl_token *out, struc
 	digits = scan->at;
 	out->word = WORD_NUMBER;
 	if (take_if(scan, '0') && !scan->json && (take_if(scan, 'x') || take_if(scan, 'X'))) {
-		if (hex_digit(peek(scan)) == END)
+		if (hex_digit(peek(scan)) < 0)
 			return hcl_error(out->pos, err, "illegal hexadecimal number");
-		while (hex_digit(peek(scan)) != END)
+		while (hex_digit(peek(scan)) >= 0)
 			take(scan);
 		set_text(scan, out, start);
 		return CODE_OK;
@@ -270,7 +261,7 @@ static enum code take_hex(struct hcl_scan *scan, int n, uint32_t *out, struct er
 	for (; n > 0; n--) {
 		int digit = hex_digit(peek(scan));
 
-		if (digit == END)
+		if (digit < 0)
 			return hcl_error(scan->pos, err, "illegal char escape");
 		*out = *out << 4 | (uint32_t)digit;
 		take(scan);

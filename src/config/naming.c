@@ -9,14 +9,6 @@
 
 enum { LABEL_MAX = 63, SUBDOMAIN_MAX = 253, SEGMENTS = 4 };
 
-static const char *quote(const char *text, struct arena *arena)
-{
-	OWN_BUF out = { 0 };
-
-	go_quote(&out, text);
-	return arena_strdup(arena, buf_text(&out));
-}
-
 static bool is_alnum(char c)
 {
 	return (c >= 'a' && c <= 'z') || (c >= '0' && c <= '9');
@@ -68,7 +60,7 @@ const char *naming_check_trust_domain(const struct config_naming *naming, const 
 	return arena_printf(arena,
 			    "trust domain %s is not of the form {environment}.{organization}.{tld}, where the "
 			    "environment is one of: %s",
-			    quote(td, arena), buf_text(&names));
+			    go_quoted(arena, td), buf_text(&names));
 }
 
 const char *naming_check_federation(const struct config_naming *naming, const char *own, const char *other,
@@ -80,7 +72,7 @@ const char *naming_check_federation(const struct config_naming *naming, const ch
 	    strcmp(ours, theirs) == 0)
 		return NULL;
 	return arena_printf(arena, "trust domain %s is in environment %s, but the local trust domain is in %s",
-			    quote(other, arena), theirs, ours);
+			    go_quoted(arena, other), theirs, ours);
 }
 
 /* --- entries --- */
@@ -120,7 +112,7 @@ static const char *check_selectors(const struct naming_entry *entry, const char 
 	if (lacks == NULL)
 		return NULL;
 	return arena_printf(arena, "path %s requires the selector %s, which the entry does not have",
-			    quote(entry->path, arena), quote(arena_printf(arena, "k8s:%s", lacks), arena));
+			    go_quoted(arena, entry->path), go_quoted(arena, arena_printf(arena, "k8s:%s", lacks)));
 }
 
 const char *naming_check_entry(const struct config_naming *naming, const struct naming_entry *entry,
@@ -144,5 +136,5 @@ const char *naming_check_entry(const struct config_naming *naming, const struct 
 	return arena_printf(arena,
 			    "path %s matches none of /ns/{namespace}/sa/{service-account}, "
 			    "/region/{region}/service/{name}, /cluster/{cluster}/app/{name}%s",
-			    quote(entry->path, arena), entry->downstream ? ", or a single segment" : "");
+			    go_quoted(arena, entry->path), entry->downstream ? ", or a single segment" : "");
 }

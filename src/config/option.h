@@ -24,7 +24,7 @@ enum tri { TRI_UNSET, TRI_FALSE, TRI_TRUE };
 
 struct blocks {
 	void *items;
-	size_t n, room;
+	size_t n;
 };
 
 struct raw_node {

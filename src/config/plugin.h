@@ -2,6 +2,7 @@
 #ifndef CONFIG_PLUGIN_H
 #define CONFIG_PLUGIN_H
 
+#include "base/gotext.h"
 #include "config/option.h"
 
 /* What a plugin tells of itself: a block of plugins {} in the file, with keys of its own in plugin_data. Its file defines one
@@ -65,8 +66,6 @@ extern const struct plugin *const plugin_table[]; /* ended by NULL */
 void add_note(struct check *c, enum log_level level, const char *msg, const struct log_pair *pairs);
 #define NOTE(c, level, msg, ...)                                                                                       \
 	add_note((c), (level), (msg), (const struct log_pair[]){ __VA_ARGS__ __VA_OPT__(, ){ 0 } })
-
-const char *quoted(struct arena *arena, const char *text); /* Go's %q */
 
 /* "KEY is required", unless it has a value. */
 enum code plugin_require(const char *value, const char *key, struct err *err);

@@ -96,7 +96,7 @@ static enum code sqlite_path(struct check *c, const char *text, const char **out
 		if (scheme != 4 || strncasecmp(text, "file", 4) != 0)
 			return err_set(err, CODE_INVALID_ARGUMENT,
 				       "datastore-sql: datastore-sql: unsupported scheme %s",
-				       quoted(c->arena, arena_strndup(c->arena, text, scheme)));
+				       go_quoted(c->arena, arena_strndup(c->arena, text, scheme)));
 		text += 5;
 		if (strncmp(text, "//", 2) == 0)
 			text += 2;
@@ -124,7 +124,7 @@ static enum code check(struct check *c, void *data, struct err *err)
 		TRY(sqlite_path(c, raw->connection_string, &c->out->datastore_path, err));
 	if (raw->conn_max_lifetime != NULL && go_parse_duration(raw->conn_max_lifetime, &ns, err) != CODE_OK)
 		return err_wrap(err, CODE_INVALID_ARGUMENT, "failed to parse conn_max_lifetime %s",
-				quoted(c->arena, raw->conn_max_lifetime));
+				go_quoted(c->arena, raw->conn_max_lifetime));
 	NOTE(c, LOG_INFO, "DataStore is not used; the server keeps its state in the data directory",
 	     KV("database_type", type), KV("state", arena_printf(c->arena, "%s/state.db", c->out->data_dir)));
 	return CODE_OK;

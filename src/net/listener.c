@@ -76,14 +76,11 @@ static void pause_for(struct listener *l, uint64_t ms)
 
 static void take_a_break(struct listener *l, int why)
 {
-	int64_t now = clock_mono_ms();
 	bool room = (why == EMFILE || why == ENFILE) && l->make_room != NULL && l->make_room(l->room_ctx);
 
-	if (now - l->warned_ms >= WARN_AGAIN_MS) {
+	if (log_is_due(&l->warned_ms, WARN_AGAIN_MS))
 		log_warn("Cannot accept new connections; retrying", KV("address", l->address),
 			 KV("error", strerror(why)), KV("subsystem_name", "endpoints"));
-		l->warned_ms = now;
-	}
 	pause_for(l, room ? ROOM_MS : PAUSE_MS);
 }
 
@@ -145,7 +142,6 @@ static struct listener *listener_new(struct loop *loop, const int *fds, size_t n
 
 	l->tcp = tcp;
 	l->open_handles = 1;
-	l->warned_ms = -WARN_AGAIN_MS;
 	uv_timer_init(loop_uv(loop), &l->pause);
 	l->pause.data = l;
 	for (size_t i = 0; i < n; i++) {

@@ -4,7 +4,6 @@
 #include "net/webcert.h"
 
 #include "base/arena.h"
-#include "base/clock.h"
 #include "base/log.h"
 #include "base/offload.h"
 #include "base/own.h"
@@ -36,7 +35,7 @@ struct webcert {
 	char *cert_path, *key_path;
 	struct seen cert_seen, key_seen;
 	struct identity *identity;
-	int64_t quiet_until_ms; /* a failure has been logged */
+	int64_t failure_logged_ms;
 };
 
 static enum code look(const char *path, struct seen *out, struct err *err)
@@ -206,13 +205,11 @@ void webcert_sync(struct webcert *w)
 {
 	struct err err = { 0 };
 
-	if (load(w, &err) == CODE_OK) {
-		w->quiet_until_ms = 0;
-	} else if (clock_mono_ms() >= w->quiet_until_ms) {
-		w->quiet_until_ms = clock_mono_ms() + REPEAT_MS;
+	if (load(w, &err) == CODE_OK)
+		w->failure_logged_ms = 0;
+	else if (log_is_due(&w->failure_logged_ms, REPEAT_MS))
 		log_error("Failed to reload a serving certificate; keeping the previous one", KV("of", w->of),
 			  KV("error", err.text), KV("subsystem_name", "endpoints"));
-	}
 }
 
 struct identity *webcert_identity(struct webcert *w)

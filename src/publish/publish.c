@@ -232,7 +232,7 @@ enum code publish_read_format(struct check *c, const char *where, const char *te
 			return CODE_OK;
 		}
 	return WRONG(err, "could not parse bundle format from %s: unknown bundle format: %s", where,
-		     quoted(c->arena, text));
+		     go_quoted(c->arena, text));
 }
 
 enum code publish_read_hint(const char *where, const char *text, int64_t *out_s, struct err *err)

@@ -121,7 +121,7 @@ static enum code put(struct fetcher *fetcher, const void *at, struct span docume
 static enum code check_map(struct check *c, const struct map *map, struct err *err)
 {
 	struct publish_place place = { .plugin = "k8s_configmap", .put = put, .look = look, .at = map };
-	const char *where = arena_printf(c->arena, "cluster %s", quoted(c->arena, map->cluster));
+	const char *where = arena_printf(c->arena, "cluster %s", go_quoted(c->arena, map->cluster));
 	const struct {
 		const char *value, *what;
 	} required[] = { { map->format, "bundle format" },
@@ -150,7 +150,7 @@ static enum code check(struct check *c, void *data, struct err *err)
 		for (size_t k = 0; k < i; k++)
 			if (strcmp(maps[k].cluster, maps[i].cluster) == 0)
 				return WRONG(err, "cluster %s is configured twice; give each cluster a unique name",
-					     quoted(c->arena, maps[i].cluster));
+					     go_quoted(c->arena, maps[i].cluster));
 	}
 	return CODE_OK;
 }

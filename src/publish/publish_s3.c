@@ -105,7 +105,7 @@ static enum code check_endpoint(struct check *c, const char *text, struct err *e
 	    !url.has_query && (strcmp(url.scheme, "https") == 0 || strcmp(url.scheme, "http") == 0))
 		return CODE_OK;
 	return WRONG(err, "endpoint %s must be an http or https URL with a host, and without credentials or a query",
-		     quoted(c->arena, text));
+		     go_quoted(c->arena, text));
 }
 
 /* SPIRE requires object_key and format. Configurations that leave them out are common, and what is meant is plain. */

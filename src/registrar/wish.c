@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "registrar/wish.h"
 
+#include "base/string_list.h"
 #include "config/plugin.h"
 #include "proto/pb.h"
 
@@ -94,14 +95,9 @@ enum code wish_id(const struct config_registrar *rules, const char *td, const st
 
 /* --- other trust domains --- */
 
-static int compare_texts(const void *a, const void *b)
-{
-	return strcmp(*(const char *const *)a, *(const char *const *)b);
-}
-
 struct strings wish_federates(const struct pod_said *pod, const char *td, struct arena *arena, const char **why)
 {
-	size_t room = 2, kept = 0;
+	size_t room = 2;
 	struct strings out = { 0 };
 	struct err err = { 0 };
 
@@ -121,16 +117,12 @@ struct strings wish_federates(const struct pod_said *pod, const char *td, struct
 		if (name[0] == '\0')
 			continue;
 		if (id_parse_td(name, arena, &name, &err) != CODE_OK)
-			*why = arena_printf(arena, "%s: %s", quoted(arena, trim(at, (size_t)(end - at), arena)), err.text);
+			*why = arena_printf(arena, "%s: %s", go_quoted(arena, trim(at, (size_t)(end - at), arena)),
+					    err.text);
 		else if (strcmp(name, td) != 0)
 			out.items[out.n++] = name;
 	}
-	if (out.n > 0)
-		qsort(out.items, out.n, sizeof *out.items, compare_texts);
-	for (size_t i = 0; i < out.n; i++)
-		if (kept == 0 || strcmp(out.items[kept - 1], out.items[i]) != 0)
-			out.items[kept++] = out.items[i];
-	out.n = kept;
+	out.n = strings_sort_unique(out.items, out.n);
 	return out;
 }
 

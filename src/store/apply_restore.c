@@ -4,6 +4,7 @@
  * that of the file and of the rows, so the outcome is the same on every member.
  *
  * An entry that differs gets a revision above both, so that no agent takes what it has cached for it. */
+#include "base/string_list.h"
 #include "store/snapshot_sum.h"
 #include "store/state.h"
 
@@ -13,7 +14,7 @@
 /* What the file holds, by name. */
 struct names {
 	const char **items;
-	size_t n, room;
+	size_t n;
 };
 
 struct restoring {
@@ -25,30 +26,8 @@ struct restoring {
 
 static void add_name(struct names *names, const char *name, struct arena *arena)
 {
-	if (names->n == names->room) {
-		const char **grown = arena_alloc(arena, (names->room = 2 * names->room + 64) * sizeof *grown);
-
-		for (size_t i = 0; i < names->n; i++)
-			grown[i] = names->items[i];
-		names->items = grown;
-	}
+	names->items = arena_grow(arena, names->items, names->n, sizeof *names->items);
 	names->items[names->n++] = arena_strdup(arena, name);
-}
-
-static int by_name(const void *a, const void *b)
-{
-	return strcmp(*(const char *const *)a, *(const char *const *)b);
-}
-
-static bool has_name(const struct names *names, const char *name)
-{
-	return names->n > 0 && bsearch(&name, names->items, names->n, sizeof name, by_name) != NULL;
-}
-
-static void sort_names(struct names *names)
-{
-	if (names->n > 1)
-		qsort(names->items, names->n, sizeof *names->items, by_name);
 }
 
 /* --- the file, record by record --- */
@@ -126,7 +105,8 @@ static enum code drop_entries(struct restoring *r, struct err *err)
 		key = column_int(&q, 1);
 		if (!entry_peek(column_blob(&q, 2), &peek))
 			return err_set(err, CODE_DATA_LOSS, "an entry in '%s' is damaged", store->db->path);
-		if (has_name(&r->entries, arena_strndup(arena, (const char *)peek.id.data, peek.id.len)))
+		if (strings_sorted_have(r->entries.items, r->entries.n,
+					arena_strndup(arena, (const char *)peek.id.data, peek.id.len)))
 			continue;
 		query_done(&q);
 		TRY(entry_drop_by_key(store, key, err));
@@ -155,7 +135,7 @@ static enum code drop_by_td(struct restoring *r, enum sql sql, enum table table,
 		seq = (uint64_t)column_int(&q, 0);
 		td = arena_strdup(arena, column_text(&q, 1));
 		query_done(&q);
-		if (has_name(names, td) || (table == TABLE_BUNDLE && is_own(r, td)))
+		if (strings_sorted_have(names->items, names->n, td) || (table == TABLE_BUNDLE && is_own(r, td)))
 			continue;
 		TRY(row_drop(store, table, CELLS(TEXT(td)), NULL, err));
 		r->a->out->changed = true;
@@ -259,9 +239,9 @@ enum code apply_restore(struct apply *a, struct err *err)
 		return outcome_refuse(a, CODE_FAILED_PRECONDITION,
 				      "the snapshot is of trust domain '%s', this cluster of '%s'", r.foreign,
 				      a->store->trust_domain);
-	sort_names(&r.entries);
-	sort_names(&r.bundles);
-	sort_names(&r.relationships);
+	strings_sort(r.entries.items, r.entries.n);
+	strings_sort(r.bundles.items, r.bundles.n);
+	strings_sort(r.relationships.items, r.relationships.n);
 	TRY(drop_entries(&r, err));
 	TRY(drop_by_td(&r, SQL_RELATIONSHIP_ALL, TABLE_RELATIONSHIP, &r.relationships, err));
 	TRY(drop_by_td(&r, SQL_BUNDLE_ALL, TABLE_BUNDLE, &r.bundles, err));

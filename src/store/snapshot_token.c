@@ -50,12 +50,11 @@ static struct span swap_all(struct span bytes, swap_fn *other, void *ctx, struct
 
 static const char *hidden(const char *token, struct arena *arena)
 {
-	OWN_BUF hex = { 0 };
+	char hex[65];
 	uint8_t hash[32];
 
 	store_token_hash(token, hash);
-	buf_hex(&hex, hash, sizeof hash);
-	return arena_printf(arena, HIDDEN "%s", buf_text(&hex));
+	return arena_printf(arena, HIDDEN "%s", hex_encode(hex, hash, sizeof hash));
 }
 
 /* --- hiding --- */
@@ -100,7 +99,7 @@ struct known_token {
 
 struct known_tokens {
 	struct known_token *items; /* sorted by what hides them */
-	size_t n, room;
+	size_t n;
 	struct arena *arena;
 };
 
@@ -113,14 +112,7 @@ static const char *note(void *ctx, const char *token, struct arena *arena __attr
 {
 	struct known_tokens *known = ctx;
 
-	if (known->n == known->room) {
-		struct known_token *grown =
-			arena_alloc(known->arena, (known->room = 2 * known->room + 64) * sizeof *grown);
-
-		if (known->n > 0)
-			memcpy(grown, known->items, known->n * sizeof *grown);
-		known->items = grown;
-	}
+	known->items = arena_grow(known->arena, known->items, known->n, sizeof *known->items);
 	known->items[known->n++] =
 		(struct known_token){ hidden(token, known->arena), arena_strdup(known->arena, token) };
 	return NULL;

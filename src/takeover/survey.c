@@ -111,15 +111,13 @@ enum code survey_take(const struct config *config, struct spire *spire, const ch
 {
 	OWN_STRUCT(hasher) hasher = hasher_new();
 	struct counting c = { .config = config, .arena = arena, .hasher = hasher, .out = out };
-	OWN_BUF hex = { 0 };
 	uint8_t digest[32];
 
 	*out = (struct survey){ .now_s = clock_wall_s(), .gap_s = least_left_s(config->agent_ttl_s) };
 	hasher_begin(hasher);
 	TRY(spire_read(spire, config->trust_domain, &(struct record_sink){ count, &c }, &out->left_out, err));
 	hasher_end(hasher, digest);
-	buf_hex(&hex, digest, sizeof digest);
-	out->digest = arena_strdup(arena, buf_text(&hex));
+	out->digest = arena_hex(arena, digest, sizeof digest);
 	if (c.first_domain == NULL)
 		return err_set(err, CODE_FAILED_PRECONDITION,
 			       "\"%s\" contains no bundle: no server of %s has used this datastore", name,

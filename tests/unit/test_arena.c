@@ -169,3 +169,19 @@ TEST(the_heaps_functions_never_answer_null)
 	free(d);
 	free(e);
 }
+
+TEST(an_array_grows_in_linear_memory)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	size_t *items = NULL;
+
+	for (size_t n = 0; n < 1000; n++) {
+		items = arena_grow(arena, items, n, sizeof *items);
+		CHECK_NUM(items[n], 0);
+		items[n] = n + 1;
+	}
+	for (size_t n = 0; n < 1000; n++)
+		CHECK_NUM(items[n], n + 1);
+	CHECK(arena_used(arena) < 2048 * sizeof *items);
+	CHECK_STR(arena_hex(arena, "\x00\x9f\xff", 3), "009fff");
+}

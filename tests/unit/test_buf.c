@@ -6,6 +6,9 @@
 #include "base/rand.h"
 #include "base/utf8.h"
 
+#include <ctype.h>
+#include <stdlib.h>
+
 TEST(bytes_are_added_and_dropped)
 {
 	OWN_BUF b = { 0 };
@@ -156,4 +159,13 @@ TEST(utf8_is_strict)
 	CHECK(utf8_valid("", 0));
 	CHECK(!utf8_valid("a\xc3", 2));
 	CHECK(!utf8_valid("\xff", 1));
+}
+
+TEST(only_hexadecimal_digits_have_a_value)
+{
+	for (int c = -128; c < 256; c++) {
+		const char text[] = { (char)c, '\0' };
+
+		CHECK_NUM(hex_digit(c), c > 0 && isxdigit(c) ? strtol(text, NULL, 16) : -1);
+	}
 }

@@ -354,3 +354,15 @@ TEST(a_log_that_nobody_reads_does_not_end_the_process)
 
 	CHECK(WIFEXITED(status) && WEXITSTATUS(status) == 7);
 }
+
+TEST(a_repeating_line_is_due_once_in_its_interval)
+{
+	const int64_t hour_ms = 3600 * 1000;
+	int64_t last_ms = 0;
+
+	CHECK(log_is_due(&last_ms, hour_ms));
+	CHECK(!log_is_due(&last_ms, hour_ms));
+	last_ms -= hour_ms;
+	CHECK(log_is_due(&last_ms, hour_ms));
+	CHECK(!log_is_due(&last_ms, hour_ms));
+}

@@ -203,7 +203,7 @@ static enum code choose(const struct rpc_call *call, struct arena *arena, struct
 		offer(out, true, (struct secret){ ids.records[i]->spiffe_id, ids.records[i] });
 	TEXTS_FOR (name, sds->names)
 		if (!is_chosen(out, name))
-			buf_printf(&missing, "%s%s", missing.len > 0 ? " " : "", quoted(arena, name));
+			buf_printf(&missing, "%s%s", missing.len > 0 ? " " : "", go_quoted(arena, name));
 	return missing.len == 0 ? CODE_OK : err_set(err, CODE_INVALID_ARGUMENT, "workload is not authorized for the requested identities [%s]", buf_text(&missing));
 }
 

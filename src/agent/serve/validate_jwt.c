@@ -100,7 +100,7 @@ static enum code check_signature(const struct identities *ids, const char *td, c
 		return BAD("no keys found for trust domain \"%s\"", td);
 	key = bundle_jwt_key(bundle, jws->kid);
 	if (key == NULL)
-		return BAD("public key %s not found in trust domain \"%s\"", quoted(arena, jws->kid), td);
+		return BAD("public key %s not found in trust domain \"%s\"", go_quoted(arena, jws->kid), td);
 	at = key->public_key.data;
 	public = d2i_PUBKEY_ex(NULL, &at, (long)key->public_key.len, lean_context(), NULL);
 	ERR_clear_error();
@@ -147,7 +147,7 @@ static enum code check_audience(const struct json *audiences, const char *wanted
 		buf_puts(&all, at == audiences->first ? "" : " ");
 		go_quote(&all, text_of(at));
 	}
-	return BAD("expected audience in [%s] (audience=[%s])", quoted(arena, wanted), buf_text(&all));
+	return BAD("expected audience in [%s] (audience=[%s])", go_quoted(arena, wanted), buf_text(&all));
 }
 
 static enum code parse(const char *token, struct arena *arena, struct jws *jws, const struct json **claims, struct err *err)

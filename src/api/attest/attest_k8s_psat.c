@@ -123,7 +123,7 @@ static enum code read_payload(struct psat *psat, struct span payload, struct att
 			a->lane = &psat->lanes[i];
 	if (a->lane == NULL)
 		return err_set(err, CODE_INVALID_ARGUMENT, "not configured for cluster %s",
-			       quoted(a->call->arena, cluster));
+			       go_quoted(a->call->arena, cluster));
 	a->cluster = a->lane->cluster;
 	return CODE_OK;
 }
@@ -145,7 +145,7 @@ static enum code check_account(struct attempt *a, const struct kube_user *user, 
 	account = arena_printf(a->call->arena, "%s:%s", a->account.namespace, a->account.name);
 	if (!strings_have(&a->cluster->service_account_allow_list, account))
 		return err_set(err, CODE_PERMISSION_DENIED, "%s is not an allowed service account",
-			       quoted(a->call->arena, account));
+			       go_quoted(a->call->arena, account));
 	return CODE_OK;
 }
 
@@ -196,7 +196,7 @@ static enum code find_node(struct attempt *a, struct err *err)
 		return err_set(err, CODE_INTERNAL,
 			       "the token belongs to an earlier pod named %s: the token has pod UID %s, but the "
 			       "current pod has UID %s",
-			       quoted(a->call->arena, a->pod_name), a->pod_uid, a->pod.uid);
+			       go_quoted(a->call->arena, a->pod_name), a->pod_uid, a->pod.uid);
 	rc = kube_get_node(&a->asking, a->pod.node_name, &a->node, err);
 	if (a->pod.node_name[0] != '\0') /* otherwise no request was sent */
 		note(a, PSAT_NODE, rc);
@@ -420,7 +420,7 @@ static void close_clusters(void *self)
 
 static enum code check_cluster(struct check *c, struct cluster *cluster, struct err *err)
 {
-	const char *name = quoted(c->arena, cluster->name);
+	const char *name = go_quoted(c->arena, cluster->name);
 	struct err ignored = { 0 };
 	int64_t ns;
 
@@ -428,7 +428,7 @@ static enum code check_cluster(struct check *c, struct cluster *cluster, struct 
 		return WRONG(err, "cluster %s configuration must have at least one service account allowed", name);
 	if (go_parse_duration(cluster->max_staleness, &ns, err) != CODE_OK || ns < 0)
 		return WRONG(err, "max_staleness of cluster %s must be a duration such as \"1h\", not %s", name,
-			     quoted(c->arena, cluster->max_staleness));
+			     go_quoted(c->arena, cluster->max_staleness));
 	cluster->max_staleness_s = ns / GO_SECOND;
 	if (id_check_segment(cluster->name, &ignored) != CODE_OK)
 		NOTE(c, LOG_WARN, "Kubernetes cluster name is not valid in a SPIFFE ID; its agents cannot attest",
@@ -458,7 +458,7 @@ static enum code check_registrar_of(struct check *c, const struct keys *keys, st
 				err,
 				"cluster %s sets use_pod_uid_for_agent_id, but the registrar needs agent IDs that "
 				"contain the node UID; remove that setting, or remove the cluster from registrar {}",
-				quoted(c->arena, name));
+				go_quoted(c->arena, name));
 	}
 	return CODE_OK;
 }
@@ -481,7 +481,7 @@ static enum code check(struct check *c, void *data, struct err *err)
 		     KV("plugin", "k8s_psat"));
 	if (twice != NULL)
 		return WRONG(err, "cluster %s is configured twice; give each cluster a unique name",
-			     quoted(c->arena, twice));
+			     go_quoted(c->arena, twice));
 	for (size_t i = 0; i < keys->clusters.n; i++) {
 		TRY(check_cluster(c, &clusters[i], err));
 		files[attestor.files.n++] = clusters[i].kube_config_file;

@@ -2,7 +2,8 @@
 /* Conversions that several services share. */
 #include "api/handlers/convert.h"
 
-#include <openssl/evp.h>
+#include "ca/crypto.h"
+
 #include <string.h>
 #include <time.h>
 
@@ -68,14 +69,7 @@ Pb__SPIFFEID *id_to_proto(struct arena *arena, const char *text)
 
 const char *audit_sha256(struct arena *arena, const void *data, size_t len)
 {
-	uint8_t digest[32];
-	unsigned n = sizeof digest;
-	OWN_BUF hex = { 0 };
-
-	if (EVP_Digest(data, len, digest, &n, EVP_sha256(), NULL) != 1)
-		return "";
-	buf_hex(&hex, digest, sizeof digest);
-	return arena_strdup(arena, buf_text(&hex));
+	return digest_hex(DIGEST_SHA256, data, len, arena);
 }
 
 const char *audit_id(struct arena *arena, const Pb__SPIFFEID *id)

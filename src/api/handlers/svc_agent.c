@@ -110,7 +110,6 @@ struct listing {
 	struct view *view;
 	const Pb__AgentMask *mask;
 	Pb__ListAgentsResponse *reply;
-	size_t room;
 	uint64_t last;
 };
 
@@ -123,15 +122,7 @@ static enum code list_one(const struct agent_record *record, void *ctx, struct e
 
 	if (wants_selectors(listing->mask))
 		TRY(view_agent_selectors(listing->view, record->id, arena, &agent->selectors, &agent->n_selectors, err));
-	if (reply->n_agents == listing->room) {
-		size_t room = listing->room == 0 ? 64 : 2 * listing->room;
-		Pb__Agent **grown = arena_alloc(arena, room * sizeof *grown);
-
-		if (reply->n_agents > 0)
-			memcpy(grown, reply->agents, reply->n_agents * sizeof *grown);
-		reply->agents = grown;
-		listing->room = room;
-	}
+	reply->agents = arena_grow(arena, reply->agents, reply->n_agents, sizeof *reply->agents);
 	reply->agents[reply->n_agents++] = agent;
 	listing->last = record->seq;
 	return CODE_OK;

@@ -81,35 +81,21 @@ static enum code make_filter(const struct filter_options *o, struct arena *arena
 	return CODE_OK;
 }
 
-static void append(Pb__ListAgentsResponse *all, const Pb__ListAgentsResponse *page, size_t *cap, struct arena *arena)
-{
-	if (all->n_agents + page->n_agents > *cap) {
-		Pb__Agent **more;
-
-		*cap = 2 * (*cap + page->n_agents);
-		more = arena_alloc(arena, *cap * sizeof *more);
-		if (all->n_agents > 0)
-			memcpy(more, all->agents, all->n_agents * sizeof *more);
-		all->agents = more;
-	}
-	if (page->n_agents > 0)
-		memcpy(all->agents + all->n_agents, page->agents, page->n_agents * sizeof *all->agents);
-	all->n_agents += page->n_agents;
-}
-
 static enum code run_list(struct cli *cli, const void *options, struct err *err)
 {
 	Pb__ListAgentsRequest request = PB__LIST_AGENTS_REQUEST__INIT;
 	Pb__ListAgentsResponse all = PB__LIST_AGENTS_RESPONSE__INIT, *page;
 	Pb__ListAgentsRequest__Filter filter;
-	size_t cap = 0;
 
 	TRY(make_filter(options, cli->arena, &filter, err));
 	request.filter = &filter;
 	request.page_size = PAGE;
 	do {
 		TRY(cli_call(cli, &list_rpc, &request, &page, err));
-		append(&all, page, &cap, cli->arena);
+		for (size_t i = 0; i < page->n_agents; i++) {
+			all.agents = arena_grow(cli->arena, all.agents, all.n_agents, sizeof *all.agents);
+			all.agents[all.n_agents++] = page->agents[i];
+		}
 		request.page_token = page->next_page_token;
 	} while (request.page_token[0] != '\0');
 	if (cli_json(cli))

@@ -160,29 +160,12 @@ static void sort_entries(Pb__ListEntriesResponse *list)
 		qsort(list->entries, list->n_entries, sizeof(Pb__Entry *), by_content);
 }
 
-static void append(Pb__ListEntriesResponse *all, const Pb__ListEntriesResponse *page, size_t *cap, struct arena *arena)
-{
-	if (all->n_entries + page->n_entries > *cap) {
-		Pb__Entry **more;
-
-		*cap = 2 * (*cap + page->n_entries);
-		more = arena_alloc(arena, *cap * sizeof *more);
-		if (all->n_entries > 0)
-			memcpy(more, all->entries, all->n_entries * sizeof *more);
-		all->entries = more;
-	}
-	if (page->n_entries > 0)
-		memcpy(all->entries + all->n_entries, page->entries, page->n_entries * sizeof *all->entries);
-	all->n_entries += page->n_entries;
-}
-
 static enum code fetch_all(struct cli *cli, const struct filter_options *o, Pb__ListEntriesResponse *all,
 			   struct err *err)
 {
 	Pb__ListEntriesRequest request = PB__LIST_ENTRIES_REQUEST__INIT;
 	Pb__ListEntriesRequest__Filter filter;
 	Pb__ListEntriesResponse *page;
-	size_t cap = 0;
 
 	TRY(make_filter(o, cli->arena, &filter, err));
 	request.filter = &filter;
@@ -192,7 +175,10 @@ static enum code fetch_all(struct cli *cli, const struct filter_options *o, Pb__
 
 		if (rc != CODE_OK)
 			return err_wrap(err, rc, "error fetching entries");
-		append(all, page, &cap, cli->arena);
+		for (size_t i = 0; i < page->n_entries; i++) {
+			all->entries = arena_grow(cli->arena, all->entries, all->n_entries, sizeof *all->entries);
+			all->entries[all->n_entries++] = page->entries[i];
+		}
 		request.page_token = page->next_page_token;
 	} while (request.page_token[0] != '\0');
 	return CODE_OK;
@@ -203,16 +189,13 @@ static enum code fetch_one(struct cli *cli, const char *id, Pb__ListEntriesRespo
 	Pb__GetEntryRequest request = PB__GET_ENTRY_REQUEST__INIT;
 	Pb__Entry *entry;
 	enum code rc;
-	size_t cap = 0;
-	Pb__ListEntriesResponse page = PB__LIST_ENTRIES_RESPONSE__INIT;
 
 	request.id = id;
 	rc = cli_call(cli, &get_rpc, &request, &entry, err);
 	if (rc != CODE_OK)
 		return err_wrap(err, rc, "error fetching entry ID %s", id);
-	page.n_entries = 1;
-	page.entries = &entry;
-	append(all, &page, &cap, cli->arena);
+	all->entries = arena_memdup(cli->arena, &entry, sizeof entry);
+	all->n_entries = 1;
 	return CODE_OK;
 }
 
