@@ -286,17 +286,6 @@ static enum code rotate_server_svid(struct rotation *r, struct err *err)
 	return rc;
 }
 
-static enum code parse_all(const struct span *ders, size_t n, struct certs *out)
-{
-	for (size_t i = 0; i < n; i++) {
-		X509 *cert;
-
-		TRY(cert_parse(ders[i], &cert, NULL));
-		certs_add(out, cert);
-	}
-	return CODE_OK;
-}
-
 bool rotate_leads_to(const struct rotation *r, const struct span *chain, size_t n_chain, const struct span *authorities, size_t n)
 {
 	OWN_CERTS between = { 0 };
@@ -305,8 +294,8 @@ bool rotate_leads_to(const struct rotation *r, const struct span *chain, size_t 
 	OWN(X509) leaf = NULL;
 
 	return n_chain > 0 && n > 0 && cert_parse(chain[0], &leaf, NULL) == CODE_OK &&
-	       parse_all(chain + 1, n_chain - 1, &between) == CODE_OK &&
-	       parse_all(authorities, n, &anchors) == CODE_OK &&
+	       certs_parse(chain + 1, n_chain - 1, &between, NULL) == CODE_OK &&
+	       certs_parse(authorities, n, &anchors, NULL) == CODE_OK &&
 	       chain_verify(leaf, &between, &anchors, rotate_now_s(r), &issuers, NULL) == CODE_OK;
 }
 

@@ -13,17 +13,14 @@
 #include "ca/x509.h"
 #include "proto/pb.h"
 
-#include <openssl/pem.h>
 #include <openssl/x509v3.h>
 
-#include <errno.h>
 #include <stdlib.h>
 #include <string.h>
 
 enum { DEFAULT_TTL_S = 3600 };
 
 OWNABLE(X509, X509_free)
-OWNABLE(BIO, BIO_free)
 
 struct keys {
 	const char *cert_file_path, *key_file_path, *bundle_file_path;
@@ -63,40 +60,6 @@ static void loaded_done(struct loaded *loaded)
 	*loaded = (struct loaded){ 0 };
 }
 
-/* *encrypted: somebody would have to type the passphrase. */
-static int no_passphrase(char *out, int size, int writing, void *encrypted)
-{
-	(void)out;
-	(void)size;
-	(void)writing;
-	*(bool *)encrypted = true;
-	return -1;
-}
-
-static enum code load_key(const char *path, EVP_PKEY **out, struct err *err)
-{
-	bool encrypted = false;
-	OWN(BIO) file = NULL;
-
-	errno = 0;
-	file = BIO_new_file(path, "r");
-	if (file == NULL) {
-		int number = errno;
-
-		err_crypto(NULL, CODE_INVALID_ARGUMENT, "drain");
-		return err_errno(err, CODE_INVALID_ARGUMENT, number, "open", path);
-	}
-	*out = PEM_read_bio_PrivateKey(file, NULL, no_passphrase, &encrypted);
-	if (*out == NULL && encrypted) {
-		err_crypto(NULL, CODE_INVALID_ARGUMENT, "drain");
-		return err_set(err, CODE_INVALID_ARGUMENT,
-			       "the private key in \"%s\" is encrypted; provide the key without a passphrase", path);
-	}
-	if (*out == NULL)
-		return err_crypto(err, CODE_INVALID_ARGUMENT, "no PEM private key found in \"%s\"", path);
-	return CODE_OK;
-}
-
 static void add_ref(struct certs *certs, X509 *cert)
 {
 	X509_up_ref(cert);
@@ -106,8 +69,8 @@ static void add_ref(struct certs *certs, X509 *cert)
 static enum code load_certs(const struct disk *disk, struct loaded *out, struct err *err)
 {
 	OWN_CERTS certs = { 0 };
-	uint8_t *der = NULL;
-	int len;
+	OWN_STRUCT(arena) arena = arena_new();
+	struct span der;
 
 	if (certs_load(disk->keys->cert_file_path, &certs, err) != CODE_OK)
 		return err_wrap(err, CODE_INVALID_ARGUMENT, "unable to load upstream CA cert");
@@ -122,9 +85,8 @@ static enum code load_certs(const struct disk *disk, struct loaded *out, struct 
 		for (size_t i = 0; i < certs.n; i++)
 			add_ref(&out->chain, certs.list[i]);
 	}
-	len = i2d_X509(certs.list[0], &der);
-	buf_append(&out->cert, der, len > 0 ? (size_t)len : 0);
-	OPENSSL_free(der);
+	der = cert_der(certs.list[0], arena);
+	buf_append(&out->cert, der.data, der.len);
 	return CODE_OK;
 }
 
@@ -145,7 +107,8 @@ static enum code load(const struct disk *disk, int64_t now_s, struct loaded *out
 
 	if (disk->keys->cert_file_path == NULL || disk->keys->key_file_path == NULL)
 		return err_set(err, CODE_INVALID_ARGUMENT, "'cert_file_path' and 'key_file_path' must be set and not empty");
-	if (load_key(disk->keys->key_file_path, &key, err) != CODE_OK || key_of_pair(key, &out->key, err) != CODE_OK)
+	if (key_load_pem(disk->keys->key_file_path, &key, err) != CODE_OK ||
+	    key_of_pair(key, &out->key, err) != CODE_OK)
 		return err_wrap(err, CODE_INVALID_ARGUMENT, "unable to load upstream CA key");
 	TRY(load_certs(disk, out, err));
 	TRY(cert_parse((struct span){ out->cert.data, out->cert.len }, &cert, err));
@@ -217,15 +180,13 @@ struct loading {
 	const struct disk *disk;
 	int64_t now_s;
 	struct loaded *out;
-	struct err *err;
-	enum code code;
 };
 
-static void load_work(void *ctx)
+static enum code load_work(void *ctx, struct err *err)
 {
 	struct loading *l = ctx;
 
-	l->code = load(l->disk, l->now_s, l->out, l->err);
+	return load(l->disk, l->now_s, l->out, err);
 }
 
 /* What was read last signs on until it ends, and with it all that hangs on it: long before, somebody has to know. */
@@ -233,11 +194,9 @@ static void reload(struct disk *disk, int64_t now_s)
 {
 	struct loaded fresh = { 0 };
 	struct err err = { 0 };
-	struct loading loading = { disk, now_s, &fresh, &err };
 	char end[GO_TIME_MAX];
 
-	offload_wait(load_work, &loading);
-	if (loading.code != CODE_OK) {
+	if (offload_call(load_work, &(struct loading){ disk, now_s, &fresh }, &err) != CODE_OK) {
 		loaded_done(&fresh);
 		note_trouble(disk, err.text);
 		log_warn("Failed to reload the upstream CA files; using the previously loaded upstream CA until it "
@@ -249,16 +208,6 @@ static void reload(struct disk *disk, int64_t now_s)
 	note_trouble(disk, NULL);
 	loaded_done(&disk->loaded);
 	disk->loaded = fresh;
-}
-
-static struct span der_of(X509 *cert, struct arena *arena)
-{
-	uint8_t *der = NULL;
-	int len = i2d_X509(cert, &der);
-	struct span span = { arena_memdup(arena, der, len > 0 ? (size_t)len : 0), len > 0 ? (size_t)len : 0 };
-
-	OPENSSL_free(der);
-	return span;
 }
 
 static enum code sign(const struct disk *disk, const struct upstream_request *request, struct arena *arena,
@@ -301,9 +250,9 @@ static enum code mint(void *self, const struct upstream_request *request, struct
 	minted.roots = arena_alloc(arena, loaded->roots.n * sizeof *minted.roots);
 	minted.chain[minted.n_chain++] = cert;
 	for (size_t i = 0; i < loaded->chain.n; i++)
-		minted.chain[minted.n_chain++] = der_of(loaded->chain.list[i], arena);
+		minted.chain[minted.n_chain++] = cert_der(loaded->chain.list[i], arena);
 	for (size_t i = 0; i < loaded->roots.n; i++) {
-		struct span der = der_of(loaded->roots.list[i], arena);
+		struct span der = cert_der(loaded->roots.list[i], arena);
 
 		minted.roots[i] = pb_new(&pb__x509_certificate__descriptor, arena);
 		minted.roots[i]->asn1 = (ProtobufCBinaryData){ der.len, (uint8_t *)der.data };

@@ -53,6 +53,21 @@ ssize_t file_pread(int fd, void *out, size_t len, uint64_t at)
 	return (ssize_t)got;
 }
 
+bool file_read_fd(int fd, size_t max, struct buf *out)
+{
+	while (out->len <= max) {
+		ssize_t n;
+
+		buf_reserve(out, 4096);
+		n = read(fd, out->data + out->len, out->cap - out->len);
+		if (n > 0)
+			out->len += (size_t)n;
+		else if (n == 0 || errno != EINTR)
+			return n == 0;
+	}
+	return true;
+}
+
 bool file_sync_dir(const char *path)
 {
 	int fd = fd_reserve_open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC, 0, 0);
@@ -190,48 +205,33 @@ enum code file_read(const char *path, struct arena *arena, struct span *out, str
 	return file_read_up_to(path, FILE_READ_MAX, arena, out, err);
 }
 
-static enum code read_now(const char *path, size_t max, struct buf *text, struct err *err)
-{
-	FILE *file = fopen(path, "re");
-	char part[4096];
-	int why;
-
-	if (file == NULL)
-		return err_errno(err, CODE_UNAVAILABLE, errno, "open", path);
-	while (text->len <= max) {
-		size_t n = fread(part, 1, sizeof part, file);
-
-		if (n == 0)
-			break;
-		buf_append(text, part, n);
-	}
-	why = ferror(file) ? errno : 0;
-	fclose(file);
-	if (why != 0)
-		return err_errno(err, CODE_UNAVAILABLE, why, "read", path);
-	if (text->len > max)
-		return err_set(err, CODE_UNAVAILABLE, "%s is larger than %zu bytes", path, max);
-	return CODE_OK;
-}
-
-static void read_work(void *ctx)
+static enum code read_work(void *ctx, struct err *err)
 {
 	struct file_call *call = ctx;
+	int fd = open(call->path, O_RDONLY | O_CLOEXEC), why;
 
-	call->code = read_now(call->path, call->max, &call->text, call->err);
+	if (fd < 0)
+		return err_errno(err, CODE_UNAVAILABLE, errno, "open", call->path);
+	why = file_read_fd(fd, call->max, &call->text) ? 0 : errno;
+	close(fd);
+	if (why != 0)
+		return err_errno(err, CODE_UNAVAILABLE, why, "read", call->path);
+	if (call->text.len > call->max)
+		return err_set(err, CODE_UNAVAILABLE, "%s is larger than %zu bytes", call->path, call->max);
+	return CODE_OK;
 }
 
 enum code file_read_up_to(const char *path, size_t max, struct arena *arena, struct span *out, struct err *err)
 {
-	struct file_call call = { .path = path, .max = max, .err = err };
-	enum code rc;
+	struct file_call call = { .path = path, .max = max };
+	enum code rc = offload_call(read_work, &call, err);
 
-	offload_wait(read_work, &call);
-	rc = call.code;
 	if (rc == CODE_OK) {
 		out->len = call.text.len;
 		out->data = arena_memdup(arena, buf_text(&call.text), out->len + 1); /* which may have other NULs */
 	}
+	if (call.text.len > 0)
+		explicit_bzero(call.text.data, call.text.len); /* the file may hold a private key */
 	buf_done(&call.text);
 	return rc;
 }

@@ -18,6 +18,7 @@
 
 bool file_pwrite(int fd, const void *data, size_t len, uint64_t at); /* all of it */
 ssize_t file_pread(int fd, void *out, size_t len, uint64_t at);      /* up to the end of the file; -1: failed */
+bool file_read_fd(int fd, size_t max, struct buf *out); /* appends until the end of the file, or until out->len > max */
 bool file_sync_dir(const char *path);                                /* names in it are durable */
 bool file_sync_parent(const char *path);                             /* of the directory that holds it */
 

@@ -13,7 +13,6 @@
 struct loop_tasks {
 	struct link all;   /* struct task .all */
 	struct link ready; /* .ready: to be entered at the next pass */
-	struct task *running;
 	struct stack home;  /* the thread's own, while a task runs */
 	struct task **heap; /* those with a deadline: a binary heap, the earliest first */
 	size_t n_heap, cap_heap;

@@ -14,7 +14,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { QUANTILE_BUCKETS = 100, QUANTILE_LOWEST = -40, WINDOW_MS = 10 * 1000, FILLERS_MAX = 16 };
+enum { QUANTILE_BUCKETS = 100, QUANTILE_LOWEST = -40, WINDOW_MS = 10 * 1000 };
 
 static const double edges[] = { 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10 };
 enum { EDGES = sizeof edges / sizeof edges[0] };
@@ -40,11 +40,6 @@ struct metric {
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
 static struct metric *all;
 static size_t n_all;
-static struct {
-	void (*fill)(void *ctx);
-	void *ctx;
-} fillers[FILLERS_MAX];
-static size_t n_fillers;
 
 /* Runs of what is no word character, with an underscore that follows them, become one underscore. */
 static void put_clean(struct buf *out, const char *value)
@@ -255,17 +250,6 @@ void metric_forget(const char *name)
 	pthread_mutex_unlock(&lock);
 }
 
-void metric_on_page(void (*fill)(void *ctx), void *ctx)
-{
-	pthread_mutex_lock(&lock);
-	if (n_fillers < FILLERS_MAX) {
-		fillers[n_fillers].fill = fill;
-		fillers[n_fillers].ctx = ctx;
-		n_fillers++;
-	}
-	pthread_mutex_unlock(&lock);
-}
-
 /* --- the page --- */
 
 struct page {
@@ -435,8 +419,6 @@ void metric_page(const struct metric_page_options *options, struct buf *out)
 	struct metric **sorted;
 	size_t n = 0;
 
-	for (size_t i = 0; i < n_fillers; i++)
-		fillers[i].fill(fillers[i].ctx);
 	pthread_mutex_lock(&lock);
 	sorted = arena_alloc(arena, n_all * sizeof *sorted);
 	for (struct metric *m = all; m != NULL; m = m->next)

@@ -56,12 +56,9 @@ struct metric_timer {
 };
 void metric_time(struct metric_timer *histogram, const char *name, const struct metric_label *labels, double seconds);
 
-/* All gauges of that name are gone, until they are set anew: for those whose labels name what comes and goes. By who sets them before a
- * page (metric_on_page), and nobody else may keep them. */
+/* Removes all gauges of that name, for gauges whose labels name things that come and go. Nobody may hold a pointer to
+ * one of them. */
 void metric_forget(const char *name);
-
-/* Called before each page: sets the gauges that are cheaper to ask for than to keep. Never taken off again. */
-void metric_on_page(void (*fill)(void *ctx), void *ctx);
 
 struct metric_page_options {
 	const char *prefix;       /* "spire_server" */

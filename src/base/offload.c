@@ -286,3 +286,25 @@ void offload_wait_in_order(void (*work)(void *ctx), void *ctx)
 {
 	await_to_end(work, ctx, IN_ORDER);
 }
+
+struct fallible {
+	enum code (*work)(void *ctx, struct err *err);
+	void *ctx;
+	struct err *err;
+	enum code code;
+};
+
+static void run_fallible(void *ctx)
+{
+	struct fallible *call = ctx;
+
+	call->code = call->work(call->ctx, call->err);
+}
+
+enum code offload_call(enum code (*work)(void *ctx, struct err *err), void *ctx, struct err *err)
+{
+	struct fallible call = { .work = work, .ctx = ctx, .err = err };
+
+	await_to_end(run_fallible, &call, (uintptr_t)work);
+	return call.code;
+}

@@ -23,6 +23,9 @@ enum code offload(void (*work)(void *ctx), void (*release)(void *ctx), void *ctx
 /* Like offload, but the task waits for the end even if it is cancelled. So `ctx` may be on the task's stack. */
 void offload_wait(void (*work)(void *ctx), void *ctx);
 
+/* Like offload_wait, for work that can fail. Returns what `work` returns. */
+enum code offload_call(enum code (*work)(void *ctx, struct err *err), void *ctx, struct err *err);
+
 /* Like offload_wait, in the ordered queue (see offload_start_in_order). */
 void offload_wait_in_order(void (*work)(void *ctx), void *ctx);
 

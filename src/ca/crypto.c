@@ -6,10 +6,12 @@
 
 #include <openssl/err.h>
 
+#include <openssl/x509.h>
 #include <pthread.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <time.h>
 
 /* --- digests --- */
 
@@ -50,6 +52,25 @@ const char *digest_hex(enum digest digest, const void *data, size_t len, struct 
 	uint8_t sum[EVP_MAX_MD_SIZE];
 
 	return arena_hex(arena, sum, digest_of(digest, data, len, sum));
+}
+
+/* --- certificates --- */
+
+struct span cert_der(const X509 *cert, struct arena *arena)
+{
+	int len = i2d_X509(cert, NULL);
+	uint8_t *der = arena_alloc(arena, len > 0 ? (size_t)len : 0), *end = der;
+
+	if (len <= 0 || i2d_X509(cert, &end) != len)
+		out_of_memory(0);
+	return (struct span){ der, (size_t)len };
+}
+
+int64_t cert_time(const ASN1_TIME *time)
+{
+	struct tm tm;
+
+	return ASN1_TIME_to_tm(time, &tm) == 1 ? (int64_t)timegm(&tm) : 0;
 }
 
 /* --- errors --- */

@@ -15,6 +15,9 @@ const EVP_MD *digest_md(enum digest digest);
 size_t digest_of(enum digest digest, const void *data, size_t len, uint8_t *out);
 const char *digest_hex(enum digest digest, const void *data, size_t len, struct arena *arena);
 
+struct span cert_der(const X509 *cert, struct arena *arena);
+int64_t cert_time(const ASN1_TIME *time); /* Unix time in seconds; 0 if the time is malformed */
+
 /* Drains OpenSSL's error queue: sets "<fmt>: <its first reason>". */
 #define err_crypto(err, code, ...) (err_crypto_text((err), (code), __VA_ARGS__), err_same_code(code)) /* base/err.h */
 void err_crypto_text(struct err *err, enum code code, const char *fmt, ...) __attribute__((format(printf, 3, 4)));

@@ -17,7 +17,6 @@ enum der_tag { /* the identifier octet, with its class and constructed bits */
 	       DER_INTEGER = 0x02,
 	       DER_BIT_STRING = 0x03,
 	       DER_OCTET_STRING = 0x04,
-	       DER_NULL = 0x05,
 	       DER_OID = 0x06,
 	       DER_UTF8_STRING = 0x0c,
 	       DER_NUMERIC_STRING = 0x12,
@@ -77,6 +76,6 @@ void der_put_time(struct der_out *out, int64_t unix_s);
 /* PrintableString if every character allows it, else UTF8String. */
 void der_put_string(struct der_out *out, const void *text, size_t len);
 
-enum { DER_HEAD_MAX = 6, DER_TIME_MAX = 17 };
+enum { DER_HEAD_MAX = 6 };
 
 #endif

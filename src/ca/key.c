@@ -4,6 +4,7 @@
 #include "ca/key.h"
 
 #include "base/arena.h"
+#include "base/file.h"
 #include "base/loop.h"
 #include "base/task.h"
 #include "ca/der.h"
@@ -15,6 +16,9 @@
 #include <openssl/x509.h>
 
 #include <assert.h>
+#include <openssl/core_names.h>
+#include <openssl/err.h>
+#include <openssl/pem.h>
 #include <stdatomic.h>
 #include <stdlib.h>
 #include <string.h>
@@ -22,6 +26,9 @@
 
 OWNABLE(EVP_PKEY_CTX, EVP_PKEY_CTX_free)
 OWNABLE(EVP_MD_CTX, EVP_MD_CTX_free)
+OWNABLE(BIO, BIO_free)
+OWNABLE(BIGNUM, BN_clear_free)
+OWNABLE(PKCS8_PRIV_KEY_INFO, PKCS8_PRIV_KEY_INFO_free)
 
 /* --- pairs --- */
 
@@ -130,16 +137,99 @@ enum code key_generate_cancellable(enum key_type type, key_cancelled_fn *cancell
 	return CODE_OK;
 }
 
+/* P-256 keys are encoded here (RFC 5480, RFC 5915), because OpenSSL 3.0 takes ten times as long to find its encoder as
+ * to generate the key. */
+enum { P256_SCALAR = 32, P256_POINT = 65 };
+#define P256_ALGORITHM "\x30\x13\x06\x07\x2a\x86\x48\xce\x3d\x02\x01\x06\x08\x2a\x86\x48\xce\x3d\x03\x01\x07"
+#define BYTES(literal) literal, sizeof(literal) - 1
+
+static bool p256_point(EVP_PKEY *key, uint8_t point[P256_POINT])
+{
+	enum key_type type;
+	size_t len = 0;
+
+	return key_type_of(key, &type, NULL) == CODE_OK && type == KEY_EC_P256 &&
+	       EVP_PKEY_get_octet_string_param(key, OSSL_PKEY_PARAM_PUB_KEY, point, P256_POINT, &len) == 1 &&
+	       len == P256_POINT;
+}
+
 enum code key_public_der(EVP_PKEY *key, struct buf *out, struct err *err)
 {
-	uint8_t *der = NULL;
-	int len = i2d_PUBKEY(key, &der);
+	uint8_t point[P256_POINT], *der = NULL;
+	int len;
 
+	if (p256_point(key, point)) {
+		buf_append(out, BYTES("\x30\x59" P256_ALGORITHM "\x03\x42\x00"));
+		buf_append(out, point, sizeof point);
+		return CODE_OK;
+	}
+	len = i2d_PUBKEY(key, &der);
 	if (len <= 0)
 		return err_crypto(err, CODE_INTERNAL, "cannot encode the public key");
 	buf_append(out, der, (size_t)len);
 	OPENSSL_free(der);
 	return CODE_OK;
+}
+
+enum code key_private_der(EVP_PKEY *key, struct buf *out, struct err *err)
+{
+	OWN(PKCS8_PRIV_KEY_INFO) info = NULL;
+	OWN(BIGNUM) scalar = NULL;
+	uint8_t point[P256_POINT], *der = NULL;
+	int len;
+
+	if (p256_point(key, point) && EVP_PKEY_get_bn_param(key, OSSL_PKEY_PARAM_PRIV_KEY, &scalar) == 1 &&
+	    BN_num_bytes(scalar) <= P256_SCALAR) {
+		buf_reserve(out, 3 + 0x87); /* the whole key, so that no reallocation leaves a part in freed memory */
+		buf_append(out,
+			   BYTES("\x30\x81\x87\x02\x01\x00" P256_ALGORITHM "\x04\x6d\x30\x6b\x02\x01\x01\x04\x20"));
+		out->len += (size_t)BN_bn2binpad(scalar, out->data + out->len, P256_SCALAR);
+		buf_append(out, BYTES("\xa1\x44\x03\x42\x00"));
+		buf_append(out, point, sizeof point);
+		return CODE_OK;
+	}
+	info = EVP_PKEY2PKCS8(key);
+	len = info == NULL ? 0 : i2d_PKCS8_PRIV_KEY_INFO(info, &der);
+	if (len <= 0)
+		return err_crypto(err, CODE_INTERNAL, "cannot encode the private key");
+	buf_append(out, der, (size_t)len);
+	OPENSSL_clear_free(der, (size_t)len);
+	return CODE_OK;
+}
+
+static int refuse_passphrase(char *out __attribute__((unused)), int size __attribute__((unused)),
+			     int writing __attribute__((unused)), void *encrypted)
+{
+	*(bool *)encrypted = true;
+	return -1;
+}
+
+enum code key_parse_pem(struct span pem, const char *name, EVP_PKEY **out, struct err *err)
+{
+	OWN(BIO) bio = BIO_new_mem_buf(pem.data, (int)pem.len);
+	bool encrypted = false;
+
+	*out = bio == NULL ? NULL : PEM_read_bio_PrivateKey(bio, NULL, refuse_passphrase, &encrypted);
+	if (*out == NULL && !encrypted)
+		return err_crypto(err, CODE_INVALID_ARGUMENT, "no PEM private key found in \"%s\"", name);
+	ERR_clear_error();
+	if (*out == NULL)
+		return err_set(err, CODE_INVALID_ARGUMENT,
+			       "the private key in \"%s\" is encrypted; provide the key without a passphrase", name);
+	return CODE_OK;
+}
+
+enum code key_load_pem(const char *path, EVP_PKEY **out, struct err *err)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	struct span pem;
+	enum code rc;
+
+	if (file_read(path, arena, &pem, err) != CODE_OK)
+		return err_set(err, CODE_INVALID_ARGUMENT, "%s", err->text);
+	rc = key_parse_pem(pem, path, out, err);
+	OPENSSL_cleanse((void *)pem.data, pem.len);
+	return rc;
 }
 
 enum code key_subject_key_id(EVP_PKEY *key, uint8_t out[20], struct err *err)

@@ -29,8 +29,15 @@ enum code key_generate(enum key_type type, EVP_PKEY **out, struct err *err);
 /* The same, but the generation of an RSA key fails soon after `cancelled` returns true. */
 typedef bool key_cancelled_fn(void);
 enum code key_generate_cancellable(enum key_type type, key_cancelled_fn *cancelled, EVP_PKEY **out, struct err *err);
-/* SubjectPublicKeyInfo in DER. */
+/* These append DER: a SubjectPublicKeyInfo, and an unencrypted PKCS #8 key, which the caller must wipe. */
 enum code key_public_der(EVP_PKEY *key, struct buf *out, struct err *err);
+enum code key_private_der(EVP_PKEY *key, struct buf *out, struct err *err);
+
+/* Reads the first private key of a PEM text or file, and never prompts for a passphrase. Errors are INVALID_ARGUMENT
+ * and quote `name` or `path`. A task that loads a file waits for a worker thread. */
+enum code key_parse_pem(struct span pem, const char *name, EVP_PKEY **out, struct err *err);
+enum code key_load_pem(const char *path, EVP_PKEY **out, struct err *err);
+
 /* RFC 5280 4.2.1.2 method 1: SHA-1 over the content of the subjectPublicKey BIT STRING. */
 enum code key_subject_key_id(EVP_PKEY *key, uint8_t out[20], struct err *err);
 

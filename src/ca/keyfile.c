@@ -104,9 +104,8 @@ struct key_table key_table_copy(const struct key_table *table)
 
 static enum code read_whole(const char *path, struct buf *out, struct key_table *table, struct err *err)
 {
-	int fd = open(path, O_RDONLY | O_CLOEXEC);
+	int fd = open(path, O_RDONLY | O_CLOEXEC), why;
 	struct stat st;
-	ssize_t got;
 
 	if (fd < 0 && errno == EACCES && stat(path, &st) == 0)
 		return err_set(err, CODE_INTERNAL,
@@ -117,19 +116,11 @@ static enum code read_whole(const char *path, struct buf *out, struct key_table 
 		return errno == ENOENT ? CODE_OK : err_errno(err, CODE_INTERNAL, errno, "open", path);
 	table->there = true;
 	table->mode = fstat(fd, &st) == 0 ? st.st_mode & 07777 : 0;
-	do {
-		buf_reserve(out, 64 << 10);
-		got = read(fd, out->data + out->len, out->cap - out->len);
-		if (got > 0)
-			out->len += (size_t)got;
-	} while ((got > 0 || (got < 0 && errno == EINTR)) && out->len <= FILE_MAX);
-	if (got < 0) {
-		int number = errno;
-
-		close(fd);
-		return err_errno(err, CODE_INTERNAL, number, "read", path);
-	}
+	buf_reserve(out, 64 << 10); /* a reallocation would leave keys in freed memory */
+	why = file_read_fd(fd, FILE_MAX, out) ? 0 : errno;
 	close(fd);
+	if (why != 0)
+		return err_errno(err, CODE_INTERNAL, why, "read", path);
 	if (out->len > FILE_MAX)
 		return err_set(err, CODE_INTERNAL, "keys file \"%s\" is larger than %d bytes", path, FILE_MAX);
 	return CODE_OK;
@@ -210,14 +201,11 @@ enum code key_file_read(const char *path, struct key_table *out, struct err *err
 
 static enum code encode_key(const struct key_entry *entry, struct buf *out, struct err *err)
 {
-	OWN(PKCS8_PRIV_KEY_INFO) info = EVP_PKEY2PKCS8(entry->key);
-	uint8_t *der = NULL;
-	int len = info == NULL ? -1 : i2d_PKCS8_PRIV_KEY_INFO(info, &der);
+	OWN_SECRET der = { 0 };
 
-	if (len <= 0)
-		return err_crypto(err, CODE_INTERNAL, "cannot encode key \"%s\"", entry->id);
-	json_write(out, J_BASE64(entry->id, der, (size_t)len));
-	OPENSSL_clear_free(der, (size_t)len);
+	if (key_private_der(entry->key, &der, err) != CODE_OK)
+		return err_wrap(err, CODE_INTERNAL, "key \"%s\"", entry->id);
+	json_write(out, J_BASE64(entry->id, der.data, der.len));
 	return CODE_OK;
 }
 

@@ -164,7 +164,6 @@ struct keyring *keyring_new(struct x509_authority *x509, struct jwt_authority *j
 	held->keyring = (struct keyring){
 		.x509 = x509,
 		.jwt = jwt,
-		.server_cert = n_server_chain > 0 ? chain[0] : (struct span){ 0 },
 		.server_chain = chain,
 		.n_server_chain = n_server_chain,
 		.server_key = server_key,

@@ -38,9 +38,8 @@ struct jwt_authority {
 struct keyring {
 	struct x509_authority *x509; /* NULL: cannot sign X.509 */
 	struct jwt_authority *jwt;   /* NULL: cannot sign JWT */
-	struct span server_cert;     /* the server's own X509-SVID (spire-api.md 5.4) */
-	/* How it is shown: `server_cert`, then what leads from its signer, which may be the authority before `x509`, to
-	 * a root. */
+	/* The server's own X509-SVID (spire-api.md 5.4), then the chain from its signer, which may be the authority
+	 * before `x509`, to a root. */
 	const struct span *server_chain;
 	size_t n_server_chain;
 	EVP_PKEY *server_key; /* always a pair in memory: TLS shows it at each handshake */

@@ -5,6 +5,7 @@
 
 #include "ca/template.h"
 
+#include "base/string_list.h"
 #include "ca/crypto.h"
 
 #include <ctype.h>
@@ -54,40 +55,33 @@ struct result {
 
 struct function {
 	const char *name;
-	enum code (*run)(const struct result *args, struct arena *arena, struct result *out, struct err *err);
+	const char *(*run)(const struct result *args, struct arena *arena); /* NULL: the index is out of range */
 	enum type args[ARGS_MAX];
 	size_t n_args;
 };
-
-static enum code give(struct result *out, const char *text)
-{
-	*out = (struct result){ .value.text = text };
-	return CODE_OK;
-}
 
 static const char *text_of(const struct result *result)
 {
 	return result->value.text == NULL ? "" : result->value.text;
 }
 
-static enum code run_lower(const struct result *args, struct arena *arena, struct result *out, struct err *err)
+static const char *map_chars(const char *text, int (*convert)(int), struct arena *arena)
 {
-	char *text = arena_strdup(arena, text_of(&args[0]));
+	char *copy = arena_strdup(arena, text);
 
-	(void)err;
-	for (char *c = text; *c != '\0'; c++)
-		*c = (char)tolower((unsigned char)*c);
-	return give(out, text);
+	for (char *c = copy; *c != '\0'; c++)
+		*c = (char)convert((unsigned char)*c);
+	return copy;
 }
 
-static enum code run_upper(const struct result *args, struct arena *arena, struct result *out, struct err *err)
+static const char *run_lower(const struct result *args, struct arena *arena)
 {
-	char *text = arena_strdup(arena, text_of(&args[0]));
+	return map_chars(text_of(&args[0]), tolower, arena);
+}
 
-	(void)err;
-	for (char *c = text; *c != '\0'; c++)
-		*c = (char)toupper((unsigned char)*c);
-	return give(out, text);
+static const char *run_upper(const struct result *args, struct arena *arena)
+{
+	return map_chars(text_of(&args[0]), toupper, arena);
 }
 
 static const char *trim_set(const char *text, const char *set, struct arena *arena)
@@ -99,142 +93,105 @@ static const char *trim_set(const char *text, const char *set, struct arena *are
 	return arena_strndup(arena, text + start, end - start);
 }
 
-static enum code run_trim(const struct result *args, struct arena *arena, struct result *out, struct err *err)
+static const char *run_trim(const struct result *args, struct arena *arena)
 {
-	(void)err;
-	return give(out, trim_set(text_of(&args[0]), " \t\r\n\v\f", arena));
+	return trim_set(text_of(&args[0]), " \t\r\n\v\f", arena);
 }
 
-static enum code run_trim_all(const struct result *args, struct arena *arena, struct result *out, struct err *err)
+static const char *run_trim_all(const struct result *args, struct arena *arena)
 {
-	(void)err;
-	return give(out, trim_set(text_of(&args[1]), text_of(&args[0]), arena));
+	return trim_set(text_of(&args[1]), text_of(&args[0]), arena);
 }
 
-static enum code run_nospace(const struct result *args, struct arena *arena, struct result *out, struct err *err)
+static const char *run_nospace(const struct result *args, struct arena *arena)
 {
 	const char *text = text_of(&args[0]);
 	char *kept = arena_alloc(arena, strlen(text) + 1), *to = kept;
 
-	(void)err;
 	for (; *text != '\0'; text++)
 		if (!isspace((unsigned char)*text))
 			*to++ = *text;
 	*to = '\0';
-	return give(out, kept);
+	return kept;
 }
 
-static enum code hex_digest(enum digest digest, const char *text, struct arena *arena, struct result *out)
+static const char *run_sha1sum(const struct result *args, struct arena *arena)
 {
-	OWN_BUF hex = { 0 };
-	uint8_t sum[EVP_MAX_MD_SIZE];
-	size_t len = digest_of(digest, text, strlen(text), sum);
-
-	buf_hex(&hex, sum, len);
-	return give(out, arena_strdup(arena, buf_text(&hex)));
+	return digest_hex(DIGEST_SHA1, text_of(&args[0]), strlen(text_of(&args[0])), arena);
 }
 
-static enum code run_sha1sum(const struct result *args, struct arena *arena, struct result *out, struct err *err)
+static const char *run_sha256sum(const struct result *args, struct arena *arena)
 {
-	(void)err;
-	return hex_digest(DIGEST_SHA1, text_of(&args[0]), arena, out);
+	return digest_hex(DIGEST_SHA256, text_of(&args[0]), strlen(text_of(&args[0])), arena);
 }
 
-static enum code run_sha256sum(const struct result *args, struct arena *arena, struct result *out, struct err *err)
-{
-	(void)err;
-	return hex_digest(DIGEST_SHA256, text_of(&args[0]), arena, out);
-}
-
-static enum code run_trim_prefix(const struct result *args, struct arena *arena, struct result *out, struct err *err)
+static const char *run_trim_prefix(const struct result *args, struct arena *arena __attribute__((unused)))
 {
 	const char *prefix = text_of(&args[0]), *text = text_of(&args[1]);
 
-	(void)arena;
-	(void)err;
-	return give(out, strncmp(text, prefix, strlen(prefix)) == 0 ? text + strlen(prefix) : text);
+	return strncmp(text, prefix, strlen(prefix)) == 0 ? text + strlen(prefix) : text;
 }
 
-static enum code run_trim_suffix(const struct result *args, struct arena *arena, struct result *out, struct err *err)
+static const char *run_trim_suffix(const struct result *args, struct arena *arena)
 {
 	const char *suffix = text_of(&args[0]), *text = text_of(&args[1]);
 	size_t len = strlen(text), suffix_len = strlen(suffix);
 
-	(void)err;
 	if (suffix_len > len || strcmp(text + len - suffix_len, suffix) != 0)
-		return give(out, text);
-	return give(out, arena_strndup(arena, text, len - suffix_len));
+		return text;
+	return arena_strndup(arena, text, len - suffix_len);
 }
 
-static enum code run_replace(const struct result *args, struct arena *arena, struct result *out, struct err *err)
+static const char *run_replace(const struct result *args, struct arena *arena)
 {
 	const char *old = text_of(&args[0]), *new = text_of(&args[1]), *text = text_of(&args[2]);
 	OWN_BUF made = { 0 };
 
-	(void)err;
 	if (old[0] == '\0')
-		return give(out, text);
+		return text;
 	for (const char *hit; (hit = strstr(text, old)) != NULL; text = hit + strlen(old)) {
 		buf_append(&made, text, (size_t)(hit - text));
 		buf_puts(&made, new);
 	}
 	buf_puts(&made, text);
-	return give(out, arena_strdup(arena, buf_text(&made)));
+	return arena_strdup(arena, buf_text(&made));
 }
 
-static enum code run_trunc(const struct result *args, struct arena *arena, struct result *out, struct err *err)
+static const char *run_trunc(const struct result *args, struct arena *arena)
 {
 	const char *text = text_of(&args[1]);
 	long len = (long)strlen(text), count = args[0].number;
 
-	(void)err;
 	if (count < 0)
-		return give(out, len + count > 0 ? text + len + count : text);
-	return give(out, arena_strndup(arena, text, (size_t)(count < len ? count : len)));
+		return len + count > 0 ? text + len + count : text;
+	return arena_strndup(arena, text, (size_t)(count < len ? count : len));
 }
 
-static enum code run_default(const struct result *args, struct arena *arena, struct result *out, struct err *err)
+static const char *run_default(const struct result *args, struct arena *arena __attribute__((unused)))
 {
-	(void)arena;
-	(void)err;
-	return give(out, text_of(&args[1])[0] == '\0' ? text_of(&args[0]) : text_of(&args[1]));
+	return text_of(&args[1])[0] == '\0' ? text_of(&args[0]) : text_of(&args[1]);
 }
 
-static enum code run_index(const struct result *args, struct arena *arena, struct result *out, struct err *err)
+static const char *run_index(const struct result *args, struct arena *arena __attribute__((unused)))
 {
 	long at = args[1].number;
 
-	(void)arena;
-	if (at < 0 || (size_t)at >= args[0].value.n)
-		return err_set(err, CODE_INTERNAL, "error calling index: index out of range: %ld", at);
-	return give(out, args[0].value.list[at]);
+	return at >= 0 && (size_t)at < args[0].value.n ? args[0].value.list[at] : NULL;
 }
 
-static enum code run_first(const struct result *args, struct arena *arena, struct result *out, struct err *err)
+static const char *run_first(const struct result *args, struct arena *arena __attribute__((unused)))
 {
-	(void)arena;
-	(void)err;
-	return give(out, args[0].value.n == 0 ? "" : args[0].value.list[0]);
+	return args[0].value.n == 0 ? "" : args[0].value.list[0];
 }
 
-static enum code run_last(const struct result *args, struct arena *arena, struct result *out, struct err *err)
+static const char *run_last(const struct result *args, struct arena *arena __attribute__((unused)))
 {
-	(void)arena;
-	(void)err;
-	return give(out, args[0].value.n == 0 ? "" : args[0].value.list[args[0].value.n - 1]);
+	return args[0].value.n == 0 ? "" : args[0].value.list[args[0].value.n - 1];
 }
 
-static enum code run_join(const struct result *args, struct arena *arena, struct result *out, struct err *err)
+static const char *run_join(const struct result *args, struct arena *arena)
 {
-	OWN_BUF made = { 0 };
-
-	(void)err;
-	for (size_t i = 0; i < args[1].value.n; i++) {
-		if (i > 0)
-			buf_puts(&made, text_of(&args[0]));
-		buf_puts(&made, args[1].value.list[i]);
-	}
-	return give(out, arena_strdup(arena, buf_text(&made)));
+	return strings_join(arena, args[1].value.list, args[1].value.n, text_of(&args[0]));
 }
 
 static const struct function functions[] = {
@@ -566,15 +523,16 @@ static enum code run_steps(const struct run *run, const struct step *steps, stru
 	const struct operand *only = NULL;
 
 	for (const struct step *step = steps; step != NULL; step = step->next) {
-		struct result args[ARGS_MAX];
+		struct result args[ARGS_MAX] = { 0 };
 
 		for (size_t i = 0; i < step->n_args; i++)
 			TRY(get_operand(run, &step->args[i], &result, &args[i], err));
 		only = step->function == NULL ? &step->args[0] : NULL;
 		if (step->function == NULL)
 			result = args[0];
-		else
-			TRY(step->function->run(args, run->arena, &result, err));
+		else if ((result.value.text = step->function->run(args, run->arena)) == NULL)
+			return err_set(err, CODE_INTERNAL, "error calling index: index out of range: %ld",
+				       args[1].number);
 	}
 	if (only != NULL && only->type == TYPE_NUMBER)
 		buf_printf(made, "%ld", result.number);

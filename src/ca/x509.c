@@ -38,6 +38,11 @@ static const uint8_t ca_extensions[] = {
 	0x30, 0x0f, 0x06, 0x03, 0x55, 0x1d, 0x13, 0x01, 0x01, 0xff, 0x04, 0x05, 0x30, 0x03, 0x01, 0x01, 0xff, /* CA */
 };
 
+static const uint8_t default_subject[] = { 0x30, 0x1d, 0x31, 0x0b, 0x30, 0x09, 0x06, 0x03, 0x55, 0x04, 0x06,
+					   0x13, 0x02, 0x55, 0x53, 0x31, 0x0e, 0x30, 0x0c, 0x06, 0x03, 0x55,
+					   0x04, 0x0a, 0x13, 0x05, 0x53, 0x50, 0x49, 0x52, 0x45 };
+const struct span x509_default_subject = { default_subject, sizeof default_subject };
+
 /* One certificate about to be written. */
 struct draft {
 	const struct key *signer;
@@ -49,7 +54,8 @@ struct draft {
 	struct span more_extensions;
 	const char *const *dns_names;
 	size_t n_dns_names;
-	const char *uri;
+	const char *uri; /* NULL: none */
+	bool san_never_critical;
 	uint8_t serial[SERIAL_LEN];
 	int64_t not_before_s, not_after_s;
 };
@@ -115,12 +121,14 @@ static void put_san(struct der_out *out, const struct draft *draft)
 	static const uint8_t critical[] = { 0x01, 0x01, 0xff };
 	const uint8_t *end = out->at;
 
-	der_put_tlv(out, DER_CONTEXT + 6, draft->uri, strlen(draft->uri));
+	if (draft->uri != NULL)
+		der_put_tlv(out, DER_CONTEXT + 6, draft->uri, strlen(draft->uri));
 	for (size_t i = draft->n_dns_names; i > 0; i--)
 		der_put_tlv(out, DER_CONTEXT + 2, draft->dns_names[i - 1], strlen(draft->dns_names[i - 1]));
 	der_head(out, DER_SEQUENCE, end);
 	der_head(out, DER_OCTET_STRING, end);
-	if (draft->subject.len <= 2) /* RFC 5280 4.2.1.6: it names the subject alone then */
+	if (draft->subject.len <= 2 &&
+	    !draft->san_never_critical) /* RFC 5280 4.2.1.6: it names the subject alone then */
 		der_put(out, critical, sizeof critical);
 	der_put(out, oid_san, sizeof oid_san);
 	der_head(out, DER_SEQUENCE, end);
@@ -154,7 +162,8 @@ static void put_tbs(struct der_out *out, const struct draft *draft)
 static size_t tbs_bound(const struct draft *draft)
 {
 	size_t bound = FIXED_MAX + draft->issuer.len + draft->subject.len + draft->spki.len +
-		       draft->authority_key_id.len + draft->more_extensions.len + strlen(draft->uri);
+		       draft->authority_key_id.len + draft->more_extensions.len +
+		       (draft->uri != NULL ? strlen(draft->uri) : 0);
 
 	for (size_t i = 0; i < draft->n_dns_names; i++)
 		bound += strlen(draft->dns_names[i]) + DER_HEAD_MAX;
@@ -279,13 +288,8 @@ static enum code with_common_name(struct span subject, const char *common_name, 
 static enum code build_subject(const struct x509_request *request, struct arena *arena, struct span *out,
 			       struct err *err)
 {
-	static const uint8_t standard[] = { /* C=US, O=SPIRE */
-					    0x30, 0x1d, 0x31, 0x0b, 0x30, 0x09, 0x06, 0x03, 0x55, 0x04, 0x06,
-					    0x13, 0x02, 0x55, 0x53, 0x31, 0x0e, 0x30, 0x0c, 0x06, 0x03, 0x55,
-					    0x04, 0x0a, 0x13, 0x05, 0x53, 0x50, 0x49, 0x52, 0x45
-	};
 	const char *common_name = request->n_dns_names > 0 ? request->dns_names[0] : NULL;
-	struct span subject = request->subject.len > 0 ? request->subject : (struct span){ standard, sizeof standard };
+	struct span subject = request->subject.len > 0 ? request->subject : x509_default_subject;
 	struct der_item rdns;
 	struct der_out writer;
 	const uint8_t *end;
@@ -452,11 +456,14 @@ static void put_request_attributes(struct der_out *out, const struct draft *draf
 	const uint8_t *end = out->at;
 
 	der_put(out, draft->more_extensions.data, draft->more_extensions.len);
-	put_san(out, draft);
-	der_head(out, DER_SEQUENCE, end);
-	der_head(out, DER_SET, end);
-	der_put(out, oid, sizeof oid);
-	der_head(out, DER_SEQUENCE, end);
+	if (draft->uri != NULL || draft->n_dns_names > 0)
+		put_san(out, draft);
+	if (out->at != end) {
+		der_head(out, DER_SEQUENCE, end);
+		der_head(out, DER_SET, end);
+		der_put(out, oid, sizeof oid);
+		der_head(out, DER_SEQUENCE, end);
+	}
 	der_head(out, DER_CONTEXT_CONSTRUCTED, end);
 }
 
@@ -479,6 +486,47 @@ enum code x509_request_ca(const struct key *key, const struct x509_ca_subject *s
 
 	TRY(draft_ca(key, subject, trust_domain, "csr", arena, &draft, err));
 	return write_signed(&draft, put_request_info, arena, out, err);
+}
+
+/* Completes the draft with the attributes and the key pair, signs it with that pair, and appends the result. */
+static enum code write_for_pair(struct draft *draft, void (*put)(struct der_out *, const struct draft *),
+				EVP_PKEY *pair, const struct x509_attributes *attributes, struct buf *out,
+				struct err *err)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	OWN_STRUCT(key) key = NULL;
+	OWN_BUF spki = { 0 };
+	struct span der;
+
+	TRY(key_of_pair(pair, &key, err));
+	TRY(key_public_der(pair, &spki, err));
+	draft->signer = key;
+	draft->spki = buf_span(&spki);
+	draft->issuer = draft->subject =
+		attributes->subject.len > 0 ? attributes->subject : (struct span){ (const uint8_t *)"\x30\x00", 2 };
+	draft->dns_names = attributes->dns_names;
+	draft->n_dns_names = attributes->n_dns_names;
+	draft->more_extensions = attributes->extensions;
+	TRY(write_signed(draft, put, arena, &der, err));
+	buf_append(out, der.data, der.len);
+	return CODE_OK;
+}
+
+enum code x509_write_csr(EVP_PKEY *pair, const char *uri, const struct x509_attributes *attributes, struct buf *out,
+			 struct err *err)
+{
+	struct draft draft = { .uri = uri, .san_never_critical = true }; /* as Go writes requests */
+
+	return write_for_pair(&draft, put_request_info, pair, attributes, out, err);
+}
+
+enum code x509_write_self_signed(EVP_PKEY *pair, const struct x509_attributes *attributes, int64_t not_before_s,
+				 int64_t not_after_s, struct buf *out, struct err *err)
+{
+	struct draft draft = { .not_before_s = not_before_s, .not_after_s = not_after_s };
+
+	new_serial(draft.serial);
+	return write_for_pair(&draft, put_tbs, pair, attributes, out, err);
 }
 
 enum code x509_filter_subject(struct span der, struct arena *arena, struct span *out, struct err *err)

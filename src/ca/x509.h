@@ -81,6 +81,15 @@ enum code x509_sign_intermediate(const struct key *signer, struct span issuer, s
 enum code x509_request_ca(const struct key *key, const struct x509_ca_subject *subject, const char *trust_domain,
 			  struct arena *arena, struct span *out, struct err *err);
 
+extern const struct span x509_default_subject; /* C=US, O=SPIRE */
+
+/* These append DER that is signed by `pair`: a PKCS #10 request, whose URI SAN may be NULL, and a certificate that is
+ * no CA and has at least one DNS name. The subject in `attributes` may be empty. The DNS names must be ASCII. */
+enum code x509_write_csr(EVP_PKEY *pair, const char *uri, const struct x509_attributes *attributes, struct buf *out,
+			 struct err *err);
+enum code x509_write_self_signed(EVP_PKEY *pair, const struct x509_attributes *attributes, int64_t not_before_s,
+				 int64_t not_after_s, struct buf *out, struct err *err);
+
 /* Of a CSR's subject what SPIRE keeps for a minted SVID (C, ST, L, STREET, postalCode, O, OU, CN, serialNumber), in its
  * order and encoding; the CN is replaced at issuing when there are DNS names. Nothing in it: no bytes (the default
  * subject is taken). Nothing but other attributes: an empty Name (the SVID has an empty subject then, as SPIRE's). */
@@ -95,7 +104,7 @@ struct x509_facts {
 	char subject_key_id[AUTHORITY_ID_MAX]; /* hex, "" if none */
 	char authority_key_id[AUTHORITY_ID_MAX];
 	struct span key_id; /* the subject key id's octets, in the arena; none: no bytes */
-	bool is_ca, key_cert_sign, crl_sign;
+	bool is_ca, key_cert_sign;
 };
 enum code x509_read(struct span cert, struct arena *arena, struct x509_facts *out, struct err *err);
 

@@ -113,7 +113,6 @@ enum code x509_read(struct span der, struct arena *arena, struct x509_facts *out
 	facts.is_ca = (X509_get_extension_flags(cert) & EXFLAG_CA) != 0;
 	usage = X509_get_extension_flags(cert) & EXFLAG_KUSAGE ? X509_get_key_usage(cert) : 0;
 	facts.key_cert_sign = (usage & KU_KEY_CERT_SIGN) != 0;
-	facts.crl_sign = (usage & KU_CRL_SIGN) != 0;
 	*out = facts;
 	return CODE_OK;
 }

@@ -27,14 +27,7 @@ void add_note(struct check *c, enum log_level level, const char *msg, const stru
 	struct log_pair *copy;
 	size_t n = 0;
 
-	if ((notes->n & (notes->n - 1)) == 0) { /* full at each power of two */
-		size_t room = notes->n == 0 ? 1 : 2 * notes->n;
-		struct config_note *items = arena_alloc(c->arena, room * sizeof *items);
-
-		if (notes->n > 0)
-			memcpy(items, notes->items, notes->n * sizeof *items);
-		notes->items = items;
-	}
+	notes->items = arena_grow(c->arena, notes->items, notes->n, sizeof *notes->items);
 	while (pairs[n].kind != LOG_KIND_END)
 		n++;
 	copy = arena_memdup(c->arena, pairs, (n + 1) * sizeof *pairs);

@@ -2,6 +2,7 @@
 /* The bytes of the configuration file, and paths. */
 #include "config/config_raw.h"
 
+#include "base/file.h"
 #include "base/limits.h"
 #include "base/utf8.h"
 
@@ -14,25 +15,6 @@
 static enum code too_large(const char *path, struct err *err)
 {
 	return err_set(err, CODE_INVALID_ARGUMENT, "%s is larger than %d bytes", path, LIMIT_CONFIG);
-}
-
-static enum code read_all(int fd, const char *path, struct buf *out, struct err *err)
-{
-	for (;;) {
-		ssize_t n;
-
-		buf_reserve(out, 1 << 16);
-		n = read(fd, out->data + out->len, 1 << 16);
-		if (n < 0 && errno == EINTR)
-			continue;
-		if (n < 0)
-			return err_errno(err, CODE_INVALID_ARGUMENT, errno, "read", path);
-		if (n == 0)
-			return CODE_OK;
-		out->len += (size_t)n;
-		if (out->len > LIMIT_CONFIG)
-			return too_large(path, err);
-	}
 }
 
 static bool is_special(char c)
@@ -113,13 +95,16 @@ enum code read_config_file(const char *path, bool expand_env, struct arena *aren
 	OWN_BUF expanded = { 0 };
 	const struct buf *text = &raw;
 	int fd = open(path, O_RDONLY | O_CLOEXEC);
-	enum code rc;
+	int why;
 
 	if (fd < 0)
 		return err_errno(err, errno == ENOENT ? CODE_NOT_FOUND : CODE_INVALID_ARGUMENT, errno, "open", path);
-	rc = read_all(fd, path, &raw, err);
+	why = file_read_fd(fd, LIMIT_CONFIG, &raw) ? 0 : errno;
 	close(fd);
-	TRY(rc);
+	if (why != 0)
+		return err_errno(err, CODE_INVALID_ARGUMENT, why, "read", path);
+	if (raw.len > LIMIT_CONFIG)
+		return too_large(path, err);
 	if (expand_env) {
 		TRY(expand(&raw, path, arena, &expanded, err));
 		text = &expanded;

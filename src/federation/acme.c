@@ -9,10 +9,10 @@
 #include "base/gojson.h"
 #include "base/json_writer.h"
 #include "base/task.h"
+#include "ca/key.h"
 #include "net/tls.h"
 
 #include <openssl/core_names.h>
-#include <openssl/ecdsa.h>
 #include <openssl/sha.h>
 #include <stdlib.h>
 #include <string.h>
@@ -28,9 +28,7 @@ enum {
 	SHOWN_MAX = 300,
 };
 
-OWNABLE(ECDSA_SIG, ECDSA_SIG_free)
 OWNABLE(BIGNUM, BN_free)
-OWNABLE(EVP_MD_CTX, EVP_MD_CTX_free)
 
 struct acme {
 	struct fetcher *fetcher;
@@ -52,13 +50,6 @@ struct answer {
 };
 
 /* --- JSON and JWS --- */
-
-static const char *text_of(const struct json *object, const char *name)
-{
-	const struct json *value = json_get(object, name);
-
-	return value != NULL && value->kind == JSON_STRING ? value->text : "";
-}
 
 static const char *base64url(const void *data, size_t len, struct arena *arena)
 {
@@ -92,22 +83,16 @@ static enum code write_jwk(EVP_PKEY *key, struct arena *arena, const char **out,
 	return CODE_OK;
 }
 
-/* ES256: r and s, 32 bytes each (RFC 7518 section 3.4). */
-static enum code sign(EVP_PKEY *key, const char *text, struct arena *arena, const char **out, struct err *err)
+/* ES256 (RFC 7518 section 3.4). write_jwk has checked the key's type. */
+static enum code sign(EVP_PKEY *pair, const char *text, struct arena *arena, const char **out, struct err *err)
 {
-	uint8_t der[128], raw[64];
-	size_t len = sizeof der;
-	const uint8_t *at = der;
-	OWN(EVP_MD_CTX) md = EVP_MD_CTX_new();
-	OWN(ECDSA_SIG) sig = NULL;
+	OWN_STRUCT(key) key = NULL;
+	uint8_t signature[SIGNATURE_MAX];
+	size_t len;
 
-	if (EVP_DigestSignInit(md, NULL, EVP_sha256(), NULL, key) == 1 &&
-	    EVP_DigestSign(md, der, &len, (const uint8_t *)text, strlen(text)) == 1)
-		sig = d2i_ECDSA_SIG(NULL, &at, (long)len);
-	if (sig == NULL || BN_bn2binpad(ECDSA_SIG_get0_r(sig), raw, 32) != 32 ||
-	    BN_bn2binpad(ECDSA_SIG_get0_s(sig), raw + 32, 32) != 32)
-		return tls_err(err, CODE_INTERNAL, "cannot sign with the ACME account key");
-	*out = base64url(raw, sizeof raw, arena);
+	TRY(key_of_pair(pair, &key, err));
+	TRY(key_sign_jws(key, (struct span){ (const uint8_t *)text, strlen(text) }, signature, &len, err));
+	*out = base64url(signature, len, arena);
 	return CODE_OK;
 }
 
@@ -153,8 +138,8 @@ static enum code refused(const struct fetch_answer *answer, const struct json *d
 {
 	enum code code = answer->status == 429 || answer->status >= 500 ? CODE_UNAVAILABLE : CODE_PERMISSION_DENIED;
 
-	return err_set(err, code, "%s: status %d: %.100s: %.*s", what, answer->status, text_of(doc, "type"), SHOWN_MAX,
-		       text_of(doc, "detail"));
+	return err_set(err, code, "%s: status %d: %.100s: %.*s", what, answer->status, json_text_of(doc, "type"),
+		       SHOWN_MAX, json_text_of(doc, "detail"));
 }
 
 int64_t acme_retry_ms(const char *text, int64_t now_s)
@@ -220,7 +205,7 @@ static enum code post(struct acme *acme, const char *url, const char *payload, c
 		TRY(round_trip(acme, &request, what, &answer, err));
 		rc = read_answer(acme, &answer, what, out, err);
 		if (rc == CODE_OK || n == NONCES ||
-		    strcmp(text_of(out->doc, "type"), "urn:ietf:params:acme:error:badNonce") != 0)
+		    strcmp(json_text_of(out->doc, "type"), "urn:ietf:params:acme:error:badNonce") != 0)
 			return rc;
 	}
 }
@@ -233,7 +218,7 @@ static enum code poll(struct acme *acme, const char *url, const char *wait1, con
 		const char *status;
 
 		TRY(post(acme, url, "", what, out, err));
-		status = text_of(out->doc, "status");
+		status = json_text_of(out->doc, "status");
 		if (strcmp(status, wait1) != 0 && strcmp(status, wait2) != 0)
 			return CODE_OK;
 		if (out->retry_ms > ms)
@@ -258,10 +243,10 @@ static enum code read_directory(struct acme *acme, struct err *err)
 
 	TRY(round_trip(acme, &request, "directory", &answer, err));
 	TRY(read_answer(acme, &answer, "directory", &directory, err));
-	acme->new_nonce = text_of(directory.doc, "newNonce");
-	acme->new_account = text_of(directory.doc, "newAccount");
-	acme->new_order = text_of(directory.doc, "newOrder");
-	acme->terms = text_of(json_get(directory.doc, "meta"), "termsOfService");
+	acme->new_nonce = json_text_of(directory.doc, "newNonce");
+	acme->new_account = json_text_of(directory.doc, "newAccount");
+	acme->new_order = json_text_of(directory.doc, "newOrder");
+	acme->terms = json_text_of(json_get(directory.doc, "meta"), "termsOfService");
 	if (acme->new_nonce[0] == '\0' || acme->new_account[0] == '\0' || acme->new_order[0] == '\0')
 		return err_set(err, CODE_PERMISSION_DENIED, "%s is not an ACME directory",
 			       acme->request->directory_url);
@@ -290,7 +275,7 @@ static enum code find_account(struct acme *acme, struct err *err)
 
 static enum code answer_challenge(struct acme *acme, const char *url, const struct json *challenge, struct err *err)
 {
-	const char *token = text_of(challenge, "token"), *authorization;
+	const char *token = json_text_of(challenge, "token"), *authorization;
 	uint8_t thumbprint[SHA256_DIGEST_LENGTH], digest[SHA256_DIGEST_LENGTH];
 	struct answer answer;
 	enum code rc;
@@ -300,37 +285,32 @@ static enum code answer_challenge(struct acme *acme, const char *url, const stru
 		arena_printf(acme->arena, "%s.%s", token, base64url(thumbprint, sizeof thumbprint, acme->arena));
 	SHA256((const uint8_t *)authorization, strlen(authorization), digest);
 	acme->request->show(acme->request->ctx, digest);
-	rc = post(acme, text_of(challenge, "url"), "{}", "challenge", &answer, err);
+	rc = post(acme, json_text_of(challenge, "url"), "{}", "challenge", &answer, err);
 	if (rc == CODE_OK)
 		rc = poll(acme, url, "pending", "processing", "authorization", &answer, err);
 	acme->request->hide(acme->request->ctx);
 	TRY(rc);
-	if (strcmp(text_of(answer.doc, "status"), "valid") == 0)
+	if (strcmp(json_text_of(answer.doc, "status"), "valid") == 0)
 		return CODE_OK;
-	for (const struct json *at = json_get(answer.doc, "challenges"); at != NULL && at->kind == JSON_ARRAY;
-	     at = NULL)
-		for (const struct json *one = at->first; one != NULL; one = one->next)
-			if (json_get(one, "error") != NULL)
-				return err_set(err, CODE_PERMISSION_DENIED, "the CA could not validate %s: %.*s",
-					       acme->request->domain, SHOWN_MAX,
-					       text_of(json_get(one, "error"), "detail"));
+	for (const struct json *one = json_first(answer.doc, "challenges", JSON_ARRAY); one != NULL; one = one->next)
+		if (json_get(one, "error") != NULL)
+			return err_set(err, CODE_PERMISSION_DENIED, "the CA could not validate %s: %.*s",
+				       acme->request->domain, SHOWN_MAX,
+				       json_text_of(json_get(one, "error"), "detail"));
 	return err_set(err, CODE_PERMISSION_DENIED, "authorization failed with status %.32s",
-		       text_of(answer.doc, "status"));
+		       json_text_of(answer.doc, "status"));
 }
 
 static enum code authorize(struct acme *acme, const char *url, struct err *err)
 {
-	const struct json *challenges;
 	struct answer answer;
 
 	TRY(post(acme, url, "", "authorization", &answer, err));
-	if (strcmp(text_of(answer.doc, "status"), "valid") == 0)
+	if (strcmp(json_text_of(answer.doc, "status"), "valid") == 0)
 		return CODE_OK;
-	challenges = json_get(answer.doc, "challenges");
-	if (challenges != NULL && challenges->kind == JSON_ARRAY)
-		for (const struct json *at = challenges->first; at != NULL; at = at->next)
-			if (strcmp(text_of(at, "type"), "tls-alpn-01") == 0)
-				return answer_challenge(acme, url, at, err);
+	for (const struct json *at = json_first(answer.doc, "challenges", JSON_ARRAY); at != NULL; at = at->next)
+		if (strcmp(json_text_of(at, "type"), "tls-alpn-01") == 0)
+			return answer_challenge(acme, url, at, err);
 	return err_set(err, CODE_PERMISSION_DENIED, "the CA does not offer the tls-alpn-01 challenge for %s",
 		       acme->request->domain);
 }
@@ -345,7 +325,7 @@ static enum code place_order(struct acme *acme, struct answer *order, struct err
 	TRY(post(acme, acme->new_order, request, "newOrder", order, err));
 	list = json_get(order->doc, "authorizations");
 	if (order->location == NULL || list == NULL || list->kind != JSON_ARRAY ||
-	    text_of(order->doc, "finalize")[0] == '\0')
+	    json_text_of(order->doc, "finalize")[0] == '\0')
 		return err_set(err, CODE_UNAVAILABLE, "newOrder: the response is not a valid order");
 	for (const struct json *at = list->first; at != NULL; at = at->next)
 		if (at->kind == JSON_STRING)
@@ -358,14 +338,15 @@ static enum code finalize(struct acme *acme, const struct answer *order, const c
 	const struct span csr = acme->request->csr;
 	struct answer answer;
 
-	TRY(post(acme, text_of(order->doc, "finalize"),
+	TRY(post(acme, json_text_of(order->doc, "finalize"),
 		 json_object_text(acme->arena, J_BASE64URL("csr", csr.data, csr.len)), "finalize", &answer, err));
 	TRY(poll(acme, order->location, "processing", "pending", "order", &answer, err));
-	if (strcmp(text_of(answer.doc, "status"), "valid") != 0 || text_of(answer.doc, "certificate")[0] == '\0')
+	if (strcmp(json_text_of(answer.doc, "status"), "valid") != 0 ||
+	    json_text_of(answer.doc, "certificate")[0] == '\0')
 		return err_set(err, CODE_PERMISSION_DENIED, "order has status %.32s and no certificate: %.*s",
-			       text_of(answer.doc, "status"), SHOWN_MAX,
-			       text_of(json_get(answer.doc, "error"), "detail"));
-	TRY(post(acme, text_of(answer.doc, "certificate"), "", "certificate", &answer, err));
+			       json_text_of(answer.doc, "status"), SHOWN_MAX,
+			       json_text_of(json_get(answer.doc, "error"), "detail"));
+	TRY(post(acme, json_text_of(answer.doc, "certificate"), "", "certificate", &answer, err));
 	*chain = answer.body;
 	return CODE_OK;
 }

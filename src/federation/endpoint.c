@@ -432,8 +432,3 @@ void endpoint_free(struct endpoint *e)
 	buf_done(&e->discovery);
 	free(e);
 }
-
-int endpoint_port(const struct endpoint *e)
-{
-	return atoi(strrchr(e->address, ':') + 1);
-}

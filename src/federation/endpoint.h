@@ -27,7 +27,4 @@ void endpoint_set_port(struct endpoint *endpoint, bool open);
 void endpoint_stop(struct endpoint *endpoint);
 void endpoint_free(struct endpoint *endpoint); /* stops it, if need be; not from within a task. NULL is fine */
 
-/* For tests: the port, if the configuration says 0. */
-int endpoint_port(const struct endpoint *endpoint);
-
 #endif

@@ -11,6 +11,7 @@
 #include "base/log.h"
 #include "base/offload.h"
 #include "base/task.h"
+#include "ca/crypto.h"
 #include "ca/keyfile.h"
 #include "federation/acme.h"
 #include "net/tls.h"
@@ -37,8 +38,6 @@ enum {
 	RETRY_MOST_MS = 3600 * 1000,
 	ROOM = 64 << 10, /* for a chain */
 };
-
-OWNABLE(X509, X509_free)
 
 struct webacme {
 	struct server *server;
@@ -95,9 +94,17 @@ struct identity *webacme_challenge(void *webacme)
 
 /* --- keys and certificates --- */
 
-/* Beside the certificate, in a file of the same form as that of KeyManager "disk". */
-static enum code find_own_key(const struct webacme *w, const char *id, EVP_PKEY **out, struct err *err)
+struct own_key {
+	const struct webacme *w;
+	const char *id;
+	EVP_PKEY **out;
+};
+
+/* Beside the certificate, in a file of the same form as that of KeyManager "disk". Runs on a worker thread. */
+static enum code find_own_key(void *ctx, struct err *err)
 {
+	const struct own_key *wanted = ctx;
+	const struct webacme *w = wanted->w;
 	OWN_STRUCT(arena) arena = arena_new();
 	const char *path = arena_printf(arena, "%s/keys.json", w->folder);
 	const struct key_entry *entry;
@@ -107,38 +114,16 @@ static enum code find_own_key(const struct webacme *w, const char *id, EVP_PKEY 
 	if (mkdir(w->folder, 0700) != 0 && errno != EEXIST)
 		return err_errno(err, CODE_UNAVAILABLE, errno, "mkdir", w->folder);
 	TRY(key_file_read(path, &table, err));
-	entry = key_table_find(&table, id);
+	entry = key_table_find(&table, wanted->id);
 	if (entry != NULL) {
-		*out = entry->key;
-		EVP_PKEY_up_ref(*out);
-	} else if ((rc = key_generate(KEY_EC_P256, out, err)) == CODE_OK) {
-		key_table_put(&table, id, *out, true);
+		*wanted->out = entry->key;
+		EVP_PKEY_up_ref(*wanted->out);
+	} else if ((rc = key_generate(KEY_EC_P256, wanted->out, err)) == CODE_OK) {
+		key_table_put(&table, wanted->id, *wanted->out, true);
 		rc = key_file_write(path, &table, err);
 	}
 	key_table_done(&table);
 	return rc;
-}
-
-/* The arguments and the result of a function that uses the disk, and so runs on a worker thread. */
-struct disk_call {
-	const struct webacme *w;
-	const char *id;
-	EVP_PKEY **key;
-	struct err *err;
-	enum code code;
-};
-
-static enum code on_disk(void (*work)(void *ctx), struct disk_call call)
-{
-	offload_wait(work, &call);
-	return call.code;
-}
-
-static void find_own_key_work(void *ctx)
-{
-	struct disk_call *call = ctx;
-
-	call->code = find_own_key(call->w, call->id, call->key, call->err);
 }
 
 static enum code find_key(const struct webacme *w, struct key_manager *keys, const char *id, EVP_PKEY **out, struct err *err)
@@ -146,7 +131,7 @@ static enum code find_key(const struct webacme *w, struct key_manager *keys, con
 	OWN_STRUCT(key) key = NULL;
 
 	if (keys->ops->keeps_private)
-		return on_disk(find_own_key_work, (struct disk_call){ .w = w, .id = id, .key = out, .err = err });
+		return offload_call(find_own_key, &(struct own_key){ w, id, out }, err);
 	if (key_manager_get(keys, id, &key, err) != CODE_OK)
 		TRY(key_manager_generate(keys, id, KEY_EC_P256, &key, err));
 	*out = key_pair(key);
@@ -166,13 +151,6 @@ static enum code own_certificate(struct webacme *w, const uint8_t *digest, struc
 	return identity_new(w->key, &chain, 1, out, err);
 }
 
-static int64_t seconds_of(const ASN1_TIME *time)
-{
-	struct tm tm;
-
-	return ASN1_TIME_to_tm(time, &tm) == 1 ? (int64_t)timegm(&tm) : 0;
-}
-
 /* What is good for the domain counts from now on. `name` says where it is from. */
 static enum code use(struct webacme *w, const struct certs *certs, const char *name, struct err *err)
 {
@@ -185,8 +163,8 @@ static enum code use(struct webacme *w, const struct certs *certs, const char *n
 	if (X509_check_host(leaf, w->domain, 0, 0, NULL) != 1)
 		return err_set(err, CODE_INVALID_ARGUMENT, "the certificate in %s is not valid for %s", name,
 			       w->domain);
-	w->from_s = seconds_of(X509_get0_notBefore(leaf));
-	w->to_s = seconds_of(X509_get0_notAfter(leaf));
+	w->from_s = cert_time(X509_get0_notBefore(leaf));
+	w->to_s = cert_time(X509_get0_notAfter(leaf));
 	before_s = (w->to_s - w->from_s) / 3 < BEFORE_END_S ? (w->to_s - w->from_s) / 3 : BEFORE_END_S;
 	w->renew_at_s = w->to_s - before_s;
 	identity_unref(w->identity);
@@ -228,38 +206,31 @@ static enum code write_beside(const struct webacme *w, const char *text, size_t 
 	return written ? CODE_OK : err_errno(err, CODE_UNAVAILABLE, errno, "write", beside);
 }
 
-static void write_blank_work(void *ctx)
+static enum code write_blank(void *w, struct err *err)
 {
-	struct disk_call *call = ctx;
 	OWN_BUF blank = { 0 };
 
 	for (int i = 0; i < ROOM; i++)
 		buf_put(&blank, '\n');
-	call->code = write_beside(call->w, buf_text(&blank), blank.len, call->err);
+	return write_beside(w, buf_text(&blank), blank.len, err);
 }
 
-static enum code take_room(const struct webacme *w, struct err *err)
+static enum code take_room(struct webacme *w, struct err *err)
 {
-	if (on_disk(write_blank_work, (struct disk_call){ .w = w, .err = err }) != CODE_OK)
+	if (offload_call(write_blank, w, err) != CODE_OK)
 		return err_wrap(err, err->code, "not ordering a certificate because it could not be saved to disk");
 	return CODE_OK;
 }
 
-static enum code write_chain(const struct webacme *w, struct err *err)
+static enum code write_chain(void *ctx, struct err *err)
 {
+	const struct webacme *w = ctx;
 	OWN_STRUCT(arena) arena = arena_new();
 
 	TRY(write_beside(w, w->unsaved, strlen(w->unsaved), err));
 	if (rename(arena_printf(arena, "%s.new", w->path), w->path) != 0 || !file_sync_parent(w->path))
 		return err_errno(err, CODE_UNAVAILABLE, errno, "rename", w->path);
 	return CODE_OK;
-}
-
-static void write_chain_work(void *ctx)
-{
-	struct disk_call *call = ctx;
-
-	call->code = write_chain(call->w, call->err);
 }
 
 /* Until it is written it serves from memory, and is lost with the process. */
@@ -269,7 +240,7 @@ static void save(struct webacme *w)
 
 	if (w->unsaved == NULL || clock_mono_ms() < w->save_at_ms)
 		return;
-	if (on_disk(write_chain_work, (struct disk_call){ .w = w, .err = &err }) == CODE_OK) {
+	if (offload_call(write_chain, w, &err) == CODE_OK) {
 		free(w->unsaved);
 		w->unsaved = NULL;
 		return;

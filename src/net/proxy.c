@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "net/proxy.h"
 
+#include "base/ip_port.h"
 #include "base/resolve.h"
 
 #include <arpa/inet.h>
@@ -19,38 +20,21 @@ static const char *variable(const char *name, const char *lower)
 	return value != NULL && value[0] != '\0' ? value : NULL;
 }
 
-/* IPv4 addresses in their IPv6 form, so that both compare. */
-static bool read_ip(const char *text, struct in6_addr *out)
+/* The port of the result is 0. */
+static bool read_ip(const char *text, struct ip_port *out)
 {
-	static const uint8_t mapped[12] = { [10] = 0xff, [11] = 0xff };
+	uint8_t four[4];
 
-	memcpy(out->s6_addr, mapped, sizeof mapped);
-	return inet_pton(AF_INET, text, out->s6_addr + sizeof mapped) == 1 || inet_pton(AF_INET6, text, out) == 1;
+	*out = (struct ip_port){ 0 };
+	if (inet_pton(AF_INET, text, four) != 1)
+		return inet_pton(AF_INET6, text, out->ip) == 1;
+	ip_port_set_ipv4(out, four, 0);
+	return true;
 }
 
-static bool is_loopback(const struct in6_addr *ip)
+static bool is_loopback(const struct ip_port *at)
 {
-	return IN6_IS_ADDR_LOOPBACK(ip) || (IN6_IS_ADDR_V4MAPPED(ip) && ip->s6_addr[12] == 127);
-}
-
-static bool same_bits(const struct in6_addr *a, const struct in6_addr *b, unsigned n)
-{
-	unsigned rest = n % 8, mask = 0xff00u >> rest & 0xff;
-
-	return memcmp(a, b, n / 8) == 0 && (rest == 0 || ((a->s6_addr[n / 8] ^ b->s6_addr[n / 8]) & mask) == 0);
-}
-
-/* "10.0.0.0/8" */
-static bool in_range(const char *address, const char *bits, const struct in6_addr *ip)
-{
-	struct in6_addr range;
-	char *end;
-	unsigned long n = strtoul(bits, &end, 10);
-	bool four = strchr(address, ':') == NULL;
-
-	if (end == bits || *end != '\0' || n > (four ? 32 : 128) || !read_ip(address, &range))
-		return false;
-	return same_bits(&range, ip, (unsigned)n + (four ? 96 : 0));
+	return ip_port_is_ipv4(at) ? at->ip[12] == 127 : memcmp(at->ip, &in6addr_loopback, sizeof at->ip) == 0;
 }
 
 /* Cuts "HOST:PORT" and "[HOST]:PORT" in two; *port is NULL if there is none. */
@@ -84,23 +68,21 @@ static bool is_name(const char *entry, const char *host)
 }
 
 /* Does this entry of NO_PROXY mean the host? `ip`: NULL if it is a name. */
-static bool means(char *entry, const char *host, const char *port, const struct in6_addr *ip)
+static bool means(char *entry, const char *host, const char *port, const struct ip_port *ip)
 {
-	char *slash = strchr(entry, '/');
+	struct subnet subnet;
 	const char *its_port;
-	struct in6_addr its_ip;
+	struct ip_port its_ip;
 
 	if (strcmp(entry, "*") == 0)
 		return true;
-	if (slash != NULL) {
-		*slash = '\0';
-		return ip != NULL && in_range(entry, slash + 1, ip);
-	}
+	if (strchr(entry, '/') != NULL)
+		return ip != NULL && subnet_parse(entry, &subnet, NULL) == CODE_OK && subnet_has(&subnet, ip);
 	entry = split(entry, &its_port);
 	if (its_port != NULL && strcmp(its_port, port) != 0)
 		return false;
 	if (read_ip(entry, &its_ip))
-		return ip != NULL && memcmp(ip, &its_ip, sizeof its_ip) == 0;
+		return ip != NULL && memcmp(ip->ip, its_ip.ip, sizeof its_ip.ip) == 0;
 	return is_name(entry, host);
 }
 
@@ -109,7 +91,7 @@ static bool goes_direct(const struct url *url, struct arena *arena)
 	const char *list = variable("NO_PROXY", "no_proxy"), *port;
 	const char *host = split(arena_strdup(arena, url->host), &port);
 	char *save = NULL, *text = arena_strdup(arena, list == NULL ? "" : list);
-	struct in6_addr ip;
+	struct ip_port ip;
 	bool is_ip = read_ip(host, &ip);
 
 	if (resolve_is_localhost(host) || (is_ip && is_loopback(&ip)))

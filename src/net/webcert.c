@@ -12,15 +12,11 @@
 
 #include <ctype.h>
 #include <errno.h>
-#include <openssl/err.h>
-#include <openssl/pem.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 
 enum { CHAIN_MAX = 16 };
-
-OWNABLE(BIO, BIO_free_all)
 
 enum { REPEAT_MS = 60 * 1000 };
 
@@ -51,55 +47,19 @@ static enum code look(const char *path, struct seen *out, struct err *err)
 	return CODE_OK;
 }
 
-static int no_password(char *out __attribute__((unused)), int size __attribute__((unused)),
-		       int writing __attribute__((unused)), void *encrypted)
-{
-	*(bool *)encrypted = true;
-	return -1;
-}
-
-static enum code read_key(const char *path, EVP_PKEY **out, struct err *err)
-{
-	OWN(BIO) file = BIO_new_file(path, "r");
-	bool encrypted = false;
-
-	if (file == NULL) {
-		ERR_clear_error();
-		return err_errno(err, CODE_INVALID_ARGUMENT, errno, "open", path);
-	}
-	*out = PEM_read_bio_PrivateKey(file, NULL, no_password, &encrypted);
-	if (*out == NULL && encrypted) {
-		ERR_clear_error();
-		return err_set(err, CODE_INVALID_ARGUMENT,
-			       "the private key in %s is encrypted; provide the key without a passphrase", path);
-	}
-	if (*out == NULL)
-		return tls_err(err, CODE_INVALID_ARGUMENT, "cannot read a private key from %s", path);
-	return CODE_OK;
-}
-
 enum code webcert_identity_of(const struct certs *certs, const char *certs_name, EVP_PKEY *key, const char *key_name,
 			      struct identity **out, struct err *err)
 {
+	OWN_STRUCT(arena) arena = arena_new();
 	struct span chain[CHAIN_MAX];
-	enum code rc;
 
 	if (certs->n == 0 || certs->n > CHAIN_MAX)
 		return err_set(err, CODE_INVALID_ARGUMENT,
 			       "%s contains %zu certificates; expected a leaf certificate and at most %d intermediates",
 			       certs_name, certs->n, CHAIN_MAX - 1);
-	for (size_t i = 0; i < certs->n; i++) {
-		uint8_t *der = NULL;
-		int len = i2d_X509(certs->list[i], &der);
-
-		if (len <= 0)
-			out_of_memory(0);
-		chain[i] = (struct span){ der, (size_t)len };
-	}
-	rc = identity_new(key, chain, certs->n, out, err);
 	for (size_t i = 0; i < certs->n; i++)
-		OPENSSL_free((void *)(uintptr_t)chain[i].data);
-	if (rc != CODE_OK)
+		chain[i] = cert_der(certs->list[i], arena);
+	if (identity_new(key, chain, certs->n, out, err) != CODE_OK)
 		return err_set(err, CODE_INVALID_ARGUMENT,
 			       "the private key in %s does not match the first certificate in %s", key_name,
 			       certs_name);
@@ -111,7 +71,7 @@ static enum code read_pair(const char *cert_path, const char *key_path, struct i
 	OWN(EVP_PKEY) key = NULL;
 	OWN_CERTS certs = { 0 };
 
-	TRY(read_key(key_path, &key, err));
+	TRY(key_load_pem(key_path, &key, err));
 	TRY(certs_load(cert_path, &certs, err));
 	return webcert_identity_of(&certs, cert_path, key, key_path, out, err);
 }
@@ -122,47 +82,39 @@ struct reading {
 	const struct webcert *known; /* NULL: read the files in any case */
 	struct seen cert, key;
 	struct identity *identity; /* NULL: the files are unchanged */
-	struct err *err;
-	enum code code;
 };
 
-static enum code read_if_changed(struct reading *r)
+static enum code read_if_changed(void *ctx, struct err *err)
 {
+	struct reading *r = ctx;
+
 	if (r->known != NULL) {
-		TRY(look(r->cert_path, &r->cert, r->err));
-		TRY(look(r->key_path, &r->key, r->err));
+		TRY(look(r->cert_path, &r->cert, err));
+		TRY(look(r->key_path, &r->key, err));
 		if (r->known->identity != NULL && memcmp(&r->cert, &r->known->cert_seen, sizeof r->cert) == 0 &&
 		    memcmp(&r->key, &r->known->key_seen, sizeof r->key) == 0)
 			return CODE_OK;
 	}
-	return read_pair(r->cert_path, r->key_path, &r->identity, r->err);
-}
-
-static void read_files(void *ctx)
-{
-	struct reading *r = ctx;
-
-	r->code = read_if_changed(r);
+	return read_pair(r->cert_path, r->key_path, &r->identity, err);
 }
 
 enum code webcert_read(const char *cert_path, const char *key_path, struct identity **out, struct err *err)
 {
-	struct reading r = { .cert_path = cert_path, .key_path = key_path, .err = err };
+	struct reading r = { .cert_path = cert_path, .key_path = key_path };
 
-	offload_wait(read_files, &r);
-	TRY(r.code);
+	TRY(offload_call(read_if_changed, &r, err));
 	*out = r.identity;
 	return CODE_OK;
 }
 
 static enum code load(struct webcert *w, struct err *err)
 {
-	struct reading r = { .cert_path = w->cert_path, .key_path = w->key_path, .known = w, .err = err };
+	struct reading r = { .cert_path = w->cert_path, .key_path = w->key_path, .known = w };
 	OWN_BUF text = { 0 };
 
-	offload_wait(read_files, &r);
-	if (r.code != CODE_OK || r.identity == NULL)
-		return r.code;
+	TRY(offload_call(read_if_changed, &r, err));
+	if (r.identity == NULL)
+		return CODE_OK;
 	if (w->identity != NULL) {
 		buf_printf(&text, "%c%s certificate reloaded", toupper((unsigned char)w->of[0]), w->of + 1);
 		log_info(buf_text(&text), KV("path", w->cert_path), KV("subsystem_name", "endpoints"));

@@ -7,10 +7,8 @@
 #include "base/gojson.h"
 #include "base/json_writer.h"
 #include "base/url.h"
+#include "ca/key.h"
 
-#include <openssl/err.h>
-#include <openssl/evp.h>
-#include <openssl/pem.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -24,10 +22,6 @@ enum {
 };
 
 #define SCOPE "https://www.googleapis.com/auth/devstorage.read_write"
-
-OWNABLE(BIO, BIO_free_all)
-OWNABLE(EVP_PKEY, EVP_PKEY_free)
-OWNABLE(EVP_MD_CTX, EVP_MD_CTX_free)
 
 struct account {
 	const char *path, *email, *key_id, *key, *token_uri;
@@ -81,26 +75,18 @@ static enum code read_account(const char *path, struct arena *arena, struct acco
 	return CODE_OK;
 }
 
-static int no_password(char *buf __attribute__((unused)), int size __attribute__((unused)),
-		       int writing __attribute__((unused)), void *ctx __attribute__((unused)))
-{
-	return -1; /* and nobody at a terminal is asked for one */
-}
-
 /* RS256 over `text`, appended in base64url. */
 static enum code sign(const struct account *account, struct buf *text, struct err *err)
 {
-	OWN(BIO) pem = BIO_new_mem_buf(account->key, -1);
-	OWN(EVP_PKEY) key = PEM_read_bio_PrivateKey(pem, NULL, no_password, NULL);
-	OWN(EVP_MD_CTX) ctx = EVP_MD_CTX_new();
-	uint8_t signature[1024];
-	size_t len = sizeof signature;
-	bool done = key != NULL && EVP_PKEY_is_a(key, "RSA") && EVP_PKEY_get_size(key) <= (int)sizeof signature &&
-		    EVP_DigestSignInit(ctx, NULL, EVP_sha256(), NULL, key) == 1 &&
-		    EVP_DigestSign(ctx, signature, &len, text->data, text->len) == 1;
+	const struct span pem = { (const uint8_t *)account->key, strlen(account->key) };
+	OWN_STRUCT(key) key = NULL;
+	OWN(EVP_PKEY) pair = NULL;
+	uint8_t signature[SIGNATURE_MAX];
+	size_t len;
 
-	ERR_clear_error();
-	if (!done)
+	if (key_parse_pem(pem, account->path, &pair, err) != CODE_OK || !EVP_PKEY_is_a(pair, "RSA") ||
+	    key_of_pair(pair, &key, err) != CODE_OK ||
+	    key_sign_jws(key, buf_span(text), signature, &len, err) != CODE_OK)
 		return err_set(err, CODE_INVALID_ARGUMENT, "private_key in %s is not a PEM-encoded RSA key",
 			       account->path);
 	buf_put(text, '.');

@@ -434,11 +434,9 @@ void keep_entries(struct watch *w)
 			rc = task_wait(&w->news, w->pods_known && w->nodes_known ? look_ms : INT64_MAX);
 			continue;
 		}
-		if (rc != CODE_CANCELLED && (said_ms == 0 || clock_mono_ms() - said_ms >= SAY_MS)) {
-			said_ms = clock_mono_ms();
+		if (rc != CODE_CANCELLED && log_is_due(&said_ms, SAY_MS))
 			log_warn("Registrar cannot change entries; retrying", KV("cluster", w->cluster->name),
 				 KV("error", err.text));
-		}
 		if (rc != CODE_CANCELLED)
 			rc = task_sleep(AGAIN_MS);
 	} while (rc != CODE_CANCELLED);

@@ -104,19 +104,17 @@ static void heard(struct following *f)
 /* The first failure may be an API server that starts anew, or a connection that was cut: that is no news. -> until it is tried again */
 static int64_t note_failure(struct following *f, const struct err *err)
 {
-	int64_t now_ms = clock_mono_ms(), pause_ms = AGAIN_MS;
+	int64_t pause_ms = AGAIN_MS;
 
 	f->failures++;
 	for (unsigned i = 1; i < f->failures && pause_ms < AGAIN_MAX_MS; i++)
 		pause_ms *= 4;
-	if (f->failures > 1 && (f->said_ms == 0 || now_ms - f->said_ms >= SAY_MS)) {
-		f->said_ms = now_ms;
+	if (f->failures > 1 && log_is_due(&f->said_ms, SAY_MS))
 		log_warn("Registrar cannot list or watch a Kubernetes cluster; keeping its entries unchanged",
 			 KV("cluster", f->watch->cluster->name), KV("kind", f->kind->name), KV("error", err->text),
 			 KV("remedy", strstr(err->text, " is forbidden") == NULL
 					      ? NULL
 					      : "kubectl apply -f deploy/kubernetes/registrar.yaml"));
-	}
 	pause_ms = pause_ms < AGAIN_MAX_MS ? pause_ms : AGAIN_MAX_MS;
 	return pause_ms / 2 + (int64_t)((double)pause_ms * rand_unit() / 2); /* clusters and kinds not all at once */
 }

@@ -10,6 +10,7 @@
 #include "base/fault.h"
 #include "base/rand.h"
 #include "base/task.h"
+#include "lib/free_port.h"
 #include "raft/clocks.h"
 #include "raft/node.h"
 #include "raft/replica_inside.h"
@@ -40,17 +41,6 @@ struct trio {
 	struct server nodes[NODES];
 	struct loop *loop;
 };
-
-static inline int free_port(void)
-{
-	struct sockaddr_in at = { .sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK) };
-	socklen_t len = sizeof at;
-	int fd = socket(AF_INET, SOCK_STREAM, 0);
-
-	CHECK(fd >= 0 && bind(fd, (struct sockaddr *)&at, len) == 0 && getsockname(fd, (struct sockaddr *)&at, &len) == 0);
-	close(fd);
-	return ntohs(at.sin_port);
-}
 
 static inline void *start_node(void *arg)
 {

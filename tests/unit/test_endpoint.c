@@ -2,6 +2,7 @@
 #include "base/arena.h"
 #include "base/clock.h"
 #include "federation/endpoint.h"
+#include "lib/free_port.h"
 #include "lib/harness.h"
 #include "lib/pki.h"
 #include "lib/test.h"
@@ -43,6 +44,7 @@ static void begin(struct fixture *f)
 	config = &f->h->config->bundle_endpoint;
 	config->enabled = true;
 	config->address = "127.0.0.1";
+	config->port = free_port();
 	config->refresh_hint_s = 300;
 	config->profile = ENDPOINT_HTTPS_WEB;
 	config->cert_file_path = f->cert;
@@ -72,7 +74,7 @@ static BIO *dial(const struct fixture *f, const char *alpn)
 	BIO *bio;
 	SSL *ssl;
 
-	snprintf(address, sizeof address, "127.0.0.1:%d", endpoint_port(f->endpoint));
+	snprintf(address, sizeof address, "127.0.0.1:%d", f->h->config->bundle_endpoint.port);
 	if (alpn != NULL)
 		SSL_CTX_set_alpn_protos(context, (const unsigned char *)alpn, (unsigned)strlen(alpn));
 	bio = BIO_new_ssl_connect(context);
@@ -149,7 +151,7 @@ TEST(who_speaks_without_tls_is_told)
 	BIO *bio;
 
 	start(&f);
-	snprintf(address, sizeof address, "127.0.0.1:%d", endpoint_port(f.endpoint));
+	snprintf(address, sizeof address, "127.0.0.1:%d", f.h->config->bundle_endpoint.port);
 	bio = BIO_new_connect(address);
 	put(bio, "GET / HTTP/1.1\r\nHost: x\r\n\r\n");
 	CHECK_STR(read_until(bio, NULL), "HTTP/1.0 400 Bad Request\r\n\r\n"

@@ -8,11 +8,94 @@
 #include "lib/pki.h"
 #include "lib/test.h"
 
+#include <openssl/pem.h>
+#include <openssl/x509v3.h>
 #include <pthread.h>
 #include <stdatomic.h>
 #include <stdlib.h>
 
 /* ---- keys ---- */
+
+TEST(keys_are_encoded_as_openssl_encodes_them)
+{
+	/* secp256k1 has the sizes of P-256, which key.c encodes by itself. */
+	static const char *const kinds[] = { "P-256", "secp256k1", "P-384", "RSA-2048", "ED25519" };
+
+	for (size_t i = 0; i < sizeof kinds / sizeof *kinds; i++) {
+		OWN(EVP_PKEY) key = pki_key(kinds[i]);
+		PKCS8_PRIV_KEY_INFO *info = EVP_PKEY2PKCS8(key);
+		OWN_BUF public = { 0 }, private = { 0 };
+		uint8_t *want_public = NULL, *want_private = NULL;
+		struct err err = { 0 };
+
+		CHECK_CODE(key_public_der(key, &public, &err), CODE_OK);
+		CHECK_NUM(i2d_PUBKEY(key, &want_public), public.len);
+		CHECK_BYTES(public.data, want_public, public.len);
+		CHECK_CODE(key_private_der(key, &private, &err), CODE_OK);
+		CHECK_NUM(i2d_PKCS8_PRIV_KEY_INFO(info, &want_private), private.len);
+		CHECK_BYTES(private.data, want_private, private.len);
+		OPENSSL_free(want_public);
+		OPENSSL_free(want_private);
+		PKCS8_PRIV_KEY_INFO_free(info);
+	}
+}
+
+static enum code parse_as_pem(EVP_PKEY *key, const char *passphrase, EVP_PKEY **out, struct err *err)
+{
+	BIO *bio = BIO_new(BIO_s_mem());
+	char *text;
+	size_t len;
+	enum code rc;
+
+	CHECK(PEM_write_bio_PrivateKey(bio, key, passphrase != NULL ? EVP_aes_128_cbc() : NULL, NULL, 0, NULL,
+				       (void *)passphrase));
+	len = (size_t)BIO_get_mem_data(bio, &text);
+	rc = key_parse_pem((struct span){ (const uint8_t *)text, len }, "a.pem", out, err);
+	BIO_free(bio);
+	return rc;
+}
+
+TEST(a_pem_key_must_be_present_and_unencrypted)
+{
+	OWN(EVP_PKEY) key = pki_key("P-256");
+	OWN(EVP_PKEY) read = NULL;
+	struct err err = { 0 };
+
+	CHECK_CODE(parse_as_pem(key, "secret", &read, &err), CODE_INVALID_ARGUMENT);
+	CHECK_STR(err.text, "the private key in \"a.pem\" is encrypted; provide the key without a passphrase");
+	CHECK_CODE(key_load_pem("/dev/null", &read, &err), CODE_INVALID_ARGUMENT);
+	CHECK(strstr(err.text, "no PEM private key found in \"/dev/null\"") == err.text);
+	CHECK_CODE(key_load_pem("/dev/zero", &read, &err), CODE_INVALID_ARGUMENT);
+	CHECK_STR(err.text, "/dev/zero is larger than 1048576 bytes");
+	CHECK_CODE(parse_as_pem(key, NULL, &read, &err), CODE_OK);
+	CHECK_NUM(EVP_PKEY_eq(key, read), 1);
+}
+
+TEST(a_request_has_the_bytes_that_openssl_writes)
+{
+	static const char *const dns_names[] = { "a.test" };
+	OWN(EVP_PKEY) key = pki_key("RSA-2048"); /* its signatures are deterministic */
+
+	for (int with_names = 0; with_names < 2; with_names++) {
+		const struct x509_attributes attributes = { .dns_names = dns_names, .n_dns_names = (size_t)with_names };
+		STACK_OF(X509_EXTENSION) *extensions = sk_X509_EXTENSION_new_null();
+		X509_REQ *request = X509_REQ_new();
+		OWN_BUF got = { 0 };
+		struct err err = { 0 };
+		uint8_t *want = NULL;
+
+		sk_X509_EXTENSION_push(extensions, X509V3_EXT_conf_nid(NULL, NULL, NID_subject_alt_name,
+								       "DNS:a.test,URI:spiffe://a/b"));
+		CHECK(!with_names || X509_REQ_add_extensions(request, extensions));
+		CHECK(X509_REQ_set_pubkey(request, key) && X509_REQ_sign(request, key, EVP_sha256()));
+		CHECK_CODE(x509_write_csr(key, with_names ? "spiffe://a/b" : NULL, &attributes, &got, &err), CODE_OK);
+		CHECK_NUM(i2d_X509_REQ(request, &want), got.len);
+		CHECK_BYTES(got.data, want, got.len);
+		OPENSSL_free(want);
+		X509_REQ_free(request);
+		sk_X509_EXTENSION_pop_free(extensions, X509_EXTENSION_free);
+	}
+}
 
 TEST(key_types_have_names)
 {

@@ -76,19 +76,14 @@ TEST(histograms_accumulate)
 	HAS(NAME "_h_seconds_count 3\n");
 }
 
-static void fill(void *ctx)
+TEST(a_gauge_shows_its_last_value)
 {
-	metric_set(metric_get(METRIC_GAUGE, "filled", METRIC_LABELS({ "a", "x.y-_z" })), *(int *)ctx);
-}
+	struct metric *gauge = metric_get(METRIC_GAUGE, "filled", METRIC_LABELS({ "a", "x.y-_z" }));
 
-TEST(gauges_are_asked_for_at_each_page)
-{
-	static int value = 7;
-
-	metric_on_page(fill, &value);
+	metric_set(gauge, 7);
 	read_page(NULL, NULL);
 	HAS("spire_server_filled{a=\"x_y_z\"} 7\n");
-	value = 8;
+	metric_set(gauge, 8);
 	read_page(NULL, NULL);
 	HAS("spire_server_filled{a=\"x_y_z\"} 8\n");
 }

@@ -58,6 +58,7 @@ TEST(no_proxy_means_what_it_means_to_go)
 		{ "", "https://127.8.9.1:443/", true },
 		{ "", "https://[::1]:443/", true },
 		{ "", "https://10.0.0.1:443/", false },
+		{ "10.0.0.0/+8", "https://10.0.0.1:443/", false },
 		{ "*", "https://a.test:443/", true },
 		{ "b.test, *", "https://a.test:443/", true },
 		{ "corp.test", "https://corp.test:443/", true },

@@ -283,14 +283,14 @@ TEST(the_servers_own_svid_leaves_a_tainted_authority)
 	before = keyring_current(node.h->server->keyring);
 	CHECK_CODE(node_act(&node, "ActivateX509Authority", prepared->prepared_authority->authority_id, NULL), CODE_OK);
 	after = keyring_current(node.h->server->keyring);
-	CHECK(before->server_cert.len == after->server_cert.len &&
-	      memcmp(before->server_cert.data, after->server_cert.data, after->server_cert.len) ==
+	CHECK(before->server_chain[0].len == after->server_chain[0].len &&
+	      memcmp(before->server_chain[0].data, after->server_chain[0].data, after->server_chain[0].len) ==
 		      0); /* agents may not know the new one yet */
 	keyring_unref(after);
 	CHECK_CODE(node_act(&node, "TaintX509Authority", first, NULL), CODE_OK);
 	after = keyring_current(node.h->server->keyring);
-	CHECK(before->server_cert.len != after->server_cert.len ||
-	      memcmp(before->server_cert.data, after->server_cert.data, after->server_cert.len) != 0);
+	CHECK(before->server_chain[0].len != after->server_chain[0].len ||
+	      memcmp(before->server_chain[0].data, after->server_chain[0].data, after->server_chain[0].len) != 0);
 	keyring_unref(after);
 	keyring_unref(before);
 	node_free(&node);

@@ -650,13 +650,13 @@ TEST(facts_of_a_certificate)
 	struct err err = { 0 };
 
 	CHECK_CODE(x509_read(a.svid.cert, a.arena, &facts, &err), CODE_OK);
-	CHECK(facts.is_ca && facts.key_cert_sign && facts.crl_sign);
+	CHECK(facts.is_ca && facts.key_cert_sign);
 	CHECK_STR(facts.uri, "spiffe://example.org");
 	CHECK_STR(facts.subject_key_id, a.x509->id);
 	CHECK_STR(facts.authority_key_id, "");
 	CHECK_CODE(x509_issue(a.x509, &request, a.arena, &svid, &err), CODE_OK);
 	CHECK_CODE(x509_read(svid.cert, a.arena, &facts, &err), CODE_OK);
-	CHECK(!facts.is_ca && !facts.key_cert_sign && !facts.crl_sign);
+	CHECK(!facts.is_ca && !facts.key_cert_sign);
 	CHECK_NUM(facts.n_uris, 1);
 	CHECK_STR(facts.authority_key_id, a.x509->id);
 	CHECK_NUM(facts.not_after_s, svid.not_after_s);

@@ -2,7 +2,6 @@
 /* NodeAttestor "x509pop": a certificate, and a signature by its key over the server's nonce and one of ours. */
 #include "agent/attest/node.h"
 
-#include "base/file.h"
 #include "base/gojson.h"
 #include "base/json_writer.h"
 #include "base/rand.h"
@@ -10,10 +9,9 @@
 #include "ca/der.h"
 #include "ca/key.h"
 
-#include <openssl/pem.h>
 #include <openssl/rsa.h>
+#include <openssl/x509.h>
 
-OWNABLE(BIO, BIO_free)
 OWNABLE(EVP_MD_CTX, EVP_MD_CTX_free)
 
 enum { NONCE = 32 };
@@ -35,20 +33,10 @@ static const struct option options[] = {
 
 static enum code load(const struct pop *pop, struct certs *certs, EVP_PKEY **key, struct err *err)
 {
-	OWN_STRUCT(arena) arena = arena_new();
-	OWN(BIO) bio = NULL;
-	struct span text;
-
 	TRY(certs_load(pop->certificate_path, certs, err));
 	if (pop->intermediates_path != NULL)
 		TRY(certs_load(pop->intermediates_path, certs, err));
-	TRY(file_read(pop->key_path, arena, &text, err));
-	bio = BIO_new_mem_buf(text.data, (int)text.len);
-	*key = PEM_read_bio_PrivateKey(bio, NULL, NULL, (void *)"");
-	OPENSSL_cleanse((void *)text.data, text.len);
-	if (*key == NULL)
-		return err_crypto(err, CODE_INVALID_ARGUMENT, "%s does not contain an unencrypted PEM private key",
-				  pop->key_path);
+	TRY(key_load_pem(pop->key_path, key, err));
 	if (X509_check_private_key(certs->list[0], *key) != 1)
 		return err_crypto(err, CODE_INVALID_ARGUMENT,
 				  "the private key in %s does not match the first certificate in %s", pop->key_path,

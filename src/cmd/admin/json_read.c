@@ -208,12 +208,3 @@ enum code json_read_item(const struct json *item, const struct json_shape *shape
 		return read_text_item(item, &where, (const char **)out, err);
 	return read_object_item(item, &where, (void **)out, arena, err);
 }
-
-enum code json_read(const char *text, size_t len, const struct json_shape *shape, void *out, struct arena *arena,
-		    struct err *err)
-{
-	const struct json *doc;
-
-	TRY(json_parse(text, len, arena, &doc, err));
-	return json_read_value(doc, shape, out, arena, err);
-}

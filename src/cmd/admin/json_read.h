@@ -50,15 +50,11 @@ struct json_shape {
 const struct json_field *json_field_of(const struct json_shape *shape, const struct json *member);
 
 /* What has been parsed already: a whole document, or one item of the list that is the first field of `shape` (*out: a
- * struct of its shape, NULL for null; or a text). */
+ * struct of its shape, NULL for null; or a text). `null` alone fills nothing. INVALID_ARGUMENT: a value has the wrong
+ * type. */
 enum code json_read_value(const struct json *value, const struct json_shape *shape, void *out, struct arena *arena,
 			  struct err *err);
 enum code json_read_item(const struct json *item, const struct json_shape *shape, const void **out, struct arena *arena,
 			 struct err *err);
-
-/* Fills *out, `shape->size` bytes. INVALID_ARGUMENT: what json_parse or the types refuse. `null` alone fills nothing.
- */
-enum code json_read(const char *text, size_t len, const struct json_shape *shape, void *out, struct arena *arena,
-		    struct err *err);
 
 #endif

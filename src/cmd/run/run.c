@@ -352,11 +352,9 @@ static bool set_port(void *ctx, bool open)
 			say_ready(run);
 		return true;
 	}
-	if (run->port_warned_ms == 0 || clock_mono_ms() - run->port_warned_ms >= PORT_WARN_MS) {
-		run->port_warned_ms = clock_mono_ms();
+	if (log_is_due(&run->port_warned_ms, PORT_WARN_MS))
 		log_error("Failed to open the API port; retrying", KV("subsystem_name", "endpoints"),
 			  KV("error", err.text));
-	}
 	return false;
 }
 
