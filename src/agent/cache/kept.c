@@ -228,6 +228,17 @@ static void take(struct cache *cache, const Pb__Kept *message)
 			&(struct svid){ 0, svid->not_after, svid->renew_at, pb_span(svid->chain), pb_span(svid->key) });
 }
 
+/* A record that seems to be truncated has a damaged length instead if a prefix of the bytes matches its checksum. */
+static bool has_complete_prefix(const uint8_t *bytes, size_t len, uint32_t checksum)
+{
+	const uint64_t basis = sum_add(0, NULL, 0); /* which each call of sum_add mixes in again */
+	uint64_t sum = basis;
+
+	for (size_t i = 0; i < len && (uint32_t)sum != checksum; i++)
+		sum = sum_add(sum ^ basis, &bytes[i], 1);
+	return (uint32_t)sum == checksum;
+}
+
 /* -> whether it is sound, and that owner's. */
 static bool read_notes(struct cache *cache, FILE *file, struct span owner)
 {
@@ -241,9 +252,11 @@ static bool read_notes(struct cache *cache, FILE *file, struct span owner)
 
 		if (head.len > 2 * LIMIT_MESSAGE)
 			return false;
+		bytes.len = 0;
 		buf_reserve(&bytes, head.len + 1);
-		if (fread(bytes.data, 1, head.len, file) != head.len)
-			break;
+		bytes.len = fread(bytes.data, 1, head.len, file);
+		if (bytes.len < head.len)
+			return is_ours && !ferror(file) && !has_complete_prefix(bytes.data, bytes.len, head.sum);
 		if (head.sum != (uint32_t)sum_add(0, bytes.data, head.len) ||
 		    pb_parse(&pb__kept__descriptor, (struct span){ bytes.data, head.len }, arena, (void **)&message, NULL) != CODE_OK)
 			return false;
