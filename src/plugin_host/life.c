@@ -243,6 +243,7 @@ void life_run(void *arg)
 			log_error("plugin process exited", ABOUT(plugin), KV("path", plugin->declared->cmd), KV("error", how));
 			err_set(&why, CODE_UNAVAILABLE, "the plugin exited (%s) and is being restarted", how);
 		}
+		why.code = CODE_UNAVAILABLE; /* for callers, whatever code a failed restart had */
 		pause_ms = next_pause(pause_ms, ran_ms);
 		rest(plugin, pause_ms, &why);
 		count_restart(plugin);

@@ -17,6 +17,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <strings.h>
+#include <sys/ioctl.h>
 #include <sys/prctl.h>
 #include <sys/resource.h>
 #include <sys/wait.h>
@@ -52,8 +53,6 @@ static void output_freed(uv_handle_t *handle)
 
 static void output_close(struct output *output)
 {
-	if (output == NULL)
-		return;
 	output->process = NULL;
 	close(output->fd);
 	uv_close((uv_handle_t *)&output->poll, output_freed);
@@ -118,6 +117,23 @@ static void readable(uv_poll_t *poll, int status __attribute__((unused)), int ev
 		take(output, data, (size_t)n);
 	else if (n == 0 || (errno != EAGAIN && errno != EINTR))
 		output_ended(output);
+}
+
+/* Forwards what an exited process has left in the pipe, such as a stack trace, and closes the pipe. The amount is
+ * fixed first, because a child of the process may still be writing. */
+static void output_drain(struct output *output)
+{
+	char data[4096];
+	int left = 0;
+
+	if (output == NULL)
+		return;
+	ioctl(output->fd, FIONREAD, &left);
+	for (ssize_t n; left > 0 && (n = read(output->fd, data, sizeof data)) > 0; left -= (int)n)
+		take(output, data, (size_t)n);
+	if (output->line.len > 0)
+		hand_on(output, buf_text(&output->line), output->line.len);
+	output_close(output);
 }
 
 static struct output *output_open(struct process *process, int fd, bool error)
@@ -287,8 +303,8 @@ void process_end(struct process *process, int64_t deadline_ms, char how[32])
 		snprintf(how, 32, "signal %d", WTERMSIG(status));
 	else
 		snprintf(how, 32, "exit status %d", WEXITSTATUS(status));
-	output_close(process->out);
-	output_close(process->err);
+	output_drain(process->out);
+	output_drain(process->err);
 	free(process);
 }
 

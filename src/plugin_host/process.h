@@ -30,8 +30,8 @@ pid_t process_id(const struct process *process);
 bool process_is_stopped(const struct process *process); /* by SIGSTOP or a similar signal */
 int64_t process_cpu_ms(const struct process *process);  /* 0: unknown */
 void process_kill(struct process *process);
-/* From a task: waits until it has ended, and kills it at the deadline. *how: "exit status 1", "signal: killed". No event comes any
- * more; the process is freed. */
+/* In a task: waits until the process exits, and kills it at the deadline. Then delivers the remaining output, and frees
+ * the process. `how` receives a text such as "exit status 1" or "signal 9". */
 void process_end(struct process *process, int64_t deadline_ms, char how[32]);
 
 /* Compares the file's SHA-256, from a task and beside the loop: it may be large. Texts are SPIRE's. */

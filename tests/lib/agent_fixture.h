@@ -79,7 +79,7 @@ static inline enum code abort_connections(void *arg __attribute__((unused)))
 	return CODE_OK;
 }
 
-/* Ends all tasks and connections, as the exit of the process would, and prepares a new loop. */
+/* Stops all tasks and connections, as the exit of the process would, and prepares a new loop. */
 static inline void close_agent(void)
 {
 	run_task(abort_connections, NULL);

@@ -3,7 +3,9 @@
 #define TESTS_LIB_FIXTURE_H
 
 /* A fresh arena, directory, log file and event loop for each test. The test turns the loop itself while it waits for a
- * condition, so its checks run outside of any task and need no locks. */
+ * condition, so its checks run outside of any task and need no locks.
+ *
+ * Include this header last: its variables have the same names as the parameters of inline functions. */
 
 #include "base/arena.h"
 #include "base/file.h"

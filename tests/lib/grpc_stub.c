@@ -241,7 +241,7 @@ static void connection_close(struct connection *connection)
 	connection->server = NULL;
 }
 
-/* Returns false if the connection has ended. */
+/* Returns false if the connection is closed. */
 static bool connection_serve(struct connection *connection)
 {
 	SSL *ssl = connection->ssl;
@@ -294,7 +294,8 @@ void grpc_stub_poll(struct grpc_stub *server, int timeout_ms)
 	int fd;
 
 	for (size_t i = 0; i < CONNECTIONS_MAX; i++)
-		fds[i] = (struct pollfd){ server->connections[i].server != NULL ? server->connections[i].fd : -1, POLLIN };
+		fds[i] = (struct pollfd){ server->connections[i].server != NULL ? server->connections[i].fd : -1,
+					  POLLIN };
 	fds[CONNECTIONS_MAX] = (struct pollfd){ server->listen_fd, POLLIN };
 	poll(fds, CONNECTIONS_MAX + 1, timeout_ms);
 	if (fds[CONNECTIONS_MAX].revents != 0 &&

@@ -263,7 +263,7 @@ CACHE_TEST(the_key_set_of_a_bundle_has_only_jwt_keys)
 
 	bundle->jwt_authorities[0]->public_key = pb_bytes(span_of("not a key"));
 	cache_put_bundle(cache, bundle);
-	CHECK_STR(text_of(bundle_jwks(cache_bundle(cache, TD))), "{\"keys\": []}");
+	CHECK_STR(text_of(bundle_jwks(cache_bundle(cache, TD))), "{\"keys\":[]}");
 }
 
 /* --- JWT-SVIDs --- */

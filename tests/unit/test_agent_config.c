@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The agent's configuration file and flags. */
-#include "lib/agent_fixture.h"
-
 #include "agent/attest/workload.h"
+
+#include "lib/agent_fixture.h"
 
 #define PLUGIN_BLOCK(type, name, data) type " \"" name "\" { plugin_data { " data " } } "
 #define WITH_ATTESTOR(name, data) KEYS_MEMORY JOIN_TOKEN PLUGIN_BLOCK("WorkloadAttestor", name, data)

@@ -1,13 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The agent's data directory, its two KeyManagers and its bootstrap bundle. The files in agent_data were written
  * by the named releases after an attestation to a temporary server, so their keys protect nothing. */
-#include "lib/fake_http.h"
-
 #include "agent/sync/inside.h"
 #include "base/fault.h"
 #include "base/pem_text.h"
 #include "bundle/jwks.h"
 #include "bundle/pem.h"
+
+#include "lib/fake_http.h"
 
 #define DATA_FILE "data/agent-data.json"
 #define KEYS_FILE "keys/keys.json"

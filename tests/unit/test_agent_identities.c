@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Which identities and bundles a caller of the Workload API gets, and how its JWT-SVIDs are validated. */
-#include "lib/agent_fixture.h"
-
 #include "agent/serve/validate_jwt.h"
 #include "plugin.pb-c.h"
 
 #include <inttypes.h>
+
+#include "lib/agent_fixture.h"
 
 #define CALLER "unix:uid:1"
 

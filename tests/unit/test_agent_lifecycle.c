@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* agent_live against a fake SPIRE Server: attestation, renewal, tainted authorities, outages, bans and readiness. */
-#include "lib/agent_fixture.h"
-
 #include "agent.pb-c.h"
 #include "agent/sync/inside.h"
 #include "entry.pb-c.h"
 #include "lib/grpc_stub.h"
 #include "svid.pb-c.h"
+
+#include "lib/agent_fixture.h"
 
 #define DAY_S (24 * HOUR_S)
 enum { JWT_TTL_S = 300, SYNC_S = 6 /* more than sync_interval, and than the longest backoff */ };

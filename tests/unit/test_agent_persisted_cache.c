@@ -1,10 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The file that carries the agent's cache over a restart (agent/cache/kept.h). */
-#include "lib/agent_fixture.h"
-
 #include "agent/cache/kept.h"
 
 #include <glob.h>
+
+#include "lib/agent_fixture.h"
 
 static struct cache *cache;
 

@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Workload attestation with a fake /proc (HOST_PROC), a fake Docker daemon and a fake kubelet. */
-#include "lib/fake_http.h"
-
 #include "agent/attest/container.h"
+
+#include "lib/fake_http.h"
 
 #define ID_A "aaaaaaaaaaaaaaaa0123456789abcdef0123456789abcdef0123456789abcdef"
 #define ID_B "bbbbbbbbbbbbbbbb0123456789abcdef0123456789abcdef0123456789abcdef"

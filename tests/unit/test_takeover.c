@@ -1,7 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The decisions of a migration from SPIRE: which authorities continue to sign, and what a datastore contains. */
-#include "lib/fixture.h"
-
 #include "base/clock.h"
 #include "lib/pki.h"
 #include "proto/pb.h"
@@ -10,6 +8,8 @@
 #include "takeover/survey.h"
 
 #include <openssl/x509v3.h>
+
+#include "lib/fixture.h"
 
 #define TD "example.org"
 #define ACTIVE PB__JOURNAL__STATUS__ACTIVE
@@ -68,7 +68,7 @@ static Pb__Journal *new_journal(void)
 	return journal;
 }
 
-/* Adds a CA and a JWT key with a lifetime of 24 hours. The CA joins the bundle, and the keys replace those in `slot`. */
+/* Adds a CA and a JWT key with 24 hours of lifetime. The CA joins the bundle; the keys replace those in `slot`. */
 static Pb__Journal__X509Authority *add_expiring(Pb__Journal *journal, const char *slot, Pb__Journal__Status status,
 						int64_t left_s)
 {
