@@ -264,7 +264,7 @@ static enum code scan_string(struct scan *s, const char **text, uint32_t *len)
 	}
 	s->at++;
 	*len = (uint32_t)out.len;
-	*text = arena_strndup(s->arena, buf_text(&out), out.len);
+	*text = arena_memdup(s->arena, buf_text(&out), out.len + 1); /* arena_strndup would stop at a \u0000 */
 	return CODE_OK;
 }
 

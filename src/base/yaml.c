@@ -14,7 +14,7 @@ static bool is_plain(const yaml_node_t *node, const char *text)
 
 static void put_scalar(const yaml_node_t *node, struct arena *arena, struct json *out)
 {
-	out->text = arena_strndup(arena, (char *)node->data.scalar.value, node->data.scalar.length);
+	out->text = arena_memdup(arena, node->data.scalar.value, node->data.scalar.length + 1); /* may contain NULs */
 	out->len = (uint32_t)node->data.scalar.length;
 	out->truth = is_plain(node, "true");
 	out->kind = out->truth || is_plain(node, "false")                                 ? JSON_BOOL

@@ -70,6 +70,7 @@ TEST(strings_are_unescaped_and_made_valid)
 	for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++)
 		CHECK_STR(parse(cases[i].in, arena)->text, cases[i].out);
 	CHECK_NUM(parse("\"a\\u0000b\"", arena)->len, 3);
+	CHECK_BYTES(parse("\"a\\u0000b\"", arena)->text, "a\0b", 4);
 }
 
 TEST(mistakes_have_the_texts_of_go)

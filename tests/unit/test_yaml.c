@@ -62,3 +62,15 @@ TEST(what_is_not_read_names_its_line)
 	check_yaml("a: b\n\tc: d\n", "line 2: found a tab character that violates indentation");
 	check_yaml("a: \"\x01\"", "line 1: control characters are not allowed");
 }
+
+TEST(a_scalar_keeps_the_bytes_after_a_nul)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	const char *text = "\"a\\0b\"";
+	const struct json *value;
+	struct err err = { 0 };
+
+	CHECK_CODE(yaml_parse(text, strlen(text), arena, &value, &err), CODE_OK);
+	CHECK_NUM(value->len, 3);
+	CHECK_BYTES(value->text, "a\0b", 4);
+}
