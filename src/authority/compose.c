@@ -358,56 +358,16 @@ struct x509_composing compose_x509(const struct config *config)
 
 /* --- claims: JSON as google.protobuf.Struct, whose numbers are all doubles --- */
 
-static Pb__PluginStruct *struct_of(const struct json *object, struct arena *arena);
-
-/* What is nested is not deep: it is ours, or struct_json has written it. */
-static Pb__PluginValue *value_of(const struct json *json, struct arena *arena)
+static enum code struct_of(const struct buf *claims, struct arena *arena, Pb__PluginStruct **out, struct err *err)
 {
-	Pb__PluginValue *value = pb_new(&pb__plugin_value__descriptor, arena);
+	OWN_BUF encoded = { 0 };
+	const struct json *json;
 
-	switch (json->kind) {
-	case JSON_OBJECT:
-		value->kind_case = PB__PLUGIN_VALUE__KIND_STRUCT_VALUE;
-		value->struct_value = struct_of(json, arena);
-		break;
-	case JSON_ARRAY:
-		value->kind_case = PB__PLUGIN_VALUE__KIND_LIST_VALUE;
-		value->list_value = pb_new(&pb__plugin_list__descriptor, arena);
-		value->list_value->values = arena_alloc(arena, json->n * sizeof *value->list_value->values);
-		for (const struct json *item = json->first; item != NULL; item = item->next)
-			value->list_value->values[value->list_value->n_values++] = value_of(item, arena);
-		break;
-	case JSON_STRING:
-		value->kind_case = PB__PLUGIN_VALUE__KIND_STRING_VALUE;
-		value->string_value = json->text;
-		break;
-	case JSON_NUMBER:
-		value->kind_case = PB__PLUGIN_VALUE__KIND_NUMBER_VALUE;
-		value->number_value = strtod(json->text, NULL);
-		break;
-	case JSON_BOOL:
-		value->kind_case = PB__PLUGIN_VALUE__KIND_BOOL_VALUE;
-		value->bool_value = json->truth;
-		break;
-	default:
-		value->kind_case = PB__PLUGIN_VALUE__KIND_NULL_VALUE;
-	}
-	return value;
-}
-
-static Pb__PluginStruct *struct_of(const struct json *object, struct arena *arena)
-{
-	Pb__PluginStruct *out = pb_new(&pb__plugin_struct__descriptor, arena);
-
-	out->fields = arena_alloc(arena, object->n * sizeof *out->fields);
-	for (const struct json *member = object->first; member != NULL; member = member->next) {
-		Pb__PluginField *field = pb_new(&pb__plugin_field__descriptor, arena);
-
-		field->key = member->name;
-		field->value = value_of(member, arena);
-		out->fields[out->n_fields++] = field;
-	}
-	return out;
+	TRY(json_parse((const char *)claims->data, claims->len, arena, &json, err));
+	for (const struct json *member = json->first; member != NULL; member = member->next)
+		if (!struct_put_field(&encoded, member, member))
+			return err_set(err, CODE_INTERNAL, "the claims are nested too deeply");
+	return pb_parse(&pb__plugin_struct__descriptor, buf_span(&encoded), arena, (void **)out, err);
 }
 
 static const Pb__PluginValue *find_claim(const Pb__PluginStruct *claims, const char *key)
@@ -455,10 +415,8 @@ static enum code compose_claims(const void *ctx, const char *spiffe_id, struct b
 	for (const struct composer *composer = config->composers; composer != NULL; composer = composer->next) {
 		Pb__PluginClaims own = PB__PLUGIN_CLAIMS__INIT;
 		Pb__PluginComposeJWT request = PB__PLUGIN_COMPOSE_JWT__INIT, *response;
-		const struct json *json;
 
-		TRY(json_parse((const char *)claims->data, claims->len, arena, &json, err));
-		own.claims = struct_of(json, arena);
+		TRY(struct_of(claims, arena, &own.claims, err));
 		request.attributes = &own;
 		request.spiffe_id = spiffe_id;
 		TRY(ask(composer, WORKLOAD_JWT, &request, &pb__plugin_compose_jwt__descriptor, arena, (void **)&response, err));

@@ -2,12 +2,14 @@
 #include "proto/struct_json.h"
 
 #include "base/json_writer.h"
+#include "base/little_endian.h"
+#include "proto/pb_wire.h"
 
 #include <math.h>
 #include <stdlib.h>
 #include <string.h>
 
-enum { DEPTH_MAX = 32 };
+/* --- Struct to JSON --- */
 
 static int by_key(const void *a, const void *b)
 {
@@ -18,7 +20,7 @@ static bool put_struct(struct buf *out, const char *key, const Pb__PluginStruct 
 
 static bool put_value(struct buf *out, const char *key, const Pb__PluginValue *value, int depth)
 {
-	bool fine = depth < DEPTH_MAX;
+	bool fine = depth < STRUCT_DEPTH_MAX;
 
 	switch (value != NULL ? value->kind_case : PB__PLUGIN_VALUE__KIND__NOT_SET) {
 	case PB__PLUGIN_VALUE__KIND_STRUCT_VALUE:
@@ -64,4 +66,57 @@ static bool put_struct(struct buf *out, const char *key, const Pb__PluginStruct 
 bool struct_json(struct buf *out, const Pb__PluginStruct *from)
 {
 	return put_struct(out, NULL, from, 0);
+}
+
+/* --- JSON to Struct: field by field, because pb_encode would truncate a string at a NUL --- */
+
+enum { VALUE_NULL = 1, VALUE_NUMBER, VALUE_STRING, VALUE_BOOL, VALUE_STRUCT, VALUE_LIST }; /* google.protobuf.Value */
+
+static bool encode_value(struct buf *out, unsigned number, const struct json *value, int depth);
+
+static bool encode_field(struct buf *out, const struct json *member, const struct json *value, int depth)
+{
+	OWN_BUF item = { 0 };
+	bool fine;
+
+	pb_wire_put_bytes(&item, 1, member->name, member->name_len);
+	fine = encode_value(&item, 2, value, depth);
+	pb_wire_put_bytes(out, 1, item.data, item.len);
+	return fine;
+}
+
+static bool encode_value(struct buf *out, unsigned number, const struct json *value, int depth)
+{
+	OWN_BUF kind = { 0 }, items = { 0 };
+
+	if (value->kind == JSON_NULL || value->kind == JSON_BOOL) {
+		pb_wire_put_varint(&kind, (value->kind == JSON_NULL ? VALUE_NULL : VALUE_BOOL) << 3);
+		pb_wire_put_varint(&kind, value->kind == JSON_BOOL && value->truth);
+	} else if (value->kind == JSON_NUMBER) {
+		union {
+			double real;
+			uint64_t bits;
+		} both = { strtod(value->text, NULL) };
+		uint8_t bytes[9] = { VALUE_NUMBER << 3 | 1 };
+
+		le_put64(bytes + 1, both.bits);
+		buf_append(&kind, bytes, sizeof bytes);
+	} else if (value->kind == JSON_STRING) {
+		pb_wire_put_bytes(&kind, VALUE_STRING, value->text, value->len);
+	} else {
+		bool list = value->kind == JSON_ARRAY;
+
+		for (const struct json *at = value->first; at != NULL; at = at->next)
+			if (depth == STRUCT_DEPTH_MAX ||
+			    !(list ? encode_value(&items, 1, at, depth + 1) : encode_field(&items, at, at, depth + 1)))
+				return false;
+		pb_wire_put_bytes(&kind, list ? VALUE_LIST : VALUE_STRUCT, items.data, items.len);
+	}
+	pb_wire_put_bytes(out, number, kind.data, kind.len);
+	return true;
+}
+
+bool struct_put_field(struct buf *out, const struct json *member, const struct json *value)
+{
+	return encode_field(out, member, value, 0);
 }

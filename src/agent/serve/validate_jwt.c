@@ -4,62 +4,18 @@
 #include "base/clock.h"
 #include "base/gotext.h"
 #include "base/id.h"
-#include "base/little_endian.h"
 #include "bundle/jws.h"
 #include "net/tls_provider.h"
-#include "proto/pb_wire.h"
+#include "proto/struct_json.h"
 
 #include <openssl/err.h>
 #include <stdlib.h>
 
-enum { LEEWAY_S = 60 /* for clocks, as SPIRE has it */, DEPTH_MAX = 32 };
-enum { VALUE_NULL = 1, VALUE_NUMBER, VALUE_STRING, VALUE_BOOL, VALUE_STRUCT, VALUE_LIST }; /* google.protobuf.Value */
+enum { LEEWAY_S = 60 /* for clocks, as SPIRE has it */ };
 
 #define BAD(...) err_set(err, CODE_INVALID_ARGUMENT, __VA_ARGS__)
 
 /* --- claims as a google.protobuf.Struct --- */
-
-static bool put_value(struct buf *out, unsigned number, const struct json *value, int depth);
-
-static bool put_field(struct buf *out, const char *name, size_t len, const struct json *value, int depth)
-{
-	OWN_BUF item = { 0 };
-	bool fine;
-
-	pb_wire_put_bytes(&item, 1, name, len);
-	fine = put_value(&item, 2, value, depth);
-	pb_wire_put_bytes(out, 1, item.data, item.len);
-	return fine;
-}
-
-static bool put_value(struct buf *out, unsigned number, const struct json *value, int depth)
-{
-	OWN_BUF kind = { 0 };
-	OWN_BUF items = { 0 };
-
-	if (value->kind == JSON_NULL || value->kind == JSON_BOOL) {
-		pb_wire_put_varint(&kind, (value->kind == JSON_NULL ? VALUE_NULL : VALUE_BOOL) << 3);
-		pb_wire_put_varint(&kind, value->kind == JSON_BOOL && value->truth);
-	} else if (value->kind == JSON_NUMBER) {
-		union {
-			double real;
-			uint64_t bits;
-		} both = { strtod(value->text, NULL) };
-		uint8_t bytes[9] = { VALUE_NUMBER << 3 | 1 };
-
-		le_put64(bytes + 1, both.bits);
-		buf_append(&kind, bytes, sizeof bytes);
-	} else if (value->kind == JSON_STRING) {
-		pb_wire_put_bytes(&kind, VALUE_STRING, value->text, value->len);
-	} else {
-		for (const struct json *at = value->first; at != NULL; at = at->next)
-			if (depth == DEPTH_MAX || !(value->kind == JSON_ARRAY ? put_value(&items, 1, at, depth + 1) : put_field(&items, at->name, at->name_len, at, depth + 1)))
-				return false;
-		pb_wire_put_bytes(&kind, value->kind == JSON_ARRAY ? VALUE_LIST : VALUE_STRUCT, items.data, items.len);
-	}
-	pb_wire_put_bytes(out, number, kind.data, kind.len);
-	return true;
-}
 
 static bool is_named(const struct json *member, const char *name)
 {
@@ -73,8 +29,8 @@ static enum code put_claims(struct buf *out, const struct json *claims, const st
 		bool passes = allowed == NULL || is_named(at, "sub") || is_named(at, "exp") || is_named(at, "aud") ||
 			      (is_named(at, at->name) && strings_have(allowed, at->name));
 
-		if (passes && !put_field(out, at->name, at->name_len, is_named(at, "aud") ? audiences : at, 0))
-			return BAD("token claims are nested more than %d levels deep", DEPTH_MAX);
+		if (passes && !struct_put_field(out, at, is_named(at, "aud") ? audiences : at))
+			return BAD("token claims are nested more than %d levels deep", STRUCT_DEPTH_MAX);
 	}
 	return CODE_OK;
 }

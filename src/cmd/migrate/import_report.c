@@ -60,9 +60,12 @@ void import_report_print(const struct import_report *report)
 	char time[GO_TIME_MAX];
 
 	LINE("Source", "%s %s, schema %d, last used by %s", report->kind, import->name, about->schema, about->version);
-	LINE("Counts", "entries %" PRIu64 ", agents %" PRIu64 " (%" PRIu64 " banned, %" PRIu64 " expired, %" PRIu64 " just renewed),", s->entries,
-	     s->agents, s->banned, s->expired, s->renewed);
-	LINE("", "federated bundles %" PRIu64 ", relationships %" PRIu64 ", join tokens %" PRIu64, s->bundles, s->relationships, s->tokens);
+	LINE("Counts",
+	     "entries %" PRIu64 ", agents %" PRIu64 " (%" PRIu64 " banned, %" PRIu64 " expired, %" PRIu64
+	     " just renewed),",
+	     s->entries, s->agents, s->banned, s->expired, s->renewed);
+	LINE("", "federated bundles %" PRIu64 ", relationships %" PRIu64 ", join tokens %" PRIu64, s->bundles,
+	     s->relationships, s->tokens);
 	if (report->before != NULL) {
 		LINE("Done already", "imported %s; this run changed nothing", report->before);
 		return;
@@ -93,7 +96,8 @@ void import_report_print(const struct import_report *report)
 
 void import_report_print_json(const struct import_report *report)
 {
-	static const char *const outcomes[] = { "impossible", "possible", "imported" }, *const ways[] = { "", "keys", "published", "upstream" };
+	static const char *const outcomes[] = { "impossible", "possible", "imported" };
+	static const char *const ways[] = { "", "keys", "published", "upstream" };
 	const struct import *import = &report->import;
 	const struct spire_about *about = spire_about(import->spire);
 	const struct survey *s = &import->survey;
