@@ -8,27 +8,26 @@
  *
  * A ban outlives attestation; only delete lifts it. */
 #include "store/state.h"
+#include "store/view.h"
 
 #include <string.h>
 
-struct agent_row {
-	const char *id, *type, *version, *serial, *new_serial;
-	uint64_t seq, incarnation;
-	int64_t not_before, not_after, new_not_before, new_not_after;
-	bool can_reattest, brought_back;
-};
-
-static void agent_read(const struct query *q, struct arena *arena, struct agent_row *out)
+static const char *text_at(const struct query *q, int at, struct arena *arena)
 {
-	*out = (struct agent_row){
-		.id = arena_strdup(arena, column_text(q, 0)),
+	return arena == NULL ? column_text(q, at) : arena_strdup(arena, column_text(q, at));
+}
+
+void agent_read(const struct query *q, struct arena *arena, struct agent_record *out)
+{
+	*out = (struct agent_record){
+		.id = text_at(q, 0, arena),
 		.seq = (uint64_t)column_int(q, 1),
-		.type = arena_strdup(arena, column_text(q, 2)),
-		.version = arena_strdup(arena, column_text(q, 3)),
-		.serial = arena_strdup(arena, column_text(q, 4)),
+		.attestation_type = text_at(q, 2, arena),
+		.agent_version = text_at(q, 3, arena),
+		.serial = text_at(q, 4, arena),
 		.not_before = column_int(q, 5),
 		.not_after = column_int(q, 6),
-		.new_serial = arena_strdup(arena, column_text(q, 7)),
+		.new_serial = text_at(q, 7, arena),
 		.new_not_before = column_int(q, 8),
 		.new_not_after = column_int(q, 9),
 		.can_reattest = (column_int(q, 10) & AGENT_CAN_REATTEST) != 0,
@@ -37,42 +36,40 @@ static void agent_read(const struct query *q, struct arena *arena, struct agent_
 	};
 }
 
-static enum code agent_get(struct apply *a, const char *id, bool *found, struct agent_row *out, struct err *err)
+static enum code agent_get(struct apply *a, const char *id, bool *found, struct agent_record *out, struct err *err)
 {
 	OWN_QUERY q = { 0 };
 
-	TRY(query_open(a->store->db, SQL_AGENT_GET, &q, err));
-	query_text(&q, 1, id);
-	TRY(query_step(&q, found, err));
+	TRY(query_first(a->store->db, SQL_AGENT_GET, CELLS(TEXT(id)), &q, found, err));
 	if (*found)
 		agent_read(&q, a->arena, out);
 	return CODE_OK;
 }
 
-static enum code agent_write(struct store *store, const struct agent_row *agent, struct err *err)
+static enum code agent_write(struct store *store, const struct agent_record *agent, struct err *err)
 {
 	int flags = (agent->can_reattest ? AGENT_CAN_REATTEST : 0) | (agent->brought_back ? AGENT_BROUGHT_BACK : 0);
 
 	return row_replace(store, TABLE_AGENT,
-			   CELLS(TEXT(agent->id), INT(agent->seq), TEXT(agent->type), TEXT(agent->version),
-				 TEXT(agent->serial), INT(agent->not_before), INT(agent->not_after),
-				 TEXT(agent->new_serial), INT(agent->new_not_before), INT(agent->new_not_after),
-				 INT(flags), INT(agent->incarnation)),
+			   CELLS(TEXT(agent->id), INT(agent->seq), TEXT(agent->attestation_type),
+				 TEXT(agent->agent_version), TEXT(agent->serial), INT(agent->not_before),
+				 INT(agent->not_after), TEXT(agent->new_serial), INT(agent->new_not_before),
+				 INT(agent->new_not_after), INT(flags), INT(agent->incarnation)),
 			   err);
 }
 
-static enum code agent_set(struct apply *a, const struct agent_row *agent, struct err *err)
+static enum code agent_set(struct apply *a, const struct agent_record *agent, struct err *err)
 {
 	a->out->changed = true;
 	return agent_write(a->store, agent, err);
 }
 
-static bool is_banned(const struct agent_row *agent)
+static bool is_banned(const struct agent_record *agent)
 {
 	return agent->serial[0] == '\0';
 }
 
-static void set_current(struct agent_row *agent, const Pb__AgentSvid *svid)
+static void set_current(struct agent_record *agent, const Pb__AgentSvid *svid)
 {
 	agent->serial = svid->serial;
 	agent->not_before = svid->not_before;
@@ -80,7 +77,7 @@ static void set_current(struct agent_row *agent, const Pb__AgentSvid *svid)
 }
 
 /* NULL: none waits for its first use. */
-static void set_renewed(struct agent_row *agent, const Pb__AgentSvid *svid)
+static void set_renewed(struct agent_record *agent, const Pb__AgentSvid *svid)
 {
 	agent->new_serial = svid == NULL ? "" : svid->serial;
 	agent->new_not_before = svid == NULL ? 0 : svid->not_before;
@@ -88,14 +85,14 @@ static void set_renewed(struct agent_row *agent, const Pb__AgentSvid *svid)
 }
 
 /* *ok: it is there. Else the command has been refused. */
-static enum code agent_find(struct apply *a, const char *id, bool *ok, struct agent_row *out, struct err *err)
+static enum code agent_find(struct apply *a, const char *id, bool *ok, struct agent_record *out, struct err *err)
 {
 	TRY(agent_get(a, id, ok, out, err));
 	return *ok ? CODE_OK : outcome_refuse(a, CODE_NOT_FOUND, "agent not found");
 }
 
 /* *ok: it is there and not banned. Else the command has been refused. */
-static enum code agent_in_force(struct apply *a, const char *id, bool *ok, struct agent_row *out, struct err *err)
+static enum code agent_in_force(struct apply *a, const char *id, bool *ok, struct agent_record *out, struct err *err)
 {
 	TRY(agent_find(a, id, ok, out, err));
 	if (!*ok || !is_banned(out))
@@ -107,22 +104,19 @@ static enum code agent_in_force(struct apply *a, const char *id, bool *ok, struc
 /* *ok: it was there and is taken. An expired one is taken and refused. */
 static enum code token_take(struct apply *a, ProtobufCBinaryData hash, bool *ok, struct err *err)
 {
-	struct span key = { hash.data, hash.len };
 	OWN_QUERY q = { 0 };
 	bool found;
 	int64_t expires_at;
 
 	*ok = false;
-	TRY(query_open(a->store->db, SQL_TOKEN_GET, &q, err));
-	query_blob(&q, 1, hash.data, hash.len);
-	TRY(query_step(&q, &found, err));
+	TRY(query_first(a->store->db, SQL_TOKEN_GET, CELLS(BLOB(hash)), &q, &found, err));
 	if (!found)
 		return outcome_refuse(a, CODE_INVALID_ARGUMENT,
 				      "failed to attest: join token does not exist or has already been used");
 	expires_at = column_int(&q, 1);
 	query_done(&q);
 	a->out->changed = true;
-	TRY(row_drop(a->store, TABLE_TOKEN, CELLS(BLOB(key)), NULL, err));
+	TRY(row_drop(a->store, TABLE_TOKEN, CELLS(BLOB(hash)), NULL, err));
 	if (expires_at * 1000 < a->store->now_ms)
 		return outcome_refuse(a, CODE_INVALID_ARGUMENT, "join token expired");
 	*ok = true;
@@ -145,7 +139,7 @@ static enum code selectors_put(struct apply *a, uint64_t agent, struct err *err)
 enum code apply_agent_attest(struct apply *a, struct err *err)
 {
 	const Pb__AgentAttest *in = a->command->agent_attest;
-	struct agent_row agent;
+	struct agent_record agent;
 	bool found, ok = true;
 
 	if (in->svid == NULL && in->token_hash.len > 0) /* it came to nothing: the token is spent all the same */
@@ -165,9 +159,10 @@ enum code apply_agent_attest(struct apply *a, struct err *err)
 	if (found && is_banned(&agent))
 		return outcome_refuse(a, CODE_PERMISSION_DENIED, "failed to attest: agent is banned");
 	if (!found)
-		agent = (struct agent_row){
-			.id = in->id, .type = in->attestation_type, .version = "", .seq = ++a->store->numbers[SEQ_AGENT]
-		};
+		agent = (struct agent_record){ .id = in->id,
+					       .attestation_type = in->attestation_type,
+					       .agent_version = "",
+					       .seq = ++a->store->numbers[SEQ_AGENT] };
 	set_current(&agent, in->svid);
 	set_renewed(&agent, NULL);
 	agent.can_reattest = in->can_reattest;
@@ -178,7 +173,7 @@ enum code apply_agent_attest(struct apply *a, struct err *err)
 }
 
 /* It presents what stands here: the record is as new as the agent. */
-static void activate(struct agent_row *agent)
+static void activate(struct agent_record *agent)
 {
 	agent->brought_back = false;
 	agent->serial = agent->new_serial;
@@ -190,7 +185,7 @@ static void activate(struct agent_row *agent)
 enum code apply_agent_renew(struct apply *a, struct err *err)
 {
 	const Pb__AgentRenew *in = a->command->agent_renew;
-	struct agent_row agent;
+	struct agent_record agent;
 	bool ok;
 
 	TRY(agent_in_force(a, in->id, &ok, &agent, err));
@@ -214,7 +209,7 @@ enum code apply_agent_renew(struct apply *a, struct err *err)
 enum code apply_agent_activate(struct apply *a, struct err *err)
 {
 	const Pb__AgentActivate *in = a->command->agent_activate;
-	struct agent_row agent;
+	struct agent_record agent;
 	bool ok;
 
 	TRY(agent_in_force(a, in->id, &ok, &agent, err));
@@ -237,7 +232,7 @@ static bool is_serial(const Pb__AgentSvid *svid, const char *serial)
 enum code apply_agent_replay(struct apply *a, struct err *err)
 {
 	const Pb__AgentReplay *in = a->command->agent_replay;
-	struct agent_row agent;
+	struct agent_record agent;
 	bool ok;
 
 	TRY(agent_in_force(a, in->id, &ok, &agent, err));
@@ -263,7 +258,7 @@ enum code apply_agent_replay(struct apply *a, struct err *err)
 enum code apply_agent_adopt(struct apply *a, struct err *err)
 {
 	const Pb__AgentAdopt *in = a->command->agent_adopt;
-	struct agent_row agent;
+	struct agent_record agent;
 	bool ok;
 
 	TRY(agent_in_force(a, in->id, &ok, &agent, err));
@@ -284,16 +279,14 @@ enum code apply_agent_adopt(struct apply *a, struct err *err)
 
 enum code agents_bring_back(struct store *store, uint64_t *n, struct err *err)
 {
-	struct agent_row agent = { 0 };
+	struct agent_record agent = { 0 };
 	bool row;
 
 	for (*n = 0;; *n += agent.brought_back) {
 		OWN_STRUCT(arena) arena = arena_new();
 		OWN_QUERY q = { 0 };
 
-		TRY(query_open(store->db, SQL_AGENT_ALL, &q, err));
-		query_int(&q, 1, (int64_t)agent.seq);
-		TRY(query_step(&q, &row, err));
+		TRY(query_first(store->db, SQL_AGENT_ALL, CELLS(INT(agent.seq)), &q, &row, err));
 		if (!row)
 			return CODE_OK;
 		agent_read(&q, arena, &agent);
@@ -306,7 +299,7 @@ enum code agents_bring_back(struct store *store, uint64_t *n, struct err *err)
 
 enum code apply_agent_ban(struct apply *a, struct err *err)
 {
-	struct agent_row agent;
+	struct agent_record agent;
 	bool ok;
 
 	TRY(agent_find(a, a->command->agent_ban->id, &ok, &agent, err));
@@ -346,14 +339,14 @@ static enum code token_entries(struct apply *a, const char *parent, struct buf *
 	}
 }
 
-static enum code agent_drop(struct apply *a, const struct agent_row *agent, struct err *err)
+static enum code agent_drop(struct apply *a, const struct agent_record *agent, struct err *err)
 {
 	OWN_BUF keys = { 0 };
 
 	TRY(row_drop(a->store, TABLE_AGENT, CELLS(TEXT(agent->id)), NULL, err));
 	TRY(row_drop(a->store, TABLE_AGENT_SELECTORS, CELLS(INT(agent->seq)), NULL, err));
 	a->out->changed = true;
-	if (strcmp(agent->type, "join_token") != 0)
+	if (strcmp(agent->attestation_type, "join_token") != 0)
 		return CODE_OK;
 	TRY(token_entries(a, agent->id, &keys, err));
 	for (size_t i = 0; i < keys.len / sizeof(int64_t); i++) {
@@ -367,7 +360,7 @@ static enum code agent_drop(struct apply *a, const struct agent_row *agent, stru
 
 enum code apply_agent_delete(struct apply *a, struct err *err)
 {
-	struct agent_row agent;
+	struct agent_record agent;
 	bool ok;
 
 	TRY(agent_find(a, a->command->agent_delete->id, &ok, &agent, err));
@@ -379,15 +372,15 @@ enum code apply_agent_delete(struct apply *a, struct err *err)
 enum code apply_agent_status(struct apply *a, struct err *err)
 {
 	const Pb__AgentStatus *in = a->command->agent_status;
-	struct agent_row agent;
+	struct agent_record agent;
 	bool ok;
 
 	TRY(agent_find(a, in->id, &ok, &agent, err));
 	if (!ok)
 		return CODE_OK;
-	if (in->agent_version[0] == '\0' || strcmp(agent.version, in->agent_version) == 0)
+	if (in->agent_version[0] == '\0' || strcmp(agent.agent_version, in->agent_version) == 0)
 		return CODE_OK;
-	agent.version = in->agent_version;
+	agent.agent_version = in->agent_version;
 	return agent_set(a, &agent, err);
 }
 
@@ -417,7 +410,7 @@ enum code apply_agent_prune(struct apply *a, struct err *err)
 
 	TRY(expired_agents(a, ids, limit, &a->out->count, err));
 	for (uint32_t i = 0; i < a->out->count; i++) {
-		struct agent_row agent;
+		struct agent_record agent;
 		bool found;
 
 		TRY(agent_get(a, ids[i], &found, &agent, err));
@@ -438,9 +431,7 @@ enum code apply_token_create(struct apply *a, struct err *err)
 	if (hash.len != 32)
 		return outcome_refuse(a, CODE_INVALID_ARGUMENT, "a join token needs a SHA-256 of 32 bytes, not of %zu",
 				      hash.len);
-	TRY(query_open(a->store->db, SQL_TOKEN_GET, &q, err));
-	query_blob(&q, 1, hash.data, hash.len);
-	TRY(query_step(&q, &found, err));
+	TRY(query_first(a->store->db, SQL_TOKEN_GET, CELLS(BLOB(hash)), &q, &found, err));
 	if (found)
 		return outcome_refuse(a, CODE_INTERNAL, "datastore-sql: UNIQUE constraint failed: join_tokens.token");
 	query_done(&q);

@@ -8,18 +8,7 @@
 
 enum code bundle_get(struct db *db, const char *td, struct arena *arena, Pb__Bundle **out, struct err *err)
 {
-	OWN_QUERY q = { 0 };
-	bool row;
-
-	*out = NULL;
-	TRY(query_open(db, SQL_BUNDLE_GET, &q, err));
-	query_text(&q, 1, td);
-	TRY(query_step(&q, &row, err));
-	if (!row)
-		return CODE_OK;
-	*out = message_unpack(&pb__bundle__descriptor, column_blob(&q, 3), arena);
-	return *out != NULL ? CODE_OK
-			    : err_set(err, CODE_DATA_LOSS, "the bundle of '%s' in '%s' is damaged", td, db->path);
+	return query_message(db, SQL_BUNDLE_GET, TEXT(td), &pb__bundle__descriptor, "the bundle of", arena, out, err);
 }
 
 enum code bundle_put(struct store *store, Pb__Bundle *bundle, struct err *err)
@@ -29,9 +18,7 @@ enum code bundle_put(struct store *store, Pb__Bundle *bundle, struct err *err)
 	OWN_QUERY q = { 0 };
 	struct span blob = message_pack_arena(bundle, store->arena);
 
-	TRY(query_open(store->db, SQL_BUNDLE_GET, &q, err));
-	query_text(&q, 1, bundle->trust_domain);
-	TRY(query_step(&q, &found, err));
+	TRY(query_first(store->db, SQL_BUNDLE_GET, CELLS(TEXT(bundle->trust_domain)), &q, &found, err));
 	seq = found ? (uint64_t)column_int(&q, 1) : ++store->numbers[SEQ_BUNDLE];
 	query_done(&q);
 	return row_replace(store, TABLE_BUNDLE,
@@ -238,9 +225,7 @@ static enum code federated_count(struct apply *a, const char *td, uint32_t *out,
 	OWN_QUERY q = { 0 };
 	bool row;
 
-	TRY(query_open(a->store->db, SQL_FEDERATES_COUNT, &q, err));
-	query_text(&q, 1, td);
-	TRY(query_step(&q, &row, err));
+	TRY(query_first(a->store->db, SQL_FEDERATES_COUNT, CELLS(TEXT(td)), &q, &row, err));
 	*out = (uint32_t)column_int(&q, 0);
 	return CODE_OK;
 }
@@ -251,10 +236,7 @@ static enum code federated_next(struct apply *a, const char *td, int64_t *key, s
 	OWN_QUERY q = { 0 };
 	bool row;
 
-	TRY(query_open(a->store->db, SQL_FEDERATES_NEXT, &q, err));
-	query_text(&q, 1, td);
-	query_int(&q, 2, *key);
-	TRY(query_step(&q, &row, err));
+	TRY(query_first(a->store->db, SQL_FEDERATES_NEXT, CELLS(TEXT(td), INT(*key)), &q, &row, err));
 	*key = row ? column_int(&q, 0) : 0;
 	return CODE_OK;
 }

@@ -11,21 +11,6 @@ enum {
 	JOIN_KEPT_MS = 24 * 3600 * 1000 /* join secrets, after their end */
 };
 
-static enum code cluster_id(struct apply *a, const char **id, uint64_t *epoch, struct err *err)
-{
-	OWN_QUERY q = { 0 };
-	bool row;
-
-	TRY(query_open(a->store->db, SQL_CLUSTER_GET, &q, err));
-	TRY(query_step(&q, &row, err));
-	if (!row)
-		return err_set(err, CODE_DATA_LOSS, "state database '%s' is damaged: the cluster record is missing",
-			       a->store->db->path);
-	*id = arena_strdup(a->arena, column_text(&q, 0));
-	*epoch = (uint64_t)column_int(&q, 1);
-	return CODE_OK;
-}
-
 static enum code member_write(struct apply *a, const Pb__Member *member, struct err *err)
 {
 	struct span blob = message_pack_arena(member, a->arena);
@@ -39,30 +24,32 @@ static enum code member_write(struct apply *a, const Pb__Member *member, struct 
 static enum code member_find(struct apply *a, bool (*each)(const Pb__Member *member, const Pb__Member *given),
 			     const Pb__Member *given, Pb__Member **out, struct err *err)
 {
-	OWN_QUERY q = { 0 };
-	bool row;
+	Pb__Member **members;
+	size_t n;
 
 	*out = NULL;
-	TRY(query_open(a->store->db, SQL_MEMBER_ALL, &q, err));
-	for (;;) {
-		Pb__Member *member;
-
-		TRY(query_step(&q, &row, err));
-		if (!row)
-			return CODE_OK;
-		member = message_unpack(&pb__member__descriptor, column_blob(&q, 1), a->arena);
-		if (member == NULL)
-			return err_set(err, CODE_DATA_LOSS, "a member record in '%s' is damaged", a->store->db->path);
-		if (each(member, given)) {
-			*out = member;
-			return CODE_OK;
-		}
-	}
+	TRY(members_read(a->store->db, a->arena, &members, &n, err));
+	for (size_t i = 0; i < n && *out == NULL; i++)
+		if (each(members[i], given))
+			*out = members[i];
+	return CODE_OK;
 }
 
 static bool same_id(const Pb__Member *member, const Pb__Member *given)
 {
 	return member->id == given->id;
+}
+
+/* *out is NULL if no present member has this id. */
+static enum code find_present(struct apply *a, uint64_t id, Pb__Member **out, struct err *err)
+{
+	Pb__Member given = PB__MEMBER__INIT;
+
+	given.id = id;
+	TRY(member_find(a, same_id, &given, out, err));
+	if (*out != NULL && (*out)->removed)
+		*out = NULL;
+	return CODE_OK;
 }
 
 static bool same_name(const Pb__Member *member, const Pb__Member *given)
@@ -106,13 +93,10 @@ enum code apply_cluster_found(struct apply *a, struct err *err)
 	if (in->member == NULL || in->cluster_id[0] == '\0')
 		return outcome_refuse(a, CODE_INVALID_ARGUMENT,
 				      "cannot bootstrap a cluster without a cluster ID and a first member");
-	TRY(cluster_id(a, &id, &epoch, err));
+	TRY(cluster_read(a->store->db, a->arena, &id, &epoch, err));
 	if (id[0] != '\0')
 		return outcome_refuse(a, CODE_ALREADY_EXISTS, "the cluster is already bootstrapped");
-	TRY(query_open(a->store->db, SQL_CLUSTER_SET, &q, err));
-	query_text(&q, 1, in->cluster_id);
-	query_int(&q, 2, 1);
-	TRY(query_step(&q, &row, err));
+	TRY(query_first(a->store->db, SQL_CLUSTER_SET, CELLS(TEXT(in->cluster_id), INT(1)), &q, &row, err));
 	query_done(&q);
 	member = *in->member;
 	member.id = ++a->store->numbers[SEQ_MEMBER];
@@ -139,8 +123,8 @@ enum code apply_member_put(struct apply *a, struct err *err)
 
 	if (in == NULL)
 		return outcome_refuse(a, CODE_INVALID_ARGUMENT, "missing member");
-	TRY(member_find(a, same_id, in, &known, err));
-	if (known == NULL || known->removed)
+	TRY(find_present(a, in->id, &known, err));
+	if (known == NULL)
 		return outcome_refuse(a, CODE_NOT_FOUND, "no member has ID %llu", (unsigned long long)in->id);
 	TRY(name_is_free(a, in, &ok, err));
 	if (!ok)
@@ -157,12 +141,12 @@ enum code apply_member_put(struct apply *a, struct err *err)
 
 enum code apply_member_remove(struct apply *a, struct err *err)
 {
-	Pb__Member given = PB__MEMBER__INIT, *member;
+	uint64_t id = a->command->member_remove->id;
+	Pb__Member *member;
 
-	given.id = a->command->member_remove->id;
-	TRY(member_find(a, same_id, &given, &member, err));
-	if (member == NULL || member->removed)
-		return outcome_refuse(a, CODE_NOT_FOUND, "no member has ID %llu", (unsigned long long)given.id);
+	TRY(find_present(a, id, &member, err));
+	if (member == NULL)
+		return outcome_refuse(a, CODE_NOT_FOUND, "no member has ID %llu", (unsigned long long)id);
 	member->removed = true;
 	member->lost = false; /* not its own to say */
 	return member_write(a, member, err);
@@ -171,23 +155,16 @@ enum code apply_member_remove(struct apply *a, struct err *err)
 /* How many are members, and how many of those are meant to vote. */
 static enum code count_members(struct apply *a, unsigned *members, unsigned *voters, struct err *err)
 {
-	OWN_QUERY q = { 0 };
-	bool row;
+	Pb__Member **all;
+	size_t n;
 
 	*members = *voters = 0;
-	TRY(query_open(a->store->db, SQL_MEMBER_ALL, &q, err));
-	for (;;) {
-		const Pb__Member *member;
-
-		TRY(query_step(&q, &row, err));
-		if (!row)
-			return CODE_OK;
-		member = message_unpack(&pb__member__descriptor, column_blob(&q, 1), a->arena);
-		if (member == NULL)
-			return err_set(err, CODE_DATA_LOSS, "a member record in '%s' is damaged", a->store->db->path);
-		*members += !member->removed;
-		*voters += member_should_vote(member);
+	TRY(members_read(a->store->db, a->arena, &all, &n, err));
+	for (size_t i = 0; i < n; i++) {
+		*members += !all[i]->removed;
+		*voters += member_should_vote(all[i]);
 	}
+	return CODE_OK;
 }
 
 static bool replaces(const Pb__Member *member, const Pb__Member *given)
@@ -211,13 +188,12 @@ static enum code forget_successor(struct apply *a, uint64_t id, struct err *err)
 enum code apply_member_role(struct apply *a, struct err *err)
 {
 	const Pb__MemberRole *in = a->command->member_role;
-	Pb__Member given = PB__MEMBER__INIT, *member;
+	Pb__Member *member;
 	unsigned members, voters;
 
-	given.id = in->id;
-	TRY(member_find(a, same_id, &given, &member, err));
-	if (member == NULL || member->removed)
-		return outcome_refuse(a, CODE_NOT_FOUND, "no member has ID %llu", (unsigned long long)given.id);
+	TRY(find_present(a, in->id, &member, err));
+	if (member == NULL)
+		return outcome_refuse(a, CODE_NOT_FOUND, "no member has ID %llu", (unsigned long long)in->id);
 	TRY(count_members(a, &members, &voters, err));
 	if (in->signer && member_should_vote(member) && voters <= 2)
 		return outcome_refuse(
@@ -232,18 +208,6 @@ enum code apply_member_role(struct apply *a, struct err *err)
 }
 
 /* --- the autopilot --- */
-
-/* *out is NULL if no present member has this id. */
-static enum code find_present(struct apply *a, uint64_t id, Pb__Member **out, struct err *err)
-{
-	Pb__Member given = PB__MEMBER__INIT;
-
-	given.id = id;
-	TRY(member_find(a, same_id, &given, out, err));
-	if (*out != NULL && (*out)->removed)
-		*out = NULL;
-	return CODE_OK;
-}
 
 static enum code plan_roles(struct apply *a, const Pb__MemberPlan *in, struct err *err)
 {

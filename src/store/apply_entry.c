@@ -47,9 +47,7 @@ enum code rights_by_entry(struct db *db, const char *spiffe_id, bool *admin, boo
 	OWN_QUERY q = { 0 };
 	bool row;
 
-	TRY(query_open(db, SQL_ENTRY_RIGHTS, &q, err));
-	query_text(&q, 1, spiffe_id);
-	TRY(query_step(&q, &row, err));
+	TRY(query_first(db, SQL_ENTRY_RIGHTS, CELLS(TEXT(spiffe_id)), &q, &row, err));
 	*admin = row && column_int(&q, 0) != 0;
 	*downstream = row && column_int(&q, 1) != 0;
 	return CODE_OK;
@@ -60,9 +58,7 @@ enum code parent_number(struct db *db, const char *id, int64_t *out, bool *named
 	OWN_QUERY q = { 0 };
 	bool row;
 
-	TRY(query_open(db, SQL_PARENT_BY_ID, &q, err));
-	query_text(&q, 1, id);
-	TRY(query_step(&q, &row, err));
+	TRY(query_first(db, SQL_PARENT_BY_ID, CELLS(TEXT(id)), &q, &row, err));
 	*out = row ? column_int(&q, 0) : 0;
 	*named = row && column_int(&q, 1) != 0;
 	return CODE_OK;
@@ -73,9 +69,7 @@ static enum code is_named(struct store *store, const char *id, bool *out, struct
 {
 	OWN_QUERY q = { 0 };
 
-	TRY(query_open(store->db, SQL_ENTRY_IS_NAMED, &q, err));
-	query_text(&q, 1, id);
-	return query_step(&q, out, err);
+	return query_first(store->db, SQL_ENTRY_IS_NAMED, CELLS(TEXT(id)), &q, out, err);
 }
 
 /* No agent watches the number of a new parent yet: those are told who have an entry with its ID. */
@@ -114,9 +108,7 @@ static enum code parent_release(struct store *store, int64_t n, struct err *err)
 	OWN_QUERY q = { 0 };
 	bool found;
 
-	TRY(query_open(store->db, SQL_PARENT_HAS_CHILD, &q, err));
-	query_int(&q, 1, n);
-	TRY(query_step(&q, &found, err));
+	TRY(query_first(store->db, SQL_PARENT_HAS_CHILD, CELLS(INT(n)), &q, &found, err));
 	return found ? CODE_OK : row_drop(store, TABLE_PARENT, CELLS(INT(n)), NULL, err);
 }
 
@@ -148,9 +140,7 @@ static enum code alias_file(struct store *store, int64_t key, const Pb__Entry *e
 		const char *text = selector_text(entry->selectors[i], store->arena);
 		bool row;
 
-		TRY(query_open(store->db, SQL_ALIAS_FILED, &q, err));
-		query_text(&q, 1, text);
-		TRY(query_step(&q, &row, err));
+		TRY(query_first(store->db, SQL_ALIAS_FILED, CELLS(TEXT(text)), &q, &row, err));
 		if (row && column_int(&q, 0) < fewest) {
 			fewest = column_int(&q, 0);
 			best = text;
@@ -165,9 +155,7 @@ static enum code alias_drop(struct store *store, int64_t key, bool *found, struc
 {
 	OWN_QUERY q = { 0 };
 
-	TRY(query_open(store->db, SQL_ALIAS_GET, &q, err));
-	query_int(&q, 1, key);
-	TRY(query_step(&q, found, err));
+	TRY(query_first(store->db, SQL_ALIAS_GET, CELLS(INT(key)), &q, found, err));
 	if (!*found)
 		return CODE_OK;
 	topics_add(&store->topics, topic_of(column_text(&q, 1)));
@@ -270,14 +258,7 @@ static enum code entry_decode(struct db *db, struct span blob, struct arena *are
 
 enum code entry_by_key(struct db *db, int64_t key, struct arena *arena, Pb__Entry **out, struct err *err)
 {
-	OWN_QUERY q = { 0 };
-	bool row;
-
-	*out = NULL;
-	TRY(query_open(db, SQL_ENTRY_GET, &q, err));
-	query_int(&q, 1, key);
-	TRY(query_step(&q, &row, err));
-	return row ? entry_decode(db, column_blob(&q, 8), arena, out, err) : CODE_OK;
+	return query_message(db, SQL_ENTRY_GET, INT(key), &pb__entry__descriptor, "an entry", arena, out, err);
 }
 
 /* Same SPIFFE ID, same parent, same set of selectors. The hash finds it, the sets decide. */
@@ -427,9 +408,8 @@ static enum code check_bundles(struct apply *a, const Pb__Entry *entry, bool *ok
 		OWN_QUERY q = { 0 };
 		bool row;
 
-		TRY(query_open(a->store->db, SQL_BUNDLE_VERSION, &q, err));
-		query_text(&q, 1, entry->federates_with[i]);
-		TRY(query_step(&q, &row, err));
+		TRY(query_first(a->store->db, SQL_BUNDLE_VERSION, CELLS(TEXT(entry->federates_with[i])), &q, &row,
+				err));
 		if (!row)
 			return outcome_refuse(a, CODE_INTERNAL, "unable to find federated bundle \"spiffe://%s\"",
 					      entry->federates_with[i]);

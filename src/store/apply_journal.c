@@ -10,19 +10,8 @@ enum { JOURNAL_MAX = 10 }; /* authorities of a kind: the oldest go */
 /* *out NULL: the node has none. */
 static enum code journal_get(struct apply *a, const char *node, Pb__Journal **out, struct err *err)
 {
-	OWN_QUERY q = { 0 };
-	bool row;
-
-	*out = NULL;
-	TRY(query_open(a->store->db, SQL_JOURNAL_GET, &q, err));
-	query_text(&q, 1, node);
-	TRY(query_step(&q, &row, err));
-	if (!row)
-		return CODE_OK;
-	*out = (Pb__Journal *)message_unpack(&pb__journal__descriptor, column_blob(&q, 1), a->arena);
-	if (*out == NULL)
-		return err_set(err, CODE_DATA_LOSS, "a CA journal in '%s' is damaged", a->store->db->path);
-	return CODE_OK;
+	return query_message(a->store->db, SQL_JOURNAL_GET, TEXT(node), &pb__journal__descriptor, "the CA journal of",
+			     a->arena, out, err);
 }
 
 static enum code journal_put(struct apply *a, const char *node, const Pb__Journal *journal, struct err *err)

@@ -51,16 +51,14 @@ static enum code forget_old(struct store *store, struct err *err)
 
 static enum code origin_read(struct store *store, uint64_t boot, Pb__Origin *out, bool *found, struct err *err)
 {
-	OWN_QUERY q = { 0 };
 	const Pb__Origin *origin;
 
-	TRY(query_open(store->db, SQL_ORIGIN_GET, &q, err));
-	query_int(&q, 1, (int64_t)boot);
-	TRY(query_step(&q, found, err));
+	TRY(query_message(store->db, SQL_ORIGIN_GET, INT(boot), &pb__origin__descriptor, "a deduplication record",
+			  store->arena, &origin, err));
+	*found = origin != NULL;
 	if (!*found)
 		return CODE_OK;
-	origin = message_unpack(&pb__origin__descriptor, column_blob(&q, 1), store->arena);
-	if (origin == NULL || origin->window.len != WINDOW_BYTES)
+	if (origin->window.len != WINDOW_BYTES)
 		return err_set(err, CODE_DATA_LOSS, "a deduplication record in '%s' is damaged", store->db->path);
 	*out = *origin;
 	return CODE_OK;

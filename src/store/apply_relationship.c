@@ -12,9 +12,7 @@ static enum code relationship_get(struct apply *a, const char *td, Pb__Federatio
 	bool row;
 
 	*out = NULL;
-	TRY(query_open(a->store->db, SQL_RELATIONSHIP_GET, &q, err));
-	query_text(&q, 1, td);
-	TRY(query_step(&q, &row, err));
+	TRY(query_first(a->store->db, SQL_RELATIONSHIP_GET, CELLS(TEXT(td)), &q, &row, err));
 	if (!row)
 		return CODE_OK;
 	*seq = (uint64_t)column_int(&q, 1);

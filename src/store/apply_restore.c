@@ -96,9 +96,7 @@ static enum code drop_entries(struct restoring *r, struct err *err)
 		int64_t key;
 		bool row;
 
-		TRY(query_open(store->db, SQL_ENTRY_ALL, &q, err));
-		query_int(&q, 1, (int64_t)seq);
-		TRY(query_step(&q, &row, err));
+		TRY(query_first(store->db, SQL_ENTRY_ALL, CELLS(INT(seq)), &q, &row, err));
 		if (!row)
 			return CODE_OK;
 		seq = (uint64_t)column_int(&q, 0);
@@ -127,9 +125,7 @@ static enum code drop_by_td(struct restoring *r, enum sql sql, enum table table,
 		const char *td;
 		bool row;
 
-		TRY(query_open(store->db, sql, &q, err));
-		query_int(&q, 1, (int64_t)seq);
-		TRY(query_step(&q, &row, err));
+		TRY(query_first(store->db, sql, CELLS(INT(seq)), &q, &row, err));
 		if (!row)
 			return CODE_OK;
 		seq = (uint64_t)column_int(&q, 0);
@@ -183,9 +179,7 @@ static enum code bring_bundle(struct restoring *r, Pb__Bundle *bundle, struct sp
 	if (is_own(r, bundle->trust_domain))
 		return CODE_OK;
 	r->out->bundles++;
-	TRY(query_open(store->db, SQL_BUNDLE_GET, &q, err));
-	query_text(&q, 1, bundle->trust_domain);
-	TRY(query_step(&q, &row, err));
+	TRY(query_first(store->db, SQL_BUNDLE_GET, CELLS(TEXT(bundle->trust_domain)), &q, &row, err));
 	if (row && same(column_blob(&q, 3), bytes))
 		return CODE_OK;
 	query_done(&q);
@@ -202,9 +196,7 @@ static enum code bring_relationship(struct restoring *r, Pb__FederationRelations
 	bool row;
 
 	r->out->relationships++;
-	TRY(query_open(store->db, SQL_RELATIONSHIP_GET, &q, err));
-	query_text(&q, 1, relationship->trust_domain);
-	TRY(query_step(&q, &row, err));
+	TRY(query_first(store->db, SQL_RELATIONSHIP_GET, CELLS(TEXT(relationship->trust_domain)), &q, &row, err));
 	if (row && same(column_blob(&q, 2), bytes))
 		return CODE_OK;
 	seq = row ? (uint64_t)column_int(&q, 1) : ++store->numbers[SEQ_RELATIONSHIP];

@@ -28,21 +28,14 @@ static void drop_unknown(ProtobufCMessage *message)
 	message->unknown_fields = NULL;
 	for (unsigned i = 0; i < type->n_fields; i++) {
 		const ProtobufCFieldDescriptor *field = &type->fields[i];
-		char *at = (char *)message + field->offset;
+		size_t n;
 
-		if (field->type != PROTOBUF_C_TYPE_MESSAGE)
+		if (field->type != PROTOBUF_C_TYPE_MESSAGE ||
+		    ((field->flags & PROTOBUF_C_FIELD_FLAG_ONEOF) &&
+		     *(uint32_t *)((char *)message + field->quantifier_offset) != field->id))
 			continue;
-		if (field->label == PROTOBUF_C_LABEL_REPEATED) {
-			size_t n = *(size_t *)((char *)message + field->quantifier_offset);
-			ProtobufCMessage **items = *(ProtobufCMessage ***)at;
-
-			for (size_t k = 0; k < n; k++)
-				drop_unknown(items[k]);
-		} else if ((field->flags & PROTOBUF_C_FIELD_FLAG_ONEOF) == 0 ||
-			   *(uint32_t *)((char *)message + field->quantifier_offset) == field->id) {
-			if (*(ProtobufCMessage **)at != NULL)
-				drop_unknown(*(ProtobufCMessage **)at);
-		}
+		for (ProtobufCMessage **item = field_items(message, field, &n); n > 0; n--)
+			drop_unknown(*item++);
 	}
 }
 
@@ -98,7 +91,7 @@ bool message_next(struct span *at, uint32_t number, struct span *value)
 	return false;
 }
 
-static bool two_strings(struct span message, struct span *one, struct span *two)
+bool pair_peek(struct span message, struct span *one, struct span *two)
 {
 	struct pb_wire_field field;
 
@@ -114,11 +107,6 @@ static bool two_strings(struct span message, struct span *one, struct span *two)
 	return true;
 }
 
-bool selector_peek(struct span selector, struct span *type, struct span *value)
-{
-	return two_strings(selector, type, value);
-}
-
 bool entry_peek(struct span blob, struct entry_peek *out)
 {
 	struct pb_wire_field field;
@@ -132,11 +120,11 @@ bool entry_peek(struct span blob, struct entry_peek *out)
 			out->id = field.bytes;
 			break;
 		case 2:
-			if (!two_strings(field.bytes, &out->spiffe_td, &out->spiffe_path))
+			if (!pair_peek(field.bytes, &out->spiffe_td, &out->spiffe_path))
 				return false;
 			break;
 		case 3:
-			if (!two_strings(field.bytes, &out->parent_td, &out->parent_path))
+			if (!pair_peek(field.bytes, &out->parent_td, &out->parent_path))
 				return false;
 			break;
 		case 7:
@@ -144,9 +132,6 @@ bool entry_peek(struct span blob, struct entry_peek *out)
 			break;
 		case 8:
 			out->downstream = field.varint != 0;
-			break;
-		case 9:
-			out->expires_at = (int64_t)field.varint;
 			break;
 		case 11:
 			out->revision = (int64_t)field.varint;
@@ -164,12 +149,16 @@ bool entry_peek(struct span blob, struct entry_peek *out)
 	return true;
 }
 
+int selector_compare(const Pb__Selector *a, const Pb__Selector *b)
+{
+	int types = strcmp(a->type, b->type);
+
+	return types != 0 ? types : strcmp(a->value, b->value);
+}
+
 static int compare_selectors(const void *left, const void *right)
 {
-	const Pb__Selector *const *a = left, *const *b = right;
-	int types = strcmp((*a)->type, (*b)->type);
-
-	return types != 0 ? types : strcmp((*a)->value, (*b)->value);
+	return selector_compare(*(const Pb__Selector *const *)left, *(const Pb__Selector *const *)right);
 }
 
 void selectors_sort(Pb__Selector **selectors, size_t n)
@@ -242,7 +231,7 @@ bool selectors_match(struct span message, uint32_t field, const struct selector_
 
 	while (message_next(&message, field, &item)) {
 		n++;
-		if (selector_peek(item, &type, &value) && set_has_selector(filter, type, value))
+		if (pair_peek(item, &type, &value) && set_has_selector(filter, type, value))
 			hits++;
 	}
 	return behaviour_holds(behaviour, n, filter->n, hits);

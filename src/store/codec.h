@@ -30,16 +30,17 @@ void *message_copy(const void *message, struct arena *arena);
  * did not write. */
 struct entry_peek {
 	struct span id, spiffe_td, spiffe_path, parent_td, parent_path, hint;
-	int64_t revision, created_at, expires_at;
+	int64_t revision, created_at;
 	bool admin, downstream;
 };
 bool entry_peek(struct span blob, struct entry_peek *out);
 
 /* The values of a repeated field of an encoded message, one by one: `at` begins as the whole message. */
 bool message_next(struct span *at, uint32_t field, struct span *value);
-bool selector_peek(struct span selector, struct span *type, struct span *value);
+bool pair_peek(struct span message, struct span *one, struct span *two); /* the strings of a Selector or a SPIFFEID */
 
 /* Sets of selectors. Order: type, then value, bytewise. */
+int selector_compare(const Pb__Selector *a, const Pb__Selector *b);
 void selectors_sort(Pb__Selector **selectors, size_t n);
 /* Sorted and without duplicates, in the arena. */
 size_t selectors_set(Pb__Selector *const *selectors, size_t n, struct arena *arena, Pb__Selector ***out);

@@ -61,12 +61,9 @@ static enum code read_triple(struct db *db, struct arena *arena, struct store_po
 	OWN_QUERY conf = { 0 };
 	bool row;
 
-	TRY(query_open(db, SQL_META_GET, &meta, err));
-	TRY(query_step(&meta, &row, err));
-	if (row) {
-		TRY(query_open(db, SQL_CONF_GET, &conf, err));
-		TRY(query_step(&conf, &row, err));
-	}
+	TRY(query_first(db, SQL_META_GET, NULL, &meta, &row, err));
+	if (row)
+		TRY(query_first(db, SQL_CONF_GET, NULL, &conf, &row, err));
 	if (!row)
 		return err_set(err, CODE_DATA_LOSS,
 			       "state database '%s' is damaged: the applied index or the Raft configuration is missing",

@@ -40,9 +40,7 @@ static enum code count_get(struct store *store, const char *caller, int64_t *out
 	OWN_QUERY q = { 0 };
 	bool row;
 
-	TRY(query_open(store->db, SQL_REQUEST_COUNT_GET, &q, err));
-	query_text(&q, 1, caller);
-	TRY(query_step(&q, &row, err));
+	TRY(query_first(store->db, SQL_REQUEST_COUNT_GET, CELLS(TEXT(caller)), &q, &row, err));
 	*out = row ? column_int(&q, 1) : 0;
 	return CODE_OK;
 }
@@ -212,10 +210,8 @@ static enum code expired_next(struct store *store, bool *found, const char **cal
 {
 	OWN_QUERY q = { 0 };
 
-	TRY(query_open(store->db, SQL_REQUEST_EXPIRED, &q, err));
-	query_int(&q, 1, store->now_ms - REQUEST_TTL_MS);
-	query_int(&q, 2, 1);
-	TRY(query_step(&q, found, err));
+	TRY(query_first(store->db, SQL_REQUEST_EXPIRED, CELLS(INT(store->now_ms - REQUEST_TTL_MS), INT(1)), &q, found,
+			err));
 	if (!*found)
 		return CODE_OK;
 	*caller = arena_strdup(store->arena, column_text(&q, 0));

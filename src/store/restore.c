@@ -13,10 +13,8 @@ static enum code set_cluster(struct store *store, const struct restore_place *pl
 	OWN_QUERY q = { 0 };
 	bool row;
 
-	TRY(query_open(store->db, SQL_CLUSTER_SET, &q, err));
-	query_text(&q, 1, place->cluster_id);
-	query_int(&q, 2, (int64_t)place->epoch);
-	return query_step(&q, &row, err);
+	return query_first(store->db, SQL_CLUSTER_SET, CELLS(TEXT(place->cluster_id), INT(place->epoch)), &q, &row,
+			   err);
 }
 
 static enum code member_put(struct store *store, const Pb__Member *member, struct err *err)
@@ -43,29 +41,15 @@ struct recovery {
 static enum code remove_others(struct store *store, const struct recovery *r, struct err *err)
 {
 	OWN_STRUCT(arena) arena = arena_new();
-	Pb__Member *members[256];
-	size_t n = 0;
-	OWN_QUERY q = { 0 };
-	bool row;
+	Pb__Member **members;
+	size_t n;
 
-	TRY(query_open(store->db, SQL_MEMBER_ALL, &q, err));
-	for (;;) {
-		Pb__Member *member;
-
-		TRY(query_step(&q, &row, err));
-		if (!row)
-			break;
-		member = message_unpack(&pb__member__descriptor, column_blob(&q, 1), arena);
-		if (member == NULL)
-			return err_set(err, CODE_DATA_LOSS, "a member record in '%s' is damaged", store->db->path);
-		if (!member->removed && (member->id != r->place->member || !member_should_vote(member)) &&
-		    n < sizeof members / sizeof members[0])
-			members[n++] = member;
-	}
-	query_done(&q);
+	TRY(members_read(store->db, arena, &members, &n, err));
 	for (size_t i = 0; i < n; i++) {
 		bool self = members[i]->id == r->place->member;
 
+		if (members[i]->removed || (self && member_should_vote(members[i])))
+			continue;
 		members[i]->removed = members[i]->lost = !self;
 		members[i]->signer &= !self; /* the survivor votes, whatever it was */
 		members[i]->spare &= !self;

@@ -10,25 +10,25 @@
 
 static const struct {
 	const char *name;
-	int n_key, n_cells;
+	int n_cells;
 	enum sql put;      /* get and drop follow */
 	enum number count; /* 0: not counted */
 } tables[TABLE_COUNT] = {
-	[TABLE_PARENT] = { "parent", 1, 3, SQL_PARENT_PUT },
-	[TABLE_ENTRY] = { "entry", 1, 9, SQL_ENTRY_PUT, N_ENTRIES },
-	[TABLE_ALIAS] = { "alias", 1, 2, SQL_ALIAS_PUT },
-	[TABLE_FEDERATES] = { "federates", 2, 2, SQL_FEDERATES_PUT },
-	[TABLE_AGENT] = { "agent", 1, 12, SQL_AGENT_PUT, N_AGENTS },
-	[TABLE_AGENT_SELECTORS] = { "agent_selectors", 1, 2, SQL_AGENT_SELECTORS_PUT },
-	[TABLE_TOKEN] = { "token", 1, 2, SQL_TOKEN_PUT },
-	[TABLE_BUNDLE] = { "bundle", 1, 4, SQL_BUNDLE_PUT, N_BUNDLES },
-	[TABLE_RELATIONSHIP] = { "relationship", 1, 3, SQL_RELATIONSHIP_PUT },
-	[TABLE_JOURNAL] = { "journal", 1, 2, SQL_JOURNAL_PUT },
-	[TABLE_REQUEST] = { "request", 3, 6, SQL_REQUEST_PUT, N_REQUESTS },
-	[TABLE_REQUEST_COUNT] = { "request_count", 1, 2, SQL_REQUEST_COUNT_PUT },
-	[TABLE_MEMBER] = { "member", 1, 2, SQL_MEMBER_PUT },
-	[TABLE_JOIN] = { "join_secret", 1, 2, SQL_JOIN_PUT },
-	[TABLE_ORIGIN] = { "origin", 1, 2, SQL_ORIGIN_PUT },
+	[TABLE_PARENT] = { "parent", 3, SQL_PARENT_PUT },
+	[TABLE_ENTRY] = { "entry", 9, SQL_ENTRY_PUT, N_ENTRIES },
+	[TABLE_ALIAS] = { "alias", 2, SQL_ALIAS_PUT },
+	[TABLE_FEDERATES] = { "federates", 2, SQL_FEDERATES_PUT },
+	[TABLE_AGENT] = { "agent", 12, SQL_AGENT_PUT, N_AGENTS },
+	[TABLE_AGENT_SELECTORS] = { "agent_selectors", 2, SQL_AGENT_SELECTORS_PUT },
+	[TABLE_TOKEN] = { "token", 2, SQL_TOKEN_PUT },
+	[TABLE_BUNDLE] = { "bundle", 4, SQL_BUNDLE_PUT, N_BUNDLES },
+	[TABLE_RELATIONSHIP] = { "relationship", 3, SQL_RELATIONSHIP_PUT },
+	[TABLE_JOURNAL] = { "journal", 2, SQL_JOURNAL_PUT },
+	[TABLE_REQUEST] = { "request", 6, SQL_REQUEST_PUT, N_REQUESTS },
+	[TABLE_REQUEST_COUNT] = { "request_count", 2, SQL_REQUEST_COUNT_PUT },
+	[TABLE_MEMBER] = { "member", 2, SQL_MEMBER_PUT },
+	[TABLE_JOIN] = { "join_secret", 2, SQL_JOIN_PUT },
+	[TABLE_ORIGIN] = { "origin", 2, SQL_ORIGIN_PUT },
 };
 
 void digest_move(uint64_t sum[4], const uint8_t hash[32], bool add)
@@ -127,9 +127,9 @@ void digest_numbers(struct store *store, uint64_t sum[4], const uint64_t numbers
 	row_end(store, sum, add);
 }
 
-static void bind(struct query *q, const struct cell *cells, int n)
+void query_bind(struct query *q, const struct cell *cells)
 {
-	for (int i = 0; i < n; i++) {
+	for (int i = 0, n = sqlite3_bind_parameter_count(q->statement); i < n; i++) {
 		if (cells[i].kind == CELL_INT)
 			query_int(q, i + 1, cells[i].number);
 		else if (cells[i].kind == CELL_TEXT)
@@ -137,6 +137,33 @@ static void bind(struct query *q, const struct cell *cells, int n)
 		else
 			query_blob(q, i + 1, cells[i].data, cells[i].len);
 	}
+}
+
+enum code query_first(struct db *db, enum sql sql, const struct cell *cells, struct query *q, bool *row,
+		      struct err *err)
+{
+	TRY(query_open(db, sql, q, err));
+	query_bind(q, cells);
+	return query_step(q, row, err);
+}
+
+enum code query_message(struct db *db, enum sql sql, struct cell key, const ProtobufCMessageDescriptor *type,
+			const char *what, struct arena *arena, void *out, struct err *err)
+{
+	OWN_QUERY q = { 0 };
+	void *message = NULL;
+	bool row;
+
+	TRY(query_first(db, sql, &key, &q, &row, err));
+	if (row)
+		message = message_unpack(type, column_blob(&q, sqlite3_column_count(q.statement) - 1), arena);
+	if (row && message == NULL)
+		return err_set(err, CODE_DATA_LOSS, "%s in '%s' is damaged",
+			       key.kind == CELL_TEXT ? arena_printf(arena, "%s '%s'", what, (const char *)key.data)
+						     : what,
+			       db->path);
+	memcpy(out, &message, sizeof message);
+	return CODE_OK;
 }
 
 /* Whom a row concerns that comes or goes. An agent's selectors never change without its record. */
@@ -157,9 +184,7 @@ enum code row_put(struct store *store, enum table table, const struct cell *cell
 
 	if (fault_at("store.row"))
 		return err_set(err, CODE_INTERNAL, "cannot write '%s': fault injected", store->db->path);
-	TRY(query_open(store->db, tables[table].put, &q, err));
-	bind(&q, cells, tables[table].n_cells);
-	TRY(query_step(&q, &row, err));
+	TRY(query_first(store->db, tables[table].put, cells, &q, &row, err));
 	digest_cells(store, table, cells);
 	note_topic(store, table, cells);
 	if (tables[table].count != 0)
@@ -172,9 +197,7 @@ static enum code row_forget(struct store *store, enum table table, const struct 
 {
 	OWN_QUERY q = { 0 };
 
-	TRY(query_open(store->db, tables[table].put + 1, &q, err));
-	bind(&q, key, tables[table].n_key);
-	TRY(query_step(&q, found, err));
+	TRY(query_first(store->db, tables[table].put + 1, key, &q, found, err));
 	if (*found)
 		digest_row(store, table, &q, store->digest, false);
 	return CODE_OK;
@@ -192,9 +215,7 @@ enum code row_drop(struct store *store, enum table table, const struct cell *key
 		return CODE_OK;
 	if (fault_at("store.row"))
 		return err_set(err, CODE_INTERNAL, "cannot write '%s': fault injected", store->db->path);
-	TRY(query_open(store->db, tables[table].put + 2, &q, err));
-	bind(&q, key, tables[table].n_key);
-	TRY(query_step(&q, &row, err));
+	TRY(query_first(store->db, tables[table].put + 2, key, &q, &row, err));
 	note_topic(store, table, key);
 	if (tables[table].count != 0)
 		store->numbers[tables[table].count]--;

@@ -85,12 +85,9 @@ static enum code put_head(struct writer *w, const struct snapshot_taker *taker, 
 	struct span digest;
 	bool row;
 
-	TRY(query_open(w->db, SQL_META_GET, &meta, err));
-	TRY(query_step(&meta, &row, err));
-	if (row) {
-		TRY(query_open(w->db, SQL_CLUSTER_GET, &cluster, err));
-		TRY(query_step(&cluster, &row, err));
-	}
+	TRY(query_first(w->db, SQL_META_GET, NULL, &meta, &row, err));
+	if (row)
+		TRY(query_first(w->db, SQL_CLUSTER_GET, NULL, &cluster, &row, err));
 	if (!row)
 		return err_set(err, CODE_DATA_LOSS,
 			       "state database '%s' is damaged: the applied index or the cluster record is missing",
@@ -203,9 +200,7 @@ static enum code put_agent(struct writer *w, const struct query *q, struct err *
 	agent.can_reattest = (column_int(q, 10) & AGENT_CAN_REATTEST) != 0;
 	agent.brought_back = (column_int(q, 10) & AGENT_BROUGHT_BACK) != 0;
 	agent.incarnation = (uint64_t)column_int(q, 11);
-	TRY(query_open(w->db, SQL_AGENT_SELECTORS_GET, &selectors, err));
-	query_int(&selectors, 1, column_int(q, 1));
-	TRY(query_step(&selectors, &row, err));
+	TRY(query_first(w->db, SQL_AGENT_SELECTORS_GET, CELLS(INT(column_int(q, 1))), &selectors, &row, err));
 	if (row) {
 		match = message_unpack(&pb__selector_match__descriptor, column_blob(&selectors, 1), arena);
 		if (match == NULL)

@@ -74,6 +74,16 @@ struct cell {
 #define BLOB(value) ((struct cell){ CELL_BLOB, 0, (value).data, (value).len })
 #define CELLS(...) ((const struct cell[]){ __VA_ARGS__ })
 
+/* Binds one cell to each parameter of the statement. */
+void query_bind(struct query *q, const struct cell *cells);
+/* Opens the statement, binds the cells (NULL if it has no parameters) and steps once. *row: there is a row. */
+enum code query_first(struct db *db, enum sql sql, const struct cell *cells, struct query *q, bool *row,
+		      struct err *err);
+/* Decodes the last column of the row with this key into *out, which is NULL if there is no such row. `what` names the
+ * message if it is damaged, and is followed by the key if that is a text. */
+enum code query_message(struct db *db, enum sql sql, struct cell key, const ProtobufCMessageDescriptor *type,
+			const char *what, struct arena *arena, void *out, struct err *err);
+
 /* A row that is not there yet; there already is our mistake or a damaged file: an error. */
 enum code row_put(struct store *store, enum table table, const struct cell *cells, struct err *err);
 /* *found (may be NULL): whether there was one. */
@@ -146,7 +156,16 @@ const char *selector_text(const Pb__Selector *selector, struct arena *arena); /*
 enum code join_read(struct db *db, struct span hash, struct arena *arena, Pb__Join **out, struct err *err); /* NULL: none */
 enum code rights_by_entry(struct db *db, const char *spiffe_id, bool *admin, bool *downstream, struct err *err);
 
+/* view_cluster and view_members (store/view.h), also for the writer's connection. */
+enum code cluster_read(struct db *db, struct arena *arena, const char **id, uint64_t *epoch, struct err *err);
+enum code members_read(struct db *db, struct arena *arena, Pb__Member ***out, size_t *n, struct err *err);
+
 enum { AGENT_CAN_REATTEST = 1, AGENT_BROUGHT_BACK = 2 }; /* bits of the column `can_reattest` */
+
+/* Reads a row of `agent` (apply_agent.c). The strings are copied into the arena; if the arena is NULL, they
+ * live until the query's next step. */
+struct agent_record;
+void agent_read(const struct query *q, struct arena *arena, struct agent_record *out);
 
 /* Agents (apply_agent.c): marks all that are not banned as brought back from a copy, which is older than they are. Within a batch. */
 enum code agents_bring_back(struct store *store, uint64_t *n, struct err *err);

@@ -62,8 +62,7 @@ static enum code meta_read(struct store *store, struct err *err)
 	struct span digest;
 	bool row;
 
-	TRY(query_open(store->db, SQL_META_GET, &q, err));
-	TRY(query_step(&q, &row, err));
+	TRY(query_first(store->db, SQL_META_GET, NULL, &q, &row, err));
 	if (!row)
 		return err_set(err, CODE_DATA_LOSS, "state database '%s' is damaged: the applied index is missing",
 			       store->db->path);
@@ -251,10 +250,7 @@ static enum code conf_write(struct store *store, uint64_t index, struct span con
 	OWN_QUERY q = { 0 };
 	bool row;
 
-	TRY(query_open(store->db, SQL_CONF_SET, &q, err));
-	query_int(&q, 1, (int64_t)index);
-	query_blob(&q, 2, conf.data, conf.len);
-	return query_step(&q, &row, err);
+	return query_first(store->db, SQL_CONF_SET, CELLS(INT(index), BLOB(conf)), &q, &row, err);
 }
 
 enum code store_position(struct store *store, struct arena *arena, struct store_position *out, struct err *err)
@@ -263,8 +259,7 @@ enum code store_position(struct store *store, struct arena *arena, struct store_
 	struct span conf;
 	bool row;
 
-	TRY(query_open(store->db, SQL_CONF_GET, &q, err));
-	TRY(query_step(&q, &row, err));
+	TRY(query_first(store->db, SQL_CONF_GET, NULL, &q, &row, err));
 	if (!row)
 		return err_set(err, CODE_DATA_LOSS, "state database '%s' is damaged: the Raft configuration is missing",
 			       store->db->path);
@@ -326,8 +321,7 @@ static enum code end_batch(struct store *store, struct err *err)
 	if (fault_at("store.commit"))
 		return err_set(err, CODE_INTERNAL, "cannot commit to '%s': fault injected", store->db->path);
 	topics_announce(&store->topics);
-	TRY(query_open(store->db, SQL_COMMIT, &q, err));
-	TRY(query_step(&q, &row, err));
+	TRY(query_first(store->db, SQL_COMMIT, NULL, &q, &row, err));
 	if (fault_at("store.committed")) /* durable, and nobody has been told */
 		return err_set(err, CODE_INTERNAL, "cannot continue after a commit to '%s': fault injected",
 			       store->db->path);
@@ -346,8 +340,7 @@ static enum code begin_batch(struct store *store, struct err *err)
 	if (fault_at("store.begin"))
 		return err_set(err, CODE_INTERNAL, "cannot begin a transaction on '%s': fault injected",
 			       store->db->path);
-	TRY(query_open(store->db, SQL_BEGIN, &q, err));
-	return query_step(&q, &row, err);
+	return query_first(store->db, SQL_BEGIN, NULL, &q, &row, err);
 }
 
 /* Everything of one log entry, in the transaction that is open. */

@@ -36,8 +36,7 @@ static enum code begin_transaction(struct view *view, struct err *err)
 {
 	bool row;
 
-	TRY(query_open(view->db, SQL_VIEW, &view->meta, err));
-	TRY(query_step(&view->meta, &row, err));
+	TRY(query_first(view->db, SQL_VIEW, NULL, &view->meta, &row, err));
 	return row ? CODE_OK
 		   : err_set(err, CODE_DATA_LOSS, "state database '%s' is damaged: the applied index is missing",
 			     view->db->path);
@@ -133,18 +132,11 @@ enum code entry_row_fill(struct view *view, uint64_t seq, struct span blob, stru
 
 enum code view_entry(struct view *view, const char *id, struct arena *arena, Pb__Entry **out, struct err *err)
 {
-	OWN_QUERY q = { 0 };
-	bool row;
 	Pb__Entry *entry;
 
-	TRY(query_open(view->db, SQL_ENTRY_BY_ID, &q, err));
-	query_text(&q, 1, id);
-	TRY(query_step(&q, &row, err));
-	if (!row)
-		return err_set(err, CODE_NOT_FOUND, "entry not found");
-	entry = message_unpack(&pb__entry__descriptor, column_blob(&q, 2), arena);
+	TRY(query_message(view->db, SQL_ENTRY_BY_ID, TEXT(id), &pb__entry__descriptor, "entry", arena, &entry, err));
 	if (entry == NULL)
-		return err_set(err, CODE_DATA_LOSS, "entry '%s' in '%s' is damaged", id, view->db->path);
+		return err_set(err, CODE_NOT_FOUND, "entry not found");
 	*out = entry;
 	return CODE_OK;
 }
@@ -203,18 +195,26 @@ struct matcher {
 	struct string_set federates_with;
 };
 
+enum code entry_filter_check(const struct entry_filter *filter, struct err *err)
+{
+	if (filter->selectors != NULL && !known_behaviour((int)filter->selectors->match))
+		return unhandled("selectors ", (int)filter->selectors->match, err);
+	if (filter->federates_with != NULL && !known_behaviour((int)filter->federates_with->match))
+		return unhandled("federates with ", (int)filter->federates_with->match, err);
+	return CODE_OK;
+}
+
 static enum code matcher_prepare(const struct entry_filter *filter, struct arena *arena, struct matcher *out,
 				 struct err *err)
 {
 	const Pb__FederatesWithMatch *federates = filter->federates_with;
 
+	TRY(entry_filter_check(filter, err));
 	*out = (struct matcher){ .filter = filter };
 	if (filter->selectors != NULL)
 		TRY(match_prepare(filter->selectors, "selectors ", arena, &out->selectors, err));
 	if (federates == NULL)
 		return CODE_OK;
-	if (!known_behaviour((int)federates->match))
-		return unhandled("federates with ", (int)federates->match, err);
 	out->federates_with.items =
 		arena_memdup(arena, federates->trust_domains, federates->n_trust_domains * sizeof(const char *));
 	out->federates_with.n = strings_sort_unique(out->federates_with.items, federates->n_trust_domains);

@@ -45,6 +45,9 @@ struct entry_filter { /* all NULL/0: every entry. ANDed */
 	bool downstream;                              /* true: only those; false: any */
 };
 
+/* INTERNAL, with SPIRE's text: the filter has an unknown match behavior. */
+enum code entry_filter_check(const struct entry_filter *filter, struct err *err);
+
 enum code view_entry(struct view *view, const char *id, struct arena *arena, Pb__Entry **out, struct err *err);
 /* Matching entries above `after` in order of creation, `limit` of them (0: all). */
 enum code view_entries(struct view *view, const struct entry_filter *filter, uint64_t after, size_t limit,

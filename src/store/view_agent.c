@@ -5,41 +5,15 @@
 
 #include <string.h>
 
-static void record_read(const struct query *q, struct agent_record *out)
-{
-	*out = (struct agent_record){
-		.id = column_text(q, 0),
-		.seq = (uint64_t)column_int(q, 1),
-		.attestation_type = column_text(q, 2),
-		.agent_version = column_text(q, 3),
-		.serial = column_text(q, 4),
-		.not_before = column_int(q, 5),
-		.not_after = column_int(q, 6),
-		.new_serial = column_text(q, 7),
-		.new_not_before = column_int(q, 8),
-		.new_not_after = column_int(q, 9),
-		.can_reattest = (column_int(q, 10) & AGENT_CAN_REATTEST) != 0,
-		.brought_back = (column_int(q, 10) & AGENT_BROUGHT_BACK) != 0,
-		.incarnation = (uint64_t)column_int(q, 11),
-	};
-}
-
 enum code view_agent(struct view *view, const char *id, struct arena *arena, struct agent_record *out, struct err *err)
 {
 	OWN_QUERY q = { 0 };
 	bool row;
 
-	TRY(query_open(view->db, SQL_AGENT_GET, &q, err));
-	query_text(&q, 1, id);
-	TRY(query_step(&q, &row, err));
+	TRY(query_first(view->db, SQL_AGENT_GET, CELLS(TEXT(id)), &q, &row, err));
 	if (!row)
 		return err_set(err, CODE_NOT_FOUND, "agent not found");
-	record_read(&q, out);
-	out->id = arena_strdup(arena, out->id);
-	out->attestation_type = arena_strdup(arena, out->attestation_type);
-	out->agent_version = arena_strdup(arena, out->agent_version);
-	out->serial = arena_strdup(arena, out->serial);
-	out->new_serial = arena_strdup(arena, out->new_serial);
+	agent_read(&q, arena, out);
 	return CODE_OK;
 }
 
@@ -47,9 +21,7 @@ static enum code selectors_read(struct view *view, uint64_t agent, struct query 
 {
 	bool row;
 
-	TRY(query_open(view->db, SQL_AGENT_SELECTORS_GET, q, err));
-	query_int(q, 1, (int64_t)agent);
-	TRY(query_step(q, &row, err));
+	TRY(query_first(view->db, SQL_AGENT_SELECTORS_GET, CELLS(INT(agent)), q, &row, err));
 	*list = row ? column_blob(q, 1) : (struct span){ 0 };
 	return CODE_OK;
 }
@@ -62,9 +34,7 @@ enum code view_agent_selectors(struct view *view, const char *id, struct arena *
 	struct span list;
 	bool row;
 
-	TRY(query_open(view->db, SQL_AGENT_GET, &agent, err));
-	query_text(&agent, 1, id);
-	TRY(query_step(&agent, &row, err));
+	TRY(query_first(view->db, SQL_AGENT_GET, CELLS(TEXT(id)), &agent, &row, err));
 	if (!row)
 		return err_set(err, CODE_NOT_FOUND, "agent not found");
 	TRY(selectors_read(view, (uint64_t)column_int(&agent, 1), &q, &list, err));
@@ -128,7 +98,7 @@ enum code view_agents(struct view *view, const struct agent_filter *filter, uint
 		TRY(query_step(&q, &row, err));
 		if (!row)
 			break;
-		record_read(&q, &agent);
+		agent_read(&q, NULL, &agent);
 		if (!fits(filter, &agent))
 			continue;
 		TRY(fits_selectors(view, filter, &set, agent.seq, &good, err));
@@ -164,9 +134,7 @@ enum code view_reattestable(struct view *view, int64_t now_s, uint64_t *n, int64
 	OWN_QUERY q = { 0 };
 	bool row;
 
-	TRY(query_open(view->db, SQL_AGENT_REATTESTABLE, &q, err));
-	query_int(&q, 1, now_s);
-	TRY(query_step(&q, &row, err));
+	TRY(query_first(view->db, SQL_AGENT_REATTESTABLE, CELLS(INT(now_s)), &q, &row, err));
 	*n = (uint64_t)column_int(&q, 0);
 	*end_s = column_int(&q, 1);
 	return CODE_OK;
@@ -193,9 +161,7 @@ enum code view_token_count(struct view *view, int64_t now_s, uint64_t *out, stru
 	OWN_QUERY q = { 0 };
 	bool row;
 
-	TRY(query_open(view->db, SQL_TOKEN_COUNT, &q, err));
-	query_int(&q, 1, now_s);
-	TRY(query_step(&q, &row, err));
+	TRY(query_first(view->db, SQL_TOKEN_COUNT, CELLS(INT(now_s)), &q, &row, err));
 	*out = (uint64_t)column_int(&q, 0);
 	return CODE_OK;
 }

@@ -113,9 +113,7 @@ static enum code add_aliases(struct view *view, uint64_t agent, struct arena *ar
 	struct selector_set has;
 	bool row;
 
-	TRY(query_open(view->db, SQL_AGENT_SELECTORS_GET, &q, err));
-	query_int(&q, 1, (int64_t)agent);
-	TRY(query_step(&q, &row, err));
+	TRY(query_first(view->db, SQL_AGENT_SELECTORS_GET, CELLS(INT(agent)), &q, &row, err));
 	if (!row)
 		return CODE_OK;
 	list = message_unpack(&pb__selector_match__descriptor, column_blob(&q, 1), arena);
@@ -144,9 +142,7 @@ static enum code start_find(struct view *view, const char *agent_id, int64_t now
 	start->parents.arena = arena;
 	TRY(parent_of_id(view, agent_id, &own, err));
 	numbers_add(&start->parents, own);
-	TRY(query_open(view->db, SQL_AGENT_GET, &q, err));
-	query_text(&q, 1, agent_id);
-	TRY(query_step(&q, &known, err));
+	TRY(query_first(view->db, SQL_AGENT_GET, CELLS(TEXT(agent_id)), &q, &known, err));
 	if (known && column_int(&q, 6) > now_s)
 		TRY(add_aliases(view, (uint64_t)column_int(&q, 1), arena, &start->parents, err));
 	*out = view->start = start;
@@ -157,8 +153,7 @@ static enum code any_named(struct view *view, bool *out, struct err *err)
 {
 	OWN_QUERY q = { 0 };
 
-	TRY(query_open(view->db, SQL_PARENT_ANY_NAMED, &q, err));
-	return query_step(&q, out, err);
+	return query_first(view->db, SQL_PARENT_ANY_NAMED, NULL, &q, out, err);
 }
 
 /* The entry just met may be a parent itself. */
@@ -167,9 +162,7 @@ static enum code add_named(struct view *view, const char *spiffe_id, struct numb
 	OWN_QUERY q = { 0 };
 	bool row;
 
-	TRY(query_open(view->db, SQL_PARENT_NAMED, &q, err));
-	query_text(&q, 1, spiffe_id);
-	TRY(query_step(&q, &row, err));
+	TRY(query_first(view->db, SQL_PARENT_NAMED, CELLS(TEXT(spiffe_id)), &q, &row, err));
 	if (row)
 		numbers_add(parents, column_int(&q, 0));
 	return CODE_OK;
@@ -269,9 +262,7 @@ static enum code add_above(struct view *view, int64_t number, struct numbers *se
 	OWN_BUF texts = { 0 };
 	bool row;
 
-	TRY(query_open(view->db, SQL_PARENT_GET, &parent, err));
-	query_int(&parent, 1, number);
-	TRY(query_step(&parent, &row, err));
+	TRY(query_first(view->db, SQL_PARENT_GET, CELLS(INT(number)), &parent, &row, err));
 	if (!row || column_int(&parent, 2) == 0)
 		return CODE_OK;
 	TRY(query_open(view->db, SQL_ENTRY_BY_SPIFFE_ID, &q, err));

@@ -19,9 +19,7 @@ enum code view_bundle_blob(struct view *view, const char *td, struct arena *aren
 	OWN_QUERY q = { 0 };
 	bool row;
 
-	TRY(query_open(view->db, SQL_BUNDLE_GET, &q, err));
-	query_text(&q, 1, td);
-	TRY(query_step(&q, &row, err));
+	TRY(query_first(view->db, SQL_BUNDLE_GET, CELLS(TEXT(td)), &q, &row, err));
 	if (!row)
 		return err_set(err, CODE_NOT_FOUND, "bundle not found");
 	*out = column_blob_copy(&q, 3, arena);
@@ -33,9 +31,7 @@ enum code view_bundle_version(struct view *view, const char *td, uint64_t *out, 
 	OWN_QUERY q = { 0 };
 	bool row;
 
-	TRY(query_open(view->db, SQL_BUNDLE_VERSION, &q, err));
-	query_text(&q, 1, td);
-	TRY(query_step(&q, &row, err));
+	TRY(query_first(view->db, SQL_BUNDLE_VERSION, CELLS(TEXT(td)), &q, &row, err));
 	*out = row ? (uint64_t)column_int(&q, 0) + ((uint64_t)view->reader->number << 48) : 0; /* another file, another version */
 	return CODE_OK;
 }
@@ -82,9 +78,7 @@ enum code view_relationship(struct view *view, const char *td, struct arena *are
 	OWN_QUERY q = { 0 };
 	bool row;
 
-	TRY(query_open(view->db, SQL_RELATIONSHIP_GET, &q, err));
-	query_text(&q, 1, td);
-	TRY(query_step(&q, &row, err));
+	TRY(query_first(view->db, SQL_RELATIONSHIP_GET, CELLS(TEXT(td)), &q, &row, err));
 	if (!row)
 		return err_set(err, CODE_NOT_FOUND, "federation relationship does not exist");
 	return decode(view, td, column_blob(&q, 2), arena, out, err);
@@ -112,18 +106,12 @@ enum code view_relationships(struct view *view, uint64_t after, size_t limit, st
 
 enum code view_journal(struct view *view, const char *node, struct arena *arena, Pb__Journal **out, struct err *err)
 {
-	OWN_QUERY q = { 0 };
 	Pb__Journal *journal;
-	bool row;
 
-	TRY(query_open(view->db, SQL_JOURNAL_GET, &q, err));
-	query_text(&q, 1, node);
-	TRY(query_step(&q, &row, err));
-	if (!row)
-		return err_set(err, CODE_NOT_FOUND, "node '%s' has no CA journal", node);
-	journal = message_unpack(&pb__journal__descriptor, column_blob(&q, 1), arena);
+	TRY(query_message(view->db, SQL_JOURNAL_GET, TEXT(node), &pb__journal__descriptor, "the CA journal of", arena,
+			  &journal, err));
 	if (journal == NULL)
-		return err_set(err, CODE_DATA_LOSS, "the CA journal of '%s' in '%s' is damaged", node, view->db->path);
+		return err_set(err, CODE_NOT_FOUND, "node '%s' has no CA journal", node);
 	*out = journal;
 	return CODE_OK;
 }

@@ -5,66 +5,54 @@
 
 #include "base/gotime.h"
 
-enum { MEMBERS_STEP = 16 };
-
-enum code view_cluster(struct view *view, struct arena *arena, const char **id, uint64_t *epoch, struct err *err)
+enum code cluster_read(struct db *db, struct arena *arena, const char **id, uint64_t *epoch, struct err *err)
 {
 	OWN_QUERY q = { 0 };
 	bool row;
 
-	TRY(query_open(view->db, SQL_CLUSTER_GET, &q, err));
-	TRY(query_step(&q, &row, err));
+	TRY(query_first(db, SQL_CLUSTER_GET, NULL, &q, &row, err));
 	if (!row)
 		return err_set(err, CODE_DATA_LOSS, "state database '%s' is damaged: the cluster record is missing",
-			       view->db->path);
+			       db->path);
 	*id = arena_strdup(arena, column_text(&q, 0));
 	*epoch = (uint64_t)column_int(&q, 1);
 	return CODE_OK;
 }
 
-enum code view_members(struct view *view, struct arena *arena, Pb__Member ***out, size_t *n, struct err *err)
+enum code view_cluster(struct view *view, struct arena *arena, const char **id, uint64_t *epoch, struct err *err)
 {
-	OWN_QUERY q = { 0 };
-	Pb__Member **members = NULL;
-	size_t room = 0;
-	bool row;
-
-	*n = 0;
-	TRY(query_open(view->db, SQL_MEMBER_ALL, &q, err));
-	for (;;) {
-		TRY(query_step(&q, &row, err));
-		if (!row)
-			break;
-		if (*n == room) {
-			Pb__Member **grown = arena_alloc(arena, (room += MEMBERS_STEP) * sizeof *grown);
-
-			for (size_t i = 0; i < *n; i++)
-				grown[i] = members[i];
-			members = grown;
-		}
-		members[*n] = message_unpack(&pb__member__descriptor, column_blob(&q, 1), arena);
-		if (members[(*n)++] == NULL)
-			return err_set(err, CODE_DATA_LOSS, "a member record in '%s' is damaged", view->db->path);
-	}
-	*out = members;
-	return CODE_OK;
+	return cluster_read(view->db, arena, id, epoch, err);
 }
 
-enum code join_read(struct db *db, struct span hash, struct arena *arena, Pb__Join **out, struct err *err)
+enum code members_read(struct db *db, struct arena *arena, Pb__Member ***out, size_t *n, struct err *err)
 {
 	OWN_QUERY q = { 0 };
 	bool row;
 
 	*out = NULL;
-	TRY(query_open(db, SQL_JOIN_GET, &q, err));
-	query_blob(&q, 1, hash.data, hash.len);
-	TRY(query_step(&q, &row, err));
-	if (!row)
-		return CODE_OK;
-	*out = message_unpack(&pb__join__descriptor, column_blob(&q, 1), arena);
-	if (*out == NULL)
-		return err_set(err, CODE_DATA_LOSS, "a cluster token record in '%s' is damaged", db->path);
+	*n = 0;
+	TRY(query_first(db, SQL_MEMBER_ALL, NULL, &q, &row, err));
+	while (row) {
+		Pb__Member *member = message_unpack(&pb__member__descriptor, column_blob(&q, 1), arena);
+
+		if (member == NULL)
+			return err_set(err, CODE_DATA_LOSS, "a member record in '%s' is damaged", db->path);
+		*out = arena_grow(arena, *out, *n, sizeof **out);
+		(*out)[(*n)++] = member;
+		TRY(query_step(&q, &row, err));
+	}
 	return CODE_OK;
+}
+
+enum code view_members(struct view *view, struct arena *arena, Pb__Member ***out, size_t *n, struct err *err)
+{
+	return members_read(view->db, arena, out, n, err);
+}
+
+enum code join_read(struct db *db, struct span hash, struct arena *arena, Pb__Join **out, struct err *err)
+{
+	return query_message(db, SQL_JOIN_GET, BLOB(hash), &pb__join__descriptor, "a cluster token record", arena, out,
+			     err);
 }
 
 enum code view_join(struct view *view, struct span hash, struct arena *arena, Pb__Join **out, struct err *err)

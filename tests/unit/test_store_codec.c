@@ -49,10 +49,9 @@ TEST(peek_agrees_with_the_decoder)
 	CHECK(peek.admin && peek.downstream);
 	CHECK_NUM(peek.revision, INT64_MAX);
 	CHECK_NUM(peek.created_at, 1764000000);
-	CHECK_NUM(peek.expires_at, -5);
 	at = blob;
 	while (message_next(&at, ENTRY_SELECTORS, &item)) {
-		CHECK(selector_peek(item, &type, &value));
+		CHECK(pair_peek(item, &type, &value));
 		CHECK(is(type, n == 0 ? "t" : "u"));
 		CHECK(is(value, n == 0 ? "1" : "a:b"));
 		n++;
@@ -83,7 +82,7 @@ TEST(hostile_bytes_stay_within_their_bounds)
 			bytes[rand_u64() % len] = (uint8_t)rand_u64();
 		entry_peek(given, &peek);
 		while (message_next(&at, ENTRY_SELECTORS, &item))
-			selector_peek(item, &type, &value);
+			pair_peek(item, &type, &value);
 		selectors_match(given, ENTRY_SELECTORS, &set, i % 4);
 		strings_match(given, ENTRY_FEDERATES_WITH, &(struct string_set){ (const char *[]){ "x.test" }, 1 },
 			      i % 4);

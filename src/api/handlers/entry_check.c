@@ -2,7 +2,6 @@
 #include "api/handlers/entry_check.h"
 
 #include "api/handlers/convert.h"
-#include "base/gotext.h"
 #include "base/id.h"
 #include "base/string_list.h"
 #include "proto/entry_fields.h"
@@ -85,27 +84,6 @@ enum code entry_from_proto(struct call *call, const Pb__Entry *from, uint32_t se
 
 /* --- filters --- */
 
-/* As Go prints a number with %q: the character in single quotes. */
-static const char *quote_rune(int number, struct arena *arena)
-{
-	OWN_BUF rune = { 0 }, quoted = { 0 };
-
-	if (number == '\'')
-		return "'\\''";
-	if (number == '"')
-		return "'\"'";
-	go_put_rune(&rune, number < 0 ? 0xfffd : (uint32_t)number);
-	go_quote_bytes(&quoted, (const char *)rune.data, rune.len);
-	quoted.data[0] = quoted.data[quoted.len - 1] = '\'';
-	return arena_strdup(arena, buf_text(&quoted));
-}
-
-static enum code unhandled(const char *what, const char *kind, int match, struct arena *arena, struct err *err)
-{
-	err_set(err, CODE_INTERNAL, "datastore-sql: unhandled %s match behavior %s", kind, quote_rune(match, arena));
-	return err_wrap(err, CODE_INTERNAL, "failed to %s entries", what);
-}
-
 static enum code filter_selectors(const Pb__SelectorMatch *in, struct err *err)
 {
 	if (in->n_selectors == 0)
@@ -163,12 +141,8 @@ enum code entry_filter_from_proto(struct call *call, const Pb__ListEntriesReques
 	}
 	if (in->by_federates_with != NULL)
 		TRY(filter_tds(call, in->by_federates_with, &filter.federates_with, err));
-	if (filter.selectors != NULL &&
-	    (unsigned)filter.selectors->match > PB__SELECTOR_MATCH__MATCH_BEHAVIOR__MATCH_ANY)
-		return unhandled(what, "selectors", (int)filter.selectors->match, call->arena, err);
-	if (filter.federates_with != NULL &&
-	    (unsigned)filter.federates_with->match > PB__FEDERATES_WITH_MATCH__MATCH_BEHAVIOR__MATCH_ANY)
-		return unhandled(what, "federates with", (int)filter.federates_with->match, call->arena, err);
+	if (entry_filter_check(&filter, err) != CODE_OK)
+		return err_wrap(err, CODE_INTERNAL, "failed to %s entries", what);
 	*out = filter;
 	return CODE_OK;
 }

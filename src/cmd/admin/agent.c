@@ -6,6 +6,7 @@
 #include "cmd/admin/convert.h"
 #include "cmd/admin/print_records.h"
 #include "cmd/commands.h"
+#include "proto/mask.h"
 
 #include "agent.pb-c.h"
 
@@ -118,11 +119,7 @@ static enum code run_count(struct cli *cli, const void *options, struct err *err
 	Pb__CountAgentsResponse *reply;
 
 	TRY(make_filter(options, cli->arena, &same, err));
-	filter.by_attestation_type = same.by_attestation_type;
-	filter.by_selector_match = same.by_selector_match;
-	filter.by_banned = same.by_banned;
-	filter.by_can_reattest = same.by_can_reattest;
-	filter.by_expires_before = same.by_expires_before;
+	mask_merge(&filter, &same, (uint32_t)MASK_ALL);
 	request.filter = &filter;
 	TRY(cli_call(cli, &count_rpc, &request, &reply, err));
 	if (cli_json(cli))

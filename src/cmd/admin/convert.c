@@ -5,6 +5,7 @@
 #include "bundle/consul.h"
 #include "bundle/jwks.h"
 #include "bundle/pem.h"
+#include "proto/pb.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -14,8 +15,7 @@ enum code convert_id(const char *text, struct arena *arena, Pb__SPIFFEID **out, 
 	struct spiffe_id id;
 
 	TRY(id_parse(text, arena, &id, err));
-	*out = arena_alloc(arena, sizeof **out);
-	pb__spiffeid__init(*out);
+	*out = pb_new(&pb__spiffeid__descriptor, arena);
 	(*out)->trust_domain = id.td;
 	(*out)->path = id.path;
 	return CODE_OK;
@@ -27,8 +27,7 @@ enum code convert_selector(const char *text, struct arena *arena, Pb__Selector *
 
 	if (colon == NULL)
 		return err_set(err, CODE_INVALID_ARGUMENT, "selector \"%s\" must be formatted as type:value", text);
-	*out = arena_alloc(arena, sizeof **out);
-	pb__selector__init(*out);
+	*out = pb_new(&pb__selector__descriptor, arena);
 	(*out)->type = arena_strndup(arena, text, (size_t)(colon - text));
 	(*out)->value = colon + 1;
 	return CODE_OK;
@@ -68,9 +67,8 @@ bool convert_match(const char *text, int *out)
 
 Pb__BoolValue *convert_bool(bool value, struct arena *arena)
 {
-	Pb__BoolValue *out = arena_alloc(arena, sizeof *out);
+	Pb__BoolValue *out = pb_new(&pb__bool_value__descriptor, arena);
 
-	pb__bool_value__init(out);
 	out->value = value;
 	return out;
 }

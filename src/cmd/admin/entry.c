@@ -10,6 +10,7 @@
 #include "cmd/admin/entry_notes.h"
 #include "cmd/admin/print_records.h"
 #include "cmd/commands.h"
+#include "proto/pb.h"
 
 #include "entry.pb-c.h"
 
@@ -118,8 +119,7 @@ static void set_attributes(const struct write_options *o, Pb__Entry *entry, stru
 {
 	if (!o->no_prefetch && !o->include_jti)
 		return;
-	entry->additional_attributes = arena_alloc(arena, sizeof *entry->additional_attributes);
-	pb__entry__additional_attributes__init(entry->additional_attributes);
+	entry->additional_attributes = pb_new(&pb__entry__additional_attributes__descriptor, arena);
 	entry->additional_attributes->disable_x509_svid_prefetch = o->no_prefetch;
 	entry->additional_attributes->jwt_svid_include_jti = o->include_jti;
 }
@@ -170,8 +170,7 @@ static Pb__Status *status_of(Pb__Status *status, struct arena *arena)
 {
 	if (status != NULL)
 		return status;
-	status = arena_alloc(arena, sizeof *status);
-	pb__status__init(status);
+	status = pb_new(&pb__status__descriptor, arena);
 	status->code = CODE_UNKNOWN;
 	status->message = "server response missing status";
 	return status;

@@ -8,6 +8,7 @@
 #include "cmd/admin/entry_input.h"
 #include "cmd/admin/entry_notes.h"
 #include "cmd/admin/json_read.h"
+#include "proto/pb.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -86,9 +87,8 @@ static void copy_selectors(const struct json_list *list, Pb__Entry *out, struct 
 	out->selectors = arena_alloc(arena, list->n * sizeof *out->selectors);
 	for (size_t i = 0; i < list->n; i++) {
 		const struct selector_data *data = list->items[i];
-		Pb__Selector *selector = arena_alloc(arena, sizeof *selector);
+		Pb__Selector *selector = pb_new(&pb__selector__descriptor, arena);
 
-		pb__selector__init(selector);
 		if (data != NULL) {
 			selector->type = data->type;
 			selector->value = data->value;
@@ -104,8 +104,7 @@ static enum code copy_attributes(const struct json *given, Pb__Entry *out, struc
 	if (given == NULL || given->kind == JSON_NULL)
 		return CODE_OK;
 	TRY(json_read_value(given, &attributes_shape, &data, arena, err));
-	out->additional_attributes = arena_alloc(arena, sizeof *out->additional_attributes);
-	pb__entry__additional_attributes__init(out->additional_attributes);
+	out->additional_attributes = pb_new(&pb__entry__additional_attributes__descriptor, arena);
 	out->additional_attributes->disable_x509_svid_prefetch = data.no_prefetch;
 	out->additional_attributes->jwt_svid_include_jti = data.include_jti;
 	return CODE_OK;
@@ -113,11 +112,10 @@ static enum code copy_attributes(const struct json *given, Pb__Entry *out, struc
 
 static enum code to_proto(const struct entry_data *data, struct arena *arena, Pb__Entry **entry, struct err *err)
 {
-	Pb__Entry *out = arena_alloc(arena, sizeof *out);
+	Pb__Entry *out = pb_new(&pb__entry__descriptor, arena);
 
 	if (data == NULL)
 		return err_set(err, CODE_INVALID_ARGUMENT, "missing registration entry");
-	pb__entry__init(out);
 	TRY(parse_id(data->spiffe_id, "SPIFFE ID", arena, &out->spiffe_id, err));
 	TRY(parse_id(data->parent_id, "parent ID", arena, &out->parent_id, err));
 	copy_selectors(&data->selectors, out, arena);

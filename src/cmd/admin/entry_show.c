@@ -5,6 +5,8 @@
 #include "cmd/admin/convert.h"
 #include "cmd/admin/print_records.h"
 #include "cmd/commands.h"
+#include "proto/pb.h"
+#include "store/codec.h"
 
 #include "entry.pb-c.h"
 
@@ -60,11 +62,10 @@ static enum code parse_id(const char *text, const char *what, struct arena *aren
 static enum code filter_by_selectors(const struct filter_options *o, struct arena *arena, Pb__SelectorMatch **out,
 				     struct err *err)
 {
-	Pb__SelectorMatch *by = arena_alloc(arena, sizeof *by);
+	Pb__SelectorMatch *by = pb_new(&pb__selector_match__descriptor, arena);
 	int match;
 
 	TRY(parse_match(o->match_selectors, arena, &match, err));
-	pb__selector_match__init(by);
 	by->match = (Pb__SelectorMatch__MatchBehavior)match;
 	if (convert_selectors(&o->selectors, arena, &by->selectors, &by->n_selectors, err) != CODE_OK)
 		return err_wrap(err, CODE_INVALID_ARGUMENT, "error parsing selectors");
@@ -75,11 +76,10 @@ static enum code filter_by_selectors(const struct filter_options *o, struct aren
 static enum code filter_by_federates_with(const struct filter_options *o, struct arena *arena,
 					  Pb__FederatesWithMatch **out, struct err *err)
 {
-	Pb__FederatesWithMatch *by = arena_alloc(arena, sizeof *by);
+	Pb__FederatesWithMatch *by = pb_new(&pb__federates_with_match__descriptor, arena);
 	int match;
 
 	TRY(parse_match(o->match_federates_with, arena, &match, err));
-	pb__federates_with_match__init(by);
 	by->match = (Pb__FederatesWithMatch__MatchBehavior)match;
 	by->trust_domains = o->federates_with.items;
 	by->n_trust_domains = o->federates_with.n;
@@ -100,23 +100,10 @@ static enum code make_filter(const struct filter_options *o, struct arena *arena
 	if (o->federates_with.n > 0)
 		TRY(filter_by_federates_with(o, arena, &filter->by_federates_with, err));
 	if (o->hint[0] != '\0') {
-		filter->by_hint = arena_alloc(arena, sizeof *filter->by_hint);
-		pb__string_value__init(filter->by_hint);
+		filter->by_hint = pb_new(&pb__string_value__descriptor, arena);
 		filter->by_hint->value = o->hint;
 	}
 	return CODE_OK;
-}
-
-static int compare_selectors(const Pb__Selector *a, const Pb__Selector *b)
-{
-	int c = strcmp(a->type, b->type);
-
-	return c != 0 ? c : strcmp(a->value, b->value);
-}
-
-static int by_selector(const void *a, const void *b)
-{
-	return compare_selectors(*(Pb__Selector *const *)a, *(Pb__Selector *const *)b);
 }
 
 static int compare_ids(const Pb__SPIFFEID *a, const Pb__SPIFFEID *b)
@@ -146,16 +133,14 @@ static int by_content(const void *left, const void *right)
 	if (c == 0)
 		c = COMPARE(a->n_selectors, b->n_selectors);
 	for (size_t i = 0; c == 0 && i < a->n_selectors; i++)
-		c = compare_selectors(a->selectors[i], b->selectors[i]);
+		c = selector_compare(a->selectors[i], b->selectors[i]);
 	return c;
 }
 
 static void sort_entries(Pb__ListEntriesResponse *list)
 {
 	for (size_t i = 0; i < list->n_entries; i++)
-		if (list->entries[i]->n_selectors > 0)
-			qsort(list->entries[i]->selectors, list->entries[i]->n_selectors, sizeof(Pb__Selector *),
-			      by_selector);
+		selectors_sort(list->entries[i]->selectors, list->entries[i]->n_selectors);
 	if (list->n_entries > 0)
 		qsort(list->entries, list->n_entries, sizeof(Pb__Entry *), by_content);
 }
@@ -228,12 +213,7 @@ static enum code run_count(struct cli *cli, const void *options, struct err *err
 	Pb__CountEntriesResponse *reply;
 
 	TRY(make_filter(options, cli->arena, &same, err));
-	filter.by_spiffe_id = same.by_spiffe_id;
-	filter.by_parent_id = same.by_parent_id;
-	filter.by_selectors = same.by_selectors;
-	filter.by_federates_with = same.by_federates_with;
-	filter.by_hint = same.by_hint;
-	filter.by_downstream = same.by_downstream;
+	mask_merge(&filter, &same, (uint32_t)MASK_ALL);
 	request.filter = &filter;
 	TRY(cli_call(cli, &count_rpc, &request, &reply, err));
 	if (cli_json(cli))

@@ -70,13 +70,7 @@ enum code spire_query(struct spire *spire, const char *sql, const struct cell *v
 		spire->kept[at].statement = out->statement;
 	}
 	*out = (struct query){ .db = &spire->db, .statement = spire->kept[at].statement };
-	for (int i = 0; i < sqlite3_bind_parameter_count(out->statement); i++)
-		if (values[i].kind == CELL_INT)
-			query_int(out, i + 1, values[i].number);
-		else if (values[i].kind == CELL_TEXT)
-			query_text(out, i + 1, values[i].data);
-		else
-			query_blob(out, i + 1, values[i].data, values[i].len);
+	query_bind(out, values);
 	return CODE_OK;
 }
 
