@@ -52,7 +52,7 @@ struct upstream {
 	/* Sets `self`, and may still change what it can do. Before anything is written; `validate` has those opened that read files. The text
 	 * of an error is SPIRE's: "failed to configure plugin ...". */
 	enum code (*open)(struct upstream *upstream, const struct config *config, struct err *err);
-	/* Nobody asks any more, and nobody watches. */
+	/* Called after all loops that used the plugin have stopped. */
 	void (*close)(void *self);
 	/* A certificate for our CA. From the rotation's task alone; may wait. */
 	enum code (*mint)(void *self, const struct upstream_request *request, struct arena *arena,
@@ -75,7 +75,7 @@ void upstream_add(struct check *c, const struct upstream *upstream);
 
 /* That of the configuration; fine if there is none. */
 enum code upstream_open(const struct config *config, struct err *err);
-/* After all tasks that ask; before the loop of who watches is freed. Fine if there is none, or it is not open. */
+/* Call it after all loops that used the plugin have stopped. Does nothing if no plugin is open. */
 void upstream_close(const struct config *config);
 
 /* `publish_jwt`; UNIMPLEMENTED: there is none, or nothing above. */

@@ -1,48 +1,36 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* UpstreamAuthority "spire": the server above ours (spire-operation.md 3.9). An agent of that server tells us who we are (its Workload
- * API, watched for as long as we run); with that X509-SVID we call the server over mutual TLS. Two threads, as both sides block. The
- * lock guards what they and the askers share; it is never held while anything blocks.
+/* UpstreamAuthority "spire": this server is nested below another one (spire-operation.md 3.9). An agent of the upstream
+ * server gives this server an X509-SVID through the Workload API, and with that SVID it calls the upstream server.
  *
- *   workload thread: stream FetchX509SVID --(each answer)--> `fresh`
- *   caller thread:   letters and polls, one after the other, over one connection
- *
- * The connection is made anew when an SVID is fresh or a call has failed. */
+ * One task watches the Workload API, on the loop of the first caller. Another polls the upstream bundle. Requests come
+ * from tasks of any loop, and are rare, so each makes its own connection. The tasks share only the SVID, under the
+ * lock, and end when their loops stop. */
 #include "authority/upstream.h"
 
 #include "base/clock.h"
-#include "base/cond.h"
 #include "base/id.h"
-#include "base/letter.h"
-#include "base/list.h"
 #include "base/log.h"
+#include "base/task.h"
 #include "bundle.pb-c.h"
-#include "ca/key.h"
-#include "ca/x509.h"
-#include "client/client.h"
-#include "client/dial.h"
-#include "client/workload.h"
+#include "grpc/workload.h"
 #include "net/tls.h"
 #include "proto/pb.h"
 #include "svid.pb-c.h"
 
-#include <assert.h>
 #include <ctype.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <time.h>
-#include <unistd.h>
 
 enum {
-	POLL_CALL_MS = 20 * 1000,
-	MINT_CALL_MS = 30 * 1000,
-	PUBLISH_CALL_MS = 5 * 1000,
-	CONNECT_MS = 10 * 1000,
-	RETRY_MOST = 30, /* times that */
-	SLACK_MS = 250,  /* the thread says why before the asker gives up */
+	BUNDLE_TIMEOUT_MS = 20 * 1000,
+	MINT_TIMEOUT_MS = 30 * 1000,
+	PUBLISH_TIMEOUT_MS = 5 * 1000,
+	CONNECT_TIMEOUT_MS = 10 * 1000,
+	MAX_BACKOFF_STEPS = 30,
+	AWAIT_SVID_MS = 50, /* between checks for the first SVID, which may arrive on another loop */
 };
 
-/* Between looks at the bundle, and between attempts at the Workload API: so much more each time. Shorter in tests. */
+/* The interval of the bundle poll, and the step of the Workload API's linear backoff. Tests shorten them. */
 static int64_t poll_every_ms = 5000, retry_after_ms = 1000;
 
 struct experimental {
@@ -75,479 +63,285 @@ static const struct option options[] = {
 	END,
 };
 
-struct job {
-	struct letter letter;
-	struct link link;
-	struct arena *arena;
-	Pb__NewDownstreamX509CARequest *mint; /* one of the two */
-	Pb__PublishJWTAuthorityRequest *publish;
-	int64_t deadline_ms;
-	void *reply; /* in the arena */
-	Pb__Bundle *bundle;
-	enum code code;
-	struct err err;
-};
-
-struct above {
-	struct upstream *upstream; /* who is told of the bundle */
-	struct arena *kept;        /* of these: */
-	const char *server_id, *address;
-	const char *td, *socket; /* the configuration's */
-	bool only_pq;
-	int stop_fd;             /* readable: everything ends */
-	pthread_t workload, caller;
+struct spire_upstream {
+	struct upstream *upstream;
+	struct arena *arena; /* of the strings */
+	const char *td, *server_id, *address;
+	const struct keys *keys;
 
 	pthread_mutex_t lock;
-	pthread_cond_t changed;
-	bool begun, stopping, watched;
-	struct own_svid *fresh; /* not taken up yet */
-	struct err no_svid;     /* why there has been none */
-	struct link jobs;
-
-	/* the caller thread's alone */
-	struct own_svid *svid;
-	struct client *client;
-	bool poll_failed; /* said so */
+	bool watching;
+	struct own_svid *svid; /* NULL: none has arrived */
+	uint64_t svid_number;  /* counts the SVIDs */
+	struct err watch_error;
 };
 
-/* --- waiting --- */
-
-static bool is_stopping(struct above *a)
-{
-	bool stopping;
-
-	pthread_mutex_lock(&a->lock);
-	stopping = a->stopping;
-	pthread_mutex_unlock(&a->lock);
-	return stopping;
-}
+/* A channel to the upstream server, for one task. It holds a copy of what it needs from the SVID. */
+struct session {
+	struct spire_upstream *self;
+	int64_t deadline_ms; /* of all its calls */
+	uint64_t svid_number;
+	struct arena *arena;
+	struct svid_trust trust;
+	struct channel *channel;
+};
 
 /* --- the Workload API --- */
 
-static enum code take_answer(struct above *a, const Pb__WorkloadX509SVIDResponse *answer, struct err *err)
+static enum code store_svid(struct spire_upstream *self, const Pb__WorkloadX509SVIDResponse *response, struct err *err)
 {
-	struct own_svid *svid, *former;
+	struct own_svid *svid;
 
-	if (answer->n_svids == 0)
+	if (response->n_svids == 0)
 		return err_set(err, CODE_UNAVAILABLE, "the Workload API returned no X509-SVID for this server");
-	if (workload_svid(answer->svids[0], a->td, &svid, err) != CODE_OK)
+	if (workload_svid(response->svids[0], self->td, &svid, err) != CODE_OK)
 		return err_wrap(err, CODE_UNAVAILABLE, "cannot use X509-SVID '%s' from the Workload API",
-				answer->svids[0]->spiffe_id);
+				response->svids[0]->spiffe_id);
 	log_debug("X509-SVID received from the Workload API", KV("subsystem_name", "upstream_authority"),
-		  KV("spiffe_id", answer->svids[0]->spiffe_id));
-	pthread_mutex_lock(&a->lock);
-	former = a->fresh;
-	a->fresh = svid;
-	pthread_cond_broadcast(&a->changed);
-	pthread_mutex_unlock(&a->lock);
-	own_svid_free(former);
+		  KV("spiffe_id", svid->id));
+	pthread_mutex_lock(&self->lock);
+	own_svid_free(self->svid);
+	self->svid = svid;
+	self->svid_number++;
+	pthread_mutex_unlock(&self->lock);
 	return CODE_OK;
 }
 
-/* One stream, until it ends. *got: it has brought something. */
-static enum code watch_workload_api(struct above *a, bool *got, struct err *err)
+/* Reads one stream until it fails. Each usable response resets `*failures`. */
+static enum code receive_svids(struct spire_upstream *self, int *failures, struct err *err)
 {
-	const struct client_options how = { .unix_path = a->socket,
-					    .connect_timeout_ms = CONNECT_MS,
-					    .stop_fd = a->stop_fd };
-	OWN_STRUCT(client) client = NULL;
-	enum code rc = CODE_OK;
+	const struct channel_options how = { .unix_path = self->keys->workload_api_socket,
+					     .connect_timeout_ms = CONNECT_TIMEOUT_MS };
+	OWN_STRUCT(channel) channel = NULL;
+	OWN_STRUCT(channel_stream) stream = NULL;
 
-	TRY(client_open(&how, &client, err));
-	rc = workload_ask(client, err);
-	while (rc == CODE_OK) {
+	TRY(channel_new(&how, &channel, err));
+	stream = workload_watch(channel, INT64_MAX);
+	for (;; *failures = 0) {
 		OWN_STRUCT(arena) arena = arena_new();
-		void *answer = NULL;
+		Pb__WorkloadX509SVIDResponse *response;
+		enum code rc;
 
-		rc = client_recv(client, &pb__workload_x509_svidresponse__descriptor, arena, &answer, err);
-		if (rc == CODE_OK && answer == NULL)
-			rc = err_set(err, CODE_UNAVAILABLE, "the Workload API closed the stream");
-		if (rc == CODE_OK) {
-			rc = take_answer(a, answer, err);
-			workload_wipe(answer);
-		}
-		*got = *got || rc == CODE_OK;
+		TRY(channel_stream_recv(stream, &pb__workload_x509_svidresponse__descriptor, arena, &response, err));
+		if (response == NULL)
+			return err_set(err, CODE_UNAVAILABLE, "the Workload API closed the stream");
+		rc = store_svid(self, response, err);
+		workload_wipe(response);
+		TRY(rc);
 	}
-	client_stream_end(client);
-	return rc;
 }
 
-static void *run_workload(void *arg)
+static void watch_workload_api(void *arg)
 {
-	struct above *a = arg;
-	int64_t pause_ms = 0;
+	struct spire_upstream *self = arg;
+	int failures = 0;
 
-	while (!is_stopping(a)) {
+	do {
 		struct err err = { 0 };
-		bool got = false;
-		int64_t until_ms;
 
-		watch_workload_api(a, &got, &err);
-		if (is_stopping(a))
-			break;
-		pause_ms = got ? retry_after_ms : pause_ms + retry_after_ms;
-		if (pause_ms > RETRY_MOST * retry_after_ms)
-			pause_ms = RETRY_MOST * retry_after_ms;
+		receive_svids(self, &failures, &err);
+		if (task_cancelled())
+			return;
+		failures += failures < MAX_BACKOFF_STEPS;
 		log_warn("Failed to watch the Workload API", KV("subsystem_name", "upstream_authority"),
-			 KV("error", err.text), KV("workload_api_socket", a->socket),
-			 KV_NUM("retry_after_s", pause_ms / 1000));
-		pthread_mutex_lock(&a->lock);
-		a->no_svid = err;
-		until_ms = clock_mono_ms() + pause_ms;
-		while (!a->stopping && clock_mono_ms() < until_ms)
-			cond_wait_until(&a->changed, &a->lock, until_ms);
-		pthread_mutex_unlock(&a->lock);
-	}
-	return NULL;
+			 KV("error", err.text), KV("workload_api_socket", self->keys->workload_api_socket),
+			 KV_NUM("retry_after_s", failures * retry_after_ms / 1000));
+		pthread_mutex_lock(&self->lock);
+		self->watch_error = err;
+		pthread_mutex_unlock(&self->lock);
+	} while (task_sleep(failures * retry_after_ms) == CODE_OK);
 }
 
-/* --- calling the parent --- */
+/* --- calls to the upstream server --- */
 
-static void hang_up(struct above *a)
+static void session_close(struct session *session)
 {
-	client_close(TAKE(a->client));
+	channel_free(TAKE(session->channel));
+	arena_free(TAKE(session->arena));
 }
 
-/* We have an SVID: the newest. */
-static enum code need_svid(struct above *a, int64_t deadline_ms, struct err *err)
+/* Under the lock. Gives the session a channel with the newest SVID. */
+static enum code session_update(struct session *session, struct err *err)
 {
-	struct own_svid *fresh;
-	enum code rc = CODE_OK;
+	struct spire_upstream *self = session->self;
+	const struct own_svid *svid = self->svid;
+	const struct channel_options how = { .addresses = &self->address,
+					     .n_addresses = 1,
+					     .server = &session->trust,
+					     .only_pq = self->keys->experimental.require_pq_kem == TRI_TRUE,
+					     .connect_timeout_ms = CONNECT_TIMEOUT_MS };
+	struct span *roots;
 
-	pthread_mutex_lock(&a->lock);
-	while (a->fresh == NULL && a->svid == NULL && !a->stopping && clock_mono_ms() < deadline_ms)
-		cond_wait_until(&a->changed, &a->lock, deadline_ms);
-	fresh = TAKE(a->fresh);
-	if (a->stopping)
-		rc = err_set(err, CODE_CANCELLED, "the server is shutting down");
-	else if (fresh == NULL && a->svid == NULL)
-		rc = err_set(err, CODE_UNAVAILABLE, "no X509-SVID received yet from the Workload API at \"%s\"%s%s",
-			     a->socket, a->no_svid.text[0] != '\0' ? ": " : "", a->no_svid.text);
-	pthread_mutex_unlock(&a->lock);
-	if (fresh != NULL) {
-		hang_up(a); /* it borrows the key */
-		own_svid_free(a->svid);
-		a->svid = fresh;
-	}
-	return rc;
-}
-
-static enum code dial(struct above *a, struct err *err)
-{
-	const struct own_svid *svid = a->svid;
-	const struct client_options how = {
-		.tcp = a->address,
-		.server_id = a->server_id,
-		.roots = svid->roots,
-		.n_roots = svid->n_roots,
-		.chain = svid->chain,
-		.n_chain = svid->n_chain,
-		.key = svid->key,
-		.connect_timeout_ms = CONNECT_MS,
-		.stop_fd = a->stop_fd,
-		.only_pq = a->only_pq,
-	};
-
-	return client_open(&how, &a->client, err);
-}
-
-/* A connection that was kept may have died meanwhile: then once more on a new one. All these calls may be repeated. */
-static enum code call(struct above *a, const char *method, const void *request, const ProtobufCMessageDescriptor *type,
-		      int64_t timeout_ms, struct arena *arena, void **out, struct err *err)
-{
-	bool kept = a->client != NULL;
-	enum code rc = kept ? CODE_OK : dial(a, err);
-
-	if (rc != CODE_OK)
-		return rc;
-	client_timeout(a->client, timeout_ms);
-	rc = client_call(a->client, method, request, type, arena, out, err);
-	if (rc != CODE_UNAVAILABLE && rc != CODE_DEADLINE_EXCEEDED)
-		return rc;
-	hang_up(a);
-	if (!kept || rc != CODE_UNAVAILABLE || is_stopping(a))
-		return rc;
-	TRY(dial(a, err));
-	client_timeout(a->client, timeout_ms);
-	rc = client_call(a->client, method, request, type, arena, out, err);
-	if (rc == CODE_UNAVAILABLE || rc == CODE_DEADLINE_EXCEEDED)
-		hang_up(a);
-	return rc;
-}
-
-/* "what: rpc error: ...", with the code that the caller of ours shall see: what is in the way may go away. */
-static enum code failed(enum code rc, const char *what, struct err *err)
-{
-	char text[sizeof err->text];
-
-	snprintf(text, sizeof text, "%s", err->text);
-	return err_set(err,
-		       rc == CODE_UNAVAILABLE || rc == CODE_DEADLINE_EXCEEDED || rc == CODE_CANCELLED ? rc
-												      : CODE_INTERNAL,
-		       "%s: rpc error: code = %s desc = %s", what, code_name(rc), text);
-}
-
-static enum code get_bundle(struct above *a, struct arena *arena, Pb__Bundle **out, struct err *err)
-{
-	const Pb__GetBundleRequest request = PB__GET_BUNDLE_REQUEST__INIT;
-	void *reply;
-	enum code rc = call(a, "/spire.api.server.bundle.v1.Bundle/GetBundle", &request, &pb__bundle__descriptor,
-			    POLL_CALL_MS, arena, &reply, err);
-
-	if (rc != CODE_OK)
-		return failed(rc, "failed to fetch bundle from upstream server", err);
-	*out = reply;
+	if (!self->watching)
+		self->watching = task_spawn(loop_self(), "watch the Workload API", watch_workload_api, self) != NULL;
+	if (svid == NULL)
+		return err_set(err, CODE_UNAVAILABLE, "no X509-SVID received yet from the Workload API at \"%s\"%s%s",
+			       self->keys->workload_api_socket, self->watch_error.text[0] != '\0' ? ": " : "",
+			       self->watch_error.text);
+	if (session->channel != NULL && session->svid_number == self->svid_number)
+		return CODE_OK;
+	session_close(session);
+	session->svid_number = self->svid_number;
+	session->arena = arena_new();
+	roots = arena_memdup(session->arena, svid->roots, svid->n_roots * sizeof *roots);
+	for (size_t i = 0; i < svid->n_roots; i++)
+		roots[i].data = arena_memdup(session->arena, roots[i].data, roots[i].len);
+	session->trust = (struct svid_trust){ .id = self->server_id, .roots = roots, .n_roots = svid->n_roots };
+	TRY(channel_new(&how, &session->channel, err));
+	channel_set_identity(session->channel, svid->identity);
 	return CODE_OK;
 }
 
-static enum code carry_out(struct above *a, struct job *job)
+/* Waits for the first SVID until the session's deadline. */
+static enum code session_prepare(struct session *session, struct err *err)
 {
-	struct err *err = &job->err;
-	enum code rc = need_svid(a, job->deadline_ms, err);
-
-	if (job->publish != NULL) {
-		if (rc == CODE_OK)
-			rc = call(a, "/spire.api.server.bundle.v1.Bundle/PublishJWTAuthority", job->publish,
-				  &pb__publish_jwtauthority_response__descriptor, PUBLISH_CALL_MS, job->arena,
-				  &job->reply, err);
-		return rc == CODE_OK ? rc : failed(rc, "failed to push JWT authority", err);
-	}
-	if (rc == CODE_OK)
-		rc = call(a, "/spire.api.server.svid.v1.SVID/NewDownstreamX509CA", job->mint,
-			  &pb__new_downstream_x509_caresponse__descriptor, MINT_CALL_MS, job->arena, &job->reply, err);
-	if (rc != CODE_OK)
-		return failed(rc, "unable to request a new Downstream X509CA", err);
-	return get_bundle(a, job->arena, &job->bundle, err);
-}
-
-/* As long as it fails, the first failure is a warning and the rest are not said. */
-static void poll_bundle(struct above *a)
-{
-	OWN_STRUCT(arena) arena = arena_new();
-	struct err err = { 0 };
-	Pb__Bundle *bundle;
-	enum code rc = need_svid(a, 0, &err);
-
-	if (rc == CODE_OK)
-		rc = get_bundle(a, arena, &bundle, &err);
-	if (rc == CODE_OK)
-		upstream_tell(a->upstream, bundle);
-	else if (!a->poll_failed && !is_stopping(a))
-		log_warn("Failed to fetch bundle while polling", KV("subsystem_name", "upstream_authority"),
-			 KV("error", err.text));
-	a->poll_failed = rc != CODE_OK;
-}
-
-static struct job *next_job(struct above *a, int64_t poll_ms)
-{
-	struct job *job = NULL;
-
-	pthread_mutex_lock(&a->lock);
-	while (!a->stopping && list_empty(&a->jobs) && (!a->watched || clock_mono_ms() < poll_ms))
-		cond_wait_until(&a->changed, &a->lock, a->watched ? poll_ms : INT64_MAX);
-	if (!list_empty(&a->jobs)) {
-		job = LIST_ITEM(a->jobs.next, struct job, link);
-		list_remove(&job->link);
-	}
-	pthread_mutex_unlock(&a->lock);
-	return job;
-}
-
-static void *run_caller(void *arg)
-{
-	struct above *a = arg;
-	int64_t poll_ms = 0;
-
 	for (;;) {
-		struct job *job = next_job(a, poll_ms);
+		enum code rc;
 
-		if (job != NULL) {
-			if (!letter_given_up(&job->letter))
-				job->code = carry_out(a, job);
-			letter_answer(&job->letter);
-			continue;
-		}
-		if (is_stopping(a))
-			return NULL;
-		poll_bundle(a);
-		poll_ms = clock_mono_ms() + poll_every_ms;
+		pthread_mutex_lock(&session->self->lock);
+		rc = session_update(session, err);
+		pthread_mutex_unlock(&session->self->lock);
+		if (rc != CODE_UNAVAILABLE || clock_mono_ms() + AWAIT_SVID_MS > session->deadline_ms)
+			return rc;
+		if (task_sleep(AWAIT_SVID_MS) != CODE_OK)
+			return err_set(err, CODE_CANCELLED, "the server is shutting down");
 	}
 }
 
-/* --- what the tasks see --- */
+struct method {
+	const char *path;
+	const ProtobufCMessageDescriptor *reply;
+	int64_t timeout_ms;
+	const char *failure; /* SPIRE's text */
+};
 
-/* With the first who needs it: until then the server can be stopped as any other program. Under the lock. */
-static void begin(struct above *a)
+/* A transient failure keeps its code. All others become INTERNAL. */
+static enum code session_call(struct session *session, const struct method *method, const void *request,
+			      struct arena *arena, void *reply, struct err *err)
 {
-	if (!a->begun) {
-		a->workload = xthread(run_workload, a);
-		a->caller = xthread(run_caller, a);
+	enum code rc = session_prepare(session, err);
+	const char *cause;
+	bool transient;
+
+	if (rc == CODE_OK) {
+		struct channel_call call = { method->path, NULL, clock_mono_ms() + method->timeout_ms };
+
+		if (call.deadline_ms > session->deadline_ms)
+			call.deadline_ms = session->deadline_ms;
+		rc = channel_unary(session->channel, &call, request, method->reply, arena, reply, err);
 	}
-	a->begun = true;
+	if (rc == CODE_OK)
+		return rc;
+	session_close(session); /* a load balancer may choose a better server next time */
+	cause = arena_strdup(arena, err->text);
+	transient = rc == CODE_UNAVAILABLE || rc == CODE_DEADLINE_EXCEEDED || rc == CODE_CANCELLED;
+	return err_set(err, transient ? rc : CODE_INTERNAL, "%s: rpc error: code = %s desc = %s", method->failure,
+		       code_name(rc), cause);
 }
 
-static void watch(void *self)
+static enum code get_bundle(struct session *session, struct arena *arena, Pb__Bundle **out, struct err *err)
 {
-	struct above *a = self;
+	static const struct method method = { "/spire.api.server.bundle.v1.Bundle/GetBundle", &pb__bundle__descriptor,
+					      BUNDLE_TIMEOUT_MS, "failed to fetch bundle from upstream server" };
+	const Pb__GetBundleRequest request = PB__GET_BUNDLE_REQUEST__INIT;
 
-	pthread_mutex_lock(&a->lock);
-	begin(a);
-	a->watched = true;
-	pthread_cond_broadcast(&a->changed);
-	pthread_mutex_unlock(&a->lock);
+	return session_call(session, &method, &request, arena, out, err);
 }
 
-static void job_free(struct letter *letter)
-{
-	struct job *job = LIST_ITEM(letter, struct job, letter);
-
-	arena_free(job->arena);
-	free(job);
-}
-
-static struct job *new_job(int64_t deadline_ms)
-{
-	struct job *job = xcalloc(1, sizeof *job);
-
-	letter_init(&job->letter, job_free);
-	list_init(&job->link);
-	job->arena = arena_new();
-	job->deadline_ms = deadline_ms;
-	return job;
-}
-
-static enum code ask(struct above *a, struct job *job, struct err *err)
-{
-	enum code rc;
-
-	pthread_mutex_lock(&a->lock);
-	begin(a);
-	list_push(&a->jobs, &job->link);
-	pthread_cond_broadcast(&a->changed);
-	pthread_mutex_unlock(&a->lock);
-	rc = letter_wait(&job->letter, job->deadline_ms == INT64_MAX ? INT64_MAX : job->deadline_ms + SLACK_MS);
-	if (rc != CODE_OK)
-		return err_set(err, rc,
-			       rc == CODE_CANCELLED ? "the server is shutting down"
-						    : "timed out waiting for the upstream server");
-	if (job->code != CODE_OK && err != NULL)
-		*err = job->err;
-	return job->code;
-}
-
-/* A message of the job's arena in another one. */
-static void *copy_message(const void *message, struct arena *arena)
-{
-	const ProtobufCMessageDescriptor *type = ((const ProtobufCMessage *)message)->descriptor;
-	OWN_BUF bytes = { 0 };
-	void *copy;
-
-	pb_encode(message, &bytes);
-	if (pb_parse(type, (struct span){ bytes.data, bytes.len }, arena, &copy, NULL) != CODE_OK)
-		assert(!"a decoded message must decode again");
-	return copy;
-}
-
-/* Waits also for our first X509-SVID. Texts begin as SPIRE's: "unable to request a new Downstream X509CA: ", "failed to fetch bundle
- * from upstream server: ". */
 static enum code mint(void *self, const struct upstream_request *request, struct arena *arena,
 		      struct upstream_minted *out, struct err *err)
 {
-	struct job *job = new_job(request->deadline_ms);
-	const Pb__NewDownstreamX509CAResponse *reply;
-	const Pb__Bundle *bundle;
-	enum code rc;
+	static const struct method method = { "/spire.api.server.svid.v1.SVID/NewDownstreamX509CA",
+					      &pb__new_downstream_x509_caresponse__descriptor, MINT_TIMEOUT_MS,
+					      "unable to request a new Downstream X509CA" };
+	__attribute__((cleanup(session_close))) struct session session = { self, request->deadline_ms };
+	Pb__NewDownstreamX509CARequest message = PB__NEW_DOWNSTREAM_X509_CAREQUEST__INIT;
+	Pb__NewDownstreamX509CAResponse *reply;
+	Pb__Bundle *bundle;
 
-	job->mint = pb_new(&pb__new_downstream_x509_carequest__descriptor, job->arena);
-	job->mint->csr = (ProtobufCBinaryData){ request->csr.len,
-						arena_memdup(job->arena, request->csr.data, request->csr.len) };
-	job->mint->preferred_ttl = request->ttl_s < INT32_MAX ? (int32_t)request->ttl_s : INT32_MAX;
-	rc = ask(self, job, err);
-	if (rc == CODE_OK) {
-		reply = copy_message(job->reply, arena);
-		bundle = copy_message(job->bundle, arena);
-		out->chain = arena_alloc(arena, reply->n_ca_cert_chain * sizeof *out->chain);
-		for (out->n_chain = 0; out->n_chain < reply->n_ca_cert_chain; out->n_chain++)
-			out->chain[out->n_chain] = (struct span){ reply->ca_cert_chain[out->n_chain].data,
-								  reply->ca_cert_chain[out->n_chain].len };
-		out->roots = bundle->x509_authorities;
-		out->n_roots = bundle->n_x509_authorities;
-	}
-	letter_unref(&job->letter);
-	return rc;
+	message.csr = pb_bytes(request->csr);
+	message.preferred_ttl = request->ttl_s < INT32_MAX ? (int32_t)request->ttl_s : INT32_MAX;
+	TRY(session_call(&session, &method, &message, arena, &reply, err));
+	TRY(get_bundle(&session, arena, &bundle, err));
+	out->chain = arena_alloc(arena, reply->n_ca_cert_chain * sizeof *out->chain);
+	for (out->n_chain = 0; out->n_chain < reply->n_ca_cert_chain; out->n_chain++)
+		out->chain[out->n_chain] = pb_span(reply->ca_cert_chain[out->n_chain]);
+	out->roots = bundle->x509_authorities;
+	out->n_roots = bundle->n_x509_authorities;
+	return CODE_OK;
 }
 
 static enum code publish_jwt(void *self, const Pb__JWTKey *key, int64_t deadline_ms, struct arena *arena,
 			     struct upstream_keys *out, struct err *err)
 {
-	struct job *job = new_job(deadline_ms);
-	const Pb__PublishJWTAuthorityResponse *reply;
-	enum code rc;
+	static const struct method method = { "/spire.api.server.bundle.v1.Bundle/PublishJWTAuthority",
+					      &pb__publish_jwtauthority_response__descriptor, PUBLISH_TIMEOUT_MS,
+					      "failed to push JWT authority" };
+	__attribute__((cleanup(session_close))) struct session session = { self, deadline_ms };
+	Pb__PublishJWTAuthorityRequest message = PB__PUBLISH_JWTAUTHORITY_REQUEST__INIT;
+	Pb__PublishJWTAuthorityResponse *reply;
 
-	job->publish = pb_new(&pb__publish_jwtauthority_request__descriptor, job->arena);
-	job->publish->jwt_authority = copy_message(key, job->arena);
-	rc = ask(self, job, err);
-	if (rc == CODE_OK) {
-		reply = copy_message(job->reply, arena);
-		*out = (struct upstream_keys){ reply->jwt_authorities, reply->n_jwt_authorities };
-	}
-	letter_unref(&job->letter);
-	return rc;
-}
-
-/* --- start and end --- */
-
-static void free_above(struct above *a)
-{
-	hang_up(a);
-	own_svid_free(a->svid);
-	own_svid_free(a->fresh);
-	pthread_cond_destroy(&a->changed);
-	pthread_mutex_destroy(&a->lock);
-	arena_free(a->kept);
-	free(a);
-}
-
-static enum code open_above(struct upstream *upstream, const struct config *config, struct err *err)
-{
-	const struct keys *keys = upstream->keys;
-	struct above *a = xcalloc(1, sizeof *a);
-	bool bare_ipv6 = strchr(keys->server_address, ':') != NULL && keys->server_address[0] != '[';
-	enum code rc;
-
-	pthread_mutex_init(&a->lock, NULL);
-	cond_init(&a->changed);
-	list_init(&a->jobs);
-	a->upstream = upstream;
-	a->kept = arena_new();
-	a->td = config->trust_domain;
-	a->server_id = id_of_server(a->td, a->kept);
-	a->address = arena_printf(a->kept, bare_ipv6 ? "[%s]:%s" : "%s:%s", keys->server_address, keys->server_port);
-	a->socket = keys->workload_api_socket;
-	a->only_pq = keys->experimental.require_pq_kem == TRI_TRUE;
-	if ((rc = dial_stop_fd(&a->stop_fd, err)) != CODE_OK) {
-		free_above(a);
-		return rc;
-	}
-	upstream->self = a;
+	message.jwt_authority = (Pb__JWTKey *)key;
+	TRY(session_call(&session, &method, &message, arena, &reply, err));
+	*out = (struct upstream_keys){ reply->jwt_authorities, reply->n_jwt_authorities };
 	return CODE_OK;
 }
 
-static void close_above(void *self)
+/* Logs only the first of consecutive failures. */
+static void poll_bundle(void *self)
 {
-	struct above *a = self;
+	struct session session = { self };
+	bool failed = false;
 
-	pthread_mutex_lock(&a->lock);
-	a->stopping = true;
-	pthread_cond_broadcast(&a->changed);
-	pthread_mutex_unlock(&a->lock);
-	dial_stop(a->stop_fd);
-	if (a->begun) {
-		pthread_join(a->workload, NULL);
-		pthread_join(a->caller, NULL);
-	}
-	close(a->stop_fd);
-	free_above(a);
+	do {
+		OWN_STRUCT(arena) arena = arena_new();
+		struct err err = { 0 };
+		Pb__Bundle *bundle;
+		enum code rc;
+
+		session.deadline_ms = clock_mono_ms() + BUNDLE_TIMEOUT_MS;
+		rc = get_bundle(&session, arena, &bundle, &err);
+		if (rc == CODE_OK)
+			upstream_tell(session.self->upstream, bundle);
+		else if (!failed && !task_cancelled())
+			log_warn("Failed to fetch bundle while polling", KV("subsystem_name", "upstream_authority"),
+				 KV("error", err.text));
+		failed = rc != CODE_OK;
+	} while (task_sleep(poll_every_ms) == CODE_OK);
+	session_close(&session);
+}
+
+/* --- the plugin --- */
+
+static void watch(void *self)
+{
+	task_spawn(loop_self(), "poll the upstream bundle", poll_bundle, self);
+}
+
+static enum code open_plugin(struct upstream *upstream, const struct config *config, struct err *err)
+{
+	const struct keys *keys = upstream->keys;
+	struct spire_upstream *self = xcalloc(1, sizeof *self);
+	bool bare_ipv6 = strchr(keys->server_address, ':') != NULL && keys->server_address[0] != '[';
+
+	(void)err;
+	*self = (struct spire_upstream){ upstream, arena_new(), config->trust_domain, .keys = keys };
+	pthread_mutex_init(&self->lock, NULL);
+	self->server_id = id_of_server(self->td, self->arena);
+	self->address =
+		arena_printf(self->arena, bare_ipv6 ? "[%s]:%s" : "%s:%s", keys->server_address, keys->server_port);
+	upstream->self = self;
+	return CODE_OK;
+}
+
+static void close_plugin(void *arg)
+{
+	struct spire_upstream *self = arg;
+
+	own_svid_free(self->svid);
+	pthread_mutex_destroy(&self->lock);
+	arena_free(self->arena);
+	free(self);
 }
 
 static enum code check(struct check *c, void *data, struct err *err)
@@ -557,8 +351,8 @@ static enum code check(struct check *c, void *data, struct err *err)
 		.name = "spire",
 		.keys = keys,
 		.is_server = true,
-		.open = open_above,
-		.close = close_above,
+		.open = open_plugin,
+		.close = close_plugin,
 		.mint = mint,
 		.publish_jwt = publish_jwt,
 		.watch = watch,

@@ -2,41 +2,40 @@
 #ifndef AVAILABILITY_ADDRESS_CHECK_H
 #define AVAILABILITY_ADDRESS_CHECK_H
 
-#include "availability/others.h"
+#include "availability/member_probe.h"
 
-/* Is it true what the other members advertise as their API addresses? They are needed on the day on which this node is
- * cut off from its peers (others.h): then it is too late to learn that `api_advertise` is wrong. So each of them is
- * tried while all is well: once soon after this node hears a leader, and seldom after. */
+/* Verifies the API addresses that the other members advertise. A partitioned node needs them (leader_poll.h), and then
+ * it is too late to learn that `api_advertise` is wrong. So each address is probed while the cluster is healthy: soon
+ * after this node has found a leader, and seldom afterwards. */
 
-/* --- One address, pure: no clock, no socket. --- */
+/* --- The schedule of one address, without a clock or sockets --- */
 
-enum { ADVERTISED_ADDRESS_MAX = 300 };
-
-struct address_watch {
+struct address_check_member {
 	uint64_t member;
-	char address[ADVERTISED_ADDRESS_MAX];
-	bool open;       /* the member was up and held its port at the last step */
-	int64_t next_ms; /* when it is tried next */
-	unsigned failures; /* on end; the member was open all the time */
-	bool unreachable, warned; /* warned: of this address, since it was last reached */
-	char why[OTHERS_WORD_MAX];
+	char address[300];
+	bool open;         /* the argument of the last step */
+	int64_t next_ms;   /* of the next probe */
+	unsigned failures; /* in a row, while the member was open */
+	bool unreachable;
+	bool warned; /* since the address was last reached */
+	char why[MEMBER_PROBE_TEXT];
 };
 
-/* Every few seconds. `open`: the member is up, holds its port by its own words of just now, and this node hears a leader. True: try it now. */
-bool address_watch_step(struct address_watch *watch, const char *address, bool open, int64_t now_ms);
-void address_watch_tried(struct address_watch *watch, const char *why, int64_t now_ms); /* why: it was not reached; NULL: it was */
+/* Call it every few seconds. `open`: this node has a leader, and the member has just reported that its port is open.
+ * Returns true if a probe is due. */
+bool address_check_step(struct address_check_member *watch, const char *address, bool open, int64_t now_ms);
+/* Records a probe. `why` is NULL if it succeeded. */
+void address_check_record(struct address_check_member *watch, const char *why, int64_t now_ms);
 
-/* --- All of them, by a task --- */
+/* --- All members --- */
 
-struct advertised;
+struct address_check;
 
-enum code advertised_new(struct server *server, struct advertised **out, struct err *err); /* `server` must outlive it */
-void advertised_run(struct advertised *advertised, struct loop *loop); /* begins */
-void advertised_stop(struct advertised *advertised); /* what is under way ends soon, and with it the loop */
-void advertised_free(struct advertised *advertised); /* after its loop; NULL is fine */
-OWNABLE_STRUCT(advertised, advertised_free)
+struct address_check *address_check_new(struct server *server); /* `server` must outlive it */
+void address_check_run(struct address_check *check, struct loop *loop);
+void address_check_free(struct address_check *check); /* after its loop has ended; NULL is fine */
 
-/* Why this node cannot reach the API address of a member that is up and holds its port; NULL: it can, or it is not known. In the arena. */
-const char *advertised_why(struct advertised *advertised, uint64_t member, struct arena *arena);
+/* From any thread: why a member's open API port is unreachable, in the arena. NULL: no fault is known. */
+const char *address_check_failure(struct address_check *check, uint64_t member, struct arena *arena);
 
 #endif

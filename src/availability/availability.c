@@ -2,11 +2,11 @@
 /* The state of this node: the rules (pure), and the tasks that feed them. One steps the rules every 200 ms. Others ask
  * the leader for a confirmed read every second. The budget counts from the start of the last such read, and a further
  * task saves that time. No task waits for the disk on the loop. A node without a leader asks the other members
- * whether they have one (V3; others.c). */
+ * whether they have one (V3; leader_poll.c). */
 #include "availability/availability.h"
 
 #include "availability/address_check.h"
-#include "availability/others.h"
+#include "availability/leader_poll.h"
 #include "availability/renewals.h"
 #include "base/arena.h"
 #include "base/clock.h"
@@ -191,8 +191,8 @@ struct availability {
 	void *ctx;
 	bool stopped;
 	_Atomic bool port_open; /* as the callback was last told, and could */
-	struct others *others; /* NULL: set by hand */
-	struct advertised *advertised; /* as well */
+	struct leader_poll *leader_poll;     /* NULL: set by hand */
+	struct address_check *address_check; /* as well */
 	struct renewals *renewals;
 	struct pair *file;
 	struct budget saved; /* a worker thread reads it during a save */
@@ -226,25 +226,18 @@ enum code availability_open(struct server *server, struct availability **out, st
 	availability_machine_init(&self->machine, server->config->cluster.max_staleness_s * 1000, self->saved.fresh_wall_ms);
 	TRY(renewals_open(arena_printf(arena, "%s/" RENEWALS_FILE, server->config->data_dir), server->node, &self->renewals, err));
 	server->renewals = self->renewals;
-	self->others = others_new(server);
-	TRY(advertised_new(server, &self->advertised, err));
+	self->leader_poll = leader_poll_new(server);
+	self->address_check = address_check_new(server);
 	*out = TAKE(self);
 	return CODE_OK;
-}
-
-void availability_stop_asking(struct availability *self)
-{
-	if (self == NULL)
-		return;
-	others_free(TAKE(self->others));
 }
 
 void availability_close(struct availability *self)
 {
 	if (self == NULL)
 		return;
-	others_free(self->others);
-	advertised_free(self->advertised);
+	leader_poll_free(self->leader_poll);
+	address_check_free(self->address_check);
 	renewals_close(self->renewals);
 	pair_close(self->file);
 	pthread_mutex_destroy(&self->lock);
@@ -370,10 +363,10 @@ static void look(struct availability *self)
 		.stalled = replica_is_stalled(self->server->replica),
 		.audit_stalled = self->server->config->audit_log_enabled && log_is_stalled(),
 		.can_sign = self->can_sign(self->server),
-		.others_led_ms = others_led_ms(self->others),
+		.others_led_ms = leader_poll_confirmed_ms(self->leader_poll),
 	};
 	if (!facts.hears_leader && !self->stopped)
-		others_want(self->others);
+		leader_poll_request(self->leader_poll);
 	if (!facts.hears_leader && replica_others_confirmed_ms(self->server->replica) > facts.others_led_ms)
 		facts.others_led_ms = replica_others_confirmed_ms(self->server->replica);
 	pthread_mutex_lock(&self->lock);
@@ -430,7 +423,7 @@ void availability_run(struct availability *self, struct loop *loop, bool (*can_s
 	for (int i = 0; i < CONFIRMERS; i++)
 		task_spawn(loop, "confirm that the state is up to date", confirm, self);
 	task_spawn(loop, "save the time of the last confirmation", save_regularly, self);
-	advertised_run(self->advertised, loop);
+	address_check_run(self->address_check, loop);
 }
 
 void availability_stop(struct availability *self)
@@ -438,7 +431,6 @@ void availability_stop(struct availability *self)
 	if (self == NULL)
 		return;
 	self->stopped = true;
-	advertised_stop(self->advertised);
 }
 
 /* --- for all loops --- */
@@ -473,12 +465,13 @@ bool availability_is_led(const struct availability *self, int64_t *ago_ms)
 
 const char *availability_asked(const struct availability *self, uint64_t member, struct arena *arena)
 {
-	return self == NULL || self->others == NULL ? NULL : others_word(self->others, member, arena);
+	return self == NULL || self->leader_poll == NULL ? NULL : leader_poll_result(self->leader_poll, member, arena);
 }
 
 const char *availability_unreachable(const struct availability *self, uint64_t member, struct arena *arena)
 {
-	return self == NULL || self->advertised == NULL ? NULL : advertised_why(self->advertised, member, arena);
+	return self == NULL || self->address_check == NULL ? NULL
+							   : address_check_failure(self->address_check, member, arena);
 }
 
 bool availability_serves(const struct availability *self)

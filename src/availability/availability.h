@@ -71,7 +71,6 @@ struct availability;
 
 /* Reads what the budget was: data_dir/node/budget, and opens server->renewals, which it closes. `server` must outlive it. */
 enum code availability_open(struct server *server, struct availability **out, struct err *err);
-void availability_stop_asking(struct availability *self);   /* before the replica stops, after the loop has ended: asks nobody any more. NULL is fine */
 void availability_close(struct availability *self); /* after the loop of availability_run has ended. NULL is fine */
 OWNABLE_STRUCT(availability, availability_close)
 

@@ -39,7 +39,7 @@ struct below below_open(void)
 {
 	static unsigned n;
 	struct below b = { .above = api_server_open() };
-	struct arena *arena = b.above->h->arena;
+	struct arena *arena = b.arena = arena_new();
 
 	add_entry(b.above->h, "/child", true);
 	add_entry(b.above->h, "/web", false);
@@ -53,9 +53,10 @@ struct below below_open(void)
 
 void below_close(struct below *b)
 {
+	api_server_close(b->above); /* stops the loop that the plugin's tasks run on */
 	upstream_close(&b->config);
 	workload_api_close(b->agent);
-	api_server_close(b->above);
+	arena_free(b->arena);
 }
 
 static ProtobufCBinaryData bytes(struct span span)

@@ -12,6 +12,7 @@
 struct below {
 	struct api_server *above;
 	struct workload_api *agent;
+	struct arena *arena; /* of the configuration */
 	struct config config;
 	char socket[160];
 };

@@ -2,7 +2,7 @@
 /* The rules of a node's state (availability.md V1 to V3), under a simulated clock. */
 #include "availability/address_check.h"
 #include "availability/availability.h"
-#include "availability/others.h"
+#include "availability/leader_poll.h"
 #include "lib/test.h"
 
 enum { S = 1000 };
@@ -372,36 +372,36 @@ TEST(v3_a_node_that_starts_cut_off_opens_no_port)
 }
 
 /* Steps every 5 s for so long; each try that is due fails, or does not. -> how many there were. */
-static unsigned try_for(struct address_watch *watch, bool open, const char *why, int64_t *now_ms, int64_t ms)
+static unsigned try_for(struct address_check_member *watch, bool open, const char *why, int64_t *now_ms, int64_t ms)
 {
 	unsigned tries = 0;
 
 	for (; ms >= 5 * S; ms -= 5 * S) {
 		*now_ms += 5 * S;
-		if (!address_watch_step(watch, "h:1", open, *now_ms))
+		if (!address_check_step(watch, "h:1", open, *now_ms))
 			continue;
 		tries++;
-		address_watch_tried(watch, why, *now_ms);
+		address_check_record(watch, why, *now_ms);
 	}
 	return tries;
 }
 
 TEST(v3_an_address_that_is_right_is_seldom_tried)
 {
-	struct address_watch watch = { .member = 2 };
+	struct address_check_member watch = { .member = 2 };
 	int64_t now_ms = 1000 * S;
 
 	CHECK_NUM(try_for(&watch, false, "closed", &now_ms, 60 * S), 0);
 	CHECK_NUM(try_for(&watch, true, NULL, &now_ms, 15 * S), 1);
 	CHECK_NUM(try_for(&watch, true, NULL, &now_ms, 3600 * S), 4);
 	CHECK(!watch.unreachable);
-	address_watch_step(&watch, "h:2", true, now_ms);
-	CHECK(address_watch_step(&watch, "h:2", true, now_ms + 5 * S)); /* another address */
+	address_check_step(&watch, "h:2", true, now_ms);
+	CHECK(address_check_step(&watch, "h:2", true, now_ms + 5 * S)); /* another address */
 }
 
 TEST(v3_an_address_is_wrong_when_its_member_holds_the_port_all_the_time)
 {
-	struct address_watch watch = { .member = 2 };
+	struct address_check_member watch = { .member = 2 };
 	int64_t now_ms = 1000 * S;
 
 	for (int i = 0; i < 10; i++) { /* it comes and goes: what fails meanwhile counts for nothing */
@@ -421,32 +421,32 @@ TEST(v3_whose_word_counts)
 {
 	const struct replica_cluster here = { .cluster_id = "c", .epoch = 2, .applied = 100 };
 	Pb__ClusterLed answer = PB__CLUSTER_LED__INIT;
-	char text[OTHERS_WORD_MAX];
+	char text[MEMBER_PROBE_TEXT];
 
 	answer.cluster_id = "c";
 	answer.epoch = 2;
 	answer.led = true;
 	answer.confirmed_ms = 300;
 	answer.revision = 100;
-	CHECK_NUM(others_weigh(&here, &answer, 5000, text), 4700);
+	CHECK_NUM(leader_poll_evaluate(&here, &answer, 5000, text), 4700);
 	CHECK_STR(text, "it has contact with a leader");
 	answer.revision = 99;
-	CHECK_NUM(others_weigh(&here, &answer, 5000, text), 0);
+	CHECK_NUM(leader_poll_evaluate(&here, &answer, 5000, text), 0);
 	CHECK_STR(text, "it has contact with a leader, but its state is older than this node's (epoch 2, revision 99)");
 	answer.epoch = 3; /* the cluster has been recovered without this node */
-	CHECK_NUM(others_weigh(&here, &answer, 5000, text), 4700);
+	CHECK_NUM(leader_poll_evaluate(&here, &answer, 5000, text), 4700);
 	answer.epoch = 1;
 	answer.revision = 1000;
-	CHECK_NUM(others_weigh(&here, &answer, 5000, text), 0);
+	CHECK_NUM(leader_poll_evaluate(&here, &answer, 5000, text), 0);
 	answer.epoch = 2;
 	answer.confirmed_ms = -1; /* nothing of the future */
-	CHECK_NUM(others_weigh(&here, &answer, 5000, text), 0);
+	CHECK_NUM(leader_poll_evaluate(&here, &answer, 5000, text), 0);
 	answer.confirmed_ms = 0;
 	answer.led = false;
-	CHECK_NUM(others_weigh(&here, &answer, 5000, text), 0);
+	CHECK_NUM(leader_poll_evaluate(&here, &answer, 5000, text), 0);
 	CHECK_STR(text, "it has no contact with a leader");
 	answer.led = true;
 	answer.cluster_id = "d";
-	CHECK_NUM(others_weigh(&here, &answer, 5000, text), 0);
+	CHECK_NUM(leader_poll_evaluate(&here, &answer, 5000, text), 0);
 	CHECK_STR(text, "it belongs to another cluster (d)");
 }

@@ -4,6 +4,7 @@
 #include "authority/upstream_spire.c" /* first: what is in it has names that the tests have, too */
 
 #include "base/fault.h"
+#include "ca/x509.h"
 #include "lib/below.h"
 #include "lib/node.h"
 #include "lib/test.h"

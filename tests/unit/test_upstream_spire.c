@@ -4,10 +4,14 @@
 #include "authority/upstream_spire.c" /* first: what is in it has names that the tests have, too */
 
 #include "ca/upstream.h"
+#include "ca/x509.h"
 #include "lib/below.h"
 #include "lib/declare.h"
 #include "lib/pki.h"
 #include "lib/test.h"
+
+#include <arpa/inet.h>
+#include <unistd.h>
 
 static struct err err;
 
@@ -223,6 +227,27 @@ TEST(a_server_that_is_away_is_said_to_be)
 	api_server_stop(b.above);
 	CHECK_CODE(ask_for_ca(&b, 10000), CODE_UNAVAILABLE);
 	CHECK(strstr(err.text, "connection refused") != NULL);
+	below_close(&b);
+}
+
+TEST(a_silent_server_does_not_hold_a_request_beyond_its_deadline)
+{
+	struct below b = open_below();
+	struct spire_upstream *plugin = b.config.upstream->self;
+	struct sockaddr_in at = { .sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK) };
+	int silent = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
+	const char *address = plugin->address;
+	socklen_t len = sizeof at;
+
+	CHECK(bind(silent, (struct sockaddr *)&at, len) == 0 && listen(silent, 8) == 0);
+	CHECK(getsockname(silent, (struct sockaddr *)&at, &len) == 0);
+	below_admit(&b, "spiffe://example.org/child");
+	CHECK_CODE(ask_for_ca(&b, 0), CODE_OK);
+	plugin->address = arena_printf(b.arena, "127.0.0.1:%d", ntohs(at.sin_port));
+	CHECK_CODE(ask_for_ca(&b, 100), CODE_DEADLINE_EXCEEDED);
+	plugin->address = address;
+	CHECK_CODE(ask_for_ca(&b, 0), CODE_OK); /* the abandoned connection attempt is not in the way */
+	close(silent);
 	below_close(&b);
 }
 

@@ -440,7 +440,6 @@ static void take_down(struct run *run)
 	external_unserve();
 	upstream_close(&run->config);
 	rotation_free(server->rotation);
-	availability_stop_asking(server->availability);
 	pod_close(run->pod);
 	replica_stop(server->replica);
 	pod_free(run->pod);
