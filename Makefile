@@ -155,9 +155,8 @@ $(B)/tests/%.o: tests/unit/%.c $(FLAGS) | gen
 	@mkdir -p $(@D)
 	$(Q)$(CC) $(CFLAGS) $(TESTFLAGS) -c -o $@ $<
 
-# A stream's calls go through tests/lib/harness.c, which answers for its own and hands the others on; questions about
-# other members go through tests/lib/members.c.
-WRAP    := -Wl,--wrap=call_recv,--wrap=call_send,--wrap=call_send_raw,--wrap=replica_census,--wrap=replica_await_all
+# Questions about other members go through tests/lib/members.c.
+WRAP    := -Wl,--wrap=replica_census,--wrap=replica_await_all
 # Debian's archives cannot be part of a shared library, so each test program supplies them.
 $(B)/libtested.so: $(OBJ) $(LIBTEST)
 	@echo "  LD $@"

@@ -172,7 +172,11 @@ static int run_configured(struct run *run)
 	loop_disable_heartbeat(loop);
 	log_queue_start(LOG_QUEUE_BYTES);
 	log_info("Starting agent", KV("data_dir", run->config.data_dir), KV("version", VERSION));
-	run->agent = (struct agent){ .config = &run->config, .pool = conn_pool_new(loop), .ready = ready, .changed = sockets_tell, .sockets = &run->sockets };
+	run->agent = (struct agent){ .config = &run->config,
+				     .pool = conn_pool_new(loop),
+				     .ready = ready,
+				     .changed = sockets_notify,
+				     .sockets = &run->sockets };
 	run->code = build_and_live(run, loop);
 	conn_pool_abort(run->agent.pool);
 	loop_free(loop);

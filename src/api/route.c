@@ -5,7 +5,6 @@
 
 #include "agent.pb-c.h"
 #include "api/handlers/svc.h"
-#include "base/metric.h"
 #include "bundle.pb-c.h"
 #include "cluster.pb-c.h"
 #include "debug.pb-c.h"
@@ -17,10 +16,6 @@
 #include "news.pb-c.h"
 #include "svid.pb-c.h"
 #include "trustdomain.pb-c.h"
-
-#include <assert.h>
-#include <pthread.h>
-#include <string.h>
 
 #define AGENT "spire.api.server.agent.v1.Agent"
 #define BUNDLE "spire.api.server.bundle.v1.Bundle"
@@ -51,7 +46,7 @@ enum {
 /* clang-format off */
 #define ROW(service, method, who, tcp, read, audit, unary, stream, in, out)                                            \
 	{ service, method, who, tcp, read, audit, unary, stream, &pb__##in##__descriptor, &pb__##out##__descriptor,           \
-	  "/" service "/" method }
+	  "/" service "/" method, &(struct route_metrics){ 0 } }
 #define UNARY(service, method, who, tcp, audit, run, in, out) ROW(service, method, who, tcp, 0, audit, run, NULL, in, out)
 #define READ(service, method, who, tcp, audit, run, in, out) ROW(service, method, who, tcp, 1, audit, run, NULL, in, out)
 #define STREAM(service, method, who, tcp, audit, run, in, out) ROW(service, method, who, tcp, 0, audit, NULL, run, in, out)
@@ -177,116 +172,3 @@ const struct route routes[] = {
 /* clang-format on */
 
 const size_t n_routes = sizeof routes / sizeof routes[0];
-
-/* --- finding a row: open addressing, filled once --- */
-
-enum { SLOTS = 256 }; /* a power of two, well above the number of rows */
-
-static const struct route *slots[SLOTS];
-static pthread_once_t slots_once = PTHREAD_ONCE_INIT;
-
-static uint32_t hash(struct span service, struct span method)
-{
-	uint32_t h = 2166136261u; /* FNV-1a; the end of the service tells them apart, methods share beginnings */
-
-	for (size_t i = service.len > 8 ? service.len - 8 : 0; i < service.len; i++)
-		h = (h ^ service.data[i]) * 16777619u;
-	for (size_t i = 0; i < method.len; i++)
-		h = (h ^ method.data[i]) * 16777619u;
-	return h ^ h >> 15;
-}
-
-static struct span text_span(const char *text)
-{
-	return (struct span){ (const uint8_t *)text, strlen(text) };
-}
-
-static bool is(struct span span, const char *text)
-{
-	return strlen(text) == span.len && memcmp(span.data, text, span.len) == 0;
-}
-
-static void fill_slots(void)
-{
-	assert(n_routes < SLOTS / 2);
-	for (size_t i = 0; i < n_routes; i++) {
-		uint32_t at = hash(text_span(routes[i].service), text_span(routes[i].method)) % SLOTS;
-
-		while (slots[at] != NULL)
-			at = (at + 1) % SLOTS;
-		slots[at] = &routes[i];
-	}
-}
-
-static bool knows_service(struct span service, bool tcp)
-{
-	for (size_t i = 0; i < n_routes; i++)
-		if ((routes[i].tcp || !tcp) && is(service, routes[i].service))
-			return true;
-	return false;
-}
-
-const struct route *route_find(struct span service, struct span method, bool tcp, bool *service_known)
-{
-	pthread_once(&slots_once, fill_slots);
-	for (uint32_t at = hash(service, method) % SLOTS; slots[at] != NULL; at = (at + 1) % SLOTS) {
-		const struct route *route = slots[at];
-
-		if ((route->tcp || !tcp) && is(method, route->method) && is(service, route->service)) {
-			*service_known = true;
-			return route;
-		}
-	}
-	*service_known = knows_service(service, tcp);
-	return NULL;
-}
-
-/* --- names of the log and of metrics --- */
-
-static char *metric_names[SLOTS]; /* by the row's number */
-static pthread_once_t names_once = PTHREAD_ONCE_INIT;
-
-const char *route_service(const struct route *route)
-{
-	static const char *const prefixes[] = { "spire.api.server.logger.v1.", "spire.api.server.", "grpc.health.v1.", NAME "." };
-
-	for (size_t i = 0; i < sizeof prefixes / sizeof prefixes[0]; i++)
-		if (strncmp(route->service, prefixes[i], strlen(prefixes[i])) == 0)
-			return route->service + strlen(prefixes[i]);
-	return route->service;
-}
-
-static void append_snake(struct buf *name, const char *camel, size_t len)
-{
-	char word[64], snake[2 * sizeof word];
-
-	assert(len < sizeof word);
-	memcpy(word, camel, len);
-	word[len] = '\0';
-	metric_snake_case(word, snake);
-	buf_puts(name, snake);
-	buf_put(name, '_');
-}
-
-static void make_names(void)
-{
-	for (size_t i = 0; i < n_routes; i++) {
-		struct buf name = { 0 }; /* kept for ever */
-
-		buf_puts(&name, "rpc_");
-		for (const char *at = route_service(&routes[i]), *dot; *at != '\0'; at = *dot == '\0' ? dot : dot + 1) {
-			dot = strchrnul(at, '.');
-			append_snake(&name, at, (size_t)(dot - at));
-		}
-		append_snake(&name, routes[i].method, strlen(routes[i].method));
-		name.len--; /* the last '_' */
-		buf_text(&name);
-		metric_names[i] = (char *)name.data;
-	}
-}
-
-const char *route_metric(const struct route *route)
-{
-	pthread_once(&names_once, make_names);
-	return metric_names[route - routes];
-}

@@ -9,7 +9,7 @@
 #include "api/serve.h"
 
 #include "api/auth/auth.h"
-#include "api/grpc.h"
+#include "api/conn.h"
 #include "api/handlers/news.h"
 #include "base/clock.h"
 #include "base/limits.h"
@@ -78,11 +78,11 @@ struct handover {
 
 static void let_in(const struct handover *handover, const struct ip_port *from)
 {
-	if (handover->full && !grpc_make_room(&handover->to->api, from)) {
+	if (handover->full && !api_conn_evict_one(&handover->to->api, from)) {
 		quota_refused(QUOTA_KNOWN, QUOTA_CONNECTIONS, "");
 		close(handover->fd);
 	} else {
-		grpc_accept(&handover->to->api, handover->fd, handover->to->tls, from);
+		api_conn_accept(&handover->to->api, handover->fd, handover->to->tls, from);
 	}
 }
 
@@ -192,7 +192,7 @@ static bool is_full(const struct serve *serve)
 	size_t n = count_queued(serve);
 
 	for (size_t i = 0; i < serve->n_loops; i++)
-		n += count(&serve->loops[i].api.n_tcp) + count(&serve->loops[i].api.n_local);
+		n += count(&serve->loops[i].api.n_conns);
 	return n >= serve->connections_max;
 }
 
@@ -228,10 +228,10 @@ static void accepted_local(void *ctx, int fd)
 
 static void deliver_shrink(struct message *message)
 {
-	struct serving *serving = (struct serving *)((char *)message - offsetof(struct serving, shrink));
+	struct serving *serving = LIST_ITEM(message, struct serving, shrink);
 
 	atomic_store(&serving->shrinking, false);
-	for (int n = 0; n < CLOSED_AT_ONCE && grpc_make_room(&serving->api, NULL); n++)
+	for (int n = 0; n < CLOSED_AT_ONCE && api_conn_evict_one(&serving->api, NULL); n++)
 		;
 }
 
@@ -257,27 +257,26 @@ static void accept_tcp(struct serve *serve)
 
 static void deliver_drain(struct message *message)
 {
-	struct serving *serving = (struct serving *)((char *)message - offsetof(struct serving, drain));
+	struct serving *serving = LIST_ITEM(message, struct serving, drain);
 
 	take_queued(serving, SIZE_MAX);
-	grpc_drain_all(&serving->api, false);
+	api_conn_drain_all(&serving->api, INT64_MAX);
 	atomic_store(&serving->told, true);
 }
 
 static void deliver_leave(struct message *message)
 {
-	struct serving *serving = (struct serving *)((char *)message - offsetof(struct serving, leave));
+	struct serving *serving = LIST_ITEM(message, struct serving, leave);
 
 	atomic_store(&serving->leaving, false); /* before it is done: what comes later is told by the next one */
 	take_queued(serving, SIZE_MAX);
-	grpc_drain_all(&serving->api, true);
+	api_conn_drain_all(&serving->api, LIMIT_STOP_MS);
 }
 
 static void deliver_abort(struct message *message)
 {
-	struct serving *serving = (struct serving *)((char *)message - offsetof(struct serving, abort));
+	struct serving *serving = LIST_ITEM(message, struct serving, abort);
 
-	grpc_abort_all(&serving->api);
 	conn_pool_abort(serving->api.pool);
 }
 
@@ -287,7 +286,7 @@ static enum code open_loop(struct serving *serving, struct server *server, enum 
 		.alpn = TLS_ALPN_H2,
 		.identity = shown_identity,
 		.ctx = &serving->shown,
-		.verify = grpc_verify_client,
+		.verify = api_conn_verify_client,
 		.only_pq = server->config->require_pq_kem,
 	};
 	char name[16];
@@ -299,7 +298,6 @@ static enum code open_loop(struct serving *serving, struct server *server, enum 
 	serving->shrink.deliver = deliver_shrink;
 	serving->api.server = server;
 	serving->shown.slot = server->keyring;
-	list_init(&serving->api.conns);
 	for (enum quota_kind kind = 0; kind < QUOTA_KINDS; kind++)
 		list_init(&serving->api.quiet[kind]);
 	serving->api.loop = loop_new(name);
@@ -465,7 +463,7 @@ enum code serve_tcp(struct serve *serve, bool open, struct err *err)
 	}
 	say_of(serve, TCP, "Stopping Server APIs");
 	listener_close(TAKE(serve->tcp));
-	for (size_t i = 0; i < serve->n_loops; i++)
+	for (size_t i = 0; i < serve->hands[TCP].n; i++) /* the TCP loops come first */
 		if (!atomic_exchange(&serve->loops[i].leaving, true))
 			loop_post(serve->loops[i].api.loop, &serve->loops[i].leave);
 	return CODE_OK;
@@ -480,11 +478,10 @@ int serve_port(const struct serve *serve)
 
 static bool is_drained(struct serve *serve, enum network network)
 {
-	for (size_t i = 0; i < serve->n_loops; i++) {
-		struct serving *serving = &serve->loops[i];
+	for (size_t i = 0; i < serve->hands[network].n; i++) {
+		struct serving *serving = &serve->hands[network].first[i];
 
-		if (!atomic_load(&serving->told) ||
-		    count(network == TCP ? &serving->api.n_tcp : &serving->api.n_local) > 0)
+		if (!atomic_load(&serving->told) || count(&serving->api.n_conns) > 0)
 			return false;
 	}
 	return true;

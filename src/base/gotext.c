@@ -370,3 +370,8 @@ const char *go_quoted(struct arena *arena, const char *text)
 	go_quote(&out, text);
 	return arena_strdup(arena, buf_text(&out));
 }
+
+const char *go_status_text(struct arena *arena, enum code code, const char *text)
+{
+	return arena_printf(arena, "rpc error: code = %s desc = %s", code_name((int)code), text);
+}

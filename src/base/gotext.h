@@ -35,6 +35,9 @@ void go_quote(struct buf *out, const char *text);
 void go_quote_bytes(struct buf *out, const char *data, size_t len);
 const char *go_quoted(struct arena *arena, const char *text);
 
+/* A gRPC status as grpc-go prints it: "rpc error: code = NotFound desc = TEXT". */
+const char *go_status_text(struct arena *arena, enum code code, const char *text);
+
 /* One UTF-8 sequence at `data`: its length, and the code point; length 1 and 0xFFFD for what is none (as Go decodes).
  * `len` > 0. */
 size_t go_decode_rune(const char *data, size_t len, uint32_t *rune);

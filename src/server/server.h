@@ -6,8 +6,8 @@
 #include "base/loop.h"
 #include "ca/keyring.h"
 #include "config/config.h"
-#include "grpc/quota.h"
 #include "raft/replica.h"
+#include "server/quota.h"
 #include "store/view.h"
 
 #include <stdatomic.h>
@@ -51,13 +51,12 @@ struct api_loop {
 	struct slab *slab;         /* net/slab.h: buffers of HTTP/2 sessions */
 	struct fetcher *fetcher;   /* net/fetch.h: made by the first who needs it (api/attest/attest.h); NULL: nobody did */
 	struct news *news;         /* api/handlers/news.h; NULL: no agent has asked for any */
-	struct link conns;         /* of struct grpc_conn */
-	atomic_size_t n_tcp, n_local; /* in `conns`: any thread may look */
+	atomic_size_t n_conns;     /* any thread may read it */
 	atomic_size_t n_queued;       /* accepted, and waiting to be let in (serve.c) */
 	int64_t crowded_until_ms;     /* who has waited there is given as long again for what he has come for */
-	struct link quiet[QUOTA_KINDS]; /* of struct grpc_conn: who has said nothing for the longest is first */
+	struct link quiet[QUOTA_KINDS];    /* all connections, the least recently active first (api/conn.c) */
 	size_t n_anonymous, anonymous_max; /* over TCP without a certificate, or not yet with one; this loop's part of all */
-	struct message relief; /* anonymous callers take too much memory (api/grpc_conn.c) */
+	struct message relief;             /* anonymous callers take too much memory (api/conn.c) */
 	bool relief_posted;
 };
 

@@ -1,141 +1,90 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* HTTP/2 as the server reads it, with HPACK and gRPC's messages in it: frames of a client after its preface. Each stream
- * that begins goes, the connection ends, and what they held is given back. */
+/* The gRPC server with HTTP/2 and HPACK below it: the frames of a client after its preface. Every call that is admitted
+ * must finish, the connection must be released, and its account must return to zero. */
 #include "fuzz/sent.h"
-#include "grpc/frame.h"
-#include "grpc/h2.h"
-
-#include <string.h>
+#include "grpc/server.h"
+#include "proto/pb.h"
+#include "types.pb-c.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
-struct client { /* of one connection */
-	int streams;
-	ptrdiff_t held;
-	bool closed;
-};
+static struct account account;
+static struct grpc_conn *conn; /* NULL once it is released */
+static int open_calls;
 
-struct call {
-	struct client *client;
-	struct h2_stream *stream;
-	struct arena *arena;
-	struct frame_reader reader;
-	bool answered;
-};
-
-static void answer(struct call *call, enum code code, const struct err *err)
+static enum code admit(struct grpc_call *call, struct header *headers, struct err *err)
 {
-	if (call->answered)
-		return;
-	call->answered = true;
-	h2_finish(call->stream, frame_status(code, err, NULL, call->arena));
+	(void)call, (void)headers, (void)err;
+	open_calls++;
+	return CODE_OK;
 }
 
-static void *begin(void *ctx, struct h2_stream *stream, struct arena *arena, struct header *headers)
+static enum code echo(struct grpc_call *call, struct err *err)
 {
-	static const struct header status = { NULL, ":status", "200" };
-	struct call *call = xcalloc(1, sizeof *call);
-	struct frame_request request;
+	do {
+		OWN_BUF bytes = { 0 };
+		void *request;
+
+		TRY(grpc_recv(call, &pb__empty__descriptor, call->arena, &request, err));
+		if (request == NULL)
+			break;
+		buf_puts(&bytes, "echo");
+		TRY(grpc_send(call, &bytes, err));
+	} while (call->method->type == GRPC_BIDI_STREAM);
+	return CODE_OK;
+}
+
+/* A server stream is parked after its first response. */
+static void run(struct grpc_call *call)
+{
 	struct err err = { 0 };
-	int http_status;
-	enum code rc;
+	enum code rc = echo(call, &err);
 
-	*call = (struct call){ .client = ctx, .stream = stream, .arena = arena };
-	call->client->streams++;
-	h2_respond(stream, &status, false);
-	rc = frame_parse_request(headers, arena, &request, &http_status, &err);
-	if (rc != CODE_OK)
-		answer(call, rc, &err);
-	return call;
+	if (rc != CODE_OK || call->method->type != GRPC_SERVER_STREAM)
+		grpc_finish(call, rc, &err, NULL);
 }
 
-static void take(void *user, const uint8_t *data, size_t len)
+static void done(struct grpc_call *call __attribute__((unused)))
 {
-	const uint8_t *end = data + len;
-	struct call *call = user;
-	struct err err = { 0 };
-	bool whole;
-
-	h2_consumed(call->stream, len);
-	while (data < end && !call->answered) {
-		OWN_BUF body = { 0 };
-		uint8_t head[FRAME_HEAD];
-
-		if (frame_read(&call->reader, &data, end, &whole, &err) != CODE_OK) {
-			answer(call, err.code, &err);
-		} else if (whole) { /* it comes back */
-			buf_append(&body, call->reader.message.data, call->reader.message.len);
-			frame_head(head, body.len);
-			frame_next(&call->reader);
-			h2_send(call->stream, head, &body);
-		}
-	}
+	open_calls--;
 }
 
-static void end(void *user)
+static void release(struct grpc_conn *released __attribute__((unused)))
 {
-	answer(user, CODE_OK, NULL);
-}
-
-static void sent(void *user)
-{
-	(void)user;
-}
-
-static void gone(void *user)
-{
-	struct call *call = user;
-
-	call->client->streams--;
-	frame_done(&call->reader);
-	arena_free(call->arena);
-	free(call);
-}
-
-static void opened(void *ctx)
-{
-	(void)ctx;
-}
-
-static void closed(void *ctx, const struct err *why)
-{
-	(void)why;
-	((struct client *)ctx)->closed = true;
-}
-
-static void held(void *ctx, ptrdiff_t bytes)
-{
-	((struct client *)ctx)->held += bytes;
+	conn = NULL;
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-	static const struct h2_events events = { begin, take, end, sent, gone, opened, closed, held, NULL };
+	static const struct grpc_call_hooks hooks = { sizeof(struct grpc_call), admit, run, .done = done };
+	static struct grpc_server server = { &hooks, { .release = release } };
 	static struct conn_pool *pool;
 	static struct loop *loop;
-	struct client client = { 0 };
-	struct h2_options options = { .events = &events, .ctx = &client };
-	struct err err = { 0 };
-	struct h2 *h2;
+	struct h2_options options = { 0 };
 	int far;
 
 	if (loop == NULL) {
 		loop = loop_new("fuzz");
 		pool = conn_pool_new(loop);
+		grpc_register(&server,
+			      (struct grpc_method){ "spire.api.server.entry.v1.Entry", "GetEntry", GRPC_UNARY });
+		grpc_register(&server, (struct grpc_method){ "a.B", "C", GRPC_BIDI_STREAM });
+		grpc_register(&server, (struct grpc_method){ "a.B", "D", GRPC_SERVER_STREAM });
 	}
 	options.fd = sent_open("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", 24, data, size, &far);
-	if (h2_open(pool, &options, &h2, &err) != CODE_OK)
-		abort();
-	for (int quiet = 0; quiet < 3 && !client.closed;) {
+	conn = xmemdup(&(struct grpc_conn){ .account = &account, .backlog_max = 64 }, sizeof *conn);
+	grpc_accept(&server, conn, pool, options);
+	for (int quiet = 0; quiet < 3 && conn != NULL;) {
 		quiet = loop_turn(loop) ? 0 : quiet + 1;
 		sent_drain(far);
 	}
-	if (!client.closed)
-		h2_abort(h2);
-	if (!client.closed || client.streams != 0 || client.held != 0)
-		abort();
+	if (conn != NULL && conn->h2 != NULL)
+		h2_abort(conn->h2);
 	close(far);
 	while (loop_turn(loop))
 		;
+	if (conn != NULL || open_calls != 0 || account_used(&account, RESOURCE_BYTES) != 0 ||
+	    account_used(&account, RESOURCE_CALLS) != 0)
+		abort();
 	return 0;
 }

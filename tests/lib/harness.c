@@ -1,11 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* One-call handler harness. The test's thread posts a message to the loop and waits on a condition; the loop spawns a
- * task that authorizes and runs the handler. Streams: the linker sends call_recv and call_send through the __wrap_
- * functions below (Makefile), which answer for a call of the harness from its lists and hand any other call on. */
+ * task that authorizes and runs the handler. The harness is the transport of a stream: it supplies requests from a
+ * list, and collects the replies. */
 #include "lib/harness.h"
 
 #include "api/auth/auth.h"
 #include "api/call/limit.h"
+#include "api/dispatch.h"
 #include "api/route.h"
 #include "base/clock.h"
 #include "base/task.h"
@@ -30,8 +31,8 @@ struct harness_call {
 	const void *request;
 	enum code (*run)(struct call *call, void *ctx); /* or, NULL: the route's handler */
 	void *ctx;
-	struct buf sent, answer;
-	void *reply;           /* decoded from `answer` */
+	struct buf sent;
+	void *reply;           /* decoded from call.reply */
 	void *const *requests; /* a stream's */
 	size_t n_requests, at_request;
 	struct harness_replies replies;
@@ -42,63 +43,34 @@ struct harness_call {
 	bool done;
 };
 
-static _Thread_local struct harness_call *streaming; /* of this loop's thread */
-
 /* --- streams --- */
 
-enum code __real_call_recv(struct call *call, const ProtobufCMessageDescriptor *type, void **out);
-enum code __real_call_send(struct call *call, const void *message);
-enum code __real_call_send_raw(struct call *call, const struct buf *message);
-enum code __wrap_call_recv(struct call *call, const ProtobufCMessageDescriptor *type, void **out);
-enum code __wrap_call_send(struct call *call, const void *message);
-enum code __wrap_call_send_raw(struct call *call, const struct buf *message);
-
-enum code __wrap_call_recv(struct call *call, const ProtobufCMessageDescriptor *type, void **out)
+static enum code stream_recv(struct call *call, const ProtobufCMessageDescriptor *type, void **out)
 {
-	struct harness_call *h = streaming;
+	struct harness_call *h = (struct harness_call *)call;
 	OWN_BUF bytes = { 0 };
 
-	if (h == NULL || call != &h->call)
-		return __real_call_recv(call, type, out);
 	*out = NULL;
 	if (h->at_request == h->n_requests)
 		return CODE_OK;
 	pb_encode(h->requests[h->at_request++], &bytes);
-	return pb_decode(type, (struct span){ bytes.data, bytes.len }, call->arena, out, call->err);
+	return pb_decode(type, buf_span(&bytes), call->arena, out, call->err);
 }
 
-static void add_reply(struct harness_call *h, struct span bytes)
+static enum code stream_send(struct call *call, struct buf *bytes)
 {
+	struct harness_call *h = (struct harness_call *)call;
 	struct harness_replies *replies = &h->replies;
 	void *message;
 
-	if (pb_decode(h->call.route->reply, bytes, h->arena, &message, h->call.err) != CODE_OK)
+	if (pb_decode(call->route->reply, buf_span(bytes), h->arena, &message, call->err) != CODE_OK)
 		abort();
 	replies->items = xrealloc(replies->items, (replies->n + 1) * sizeof *replies->items);
 	replies->items[replies->n++] = message;
-}
-
-enum code __wrap_call_send(struct call *call, const void *message)
-{
-	struct harness_call *h = streaming;
-	OWN_BUF bytes = { 0 };
-
-	if (h == NULL || call != &h->call)
-		return __real_call_send(call, message);
-	pb_encode(message, &bytes);
-	add_reply(h, (struct span){ bytes.data, bytes.len });
 	return CODE_OK;
 }
 
-enum code __wrap_call_send_raw(struct call *call, const struct buf *message)
-{
-	struct harness_call *h = streaming;
-
-	if (h == NULL || call != &h->call)
-		return __real_call_send_raw(call, message);
-	add_reply(h, (struct span){ message->data, message->len });
-	return CODE_OK;
-}
+static const struct call_transport transport = { stream_recv, stream_send };
 
 /* --- a call --- */
 
@@ -112,14 +84,11 @@ static enum code run_route(struct harness_call *h)
 		pb_encode(h->request, &h->sent);
 		call->request = (struct span){ h->sent.data, h->sent.len };
 	}
-	streaming = is_stream ? h : NULL;
-	rc = call_serve(call);
-	streaming = NULL;
+	rc = dispatch_call(call);
 	h->arena_used = arena_used(h->arena);
 	if (rc != CODE_OK || is_stream)
 		return rc;
-	return pb_decode(call->route->reply, (struct span){ h->answer.data, h->answer.len }, call->arena, &h->reply,
-			 call->err);
+	return pb_decode(call->route->reply, buf_span(&call->reply), call->arena, &h->reply, call->err);
 }
 
 static void task_main(void *arg)
@@ -157,7 +126,7 @@ static struct harness_call *new_call(struct harness *h, struct caller who)
 		.caller = &made->caller,
 		.request_id = "",
 		.deadline_ms = clock_mono_ms() + (h->timeout_ms > 0 ? h->timeout_ms : 60000),
-		.reply = &made->answer,
+		.transport = &transport,
 		.metadata = h->metadata,
 	};
 	pthread_mutex_init(&made->lock, NULL);
@@ -362,7 +331,7 @@ void harness_close(struct harness *h)
 		arena_free(call->call.arena);
 		free(call->replies.items);
 		buf_done(&call->sent);
-		buf_done(&call->answer);
+		buf_done(&call->call.reply);
 		pthread_cond_destroy(&call->cond);
 		pthread_mutex_destroy(&call->lock);
 		free(call);

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* What one caller takes in full, another one still has. */
-#include "grpc/quota.h"
+#include "server/quota.h"
 
 #include "base/buf.h"
 #include "base/limits.h"
@@ -8,25 +8,33 @@
 #include "base/metric.h"
 #include "lib/test.h"
 
-static int begin_all(struct quota *quota) /* as many calls as it gets */
+static bool begin_call(struct account *quota)
+{
+	account_charge(quota, RESOURCE_CALLS, 1);
+	if (quota_allows_call(quota))
+		return true;
+	account_charge(quota, RESOURCE_CALLS, -1);
+	return false;
+}
+
+static int begin_all(struct account *quota) /* as many calls as it gets */
 {
 	int n = 0;
 
-	while (n <= LIMIT_TASKS && quota_begin_call(quota))
+	while (n <= LIMIT_TASKS && begin_call(quota))
 		n++;
 	return n;
 }
 
-static void end_calls(struct quota *quota, int n)
+static void end_calls(struct account *quota, int n)
 {
-	while (n-- > 0)
-		quota_end_call(quota);
+	account_charge(quota, RESOURCE_CALLS, -n);
 }
 
 TEST(calls_of_one_leave_room_for_others)
 {
-	struct quota *local = quota_get(QUOTA_LOCAL, ""), *nobody = quota_get(QUOTA_ANONYMOUS, "192.0.2.1");
-	struct quota *agent = quota_get(QUOTA_KNOWN, "spiffe://example.org/a"), *others[4];
+	struct account *local = quota_open(QUOTA_LOCAL, ""), *nobody = quota_open(QUOTA_ANONYMOUS, "192.0.2.1");
+	struct account *agent = quota_open(QUOTA_KNOWN, "spiffe://example.org/a"), *others[4];
 	int n = 0;
 
 	CHECK_NUM(begin_all(nobody), LIMIT_ANON_CALLS);
@@ -36,7 +44,7 @@ TEST(calls_of_one_leave_room_for_others)
 		char id[64];
 
 		snprintf(id, sizeof id, "spiffe://example.org/other/%d", i);
-		others[i] = quota_get(QUOTA_KNOWN, id);
+		others[i] = quota_open(QUOTA_KNOWN, id);
 		n += begin_all(others[i]);
 	}
 	CHECK_NUM(n, LIMIT_CALLS_TCP - LIMIT_CALLS_CALLER - LIMIT_ANON_CALLS);
@@ -46,41 +54,43 @@ TEST(calls_of_one_leave_room_for_others)
 	end_calls(local, LIMIT_CALLS_LOCAL);
 	end_calls(nobody, LIMIT_ANON_CALLS);
 	end_calls(agent, LIMIT_CALLS_CALLER);
-	CHECK(quota_begin_call(agent));
+	CHECK(begin_call(agent));
 	end_calls(agent, 1);
 	for (int i = 0; i < 4; i++)
-		quota_put(others[i]);
-	quota_put(local);
-	quota_put(nobody);
-	quota_put(agent);
+		quota_close(others[i]);
+	quota_close(local);
+	quota_close(nobody);
+	quota_close(agent);
 }
 
 TEST(who_takes_the_most_memory_is_refused)
 {
-	struct quota *large = quota_get(QUOTA_KNOWN, "spiffe://example.org/large"), *small = quota_get(QUOTA_KNOWN, "spiffe://example.org/small");
+	struct account *large = quota_open(QUOTA_KNOWN, "spiffe://example.org/large"),
+		       *small = quota_open(QUOTA_KNOWN, "spiffe://example.org/small");
 	ptrdiff_t all = (ptrdiff_t)(memory_allowed() / 4);
 
-	quota_hold(small, 1 << 20);
-	quota_hold(large, all);
+	account_charge(small, RESOURCE_BYTES, 1 << 20);
+	account_charge(large, RESOURCE_BYTES, all);
 	CHECK(quota_is_over(large));
 	CHECK(!quota_is_over(small));
-	quota_hold(large, -(1 << 20));
+	account_charge(large, RESOURCE_BYTES, -(1 << 20));
 	CHECK(!quota_is_over(large));
-	quota_hold(large, (1 << 20) - all);
-	quota_hold(small, -(1 << 20));
-	quota_put(large);
-	quota_put(small);
+	account_charge(large, RESOURCE_BYTES, (1 << 20) - all);
+	account_charge(small, RESOURCE_BYTES, -(1 << 20));
+	quota_close(large);
+	quota_close(small);
 }
 
 TEST(connections_of_a_caller_are_counted_together)
 {
-	struct quota *first = quota_get(QUOTA_ANONYMOUS, "192.0.2.7"), *second = quota_get(QUOTA_ANONYMOUS, "192.0.2.7");
+	struct account *first = quota_open(QUOTA_ANONYMOUS, "192.0.2.7"),
+		       *second = quota_open(QUOTA_ANONYMOUS, "192.0.2.7");
 
 	CHECK(first == second);
-	CHECK_NUM(quota_connections(first), 2);
-	quota_put(first);
-	CHECK_NUM(quota_connections(second), 1);
-	quota_put(second);
+	CHECK_NUM(account_used(first, RESOURCE_CONNECTIONS), 2);
+	quota_close(first);
+	CHECK_NUM(account_used(second, RESOURCE_CONNECTIONS), 1);
+	quota_close(second);
 	CHECK(quota_anonymous_max() > 0 && quota_anonymous_max() <= LIMIT_ANON_CONNECTIONS);
 }
 

@@ -2,43 +2,22 @@
 #include "api/route.h"
 #include "lib/test.h"
 
-static struct span text(const char *s)
-{
-	return (struct span){ (const uint8_t *)s, strlen(s) };
-}
-
-TEST(every_row_is_found)
-{
-	bool known;
-
-	for (size_t i = 0; i < n_routes; i++) {
-		CHECK(route_find(text(routes[i].service), text(routes[i].method), false, &known) == &routes[i]);
-		CHECK(known);
-		CHECK((route_find(text(routes[i].service), text(routes[i].method), true, &known) != NULL) ==
-		      routes[i].tcp);
-		CHECK(known == routes[i].tcp);
-		CHECK(routes[i].path[0] == '/' && strstr(routes[i].path, routes[i].method) != NULL);
-		CHECK(routes[i].who != 0);
-	}
-}
-
-TEST(what_is_not_there)
-{
-	bool known = false;
-
-	CHECK(route_find(text("spire.api.server.entry.v1.Entry"), text("Nothing"), true, &known) == NULL && known);
-	CHECK(route_find(text("spire.api.server.none.v1.None"), text("GetEntry"), true, &known) == NULL && !known);
-	CHECK(route_find(text("spire.api.server.debug.v1.Debug"), text("Nothing"), true, &known) == NULL && !known);
-	CHECK(route_find(text("spire.api.server.debug.v1.Debug"), text("Nothing"), false, &known) == NULL && known);
-	CHECK(route_find(text(""), text(""), false, &known) == NULL && !known);
-	CHECK(route_find(text("spire.api.server.entry.v1.Entr"), text("yGetEntry"), false, &known) == NULL && !known);
-}
-
 static const struct route *find(const char *service, const char *method)
 {
-	bool known;
+	for (const struct route *route = routes; route < routes + n_routes; route++)
+		if (strcmp(route->service, service) == 0 && strcmp(route->method, method) == 0)
+			return route;
+	return NULL;
+}
 
-	return route_find(text(service), text(method), false, &known);
+TEST(every_row_is_unique_and_complete)
+{
+	for (size_t i = 0; i < n_routes; i++) {
+		CHECK(find(routes[i].service, routes[i].method) == &routes[i]);
+		CHECK(routes[i].path[0] == '/' && strstr(routes[i].path, routes[i].method) != NULL);
+		CHECK(routes[i].who != 0);
+		CHECK(i == 0 || routes[i].metrics != routes[i - 1].metrics);
+	}
 }
 
 TEST(names_of_log_and_metrics)

@@ -21,7 +21,10 @@ static enum code check_health(struct rpc_call *call, const void *request, struct
 	return rpc_send(call, &out, err);
 }
 
-static const struct rpc_method health_methods[] = { { "Check", &pb__health_check_request__descriptor, check_health }, { 0 } };
+static const struct rpc_method health_methods[] = {
+	{ "Check", GRPC_UNARY, &pb__health_check_request__descriptor, check_health },
+	{ 0 },
+};
 const struct rpc_service health_service = { "grpc.health.v1.Health", "Health", "health", NULL, false, health_methods };
 
 static void add_cert(Pb__AgentInfo *out, struct span der, const struct x509_facts *facts, struct arena *arena)
@@ -63,5 +66,8 @@ static enum code get_info(struct rpc_call *call, const void *request __attribute
 	return rpc_send(call, &out, err);
 }
 
-static const struct rpc_method debug_methods[] = { { "GetInfo", &pb__empty__descriptor, get_info }, { 0 } };
+static const struct rpc_method debug_methods[] = {
+	{ "GetInfo", GRPC_UNARY, &pb__empty__descriptor, get_info },
+	{ 0 },
+};
 const struct rpc_service debug_service = { "spire.agent.debug.v1.Debug", "Debug", "debug", NULL, false, debug_methods };

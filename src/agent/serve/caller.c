@@ -1,15 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "agent/serve/caller.h"
 
-#include "base/arena.h"
-
 #include <errno.h>
 #include <fcntl.h>
 #include <poll.h>
-#include <search.h>
 #include <stdio.h>
-#include <stdlib.h>
-#include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -17,58 +12,18 @@
 #define SO_PEERPIDFD 77 /* Linux 6.5 */
 #endif
 
-/* --- shares --- */
-
-struct holder {
-	int64_t key; /* a user's id, or minus that of a process */
-	size_t used[SHARE_KINDS];
-};
-
-static int by_key(const void *a, const void *b)
+bool caller_within_quota(const struct account *process, enum resource resource, ptrdiff_t max)
 {
-	int64_t left = *(const int64_t *)a, right = *(const int64_t *)b;
-
-	return (left > right) - (left < right);
-}
-
-static struct holder *holder_of(struct shares *shares, int64_t key)
-{
-	struct holder **found = tfind(&key, &shares->holders, by_key);
-
-	if (found == NULL)
-		found = tsearch(xmemdup(&(struct holder){ .key = key }, sizeof **found), &shares->holders, by_key);
-	if (found == NULL)
-		out_of_memory(0);
-	return *found;
-}
-
-static void let_go(struct shares *shares, struct holder *holder)
-{
-	if (holder->used[SHARE_CONNECTIONS] > 0)
-		return;
-	tdelete(holder, &shares->holders, by_key);
-	free(holder);
-}
-
-bool caller_may_take(const struct local_caller *caller, enum share_kind kind)
-{
-	size_t max = caller->shares->max[kind], all = caller->shares->used[kind];
+	const struct account *user = process->parent;
+	ptrdiff_t all = account_used(user->parent, resource);
 
 	if (all < max / 2)
 		return true;
-	return all < max && caller->process->used[kind] <= max / 64 && (all < max / 4 * 3 || caller->user->used[kind] <= max / 16);
+	return all < max && account_used(process, resource) <= max / 64 &&
+	       (all < max / 4 * 3 || account_used(user, resource) <= max / 16);
 }
 
-void caller_hold(struct local_caller *caller, enum share_kind kind, ptrdiff_t more)
-{
-	caller->shares->used[kind] += (size_t)more;
-	caller->process->used[kind] += (size_t)more;
-	caller->user->used[kind] += (size_t)more;
-}
-
-/* --- who it is --- */
-
-/* Between its connect and our accept it may have ended, and another one have its number. An older kernel cannot tell. */
+/* The process may have exited, and its PID been reused, between its connect and this accept. Needs Linux 6.5. */
 static bool has_ended(int socket)
 {
 	struct pollfd process = { .events = POLLIN };
@@ -82,10 +37,11 @@ static bool has_ended(int socket)
 	return ended;
 }
 
-enum code caller_open(struct local_caller *caller, int socket, struct shares *shares, struct err *err)
+enum code caller_open(struct local_caller *caller, int socket, struct account *total, struct account **account,
+		      struct err *err)
 {
 	socklen_t len = sizeof caller->is;
-	char path[32];
+	char path[32], user[16];
 
 	if (getsockopt(socket, SOL_SOCKET, SO_PEERCRED, &caller->is, &len) != 0 || caller->is.pid == 0)
 		return err_set(err, CODE_UNAUTHENTICATED,
@@ -99,22 +55,18 @@ enum code caller_open(struct local_caller *caller, int socket, struct shares *sh
 		close(caller->proc);
 		return err_set(err, CODE_UNAUTHENTICATED, "caller %d has exited", (int)caller->is.pid);
 	}
-	caller->shares = shares;
-	caller->process = holder_of(shares, -(int64_t)caller->is.pid);
-	caller->user = holder_of(shares, caller->is.uid);
-	caller_hold(caller, SHARE_CONNECTIONS, 1);
+	snprintf(user, sizeof user, "%u", (unsigned)caller->is.uid);
+	*account = account_open(total, user, path);
 	return CODE_OK;
 }
 
-void caller_close(struct local_caller *caller)
+void caller_close(struct local_caller *caller, struct account *account)
 {
-	caller_hold(caller, SHARE_CONNECTIONS, -1);
-	let_go(caller->shares, caller->process);
-	let_go(caller->shares, caller->user);
+	account_close(account);
 	close(caller->proc);
 }
 
-/* One that nobody has waited for is still there, without memory. */
+/* A zombie is still in /proc, but has no memory. Neither has a process whose main thread alone has exited. */
 static bool runs(int proc)
 {
 	int fd = openat(proc, "statm", O_RDONLY | O_CLOEXEC);
@@ -124,7 +76,7 @@ static bool runs(int proc)
 
 	if (fd >= 0)
 		close(fd);
-	return has_memory || (fstatat(proc, "task", &threads, 0) == 0 && threads.st_nlink > 3); /* its first thread alone has ended */
+	return has_memory || (fstatat(proc, "task", &threads, 0) == 0 && threads.st_nlink > 3);
 }
 
 enum code caller_check(const struct local_caller *caller, struct err *err)

@@ -3,35 +3,29 @@
 #define AGENT_SERVE_CALLER_H
 
 #include "base/err.h"
+#include "grpc/account.h"
 
 #include <stdbool.h>
-#include <stddef.h>
 #include <sys/socket.h>
 
-/* The process at the other end of a connection, and its share of what the agent has. */
-
-enum share_kind { SHARE_CONNECTIONS, SHARE_BYTES, SHARE_KINDS };
-
-struct shares { /* of all callers at one socket; zero-initialised but for `max` */
-	size_t max[SHARE_KINDS], used[SHARE_KINDS];
-	void *holders;
-};
+/* The process at the other end of a connection, and its quota. */
 
 struct local_caller {
 	struct ucred is;
-	int proc; /* its folder in /proc, which no later process of its number has */
-	struct shares *shares;
-	struct holder *process, *user;
+	int proc; /* its directory in /proc, which a later process with the same PID does not share */
 };
 
-/* Not OK: it cannot be told who that is, or it has ended. */
-enum code caller_open(struct local_caller *caller, int socket, struct shares *shares, struct err *err);
-void caller_close(struct local_caller *caller);
-/* It still runs, as the user who has connected: so what was found under its number was about it. UNAUTHENTICATED. */
+/* Identifies the peer of `socket`, and opens the account of its process, below that of its user, below `total`. Fails
+ * if the process cannot be identified or has exited. */
+enum code caller_open(struct local_caller *caller, int socket, struct account *total, struct account **account,
+		      struct err *err);
+void caller_close(struct local_caller *caller, struct account *account);
+
+/* Checks that the process still runs as the user that connected, so that its PID was not reused. UNAUTHENTICATED. */
 enum code caller_check(const struct local_caller *caller, struct err *err);
 
-/* Anybody may have up to half of all there is. The third quarter is for processes that have little, the last one for users who have. */
-bool caller_may_take(const struct local_caller *caller, enum share_kind kind);
-void caller_hold(struct local_caller *caller, enum share_kind kind, ptrdiff_t more);
+/* Any process may use the first half of `max`. The third quarter is reserved for processes that use little, and the
+ * last quarter for users that use little. */
+bool caller_within_quota(const struct account *process, enum resource resource, ptrdiff_t max);
 
 #endif

@@ -84,7 +84,7 @@ static Pb__DelegatedX509 *x509_of(const struct record *record, struct arena *are
 }
 
 /* Without any it says so, and goes on. */
-static enum code tell_x509_svids(struct rpc_call *call, struct arena *arena, struct err *err)
+static enum code push_x509_svids(struct rpc_call *call, struct arena *arena, struct err *err)
 {
 	Pb__DelegatedX509Response out = PB__DELEGATED_X509_RESPONSE__INIT;
 	struct identities ids;
@@ -93,7 +93,7 @@ static enum code tell_x509_svids(struct rpc_call *call, struct arena *arena, str
 	TRY(check_delegate(call, arena, err));
 	identities_of(call->agent, call->state, NOT_PRIVILEGED, arena, &ids);
 	TRY(identities_with_svids(call->agent, &ids, &wait, err));
-	if (wait || !rpc_is_news(call, identities_sum(&ids)))
+	if (wait || !rpc_has_changed(call, identities_sum(&ids)))
 		return CODE_OK;
 	out.svids = arena_alloc(arena, ids.n * sizeof *out.svids);
 	for (size_t i = 0; i < ids.n; i++)
@@ -118,31 +118,33 @@ static enum code fetch_jwts(struct rpc_call *call, const void *message, struct a
 	return rpc_send(call, &out, err);
 }
 
-static enum code tell_all_bundles(struct rpc_call *call, bool jwt, struct arena *arena, struct err *err)
+static enum code push_all_bundles(struct rpc_call *call, bool jwt, struct arena *arena, struct err *err)
 {
 	OWN_BUF all = { 0 };
 
 	TRY(check_delegate(call, arena, err));
 	for (struct bundle *bundle = call->agent->cache->bundles; bundle != NULL; bundle = bundle->next)
 		buf_append(&all, &bundle, sizeof bundle);
-	return tell_bundles(call, (struct bundle *const *)(const void *)all.data, all.len / sizeof(struct bundle *), 1, jwt, err);
+	return push_bundles(call, (struct bundle *const *)(const void *)all.data, all.len / sizeof(struct bundle *), 1,
+			    jwt, err);
 }
 
-static enum code tell_x509_bundles(struct rpc_call *call, struct arena *arena, struct err *err)
+static enum code push_x509_bundles(struct rpc_call *call, struct arena *arena, struct err *err)
 {
-	return tell_all_bundles(call, false, arena, err);
+	return push_all_bundles(call, false, arena, err);
 }
 
-static enum code tell_jwt_bundles(struct rpc_call *call, struct arena *arena, struct err *err)
+static enum code push_jwt_bundles(struct rpc_call *call, struct arena *arena, struct err *err)
 {
-	return tell_all_bundles(call, true, arena, err);
+	return push_all_bundles(call, true, arena, err);
 }
 
 static const struct rpc_method methods[] = {
-	{ "SubscribeToX509SVIDs", &pb__delegated_x509_request__descriptor, begin_x509_svids, tell_x509_svids },
-	{ "SubscribeToX509Bundles", &pb__empty__descriptor, attest, tell_x509_bundles },
-	{ "FetchJWTSVIDs", &pb__delegated_jwt_request__descriptor, fetch_jwts },
-	{ "SubscribeToJWTBundles", &pb__empty__descriptor, attest, tell_jwt_bundles },
+	{ "SubscribeToX509SVIDs", GRPC_SERVER_STREAM, &pb__delegated_x509_request__descriptor, begin_x509_svids,
+	  push_x509_svids },
+	{ "SubscribeToX509Bundles", GRPC_SERVER_STREAM, &pb__empty__descriptor, attest, push_x509_bundles },
+	{ "FetchJWTSVIDs", GRPC_UNARY, &pb__delegated_jwt_request__descriptor, fetch_jwts },
+	{ "SubscribeToJWTBundles", GRPC_SERVER_STREAM, &pb__empty__descriptor, attest, push_jwt_bundles },
 	{ 0 },
 };
 const struct rpc_service delegated_service = {

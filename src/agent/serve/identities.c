@@ -128,14 +128,15 @@ enum code identities_jwts(struct rpc_call *call, const struct identities *ids, c
 	return *n > 0 ? CODE_OK : no_identity(call, ids->selectors, arena, err);
 }
 
-enum code tell_bundles(struct rpc_call *call, struct bundle *const *bundles, size_t n, unsigned number, bool jwt, struct err *err)
+enum code push_bundles(struct rpc_call *call, struct bundle *const *bundles, size_t n, unsigned number, bool jwt,
+		       struct err *err)
 {
 	OWN_BUF message = { 0 };
 	uint64_t sum = 0;
 
 	for (size_t i = 0; i < n; i++)
 		sum = sum_add(sum, jwt ? &bundles[i]->jwt_sum : &bundles[i]->x509_sum, sizeof sum);
-	if (!rpc_is_news(call, sum))
+	if (!rpc_has_changed(call, sum))
 		return CODE_OK;
 	for (size_t i = 0; i < n; i++) {
 		struct span value = jwt ? bundle_jwks(bundles[i]) : bundles[i]->roots;

@@ -25,7 +25,8 @@ enum code identities_jwts(struct rpc_call *call, const struct identities *ids, c
 			  struct arena *arena, Pb__JWTSVID ***out, size_t *n, struct err *err);
 
 /* A message whose field `number` maps trust domains to their roots, or to their JWT keys; unless it was told last. */
-enum code tell_bundles(struct rpc_call *call, struct bundle *const *bundles, size_t n, unsigned number, bool jwt, struct err *err);
+enum code push_bundles(struct rpc_call *call, struct bundle *const *bundles, size_t n, unsigned number, bool jwt,
+		       struct err *err);
 
 char *selectors_of_process(struct agent *agent, pid_t pid); /* waits; to be freed */
 /* Sets the call's selectors. `needs_identity`: if it has none, the server is asked. */

@@ -207,8 +207,9 @@ static enum code choose(const struct rpc_call *call, struct arena *arena, struct
 	return missing.len == 0 ? CODE_OK : err_set(err, CODE_INVALID_ARGUMENT, "workload is not authorized for the requested identities [%s]", buf_text(&missing));
 }
 
-/* *is_news: there is a response. */
-static enum code put_response(struct rpc_call *call, struct buf *out, bool *is_news, struct arena *arena, struct err *err)
+/* *has_changed: there is a response. */
+static enum code put_response(struct rpc_call *call, struct buf *out, bool *has_changed, struct arena *arena,
+			      struct err *err)
 {
 	const struct sds *sds = call->state;
 	struct choice choice = { 0 };
@@ -218,8 +219,8 @@ static enum code put_response(struct rpc_call *call, struct buf *out, bool *is_n
 	if (choose(call, arena, &choice, err) != CODE_OK) {
 		struct logged_selectors logged = selectors_for_log(call->selectors, arena);
 
-		log_error(call->method->more != NULL ? "Error building stream secrets response"
-						     : "Error building fetch secrets response",
+		log_error(call->method->receive != NULL ? "Error building stream secrets response"
+							: "Error building fetch secrets response",
 			  RPC_ABOUT(call), KV("error", err->text), KV_SELECTORS("selectors", logged));
 		return err->code;
 	}
@@ -230,21 +231,21 @@ static enum code put_response(struct rpc_call *call, struct buf *out, bool *is_n
 		waits |= wait;
 		sum = sum_add(sum ^ identities_sum(&its), at->name, strlen(at->name));
 	}
-	*is_news = !waits && rpc_is_news(call, sum);
-	for (size_t i = 0; *is_news && i < choice.n; i++)
+	*has_changed = !waits && rpc_has_changed(call, sum);
+	for (size_t i = 0; *has_changed && i < choice.n; i++)
 		put_secret(out, &choice.secrets[i], sds->plain);
 	pb_wire_put_text(out, RESPONSE_TYPE, sds->type_url);
 	return CODE_OK;
 }
 
-static enum code tell_stream(struct rpc_call *call, struct arena *arena, struct err *err)
+static enum code push_stream(struct rpc_call *call, struct arena *arena, struct err *err)
 {
 	struct sds *sds = call->state;
 	OWN_BUF out = { 0 };
-	bool is_news = false;
+	bool has_changed = false;
 
-	TRY(put_response(call, &out, &is_news, arena, err));
-	if (!is_news)
+	TRY(put_response(call, &out, &has_changed, arena, err));
+	if (!has_changed)
 		return CODE_OK;
 	snprintf(sds->nonce, sizeof sds->nonce, "%08" PRIx32, (uint32_t)rand_u64());
 	pb_wire_put_text(&out, RESPONSE_VERSION, arena_printf(arena, "%" PRIu64, ++sds->version));
@@ -253,23 +254,19 @@ static enum code tell_stream(struct rpc_call *call, struct arena *arena, struct 
 	return rpc_send_raw(call, &out, err);
 }
 
-static enum code tell_once(struct rpc_call *call, struct arena *arena, struct err *err)
+static enum code push_once(struct rpc_call *call, struct arena *arena, struct err *err)
 {
 	OWN_BUF out = { 0 };
-	bool is_news = false;
+	bool has_changed = false;
 
-	TRY(put_response(call, &out, &is_news, arena, err));
-	if (!is_news)
-		return CODE_OK;
-	TRY(rpc_send_raw(call, &out, err));
-	rpc_end(call, CODE_OK, &(struct err){ 0 });
-	return CODE_OK;
+	TRY(put_response(call, &out, &has_changed, arena, err));
+	return has_changed ? rpc_send_raw(call, &out, err) : CODE_OK;
 }
 
 static const struct rpc_method methods[] = {
-	{ "StreamSecrets", &pb__sds_request__descriptor, begin, tell_stream, take_request },
-	{ "FetchSecrets", &pb__sds_request__descriptor, begin, tell_once },
-	{ "DeltaSecrets" },
+	{ "StreamSecrets", GRPC_BIDI_STREAM, &pb__sds_request__descriptor, begin, push_stream, take_request },
+	{ "FetchSecrets", GRPC_UNARY, &pb__sds_request__descriptor, begin, push_once },
+	{ "DeltaSecrets", GRPC_BIDI_STREAM },
 	{ 0 },
 };
 const struct rpc_service sds_service = { "envoy.service.secret.v3.SecretDiscoveryService", "SDS.v3", "sds_v3", "sds_api_connection", false, methods };

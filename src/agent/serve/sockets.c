@@ -4,7 +4,6 @@
 #include "base/file.h"
 #include "base/memory.h"
 #include "net/http.h"
-#include "net/slab.h"
 
 #include <errno.h>
 #include <sys/resource.h>
@@ -47,24 +46,27 @@ enum code sockets_open(struct agent *agent, struct err *err)
 	struct sockets *sockets = agent->sockets;
 	uint64_t memory = memory_allowed();
 
-	sockets->public = (struct rpc_socket){ agent, { &workload_service, &sds_service, &health_service },
-					       .shares.max = { connections_max(memory), least(BYTES_MAX, memory / 4) } };
+	sockets->public = (struct rpc_socket){ agent, { &workload_service, &sds_service, &health_service } };
+	sockets->public.max[RESOURCE_CONNECTIONS] = (ptrdiff_t)connections_max(memory);
+	sockets->public.max[RESOURCE_BYTES] = (ptrdiff_t)least(BYTES_MAX, memory / 4);
 	TRY(open_public(&sockets->public, public, err));
 	log_info("Starting Workload and SDS APIs", KV("subsystem_name", "endpoints"), KV("address", public), KV("network", "unix"));
 	if (admin == NULL)
 		return CODE_OK;
-	sockets->admin = (struct rpc_socket){ agent, { &delegated_service, &debug_service }, .shares.max = { ADMIN_CONNECTIONS, BYTES_MAX } };
+	sockets->admin = (struct rpc_socket){ agent, { &delegated_service, &debug_service } };
+	sockets->admin.max[RESOURCE_CONNECTIONS] = ADMIN_CONNECTIONS;
+	sockets->admin.max[RESOURCE_BYTES] = BYTES_MAX;
 	TRY(rpc_listen(&sockets->admin, admin, err));
 	log_info("Starting Admin APIs", KV("subsystem_name", "debug_api"), KV("address", admin), KV("network", "unix"));
 	return CODE_OK;
 }
 
-void sockets_tell(struct agent *agent)
+void sockets_notify(struct agent *agent)
 {
 	agent->cache->round++;
-	rpc_tell_all(&agent->sockets->public);
+	rpc_notify(&agent->sockets->public);
 	if (agent->sockets->admin.listener != NULL)
-		rpc_tell_all(&agent->sockets->admin);
+		rpc_notify(&agent->sockets->admin);
 }
 
 void sockets_close(struct agent *agent)
@@ -81,6 +83,6 @@ void sockets_close(struct agent *agent)
 
 void sockets_free(struct agent *agent)
 {
-	slab_free(agent->sockets->public.slab);
-	slab_free(agent->sockets->admin.slab);
+	rpc_free(&agent->sockets->public);
+	rpc_free(&agent->sockets->admin);
 }

@@ -14,7 +14,7 @@ struct sockets {
 
 enum code pages_open(struct agent *agent, struct err *err);   /* health and metrics: from the start */
 enum code sockets_open(struct agent *agent, struct err *err); /* once it has an SVID */
-void sockets_tell(struct agent *agent);                       /* begins a round of the cache */
+void sockets_notify(struct agent *agent);                     /* begins a round of the cache */
 void sockets_close(struct agent *agent);                      /* and the pages */
 void sockets_free(struct agent *agent);                       /* after the loop */
 

@@ -15,7 +15,7 @@ static enum code attest_verifier(struct rpc_call *call, const void *request __at
 	return rpc_attest(call, !call->agent->config->agent->allow_unauthenticated_verifiers, arena, err);
 }
 
-static enum code tell_x509_svids(struct rpc_call *call, struct arena *arena, struct err *err)
+static enum code push_x509_svids(struct rpc_call *call, struct arena *arena, struct err *err)
 {
 	Pb__WorkloadX509SVIDResponse out = PB__WORKLOAD_X509_SVIDRESPONSE__INIT;
 	struct identities ids;
@@ -25,7 +25,7 @@ static enum code tell_x509_svids(struct rpc_call *call, struct arena *arena, str
 	if (ids.n == 0)
 		return no_identity(call, ids.selectors, arena, err);
 	TRY(identities_with_svids(call->agent, &ids, &wait, err));
-	if (wait || !rpc_is_news(call, identities_sum(&ids)))
+	if (wait || !rpc_has_changed(call, identities_sum(&ids)))
 		return CODE_OK;
 	out.svids = arena_alloc(arena, ids.n * sizeof *out.svids);
 	for (size_t i = 0; i < ids.n; i++) {
@@ -48,24 +48,24 @@ static enum code tell_x509_svids(struct rpc_call *call, struct arena *arena, str
 	return rpc_send(call, &out, err);
 }
 
-static enum code tell_its_bundles(struct rpc_call *call, bool jwt, struct arena *arena, struct err *err)
+static enum code push_its_bundles(struct rpc_call *call, bool jwt, struct arena *arena, struct err *err)
 {
 	struct identities ids;
 
 	identities_of(call->agent, call->selectors, 0, arena, &ids);
 	if (ids.n == 0 && !call->agent->config->agent->allow_unauthenticated_verifiers)
 		return no_identity(call, ids.selectors, arena, err);
-	return tell_bundles(call, ids.bundles, ids.n_bundles, jwt ? 1 : 2, jwt, err);
+	return push_bundles(call, ids.bundles, ids.n_bundles, jwt ? 1 : 2, jwt, err);
 }
 
-static enum code tell_x509_bundles(struct rpc_call *call, struct arena *arena, struct err *err)
+static enum code push_x509_bundles(struct rpc_call *call, struct arena *arena, struct err *err)
 {
-	return tell_its_bundles(call, false, arena, err);
+	return push_its_bundles(call, false, arena, err);
 }
 
-static enum code tell_jwt_bundles(struct rpc_call *call, struct arena *arena, struct err *err)
+static enum code push_jwt_bundles(struct rpc_call *call, struct arena *arena, struct err *err)
 {
-	return tell_its_bundles(call, true, arena, err);
+	return push_its_bundles(call, true, arena, err);
 }
 
 static enum code fetch_jwts(struct rpc_call *call, const void *message, struct arena *arena, struct err *err)
@@ -110,11 +110,11 @@ static enum code validate(struct rpc_call *call, const void *message, struct are
 }
 
 static const struct rpc_method methods[] = {
-	{ "FetchX509SVID", &pb__empty__descriptor, attest, tell_x509_svids },
-	{ "FetchX509Bundles", &pb__empty__descriptor, attest_verifier, tell_x509_bundles },
-	{ "FetchJWTSVID", &pb__workload_jwt_request__descriptor, fetch_jwts },
-	{ "FetchJWTBundles", &pb__empty__descriptor, attest_verifier, tell_jwt_bundles },
-	{ "ValidateJWTSVID", &pb__workload_validate_request__descriptor, validate },
+	{ "FetchX509SVID", GRPC_SERVER_STREAM, &pb__empty__descriptor, attest, push_x509_svids },
+	{ "FetchX509Bundles", GRPC_SERVER_STREAM, &pb__empty__descriptor, attest_verifier, push_x509_bundles },
+	{ "FetchJWTSVID", GRPC_UNARY, &pb__workload_jwt_request__descriptor, fetch_jwts },
+	{ "FetchJWTBundles", GRPC_SERVER_STREAM, &pb__empty__descriptor, attest_verifier, push_jwt_bundles },
+	{ "ValidateJWTSVID", GRPC_UNARY, &pb__workload_validate_request__descriptor, validate },
 	{ 0 },
 };
 const struct rpc_service workload_service = { "SpiffeWorkloadAPI", "WorkloadAPI", "workload_api", "workload_api_connection", true, methods };

@@ -19,11 +19,11 @@
 #include "api/auth/auth_late.h"
 #include "api/auth/replay.h"
 #include "api/auth/signers.h"
-#include "api/route.h"
 #include "availability/availability.h"
 #include "availability/renewals.h"
 #include "base/clock.h"
 #include "base/cond.h"
+#include "base/gotext.h"
 #include "command.pb-c.h"
 #include "server/server.h"
 #include "types.pb-c.h"
@@ -356,8 +356,7 @@ enum code authorize(struct call *call)
 		call->caller->as = 0;
 		call->logged = true;
 		CALL_LOG(call, LOG_ERROR, "Failed to authenticate caller",
-			 KV("error", arena_printf(call->arena, "rpc error: code = %s desc = %s", code_name((int)rc),
-						  call->err->text)));
+			 KV("error", go_status_text(call->arena, rc, call->err->text)));
 	}
 	return rc;
 }

@@ -3,7 +3,6 @@
  * for all is asked of a voter. The voters hold the same line against what signers send them (raft/signer.h). */
 #include "api/auth/signer_rights.h"
 
-#include "api/route.h"
 #include "server/server.h"
 
 #include <string.h>

@@ -3,7 +3,6 @@
  * begin while the log lags. */
 #include "api/call/audit_gate.h"
 
-#include "api/route.h"
 #include "base/log_queue.h"
 #include "base/metric.h"
 #include "base/reason.h"

@@ -5,7 +5,8 @@
 #include "base/arena.h"
 #include "base/err.h"
 #include "base/log.h"
-#include "grpc/header.h"
+#include "base/metric.h"
+#include "grpc/server.h"
 #include "proto/pb.h"
 #include "store/view.h"
 
@@ -13,134 +14,195 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-/* One RPC, as its handler sees it. The handler runs as a task on an api loop: straight-line code that may wait in call_propose,
- * call_recv, call_send and task_wait. Everything that the request needs comes from the call's arena, dropped at its end. */
+/* One RPC, as its handler sees it. The handler runs as a task on an API loop, and may wait. The data of the request is
+ * in the call's arena, which is freed when the call is over. A function that fails leaves its text in call->err. */
 
-enum who { /* caller classes, spire-api.md 2.2; a route names a set of them */
-	WHO_ANY = 1 << 0,
-	WHO_LOCAL = 1 << 1,
-	WHO_ADMIN = 1 << 2,
-	WHO_DOWNSTREAM = 1 << 3,
-	WHO_AGENT = 1 << 4,
-	WHO_OPERATOR = 1 << 5, /* cluster { admin_ids }: of the cluster commands alone */
+enum who { /* classes of callers (spire-api.md 2.2) */
+	   WHO_ANY = 1 << 0,
+	   WHO_LOCAL = 1 << 1,
+	   WHO_ADMIN = 1 << 2,
+	   WHO_DOWNSTREAM = 1 << 3,
+	   WHO_AGENT = 1 << 4,
+	   WHO_OPERATOR = 1 << 5, /* cluster { admin_ids }: only for the cluster commands */
 };
 
 struct caller {
-	enum who as;           /* the class that let it in; WHO_ANY = "nobody" */
-	const char *via;       /* "", "transport", "config", "entries", "datastore" */
-	bool local;            /* came over the UNIX socket */
-	const char *address;   /* "127.0.0.1:41234", "" for local */
-	const char *ip;        /* "127.0.0.1": the key of rate limits */
-	const char *id;        /* SPIFFE ID of the client certificate, NULL without one */
-	const char *serial;    /* its serial number, decimal */
+	enum who as;         /* the class that it is authorized as; WHO_ANY is "nobody" in the log */
+	const char *via;     /* "", "transport", "config", "entries", "datastore" */
+	bool local;          /* on the UNIX socket */
+	const char *address; /* "127.0.0.1:41234"; "" if local */
+	const char *ip;      /* "127.0.0.1": the key of rate limits */
+	const char *id;      /* SPIFFE ID of the client certificate; NULL without one */
+	const char *serial;  /* of that certificate, in decimal */
 	int64_t not_before_s, not_after_s;
-	const struct auth_peer *peer; /* what else the certificate says (api/auth/auth.h); NULL: not looked at again */
-	bool tainted;          /* by an authority that is: no admin any more, and no operator */
-	uint64_t record;       /* of an agent that was let in: which record it was (struct agent_record's seq) */
-	int64_t uid, gid;      /* of a local one */
-	const char *program;   /* the path of a local one's program, only if the audit log is on and it could be read; else NULL */
+	const struct auth_peer *peer; /* the certificate's chain (api/auth/auth.h); NULL: it is not checked again */
+	bool tainted;                 /* its authority is tainted, so it cannot be an administrator or an operator */
+	uint64_t record;              /* of an authorized agent: the `seq` of its struct agent_record */
+	int64_t uid, gid;             /* of a local caller */
+	const char *program;          /* the executable of a local caller, for the audit log; may be NULL */
 };
 
-struct auth_peer;
-struct api_loop; /* one of the loops that serve: its reader, its caches */
-struct route;
+struct api_loop;
+struct call;
 struct server;
-struct grpc_stream;
 
-struct call {
+/* `request` is the decoded message and `reply` an initialized one to fill. Both are in the call's arena. */
+typedef enum code unary_handler(struct call *call, const void *request, void *reply);
+typedef enum code stream_handler(struct call *call);
+
+struct route_metrics {
+	_Atomic(char *) name; /* see route_metric */
+	struct metric_site calls, rate_limits;
+};
+
+struct route {               /* one RPC: a row of the table in api/route.c */
+	const char *service; /* "spire.api.server.entry.v1.Entry" */
+	const char *method;  /* "GetEntry" */
+	unsigned who;        /* a set of enum who */
+	bool tcp;            /* reachable on the TCP listener */
+	bool read;           /* for an administrator, the read is linearizable */
+	bool audit;          /* a success has an audit record; a batch has one for each item instead */
+	unary_handler *unary;
+	stream_handler *stream; /* both NULL: authorized callers get UNIMPLEMENTED */
+	const ProtobufCMessageDescriptor *request, *reply;
+	const char *path; /* "/spire.api.server.entry.v1.Entry/GetEntry" */
+	struct route_metrics *metrics;
+};
+
+const char *route_service(const struct route *route); /* for the log: "agent.v1.Agent" */
+const char *route_metric(const struct route *route);  /* "rpc_agent_v1_agent_attest_agent" */
+
+struct call_conn { /* what the calls of one connection share */
+	struct grpc_conn grpc;
+	struct api_loop *api;
+	struct caller caller;       /* each call gets a copy */
+	struct call *parked;        /* a unary call whose reply is held back; see call_park */
+	struct news_watch *watch;   /* api/handlers/news.h; may be NULL */
+	struct sync_answer *synced; /* api/handlers/sync_answer.h; may be NULL */
+};
+
+struct call_transport { /* carries the messages of a stream; `send` may take the buffer's contents */
+	enum code (*recv)(struct call *call, const ProtobufCMessageDescriptor *type, void **out);
+	enum code (*send)(struct call *call, struct buf *message);
+};
+
+struct call { /* times are by clock_mono_ms */
 	struct server *server;
 	struct api_loop *api;
 	const struct route *route;
 	struct arena *arena;
 	struct caller *caller;
-	struct err err[1];     /* what the handler sets when it fails */
-	const char *request_id; /* UUIDv4 of this call, for the log; "" until the first use */
-	uint32_t items;        /* commands proposed so far: the number of the next one (V14) */
-	int64_t deadline_ms;   /* clock_mono_ms; INT64_MAX without one */
-	int64_t authorized_ms; /* clock_mono_ms: when its caller's right was looked at last */
-	struct buf *raw;       /* set by call_reply_raw */
-	struct buf *reply;     /* where a unary answer is gathered; NULL: call_reply_raw makes one */
-	struct span request;   /* a unary request as it came */
-	uint8_t *request_digest; /* its SHA-256, shared by all commands of a batch; NULL until one needs it */
-	bool confirmed;        /* what is read from here on is what the leader has confirmed since the call came */
-	int64_t sign_until_ms; /* clock_mono_ms: how long others may take to sign for all of its items; 0: nobody was asked yet */
-	bool hang_up;          /* the connection ends after this call: its certificate's authority is gone */
-	bool unconfirmed;      /* it was tried in vain: not again */
-	struct header *metadata, *trailers; /* of the request; of the answer, the last first */
-	const struct log_pair *fields; /* what the lines of this call carry besides (entry_id, ...): a handler's, changed for each item */
-	bool logged;           /* the failure in `err` has its line in the log already */
-	struct log_pair *audit; /* fields of the call's own record */
+	struct err err[1];
+	const char *request_id;  /* a UUID for the log; "" until its first use */
+	uint32_t items;          /* commands proposed so far, which numbers the next one (V14) */
+	int64_t deadline_ms;     /* INT64_MAX: none */
+	int64_t authorized_ms;   /* when the caller was last authorized */
+	int64_t sign_until_ms;   /* see call_sign_until_ms; 0 until then */
+	struct span request;     /* of a unary call, encoded */
+	uint8_t *request_digest; /* its SHA-256; NULL until a command needs it */
+	struct buf reply;        /* of a unary call, encoded */
+	bool has_raw_reply;      /* set by call_reply_raw */
+	bool confirmed;          /* call_confirm succeeded, so reads are linearizable */
+	bool unconfirmed;        /* call_confirm failed, and does not try again */
+	bool hang_up;            /* drain the connection after this call, because its certificate's CA is revoked */
+	bool logged;             /* the failure in `err` is already in the log */
+	struct header *metadata, *trailers;
+	const struct log_pair *fields; /* added to the call's log lines; a batch changes them for each item */
+	struct log_pair *audit;        /* fields of the call's audit record */
 	size_t n_audit;
-	struct grpc_stream *stream; /* api/grpc.c's */
+	const struct call_transport *transport;
+	struct grpc_call *grpc; /* this and `conn` are NULL if the transport is not gRPC */
+	struct call_conn *conn;
 };
 
-int64_t call_now_s(const struct call *call); /* replica_now_ms: what is signed is valid by other clocks too */
-/* The moment by which what the state says of the calling agent's SVID is judged: none. It has shown one that is valid; the record may
- * end earlier, as long as a renewed one is not in it (V4). */
+int64_t call_now_s(const struct call *call); /* the cluster's time (replica_now_ms) */
+/* The time against which the caller's agent record expires. It is 0 for an authorized agent: its certificate is valid,
+ * and the record may not hold its renewal yet (V4). */
 int64_t call_agent_now_s(const struct call *call);
 
-/* A read snapshot on this loop's connection. Pins the task: close it (or let OWN_STRUCT(view) do so) before anything that waits. */
+/* Opens a read transaction. Close it, or let OWN_STRUCT(view) close it, before the task waits. */
 enum code call_view(struct call *call, struct view **out);
 
 /* The certificates of this trust domain's bundle, DER, in the arena. */
 enum code call_roots(struct call *call, const struct span **roots, size_t *n);
 
-/* A command of that kind, in the arena. UNAVAILABLE: no leader would take one now. */
+/* A new command in the arena. */
 Pb__Command *call_command(struct call *call, Pb__Command__KindCase kind);
-enum code call_may_propose(struct call *call);
+enum code call_may_propose(struct call *call); /* UNAVAILABLE: there is no leader */
 
-/* Carries out commands through the replica and waits for their outcomes: who calls and the request id are filled in here.
- * The code of a single one is the outcome's (refused = its code and text in call->err, and `out` is set all the same);
- * of several only that of the trip: look at each outcome's code. */
+/* Proposes commands in the caller's name, and waits for their outcomes. call_propose returns the outcome's code, and
+ * sets `out` for a refusal too. call_propose_all only reports whether there are outcomes: check the code of each. */
 enum code call_propose(struct call *call, Pb__Command *command, Pb__Outcome **out);
 enum code call_propose_all(struct call *call, Pb__Command **commands, size_t n, Pb__Outcome **outs);
-/* After what takes trust away: waits until every member that answers and holds its ports has applied what is applied here; a
- * trailer names those that are not waited for (V6). Anything but OK: the call has been cancelled, the change is made. */
+/* After a revocation: waits until every reachable member in service has applied what this node has. A trailer names
+ * the other members (V6). If this fails, the change is committed all the same. */
 enum code call_await_members(struct call *call);
 
-/* Waits until this replica holds all that was acknowledged anywhere before the call; once a call. UNAVAILABLE: no leader confirms it
- * (availability.md "Calls"); then it is not tried again. No view may be open. *newer (may be NULL): what was read before may have
- * changed, so look again. A server without other members is its own confirmation. */
+/* ReadIndex: waits until this replica has every write that was acknowledged before the call. Asks the leader at most
+ * once for each call. UNAVAILABLE: no leader answers (availability.md "Calls"). No view may be open. Sets *newer
+ * (may be NULL) if earlier reads may be outdated. A server without a cluster succeeds at once. */
 enum code call_confirm(struct call *call, bool *newer);
 
-/* The state in *view says no (*rc, its text in call->err). Before the client hears it, the leader must confirm that this state is current.
- * True: it was not, *view is a newer one, look again. False: *rc is the answer, the no or UNAVAILABLE if nobody can confirm it; *view may
- * be closed. */
+/* Confirms a denial (*rc) that rests on *view, before the client gets it. Returns true if *view is now a newer one,
+ * to be read again. Otherwise *rc is the denial, or UNAVAILABLE without a leader, and *view may be closed. */
 bool call_look_again(struct call *call, struct view **view, enum code *rc);
 
-/* Until when the signatures of this call are waited for: 10 s from the first one on, or its deadline. */
+/* The deadline for all signatures of the call: 10 s after the first one was requested, or the call's deadline. */
 int64_t call_sign_until_ms(struct call *call);
 
-/* call->err is that of a signature: INTERNAL with this text before it; but that no member could sign stays UNAVAILABLE. */
+/* Prefixes `what` to a signing error and returns INTERNAL, unless the error is UNAVAILABLE or CANCELLED. */
 enum code call_sign_failed(struct call *call, const char *what);
 
-/* Streams. call_recv: the next message, or *out == NULL at the client's half-close. call_send: waits while the client reads slowly.
- * Both end the call, within a second, of a caller who has lost the right to it. */
+/* For streams. call_recv sets *out to NULL at the client's half-close. call_send waits for a slow client. Both fail
+ * within a second after the caller has lost its right to the call. */
 enum code call_recv(struct call *call, const ProtobufCMessageDescriptor *type, void **out);
 enum code call_send(struct call *call, const void *message);
 enum code call_send_raw(struct call *call, const struct buf *message);
 
-/* A unary handler that has its answer encoded already takes this and appends the message to it; `reply` is then ignored. */
+/* The buffer for a unary handler that encodes its reply itself. The handler's `reply` is then ignored. */
 struct buf *call_reply_raw(struct call *call);
 
-/* A line of the log with the fields that SPIRE gives a call's lines: authorized_as, authorized_via, caller_addr, caller_id or
- * caller_uid..., method, request_id, service, subsystem_name=api; `pairs` besides, ended by LOG_KIND_END. */
+/* For a unary handler, while no other call of the connection is parked. If the handler succeeds, its task exits and
+ * its reply is held back until call_unpark, `until_ms`, or the connection drains. The raw reply may still change. */
+void call_park(struct call *call, int64_t until_ms);
+void call_unpark(struct call_conn *conn); /* does nothing if no call is parked */
+
+/* Logs a line with SPIRE's fields for a call (authorized_as, caller_id, method, ...) and with `pairs`. */
 void call_log(struct call *call, enum log_level level, const char *msg, const struct log_pair *pairs);
 #define CALL_LOG(call, level, msg, ...)                                                                                \
 	call_log((call), (level), (msg), (const struct log_pair[]){ __VA_ARGS__ __VA_OPT__(, ) { 0 } })
 
-/* The line that SPIRE's handlers write of a failed call or item, at ERROR (at DEBUG if the client has left meanwhile): "Invalid argument: msg", else "Msg", with error=inner
- * (NULL: none; never for NOT_FOUND). call_log_err takes the two from what err_wrap put together; call_finish calls it for a call that
- * failed and has not been logged. (api/call/fail.c) */
+/* Logs a failed call or item as SPIRE does: "Invalid argument: msg" or "Msg", with error=inner unless that is NULL or
+ * the code is NOT_FOUND. The level is ERROR, or DEBUG after a cancellation. call_log_err splits a wrapped error. */
 void call_log_failure(struct call *call, enum code code, const char *msg, const char *inner);
 void call_log_err(struct call *call, const struct err *err);
 
-/* The audit log (spire-operation.md 7.6), if it is on. call_audit_add: fields of the call's own record, which is written at
- * its end with its status (on success only if the row says so); may be called several times. call_audit_item: a record of one item
- * of a batch, at once: `code` and `text` as in its Status. Texts are copied.
- * The macros evaluate their fields only when the log is on; code that builds fields itself asks call_audits first. */
+/* Prefixes `msg` to the error of a failed command. The code becomes INTERNAL, as in SPIRE, unless it says that a retry
+ * may help or that the caller lost its right. */
+enum code call_failed(struct call *call, enum code rc, const char *msg);
+/* Logs and returns INTERNAL, "msg: could not parse token 'x'". */
+enum code call_bad_token(struct call *call, const char *msg, const char *token);
+
+/* A list of at most `max` log fields, always terminated. pairs_new allocates it in the call's arena. */
+struct pairs {
+	struct log_pair *items;
+	size_t n, max;
+};
+struct pairs pairs_new(struct call *call, size_t max);
+void pairs_add(struct pairs *pairs, struct log_pair pair);
+#define PAIR(pairs, ...) pairs_add((pairs), (struct log_pair)__VA_ARGS__)
+
+/* Log fields that live as long as the call. */
+#define CALL_PAIRS(call, ...)                                                                                          \
+	((const struct log_pair *)arena_memdup((call)->arena, (const struct log_pair[]){ __VA_ARGS__, { 0 } },         \
+					       sizeof((const struct log_pair[]){ __VA_ARGS__, { 0 } })))
+
+/* The audit log (spire-operation.md 7.6). call_audit_add copies fields into the call's record, which call_audit writes
+ * when the call is over. call_audit_item writes the record of a batch item at once. The macros evaluate their fields
+ * only if the audit log is enabled; code that builds fields itself checks call_audits first. */
 bool call_audits(const struct call *call);
 void call_audit_add(struct call *call, const struct log_pair *pairs);
+void call_audit(struct call *call, enum code code);
 void call_audit_item(struct call *call, enum code code, const char *text, const struct log_pair *pairs);
 #define CALL_AUDIT_ADD(call, ...)                                                                                      \
 	(call_audits(call) ? call_audit_add((call), (const struct log_pair[]){ __VA_ARGS__, { 0 } }) : (void)0)
@@ -148,28 +210,26 @@ void call_audit_item(struct call *call, enum code code, const char *text, const 
 	(call_audits(call) ? call_audit_item((call), (code), (text), (const struct log_pair[]){ __VA_ARGS__, { 0 } })  \
 			   : (void)0)
 
-/* Metadata of the request by its lower-case name (the first of that name; NULL: none), and trailers of the answer (copied).
- * call_propose sets the trailer of peers.md "Metadata" itself. */
+/* The first request header with this lowercase name, or NULL. call_trailer copies a trailer into the call. */
 const char *call_metadata(struct call *call, const char *name);
 void call_trailer(struct call *call, const char *name, const char *value);
 
-/* Rate limits (spire-api.md 4.0). Waits for `n` tokens of that limiter for the caller's IP; local callers never wait.
- * RESOURCE_EXHAUSTED with SPIRE's text after "what: ". */
-enum limiter { LIMITER_ATTEST, LIMITER_CSR, LIMITER_RENEW, LIMITER_JSR, LIMITER_PUSH_KEY, LIMITER_POST_STATUS, LIMITER_COUNT };
+/* Rate limits (spire-api.md 4.0). Waits for `n` tokens for the caller's IP address; local callers never wait. Fails
+ * with RESOURCE_EXHAUSTED, and SPIRE's text after "what: ". */
+enum limiter {
+	LIMITER_ATTEST,
+	LIMITER_CSR,
+	LIMITER_RENEW,
+	LIMITER_JSR,
+	LIMITER_PUSH_KEY,
+	LIMITER_POST_STATUS,
+	LIMITER_COUNT,
+};
 enum code call_limit(struct call *call, enum limiter limiter, unsigned n, const char *what);
 
-/* Connections queue to be let in, or have done so a moment ago. */
+/* Are connections waiting for a handshake, or were they a moment ago? */
 bool call_is_in_crowd(const struct call *call);
-/* Waits while that is so: 15 s, and half of the call's time, at most. Fails if the call ends. */
+/* Waits while they are, for at most 15 s or half of the call's remaining time. Fails if the call is canceled. */
 enum code call_give_way(struct call *call);
-
-/* --- For the transport (api/grpc.c) and tests. --- */
-
-/* Everything between the request's bytes and the answer's, as a task: decodes, authorizes, runs the handler of call->route, encodes
- * into call->reply, logs, writes the audit record, counts. What it answers is the status of the call; its text is in call->err. */
-enum code call_serve(struct call *call);
-
-/* The call's own record of the audit log: at its end, unless it was denied. (api/call/call_log.c) */
-void call_audit(struct call *call, enum code code);
 
 #endif

@@ -3,32 +3,59 @@
  * (spire-api.md 4.0, spire-operation.md 7.4). */
 #include "api/call/call.h"
 
-#include "api/route.h"
 #include "base/rand.h"
-#include "grpc/header.h"
 #include "grpc/metadata.h"
-#include "grpc/quota.h"
 #include "server/server.h"
 
+#include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 enum { FIELDS_MAX = 96 };
 
-struct pairs {
-	struct log_pair items[FIELDS_MAX + 1]; /* one for the end */
-	size_t n;
-};
-
-static void add(struct pairs *pairs, struct log_pair pair)
+const char *route_service(const struct route *route)
 {
-	if (pairs->n < FIELDS_MAX)
+	static const char *const prefixes[] = { "spire.api.server.logger.v1.", "spire.api.server.", "grpc.health.v1.",
+						NAME "." };
+
+	for (size_t i = 0; i < sizeof prefixes / sizeof prefixes[0]; i++)
+		if (strncmp(route->service, prefixes[i], strlen(prefixes[i])) == 0)
+			return route->service + strlen(prefixes[i]);
+	return route->service;
+}
+
+/* The name is built on first use and never freed. */
+const char *route_metric(const struct route *route)
+{
+	char words[128], name[2 * sizeof words + sizeof "rpc_"], *none = NULL, *copy;
+
+	if (route->metrics->name != NULL)
+		return route->metrics->name;
+	snprintf(words, sizeof words, "%s.%s", route_service(route), route->method);
+	strcpy(name, "rpc");
+	for (char *rest = words; rest != NULL;)
+		metric_snake_case(strsep(&rest, "."), stpcpy(name + strlen(name), "_"));
+	copy = xstrdup(name);
+	if (!atomic_compare_exchange_strong(&route->metrics->name, &none, copy))
+		free(copy);
+	return route->metrics->name;
+}
+
+struct pairs pairs_new(struct call *call, size_t max)
+{
+	return (struct pairs){ arena_zalloc(call->arena, (max + 1) * sizeof(struct log_pair)), .max = max };
+}
+
+void pairs_add(struct pairs *pairs, struct log_pair pair)
+{
+	if (pairs->n < pairs->max)
 		pairs->items[pairs->n++] = pair;
 }
 
 static void add_all(struct pairs *pairs, const struct log_pair *more)
 {
 	for (; more != NULL && more->kind != LOG_KIND_END; more++)
-		add(pairs, *more);
+		pairs_add(pairs, *more);
 }
 
 static const char *class_name(enum who as)
@@ -67,18 +94,18 @@ static void add_common(struct pairs *pairs, struct call *call)
 	const struct caller *caller = call->caller;
 	const char *as = class_name(caller->as);
 
-	add(pairs, (struct log_pair)KV("authorized_as", as));
-	add(pairs, (struct log_pair)KV("authorized_via", as != NULL ? caller->via : NULL));
+	PAIR(pairs, KV("authorized_as", as));
+	PAIR(pairs, KV("authorized_via", as != NULL ? caller->via : NULL));
 	if (!caller->local) {
-		add(pairs, (struct log_pair)KV("caller_addr", caller->address));
-		add(pairs, (struct log_pair)KV("caller_id", caller->id));
+		PAIR(pairs, KV("caller_addr", caller->address));
+		PAIR(pairs, KV("caller_id", caller->id));
 	}
 	if (call->route != NULL) {
-		add(pairs, (struct log_pair)KV("method", call->route->method));
-		add(pairs, (struct log_pair)KV("service", route_service(call->route)));
+		PAIR(pairs, KV("method", call->route->method));
+		PAIR(pairs, KV("service", route_service(call->route)));
 	}
-	add(pairs, (struct log_pair)KV("request_id", request_id(call)));
-	add(pairs, (struct log_pair)KV("subsystem_name", "api"));
+	PAIR(pairs, KV("request_id", request_id(call)));
+	PAIR(pairs, KV("subsystem_name", "api"));
 }
 
 static bool is_anonymous(const struct caller *caller)
@@ -88,7 +115,7 @@ static bool is_anonymous(const struct caller *caller)
 
 void call_log(struct call *call, enum log_level level, const char *msg, const struct log_pair *pairs)
 {
-	struct pairs all = { .n = 0 };
+	struct pairs all = { .items = (struct log_pair[FIELDS_MAX + 1]){ { 0 } }, .max = FIELDS_MAX };
 
 	if (!log_enabled(level) || (level <= LOG_WARN && is_anonymous(call->caller) && !quota_may_log(call->caller->ip)))
 		return;
@@ -107,21 +134,21 @@ bool call_audits(const struct call *call)
 
 static void record(struct call *call, enum code code, const char *text, const struct log_pair *pairs)
 {
-	struct pairs all = { .n = 0 };
+	struct pairs all = { .items = (struct log_pair[FIELDS_MAX + 1]){ { 0 } }, .max = FIELDS_MAX };
 
 	add_common(&all, call);
 	if (call->caller->local) {
-		add(&all, (struct log_pair)KV_NUM("caller_uid", call->caller->uid));
-		add(&all, (struct log_pair)KV_NUM("caller_gid", call->caller->gid));
-		add(&all, (struct log_pair)KV("caller_path", call->caller->program));
+		PAIR(&all, KV_NUM("caller_uid", call->caller->uid));
+		PAIR(&all, KV_NUM("caller_gid", call->caller->gid));
+		PAIR(&all, KV("caller_path", call->caller->program));
 	}
 	if (call->server->config->audit_log_chain)
-		add(&all, (struct log_pair)KV("state_revision", header_find(call->trailers, TRAILER_REVISION)));
-	add(&all, (struct log_pair)KV("type", "audit"));
-	add(&all, (struct log_pair)KV("status", code == CODE_OK ? "success" : "error"));
+		PAIR(&all, KV("state_revision", header_find(call->trailers, TRAILER_REVISION)));
+	PAIR(&all, KV("type", "audit"));
+	PAIR(&all, KV("status", code == CODE_OK ? "success" : "error"));
 	if (code != CODE_OK) {
-		add(&all, (struct log_pair)KV_CODE("status_code", code));
-		add(&all, (struct log_pair)KV("status_message", text));
+		PAIR(&all, KV_CODE("status_code", code));
+		PAIR(&all, KV("status_message", text));
 	}
 	add_all(&all, pairs);
 	log_record(RECORD_CALL, all.items);

@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The lines of the log about what failed, in the words of SPIRE's handlers (spire-operation.md 7). */
 #include "api/call/call.h"
-#include "base/reason.h"
 
+#include "base/gotext.h"
+#include "base/reason.h"
 #include "base/task.h"
 
 #include <ctype.h>
@@ -34,4 +35,26 @@ void call_log_err(struct call *call, const struct err *err)
 				 err->text + err->msg_len + 2);
 	else
 		call_log_failure(call, err->code, err->text, NULL);
+}
+
+enum code call_failed(struct call *call, enum code rc, const char *msg)
+{
+	switch (rc) {
+	case CODE_UNAVAILABLE:
+	case CODE_DEADLINE_EXCEEDED:
+	case CODE_CANCELLED:
+	case CODE_RESOURCE_EXHAUSTED:
+	case CODE_PERMISSION_DENIED: /* the right to do it was taken meanwhile */
+		return err_wrap(call->err, rc, "%s", msg);
+	default:
+		return err_wrap(call->err, CODE_INTERNAL, "%s", msg);
+	}
+}
+
+enum code call_bad_token(struct call *call, const char *msg, const char *token)
+{
+	err_set(call->err, CODE_INTERNAL, "could not parse token '%s'", token);
+	call_log_failure(call, CODE_INTERNAL, msg, go_status_text(call->arena, CODE_INVALID_ARGUMENT, call->err->text));
+	call->logged = true;
+	return err_wrap(call->err, CODE_INTERNAL, "%s", msg);
 }

@@ -3,7 +3,6 @@
  * then. Tokens are taken only by who gets them, so callers that leave while they wait cost the others nothing. */
 #include "api/call/limit.h"
 
-#include "api/route.h"
 #include "base/clock.h"
 #include "base/cond.h"
 #include "base/metric.h"
@@ -11,7 +10,6 @@
 #include "base/task.h"
 #include "server/server.h"
 
-#include <assert.h>
 #include <math.h>
 #include <pthread.h>
 #include <stdio.h>
@@ -199,17 +197,14 @@ enum code call_give_way(struct call *call)
 
 enum code call_limit(struct call *call, enum limiter limiter, unsigned n, const char *what)
 {
-	static struct metric_site sites[256]; /* by the row of the route */
-	size_t row = (size_t)(call->route - routes);
 	int64_t begin_ms = clock_mono_ms();
 	char name[128];
 	enum code rc;
 
 	if (call->caller->local || !call->server->limiters->on[limiter])
 		return CODE_OK;
-	assert(n_routes <= sizeof sites / sizeof sites[0]);
 	rc = wait_for_turn(call, limiter, n, what);
 	snprintf(name, sizeof name, "rateLimit_%s", route_metric(call->route) + strlen("rpc_"));
-	metric_call_at(&sites[row], name, rc, (double)(clock_mono_ms() - begin_ms));
+	metric_call_at(&call->route->metrics->rate_limits, name, rc, (double)(clock_mono_ms() - begin_ms));
 	return rc;
 }

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "api/handlers/batch.h"
 
+#include "base/gotext.h"
 #include "proto/pb.h"
 
 struct batch_item *batch_new(struct call *call, size_t n)
@@ -22,18 +23,13 @@ void batch_fail(struct call *call, struct batch_item *item, enum code code, cons
 	call->fields = NULL;
 }
 
-static const char *status_text(struct arena *arena, enum code code, const char *text)
-{
-	return arena_printf(arena, "rpc error: code = %s desc = %s", code_name((int)code), text);
-}
-
 void batch_fail_status(struct call *call, struct batch_item *item, enum code code, const char *msg,
 		       enum code inner_code, const char *inner)
 {
 	item->code = code;
 	item->text = arena_printf(call->arena, "%s: %s", msg, inner);
 	call->fields = item->fields;
-	call_log_failure(call, code, msg, status_text(call->arena, inner_code, inner));
+	call_log_failure(call, code, msg, go_status_text(call->arena, inner_code, inner));
 	call->fields = NULL;
 }
 
@@ -67,28 +63,6 @@ void batch_refused(struct call *call, struct batch_item *item, const char *msg, 
 				  item->outcome->message);
 }
 
-enum code call_failed(struct call *call, enum code rc, const char *msg)
-{
-	switch (rc) {
-	case CODE_UNAVAILABLE:
-	case CODE_DEADLINE_EXCEEDED:
-	case CODE_CANCELLED:
-	case CODE_RESOURCE_EXHAUSTED:
-	case CODE_PERMISSION_DENIED: /* the right to do it was taken meanwhile */
-		return err_wrap(call->err, rc, "%s", msg);
-	default:
-		return err_wrap(call->err, CODE_INTERNAL, "%s", msg);
-	}
-}
-
-enum code call_bad_token(struct call *call, const char *msg, const char *token)
-{
-	err_set(call->err, CODE_INTERNAL, "could not parse token '%s'", token);
-	call_log_failure(call, CODE_INTERNAL, msg, status_text(call->arena, CODE_INVALID_ARGUMENT, call->err->text));
-	call->logged = true;
-	return err_wrap(call->err, CODE_INTERNAL, "%s", msg);
-}
-
 Pb__Status *batch_status(struct call *call, const struct batch_item *item)
 {
 	Pb__Status *status = pb_new(&pb__status__descriptor, call->arena);
@@ -101,14 +75,4 @@ Pb__Status *batch_status(struct call *call, const struct batch_item *item)
 void batch_audit(struct call *call, const struct batch_item *item, const struct log_pair *pairs)
 {
 	call_audit_item(call, item->code, item->code == CODE_OK ? "" : item->text, pairs);
-}
-
-struct pairs pairs_new(struct call *call, size_t max)
-{
-	return (struct pairs){ .items = arena_zalloc(call->arena, (max + 1) * sizeof(struct log_pair)) };
-}
-
-void pairs_add(struct pairs *pairs, struct log_pair pair)
-{
-	pairs->items[pairs->n++] = pair;
 }

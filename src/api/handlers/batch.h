@@ -32,28 +32,7 @@ enum code batch_run(struct call *call, struct batch_item *items, size_t n);
 /* If the state refused the item: as a failure with `msg`, `not_found` instead of it for NOT_FOUND. */
 void batch_refused(struct call *call, struct batch_item *item, const char *msg, const char *not_found);
 
-/* A single command that did not come through, its text in call->err: with `msg` before it. INTERNAL, as SPIRE's
- * handlers say, but what says that trying again helps stays what it is (UNAVAILABLE and its like). */
-enum code call_failed(struct call *call, enum code rc, const char *msg);
-
-/* A page token that is none: INTERNAL "msg: could not parse token 'x'", with its line in the log. */
-enum code call_bad_token(struct call *call, const char *msg, const char *token);
-
 Pb__Status *batch_status(struct call *call, const struct batch_item *item);
 void batch_audit(struct call *call, const struct batch_item *item, const struct log_pair *pairs);
-
-/* Pairs that grow, in the arena; always ended. */
-struct pairs {
-	struct log_pair *items;
-	size_t n;
-};
-struct pairs pairs_new(struct call *call, size_t max);
-void pairs_add(struct pairs *pairs, struct log_pair pair);
-#define PAIR(pairs, ...) pairs_add((pairs), (struct log_pair)__VA_ARGS__)
-
-/* Pairs that live as long as the call: for call->fields, batch_item.fields. */
-#define CALL_PAIRS(call, ...)                                                                                          \
-	((const struct log_pair *)arena_memdup((call)->arena, (const struct log_pair[]){ __VA_ARGS__, { 0 } },         \
-					       sizeof((const struct log_pair[]){ __VA_ARGS__, { 0 } })))
 
 #endif

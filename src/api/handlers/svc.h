@@ -2,7 +2,7 @@
 #ifndef API_HANDLERS_SVC_H
 #define API_HANDLERS_SVC_H
 
-#include "api/route.h"
+#include "api/call/call.h"
 
 /* The handlers behind the rows of route.c. A unary one gets the decoded message of its row and an answer to fill, both in the
  * call's arena; a stream talks by call_recv and call_send. Not CODE_OK: what stands in call->err is what the client sees. */

@@ -8,14 +8,16 @@
  * A mark counts on its connection alone. A checksum of what the agent has would count everywhere, but miss an entry that came
  * before the agent's sync and went after it, and a sync at a node that was behind.
  *
- * A call that waits has no task (grpc_park). One task of the loop answers them, in turns with other work. */
-#include "api/grpc_inside.h"
+ * A call that waits has no task (call_park). One task of the loop answers them, in turns with other work. */
 #include "api/handlers/news.h"
 #include "api/handlers/svc.h"
 #include "base/clock.h"
 #include "base/fault.h"
+#include "base/limits.h"
 #include "base/rand.h"
+#include "base/task.h"
 #include "news.pb-c.h"
+#include "server/server.h"
 #include "store/topics.h"
 
 #include <stdlib.h>
@@ -39,7 +41,7 @@ struct interest {
 };
 
 struct news_watch {
-	struct grpc_conn *conn;
+	struct call_conn *conn;
 	uint8_t mark[MARK_LEN];
 	bool fresh;      /* nothing has happened since the mark was made */
 	struct link due; /* of news->due */
@@ -150,14 +152,14 @@ static void take_in(struct news *news)
 
 static void tell(struct news_watch *watch)
 {
-	struct grpc_stream *stream = watch->conn->parked;
+	struct call *call = watch->conn->parked;
 
 	list_remove(&watch->due);
-	if (stream == NULL)
+	if (call == NULL)
 		return;
-	refresh(stream->call, watch); /* or it stays stale, and the next call hears why */
-	set_reply(stream->call, watch);
-	grpc_unpark(watch->conn);
+	refresh(call, watch); /* or it stays stale, and the next call hears why */
+	set_reply(call, watch);
+	call_unpark(watch->conn);
 }
 
 static void run(void *arg)
@@ -193,11 +195,11 @@ void news_free(struct news *news)
 	free(news);
 }
 
-static bool begin_watch(struct news *news, struct grpc_conn *conn)
+static bool begin_watch(struct news *news, struct call_conn *conn)
 {
 	if (news->task == NULL)
 		news->task = task_spawn(conn->api->loop, "news", run, news);
-	if (news->task == NULL || !quota_begin_watch(conn->quota))
+	if (news->task == NULL || !quota_begin_watch(conn->grpc.account))
 		return false;
 	conn->watch = xcalloc(1, sizeof *conn->watch);
 	conn->watch->conn = conn;
@@ -212,7 +214,7 @@ void news_unwatch(struct news_watch *watch)
 	if (watch == NULL)
 		return;
 	forget(watch);
-	quota_end_watch(watch->conn->quota);
+	account_charge(watch->conn->grpc.account, RESOURCE_WATCHES, -1);
 	watch->conn->api->news->n_watches--;
 	atomic_fetch_sub(&n_all_watches, 1);
 	free(watch);
@@ -232,7 +234,7 @@ static int64_t wait_until_ms(const struct call *call)
 enum code news_await(struct call *call, const void *request, void *reply __attribute__((unused)))
 {
 	const Pb__News *req = request;
-	struct grpc_conn *conn = call->stream->conn;
+	struct call_conn *conn = call->conn;
 	struct news *news = news_of(call->api);
 
 	if (call->request.len > REQUEST_MAX)
@@ -249,6 +251,6 @@ enum code news_await(struct call *call, const void *request, void *reply __attri
 		TRY(refresh(call, conn->watch));
 	set_reply(call, conn->watch);
 	if (req->mark.len == MARK_LEN && memcmp(req->mark.data, conn->watch->mark, MARK_LEN) == 0)
-		grpc_park(call->stream, wait_until_ms(call));
+		call_park(call, wait_until_ms(call));
 	return CODE_OK;
 }

@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "api/handlers/sync_answer.h"
 
-#include "api/grpc_inside.h"
 #include "base/limits.h"
 #include "base/memory.h"
 #include "proto/mask.h"
@@ -96,7 +95,7 @@ static void set_kept_max(void)
 	kept_max = part < LIMIT_SYNCS_KEPT ? (size_t)part : LIMIT_SYNCS_KEPT;
 }
 
-static void keep(struct grpc_conn *conn, struct sync_answer *answer)
+static void keep(struct call_conn *conn, struct sync_answer *answer)
 {
 	static pthread_once_t once = PTHREAD_ONCE_INIT;
 	size_t bytes = answer->topics.cap;
@@ -127,7 +126,7 @@ void sync_answer_unref(struct sync_answer *answer)
 
 enum code sync_answer_of(struct call *call, uint32_t set, struct sync_answer **out)
 {
-	struct grpc_conn *conn = call->stream != NULL && call->caller->as == WHO_AGENT ? call->stream->conn : NULL;
+	struct call_conn *conn = call->caller->as == WHO_AGENT ? call->conn : NULL;
 	OWN_STRUCT(sync_answer) answer = NULL;
 	OWN_STRUCT(view) view = NULL;
 

@@ -2,7 +2,7 @@
 /* Gauges as of now: the disk, the state, the budget, consensus and members, authorities. What happens is counted where it happens. */
 #include "api/monitoring/gauges.h"
 
-#include "api/grpc.h"
+#include "api/conn.h"
 #include "availability/availability.h"
 #include "base/clock.h"
 #include "base/metric.h"
@@ -33,7 +33,7 @@ static void fill_counts(struct view *view)
 				   (double)n);
 	}
 	gauge(NAME "_revision", (double)view_revision(view));
-	gauge(NAME "_agents_connected", (double)grpc_agents());
+	gauge(NAME "_agents_connected", (double)api_conn_agents());
 }
 
 /* --- consensus and members --- */

@@ -1,0 +1,361 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Admission control for the API's connections: identifies the caller, applies its quota, and evicts connections.
+ *
+ * A TCP connection is anonymous until its client has presented a trusted certificate. When there are too many anonymous
+ * connections, a quiet one from the address with the most connections is evicted. When file descriptors run out, an
+ * idle connection with a certificate can be evicted too; its client reconnects for its next call. Connections to the
+ * UNIX socket are never evicted. */
+#include "api/conn.h"
+
+#include "api/auth/auth.h"
+#include "api/dispatch.h"
+#include "api/handlers/news.h"
+#include "api/handlers/sync_answer.h"
+#include "api/route.h"
+#include "base/clock.h"
+
+#include <pthread.h>
+#include <stdlib.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
+enum {
+	MAX_AGE_MS = 3 * 60 * 1000,
+	STOP_PING_MS = 2000,
+	CANDIDATES = 64,     /* connections that are considered for one eviction */
+	QUIET_MS = 1000,     /* longer than a pause in the handshake of a distant client */
+	IDLE_MS = 30 * 1000, /* of a connection with a certificate */
+	SLACK = 64 << 10,
+	ANONYMOUS_SLACK = 4 << 10,
+	LARGE = 16 << 10, /* a connection that holds less is never evicted for its memory */
+};
+
+struct api_conn {
+	struct call_conn shared;
+	struct auth_peer auth;
+	char address[IP_PORT_TEXT], ip[IP_PORT_TEXT];
+	bool is_agent;
+	ptrdiff_t bytes;   /* charged to its account */
+	struct link quiet; /* in api->quiet[kind] */
+	int64_t moved_ms;  /* to the end of that list */
+};
+
+static atomic_size_t agents;
+
+size_t api_conn_agents(void)
+{
+	return atomic_load_explicit(&agents, memory_order_relaxed);
+}
+
+/* --- the caller --- */
+
+/* The name of an anonymous caller's account: its IPv4 address, or its IPv6 /64 network. */
+static const char *network_of(const struct ip_port *from, char name[IP_PORT_TEXT])
+{
+	struct ip_port net = *from;
+
+	if (!ip_port_is_ipv4(from))
+		memset(net.ip + 8, 0, 8);
+	ip_port_ip(&net, name);
+	return name;
+}
+
+static void identify_local(struct caller *caller, int fd, bool needs_program)
+{
+	struct ucred who = { 0 };
+	socklen_t len = sizeof who;
+	char link[64], path[1024];
+	ssize_t n;
+
+	caller->local = true;
+	if (getsockopt(fd, SOL_SOCKET, SO_PEERCRED, &who, &len) != 0)
+		return;
+	caller->uid = who.uid;
+	caller->gid = who.gid;
+	snprintf(link, sizeof link, "/proc/%d/exe", (int)who.pid);
+	n = needs_program ? readlink(link, path, sizeof path - 1) : 0;
+	if (n > 0) {
+		path[n] = '\0';
+		caller->program = xstrdup(path);
+	}
+}
+
+enum code api_conn_verify_client(void *peer, X509 *leaf, STACK_OF(X509) * chain, struct err *err)
+{
+	struct api_conn *conn = peer;
+	struct api_loop *api = conn->shared.api;
+	struct caller *caller = &conn->shared.caller;
+	OWN_STRUCT(arena) arena = arena_new();
+
+	TRY(auth_verify_client(api, &api->server->config->admin_ids, leaf, chain, arena, &conn->auth, err));
+	caller->id = conn->auth.id = xstrdup(conn->auth.id);
+	caller->serial = conn->auth.serial;
+	caller->not_before_s = conn->auth.not_before_s;
+	caller->not_after_s = conn->auth.not_after_s;
+	caller->peer = &conn->auth;
+	caller->tainted = conn->auth.tainted;
+	return CODE_OK;
+}
+
+static enum quota_kind kind_of(const struct api_conn *conn)
+{
+	return quota_kind(conn->shared.grpc.account);
+}
+
+static void enter_quota(struct api_conn *conn, enum quota_kind kind, const char *name)
+{
+	struct grpc_conn *grpc = &conn->shared.grpc;
+	bool is_anonymous = kind == QUOTA_ANONYMOUS;
+
+	grpc->account = quota_open(kind, name);
+	grpc->message_max = is_anonymous ? LIMIT_ANON_MESSAGE : LIMIT_MESSAGE;
+	grpc->backlog_max = is_anonymous ? LIMIT_ANON_BACKLOG : LIMIT_BACKLOG;
+	grpc->slack = is_anonymous ? ANONYMOUS_SLACK : SLACK;
+	conn->moved_ms = clock_mono_ms();
+	list_push(&conn->shared.api->quiet[kind], &conn->quiet);
+	conn->shared.api->n_anonymous += is_anonymous;
+}
+
+static void unlist(struct api_conn *conn)
+{
+	list_remove(&conn->quiet);
+	conn->shared.api->n_anonymous -= kind_of(conn) == QUOTA_ANONYMOUS;
+}
+
+static void report_refusal(const struct api_conn *conn, enum quota_limit limit)
+{
+	quota_refused(kind_of(conn), limit, kind_of(conn) == QUOTA_KNOWN ? conn->shared.caller.id : conn->ip);
+}
+
+/* --- eviction --- */
+
+/* The number of connections that the same caller has; 0 for NULL. */
+static ptrdiff_t siblings(const struct api_conn *conn)
+{
+	return conn != NULL ? account_used(conn->shared.grpc.account, RESOURCE_CONNECTIONS) : 0;
+}
+
+static bool is_quiet(const struct api_conn *conn, int64_t quiet_ms)
+{
+	const struct grpc_conn *grpc = &conn->shared.grpc;
+
+	return h2_heard_ms(grpc->h2) <= clock_mono_ms() - quiet_ms && !h2_has_input(grpc->h2) &&
+	       (kind_of(conn) == QUOTA_ANONYMOUS || list_empty(&grpc->calls));
+}
+
+/* Among the least recently active connections that have been quiet for `quiet_ms` (-1: busy ones too), returns the one
+ * whose caller has the most connections, or NULL. */
+static struct api_conn *find_victim(struct api_loop *api, enum quota_kind kind, int64_t quiet_ms)
+{
+	struct api_conn *found = NULL;
+	int n = 0;
+
+	LIST_FOR (item, &api->quiet[kind]) {
+		struct api_conn *conn = LIST_ITEM(item, struct api_conn, quiet);
+
+		if (n++ == CANDIDATES)
+			break;
+		if (siblings(conn) > siblings(found) && (quiet_ms < 0 || is_quiet(conn, quiet_ms)))
+			found = conn;
+	}
+	return found;
+}
+
+/* The number of anonymous connections that the address would have with a new one. */
+static ptrdiff_t connections_from(const struct ip_port *from)
+{
+	char name[IP_PORT_TEXT];
+	struct account *account = quota_open(QUOTA_ANONYMOUS, network_of(from, name));
+	ptrdiff_t n = account_used(account, RESOURCE_CONNECTIONS);
+
+	quota_close(account);
+	return n;
+}
+
+/* Closes `conn`, if there is one. */
+static bool evict(struct api_conn *conn)
+{
+	if (conn == NULL)
+		return false;
+	report_refusal(conn, QUOTA_CONNECTIONS);
+	h2_end(conn->shared.grpc.h2, "idle connection closed to make room for new connections");
+	return true;
+}
+
+/* Unread input protects a connection, because a handshake is probably in progress. In a burst, though, all connections
+ * of a flood have unread input. So an address loses that protection if it has more than twice as many connections as
+ * the address that would otherwise suffer: that of the quiet connection, or else `from`, which would be refused. */
+static bool evict_anonymous(struct api_loop *api, const struct ip_port *from)
+{
+	struct api_conn *quiet = find_victim(api, QUOTA_ANONYMOUS, 0), *greedy = find_victim(api, QUOTA_ANONYMOUS, -1);
+	ptrdiff_t other = quiet == NULL && from != NULL ? connections_from(from) : siblings(quiet);
+
+	return evict(other > 0 && siblings(greedy) > 2 * other ? greedy : quiet);
+}
+
+bool api_conn_evict_one(struct api_loop *api, const struct ip_port *from)
+{
+	return evict_anonymous(api, from) || evict(find_victim(api, QUOTA_KNOWN, IDLE_MS));
+}
+
+/* Tolerates twice the limit, because no connection is quiet when all agents connect at once. */
+static bool admit_anonymous(struct api_loop *api, const struct ip_port *from)
+{
+	if (api->n_anonymous >= 2 * api->anonymous_max)
+		return evict_anonymous(api, from);
+	if (api->n_anonymous >= api->anonymous_max)
+		evict(find_victim(api, QUOTA_ANONYMOUS, QUIET_MS));
+	return true;
+}
+
+/* Closes this loop's largest anonymous connections while anonymous callers hold too much memory. */
+static void evict_largest(struct message *message)
+{
+	struct api_loop *api = LIST_ITEM(message, struct api_loop, relief);
+
+	api->relief_posted = false;
+	while (quota_anonymous_are_over()) {
+		struct api_conn *largest = NULL;
+
+		LIST_FOR (item, &api->quiet[QUOTA_ANONYMOUS]) {
+			struct api_conn *conn = LIST_ITEM(item, struct api_conn, quiet);
+
+			if (conn->bytes > (largest != NULL ? largest->bytes : LARGE))
+				largest = conn;
+		}
+		if (largest == NULL)
+			return;
+		report_refusal(largest, QUOTA_MEMORY);
+		h2_end(largest->shared.grpc.h2,
+		       "the connection uses too much memory for a client without a certificate");
+	}
+}
+
+void api_conn_drain_all(struct api_loop *api, int64_t finish_ms)
+{
+	for (enum quota_kind kind = 0; kind < QUOTA_KINDS; kind++)
+		LIST_FOR (item, &api->quiet[kind])
+			h2_drain(LIST_ITEM(item, struct api_conn, quiet)->shared.grpc.h2, STOP_PING_MS, finish_ms);
+}
+
+/* --- hooks of the gRPC server --- */
+
+static enum code check_quota(struct grpc_conn *grpc, enum resource resource, struct err *err)
+{
+	struct api_conn *conn = (struct api_conn *)grpc;
+	int64_t now = clock_mono_ms();
+
+	if (now - conn->moved_ms >= QUIET_MS) { /* the connection is active */
+		conn->moved_ms = now;
+		list_remove(&conn->quiet);
+		list_push(&conn->shared.api->quiet[kind_of(conn)], &conn->quiet);
+	}
+	if (resource == RESOURCE_CALLS)
+		return quota_allows_call(grpc->account) ? CODE_OK
+							: err_set(err, CODE_RESOURCE_EXHAUSTED, GRPC_TOO_MANY_CALLS);
+	if (grpc->inbox <= LIMIT_INBOX && !quota_is_over(grpc->account))
+		return CODE_OK;
+	report_refusal(conn, QUOTA_MEMORY);
+	return err_set(err, CODE_RESOURCE_EXHAUSTED, "too much request data is queued on this connection");
+}
+
+static void on_charged(struct grpc_conn *grpc, ptrdiff_t bytes)
+{
+	struct api_conn *conn = (struct api_conn *)grpc;
+	struct api_loop *api = conn->shared.api;
+
+	conn->bytes += bytes;
+	quota_note_memory(kind_of(conn), bytes);
+	if (kind_of(conn) == QUOTA_ANONYMOUS && bytes > 0 && !api->relief_posted && quota_anonymous_are_over()) {
+		api->relief_posted = true; /* deferred, because this connection may be the one to close */
+		api->relief.deliver = evict_largest;
+		loop_post(api->loop, &api->relief);
+	}
+}
+
+static void on_opened(struct grpc_conn *grpc)
+{
+	struct api_conn *conn = (struct api_conn *)grpc;
+	const char *id = conn->shared.caller.id;
+
+	if (id == NULL) {
+		h2_allow(grpc->h2, LIMIT_ANON_STREAMS, LIMIT_ANON_HEADERS, LIMIT_ANON_LEAVE_MS);
+		return;
+	}
+	unlist(conn);
+	quota_close(grpc->account);
+	enter_quota(conn, QUOTA_KNOWN, id);
+	conn->is_agent = strstr(id, "/spire/agent/") != NULL;
+	atomic_fetch_add_explicit(&agents, conn->is_agent, memory_order_relaxed);
+}
+
+static void on_closed(struct grpc_conn *grpc, const struct err *why)
+{
+	struct api_conn *conn = (struct api_conn *)grpc;
+
+	if (why->code != CODE_OK)
+		log_debug("Connection closed", KV("subsystem_name", "endpoints"),
+			  KV("caller_addr", conn->shared.caller.local ? NULL : conn->address), KV("error", why->text));
+	unlist(conn);
+	atomic_fetch_sub_explicit(&agents, conn->is_agent, memory_order_relaxed);
+	atomic_fetch_sub_explicit(&conn->shared.api->n_conns, 1, memory_order_relaxed);
+}
+
+static void on_release(struct grpc_conn *grpc)
+{
+	struct call_conn *conn = (struct call_conn *)grpc;
+
+	news_unwatch(conn->watch);
+	sync_answer_unref(conn->synced);
+	quota_close(grpc->account);
+	free((char *)conn->caller.id);
+	free((char *)conn->caller.program);
+}
+
+/* --- accepting --- */
+
+static struct grpc_server tcp_server, local_server; /* shared by all loops */
+
+static void register_routes(void)
+{
+	tcp_server =
+		(struct grpc_server){ &dispatch_hooks, { check_quota, on_charged, on_opened, on_closed, on_release } };
+	local_server = tcp_server;
+	for (const struct route *route = routes; route < routes + n_routes; route++) {
+		enum grpc_type type = route->stream != NULL ? GRPC_BIDI_STREAM : GRPC_UNARY;
+		struct grpc_method method = { route->service, route->method, type, route };
+
+		grpc_register(&local_server, method);
+		if (route->tcp)
+			grpc_register(&tcp_server, method);
+	}
+}
+
+void api_conn_accept(struct api_loop *api, int fd, struct tls_context *tls, const struct ip_port *from)
+{
+	static pthread_once_t once = PTHREAD_ONCE_INIT;
+	struct h2_options options = { .fd = fd, .tcp = tls != NULL, .tls = tls, .slab = api->slab };
+	char network[IP_PORT_TEXT];
+	struct api_conn *conn;
+
+	if (options.tcp && !admit_anonymous(api, from)) {
+		close(fd);
+		return;
+	}
+	pthread_once(&once, register_routes);
+	conn = xcalloc(1, sizeof *conn);
+	conn->shared.api = api;
+	conn->shared.caller.address = conn->address;
+	conn->shared.caller.ip = conn->ip;
+	if (options.tcp) {
+		options.max_age_ms = MAX_AGE_MS;
+		ip_port_ip(from, conn->ip);
+		ip_port_text(from, conn->address);
+		enter_quota(conn, QUOTA_ANONYMOUS, network_of(from, network));
+	} else {
+		identify_local(&conn->shared.caller, fd, api->server->config->audit_log_enabled);
+		enter_quota(conn, QUOTA_LOCAL, "");
+	}
+	atomic_fetch_add_explicit(&api->n_conns, 1, memory_order_relaxed);
+	grpc_accept(options.tcp ? &tcp_server : &local_server, &conn->shared.grpc, api->pool, options);
+}

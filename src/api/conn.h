@@ -1,0 +1,26 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef API_CONN_H
+#define API_CONN_H
+
+#include "base/ip_port.h"
+#include "net/tls.h"
+#include "server/server.h"
+
+/* The API's connections. Call these functions on the thread of the API loop, unless noted. */
+
+/* Serves an accepted socket, and takes ownership of it. `tls` is NULL for the UNIX socket. */
+void api_conn_accept(struct api_loop *api, int fd, struct tls_context *tls, const struct ip_port *from);
+
+/* The verify callback of `tls`. */
+enum code api_conn_verify_client(void *peer, X509 *leaf, STACK_OF(X509) * chain, struct err *err);
+
+/* Sends GOAWAY on all connections of the loop. Calls in flight have `finish_ms` to finish; INT64_MAX: no limit. */
+void api_conn_drain_all(struct api_loop *api, int64_t finish_ms);
+
+/* Frees a file descriptor by closing an anonymous connection, or else an idle one. `from` is the client that needs the
+ * descriptor, or NULL. Returns false if this loop has no such connection. */
+bool api_conn_evict_one(struct api_loop *api, const struct ip_port *from);
+
+size_t api_conn_agents(void); /* the number of agents' connections on all loops; thread-safe */
+
+#endif
