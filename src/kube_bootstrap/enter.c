@@ -102,7 +102,7 @@ static enum code knock(struct search *search, const struct roll *roll, const cha
 	struct link_stranger stranger = { .addresses = addresses,
 					  .pins = pins,
 					  .self = &self,
-					  .method = REPLICA_METHOD_ADMIT,
+					  .method = REPLICA_ADMIT,
 					  .deadline_ms = clock_mono_ms() + KNOCK_MS };
 	struct link_answer answer;
 	struct link_peer peer;

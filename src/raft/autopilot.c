@@ -3,8 +3,11 @@
  * writes the answer into the table of members. It never changes the Raft configuration itself: reconcile.c does. */
 #include "raft/autopilot_inside.h"
 
-#include "base/clock.h"
-#include "base/log.h"
+#include "raft/health_monitor.h"
+#include "raft/member_changes.h"
+#include "raft/member_table.h"
+#include "raft/peers.h"
+#include "raft/snapshot_send.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -20,10 +23,7 @@ bool autopilot_leads(const struct replica *r)
 
 static bool receives_snapshot(const struct replica *r, uint64_t id)
 {
-	struct link_status link;
-
-	return (r->copying_to & 1ull << id % 64) != 0 && r->links != NULL && link_status(r->links, id, &link) &&
-	       link.up;
+	return snapshot_send_is_active(r, id) && peers_is_up(r, id, NULL);
 }
 
 /* What an earlier term has observed does not count. */
@@ -47,8 +47,8 @@ static void observe(struct replica *r)
 	if (r->autopilot->term != r->role.term)
 		begin_term(r);
 	now_ms = clock_mono_ms();
-	for (size_t i = 0; i < r->n_members; i++) {
-		struct autopilot_record *record = autopilot_record(r, r->members[i]->id);
+	for (size_t i = 0; i < r->members->n; i++) {
+		struct autopilot_record *record = autopilot_record(r, r->members->rows[i]->id);
 		struct member_health health;
 
 		if (record == NULL)
@@ -69,8 +69,8 @@ void autopilot_describe(struct replica *r, struct policy_cluster *out)
 	out->settings = r->cluster->autopilot;
 	out->paused = !autopilot_is_active(r) || autopilot_paused_until_ms(r) != 0 || replica_differs(r, differs);
 	out->n = 0;
-	for (size_t i = 0; i < r->n_members && out->n < CONF_MAX; i++) {
-		const Pb__Member *row = r->members[i];
+	for (size_t i = 0; i < r->members->n && out->n < CONF_MAX; i++) {
+		const Pb__Member *row = r->members->rows[i];
 		const struct autopilot_record *record = autopilot_record(r, row->id);
 
 		if (record == NULL)
@@ -96,7 +96,7 @@ const Pb__Member *autopilot_failed_voter(struct replica *r)
 	autopilot_describe(r, &cluster);
 	for (size_t i = 0; i < cluster.n; i++)
 		if (cluster.members[i].votes && !cluster.members[i].replicates)
-			return cluster_member(r, cluster.members[i].id);
+			return member_table_get(r, cluster.members[i].id);
 	return NULL;
 }
 
@@ -104,23 +104,14 @@ const Pb__Member *autopilot_failed_voter(struct replica *r)
 
 static enum code commit_plan(struct replica *r, Pb__MemberPlan *plan, struct err *err)
 {
-	OWN_STRUCT(arena) arena = arena_new();
 	Pb__Command command = PB__COMMAND__INIT;
-	Pb__Outcome *outcome;
 
 	plan->term = r->role.term;
 	command.kind_case = PB__COMMAND__KIND_MEMBER_PLAN;
 	command.member_plan = plan;
-	TRY(cluster_carry_out(r, &command, arena, &outcome, err));
-	cluster_reload(r);
+	TRY(member_table_propose(r, &command, 0, NULL, err));
+	member_table_reload(r);
 	return CODE_OK;
-}
-
-static const char *name_of(const struct replica *r, uint64_t id)
-{
-	const Pb__Member *member = cluster_member(r, id);
-
-	return member == NULL ? "" : member->name;
 }
 
 enum code autopilot_plan(struct replica *r, struct policy_decision decision, const char *reason, struct err *err)
@@ -137,8 +128,9 @@ enum code autopilot_plan(struct replica *r, struct policy_decision decision, con
 	rc = commit_plan(r, &plan, err);
 	r->autopilot->planning = false;
 	TRY(rc);
-	log_info("Autopilot is reassigning a vote", KV("subsystem_name", "raft"), KV("from", name_of(r, decision.out)),
-		 KV("to", name_of(r, decision.in)), KV("reason", reason));
+	log_info("Autopilot is reassigning a vote", KV("subsystem_name", "raft"),
+		 KV("from", member_table_name(r, decision.out)), KV("to", member_table_name(r, decision.in)),
+		 KV("reason", reason));
 	return CODE_OK;
 }
 
@@ -146,8 +138,8 @@ static enum code remove_silent(struct replica *r, uint64_t id, struct err *err)
 {
 	char name[LINK_NAME_MAX + 1];
 
-	snprintf(name, sizeof name, "%s", name_of(r, id));
-	TRY(cluster_remove_member(r, name, clock_mono_ms() + CONFIRM_MS, err));
+	snprintf(name, sizeof name, "%s", member_table_name(r, id));
+	TRY(member_changes_remove(r, name, clock_mono_ms() + CONFIRM_MS, err));
 	log_warn("Autopilot removed an unresponsive member; its authorities stay valid until you revoke them",
 		 KV("subsystem_name", "raft"), KV("member", name));
 	return CODE_OK;
@@ -182,7 +174,7 @@ static enum code act(struct replica *r, struct err *err)
 		return CODE_OK;
 	/* A new leader's table can be behind its log, so decide again on a table that is known to be current. */
 	TRY(replica_barrier(r, clock_mono_ms() + CONFIRM_MS, err));
-	cluster_reload(r);
+	member_table_reload(r);
 	decision = decide(r);
 	if (decision.action == POLICY_NOTHING)
 		return CODE_OK;
@@ -202,7 +194,7 @@ static enum code record_zones(struct replica *r, struct err *err)
 	pthread_mutex_lock(&r->lock);
 	for (size_t i = 0; i < CONF_MAX; i++) {
 		const struct autopilot_record *record = &r->autopilot->records[i];
-		const Pb__Member *row = cluster_member(r, record->id);
+		const Pb__Member *row = member_table_get(r, record->id);
 		const char *zone = record->id == r->id ? r->autopilot->zone : record->zone;
 
 		if (row == NULL || row->removed || (!record->reported && record->id != r->id) ||
@@ -239,26 +231,18 @@ static void run(void *arg)
 
 void autopilot_start(struct replica *r)
 {
-	spawn_surely(r, "autopilot", run, r);
+	raft_loop_spawn(r, "autopilot", run, r);
 }
 
 enum code autopilot_pause(struct replica *r, int64_t until_ms, int64_t deadline_ms, struct err *err)
 {
-	OWN_STRUCT(arena) arena = arena_new();
 	Pb__MemberPlan plan = PB__MEMBER_PLAN__INIT;
 	Pb__Command command = PB__COMMAND__INIT;
-	Pb__Outcome *outcome;
-	enum code rc;
 
-	TRY(cluster_is_configured(r, err));
-	pthread_mutex_lock(&r->lock);
-	rc = autopilot_check_active(r, err);
-	pthread_mutex_unlock(&r->lock);
-	TRY(rc);
+	TRY(autopilot_require(r, err));
 	plan.sets_pause = true;
 	plan.paused_until_ms = until_ms;
 	command.kind_case = PB__COMMAND__KIND_MEMBER_PLAN;
 	command.member_plan = &plan;
-	TRY(propose(r, &command, deadline_ms, arena, &outcome, err));
-	return outcome->code == CODE_OK ? CODE_OK : err_set(err, (enum code)outcome->code, "%s", outcome->message);
+	return member_table_propose(r, &command, deadline_ms, NULL, err);
 }

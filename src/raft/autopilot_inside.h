@@ -39,19 +39,22 @@ struct autopilot {
 	uint64_t term;                  /* in which the timers run; 0: this node does not lead */
 	int64_t observed_ms;
 	bool planning;          /* a MemberPlan with roles is being proposed */
-	int64_t hand_over_ms;   /* the last attempt to give up leadership together with the vote */
-	int64_t caught_up_ms;   /* when this node, as a joiner, began to wait for its vote */
 };
 
-/* autopilot_reports.c. NULL if no present member has this id. Not under the lock. */
+/* autopilot_reports.c */
+void autopilot_init(struct replica *replica);
+Pb__AutopilotReport *autopilot_report(struct replica *replica, struct arena *arena);
+void autopilot_take_report(struct replica *replica, uint64_t member, const Pb__AutopilotReport *report); /* or NULL */
+/* NULL if no present member has this id. Not under the lock. */
 struct autopilot_record *autopilot_record(struct replica *replica, uint64_t id);
 void autopilot_set_refusal(struct replica *replica, uint64_t id, const char *reason);
 /* On the raft loop or under the lock: */
 bool autopilot_is_active(const struct replica *replica);
 enum code autopilot_check_active(const struct replica *replica, struct err *err); /* names a member that is too old */
 struct config_autopilot autopilot_leader_settings(const struct replica *replica);
-/* Not under the lock. 0: not paused. */
-int64_t autopilot_paused_until_ms(struct replica *replica);
+/* From any thread, not under the lock: */
+int64_t autopilot_paused_until_ms(struct replica *replica);            /* 0: not paused */
+enum code autopilot_require(struct replica *replica, struct err *err); /* fails without a cluster, or if inactive */
 
 /* autopilot.c */
 void autopilot_start(struct replica *replica);
@@ -62,14 +65,6 @@ void autopilot_describe(struct replica *replica, struct policy_cluster *out);
 const Pb__Member *autopilot_failed_voter(struct replica *replica);
 /* In a task of the leader: writes a decision that changes roles into the table. `reason` is for the log. */
 enum code autopilot_plan(struct replica *replica, struct policy_decision decision, const char *reason, struct err *err);
-
-/* member_changes.c: in a task of the leader. Appends the successor's name to `chosen`. */
-enum code cluster_replace_member(struct replica *replica, const char *name, const char *successor, int64_t deadline_ms,
-				 struct buf *chosen, struct err *err);
-
-/* cluster.c: in a task of the leader. One change of the Raft configuration. */
-enum code cluster_change(struct replica *replica, enum core_change_kind kind, const Pb__Member *member,
-			 struct err *err);
 
 /* reconcile.c */
 void reconcile_start(struct replica *replica);

@@ -3,22 +3,17 @@
  * So every member can show the same status. */
 #include "raft/autopilot_inside.h"
 
+#include "raft/health_monitor.h"
+#include "raft/member_table.h"
+#include "raft/status.h"
+
 #include <stdio.h>
-#include <stdlib.h>
-#include <string.h>
 
-struct autopilot *autopilot_new(const struct config_cluster *cluster)
+void autopilot_init(struct replica *r)
 {
-	struct autopilot *autopilot = xcalloc(1, sizeof *autopilot);
-
-	if (cluster != NULL && cluster->zone != NULL)
-		snprintf(autopilot->zone, sizeof autopilot->zone, "%s", cluster->zone);
-	return autopilot;
-}
-
-void autopilot_free(struct autopilot *autopilot)
-{
-	free(autopilot);
+	r->autopilot = arena_zalloc(r->arena, sizeof *r->autopilot);
+	if (r->cluster != NULL && r->cluster->zone != NULL)
+		snprintf(r->autopilot->zone, sizeof r->autopilot->zone, "%s", r->cluster->zone);
 }
 
 void autopilot_set_zone(struct replica *r, const char *zone)
@@ -34,7 +29,7 @@ void autopilot_set_zone(struct replica *r, const char *zone)
 
 static bool is_present(const struct replica *r, uint64_t id)
 {
-	const Pb__Member *member = cluster_member(r, id);
+	const Pb__Member *member = member_table_get(r, id);
 
 	return member != NULL && !member->removed;
 }
@@ -108,13 +103,13 @@ Pb__AutopilotReport *autopilot_report(struct replica *r, struct arena *arena)
 
 static void take_refusals(struct replica *r, const Pb__AutopilotReport *report)
 {
-	for (size_t i = 0; i < r->n_members; i++) {
+	for (size_t i = 0; i < r->members->n; i++) {
 		const char *reason = "";
 
 		for (size_t k = 0; k < report->n_refusals; k++)
-			if (report->refusals[k]->member == r->members[i]->id)
+			if (report->refusals[k]->member == r->members->rows[i]->id)
 				reason = report->refusals[k]->reason;
-		autopilot_set_refusal(r, r->members[i]->id, reason);
+		autopilot_set_refusal(r, r->members->rows[i]->id, reason);
 	}
 }
 
@@ -148,12 +143,24 @@ static bool is_too_old(const Pb__Member *member)
 
 enum code autopilot_check_active(const struct replica *r, struct err *err)
 {
-	for (size_t i = 0; i < r->n_members; i++)
-		if (is_too_old(r->members[i]))
+	for (size_t i = 0; i < r->members->n; i++)
+		if (is_too_old(r->members->rows[i]))
 			return err_set(err, CODE_FAILED_PRECONDITION,
 				       "member '%s' (version %s) does not support spares and the autopilot; "
-				       "upgrade or remove it first", r->members[i]->name, r->members[i]->software);
+				       "upgrade or remove it first",
+				       r->members->rows[i]->name, r->members->rows[i]->software);
 	return CODE_OK;
+}
+
+enum code autopilot_require(struct replica *r, struct err *err)
+{
+	enum code rc;
+
+	TRY(replica_check_cluster(r, err));
+	pthread_mutex_lock(&r->lock);
+	rc = autopilot_check_active(r, err);
+	pthread_mutex_unlock(&r->lock);
+	return rc;
 }
 
 bool autopilot_is_active(const struct replica *r)
@@ -164,7 +171,7 @@ bool autopilot_is_active(const struct replica *r)
 /* NULL if this node leads, or does not know the leader's settings. */
 static const struct autopilot_record *leader_record(const struct replica *r)
 {
-	const struct autopilot_record *record = find_record(r, r->published.now.leader);
+	const struct autopilot_record *record = find_record(r, status_core(r)->now.leader);
 
 	return record != NULL && record->reported && is_present(r, record->id) ? record : NULL;
 }
@@ -180,7 +187,7 @@ int64_t autopilot_paused_until_ms(struct replica *r)
 	int64_t until_ms;
 
 	pthread_mutex_lock(&r->lock);
-	until_ms = r->n_members == 0 ? 0 : r->members[0]->paused_until_ms;
+	until_ms = r->members->n == 0 ? 0 : r->members->rows[0]->paused_until_ms;
 	pthread_mutex_unlock(&r->lock);
 	return until_ms != 0 && (replica_now_ms(r) < until_ms || replica_steady_ms(r) < until_ms) ? until_ms : 0;
 }
@@ -188,7 +195,7 @@ int64_t autopilot_paused_until_ms(struct replica *r)
 static struct autopilot_member describe_member(const struct replica *r, const Pb__Member *row, struct arena *arena)
 {
 	const struct autopilot_record *record = find_record(r, row->id);
-	bool votes = conf_is_voter(&r->published.conf, row->id), reported = record != NULL && record->reported;
+	bool votes = conf_is_voter(&status_core(r)->conf, row->id), reported = record != NULL && record->reported;
 
 	return (struct autopilot_member){
 		.id = row->id,
@@ -212,11 +219,11 @@ void autopilot_status(struct replica *r, struct arena *arena, struct autopilot_s
 	out->settings = autopilot_leader_settings(r);
 	out->settings_of = r->cluster->name;
 	if (leader_record(r) != NULL)
-		out->settings_of = arena_strdup(arena, cluster_member(r, leader_record(r)->id)->name);
-	out->members = arena_alloc(arena, (r->n_members + 1) * sizeof *out->members);
-	for (size_t i = 0; i < r->n_members; i++)
-		if (!r->members[i]->removed)
-			out->members[out->n++] = describe_member(r, r->members[i], arena);
+		out->settings_of = arena_strdup(arena, member_table_get(r, leader_record(r)->id)->name);
+	out->members = arena_alloc(arena, (r->members->n + 1) * sizeof *out->members);
+	for (size_t i = 0; i < r->members->n; i++)
+		if (!r->members->rows[i]->removed)
+			out->members[out->n++] = describe_member(r, r->members->rows[i], arena);
 	pthread_mutex_unlock(&r->lock);
 	for (size_t i = 0; i < out->n; i++)
 		out->members[i].replicates = replica_member_health(r, out->members[i].id).replicates;

@@ -2,12 +2,11 @@
 /* What is asked of those whom the configuration knows. By a founder (availability.md V17): a node that has lost its data must not found
  * a second cluster under the agents' name; one of the first that answers for this trust domain is enough to tell. By a member that hears
  * no leader: who is where now, for all of them may have got other addresses at once. */
-#include "raft/replica_inside.h"
+#include "raft/bootstrap_check.h"
 
-#include "base/clock.h"
-#include "base/log.h"
 #include "base/reason.h"
-#include "base/task.h"
+#include "raft/peers.h"
+#include "raft/raft_loop.h"
 
 #include <string.h>
 
@@ -15,15 +14,10 @@ enum { ASK_MS = 3000 /* each */, SEEK_MS = 5000 };
 
 static enum code who_is_at(struct replica *r, const char *address, struct arena *arena, struct link_peer *peer, struct err *err)
 {
-	const struct link_self self = { .cluster_id = "",
-					.trust_domain = r->trust_domain,
-					.node_id = r->node_id,
-					.name = r->cluster->name,
-					.starts = r->vote_state.starts,
-					.address = r->cluster->advertise,
-					.api_address = r->cluster->api_advertise,
-					.software = VERSION };
+	struct link_self self = peers_hello(r);
 
+	self.features = 0; /* a probe names no features and no incarnation */
+	memset(self.boot, 0, sizeof self.boot);
 	return link_greet(r->links, &self, address, clock_mono_ms() + ASK_MS, arena, peer, err);
 }
 
@@ -47,7 +41,7 @@ static enum code ask(struct replica *r, const char *address, struct arena *arena
 	return CODE_OK;
 }
 
-enum code founding_check(struct replica *r, struct err *err)
+enum code bootstrap_check(struct replica *r, struct err *err)
 {
 	OWN_STRUCT(arena) arena = arena_new();
 
@@ -74,13 +68,13 @@ static void seek(void *arg)
 
 			if (strcmp(known->items[i], r->cluster->advertise) != 0 &&
 			    who_is_at(r, known->items[i], arena, &peer, NULL) == CODE_OK && r->links != NULL &&
-			    strcmp(peer.cluster_id, r->place.cluster_id) == 0)
+			    strcmp(peer.cluster_id, r->record.cluster_id) == 0)
 				link_moved(r->links, peer.node_id, known->items[i]);
 		}
 }
 
-void founding_seek(struct replica *r)
+void bootstrap_check_start_discovery(struct replica *r)
 {
 	if (r->cluster->known_members.n > 0)
-		spawn_surely(r, "discover moved members", seek, r);
+		raft_loop_spawn(r, "discover moved members", seek, r);
 }

@@ -1,17 +1,32 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The room that the log has: told to the core, which tells it to the leader (consensus.md "Low disk space"). With
- * most voters below CAPACITY_MIN the leader takes no write, before their disks are full: nobody has to end, reads and
- * signing go on, and writes with the first room. One voter alone that is full does not hold up the others; what it
- * cannot write ends it. */
-#include "raft/replica_inside.h"
+/* Measures the free disk space for the log. The core reports it to the leader (consensus.md "Low disk space"). If most
+ * voters have less than CAPACITY_MIN, the leader rejects writes, so that no node has to exit. A single voter with a
+ * full disk does not block the others, and exits when a write fails. */
+#include "raft/capacity.h"
 
-#include "base/clock.h"
 #include "base/fault.h"
+#include "base/offload.h"
+#include "raft/raft_loop.h"
 
 #include <sys/stat.h>
 #include <sys/statvfs.h>
 
-enum { UNIT = 64 << 10, LOOK_MS = 100 };
+enum { UNIT = 64 << 10, MEASURE_MS = 100 };
+
+/* A worker thread measures, so the numbers are old while the disk hangs. */
+struct capacity {
+	struct replica *replica;
+	struct offload_job job; /* Raft loop, like the next two */
+	bool measuring;
+	int64_t reported_ms;
+	_Atomic int64_t free_bytes, state_bytes; /* -1: unknown */
+};
+
+void capacity_init(struct replica *r)
+{
+	r->capacity = arena_zalloc(r->arena, sizeof *r->capacity);
+	r->capacity->replica = r;
+}
 
 void capacity_measure(struct replica *r)
 {
@@ -19,66 +34,72 @@ void capacity_measure(struct replica *r)
 	struct statvfs fs;
 	struct stat state;
 
-	r->capacity.free_bytes = statvfs(r->raft_dir, &fs) == 0 ? (int64_t)(fs.f_bavail * fs.f_frsize) : -1;
-	r->capacity.state_bytes = stat(seat_path(r->seat, arena), &state) == 0 ? state.st_size : -1;
+	r->capacity->free_bytes = statvfs(r->raft_dir, &fs) == 0 ? (int64_t)(fs.f_bavail * fs.f_frsize) : -1;
+	r->capacity->state_bytes = stat(seat_path(r->seat, arena), &state) == 0 ? state.st_size : -1;
 }
 
 int64_t capacity_free_bytes(const struct replica *r)
 {
-	return r->capacity.free_bytes;
+	return r->capacity->free_bytes;
 }
 
 int64_t capacity_state_bytes(const struct replica *r)
 {
-	return r->capacity.state_bytes;
+	return r->capacity->state_bytes;
 }
 
-static uint64_t room(struct replica *r)
+uint64_t capacity_free_mb(const struct replica *r)
+{
+	int64_t bytes = capacity_free_bytes(r);
+
+	return bytes < 0 ? 0 : (uint64_t)bytes >> 20;
+}
+
+static uint64_t usable_bytes(struct replica *r)
 {
 	int64_t measured = capacity_free_bytes(r);
 	uint64_t bytes = (uint64_t)measured;
 	struct wal_status log;
 
 	if (measured < 0)
-		return UINT64_MAX; /* not known: the log itself says when it is full */
+		return UINT64_MAX; /* unknown; the log still detects a full disk */
 	wal_status(r->wal, &log);
-	return log.full && log.reserve_bytes < bytes ? log.reserve_bytes
-						     : bytes; /* full, but for a quota or another reserve */
+	return log.full && log.reserve_bytes < bytes ? log.reserve_bytes : bytes; /* statvfs does not show a quota */
 }
 
-static void tell_core(struct replica *r)
+static void report_to_core(struct replica *r)
 {
-	uint64_t units = (uint64_t)fault_number("log.room", (long)(room(r) / UNIT));
+	uint64_t units = (uint64_t)fault_number("log.room", (long)(usable_bytes(r) / UNIT));
 
 	core_capacity(r->core, units < UINT16_MAX ? (uint16_t)units : UINT16_MAX);
 }
 
 static void measure(struct offload_job *job)
 {
-	capacity_measure(LIST_ITEM(job, struct replica, capacity.job));
+	capacity_measure(LIST_ITEM(job, struct capacity, job)->replica);
 }
 
 static void measured(struct offload_job *job)
 {
-	struct replica *r = LIST_ITEM(job, struct replica, capacity.job);
+	struct replica *r = LIST_ITEM(job, struct capacity, job)->replica;
 
-	r->capacity.measuring = false;
+	r->capacity->measuring = false;
 	if (r->core == NULL)
 		return;
-	replica_tick(r);
-	tell_core(r);
+	raft_loop_tick(r);
+	report_to_core(r);
 }
 
-void capacity_tell(struct replica *r)
+void capacity_report(struct replica *r)
 {
 	int64_t now_ms = clock_mono_ms();
 
-	if (r->capacity.told_ms != 0 && now_ms - r->capacity.told_ms < LOOK_MS)
+	if (r->capacity->reported_ms != 0 && now_ms - r->capacity->reported_ms < MEASURE_MS)
 		return;
-	r->capacity.told_ms = now_ms;
-	tell_core(r); /* a new core must not wait for the measurement */
-	if (r->capacity.measuring)
+	r->capacity->reported_ms = now_ms;
+	report_to_core(r); /* a new core must not wait for the measurement */
+	if (r->capacity->measuring)
 		return;
-	r->capacity.measuring = true;
-	offload_start(&r->capacity.job, measure, measured);
+	r->capacity->measuring = true;
+	offload_start(&r->capacity->job, measure, measured);
 }

@@ -1,154 +1,171 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The checkpoint thread: copies WAL frames into the state file beside the writer; when the WAL has grown long all the same, it asks
- * the writer to stand still for the last few frames, so that the WAL can start over. A checkpoint that has moved everything makes the
- * triple that stood before it durable: below it the log may be cut (availability.md V11, consensus.md R13). */
-#include "raft/replica_inside.h"
+/* The checkpoint thread: copies SQLite's WAL into the state database while the apply thread continues. If the WAL still
+ * grows long, it pauses the apply thread for the last frames, so that the WAL can be reset.
+ *
+ * A complete checkpoint makes the position from before its start durable. The Raft log may be compacted up to that
+ * position (availability.md V11, consensus.md R13). */
+#include "raft/checkpoints.h"
 
 #include "base/fault.h"
+#include "raft/pipeline.h"
+#include "raft/raft_loop.h"
+#include "raft/restore.h"
 
 enum {
-	CHECKPOINT_STEP = 128,  /* frames since the last one (512 KiB): a sync of the cluster's log may have to wait for that of a step */
-	WAL_LONG = 16384,       /* frames from which on the writer stands still for the end of a checkpoint */
-	LAST_FRAMES = 512,      /* so few are not worth another round beside the writer */
-	ROUNDS = 4,             /* of those at most: the WAL grows meanwhile */
-	TRAILING = 50000,       /* entries that stay in the log for followers that lag (consensus.md "The log") */
+	CHECKPOINT_STEP = 128, /* frames (512 KiB); small, because a sync of the Raft log may wait for a checkpoint's */
+	WAL_LONG = 16384,      /* frames at which the apply thread is paused */
+	LAST_FRAMES = 512,     /* fewer frames are not worth another concurrent round */
+	CATCH_UP_ROUNDS = 4,   /* the most concurrent rounds, because the WAL grows meanwhile */
+	TRAILING = 50000,      /* entries that stay in the log for lagging followers (consensus.md "The log") */
 };
+
+struct checkpoints {
+	pthread_t thread;
+	struct checkpointer *connection; /* the checkpoint thread's while `running` */
+	struct raft_signal compact;
+
+	/* under the lock */
+	bool due, running, stopping;
+	uint32_t frames; /* of the WAL at the last request */
+	struct position durable;
+};
+
+void checkpoints_init(struct replica *r)
+{
+	r->checkpoints = arena_zalloc(r->arena, sizeof *r->checkpoints);
+}
+
+enum code checkpoints_open(struct replica *r, const char *path, struct err *err)
+{
+	return checkpointer_open(path, &r->checkpoints->connection, err);
+}
+
+void checkpoints_close(struct replica *r)
+{
+	checkpointer_close(TAKE(r->checkpoints->connection));
+}
+
+bool checkpoints_is_running(const struct replica *r)
+{
+	return r->checkpoints->running;
+}
+
+void checkpoints_request(struct replica *r)
+{
+	r->checkpoints->due = true;
+	pthread_cond_broadcast(&r->changed);
+}
 
 void checkpoints_note(struct replica *r, uint32_t frames)
 {
+	struct checkpoints *c = r->checkpoints;
+
 	r->status.wal_frames = frames;
-	if (frames < r->checkpointed_at)
-		r->checkpointed_at = 0; /* the WAL has started over */
-	if (frames < r->checkpointed_at + (uint32_t)fault_number("state.checkpoint", CHECKPOINT_STEP) || r->checkpoint_due)
+	if (frames < c->frames)
+		c->frames = 0; /* the WAL was reset */
+	if (frames < c->frames + (uint32_t)fault_number("state.checkpoint", CHECKPOINT_STEP) || c->due)
 		return;
-	r->checkpointed_at = frames;
-	r->checkpoint_due = true;
-	pthread_cond_broadcast(&r->news);
+	c->frames = frames;
+	checkpoints_request(r);
 }
 
-static void snapshot_is_durable(struct message *message)
+/* On the Raft loop. */
+static void compact_log(struct replica *r)
 {
-	struct replica *r = LIST_ITEM(message, struct replica, durable_message);
-	struct position triple;
+	struct position durable;
 	uint64_t keep;
 
 	pthread_mutex_lock(&r->lock);
-	triple = r->durable;
-	r->durable_posted = false;
+	durable = r->checkpoints->durable;
 	pthread_mutex_unlock(&r->lock);
 	if (r->core == NULL)
 		return;
-	replica_tick(r);
-	keep = core_snapshot(r->core, &triple, (uint64_t)fault_number("log.trailing", TRAILING));
+	raft_loop_tick(r);
+	keep = core_snapshot(r->core, &durable, (uint64_t)fault_number("log.trailing", TRAILING));
 	if (keep > 0)
 		wal_cut(r->wal, keep);
 }
 
-/* Under the lock, which it gives up meanwhile: everything up to `triple` is in the file and synced. */
-static void tell_core(struct replica *r, const struct position *triple)
-{
-	if (triple->index == 0 || triple->conf_index == 0)
-		return;
-	pthread_mutex_unlock(&r->lock);
-	restore_tidy(r, triple->index);
-	pthread_mutex_lock(&r->lock);
-	r->durable = *triple;
-	if (r->durable_posted)
-		return;
-	r->durable_posted = true;
-	r->durable_message.deliver = snapshot_is_durable;
-	loop_post(r->loop, &r->durable_message);
-}
+/* --- the thread: under the lock, which these functions release while they work or wait --- */
 
-static uint32_t checkpoint(struct replica *r, bool exclusive)
+static void checkpoint(struct replica *r, bool exclusive)
 {
 	struct err err = { 0 };
+	struct position position;
 	uint32_t left = 0;
 
-	if (checkpointer_run(r->checkpointer, exclusive, &left, &err) != CODE_OK)
+	if (exclusive)
+		pipeline_hold(r);
+	position = r->position;
+	pthread_mutex_unlock(&r->lock);
+	if (checkpointer_run(r->checkpoints->connection, exclusive, &left, &err) != CODE_OK)
 		replica_fail("Cannot write the state database; exiting", &err);
-	return left;
-}
-
-/* Under the lock, which it gives up meanwhile. */
-static void checkpoint_exclusive(struct replica *r)
-{
-	struct position triple;
-	uint32_t left;
-
-	r->holds++;
-	while (r->applying)
-		pthread_cond_wait(&r->news, &r->lock);
-	triple = r->triple;
-	pthread_mutex_unlock(&r->lock);
-	left = checkpoint(r, true);
 	pthread_mutex_lock(&r->lock);
-	r->holds--;
-	pthread_cond_signal(&r->work);
-	if (left == 0)
-		tell_core(r, &triple);
-}
-
-/* Under the lock, which it gives up meanwhile. */
-static void checkpoint_beside(struct replica *r)
-{
-	struct position triple = r->triple;
-	uint32_t left;
-
+	if (exclusive)
+		pipeline_release(r);
+	if (left > 0 || position.index == 0 || position.conf_index == 0)
+		return;
 	pthread_mutex_unlock(&r->lock);
-	left = checkpoint(r, false);
+	restore_remove_files(r, position.index);
 	pthread_mutex_lock(&r->lock);
-	if (left == 0)
-		tell_core(r, &triple);
+	r->checkpoints->durable = position;
+	raft_loop_signal(r, &r->checkpoints->compact, compact_log);
 }
 
-/* The same. */
-static void sync_beside(struct replica *r)
+/* Shortens the coming pause. Each round copies what was written during the previous round, while that amount falls. */
+static void catch_up_with_writer(struct replica *r)
 {
 	struct err err = { 0 };
-
-	pthread_mutex_unlock(&r->lock);
-	if (checkpointer_sync(r->checkpointer, &err) != CODE_OK)
-		replica_fail("Cannot write the state database; exiting", &err);
-	pthread_mutex_lock(&r->lock);
-}
-
-/* The same. Leaves little to do while the writer stands still: each round moves what was written during the one before, as long as that
- * gets less. */
-static void gain_on_writer(struct replica *r)
-{
 	uint32_t before = WAL_LONG;
 
-	for (int round = 0; round < ROUNDS && r->status.wal_frames >= WAL_LONG; round++) {
+	for (int round = 0; round < CATCH_UP_ROUNDS && r->status.wal_frames >= WAL_LONG; round++) {
 		uint32_t from = r->status.wal_frames;
 
-		checkpoint_beside(r);
-		sync_beside(r);
+		checkpoint(r, false);
+		pthread_mutex_unlock(&r->lock);
+		if (checkpointer_sync(r->checkpoints->connection, &err) != CODE_OK)
+			replica_fail("Cannot write the state database; exiting", &err);
+		pthread_mutex_lock(&r->lock);
 		if (r->status.wal_frames <= from + LAST_FRAMES || r->status.wal_frames >= from + before)
 			return;
 		before = r->status.wal_frames - from;
 	}
 }
 
-void *checkpoints_main(void *arg)
+static void *checkpoint_main(void *replica)
 {
-	struct replica *r = arg;
+	struct replica *r = replica;
+	struct checkpoints *c = r->checkpoints;
 
 	pthread_setname_np(pthread_self(), "checkpoint");
 	pthread_mutex_lock(&r->lock);
-	while (!r->apply_ended) {
-		if (!r->checkpoint_due || r->install != NULL) {
-			pthread_cond_wait(&r->news, &r->lock);
+	while (!c->stopping) {
+		if (!c->due || pipeline_install_is_pending(r)) {
+			pthread_cond_wait(&r->changed, &r->lock);
 			continue;
 		}
-		r->checkpointing = true;
-		checkpoint_beside(r);
-		gain_on_writer(r);
+		c->running = true;
+		checkpoint(r, false);
+		catch_up_with_writer(r);
 		if (r->status.wal_frames >= WAL_LONG)
-			checkpoint_exclusive(r);
-		r->checkpoint_due = r->checkpointing = false;
-		pthread_cond_signal(&r->work);
+			checkpoint(r, true);
+		c->due = c->running = false;
+		pipeline_wake(r);
 	}
 	pthread_mutex_unlock(&r->lock);
 	return NULL;
+}
+
+void checkpoints_start(struct replica *r)
+{
+	thread_start(&r->checkpoints->thread, checkpoint_main, r, true);
+}
+
+void checkpoints_stop(struct replica *r)
+{
+	pthread_mutex_lock(&r->lock);
+	r->checkpoints->stopping = true;
+	pthread_cond_broadcast(&r->changed);
+	pthread_mutex_unlock(&r->lock);
+	pthread_join(r->checkpoints->thread, NULL);
 }

@@ -1,14 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The time of the cluster, and what rests on it: stamps, new certificates, pruning (V13). One wrong clock moves
- * neither; a majority of wrong clocks does, and then nothing is thrown away because of it. */
+/* The cluster's time, for log timestamps, new certificates and pruning (V13). It is the median of the voters' clocks,
+ * so one wrong clock has no effect. If most clocks jump, nothing is pruned until they are stable. */
 #include "raft/clocks.h"
 
-#include "base/clock.h"
-#include "base/log.h"
 #include "base/sort.h"
-#include "raft/replica_inside.h"
+#include "raft/member_reports.h"
+#include "raft/member_table.h"
+#include "raft/status.h"
 
 #include <inttypes.h>
+#include <stdio.h>
 #include <stdlib.h>
 
 enum { CONTACT_MS = 5 * 1000 };
@@ -38,7 +39,7 @@ int64_t clocks_stamp(int64_t last_ms, int64_t now_ms, bool *stepped)
 	return now_ms < last_ms && !*stepped ? last_ms : now_ms;
 }
 
-/* --- has time been seen to pass? --- */
+/* --- detecting clock jumps --- */
 
 static int64_t wait_after(int64_t jump_ms)
 {
@@ -80,7 +81,25 @@ int64_t steady_left_ms(const struct steady *s, int64_t running_ms)
 	return gone_ms < s->wait_ms ? s->wait_ms - gone_ms : 0;
 }
 
-/* --- this node --- */
+/* --- the replica's clocks --- */
+
+struct clocks {
+	_Atomic int64_t median_base_ms; /* the voters' median wall clock when clock_boot_ms was 0; 0: none yet */
+	int64_t last_stamp_ms;          /* Raft loop */
+
+	/* under the replica's lock */
+	int64_t apart_ms;   /* the largest difference between two members' clocks */
+	int64_t stepped_ms; /* clock_mono_ms when an applied timestamp last went back; 0: never */
+
+	pthread_mutex_t steady_lock; /* guards `steady`; the innermost lock */
+	struct steady steady;
+};
+
+void clocks_init(struct replica *r)
+{
+	r->clocks = arena_alloc(r->arena, sizeof *r->clocks);
+	*r->clocks = (struct clocks){ .steady_lock = PTHREAD_MUTEX_INITIALIZER };
+}
 
 void clocks_update(struct replica *r)
 {
@@ -90,43 +109,43 @@ void clocks_update(struct replica *r)
 
 	pthread_mutex_lock(&r->lock);
 	all[n++] = own_ms;
-	if (conf_is_voter(&r->published.conf, r->id))
+	if (conf_is_voter(&status_core(r)->conf, r->id))
 		voters[n_voters++] = own_ms;
-	for (size_t i = 0; i < r->n_members && n <= CONF_MAX; i++) {
-		const Pb__Member *member = r->members[i];
-		const struct census_words *words =
-			member->removed || member->id == r->id ? NULL : census_of(r, member->id);
+	for (size_t i = 0; i < r->members->n && n <= CONF_MAX; i++) {
+		const Pb__Member *member = r->members->rows[i];
+		const struct member_report *report =
+			member->removed || member->id == r->id ? NULL : member_reports_get(r, member->id);
 
-		if (words == NULL || words->heard_ms == 0 || now_ms - words->heard_ms > CONTACT_MS)
+		if (report == NULL || report->heard_ms == 0 || now_ms - report->heard_ms > CONTACT_MS)
 			continue;
-		all[n++] = words->wall_base_ms;
-		if (conf_is_voter(&r->published.conf, member->id))
-			voters[n_voters++] = words->wall_base_ms;
+		all[n++] = report->wall_base_ms;
+		if (conf_is_voter(&status_core(r)->conf, member->id))
+			voters[n_voters++] = report->wall_base_ms;
 	}
-	r->clocks_apart_ms = clocks_apart(all, n);
-	atomic_store(&r->median_base_ms, n_voters == 0 ? own_ms : clocks_median(voters, n_voters));
+	r->clocks->apart_ms = clocks_apart(all, n);
+	atomic_store(&r->clocks->median_base_ms, n_voters == 0 ? own_ms : clocks_median(voters, n_voters));
 	pthread_mutex_unlock(&r->lock);
 }
 
-/* Counted on from the last census by the running clock: a wall clock that jumps takes nothing with it. */
+/* Extrapolated from the last reports with clock_boot_ms, so a jump of this node's wall clock has no effect. */
 static int64_t median_now_ms(const struct replica *r)
 {
-	int64_t base_ms = atomic_load(&r->median_base_ms);
+	int64_t base_ms = atomic_load(&r->clocks->median_base_ms);
 
 	return base_ms == 0 ? clock_wall_ms() : clock_boot_ms() + base_ms;
 }
 
-/* How it stands now. Whoever asks looks at the clock: a jump is noticed before anything rests on it. */
-static struct steady look(struct replica *r, int64_t *running_ms)
+/* Every query samples the clock, so a jump is detected before a decision depends on the new time. */
+static struct steady sample_clock(struct replica *r, int64_t *running_ms)
 {
 	struct steady now;
 	int64_t jump_ms;
 
-	pthread_mutex_lock(&r->steady_lock);
+	pthread_mutex_lock(&r->clocks->steady_lock);
 	*running_ms = clock_boot_ms();
-	jump_ms = steady_look(&r->steady, median_now_ms(r), *running_ms);
-	now = r->steady;
-	pthread_mutex_unlock(&r->steady_lock);
+	jump_ms = steady_look(&r->clocks->steady, median_now_ms(r), *running_ms);
+	now = r->clocks->steady;
+	pthread_mutex_unlock(&r->clocks->steady_lock);
 	if (jump_ms != 0)
 		log_warn("The clock jumped; expiration checks and pruning do not rely on the new time until "
 			 "the clock is stable",
@@ -135,18 +154,24 @@ static struct steady look(struct replica *r, int64_t *running_ms)
 	return now;
 }
 
-void clocks_begin(struct replica *r)
+void clocks_begin(struct replica *r, int64_t stamp_ms)
 {
-	pthread_mutex_lock(&r->steady_lock);
-	steady_begin(&r->steady, clock_wall_ms(), clock_boot_ms(), r->last_stamp_ms);
-	pthread_mutex_unlock(&r->steady_lock);
+	r->clocks->last_stamp_ms = stamp_ms;
+	steady_begin(&r->clocks->steady, clock_wall_ms(), clock_boot_ms(), stamp_ms);
+}
+
+void clocks_continue_stamps(struct replica *r)
+{
+	pthread_mutex_lock(&r->lock);
+	r->clocks->last_stamp_ms = r->status.stamp_ms;
+	pthread_mutex_unlock(&r->lock);
 }
 
 void replica_watch_clock(struct replica *r)
 {
 	int64_t running_ms;
 
-	look(r, &running_ms);
+	sample_clock(r, &running_ms);
 }
 
 int64_t replica_steady_ms(struct replica *r)
@@ -155,36 +180,37 @@ int64_t replica_steady_ms(struct replica *r)
 
 	if (r == NULL)
 		return clock_wall_ms();
-	held_ms = look(r, &running_ms).held_ms;
+	held_ms = sample_clock(r, &running_ms).held_ms;
 	return running_ms + held_ms;
 }
 
-/* The state forgets by its stamps (join tokens, request ids), so they do not follow a jump either, once there is a
- * history that says it is one. */
+/* Join tokens and request IDs expire by the log's timestamps. So timestamps ignore a jump, if there is enough history
+ * to recognize it. */
 static int64_t time_for_stamp_ms(struct replica *r)
 {
 	int64_t running_ms;
-	struct steady now = look(r, &running_ms);
+	struct steady now = sample_clock(r, &running_ms);
 
 	return running_ms + (now.settled ? now.held_ms : now.base_ms);
 }
 
 int64_t clocks_next_stamp(struct replica *r)
 {
-	int64_t last_ms = r->last_stamp_ms;
+	int64_t last_ms = r->clocks->last_stamp_ms;
 	bool stepped;
 
-	r->last_stamp_ms = clocks_stamp(last_ms, time_for_stamp_ms(r), &stepped);
+	r->clocks->last_stamp_ms = clocks_stamp(last_ms, time_for_stamp_ms(r), &stepped);
 	if (stepped)
 		log_warn("The cluster time was ahead and has been set back; pruning is paused for an hour",
-			 KV("subsystem_name", "raft"), KV_NUM("by_seconds", (last_ms - r->last_stamp_ms) / 1000));
-	return r->last_stamp_ms;
+			 KV("subsystem_name", "raft"),
+			 KV_NUM("by_seconds", (last_ms - r->clocks->last_stamp_ms) / 1000));
+	return r->clocks->last_stamp_ms;
 }
 
 void clocks_applied(struct replica *r, int64_t before_ms, int64_t stamp_ms)
 {
 	if (before_ms - stamp_ms > CLOCK_APART_MS)
-		r->stepped_ms = clock_mono_ms();
+		r->clocks->stepped_ms = clock_mono_ms();
 }
 
 int64_t replica_median_ms(const struct replica *r)
@@ -198,7 +224,7 @@ int64_t replica_now_ms(struct replica *r)
 
 	if (median_ms < own_ms)
 		return median_ms;
-	/* Far behind, and it is not the others that have jumped: what is dated by this clock would be over before it is given out. */
+	/* This clock is far behind, and the others have not jumped. It would date certificates in the past. */
 	if (median_ms - own_ms > CLOCK_APART_MS && replica_steady_ms(r) - own_ms > CLOCK_APART_MS)
 		return median_ms;
 	return own_ms;
@@ -207,11 +233,11 @@ int64_t replica_now_ms(struct replica *r)
 enum code replica_may_prune(struct replica *r, struct err *err)
 {
 	int64_t stepped_ms, apart_ms, since_ms, running_ms;
-	struct steady steady = look(r, &running_ms);
+	struct steady steady = sample_clock(r, &running_ms);
 
 	pthread_mutex_lock(&r->lock);
-	stepped_ms = r->stepped_ms;
-	apart_ms = r->clocks_apart_ms;
+	stepped_ms = r->clocks->stepped_ms;
+	apart_ms = r->clocks->apart_ms;
 	pthread_mutex_unlock(&r->lock);
 	since_ms = clock_mono_ms() - stepped_ms;
 	if (apart_ms > CLOCK_APART_MS)

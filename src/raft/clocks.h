@@ -2,6 +2,8 @@
 #ifndef RAFT_CLOCKS_H
 #define RAFT_CLOCKS_H
 
+#include "base/err.h"
+
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
@@ -43,5 +45,21 @@ void steady_begin(struct steady *steady, int64_t clock_ms, int64_t running_ms, i
 int64_t steady_look(struct steady *steady, int64_t clock_ms,
 		    int64_t running_ms);                                 /* by how much it has jumped; 0: not */
 int64_t steady_left_ms(const struct steady *steady, int64_t running_ms); /* until it is steady; 0: it is */
+
+/* --- the replica's clocks; replica.h has the functions for other directories --- */
+
+struct replica;
+
+void clocks_init(struct replica *replica);
+void clocks_begin(struct replica *replica, int64_t stamp_ms); /* with the state's timestamp, before the loops run */
+/* Under the lock: an entry was applied. `before_ms` is the timestamp of the previous entry. */
+void clocks_applied(struct replica *replica, int64_t before_ms, int64_t stamp_ms);
+
+/* On the Raft loop: */
+void clocks_update(struct replica *replica);          /* recomputes the median from the members' reports */
+void clocks_continue_stamps(struct replica *replica); /* a new leader continues from the state's timestamp */
+int64_t clocks_next_stamp(struct replica *replica);   /* for the leader's next entry */
+/* FAILED_PRECONDITION: the joining node's clock is too far from the cluster's. 0: the node has not sent its time. */
+enum code clocks_check_joiner(struct replica *replica, const char *name, int64_t clock_ms, struct err *err);
 
 #endif

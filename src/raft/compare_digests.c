@@ -5,21 +5,21 @@
 
 #include <string.h>
 
-const struct census_mark *judge_at(const struct census_mark history[JUDGE_HISTORY], uint64_t index)
+const struct digest_mark *judge_at(const struct digest_mark history[JUDGE_HISTORY], uint64_t index)
 {
-	const struct census_mark *mark = &history[index % JUDGE_HISTORY];
+	const struct digest_mark *mark = &history[index % JUDGE_HISTORY];
 
 	return index > 0 && mark->index == index ? mark : NULL;
 }
 
-unsigned judge_marks(const struct census_mark history[JUDGE_HISTORY], uint64_t latest,
-		     struct census_mark out[JUDGE_MARKS])
+unsigned judge_marks(const struct digest_mark history[JUDGE_HISTORY], uint64_t latest,
+		     struct digest_mark out[JUDGE_MARKS])
 {
 	uint64_t step = JUDGE_FINE, index = latest;
 	unsigned n = 0;
 
 	while (n < JUDGE_MARKS && index > 0 && latest - index < JUDGE_HISTORY) {
-		const struct census_mark *mark = judge_at(history, index);
+		const struct digest_mark *mark = judge_at(history, index);
 
 		if (mark != NULL)
 			out[n++] = *mark;
@@ -30,7 +30,7 @@ unsigned judge_marks(const struct census_mark history[JUDGE_HISTORY], uint64_t l
 	return n;
 }
 
-static const struct census_mark *said_at(const struct judge_other *other, uint64_t index)
+static const struct digest_mark *said_at(const struct judge_other *other, uint64_t index)
 {
 	for (unsigned i = 0; i < other->n_marks; i++)
 		if (other->marks[i].index == index)
@@ -39,7 +39,7 @@ static const struct census_mark *said_at(const struct judge_other *other, uint64
 }
 
 /* The highest index below `below` that somebody else has told of and this node knows. 0: none. */
-static uint64_t next_index(const struct census_mark history[JUDGE_HISTORY], const struct judge_other *others, size_t n,
+static uint64_t next_index(const struct digest_mark history[JUDGE_HISTORY], const struct judge_other *others, size_t n,
 			   uint64_t below)
 {
 	uint64_t found = 0;
@@ -54,25 +54,25 @@ static uint64_t next_index(const struct census_mark history[JUDGE_HISTORY], cons
 	return found;
 }
 
-static bool equal(const struct census_mark *a, const struct census_mark *b)
+static bool equal(const struct digest_mark *a, const struct digest_mark *b)
 {
 	return memcmp(a->sum, b->sum, sizeof a->sum) == 0;
 }
 
 /* How many voters have told this sum at that index. */
-static unsigned voters_with(const struct judge_other *others, size_t n, const struct census_mark *mark)
+static unsigned voters_with(const struct judge_other *others, size_t n, const struct digest_mark *mark)
 {
 	unsigned count = 0;
 
 	for (size_t i = 0; i < n; i++) {
-		const struct census_mark *said = said_at(&others[i], mark->index);
+		const struct digest_mark *said = said_at(&others[i], mark->index);
 
 		count += others[i].voter && said != NULL && equal(said, mark);
 	}
 	return count;
 }
 
-static struct judge_result at_index(const struct census_mark *own, bool self_votes, unsigned voters,
+static struct judge_result at_index(const struct digest_mark *own, bool self_votes, unsigned voters,
 				    const struct judge_other *others, size_t n)
 {
 	struct judge_result result = { .index = own->index };
@@ -80,7 +80,7 @@ static struct judge_result at_index(const struct census_mark *own, bool self_vot
 	if (voters_with(others, n, own) + self_votes > voters / 2)
 		result.verdict = JUDGE_AGREES;
 	for (size_t i = 0; i < n; i++) {
-		const struct census_mark *said = said_at(&others[i], own->index);
+		const struct digest_mark *said = said_at(&others[i], own->index);
 
 		if (!others[i].voter || said == NULL || equal(said, own) || result.verdict == JUDGE_AGREES)
 			continue;
@@ -94,7 +94,7 @@ static struct judge_result at_index(const struct census_mark *own, bool self_vot
 	return result;
 }
 
-struct judge_result judge(const struct census_mark history[JUDGE_HISTORY], bool self_votes, unsigned voters,
+struct judge_result judge(const struct digest_mark history[JUDGE_HISTORY], bool self_votes, unsigned voters,
 			  const struct judge_other *others, size_t n)
 {
 	struct judge_result split = { 0 };

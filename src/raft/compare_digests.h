@@ -10,7 +10,7 @@
  * by what the others say of theirs. Pure. */
 
 /* The digest of a state at an index. */
-struct census_mark {
+struct digest_mark {
 	uint64_t index; /* 0: none */
 	uint8_t sum[32];
 };
@@ -23,10 +23,10 @@ enum {
 	JUDGE_COARSE = 64,
 	JUDGE_MARKS = 1 + 128 / JUDGE_FINE + JUDGE_HISTORY / JUDGE_COARSE + 1,
 };
-const struct census_mark *judge_at(const struct census_mark history[JUDGE_HISTORY],
+const struct digest_mark *judge_at(const struct digest_mark history[JUDGE_HISTORY],
 				   uint64_t index); /* NULL: not known */
-unsigned judge_marks(const struct census_mark history[JUDGE_HISTORY], uint64_t latest,
-		     struct census_mark out[JUDGE_MARKS]);
+unsigned judge_marks(const struct digest_mark history[JUDGE_HISTORY], uint64_t latest,
+		     struct digest_mark out[JUDGE_MARKS]);
 
 enum judge_verdict {
 	JUDGE_UNKNOWN,  /* nothing common that says more */
@@ -37,7 +37,7 @@ enum judge_verdict {
 
 struct judge_other {
 	bool voter;
-	const struct census_mark *marks;
+	const struct digest_mark *marks;
 	unsigned n_marks;
 };
 
@@ -48,7 +48,7 @@ struct judge_result {
 };
 
 /* voters: of the configuration, this node among them if self_votes. */
-struct judge_result judge(const struct census_mark history[JUDGE_HISTORY], bool self_votes, unsigned voters,
+struct judge_result judge(const struct digest_mark history[JUDGE_HISTORY], bool self_votes, unsigned voters,
 			  const struct judge_other *others, size_t n);
 
 #endif

@@ -1,49 +1,42 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Confirmed reads (ReadIndex): the leader names a commit index, and the reader waits until this node has applied it.
- * Tasks of any loop call replica_barrier and replica_await. The requests run on the raft loop. */
+/* Linearizable reads (ReadIndex): the leader confirms its commit index with a quorum, and the reader waits until this
+ * node has applied that index. Tasks of any loop call replica_barrier. The requests run on the Raft loop. */
 #include "raft/confirmed_reads.h"
 
-#include "base/clock.h"
 #include "base/cond.h"
-#include "base/letter.h"
-#include "base/limits.h"
-#include "raft/replica_inside.h"
-#include "store/codec.h"
+#include "raft/peer_rpc.h"
+#include "raft/raft_call.h"
+#include "raft/raft_loop.h"
 
 #include <stdlib.h>
 
 enum { READ_MS = 5 * 1000, RETRY_MS = 20 };
 
-/* --- asking for the index --- */
-
-struct read_request {
-	struct core_read core;
-	struct replica *replica;
-	struct link_request *request; /* another node's */
-	struct barrier *barrier;      /* or a task of this node */
-};
-
-struct barrier {
-	struct letter letter;
-	struct link_call call;
-	struct replica *replica;
+/* The arguments of a raft_call. */
+struct read_index {
 	enum code code;
 	uint64_t index;
 };
 
-static void barrier_done(struct barrier *barrier, enum code code, uint64_t index)
+struct read_request {
+	struct core_read core;
+	struct replica *replica;
+	struct link_request *remote; /* another member's request */
+	struct read_index *local;    /* or a task of this node */
+};
+
+static void finish_local(struct read_index *local, enum code code, uint64_t index)
 {
-	barrier->code = code;
-	barrier->index = index;
-	letter_answer(&barrier->letter);
+	*local = (struct read_index){ code, index };
+	raft_call_release(local);
 }
 
 static void read_confirmed(struct core_read *core, enum code code, uint64_t index)
 {
 	struct read_request *read = LIST_ITEM(core, struct read_request, core);
 
-	if (read->barrier != NULL) {
-		barrier_done(read->barrier, code, index);
+	if (read->local != NULL) {
+		finish_local(read->local, code, index);
 	} else {
 		Pb__ReadAnswer answer = PB__READ_ANSWER__INIT;
 		OWN_BUF body = { 0 };
@@ -51,86 +44,66 @@ static void read_confirmed(struct core_read *core, enum code code, uint64_t inde
 
 		answer.index = index;
 		if (code == CODE_OK)
-			core_hurry(read->replica->core, read->request->from);
+			core_hurry(read->replica->core, read->remote->from);
 		message_pack(&answer, &body);
 		err_set(&err, CODE_UNAVAILABLE, "leadership was lost");
-		link_answer(read->request, code, (struct span){ body.data, body.len }, &err);
+		link_answer(read->remote, code, buf_span(&body), &err);
 	}
 	free(read);
 }
 
-static enum code begin_read(struct replica *r, struct link_request *request, struct barrier *barrier, struct err *err)
+static enum code begin_read(struct replica *r, struct link_request *remote, struct read_index *local, struct err *err)
 {
-	struct read_request *read = xcalloc(1, sizeof *read);
+	struct read_request *read = xmalloc(sizeof *read);
 	enum code rc;
 
-	read->core.done = read_confirmed;
-	read->replica = r;
-	read->request = request;
-	read->barrier = barrier;
+	*read = (struct read_request){ { .done = read_confirmed }, r, remote, local };
 	rc = core_read(r->core, &read->core, err);
 	if (rc != CODE_OK)
 		free(read);
 	return rc;
 }
 
-void confirmed_read_answer(struct replica *r, struct link_request *request)
+void confirmed_reads_receive(struct replica *r, struct link_request *request)
 {
 	struct err err = { 0 };
 
-	if (r->core == NULL || begin_read(r, request, NULL, &err) != CODE_OK) {
-		if (err.code == CODE_OK)
-			err_set(&err, CODE_UNAVAILABLE, "this node has not started");
+	if (r->core == NULL)
+		peer_rpc_unavailable(request, "this node has not started");
+	else if (begin_read(r, request, NULL, &err) != CODE_OK)
 		link_answer(request, CODE_UNAVAILABLE, (struct span){ 0 }, &err);
-	}
 }
 
-static void leader_answered(struct link_call *call, const struct link_answer *answer)
+static void leader_answered(struct replica *r __attribute__((unused)), const struct peer_call *call,
+			    const struct link_answer *answer)
 {
-	struct barrier *barrier = LIST_ITEM(call, struct barrier, call);
 	OWN_STRUCT(arena) arena = arena_new();
-	const Pb__ReadAnswer *body = NULL;
+	const Pb__ReadAnswer *body = peer_rpc_decode(answer, &pb__read_answer__descriptor, arena);
 
-	if (answer->outcome == LINK_ANSWERED && answer->code == CODE_OK)
-		body = message_unpack(&pb__read_answer__descriptor, answer->body, arena);
-	barrier_done(barrier, body == NULL ? CODE_UNAVAILABLE : CODE_OK, body == NULL ? 0 : body->index);
+	finish_local(call->ctx, body == NULL ? CODE_UNAVAILABLE : CODE_OK, body == NULL ? 0 : body->index);
 }
 
-static void barrier_begin(struct letter *letter)
+static void request_index(struct replica *r, void *local)
 {
-	struct barrier *barrier = LIST_ITEM(letter, struct barrier, letter);
-	struct replica *r = barrier->replica;
+	bool has_leader;
 
-	replica_tick(r);
-	if (r->core == NULL || r->role.leader == 0) {
-		barrier_done(barrier, CODE_UNAVAILABLE, 0);
-	} else if (r->role.leader == r->id) {
-		if (begin_read(r, NULL, barrier, NULL) != CODE_OK)
-			barrier_done(barrier, CODE_UNAVAILABLE, 0);
-	} else if (r->links == NULL) {
-		barrier_done(barrier, CODE_UNAVAILABLE, 0);
-	} else {
-		barrier->call.done = leader_answered;
-		link_call(r->links, r->role.leader, METHOD_READ, (struct span){ 0 }, clock_mono_ms() + READ_MS,
-			  &barrier->call);
-	}
+	raft_loop_tick(r);
+	raft_call_hold(local);
+	has_leader = r->core != NULL && r->role.leader != 0;
+	if (has_leader && r->role.leader != r->id && r->links != NULL)
+		peer_rpc_start(r, r->role.leader, METHOD_READ, (struct span){ 0 }, clock_mono_ms() + READ_MS,
+			       (struct peer_call){ .done = leader_answered, .ctx = local });
+	else if (!has_leader || r->role.leader != r->id || begin_read(r, NULL, local, NULL) != CODE_OK)
+		finish_local(local, CODE_UNAVAILABLE, 0);
 }
 
-static enum code ask_index(struct replica *r, int64_t deadline_ms, uint64_t *index)
+static enum code get_read_index(struct replica *r, int64_t deadline_ms, uint64_t *index)
 {
-	struct barrier *barrier = xcalloc(1, sizeof *barrier);
-	enum code rc;
+	struct read_index read = { 0 };
 
-	letter_init(&barrier->letter, NULL);
-	barrier->replica = r;
-	letter_send(&barrier->letter, r->loop, barrier_begin);
-	rc = letter_wait(&barrier->letter, deadline_ms);
-	if (rc == CODE_OK) {
-		rc = barrier->code;
-		*index = barrier->index;
-	}
-	letter_unref(&barrier->letter);
-	return rc;
+	TRY(raft_call(r, request_index, &read, sizeof read, deadline_ms));
+	*index = read.index;
+	return read.code;
 }
 
 enum code replica_barrier(struct replica *r, int64_t deadline_ms, struct err *err)
@@ -140,8 +113,9 @@ enum code replica_barrier(struct replica *r, int64_t deadline_ms, struct err *er
 	enum code rc;
 
 	if (r->cluster == NULL)
-		return CODE_OK; /* what one voter has acknowledged, it has applied */
-	while ((rc = ask_index(r, latest_ms, &index)) == CODE_UNAVAILABLE && clock_mono_ms() + RETRY_MS < latest_ms)
+		return CODE_OK; /* a single server has applied everything that it has acknowledged */
+	while ((rc = get_read_index(r, latest_ms, &index)) == CODE_UNAVAILABLE &&
+	       clock_mono_ms() + RETRY_MS < latest_ms)
 		if ((rc = task_sleep(RETRY_MS)) != CODE_OK)
 			break;
 	if (rc == CODE_CANCELLED)
@@ -149,71 +123,4 @@ enum code replica_barrier(struct replica *r, int64_t deadline_ms, struct err *er
 	if (rc != CODE_OK)
 		return err_set(err, CODE_UNAVAILABLE, "no leader has confirmed that this node's state is current");
 	return replica_await(r, index, latest_ms, err);
-}
-
-/* --- waiting for an index --- */
-
-static void waiter_unref(struct waiter *waiter)
-{
-	if (atomic_fetch_sub(&waiter->refs, 1) == 1)
-		free(waiter);
-}
-
-static void waiter_delivered(struct message *message)
-{
-	struct waiter *waiter = LIST_ITEM(message, struct waiter, message);
-
-	wait_done(&waiter->wait);
-	waiter_unref(waiter);
-}
-
-void waiters_wake(struct replica *r)
-{
-	LIST_FOR_SAFE(item, &r->waiters) {
-		struct waiter *waiter = LIST_ITEM(item, struct waiter, link);
-
-		if (waiter->index > r->status.applied)
-			continue;
-		list_remove(&waiter->link);
-		waiter->message.deliver = waiter_delivered;
-		loop_post(waiter->home, &waiter->message);
-	}
-}
-
-enum code replica_await(struct replica *r, uint64_t index, int64_t deadline_ms, struct err *err)
-{
-	struct waiter *waiter;
-	uint64_t at;
-	enum code rc;
-
-	pthread_mutex_lock(&r->lock);
-	at = r->status.applied;
-	if (at >= index) {
-		pthread_mutex_unlock(&r->lock);
-		return CODE_OK;
-	}
-	waiter = xcalloc(1, sizeof *waiter);
-	waiter->index = index;
-	waiter->home = loop_self();
-	atomic_init(&waiter->refs, 2);
-	list_init(&waiter->link);
-	list_push(&r->waiters, &waiter->link);
-	if (r->resting)
-		pthread_cond_signal(&r->work);
-	pthread_mutex_unlock(&r->lock);
-	rc = task_wait(&waiter->wait, deadline_ms);
-	pthread_mutex_lock(&r->lock);
-	at = r->status.applied;
-	if (rc != CODE_OK && waiter->link.next != &waiter->link) { /* nobody will deliver it */
-		list_remove(&waiter->link);
-		waiter_unref(waiter);
-	}
-	pthread_mutex_unlock(&r->lock);
-	waiter_unref(waiter);
-	if (rc == CODE_OK)
-		return CODE_OK;
-	return err_set(err, rc == CODE_CANCELLED ? rc : CODE_UNAVAILABLE,
-		       "node '%s' has not reached revision %llu (it is at revision %llu)",
-		       r->cluster == NULL ? r->node_id : r->cluster->name, (unsigned long long)index,
-		       (unsigned long long)at);
 }

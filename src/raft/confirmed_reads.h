@@ -2,10 +2,8 @@
 #ifndef RAFT_CONFIRMED_READS_H
 #define RAFT_CONFIRMED_READS_H
 
-struct link_request;
-struct replica;
+#include "raft/replica_inside.h"
 
-/* Answers another member's METHOD_READ. On the raft loop. */
-void confirmed_read_answer(struct replica *replica, struct link_request *request);
+void confirmed_reads_receive(struct replica *replica, struct link_request *request); /* METHOD_READ */
 
 #endif

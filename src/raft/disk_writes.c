@@ -3,7 +3,7 @@
  * raft loop. A completion can outlive the core that asked for it, so it carries that core's number. */
 #include "raft/disk_writes.h"
 
-#include "raft/replica_inside.h"
+#include "raft/raft_loop.h"
 
 #include <stdlib.h>
 
@@ -26,7 +26,7 @@ static void vote_written(struct message *message)
 		return;
 	}
 	if (r->core != NULL && write->core == r->core_number) {
-		replica_tick(r);
+		raft_loop_tick(r);
 		core_vote_stored(r->core);
 	}
 	free(write);
@@ -43,14 +43,14 @@ static struct vote_write *begin_vote_write(struct replica *r, uint64_t core, uin
 	return write;
 }
 
-void disk_write_vote(void *ctx, uint64_t term, uint64_t voted_for)
+void disk_writes_vote(void *ctx, uint64_t term, uint64_t voted_for)
 {
 	struct replica *r = ctx;
 
 	begin_vote_write(r, r->core_number, term, voted_for);
 }
 
-enum code replica_store_term(struct replica *r, uint64_t term, struct err *err)
+enum code disk_writes_store_term(struct replica *r, uint64_t term, struct err *err)
 {
 	struct vote_write *write = begin_vote_write(r, 0, term, 0);
 	enum code rc = task_wait(&write->wait, INT64_MAX);
@@ -66,6 +66,7 @@ struct log_write {
 	struct wal_write wal; /* first: `done` is its first */
 	struct replica *replica;
 	uint64_t core; /* the core_number that gets the completion; 0: none */
+	struct message *then; /* delivered after the write; may be NULL */
 	struct entry *entries[];
 };
 
@@ -75,12 +76,14 @@ static void log_written(struct message *message)
 	struct replica *r = write->replica;
 	uint64_t core = write->core;
 
+	if (write->then != NULL)
+		write->then->deliver(write->then);
 	for (size_t i = 0; i < write->wal.n; i++)
 		entry_unref(write->entries[i]);
 	free(write);
 	if (core == 0 || r->core == NULL || core != r->core_number) /* a core that is gone asked for it */
 		return;
-	replica_tick(r);
+	raft_loop_tick(r);
 	core_stored(r->core);
 }
 
@@ -98,7 +101,7 @@ static struct log_write *new_write(struct replica *r, uint64_t first, struct ent
 	return write;
 }
 
-void disk_write_log(void *ctx, uint64_t first, struct entry *const *entries, size_t n)
+void disk_writes_append(void *ctx, uint64_t first, struct entry *const *entries, size_t n)
 {
 	struct replica *r = ctx;
 	struct log_write *write = new_write(r, first, entries, n);
@@ -107,40 +110,17 @@ void disk_write_log(void *ctx, uint64_t first, struct entry *const *entries, siz
 	wal_write(r->wal, &write->wal);
 }
 
-void disk_reset_log(void *ctx, uint64_t next)
+void disk_writes_reset(void *ctx, uint64_t next)
 {
 	struct replica *r = ctx;
 
-	replica_log_reset(r, next - 1, core_term_of(r->core, next - 1));
+	disk_writes_discard_log(r, next - 1, core_term_of(r->core, next - 1), NULL);
 }
 
-void replica_log_reset(struct replica *r, uint64_t index, uint64_t term)
+void disk_writes_discard_log(struct replica *r, uint64_t index, uint64_t term, struct message *done)
 {
-	r->reset_index = index;
-	r->reset_term = term;
-	wal_reset(r->wal, &new_write(r, 0, NULL, 0)->wal, index, term);
-}
+	struct log_write *write = new_write(r, 0, NULL, 0);
 
-struct after_log {
-	struct wal_write wal; /* first */
-	struct message *then;
-};
-
-static void log_settled(struct message *message)
-{
-	struct after_log *after = (struct after_log *)message;
-	struct message *then = after->then;
-
-	free(after);
-	then->deliver(then);
-}
-
-/* The same reset once more: its completion comes after all that was asked for before. */
-void replica_after_log(struct replica *r, struct message *message)
-{
-	struct after_log *after = xcalloc(1, sizeof *after);
-
-	after->wal.done.deliver = log_settled;
-	after->then = message;
-	wal_reset(r->wal, &after->wal, r->reset_index, r->reset_term);
+	write->then = done;
+	wal_reset(r->wal, &write->wal, index, term);
 }

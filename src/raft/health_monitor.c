@@ -1,14 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "raft/health_monitor.h"
 
-#include "base/clock.h"
-#include "base/log.h"
 #include "base/log_queue.h"
-#include "base/metric.h"
 #include "base/progress.h"
 #include "raft/health_text.h"
 #include "raft/leadership.h"
-#include "raft/replica_inside.h"
+#include "raft/member_reports.h"
+#include "raft/member_table.h"
+#include "raft/pipeline.h"
+#include "raft/status.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -48,17 +48,10 @@ struct health_monitor {
 	struct handover handover;
 };
 
-struct health_monitor *health_monitor_new(void)
+void health_monitor_init(struct replica *r)
 {
-	struct health_monitor *monitor = xcalloc(1, sizeof *monitor);
-
-	snprintf(monitor->out_of_service, HEALTH_REASON_MAX, "it is starting");
-	return monitor;
-}
-
-void health_monitor_free(struct health_monitor *monitor)
-{
-	free(monitor);
+	r->monitor = arena_zalloc(r->arena, sizeof *r->monitor);
+	snprintf(r->monitor->out_of_service, HEALTH_REASON_MAX, "it is starting");
 }
 
 /* --- this node's report --- */
@@ -78,37 +71,37 @@ static int64_t age_ms(int64_t at_ms, int64_t now_ms, int64_t otherwise_ms)
 	return now_ms - at_ms < HEALTH_NEVER_MS ? now_ms - at_ms : HEALTH_NEVER_MS;
 }
 
-static int64_t silent_ms(const struct replica *r, const struct census_words *words, int64_t now_ms)
+static int64_t silent_ms(const struct replica *r, const struct member_report *report, int64_t now_ms)
 {
-	return now_ms - (words != NULL && words->heard_ms != 0 ? words->heard_ms : r->began_ms);
+	return now_ms - (report != NULL && report->heard_ms != 0 ? report->heard_ms : r->began_ms);
 }
 
 static bool is_connected(const struct replica *r, uint64_t member)
 {
-	const struct census_words *words = census_of(r, member);
+	const struct member_report *report = member_reports_get(r, member);
 
-	return words != NULL && words->connected && words->heard_ms != 0;
+	return report != NULL && report->connected && report->heard_ms != 0;
 }
 
 static void measure_links(const struct replica *r, int64_t now_ms, struct health_report *out)
 {
-	for (size_t i = 0; i < r->n_members && out->n_links < CONF_MAX; i++) {
-		uint64_t id = r->members[i]->id;
-		const struct census_words *words = census_of(r, id);
+	for (size_t i = 0; i < r->members->n && out->n_links < CONF_MAX; i++) {
+		uint64_t id = r->members->rows[i]->id;
+		const struct member_report *report = member_reports_get(r, id);
 		struct health_link *link = &out->links[out->n_links];
 		int assessed = health_index(&r->monitor->health, id);
 
-		if (id == r->id || r->members[i]->removed)
+		if (id == r->id || r->members->rows[i]->removed)
 			continue;
 		out->n_links++;
 		*link = (struct health_link){ .member = id };
 		link->silent_ms = link->rtt_peak_ms = HEALTH_NEVER_MS;
 		if (!is_connected(r, id))
 			continue;
-		link->silent_ms = silent_ms(r, words, now_ms);
-		link->rtt_ms = samples_typical_ms(&words->rtt);
-		link->rtt_peak_ms = samples_peak_ms(&words->rtt);
-		link->loss = loss_window_sum(&words->loss);
+		link->silent_ms = silent_ms(r, report, now_ms);
+		link->rtt_ms = samples_typical_ms(&report->rtt);
+		link->rtt_peak_ms = samples_peak_ms(&report->rtt);
+		link->loss = loss_window_sum(&report->loss);
 		if (assessed >= 0) {
 			link->problem = r->monitor->health.verdicts[assessed].problem;
 			link->measured_ms = r->monitor->health.verdicts[assessed].measured_ms;
@@ -122,7 +115,7 @@ static void measure(const struct replica *r, int64_t now_ms, struct health_repor
 	const struct health_monitor *monitor = r->monitor;
 
 	*out = (struct health_report){
-		.stored = r->published.durable,
+		.stored = status_core(r)->durable,
 		.disk_wait_ms = progress_oldest_ms(PROGRESS_DISK),
 		.apply_wait_ms = r->status.applied == monitor->applied ? age_ms(monitor->apply_since_ms, now_ms, 0) : 0,
 		.sign_wait_ms = progress_oldest_ms(PROGRESS_SIGNATURE),
@@ -130,7 +123,7 @@ static void measure(const struct replica *r, int64_t now_ms, struct health_repor
 		.cpu_delay_ms = samples_upper_quartile_ms(&monitor->cpu_delay),
 		.confirmed_ms = age_ms(monitor->confirmed_at_ms, now_ms, HEALTH_NEVER_MS),
 		.handed_over_ms = age_ms(monitor->handed_over_at_ms, now_ms, HEALTH_NEVER_MS),
-		.recovering = r->published.recovering,
+		.recovering = status_core(r)->recovering,
 		.log_stalled = log_is_stalled(),
 	};
 	if (monitor->blocked_loop[0] != '\0')
@@ -243,19 +236,19 @@ static void describe_self(const struct replica *r, int64_t now_ms, struct health
 static void describe_other(const struct replica *r, int64_t now_ms, struct health_member *out)
 {
 	const struct commit_times *commits = &r->monitor->commits;
-	const struct census_words *words = census_of(r, out->id);
+	const struct member_report *report = member_reports_get(r, out->id);
 
-	out->silent_ms = silent_ms(r, words, now_ms);
+	out->silent_ms = silent_ms(r, report, now_ms);
 	out->connected = is_connected(r, out->id);
 	out->report.confirmed_ms = out->report.handed_over_ms = HEALTH_NEVER_MS;
-	out->lag_ms = commit_times_lag_ms(commits, words == NULL ? 0 : words->applied, now_ms);
-	if (words == NULL || words->heard_ms == 0)
+	out->lag_ms = commit_times_lag_ms(commits, report == NULL ? 0 : report->applied, now_ms);
+	if (report == NULL || report->heard_ms == 0)
 		return;
-	out->report = words->report;
-	out->unled_ms = words->heard_ms - words->led_ms;
-	out->store_lag_ms = commit_times_lag_ms(commits, words->report.stored, words->heard_ms);
+	out->report = report->health;
+	out->unled_ms = report->heard_ms - report->led_ms;
+	out->store_lag_ms = commit_times_lag_ms(commits, report->health.stored, report->heard_ms);
 	if (out->connected && out->silent_ms < 4 * HEALTH_REPORT_MS) /* it has probably applied more since */
-		out->lag_ms = commit_times_lag_ms(commits, words->applied, words->heard_ms);
+		out->lag_ms = commit_times_lag_ms(commits, report->applied, report->heard_ms);
 }
 
 void health_monitor_assess(struct replica *r, struct health *out)
@@ -263,18 +256,18 @@ void health_monitor_assess(struct replica *r, struct health *out)
 	int64_t now_ms = clock_mono_ms();
 
 	out->election_ms = r->cluster->election_timeout_ms;
-	out->voters = conf_voters(&r->published.conf);
+	out->voters = conf_voters(&status_core(r)->conf);
 	out->n = 0;
-	for (size_t i = 0; i < r->n_members && out->n < CONF_MAX; i++) {
-		uint64_t id = r->members[i]->id;
+	for (size_t i = 0; i < r->members->n && out->n < CONF_MAX; i++) {
+		uint64_t id = r->members->rows[i]->id;
 		struct health_member *member = &out->members[out->n];
 		int before = health_index(&r->monitor->health, id);
 
-		if (r->members[i]->removed)
+		if (r->members->rows[i]->removed)
 			continue;
 		out->n++;
 		*member = (struct health_member){ .id = id, .self = id == r->id };
-		member->voter = conf_is_voter(&r->published.conf, id);
+		member->voter = conf_is_voter(&status_core(r)->conf, id);
 		if (before >= 0)
 			member->slowness = r->monitor->health.members[before].slowness;
 		if (member->self)
@@ -321,27 +314,20 @@ int64_t replica_others_confirmed_ms(struct replica *r)
 	int64_t latest_ms = 0;
 
 	pthread_mutex_lock(&r->lock);
-	for (size_t i = 0; i < r->n_members; i++) {
-		const struct census_words *words = census_of(r, r->members[i]->id);
+	for (size_t i = 0; i < r->members->n; i++) {
+		const struct member_report *report = member_reports_get(r, r->members->rows[i]->id);
 
-		if (words == NULL || words->heard_ms == 0 || r->members[i]->removed || r->members[i]->signer ||
-		    words->report.confirmed_ms >= HEALTH_NEVER_MS)
+		if (report == NULL || report->heard_ms == 0 || r->members->rows[i]->removed ||
+		    r->members->rows[i]->signer || report->health.confirmed_ms >= HEALTH_NEVER_MS)
 			continue;
-		if (words->heard_ms - 2 * words->uncertain_ms - words->report.confirmed_ms > latest_ms)
-			latest_ms = words->heard_ms - 2 * words->uncertain_ms - words->report.confirmed_ms;
+		if (report->heard_ms - 2 * report->uncertain_ms - report->health.confirmed_ms > latest_ms)
+			latest_ms = report->heard_ms - 2 * report->uncertain_ms - report->health.confirmed_ms;
 	}
 	pthread_mutex_unlock(&r->lock);
 	return latest_ms;
 }
 
 /* --- the log --- */
-
-static const char *name_of(const struct replica *r, uint64_t member)
-{
-	const Pb__Member *row = cluster_member(r, member);
-
-	return row == NULL ? "" : row->name;
-}
 
 /* Each node logs its own problems, and the leader logs those of all members. Being out of service has its own line. */
 static void log_changes(const struct replica *r, unsigned i, int64_t now_ms)
@@ -350,7 +336,7 @@ static void log_changes(const struct replica *r, unsigned i, int64_t now_ms)
 	const struct health_member *member = &health->members[i];
 	enum health_problem problem = health->verdicts[i].problem;
 	struct logged *logged = &r->monitor->logged[i];
-	const char *name = name_of(r, member->id);
+	const char *name = member_table_name(r, member->id);
 
 	if (logged->member != member->id)
 		*logged = (struct logged){ .member = member->id };
@@ -400,7 +386,7 @@ static void hand_over_if_sick(struct replica *r, int64_t now_ms)
 	struct health_monitor *monitor = r->monitor;
 	struct handover handover;
 
-	if (r->role.role != CORE_LEADER || r->published.transferring)
+	if (r->role.role != CORE_LEADER || status_core(r)->transferring)
 		return;
 	if (monitor->term != r->role.term) {
 		monitor->term = r->role.term;
@@ -410,7 +396,7 @@ static void hand_over_if_sick(struct replica *r, int64_t now_ms)
 	if (handover.to == 0)
 		return;
 	log_warn("This leader is transferring leadership to a healthier member", KV("subsystem_name", "raft"),
-		 KV("member", name_of(r, handover.to)), KV("problem", health_code(handover.problem)));
+		 KV("member", member_table_name(r, handover.to)), KV("problem", health_code(handover.problem)));
 	monitor->replica = r;
 	monitor->handover = handover;
 	monitor->transfer = (struct core_transfer){ .id = handover.to, .done = transferred };
@@ -423,16 +409,16 @@ static void hand_over_if_sick(struct replica *r, int64_t now_ms)
 static void note_progress(struct replica *r, int64_t now_ms)
 {
 	struct health_monitor *monitor = r->monitor;
-	uint64_t commit = r->published.commit;
+	uint64_t commit = status_core(r)->commit;
 
-	for (size_t i = 0; i < r->n_members; i++) {
-		const struct census_words *words = census_of(r, r->members[i]->id);
+	for (size_t i = 0; i < r->members->n; i++) {
+		const struct member_report *report = member_reports_get(r, r->members->rows[i]->id);
 
-		if (words != NULL && conf_is_voter(&r->published.conf, words->id) && words->commit > commit)
-			commit = words->commit;
+		if (report != NULL && conf_is_voter(&status_core(r)->conf, report->id) && report->commit > commit)
+			commit = report->commit;
 	}
 	commit_times_add(&monitor->commits, commit, now_ms);
-	if (r->queue_n == 0)
+	if (pipeline_backlog(r) == 0)
 		monitor->apply_since_ms = 0;
 	else if (r->status.applied != monitor->applied || monitor->apply_since_ms == 0)
 		monitor->apply_since_ms = now_ms;
@@ -448,8 +434,9 @@ void health_monitor_tick(struct replica *r, int64_t late_ms)
 
 	if (r->core == NULL)
 		return;
-	replica_tick(r);
-	status_publish(r, true);
+	raft_loop_tick(r);
+	status_invalidate(r);
+	status_publish(r);
 	(void)loops_are_stuck(LOOP_BLOCKED_MS, blocked);
 	pthread_mutex_lock(&r->lock);
 	memcpy(monitor->blocked_loop, blocked, LOOP_NAME);

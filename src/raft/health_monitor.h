@@ -10,16 +10,17 @@
 /* Connects the health model to a running replica: measures this node, assembles the model's input, logs changes, and
  * transfers leadership when the model says so. */
 struct replica;
-struct health_monitor;
 
-struct health_monitor *health_monitor_new(void);
-void health_monitor_free(struct health_monitor *monitor);
+void health_monitor_init(struct replica *replica);
 
 /* On the raft loop, once for each round of reports. `late_ms` is how late the round began. */
 void health_monitor_tick(struct replica *replica, int64_t late_ms);
 
 /* Under the replica's lock: the current assessment of all members that are not removed. */
 void health_monitor_assess(struct replica *replica, struct health *out);
+
+/* From any thread, not under the lock: the same for one member. */
+struct member_health replica_member_health(struct replica *replica, uint64_t member);
 
 /* This node's report for another member, and that member's answer as a report. */
 Pb__MemberHealth *health_monitor_report(struct replica *replica, struct arena *arena);

@@ -1,106 +1,94 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Members that this node has only heard of.
+/* Members that this node knows only from other members. The links accept them until the state has their rows. They
+ * never override a row of the state. There are two sources:
  *
- * A node that joins hears of them by the answer to its join. It needs them until its state has them, also if it is killed before: so they are
- * kept in a file.
- *
- * While a member was away, or before a power cut took back the end of its state, one may have
- * joined and taken the lead: no row here has the new one's key, so its connections are refused, and with them the log that has the
- * row. So when a member that is known follows a leader that is not, it is asked for its table. The rows that are missing here count
- * for the links until the state has them; what the state knows they do not change. */
-#include "raft/replica_inside.h"
+ * - The response to a join. These rows are also saved in a file, in case the node exits before it has caught up.
+ * - A member that follows an unknown leader. That leader joined while this node was down. This node would reject the
+ *   leader's key, and so never receive the log entry with the leader's row. */
+#include "raft/learned_members.h"
 
-#include "base/clock.h"
 #include "base/file.h"
 #include "base/file_later.h"
-#include "base/log.h"
-#include "store/codec.h"
-
-#include <stdlib.h>
+#include "raft/member_table.h"
 
 enum { ASK_MS = 900 };
-#define FILE_NAME "introduced" /* data_dir/raft/introduced: a MembersAnswer */
 
-struct question {
-	struct link_call call;
-	struct replica *replica;
+struct learned_members {
+	const char *path;   /* the file holds a MembersAnswer */
+	struct buf encoded; /* Raft loop: a MembersAnswer; empty: none */
 };
 
-static const char *file_of(const struct replica *r, struct arena *arena)
+void learned_members_init(struct replica *r)
 {
-	return arena_printf(arena, "%s/" FILE_NAME, r->raft_dir);
+	r->learned = arena_zalloc(r->arena, sizeof *r->learned);
+	r->learned->path = arena_printf(r->arena, "%s/introduced", r->raft_dir);
 }
 
-enum code hearsay_keep(struct replica *r, Pb__Member **members, size_t n, struct err *err)
+void learned_members_close(struct replica *r)
 {
-	OWN_STRUCT(arena) arena = arena_new();
+	buf_done(&r->learned->encoded);
+}
+
+bool learned_members_exist(const struct replica *r)
+{
+	return r->learned->encoded.len > 0;
+}
+
+static void encode(Pb__Member **members, size_t n, struct buf *out)
+{
 	Pb__MembersAnswer all = PB__MEMBERS_ANSWER__INIT;
 
 	all.n_members = n;
 	all.members = members;
-	r->hearsay.len = 0;
-	message_pack(&all, &r->hearsay);
-	return file_replace(file_of(r, arena), (struct span){ r->hearsay.data, r->hearsay.len }, NULL, err);
+	out->len = 0;
+	message_pack(&all, out);
 }
 
-void hearsay_load(struct replica *r)
+enum code learned_members_save(struct replica *r, Pb__Member **members, size_t n, struct err *err)
+{
+	encode(members, n, &r->learned->encoded);
+	return file_replace(r->learned->path, buf_span(&r->learned->encoded), NULL, err);
+}
+
+void learned_members_load(struct replica *r)
 {
 	OWN_STRUCT(arena) arena = arena_new();
-	struct span kept;
+	struct span saved;
 
-	if (file_read(file_of(r, arena), arena, &kept, NULL) == CODE_OK)
-		buf_append(&r->hearsay, kept.data, kept.len);
+	if (file_read(r->learned->path, arena, &saved, NULL) == CODE_OK)
+		buf_append(&r->learned->encoded, saved.data, saved.len);
 }
 
-static void forget(struct replica *r)
+enum code learned_members_handle(struct replica *r, struct peer_rpc *rpc, struct err *err __attribute__((unused)))
 {
-	OWN_STRUCT(arena) arena = arena_new();
-
-	r->hearsay.len = 0;
-	file_remove_later(file_of(r, arena));
+	encode(r->members->rows, r->members->n, &rpc->response);
+	return CODE_OK;
 }
 
-void hearsay_answer(struct replica *r, struct link_request *request)
+static void answered(struct replica *r, const struct peer_call *call __attribute__((unused)),
+		     const struct link_answer *answer)
 {
-	Pb__MembersAnswer answer = PB__MEMBERS_ANSWER__INIT;
-	OWN_BUF body = { 0 };
-
-	answer.n_members = r->n_members;
-	answer.members = r->members;
-	message_pack(&answer, &body);
-	link_answer(request, CODE_OK, (struct span){ body.data, body.len }, NULL);
-}
-
-static void answered(struct link_call *call, const struct link_answer *answer)
-{
-	struct question *question = LIST_ITEM(call, struct question, call);
-	struct replica *r = question->replica;
-
-	free(question);
 	if (answer->outcome != LINK_ANSWERED || answer->code != CODE_OK)
 		return;
-	r->hearsay.len = 0;
-	buf_append(&r->hearsay, answer->body.data, answer->body.len);
-	cluster_reload(r);
+	r->learned->encoded.len = 0;
+	buf_append(&r->learned->encoded, answer->body.data, answer->body.len);
+	member_table_reload(r);
 }
 
-void hearsay_ask(struct replica *r, uint64_t member, uint64_t leader)
+void learned_members_request(struct replica *r, uint64_t member, uint64_t leader)
 {
-	struct question *question;
-
-	if (leader == 0 || leader == r->id || r->n_members == 0 || cluster_member(r, leader) != NULL)
+	if (leader == 0 || leader == r->id || r->members->n == 0 || member_table_get(r, leader) != NULL)
 		return;
-	question = xcalloc(1, sizeof *question);
-	question->call.done = answered;
-	question->replica = r;
 	log_info("This node does not know the leader yet; requesting the member list", KV("subsystem_name", "raft"),
 		 KV_NUM("leader", (int64_t)leader), KV_NUM("member", (int64_t)member));
-	link_call(r->links, member, METHOD_MEMBERS, (struct span){ 0 }, clock_mono_ms() + ASK_MS, &question->call);
+	peer_rpc_start(r, member, METHOD_MEMBERS, (struct span){ 0 }, clock_mono_ms() + ASK_MS,
+		       (struct peer_call){ answered });
 }
 
-void hearsay_add(struct replica *r, struct arena *arena, Pb__Member ***members, size_t *n)
+void learned_members_merge(struct replica *r, struct arena *arena, Pb__Member ***members, size_t *n)
 {
-	const Pb__MembersAnswer *heard = message_unpack(&pb__members_answer__descriptor, (struct span){ r->hearsay.data, r->hearsay.len }, arena);
+	const Pb__MembersAnswer *heard =
+		message_unpack(&pb__members_answer__descriptor, buf_span(&r->learned->encoded), arena);
 	size_t known = *n;
 	Pb__Member **all;
 
@@ -118,6 +106,8 @@ void hearsay_add(struct replica *r, struct arena *arena, Pb__Member ***members, 
 			all[(*n)++] = heard->members[i];
 	}
 	*members = all;
-	if (*n == known)
-		forget(r); /* the state has them all */
+	if (*n == known) {
+		r->learned->encoded.len = 0;
+		file_remove_later(r->learned->path);
+	}
 }

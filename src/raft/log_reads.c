@@ -4,7 +4,7 @@
 #include "raft/log_reads.h"
 
 #include "base/offload.h"
-#include "raft/replica_inside.h"
+#include "raft/raft_loop.h"
 
 #include <stdlib.h>
 
@@ -33,7 +33,7 @@ static void entries_read(struct offload_job *job)
 	struct replica *r = read->replica;
 
 	if (r->core != NULL && r->core_number == read->core_number) {
-		replica_tick(r);
+		raft_loop_tick(r);
 		/* In a later term, another leader may have replaced these entries. */
 		core_read_log(r->core, read->peer, read->entries, r->role.term == read->term ? read->n : 0);
 	}

@@ -1,22 +1,20 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* What an operator orders of the table of members, on the leader: a member goes, a voter becomes a signer, a signer a
- * voter, a spare replaces a voter. The row is changed first, the configuration follows it (reconcile.c); the answer
- * waits for that. In tasks of the raft loop, to which order_wait brings the orders of others. */
-#include "raft/autopilot_inside.h"
+/* An operator's membership changes, on the leader: removal, promotion, demotion, and replacement of a voter by a spare.
+ * Each changes the member table, and waits until the Raft configuration has followed (reconcile.c). */
+#include "raft/member_changes.h"
 
-#include "base/clock.h"
 #include "base/cond.h"
 #include "base/fault.h"
-#include "base/log.h"
-#include "base/reason.h"
+#include "raft/autopilot_inside.h"
+#include "raft/member_table.h"
+#include "raft/peers.h"
 
 #include <string.h>
 
 enum {
-	WAIT_MS = 60 * 1000,	 /* for the change of the quorum, at most */
-	PATIENCE_MS = 10 * 1000, /* for what is not so yet */
-	REPLY_MS = 300,		 /* kept of the deadline for the answer */
-	RETURN_MS = 15 * 1000, /* a member that has been away for longer is not waited for */
+	WAIT_MS = 60 * 1000,     /* for the configuration change */
+	PATIENCE_MS = 10 * 1000, /* for the preconditions */
+	REPLY_MS = 300,          /* reserved before the deadline, to send the response */
 	POLL_MS = 10
 };
 
@@ -27,35 +25,20 @@ static enum code check_leads(const struct replica *r, struct err *err)
 	return CODE_OK;
 }
 
-/* --- what has to be so before: it is waited for, unless it cannot come to be by waiting --- */
+/* --- preconditions --- */
 
-int64_t order_patience_ms(int64_t deadline_ms)
+int64_t member_changes_patience_ms(int64_t deadline_ms)
 {
 	return clock_sooner(deadline_ms - REPLY_MS, fault_number("member.patience_ms", PATIENCE_MS));
 }
 
-static bool is_up(struct replica *r, uint64_t id)
-{
-	struct link_status link;
-
-	return id == r->id || (r->links != NULL && link_status(r->links, id, &link) && link.up);
-}
-
-/* Until when the answer waits for what has been ordered. */
+/* Until when a command waits for the configuration change. */
 static int64_t wait_until_ms(int64_t deadline_ms)
 {
 	return clock_sooner(deadline_ms - REPLY_MS, WAIT_MS);
 }
 
-bool order_may_come(struct replica *r, uint64_t id)
-{
-	struct link_status link;
-
-	return is_up(r, id) || (r->links != NULL && link_status(r->links, id, &link) &&
-				clock_mono_ms() - link.down_since_ms < fault_number("member.return_ms", RETURN_MS));
-}
-
-/* `may_pass`: the refusal does not stand for good. */
+/* *may_pass: the error may go away soon, so the command waits. */
 typedef enum code precondition(struct replica *r, const Pb__Member *member, const char *verb, bool *may_pass,
 			       struct err *err);
 
@@ -63,8 +46,8 @@ static unsigned meant_to_vote(const struct replica *r)
 {
 	unsigned n = 0;
 
-	for (size_t i = 0; i < r->n_members; i++)
-		n += member_should_vote(r->members[i]);
+	for (size_t i = 0; i < r->members->n; i++)
+		n += member_should_vote(r->members->rows[i]);
 	return n;
 }
 
@@ -79,7 +62,7 @@ static enum code check_quorum(struct replica *r, const Pb__Member *member, const
 	voters = conf_voters(&status.conf);
 	if (!conf_is_voter(&status.conf, member->id))
 		return CODE_OK;
-	*may_pass = member->id != r->id && meant_to_vote(r) > 2; /* one more is on its way */
+	*may_pass = member->id != r->id && meant_to_vote(r) > 2; /* a learner is about to be promoted */
 	if (voters <= 2)
 		return err_set(
 			err, CODE_FAILED_PRECONDITION,
@@ -92,10 +75,10 @@ static enum code check_quorum(struct replica *r, const Pb__Member *member, const
 
 		if (id == member->id || !conf_is_voter(&status.conf, id))
 			continue;
-		if (is_up(r, id))
+		if (peers_is_up(r, id, NULL))
 			up++;
 		else
-			silent += order_may_come(r, id);
+			silent += peers_may_return(r, id);
 	}
 	*may_pass = member->id != r->id && up + silent >= (voters - 1) / 2 + 1;
 	if (up < (voters - 1) / 2 + 1)
@@ -106,12 +89,12 @@ static enum code check_quorum(struct replica *r, const Pb__Member *member, const
 	return CODE_OK;
 }
 
-/* Only one that can be reached catches up with the log, which a voter has to. */
+/* A member must catch up with the log before it can vote. */
 static enum code check_reached(struct replica *r, const Pb__Member *member, const char *verb, bool *may_pass,
 			       struct err *err)
 {
-	*may_pass = order_may_come(r, member->id);
-	if (!is_up(r, member->id))
+	*may_pass = peers_may_return(r, member->id);
+	if (member->id != r->id && !peers_is_up(r, member->id, NULL))
 		return err_set(err, CODE_FAILED_PRECONDITION, "cannot %s '%s': it is unreachable; start it first",
 			       verb, member->name);
 	return CODE_OK;
@@ -121,14 +104,14 @@ static enum code check_reached(struct replica *r, const Pb__Member *member, cons
 static enum code await(struct replica *r, const char *name, precondition *check, const char *verb, int64_t deadline_ms,
 		       const Pb__Member **out, struct err *err)
 {
-	int64_t until_ms = order_patience_ms(deadline_ms);
+	int64_t until_ms = member_changes_patience_ms(deadline_ms);
 
 	for (;;) {
 		bool may_pass = false;
 		enum code rc;
 
 		TRY(check_leads(r, err));
-		*out = cluster_member_by_name(r, name);
+		*out = member_table_find(r, name);
 		if (*out == NULL)
 			return err_set(err, CODE_NOT_FOUND, "no member is named '%s'", name);
 		rc = check(r, *out, verb, &may_pass, err);
@@ -139,16 +122,14 @@ static enum code await(struct replica *r, const char *name, precondition *check,
 	}
 }
 
-/* --- the orders --- */
+/* --- removal, promotion and demotion --- */
 
-enum code cluster_remove_member(struct replica *r, const char *name, int64_t deadline_ms, struct err *err)
+enum code member_changes_remove(struct replica *r, const char *name, int64_t deadline_ms, struct err *err)
 {
-	OWN_STRUCT(arena) arena = arena_new();
 	Pb__MemberRemove remove = PB__MEMBER_REMOVE__INIT;
 	Pb__Command command = PB__COMMAND__INIT;
 	const Pb__Member *member;
 	struct core_status status;
-	Pb__Outcome *out;
 	uint64_t id;
 
 	TRY(await(r, name, check_quorum, "remove", deadline_ms, &member, err));
@@ -159,7 +140,7 @@ enum code cluster_remove_member(struct replica *r, const char *name, int64_t dea
 	remove.id = id;
 	command.kind_case = PB__COMMAND__KIND_MEMBER_REMOVE;
 	command.member_remove = &remove;
-	TRY(cluster_carry_out(r, &command, arena, &out, err));
+	TRY(member_table_propose(r, &command, 0, NULL, err));
 	for (int64_t end_ms = wait_until_ms(deadline_ms); clock_mono_ms() < end_ms;) {
 		core_status(r->core, &status);
 		if (conf_get(&status.conf, id) == NULL && status.conf_committed)
@@ -208,13 +189,12 @@ static enum code await_role(struct replica *r, uint64_t id, const char *name, bo
 		       signer ? "signer" : "voter");
 }
 
-enum code cluster_change_role(struct replica *r, const char *name, bool signer, int64_t deadline_ms, struct err *err)
+enum code member_changes_set_role(struct replica *r, const char *name, bool signer, int64_t deadline_ms,
+				  struct err *err)
 {
-	OWN_STRUCT(arena) arena = arena_new();
-	const Pb__Member *member = cluster_member_by_name(r, name);
+	const Pb__Member *member = member_table_find(r, name);
 	Pb__MemberRole role = PB__MEMBER_ROLE__INIT;
 	Pb__Command command = PB__COMMAND__INIT;
-	Pb__Outcome *out;
 	enum code rc;
 
 	TRY(check_leads(r, err));
@@ -231,7 +211,7 @@ enum code cluster_change_role(struct replica *r, const char *name, bool signer, 
 	role.signer = signer;
 	command.kind_case = PB__COMMAND__KIND_MEMBER_ROLE;
 	command.member_role = &role;
-	TRY(cluster_carry_out(r, &command, arena, &out, err));
+	TRY(member_table_propose(r, &command, 0, NULL, err));
 	set_promote_now(r, role.id, !signer);
 	rc = await_role(r, role.id, name, signer, deadline_ms, err);
 	set_promote_now(r, role.id, false);
@@ -251,9 +231,9 @@ static const struct policy_member *find_member(const struct policy_cluster *clus
 /* The member that has taken, or is taking, the vote of `old`; NULL if there is none. */
 static const Pb__Member *successor_of(const struct replica *r, const Pb__Member *old)
 {
-	for (size_t i = 0; old->spare && i < r->n_members; i++)
-		if (member_should_vote(r->members[i]) && r->members[i]->replaces == old->id)
-			return r->members[i];
+	for (size_t i = 0; old->spare && i < r->members->n; i++)
+		if (member_should_vote(r->members->rows[i]) && r->members->rows[i]->replaces == old->id)
+			return r->members->rows[i];
 	return NULL;
 }
 
@@ -287,7 +267,7 @@ static enum code choose_swap(struct replica *r, const Pb__Member *row, const cha
 	if (old == NULL || !old->votes)
 		return err_set(err, CODE_FAILED_PRECONDITION, "'%s' is not a voter", row->name);
 	successor = wanted[0] == '\0' ? policy_candidate(&cluster, old, false)
-				      : find_member(&cluster, cluster_member_by_name(r, wanted));
+				      : find_member(&cluster, member_table_find(r, wanted));
 	if (wanted[0] != '\0')
 		TRY(check_successor(successor, wanted, may_pass, err));
 	for (size_t i = 0; i < cluster.n; i++)
@@ -322,10 +302,10 @@ static enum code choose_swap(struct replica *r, const Pb__Member *row, const cha
 static enum code begin_swap(struct replica *r, const char *name, const char *wanted, int64_t deadline_ms,
 			    struct policy_decision *swap, struct err *err)
 {
-	int64_t until_ms = order_patience_ms(deadline_ms);
+	int64_t until_ms = member_changes_patience_ms(deadline_ms);
 
 	for (;;) {
-		const Pb__Member *old = cluster_member_by_name(r, name), *successor;
+		const Pb__Member *old = member_table_find(r, name), *successor;
 		bool may_pass = false;
 		enum code rc;
 
@@ -348,7 +328,7 @@ static enum code begin_swap(struct replica *r, const char *name, const char *wan
 	}
 }
 
-enum code cluster_replace_member(struct replica *r, const char *name, const char *successor, int64_t deadline_ms,
+enum code member_changes_replace(struct replica *r, const char *name, const char *successor, int64_t deadline_ms,
 				 struct buf *chosen, struct err *err)
 {
 	struct policy_decision swap = { 0 };
@@ -358,7 +338,7 @@ enum code cluster_replace_member(struct replica *r, const char *name, const char
 		return err_set(err, CODE_FAILED_PRECONDITION, "%s", differs);
 	TRY(begin_swap(r, name, successor, deadline_ms, &swap, err));
 	for (int64_t end_ms = wait_until_ms(deadline_ms); clock_mono_ms() < end_ms;) {
-		const Pb__Member *row = cluster_member(r, swap.in);
+		const Pb__Member *row = member_table_get(r, swap.in);
 
 		TRY(check_leads(r, err)); /* the caller asks the next leader, which continues the swap */
 		if (row == NULL || !member_should_vote(row))
@@ -368,44 +348,7 @@ enum code cluster_replace_member(struct replica *r, const char *name, const char
 			buf_printf(chosen, "%s", row->name);
 			return CODE_OK;
 		}
-		if (task_sleep(POLL_MS) != CODE_OK)
-			return err_set(err, CODE_CANCELLED, "this node is stopping");
+		TRY(raft_loop_sleep(POLL_MS, err));
 	}
 	return err_set(err, CODE_UNKNOWN, "the replacement of '%s' has started but is not complete yet", name);
-}
-
-/* --- from tasks of other loops --- */
-
-static void carry_out(void *arg)
-{
-	struct order *order = arg;
-
-	if (!letter_given_up(&order->letter)) /* else it has waited for a task for too long */
-		order->code = order->carry_out(order->replica, order, &order->err);
-	letter_answer(&order->letter);
-}
-
-static void arrive(struct letter *letter)
-{
-	struct order *order = LIST_ITEM(letter, struct order, letter);
-
-	spawn_surely(order->replica, "run a cluster operation", carry_out, order);
-}
-
-enum code order_wait(struct replica *r, struct order *order,
-		     enum code (*how)(struct replica *replica, struct order *order, struct err *err),
-		     int64_t deadline_ms, struct err *err)
-{
-	enum code rc;
-
-	letter_init(&order->letter, NULL);
-	order->replica = r;
-	order->carry_out = how;
-	letter_send(&order->letter, r->loop, arrive);
-	rc = letter_wait(&order->letter, deadline_ms);
-	if (rc != CODE_OK)
-		return err_because(err, rc, REASON_IN_DOUBT, "outcome unknown: the deadline passed");
-	if (order->code != CODE_OK)
-		*err = order->err;
-	return order->code;
 }

@@ -1,255 +1,259 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The census: each member's last words about itself, asked for four times a second. The raft loop writes them,
- * anybody reads them, under the lock. Beside them, the digests of this node's last indexes: what it can compare with
- * theirs (V15). */
-#include "raft/replica_inside.h"
+/* Member status reports. This node polls every connected member four times a second, and keeps each member's last
+ * report. It also assembles its own report, which includes the digests of its recent states (V15). */
+#include "raft/member_reports.h"
 
-#include "base/clock.h"
-#include "base/log.h"
 #include "base/rand.h"
+#include "raft/autopilot_inside.h"
+#include "raft/capacity.h"
+#include "raft/clocks.h"
+#include "raft/health_monitor.h"
+#include "raft/learned_members.h"
+#include "raft/member_table.h"
+#include "raft/peers.h"
 #include "raft/rebuild.h"
-#include "store/codec.h"
+#include "raft/status.h"
 
-#include <stdlib.h>
 #include <string.h>
 
 enum {
-	JITTER_MS = 100, /* keeps the rounds from falling into step with a CPU quota's period */
+	JITTER_MS = 100,      /* keeps the rounds from falling into step with a CPU quota's period */
 	FORGET_RTT_MS = 4000, /* round trips from before so long a silence say nothing about the link now */
 	ANSWER_MS = 900,
-	WORDS_MAX = 64 /* members that have been removed since the start count too */
+	REPORTS_MAX = 64 /* removed members keep their slots until the array is full */
 };
 
-struct census {
-	struct census_words words[WORDS_MAX];
+/* Under the lock. Only the Raft loop writes `others`. */
+struct member_reports {
+	struct member_report others[REPORTS_MAX + 1]; /* the last slot absorbs writes when all others are in use */
 	size_t n;
-	struct census_mark history[JUDGE_HISTORY]; /* by index modulo its size; index 0: none */
+
+	struct digest_mark digests[JUDGE_HISTORY]; /* of this node, by index modulo the size */
+	struct replica_facts self;                 /* only the fields that the replica_set_ functions write */
 };
 
-struct census *census_new(void)
+void member_reports_init(struct replica *r)
 {
-	return xcalloc(1, sizeof(struct census));
+	r->reports = arena_zalloc(r->arena, sizeof *r->reports);
 }
 
-void census_free(struct census *census)
-{
-	free(census);
-}
+/* --- this node's report --- */
 
-/* --- this node's digests --- */
-
-void census_note(struct replica *r)
+void member_reports_note_digest(struct replica *r)
 {
-	struct census_mark *mark = &r->census->history[r->status.applied % JUDGE_HISTORY];
+	struct digest_mark *mark = &r->reports->digests[r->status.applied % JUDGE_HISTORY];
 
 	mark->index = r->status.applied;
 	memcpy(mark->sum, r->status.digest, sizeof mark->sum);
 }
 
-const struct census_mark *census_history(const struct replica *r)
+const struct digest_mark *member_reports_digests(const struct replica *r)
 {
-	return r->census->history;
+	return r->reports->digests;
 }
 
-void census_forget(struct replica *r)
+void member_reports_clear_digests(struct replica *r)
 {
-	memset(r->census->history, 0, sizeof r->census->history);
+	memset(r->reports->digests, 0, sizeof r->reports->digests);
 }
 
-unsigned census_marks(const struct replica *r, struct census_mark out[JUDGE_MARKS])
+bool member_reports_holds_ports(const struct replica *r)
 {
-	return judge_marks(r->census->history, r->status.applied, out);
+	return r->reports->self.holds_ports;
 }
 
-/* --- the others' words --- */
-
-const struct census_words *census_of(const struct replica *r, uint64_t member)
+static Pb__Signing *encode_signing(const struct replica_signing *from, Pb__Signing *out)
 {
-	for (size_t i = 0; i < r->census->n; i++)
-		if (r->census->words[i].id == member)
-			return &r->census->words[i];
-	return NULL;
+	pb__signing__init(out);
+	out->signs = from->signs;
+	out->waits_s = from->waits_s;
+	return from->settled ? out : NULL;
 }
 
-/* Under the lock: the place of one that is no member any more, in a process that has seen many come and go. */
-static struct census_words *place_of_removed(const struct replica *r)
+enum code member_reports_handle(struct replica *r, struct peer_rpc *rpc, struct err *err __attribute__((unused)))
 {
-	for (size_t i = 0; i < r->census->n; i++) {
-		struct census_words *words = &r->census->words[i];
-		const Pb__Member *member = cluster_member(r, words->id);
+	struct digest_mark *marks = arena_alloc(rpc->arena, JUDGE_MARKS * sizeof *marks);
+	Pb__DigestMark *encoded = arena_alloc(rpc->arena, JUDGE_MARKS * sizeof *encoded);
+	Pb__AboutAnswer out = PB__ABOUT_ANSWER__INIT;
+	Pb__Signing x509, jwt;
 
-		if (member == NULL || member->removed) {
-			*words = (struct census_words){ 0 };
-			return words;
-		}
+	out.commit = status_core(r)->commit;
+	out.term = status_core(r)->now.term;
+	out.leader = status_core(r)->now.leader;
+	out.clock_ms = clock_wall_ms();
+	out.disk_free_mb = capacity_free_mb(r);
+	out.software = VERSION;
+	out.features = store_features();
+	out.election_timeout_ms = r->cluster->election_timeout_ms;
+	out.health = health_monitor_report(r, rpc->arena);
+	out.autopilot = autopilot_report(r, rpc->arena);
+	pthread_mutex_lock(&r->lock);
+	out.applied = r->status.applied;
+	out.n_digests = judge_marks(r->reports->digests, r->status.applied, marks);
+	out.holds_ports = r->reports->self.holds_ports;
+	out.journal_pending = r->reports->self.journal_pending;
+	out.x509 = encode_signing(&r->reports->self.x509, &x509);
+	out.jwt = encode_signing(&r->reports->self.jwt, &jwt);
+	pthread_mutex_unlock(&r->lock);
+	out.digests = arena_alloc(rpc->arena, JUDGE_MARKS * sizeof *out.digests);
+	for (size_t i = 0; i < out.n_digests; i++) {
+		pb__digest_mark__init(&encoded[i]);
+		encoded[i].index = marks[i].index;
+		encoded[i].sum = (ProtobufCBinaryData){ sizeof marks[i].sum, marks[i].sum };
+		out.digests[i] = &encoded[i];
 	}
+	message_pack(&out, &rpc->response);
+	return CODE_OK;
+}
+
+/* --- the other members' reports --- */
+
+const struct member_report *member_reports_get(const struct replica *r, uint64_t member)
+{
+	for (size_t i = 0; i < r->reports->n; i++)
+		if (r->reports->others[i].id == member)
+			return &r->reports->others[i];
 	return NULL;
 }
 
-/* Under the lock. NULL: there are too many. */
-static struct census_words *words_of(struct replica *r, uint64_t member)
+/* Under the lock. Finds or adds the member's slot. A full array reuses the slot of a removed member. */
+static struct member_report *slot_of(struct replica *r, uint64_t member)
 {
-	struct census *census = r->census;
-	struct census_words *words = (struct census_words *)census_of(r, member);
+	struct member_reports *all = r->reports;
+	const struct member_report *known = member_reports_get(r, member);
+	size_t i = all->n;
 
-	if (words != NULL)
-		return words;
-	words = census->n < WORDS_MAX ? &census->words[census->n++] : place_of_removed(r);
-	if (words != NULL)
-		words->id = member;
-	return words;
+	if (known != NULL)
+		return &all->others[known - all->others];
+	if (all->n < REPORTS_MAX)
+		all->n++;
+	for (size_t k = 0; i == REPORTS_MAX && k < all->n; k++) {
+		const Pb__Member *row = member_table_get(r, all->others[k].id);
+
+		if (row == NULL || row->removed)
+			i = k;
+	}
+	all->others[i] = (struct member_report){ .id = member };
+	return &all->others[i];
 }
 
-void census_died(struct replica *r, uint64_t member)
+void member_reports_mark_dead(struct replica *r, uint64_t member)
 {
-	struct census_words *words;
-
 	pthread_mutex_lock(&r->lock);
-	words = words_of(r, member);
-	if (words != NULL)
-		words->dead = true;
+	slot_of(r, member)->dead = true;
 	pthread_mutex_unlock(&r->lock);
 }
 
-void census_disconnected(struct replica *r, uint64_t member)
+void member_reports_mark_disconnected(struct replica *r, uint64_t member)
 {
-	struct census_words *words;
-
 	pthread_mutex_lock(&r->lock);
-	words = words_of(r, member);
-	if (words != NULL)
-		words->connected = false;
+	slot_of(r, member)->connected = false;
 	pthread_mutex_unlock(&r->lock);
 }
 
-struct question {
-	struct link_call call;
-	struct replica *replica;
-	uint64_t member;
-	int64_t asked_ms;
-};
-
-static void take_marks(struct census_words *words, const Pb__AboutAnswer *body)
+static void take_marks(struct member_report *report, const Pb__AboutAnswer *body)
 {
-	words->n_marks = 0;
-	for (size_t i = 0; i < body->n_digests && words->n_marks < JUDGE_MARKS; i++) {
-		struct census_mark *mark = &words->marks[words->n_marks];
+	report->n_marks = 0;
+	for (size_t i = 0; i < body->n_digests && report->n_marks < JUDGE_MARKS; i++) {
+		struct digest_mark *mark = &report->marks[report->n_marks];
 
 		if (body->digests[i]->sum.len != sizeof mark->sum)
 			continue;
 		mark->index = body->digests[i]->index;
 		memcpy(mark->sum, body->digests[i]->sum.data, sizeof mark->sum);
-		words->n_marks++;
+		report->n_marks++;
 	}
 }
 
-static struct replica_signing signing_of(const Pb__Signing *from)
+static struct replica_signing decode_signing(const Pb__Signing *from)
 {
 	if (from == NULL)
 		return (struct replica_signing){ 0 };
 	return (struct replica_signing){ true, from->signs, from->waits_s };
 }
 
-/* Who waits less campaigns while the others' leader is fine. */
-static void compare_timeouts(const struct replica *r, uint64_t member, int64_t theirs_ms)
-{
-	const Pb__Member *row = cluster_member(r, member);
-
-	if (theirs_ms != 0 && theirs_ms != r->cluster->election_timeout_ms)
-		log_warn("A member has a different election_timeout; set the same value on every node",
-			 KV("subsystem_name", "raft"), KV("member", row == NULL ? "" : row->name),
-			 KV_NUM("milliseconds", theirs_ms), KV_NUM("here", r->cluster->election_timeout_ms));
-}
-
-static void take_health(const struct replica *r, struct census_words *words, const Pb__AboutAnswer *body,
+static void take_health(const struct replica *r, struct member_report *report, const Pb__AboutAnswer *body,
 			int64_t now_ms)
 {
-	bool returned = words->heard_ms == 0 || now_ms - words->heard_ms >= FORGET_RTT_MS;
+	const struct core_role *role = &status_core(r)->now;
+	bool returned = report->heard_ms == 0 || now_ms - report->heard_ms >= FORGET_RTT_MS;
 
 	if (returned)
-		words->rtt.n = 0;
-	if (returned || r->view.leader == 0 || (body->leader == r->view.leader && body->term == r->view.term))
-		words->led_ms = now_ms;
-	words->connected = true;
-	health_report_decode(body, &words->report);
+		report->rtt.n = 0;
+	if (returned || role->leader == 0 || (body->leader == role->leader && body->term == role->term))
+		report->led_ms = now_ms;
+	report->connected = true;
+	health_report_decode(body, &report->health);
 }
 
-static void take_words(struct replica *r, uint64_t member, int64_t asked_ms, const Pb__AboutAnswer *body)
+static void take_report(struct replica *r, uint64_t member, int64_t asked_ms, const Pb__AboutAnswer *body)
 {
 	int64_t now_ms = clock_mono_ms(), way_ms = (now_ms - asked_ms) / 2;
-	struct census_words *words;
-	bool news = false;
+	struct member_report *report;
+	bool timeout_changed;
 
 	pthread_mutex_lock(&r->lock);
-	words = words_of(r, member);
-	if (words != NULL) {
-		take_health(r, words, body, now_ms);
-		news = words->election_timeout_ms != body->election_timeout_ms;
-		words->election_timeout_ms = body->election_timeout_ms;
-		words->heard_ms = now_ms;
-		words->dead = false;
-		words->applied = body->applied;
-		words->commit = body->commit;
-		words->term = body->term;
-		words->leader = body->leader;
-		words->features = body->features;
-		words->disk_free_mb = body->disk_free_mb;
-		words->clock_ahead_ms = body->clock_ms - (clock_wall_ms() - way_ms);
-		words->uncertain_ms = way_ms;
-		words->wall_base_ms = body->clock_ms - (clock_boot_ms() - way_ms);
-		words->holds_ports = body->holds_ports;
-		words->journal_pending = body->journal_pending;
-		words->x509 = signing_of(body->x509);
-		words->jwt = signing_of(body->jwt);
-		take_marks(words, body);
-	}
+	report = slot_of(r, member);
+	take_health(r, report, body, now_ms);
+	timeout_changed = report->election_timeout_ms != body->election_timeout_ms;
+	report->election_timeout_ms = body->election_timeout_ms;
+	report->heard_ms = now_ms;
+	report->dead = false;
+	report->applied = body->applied;
+	report->commit = body->commit;
+	report->term = body->term;
+	report->features = body->features;
+	report->disk_free_mb = body->disk_free_mb;
+	report->clock_ahead_ms = body->clock_ms - (clock_wall_ms() - way_ms);
+	report->uncertain_ms = way_ms;
+	report->wall_base_ms = body->clock_ms - (clock_boot_ms() - way_ms);
+	report->holds_ports = body->holds_ports;
+	report->journal_pending = body->journal_pending;
+	report->x509 = decode_signing(body->x509);
+	report->jwt = decode_signing(body->jwt);
+	take_marks(report, body);
 	pthread_mutex_unlock(&r->lock);
-	if (news)
-		compare_timeouts(r, member, body->election_timeout_ms);
+	/* A member with a shorter timeout campaigns while the others still have a leader. */
+	if (timeout_changed && body->election_timeout_ms != 0 &&
+	    body->election_timeout_ms != r->cluster->election_timeout_ms)
+		log_warn("A member has a different election_timeout; set the same value on every node",
+			 KV("subsystem_name", "raft"), KV("member", member_table_name(r, member)),
+			 KV_NUM("milliseconds", body->election_timeout_ms),
+			 KV_NUM("here", r->cluster->election_timeout_ms));
 }
 
-void census_take(struct replica *r, uint64_t member, int64_t asked_ms, const struct link_answer *answer)
+void member_reports_receive(struct replica *r, const struct peer_call *call, const struct link_answer *answer)
 {
 	OWN_STRUCT(arena) arena = arena_new();
-	const Pb__AboutAnswer *body = NULL;
+	const Pb__AboutAnswer *body = peer_rpc_decode(answer, &pb__about_answer__descriptor, arena);
 
-	if (answer->outcome == LINK_ANSWERED && answer->code == CODE_OK)
-		body = message_unpack(&pb__about_answer__descriptor, answer->body, arena);
 	if (body == NULL)
 		return;
-	take_words(r, member, asked_ms, body);
-	autopilot_take_report(r, member, body->autopilot);
-	hearsay_ask(r, member, body->leader);
+	take_report(r, call->member, call->sent_ms, body);
+	autopilot_take_report(r, call->member, body->autopilot);
+	learned_members_request(r, call->member, body->leader);
 	clocks_update(r);
-	refill_judge(r);
+	rebuild_compare(r);
 }
 
 /* A request that timed out counts as a round trip of that length. */
-static void answered(struct link_call *call, const struct link_answer *answer)
+static void poll_answered(struct replica *r, const struct peer_call *call, const struct link_answer *answer)
 {
-	struct question *question = LIST_ITEM(call, struct question, call);
-	struct replica *r = question->replica;
-	int64_t rtt_ms = clock_mono_ms() - question->asked_ms;
-	struct census_words *words;
+	int64_t rtt_ms = clock_mono_ms() - call->sent_ms;
 
-	census_take(r, question->member, question->asked_ms, answer);
+	member_reports_receive(r, call, answer);
 	pthread_mutex_lock(&r->lock);
-	words = words_of(r, question->member);
-	if (words != NULL && (answer->outcome == LINK_ANSWERED || rtt_ms >= ANSWER_MS))
-		samples_add(&words->rtt, rtt_ms);
+	if (answer->outcome == LINK_ANSWERED || rtt_ms >= ANSWER_MS)
+		samples_add(&slot_of(r, call->member)->rtt, rtt_ms);
 	pthread_mutex_unlock(&r->lock);
-	free(question);
 }
 
-void census_ask(struct replica *r, uint64_t member)
+void member_reports_request(struct replica *r, uint64_t member)
 {
-	struct question *question = xcalloc(1, sizeof *question);
+	int64_t now_ms = clock_mono_ms();
 
-	question->call.done = answered;
-	question->replica = r;
-	question->member = member;
-	question->asked_ms = clock_mono_ms();
-	link_call(r->links, member, METHOD_ABOUT, (struct span){ 0 }, question->asked_ms + ANSWER_MS, &question->call);
+	peer_rpc_start(r, member, METHOD_ABOUT, (struct span){ 0 }, now_ms + ANSWER_MS,
+		       (struct peer_call){ .done = poll_answered, .sent_ms = now_ms });
 }
 
 /* Larger faults cause retransmissions too, and those must not be blamed on a link after the fault has healed. So the
@@ -258,19 +262,17 @@ static void count_packets(struct replica *r, uint64_t member)
 {
 	struct tcp_packets total = link_packets(r->links, member);
 	int64_t now_ms = clock_mono_ms();
-	struct census_words *words;
+	struct member_report *report;
 
 	pthread_mutex_lock(&r->lock);
-	words = words_of(r, member);
-	if (words != NULL) {
-		if (!health_monitor_was_healthy(r, member) || !health_monitor_was_healthy(r, r->id))
-			words->loss.began_ms = 0;
-		loss_window_add(&words->loss, total, now_ms);
-	}
+	report = slot_of(r, member);
+	if (!health_monitor_was_healthy(r, member) || !health_monitor_was_healthy(r, r->id))
+		report->loss.began_ms = 0;
+	loss_window_add(&report->loss, total, now_ms);
 	pthread_mutex_unlock(&r->lock);
 }
 
-static void census_task(void *arg)
+static void poll_members(void *arg)
 {
 	struct replica *r = arg;
 	int64_t due_ms = clock_mono_ms(), pause_ms;
@@ -278,14 +280,12 @@ static void census_task(void *arg)
 	do {
 		health_monitor_tick(r, clock_mono_ms() - due_ms);
 		clocks_update(r);
-		for (size_t i = 0; i < r->n_members && r->links != NULL; i++) {
-			const Pb__Member *member = r->members[i];
-			struct link_status status;
+		for (size_t i = 0; i < r->members->n; i++) {
+			const Pb__Member *member = r->members->rows[i];
 
-			if (!member->removed && member->id != r->id && link_status(r->links, member->id, &status) &&
-			    status.up) {
+			if (!member->removed && member->id != r->id && peers_is_up(r, member->id, NULL)) {
 				count_packets(r, member->id);
-				census_ask(r, member->id);
+				member_reports_request(r, member->id);
 			}
 		}
 		pause_ms = HEALTH_REPORT_MS - JITTER_MS / 2 + (int64_t)(rand_u64() % JITTER_MS);
@@ -293,49 +293,46 @@ static void census_task(void *arg)
 	} while (task_sleep(pause_ms) == CODE_OK);
 }
 
-void census_start(struct replica *r)
+void member_reports_start(struct replica *r)
 {
-	spawn_surely(r, "collect member reports", census_task, r);
+	raft_loop_spawn(r, "collect member reports", poll_members, r);
 }
 
-/* --- for all --- */
+/* --- from any thread --- */
 
 static void fill_self(struct replica *r, struct replica_facts *out)
 {
-	out->up = true;
+	*out = r->reports->self;
+	out->id = r->id;
+	out->self = out->up = true;
 	out->heard_ms = clock_mono_ms();
 	out->applied = r->status.applied;
-	out->commit = r->view.commit;
-	out->term = r->view.term;
+	out->commit = status_core(r)->commit;
+	out->term = status_core(r)->now.term;
 	out->features = store_features();
-	out->holds_ports = r->holds_ports;
-	out->journal_pending = r->journal_pending;
-	out->x509 = r->x509_signing;
-	out->jwt = r->jwt_signing;
 }
 
-static void fill_other(struct replica *r, struct replica_facts *out)
+static void fill_other(struct replica *r, uint64_t member, struct replica_facts *out)
 {
-	const struct census_words *words = census_of(r, out->id);
+	const struct member_report *report = member_reports_get(r, member);
 
-	for (unsigned i = 0; i < r->published.n_peers; i++)
-		if (r->published_links[i].id == out->id)
-			out->up = r->published_links[i].up;
-	if (words == NULL)
+	out->id = member;
+	out->up = status_link_is_up(r, member);
+	if (report == NULL)
 		return;
-	out->has_reported = words->connected;
-	out->dead = words->dead && !out->up;
-	out->heard_ms = words->heard_ms;
-	out->applied = words->applied;
-	out->commit = words->commit;
-	out->term = words->term;
-	out->features = words->features;
-	out->clock_ahead_ms = words->clock_ahead_ms;
-	out->uncertain_ms = words->uncertain_ms;
-	out->holds_ports = words->holds_ports;
-	out->journal_pending = words->journal_pending;
-	out->x509 = words->x509;
-	out->jwt = words->jwt;
+	out->has_reported = report->connected;
+	out->dead = report->dead && !out->up;
+	out->heard_ms = report->heard_ms;
+	out->applied = report->applied;
+	out->commit = report->commit;
+	out->term = report->term;
+	out->features = report->features;
+	out->clock_ahead_ms = report->clock_ahead_ms;
+	out->uncertain_ms = report->uncertain_ms;
+	out->holds_ports = report->holds_ports;
+	out->journal_pending = report->journal_pending;
+	out->x509 = report->x509;
+	out->jwt = report->jwt;
 }
 
 size_t replica_census(struct replica *r, struct arena *arena, struct replica_facts **out)
@@ -343,27 +340,26 @@ size_t replica_census(struct replica *r, struct arena *arena, struct replica_fac
 	size_t n = 0;
 
 	pthread_mutex_lock(&r->lock);
-	*out = arena_zalloc(arena, (r->n_members + 1) * sizeof **out);
-	for (size_t i = 0; i < r->n_members; i++) {
-		const Pb__Member *member = r->members[i];
+	*out = arena_zalloc(arena, (r->members->n + 1) * sizeof **out);
+	for (size_t i = 0; i < r->members->n; i++) {
+		const Pb__Member *member = r->members->rows[i];
 		struct replica_facts *facts = &(*out)[n];
 
 		if (member->removed)
 			continue;
-		facts->id = member->id;
-		facts->name = arena_strdup(arena, member->name);
-		facts->self = member->id == r->id;
-		facts->voter = conf_is_voter(&r->published.conf, member->id);
-		facts->signer = member->signer;
-		if (facts->self)
+		if (member->id == r->id)
 			fill_self(r, facts);
 		else
-			fill_other(r, facts);
+			fill_other(r, member->id, facts);
+		facts->name = arena_strdup(arena, member->name);
+		facts->voter = conf_is_voter(&status_core(r)->conf, member->id);
+		facts->signer = member->signer;
 		n++;
 	}
-	if (n == 0) { /* without a cluster, or before the founder's first command */
-		(*out)[0] = (struct replica_facts){ .id = r->id, .name = "", .self = true, .voter = true };
-		fill_self(r, &(*out)[0]);
+	if (n == 0) { /* without a cluster, or before the first member has written its row */
+		fill_self(r, *out);
+		(*out)->name = "";
+		(*out)->voter = true;
 		n = 1;
 	}
 	pthread_mutex_unlock(&r->lock);
@@ -373,21 +369,21 @@ size_t replica_census(struct replica *r, struct arena *arena, struct replica_fac
 void replica_set_ports(struct replica *r, bool holds)
 {
 	pthread_mutex_lock(&r->lock);
-	r->holds_ports = holds;
+	r->reports->self.holds_ports = holds;
 	pthread_mutex_unlock(&r->lock);
 }
 
 void replica_set_journal(struct replica *r, bool pending)
 {
 	pthread_mutex_lock(&r->lock);
-	r->journal_pending = pending;
+	r->reports->self.journal_pending = pending;
 	pthread_mutex_unlock(&r->lock);
 }
 
 void replica_set_signing(struct replica *r, const struct replica_signing *x509, const struct replica_signing *jwt)
 {
 	pthread_mutex_lock(&r->lock);
-	r->x509_signing = *x509;
-	r->jwt_signing = *jwt;
+	r->reports->self.x509 = *x509;
+	r->reports->self.jwt = *jwt;
 	pthread_mutex_unlock(&r->lock);
 }

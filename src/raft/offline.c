@@ -9,7 +9,8 @@
 #include "base/string_list.h"
 #include "raft/node.h"
 #include "raft/owner.h"
-#include "raft/replica_inside.h"
+#include "raft/pipeline.h"
+#include "raft/restore.h"
 #include "store/copy.h"
 
 #include "base/fault.h"
@@ -35,7 +36,7 @@ struct directory {
 	const char *path, *raft;
 	struct node *node;
 	struct generations *generations;
-	struct place place;
+	struct member_record place;
 	struct position state;
 	struct entry **entries;
 	size_t n, cap;
@@ -70,8 +71,8 @@ static enum code read_record(struct directory *dir, struct arena *arena, struct 
 {
 	struct pair *file = NULL;
 
-	TRY(pair_open(arena_printf(arena, "%s/member", dir->raft), &place_kind, node_id(dir->node), false, &dir->place,
-		      &file, err));
+	TRY(pair_open(arena_printf(arena, "%s/member", dir->raft), &member_record_kind, node_id(dir->node), false,
+		      &dir->place, &file, err));
 	pair_close(file);
 	dir->place.cluster_id[sizeof dir->place.cluster_id - 1] = '\0';
 	return CODE_OK;
@@ -184,7 +185,7 @@ static void describe(const struct directory *dir, struct arena *arena, struct of
 			voters[out->n_voters++] = name_of(dir, dir->conf.servers[i].id, arena);
 	out->voters = strings_join(arena, voters, out->n_voters, ", ");
 	out->alone = dir->conf.n == 1 && dir->conf.servers[0].id == dir->place.id;
-	out->votes = dir->place.joined != 2 && conf_is_voter(&dir->conf, dir->place.id);
+	out->votes = dir->place.joined != JOINED_AS_SECOND_VOTER && conf_is_voter(&dir->conf, dir->place.id);
 }
 
 enum code offline_look(const char *data_dir, struct arena *arena, struct offline_about *out, struct err *err)
@@ -295,7 +296,7 @@ static enum code may_recover(const struct directory *dir, const struct offline_a
 			       "\"%s\" already belongs to a single-node cluster (epoch %llu) and needs no recovery: "
 			       "start the server",
 			       dir->path, (unsigned long long)about->epoch);
-	if (dir->place.joined == 2 || dir->conf.n == 0)
+	if (dir->place.joined == JOINED_AS_SECOND_VOTER || dir->conf.n == 0)
 		return err_set(err, CODE_FAILED_PRECONDITION,
 			       "cannot recover from \"%s\": this node has not finished joining the cluster", dir->path);
 	return CODE_OK;
@@ -417,7 +418,7 @@ static enum code make_raft(const char *data_dir, const char *owner, const struct
 {
 	const char *dir = arena_printf(arena, "%s/raft", data_dir);
 	const struct wal_options options = { .dir = arena_printf(arena, "%s/log", dir), .owner = owner, .make = true };
-	struct place place = { .id = at->member, .epoch = at->epoch };
+	struct member_record place = { .id = at->member, .epoch = at->epoch };
 	OWN_STRUCT(pair) record = NULL;
 	OWN_STRUCT(vote) vote = NULL;
 	struct vote_state state;
@@ -426,7 +427,7 @@ static enum code make_raft(const char *data_dir, const char *owner, const struct
 	if (mkdir(dir, 0700) != 0)
 		return err_errno(err, CODE_INTERNAL, errno, "mkdir", dir);
 	snprintf(place.cluster_id, sizeof place.cluster_id, "%s", at->cluster_id);
-	TRY(pair_open(arena_printf(arena, "%s/member", dir), &place_kind, owner, true, &place, &record, err));
+	TRY(pair_open(arena_printf(arena, "%s/member", dir), &member_record_kind, owner, true, &place, &record, err));
 	TRY(wal_open(&options, NULL, &wal, err));
 	wal_close(wal);
 	TRY(vote_open(arena_printf(arena, "%s/vote", dir), owner, true, &vote, &state, err));

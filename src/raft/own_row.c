@@ -1,24 +1,22 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* This node's own row in the table of members: written at each start, and when its peer key changes (availability.md
- * V19).
+/* This node's row in the member table. The node writes the row at each start, and when it rotates its peer key
+ * (availability.md V19):
  *
- *   rotate: old key, row {old} -> new key and "old signs new" in the file -> row {new, old} -> every member has applied it -> row {new}
+ *   row {old} -> the key file has the new key, signed by the old -> row {new, old} -> all have applied it -> row {new}
  *
- * A crash in between leaves a node that goes on: whoever knows one of the keys that vouch for the one in the file takes
- * it, and each start writes the row anew from the file, with the key before it as long as the row has that. One task
- * writes the row at a time. */
-#include "raft/replica_inside.h"
+ * A crash at any step is safe. A member accepts a key that is signed by a key it knows. Each start writes the row from
+ * the key file, and keeps the previous key if the row has it. Only one task writes the row at a time. */
+#include "raft/own_row.h"
 
-#include "base/clock.h"
 #include "base/cond.h"
 #include "base/fault.h"
-#include "base/log.h"
 #include "base/reason.h"
 #include "base/string_list.h"
-#include "base/task.h"
+#include "raft/member_table.h"
+#include "raft/peers.h"
+#include "raft/raft_call.h"
 
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
 enum {
@@ -32,32 +30,26 @@ enum {
 struct pins {
 	struct pin former;
 	bool has_former;
-	ProtobufCBinaryData words[2];
+	ProtobufCBinaryData encoded[2];
 };
 
-void self_row(struct replica *r, Pb__Member *out, ProtobufCBinaryData *pin)
+/* Raft loop. */
+struct own_row {
+	bool writing;  /* a task is writing the row */
+	bool retiring; /* a task is waiting to remove the previous key */
+};
+
+void own_row_init(struct replica *r)
 {
-	pb__member__init(out);
-	*pin = (ProtobufCBinaryData){ PIN_LEN, (uint8_t *)peer_key_pin(r->key)->bytes };
-	out->id = r->id;
-	out->name = r->cluster->name;
-	out->node_id = r->node_id;
-	out->address = r->cluster->advertise;
-	out->api_address = r->cluster->api_advertise;
-	out->n_pins = 1;
-	out->pins = pin;
-	out->starts = r->vote_state.starts;
-	out->boot = (ProtobufCBinaryData){ sizeof r->link_boot, r->link_boot };
-	out->software = VERSION;
-	out->features = store_features();
+	r->own_row = arena_zalloc(r->arena, sizeof *r->own_row);
 }
 
-/* The key of the row that is not the file's: the one before it. */
+/* The previous key is the key in the row that differs from the current one. */
 static void take_former(const struct replica *r, const Pb__Member *row, struct pins *pins)
 {
 	pins->has_former = false;
 	for (size_t i = 0; row != NULL && i < row->n_pins && !pins->has_former; i++) {
-		if (row->pins[i].len != PIN_LEN || memcmp(row->pins[i].data, peer_key_pin(r->key)->bytes, PIN_LEN) == 0)
+		if (row->pins[i].len != PIN_LEN || memcmp(row->pins[i].data, peers_pin(r)->bytes, PIN_LEN) == 0)
 			continue;
 		memcpy(pins->former.bytes, row->pins[i].data, PIN_LEN);
 		pins->has_former = true;
@@ -66,46 +58,42 @@ static void take_former(const struct replica *r, const Pb__Member *row, struct p
 
 static enum code put_row(struct replica *r, struct pins *pins, struct err *err)
 {
-	OWN_STRUCT(arena) arena = arena_new();
 	Pb__Command command = PB__COMMAND__INIT;
 	Pb__MemberPut put = PB__MEMBER_PUT__INIT;
-	const Pb__Member *known = cluster_member(r, r->id);
+	const Pb__Member *known = member_table_get(r, r->id);
 	Pb__Member self;
-	Pb__Outcome *out;
 
-	self_row(r, &self, &pins->words[0]);
-	self.pins = pins->words;
+	peers_describe_self(r, &self, &pins->encoded[0]);
+	self.pins = pins->encoded;
 	if (pins->has_former)
-		pins->words[self.n_pins++] = (ProtobufCBinaryData){ PIN_LEN, pins->former.bytes };
+		pins->encoded[self.n_pins++] = (ProtobufCBinaryData){ PIN_LEN, pins->former.bytes };
 	self.signer = known != NULL && known->signer;
 	put.member = &self;
 	command.kind_case = PB__COMMAND__KIND_MEMBER_PUT;
 	command.member_put = &put;
-	TRY(cluster_carry_out(r, &command, arena, &out, err));
-	cluster_reload(r);
+	TRY(member_table_propose(r, &command, 0, NULL, err));
+	member_table_reload(r);
 	return CODE_OK;
 }
 
-static enum code found_row(struct replica *r, struct err *err)
+static enum code create_table(struct replica *r, struct err *err)
 {
-	OWN_STRUCT(arena) arena = arena_new();
 	Pb__Command command = PB__COMMAND__INIT;
 	Pb__ClusterFound found = PB__CLUSTER_FOUND__INIT;
 	ProtobufCBinaryData pin;
 	Pb__Member self;
-	Pb__Outcome *out;
 
-	self_row(r, &self, &pin);
-	found.cluster_id = r->place.cluster_id;
+	peers_describe_self(r, &self, &pin);
+	found.cluster_id = r->record.cluster_id;
 	found.member = &self;
 	command.kind_case = PB__COMMAND__KIND_CLUSTER_FOUND;
 	command.cluster_found = &found;
-	return cluster_carry_out(r, &command, arena, &out, err);
+	return member_table_propose(r, &command, 0, NULL, err);
 }
 
-static enum code take_turn(struct replica *r, int64_t deadline_ms, struct err *err)
+static enum code begin_writing(struct replica *r, int64_t deadline_ms, struct err *err)
 {
-	while (r->self_busy) {
+	while (r->own_row->writing) {
 		if (clock_mono_ms() > deadline_ms)
 			return err_set(
 				err, CODE_UNAVAILABLE,
@@ -114,13 +102,13 @@ static enum code take_turn(struct replica *r, int64_t deadline_ms, struct err *e
 	}
 	if (r->links == NULL)
 		return err_set(err, CODE_CANCELLED, "this node is stopping");
-	r->self_busy = true;
+	r->own_row->writing = true;
 	return CODE_OK;
 }
 
 /* --- the end of a rotation --- */
 
-/* Who has not applied `index`: "n3,n4"; NULL: nobody. */
+/* The members that have not applied `index`, as in "n3,n4". NULL: none. */
 static const char *behind(struct replica *r, uint64_t index, struct arena *arena)
 {
 	struct replica_facts *facts;
@@ -135,7 +123,7 @@ static const char *behind(struct replica *r, uint64_t index, struct arena *arena
 
 static bool has_former(const struct replica *r)
 {
-	const Pb__Member *row = cluster_member(r, r->id);
+	const Pb__Member *row = member_table_get(r, r->id);
 
 	return row != NULL && row->n_pins > 1;
 }
@@ -146,10 +134,10 @@ static enum code drop_former(struct replica *r)
 	struct err err = { 0 };
 	enum code rc;
 
-	TRY(take_turn(r, INT64_MAX, &err));
+	TRY(begin_writing(r, INT64_MAX, &err));
 	fault_at("rotate.drop");
 	rc = has_former(r) ? put_row(r, &pins, &err) : CODE_OK;
-	r->self_busy = false;
+	r->own_row->writing = false;
 	if (rc == CODE_OK)
 		log_info("This node's previous peer key is no longer accepted", KV("subsystem_name", "raft"));
 	return rc;
@@ -168,38 +156,38 @@ static void retire(void *arg)
 		if (rc == CODE_CANCELLED || (rc != CODE_OK && task_sleep(AGAIN_MS / 2) != CODE_OK))
 			break;
 	}
-	r->retiring = false;
+	r->own_row->retiring = false;
 }
 
 static void begin_retiring(struct replica *r)
 {
-	if (r->retiring || !has_former(r))
+	if (r->own_row->retiring || !has_former(r))
 		return;
-	r->retiring = true;
-	spawn_surely(r, "retire the previous peer key", retire, r);
+	r->own_row->retiring = true;
+	raft_loop_spawn(r, "retire the previous peer key", retire, r);
 }
 
 /* --- at a start --- */
 
-static enum code introduce_once(struct replica *r, struct err *err)
+static enum code register_once(struct replica *r, struct err *err)
 {
 	struct pins pins;
 	enum code rc;
 
-	TRY(take_turn(r, INT64_MAX, err));
-	take_former(r, cluster_member(r, r->id), &pins);
-	rc = cluster_member(r, r->id) == NULL ? found_row(r, err) : put_row(r, &pins, err);
-	r->self_busy = false;
+	TRY(begin_writing(r, INT64_MAX, err));
+	take_former(r, member_table_get(r, r->id), &pins);
+	rc = member_table_get(r, r->id) == NULL ? create_table(r, err) : put_row(r, &pins, err);
+	r->own_row->writing = false;
 	return rc;
 }
 
-static void introduce(void *arg)
+static void register_self(void *arg)
 {
 	struct replica *r = arg;
-	bool known = cluster_member(r, r->id) != NULL;
+	bool known = member_table_get(r, r->id) != NULL;
 	struct err err = { 0 };
 
-	while (introduce_once(r, &err) != CODE_OK) {
+	while (register_once(r, &err) != CODE_OK) {
 		if (err.code == CODE_ALREADY_EXISTS && known)
 			log_fatal("Cannot register this node as a member; exiting", KV("error", err.text));
 		if (err.code == CODE_CANCELLED || err.code == CODE_ALREADY_EXISTS || task_sleep(AGAIN_MS) != CODE_OK)
@@ -208,27 +196,26 @@ static void introduce(void *arg)
 	begin_retiring(r);
 }
 
-void self_introduce(struct replica *r)
+void own_row_register(struct replica *r)
 {
-	spawn_surely(r, "register this node", introduce, r);
+	raft_loop_spawn(r, "register this node", register_self, r);
 }
 
 /* --- rotate-key --- */
 
 struct rotation {
-	struct order order;
 	bool force;
 	int64_t deadline_ms;
 	struct replica_peer_key now;
 };
 
-/* What can be refused is refused before the file has the new key. */
+/* Checks for a leader before the key file is changed. */
 static enum code may_rotate(struct replica *r, struct err *err)
 {
 	int64_t latest_ms = clock_mono_ms() + LEADER_MS;
 	struct err why = { 0 };
 
-	if (r->core == NULL || cluster_member(r, r->id) == NULL)
+	if (r->core == NULL || member_table_get(r, r->id) == NULL)
 		return err_set(err, CODE_UNAVAILABLE,
 			       "this node is not in the member list yet: nothing was changed");
 	if (replica_barrier(r, latest_ms, &why) != CODE_OK)
@@ -240,24 +227,16 @@ static enum code may_rotate(struct replica *r, struct err *err)
 
 static enum code change_key(struct replica *r, bool force, struct replica_peer_key *now, struct err *err)
 {
-	OWN_BUF path = { 0 };
-	struct pins pins = { .former = *peer_key_pin(r->key), .has_former = !force };
-	struct peer_key *key;
+	struct pins pins = { .former = *peers_pin(r), .has_former = !force };
 	struct err why = { 0 };
 
 	TRY(may_rotate(r, err));
 	if (r->links == NULL)
 		return err_set(err, CODE_CANCELLED, "this node is stopping: nothing was changed");
-	buf_printf(&path, "%s/peer.key", r->node_dir);
-	TRY(peer_key_rotate(r->key, buf_text(&path), &key, err));
-	fault_at("rotate.file");
-	peer_key_unref(r->key);
-	r->key = key;
-	if (r->links != NULL) /* the node may have begun to stop during the write */
-		link_set_key(r->links, key);
-	now->pin = *peer_key_pin(key);
+	TRY(peers_rotate_key(r, err));
+	now->pin = *peers_pin(r);
 	if (put_row(r, &pins, &why) != CODE_OK) {
-		self_introduce(r); /* goes on with it as a start would */
+		own_row_register(r); /* retries, as after a restart */
 		return err_because(err, CODE_UNAVAILABLE, REASON_IN_DOUBT,
 				   "outcome unknown: this node uses its new key, but the member list has not been "
 				   "updated yet (%s); the node keeps retrying",
@@ -290,20 +269,20 @@ static enum code former_is_gone(struct replica *r, int64_t deadline_ms, struct e
 	return CODE_OK;
 }
 
-static enum code rotate(struct replica *r, struct order *order, struct err *err)
+static enum code rotate(struct replica *r, void *args, struct err *err)
 {
-	struct rotation *rotation = LIST_ITEM(order, struct rotation, order);
+	struct rotation *rotation = args;
 	int64_t end_ms = rotation->deadline_ms;
 	struct replica_view view;
 	enum code rc;
 
 	if (!rotation->force)
 		TRY(former_is_gone(r, end_ms, err));
-	TRY(take_turn(r, end_ms, err));
+	TRY(begin_writing(r, end_ms, err));
 	rc = !rotation->force && has_former(r)
 		     ? err_set(err, CODE_UNAVAILABLE, "another key rotation has just started: nothing was changed")
 		     : change_key(r, rotation->force, &rotation->now, err);
-	r->self_busy = false;
+	r->own_row->writing = false;
 	TRY(rc);
 	log_info("This node has a new peer key", KV("subsystem_name", "raft"));
 	begin_retiring(r);
@@ -324,16 +303,10 @@ static enum code rotate(struct replica *r, struct order *order, struct err *err)
 enum code replica_rotate_key(struct replica *r, bool force, int64_t deadline_ms, struct replica_peer_key *out,
 			     struct err *err)
 {
-	struct rotation *rotation;
-	enum code rc;
+	struct rotation rotation = { .force = force, .deadline_ms = deadline_ms - REPLY_MS };
 
-	TRY(cluster_is_configured(r, err));
-	rotation = xcalloc(1, sizeof *rotation);
-	rotation->force = force;
-	rotation->deadline_ms = deadline_ms - REPLY_MS;
-	rc = order_wait(r, &rotation->order, rotate, deadline_ms, err);
-	if (rc == CODE_OK)
-		*out = rotation->now;
-	letter_unref(&rotation->order.letter);
-	return rc;
+	TRY(replica_check_cluster(r, err));
+	TRY(raft_call_task(r, "run a cluster operation", rotate, &rotation, sizeof rotation, deadline_ms, err));
+	*out = rotation.now;
+	return CODE_OK;
 }

@@ -1,34 +1,102 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Connects the core to the links: Raft messages, link events, requests of other members, and forwarded writes.
- * Everything here runs on the raft loop. */
-#include "raft/replica_inside.h"
+/* The Raft transport: carries the core's messages over the peer links, reports link events to the other modules, and
+ * holds this node's identity on the links (peer key and incarnation). Everything here runs on the Raft loop. */
+#include "raft/peers.h"
 
-#include "base/clock.h"
+#include "base/fault.h"
 #include "base/file_later.h"
-#include "base/limits.h"
-#include "base/log.h"
-#include "base/metric.h"
 #include "base/rand.h"
-#include "raft/confirmed_reads.h"
-#include "raft/disk_writes.h"
-#include "raft/log_reads.h"
+#include "raft/admission.h"
+#include "raft/batches.h"
+#include "raft/log/member_starts.h"
+#include "raft/member_reports.h"
+#include "raft/member_table.h"
 #include "raft/node.h"
-#include "raft/rebuild.h"
-#include "raft/rollback_record.h"
-#include "raft/signer.h"
-#include "store/codec.h"
+#include "raft/peer_dispatch.h"
+#include "raft/snapshot_install.h"
+#include "raft/status.h"
 
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
-enum { FORWARD_MS = 10 * 1000, RETRY_MS = 20, TELL_AGAIN_MS = 60 * 1000 };
+enum { RETURN_MS = 15 * 1000, UNREACHED_MS = 5 * 1000 };
+
+struct peers {
+	const char *node_dir;
+	bool attended; /* replica_options.attended */
+	struct peer_key *key;
+	uint64_t starts; /* with `boot`, this incarnation */
+	uint8_t boot[LINK_BOOT_LEN];
+	struct seen *seen; /* the other members' last incarnations */
+	int64_t unreached_warning_ms;
+
+	/* From the peers' handshakes. The core cannot keep them, because a link can be older than the core. */
+	struct peer_features {
+		uint64_t member, features;
+	} *known;
+	size_t n_known;
+};
+
+void peers_init(struct replica *r, const struct replica_options *options)
+{
+	r->peers = arena_zalloc(r->arena, sizeof *r->peers);
+	r->peers->attended = options->attended;
+	if (options->data_dir != NULL)
+		r->peers->node_dir = arena_printf(r->arena, "%s/node", options->data_dir);
+}
+
+/* --- the state of the links --- */
+
+bool peers_is_up(const struct replica *r, uint64_t member, struct link_status *out)
+{
+	struct link_status link;
+
+	if (r->links == NULL || !link_status(r->links, member, &link))
+		link = (struct link_status){ 0 };
+	if (out != NULL)
+		*out = link;
+	return link.up;
+}
+
+bool peers_may_return(const struct replica *r, uint64_t member)
+{
+	struct link_status link;
+
+	if (member == r->id || peers_is_up(r, member, &link))
+		return true;
+	return link.member != 0 && clock_mono_ms() - link.down_since_ms < fault_number("member.return_ms", RETURN_MS);
+}
+
+void peers_warn_if_unreached(struct replica *r)
+{
+	struct link_status link;
+
+	if (!replica_warning_is_due(&r->peers->unreached_warning_ms, UNREACHED_MS))
+		return;
+	for (size_t i = 0; r->links != NULL && i < r->members->n; i++)
+		if (link_status(r->links, r->members->rows[i]->id, &link) && link.heard)
+			return;
+	log_warn("This node has joined, but no member has connected to it yet; check that cluster { advertise } is "
+		 "correct and that the peer port is open",
+		 KV("subsystem_name", "raft"), KV("address", r->cluster->advertise));
+}
+
+/* Adds the member, without features, if it is not listed. */
+static uint64_t *features_of(struct peers *p, uint64_t member)
+{
+	for (size_t i = 0; i < p->n_known; i++)
+		if (p->known[i].member == member)
+			return &p->known[i].features;
+	p->known = xrealloc(p->known, (p->n_known + 1) * sizeof *p->known);
+	p->known[p->n_known] = (struct peer_features){ .member = member };
+	return &p->known[p->n_known++].features;
+}
 
 /* --- the core's callbacks --- */
 
-static bool io_send(void *ctx, uint64_t to, const struct peer_message *message)
+bool peers_send(void *replica, uint64_t to, const struct peer_message *message)
 {
-	struct replica *r = ctx;
+	struct replica *r = replica;
 	OWN_BUF bytes = { 0 };
 
 	if (r->links == NULL)
@@ -37,437 +105,118 @@ static bool io_send(void *ctx, uint64_t to, const struct peer_message *message)
 	return link_send(r->links, to, bytes.data, bytes.len, message->kind == PEER_APPEND && message->append.n > 0);
 }
 
-/* What the peers announced when their links came up. The core cannot keep this: a link can be older than the core. */
-struct peer_features {
-	size_t n;
-	struct {
-		uint64_t member, features;
-	} of[];
-};
-
-static void note_features(struct replica *r, uint64_t member, uint64_t features)
+size_t peers_queued(void *replica, uint64_t to)
 {
-	size_t n = r->peer_features == NULL ? 0 : r->peer_features->n, i = 0;
-
-	while (i < n && r->peer_features->of[i].member != member)
-		i++;
-	if (i == n) {
-		r->peer_features = xrealloc(r->peer_features,
-					    sizeof *r->peer_features + (n + 1) * sizeof r->peer_features->of[0]);
-		r->peer_features->n = n + 1;
-	}
-	r->peer_features->of[i].member = member;
-	r->peer_features->of[i].features = features;
-}
-
-static enum core_link io_link(void *ctx, uint64_t peer)
-{
-	struct replica *r = ctx;
-	struct link_status status;
-
-	if (r->links == NULL || !link_status(r->links, peer, &status))
-		return CORE_LINK_DOWN;
-	if (!status.up)
-		return status.opening ? CORE_LINK_OPENING : CORE_LINK_DOWN;
-	for (size_t i = 0; r->peer_features != NULL && i < r->peer_features->n; i++)
-		if (r->peer_features->of[i].member == peer)
-			return r->peer_features->of[i].features & FEATURE_THIRD ? CORE_LINK_FULL : CORE_LINK_BASIC;
-	return CORE_LINK_DOWN;
-}
-
-static size_t io_queued(void *ctx, uint64_t to)
-{
-	struct replica *r = ctx;
+	struct replica *r = replica;
 
 	return r->links == NULL ? 0 : link_queued(r->links, to);
 }
 
-static void io_apply(void *ctx, struct entry *const *entries, size_t n)
+enum core_link peers_link_state(void *replica, uint64_t peer)
 {
-	pipeline_push(ctx, entries, n);
+	struct replica *r = replica;
+	struct link_status link;
+
+	if (!peers_is_up(r, peer, &link))
+		return link.opening ? CORE_LINK_OPENING : CORE_LINK_DOWN;
+	for (size_t i = 0; i < r->peers->n_known; i++)
+		if (r->peers->known[i].member == peer)
+			return r->peers->known[i].features & FEATURE_THIRD ? CORE_LINK_FULL : CORE_LINK_BASIC;
+	return CORE_LINK_DOWN;
 }
 
-static void io_fate(void *ctx, struct core_submission *submission, enum core_fate fate)
+/* --- link events --- */
+
+static void notify_core(struct replica *r, void (*event)(struct core *core, uint64_t peer), uint64_t member)
 {
-	submission_fate(ctx, submission, fate);
+	if (r->core == NULL)
+		return;
+	raft_loop_tick(r);
+	event(r->core, member);
 }
-
-static void io_role(void *ctx, const struct core_role *role)
-{
-	struct replica *r = ctx;
-	bool other = role->term != r->role.term || role->leader != r->role.leader;
-	static struct metric_counter elections;
-
-	if (role->role == CORE_CANDIDATE && (r->role.role != CORE_CANDIDATE || role->term != r->role.term))
-		metric_count(&elections, NAME "_raft_elections_total", NULL);
-	if (role->role == CORE_LEADER && r->role.role != CORE_LEADER) { /* its stamps go on from the last leader's (V13) */
-		struct replica_status status;
-
-		replica_status(r, &status);
-		r->last_stamp_ms = status.stamp_ms;
-	}
-	r->role = *role;
-	r->publish_now = true;
-	if (other) {
-		parcels_again(r);
-		foreign_answer_all(r, "the leader has changed");
-	}
-	cluster_role_changed(r);
-}
-
-static void io_conf(void *ctx, uint64_t index __attribute__((unused)), const struct conf *conf __attribute__((unused)),
-		    bool committed __attribute__((unused)))
-{
-	cluster_role_changed(ctx);
-}
-
-static void io_copy_wanted(void *ctx, uint64_t peer, uint64_t at_least __attribute__((unused)))
-{
-	copy_send(ctx, peer, false);
-}
-
-__attribute__((noreturn)) static void io_fatal(void *ctx __attribute__((unused)), const char *why)
-{
-	log_fatal("Fatal Raft error; exiting", KV("error", why));
-}
-
-__attribute__((noreturn)) static void io_diverged(void *ctx, uint64_t leader, uint64_t index, uint64_t commit)
-{
-	const Pb__Member *row = cluster_member(ctx, leader);
-
-	log_fatal("The cluster has lost acknowledged changes that this node still has; exiting",
-		  KV("subsystem_name", "raft"), KV("leader", row == NULL ? "" : row->name),
-		  KV_NUM("conflict_index", (int64_t)index), KV_NUM("commit_index", (int64_t)commit),
-		  KV("cause", "another member was restored from an older copy of its data directory, "
-			      "and helped to elect a leader while this node was unreachable"),
-		  KV("remedy", "back up this node's data_dir. To keep the cluster's current state, run "
-			       "`cluster remove` for this node and join it again with an empty data_dir. To keep this "
-			       "node's state instead, stop all servers, run `cluster recover` here and join the others "
-			       "again"));
-}
-
-const struct core_io replica_io = {
-	.vote = disk_write_vote,
-	.write = disk_write_log,
-	.log_reset = disk_reset_log,
-	.send = io_send,
-	.queued = io_queued,
-	.read_log = log_reads_start,
-	.apply = io_apply,
-	.fate = io_fate,
-	.role = io_role,
-	.conf = io_conf,
-	.copy_wanted = io_copy_wanted,
-	.copy_ready = copy_ready,
-	.install = copy_install,
-	.fatal = io_fatal,
-	.link = io_link,
-	.diverged = io_diverged,
-	.rolled_back = rollback_record_write,
-};
-
-/* --- the links' events --- */
 
 static void on_up(void *ctx, uint64_t member, uint64_t epoch __attribute__((unused)), const struct link_peer *peer)
 {
 	struct replica *r = ctx;
 
-	log_info("Peer is connected", KV("subsystem_name", "raft"), KV("peer", peer->name), KV("address", peer->address));
-	note_features(r, member, peer->features);
-	r->publish_now = true;
-	if (r->core == NULL)
-		return;
-	census_ask(r, member);
-	replica_tick(r);
-	core_link_changed(r->core, member);
+	log_info("Peer is connected", KV("subsystem_name", "raft"), KV("peer", peer->name),
+		 KV("address", peer->address));
+	*features_of(r->peers, member) = peer->features;
+	status_invalidate(r);
+	if (r->core != NULL)
+		member_reports_request(r, member);
+	notify_core(r, core_link_changed, member);
 }
 
 static void on_down(void *ctx, uint64_t member, enum link_down how __attribute__((unused)), const char *why)
 {
 	struct replica *r = ctx;
-	const Pb__Member *row = cluster_member(r, member);
 
-	log_info("Peer is disconnected", KV("subsystem_name", "raft"), KV("peer", row == NULL ? "" : row->name), KV("reason", why));
-	note_features(r, member, 0); /* the next process there may be an earlier release */
-	r->publish_now = true;
-	census_disconnected(r, member);
-	if (r->core == NULL)
-		return;
-	replica_tick(r);
-	core_link_changed(r->core, member);
+	log_info("Peer is disconnected", KV("subsystem_name", "raft"), KV("peer", member_table_name(r, member)),
+		 KV("reason", why));
+	*features_of(r->peers, member) = 0; /* the member's next process may be an earlier release */
+	status_invalidate(r);
+	member_reports_mark_disconnected(r, member);
+	notify_core(r, core_link_changed, member);
 }
 
 static void on_dead(void *ctx, uint64_t member)
 {
-	struct replica *r = ctx;
-
-	census_died(r, member);
-	if (r->core == NULL)
-		return;
-	replica_tick(r);
-	core_leader_died(r->core, member);
+	member_reports_mark_dead(ctx, member);
+	notify_core(ctx, core_leader_died, member);
 }
 
-/* Callers and agents that are here still get their answers, or are sent elsewhere: the state above is Out from now on (V1). */
-static void end_removed(void *arg)
+static void on_writable(void *ctx, uint64_t member)
 {
-	char *text = arg;
+	notify_core(ctx, core_writable, member);
+}
 
-	if (task_sleep(REMOVED_MS) == CODE_OK) { /* otherwise it is already stopping */
+/* The node is already out of service (V1). The delay lets the calls in progress get their responses. */
+static void exit_removed(void *text)
+{
+	if (task_sleep(REMOVED_MS) == CODE_OK) { /* otherwise the node is already stopping */
 		file_await_later();
 		log_fatal("This node is no longer a member; exiting", KV("error", text));
 	}
 	free(text);
 }
 
-static void on_removed(struct replica *r, const char *text)
-{
-	if (!atomic_exchange(&r->removed, true))
-		spawn_surely(r, "removed", end_removed, xstrdup(text));
-}
-
 static void on_refused(void *ctx, uint64_t member, bool by_us, enum link_refusal reason, const char *text)
 {
 	struct replica *r = ctx;
-	/* while a node joins, members hear of it one after the other, and it of them */
-	enum log_level level = reason == LINK_REFUSED_UNKNOWN_KEY && r->place.joined != 0 ? LOG_DEBUG : LOG_WARN;
-	bool is_copy = reason == LINK_REFUSED_ROLLED_BACK || reason == LINK_REFUSED_DUPLICATE;
+	/* During a join, the members and the new node learn each other's keys at different times. */
+	bool expected = reason == LINK_REFUSED_UNKNOWN_KEY && r->record.joined != JOINED_FULLY;
+	bool is_clone = reason == LINK_REFUSED_ROLLED_BACK || reason == LINK_REFUSED_DUPLICATE;
 
-	LOG_(level, by_us ? "Rejected a peer connection" : "A peer rejected this node", KV("subsystem_name", "raft"),
-	     KV_NUM("member", (int64_t)member), KV("reason", link_refusal_name(reason)), KV("error", text));
-	if (!by_us && (is_copy || (reason == LINK_REFUSED_REMOVED && r->attended)))
-		node_retire_later(r->node_dir, text);
-	if (!by_us && (reason == LINK_REFUSED_REMOVED || is_copy))
-		on_removed(r, text);
-}
-
-static void on_writable(void *ctx, uint64_t member)
-{
-	struct replica *r = ctx;
-
-	if (r->core == NULL)
+	LOG_(expected ? LOG_DEBUG : LOG_WARN, by_us ? "Rejected a peer connection" : "A peer rejected this node",
+	     KV("subsystem_name", "raft"), KV_NUM("member", (int64_t)member), KV("reason", link_refusal_name(reason)),
+	     KV("error", text));
+	if (by_us || (!is_clone && reason != LINK_REFUSED_REMOVED))
 		return;
-	replica_tick(r);
-	core_writable(r->core, member);
+	if (is_clone || r->peers->attended)
+		node_retire_later(r->peers->node_dir, text);
+	if (status_mark_removed(r))
+		raft_loop_spawn(r, "removed", exit_removed, xstrdup(text));
 }
 
-static enum code on_raft(void *ctx, uint64_t from, const uint8_t *data, size_t len, struct err *err)
+static enum code on_raft_message(void *ctx, uint64_t from, const uint8_t *data, size_t len, struct err *err)
 {
 	struct replica *r = ctx;
 	struct peer_message message;
 	enum code rc;
 
 	if (r->core == NULL)
-		return CODE_OK; /* not started yet: as if it had been lost */
+		return CODE_OK; /* Raft tolerates a lost message */
 	TRY(peer_decode(data, len, from, r->id, &message, err));
-	replica_tick(r);
+	raft_loop_tick(r);
 	rc = core_receive(r->core, from, &message, err);
 	peer_message_done(&message);
 	return rc;
 }
 
-static void on_started(void *ctx, uint64_t member, uint64_t starts, const uint8_t boot[LINK_BOOT_LEN])
+static void on_new_incarnation(void *ctx, uint64_t member, uint64_t starts, const uint8_t boot[LINK_BOOT_LEN])
 {
-	seen_put(((struct replica *)ctx)->seen, member, starts, boot);
-}
-
-/* --- parcels of other nodes --- */
-
-/* Looked at without decoding the commands. */
-static bool is_alone(struct span parcel)
-{
-	enum { ALONE = 4 }; /* batch.proto */
-	struct span value;
-
-	return message_next(&parcel, ALONE, &value) && value.len > 0;
-}
-
-static void note_refused(struct replica *r, const char *name, unsigned n)
-{
-	static struct metric_counter refused;
-	int64_t now_ms = clock_mono_ms();
-
-	for (unsigned i = 0; i < n; i++)
-		metric_count(&refused, NAME "_signer_refused_total", NULL);
-	if (n == 0 || (r->signer_told_ms != 0 && now_ms - r->signer_told_ms < TELL_AGAIN_MS))
-		return;
-	r->signer_told_ms = now_ms;
-	log_warn("Denied a change that a signer is not permitted to make; allow it in cluster { signer_permissions }, "
-		 "or check who has access to that node",
-		 KV("subsystem_name", "raft"), KV("member", name));
-}
-
-/* What a member sends, as it may stand in the log. */
-static enum code sift(struct replica *r, const struct link_request *request, struct buf *out, struct err *err)
-{
-	const Pb__Member *from = cluster_member(r, request->from);
-	OWN_STRUCT(arena) arena = arena_new();
-	OWN_STRUCT(view) view = NULL;
-	struct signer signer;
-	Pb__Journal *journal;
-	unsigned refused;
-
-	if (from == NULL || !from->signer) {
-		buf_append(out, request->body.data, request->body.len);
-		return CODE_OK;
-	}
-	signer = (struct signer){ .id = from->id, .name = from->name, .node_id = from->node_id, .trust_domain = r->trust_domain,
-				  .permissions = r->cluster->signer_permissions };
-	TRY(view_open(r->reader, &view, err));
-	if (view_journal(view, from->node_id, arena, &journal, NULL) == CODE_OK)
-		signer.journal = journal;
-	TRY(signer_sift(&signer, request->body, out, &refused, err));
-	note_refused(r, from->name, refused);
-	return CODE_OK;
-}
-
-static void take_foreign(struct replica *r, struct link_request *request)
-{
-	struct err err = { 0 };
-	struct foreign *foreign;
-	enum code rc;
-
-	if (r->core == NULL || r->role.role != CORE_LEADER || !r->role.ready) {
-		err_set(&err, CODE_UNAVAILABLE, "this node is not the leader");
-		link_answer(request, CODE_UNAVAILABLE, (struct span){ 0 }, &err);
-		return;
-	}
-	foreign = xcalloc(1, sizeof *foreign);
-	foreign->request = request;
-	rc = sift(r, request, &foreign->bytes, &err);
-	if (rc != CODE_OK) {
-		free(foreign);
-		link_answer(request, rc, (struct span){ 0 }, &err);
-		return;
-	}
-	foreign->alone = is_alone(request->body);
-	list_init(&foreign->link);
-	list_push(&r->foreign, &foreign->link);
-}
-
-void foreign_answer_all(struct replica *r, const char *why)
-{
-	LIST_FOR_SAFE(item, &r->foreign) {
-		struct foreign *foreign = LIST_ITEM(item, struct foreign, link);
-		struct err err = { 0 };
-
-		err_set(&err, CODE_UNAVAILABLE, "%s", why);
-		list_remove(&foreign->link);
-		link_answer(foreign->request, CODE_UNAVAILABLE, (struct span){ 0 }, &err);
-		buf_done(&foreign->bytes);
-		free(foreign);
-	}
-}
-
-/* --- parcels of ours, to the leader --- */
-
-struct forward {
-	struct link_call call;
-	struct replica *replica;
-	uint64_t sequence;
-};
-
-static void count_forwarded(const struct link_answer *answer)
-{
-	static struct metric_counter taken, refused, lost;
-
-	if (answer->outcome != LINK_ANSWERED)
-		metric_count(&lost, NAME "_forwarded_total", METRIC_LABELS({ "result", "lost" }));
-	else if (answer->code != CODE_OK)
-		metric_count(&refused, NAME "_forwarded_total", METRIC_LABELS({ "result", "refused" }));
-	else
-		metric_count(&taken, NAME "_forwarded_total", METRIC_LABELS({ "result", "taken" }));
-}
-
-/* Answered OK: the leader has it in an entry; its outcome comes by the log. Else it is sent again, unless the leader takes no writes:
- * any other answer says that it is in no entry, none at all says nothing. */
-static void forwarded(struct link_call *call, const struct link_answer *answer)
-{
-	struct forward *forward = LIST_ITEM(call, struct forward, call);
-	struct replica *r = forward->replica;
-
-	count_forwarded(answer);
-	if (answer->outcome != LINK_ANSWERED || answer->code != CODE_OK)
-		parcel_unsend(r, forward->sequence, clock_mono_ms() + RETRY_MS, answer->outcome != LINK_UNKNOWN);
-	if (answer->outcome == LINK_ANSWERED && answer->code == CODE_FAILED_PRECONDITION)
-		parcel_refused(r, forward->sequence, answer->text);
-	free(forward);
-}
-
-bool peers_forward(struct replica *r, struct parcel *parcel)
-{
-	struct forward *forward;
-	struct link_status status;
-
-	if (r->links == NULL || r->role.leader == 0 || r->role.leader == r->id)
-		return false;
-	if (!link_status(r->links, r->role.leader, &status) || !status.up)
-		return false;
-	forward = xcalloc(1, sizeof *forward);
-	forward->call.done = forwarded;
-	forward->replica = r;
-	forward->sequence = parcel->sequence;
-	link_call(r->links, r->role.leader, METHOD_PARCEL, (struct span){ parcel->bytes.data, parcel->bytes.len },
-		  clock_mono_ms() + FORWARD_MS, &forward->call);
-	return true;
-}
-
-/* --- requests --- */
-
-static void on_request(void *ctx, struct link_request *request)
-{
-	struct replica *r = ctx;
-
-	replica_tick(r);
-	switch (request->from == 0 && request->method != METHOD_JOIN && request->method != METHOD_ADMIT ? 0 : request->method) {
-	case METHOD_PARCEL:
-		take_foreign(r, request);
-		break;
-	case METHOD_STATE:
-		restore_answer(r, request);
-		break;
-	case METHOD_READ:
-		confirmed_read_answer(r, request);
-		break;
-	case METHOD_SWITCH:
-		growth_answer(r, request);
-		break;
-	case METHOD_ABOUT:
-		about_answer(r, request);
-		break;
-	case METHOD_MEMBERS:
-		hearsay_answer(r, request);
-		break;
-	case METHOD_COPY:
-		refill_answer(r, request);
-		break;
-	case METHOD_HOLDS:
-		holds_answer(r, request);
-		break;
-	case METHOD_SIGN:
-	case METHOD_AUTHORITY:
-	case METHOD_FEDERATION:
-	case METHOD_ADMIT:
-	case METHOD_PODS:
-		errand_answer(r, request);
-		break;
-	case METHOD_JOIN:
-	case METHOD_REMOVE:
-	case METHOD_TRANSFER:
-	case METHOD_PROMOTE:
-	case METHOD_DEMOTE:
-	case METHOD_REPLACE:
-	case METHOD_STEP_DOWN:
-		cluster_answer(r, request);
-		break;
-	default: {
-		struct err err = { 0 };
-
-		err_set(&err, CODE_UNIMPLEMENTED, "this version does not support peer request type %d",
-			request->method);
-		link_answer(request, CODE_UNIMPLEMENTED, (struct span){ 0 }, &err);
-	}
-	}
+	seen_put(((struct replica *)ctx)->peers->seen, member, starts, boot);
 }
 
 static const struct link_events events = {
@@ -476,39 +225,134 @@ static const struct link_events events = {
 	.dead = on_dead,
 	.refused = on_refused,
 	.writable = on_writable,
-	.raft = on_raft,
-	.request = on_request,
-	.started = on_started,
-	.copy_begin = copy_begin,
-	.copy_judge = copy_judge,
-	.copy_end = copy_end,
+	.raft = on_raft_message,
+	.request = peer_dispatch_request,
+	.started = on_new_incarnation,
+	.copy_begin = snapshot_install_receive_begin,
+	.copy_judge = snapshot_install_verify,
+	.copy_end = snapshot_install_receive_end,
 };
 
-enum code peers_open(struct replica *r, struct err *err)
+enum code peers_open(struct replica *r, uint64_t starts, struct err *err)
 {
-	OWN_BUF path = { 0 }, seen = { 0 };
-	const struct link_options options = { .loop = r->loop, .events = &events, .ctx = r };
-	struct link_options with_key = options;
+	struct peers *p = r->peers;
+	OWN_STRUCT(arena) arena = arena_new();
+	struct link_options options = { .loop = r->loop, .events = &events, .ctx = r };
 
 	if (r->cluster == NULL)
 		return CODE_OK;
-	buf_printf(&path, "%s/peer.key", r->node_dir);
-	TRY(peer_key_open(buf_text(&path), &r->key, NULL, err));
-	buf_printf(&seen, "%s/seen", r->node_dir);
-	TRY(seen_open(buf_text(&seen), &r->seen, err));
-	with_key.key = r->key;
-	rand_bytes(r->link_boot, sizeof r->link_boot);
-	TRY(link_open(&with_key, &r->links, err));
+	TRY(peer_key_open(arena_printf(arena, "%s/peer.key", p->node_dir), &p->key, NULL, err));
+	TRY(seen_open(arena_printf(arena, "%s/seen", p->node_dir), &p->seen, err));
+	options.key = p->key;
+	p->starts = starts;
+	rand_bytes(p->boot, sizeof p->boot);
+	TRY(link_open(&options, &r->links, err));
 	return link_listen(r->links, r->cluster->bind_address, r->cluster->bind_port, err);
 }
 
 void peers_close(struct replica *r)
 {
-	foreign_answer_all(r, "this node is stopping");
-	link_close(r->links);
+	batches_reject_forwarded(r, "this node is stopping");
+	link_close(r->links); /* the callbacks that this runs still use r->links */
 	r->links = NULL;
-	free(TAKE(r->peer_features));
-	peer_key_unref(r->key);
-	r->key = NULL;
-	seen_close(TAKE(r->seen));
+	free(TAKE(r->peers->known));
+	r->peers->n_known = 0;
+	peer_key_unref(TAKE(r->peers->key));
+	seen_close(TAKE(r->peers->seen));
+}
+
+/* --- identities --- */
+
+struct link_self peers_hello(const struct replica *r)
+{
+	struct link_self self = {
+		.cluster_id = "",
+		.trust_domain = r->trust_domain,
+		.node_id = r->node_id,
+		.name = r->cluster->name,
+		.starts = r->peers->starts,
+		.address = r->cluster->advertise,
+		.api_address = r->cluster->api_advertise,
+		.software = VERSION,
+		.features = store_features(),
+	};
+
+	memcpy(self.boot, r->peers->boot, sizeof self.boot);
+	return self;
+}
+
+const struct pin *peers_pin(const struct replica *r)
+{
+	return peer_key_pin(r->peers->key);
+}
+
+void peers_describe_self(struct replica *r, Pb__Member *out, ProtobufCBinaryData *pin)
+{
+	pb__member__init(out);
+	*pin = (ProtobufCBinaryData){ PIN_LEN, (uint8_t *)peers_pin(r)->bytes };
+	out->id = r->id;
+	out->name = r->cluster->name;
+	out->node_id = r->node_id;
+	out->address = r->cluster->advertise;
+	out->api_address = r->cluster->api_advertise;
+	out->n_pins = 1;
+	out->pins = pin;
+	out->starts = r->peers->starts;
+	out->boot = (ProtobufCBinaryData){ LINK_BOOT_LEN, r->peers->boot };
+	out->software = VERSION;
+	out->features = store_features();
+}
+
+enum code peers_rotate_key(struct replica *r, struct err *err)
+{
+	struct peers *p = r->peers;
+	OWN_STRUCT(arena) arena = arena_new();
+	struct peer_key *key;
+
+	TRY(peer_key_rotate(p->key, arena_printf(arena, "%s/peer.key", p->node_dir), &key, err));
+	fault_at("rotate.file");
+	peer_key_unref(p->key);
+	p->key = key;
+	if (r->links != NULL) /* the node may have begun to stop during the write */
+		link_set_key(r->links, key);
+	return CODE_OK;
+}
+
+/* The latest incarnation is the one that this node has admitted, or the one in the row if that is later (V19). */
+static void describe_member(const struct peers *p, const Pb__Member *row, struct link_member *out)
+{
+	bool seen;
+
+	*out = (struct link_member){
+		.id = row->id, .name = row->name, .node_id = row->node_id, .address = row->address
+	};
+	out->removed = row->removed;
+	out->signer = row->signer;
+	for (size_t i = 0; i < row->n_pins && out->n_pins < 2; i++)
+		if (row->pins[i].len == PIN_LEN)
+			memcpy(out->pins[out->n_pins++].bytes, row->pins[i].data, PIN_LEN);
+	seen = seen_get(p->seen, row->id, &out->starts, out->boot);
+	if (row->boot.len != LINK_BOOT_LEN)
+		return;
+	out->committed_starts = row->starts;
+	memcpy(out->committed_boot, row->boot.data, LINK_BOOT_LEN);
+	if (!seen || row->starts > out->starts) {
+		out->starts = row->starts;
+		memcpy(out->boot, row->boot.data, LINK_BOOT_LEN);
+	}
+}
+
+void peers_set_members(struct replica *r)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	struct link_member *members = arena_zalloc(arena, (r->members->n + 1) * sizeof *members);
+	struct link_self self = peers_hello(r);
+
+	self.cluster_id = r->record.cluster_id;
+	self.epoch = r->record.epoch;
+	self.required = admission_required_features(r);
+	for (size_t i = 0; i < r->members->n; i++)
+		describe_member(r->peers, r->members->rows[i], &members[i]);
+	link_set_self(r->links, &self);
+	link_set_members(r->links, members, r->members->n);
 }

@@ -1,177 +1,368 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The apply thread: committed entries in order, outcomes to those who wait. Entries that queue share a transaction, and none is ever
- * split over two. */
-#include "raft/replica_inside.h"
+/* The apply thread: applies committed entries in order, installs Raft snapshots between them, and wakes the tasks that
+ * wait for an index. Queued entries share a transaction. No entry spans two transactions (availability.md V11). */
+#include "raft/pipeline.h"
 
-#include "base/clock.h"
 #include "base/cond.h"
 #include "base/fault.h"
-#include "base/log.h"
-#include "base/metric.h"
-#include "store/codec.h"
+#include "base/letter.h"
+#include "raft/batches.h"
+#include "raft/checkpoints.h"
+#include "raft/clocks.h"
+#include "raft/member_reports.h"
+#include "raft/member_table.h"
+#include "raft/restore.h"
+#include "raft/snapshot_install.h"
 
 #include "batch.pb-c.h"
 
 #include <assert.h>
-#include <signal.h>
 #include <stdlib.h>
 #include <string.h>
 
 enum {
 	GROUP_ENTRIES = 64,
-	GROUP_BYTES = 32 << 10, /* the first of a group waits for the last */
+	GROUP_BYTES = 32 << 10, /* limits how long the first entry of a transaction waits for the last */
 	REST_MS = 5,
 };
 
-/* --- the queue --- */
+/* A task that waits until an index is applied. */
+struct waiter {
+	struct letter letter;
+	struct link link;
+	uint64_t index;
+};
 
-/* Under the lock: somebody on this node may be waiting for what is in the queue. */
-static bool is_awaited(const struct replica *r)
+struct pipeline {
+	pthread_t thread; /* set by pipeline_start, like `started` */
+	bool started;
+
+	/* under the lock */
+	pthread_cond_t work;  /* wakes the apply thread */
+	struct entry **queue; /* a ring buffer */
+	size_t queue_at, queue_n, queue_cap;
+	struct link waiters;
+	struct message *install_done; /* not NULL: the snapshot at install_index is pending */
+	uint64_t install_index, stalled_at;
+	unsigned holds;
+	bool applying; /* the apply thread is using the store */
+	bool resting, stopping;
+	bool abandoned; /* it was stalled at the stop, so the remaining entries cannot be applied */
+};
+
+void pipeline_init(struct replica *r)
 {
-	return !list_empty(&r->parcels) || !list_empty(&r->waiters) || r->install != NULL || r->stopping;
+	r->pipeline = arena_zalloc(r->arena, sizeof *r->pipeline);
+	cond_init(&r->pipeline->work);
+	list_init(&r->pipeline->waiters);
 }
 
-void pipeline_push(struct replica *r, struct entry *const *entries, size_t n)
+/* --- the state database --- */
+
+enum code pipeline_position(struct store *store, struct position *out, struct err *err)
 {
+	OWN_STRUCT(arena) arena = arena_new();
+	struct store_position stored;
+
+	TRY(store_position(store, arena, &stored, err));
+	*out = (struct position){ .index = stored.index, .term = stored.term, .conf_index = stored.conf_index };
+	if (stored.conf.len == 0)
+		return CODE_OK;
+	return conf_decode(stored.conf.data, stored.conf.len, &out->conf, err);
+}
+
+enum code pipeline_open_state(struct replica *r, const char *path, struct position *out, struct err *err)
+{
+	TRY(store_open(path, r->trust_domain, &r->store, err));
+	TRY(checkpoints_open(r, path, err));
+	return pipeline_position(r->store, out, err);
+}
+
+void pipeline_close(struct replica *r)
+{
+	checkpoints_close(r);
+	store_close(TAKE(r->store));
+}
+
+/* --- waiting for an index --- */
+
+/* Under the lock. */
+static void wake_waiters(struct replica *r)
+{
+	LIST_FOR_SAFE (item, &r->pipeline->waiters) {
+		struct waiter *waiter = LIST_ITEM(item, struct waiter, link);
+
+		if (waiter->index > r->status.applied)
+			continue;
+		list_remove(&waiter->link);
+		letter_answer(&waiter->letter);
+	}
+}
+
+enum code replica_await(struct replica *r, uint64_t index, int64_t deadline_ms, struct err *err)
+{
+	struct waiter *waiter;
+	uint64_t applied;
+	enum code rc;
+
+	pthread_mutex_lock(&r->lock);
+	if (r->status.applied >= index) {
+		pthread_mutex_unlock(&r->lock);
+		return CODE_OK;
+	}
+	waiter = xcalloc(1, sizeof *waiter);
+	letter_init(&waiter->letter, NULL);
+	waiter->index = index;
+	list_push(&r->pipeline->waiters, &waiter->link);
+	if (r->pipeline->resting)
+		pipeline_wake(r);
+	pthread_mutex_unlock(&r->lock);
+	rc = letter_wait(&waiter->letter, deadline_ms);
+	pthread_mutex_lock(&r->lock);
+	applied = r->status.applied;
+	if (!list_empty(&waiter->link)) { /* the wait has failed: release the list's reference */
+		list_remove(&waiter->link);
+		letter_unref(&waiter->letter);
+	}
+	pthread_mutex_unlock(&r->lock);
+	letter_unref(&waiter->letter);
+	if (rc == CODE_OK)
+		return CODE_OK;
+	return err_set(err, rc == CODE_CANCELLED ? rc : CODE_UNAVAILABLE,
+		       "node '%s' has not reached revision %llu (it is at revision %llu)",
+		       r->cluster == NULL ? r->node_id : r->cluster->name, (unsigned long long)index,
+		       (unsigned long long)applied);
+}
+
+void pipeline_publish_state(struct replica *r)
+{
+	r->status.applied = store_applied(r->store);
+	r->status.stamp_ms = store_stamp_ms(r->store);
+	store_digest(r->store, r->status.digest);
+	member_reports_note_digest(r);
+	checkpoints_note(r, store_wal_frames(r->store));
+	wake_waiters(r);
+}
+
+/* --- requests of other threads --- */
+
+/* Under the lock: a caller on this node may be waiting for the queued entries. */
+static bool is_awaited(const struct replica *r)
+{
+	const struct pipeline *p = r->pipeline;
+
+	return batches_in_flight(r) || !list_empty(&p->waiters) || p->install_done != NULL || p->stopping;
+}
+
+static struct entry **queue_slot(const struct pipeline *p, size_t i)
+{
+	return &p->queue[(p->queue_at + i) % p->queue_cap];
+}
+
+void pipeline_push(void *replica, struct entry *const *entries, size_t n)
+{
+	struct replica *r = replica;
+	struct pipeline *p = r->pipeline;
 	bool wake;
 
 	pthread_mutex_lock(&r->lock);
-	if (r->queue_n + n > r->queue_cap) {
-		size_t cap = 2 * (r->queue_n + n) + 64;
+	if (p->queue_n + n > p->queue_cap) {
+		size_t cap = 2 * (p->queue_n + n) + 64;
 		struct entry **grown = xcalloc(cap, sizeof *grown);
 
-		for (size_t i = 0; i < r->queue_n; i++)
-			grown[i] = r->queue[(r->queue_at + i) % r->queue_cap];
-		free(r->queue);
-		r->queue = grown;
-		r->queue_cap = cap;
-		r->queue_at = 0;
+		for (size_t i = 0; i < p->queue_n; i++)
+			grown[i] = *queue_slot(p, i);
+		free(p->queue);
+		p->queue = grown;
+		p->queue_cap = cap;
+		p->queue_at = 0;
 	}
 	for (size_t i = 0; i < n; i++)
-		r->queue[(r->queue_at + r->queue_n++) % r->queue_cap] = entry_ref(entries[i]);
-	wake = !r->resting || is_awaited(r);
+		*queue_slot(p, p->queue_n++) = entry_ref(entries[i]);
+	wake = !p->resting || is_awaited(r);
 	pthread_mutex_unlock(&r->lock);
 	if (wake)
-		pthread_cond_signal(&r->work); /* after the lock, at which it would fall asleep again */
+		pipeline_wake(r); /* after unlocking, so that the thread does not block on the lock */
+}
+
+void pipeline_wake(struct replica *r)
+{
+	pthread_cond_signal(&r->pipeline->work);
+}
+
+size_t pipeline_backlog(const struct replica *r)
+{
+	return r->pipeline->queue_n;
+}
+
+void pipeline_hold(struct replica *r)
+{
+	r->pipeline->holds++;
+	while (r->pipeline->applying)
+		pthread_cond_wait(&r->changed, &r->lock);
+}
+
+void pipeline_release(struct replica *r)
+{
+	r->pipeline->holds--;
+	pipeline_wake(r);
+}
+
+/* --- installing a snapshot --- */
+
+void pipeline_install(struct replica *r, uint64_t index, struct message *done)
+{
+	pthread_mutex_lock(&r->lock);
+	r->pipeline->install_index = index;
+	r->pipeline->install_done = done;
+	pipeline_wake(r);
+	pthread_mutex_unlock(&r->lock);
+}
+
+bool pipeline_install_is_pending(const struct replica *r)
+{
+	return r->pipeline->install_done != NULL;
+}
+
+/* Under the lock, which it releases meanwhile. No checkpoint begins while the installation is pending. */
+static void install_snapshot(struct replica *r)
+{
+	uint64_t index = r->pipeline->install_index;
+	struct err err = { 0 };
+
+	pthread_mutex_unlock(&r->lock);
+	if (snapshot_install_replace_state(r, index, &err) != CODE_OK)
+		replica_fail("Cannot install the Raft snapshot; exiting", &err);
+	pthread_mutex_lock(&r->lock);
+	pthread_cond_broadcast(&r->changed);
+	loop_post(r->loop, TAKE(r->pipeline->install_done));
+}
+
+uint64_t pipeline_stalled_at(struct replica *r)
+{
+	uint64_t index;
+
+	pthread_mutex_lock(&r->lock);
+	index = pipeline_install_is_pending(r) ? 0 : r->pipeline->stalled_at;
+	pthread_mutex_unlock(&r->lock);
+	return index;
+}
+
+/* The restore at `index` lacks its file. Waits for a Raft snapshot, and installs it. False: the node is stopping. */
+static bool await_snapshot(struct replica *r, uint64_t index)
+{
+	struct pipeline *p = r->pipeline;
+
+	pthread_mutex_lock(&r->lock);
+	p->stalled_at = index;
+	pthread_mutex_unlock(&r->lock);
+	restore_request_snapshot(r, index);
+	pthread_mutex_lock(&r->lock);
+	p->applying = false; /* pipeline_hold must not wait for the snapshot */
+	pthread_cond_broadcast(&r->changed);
+	while (!p->stopping && (p->install_done == NULL || checkpoints_is_running(r) || p->holds > 0))
+		pthread_cond_wait(&p->work, &r->lock);
+	p->applying = true;
+	p->stalled_at = 0;
+	p->abandoned = p->stopping;
+	if (!p->abandoned)
+		install_snapshot(r);
+	pthread_mutex_unlock(&r->lock);
+	return !p->abandoned; /* only this thread writes it */
 }
 
 /* --- one entry --- */
 
-static void decode_parcel(struct span bytes, struct store_parcel *out, struct arena *arena)
+static void decode_batch(struct span bytes, struct store_parcel *out, struct arena *arena)
 {
-	const Pb__Parcel *parcel = message_unpack(&pb__parcel__descriptor, bytes, arena);
+	const Pb__Parcel *batch = message_unpack(&pb__parcel__descriptor, bytes, arena);
 
-	assert(parcel != NULL); /* a node of ours has encoded it */
-	out->boot = parcel->boot;
-	out->sequence = parcel->sequence;
-	out->n = parcel->n_commands;
+	assert(batch != NULL); /* a member has encoded it */
+	out->boot = batch->boot;
+	out->sequence = batch->sequence;
+	out->n = batch->n_commands;
 	out->items = arena_zalloc(arena, (out->n + 1) * sizeof *out->items);
 	for (size_t i = 0; i < out->n; i++) {
-		struct span command = { parcel->commands[i].data, parcel->commands[i].len };
+		struct span command = { batch->commands[i].data, batch->commands[i].len };
 
 		out->items[i].command = message_unpack(&pb__command__descriptor, command, arena);
 		assert(out->items[i].command != NULL);
 	}
 }
 
-static void decode_batch(const struct entry *entry, struct store_step *step, struct arena *arena)
-{
-	const Pb__Batch *batch = message_unpack(&pb__batch__descriptor, (struct span){ entry->data, entry->len }, arena);
-
-	assert(batch != NULL);
-	step->stamp_ms = batch->stamp_ms;
-	step->n_parcels = batch->n_parcels;
-	step->parcels = arena_zalloc(arena, (batch->n_parcels + 1) * sizeof *step->parcels);
-	for (size_t i = 0; i < batch->n_parcels; i++)
-		decode_parcel((struct span){ batch->parcels[i].data, batch->parcels[i].len }, &step->parcels[i], arena);
-}
-
-enum code pipeline_position(struct store *store, struct position *out, struct err *err)
-{
-	OWN_STRUCT(arena) arena = arena_new();
-	struct store_position triple;
-
-	TRY(store_position(store, arena, &triple, err));
-	*out = (struct position){ .index = triple.index, .term = triple.term, .conf_index = triple.conf_index };
-	if (triple.conf.len == 0)
-		return CODE_OK;
-	return conf_decode(triple.conf.data, triple.conf.len, &out->conf, err);
-}
-
 void pipeline_step(const struct entry *entry, int64_t stamp_ms, struct store_step *out, struct arena *arena)
 {
+	const struct span bytes = { entry->data, entry->len };
+	const Pb__Batch *payload;
+
 	*out = (struct store_step){ .index = entry->index, .term = entry->term, .stamp_ms = stamp_ms };
-	if (entry->type == ENTRY_COMMAND)
-		decode_batch(entry, out, arena);
-	else if (entry->type == ENTRY_CHANGE)
-		out->conf = (struct span){ entry->data, entry->len };
+	if (entry->type == ENTRY_CHANGE)
+		out->conf = bytes;
+	if (entry->type != ENTRY_COMMAND)
+		return;
+	payload = message_unpack(&pb__batch__descriptor, bytes, arena);
+	assert(payload != NULL);
+	out->stamp_ms = payload->stamp_ms;
+	out->n_parcels = payload->n_parcels;
+	out->parcels = arena_zalloc(arena, (payload->n_parcels + 1) * sizeof *out->parcels);
+	for (size_t i = 0; i < payload->n_parcels; i++)
+		decode_batch((struct span){ payload->parcels[i].data, payload->parcels[i].len }, &out->parcels[i],
+			     arena);
 }
 
-/* Under the lock. */
-void pipeline_note(struct replica *r)
+/* Under the lock: reports an applied entry to the other modules. */
+static void publish_entry(struct replica *r, const struct entry *entry, const struct store_step *step)
 {
-	const struct store *store = r->store;
-
-	r->status.applied = store_applied(store);
-	r->status.stamp_ms = store_stamp_ms(store);
-	store_digest(store, r->status.digest);
-	census_note(r);
-	checkpoints_note(r, store_wal_frames(store));
-}
-
-/* Under the lock: what follows from an entry that is in the state now. */
-static void finish(struct replica *r, const struct entry *entry, const struct store_step *step)
-{
-	int64_t stamp_ms = r->status.stamp_ms;
 	struct err err = { 0 };
 
+	clocks_applied(r, r->status.stamp_ms, step->stamp_ms);
 	r->status.applied = step->index;
 	r->status.stamp_ms = step->stamp_ms;
 	memcpy(r->status.digest, step->digest, sizeof step->digest);
-	census_note(r); /* of each index: the members group their entries differently */
-	clocks_applied(r, stamp_ms, r->status.stamp_ms);
-	r->triple.index = entry->index;
-	r->triple.term = entry->term;
+	member_reports_note_digest(r); /* for each index, because the members group entries differently */
+	r->position.index = entry->index;
+	r->position.term = entry->term;
 	if (entry->type == ENTRY_CHANGE) {
-		r->triple.conf_index = entry->index;
-		if (conf_decode(entry->data, entry->len, &r->triple.conf, &err) != CODE_OK)
+		r->position.conf_index = entry->index;
+		if (conf_decode(entry->data, entry->len, &r->position.conf, &err) != CODE_OK)
 			replica_fail("Cannot decode a configuration entry in the Raft log; exiting", &err);
 	}
 	if (entry->type == ENTRY_COMMAND)
 		r->status.batches++;
-	restore_note(r, step);
+	restore_applied(r, step);
 	for (size_t i = 0; i < step->n_parcels; i++) {
-		for (size_t k = 0; k < step->parcels[i].n && !step->parcels[i].repeated; k++)
-			if (step->parcels[i].items[k].outcome->member != NULL)
-				cluster_members_changed(r);
-		r->status.commands += step->parcels[i].n;
-		if (step->parcels[i].boot == r->boot)
-			parcel_done(r, step->parcels[i].sequence, step->parcels[i].repeated ? NULL : &step->parcels[i]);
+		const struct store_parcel *batch = &step->parcels[i];
+
+		for (size_t k = 0; k < batch->n && !batch->repeated; k++)
+			if (batch->items[k].outcome->member != NULL)
+				member_table_reload_soon(r);
+		r->status.commands += batch->n;
+		batches_applied(r, batch);
 	}
 }
 
-/* --- the entries that share a transaction --- */
+/* --- one transaction --- */
 
 struct group {
-	struct entry *entries[GROUP_ENTRIES]; /* the first of the queue */
+	struct entry *entries[GROUP_ENTRIES]; /* the head of the queue */
 	struct store_step *steps;
 	size_t n;
 };
 
 /* Under the lock. */
-static void group_take(const struct replica *r, struct group *g)
+static void group_take(const struct pipeline *p, struct group *g)
 {
 	size_t bytes = 0;
 
-	for (g->n = 0; g->n < r->queue_n && g->n < GROUP_ENTRIES; g->n++) {
-		g->entries[g->n] = r->queue[(r->queue_at + g->n) % r->queue_cap];
+	for (g->n = 0; g->n < p->queue_n && g->n < GROUP_ENTRIES; g->n++) {
+		g->entries[g->n] = *queue_slot(p, g->n);
 		bytes += g->entries[g->n]->len;
 		if (g->n > 0 && bytes > GROUP_BYTES)
 			return;
 	}
 }
 
-/* Shortens the group so that a restore is alone: it may have to wait for its file. */
+/* Shortens the group so that a restore is alone, because a restore may have to wait. */
 static void group_decode(struct replica *r, struct group *g, struct arena *arena)
 {
 	g->steps = arena_alloc(arena, g->n * sizeof *g->steps);
@@ -182,7 +373,7 @@ static void group_decode(struct replica *r, struct group *g, struct arena *arena
 	}
 }
 
-/* False: its first entry is in the state already (a restart hands it on again, or a copy has taken its place), or this node stops. */
+/* False: the state already has the first entry (after a restart or a snapshot), or the node is stopping. */
 static bool group_apply(struct replica *r, struct group *g, struct arena *arena)
 {
 	uint64_t first = g->entries[0]->index;
@@ -191,137 +382,108 @@ static bool group_apply(struct replica *r, struct group *g, struct arena *arena)
 	if (first <= store_applied(r->store))
 		return false;
 	group_decode(r, g, arena);
-	while (!restore_ready(r, &g->steps[0], arena))
-		if (!restore_await(r, first) || first <= store_applied(r->store))
+	while (restore_name_file(r->raft_dir, &g->steps[0], arena) != NULL)
+		if (!await_snapshot(r, first) || first <= store_applied(r->store))
 			return false;
 	if (store_apply_steps(r->store, g->steps, g->n, arena, &err) != CODE_OK)
 		replica_fail("Cannot write the state database; exiting", &err);
-	return true;
-}
-
-static void group_finish(struct replica *r, const struct group *g)
-{
 	pthread_mutex_lock(&r->lock);
 	checkpoints_note(r, store_wal_frames(r->store));
 	for (size_t i = 0; i < g->n; i++)
-		finish(r, g->entries[i], &g->steps[i]);
-	waiters_wake(r);
+		publish_entry(r, g->entries[i], &g->steps[i]);
+	wake_waiters(r);
 	pthread_mutex_unlock(&r->lock);
+	return true;
 }
 
-/* --- the apply thread --- */
+/* --- the thread: under the lock, which these functions release while they work or wait --- */
 
-/* Under the lock. What was handed on goes first; at the end a copy is left to the next start. */
+/* Queued entries come before a pending snapshot. At a stop, the snapshot is dropped. */
 static bool is_idle(const struct replica *r)
 {
-	return r->holds > 0 || (r->queue_n == 0 && !r->stopping && (r->install == NULL || r->checkpointing));
+	const struct pipeline *p = r->pipeline;
+
+	return p->holds > 0 ||
+	       (p->queue_n == 0 && !p->stopping && (p->install_done == NULL || checkpoints_is_running(r)));
 }
 
-/* Under the lock, which it gives up meanwhile. */
 static void apply_next(struct replica *r)
 {
+	struct pipeline *p = r->pipeline;
 	struct arena *arena;
 	struct group g = { 0 };
 
-	group_take(r, &g);
-	r->applying = true;
+	group_take(p, &g);
 	pthread_mutex_unlock(&r->lock);
 	arena = arena_new();
-	if (group_apply(r, &g, arena))
-		group_finish(r, &g);
-	else
+	if (!group_apply(r, &g, arena))
 		g.n = 1;
 	arena_free(arena);
 	for (size_t i = 0; i < g.n; i++)
 		entry_unref(g.entries[i]);
 	pthread_mutex_lock(&r->lock);
-	r->queue_at = (r->queue_at + g.n) % r->queue_cap;
-	r->queue_n -= g.n;
-	r->applying = false;
+	p->queue_at = (p->queue_at + g.n) % p->queue_cap;
+	p->queue_n -= g.n;
 }
 
-/* The same. A transaction writes a page of every tree that it touches, for one row as for fifty: what comes right after one, and
- * nobody here waits for, is left to gather. */
+/* A transaction writes a page of each table that it touches, whether for one row or for fifty. So after a transaction,
+ * entries may accumulate briefly, unless a caller on this node waits for them. */
 static void rest(struct replica *r)
 {
 	int64_t until_ms = cond_in(fault_number("state.rest", REST_MS));
 
-	r->resting = true;
-	while (!(is_awaited(r) && !is_idle(r)) && cond_wait_until(&r->work, &r->lock, until_ms) == 0)
+	r->pipeline->resting = true;
+	while (!(is_awaited(r) && !is_idle(r)) && cond_wait_until(&r->pipeline->work, &r->lock, until_ms) == 0)
 		;
-	r->resting = false;
+	r->pipeline->resting = false;
 }
 
-/* The same. As long as `install` stands there, no checkpoint begins. */
-static void take_copy(struct replica *r)
+static void *apply_main(void *replica)
 {
-	struct install *install = r->install;
-
-	r->applying = true;
-	pthread_mutex_unlock(&r->lock);
-	copy_apply(install);
-	pthread_mutex_lock(&r->lock);
-	r->applying = false;
-}
-
-static void *apply_main(void *arg)
-{
-	struct replica *r = arg;
+	struct replica *r = replica;
+	struct pipeline *p = r->pipeline;
 
 	pthread_setname_np(pthread_self(), "apply");
 	pthread_mutex_lock(&r->lock);
 	for (;;) {
 		while (is_idle(r))
-			pthread_cond_wait(&r->work, &r->lock);
-		if (r->queue_n > 0 && !r->abandoned)
-			apply_next(r);
-		else if (!r->stopping)
-			take_copy(r);
-		else
+			pthread_cond_wait(&p->work, &r->lock);
+		if (p->stopping && (p->queue_n == 0 || p->abandoned))
 			break;
-		if (r->holds > 0)
-			pthread_cond_broadcast(&r->news);
-		if (r->queue_n == 0)
+		p->applying = true;
+		if (p->queue_n > 0)
+			apply_next(r);
+		else
+			install_snapshot(r);
+		p->applying = false;
+		if (p->holds > 0)
+			pthread_cond_broadcast(&r->changed);
+		if (p->queue_n == 0)
 			rest(r);
 	}
-	r->apply_ended = true;
-	pthread_cond_broadcast(&r->news);
 	pthread_mutex_unlock(&r->lock);
 	return NULL;
 }
 
-/* --- start and stop, with the checkpoint thread --- */
-
 void pipeline_start(struct replica *r)
 {
-	sigset_t all, before;
-	int rc;
-
-	sigfillset(&all); /* signals are for other threads */
-	pthread_sigmask(SIG_SETMASK, &all, &before);
-	rc = pthread_create(&r->apply_thread, NULL, apply_main, r);
-	if (rc == 0)
-		rc = pthread_create(&r->checkpoint_thread, NULL, checkpoints_main, r);
-	if (rc != 0)
-		log_fatal("Cannot start a thread", KV("error", strerror(rc)));
-	pthread_sigmask(SIG_SETMASK, &before, NULL);
-	r->pipeline_runs = true;
+	r->pipeline->started = thread_start(&r->pipeline->thread, apply_main, r, true);
+	checkpoints_start(r);
 }
 
 void pipeline_stop(struct replica *r)
 {
-	if (!r->pipeline_runs)
+	struct pipeline *p = r->pipeline;
+
+	if (!p->started)
 		return;
 	pthread_mutex_lock(&r->lock);
-	r->stopping = true;
-	pthread_cond_broadcast(&r->work);
+	p->stopping = true;
+	pipeline_wake(r);
 	pthread_mutex_unlock(&r->lock);
-	pthread_join(r->apply_thread, NULL);
-	pthread_join(r->checkpoint_thread, NULL);
-	for (size_t i = 0; i < r->queue_n; i++)
-		entry_unref(r->queue[(r->queue_at + i) % r->queue_cap]);
-	free(r->queue);
-	r->queue = NULL;
-	r->queue_n = 0;
-	copy_install_drop(TAKE(r->install));
+	pthread_join(p->thread, NULL);
+	checkpoints_stop(r);
+	while (p->queue_n > 0)
+		entry_unref(*queue_slot(p, --p->queue_n));
+	free(TAKE(p->queue));
 }

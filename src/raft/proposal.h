@@ -35,13 +35,4 @@ struct proposal *proposal_new(struct loop *home, size_t n);
 struct proposal *proposal_ref(struct proposal *proposal);
 void proposal_unref(struct proposal *proposal);
 
-/* admission.c: may this command be proposed now? */
-enum code replica_may_change(struct replica *replica, const Pb__Command *command, struct err *err);
-/* replica.c: takes a reference of its own on success. */
-enum code replica_enqueue(struct replica *replica, struct proposal *proposal, struct err *err);
-/* For a waiter that gives up: true if no command has come into anybody's log; none will. */
-bool replica_withdraw(struct replica *replica, struct proposal *proposal);
-/* Blocks the thread until the proposal is done or it is `deadline_ms`. */
-enum code replica_wait_thread(struct replica *replica, struct proposal *proposal, int64_t deadline_ms);
-
 #endif

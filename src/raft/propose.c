@@ -3,12 +3,9 @@
  * only. */
 #include "raft/proposal.h"
 
-#include "base/clock.h"
-#include "base/limits.h"
-#include "base/metric.h"
 #include "base/reason.h"
-#include "store/codec.h"
-#include "store/store.h"
+#include "raft/admission.h"
+#include "raft/batches.h"
 
 #include <assert.h>
 #include <stdlib.h>
@@ -63,7 +60,7 @@ static enum code add(struct replica *replica, struct proposal *proposal, const P
 	if (framed.format == 0)
 		framed.format = COMMAND_FORMAT;
 	TRY(command_check(&framed, err));
-	TRY(replica_may_change(replica, &framed, err));
+	TRY(admission_check(replica, &framed, err));
 	len = protobuf_c_message_get_packed_size(&framed.base);
 	if (len > LIMIT_COMMAND) {
 		*out = too_large(len, arena);
@@ -82,7 +79,7 @@ static enum code give_up(struct replica *replica, struct proposal *proposal, enu
 
 	if (rc == CODE_DEADLINE_EXCEEDED)
 		rc = CODE_UNAVAILABLE;
-	if (replica_withdraw(replica, proposal))
+	if (batches_withdraw(replica, proposal))
 		return err_set(err, rc, "%s while the change was still queued: nothing was changed", why);
 	return err_because(err, rc, REASON_IN_DOUBT,
 			   "outcome unknown: %s while the change was in progress; the change may still take effect",
@@ -119,8 +116,8 @@ enum code propose_all(struct replica *replica, Pb__Command *const *commands, siz
 		TRY(add(replica, proposal, commands[i], i, arena, &outs[i], err));
 	if (proposal->n == 0)
 		return CODE_OK;
-	TRY(replica_enqueue(replica, proposal, err));
-	rc = in_task ? task_wait(&proposal->wait, deadline_ms) : replica_wait_thread(replica, proposal, deadline_ms);
+	TRY(batches_enqueue(replica, proposal, err));
+	rc = in_task ? task_wait(&proposal->wait, deadline_ms) : batches_wait_blocking(replica, proposal, deadline_ms);
 	if (rc != CODE_OK)
 		return give_up(replica, proposal, rc, err);
 	metric_time(&timer, NAME "_raft_commit_seconds", NULL, (double)(clock_mono_us() - begin_us) / 1e6);
@@ -133,10 +130,4 @@ enum code propose(struct replica *replica, const Pb__Command *command, int64_t d
 	Pb__Command *const one[] = { (Pb__Command *)command };
 
 	return propose_all(replica, one, 1, deadline_ms, arena, out, err);
-}
-
-enum code propose_blocking(struct replica *replica, const Pb__Command *command, struct arena *arena, Pb__Outcome **out,
-			   struct err *err)
-{
-	return propose(replica, command, INT64_MAX, arena, out, err);
 }

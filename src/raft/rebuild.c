@@ -1,20 +1,22 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A node whose state differs from that of a majority stops, and is refilled (V15).
+/* Handles state divergence, which the comparison of digests detects (availability.md V15):
  *
- *   judge -> MINORITY: mark (synced), leadership handed on, FATAL
- *   judge -> SPLIT for SPLIT_MS: changes are refused, nobody stops
- *   start with a mark: asks members that agree with a majority for a copy -> checked, installed -> the mark goes -> the core starts
+ *   this node is in the minority:  write a marker file -> transfer leadership -> exit
+ *   no majority for SPLIT_MS:      reject writes, and keep running
+ *   a start with the marker:       fetch a snapshot -> verify and install it -> remove the marker -> start the core
  *
- * Log and vote record stay: what this node has acknowledged as a voter it still holds. Only what it made of it is
- * thrown away. */
+ * Only the state is replaced. The log and the vote record stay, so the node keeps what it has acknowledged. */
 #include "raft/rebuild.h"
 
-#include "base/clock.h"
 #include "base/file.h"
-#include "base/log.h"
 #include "base/offload.h"
-#include "raft/replica_inside.h"
-#include "store/codec.h"
+#include "raft/disk_writes.h"
+#include "raft/leader_transfer.h"
+#include "raft/member_reports.h"
+#include "raft/member_table.h"
+#include "raft/snapshot_install.h"
+#include "raft/snapshot_send.h"
+#include "raft/status.h"
 
 #include <errno.h>
 #include <inttypes.h>
@@ -24,17 +26,28 @@
 #include <unistd.h>
 
 enum {
-	RECENT_MS = 10 * 1000, /* words that count */
-	SPLIT_MS = 3000,       /* a difference may be decided by what the next answers say */
-	HAND_OVER_MS = 5000,
-	ASK_MS = 2000,
+	RECENT_MS = 10 * 1000, /* older reports are ignored */
+	SPLIT_MS = 3000,       /* the next reports may still show a majority */
 	AGAIN_MS = 500,
-	COMING_MS = 30 * 1000, /* a copy that has been promised begins */
-	SAY_MS = 10 * 1000,
+	WARN_MS = 10 * 1000,
 };
 
+/* Written on the Raft loop under the lock. */
+struct rebuild {
+	bool split;
+	uint64_t index, member; /* while `split`: where the states differ, and one member that differs */
+	uint64_t agreed;        /* the highest index at which a majority had this node's state */
+	int64_t split_since_ms;
+	uint64_t diverged_at; /* not 0: this node is exiting, and the value stays constant */
+};
+
+void rebuild_init(struct replica *r)
+{
+	r->rebuild = arena_zalloc(r->arena, sizeof *r->rebuild);
+}
+
 struct mark {
-	uint64_t index; /* the difference was found there: a copy stands there or above */
+	uint64_t index; /* where the state has diverged; the snapshot must not be older */
 };
 
 static const struct pair_kind mark_kind = {
@@ -46,59 +59,54 @@ static const char *mark_path(const struct replica *r, struct arena *arena)
 	return arena_printf(arena, "%s/refill", r->raft_dir);
 }
 
-/* --- judging --- */
+/* --- comparing --- */
 
-static struct judge_result judge_now(struct replica *r, const struct census_mark *history, uint64_t *member)
+static struct judge_result compare_with_reports(struct replica *r, const struct digest_mark *history, uint64_t *member)
 {
-	const struct conf *conf = &r->published.conf;
+	const struct conf *conf = &status_core(r)->conf;
 	struct judge_other others[CONF_MAX];
 	uint64_t ids[CONF_MAX];
 	struct judge_result result;
 	size_t n = 0;
 
-	for (size_t i = 0; i < r->n_members && n < CONF_MAX; i++) {
-		const Pb__Member *row = r->members[i];
-		const struct census_words *words = row->removed || row->id == r->id ? NULL : census_of(r, row->id);
+	for (size_t i = 0; i < r->members->n && n < CONF_MAX; i++) {
+		const Pb__Member *row = r->members->rows[i];
+		const struct member_report *report =
+			row->removed || row->id == r->id ? NULL : member_reports_get(r, row->id);
 
-		if (words == NULL || words->heard_ms == 0 || clock_mono_ms() - words->heard_ms > RECENT_MS)
+		if (report == NULL || report->heard_ms == 0 || clock_mono_ms() - report->heard_ms > RECENT_MS)
 			continue;
 		ids[n] = row->id;
-		others[n++] = (struct judge_other){ conf_is_voter(conf, row->id), words->marks, words->n_marks };
+		others[n++] = (struct judge_other){ conf_is_voter(conf, row->id), report->marks, report->n_marks };
 	}
 	result = judge(history, conf_is_voter(conf, r->id), conf_voters(conf), others, n);
 	*member = result.verdict == JUDGE_MINORITY || result.verdict == JUDGE_SPLIT ? ids[result.other] : 0;
 	return result;
 }
 
-struct stop {
-	struct replica *replica;
-	uint64_t index;
-};
-
-static void write_mark(void *arg)
+static void write_mark(void *replica)
 {
-	struct replica *r = ((struct stop *)arg)->replica;
-	struct mark mark = { .index = ((struct stop *)arg)->index };
+	struct replica *r = replica;
+	struct mark mark = { .index = r->rebuild->diverged_at };
 	OWN_STRUCT(arena) arena = arena_new();
 	OWN_STRUCT(pair) pair = NULL;
 	struct err err = { 0 };
 
-	unlink(mark_path(r, arena)); /* none is left of an earlier time: a start removes it */
+	unlink(mark_path(r, arena)); /* pair_open would keep an existing file */
 	if (pair_open(mark_path(r, arena), &mark_kind, r->node_id, true, &mark, &pair, &err) != CODE_OK)
 		replica_fail("This node's state has diverged from the majority, and the divergence marker cannot be "
 			     "written; exiting",
 			     &err);
 }
 
-static void stop(void *arg)
+static void exit_diverged(void *replica)
 {
-	struct replica *r = ((struct stop *)arg)->replica;
-	uint64_t index = ((struct stop *)arg)->index;
+	struct replica *r = replica;
+	uint64_t index = r->rebuild->diverged_at;
 	struct err err = { 0 };
 
-	offload_wait(write_mark, arg);
-	free(arg);
-	if (r->core != NULL && r->role.role == CORE_LEADER && cluster_hand_on(r, &err) != CODE_OK)
+	offload_wait(write_mark, r);
+	if (r->core != NULL && r->role.role == CORE_LEADER && leader_transfer(r, "", 0, &err) != CODE_OK)
 		log_warn("Failed to transfer leadership before exiting", KV("subsystem_name", "raft"),
 			 KV("error", err.text));
 	log_fatal(
@@ -106,53 +114,43 @@ static void stop(void *arg)
 		KV("subsystem_name", "raft"), KV_NUM("index", (int64_t)index));
 }
 
-static void say_split(const struct replica *r, uint64_t index, uint64_t member)
-{
-	const Pb__Member *row = cluster_member(r, member);
-
-	log_error("Member states have diverged and no majority agrees; writes are blocked",
-		  KV("subsystem_name", "raft"), KV_NUM("index", (int64_t)index),
-		  KV("peer", row == NULL ? "" : row->name));
-}
-
 /* Digests prove a damaged state only if the logs are equal. Otherwise the cluster may have lost entries that this node
- * still has (R24), and a copy would destroy them. A committed entry of the member's current term rules that out. */
+ * still has (R24), and a snapshot would destroy them. A committed entry of the member's current term rules that out. */
 static bool shares_log_with(const struct replica *r, uint64_t member)
 {
-	return r->core != NULL && core_term_of(r->core, r->published.commit) >= census_of(r, member)->term;
+	return r->core != NULL && core_term_of(r->core, status_core(r)->commit) >= member_reports_get(r, member)->term;
 }
 
-void refill_judge(struct replica *r)
+void rebuild_compare(struct replica *r)
 {
 	struct judge_result result;
 	uint64_t member;
 	bool stops, split;
 
 	pthread_mutex_lock(&r->lock);
-	result = judge_now(r, census_history(r), &member);
-	stops = result.verdict == JUDGE_MINORITY && !r->judged.stopping && shares_log_with(r, member);
-	r->judged.stopping |= stops;
-	if (result.verdict == JUDGE_AGREES && result.index > r->judged.agreed)
-		r->judged.agreed = result.index;
+	result = compare_with_reports(r, member_reports_digests(r), &member);
+	stops = result.verdict == JUDGE_MINORITY && r->rebuild->diverged_at == 0 && shares_log_with(r, member);
+	if (result.verdict == JUDGE_AGREES && result.index > r->rebuild->agreed)
+		r->rebuild->agreed = result.index;
 	if (result.verdict != JUDGE_SPLIT)
-		r->judged.split_since_ms = 0;
-	else if (r->judged.split_since_ms == 0)
-		r->judged.split_since_ms = clock_mono_ms();
-	split = result.verdict == JUDGE_SPLIT && clock_mono_ms() - r->judged.split_since_ms >= SPLIT_MS;
-	if (split && !r->judged.split)
-		say_split(r, result.index, member);
-	if (r->judged.split && !split)
+		r->rebuild->split_since_ms = 0;
+	else if (r->rebuild->split_since_ms == 0)
+		r->rebuild->split_since_ms = clock_mono_ms();
+	split = result.verdict == JUDGE_SPLIT && clock_mono_ms() - r->rebuild->split_since_ms >= SPLIT_MS;
+	if (split && !r->rebuild->split)
+		log_error("Member states have diverged and no majority agrees; writes are blocked",
+			  KV("subsystem_name", "raft"), KV_NUM("index", (int64_t)result.index),
+			  KV("peer", member_table_name(r, member)));
+	if (r->rebuild->split && !split)
 		log_info("Member states agree again", KV("subsystem_name", "raft"));
-	r->judged.split = split;
-	r->judged.index = result.index;
-	r->judged.member = member;
+	r->rebuild->split = split;
+	r->rebuild->index = result.index;
+	r->rebuild->member = member;
+	if (stops)
+		r->rebuild->diverged_at = result.index;
 	pthread_mutex_unlock(&r->lock);
-	if (stops) {
-		struct stop *arg = xmalloc(sizeof *arg);
-
-		*arg = (struct stop){ r, result.index };
-		spawn_surely(r, "exit after state divergence", stop, arg);
-	}
+	if (stops)
+		raft_loop_spawn(r, "exit after state divergence", exit_diverged, r);
 }
 
 bool replica_differs(struct replica *r, char text[512])
@@ -160,46 +158,36 @@ bool replica_differs(struct replica *r, char text[512])
 	bool split;
 
 	pthread_mutex_lock(&r->lock);
-	split = r->judged.split;
+	split = r->rebuild->split;
 	if (split) {
-		const Pb__Member *other = cluster_member(r, r->judged.member);
+		const Pb__Member *other = member_table_get(r, r->rebuild->member);
 
 		snprintf(text, 512,
 			 "the states of '%s' and '%s' differ at revision %" PRIu64
 			 " and no majority agrees: writes are blocked until you remove a member with the wrong state "
 			 "(`cluster remove`) or add another member (`cluster token`)",
-			 r->cluster->name, other == NULL ? "?" : other->name, r->judged.index);
+			 r->cluster->name, other == NULL ? "?" : other->name, r->rebuild->index);
 	}
 	pthread_mutex_unlock(&r->lock);
 	return split;
 }
 
-/* --- one who wants a copy --- */
+/* --- replacing the state --- */
 
-void refill_answer(struct replica *r, struct link_request *request)
+enum code rebuild_handle(struct replica *r, struct peer_rpc *rpc, struct err *err)
 {
-	OWN_STRUCT(arena) arena = arena_new();
-	const Pb__HoldsRequest *body = message_unpack(&pb__holds_request__descriptor, request->body, arena);
-	struct err err = { 0 };
-	uint64_t agreed;
+	const Pb__HoldsRequest *in = rpc->in;
+	uint64_t agreed = r->rebuild->diverged_at != 0 || r->rebuild->split ? 0 : r->rebuild->agreed;
 
-	pthread_mutex_lock(&r->lock);
-	agreed = r->judged.stopping || r->judged.split ? 0 : r->judged.agreed;
-	pthread_mutex_unlock(&r->lock);
-	if (body == NULL)
-		err_set(&err, CODE_INVALID_ARGUMENT, "malformed request");
-	else if (r->core == NULL || agreed < body->index)
-		err_set(&err, CODE_UNAVAILABLE,
-			"the member has not yet confirmed that a majority shares its state at revision %" PRIu64,
-			body->index);
-	if (err.code == CODE_OK)
-		copy_send(r, request->from, true);
-	link_answer(request, err.code, (struct span){ 0 }, &err);
+	if (r->core == NULL || agreed < in->index)
+		return err_set(err, CODE_UNAVAILABLE,
+			       "the member has not yet confirmed that a majority shares its state at revision %" PRIu64,
+			       in->index);
+	snapshot_send_start(r, rpc->request->from, false);
+	return CODE_OK;
 }
 
-/* --- the start of one that has stopped --- */
-
-bool refill_wanted(const struct replica *r)
+bool rebuild_is_pending(const struct replica *r)
 {
 	OWN_STRUCT(arena) arena = arena_new();
 	struct stat st;
@@ -207,19 +195,19 @@ bool refill_wanted(const struct replica *r)
 	return stat(mark_path(r, arena), &st) == 0;
 }
 
-/* The rows have the digest that the copy says, and that a majority has. */
-static enum code check(struct replica *r, uint64_t at_least, struct err *err)
+/* Checks that the snapshot is recent enough, and that its rows match its digest. */
+static enum code verify_snapshot(struct replica *r, uint64_t at_least, struct err *err)
 {
+	uint64_t index = snapshot_install_received(r)->position.index;
 	OWN_STRUCT(arena) arena = arena_new();
 	struct store *store = NULL;
 	uint8_t kept[32], counted[32];
 	enum code rc;
 
-	if (r->copy.triple.index < at_least)
+	if (index < at_least)
 		return err_set(err, CODE_UNAVAILABLE,
-			       "the member's Raft snapshot is too old: it is at revision %" PRIu64,
-			       r->copy.triple.index);
-	TRY(store_open(generations_temporary(r->generations, "copy-in", arena), r->trust_domain, &store, err));
+			       "the member's Raft snapshot is too old: it is at revision %" PRIu64, index);
+	TRY(store_open(snapshot_install_path(r, arena), r->trust_domain, &store, err));
 	store_digest(store, kept);
 	rc = store_recount_digest(store, counted, err);
 	store_close(store);
@@ -229,60 +217,26 @@ static enum code check(struct replica *r, uint64_t at_least, struct err *err)
 		       : err_set(err, CODE_DATA_LOSS, "the member's Raft snapshot does not match its digest");
 }
 
-static enum code take_from(struct replica *r, uint64_t member, uint64_t at_least, struct err *err)
+static enum code install_snapshot(struct replica *r, uint64_t at_least, void *ctx, struct err *err)
 {
-	OWN_STRUCT(arena) arena = arena_new();
-	Pb__HoldsRequest request = PB__HOLDS_REQUEST__INIT;
-	int64_t give_up_ms = clock_mono_ms() + COMING_MS;
-	struct link_answer answer;
-	OWN_BUF body = { 0 };
+	const struct position *position = &snapshot_install_received(r)->position;
+	struct vote_state *vote = ctx;
 
-	request.index = at_least;
-	message_pack(&request, &body);
-	TRY(link_ask(r->links, member, METHOD_COPY, (struct span){ body.data, body.len }, clock_mono_ms() + ASK_MS,
-		     arena, &answer, err));
-	while (!r->copy.here) {
-		if (task_sleep(AGAIN_MS / 10) != CODE_OK)
-			return err_set(err, CODE_CANCELLED, "this node is stopping");
-		if (r->copy.coming)
-			give_up_ms = clock_mono_ms() + AGAIN_MS;
-		else if (clock_mono_ms() > give_up_ms && !r->copy.here)
-			return err_set(err, CODE_UNAVAILABLE, "the Raft snapshot did not arrive");
+	snapshot_install_discard(r); /* so that the core never asks to install it */
+	TRY(verify_snapshot(r, at_least, err));
+	if (position->term > vote->term) { /* R23: a state must not be ahead of the vote record */
+		TRY(disk_writes_store_term(r, position->term, err));
+		vote->term = position->term;
+		vote->voted_for = 0;
 	}
-	r->copy.here = false;
-	TRY(check(r, at_least, err));
-	if (r->copy.triple.term > r->recovered.term) { /* R23: a state must not be ahead of the vote record */
-		TRY(replica_store_term(r, r->copy.triple.term, err));
-		r->recovered.term = r->copy.triple.term;
-		r->recovered.voted_for = 0;
-	}
-	return copy_take_over(r, r->copy.triple.index, err);
+	return snapshot_install_replace_state(r, position->index, err);
 }
 
-static enum code take_from_any(struct replica *r, uint64_t at_least, struct err *err)
-{
-	err_set(err, CODE_UNAVAILABLE, "no member is connected");
-	for (size_t i = 0; i < r->n_members; i++) {
-		uint64_t id = r->members[i]->id;
-		struct link_status link;
-		enum code rc;
-
-		if (r->links == NULL)
-			return err_set(err, CODE_CANCELLED, "this node is stopping");
-		if (id == r->id || r->members[i]->removed || !link_status(r->links, id, &link) || !link.up)
-			continue;
-		rc = take_from(r, id, at_least, err);
-		if (rc == CODE_OK || rc == CODE_CANCELLED)
-			return rc;
-	}
-	return CODE_UNAVAILABLE;
-}
-
-enum code refill(struct replica *r, struct err *err)
+enum code rebuild_run(struct replica *r, struct vote_state *vote, struct err *err)
 {
 	OWN_STRUCT(arena) arena = arena_new();
 	const char *path = mark_path(r, arena);
-	int64_t say_ms = clock_mono_ms() + SAY_MS;
+	int64_t warn_ms = clock_mono_ms() + WARN_MS;
 	struct mark mark;
 	struct pair *pair;
 	enum code rc;
@@ -291,20 +245,20 @@ enum code refill(struct replica *r, struct err *err)
 	pair_close(pair);
 	log_warn("This node's state diverged from the majority; fetching a Raft snapshot to replace it",
 		 KV("subsystem_name", "raft"), KV_NUM("index", (int64_t)mark.index));
-	cluster_reload(r);
-	while ((rc = take_from_any(r, mark.index, err)) != CODE_OK && rc != CODE_CANCELLED) {
-		if (clock_mono_ms() > say_ms) {
+	member_table_reload(r);
+	while ((rc = snapshot_install_fetch(r, METHOD_COPY, mark.index, install_snapshot, vote, err)) != CODE_OK &&
+	       rc != CODE_CANCELLED) {
+		if (clock_mono_ms() > warn_ms) {
 			log_warn("No member has provided a Raft snapshot yet; retrying", KV("subsystem_name", "raft"),
 				 KV("error", err->text));
-			say_ms = clock_mono_ms() + SAY_MS;
+			warn_ms = clock_mono_ms() + WARN_MS;
 		}
-		if (task_sleep(AGAIN_MS) != CODE_OK)
-			return err_set(err, CODE_CANCELLED, "this node is stopping");
+		TRY(raft_loop_sleep(AGAIN_MS, err));
 	}
 	TRY(rc);
 	if (unlink(path) != 0 || !file_sync_parent(path))
 		return err_errno(err, CODE_INTERNAL, errno, "unlink", path);
 	log_info("This node's state matches the majority again", KV("subsystem_name", "raft"),
-		 KV_NUM("index", (int64_t)r->triple.index));
+		 KV_NUM("index", (int64_t)r->position.index));
 	return CODE_OK;
 }

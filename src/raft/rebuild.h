@@ -2,20 +2,17 @@
 #ifndef RAFT_REBUILD_H
 #define RAFT_REBUILD_H
 
-#include "base/err.h"
+#include "raft/peer_rpc.h"
 
-#include <stdbool.h>
+void rebuild_init(struct replica *replica);
+/* Compares this node's digests with those in the members' reports. If this node has diverged, the process exits. */
+void rebuild_compare(struct replica *replica);
+enum code rebuild_handle(struct replica *replica, struct peer_rpc *rpc, struct err *err); /* METHOD_COPY */
 
-/* What follows from the comparison of digests (V15). On the raft loop. */
-struct replica;
-struct link_request;
-
-void refill_judge(struct replica *replica); /* somebody has told something new; may begin to stop this process */
-void refill_answer(struct replica *replica, struct link_request *request); /* METHOD_COPY */
-
-/* This process was stopped for its state before: it must be refilled before the core starts. */
-bool refill_wanted(const struct replica *replica);
-/* In a task: waits for a member that agrees with a majority, and takes its copy. CANCELLED: the process ends. */
-enum code refill(struct replica *replica, struct err *err);
+/* Whether an earlier process exited because its state had diverged. */
+bool rebuild_is_pending(const struct replica *replica);
+/* In a task, before the core starts: replaces the state with a snapshot from a member that agrees with a majority.
+ * Raises the term in `vote` to that of the state. CANCELLED: the node is stopping. */
+enum code rebuild_run(struct replica *replica, struct vote_state *vote, struct err *err);
 
 #endif

@@ -55,9 +55,6 @@ enum code propose(struct replica *replica, const Pb__Command *command, int64_t d
 /* Each item is its own command; they travel together and share log entries. */
 enum code propose_all(struct replica *replica, Pb__Command *const *commands, size_t n, int64_t deadline_ms,
 		      struct arena *arena, Pb__Outcome **outs, struct err *err);
-/* The same from a thread without a loop: start-up, tests. */
-enum code propose_blocking(struct replica *replica, const Pb__Command *command, struct arena *arena, Pb__Outcome **out,
-			   struct err *err);
 
 struct replica_status {
 	uint64_t applied;
@@ -216,25 +213,25 @@ enum code replica_await_ports(struct replica *replica, uint64_t index, int64_t d
 
 /* --- what members do for each other above the replica --- */
 
-enum replica_errand {
-	REPLICA_SIGN,      /* peer.proto SignRequest */
-	REPLICA_AUTHORITY, /* an operator's word about the other one's authorities: authority/answer_members.c */
-	REPLICA_FEDERATION, /* what it has seen of another trust domain's bundle: api/cluster/svc_federation.c */
-	REPLICA_ADMIT,      /* a pod that is no member shows its token, and gets a join token: kube_bootstrap/admit.c */
-	REPLICA_PODS,       /* which pods ask for a SPIFFE ID in vain: registrar/tell.c */
-	REPLICA_ERRANDS
+/* The values are method numbers of the peer protocol. */
+enum replica_rpc {
+	REPLICA_SIGN = 9,        /* signs for another member: peer.proto SignRequest */
+	REPLICA_AUTHORITY = 10,  /* an operator's command about the member's authorities: authority/answer_members.c */
+	REPLICA_FEDERATION = 16, /* the member's fetches of a federated bundle: api/cluster/svc_federation.c */
+	REPLICA_ADMIT = 18,      /* exchanges a pod's token for a cluster token: kube_bootstrap/admit.c */
+	REPLICA_PODS = 19,       /* the pods that request a SPIFFE ID and do not get it: registrar/tell.c */
+	REPLICA_RPC_END
 };
-enum { REPLICA_METHOD_ADMIT = 18 }; /* of link_join, for who asks that */
 
 /* Asks a member, from a task of any loop. Codes and texts are those of link_ask (raft/link/link.h). *answer lives in the arena. */
-enum code replica_ask(struct replica *replica, uint64_t member, enum replica_errand errand, struct span body,
+enum code replica_ask(struct replica *replica, uint64_t member, enum replica_rpc rpc, struct span body,
 		      int64_t deadline_ms, struct arena *arena, struct span *answer, struct err *err);
 
 /* Who answers such requests: called on the raft loop, must not wait there; link_answer from any thread, before replica_stop.
  * `ctx` must outlive the replica. NULL (the start): they are refused with UNAVAILABLE. */
 struct link_request;
-typedef void replica_errand_fn(void *ctx, struct link_request *request);
-void replica_serve(struct replica *replica, enum replica_errand errand, replica_errand_fn *serve, void *ctx);
+typedef void replica_rpc_fn(void *ctx, struct link_request *request);
+void replica_serve(struct replica *replica, enum replica_rpc rpc, replica_rpc_fn *serve, void *ctx);
 
 /* A join token for a new node (V17). From a task. */
 enum join_role { JOIN_AS_VOTER, JOIN_AS_SIGNER, JOIN_AS_SPARE };

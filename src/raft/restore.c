@@ -1,37 +1,51 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Snapshots of the state, and a restore of one into a running cluster (availability.md V20).
+/* Saves snapshot files, and restores them into a running cluster (availability.md V20).
  *
- *   the node that is asked   stages the file: here, and on every member in contact; then it proposes RESTORE by its
- * digest every member             at that entry: the file is here and right -> applies it, deletes it once that is
- * durable it is not -> asks the others for a copy of the state at or above that entry, and takes it
- *
- * So whether the file is there decides how a member gets there, never where: a staged file may go at any time. */
-#include "raft/replica_inside.h"
+ * The node that receives the request stages the file on itself and on every connected member. It then proposes a
+ * Restore command with the file's digest. A member that has the file applies it, and deletes it once the result is
+ * durable. Any other member fetches a Raft snapshot from that index or later. Both ways lead to the same state, so a
+ * staged file may be deleted at any time. */
+#include "raft/restore.h"
 
-#include "base/clock.h"
 #include "base/fault.h"
 #include "base/file.h"
-#include "base/letter.h"
-#include "base/log.h"
 #include "base/offload.h"
 #include "base/rand.h"
-#include "store/codec.h"
+#include "raft/checkpoints.h"
+#include "raft/member_table.h"
+#include "raft/peers.h"
+#include "raft/pipeline.h"
+#include "raft/raft_call.h"
+#include "raft/snapshot_install.h"
+#include "raft/snapshot_send.h"
 
-#include <assert.h>
 #include <dirent.h>
 #include <errno.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <time.h>
 #include <unistd.h>
 
-enum { AGAIN_MS = 500, ASK_MS = 2000, COMING_MS = 30 * 1000, LINK_MS = 5 * 1000, SAY_MS = 10 * 1000, KEPT_S = 24 * 3600 };
+enum { AGAIN_MS = 500, LINK_MS = 5 * 1000, WARN_MS = 10 * 1000, KEPT_S = 24 * 3600 };
 
 #define STAGED "restore-"
 
-/* Beside the state, by a name that is removed at the next start. */
+struct restore {
+	/* under the lock */
+	uint64_t applied;                /* the index of the last restore; 0: its file was removed */
+	uint8_t digest[SNAPSHOT_DIGEST]; /* of that file */
+
+	struct raft_signal fetch;
+	bool fetching; /* Raft loop */
+};
+
+void restore_init(struct replica *r)
+{
+	r->restore = arena_zalloc(r->arena, sizeof *r->restore);
+}
+
+/* A path next to the state database. The next start removes the file. */
 static const char *temporary(struct replica *r, const char *what, struct arena *arena)
 {
 	char id[37];
@@ -73,7 +87,8 @@ static const char *staged_path(const struct replica *r, const uint8_t digest[SNA
 	return staged_in(r->raft_dir, digest, arena);
 }
 
-static const char *coming_path(const struct replica *r, uint64_t from, ProtobufCBinaryData digest, struct arena *arena)
+static const char *incoming_path(const struct replica *r, uint64_t from, ProtobufCBinaryData digest,
+				 struct arena *arena)
 {
 	return arena_printf(arena, "%s.%llu", staged_path(r, digest.data, arena), (unsigned long long)from);
 }
@@ -87,24 +102,25 @@ static enum code put_in_place(const char *from, const char *to, struct err *err)
 	return CODE_OK;
 }
 
-enum code restore_begin(struct replica *r, uint64_t from, ProtobufCBinaryData digest, struct buf *path, struct err *err)
+enum code restore_receive_begin(struct replica *r, uint64_t from, ProtobufCBinaryData digest, struct buf *path,
+				struct err *err)
 {
 	OWN_STRUCT(arena) arena = arena_new();
 
 	if (digest.len != SNAPSHOT_DIGEST)
 		return err_set(err, CODE_INVALID_ARGUMENT, "the snapshot file was sent without a valid digest");
-	buf_puts(path, coming_path(r, from, digest, arena));
+	buf_puts(path, incoming_path(r, from, digest, arena));
 	return CODE_OK;
 }
 
-enum code restore_arrived(struct replica *r, uint64_t from, ProtobufCBinaryData digest, struct err *err)
+enum code restore_receive_end(struct replica *r, uint64_t from, ProtobufCBinaryData digest, struct err *err)
 {
 	OWN_STRUCT(arena) arena = arena_new();
 
-	return put_in_place(coming_path(r, from, digest, arena), staged_path(r, digest.data, arena), err);
+	return put_in_place(incoming_path(r, from, digest, arena), staged_path(r, digest.data, arena), err);
 }
 
-/* What nobody has named for a day, and (`applied`) the file of a restore that is durable. */
+/* Removes the staged files that are a day old, and the file with the digest `applied`. */
 static void remove_staged(const struct replica *r, const uint8_t *applied)
 {
 	OWN_STRUCT(arena) arena = arena_new();
@@ -125,16 +141,16 @@ static void remove_staged(const struct replica *r, const uint8_t *applied)
 	closedir(dir);
 }
 
-void restore_tidy(struct replica *r, uint64_t durable)
+void restore_remove_files(struct replica *r, uint64_t durable)
 {
 	uint8_t digest[SNAPSHOT_DIGEST];
 	bool due;
 
 	pthread_mutex_lock(&r->lock);
-	due = r->restore.applied != 0 && durable >= r->restore.applied;
-	memcpy(digest, r->restore.digest, sizeof digest);
+	due = r->restore->applied != 0 && durable >= r->restore->applied;
+	memcpy(digest, r->restore->digest, sizeof digest);
 	if (due)
-		r->restore.applied = 0;
+		r->restore->applied = 0;
 	pthread_mutex_unlock(&r->lock);
 	remove_staged(r, due ? digest : NULL);
 }
@@ -166,157 +182,62 @@ const char *restore_name_file(const char *raft_dir, struct store_step *step, str
 	return NULL;
 }
 
-bool restore_ready(struct replica *r, struct store_step *step, struct arena *arena)
-{
-	return restore_name_file(r->raft_dir, step, arena) == NULL;
-}
-
-static void fetch_soon(struct message *message);
-
-/* Under the lock. */
-static void want_copy(struct replica *r, uint64_t index)
-{
-	r->restore.wanted = index;
-	if (r->restore.posted)
-		return;
-	r->restore.posted = true;
-	r->restore.message.deliver = fetch_soon;
-	loop_post(r->loop, &r->restore.message);
-}
-
-bool restore_await(struct replica *r, uint64_t index)
-{
-	struct install *install;
-
-	if (r->cluster == NULL)
-		log_fatal("The snapshot file for a restore is missing, and there is no other member to recover from; "
-			  "restore the data directory, or create a new one with `snapshot restore -dataDir`",
-			  KV_NUM("index", (int64_t)index));
-	log_warn("The snapshot file for a restore is missing on this node; fetching a Raft snapshot instead",
-		 KV("subsystem_name", "raft"), KV_NUM("index", (int64_t)index));
-	pthread_mutex_lock(&r->lock);
-	want_copy(r, index);
-	r->applying = false; /* whoever wants the store for a moment may have it */
-	pthread_cond_broadcast(&r->news);
-	while (!r->stopping && (r->install == NULL || r->checkpointing || r->holds > 0))
-		pthread_cond_wait(&r->work, &r->lock);
-	r->applying = true;
-	r->restore.wanted = 0;
-	r->abandoned = r->stopping;
-	install = r->stopping ? NULL : r->install;
-	pthread_mutex_unlock(&r->lock);
-	if (install == NULL)
-		return false;
-	copy_apply(install);
-	return true;
-}
-
-void restore_note(struct replica *r, const struct store_step *step)
+void restore_applied(struct replica *r, const struct store_step *step)
 {
 	const Pb__Restore *restore = restore_of(step);
 
 	if (restore == NULL || step->snapshot == NULL)
 		return;
-	r->restore.applied = step->index;
-	memcpy(r->restore.digest, restore->digest.data, SNAPSHOT_DIGEST);
-	r->checkpoint_due = true; /* until then the file stays */
-	pthread_cond_broadcast(&r->news);
+	r->restore->applied = step->index;
+	memcpy(r->restore->digest, restore->digest.data, SNAPSHOT_DIGEST);
+	checkpoints_request(r); /* the file is needed until the restore is durable */
 	log_info("Restored a snapshot file", KV("subsystem_name", "raft"), KV_NUM("index", (int64_t)step->index));
 }
 
-/* --- a copy in the file's place: on the raft loop --- */
+/* --- fetching a Raft snapshot instead of a missing file --- */
 
-void restore_answer(struct replica *r, struct link_request *request)
+enum code restore_handle(struct replica *r, struct peer_rpc *rpc, struct err *err)
 {
-	OWN_STRUCT(arena) arena = arena_new();
-	const Pb__HoldsRequest *body = message_unpack(&pb__holds_request__descriptor, request->body, arena);
+	const Pb__HoldsRequest *in = rpc->in;
 	struct replica_status status;
-	struct err err = { 0 };
 
 	replica_status(r, &status);
-	if (body == NULL)
-		err_set(&err, CODE_INVALID_ARGUMENT, "malformed request");
-	else if (r->core == NULL || status.applied < body->index)
-		err_set(&err, CODE_UNAVAILABLE, "the member has not reached revision %llu either",
-			(unsigned long long)body->index);
-	if (err.code == CODE_OK)
-		copy_send(r, request->from, true);
-	link_answer(request, err.code, (struct span){ 0 }, &err);
+	if (r->core == NULL || status.applied < in->index)
+		return err_set(err, CODE_UNAVAILABLE, "the member has not reached revision %llu either",
+			       (unsigned long long)in->index);
+	snapshot_send_start(r, rpc->request->from, false);
+	return CODE_OK;
 }
 
-static enum code await_copy(struct replica *r, uint64_t at_least, struct err *err)
+/* A state from a later term must wait until this node has reached that term (R23). */
+static enum code accept_snapshot(struct replica *r, uint64_t at_least, void *ctx __attribute__((unused)),
+				 struct err *err)
 {
-	int64_t give_up_ms = clock_mono_ms() + COMING_MS;
+	const struct position *position = &snapshot_install_received(r)->position;
 
-	while (!r->copy.here) {
-		TRY(task_sleep(AGAIN_MS / 10));
-		if (r->links == NULL || r->copy.taken)
-			return err_set(err, CODE_CANCELLED,
-				       "this node is stopping, or is installing another Raft snapshot");
-		if (r->copy.coming)
-			give_up_ms = clock_mono_ms() + AGAIN_MS;
-		else if (clock_mono_ms() > give_up_ms && !r->copy.here)
-			return err_set(err, CODE_UNAVAILABLE, "the Raft snapshot did not arrive");
-	}
-	if (r->copy.triple.index >= at_least && r->copy.triple.term <= r->role.term)
+	if (position->index >= at_least && position->term <= r->role.term)
 		return CODE_OK;
-	r->copy.here = false;
+	snapshot_install_discard(r);
 	return err_set(err, CODE_UNAVAILABLE, "cannot use the member's Raft snapshot at revision %llu",
-		       (unsigned long long)r->copy.triple.index);
-}
-
-static enum code copy_from_any(struct replica *r, uint64_t at_least, struct err *err)
-{
-	OWN_STRUCT(arena) arena = arena_new();
-	Pb__HoldsRequest request = PB__HOLDS_REQUEST__INIT;
-	OWN_BUF body = { 0 };
-
-	request.index = at_least;
-	message_pack(&request, &body);
-	err_set(err, CODE_UNAVAILABLE, "no member is connected");
-	for (size_t i = 0; i < r->n_members; i++) {
-		uint64_t id = r->members[i]->id;
-		struct link_answer answer;
-		struct link_status link;
-
-		if (id == r->id || r->members[i]->removed || r->links == NULL || !link_status(r->links, id, &link) ||
-		    !link.up)
-			continue;
-		if (link_ask(r->links, id, METHOD_STATE, (struct span){ body.data, body.len }, clock_mono_ms() + ASK_MS,
-			     arena, &answer, err) == CODE_OK &&
-		    await_copy(r, at_least, err) == CODE_OK)
-			return CODE_OK;
-	}
-	return err->code;
-}
-
-static uint64_t wanted(struct replica *r)
-{
-	uint64_t index;
-
-	pthread_mutex_lock(&r->lock);
-	index = r->install != NULL ? 0 : r->restore.wanted;
-	pthread_mutex_unlock(&r->lock);
-	return index;
+		       (unsigned long long)position->index);
 }
 
 static void fetch(void *arg)
 {
 	struct replica *r = arg;
-	int64_t say_ms = clock_mono_ms() + SAY_MS;
+	int64_t warn_ms = clock_mono_ms() + WARN_MS;
 	uint64_t index;
 
-	while (r->core != NULL && (index = wanted(r)) != 0) {
+	while (r->core != NULL && (index = pipeline_stalled_at(r)) != 0) {
 		struct err err = { 0 };
 
-		/* R23: a state of a later term must wait until this node has reached that term. */
-		if (copy_from_any(r, index, &err) == CODE_OK && wanted(r) == index &&
-		    r->copy.triple.term <= r->role.term) {
-			copy_install_beside(r);
+		if (snapshot_install_fetch(r, METHOD_STATE, index, accept_snapshot, NULL, &err) == CODE_OK &&
+		    pipeline_stalled_at(r) == index) {
+			snapshot_install_keeping_log(r);
 			break;
 		}
-		if (clock_mono_ms() > say_ms) {
-			say_ms = clock_mono_ms() + SAY_MS;
+		if (clock_mono_ms() > warn_ms) {
+			warn_ms = clock_mono_ms() + WARN_MS;
 			log_warn("No member has provided a Raft snapshot in place of the missing snapshot file yet; "
 				 "retrying",
 				 KV("subsystem_name", "raft"), KV("error", err.text));
@@ -324,41 +245,34 @@ static void fetch(void *arg)
 		if (task_sleep(AGAIN_MS) != CODE_OK)
 			break;
 	}
-	r->restore.fetching = false;
+	r->restore->fetching = false;
 }
 
-static void fetch_soon(struct message *message)
+static void start_fetching(struct replica *r)
 {
-	struct replica *r = LIST_ITEM(message, struct replica, restore.message);
-
-	pthread_mutex_lock(&r->lock);
-	r->restore.posted = false;
-	pthread_mutex_unlock(&r->lock);
-	if (r->restore.fetching)
+	if (r->restore->fetching)
 		return;
-	r->restore.fetching = true;
-	spawn_surely(r, "fetch a Raft snapshot", fetch, r);
+	r->restore->fetching = true;
+	raft_loop_spawn(r, "fetch a Raft snapshot", fetch, r);
+}
+
+void restore_request_snapshot(struct replica *r, uint64_t index)
+{
+	if (r->cluster == NULL)
+		log_fatal("The snapshot file for a restore is missing, and there is no other member to recover from; "
+			  "restore the data directory, or create a new one with `snapshot restore -dataDir`",
+			  KV_NUM("index", (int64_t)index));
+	log_warn("The snapshot file for a restore is missing on this node; fetching a Raft snapshot instead",
+		 KV("subsystem_name", "raft"), KV_NUM("index", (int64_t)index));
+	raft_loop_signal(r, &r->restore->fetch, start_fetching);
 }
 
 /* --- staging --- */
 
 struct staging {
-	struct letter letter;
-	struct replica *replica;
-	char *path;
 	uint8_t digest[SNAPSHOT_DIGEST];
 	char missing[CONF_MAX * (LINK_NAME_MAX + 1)];
-	enum code code;
-	struct err err;
 };
-
-static void staging_free(struct letter *letter)
-{
-	struct staging *staging = LIST_ITEM(letter, struct staging, letter);
-
-	free(staging->path);
-	free(staging);
-}
 
 static void add_missing(struct staging *staging, const char *name)
 {
@@ -367,70 +281,50 @@ static void add_missing(struct staging *staging, const char *name)
 	snprintf(staging->missing + len, sizeof staging->missing - len, "%s%s", len == 0 ? "" : ",", name);
 }
 
-/* Without the leader there is no restore: if it is away for a moment, it is waited for. */
-static bool is_reached(struct staging *staging, uint64_t id, struct link_status *link)
+/* A restore needs the leader, so it waits for a leader that was connected moments ago. */
+static bool is_reached(struct replica *r, struct staging *staging, uint64_t id, struct link_status *link)
 {
-	struct replica *r = staging->replica;
 	int64_t until_ms = clock_mono_ms() + LINK_MS;
 
-	while (r->links != NULL && (!link_status(r->links, id, link) || !link->up))
-		if (id != r->role.leader || !order_may_come(r, id) || clock_mono_ms() >= until_ms ||
-		    letter_given_up(&staging->letter) || task_sleep(AGAIN_MS / 10) != CODE_OK)
+	while (!peers_is_up(r, id, link))
+		if (id != r->role.leader || !peers_may_return(r, id) || clock_mono_ms() >= until_ms ||
+		    raft_call_is_abandoned(staging) || task_sleep(AGAIN_MS / 10) != CODE_OK)
 			return false;
-	return r->links != NULL;
+	return true;
 }
 
-static void send_to_all(struct staging *staging)
+/* Fails only with UNAVAILABLE. */
+static enum code stage(struct replica *r, void *args, struct err *err)
 {
-	struct replica *r = staging->replica;
+	struct staging *staging = args;
+	OWN_STRUCT(arena) arena = arena_new();
 	Pb__CopyAbout about = PB__COPY_ABOUT__INIT;
 	uint64_t ids[CONF_MAX];
 	size_t n = 0;
 
+	if (r->role.leader == 0)
+		return err_set(err, CODE_UNAVAILABLE, "no leader: nothing was changed");
 	about.snapshot = (ProtobufCBinaryData){ SNAPSHOT_DIGEST, staging->digest };
-	for (size_t i = 0; i < r->n_members && n < CONF_MAX; i++)
-		if (!r->members[i]->removed && r->members[i]->id != r->id)
-			ids[n++] = r->members[i]->id;
-	for (size_t i = 0; i < n; i++) { /* the table may be read anew in between */
-		const Pb__Member *member = cluster_member(r, ids[i]);
-		char name[LINK_NAME_MAX + 1];
-		struct link_status link = { 0 };
-		struct err err = { 0 };
+	for (size_t i = 0; i < r->members->n && n < CONF_MAX; i++)
+		if (!r->members->rows[i]->removed && r->members->rows[i]->id != r->id)
+			ids[n++] = r->members->rows[i]->id;
+	for (size_t i = 0; i < n; i++) { /* the table may be read again in between */
+		const char *name = arena_strdup(arena, member_table_name(r, ids[i]));
+		struct link_status link;
 
-		if (member == NULL || r->links == NULL)
+		if (member_table_get(r, ids[i]) == NULL || r->links == NULL)
 			continue;
-		snprintf(name, sizeof name, "%s", member->name);
-		if (!is_reached(staging, ids[i], &link))
-			err_set(&err, CODE_UNAVAILABLE, "%s", link.why);
-		else if (copy_send_file(r, ids[i], staging->path, &about, &err) == CODE_OK)
+		if (!is_reached(r, staging, ids[i], &link))
+			err_set(err, CODE_UNAVAILABLE, "%s", link.why);
+		else if (snapshot_send_file(r, ids[i], staged_path(r, staging->digest, arena), &about, err) == CODE_OK)
 			continue;
 		add_missing(staging, name);
-		if (ids[i] != r->role.leader)
-			continue;
-		staging->code = err_set(&staging->err, CODE_UNAVAILABLE,
-					"cannot send the snapshot file to the leader '%s': %s; nothing was changed",
-					name, err.text);
-		return;
+		if (ids[i] == r->role.leader)
+			return err_set(err, CODE_UNAVAILABLE,
+				       "cannot send the snapshot file to the leader '%s': %s; nothing was changed",
+				       name, err->text);
 	}
-}
-
-static void stage(void *arg)
-{
-	struct staging *staging = arg;
-	struct replica *r = staging->replica;
-
-	if (r->role.leader == 0)
-		staging->code = err_set(&staging->err, CODE_UNAVAILABLE, "no leader: nothing was changed");
-	else if (r->links != NULL && !letter_given_up(&staging->letter))
-		send_to_all(staging);
-	letter_answer(&staging->letter);
-}
-
-static void staging_arrived(struct letter *letter)
-{
-	struct staging *staging = LIST_ITEM(letter, struct staging, letter);
-
-	spawn_surely(staging->replica, "stage a snapshot file", stage, staging);
+	return CODE_OK;
 }
 
 const char *replica_snapshot_temporary(struct replica *r, struct arena *arena)
@@ -454,29 +348,17 @@ static void move_file(void *ctx)
 enum code replica_stage(struct replica *r, const char *path, const uint8_t digest[SNAPSHOT_DIGEST], int64_t deadline_ms,
 			struct arena *arena, const char **missing, struct err *err)
 {
-	const char *staged = staged_path(r, digest, arena);
-	struct move move = { path, staged, err };
-	struct staging *staging;
+	struct move move = { path, staged_path(r, digest, arena), err };
+	struct staging staging = { 0 };
 	enum code rc;
 
 	offload_wait(move_file, &move);
 	TRY(move.code);
-	staging = xcalloc(1, sizeof *staging);
-	letter_init(&staging->letter, staging_free);
-	staging->replica = r;
-	staging->path = xstrdup(staged);
-	memcpy(staging->digest, digest, sizeof staging->digest);
-	letter_send(&staging->letter, r->loop, staging_arrived);
-	rc = letter_wait(&staging->letter, deadline_ms);
-	if (rc == CODE_OK) {
-		rc = staging->code;
-		if (rc != CODE_OK)
-			*err = staging->err;
-		*missing = arena_strdup(arena, staging->missing);
-	} else {
-		err_set(err, rc == CODE_CANCELLED ? rc : CODE_UNAVAILABLE,
-			"the snapshot file did not reach the members before the deadline: nothing was changed");
-	}
-	letter_unref(&staging->letter);
+	memcpy(staging.digest, digest, sizeof staging.digest);
+	rc = raft_call_task(r, "stage a snapshot file", stage, &staging, sizeof staging, deadline_ms, err);
+	if (rc == CODE_CANCELLED || rc == CODE_DEADLINE_EXCEEDED)
+		return err_set(err, rc == CODE_CANCELLED ? rc : CODE_UNAVAILABLE,
+			       "the snapshot file did not reach the members before the deadline: nothing was changed");
+	*missing = arena_strdup(arena, staging.missing);
 	return rc;
 }

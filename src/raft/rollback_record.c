@@ -25,7 +25,7 @@ void rollback_record_write(void *replica, const struct watermark *own)
 	OWN_STRUCT(arena) arena = arena_new();
 	OWN_BUF line = { 0 };
 
-	buf_printf(&line, "%" PRIu64 " %" PRIu64 " %" PRIu64 " %" PRIu64 "\n", r->place.epoch, own->index, own->term,
+	buf_printf(&line, "%" PRIu64 " %" PRIu64 " %" PRIu64 " %" PRIu64 "\n", r->record.epoch, own->index, own->term,
 		   own->active_term);
 	file_replace_later(record_path(r, arena), buf_span(&line), NULL, LOG_FATAL,
 			   "Cannot record that the data directory was rolled back; exiting");
@@ -63,7 +63,7 @@ enum code rollback_record_read(const struct replica *r, struct watermark *own, s
 			       "\"%s\", which records a rollback of this data directory, is damaged: "
 			       "run `cluster remove` for this node, and rejoin it with an empty data directory",
 			       path);
-	if (epoch == r->place.epoch)
+	if (epoch == r->record.epoch)
 		*own = found;
 	return CODE_OK;
 }

@@ -189,11 +189,6 @@ const char *generations_path(const struct generations *g)
 	return g->path;
 }
 
-uint64_t generations_number(const struct generations *g)
-{
-	return g->number;
-}
-
 char *generations_temporary(const struct generations *g, const char *what, struct arena *arena)
 {
 	assert(strchr(what, '/') == NULL);

@@ -27,7 +27,6 @@ OWNABLE_STRUCT(generations, generations_close)
 const char *generations_peek(const char *data_dir, struct arena *arena);
 
 const char *generations_path(const struct generations *generations); /* of the state; until the next install */
-uint64_t generations_number(const struct generations *generations);
 /* Where a copy that is taken here, or arrives, is written: removed at the next start. `what`: a word without '/' */
 char *generations_temporary(const struct generations *generations, const char *what, struct arena *arena);
 

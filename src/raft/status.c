@@ -1,77 +1,113 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* What others may know of the replica: copied out by the raft loop as it goes round, read under the lock by anybody. */
-#include "raft/replica_inside.h"
+/* Publishes the replica's status. The Raft loop copies it from the core and the links, and any thread reads it. */
+#include "raft/status.h"
 
-#include "base/clock.h"
+#include "raft/admission.h"
+#include "raft/health_monitor.h"
+#include "raft/member_reports.h"
+#include "raft/member_table.h"
+#include "raft/peers.h"
+#include "raft/snapshot_install.h"
 
-#include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
 enum { PUBLISH_MS = 20 };
 
-static int64_t heard_from(struct replica *r, uint64_t id)
-{
-	struct link_status link;
+struct status {
+	/* written on the Raft loop under the lock */
+	struct replica_view view;
+	struct core_status core;
+	struct link_status links[CONF_MAX]; /* in the order of core.peers */
 
-	return r->links != NULL && link_status(r->links, id, &link) ? link.last_heard_ms : 0;
+	int64_t next_ms; /* Raft loop: when the copy becomes old */
+	atomic_bool removed;
+};
+
+void status_init(struct replica *r)
+{
+	r->published = arena_zalloc(r->arena, sizeof *r->published);
 }
 
-void status_publish(struct replica *r, bool now)
+void status_invalidate(struct replica *r)
 {
+	r->published->next_ms = 0;
+}
+
+void status_publish(struct replica *r)
+{
+	struct status *s = r->published;
 	int64_t now_ms = clock_mono_ms();
-	struct core_status status;
 	struct replica_view view = { .alone = r->cluster == NULL, .self = r->id };
+	struct core_status core;
+	struct link_status leader;
 
-	if (r->core == NULL || (!now && now_ms - r->published_ms < PUBLISH_MS))
+	if (r->core == NULL || now_ms < s->next_ms)
 		return;
-	r->publish_now = false;
-	core_status(r->core, &status);
-	view.hears_leader = status.now.leader != 0;
-	view.is_leader = status.now.role == CORE_LEADER;
-	view.candidate = status.now.role == CORE_CANDIDATE;
-	view.ready = status.now.ready;
-	view.installing = r->copy.coming || r->copy.taken;
-	view.term = status.now.term;
-	view.leader = status.now.leader;
-	view.commit = status.commit;
-	view.leader_heard_ms = view.is_leader ? now_ms : view.hears_leader ? heard_from(r, view.leader) : r->view.leader_heard_ms;
+	s->next_ms = now_ms + PUBLISH_MS;
+	core_status(r->core, &core);
+	view.hears_leader = core.now.leader != 0;
+	view.is_leader = core.now.role == CORE_LEADER;
+	view.candidate = core.now.role == CORE_CANDIDATE;
+	view.ready = core.now.ready;
+	view.installing = snapshot_install_is_busy(r);
+	view.term = core.now.term;
+	view.leader = core.now.leader;
+	view.commit = core.commit;
+	peers_is_up(r, view.leader, &leader);
+	view.leader_heard_ms = view.is_leader      ? now_ms
+			       : view.hears_leader ? leader.last_heard_ms
+						   : s->view.leader_heard_ms;
 	pthread_mutex_lock(&r->lock);
-	r->published_ms = now_ms;
-	r->published = status;
-	for (unsigned i = 0; i < status.n_peers; i++) {
-		struct link_status link = { 0 };
-
-		if (r->links != NULL)
-			link_status(r->links, status.peers[i].id, &link);
-		r->published_links[i].id = status.peers[i].id;
-		r->published_links[i].up = link.up;
-		r->published_links[i].last_heard_ms = link.last_heard_ms;
-		snprintf(r->published_links[i].why, sizeof r->published_links[i].why, "%s", link.up ? "" : link.why);
-	}
-	view.applied = r->status.applied;
-	r->view = view;
+	s->core = core;
+	s->view = view;
+	for (unsigned i = 0; i < core.n_peers; i++)
+		peers_is_up(r, core.peers[i].id, &s->links[i]);
 	pthread_mutex_unlock(&r->lock);
+}
+
+const struct core_status *status_core(const struct replica *r)
+{
+	return &r->published->core;
+}
+
+bool status_link_is_up(const struct replica *r, uint64_t member)
+{
+	for (unsigned i = 0; i < r->published->core.n_peers; i++)
+		if (r->published->core.peers[i].id == member)
+			return r->published->links[i].up;
+	return false;
+}
+
+bool status_mark_removed(struct replica *r)
+{
+	return !atomic_exchange(&r->published->removed, true);
 }
 
 bool replica_is_removed(const struct replica *r)
 {
-	return atomic_load(&r->removed);
+	return atomic_load(&r->published->removed);
+}
+
+void replica_status(struct replica *r, struct replica_status *out)
+{
+	pthread_mutex_lock(&r->lock);
+	*out = r->status;
+	pthread_mutex_unlock(&r->lock);
 }
 
 void replica_view(struct replica *r, struct replica_view *out)
 {
 	pthread_mutex_lock(&r->lock);
-	*out = r->view;
+	*out = r->published->view;
 	out->applied = r->status.applied;
-	out->removed = r->removed;
+	out->removed = replica_is_removed(r);
 	pthread_mutex_unlock(&r->lock);
 }
 
 static void copy_member(struct replica *r, const Pb__Member *from, int64_t now_ms, struct arena *arena, struct replica_member *to)
 {
 	struct pin *pins = arena_zalloc(arena, (from->n_pins + 1) * sizeof *pins);
-	const struct census_words *words = census_of(r, from->id);
+	const struct member_report *report = member_reports_get(r, from->id);
 
 	to->id = from->id;
 	to->name = arena_strdup(arena, from->name);
@@ -80,34 +116,36 @@ static void copy_member(struct replica *r, const Pb__Member *from, int64_t now_m
 	to->software = arena_strdup(arena, from->software);
 	to->node_id = arena_strdup(arena, from->node_id);
 	to->self = from->id == r->id;
-	to->leader = from->id == r->published.now.leader;
-	to->candidate = to->self && r->view.candidate;
-	to->voter = conf_is_voter(&r->published.conf, from->id);
+	to->leader = from->id == status_core(r)->now.leader;
+	to->candidate = to->self && r->published->view.candidate;
+	to->voter = conf_is_voter(&status_core(r)->conf, from->id);
 	to->signer = from->signer;
 	to->spare = from->spare;
 	to->zone = arena_strdup(arena, from->zone);
-	to->features = gate_features(r, from);
+	to->features = admission_features(r, from);
 	to->removed = from->removed;
 	to->up = to->self;
 	to->last_contact_ms = to->self ? 0 : -1;
 	to->match = to->self ? r->status.applied : 0;
-	if (words != NULL && !from->removed) {
-		to->applied = words->applied;
-		to->disk_free_mb = words->connected ? words->disk_free_mb : 0;
-		to->clock_ahead_ms = words->connected ? words->clock_ahead_ms : 0;
+	if (report != NULL && !from->removed) {
+		to->applied = report->applied;
+		to->disk_free_mb = report->connected ? report->disk_free_mb : 0;
+		to->clock_ahead_ms = report->connected ? report->clock_ahead_ms : 0;
 	}
 	for (size_t i = 0; i < from->n_pins; i++)
 		if (from->pins[i].len == PIN_LEN)
 			memcpy(pins[to->n_pins++].bytes, from->pins[i].data, PIN_LEN);
 	to->pins = pins;
-	for (unsigned i = 0; i < r->published.n_peers; i++) {
-		if (r->published.peers[i].id != from->id)
+	for (unsigned i = 0; i < status_core(r)->n_peers; i++) {
+		const struct link_status *link = &r->published->links[i];
+
+		if (status_core(r)->peers[i].id != from->id)
 			continue;
-		to->match = r->published.peers[i].match;
-		to->up = r->published_links[i].up;
-		to->why = arena_strdup(arena, r->published_links[i].why);
-		if (r->published_links[i].last_heard_ms > 0)
-			to->last_contact_ms = now_ms - r->published_links[i].last_heard_ms;
+		to->match = status_core(r)->peers[i].match;
+		to->up = link->up;
+		to->why = arena_strdup(arena, link->why);
+		if (link->last_heard_ms > 0)
+			to->last_contact_ms = now_ms - link->last_heard_ms;
 	}
 }
 
@@ -129,26 +167,26 @@ enum code replica_cluster(struct replica *r, struct arena *arena, struct replica
 	int64_t now_ms = clock_mono_ms();
 	struct health *health;
 
-	TRY(cluster_is_configured(r, err));
+	TRY(replica_check_cluster(r, err));
 	*out = (struct replica_cluster){ .name = r->cluster->name };
 	out->health = health = arena_alloc(arena, sizeof *health);
 	pthread_mutex_lock(&r->lock);
 	health_monitor_assess(r, health);
 	out->survives = health->survives;
-	out->cluster_id = arena_strdup(arena, r->place.cluster_id);
-	out->epoch = r->place.epoch;
-	out->term = r->published.now.term;
-	out->leader = r->published.now.leader;
+	out->cluster_id = arena_strdup(arena, r->record.cluster_id);
+	out->epoch = r->record.epoch;
+	out->term = status_core(r)->now.term;
+	out->leader = status_core(r)->now.leader;
 	out->applied = r->status.applied;
-	out->commit = r->published.commit;
-	out->changing = r->published.changing;
-	out->voters = conf_voters(&r->published.conf);
+	out->commit = status_core(r)->commit;
+	out->changing = status_core(r)->changing;
+	out->voters = conf_voters(&status_core(r)->conf);
 	out->quorum = out->leader != 0;
-	out->members = arena_zalloc(arena, (r->n_members + 1) * sizeof *out->members);
-	for (size_t i = 0; i < r->n_members; i++) {
+	out->members = arena_zalloc(arena, (r->members->n + 1) * sizeof *out->members);
+	for (size_t i = 0; i < r->members->n; i++) {
 		struct replica_member *member = &out->members[out->n++];
 
-		copy_member(r, r->members[i], now_ms, arena, member);
+		copy_member(r, r->members->rows[i], now_ms, arena, member);
 		member->health_index = health_index(health, member->id);
 	}
 	pthread_mutex_unlock(&r->lock);

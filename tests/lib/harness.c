@@ -347,7 +347,7 @@ Pb__Outcome *harness_propose(struct harness *h, Pb__Command *command)
 	Pb__Outcome *out;
 
 	command->format = 1;
-	must(propose_blocking(h->server->replica, command, h->arena, &out, &err), &err);
+	must(propose(h->server->replica, command, INT64_MAX, h->arena, &out, &err), &err);
 	return out;
 }
 

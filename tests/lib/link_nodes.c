@@ -4,6 +4,7 @@
 #include "base/reason.h"
 #include "raft/consensus/codec.h"
 #include "raft/link/link_frame.h"
+#include "raft/link/link_inside.h"
 
 #include <arpa/inet.h>
 #include <fcntl.h>
@@ -221,7 +222,7 @@ void start(struct node *n)
 	options.key = n->key;
 	CHECK_CODE(link_open(&options, &n->links, &err), CODE_OK);
 	CHECK_CODE(link_listen(n->links, "127.0.0.1", n->port, &err), CODE_OK);
-	n->port = link_port(n->links);
+	n->port = listener_port(n->links->listener);
 	snprintf(n->address, sizeof n->address, "127.0.0.1:%d", n->port);
 	n->up_epoch = 0;
 	introduce(n);

@@ -13,7 +13,7 @@
 #include "lib/free_port.h"
 #include "raft/clocks.h"
 #include "raft/node.h"
-#include "raft/replica_inside.h"
+#include "raft/pipeline.h"
 #include "store/view.h"
 
 #include <arpa/inet.h>
@@ -262,10 +262,9 @@ static inline void stand_still(struct server *node, bool still)
 {
 	pthread_mutex_lock(&node->replica->lock);
 	if (still)
-		node->replica->holds++;
+		pipeline_hold(node->replica);
 	else
-		node->replica->holds--;
-	pthread_cond_signal(&node->replica->work);
+		pipeline_release(node->replica);
 	pthread_mutex_unlock(&node->replica->lock);
 }
 

@@ -60,7 +60,7 @@ static void client(struct node *nobody, void *arg, uint64_t number)
 	submission.entry = entry_new(0, 0, ENTRY_COMMAND, &now, sizeof(now));
 	list_init(&submission.link);
 	if (core_submit(leader->core, &one, 1, NULL) == CODE_OK)
-		core_withdraw(leader->core, &submission);
+		list_remove(&submission.link);
 	else
 		entry_unref(submission.entry);
 	node_turn(leader);

@@ -8,7 +8,7 @@
 #include "entry.pb-c.h"
 #include "lib/harness.h"
 #include "lib/test.h"
-#include "raft/replica_inside.h"
+#include "raft/clocks.c"
 #include "store/state.h"
 
 #include <openssl/sha.h>
@@ -220,12 +220,14 @@ TEST(v13_expired_by_one_clock_alone_is_not_expired)
 
 	CHECK_NUM(attest(h, "1")->code, CODE_OK);
 	caller.not_after_s = clock_wall_s() - 1;
-	atomic_store(&h->server->replica->median_base_ms, clock_wall_ms() - clock_boot_ms() - 10 * 1000); /* this one is ahead */
+	atomic_store(&h->server->replica->clocks->median_base_ms,
+		     clock_wall_ms() - clock_boot_ms() - 10 * 1000); /* this one is ahead */
 	CHECK_CODE(call(h, caller, "Entry.GetAuthorizedEntries", &err), CODE_OK);
 	caller.not_after_s = clock_wall_s() - 11;
 	denied(h, caller, "Entry.GetAuthorizedEntries", ENTRY "GetAuthorizedEntries", PB__PERMISSION_DENIED_DETAILS__REASON__AGENT_EXPIRED);
 	caller.not_after_s = clock_wall_s() + 5;
-	atomic_store(&h->server->replica->median_base_ms, clock_wall_ms() - clock_boot_ms() + 10 * 1000); /* this one is behind */
+	atomic_store(&h->server->replica->clocks->median_base_ms,
+		     clock_wall_ms() - clock_boot_ms() + 10 * 1000); /* this one is behind */
 	CHECK_CODE(call(h, caller, "Entry.GetAuthorizedEntries", &err), CODE_OK);
 	harness_close(h);
 }
@@ -578,11 +580,11 @@ TEST(v13_what_is_valid_by_the_clusters_time_gets_in)
 	set_bundle(h, "example.org", &root.cert, 1, false);
 	CHECK_CODE(verify(h, old.cert, NULL, NULL, &err), CODE_UNAUTHENTICATED);
 	CHECK_STR(err.text, "x509: certificate has expired");
-	atomic_store(&h->server->replica->median_base_ms, clock_wall_ms() - clock_boot_ms() - 150 * 1000);
+	atomic_store(&h->server->replica->clocks->median_base_ms, clock_wall_ms() - clock_boot_ms() - 150 * 1000);
 	CHECK_CODE(verify(h, old.cert, NULL, NULL, &err), CODE_OK);
 	CHECK_CODE(verify(h, young.cert, NULL, NULL, &err), CODE_UNAUTHENTICATED);
 	CHECK_STR(err.text, "x509: certificate is not yet valid");
-	atomic_store(&h->server->replica->median_base_ms, clock_wall_ms() - clock_boot_ms() + 150 * 1000);
+	atomic_store(&h->server->replica->clocks->median_base_ms, clock_wall_ms() - clock_boot_ms() + 150 * 1000);
 	CHECK_CODE(verify(h, young.cert, NULL, NULL, &err), CODE_OK);
 	done(&old);
 	done(&young);

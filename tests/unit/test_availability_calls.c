@@ -12,7 +12,7 @@
 #include "lib/members.h"
 #include "lib/pki.h"
 #include "lib/test.h"
-#include "raft/replica_inside.h"
+#include "raft/status.h"
 #include "svid.pb-c.h"
 
 #include <unistd.h>
@@ -457,7 +457,7 @@ TEST(a_node_refuses_as_soon_as_it_learns_of_its_removal)
 
 	harness_authorities(h);
 	CHECK_CODE(harness_call(h, harness_client(NULL, NULL), "Bundle.GetBundle", &bundle, NULL, &err), CODE_OK);
-	h->server->replica->removed = true;
+	status_mark_removed(h->server->replica);
 	CHECK_CODE(harness_call(h, harness_client(NULL, NULL), "Bundle.GetBundle", &bundle, NULL, &err),
 		   CODE_UNAVAILABLE);
 	CHECK_STR(err.text, "node 'n1' is out of service: it is no longer a member of the cluster");

@@ -3,6 +3,8 @@
  * reads, the leader's end and return. Removal ends a process, so it is tested from outside (tests/e2e). */
 #include "lib/trio.h"
 
+#include "raft/second_voter.h"
+
 TEST(three_nodes_hold_what_any_of_them_was_told)
 {
 	struct trio trio;
@@ -45,22 +47,68 @@ TEST(a_confirmed_read_waits_until_this_node_has_applied_it)
 	end_trio(&trio);
 }
 
+/* Sends method `n` to member 2, with a body that is not a protobuf message. */
+static void send_malformed(struct errand *errand)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	struct link_answer answer;
+	struct err err = { 0 };
+	enum code rc;
+
+	do
+		rc = link_ask(errand->replica->links, 2, (uint8_t)errand->n,
+			      (struct span){ (const uint8_t *)"\xff", 1 }, clock_mono_ms() + WAIT_MS, arena, &answer,
+			      &err);
+	while (answer.outcome != LINK_ANSWERED && task_sleep(20) == CODE_OK);
+	snprintf(errand->text, sizeof errand->text, "%s: %.100s", code_name(rc), err.text);
+	errand->code = CODE_OK;
+}
+
+TEST(a_peer_rpc_that_is_unknown_or_malformed_gets_an_error)
+{
+	static const struct {
+		int method;
+		const char *text;
+	} cases[] = {
+		{ 0, "Unimplemented: this version does not support peer request type 0" },
+		{ 20, "Unimplemented: this version does not support peer request type 20" },
+		{ 200, "Unimplemented: this version does not support peer request type 200" },
+		{ METHOD_COPY, "InvalidArgument: malformed request" },
+		{ METHOD_HOLDS, "InvalidArgument: malformed request" },
+		{ METHOD_REMOVE, "InvalidArgument: malformed request" },
+		{ METHOD_JOIN, "InvalidArgument: malformed join request" },
+		{ REPLICA_SIGN, "Unavailable: this node has not started yet" },
+	};
+	struct trio trio;
+
+	make_trio(&trio);
+	for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+		struct errand errand = { .replica = trio.nodes[0].replica, .fn = send_malformed, .n = cases[i].method };
+
+		run(&errand);
+		CHECK_STR(errand.text, cases[i].text);
+	}
+	end_trio(&trio);
+}
+
 TEST(an_answer_about_what_a_joiner_held_says_nothing_about_what_it_holds)
 {
-	const struct growth_copy none = { .here = false }, first = { .here = true, .attempt = 15 },
-				 second = { .here = true, .attempt = 17 };
+	const struct second_voter_snapshot none = { .here = false }, first = { .here = true, .attempt = 15 },
+					   second = { .here = true, .attempt = 17 };
 	Pb__SwitchAnswer no = PB__SWITCH_ANSWER__INIT, under_way = no, switched = no, grown = no;
 
 	under_way.under_way = switched.switched = grown.grown = true;
-	CHECK_NUM(growth_judge(none, none, &no), GROWTH_DISCARD);
-	CHECK_NUM(growth_judge(none, none, &grown), GROWTH_ELSEWHERE);
-	CHECK_NUM(growth_judge(none, none, &switched), GROWTH_DISCARD); /* with a copy that is not here any more */
-	CHECK_NUM(growth_judge(first, first, &under_way), GROWTH_GO_ON);
-	CHECK_NUM(growth_judge(first, first, &switched), GROWTH_SWITCHED);
-	CHECK_NUM(growth_judge(first, first, &no), GROWTH_DISCARD);
-	CHECK_NUM(growth_judge(none, first, &no), GROWTH_GO_ON); /* asked before it came: that copy may be what both stand on by now */
-	CHECK_NUM(growth_judge(first, second, &no), GROWTH_GO_ON);
-	CHECK_NUM(growth_judge(first, second, &switched), GROWTH_GO_ON);
+	CHECK_NUM(second_voter_decide(none, none, &no), SECOND_VOTER_DISCARD);
+	CHECK_NUM(second_voter_decide(none, none, &grown), SECOND_VOTER_TAKEN);
+	CHECK_NUM(second_voter_decide(none, none, &switched),
+		  SECOND_VOTER_DISCARD); /* with a copy that is not here any more */
+	CHECK_NUM(second_voter_decide(first, first, &under_way), SECOND_VOTER_WAIT);
+	CHECK_NUM(second_voter_decide(first, first, &switched), SECOND_VOTER_SWITCHED);
+	CHECK_NUM(second_voter_decide(first, first, &no), SECOND_VOTER_DISCARD);
+	CHECK_NUM(second_voter_decide(none, first, &no),
+		  SECOND_VOTER_WAIT); /* asked before it came: that copy may be what both stand on by now */
+	CHECK_NUM(second_voter_decide(first, second, &no), SECOND_VOTER_WAIT);
+	CHECK_NUM(second_voter_decide(first, second, &switched), SECOND_VOTER_WAIT);
 }
 
 /* A start that fails ends cleanly, and says why. */

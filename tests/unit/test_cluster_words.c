@@ -3,6 +3,9 @@
  * clock is right. */
 #include "lib/trio.h"
 
+#include "raft/admission.h"
+#include "raft/clocks.c"
+
 static uint64_t newest(struct trio *trio)
 {
 	uint64_t index = 0;
@@ -101,7 +104,7 @@ TEST(v12_a_kind_that_a_member_does_not_know_is_not_proposed)
 	struct err err = { 0 };
 	struct trio trio;
 	struct replica *r;
-	const struct census_words *words;
+	const struct member_report *words;
 
 	CHECK_NUM(command_feature(first.kind_case), FEATURE_FIRST);
 	CHECK_NUM(command_feature(PB__COMMAND__KIND_JOIN_REDEEM), FEATURE_FIRST);
@@ -111,20 +114,20 @@ TEST(v12_a_kind_that_a_member_does_not_know_is_not_proposed)
 		replica_set_ports(trio.nodes[i].replica, true);
 	await_census(&trio.nodes[0], NODES);
 	r = trio.nodes[0].replica;
-	CHECK_CODE(replica_may_change(r, &later, &err), CODE_OK);
-	CHECK_NUM(gate_required(r), FEATURE_SECOND | FEATURE_THIRD);
+	CHECK_CODE(admission_check(r, &later, &err), CODE_OK);
+	CHECK_NUM(admission_required_features(r), FEATURE_SECOND | FEATURE_THIRD);
 	stop(&trio.nodes[2]);
 	pthread_mutex_lock(&r->lock);
-	words = census_of(r, 3);
+	words = member_reports_get(r, 3);
 	CHECK(words != NULL);
-	((struct census_words *)words)->features = 0; /* as a member of the first version says */
+	((struct member_report *)words)->features = 0; /* as a member of the first version says */
 	pthread_mutex_unlock(&r->lock);
-	CHECK_CODE(replica_may_change(r, &later, &err), CODE_UNAVAILABLE);
+	CHECK_CODE(admission_check(r, &later, &err), CODE_UNAVAILABLE);
 	CHECK(strstr(err.text, "member 'n3' (version " VERSION ") does not support this change") != NULL);
-	CHECK_CODE(replica_may_change(r, &first, &err), CODE_OK);
+	CHECK_CODE(admission_check(r, &first, &err), CODE_OK);
 	start(&trio.nodes[2]);
 	started(&trio.nodes[2]);
-	for (int64_t end_ms = clock_mono_ms() + WAIT_MS; replica_may_change(r, &later, &err) != CODE_OK; usleep(20000))
+	for (int64_t end_ms = clock_mono_ms() + WAIT_MS; admission_check(r, &later, &err) != CODE_OK; usleep(20000))
 		CHECK(clock_mono_ms() < end_ms);
 	end_trio(&trio);
 }
@@ -140,13 +143,13 @@ TEST(v13_nothing_is_pruned_while_time_is_doubtful)
 	CHECK_CODE(replica_may_prune(node.replica, &err), CODE_OK);
 	pthread_mutex_lock(&node.replica->lock);
 	clocks_applied(node.replica, 60 * 1000, 0);
-	CHECK_NUM(node.replica->stepped_ms, 0); /* it stood still */
+	CHECK_NUM(node.replica->clocks->stepped_ms, 0); /* it stood still */
 	clocks_applied(node.replica, 60 * 1000 + 1, 0);
 	pthread_mutex_unlock(&node.replica->lock);
 	CHECK_CODE(replica_may_prune(node.replica, &err), CODE_FAILED_PRECONDITION);
 	CHECK(strstr(err.text, "the cluster time was set back") != NULL);
 	pthread_mutex_lock(&node.replica->lock);
-	node.replica->stepped_ms -= CLOCK_STEP_MS;
+	node.replica->clocks->stepped_ms -= CLOCK_STEP_MS;
 	pthread_mutex_unlock(&node.replica->lock);
 	CHECK_CODE(replica_may_prune(node.replica, &err), CODE_OK);
 	stop(&node);

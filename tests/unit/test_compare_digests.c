@@ -6,11 +6,11 @@
 
 #include <string.h>
 
-static struct census_mark own[JUDGE_HISTORY];
+static struct digest_mark own[JUDGE_HISTORY];
 
-static struct census_mark mark(uint64_t index, int sum)
+static struct digest_mark mark(uint64_t index, int sum)
 {
-	struct census_mark m = { .index = index };
+	struct digest_mark m = { .index = index };
 
 	memset(m.sum, sum, sizeof m.sum);
 	return m;
@@ -30,7 +30,7 @@ struct said {
 
 static struct judge_result ask(unsigned voters, const struct said *said, size_t n)
 {
-	struct census_mark marks[8];
+	struct digest_mark marks[8];
 	struct judge_other others[8];
 
 	for (size_t i = 0; i < n; i++) {
@@ -82,7 +82,7 @@ TEST(v15_a_later_difference_outweighs_an_earlier_agreement)
 
 TEST(v15_a_signer_is_judged_by_the_voters)
 {
-	struct census_mark marks[] = { mark(100, 8), mark(100, 8) };
+	struct digest_mark marks[] = { mark(100, 8), mark(100, 8) };
 	const struct judge_other others[] = { { true, &marks[0], 1 }, { true, &marks[1], 1 } };
 
 	memset(own, 0, sizeof own);
@@ -96,7 +96,7 @@ TEST(v15_a_signer_is_judged_by_the_voters)
 /* What two nodes tell has an index in common unless one is far ahead. */
 TEST(v15_what_is_told_has_something_in_common)
 {
-	struct census_mark told[JUDGE_MARKS], *last = NULL;
+	struct digest_mark told[JUDGE_MARKS], *last = NULL;
 	unsigned n;
 
 	memset(own, 0, sizeof own);

@@ -304,7 +304,6 @@ TEST(an_installed_copy_counts_from_then_on)
 
 	put_file(arena, dir, "state.db", "zero");
 	CHECK_CODE(generations_open(dir, NODE, &g, &err), CODE_OK);
-	CHECK_NUM(generations_number(g), 0);
 	old = arena_strdup(arena, generations_path(g));
 	CHECK_STR(old, arena_printf(arena, "%s/state.db", dir));
 	put_file(arena, dir, "state.in.copy.tmp", "forty");
@@ -315,7 +314,7 @@ TEST(an_installed_copy_counts_from_then_on)
 	CHECK_STR(get_file(arena, old), "zero");            /* for those who read it */
 	put_file(arena, dir, "state.x.copy.tmp", "thirty"); /* a restore: numbers rise all the same */
 	generations_install(g, generations_temporary(g, "x", arena), 30);
-	CHECK_NUM(generations_number(g), 41);
+	CHECK_STR(generations_path(g), arena_printf(arena, "%s/state.41.db", dir));
 	generations_close(g);
 	CHECK_CODE(generations_open(dir, NODE, &g, &err), CODE_OK);
 	CHECK_STR(get_file(arena, generations_path(g)), "thirty");

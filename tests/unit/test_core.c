@@ -363,7 +363,7 @@ TEST(a_lost_leader_leaves_submissions_in_doubt)
 	receive(2, &in);
 	store_all();
 	CHECK_NUM(box.fates[CORE_LOST], 1); /* 3 is another entry now, 4 not decided yet */
-	core_withdraw(box.core, &submissions[1]);
+	list_remove(&submissions[1].link);
 	CHECK_CODE(submit(1), CODE_UNAVAILABLE);
 	core_free(box.core);
 }
@@ -449,7 +449,7 @@ TEST(long_logs_go_in_pieces) /* R17 */
 		used = 0; /* nobody looks at these again */
 		CHECK_CODE(submit(20), CODE_OK);
 		for (unsigned j = 0; j < 20; j++)
-			core_withdraw(box.core, &submissions[j]);
+			list_remove(&submissions[j].link);
 	}
 	tick(60);
 	for (unsigned i = 0; i < box.n_sent; i++)

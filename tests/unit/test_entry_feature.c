@@ -3,7 +3,9 @@
 #include "lib/trio.h"
 
 #include "proto/entry_fields.h"
-#include "raft/proposal.h"
+#include "raft/admission.h"
+#include "raft/member_reports.h"
+#include "raft/member_table.h"
 
 enum { HINT = 14, HINT_FEATURE = 1 << 20, DNS_FEATURE = 1 << 21 };
 
@@ -40,15 +42,15 @@ TEST(a_command_needs_the_features_of_the_fields_that_it_sets)
 /* Makes the member's last report look like that of a version without the feature. */
 static void withdraw_feature(struct replica *r, uint64_t member, uint64_t feature)
 {
-	struct census_words *report;
+	struct member_report *report;
 
 	pthread_mutex_lock(&r->lock);
-	report = (struct census_words *)census_of(r, member);
+	report = (struct member_report *)member_reports_get(r, member);
 	if (report != NULL)
 		report->features &= ~feature;
-	for (size_t i = 0; i < r->n_members; i++)
-		if (r->members[i]->id == member)
-			r->members[i]->features &= ~feature;
+	for (size_t i = 0; i < r->members->n; i++)
+		if (r->members->rows[i]->id == member)
+			r->members->rows[i]->features &= ~feature;
 	pthread_mutex_unlock(&r->lock);
 }
 
@@ -64,10 +66,10 @@ TEST(v12_a_field_that_a_member_does_not_know_is_not_proposed)
 	make_trio(&trio);
 	r = trio.nodes[0].replica;
 	entry.hint = "h";
-	CHECK_CODE(replica_may_change(r, &create, &err), CODE_OK);
+	CHECK_CODE(admission_check(r, &create, &err), CODE_OK);
 	stop(&trio.nodes[2]);
 	/* A report that was already in flight can restore the bit. */
-	for (int64_t end_ms = clock_mono_ms() + WAIT_MS; replica_may_change(r, &create, &err) == CODE_OK;) {
+	for (int64_t end_ms = clock_mono_ms() + WAIT_MS; admission_check(r, &create, &err) == CODE_OK;) {
 		CHECK(clock_mono_ms() < end_ms);
 		withdraw_feature(r, 3, HINT_FEATURE);
 	}
@@ -76,6 +78,6 @@ TEST(v12_a_field_that_a_member_does_not_know_is_not_proposed)
 	entry.hint = "";
 	entry.dns_names = &entry.hint;
 	entry.n_dns_names = 1;
-	CHECK_CODE(replica_may_change(r, &create, &err), CODE_OK);
+	CHECK_CODE(admission_check(r, &create, &err), CODE_OK);
 	end_trio(&trio);
 }

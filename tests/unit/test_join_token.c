@@ -58,11 +58,11 @@ TEST(the_hash_is_that_of_the_secret_alone)
 
 	join_token_hash(a.secret, hash_a);
 	join_token_hash(b.secret, hash_b);
-	CHECK(!join_hash_equal(hash_a, hash_b));
+	CHECK(memcmp(hash_a, hash_b, 32) != 0);
 	join_token_hash(a.secret, hash_b);
-	CHECK(join_hash_equal(hash_a, hash_b));
+	CHECK(memcmp(hash_a, hash_b, 32) == 0);
 	SHA256(a.secret, sizeof a.secret, plain);
-	CHECK(!join_hash_equal(hash_a, plain));
+	CHECK(memcmp(hash_a, plain, 32) != 0);
 }
 
 TEST(what_is_no_token_is_told_so)

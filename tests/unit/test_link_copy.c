@@ -5,6 +5,7 @@
 
 #include <fcntl.h>
 #include <openssl/sha.h>
+#include <sys/stat.h>
 
 /* --- copies --- */
 
@@ -39,7 +40,7 @@ static uint8_t *make_file(size_t len, int *fd)
 	return bytes;
 }
 
-static struct link_copy_out *send_copy(struct node *a, int fd, uint64_t len, uint64_t rate, struct sending *s)
+static void send_copy(struct node *a, int fd, uint64_t len, uint64_t rate, struct sending *s)
 {
 	struct link_copy copy = {
 		.fd = fd,
@@ -51,7 +52,7 @@ static struct link_copy_out *send_copy(struct node *a, int fd, uint64_t len, uin
 	};
 
 	*s = (struct sending){ 0 };
-	return link_copy_send(a->links, 2, &copy);
+	link_copy_send(a->links, 2, &copy);
 }
 
 TEST(a_copy_of_50_mb_arrives_whole)
@@ -132,31 +133,22 @@ TEST(a_copy_keeps_to_its_rate)
 TEST(an_interrupted_copy_is_worthless_on_both_sides)
 {
 	struct node *a, *b;
-	struct link_copy_out *copy;
+	struct stat received;
 	struct sending s;
 	int fd;
 
 	two_up(&a, &b);
 	free(make_file(20 << 20, &fd));
-	copy = send_copy(a, fd, 20 << 20, 8 << 20, &s);
-	UNTIL(link_copy_sent(copy) > 2 << 20);
+	send_copy(a, fd, 20 << 20, 8 << 20, &s);
+	UNTIL(stat(b->copy_path, &received) == 0 && received.st_size > 2 << 20);
 	cut_connections(b->port);
 	UNTIL(s.done && b->copies_ended == 1);
 	CHECK_NUM(s.code, CODE_UNAVAILABLE);
 	CHECK_NUM(b->copy_code, CODE_UNAVAILABLE);
 
-	free(make_file(20 << 20, &fd));
-	copy = send_copy(a, fd, 20 << 20, 8 << 20, &s);
-	UNTIL(b->copies_begun == 2);
-	link_copy_cancel(copy);
-	CHECK(s.done);
-	CHECK_NUM(s.code, CODE_CANCELLED);
-	UNTIL(b->copies_ended == 2);
-	CHECK_NUM(b->copy_code, CODE_UNAVAILABLE);
-
 	free(make_file(1 << 20, &fd));
 	send_copy(a, fd, 2 << 20, 0, &s); /* shorter than it is said to be */
-	UNTIL(s.done && b->copies_ended == 3);
+	UNTIL(s.done && b->copies_ended == 2);
 	CHECK_NUM(s.code, CODE_INTERNAL);
 	CHECK_STR(s.why, "the snapshot to send is shorter than expected");
 	CHECK_NUM(b->copy_code, CODE_UNAVAILABLE);

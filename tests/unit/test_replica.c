@@ -7,9 +7,9 @@
 #include "base/file.h"
 #include "base/limits.h"
 #include "base/task.h"
-#include "raft/proposal.h"
-#include "raft/replica.h"
-#include "raft/replica_inside.h"
+#include "raft/batches.h"
+#include "raft/checkpoints.c"
+#include "raft/member_reports.h"
 #include "store/view.h"
 
 #include <glob.h>
@@ -115,11 +115,11 @@ TEST(thread_proposes_and_reads_its_write)
 
 	begin(&f);
 	make_entry(&command, 1, arena);
-	CHECK_CODE(propose_blocking(f.replica, &command, arena, &out, &err), CODE_OK);
+	CHECK_CODE(propose(f.replica, &command, INT64_MAX, arena, &out, &err), CODE_OK);
 	CHECK_NUM(out->code, CODE_OK);
 	CHECK_STR(out->entry->id, "id-1");
 	CHECK_NUM(count(&f), 1);
-	CHECK_CODE(propose_blocking(f.replica, &command, arena, &out, &err), CODE_OK);
+	CHECK_CODE(propose(f.replica, &command, INT64_MAX, arena, &out, &err), CODE_OK);
 	CHECK_NUM(out->code, CODE_ALREADY_EXISTS); /* a refusal is an outcome */
 	replica_status(f.replica, &status);
 	CHECK_NUM(status.applied, 3); /* the first entry is the configuration */
@@ -136,10 +136,10 @@ TEST(command_of_another_version_does_not_get_in)
 	Pb__Outcome *out;
 
 	begin(&f);
-	CHECK_CODE(propose_blocking(f.replica, &command, arena, &out, &err), CODE_UNIMPLEMENTED);
+	CHECK_CODE(propose(f.replica, &command, INT64_MAX, arena, &out, &err), CODE_UNIMPLEMENTED);
 	make_entry(&command, 1, arena);
 	command.format = 2;
-	CHECK_CODE(propose_blocking(f.replica, &command, arena, &out, &err), CODE_UNIMPLEMENTED);
+	CHECK_CODE(propose(f.replica, &command, INT64_MAX, arena, &out, &err), CODE_UNIMPLEMENTED);
 	CHECK_STR(err.text, "the command has format 2, but this version supports only format 1");
 	replica_stop(f.replica);
 }
@@ -230,17 +230,17 @@ TEST(a_disk_that_is_nearly_full_refuses_writes)
 	fault_number_set("log.room", 128); /* one segment: enough */
 	begin(&f);
 	make_entry(&command, n, arena);
-	CHECK_CODE(propose_blocking(f.replica, &command, arena, &out, &err), CODE_OK);
+	CHECK_CODE(propose(f.replica, &command, INT64_MAX, arena, &out, &err), CODE_OK);
 	fault_number_set("log.room", 127);
 	do { /* it looks ten times a second */
 		CHECK(clock_mono_ms() < end_ms);
 		make_entry(&command, ++n, arena);
-	} while (propose_blocking(f.replica, &command, arena, &out, &err) == CODE_OK);
+	} while (propose(f.replica, &command, INT64_MAX, arena, &out, &err) == CODE_OK);
 	CHECK_CODE(err.code, CODE_UNAVAILABLE);
 	CHECK_STR(err.text, "a majority of the voters have no disk space for the Raft log: nothing was changed");
 	CHECK_NUM(count(&f), n);
 	fault_number_set("log.room", 65535);
-	while (propose_blocking(f.replica, &command, arena, &out, &err) != CODE_OK)
+	while (propose(f.replica, &command, INT64_MAX, arena, &out, &err) != CODE_OK)
 		CHECK(clock_mono_ms() < end_ms);
 	CHECK_NUM(count(&f), n + 1);
 	replica_stop(f.replica);
@@ -326,11 +326,11 @@ TEST(changes_that_wait_have_a_limit)
 
 	begin(&f);
 	buf_append(&large->commands, bytes, LIMIT_QUEUE_BYTES + 1);
-	CHECK_CODE(replica_enqueue(f.replica, large, &err), CODE_UNAVAILABLE);
+	CHECK_CODE(batches_enqueue(f.replica, large, &err), CODE_UNAVAILABLE);
 	CHECK_STR(err.text, "too many changes are queued (0 bytes): nothing was changed");
 	proposal_unref(large);
 	make_entry(&command, 1, arena);
-	CHECK_CODE(propose_blocking(f.replica, &command, arena, &out, &err), CODE_OK);
+	CHECK_CODE(propose(f.replica, &command, INT64_MAX, arena, &out, &err), CODE_OK);
 	replica_stop(f.replica);
 	CHECK_NUM(count(&f), 1);
 }
@@ -416,11 +416,11 @@ TEST(failed_write_ends_the_process)
 		if (replica_start(&(struct replica_options){ f.path, "example.org" }, &f.replica, &err) != CODE_OK)
 			_exit(10);
 		make_entry(&command, 1, arena);
-		if (propose_blocking(f.replica, &command, arena, &out, &err) != CODE_OK)
+		if (propose(f.replica, &command, INT64_MAX, arena, &out, &err) != CODE_OK)
 			_exit(11);
 		fault_arm("store.commit", 1);
 		make_entry(&command, 2, arena);
-		propose_blocking(f.replica, &command, arena, &out, &err);
+		propose(f.replica, &command, INT64_MAX, arena, &out, &err);
 		_exit(12); /* it must not come back */
 	}
 	CHECK(waitpid(child, &status, 0) == child);
@@ -442,7 +442,7 @@ static void propose_one(struct fixture *f, int n)
 	Pb__Outcome *out;
 
 	make_entry(&command, n, arena);
-	CHECK_CODE(propose_blocking(f->replica, &command, arena, &out, &err), CODE_OK);
+	CHECK_CODE(propose(f->replica, &command, INT64_MAX, arena, &out, &err), CODE_OK);
 	CHECK_NUM(out->code, CODE_OK);
 }
 
@@ -488,7 +488,7 @@ TEST(what_the_log_holds_is_carried_out_by_the_next_start)
 				_exit(10);
 			make_entry(&command, 1, arena);
 			fault_arm(points[p], 1);
-			propose_blocking(f.replica, &command, arena, &out, &err);
+			propose(f.replica, &command, INT64_MAX, arena, &out, &err);
 			_exit(12);
 		}
 		CHECK(waitpid(child, &status, 0) == child);
@@ -527,8 +527,8 @@ static uint64_t durable_index(struct replica *r)
 		uint64_t index;
 
 		pthread_mutex_lock(&r->lock);
-		busy = r->checkpoint_due || r->checkpointing;
-		index = r->durable.index;
+		busy = r->checkpoints->due || r->checkpoints->running;
+		index = r->checkpoints->durable.index;
 		pthread_mutex_unlock(&r->lock);
 		if (!busy)
 			return index;
@@ -594,8 +594,10 @@ TEST(v11_the_log_is_cut_no_further_than_the_state_is_on_the_disk)
 static void hold_applying(struct replica *r, bool hold)
 {
 	pthread_mutex_lock(&r->lock);
-	r->holds += hold ? 1 : -1u;
-	pthread_cond_broadcast(&r->work);
+	if (hold)
+		pipeline_hold(r);
+	else
+		pipeline_release(r);
 	pthread_mutex_unlock(&r->lock);
 }
 
@@ -604,7 +606,7 @@ static bool has_queued(struct replica *r, size_t n)
 	bool has;
 
 	pthread_mutex_lock(&r->lock);
-	has = r->queue_n >= n;
+	has = pipeline_backlog(r) >= n;
 	pthread_mutex_unlock(&r->lock);
 	return has;
 }
@@ -653,7 +655,8 @@ TEST(v11_entries_that_queue_share_a_transaction_and_keep_their_digests)
 	CHECK_NUM(after.applied - before.applied, N);
 	CHECK_NUM(count(&f), N + 1);
 	for (uint64_t index = before.applied; index < after.applied; index++) {
-		const struct census_mark *one = judge_at(census_history(f.replica), index), *next = judge_at(census_history(f.replica), index + 1);
+		const struct digest_mark *one = judge_at(member_reports_digests(f.replica), index),
+					 *next = judge_at(member_reports_digests(f.replica), index + 1);
 
 		CHECK(one != NULL && next != NULL && memcmp(one->sum, next->sum, sizeof one->sum) != 0);
 	}
@@ -677,7 +680,7 @@ static void late_delivered(struct message *message)
 {
 	struct late *late = LIST_ITEM(message, struct late, last);
 
-	replica_tick(late->replica);
+	raft_loop_tick(late->replica);
 	late->sleep_ms = uv_backend_timeout(loop_uv(loop_self()));
 	uv_close((uv_handle_t *)&late->prepare, late_closed);
 }

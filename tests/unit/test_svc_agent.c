@@ -144,7 +144,8 @@ static void rival_comes(void *arg)
 	in.svid = &svid;
 	command.kind_case = PB__COMMAND__KIND_AGENT_ATTEST;
 	command.agent_attest = &in;
-	rival->came = propose_blocking(rival->h->server->replica, &command, arena, &outcome, NULL) == CODE_OK && outcome->code == CODE_OK;
+	rival->came = propose(rival->h->server->replica, &command, INT64_MAX, arena, &outcome, NULL) == CODE_OK &&
+		      outcome->code == CODE_OK;
 	rival->h->api->crowded_until_ms = 0;
 }
 

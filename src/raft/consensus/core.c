@@ -663,12 +663,6 @@ unsigned core_uncommitted(const struct core *core)
 	return n;
 }
 
-void core_withdraw(struct core *core, struct core_submission *submission)
-{
-	(void)core;
-	list_remove(&submission->link);
-}
-
 /* -- status ------------------------------------------------------------------------------------------------------ */
 
 static void peer_status(const struct core *core, const struct core_peer *peer, struct core_peer_status *out)

@@ -21,7 +21,7 @@
  * others. What they are lent they may keep only by taking references. */
 struct core;
 
-/* What became of a submission. Told once, unless it is withdrawn or the core is freed first. */
+/* What became of a submission. Reported once, unless the core is freed first. */
 enum core_fate {
 	CORE_COMMITTED, /* at its index and term; core_io.apply hands it on right after */
 	CORE_LOST,      /* for sure: another entry is committed at its index */
@@ -172,8 +172,6 @@ enum code core_submit(struct core *core, struct core_submission *const *submissi
 /* Leader: how many of this term's submissions wait for a majority. One that is committed does not count, even if its
  * fate still waits for this node's disk (R4). */
 unsigned core_uncommitted(const struct core *core);
-/* No fate is told any more (nobody waits); the entry may still be committed. */
-void core_withdraw(struct core *core, struct core_submission *submission);
 
 /* A read that sees all that was acknowledged before it began: done(OK, index) when the leader is confirmed, and the
  * reader then waits until his state holds `index`. Else UNAVAILABLE: try again. done may come within core_flush, never

@@ -8,7 +8,6 @@
 #include "link.pb-c.h"
 #include "store/codec.h"
 
-#include <openssl/crypto.h>
 #include <openssl/sha.h>
 
 #include <assert.h>
@@ -37,11 +36,6 @@ void join_token_hash(const uint8_t secret[JOIN_SECRET_LEN], uint8_t out[32])
 	memcpy(words + sizeof label, secret, JOIN_SECRET_LEN);
 	SHA256(words, sizeof words, out);
 	OPENSSL_cleanse(words, sizeof words);
-}
-
-bool join_hash_equal(const uint8_t a[32], const uint8_t b[32])
-{
-	return CRYPTO_memcmp(a, b, 32) == 0;
 }
 
 /* --- writing --- */

@@ -33,9 +33,8 @@ struct join_token {
 
 /* A fresh secret; the rest is the caller's. */
 void join_token_secret(struct join_token *token);
-/* What the cluster keeps: SHA-256 of the secret under a label of its own. Compare with join_hash_equal. */
+/* What the cluster keeps: SHA-256 of the secret under a label of its own. */
 void join_token_hash(const uint8_t secret[JOIN_SECRET_LEN], uint8_t out[32]);
-bool join_hash_equal(const uint8_t a[32], const uint8_t b[32]); /* in constant time */
 
 /* Appends the text. The caller's fields are within the bounds above (asserted). */
 void join_token_encode(const struct join_token *token, struct buf *out);

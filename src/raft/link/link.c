@@ -383,17 +383,6 @@ enum code link_listen(struct links *links, const char *address, int port, struct
 	return CODE_OK;
 }
 
-int link_port(const struct links *links)
-{
-	return links->listener != NULL ? listener_port(links->listener) : 0;
-}
-
-void link_listen_stop(struct links *links)
-{
-	listener_close(links->listener);
-	links->listener = NULL;
-}
-
 static void tick_closed(uv_handle_t *handle)
 {
 	links_unref(handle->data);
@@ -404,7 +393,7 @@ void link_close(struct links *links)
 	if (links == NULL || links->closed)
 		return;
 	links->closed = true;
-	link_listen_stop(links);
+	listener_close(TAKE(links->listener));
 	wire_copy_close(links);
 	while (!list_empty(&links->wires))
 		wire_end(LIST_ITEM(links->wires.next, struct wire, link), LINK_DOWN_CLOSED, false,

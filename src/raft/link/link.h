@@ -167,8 +167,6 @@ OWNABLE_STRUCT(links, link_close)
 
 /* The peer listener; the errors are those of listener_tcp. Port 0: any. */
 enum code link_listen(struct links *links, const char *address, int port, struct err *err);
-int link_port(const struct links *links);
-void link_listen_stop(struct links *links); /* no new connections are accepted */
 
 void link_set_self(struct links *links,
 		   const struct link_self *self);             /* with another cluster or epoch: all is redialled */
@@ -248,7 +246,6 @@ enum code link_greet(struct links *links, const struct link_self *self, const ch
 
 /* --- copies of the state --- */
 
-struct link_copy_out;
 struct link_copy {
 	int fd; /* open for reading, from its present beginning on (pread from 0); the link's, closed at the end */
 	uint64_t length;
@@ -259,10 +256,8 @@ struct link_copy {
 	void (*done)(void *ctx, enum code code, const char *why, const uint8_t sha256[32]);
 	void *ctx;
 };
-/* On a connection of its own. The handle is good until `done`. */
-struct link_copy_out *link_copy_send(struct links *links, uint64_t member, const struct link_copy *copy);
-void link_copy_cancel(struct link_copy_out *copy);         /* `done` comes with CANCELLED, before this returns */
-uint64_t link_copy_sent(const struct link_copy_out *copy); /* bytes so far */
+/* On a connection of its own. */
+void link_copy_send(struct links *links, uint64_t member, const struct link_copy *copy);
 
 /* --- looking --- */
 

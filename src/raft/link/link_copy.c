@@ -237,7 +237,7 @@ static void take_done(struct wire *wire, const struct link_frame *frame)
 	out_finish(copy, code, text);
 }
 
-struct link_copy_out *link_copy_send(struct links *links, uint64_t member, const struct link_copy *options)
+void link_copy_send(struct links *links, uint64_t member, const struct link_copy *options)
 {
 	struct link_copy_out *copy = xcalloc(1, sizeof *copy);
 	struct peer *peer = links->closed ? NULL : links_peer(links, member);
@@ -252,23 +252,12 @@ struct link_copy_out *link_copy_send(struct links *links, uint64_t member, const
 	list_push(&links->copies, &copy->link);
 	if (peer == NULL || peer->removed) {
 		out_fail(copy, CODE_UNAVAILABLE, links->closed ? "this node is stopping" : "the peer is not a member");
-		return copy;
+		return;
 	}
 	copy->wire = wire_new(links, LINK_KIND_COPY, true);
 	copy->wire->peer = peer;
 	copy->wire->sender = copy;
 	wire_dial(copy->wire, peer->address, links->handshake_ms);
-	return copy;
-}
-
-void link_copy_cancel(struct link_copy_out *copy)
-{
-	out_finish(copy, CODE_CANCELLED, "canceled");
-}
-
-uint64_t link_copy_sent(const struct link_copy_out *copy)
-{
-	return copy->sent;
 }
 
 static void send_head(struct link_copy_out *copy)

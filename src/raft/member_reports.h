@@ -1,0 +1,47 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef RAFT_MEMBER_REPORTS_H
+#define RAFT_MEMBER_REPORTS_H
+
+#include "raft/compare_digests.h"
+#include "raft/health_samples.h"
+#include "raft/peer_rpc.h"
+
+/* Another member's last report, and this node's measurements of that member. */
+struct member_report {
+	uint64_t id;
+	int64_t heard_ms; /* clock_mono_ms of the last report; 0: none since this node started */
+	bool dead;        /* its process has exited, and it has not reported since */
+	bool connected;   /* it has reported on the current connection */
+	uint64_t applied, commit, term, features, disk_free_mb;
+	int64_t clock_ahead_ms, uncertain_ms;
+	int64_t wall_base_ms; /* its wall clock when this node's clock_boot_ms was 0 */
+	bool holds_ports, journal_pending;
+	struct replica_signing x509, jwt;
+	struct digest_mark marks[JUDGE_MARKS];
+	unsigned n_marks;
+	int64_t election_timeout_ms;
+	int64_t led_ms; /* when it last followed the same leader as this node */
+	struct samples rtt;
+	struct loss_window loss;
+	struct health_report health;
+};
+
+void member_reports_init(struct replica *replica);
+void member_reports_start(struct replica *replica); /* starts polling; the core must be running */
+void member_reports_request(struct replica *replica, uint64_t member);
+/* Records the response to a METHOD_ABOUT call, if the call has succeeded. */
+void member_reports_receive(struct replica *replica, const struct peer_call *call, const struct link_answer *answer);
+void member_reports_mark_disconnected(struct replica *replica, uint64_t member);
+void member_reports_mark_dead(struct replica *replica, uint64_t member);
+enum code member_reports_handle(struct replica *replica, struct peer_rpc *rpc, struct err *err); /* METHOD_ABOUT */
+
+/* On the Raft loop, or under the lock. NULL: nothing is known about the member. */
+const struct member_report *member_reports_get(const struct replica *replica, uint64_t member);
+
+/* From any thread, under the lock: */
+bool member_reports_holds_ports(const struct replica *replica); /* this node */
+void member_reports_note_digest(struct replica *replica);       /* records the digest at the applied index */
+void member_reports_clear_digests(struct replica *replica);     /* the state was replaced */
+const struct digest_mark *member_reports_digests(const struct replica *replica); /* JUDGE_HISTORY of them */
+
+#endif
