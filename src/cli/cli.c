@@ -5,13 +5,13 @@
 #include "base/clock.h"
 #include "base/gotext.h"
 #include "base/limits.h"
+#include "cli/client.h"
 #include "cli/input.h"
 #include "cli/interrupt.h"
 #include "cli/print.h"
 #include "cli/print_json.h"
 #include "cli/reach.h"
 #include "cli/terminal.h"
-#include "client/client.h"
 #include "grpc/metadata.h"
 
 #include <errno.h>

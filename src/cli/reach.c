@@ -7,8 +7,8 @@
 #include "bundle/pem.h"
 #include "ca/x509.h"
 #include "cli/cli.h"
-#include "client/workload.h"
 #include "grpc/metadata.h"
+#include "grpc/workload.h"
 
 #include <errno.h>
 #include <openssl/err.h>
@@ -96,6 +96,43 @@ static enum code read_key(const char *path, struct arena *arena, EVP_PKEY **out,
 	return CODE_OK;
 }
 
+struct svid_request {
+	int64_t timeout_ms;
+	struct arena *arena;
+	Pb__WorkloadX509SVIDResponse *response;
+};
+
+static enum code request_svids(struct channel *channel, void *arg, struct err *err)
+{
+	struct svid_request *request = arg;
+	OWN_STRUCT(channel_stream) stream = workload_watch(channel, clock_mono_ms() + request->timeout_ms);
+
+	TRY(channel_stream_recv(stream, &pb__workload_x509_svidresponse__descriptor, request->arena, &request->response,
+				err));
+	if (request->response == NULL || request->response->n_svids == 0)
+		return err_set(err, CODE_UNAVAILABLE, "the agent returned no X509-SVID for this process");
+	return CODE_OK;
+}
+
+/* Fetches the first X509-SVID that the agent has for this process. */
+static enum code fetch_svid(struct reach *reach, const char *socket, struct arena *arena, struct err *err)
+{
+	const struct client_options options = { .unix_path = socket, .connect_timeout_ms = reach->timeout_ms };
+	struct svid_request request = { reach->timeout_ms, arena, NULL };
+	OWN_STRUCT(client) client = NULL;
+	enum code rc;
+
+	if (client_open(&options, &client, err) != CODE_OK ||
+	    client_run(client, request_svids, &request, err) != CODE_OK)
+		return err_wrap(err, err->code, "cannot fetch an X509-SVID from the Workload API at \"%s\"", socket);
+	rc = workload_svid(request.response->svids[0], NULL, &reach->svid, err);
+	workload_wipe(request.response);
+	if (rc != CODE_OK)
+		return err_wrap(err, rc, "cannot use the X509-SVID '%s' from the Workload API at \"%s\"",
+				request.response->svids[0]->spiffe_id, socket);
+	return CODE_OK;
+}
+
 /* From an agent, as any workload gets it. */
 static enum code fetch_identity(struct reach *reach, const struct cli_flags *flags, struct arena *arena, struct err *err)
 {
@@ -104,7 +141,7 @@ static enum code fetch_identity(struct reach *reach, const struct cli_flags *fla
 	if (flags->svid[0] != '\0' || flags->key[0] != '\0' || flags->bundle[0] != '\0')
 		return err_set(err, CODE_INVALID_ARGUMENT,
 			       "-workloadSocket cannot be combined with -svid, -key or -bundle");
-	TRY(workload_fetch(flags->workload_socket, reach->timeout_ms, &reach->svid, err));
+	TRY(fetch_svid(reach, flags->workload_socket, arena, err));
 	options->chain = reach->svid->chain;
 	options->n_chain = reach->svid->n_chain;
 	options->roots = reach->svid->roots;

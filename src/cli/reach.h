@@ -4,14 +4,18 @@
 
 #include "base/arena.h"
 #include "base/err.h"
-#include "client/client.h"
+#include "cli/client.h"
 
 #include <stdbool.h>
 #include <stdint.h>
 
 /* How the commands reach a server: the socket of -socketPath, or by TLS one of a list of servers, as an admin with an
  * X509-SVID from files. With a list, whoever is unavailable is passed over: the caller asks for the next one until the
- * time of the whole call is over. */
+ * time of the whole call is over.
+ *
+ * This retries calls, where a channel (grpc/channel.h) only fails over between connections: each server gets a share of
+ * -timeout for the connection and the call together, a write keeps its request ID, and the user is told between
+ * attempts. So each attempt has a client with one address. */
 struct reach;
 struct cli_flags;
 

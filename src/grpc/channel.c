@@ -23,14 +23,13 @@
 #include <netdb.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/un.h>
 #include <unistd.h>
 
 /* Without a connect timeout, each endpoint first gets one short attempt, so that a silent server costs little. Those
  * that time out then get a long one: a fleet that reconnects at once must wait for its handshakes, and giving up early
  * would make that worse. */
 enum { QUICK_MS = 2000, DIAL_MS = 3000, HANDSHAKE_MS = 15 * 1000, HANDSHAKE_AMONG_MANY_MS = 5000 };
-enum { WINDOW = 1 << 20, MAX_STREAMS = 1 << 29, BACKLOG_RETRY_MS = 10 };
+enum { WINDOW = 1 << 20, MAX_STREAMS = 1 << 29 };
 
 #define DIAL_FAILED "transport: Error while dialing"
 
@@ -148,24 +147,19 @@ static void list_endpoints(struct channel *channel, struct arena *arena, struct 
 
 /* --- one endpoint --- */
 
-static enum code dial_unix(const struct channel_options *options, int64_t deadline_ms, int *fd, struct err *err)
+static enum code dial(struct channel *channel, const char *address, int64_t timeout_ms, int *fd)
 {
-	struct sockaddr_un at = { .sun_family = AF_UNIX };
-	int number = EINVAL;
+	int number;
 
-	*fd = socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
-	if (*fd < 0)
-		return err_errno(err, CODE_UNAVAILABLE, errno, "socket", NULL);
-	/* A listener with a full backlog answers EAGAIN, and no event says when it has room. */
-	if ((size_t)snprintf(at.sun_path, sizeof at.sun_path, "%s", options->unix_path) < sizeof at.sun_path)
-		do
-			number = connect(*fd, (const struct sockaddr *)&at, sizeof at) == 0 ? 0 : errno;
-		while (number == EAGAIN && clock_mono_ms() < deadline_ms && task_sleep(BACKLOG_RETRY_MS) == CODE_OK);
+	if (channel->options.unix_path == NULL)
+		return dialing_connect(address, timeout_ms, fd, &channel->error);
+	number = dialing_connect_unix(address, timeout_ms, fd);
 	if (number == 0)
 		return CODE_OK;
-	close(*fd);
-	err_errno(err, CODE_UNAVAILABLE, number, "connect", NULL);
-	return err_wrap(err, CODE_UNAVAILABLE, "dial unix %s", options->unix_name);
+	if (number == ENAMETOOLONG)
+		number = EINVAL; /* as Go */
+	err_errno(&channel->error, CODE_UNAVAILABLE, number, "connect", NULL);
+	return err_wrap(&channel->error, CODE_UNAVAILABLE, "dial unix %s", channel->options.unix_name);
 }
 
 static void on_ready(void *ctx)
@@ -236,8 +230,7 @@ static void connect_endpoint(struct channel *channel, struct endpoint *endpoint,
 	int64_t dial_ms = total_ms > 0 ? total_ms : quickly ? QUICK_MS : DIAL_MS;
 	int64_t handshake_ms = quickly ? QUICK_MS : channel->n_endpoints > 1 ? HANDSHAKE_AMONG_MANY_MS : HANDSHAKE_MS;
 	int fd;
-	enum code rc = options->unix_path != NULL ? dial_unix(options, began_ms + dial_ms, &fd, &channel->error)
-						  : dialing_connect(endpoint->address, dial_ms, &fd, &channel->error);
+	enum code rc = dial(channel, endpoint->address, dial_ms, &fd);
 
 	if (rc != CODE_OK)
 		connection_error(channel, DIAL_FAILED);

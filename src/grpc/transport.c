@@ -327,6 +327,7 @@ enum code transport_open(struct conn_pool *pool, const struct conn_options *opti
 
 	own.events = &conn_events;
 	own.ctx = transport;
+	own.reads_to_end = true;
 	own.any_protocol = true; /* on_opened checks it */
 	if (conn_open(pool, &own, &transport->conn, err) != CODE_OK) {
 		free(transport);

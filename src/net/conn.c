@@ -68,7 +68,7 @@ struct conn {
 	int polled; /* the events asked for */
 	enum state state;
 	int handles;       /* of libuv, open */
-	bool any_protocol;
+	bool any_protocol, reads_to_end;
 	bool broken, more; /* writing failed; wants `writable` */
 	bool given_up;     /* conn_close has begun */
 	struct err *why;   /* of `broken` */
@@ -138,6 +138,14 @@ static void end_errno(struct conn *conn, int number, const char *what)
 /* --- polling --- */
 
 static void on_poll(uv_poll_t *poll, int status, int events);
+static void on_readable(struct conn *conn);
+
+/* The socket has failed. */
+static void read_to_end(struct conn *conn)
+{
+	while (conn->reads_to_end && conn->state <= OPEN && conn_has_input(conn))
+		on_readable(conn);
+}
 
 static size_t waiting(const struct conn *conn)
 {
@@ -275,6 +283,7 @@ static void flush_one(struct conn *conn)
 	if (conn->broken) {
 		struct err *why = TAKE(conn->why);
 
+		read_to_end(conn);
 		end(conn, why);
 		free(why);
 	} else if (conn->state == OPEN && conn->more && conn_room(conn)) {
@@ -497,6 +506,7 @@ static void on_poll(uv_poll_t *poll, int status, int events)
 		socklen_t len = sizeof number;
 
 		getsockopt(conn->fd, SOL_SOCKET, SO_ERROR, &number, &len);
+		read_to_end(conn);
 		end_errno(conn, number != 0 ? number : ECONNRESET, "read");
 		return;
 	}
@@ -539,6 +549,7 @@ enum code conn_open(struct conn_pool *pool, const struct conn_options *options, 
 	conn->ctx = options->ctx;
 	conn->fd = options->fd;
 	conn->any_protocol = options->any_protocol;
+	conn->reads_to_end = options->reads_to_end;
 	conn->state = conn->tls != NULL ? SHAKING : OPEN;
 	list_init(&conn->ready);
 	list_push(&pool->conns, &conn->link);

@@ -44,6 +44,7 @@ struct conn_options {
 	int64_t handshake_ms;    /* TLS: it is broken if the handshake takes longer */
 	const char *server_name; /* TLS: we are the client, and have dialled this name or address; NULL: the server */
 	bool any_protocol;       /* TLS: a client that does not agree to the context's protocol is welcome, too */
+	bool reads_to_end;       /* what arrived before a reset is still delivered: it may be a complete response */
 	const struct conn_events *events;
 	void *ctx;  /* theirs */
 	void *peer; /* of the TLS context's verify callback */

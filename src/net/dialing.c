@@ -16,6 +16,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/un.h>
 #include <unistd.h>
 
 struct dialing {
@@ -181,46 +182,69 @@ void dialing_cancel(struct dialing *d)
 
 /* --- for tasks --- */
 
+enum { BACKLOG_RETRY_MS = 10 };
+
 struct waiter {
 	struct wait wait;
 	struct dialing *dialing;
 	const char *address;
 	int fd;
+	enum code rc;
 	struct err *err;
 };
 
 static void wake_waiter(void *ctx, int fd, int number, const char *why)
 {
 	struct waiter *waiter = ctx;
+	const struct dialing *d = waiter->dialing;
+	enum code rc = number == ETIMEDOUT ? CODE_DEADLINE_EXCEEDED : CODE_UNAVAILABLE;
 
 	waiter->fd = fd;
-	wait_done(&waiter->wait);
 	if (fd >= 0)
-		return;
-	if (waiter->dialing->failure != FAILED_TO_CONNECT)
-		err_set(waiter->err, CODE_UNAVAILABLE, "%s%s",
-			waiter->dialing->failure == FAILED_TO_RESOLVE ? "dial tcp: " : "", why);
-	else if (number == ETIMEDOUT)
-		err_set(waiter->err, CODE_UNAVAILABLE, "dial tcp %s: i/o timeout", waiter->address);
+		waiter->rc = CODE_OK;
+	else if (d->failure == FAILED_TO_CONNECT)
+		waiter->rc = err_set(waiter->err, rc, "dial tcp %s: connect: %s", waiter->address, why);
 	else
-		err_set(waiter->err, CODE_UNAVAILABLE, "dial tcp %s: connect: %s", waiter->address, why);
+		waiter->rc = err_set(waiter->err, rc, "%s%s", d->failure == FAILED_TO_RESOLVE ? "dial tcp: " : "", why);
+	wait_done(&waiter->wait);
 }
 
 enum code dialing_connect(const char *address, int64_t timeout_ms, int *fd, struct err *err)
 {
 	struct waiter waiter = { .address = address, .err = err };
+	enum code rc;
 
 	if (strchr(address, ':') == NULL)
 		return err_set(err, CODE_UNAVAILABLE, "dial tcp: address %s: missing port in address", address);
 	waiter.dialing = dialing_start(loop_self(), address, timeout_ms, wake_waiter, &waiter);
-	task_wait(&waiter.wait, INT64_MAX);
+	rc = task_wait(&waiter.wait, INT64_MAX);
 	if (!waiter.wait.done) {
 		dialing_cancel(waiter.dialing);
-		return err_set(err, CODE_UNAVAILABLE, "dial tcp %s: operation was canceled", address);
+		return err_set(err, rc, "the request was canceled");
 	}
-	if (waiter.fd < 0)
-		return CODE_UNAVAILABLE;
+	TRY(waiter.rc);
 	setsockopt(waiter.fd, IPPROTO_TCP, TCP_NODELAY, &(int){ 1 }, sizeof(int));
 	*fd = waiter.fd;
 	return CODE_OK;
+}
+
+int dialing_connect_unix(const char *path, int64_t timeout_ms, int *out)
+{
+	struct sockaddr_un at = { .sun_family = AF_UNIX };
+	int64_t deadline_ms = clock_mono_ms() + timeout_ms;
+	int fd, number;
+
+	if ((size_t)snprintf(at.sun_path, sizeof at.sun_path, "%s", path) >= sizeof at.sun_path)
+		return ENAMETOOLONG;
+	fd = socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
+	if (fd < 0)
+		return errno;
+	do /* no event says when a full backlog has room */
+		number = connect(fd, (const struct sockaddr *)&at, sizeof at) == 0 ? 0 : errno;
+	while (number == EAGAIN && clock_mono_ms() < deadline_ms && task_sleep(BACKLOG_RETRY_MS) == CODE_OK);
+	if (number == 0)
+		*out = fd;
+	else
+		close(fd);
+	return number;
 }

@@ -10,11 +10,11 @@
 #include "base/task.h"
 #include "base/url.h"
 #include "ca/leaf.h"
+#include "net/dialing.h"
 #include "net/gzip.h"
 #include "net/libcurl.h"
 #include "net/proxy.h"
 #include "net/roots.h"
-#include "net/task_conn.h"
 
 #include <errno.h>
 #include <openssl/err.h>
@@ -528,7 +528,7 @@ enum code transfer_run(struct fetcher *f, struct transfer *t, const struct url *
 		if (!t->none_open)
 			return rc;
 	}
-	rc = task_conn_dial(place->host, timeout_ms < CONNECT_MS ? timeout_ms : CONNECT_MS, &t->fd, err);
+	rc = dialing_connect(place->host, timeout_ms < CONNECT_MS ? timeout_ms : CONNECT_MS, &t->fd, err);
 	if (rc == CODE_DEADLINE_EXCEEDED)
 		return too_late(t, err);
 	return rc == CODE_OK ? carry_out(f, t, text, err) : rc;

@@ -5,7 +5,6 @@
 #include "base/err.h"
 #include "base/list.h"
 #include "base/loop.h"
-#include "net/dialing.h"
 #include "net/tcp_packets.h"
 #include "net/tls.h"
 

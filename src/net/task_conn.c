@@ -6,7 +6,7 @@
 #include "base/condition.h"
 #include "base/task.h"
 #include "base/turns.h"
-#include "net/peer_conn.h"
+#include "net/dialing.h"
 #include "net/roots.h"
 
 #include <openssl/x509v3.h>
@@ -14,10 +14,9 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <string.h>
-#include <sys/un.h>
 #include <unistd.h>
 
-enum { BACKLOG_PAUSE_MS = 10, CONCURRENT_MAX = 16 };
+enum { CONCURRENT_MAX = 16 };
 
 struct task_conn {
 	struct task_conn_options options;
@@ -96,61 +95,15 @@ static int64_t time_left_ms(const struct task_conn *c)
 	return left_ms > 0 ? left_ms : 1;
 }
 
-static enum code dial_unix(struct task_conn *c, struct err *err)
+static enum code dial(struct task_conn *c, struct err *err)
 {
-	struct sockaddr_un address = { .sun_family = AF_UNIX };
 	const char *path = c->options.unix_path;
+	int number;
 
-	if (strlen(path) >= sizeof address.sun_path)
-		return err_errno(err, CODE_UNAVAILABLE, ENAMETOOLONG, "dial unix", path);
-	memcpy(address.sun_path, path, strlen(path) + 1);
-	c->fd = socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
-	while (c->fd < 0 || connect(c->fd, (const struct sockaddr *)&address, sizeof address) != 0) {
-		int number = errno;
-
-		if (number != EAGAIN || time_left_ms(c) < BACKLOG_PAUSE_MS || task_sleep(BACKLOG_PAUSE_MS) != CODE_OK)
-			return err_errno(err, CODE_UNAVAILABLE, number, "dial unix", path);
-	}
-	return CODE_OK;
-}
-
-struct dial {
-	struct dialing *dialing; /* NULL when it has finished */
-	struct wait done;
-	int fd, number;
-	char why[256];
-};
-OWNABLE_STRUCT(dial, free)
-
-static void on_dialed(void *ctx, int fd, int number, const char *why)
-{
-	struct dial *dial = ctx;
-
-	dial->dialing = NULL;
-	dial->fd = fd;
-	dial->number = number;
-	err_shorten(dial->why, sizeof dial->why, why);
-	wait_done(&dial->done);
-}
-
-enum code task_conn_dial(const char *address, int64_t timeout_ms, int *fd, struct err *err)
-{
-	OWN_STRUCT(dial) dial = xcalloc(1, sizeof *dial);
-	enum code rc;
-
-	dial->dialing = dialing_start(loop_self(), address, timeout_ms, on_dialed, dial);
-	rc = task_wait(&dial->done, INT64_MAX);
-	if (dial->dialing != NULL) {
-		dialing_cancel(dial->dialing);
-		return err_set(err, rc, "the request was canceled");
-	}
-	*fd = dial->fd;
-	if (dial->fd >= 0)
-		return CODE_OK;
-	if (dial->number == 0)
-		return err_set(err, CODE_UNAVAILABLE, "dial tcp: %s", dial->why);
-	rc = dial->number == ETIMEDOUT ? CODE_DEADLINE_EXCEEDED : CODE_UNAVAILABLE;
-	return err_set(err, rc, "dial tcp %s: connect: %s", address, dial->why);
+	if (path == NULL)
+		return dialing_connect(c->options.address, time_left_ms(c), &c->fd, err);
+	number = dialing_connect_unix(path, time_left_ms(c), &c->fd);
+	return number == 0 ? CODE_OK : err_errno(err, CODE_UNAVAILABLE, number, "dial unix", path);
 }
 
 static enum code attach(struct task_conn *c, const char *server_name, struct err *err)
@@ -185,8 +138,7 @@ enum code task_conn_open(const struct task_conn_options *options, struct task_co
 	c->options = *options;
 	c->fd = -1;
 	condition_init(&c->changed);
-	TRY(options->unix_path != NULL ? dial_unix(c, err)
-				       : task_conn_dial(options->address, time_left_ms(c), &c->fd, err));
+	TRY(dial(c, err));
 	TRY(attach(c, NULL, err));
 	*out = TAKE(c);
 	return CODE_OK;

@@ -26,9 +26,6 @@ struct task_conn_tls {
 /* Returns a semaphore that admits 16 connections at a time. Further callers wait in task_conn_open. */
 struct turns *task_conn_semaphore(struct arena *arena);
 
-/* Connects to HOST:PORT, and returns the bare socket. DEADLINE_EXCEEDED, CANCELLED or UNAVAILABLE on failure. */
-enum code task_conn_dial(const char *address, int64_t timeout_ms, int *fd, struct err *err);
-
 enum code task_conn_open(const struct task_conn_options *options, struct task_conn **out, struct err *err);
 void task_conn_close(struct task_conn *c); /* accepts NULL */
 OWNABLE_STRUCT(task_conn, task_conn_close)

@@ -1,28 +1,25 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Calls of plugins, between the task that makes one and the host's thread, by letters.
+/* Calls to plugins from tasks of any loop. The plugin's gRPC channel belongs to the host's thread, so each step of a
+ * call is a request to that thread (base/letter.h).
  *
- *   external_call, external_stream_open: a stream is made, and asked to begin
+ *     waiting --the plugin runs--> open --a message, or the status--> the caller (`reader`)
+ *        ^                          |
+ *        +--the plugin has exited---+    only a unary call, up to ATTEMPTS times
  *
- *     waiting --the plugin runs--> running --message, ended--> answers who asks (`reader`)
- *        ^                            |
- *        +--the plugin has died of it-+    a unary call alone, ATTEMPTS times
- *
- * A stream belongs to the host's thread from its first letter on, until its asker sends `close`: letters of one thread arrive in their
- * order, so nothing about it comes later. An asker who gives up leaves its letter behind as `reader`; `close` hands that back. */
-/* A stream that watch.c uses as a sample outlives `close`, until its call completes or watch.c releases it. */
+ * A stream belongs to the host's thread from its first request until its caller sends `close`. Requests of one thread
+ * arrive in order, so none follows `close`. A caller that gives up leaves its request behind as `reader`, and `close`
+ * returns it. A stream that watch.c uses as a sample outlives `close`, until it ends or watch.c releases it. */
 #include "plugin_host/inside.h"
 
 #include "base/clock.h"
-#include "base/fault.h"
 #include "base/letter.h"
-#include "base/limits.h"
 #include "proto/pb.h"
 
 #include <stdlib.h>
 #include <string.h>
 
-enum { CALLS_MAX = 1 << 29 /* of a connection */, ATTEMPTS = 3, UNREAD_MAX = 16 * LIMIT_MESSAGE };
 enum {
+	ATTEMPTS = 3,
 	STREAM_ANSWER_MS = 60 * 1000, /* the least that a stream may take: remote callers choose some deadlines */
 	SLACK_MS = 1000,
 };
@@ -36,11 +33,6 @@ struct ask { /* a question of the task, and its answer */
 	struct err err;
 };
 
-struct inbound {
-	struct link link;
-	struct buf message;
-};
-
 struct outbound {
 	struct message there;
 	struct external_stream *stream;
@@ -49,7 +41,7 @@ struct outbound {
 };
 
 struct external_stream {
-	struct link link; /* in the plugin's `waiting` or `running` */
+	struct link link; /* in the plugin's `waiting` */
 	struct external *plugin;
 	struct arena *arena; /* of path and metadata */
 	const char *path;
@@ -60,12 +52,8 @@ struct external_stream {
 	struct watched_method *method; /* NULL: it is early, or has not begun */
 	struct buf request; /* of a unary one, for another attempt */
 	int attempts;
-	struct h2_call *call; /* NULL: it has not begun, or has ended */
+	struct channel_stream *call; /* NULL: it has not begun, or waits for another attempt */
 	struct ask *reader;
-	struct link inbox; /* struct inbound */
-	size_t unread;
-	bool ended;
-	struct err status;
 	struct message close;
 };
 
@@ -79,30 +67,34 @@ static void ask_free(struct letter *letter)
 	free(ask);
 }
 
-static void answer(struct external_stream *stream, struct buf *message)
+/* Hands the reader its letter back, with an error if `status` is one. */
+static void answer(struct external_stream *stream, const struct err *status)
 {
 	struct ask *ask = TAKE(stream->reader);
 
-	if (message != NULL) {
-		ask->has = true;
-		ask->message = *message;
-		*message = (struct buf){ 0 };
-	} else {
-		ask->err = stream->status;
-	}
+	if (ask == NULL)
+		return;
+	if (status != NULL)
+		ask->err = *status;
 	letter_answer(&ask->letter);
 }
 
-static void list_in(struct link *list, struct external_stream *stream)
+/* Answers the reader if there is a message or a status for it. A unary call needs both. */
+static void deliver(struct external_stream *stream)
 {
-	list_remove(&stream->link);
-	list_push(list, &stream->link);
+	const struct err *status = channel_stream_status(stream->call);
+	struct ask *ask = stream->reader;
+
+	if (ask == NULL || (stream->unary && status == NULL))
+		return;
+	ask->has = channel_stream_take(stream->call, &ask->message);
+	if (ask->has || status != NULL)
+		answer(stream, ask->has && !stream->unary ? NULL : status);
 }
 
 static void stream_free(struct external_stream *stream)
 {
-	if (stream->call != NULL)
-		h2_call_cancel(stream->call);
+	channel_stream_free(stream->call);
 	watch_forget(stream->method, stream);
 	list_remove(&stream->link);
 	buf_done(&stream->request);
@@ -116,56 +108,6 @@ void stream_release(struct external_stream *stream)
 		stream_free(stream);
 }
 
-static void on_message(void *user, struct buf *message)
-{
-	struct external_stream *stream = user;
-	bool unwanted = stream->deaf || stream->abandoned;
-	struct inbound *in;
-
-	if (stream->method != NULL)
-		watch_answered(stream->plugin, stream->method); /* frees an abandoned stream */
-	if (unwanted)
-		return;
-	if (!stream->unary && stream->reader != NULL) {
-		answer(stream, message);
-		return;
-	}
-	in = xcalloc(1, sizeof *in);
-	in->message = *message;
-	*message = (struct buf){ 0 };
-	stream->unread += in->message.len;
-	list_push(&stream->inbox, &in->link);
-	if (stream->unread <= UNREAD_MAX)
-		return;
-	h2_call_cancel(TAKE(stream->call));
-	stream->ended = true;
-	err_set(&stream->status, CODE_RESOURCE_EXHAUSTED, "the plugin sent too many unread messages");
-}
-
-static bool take_unread(struct external_stream *stream, struct buf *out)
-{
-	struct inbound *in;
-
-	if (list_empty(&stream->inbox))
-		return false;
-	in = LIST_ITEM(stream->inbox.next, struct inbound, link);
-	list_remove(&in->link);
-	stream->unread -= in->message.len;
-	*out = in->message;
-	free(in);
-	return true;
-}
-
-/* The one message of a unary call has been followed by its status. */
-static void answer_unary(struct external_stream *stream)
-{
-	OWN_BUF message = { 0 };
-
-	if (stream->status.code == CODE_OK && !take_unread(stream, &message))
-		err_set(&stream->status, CODE_INTERNAL, "the plugin returned OK without a response message");
-	answer(stream, stream->status.code == CODE_OK ? &message : NULL);
-}
-
 /* A gRPC library fails a call at its grpc-timeout even if the plugin's handler never returns. */
 static bool has_timed_out(const struct external_stream *stream, const struct err *status)
 {
@@ -173,64 +115,57 @@ static bool has_timed_out(const struct external_stream *stream, const struct err
 	       clock_mono_ms() >= stream->deadline_ms - SLACK_MS;
 }
 
-static void on_ended(void *user, const struct err *status, bool lost)
+static void on_response(void *ctx)
 {
-	struct external_stream *stream = user;
+	struct external_stream *stream = ctx;
+	const struct err *status = channel_stream_status(stream->call);
+	bool lost = channel_stream_lost(stream->call), abandoned = stream->abandoned;
+	OWN_BUF dropped = { 0 };
 
-	stream->call = NULL;
-	watch_forget(stream->method, stream);
-	if (stream->method != NULL && !lost && !has_timed_out(stream, status))
-		watch_answered(stream->plugin, stream->method);
-	if (stream->abandoned) {
-		stream_free(stream);
-		return;
+	if (status != NULL)
+		watch_forget(stream->method, stream);
+	if (stream->method != NULL && !lost && (status == NULL || !has_timed_out(stream, status)))
+		watch_answered(stream->plugin, stream->method); /* frees an abandoned stream that is the sample */
+	if (abandoned) {
+		if (status != NULL)
+			stream_free(stream);
+	} else if (lost && stream->unary && !stream->early && stream->attempts < ATTEMPTS) {
+		channel_stream_free(TAKE(stream->call));
+		list_push(&stream->plugin->waiting, &stream->link);
+	} else {
+		while (stream->deaf && channel_stream_take(stream->call, &dropped))
+			buf_done(&dropped);
+		deliver(stream);
 	}
-	if (lost && stream->unary && !stream->early && stream->attempts < ATTEMPTS) {
-		list_in(&stream->plugin->waiting, stream);
-		return;
-	}
-	list_remove(&stream->link);
-	stream->ended = true;
-	stream->status = *status;
-	if (stream->reader == NULL)
-		return;
-	if (stream->unary)
-		answer_unary(stream);
-	else
-		answer(stream, NULL);
 }
 
 static void begin(struct external_stream *stream)
 {
-	static const struct h2_call_events events = { .message = on_message, .ended = on_ended };
-	int64_t left_ms = stream->deadline_ms - clock_mono_ms();
+	const struct channel_call call = { stream->path, stream->metadata, stream->unary ? stream->deadline_ms : 0 };
 
-	if (h2_client_begun(stream->plugin->client) >= fault_number("plugin.calls", CALLS_MAX))
-		session_renew(stream->plugin);
-	list_in(&stream->plugin->running, stream);
+	list_remove(&stream->link);
 	stream->attempts++;
 	if (!stream->early)
 		stream->method = watch_method(stream->plugin, stream->path);
 	/* A call that has waited for a restart has too little time left to be a fair sample. */
 	if (!stream->early && stream->unary && clock_mono_ms() - stream->made_ms < SLACK_MS)
 		watch_expect(stream->method, stream, stream->deadline_ms);
-	stream->call = h2_call_begin(stream->plugin->client, stream->path, stream->metadata,
-				     !stream->unary || stream->deadline_ms == INT64_MAX ? -1 : left_ms > 0 ? left_ms : 0, &events, stream);
+	stream->call = channel_stream_open(stream->plugin->channel, &call);
+	channel_stream_notify(stream->call, on_response, stream);
 	if (stream->unary) {
-		h2_call_send(stream->call, (struct span){ stream->request.data, stream->request.len });
-		h2_call_send_end(stream->call);
-	} else if (stream->reader != NULL) { /* who opens it hears that it has begun */
-		letter_answer(&TAKE(stream->reader)->letter);
+		channel_stream_send_bytes(stream->call, buf_span(&stream->request));
+		channel_stream_close_send(stream->call);
+	} else {
+		answer(stream, NULL); /* the stream is open */
 	}
+	if (channel_stream_status(stream->call) != NULL)
+		on_response(stream);
 }
 
 static void refuse(struct external_stream *stream, const struct err *why)
 {
 	list_remove(&stream->link);
-	stream->ended = true;
-	stream->status = *why;
-	if (stream->reader != NULL)
-		answer(stream, NULL);
+	answer(stream, why);
 }
 
 void calls_begin_waiting(struct external *plugin)
@@ -257,8 +192,8 @@ static void open_stream(struct letter *letter)
 
 	stream->reader = ask;
 	atomic_fetch_add(&plugin->calls, !stream->early);
-	list_in(&plugin->waiting, stream);
-	if (plugin->client != NULL && (stream->early || plugin->phase == PHASE_RUNS))
+	list_push(&plugin->waiting, &stream->link);
+	if (plugin->connected && (stream->early || plugin->phase == PHASE_RUNS))
 		begin(stream);
 	else if (stream->early || (plugin->phase == PHASE_PAUSES && stream->deadline_ms <= plugin->next_start_ms))
 		refuse(stream, &plugin->seen.why); /* written on this thread alone */
@@ -269,26 +204,21 @@ static void read_stream(struct letter *letter)
 	struct ask *ask = LIST_ITEM(letter, struct ask, letter);
 	struct external_stream *stream = ask->stream;
 	int64_t least_ms = clock_mono_ms() + STREAM_ANSWER_MS;
-	OWN_BUF message = { 0 };
 
 	stream->reader = ask;
-	if (take_unread(stream, &message))
-		answer(stream, &message);
-	else if (stream->ended)
-		answer(stream, NULL);
-	else if (stream->method != NULL && ask->deadline_ms != INT64_MAX)
+	deliver(stream);
+	if (stream->reader != NULL && stream->method != NULL && ask->deadline_ms != INT64_MAX)
 		watch_expect(stream->method, stream, ask->deadline_ms > least_ms ? ask->deadline_ms : least_ms);
 }
 
 static void send_there(struct message *there)
 {
 	struct outbound *out = LIST_ITEM(there, struct outbound, there);
-	struct h2_call *call = out->stream->call;
 
-	if (call != NULL && out->end)
-		h2_call_send_end(call);
-	else if (call != NULL)
-		h2_call_send(call, (struct span){ out->message.data, out->message.len });
+	if (out->end)
+		channel_stream_close_send(out->stream->call);
+	else
+		channel_stream_send_bytes(out->stream->call, buf_span(&out->message));
 	buf_done(&out->message);
 	free(out);
 }
@@ -296,15 +226,11 @@ static void send_there(struct message *there)
 static void close_there(struct message *there)
 {
 	struct external_stream *stream = LIST_ITEM(there, struct external_stream, close);
-	OWN_BUF unread = { 0 };
 
-	if (stream->reader != NULL) /* its asker has given up */
-		answer(stream, NULL);
-	while (take_unread(stream, &unread))
-		buf_done(&unread);
+	answer(stream, NULL); /* a reader that has given up */
 	atomic_fetch_sub(&stream->plugin->calls, !stream->early);
 	stream->abandoned = true;
-	if (stream->call == NULL || !watch_keeps(stream->method, stream))
+	if (!watch_keeps(stream->method, stream))
 		stream_free(stream);
 }
 
@@ -339,7 +265,6 @@ static struct external_stream *stream_new(struct external *plugin, const char *p
 	stream->made_ms = clock_mono_ms();
 	stream->deadline_ms = deadline_ms;
 	list_init(&stream->link);
-	list_init(&stream->inbox);
 	return stream;
 }
 
@@ -392,6 +317,9 @@ static enum code call(struct external_stream *stream, const void *request, const
 	rc = trip(stream, open_stream, stream->deadline_ms, &message, &has, err);
 	external_stream_close(stream);
 	TRY(rc);
+	if (!has)
+		return err_set(err, CODE_INTERNAL, "%sthe plugin returned OK without a response message",
+			       plugin->prefix);
 	return parse(plugin, reply, &message, arena, out, err);
 }
 

@@ -309,7 +309,6 @@ static struct external *external_new(const struct config *config, const struct c
 	plugin->subsystem = arena_printf(plugin->arena, "%s.%s", declared->name, file != NULL ? file + 1 : declared->cmd);
 	list_init(&plugin->link);
 	list_init(&plugin->waiting);
-	list_init(&plugin->running);
 	return plugin;
 }
 

@@ -8,7 +8,7 @@
 #include "base/loop.h"
 #include "base/task.h"
 #include "config/config.h"
-#include "grpc/h2_client.h"
+#include "grpc/channel_stream.h"
 #include "plugin_host/external.h"
 
 #include <pthread.h>
@@ -33,7 +33,7 @@ struct watched_method;
 
 struct watch { /* watch.c */
 	int64_t next_ms; /* of the next tick */
-	struct h2_call *check; /* the unanswered health check; NULL: none */
+	struct channel_stream *check; /* the last health check; NULL: none */
 	int silent_ticks;
 	int64_t cpu_ms; /* the process's CPU time when the check was sent */
 	struct watched_method *methods;
@@ -64,12 +64,13 @@ struct external {
 	bool has_line, output_ended;
 	bool panics; /* what it prints from here on is how it died */
 	char *socket; /* the path that it has told; NULL: none */
-	struct h2_client *first, *client; /* the connection of go-plugin's streams, and that of new calls: mostly the same; NULL: it is lost */
+	struct channel *channel;
+	bool connected; /* no connection of the channel has failed; a failure means that the plugin is gone */
 	bool has_config;
 	struct external_stream *broker, *output;
 
 	/* call.c */
-	struct link waiting, running; /* struct external_stream */
+	struct link waiting; /* struct external_stream */
 	atomic_uint calls;
 
 	struct watch watch;
@@ -104,7 +105,6 @@ void life_wake(struct external *plugin);
 
 enum code session_begin(struct external *plugin, struct err *err); /* all up to Configure */
 void session_reload(struct external *plugin);
-void session_renew(struct external *plugin); /* another connection for new calls: this one has had its share */
 void session_end(struct external *plugin, bool kindly);             /* kindly: tells it to end first */
 
 /* --- call.c --- */

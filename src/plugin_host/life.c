@@ -137,7 +137,7 @@ static void end(struct external *plugin, bool ran, char how[32])
 /* Returns when the plugin exits or must stop. Fails if the plugin hangs. */
 static enum code supervise(struct external *plugin, struct err *err)
 {
-	while (plugin->first != NULL && plugin->client != NULL && !plugin->told_to_end) {
+	while (plugin->connected && !plugin->told_to_end) {
 		if (plugin->told_to_reload) {
 			plugin->told_to_reload = false;
 			session_reload(plugin);

@@ -4,6 +4,7 @@
 #include "plugin_host/inside.h"
 
 #include "base/clock.h"
+#include "base/fault.h"
 #include "base/file_later.h"
 #include "base/log.h"
 #include "base/offload.h"
@@ -14,13 +15,10 @@
 #include "proto/pb.h"
 #include "types.pb-c.h"
 
-#include <errno.h>
 #include <openssl/sha.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/socket.h>
 #include <sys/un.h>
-#include <unistd.h>
 
 enum {
 	LINE_MS = 60 * 1000,
@@ -55,6 +53,8 @@ static enum code parse_line(struct external *plugin, struct err *err)
 		return err_set(err, CODE_UNAVAILABLE, "Unknown address type: %s", fields[2]);
 	if (n < FIELDS || strcmp(fields[4], "grpc") != 0)
 		return err_set(err, CODE_UNAVAILABLE, "Unsupported plugin protocol \"%s\". Supported: [grpc]", n < FIELDS ? "netrpc" : fields[4]);
+	if (strlen(fields[3]) >= sizeof((struct sockaddr_un *)NULL)->sun_path)
+		return err_set(err, CODE_UNAVAILABLE, "the plugin's socket path is too long: %s", fields[3]);
 	plugin->socket = xstrdup(fields[3]);
 	return CODE_OK;
 }
@@ -75,45 +75,27 @@ static enum code await_line(struct external *plugin, struct err *err)
 
 /* --- the connection --- */
 
-static void lost(void *ctx, const struct h2_client *client, const struct err *why __attribute__((unused)))
+static void on_failure(void *ctx)
 {
 	struct external *plugin = ctx;
 
-	if (client == plugin->first)
-		plugin->first = NULL;
-	if (client == plugin->client)
-		plugin->client = NULL;
+	plugin->connected = false;
 	life_wake(plugin);
 }
 
-static enum code connect_to(struct external *plugin, struct h2_client **out, struct err *err)
+static enum code open_channel(struct external *plugin, struct err *err)
 {
-	struct sockaddr_un at = { .sun_family = AF_UNIX };
-	int fd;
+	const struct channel_options options = { .pool = plugin->host->pool,
+						 .unix_path = plugin->socket,
+						 .authority = "unused", /* as SPIRE */
+						 .connect_timeout_ms = INIT_MS,
+						 .max_streams = (uint32_t)fault_number("plugin.calls", 0),
+						 .on_failure = on_failure,
+						 .ctx = plugin };
 
-	if (strlen(plugin->socket) >= sizeof at.sun_path)
-		return err_set(err, CODE_UNAVAILABLE, "the plugin's socket path is too long: %s", plugin->socket);
-	strcpy(at.sun_path, plugin->socket);
-	fd = socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
-	if (fd < 0 || connect(fd, (const struct sockaddr *)&at, sizeof at) != 0) { /* a UNIX socket answers at once */
-		int number = errno;
-
-		if (fd >= 0)
-			close(fd);
-		return err_errno(err, CODE_UNAVAILABLE, number, "dial unix", plugin->socket);
-	}
-	return h2_client_open(plugin->host->pool, fd, lost, plugin, out, err);
-}
-
-void session_renew(struct external *plugin)
-{
-	struct h2_client *former = plugin->client;
-	struct err err = { 0 };
-
-	if (connect_to(plugin, &plugin->client, &err) != CODE_OK)
-		return; /* with the next call */
-	if (former != plugin->first)
-		h2_client_retire(former);
+	TRY(channel_new(&options, &plugin->channel, err));
+	plugin->connected = true;
+	return channel_connect(plugin->channel, err);
 }
 
 /* --- go-plugin's streams --- */
@@ -305,9 +287,8 @@ static enum code as_rpc_error(struct err *err, enum code rc, const char *what, c
 
 static enum code load(struct external *plugin, struct err *err)
 {
-	if (await_line(plugin, err) != CODE_OK || connect_to(plugin, &plugin->first, err) != CODE_OK)
+	if (await_line(plugin, err) != CODE_OK || open_channel(plugin, err) != CODE_OK)
 		return err_wrap(err, CODE_UNAVAILABLE, "failed to launch plugin");
-	plugin->client = plugin->first;
 	TRY(open_streams(plugin, err));
 	return init(plugin, err);
 }
@@ -348,17 +329,15 @@ static void say(struct external *plugin, const char *path, int64_t limit_ms, boo
 
 void session_end(struct external *plugin, bool kindly)
 {
-	kindly = kindly && plugin->client != NULL;
+	kindly = kindly && plugin->connected;
 	if (kindly)
 		say(plugin, "/spire.service.private.init.v1.Init/Deinit", DEINIT_MS, true);
 	external_stream_close(TAKE(plugin->broker));
 	if (kindly)
 		say(plugin, "/plugin.GRPCController/Shutdown", SHUTDOWN_MS, false);
 	external_stream_close(TAKE(plugin->output));
-	if (plugin->client != NULL && plugin->client != plugin->first)
-		h2_client_close(plugin->client, "the plugin has exited");
-	if (plugin->first != NULL)
-		h2_client_close(plugin->first, "the plugin has exited");
+	plugin->connected = false;
+	channel_free(TAKE(plugin->channel));
 	if (plugin->socket != NULL)
 		file_remove_later(plugin->socket); /* one that was killed leaves it behind */
 	free(TAKE(plugin->socket));

@@ -103,28 +103,18 @@ static const char *name_of(const struct watched_method *method)
 
 /* --- the process --- */
 
-static void check_message(void *user __attribute__((unused)), struct buf *message __attribute__((unused)))
-{
-}
-
-static void check_ended(void *user, const struct err *status __attribute__((unused)), bool lost __attribute__((unused)))
-{
-	struct watch *watch = user;
-
-	watch->check = NULL;
-	watch->silent_ticks = 0;
-}
-
 static void send_check(struct external *plugin)
 {
-	static const struct h2_call_events events = { .message = check_message, .ended = check_ended };
+	static const struct channel_call call = { .path = "/grpc.health.v1.Health/Check" };
 	static const uint8_t request[] = "\x0a\x06plugin"; /* service = "plugin", as go-plugin registers it */
 	struct watch *watch = &plugin->watch;
 
 	watch->cpu_ms = process_cpu_ms(plugin->process);
-	watch->check = h2_call_begin(plugin->first, "/grpc.health.v1.Health/Check", NULL, -1, &events, watch);
-	h2_call_send(watch->check, (struct span){ request, sizeof request - 1 });
-	h2_call_send_end(watch->check);
+	watch->silent_ticks = 0;
+	channel_stream_free(watch->check);
+	watch->check = channel_stream_open(plugin->channel, &call);
+	channel_stream_send_bytes(watch->check, (struct span){ request, sizeof request - 1 });
+	channel_stream_close_send(watch->check);
 }
 
 /* --- the verdict --- */
@@ -134,7 +124,7 @@ static enum code check_process(struct external *plugin, struct err *err)
 	struct watch *watch = &plugin->watch;
 	bool busy;
 
-	if (watch->check == NULL) {
+	if (watch->check == NULL || channel_stream_status(watch->check) != NULL) {
 		send_check(plugin);
 		return CODE_OK;
 	}
@@ -199,8 +189,7 @@ void watch_start(struct external *plugin)
 
 void watch_stop(struct external *plugin)
 {
-	if (plugin->watch.check != NULL)
-		h2_call_cancel(TAKE(plugin->watch.check));
+	channel_stream_free(TAKE(plugin->watch.check));
 	for (struct watched_method *method = plugin->watch.methods; method != NULL; method = method->next)
 		drop_sample(method);
 }

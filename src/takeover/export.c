@@ -5,7 +5,7 @@
 
 #include "availability/renewals.h"
 #include "base/clock.h"
-#include "client/client.h"
+#include "cli/client.h"
 #include "raft/offline.h"
 #include "store/codec.h"
 

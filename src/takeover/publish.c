@@ -8,7 +8,7 @@
 #include "base/file.h"
 #include "bundle.pb-c.h"
 #include "ca/new_pair.h"
-#include "client/client.h"
+#include "cli/client.h"
 #include "proto/pb.h"
 #include "store/codec.h"
 

@@ -284,7 +284,7 @@ def refused(w):
     cases = [
         (Plugin(w, line="hello"), 'failed to load plugin "own": failed to launch plugin: Unrecognized remote plugin message: hello'),
         (Plugin(w, line="1|7|unix|/x|grpc|"), "incompatible API version with plugin. Plugin version: 7, Client versions: [1]"),
-        (Plugin(w, line="1|1|unix|/nowhere|grpc|"), "dial unix /nowhere: no such file or directory"),
+        (Plugin(w, line="1|1|unix|/nowhere|grpc|"), "dial unix /nowhere: connect: no such file or directory"),
         (Plugin(w, more='plugin_checksum = "%s"' % ("0" * 64)), 'failed to load plugin "own": failed to launch plugin: checksums did not match'),
         (Plugin(w, more='plugin_checksum = "abc"'), "checksum is not a valid hex string"),
         (Plugin(w, more='plugin_checksum = "abcd"'), "expected checksum of length 64; got 4"),

@@ -2,7 +2,7 @@
 #ifndef TESTS_LIB_API_SERVER_H
 #define TESTS_LIB_API_SERVER_H
 
-#include "client/client.h"
+#include "cli/client.h"
 #include "lib/harness.h"
 
 /* A whole server for the transport's tests: the harness' state behind serve.c's sockets on loopback, with an authority,

@@ -100,7 +100,8 @@ static ssize_t echo(nghttp2_session *session, int32_t id, uint8_t *out, size_t s
 	const nghttp2_nv trailers[] = { FIELD("grpc-status", "0"), FIELD("x-server", peer->server->address) };
 
 	(void)size, (void)source;
-	memcpy(out, peer->request.data, peer->request.len);
+	if (peer->request.len > 0)
+		memcpy(out, peer->request.data, peer->request.len);
 	*flags = NGHTTP2_DATA_FLAG_EOF | NGHTTP2_DATA_FLAG_NO_END_STREAM;
 	nghttp2_submit_trailer(session, id, trailers, 2);
 	return (ssize_t)peer->request.len;
@@ -112,6 +113,7 @@ static void respond(struct peer *peer, int32_t id)
 				      FIELD("grpc-message", "busy") };
 	enum fake_mode mode = peer->server->mode;
 
+	peer->server->calls++;
 	if (mode == FAKE_ANSWERS)
 		nghttp2_submit_response(peer->session, id, fields, 1,
 					&(nghttp2_data_provider){ .read_callback = echo });
@@ -121,7 +123,6 @@ static void respond(struct peer *peer, int32_t id)
 		peer->server->mode = FAKE_ANSWERS;
 		nghttp2_submit_goaway(peer->session, 0, id > 1 ? id - 2 : 0, NGHTTP2_NO_ERROR, NULL, 0);
 	}
-	peer->server->calls++;
 }
 
 static int on_frame(nghttp2_session *session, const nghttp2_frame *frame, void *arg)
@@ -131,7 +132,7 @@ static int on_frame(nghttp2_session *session, const nghttp2_frame *frame, void *
 	(void)session;
 	peer->server->resets += frame->hd.type == NGHTTP2_RST_STREAM;
 	peer->server->pings += frame->hd.type == NGHTTP2_PING;
-	if (frame->hd.type == NGHTTP2_DATA && (frame->hd.flags & NGHTTP2_FLAG_END_STREAM))
+	if (frame->hd.type <= NGHTTP2_HEADERS && (frame->hd.flags & NGHTTP2_FLAG_END_STREAM))
 		respond(peer, frame->hd.stream_id);
 	return 0;
 }

@@ -1,13 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The blocking client against servers that do what they should not. Each test's server is a script on a thread. */
 #include "base/clock.h"
-#include "client/client.h"
+#include "cli/client.h"
 #include "entry.pb-c.h"
 #include "lib/rawh2.h"
 #include "lib/test.h"
 #include "types.pb-c.h"
 
 #include <pthread.h>
+#include <signal.h>
 #include <stdlib.h>
 #include <sys/socket.h>
 #include <sys/un.h>
@@ -16,6 +17,7 @@
 static char path[128];
 static int listening = -1;
 static pthread_t thread;
+static pthread_barrier_t barrier;
 static struct rawh2_frame frame; /* the script's */
 
 static void *run_script(void *script)
@@ -224,6 +226,9 @@ static void answers(void)
 	take_request(wire);
 	RESPOND(wire, END_STREAM, ":status", "200", "grpc-status", "77");
 	take_request(wire);
+	RESPOND(wire, 0, ":status", "200");
+	rawh2_frame(wire, DATA, 0, frame.stream, "\0\0\x40\0\1", 5);
+	take_request(wire);
 	answer_ok(wire);
 	CHECK(rawh2_closed(wire));
 	rawh2_close(wire);
@@ -247,6 +252,7 @@ TEST(answers_that_are_none)
 		{ CODE_INTERNAL, "unexpected EOF" },
 		{ CODE_PERMISSION_DENIED, "a b%2" },
 		{ (enum code)77, "" },
+		{ CODE_RESOURCE_EXHAUSTED, "grpc: received message larger than max (4194305 vs. 4194304)" },
 		{ CODE_OK, "" },
 	};
 	struct client *client;
@@ -334,4 +340,78 @@ TEST(a_server_that_does_not_begin)
 	CHECK_CODE(client_open(&options, &client, &err), CODE_UNAVAILABLE);
 	CHECK_STR(err.text, "connection error: desc = \"error reading server preface: context deadline exceeded\"");
 	served();
+}
+
+/* The server leaves without a GOAWAY, after a last frame. */
+static void leave_between(void)
+{
+	struct rawh2 *wire = rawh2_accept(listening);
+
+	take_request(wire);
+	answer_ok(wire);
+	pthread_barrier_wait(&barrier);
+	rawh2_frame(wire, PING, ACK, 0, "12345678", 8);
+	rawh2_close(wire);
+	pthread_barrier_wait(&barrier);
+	one_answer();
+}
+
+TEST(a_connection_that_closed_between_calls_is_replaced)
+{
+	struct client *client;
+
+	pthread_barrier_init(&barrier, NULL, 2);
+	serve_with(leave_between);
+	client = dial();
+	CHECK_CODE(call(client), CODE_OK);
+	pthread_barrier_wait(&barrier);
+	pthread_barrier_wait(&barrier);
+	CHECK_CODE(call(client), CODE_OK);
+	client_close(client);
+	served();
+}
+
+/* Closing a socket with unread input resets the connection. */
+static void answer_and_reset(void)
+{
+	struct rawh2 *wire = rawh2_accept(listening);
+
+	CHECK(rawh2_await(wire, HEADERS, &frame));
+	pthread_barrier_wait(&barrier);
+	answer_ok(wire);
+	rawh2_close(wire);
+	pthread_barrier_wait(&barrier);
+}
+
+TEST(a_response_that_precedes_a_reset_is_delivered)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	struct client *client;
+	void *reply;
+
+	pthread_barrier_init(&barrier, NULL, 2);
+	serve_with(answer_and_reset);
+	client = dial();
+	CHECK_CODE(client_stream(client, "/a.B/C", &err), CODE_OK);
+	CHECK_CODE(client_send(client, &(Pb__GetEntryRequest)PB__GET_ENTRY_REQUEST__INIT, &err), CODE_OK);
+	pthread_barrier_wait(&barrier);
+	pthread_barrier_wait(&barrier);
+	CHECK_CODE(client_recv(client, &pb__entry__descriptor, arena, &reply, &err), CODE_OK);
+	CHECK_STR(((Pb__Entry *)reply)->id, "i");
+	client_close(client);
+	served();
+}
+
+/* A command whose output is piped into `head` must still die quietly. */
+TEST(sigpipe_keeps_its_default_action)
+{
+	struct client *client;
+
+	signal(SIGPIPE, SIG_DFL);
+	serve_with(one_answer);
+	client = dial();
+	CHECK_CODE(call(client), CODE_OK);
+	client_close(client);
+	served();
+	CHECK(signal(SIGPIPE, SIG_DFL) == SIG_DFL);
 }

@@ -2,7 +2,7 @@
 /* `localhost` is two addresses without anybody being asked: what one of them does, the other has to make good. */
 #include "base/clock.h"
 #include "lib/test.h"
-#include "net/peer_conn.h"
+#include "net/dialing.h"
 
 #include <errno.h>
 #include <netinet/in.h>

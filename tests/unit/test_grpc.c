@@ -13,6 +13,7 @@
 
 #include <fnmatch.h>
 #include <malloc.h>
+#include <openssl/ssl.h>
 #include <pthread.h>
 #include <stdlib.h>
 #include <unistd.h>
@@ -113,9 +114,7 @@ TEST(tcp_without_a_certificate)
 {
 	OWN_STRUCT(arena) arena = arena_new();
 	OWN_STRUCT(client) client = api_server_tls(server, NULL);
-	const struct span *chain;
 
-	CHECK_NUM(client_server_chain(client, &chain), 1);
 	CHECK_CODE(get_bundle(client, arena), CODE_OK);
 	CHECK_STR(((Pb__Bundle *)out)->trust_domain, "example.org");
 	CHECK_CODE(count_agents(client, arena), CODE_PERMISSION_DENIED);
@@ -210,7 +209,7 @@ TEST(what_the_client_checks)
 		{ { .tcp = server->tcp, .roots = &other.cert, .n_roots = 1 },
 		  "connection error: desc = \"transport: authentication handshake failed: x509svid: could not verify "
 		  "leaf "
-		  "certificate: x509: unable to get local issuer certificate\"" },
+		  "certificate: x509: certificate signed by unknown authority\"" },
 		{ { .tcp = "127.0.0.1:1" },
 		  "connection error: desc = \"transport: Error while dialing: dial tcp 127.0.0.1:1: connect: "
 		  "connection refused\"" },
@@ -255,8 +254,6 @@ TEST(messages_that_are_too_large)
 	CHECK_STR(err.text, "grpc: received message larger than max (4000005 vs. 262144)");
 	id[200000] = '\0';
 	CHECK_CODE(get_entry(client, id, arena), CODE_PERMISSION_DENIED);
-	client_max_message(local, 10);
-	CHECK_CODE(get_bundle(local, arena), CODE_RESOURCE_EXHAUSTED); /* what the client takes */
 	free(id);
 }
 
@@ -378,19 +375,34 @@ TEST(metadata)
 	CHECK(strstr(err.text, "has not reached revision 999999999 (it is at revision ") != NULL);
 }
 
+/* The fingerprint of the certificate that a new connection gets. */
+static void fingerprint_server(uint8_t digest[EVP_MAX_MD_SIZE])
+{
+	SSL_CTX *context = SSL_CTX_new(TLS_client_method());
+	BIO *bio = BIO_new_ssl_connect(context);
+	SSL *ssl;
+
+	BIO_set_conn_hostname(bio, server->tcp);
+	BIO_get_ssl(bio, &ssl);
+	CHECK(BIO_do_handshake(bio) == 1);
+	CHECK(X509_digest(SSL_get0_peer_certificate(ssl), EVP_sha256(), digest, NULL) == 1);
+	BIO_free_all(bio);
+	SSL_CTX_free(context);
+}
+
 /* A new server certificate is shown to new connections; the others go on. */
 TEST(rotation)
 {
 	OWN_STRUCT(arena) arena = arena_new();
 	OWN_STRUCT(client) before = api_server_tls(server, NULL);
 	OWN_STRUCT(client) after = NULL;
-	const struct span *one, *two;
+	uint8_t one[EVP_MAX_MD_SIZE], two[EVP_MAX_MD_SIZE];
 
+	fingerprint_server(one);
 	api_server_rotate(server, 600);
 	after = api_server_tls(server, NULL);
-	CHECK_NUM(client_server_chain(before, &one), 1);
-	CHECK_NUM(client_server_chain(after, &two), 1);
-	CHECK(one->len != two->len || memcmp(one->data, two->data, one->len) != 0);
+	fingerprint_server(two);
+	CHECK(memcmp(one, two, 32) != 0);
 	CHECK_CODE(get_bundle(before, arena), CODE_OK);
 	CHECK_CODE(get_bundle(after, arena), CODE_OK);
 }

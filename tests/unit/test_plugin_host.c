@@ -3,7 +3,7 @@
  * that never gets past the handshake. Every test must leave no process and no socket behind. */
 #include "base/clock.h"
 #include "base/metric.h"
-#include "client/client.h"
+#include "cli/client.h"
 #include "lib/fake_plugin.h"
 #include "plugin.pb-c.h"
 #include "plugin_host/external.h"

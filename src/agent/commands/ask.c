@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "agent/commands/ask.h"
 
+#include "cli/client.h"
 #include "cli/terminal.h"
-#include "client/client.h"
 
 #include <stdlib.h>
 #include <string.h>

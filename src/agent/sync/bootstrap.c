@@ -27,6 +27,8 @@ void trust_bundle(struct agent *agent, const Pb__Bundle *bundle)
 	arena_free(agent->trusted_arena);
 	agent->trusted_arena = arena;
 	agent->trusted = bundle != NULL ? copy : NULL;
+	uplink_set_bundle(agent->uplink, agent->trusted);
+	uplink_set_bundle(agent->stranger, agent->trusted);
 }
 
 static enum code parse(const struct config *config, struct span text, struct arena *arena, Pb__Bundle **out, struct err *err)

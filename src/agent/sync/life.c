@@ -28,8 +28,8 @@ enum code agent_open(struct agent *agent, struct err *err)
 	agent->attestor = node_attestor_of(agent->config);
 	condition_init(&agent->work);
 	condition_init(&agent->progress);
-	TRY(uplink_new(agent->config, agent->pool, &agent->trusted, &agent->uplink, err));
-	TRY(uplink_new(agent->config, agent->pool, &agent->trusted, &agent->stranger, err));
+	TRY(uplink_new(agent->config, agent->pool, &agent->uplink, err));
+	TRY(uplink_new(agent->config, agent->pool, &agent->stranger, err));
 	TRY(data_dir_load(agent, err));
 	if (agent->config->agent->keys_path != NULL)
 		kept_open(agent->cache, agent->config->data_dir, agent->own.n_chain > 0 ? agent->own.chain[0] : (struct span){ 0 });
@@ -99,7 +99,7 @@ void agent_ask_server(struct agent *agent)
 enum code agent_check_known(struct agent *agent, struct err *err)
 {
 	if (!agent->cache->is_known && !agent->is_failing)
-		await_sync(agent, 1, PATIENCE_MS);
+		await_sync(agent, 1, CALL_TIMEOUT_MS);
 	return agent->cache->is_known
 		       ? CODE_OK
 		       : err_set(err, CODE_UNAVAILABLE, "the agent has not reached a server since it started");
@@ -252,10 +252,11 @@ static bool may_call(const struct agent *agent, const struct backoff *backoff)
 /* A sync that has lost its server is repeated at once, before any waiting caller sees a failure. */
 static enum code sync_with_retry(struct agent *agent, struct err *err)
 {
-	uint64_t generation = uplink_generation(agent->uplink);
+	uint64_t generation = channel_generation(uplink_channel(agent->uplink));
 	enum code rc = sync_once(agent, err);
 
-	if (rc != CODE_UNAVAILABLE || uplink_generation(agent->uplink) == generation || agent->is_failing)
+	if (rc != CODE_UNAVAILABLE || channel_generation(uplink_channel(agent->uplink)) == generation ||
+	    agent->is_failing)
 		return rc;
 	agent->syncs_begun++; /* entries that only the first attempt has seen do not count */
 	return sync_once(agent, err);

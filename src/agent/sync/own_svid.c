@@ -39,7 +39,7 @@ enum code own_svid_set(struct agent *agent, const struct span *chain, size_t n, 
 	own.arena = TAKE(arena);
 	arena_free(agent->own.arena);
 	agent->own = own;
-	uplink_set_identity(agent->uplink, identity);
+	channel_set_identity(uplink_channel(agent->uplink), identity);
 	return CODE_OK;
 }
 
@@ -79,7 +79,7 @@ static enum code new_request(struct agent *agent, struct arena *arena, Pb__Agent
 struct attesting {
 	struct attestation attestation; /* first */
 	struct agent *agent;
-	struct exchange *exchange;
+	struct uplink_stream *stream;
 	Pb__Bundle *bundle;
 	const Pb__AttestAgentResponse__Result *result;
 };
@@ -87,7 +87,7 @@ struct attesting {
 /* The bundle comes first: once a token is spent nothing may fail any more. */
 static enum code begin(struct attesting *a, struct span payload, Pb__AttestAgentRequest *request, struct err *err)
 {
-	static const struct method attest = { API "agent.v1.Agent/AttestAgent", NULL, PATIENCE_TO_SIGN_MS, CALL_ONCE };
+	static const struct method attest = { API "agent.v1.Agent/AttestAgent", NULL, SIGN_TIMEOUT_MS, CALL_ONCE };
 	struct arena *arena = a->attestation.arena;
 	struct agent *agent = a->agent;
 
@@ -101,7 +101,7 @@ static enum code begin(struct attesting *a, struct span payload, Pb__AttestAgent
 	request->params->data->type = agent->attestor.name;
 	request->params->data->payload = pb_bytes(payload);
 	TRY(new_request(agent, arena, &request->params->params, err));
-	return exchange_open(agent->stranger, &attest, &a->exchange, err);
+	return uplink_open(agent->stranger, &attest, &a->stream, err);
 }
 
 static enum code say(struct attestation *attestation, struct span bytes, struct span *challenge, struct err *err)
@@ -110,14 +110,14 @@ static enum code say(struct attestation *attestation, struct span bytes, struct 
 	Pb__AttestAgentRequest request = PB__ATTEST_AGENT_REQUEST__INIT;
 	Pb__AttestAgentResponse *answer;
 
-	if (a->exchange == NULL) {
+	if (a->stream == NULL) {
 		TRY(begin(a, bytes, &request, err));
 	} else {
 		request.step_case = PB__ATTEST_AGENT_REQUEST__STEP_CHALLENGE_RESPONSE;
 		request.challenge_response = pb_bytes(bytes);
 	}
-	exchange_send(a->exchange, &request, false);
-	if (exchange_expect(a->exchange, &pb__attest_agent_response__descriptor, attestation->arena, &answer, err) != CODE_OK)
+	uplink_send(a->stream, &request);
+	if (uplink_recv(a->stream, &pb__attest_agent_response__descriptor, attestation->arena, &answer, err) != CODE_OK)
 		return err_wrap(err, err->code, "failed to receive attestation response");
 	*challenge = answer->step_case == PB__ATTEST_AGENT_RESPONSE__STEP_CHALLENGE ? pb_span(answer->challenge) : (struct span){ 0 };
 	a->result = answer->step_case == PB__ATTEST_AGENT_RESPONSE__STEP_RESULT ? answer->result : NULL;
@@ -133,14 +133,14 @@ enum code own_svid_attest(struct agent *agent, struct err *err)
 	if (a.result != NULL) {
 		agent->has_cached_bundle = true;
 		rc = take_svid(agent, a.result->svid, a.result->reattestable, arena, err);
-		exchange_finish(a.exchange);
+		uplink_finish(a.stream);
 	} else if (rc == CODE_OK) {
 		rc = err_set(err, CODE_INTERNAL, "the server sent a challenge that NodeAttestor \"%s\" cannot answer",
 			     agent->attestor.name);
 	}
-	if (a.exchange != NULL)
-		exchange_close(a.exchange);
-	uplink_hang_up(agent->stranger);
+	if (a.stream != NULL)
+		uplink_close(a.stream);
+	channel_disconnect(uplink_channel(agent->stranger), CHANNEL_RECONNECT);
 	return rc;
 }
 
@@ -148,10 +148,8 @@ enum code own_svid_attest(struct agent *agent, struct err *err)
 
 enum code own_svid_renew(struct agent *agent, struct err *err)
 {
-	static const struct method renew = {
-		API "agent.v1.Agent/RenewAgent", &pb__renew_agent_response__descriptor, PATIENCE_TO_SIGN_MS,
-		CALL_RENEWAL
-	};
+	static const struct method renew = { API "agent.v1.Agent/RenewAgent", &pb__renew_agent_response__descriptor,
+					     SIGN_TIMEOUT_MS, CALL_RENEWAL };
 	Pb__RenewAgentRequest request = PB__RENEW_AGENT_REQUEST__INIT;
 	OWN_STRUCT(arena) arena = arena_new();
 	Pb__RenewAgentResponse *answer;

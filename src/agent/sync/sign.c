@@ -166,10 +166,9 @@ static void say_signing(const struct record *record)
 
 static enum code sign(struct agent *agent, const struct batch *batch, struct err *err)
 {
-	static const struct method method = {
-		API "svid.v1.SVID/BatchNewX509SVID", &pb__batch_new_x509_svidresponse__descriptor,
-		PATIENCE_TO_SIGN_MS, CALL_REPEATABLE
-	};
+	static const struct method method = { API "svid.v1.SVID/BatchNewX509SVID",
+					      &pb__batch_new_x509_svidresponse__descriptor, SIGN_TIMEOUT_MS,
+					      CALL_REPEATABLE };
 	Pb__BatchNewX509SVIDRequest request = PB__BATCH_NEW_X509_SVIDREQUEST__INIT;
 	OWN_STRUCT(arena) arena = arena_new();
 	OWN_STRUCT(fresh_key) keys = NULL;

@@ -18,9 +18,17 @@
 
 #include "base/clock.h"
 #include "base/log.h"
+#include "base/task.h"
 
-enum { ALLOWANCE_MS = 2000, LOOK_MS = 100 };
+enum { ALLOWANCE_MS = 2000, CHECK_MS = 100 };
 enum { IDLE_PING_PERCENT = 70 }; /* of the allowance, for the answer to a long poll's PING */
+
+/* How long the servers may take for a method, learned from their answers. */
+struct allowance {
+	struct allowance *next;
+	const struct method *method;
+	int64_t ms;
+};
 
 static int64_t later(int64_t a_ms, int64_t b_ms)
 {
@@ -29,15 +37,15 @@ static int64_t later(int64_t a_ms, int64_t b_ms)
 
 /* --- allowances --- */
 
-static struct allowance *allowance_of(const struct exchange *exchange)
+static struct allowance *allowance_of(const struct uplink_stream *stream)
 {
-	struct allowance **at = &exchange->uplink->allowances;
+	struct allowance **at = &stream->uplink->allowances;
 
-	while (*at != NULL && (*at)->method != exchange->method)
+	while (*at != NULL && (*at)->method != stream->method)
 		at = &(*at)->next;
 	if (*at == NULL) {
-		*at = xcalloc(1, sizeof **at);
-		(*at)->method = exchange->method;
+		*at = arena_zalloc(stream->uplink->arena, sizeof **at);
+		(*at)->method = stream->method;
 		(*at)->ms = ALLOWANCE_MS;
 	}
 	return *at;
@@ -46,142 +54,143 @@ static struct allowance *allowance_of(const struct exchange *exchange)
 static void allow(struct allowance *allowance, int64_t ms)
 {
 	ms = later(ms, ALLOWANCE_MS);
-	allowance->ms = ms < allowance->method->patience_ms ? ms : allowance->method->patience_ms;
+	allowance->ms = ms < allowance->method->timeout_ms ? ms : allowance->method->timeout_ms;
 }
 
-void silence_learn(const struct exchange *exchange)
+void silence_learn(const struct uplink_stream *stream)
 {
-	struct allowance *allowance = allowance_of(exchange);
+	struct allowance *allowance = allowance_of(stream);
 
-	if (exchange->was_answered)
-		allow(allowance, later(2 * exchange->longest_quiet_ms, allowance->ms / 2));
+	if (stream->was_answered)
+		allow(allowance, later(2 * stream->longest_quiet_ms, allowance->ms / 2));
 }
 
 /* --- the verdict --- */
 
-static bool is_watched(const struct exchange *exchange)
+static bool is_watched(const struct uplink_stream *stream)
 {
-	enum call_kind kind = exchange->method->kind;
+	enum call_kind kind = stream->method->kind;
 
-	if (exchange->waiting_since_ms == 0 || kind == CALL_ONCE)
+	if (stream->waiting_since_ms == 0 || kind == CALL_ONCE)
 		return false;
-	return kind != CALL_LONG_POLL || exchange->uplink->ping_interval_ms > 0;
+	return kind != CALL_LONG_POLL || stream->uplink->ping_interval_ms > 0;
 }
 
-bool silence_keeps(const struct exchange *exchange)
+bool silence_keeps(const struct uplink_stream *stream)
 {
-	if (!is_watched(exchange) || exchange->method->kind != CALL_REPEATABLE)
+	if (!is_watched(stream) || stream->method->kind != CALL_REPEATABLE)
 		return false;
-	LIST_FOR (item, &exchange->uplink->exchanges) {
-		const struct exchange *other = LIST_ITEM(item, struct exchange, link);
+	LIST_FOR (item, &stream->uplink->streams) {
+		const struct uplink_stream *other = LIST_ITEM(item, struct uplink_stream, link);
 
-		if (other->abandoned && other->client == exchange->client)
+		if (other->abandoned && other->generation == stream->generation)
 			return false;
 	}
 	return true;
 }
 
-int64_t silence_deadline_ms(const struct exchange *exchange)
+int64_t silence_deadline_ms(const struct uplink_stream *stream)
 {
-	int64_t since_ms = later(exchange->waiting_since_ms, h2_call_activity(exchange->call).call_ms);
+	int64_t since_ms = later(stream->waiting_since_ms, channel_stream_activity(stream->call).stream_ms);
 
-	return since_ms + exchange->method->patience_ms;
+	return since_ms + stream->method->timeout_ms;
 }
 
-/* Frees abandoned exchanges, possibly `cause` itself. The callers of the others repeat them on the next connection. */
-static void leave(struct exchange *cause, bool dead)
+/* Frees abandoned streams, possibly `cause` itself. The callers of the others repeat them on the next connection. */
+static void leave(struct uplink_stream *cause, bool dead)
 {
 	struct allowance *allowance = allowance_of(cause);
 	struct uplink *uplink = cause->uplink;
-	uint64_t client = cause->client;
+	const char *address = on_current_connection(cause) ? channel_address(uplink->channel) : NULL;
+	uint64_t generation = cause->generation;
 
-	if (client == uplink->n_clients && uplink->is_open)
+	allow(allowance, 2 * allowance->ms);
+	if (address != NULL) {
 		log_warn(dead ? "Server connection is unresponsive; reconnecting"
 			      : "Server is connected but not responding to calls; reconnecting",
-			 KV("subsystem_name", "manager"), KV("address", uplink->address),
-			 KV("method", cause->method->path));
-	allow(allowance, 2 * allowance->ms);
-	uplink_move_on(uplink, client, dead);
-	LIST_FOR_SAFE (item, &uplink->exchanges) {
-		struct exchange *exchange = LIST_ITEM(item, struct exchange, link);
-		enum call_kind kind = exchange->method->kind;
+			 KV("subsystem_name", "manager"), KV("address", address), KV("method", cause->method->path));
+		channel_disconnect(uplink->channel, dead ? CHANNEL_ABORT : CHANNEL_FAILOVER);
+	}
+	LIST_FOR_SAFE (item, &uplink->streams) {
+		struct uplink_stream *stream = LIST_ITEM(item, struct uplink_stream, link);
+		enum call_kind kind = stream->method->kind;
 
-		if (exchange->client != client || exchange->call == NULL)
-			continue;
-		if (kind != CALL_ONCE && (dead || kind != CALL_RENEWAL))
-			exchange_abort(exchange);
+		if (stream->generation == generation && kind != CALL_ONCE && (dead || kind != CALL_RENEWAL))
+			channel_stream_cancel(stream->call, CODE_UNAVAILABLE, "the server is not responding");
 	}
 }
 
 enum verdict { KEEP_WAITING, SERVER_IS_DEAD, CALLS_HANG };
 
-static enum verdict judge_call(struct exchange *exchange, int64_t now_ms, int64_t *next_ms)
+static enum verdict check_call(struct uplink_stream *stream, int64_t now_ms, int64_t *next_ms)
 {
-	struct h2_activity activity = h2_call_activity(exchange->call);
-	int64_t quiet_ms = now_ms - later(exchange->waiting_since_ms, activity.any_call_ms);
-	int64_t half_ms = allowance_of(exchange)->ms / 2;
+	struct channel_activity activity = channel_stream_activity(stream->call);
+	int64_t quiet_ms = now_ms - later(stream->waiting_since_ms, activity.connection_ms);
+	int64_t half_ms = allowance_of(stream)->ms / 2;
 
-	*next_ms = now_ms + LOOK_MS;
-	exchange->longest_quiet_ms = later(exchange->longest_quiet_ms, quiet_ms);
-	if (exchange->abandoned && now_ms >= silence_deadline_ms(exchange))
+	*next_ms = now_ms + CHECK_MS;
+	stream->longest_quiet_ms = later(stream->longest_quiet_ms, quiet_ms);
+	if (stream->abandoned && now_ms >= silence_deadline_ms(stream))
 		return SERVER_IS_DEAD;
 	if (quiet_ms < half_ms) {
-		exchange->suspected_ms = 0;
+		stream->suspected_ms = 0;
 		return KEEP_WAITING;
 	}
-	if (exchange->suspected_ms == 0) {
-		exchange->suspected_ms = now_ms;
-		h2_call_ping(exchange->call, exchange->uplink->ping_interval_ms > 0);
+	if (stream->suspected_ms == 0) {
+		stream->suspected_ms = now_ms;
+		channel_stream_ping(stream->call, stream->uplink->ping_interval_ms > 0);
 	}
 	/* The second half is measured separately, so that a pause of the agent is not held against the server. */
-	if (now_ms - exchange->suspected_ms < half_ms)
+	if (now_ms - stream->suspected_ms < half_ms)
 		return KEEP_WAITING;
 	if (activity.ping_ms != 0 && now_ms - activity.ping_ms >= half_ms)
 		return SERVER_IS_DEAD;
-	return exchange->uplink->n_places > 1 && exchange->method->kind == CALL_REPEATABLE ? CALLS_HANG : KEEP_WAITING;
+	if (channel_n_endpoints(stream->uplink->channel) > 1 && stream->method->kind == CALL_REPEATABLE)
+		return CALLS_HANG;
+	return KEEP_WAITING;
 }
 
-static enum verdict judge_long_poll(struct exchange *exchange, int64_t now_ms, int64_t *next_ms)
+static enum verdict check_long_poll(struct uplink_stream *stream, int64_t now_ms, int64_t *next_ms)
 {
-	int64_t limit_ms = allowance_of(exchange)->ms * IDLE_PING_PERCENT / 100;
-	int64_t interval_ms = exchange->uplink->ping_interval_ms;
-	int64_t ping_ms = h2_call_activity(exchange->call).ping_ms;
+	int64_t limit_ms = allowance_of(stream)->ms * IDLE_PING_PERCENT / 100;
+	int64_t interval_ms = stream->uplink->ping_interval_ms;
+	int64_t ping_ms = channel_stream_activity(stream->call).ping_ms;
 
 	if (ping_ms == 0) {
-		exchange->suspected_ms = 0;
-		*next_ms = later(exchange->waiting_since_ms, exchange->pinged_ms) + interval_ms;
+		stream->suspected_ms = 0;
+		*next_ms = later(stream->waiting_since_ms, stream->pinged_ms) + interval_ms;
 		if (now_ms < *next_ms)
 			return KEEP_WAITING;
-		h2_call_ping(exchange->call, true);
-		exchange->pinged_ms = now_ms;
+		channel_stream_ping(stream->call, true);
+		stream->pinged_ms = now_ms;
 		*next_ms = now_ms + (limit_ms < interval_ms ? limit_ms : interval_ms);
 		return KEEP_WAITING;
 	}
-	*next_ms = now_ms + LOOK_MS;
-	exchange->longest_quiet_ms = later(exchange->longest_quiet_ms, now_ms - ping_ms);
+	*next_ms = now_ms + CHECK_MS;
+	stream->longest_quiet_ms = later(stream->longest_quiet_ms, now_ms - ping_ms);
 	if (now_ms - ping_ms < limit_ms)
 		return KEEP_WAITING;
-	if (exchange->suspected_ms == 0) /* after a pause of the agent, the answer may be unread */
-		exchange->suspected_ms = now_ms;
-	return now_ms - exchange->suspected_ms >= LOOK_MS ? SERVER_IS_DEAD : KEEP_WAITING;
+	if (stream->suspected_ms == 0) /* after a pause of the agent, the answer may be unread */
+		stream->suspected_ms = now_ms;
+	return now_ms - stream->suspected_ms >= CHECK_MS ? SERVER_IS_DEAD : KEEP_WAITING;
 }
 
-/* Returns the time of the next look, or INT64_MAX if no answer is due. */
-static int64_t look(struct uplink *uplink)
+/* Returns the time of the next check, or INT64_MAX if no answer is due. */
+static int64_t check_streams(struct uplink *uplink)
 {
 	int64_t now_ms = clock_mono_ms(), soonest_ms = INT64_MAX, next_ms;
 
-	LIST_FOR (item, &uplink->exchanges) {
-		struct exchange *exchange = LIST_ITEM(item, struct exchange, link);
+	LIST_FOR (item, &uplink->streams) {
+		struct uplink_stream *stream = LIST_ITEM(item, struct uplink_stream, link);
 		enum verdict verdict;
 
-		if (!is_watched(exchange))
+		if (!is_watched(stream))
 			continue;
-		verdict = exchange->method->kind == CALL_LONG_POLL ? judge_long_poll(exchange, now_ms, &next_ms)
-								   : judge_call(exchange, now_ms, &next_ms);
+		verdict = stream->method->kind == CALL_LONG_POLL ? check_long_poll(stream, now_ms, &next_ms)
+								 : check_call(stream, now_ms, &next_ms);
 		if (verdict != KEEP_WAITING) {
-			leave(exchange, verdict == SERVER_IS_DEAD);
-			return now_ms + LOOK_MS; /* the list has changed */
+			leave(stream, verdict == SERVER_IS_DEAD);
+			return now_ms + CHECK_MS; /* the list has changed */
 		}
 		soonest_ms = next_ms < soonest_ms ? next_ms : soonest_ms;
 	}
@@ -193,26 +202,26 @@ static void watch(void *arg)
 	struct uplink *uplink = arg;
 
 	do
-		uplink->next_look_ms = look(uplink);
-	while (uplink->next_look_ms != INT64_MAX &&
-	       condition_wait(&uplink->look_now, uplink->next_look_ms) != CODE_CANCELLED);
+		uplink->next_check_ms = check_streams(uplink);
+	while (uplink->next_check_ms != INT64_MAX &&
+	       condition_wait(&uplink->check_now, uplink->next_check_ms) != CODE_CANCELLED);
 	uplink->is_watching = false;
 }
 
-void silence_expect(struct exchange *exchange)
+void silence_expect(struct uplink_stream *stream)
 {
-	struct uplink *uplink = exchange->uplink;
+	struct uplink *uplink = stream->uplink;
 
-	if (exchange->waiting_since_ms == 0) {
-		exchange->waiting_since_ms = clock_mono_ms();
-		exchange->suspected_ms = 0;
+	if (stream->waiting_since_ms == 0) {
+		stream->waiting_since_ms = clock_mono_ms();
+		stream->suspected_ms = 0;
 	}
-	if (!is_watched(exchange))
+	if (!is_watched(stream))
 		return;
 	if (!uplink->is_watching)
 		uplink->is_watching = task_spawn(loop_self(), "watch the server", watch, uplink) != NULL;
-	else if (uplink->next_look_ms > clock_mono_ms() + LOOK_MS)
-		condition_wake(&uplink->look_now);
+	else if (uplink->next_check_ms > clock_mono_ms() + CHECK_MS)
+		condition_wake(&uplink->check_now);
 }
 
 void uplink_set_ping_interval(struct uplink *uplink, int64_t interval_ms)

@@ -12,7 +12,13 @@
 #include "proto/pb.h"
 
 #define CACHE_MANAGER KV("subsystem_name", "cache_manager")
-enum { PAGE = 500, NEWS_PATIENCE_MS = 45 * 1000, NEWS_PAUSE_MS = 100, NEWS_AGAIN_MS = 2000, NEWS_UNKNOWN_MS = 5 * 60 * 1000 };
+enum {
+	PAGE = 500,
+	NEWS_TIMEOUT_MS = 45 * 1000,
+	NEWS_PAUSE_MS = 100,
+	NEWS_AGAIN_MS = 2000,
+	NEWS_UNKNOWN_MS = 5 * 60 * 1000
+};
 
 struct syncing {
 	struct agent *agent;
@@ -56,13 +62,13 @@ static void take_entries(struct syncing *s, Pb__Entry *const *entries, size_t n)
 			take_entry(s, entries[i]);
 }
 
-static enum code take_pages(struct syncing *s, struct exchange *exchange, struct err *err)
+static enum code take_pages(struct syncing *s, struct uplink_stream *stream, struct err *err)
 {
 	for (bool more = true; more;) {
 		OWN_STRUCT(arena) arena = arena_new();
 		Pb__SyncAuthorizedEntriesResponse *page;
 
-		TRY(exchange_expect(exchange, &pb__sync_authorized_entries_response__descriptor, arena, &page, err));
+		TRY(uplink_recv(stream, &pb__sync_authorized_entries_response__descriptor, arena, &page, err));
 		take_entries(s, page->entries, page->n_entries);
 		for (size_t i = 0; i < page->n_entry_revisions; i++) {
 			const Pb__EntryRevision *at = page->entry_revisions[i];
@@ -77,18 +83,17 @@ static enum code take_pages(struct syncing *s, struct exchange *exchange, struct
 
 static enum code fetch_changed(struct syncing *s, Pb__EntryMask *mask, struct err *err)
 {
-	static const struct method sync = {
-		API "entry.v1.Entry/SyncAuthorizedEntries", NULL, PATIENCE_MS, CALL_REPEATABLE
-	};
+	static const struct method sync = { API "entry.v1.Entry/SyncAuthorizedEntries", NULL, CALL_TIMEOUT_MS,
+					    CALL_REPEATABLE };
 	Pb__SyncAuthorizedEntriesRequest request = PB__SYNC_AUTHORIZED_ENTRIES_REQUEST__INIT;
-	OWN_STRUCT(exchange) exchange = NULL;
+	OWN_STRUCT(uplink_stream) stream = NULL;
 	OWN_BUF wanted = { 0 };
 	const char *ids[PAGE];
 
-	TRY(exchange_open(s->agent->uplink, &sync, &exchange, err));
+	TRY(uplink_open(s->agent->uplink, &sync, &stream, err));
 	request.output_mask = mask;
-	exchange_send(exchange, &request, false);
-	TRY(take_pages(s, exchange, err));
+	uplink_send(stream, &request);
+	TRY(take_pages(s, stream, err));
 	wanted = s->wanted;
 	s->wanted = (struct buf){ 0 };
 	request.output_mask = NULL;
@@ -97,20 +102,19 @@ static enum code fetch_changed(struct syncing *s, Pb__EntryMask *mask, struct er
 		ids[request.n_ids++] = id;
 		if (request.n_ids < PAGE && id[strlen(id) + 1] != '\0')
 			continue;
-		exchange_send(exchange, &request, false);
-		TRY(take_pages(s, exchange, err));
+		uplink_send(stream, &request);
+		TRY(take_pages(s, stream, err));
 		request.n_ids = 0;
 	}
-	exchange_finish(exchange);
+	uplink_finish(stream);
 	return CODE_OK;
 }
 
 static enum code fetch_entries(struct syncing *s, struct err *err)
 {
-	static const struct method get = {
-		API "entry.v1.Entry/GetAuthorizedEntries", &pb__get_authorized_entries_response__descriptor,
-		PATIENCE_MS, CALL_REPEATABLE
-	};
+	static const struct method get = { API "entry.v1.Entry/GetAuthorizedEntries",
+					   &pb__get_authorized_entries_response__descriptor, CALL_TIMEOUT_MS,
+					   CALL_REPEATABLE };
 	Pb__GetAuthorizedEntriesRequest request = PB__GET_AUTHORIZED_ENTRIES_REQUEST__INIT;
 	OWN_STRUCT(arena) arena = arena_new();
 	Pb__EntryMask mask = PB__ENTRY_MASK__INIT;
@@ -153,10 +157,8 @@ static void drop_unseen(struct syncing *s, struct buf *domains)
 
 enum code fetch_own_bundle(struct uplink *uplink, struct arena *arena, Pb__Bundle **out, struct err *err)
 {
-	static const struct method get = {
-		API "bundle.v1.Bundle/GetBundle", &pb__bundle__descriptor,
-		PATIENCE_MS, CALL_REPEATABLE
-	};
+	static const struct method get = { API "bundle.v1.Bundle/GetBundle", &pb__bundle__descriptor, CALL_TIMEOUT_MS,
+					   CALL_REPEATABLE };
 	Pb__GetBundleRequest request = PB__GET_BUNDLE_REQUEST__INIT;
 
 	if (uplink_call(uplink, &get, &request, arena, out, err) != CODE_OK)
@@ -194,10 +196,8 @@ static enum code sync_own_bundle(struct agent *agent, struct err *err)
 
 static enum code sync_federated(struct agent *agent, const char *name, struct err *err)
 {
-	static const struct method get = {
-		API "bundle.v1.Bundle/GetFederatedBundle", &pb__bundle__descriptor,
-		PATIENCE_MS, CALL_REPEATABLE
-	};
+	static const struct method get = { API "bundle.v1.Bundle/GetFederatedBundle", &pb__bundle__descriptor,
+					   CALL_TIMEOUT_MS, CALL_REPEATABLE };
 	Pb__GetFederatedBundleRequest request = PB__GET_FEDERATED_BUNDLE_REQUEST__INIT;
 	OWN_STRUCT(arena) arena = arena_new();
 	Pb__Bundle *bundle;
@@ -268,9 +268,8 @@ enum code sync_once(struct agent *agent, struct err *err)
 
 static enum code hear_news(struct agent *agent, struct buf *mark)
 {
-	static const struct method await = {
-		"/" NAME ".agent.v1.News/Await", &pb__news__descriptor, NEWS_PATIENCE_MS, CALL_LONG_POLL
-	};
+	static const struct method await = { "/" NAME ".agent.v1.News/Await", &pb__news__descriptor, NEWS_TIMEOUT_MS,
+					     CALL_LONG_POLL };
 	OWN_STRUCT(arena) arena = arena_new();
 	Pb__News request = PB__NEWS__INIT, *news;
 	struct err err;

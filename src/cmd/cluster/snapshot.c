@@ -6,11 +6,11 @@
 #include "base/clock.h"
 #include "base/file.h"
 #include "base/gotime.h"
+#include "cli/client.h"
 #include "cli/interrupt.h"
 #include "cli/print.h"
 #include "cli/reach.h"
 #include "cli/terminal.h"
-#include "client/client.h"
 #include "cluster.pb-c.h"
 #include "cmd/commands.h"
 

@@ -2,7 +2,7 @@
 #ifndef CMD_DRILL_PROBE_AGENT_H
 #define CMD_DRILL_PROBE_AGENT_H
 
-#include "client/client.h"
+#include "cli/client.h"
 
 /* An agent of our own, for drills and loads. It attests by a join token and renews its X509-SVID as a stock agent does: at the API address of
  * one node, over TLS, with the SVID that it has. One thread at a time. */

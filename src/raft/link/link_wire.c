@@ -15,6 +15,7 @@
 
 #include "base/arena.h"
 #include "base/clock.h"
+#include "net/dialing.h"
 #include "net/lookup.h"
 #include "raft/consensus/codec.h"
 

@@ -1,0 +1,254 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The blocking facade over a gRPC channel. Each client has a private event loop, which runs only while one of these
+ * functions waits for its task. Between two of them nothing is read, so a slow command holds its server back. */
+#include "cli/client.h"
+
+#include "base/clock.h"
+
+#include <assert.h>
+#include <fcntl.h>
+#include <pthread.h>
+#include <stdlib.h>
+#include <sys/resource.h>
+#include <unistd.h>
+
+enum { CONNECT_MS = 20 * 1000, WINDOW = 8 << 20, METADATA_MAX = 8 };
+
+struct client {
+	struct arena *arena; /* of `server` */
+	struct svid_trust server;
+	struct loop *loop;
+	struct channel *channel;
+	struct channel_stream *stream; /* of the last call */
+	struct header metadata[METADATA_MAX];
+	int64_t timeout_ms;
+};
+
+/* --- the loop --- */
+
+struct job {
+	struct channel *channel;
+	client_task_fn *task;
+	void *arg;
+	struct err *err;
+	enum code rc;
+};
+
+static void run_job(void *arg)
+{
+	struct job *job = arg;
+
+	job->rc = job->task(job->channel, job->arg, job->err);
+}
+
+enum code client_run(struct client *client, client_task_fn *task, void *arg, struct err *err)
+{
+	struct job job = { client->channel, task, arg, err, CODE_OK };
+
+	if (!loop_run_task(client->loop, run_job, &job))
+		return err_set(err, CODE_RESOURCE_EXHAUSTED, "cannot start a task: out of memory");
+	return job.rc;
+}
+
+static void prepare_process(void)
+{
+	struct rlimit files;
+	int fd;
+
+	/* libuv asserts that its descriptors are not standard streams. Writes to these placeholders still fail. */
+	while ((fd = open("/dev/null", O_RDONLY)) >= 0 && fd <= STDERR_FILENO)
+		continue;
+	close(fd);
+	/* A loop takes five descriptors, and `bench` has hundreds of clients. */
+	if (getrlimit(RLIMIT_NOFILE, &files) == 0)
+		setrlimit(RLIMIT_NOFILE, &(struct rlimit){ files.rlim_max, files.rlim_max });
+}
+
+/* --- the connection --- */
+
+static enum code connect_task(struct channel *channel, void *arg __attribute__((unused)), struct err *err)
+{
+	return channel_connect(channel, err);
+}
+
+static void copy_trust(struct client *client, const struct client_options *options)
+{
+	struct span *roots = arena_alloc(client->arena, options->n_roots * sizeof *roots);
+
+	for (size_t i = 0; i < options->n_roots; i++) {
+		roots[i].data = arena_memdup(client->arena, options->roots[i].data, options->roots[i].len);
+		roots[i].len = options->roots[i].len;
+	}
+	client->server.roots = roots;
+	client->server.n_roots = options->n_roots;
+	client->server.insecure = options->n_roots == 0;
+	if (options->server_id != NULL)
+		client->server.id = arena_strdup(client->arena, options->server_id);
+}
+
+enum code client_open(const struct client_options *options, struct client **out, struct err *err)
+{
+	static pthread_once_t once = PTHREAD_ONCE_INIT;
+	OWN_STRUCT(client) client = xcalloc(1, sizeof *client);
+	OWN_STRUCT(identity) identity = NULL;
+	const char *path = options->unix_path;
+	struct channel_options channel = {
+		.unix_path = path,
+		.addresses = &options->tcp,
+		.n_addresses = path == NULL,
+		.server = &client->server,
+		.connect_timeout_ms = options->connect_timeout_ms > 0 ? options->connect_timeout_ms : CONNECT_MS,
+		.window = WINDOW,
+	};
+
+	pthread_once(&once, prepare_process);
+	client->arena = arena_new();
+	client->loop = loop_new_private("client");
+	loop_disable_heartbeat(client->loop);
+	copy_trust(client, options);
+	if (path != NULL && path[0] == '/' && !options->plain_path)
+		channel.unix_name = arena_printf(client->arena, "//%s", path);
+	TRY(channel_new(&channel, &client->channel, err));
+	if (path == NULL && options->n_chain > 0) {
+		TRY(identity_new(options->key, options->chain, options->n_chain, &identity, err));
+		channel_set_identity(client->channel, identity);
+	}
+	TRY(client_run(client, connect_task, NULL, err));
+	*out = TAKE(client);
+	return CODE_OK;
+}
+
+void client_close(struct client *client)
+{
+	if (client == NULL)
+		return;
+	channel_stream_free(client->stream);
+	channel_free(client->channel);
+	loop_free(client->loop);
+	for (size_t i = 0; i < METADATA_MAX; i++) {
+		free((void *)client->metadata[i].name);
+		free((void *)client->metadata[i].value);
+	}
+	arena_free(client->arena);
+	free(client);
+}
+
+void client_metadata(struct client *client, const char *name, const char *value)
+{
+	struct header *slot = client->metadata;
+
+	while (slot->name != NULL && strcmp(slot->name, name) != 0)
+		slot++;
+	assert(slot < &client->metadata[METADATA_MAX - 1]); /* the last slot stays empty */
+	if (slot->name == NULL)
+		slot->name = xstrdup(name);
+	free((void *)slot->value);
+	slot->value = value != NULL ? xstrdup(value) : NULL;
+}
+
+void client_timeout(struct client *client, int64_t ms)
+{
+	client->timeout_ms = ms;
+}
+
+/* --- calls --- */
+
+struct step {
+	struct client *client;
+	const char *method;
+	const void *message;
+	const ProtobufCMessageDescriptor *type;
+	struct arena *arena;
+	void **out;
+};
+
+static enum code start_task(struct channel *channel, void *arg, struct err *err)
+{
+	const struct step *step = arg;
+	struct client *client = step->client;
+	struct header metadata = { NULL, "user-agent", NAME "/" VERSION }, *last = &metadata;
+	const struct channel_call call = { step->method, &metadata,
+					   client->timeout_ms > 0 ? clock_mono_ms() + client->timeout_ms : 0 };
+
+	for (struct header *slot = client->metadata; slot->name != NULL; slot++)
+		if (slot->value != NULL)
+			last = last->next = slot;
+	last->next = NULL;
+	TRY(channel_connect(channel, err));
+	client->stream = channel_stream_open(channel, &call);
+	if (step->message == NULL)
+		return CODE_OK;
+	return channel_stream_unary(client->stream, step->message, step->type, step->arena, step->out, err);
+}
+
+static enum code send_task(struct channel *channel __attribute__((unused)), void *arg, struct err *err)
+{
+	const struct step *step = arg;
+
+	if (step->message != NULL)
+		channel_stream_send(step->client->stream, step->message);
+	else
+		channel_stream_close_send(step->client->stream);
+	return channel_stream_flush(step->client->stream, err);
+}
+
+static enum code recv_task(struct channel *channel __attribute__((unused)), void *arg, struct err *err)
+{
+	const struct step *step = arg;
+
+	return channel_stream_recv(step->client->stream, step->type, step->arena, step->out, err);
+}
+
+static enum code run_step(client_task_fn *task, struct step step, struct err *err)
+{
+	enum code rc = client_run(step.client, task, &step, err);
+
+	if (rc != CODE_OK)
+		client_stream_end(step.client);
+	return rc;
+}
+
+/* Without a request, it starts a streaming call. */
+enum code client_call(struct client *client, const char *method, const void *request,
+		      const ProtobufCMessageDescriptor *reply, struct arena *arena, void **out, struct err *err)
+{
+	channel_stream_free(TAKE(client->stream));
+	/* The server may have left since the last call: read its last frames, and then the end of the connection. */
+	loop_turn(client->loop);
+	loop_turn(client->loop);
+	return run_step(start_task, (struct step){ client, method, request, reply, arena, out }, err);
+}
+
+enum code client_stream(struct client *client, const char *method, struct err *err)
+{
+	return client_call(client, method, NULL, NULL, NULL, NULL, err);
+}
+
+enum code client_send(struct client *client, const void *message, struct err *err)
+{
+	return run_step(send_task, (struct step){ .client = client, .message = message }, err);
+}
+
+enum code client_send_end(struct client *client, struct err *err)
+{
+	return client_send(client, NULL, err);
+}
+
+enum code client_recv(struct client *client, const ProtobufCMessageDescriptor *type, struct arena *arena, void **out,
+		      struct err *err)
+{
+	return run_step(recv_task, (struct step){ .client = client, .type = type, .arena = arena, .out = out }, err);
+}
+
+void client_stream_end(struct client *client)
+{
+	if (client->stream == NULL || channel_stream_status(client->stream) != NULL)
+		return;
+	channel_stream_cancel(client->stream, CODE_CANCELLED, "context canceled");
+	loop_turn(client->loop); /* sends the reset */
+}
+
+const char *client_trailer(const struct client *client, const char *name)
+{
+	return client->stream != NULL ? channel_stream_trailer(client->stream, name) : NULL;
+}
