@@ -20,14 +20,6 @@ enum { TIMEOUT_DIGITS = 8 };
 
 /* --- a request's headers --- */
 
-static const char *quoted(struct arena *arena, const char *text)
-{
-	OWN_BUF out = { 0 };
-
-	go_quote(&out, text);
-	return arena_strdup(arena, buf_text(&out));
-}
-
 enum code frame_parse_timeout(const char *text, int64_t *ns, struct err *err)
 {
 	static const char units[] = "HMSmun";
@@ -87,7 +79,7 @@ static enum code split_path(struct frame_request *out, struct arena *arena, stru
 	const char *slash = strrchr(path, '/');
 
 	if (slash == NULL)
-		return err_set(err, CODE_UNIMPLEMENTED, "malformed method name: %s", quoted(arena, out->path));
+		return err_set(err, CODE_UNIMPLEMENTED, "malformed method name: %s", go_quoted(arena, out->path));
 	out->service = (struct span){ (const uint8_t *)path, (size_t)(slash - path) };
 	out->method = (struct span){ (const uint8_t *)slash + 1, strlen(slash + 1) };
 	return CODE_OK;
@@ -113,12 +105,13 @@ enum code frame_parse_request(const struct header *headers, struct arena *arena,
 	if (out->content_type == NULL) {
 		out->content_type = CONTENT_TYPE;
 		*http_status = 415;
-		return err_set(err, CODE_INVALID_ARGUMENT, "invalid gRPC request content-type %s", quoted(arena, type));
+		return err_set(err, CODE_INVALID_ARGUMENT, "invalid gRPC request content-type %s",
+			       go_quoted(arena, type));
 	}
 	if (strcmp(method, "POST") != 0) {
 		*http_status = 405;
 		return err_set(err, CODE_INTERNAL, "Received a HEADERS frame with :method %s which should be POST",
-			       quoted(arena, method));
+			       go_quoted(arena, method));
 	}
 	*http_status = 400;
 	if (timeout != NULL)
