@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The files in the agent's data directory. The parts of the input (see input_part) are agent-data.json and keys.json.
- * If the first part is "DER", the others are a private key, an SVID and a root certificate, which the target encodes.
+ * If the first part is "DER", the others are an SVID, a root certificate and a private key, which the target encodes.
  * This lets mutations get past two layers of base64.
  *
  * The agent starts with an SVID only if the SVID is of its trust domain and the agent has the key. After the agent has
@@ -25,12 +25,12 @@ static void write_files(struct span rest)
 	OWN_BUF data = { 0 }, keys = { 0 };
 
 	if (input_equal(first, input_text("DER"))) {
-		buf_puts(&keys, "{\"keys\":{\"agent-svid-A\":\"");
-		buf_base64(&keys, second.data, second.len, 0);
-		buf_puts(&keys, "\"}}");
-		put_certificate(&data, "{\"svid\":[\"", input_part(&rest));
-		put_certificate(&data, "\"],\"bundle\":[\"", rest);
+		put_certificate(&data, "{\"svid\":[\"", second);
+		put_certificate(&data, "\"],\"bundle\":[\"", input_part(&rest));
 		buf_puts(&data, "\"]}");
+		buf_puts(&keys, "{\"keys\":{\"agent-svid-A\":\"");
+		buf_base64(&keys, rest.data, rest.len, 0);
+		buf_puts(&keys, "\"}}");
 		first = buf_span(&data);
 		second = buf_span(&keys);
 	}
@@ -51,51 +51,63 @@ static void check_svid(const struct agent *agent)
 	X509_free(leaf);
 }
 
-/* Starts an agent on the files, and appends its SVID and bundle to `state`. */
-static enum code start(const struct config *config, bool rewrite, struct buf *state)
+/* Loads the files, and appends the SVID and the bundle to `state`. */
+static enum code load(struct agent *agent, struct buf *state)
 {
-	static struct conn_pool *pool;
-	static struct agent agent;
 	struct err err = { 0 };
 	enum code rc;
 
-	if (pool == NULL)
-		pool = conn_pool_new(loop_new("fuzz"));
-	agent = (struct agent){ .config = config, .pool = pool };
-	rc = agent_open(&agent, &err);
+	key_table_done(&agent->keys);
+	arena_free(agent->own.arena);
+	agent->own = (struct node_svid){ 0 };
+	agent->has_cached_bundle = false;
+	rc = data_dir_load(agent, &err);
 	assert(rc == CODE_OK || err.text[0] != '\0');
-	if (rc == CODE_OK && agent.own.n_chain > 0) {
-		check_svid(&agent);
-		buf_printf(state, "%s %d ", agent.own.spiffe_id, agent.own.can_reattest);
+	TRY(rc);
+	if (agent->own.n_chain > 0)
+		buf_printf(state, "%s %d ", agent->own.spiffe_id, agent->own.can_reattest);
+	for (size_t i = 0; i < agent->own.n_chain; i++)
+		buf_append(state, agent->own.chain[i].data, agent->own.chain[i].len);
+	for (size_t i = 0; agent->has_cached_bundle && i < agent->trusted->n_x509_authorities; i++) {
+		const Pb__X509Certificate *root = agent->trusted->x509_authorities[i];
+
+		buf_append(state, root->asn1.data, root->asn1.len);
 	}
-	for (size_t i = 0; rc == CODE_OK && i < agent.own.n_chain; i++)
-		buf_append(state, agent.own.chain[i].data, agent.own.chain[i].len);
-	for (size_t i = 0; rc == CODE_OK && agent.has_cached_bundle && i < agent.trusted->n_x509_authorities; i++)
-		buf_append(state, agent.trusted->x509_authorities[i]->asn1.data,
-			   agent.trusted->x509_authorities[i]->asn1.len);
-	if (rewrite && state->len > 0) {
-		assert(data_dir_store(&agent, &err) == CODE_OK);
-		assert(key_file_write(config->agent->keys_path, &agent.keys, &err) == CODE_OK);
-	}
-	agent_close(&agent);
-	return rc;
+	return CODE_OK;
+}
+
+/* Opening an agent creates TLS contexts, which is too slow to repeat for each input. */
+static void open_agent(struct agent *agent)
+{
+	static const char *servers[] = { "127.0.0.1" };
+	static char data_dir[128], keys_path[128];
+	static struct config_agent keys = { .servers = { .items = servers, .n = 1 }, .keys_path = keys_path };
+	static struct config config = { .trust_domain = "example.org", .data_dir = data_dir, .agent = &keys };
+	struct err err;
+
+	setenv("RUNTIME_DIRECTORY", test_dir(), 1);
+	log_set_level(LOG_FATAL);
+	snprintf(data_dir, sizeof data_dir, "%s/data", test_dir());
+	snprintf(keys_path, sizeof keys_path, "%s/data/keys.json", test_dir());
+	*agent = (struct agent){ .config = &config, .pool = conn_pool_new(loop_new("fuzz")) };
+	assert(agent_open(agent, &err) == CODE_OK);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-	static const char *servers[] = { "127.0.0.1" };
-	static struct config_agent agent = { .servers = { .items = servers, .n = 1 }, .jwt_cache_max = 1 };
-	static struct config config = { .trust_domain = "example.org", .agent = &agent };
-	OWN_STRUCT(arena) arena = arena_new();
+	static struct agent agent;
 	OWN_BUF first = { 0 }, second = { 0 };
+	struct err err;
 
-	setenv("RUNTIME_DIRECTORY", test_dir(), 1);
-	log_set_level(LOG_FATAL);
-	config.data_dir = arena_printf(arena, "%s/data", test_dir());
-	agent.keys_path = arena_printf(arena, "%s/keys.json", config.data_dir);
+	if (agent.config == NULL)
+		open_agent(&agent);
 	write_files((struct span){ data, size });
-	if (start(&config, true, &first) != CODE_OK || first.len == 0)
+	if (load(&agent, &first) != CODE_OK || first.len == 0)
 		return 0;
-	assert(start(&config, false, &second) == CODE_OK && input_equal(buf_span(&first), buf_span(&second)));
+	if (agent.own.n_chain > 0)
+		check_svid(&agent);
+	assert(data_dir_store(&agent, &err) == CODE_OK);
+	assert(key_file_write(agent.config->agent->keys_path, &agent.keys, &err) == CODE_OK);
+	assert(load(&agent, &second) == CODE_OK && input_equal(buf_span(&first), buf_span(&second)));
 	return 0;
 }
