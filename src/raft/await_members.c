@@ -4,6 +4,7 @@
 #include "raft/await_members.h"
 
 #include "base/cond.h"
+#include "proto/pb.h"
 #include "raft/member_reports.h"
 #include "raft/member_table.h"
 #include "raft/peers.h"
@@ -31,7 +32,7 @@ enum code await_members_handle(struct replica *r, struct peer_rpc *rpc, struct e
 	answer.applied = r->status.applied;
 	answer.holds_ports = member_reports_holds_ports(r);
 	pthread_mutex_unlock(&r->lock);
-	message_pack(&answer, &rpc->response);
+	pb_encode(&answer, &rpc->response);
 	return CODE_OK;
 }
 

@@ -13,6 +13,7 @@
 #include "base/cond.h"
 #include "base/rand.h"
 #include "base/reason.h"
+#include "proto/pb.h"
 #include "raft/clocks.h"
 #include "raft/forwarding.h"
 #include "raft/raft_loop.h"
@@ -182,7 +183,7 @@ void batches_applied(struct replica *r, const struct store_parcel *applied)
 		struct buf *out = &batch->commands[i].owner->outcomes;
 
 		piece->out_at = out->len;
-		message_pack(applied->items[i].outcome, out);
+		pb_encode(applied->items[i].outcome, out);
 		piece->out_len = out->len - piece->out_at;
 		finish_command(r, batch->commands[i].owner);
 	}
@@ -210,7 +211,7 @@ static void encode(const struct replica *r, struct batch *batch)
 			.data = batch->commands[i].owner->commands.data + batch->commands[i].piece->at,
 		};
 	buf_done(&batch->bytes);
-	message_pack(&message, &batch->bytes);
+	pb_encode(&message, &batch->bytes);
 }
 
 /* Moves as many queued commands as fit into a new batch. */
@@ -448,7 +449,7 @@ static enum code submit(struct replica *r, struct draft *d, struct err *err)
 	payload.stamp_ms = clocks_next_stamp(r);
 	payload.n_parcels = d->n;
 	payload.parcels = d->encoded;
-	message_pack(&payload, &bytes);
+	pb_encode(&payload, &bytes);
 	one->entry = entry_new(0, 0, ENTRY_COMMAND, bytes.data, bytes.len);
 	list_init(&submission->link);
 	rc = core_submit(r->core, &one, 1, err);

@@ -4,6 +4,7 @@
 #include "raft/confirmed_reads.h"
 
 #include "base/cond.h"
+#include "proto/pb.h"
 #include "raft/peer_rpc.h"
 #include "raft/raft_call.h"
 #include "raft/raft_loop.h"
@@ -45,7 +46,7 @@ static void read_confirmed(struct core_read *core, enum code code, uint64_t inde
 		answer.index = index;
 		if (code == CODE_OK)
 			core_hurry(read->replica->core, read->remote->from);
-		message_pack(&answer, &body);
+		pb_encode(&answer, &body);
 		err_set(&err, CODE_UNAVAILABLE, "leadership was lost");
 		link_answer(read->remote, code, buf_span(&body), &err);
 	}

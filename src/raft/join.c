@@ -5,6 +5,7 @@
 
 #include "base/reason.h"
 #include "base/string_list.h"
+#include "proto/pb.h"
 #include "raft/autopilot_inside.h"
 #include "raft/clocks.h"
 #include "raft/health_monitor.h"
@@ -199,7 +200,7 @@ enum code join_handle(struct replica *r, struct peer_rpc *rpc, struct err *err)
 	answer.n_members = r->members->n;
 	answer.members = r->members->rows;
 	answer.grows = conf_voters(&status.conf) == 1;
-	message_pack(&answer, &rpc->response);
+	pb_encode(&answer, &rpc->response);
 	return CODE_OK;
 }
 
@@ -269,7 +270,7 @@ enum code join_cluster(struct replica *r, const char *text, bool attended, struc
 	request.secret = (ProtobufCBinaryData){ sizeof token.secret, token.secret };
 	request.member = &member;
 	request.clock_ms = clock_wall_ms();
-	message_pack(&request, &body);
+	pb_encode(&request, &body);
 	stranger.addresses = token.addresses;
 	stranger.n_addresses = token.n_addresses;
 	stranger.pins = token.pins;

@@ -9,6 +9,7 @@
 
 #include "base/file.h"
 #include "base/file_later.h"
+#include "proto/pb.h"
 #include "raft/member_table.h"
 
 enum { ASK_MS = 900 };
@@ -41,7 +42,7 @@ static void encode(Pb__Member **members, size_t n, struct buf *out)
 	all.n_members = n;
 	all.members = members;
 	out->len = 0;
-	message_pack(&all, out);
+	pb_encode(&all, out);
 }
 
 enum code learned_members_save(struct replica *r, Pb__Member **members, size_t n, struct err *err)

@@ -4,6 +4,7 @@
 #include "raft/member_reports.h"
 
 #include "base/rand.h"
+#include "proto/pb.h"
 #include "raft/autopilot_inside.h"
 #include "raft/capacity.h"
 #include "raft/clocks.h"
@@ -102,7 +103,7 @@ enum code member_reports_handle(struct replica *r, struct peer_rpc *rpc, struct 
 		encoded[i].sum = (ProtobufCBinaryData){ sizeof marks[i].sum, marks[i].sum };
 		out.digests[i] = &encoded[i];
 	}
-	message_pack(&out, &rpc->response);
+	pb_encode(&out, &rpc->response);
 	return CODE_OK;
 }
 

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Proposing: encode, hand over, wait, decode. Runs on the caller's thread; the replica's thread sees encoded commands
  * only. */
+#include "proto/pb.h"
 #include "raft/proposal.h"
 
 #include "base/reason.h"
@@ -67,7 +68,7 @@ static enum code add(struct replica *replica, struct proposal *proposal, const P
 		return CODE_OK;
 	}
 	proposal->alone |= framed.kind_case == PB__COMMAND__KIND_RESTORE;
-	message_pack(&framed, &proposal->commands);
+	pb_encode(&framed, &proposal->commands);
 	*piece = (struct piece){ .item = item, .at = at, .len = len };
 	proposal->n++;
 	return CODE_OK;

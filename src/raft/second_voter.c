@@ -9,6 +9,7 @@
 #include "raft/second_voter.h"
 
 #include "base/blocking.h"
+#include "proto/pb.h"
 #include "raft/disk_writes.h"
 #include "raft/member_table.h"
 #include "raft/peers.h"
@@ -128,7 +129,7 @@ enum code second_voter_handle(struct replica *r, struct peer_rpc *rpc, struct er
 		answer.term = r->role.term;
 		answer.triple = snapshot_send_encode_position(&position, rpc->arena);
 	}
-	message_pack(&answer, &rpc->response);
+	pb_encode(&answer, &rpc->response);
 	return CODE_OK;
 }
 

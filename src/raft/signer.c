@@ -2,6 +2,7 @@
 #include "raft/signer.h"
 
 #include "base/arena.h"
+#include "proto/pb.h"
 #include "store/codec.h"
 #include "store/store.h"
 
@@ -120,6 +121,6 @@ enum code signer_sift(const struct signer *signer, struct span parcel, struct bu
 	if (*refused == 0)
 		buf_append(out, parcel.data, parcel.len);
 	else
-		message_pack(in, out);
+		pb_encode(in, out);
 	return CODE_OK;
 }

@@ -5,6 +5,7 @@
 
 #include "base/file_later.h"
 #include "base/offload.h"
+#include "proto/pb.h"
 #include "raft/raft_call.h"
 #include "raft/raft_loop.h"
 #include "store/copy.h"
@@ -78,7 +79,7 @@ enum code snapshot_send_file(struct replica *r, uint64_t peer, const char *path,
 		file_close_later(file.fd);
 		return err_set(err, CODE_CANCELLED, "this node is stopping");
 	}
-	message_pack(about, &encoded);
+	pb_encode(about, &encoded);
 	copy.fd = file.fd;
 	copy.length = (uint64_t)file.length;
 	copy.about = buf_span(&encoded);

@@ -49,14 +49,6 @@ void *message_unpack(const ProtobufCMessageDescriptor *type, struct span bytes, 
 	return message;
 }
 
-void message_pack(const void *message, struct buf *out)
-{
-	size_t size = protobuf_c_message_get_packed_size(message);
-
-	buf_reserve(out, size);
-	out->len += protobuf_c_message_pack(message, out->data + out->len);
-}
-
 struct span message_pack_arena(const void *message, struct arena *arena)
 {
 	size_t size = protobuf_c_message_get_packed_size(message);

@@ -6,6 +6,7 @@
 #include "base/fault.h"
 #include "base/file.h"
 #include "base/little_endian.h"
+#include "proto/pb.h"
 #include "store/reader.h"
 #include "store/snapshot_sum.h"
 #include "store/snapshot_token.h"
@@ -71,7 +72,7 @@ static enum code put_message(struct writer *w, enum snapshot_kind kind, const vo
 {
 	OWN_BUF bytes = { 0 };
 
-	message_pack(message, &bytes);
+	pb_encode(message, &bytes);
 	return put(w, kind, (struct span){ bytes.data, bytes.len }, err);
 }
 

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The model: what it does with random commands, and that the store answers the same. See store_model.h. */
 #include "lib/store_model.h"
+#include "proto/pb.h"
 
 #include "store/codec.h"
 
@@ -202,8 +203,8 @@ void model_check_same(const void *got, const void *want)
 {
 	OWN_BUF a = { 0 }, b = { 0 };
 
-	message_pack(got, &a);
-	message_pack(want, &b);
+	pb_encode(got, &a);
+	pb_encode(want, &b);
 	assert_int_equal(a.len, b.len);
 	assert_memory_equal(a.data, b.data, a.len);
 }

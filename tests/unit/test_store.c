@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The file, entries. Request ids and rights: test_store_request.c. */
 #include "lib/state.h"
+#include "proto/pb.h"
 #include "store/codec.h"
 #include "store/db.h"
 #include "store/state.h"
@@ -630,11 +631,11 @@ TEST(unknown_fields_do_not_get_into_rows)
 	static const uint8_t unknown[] = { 0xaa, 0x06, 0x03, 'x', 'y', 'z' }; /* field 101 */
 
 	state_begin(&s);
-	message_pack(state_entry(&s, "a", "/p", "/w", "t:1"), &bytes);
+	pb_encode(state_entry(&s, "a", "/p", "/w", "t:1"), &bytes);
 	buf_append(&bytes, unknown, sizeof unknown);
 	entry = message_unpack(&pb__entry__descriptor, (struct span){ bytes.data, bytes.len }, s.arena);
 	CHECK_NUM(state_create(&s, entry)->code, CODE_OK);
-	message_pack(get(&s, "a"), &blob);
+	pb_encode(get(&s, "a"), &blob);
 	for (size_t i = 0; i + 3 <= blob.len; i++)
 		CHECK(memcmp(blob.data + i, "xyz", 3) != 0);
 	state_end(&s);

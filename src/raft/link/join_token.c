@@ -6,6 +6,7 @@
 
 #include "base/rand.h"
 #include "link.pb-c.h"
+#include "proto/pb.h"
 #include "store/codec.h"
 
 #include <openssl/sha.h>
@@ -62,7 +63,7 @@ void join_token_encode(const struct join_token *token, struct buf *out)
 	message.trust_domain = token->trust_domain;
 	message.expires_at = token->expires_at;
 	message.secret = (ProtobufCBinaryData){ JOIN_SECRET_LEN, (uint8_t *)token->secret };
-	message_pack(&message, &bytes);
+	pb_encode(&message, &bytes);
 	SHA256(bytes.data, bytes.len, digest);
 	buf_append(&bytes, digest, CHECK_LEN);
 	buf_puts(out, PREFIX);

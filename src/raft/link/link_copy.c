@@ -9,6 +9,7 @@
  * What a wire's end has to tell is told by the flush (wire_copy_settle): the end may come from within a call of the
  * owner's.
  */
+#include "proto/pb.h"
 #include "raft/link/link_inside.h"
 
 #include "base/clock.h"
@@ -267,7 +268,7 @@ static void send_head(struct link_copy_out *copy)
 
 	head.length = copy->options.length;
 	head.about = (ProtobufCBinaryData){ copy->about.len, copy->about.data };
-	message_pack(&head, &bytes);
+	pb_encode(&head, &bytes);
 	link_frame_put(&out, LINK_FRAME_COPY, bytes.data, bytes.len);
 	stream_write(copy->wire->stream, out.data, out.len);
 	stream_flush(copy->wire->stream);

@@ -2,6 +2,7 @@
 /* The first words on a connection: who is there, of which cluster, since when. Each side judges the other's by the same
  * rules before anything else is said, and says why if it will not go on: the text names both, so that it reads right in
  * either log. A peer that passes is then checked for being a clone or an old copy (link_clones.c). */
+#include "proto/pb.h"
 #include "raft/link/link_inside.h"
 
 #include "base/arena.h"
@@ -76,7 +77,7 @@ static void put_words(struct buf *out, enum link_frame_type type, const struct o
 	hello.api_address = own->api_address;
 	hello.software = own->software;
 	hello.features = own->features;
-	message_pack(&hello, &bytes);
+	pb_encode(&hello, &bytes);
 	link_frame_put(out, type, bytes.data, bytes.len);
 }
 
@@ -88,7 +89,7 @@ void shake_put_refusal(struct buf *out, enum link_refusal reason, const char *te
 	refusal.duplicate = reason == LINK_REFUSED_DUPLICATE;
 	refusal.reason = refusal.duplicate ? LINK_REFUSED_ROLLED_BACK : reason;
 	refusal.text = text;
-	message_pack(&refusal, &bytes);
+	pb_encode(&refusal, &bytes);
 	link_frame_put(out, LINK_FRAME_REFUSE, bytes.data, bytes.len);
 }
 
