@@ -181,7 +181,7 @@ $(UNITS): %: %.o
 # make bench/NAME: tests/bench/NAME.c, which uses what lies below the API.
 bench/%: $(B)/bench/%
 	@:
-$(B)/bench/%: tests/bench/%.c $(filter $(B)/base/% $(B)/store/% $(B)/proto/entry_fields.o $(B)/proto/mask.o $(B)/proto/pb.o $(B)/raft/replica.o $(B)/raft/propose.o $(B)/raft/log/wal% $(B)/raft/log/record_file.o $(B)/raft/consensus/entry.o $(addprefix $(B)/gen/,types.pb-c.o entry.pb-c.o command.pb-c.o),$(OBJ)) | gen
+$(B)/bench/%: tests/bench/%.c $(OBJ) | gen
 	@echo "  LD $@"
 	@mkdir -p $(@D)
 	$(Q)$(CC) $(CFLAGS) $(LDFLAGS) -o $@ $^ $(LDLIBS)
