@@ -19,9 +19,9 @@ struct command {
 	const struct flag_set *flags;      /* of `run` and `about` */
 	/* or: it describes the other commands, and -h does not list it */
 	int (*about)(const struct program *program, int argc, char **argv);
-	bool of_agent;                     /* or: the agent's program has it, without the first word (cli/hand_over.h) */
+	bool of_agent;                     /* or: the agent runs it, without the first word (cli/hand_over.h) */
 	bool ours;                         /* SPIRE has no such command: unknown under the name spire-server */
-	bool later;                        /* it came with SPIRE 1.14 or after: there, but not in the list, which is that of 1.13 */
+	bool later;                        /* added after SPIRE 1.13: spire-server has it, but does not list it */
 	const char *description; /* one to three sentences: what it does, where to run it, what cannot be undone */
 	const char *examples;    /* lines: a "# comment", or a command line without the program's name */
 };
@@ -68,9 +68,11 @@ const struct flag_set *command_flags(const struct command *command);
 int cmd_manual(const struct program *program, int argc, char **argv);
 /* The same, and `manual configuration`: trefoil.conf(5). */
 int cmd_server_manual(const struct program *program, int argc, char **argv);
-/* `complete -- PROGRAM WORD...`: what the last word may become, one a line, "WORD\tWHAT IT IS"; nothing where a file or a value belongs. Shells ask it. */
+/* `complete -- PROGRAM WORD...`, for shells: prints the completions of the last word as "WORD\tDESCRIPTION" lines. It
+ * prints nothing where a file or a value belongs. */
 int cmd_complete(const struct program *program, int argc, char **argv);
-/* The same, the words alone, for bash's `complete -C`, as `spire-server -autocomplete-install` has set it up. `point` may be NULL. */
+/* Prints only the words, for the `complete -C` of bash that `spire-server -autocomplete-install` sets up. `point` may
+ * be NULL. */
 int complete_line(const struct command *commands, const char *line, const char *point);
 
 extern const struct flag_set manual_flags, complete_flags;

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* kube_bootstrap/admit.c and kube_bootstrap/keep.c: a failed request to the API server neither admits a pod nor counts a pod as deleted. */
+/* A failed request to the API server neither admits a pod nor counts a pod as deleted. */
 #include "kube_bootstrap/admit.c"
 /* Both files define these constants. */
 #define ASK_MS KEEP_ASK_MS
