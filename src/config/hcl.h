@@ -17,7 +17,8 @@
  *   list = ["x", 1, true, { c = 2 }] values; a comma may stand behind the last
  *   text = <<EOF ... EOF             <<-EOF strips the indentation of the last line
  *
- * In JSON, {"k": [{..}, {..}]} means what two blocks "k" mean. */
+ * In JSON, {"k": [{..}, {..}]} means what two blocks "k" mean. base/gojson.h cannot read that JSON: HCL's scanner
+ * accepts other input than encoding/json, and SPIRE's errors quote its texts and positions. */
 
 struct hcl_pos {
 	int line, column; /* from 1; columns count characters */
