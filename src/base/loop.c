@@ -462,8 +462,3 @@ bool loop_turn(struct loop *loop)
 	self = outer;
 	return has_work(loop);
 }
-
-int64_t loop_next_deadline_ms(const struct loop *loop)
-{
-	return tasks_next_deadline(&loop->tasks);
-}

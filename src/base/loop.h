@@ -58,11 +58,9 @@ bool loops_are_stuck(int64_t ms, char name[LOOP_NAME]);
 /* Every loop of the process, the oldest first. None is freed while `each` runs, which must not make or free any. Thread-safe. */
 void loops_each(void (*each)(struct loop *loop, void *ctx), void *ctx);
 
-/* For simulations, which own the clock: one round on this thread that does not block (events, messages, deadlines,
- * tasks; true if it has more to do at once), and the earliest deadline a task waits for (clock_mono_ms; INT64_MAX:
- * none). */
+/* For tests: runs one iteration (events, messages, deadlines, tasks) on this thread without blocking. Returns true if
+ * more work is ready. */
 bool loop_turn(struct loop *loop);
-int64_t loop_next_deadline_ms(const struct loop *loop);
 
 /* A thread without which the process cannot go on: else it says so, and ends. */
 pthread_t xthread(void *(*run)(void *arg), void *arg);

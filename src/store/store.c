@@ -430,17 +430,6 @@ enum code store_apply_steps(struct store *store, struct store_step *steps, size_
 	return synced ? db_exec(store->db, "PRAGMA synchronous = NORMAL", err) : CODE_OK;
 }
 
-enum code store_apply(struct store *store, uint64_t index, int64_t stamp_ms, struct store_item *items, size_t n,
-		      struct arena *arena, struct err *err)
-{
-	struct store_parcel parcel = { .items = items, .n = n };
-	struct store_step step = {
-		.index = index, .term = store->term, .stamp_ms = stamp_ms, .parcels = &parcel, .n_parcels = 1
-	};
-
-	return store_apply_steps(store, &step, 1, arena, err);
-}
-
 enum code store_edit(struct store *store, const struct store_step *at,
 		     enum code (*change)(struct store *store, void *ctx, struct err *err), void *ctx, struct err *err)
 {

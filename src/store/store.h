@@ -54,10 +54,6 @@ struct store_step {
  * OK is fatal. */
 enum code store_apply_steps(struct store *store, struct store_step *steps, size_t n, struct arena *arena, struct err *err);
 
-/* The same for commands of nobody: tests and tools. */
-enum code store_apply(struct store *store, uint64_t index, int64_t stamp_ms, struct store_item *items, size_t n,
-		      struct arena *arena, struct err *err);
-
 /* Where the state stands: applied index, its term, and the configuration as of there (availability.md V11). */
 struct store_position {
 	uint64_t index, term, conf_index; /* conf_index 0: none yet */
@@ -77,7 +73,7 @@ enum code store_rebase(struct store *store, struct span conf, struct err *err);
 enum code store_edit(struct store *store, const struct store_step *at,
 		     enum code (*change)(struct store *store, void *ctx, struct err *err), void *ctx, struct err *err);
 
-/* UNIMPLEMENTED for a command of a format or kind that this version does not know. Such a one in a batch of store_apply
+/* UNIMPLEMENTED for a command of a format or kind that this version does not know. Such a one in store_apply_steps
  * is fatal (V12): whoever takes commands in checks them first. */
 enum { COMMAND_FORMAT = 1 };
 enum code command_check(const Pb__Command *command, struct err *err);

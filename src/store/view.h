@@ -58,9 +58,6 @@ enum code view_entry_count(struct view *view, const struct entry_filter *filter,
 
 /* What an agent may have (spire-api.md 4.2 "Authorized entries"): node aliases that apply, then down the tree, each
  * once. `now_s` decides whether the agent is unexpired (aliases apply to unexpired agents only). */
-enum code view_authorized_entries(struct view *view, const char *agent_id, int64_t now_s, entry_fn *each, void *ctx,
-				  struct err *err);
-/* The same walk, the rows' bytes alone: answers to agents are made of them. */
 typedef enum code blob_fn(struct span blob, void *ctx, struct err *err);
 enum code view_authorized_blobs(struct view *view, const char *agent_id, int64_t now_s, blob_fn *each, void *ctx, struct err *err);
 /* Adds the topics (store/topics.h) of all changes after which that walk, the agent's record or a bundle may be another. */

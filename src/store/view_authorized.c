@@ -168,19 +168,11 @@ static enum code add_named(struct view *view, const char *spiffe_id, struct numb
 	return CODE_OK;
 }
 
-/* What is told of each entry: all that a row says, or its bytes. A walk without one looks for parents alone. */
+/* Receives the encoding of each entry. A walk without a visitor only looks for parents. */
 struct visitor {
-	entry_fn *row;
 	blob_fn *blob;
 	void *ctx;
 };
-
-static enum code visit(const struct visitor *visitor, const struct entry_row *row, struct err *err)
-{
-	assert(visitor->row != NULL || visitor->blob != NULL);
-	return visitor->row != NULL ? visitor->row(row, visitor->ctx, err)
-				    : visitor->blob(row->blob, visitor->ctx, err);
-}
 
 static enum code walk_children(struct view *view, int64_t parent, bool deeper, struct numbers *parents,
 			       const struct visitor *visitor, struct err *err)
@@ -197,7 +189,7 @@ static enum code walk_children(struct view *view, int64_t parent, bool deeper, s
 		TRY(query_step(&q, &row, err));
 		if (!row)
 			return CODE_OK;
-		if (!deeper && !first && visitor->blob != NULL) { /* nothing of the row has to be looked at */
+		if (!deeper && !first) { /* nothing of the row has to be looked at */
 			TRY(visitor->blob(column_blob(&q, 2), visitor->ctx, err));
 			continue;
 		}
@@ -207,7 +199,7 @@ static enum code walk_children(struct view *view, int64_t parent, bool deeper, s
 		if (deeper)
 			TRY(add_named(view, out.spiffe_id, parents, err));
 		if (visitor != NULL)
-			TRY(visit(visitor, &out, err));
+			TRY(visitor->blob(out.blob, visitor->ctx, err));
 	}
 }
 
@@ -229,12 +221,6 @@ static enum code walk(struct view *view, const char *agent_id, int64_t now_s, co
 			TRY(walk_children(view, parents.items[i], deeper, &parents, visitor, err));
 	}
 	return CODE_OK;
-}
-
-enum code view_authorized_entries(struct view *view, const char *agent_id, int64_t now_s, entry_fn *each, void *ctx,
-				  struct err *err)
-{
-	return walk(view, agent_id, now_s, &(struct visitor){ .row = each, .ctx = ctx }, err);
 }
 
 enum code view_authorized_blobs(struct view *view, const char *agent_id, int64_t now_s, blob_fn *each, void *ctx,

@@ -3,10 +3,12 @@
  *
  *   make bench/store_bench && build/release/bench/store_bench [-d DIR] [-n ENTRIES] [-s]     -s: also from many tasks
  */
+#include "../lib/store_apply.h"
 #include "base/clock.h"
 #include "base/rand.h"
 #include "base/task.h"
 #include "raft/replica.h"
+#include "store/codec.h"
 #include "store/store.h"
 #include "store/view.h"
 
@@ -243,6 +245,12 @@ static void time_rights(struct reader *reader)
 	printf("%-44s %9.2f us\n", "rights of a caller, with its view", (now_s() - begin) * 1e6 / ROUNDS);
 }
 
+static enum code add_blob(struct span blob, void *ctx, struct err *err __attribute__((unused)))
+{
+	*(size_t *)ctx += blob.len;
+	return CODE_OK;
+}
+
 static void time_authorized(struct reader *reader, const char *agent, const char *what, int rounds)
 {
 	struct err err = { 0 };
@@ -253,15 +261,18 @@ static void time_authorized(struct reader *reader, const char *agent, const char
 	for (int i = 0; i < rounds; i++) {
 		bytes = 0;
 		must(view_open(reader, &view, &err), &err);
-		must(view_authorized_entries(view, agent, 2000, add_bytes, &bytes, &err), &err);
+		must(view_authorized_blobs(view, agent, 2000, add_blob, &bytes, &err), &err);
 		view_close(view);
 	}
 	printf("%-44s %9.1f us  (%zu bytes)\n", what, (now_s() - begin) * 1e6 / rounds, bytes);
 }
 
-static enum code keep_id(const struct entry_row *row, void *ctx, struct err *err __attribute__((unused)))
+static enum code keep_id(struct span blob, void *ctx, struct err *err __attribute__((unused)))
 {
-	snprintf(ctx, 64, "%s", row->id);
+	struct entry_peek peek;
+
+	if (entry_peek(blob, &peek))
+		snprintf(ctx, 64, "%.*s", (int)peek.id.len, (const char *)peek.id.data);
 	return CODE_OK;
 }
 
@@ -273,7 +284,7 @@ static void time_one_authorized(struct reader *reader, const char *agent)
 	double begin;
 
 	must(view_open(reader, &view, &err), &err);
-	must(view_authorized_entries(view, agent, 2000, keep_id, id, &err), &err);
+	must(view_authorized_blobs(view, agent, 2000, keep_id, id, &err), &err);
 	view_close(view);
 	begin = now_s();
 	for (int i = 0; i < ROUNDS; i++) {

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "lib/state.h"
 #include "base/clock.h"
+#include "lib/store_apply.h"
 #include "store/codec.h"
 #include "store/db.h"
 

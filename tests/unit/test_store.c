@@ -7,6 +7,7 @@
 #include "store/state.h"
 
 #include "base/fault.h"
+#include "lib/store_apply.h"
 
 #include <fcntl.h>
 #include <signal.h>

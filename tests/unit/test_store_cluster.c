@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The cluster in the state: founding, members, join secrets; parcels that are carried out once; the triple. */
 #include "lib/state.h"
+#include "lib/store_apply.h"
 #include "lib/test.h"
 #include "store/state.h"
 

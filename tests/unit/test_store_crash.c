@@ -7,6 +7,7 @@
 #include "base/clock.h"
 #include "base/fault.h"
 #include "base/rand.h"
+#include "lib/store_apply.h"
 
 #include <pthread.h>
 #include <signal.h>

@@ -169,6 +169,16 @@ static void authorize(struct model *m, unsigned n, bool *may)
 	}
 }
 
+static enum code see_blob(struct span blob, void *ctx, struct err *err __attribute__((unused)))
+{
+	struct seen *seen = ctx;
+
+	assert_true(seen->n < ENTRIES);
+	seen->entries[seen->n] = message_unpack(&pb__entry__descriptor, blob, seen->arena);
+	assert_non_null(seen->entries[seen->n++]);
+	return CODE_OK;
+}
+
 static void check_authorized(struct model *m, struct view *view, unsigned n)
 {
 	OWN_STRUCT(arena) arena = arena_new();
@@ -181,7 +191,7 @@ static void check_authorized(struct model *m, struct view *view, unsigned n)
 	seen->m = m;
 	seen->arena = arena;
 	authorize(m, n, may);
-	CHECK_CODE(view_authorized_entries(view, id, m->s.now_ms / 1000, see, seen, &err), CODE_OK);
+	CHECK_CODE(view_authorized_blobs(view, id, m->s.now_ms / 1000, see_blob, seen, &err), CODE_OK);
 	for (size_t i = 0; i < m->n_entries; i++) {
 		Pb__Entry *one;
 		enum code code =

@@ -2,6 +2,8 @@
 /* Request ids (V14): once, and for how long; a right that an entry gave. */
 #include "lib/state.h"
 
+#include "lib/store_apply.h"
+
 static Pb__Outcome *delete (struct state *s, const char *id)
 {
 	Pb__EntryDelete message = PB__ENTRY_DELETE__INIT;

@@ -6,6 +6,7 @@
 #include "base/clock.h"
 #include "base/limits.h"
 #include "base/loop.h"
+#include "base/loop_task.h"
 #include "base/sanitize.h"
 #include "base/task.h"
 
@@ -31,7 +32,7 @@ static void begin(void)
 /* Runs until the last task has ended (each test's tasks end by themselves, or it would hang). */
 static void end(void)
 {
-	while (loop_turn(loop) || loop_next_deadline_ms(loop) != INT64_MAX)
+	while (loop_turn(loop) || tasks_next_deadline(loop_tasks(loop)) != INT64_MAX)
 		;
 	loop_free(loop);
 }
@@ -104,7 +105,7 @@ TEST(a_deadline_ends_a_wait_and_the_event_after_it_finds_nobody)
 	got = CODE_UNKNOWN;
 	task_spawn(loop, "waiter", wait_at_gate, &deadline);
 	loop_turn(loop);
-	CHECK_NUM(loop_next_deadline_ms(loop), 1050);
+	CHECK_NUM(tasks_next_deadline(loop_tasks(loop)), 1050);
 	fake_now = 1049;
 	loop_turn(loop);
 	CHECK_STR(trace, "w");
@@ -136,7 +137,7 @@ TEST(a_limit_ends_each_wait_that_would_go_on_longer)
 		gate = (struct wait){ 0 };
 		task_spawn(loop, "waiter", wait_within_limits, &deadlines[i]);
 		loop_turn(loop);
-		CHECK_NUM(loop_next_deadline_ms(loop), i == 0 ? 1020 : 1050);
+		CHECK_NUM(tasks_next_deadline(loop_tasks(loop)), i == 0 ? 1020 : 1050);
 		fake_now = 1050;
 		end();
 		CHECK_NUM(got, CODE_DEADLINE_EXCEEDED);
@@ -336,11 +337,11 @@ TEST(thousands_wait_and_each_ends_by_its_own_cause)
 	CHECK_NUM(counts[0], MANY / 3);
 	CHECK_NUM(counts[2], MANY / 3);
 	last = 0;
-	while (loop_next_deadline_ms(loop) != INT64_MAX) {
+	while (tasks_next_deadline(loop_tasks(loop)) != INT64_MAX) {
 		int before = counts[1];
 
-		CHECK(loop_next_deadline_ms(loop) > last);
-		last = fake_now = loop_next_deadline_ms(loop);
+		CHECK(tasks_next_deadline(loop_tasks(loop)) > last);
+		last = fake_now = tasks_next_deadline(loop_tasks(loop));
 		loop_turn(loop);
 		CHECK(counts[1] > before);
 	}

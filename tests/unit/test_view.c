@@ -5,6 +5,8 @@
 #include "store/db.h"
 
 #include "base/clock.h"
+#include "lib/store_apply.h"
+#include "store/codec.h"
 
 #include <pthread.h>
 #include <stdatomic.h>
@@ -24,12 +26,21 @@ static const char *list(struct state *s, const struct entry_filter *filter, uint
 	return arena_strdup(s->arena, buf_text(&out));
 }
 
+static enum code keep_blob(struct span blob, void *ctx, struct err *err __attribute__((unused)))
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	const Pb__Entry *entry = message_unpack(&pb__entry__descriptor, blob, arena);
+
+	buf_printf(ctx, "%s ", entry->id);
+	return CODE_OK;
+}
+
 static const char *authorized(struct state *s, const char *agent)
 {
 	struct err err = { 0 };
 	OWN_BUF out = { 0 };
 
-	CHECK_CODE(view_authorized_entries(state_view(s), agent, s->now_ms / 1000, keep, &out, &err), CODE_OK);
+	CHECK_CODE(view_authorized_blobs(state_view(s), agent, s->now_ms / 1000, keep_blob, &out, &err), CODE_OK);
 	return arena_strdup(s->arena, buf_text(&out));
 }
 
