@@ -115,7 +115,7 @@ static void answer_x509(const struct x509_authority *signer, const struct x509_s
 	out->above = arena_alloc(arena, (signer->n_upstream + 1) * sizeof *out->above);
 	for (; out->n_above < signer->n_upstream; out->n_above++)
 		out->above[out->n_above] = (ProtobufCBinaryData){ signer->upstream[out->n_above].len,
-								  signer->upstream[out->n_above].data };
+								  (uint8_t *)signer->upstream[out->n_above].data };
 	out->serial = arena_strdup(arena, svid->serial);
 	out->not_before = svid->not_before_s;
 	out->not_after = svid->not_after_s;

@@ -79,6 +79,14 @@ unsigned rotation_failures(const struct rotation *r)
 	return atomic_load_explicit(&r->failures, memory_order_relaxed);
 }
 
+enum code rotate_read_bundle(struct rotation *r, struct arena *arena, Pb__Bundle **out, struct err *err)
+{
+	OWN_STRUCT(view) view = NULL;
+
+	TRY(view_open(r->reader, &view, err));
+	return view_bundle(view, r->server->td, arena, out, err);
+}
+
 static void say_why(const struct slots *slots, const struct slot *slot, bool begins_later)
 {
 	log_warn(slots->kind == AUTHORITY_X509 ? "X509 CA is unusable; replacing it"
@@ -105,11 +113,9 @@ static struct slot *choose_slot(struct rotation *r, struct slots *slots)
 static bool go_back(struct rotation *r, struct slots *slots)
 {
 	OWN_STRUCT(arena) arena = arena_new();
-	OWN_STRUCT(view) view = NULL;
 	Pb__Bundle *bundle;
 
-	if (view_open(r->reader, &view, NULL) != CODE_OK ||
-	    view_bundle(view, r->server->td, arena, &bundle, NULL) != CODE_OK)
+	if (rotate_read_bundle(r, arena, &bundle, NULL) != CODE_OK)
 		return false;
 	return slot_bring_back(slots, slots_next(slots), r->journal, bundle, r->keys, rotate_now_s(r));
 }
@@ -195,7 +201,6 @@ static enum code sign_leaf(struct rotation *r, const struct x509_request *reques
 	OWN_STRUCT(keyring) keyring = keyring_current(r->server->keyring);
 	bool needs_plugin = sign_needs_plugin(r->server, keyring, AUTHORITY_X509);
 	const struct slot *own = slots_current(&r->x509);
-	struct span *above;
 	enum code rc;
 
 	if (!has_no_cluster(r->server->availability) && !rotate_is_usable(r, own))
@@ -206,10 +211,7 @@ static enum code sign_leaf(struct rotation *r, const struct x509_request *reques
 		sign_stall_begin(AUTHORITY_X509);
 	rc = x509_issue(own->x509, request, arena, &out->svid, err);
 	TRY(needs_plugin ? sign_stall_end(AUTHORITY_X509, rc) : rc);
-	above = arena_alloc(arena, (own->x509->n_upstream + 1) * sizeof *above);
-	for (size_t i = 0; i < own->x509->n_upstream; i++)
-		above[i] = (struct span){ own->x509->upstream[i].data, own->x509->upstream[i].len };
-	out->above = above;
+	out->above = own->x509->upstream;
 	out->n_above = own->x509->n_upstream;
 	return CODE_OK;
 }
@@ -218,7 +220,6 @@ static enum code sign_leaf(struct rotation *r, const struct x509_request *reques
 static int64_t chain_begins_s(struct rotation *r)
 {
 	OWN_STRUCT(arena) arena = arena_new();
-	OWN_STRUCT(view) view = NULL;
 	struct x509_facts facts = { 0 };
 	Pb__Bundle *bundle;
 	const char *above;
@@ -228,8 +229,7 @@ static int64_t chain_begins_s(struct rotation *r)
 		if (x509_read(r->server_chain[i], arena, &facts, NULL) == CODE_OK && facts.not_before_s > begins_s)
 			begins_s = facts.not_before_s;
 	above = arena_strdup(arena, facts.authority_key_id);
-	if (view_open(r->reader, &view, NULL) != CODE_OK ||
-	    view_bundle(view, r->server->td, arena, &bundle, NULL) != CODE_OK)
+	if (rotate_read_bundle(r, arena, &bundle, NULL) != CODE_OK)
 		return begins_s;
 	for (size_t i = 0; i < bundle->n_x509_authorities; i++) {
 		const ProtobufCBinaryData *root = &bundle->x509_authorities[i]->asn1;

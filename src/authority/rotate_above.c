@@ -140,11 +140,8 @@ static void compare(struct rotation *r, const Pb__Bundle *ours, Pb__X509Certific
 
 static enum code own_bundle(struct rotation *r, struct arena *arena, Pb__Bundle **out, struct err *err)
 {
-	OWN_STRUCT(view) view = NULL;
-	enum code rc;
+	enum code rc = rotate_read_bundle(r, arena, out, err);
 
-	TRY(view_open(r->reader, &view, err));
-	rc = view_bundle(view, r->server->td, arena, out, err);
 	if (rc == CODE_NOT_FOUND)
 		*out = pb_new(&pb__bundle__descriptor, arena);
 	return rc == CODE_NOT_FOUND ? CODE_OK : rc;
@@ -214,17 +211,9 @@ struct lost {
 	size_t n;
 };
 
-static bool hangs_on(const struct rotation *r, const struct slot *slot, const struct span *authorities, size_t n, struct arena *arena)
+static bool hangs_on(const struct rotation *r, const struct slot *slot, const struct span *authorities, size_t n)
 {
-	const struct x509_authority *authority = slot->x509;
-	struct span *chain;
-
-	if (authority == NULL || authority->n_upstream == 0)
-		return false;
-	chain = arena_alloc(arena, authority->n_upstream * sizeof *chain); /* begins with its own certificate */
-	for (size_t i = 0; i < authority->n_upstream; i++)
-		chain[i] = (struct span){ authority->upstream[i].data, authority->upstream[i].len };
-	return rotate_leads_to(r, chain, authority->n_upstream, authorities, n);
+	return slot->x509 != NULL && rotate_leads_to(r, slot->x509->upstream, slot->x509->n_upstream, authorities, n);
 }
 
 /* Gone is what was there when we looked last, or what we hang on, and is there no more: its operator has tainted and
@@ -240,7 +229,7 @@ static void find_lost(struct rotation *r, const Pb__Bundle *ours, const Pb__Bund
 		struct span der = { root->asn1.data, root->asn1.len };
 		bool gone = there == NULL &&
 			    (find_root(before->x509_authorities, before->n_x509_authorities, root) != NULL ||
-			     hangs_on(r, slots_current(&r->x509), &der, 1, arena));
+			     hangs_on(r, slots_current(&r->x509), &der, 1));
 
 		if (root->tainted || (!gone && (there == NULL || !there->tainted)))
 			continue;
@@ -266,13 +255,13 @@ static enum code leave(struct rotation *r, const struct lost *lost, struct arena
 	struct comparison taints = { .commands = arena_alloc(arena, lost->n * sizeof *taints.commands) };
 
 	say_tainted(r, lost);
-	if (hangs_on(r, slots_current(&r->x509), lost->ders, lost->n, arena)) {
+	if (hangs_on(r, slots_current(&r->x509), lost->ders, lost->n)) {
 		struct slot *next = slots_next(&r->x509);
 
 		log_info("Current root CA is signed by a tainted upstream authority, preparing rotation",
 			 KV("subsystem_name", "ca_manager"));
 		if (slot_is_empty(next) || !slot_is_in_time(next, rotate_now_s(r)) ||
-		    hangs_on(r, next, lost->ders, lost->n, arena))
+		    hangs_on(r, next, lost->ders, lost->n))
 			TRY(rotate_prepare(r, &r->x509, next, err));
 		TRY(rotate_activate(r, &r->x509, next, err));
 	}

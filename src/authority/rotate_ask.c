@@ -60,14 +60,12 @@ static enum code authority_command(struct rotation *r, const struct request *req
 static enum code leave_tainted(struct rotation *r, const char *subject_key_id, struct err *err)
 {
 	OWN_STRUCT(arena) arena = arena_new();
-	OWN_STRUCT(view) view = NULL;
 	struct x509_facts facts;
 	struct span *tainted;
 	Pb__Bundle *bundle;
 	size_t n = 0;
 
-	TRY(view_open(r->reader, &view, err));
-	TRY(view_bundle(view, r->server->td, arena, &bundle, err));
+	TRY(rotate_read_bundle(r, arena, &bundle, err));
 	tainted = arena_alloc(arena, (bundle->n_x509_authorities + 1) * sizeof *tainted);
 	for (size_t i = 0; i < bundle->n_x509_authorities; i++) {
 		struct span der = { bundle->x509_authorities[i]->asn1.data, bundle->x509_authorities[i]->asn1.len };
@@ -75,7 +73,6 @@ static enum code leave_tainted(struct rotation *r, const char *subject_key_id, s
 		if (x509_read(der, arena, &facts, NULL) == CODE_OK && strcmp(facts.subject_key_id, subject_key_id) == 0)
 			tainted[n++] = der;
 	}
-	view_close(TAKE(view));
 	return rotate_leave_tainted(r, tainted, n, err);
 }
 
@@ -162,13 +159,11 @@ static enum code op_taint(struct rotation *r, struct slots *slots, const struct 
 static enum code revocable_jwt(struct rotation *r, const char *kid, struct err *err)
 {
 	OWN_STRUCT(arena) arena = arena_new();
-	OWN_STRUCT(view) view = NULL;
 	Pb__Bundle *bundle;
 
 	if (slots_next(&r->jwt)->status == SLOT_PREPARED && strcmp(kid, slots_next(&r->jwt)->authority_id) == 0)
 		return err_set(err, CODE_INVALID_ARGUMENT, "unable to use a prepared key");
-	TRY(view_open(r->reader, &view, err));
-	TRY(view_bundle(view, r->server->td, arena, &bundle, err));
+	TRY(rotate_read_bundle(r, arena, &bundle, err));
 	for (size_t i = 0; i < bundle->n_jwt_authorities; i++)
 		if (strcmp(bundle->jwt_authorities[i]->key_id, kid) == 0)
 			return CODE_OK;

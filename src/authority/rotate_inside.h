@@ -67,6 +67,8 @@ enum code rotate_activate(struct rotation *r, struct slots *slots, struct slot *
 /* --- rotate.c --- */
 
 void rotate_publish_keyring(struct rotation *r);
+/* Reads the local trust bundle in a read transaction of its own. NOT_FOUND: there is none yet. */
+enum code rotate_read_bundle(struct rotation *r, struct arena *arena, Pb__Bundle **out, struct err *err);
 /* A new server SVID if the present one's chain ends in one of these authorities (DER). */
 enum code rotate_leave_tainted(struct rotation *r, const struct span *tainted, size_t n, struct err *err);
 /* Does the chain (leaf first) lead to one of these authorities? */

@@ -336,12 +336,7 @@ static enum code sign(struct server *server, const struct work *work, struct key
 
 static void keep_above(const struct x509_authority *signer, struct arena *arena, struct signed_x509 *out)
 {
-	struct span *above = arena_alloc(arena, (signer->n_upstream + 1) * sizeof *above);
-
-	for (size_t i = 0; i < signer->n_upstream; i++)
-		above[i] = (struct span){ arena_memdup(arena, signer->upstream[i].data, signer->upstream[i].len),
-					  signer->upstream[i].len };
-	out->above = above;
+	out->above = chain_copy(signer->upstream, signer->n_upstream, arena);
 	out->n_above = signer->n_upstream;
 }
 

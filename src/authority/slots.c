@@ -1,11 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Slots and journal. The journal is kept as the message that goes into the state: what it points at is malloc'ed, entry by entry. */
+/* The two slots of each kind of authority, and the CA journal. The journal is kept as the message that is stored in the
+ * replicated state. Each addition copies the message into a new arena, which frees the entries that have left it. */
 #include "authority/slots.h"
 
 #include "base/arena.h"
 #include "base/log.h"
 #include "base/own.h"
 #include "ca/chain.h"
+#include "store/codec.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -99,123 +101,71 @@ int64_t slot_activate_after_s(const struct slot *slot)
 /* --- the journal --- */
 
 struct journal {
-	Pb__Journal message;
-	Pb__Journal__X509Authority *x509[JOURNAL_MAX];
-	Pb__Journal__JWTAuthority *jwt[JOURNAL_MAX];
+	struct arena *arena;
+	Pb__Journal *message;
 };
+
+/* `from` may point into the journal's present arena. */
+static void journal_replace(struct journal *journal, const Pb__Journal *from)
+{
+	struct arena *arena = arena_new();
+
+	journal->message = message_copy(from, arena);
+	arena_free(journal->arena);
+	journal->arena = arena;
+}
 
 struct journal *journal_new(void)
 {
 	struct journal *journal = xcalloc(1, sizeof *journal);
 
-	pb__journal__init(&journal->message);
-	journal->message.x509 = journal->x509;
-	journal->message.jwt = journal->jwt;
+	journal_replace(journal, &(Pb__Journal)PB__JOURNAL__INIT);
 	return journal;
-}
-
-static void x509_entry_free(Pb__Journal__X509Authority *entry)
-{
-	free((void *)entry->slot);
-	free((void *)entry->authority_id);
-	free((void *)entry->upstream_authority_id);
-	free(entry->certificate.data);
-	for (size_t i = 0; i < entry->n_upstream_chain; i++)
-		free(entry->upstream_chain[i].data);
-	free(entry->upstream_chain);
-	free(entry);
-}
-
-static void jwt_entry_free(Pb__Journal__JWTAuthority *entry)
-{
-	free((void *)entry->slot);
-	free((void *)entry->authority_id);
-	free(entry->public_key.data);
-	free(entry);
 }
 
 void journal_free(struct journal *journal)
 {
-	if (journal == NULL)
-		return;
-	for (size_t i = 0; i < journal->message.n_x509; i++)
-		x509_entry_free(journal->x509[i]);
-	for (size_t i = 0; i < journal->message.n_jwt; i++)
-		jwt_entry_free(journal->jwt[i]);
+	if (journal != NULL)
+		arena_free(journal->arena);
 	free(journal);
 }
 
-static ProtobufCBinaryData copy_bytes(const void *data, size_t len)
+/* Returns a copy of a list of pointers with room for one more. A full list loses its oldest entry. */
+static void *with_room(const void *list, size_t *n, struct arena *arena)
 {
-	return (ProtobufCBinaryData){ .len = len, .data = xmemdup(data, len) };
-}
+	void **copy = arena_alloc(arena, (*n + 1) * sizeof *copy);
 
-/* Makes room at the end of a full list: the oldest goes. */
-#define MAKE_ROOM(list, n, free_entry)                                                                                 \
-	do {                                                                                                           \
-		if ((n) == JOURNAL_MAX) {                                                                              \
-			free_entry((list)[0]);                                                                         \
-			memmove((list), (list) + 1, (JOURNAL_MAX - 1) * sizeof *(list));                               \
-			(n)--;                                                                                         \
-		}                                                                                                      \
-	} while (0)
-
-static void add_x509(struct journal *journal, const Pb__Journal__X509Authority *from)
-{
-	Pb__Journal__X509Authority *entry = xmalloc(sizeof *entry);
-
-	*entry = *from;
-	entry->base.n_unknown_fields = 0;
-	entry->base.unknown_fields = NULL;
-	entry->slot = xstrdup(from->slot);
-	entry->authority_id = xstrdup(from->authority_id);
-	entry->upstream_authority_id = xstrdup(from->upstream_authority_id);
-	entry->certificate = copy_bytes(from->certificate.data, from->certificate.len);
-	entry->upstream_chain = NULL;
-	if (from->n_upstream_chain > 0)
-		entry->upstream_chain = xcalloc(from->n_upstream_chain, sizeof *entry->upstream_chain);
-	for (size_t i = 0; i < from->n_upstream_chain; i++)
-		entry->upstream_chain[i] = copy_bytes(from->upstream_chain[i].data, from->upstream_chain[i].len);
-	MAKE_ROOM(journal->x509, journal->message.n_x509, x509_entry_free);
-	journal->x509[journal->message.n_x509++] = entry;
-}
-
-static void add_jwt(struct journal *journal, const Pb__Journal__JWTAuthority *from)
-{
-	Pb__Journal__JWTAuthority *entry = xmalloc(sizeof *entry);
-
-	*entry = *from;
-	entry->base.n_unknown_fields = 0;
-	entry->base.unknown_fields = NULL;
-	entry->slot = xstrdup(from->slot);
-	entry->authority_id = xstrdup(from->authority_id);
-	entry->public_key = copy_bytes(from->public_key.data, from->public_key.len);
-	MAKE_ROOM(journal->jwt, journal->message.n_jwt, jwt_entry_free);
-	journal->jwt[journal->message.n_jwt++] = entry;
+	if (*n > 0)
+		memcpy(copy, list, *n * sizeof *copy);
+	if (*n < JOURNAL_MAX)
+		return copy;
+	--*n;
+	return copy + 1;
 }
 
 void journal_append(struct journal *journal, enum authority_kind kind, const struct slot *slot, struct span public_key)
 {
+	Pb__Journal *m = journal->message;
+
 	if (kind == AUTHORITY_X509) {
 		Pb__Journal__X509Authority entry = PB__JOURNAL__X509_AUTHORITY__INIT;
-		OWN_BUF chain = { 0 };
 
 		entry.slot = slot->name;
 		entry.authority_id = slot->authority_id;
 		entry.upstream_authority_id = slot->upstream_id;
 		entry.certificate = (ProtobufCBinaryData){ slot->x509->cert.len, slot->x509->cert.data };
-		buf_reserve(&chain, slot->x509->n_upstream * sizeof(ProtobufCBinaryData));
-		for (size_t i = 0; i < slot->x509->n_upstream; i++) {
-			ProtobufCBinaryData cert = { slot->x509->upstream[i].len, slot->x509->upstream[i].data };
-
-			buf_append(&chain, &cert, sizeof cert);
-		}
 		entry.n_upstream_chain = slot->x509->n_upstream;
-		entry.upstream_chain = (ProtobufCBinaryData *)(void *)chain.data;
+		entry.upstream_chain =
+			arena_alloc(journal->arena, entry.n_upstream_chain * sizeof *entry.upstream_chain);
+		for (size_t i = 0; i < entry.n_upstream_chain; i++)
+			entry.upstream_chain[i] = (ProtobufCBinaryData){ slot->x509->upstream[i].len,
+									 (uint8_t *)slot->x509->upstream[i].data };
 		entry.issued_at = slot->issued_at_s;
 		entry.not_after = slot->not_after_s;
 		entry.status = (Pb__Journal__Status)slot->status;
-		add_x509(journal, &entry);
+		m->x509 = with_room(m->x509, &m->n_x509, journal->arena);
+		m->x509[m->n_x509++] = &entry;
+		journal_replace(journal, m);
 	} else {
 		Pb__Journal__JWTAuthority entry = PB__JOURNAL__JWTAUTHORITY__INIT;
 
@@ -225,41 +175,43 @@ void journal_append(struct journal *journal, enum authority_kind kind, const str
 		entry.issued_at = slot->issued_at_s;
 		entry.not_after = slot->not_after_s;
 		entry.status = (Pb__Journal__Status)slot->status;
-		add_jwt(journal, &entry);
+		m->jwt = with_room(m->jwt, &m->n_jwt, journal->arena);
+		m->jwt[m->n_jwt++] = &entry;
+		journal_replace(journal, m);
 	}
 }
 
 void journal_remove(struct journal *journal, enum authority_kind kind, const char *authority_id)
 {
-	Pb__Journal *m = &journal->message;
+	Pb__Journal *m = journal->message;
 
 	for (size_t i = 0; kind == AUTHORITY_X509 && i < m->n_x509; i++)
-		if (strcmp(journal->x509[i]->authority_id, authority_id) == 0) {
-			x509_entry_free(journal->x509[i]);
-			memmove(&journal->x509[i], &journal->x509[i + 1], (--m->n_x509 - i) * sizeof *journal->x509);
+		if (strcmp(m->x509[i]->authority_id, authority_id) == 0) {
+			memmove(&m->x509[i], &m->x509[i + 1], (--m->n_x509 - i) * sizeof *m->x509);
 			return;
 		}
 	for (size_t i = 0; kind == AUTHORITY_JWT && i < m->n_jwt; i++)
-		if (strcmp(journal->jwt[i]->authority_id, authority_id) == 0) {
-			jwt_entry_free(journal->jwt[i]);
-			memmove(&journal->jwt[i], &journal->jwt[i + 1], (--m->n_jwt - i) * sizeof *journal->jwt);
+		if (strcmp(m->jwt[i]->authority_id, authority_id) == 0) {
+			memmove(&m->jwt[i], &m->jwt[i + 1], (--m->n_jwt - i) * sizeof *m->jwt);
 			return;
 		}
 }
 
 void journal_set_status(struct journal *journal, enum authority_kind kind, const char *authority_id, enum slot_status status)
 {
-	for (size_t i = 0; kind == AUTHORITY_X509 && i < journal->message.n_x509; i++)
-		if (strcmp(journal->x509[i]->authority_id, authority_id) == 0)
-			journal->x509[i]->status = (Pb__Journal__Status)status;
-	for (size_t i = 0; kind == AUTHORITY_JWT && i < journal->message.n_jwt; i++)
-		if (strcmp(journal->jwt[i]->authority_id, authority_id) == 0)
-			journal->jwt[i]->status = (Pb__Journal__Status)status;
+	Pb__Journal *m = journal->message;
+
+	for (size_t i = 0; kind == AUTHORITY_X509 && i < m->n_x509; i++)
+		if (strcmp(m->x509[i]->authority_id, authority_id) == 0)
+			m->x509[i]->status = (Pb__Journal__Status)status;
+	for (size_t i = 0; kind == AUTHORITY_JWT && i < m->n_jwt; i++)
+		if (strcmp(m->jwt[i]->authority_id, authority_id) == 0)
+			m->jwt[i]->status = (Pb__Journal__Status)status;
 }
 
 const Pb__Journal *journal_message(struct journal *journal)
 {
-	return &journal->message;
+	return journal->message;
 }
 
 /* --- loading --- */
@@ -483,8 +435,8 @@ bool slot_bring_back(const struct slots *slots, struct slot *slot, const struct 
 
 	if (slot->status != SLOT_OLD || !slot_is_in_time(slot, now_s))
 		return false;
-	why = slots->kind == AUTHORITY_X509 ? bring_back_x509(slot, &journal->message, bundle, keys)
-					    : bring_back_jwt(slot, &journal->message, bundle, keys);
+	why = slots->kind == AUTHORITY_X509 ? bring_back_x509(slot, journal->message, bundle, keys)
+					    : bring_back_jwt(slot, journal->message, bundle, keys);
 	if (why == NULL)
 		slot->status = SLOT_PREPARED;
 	return why == NULL;
@@ -499,10 +451,7 @@ enum code journal_load(struct journal *journal, const Pb__Journal *stored, const
 		return err_set(err, CODE_DATA_LOSS,
 			       "the CA journal has %zu X.509 entries and %zu JWT entries; the limit is %d of each",
 			       stored->n_x509, stored->n_jwt, JOURNAL_MAX);
-	for (size_t i = 0; i < stored->n_x509; i++)
-		add_x509(journal, stored->x509[i]);
-	for (size_t i = 0; i < stored->n_jwt; i++)
-		add_jwt(journal, stored->jwt[i]);
+	journal_replace(journal, stored);
 	load_kind(journal, stored, bundle, keys, x509, now_s);
 	load_kind(journal, stored, bundle, keys, jwt, now_s);
 	return CODE_OK;

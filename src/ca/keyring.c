@@ -21,12 +21,13 @@ OWNABLE(X509, X509_free)
 
 /* ---- X.509 ---- */
 
-static struct buf buf_of(struct span span)
+struct span *chain_copy(const struct span *chain, size_t n, struct arena *arena)
 {
-	struct buf buf = { 0 };
+	struct span *copy = arena_alloc(arena, n * sizeof *copy);
 
-	buf_append(&buf, span.data, span.len);
-	return buf;
+	for (size_t i = 0; i < n; i++)
+		copy[i] = (struct span){ arena_memdup(arena, chain[i].data, chain[i].len), chain[i].len };
+	return copy;
 }
 
 OWNABLE_STRUCT(x509_authority, x509_authority_free)
@@ -41,7 +42,7 @@ enum code x509_authority_new(const struct key *key, struct span cert, const stru
 	const uint8_t *at;
 
 	TRY(x509_read(cert, arena, &facts, err));
-	authority->cert = buf_of(cert);
+	buf_append(&authority->cert, cert.data, cert.len);
 	at = authority->cert.data;
 	parsed = d2i_X509(NULL, &at, (long)cert.len);
 	if (parsed == NULL || X509_check_private_key(parsed, key_public(key)) != 1) /* it compares the public halves */
@@ -55,9 +56,9 @@ enum code x509_authority_new(const struct key *key, struct span cert, const stru
 	snprintf(authority->id, sizeof authority->id, "%s", facts.subject_key_id);
 	authority->not_before_s = facts.not_before_s;
 	authority->not_after_s = facts.not_after_s;
-	authority->upstream = xcalloc(n_upstream + 1, sizeof *authority->upstream);
-	for (; authority->n_upstream < n_upstream; authority->n_upstream++)
-		authority->upstream[authority->n_upstream] = buf_of(upstream[authority->n_upstream]);
+	authority->arena = arena_new();
+	authority->upstream = chain_copy(upstream, n_upstream, authority->arena);
+	authority->n_upstream = n_upstream;
 	authority->key = key_ref(key);
 	*out = TAKE(authority);
 	return CODE_OK;
@@ -71,11 +72,10 @@ struct x509_authority *x509_authority_copy(const struct x509_authority *authorit
 		return NULL;
 	copy = xmemdup(authority, sizeof *authority);
 	key_ref(copy->key);
-	copy->cert = buf_of((struct span){ authority->cert.data, authority->cert.len });
+	copy->cert.data = xmemdup(authority->cert.data, authority->cert.cap);
 	copy->subject.data = copy->cert.data + (authority->subject.data - authority->cert.data);
-	copy->upstream = xcalloc(authority->n_upstream + 1, sizeof *copy->upstream);
-	for (size_t i = 0; i < authority->n_upstream; i++)
-		copy->upstream[i] = buf_of((struct span){ authority->upstream[i].data, authority->upstream[i].len });
+	copy->arena = arena_new();
+	copy->upstream = chain_copy(authority->upstream, authority->n_upstream, copy->arena);
 	return copy;
 }
 
@@ -84,9 +84,7 @@ void x509_authority_free(struct x509_authority *authority)
 	if (authority == NULL)
 		return;
 	key_unref(authority->key);
-	for (size_t i = 0; i < authority->n_upstream; i++)
-		buf_done(&authority->upstream[i]);
-	free(authority->upstream);
+	arena_free(authority->arena);
 	buf_done(&authority->cert);
 	free(authority);
 }
@@ -153,18 +151,13 @@ struct keyring *keyring_new(struct x509_authority *x509, struct jwt_authority *j
 			    int64_t server_not_after_s)
 {
 	struct keyring_held *held = xcalloc(1, sizeof *held);
-	struct span *chain;
 
 	atomic_init(&held->references, 1);
 	held->arena = arena_new();
-	chain = arena_alloc(held->arena, n_server_chain * sizeof *chain);
-	for (size_t i = 0; i < n_server_chain; i++)
-		chain[i] = (struct span){ arena_memdup(held->arena, server_chain[i].data, server_chain[i].len),
-					  server_chain[i].len };
 	held->keyring = (struct keyring){
 		.x509 = x509,
 		.jwt = jwt,
-		.server_chain = chain,
+		.server_chain = chain_copy(server_chain, n_server_chain, held->arena),
 		.n_server_chain = n_server_chain,
 		.server_key = server_key,
 		.server_not_before_s = server_not_before_s,

@@ -2,6 +2,7 @@
 #ifndef CA_KEYRING_H
 #define CA_KEYRING_H
 
+#include "base/arena.h"
 #include "base/buf.h"
 #include "base/err.h"
 #include "ca/key.h"
@@ -17,9 +18,11 @@ enum { SUBJECT_KEY_ID_MAX = 64, AUTHORITY_ID_MAX = 2 * SUBJECT_KEY_ID_MAX + 1 };
 struct x509_authority {
 	struct key *key;
 	struct buf cert;      /* DER of its own certificate */
-	struct buf *upstream; /* what follows the leaf in a chain, DER: own certificate and intermediates; none when
-				 self-signed */
+	/* What follows the leaf in a chain, DER: its own certificate and the intermediates. Empty if it is
+	 * self-signed. */
+	const struct span *upstream;
 	size_t n_upstream;
+	struct arena *arena;                        /* of `upstream` */
 	char id[AUTHORITY_ID_MAX];                  /* lower-case hex of the subject key id */
 	uint8_t subject_key_id[SUBJECT_KEY_ID_MAX]; /* as the certificate has it; an upstream CA's choice may differ
 						       from ours (20 octets) */
@@ -65,6 +68,8 @@ enum code jwt_authority_new(const struct key *key, const char *kid, int64_t not_
 			    struct err *err);
 struct jwt_authority *jwt_authority_copy(const struct jwt_authority *authority);
 void jwt_authority_free(struct jwt_authority *authority);
+
+struct span *chain_copy(const struct span *chain, size_t n, struct arena *arena); /* with the certificates */
 
 /* The place where the current keyring hangs. */
 struct keyring_slot;
