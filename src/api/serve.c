@@ -469,11 +469,6 @@ enum code serve_tcp(struct serve *serve, bool open, struct err *err)
 	return CODE_OK;
 }
 
-int serve_port(const struct serve *serve)
-{
-	return serve->port;
-}
-
 /* --- stopping --- */
 
 static bool is_drained(struct serve *serve, enum network network)

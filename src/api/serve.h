@@ -26,6 +26,4 @@ void serve_stop(struct serve *serve);
  * elsewhere, calls in flight end. Opening takes the same port again. The UNIX socket stays. Nothing happens if it is so already. */
 enum code serve_tcp(struct serve *serve, bool open, struct err *err);
 
-int serve_port(const struct serve *serve); /* of TCP: the one that was given when the configuration says 0 */
-
 #endif

@@ -6,6 +6,7 @@
 #include "base/clock.h"
 #include "base/task.h"
 #include "ca/x509.h"
+#include "lib/free_port.h"
 #include "lib/test.h"
 
 #include <pthread.h>
@@ -45,9 +46,11 @@ static void live(void *arg)
 {
 	struct api_server_life *life = arg;
 
+	if (life->server->config->bind_port == 0)
+		((struct config *)life->server->config)->bind_port = free_port();
 	if (serve_bind(life->server, life->main, &life->serve, &life->err) == CODE_OK &&
 	    serve_start(life->serve, &life->err) == CODE_OK) {
-		life->port = serve_port(life->serve);
+		life->port = life->server->config->bind_port;
 		tell(life, &life->up);
 		task_wait(&life->stop, INT64_MAX);
 	} else {

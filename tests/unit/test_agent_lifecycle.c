@@ -6,6 +6,7 @@
 #include "lib/grpc_stub.h"
 #include "svid.pb-c.h"
 
+#include "base/loop_task.h"
 #include "lib/agent_fixture.h"
 
 #define DAY_S (24 * HOUR_S)
@@ -195,7 +196,8 @@ static enum code live(void *arg __attribute__((unused)))
 
 static bool is_idle(void)
 {
-	return life->task == NULL || (!list_empty(&agent.work.waiters) && loop_next_deadline_ms(loop) > mono_ms);
+	return life->task == NULL ||
+	       (!list_empty(&agent.work.waiters) && tasks_next_deadline(loop_tasks(loop)) > mono_ms);
 }
 
 /* Runs the agent until it has nothing to do. */
