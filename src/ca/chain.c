@@ -7,10 +7,11 @@
 #include "ca/chain.h"
 
 #include "base/clock.h"
+#include "base/file.h"
 #include "base/gotext.h"
 #include "base/gotime.h"
+#include "base/limits.h"
 #include "base/log.h"
-#include "base/offload.h"
 #include "base/pem_text.h"
 #include "ca/crypto.h"
 
@@ -19,7 +20,6 @@
 #include <openssl/x509_vfy.h>
 #include <openssl/x509v3.h>
 
-#include <errno.h>
 #include <stdbool.h>
 #include <stdlib.h>
 #include <string.h>
@@ -32,7 +32,6 @@ enum {
 
 OWNABLE(X509, X509_free)
 OWNABLE(X509_STORE_CTX, X509_STORE_CTX_free)
-OWNABLE(BIO, BIO_free)
 
 /* ---- sets of certificates ---- */
 
@@ -107,26 +106,6 @@ static enum code read_blocks(const char *name, struct pem_text *text, struct are
 	return CODE_OK;
 }
 
-static enum code read_file(const char *path, struct buf *out, struct err *err)
-{
-	OWN(BIO) file = NULL;
-	char part[4096];
-	int n;
-
-	errno = 0;
-	file = BIO_new_file(path, "r");
-	if (file == NULL) {
-		int number = errno;
-
-		err_crypto(NULL, CODE_INVALID_ARGUMENT, "drain");
-		return err_errno(err, CODE_INVALID_ARGUMENT, number, "open", path);
-	}
-	while ((n = BIO_read(file, part, sizeof part)) > 0)
-		buf_append(out, part, (size_t)n);
-	err_crypto(NULL, CODE_INVALID_ARGUMENT, "drain");
-	return CODE_OK;
-}
-
 enum code certs_read(struct span pem, const char *name, struct certs *out, struct err *err)
 {
 	OWN_STRUCT(arena) arena = arena_new();
@@ -147,28 +126,15 @@ enum code certs_read(struct span pem, const char *name, struct certs *out, struc
 	return CODE_OK;
 }
 
-struct reading {
-	const char *path;
-	struct buf *file;
-	struct err *err;
-	enum code code;
-};
-
-static void read_work(void *ctx)
-{
-	struct reading *r = ctx;
-
-	r->code = read_file(r->path, r->file, r->err);
-}
-
 enum code certs_load(const char *path, struct certs *out, struct err *err)
 {
-	OWN_BUF file = { 0 };
-	struct reading reading = { path, &file, err };
+	OWN_STRUCT(arena) arena = arena_new();
+	struct err why = { 0 };
+	struct span text;
 
-	offload_wait(read_work, &reading);
-	TRY(reading.code);
-	return certs_read((struct span){ file.data, file.len }, path, out, err);
+	if (file_read_up_to(path, LIMIT_INPUT, arena, &text, &why) != CODE_OK)
+		return err_set(err, CODE_INVALID_ARGUMENT, "%s", why.text);
+	return certs_read(text, path, out, err);
 }
 
 /* ---- the search ---- */
@@ -187,19 +153,9 @@ struct search {
 	size_t next[DEPTH_MAX]; /* which candidate to try as its issuer: roots first, then intermediates */
 };
 
-/* Unix time. What OpenSSL let into a certificate it can also convert. */
-static int64_t seconds_of(const ASN1_TIME *at)
-{
-	struct tm tm = { 0 };
-
-	ASN1_TIME_to_tm(at, &tm);
-	return (int64_t)timegm(&tm);
-}
-
 static enum code check_validity(const X509 *cert, int64_t now_s, struct err *err)
 {
-	int64_t not_before_s = seconds_of(X509_get0_notBefore(cert)),
-		not_after_s = seconds_of(X509_get0_notAfter(cert));
+	int64_t not_before_s = cert_time(X509_get0_notBefore(cert)), not_after_s = cert_time(X509_get0_notAfter(cert));
 	char now[GO_TIME_MAX], limit[GO_TIME_MAX];
 
 	if (now_s >= not_before_s && now_s <= not_after_s)

@@ -222,11 +222,12 @@ enum code key_parse_pem(struct span pem, const char *name, EVP_PKEY **out, struc
 enum code key_load_pem(const char *path, EVP_PKEY **out, struct err *err)
 {
 	OWN_STRUCT(arena) arena = arena_new();
+	struct err why = { 0 };
 	struct span pem;
 	enum code rc;
 
-	if (file_read(path, arena, &pem, err) != CODE_OK)
-		return err_set(err, CODE_INVALID_ARGUMENT, "%s", err->text);
+	if (file_read(path, arena, &pem, &why) != CODE_OK)
+		return err_set(err, CODE_INVALID_ARGUMENT, "%s", why.text);
 	rc = key_parse_pem(pem, path, out, err);
 	OPENSSL_cleanse((void *)pem.data, pem.len);
 	return rc;

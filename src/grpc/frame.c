@@ -265,13 +265,10 @@ static const char *percent_decode(struct arena *arena, const char *text)
 	char *out = arena_strdup(arena, text), *to = out;
 
 	for (; *text != '\0'; text++) {
-		unsigned byte;
-		char hex[3] = { 0 };
 
-		if (*text == '%' && isxdigit((unsigned char)text[1]) && isxdigit((unsigned char)text[2])) {
-			hex[0] = text[1];
-			hex[1] = text[2];
-			byte = (unsigned)strtoul(hex, NULL, 16);
+		if (*text == '%' && hex_digit(text[1]) >= 0 && hex_digit(text[2]) >= 0) {
+			int byte = hex_digit(text[1]) << 4 | hex_digit(text[2]);
+
 			*to++ = byte == 0 ? '?' : (char)byte;
 			text += 2;
 		} else {

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Keys and keyrings. */
 #include "base/arena.h"
+#include "ca/chain.h"
 #include "ca/crypto.h"
 #include "ca/key.h"
 #include "ca/keyring.h"
@@ -69,6 +70,17 @@ TEST(a_pem_key_must_be_present_and_unencrypted)
 	CHECK_STR(err.text, "/dev/zero is larger than 1048576 bytes");
 	CHECK_CODE(parse_as_pem(key, NULL, &read, &err), CODE_OK);
 	CHECK_NUM(EVP_PKEY_eq(key, read), 1);
+}
+
+TEST(a_certificate_file_must_be_readable)
+{
+	OWN_CERTS certs = { 0 };
+	struct err err = { 0 };
+
+	CHECK_CODE(certs_load("/", &certs, &err), CODE_INVALID_ARGUMENT);
+	CHECK_STR(err.text, "read /: is a directory");
+	CHECK_CODE(certs_load("/dev/zero", &certs, &err), CODE_INVALID_ARGUMENT);
+	CHECK_STR(err.text, "/dev/zero is larger than 67108864 bytes");
 }
 
 TEST(a_request_has_the_bytes_that_openssl_writes)

@@ -10,6 +10,7 @@
 #include "base/id.h"
 #include "base/limits.h"
 #include "base/own.h"
+#include "ca/crypto.h"
 #include "ca/leaf.h"
 #include "ca/serial.h"
 #include "server/server.h"
@@ -280,13 +281,6 @@ static enum code check_chain(X509_STORE_CTX *verify, const struct trust *trust, 
 
 /* --- all together --- */
 
-static int64_t unix_time(const ASN1_TIME *time)
-{
-	struct tm tm;
-
-	return ASN1_TIME_to_tm(time, &tm) == 1 ? (int64_t)timegm(&tm) : 0;
-}
-
 static bool is_bound(X509 *leaf, const struct auth_peer *peer)
 {
 	uint8_t *der = NULL;
@@ -309,8 +303,8 @@ static enum code read_leaf(X509 *leaf, struct auth_peer *out, struct err *err)
 		abort();
 	snprintf(out->serial, sizeof out->serial, "%s", text);
 	OPENSSL_free(text);
-	out->not_before_s = unix_time(X509_get0_notBefore(leaf));
-	out->not_after_s = unix_time(X509_get0_notAfter(leaf));
+	out->not_before_s = cert_time(X509_get0_notBefore(leaf));
+	out->not_after_s = cert_time(X509_get0_notAfter(leaf));
 	out->bound = is_bound(leaf, out);
 	return CODE_OK;
 }

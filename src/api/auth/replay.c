@@ -200,12 +200,10 @@ static void keep_replaying(void *arg)
 		replica_set_journal(server->replica, renewals_pending(server->renewals));
 		if (rc == CODE_OK)
 			continue;
-		if (said_ms == 0 || clock_mono_ms() - said_ms >= SAY_MS) {
-			said_ms = clock_mono_ms();
+		if (log_is_due(&said_ms, SAY_MS))
 			log_warn("Cannot replay the agent renewals that were journaled while there was no leader; "
 				 "retrying",
 				 KV("subsystem_name", "raft"), KV("error", err.text));
-		}
 		if (task_sleep(AGAIN_MS) != CODE_OK)
 			return;
 	}
