@@ -46,7 +46,7 @@ static bool parse(const struct cli_command *command, struct cli *cli, void *opti
 
 		if (rest.argc > 0 && !flags_are_spires())
 			terminal_say("Warning: ignoring the unexpected argument %s and everything after it",
-				     cli_quote(cli->arena, rest.argv[0]));
+				     go_quoted(cli->arena, rest.argv[0]));
 		return good;
 	}
 	while (before < argc && (argv[before][0] != '-' || argv[before][1] == '\0')) /* "-": a standard stream */
@@ -303,42 +303,6 @@ enum code cli_write_file(const char *path, struct span data, unsigned mode, stru
 	return CODE_OK;
 }
 
-/* Drops the last segment of `out` for a ".."; false: there is none to drop. */
-static bool drop_segment(struct buf *out, bool rooted)
-{
-	size_t len = out->len, start = rooted ? 1 : 0;
-
-	if (len <= start ||
-	    (len >= 2 && memcmp(out->data + len - 2, "..", 2) == 0 && (len == 2 || out->data[len - 3] == '/')))
-		return rooted; /* "/.." is "/" */
-	while (len > start && out->data[len - 1] != '/')
-		len--;
-	out->len = len > start ? len - 1 : len;
-	return true;
-}
-
-const char *cli_join_path(struct arena *arena, const char *dir, const char *name)
-{
-	const char *whole = name == NULL ? dir : arena_printf(arena, "%s%s%s", dir, dir[0] != '\0' ? "/" : "", name);
-	bool rooted = whole[0] == '/';
-	OWN_BUF out = { 0 };
-
-	if (rooted)
-		buf_put(&out, '/');
-	for (const char *at = whole; *at != '\0';) {
-		size_t len = strcspn(at, "/");
-		bool up = len == 2 && at[0] == '.' && at[1] == '.';
-
-		if (len > 0 && !(len == 1 && at[0] == '.') && !(up && drop_segment(&out, rooted))) {
-			if (out.len > 0 && out.data[out.len - 1] != '/')
-				buf_put(&out, '/');
-			buf_append(&out, at, len);
-		}
-		at += len + (at[len] == '/' ? 1 : 0);
-	}
-	return out.len == 0 ? "." : arena_strndup(arena, buf_text(&out), out.len);
-}
-
 /* ---- numbers and words ---- */
 
 enum code cli_ttl_seconds(int64_t ttl_ns, int32_t *out, struct err *err)
@@ -359,14 +323,6 @@ enum code cli_int32(int64_t value, int32_t *out, struct err *err)
 		return err_set(err, CODE_INVALID_ARGUMENT, "overflow converting int(%" PRId64 ") to int32", value);
 	*out = (int32_t)value;
 	return CODE_OK;
-}
-
-const char *cli_quote(struct arena *arena, const char *text)
-{
-	OWN_BUF out = { 0 };
-
-	go_quote(&out, text);
-	return arena_strdup(arena, buf_text(&out));
 }
 
 const char *cli_plural(size_t n, const char *one, const char *many)

@@ -149,15 +149,11 @@ enum code cli_print_json(const void *message, struct err *err); /* the message, 
 enum code cli_read_file(const char *path, struct arena *arena, struct span *out, struct err *err);
 /* Made or overwritten, with that mode in any case. */
 enum code cli_write_file(const char *path, struct span data, unsigned mode, struct err *err);
-/* A path without "//", "." and "..", `name` (NULL: none) put behind it. */
-const char *cli_join_path(struct arena *arena, const char *dir, const char *name);
 
 /* seconds from a duration in ns, rounded up, as an int32; and a number: `overflow converting int(2147483648) to int32`.
  */
 enum code cli_ttl_seconds(int64_t ttl_ns, int32_t *out, struct err *err);
 enum code cli_int32(int64_t value, int32_t *out, struct err *err);
-
-const char *cli_quote(struct arena *arena, const char *text); /* as Go's %q */
 
 /* "one" for 1, else "many" (after "<n> "): "entry", "entries". */
 const char *cli_plural(size_t n, const char *one, const char *many);

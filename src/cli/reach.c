@@ -3,16 +3,16 @@
 
 #include "base/clock.h"
 #include "base/id.h"
+#include "base/path.h"
 #include "base/rand.h"
 #include "bundle/pem.h"
+#include "ca/key.h"
 #include "ca/x509.h"
 #include "cli/cli.h"
 #include "grpc/metadata.h"
 #include "grpc/workload.h"
 
 #include <errno.h>
-#include <openssl/err.h>
-#include <openssl/pem.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -20,8 +20,6 @@
 #include <sys/stat.h>
 #include <time.h>
 #include <unistd.h>
-
-OWNABLE(BIO, BIO_free_all)
 
 enum { SERVERS_MAX = 64, CONNECT_MS = 5000, ATTEMPT_MIN_MS = 2000, PAUSE_MS = 100, PAUSE_MAX_MS = 1000, KEEP_MAX_MS = 12 * 3600 * 1000 };
 
@@ -73,24 +71,15 @@ static enum code read_certs(const char *flag, const char *path, struct arena *ar
 	return CODE_OK;
 }
 
-/* Nobody is asked for one: commands run in scripts. */
-static int no_passphrase(char *out __attribute__((unused)), int size __attribute__((unused)),
-			 int writing __attribute__((unused)), void *held __attribute__((unused)))
-{
-	return -1;
-}
-
 static enum code read_key(const char *path, struct arena *arena, EVP_PKEY **out, struct err *err)
 {
-	OWN(BIO) bio = NULL;
 	struct span text;
+	enum code rc;
 
 	TRY(cli_read_file(path, arena, &text, err));
-	bio = BIO_new_mem_buf(text.data, (int)text.len);
-	*out = bio == NULL ? NULL : PEM_read_bio_PrivateKey(bio, NULL, no_passphrase, NULL);
+	rc = key_parse_pem(text, path, out, NULL);
 	explicit_bzero((void *)text.data, text.len);
-	ERR_clear_error();
-	if (*out == NULL)
+	if (rc != CODE_OK)
 		return err_set(err, CODE_INVALID_ARGUMENT,
 			       "-key %s: no PEM private key found (encrypted keys are not supported)", path);
 	return CODE_OK;
@@ -168,9 +157,9 @@ static struct cli_flags find_identity(struct cli_flags flags, struct arena *aren
 	flags.bundle = flags.bundle[0] != '\0' ? flags.bundle : variable(CLI_BUNDLE_VARIABLE);
 	if (stat(flags.svid, &st) != 0 || !S_ISDIR(st.st_mode))
 		return flags;
-	flags.key = flags.key[0] != '\0' ? flags.key : cli_join_path(arena, flags.svid, "key.pem");
-	flags.bundle = flags.bundle[0] != '\0' ? flags.bundle : cli_join_path(arena, flags.svid, "bundle.pem");
-	flags.svid = cli_join_path(arena, flags.svid, "svid.pem");
+	flags.key = flags.key[0] != '\0' ? flags.key : path_join(arena, flags.svid, "key.pem");
+	flags.bundle = flags.bundle[0] != '\0' ? flags.bundle : path_join(arena, flags.svid, "bundle.pem");
+	flags.svid = path_join(arena, flags.svid, "svid.pem");
 	return flags;
 }
 

@@ -4,6 +4,7 @@
 
 #include "base/file.h"
 #include "base/limits.h"
+#include "base/path.h"
 #include "base/utf8.h"
 
 #include <errno.h>
@@ -119,47 +120,13 @@ bool holds_state(struct arena *arena, const char *data_dir)
 	       access(arena_printf(arena, "%s/state.current", data_dir), F_OK) == 0;
 }
 
-/* Puts one component of a rooted path; ".." takes the last one away. */
-static void put_component(struct buf *out, const char *name, size_t len)
-{
-	if (len == 0 || (len == 1 && name[0] == '.'))
-		return;
-	if (len == 2 && name[0] == '.' && name[1] == '.') {
-		while (out->len > 0 && out->data[--out->len] != '/')
-			;
-		return;
-	}
-	buf_put(out, '/');
-	buf_append(out, name, len);
-}
-
-static void put_components(struct buf *out, const char *path)
-{
-	for (;;) {
-		size_t len = strcspn(path, "/");
-
-		put_component(out, path, len);
-		if (path[len] == '\0')
-			return;
-		path += len + 1;
-	}
-}
-
 enum code absolute_path(struct arena *arena, const char *path, const char **out, struct err *err)
 {
-	OWN_BUF clean = { 0 };
+	char *cwd = path[0] == '/' ? xstrdup("/") : getcwd(NULL, 0);
 
-	if (path[0] != '/') {
-		char *cwd = getcwd(NULL, 0);
-
-		if (cwd == NULL)
-			return err_errno(err, CODE_INTERNAL, errno, "getwd", ".");
-		put_components(&clean, cwd);
-		free(cwd);
-	}
-	put_components(&clean, path);
-	if (clean.len == 0)
-		buf_put(&clean, '/');
-	*out = arena_strdup(arena, buf_text(&clean));
+	if (cwd == NULL)
+		return err_errno(err, CODE_INTERNAL, errno, "getwd", ".");
+	*out = path_join(arena, cwd, path);
+	free(cwd);
 	return CODE_OK;
 }

@@ -4,6 +4,7 @@
 #include "cli/command.h"
 #include "cli/help.h"
 
+#include "base/path.h"
 #include "lib/test.h"
 
 #include <fcntl.h>
@@ -276,7 +277,7 @@ TEST(paths_are_joined_and_cleaned)
 	OWN_STRUCT(arena) arena = arena_new();
 
 	for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++)
-		CHECK_STR(cli_join_path(arena, cases[i].dir, cases[i].name), cases[i].want);
+		CHECK_STR(path_join(arena, cases[i].dir, cases[i].name), cases[i].want);
 }
 
 TEST(files_are_written_with_their_mode)

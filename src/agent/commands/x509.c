@@ -5,6 +5,7 @@
 #include "agent/commands/commands.h"
 #include "base/clock.h"
 #include "base/gotime.h"
+#include "base/path.h"
 #include "bundle/pem.h"
 #include "ca/svid.h"
 #include "grpc/workload.h"
@@ -93,7 +94,7 @@ static enum code print_svids(const Pb__WorkloadX509SVIDResponse *reply, int64_t 
 static enum code write_pem(const char *folder, const char *name, const char *what, ProtobufCBinaryData der, bool is_key, struct arena *arena,
 			   struct err *err)
 {
-	const char *path = cli_join_path(arena, folder, name);
+	const char *path = path_join(arena, folder, name);
 	struct span whole = pb_span(der), *blocks = &whole;
 	size_t n = is_key ? 1 : 0;
 	OWN_BUF pem = { 0 };

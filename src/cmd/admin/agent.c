@@ -9,6 +9,7 @@
 #include "proto/mask.h"
 
 #include "agent.pb-c.h"
+#include "base/gotext.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -56,7 +57,7 @@ static enum code filter_by_selectors(const struct filter_options *o, struct aren
 
 		if (convert_selector(text, arena, &by->selectors[by->n_selectors++], err) != CODE_OK)
 			return err_wrap(err, CODE_INVALID_ARGUMENT, "error parsing selector %s",
-					cli_quote(arena, text));
+					go_quoted(arena, text));
 	}
 	*out = by;
 	return CODE_OK;

@@ -6,6 +6,7 @@
 #include "cmd/admin/convert.h"
 #include "cmd/commands.h"
 
+#include "base/gotext.h"
 #include "bundle.pb-c.h"
 
 #include <openssl/err.h>
@@ -48,7 +49,7 @@ static enum code parse_format(const char *word, struct arena *arena, enum bundle
 		*out = BUNDLE_SPIFFE;
 		return CODE_OK;
 	}
-	return err_set(err, CODE_INVALID_ARGUMENT, "invalid format: %s", cli_quote(arena, word));
+	return err_set(err, CODE_INVALID_ARGUMENT, "invalid format: %s", go_quoted(arena, word));
 }
 
 static enum code put_pem(struct buf *out, const Pb__Bundle *bundle, struct err *err)
@@ -202,7 +203,7 @@ static enum code parse_mode(const char *word, struct arena *arena, Pb__BatchDele
 	else if (strcmp(word, "delete") == 0)
 		*out = PB__BATCH_DELETE_FEDERATED_BUNDLE_REQUEST__MODE__DELETE;
 	else
-		return err_set(err, CODE_INVALID_ARGUMENT, "unsupported mode %s", cli_quote(arena, word));
+		return err_set(err, CODE_INVALID_ARGUMENT, "unsupported mode %s", go_quoted(arena, word));
 	return CODE_OK;
 }
 
@@ -229,7 +230,7 @@ static enum code run_delete(struct cli *cli, const void *options, struct err *er
 			       "failed to delete federated bundle: the server's response contains no result");
 	if (reply->results[0]->status->code != CODE_OK)
 		return err_set(err, CODE_UNKNOWN, "failed to delete federated bundle %s: %s",
-			       cli_quote(cli->arena, reply->results[0]->trust_domain),
+			       go_quoted(cli->arena, reply->results[0]->trust_domain),
 			       reply->results[0]->status->message);
 	printf("bundle deleted.\n");
 	return CODE_OK;

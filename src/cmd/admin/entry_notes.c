@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "cmd/admin/entry_notes.h"
 
+#include "base/gotext.h"
 #include "cli/cli.h"
 #include "cli/print.h"
 
@@ -78,14 +79,14 @@ static const char *judge_member(const struct json *member, const struct json_sha
 		return NULL;
 	if (json_field_of(shape, member) != NULL)
 		return arena_printf(arena, "%s contains invalid UTF-8, which was replaced (save the file as UTF-8)",
-				    cli_quote(arena, key));
+				    go_quoted(arena, key));
 	wanted = meant(key, shape);
 	if (wanted != NULL)
-		return arena_printf(arena, "unknown key %s is ignored (did you mean \"%s\"?)", cli_quote(arena, key),
+		return arena_printf(arena, "unknown key %s is ignored (did you mean \"%s\"?)", go_quoted(arena, key),
 				    wanted);
 	if (flags_are_spires()) /* its commands are silent, and what reads their standard error may count on that */
 		return NULL;
-	return arena_printf(arena, "unknown key %s is ignored", cli_quote(arena, key));
+	return arena_printf(arena, "unknown key %s is ignored", go_quoted(arena, key));
 }
 
 static const char *text_of(const struct json *object, const char *name)
@@ -163,9 +164,9 @@ const char *entry_odd_selector(const char *type, const char *value, struct arena
 
 	if (stock != NULL)
 		return arena_printf(arena, "selector type %s does not match \"%s\" (selectors are case-sensitive)",
-				    cli_quote(arena, type), stock);
+				    go_quoted(arena, type), stock);
 	if (!has_edge_blank(type) && !has_edge_blank(value))
 		return NULL;
 	return arena_printf(arena, "selector %s has leading or trailing whitespace, which must match exactly",
-			    cli_quote(arena, arena_printf(arena, "%s:%s", type, value)));
+			    go_quoted(arena, arena_printf(arena, "%s:%s", type, value)));
 }

@@ -8,6 +8,7 @@
 #include "proto/pb.h"
 #include "store/codec.h"
 
+#include "base/gotext.h"
 #include "entry.pb-c.h"
 
 #include <stdio.h>
@@ -49,13 +50,13 @@ static enum code parse_match(const char *word, struct arena *arena, int *out, st
 {
 	if (convert_match(word, out))
 		return CODE_OK;
-	return err_set(err, CODE_INVALID_ARGUMENT, "match behavior %s unknown", cli_quote(arena, word));
+	return err_set(err, CODE_INVALID_ARGUMENT, "match behavior %s unknown", go_quoted(arena, word));
 }
 
 static enum code parse_id(const char *text, const char *what, struct arena *arena, Pb__SPIFFEID **out, struct err *err)
 {
 	if (text[0] != '\0' && convert_id(text, arena, out, err) != CODE_OK)
-		return err_wrap(err, CODE_INVALID_ARGUMENT, "error parsing %s %s", what, cli_quote(arena, text));
+		return err_wrap(err, CODE_INVALID_ARGUMENT, "error parsing %s %s", what, go_quoted(arena, text));
 	return CODE_OK;
 }
 

@@ -5,6 +5,7 @@
 #include "cmd/admin/print_records.h"
 #include "cmd/commands.h"
 
+#include "base/gotext.h"
 #include "trustdomain.pb-c.h"
 
 #include <stdio.h>
@@ -173,7 +174,7 @@ static enum code run_delete(struct cli *cli, const void *options, struct err *er
 			       "failed to delete federation relationship: the server's response contains no result");
 	if (reply->results[0]->status->code != CODE_OK)
 		return err_set(err, CODE_UNKNOWN, "failed to delete federation relationship %s: %s",
-			       cli_quote(cli->arena, reply->results[0]->trust_domain),
+			       go_quoted(cli->arena, reply->results[0]->trust_domain),
 			       reply->results[0]->status->message);
 	printf("federation relationship deleted.\n");
 	return CODE_OK;
@@ -193,7 +194,7 @@ static enum code run_refresh(struct cli *cli, const void *options, struct err *e
 	rc = cli_call(cli, &refresh_rpc, &request, &reply, err);
 	if (rc == CODE_NOT_FOUND)
 		return err_set(err, rc, "there is no federation relationship with trust domain %s",
-			       cli_quote(cli->arena, o->trust_domain));
+			       go_quoted(cli->arena, o->trust_domain));
 	if (rc != CODE_OK)
 		return err_wrap(err, rc, "failed to refresh bundle");
 	ok.message = "OK";

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "cmd/admin/federation_data.h"
 
+#include "base/gotext.h"
 #include "base/id.h"
 #include "bundle/jwks.h"
 #include "cli/cli.h"
@@ -48,7 +49,7 @@ static enum code read_profile(const char *profile, const char *endpoint_id, stru
 	}
 	if (strcmp(profile, "https_spiffe") != 0)
 		return err_set(err, CODE_INVALID_ARGUMENT, "unknown bundle endpoint profile type: %s",
-			       cli_quote(arena, profile));
+			       go_quoted(arena, profile));
 	if (endpoint_id[0] == '\0')
 		return err_set(err, CODE_INVALID_ARGUMENT,
 			       "endpoint SPIFFE ID is required if 'https_spiffe' endpoint profile is set");
@@ -125,7 +126,7 @@ static enum code bundle_from_json(const struct item_data *item, const char *td, 
 	}
 	if (strcmp(item->bundle_format, "spiffe") != 0)
 		return err_set(err, CODE_INVALID_ARGUMENT, "bundle format %s is unsupported",
-			       cli_quote(arena, item->bundle_format));
+			       go_quoted(arena, item->bundle_format));
 	TRY(id_parse_td(td, arena, &name, err));
 	if (jwks_read_json(value, JWKS_GO_SPIFFE, name, arena, out, err) != CODE_OK)
 		return err_wrap(err, CODE_INVALID_ARGUMENT, "unable to parse to spiffe bundle: spiffebundle");

@@ -2,6 +2,7 @@
 #include "cli/cli.h"
 #include "cmd/commands.h"
 
+#include "base/gotext.h"
 #include "logger.pb-c.h"
 
 #include <stdio.h>
@@ -84,7 +85,7 @@ static enum code run_set(struct cli *cli, const void *options, struct err *err)
 			request.new_level = levels[i].level;
 	if (request.new_level == PB__LOG_LEVEL__UNSPECIFIED)
 		return err_set(err, CODE_INVALID_ARGUMENT, "the value %s is not a valid setting",
-			       cli_quote(cli->arena, o->level));
+			       go_quoted(cli->arena, o->level));
 	rc = cli_call(cli, &set_rpc, &request, &logger, err);
 	return rc == CODE_OK ? finish(cli, logger, err) : err_wrap(err, rc, "failed to set log level");
 }

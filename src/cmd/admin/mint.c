@@ -14,6 +14,7 @@
 #include "cmd/admin/csr.h"
 #include "cmd/commands.h"
 
+#include "base/path.h"
 #include "bundle.pb-c.h"
 #include "svid.pb-c.h"
 
@@ -95,7 +96,7 @@ static void put_roots(struct buf *out, const Pb__Bundle *bundle)
 static enum code write_one(struct arena *arena, const char *dir, const char *name, const struct buf *data,
 			   unsigned mode, const char *what, const char *short_name, struct err *err)
 {
-	const char *path = cli_join_path(arena, dir, name);
+	const char *path = path_join(arena, dir, name);
 	enum code rc = cli_write_file(path, (struct span){ data->data, data->len }, mode, err);
 
 	if (rc != CODE_OK)
@@ -212,7 +213,7 @@ static enum code show_token(struct cli *cli, const Pb__MintJWTSVIDResponse *repl
 	enum code rc;
 
 	if (write[0] != '\0') {
-		path = cli_join_path(cli->arena, write, NULL);
+		path = path_join(cli->arena, write, NULL);
 		rc = cli_write_file(path, (struct span){ (const uint8_t *)token, strlen(token) }, 0600, err);
 		if (rc != CODE_OK)
 			return err_wrap(err, rc, "unable to write token");
