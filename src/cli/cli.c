@@ -2,7 +2,6 @@
 /* The frame of the commands that talk to a server: flags, the connection, files, how errors look. */
 #include "cli/cli.h"
 
-#include "base/clock.h"
 #include "base/gotext.h"
 #include "base/limits.h"
 #include "cli/client.h"
@@ -22,8 +21,6 @@
 #include <strings.h>
 #include <sys/stat.h>
 #include <unistd.h>
-
-enum { SILENCE_MS = 2000 };
 
 const char cli_default_socket[] = CLI_SOCKET_PATH;
 
@@ -163,21 +160,23 @@ static void warn_other(struct cli *cli)
 	terminal_say("Warning: %s", warning);
 }
 
-/* One attempt, at the server whose turn it is. */
-static enum code attempt(struct cli *cli, const struct rpc *rpc, const void *request, int64_t left_ms, void **reply,
-			 struct err *err)
+struct unary {
+	struct cli *cli;
+	const struct rpc *rpc;
+	const void *request;
+	void *reply;
+};
+
+static enum code attempt(struct client *client, struct reach_call *call, struct err *err)
 {
+	struct unary *unary = call->arg;
+	struct cli *cli = unary->cli;
 	enum code rc;
 
-	if (cli->client == NULL)
-		TRY(reach_open(cli->reach, left_ms, &cli->client, err));
-	client_metadata(cli->client, METADATA_REQUEST_ID, reach_request_id(cli->reach));
-	client_metadata(cli->client, METADATA_REQUEST_KEEP, reach_request_keep(cli->reach));
-	client_metadata(cli->client, METADATA_NODE, cli->node);
-	client_timeout(cli->client, left_ms);
+	client_metadata(client, METADATA_NODE, cli->node);
 	cli->sent = true;
-	rc = client_call(cli->client, rpc->method, request, rpc->reply,
-			 cli->replies != NULL ? cli->replies : cli->arena, reply, err);
+	rc = client_call(client, call->method, unary->request, unary->rpc->reply,
+			 cli->replies != NULL ? cli->replies : cli->arena, &unary->reply, err);
 	if (rc != CODE_OK && reach_was_lost(cli->client))
 		cli->lost = true;
 	if (rc == CODE_OK) {
@@ -189,39 +188,25 @@ static enum code attempt(struct cli *cli, const struct rpc *rpc, const void *req
 	return rc;
 }
 
-static enum code call(struct cli *cli, const struct rpc *rpc, const void *request, void **reply, struct err *err)
+enum code cli_attempt(struct cli *cli, struct reach_call *call, struct err *err)
 {
-	int64_t begin_ms = clock_mono_ms(), left_ms;
 	struct reach *reach;
-	bool told = false;
-	enum code rc;
 
-	cli->sent = cli->lost = false;
 	TRY(cli_reach(cli, &reach, err));
-	reach_begin(reach, rpc->method);
-	do {
-		left_ms = reach_left_ms(reach);
-		rc = attempt(cli, rpc, request, left_ms, reply, err);
-		if ((rc != CODE_UNAVAILABLE && rc != CODE_DEADLINE_EXCEEDED) || !reach_has_others(reach))
-			return rc;
-		client_close(cli->client);
-		cli->client = NULL;
-		if (!told && clock_mono_ms() - begin_ms > SILENCE_MS) { /* who waits wants to know for what */
-			terminal_say("No server has answered yet; retrying until -timeout expires: %s", err->text);
-			told = true;
-		}
-	} while (reach_next(reach));
-	return rc;
+	return reach_call(reach, &cli->client, call, err);
 }
 
 enum code cli_call(struct cli *cli, const struct rpc *rpc, const void *request, void *reply, struct err *err)
 {
-	void *message = NULL;
-	enum code rc = BUSY(CLI_WAITING, call(cli, rpc, request, &message, err));
+	struct unary unary = { cli, rpc, request, NULL };
+	struct reach_call call = { rpc->method, attempt, &unary };
+	enum code rc;
 
+	cli->sent = cli->lost = false;
+	rc = BUSY(CLI_WAITING, cli_attempt(cli, &call, err));
 	if (rc != CODE_OK)
 		return cli_refusal(rc, err);
-	memcpy(reply, &message, sizeof message);
+	memcpy(reply, &unary.reply, sizeof unary.reply);
 	return CODE_OK;
 }
 

@@ -126,6 +126,8 @@ int cli_main(const struct cli_command *command, int argc, char **argv);
 /* The one place that knows how a server is reached: by the socket of -socketPath, or by TCP (cli/reach.h); cli_call connects by
  * itself. Checks the flags about it, without connecting; by TCP, calls may be made more than once. */
 enum code cli_reach(struct cli *cli, struct reach **out, struct err *err);
+struct reach_call;
+enum code cli_attempt(struct cli *cli, struct reach_call *call, struct err *err); /* reach_call with its client */
 
 struct rpc {
 	const char *method; /* "/package.Service/Method" */

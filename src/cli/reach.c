@@ -9,6 +9,7 @@
 #include "ca/key.h"
 #include "ca/x509.h"
 #include "cli/cli.h"
+#include "cli/terminal.h"
 #include "grpc/metadata.h"
 #include "grpc/workload.h"
 
@@ -23,6 +24,8 @@
 
 enum { SERVERS_MAX = 64, CONNECT_MS = 5000, ATTEMPT_MIN_MS = 2000, PAUSE_MS = 100, PAUSE_MAX_MS = 1000, KEEP_MAX_MS = 12 * 3600 * 1000 };
 
+enum { NOTICE_MS = 2000 };
+
 struct reach {
 	struct client_options options;
 	EVP_PKEY *key;
@@ -31,10 +34,8 @@ struct reach {
 	const char *socket;
 	bool searched, failed; /* nobody has named the socket; the last try to connect to it has failed */
 	size_t n, at;
-	unsigned asked; /* in this call */
-	int64_t timeout_ms, end_ms, pause_ms;
-	char request_id[37]; /* "": none */
-	char request_keep[24];
+	int64_t timeout_ms;
+	char request_keep[24]; /* for how many seconds a write may be sent again */
 };
 
 /* --- flags --- */
@@ -314,7 +315,7 @@ void reach_set_timeout(struct reach *reach, int64_t ms)
 	reach->timeout_ms = ms;
 }
 
-enum code reach_open(struct reach *reach, int64_t wait_ms, struct client **out, struct err *err)
+static enum code open_client(struct reach *reach, int64_t wait_ms, struct client **out, struct err *err)
 {
 	enum code rc;
 
@@ -333,7 +334,9 @@ enum code reach_open(struct reach *reach, int64_t wait_ms, struct client **out, 
 
 static bool is_read(const char *method)
 {
-	static const char *const verbs[] = { "Get", "List", "Count", "Check", "Mint", "Status", "Wait" };
+	static const char *const verbs[] = {
+		"Get", "List", "Count", "Check", "Mint", "SnapshotSave", "Status", "Wait"
+	};
 	const char *name = strrchr(method, '/') + 1;
 
 	for (size_t i = 0; i < sizeof verbs / sizeof verbs[0]; i++)
@@ -342,54 +345,60 @@ static bool is_read(const char *method)
 	return false;
 }
 
-void reach_begin(struct reach *reach, const char *method)
+/* What an attempt may take: the time that is left, or half of it if there are other servers. */
+static int64_t attempt_ms(const struct reach *reach, int64_t end_ms)
 {
-	reach->end_ms = clock_mono_ms() + reach->timeout_ms;
-	reach->asked = 0;
-	reach->pause_ms = PAUSE_MS;
-	reach->request_id[0] = '\0';
-	if (reach->n > 0 && !is_read(method))
-		rand_uuid4(reach->request_id);
-}
-
-const char *reach_request_id(const struct reach *reach)
-{
-	return reach->request_id[0] != '\0' ? reach->request_id : NULL;
-}
-
-const char *reach_request_keep(const struct reach *reach)
-{
-	return reach->request_id[0] != '\0' && reach->timeout_ms <= KEEP_MAX_MS ? reach->request_keep : NULL;
-}
-
-int64_t reach_left_ms(const struct reach *reach)
-{
-	int64_t left_ms = reach->end_ms - clock_mono_ms(), part_ms = left_ms / 2;
+	int64_t left_ms = end_ms - clock_mono_ms(), half_ms = left_ms / 2;
 
 	if (reach->n > 1 && left_ms > ATTEMPT_MIN_MS)
-		left_ms = part_ms > ATTEMPT_MIN_MS ? part_ms : ATTEMPT_MIN_MS;
+		left_ms = half_ms > ATTEMPT_MIN_MS ? half_ms : ATTEMPT_MIN_MS;
 	return left_ms > 1 ? left_ms : 1;
 }
 
-bool reach_has_others(const struct reach *reach)
+static enum code attempt(struct reach *reach, struct client **client, struct reach_call *call, const char *request_id,
+			 int64_t end_ms, struct err *err)
 {
-	return reach->n > 0;
+	int64_t timeout_ms = attempt_ms(reach, end_ms);
+	bool limits_keep = request_id != NULL && !call->transfer && reach->timeout_ms <= KEEP_MAX_MS;
+
+	if (*client == NULL)
+		TRY(open_client(reach, timeout_ms, client, err));
+	client_metadata(*client, METADATA_REQUEST_ID, request_id);
+	/* With this the server holds few request IDs at a time, even for a script with many writes. */
+	client_metadata(*client, METADATA_REQUEST_KEEP, limits_keep ? reach->request_keep : NULL);
+	client_timeout(*client, timeout_ms);
+	return call->attempt(*client, call, err);
 }
 
-bool reach_next(struct reach *reach)
+enum code reach_call(struct reach *reach, struct client **client, struct reach_call *call, struct err *err)
 {
-	int64_t pause_ms = 0;
+	int64_t began_ms = clock_mono_ms(), end_ms = began_ms + reach->timeout_ms, backoff_ms = PAUSE_MS;
+	bool has_id = reach->n > 0 && !is_read(call->method), quiet = call->transfer;
+	char request_id[37];
 
-	reach->at = (reach->at + 1) % reach->n;
-	if (++reach->asked % reach->n == 0) {
-		pause_ms = reach->pause_ms;
-		reach->pause_ms = 2 * pause_ms < PAUSE_MAX_MS ? 2 * pause_ms : PAUSE_MAX_MS;
-	}
-	if (clock_mono_ms() + pause_ms >= reach->end_ms)
-		return false;
-	if (pause_ms > 0)
+	if (has_id)
+		rand_uuid4(request_id);
+	for (size_t attempts = 1;; attempts++) {
+		enum code rc = attempt(reach, client, call, has_id ? request_id : NULL, end_ms, err);
+		bool retryable = rc == CODE_UNAVAILABLE || (rc == CODE_DEADLINE_EXCEEDED && !call->transfer);
+		int64_t pause_ms;
+
+		if (!retryable || call->final || reach->n == 0)
+			return rc;
+		client_close(TAKE(*client));
+		if (!quiet && clock_mono_ms() - began_ms > NOTICE_MS) {
+			terminal_say("No server has answered yet; retrying until -timeout expires: %s", err->text);
+			quiet = true;
+		}
+		reach->at = (reach->at + 1) % reach->n;
+		pause_ms = attempts % reach->n == 0 ? backoff_ms : 0;
+		if (clock_mono_ms() + pause_ms >= end_ms)
+			return rc;
+		if (pause_ms == 0)
+			continue;
 		nanosleep(&(struct timespec){ pause_ms / 1000, pause_ms % 1000 * 1000000 }, NULL);
-	return true;
+		backoff_ms = 2 * pause_ms < PAUSE_MAX_MS ? 2 * pause_ms : PAUSE_MAX_MS;
+	}
 }
 
 bool reach_was_lost(const struct client *client)

@@ -9,13 +9,12 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-/* How the commands reach a server: the socket of -socketPath, or by TLS one of a list of servers, as an admin with an
- * X509-SVID from files. With a list, whoever is unavailable is passed over: the caller asks for the next one until the
- * time of the whole call is over.
+/* How the commands reach a server: through the socket of -socketPath, or as an admin over TLS at one of a list of
+ * servers.
  *
- * This retries calls, where a channel (grpc/channel.h) only fails over between connections: each server gets a share of
- * -timeout for the connection and the call together, a write keeps its request ID, and the user is told between
- * attempts. So each attempt has a client with one address. */
+ * A channel (grpc/channel.h) fails over between connections, but this file retries whole calls: each server gets a
+ * share of -timeout for connecting and answering together, a write keeps its request ID, and the user gets a notice
+ * between attempts. So each attempt has a client with one address. */
 struct reach;
 struct cli_flags;
 
@@ -30,20 +29,18 @@ const char *reach_socket(const struct reach *reach);                   /* of thi
 const char *reach_advice(const struct reach *reach, struct arena *arena);
 void reach_set_timeout(struct reach *reach, int64_t ms); /* of reads from now on, in place of -timeout */
 
-/* A connection to the server whose turn it is. */
-enum code reach_open(struct reach *reach, int64_t wait_ms, struct client **out, struct err *err);
+/* A call that is attempted at one server after the other, until one is available or the timeout expires. */
+struct reach_call {
+	const char *method;
+	enum code (*attempt)(struct client *client, struct reach_call *call, struct err *err);
+	void *arg;
+	bool transfer; /* of a snapshot: it is not repeated after a timeout, and prints no notice about retries */
+	bool final;    /* an attempt sets this to prevent another */
+};
+/* Uses *client, which may be NULL, and replaces it when it moves to another server. */
+enum code reach_call(struct reach *reach, struct client **client, struct reach_call *call, struct err *err);
 
-/* A call begins: its time runs from now. */
-void reach_begin(struct reach *reach, const char *method);
-const char *reach_request_id(const struct reach *reach); /* of the call, if it is a write by TCP; else NULL */
-/* Seconds for which it may be sent again, so that scripts with many writes have few ids kept at a time; NULL likewise. */
-const char *reach_request_keep(const struct reach *reach);
-/* What an attempt may take: all that is left, or a part of it, if others could be asked; 1 at least. */
-int64_t reach_left_ms(const struct reach *reach);
-bool reach_has_others(const struct reach *reach); /* an attempt that failed is made again (maybe at the same server) */
-/* After a call that failed: nobody knows whether it was carried out. No answer came, or one that says so. */
+/* After a call has failed: its outcome is unknown, because no response came or the response says so. */
 bool reach_was_lost(const struct client *client);
-/* To the next server, after a pause once all have been asked. False: the time is over. */
-bool reach_next(struct reach *reach);
 
 #endif

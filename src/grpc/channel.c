@@ -6,7 +6,7 @@
  *     +-----------all endpoints fail----------+-------lost, GOAWAY, disconnect----+
  *
  * At most one transport takes new streams; earlier ones stay until their streams end. A task of the channel makes the
- * connection, so a caller that gives up does not end the attempt for the others. The channel never retries by itself:
+ * connection, so a caller that gives up does not end the attempt for the others. The channel has no retry timer:
  * its callers decide when to call again. */
 #include "grpc/transport.h"
 

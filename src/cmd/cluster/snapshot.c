@@ -126,26 +126,31 @@ static enum code receive(struct client *client, int fd, const char *path, uint64
 	return CODE_OK;
 }
 
-/* The next server is asked as long as nothing has come of one. */
+struct download {
+	int fd;
+	const char *path;
+};
+
+/* Another server is tried only if no data has arrived. */
+static enum code attempt_download(struct client *client, struct reach_call *call, struct err *err)
+{
+	const struct download *download = call->arg;
+	uint64_t at = 0;
+	enum code rc = receive(client, download->fd, download->path, &at, err);
+
+	client_stream_end(client);
+	call->final = at > 0;
+	return rc;
+}
+
 static enum code receive_from_any(struct cli *cli, int fd, const char *path, struct err *err)
 {
+	struct reach_call call = { SAVE, attempt_download, &(struct download){ fd, path }, .transfer = true };
 	struct reach *reach;
-	uint64_t at = 0;
 	enum code rc;
 
 	TRY(cli_reach(cli, &reach, err));
-	reach_begin(reach, SAVE);
-	do {
-		rc = cli->client != NULL ? CODE_OK : reach_open(reach, reach_left_ms(reach), &cli->client, err);
-		if (rc == CODE_OK) {
-			client_timeout(cli->client, reach_left_ms(reach));
-			rc = receive(cli->client, fd, path, &at, err);
-			client_stream_end(cli->client);
-		}
-		if (rc != CODE_UNAVAILABLE || at > 0 || !reach_has_others(reach))
-			break;
-		client_close(TAKE(cli->client));
-	} while (reach_next(reach));
+	rc = reach_call(reach, &cli->client, &call, err);
 	if (rc != CODE_OK)
 		return err_set(err, rc, "rpc error: code = %s desc = %s", code_name((int)rc), err->text);
 	return CODE_OK;

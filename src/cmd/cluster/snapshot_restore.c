@@ -14,7 +14,6 @@
 #include "cli/print.h"
 #include "cli/terminal.h"
 #include "cmd/cluster/restore_plan.h"
-#include "grpc/metadata.h"
 #include "raft/offline.h"
 
 #include <errno.h>
@@ -105,45 +104,41 @@ static enum code send_file(struct client *client, int fd, const char *path, uint
 	return client_send_end(client, err);
 }
 
-static enum code call_restore(struct cli *cli, int fd, const char *path, uint64_t len, bool *all,
-			      Pb__SnapshotRestored **out, struct err *err)
-{
-	void *reply = NULL;
+struct upload {
+	struct cli *cli;
+	int fd;
+	const char *path;
+	uint64_t len;
+	void *reply;
+};
 
-	TRY(client_stream(cli->client, RESTORE, err));
-	TRY(send_file(cli->client, fd, path, len, all, err));
-	TRY(client_recv(cli->client, &pb__snapshot_restored__descriptor, cli->arena, &reply, err));
-	if (reply == NULL)
-		return err_set(err, CODE_INTERNAL, "the server sent no response");
-	*out = reply;
-	return CODE_OK;
+static enum code attempt_upload(struct client *client, struct reach_call *call, struct err *err)
+{
+	struct upload *upload = call->arg;
+	bool all = false;
+	enum code rc = client_stream(client, RESTORE, err);
+
+	if (rc == CODE_OK)
+		rc = send_file(client, upload->fd, upload->path, upload->len, &all, err);
+	if (rc == CODE_OK)
+		rc = client_recv(client, &pb__snapshot_restored__descriptor, upload->cli->arena, &upload->reply, err);
+	if (rc == CODE_OK && upload->reply == NULL)
+		rc = err_set(err, CODE_INTERNAL, "the server sent no response");
+	if (rc != CODE_OK) {
+		upload->cli->lost |= all && reach_was_lost(client);
+		client_stream_end(client);
+	}
+	return rc;
 }
 
-static enum code restore_at_any(struct cli *cli, int fd, const char *path, uint64_t len, Pb__SnapshotRestored **out, struct err *err)
+static enum code restore_at_any(struct cli *cli, int fd, const char *path, uint64_t len, Pb__SnapshotRestored **out,
+				struct err *err)
 {
-	struct reach *reach;
-	enum code rc;
+	struct upload upload = { cli, fd, path, len, NULL };
 
-	TRY(cli_reach(cli, &reach, err));
-	reach_begin(reach, RESTORE);
-	do {
-		rc = cli->client != NULL ? CODE_OK : reach_open(reach, reach_left_ms(reach), &cli->client, err);
-		if (rc == CODE_OK) {
-			client_metadata(cli->client, METADATA_REQUEST_ID, reach_request_id(reach));
-			client_timeout(cli->client, reach_left_ms(reach));
-			bool all = false;
-
-			rc = call_restore(cli, fd, path, len, &all, out, err);
-			if (rc != CODE_OK) {
-				cli->lost |= all && reach_was_lost(cli->client);
-				client_stream_end(cli->client);
-			}
-		}
-		if (rc != CODE_UNAVAILABLE || !reach_has_others(reach))
-			return rc;
-		client_close(TAKE(cli->client));
-	} while (reach_next(reach));
-	return rc;
+	TRY(cli_attempt(cli, &(struct reach_call){ RESTORE, attempt_upload, &upload, .transfer = true }, err));
+	*out = upload.reply;
+	return CODE_OK;
 }
 
 static void print_restored(const struct cli *cli, const Pb__SnapshotRestored *r)
