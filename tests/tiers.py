@@ -138,6 +138,6 @@ TIERS = {
     "slow": Tier("--tests", SLOW),
     "interop": Tier("--interop", INTEROP, PEERS),
     "tsan": Tier("--interop", TSAN_STEPS, PEERS),
-    "lint": Tier("--interop", [Step("lint", "make -s gen && nice -n 19 tests/lint", "more")]),
+    "lint": Tier("--interop", [ASAN, Step("lint", "nice -n 19 tests/lint", "more", WITH_ASAN)]),
     "soak": Tier("--interop", SOAK, PEERS),
 }

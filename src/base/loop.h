@@ -58,7 +58,7 @@ bool loops_are_stuck(int64_t ms, char name[LOOP_NAME]);
 /* Every loop of the process, the oldest first. None is freed while `each` runs, which must not make or free any. Thread-safe. */
 void loops_each(void (*each)(struct loop *loop, void *ctx), void *ctx);
 
-/* For tests: runs one iteration (events, messages, deadlines, tasks) on this thread without blocking. Returns true if
+/* Runs one iteration (events, messages, deadlines, tasks) on this thread without blocking. Returns true if
  * more work is ready. */
 bool loop_turn(struct loop *loop);
 

@@ -454,8 +454,3 @@ const char *tls_version(const struct tls *tls)
 {
 	return SSL_get_version(tls->ssl);
 }
-
-STACK_OF(X509) * tls_peer_chain(const struct tls *tls)
-{
-	return SSL_get_peer_cert_chain(tls->ssl);
-}

@@ -84,7 +84,6 @@ void tls_goodbye(struct tls *tls); /* close_notify, once */
 
 bool tls_alpn_agreed(const struct tls *tls);            /* did the peer agree to the context's protocol? */
 const char *tls_version(const struct tls *tls);         /* "TLSv1.3" */
-STACK_OF(X509) * tls_peer_chain(const struct tls *tls); /* a client's: leaf first; NULL: none. Borrowed */
 
 /* Sets "fmt: <the library's first reason>" and drains its queue. */
 #define tls_err(err, code, ...) (tls_err_text((err), (code), __VA_ARGS__), err_same_code(code)) /* base/err.h */

@@ -178,8 +178,8 @@ TEST(a_client_without_certificate)
 	CHECK_NUM(client.result, TLS_OK);
 	CHECK_NUM(server.result, TLS_OK);
 	CHECK_NUM(server.asked, 0);
-	CHECK(sk_X509_num(tls_peer_chain(server.tls)) <= 0);
-	CHECK(tls_peer_chain(client.tls) != NULL);
+	CHECK_STR(server.subject, "");
+	CHECK_STR(client.subject, "server");
 	send_across(&client, &server, 10);
 	done(&client);
 	done(&server);
