@@ -196,15 +196,22 @@ static void must(int status, const char *what)
 struct loop *loop_new_private(const char *name)
 {
 	struct loop *loop = xcalloc(1, sizeof *loop);
+	int status;
 
+	loop->wake_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
+	status = loop->wake_fd < 0 ? -errno : uv_loop_init(&loop->uv);
+	if (status != 0) {
+		if (loop->wake_fd >= 0)
+			close(loop->wake_fd);
+		free(loop);
+		errno = -status;
+		return NULL;
+	}
 	list_init(&loop->link);
 	snprintf(loop->name, sizeof loop->name, "%s", name);
 	tasks_init(&loop->tasks);
 	pthread_mutex_init(&loop->jobs_lock, NULL);
 	pthread_cond_init(&loop->job_ended, NULL);
-	must(uv_loop_init(&loop->uv), "uv_loop_init");
-	loop->wake_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
-	must(loop->wake_fd < 0 ? -errno : 0, "eventfd");
 	must(uv_poll_init(&loop->uv, &loop->wake, loop->wake_fd), "uv_poll_init");
 	uv_prepare_init(&loop->uv, &loop->before);
 	uv_check_init(&loop->uv, &loop->after);
@@ -223,6 +230,7 @@ struct loop *loop_new(const char *name)
 {
 	struct loop *loop = loop_new_private(name);
 
+	must(loop == NULL ? -errno : 0, "cannot create an event loop");
 	signal(SIGPIPE, SIG_IGN);
 	pthread_mutex_lock(&loops_lock);
 	list_push(&loops, &loop->link);

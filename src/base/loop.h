@@ -30,7 +30,7 @@ void loop_free(struct loop *loop); /* one that does not run (NULL is fine); nobo
 				      what was posted since, closes handles that are still open */
 
 /* A loop for blocking code, which runs only inside loop_run_task. Unlike loop_new it leaves SIGPIPE alone, and
- * loops_each does not list it. It may move between threads. */
+ * loops_each does not list it. It may move between threads. NULL, with errno: out of file descriptors. */
 struct loop *loop_new_private(const char *name);
 /* Runs `run(arg)` as a task, and the loop until that task returns. Not from a task. False: no task could start. */
 bool loop_run_task(struct loop *loop, void (*run)(void *arg), void *arg);

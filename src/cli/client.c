@@ -6,6 +6,7 @@
 #include "base/clock.h"
 
 #include <assert.h>
+#include <errno.h>
 #include <fcntl.h>
 #include <pthread.h>
 #include <stdlib.h>
@@ -104,6 +105,9 @@ enum code client_open(const struct client_options *options, struct client **out,
 	pthread_once(&once, prepare_process);
 	client->arena = arena_new();
 	client->loop = loop_new_private("client");
+	if (client->loop == NULL)
+		return err_errno(err, CODE_RESOURCE_EXHAUSTED, errno, "cannot open a connection (check `ulimit -Hn`)",
+				 NULL);
 	loop_disable_heartbeat(client->loop);
 	copy_trust(client, options);
 	if (path != NULL && path[0] == '/' && !options->plain_path)

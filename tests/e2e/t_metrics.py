@@ -113,6 +113,17 @@ def bench(w):
     same("a load that is none", (status, err), (1, "Error: -load: expected x509, jwt, renew or entry, got 'all'\n"))
 
 
+@test("bench-out-of-files")
+def bench_out_of_files(w):
+    """A client needs several descriptors. Whichever of them is the first to fail, the command reports it."""
+    s = w.server().start()
+    for limit in range(40, 47):
+        status, _, err = run(["prlimit", "--nofile=%d" % limit, SERVER, "bench", "-socketPath", s.sock,
+                              "-load", "x509", "-clients", "64"])
+        same("exit status with %d descriptors: %s" % (limit, err), status, 1)
+        has("the error", err.lower(), "too many open files")
+
+
 @test("metrics-tls", limit=120)
 def metrics_over_tls(w):
     """The page over TLS: by files that are renewed, for readers of a CA; by the server's SVID, for SPIFFE IDs."""
