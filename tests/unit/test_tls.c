@@ -170,7 +170,7 @@ TEST(a_client_without_certificate)
 {
 	struct end client = { 0 }, server = { .identity = identity("/CN=server", NULL) };
 
-	open_context(&client, true, false);
+	open_context(&client, true, true);
 	open_context(&server, false, true);
 	begin(&client);
 	begin(&server);
