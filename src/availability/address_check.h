@@ -33,7 +33,7 @@ struct address_check;
 
 struct address_check *address_check_new(struct server *server); /* `server` must outlive it */
 void address_check_run(struct address_check *check, struct loop *loop);
-void address_check_free(struct address_check *check); /* after its loop has ended; NULL is fine */
+void address_check_free(struct address_check *check); /* after its loop has stopped; NULL is fine */
 
 /* From any thread: why a member's open API port is unreachable, in the arena. NULL: no fault is known. */
 const char *address_check_failure(struct address_check *check, uint64_t member, struct arena *arena);

@@ -9,7 +9,7 @@
 struct leader_poll;
 
 struct leader_poll *leader_poll_new(struct server *server); /* `server` must outlive it */
-void leader_poll_free(struct leader_poll *poll);            /* after its loop has ended; NULL is fine */
+void leader_poll_free(struct leader_poll *poll);            /* after its loop has stopped; NULL is fine */
 
 /* Call this repeatedly, on one loop, while this node has no leader. It starts a round of probes every 2 s. */
 void leader_poll_request(struct leader_poll *poll);

@@ -5,7 +5,7 @@
 #include <stdbool.h>
 
 /* Fault injection for tests. The programs read the environment variables below only if FAULT_FLAG is their first
- * argument, so a stray variable cannot affect a server in production. */
+ * argument, so a leftover variable cannot affect a server in production. */
 #define FAULT_FLAG "-allowFaultInjection"
 
 void fault_allow(void); /* Reads the variables, before any thread starts. Exits with 2 if one is malformed. */

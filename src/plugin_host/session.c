@@ -210,11 +210,9 @@ static enum code ask_config(struct external *plugin, const char *method, const c
 static void sum_up(const char *text, char sum[65])
 {
 	uint8_t digest[32];
-	OWN_BUF hex = { 0 };
 
 	SHA256((const uint8_t *)text, strlen(text), digest);
-	buf_hex(&hex, digest, sizeof digest);
-	snprintf(sum, 65, "%s", buf_text(&hex));
+	hex_encode(sum, digest, sizeof digest);
 }
 
 static enum code configure(struct external *plugin, struct err *err)

@@ -2,6 +2,7 @@
 #include "agent/attest/workload.h"
 
 #include "base/clock.h"
+#include "base/file.h"
 #include "base/task.h"
 #include "config/agent.h"
 
@@ -11,7 +12,7 @@
 #include <unistd.h>
 
 #define SUBSYSTEM KV("subsystem_name", "workload_attestor")
-enum { PIECE = 4096, PROC_FILE_MAX = 16 << 20 };
+enum { PROC_FILE_MAX = 16 << 20 };
 
 void workload_attestor_add(struct check *c, const struct workload_attestor *attestor)
 {
@@ -104,16 +105,10 @@ enum code workload_read(const struct workload *workload, const char *name, struc
 {
 	OWN_BUF path = { 0 };
 	int fd = open(workload_path(workload, name, &path), O_RDONLY | O_CLOEXEC), why;
-	ssize_t got;
 
 	if (fd < 0)
 		return err_errno(err, CODE_INTERNAL, errno, "open", buf_text(&path));
-	do {
-		buf_reserve(out, PIECE / 2);
-		got = read(fd, out->data + out->len, out->cap - out->len);
-		out->len += got > 0 ? (size_t)got : 0;
-	} while (got > 0 && out->len < PROC_FILE_MAX);
-	why = got < 0 ? errno : EFBIG;
+	why = !file_read_fd(fd, PROC_FILE_MAX, out) ? errno : out->len > PROC_FILE_MAX ? EFBIG : 0;
 	close(fd);
-	return got == 0 ? CODE_OK : err_errno(err, CODE_INTERNAL, why, "read", buf_text(&path));
+	return why == 0 ? CODE_OK : err_errno(err, CODE_INTERNAL, why, "read", buf_text(&path));
 }

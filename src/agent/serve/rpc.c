@@ -24,9 +24,8 @@ static struct rpc_conn *conn_of(const struct rpc_call *call)
 
 static void warn(const struct rpc_conn *conn, const char *msg, const struct err *why)
 {
-	if (conn->socket->warned_ms != 0 && clock_mono_ms() < conn->socket->warned_ms + WARN_MS)
+	if (!log_is_due(&conn->socket->warned_ms, WARN_MS))
 		return;
-	conn->socket->warned_ms = clock_mono_ms();
 	log_warn(msg, KV("subsystem_name", "endpoints"), KV_NUM("pid", conn->caller.is.pid),
 		 KV_NUM("uid", conn->caller.is.uid), KV("error", why->text));
 }

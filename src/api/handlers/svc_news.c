@@ -157,7 +157,7 @@ static void tell(struct news_watch *watch)
 	list_remove(&watch->due);
 	if (call == NULL)
 		return;
-	refresh(call, watch); /* or it stays stale, and the next call hears why */
+	refresh(call, watch); /* after a failure it stays stale, and the next call gets the error */
 	set_reply(call, watch);
 	call_unpark(watch->conn);
 }

@@ -55,9 +55,7 @@ OWNABLE(EVP_MD_CTX, EVP_MD_CTX_free)
 
 const char *pin_hex(const struct pin *pin, char out[PIN_HEX])
 {
-	for (int i = 0; i < PIN_LEN; i++)
-		snprintf(out + 2 * i, 3, "%02x", pin->bytes[i]);
-	return out;
+	return hex_encode(out, pin->bytes, PIN_LEN);
 }
 
 static void pin_of(const uint8_t *spki, size_t len, struct pin *out)
@@ -285,18 +283,8 @@ static enum code read_file(int fd, const char *path, struct buf *out, struct err
 			       path, (unsigned)(st.st_mode & 07777));
 	if (st.st_size > FILE_MAX)
 		return damaged(path, "is too large for a peer key", err);
-	buf_reserve(out, FILE_MAX + 1);
-	for (;;) {
-		ssize_t n = read(fd, out->data + out->len, FILE_MAX + 1 - out->len);
-
-		if (n < 0 && errno == EINTR)
-			continue;
-		if (n < 0)
-			return err_errno(err, CODE_INTERNAL, errno, "read", path);
-		out->len += (size_t)n;
-		if (n == 0 || out->len > FILE_MAX)
-			return CODE_OK;
-	}
+	buf_reserve(out, FILE_MAX + 4096); /* a buffer that grows would leave a copy of the key behind */
+	return file_read_fd(fd, FILE_MAX, out) ? CODE_OK : err_errno(err, CODE_INTERNAL, errno, "read", path);
 }
 
 /* One block of the file. */

@@ -115,19 +115,8 @@ static enum code read_file(const char *path, struct buf *out, bool *missing, str
 		return CODE_OK;
 	if (fd < 0)
 		return err_errno(err, CODE_INTERNAL, errno, "open", path);
-	for (;;) {
-		ssize_t n;
-
-		buf_reserve(out, 4096);
-		n = read(fd, out->data + out->len, 4096);
-		if (n < 0 && errno == EINTR)
-			continue;
-		if (n < 0)
-			rc = err_errno(err, CODE_INTERNAL, errno, "read", path);
-		if (n <= 0 || out->len > FILE_MAX)
-			break;
-		out->len += (size_t)n;
-	}
+	if (!file_read_fd(fd, FILE_MAX, out))
+		rc = err_errno(err, CODE_INTERNAL, errno, "read", path);
 	close(fd);
 	return rc;
 }
