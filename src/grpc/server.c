@@ -4,6 +4,7 @@
  * - A call is freed when its stream is closed and its task has returned. A connection is freed after its last call.
  * - A call holds at most one parsed request. Later bytes stay unparsed, and their flow-control window is not returned
  *   until the handler has read them all. So a slow handler stops its own stream and no other.
+ * - A decoded request stays charged to the connection until the handler asks for the next one, or its task returns.
  * - Each connection has one timer, which may fire early but never late. */
 #include "grpc/server.h"
 
@@ -25,6 +26,7 @@ struct grpc_io {
 	bool has_message;    /* reader.message is complete */
 	struct buf unparsed; /* what followed that message, from `offset` on */
 	size_t offset;
+	size_t in_use;     /* size of the last decoded request, which the running handler still holds */
 	size_t charged;    /* this call's part of the connection's inbox */
 	struct err *error; /* the input is malformed or over quota */
 	struct wait wait;  /* for input, or for room to send */
@@ -57,11 +59,18 @@ void grpc_charge(struct grpc_conn *conn, ptrdiff_t bytes)
 static void charge_input(struct grpc_call *call)
 {
 	struct grpc_io *io = call->io;
-	size_t change = io->reader.message.len + io->unparsed.len - io->charged; /* wraps around if it shrank */
+	size_t held = io->in_use + io->reader.message.len + io->unparsed.len;
+	size_t change = held - io->charged; /* wraps around if it shrank */
 
 	io->charged += change;
 	call->conn->inbox += change;
 	grpc_charge(call->conn, (ptrdiff_t)change);
+}
+
+static void refund_request(struct grpc_call *call)
+{
+	call->io->in_use = 0;
+	charge_input(call);
 }
 
 static enum code check_quota(struct grpc_conn *conn, enum resource resource, struct err *err)
@@ -242,6 +251,7 @@ static void run(void *arg)
 	else
 		conn->server->call->run(call);
 	call->task = NULL;
+	refund_request(call);
 	account_charge(conn->account, RESOURCE_CALLS, -1);
 	if (call->state == GRPC_RUNNING) {
 		call->state = GRPC_PARKED;
@@ -347,9 +357,12 @@ enum code grpc_await(struct grpc_call *call, int64_t until_ms)
 enum code grpc_recv(struct grpc_call *call, const ProtobufCMessageDescriptor *type, struct arena *arena, void **out,
 		    struct err *err)
 {
-	enum code rc = grpc_await(call, call->deadline_ms);
+	enum code rc;
 
 	*out = NULL;
+	if (call->state == GRPC_RUNNING)
+		refund_request(call);
+	rc = grpc_await(call, call->deadline_ms);
 	if (rc != CODE_OK)
 		return context_error(rc, err);
 	if (call->io->error != NULL) {
@@ -362,6 +375,8 @@ enum code grpc_recv(struct grpc_call *call, const ProtobufCMessageDescriptor *ty
 		TRY(pb_decode(type, grpc_request(call), arena, out, err));
 	else if ((rc = pb_parse(type, grpc_request(call), arena, out, err)) != CODE_OK)
 		return err_wrap(err, rc, "grpc: failed to unmarshal the received message");
+	if (call->state == GRPC_RUNNING)
+		call->io->in_use = grpc_request(call).len;
 	next_message(call);
 	return CODE_OK;
 }

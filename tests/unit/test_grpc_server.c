@@ -74,6 +74,15 @@ static enum code hang(struct grpc_call *call __attribute__((unused)), struct err
 	return err_set(err, CODE_INTERNAL, "too late to be the status");
 }
 
+static enum code hold(struct grpc_call *call, struct err *err)
+{
+	void *request;
+
+	TRY(grpc_recv(call, &pb__health_check_request__descriptor, call->arena, &request, err));
+	received++;
+	return hang(call, err);
+}
+
 static enum code large(struct grpc_call *call, struct err *err)
 {
 	return send_zeros(call, LARGE, err);
@@ -93,10 +102,15 @@ struct handler {
 };
 
 static const struct handler handlers[] = {
-	{ "Echo", GRPC_UNARY, echo },   { "Chat", GRPC_BIDI_STREAM, echo },
-	{ "Hang", GRPC_UNARY, hang },   { "ChatLater", GRPC_BIDI_STREAM, echo_later },
-	{ "Large", GRPC_UNARY, large }, { "Flood", GRPC_SERVER_STREAM, flood },
-	{ "Poll", GRPC_UNARY },         { "Watch", GRPC_SERVER_STREAM },
+	{ "Echo", GRPC_UNARY, echo },
+	{ "Chat", GRPC_BIDI_STREAM, echo },
+	{ "Hang", GRPC_UNARY, hang },
+	{ "ChatLater", GRPC_BIDI_STREAM, echo_later },
+	{ "Large", GRPC_UNARY, large },
+	{ "Flood", GRPC_SERVER_STREAM, flood },
+	{ "Poll", GRPC_UNARY },
+	{ "Watch", GRPC_SERVER_STREAM },
+	{ "Hold", GRPC_BIDI_STREAM, hold },
 };
 
 /* --- hooks --- */
@@ -404,6 +418,21 @@ TEST(a_slow_handler_keeps_the_window_closed)
 		CHECK(rawh2_await(wire, WINDOW_UPDATE, &frame));
 	while (frame.stream != 1);
 	AWAIT(received == WINDOW / 5);
+	hang_up(wire);
+}
+
+/* AttestAgent holds its request while it waits for the rate limiter. */
+TEST(a_received_request_counts_while_the_handler_holds_it)
+{
+	struct rawh2 *wire = dial();
+	ptrdiff_t before;
+
+	rawh2_request(wire, 1, 0, "/t.Test/Hold", NULL);
+	AWAIT(admitted == 1);
+	before = account_used(&total, RESOURCE_BYTES);
+	rawh2_message(wire, 1, 0, HELLO, sizeof HELLO - 1);
+	AWAIT(received == 1);
+	CHECK_NUM(account_used(&total, RESOURCE_BYTES) - before, sizeof HELLO - 1);
 	hang_up(wire);
 }
 
