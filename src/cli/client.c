@@ -188,12 +188,17 @@ static enum code start_task(struct channel *channel, void *arg, struct err *err)
 static enum code send_task(struct channel *channel __attribute__((unused)), void *arg, struct err *err)
 {
 	const struct step *step = arg;
+	struct channel_stream *stream = step->client->stream;
 
 	if (step->message != NULL)
-		channel_stream_send(step->client->stream, step->message);
+		channel_stream_send(stream, step->message);
 	else
-		channel_stream_close_send(step->client->stream);
-	return channel_stream_flush(step->client->stream, err);
+		channel_stream_close_send(stream);
+	TRY(channel_stream_flush(stream, err));
+	/* `snapshot restore` must know that its data was not sent. A status from the server is left for client_recv. */
+	if (step->message != NULL && channel_stream_lost(stream))
+		return err_set(err, channel_stream_status(stream)->code, "%s", channel_stream_status(stream)->text);
+	return CODE_OK;
 }
 
 static enum code recv_task(struct channel *channel __attribute__((unused)), void *arg, struct err *err)

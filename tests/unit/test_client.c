@@ -402,6 +402,31 @@ TEST(a_response_that_precedes_a_reset_is_delivered)
 	served();
 }
 
+static void hang_up_after_headers(void)
+{
+	struct rawh2 *wire = rawh2_accept(listening);
+
+	CHECK(rawh2_await(wire, HEADERS, &frame));
+	rawh2_close(wire);
+}
+
+/* `snapshot restore` reports an unknown outcome only if it could send the whole file. */
+TEST(sending_fails_after_the_connection_is_lost)
+{
+	const Pb__GetEntryRequest request = PB__GET_ENTRY_REQUEST__INIT;
+	struct client *client;
+	enum code rc = CODE_OK;
+
+	serve_with(hang_up_after_headers);
+	client = dial();
+	CHECK_CODE(client_stream(client, "/a.B/C", &err), CODE_OK);
+	served();
+	for (int i = 0; i < 10 && rc == CODE_OK; i++)
+		rc = client_send(client, &request, &err);
+	client_close(client);
+	CHECK_CODE(rc, CODE_UNAVAILABLE);
+}
+
 /* A command whose output is piped into `head` must still die quietly. */
 TEST(sigpipe_keeps_its_default_action)
 {
