@@ -186,6 +186,7 @@ void calls_give_up(struct external *plugin, int64_t before_ms, const struct err 
 
 static void open_stream(struct letter *letter)
 {
+	static const struct err lost = { .code = CODE_UNAVAILABLE, .text = "the plugin closed its connection" };
 	struct ask *ask = LIST_ITEM(letter, struct ask, letter);
 	struct external_stream *stream = ask->stream;
 	struct external *plugin = stream->plugin;
@@ -195,7 +196,9 @@ static void open_stream(struct letter *letter)
 	list_push(&plugin->waiting, &stream->link);
 	if (plugin->connected && (stream->early || plugin->phase == PHASE_RUNS))
 		begin(stream);
-	else if (stream->early || (plugin->phase == PHASE_PAUSES && stream->deadline_ms <= plugin->next_start_ms))
+	else if (stream->early)
+		refuse(stream, &lost);
+	else if (plugin->phase == PHASE_PAUSES && stream->deadline_ms <= plugin->next_start_ms)
 		refuse(stream, &plugin->seen.why); /* written on this thread alone */
 }
 

@@ -11,8 +11,11 @@
 #include <errno.h>
 #include <glob.h>
 #include <openssl/sha.h>
+#include <pthread.h>
 #include <signal.h>
 #include <stdatomic.h>
+#include <sys/socket.h>
+#include <sys/un.h>
 #include <sys/wait.h>
 
 #include "lib/fixture.h"
@@ -218,6 +221,35 @@ PLUGIN_TEST(a_bad_handshake_line_fails_the_start)
 		CHECK_ERROR(open_plugin(), CODE_UNAVAILABLE, cases[i][1]);
 		CHECK_HAS(err.text, "failed to load plugin \"fake\": failed to launch plugin: ");
 	}
+}
+
+/* Sends HTTP/2 SETTINGS, and makes the host's next write fail. */
+static void *close_after_settings(void *listener)
+{
+	static const uint8_t settings[9] = { 0, 0, 0, 4 };
+	int fd = accept(*(int *)listener, NULL, NULL);
+	char preface[1024];
+
+	recv(fd, preface, sizeof preface, 0);
+	shutdown(fd, SHUT_RD);
+	send(fd, settings, sizeof settings, MSG_NOSIGNAL);
+	close(fd);
+	return NULL;
+}
+
+PLUGIN_TEST(a_connection_that_closes_after_its_settings_fails_the_start)
+{
+	struct sockaddr_un at = { .sun_family = AF_UNIX };
+	int listener = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
+	pthread_t thread;
+
+	snprintf(at.sun_path, sizeof at.sun_path, "%s", path_of("plugin.sock"));
+	CHECK(bind(listener, (struct sockaddr *)&at, sizeof at) == 0 && listen(listener, 1) == 0);
+	pthread_create(&thread, NULL, close_after_settings, &listener);
+	declare_script(FORMAT("echo '1|1|unix|%s|grpc|'; exec sleep 600", at.sun_path));
+	CHECK_ERROR(open_plugin(), CODE_UNAVAILABLE, "failed to load plugin \"fake\": ");
+	pthread_join(thread, NULL);
+	close(listener);
 }
 
 PLUGIN_TEST(a_program_that_exits_or_floods_its_output_fails_the_start)
