@@ -8,6 +8,7 @@
 #include "base/blocking.h"
 #include "base/fault.h"
 #include "base/log_queue.h"
+#include "base/memory.h"
 #include "base/systemd.h"
 #include "base/task.h"
 #include "plugin_host/external.h"
@@ -208,6 +209,7 @@ int cmd_agent_run(int argc, char **argv)
 	umask(umask(0) | 0027);
 	setrlimit(RLIMIT_CORE, &(struct rlimit){ 0, 0 }); /* a core would hold the workloads' keys */
 	mallopt(M_ARENA_MAX, 1);                          /* its other threads do little */
+	memory_release_relocations();
 	if (load(&flags, arena, &run->config, &run->err) == CODE_OK)
 		return run_configured(run);
 	systemd_say("", run->err.text);

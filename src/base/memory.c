@@ -2,9 +2,11 @@
 /* The limits are files of the kernel. One that is not there, or says "max", limits nothing. */
 #include "base/memory.h"
 
+#include <link.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/mman.h>
 #include <sys/resource.h>
 #include <unistd.h>
 
@@ -66,4 +68,30 @@ uint64_t memory_allowed(void)
 	if (getrlimit(RLIMIT_AS, &space) == 0 && space.rlim_cur != RLIM_INFINITY)
 		limit = least(limit, space.rlim_cur);
 	return least(limit, control_groups());
+}
+
+static int release_relocations(struct dl_phdr_info *program, size_t size __attribute__((unused)),
+			       void *ctx __attribute__((unused)))
+{
+	const uintptr_t page = (uintptr_t)sysconf(_SC_PAGESIZE);
+	uintptr_t table = 0, len = 0, first, end;
+
+	for (const ElfW(Dyn) *entry = _DYNAMIC; entry->d_tag != DT_NULL; entry++) {
+		if (entry->d_tag == DT_RELA)
+			table = entry->d_un.d_ptr;
+		if (entry->d_tag == DT_RELASZ)
+			len = entry->d_un.d_val;
+	}
+	if (table < program->dlpi_addr) /* on some architectures the loader leaves it as an offset */
+		table += program->dlpi_addr;
+	first = (table + page - 1) / page * page;
+	end = (table + len) / page * page;
+	if (first < end) /* the pages are never written, so the file still has their contents */
+		madvise((void *)first, end - first, MADV_DONTNEED);
+	return 1; /* the program is the first object */
+}
+
+void memory_release_relocations(void)
+{
+	dl_iterate_phdr(release_relocations, NULL);
 }

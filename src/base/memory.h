@@ -8,4 +8,8 @@
  * MemoryMax= of a unit) and ulimit -v. */
 uint64_t memory_allowed(void);
 
+/* Releases the pages of the program's relocation table, which only the dynamic loader reads. In the statically linked
+ * agent it has half a megabyte. Packed relocations would be small, but they need glibc 2.36. */
+void memory_release_relocations(void);
+
 #endif

@@ -140,6 +140,9 @@ def full_machine(w):
         check(values(then, 1, 2) == values(first[n], 1, 2) and values(then, 1, 4) != values(first[n], 1, 4), "the same SVID with another bundle")
     w.note = "%d MiB" % (a.rss() >> 10)
     check(SANITIZED or a.rss() < 48 << 10, w.note)
+    with open("/proc/%d/smaps" % a.pid) as f:  # the first mapping is mostly the relocation table
+        size, resident = map(int, re.findall(r"(?m)^(?:Size|Rss): +(\d+)", f.read())[:2])
+    check(SANITIZED or size < 256 or resident < size / 2, "%d of %d KiB of relocations are resident" % (resident, size))
     same("its end", a.stop(), 0)
 
 
