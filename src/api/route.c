@@ -46,7 +46,7 @@ enum {
 /* clang-format off */
 #define ROW(service, method, who, tcp, read, audit, unary, stream, in, out)                                            \
 	{ service, method, who, tcp, read, audit, unary, stream, &pb__##in##__descriptor, &pb__##out##__descriptor,           \
-	  "/" service "/" method, &(struct route_metrics){ 0 } }
+	  "/" service "/" method, &(struct route_metrics){} }
 #define UNARY(service, method, who, tcp, audit, run, in, out) ROW(service, method, who, tcp, 0, audit, run, NULL, in, out)
 #define READ(service, method, who, tcp, audit, run, in, out) ROW(service, method, who, tcp, 1, audit, run, NULL, in, out)
 #define STREAM(service, method, who, tcp, audit, run, in, out) ROW(service, method, who, tcp, 0, audit, NULL, run, in, out)

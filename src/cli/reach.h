@@ -24,7 +24,7 @@ void reach_free(struct reach *reach); /* NULL is fine */
 bool reach_by_tcp(const struct reach *reach);
 const char *reach_server(const struct reach *reach, size_t n);         /* HOST:PORT; NULL: no more */
 const struct client_options *reach_options(const struct reach *reach); /* for connections of the caller's own */
-const char *reach_socket(const struct reach *reach);                   /* of this machine's server, also beside a list */
+const char *reach_socket(const struct reach *reach);                   /* of the local server, even with -server */
 /* If the last try to connect to the socket has failed: where it was looked for, or what to do. Else NULL. */
 const char *reach_advice(const struct reach *reach, struct arena *arena);
 void reach_set_timeout(struct reach *reach, int64_t ms); /* of reads from now on, in place of -timeout */

@@ -53,7 +53,7 @@ static enum code parse_keys(struct parser *p, struct hcl_item *item, struct err 
 {
 	struct hcl_key *keys = NULL;
 
-	for (; p->token.word == WORD_STRING || p->token.word == WORD_IDENT; item->n_keys++) {
+	for (item->n_keys = 0; p->token.word == WORD_STRING || p->token.word == WORD_IDENT; item->n_keys++) {
 		keys = arena_grow(p->arena, keys, item->n_keys, sizeof *keys);
 		keys[item->n_keys].text = p->token.text;
 		keys[item->n_keys].pos = p->token.pos;
