@@ -167,7 +167,7 @@ static enum code read_answer(struct acme *acme, struct fetch_answer *answer, con
 
 	*out = (struct answer){ .doc = &nothing };
 	out->location = fetch_header(answer, "Location", acme->arena);
-	out->body = arena_strndup(acme->arena, buf_text(&answer->body), answer->body.len);
+	out->body = arena_memdup(acme->arena, buf_text(&answer->body), answer->body.len + 1);
 	out->retry_ms = acme_retry_ms(fetch_header(answer, "Retry-After", acme->arena), clock_wall_s());
 	acme->wait_ms = good ? 0 : out->retry_ms;
 	if (json_parse(out->body, answer->body.len, acme->arena, &out->doc, err) != CODE_OK)

@@ -195,7 +195,7 @@ void cluster_print_member(FILE *out, const Pb__ClusterMember *member, bool json)
 	print_row(out, member, member->zone[0] != '\0');
 }
 
-/* Who cannot go on without a leader, however long this node does. */
+/* Agents that renew by re-attesting need a leader, whatever the signing budget of this node. */
 static void print_reattestable(FILE *out, const Pb__ClusterStatus *status)
 {
 	int64_t left_s = status->reattestable_agents_end - clock_wall_s();
