@@ -21,8 +21,7 @@ enum { JOBS_OF_A_KIND = 4, IDLE_MS = 15 * 1000 };
 struct offload_kind {
 	struct offload_kind *next;
 	uintptr_t key;
-	unsigned active; /* ready or running */
-	struct link waiting;
+	struct fair_queue queue; /* a job holds a slot while it is ready or running */
 };
 
 static struct {
@@ -45,7 +44,7 @@ static struct offload_kind *kind_of(uintptr_t key)
 			return kind;
 	kind = xmalloc(sizeof *kind);
 	*kind = (struct offload_kind){ .next = pool.kinds, .key = key };
-	list_init(&kind->waiting);
+	fair_init(&kind->queue, key == IN_ORDER ? 1 : JOBS_OF_A_KIND, 0);
 	return pool.kinds = kind;
 }
 
@@ -54,7 +53,6 @@ static struct offload_job *take_first(struct link *list)
 	struct offload_job *job = LIST_ITEM(list->next, struct offload_job, link);
 
 	list_remove(&job->link);
-	job->waits = false;
 	return job;
 }
 
@@ -73,13 +71,20 @@ static struct offload_job *await_job(void)
 	return take_first(&pool.ready);
 }
 
-/* Under the lock. */
-static struct offload_job *next_of(struct offload_kind *kind)
+static void make_ready(struct offload_job *job);
+
+/* Under the lock. Frees a slot of `owner`, and returns the job that this thread runs next, if any. */
+static struct offload_job *next_of(struct offload_kind *kind, const struct owner *owner)
 {
-	if (!list_empty(&kind->waiting))
-		return take_first(&kind->waiting);
-	kind->active--;
-	return NULL;
+	struct fair_ticket *next, *more;
+
+	fair_release(&kind->queue, owner);
+	next = fair_pop(&kind->queue);
+	while ((more = fair_pop(&kind->queue)) != NULL) {
+		make_ready(LIST_ITEM(more, struct offload_job, ticket));
+		pthread_cond_signal(&pool.wake);
+	}
+	return next != NULL ? LIST_ITEM(next, struct offload_job, ticket) : NULL;
 }
 
 static void *worker_main(void *arg __attribute__((unused)))
@@ -90,13 +95,14 @@ static void *worker_main(void *arg __attribute__((unused)))
 	pthread_mutex_lock(&pool.lock);
 	while (job != NULL || (job = await_job()) != NULL) {
 		struct offload_kind *kind = job->kind;
+		struct owner owner = job->owner;
 
 		pthread_mutex_unlock(&pool.lock);
 		job->work(job);
 		/* Under the lock, so that this thread counts as idle before the loop starts its next job. */
 		pthread_mutex_lock(&pool.lock);
 		loop_job_ended(job->loop, &job->message);
-		job = next_of(kind);
+		job = next_of(kind, &owner);
 	}
 	pool.workers--;
 	pthread_mutex_unlock(&pool.lock);
@@ -114,16 +120,22 @@ static void add_worker(void)
 	pool.workers++;
 }
 
+/* Under the lock. */
+static void make_ready(struct offload_job *job)
+{
+	list_push(&pool.ready, &job->link);
+	if (++pool.n_ready > pool.idle)
+		add_worker();
+}
+
 /* A child process has none of the workers. Unit tests run loops in children. */
 static void reset_pool(void)
 {
 	cond_init(&pool.wake);
 	list_init(&pool.ready);
 	pool.n_ready = pool.workers = pool.idle = 0;
-	for (struct offload_kind *kind = pool.kinds; kind != NULL; kind = kind->next) {
-		kind->active = 0;
-		list_init(&kind->waiting);
-	}
+	for (struct offload_kind *kind = pool.kinds; kind != NULL; kind = kind->next)
+		fair_init(&kind->queue, kind->queue.slots, 0);
 }
 
 static void lock_pool(void)
@@ -169,15 +181,12 @@ static void start(struct offload_job *job, offload_fn *work, offload_fn *done, u
 	loop_job_began(job->loop);
 	pthread_mutex_lock(&pool.lock);
 	job->kind = kind_of(key);
-	if (job->kind->active == (key == IN_ORDER ? 1 : JOBS_OF_A_KIND)) {
-		job->waits = true;
-		list_push(&job->kind->waiting, &job->link);
-	} else {
-		job->kind->active++;
-		list_push(&pool.ready, &job->link);
-		if (++pool.n_ready > pool.idle)
-			add_worker();
-	}
+	if (key != IN_ORDER) /* the ordered queue keeps its order across owners */
+		job->owner = task_owner();
+	if (fair_try(&job->kind->queue, &job->owner))
+		make_ready(job);
+	else
+		fair_push(&job->kind->queue, &job->ticket, &job->owner);
 	pthread_mutex_unlock(&pool.lock);
 	pthread_cond_signal(&pool.wake);
 }
@@ -236,9 +245,8 @@ static bool withdraw(struct offload_job *job)
 	bool waits;
 
 	pthread_mutex_lock(&pool.lock);
-	waits = job->waits;
-	if (waits)
-		list_remove(&job->link);
+	waits = job->ticket.node != NULL;
+	fair_cancel(&job->ticket);
 	pthread_mutex_unlock(&pool.lock);
 	return waits;
 }

@@ -3,7 +3,7 @@
 #define BASE_OFFLOAD_H
 
 #include "base/err.h"
-#include "base/list.h"
+#include "base/fair_queue.h"
 #include "base/loop.h"
 
 #include <stdbool.h>
@@ -11,7 +11,8 @@
 /* Runs work that can block on a worker thread, so that no event loop waits for it (docs/design/event-loops.md).
  *
  * At most four jobs with the same work function run at a time, and the others wait. Each work function has its own
- * four threads, so hung work of one kind does not delay other kinds. A loop that stops waits for its jobs. */
+ * four threads, so hung work of one kind does not delay other kinds. The four are shared fairly between the owners
+ * of the tasks (fair_queue.h). A loop that stops waits for its jobs. */
 
 /* --- for tasks; outside of a task these call `work` directly --- */
 
@@ -43,7 +44,8 @@ struct offload_job {
 	void (*work)(struct offload_job *job);
 	void (*done)(struct offload_job *job);
 	struct offload_kind *kind;
-	bool waits; /* behind other jobs of its kind */
+	struct owner owner;
+	struct fair_ticket ticket; /* while it waits behind other jobs of its kind */
 };
 typedef void offload_fn(struct offload_job *job);
 

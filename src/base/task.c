@@ -16,6 +16,7 @@
 #include "base/clock.h"
 #include "base/limits.h"
 #include "base/loop_task.h"
+#include "base/owner.h"
 
 #include <assert.h>
 #include <stdatomic.h>
@@ -34,6 +35,7 @@ struct task {
 	struct wait *wait; /* NULL: it does not wait */
 	enum code result;  /* of its last wait */
 	int64_t deadline_ms, since_ms, limit_ms;
+	struct owner owner;
 	ptrdiff_t heap_at;
 	int pins;
 	bool cancelled;
@@ -198,6 +200,16 @@ struct task *task_spawn(struct loop *loop, const char *name, void (*run)(void *a
 struct task *task_self(void)
 {
 	return self;
+}
+
+void task_set_owner(struct owner owner)
+{
+	self->owner = owner;
+}
+
+struct owner task_owner(void)
+{
+	return self != NULL ? self->owner : (struct owner){ 0 };
 }
 
 /* --- waiting --- */

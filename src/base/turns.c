@@ -1,20 +1,24 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A turn that is given back goes straight to who has waited longest: `free` is 0 while anybody waits. */
+/* A returned turn goes straight to the next waiting task, so a new task never overtakes one that could run. */
 #include "base/turns.h"
 
 #include "base/arena.h"
 #include "base/letter.h"
 
 struct turn {
-	struct letter letter; /* answered: it is his */
-	struct link link;     /* in no list: it was given to him, whether he has heard it or not */
+	struct letter letter;      /* answered when the turn is granted */
+	struct fair_ticket ticket; /* leaves the queue when the turn is granted, before the task wakes */
 };
+
+void turns_init_per_group(struct turns *turns, size_t n, size_t group_max)
+{
+	pthread_mutex_init(&turns->lock, NULL);
+	fair_init(&turns->queue, n, group_max);
+}
 
 void turns_init(struct turns *turns, size_t n)
 {
-	pthread_mutex_init(&turns->lock, NULL);
-	turns->free = n;
-	list_init(&turns->waiting);
+	turns_init_per_group(turns, n, 0);
 }
 
 void turns_done(struct turns *turns)
@@ -27,8 +31,8 @@ static void give_up(struct turns *turns, struct turn *turn)
 	bool given;
 
 	pthread_mutex_lock(&turns->lock);
-	given = list_empty(&turn->link);
-	list_remove(&turn->link);
+	given = turn->ticket.node == NULL;
+	fair_cancel(&turn->ticket);
 	pthread_mutex_unlock(&turns->lock);
 	if (given)
 		turns_give(turns);
@@ -38,16 +42,15 @@ static void give_up(struct turns *turns, struct turn *turn)
 
 enum code turns_take(struct turns *turns, int64_t deadline_ms)
 {
+	struct owner owner = task_owner();
 	struct turn *turn = NULL;
 	enum code rc;
 
 	pthread_mutex_lock(&turns->lock);
-	if (turns->free > 0) {
-		turns->free--;
-	} else {
+	if (!fair_try(&turns->queue, &owner)) {
 		turn = xcalloc(1, sizeof *turn);
 		letter_init(&turn->letter, NULL);
-		list_push(&turns->waiting, &turn->link);
+		fair_push(&turns->queue, &turn->ticket, &owner);
 	}
 	pthread_mutex_unlock(&turns->lock);
 	if (turn == NULL)
@@ -61,16 +64,12 @@ enum code turns_take(struct turns *turns, int64_t deadline_ms)
 
 void turns_give(struct turns *turns)
 {
-	struct turn *next = NULL;
+	struct owner owner = task_owner();
+	struct fair_ticket *next;
 
 	pthread_mutex_lock(&turns->lock);
-	if (list_empty(&turns->waiting)) {
-		turns->free++;
-	} else {
-		next = LIST_ITEM(turns->waiting.next, struct turn, link);
-		list_remove(&next->link);
-	}
+	fair_release(&turns->queue, &owner);
+	while ((next = fair_pop(&turns->queue)) != NULL)
+		letter_answer(&LIST_ITEM(next, struct turn, ticket)->letter);
 	pthread_mutex_unlock(&turns->lock);
-	if (next != NULL)
-		letter_answer(&next->letter);
 }

@@ -3,24 +3,24 @@
 #define BASE_TURNS_H
 
 #include "base/err.h"
-#include "base/list.h"
+#include "base/fair_queue.h"
 
 #include <pthread.h>
 #include <stddef.h>
 #include <stdint.h>
 
-/* So many tasks at a time, of whatever loops, do something that costs others. Who comes later waits: first come, first
- * served. */
+/* A semaphore for the tasks of any loops. It is fair between the owners of the tasks (owner.h), by the rules of
+ * fair_queue.h. Tasks with the same owner get their turns in order. */
 struct turns {
 	pthread_mutex_t lock;
-	size_t free;
-	struct link waiting;
+	struct fair_queue queue;
 };
 
-void turns_init(struct turns *turns, size_t n);
-void turns_done(struct turns *turns); /* when nobody has one, or waits for one */
+void turns_init(struct turns *turns, size_t n); /* one group of owners may hold three quarters of the turns */
+void turns_init_per_group(struct turns *turns, size_t n, size_t group_max);
+void turns_done(struct turns *turns); /* when no task holds a turn or waits for one */
 
-/* In a task. OK: turns_give is due. DEADLINE_EXCEEDED, CANCELLED: it is not. Sets no text. */
+/* In a task. After OK, the same task must call turns_give. DEADLINE_EXCEEDED and CANCELLED set no text. */
 enum code turns_take(struct turns *turns, int64_t deadline_ms);
 void turns_give(struct turns *turns);
 

@@ -4,6 +4,7 @@
 #include "grpc/account.h"
 
 #include "base/arena.h"
+#include "base/sum.h"
 
 #include <pthread.h>
 #include <search.h>
@@ -26,20 +27,40 @@ static struct account *find_or_add(struct account *parent, const char *name)
 	child = xcalloc(1, sizeof *child + strlen(name) + 1);
 	child->name = strcpy((char *)(child + 1), name);
 	child->parent = parent;
+	child->key = sum_add((uintptr_t)&lock, name, strlen(name)) | 1; /* the address differs from run to run */
 	if (tsearch(child, &parent->children, by_name) == NULL)
 		out_of_memory(0);
 	return child;
 }
 
-struct account *account_open(struct account *root, const char *group, const char *name)
+struct account *account_open_path(struct account *root, const char *const *names, size_t n)
 {
-	struct account *account;
+	struct account *account = root;
 
 	pthread_mutex_lock(&lock);
-	account = find_or_add(group != NULL ? find_or_add(root, group) : root, name);
+	for (size_t i = 0; i < n; i++)
+		account = find_or_add(account, names[i]);
 	account_charge(account, RESOURCE_CONNECTIONS, 1);
 	pthread_mutex_unlock(&lock);
 	return account;
+}
+
+struct account *account_open(struct account *root, const char *group, const char *name)
+{
+	const char *names[] = { group, name };
+
+	return group != NULL ? account_open_path(root, names, 2) : account_open_path(root, &name, 1);
+}
+
+struct owner account_owner(const struct account *account)
+{
+	struct owner owner = { 0 };
+
+	for (; account != NULL && account->parent != NULL; account = account->parent) {
+		memmove(owner.keys + 1, owner.keys, sizeof owner.keys - sizeof owner.keys[0]);
+		owner.keys[0] = account->key;
+	}
+	return owner;
 }
 
 void account_close(struct account *account)
@@ -50,6 +71,7 @@ void account_close(struct account *account)
 		struct account *parent = account->parent;
 
 		tdelete(account, &parent->children, by_name);
+		free(account->data);
 		free(account);
 		account = parent;
 	}

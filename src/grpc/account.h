@@ -2,6 +2,8 @@
 #ifndef GRPC_ACCOUNT_H
 #define GRPC_ACCOUNT_H
 
+#include "base/owner.h"
+
 #include <stdatomic.h>
 #include <stddef.h>
 
@@ -14,6 +16,8 @@ enum resource { RESOURCE_CONNECTIONS, RESOURCE_CALLS, RESOURCE_WATCHES, RESOURCE
 struct account { /* zero-initialized, it is a root */
 	const char *name;
 	struct account *parent;
+	uint64_t key;   /* a hash of the name, and not 0 */
+	void *data;     /* the program's; freed with the account */
 	void *children; /* a tsearch tree */
 	atomic_ptrdiff_t used[RESOURCES];
 };
@@ -22,6 +26,13 @@ struct account { /* zero-initialized, it is a root */
  * account exists for as long as it has a connection. */
 struct account *account_open(struct account *root, const char *group, const char *name);
 void account_close(struct account *account); /* releases that connection */
+
+/* Like account_open, for the account that `n` names lead to. */
+struct account *account_open_path(struct account *root, const char *const *names, size_t n);
+
+/* Returns the owner for task_set_owner: the account's path below its root, cut to OWNER_LEVELS. The same names give the
+ * same owner, also after the account was closed. NULL and a root stand for the program. */
+struct owner account_owner(const struct account *account);
 
 /* A negative amount is a refund. A NULL account counts nothing. */
 void account_charge(struct account *account, enum resource resource, ptrdiff_t amount);

@@ -474,16 +474,16 @@ TEST(a_short_deadline_is_not_an_outage)
 {
 	const char *token = open_with_known_agent("");
 	struct lane *lane = ((struct psat *)config.attestors->self)->lanes;
-	size_t turns = lane->kube.turns.free;
+	size_t turns = lane->kube.turns.queue.slots;
 
 	for (int kind = REVIEWS; kind <= NODES; kind++) {
 		answer_well();
 		site.places[kind].answer = KUBE_SILENCE;
 		CHECK_CODE(attest_within(100, token), CODE_INTERNAL);
 	}
-	lane->kube.turns.free = 0; /* the lane is full */
+	lane->kube.turns.queue.slots = 0; /* the lane is full */
 	CHECK_CODE(attest_within(100, token), CODE_INTERNAL);
-	lane->kube.turns.free = turns;
+	lane->kube.turns.queue.slots = turns;
 	close_all();
 }
 

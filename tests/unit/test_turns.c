@@ -17,9 +17,10 @@ static atomic_int at_it, most, served, refused, ended;
 static void work(void *arg)
 {
 	int number = (int)(intptr_t)arg;
-	enum code rc =
-		turns_take(&turns, number % 5 == 0 ? clock_mono_ms() + 1 : INT64_MAX); /* a fifth will not wait */
+	enum code rc;
 
+	task_set_owner((struct owner){ { (uint64_t)number % 3, (uint64_t)number % 7 } });
+	rc = turns_take(&turns, number % 5 == 0 ? clock_mono_ms() + 1 : INT64_MAX); /* a fifth will not wait */
 	if (rc == CODE_OK) {
 		int now = atomic_fetch_add(&at_it, 1) + 1;
 
@@ -51,8 +52,8 @@ TEST(turns_are_taken_and_given_back)
 	CHECK_NUM(served + refused, TASKS);
 	CHECK(served >= TASKS * 4 / 5);
 	CHECK(most <= AT_A_TIME);
-	CHECK_NUM(turns.free, AT_A_TIME);
-	CHECK(list_empty(&turns.waiting));
+	CHECK_NUM(turns.queue.root.held, 0);
+	CHECK(turns.queue.root.children == NULL);
 	turns_done(&turns);
 	for (int i = 0; i < LOOPS; i++)
 		loop_free(loops[i]);

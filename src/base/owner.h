@@ -1,0 +1,20 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef BASE_OWNER_H
+#define BASE_OWNER_H
+
+#include <stdint.h>
+
+enum { OWNER_LEVELS = 3 };
+
+/* The caller for whom work is done, as a path from its widest group down to the caller itself. Unused levels are 0. An
+ * owner that is all zeros is the program itself. An owner is a plain value, so it may outlive the caller. */
+struct owner {
+	uint64_t keys[OWNER_LEVELS];
+};
+
+/* Sets the owner of this task. turns.h and offload.h then queue the task's work fairly with that of other owners. A new
+ * task belongs to the program. Do not change the owner while the task holds a turn. */
+void task_set_owner(struct owner owner);
+struct owner task_owner(void); /* the program, outside of a task */
+
+#endif
