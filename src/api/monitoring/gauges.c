@@ -131,19 +131,19 @@ static void fill_budget(struct server *server, struct view *view)
 
 /* --- authorities --- */
 
-struct owner { /* whose CA it is */
+struct ca_owner { /* whose CA it is */
 	const char *node;
 	const Pb__Journal__X509Authority *authority;
 };
 
 struct owners {
-	struct owner *items;
+	struct ca_owner *items;
 	size_t n;
 };
 
 static void add_journal(struct view *view, const char *node_id, const char *name, struct arena *arena, struct owners *owners)
 {
-	struct owner *items;
+	struct ca_owner *items;
 	Pb__Journal *journal;
 
 	if (view_journal(view, node_id, arena, &journal, NULL) != CODE_OK || journal->n_x509 == 0)
@@ -152,7 +152,7 @@ static void add_journal(struct view *view, const char *node_id, const char *name
 	if (owners->n > 0)
 		memcpy(items, owners->items, owners->n * sizeof *items);
 	for (size_t i = 0; i < journal->n_x509; i++)
-		items[owners->n++] = (struct owner){ name, journal->x509[i] };
+		items[owners->n++] = (struct ca_owner){ name, journal->x509[i] };
 	owners->items = items;
 }
 
