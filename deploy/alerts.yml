@@ -52,6 +52,15 @@ groups:
           remedy: >-
             Check the process that reads the server's output, or the disk that holds `log_file`.
 
+      # Fires when writes to a node's log have failed for 5 minutes, or its log file cannot be opened again.
+      - alert: LogCannotBeWritten
+        expr: trefoil_log_failing > 0
+        for: 5m
+        annotations:
+          summary: "{{ $labels.instance }} cannot write its log"
+          remedy: >-
+            Run `trefoil status` to see the cause. Check the free space and the permissions of `log_file`.
+
       # Fires when the number of entries changed within an hour by more than 20% plus 10 entries.
       - alert: EntriesChangeMuch
         expr: abs(max(trefoil_entries) - max(trefoil_entries offset 1h)) > 10 + 0.2 * max(trefoil_entries offset 1h)

@@ -50,8 +50,7 @@ static const struct command commands[] = {
 			 "entries and agents that it creates.",
 	  .examples = "bench -load x509,entry -clients 16 -for 10s" },
 	{ "bundle count", "Counts trust bundles", &cmd_bundle_count,
-	  .description = "Prints the number of trust bundles, including the local one.",
-	  .examples = "bundle count" },
+	  .description = "Prints the number of trust bundles, including the local one.", .examples = "bundle count" },
 	{ "bundle delete", "Deletes a federated bundle", &cmd_bundle_delete,
 	  .description = "Deletes the bundle of a federated trust domain. By default, the command fails if an entry "
 			 "federates with that trust domain. With `-mode delete`, it also deletes those entries.",
@@ -301,7 +300,7 @@ static const struct command commands[] = {
 	{ "logger verify", "Checks an audit log for missing or changed records", &cmd_logger_verify, .ours = true,
 	  .description = "Checks that no record was changed, removed, inserted or moved in an audit log written with "
 			 "audit_log_chain. List the oldest file first, or pass `-` to read standard input. The "
-			 "command needs no running server.",
+			 "files may be compressed with gzip. The command needs no running server.",
 	  .examples = "logger verify server.log.1 server.log -dataDir /var/lib/trefoil" },
 	{ "manual", "Prints a manual page", .about = cmd_server_manual, .flags = &manual_flags, .ours = true,
 	  .description = "Prints a manual page. PAGE is `commands` for trefoil(1), `configuration` for "
@@ -318,8 +317,8 @@ static const struct command commands[] = {
 	{ "snapshot inspect", "Verifies a snapshot file and summarizes it", &cmd_snapshot_inspect, .ours = true,
 	  .description = "Verifies a snapshot file and summarizes its contents. The command needs no running server.",
 	  .examples = "snapshot inspect /backup/state.snap" },
-	{ "snapshot restore", "Restores a snapshot file into a running or new cluster",
-	  &cmd_snapshot_restore, .ours = true,
+	{ "snapshot restore", "Restores a snapshot file into a running or new cluster", &cmd_snapshot_restore,
+	  .ours = true,
 	  .description = "Replaces the entries, federation relationships and federated bundles of a running cluster "
 			 "with those in a snapshot file; run it on a voter. Later changes to them are lost, and the "
 			 "command asks for confirmation only on a terminal. With -dataDir, it instead restores the "

@@ -5,7 +5,6 @@
 
 #include "api/auth/auth.h"
 #include "api/auth/signer_rights.h"
-#include "api/call/audit_gate.h"
 #include "availability/availability.h"
 #include "base/clock.h"
 #include "base/fault.h"
@@ -144,9 +143,8 @@ enum code dispatch_call(struct call *call)
 	add_node_trailer(call);
 	if (route->stream == NULL)
 		TRY(pb_decode(route->request, call->request, call->arena, &request, call->err));
-	rc = audit_admit(call);
-	if (rc == CODE_OK)
-		rc = audit_await(call, authorize_and_run(call, request));
+	rc = authorize_and_run(call, request);
+	call_audit_await(call);
 	if (rc == CODE_PERMISSION_DENIED || rc == CODE_UNAUTHENTICATED)
 		count_denied(call->err->reason);
 	if (rc != CODE_OK && call->err->reason == REASON_IN_DOUBT)

@@ -11,7 +11,6 @@
 #include "base/arena.h"
 #include "base/clock.h"
 #include "base/log.h"
-#include "base/log_queue.h"
 #include "base/offload.h"
 #include "base/task.h"
 #include "raft/log/record_file.h"
@@ -122,8 +121,6 @@ static void judge(struct availability_machine *m, const struct availability_fact
 		become(m, NODE_OUT, "it is installing a Raft snapshot");
 	else if (facts->stalled)
 		become(m, NODE_OUT, "its disk has stalled");
-	else if (facts->audit_stalled)
-		become(m, NODE_OUT, "its audit log has stalled");
 	else if (lacking != NULL && (m->state == NODE_OUT || facts->mono_ms - m->unusable_since_ms >= PATIENCE_MS))
 		become(m, NODE_OUT, lacking);
 	else if (stale && m->fresh_boot_ms == 0)
@@ -361,7 +358,6 @@ static void look(struct availability *self)
 		.removed = view.removed,
 		.installing = view.installing,
 		.stalled = replica_is_stalled(self->server->replica),
-		.audit_stalled = self->server->config->audit_log_enabled && log_is_stalled(),
 		.can_sign = self->can_sign(self->server),
 		.others_led_ms = leader_poll_confirmed_ms(self->leader_poll),
 	};

@@ -26,7 +26,6 @@ struct availability_facts { /* what the node sees of itself at one moment */
 	bool removed; /* no member any more */
 	bool installing; /* takes a copy of the state */
 	bool stalled;    /* its disk hangs, and another member is healthy */
-	bool audit_stalled; /* it must refuse calls, because their audit records cannot be written */
 	bool can_sign;  /* has authorities that agents can know */
 
 	/* mono_ms: when a leader last confirmed another member as current, by the words of that one; 0: it is not known */

@@ -1,9 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The log: lines as logrus' text and JSON formatters write them, since people grep them.
  *
- * A line is made in a buffer of its own and leaves in one write(2) under a lock, so lines never mix. In the server and
- * the agent, only the thread of log_queue.c writes. A failed write never stops the process. The file descriptor keeps
- * its number when the file is opened again (dup3), so a writer never sees a closed one. */
+ * This file formats them. log_queue.c queues them, and log_output.c writes them. */
 #include "base/log.h"
 
 #include "base/arena.h"
@@ -16,38 +14,22 @@
 #include "base/json_writer.h"
 #include "base/log_inside.h"
 #include "base/log_queue.h"
-#include "base/log_seal.h"
 
-#include <errno.h>
-#include <fcntl.h>
 #include <inttypes.h>
-#include <libgen.h>
-#include <poll.h>
-#include <pthread.h>
 #include <signal.h>
 #include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <strings.h>
-#include <sys/stat.h>
 #include <time.h>
 #include <unistd.h>
 
 enum form { FORM_SECONDS, FORM_NANOSECONDS, FORM_JSON };
 enum { PAIRS_ON_STACK = 32, FULL_PIPE_MS = 1000, RFC3339_MAX = 96 };
 
-static pthread_mutex_t write_lock = PTHREAD_MUTEX_INITIALIZER;
 static _Atomic int level_now = LOG_INFO;
 static _Atomic int form_now = FORM_SECONDS;
-static _Atomic int fd_now = STDOUT_FILENO;
-static char *file_now; /* under write_lock; NULL: standard output */
-/* Not write_lock, which a blocked write holds: a shutdown removes the seal. */
-static pthread_mutex_t seal_lock = PTHREAD_MUTEX_INITIALIZER;
-static void (*seal_now)(void *ctx, struct buf *line); /* under seal_lock */
-static void *seal_ctx;
-static bool seal_removed;
-static bool to_journal; /* under write_lock: journald reads the lines, and takes a priority off their beginning */
 
 static const char *const level_names[] = { NULL, "panic", "fatal", "error", "warning", "info", "debug", "trace" };
 
@@ -143,7 +125,8 @@ static const char *shown_key(const char *key)
 {
 	static const char *const own[][2] = { { "time", "fields.time" },
 					      { "msg", "fields.msg" },
-					      { "level", "fields.level" } };
+					      { "level", "fields.level" },
+					      { "chain", "fields.chain" } };
 
 	for (size_t i = 0; i < sizeof own / sizeof own[0]; i++)
 		if (strcmp(key, own[i][0]) == 0)
@@ -240,64 +223,6 @@ static void put_json_line(struct buf *b, const struct log_pair *own, const struc
 	buf_put(b, '\n');
 }
 
-static void put_priority(struct buf *line, enum log_level level)
-{
-	static const char priorities[][4] = { [LOG_PANIC] = "<2>", [LOG_FATAL] = "<2>", [LOG_ERROR] = "<3>", [LOG_WARN] = "<4>",
-					      [LOG_INFO] = "<6>",  [LOG_DEBUG] = "<7>", [LOG_TRACE] = "<7>" };
-	struct buf whole = { 0 };
-
-	buf_puts(&whole, priorities[level]);
-	buf_append(&whole, line->data, line->len);
-	buf_done(line);
-	*line = whole;
-}
-
-/* Returns false if the record has outlived its seal in the queue. Without a seal it would look forged. */
-static bool seal_record(struct buf *line)
-{
-	bool may_write;
-
-	pthread_mutex_lock(&seal_lock);
-	may_write = !seal_removed;
-	if (seal_now != NULL)
-		seal_now(seal_ctx, line);
-	pthread_mutex_unlock(&seal_lock);
-	return may_write;
-}
-
-bool log_output(struct buf *line, enum log_level level, bool record, int patience_ms)
-{
-	const uint8_t *at;
-	size_t left;
-
-	pthread_mutex_lock(&write_lock);
-	if (record && !seal_record(line)) {
-		pthread_mutex_unlock(&write_lock);
-		return false;
-	}
-	if (to_journal)
-		put_priority(line, level);
-	at = line->data;
-	left = line->len;
-	while (left > 0) {
-		ssize_t done = write(fd_now, at, left);
-
-		if (done >= 0) {
-			at += done;
-			left -= (size_t)done;
-		} else if (errno == EAGAIN) {
-			struct pollfd wait = { .fd = fd_now, .events = POLLOUT };
-
-			if (poll(&wait, 1, patience_ms) <= 0)
-				break;
-		} else if (errno != EINTR) {
-			break;
-		}
-	}
-	pthread_mutex_unlock(&write_lock);
-	return left == 0;
-}
-
 void log_format(struct buf *line, enum log_level level, const char *msg, const struct log_pair *pairs)
 {
 	const struct log_pair own[2] = { KV("level", level_names[level]), KV("msg", msg) };
@@ -324,7 +249,7 @@ static void put_line(enum log_level level, const char *msg, const struct log_pai
 
 	log_format(&line, level, msg, pairs);
 	if (!log_enqueue(&line, level, record))
-		log_output(&line, level, record, FULL_PIPE_MS);
+		log_output(&line, level, record, 0, FULL_PIPE_MS);
 }
 
 void log_write(enum log_level level, const char *msg, const struct log_pair *pairs)
@@ -338,16 +263,6 @@ void log_record(const char *msg, const struct log_pair *pairs)
 	put_line(LOG_INFO, msg, pairs, true);
 }
 
-void log_seal_records(void (*seal)(void *ctx, struct buf *line), void *ctx)
-{
-	log_flush(); /* the queued records get the seal that was set when they were logged */
-	pthread_mutex_lock(&seal_lock);
-	seal_removed = seal == NULL;
-	seal_now = seal;
-	seal_ctx = ctx;
-	pthread_mutex_unlock(&seal_lock);
-}
-
 void log_end(void)
 {
 	BLOCKING_ALLOWED;
@@ -358,64 +273,10 @@ void log_end(void)
 
 /* --- where to, how much --- */
 
-/* Where a service has a folder for its log, root (by `validate`, say) may be the first to open the file: the service has to
- * be able to write it, too. */
-static void give_to_owner(const char *path, int fd)
-{
-	char *copy = xstrdup(path);
-	struct stat st;
-
-	if (geteuid() == 0 && stat(dirname(copy), &st) == 0 && st.st_uid != 0 && fchown(fd, st.st_uid, st.st_gid) != 0)
-		fprintf(stderr, "cannot change the owner of %s from root to the owner of its directory: %s\n", path,
-			strerror(errno));
-	free(copy);
-}
-
-static enum code open_file(const char *path, int *fd, struct err *err)
-{
-	const int flags = O_WRONLY | O_APPEND | O_CLOEXEC;
-
-	*fd = open(path, flags | O_CREAT | O_EXCL, 0640);
-	if (*fd >= 0)
-		give_to_owner(path, *fd);
-	else if (errno == EEXIST)
-		*fd = open(path, flags | O_CREAT, 0640); /* a link to nowhere exists, too */
-	if (*fd < 0)
-		return err_errno(err, CODE_UNKNOWN, errno, "open", path);
-	return CODE_OK;
-}
-
-/* Lets fd_now lead to what `fd` leads to. */
-static void replace_fd(int fd)
-{
-	int held = fd_now;
-
-	if (held == STDOUT_FILENO) {
-		fd_now = fd;
-		return;
-	}
-	while (dup3(fd, held, O_CLOEXEC) < 0 && (errno == EINTR || errno == EBUSY))
-		;
-	close(fd);
-}
-
-/* systemd names the stream that it has connected; whoever has put a pipe in between has another one. */
-static bool is_journal(int fd)
-{
-	const char *stream = getenv("JOURNAL_STREAM");
-	struct stat st;
-	char own[48];
-
-	if (stream == NULL || fstat(fd, &st) != 0)
-		return false;
-	snprintf(own, sizeof own, "%ju:%ju", (uintmax_t)st.st_dev, (uintmax_t)st.st_ino);
-	return strcmp(own, stream) == 0;
-}
-
 enum code log_open(const struct log_options *options, struct err *err)
 {
 	const char *format = options->format != NULL ? options->format : "";
-	int form = FORM_SECONDS, fd = -1;
+	int form = FORM_SECONDS;
 
 	if (strcasecmp(format, "json") == 0)
 		form = FORM_JSON;
@@ -423,38 +284,12 @@ enum code log_open(const struct log_options *options, struct err *err)
 		form = FORM_NANOSECONDS;
 	else if (*format != '\0')
 		return err_set(err, CODE_INVALID_ARGUMENT, "unknown logger format: \"%s\"", format);
-	if (options->file != NULL)
-		TRY(open_file(options->file, &fd, err));
+	TRY(log_output_open(options, err));
 	signal(SIGPIPE, SIG_IGN);
-	pthread_mutex_lock(&write_lock);
-	free(file_now);
-	file_now = options->file != NULL ? xstrdup(options->file) : NULL;
-	if (fd >= 0) {
-		replace_fd(fd);
-	} else if (fd_now != STDOUT_FILENO) {
-		close(fd_now);
-		fd_now = STDOUT_FILENO;
-	}
-	to_journal = is_journal(fd_now);
-	pthread_mutex_unlock(&write_lock);
+	signal(SIGXFSZ, SIG_IGN);
 	form_now = form;
 	level_now = options->level;
 	return CODE_OK;
-}
-
-enum code log_reopen(struct err *err)
-{
-	enum code rc = CODE_OK;
-	int fd;
-
-	pthread_mutex_lock(&write_lock);
-	if (file_now != NULL) {
-		rc = open_file(file_now, &fd, err);
-		if (rc == CODE_OK)
-			replace_fd(fd);
-	}
-	pthread_mutex_unlock(&write_lock);
-	return rc;
 }
 
 void log_set_level(enum log_level level)

@@ -34,11 +34,12 @@ void log_write(enum log_level level, const char *msg, const struct log_pair *pai
 /* A line of level INFO that no level holds back: what an auditor asks for later must not hang on how much is logged today. */
 void log_record(const char *msg, const struct log_pair *pairs);
 
-/* The messages of all records. `logger verify` recognizes a record by its message (api/call/audit_chain.c), also in the logs
- * of earlier releases, so list each new message there and never reword one. */
+/* The messages of all records. `logger verify` also recognizes a record by its message (api/call/audit_record.c), even
+ * in the logs of earlier releases, so list each new message there and never reword one. */
 #define RECORD_CALL "API accessed"
 #define RECORD_LOG_LEVEL "Log level changed"
 #define RECORD_REGISTRAR "Registrar changed an entry"
+#define RECORD_CHAIN_ENDS "Audit log chain is turned off"
 
 #define LOG_(level, msg, ...) log_write((level), (msg), (const struct log_pair[]){ __VA_ARGS__ __VA_OPT__(, ) { 0 } })
 #define log_error(msg, ...) LOG_(LOG_ERROR, msg, __VA_ARGS__)
@@ -54,16 +55,25 @@ void log_record(const char *msg, const struct log_pair *pairs);
 	} while (0)
 void log_end(void) __attribute__((noreturn));
 
+/* log_file_rotation {}. A limit of 0 means none. */
+struct log_rotation {
+	bool enabled;
+	uint64_t max_bytes;
+	int64_t max_files, max_age_days; /* of the rotated files */
+};
+
 struct log_options {
 	enum log_level level;
 	const char *format; /* "" (text, seconds), "text" (text, nanoseconds), "json" */
 	const char *file;   /* NULL: standard output. Appended to, made with 0640 */
+	struct log_rotation rotation;
 };
 
-/* Until log_open: standard output, text, level INFO. log_open makes the process ignore SIGPIPE: a reader of the log who goes away
- * must not end the server. */
+/* Until log_open: standard output, text, level INFO. log_open makes the process ignore SIGPIPE and SIGXFSZ, so that
+ * neither a reader that exits nor a limit on file sizes kills the process. */
 enum code log_open(const struct log_options *options, struct err *err);
-enum code log_reopen(struct err *err); /* the same file by name again; on error the old handle stays */
+/* Opens the file again by name, after rotating it if rotation is enabled. On error the old file stays in use. */
+enum code log_reopen(struct err *err);
 void log_set_level(enum log_level level);
 enum log_level log_get_level(void);
 bool log_enabled(enum log_level level);

@@ -18,9 +18,11 @@
 #include <string.h>
 
 enum {
-	LAG_MS = 100,    /* log_admit waits when the oldest item is older */
+	POLL_MS = 100,
+	LAG_MS = 500,    /* the longest that a call waits for its records */
 	STALL_MS = 2000, /* of one write */
 	FLUSH_MS = 5000,
+	RECORD_BURST = 16, /* times max_bytes */
 };
 
 enum item_kind { ITEM_LINE, ITEM_RECORD, ITEM_REOPEN, ITEM_MARKER };
@@ -31,6 +33,7 @@ struct item {
 	enum log_level level;
 	int64_t queued_ms;
 	struct letter *marker;
+	uint64_t lost_before; /* records that were dropped just before this record */
 	size_t len;
 	uint8_t text[];
 };
@@ -45,6 +48,7 @@ static struct {
 	int64_t busy_since_ms;                      /* 0: the writer is between two items */
 	bool overflowed, reopening;
 	uint64_t lost_lines, lost_records; /* not yet reported in the log */
+	uint64_t lost_at_tail;             /* records that were dropped after the last queued record */
 	struct metric *lost_lines_total, *lost_records_total;
 } queue = { .lock = PTHREAD_MUTEX_INITIALIZER, .items = { &queue.items, &queue.items } };
 
@@ -71,8 +75,11 @@ static struct item *push(enum item_kind kind, enum log_level level, const struct
 	list_push(&queue.items, &item->link);
 	*budget_of(item) += cost_of(item);
 	queue.n_queued++;
-	if (kind == ITEM_RECORD)
+	if (kind == ITEM_RECORD) {
 		queue.last_record = queue.n_queued;
+		item->lost_before = queue.lost_at_tail;
+		queue.lost_at_tail = 0;
+	}
 	pthread_cond_signal(&queue.wake);
 	return item;
 }
@@ -102,6 +109,16 @@ static bool is_stalled(void)
 	return queue.busy_since_ms != 0 && cond_in(0) - queue.busy_since_ms >= STALL_MS;
 }
 
+static int64_t lag_ms(void)
+{
+	return list_empty(&queue.items) ? 0 : cond_in(0) - LIST_ITEM(queue.items.next, struct item, link)->queued_ms;
+}
+
+static bool record_fits(void)
+{
+	return queue.record_bytes < queue.max_bytes * (lag_ms() < STALL_MS ? RECORD_BURST : 1);
+}
+
 /* --- the writer --- */
 
 /* Returns false if a line could not be written. */
@@ -120,7 +137,7 @@ static bool carry_out(const struct item *item)
 		return true;
 	}
 	buf_append(&line, item->text, item->len);
-	return log_output(&line, item->level, item->kind == ITEM_RECORD, -1);
+	return log_output(&line, item->level, item->kind == ITEM_RECORD, item->lost_before, -1);
 }
 
 /* Under the lock. Losses are reported only after a successful write, or the report would be lost too. */
@@ -169,6 +186,7 @@ void log_queue_start(size_t max_bytes)
 	queue.max_bytes = max_bytes;
 	queue.lost_lines_total = metric_get(METRIC_COUNTER, name, METRIC_LABELS({ "kind", "line" }));
 	queue.lost_records_total = metric_get(METRIC_COUNTER, name, METRIC_LABELS({ "kind", "audit" }));
+	metric_get(METRIC_GAUGE, NAME "_log_failing", NULL);
 	cond_init(&queue.wake);
 	cond_init(&queue.progress);
 	thread_start(&thread, writer_main, NULL, true);
@@ -180,6 +198,11 @@ void log_queue_start(size_t max_bytes)
 
 /* --- for the threads that log --- */
 
+bool log_queue_runs(void)
+{
+	return queue.started;
+}
+
 bool log_enqueue(const struct buf *line, enum log_level level, bool record)
 {
 	if (!queue.started)
@@ -187,10 +210,12 @@ bool log_enqueue(const struct buf *line, enum log_level level, bool record)
 	pthread_mutex_lock(&queue.lock);
 	if (queue.line_bytes >= queue.max_bytes)
 		queue.overflowed = true;
-	if (record || level <= LOG_FATAL || !queue.overflowed)
+	if (record ? record_fits() : level <= LOG_FATAL || !queue.overflowed) {
 		push(record ? ITEM_RECORD : ITEM_LINE, level, line);
-	else
-		count_loss(false);
+	} else {
+		count_loss(record);
+		queue.lost_at_tail += record;
+	}
 	pthread_mutex_unlock(&queue.lock);
 	return true;
 }
@@ -210,7 +235,7 @@ void log_flush(void)
 
 	pthread_mutex_lock(&queue.lock);
 	for (uint64_t last = queue.n_queued; queue.n_finished < last && !is_stalled() && cond_in(0) < give_up_ms;)
-		cond_wait_until(&queue.progress, &queue.lock, cond_in(LAG_MS));
+		cond_wait_until(&queue.progress, &queue.lock, cond_in(POLL_MS));
 	pthread_mutex_unlock(&queue.lock);
 }
 
@@ -224,81 +249,37 @@ bool log_is_stalled(void)
 	return stalled;
 }
 
-/* --- for tasks that write records --- */
+/* --- records --- */
 
-bool log_records_full(void)
+uint64_t log_queue_unwritten_records(void)
 {
-	bool full;
+	uint64_t n;
 
 	pthread_mutex_lock(&queue.lock);
-	full = queue.started && queue.record_bytes >= queue.max_bytes;
-	pthread_mutex_unlock(&queue.lock);
-	return full;
-}
+	n = queue.lost_at_tail;
+	for (struct link *at = queue.items.next; at != &queue.items; at = at->next) {
+		const struct item *item = LIST_ITEM(at, struct item, link);
 
-/* Under the lock. The writer answers the letter when it has finished all earlier items. */
-static struct letter *push_marker(void)
-{
-	struct letter *marker = xcalloc(1, sizeof *marker);
-
-	letter_init(marker, NULL);
-	push(ITEM_MARKER, LOG_INFO, NULL)->marker = marker;
-	return marker;
-}
-
-/* Under the lock. */
-static bool lags(void)
-{
-	return !list_empty(&queue.items) &&
-	       cond_in(0) - LIST_ITEM(queue.items.next, struct item, link)->queued_ms >= LAG_MS;
-}
-
-/* Waits in short steps, to notice a stall. */
-static enum code await_unless_stalled(struct letter *marker, int64_t deadline_ms)
-{
-	int64_t step_ms;
-
-	do
-		step_ms = clock_sooner(deadline_ms, LAG_MS);
-	while (task_wait(&marker->done, step_ms) == CODE_DEADLINE_EXCEEDED && step_ms < deadline_ms &&
-	       clock_mono_ms() >= step_ms && !log_is_stalled());
-	return letter_wait(marker, 0);
-}
-
-enum code log_admit(int64_t deadline_ms, struct err *err)
-{
-	struct letter *marker = NULL;
-	enum code rc = CODE_OK;
-
-	pthread_mutex_lock(&queue.lock);
-	if (is_stalled() || (queue.started && queue.record_bytes >= queue.max_bytes))
-		rc = CODE_UNAVAILABLE;
-	else if (lags())
-		marker = push_marker();
-	pthread_mutex_unlock(&queue.lock);
-	if (marker != NULL) {
-		rc = await_unless_stalled(marker, deadline_ms);
-		letter_unref(marker);
+		if (item->kind == ITEM_RECORD && (at != queue.items.next || queue.busy_since_ms == 0))
+			n += 1 + item->lost_before;
 	}
-	if (rc == CODE_OK)
-		return CODE_OK;
-	return err_set(err, CODE_UNAVAILABLE,
-		       "this server cannot write its audit log, so nothing was changed: use another server, and check "
-		       "the disk or the process that reads the log");
+	pthread_mutex_unlock(&queue.lock);
+	return n;
 }
 
-enum code log_await_records(int64_t deadline_ms)
+void log_await_records(int64_t deadline_ms)
 {
-	struct letter *marker = NULL;
-	enum code rc;
+	struct letter *marker = NULL; /* the writer answers it when it has finished all earlier items */
 
 	pthread_mutex_lock(&queue.lock);
-	if (queue.n_finished < queue.last_record)
-		marker = push_marker();
+	if (queue.n_finished < queue.last_record && lag_ms() < LAG_MS) {
+		marker = xcalloc(1, sizeof *marker);
+		letter_init(marker, NULL);
+		push(ITEM_MARKER, LOG_INFO, NULL)->marker = marker;
+	}
 	pthread_mutex_unlock(&queue.lock);
 	if (marker == NULL)
-		return CODE_OK;
-	rc = letter_wait(marker, deadline_ms);
+		return;
+	letter_wait(marker, clock_sooner(deadline_ms, LAG_MS));
 	letter_unref(marker);
-	return rc;
 }

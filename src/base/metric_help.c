@@ -36,8 +36,6 @@ static const char table[] =
 	METRIC(NAME "_refused_total", counter,
 	       "caller=local,anonymous,known limit=connections,calls,memory,silence,lines,news",
 	       "Connections, calls and log lines that were rejected because a caller reached a resource limit.")
-	METRIC(NAME "_audit_refused_total", counter, "",
-	       "API calls that were rejected because the audit log was stalled.")
 	METRIC(NAME "_signer_refused_total", counter, "",
 	       "Writes from signers that were rejected because a signer is not allowed to make them.")
 
@@ -210,6 +208,8 @@ static const char table[] =
 	METRIC("rpc_*_elapsed_time", summary, "status", "Duration of calls of the API method, in milliseconds.")
 	METRIC(NAME "_log_dropped_total", counter, "kind=line,audit",
 	       "Log lines and audit records that were dropped because the log queue was full or a write failed.")
+	METRIC(NAME "_log_failing", gauge, "",
+	       "1 while writes to the log fail, or `log_file` cannot be rotated or opened again, otherwise 0.")
 	METRIC(NAME "_plugin_runs", gauge, "type name",
 	       "1 if the external plugin is running and responsive, otherwise 0.")
 	METRIC(NAME "_plugin_restarts_total", counter, "type name", "Restarts of the external plugin.")

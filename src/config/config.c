@@ -550,6 +550,7 @@ static enum code check_server(struct check *c, struct err *err)
 	TRY(check_features(c, err));
 	TRY(check_required(c, err));
 	TRY(check_log(c, server->log_level, server->log_file, server->log_format, err));
+	TRY(check_log_rotation(c, &server->log_rotation, err));
 	TRY(check_bind(c, err));
 	TRY(absolute_path(c->arena, server->socket_path, &out->socket_path, err));
 	out->data_dir = server->data_dir;

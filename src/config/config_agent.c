@@ -33,6 +33,7 @@ struct raw_agent {
 	int64_t server_port, x509_max, jwt_max, profiling_number;
 	enum tri insecure, retry, log_source, unauthenticated, profiling, no_workload_api, no_sds;
 	struct strings foreign_claims, delegates, profiling_names, log_selectors;
+	struct raw_log_rotation log_rotation;
 	struct raw_sds sds;
 	struct raw_trial experimental;
 };
@@ -124,6 +125,8 @@ static const struct option agent_options[] = {
 	OPT(STRING, raw_agent, rebootstrap_delay, "rebootstrap_delay", "10m",
 	    "How long to tolerate an untrusted server certificate before bootstrapping again"),
 	OPT(STRING, raw_agent, log_file, "log_file", NULL, "File to append the log to. Default: standard output"),
+	BLOCK(BLOCK, raw_agent, log_rotation, "log_file_rotation", &section_log_rotation,
+	      "Rotate `log_file` by size, and on `SIGUSR2`. See docs/service.md (SPIRE 1.16)"),
 	OPT(STRING, raw_agent, log_format, "log_format", NULL,
 	    "Log format: `text` or `json`. Default: text, with timestamps in seconds instead of nanoseconds"),
 	OPT(STRING, raw_agent, log_level, "log_level", "INFO",
@@ -377,6 +380,7 @@ static enum code check_agent(struct check *c, const struct raw_agent *raw, struc
 	TRY(check_servers(c, raw, err));
 	TRY(check_bootstrap(c, raw, err));
 	TRY(check_log(c, raw->log_level, raw->log_file, raw->log_format, err));
+	TRY(check_log_rotation(c, &raw->log_rotation, err));
 	c->out->data_dir = raw->data_dir;
 	TRY(check_sockets(c, raw, err));
 	TRY(check_svids(c, raw, err));

@@ -278,6 +278,11 @@ static enum code decode_item(struct decoder *d, const struct option *option, con
 		return decode_string(path, item->value, field, err);
 	case OPTION_INT:
 		return decode_int(path, item->value, field, err);
+	case OPTION_LIMIT:
+		TRY(decode_int(path, item->value, field, err));
+		if (*(int64_t *)field == 0)
+			*(int64_t *)field = INT64_MAX;
+		return CODE_OK;
 	case OPTION_BOOL:
 		return decode_bool(path, item->value, field, err);
 	case OPTION_STRINGS:
@@ -352,6 +357,7 @@ static void set_initial(const struct option *option, void *field)
 			*(const char **)field = option->initial;
 		break;
 	case OPTION_INT:
+	case OPTION_LIMIT:
 		if (*(int64_t *)field == 0 && option->initial != NULL)
 			go_parse_int(option->initial, field);
 		break;

@@ -84,6 +84,11 @@ struct raw_ratelimit {
 	enum tri attestation, signing;
 };
 
+struct raw_log_rotation {
+	bool there;
+	int64_t max_size_mb, max_files, max_age_days;
+};
+
 struct raw_server {
 	bool there;
 	const char *trust_domain, *data_dir, *bind_address, *socket_path, *plugin_dir;
@@ -95,6 +100,7 @@ struct raw_server {
 	enum tri audit_log_enabled, audit_log_chain, disable_jwt_svids;
 	const char *log_file, *log_format, *log_level;
 	enum tri log_source_location;
+	struct raw_log_rotation log_rotation;
 	struct raw_ratelimit ratelimit;
 	struct strings proxy_protocol_trusted_cidrs;
 	const char *prune_attested_nodes_expired_for, *max_attested_node_info_staleness;
@@ -253,6 +259,9 @@ enum code read_seconds(const char *what, const char *text, int64_t *out, struct 
 enum code parse_file(const char *path, bool expand_env, const struct section *root, struct check *c, struct raw_config *raw, struct err *err);
 void lay_over(const char **field, const char *flag); /* a flag that is given wins */
 enum code check_log(struct check *c, const char *level, const char *file, const char *format, struct err *err);
+extern const struct section section_log_rotation;
+enum code check_log_rotation(struct check *c, const struct raw_log_rotation *raw,
+			     struct err *err); /* after check_log */
 const char *trim_brackets(struct arena *arena, const char *host);
 enum code check_health(struct check *c, struct err *err);
 enum code check_telemetry(struct check *c, struct err *err);

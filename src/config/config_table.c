@@ -231,8 +231,9 @@ static const struct option server_options[] = {
 	OPT(STRING, raw_server, log_format, "log_format", NULL,
 	    "Log format: `text` or `json`. Default: text, with timestamps in seconds instead of nanoseconds"),
 	OPT(STRING, raw_server, log_file, "log_file", NULL, "File to append the log to. Default: standard output"),
-	IGNORED(BOOL, raw_server, log_source_location, "log_source_location",
-		"Trefoil does not log source locations",
+	BLOCK(BLOCK, raw_server, log_rotation, "log_file_rotation", &section_log_rotation,
+	      "Rotate `log_file` by size, and on `SIGUSR2`. See docs/service.md (SPIRE 1.16)"),
+	IGNORED(BOOL, raw_server, log_source_location, "log_source_location", "Trefoil does not log source locations",
 		"Add the source file and line to log lines"),
 	BLOCK(BLOCK, raw_server, ratelimit, "ratelimit", &section_ratelimit,
 	      "Rate limits for each client IP address. Agents behind a load balancer or NAT share one address; for "
@@ -464,8 +465,8 @@ const struct section section_plugin = { NULL, 0, sizeof(struct raw_plugin), plug
 
 static const char *type_name(enum option_type type)
 {
-	static const char *const names[] = { "string", "number",          "bool", "list", "block",
-					     "blocks", "labelled blocks", "block" };
+	static const char *const names[] = { "string", "number", "number",          "bool", "list",
+					     "block",  "blocks", "labelled blocks", "block" };
 
 	return names[type];
 }

@@ -11,6 +11,7 @@
 enum option_type {
 	OPTION_STRING,   /* const char *; a number is taken too */
 	OPTION_INT,      /* int64_t; a string that holds one is taken too */
+	OPTION_LIMIT,    /* like OPTION_INT, but an explicit 0 means no limit, and is stored as INT64_MAX */
 	OPTION_BOOL,     /* enum tri */
 	OPTION_STRINGS,  /* struct strings; an empty list has items that are not NULL */
 	OPTION_BLOCK,    /* the section's struct; its first member is `bool there` */

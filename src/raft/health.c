@@ -215,6 +215,7 @@ static void assess_report(struct health *health, unsigned i)
 	diagnose(verdict, member->lag_ms >= stall_ms, HEALTH_LAGGING, member->lag_ms);
 	diagnose(verdict, report->out_of_service[0] != '\0', HEALTH_OUT_OF_SERVICE, 0);
 	diagnose(verdict, report->log_stalled, HEALTH_LOG_STALLED, 0);
+	diagnose(verdict, report->log_failure[0] != '\0', HEALTH_LOG_FAILING, 0);
 	verdict->replicates = report->disk_wait_ms < stall_ms && !report->recovering && member->unled_ms < stall_ms &&
 			      member->store_lag_ms < stall_ms;
 }

@@ -33,6 +33,7 @@ enum health_problem {
 	HEALTH_OUT_OF_SERVICE,
 	/* minor: the member can still lead, vote and serve */
 	HEALTH_LOG_STALLED,
+	HEALTH_LOG_FAILING,
 	HEALTH_PACKET_LOSS,
 	/* of a link between two members that are otherwise fine */
 	HEALTH_LINK_DOWN,
@@ -70,6 +71,7 @@ struct health_report {
 	int64_t handed_over_ms;                            /* since it gave up leadership for being slow */
 	bool recovering;                                   /* it lost log entries, and must not vote yet */
 	bool log_stalled;                                  /* the reader or the disk of its log output blocks */
+	char log_failure[HEALTH_REASON_MAX];               /* why its log output fails; empty if it works */
 	char out_of_service[HEALTH_REASON_MAX];            /* why it does not serve agents; empty if it does */
 	struct health_link links[CONF_MAX];
 	unsigned n_links;
@@ -139,7 +141,7 @@ static inline bool health_is_slowness(enum health_problem problem)
 
 static inline bool health_is_minor(enum health_problem problem)
 {
-	return problem == HEALTH_LOG_STALLED || problem == HEALTH_PACKET_LOSS;
+	return problem == HEALTH_LOG_STALLED || problem == HEALTH_LOG_FAILING || problem == HEALTH_PACKET_LOSS;
 }
 
 int health_index(const struct health *health, uint64_t member); /* -1: not a member */

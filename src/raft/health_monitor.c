@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "raft/health_monitor.h"
 
+#include "base/log_output.h"
 #include "base/log_queue.h"
 #include "base/progress.h"
 #include "raft/health_text.h"
@@ -126,6 +127,7 @@ static void measure(const struct replica *r, int64_t now_ms, struct health_repor
 		.recovering = status_core(r)->recovering,
 		.log_stalled = log_is_stalled(),
 	};
+	log_is_failing(out->log_failure);
 	if (monitor->blocked_loop[0] != '\0')
 		snprintf(out->out_of_service, HEALTH_REASON_MAX, "its event loop '%s' is blocked",
 			 monitor->blocked_loop);
@@ -153,6 +155,7 @@ Pb__MemberHealth *health_monitor_report(struct replica *r, struct arena *arena)
 	out->handed_over_ms = (uint32_t)report.handed_over_ms;
 	out->recovering = report.recovering;
 	out->log_stalled = report.log_stalled;
+	out->log_failure = arena_strdup(arena, report.log_failure);
 	out->out_of_service = arena_strdup(arena, report.out_of_service);
 	out->links = arena_alloc(arena, CONF_MAX * sizeof *out->links);
 	for (unsigned i = 0; i < report.n_links; i++) {
@@ -206,6 +209,7 @@ void health_report_decode(const Pb__AboutAnswer *answer, struct health_report *o
 		.log_stalled = from->log_stalled,
 	};
 	copy_printable(out->out_of_service, from->out_of_service);
+	copy_printable(out->log_failure, from->log_failure);
 	for (size_t i = 0; i < from->n_links && i < CONF_MAX; i++) {
 		const Pb__LinkHealth *link = from->links[i];
 

@@ -40,6 +40,8 @@ static const struct {
 				    "If it has just started, wait. Otherwise see docs/troubleshooting.md.", false },
 	[HEALTH_LOG_STALLED] = { "log_stalled", "cannot write its log output, and may drop log lines", false,
 				 "Check the program that reads its output, or the volume of its log_file.", false },
+	[HEALTH_LOG_FAILING] = { "log_failing", "cannot write its log", false,
+				 "Check the free space and permissions of its log_file, or its output pipe.", false },
 	[HEALTH_PACKET_LOSS] = { "packet_loss", "has a lossy network", false,
 				 "Check its network interface, its switch port and its traffic limits.", false },
 	[HEALTH_LINK_DOWN] = { "link_down", "", false,
@@ -82,7 +84,10 @@ const char *health_member_text(const struct health *health, unsigned i, const ch
 		text = arena_printf(arena, "%s %s", text, duration_text(verdict->measured_ms, arena));
 	if (verdict->problem == HEALTH_PACKET_LOSS)
 		return arena_printf(arena, "%s: %s", text, loss_text(&verdict->loss, arena));
-	if (verdict->problem == HEALTH_OUT_OF_SERVICE) /* a witness does not pass the reason on */
+	if (verdict->problem == HEALTH_LOG_FAILING)
+		reason = health->members[i].report.log_failure;
+	/* A witness does not pass the reason on. */
+	if (verdict->problem == HEALTH_OUT_OF_SERVICE || verdict->problem == HEALTH_LOG_FAILING)
 		return reason[0] == '\0' ? text : arena_printf(arena, "%s: %s", text, reason);
 	if (verdict->problem != HEALTH_UNREACHABLE && reason[0] != '\0')
 		return arena_printf(arena, "%s, and it does not serve agents", text);

@@ -30,7 +30,7 @@ struct walk {
 
 static bool is_servers(const char *name)
 {
-	static const char *const names[] = { "node", "raft", "bundle-acme" };
+	static const char *const names[] = { "node", "raft", "bundle-acme", "audit.chain" };
 
 	for (size_t i = 0; i < sizeof names / sizeof *names; i++)
 		if (strcmp(name, names[i]) == 0)

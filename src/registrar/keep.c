@@ -5,7 +5,6 @@
 
 #include "base/clock.h"
 #include "base/fault.h"
-#include "base/log_queue.h"
 #include "base/metric.h"
 #include "config/naming.h"
 #include "proto/pb.h"
@@ -367,8 +366,6 @@ static enum code take_turn(struct watch *w, struct err *err)
 	struct turns_of *t = arena_zalloc(arena, sizeof *t);
 	enum code rc;
 
-	if (w->registrar->server->config->audit_log_enabled)
-		TRY(log_admit(clock_mono_ms() + PROPOSE_MS, err));
 	t->watch = w;
 	t->arena = arena;
 	take_turns(t);

@@ -175,6 +175,22 @@ tests:
                 Check the process that reads the server's output, or the disk that holds `log_file`.
       - {eval_time: 20m, alertname: LogLinesAreLost, exp_alerts: []}
 
+  - name: a log file that cannot be written
+    interval: 1m
+    input_series:
+      - {series: 'trefoil_log_failing{instance="n1"}', values: '0 1 0 1x10 0x5'}
+    alert_rule_test:
+      - {eval_time: 5m, alertname: LogCannotBeWritten, exp_alerts: []}
+      - eval_time: 10m
+        alertname: LogCannotBeWritten
+        exp_alerts:
+          - exp_labels: {instance: n1}
+            exp_annotations:
+              summary: "n1 cannot write its log"
+              remedy: >-
+                Run `trefoil status` to see the cause. Check the free space and the permissions of `log_file`.
+      - {eval_time: 16m, alertname: LogCannotBeWritten, exp_alerts: []}
+
   - name: a short port scan and a sustained flood
     interval: 15s
     input_series:

@@ -143,6 +143,8 @@ def single_server(room, page, audit):
     service(host, setting(audit.samples["Enable the audit log"][0]))
     page.type(host, "Check the service")
     audit.type(host, "Enable the audit log")
+    selectors = "$(seq -f '-selector unix:user:%0200g' 600)"  # journald splits this record into three lines
+    host.run("trefoil entry create -parentID spiffe://example.org/a -spiffeID spiffe://example.org/b " + selectors)
     audit.type(host, "Verify the hash chain", 0)
     page.type(host, "Logs")
     check("level=info" not in host.type("journalctl -u trefoil -p warning"), "the journal does not know the levels")

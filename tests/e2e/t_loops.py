@@ -5,11 +5,10 @@ import ctypes
 import os
 import re
 import signal
-import subprocess
 import time
 
 import loopguard
-from cluster import UNAVAILABLE, Cluster, entries
+from cluster import Cluster, entries
 from lib import SERVER, TD, answer, check, has, run, same, test, tool, until
 from t_health import problems
 from workloads import create, entry, joined, served
@@ -100,44 +99,28 @@ def log_overflow(w):
 
 @test("loops-log-audit")
 def log_audit(w):
-    """While the log is stalled, no audited call is acknowledged. Later ones are refused without effect."""
+    """A stalled audit log does not stop the API. The next record says how many records were dropped."""
     pipe = LogPipe(w, "n1")
     settings = pipe.setting + "  audit_log_enabled = true\n  audit_log_chain = true"
-    node = Cluster(w, 1, server=settings, metrics=True, log="ERROR").nodes[0]
-
-    def try_create(name):
-        with contextlib.closing(node.link()) as link:
-            return link.call("Entry.BatchCreateEntry", [{"entries": [entry(name)]}])
-
-    answer(try_create("before"))
-    has("the log at the time of the reply", pipe.read(), "/before")
+    node = Cluster(w, 1, server=settings, metrics=True, log="ERROR", env={"TREFOIL_SET": "log.queue=8192"}).nodes[0]
+    create(node, entry("before"))
+    until("the record is written", lambda: "/before" in pipe.read(), 10)
     pipe.fill()
-    revision = node.status()["revision"]
-    first = subprocess.Popen([SERVER, "entry", "create", "-socketPath", node.sock, "-selector", "a:b",
-                              "-spiffeID", "spiffe://%s/first" % TD, "-parentID", "spiffe://%s/host" % TD],
-                             stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
-    w.children.append(first)
-    until("a call takes effect", lambda: node.status()["revision"] > revision, 10)
-    attempts = iter(range(1000))
-
-    def refusal():
-        """A call that begins just after the stall is admitted, and then reaches its deadline."""
-        name = "refused%d" % next(attempts)
-        with contextlib.closing(node.link()) as link:
-            _, code, text, _ = link.call("Entry.BatchCreateEntry", [{"entries": [entry(name)]}],
-                                         [("grpc-timeout", "1S")])
-        check(code != 0, "a call was acknowledged without its record")
-        return code == UNAVAILABLE and "cannot write its audit log, so nothing was changed" in text and name
-    refused = until("a call is refused", refusal, 10)
-    check(first.poll() != 0, "a call was acknowledged without its record")
-    check(node.gauges("trefoil_audit_refused_total")[0] >= 1, "the refusal is not counted")
-
-    until("the record is written", lambda: "/first" in pipe.read(), 10)
-    until("calls are accepted again", lambda: try_create("after")[1] == 0, 10)
-    check("/" + refused not in entries(node), "the refused call had an effect")
+    create(node, entry("first"))
+    until("status reports the stalled log", lambda: ("log_stalled", node.name) in problems(node), 20)
+    for n in range(40):
+        create(node, entry("e%d" % n))
+    same("entries", len(entries(node)), 42)
+    lost = max(node.gauges("trefoil_log_dropped_total"))
+    until("the loss is reported", lambda: DROPPED in pipe.read(), 10)
+    create(node, entry("after"))
     same("exit status", node.stop(), 0)
-    status, out, err = run([SERVER, "logger", "verify", "-dataDir", node.data, w.write("audit.log", pipe.read())])
+    kept = pipe.read().count("method=BatchCreateEntry")
+    check(kept < 43 <= kept + lost, "%d records were kept and %d dropped" % (kept, lost))
+    has("the next record", next(line for line in pipe.text.splitlines() if "/after" in line), " records_lost=%d " % lost)
+    status, out, err = run([SERVER, "logger", "verify", "-dataDir", node.data, w.write("audit.log", pipe.text)])
     same("the chain: " + out + err, status, 0)
+    has("the result", out, "Lost records     : %d\n" % lost)
 
 
 @test("loops-log-audit-at-exit")
@@ -149,8 +132,7 @@ def log_audit_at_exit(w):
     pipe.fill()
     with contextlib.closing(s.link()) as link:
         batch = {"entries": [entry("e%d" % n) for n in range(400)]}
-        code = link.call("Entry.BatchCreateEntry", [batch], [("grpc-timeout", "1S")])[1]
-    check(code != 0, "a call was acknowledged without its records")
+        answer(link.call("Entry.BatchCreateEntry", [batch]))
     os.kill(s.pid, signal.SIGTERM)
     text, deadline = b"", time.monotonic() + 60
     while s.alive() and time.monotonic() < deadline:

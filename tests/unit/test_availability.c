@@ -299,10 +299,6 @@ TEST(a_node_with_a_stalled_disk_is_out)
 	pass(&course, 200);
 	CHECK_IN(course, NODE_OUT, false);
 	CHECK_STR(course.machine.why, "its disk has stalled");
-	course.facts.stalled = false;
-	course.facts.audit_stalled = true;
-	pass(&course, 200);
-	CHECK_STR(course.machine.why, "its audit log has stalled");
 }
 
 TEST(the_port_goes_out_and_back_once_in_30_s)

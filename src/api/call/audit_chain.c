@@ -1,188 +1,261 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The link is made under the lock of the log, so the chain has the order of its lines. It is kept before the line is written: a line
- * that is lost on a full disk is one that is missing. Nothing is synced: a power cut, or a kill just between the two, can leave the
- * log and the last link at different records, which then reads as a break at the next start. */
+/* The state file is overwritten before and after each record. So after a kill it tells whether the last record is in
+ * doubt. It is not synced, and a power failure can leave it behind the log or ahead of it.
+ *
+ * The file begins with the last link, which is all that release 0.2.0 reads and writes. The rest is valid only if it
+ * repeats that link. */
 #include "api/call/audit_chain.h"
 
 #include "base/arena.h"
 #include "base/file.h"
-#include "base/json_writer.h"
 #include "base/log.h"
-#include "base/log_seal.h"
+#include "base/log_output.h"
 
 #include <errno.h>
 #include <fcntl.h>
-#include <openssl/sha.h>
-#include <stdbool.h>
+#include <inttypes.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
 #define FILE_NAME "audit.chain"
-#define TEXT_FIELD " chain="
-#define JSON_FIELD ",\"chain\":\""
-#define JSON_END "\"}"
-#define HEX "0123456789abcdef"
-#define BEGINNING "0000000000000000000000000000000000000000000000000000000000000000" /* the link before the first one */
+
+enum {
+	STATE_SIZE = 512, /* one sector, so that a write is atomic */
+	BOOT_ID_LEN = 36,
+	TAIL_BYTES = 4 << 20,
+};
+
+struct state {
+	struct audit_record next;      /* what the next record says about its predecessors */
+	struct log_position log;       /* of the last record */
+	char boot_id[BOOT_ID_LEN + 1]; /* of the machine, while a server runs */
+};
 
 struct audit_chain {
 	int fd;
-	char last[AUDIT_LINK + 1];
+	bool enabled;
+	struct state state, written; /* `written` applies if the record that is being written succeeds */
 };
 
-static void put_hash(struct buf *out, const void *data, size_t len)
+static void read_boot_id(char out[BOOT_ID_LEN + 1])
 {
-	uint8_t hash[SHA256_DIGEST_LENGTH];
+	int fd = open("/proc/sys/kernel/random/boot_id", O_RDONLY | O_CLOEXEC);
 
-	SHA256(data, len, hash);
-	buf_hex(out, hash, sizeof hash);
+	out[fd >= 0 && file_pread(fd, out, BOOT_ID_LEN, 0) == BOOT_ID_LEN ? BOOT_ID_LEN : 0] = '\0';
+	if (fd >= 0)
+		close(fd);
 }
 
-static void follow(char link[AUDIT_LINK + 1], const void *line, size_t len)
-{
-	OWN_BUF both = { 0 }, next = { 0 };
+/* --- the state file --- */
 
-	buf_puts(&both, link);
-	put_hash(&both, line, len);
-	put_hash(&next, both.data, both.len);
-	memcpy(link, buf_text(&next), AUDIT_LINK + 1);
+static bool save(int fd, const struct state *state)
+{
+	const struct audit_record *next = &state->next;
+	char text[STATE_SIZE];
+	int len = snprintf(text, sizeof text, "%s\n%s,%s,%s,%d,%d,%" PRIu64 ",%" PRIu64 ",%" PRIu64 ",%" PRIu64,
+			   next->previous, next->previous, next->unconfirmed, state->boot_id, next->after_power_loss,
+			   next->after_pause, next->lost, next->file_record, state->log.inode, state->log.size);
+
+	memset(text + len, ' ', sizeof text - (size_t)len);
+	text[sizeof text - 1] = '\n';
+	return file_pwrite(fd, text, sizeof text, 0);
 }
 
-/* --- writing --- */
-
-static void seal(void *ctx, struct buf *line)
+static const char *next_word(char **rest)
 {
-	struct audit_chain *chain = ctx;
-	bool json = line->data[0] == '{';
-	char links[2 * AUDIT_LINK + 2]; /* PREVIOUS-OWN */
-
-	memcpy(links, chain->last, AUDIT_LINK);
-	links[AUDIT_LINK] = '-';
-	follow(chain->last, line->data, line->len - 1);
-	(void)!pwrite(chain->fd, chain->last, AUDIT_LINK, 0); /* over bytes that are there; the next record does it again */
-	memcpy(links + AUDIT_LINK + 1, chain->last, AUDIT_LINK + 1);
-	line->len -= json ? 2 : 1;
-	if (json)
-		json_write(line, J_STR("chain", links), J_END_OBJECT);
-	else
-		buf_printf(line, TEXT_FIELD "%s", links);
-	buf_put(line, '\n');
+	return *rest != NULL ? strsep(rest, ",") : "";
 }
 
-static enum code open_file(const char *data_dir, int flags, int *fd, char link[AUDIT_LINK + 1], struct err *err)
+static uint64_t next_number(char **rest)
 {
-	OWN_STRUCT(arena) arena = arena_new();
-	const char *path = arena_printf(arena, "%s/" FILE_NAME, data_dir);
-	ssize_t n;
+	return strtoull(next_word(rest), NULL, 10);
+}
 
-	*fd = open(path, flags | O_CLOEXEC, 0600);
-	if (*fd < 0)
-		return err_errno(err, CODE_FAILED_PRECONDITION, errno, "open", path);
-	n = file_pread(*fd, link, AUDIT_LINK, 0);
-	link[AUDIT_LINK] = '\0';
-	if (n == 0) {
-		memcpy(link, BEGINNING, AUDIT_LINK);
-		if ((flags & O_CREAT) == 0 || file_pwrite(*fd, link, AUDIT_LINK, 0))
-			return CODE_OK;
-		n = -1;
-	}
-	if (n == AUDIT_LINK && strspn(link, HEX) == AUDIT_LINK)
+static void parse_details(char *rest, struct state *state)
+{
+	struct audit_record *next = &state->next;
+	char boot_id[BOOT_ID_LEN + 1];
+
+	if (strcmp(next_word(&rest), next->previous) != 0)
+		return;
+	snprintf(next->unconfirmed, sizeof next->unconfirmed, "%s", next_word(&rest));
+	snprintf(state->boot_id, sizeof state->boot_id, "%s", next_word(&rest));
+	next->after_power_loss = next_number(&rest) != 0;
+	next->after_pause = next_number(&rest) != 0;
+	next->lost = next_number(&rest);
+	next->file_record = next_number(&rest);
+	state->log.inode = next_number(&rest);
+	state->log.size = next_number(&rest);
+	if (!audit_is_link(next->unconfirmed, strlen(next->unconfirmed)))
+		next->unconfirmed[0] = '\0';
+	read_boot_id(boot_id);
+	next->after_power_loss |= state->boot_id[0] != '\0' && strcmp(state->boot_id, boot_id) != 0;
+}
+
+/* A power failure soon after the file's creation can leave it empty or full of zeros. */
+static enum code load(int fd, const char *path, struct state *state, struct err *err)
+{
+	char text[STATE_SIZE + 1] = { 0 };
+	ssize_t len = file_pread(fd, text, STATE_SIZE, 0);
+
+	*state = (struct state){ .next.previous = AUDIT_NO_LINK };
+	if (len < 0)
+		return err_errno(err, CODE_FAILED_PRECONDITION, errno, "read", path);
+	if (text[0] == '\0')
 		return CODE_OK;
-	close(*fd);
-	return n < 0 ? err_errno(err, CODE_FAILED_PRECONDITION, errno, "read or write", path)
-		     : err_set(err, CODE_FAILED_PRECONDITION,
+	if (!audit_is_link(text, AUDIT_LINK))
+		return err_set(err, CODE_FAILED_PRECONDITION,
 			       "\"%s\" does not contain the last hash of the audit log chain; move the file away to "
 			       "start a new chain",
 			       path);
+	memcpy(state->next.previous, text, AUDIT_LINK);
+	parse_details(text + AUDIT_LINK + 1, state);
+	return CODE_OK;
 }
 
-enum code audit_chain_open(const char *data_dir, struct audit_chain **out, struct err *err)
+static enum code open_state(const char *data_dir, int flags, int *fd, struct state *state, struct err *err)
 {
-	struct audit_chain chain;
+	OWN_STRUCT(arena) arena = arena_new();
+	const char *path = arena_printf(arena, "%s/" FILE_NAME, data_dir);
+	enum code rc;
 
-	TRY(open_file(data_dir, O_RDWR | O_CREAT, &chain.fd, chain.last, err));
-	*out = xmalloc(sizeof **out);
-	**out = chain;
-	log_seal_records(seal, *out);
+	*fd = open(path, (flags & ~O_CREAT) | O_CLOEXEC);
+	if (*fd < 0 && errno == ENOENT && (flags & O_CREAT)) {
+		*fd = open(path, flags | O_EXCL | O_CLOEXEC, 0600);
+		if (*fd >= 0)
+			file_give(*fd, path);
+	}
+	if (*fd < 0)
+		return err_errno(err, CODE_FAILED_PRECONDITION, errno, "open", path);
+	rc = load(*fd, path, state, err);
+	if (rc == CODE_OK && (flags & O_CREAT) && !save(*fd, state))
+		rc = err_errno(err, CODE_FAILED_PRECONDITION, errno, "write", path);
+	if (rc != CODE_OK)
+		close(*fd);
+	return rc;
+}
+
+enum code audit_chain_end(const char *data_dir, struct audit_record *out, struct err *err)
+{
+	struct state state;
+	int fd;
+
+	TRY(open_state(data_dir, O_RDONLY, &fd, &state, err));
+	close(fd);
+	*out = state.next;
+	return CODE_OK;
+}
+
+/* --- records --- */
+
+static bool is_sealing(const struct audit_chain *chain)
+{
+	return chain->enabled || !chain->state.next.after_pause;
+}
+
+static void before_write(void *ctx, struct buf *line, struct log_position position)
+{
+	struct audit_chain *chain = ctx;
+	struct audit_record record = chain->state.next;
+	bool same_file = position.inode == chain->state.log.inode && position.size > chain->state.log.size;
+	struct state in_doubt;
+
+	if (!is_sealing(chain))
+		return;
+	record.file_record = position.inode == 0 ? 0 : same_file ? record.file_record + 1 : 1;
+	record.before_pause = !chain->enabled;
+	audit_record_seal(line, &record);
+
+	chain->written = chain->state;
+	chain->written.log = position;
+	chain->written.next =
+		(struct audit_record){ .file_record = record.file_record, .after_pause = record.before_pause };
+	memcpy(chain->written.next.previous, record.link, AUDIT_LINK);
+
+	/* Either this record reaches the log, or the next record must make all its statements again. */
+	in_doubt = chain->state;
+	memcpy(in_doubt.next.previous, record.link, AUDIT_LINK);
+	memcpy(in_doubt.next.unconfirmed, record.previous, AUDIT_LINK + 1);
+	save(chain->fd, &in_doubt);
+}
+
+static void after_write(void *ctx, bool written, uint64_t lost)
+{
+	struct audit_chain *chain = ctx;
+
+	if (!is_sealing(chain))
+		return;
+	if (written)
+		chain->state = chain->written;
+	chain->state.next.lost = lost;
+	save(chain->fd, &chain->state);
+}
+
+/* A new data directory continues the chain that the log file already has. */
+static void continue_from_log(struct audit_record *next)
+{
+	OWN_BUF tail = { 0 };
+	struct audit_record record;
+	const char *line, *end;
+
+	log_read_tail(TAIL_BYTES, &tail);
+	line = buf_text(&tail);
+	for (size_t left = tail.len; (end = memchr(line, '\n', left)) != NULL; line = end + 1) {
+		enum audit_kind kind = audit_record_read(line, (size_t)(end - line), &record);
+
+		if (kind == AUDIT_INTACT) {
+			memcpy(next->previous, record.link, AUDIT_LINK);
+			next->after_pause = record.before_pause;
+		}
+		left -= (size_t)(end - line) + 1;
+	}
+}
+
+enum code audit_chain_open(const char *data_dir, bool enabled, struct audit_chain **out, struct err *err)
+{
+	struct audit_chain chain = { .enabled = enabled };
+	struct err ignored = { 0 };
+
+	*out = NULL;
+	if (enabled)
+		TRY(open_state(data_dir, O_RDWR | O_CREAT, &chain.fd, &chain.state, err));
+	else if (open_state(data_dir, O_RDWR, &chain.fd, &chain.state, &ignored) != CODE_OK)
+		return CODE_OK;
+	if (strcmp(chain.state.next.previous, AUDIT_NO_LINK) == 0) {
+		if (enabled)
+			continue_from_log(&chain.state.next);
+		else
+			chain.state.next.after_pause = true;
+	}
+	if (!is_sealing(&chain)) {
+		close(chain.fd);
+		return CODE_OK;
+	}
+	read_boot_id(chain.state.boot_id);
+	save(chain.fd, &chain.state);
+	*out = xmemdup(&chain, sizeof chain);
+	log_seal_install(&(struct log_seal){ before_write, after_write, *out }, chain.state.next.lost);
+	if (!enabled)
+		log_record(RECORD_CHAIN_ENDS, (const struct log_pair[]){ KV("type", "audit"), { 0 } });
 	return CODE_OK;
 }
 
 void audit_chain_close(struct audit_chain *chain)
 {
+	struct err ignored = { 0 };
+	struct state state;
+	uint64_t lost;
+
 	if (chain == NULL)
 		return;
-	log_seal_records(NULL, NULL);
+	lost = log_seal_remove();
+	if (load(chain->fd, FILE_NAME, &state, &ignored) == CODE_OK) { /* the file knows of a write that is blocked */
+		state.next.lost = lost;
+		state.boot_id[0] = '\0';
+		save(chain->fd, &state);
+	}
 	close(chain->fd);
 	free(chain);
-}
-
-/* --- reading --- */
-
-enum code audit_chain_last(const char *data_dir, char link[AUDIT_LINK + 1], struct err *err)
-{
-	int fd;
-
-	TRY(open_file(data_dir, O_RDONLY, &fd, link, err));
-	close(fd);
-	if (strcmp(link, BEGINNING) == 0)
-		link[0] = '\0';
-	return CODE_OK;
-}
-
-/* Quotes within a value are escaped in both forms, so no text of a caller can look like this. */
-static bool is_record(const char *line, size_t len)
-{
-#define BOTH_FORMS(msg) " msg=\"" msg "\" ", "\"msg\":\"" msg "\""
-	static const char *const marks[] = { BOTH_FORMS(RECORD_CALL), BOTH_FORMS(RECORD_LOG_LEVEL),
-					     BOTH_FORMS(RECORD_REGISTRAR) };
-#undef BOTH_FORMS
-
-	for (size_t i = 0; i < sizeof marks / sizeof marks[0]; i++)
-		if (memmem(line, len, marks[i], strlen(marks[i])) != NULL)
-			return true;
-	return false;
-}
-
-/* Where the field with the links begins, and the two; NULL: there is none. */
-static const char *find_links(const char *line, size_t len, char before[AUDIT_LINK + 1], char own[AUDIT_LINK + 1])
-{
-	bool json = len > 0 && line[0] == '{';
-	const char *field = json ? JSON_FIELD : TEXT_FIELD, *end = json ? JSON_END : "", *at, *links;
-	size_t rest = strlen(field) + 2 * AUDIT_LINK + 1 + strlen(end);
-
-	if (len <= rest)
-		return NULL;
-	at = line + len - rest;
-	links = at + strlen(field);
-	memcpy(before, links, AUDIT_LINK);
-	memcpy(own, links + AUDIT_LINK + 1, AUDIT_LINK);
-	before[AUDIT_LINK] = own[AUDIT_LINK] = '\0';
-	return memcmp(at, field, strlen(field)) == 0 && links[AUDIT_LINK] == '-' &&
-			       memcmp(line + len - strlen(end), end, strlen(end)) == 0
-		       ? at
-		       : NULL;
-}
-
-enum audit_line audit_chain_read(char link[AUDIT_LINK + 1], const char *line, size_t len)
-{
-	char before[AUDIT_LINK + 1], own[AUDIT_LINK + 1], made[AUDIT_LINK + 1];
-	OWN_BUF bare = { 0 };
-	const char *field;
-	bool first = link[0] == '\0', follows;
-
-	if (!is_record(line, len))
-		return AUDIT_NONE;
-	field = find_links(line, len, before, own);
-	if (field == NULL)
-		return first ? AUDIT_LOOSE : AUDIT_BROKEN;
-	buf_append(&bare, line, (size_t)(field - line));
-	if (line[0] == '{')
-		buf_put(&bare, '}');
-	memcpy(made, before, sizeof made);
-	follow(made, bare.data, bare.len);
-	follows = strcmp(before, first ? BEGINNING : link) == 0;
-	memcpy(link, own, AUDIT_LINK + 1);
-	if (strcmp(made, own) != 0 || (!follows && !first))
-		return AUDIT_BROKEN;
-	return follows ? AUDIT_FOLLOWS : AUDIT_FIRST;
 }

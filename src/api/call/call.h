@@ -204,6 +204,7 @@ bool call_audits(const struct call *call);
 void call_audit_add(struct call *call, const struct log_pair *pairs);
 void call_audit(struct call *call, enum code code);
 void call_audit_item(struct call *call, enum code code, const char *text, const struct log_pair *pairs);
+void call_audit_await(struct call *call); /* before the reply: gives the log a moment to write the records */
 #define CALL_AUDIT_ADD(call, ...)                                                                                      \
 	(call_audits(call) ? call_audit_add((call), (const struct log_pair[]){ __VA_ARGS__, { 0 } }) : (void)0)
 #define CALL_AUDIT_ITEM(call, code, text, ...)                                                                         \

@@ -3,6 +3,7 @@
  * (spire-api.md 4.0, spire-operation.md 7.4). */
 #include "api/call/call.h"
 
+#include "base/log_queue.h"
 #include "base/rand.h"
 #include "grpc/metadata.h"
 #include "server/server.h"
@@ -188,4 +189,11 @@ void call_audit(struct call *call, enum code code)
 {
 	if (call_audits(call) && (code != CODE_OK || call->route->audit))
 		record(call, code, call->err->text, call->audit);
+}
+
+/* A batch has a record for each item. Calls such as the health check have one only if they fail, and do not wait. */
+void call_audit_await(struct call *call)
+{
+	if (call_audits(call) && (call->route->audit || strncmp(call->route->method, "Batch", strlen("Batch")) == 0))
+		log_await_records(call->deadline_ms);
 }

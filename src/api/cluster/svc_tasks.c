@@ -5,6 +5,8 @@
 #include "base/clock.h"
 #include "base/letter.h"
 #include "base/list.h"
+#include "base/log_output.h"
+#include "base/log_queue.h"
 #include "cluster.pb-c.h"
 #include "plugin_host/external.h"
 #include "server/server.h"
@@ -123,7 +125,11 @@ enum code cluster_tasks(struct call *call, const void *request __attribute__((un
 	int64_t until_ms = clock_mono_ms() + ANSWER_MS;
 	Pb__ClusterTasks *out = reply;
 	struct looks looks = { .n = 0 };
+	char log_failure[LOG_FAILURE_MAX];
 
+	out->log_stalled = log_is_stalled();
+	if (log_is_failing(log_failure))
+		out->log_failure = arena_strdup(call->arena, log_failure);
 	if (call->server->config->cluster.enabled)
 		out->node = call->server->config->cluster.name;
 	loops_each(ask, &looks);

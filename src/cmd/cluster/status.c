@@ -5,6 +5,7 @@
 #include "cli/print.h"
 #include "cmd/cluster/cluster_print.h"
 #include "cmd/commands.h"
+#include "raft/health_text.h"
 
 #include "agent.pb-c.h"
 #include "bundle.pb-c.h"
@@ -18,6 +19,7 @@ static const struct rpc bundle_rpc = { SPIRE "bundle.v1.Bundle/GetBundle", &pb__
 			agents_rpc = { SPIRE "agent.v1.Agent/CountAgents", &pb__count_agents_response__descriptor };
 
 static const struct rpc status_rpc = { "/" NAME ".cluster.v1.Cluster/Status", &pb__cluster_status__descriptor };
+static const struct rpc tasks_rpc = { "/" NAME ".cluster.v1.Cluster/Tasks", &pb__cluster_tasks__descriptor };
 
 enum { EXIT_DEGRADED = 3, EXIT_NO_QUORUM = 4 }; /* 1 and 2 mean that the command itself failed */
 
@@ -33,6 +35,26 @@ static enum code check_verdict(struct cli *cli, const struct status_options *opt
 		return CODE_OK;
 	cli->exit_code = status->quorum ? EXIT_DEGRADED : EXIT_NO_QUORUM;
 	return err_set(err, CODE_ABORTED, "health check failed: %s", printable(status->health));
+}
+
+/* SPIRE lacks the call, and a remote caller can lack the right to it. Neither is a problem of the server. */
+static void assess_log(struct cli *cli, Pb__ClusterStatus *status)
+{
+	Pb__ClusterTasksRequest request = PB__CLUSTER_TASKS_REQUEST__INIT;
+	struct cluster_problem problem = { .degrades = true };
+	struct err ignored = { 0 };
+	enum health_problem kind;
+	Pb__ClusterTasks *tasks;
+
+	if (cli_call(cli, &tasks_rpc, &request, &tasks, &ignored) != CODE_OK ||
+	    (!tasks->log_stalled && tasks->log_failure[0] == '\0'))
+		return;
+	kind = tasks->log_stalled ? HEALTH_LOG_STALLED : HEALTH_LOG_FAILING;
+	problem.code = health_code(kind);
+	problem.text = arena_printf(cli->arena, "the server cannot write its log: %s",
+				    tasks->log_stalled ? "the write is blocked" : tasks->log_failure);
+	problem.remedy = health_remedy(kind, "", cli->arena);
+	cluster_add_problem(cli->arena, status, &problem);
 }
 
 static void assess_single(struct cli *cli, Pb__ClusterStatus *status)
@@ -51,6 +73,7 @@ static void assess_single(struct cli *cli, Pb__ClusterStatus *status)
 
 		cluster_add_problem(cli->arena, status, &problem);
 	}
+	assess_log(cli, status);
 	cluster_conclude(cli->arena, status);
 }
 

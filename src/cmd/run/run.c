@@ -269,8 +269,7 @@ static enum code build(struct run *run)
 		TRY(pod_check_single(run->config.data_dir, &run->err));
 	TRY(node_open(run->config.data_dir, &run->node, &run->err));
 	server->node = node_id(run->node);
-	if (run->config.audit_log_chain)
-		TRY(audit_chain_open(run->config.data_dir, &run->audit, &run->err));
+	TRY(audit_chain_open(run->config.data_dir, run->config.audit_log_chain, &run->audit, &run->err));
 	TRY(open_state(run));
 	if (run->config.cluster.enabled)
 		TRY(availability_open(server, &server->availability, &run->err));
