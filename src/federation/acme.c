@@ -144,19 +144,9 @@ static enum code refused(const struct fetch_answer *answer, const struct json *d
 
 int64_t acme_retry_ms(const char *text, int64_t now_s)
 {
-	struct tm tm = { 0 };
-	char *end;
-	int64_t wait_s;
+	int64_t wait_s = fetch_retry_after_ms(text, now_s) / 1000;
 
-	if (text == NULL)
-		return 0;
-	wait_s = strtoll(text, &end, 10);
-	if (end == text) {
-		if (strptime(text, "%a, %d %b %Y %H:%M:%S GMT", &tm) == NULL)
-			return 0;
-		wait_s = (int64_t)timegm(&tm) - now_s;
-	}
-	return wait_s <= 0 ? 0 : (wait_s < WAIT_MOST_S ? wait_s : WAIT_MOST_S) * 1000;
+	return (wait_s < WAIT_MOST_S ? wait_s : WAIT_MOST_S) * 1000;
 }
 
 static enum code read_answer(struct acme *acme, struct fetch_answer *answer, const char *what, struct answer *out,

@@ -22,6 +22,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <strings.h>
+#include <time.h>
 #include <unistd.h>
 
 enum { CONNECT_MS = 30 * 1000, KEPT_MAX = 64 };
@@ -209,6 +210,24 @@ const char *fetch_header(const struct fetch_answer *answer, const char *name, st
 	if (http_head_parse(buf_span(&answer->headers), arena, &head, NULL) != CODE_OK)
 		return NULL;
 	return http_head_field(&head, name);
+}
+
+int64_t fetch_retry_after_ms(const char *value, int64_t now_s)
+{
+	enum { YEAR_S = 365 * 24 * 3600 };
+	struct tm tm = { 0 };
+	char *end;
+	int64_t wait_s;
+
+	if (value == NULL)
+		return -1;
+	wait_s = strtoll(value, &end, 10);
+	if (end == value) {
+		if (strptime(value, "%a, %d %b %Y %H:%M:%S GMT", &tm) == NULL)
+			return -1;
+		wait_s = (int64_t)timegm(&tm) - now_s;
+	}
+	return wait_s <= 0 ? 0 : (wait_s < YEAR_S ? wait_s : YEAR_S) * 1000;
 }
 
 /* --- what libcurl asks of a transfer --- */
@@ -546,7 +565,7 @@ struct transfer *transfer_new(struct fetcher *f, const struct fetch_request *req
 	t->answer = out;
 	t->fd = -1;
 	t->end_ms = clock_mono_ms() + request->timeout_ms;
-	t->proxy = request->direct ? NULL : proxy_for(place, arena);
+	t->proxy = request->direct || request->proxy != NULL ? request->proxy : proxy_for(place, arena);
 	t->keeps = request->keep && (request->tls == NULL || request->tls->dial == NULL);
 	return t;
 }

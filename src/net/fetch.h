@@ -42,6 +42,7 @@ struct fetch_request {
 	const struct fetch_signature *signature; /* NULL: not signed */
 	bool plain;  /* http:// will do, too: an address that the operator chose, or the machine's own metadata */
 	bool direct; /* never by a proxy */
+	const char *proxy; /* a URL as libcurl takes it, for any host; NULL: the environment decides */
 	/* Over a connection that an earlier request has left open, if it was to the same place by the same `tls`; who answers is not looked
 	 * at again then. It stays open. Not where tls->dial is given: such a connection could lead elsewhere. */
 	bool keep;
@@ -66,6 +67,8 @@ struct fetch_answer {
 void fetch_answer_done(struct fetch_answer *answer);
 /* The first header of that name, in any case, in the arena; NULL: there is none. */
 const char *fetch_header(const struct fetch_answer *answer, const char *name, struct arena *arena);
+/* Converts a Retry-After value (seconds, or an HTTP date) to a delay of at most a year. -1: NULL or malformed. */
+int64_t fetch_retry_after_ms(const char *value, int64_t now_s);
 #define OWN_FETCH_ANSWER __attribute__((cleanup(fetch_answer_done))) struct fetch_answer
 
 /* From a task of the loop; `out` is zeroed. OK: an answer came, whatever its status. UNAVAILABLE, DEADLINE_EXCEEDED,
@@ -82,6 +85,7 @@ enum code fetch_open(struct fetcher *fetcher, const struct fetch_request *reques
 /* Without its line's end, and good until the task waits again. Data NULL: there is no more, and nothing was cut off (the last one may lack its
  * end). DEADLINE_EXCEEDED: nothing whole has come by then, and one may go on; after any other error one may not. */
 enum code fetch_line(struct fetch_stream *stream, int64_t deadline_ms, struct span *line, struct err *err);
+const struct fetch_answer *fetch_stream_head(const struct fetch_stream *stream); /* for fetch_header */
 void fetch_close(struct fetch_stream *stream); /* at any time; NULL is fine */
 OWNABLE_STRUCT(fetch_stream, fetch_close)
 

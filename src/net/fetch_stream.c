@@ -103,6 +103,11 @@ enum code fetch_line(struct fetch_stream *s, int64_t deadline_ms, struct span *l
 	}
 }
 
+const struct fetch_answer *fetch_stream_head(const struct fetch_stream *s)
+{
+	return &s->answer;
+}
+
 void fetch_close(struct fetch_stream *s)
 {
 	if (s == NULL)
