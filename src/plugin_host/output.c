@@ -3,7 +3,7 @@
 #include "plugin_host/inside.h"
 
 #include "base/gojson.h"
-#include "base/json_writer.h"
+#include "base/json_tree.h"
 #include "base/log.h"
 
 #include <string.h>
@@ -40,33 +40,13 @@ static enum log_level level_of_text(struct external *plugin, const char *line)
 
 enum { NESTED_MAX = 16 };
 
-/* As it came, without white space. */
-static void put_value(struct buf *out, const char *key, const struct json *value, int depth)
-{
-	bool object = value->kind == JSON_OBJECT;
-
-	if (value->kind == JSON_STRING) {
-		json_write(out, J_STR(key, value->text));
-	} else if (value->kind == JSON_NUMBER) {
-		json_write(out, J_RAW(key, value->text));
-	} else if (value->kind != JSON_ARRAY && !object) {
-		json_write(out, J_RAW(key, value->kind == JSON_NULL ? "null" : value->truth ? "true" : "false"));
-	} else {
-		json_write(out, J_IF(object, J_BEGIN_OBJECT(key)), J_IF(!object, J_BEGIN_ARRAY(key)));
-		for (const struct json *item = depth < NESTED_MAX ? value->first : NULL; item != NULL;
-		     item = item->next)
-			put_value(out, object ? item->name : NULL, item, depth + 1);
-		json_write(out, J_IF(object, J_END_OBJECT), J_IF(!object, J_END_ARRAY));
-	}
-}
-
 static const char *text_of(const struct json *value, struct arena *arena)
 {
 	OWN_BUF out = { 0 };
 
 	if (value->kind == JSON_STRING)
 		return value->text;
-	put_value(&out, NULL, value, 0);
+	json_write_tree(&out, NULL, value, NESTED_MAX);
 	return arena_strdup(arena, buf_text(&out));
 }
 
