@@ -197,13 +197,12 @@ static void handshake(struct channel *channel, const struct endpoint *endpoint, 
 {
 	static const struct transport_events events = { on_ready, on_closed };
 	const struct channel_options *options = &channel->options;
-	struct conn_options conn = { .fd = fd, .ctx = channel };
+	struct conn_options conn = { .fd = fd, .tcp = options->unix_path == NULL, .ctx = channel };
 	char host[DIALING_HOST_MAX], port[DIALING_PORT_MAX];
 	enum code rc = CODE_OK;
 
 	if (channel->tls != NULL) {
 		dialing_split(endpoint->target, host, port);
-		conn.tcp = true;
 		conn.tls = channel->tls;
 		conn.server_name = host;
 		conn.peer = (void *)options->server;
@@ -418,7 +417,7 @@ enum code channel_new(const struct channel_options *options, struct channel **ou
 	list_init(&channel->transports);
 	list_init(&channel->queue);
 	condition_init(&channel->changed);
-	if (options->unix_path == NULL)
+	if (options->unix_path == NULL && !options->plaintext)
 		TRY(tls_context_new(&tls, &channel->tls, err));
 	*out = TAKE(channel);
 	return CODE_OK;

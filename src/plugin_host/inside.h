@@ -64,6 +64,7 @@ struct external {
 	bool has_line, output_ended;
 	bool panics; /* what it prints from here on is how it died */
 	char *socket; /* the path that it has told; NULL: none */
+	char *tcp_address; /* instead of `socket` */
 	struct channel *channel;
 	bool connected; /* no connection of the channel has failed; a failure means that the plugin is gone */
 	bool has_config;

@@ -53,39 +53,20 @@ static void heard_end(void *ctx)
 	life_wake(plugin);
 }
 
-/* A token of ours is nobody else's business; the others would make it speak TLS, or another protocol. */
-static bool is_withheld(const char *pair)
-{
-	static const char *const names[] = { "TREFOIL_JOIN_TOKEN=", "PLUGIN_CLIENT_CERT=", "PLUGIN_MULTIPLEX_GRPC=" };
-
-	for (size_t i = 0; i < sizeof names / sizeof names[0]; i++)
-		if (strncmp(pair, names[i], strlen(names[i])) == 0)
-			return true;
-	return false;
-}
-
 static char *const *make_environment(const struct external *plugin, struct arena *arena)
 {
 	const char *const own[] = {
-		arena_printf(arena, "%s=%s", plugin->type, plugin->type), /* by which it knows that a host has started it */
+		arena_printf(arena, "%s=%s", plugin->type,
+			     plugin->type), /* by which it knows that a host has started it */
 		"PLUGIN_PROTOCOL_VERSIONS=1",
 		"PLUGIN_MIN_PORT=10000",
 		"PLUGIN_MAX_PORT=25000",
 		arena_printf(arena, "PLUGIN_UNIX_SOCKET_DIR=%s", plugin->host->folder),
+		"PLUGIN_CLIENT_CERT", /* these two would make the plugin use TLS or another protocol */
+		"PLUGIN_MULTIPLEX_GRPC",
 	};
-	size_t n = 0, room = sizeof own / sizeof own[0] + 1;
-	const char **env;
 
-	for (char **at = environ; *at != NULL; at++)
-		room++;
-	env = arena_alloc(arena, room * sizeof *env);
-	for (char **at = environ; *at != NULL; at++)
-		if (!is_withheld(*at))
-			env[n++] = *at;
-	for (size_t i = 0; i < sizeof own / sizeof own[0]; i++)
-		env[n++] = own[i];
-	env[n] = NULL;
-	return (char *const *)env;
+	return process_environment(own, sizeof own / sizeof own[0], arena);
 }
 
 static enum code start_process(struct external *plugin, struct err *err)

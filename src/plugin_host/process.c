@@ -1,6 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Between fork and exec the child makes system calls only: other threads may have held any lock. Why it could not start comes back by a
- * pipe, which exec closes. */
+ * pipe, which exec closes.
+ *
+ * The child leads a new session and process group, so that its descendants can be killed with it. PR_SET_PDEATHSIG
+ * reaches only the child itself. For the group there is the lifeline: a pipe of which only the parent holds both ends.
+ * Each end asks the kernel to send SIGKILL to the group when the other end closes (O_ASYNC, F_SETOWN and F_SETSIG), as
+ * it does when the parent dies. The kernel remembers the group, not its number, so a reused number is harmless. */
 #include "plugin_host/process.h"
 
 #include "base/arena.h"
@@ -25,6 +30,7 @@
 #include <unistd.h>
 
 enum { POLL_MS = 5, POLL_MOST_MS = 100, AFTER_KILL_MS = 10 * 1000 };
+enum { PIPE_OUT, PIPE_ERR, PIPE_FAILURE, PIPE_LIFELINE, PIPES };
 
 /* One of its pipes. It outlives the process by the turn that libuv needs to close a handle. */
 struct output {
@@ -38,6 +44,8 @@ struct output {
 struct process {
 	struct process_options options;
 	pid_t pid;
+	bool reaped; /* `pid` may belong to another process */
+	int lifeline[2];
 	struct output *out, *err;
 };
 
@@ -161,7 +169,24 @@ static void close_others(void)
 		fcntl((int)fd, F_SETFD, FD_CLOEXEC);
 }
 
-static void child(const struct process_options *options, pid_t parent, int out, int err, int failure)
+/* If the kernel lacks this feature, only PR_SET_PDEATHSIG and process_kill apply. */
+static void arm_lifeline(int fd)
+{
+	if (fcntl(fd, F_SETOWN, -getpid()) == 0 && fcntl(fd, F_SETSIG, SIGKILL) == 0)
+		fcntl(fd, F_SETFL, O_ASYNC);
+}
+
+static bool redirect(const struct process_options *options, int pipes[PIPES][2])
+{
+	if (dup2(pipes[PIPE_OUT][1], STDOUT_FILENO) < 0 || dup2(pipes[PIPE_ERR][1], STDERR_FILENO) < 0)
+		return false;
+	if (!options->no_input)
+		return true;
+	close(STDIN_FILENO);
+	return open("/dev/null", O_RDONLY) == STDIN_FILENO;
+}
+
+static void child(const struct process_options *options, pid_t parent, int pipes[PIPES][2])
 {
 	sigset_t none;
 	int number;
@@ -172,21 +197,23 @@ static void child(const struct process_options *options, pid_t parent, int out, 
 	prctl(PR_SET_PDEATHSIG, SIGKILL);
 	if (getppid() != parent) /* it has ended just before */
 		_exit(1);
-	if (dup2(out, STDOUT_FILENO) >= 0 && dup2(err, STDERR_FILENO) >= 0) {
+	if (setsid() >= 0 && redirect(options, pipes)) {
+		arm_lifeline(pipes[PIPE_LIFELINE][0]);
+		arm_lifeline(pipes[PIPE_LIFELINE][1]);
 		close_others();
 		execve(options->path, options->argv, options->env);
 	}
 	number = errno;
-	(void)!write(failure, &number, sizeof number);
+	(void)!write(pipes[PIPE_FAILURE][1], &number, sizeof number);
 	_exit(1);
 }
 
 /* Pairs of ends, all of them above the first three: dup2 in the child must not meet them. */
-static int open_pipes(int pipes[3][2])
+static int open_pipes(int pipes[PIPES][2])
 {
-	for (int i = 0; i < 3; i++)
+	for (int i = 0; i < PIPES; i++)
 		pipes[i][0] = pipes[i][1] = -1;
-	for (int i = 0; i < 3; i++) {
+	for (int i = 0; i < PIPES; i++) {
 		if (pipe2(pipes[i], O_CLOEXEC) != 0)
 			return errno;
 		for (int k = 0; k < 2; k++) {
@@ -203,18 +230,47 @@ static int open_pipes(int pipes[3][2])
 	return 0;
 }
 
-static void close_pipes(int pipes[3][2])
+static void close_pipes(int pipes[PIPES][2])
 {
-	for (int i = 0; i < 3; i++)
+	for (int i = 0; i < PIPES; i++)
 		for (int k = 0; k < 2; k++)
 			if (pipes[i][k] >= 0)
 				close(pipes[i][k]);
 }
 
+static bool is_replaced(const char *pair, const char *const *settings, size_t n)
+{
+	size_t len = strcspn(pair, "=");
+
+	for (size_t i = 0; i < n; i++)
+		if (strncmp(settings[i], pair, len) == 0 && (settings[i][len] == '=' || settings[i][len] == '\0'))
+			return true;
+	return false;
+}
+
+char *const *process_environment(const char *const *settings, size_t n, struct arena *arena)
+{
+	static const char *const secrets[] = { "TREFOIL_JOIN_TOKEN" };
+	size_t count = 0, room = n + 1;
+	const char **env;
+
+	for (char **at = environ; *at != NULL; at++)
+		room++;
+	env = arena_alloc(arena, room * sizeof *env);
+	for (char **at = environ; *at != NULL; at++)
+		if (!is_replaced(*at, secrets, 1) && !is_replaced(*at, settings, n))
+			env[count++] = *at;
+	for (size_t i = 0; i < n; i++)
+		if (strchr(settings[i], '=') != NULL && !is_replaced(settings[i], settings + i + 1, n - i - 1))
+			env[count++] = settings[i];
+	env[count] = NULL;
+	return (char *const *)env;
+}
+
 enum code process_start(const struct process_options *options, struct process **out, struct err *err)
 {
 	BLOCKING_ALLOWED; /* the child dies with the thread that forks it, so no worker thread can do this */
-	int pipes[3][2], number = open_pipes(pipes);
+	int pipes[PIPES][2], number = open_pipes(pipes);
 	struct process *process;
 	pid_t parent = getpid(), pid = -1;
 
@@ -223,11 +279,11 @@ enum code process_start(const struct process_options *options, struct process **
 		number = pid < 0 ? errno : 0;
 	}
 	if (pid == 0)
-		child(options, parent, pipes[0][1], pipes[1][1], pipes[2][1]);
+		child(options, parent, pipes);
 	if (pid > 0) {
-		close(pipes[2][1]);
-		pipes[2][1] = -1;
-		if (read(pipes[2][0], &number, sizeof number) > 0) /* until exec: no time to speak of */
+		close(pipes[PIPE_FAILURE][1]);
+		pipes[PIPE_FAILURE][1] = -1;
+		if (read(pipes[PIPE_FAILURE][0], &number, sizeof number) > 0) /* until exec: no time to speak of */
 			waitpid(pid, NULL, 0);
 		else
 			number = 0;
@@ -239,9 +295,10 @@ enum code process_start(const struct process_options *options, struct process **
 	process = xcalloc(1, sizeof *process);
 	process->options = *options;
 	process->pid = pid;
-	process->out = output_open(process, pipes[0][0], false);
-	process->err = output_open(process, pipes[1][0], true);
-	pipes[0][0] = pipes[1][0] = -1;
+	process->out = output_open(process, pipes[PIPE_OUT][0], false);
+	process->err = output_open(process, pipes[PIPE_ERR][0], true);
+	memcpy(process->lifeline, pipes[PIPE_LIFELINE], sizeof process->lifeline);
+	pipes[PIPE_OUT][0] = pipes[PIPE_ERR][0] = pipes[PIPE_LIFELINE][0] = pipes[PIPE_LIFELINE][1] = -1;
 	close_pipes(pipes);
 	*out = process;
 	return CODE_OK;
@@ -273,13 +330,15 @@ int64_t process_cpu_ms(const struct process *process)
 
 void process_kill(struct process *process)
 {
-	kill(process->pid, SIGKILL);
+	if (!process->reaped)
+		kill(-process->pid, SIGKILL); /* the leader of a session cannot leave its group */
 }
 
 static bool has_ended(struct process *process, int64_t deadline_ms, int *status)
 {
 	for (int64_t pause_ms = POLL_MS;; pause_ms = pause_ms < POLL_MOST_MS ? 2 * pause_ms : pause_ms) {
-		if (waitpid(process->pid, status, WNOHANG) != 0)
+		process->reaped = waitpid(process->pid, status, WNOHANG) != 0;
+		if (process->reaped)
 			return true;
 		if (clock_mono_ms() >= deadline_ms)
 			return false;
@@ -303,6 +362,8 @@ void process_end(struct process *process, int64_t deadline_ms, char how[32])
 		snprintf(how, 32, "signal %d", WTERMSIG(status));
 	else
 		snprintf(how, 32, "exit status %d", WEXITSTATUS(status));
+	close(process->lifeline[0]); /* kills the rest of the group */
+	close(process->lifeline[1]);
 	output_drain(process->out);
 	output_drain(process->err);
 	free(process);

@@ -2,6 +2,7 @@
 #ifndef PLUGIN_HOST_PROCESS_H
 #define PLUGIN_HOST_PROCESS_H
 
+#include "base/arena.h"
 #include "base/err.h"
 #include "base/loop.h"
 
@@ -10,8 +11,10 @@
 #include <stdint.h>
 #include <sys/types.h>
 
-/* A program that runs beside us: it ends with us, inherits no descriptor but the first three, and what it prints comes line by line. On
- * a loop's thread, which has to live as long as the process: the kernel ends what a thread has started with that thread. */
+/* A child process. It inherits no descriptor but the first three, and its output arrives line by line. It has its own
+ * process group, which is killed when the process ends or we do. Only a descendant that leaves the group survives.
+ *
+ * Use it on a loop's thread that lives as long as the process: the kernel kills the process when that thread exits. */
 struct process;
 
 struct process_options {
@@ -21,8 +24,13 @@ struct process_options {
 	void (*line)(void *ctx, bool error, const char *text, size_t len); /* without its end; at most PROCESS_LINE bytes, longer ones in pieces */
 	void (*ended)(void *ctx); /* nothing more comes on its standard output */
 	void *ctx;
+	bool no_input; /* its standard input is /dev/null instead of ours */
 };
 enum { PROCESS_LINE = 64 << 10 };
+
+/* Returns our environment without the join token, changed by `settings`: "NAME=value" sets a variable, and "NAME"
+ * removes it. The last setting of a name applies. The strings are not copied. */
+char *const *process_environment(const char *const *settings, size_t n, struct arena *arena);
 
 /* The text is Go's: "fork/exec /x: no such file or directory". */
 enum code process_start(const struct process_options *options, struct process **out, struct err *err);

@@ -8,13 +8,16 @@
 #include "base/file_later.h"
 #include "base/log.h"
 #include "base/offload.h"
+#include "base/resolve.h"
 #include "base/string_list.h"
+#include "net/dialing.h"
 #include "plugin.pb-c.h"
 #include "plugin_host/process.h"
 #include "plugin_host/services.h"
 #include "proto/pb.h"
 #include "types.pb-c.h"
 
+#include <arpa/inet.h>
 #include <openssl/sha.h>
 #include <stdlib.h>
 #include <string.h>
@@ -34,7 +37,33 @@ enum {
 
 /* --- the line --- */
 
-/* 1|1|unix|/tmp/plugin101594316|grpc| */
+static bool is_loopback(const char *host)
+{
+	struct in6_addr v6;
+	struct in_addr v4;
+
+	if (inet_pton(AF_INET, host, &v4) == 1)
+		return ntohl(v4.s_addr) >> IN_CLASSA_NSHIFT == IN_LOOPBACKNET;
+	return inet_pton(AF_INET6, host, &v6) == 1 ? IN6_IS_ADDR_LOOPBACK(&v6) : resolve_is_localhost(host);
+}
+
+/* The connection has no TLS, so it must not leave this machine. */
+static enum code set_tcp_address(struct external *plugin, const char *address, struct err *err)
+{
+	char host[DIALING_HOST_MAX], port[DIALING_PORT_MAX];
+
+	if (!dialing_split(address, host, port) || !is_loopback(host))
+		return err_set(err, CODE_UNAVAILABLE,
+			       "the plugin's TCP address \"%s\" is not a loopback address with a port; make the plugin "
+			       "listen on 127.0.0.1 or on a UNIX socket",
+			       address);
+	log_warn("Plugin listens on a TCP port, so every local user can call it", ABOUT(plugin), KV("address", address),
+		 KV("remedy", "make the plugin listen on a UNIX socket in $PLUGIN_UNIX_SOCKET_DIR"));
+	plugin->tcp_address = xstrdup(address);
+	return CODE_OK;
+}
+
+/* 1|1|unix|/tmp/plugin101594316|grpc| or 1|1|tcp|127.0.0.1:10000|grpc */
 static enum code parse_line(struct external *plugin, struct err *err)
 {
 	char line[512], *rest = line, *fields[FIELDS] = { NULL };
@@ -49,10 +78,12 @@ static enum code parse_line(struct external *plugin, struct err *err)
 		return err_set(err, CODE_UNAVAILABLE, "Incompatible core API version with plugin. Plugin version: %s, Core version: 1", fields[0]);
 	if (strcmp(fields[1], "1") != 0)
 		return err_set(err, CODE_UNAVAILABLE, "incompatible API version with plugin. Plugin version: %s, Client versions: [1]", fields[1]);
-	if (strcmp(fields[2], "unix") != 0)
+	if (strcmp(fields[2], "unix") != 0 && strcmp(fields[2], "tcp") != 0)
 		return err_set(err, CODE_UNAVAILABLE, "Unknown address type: %s", fields[2]);
 	if (n < FIELDS || strcmp(fields[4], "grpc") != 0)
 		return err_set(err, CODE_UNAVAILABLE, "Unsupported plugin protocol \"%s\". Supported: [grpc]", n < FIELDS ? "netrpc" : fields[4]);
+	if (strcmp(fields[2], "tcp") == 0)
+		return set_tcp_address(plugin, fields[3], err);
 	if (strlen(fields[3]) >= sizeof((struct sockaddr_un *)NULL)->sun_path)
 		return err_set(err, CODE_UNAVAILABLE, "the plugin's socket path is too long: %s", fields[3]);
 	plugin->socket = xstrdup(fields[3]);
@@ -87,6 +118,9 @@ static enum code open_channel(struct external *plugin, struct err *err)
 {
 	const struct channel_options options = { .pool = plugin->host->pool,
 						 .unix_path = plugin->socket,
+						 .addresses = (const char *const *)&plugin->tcp_address,
+						 .n_addresses = plugin->tcp_address != NULL,
+						 .plaintext = true,
 						 .authority = "unused", /* as SPIRE */
 						 .connect_timeout_ms = INIT_MS,
 						 .max_streams = (uint32_t)fault_number("plugin.calls", 0),
@@ -339,4 +373,5 @@ void session_end(struct external *plugin, bool kindly)
 	if (plugin->socket != NULL)
 		file_remove_later(plugin->socket); /* one that was killed leaves it behind */
 	free(TAKE(plugin->socket));
+	free(TAKE(plugin->tcp_address));
 }

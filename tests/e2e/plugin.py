@@ -4,7 +4,7 @@
 
 FOLDER gets `pid`, and `calls`: each call as a line of JSON. What it finds there goes wrong: `fault` is "KIND METHOD", `start` is "KIND".
 KIND is die, fail, deny, unavailable, hang, noise or slowN (N seconds). The METHOD Check is the health check.
-LINE is printed in place of the handshake.
+LINE is printed in place of the handshake. With $LISTEN_ON_TCP, the plugin listens on a TCP port of that host.
 
 NodeAttestor: the payload is the agent's name; the challenge is its name turned round, and the answer has to be the name again. It asks
 AgentStore about the agent, and IdentityProvider who the server is. AgentNodeAttestor is the other side of it, for an agent named "one".
@@ -350,10 +350,12 @@ def main():
         print(sys.argv[3], flush=True)
         time.sleep(10000)
     path = os.path.join(os.environ.get("PLUGIN_UNIX_SOCKET_DIR", FOLDER), "own%d" % os.getpid())
-    with socket.socket(socket.AF_UNIX) as listener:
-        listener.bind(path)
+    host = os.environ.get("LISTEN_ON_TCP")
+    with socket.socket(socket.AF_INET if host else socket.AF_UNIX) as listener:
+        listener.bind((host, 0) if host else path)
         listener.listen()
-        print("1|1|unix|%s|grpc|" % path, flush=True)
+        address = "tcp|%s:%d" % (host, listener.getsockname()[1]) if host else "unix|" + path
+        print("1|1|%s|grpc|" % address, flush=True)
         while True:
             threading.Thread(target=serve, args=[listener.accept()[0]], daemon=True).start()
 

@@ -6,6 +6,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <signal.h>
+#include <sys/prctl.h>
 #include <sys/wait.h>
 
 #include "lib/fixture.h"
@@ -133,6 +134,54 @@ PROCESS_TEST(the_process_inherits_no_blocked_signals_and_no_ignored_sigpipe)
 	pthread_sigmask(SIG_BLOCK, &blocked, NULL);
 	CHECK_STR(run_script("kill -PIPE $$"), FORMAT("signal %d", SIGPIPE));
 	pthread_sigmask(SIG_UNBLOCK, &blocked, NULL);
+}
+
+/* The script must print the ID of a process that it has started. */
+static pid_t start_with_descendant(const char *script)
+{
+	CHECK_NUM(prctl(PR_SET_CHILD_SUBREAPER, 1), 0); /* the test inherits the descendant, and so sees its end */
+	CHECK_CODE(start("/bin/sh", script), CODE_OK);
+	AWAIT(n_lines == 1);
+	return (pid_t)strtol(buf_text(&output[0]), NULL, 10);
+}
+
+static void check_killed(pid_t pid)
+{
+	int how = 0;
+
+	AWAIT(waitpid(pid, &how, WNOHANG) == pid);
+	CHECK(WIFSIGNALED(how) && WTERMSIG(how) == SIGKILL);
+}
+
+PROCESS_TEST(descendants_are_killed_with_the_process)
+{
+	pid_t descendant = start_with_descendant("sleep 600 & echo $!; wait");
+
+	CHECK_STR(end(0), "signal 9");
+	check_killed(descendant);
+}
+
+PROCESS_TEST(descendants_do_not_outlive_a_process_that_exits)
+{
+	pid_t descendant = start_with_descendant("sleep 600 & echo $!");
+
+	CHECK_STR(end(60 * 1000), "exit status 0");
+	check_killed(descendant);
+}
+
+PROCESS_TEST(settings_replace_and_remove_variables)
+{
+	const char *const settings[] = { "T_A=first", "T_B", "T_A=last", "T_NEW=" };
+	OWN_BUF seen = { 0 };
+
+	setenv("T_A", "ours", 1);
+	setenv("T_AB", "kept", 1);
+	setenv("T_B", "removed", 1);
+	setenv("TREFOIL_JOIN_TOKEN", "secret", 1);
+	for (char *const *at = process_environment(settings, LENGTH(settings), arena); *at != NULL; at++)
+		if (strncmp(*at, "T_", 2) == 0 || strstr(*at, "JOIN_TOKEN") != NULL)
+			buf_printf(&seen, "%s ", *at);
+	CHECK_STR(buf_text(&seen), "T_AB=kept T_A=last T_NEW= ");
 }
 
 PROCESS_TEST(a_stopped_process_is_recognized)
