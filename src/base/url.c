@@ -5,6 +5,7 @@
 
 #include "base/buf.h"
 #include "base/gotext.h"
+#include "base/host_name.h"
 
 #include <ctype.h>
 #include <stdio.h>
@@ -153,6 +154,7 @@ static enum code parse_authority(char **rest, struct arena *arena, struct url *o
 			if (!isalnum((unsigned char)*c) && !is_in("-._:~!$&'()*+,;=%@", *c))
 				return err_set(err, CODE_INVALID_ARGUMENT, "net/url: invalid userinfo");
 		TRY(check(authority, PART_PATH, err));
+		out->user = decode(authority, arena);
 	}
 	return parse_host(at == NULL ? authority : at + 1, arena, &out->host, err);
 }
@@ -215,7 +217,9 @@ static enum code parse_parts(char *rest, struct arena *arena, struct url *out, s
 
 enum code url_parse(const char *text, struct arena *arena, struct url *out, struct err *err)
 {
-	struct url url = { .scheme = "", .opaque = "", .host = "", .path = "", .query = "", .fragment = "" };
+	struct url url = {
+		.scheme = "", .opaque = "", .host = "", .path = "", .query = "", .fragment = "", .user = ""
+	};
 	enum code rc = CODE_OK;
 
 	for (const char *at = text; *at != '\0' && rc == CODE_OK; at++)
@@ -253,11 +257,73 @@ const char *url_text(const struct url *url, struct arena *arena)
 
 const char *url_address(const struct url *url, struct arena *arena)
 {
-	const char *colon = strrchr(url->host, ':');
+	const char *port = host_port(url->host);
 
-	if (colon != NULL && strchr(colon, ']') == NULL)
+	if (port != NULL && port[0] != '\0')
 		return url->host;
-	return arena_printf(arena, "%s:%d", url->host, strcmp(url->scheme, "http") == 0 ? 80 : 443);
+	return arena_printf(arena, "%s%s%d", url->host, port == NULL ? ":" : "",
+			    strcmp(url->scheme, "http") == 0 ? 80 : 443);
+}
+
+const char *url_join(const char *base, const char *path, struct arena *arena)
+{
+	size_t len = strlen(base);
+
+	while (len > 0 && base[len - 1] == '/')
+		len--;
+	return arena_printf(arena, "%.*s%s", (int)len, base, path);
+}
+
+/* `path` begins with a slash. */
+static const char *remove_dot_segments(const char *path, struct arena *arena)
+{
+	char *out = arena_alloc(arena, strlen(path) + 2);
+	size_t len = 0;
+
+	for (size_t n; *path != '\0'; path += n) {
+		bool is_dots;
+
+		n = 1 + strcspn(path + 1, "/");
+		is_dots = (n == 2 || n == 3) && strncmp(path, "/..", n) == 0;
+		if (!is_dots) {
+			memcpy(out + len, path, n);
+			len += n;
+		}
+		while (is_dots && n == 3 && len > 0 && out[--len] != '/')
+			;
+		if (is_dots && path[n] == '\0')
+			out[len++] = '/';
+	}
+	out[len] = '\0';
+	return out;
+}
+
+enum code url_resolve(const struct url *base, const char *location, struct arena *arena, struct url *out,
+		      struct err *err)
+{
+	const char *slash = strrchr(base->path, '/');
+	struct url next;
+
+	TRY(url_parse(location, arena, &next, err));
+	if (next.scheme[0] == '\0' && !next.has_authority) {
+		struct url relative = next;
+
+		next = *base;
+		if (relative.path[0] == '/')
+			next.path = relative.path;
+		else if (relative.path[0] != '\0')
+			next.path = arena_printf(arena, "%.*s/%s", slash == NULL ? 0 : (int)(slash - base->path),
+						 base->path, relative.path);
+		if (relative.path[0] != '\0' || relative.has_query) {
+			next.query = relative.query;
+			next.has_query = relative.has_query;
+		}
+	}
+	if (next.scheme[0] == '\0')
+		next.scheme = base->scheme;
+	next.path = remove_dot_segments(next.path, arena);
+	*out = next;
+	return CODE_OK;
 }
 
 void url_escape(struct buf *out, const char *text, const char *keep)

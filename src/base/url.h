@@ -16,6 +16,7 @@ struct url {
 	const char *path;     /* as written, %XX and all; "" = none */
 	const char *query;    /* as written, without "?" */
 	const char *fragment; /* as written, without "#" */
+	const char *user;     /* "name:password", decoded; "" = none */
 	bool has_user;        /* there is an "@" in the authority */
 	bool has_authority;   /* there is a "//" */
 	bool has_query;       /* there is a "?" */
@@ -29,6 +30,13 @@ const char *url_text(const struct url *url, struct arena *arena);
 
 /* Returns HOST:PORT. The default port is 80 for http, and 443 otherwise. */
 const char *url_address(const struct url *url, struct arena *arena);
+
+/* Appends `path`, which is empty or begins with a slash, to a base URL or path. The base may end with slashes. */
+const char *url_join(const char *base, const char *path, struct arena *arena);
+
+/* Resolves the reference `location` against `base` (RFC 3986, section 5.2). */
+enum code url_resolve(const struct url *base, const char *location, struct arena *arena, struct url *out,
+		      struct err *err);
 
 /* Appends %XX for all but what RFC 3986 section 2.3 calls unreserved, and the bytes of `keep`. */
 void url_escape(struct buf *out, const char *text, const char *keep);

@@ -11,6 +11,7 @@
 #include "base/json_writer.h"
 #include "base/log.h"
 #include "base/task.h"
+#include "base/url.h"
 #include "bundle/jwks.h"
 #include "federation/webacme.h"
 #include "grpc/h2.h"
@@ -30,6 +31,9 @@ enum {
 	H2_AGE_MS = 120 * 1000,
 	H2_UNREAD = 64 << 10,
 	SWEEP_MS = 10 * 1000,
+	EXPIRED_KEY_S = 300, /* verifiers accept a token for a short time after it has expired */
+	MANY_KEYS = 80,      /* AWS IAM and Microsoft Entra take at most 100 */
+	MANY_KEYS_WARNING_MS = 3600 * 1000,
 	H2_CALM = 0xb, /* ENHANCE_YOUR_CALM */
 };
 
@@ -53,8 +57,10 @@ struct endpoint {
 	char address[256];
 	struct document {
 		uint64_t version; /* of `body`; 0: there is none */
+		int64_t until_s;  /* when a key has to leave it */
 		struct buf body;
 	} bundle, keys;       /* the latter of OpenID Connect */
+	int64_t warned_ms;
 	struct buf discovery; /* empty: it is not asked for */
 };
 
@@ -64,11 +70,34 @@ struct page {
 	int status;
 	const char *type;
 	struct span body;
+	bool no_cache;
 };
 
 static struct page plain(int status, const char *text)
 {
 	return (struct page){ status, "text/plain; charset=utf-8", { (const uint8_t *)text, strlen(text) } };
+}
+
+/* A key stays in the bundle for a day after it has expired. Returns when the next one has to go. */
+static int64_t remove_expired_keys(struct endpoint *e, Pb__Bundle *bundle)
+{
+	int64_t now_s = replica_now_ms(e->server->replica) / 1000, next_s = INT64_MAX;
+	size_t n = 0;
+
+	for (size_t i = 0; i < bundle->n_jwt_authorities; i++) {
+		int64_t expires_at = bundle->jwt_authorities[i]->expires_at;
+
+		if (expires_at != 0 && expires_at <= now_s - EXPIRED_KEY_S)
+			continue;
+		if (expires_at != 0 && expires_at < next_s - EXPIRED_KEY_S)
+			next_s = expires_at + EXPIRED_KEY_S;
+		bundle->jwt_authorities[n++] = bundle->jwt_authorities[i];
+	}
+	bundle->n_jwt_authorities = n;
+	if (n >= MANY_KEYS && log_is_due(&e->warned_ms, MANY_KEYS_WARNING_MS))
+		log_warn("The OIDC key set has many keys, and AWS and Azure accept at most 100; raise ca_ttl",
+			 KV_NUM("keys", (int64_t)n), KV("subsystem_name", "endpoints"));
+	return next_s;
 }
 
 static enum code make_body(struct endpoint *e, struct view *view, uint64_t version, struct document *document, struct err *err)
@@ -80,6 +109,7 @@ static enum code make_body(struct endpoint *e, struct view *view, uint64_t versi
 
 	TRY(view_bundle(view, e->server->td, arena, &bundle, err));
 	bundle->refresh_hint = e->server->config->bundle_endpoint.refresh_hint_s;
+	document->until_s = document == &e->keys ? remove_expired_keys(e, bundle) : INT64_MAX;
 	rc = jwks_write(bundle, document == &e->keys ? JWKS_OIDC : JWKS_SPIRE, &body, err);
 	if (rc != CODE_OK) {
 		buf_done(&body);
@@ -98,7 +128,8 @@ static enum code refresh_body(struct endpoint *e, struct document *document, str
 
 	TRY(view_open(e->reader, &view, err));
 	TRY(view_bundle_version(view, e->server->td, &version, err));
-	if (version != 0 && version == document->version)
+	if (version != 0 && version == document->version &&
+	    replica_now_ms(e->server->replica) / 1000 < document->until_s)
 		return CODE_OK;
 	return make_body(e, view, version, document, err);
 }
@@ -108,11 +139,10 @@ static void write_discovery(const struct config *config, struct buf *out)
 {
 	static const char *const algorithms[3] = { "RS256", "ES256", "ES384" };
 	const char *issuer = config->jwt_issuer;
-	int len = (int)strlen(issuer) - (issuer[strlen(issuer) - 1] == '/');
-	OWN_BUF keys = { 0 }, compact = { 0 };
+	OWN_STRUCT(arena) arena = arena_new();
+	OWN_BUF compact = { 0 };
 
-	buf_printf(&keys, "%.*s/keys", len, issuer);
-	json_write_object(&compact, J_STR("issuer", issuer), J_STR("jwks_uri", buf_text(&keys)),
+	json_write_object(&compact, J_STR("issuer", issuer), J_STR("jwks_uri", url_join(issuer, "/keys", arena)),
 			  J_STR("authorization_endpoint", ""),
 			  J_ARRAY("response_types_supported", J_STR(NULL, "id_token")),
 			  J_ARRAY("subject_types_supported", J_STR(NULL, "public")),
@@ -137,12 +167,14 @@ static struct page serve_page(struct endpoint *e, const char *method, const char
 	if (strcmp(method, "GET") != 0)
 		return plain(405, "405 method not allowed\n");
 	if (is_below_issuer(e, path, "/.well-known/openid-configuration"))
-		return (struct page){ 200, "application/json", { e->discovery.data, e->discovery.len } };
+		return (struct page){ 200, "application/json", { e->discovery.data, e->discovery.len }, true };
 	if (document == &e->bundle && strcmp(path, "/") != 0 && strcmp(path, "/bundle") != 0)
 		return plain(404, "404 page not found\n");
 	rc = refresh_body(e, document, &err);
 	if (rc == CODE_OK)
-		return (struct page){ 200, "application/json", { document->body.data, document->body.len } };
+		return (struct page){
+			200, "application/json", { document->body.data, document->body.len }, document == &e->keys
+		};
 	log_error(rc == CODE_DATA_LOSS ? "Unable to marshal local bundle" : "Unable to retrieve local bundle",
 		  KV("error", err.text), KV("subsystem_name", "endpoints"));
 	return plain(500, rc == CODE_DATA_LOSS ? "500 unable to marshal local bundle\n"
@@ -155,6 +187,7 @@ static void serve_http1(void *ctx, const struct http_request *request, struct ht
 
 	answer->status = page.status;
 	answer->content_type = page.type;
+	answer->no_cache = page.no_cache;
 	buf_append(&answer->body, page.body.data, page.body.len);
 }
 
@@ -170,10 +203,11 @@ struct session {
 static void respond(struct h2_stream *stream, const struct page *page, bool without_body)
 {
 	char status[16], length[24], date[64];
-	struct header list[4] = { { &list[1], ":status", status },
+	struct header list[5] = { { &list[1], ":status", status },
 				  { &list[2], "content-type", page->type },
 				  { &list[3], "content-length", length },
-				  { NULL, "date", date } };
+				  { page->no_cache ? &list[4] : NULL, "date", date },
+				  { NULL, "cache-control", "no-cache" } };
 	struct buf rest = { 0 };
 	time_t now = time(NULL);
 	struct tm tm;

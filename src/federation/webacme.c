@@ -8,6 +8,7 @@
 #include "base/clock.h"
 #include "base/file.h"
 #include "base/gotime.h"
+#include "base/host_name.h"
 #include "base/log.h"
 #include "base/offload.h"
 #include "base/task.h"
@@ -41,7 +42,7 @@ enum {
 
 struct webacme {
 	struct server *server;
-	const char *domain; /* of the configuration */
+	char domain[HOST_NAME_MAX_BYTES];
 	EVP_PKEY *account, *key;
 	struct fetcher *fetcher;
 	struct identity *identity, *challenge;
@@ -56,10 +57,13 @@ struct webacme {
 struct webacme *webacme_new(struct server *server)
 {
 	struct webacme *w = xcalloc(1, sizeof *w);
+	const char *domain = server->config->bundle_endpoint.acme_domain_name;
 	OWN_STRUCT(arena) arena = arena_new();
+	char canonical[HOST_NAME_MAX_BYTES];
 
 	w->server = server;
-	w->domain = server->config->bundle_endpoint.acme_domain_name;
+	/* The name keeps its case, because the stored certificate and its key are named after it. */
+	snprintf(w->domain, strlen(host_canonical(domain, canonical)) + 1, "%s", domain);
 	w->folder = xstrdup(arena_printf(arena, "%s/bundle-acme", server->config->data_dir));
 	w->path = xstrdup(arena_printf(arena, "%s/%s.pem", w->folder, w->domain));
 	return w;

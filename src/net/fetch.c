@@ -6,12 +6,13 @@
 
 #include "base/arena.h"
 #include "base/clock.h"
+#include "base/host_name.h"
 #include "base/offload.h"
 #include "base/task.h"
 #include "base/url.h"
 #include "ca/leaf.h"
 #include "net/dialing.h"
-#include "net/gzip.h"
+#include "net/http_body.h"
 #include "net/libcurl.h"
 #include "net/proxy.h"
 #include "net/roots.h"
@@ -282,6 +283,14 @@ static enum code check_chain(struct transfer *t, X509 *leaf, STACK_OF(X509) * ch
 	return rc;
 }
 
+/* The name in SNI is that of the peer, which can be a proxy. An IP address is not in SNI, and libcurl compares it. */
+static const char *peer_name(X509_STORE_CTX *store)
+{
+	const SSL *ssl = X509_STORE_CTX_get_ex_data(store, SSL_get_ex_data_X509_STORE_CTX_idx());
+
+	return SSL_get_servername(ssl, TLSEXT_NAMETYPE_host_name);
+}
+
 static int on_verify(X509_STORE_CTX *store, void *arg)
 {
 	struct transfer *t = arg;
@@ -295,6 +304,8 @@ static int on_verify(X509_STORE_CTX *store, void *arg)
 	rc = t->request->verify != NULL
 		     ? t->request->verify(t->request->ctx, leaf, X509_STORE_CTX_get0_untrusted(store), &t->refused)
 		     : check_chain(t, leaf, X509_STORE_CTX_get0_untrusted(store));
+	if (rc == CODE_OK && t->request->verify == NULL)
+		rc = roots_verify_host(leaf, peer_name(store), &t->refused);
 	ERR_clear_error();
 	X509_STORE_CTX_set_error(store, rc == CODE_OK ? X509_V_OK : X509_V_ERR_CERT_REJECTED);
 	return rc == CODE_OK;
@@ -431,6 +442,8 @@ static void set_options(struct transfer *t, const char *url)
 		curl_easy_setopt(easy, CURLOPT_TIMEOUT_MS, (long)(left > 0 ? left : 1));
 	else
 		curl_easy_setopt(easy, CURLOPT_SUPPRESS_CONNECT_HEADERS, 1L); /* a proxy's yes is not the head of the answer */
+	if (t->stream != NULL) /* asks for no compression, and makes libcurl undo one that comes anyway */
+		curl_easy_setopt(easy, CURLOPT_ACCEPT_ENCODING, "identity");
 	curl_easy_setopt(easy, CURLOPT_CONNECTTIMEOUT_MS, (long)CONNECT_MS);
 	curl_easy_setopt(easy, CURLOPT_WRITEFUNCTION, t->stream == NULL ? take_body : fetch_take_lines);
 	curl_easy_setopt(easy, CURLOPT_WRITEDATA, t);
@@ -588,7 +601,7 @@ static enum code make(struct fetcher *f, const struct fetch_request *request, co
 	transfer_end(f, t);
 	TRY(rc);
 	TRY(http_head_parse(buf_span(&out->headers), arena, &head, err));
-	return gzip_decode_body(&head, &out->body, request->max, err);
+	return http_body_decode(&head, &out->body, request->max, err);
 }
 
 enum code fetch_read_url(const char *text, bool plain, struct arena *arena, struct url *out, struct err *err)
@@ -641,7 +654,7 @@ enum code fetch(struct fetcher *f, const struct fetch_request *request, struct f
 			return err_set(err, CODE_PERMISSION_DENIED, "stopped after %d redirects", HTTP_REDIRECTS_MAX);
 		if (fetch_read_url(to, request->plain, arena, &next, err) != CODE_OK)
 			return err_wrap(err, CODE_PERMISSION_DENIED, "refusing to follow a redirect");
-		moves = strcasecmp(next.host, at.host) != 0;
+		moves = !host_same_address(next.host, at.host);
 		if (strcmp(next.scheme, at.scheme) != 0 || (moves && !request->anywhere))
 			return err_set(err, CODE_PERMISSION_DENIED,
 				       "refusing to follow a redirect to \"%s\": it changes the scheme or leaves the "

@@ -78,7 +78,7 @@ enum code fetch(struct fetcher *fetcher, const struct fetch_request *request, st
 		struct err *err);
 
 /* An answer that goes on, line by line as it comes: by one task, from its opening to its end. `request` and what it names must stay as
- * long; its `timeout_ms` is for the head of the answer, its `max` for a line. Redirects are not followed, nothing is unpacked. */
+ * long; its `timeout_ms` is for the head of the answer, its `max` for a line. Redirects are not followed. */
 struct fetch_stream;
 enum code fetch_open(struct fetcher *fetcher, const struct fetch_request *request, struct fetch_stream **out, int *status,
 		     struct err *err);

@@ -79,9 +79,9 @@ static void send_answer(struct connection *c, const struct http_answer *answer, 
 	gmtime_r(&now, &tm);
 	strftime(date, sizeof date, "%a, %d %b %Y %H:%M:%S GMT", &tm);
 	len = snprintf(head, sizeof head,
-		       "HTTP/1.1 %d %s\r\nContent-Type: %s\r\nDate: %s\r\nContent-Length: %zu\r\n%s\r\n",
+		       "HTTP/1.1 %d %s\r\nContent-Type: %s\r\nDate: %s\r\nContent-Length: %zu\r\n%s%s\r\n",
 		       answer->status, reason(answer->status), answer->content_type, date, answer->body.len,
-		       c->last ? "Connection: close\r\n" : "");
+		       answer->no_cache ? "Cache-Control: no-cache\r\n" : "", c->last ? "Connection: close\r\n" : "");
 	assert(len > 0 && (size_t)len < sizeof head);
 	conn_write(c->conn, head, (size_t)len);
 	if (!without_body)

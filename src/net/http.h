@@ -23,6 +23,7 @@ struct http_request {
 struct http_answer {
 	int status;               /* 200 */
 	const char *content_type; /* a constant */
+	bool no_cache;            /* caches must ask again for each request */
 	struct buf body;
 };
 

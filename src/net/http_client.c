@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "net/http_client.h"
 
-#include "net/gzip.h"
 #include "net/proxy.h"
 #include "net/roots.h"
 
@@ -15,6 +14,7 @@ OWNABLE_STRUCT(roots, roots_free)
 
 void http_client_done(struct http_client *client)
 {
+	http_body_free(client->body);
 	task_conn_close(client->conn);
 	arena_free(client->arena);
 }
@@ -106,16 +106,30 @@ enum code http_client_body(struct http_client *client, struct io_reader *out, st
 {
 	char text[QUOTED_MAX] = "";
 	size_t got;
+	enum code rc = http_body_open(&client->head, (struct io_reader){ read_body, client }, client->max,
+				      &client->body, out, err);
 
-	*out = (struct io_reader){ read_body, client };
 	if (client->status == 200)
-		return CODE_OK;
-	read_body(client, text, sizeof text - 1, &got, NULL);
+		return rc;
+	if (rc == CODE_OK)
+		out->read(out->ctx, text, sizeof text - 1, &got, NULL);
 	text[strcspn(text, "\r\n")] = '\0';
 	return err_set(err, CODE_UNAVAILABLE, "unexpected status code %d %s", client->status, text);
 }
 
 /* --- the request --- */
+
+static void put_basic(struct buf *head, const char *field, const char *user)
+{
+	OWN_BUF pair = { 0 };
+
+	if (user == NULL || user[0] == '\0')
+		return;
+	buf_printf(&pair, "%s%s", user, strchr(user, ':') == NULL ? ":" : "");
+	buf_printf(head, "%s: Basic ", field);
+	buf_base64(head, pair.data, pair.len, 0);
+	buf_puts(head, "\r\n");
+}
 
 static enum code round_trip(struct http_client *client, const char *method, const struct http_client_request *request,
 			    struct err *err)
@@ -126,6 +140,7 @@ static enum code round_trip(struct http_client *client, const char *method, cons
 		   request->host);
 	if (request->token != NULL)
 		buf_printf(&head, "Authorization: Bearer %s\r\n", request->token);
+	put_basic(&head, strcmp(method, "CONNECT") == 0 ? "Proxy-Authorization" : "Authorization", request->user);
 	buf_puts(&head, "Connection: close\r\n\r\n");
 	task_conn_send(client->conn, buf_span(&head));
 	return http_client_read_head(client, task_conn_reader(client->conn), err);
@@ -133,8 +148,11 @@ static enum code round_trip(struct http_client *client, const char *method, cons
 
 enum code http_client_get(struct http_client *client, const struct http_client_request *request, struct err *err)
 {
-	const struct http_client_request connect = { .host = request->tunnel, .target = request->tunnel };
+	const struct http_client_request connect = { .host = request->tunnel,
+						     .target = request->tunnel,
+						     .user = request->proxy_user };
 
+	client->max = request->conn.max;
 	TRY(task_conn_open(&request->conn, &client->conn, err));
 	if (request->tunnel != NULL) {
 		TRY(round_trip(client, "CONNECT", &connect, err));
@@ -149,16 +167,6 @@ enum code http_client_get(struct http_client *client, const struct http_client_r
 
 /* --- downloads --- */
 
-/* SNI and certificates have no brackets, port or trailing dot (RFC 6066, section 3). */
-static const char *server_name(const char *host, struct arena *arena)
-{
-	size_t len = strcspn(host, ":");
-
-	if (host[0] == '[')
-		return arena_strndup(arena, host + 1, strcspn(host + 1, "]"));
-	return arena_strndup(arena, host, len - (len > 1 && host[len - 1] == '.'));
-}
-
 static enum code choose_route(struct url url, struct arena *arena, struct http_client_request *request, struct err *err)
 {
 	const char *proxy;
@@ -170,10 +178,11 @@ static enum code choose_route(struct url url, struct arena *arena, struct http_c
 	request->tunnel = url.host;
 	if (strstr(proxy, "://") == NULL)
 		proxy = arena_printf(arena, "http://%s", proxy);
-	if (url_parse(proxy, arena, &url, err) != CODE_OK || strcmp(url.scheme, "http") != 0 || url.has_user)
+	if (url_parse(proxy, arena, &url, err) != CODE_OK || strcmp(url.scheme, "http") != 0)
 		return err_set(err, CODE_INVALID_ARGUMENT,
-			       "HTTPS_PROXY must have the form http://HOST:PORT, without credentials; alternatively, "
-			       "set NO_PROXY or use trust_bundle_path");
+			       "HTTPS_PROXY must have the form http://[USER:PASSWORD@]HOST:PORT; alternatively, set "
+			       "NO_PROXY or use trust_bundle_path");
+	request->proxy_user = url.user;
 	request->conn.address = url_address(&url, arena);
 	return CODE_OK;
 }
@@ -181,14 +190,10 @@ static enum code choose_route(struct url url, struct arena *arena, struct http_c
 static enum code get_url(struct http_client *client, const struct task_conn_options *options, struct roots *roots,
 			 const struct url *url, struct arena *arena, struct err *err)
 {
-	struct task_conn_tls tls = { .name = server_name(url->host, arena) };
-	struct http_client_request request = { .conn = *options, .host = url->host };
+	struct task_conn_tls tls = { .name = url->host };
+	struct http_client_request request = { .conn = *options, .host = url->host, .user = url->user };
 	OWN_BUF target = { 0 };
 
-	if (url->has_user)
-		return err_set(err, CODE_INVALID_ARGUMENT,
-			       "credentials in the URL are not supported; download the bundle yourself and set "
-			       "trust_bundle_path");
 	url_escape(&target, url->path[0] != '\0' ? url->path : "/", NOT_ESCAPED);
 	if (url->has_query)
 		url_escape(&target, arena_printf(arena, "?%s", url->query), NOT_ESCAPED);
@@ -202,36 +207,19 @@ static enum code get_url(struct http_client *client, const struct task_conn_opti
 	return http_client_get(client, &request, err);
 }
 
-/* Resolves a relative path, and its leading "./" and "../", against the path `base` (RFC 3986, section 5.2). */
-static const char *resolve_path(const char *base, const char *path, struct arena *arena)
-{
-	const char *end = strrchr(base, '/');
-
-	for (; strncmp(path, "./", 2) == 0 || strncmp(path, "../", 3) == 0; path = strchr(path, '/') + 1)
-		if (path[1] == '.' && end != NULL)
-			end = memrchr(base, '/', (size_t)(end - base));
-	return arena_printf(arena, "%.*s/%s", end == NULL ? 0 : (int)(end - base), base, path);
-}
-
 static enum code redirect(struct url *url, const char *location, struct arena *arena, struct err *err)
 {
 	struct url next;
 
-	TRY(url_parse(arena_strdup(arena, location), arena, &next, err));
-	if (next.scheme[0] != '\0' && strcmp(next.scheme, url->scheme) != 0)
+	TRY(url_resolve(url, location, arena, &next, err));
+	if (strcmp(next.scheme, url->scheme) != 0)
 		return err_set(err, CODE_UNAVAILABLE, "refusing to follow a redirect from %s to %s", url->scheme,
 			       next.scheme);
-	next.scheme = url->scheme;
-	if (!next.has_authority) {
-		next.host = url->host;
-		if (next.path[0] != '/')
-			next.path = next.path[0] == '\0' ? url->path : resolve_path(url->path, next.path, arena);
-	}
 	*url = next;
 	return CODE_OK;
 }
 
-static enum code read_whole_body(struct http_client *client, size_t max, struct buf *body, struct err *err)
+static enum code read_whole_body(struct http_client *client, struct buf *body, struct err *err)
 {
 	struct io_reader in;
 
@@ -240,7 +228,7 @@ static enum code read_whole_body(struct http_client *client, size_t max, struct 
 		buf_reserve(body, READ_SIZE);
 		TRY(in.read(in.ctx, body->data + body->len, READ_SIZE, &got, err));
 	}
-	return gzip_decode_body(&client->head, body, max, err);
+	return CODE_OK;
 }
 
 enum code http_client_download(const struct task_conn_options *options, struct url url, struct buf *body,
@@ -256,7 +244,7 @@ enum code http_client_download(const struct task_conn_options *options, struct u
 		TRY(get_url(&client, options, roots, &url, arena, err));
 		location = http_head_field(&client.head, "Location");
 		if (client.status / 100 != 3 || location == NULL || location[0] == '\0')
-			return read_whole_body(&client, options->max, body, err);
+			return read_whole_body(&client, body, err);
 		TRY(redirect(&url, location, arena, err));
 	}
 	return err_set(err, CODE_UNAVAILABLE, "stopped after %d redirects", HTTP_REDIRECTS_MAX);

@@ -3,7 +3,7 @@
 #define NET_HTTP_CLIENT_H
 
 #include "base/url.h"
-#include "net/http_head.h"
+#include "net/http_body.h"
 #include "net/task_conn.h"
 
 /* The agent's HTTP/1.1 client (RFC 9112): a task sends one GET on a new connection.
@@ -19,6 +19,7 @@ struct http_client_request {
 	const struct task_conn_tls *tls; /* NULL: plain HTTP */
 	const char *host, *target;       /* the Host field; the path and query */
 	const char *token;               /* bearer token; may be NULL */
+	const char *user, *proxy_user;   /* "name:password" for Basic authentication; may be NULL */
 };
 
 struct http_client { /* initialize with { 0 } */
@@ -28,6 +29,8 @@ struct http_client { /* initialize with { 0 } */
 	struct arena *arena;
 	struct task_conn *conn;
 	struct io_reader in;
+	size_t max; /* of the decoded body */
+	struct http_body *body;
 	enum { HTTP_BODY_UNTIL_EOF, HTTP_BODY_COUNTED, HTTP_BODY_FIRST_CHUNK, HTTP_BODY_NEXT_CHUNK } framing;
 	uint64_t left; /* bytes of the body, or of the current chunk */
 };
@@ -40,7 +43,7 @@ enum code http_client_get(struct http_client *client, const struct http_client_r
 /* The second half of http_client_get: reads a head from `in`, and skips interim (1xx) responses. */
 enum code http_client_read_head(struct http_client *client, struct io_reader in, struct err *err);
 
-/* Returns a reader of the body, which is not decompressed. UNAVAILABLE, quoting the body, unless the status is 200. */
+/* Returns a reader of the decoded body. UNAVAILABLE, quoting the body, unless the status is 200. */
 enum code http_client_body(struct http_client *client, struct io_reader *out, struct err *err);
 
 /* Downloads an HTTPS URL, through HTTPS_PROXY if that applies. If `options` has a Unix socket, sends plain HTTP to that

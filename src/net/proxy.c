@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "net/proxy.h"
 
+#include "base/host_name.h"
 #include "base/ip_port.h"
-#include "base/resolve.h"
 
 #include <arpa/inet.h>
 #include <netinet/in.h>
@@ -32,28 +32,6 @@ static bool read_ip(const char *text, struct ip_port *out)
 	return true;
 }
 
-static bool is_loopback(const struct ip_port *at)
-{
-	return ip_port_is_ipv4(at) ? at->ip[12] == 127 : memcmp(at->ip, &in6addr_loopback, sizeof at->ip) == 0;
-}
-
-/* Cuts "HOST:PORT" and "[HOST]:PORT" in two; *port is NULL if there is none. */
-static char *split(char *text, const char **port)
-{
-	char *bracket = text[0] == '[' ? strchr(text, ']') : NULL;
-	char *colon = strrchr(text, ':');
-
-	*port = NULL;
-	if (colon != NULL && (bracket != NULL ? colon == bracket + 1 : strchr(text, ':') == colon)) {
-		*colon = '\0';
-		*port = colon + 1;
-	}
-	if (bracket == NULL)
-		return text;
-	*bracket = '\0';
-	return text + 1;
-}
-
 static bool is_name(const char *entry, const char *host)
 {
 	size_t n, len = strlen(host);
@@ -68,17 +46,18 @@ static bool is_name(const char *entry, const char *host)
 }
 
 /* Does this entry of NO_PROXY mean the host? `ip`: NULL if it is a name. */
-static bool means(char *entry, const char *host, const char *port, const struct ip_port *ip)
+static bool means(const char *entry, const char *host, const char *port, const struct ip_port *ip)
 {
 	struct subnet subnet;
-	const char *its_port;
+	const char *its_port = host_port(entry);
+	char its_host[HOST_NAME_MAX_BYTES];
 	struct ip_port its_ip;
 
 	if (strcmp(entry, "*") == 0)
 		return true;
 	if (strchr(entry, '/') != NULL)
 		return ip != NULL && subnet_parse(entry, &subnet, NULL) == CODE_OK && subnet_has(&subnet, ip);
-	entry = split(entry, &its_port);
+	entry = host_canonical(entry, its_host);
 	if (its_port != NULL && strcmp(its_port, port) != 0)
 		return false;
 	if (read_ip(entry, &its_ip))
@@ -88,13 +67,13 @@ static bool means(char *entry, const char *host, const char *port, const struct 
 
 static bool goes_direct(const struct url *url, struct arena *arena)
 {
-	const char *list = variable("NO_PROXY", "no_proxy"), *port;
-	const char *host = split(arena_strdup(arena, url->host), &port);
+	const char *list = variable("NO_PROXY", "no_proxy"), *port = host_port(url->host);
+	char host[HOST_NAME_MAX_BYTES];
 	char *save = NULL, *text = arena_strdup(arena, list == NULL ? "" : list);
 	struct ip_port ip;
-	bool is_ip = read_ip(host, &ip);
+	bool is_ip = read_ip(host_canonical(url->host, host), &ip);
 
-	if (resolve_is_localhost(host) || (is_ip && is_loopback(&ip)))
+	if (host_is_loopback(host))
 		return true;
 	for (char *entry = strtok_r(text, ", \t", &save); entry != NULL; entry = strtok_r(NULL, ", \t", &save))
 		if (means(entry, host, port == NULL ? "" : port, is_ip ? &ip : NULL))

@@ -3,10 +3,12 @@
 
 #include "base/arena.h"
 #include "base/condition.h"
+#include "base/host_name.h"
 #include "base/offload.h"
 
 #include <openssl/err.h>
 #include <openssl/pem.h>
+#include <openssl/x509v3.h>
 
 #include <dirent.h>
 #include <fcntl.h>
@@ -242,4 +244,23 @@ enum code roots_verify(X509_STORE *store, X509 *leaf, STACK_OF(X509) * chain, st
 			     X509_verify_cert_error_string(X509_STORE_CTX_get_error(ctx)));
 	ERR_clear_error();
 	return rc;
+}
+
+enum code roots_verify_host(X509 *leaf, const char *host, struct err *err)
+{
+	const unsigned flags = X509_CHECK_FLAG_NEVER_CHECK_SUBJECT | X509_CHECK_FLAG_NO_PARTIAL_WILDCARDS;
+	char name[HOST_NAME_MAX_BYTES];
+
+	if (X509_get_ext_by_NID(leaf, NID_subject_alt_name, -1) < 0)
+		return err_set(
+			err, CODE_PERMISSION_DENIED,
+			"tls: failed to verify certificate: x509: certificate relies on legacy Common Name field, "
+			"use SANs instead");
+	if (host == NULL)
+		return CODE_OK;
+	host_canonical(host, name);
+	if ((host_is_ip(name) ? X509_check_ip_asc(leaf, name, 0) : X509_check_host(leaf, name, 0, flags, NULL)) != 1)
+		return err_set(err, CODE_PERMISSION_DENIED,
+			       "tls: failed to verify certificate: x509: certificate is not valid for %s", name);
+	return CODE_OK;
 }

@@ -29,4 +29,8 @@ X509_STORE *roots_read(struct span pem);
 /* Does the chain lead to one of them, for a server? PERMISSION_DENIED, in Go's form, if not. */
 enum code roots_verify(X509_STORE *store, X509 *leaf, STACK_OF(X509) * chain, struct err *err);
 
+/* Checks that a subject alternative name of the certificate matches the host (base/host_name.h). As in Go, the common
+ * name does not count. With a NULL host, any alternative name will do. PERMISSION_DENIED, in Go's form, if not. */
+enum code roots_verify_host(X509 *leaf, const char *host, struct err *err);
+
 #endif

@@ -164,17 +164,10 @@ void task_conn_close(struct task_conn *c)
 
 static enum code verify(void *peer, X509 *leaf, STACK_OF(X509) * chain, struct err *err)
 {
-	const unsigned flags = X509_CHECK_FLAG_NEVER_CHECK_SUBJECT | X509_CHECK_FLAG_NO_PARTIAL_WILDCARDS;
 	const struct task_conn_tls *tls = &((struct task_conn *)peer)->tls;
-	int matches = tls->name == NULL ? 1 : X509_check_ip_asc(leaf, tls->name, 0);
 
 	TRY(roots_verify(tls->roots, leaf, chain, err));
-	if (matches < 0) /* the name is not an IP address */
-		matches = X509_check_host(leaf, tls->name, 0, flags, NULL);
-	if (matches != 1)
-		return err_set(err, CODE_PERMISSION_DENIED,
-			       "tls: failed to verify certificate: x509: certificate is not valid for %s", tls->name);
-	return CODE_OK;
+	return tls->name == NULL ? CODE_OK : roots_verify_host(leaf, tls->name, err);
 }
 
 static struct identity *client_identity(void *ctx)

@@ -12,6 +12,7 @@
 #include "net/tls.h"
 
 #include "base/arena.h"
+#include "base/host_name.h"
 #include "net/tls_provider.h"
 
 #include <openssl/err.h>
@@ -353,8 +354,10 @@ void tls_session_free(struct tls *tls)
 
 void tls_name_server(struct tls *tls, const char *host)
 {
-	if (strchr(host, ':') == NULL && host[strspn(host, "0123456789.")] != '\0')
-		SSL_set_tlsext_host_name(tls->ssl, host);
+	char name[HOST_NAME_MAX_BYTES];
+
+	if (host_canonical(host, name)[0] != '\0' && !host_is_ip(name))
+		SSL_set_tlsext_host_name(tls->ssl, name);
 }
 
 void tls_input(struct tls *tls, const void *data, size_t len)

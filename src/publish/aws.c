@@ -4,6 +4,7 @@
 
 #include "base/file.h"
 #include "base/gojson.h"
+#include "base/host_name.h"
 #include "base/url.h"
 
 #include <stdlib.h>
@@ -137,21 +138,17 @@ static enum code read_document(const char *text, const char *whom, struct arena 
 /* Without TLS only to this machine and to the addresses that ECS and EKS answer at. */
 static bool may_be_plain(const char *url)
 {
-	static const char *const hosts[] = { "127.",          "localhost",      "[::1]",
-					     "169.254.170.2", "169.254.170.23", "[fd00:ec2::23]" };
+	static const char *const hosts[] = { "169.254.170.2", "169.254.170.23", "fd00:ec2::23" };
+	char host[HOST_NAME_MAX_BYTES];
 	struct url parts;
 	OWN_STRUCT(arena) arena = arena_new();
 
 	if (url_parse(url, arena, &parts, NULL) != CODE_OK)
 		return false;
-	for (size_t i = 0; i < sizeof hosts / sizeof hosts[0]; i++) {
-		size_t len = strlen(hosts[i]);
-
-		if (strncmp(parts.host, hosts[i], len) == 0 &&
-		    (i == 0 || parts.host[len] == '\0' || parts.host[len] == ':'))
+	for (size_t i = 0; i < sizeof hosts / sizeof hosts[0]; i++)
+		if (strcmp(host_canonical(parts.host, host), hosts[i]) == 0)
 			return true;
-	}
-	return false;
+	return host_is_loopback(parts.host);
 }
 
 static enum code by_container(struct fetcher *fetcher, struct arena *arena, struct aws_credentials *out,
@@ -192,6 +189,7 @@ static enum code by_instance(struct fetcher *fetcher, struct arena *arena, struc
 
 	if (base == NULL)
 		base = "http://169.254.169.254";
+	base = url_join(base, "", arena);
 	request.url = arena_printf(arena, "%s/latest/api/token", base);
 	/* The token gets no further than the instance's hop limit says. SDKs then go on with version 1 of the service,
 	 * which gives credentials to whoever can make a server fetch a URL: not done here. */

@@ -37,12 +37,7 @@ static const char *url_of(const struct s3 *s3, struct arena *arena)
 	OWN_BUF url = { 0 };
 
 	if (s3->endpoint != NULL) {
-		size_t len = strlen(s3->endpoint);
-
-		while (len > 0 && s3->endpoint[len - 1] == '/')
-			len--;
-		buf_append(&url, s3->endpoint, len);
-		buf_put(&url, '/');
+		buf_puts(&url, url_join(s3->endpoint, "/", arena));
 		url_escape(&url, s3->bucket, "");
 	} else if (strchr(s3->bucket, '.') != NULL) {
 		buf_printf(&url, "https://s3.%s.%s/", s3->region, aws_domain(s3->region));

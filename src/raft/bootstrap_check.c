@@ -4,6 +4,7 @@
  * no leader: who is where now, for all of them may have got other addresses at once. */
 #include "raft/bootstrap_check.h"
 
+#include "base/host_name.h"
 #include "base/reason.h"
 #include "raft/peers.h"
 #include "raft/raft_loop.h"
@@ -50,7 +51,7 @@ enum code bootstrap_check(struct replica *r, struct err *err)
 	for (size_t i = 0; i < r->cluster->known_members.n; i++) {
 		const char *address = r->cluster->known_members.items[i];
 
-		if (strcmp(address, r->cluster->advertise) != 0) /* one list serves all nodes */
+		if (!host_same_address(address, r->cluster->advertise)) /* one list serves all nodes */
 			TRY(ask(r, address, arena, err));
 	}
 	return CODE_OK;

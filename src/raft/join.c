@@ -3,6 +3,7 @@
  * member admits the node. Everything except replica_token runs on the Raft loop. */
 #include "raft/join.h"
 
+#include "base/host_name.h"
 #include "base/reason.h"
 #include "base/string_list.h"
 #include "proto/pb.h"
@@ -128,7 +129,8 @@ static enum code check_address(struct replica *r, const Pb__Member *joining, str
 	for (size_t i = 0; i < cluster.n; i++) {
 		const struct replica_member *member = &cluster.members[i];
 
-		if (member->up && !member->removed && strcmp(member->name, joining->name) != 0 && strcmp(member->address, joining->address) == 0)
+		if (member->up && !member->removed && strcmp(member->name, joining->name) != 0 &&
+		    host_same_address(member->address, joining->address))
 			return err_set(err, CODE_ALREADY_EXISTS,
 				       "member '%s' is already running at %s: set `advertise` on this node to a unique "
 				       "address; the cluster token has not been used",

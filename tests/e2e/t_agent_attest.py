@@ -24,7 +24,7 @@ class Mock:
 
             def do_CONNECT(self):
                 """A proxy, and the server behind it."""
-                mock.asked.append((self.path, None))
+                mock.asked.append((self.path, self.headers["Proxy-Authorization"]))
                 self.wfile.write(b"HTTP/1.1 200 OK\r\n\r\n")
                 Handler(answers[self.path].wrap_socket(self.request, server_side=True), None, self.server)
 

@@ -4,7 +4,6 @@
  * The result does not depend on how the bytes arrive. The head ends where the server's parser would end it. Memory is
  * bounded. Any bytes come back unchanged from a chunked body. */
 #include "fuzz/input.h"
-#include "net/gzip.h"
 #include "net/http_client.h"
 
 enum { INPUT_MAX = 70 << 10, DECOMPRESSED_MAX = 40 << 10 };
@@ -31,7 +30,7 @@ static void check_head(const struct http_client *client, struct span bytes, size
 static enum code read_response(struct span bytes, size_t longest, struct result *out)
 {
 	struct input_stream stream = input_stream(bytes, longest);
-	OWN_HTTP_CLIENT client = { 0 };
+	OWN_HTTP_CLIENT client = { .max = DECOMPRESSED_MAX };
 	size_t room = longest > 0 ? longest + 2 : 4096;
 	struct io_reader body;
 
@@ -44,11 +43,10 @@ static enum code read_response(struct span bytes, size_t longest, struct result 
 		TRY(body.read(body.ctx, out->body.data + out->body.len, room, &got, &out->err));
 		assert(got <= room);
 	}
-	assert(out->body.len < bytes.len);
-	if (client.head.content_length >= 0 && http_head_field(&client.head, "Transfer-Encoding") == NULL)
+	assert(out->body.len < (client.body != NULL ? DECOMPRESSED_MAX + 1 : bytes.len));
+	if (client.body == NULL && client.head.content_length >= 0 &&
+	    http_head_field(&client.head, "Transfer-Encoding") == NULL)
 		assert(out->body.len == (size_t)client.head.content_length);
-	TRY(gzip_decode_body(&client.head, &out->body, DECOMPRESSED_MAX, &out->err));
-	assert(out->body.len <= DECOMPRESSED_MAX || out->body.len < bytes.len);
 	return CODE_OK;
 }
 

@@ -205,7 +205,7 @@ TEST(a_packed_body_is_unpacked_within_the_limit)
 		{ "/good", CODE_OK, MAX, "" },
 		{ "/two", CODE_OK, 20, "" },
 		{ "/large", CODE_RESOURCE_EXHAUSTED, 0, "the response is larger than 100000 bytes" },
-		{ "/cut", CODE_UNAVAILABLE, 0, "gzip: unexpected EOF" },
+		{ "/cut", CODE_UNAVAILABLE, 0, "the gzip data is truncated" },
 		{ "/plain", CODE_OK, 2, "" },
 		{ "/other", CODE_OK, 2, "" },
 	};

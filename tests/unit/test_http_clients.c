@@ -207,6 +207,9 @@ TEST(redirects_are_resolved_and_limited)
 	check(REDIRECT("./next"), "/a/b/next");
 	check(REDIRECT("../next"), "/a/next");
 	check(REDIRECT("../../../next"), "/next");
+	check(REDIRECT("/x/./y/../z/.."), "/x/");
+	check(REDIRECT("c/../../next"), "/a/next");
+	check(REDIRECT("..next/.a"), "/a/b/..next/.a");
 	check(REDIRECT("/one\r\nLocation: /two"), "/one");
 	check(REDIRECT("/hops/9"), "/hops/0");
 	check(REDIRECT("/hops/10"), NULL);
