@@ -45,7 +45,7 @@ static const struct command commands[] = {
 		      "run -config /etc/trefoil/agent.conf -joinTokenFile ./token" },
 	{ "validate", "Checks an agent's configuration file", NULL, cmd_agent_validate, &agent_validate_flags,
 	  .description = "Checks a configuration file without starting the agent. Run it on the agent's machine, "
-			 "because it also checks external plugins and the socket path.",
+			 "because it also checks the plugins and their files, the directories and the ports.",
 	  .examples = "validate -config /etc/trefoil/agent.conf" },
 	{ 0 },
 };

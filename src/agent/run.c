@@ -3,6 +3,7 @@
 #include "agent/run.h"
 
 #include "agent/attest/workload.h"
+#include "agent/checks.h"
 #include "agent/serve/sockets.h"
 #include "agent/sync/stores.h"
 #include "base/blocking.h"
@@ -83,8 +84,14 @@ static enum code load(const struct config_agent_flags *flags, struct arena *aren
 		TRY(log_open(&config->log, err));
 	fault_log();
 	config_notes_log(&notes);
-	TRY(rc);
-	rc = config_plugins(config, arena, &notes, err);
+	return rc;
+}
+
+static enum code load_plugins(struct config *config, struct arena *arena, struct err *err)
+{
+	struct config_notes notes;
+	enum code rc = config_plugins(config, arena, &notes, err);
+
 	config_notes_log(&notes);
 	return rc;
 }
@@ -155,9 +162,16 @@ static void live(void *arg)
 	loop_stop(loop_self());
 }
 
+static enum code check(struct run *run)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+
+	return agent_checks_run(&(struct preflight){ PREFLIGHT_RUN, &run->config, arena }, &run->err);
+}
+
 static enum code build_and_live(struct run *run, struct loop *loop)
 {
-	TRY(listener_unix_check(run->config.socket_path, &run->err));
+	TRY(check(run));
 	TRY(agent_open(&run->agent, &run->err));
 	TRY(workload_attestors_open(&run->config, &run->err));
 	TRY(stores_open(&run->config, &run->err));
@@ -210,32 +224,38 @@ int cmd_agent_run(int argc, char **argv)
 	setrlimit(RLIMIT_CORE, &(struct rlimit){ 0, 0 }); /* a core would hold the workloads' keys */
 	mallopt(M_ARENA_MAX, 1);                          /* its other threads do little */
 	memory_release_relocations();
-	if (load(&flags, arena, &run->config, &run->err) == CODE_OK)
+	if (load(&flags, arena, &run->config, &run->err) == CODE_OK &&
+	    load_plugins(&run->config, arena, &run->err) == CODE_OK)
 		return run_configured(run);
 	systemd_say("", run->err.text);
 	fprintf(stderr, "%s\n", run->err.text);
 	return 1;
 }
 
-static enum code validate(const struct config *config, struct err *err)
+static enum code validate(const struct config_agent_flags *flags, struct arena *arena, struct err *err)
 {
-	for (size_t i = 0; i < config->n_plugins; i++)
-		if (config->plugins[i].enabled && config->plugins[i].cmd != NULL)
-			TRY(external_validate(config, &config->plugins[i], err));
-	return listener_unix_check(config->socket_path, err);
+	struct config config;
+	struct preflight preflight = { PREFLIGHT_VALIDATE, &config, arena };
+	enum code rc;
+
+	preflight_assume_credentials();
+	TRY(load(flags, arena, &config, err));
+	rc = load_plugins(&config, arena, err);
+	if (rc != CODE_OK) /* the other checks need the settings in a hidden plugin_data_file */
+		return preflight_excuse(&preflight, rc, err);
+	return flags_are_spires() ? agent_checks_run_basic(&preflight, err) : agent_checks_run(&preflight, err);
 }
 
 int cmd_agent_validate(int argc, char **argv)
 {
 	OWN_STRUCT(arena) arena = arena_new();
 	struct config_agent_flags flags;
-	struct config config;
 	struct err err;
 	int status;
 
 	if (!flags_parse(&agent_validate_flags, &flags, arena, argc, argv, NULL, &status))
 		return status;
-	if (load(&flags, arena, &config, &err) != CODE_OK || validate(&config, &err) != CODE_OK) {
+	if (validate(&flags, arena, &err) != CODE_OK) {
 		fprintf(stderr, "SPIRE agent configuration file is invalid: %s\n", err.text);
 		return 1;
 	}

@@ -2,23 +2,16 @@
 #include "kube/kube_lane.h"
 
 #include "base/cond.h"
-#include "base/log.h"
 
 enum {
 	AT_A_TIME = 32,
 	ASK_MS = 15 * 1000, /* for all that is asked about a caller, before it has lost patience */
 };
 
-void kube_lane_init(struct kube_lane *lane, const char *cluster, const char *config_file, const char *msg)
+void kube_lane_init(struct kube_lane *lane, const char *config_file)
 {
-	OWN_STRUCT(arena) arena = arena_new();
-	struct err err = { 0 };
-	struct kube *kube;
-
 	lane->config_file = config_file;
 	turns_init(&lane->turns, AT_A_TIME);
-	if (config_file != NULL && kube_find(config_file, arena, &kube, &err) != CODE_OK)
-		log_warn(msg, KV("cluster", cluster), KV("error", err.text));
 }
 
 void kube_lane_done(struct kube_lane *lane)

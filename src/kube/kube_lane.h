@@ -12,8 +12,7 @@ struct kube_lane {
 	struct turns turns;
 };
 
-/* Warns by `msg` if the kubeconfig is of no use as it is: it may be mended by the time that somebody comes. */
-void kube_lane_init(struct kube_lane *lane, const char *cluster, const char *config_file, const char *msg);
+void kube_lane_init(struct kube_lane *lane, const char *config_file);
 void kube_lane_done(struct kube_lane *lane); /* when nobody is in it */
 
 /* In a task of the fetcher's loop. OK: `out` may ask, until its deadline, and kube_lane_leave is due. DEADLINE_EXCEEDED: others took too

@@ -29,7 +29,6 @@ struct publisher {
 	struct fetcher *fetcher;
 	const struct publish_place *place;
 
-	bool looked;      /* whether this node could publish there */
 	uint64_t version; /* of the bundle that was published; 0: none by this leader */
 	struct buf document;
 	int64_t retry_ms; /* not before, after a failure */
@@ -129,18 +128,6 @@ static enum code publish(struct publisher *p, struct err *err)
 	return CODE_OK;
 }
 
-/* Told when it is configured, not when this node has to take over. */
-static void look_there(struct publisher *p)
-{
-	const struct publish_place *place = p->place;
-	struct err err = { 0 };
-
-	if (!p->looked && place->look != NULL && place->look(place->at, &err) != CODE_OK)
-		log_warn("This node will be unable to publish the bundle if it becomes the leader", SUBSYSTEM,
-			 KV("BundlePublisher", place->plugin), KV("error", err.text));
-	p->looked = true;
-}
-
 static void keep_published(void *arg)
 {
 	struct publisher *p = arg;
@@ -150,7 +137,6 @@ static void keep_published(void *arg)
 		enum code rc;
 
 		if (!leads(p->server)) {
-			look_there(p);
 			p->version = 0;
 			continue;
 		}

@@ -137,6 +137,18 @@ void node_retire_later(const char *node_dir, const char *why)
 			   "Failed to mark the data directory as rejected");
 }
 
+enum code node_check(const char *data_dir, struct err *err)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+
+	TRY(check_retired(arena_printf(arena, "%s/node/" RETIRED, data_dir), err));
+	if (access(arena_printf(arena, "%s/node/" UNFINISHED, data_dir), F_OK) == 0)
+		return err_set(err, CODE_FAILED_PRECONDITION,
+			       "a restore into \"%s\" did not finish: run `snapshot restore` or `import spire` again",
+			       data_dir);
+	return CODE_OK;
+}
+
 enum code node_open(const char *data_dir, struct node **out, struct err *err)
 {
 	OWN_STRUCT(arena) arena = arena_new();
@@ -148,11 +160,7 @@ enum code node_open(const char *data_dir, struct node **out, struct err *err)
 	TRY(owner_check(data_dir, err));
 	TRY(file_make_folders(dir, 0700, err));
 	TRY(node_lock(data_dir, &node->lock_fd, err));
-	TRY(check_retired(arena_printf(arena, "%s/" RETIRED, dir), err));
-	if (access(arena_printf(arena, "%s/" UNFINISHED, dir), F_OK) == 0)
-		return err_set(err, CODE_FAILED_PRECONDITION,
-			       "a restore into \"%s\" did not finish: run `snapshot restore` or `import spire` again",
-			       data_dir);
+	TRY(node_check(data_dir, err));
 	TRY(read_id(node, arena_printf(arena, "%s/id", dir), err));
 	*out = TAKE(node);
 	return CODE_OK;

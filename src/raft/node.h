@@ -13,6 +13,8 @@ struct node;
 /* Makes data_dir (0755 less the umask) and node/ (0700) where they are missing, takes the lock, makes or reads the id.
  * FAILED_PRECONDITION: another process holds the directory, by name and pid. */
 enum code node_open(const char *data_dir, struct node **out, struct err *err);
+/* Fails like node_open if the directory is retired or a restore into it did not finish. Changes nothing. */
+enum code node_check(const char *data_dir, struct err *err);
 /* For a restore: the directory may hold no server's data (FAILED_PRECONDITION, by name), but what an earlier node_make without a
  * node_made left is removed. `id` becomes the node's; one of another form: a new one. Until node_made, node_open refuses it. */
 enum code node_make(const char *data_dir, const char *id, struct node **out, struct err *err);

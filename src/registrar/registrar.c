@@ -272,33 +272,6 @@ static void supervise(void *arg)
 	while (task_sleep(WHO_LEADS_MS) == CODE_OK);
 }
 
-/* By whatever program: an external one has the same name. */
-static void look_for_attestor(const struct config *config)
-{
-	for (size_t i = 0; i < config->n_plugins; i++)
-		if (strcmp(config->plugins[i].type, "NodeAttestor") == 0 && strcmp(config->plugins[i].name, "k8s_psat") == 0 && config->plugins[i].enabled)
-			return;
-	log_warn("Registrar creates entries for k8s_psat agents, but that attestor is not enabled; no agent will "
-		 "receive the entries",
-		 KV("remedy", "configure NodeAttestor \"k8s_psat\""));
-}
-
-void registrar_look(const struct config *config)
-{
-	OWN_STRUCT(arena) arena = arena_new();
-	const struct config_registrar *rules = config->registrar;
-	struct err err = { 0 };
-	struct kube *kube;
-
-	if (rules == NULL)
-		return;
-	look_for_attestor(config);
-	for (size_t i = 0; i < rules->n_clusters; i++)
-		if (rules->clusters[i].kube_config_file != NULL && kube_find(rules->clusters[i].kube_config_file, arena, &kube, &err) != CODE_OK)
-			log_warn("Registrar cannot load the kubeconfig of a Kubernetes cluster",
-				 KV("cluster", rules->clusters[i].name), KV("error", err.text));
-}
-
 enum code registrar_new(struct server *server, struct registrar **out, struct err *err)
 {
 	const struct config_registrar *rules = server->config->registrar;
@@ -309,7 +282,6 @@ enum code registrar_new(struct server *server, struct registrar **out, struct er
 	if (rules == NULL)
 		return CODE_OK;
 	TRY(replica_reader(server->replica, &reader, err));
-	registrar_look(server->config);
 	r = xcalloc(1, sizeof *r);
 	r->server = server;
 	r->rules = rules;

@@ -9,9 +9,6 @@
  * while this node leads. */
 struct registrar;
 
-/* Says in the log what is wrong with it as it is; a kubeconfig may be mended while the server runs. */
-void registrar_look(const struct config *config);
-
 /* NULL without a registrar {} block. Opens a reader of the state. */
 enum code registrar_new(struct server *server, struct registrar **out, struct err *err);
 void registrar_start(struct registrar *registrar);

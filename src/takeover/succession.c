@@ -3,10 +3,14 @@
 #include "takeover/succession.h"
 
 #include "authority/slots.h"
+#include "authority/upstream.h"
 #include "base/clock.h"
+#include "ca/chain.h"
 #include "takeover/publish.h"
 
+#include <libgen.h>
 #include <string.h>
+#include <unistd.h>
 
 /* One whose successor is due counts no more: a start would replace it at once, before agents have heard of the new one. */
 static bool signs_on(Pb__Journal__Status status, int64_t issued_at_s, int64_t not_after_s)
@@ -92,6 +96,65 @@ static bool were_below(const Pb__Journal *others)
 	return others->n_x509 == 0;
 }
 
+/* The roots of an external or unreadable UpstreamAuthority are unknown, and are assumed to be unchanged. */
+static bool is_root_in_bundle(const struct upstream *upstream, const Pb__Bundle *bundle)
+{
+	OWN_CERTS roots = { 0 };
+	struct err ignored = { 0 };
+
+	if (upstream->roots_file == NULL || certs_load(upstream->roots_file, &roots, &ignored) != CODE_OK)
+		return true;
+	for (size_t i = 0; i < bundle->n_x509_authorities; i++) {
+		OWN(EVP_PKEY) known = key_of_cert(&bundle->x509_authorities[i]->asn1);
+
+		for (size_t k = 0; known != NULL && k < roots.n; k++)
+			if (EVP_PKEY_eq(known, X509_get0_pubkey(roots.list[k])) == 1)
+				return true;
+	}
+	return false;
+}
+
+/* The file is in SPIRE's data_dir, which -dataDir may have replaced, or was copied together with the keys. */
+static const char *find_journal_file(const struct config *config, const struct keys *keys, struct arena *arena)
+{
+	const char *beside = arena_printf(arena, "%s/journal.pem", dirname(arena_strdup(arena, keys->place)));
+
+	if (keys->spires.there && access(beside, F_OK) == 0)
+		return beside;
+	return arena_printf(arena, "%s/journal.pem", config->data_dir);
+}
+
+/* Adds the journal.pem of SPIRE 1.8 to the rows, unless one of them belongs to the keys. Later versions may leave an
+ * outdated file behind. */
+static void add_journal_file(const struct config *config, const struct keys *keys, struct arena *arena,
+			     Pb__SnapshotJournal **rows, size_t *n, struct succession *out)
+{
+	const char *path = find_journal_file(config, keys, arena);
+	Pb__SnapshotJournal file, *all;
+	struct err why = { 0 };
+
+	for (size_t i = 0; i < *n; i++)
+		if (is_row_of(&(*rows)[i], &keys->spires))
+			return;
+	if (spire_read_journal_file(path, arena, &file, &why) != CODE_OK) {
+		if (*n == 0 && keys->spires.n > 0)
+			out->why_none = arena_printf(arena, "%s, and the journal.pem of SPIRE 1.8 cannot be used (%s)",
+						     out->why_none, why.text);
+		return;
+	}
+	if (!is_row_of(&file, &keys->spires)) {
+		if (keys->spires.n > 0)
+			out->why_none = arena_printf(arena, "%s, and neither does %s", out->why_none, path);
+		if (*n > 0)
+			return;
+	}
+	all = arena_alloc(arena, (*n + 1) * sizeof *all);
+	for (size_t i = 0; i < *n; i++)
+		all[i] = (*rows)[i];
+	all[(*n)++] = file;
+	*rows = all;
+}
+
 enum code succession_find(const struct config *config, struct spire *spire, const Pb__Bundle *bundle, const struct keys *keys,
 			  struct arena *arena, struct succession *out, struct err *err)
 {
@@ -104,6 +167,7 @@ enum code succession_find(const struct config *config, struct spire *spire, cons
 		arena, keys->spires.n == 0 ? "there are no keys in %s" : "no row in ca_journals matches the keys in %s",
 		keys->place);
 	TRY(spire_read_journals(spire, arena, &rows, &n, err));
+	add_journal_file(config, keys, arena, &rows, &n, out);
 	for (size_t i = 0; i < n && out->by == SUCCESSION_NONE; i++) {
 		if (!is_row_of(&rows[i], &keys->spires))
 			continue;
@@ -119,7 +183,12 @@ enum code succession_find(const struct config *config, struct spire *spire, cons
 			out->by = SUCCESSION_PUBLISHED;
 	}
 	list_others(rows, n, arena, out);
-	if (out->by == SUCCESSION_NONE && config->upstream != NULL && were_below(&out->others))
+	if (out->by != SUCCESSION_NONE || config->upstream == NULL || !were_below(&out->others))
+		return CODE_OK;
+	if (is_root_in_bundle(config->upstream, bundle))
 		out->by = SUCCESSION_UPSTREAM;
+	else
+		out->why_none = arena_printf(arena, "%s, and the upstream root in %s is not in the trust bundle",
+					     out->why_none, config->upstream->roots_file);
 	return CODE_OK;
 }

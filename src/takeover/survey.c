@@ -10,6 +10,7 @@ OWNABLE_STRUCT(hasher, hasher_free)
 
 struct counting {
 	const struct config *config;
+	const struct attestation_test *test;
 	struct arena *arena;
 	struct hasher *hasher;
 	struct survey *out;
@@ -39,23 +40,39 @@ static bool has_attestor(const struct config *config, const char *name)
 	return false;
 }
 
-static void strand(struct counting *c, const char *attestor, const Pb__AgentSvid *svid)
+static bool is_group_of(const struct stranded *group, const char *attestor, const char *cause)
+{
+	return strcmp(group->attestor, attestor) == 0 && (cause == NULL || strcmp(group->cause, cause) == 0);
+}
+
+static void strand(struct counting *c, const char *attestor, const char *cause, const Pb__AgentSvid *svid)
 {
 	int64_t due_s = (svid->not_before + svid->not_after) / 2;
 	struct stranded **at = &c->out->stranded;
 
-	while (*at != NULL && strcmp((*at)->attestor, attestor) != 0)
+	while (*at != NULL && !is_group_of(*at, attestor, cause))
 		at = &(*at)->next;
 	if (*at == NULL) {
 		*at = arena_alloc(c->arena, sizeof **at);
 		**at = (struct stranded){ .attestor = arena_strdup(c->arena, attestor), .first_due_s = due_s };
+		(*at)->cause = cause == NULL ? NULL : arena_strdup(c->arena, cause);
 	}
 	(*at)->agents++;
 	if (due_s < (*at)->first_due_s)
 		(*at)->first_due_s = due_s;
 }
 
-static void count_agent(struct counting *c, const Pb__SnapshotAgent *agent)
+static void check_reattestation(struct counting *c, const Pb__SnapshotAgent *agent, const Pb__AgentSvid *svid,
+				struct arena *arena)
+{
+	bool available = has_attestor(c->config, agent->attestation_type);
+	const char *cause = available ? c->test->problem(c->test->ctx, agent, arena) : NULL;
+
+	if (!available || cause != NULL)
+		strand(c, agent->attestation_type, cause, svid);
+}
+
+static void count_agent(struct counting *c, const Pb__SnapshotAgent *agent, struct arena *arena)
 {
 	const Pb__AgentSvid *newest = agent->renewed != NULL ? agent->renewed : agent->svid;
 
@@ -65,8 +82,8 @@ static void count_agent(struct counting *c, const Pb__SnapshotAgent *agent)
 		c->out->banned++;
 	else if (newest->not_after <= c->out->now_s)
 		c->out->expired++;
-	else if (agent->can_reattest && !has_attestor(c->config, agent->attestation_type))
-		strand(c, agent->attestation_type, newest);
+	else if (agent->can_reattest)
+		check_reattestation(c, agent, newest, arena);
 }
 
 static void count_bundle(struct counting *c, const Pb__Bundle *bundle)
@@ -98,7 +115,7 @@ static enum code count(void *ctx, enum snapshot_kind kind, void *message, struct
 	else if (kind == SNAPSHOT_ENTRY)
 		count_entry(c, message);
 	else if (kind == SNAPSHOT_AGENT)
-		count_agent(c, message);
+		count_agent(c, message, arena);
 	else if (((const Pb__JoinToken *)message)->expires_at > c->out->now_s)
 		c->out->tokens++;
 	else
@@ -106,11 +123,11 @@ static enum code count(void *ctx, enum snapshot_kind kind, void *message, struct
 	return CODE_OK;
 }
 
-enum code survey_take(const struct config *config, struct spire *spire, const char *name, struct arena *arena, struct survey *out,
-		      struct err *err)
+enum code survey_take(const struct config *config, struct spire *spire, const char *name,
+		      const struct attestation_test *test, struct arena *arena, struct survey *out, struct err *err)
 {
 	OWN_STRUCT(hasher) hasher = hasher_new();
-	struct counting c = { .config = config, .arena = arena, .hasher = hasher, .out = out };
+	struct counting c = { .config = config, .test = test, .arena = arena, .hasher = hasher, .out = out };
 	uint8_t digest[32];
 
 	*out = (struct survey){ .now_s = clock_wall_s(), .gap_s = least_left_s(config->agent_ttl_s) };

@@ -5,9 +5,16 @@
 #include "config/config.h"
 #include "store/spire/spire.h"
 
-/* Agents that attest again at each renewal, by an attestor that the configuration does not lead to. */
+/* Returns why a configured attestor would reject the agent, in the arena or longer-lived, or NULL if it would not. */
+struct attestation_test {
+	const char *(*problem)(const void *ctx, const Pb__SnapshotAgent *agent, struct arena *arena);
+	const void *ctx;
+};
+
+/* Agents that attest again at each renewal, and would fail for the same reason. */
 struct stranded {
 	const char *attestor;
+	const char *cause; /* NULL if the attestor is not available at all */
 	uint64_t agents;
 	int64_t first_due_s;
 	struct stranded *next;
@@ -26,7 +33,7 @@ struct survey {
 };
 
 /* Reads all of it, so that what is damaged is found before anything is written. FAILED_PRECONDITION: it is another trust domain's. */
-enum code survey_take(const struct config *config, struct spire *spire, const char *name, struct arena *arena, struct survey *out,
-		      struct err *err);
+enum code survey_take(const struct config *config, struct spire *spire, const char *name,
+		      const struct attestation_test *test, struct arena *arena, struct survey *out, struct err *err);
 
 #endif

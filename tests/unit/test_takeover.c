@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The decisions of a migration from SPIRE: which authorities continue to sign, and what a datastore contains. */
+#include "authority/upstream.h"
 #include "base/clock.h"
 #include "lib/pki.h"
 #include "proto/pb.h"
@@ -210,7 +211,7 @@ TAKEOVER_TEST(an_upstream_authority_replaces_the_keys_only_if_spire_used_one)
 	add_authority(self_signed, "A", ACTIVE);
 	add_upstream_chain(add_authority(intermediate, "A", ACTIVE));
 	keys_done(&keys);
-	config.upstream = arena_zalloc(arena, 1); /* only its presence matters */
+	config.upstream = &(struct upstream){ 0 }; /* only its presence matters */
 	put_journal(self_signed);
 	CHECK_NUM(succession().by, SUCCESSION_NONE);
 	put_journal(intermediate);
@@ -240,9 +241,17 @@ TAKEOVER_TEST(installing_keys_keeps_a_copy_of_each_replaced_file)
 
 static struct survey survey;
 
+/* Rejects the agents whose name ends in "-PROBLEM". */
+static const char *problem_in_name(const void *ctx, const Pb__SnapshotAgent *agent, struct arena *scratch)
+{
+	(void)ctx, (void)scratch;
+	return strchr(agent->id, '-');
+}
+
 static enum code take_survey(void)
 {
-	return survey_take(&config, datastore, "datastore", arena, &survey, &err);
+	return survey_take(&config, datastore, "datastore", &(struct attestation_test){ problem_in_name }, arena,
+			   &survey, &err);
 }
 
 static void put_bundle(const char *trust_domain)
@@ -290,4 +299,21 @@ TAKEOVER_TEST(the_survey_finds_live_agents_whose_attestor_is_missing)
 	CHECK_NUM(survey.stranded->agents, 2);
 	CHECK_NUM(survey.stranded->first_due_s, now_s);
 	CHECK_NUM(survey.gap_s, config.agent_ttl_s * 45 / 100);
+}
+
+TAKEOVER_TEST(the_survey_groups_rejected_agents_by_cause)
+{
+	config.plugins = &(struct config_plugin){ .type = "NodeAttestor", .name = "x509pop", .enabled = true };
+	config.n_plugins = 1;
+	put_bundle(TD);
+	put_agent("a-first", "x509pop", "1", HOUR_S);
+	put_agent("b-second", "x509pop", "2", HOUR_S);
+	put_agent("c-first", "x509pop", "3", HOUR_S);
+	put_agent("accepted", "x509pop", "4", HOUR_S);
+	put_agent("banned-first", "x509pop", "", HOUR_S);
+	CHECK_CODE(take_survey(), CODE_OK);
+	CHECK(survey.stranded != NULL && survey.stranded->next != NULL && survey.stranded->next->next == NULL);
+	CHECK_STR(survey.stranded->cause, "-first");
+	CHECK_NUM(survey.stranded->agents, 2);
+	CHECK_STR(survey.stranded->next->cause, "-second");
 }

@@ -16,6 +16,7 @@ struct attestation {
 struct node_attestor {
 	const char *name;
 	const void *keys;
+	const char *token_file, *certificate_file; /* what it presents, for the preflight; either may be NULL */
 	/* Before the loop runs; may block. Both may be NULL. */
 	enum code (*open)(const struct config *config, struct node_attestor *attestor, struct err *err);
 	void (*close)(struct node_attestor *attestor);

@@ -94,8 +94,12 @@ static enum code attest_psat(const struct node_attestor *attestor, struct attest
 
 static enum code check_psat(struct check *c, void *data, struct err *err)
 {
-	TRY(plugin_require(((const struct psat *)data)->cluster, "cluster", err));
-	node_attestor_set(c, &(struct node_attestor){ .name = "k8s_psat", .keys = data, .attest = attest_psat });
+	const struct psat *psat = data;
+
+	TRY(plugin_require(psat->cluster, "cluster", err));
+	node_attestor_set(
+		c, &(struct node_attestor){
+			   .name = "k8s_psat", .keys = psat, .token_file = psat->token_path, .attest = attest_psat });
 	return CODE_OK;
 }
 

@@ -131,7 +131,11 @@ static enum code check(struct check *c, void *data, struct err *err)
 
 	TRY(plugin_require(pop->key_path, "private_key_path", err));
 	TRY(plugin_require(pop->certificate_path, "certificate_path", err));
-	node_attestor_set(c, &(struct node_attestor){ .name = "x509pop", .keys = pop, .open = try_files, .attest = attest });
+	node_attestor_set(c, &(struct node_attestor){ .name = "x509pop",
+						      .keys = pop,
+						      .certificate_file = pop->certificate_path,
+						      .open = try_files,
+						      .attest = attest });
 	return CODE_OK;
 }
 

@@ -70,6 +70,10 @@ enum code agent_open(struct agent *agent, struct err *err);
 enum code agent_live(struct agent *agent, struct err *err);
 void agent_close(struct agent *agent); /* after the loop */
 
+/* For the preflight: whether agent-data.json and trust_bundle_path can be loaded. A missing agent-data.json is fine. */
+enum code agent_check_data(const struct config *config, struct err *err);
+enum code agent_check_trust_bundle(const struct config *config, struct err *err);
+
 /* --- for callers --- */
 
 /* Somebody has no identity: the server is asked, once a second at most, and its answer waited for, for a moment. */

@@ -43,6 +43,21 @@ static enum code parse(const struct config *config, struct span text, struct are
 	return (*out)->n_x509_authorities > 0 ? CODE_OK : err_set(err, CODE_INVALID_ARGUMENT, "no certificates found in trust bundle");
 }
 
+enum code agent_check_trust_bundle(const struct config *config, struct err *err)
+{
+	const char *path = config->agent->trust_bundle_path;
+	OWN_STRUCT(arena) arena = arena_new();
+	Pb__Bundle *bundle;
+	struct span text;
+
+	if (path == NULL)
+		return CODE_OK;
+	TRY(file_read_up_to(path, LIMIT_INPUT, arena, &text, err));
+	if (parse(config, text, arena, &bundle, err) != CODE_OK)
+		return err_wrap(err, CODE_INVALID_ARGUMENT, "could not parse trust bundle %s", path);
+	return CODE_OK;
+}
+
 /* The service behind trust_bundle_unix_socket may use these query parameters to choose a bundle. */
 static void add_query(const struct agent *agent, struct url *url, struct arena *arena)
 {

@@ -71,46 +71,78 @@ static enum code read_certs(const struct json *list, struct arena *arena, struct
 	return CODE_OK;
 }
 
-static enum code restore(struct agent *agent, struct span text, struct arena *arena, struct err *err)
+struct stored_data {
+	struct span *bundle, *svid;
+	size_t n_bundle, n_svid;
+	bool reattestable;
+};
+
+static enum code parse_data(struct span text, struct arena *arena, struct stored_data *out, struct err *err)
 {
-	Pb__Bundle bundle = PB__BUNDLE__INIT;
 	const struct json *data, *reattestable;
-	struct span *certs;
-	size_t n;
 
 	TRY(json_parse((const char *)text.data, text.len, arena, &data, err));
-	TRY(read_certs(json_get(data, "bundle"), arena, &certs, &n, err));
+	reattestable = json_get(data, "reattestable");
+	out->reattestable = reattestable != NULL && reattestable->truth;
+	TRY(read_certs(json_get(data, "bundle"), arena, &out->bundle, &out->n_bundle, err));
+	return read_certs(json_get(data, "svid"), arena, &out->svid, &out->n_svid, err);
+}
+
+/* A missing file is like an empty one. */
+static enum code read_data(const char *dir, struct arena *arena, struct stored_data *out, struct err *err)
+{
+	const char *path = arena_printf(arena, DATA_FILE, dir);
+	struct span text;
+
+	*out = (struct stored_data){ 0 };
+	if (access(path, F_OK) != 0)
+		return CODE_OK;
+	TRY(file_read_up_to(path, LIMIT_INPUT, arena, &text, err));
+	if (parse_data(text, arena, out, err) != CODE_OK)
+		return err_wrap(err, CODE_DATA_LOSS, "%s is corrupt (delete the file to make the agent attest again)",
+				path);
+	return CODE_OK;
+}
+
+enum code agent_check_data(const struct config *config, struct err *err)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	struct stored_data stored;
+
+	return read_data(config->data_dir, arena, &stored, err);
+}
+
+static void restore(struct agent *agent, const struct stored_data *stored, struct arena *arena)
+{
+	Pb__Bundle bundle = PB__BUNDLE__INIT;
+	size_t n = stored->n_bundle;
+	struct err err = { 0 };
+
 	bundle.x509_authorities = arena_alloc(arena, n * sizeof *bundle.x509_authorities);
 	for (size_t i = 0; i < n; i++) {
 		bundle.x509_authorities[bundle.n_x509_authorities++] = pb_new(&pb__x509_certificate__descriptor, arena);
-		bundle.x509_authorities[i]->asn1 = pb_bytes(certs[i]);
+		bundle.x509_authorities[i]->asn1 = pb_bytes(stored->bundle[i]);
 	}
 	agent->has_cached_bundle = n > 0;
 	if (n > 0)
 		trust_bundle(agent, &bundle);
-	TRY(read_certs(json_get(data, "svid"), arena, &certs, &n, err));
-	reattestable = json_get(data, "reattestable");
-	if (n > 0 && own_svid_set(agent, certs, n, reattestable != NULL && reattestable->truth, err) != CODE_OK)
+	if (stored->n_svid > 0 &&
+	    own_svid_set(agent, stored->svid, stored->n_svid, stored->reattestable, &err) != CODE_OK)
 		log_warn("SVID recovered, but no SVID key found. Generating new keypair", ATTESTOR,
-			 KV("error", err->text));
-	return CODE_OK;
+			 KV("error", err.text));
 }
 
 enum code data_dir_load(struct agent *agent, struct err *err)
 {
 	OWN_STRUCT(arena) arena = arena_new();
-	const char *dir = agent->config->data_dir, *path = arena_printf(arena, DATA_FILE, dir);
-	struct span text;
+	const char *dir = agent->config->data_dir;
+	struct stored_data stored;
 
 	TRY(file_make_folders(dir, 0755, err));
 	if (access(dir, W_OK) != 0)
 		return err_errno(err, CODE_INVALID_ARGUMENT, errno, "write to data_dir", dir);
 	TRY(svid_key_load(agent, err));
-	if (access(path, F_OK) != 0)
-		return CODE_OK;
-	TRY(file_read_up_to(path, LIMIT_INPUT, arena, &text, err));
-	if (restore(agent, text, arena, err) != CODE_OK)
-		return err_wrap(err, CODE_DATA_LOSS, "%s is corrupt (delete the file to make the agent attest again)",
-				path);
+	TRY(read_data(dir, arena, &stored, err));
+	restore(agent, &stored, arena);
 	return CODE_OK;
 }

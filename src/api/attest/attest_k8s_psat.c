@@ -377,8 +377,7 @@ static enum code open_clusters(const struct config *config __attribute__((unused
 		lane->keys = psat_keys_new(lane->cluster->name);
 		lane->outage = psat_outage_new(lane->cluster->kube_config_file,
 					       lane->cluster->service_account_allow_list.items[0]);
-		kube_lane_init(&lane->kube, lane->cluster->name, lane->cluster->kube_config_file,
-			       "Cannot load the kubeconfig of a Kubernetes cluster; its agents cannot attest");
+		kube_lane_init(&lane->kube, lane->cluster->kube_config_file);
 	}
 	*self = psat;
 	return CODE_OK;
@@ -509,6 +508,19 @@ struct strings psat_agents_of_node(const struct config *config, const char *node
 				ids.items[ids.n++] = agent_of_node(arena, config->trust_domain, &clusters[i], node_uid);
 	}
 	return ids;
+}
+
+const struct psat_cluster *psat_clusters(const struct attestor *attestor, struct arena *arena, size_t *n)
+{
+	const struct keys *keys = attestor->keys;
+	const struct cluster *clusters = keys->clusters.items;
+	struct psat_cluster *out = arena_alloc(arena, keys->clusters.n * sizeof *out);
+
+	*n = keys->clusters.n;
+	for (size_t i = 0; i < *n; i++)
+		out[i] = (struct psat_cluster){ clusters[i].name, clusters[i].kube_config_file,
+						clusters[i].service_account_allow_list };
+	return out;
 }
 
 PLUGIN(attest_k8s_psat) = {

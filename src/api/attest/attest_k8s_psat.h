@@ -8,4 +8,12 @@
  * their pods.) In the arena. */
 struct strings psat_agents_of_node(const struct config *config, const char *node_uid, struct arena *arena);
 
+struct psat_cluster {
+	const char *name;
+	const char *kubeconfig; /* NULL for the pod's service account */
+	struct strings service_accounts;
+};
+/* The clusters of the built-in k8s_psat attestor, in the arena. */
+const struct psat_cluster *psat_clusters(const struct attestor *attestor, struct arena *arena, size_t *n);
+
 #endif

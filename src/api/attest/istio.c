@@ -35,9 +35,7 @@ struct istio *istio_open(const struct config *config)
 		struct place *place = &istio->places[istio->n];
 
 		place->cluster = &clusters[istio->n];
-		kube_lane_init(&place->lane, place->cluster->name, place->cluster->kube_config_file,
-			       "Cannot load the kubeconfig of a Kubernetes cluster; its Istio proxies cannot get "
-			       "certificates");
+		kube_lane_init(&place->lane, place->cluster->kube_config_file);
 	}
 	return istio;
 }

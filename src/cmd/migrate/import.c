@@ -7,8 +7,7 @@
 #include "cmd/commands.h"
 #include "cmd/migrate/import_report.h"
 #include "cmd/migrate/move.h"
-#include "cmd/run/files.h"
-#include "cmd/run/run_flags.h"
+#include "cmd/run/checks.h"
 #include "takeover/publish.h"
 
 #include <errno.h>
@@ -22,7 +21,7 @@ struct import_options {
 	struct cli_flags cli;
 	struct config_flags config;
 	const char *dump, *keys;
-	bool check, publish, without_attestors, without_keys;
+	bool check, publish, without_attestors, without_checks, without_keys;
 };
 
 static enum code publish(struct cli *cli, const struct import_options *o, const struct config *config, struct err *err)
@@ -88,26 +87,60 @@ static enum code open_source(const struct import_options *o, struct arena *arena
 	return spire_open(config->datastore_path, &report->import.spire, err);
 }
 
+static const struct attestor_check *run_preflight(const struct import_options *o, struct arena *arena,
+						  struct import_report *report)
+{
+	struct preflight preflight = { o->check ? PREFLIGHT_CHECK : PREFLIGHT_IMPORT, report->import.config, arena };
+	const struct attestor_check *attestors;
+	struct err invalid = { 0 };
+
+	if (checks_run(&preflight, &attestors, &invalid) != CODE_OK && report->refused == NULL)
+		report->refused = arena_strdup(arena, invalid.text);
+	report->warnings = preflight.warnings;
+	return attestors;
+}
+
 static enum code look(const struct import_options *o, struct arena *arena, struct keys *keys, struct import_report *report, struct err *err)
 {
 	struct import *import = &report->import;
-	struct err invalid = { 0 };
+	struct attestation_test test = { attestor_check_agent };
+	enum code rc;
 
 	if (!o->check)
 		TRY(import_check_stopped(import->config, err));
 	TRY(open_source(o, arena, report, err));
-	TRY(survey_take(import->config, import->spire, import->name, arena, &import->survey, err));
-	TRY(import_check_room(import, arena, &report->before, err));
+	test.ctx = run_preflight(o, arena, report);
+	TRY(survey_take(import->config, import->spire, import->name, &test, arena, &import->survey, err));
+	rc = import_check_room(import, arena, &report->before, err);
+	if (rc == CODE_INVALID_ARGUMENT && report->refused != NULL) /* data_dir is unusable, which no flag overrides */
+		return err_set(err, rc, "the server would not start with this configuration: %s", report->refused);
+	TRY(rc);
 	if (report->before != NULL)
 		return CODE_OK;
 	TRY(keys_read(import->config, o->keys[0] == '\0' ? NULL : o->keys, arena, keys, err));
-	if (report->refused == NULL && (files_check_endpoint(import->config, &invalid) != CODE_OK || validate_here(import->config, &invalid) != CODE_OK))
-		report->refused = arena_strdup(arena, invalid.text);
 	return succession_find(import->config, import->spire, import->survey.bundle, keys, arena, &import->succession, err);
+}
+
+static enum code judge_preflight(const struct import_report *report, struct err *err)
+{
+	if (report->refused != NULL)
+		return err_set(err, CODE_FAILED_PRECONDITION,
+			       "the server would not start with this configuration: %s. To import anyway, pass "
+			       "-without-checks",
+			       report->refused);
+	for (const struct preflight_warning *warning = report->warnings; warning != NULL; warning = warning->next)
+		if (warning->impact == PREFLIGHT_OUTAGE)
+			return err_set(err, CODE_FAILED_PRECONDITION,
+				       "the server would start, but a part of it would not work: %s. To import anyway, "
+				       "pass -without-checks",
+				       printable(warning->text));
+	return CODE_OK;
 }
 
 static enum code judge(const struct import_options *o, const struct import_report *report, struct err *err)
 {
+	static const char *const missing =
+		"configure the attestor, or build it as an external plugin (docs/plugins.md)";
 	const struct stranded *stranded = report->import.survey.stranded;
 
 	if (report->import.succession.by == SUCCESSION_NONE && !o->without_keys)
@@ -116,14 +149,12 @@ static enum code judge(const struct import_options *o, const struct import_repor
 			       "-keys, or run -publish while SPIRE is running. To import anyway, pass -without-keys",
 			       report->import.succession.why_none);
 	if (stranded != NULL && !o->without_attestors)
-		return err_set(
-			err, CODE_FAILED_PRECONDITION,
-			"agents that use NodeAttestor \"%s\" could not re-attest: configure the attestor, or build it "
-			"as an external plugin (docs/plugins.md). To import anyway, pass -without-attestors",
-			printable(stranded->attestor));
-	if (report->refused != NULL && o->check)
-		return err_set(err, CODE_FAILED_PRECONDITION, "the server would not start with this configuration: %s", report->refused);
-	return CODE_OK;
+		return err_set(err, CODE_FAILED_PRECONDITION,
+			       "agents that use NodeAttestor \"%s\" could not re-attest: %s. To import anyway, pass "
+			       "-without-attestors",
+			       printable(stranded->attestor),
+			       stranded->cause != NULL ? printable(stranded->cause) : missing);
+	return o->without_checks ? CODE_OK : judge_preflight(report, err);
 }
 
 static void show_progress(uint64_t done, uint64_t all)
@@ -158,6 +189,7 @@ static enum code run_import(struct cli *cli, const void *options, struct err *er
 	struct import_report report = { .import = { .config = &config, .progress = show_progress } };
 	enum code rc;
 
+	preflight_assume_credentials();
 	TRY(move_load(&o->config, cli->arena, &config, &report.refused, err));
 	if (o->publish)
 		return publish(cli, o, &config, err);
@@ -177,7 +209,9 @@ static const struct flag import_flags[] = {
 		  "Generate new keys and publish them in the running SPIRE server's bundle; use this if SPIRE's keys "
 		  "cannot be copied"),
 	FLAG_BOOL(struct import_options, without_attestors, "without-attestors",
-		  "Import even if the NodeAttestor of some agents is not available"),
+		  "Import even if some agents could not attest again"),
+	FLAG_BOOL(struct import_options, without_checks, "without-checks",
+		  "Import even if the server would not start or work with this configuration on this machine"),
 	FLAG_END,
 };
 const struct cli_command cmd_import_spire = { { "import spire", import_flags }, sizeof(struct import_options), run_import };

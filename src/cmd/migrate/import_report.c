@@ -7,6 +7,7 @@
 #include "cmd/migrate/move.h"
 
 #include <inttypes.h>
+#include <string.h>
 
 #define LINE(...) move_print(stdout, __VA_ARGS__)
 
@@ -52,12 +53,45 @@ static void print_left_out(const struct survey *s, const char *columns)
 		LINE("Left out", "columns that this version does not support: %s", columns);
 }
 
+static void print_stranded(const struct stranded *group)
+{
+	char time[GO_TIME_MAX];
+
+	LINE("Cannot go on", "%" PRIu64 " %s attested by %s, %s; the first re-attestation is due at %s", group->agents,
+	     cli_plural(group->agents, "agent", "agents"), group->attestor,
+	     group->cause != NULL ? "which would fail" : "a NodeAttestor that is not available here",
+	     go_time_rfc3339(group->first_due_s, time));
+	if (group->cause != NULL)
+		LINE("", "%s", group->cause);
+}
+
+static bool is_shown_with_agents(const struct preflight_warning *warning, const struct stranded *groups)
+{
+	for (; warning->impact == PREFLIGHT_ATTESTATION && groups != NULL; groups = groups->next)
+		if (groups->cause != NULL && strstr(groups->cause, warning->cause) != NULL)
+			return true;
+	return false;
+}
+
+static const char *verdict(const struct import_report *report)
+{
+	const struct stranded *stranded = report->import.survey.stranded;
+	bool works = true;
+
+	if (report->refused != NULL)
+		return report->refused;
+	for (; stranded != NULL; stranded = stranded->next)
+		works &= stranded->cause == NULL;
+	for (const struct preflight_warning *warning = report->warnings; warning != NULL; warning = warning->next)
+		works &= warning->impact == PREFLIGHT_MINOR;
+	return works ? "valid" : "the server would start, but with the problems above";
+}
+
 void import_report_print(const struct import_report *report)
 {
 	const struct import *import = &report->import;
 	const struct spire_about *about = spire_about(import->spire);
 	const struct survey *s = &import->survey;
-	char time[GO_TIME_MAX];
 
 	LINE("Source", "%s %s, schema %d, last used by %s", report->kind, import->name, about->schema, about->version);
 	LINE("Counts",
@@ -72,16 +106,15 @@ void import_report_print(const struct import_report *report)
 	}
 	print_succession(import->config, &import->succession);
 	for (const struct stranded *at = s->stranded; at != NULL; at = at->next)
-		LINE("Cannot go on",
-		     "%" PRIu64 " %s attested by %s, a NodeAttestor that is not available here; "
-		     "the first re-attestation is due at %s",
-		     at->agents, cli_plural(at->agents, "agent", "agents"), at->attestor,
-		     go_time_rfc3339(at->first_due_s, time));
+		print_stranded(at);
+	for (const struct preflight_warning *at = report->warnings; at != NULL; at = at->next)
+		if (!is_shown_with_agents(at, s->stranded))
+			LINE(at->impact == PREFLIGHT_OUTAGE ? "Cannot go on" : "Warning", "%s", at->text);
 	print_left_out(s, about->unknown);
 	LINE("Without a server",
 	     "X509-SVIDs stay valid for at least %" PRId64 " %s of downtime; no JWT-SVIDs are issued during that time",
 	     s->gap_s < 120 ? s->gap_s : s->gap_s / 60, s->gap_s < 120 ? "s" : "min");
-	LINE("Configuration", "%s", report->refused != NULL ? report->refused : "valid");
+	LINE("Configuration", "%s", verdict(report));
 	if (report->outcome == IMPORT_POSSIBLE)
 		LINE("Next", "stop every SPIRE server of %s, then run this command without -check",
 		     import->config->trust_domain);
@@ -103,10 +136,16 @@ void import_report_print_json(const struct import_report *report)
 	const struct survey *s = &import->survey;
 	OWN_STRUCT(arena) arena = arena_new();
 	OWN_BUF stranded = { 0 };
+	OWN_BUF warnings = { 0 };
 
 	for (const struct stranded *at = s->stranded; at != NULL; at = at->next)
-		json_write_object(&stranded, J_STR("attestor", printable(at->attestor)), J_NUM("agents", at->agents),
-				  J_NUM("first_due_at", at->first_due_s));
+		json_write_object(
+			&stranded, J_STR("attestor", printable(at->attestor)), J_NUM("agents", at->agents),
+			J_NUM("first_due_at", at->first_due_s),
+			J_STR("cause", at->cause != NULL ? printable(at->cause) : "the attestor is not available"));
+	for (const struct preflight_warning *at = report->warnings; at != NULL; at = at->next)
+		json_write_object(&warnings, J_STR("message", printable(at->text)),
+				  J_BOOL("stops_import", at->impact == PREFLIGHT_OUTAGE));
 	print_object(stdout, J_STR("outcome", outcomes[report->outcome]),
 		     J_BOOL("done_already", report->before != NULL), J_STR("source", printable(import->name)),
 		     J_NUM("schema", about->schema), J_STR("spire_version", printable(about->version)),
@@ -119,6 +158,6 @@ void import_report_print_json(const struct import_report *report)
 		     J_OBJECT("left_out", J_NUM("join_tokens", s->expired_tokens),
 			      J_NUM("selectors", s->left_out.selectors), J_NUM("agents", s->left_out.agents),
 			      J_NUM("entries", s->left_out.entries), J_STR("columns", printable(about->unknown))),
-		     J_NUM("svids_hold_seconds", s->gap_s),
+		     J_NUM("svids_hold_seconds", s->gap_s), J_ARRAY("warnings", J_FROM(&warnings)),
 		     J_STR("configuration_error", printable(report->refused != NULL ? report->refused : "")));
 }

@@ -28,8 +28,7 @@
 #include "base/systemd.h"
 #include "base/task.h"
 #include "base/utf8.h"
-#include "cmd/run/files.h"
-#include "cmd/run/places.h"
+#include "cmd/run/checks.h"
 #include "federation/endpoint.h"
 #include "federation/refresh.h"
 #include "kube_bootstrap/pod.h"
@@ -228,6 +227,7 @@ static void warn_of_key_exchange(void)
  */
 static enum code check(struct run *run)
 {
+	struct preflight preflight = { PREFLIGHT_RUN, &run->config, run->arena };
 	struct config_notes notes;
 	enum code rc = config_plugins(&run->config, run->arena, &notes, &run->err);
 
@@ -235,14 +235,8 @@ static enum code check(struct run *run)
 	TRY(rc);
 	forbid_dumps(run); /* it is known now what stands above, and no key has been read yet */
 	warn_of_datastore(&run->config);
-	TRY(places_check_tls(&run->config, &run->err));
 	warn_of_key_exchange();
-	TRY(files_check_metrics(&run->config, &run->err));
-	for (struct attestor *attestor = run->config.attestors; attestor != NULL; attestor = attestor->next)
-		TRY(attest_open(&run->config, attestor, &run->err));
-	TRY(publish_open(&run->config, &run->err));
-	TRY(composers_open(&run->config, &run->err));
-	TRY(upstream_open(&run->config, &run->err));
+	TRY(checks_run(&preflight, NULL, &run->err));
 	TRY(run->config.key_manager->open(&run->config, run->config.key_manager->keys, &run->keys, &run->err));
 	if (run->config.bundle_endpoint.enabled)
 		TRY(endpoint_bind(&run->server, &run->endpoint, &run->err));
@@ -265,8 +259,6 @@ static enum code build(struct run *run)
 	TRY(check(run));
 	if (run->config.cluster.kubernetes != NULL)
 		TRY(pod_settle(run->config.data_dir, &run->err));
-	if (!run->config.cluster.enabled)
-		TRY(pod_check_single(run->config.data_dir, &run->err));
 	TRY(node_open(run->config.data_dir, &run->node, &run->err));
 	server->node = node_id(run->node);
 	TRY(audit_chain_open(run->config.data_dir, run->config.audit_log_chain, &run->audit, &run->err));

@@ -32,7 +32,4 @@ extern const struct flag_set run_flags;      /* run.c has their struct */
 int cmd_validate(int argc, char **argv); /* argv begins behind the word "validate" */
 int cmd_run(int argc, char **argv);      /* the same behind "run" */
 
-/* What `validate` finds on this machine, after config_plugins. */
-enum code validate_here(const struct config *config, struct err *err);
-
 #endif

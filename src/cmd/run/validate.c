@@ -5,8 +5,7 @@
 #include "cli/cli.h"
 #include "cmd/run/run_flags.h"
 
-#include "cmd/run/files.h"
-#include "cmd/run/places.h"
+#include "cmd/run/checks.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -30,20 +29,15 @@ static int invalid(const struct err *err)
 	return 1;
 }
 
-enum code validate_here(const struct config *config, struct err *err)
-{
-	TRY(places_check(config, err));
-	TRY(places_check_tls(config, err));
-	TRY(files_check_metrics(config, err));
-	return files_check_plugins(config, err);
-}
-
 static enum code load(const struct config_flags *flags, struct arena *arena, struct config *config, struct err *err)
 {
+	struct preflight preflight = { PREFLIGHT_VALIDATE, config, arena };
 	struct err ignored = { 0 };
 	struct config_notes notes;
-	enum code rc = config_load(flags, arena, config, &notes, err);
+	enum code rc;
 
+	preflight_assume_credentials();
+	rc = config_load(flags, arena, config, &notes, err);
 	/* Notes are there only once the log's options have been found good; lines go where `run` would write them. */
 	if (rc != CODE_OK && notes.n == 0)
 		return rc;
@@ -52,13 +46,14 @@ static enum code load(const struct config_flags *flags, struct arena *arena, str
 	else
 		log_open(&config->log, &ignored);
 	config_notes_log(&notes);
-	if (rc == CODE_OK)
-		rc = files_check_endpoint(config, err);
-	if (rc != CODE_OK || flags_are_spires())
-		return rc;
+	TRY(rc);
+	if (flags_are_spires())
+		return checks_endpoint(&preflight, err);
 	rc = config_plugins(config, arena, &notes, err);
 	config_notes_log(&notes);
-	return rc != CODE_OK ? rc : validate_here(config, err);
+	if (rc != CODE_OK) /* the other checks need the settings in a hidden plugin_data_file */
+		return preflight_excuse(&preflight, rc, err);
+	return checks_run(&preflight, NULL, err);
 }
 
 static const char *what_it_is(const struct config_plugin *plugin)

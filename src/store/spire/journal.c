@@ -2,8 +2,12 @@
 /* CA journals: SPIRE's say what ours do, under other numbers. */
 #include "store/spire/inside.h"
 
+#include "base/file.h"
+#include "base/pem_text.h"
 #include "ca/x509.h"
 #include "spire_journal.pb-c.h"
+
+#include <string.h>
 
 static Pb__Journal__Status status_of(int32_t status)
 {
@@ -43,13 +47,37 @@ static Pb__Journal__JWTAuthority *read_jwt_key(const Pb__SpireJwtKey *from, stru
 	return arena_memdup(arena, &key, sizeof key);
 }
 
+/* Entries that SPIRE 1.6 or earlier wrote have no status. Of the two newest, the older one is then the active one. */
+static void infer_status(int32_t *older, int32_t *newest)
+{
+	enum { UNKNOWN };
+
+	if (older != NULL && *older == UNKNOWN && (*newest == UNKNOWN || *newest == PB__JOURNAL__STATUS__PREPARED)) {
+		*older = PB__JOURNAL__STATUS__ACTIVE;
+		*newest = PB__JOURNAL__STATUS__PREPARED;
+	} else if (*newest == UNKNOWN) {
+		*newest = PB__JOURNAL__STATUS__ACTIVE;
+	}
+}
+
+static void infer_statuses(Pb__SpireJournal *from)
+{
+	size_t cas = from->n_x509, keys = from->n_jwt;
+
+	if (cas > 0)
+		infer_status(cas > 1 ? &from->x509[cas - 2]->status : NULL, &from->x509[cas - 1]->status);
+	if (keys > 0)
+		infer_status(keys > 1 ? &from->jwt[keys - 2]->status : NULL, &from->jwt[keys - 1]->status);
+}
+
 static Pb__Journal *read_journal(struct span blob, struct arena *arena)
 {
-	const Pb__SpireJournal *from = message_unpack(&pb__spire_journal__descriptor, blob, arena);
+	Pb__SpireJournal *from = message_unpack(&pb__spire_journal__descriptor, blob, arena);
 	Pb__Journal journal = PB__JOURNAL__INIT;
 
 	if (from == NULL)
 		return NULL;
+	infer_statuses(from);
 	journal.x509 = arena_alloc(arena, from->n_x509 * sizeof *journal.x509);
 	journal.jwt = arena_alloc(arena, from->n_jwt * sizeof *journal.jwt);
 	for (size_t i = 0; i < from->n_x509; i++) {
@@ -123,6 +151,25 @@ static const char *who_signs(const Pb__Journal *journal)
 		if (journal->x509[i]->status == PB__JOURNAL__STATUS__ACTIVE)
 			return journal->x509[i]->authority_id;
 	return journal->n_x509 == 0 ? "" : journal->x509[journal->n_x509 - 1]->authority_id;
+}
+
+enum code spire_read_journal_file(const char *path, struct arena *arena, Pb__SnapshotJournal *out, struct err *err)
+{
+	Pb__Journal *journal = NULL;
+	struct pem_block block;
+	struct pem_text pem;
+	struct span text;
+
+	TRY(file_read(path, arena, &text, err));
+	pem = pem_text(text);
+	if (pem_next(&pem, arena, &block) && strcmp(block.type, "SPIRE CA JOURNAL") == 0)
+		journal = read_journal(block.der, arena);
+	if (journal == NULL)
+		return err_set(err, CODE_DATA_LOSS, "%s is damaged or is not a CA journal of SPIRE", path);
+	pb__snapshot_journal__init(out);
+	out->node = who_signs(journal);
+	out->journal = journal;
+	return CODE_OK;
 }
 
 enum code spire_put_journal(struct spire *spire, const Pb__Journal *journal, struct err *err)

@@ -44,6 +44,9 @@ enum code spire_read(struct spire *spire, const char *trust_domain, const struct
 /* One of each server. `node` is what SPIRE knows a server's row by: the id of its active X.509 authority. */
 enum code spire_read_journals(struct spire *spire, struct arena *arena, Pb__SnapshotJournal **out, size_t *n, struct err *err);
 
+/* Reads journal.pem, in which SPIRE 1.8 and earlier keep a server's journal instead of the datastore. */
+enum code spire_read_journal_file(const char *path, struct arena *arena, Pb__SnapshotJournal *out, struct err *err);
+
 /* --- writing --- */
 
 /* `path`: an empty file; "": a temporary one. It is worth nothing before spire_commit. */

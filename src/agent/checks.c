@@ -1,0 +1,166 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The steps of the agent's preflight. Add a step for each new setting that names a file, an address or a program. */
+#include "agent/checks.h"
+
+#include "agent/attest/node.h"
+#include "agent/attest/workload.h"
+#include "agent/sync/agent.h"
+#include "base/clock.h"
+#include "base/file.h"
+#include "ca/chain.h"
+#include "ca/keyfile.h"
+#include "config/agent.h"
+#include "net/listener.h"
+#include "plugin_host/external.h"
+#include "preflight/paths.h"
+#include "preflight/ports.h"
+
+#include <string.h>
+
+static enum code check_socket_length(struct preflight *preflight, struct err *err)
+{
+	return listener_unix_check(preflight->config->socket_path, err);
+}
+
+static enum code check_sockets(struct preflight *preflight, struct err *err)
+{
+	TRY(preflight_socket(preflight, "socket_path", preflight->config->socket_path, err));
+	return preflight_socket(preflight, "admin_socket_path", preflight->config->agent->admin_socket_path, err);
+}
+
+static enum code check_data_dir(struct preflight *preflight, struct err *err)
+{
+	TRY(preflight_directory(preflight, "data_dir", preflight->config->data_dir, err));
+	return agent_check_data(preflight->config, err);
+}
+
+static enum code check_keys(struct preflight *preflight, struct err *err)
+{
+	const char *path = preflight->config->agent->keys_path;
+	struct key_table keys;
+
+	if (path == NULL || preflight_is_hidden(preflight, path))
+		return CODE_OK;
+	TRY(preflight_parent(preflight, "the KeyManager's directory", path, err));
+	TRY(key_file_read(path, &keys, err));
+	key_table_done(&keys);
+	return CODE_OK;
+}
+
+/* --- plugins --- */
+
+static bool is_external(const struct config *config, const char *type, const char *name)
+{
+	for (size_t i = 0; i < config->n_plugins; i++)
+		if (strcmp(config->plugins[i].type, type) == 0 && strcmp(config->plugins[i].name, name) == 0)
+			return config->plugins[i].cmd != NULL;
+	return false;
+}
+
+static enum code check_external_plugins(struct preflight *preflight, struct err *err)
+{
+	const struct config *config = preflight->config;
+
+	for (size_t i = 0; i < config->n_plugins; i++)
+		if (config->plugins[i].enabled && config->plugins[i].cmd != NULL)
+			TRY(preflight_excuse(preflight, external_validate(config, &config->plugins[i], err), err));
+	return CODE_OK;
+}
+
+static enum code check_node_attestor(struct preflight *preflight, struct err *err)
+{
+	struct node_attestor attestor = node_attestor_of(preflight->config);
+
+	if (attestor.open == NULL || is_external(preflight->config, "NodeAttestor", attestor.name))
+		return CODE_OK;
+	TRY(attestor.open(preflight->config, &attestor, err));
+	if (attestor.close != NULL && attestor.self != NULL)
+		attestor.close(&attestor);
+	return CODE_OK;
+}
+
+static enum code check_workload_attestors(struct preflight *preflight, struct err *err)
+{
+	const struct config *config = preflight->config;
+
+	for (const struct workload_attestor *at = config->agent->workload_attestors; at != NULL; at = at->next) {
+		struct workload_attestor attestor = *at;
+		enum code rc;
+
+		if (attestor.open == NULL || is_external(config, "WorkloadAttestor", attestor.name))
+			continue;
+		rc = attestor.open(config, &attestor, err);
+		if (rc == CODE_OK && attestor.close != NULL && attestor.self != NULL)
+			attestor.close(&attestor);
+		TRY(preflight_excuse(preflight, rc, err));
+	}
+	return CODE_OK;
+}
+
+/* --- files that the agent needs only to attest, so that an agent with an SVID starts without them --- */
+
+static enum code check_certificate(const char *path, struct err *err)
+{
+	time_t now = (time_t)clock_wall_s();
+	OWN_CERTS certs = { 0 };
+
+	if (certs_load(path, &certs, err) != CODE_OK) /* opening the attestor reports this */
+		return CODE_OK;
+	if (X509_cmp_time(X509_get0_notAfter(certs.list[0]), &now) > 0)
+		return CODE_OK;
+	return err_set(err, CODE_FAILED_PRECONDITION, "the certificate in %s has expired; renew it", path);
+}
+
+static enum code check_credentials(struct preflight *preflight, struct err *err __attribute__((unused)))
+{
+	const struct node_attestor attestor = node_attestor_of(preflight->config);
+	OWN_STRUCT(arena) arena = arena_new();
+	struct err why = { 0 };
+	enum code rc = CODE_OK;
+	const char *token;
+
+	if (attestor.token_file != NULL)
+		rc = file_read_line(attestor.token_file, arena, &token, &why);
+	else if (attestor.certificate_file != NULL)
+		rc = check_certificate(attestor.certificate_file, &why);
+	if (preflight_excuse(preflight, rc, &why) != CODE_OK)
+		preflight_warn(preflight, PREFLIGHT_ATTESTATION, "The agent cannot attest with its current credentials",
+			       "plugin", attestor.name, why.text);
+	return CODE_OK;
+}
+
+static enum code check_trust_bundle(struct preflight *preflight, struct err *err __attribute__((unused)))
+{
+	struct err why = { 0 };
+
+	if (preflight_excuse(preflight, agent_check_trust_bundle(preflight->config, &why), &why) != CODE_OK)
+		preflight_warn(preflight, PREFLIGHT_ATTESTATION,
+			       "Cannot load trust_bundle_path; the agent needs it unless it has already attested", NULL,
+			       NULL, why.text);
+	return CODE_OK;
+}
+
+enum code agent_checks_run(struct preflight *preflight, struct err *err)
+{
+	static const struct preflight_step steps[] = {
+		{ check_socket_length },
+		{ check_external_plugins, .predicts = true },
+		{ check_data_dir, .predicts = true },
+		{ check_keys, .predicts = true },
+		{ check_sockets, .predicts = true },
+		{ preflight_ports, .predicts = true },
+		{ check_node_attestor, .predicts = true },
+		{ check_workload_attestors, .predicts = true },
+		{ check_trust_bundle, .predicts = true },
+		{ check_credentials },
+		{ 0 },
+	};
+
+	return preflight_run(preflight, steps, err);
+}
+
+enum code agent_checks_run_basic(struct preflight *preflight, struct err *err)
+{
+	TRY(check_external_plugins(preflight, err));
+	return check_socket_length(preflight, err);
+}

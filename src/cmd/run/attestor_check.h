@@ -1,0 +1,24 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef CMD_RUN_ATTESTOR_CHECK_H
+#define CMD_RUN_ATTESTOR_CHECK_H
+
+#include "preflight/preflight.h"
+#include "store/restore.h"
+
+/* Predicts which agents the built-in NodeAttestors would reject, although the server starts. It uses only local files,
+ * because the Kubernetes API server may be unreachable from where `validate` runs. */
+struct attestor_check;
+
+/* Loads the kubeconfigs of k8s_psat and the CAs of x509pop, and warns about those that are unusable. The result is
+ * allocated in the preflight's arena. */
+const struct attestor_check *attestor_check_new(struct preflight *preflight);
+
+/* Returns why the agent could not attest again, with the remedy, or NULL if no reason is known. The text is the same
+ * for all agents with the same problem. `check` is a struct attestor_check. */
+const char *attestor_check_agent(const void *check, const Pb__SnapshotAgent *agent, struct arena *arena);
+
+/* Returns why a kubeconfig is unusable, with the remedy, or NULL if it is usable or hidden. `path` is NULL for the
+ * pod's service account. */
+const char *kubeconfig_problem(struct preflight *preflight, const char *path);
+
+#endif

@@ -1,0 +1,112 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* A check must never reject a configuration that works. What this process cannot know is therefore a warning. */
+#include "preflight/preflight.h"
+
+#include <errno.h>
+#include <fnmatch.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#define CREDENTIALS "CREDENTIALS_DIRECTORY"
+
+enum code preflight_run(struct preflight *preflight, const struct preflight_step *steps, struct err *err)
+{
+	for (const struct preflight_step *step = steps; step->check != NULL; step++)
+		if (!step->predicts || preflight->mode != PREFLIGHT_RUN)
+			TRY(preflight_excuse(preflight, step->check(preflight, err), err));
+	return CODE_OK;
+}
+
+void preflight_warn(struct preflight *preflight, enum preflight_impact impact, const char *msg, const char *key,
+		    const char *name, const char *cause)
+{
+	struct preflight_warning **end = &preflight->warnings;
+	OWN_BUF text = { 0 };
+
+	buf_puts(&text, msg);
+	if (name != NULL)
+		buf_printf(&text, " (%s %s)", key, name);
+	if (cause != NULL)
+		buf_printf(&text, ": %s", cause);
+	for (; *end != NULL; end = &(*end)->next)
+		if (strcmp((*end)->text, buf_text(&text)) == 0)
+			return;
+	*end = arena_zalloc(preflight->arena, sizeof **end);
+	(*end)->impact = impact;
+	(*end)->text = arena_strdup(preflight->arena, buf_text(&text));
+	(*end)->cause = cause == NULL ? NULL : (*end)->text + text.len - strlen(cause);
+	log_warn(msg, KV(key != NULL ? key : "", name), KV("error", cause));
+}
+
+/* --- hidden files --- */
+
+void preflight_assume_credentials(void)
+{
+	setenv(CREDENTIALS, "/run/credentials/UNIT", 0);
+}
+
+static bool matches(const char *pattern, const char *path)
+{
+	return fnmatch(pattern, path, 0) == 0;
+}
+
+/* Only a process of the unit is sure to see the credentials of the next start. */
+static bool is_credential_of_other_unit(const char *path)
+{
+	const char *own = getenv(CREDENTIALS);
+
+	if (own != NULL && strncmp(path, own, strlen(own)) == 0 && access(own, F_OK) == 0)
+		return false;
+	return matches("/run/credentials/*", path) || matches("/run/user/*/credentials/*", path);
+}
+
+static bool is_secret_of_other_pod(const char *path)
+{
+	return getenv("KUBERNETES_SERVICE_HOST") == NULL &&
+	       (matches("/run/secrets/*", path) || matches("/var/run/secrets/*", path));
+}
+
+bool preflight_is_hidden(struct preflight *preflight, const char *path)
+{
+	const char *why;
+
+	if (preflight->mode == PREFLIGHT_RUN || path == NULL || access(path, R_OK) == 0)
+		return false;
+	if (errno == EACCES)
+		why = "the current user cannot read it";
+	else if (errno == ENOENT && is_credential_of_other_unit(path))
+		why = "systemd provides it only to the running service";
+	else if (errno == ENOENT && is_secret_of_other_pod(path))
+		why = "it exists only in a pod or container";
+	else
+		return false;
+	preflight_warn(preflight, PREFLIGHT_MINOR,
+		       arena_printf(preflight->arena, "Skipped checking a file that the %s needs, because %s",
+				    preflight->config->agent != NULL ? "agent" : "server", why),
+		       "path", path, NULL);
+	return true;
+}
+
+/* A path may contain spaces, so each word before `end` is tried as its beginning. */
+static bool ends_with_hidden_path(struct preflight *preflight, const char *text, const char *end)
+{
+	for (const char *at = end; at > text; at--)
+		if (at[-1] == ' ' &&
+		    preflight_is_hidden(preflight, arena_strndup(preflight->arena, at, (size_t)(end - at))))
+			return true;
+	return false;
+}
+
+enum code preflight_excuse(struct preflight *preflight, enum code rc, const struct err *err)
+{
+	static const char *const causes[] = { ": no such file or directory", ": permission denied" };
+
+	for (size_t i = 0; rc != CODE_OK && i < sizeof causes / sizeof causes[0]; i++) {
+		const char *end = strcasestr(err->text, causes[i]);
+
+		if (end != NULL && ends_with_hidden_path(preflight, err->text, end))
+			return CODE_OK;
+	}
+	return rc;
+}
