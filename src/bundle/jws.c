@@ -1,15 +1,20 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The header's `alg` is believed only as far as it fits the key: a public key never is taken for a shared secret. */
+/* The header's `alg` must fit the key, so a public key is never taken for a shared secret. Every verifier reads tokens
+ * through this file, which rejects those that two JWT libraries could understand differently. */
 #include "bundle/jws.h"
 
 #include "base/own.h"
+#include "base/string_list.h"
 #include "bundle/jwk.h"
 
+#include <math.h>
 #include <openssl/ecdsa.h>
 #include <openssl/err.h>
 #include <openssl/evp.h>
 #include <openssl/rsa.h>
+#include <stdlib.h>
 #include <string.h>
+#include <strings.h>
 
 OWNABLE(ECDSA_SIG, ECDSA_SIG_free)
 OWNABLE(EVP_MD_CTX, EVP_MD_CTX_free)
@@ -46,6 +51,79 @@ static enum code split(const char *token, struct buf parts[PARTS], size_t *signe
 	return CODE_OK;
 }
 
+/* --- unambiguous JSON --- */
+
+static enum code check_names(const struct json *object, struct arena *arena, struct err *err)
+{
+	const char **names = arena_alloc(arena, object->n * sizeof *names);
+	size_t n = 0;
+
+	for (const struct json *member = object->first; member != NULL; member = member->next) {
+		if (strlen(member->name) != member->name_len)
+			return bad(err, "a member name contains a NUL character");
+		names[n++] = member->name;
+	}
+	return strings_sort_unique(names, n) == n ? CODE_OK : bad(err, "a JSON object has a duplicate member");
+}
+
+/* Parsers keep either the first or the last duplicate, and differ on numbers beyond a double's range. */
+static enum code check_json(const struct json *root, struct arena *arena, struct err *err)
+{
+	OWN_BUF pending = { 0 }; /* a stack of the first items of unvisited arrays and objects */
+
+	buf_append(&pending, &root, sizeof(struct json *));
+	while (pending.len > 0) {
+		const struct json *at;
+
+		pending.len -= sizeof(struct json *);
+		memcpy(&at, pending.data + pending.len, sizeof(struct json *));
+		for (; at != NULL; at = at->next) {
+			if (at->kind == JSON_NUMBER && isinf(strtod(at->text, NULL)))
+				return bad(err, "a number is out of range");
+			if (at->kind == JSON_OBJECT)
+				TRY(check_names(at, arena, err));
+			if (at->first != NULL)
+				buf_append(&pending, &at->first, sizeof(struct json *));
+		}
+	}
+	return CODE_OK;
+}
+
+/* Returns NULL for a member that is absent or null. */
+static const struct json *member_of(const struct json *object, const char *name)
+{
+	const struct json *value = json_get(object, name);
+
+	return value != NULL && value->kind != JSON_NULL ? value : NULL;
+}
+
+/* --- the header --- */
+
+/* RFC 7515, section 4.1.9: `typ` is a media type, so case and the prefix do not matter. */
+static bool is_jwt_type(const char *type)
+{
+	static const char prefix[] = "application/";
+
+	if (strncasecmp(type, prefix, strlen(prefix)) == 0)
+		type += strlen(prefix);
+	return strcasecmp(type, "JWT") == 0 || strcasecmp(type, "JOSE") == 0;
+}
+
+static enum code check_parameters(const struct json *header, struct err *err)
+{
+	const struct json *encoded = member_of(header, "b64");
+	const char *type;
+
+	if (json_get(header, "crit") != NULL)
+		return bad(err, "critical header extensions (\"crit\") are not supported");
+	if (encoded != NULL && (encoded->kind != JSON_BOOL || !encoded->truth))
+		return bad(err, "unencoded payloads (\"b64\") are not supported");
+	if (member_of(header, "typ") != NULL &&
+	    (jwk_string(header, "typ", &type, NULL) != CODE_OK || !is_jwt_type(type)))
+		return bad(err, "the header \"typ\" must be \"JWT\" or \"JOSE\"");
+	return CODE_OK;
+}
+
 static enum code read_header(struct buf *text, struct arena *arena, const struct algorithm **out, const char **kid,
 			     struct err *err)
 {
@@ -55,6 +133,8 @@ static enum code read_header(struct buf *text, struct arena *arena, const struct
 	if (json_parse(buf_text(text), text->len, arena, &header, NULL) != CODE_OK ||
 	    jwk_string(header, "alg", &name, NULL) != CODE_OK || jwk_string(header, "kid", kid, NULL) != CODE_OK)
 		return bad(err, "cannot parse the header");
+	TRY(check_json(header, arena, err));
+	TRY(check_parameters(header, err));
 	for (size_t i = 0; i < sizeof algorithms / sizeof algorithms[0]; i++)
 		if (strcmp(algorithms[i].name, name) == 0) {
 			*out = &algorithms[i];
@@ -62,6 +142,8 @@ static enum code read_header(struct buf *text, struct arena *arena, const struct
 		}
 	return bad(err, "unsupported signature algorithm");
 }
+
+/* --- the signature --- */
 
 /* ECDSA's two numbers as OpenSSL wants them; `signature` may be anything. */
 static bool to_der(struct span signature, size_t width, struct buf *out)
@@ -127,11 +209,59 @@ enum code jws_read(const char *token, struct arena *arena, struct jws *out, stru
 	return rc;
 }
 
+/* --- the claims --- */
+
+static bool is_string(const struct json *value)
+{
+	return value->kind == JSON_STRING;
+}
+
+static bool is_audience(const struct json *value)
+{
+	for (const struct json *item = value->first; item != NULL; item = item->next)
+		if (!is_string(item))
+			return false;
+	return is_string(value) || value->kind == JSON_ARRAY;
+}
+
+/* Other verifiers convert it to 64 bits. */
+static bool is_time(const struct json *value)
+{
+	return value->kind == JSON_NUMBER && fabs(strtod(value->text, NULL)) < 9e18;
+}
+
+/* Every verifier requires an expiry, and has its own text for one that is no number. */
+static bool is_expiry(const struct json *value)
+{
+	return value->kind != JSON_NUMBER || is_time(value);
+}
+
 enum code jws_claims(const struct jws *jws, struct arena *arena, const struct json **out, struct err *err)
 {
-	return json_parse((const char *)jws->claims.data, jws->claims.len, arena, out, NULL) == CODE_OK
-		       ? CODE_OK
-		       : bad(err, "cannot parse the claims");
+	static const struct {
+		const char *name, *expected;
+		bool (*is_valid)(const struct json *value);
+	} registered[] = {
+		{ "iss", "a string", is_string },          { "sub", "a string", is_string },
+		{ "jti", "a string", is_string },          { "aud", "a string or a list of strings", is_audience },
+		{ "exp", "a time in seconds", is_expiry }, { "nbf", "a time in seconds", is_time },
+		{ "iat", "a time in seconds", is_time },
+	};
+	const struct json *claims;
+
+	if (json_parse((const char *)jws->claims.data, jws->claims.len, arena, &claims, NULL) != CODE_OK ||
+	    claims->kind != JSON_OBJECT)
+		return bad(err, "cannot parse the claims");
+	TRY(check_json(claims, arena, err));
+	for (size_t i = 0; i < sizeof registered / sizeof registered[0]; i++) {
+		const struct json *value = member_of(claims, registered[i].name);
+
+		if (value != NULL && !registered[i].is_valid(value))
+			return bad(err, arena_printf(arena, "the claim \"%s\" is not %s", registered[i].name,
+						     registered[i].expected));
+	}
+	*out = claims;
+	return CODE_OK;
 }
 
 enum code jws_verify(const char *token, const struct json *keys, struct arena *arena, const struct json **claims,

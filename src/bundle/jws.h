@@ -8,7 +8,10 @@
 
 /* A token that others have signed, in JWS's compact form (RFC 7515), by RSA or ECDSA. OK: one of the keys of the JWKS document `keys`
  * has signed it, and *claims is what it says; nothing of that is judged. INVALID_ARGUMENT: it is no such token; PERMISSION_DENIED: no
- * such key, or another signature. */
+ * such key, or another signature.
+ *
+ * These are also INVALID_ARGUMENT: a duplicate member or an infinite number at any depth, the headers `crit` and `b64`,
+ * a `typ` other than JWT or JOSE, and a registered claim of the wrong type. The caller must require a numeric `exp`. */
 enum code jws_verify(const char *token, const struct json *keys, struct arena *arena, const struct json **claims,
 		     struct err *err);
 

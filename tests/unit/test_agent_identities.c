@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Which identities and bundles a caller of the Workload API gets, and how its JWT-SVIDs are validated. */
 #include "agent/serve/validate_jwt.h"
+#include "bundle/jws.h"
 #include "plugin.pb-c.h"
 
 #include <inttypes.h>
@@ -249,6 +250,62 @@ IDENTITY_TEST(subject_audience_and_expiry_are_required)
 
 	for (size_t i = 0; i < LENGTH(cases); i++)
 		check_rejected(new_token(local_ca, cases[i][0]), cases[i][1]);
+}
+
+#define HEADER(more) "{\"alg\":\"ES256\",\"kid\":\"foreign\"" more "}"
+#define CLAIMS(more) "{\"sub\":\"spiffe://a.org/w\",\"aud\":\"db\",\"exp\":1e10" more "}"
+
+/* All verifiers read tokens through bundle/jws.h: this one, and jws_verify of the server's k8s_psat attestor. */
+IDENTITY_TEST(ambiguous_tokens_are_rejected_by_every_verifier)
+{
+	static const struct {
+		const char *header, *claims, *error; /* NULL: valid */
+	} cases[] = {
+		{ HEADER(""), CLAIMS("") },
+		{ HEADER(",\"typ\":\"JOSE\""), CLAIMS(",\"iss\":null,\"nbf\":1.5,\"SUB\":\"x\"") },
+		{ HEADER(",\"typ\":\"application/jwt\",\"x5t\":\"x\""),
+		  CLAIMS(",\"a\":{\"x\":1},\"b\":{\"x\":1e308}") },
+		{ HEADER(""),
+		  "{\"sub\":\"spiffe://example.org/w\",\"sub\":\"spiffe://a.org/w\",\"aud\":\"db\",\"exp\":1e10}",
+		  "duplicate member" },
+		{ HEADER(""), CLAIMS(",\"\\u0073ub\":\"spiffe://a.org/w\""), "duplicate member" },
+		{ HEADER(""), CLAIMS(",\"a\":[1,{\"b\":{\"role\":1,\"x\":2,\"role\":3}}]"), "duplicate member" },
+		{ HEADER(""), CLAIMS(",\"a\xff\":1,\"a\xfe\":2"), "duplicate member" },
+		{ HEADER(",\"alg\":\"ES256\""), CLAIMS(""), "duplicate member" },
+		{ HEADER(""), CLAIMS(",\"sub\\u0000\":\"spiffe://example.org/w\""), "NUL character" },
+		{ HEADER(",\"crit\":[\"x\"],\"x\":1"), CLAIMS(""), "\"crit\"" },
+		{ HEADER(",\"crit\":[]"), CLAIMS(""), "\"crit\"" },
+		{ HEADER(",\"b64\":false"), CLAIMS(""), "\"b64\"" },
+		{ HEADER(",\"typ\":\"at+jwt\""), CLAIMS(""), "\"typ\"" },
+		{ HEADER(",\"typ\":\"wit+jwt\""), CLAIMS(""), "\"typ\"" },
+		{ HEADER(",\"typ\":\"\""), CLAIMS(""), "\"typ\"" },
+		{ HEADER(",\"typ\":[\"JWT\"]"), CLAIMS(""), "\"typ\"" },
+		{ HEADER(""), "{\"sub\":\"spiffe://a.org/w\",\"aud\":\"db\",\"exp\":1e999}", "out of range" },
+		{ HEADER(""), "{\"sub\":\"spiffe://a.org/w\",\"aud\":\"db\",\"exp\":1e19}", "\"exp\" is not" },
+		{ HEADER(""), CLAIMS(",\"nbf\":-1e300"), "\"nbf\" is not" },
+		{ HEADER(""), CLAIMS(",\"iat\":\"1\""), "\"iat\" is not" },
+		{ HEADER(""), CLAIMS(",\"quota\":[-1e999]"), "out of range" },
+		{ HEADER(""), "{\"sub\":\"spiffe://a.org/w\",\"aud\":[\"db\",1],\"exp\":1e10}", "\"aud\" is not" },
+		{ HEADER(""), "{\"sub\":\"spiffe://a.org/w\",\"aud\":{\"x\":\"db\"},\"exp\":1e10}", "\"aud\" is not" },
+		{ HEADER(""), CLAIMS(",\"iss\":[\"x\"]"), "\"iss\" is not" },
+		{ HEADER(""), CLAIMS(",\"jti\":7"), "\"jti\" is not" },
+		{ HEADER(""), "[" CLAIMS("") "]", "cannot parse the claims" },
+	};
+	struct span jwks = bundle_jwks(cache_bundle(agent.cache, "a.org"));
+	const struct json *keys, *claims;
+
+	CHECK_CODE(json_parse((const char *)jwks.data, jwks.len, arena, &keys, &err), CODE_OK);
+	for (size_t i = 0; i < LENGTH(cases); i++) {
+		const char *token = sign_jws(foreign_ca, cases[i].header, cases[i].claims);
+
+		if (cases[i].error == NULL) {
+			CHECK_CODE(validate(token), CODE_OK);
+			CHECK_CODE(jws_verify(token, keys, arena, &claims, &err), CODE_OK);
+			continue;
+		}
+		check_rejected(token, cases[i].error);
+		CHECK_ERROR(jws_verify(token, keys, arena, &claims, &err), CODE_INVALID_ARGUMENT, cases[i].error);
+	}
 }
 
 static const char *token_with_time(const char *name, int64_t offset_s)
