@@ -65,6 +65,11 @@ ATTEST_TEST(the_cgroup_layouts_of_common_runtimes_are_understood)
 		{ "/system.slice/containerd.service/" POD_SLICE ":cri-containerd:" ID_A, ID_A, POD, "" },
 		{ "/../crio-" ID_A ".scope", ID_A, "", "" },
 		{ USER_SLICE "/user.slice/libpod-" ID_A ".scope/container", ID_A, "", "1000" },
+		{ "/libpod_parent/libpod-" ID_A, ID_A, "", "" },
+		{ "/libpod_parent/" ID_B "/libpod-" ID_A, ID_A, "", "" },
+		{ "/libpod_parent/" ID_B "/conmon", "", "", "" },
+		{ "/machine.slice/machine-libpod_pod_" ID_B ".slice/libpod-" ID_A ".scope/container", ID_A, "", "" },
+		{ "/docker/" ID_A "/libpod_parent/" ID_B "/libpod-" ID_C, ID_A, "", "" },
 		{ "/system.slice/sshd.service", "", "", "" },
 		{ "/docker/" ID_A "0", "", "", "" },
 		{ "/docker/x" ID_A, "", "", "" },
@@ -145,11 +150,10 @@ ATTEST_TEST(a_cgroup_matcher_must_match_the_whole_path)
 
 /* --- attestors --- */
 
-static uint64_t failed;
-
 static enum code attest_task(void *selectors)
 {
-	return workload_attest(&config, &(struct workload){ .pid = CALLER, .pool = pool }, selectors, &failed, &err);
+	workload_attest(&config, &(struct workload){ .pid = CALLER, .pool = pool }, selectors);
+	return CODE_OK;
 }
 
 /* Returns the caller's selectors, separated by spaces. */
@@ -324,6 +328,68 @@ ATTEST_TEST(k8s_rejects_ambiguous_and_user_controlled_containers)
 	CHECK(logged("two pods found with same container Id"));
 	CHECK_STR(attest_k8s(USER_SLICE "/pod" POD "/" ID_A, WEB_POD, ""), "");
 	CHECK(logged("controlled by user 1000, not by the kubelet"));
+}
+
+/* The processes of these cgroups may be allowed to create cgroups below them. */
+static const char *const delegated[] = {
+	"/lxc.payload.guest",
+	"/lxc.payload.guest/system.slice/containerd.service",
+	"/lxc.payload/guest",
+	"/lxc/100",
+	"/machine.slice/systemd-nspawn@docker.service/payload",
+	"/machine.slice/machine-guest.scope",
+	"/machine.slice/machine-docker.scope",
+	"/machine/guest.libvirt-lxc",
+	"/system.slice/ci-runner.service",
+	"/system.slice/slurmstepd.scope/job_1",
+	"/../../../../system.slice/ci-runner.service", /* seen from the agent's cgroup namespace */
+};
+
+ATTEST_TEST(k8s_finds_no_pod_below_a_delegated_cgroup)
+{
+	for (size_t i = 0; i < LENGTH(delegated); i++) {
+		CHECK_STR(attest_k8s(FORMAT("%s/" ID_A, delegated[i]), WEB_POD, ""), "");
+		CHECK_STR(attest_k8s(FORMAT("%s/" POD_SLICE ":cri-containerd:" ID_A, delegated[i]), WEB_POD, ""), "");
+		CHECK_STR(http.requests, "");
+	}
+	CHECK(logged("controlled by /lxc.payload.guest, not by the kubelet"));
+}
+
+ATTEST_TEST(k8s_finds_pods_below_a_runtimes_service_and_in_the_agents_own_guest)
+{
+	static const char *const parents[] = {
+		"/system.slice/containerd.service",
+		"/system.slice/k3s-agent.service",
+		"/system.slice/snap.microk8s.daemon-containerd.service",
+		"/kubelet.slice/kubelet-kubepods.slice",
+		"/lxc.payload.node1",
+	};
+	const char *only_pods = "disable_container_selectors = true";
+
+	set_cgroup(getpid(), "/lxc.payload.node1/system.slice/trefoil-agent.service");
+	for (size_t i = 0; i < LENGTH(parents); i++)
+		CHECK_STR(attest_k8s(FORMAT("%s/" POD_SLICE ":cri-containerd:" ID_A, parents[i]), WEB_POD, only_pods),
+			  POD_SELECTORS);
+	CHECK_STR(attest_k8s("/lxc.payload.node/pod" POD "/" ID_A, WEB_POD, ""), "");
+	CHECK_STR(attest_k8s("/lxc.payload.node1/system.slice/ci.service/pod" POD "/" ID_A, WEB_POD, ""), "");
+}
+
+ATTEST_TEST(docker_accepts_a_delegated_cgroup_only_if_the_container_runs_there)
+{
+	const char *data = start_docker();
+
+	for (size_t i = 0; i < LENGTH(delegated); i++) {
+		const char *path = FORMAT("%s/libpod-payload-" ID_A, delegated[i]);
+
+		set_cgroup(CALLER, path);
+		set_cgroup(CONTAINER_INIT, "/system.slice/docker-" ID_A ".scope");
+		CHECK_STR(attest("docker", data), "");
+		set_cgroup(CONTAINER_INIT, "/system.slice/web.service/libpod-payload-" ID_A);
+		CHECK_STR(attest("docker", data), "");
+		set_cgroup(CONTAINER_INIT, path);
+		CHECK_STR(attest("docker", data), DOCKER_SELECTORS);
+	}
+	CHECK(logged("controlled by /lxc.payload.guest, but the container does not run there"));
 }
 
 ATTEST_TEST(k8s_uses_no_part_of_a_malformed_pod_list)

@@ -1,6 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* A workload may be able to name the groups below its own, and to mount those of others. So the OUTERMOST container of a path counts, and mounts
- * only where no group names one. A container that holds the agent as well is the machine (kind, Docker in Docker), and is looked into. */
+/* A workload may be able to name the cgroups below its own, and to mount those of others. So the OUTERMOST container of
+ * a path counts, and mounts count only if no cgroup names a container. A container that also holds the agent is the
+ * machine (kind, Docker in Docker), so the search continues below it.
+ *
+ * Other cgroups may be delegated too: a systemd service or scope, an LXC guest, a libvirt machine. The path alone
+ * cannot prove a container below one of these, so the attestors get its name and decide. */
 #include "agent/attest/container.h"
 
 #include <ctype.h>
@@ -44,9 +48,26 @@ static void take_word(const char *at, struct container *out)
 static bool holds_agent(const char *own, const char *path, size_t len)
 {
 	for (const char *line = own; (line = strchr(line, '/')) != NULL; line += strcspn(line, "\n"))
-		if (strncmp(line, path, len) == 0)
+		if (strncmp(line, path, len) == 0 && (path[len] != '/' || strchr("/\n", line[len]) != NULL))
 			return true;
 	return false;
+}
+
+static bool ends_with(const char *path, const char *end, const char *suffix)
+{
+	return (size_t)(end - path) >= strlen(suffix) && memcmp(end - strlen(suffix), suffix, strlen(suffix)) == 0;
+}
+
+/* The path up to the slash at `end` names a cgroup. May its processes be allowed to create cgroups below it? */
+static bool may_be_delegated(const char *path, const char *end)
+{
+	const char *name = end;
+
+	while (name > path && name[-1] != '/')
+		name--;
+	return ends_with(name, end, ".service") || ends_with(name, end, ".scope") ||
+	       ends_with(name, end, ".libvirt-lxc") || strncmp(name, "lxc.payload.", strlen("lxc.payload.")) == 0 ||
+	       ends_with(path, name, "/lxc.payload/") || ends_with(path, name, "/lxc/");
 }
 
 static void read_path(const char *path, const char *own, struct container *out)
@@ -57,7 +78,11 @@ static void read_path(const char *path, const char *own, struct container *out)
 		size_t len = strspn(at, WORD);
 
 		take_word(at, &next);
-		if (len == ID_LEN && strspn(at, HEX) == ID_LEN) {
+		if (*at == '/' && next.delegated[0] == '\0' && may_be_delegated(path, at) &&
+		    !holds_agent(own, path, (size_t)(at - path)))
+			snprintf(next.delegated, sizeof next.delegated, "%.*s", (int)(at - path), path);
+		/* Without systemd, Podman names the cgroup of a pod after the pod's ID. */
+		if (len == ID_LEN && strspn(at, HEX) == ID_LEN && !ends_with(path, at, "/libpod_parent/")) {
 			*out = next;
 			memcpy(out->id, at, ID_LEN);
 			out->has_agent = holds_agent(own, path, (size_t)(at - path) + ID_LEN);
@@ -67,6 +92,19 @@ static void read_path(const char *path, const char *own, struct container *out)
 		}
 		at += len > 0 ? len : 1;
 	}
+}
+
+bool container_is_below_runtime(const struct container *container)
+{
+	static const char *const runtimes[] = { "containerd", "crio", "docker", "kubelet", "k3s", "k0s", "rke2" };
+	const char *unit = strrchr(container->delegated, '/');
+
+	if (unit == NULL || !ends_with(unit, strchr(unit, '\0'), ".service"))
+		return false;
+	for (size_t i = 0; i < sizeof runtimes / sizeof runtimes[0]; i++)
+		if (memmem(unit, strcspn(unit, "@"), runtimes[i], strlen(runtimes[i])) != NULL)
+			return true;
+	return false;
 }
 
 static bool is_part(const char *at, size_t len, const char *text)
@@ -134,8 +172,7 @@ static enum code take_file(const struct locator *locator, const struct workload 
 {
 	OWN_BUF text = { 0 };
 
-	TRY(mounts ? workload_read_lines(workload, "mountinfo", " - cgroup", &text, err)
-		   : workload_read(workload, "cgroup", &text, err));
+	TRY(workload_read(workload, mounts ? "mountinfo" : "cgroup", &text, err));
 	for (char *rest = (char *)buf_text(&text); rest != NULL;) {
 		char *path = strchr(strsep(&rest, "\n"), '/');
 		const char *type = path == NULL ? NULL : strstr(path, " - ");

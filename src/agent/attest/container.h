@@ -10,6 +10,9 @@ struct container {
 	char id[65];   /* "": none */
 	char pod[37];  /* "": the names do not say */
 	char user[11]; /* the number of the user among whose own groups it is, who has chosen all these names; "": none */
+	/* The outermost cgroup above the container that may be delegated and does not hold the agent; "": none. Its
+	 * processes may have chosen all the names below it. */
+	char delegated[256];
 	bool of_podman, of_kubernetes;
 	bool has_agent; /* the agent is in it, too */
 };
@@ -35,6 +38,9 @@ extern const struct section section_locator_experimental;
 	BLOCK(BLOCK, of, locator.experimental, "experimental", &section_locator_experimental,                          \
 	      "SPIRE's experimental settings. The only key is `sigstore`, which is not supported")
 enum code locator_check(const struct locator *locator, struct err *err);
+
+/* Whether `delegated` is the system service of a container runtime. Root chooses the names of system services. */
+bool container_is_below_runtime(const struct container *container);
 
 enum code container_locate(const struct locator *locator, const struct workload *workload, struct container *out, struct err *err);
 

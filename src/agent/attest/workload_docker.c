@@ -62,14 +62,15 @@ static enum code inspect(const struct http_client_request *request, struct arena
 	return json_walk(&body, NULL, arena, out, err);
 }
 
-/* Any user can name a group of his own after any container. If it is his, its first process is among his groups, too. */
+/* The owner of a delegated cgroup can name a cgroup after any container. A container that really runs there has its
+ * first process there too. */
 static enum code check_owner(const struct locator *locator, const struct container *container, const struct json *about, struct err *err)
 {
 	const struct json *number = json_get(json_get(about, "State"), "Pid");
 	struct container first = { 0 };
 	int64_t pid;
 
-	if (container->user[0] == '\0')
+	if (container->user[0] == '\0' && container->delegated[0] == '\0')
 		return CODE_OK;
 	if (number != NULL && json_int64(number, &pid) && pid > 0 && pid <= INT32_MAX)
 		TRY(container_locate(locator, &(struct workload){ .pid = (pid_t)pid }, &first, err));
@@ -78,6 +79,10 @@ static enum code check_owner(const struct locator *locator, const struct contain
 			       "the caller's cgroup is controlled by user %s, but the container does not run in that "
 			       "user's cgroups",
 			       container->user);
+	if (strcmp(first.delegated, container->delegated) != 0)
+		return err_set(err, CODE_PERMISSION_DENIED,
+			       "the caller's cgroup is controlled by %s, but the container does not run there",
+			       container->delegated);
 	return CODE_OK;
 }
 

@@ -3,7 +3,6 @@
  * up ends the request of the others; it holds the list for half a poll_retry_interval. */
 #include "agent/attest/kubelet.h"
 
-#include "agent/attest/caller_log.h"
 #include "base/condition.h"
 #include "base/gotext.h"
 #include "base/task.h"
@@ -109,8 +108,7 @@ static enum code poll_for(struct k8s *k8s, const struct container *container, st
 		log_debug("Container id not found", KV("pod_uid", container->pod), KV("container_id", container->id), KV_NUM("attempt", attempt));
 		TRY(task_sleep(k8s->keys->retry_ms));
 	}
-	log_for_caller(LOG_WARN, task_owner(), "Container id not found; giving up", KV("pod_uid", container->pod),
-		       KV("container_id", container->id));
+	log_warn("Container id not found; giving up", KV("pod_uid", container->pod), KV("container_id", container->id));
 	return err_set(err, CODE_DEADLINE_EXCEEDED, "no selectors found after max poll attempts");
 }
 
@@ -128,6 +126,11 @@ static enum code attest(const struct workload_attestor *attestor, const struct w
 					 "the caller's cgroup is controlled by user %s, not by the kubelet",
 					 container.user)
 			       : CODE_OK;
+	if (container.delegated[0] != '\0' && !container_is_below_runtime(&container))
+		return container.of_kubernetes ? err_set(err, CODE_PERMISSION_DENIED,
+							 "the caller's cgroup is controlled by %s, not by the kubelet",
+							 container.delegated)
+					       : CODE_OK;
 	k8s->pool = workload->pool;
 	return poll_for(k8s, &container, selectors, err);
 }
