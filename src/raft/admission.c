@@ -41,6 +41,21 @@ static enum code check_feature(struct replica *r, uint64_t feature, struct err *
 	return rc;
 }
 
+void admission_enable_features(struct replica *r, Pb__Command *command)
+{
+	switch (command->kind_case) {
+	case PB__COMMAND__KIND_ENTRY_DELETE:
+	case PB__COMMAND__KIND_ENTRY_PRUNE:
+	case PB__COMMAND__KIND_AGENT_DELETE:
+	case PB__COMMAND__KIND_BUNDLE_DELETE:
+	case PB__COMMAND__KIND_RESTORE:
+		command->unique_versions = check_feature(r, FEATURE_THIRD, NULL) == CODE_OK;
+		break;
+	default:
+		break;
+	}
+}
+
 enum code admission_check(struct replica *r, const Pb__Command *command, struct err *err)
 {
 	char text[512];

@@ -4,6 +4,8 @@
 
 #include "raft/replica_inside.h"
 
+/* From any thread. Turns on the optional behavior of the command that all members support. */
+void admission_enable_features(struct replica *replica, Pb__Command *command);
 /* From any thread. UNAVAILABLE: the command may not be proposed now. */
 enum code admission_check(struct replica *replica, const Pb__Command *command, struct err *err);
 /* Under the lock: the features from the member's last report, or else from its row. */

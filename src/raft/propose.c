@@ -61,6 +61,7 @@ static enum code add(struct replica *replica, struct proposal *proposal, const P
 	if (framed.format == 0)
 		framed.format = COMMAND_FORMAT;
 	TRY(command_check(&framed, err));
+	admission_enable_features(replica, &framed);
 	TRY(admission_check(replica, &framed, err));
 	len = protobuf_c_message_get_packed_size(&framed.base);
 	if (len > LIMIT_COMMAND) {

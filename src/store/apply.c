@@ -88,7 +88,7 @@ uint64_t command_feature(Pb__Command__KindCase kind)
 
 uint64_t command_needs(const Pb__Command *command)
 {
-	uint64_t features = command_feature(command->kind_case);
+	uint64_t features = command_feature(command->kind_case) | (command->unique_versions ? FEATURE_THIRD : 0);
 	const Pb__Entry *entry = NULL;
 
 	if (command->kind_case == PB__COMMAND__KIND_RESTORE) /* the entries of the snapshot may set any field */
@@ -190,6 +190,7 @@ enum code apply_command(struct store *store, const Pb__Command *command, struct 
 	a.out = arena_alloc(arena, sizeof *a.out);
 	*a.out = (Pb__Outcome)PB__OUTCOME__INIT;
 	a.out->revision = store->index;
+	store->unique_versions = command->unique_versions;
 	TRY(run(&a, err));
 	if (a.out->code != CODE_OK)
 		a.out->message = reword(a.out->message, arena);

@@ -215,6 +215,7 @@ enum code entry_bring(struct store *store, const Pb__Entry *entry, struct err *e
 
 enum code entry_drop(struct store *store, int64_t key, const Pb__Entry *entry, struct err *err)
 {
+	TRY(entry_leave_tombstone(store, entry, err));
 	TRY(rows_drop(store, key, entry, err));
 	return parent_release(store, key >> 32, err);
 }
@@ -444,8 +445,8 @@ enum code entry_create(struct apply *a, const Pb__Entry *given, struct err *err)
 		return CODE_OK;
 	if (store->numbers[SEQ_ENTRY] >= UINT32_MAX || store->numbers[SEQ_PARENT] >= INT32_MAX)
 		return outcome_refuse(a, CODE_RESOURCE_EXHAUSTED, "no numbers are left for entries");
-	entry->revision_number = 0;
-	entry->created_at = (store->now_ms + 500) / 1000;
+	TRY(entry_first_revision(store, entry, &entry->revision_number, err));
+	entry->created_at = entry_creation_s(store);
 	TRY(entry_put(store, ++store->numbers[SEQ_ENTRY], entry, err));
 	a->out->entry = entry_sorted(entry, a->arena);
 	a->out->changed = true;
@@ -551,6 +552,7 @@ static enum code dissociate(struct store *store, int64_t key, Pb__Entry *old, co
 		if (strcmp(old->federates_with[i], td) != 0)
 			new->federates_with[n++] = old->federates_with[i];
 	new->n_federates_with = n;
+	new->revision_number += entry_versions_matter(store);
 	return entry_replace(store, key, old, new, err);
 }
 

@@ -184,24 +184,45 @@ static int64_t written_ms(const struct apply *a)
 	return a->command->request_kept_ms != 0 && as_if_ms < a->store->now_ms ? as_if_ms : a->store->now_ms;
 }
 
+static enum code request_put(struct store *store, const char *caller, struct span id, uint32_t item, struct span hash,
+			     int64_t stamp_ms, struct span outcome, struct err *err)
+{
+	bool expired;
+
+	TRY(row_drop(store, TABLE_REQUEST, CELLS(TEXT(caller), BLOB(id), INT(item)), &expired, err));
+	if (!expired)
+		TRY(count_move(store, caller, 1, err));
+	return row_put(store, TABLE_REQUEST,
+		       CELLS(TEXT(caller), BLOB(id), INT(item), BLOB(hash), INT(stamp_ms), BLOB(outcome)), err);
+}
+
 enum code request_remember(struct apply *a, struct err *err)
 {
 	const Pb__Command *command = a->command;
-	struct span id = { command->request_id.data, command->request_id.len }, hash, outcome;
+	struct span id = { command->request_id.data, command->request_id.len };
 	uint8_t digest[32];
-	bool expired;
 
 	content_digest(a, digest);
-	hash = (struct span){ digest, sizeof digest };
-	outcome = outcome_pack(a);
-	TRY(row_drop(a->store, TABLE_REQUEST, CELLS(TEXT(command->caller), BLOB(id), INT(command->item)), &expired,
-		     err));
-	if (!expired)
-		TRY(count_move(a->store, command->caller, 1, err));
-	return row_put(a->store, TABLE_REQUEST,
-		       CELLS(TEXT(command->caller), BLOB(id), INT(command->item), BLOB(hash), INT(written_ms(a)),
-			     BLOB(outcome)),
-		       err);
+	return request_put(a->store, command->caller, id, command->item, (struct span){ digest, sizeof digest },
+			   written_ms(a), outcome_pack(a), err);
+}
+
+enum code request_note_put(struct store *store, const char *kind, struct span key, struct span value, int64_t until_ms,
+			   struct err *err)
+{
+	return request_put(store, kind, key, 0, key, until_ms - REQUEST_TTL_MS, value, err);
+}
+
+enum code request_note_get(struct store *store, const char *kind, struct span key, struct span *value, struct err *err)
+{
+	OWN_QUERY q = { 0 };
+	bool found = false;
+
+	if (store->numbers[N_REQUESTS] > 0)
+		TRY(query_first(store->db, SQL_REQUEST_GET, CELLS(TEXT(kind), BLOB(key), INT(0)), &q, &found, err));
+	found = found && column_int(&q, 4) > store->now_ms - REQUEST_TTL_MS;
+	*value = found ? column_blob_copy(&q, 5, store->arena) : (struct span){ 0 };
+	return CODE_OK;
 }
 
 /* The oldest that has had its day. */

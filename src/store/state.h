@@ -42,6 +42,7 @@ struct store {
 	struct arena *arena;
 	const char *snapshot; /* the file that a restore names */
 	struct buf topics;    /* of what it has changed so far */
+	bool unique_versions; /* of the current command */
 };
 
 enum table {
@@ -144,7 +145,7 @@ enum code entry_bring(struct store *store, const Pb__Entry *entry, struct err *e
 /* `new` in the place of `old`, which is at `key`. */
 enum code entry_replace(struct store *store, int64_t key, const Pb__Entry *old, const Pb__Entry *new, struct err *err);
 enum code entry_drop(struct store *store, int64_t key, const Pb__Entry *entry, struct err *err);
-/* The entry with that key without `td` in federates_with; its revision stays. */
+/* The entry with that key without `td` in federates_with. */
 enum code entry_dissociate(struct store *store, int64_t key, const char *td, struct err *err);
 enum code entry_drop_by_key(struct store *store, int64_t key, struct err *err);
 enum code entry_by_key(struct db *db, int64_t key, struct arena *arena, Pb__Entry **out,
@@ -155,6 +156,12 @@ int64_t similar_hash(struct hasher *hasher, Pb__Selector *const *set, size_t n);
 const char *selector_text(const Pb__Selector *selector, struct arena *arena); /* "type:value", as filed in `alias` */
 enum code join_read(struct db *db, struct span hash, struct arena *arena, Pb__Join **out, struct err *err); /* NULL: none */
 enum code rights_by_entry(struct db *db, const char *spiffe_id, bool *admin, bool *downstream, struct err *err);
+
+/* The versions of entries (entry_versions.c). */
+int64_t entry_creation_s(const struct store *store);   /* created_at of an entry that is created now */
+bool entry_versions_matter(const struct store *store); /* a change must not reuse a version */
+enum code entry_leave_tombstone(struct store *store, const Pb__Entry *entry, struct err *err); /* before its deletion */
+enum code entry_first_revision(struct store *store, const Pb__Entry *entry, int64_t *out, struct err *err);
 
 /* view_cluster and view_members (store/view.h), also for the writer's connection. */
 enum code cluster_read(struct db *db, struct arena *arena, const char **id, uint64_t *epoch, struct err *err);
@@ -182,6 +189,10 @@ enum code bundle_take_out(struct apply *a, const char *td, struct span cert, con
 /* Request ids (request.c). *known: answered from memory, `out` is set. */
 enum code request_recall(struct apply *a, bool *known, struct err *err);
 enum code request_remember(struct apply *a, struct err *err);
+/* A short-lived value in the same table. `kind` must be no possible caller. *value is empty from until_ms on. */
+enum code request_note_put(struct store *store, const char *kind, struct span key, struct span value, int64_t until_ms,
+			   struct err *err);
+enum code request_note_get(struct store *store, const char *kind, struct span key, struct span *value, struct err *err);
 enum code requests_expire(struct store *store, struct err *err);
 
 /* Certificates (cert.c): pure functions of the bytes. False for what is no certificate. `chain` may hold several, one

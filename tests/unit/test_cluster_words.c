@@ -101,6 +101,7 @@ TEST(v12_a_kind_that_a_member_does_not_know_is_not_proposed)
 	Pb__EntryCreate create = PB__ENTRY_CREATE__INIT;
 	const Pb__Command later = { .kind_case = PB__COMMAND__KIND_AUTHORITY_RIPE };
 	const Pb__Command first = { .kind_case = PB__COMMAND__KIND_ENTRY_CREATE, .entry_create = &create };
+	Pb__Command deletion = { .kind_case = PB__COMMAND__KIND_ENTRY_DELETE };
 	struct err err = { 0 };
 	struct trio trio;
 	struct replica *r;
@@ -114,6 +115,8 @@ TEST(v12_a_kind_that_a_member_does_not_know_is_not_proposed)
 		replica_set_ports(trio.nodes[i].replica, true);
 	await_census(&trio.nodes[0], NODES);
 	r = trio.nodes[0].replica;
+	admission_enable_features(r, &deletion);
+	CHECK(deletion.unique_versions);
 	CHECK_CODE(admission_check(r, &later, &err), CODE_OK);
 	CHECK_NUM(admission_required_features(r), FEATURE_SECOND | FEATURE_THIRD);
 	stop(&trio.nodes[2]);
@@ -125,6 +128,10 @@ TEST(v12_a_kind_that_a_member_does_not_know_is_not_proposed)
 	CHECK_CODE(admission_check(r, &later, &err), CODE_UNAVAILABLE);
 	CHECK(strstr(err.text, "member 'n3' (version " VERSION ") does not support this change") != NULL);
 	CHECK_CODE(admission_check(r, &first, &err), CODE_OK);
+	CHECK_CODE(admission_check(r, &deletion, &err), CODE_UNAVAILABLE);
+	admission_enable_features(r, &deletion);
+	CHECK(!deletion.unique_versions);
+	CHECK_CODE(admission_check(r, &deletion, &err), CODE_OK);
 	start(&trio.nodes[2]);
 	started(&trio.nodes[2]);
 	for (int64_t end_ms = clock_mono_ms() + WAIT_MS; admission_check(r, &later, &err) != CODE_OK; usleep(20000))
