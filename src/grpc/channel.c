@@ -264,7 +264,8 @@ static void connect_any(struct channel *channel, struct endpoint *endpoints, boo
 		}
 		if (channel->current != NULL)
 			channel->first += (unsigned)i;
-		else if (channel->error.reason == REASON_UNVERIFIED)
+		else if (channel->error.reason == REASON_UNVERIFIED ||
+			 (channel->error.reason == REASON_REJECTED && unverified->code == CODE_OK))
 			*unverified = channel->error;
 	}
 }

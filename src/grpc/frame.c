@@ -4,6 +4,7 @@
 
 #include "base/gotext.h"
 #include "base/limits.h"
+#include "base/reason.h"
 #include "base/utf8.h"
 #include "proto/pb.h"
 #include "rpcstatus.pb-c.h"
@@ -129,8 +130,8 @@ static enum code read_head(struct frame_reader *reader, struct err *err)
 
 	reader->size = (size_t)head[1] << 24 | (size_t)head[2] << 16 | (size_t)head[3] << 8 | head[4];
 	if (reader->size > max)
-		return err_set(err, CODE_RESOURCE_EXHAUSTED, "grpc: received message larger than max (%zu vs. %zu)",
-			       reader->size, max);
+		return err_because(err, CODE_RESOURCE_EXHAUSTED, REASON_TOO_LARGE,
+				   "grpc: received message larger than max (%zu vs. %zu)", reader->size, max);
 	if (head[0] > 1)
 		return err_set(err, CODE_INTERNAL, "grpc: received unexpected payload format %d", head[0]);
 	if (head[0] == 1 && reader->encoding == NULL)

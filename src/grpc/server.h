@@ -89,8 +89,7 @@ struct grpc_conn_hooks { /* all are optional */
 	void (*charged)(struct grpc_conn *conn, ptrdiff_t bytes); /* the account's bytes have changed */
 	void (*opened)(struct grpc_conn *conn);                   /* the TLS handshake is complete */
 	void (*closed)(struct grpc_conn *conn, const struct err *why);
-	void (*release)(struct grpc_conn *conn);  /* its last task has returned too; the server frees it next */
-	bool (*may_read)(struct grpc_conn *conn); /* false postpones a read until the next poll */
+	void (*release)(struct grpc_conn *conn); /* its last task has returned too; the server frees it next */
 };
 
 struct grpc_server { /* read-only once it has connections, so loops can share it */

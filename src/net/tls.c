@@ -13,6 +13,7 @@
 
 #include "base/arena.h"
 #include "base/host_name.h"
+#include "base/reason.h"
 #include "net/tls_provider.h"
 
 #include <openssl/err.h>
@@ -373,9 +374,19 @@ static void forget_errors(void)
 		ERR_clear_error();
 }
 
+static bool is_certificate_alert(unsigned long error)
+{
+	int alert = ERR_GET_REASON(error) - SSL_AD_REASON_OFFSET;
+
+	return ERR_GET_LIB(error) == ERR_LIB_SSL &&
+	       (alert == SSL_AD_UNKNOWN_CA || (alert >= SSL_AD_BAD_CERTIFICATE && alert <= SSL_AD_CERTIFICATE_UNKNOWN));
+}
+
 /* What an answer below 1 means. OpenSSL has written the alert already. */
 static enum tls_result outcome(struct tls *tls, int answer, const char *what, struct err *err)
 {
+	bool is_rejected;
+
 	switch (SSL_get_error(tls->ssl, answer)) {
 	case SSL_ERROR_WANT_READ:
 		return TLS_WANT;
@@ -384,8 +395,11 @@ static enum tls_result outcome(struct tls *tls, int answer, const char *what, st
 	default:
 		break;
 	}
+	is_rejected = is_certificate_alert(ERR_peek_error());
 	if (!tls->refused)
 		tls_err(err, CODE_UNAVAILABLE, "%s", what);
+	if (is_rejected)
+		err_reason(err, REASON_REJECTED);
 	ERR_clear_error();
 	return TLS_FAILED;
 }

@@ -22,3 +22,24 @@ TEST(the_cache_keeps_exactly_the_synced_fields)
 	}
 	cache_free(cache);
 }
+
+TEST(a_difference_in_any_synced_field_is_noticed)
+{
+	const uint32_t synced = entry_fields_with(ENTRY_SYNCED);
+	OWN_STRUCT(arena) arena = arena_new();
+	const Pb__Entry *full = full_entry(arena, 1), none = PB__ENTRY__INIT;
+	struct cache *cache = cache_new(1);
+
+	ENTRY_FIELDS_FOR (field) {
+		Pb__Entry with = none, without;
+
+		with.id = full->id;
+		mask_merge(&with, full, 1u << ENTRY_SPIFFE_ID | 1u << ENTRY_SELECTORS | 1u << field->id);
+		without = with;
+		mask_merge(&without, &none, 1u << field->id);
+		CHECK(record_equals(cache_put(cache, &with), &with));
+		if (record_equals(cache_find(cache, with.id), &without) == mask_has(synced, field->id))
+			fail_msg("field %s", field->name);
+	}
+	cache_free(cache);
+}

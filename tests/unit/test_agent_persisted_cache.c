@@ -270,6 +270,103 @@ CACHE_TEST(a_deleted_file_is_written_again)
 	CHECK_STR(matching_ids(cache, "unix:uid:1"), "a");
 }
 
+static bool file_has(const char *text)
+{
+	struct span contents = read_path(path_of(cache_file()));
+
+	return memmem(contents.data, contents.len, text, strlen(text)) != NULL;
+}
+
+static void delete_a(void)
+{
+	cache_remove(cache, cache_find(cache, "a"));
+}
+
+static void renew_and_delete_a(void)
+{
+	set_svid(cache, "a", "renewed");
+	delete_a();
+}
+
+static void evict_and_delete_a(void)
+{
+	cache_set_svid(cache, cache_find(cache, "a"), NULL);
+	delete_a();
+}
+
+static void update_and_delete_a(void)
+{
+	cache_put(cache, new_entry("a", "unix:uid:2"));
+	delete_a();
+}
+
+static void rename_a(void)
+{
+	Pb__Entry *entry = new_entry("a", "unix:uid:1");
+
+	entry->spiffe_id->path = "/other";
+	cache_put(cache, entry);
+}
+
+CACHE_TEST(the_keys_of_a_deleted_entry_leave_the_file)
+{
+	static void (*const changes[])(void) = { delete_a, renew_and_delete_a, evict_and_delete_a, update_and_delete_a,
+						 rename_a };
+
+	cache_put(cache, new_entry("b", "unix:uid:1"));
+	set_svid(cache, "b", "other");
+	for (size_t i = 0; i < LENGTH(changes); i++) {
+		cache_put(cache, new_entry("a", "unix:uid:1"));
+		set_svid(cache, "a", "chain");
+		kept_flush(cache);
+		CHECK(file_has("key of chain"));
+		changes[i]();
+		kept_flush(cache);
+		CHECK(!file_has("key of chain") && !file_has("key of renewed") && file_has("key of other"));
+	}
+}
+
+CACHE_TEST(a_large_file_is_not_rewritten_for_each_deletion_but_soon_and_after_a_restart)
+{
+	cache_put(cache, new_entry("large", "unix:uid:1"));
+	set_svid(cache, "large", FORMAT("%200000d", 1));
+	kept_flush(cache);
+	CHECK_NUM(kept_purge_due_ms(cache), INT64_MAX);
+	delete_a();
+	kept_flush(cache);
+	CHECK(file_has("key of chain"));
+	mono_ms = kept_purge_due_ms(cache);
+	kept_flush(cache);
+	CHECK(!file_has("key of chain"));
+
+	cache_put(cache, new_entry("a", "unix:uid:1"));
+	set_svid(cache, "a", "chain");
+	delete_a();
+	kept_flush(cache);
+	restart();
+	CHECK(cache_find(cache, "a") == NULL && file_has("key of chain"));
+	CHECK(kept_purge_due_ms(cache) <= mono_ms);
+}
+
+CACHE_TEST(a_pending_deletion_from_an_svid_store_survives_restarts)
+{
+	Pb__Entry *entry = new_entry("stored", "vault:name:x");
+
+	entry->store_svid = true;
+	cache_remove(cache, cache_put(cache, entry));
+	for (int i = 0; i < 2; i++) { /* the first restart reads appended changes, the second a rewritten file */
+		kept_flush(cache);
+		restart();
+		CHECK(cache->departed != NULL && cache->departed->next_by_id == NULL);
+		CHECK_STR(words_of(cache->departed->selectors), "vault:name:x");
+		CHECK(cache_find(cache, "stored") == NULL);
+	}
+	cache_forget_departed(cache, &cache->departed);
+	kept_flush(cache);
+	restart();
+	CHECK(cache->departed == NULL);
+}
+
 CACHE_TEST(renewals_do_not_grow_the_file_without_bound)
 {
 	const char *chain = NULL;

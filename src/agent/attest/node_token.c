@@ -57,7 +57,10 @@ struct node_attestor node_attestor_of(const struct config *config)
 
 	if (agent->node_attestor != NULL && agent->join_token == NULL && agent->join_token_file == NULL)
 		return *agent->node_attestor;
-	return (struct node_attestor){ .name = "join_token", .keys = agent, .attest = attest_join };
+	return (struct node_attestor){ .name = "join_token",
+				       .keys = agent,
+				       .attest = attest_join,
+				       .reads_files = agent->join_token_file != NULL };
 }
 
 static enum code check_join(struct check *c __attribute__((unused)), void *data __attribute__((unused)), struct err *err __attribute__((unused)))
@@ -97,9 +100,11 @@ static enum code check_psat(struct check *c, void *data, struct err *err)
 	const struct psat *psat = data;
 
 	TRY(plugin_require(psat->cluster, "cluster", err));
-	node_attestor_set(
-		c, &(struct node_attestor){
-			   .name = "k8s_psat", .keys = psat, .token_file = psat->token_path, .attest = attest_psat });
+	node_attestor_set(c, &(struct node_attestor){ .name = "k8s_psat",
+						      .keys = psat,
+						      .token_file = psat->token_path,
+						      .reads_files = true,
+						      .attest = attest_psat });
 	return CODE_OK;
 }
 

@@ -135,6 +135,7 @@ static enum code check(struct check *c, void *data, struct err *err)
 						      .keys = pop,
 						      .certificate_file = pop->certificate_path,
 						      .open = try_files,
+						      .reads_files = true,
 						      .attest = attest });
 	return CODE_OK;
 }

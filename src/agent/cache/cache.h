@@ -14,6 +14,7 @@ struct svid { /* an X509-SVID */
 	uint64_t number; /* no other one has it */
 	int64_t not_after_s, renew_at_s;
 	struct span chain, key; /* DER, one certificate behind the other; PKCS #8 */
+	int64_t valid_from_s;   /* its notBefore, or the time of its arrival if that was earlier */
 };
 
 struct record { /* an entry */
@@ -24,15 +25,18 @@ struct record { /* an entry */
 	struct svid *svid;                      /* NULL: none. It may have ended: record_svid */
 	int64_t revision, created_at;
 	int64_t refused_ms; /* when the server last refused its SVID; 0: it has not */
-	uint32_t rank;      /* in the round `used`; see agent_use_svid */
 	uint32_t used;      /* the last round in which a caller wanted its SVID */
 	uint32_t seen;      /* the last sync that had it */
+	uint32_t unsettled_since_s; /* see agent/sync/entries.c; 0 in a new record */
+	bool has_had_svid;          /* so the cache file may hold a private key of this entry */
 	bool is_privileged; /* admin or downstream */
 	bool is_stored;     /* its SVID goes to an SVIDStore, and to no caller */
 	bool on_demand;     /* its SVID is not fetched ahead */
 	bool has_jti;       /* each of its JWT-SVIDs is for one use */
 	char id[];
 };
+
+enum { BUNDLE_ISSUERS = 16 };
 
 struct bundle {
 	struct bundle *next; /* by name */
@@ -44,13 +48,20 @@ struct bundle {
 	struct span *tainted;       /* key ids of roots */
 	size_t n_tainted;
 	uint64_t x509_sum, jwt_sum;
+	/* Whether recent issuers of X509-SVIDs lead to one of the roots (agent/sync/validity.c). */
+	struct {
+		uint64_t sum;
+		bool is_trusted;
+	} issuers[BUNDLE_ISSUERS];
+	size_t n_issuers; /* ever added; the oldest is overwritten */
 };
 
-enum { JWT_KEY_LEN = 32 };
+enum { JWT_KEY_LEN = 32, CLOCK_LEEWAY_S = 60 };
 struct jwt {
 	uint8_t key[JWT_KEY_LEN]; /* of entry and audiences */
 	struct link link;         /* the one that was used last is last */
 	int64_t issued_at_s, not_after_s, renew_at_s;
+	uint64_t entry_sum; /* sum_add of its entry's ID; 0: unknown */
 	char token[];
 };
 
@@ -59,6 +70,9 @@ enum { CACHE_BUCKETS = 4096 };
 struct cache {
 	struct record *by_id[CACHE_BUCKETS], *by_selector[CACHE_BUCKETS];
 	size_t n_records, n_svids, n_stored, n_by_name; /* n_stored: of n_svids; n_by_name: records that name a user or a group */
+	/* Removed or replaced records whose SVID may still be in an SVIDStore, linked by next_by_id. They are saved
+	 * with the cache, so that a restart loses no deletion. */
+	struct record *departed;
 	struct bundle *bundles;
 	void *jwts_by_key;
 	struct link jwts;
@@ -84,12 +98,14 @@ struct record *cache_next(const struct cache *cache, size_t *bucket, const struc
 /* In the place of the one with its id, whose SVID stays, due at once, if the SPIFFE ID is the same. NULL: it is not well formed. */
 struct record *cache_put(struct cache *cache, const Pb__Entry *entry);
 void cache_remove(struct cache *cache, struct record *record);
+void cache_forget_departed(struct cache *cache, struct record **at); /* `at` is a link in cache->departed */
 Pb__Entry *record_entry(const struct record *record, struct arena *arena);
 bool record_has_id(const struct record *record, const Pb__SPIFFEID *id);
 bool record_is_of(const struct record *record, const Pb__Entry *entry); /* by SPIFFE ID and selectors */
+bool record_equals(const struct record *record, const Pb__Entry *entry); /* in all ENTRY_SYNCED fields */
 
 void cache_set_svid(struct cache *cache, struct record *record, const struct svid *svid); /* copied; NULL: none */
-const struct svid *record_svid(const struct record *record);                              /* NULL: none, or it has ended */
+const struct svid *record_svid(const struct record *record);                              /* NULL: none is valid now */
 
 /* Those for callers whose selectors are all among these, by their ids. */
 size_t cache_match(const struct cache *cache, const char *selectors, struct arena *arena, struct record ***out);
@@ -104,7 +120,8 @@ const Pb__JWTKey *bundle_jwt_key(const Pb__Bundle *bundle, const char *kid); /* 
 
 /* --- JWT-SVIDs --- */
 
-struct jwt *cache_jwt(struct cache *cache, const uint8_t key[JWT_KEY_LEN]); /* NULL: none, or it has ended */
+struct jwt *cache_jwt(struct cache *cache, const uint8_t key[JWT_KEY_LEN]); /* NULL: none is valid now */
+bool jwt_is_valid_now(const struct jwt *jwt);
 void cache_put_jwt(struct cache *cache, const Pb__KeptJwt *jwt);
 void cache_remove_jwt(struct cache *cache, struct jwt *jwt);
 

@@ -23,11 +23,18 @@ void cache_remove_jwt(struct cache *cache, struct jwt *jwt)
 	free(jwt);
 }
 
+bool jwt_is_valid_now(const struct jwt *jwt)
+{
+	int64_t now_s = clock_wall_s();
+
+	return now_s < jwt->not_after_s && now_s + CLOCK_LEEWAY_S >= jwt->issued_at_s;
+}
+
 struct jwt *cache_jwt(struct cache *cache, const uint8_t key[JWT_KEY_LEN])
 {
 	struct jwt **found = tfind(key, &cache->jwts_by_key, by_key);
 
-	if (found == NULL || clock_wall_s() >= (*found)->not_after_s)
+	if (found == NULL || !jwt_is_valid_now(*found))
 		return NULL;
 	list_remove(&(*found)->link);
 	list_push(&cache->jwts, &(*found)->link);
@@ -45,6 +52,7 @@ void cache_put_jwt(struct cache *cache, const Pb__KeptJwt *from)
 		cache_remove_jwt(cache, LIST_ITEM(cache->jwts.next, struct jwt, link));
 	jwt = xmalloc(sizeof *jwt + len + 1);
 	*jwt = (struct jwt){ .issued_at_s = from->issued_at, .not_after_s = from->not_after, .renew_at_s = from->renew_at };
+	jwt->entry_sum = from->entry_sum;
 	memcpy(jwt->key, from->key.data, JWT_KEY_LEN);
 	memcpy(jwt->token, from->token, len + 1);
 	if (tsearch(jwt, &cache->jwts_by_key, by_key) == NULL)

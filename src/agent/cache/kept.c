@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The file is notes, each behind its length and its sum, in the order in which the cache has changed. An end that is cut off is what nobody
- * was told yet; any other damage might hide a deletion, and then nothing counts. When it has doubled it is written anew. */
+/* The file is a log of the cache's changes, each after its length and checksum. A truncated end is a change that no
+ * caller has seen. Any other damage might hide a deletion, so the whole file is then discarded. The file is rewritten
+ * when its size has doubled, and when it holds the keys or tokens of a deleted entry. */
 #include "agent/cache/kept.h"
 
 #include "base/blocking.h"
@@ -20,6 +21,7 @@
 #include <unistd.h>
 
 enum { SLACK = 256 << 10, AGAIN_MS = 60 * 1000 };
+enum { PURGE_BYTES_PER_MS = 2048 }; /* limits the CPU time for rewrites while many entries are deleted */
 #define FILE_NAME "cache"
 #define NEW_NAME "cache.new"
 
@@ -28,6 +30,8 @@ struct kept {
 	FILE *file; /* NULL: it is to be written anew */
 	size_t len, whole_len;
 	int64_t again_ms;
+	bool needs_purge;
+	int64_t next_purge_ms;
 };
 
 struct head {
@@ -108,6 +112,7 @@ void kept_jwt(struct kept *kept, const struct jwt *from)
 	jwt.issued_at = from->issued_at_s;
 	jwt.not_after = from->not_after_s;
 	jwt.renew_at = from->renew_at_s;
+	jwt.entry_sum = from->entry_sum;
 	NOTE(kept, jwt, &jwt);
 }
 
@@ -118,6 +123,21 @@ void kept_gone(struct kept *kept, const char *entry_id, const char *bundle)
 	message.gone_entry = entry_id;
 	message.gone_bundle = bundle;
 	note(kept, &message);
+}
+
+void kept_purge(struct kept *kept)
+{
+	if (kept != NULL)
+		kept->needs_purge = true;
+}
+
+int64_t kept_purge_due_ms(const struct cache *cache)
+{
+	const struct kept *kept = cache->kept;
+
+	if (kept == NULL || !cache->is_known || !kept->needs_purge)
+		return INT64_MAX;
+	return kept->next_purge_ms > kept->again_ms ? kept->next_purge_ms : kept->again_ms;
 }
 
 static void close_file(struct kept *kept)
@@ -153,6 +173,10 @@ static bool write_anew(struct cache *cache, int folder)
 	NOTE(kept, owner, pb_bytes(buf_span(&kept->owner)));
 	for (const struct bundle *bundle = cache->bundles; bundle != NULL; bundle = bundle->next)
 		kept_bundle(kept, bundle);
+	for (const struct record *record = cache->departed; record != NULL; record = record->next_by_id) {
+		kept_entry(kept, record);
+		kept_gone(kept, record->id, "");
+	}
 	CACHE_FOR (record, bucket, cache) {
 		kept_entry(kept, record);
 		if (record_svid(record) != NULL)
@@ -179,7 +203,8 @@ void kept_flush(struct cache *cache)
 	struct kept *kept = cache->kept;
 	int folder;
 
-	if (kept == NULL || !cache->is_known || goes_on(kept) || clock_mono_ms() < kept->again_ms)
+	if (kept == NULL || !cache->is_known || clock_mono_ms() < kept->again_ms ||
+	    (clock_mono_ms() < kept_purge_due_ms(cache) && goes_on(kept)))
 		return;
 	folder = open_folder(kept);
 	if (folder < 0 || !write_anew(cache, folder)) {
@@ -191,6 +216,8 @@ void kept_flush(struct cache *cache)
 	}
 	if (folder >= 0)
 		close(folder);
+	kept->needs_purge = false;
+	kept->next_purge_ms = clock_mono_ms() + (int64_t)(kept->whole_len / PURGE_BYTES_PER_MS);
 }
 
 void kept_set_owner(struct cache *cache, struct span owner)
@@ -289,6 +316,7 @@ void kept_open(struct cache *cache, const char *data_dir, struct span owner)
 		cache_clear(cache);
 		remove_files(kept);
 	}
+	kept->needs_purge = true; /* the previous process may have exited before a purge */
 	cache->kept = kept;
 }
 

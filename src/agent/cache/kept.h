@@ -11,6 +11,8 @@
 void kept_open(struct cache *cache, const char *data_dir, struct span owner);
 void kept_set_owner(struct cache *cache, struct span owner); /* before that SVID is stored */
 void kept_flush(struct cache *cache);                        /* before callers hear of a change */
+/* When kept_flush must be called to remove the secrets of deleted entries from the file; INT64_MAX: there are none. */
+int64_t kept_purge_due_ms(const struct cache *cache);
 void kept_close(struct cache *cache);
 void kept_delete(struct cache *cache); /* and closes */
 
@@ -20,5 +22,6 @@ void kept_svid(struct kept *kept, const struct record *record);
 void kept_bundle(struct kept *kept, const struct bundle *bundle);
 void kept_jwt(struct kept *kept, const struct jwt *jwt);
 void kept_gone(struct kept *kept, const char *entry_id, const char *bundle);
+void kept_purge(struct kept *kept); /* the file holds data of a deleted entry, such as its key, that must go */
 
 #endif

@@ -7,6 +7,7 @@
 #include "base/clock.h"
 #include "base/id.h"
 #include "base/sum.h"
+#include "ca/der.h"
 #include "proto/entry_fields.h"
 #include "proto/pb.h"
 
@@ -35,6 +36,8 @@ void cache_clear(struct cache *cache)
 	for (size_t i = 0; i < CACHE_BUCKETS; i++)
 		while (cache->by_id[i] != NULL)
 			cache_remove(cache, cache->by_id[i]);
+	while (cache->departed != NULL)
+		cache_forget_departed(cache, &cache->departed);
 	while (cache->bundles != NULL)
 		cache_remove_bundle(cache, cache->bundles->message->trust_domain);
 	while (!list_empty(&cache->jwts))
@@ -88,17 +91,30 @@ static bool is_well_formed(const Pb__Entry *entry)
  * selectors, and takes no memory in an entry that does not set it. */
 enum { MEMBERS = 1 << 2 | 1 << 4 | 1 << 6 | 1 << 7 | 1 << 8 | 1 << 11 | 1 << 12 | 1 << 14 | 1 << 15 | 1 << 16 };
 
+static void encode_other_fields(const Pb__Entry *entry, struct buf *out)
+{
+	Pb__Entry rest = *entry;
+
+	mask_message(&rest, entry_fields_with(ENTRY_SYNCED) & ~MEMBERS);
+	pb_encode(&rest, out);
+}
+
+static struct span other_fields(const struct record *record)
+{
+	const char *rest = strchr(record->hint, '\0') + 1;
+
+	return (struct span){ (const uint8_t *)rest, (size_t)(record->selectors - rest) };
+}
+
 static struct record *record_new(const Pb__Entry *entry, const char *spiffe_id)
 {
 	const Pb__Entry__AdditionalAttributes *more = entry->additional_attributes;
 	OWN_BUF texts = { 0 };
 	struct record *record;
-	Pb__Entry rest = *entry;
 	size_t selectors_at, federates_at;
 
 	buf_printf(&texts, "%s%c%s%c%s%c", entry->id, 0, spiffe_id, 0, entry->hint, 0);
-	mask_message(&rest, entry_fields_with(ENTRY_SYNCED) & ~MEMBERS);
-	pb_encode(&rest, &texts);
+	encode_other_fields(entry, &texts);
 	selectors_at = texts.len;
 	for (size_t i = 0; i < entry->n_selectors; i++)
 		texts_add(&texts, "%s:%s", entry->selectors[i]->type, entry->selectors[i]->value);
@@ -132,10 +148,9 @@ static size_t count(const char *texts)
 
 Pb__Entry *record_entry(const struct record *record, struct arena *arena)
 {
-	const char *name = record->spiffe_id + strlen("spiffe://"), *rest = strchr(record->hint, '\0') + 1;
-	struct span encoded = { (const uint8_t *)rest, (size_t)(record->selectors - rest) };
+	const char *name = record->spiffe_id + strlen("spiffe://");
 	Pb__Entry *entry;
-	enum code rc = pb_parse(&pb__entry__descriptor, encoded, arena, (void **)&entry, NULL);
+	enum code rc = pb_parse(&pb__entry__descriptor, other_fields(record), arena, (void **)&entry, NULL);
 
 	assert(rc == CODE_OK);
 	entry->id = arena_strdup(arena, record->id);
@@ -176,17 +191,54 @@ bool record_has_id(const struct record *record, const Pb__SPIFFEID *id)
 	return path != NULL && strcmp(path, id->path) == 0;
 }
 
+static bool is_selector(const char *text, const Pb__Selector *selector)
+{
+	const char *value = behind(behind(text, selector->type), ":");
+
+	return value != NULL && strcmp(value, selector->value) == 0;
+}
+
+/* Servers normally keep the order of the selectors, so the search begins at the same position. */
 bool record_is_of(const struct record *record, const Pb__Entry *entry)
 {
-	size_t found = 0;
+	size_t n = entry->n_selectors, position = 0;
 
-	TEXTS_FOR (at, record->selectors)
-		for (size_t i = 0; i < entry->n_selectors; i++) {
-			const char *value = behind(behind(at, entry->selectors[i]->type), ":");
+	if (count(record->selectors) != n || !record_has_id(record, entry->spiffe_id))
+		return false;
+	TEXTS_FOR (at, record->selectors) {
+		size_t i = 0;
 
-			found += value != NULL && strcmp(value, entry->selectors[i]->value) == 0;
-		}
-	return found == entry->n_selectors && found == count(record->selectors) && record_has_id(record, entry->spiffe_id);
+		while (i < n && !is_selector(at, entry->selectors[(position + i) % n]))
+			i++;
+		if (i == n)
+			return false;
+		position++;
+	}
+	return true;
+}
+
+/* SPIRE returns the trust domains in any order. */
+static bool has_same_federation(const struct record *record, const Pb__Entry *entry)
+{
+	for (size_t i = 0; i < entry->n_federates_with; i++)
+		if (!texts_have(record->federates_with, entry->federates_with[i]))
+			return false;
+	return count(record->federates_with) == entry->n_federates_with;
+}
+
+bool record_equals(const struct record *record, const Pb__Entry *entry)
+{
+	const Pb__Entry__AdditionalAttributes *more = entry->additional_attributes;
+	OWN_BUF rest = { 0 };
+
+	encode_other_fields(entry, &rest);
+	return record->revision == entry->revision_number && record->created_at == entry->created_at &&
+	       record->is_privileged == (entry->admin || entry->downstream) &&
+	       record->is_stored == (bool)entry->store_svid &&
+	       record->on_demand == (more != NULL && more->disable_x509_svid_prefetch) &&
+	       record->has_jti == (more != NULL && more->jwt_svid_include_jti) &&
+	       strcmp(record->hint, entry->hint) == 0 && span_is(other_fields(record), buf_text(&rest), rest.len) &&
+	       has_same_federation(record, entry) && record_is_of(record, entry);
 }
 
 /* --- in and out --- */
@@ -236,10 +288,24 @@ static void drop_svid(struct cache *cache, struct record *record)
 	free(TAKE(record->svid));
 }
 
+/* Returns whether the entry had any. */
+static bool drop_jwts(struct cache *cache, const struct record *record)
+{
+	uint64_t entry_sum = sum_add(0, record->id, strlen(record->id));
+	size_t before = cache->n_jwts;
+
+	LIST_FOR_SAFE (item, &cache->jwts)
+		if (LIST_ITEM(item, struct jwt, link)->entry_sum == entry_sum)
+			cache_remove_jwt(cache, LIST_ITEM(item, struct jwt, link));
+	return cache->n_jwts != before;
+}
+
 static void drop(struct cache *cache, struct record *record)
 {
 	struct record **at = &cache->by_id[bucket_of(record->id)];
 
+	if (drop_jwts(cache, record) || record->has_had_svid)
+		kept_purge(cache->kept);
 	while (*at != record)
 		at = &(*at)->next_by_id;
 	*at = record->next_by_id;
@@ -250,7 +316,21 @@ static void drop(struct cache *cache, struct record *record)
 	cache->n_records--;
 	cache->n_by_name -= goes_by_name(record);
 	cache->changes++;
+	if (!record->is_stored) {
+		free(record);
+		return;
+	}
+	record->next_by_id = cache->departed;
+	cache->departed = record;
+}
+
+void cache_forget_departed(struct cache *cache, struct record **at)
+{
+	struct record *record = *at;
+
+	*at = record->next_by_id;
 	free(record);
+	kept_purge(cache->kept);
 }
 
 struct record *cache_put(struct cache *cache, const Pb__Entry *entry)
@@ -267,6 +347,8 @@ struct record *cache_put(struct cache *cache, const Pb__Entry *entry)
 		if (old->svid != NULL && strcmp(old->spiffe_id, record->spiffe_id) == 0 && old->is_stored == record->is_stored) {
 			record->svid = TAKE(old->svid);
 			record->svid->renew_at_s = 0;
+			record->has_had_svid = true;
+			old->has_had_svid = false;
 		}
 		drop(cache, old);
 	}
@@ -294,6 +376,7 @@ void cache_set_svid(struct cache *cache, struct record *record, const struct svi
 		record->svid->chain.data = memcpy(bytes, svid->chain.data, svid->chain.len);
 		record->svid->key.data = memcpy(bytes + svid->chain.len, svid->key.data, svid->key.len);
 		record->svid->number = cache->changes;
+		record->has_had_svid = true;
 		cache->n_svids++;
 		cache->n_stored += record->is_stored;
 	}
@@ -302,7 +385,10 @@ void cache_set_svid(struct cache *cache, struct record *record, const struct svi
 
 const struct svid *record_svid(const struct record *record)
 {
-	return record->svid != NULL && clock_wall_s() < record->svid->not_after_s ? record->svid : NULL;
+	const struct svid *svid = record->svid;
+	int64_t now_s = clock_wall_s();
+
+	return svid != NULL && now_s >= svid->valid_from_s && now_s < svid->not_after_s ? svid : NULL;
 }
 
 /* --- whose they are --- */

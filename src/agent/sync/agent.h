@@ -7,7 +7,6 @@
 #include "agent/sync/fresh_key.h"
 #include "agent/sync/uplink.h"
 #include "base/condition.h"
-#include "base/turns.h"
 #include "ca/keyfile.h"
 #include "config/agent.h"
 
@@ -19,7 +18,7 @@ struct node_svid {
 	const char *spiffe_id, *key_id;
 	struct span *chain;
 	size_t n_chain;
-	int64_t not_after_s, renew_at_s;
+	int64_t not_before_s, not_after_s, renew_at_s;
 	bool can_reattest;
 };
 
@@ -51,15 +50,18 @@ struct agent {
 	struct condition progress; /* a sync has ended, well or not; or the cache has changed */
 	uint32_t syncs_begun, syncs_ended;
 	int64_t sync_due_ms, asked_ms, synced_at_s;
+	uint64_t synced_connection; /* the channel's generation + 1 in the last entry sync; 0: that sync failed */
+	uint64_t n_requested;       /* entries that were requested by ID */
+	bool omits_svid_fields;     /* a response with the DNS names and TTLs was too large */
 	int64_t sign_due_s;
+	int64_t last_wall_s;       /* to notice a step of the clock */
+	int64_t bundle_refetch_ms; /* before then, an SVID of an unknown CA causes no request for the bundle */
 	struct backoff own_backoff, sync_backoff, sign_backoff;
 	bool is_told;    /* the server says when something is new */
 	bool is_failing; /* the last sync or signing has failed: nobody waits for the next */
 	bool is_unready; /* as last logged */
 	struct fresh_key *spare_keys;
 	size_t batch;
-	uint32_t open_rounds;   /* the latest rounds of the cache that some streams have not seen yet */
-	struct turns jwt_turns; /* calls for JWT-SVIDs in flight */
 
 	/* From agent_live: it has an SVID for the first time, and may serve; what callers are to be told may have changed. */
 	enum code (*ready)(struct agent *agent, struct err *err);
@@ -85,9 +87,8 @@ void agent_ask_server(struct agent *agent);
 enum code agent_check_known(struct agent *agent, struct err *err);
 /* UNAVAILABLE: the agent has nothing to serve, with the reason. An agent without entries is ready. Does not wait. */
 enum code agent_check_ready(const struct agent *agent, struct err *err);
-/* Its SVID is in use from now on; NULL: there is none. *coming is set if it is worth waiting for. Missing SVIDs are
- * signed by their lowest rank. Each caller numbers the SVIDs that it needs, so callers take turns. */
-const struct svid *agent_use_svid(struct agent *agent, struct record *record, size_t rank, bool *coming);
+/* Its SVID is in use from now on; NULL: there is none. *coming is set if it is worth waiting for. */
+const struct svid *agent_use_svid(struct agent *agent, struct record *record, bool *coming);
 /* From the cache, or the server; waits. Of *out, in the arena: token, issued_at, expires_at. */
 enum code agent_jwt(struct agent *agent, const char *entry_id, const struct strings *audiences, struct arena *arena, Pb__JWTSVID **out,
 		    struct err *err);

@@ -12,7 +12,7 @@ bool holds_valid_svid(const struct agent *agent)
 		if (record_svid(record) != NULL)
 			return true;
 	LIST_FOR (item, &agent->cache->jwts)
-		if (clock_wall_s() < LIST_ITEM(item, struct jwt, link)->not_after_s)
+		if (jwt_is_valid_now(LIST_ITEM(item, struct jwt, link)))
 			return true;
 	return false;
 }

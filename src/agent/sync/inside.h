@@ -5,6 +5,7 @@
 #include "agent/sync/agent.h"
 
 #define MANAGER KV("subsystem_name", "manager")
+#define CACHE_MANAGER KV("subsystem_name", "cache_manager")
 #define ATTESTOR KV("subsystem_name", "attestor")
 
 /* data_dir.c */
@@ -30,7 +31,13 @@ enum code own_svid_attest(struct agent *agent, struct err *err);
 enum code own_svid_renew(struct agent *agent, struct err *err);
 void own_svid_forget(struct agent *agent); /* and all that it has got by it */
 
+/* entries.c */
+/* Makes the cached entries equal to the server's. After a failure no entry has been removed. */
+enum code sync_entries(struct agent *agent, struct err *err);
+
 /* sync.c */
+/* Replaces the cached bundle of the agent's trust domain, and revalidates the SVIDs if it has changed. */
+enum code sync_own_bundle(struct agent *agent, struct uplink *uplink, struct err *err);
 enum code fetch_own_bundle(struct uplink *uplink, struct arena *arena, Pb__Bundle **out, struct err *err);
 enum code sync_once(struct agent *agent, struct err *err);
 void await_news(void *agent); /* a task */
@@ -40,14 +47,26 @@ int64_t renewal_time_s(const struct agent *agent, int64_t from_s, int64_t not_af
 void tidy_svids(struct agent *agent); /* those that have ended go, and those beyond the cache's size */
 enum code sign_some(struct agent *agent, struct err *err);
 
-/* taint.c */
+/* validity.c */
 bool is_tainted(const struct agent *agent, struct span chain);
-void leave_tainted(struct agent *agent); /* what a tainted authority has signed is due */
+/* Removes the SVIDs that do not verify against the cached bundle, and makes those of a tainted authority due. The
+ * agent's own SVID becomes due in both cases. */
+void revalidate_svids(struct agent *agent);
+void watch_clock(struct agent *agent); /* after a step backward, makes the SVIDs that are not yet valid due */
+/* For a server that has rejected the agent's own SVID: makes the SVID due if it is revoked or not yet valid. Waits. */
+void recheck_own_svid(struct agent *agent);
+/* Caches a new X509-SVID, of which chain, key and not_after_s are set. May fetch the bundle. False: the SVID does not
+ * verify against the bundle. */
+bool accept_x509_svid(struct agent *agent, struct record *record, struct svid svid);
+/* For a new JWT-SVID, from any task. May wait for a sync. UNAVAILABLE: the bundle lacks the signing key. */
+enum code await_jwt_key(struct agent *agent, const char *token, struct err *err);
+bool jwt_may_be_cached(const struct agent *agent, const char *token); /* its key is in the bundle, and not tainted */
 
 /* health.c */
 bool holds_valid_svid(const struct agent *agent); /* of a workload, X.509 or JWT */
 
 /* life.c */
+bool is_final(enum code rc); /* an attestation that has failed with this code is not worth repeating */
 void count_call(const struct agent *agent, const char *name, enum code rc, int64_t began_ms);
 void sync_soon(struct agent *agent);
 void await_sync(struct agent *agent, uint32_t number, int64_t within_ms);

@@ -2,10 +2,10 @@
 /* JWT-SVIDs: one is given out again for half of its life, and to its end if no server signs another. */
 #include "agent/sync/inside.h"
 
-#include "agent/attest/caller_log.h"
 #include "agent/cache/kept.h"
 #include "base/clock.h"
 #include "base/string_list.h"
+#include "base/sum.h"
 #include "base/task.h"
 #include "ca/crypto.h"
 #include "proto/pb.h"
@@ -58,6 +58,8 @@ static enum code ask(struct agent *agent, const char *entry_id, const struct str
 	}
 	if (rc != CODE_OK)
 		return err_wrap(err, rc, "failed to fetch JWT SVID");
+	if (answer->svid != NULL)
+		TRY(await_jwt_key(agent, answer->svid->token, err));
 	record = cache_find(agent->cache, entry_id);
 	if (answer->svid == NULL || answer->svid->expires_at <= clock_wall_s() || record == NULL || !record_has_id(record, answer->svid->id))
 		return err_set(err, CODE_UNAVAILABLE,
@@ -67,30 +69,13 @@ static enum code ask(struct agent *agent, const char *entry_id, const struct str
 	return CODE_OK;
 }
 
-/* `key` is that of the cache: another call may fetch the same token while this one waits for its turn. */
-static enum code ask_in_turn(struct agent *agent, const char *entry_id, const struct strings *audiences,
-			     const uint8_t *key, struct arena *arena, Pb__JWTSVID **out, struct err *err)
-{
-	const struct jwt *held;
-	enum code rc;
-
-	if (turns_take(&agent->jwt_turns, clock_mono_ms() + SIGN_TIMEOUT_MS) != CODE_OK)
-		return err_set(err, CODE_UNAVAILABLE, "timed out waiting for earlier requests to the server");
-	held = cache_jwt(agent->cache, key);
-	if (held != NULL && clock_wall_s() < held->renew_at_s) {
-		*out = copy_of(held, arena);
-		turns_give(&agent->jwt_turns);
-		return CODE_OK;
-	}
-	rc = ask(agent, entry_id, audiences, arena, out, err);
-	turns_give_after_request(&agent->jwt_turns);
-	return rc;
-}
-
-static void keep(struct agent *agent, const uint8_t *key, const Pb__JWTSVID *svid)
+static void keep(struct agent *agent, const char *entry_id, const uint8_t *key, const Pb__JWTSVID *svid)
 {
 	Pb__KeptJwt jwt = PB__KEPT_JWT__INIT;
 
+	if (!jwt_may_be_cached(agent, svid->token))
+		return;
+	jwt.entry_sum = sum_add(0, entry_id, strlen(entry_id));
 	jwt.key = pb_bytes((struct span){ key, JWT_KEY_LEN });
 	jwt.token = svid->token;
 	jwt.issued_at = svid->issued_at;
@@ -119,15 +104,14 @@ enum code agent_jwt(struct agent *agent, const char *entry_id, const struct stri
 		return CODE_OK;
 	}
 	limit_ms = task_limit(held != NULL ? clock_mono_ms() + WITH_A_COPY_MS : INT64_MAX);
-	rc = ask_in_turn(agent, entry_id, audiences, key, arena, out, err);
+	rc = ask(agent, entry_id, audiences, arena, out, err);
 	task_limit(limit_ms);
 	if (rc == CODE_OK && !once)
-		keep(agent, key, *out);
+		keep(agent, entry_id, key, *out);
 	held = cache_jwt(agent->cache, key);
 	if (rc == CODE_OK || rc == CODE_PERMISSION_DENIED || rc == CODE_NOT_FOUND || held == NULL)
 		return rc;
-	log_for_caller(LOG_WARN, task_owner(), "Unable to renew JWT; returning cached copy", MANAGER,
-		       KV("entry_id", entry_id), KV("error", err->text));
+	log_warn("Unable to renew JWT; returning cached copy", MANAGER, KV("entry_id", entry_id), KV("error", err->text));
 	*out = copy_of(held, arena);
 	return CODE_OK;
 }

@@ -19,24 +19,31 @@ enum {
 	TOLD_SYNC_MS = 5 * 60 * 1000,
 	ASK_EVERY_MS = 1000,
 	MANY_CHANGES = 200,
-	JWT_CALLS_MAX = 128, /* a quarter of a second at a server's default rate limit */
 };
 
 enum code agent_open(struct agent *agent, struct err *err)
 {
+	enum code rc;
+
 	agent->started_ms = clock_mono_ms();
 	agent->cache = cache_new(agent->config->agent->jwt_cache_max);
 	agent->attestor = node_attestor_of(agent->config);
 	condition_init(&agent->work);
 	condition_init(&agent->progress);
-	turns_init_per_group(&agent->jwt_turns, JWT_CALLS_MAX, JWT_CALLS_MAX / 2);
 	TRY(uplink_new(agent->config, agent->pool, &agent->uplink, err));
 	TRY(uplink_new(agent->config, agent->pool, &agent->stranger, err));
 	TRY(data_dir_load(agent, err));
 	if (agent->config->agent->keys_path != NULL)
 		kept_open(agent->cache, agent->config->data_dir, agent->own.n_chain > 0 ? agent->own.chain[0] : (struct span){ 0 });
-	leave_tainted(agent);
-	return agent->attestor.open == NULL ? CODE_OK : agent->attestor.open(agent->config, &agent->attestor, err);
+	revalidate_svids(agent);
+	if (agent->attestor.open == NULL)
+		return CODE_OK;
+	rc = agent->attestor.open(agent->config, &agent->attestor, err);
+	if (rc == CODE_OK || !agent->attestor.reads_files)
+		return rc;
+	log_warn("Cannot read the files of the NodeAttestor; the agent reads them again when it attests", ATTESTOR,
+		 KV("error", err->text));
+	return CODE_OK;
 }
 
 void agent_close(struct agent *agent)
@@ -174,7 +181,7 @@ static bool has_ended(const struct agent *agent)
 	return clock_wall_s() >= agent->own.not_after_s;
 }
 
-static bool is_final(enum code rc)
+bool is_final(enum code rc)
 {
 	return rc == CODE_PERMISSION_DENIED || rc == CODE_INVALID_ARGUMENT || rc == CODE_FAILED_PRECONDITION;
 }
@@ -188,6 +195,8 @@ static enum code attest(struct agent *agent, struct err *err)
 
 	if (rc == CODE_OK)
 		rc = own_svid_attest(agent, err);
+	else if (is_final(rc)) /* another program may still be writing the bundle */
+		rc = err->code = CODE_UNAVAILABLE;
 	count_call(agent, is_first ? "node_attestor_new_svid" : "node_attest", rc, began_ms);
 	TRY(rc);
 	if (is_first)
@@ -277,6 +286,8 @@ static enum code keep_in_sync(struct agent *agent, struct err *err)
 	rc = agent->has_cached_bundle ? CODE_OK : bootstrap(agent, err);
 	if (rc == CODE_OK)
 		rc = sync_with_retry(agent, err);
+	if (rc != CODE_OK && err->reason == REASON_REJECTED && agent->has_cached_bundle)
+		recheck_own_svid(agent);
 	agent->syncs_ended = agent->syncs_begun;
 	condition_wake(&agent->progress);
 	count_call(agent, "manager_sync_fetch_entries_updates", rc, began_ms);
@@ -328,6 +339,7 @@ static int64_t next_moment(const struct agent *agent)
 	bool must = agent->must_attest || has_ended(agent);
 	int64_t next_ms = agent->is_failing ? moment_of(clock_wall_s() + 1) : clock_mono_ms() + LOOK_MS; /* SVIDs end then */
 
+	next_ms = sooner(next_ms, kept_purge_due_ms(agent->cache), &(struct backoff){ 0 });
 	next_ms = sooner(next_ms, must ? 0 : moment_of(agent->own.renew_at_s), &agent->own_backoff);
 	if (!must)
 		next_ms = sooner(next_ms, agent->sync_due_ms, &agent->sync_backoff);
@@ -336,7 +348,10 @@ static int64_t next_moment(const struct agent *agent)
 
 static enum code tidy(struct agent *agent, struct err *err __attribute__((unused)))
 {
+	watch_clock(agent);
 	tidy_svids(agent);
+	if (clock_mono_ms() >= kept_purge_due_ms(agent->cache))
+		kept_flush(agent->cache);
 	return CODE_OK;
 }
 
@@ -391,10 +406,13 @@ enum code agent_live(struct agent *agent, struct err *err)
 	TRY(agent->ready(agent, err));
 	task_spawn(loop_self(), "watch for changes", await_news, agent);
 	do {
+		uint64_t work;
+
 		TRY(take_turn(agent, err));
+		work = agent->cache->changes + agent->n_requested;
 		log_readiness(agent);
-		if (agent->sign_due_s > clock_wall_s() && (trimmed == 0 || agent->cache->changes > trimmed + MANY_CHANGES)) {
-			trimmed = agent->cache->changes;
+		if (agent->sign_due_s > clock_wall_s() && (trimmed == 0 || work > trimmed + MANY_CHANGES)) {
+			trimmed = work;
 			malloc_trim(0); /* what the pages of a large sync have taken */
 		}
 	} while (condition_wait(&agent->work, next_moment(agent)) != CODE_CANCELLED);

@@ -6,10 +6,15 @@
 #include "agent/cache/kept.h"
 #include "base/clock.h"
 #include "base/id.h"
+#include "base/reason.h"
+#include "base/sum.h"
+#include "base/task.h"
 #include "ca/x509.h"
 #include "proto/pb.h"
 
 #include <openssl/err.h>
+
+enum { REREAD_MS = 250, REREADS = 12 };
 
 enum code own_svid_set(struct agent *agent, const struct span *chain, size_t n, bool can_reattest, struct err *err)
 {
@@ -31,6 +36,7 @@ enum code own_svid_set(struct agent *agent, const struct span *chain, size_t n, 
 	if (identity == NULL)
 		return err_set(err, CODE_INTERNAL, "the KeyManager has no private key for the agent's SVID");
 	own.spiffe_id = id.text;
+	own.not_before_s = facts.not_before_s;
 	own.not_after_s = facts.not_after_s;
 	own.renew_at_s = renewal_time_s(agent, facts.not_before_s, facts.not_after_s);
 	own.chain = arena_alloc(arena, n * sizeof *own.chain);
@@ -82,6 +88,7 @@ struct attesting {
 	struct uplink_stream *stream;
 	Pb__Bundle *bundle;
 	const Pb__AttestAgentResponse__Result *result;
+	uint64_t payload_sum; /* 0: the attestor has produced no payload */
 };
 
 /* The bundle comes first: once a token is spent nothing may fail any more. */
@@ -111,6 +118,7 @@ static enum code say(struct attestation *attestation, struct span bytes, struct 
 	Pb__AttestAgentResponse *answer;
 
 	if (a->stream == NULL) {
+		a->payload_sum = sum_add(0, bytes.data, bytes.len);
 		TRY(begin(a, bytes, &request, err));
 	} else {
 		request.step_case = PB__ATTEST_AGENT_REQUEST__STEP_CHALLENGE_RESPONSE;
@@ -122,6 +130,44 @@ static enum code say(struct attestation *attestation, struct span bytes, struct 
 	*challenge = answer->step_case == PB__ATTEST_AGENT_RESPONSE__STEP_CHALLENGE ? pb_span(answer->challenge) : (struct span){ 0 };
 	a->result = answer->step_case == PB__ATTEST_AGENT_RESPONSE__STEP_RESULT ? answer->result : NULL;
 	return CODE_OK;
+}
+
+/* A `say` that contacts no server. */
+static enum code note_payload(struct attestation *attestation, struct span bytes, struct span *challenge,
+			      struct err *err __attribute__((unused)))
+{
+	((struct attesting *)attestation)->payload_sum = sum_add(0, bytes.data, bytes.len);
+	*challenge = (struct span){ 0 };
+	return CODE_OK;
+}
+
+static bool credentials_change_soon(struct agent *agent, uint64_t payload_sum)
+{
+	for (int i = 0; i < REREADS && task_sleep(REREAD_MS) == CODE_OK; i++) {
+		OWN_STRUCT(arena) arena = arena_new();
+		struct attesting a = { .attestation = { note_payload, arena } };
+		struct err ignored;
+
+		agent->attestor.attest(&agent->attestor, &a.attestation, &ignored);
+		if (a.payload_sum != payload_sum)
+			return true;
+	}
+	return task_cancelled();
+}
+
+/* The files of an attestor may be missing, empty or incomplete for a moment. That must not make the agent exit. */
+static bool credentials_may_follow(const struct attesting *a, const struct err *why)
+{
+	struct agent *agent = a->agent;
+	bool is_first = agent->own.arena == NULL;
+
+	if (a->payload_sum == 0) /* a join token serves only a first attestation */
+		return strcmp(agent->attestor.name, "join_token") != 0 || (is_first && agent->attestor.reads_files);
+	if (!is_first || !agent->attestor.reads_files || a->stream == NULL)
+		return false;
+	log_warn("The server rejected the agent's credentials; checking whether their files are still being written",
+		 ATTESTOR, KV("error", why->text));
+	return credentials_change_soon(agent, a->payload_sum);
 }
 
 enum code own_svid_attest(struct agent *agent, struct err *err)
@@ -141,6 +187,8 @@ enum code own_svid_attest(struct agent *agent, struct err *err)
 	if (a.stream != NULL)
 		uplink_close(a.stream);
 	channel_disconnect(uplink_channel(agent->stranger), CHANNEL_RECONNECT);
+	if (a.result == NULL && is_final(rc) && credentials_may_follow(&a, err))
+		return err_because(err, CODE_UNAVAILABLE, 0, "%s", arena_strdup(arena, err->text));
 	return rc;
 }
 

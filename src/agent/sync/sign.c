@@ -22,17 +22,15 @@ int64_t renewal_time_s(const struct agent *agent, int64_t from_s, int64_t not_af
 	return not_after_s - left_s;
 }
 
-static bool is_in_use(const struct agent *agent, const struct record *record)
+static bool is_in_use(const struct cache *cache, const struct record *record)
 {
-	return (record->used != 0 && agent->cache->round - record->used <= agent->open_rounds) || record->is_stored;
+	return record->used == cache->round || record->is_stored;
 }
 
-const struct svid *agent_use_svid(struct agent *agent, struct record *record, size_t rank, bool *coming)
+const struct svid *agent_use_svid(struct agent *agent, struct record *record, bool *coming)
 {
 	const struct svid *svid = record_svid(record);
 
-	if (record->used != agent->cache->round || rank < record->rank)
-		record->rank = (uint32_t)rank;
 	record->used = agent->cache->round;
 	if (svid == NULL && record->refused_ms == 0) {
 		*coming |= !agent->is_failing;
@@ -44,17 +42,14 @@ const struct svid *agent_use_svid(struct agent *agent, struct record *record, si
 
 /* --- room --- */
 
-static void evict(struct agent *agent, size_t max)
+static void evict(struct cache *cache, size_t max)
 {
-	struct cache *cache = agent->cache;
-
 	while (cache->n_svids - cache->n_stored > max) {
 		struct record *oldest = NULL;
 		size_t bucket;
 
 		CACHE_FOR (record, bucket, cache)
-			if (record->svid != NULL && !is_in_use(agent, record) &&
-			    (oldest == NULL || record->used < oldest->used)) {
+			if (record->svid != NULL && !is_in_use(cache, record) && (oldest == NULL || record->used < oldest->used)) {
 				oldest = record;
 				if (record->used == 0)
 					break;
@@ -77,7 +72,7 @@ void tidy_svids(struct agent *agent)
 	if (cache->n_svids - cache->n_stored <= max)
 		return;
 	agent->changed(agent); /* a new round: who is still there uses its SVIDs again */
-	evict(agent, max);
+	evict(cache, max);
 }
 
 /* --- choosing --- */
@@ -87,7 +82,7 @@ struct batch {
 	size_t n;
 };
 
-static enum urgency urgency_of(const struct agent *agent, const struct record *record, int64_t now_s, int64_t *next_s)
+static enum urgency urgency_of(const struct cache *cache, const struct record *record, int64_t now_s, int64_t *next_s)
 {
 	int64_t at_s = record->svid != NULL ? record->svid->renew_at_s : 0;
 
@@ -97,23 +92,11 @@ static enum urgency urgency_of(const struct agent *agent, const struct record *r
 		*next_s = at_s < *next_s ? at_s : *next_s;
 		return NOT_NOW;
 	}
-	return record->svid != NULL ? DUE : is_in_use(agent, record) ? AWAITED : record->on_demand ? NOT_NOW : AHEAD;
-}
-
-/* Keeps the `max` records with the lowest ranks, in order. */
-static void add_by_rank(struct batch *batch, struct record *record, size_t max)
-{
-	size_t at = batch->n < max ? batch->n++ : max;
-
-	for (; at > 0 && batch->records[at - 1]->rank > record->rank; at--)
-		if (at < max)
-			batch->records[at] = batch->records[at - 1];
-	if (at < max)
-		batch->records[at] = record;
+	return record->svid != NULL ? DUE : is_in_use(cache, record) ? AWAITED : record->on_demand ? NOT_NOW : AHEAD;
 }
 
 /* -> when the next one is due, if there is none now. */
-static int64_t choose(struct agent *agent, size_t awaited_max, struct batch *out)
+static int64_t choose(struct agent *agent, struct batch *out)
 {
 	const struct cache *cache = agent->cache;
 	size_t max = agent->config->agent->x509_cache_max, held = cache->n_svids - cache->n_stored, bucket;
@@ -122,15 +105,13 @@ static int64_t choose(struct agent *agent, size_t awaited_max, struct batch *out
 
 	out->n = 0;
 	CACHE_FOR (record, bucket, cache) {
-		enum urgency urgency = urgency_of(agent, record, now_s, &next_s);
+		enum urgency urgency = urgency_of(cache, record, now_s, &next_s);
 
 		if (urgency < first) {
 			first = urgency;
 			out->n = 0;
 		}
-		if (urgency == AWAITED)
-			add_by_rank(out, record, awaited_max);
-		else if (urgency == first && out->n < agent->batch && (urgency != AHEAD || held + out->n < max))
+		if (urgency == first && out->n < (urgency == AWAITED ? BATCH_MAX : agent->batch) && (urgency != AHEAD || held + out->n < max))
 			out->records[out->n++] = record;
 	}
 	return next_s;
@@ -150,29 +131,35 @@ static enum code keep_spare(struct agent *agent, size_t wanted, struct err *err)
 	return CODE_OK;
 }
 
-static void take_result(struct agent *agent, struct record *record, const Pb__BatchNewX509SVIDResponse__Result *result, const struct fresh_key *key)
+/* Returns why the result is unusable, or NULL. */
+static const char *cache_result(struct agent *agent, struct record *record,
+				const Pb__BatchNewX509SVIDResponse__Result *result, const struct fresh_key *key)
 {
 	struct svid svid = { .key = buf_span(&key->key) };
-	int64_t now_s = clock_wall_s();
 	OWN_BUF chain = { 0 };
 
 	for (size_t i = 0; result->svid != NULL && i < result->svid->n_cert_chain; i++)
 		buf_append(&chain, result->svid->cert_chain[i].data, result->svid->cert_chain[i].len);
-	if (chain.len == 0 || result->svid->expires_at <= now_s || !record_has_id(record, result->svid->id)) {
-		log_warn("Failed to mint X509 SVID", MANAGER, KV("entry_id", record->id),
-			 KV("error", chain.len == 0 && result->status != NULL
-					     ? result->status->message
-					     : "the new SVID has already expired according to this machine's clock, or "
-					       "its entry has changed"));
-		record->refused_ms = clock_mono_ms();
-		agent->cache->changes++;
-		return;
-	}
+	if (chain.len == 0 && result->status != NULL)
+		return result->status->message;
+	if (chain.len == 0 || result->svid->expires_at <= clock_wall_s() || !record_has_id(record, result->svid->id))
+		return "the new SVID has already expired according to this machine's clock, or its entry has changed";
 	svid.chain = buf_span(&chain);
 	svid.not_after_s = result->svid->expires_at;
-	svid.renew_at_s = is_tainted(agent, svid.chain) ? now_s + AGAIN_S : renewal_time_s(agent, now_s, svid.not_after_s);
-	record->refused_ms = 0;
-	cache_set_svid(agent->cache, record, &svid);
+	return accept_x509_svid(agent, record, svid) ? NULL
+						     : "the CA that signed the new SVID is not in the trust bundle";
+}
+
+static void take_result(struct agent *agent, struct record *record, const Pb__BatchNewX509SVIDResponse__Result *result,
+			const struct fresh_key *key)
+{
+	const char *failure = cache_result(agent, record, result, key);
+
+	record->refused_ms = failure != NULL ? clock_mono_ms() : 0;
+	if (failure == NULL)
+		return;
+	log_warn("Failed to mint X509 SVID", MANAGER, KV("entry_id", record->id), KV("error", failure));
+	agent->cache->changes++;
 }
 
 static void say_signing(const struct record *record)
@@ -225,7 +212,7 @@ enum code sign_some(struct agent *agent, struct err *err)
 	enum code rc;
 
 	agent->batch = agent->batch == 0 || !is_quick ? BATCH_MIN : agent->batch < BATCH_MAX ? 2 * agent->batch : BATCH_MAX;
-	next_s = choose(agent, is_quick ? BATCH_MAX : BATCH_MIN, &batch);
+	next_s = choose(agent, &batch);
 	if (batch.n == 0) {
 		agent->batch = 0;
 		agent->sign_due_s = next_s;

@@ -204,21 +204,37 @@ static void put_if_new(struct places *places, struct place *place)
 	place->sum = call(place, "PutX509SVID", &request, "SVID stored successfully", "Failed to put X509-SVID") == CODE_OK ? sum : 0;
 }
 
+static void forget_departed(struct cache *cache, const struct place *place)
+{
+	for (struct record **at = &cache->departed; *at != NULL;)
+		if (strcmp((*at)->id, place->entry_id) == 0 && sum_of_selectors(*at) == place->selectors_sum)
+			cache_forget_departed(cache, at);
+		else
+			at = &(*at)->next_by_id;
+}
+
 static void delete_if_gone(struct places *places, struct place *place)
 {
 	bool is_late = place->again_ms != 0;
 	enum code rc = CODE_OK;
 
-	if (record_of(places->agent->cache, place) != NULL)
+	if (record_of(places->agent->cache, place) != NULL) {
+		forget_departed(places->agent->cache, place);
 		return;
+	}
 	place->sum = 0;
 	if (place->plugin != NULL)
 		rc = call(place, "DeleteX509SVID", place->selectors, "SVID deleted successfully", "Failed to delete SVID");
-	if (rc == CODE_OK && is_late) /* another entry may have been put to the same secret meanwhile */
-		LIST_FOR (item, &places->all)
-			LIST_ITEM(item, struct place, link)->sum = 0;
-	if (rc == CODE_OK || rc == CODE_INVALID_ARGUMENT) /* the latter: its selectors name no secret */
-		remove_place(places, place);
+	LIST_FOR (item, &places->all) { /* the deletion may have removed the SVID of another entry */
+		struct place *other = LIST_ITEM(item, struct place, link);
+
+		if (rc == CODE_OK && (is_late || other->selectors_sum == place->selectors_sum))
+			other->sum = 0;
+	}
+	if (rc != CODE_OK && rc != CODE_INVALID_ARGUMENT) /* the latter: its selectors name no secret */
+		return;
+	forget_departed(places->agent->cache, place);
+	remove_place(places, place);
 }
 
 /* --- the task --- */
@@ -252,6 +268,8 @@ void stores_keep(void *agent)
 		uint64_t changes = cache->changes;
 		size_t bucket;
 
+		for (const struct record *record = cache->departed; record != NULL; record = record->next_by_id)
+			add_place(&places, record);
 		if (cache->n_stored > 0)
 			CACHE_FOR (record, bucket, cache)
 				if (record->is_stored && record->svid != NULL)

@@ -1,157 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Entries and bundles become those of the server. Each page is compared where it lies and then dropped; what a whole answer has not named is gone. */
+/* One sync makes the cached entries (entries.c) and bundles equal to the server's. A long poll says when to sync. */
 #include "agent/sync/inside.h"
 
 #include "base/clock.h"
 #include "base/task.h"
 #include "bundle.pb-c.h"
 #include "ca/der.h"
-#include "entry.pb-c.h"
 #include "news.pb-c.h"
-#include "proto/entry_fields.h"
 #include "proto/pb.h"
 
-#define CACHE_MANAGER KV("subsystem_name", "cache_manager")
-enum {
-	PAGE = 500,
-	NEWS_TIMEOUT_MS = 45 * 1000,
-	NEWS_PAUSE_MS = 100,
-	NEWS_AGAIN_MS = 2000,
-	NEWS_UNKNOWN_MS = 5 * 60 * 1000
-};
-
-struct syncing {
-	struct agent *agent;
-	struct buf wanted; /* texts.h: ids */
-	uint64_t added, updated, removed;
-};
-
-/* --- entries --- */
-
-static bool is_current(struct syncing *s, const char *id, int64_t revision, int64_t created_at)
-{
-	struct record *record = cache_find(s->agent->cache, id);
-
-	if (record == NULL || record->revision != revision || record->created_at != created_at)
-		return false;
-	record->seen = s->agent->syncs_begun;
-	return true;
-}
-
-static void take_entry(struct syncing *s, const Pb__Entry *entry)
-{
-	bool is_new = cache_find(s->agent->cache, entry->id) == NULL;
-	struct record *record = cache_put(s->agent->cache, entry);
-
-	if (record == NULL) {
-		log_warn("Received malformed entry from SPIRE server; are the server and agent versions compatible?", MANAGER, KV("entry_id", entry->id));
-		return;
-	}
-	record->seen = s->agent->syncs_begun;
-	s->added += is_new;
-	s->updated += !is_new;
-	log_debug(is_new ? "Entry created" : "Entry updated", CACHE_MANAGER, KV("entry", record->id), KV("spiffe_id", record->spiffe_id));
-}
-
-/* An entry that is deleted and made again within a second has the revision and the time of before. */
-static void take_entries(struct syncing *s, Pb__Entry *const *entries, size_t n)
-{
-	for (size_t i = 0; i < n; i++)
-		if (!is_current(s, entries[i]->id, entries[i]->revision_number, entries[i]->created_at) ||
-		    !record_is_of(cache_find(s->agent->cache, entries[i]->id), entries[i]))
-			take_entry(s, entries[i]);
-}
-
-static enum code take_pages(struct syncing *s, struct uplink_stream *stream, struct err *err)
-{
-	for (bool more = true; more;) {
-		OWN_STRUCT(arena) arena = arena_new();
-		Pb__SyncAuthorizedEntriesResponse *page;
-
-		TRY(uplink_recv(stream, &pb__sync_authorized_entries_response__descriptor, arena, &page, err));
-		take_entries(s, page->entries, page->n_entries);
-		for (size_t i = 0; i < page->n_entry_revisions; i++) {
-			const Pb__EntryRevision *at = page->entry_revisions[i];
-
-			if (!is_current(s, at->id, at->revision_number, at->created_at))
-				texts_add(&s->wanted, "%s", at->id);
-		}
-		more = page->more;
-	}
-	return CODE_OK;
-}
-
-static enum code fetch_changed(struct syncing *s, Pb__EntryMask *mask, struct err *err)
-{
-	static const struct method sync = { API "entry.v1.Entry/SyncAuthorizedEntries", NULL, CALL_TIMEOUT_MS,
-					    CALL_REPEATABLE };
-	Pb__SyncAuthorizedEntriesRequest request = PB__SYNC_AUTHORIZED_ENTRIES_REQUEST__INIT;
-	OWN_STRUCT(uplink_stream) stream = NULL;
-	OWN_BUF wanted = { 0 };
-	const char *ids[PAGE];
-
-	TRY(uplink_open(s->agent->uplink, &sync, &stream, err));
-	request.output_mask = mask;
-	uplink_send(stream, &request);
-	TRY(take_pages(s, stream, err));
-	wanted = s->wanted;
-	s->wanted = (struct buf){ 0 };
-	request.output_mask = NULL;
-	request.ids = ids;
-	TEXTS_FOR (id, buf_text(&wanted)) {
-		ids[request.n_ids++] = id;
-		if (request.n_ids < PAGE && id[strlen(id) + 1] != '\0')
-			continue;
-		uplink_send(stream, &request);
-		TRY(take_pages(s, stream, err));
-		request.n_ids = 0;
-	}
-	uplink_finish(stream);
-	return CODE_OK;
-}
-
-static enum code fetch_entries(struct syncing *s, struct err *err)
-{
-	static const struct method get = { API "entry.v1.Entry/GetAuthorizedEntries",
-					   &pb__get_authorized_entries_response__descriptor, CALL_TIMEOUT_MS,
-					   CALL_REPEATABLE };
-	Pb__GetAuthorizedEntriesRequest request = PB__GET_AUTHORIZED_ENTRIES_REQUEST__INIT;
-	OWN_STRUCT(arena) arena = arena_new();
-	Pb__EntryMask mask = PB__ENTRY_MASK__INIT;
-	Pb__GetAuthorizedEntriesResponse *all;
-
-	for (unsigned i = 0; i < pb__entry_mask__descriptor.n_fields; i++) {
-		const ProtobufCFieldDescriptor *flag = &pb__entry_mask__descriptor.fields[i];
-
-		*(protobuf_c_boolean *)field_value(&mask, flag) = (entry_fields[flag->id].flags & ENTRY_SYNCED) != 0;
-	}
-	if (!s->agent->config->agent->syncs_whole)
-		return fetch_changed(s, &mask, err);
-	request.output_mask = &mask;
-	TRY(uplink_call(s->agent->uplink, &get, &request, arena, &all, err));
-	take_entries(s, all->entries, all->n_entries);
-	return CODE_OK;
-}
-
-/* `domains`: texts.h, those that the remaining entries federate with. */
-static void drop_unseen(struct syncing *s, struct buf *domains)
-{
-	struct cache *cache = s->agent->cache;
-	size_t bucket;
-
-	for (struct record *record = cache_next(cache, &bucket, NULL), *next; record != NULL; record = next) {
-		next = cache_next(cache, &bucket, record);
-		if (record->seen != s->agent->syncs_begun) {
-			log_debug("Entry removed", CACHE_MANAGER, KV("entry", record->id), KV("spiffe_id", record->spiffe_id));
-			cache_remove(cache, record);
-			s->removed++;
-			continue;
-		}
-		TEXTS_FOR (name, record->federates_with)
-			if (!texts_have(buf_text(domains), name) && strcmp(name, s->agent->config->trust_domain) != 0)
-				texts_add(domains, "%s", name);
-	}
-}
+enum { NEWS_TIMEOUT_MS = 45 * 1000, NEWS_PAUSE_MS = 100, NEWS_AGAIN_MS = 2000, NEWS_UNKNOWN_MS = 5 * 60 * 1000 };
 
 /* --- bundles --- */
 
@@ -175,12 +33,12 @@ static bool same_roots(const Pb__Bundle *a, const Pb__Bundle *b)
 	return same;
 }
 
-static enum code sync_own_bundle(struct agent *agent, struct err *err)
+enum code sync_own_bundle(struct agent *agent, struct uplink *uplink, struct err *err)
 {
 	OWN_STRUCT(arena) arena = arena_new();
 	Pb__Bundle *bundle;
 
-	TRY(fetch_own_bundle(agent->uplink, arena, &bundle, err));
+	TRY(fetch_own_bundle(uplink, arena, &bundle, err));
 	bundle->trust_domain = agent->config->trust_domain;
 	if (!same_roots(agent->trusted, bundle) || !agent->has_cached_bundle) {
 		trust_bundle(agent, bundle);
@@ -189,7 +47,7 @@ static enum code sync_own_bundle(struct agent *agent, struct err *err)
 	}
 	if (cache_put_bundle(agent->cache, bundle)) {
 		log_debug("Bundle updated", CACHE_MANAGER, KV("trust_domain_id", cache_bundle(agent->cache, bundle->trust_domain)->id));
-		leave_tainted(agent);
+		revalidate_svids(agent);
 	}
 	return CODE_OK;
 }
@@ -217,8 +75,23 @@ static enum code sync_federated(struct agent *agent, const char *name, struct er
 	return CODE_OK;
 }
 
-static enum code sync_bundles(struct agent *agent, const char *domains, struct err *err)
+/* Lists the foreign trust domains that the entries federate with (texts.h). */
+static const char *list_federated(const struct agent *agent, struct buf *domains)
 {
+	size_t bucket;
+
+	CACHE_FOR (record, bucket, agent->cache)
+		TEXTS_FOR (name, record->federates_with)
+			if (!texts_have(buf_text(domains), name) && strcmp(name, agent->config->trust_domain) != 0)
+				texts_add(domains, "%s", name);
+	return buf_text(domains);
+}
+
+static enum code sync_bundles(struct agent *agent, struct err *err)
+{
+	OWN_BUF list = { 0 };
+	const char *domains = list_federated(agent, &list);
+
 	for (const struct bundle *bundle = agent->cache->bundles, *next; bundle != NULL; bundle = next) {
 		const char *name = bundle->message->trust_domain;
 
@@ -226,7 +99,7 @@ static enum code sync_bundles(struct agent *agent, const char *domains, struct e
 		if (!texts_have(domains, name) && strcmp(name, agent->config->trust_domain) != 0)
 			cache_remove_bundle(agent->cache, name);
 	}
-	TRY(sync_own_bundle(agent, err));
+	TRY(sync_own_bundle(agent, agent->uplink, err));
 	TEXTS_FOR (name, domains)
 		TRY(sync_federated(agent, name, err));
 	return CODE_OK;
@@ -234,31 +107,16 @@ static enum code sync_bundles(struct agent *agent, const char *domains, struct e
 
 /* --- both --- */
 
-static void count(const struct syncing *s)
-{
-	metric_add(metric_get(METRIC_COUNTER, "lru_cache_entry_add", NULL), s->added);
-	metric_add(metric_get(METRIC_COUNTER, "lru_cache_entry_update", NULL), s->updated);
-	metric_add(metric_get(METRIC_COUNTER, "lru_cache_entry_remove", NULL), s->removed);
-	metric_set(metric_get(METRIC_GAUGE, "sync_entries_missing", NULL), (double)s->added);
-	metric_set(metric_get(METRIC_GAUGE, "sync_entries_stale", NULL), (double)s->updated);
-	metric_set(metric_get(METRIC_GAUGE, "sync_entries_dropped", NULL), (double)s->removed);
-}
-
 enum code sync_once(struct agent *agent, struct err *err)
 {
-	struct syncing s = { .agent = agent };
-	enum code rc = fetch_entries(&s, err);
-	OWN_BUF domains = { 0 };
+	enum code rc = sync_entries(agent, err);
 
-	buf_done(&s.wanted);
 	if (rc != CODE_OK) {
 		if (!task_cancelled())
 			log_error("Failed to fetch authorized entries", MANAGER, KV("error", err->text));
 		return err_wrap(err, rc, "failed to fetch authorized entries");
 	}
-	drop_unseen(&s, &domains);
-	count(&s);
-	TRY(sync_bundles(agent, buf_text(&domains), err));
+	TRY(sync_bundles(agent, err));
 	agent->cache->is_known = true;
 	agent->synced_at_s = clock_wall_s();
 	return CODE_OK;
