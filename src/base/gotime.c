@@ -177,11 +177,22 @@ static bool skip(const char **at, const char *before)
 	return true;
 }
 
+static int64_t unix_time(const struct parts *parts)
+{
+	struct tm tm = { .tm_year = parts->year - 1900,
+			 .tm_mon = parts->month - 1,
+			 .tm_mday = parts->day,
+			 .tm_hour = parts->hour,
+			 .tm_min = parts->minute,
+			 .tm_sec = parts->second };
+
+	return (int64_t)timegm(&tm) - parts->offset_s;
+}
+
 enum code go_parse_time(const char *text, int64_t *unix_s, struct err *err)
 {
 	struct parts parts = { 0 };
 	const char *at = text;
-	struct tm tm;
 
 	for (size_t i = 0; i < sizeof elements / sizeof elements[0]; i++) {
 		const char *range = NULL, *from;
@@ -201,14 +212,32 @@ enum code go_parse_time(const char *text, int64_t *unix_s, struct err *err)
 		return refused(text, "extra text: ", at, err);
 	if (parts.day < 1 || parts.day > days_in(parts.year, parts.month))
 		return refused(text, "day out of range", NULL, err);
-	tm = (struct tm){ .tm_year = parts.year - 1900,
-			  .tm_mon = parts.month - 1,
-			  .tm_mday = parts.day,
-			  .tm_hour = parts.hour,
-			  .tm_min = parts.minute,
-			  .tm_sec = parts.second };
-	*unix_s = (int64_t)timegm(&tm) - parts.offset_s;
+	*unix_s = unix_time(&parts);
 	return CODE_OK;
+}
+
+bool go_parse_rfc3339(const char *text, int64_t *unix_s)
+{
+	static const char *const before[] = { "", "-", "-", "T", ":", ":" };
+	const char *at = text, *range = NULL;
+	struct parts parts = { 0 };
+	int minutes = 0;
+
+	for (size_t i = 0; i < sizeof before / sizeof before[0]; i++)
+		if (!skip(&at, before[i]) || !element(&at, elements[i].part, &parts, &range))
+			return false;
+	if (!skip(&at, "Z")) {
+		int sign = *at == '-' ? -1 : 1;
+
+		if (!zone(&at, false, &parts.offset_s, &range) || !skip(&at, ":") || !number(&at, 2, &minutes))
+			return false;
+		parts.offset_s += sign * minutes * 60;
+	}
+	if (*at != '\0' || range != NULL || minutes > 60 || parts.day < 1 ||
+	    parts.day > days_in(parts.year, parts.month))
+		return false;
+	*unix_s = unix_time(&parts);
+	return true;
 }
 
 /* A moment beyond what a calendar of 32-bit years holds is shown as its number. */

@@ -1,104 +1,334 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* libyaml numbers the nodes of a document in the order in which they begin, so that what is inside another one has a
- * higher number, unless it is an alias. From the last node to the first, each finds its parts done. */
+/* Builds a JSON tree from libyaml's events, without recursion. An alias shares the children of its anchor. The size
+ * that the tree would have with all aliases expanded is limited, so a caller may walk all of it. */
 #include "base/yaml.h"
 
+#include "base/buf.h"
+
+#include <search.h>
 #include <stdlib.h>
 #include <string.h>
 #include <yaml.h>
 
-static bool is_plain(const yaml_node_t *node, const char *text)
-{
-	return node->data.scalar.style == YAML_PLAIN_SCALAR_STYLE && strcmp((char *)node->data.scalar.value, text) == 0;
-}
+enum { EXPANDED_MAX = 32 << 20, NODE_SIZE = 32 }; /* a node counts as NODE_SIZE plus the length of its text */
 
-static void put_scalar(const yaml_node_t *node, struct arena *arena, struct json *out)
-{
-	out->text = arena_memdup(arena, node->data.scalar.value, node->data.scalar.length + 1); /* may contain NULs */
-	out->len = (uint32_t)node->data.scalar.length;
-	out->truth = is_plain(node, "true");
-	out->kind = out->truth || is_plain(node, "false")                                 ? JSON_BOOL
-		    : is_plain(node, "") || is_plain(node, "~") || is_plain(node, "null") ? JSON_NULL
-											  : JSON_STRING;
-}
+#define BINARY_TAG "tag:yaml.org,2002:binary"
+#define MERGE_TAG "tag:yaml.org,2002:merge"
 
-/* A copy of the part `id` of node number `of`, with a place in its list. */
-static enum code add_part(const struct json *nodes, int of, int id, const yaml_node_t *node, struct arena *arena,
-			  struct json ***tail, struct json *out, struct err *err)
-{
-	struct json *part;
+struct node {
+	struct json json;
+	size_t line;
+	size_t size;   /* expanded */
+	bool is_open;  /* a collection whose end has not been read */
+	bool is_merge; /* the key << */
+};
 
-	if (id <= of)
-		return err_set(err, CODE_INVALID_ARGUMENT, "line %zu: YAML aliases (*name) are not supported",
-			       node->start_mark.line + 1);
-	part = arena_memdup(arena, &nodes[id], sizeof *part);
-	**tail = part;
-	*tail = &part->next;
-	out->n++;
-	return CODE_OK;
-}
+struct anchor {
+	const char *name;
+	const struct node *node;
+};
 
-static enum code put_mapping(const struct json *nodes, int of, const yaml_node_t *node, struct arena *arena,
-			     struct json *out, struct err *err)
-{
-	struct json **tail = &out->first;
+struct collection {
+	struct node *node;
+	struct json **tail;
+	const struct node *key; /* of a mapping whose next event is a value */
+	size_t size_before;
+};
 
-	out->kind = JSON_OBJECT;
-	for (const yaml_node_pair_t *pair = node->data.mapping.pairs.start; pair < node->data.mapping.pairs.top;
-	     pair++) {
-		struct json **here = tail;
-
-		TRY(add_part(nodes, of, pair->value, node, arena, &tail, out, err));
-		if (pair->key <= of || nodes[pair->key].text == NULL)
-			return err_set(err, CODE_INVALID_ARGUMENT, "line %zu: a mapping key must be a string",
-				       node->start_mark.line + 1);
-		(*here)->name = nodes[pair->key].text;
-		(*here)->name_len = nodes[pair->key].len;
-	}
-	return CODE_OK;
-}
-
-static enum code convert(yaml_document_t *document, struct arena *arena, const struct json **out, struct err *err)
-{
-	int n = (int)(document->nodes.top - document->nodes.start);
-	struct json *nodes = arena_zalloc(arena, ((size_t)n + 2) * sizeof *nodes);
-
-	for (int id = n; id > 0; id--) {
-		const yaml_node_t *node = yaml_document_get_node(document, id);
-		struct json **tail = &nodes[id].first;
-
-		if (node->type == YAML_SCALAR_NODE)
-			put_scalar(node, arena, &nodes[id]);
-		if (node->type == YAML_MAPPING_NODE)
-			TRY(put_mapping(nodes, id, node, arena, &nodes[id], err));
-		if (node->type != YAML_SEQUENCE_NODE)
-			continue;
-		nodes[id].kind = JSON_ARRAY;
-		for (const yaml_node_item_t *item = node->data.sequence.items.start;
-		     item < node->data.sequence.items.top; item++)
-			TRY(add_part(nodes, id, *item, node, arena, &tail, &nodes[id], err));
-	}
-	*out = &nodes[1]; /* n 0: zeroed, JSON_NULL */
-	return CODE_OK;
-}
-
-enum code yaml_parse(const char *data, size_t len, struct arena *arena, const struct json **out, struct err *err)
-{
-	yaml_document_t document;
+struct builder {
 	yaml_parser_t parser;
+	struct arena *arena;
+	void *anchors; /* tsearch(3) */
+	struct collection open[YAML_DEPTH];
+	size_t depth, size;
+	struct node *root;
+	struct err *err;
+};
+
+#define INVALID(b, line, text, ...)                                                                                    \
+	err_set((b)->err, CODE_INVALID_ARGUMENT, "line %zu: " text, (size_t)(line)__VA_OPT__(, ) __VA_ARGS__)
+
+size_t yaml_line(const struct json *value)
+{
+	return ((const struct node *)value)->line;
+}
+
+/* --- scalars --- */
+
+/* `words` has a space before and after each word. */
+static bool is_one_of(const char *text, const char *words)
+{
+	char word[8];
+
+	return strchr(text, ' ') == NULL && snprintf(word, sizeof word, " %s ", text) < (int)sizeof word &&
+	       strstr(words, word) != NULL;
+}
+
+static bool is_number(const struct json *scalar)
+{
+	const struct json *value;
+
+	if (strspn(scalar->text, "0123456789+-.eE") != scalar->len)
+		return false;
+	OWN_STRUCT(arena) arena = arena_new();
+	return json_parse(scalar->text, scalar->len, arena, &value, NULL) == CODE_OK;
+}
+
+static void resolve_type(struct json *scalar)
+{
+	scalar->truth = is_one_of(scalar->text, " y Y yes Yes YES true True TRUE on On ON ");
+	if (scalar->truth || is_one_of(scalar->text, " n N no No NO false False FALSE off Off OFF "))
+		scalar->kind = JSON_BOOL;
+	else if (scalar->len == 0 || is_one_of(scalar->text, " ~ null Null NULL "))
+		scalar->kind = JSON_NULL;
+	else if (is_number(scalar))
+		scalar->kind = JSON_NUMBER;
+}
+
+static enum code decode_binary(struct builder *b, struct node *node)
+{
+	OWN_BUF packed = { 0 }, bytes = { 0 };
+
+	for (size_t i = 0; i < node->json.len; i++)
+		if (node->json.text[i] != ' ' && node->json.text[i] != '\n')
+			buf_put(&packed, (uint8_t)node->json.text[i]);
+	if (buf_unbase64(&bytes, buf_text(&packed), packed.len, 0) == 0)
+		return INVALID(b, node->line, "a !!binary value is not valid base64");
+	node->json.text = arena_memdup(b->arena, buf_text(&bytes), bytes.len + 1);
+	node->json.len = (uint32_t)bytes.len;
+	return CODE_OK;
+}
+
+static enum code read_scalar(struct builder *b, const yaml_event_t *event, struct node *node)
+{
+	const char *tag = event->data.scalar.tag == NULL ? "" : (const char *)event->data.scalar.tag;
+	bool plain = tag[0] == '\0' && event->data.scalar.style == YAML_PLAIN_SCALAR_STYLE;
+
+	node->json.kind = JSON_STRING;
+	node->json.len = (uint32_t)event->data.scalar.length;
+	node->json.text = arena_memdup(b->arena, event->data.scalar.value, event->data.scalar.length + 1);
+	node->size += node->json.len;
+	node->is_merge = (plain || strcmp(tag, MERGE_TAG) == 0) && strcmp(node->json.text, "<<") == 0;
+	if (plain || strcmp(tag, YAML_BOOL_TAG) == 0 || strcmp(tag, YAML_NULL_TAG) == 0 ||
+	    strcmp(tag, YAML_INT_TAG) == 0 || strcmp(tag, YAML_FLOAT_TAG) == 0)
+		resolve_type(&node->json);
+	return strcmp(tag, BINARY_TAG) == 0 ? decode_binary(b, node) : CODE_OK;
+}
+
+/* --- anchors --- */
+
+static int by_name(const void *a, const void *b)
+{
+	return strcmp(((const struct anchor *)a)->name, ((const struct anchor *)b)->name);
+}
+
+static void set_anchor(struct builder *b, const yaml_char_t *name, const struct node *node)
+{
+	struct anchor *anchor, **found;
+
+	if (name == NULL)
+		return;
+	anchor = xcalloc(1, sizeof *anchor);
+	anchor->name = arena_strdup(b->arena, (const char *)name);
+	found = tsearch(anchor, &b->anchors, by_name);
+	if (found == NULL)
+		out_of_memory(0);
+	(*found)->node = node;
+	if (*found != anchor)
+		free(anchor);
+}
+
+static enum code read_alias(struct builder *b, const yaml_event_t *event, struct node *node)
+{
+	const struct anchor wanted = { .name = (const char *)event->data.alias.anchor };
+	struct anchor **found = tfind(&wanted, &b->anchors, by_name);
+	size_t line = node->line;
+
+	if (found == NULL)
+		return INVALID(b, line, "an alias (*name) has no anchor; quote a value that begins with \"*\"");
+	if ((*found)->node->is_open)
+		return INVALID(b, line, "the anchor &%s contains an alias to itself", wanted.name);
+	*node = *(*found)->node;
+	node->line = line;
+	return CODE_OK;
+}
+
+/* --- collections --- */
+
+static void append(struct collection *parent, struct node *node)
+{
+	node->json.next = NULL;
+	*parent->tail = &node->json;
+	parent->tail = &node->json.next;
+	parent->node->json.n++;
+}
+
+static enum code merge_mapping(struct builder *b, struct collection *parent, const struct json *from, size_t line)
+{
+	if (from->kind != JSON_OBJECT)
+		return INVALID(b, line, "a merge key (<<) needs a mapping or a list of mappings");
+	for (const struct json *member = from->first; member != NULL; member = member->next) {
+		b->size += NODE_SIZE;
+		append(parent, arena_memdup(b->arena, member, sizeof(struct node)));
+	}
+	return CODE_OK;
+}
+
+/* The first mapping of a list has precedence, so its members come last. As in Kubernetes, merged members also replace
+ * those that precede the merge key. */
+static enum code merge(struct builder *b, struct collection *parent, const struct json *value, size_t line)
+{
+	const struct json **items;
+	size_t n = 0;
+
+	if (value->kind != JSON_ARRAY)
+		return merge_mapping(b, parent, value, line);
+	items = arena_alloc(b->arena, value->n * sizeof(const struct json *));
+	for (const struct json *item = value->first; item != NULL; item = item->next)
+		items[n++] = item;
+	while (n > 0)
+		TRY(merge_mapping(b, parent, items[--n], line));
+	return CODE_OK;
+}
+
+/* Adds a complete node to the innermost open collection. */
+static enum code attach(struct builder *b, struct node *node)
+{
+	struct collection *parent;
+	const struct node *key;
+
+	if (b->depth == 0) {
+		b->root = node;
+		return CODE_OK;
+	}
+	parent = &b->open[b->depth - 1];
+	if (parent->node->json.kind == JSON_OBJECT && parent->key == NULL) {
+		parent->key = node;
+		return node->json.text != NULL ? CODE_OK : INVALID(b, node->line, "a mapping key must be a string");
+	}
+	key = TAKE(parent->key);
+	if (key != NULL && key->is_merge)
+		return merge(b, parent, &node->json, key->line);
+	node->json.name = key != NULL ? key->json.text : NULL;
+	node->json.name_len = key != NULL ? key->json.len : 0;
+	node->line = key != NULL ? key->line : node->line;
+	append(parent, node);
+	return CODE_OK;
+}
+
+static enum code open_collection(struct builder *b, const yaml_event_t *event, struct node *node)
+{
+	bool mapping = event->type == YAML_MAPPING_START_EVENT;
+
+	if (b->depth == YAML_DEPTH)
+		return INVALID(b, node->line, "the document is nested more than %d levels deep", YAML_DEPTH);
+	node->json.kind = mapping ? JSON_OBJECT : JSON_ARRAY;
+	node->is_open = true;
+	set_anchor(b, mapping ? event->data.mapping_start.anchor : event->data.sequence_start.anchor, node);
+	b->open[b->depth++] = (struct collection){ .node = node, .tail = &node->json.first, .size_before = b->size };
+	b->size += node->size;
+	return CODE_OK;
+}
+
+static enum code close_collection(struct builder *b)
+{
+	const struct collection *closed = &b->open[--b->depth];
+
+	closed->node->is_open = false;
+	closed->node->size = b->size - closed->size_before;
+	return attach(b, closed->node);
+}
+
+/* --- events --- */
+
+static enum code take_event(struct builder *b, const yaml_event_t *event)
+{
+	struct node *node;
+
+	if (event->type == YAML_MAPPING_END_EVENT || event->type == YAML_SEQUENCE_END_EVENT)
+		return close_collection(b);
+	if (event->type == YAML_STREAM_START_EVENT || event->type == YAML_DOCUMENT_START_EVENT)
+		return CODE_OK;
+	node = arena_zalloc(b->arena, sizeof *node);
+	node->line = event->start_mark.line + 1;
+	node->size = NODE_SIZE;
+	if (event->type == YAML_MAPPING_START_EVENT || event->type == YAML_SEQUENCE_START_EVENT) {
+		TRY(open_collection(b, event, node));
+	} else {
+		if (event->type == YAML_ALIAS_EVENT) {
+			TRY(read_alias(b, event, node));
+		} else if (event->type == YAML_SCALAR_EVENT) {
+			TRY(read_scalar(b, event, node));
+			set_anchor(b, event->data.scalar.anchor, node);
+		} /* else the stream is empty, and the root is null */
+		b->size += node->size;
+	}
+	if (b->size > EXPANDED_MAX)
+		return INVALID(b, node->line, "the document is larger than %d MiB with its aliases expanded",
+			       EXPANDED_MAX >> 20);
+	return node->is_open ? CODE_OK : attach(b, node);
+}
+
+static enum code syntax_error(struct builder *b, const char *data)
+{
+	const yaml_parser_t *parser = &b->parser;
+	size_t line = parser->problem_mark.line > 0 ? parser->problem_mark.line : parser->context_mark.line;
+
+	for (size_t i = 0; parser->error == YAML_READER_ERROR && i < parser->problem_offset; i++)
+		line += data[i] == '\n'; /* an error in the encoding has only an offset */
+	return INVALID(b, line + 1, "%s", parser->problem == NULL ? "invalid YAML" : parser->problem);
+}
+
+static enum code read_document(struct builder *b, const char *data)
+{
+	enum code rc = CODE_OK;
+
+	while (rc == CODE_OK && b->root == NULL) {
+		yaml_event_t event;
+
+		if (yaml_parser_parse(&b->parser, &event) == 0)
+			return syntax_error(b, data);
+		rc = take_event(b, &event);
+		yaml_event_delete(&event);
+	}
+	return rc;
+}
+
+static bool has_more(struct builder *b)
+{
+	for (;;) {
+		yaml_event_t event;
+		bool ends, is_empty;
+
+		if (yaml_parser_parse(&b->parser, &event) == 0)
+			return true;
+		ends = event.type == YAML_STREAM_END_EVENT || event.type == YAML_NO_EVENT;
+		is_empty = event.type == YAML_DOCUMENT_START_EVENT || event.type == YAML_DOCUMENT_END_EVENT ||
+			   (event.type == YAML_SCALAR_EVENT && event.data.scalar.length == 0);
+		yaml_event_delete(&event);
+		if (ends || !is_empty)
+			return !ends;
+	}
+}
+
+enum code yaml_parse(const char *data, size_t len, struct arena *arena, const struct json **out, bool *more,
+		     struct err *err)
+{
+	struct builder *b = xcalloc(1, sizeof *b);
 	enum code rc;
 
-	if (yaml_parser_initialize(&parser) == 0)
+	b->arena = arena;
+	b->err = err;
+	if (yaml_parser_initialize(&b->parser) == 0)
 		out_of_memory(0);
-	yaml_parser_set_input_string(&parser, (const unsigned char *)data, len);
-	if (yaml_parser_load(&parser, &document) != 0) {
-		rc = convert(&document, arena, out, err);
-		yaml_document_delete(&document);
-	} else {
-		rc = err_set(err, CODE_INVALID_ARGUMENT, "line %zu: %s",
-			     (parser.problem_mark.line > 0 ? parser.problem_mark.line : parser.context_mark.line) + 1,
-			     parser.problem == NULL ? "invalid YAML" : parser.problem);
-	}
-	yaml_parser_delete(&parser);
+	yaml_parser_set_input_string(&b->parser, (const unsigned char *)data, len);
+	rc = read_document(b, data);
+	if (rc == CODE_OK)
+		*out = &b->root->json;
+	if (rc == CODE_OK && more != NULL)
+		*more = has_more(b);
+	yaml_parser_delete(&b->parser);
+	tdestroy(b->anchors, free);
+	free(b);
 	return rc;
 }

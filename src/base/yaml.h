@@ -6,9 +6,18 @@
 #include "base/err.h"
 #include "base/gojson.h"
 
-/* A file of YAML (or JSON, which is YAML too), for what its owner configures elsewhere: not for the bytes of strangers.
- * Scalars are strings but for plain null, true and false. An alias is refused; of several documents the first counts.
- * INVALID_ARGUMENT names the line. An empty text is JSON_NULL. */
-enum code yaml_parse(const char *data, size_t len, struct arena *arena, const struct json **out, struct err *err);
+enum { YAML_DEPTH = 100 }; /* sequences and mappings within each other */
+
+/* Reads the first document of a YAML (or JSON) text as Kubernetes does: YAML 1.1 booleans and nulls, aliases, and merge
+ * keys. Every scalar keeps its text. A plain scalar is a number only if JSON would write it so. If a key is repeated,
+ * its last member applies, as in json_get. An empty text is JSON_NULL.
+ *
+ * `more` may be NULL. It is set if a further document follows that is not empty. INVALID_ARGUMENT names the line, and
+ * quotes no value. */
+enum code yaml_parse(const char *data, size_t len, struct arena *arena, const struct json **out, bool *more,
+		     struct err *err);
+
+/* The line of a value from yaml_parse, counted from 1. For a member of a mapping, it is the line of the key. */
+size_t yaml_line(const struct json *value);
 
 #endif

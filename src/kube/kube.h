@@ -7,17 +7,20 @@
 #include "base/gojson.h"
 #include "net/fetch.h"
 
-/* A Kubernetes API server, and who we are to it: what the current context of a kubeconfig file says (YAML or JSON), or
- * the service account of the pod that this process runs in. Read anew for each use: tokens and certificates are
- * replaced on disk.
- *
- * Of a kubeconfig these count: of a cluster server, certificate-authority(-data), insecure-skip-tls-verify,
- * tls-server-name; of a user token, tokenFile, client-certificate(-data), client-key(-data). What else would change who
- * asks or how is refused by name. */
+/* A Kubernetes API server and the credentials for it: the current context of a kubeconfig (docs/kubeconfig.md), or the
+ * service account of this process's pod. Find it again for each use, because tokens and certificates are replaced on
+ * disk. */
 struct kube;
 
-/* `kubeconfig` NULL: the pod's. In the arena. An error names the file, what is wrong in it, and the way out. */
+/* `kubeconfig` NULL: the pod's service account. The result is in the arena. A task waits for a worker thread.
+ *
+ * This checks all that can be checked without the network and without running a program: the syntax, the files that the
+ * kubeconfig names, its certificates and keys, and that its exec plugin can start. An error names the file, the line,
+ * the cause and the remedy. A part that has no effect is logged once, as a warning. */
 enum code kube_find(const char *kubeconfig, struct arena *arena, struct kube **out, struct err *err);
+
+/* At shutdown, after the last request: kills the exec plugins that still run, and forgets their credentials. */
+void kube_close(void);
 
 /* Its URL: a kubeconfig that was replaced may name another one. */
 const char *kube_server(const struct kube *kube);
@@ -25,8 +28,13 @@ const char *kube_server(const struct kube *kube);
 /* A member that is a string; NULL: it is not there, or empty. */
 const char *kube_text(const struct json *object, const char *name);
 
+/* False if the text has a control character, which could end an HTTP header. */
+bool kube_fits_header(const char *value);
+
 /* Where the API server has an object of a namespace: kube_path("spire", "pods", "web-0", arena). */
 const char *kube_path(const char *namespace, const char *kind, const char *name, struct arena *arena);
+
+enum { KUBE_NO_CREDENTIALS = -1 }; /* a status that says nothing about the API server */
 
 struct kube_request {
 	const char *method, *path; /* "PATCH"; from the slash on */
@@ -35,16 +43,21 @@ struct kube_request {
 	struct span body;
 	bool secret;               /* nothing of the body may come back in the text of an error */
 	bool keep;                 /* as fetch_request's */
-	int64_t timeout_ms;
+	bool repeats_conflict;     /* the request has no precondition, so a 409 is transient */
+	int64_t timeout_ms;        /* for all attempts, and the wait for an exec plugin */
+	int64_t *retry_after_ms;   /* optional; receives the Retry-After of the last response, or 0 */
 };
 
-/* From a task of the fetcher's loop. OK: status 2xx, with the object that came. Else what the API server says of it, *status: with
- * which number; 0: there is no answer. In the arena; `answer` may be NULL. The texts are those of Kubernetes' own client. */
-enum code kube_ask(struct fetcher *fetcher, const struct kube *kube, const struct kube_request *request, struct arena *arena,
-		   const struct json **answer, int *status, struct err *err);
+/* From a task of the fetcher's loop. OK: the status is 2xx, and *answer (may be NULL) is the object, in the arena.
+ * Otherwise the error has the API server's message, in client-go's words. *status is 0 if there was no response, and
+ * KUBE_NO_CREDENTIALS if the exec plugin has failed or has taken most of the time.
+ *
+ * The request is repeated after throttling, and with new credentials after a 401; see kube_request.c. */
+enum code kube_ask(struct fetcher *fetcher, const struct kube *kube, const struct kube_request *request,
+		   struct arena *arena, const struct json **answer, int *status, struct err *err);
 
-/* The same for an answer that goes on (fetch_open): `timeout_ms` is for its beginning. `arena` lives as long as the stream. */
-enum code kube_open(struct fetcher *fetcher, const struct kube *kube, const struct kube_request *request, struct arena *arena,
-		    struct fetch_stream **out, int *status, struct err *err);
+/* The same for a streamed response (fetch_open). `timeout_ms` applies to its head. `arena` must outlive the stream. */
+enum code kube_open(struct fetcher *fetcher, const struct kube *kube, const struct kube_request *request,
+		    struct arena *arena, struct fetch_stream **out, int *status, struct err *err);
 
 #endif

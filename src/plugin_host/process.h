@@ -21,7 +21,8 @@ struct process_options {
 	struct loop *loop;
 	const char *path;
 	char *const *argv, *const *env;
-	void (*line)(void *ctx, bool error, const char *text, size_t len); /* without its end; at most PROCESS_LINE bytes, longer ones in pieces */
+	/* A line without its newline. A line longer than PROCESS_LINE arrives in pieces. */
+	void (*line)(void *ctx, bool error, const char *text, size_t len);
 	void (*ended)(void *ctx); /* nothing more comes on its standard output */
 	void *ctx;
 	bool no_input; /* its standard input is /dev/null instead of ours */

@@ -63,11 +63,18 @@ static const char *rights(int status)
 static enum code ask(const struct round *r, const char *method, const char *type, const char *path, struct span body, const struct json **answer,
 		     struct err *err)
 {
-	const struct kube_request request = { .method = method, .path = path, .type = type, .body = body, .timeout_ms = ASK_MS };
+	const struct kube_request request = { .method = method,
+					      .path = path,
+					      .type = type,
+					      .body = body,
+					      .repeats_conflict = true,
+					      .timeout_ms = ASK_MS };
 	int status;
 	enum code rc = kube_ask(r->fetcher, r->kube, &request, r->arena, answer, &status, err);
 
-	return rc == CODE_OK || status == 0 ? rc : err_set(err, rc, "%s: status %d: %s%s", path, status, err->text, rights(status));
+	if (rc == CODE_OK || status <= 0)
+		return rc;
+	return err_set(err, rc, "%s: status %d: %s%s", path, status, err->text, rights(status));
 }
 
 static enum code patch(const struct round *r, const char *type, const char *path, const struct buf *body, struct err *err)

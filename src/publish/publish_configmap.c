@@ -93,7 +93,7 @@ static enum code apply(struct fetcher *fetcher, const struct map *map, struct sp
 	request.path = arena_printf(arena, "%s?fieldManager=" MANAGER "&force=false", kube_path(map->namespace, "configmaps", map->name, arena));
 	request.body = (struct span){ body.data, body.len };
 	rc = kube_ask(fetcher, kube, &request, arena, NULL, &status, err);
-	if (rc == CODE_OK || status == 0)
+	if (rc == CODE_OK || status <= 0)
 		return rc;
 	return err_set(err, rc, "status %d: %s%s", status, err->text, remedy(status));
 }

@@ -6,6 +6,7 @@
 #include "registrar/inside.h"
 
 #include "base/clock.h"
+#include "base/fault.h"
 #include "base/metric.h"
 #include "base/rand.h"
 #include "kube/kube_follow.h"
@@ -16,8 +17,10 @@
 
 enum {
 	WHO_LEADS_MS = 200,
-	LIST_EVERY_MS = 5 * 60 * 1000, /* a watch that was told nothing wrong needs none, but who knows */
-	SHORT_MS = 1000,                /* a watch that ends sooner is not begun again at once */
+	LIST_EVERY_MS = 60 * 60 * 1000, /* repairs whatever a watch has missed */
+	NO_WATCH_MS = 5 * 60 * 1000,    /* while all watches fail, lists keep the entries current */
+	RETRY_AFTER_MAX_MS = 5 * 60 * 1000,
+	SHORT_MS = 1000, /* after a shorter watch, the next one waits */
 	AGAIN_MS = 100,
 	AGAIN_MAX_MS = 5 * 1000,
 	SAY_MS = 5 * 60 * 1000,
@@ -116,14 +119,17 @@ static int64_t note_failure(struct following *f, const struct err *err)
 					      ? NULL
 					      : "kubectl apply -f deploy/kubernetes/registrar.yaml"));
 	pause_ms = pause_ms < AGAIN_MAX_MS ? pause_ms : AGAIN_MAX_MS;
-	return pause_ms / 2 + (int64_t)((double)pause_ms * rand_unit() / 2); /* clusters and kinds not all at once */
+	pause_ms = pause_ms / 2 + (int64_t)((double)pause_ms * rand_unit() / 2); /* not all clusters at once */
+	return pause_ms +
+	       (f->follow.retry_after_ms < RETRY_AFTER_MAX_MS ? f->follow.retry_after_ms : RETRY_AFTER_MAX_MS);
 }
 
 static enum code list_all(struct following *f, struct err *err)
 {
 	struct watch *w = f->watch;
 
-	f->kind->begin(&w->pods);
+	if (!kube_list_continues(&f->follow))
+		f->kind->begin(&w->pods);
 	TRY(kube_list(&f->follow, err));
 	f->kind->end(&w->pods);
 	*(bool *)((char *)w + f->kind->known) = true;
@@ -135,15 +141,19 @@ static enum code list_all(struct following *f, struct err *err)
 /* OK, ABORTED: a list is due. */
 static enum code watch_on(struct following *f, struct err *err)
 {
-	int64_t end_ms = clock_mono_ms() + LIST_EVERY_MS + (int64_t)(LIST_EVERY_MS * 0.2 * rand_unit());
+	int64_t worked_ms = clock_mono_ms(), no_watch_ms = fault_number("registrar.no_watch_ms", NO_WATCH_MS);
+	int64_t end_ms = worked_ms +
+			 (int64_t)((double)fault_number("registrar.list_ms", LIST_EVERY_MS) * (1 + 0.2 * rand_unit()));
 
-	while (clock_mono_ms() < end_ms) {
+	while (clock_mono_ms() < end_ms && (f->failures == 0 || clock_mono_ms() - worked_ms < no_watch_ms)) {
 		int64_t began_ms = clock_mono_ms();
 		uint64_t events = f->follow.events;
 		enum code rc = kube_watch(&f->follow, err);
 
-		if (rc == CODE_OK || f->follow.events > events)
+		if (rc == CODE_OK || f->follow.events > events) {
 			f->failures = 0; /* a list that works is not enough: it would be asked for again and again */
+			worked_ms = clock_mono_ms();
+		}
 		if (rc == CODE_CANCELLED || rc == CODE_ABORTED || rc == CODE_RESOURCE_EXHAUSTED)
 			return rc;
 		if (rc != CODE_OK)

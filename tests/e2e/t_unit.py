@@ -1,15 +1,19 @@
 # SPDX-License-Identifier: Apache-2.0
 """The server under the restrictions that deploy/trefoil.service has systemd put on it."""
-import platform, struct, sys
+import json, platform, struct, sys
 
 from cluster import *
 from lib import *
+from small_kube import Pods
+from t_configmap import read
 from t_keys import SERVICE, as_service
+from t_registrar import registrar
 
 ALLOW, KILL, ERRNO, EPERM, EAFNOSUPPORT = 0x7fff0000, 0x80000000, 0x00050000, 1, 97
 X86_64 = 0xc000003e
 EXEC, WRITE = 4, 2  # PROT_
 FAMILIES = {"AF_UNIX": 1, "AF_INET": 2, "AF_INET6": 10, "AF_NETLINK": 16}
+LOGIN = """echo '{"apiVersion": "client.authentication.k8s.io/v1beta1", "status": {"token": "sandboxed"}}' | cat"""
 
 # Becomes the service's user, installs the filter, and then the server.
 LAUNCH = """
@@ -75,13 +79,19 @@ def restrictions(w):
         raise Skip("needs root, systemd-analyze and x86-64, and no sanitizer")
     with open(ROOT + "/deploy/trefoil.service") as f:
         raw = program(f.read()).hex()
-    n = Node(w, "n1")
+    pods = Pods(w)  # its kubeconfig gets an exec plugin, which inherits the restrictions
+    config = json.loads(read(pods.config))
+    config["users"][0]["user"] = {"exec": {"apiVersion": "client.authentication.k8s.io/v1beta1", "command": "sh",
+                                           "args": ["-c", LOGIN]}}
+    os.chmod(w.write("exec.kubeconfig", json.dumps(config)), 0o644)
+    n = Node(w, "n1", top=registrar(demo=w.dir + "/exec.kubeconfig"))
     as_service(w, n)
     n.argv = [sys.executable, "-c", LAUNCH, raw, str(SERVICE)] + n.argv[n.argv.index("--") + 1:]
     n.start("-bootstrap")
     (who, agent_id) = w.attest(n, "a")
     create_entry(n, "web", agent_id, OWN_UID)
     n.serves()
+    until("the exec plugin's token is used", lambda: any(a[2] == "Bearer sandboxed" for a in pods.asked), 20)
     n.cli("localauthority", "x509", "prepare")
     n.cli("snapshot", "save", w.dir + "/f.snap")
     with open("/proc/%d/status" % n.pid) as f:

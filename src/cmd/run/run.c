@@ -31,6 +31,7 @@
 #include "cmd/run/checks.h"
 #include "federation/endpoint.h"
 #include "federation/refresh.h"
+#include "kube/kube.h"
 #include "kube_bootstrap/pod.h"
 #include "net/tls.h"
 #include "plugin_host/external.h"
@@ -447,6 +448,7 @@ static void take_down(struct run *run)
 	key_manager_close(run->keys); /* no key is left */
 	limiters_free(server->limiters);
 	istio_close(server->istio);
+	kube_close();
 	audit_chain_close(run->audit);
 	node_close(run->node);
 }
