@@ -6,7 +6,7 @@
 #include "agent/attest/workload.h"
 #include "agent/sync/agent.h"
 #include "base/clock.h"
-#include "base/file.h"
+#include "base/text_file.h"
 #include "ca/chain.h"
 #include "ca/keyfile.h"
 #include "config/agent.h"
@@ -120,7 +120,7 @@ static enum code check_credentials(struct preflight *preflight, struct err *err 
 	const char *token;
 
 	if (attestor.token_file != NULL)
-		rc = file_read_line(attestor.token_file, arena, &token, &why);
+		rc = text_file_read_token(attestor.token_file, arena, &token, &why);
 	else if (attestor.certificate_file != NULL)
 		rc = check_certificate(attestor.certificate_file, &why);
 	if (preflight_excuse(preflight, rc, &why) != CODE_OK)

@@ -25,6 +25,8 @@ struct scan {
 	const uint8_t *at, *end;
 	const uint8_t *token;             /* the number that is being read: it stays in the window; NULL: none */
 	const struct io_reader *source;   /* of what follows `end`; NULL: nothing */
+	const uint8_t *start;             /* of the input or the window, */
+	size_t before;                    /* and the bytes of input before that */
 	struct buf window;
 	enum code broken; /* the source could not be read on: */
 	struct err why;
@@ -57,6 +59,11 @@ static bool same_name(const struct json *member, const char *name, size_t len, b
 	return true;
 }
 
+static size_t offset_of(const struct scan *s)
+{
+	return s->before + (size_t)(s->at - s->start);
+}
+
 static enum code unexpected_end(struct scan *s)
 {
 	return err_set(s->err, CODE_INVALID_ARGUMENT, "unexpected end of JSON input");
@@ -86,6 +93,7 @@ static void refill(struct scan *s)
 	const uint8_t *keep = s->token != NULL ? s->token : s->at;
 	size_t left = (size_t)(s->end - keep), before = (size_t)(s->at - keep), got = 0;
 
+	s->before += (size_t)(keep - s->start);
 	if (left > 0)
 		memmove(s->window.data, keep, left);
 	s->window.len = left;
@@ -97,6 +105,7 @@ static void refill(struct scan *s)
 		else
 			s->window.len += got;
 	} while (s->source != NULL && s->window.len - before < AHEAD);
+	s->start = s->window.data;
 	s->at = s->window.data + before;
 	s->end = s->window.data + s->window.len;
 	if (s->token != NULL)
@@ -272,6 +281,7 @@ static struct json *new_value(struct scan *s)
 {
 	struct json *value = arena_zalloc(s->arena, sizeof *value);
 
+	value->offset = (uint32_t)offset_of(s);
 	value->name = s->name;
 	value->name_len = s->name_len;
 	s->name = NULL;
@@ -438,19 +448,33 @@ static enum code scan_whole(struct scan *s)
 	return CODE_OK;
 }
 
-enum code json_parse(const char *data, size_t len, struct arena *arena, const struct json **out, struct err *err)
+enum code json_parse_located(const char *data, size_t len, struct arena *arena, const struct json **out,
+			     size_t *error_offset, struct err *err)
 {
 	struct scan s = { .at = (const uint8_t *)data,
 			  .end = (const uint8_t *)data + len,
+			  .start = (const uint8_t *)data,
 			  .arena = arena,
 			  .whole = arena,
 			  .err = err };
+	enum code rc;
 
 	if (len > UINT32_MAX)
-		return err_set(err, CODE_INVALID_ARGUMENT, "JSON input of %zu bytes is too large", len);
-	TRY(scan_whole(&s));
-	*out = s.root;
-	return CODE_OK;
+		rc = err_set(err, CODE_INVALID_ARGUMENT, "JSON input of %zu bytes is too large", len);
+	else
+		rc = scan_whole(&s);
+	if (rc == CODE_OK)
+		*out = s.root;
+	else
+		*error_offset = offset_of(&s);
+	return rc;
+}
+
+enum code json_parse(const char *data, size_t len, struct arena *arena, const struct json **out, struct err *err)
+{
+	size_t offset;
+
+	return json_parse_located(data, len, arena, out, &offset, err);
 }
 
 enum code json_walk(const struct io_reader *source, const struct json_items *items, struct arena *arena,
@@ -459,6 +483,8 @@ enum code json_walk(const struct io_reader *source, const struct json_items *ite
 	struct scan s = { .source = source, .items = items, .arena = arena, .whole = arena, .err = err };
 	enum code rc = scan_whole(&s);
 
+	if (rc != CODE_OK && s.broken == CODE_OK && items != NULL && items->error_offset != NULL)
+		*items->error_offset = offset_of(&s);
 	buf_done(&s.window);
 	*out = s.root;
 	if (s.broken == CODE_OK)

@@ -23,6 +23,7 @@ struct json {
 		*text; /* JSON_NUMBER: its literal; JSON_STRING: UTF-8, what was not valid is U+FFFD. Ends with a NUL */
 	const char *name; /* of a member */
 	uint32_t name_len;
+	uint32_t offset;           /* of the value in the input */
 	struct json *first, *next; /* items and members in the order of the input */
 };
 
@@ -31,6 +32,10 @@ enum { JSON_DEPTH = 10000 }; /* arrays and objects within each other */
 /* The whole of `data` is one value. INVALID_ARGUMENT: `invalid character 'x' looking for beginning of value` ... */
 enum code json_parse(const char *data, size_t len, struct arena *arena, const struct json **out, struct err *err);
 
+/* The same, but an error also sets *error_offset (base/json_file.h). */
+enum code json_parse_located(const char *data, size_t len, struct arena *arena, const struct json **out,
+			     size_t *error_offset, struct err *err);
+
 /* The same for input of any length, whose long list is not held as a whole: the items of the array `member` of the
  * outermost object are handed out one by one, and the answer has that array empty (`n` is their number). */
 struct json_items {
@@ -38,6 +43,7 @@ struct json_items {
 	struct arena **arena; /* of the next item: `each` may put another one there */
 	enum code (*each)(void *ctx, const struct json *item, const struct json *list, struct err *err);
 	void *ctx;
+	size_t *error_offset; /* if not NULL, set by a syntax error */
 };
 enum code json_walk(const struct io_reader *source, const struct json_items *items, struct arena *arena,
 		    const struct json **out, struct err *err);

@@ -1,139 +1,409 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* By hand: OpenSSL's reader is stricter in some places and laxer in others than the decoder whose answers the commands
- * give, and takes the first damaged block for the end of the file. */
+/* The text is a sequence of markers ("-----BEGIN X-----", "-----END X-----") and of the gaps between them. A marker may
+ * be anywhere in a line. The gap between a BEGIN and its END is a body; every other gap is searched for the remains of
+ * a block.
+ *
+ * OpenSSL's reader is of no use here: it ignores a block that is not in canonical form, without an error. */
 #include "base/pem_text.h"
 
-#include "base/own.h"
+#include "base/text_hint.h"
 
+#include <ctype.h>
+#include <stdio.h>
 #include <string.h>
+#include <strings.h>
 
-struct line {
-	const char *at, *end; /* without the blanks that end it */
+enum { LABEL_MAX = 64, DASHES = 5, BLANKS_MAX = 8, BASE64_RUN = 40 };
+
+struct marker {
+	const char *start, *end;
+	size_t line;
+	bool begins, commented, regular;
+	bool closed; /* dashes follow the label */
+	char label[LABEL_MAX + 1];
 };
 
-static const char BEGIN[] = "-----BEGIN ", END[] = "-----END ", DASHES[] = "-----", JOINED[] = "----------BEGIN ";
+void pem_skip(struct pem_skipped *skipped, size_t line, bool damaged, const char *fmt, ...)
+{
+	va_list args;
+
+	if (skipped->n++ > 0 && (skipped->damaged || !damaged))
+		return;
+	skipped->damaged = damaged;
+	skipped->line = line;
+	va_start(args, fmt);
+	vsnprintf(skipped->cause, sizeof skipped->cause, fmt, args);
+	va_end(args);
+}
+
+/* ---- characters ---- */
+
+static struct span between(const char *at, const char *end)
+{
+	return (struct span){ (const uint8_t *)at, (size_t)(end - at) };
+}
 
 static bool starts(const char *at, const char *end, const char *with)
 {
 	size_t len = strlen(with);
 
-	return (size_t)(end - at) >= len && memcmp(at, with, len) == 0;
+	return (size_t)(end - at) >= len && strncasecmp(at, with, len) == 0;
 }
 
-static bool ends(struct line line, const char *with)
+static bool is_base64(char c)
 {
-	size_t len = strlen(with);
-
-	return (size_t)(line.end - line.at) >= len && memcmp(line.end - len, with, len) == 0;
+	return (c >= 'A' && c <= 'Z') || (c >= 'a' && c <= 'z') || (c >= '0' && c <= '9') || c == '+' || c == '/' ||
+	       c == '=';
 }
 
-/* The line at `at`; the text goes on behind it. The last line of a file and the first of the next may be one:
- * "-----END X----------BEGIN X-----". */
-static struct line take_line(struct pem_text *text)
+/* The length of a line end, which may be the \n of a JSON string or an environment variable. */
+static size_t line_end_len(const char *at, const char *end)
 {
-	const char *newline = memchr(text->at, '\n', (size_t)(text->end - text->at));
-	struct line line = { text->at, newline != NULL ? newline : text->end };
-	const char *joined = starts(line.at, line.end, END)
-				     ? memmem(line.at, (size_t)(line.end - line.at), JOINED, sizeof JOINED - 1)
-				     : NULL;
+	if (*at == '\\' && end - at >= 2 && (at[1] == 'n' || at[1] == 'r'))
+		return 2;
+	return *at == '\n' || *at == '\r';
+}
 
-	if (joined != NULL) {
-		line.end = text->at = joined + sizeof DASHES - 1;
-		return line;
+static size_t count_lines(const char *at, const char *end)
+{
+	size_t n = 0;
+
+	for (; at < end; at++)
+		n += *at == '\n';
+	return n;
+}
+
+static void advance(struct pem_text *text, const char *to)
+{
+	while (text->at < to) {
+		size_t len = line_end_len(text->at, to);
+
+		if (len > 0) {
+			text->line += *text->at == '\n';
+			text->mid_line = text->in_comment = false;
+		} else if (!text->mid_line) {
+			len = *text->at == '>' ? 1 : text_blank_len(between(text->at, to));
+			text->mid_line = len == 0;
+			text->in_comment = *text->at == '#' || *text->at == ';' || starts(text->at, to, "//");
+		}
+		text->at += len > 0 ? len : 1;
 	}
-	text->at = newline != NULL ? newline + 1 : text->end;
-	text->line += newline != NULL;
-	while (line.end > line.at && (line.end[-1] == ' ' || line.end[-1] == '\t' || line.end[-1] == '\r'))
-		line.end--;
-	return line;
 }
 
-/* Moves to the first line that starts with `with`; false if there is none. */
-static bool seek_line(struct pem_text *text, const char *with)
+/* ---- markers ---- */
+
+static size_t dash_len(const char *at, const char *end)
 {
-	while (text->at < text->end) {
-		if (starts(text->at, text->end, with))
+	return at < end && (*at == '-' || (uint8_t)*at >= 0xe2) ? text_dash_len(between(at, end)) : 0;
+}
+
+static const char *skip_dashes(const char *at, const char *end)
+{
+	for (size_t len = dash_len(at, end); len > 0; len = dash_len(at, end))
+		at += len;
+	return at;
+}
+
+static const char *skip_blanks(const char *at, const char *end)
+{
+	for (int i = 0; i < BLANKS_MAX; i++)
+		at += text_blank_len(between(at, end));
+	return at;
+}
+
+/* A mail program may have wrapped the line within the label. */
+static const char *read_label(const char *at, const char *end, char label[LABEL_MAX + 1])
+{
+	size_t n = 0;
+
+	while (at < end && n < LABEL_MAX) {
+		const char *word = skip_blanks(at, end);
+		bool hyphen = *at == '-' && end - at > 1 && isupper((uint8_t)at[1]);
+
+		if (word == end || !(isalnum((uint8_t)*word) || *word == '#' || *word == '.' || hyphen)) {
+			at = dash_len(word, end) > 0 ? word : at;
+			break;
+		}
+		if (word > at && n > 0 && n < LABEL_MAX - 1)
+			label[n++] = ' ';
+		label[n++] = (char)toupper((uint8_t)*word);
+		at = word + 1;
+	}
+	label[n] = '\0';
+	return at;
+}
+
+/* Prose has lines such as "--- Begin forwarded message ---", and a signed mail has OpenPGP's markers. */
+static bool is_pem_label(const struct marker *m, const char *keyword)
+{
+	static const char *const words[] = { "CERTIFICATE", " KEY", "PKCS", "CMS" };
+
+	if (strncmp(m->label, "PGP ", 4) == 0)
+		return false;
+	for (size_t i = 0; i < sizeof words / sizeof words[0]; i++)
+		if (strstr(m->label, words[i]) != NULL && (m->closed || isupper((uint8_t)keyword[1])))
 			return true;
-		take_line(text);
+	return m->closed && keyword - m->start >= DASHES && keyword[-1] == '-' && isupper((uint8_t)keyword[1]);
+}
+
+/* `at` is the first of some dashes, and `keyword` follows them. */
+static bool read_marker(const char *at, const char *keyword, const char *end, struct marker *m)
+{
+	const char *label, *dashes, *next;
+
+	*m = (struct marker){ .start = at, .begins = starts(keyword, end, "BEGIN") };
+	if (!m->begins && !starts(keyword, end, "END"))
+		return false;
+	label = keyword + strlen(m->begins ? "BEGIN" : "END");
+	dashes = read_label(label, end, m->label);
+	m->end = skip_dashes(dashes, end);
+	m->closed = m->end > dashes;
+	m->regular = keyword - at == DASHES && m->end - dashes == DASHES;
+	if (!m->closed) /* the label has run into the body */
+		m->end = label;
+	next = m->end;
+	if (m->closed && (starts(next, end, "BEGIN") || starts(next, end, "END "))) { /* the dashes belong to both */
+		m->regular = keyword - at == DASHES && next - dashes == 2 * (ptrdiff_t)DASHES;
+		m->end = m->regular ? dashes + DASHES : dashes;
+	}
+	return is_pem_label(m, keyword);
+}
+
+/* Moves to the next marker, or to the end. */
+static bool seek_marker(struct pem_text *text, struct marker *m)
+{
+	for (const char *at = text->at; at < text->end;) {
+		const char *after = skip_dashes(at, text->end);
+
+		if (after > at && read_marker(at, skip_blanks(after, text->end), text->end, m)) {
+			bool first = at == text->at || at[-1] == '\n';
+
+			advance(text, at);
+			m->line = text->line;
+			m->commented = text->in_comment;
+			m->regular = m->regular && first;
+			return true;
+		}
+		at = after > at ? after : at + 1;
+	}
+	advance(text, text->end);
+	return false;
+}
+
+/* ---- bodies ---- */
+
+/* The length of what may stand between the characters of base64. */
+static size_t filler_len(const char *at, const char *end)
+{
+	if (*at == '\\')
+		return end - at >= 2 && (at[1] == 'n' || at[1] == 'r' || at[1] == 't') ? 2 : 1;
+	if (starts(at, end, "- ")) /* OpenPGP escapes a line that begins with a dash */
+		return 2;
+	return *at == '>' || *at == '|' || *at == '"' ? 1 : text_blank_len(between(at, end));
+}
+
+/* Header lines, such as "Proc-Type: 4,ENCRYPTED", have a colon. */
+static const char *skip_headers(const char *body, const char *end)
+{
+	bool colon = false, content = false;
+
+	for (const char *at = body; at < end;) {
+		size_t len = line_end_len(at, end);
+
+		if (len > 0 && content && !colon)
+			break;
+		if (len > 0) {
+			body = at + len;
+			colon = content = false;
+		} else {
+			len = filler_len(at, end);
+			colon = colon || *at == ':';
+			content = content || len == 0;
+		}
+		at += len > 0 ? len : 1;
+	}
+	return body;
+}
+
+/* Returns the first character that does not belong into base64, or NULL. */
+static const char *pack(const char *at, const char *end, struct buf *packed)
+{
+	buf_reserve(packed, (size_t)(end - at) + 1);
+	while (at < end) {
+		size_t len = is_base64(*at) ? 0 : filler_len(at, end);
+
+		if (len == 0 && !is_base64(*at))
+			return at;
+		if (len == 0)
+			packed->data[packed->len++] = (uint8_t)*at;
+		at += len > 0 ? len : 1;
+	}
+	return NULL;
+}
+
+static void wipe(struct buf *buf)
+{
+	if (buf->data != NULL)
+		explicit_bzero(buf->data, buf->cap);
+	buf_done(buf);
+}
+#define OWN_WIPED __attribute__((cleanup(wipe))) struct buf
+
+/* Several encoded files may have been joined, so padding can occur in the middle. */
+static bool decode(const char *at, const char *end, struct arena *arena, struct span *out, const char **invalid)
+{
+	OWN_WIPED packed = { 0 };
+	OWN_WIPED bytes = { 0 };
+	size_t from = 0;
+
+	*invalid = pack(at, end, &packed);
+	if (*invalid != NULL || packed.len % 4 != 0)
+		return false;
+	buf_reserve(&bytes, packed.len + 4);
+	for (size_t to = 4; to <= packed.len; to += 4) {
+		if (to < packed.len && packed.data[to - 1] != '=')
+			continue;
+		if (!buf_unbase64(&bytes, (const char *)packed.data + from, to - from, 0))
+			return false;
+		from = to;
+	}
+	*out = (struct span){ arena_memdup(arena, bytes.data, bytes.len), bytes.len };
+	return true;
+}
+
+bool pem_decode_base64(struct span text, struct arena *arena, struct span *out)
+{
+	const char *invalid;
+
+	return text.len > 0 &&
+	       decode((const char *)text.data, (const char *)text.data + text.len, arena, out, &invalid);
+}
+
+static void skip_body(struct pem_text *text, const struct marker *begin, const char *invalid)
+{
+	OWN_BUF what = { 0 };
+
+	if (invalid == NULL) {
+		pem_skip(&text->skipped, begin->line, true, "the block's base64 lacks characters or has too many");
+		return;
+	}
+	if (!text_explain_char(between(invalid, text->end), &what))
+		buf_printf(&what, "'%c' is not a base64 character", isprint((uint8_t)*invalid) ? *invalid : '?');
+	pem_skip(&text->skipped, begin->line, true, "the block is damaged in line %zu: %s",
+		 begin->line + count_lines(begin->start, invalid), buf_text(&what));
+}
+
+/* The text is at the BEGIN marker, and continues after the block. */
+static bool read_block(struct pem_text *text, const struct marker *begin, struct arena *arena, struct pem_block *out)
+{
+	static const char encrypted[] = "4,ENCRYPTED";
+	const char *invalid;
+	struct marker end;
+	bool ends;
+
+	advance(text, begin->end);
+	ends = seek_marker(text, &end) && !end.begins;
+	if (ends)
+		advance(text, end.end);
+	if (begin->commented) {
+		pem_skip(&text->skipped, begin->line, false, "the block is commented out");
+	} else if (!ends) {
+		pem_skip(&text->skipped, begin->line, true, "the block has no END line; it may be truncated");
+	} else if (!begin->closed || !end.closed) {
+		pem_skip(&text->skipped, begin->line, true, "the block's %s line is damaged",
+			 begin->closed ? "END" : "BEGIN");
+	} else if (strcmp(begin->label, end.label) != 0) {
+		pem_skip(&text->skipped, begin->line, true, "the block begins as %s and ends as %s", begin->label,
+			 end.label);
+	} else {
+		*out = (struct pem_block){
+			.type = arena_strdup(arena, begin->label),
+			.line = begin->line,
+			.encrypted = memmem(begin->end, (size_t)(end.start - begin->end), encrypted,
+					    sizeof encrypted - 1) != NULL,
+			.irregular = !begin->regular || !end.regular,
+		};
+		if (decode(skip_headers(begin->end, end.start), end.start, arena, &out->der, &invalid) ||
+		    out->encrypted)
+			return true;
+		skip_body(text, begin, invalid);
 	}
 	return false;
 }
 
-/* The lines between BEGIN and END, as bytes. Nothing but base64 and blanks may be there. */
-static bool decode_body(const char *at, const char *end, struct arena *arena, struct span *der)
-{
-	OWN_BUF packed = { 0 };
-	OWN_BUF bytes = { 0 };
+/* ---- gaps ---- */
 
-	for (; at < end; at++)
-		if (strchr(" \t\r\n", *at) == NULL || *at == '\0')
-			buf_put(&packed, (uint8_t)*at);
-	if (packed.len > 0 && !buf_unbase64(&bytes, (const char *)packed.data, packed.len, 0))
-		return false;
-	*der = (struct span){ arena_memdup(arena, bytes.data != NULL ? bytes.data : (const uint8_t *)"", bytes.len),
-			      bytes.len };
+static bool is_base64_run(const char *at, const char *end)
+{
+	for (size_t i = 0; i < BASE64_RUN; i++)
+		if (at + i == end || !is_base64(at[i]))
+			return false;
 	return true;
 }
 
-static void skip_headers(struct pem_text *text)
+/* Finds a certificate or a key that has no markers. */
+static void check_gap(struct pem_text *text, const char *from, size_t line, const char *to)
 {
-	struct pem_text after = *text;
+	static const struct {
+		const char *start, *cause;
+		bool base64;
+	} remains[] = {
+		{ "MII", "base64 data lacks its BEGIN and END lines", true },
+		{ "MIG", "base64 data lacks its BEGIN and END lines", true },
+		{ "LS0tLS1CRUdJT", "a PEM block is base64-encoded once more; decode it with `base64 -d`", true },
+		{ "\x30\x82", "DER data is mixed with text; convert it with `openssl x509 -inform der`", false },
+		{ "\x1f\x8b", "gzip data is mixed with text; decompress each file before you join them", false },
+		{ "\xe2\xb4\xad\xe2\xb4\xad", "UTF-8 text was appended to a UTF-16 file; save all parts as UTF-8",
+		  false },
+	};
 
-	while (after.at < after.end) {
-		struct line header = take_line(&after);
+	for (const char *at = from; at < to; line += *at++ == '\n')
+		for (size_t i = 0; i < sizeof remains / sizeof remains[0]; i++) {
+			size_t len = *at == remains[i].start[0] ? strlen(remains[i].start) : 0;
 
-		if (memchr(header.at, ':', (size_t)(header.end - header.at)) == NULL)
-			return;
-		*text = after;
-	}
-}
-
-/* At a line that begins with BEGIN. The text goes on behind the block, or behind that line if there is none. */
-static bool read_block(struct pem_text *text, struct arena *arena, struct pem_block *out)
-{
-	size_t number = text->line;
-	struct line begin = take_line(text), end;
-	struct pem_text after = *text;
-	const char *body;
-
-	begin.at += sizeof BEGIN - 1;
-	if (!ends(begin, DASHES))
-		return false;
-	skip_headers(&after);
-	body = after.at;
-	if (!seek_line(&after, END))
-		return false;
-	if (!decode_body(body, after.at, arena, &out->der))
-		return false;
-	end = take_line(&after);
-	end.at += sizeof END - 1;
-	if (end.end - end.at != begin.end - begin.at || memcmp(end.at, begin.at, (size_t)(begin.end - begin.at)) != 0)
-		return false;
-	out->type = arena_strndup(arena, begin.at, (size_t)(begin.end - begin.at) - (sizeof DASHES - 1));
-	out->line = number;
-	*text = after;
-	return true;
+			if (len > 0 && (size_t)(to - at) >= len && memcmp(at, remains[i].start, len) == 0 &&
+			    (!remains[i].base64 || is_base64_run(at, to))) {
+				pem_skip(&text->skipped, line, true, "%s", remains[i].cause);
+				return;
+			}
+		}
 }
 
 struct pem_text pem_text(struct span text)
 {
 	const char *at = text.len == 0 ? "" : (const char *)text.data;
-	struct pem_text out = { .at = at, .end = at + text.len, .line = 1 };
 
-	if (starts(out.at, out.end, "\xEF\xBB\xBF")) /* the byte-order mark that some editors write */
-		out.at += 3;
-	return out;
+	return (struct pem_text){ .at = at, .end = at + text.len, .line = 1 };
 }
 
 bool pem_next(struct pem_text *text, struct arena *arena, struct pem_block *out)
 {
-	while (seek_line(text, BEGIN)) {
+	while (text->at < text->end) {
+		const char *from = text->at;
 		size_t line = text->line;
+		struct marker m;
+		bool found = seek_marker(text, &m);
 
-		if (read_block(text, arena, out))
+		if (found && !m.begins) {
+			pem_skip(&text->skipped, m.line, !m.commented, "the END line has no BEGIN line");
+			advance(text, m.end);
+			continue;
+		}
+		check_gap(text, from, line, text->at);
+		if (found && read_block(text, &m, arena, out))
 			return true;
-		if (text->n_damaged++ == 0)
-			text->damaged_line = line;
 	}
 	return false;
+}
+
+void pem_write(struct buf *out, const char *type, struct span der)
+{
+	enum { LINE = 48 }; /* bytes: 64 characters */
+
+	buf_printf(out, "-----BEGIN %s-----\n", type);
+	for (size_t at = 0; at < der.len; at += LINE) {
+		buf_base64(out, der.data + at, der.len - at < LINE ? der.len - at : LINE, 0);
+		buf_put(out, '\n');
+	}
+	buf_printf(out, "-----END %s-----\n", type);
 }

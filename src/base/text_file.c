@@ -2,6 +2,7 @@
 #include "base/text_file.h"
 
 #include "base/crc.h"
+#include "base/gojson.h"
 #include "base/io_source.h"
 #include "base/log.h"
 #include "base/offload.h"
@@ -152,7 +153,20 @@ static enum code check_token(struct span token, const char *name, size_t line, s
 	return CODE_OK;
 }
 
-enum code text_token(struct span text, const char *name, struct arena *arena, const char **out, struct err *err)
+/* The token in what `cluster token` and `token generate` print with -output json, or else `text`. */
+static struct span from_json(struct span text, struct arena *arena)
+{
+	const struct json *doc;
+	const char *token;
+
+	if (text.len == 0 || text.data[0] != '{' ||
+	    json_parse((const char *)text.data, text.len, arena, &doc, NULL) != CODE_OK)
+		return text;
+	token = json_text_of(doc, json_get(doc, "token") != NULL ? "token" : "value");
+	return token[0] == '\0' ? text : (struct span){ (const uint8_t *)token, strlen(token) };
+}
+
+static enum code text_token(struct span text, const char *name, struct arena *arena, const char **out, struct err *err)
 {
 	const char *format = text_foreign_format(text);
 	struct span token = { 0 };
@@ -160,6 +174,7 @@ enum code text_token(struct span text, const char *name, struct arena *arena, co
 
 	if (format != NULL)
 		return err_set(err, CODE_INVALID_ARGUMENT, "%s is %s", name, format);
+	text = from_json(text, arena);
 	for (size_t number = 1; text.len > 0; number++) {
 		const uint8_t *newline = memchr(text.data, '\n', text.len);
 		size_t len = newline != NULL ? (size_t)(newline - text.data) + 1 : text.len;

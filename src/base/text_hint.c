@@ -80,6 +80,16 @@ bool text_explain_char(struct span text, struct buf *out)
 	return true;
 }
 
+bool text_explain_first(const char *text, struct buf *out)
+{
+	uint32_t rune;
+
+	for (size_t len = strlen(text), at = 0; at < len; at += utf8_next(text + at, len - at, &rune))
+		if (text_explain_char((struct span){ (const uint8_t *)text + at, len - at }, out))
+			return true;
+	return false;
+}
+
 size_t text_blank_len(struct span text)
 {
 	uint32_t rune = 0;

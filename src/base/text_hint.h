@@ -12,6 +12,9 @@
  * "U+00A0 is a non-breaking space; replace it with an ordinary space". */
 bool text_explain_char(struct span text, struct buf *out);
 
+/* The same for the first such character in `text`. */
+bool text_explain_first(const char *text, struct buf *out);
+
 /* The length of the invisible character or the space that `text` begins with, or 0. */
 size_t text_blank_len(struct span text);
 

@@ -2,8 +2,6 @@
 /* UTF-8, as strict as RFC 3629. */
 #include "base/utf8.h"
 
-#include <string.h>
-
 size_t utf8_next(const char *text, size_t len, uint32_t *rune)
 {
 	const unsigned char *at = (const unsigned char *)text;
@@ -51,16 +49,4 @@ bool utf8_prints(uint32_t rune)
 {
 	return rune >= 0x20 && !(rune >= 0x7f && rune < 0xa0) && rune != 0x61c && rune != 0x200e && rune != 0x200f &&
 	       !(rune >= 0x2028 && rune <= 0x202e) && !(rune >= 0x2066 && rune <= 0x2069);
-}
-
-enum code utf8_begin(struct span *text, const char *path, struct err *err)
-{
-	if (text->len >= 2 && (memcmp(text->data, "\xff\xfe", 2) == 0 || memcmp(text->data, "\xfe\xff", 2) == 0))
-		return err_set(err, CODE_INVALID_ARGUMENT, "read %s: the file is encoded as UTF-16; save it as UTF-8",
-			       path);
-	if (text->len >= 3 && memcmp(text->data, "\xef\xbb\xbf", 3) == 0) {
-		text->data += 3;
-		text->len -= 3;
-	}
-	return CODE_OK;
 }

@@ -19,9 +19,4 @@ bool utf8_valid(const char *text, size_t len);
  * direction of what follows do something else there. */
 bool utf8_prints(uint32_t rune);
 
-/* Behind the byte-order mark with which editors and PowerShell on Windows begin a file: every file that a user has
- * written is read from there on. INVALID_ARGUMENT: it is UTF-16, their other habit. `text` is the beginning: 3 bytes,
- * if there are as many. */
-enum code utf8_begin(struct span *text, const char *path, struct err *err);
-
 #endif

@@ -41,7 +41,8 @@ static enum code put_root(struct buf *pem, const struct json *root, size_t index
 enum code consul_read(const struct json *doc, const char *td, struct arena *arena, Pb__Bundle **out, struct err *err)
 {
 	const struct json *roots = json_get(doc, "Roots");
-	size_t index = 0, damaged_line;
+	struct pem_input in = { .name = "RootCert" };
+	size_t index = 0;
 	OWN_BUF pem = { 0 };
 
 	TRY(check_trust_domain(doc, td, err));
@@ -49,9 +50,11 @@ enum code consul_read(const struct json *doc, const char *td, struct arena *aren
 		return err_set(err, CODE_INVALID_ARGUMENT, "Consul returned no roots: its CA is not initialized yet");
 	for (const struct json *root = roots->first; root != NULL; root = root->next)
 		TRY(put_root(&pem, root, index++, err));
-	if (pem_read_bundle(buf_text(&pem), pem.len, td, arena, out, &damaged_line, err) != CODE_OK)
+	in.bytes = buf_span(&pem);
+	if (pem_read_bundle(&in, td, arena, out, err) != CODE_OK)
 		return err_wrap(err, CODE_INVALID_ARGUMENT, "cannot parse the Consul roots");
-	if (damaged_line > 0)
-		return err_set(err, CODE_INVALID_ARGUMENT, "cannot parse the Consul roots: malformed PEM block");
+	if (in.skipped.n > 0)
+		return err_set(err, CODE_INVALID_ARGUMENT, "cannot parse the Consul roots: malformed PEM block (%s)",
+			       pem_skipped_text(&in, arena));
 	return CODE_OK;
 }

@@ -3,6 +3,7 @@
 #include "bundle/jwks.h"
 
 #include "base/gotext.h"
+#include "base/json_file.h"
 #include "base/json_writer.h"
 #include "base/own.h"
 #include "bundle/jwk.h"
@@ -12,6 +13,7 @@
 #include <openssl/x509.h>
 #include <stdbool.h>
 #include <string.h>
+#include <strings.h>
 
 #define JOSE "go-jose/go-jose: "
 
@@ -24,6 +26,16 @@ OWNABLE(EVP_PKEY, EVP_PKEY_free)
 static enum code unreadable(enum jwks_rules rules, struct err *err)
 {
 	return err_wrap(err, CODE_INVALID_ARGUMENT, rules == JWKS_GO_SPIFFE ? "unable to parse JWKS" : "failed to decode bundle");
+}
+
+/* Each kind of warning appears once, with the first entry that causes it. */
+static void warn(struct jwks_passed *passed, struct arena *arena, size_t index, const char *cause)
+{
+	enum { WARNINGS_MAX = 768 };
+
+	if (strstr(passed->warnings, cause) == NULL && strlen(passed->warnings) < WARNINGS_MAX)
+		passed->warnings = arena_printf(arena, "%s%sentry %zu: %.256s", passed->warnings,
+						passed->warnings[0] != '\0' ? "; " : "", index, cause);
 }
 
 static void add_cert(Pb__Bundle *bundle, struct span der, struct arena *arena)
@@ -87,8 +99,10 @@ static enum code other_use(const char *use, size_t index, enum jwks_rules rules,
 }
 
 static enum code add_entry(Pb__Bundle *bundle, const struct jwk *jwk, size_t index, enum jwks_rules rules,
-			   struct arena *arena, struct err *err)
+			   struct arena *arena, struct jwks_passed *passed, struct err *err)
 {
+	size_t n_keys = bundle->n_jwt_authorities;
+
 	if (strcmp(jwk->use, "x509-svid") == 0) {
 		if (jwk->n_certs != 1)
 			return err_set(err, CODE_INVALID_ARGUMENT,
@@ -97,58 +111,62 @@ static enum code add_entry(Pb__Bundle *bundle, const struct jwk *jwk, size_t ind
 		add_cert(bundle, jwk->cert, arena);
 		return CODE_OK;
 	}
-	if (strcmp(jwk->use, "jwt-svid") == 0)
-		return jwk->kid[0] == '\0' ? no_kid(index, rules, err) : add_key(bundle, jwk, arena, err);
-	return other_use(jwk->use, index, rules, err);
+	if (strcmp(jwk->use, "jwt-svid") != 0)
+		return other_use(jwk->use, index, rules, err);
+	TRY(jwk->kid[0] == '\0' ? no_kid(index, rules, err) : add_key(bundle, jwk, arena, err));
+	if (bundle->n_jwt_authorities == n_keys)
+		warn(passed, arena, index, "the key replaces an earlier key with the same kid");
+	return CODE_OK;
 }
 
 /* ---- documents of others ---- */
 
-/* Meant for another use than SVIDs, or for later. What is malformed is not: the reader of keys says so. */
-static bool is_for_others(const struct json *entry)
+/* Why an entry is not meant for SVIDs, or NULL. The reader of keys reports an entry that is malformed. */
+static const char *other_purpose(const struct json *entry, struct arena *arena)
 {
 	const char *use;
 
-	return jwk_string(entry, "use", &use, NULL) == CODE_OK && strcmp(use, "x509-svid") != 0 &&
-	       strcmp(use, "jwt-svid") != 0;
+	if (entry->kind != JSON_OBJECT || jwk_string(entry, "use", &use, NULL) != CODE_OK ||
+	    strcmp(use, "x509-svid") == 0 || strcmp(use, "jwt-svid") == 0)
+		return NULL;
+	if (strcmp(use, "wit-svid") == 0)
+		return "its use is \"wit-svid\", and WIT-SVIDs are not supported";
+	if (use[0] == '\0')
+		return "the key has no use; only \"x509-svid\" and \"jwt-svid\" are supported";
+	return arena_printf(arena, "its use is %s; only \"x509-svid\" and \"jwt-svid\" are supported",
+			    go_quoted(arena, arena_printf(arena, "%.32s", use)));
 }
 
 static enum code read_usable(const struct json *entry, size_t index, Pb__Bundle *bundle, struct arena *arena,
-			     struct err *err)
+			     struct jwks_passed *passed, struct err *err)
 {
 	OWN_JWK jwk = { 0 };
 
+	if (entry->kind != JSON_OBJECT)
+		return err_set(err, CODE_INVALID_ARGUMENT, "found %s in place of a key", json_kind_name(entry));
 	if (jwk_read(entry, true, arena, &jwk, err) != CODE_OK)
 		return err_wrap(err, err->code, "unable to parse JWKS");
-	return add_entry(bundle, &jwk, index, JWKS_FETCHED, arena, err);
-}
-
-static void pass_over(const struct json *entry, size_t index, Pb__Bundle *bundle, struct arena *arena,
-		      struct jwks_passed *passed)
-{
-	struct err err = { 0 };
-	enum code rc = is_for_others(entry) ? CODE_UNIMPLEMENTED : read_usable(entry, index, bundle, arena, &err);
-
-	if (rc == CODE_UNIMPLEMENTED)
-		passed->n_others++;
-	else if (rc != CODE_OK && passed->n_damaged++ == 0)
-		passed->why = arena_printf(arena, "entry %zu: %s", index, err.text);
+	return add_entry(bundle, &jwk, index, JWKS_FETCHED, arena, passed, err);
 }
 
 /* One key that cannot be used does not make the others unusable (RFC 7517, section 5). */
-static enum code read_fetched(const struct json *keys, Pb__Bundle *bundle, struct arena *arena,
-			      struct jwks_passed *passed, struct err *err)
+static void read_fetched(const struct json *keys, Pb__Bundle *bundle, struct arena *arena, struct jwks_passed *passed)
 {
 	size_t index = 0;
 
 	for (const struct json *entry = keys->first; entry != NULL; entry = entry->next, index++) {
-		if (entry->kind != JSON_OBJECT) {
-			jwk_not_of_type(entry, "jose.rawJSONWebKey", err);
-			return unreadable(JWKS_FETCHED, err);
+		const char *purpose = other_purpose(entry, arena);
+		struct err err = { 0 };
+		enum code rc =
+			purpose != NULL ? CODE_UNIMPLEMENTED : read_usable(entry, index, bundle, arena, passed, &err);
+
+		if (rc == CODE_UNIMPLEMENTED) {
+			passed->n_others++;
+			warn(passed, arena, index, purpose != NULL ? purpose : err.text);
+		} else if (rc != CODE_OK && passed->n_damaged++ == 0) {
+			passed->why = arena_printf(arena, "entry %zu: %s", index, err.text);
 		}
-		pass_over(entry, index, bundle, arena, passed);
 	}
-	return CODE_OK;
 }
 
 /* ---- the whole ---- */
@@ -162,20 +180,40 @@ static enum code no_keys(enum jwks_rules rules, struct err *err)
 	return CODE_OK;
 }
 
-/* Every key must be readable before the first is judged by its use, as the whole document is parsed first. */
-static enum code read_strictly(const struct json *keys, enum jwks_rules rules, Pb__Bundle *bundle, struct arena *arena,
-			       struct err *err)
+/* Why the strict rules skip an entry if other keys are usable, or NULL. `rc` and `why` are the result of jwk_read. */
+static const char *tolerated(const struct json *entry, enum jwks_rules rules, enum code rc, const struct err *why,
+			     struct arena *arena)
+{
+	const char *purpose = other_purpose(entry, arena);
+
+	if (entry->kind == JSON_NULL)
+		return "found null in place of a key";
+	if (purpose != NULL && (json_text_of(entry, "use")[0] != '\0' || (rules == JWKS_GO_SPIFFE && rc == CODE_OK)))
+		return purpose;
+	return rc == CODE_UNIMPLEMENTED ? why->text : NULL;
+}
+
+/* SPIRE parses the whole document first, so an unreadable key is reported before a key with a wrong use. Without a
+ * usable key nothing is tolerated, and the error is SPIRE's. */
+static enum code read_strictly(const struct json *keys, enum jwks_rules rules, bool tolerant, Pb__Bundle *bundle,
+			       struct arena *arena, struct jwks_passed *passed, struct err *err)
 {
 	struct err first = { 0 };
 	size_t index = 0;
 
 	for (const struct json *entry = keys->first; entry != NULL; entry = entry->next, index++) {
 		OWN_JWK jwk = { 0 };
+		enum code rc = jwk_read(entry, false, arena, &jwk, err);
+		const char *cause = tolerant ? tolerated(entry, rules, rc, err, arena) : NULL;
 
-		if (jwk_read(entry, false, arena, &jwk, err) != CODE_OK)
+		if (cause != NULL) {
+			passed->n_others++;
+			warn(passed, arena, index, cause);
+		} else if (rc != CODE_OK) {
 			return unreadable(rules, err);
-		if (first.code == CODE_OK)
-			(void)add_entry(bundle, &jwk, index, rules, arena, &first);
+		} else if (first.code == CODE_OK) {
+			(void)add_entry(bundle, &jwk, index, rules, arena, passed, &first);
+		}
 	}
 	if (first.code != CODE_OK)
 		return err_set(err, first.code, "%s", first.text);
@@ -194,8 +232,14 @@ static enum code read_keys(const struct json *keys, enum jwks_rules rules, Pb__B
 	}
 	bundle->x509_authorities = arena_alloc(arena, keys->n * sizeof *bundle->x509_authorities);
 	bundle->jwt_authorities = arena_alloc(arena, keys->n * sizeof *bundle->jwt_authorities);
-	return rules == JWKS_FETCHED ? read_fetched(keys, bundle, arena, passed, err)
-				     : read_strictly(keys, rules, bundle, arena, err);
+	if (rules == JWKS_FETCHED) {
+		read_fetched(keys, bundle, arena, passed);
+		return CODE_OK;
+	}
+	TRY(read_strictly(keys, rules, true, bundle, arena, passed, err));
+	if (bundle->n_x509_authorities + bundle->n_jwt_authorities > 0)
+		return CODE_OK;
+	return read_strictly(keys, rules, false, bundle, arena, passed, err);
 }
 
 static enum code bad_number(const struct json *value, const char *name, const char *type, struct err *err)
@@ -222,11 +266,23 @@ static enum code read_numbers(const struct json *doc, enum jwks_rules rules, Pb_
 	return CODE_OK;
 }
 
-static enum code read_doc(const struct json *doc, enum jwks_rules rules, const char *trust_domain, struct arena *arena,
-			  Pb__Bundle **out, struct jwks_passed *passed, struct err *err)
+static bool repeats_keys(const struct json *doc)
+{
+	size_t n = 0;
+
+	for (const struct json *at = doc->kind == JSON_OBJECT ? doc->first : NULL; at != NULL; at = at->next)
+		n += strcasecmp(at->name, "keys") == 0;
+	return n > 1;
+}
+
+enum code jwks_read_json(const struct json *doc, enum jwks_rules rules, const char *trust_domain, struct arena *arena,
+			 Pb__Bundle **out, struct jwks_passed *passed, struct err *err)
 {
 	Pb__Bundle *bundle = arena_alloc(arena, sizeof *bundle);
 
+	*passed = (struct jwks_passed){ .why = "", .warnings = "" };
+	if (repeats_keys(doc))
+		passed->warnings = "\"keys\" occurs more than once, and only the last counts";
 	pb__bundle__init(bundle);
 	bundle->trust_domain = arena_strdup(arena, trust_domain);
 	if ((doc->kind != JSON_OBJECT && doc->kind != JSON_NULL &&
@@ -238,31 +294,14 @@ static enum code read_doc(const struct json *doc, enum jwks_rules rules, const c
 	return CODE_OK;
 }
 
-enum code jwks_read_json(const struct json *doc, enum jwks_rules rules, const char *trust_domain, struct arena *arena,
-			 Pb__Bundle **out, struct err *err)
-{
-	return read_doc(doc, rules, trust_domain, arena, out, NULL, err);
-}
-
-enum code jwks_read(const char *text, size_t len, enum jwks_rules rules, const char *trust_domain, struct arena *arena,
-		    Pb__Bundle **out, struct err *err)
+enum code jwks_read(struct span text, const char *name, enum jwks_rules rules, const char *trust_domain,
+		    struct arena *arena, Pb__Bundle **out, struct jwks_passed *passed, struct err *err)
 {
 	const struct json *doc;
 
-	if (json_parse(text, len, arena, &doc, err) != CODE_OK)
+	if (json_file_parse(text, name, arena, &doc, err) != CODE_OK)
 		return unreadable(rules, err);
-	return read_doc(doc, rules, trust_domain, arena, out, NULL, err);
-}
-
-enum code jwks_read_fetched(const char *text, size_t len, const char *trust_domain, struct arena *arena,
-			    Pb__Bundle **out, struct jwks_passed *passed, struct err *err)
-{
-	const struct json *doc;
-
-	*passed = (struct jwks_passed){ .why = "" };
-	if (json_parse(text, len, arena, &doc, err) != CODE_OK)
-		return unreadable(JWKS_FETCHED, err);
-	return read_doc(doc, JWKS_FETCHED, trust_domain, arena, out, passed, err);
+	return jwks_read_json(doc, rules, trust_domain, arena, out, passed, err);
 }
 
 /* ---- writing ---- */

@@ -3,7 +3,7 @@
 
 #include "base/gotext.h"
 #include "base/own.h"
-#include "base/pem_text.h"
+#include "ca/pem_file.h"
 
 #include <openssl/err.h>
 #include <openssl/x509.h>
@@ -25,53 +25,71 @@ enum code pem_check_cert(struct span der, struct err *err)
 	return CODE_OK;
 }
 
-static enum code check_block(const struct pem_block *block, size_t number, struct err *err)
+static enum code add_cause(const char *cause, struct err *err)
 {
-	static const char want[] = "CERTIFICATE";
-	OWN_BUF quoted = { 0 };
-
-	if (strcmp(block->type, want) != 0) {
-		go_quote(&quoted, block->type);
-		return err_set(err, CODE_INVALID_ARGUMENT, "expected block type \"%s\"; got %s", want,
-			       buf_text(&quoted));
-	}
-	if (pem_check_cert(block->der, err) != CODE_OK)
-		return err_wrap(err, CODE_INVALID_ARGUMENT, "unable to parse \"%s\" PEM block %zu", want, number);
-	return CODE_OK;
+	return err_set(err, CODE_INVALID_ARGUMENT, "%s (%s)", err->text, cause);
 }
 
-enum code pem_read_certs(const char *text, size_t len, struct arena *arena, struct span **out, size_t *n,
-			 size_t *damaged_line, struct err *err)
+static enum code check_type(const struct pem_input *in, const struct pem_file *file, const struct pem_block *block,
+			    struct err *err)
 {
-	struct err own = { 0 };
-	struct pem_text rest = pem_text((struct span){ (const uint8_t *)text, len });
-	struct span *certs = NULL;
-	size_t count = 0;
-	struct pem_block block;
+	if (pem_is_cert(block))
+		return CODE_OK;
+	err_set(err, CODE_INVALID_ARGUMENT, "expected block type \"CERTIFICATE\"; got %s",
+		go_quoted(file->arena, block->type));
+	return in->spire_texts ? CODE_INVALID_ARGUMENT : add_cause(pem_file_describe(file, block), err);
+}
 
-	if (err == NULL)
-		err = &own;
-	while (pem_next(&rest, arena, &block)) {
-		TRY(check_block(&block, count + 1, err));
-		certs = arena_grow(arena, certs, count, sizeof *certs);
-		certs[count++] = block.der;
+enum code pem_read_certs(struct pem_input *in, struct arena *arena, struct span **out, size_t *n, struct err *err)
+{
+	OWN_PEM_FILE file = { 0 };
+	struct span *certs;
+	size_t count = 0;
+
+	TRY(pem_file_parse(in->bytes, in->name, &file, err));
+	certs = arena_alloc(arena, file.n * sizeof *certs);
+	for (size_t i = 0; i < file.n; i++) {
+		const struct pem_block *block = &file.blocks[i];
+		struct err why = { 0 };
+
+		TRY(check_type(in, &file, block, err));
+		if (pem_check_cert(block->der, &why) == CODE_OK)
+			certs[count++] =
+				(struct span){ arena_memdup(arena, block->der.data, block->der.len), block->der.len };
+		else if (block->irregular) /* SPIRE does not see this block, and continues */
+			pem_skip(&file.skipped, block->line, true, "%s", why.text);
+		else
+			return err_set(err, CODE_INVALID_ARGUMENT,
+				       "unable to parse \"CERTIFICATE\" PEM block %zu: %s (%s, line %zu)", i + 1,
+				       why.text, in->name, block->line);
 	}
-	if (count == 0)
-		return err_set(err, CODE_INVALID_ARGUMENT, "no PEM blocks");
+	if (count == 0) {
+		err_set(err, CODE_INVALID_ARGUMENT, "no PEM blocks");
+		return in->spire_texts ? CODE_INVALID_ARGUMENT : add_cause(pem_file_explain(&file), err);
+	}
 	*out = certs;
 	*n = count;
-	*damaged_line = rest.damaged_line;
+	in->skipped = file.skipped;
 	return CODE_OK;
 }
 
-enum code pem_read_bundle(const char *text, size_t len, const char *td, struct arena *arena, Pb__Bundle **out,
-			  size_t *damaged_line, struct err *err)
+const char *pem_skipped_text(const struct pem_input *in, struct arena *arena)
+{
+	const struct pem_skipped *skipped = &in->skipped;
+
+	if (skipped->n == 0)
+		return NULL;
+	return arena_printf(arena, "%s, line %zu: %s%s", in->name, skipped->line, skipped->cause,
+			    skipped->n > 1 ? arena_printf(arena, " (%zu blocks are unusable)", skipped->n) : "");
+}
+
+enum code pem_read_bundle(struct pem_input *in, const char *td, struct arena *arena, Pb__Bundle **out, struct err *err)
 {
 	Pb__Bundle *bundle = arena_alloc(arena, sizeof *bundle);
 	struct span *certs;
 	size_t n;
 
-	TRY(pem_read_certs(text, len, arena, &certs, &n, damaged_line, err));
+	TRY(pem_read_certs(in, arena, &certs, &n, err));
 	pb__bundle__init(bundle);
 	bundle->trust_domain = td;
 	bundle->x509_authorities = arena_alloc(arena, n * sizeof *bundle->x509_authorities);
@@ -85,16 +103,4 @@ enum code pem_read_bundle(const char *text, size_t len, const char *td, struct a
 	}
 	*out = bundle;
 	return CODE_OK;
-}
-
-void pem_write(struct buf *out, const char *type, struct span der)
-{
-	enum { LINE = 48 }; /* bytes: 64 characters */
-
-	buf_printf(out, "-----BEGIN %s-----\n", type);
-	for (size_t at = 0; at < der.len; at += LINE) {
-		buf_base64(out, der.data + at, der.len - at < LINE ? der.len - at : LINE, 0);
-		buf_put(out, '\n');
-	}
-	buf_printf(out, "-----END %s-----\n", type);
 }

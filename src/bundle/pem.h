@@ -5,25 +5,31 @@
 #include "base/arena.h"
 #include "base/buf.h"
 #include "base/err.h"
+#include "base/pem_text.h"
 
 #include "types.pb-c.h"
 
 #include <stddef.h>
 
-/* Certificates as PEM, read with the leniency of base/pem_text.h. */
+/* Certificates in any form that ca/pem_file.h reads. */
+
+struct pem_input {
+	struct span bytes;
+	const char *name;
+	bool spire_texts;           /* adds no cause to an error of a kind that the golden cases record */
+	struct pem_skipped skipped; /* result: the caller must report these blocks */
+};
 
 /* Every block must be a certificate; `out` is DER from the arena. INVALID_ARGUMENT with SPIRE's texts: `no PEM blocks`,
  * `expected block type "CERTIFICATE"; got "PUBLIC KEY"`, `unable to parse "CERTIFICATE" PEM block 1: x509: malformed
- * certificate`. *damaged_line: where the first block begins that was passed over, because it is damaged; 0: none. */
-enum code pem_read_certs(const char *text, size_t len, struct arena *arena, struct span **out, size_t *n,
-			 size_t *damaged_line, struct err *err);
+ * certificate`. The file, the line and the cause follow in parentheses. */
+enum code pem_read_certs(struct pem_input *in, struct arena *arena, struct span **out, size_t *n, struct err *err);
 
 /* The same as a bundle, which takes `td` over as it is. */
-enum code pem_read_bundle(const char *text, size_t len, const char *td, struct arena *arena, Pb__Bundle **out,
-			  size_t *damaged_line, struct err *err);
+enum code pem_read_bundle(struct pem_input *in, const char *td, struct arena *arena, Pb__Bundle **out, struct err *err);
 
-/* One block, lines of 64. */
-void pem_write(struct buf *out, const char *type, struct span der);
+/* "NAME, line 3: CAUSE" for the skipped blocks, or NULL if there are none. */
+const char *pem_skipped_text(const struct pem_input *in, struct arena *arena);
 
 /* Whether `der` is one certificate and nothing else; INVALID_ARGUMENT `x509: malformed certificate`, `x509: trailing
  * data`. */

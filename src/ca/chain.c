@@ -7,16 +7,14 @@
 #include "ca/chain.h"
 
 #include "base/clock.h"
-#include "base/file.h"
 #include "base/gotext.h"
 #include "base/gotime.h"
 #include "base/limits.h"
-#include "base/log.h"
-#include "base/pem_text.h"
+#include "base/text_file.h"
 #include "ca/crypto.h"
+#include "ca/pem_file.h"
 
 #include <openssl/objects.h>
-#include <openssl/pem.h>
 #include <openssl/x509_vfy.h>
 #include <openssl/x509v3.h>
 
@@ -86,43 +84,47 @@ enum code certs_parse(const struct span *ders, size_t n, struct certs *out, stru
 	return CODE_OK;
 }
 
-static enum code read_blocks(const char *name, struct pem_text *text, struct arena *arena, struct certs *out,
-			     struct err *err)
+/* Keys and their parameters are ordinary in a certificate file. */
+static bool belongs_to_key(const struct pem_block *block)
 {
-	struct pem_block block;
+	return pem_is_private_key(block) || strstr(block->type, "PARAMETERS") != NULL;
+}
 
-	for (int number = 0; pem_next(text, arena, &block); number++) {
+static enum code read_blocks(struct pem_file *file, struct certs *out, struct err *err)
+{
+	for (size_t i = 0; i < file->n; i++) {
+		const struct pem_block *block = &file->blocks[i];
+		struct err why = { 0 };
 		X509 *cert;
-		enum code rc;
 
-		if (strcmp(block.type, PEM_STRING_X509) != 0)
+		if (!pem_is_cert(block))
 			continue;
-		rc = cert_parse(block.der, &cert, err);
-		if (rc != CODE_OK)
-			return err_wrap(err, rc, "%s, line %zu: unable to parse certificate in block %d", name,
-					block.line, number);
-		certs_add(out, cert);
+		if (cert_parse(block->der, &cert, &why) == CODE_OK)
+			certs_add(out, cert);
+		else if (block->irregular) /* SPIRE does not see this block, and starts */
+			pem_skip(&file->skipped, block->line, true, "%s", why.text);
+		else
+			return err_set(err, why.code, "%s, line %zu: unable to parse certificate in block %zu: %s",
+				       file->name, block->line, i, why.text);
 	}
 	return CODE_OK;
 }
 
 enum code certs_read(struct span pem, const char *name, struct certs *out, struct err *err)
 {
-	OWN_STRUCT(arena) arena = arena_new();
-	struct pem_text text = pem_text(pem);
+	OWN_PEM_FILE file = { 0 };
 	size_t before = out->n;
 
-	TRY(read_blocks(name, &text, arena, out, err));
-	if (out->n == before && text.n_damaged > 0)
-		return err_set(err, CODE_INVALID_ARGUMENT,
-			       "no certificates found in file: the PEM block that starts on line %zu is damaged",
-			       text.damaged_line);
+	TRY(pem_file_parse(pem, name, &file, err));
+	TRY(read_blocks(&file, out, err));
 	if (out->n == before)
-		return err_set(err, CODE_INVALID_ARGUMENT, "no certificates found in file");
-	if (text.n_damaged > 0)
-		log_warn("Skipped damaged PEM blocks in a certificate file; using the remaining certificates",
-			 KV("path", name), KV_NUM("line", text.damaged_line), KV_NUM("damaged", text.n_damaged),
-			 KV_NUM("certificates", out->n - before));
+		return err_set(err, CODE_INVALID_ARGUMENT, "no certificates found in file (%s)",
+			       pem_file_explain(&file));
+	for (size_t i = 0; i < file.n; i++)
+		if (!pem_is_cert(&file.blocks[i]) && !belongs_to_key(&file.blocks[i]))
+			pem_skip(&file.skipped, file.blocks[i].line, false, "a block of type %s is not a certificate",
+				 file.blocks[i].type);
+	pem_file_warn(&file, out->n - before);
 	return CODE_OK;
 }
 
@@ -131,10 +133,13 @@ enum code certs_load(const char *path, struct certs *out, struct err *err)
 	OWN_STRUCT(arena) arena = arena_new();
 	struct err why = { 0 };
 	struct span text;
+	enum code rc;
 
-	if (file_read_up_to(path, LIMIT_INPUT, arena, &text, &why) != CODE_OK)
+	if (text_file_read(path, LIMIT_INPUT, arena, &text, &why) != CODE_OK)
 		return err_set(err, CODE_INVALID_ARGUMENT, "%s", why.text);
-	return certs_read(text, path, out, err);
+	rc = certs_read(text, path, out, err);
+	OPENSSL_cleanse((void *)text.data, text.len); /* the file may also hold the private key */
+	return rc;
 }
 
 /* ---- the search ---- */

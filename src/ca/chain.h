@@ -22,8 +22,8 @@ void certs_add(struct certs *certs, X509 *cert); /* takes the reference */
 enum code cert_parse(struct span der, X509 **out, struct err *err);
 enum code certs_parse(const struct span *ders, size_t n, struct certs *out, struct err *err); /* adds each */
 
-/* All CERTIFICATE blocks of a PEM file; other blocks are passed over, none is an error. What is damaged is passed over
- * with a warning that names file and line. INVALID_ARGUMENT. */
+/* Adds the certificates of a file (ca/pem_file.h), which must have at least one. Private keys are ignored. A damaged or
+ * unexpected block is skipped with a warning that names the file, the line and the cause. INVALID_ARGUMENT. */
 enum code certs_load(const char *path, struct certs *out, struct err *err); /* a task waits for a worker thread */
 /* The same of a text; `name` says whose it is. */
 enum code certs_read(struct span text, const char *name, struct certs *out, struct err *err);

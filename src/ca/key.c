@@ -4,10 +4,12 @@
 #include "ca/key.h"
 
 #include "base/arena.h"
-#include "base/file.h"
+#include "base/log.h"
 #include "base/loop.h"
 #include "base/task.h"
+#include "base/text_file.h"
 #include "ca/der.h"
+#include "ca/pem_file.h"
 #include "ca/pubkey.h"
 
 #include <openssl/crypto.h>
@@ -26,7 +28,6 @@
 
 OWNABLE(EVP_PKEY_CTX, EVP_PKEY_CTX_free)
 OWNABLE(EVP_MD_CTX, EVP_MD_CTX_free)
-OWNABLE(BIO, BIO_free)
 OWNABLE(BIGNUM, BN_clear_free)
 OWNABLE(PKCS8_PRIV_KEY_INFO, PKCS8_PRIV_KEY_INFO_free)
 
@@ -197,26 +198,55 @@ enum code key_private_der(EVP_PKEY *key, struct buf *out, struct err *err)
 	return CODE_OK;
 }
 
-static int refuse_passphrase(char *out __attribute__((unused)), int size __attribute__((unused)),
-			     int writing __attribute__((unused)), void *encrypted)
+static enum code parse_key_block(const struct pem_file *file, const struct pem_block *block, EVP_PKEY **out,
+				 struct err *err)
 {
-	*(bool *)encrypted = true;
-	return -1;
+	const uint8_t *at = block->der.data;
+
+	if (block->encrypted || strcmp(block->type, PEM_STRING_PKCS8) == 0)
+		return err_set(err, CODE_INVALID_ARGUMENT,
+			       "the private key in \"%s\" is encrypted; provide the key without a passphrase",
+			       file->name);
+	if (strstr(block->type, "OPENSSH") != NULL)
+		return err_set(err, CODE_INVALID_ARGUMENT, "no PEM private key found in \"%s\" (%s)", file->name,
+			       pem_file_describe(file, block));
+	*out = d2i_AutoPrivateKey(NULL, &at, (long)block->der.len);
+	ERR_clear_error();
+	if (*out == NULL)
+		return err_set(err, CODE_INVALID_ARGUMENT,
+			       "no PEM private key found in \"%s\" (line %zu: the %s is damaged or of an unknown type)",
+			       file->name, block->line, block->type);
+	return CODE_OK;
+}
+
+static enum code read_first_key(struct span pem, const char *name, bool warns, EVP_PKEY **out, struct err *err)
+{
+	OWN_PEM_FILE file = { 0 };
+	const struct pem_block *first = NULL, *second = NULL;
+
+	*out = NULL;
+	TRY(pem_file_parse(pem, name, &file, err));
+	for (size_t i = file.n; i-- > 0;)
+		if (pem_is_private_key(&file.blocks[i])) {
+			second = first;
+			first = &file.blocks[i];
+		}
+	if (first == NULL)
+		return err_set(err, CODE_INVALID_ARGUMENT, "no PEM private key found in \"%s\" (%s)", name,
+			       pem_file_explain(&file));
+	TRY(parse_key_block(&file, first, out, err));
+	if (warns && second != NULL)
+		log_warn("A key file has several private keys; using only the first", KV("path", name),
+			 KV_NUM("line", second->line));
+	if (warns && file.skipped.damaged)
+		log_warn("Skipped damaged PEM blocks in a key file", KV("path", name),
+			 KV_NUM("line", file.skipped.line), KV("error", file.skipped.cause));
+	return CODE_OK;
 }
 
 enum code key_parse_pem(struct span pem, const char *name, EVP_PKEY **out, struct err *err)
 {
-	OWN(BIO) bio = BIO_new_mem_buf(pem.data, (int)pem.len);
-	bool encrypted = false;
-
-	*out = bio == NULL ? NULL : PEM_read_bio_PrivateKey(bio, NULL, refuse_passphrase, &encrypted);
-	if (*out == NULL && !encrypted)
-		return err_crypto(err, CODE_INVALID_ARGUMENT, "no PEM private key found in \"%s\"", name);
-	ERR_clear_error();
-	if (*out == NULL)
-		return err_set(err, CODE_INVALID_ARGUMENT,
-			       "the private key in \"%s\" is encrypted; provide the key without a passphrase", name);
-	return CODE_OK;
+	return read_first_key(pem, name, false, out, err);
 }
 
 enum code key_load_pem(const char *path, EVP_PKEY **out, struct err *err)
@@ -226,9 +256,9 @@ enum code key_load_pem(const char *path, EVP_PKEY **out, struct err *err)
 	struct span pem;
 	enum code rc;
 
-	if (file_read(path, arena, &pem, &why) != CODE_OK)
+	if (text_file_read(path, TEXT_FILE_MAX, arena, &pem, &why) != CODE_OK)
 		return err_set(err, CODE_INVALID_ARGUMENT, "%s", why.text);
-	rc = key_parse_pem(pem, path, out, err);
+	rc = read_first_key(pem, path, true, out, err);
 	OPENSSL_cleanse((void *)pem.data, pem.len);
 	return rc;
 }

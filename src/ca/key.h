@@ -33,8 +33,8 @@ enum code key_generate_cancellable(enum key_type type, key_cancelled_fn *cancell
 enum code key_public_der(EVP_PKEY *key, struct buf *out, struct err *err);
 enum code key_private_der(EVP_PKEY *key, struct buf *out, struct err *err);
 
-/* Reads the first private key of a PEM text or file, and never prompts for a passphrase. Errors are INVALID_ARGUMENT
- * and quote `name` or `path`. A task that loads a file waits for a worker thread. */
+/* Reads the first private key of a text or a file (ca/pem_file.h). Errors are INVALID_ARGUMENT and quote `name` or
+ * `path`. key_load_pem also logs further keys and damaged blocks; in a task it waits for a worker thread. */
 enum code key_parse_pem(struct span pem, const char *name, EVP_PKEY **out, struct err *err);
 enum code key_load_pem(const char *path, EVP_PKEY **out, struct err *err);
 

@@ -4,9 +4,10 @@
 #include "ca/keyfile.h"
 
 #include "base/file.h"
-#include "base/gojson.h"
+#include "base/json_file.h"
 #include "base/json_writer.h"
 #include "base/secret.h"
+#include "base/text_file.h"
 #include "ca/crypto.h"
 
 #include <openssl/crypto.h>
@@ -152,14 +153,26 @@ static enum code parse_key(const char *id, const char *text, size_t len, EVP_PKE
 	return CODE_OK;
 }
 
+static enum code parse_json(const char *path, const struct buf *bytes, struct arena *arena, const struct json **out,
+			    struct err *err)
+{
+	struct span text;
+	enum code rc;
+
+	TRY(text_decode(buf_span(bytes), path, FILE_MAX, arena, &text, err));
+	rc = json_file_parse(text, path, arena, out, err);
+	OPENSSL_cleanse((void *)text.data, text.len);
+	return rc;
+}
+
 static enum code parse_file(const char *path, const struct buf *text, struct key_table *table, struct err *err)
 {
 	OWN_STRUCT(arena) arena = arena_new();
 	const struct json *root, *keys, *node;
 
-	if (json_parse((const char *)text->data, text->len, arena, &root, err) != CODE_OK)
+	if (parse_json(path, text, arena, &root, err) != CODE_OK)
 		return err_wrap(err, CODE_INTERNAL, "unable to decode keys JSON: \"%s\"", path);
-	keys = json_get(root, "keys");
+	keys = json_find(root, "keys");
 	node = json_get(root, "node");
 	if (root->kind != JSON_OBJECT || (keys != NULL && keys->kind != JSON_OBJECT && keys->kind != JSON_NULL))
 		return err_set(err, CODE_INTERNAL, "unable to decode keys JSON: \"%s\" does not hold an object%s", path,

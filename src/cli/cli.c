@@ -10,6 +10,7 @@
 #include "cli/print.h"
 #include "cli/print_json.h"
 #include "cli/reach.h"
+#include "cli/suspect.h"
 #include "cli/terminal.h"
 #include "grpc/metadata.h"
 
@@ -69,6 +70,7 @@ int cli_main(const struct cli_command *command, int argc, char **argv)
 
 	if (!parse(command, &cli, options, argc, argv, &status))
 		return status;
+	suspect_flags(&command->flags, options, arena);
 	rc = command->run(&cli, options, &err);
 	client_close(cli.client);
 	advice = cli.reach == NULL || flags_are_spires() ? NULL : reach_advice(cli.reach, arena);

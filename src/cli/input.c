@@ -5,25 +5,22 @@
 #include "cli/input.h"
 
 #include "base/arena.h"
-#include "base/buf.h"
-#include "base/utf8.h"
+#include "base/text_stream.h"
 
 #include <errno.h>
 #include <fcntl.h>
+#include <stdbool.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
 #include <unistd.h>
-
-enum { MARK = 3 };
 
 struct input {
 	const char *name; /* for the texts */
 	int fd, kept;     /* kept: what a pipe has given so far; -1: no pipe */
 	off_t from, at;   /* where it begins, where the next bytes are */
 	bool again;
-	uint8_t first[MARK]; /* its beginning tells how it is written */
-	struct span ahead;   /* what of that is still to be handed out */
+	struct text_stream *text;
 };
 
 static enum code failed(const struct input *input, const char *what, struct err *err)
@@ -57,8 +54,9 @@ static enum code keep(const struct input *input, const uint8_t *data, size_t len
 	return CODE_OK;
 }
 
-static enum code read_some(struct input *input, void *out, size_t room, size_t *got, struct err *err)
+static enum code read_some(void *ctx, void *out, size_t room, size_t *got, struct err *err)
 {
+	struct input *input = ctx;
 	ssize_t n = next(input, out, room);
 
 	if (n < 0)
@@ -68,20 +66,9 @@ static enum code read_some(struct input *input, void *out, size_t room, size_t *
 	return input->kept >= 0 && !input->again ? keep(input, out, *got, err) : CODE_OK;
 }
 
-/* The mark, if there is one, is passed over for good. */
-static enum code read_first(struct input *input, struct err *err)
+const char *input_name(const char *path)
 {
-	struct span text = { input->first, 0 };
-	size_t got = 1;
-
-	while (got > 0 && text.len < MARK) {
-		TRY(read_some(input, input->first + text.len, MARK - text.len, &got, err));
-		text.len += got;
-	}
-	input->ahead = text;
-	TRY(utf8_begin(&input->ahead, input->name, err));
-	input->from += (off_t)(text.len - input->ahead.len);
-	return CODE_OK;
+	return strcmp(path, "-") == 0 ? "/dev/stdin" : path;
 }
 
 enum code input_open(const char *path, struct input **out, struct err *err)
@@ -93,7 +80,7 @@ enum code input_open(const char *path, struct input **out, struct err *err)
 	if (fd < 0)
 		return err_errno(err, CODE_INVALID_ARGUMENT, errno, "open", path);
 	input = xcalloc(1, sizeof *input);
-	*input = (struct input){ .name = from_stdin ? "/dev/stdin" : path, .fd = fd, .kept = -1 };
+	*input = (struct input){ .name = input_name(path), .fd = fd, .kept = -1 };
 	input->from = lseek(fd, 0, SEEK_CUR);
 	if (input->from < 0) {
 		input->from = 0;
@@ -102,7 +89,7 @@ enum code input_open(const char *path, struct input **out, struct err *err)
 			return failed(input, "buffer", err);
 	}
 	input->at = input->from;
-	TRY(read_first(input, err));
+	input->text = text_stream_new((struct io_reader){ read_some, input }, input->name, TEXT_LINES);
 	*out = TAKE(input);
 	return CODE_OK;
 }
@@ -111,6 +98,8 @@ void input_close(struct input *input)
 {
 	if (input == NULL)
 		return;
+	if (input->text != NULL)
+		text_stream_free(input->text);
 	if (input->kept >= 0)
 		close(input->kept);
 	if (input->fd != STDIN_FILENO)
@@ -122,17 +111,13 @@ enum code input_read(void *ctx, void *out, size_t room, size_t *got, struct err 
 {
 	struct input *input = ctx;
 
-	if (input->ahead.len == 0)
-		return read_some(input, out, room, got, err);
-	*got = input->ahead.len < room ? input->ahead.len : room;
-	memcpy(out, input->ahead.data, *got);
-	input->ahead.data += *got;
-	input->ahead.len -= *got;
-	return CODE_OK;
+	return text_stream_read(input->text, out, room, got, err);
 }
 
 void input_rewind(struct input *input)
 {
 	input->again = true;
 	input->at = input->from;
+	text_stream_free(input->text);
+	input->text = text_stream_new((struct io_reader){ read_some, input }, input->name, TEXT_LINES);
 }

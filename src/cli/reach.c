@@ -9,6 +9,7 @@
 #include "ca/key.h"
 #include "ca/x509.h"
 #include "cli/cli.h"
+#include "cli/input.h"
 #include "cli/terminal.h"
 #include "grpc/metadata.h"
 #include "grpc/workload.h"
@@ -59,15 +60,14 @@ static enum code split(const char *list, struct arena *arena, struct reach *reac
 static enum code read_certs(const char *flag, const char *path, struct arena *arena, const struct span **out, size_t *n,
 			    struct err *err)
 {
-	struct span text, *certs;
-	size_t damaged_line;
+	struct pem_input in = { .name = input_name(path) };
+	struct span *certs;
 
-	TRY(cli_read_file(path, arena, &text, err));
-	if (pem_read_certs((const char *)text.data, text.len, arena, &certs, n, &damaged_line, err) != CODE_OK)
+	TRY(cli_read_file(path, arena, &in.bytes, err));
+	if (pem_read_certs(&in, arena, &certs, n, err) != CODE_OK)
 		return err_set(err, CODE_INVALID_ARGUMENT, "-%s %s: %s", flag, path, err->text);
-	if (damaged_line > 0)
-		fprintf(stderr, "Warning: -%s %s: skipped a malformed PEM block that starts at line %zu\n",
-			flag, path, damaged_line);
+	if (in.skipped.n > 0)
+		fprintf(stderr, "Warning: -%s: skipped a PEM block: %s\n", flag, pem_skipped_text(&in, arena));
 	*out = certs;
 	return CODE_OK;
 }
@@ -78,12 +78,9 @@ static enum code read_key(const char *path, struct arena *arena, EVP_PKEY **out,
 	enum code rc;
 
 	TRY(cli_read_file(path, arena, &text, err));
-	rc = key_parse_pem(text, path, out, NULL);
+	rc = key_parse_pem(text, input_name(path), out, err);
 	explicit_bzero((void *)text.data, text.len);
-	if (rc != CODE_OK)
-		return err_set(err, CODE_INVALID_ARGUMENT,
-			       "-key %s: no PEM private key found (encrypted keys are not supported)", path);
-	return CODE_OK;
+	return rc == CODE_OK ? rc : err_wrap(err, rc, "-key %s", path);
 }
 
 struct svid_request {

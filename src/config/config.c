@@ -74,7 +74,7 @@ enum code parse_file(const char *path, bool expand_env, const struct section *ro
 	}
 	if (rc != CODE_OK)
 		return err_wrap(err, rc, "unable to read configuration at %s", go_quoted(c->arena, path));
-	rc = hcl_parse((const char *)text.data, text.len, c->arena, &tree, err);
+	rc = parse_config_text(c, path, text, &tree, err);
 	if (rc == CODE_OK)
 		rc = decode_items(&c->decoder, root, "", tree->items, raw, err);
 	if (rc != CODE_OK)

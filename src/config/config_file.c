@@ -2,10 +2,11 @@
 /* The bytes of the configuration file, and paths. */
 #include "config/config_raw.h"
 
-#include "base/file.h"
+#include "base/io_source.h"
 #include "base/limits.h"
 #include "base/path.h"
-#include "base/utf8.h"
+#include "base/text_file.h"
+#include "base/text_hint.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -59,10 +60,10 @@ static void put_variable(struct buf *out, struct arena *arena, const char *name,
 		buf_puts(out, value);
 }
 
-static enum code expand(const struct buf *in, const char *path, struct arena *arena, struct buf *out, struct err *err)
+static enum code expand(struct span in, const char *path, struct arena *arena, struct buf *out, struct err *err)
 {
-	const char *data = (const char *)in->data, *end = data + in->len;
-	const char *last_brace = in->len > 0 ? memrchr(data, '}', in->len) : NULL;
+	const char *data = (const char *)in.data, *end = data + in.len;
+	const char *last_brace = in.len > 0 ? memrchr(data, '}', in.len) : NULL;
 
 	for (const char *at = data; at < end;) {
 		const char *dollar = memchr(at, '$', (size_t)(end - at)), *name;
@@ -92,26 +93,53 @@ static enum code expand(const struct buf *in, const char *path, struct arena *ar
 
 enum code read_config_file(const char *path, bool expand_env, struct arena *arena, struct span *out, struct err *err)
 {
-	OWN_BUF raw = { 0 };
+	struct io_file file = { open(path, O_RDONLY | O_CLOEXEC), path };
 	OWN_BUF expanded = { 0 };
-	const struct buf *text = &raw;
-	int fd = open(path, O_RDONLY | O_CLOEXEC);
-	int why;
+	struct span text;
+	enum code rc;
 
-	if (fd < 0)
+	if (file.fd < 0)
 		return err_errno(err, errno == ENOENT ? CODE_NOT_FOUND : CODE_INVALID_ARGUMENT, errno, "open", path);
-	why = file_read_fd(fd, LIMIT_CONFIG, &raw) ? 0 : errno;
-	close(fd);
-	if (why != 0)
-		return err_errno(err, CODE_INVALID_ARGUMENT, why, "read", path);
-	if (raw.len > LIMIT_CONFIG)
-		return too_large(path, err);
+	rc = text_read_all(io_from_file(&file), path, LIMIT_CONFIG, arena, &text, err);
+	close(file.fd);
+	if (rc != CODE_OK)
+		return err_set(err, CODE_INVALID_ARGUMENT, "%s", err->text);
 	if (expand_env) {
-		TRY(expand(&raw, path, arena, &expanded, err));
-		text = &expanded;
+		TRY(expand(text, path, arena, &expanded, err));
+		text = (struct span){ arena_memdup(arena, expanded.data, expanded.len), expanded.len };
 	}
-	*out = (struct span){ arena_memdup(arena, text->data, text->len), text->len };
-	return utf8_begin(out, path, err);
+	*out = text;
+	return CODE_OK;
+}
+
+/* A name or a path with such a character looks right, and is another one. The parser limits the depth. */
+static void note_odd_characters(struct check *c, const char *path, const struct hcl_value *value)
+{
+	OWN_BUF cause = { 0 };
+
+	if (value->kind == HCL_STRING && strchr(value->text, '\n') == NULL && text_explain_first(value->text, &cause))
+		NOTE(c, LOG_WARN, "A configuration value contains an invisible or typographic character",
+		     KV("path", path), KV_NUM("line", value->pos.line),
+		     KV("error", arena_strdup(c->arena, buf_text(&cause))));
+	for (const struct hcl_value *at = value->first; at != NULL; at = at->next)
+		note_odd_characters(c, path, at);
+	for (const struct hcl_item *at = value->items; at != NULL; at = at->next)
+		note_odd_characters(c, path, at->value);
+}
+
+enum code parse_config_text(struct check *c, const char *path, struct span text, struct hcl_value **root,
+			    struct err *err)
+{
+	const char *format = text_foreign_format(text);
+
+	if (hcl_parse((const char *)text.data, text.len, c->arena, root, err) == CODE_OK) {
+		note_odd_characters(c, path, *root);
+		return CODE_OK;
+	}
+	if (format == NULL && text.len > 0 &&
+	    memmem(text.data, text.len, "apiVersion: ", strlen("apiVersion: ")) != NULL)
+		format = "YAML, such as a ConfigMap; extract the configuration from it";
+	return format == NULL ? err->code : err_set(err, err->code, "%s (the file is %s)", err->text, format);
 }
 
 bool holds_state(struct arena *arena, const char *data_dir)

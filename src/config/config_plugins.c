@@ -284,7 +284,7 @@ static enum code load_items(struct check *c, const struct config_plugin *plugin,
 		return CODE_OK;
 	if (read_config_file(plugin->data_file, false, c->arena, &text, err) != CODE_OK)
 		return err_wrap(err, CODE_INVALID_ARGUMENT, "failed to load plugin data");
-	if (hcl_parse((const char *)text.data, text.len, c->arena, &root, err) != CODE_OK)
+	if (parse_config_text(c, plugin->data_file, text, &root, err) != CODE_OK)
 		return err_wrap(err, CODE_INVALID_ARGUMENT, "failed to load plugin data: %s", plugin->data_file);
 	*out = root->items;
 	return CODE_OK;

@@ -245,6 +245,9 @@ void each_option_of_file(const struct section *root, void (*each)(const struct c
 /* config_file.c: the whole file, $NAME and ${NAME} replaced by the environment if `expand_env`. NOT_FOUND: there is no
  * such file. */
 enum code read_config_file(const char *path, bool expand_env, struct arena *arena, struct span *out, struct err *err);
+/* hcl_parse. It also names a file of another format, and notes invisible and typographic characters in strings. */
+enum code parse_config_text(struct check *c, const char *path, struct span text, struct hcl_value **root,
+			    struct err *err);
 bool holds_state(struct arena *arena, const char *data_dir); /* a server has run there */
 /* As Go's filepath.Abs: below the working directory, without "." ".." and "//". */
 enum code absolute_path(struct arena *arena, const char *path, const char **out, struct err *err);

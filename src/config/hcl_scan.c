@@ -4,6 +4,7 @@
 #include "config/hcl_scan.h"
 
 #include "base/gotext.h"
+#include "base/text_hint.h"
 #include "base/utf8.h"
 
 #include <stdarg.h>
@@ -44,6 +45,16 @@ static void step(struct hcl_pos *pos, char byte)
 	}
 }
 
+/* An error whose cause may be an invisible or typographic character at the start of `rest`. */
+static enum code char_error(struct hcl_pos pos, const char *text, const char *rest, size_t len, struct err *err)
+{
+	OWN_BUF cause = { 0 };
+
+	if (!text_explain_char((struct span){ (const uint8_t *)rest, len }, &cause))
+		return hcl_error(pos, err, "%s", text);
+	return hcl_error(pos, err, "%s (%s)", text, buf_text(&cause));
+}
+
 static enum code check_text(const char *data, size_t len, struct err *err)
 {
 	struct hcl_pos pos = { 1, 1 };
@@ -53,7 +64,7 @@ static enum code check_text(const char *data, size_t len, struct err *err)
 		size_t size = utf8_next(data + i, len - i, &rune);
 
 		if (size == 0)
-			return hcl_error(pos, err, "illegal UTF-8 encoding");
+			return char_error(pos, "illegal UTF-8 encoding", data + i, len - i, err);
 		if (rune == 0)
 			return hcl_error(pos, err, "unexpected null character (0x00)");
 		step(&pos, data[i]);
@@ -336,6 +347,14 @@ static enum code put_escape(struct hcl_scan *scan, struct hcl_pos pos, struct er
 	return put_escaped(scan, pos, value, c == 'x', err);
 }
 
+/* An editor may have turned the closing quote into a curly one. */
+static enum code unterminated(struct hcl_scan *scan, struct hcl_pos pos, struct err *err)
+{
+	const char *text = buf_text(&scan->buf), *curly = strstr(text, "\xe2\x80");
+
+	return char_error(pos, "literal not terminated", curly, curly == NULL ? 0 : strlen(curly), err);
+}
+
 /* Within "${ }" nothing is unescaped, quotes do not end the string, and lines may end. */
 static enum code scan_string(struct hcl_scan *scan, struct hcl_token *out, struct err *err)
 {
@@ -348,7 +367,7 @@ static enum code scan_string(struct hcl_scan *scan, struct hcl_token *out, struc
 		int c = take(scan);
 
 		if (c == END || (c == '\n' && braces == 0))
-			return hcl_error(out->pos, err, "literal not terminated");
+			return unterminated(scan, out->pos, err);
 		if (c == '"' && braces == 0)
 			break;
 		if (c == '\\' && braces == 0) {
@@ -439,9 +458,9 @@ static enum code scan_heredoc(struct hcl_scan *scan, struct hcl_token *out, stru
 
 		while (peek(scan) != END && peek(scan) != '\n')
 			take(scan);
-		if (peek(scan) == END)
-			return hcl_error(out->pos, err, "heredoc not terminated");
 		anchor = find_anchor(scan, line, scan->at, scan->data + name, name_len);
+		if (peek(scan) == END && anchor < 0)
+			return hcl_error(out->pos, err, "heredoc not terminated");
 		take(scan);
 		if (anchor < 0)
 			continue;
@@ -459,7 +478,9 @@ static enum code scan_sign(struct hcl_scan *scan, struct hcl_token *out, struct 
 	const char *found = strchr(signs, peek(scan));
 
 	if (found == NULL || *found == (scan->json ? '=' : ':'))
-		return hcl_error(scan->pos, err, "illegal char");
+		return peek(scan) == '\'' ? hcl_error(scan->pos, err, "illegal char (strings need double quotes)")
+					  : char_error(scan->pos, "illegal char", scan->data + scan->at,
+						       scan->len - scan->at, err);
 	take(scan);
 	out->word = words[found - signs];
 	return CODE_OK;

@@ -5,7 +5,9 @@
 #include "base/clock.h"
 #include "base/fault.h"
 #include "base/id.h"
+#include "base/json_file.h"
 #include "base/log.h"
+#include "base/text_file.h"
 #include "bundle/consul.h"
 #include "ca/leaf.h"
 #include "ca/svid.h"
@@ -150,13 +152,16 @@ static enum code judge_empty(const Pb__Bundle *stored, const struct jwks_passed 
 static enum code read_form(const struct poll *poll, const struct fetch_answer *answer, struct jwks_passed *passed,
 			   Pb__Bundle **out, struct err *err)
 {
-	const char *text = answer->body.len == 0 ? "" : (const char *)answer->body.data;
-	struct err ignored = { 0 };
+	static const char name[] = "the response";
 	const struct json *doc;
+	struct span text;
 
-	if (json_parse(text, answer->body.len, poll->arena, &doc, &ignored) == CODE_OK && consul_is_roots(doc))
+	TRY(text_decode(buf_span(&answer->body), name, DOCUMENT_MAX, poll->arena, &text, err));
+	if (json_file_parse(text, name, poll->arena, &doc, err) != CODE_OK)
+		return err_wrap(err, CODE_INVALID_ARGUMENT, "failed to decode bundle");
+	if (consul_is_roots(doc))
 		return consul_read(doc, poll->td, poll->arena, out, err);
-	return jwks_read_fetched(text, answer->body.len, poll->td, poll->arena, out, passed, err);
+	return jwks_read_json(doc, JWKS_FETCHED, poll->td, poll->arena, out, passed, err);
 }
 
 static enum code read_document(const struct poll *poll, const struct fetch_answer *answer, const Pb__Bundle *stored,
@@ -229,7 +234,7 @@ enum code poll_bundle(const struct poll *poll, struct poll_found *found, struct 
 	struct spiffe_id id = { 0 };
 	enum code rc;
 
-	*found = (struct poll_found){ .passed = { .why = "" } };
+	*found = (struct poll_found){ .passed = { .why = "", .warnings = "" } };
 	if (poll->endpoint_id != NULL)
 		TRY(id_parse(poll->endpoint_id, poll->arena, &id, err));
 	TRY(read_stored(poll, id.td, &found->known, &endpoint, err));

@@ -158,18 +158,21 @@ static void remember_next(struct managed *m, int64_t next_ms)
 /* Once for each kind of document, not at every look. */
 static void tell_passed(struct managed *m, const struct jwks_passed *passed, struct arena *arena)
 {
-	char *text = arena_printf(arena, "%zu %zu %s", passed->n_others, passed->n_damaged, passed->why);
+	char *text = arena_printf(arena, "%zu %zu %s %s", passed->n_others, passed->n_damaged, passed->why,
+				  passed->warnings);
 
-	if (passed->n_others + passed->n_damaged == 0 || (m->passed != NULL && strcmp(m->passed, text) == 0))
+	if ((passed->n_damaged == 0 && passed->warnings[0] == '\0') ||
+	    (m->passed != NULL && strcmp(m->passed, text) == 0))
 		return;
 	free(m->passed);
 	m->passed = xstrdup(text);
 	if (passed->n_damaged > 0)
 		log_warn("Skipped unusable keys in a federated bundle", SUBSYSTEM, KV("trust_domain", m->td),
 			 KV_NUM("keys", passed->n_damaged), KV("error", passed->why));
-	else
-		log_info("Skipped keys in a federated bundle that are not for SVIDs or have an unsupported type",
-			 SUBSYSTEM, KV("trust_domain", m->td), KV_NUM("keys", passed->n_others));
+	if (passed->warnings[0] != '\0')
+		log_warn("Skipped keys in a federated bundle that are not for SVIDs or have an unsupported type",
+			 SUBSYSTEM, KV("trust_domain", m->td), KV_NUM("keys", passed->n_others),
+			 KV("error", passed->warnings));
 }
 
 static void tell_changed(const struct managed *m, const Pb__Bundle *bundle)

@@ -5,9 +5,9 @@
 #include "kube_bootstrap/pod_inside.h"
 
 #include "base/clock.h"
-#include "base/file.h"
 #include "base/log.h"
 #include "base/task.h"
+#include "base/text_file.h"
 #include "raft/link/link.h"
 
 #include <stdlib.h>
@@ -73,7 +73,7 @@ static enum code check_pod(struct pod *pod, const struct link_request *request, 
 	TRY(kube_find(config->kube_config_file, arena, &kube, err));
 	asking.kube = kube;
 	TRY(look_up(&asking, shown, &other, err));
-	TRY(file_read_line(config->token_path, arena, &token, err));
+	TRY(text_file_read_token(config->token_path, arena, &token, err));
 	if (look_up(&asking, token, &own, err) != CODE_OK)
 		return err_wrap(err, CODE_UNAVAILABLE, "member '%s' cannot look up its own pod",
 				pod->config->cluster.name);

@@ -9,10 +9,10 @@
 #include "kube_bootstrap/pod_inside.h"
 
 #include "base/clock.h"
-#include "base/file.h"
 #include "base/log.h"
 #include "base/rand.h"
 #include "base/task.h"
+#include "base/text_file.h"
 #include "raft/link/link.h"
 #include "store/store.h"
 
@@ -107,7 +107,7 @@ static enum code knock(struct search *search, const struct roll *roll, const cha
 	struct link_answer answer;
 	struct link_peer peer;
 
-	TRY(file_read_line(pod->config->cluster.kubernetes->token_path, arena, &token, err));
+	TRY(text_file_read_token(pod->config->cluster.kubernetes->token_path, arena, &token, err));
 	for (size_t i = 0; i < roll->n; i++)
 		if (roll->rows[i].state != ROLL_NONE && strcmp(roll->rows[i].name, pod->config->cluster.name) != 0) {
 			addresses[stranger.n_addresses++] = roll->rows[i].address;

@@ -4,10 +4,12 @@
 #include "base/arena.h"
 #include "base/condition.h"
 #include "base/host_name.h"
+#include "base/log.h"
 #include "base/offload.h"
+#include "base/text_file.h"
+#include "ca/pem_file.h"
 
 #include <openssl/err.h>
-#include <openssl/pem.h>
 #include <openssl/x509v3.h>
 
 #include <dirent.h>
@@ -20,7 +22,6 @@
 
 enum { FILE_MAX = 16 << 20 };
 
-OWNABLE(BIO, BIO_free_all)
 OWNABLE(X509_STORE, X509_STORE_free)
 OWNABLE(X509_STORE_CTX, X509_STORE_CTX_free)
 
@@ -33,26 +34,35 @@ struct roots {
 
 /* --- reading --- */
 
-static bool is_at_end(unsigned long why)
+/* A directory also has files that are no certificates, and lists of distrusted ones, so it is read without warnings. */
+static void add_all(X509_STORE *store, struct span bytes, const char *name, bool warns)
 {
-	return why == 0 || (ERR_GET_LIB(why) == ERR_LIB_PEM && ERR_GET_REASON(why) == PEM_R_NO_START_LINE);
-}
+	OWN_PEM_FILE file = { 0 };
+	struct err err = { 0 };
+	size_t n = 0;
 
-/* A damaged block does not hide those after it. */
-static void add_all(X509_STORE *store, BIO *bio)
-{
-	bool more = true;
-
-	while (more) {
-		X509 *cert = PEM_read_bio_X509(bio, NULL, NULL, NULL);
+	if (pem_file_parse(bytes, name, &file, &err) != CODE_OK) {
+		if (warns)
+			log_warn("Cannot read the trusted CA certificates", KV("path", name), KV("error", err.text));
+		return;
+	}
+	for (size_t i = 0; i < file.n; i++) {
+		const struct pem_block *block = &file.blocks[i];
+		const uint8_t *at = block->der.data;
+		X509 *cert = pem_is_cert(block) ? d2i_X509(NULL, &at, (long)block->der.len) : NULL;
 
 		if (cert != NULL)
-			X509_STORE_add_cert(store, cert);
-		else
-			more = !is_at_end(ERR_peek_last_error());
+			n += X509_STORE_add_cert(store, cert) == 1;
+		else if (pem_is_cert(block))
+			pem_skip(&file.skipped, block->line, true, "x509: malformed certificate");
 		X509_free(cert);
-		ERR_clear_error();
 	}
+	ERR_clear_error();
+	if (warns && n == 0)
+		log_warn("Cannot read the trusted CA certificates", KV("path", name),
+			 KV("error", pem_file_explain(&file)));
+	else if (warns)
+		pem_file_warn(&file, n);
 }
 
 static X509_STORE *new_store(void)
@@ -68,12 +78,9 @@ static X509_STORE *new_store(void)
 
 X509_STORE *roots_read(struct span pem)
 {
-	OWN(BIO) bio = BIO_new_mem_buf(pem.data, (int)pem.len);
 	X509_STORE *store = new_store();
 
-	if (bio == NULL)
-		out_of_memory(0);
-	add_all(store, bio);
+	add_all(store, pem, "", false);
 	return store;
 }
 
@@ -94,10 +101,12 @@ struct visit {
 };
 
 /* False: there is no such file. */
-static bool visit_file(const struct visit *visit, const char *path)
+static bool visit_file(const struct visit *visit, const char *path, bool warns)
 {
+	OWN_STRUCT(arena) arena = NULL;
+	struct err err = { 0 };
+	struct span bytes;
 	struct stat st;
-	BIO *bio;
 
 	if (stat(path, &st) != 0 || !S_ISREG(st.st_mode) || st.st_size > FILE_MAX)
 		return false;
@@ -108,11 +117,11 @@ static bool visit_file(const struct visit *visit, const char *path)
 		buf_append(visit->seen, &st.st_mtim, sizeof st.st_mtim);
 		return true;
 	}
-	bio = BIO_new_file(path, "r");
-	ERR_clear_error();
-	if (bio != NULL)
-		add_all(visit->store, bio);
-	BIO_free_all(bio);
+	arena = arena_new();
+	if (text_file_read(path, FILE_MAX, arena, &bytes, &err) == CODE_OK)
+		add_all(visit->store, bytes, path, warns);
+	else if (warns)
+		log_warn("Cannot read the trusted CA certificates", KV("path", path), KV("error", err.text));
 	return true;
 }
 
@@ -136,7 +145,7 @@ static void visit_folder(const struct visit *visit, const char *path)
 		if (!leads_elsewhere(dirfd(dir), entry->d_name))
 			continue;
 		buf_printf(&file, "%s/%s", path, entry->d_name);
-		visit_file(visit, buf_text(&file));
+		visit_file(visit, buf_text(&file), false);
 	}
 	if (dir != NULL)
 		closedir(dir);
@@ -148,9 +157,9 @@ static void visit_all(const struct visit *visit)
 	char *text = xstrdup(list != NULL && list[0] != '\0' ? list : folders), *save = NULL;
 
 	if (file != NULL && file[0] != '\0')
-		visit_file(visit, file);
+		visit_file(visit, file, true);
 	else
-		for (size_t i = 0; i < sizeof files / sizeof files[0] && !visit_file(visit, files[i]); i++)
+		for (size_t i = 0; i < sizeof files / sizeof files[0] && !visit_file(visit, files[i], true); i++)
 			;
 	for (char *folder = strtok_r(text, ":", &save); folder != NULL; folder = strtok_r(NULL, ":", &save))
 		visit_folder(visit, folder);

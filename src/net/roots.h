@@ -23,7 +23,8 @@ X509_STORE *roots_system(struct roots *roots);
 void roots_refresh(struct roots *roots);
 X509_STORE *roots_current(struct roots *roots);
 
-/* Of PEM. The caller's. */
+/* The certificates of a file (ca/pem_file.h), in a store that the caller frees. Damage is not reported: check the file
+ * with certs_read. */
 X509_STORE *roots_read(struct span pem);
 
 /* Does the chain lead to one of them, for a server? PERMISSION_DENIED, in Go's form, if not. */

@@ -2,9 +2,9 @@
 /* Nothing is kept between two calls; answers are small, and what they hold goes nowhere but to AWS. */
 #include "publish/aws.h"
 
-#include "base/file.h"
 #include "base/gojson.h"
 #include "base/host_name.h"
+#include "base/text_file.h"
 #include "base/url.h"
 
 #include <stdlib.h>
@@ -92,7 +92,7 @@ static enum code by_web_identity(struct fetcher *fetcher, const char *region, st
 
 	if (role == NULL)
 		return err_set(err, CODE_UNAVAILABLE, "AWS_WEB_IDENTITY_TOKEN_FILE is set, but AWS_ROLE_ARN is not");
-	TRY(file_read_line(setting("AWS_WEB_IDENTITY_TOKEN_FILE"), arena, &token, err));
+	TRY(text_file_read_token(setting("AWS_WEB_IDENTITY_TOKEN_FILE"), arena, &token, err));
 	buf_puts(&form, "Action=AssumeRoleWithWebIdentity&Version=2011-06-15&RoleArn=");
 	url_escape(&form, role, "");
 	buf_puts(&form, "&RoleSessionName=");
@@ -164,7 +164,7 @@ static enum code by_container(struct fetcher *fetcher, struct arena *arena, stru
 	};
 
 	if (file != NULL)
-		TRY(file_read_line(file, arena, &token, err));
+		TRY(text_file_read_token(file, arena, &token, err));
 	if (token != NULL) {
 		header = arena_printf(arena, "Authorization: %s", token);
 		request.headers = &header;

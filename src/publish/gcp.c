@@ -3,9 +3,10 @@
 #include "publish/gcp.h"
 
 #include "base/clock.h"
-#include "base/file.h"
 #include "base/gojson.h"
+#include "base/json_file.h"
 #include "base/json_writer.h"
+#include "base/text_file.h"
 #include "base/url.h"
 #include "ca/key.h"
 
@@ -57,9 +58,9 @@ static enum code read_account(const char *path, struct arena *arena, struct acco
 	const char *type;
 	struct span text;
 
-	if (file_read(path, arena, &text, err) != CODE_OK)
+	if (text_file_read(path, TEXT_FILE_MAX, arena, &text, err) != CODE_OK)
 		return err_wrap(err, CODE_INVALID_ARGUMENT, "cannot read the service account key");
-	if (json_parse((const char *)text.data, text.len, arena, &doc, err) != CODE_OK)
+	if (json_file_parse(text, path, arena, &doc, err) != CODE_OK)
 		return err_wrap(err, CODE_INVALID_ARGUMENT, "cannot parse the service account key %s", path);
 	type = text_of(doc, "type");
 	if (type == NULL || strcmp(type, "service_account") != 0)

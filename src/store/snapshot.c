@@ -6,6 +6,7 @@
 #include "base/fault.h"
 #include "base/file.h"
 #include "base/little_endian.h"
+#include "base/text_hint.h"
 #include "proto/pb.h"
 #include "store/reader.h"
 #include "store/snapshot_sum.h"
@@ -311,6 +312,21 @@ static enum code damaged(const struct snapshot *s, const char *how, struct err *
 		       s->path, how);
 }
 
+static enum code not_a_snapshot(const struct snapshot *s, struct err *err)
+{
+	uint8_t head[512];
+	ssize_t got = file_pread(s->fd, head, sizeof head, 0);
+	const char *format = got == 0 ? "empty" : text_foreign_format((struct span){ head, got < 0 ? 0 : (size_t)got });
+
+	if (got >= 4 && memcmp(head, "\xff\xfeS\0", 4) == 0)
+		format =
+			"damaged by a conversion to UTF-16, as PowerShell's > makes it; save it again with a file name";
+	if (got >= 10 && memcmp(head, "U1BGVFNOQV", 10) == 0)
+		format = "encoded in base64; decode it with `base64 -d`";
+	return err_set(err, CODE_INVALID_ARGUMENT, "'%s' is not a snapshot file%s%s", s->path,
+		       format != NULL ? ": it is " : "", format != NULL ? format : "");
+}
+
 enum code snapshot_open(const char *path, struct snapshot **out, struct err *err)
 {
 	OWN_STRUCT(snapshot) s = xcalloc(1, sizeof *s);
@@ -328,7 +344,7 @@ enum code snapshot_open(const char *path, struct snapshot **out, struct err *err
 	if (got < 0)
 		return err_errno(err, CODE_INVALID_ARGUMENT, errno, "read", path);
 	if ((size_t)got < sizeof magic || memcmp(prefix, magic, sizeof magic) != 0)
-		return err_set(err, CODE_INVALID_ARGUMENT, "'%s' is not a snapshot file", path);
+		return not_a_snapshot(s, err);
 	if (got == PREFIX && le_get32(prefix + 8) > SNAPSHOT_FORMAT)
 		return err_set(
 			err, CODE_UNIMPLEMENTED,

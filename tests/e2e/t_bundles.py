@@ -172,10 +172,14 @@ def bundles_damaged_files(w):
     os.unlink(w.dir + "/one.key")
     has("a key that is gone", s.cli("localauthority", "x509", "prepare", code=None)[2],
         "cannot reload the upstream CA files", "one.key: no such file or directory")
-    # The command says it on standard error.
-    status, out, err = s.cli("bundle", "set", "-id", "other.test", "-path", bundle, "-format", "pem", code=None)
-    same("status", status, 0)
-    has("a warning", err, "skipped a malformed PEM block that starts at line %d" % (one.count("\n") + 1))
+    # The command refuses the file. Under SPIRE's name it warns, and stores the rest as SPIRE does.
+    place = "roots.pem, line %d: the block is damaged in line %d: '*'" % (one.count("\n") + 1, one.count("\n") + 3)
+    os.symlink(SERVER, w.dir + "/spire-server")
+    for binary, want in (SERVER, 1), (w.dir + "/spire-server", 0):
+        same("stored bundles", s.cli("bundle", "list"), "")
+        status, out, err = s.cli("bundle", "set", "-id", "other.test", "-path", bundle, binary=binary, code=None)
+        same("status", status, want)
+        has("standard error", err, place)
     same("roots", len(json.loads(s.cli("bundle", "list", "-id", "other.test", "-output", "json"))["x509_authorities"]), 3)
 
 

@@ -88,14 +88,14 @@ def refused_keys(w):
 def hostile(w):
     """Deep nesting, NUL, 10 MB: an error that names line and column or that it is too large, without a crash and soon."""
     for name, text in (("blocks", b"server " + b"{ a " * 100000), ("lists", b"server {\n a = " + b"[" * 100000), ("nul", b'server {\n  data_dir = "a\0b"\n}\n'),
-                       ("bytes", b"\xff\xfe" * 5000), ("long", b"server {\n  x = \"" + b"y" * 10_000_000 + b"\"\n}\n"),
+                       ("bytes", b"\xfd\xfe" * 5000), ("long", b"server {\n  x = \"" + b"y" * 10_000_000 + b"\"\n}\n"),
                        ("many", b"server {\n" + b"  x { y = 1 }\n" * 700_000 + b"}\n"), ("open", b"server {\n  x = <<EOF\n" + b"y\n" * 5_000_000)):
         path = w.write(name + ".conf", text, "wb")
         s = w.server(name + "-x")
         refused(w, s,
-                r'unable to (decode|read) configuration at ".*/%s\.conf": .*(\d+:\d+|is larger than \d+ bytes|encoded as UTF-16)'
+                r'unable to (decode|read) configuration at ".*/%s\.conf": .*(\d+:\d+|is larger than \d+ bytes)'
                 % name, argv=[SERVER, "run", "-config", path])
-        refused(w, s, r"\d+:\d+|is larger than|encoded as UTF-16", argv=[SERVER, "validate", "-config", path])
+        refused(w, s, r"\d+:\d+|is larger than", argv=[SERVER, "validate", "-config", path])
 
 
 @test("config-port-in-use")

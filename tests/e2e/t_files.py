@@ -147,7 +147,7 @@ def in_vain_federation(w):
 
 @test("files-from-windows")
 def from_windows(w):
-    """Files with a byte-order mark, everywhere; UTF-16 by name."""
+    """Files with a byte-order mark, everywhere; UTF-16."""
     mark = b"\xef\xbb\xbf"
     s = w.server()
     text = open(s.conf, "rb").read()
@@ -161,8 +161,7 @@ def from_windows(w):
         s.cli("bundle", "set", "-id", "spiffe://%s.org" % form, "-format", form, "-path", "%s/bundle.%s" % (w.dir, form.replace("spiffe", "json")))
     w.write("wide.conf", text.decode().encode("utf-16"), "wb")
     status, _, err = run([SERVER, "validate", "-config", w.dir + "/wide.conf"])
-    same("UTF-16 is refused", status, 1)
-    has("standard error", err, "the file is encoded as UTF-16; save it as UTF-8")
+    same("UTF-16 is read: " + err, status, 0)
 
 
 @test("files-terminal")

@@ -59,7 +59,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
 	OWN_STRUCT(arena) arena = arena_new();
 	struct err err = { 0 };
-	size_t n = 0, damaged = 0;
+	size_t n = 0;
 	struct span *ders;
 	enum code rc;
 
@@ -67,7 +67,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	if (x509_split((struct span){ data, size }, arena, &ders, &n, &err) == CODE_OK)
 		for (size_t i = 0; i < n; i++)
 			check_within(ders[i], (struct span){ data, size });
-	rc = pem_read_certs((const char *)data, size, arena, &ders, &n, &damaged, &err);
+	rc = pem_read_certs(&(struct pem_input){ { data, size }, "f" }, arena, &ders, &n, &err);
 	check_refusal(rc, &err);
 	for (size_t i = 0; rc == CODE_OK && i < n; i++)
 		read_cert(ders[i], arena);

@@ -13,9 +13,7 @@ static enum code read_as(enum jwks_rules rules, const uint8_t *data, size_t size
 {
 	struct jwks_passed passed;
 
-	if (rules == JWKS_FETCHED)
-		return jwks_read_fetched((const char *)data, size, "example.org", arena, out, &passed, err);
-	return jwks_read((const char *)data, size, rules, "example.org", arena, out, err);
+	return jwks_read((struct span){ data, size }, "f", rules, "example.org", arena, out, &passed, err);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)

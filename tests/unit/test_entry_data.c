@@ -21,6 +21,16 @@ static const char *file(const char *text, size_t len)
 	return path;
 }
 
+/* SPIRE's text comes first, and the place follows. */
+static void check_error(const struct err *err, const char *spire_text)
+{
+	size_t len = strlen(spire_text);
+
+	if (strncmp(err->text, spire_text, len) != 0 || strncmp(err->text + len, " (", 2) != 0 ||
+	    strstr(err->text + len, "/in.json") == NULL)
+		fail_msg("\"%s\" is not \"%s (FILE...)\"", err->text, spire_text);
+}
+
 /* All parts of a file, gathered: what a server would get. */
 struct gathered {
 	struct arena *arena;
@@ -169,7 +179,7 @@ TEST(files_that_are_refused)
 		size_t n;
 
 		CHECK_CODE(read_text(cases[i].text, arena, &entries, &n, &err), CODE_INVALID_ARGUMENT);
-		CHECK_STR(err.text, cases[i].why);
+		check_error(&err, cases[i].why);
 	}
 }
 
@@ -184,7 +194,7 @@ TEST(ids_to_delete)
 	CHECK_STR(all.ids[0], "a");
 	CHECK_STR(all.ids[1], "");
 	CHECK_CODE(read_all(file("{\"ids\":[1]}", 11), ENTRY_FILE_IDS, &all, &err), CODE_INVALID_ARGUMENT);
-	CHECK_STR(err.text, FIELD "number into Go struct field BatchDeleteEntryRequest.ids of type string");
+	check_error(&err, FIELD "number into Go struct field BatchDeleteEntryRequest.ids of type string");
 	CHECK_CODE(read_all("/nowhere/ids.json", ENTRY_FILE_IDS, &all, &err), CODE_INVALID_ARGUMENT);
 	CHECK_STR(err.text, "open /nowhere/ids.json: no such file or directory");
 	CHECK_CODE(read_all(test_dir(), ENTRY_FILE_IDS, &all, &err), CODE_INVALID_ARGUMENT);
@@ -283,7 +293,7 @@ TEST(a_byte_order_mark_is_read_over)
 	CHECK_CODE(read_text("\xef\xbb\xbf{\"entries\":[" E("a") "]}", arena, &entries, &n, &err), CODE_OK);
 	CHECK_NUM(n, 1);
 	CHECK_CODE(read_text("\xff\xfe{", arena, &entries, &n, &err), CODE_INVALID_ARGUMENT);
-	CHECK(strstr(err.text, "the file is encoded as UTF-16; save it as UTF-8") != NULL);
+	CHECK(strstr(err.text, "line 1: the file begins as UTF-16, but is truncated") != NULL);
 }
 
 TEST(ten_megabytes_and_deep_nesting)
@@ -372,7 +382,7 @@ TEST(relationships_that_are_refused)
 		CHECK_CODE(relationships_read(&no_flags, file(cases[i].text, strlen(cases[i].text)), arena, &all, &n,
 					      &err),
 			   CODE_INVALID_ARGUMENT);
-		CHECK_STR(err.text, cases[i].why);
+		check_error(&err, cases[i].why);
 	}
 }
 
@@ -390,7 +400,7 @@ TEST(a_bundle_file_without_a_format_is_recognized)
 	CHECK_NUM(all[0]->trust_domain_bundle->sequence_number, 5);
 	flags.bundle_format = typed;
 	CHECK_CODE(relationships_read(&flags, "", arena, &all, &n, &err), CODE_INVALID_ARGUMENT);
-	CHECK_STR(err.text, "cannot parse bundle file: unable to parse bundle data: no PEM blocks");
+	check_error(&err, "cannot parse bundle file: unable to parse bundle data: no PEM blocks");
 	CHECK_CODE(relationships_read(&flags, "data.json", arena, &all, &n, &err), CODE_INVALID_ARGUMENT);
 	CHECK_STR(err.text, "cannot use other flags to specify relationship fields when 'data' flag is set");
 }

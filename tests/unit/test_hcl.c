@@ -133,7 +133,7 @@ TEST(heredocs)
 	check_tree("a = <<EOF\r\nx\r\nEOF\r\n", "{a=s:x\n}");
 	check_tree("a = <<EOF\nEOF\n", "{a=s:}");
 	check_tree("a = [<<X\n1\nX\n, <<Y\n2\nY\n]", "{a=[s:1\n s:2\n]}");
-	check_error("a = <<EOF\nx\nEOF", 15, "At 1:5: heredoc not terminated");
+	check_tree("a = <<EOF\nx\nEOF", "{a=s:x\n}");
 	check_error("a = <<EOF\nEOFX\n", 15, "At 1:5: heredoc not terminated");
 	check_error("a = <<EOF", 9, "At 1:5: heredoc not terminated");
 	check_error("a = <<\nx", 8, "At 1:5: zero-length heredoc anchor");
@@ -165,8 +165,9 @@ TEST(mistakes_name_their_place)
 	check_error("true = 1", 8, "At 1:1: expected: IDENT | STRING | ASSIGN | LBRACE got: BOOL");
 	check_error("\xef\xbb\xbf"
 		    "a = 1",
-		    8, "At 1:1: illegal char");
-	check_error("a = 1\n\xc3\xa9\xff", 9, "At 2:2: illegal UTF-8 encoding");
+		    8, "At 1:1: illegal char (U+FEFF is a byte-order mark; delete it)");
+	check_error("a = 1\n\xc3\xa9\xff", 9,
+		    "At 2:2: illegal UTF-8 encoding (the byte 0xFF is not UTF-8; save the file as UTF-8)");
 	check_error("a = \"\xc3\xa9\0\"", 9, "At 1:7: unexpected null character (0x00)");
 }
 

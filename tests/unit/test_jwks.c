@@ -37,10 +37,17 @@
 #define RSA "\"kty\":\"RSA\",\"n\":\"wcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHB\",\"e\":\"AQAB\""
 #define DOC(keys) "{\"keys\":[" keys "]}"
 
+static enum code read_bytes(const char *text, size_t len, enum jwks_rules rules, struct arena *arena, Pb__Bundle **out,
+			    struct jwks_passed *passed, struct err *err)
+{
+	return jwks_read((struct span){ (const uint8_t *)text, len }, NULL, rules, "domain2.test", arena, out,
+			 passed != NULL ? passed : &(struct jwks_passed){ 0 }, err);
+}
+
 static enum code read_as(enum jwks_rules rules, const char *text, struct arena *arena, Pb__Bundle **out,
 			 struct err *err)
 {
-	return jwks_read(text, strlen(text), rules, "domain2.test", arena, out, err);
+	return read_bytes(text, strlen(text), rules, arena, out, NULL, err);
 }
 
 TEST(a_document_becomes_a_bundle_and_back)
@@ -277,7 +284,7 @@ TEST(a_document_cut_anywhere_is_refused)
 		Pb__Bundle *bundle;
 
 		memcpy(copy, doc, len);
-		CHECK_CODE(jwks_read(copy, len, JWKS_SPIRE, "td", arena, &bundle, &err), CODE_INVALID_ARGUMENT);
+		CHECK_CODE(read_bytes(copy, len, JWKS_SPIRE, arena, &bundle, NULL, &err), CODE_INVALID_ARGUMENT);
 		free(copy);
 	}
 }
@@ -301,7 +308,7 @@ TEST(a_document_bent_anywhere)
 
 			memcpy(bent, doc, sizeof doc);
 			bent[i] = bytes[k];
-			if (jwks_read(bent, sizeof doc - 1, JWKS_GO_SPIFFE, "td", arena, &bundle, &err) == CODE_OK)
+			if (read_bytes(bent, sizeof doc - 1, JWKS_GO_SPIFFE, arena, &bundle, NULL, &err) == CODE_OK)
 				CHECK_CODE(jwks_write(bundle, JWKS_GO_SPIFFE, &out, &err), CODE_OK);
 		}
 	}
@@ -334,18 +341,28 @@ static const struct {
 	{ "bad base64", PEM("CERTIFICATE", "MII!"), "no PEM blocks", 0 },
 	{ "no end", "-----BEGIN CERTIFICATE-----\n" CERT1 "\n", "no PEM blocks", 0 },
 	{ "other end", "-----BEGIN CERTIFICATE-----\n" CERT1 "\n-----END X509 CERTIFICATE-----\n", "no PEM blocks", 0 },
-	{ "indented", "  " PEM("CERTIFICATE", CERT1), "no PEM blocks", 0 },
+	{ "indented", "  " PEM("CERTIFICATE", CERT1), NULL, 1 },
 	{ "half a line", "-----BEGIN CERTIFICATE\n", "no PEM blocks", 0 },
 	{ "key", PEM("PUBLIC KEY", "AAAA"), "expected block type \"CERTIFICATE\"; got \"PUBLIC KEY\"", 0 },
 	{ "key behind", PEM("CERTIFICATE", CERT1) PEM("PUBLIC KEY", "AAAA"),
 	  "expected block type \"CERTIFICATE\"; got \"PUBLIC KEY\"", 0 },
 	{ "empty block", "-----BEGIN CERTIFICATE-----\n-----END CERTIFICATE-----\n",
-	  "unable to parse \"CERTIFICATE\" PEM block 1: x509: malformed certificate", 0 },
+	  "unable to parse \"CERTIFICATE\" PEM block 1: x509: malformed certificate (f, line 1)", 0 },
 	{ "no certificate", PEM("CERTIFICATE", CERT1) PEM("CERTIFICATE", "AAAA"),
-	  "unable to parse \"CERTIFICATE\" PEM block 2: x509: malformed certificate", 0 },
+	  "unable to parse \"CERTIFICATE\" PEM block 2: x509: malformed certificate (f, line 4)", 0 },
 };
 
-TEST(pem_is_read_as_go_reads_it)
+static enum code read_pem(const char *text, struct arena *arena, struct span **out, size_t *n, size_t *damaged_line,
+			  struct err *err)
+{
+	struct pem_input in = { { (const uint8_t *)text, strlen(text) }, "f", .spire_texts = true };
+
+	TRY(pem_read_certs(&in, arena, out, n, err));
+	*damaged_line = in.skipped.line;
+	return CODE_OK;
+}
+
+TEST(pem_errors_have_spires_texts)
 {
 	for (size_t i = 0; i < sizeof pems / sizeof pems[0]; i++) {
 		OWN_STRUCT(arena) arena = arena_new();
@@ -354,7 +371,7 @@ TEST(pem_is_read_as_go_reads_it)
 		size_t n = 0, damaged_line = 0;
 
 		print_message("%s\n", pems[i].name);
-		CHECK_CODE(pem_read_certs(pems[i].text, strlen(pems[i].text), arena, &certs, &n, &damaged_line, &err),
+		CHECK_CODE(read_pem(pems[i].text, arena, &certs, &n, &damaged_line, &err),
 			   pems[i].why == NULL ? CODE_OK : CODE_INVALID_ARGUMENT);
 		CHECK_NUM(n, pems[i].n);
 		CHECK_NUM(damaged_line, pems[i].damaged_line);
@@ -371,12 +388,12 @@ TEST(pem_lines_have_64_characters)
 	struct span *certs, *again;
 	size_t n, damaged_line;
 
-	CHECK_CODE(pem_read_certs(pems[0].text, strlen(pems[0].text), arena, &certs, &n, &damaged_line, &err), CODE_OK);
+	CHECK_CODE(read_pem(pems[0].text, arena, &certs, &n, &damaged_line, &err), CODE_OK);
 	pem_write(&text, "CERTIFICATE", certs[0]);
 	CHECK(strncmp(buf_text(&text),
 		      "-----BEGIN CERTIFICATE-----\nMIIB5zCCAY2gAwIBAgIUBpC++Tz/nZ3w7T89h4TDvMxfcxcwCgYIKoZIzj0EAwIw\n",
 		      93) == 0);
-	CHECK_CODE(pem_read_certs(buf_text(&text), text.len, arena, &again, &n, &damaged_line, &err), CODE_OK);
+	CHECK_CODE(read_pem(buf_text(&text), arena, &again, &n, &damaged_line, &err), CODE_OK);
 	CHECK_NUM(again[0].len, certs[0].len);
 	CHECK_BYTES(again[0].data, certs[0].data, certs[0].len);
 	CHECK_CODE(pem_check_cert((struct span){ certs[0].data, certs[0].len - 1 }, &err), CODE_INVALID_ARGUMENT);
@@ -419,6 +436,9 @@ static const struct {
 	  "entry 0: missing key ID in jwt-svid entry 0", 0, 0, 0, 2 },
 	{ "off its curve", "{" EC "\"x\":\"" X2 "\",\"y\":\"" YJ "\",\"use\":\"jwt-svid\",\"kid\":\"k\"},{" X509 "}",
 	  "entry 0: unable to parse JWKS: go-jose/go-jose: invalid EC key, X/Y are not on declared curve", 1, 0, 0, 1 },
+	{ "null beside a good key", "null,{" X509 "}", "entry 0: found null in place of a key", 1, 0, 0, 1 },
+	{ "no key at all is damage, not a revocation", "7,null", "entry 0: found number in place of a key", 0, 0, 0,
+	  2 },
 	{ "a use that is no text", "{\"use\":7," ED "}",
 	  "entry 0: unable to parse JWKS: json: cannot unmarshal number into Go value of type string", 0, 0, 0, 1 },
 };
@@ -434,8 +454,7 @@ TEST(of_a_fetched_document_what_cannot_be_used_is_passed_over)
 
 		print_message("%s\n", fetched[i].name);
 		buf_printf(&doc, "{\"keys\":[%s],\"spiffe_sequence\":7,\"spiffe_refresh_hint\":60}", fetched[i].keys);
-		CHECK_CODE(jwks_read_fetched(buf_text(&doc), doc.len, "a.test", arena, &bundle, &passed, &err),
-			   CODE_OK);
+		CHECK_CODE(read_bytes(buf_text(&doc), doc.len, JWKS_FETCHED, arena, &bundle, &passed, &err), CODE_OK);
 		CHECK_NUM(bundle->n_x509_authorities, fetched[i].roots);
 		CHECK_NUM(bundle->n_jwt_authorities, fetched[i].jwts);
 		CHECK_NUM(passed.n_others, fetched[i].others);
@@ -444,6 +463,34 @@ TEST(of_a_fetched_document_what_cannot_be_used_is_passed_over)
 		CHECK_NUM(bundle->sequence_number, 7);
 		CHECK_NUM(bundle->refresh_hint, 60);
 	}
+}
+
+TEST(every_reader_names_the_keys_that_it_skips)
+{
+	static const char *const rows[][2] = {
+		{ DOC("{" X509 "},null"), "entry 1: found null in place of a key" },
+		{ DOC("{" X509 "},{\"use\":\"wit-svid\",\"kty\":\"AKP\"}"),
+		  "entry 1: its use is \"wit-svid\", and WIT-SVIDs are not supported" },
+		{ DOC("{\"use\":\"X509-SVID\"," ED "},{" X509 "}"), "entry 0: its use is \"X509-SVID\"; only" },
+		{ DOC("{" X509 "},{\"use\":\"jwt-svid\",\"kty\":\"AKP\"}"),
+		  "go-jose/go-jose: unsupported key type/format" },
+		{ DOC("{" X509 "},{" JWT "},{" JWT "}"), "entry 2: the key replaces an earlier key with the same kid" },
+		{ "{\"keys\":[],\"keys\":[{" X509 "}]}", "\"keys\" occurs more than once" },
+	};
+
+	for (size_t i = 0; i < sizeof rows / sizeof rows[0]; i++)
+		for (enum jwks_rules rules = JWKS_GO_SPIFFE; rules <= JWKS_FETCHED; rules++) {
+			OWN_STRUCT(arena) arena = arena_new();
+			struct jwks_passed passed;
+			struct err err = { 0 };
+			Pb__Bundle *bundle;
+
+			CHECK_CODE(read_bytes(rows[i][0], strlen(rows[i][0]), rules, arena, &bundle, &passed, &err),
+				   CODE_OK);
+			CHECK_NUM(bundle->n_x509_authorities, 1);
+			if (strstr(passed.n_damaged > 0 ? passed.why : passed.warnings, rows[i][1]) == NULL)
+				fail_msg("row %zu, rules %d: %s", i, rules, passed.warnings);
+		}
 }
 
 TEST(a_fetched_document_that_is_none_is_refused)
@@ -456,8 +503,6 @@ TEST(a_fetched_document_that_is_none_is_refused)
 		"{}",
 		"{\"keys\":null}",
 		"{\"keys\":{}}",
-		"{\"keys\":[7]}",
-		"{\"keys\":[null]}",
 		"{\"keys\":[],\"spiffe_sequence\":\"x\"}",
 	};
 
@@ -467,7 +512,7 @@ TEST(a_fetched_document_that_is_none_is_refused)
 		struct err err = { 0 };
 		Pb__Bundle *bundle;
 
-		CHECK_CODE(jwks_read_fetched(bad[i], strlen(bad[i]), "a.test", arena, &bundle, &passed, &err),
+		CHECK_CODE(read_bytes(bad[i], strlen(bad[i]), JWKS_FETCHED, arena, &bundle, &passed, &err),
 			   CODE_INVALID_ARGUMENT);
 		CHECK(strncmp(err.text, "failed to decode bundle: ", 25) == 0);
 	}

@@ -28,7 +28,9 @@ TEST(documents_are_compact)
 	struct err err = { 0 };
 	Pb__Bundle *bundle;
 
-	CHECK_CODE(jwks_read(text, sizeof text - 1, JWKS_GO_SPIFFE, "a.test", arena, &bundle, &err), CODE_OK);
+	CHECK_CODE(jwks_read((struct span){ (const uint8_t *)text, sizeof text - 1 }, NULL, JWKS_GO_SPIFFE, "a.test",
+			     arena, &bundle, &(struct jwks_passed){ 0 }, &err),
+		   CODE_OK);
 	check_document(bundle, PUBLISH_SPIFFE, 0,
 		       "{\"keys\":[{\"use\":\"jwt-svid\"," KEY "}],\"spiffe_sequence\":7,\"spiffe_refresh_hint\":600}");
 	check_document(bundle, PUBLISH_SPIFFE, 5,

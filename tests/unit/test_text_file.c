@@ -157,6 +157,7 @@ TEST(token_files)
 		{ B("# for node 2\n\"abc\"\n"), NULL },
 		{ B("\xc2\xa0\x61\x62\x63\xe2\x80\x8b\n"), NULL },
 		{ B("abc\nsecond\n"), NULL },
+		{ B("{\"expires_at\":\"7\",\"value\":\"abc\"}\n"), NULL },
 		{ B(" \n\n"), "token is empty" },
 		{ B("\na\xe2\x80\x93\x62"),
 		  "token, line 2: U+2013 is a typographic dash; replace it with a hyphen (-)" },

@@ -192,7 +192,7 @@ static void check_option(struct x509pop_options options, const char *text)
 TEST(contradictory_options_are_refused)
 {
 	const char *paths[] = { "/nowhere/a.pem" };
-	char path[128], text[256];
+	char path[128], text[512];
 	FILE *file;
 
 	check_option((struct x509pop_options){ 0 }, "one of ca_bundle_path or ca_bundle_paths must be configured");
@@ -208,7 +208,10 @@ TEST(contradictory_options_are_refused)
 	file = fopen(path, "w");
 	fputs("-----BEGIN PUBLIC KEY-----\nAAAA\n-----END PUBLIC KEY-----\n", file);
 	fclose(file);
-	snprintf(text, sizeof text, "unable to load trust bundle \"%s\": no certificates found in file", path);
+	snprintf(text, sizeof text,
+		 "unable to load trust bundle \"%s\": no certificates found in file "
+		 "(%s, line 1: found only a public key)",
+		 path, path);
 	check_option((struct x509pop_options){ .ca_bundle_path = path }, text);
 	file = fopen(path, "a");
 	fputs("-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n", file);

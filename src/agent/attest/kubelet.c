@@ -2,8 +2,8 @@
 #include "agent/attest/kubelet.h"
 
 #include "base/clock.h"
-#include "base/file.h"
 #include "base/log.h"
+#include "base/text_file.h"
 #include "net/http_client.h"
 #include "net/roots.h"
 #include "net/webcert.h"
@@ -26,7 +26,7 @@ static enum code load_roots(struct kubelet *kubelet, struct arena *arena, struct
 	OWN_CERTS certs = { 0 };
 	struct span text;
 
-	TRY(file_read(kubelet->access->ca_path, arena, &text, err));
+	TRY(text_file_read(kubelet->access->ca_path, TEXT_FILE_MAX, arena, &text, err));
 	TRY(certs_read(text, kubelet->access->ca_path, &certs, err)); /* which says what is wrong */
 	X509_STORE_free(kubelet->tls.roots);
 	kubelet->tls.roots = roots_read(text);
@@ -37,7 +37,7 @@ static enum code load_token(struct kubelet *kubelet, struct arena *arena, struct
 {
 	const char *token;
 
-	TRY(file_read_line(kubelet->access->token_path, arena, &token, err));
+	TRY(text_file_read_token(kubelet->access->token_path, arena, &token, err));
 	free(kubelet->token);
 	kubelet->token = xstrdup(token);
 	return CODE_OK;

@@ -2,14 +2,11 @@
 /* NodeAttestors "join_token" and "k8s_psat": a token is shown, and nothing is asked. */
 #include "agent/attest/node.h"
 
-#include "base/file.h"
 #include "base/json_writer.h"
-#include "base/utf8.h"
+#include "base/text_file.h"
 #include "config/agent.h"
 
 #include <string.h>
-
-#define BLANKS " \t\r\n"
 
 void node_attestor_set(struct check *c, const struct node_attestor *attestor)
 {
@@ -18,16 +15,10 @@ void node_attestor_set(struct check *c, const struct node_attestor *attestor)
 
 static enum code read_token(const char *path, struct arena *arena, const char **out, struct err *err)
 {
-	struct span text;
-
-	if (file_read(path, arena, &text, err) != CODE_OK)
+	if (text_file_read_token(path, arena, out, err) != CODE_OK)
 		return err_wrap(err, CODE_INVALID_ARGUMENT, "unable to load token from %s", path);
-	TRY(utf8_begin(&text, path, err));
-	*out = (const char *)text.data + strspn((const char *)text.data, BLANKS);
-	*out = arena_strndup(arena, *out, strcspn(*out, BLANKS));
-	return (*out)[0] != '\0'
-		       ? CODE_OK
-		       : err_set(err, CODE_INVALID_ARGUMENT, "unable to load token from %s: the file is empty", path);
+	*out = arena_strndup(arena, *out, strcspn(*out, " \t")); /* a comment may follow the token */
+	return CODE_OK;
 }
 
 static enum code show(struct attestation *attestation, const char *payload, struct err *err)

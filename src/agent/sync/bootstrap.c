@@ -3,10 +3,9 @@
 #include "agent/sync/inside.h"
 
 #include "base/clock.h"
-#include "base/file.h"
 #include "base/gotime.h"
 #include "base/limits.h"
-#include "base/utf8.h"
+#include "base/text_file.h"
 #include "bundle/jwks.h"
 #include "bundle/pem.h"
 #include "net/http_client.h"
@@ -31,15 +30,22 @@ void trust_bundle(struct agent *agent, const Pb__Bundle *bundle)
 	uplink_set_bundle(agent->stranger, agent->trusted);
 }
 
-static enum code parse(const struct config *config, struct span text, struct arena *arena, Pb__Bundle **out, struct err *err)
+static enum code parse(const struct config *config, struct span bytes, struct arena *arena, Pb__Bundle **out,
+		       struct err *err)
 {
-	size_t damaged;
+	const char *name = config->agent->trust_bundle_url != NULL ? "the response" : config->agent->trust_bundle_path;
+	struct pem_input pem = { .name = name };
+	struct jwks_passed passed = { .warnings = "" };
 
-	TRY(utf8_begin(&text, "the bundle", err));
+	TRY(text_decode(bytes, name, LIMIT_INPUT, arena, &pem.bytes, err));
 	if (config->agent->trust_bundle_is_spiffe)
-		TRY(jwks_read((const char *)text.data, text.len, JWKS_SPIRE, config->trust_domain, arena, out, err));
+		TRY(jwks_read(pem.bytes, name, JWKS_SPIRE, config->trust_domain, arena, out, &passed, err));
 	else
-		TRY(pem_read_bundle((const char *)text.data, text.len, config->trust_domain, arena, out, &damaged, err));
+		TRY(pem_read_bundle(&pem, config->trust_domain, arena, out, err));
+	if (pem.skipped.n > 0 || passed.warnings[0] != '\0')
+		log_warn("Skipped a part of the bootstrap trust bundle", ATTESTOR,
+			 KV("path", config->agent->trust_bundle_path),
+			 KV("error", pem.skipped.n > 0 ? pem_skipped_text(&pem, arena) : passed.warnings));
 	return (*out)->n_x509_authorities > 0 ? CODE_OK : err_set(err, CODE_INVALID_ARGUMENT, "no certificates found in trust bundle");
 }
 
@@ -52,7 +58,7 @@ enum code agent_check_trust_bundle(const struct config *config, struct err *err)
 
 	if (path == NULL)
 		return CODE_OK;
-	TRY(file_read_up_to(path, LIMIT_INPUT, arena, &text, err));
+	TRY(text_file_read(path, LIMIT_INPUT, arena, &text, err));
 	if (parse(config, text, arena, &bundle, err) != CODE_OK)
 		return err_wrap(err, CODE_INVALID_ARGUMENT, "could not parse trust bundle %s", path);
 	return CODE_OK;
@@ -111,7 +117,7 @@ enum code bootstrap(struct agent *agent, struct err *err)
 	if (config->trust_bundle_url != NULL) {
 		TRY(download(agent, &body, err));
 		text = (struct span){ (const uint8_t *)buf_text(&body), body.len };
-	} else if (file_read_up_to(source, LIMIT_INPUT, arena, &text, err) != CODE_OK) {
+	} else if (text_file_read(source, LIMIT_INPUT, arena, &text, err) != CODE_OK) {
 		return err_wrap(err, CODE_INVALID_ARGUMENT, "could not parse trust bundle");
 	}
 	if (parse(agent->config, text, arena, &bundle, err) != CODE_OK)

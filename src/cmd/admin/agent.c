@@ -34,10 +34,12 @@ struct filter_options {
 };
 
 /* "true" and "false" filter, any other word does not. */
-static enum code set_yes_no(void *field, const char *text, struct arena *arena __attribute__((unused)),
-			    struct err *err __attribute__((unused)))
+static enum code set_yes_no(void *field, const char *text, struct arena *arena, struct err *err __attribute__((unused)))
 {
 	*(enum yes_no *)field = strcmp(text, "true") == 0 ? YES : strcmp(text, "false") == 0 ? NO : EITHER;
+	if (*(enum yes_no *)field == EITHER && text[0] != '\0' && !flags_are_spires())
+		fprintf(stderr, "Warning: %s is neither true nor false, so the filter is ignored\n",
+			go_quoted(arena, text));
 	return CODE_OK;
 }
 

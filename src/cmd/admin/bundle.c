@@ -3,6 +3,7 @@
 #include "bundle/jwks.h"
 #include "bundle/pem.h"
 #include "cli/cli.h"
+#include "cli/input.h"
 #include "cmd/admin/convert.h"
 #include "cmd/commands.h"
 
@@ -153,15 +154,16 @@ static enum code run_list(struct cli *cli, const void *options, struct err *err)
 /* Without -format the form is found from the content. */
 static enum code read_bundle(const struct bundle_options *o, struct arena *arena, Pb__Bundle **out, struct err *err)
 {
+	const char *path = o->path[0] != '\0' ? o->path : "-";
 	enum bundle_format format;
 	struct span text;
 
 	TRY(parse_format(o->format, arena, &format, err));
 	if (o->format == pem_format)
 		format = BUNDLE_ANY;
-	if (cli_read_file(o->path[0] != '\0' ? o->path : "-", arena, &text, err) != CODE_OK)
+	if (cli_read_file(path, arena, &text, err) != CODE_OK)
 		return err_wrap(err, CODE_INVALID_ARGUMENT, "unable to load bundle data");
-	return convert_bundle((const char *)text.data, text.len, format, o->id, arena, out, err);
+	return convert_bundle(text, input_name(path), format, o->id, arena, out, err);
 }
 
 static enum code run_set(struct cli *cli, const void *options, struct err *err)

@@ -2,13 +2,17 @@
 #include "cmd/admin/convert.h"
 
 #include "base/id.h"
+#include "base/json_file.h"
 #include "bundle/consul.h"
 #include "bundle/jwks.h"
 #include "bundle/pem.h"
+#include "cli/flags.h"
 #include "proto/pb.h"
 
 #include <stdio.h>
 #include <string.h>
+
+#define JWKS_ERROR "unable to parse to spiffe bundle: spiffebundle"
 
 enum code convert_id(const char *text, struct arena *arena, Pb__SPIFFEID **out, struct err *err)
 {
@@ -74,49 +78,64 @@ Pb__BoolValue *convert_bool(bool value, struct arena *arena)
 }
 
 /* The trust domain goes to the server as it was typed: the server reads names and SPIFFE IDs. */
-static enum code from_pem(const char *text, size_t len, const char *id, struct arena *arena, Pb__Bundle **out,
+static enum code from_pem(struct span text, const char *name, const char *id, struct arena *arena, Pb__Bundle **out,
 			  struct err *err)
 {
-	size_t damaged_line;
+	struct pem_input in = { .bytes = text, .name = name, .spire_texts = flags_are_spires() };
 
-	if (pem_read_bundle(text, len, id, arena, out, &damaged_line, err) != CODE_OK)
+	if (pem_read_bundle(&in, id, arena, out, err) != CODE_OK)
 		return err_wrap(err, CODE_INVALID_ARGUMENT, "unable to parse bundle data");
-	if (damaged_line > 0)
-		fprintf(stderr, "Warning: skipped a malformed PEM block that starts at line %zu\n",
-			damaged_line);
+	if (in.skipped.damaged && !flags_are_spires())
+		return err_set(err, CODE_INVALID_ARGUMENT, "unable to parse bundle data: %s",
+			       pem_skipped_text(&in, arena));
+	if (in.skipped.n > 0)
+		fprintf(stderr, "Warning: skipped a PEM block: %s\n", pem_skipped_text(&in, arena));
 	return CODE_OK;
 }
 
-static enum code from_jwks(const char *text, size_t len, const char *id, struct arena *arena, Pb__Bundle **out,
+enum code convert_jwks(const struct json *doc, const char *name, const char *td, struct arena *arena, Pb__Bundle **out,
+		       struct err *err)
+{
+	struct jwks_passed passed;
+
+	if (jwks_read_json(doc, JWKS_GO_SPIFFE, td, arena, out, &passed, err) != CODE_OK)
+		return err_wrap(err, CODE_INVALID_ARGUMENT, JWKS_ERROR);
+	if (passed.warnings[0] != '\0')
+		fprintf(stderr, "Warning: skipped keys in %s: %s\n", name, passed.warnings);
+	return CODE_OK;
+}
+
+static enum code from_jwks(struct span text, const char *name, const char *id, struct arena *arena, Pb__Bundle **out,
 			   struct err *err)
 {
 	const struct json *doc;
-	struct err ignored = { 0 };
 	const char *td;
 
 	TRY(id_parse_td(id, arena, &td, err));
-	if (json_parse(text, len, arena, &doc, &ignored) == CODE_OK && consul_is_roots(doc))
+	if (json_file_parse(text, name, arena, &doc, err) != CODE_OK)
+		return err_wrap(err, CODE_INVALID_ARGUMENT, JWKS_ERROR ": unable to parse JWKS");
+	if (consul_is_roots(doc))
 		return consul_read(doc, td, arena, out, err);
-	if (jwks_read(text, len, JWKS_GO_SPIFFE, td, arena, out, err) != CODE_OK)
-		return err_wrap(err, CODE_INVALID_ARGUMENT, "unable to parse to spiffe bundle: spiffebundle");
-	return CODE_OK;
+	if (convert_jwks(doc, name, td, arena, out, err) == CODE_OK)
+		return CODE_OK;
+	return flags_are_spires() ? err->code : err_set(err, err->code, "%s (%s)", err->text, name);
 }
 
-static bool is_object(const char *text, size_t len)
+static bool is_object(struct span text)
 {
 	size_t i = 0;
 
-	while (i < len && strchr(" \t\r\n", text[i]) != NULL && text[i] != '\0')
+	while (i < text.len && strchr(" \t\r\n", text.data[i]) != NULL && text.data[i] != '\0')
 		i++;
-	return i < len && text[i] == '{';
+	return i < text.len && text.data[i] == '{';
 }
 
-enum code convert_bundle(const char *text, size_t len, enum bundle_format format, const char *id, struct arena *arena,
-			 Pb__Bundle **out, struct err *err)
+enum code convert_bundle(struct span text, const char *name, enum bundle_format format, const char *id,
+			 struct arena *arena, Pb__Bundle **out, struct err *err)
 {
 	if (format == BUNDLE_ANY)
-		format = is_object(text, len) ? BUNDLE_SPIFFE : BUNDLE_PEM;
+		format = is_object(text) ? BUNDLE_SPIFFE : BUNDLE_PEM;
 	if (format == BUNDLE_PEM)
-		return from_pem(text, len, id, arena, out, err);
-	return from_jwks(text, len, id, arena, out, err);
+		return from_pem(text, name, id, arena, out, err);
+	return from_jwks(text, name, id, arena, out, err);
 }

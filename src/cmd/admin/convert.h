@@ -4,6 +4,7 @@
 
 #include "base/arena.h"
 #include "base/err.h"
+#include "base/gojson.h"
 #include "config/config.h"
 
 #include "types.pb-c.h"
@@ -29,7 +30,12 @@ enum bundle_format {
 	BUNDLE_SPIFFE,
 	BUNDLE_ANY, /* what begins with '{' is SPIFFE, or Consul's list of its roots; the rest PEM */
 };
-enum code convert_bundle(const char *text, size_t len, enum bundle_format format, const char *id, struct arena *arena,
-			 Pb__Bundle **out, struct err *err);
+/* `name` says where `text` is from. Skipped keys draw a warning on standard error. A damaged PEM block is an error,
+ * because the rest would replace a complete bundle; under SPIRE's name it is a warning, as SPIRE stores the rest. */
+enum code convert_bundle(struct span text, const char *name, enum bundle_format format, const char *id,
+			 struct arena *arena, Pb__Bundle **out, struct err *err);
+/* The same for a SPIFFE bundle that is already parsed. `td` is a trust domain's name. */
+enum code convert_jwks(const struct json *doc, const char *name, const char *td, struct arena *arena, Pb__Bundle **out,
+		       struct err *err);
 
 #endif

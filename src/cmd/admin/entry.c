@@ -7,7 +7,6 @@
 #include "cmd/admin/convert.h"
 #include "cmd/admin/entry_data.h"
 #include "cmd/admin/entry_input.h"
-#include "cmd/admin/entry_notes.h"
 #include "cmd/admin/print_records.h"
 #include "cmd/commands.h"
 #include "proto/pb.h"
@@ -288,14 +287,14 @@ static enum code update_part(void *ctx, const struct entry_part *part, struct er
 	return CODE_OK;
 }
 
-static void note_selectors(const Pb__Entry *entry, struct arena *arena)
+static bool has_entry_flags(const struct write_options *o)
 {
-	for (size_t i = 0; i < entry->n_selectors; i++) {
-		const char *odd = entry_odd_selector(entry->selectors[i]->type, entry->selectors[i]->value, arena);
+	Pb__Entry given = PB__ENTRY__INIT;
 
-		if (odd != NULL)
-			fprintf(stderr, "Warning: %s\n", odd);
-	}
+	return entry_input_copy(&o->in, &given, NULL) != CODE_OK ||
+	       protobuf_c_message_get_packed_size(&given.base) > 0 || o->entry_id[0] != '\0' ||
+	       o->parent_id[0] != '\0' || o->spiffe_id[0] != '\0' || o->selectors.n > 0 || o->node || o->no_prefetch ||
+	       o->include_jti;
 }
 
 /* -data wins over everything else. */
@@ -308,6 +307,8 @@ static enum code run_write(struct cli *cli, const struct write_options *o, bool 
 	enum code rc;
 
 	if (o->data[0] != '\0') {
+		if (has_entry_flags(o) && !flags_are_spires())
+			terminal_say("Warning: -data is set, so the flags that describe an entry are ignored");
 		TRY(entry_file_open(o->data, ENTRY_FILE_DATA, &file, err));
 		w.total = entry_file_size(file);
 		rc = entry_file_parts(file, run, &w, err);
@@ -317,7 +318,6 @@ static enum code run_write(struct cli *cli, const struct write_options *o, bool 
 		TRY(from_flags(o, update, cli->arena, &entry, err));
 		if (update)
 			TRY(keep_attributes(cli, &entry, err));
-		note_selectors(&entry, cli->arena);
 		rc = run(&w, &(struct entry_part){ .entries = entries, .n = 1, .arena = cli->arena }, err);
 	}
 	end_results(&w);
@@ -393,6 +393,8 @@ static enum code run_delete(struct cli *cli, const void *options, struct err *er
 	enum code rc;
 
 	if (o->file[0] != '\0') {
+		if (id[0] != '\0' && !flags_are_spires())
+			terminal_say("Warning: -file is set, so -entryID is ignored");
 		TRY(entry_file_open(o->file, ENTRY_FILE_IDS, &file, err));
 		w.total = entry_file_size(file);
 		rc = entry_file_parts(file, delete_part, &w, err);

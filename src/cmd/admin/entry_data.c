@@ -3,6 +3,8 @@
  * last one counts, as in Go. */
 #include "cmd/admin/entry_data.h"
 
+#include "base/json_file.h"
+#include "cli/flags.h"
 #include "cli/input.h"
 #include "cmd/admin/convert.h"
 #include "cmd/admin/entry_input.h"
@@ -59,7 +61,7 @@ static const struct json_field entry_keys[] = {
 	{ "entry_id", JSON_READ_STRING, offsetof(struct entry_data, entry_id), NULL },
 	{ "revision_number", JSON_READ_INT64, offsetof(struct entry_data, revision_number), NULL },
 	{ "created_at", JSON_READ_INT64, offsetof(struct entry_data, created_at), NULL },
-	{ "additional_attributes", JSON_READ_ANY, offsetof(struct entry_data, attributes), NULL },
+	{ "additional_attributes", JSON_READ_ANY, offsetof(struct entry_data, attributes), &attributes_shape },
 	ENTRY_INPUT_FIELDS(INPUT_KEY) /* the other fields */
 	{ 0 },
 };
@@ -100,10 +102,11 @@ static void copy_selectors(const struct json_list *list, Pb__Entry *out, struct 
 static enum code copy_attributes(const struct json *given, Pb__Entry *out, struct arena *arena, struct err *err)
 {
 	struct attributes_data data = { 0 };
+	size_t offset;
 
 	if (given == NULL || given->kind == JSON_NULL)
 		return CODE_OK;
-	TRY(json_read_value(given, &attributes_shape, &data, arena, err));
+	TRY(json_read_value(given, &attributes_shape, &data, arena, &offset, err));
 	out->additional_attributes = pb_new(&pb__entry__additional_attributes__descriptor, arena);
 	out->additional_attributes->disable_x509_svid_prefetch = data.no_prefetch;
 	out->additional_attributes->jwt_svid_include_jti = data.include_jti;
@@ -133,6 +136,7 @@ static enum code to_proto(const struct entry_data *data, struct arena *arena, Pb
 struct entry_file {
 	enum entry_file_kind kind;
 	const struct json_shape *shape;
+	const char *name;
 	struct input *input;
 	size_t n;
 	size_t list; /* which of its lists of that name counts, from 1; 0: none has anything in it */
@@ -146,6 +150,7 @@ struct walk {
 	size_t lists;            /* the how manieth that is */
 	/* judging */
 	struct err mistyped, unusable; /* the first of each kind; the former goes before the latter */
+	size_t syntax_offset, mistyped_offset, unusable_offset;
 	struct entry_notes *notes;
 	/* handing out */
 	entry_part_fn *run;
@@ -186,11 +191,11 @@ static enum code judge_item(void *ctx, const struct json *item, const struct jso
 		walk->unusable = (struct err){ 0 };
 	}
 	walk->file->n++;
-	if (walk->mistyped.code == CODE_OK &&
-	    json_read_item(item, walk->file->shape, &read, walk->arena, &walk->mistyped) == CODE_OK) {
+	if (walk->mistyped.code == CODE_OK && json_read_item(item, walk->file->shape, &read, walk->arena,
+							     &walk->mistyped_offset, &walk->mistyped) == CODE_OK) {
 		note_item(walk, item, read);
-		if (walk->unusable.code == CODE_OK)
-			convert_item(walk, &read, &walk->unusable);
+		if (walk->unusable.code == CODE_OK && convert_item(walk, &read, &walk->unusable) != CODE_OK)
+			walk->unusable_offset = item->offset;
 	}
 	if (arena_used(walk->arena) > JUDGED_BYTES) {
 		arena_free(walk->arena);
@@ -214,9 +219,31 @@ static enum code walk_file(struct walk *walk,
 			   struct arena *arena, const struct json **doc, struct err *err)
 {
 	const struct io_reader source = { input_read, walk->file->input };
-	const struct json_items items = { walk->file->shape->fields->name, &walk->arena, each, walk };
+	const struct json_items items = { walk->file->shape->fields->name, &walk->arena, each, walk,
+					  &walk->syntax_offset };
 
 	return json_walk(&source, &items, arena, doc, err);
+}
+
+static struct io_reader read_again(struct entry_file *file)
+{
+	input_rewind(file->input);
+	return (struct io_reader){ input_read, file->input };
+}
+
+static enum code syntax_error(struct walk *walk, struct err *err)
+{
+	bool empty = walk->syntax_offset == 0 && strstr(err->text, "unexpected end") != NULL;
+
+	if (walk->syntax_offset == SIZE_MAX || (empty && flags_are_spires())) /* a read error, or a recorded text */
+		return err->code;
+	return json_file_syntax_error(read_again(walk->file), walk->file->name, walk->syntax_offset, err);
+}
+
+static enum code value_error(struct entry_file *file, const struct err *found, size_t offset, struct err *err)
+{
+	*err = *found;
+	return flags_are_spires() ? err->code : json_file_value_error(read_again(file), file->name, offset, err);
 }
 
 static enum code judge(struct walk *walk, struct arena *arena, struct err *err)
@@ -225,23 +252,22 @@ static enum code judge(struct walk *walk, struct arena *arena, struct err *err)
 	const struct json *doc, *list;
 	void *read = arena_alloc(arena, file->shape->size);
 
-	TRY(walk_file(walk, judge_item, arena, &doc, err));
-	if (walk->mistyped.code != CODE_OK) {
-		*err = walk->mistyped;
-		return err->code;
-	}
-	TRY(json_read_value(doc, file->shape, read, arena, err));
+	walk->syntax_offset = SIZE_MAX;
+	if (walk_file(walk, judge_item, arena, &doc, err) != CODE_OK)
+		return syntax_error(walk, err);
+	if (walk->mistyped.code != CODE_OK ||
+	    json_read_value(doc, file->shape, read, arena, &walk->mistyped_offset, &walk->mistyped) != CODE_OK)
+		return value_error(file, &walk->mistyped, walk->mistyped_offset, err);
+	entry_note_document(walk->notes, doc, file->shape);
 	list = last_list(file, doc);
-	if (list == NULL)
-		entry_note_no_list(walk->notes, file->shape->fields->name);
 	if (list == NULL || list != walk->list) { /* that one is empty */
 		file->n = 0;
 		return CODE_OK;
 	}
 	file->list = walk->lists;
 	if (walk->unusable.code != CODE_OK)
-		*err = walk->unusable;
-	return walk->unusable.code;
+		return value_error(file, &walk->unusable, walk->unusable_offset, err);
+	return CODE_OK;
 }
 
 enum code entry_file_open(const char *path, enum entry_file_kind kind, struct entry_file **out, struct err *err)
@@ -253,6 +279,7 @@ enum code entry_file_open(const char *path, enum entry_file_kind kind, struct en
 	enum code rc;
 
 	file->kind = kind;
+	file->name = input_name(path);
 	file->shape = kind == ENTRY_FILE_DATA ? &entries_shape : &ids_shape;
 	TRY(input_open(path, &file->input, err));
 	walk->file = file;
@@ -308,7 +335,7 @@ static enum code gather_item(void *ctx, const struct json *item, const struct js
 	}
 	if (walk->lists != walk->file->list)
 		return CODE_OK;
-	TRY(json_read_item(item, walk->file->shape, &read, walk->arena, err));
+	TRY(json_read_item(item, walk->file->shape, &read, walk->arena, &walk->mistyped_offset, err));
 	TRY(convert_item(walk, &read, err));
 	walk->items[walk->n++] = read;
 	walk->bytes += walk->file->kind == ENTRY_FILE_DATA ? protobuf_c_message_get_packed_size(read) : strlen(read);

@@ -3,20 +3,29 @@
 
 #include "base/gotext.h"
 #include "cli/cli.h"
+#include "cli/guess.h"
 #include "cli/print.h"
+#include "cli/suspect.h"
 
 #include <stdio.h>
 #include <string.h>
-#include <strings.h>
 
 enum { NAMED = 5, KEY_MAX = 32 };
 
 /* What SPIRE's other tongues call a field: `entry show`, older versions, the Kubernetes controller. Letters alone
  * count. */
 static const char *const also[][2] = {
-	{ "expiresat", "entryExpiry" }, { "expiry", "entryExpiry" }, { "ttl", "x509_svid_ttl" },
-	{ "svidttl", "x509_svid_ttl" }, { "id", "entry_id" },        { "parent", "parent_id" },
-	{ "dns", "dns_names" },         { "selector", "selectors" }, { "federates", "federates_with" },
+	{ "expiresat", "entryExpiry" },
+	{ "expiry", "entryExpiry" },
+	{ "ttl", "x509_svid_ttl" },
+	{ "svidttl", "x509_svid_ttl" },
+	{ "id", "entry_id" },
+	{ "parent", "parent_id" },
+	{ "dns", "dns_names" },
+	{ "selector", "selectors" },
+	{ "federates", "federates_with" },
+	{ "entryids", "ids" },
+	{ "id", "ids" },
 };
 
 /* "x509SvidTtl" and "x509_svid_ttl" are the same name to whoever writes them. */
@@ -30,37 +39,51 @@ static void letters_of(const char *name, char out[KEY_MAX])
 	out[n] = '\0';
 }
 
+static bool is_other_name(const char *letters, const char *field)
+{
+	for (size_t i = 0; i < sizeof also / sizeof also[0]; i++)
+		if (strcmp(letters, also[i][0]) == 0 && strcmp(field, also[i][1]) == 0)
+			return true;
+	return false;
+}
+
 /* The field that was meant, NULL if that is anybody's guess. */
 static const char *meant(const char *name, const struct json_shape *shape)
 {
 	char letters[KEY_MAX], field_letters[KEY_MAX];
-	const char *wanted = NULL;
+	struct guess guess = { .typed = name };
 
 	letters_of(name, letters);
-	for (size_t i = 0; i < sizeof also / sizeof also[0]; i++)
-		if (strcmp(letters, also[i][0]) == 0)
-			wanted = also[i][1];
 	for (const struct json_field *field = shape->fields; field->type != JSON_READ_END; field++) {
 		letters_of(field->name, field_letters);
-		if (strcmp(letters, field_letters) == 0 || (wanted != NULL && strcmp(wanted, field->name) == 0))
+		if (strcmp(letters, field_letters) == 0 || is_other_name(letters, field->name))
 			return field->name;
+		guess_offer(&guess, field->name);
 	}
+	for (const struct json_field *field = shape->fields; field->type != JSON_READ_END; field++)
+		if (strcmp(guess.best, field->name) == 0)
+			return field->name;
 	return NULL;
 }
 
+/* `name` is NULL for a warning about the whole file. */
 static void add(struct entry_notes *notes, const char *text, size_t number, const char *name)
 {
 	struct entry_note *note = notes->items;
 
+	if (text == NULL)
+		return;
 	while (note < notes->items + notes->n && strcmp(note->text, text) != 0)
 		note++;
-	if (note == notes->items + ENTRY_NOTES_MAX)
+	if (note == notes->items + ENTRY_NOTES_MAX) {
+		notes->more = true;
 		return;
+	}
 	if (note == notes->items + notes->n) {
 		*note = (struct entry_note){ arena_strdup(notes->arena, text), "", 0 };
 		notes->n++;
 	}
-	if (note->n++ < NAMED)
+	if (name != NULL && note->n++ < NAMED)
 		note->entries = arena_printf(notes->arena, "%s%s%zu (%s)", note->entries, note->n > 1 ? ", " : "",
 					     number, printable(name));
 }
@@ -71,15 +94,21 @@ static bool was_mended(const struct json *value)
 	return value->kind == JSON_STRING && strstr(value->text, "\xef\xbf\xbd") != NULL;
 }
 
-static const char *judge_member(const struct json *member, const struct json_shape *shape, struct arena *arena)
+static const char *check_key(const struct json *member, const struct json_shape *shape, uint64_t *seen,
+			     struct arena *arena)
 {
+	const struct json_field *field = json_field_of(shape, member);
 	const char *key = member->name, *wanted;
 
-	if (json_field_of(shape, member) != NULL && !was_mended(member))
-		return NULL;
-	if (json_field_of(shape, member) != NULL)
-		return arena_printf(arena, "%s contains invalid UTF-8, which was replaced (save the file as UTF-8)",
-				    go_quoted(arena, key));
+	if (field != NULL) {
+		uint64_t bit = UINT64_C(1) << (field - shape->fields);
+		bool repeated = (*seen & bit) != 0;
+
+		*seen |= bit;
+		return repeated ? arena_printf(arena, "key \"%s\" is repeated, and only its last value counts",
+					       field->name)
+				: NULL;
+	}
 	wanted = meant(key, shape);
 	if (wanted != NULL)
 		return arena_printf(arena, "unknown key %s is ignored (did you mean \"%s\"?)", go_quoted(arena, key),
@@ -87,6 +116,18 @@ static const char *judge_member(const struct json *member, const struct json_sha
 	if (flags_are_spires()) /* its commands are silent, and what reads their standard error may count on that */
 		return NULL;
 	return arena_printf(arena, "unknown key %s is ignored", go_quoted(arena, key));
+}
+
+static const char *check_value(const char *key, const struct json *value, struct arena *arena)
+{
+	int64_t number;
+
+	if (was_mended(value))
+		return arena_printf(arena, "%s contains invalid UTF-8, which was replaced (save the file as UTF-8)",
+				    go_quoted(arena, key));
+	if (value->kind == JSON_STRING)
+		return suspect_text(key, value->text, arena);
+	return json_int64(value, &number) ? suspect_number(key, number, arena) : NULL;
 }
 
 static const char *text_of(const struct json *object, const char *name)
@@ -99,30 +140,45 @@ static const char *text_of(const struct json *object, const char *name)
 void entry_note(struct entry_notes *notes, const struct json *item, const struct json_shape *shape, size_t number,
 		const char *name, struct arena *arena)
 {
+	uint64_t seen = 0;
+
 	for (const struct json *member = item->first; member != NULL; member = member->next) {
 		const struct json_field *field = json_field_of(shape, member);
-		const char *text = judge_member(member, shape, arena);
 
-		if (text != NULL)
-			add(notes, text, number, name);
-		if (field == NULL || field->type != JSON_READ_OBJECTS)
+		add(notes, check_key(member, shape, &seen, arena), number, name);
+		if (field == NULL)
 			continue;
+		if (field->type != JSON_READ_ANY)
+			add(notes, check_value(field->name, member, arena), number, name);
+		else if (field->shape != NULL && member->kind == JSON_OBJECT)
+			entry_note(notes, member, field->shape, number, name, arena);
 		for (const struct json *below = member->first; below != NULL; below = below->next) {
+			if (field->type == JSON_READ_STRINGS)
+				add(notes, check_value(field->name, below, arena), number, name);
+			if (field->type != JSON_READ_OBJECTS)
+				continue;
 			entry_note(notes, below, field->shape, number, name, arena);
-			text = entry_odd_selector(text_of(below, "type"), text_of(below, "value"), arena);
-			if (text != NULL)
-				add(notes, text, number, name);
+			add(notes, suspect_selector(text_of(below, "type"), text_of(below, "value"), arena), number,
+			    name);
 		}
 	}
 }
 
-void entry_note_no_list(struct entry_notes *notes, const char *wanted)
+void entry_note_document(struct entry_notes *notes, const struct json *doc, const struct json_shape *shape)
 {
-	notes->items[0] = (struct entry_note){
-		arena_printf(notes->arena, "nothing to do: the file must have the form {\"%s\": [ ... ]}", wanted),
-		NULL, 0
-	};
-	notes->n = 1;
+	const struct json *list = json_find(doc, shape->fields->name);
+	bool has_list = list != NULL && list->kind != JSON_NULL;
+	uint64_t seen = 0;
+
+	/* A file without the list is often one bare item, whose keys are not worth a line each. */
+	for (const struct json *at = doc->kind == JSON_OBJECT ? doc->first : NULL; at != NULL; at = at->next)
+		if (has_list || doc->n == 1 || (at->kind == JSON_ARRAY && meant(at->name, shape) != NULL))
+			add(notes, check_key(at, shape, &seen, notes->arena), 0, NULL);
+	if (!has_list)
+		add(notes,
+		    arena_printf(notes->arena, "nothing to do: the file must have the form {\"%s\": [ ... ]}",
+				 shape->fields->name),
+		    0, NULL);
 }
 
 void entry_notes_print(const struct entry_notes *notes)
@@ -138,35 +194,6 @@ void entry_notes_print(const struct entry_notes *notes)
 			fprintf(stderr, " and %zu more", note->n - NAMED);
 		fputc('\n', stderr);
 	}
-}
-
-static bool has_edge_blank(const char *text)
-{
-	size_t len = strlen(text);
-
-	return len > 0 && (strchr(" \t\r\n", text[0]) != NULL || strchr(" \t\r\n", text[len - 1]) != NULL);
-}
-
-/* A type that the stock attestors have, but in other letters: "Unix" or "K8S". */
-static const char *type_in_capitals(const char *type)
-{
-	static const char *const types[] = { "unix", "k8s", "docker", "systemd" };
-
-	for (size_t i = 0; i < sizeof types / sizeof types[0]; i++)
-		if (strcasecmp(type, types[i]) == 0 && strcmp(type, types[i]) != 0)
-			return types[i];
-	return NULL;
-}
-
-const char *entry_odd_selector(const char *type, const char *value, struct arena *arena)
-{
-	const char *stock = type_in_capitals(type);
-
-	if (stock != NULL)
-		return arena_printf(arena, "selector type %s does not match \"%s\" (selectors are case-sensitive)",
-				    go_quoted(arena, type), stock);
-	if (!has_edge_blank(type) && !has_edge_blank(value))
-		return NULL;
-	return arena_printf(arena, "selector %s has leading or trailing whitespace, which must match exactly",
-			    go_quoted(arena, arena_printf(arena, "%s:%s", type, value)));
+	if (notes->more)
+		fprintf(stderr, "Warning: the file has further problems; correct the ones above to see them\n");
 }

@@ -18,15 +18,14 @@ struct entry_notes { /* { .arena = ... } */
 	const char *one, *many; /* what the file has; NULL: entries */
 	struct entry_note items[ENTRY_NOTES_MAX];
 	size_t n;
+	bool more; /* there are further kinds of warnings */
 };
 
 /* `item`: what the file says of its entry number `number`, whose SPIFFE ID is `name`. `arena` may go at once. */
 void entry_note(struct entry_notes *notes, const struct json *item, const struct json_shape *shape, size_t number,
 		const char *name, struct arena *arena);
-void entry_note_no_list(struct entry_notes *notes, const char *wanted);
+/* Notes the keys of the outermost object, whose list is the first field of `shape`. */
+void entry_note_document(struct entry_notes *notes, const struct json *doc, const struct json_shape *shape);
 void entry_notes_print(const struct entry_notes *notes); /* on standard error */
-
-/* "unix: uid:1" and "Unix:uid:1" are selectors of nobody. NULL: nothing is odd with it; else what to tell. */
-const char *entry_odd_selector(const char *type, const char *value, struct arena *arena);
 
 #endif

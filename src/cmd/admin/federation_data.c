@@ -3,8 +3,10 @@
 
 #include "base/gotext.h"
 #include "base/id.h"
-#include "bundle/jwks.h"
+#include "base/io_source.h"
+#include "base/json_file.h"
 #include "cli/cli.h"
+#include "cli/input.h"
 #include "cmd/admin/convert.h"
 #include "cmd/admin/entry_notes.h"
 #include "cmd/admin/json_read.h"
@@ -92,7 +94,7 @@ static enum code bundle_from_path(const struct relationship_flags *flags, const 
 		format = BUNDLE_ANY;
 	if (cli_read_file(flags->bundle_path, arena, &text, err) != CODE_OK)
 		return err_wrap(err, CODE_INVALID_ARGUMENT, "cannot read bundle file");
-	if (convert_bundle((const char *)text.data, text.len, format, td, arena, out, err) != CODE_OK)
+	if (convert_bundle(text, input_name(flags->bundle_path), format, td, arena, out, err) != CODE_OK)
 		return err_wrap(err, CODE_INVALID_ARGUMENT, "cannot parse bundle file");
 	return CODE_OK;
 }
@@ -121,16 +123,14 @@ static enum code bundle_from_json(const struct item_data *item, const char *td, 
 				err, CODE_INVALID_ARGUMENT,
 				"failed to unmarshal json: json: cannot unmarshal %s into Go value of type string",
 				json_kind_name(value));
-		return convert_bundle(value->kind == JSON_STRING ? value->text : "", value->len, BUNDLE_PEM, td, arena,
-				      out, err);
+		return convert_bundle((struct span){ (const uint8_t *)value->text, value->len }, "trustDomainBundle",
+				      BUNDLE_PEM, td, arena, out, err);
 	}
 	if (strcmp(item->bundle_format, "spiffe") != 0)
 		return err_set(err, CODE_INVALID_ARGUMENT, "bundle format %s is unsupported",
 			       go_quoted(arena, item->bundle_format));
 	TRY(id_parse_td(td, arena, &name, err));
-	if (jwks_read_json(value, JWKS_GO_SPIFFE, name, arena, out, err) != CODE_OK)
-		return err_wrap(err, CODE_INVALID_ARGUMENT, "unable to parse to spiffe bundle: spiffebundle");
-	return CODE_OK;
+	return convert_jwks(value, "trustDomainBundle", name, arena, out, err);
 }
 
 static enum code from_item(const struct item_data *item, struct arena *arena, Pb__FederationRelationship **out,
@@ -153,13 +153,18 @@ static void tell_what_is_in_vain(const struct json *doc, const struct json_list 
 	const struct json *list = json_find(doc, list_fields[0].name);
 	size_t i = 0;
 
-	if (list == NULL)
-		entry_note_no_list(&notes, list_fields[0].name);
+	entry_note_document(&notes, doc, &list_shape);
 	for (const struct json *item = list != NULL && list->kind == JSON_ARRAY ? list->first : NULL; item != NULL && i < read->n;
 	     item = item->next, i++)
 		if (read->items[i] != NULL)
 			entry_note(&notes, item, &item_shape, i + 1, ((const struct item_data *)read->items[i])->trust_domain, arena);
 	entry_notes_print(&notes);
+}
+
+static enum code value_error(struct span text, const char *path, size_t offset, struct err *err)
+{
+	return flags_are_spires() ? err->code
+				  : json_file_value_error(io_from_span(&text), input_name(path), offset, err);
 }
 
 static enum code from_file(const char *path, struct arena *arena, Pb__FederationRelationship ***out, size_t *n,
@@ -168,17 +173,25 @@ static enum code from_file(const char *path, struct arena *arena, Pb__Federation
 	Pb__FederationRelationship **all;
 	struct json_list list = { 0 };
 	const struct json *doc;
+	const struct json *item;
 	struct span text;
+	size_t offset;
 
 	TRY(cli_read_file(path, arena, &text, err));
-	if (json_parse((const char *)text.data, text.len, arena, &doc, err) != CODE_OK ||
-	    json_read_value(doc, &list_shape, &list, arena, err) != CODE_OK)
+	if (json_file_parse(text, input_name(path), arena, &doc, err) != CODE_OK)
 		return err_wrap(err, CODE_INVALID_ARGUMENT, "failed to parse JSON");
+	if (json_read_value(doc, &list_shape, &list, arena, &offset, err) != CODE_OK) {
+		err_wrap(err, CODE_INVALID_ARGUMENT, "failed to parse JSON");
+		return value_error(text, path, offset, err);
+	}
 	tell_what_is_in_vain(doc, &list, arena);
 	all = arena_alloc(arena, list.n * sizeof *all);
-	for (size_t i = 0; i < list.n; i++)
-		if (from_item(list.items[i], arena, &all[i], err) != CODE_OK)
-			return err_wrap(err, CODE_INVALID_ARGUMENT, "could not parse item %zu", i);
+	item = list.n > 0 ? json_find(doc, list_fields[0].name)->first : NULL;
+	for (size_t i = 0; i < list.n; i++, item = item != NULL ? item->next : NULL)
+		if (from_item(list.items[i], arena, &all[i], err) != CODE_OK) {
+			err_wrap(err, CODE_INVALID_ARGUMENT, "could not parse item %zu", i);
+			return value_error(text, path, item != NULL ? item->offset : 0, err);
+		}
 	*out = all;
 	*n = list.n;
 	return CODE_OK;

@@ -11,6 +11,7 @@ struct where {
 	const struct where *up;
 	const struct json_shape *shape; /* that has the field */
 	const struct json_field *field;
+	size_t *offset; /* of the value that is being read */
 };
 
 static void put_path(struct buf *out, const struct where *where)
@@ -62,6 +63,7 @@ static enum code read_string(const struct json *value, const struct where *where
 
 static enum code read_text_item(const struct json *item, const struct where *where, const char **out, struct err *err)
 {
+	*where->offset = item->offset;
 	*out = "";
 	return item->kind == JSON_NULL ? CODE_OK : read_string(item, where, out, err);
 }
@@ -82,7 +84,7 @@ static enum code read_strings(const struct json *value, const struct where *wher
 }
 
 static enum code read_object(const struct json *value, const struct where *up, const struct json_shape *shape,
-			     void *out, struct arena *arena, struct err *err);
+			     void *out, struct arena *arena, size_t *offset, struct err *err);
 
 static enum code read_object_item(const struct json *item, const struct where *where, void **out, struct arena *arena,
 				  struct err *err)
@@ -93,7 +95,7 @@ static enum code read_object_item(const struct json *item, const struct where *w
 	if (item->kind == JSON_NULL)
 		return CODE_OK;
 	*out = arena_alloc(arena, shape->size);
-	return read_object(item, where, shape, *out, arena, err);
+	return read_object(item, where, shape, *out, arena, where->offset, err);
 }
 
 static enum code read_objects(const struct json *value, const struct where *where, struct json_list *out,
@@ -177,16 +179,18 @@ static void clear(const struct json_shape *shape, void *out)
 }
 
 static enum code read_object(const struct json *value, const struct where *up, const struct json_shape *shape,
-			     void *out, struct arena *arena, struct err *err)
+			     void *out, struct arena *arena, size_t *offset, struct err *err)
 {
+	*offset = value->offset;
 	clear(shape, out);
 	if (value->kind == JSON_NULL)
 		return CODE_OK;
 	if (value->kind != JSON_OBJECT)
 		return wrong_object(value, up, shape, "", err);
 	for (const struct json *member = value->first; member != NULL; member = member->next) {
-		struct where where = { up, shape, json_field_of(shape, member) };
+		struct where where = { up, shape, json_field_of(shape, member), offset };
 
+		*offset = member->offset;
 		if (where.field != NULL)
 			TRY(read_field(member, &where, (char *)out + where.field->offset, arena, err));
 	}
@@ -194,15 +198,15 @@ static enum code read_object(const struct json *value, const struct where *up, c
 }
 
 enum code json_read_value(const struct json *value, const struct json_shape *shape, void *out, struct arena *arena,
-			  struct err *err)
+			  size_t *offset, struct err *err)
 {
-	return read_object(value, NULL, shape, out, arena, err);
+	return read_object(value, NULL, shape, out, arena, offset, err);
 }
 
 enum code json_read_item(const struct json *item, const struct json_shape *shape, const void **out, struct arena *arena,
-			 struct err *err)
+			 size_t *offset, struct err *err)
 {
-	struct where where = { NULL, shape, shape->fields };
+	struct where where = { NULL, shape, shape->fields, offset };
 
 	if (where.field->type == JSON_READ_STRINGS)
 		return read_text_item(item, &where, (const char **)out, err);

@@ -37,7 +37,7 @@ struct json_field {
 	const char *name;
 	enum json_type type;
 	size_t offset;
-	const struct json_shape *shape; /* of JSON_READ_OBJECTS */
+	const struct json_shape *shape; /* of JSON_READ_OBJECTS; of JSON_READ_ANY, for warnings about its keys */
 };
 
 struct json_shape {
@@ -51,10 +51,10 @@ const struct json_field *json_field_of(const struct json_shape *shape, const str
 
 /* What has been parsed already: a whole document, or one item of the list that is the first field of `shape` (*out: a
  * struct of its shape, NULL for null; or a text). `null` alone fills nothing. INVALID_ARGUMENT: a value has the wrong
- * type. */
+ * type; *offset is where it is in the input. */
 enum code json_read_value(const struct json *value, const struct json_shape *shape, void *out, struct arena *arena,
-			  struct err *err);
+			  size_t *offset, struct err *err);
 enum code json_read_item(const struct json *item, const struct json_shape *shape, const void **out, struct arena *arena,
-			 struct err *err);
+			 size_t *offset, struct err *err);
 
 #endif

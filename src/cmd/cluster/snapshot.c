@@ -6,7 +6,10 @@
 #include "base/clock.h"
 #include "base/file.h"
 #include "base/gotime.h"
+#include "base/gunzip.h"
+#include "base/io_source.h"
 #include "cli/client.h"
+#include "cli/input.h"
 #include "cli/interrupt.h"
 #include "cli/print.h"
 #include "cli/reach.h"
@@ -24,7 +27,7 @@
 
 #define SAVE "/" NAME ".cluster.v1.Cluster/SnapshotSave"
 
-enum code snapshot_file(const struct cli *cli, const char *command, const char **path, struct err *err)
+static enum code snapshot_file(const struct cli *cli, const char *command, const char **path, struct err *err)
 {
 	if (cli->rest.argc != 1)
 		return err_set(err, CODE_INVALID_ARGUMENT,
@@ -242,12 +245,58 @@ enum code snapshot_fetch_unnamed(struct cli *cli, const char **path, struct snap
 	return fetch(cli, *path, out, err);
 }
 
-enum code snapshot_from_stdin(struct cli *cli, const char **path, struct err *err)
+static enum code copy_input(struct io_file *input, FILE *to, struct err *err)
 {
-	FILE *file; /* open until this process ends */
+	OWN_STRUCT(gunzip) plain = gunzip_new(io_from_file(input), input->name);
+	char piece[4096];
+	size_t n;
 
-	TRY(open_unnamed(cli->arena, &file, path, err));
-	return copy(stdin, file, err);
+	do {
+		TRY(gunzip_read(plain, piece, sizeof piece, &n, err));
+		if (fwrite(piece, 1, n, to) != n || (n == 0 && fflush(to) != 0))
+			return err_errno(err, CODE_INTERNAL, errno, "write a copy of the snapshot in", P_tmpdir);
+	} while (n > 0);
+	return CODE_OK;
+}
+
+static enum code open_plain(struct cli *cli, const char *name, const char **path, struct err *err)
+{
+	bool from_stdin = strcmp(name, "-") == 0;
+	struct io_file input = { from_stdin ? STDIN_FILENO : open(name, O_RDONLY | O_CLOEXEC), input_name(name) };
+	enum code rc = CODE_OK;
+	uint8_t head[2];
+	ssize_t got;
+
+	if (input.fd < 0)
+		return err_errno(err, errno == ENOENT ? CODE_NOT_FOUND : CODE_INVALID_ARGUMENT, errno, "open", name);
+	*path = name;
+	got = file_pread(input.fd, head, sizeof head, 0); /* fails for a pipe */
+	if (from_stdin || got < 0 || gunzip_applies((struct span){ head, (size_t)got })) {
+		FILE *file; /* open until this process ends */
+
+		rc = open_unnamed(cli->arena, &file, path, err);
+		if (rc == CODE_OK)
+			rc = copy_input(&input, file, err);
+	}
+	if (!from_stdin)
+		close(input.fd);
+	return rc;
+}
+
+enum code snapshot_with_input(struct cli *cli, const char *command, snapshot_work *work, const void *options,
+			      struct err *err)
+{
+	const char *name, *path, *shown;
+	enum code rc;
+
+	TRY(snapshot_file(cli, command, &name, err));
+	TRY(open_plain(cli, name, &path, err));
+	rc = work(cli, options, path, name, err);
+	shown = rc != CODE_OK && path != name ? strstr(err->text, path) : NULL;
+	if (shown == NULL)
+		return rc;
+	return err_set(err, rc, "%.*s%s%s", (int)(shown - err->text), err->text, input_name(name),
+		       shown + strlen(path));
 }
 
 struct save_options {
@@ -274,15 +323,19 @@ const struct cli_command cmd_snapshot_save = {
 
 /* --- inspect --- */
 
-static enum code run_inspect(struct cli *cli, const void *options __attribute__((unused)), struct err *err)
+static enum code inspect(struct cli *cli, const void *options __attribute__((unused)), const char *path,
+			 const char *name, struct err *err)
 {
 	struct snapshot_about about;
-	const char *path;
 
-	TRY(snapshot_file(cli, "snapshot inspect", &path, err));
 	TRY(snapshot_check(cli, path, &about, err));
-	snapshot_print(cli, stdout, path, &about);
+	snapshot_print(cli, stdout, name, &about);
 	return CODE_OK;
+}
+
+static enum code run_inspect(struct cli *cli, const void *options, struct err *err)
+{
+	return snapshot_with_input(cli, "snapshot inspect", inspect, options, err);
 }
 
 static const struct flag inspect_flags[] = { CLI_OUTPUT_FLAG(struct save_options), FLAG_END };

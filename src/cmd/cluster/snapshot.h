@@ -13,15 +13,17 @@
 enum code snapshot_fetch(struct cli *cli, const char *path, struct snapshot_about *out, struct err *err);
 /* The same into a file that goes with this process. */
 enum code snapshot_fetch_unnamed(struct cli *cli, const char **path, struct snapshot_about *out, struct err *err);
-enum code snapshot_check(struct cli *cli, const char *path, struct snapshot_about *out, struct err *err); /* snapshot_verify */
+/* snapshot_verify, with a progress line. */
+enum code snapshot_check(struct cli *cli, const char *path, struct snapshot_about *out, struct err *err);
 
 void snapshot_print(const struct cli *cli, FILE *out, const char *path, const struct snapshot_about *about);
 const char *snapshot_digest_hex(const struct snapshot_about *about, struct arena *arena);
 
-/* What standard input has, as a file. */
-enum code snapshot_from_stdin(struct cli *cli, const char **path, struct err *err);
-
-/* The one word behind the command: the file. */
-enum code snapshot_file(const struct cli *cli, const char *command, const char **path, struct err *err);
+/* Runs `work` on the snapshot that the user has named. If that is "-", a pipe or compressed with gzip, `path` leads to
+ * a plain copy. Errors show `name`. */
+typedef enum code snapshot_work(struct cli *cli, const void *options, const char *path, const char *name,
+				struct err *err);
+enum code snapshot_with_input(struct cli *cli, const char *command, snapshot_work *work, const void *options,
+			      struct err *err);
 
 #endif

@@ -235,15 +235,17 @@ static enum code restore_online(struct cli *cli, const struct restore_options *o
 	return restore_whole(cli, path, about.len, err);
 }
 
-static enum code run_restore(struct cli *cli, const void *options, struct err *err)
+static enum code restore_file(struct cli *cli, const void *options, const char *path,
+			      const char *name __attribute__((unused)), struct err *err)
 {
 	const struct restore_options *o = options;
-	const char *path;
 
-	TRY(snapshot_file(cli, "snapshot restore", &path, err));
-	if (strcmp(path, "-") == 0)
-		TRY(snapshot_from_stdin(cli, &path, err));
 	return o->data_dir[0] != '\0' ? restore_offline(cli, o, path, err) : restore_online(cli, o, path, err);
+}
+
+static enum code run_restore(struct cli *cli, const void *options, struct err *err)
+{
+	return snapshot_with_input(cli, "snapshot restore", restore_file, options, err);
 }
 
 static const struct flag restore_flags[] = {

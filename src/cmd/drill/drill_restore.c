@@ -299,14 +299,12 @@ static enum code drill_all(struct drill *drill, const char *path, struct err *er
 	return compare(drill, entries, err);
 }
 
-static enum code run_drill(struct cli *cli, const void *options, struct err *err)
+static enum code drill_file(struct cli *cli, const void *options, const char *path, const char *name, struct err *err)
 {
 	struct drill drill = { .cli = cli };
-	const char *path;
 	enum code rc;
 
 	log_set_level(LOG_ERROR); /* standard output is the report's */
-	TRY(snapshot_file(cli, "drill restore", &path, err));
 	TRY(snapshot_check(cli, path, &drill.before, err));
 	interrupt_defer();
 	TRY(make_scratch(&drill, ((const struct drill_options *)options)->scratch, err));
@@ -314,8 +312,13 @@ static enum code run_drill(struct cli *cli, const void *options, struct err *err
 	stop(&drill);
 	remove_tree(drill.dir, 3);
 	if (rc == CODE_OK)
-		print_drill(&drill, path);
+		print_drill(&drill, name);
 	return rc;
+}
+
+static enum code run_drill(struct cli *cli, const void *options, struct err *err)
+{
+	return snapshot_with_input(cli, "drill restore", drill_file, options, err);
 }
 
 static const struct flag drill_flags[] = {

@@ -27,7 +27,7 @@
 #include "base/string_list.h"
 #include "base/systemd.h"
 #include "base/task.h"
-#include "base/utf8.h"
+#include "base/text_file.h"
 #include "cmd/run/checks.h"
 #include "federation/endpoint.h"
 #include "federation/refresh.h"
@@ -152,31 +152,21 @@ static void log_configured(const struct config *config, struct arena *arena)
 }
 
 /* Given by flag, environment or file, in this order; used only by a node without data. */
-static enum code read_join_token(struct run *run, const char **token)
+static void read_join_token(struct run *run, const char **token)
 {
 	const char *path = run->config.cluster.join_token_file, *from_environment = getenv(JOIN_TOKEN_VARIABLE);
-	char text[4096];
-	struct span read = { (const uint8_t *)text, 0 };
-	FILE *file;
+	struct err why = { 0 };
 
-	if ((*token)[0] != '\0')
-		return CODE_OK;
-	if (from_environment != NULL && from_environment[0] != '\0') {
+	if ((*token)[0] == '\0' && from_environment != NULL)
 		*token = from_environment;
-		return CODE_OK;
-	}
+	if (strncmp(*token, "Token:", strlen("Token:")) == 0) /* the whole output of `cluster token` */
+		*token += strlen("Token:");
+	if ((*token)[0] != '\0')
+		return;
 	if (!run->config.cluster.enabled || path == NULL || run->options.bootstrap)
-		return CODE_OK;
-	file = fopen(path, "re");
-	if (file == NULL) { /* a member does not need it any more */
-		run->no_token = arena_printf(run->arena, "%s: %s", path, strerror(errno));
-		return CODE_OK;
-	}
-	read.len = fread(text, 1, sizeof text - 1, file);
-	fclose(file);
-	TRY(utf8_begin(&read, path, &run->err));
-	*token = arena_strndup(run->arena, (const char *)read.data, read.len);
-	return CODE_OK;
+		return;
+	if (text_file_read_token(path, run->arena, token, &why) != CODE_OK) /* a member does not need the file */
+		run->no_token = arena_strdup(run->arena, why.text);
 }
 
 static enum code open_state(struct run *run)
@@ -198,7 +188,7 @@ static enum code open_state(struct run *run)
 			       "and joins automatically");
 	if (run->config.cluster.kubernetes != NULL)
 		return pod_start(&run->config, &options, &run->pod, &server->replica, &run->err);
-	TRY(read_join_token(run, &token));
+	read_join_token(run, &token);
 	options.join_token = token;
 	rc = replica_start(&options, &server->replica, &run->err);
 	if (rc != CODE_OK && run->err.reason == REASON_NO_TOKEN && run->no_token != NULL)
