@@ -3,8 +3,8 @@
  *
  * A TCP connection is anonymous until its client has presented a trusted certificate. When there are too many anonymous
  * connections, a quiet one from the address with the most connections is evicted. When file descriptors run out, an
- * idle connection with a certificate can be evicted too; its client reconnects for its next call. Connections to the
- * UNIX socket are never evicted. */
+ * idle connection with a certificate can be evicted too; its client reconnects for its next call. The UNIX socket has
+ * its own share of descriptors (net/conn_share.h). */
 #include "api/conn.h"
 
 #include "api/auth/auth.h"
@@ -25,6 +25,7 @@ enum {
 	CANDIDATES = 64,     /* connections that are considered for one eviction */
 	QUIET_MS = 1000,     /* longer than a pause in the handshake of a distant client */
 	IDLE_MS = 30 * 1000, /* of a connection with a certificate */
+	MANY = 16,           /* connections of one identity: with more, even an active one can be evicted */
 	SLACK = 64 << 10,
 	ANONYMOUS_SLACK = 4 << 10,
 	LARGE = 16 << 10, /* a connection that holds less is never evicted for its memory */
@@ -49,8 +50,7 @@ size_t api_conn_agents(void)
 
 /* --- the caller --- */
 
-/* The name of an anonymous caller's account: its IPv4 address, or its IPv6 /64 network. */
-static const char *network_of(const struct ip_port *from, char name[IP_PORT_TEXT])
+const char *api_conn_network(const struct ip_port *from, char name[IP_PORT_TEXT])
 {
 	struct ip_port net = *from;
 
@@ -60,7 +60,8 @@ static const char *network_of(const struct ip_port *from, char name[IP_PORT_TEXT
 	return name;
 }
 
-static void identify_local(struct caller *caller, int fd, bool needs_program)
+/* Returns the process ID, or 0 if it is unknown. */
+static pid_t identify_local(struct caller *caller, int fd, bool needs_program)
 {
 	struct ucred who = { 0 };
 	socklen_t len = sizeof who;
@@ -69,7 +70,7 @@ static void identify_local(struct caller *caller, int fd, bool needs_program)
 
 	caller->local = true;
 	if (getsockopt(fd, SOL_SOCKET, SO_PEERCRED, &who, &len) != 0)
-		return;
+		return 0;
 	caller->uid = who.uid;
 	caller->gid = who.gid;
 	snprintf(link, sizeof link, "/proc/%d/exe", (int)who.pid);
@@ -78,6 +79,7 @@ static void identify_local(struct caller *caller, int fd, bool needs_program)
 		path[n] = '\0';
 		caller->program = xstrdup(path);
 	}
+	return who.pid;
 }
 
 enum code api_conn_verify_client(void *peer, X509 *leaf, STACK_OF(X509) * chain, struct err *err)
@@ -124,7 +126,8 @@ static void unlist(struct api_conn *conn)
 
 static void report_refusal(const struct api_conn *conn, enum quota_limit limit)
 {
-	quota_refused(kind_of(conn), limit, kind_of(conn) == QUOTA_KNOWN ? conn->shared.caller.id : conn->ip);
+	quota_refused(kind_of(conn), limit,
+		      kind_of(conn) == QUOTA_ANONYMOUS ? conn->ip : conn->shared.grpc.account->name);
 }
 
 /* --- eviction --- */
@@ -165,7 +168,7 @@ static struct api_conn *find_victim(struct api_loop *api, enum quota_kind kind, 
 static ptrdiff_t connections_from(const struct ip_port *from)
 {
 	char name[IP_PORT_TEXT];
-	struct account *account = quota_open(QUOTA_ANONYMOUS, network_of(from, name));
+	struct account *account = quota_open(QUOTA_ANONYMOUS, api_conn_network(from, name));
 	ptrdiff_t n = account_used(account, RESOURCE_CONNECTIONS);
 
 	quota_close(account);
@@ -195,7 +198,23 @@ static bool evict_anonymous(struct api_loop *api, const struct ip_port *from)
 
 bool api_conn_evict_one(struct api_loop *api, const struct ip_port *from)
 {
-	return evict_anonymous(api, from) || evict(find_victim(api, QUOTA_KNOWN, IDLE_MS));
+	struct api_conn *greedy;
+
+	if (evict_anonymous(api, from) || evict(find_victim(api, QUOTA_KNOWN, IDLE_MS)))
+		return true;
+	greedy = find_victim(api, QUOTA_KNOWN, -1);
+	return siblings(greedy) > MANY && evict(greedy);
+}
+
+/* Closes the least recently active other connection that the same caller has on this loop. */
+static void evict_sibling(const struct api_conn *conn)
+{
+	LIST_FOR (item, &conn->shared.api->quiet[QUOTA_KNOWN]) {
+		struct api_conn *other = LIST_ITEM(item, struct api_conn, quiet);
+
+		if (other != conn && other->shared.grpc.account == conn->shared.grpc.account && evict(other))
+			return;
+	}
 }
 
 /* Tolerates twice the limit, because no connection is quiet when all agents connect at once. */
@@ -208,27 +227,33 @@ static bool admit_anonymous(struct api_loop *api, const struct ip_port *from)
 	return true;
 }
 
-/* Closes this loop's largest anonymous connections while anonymous callers hold too much memory. */
+static struct api_conn *find_largest(struct api_loop *api, enum quota_kind kind)
+{
+	struct api_conn *largest = NULL;
+
+	LIST_FOR (item, &api->quiet[kind]) {
+		struct api_conn *conn = LIST_ITEM(item, struct api_conn, quiet);
+
+		if (conn->bytes > (largest != NULL ? largest->bytes : LARGE) &&
+		    quota_must_evict(conn->shared.grpc.account, conn->bytes))
+			largest = conn;
+	}
+	return largest;
+}
+
+/* Closes this loop's largest connections while their callers hold too much memory. */
 static void evict_largest(struct message *message)
 {
 	struct api_loop *api = LIST_ITEM(message, struct api_loop, relief);
+	struct api_conn *largest;
 
 	api->relief_posted = false;
-	while (quota_anonymous_are_over()) {
-		struct api_conn *largest = NULL;
-
-		LIST_FOR (item, &api->quiet[QUOTA_ANONYMOUS]) {
-			struct api_conn *conn = LIST_ITEM(item, struct api_conn, quiet);
-
-			if (conn->bytes > (largest != NULL ? largest->bytes : LARGE))
-				largest = conn;
+	for (enum quota_kind kind = 0; kind < QUOTA_KINDS; kind++)
+		while ((largest = find_largest(api, kind)) != NULL) {
+			report_refusal(largest, QUOTA_MEMORY);
+			h2_end(largest->shared.grpc.h2,
+			       "the client's unread responses and queued requests use too much memory");
 		}
-		if (largest == NULL)
-			return;
-		report_refusal(largest, QUOTA_MEMORY);
-		h2_end(largest->shared.grpc.h2,
-		       "the connection uses too much memory for a client without a certificate");
-	}
 }
 
 void api_conn_drain_all(struct api_loop *api, int64_t finish_ms)
@@ -251,9 +276,12 @@ static enum code check_quota(struct grpc_conn *grpc, enum resource resource, str
 		list_push(&conn->shared.api->quiet[kind_of(conn)], &conn->quiet);
 	}
 	if (resource == RESOURCE_CALLS)
-		return quota_allows_call(grpc->account) ? CODE_OK
-							: err_set(err, CODE_RESOURCE_EXHAUSTED, GRPC_TOO_MANY_CALLS);
-	if (grpc->inbox <= LIMIT_INBOX && !quota_is_over(grpc->account))
+		return quota_allows_call(grpc->account, grpc->calls.next == grpc->calls.prev)
+			       ? CODE_OK
+			       : err_set(err, CODE_RESOURCE_EXHAUSTED, GRPC_TOO_MANY_CALLS);
+	/* Anonymous callers are evicted instead, and small requests pass while a large response is on its way. */
+	if (grpc->inbox <= SLACK ||
+	    (grpc->inbox <= LIMIT_INBOX && (kind_of(conn) == QUOTA_ANONYMOUS || !quota_is_over(grpc->account))))
 		return CODE_OK;
 	report_refusal(conn, QUOTA_MEMORY);
 	return err_set(err, CODE_RESOURCE_EXHAUSTED, "too much request data is queued on this connection");
@@ -266,11 +294,16 @@ static void on_charged(struct grpc_conn *grpc, ptrdiff_t bytes)
 
 	conn->bytes += bytes;
 	quota_note_memory(kind_of(conn), bytes);
-	if (kind_of(conn) == QUOTA_ANONYMOUS && bytes > 0 && !api->relief_posted && quota_anonymous_are_over()) {
+	if (bytes > 0 && !api->relief_posted && quota_must_evict(grpc->account, conn->bytes)) {
 		api->relief_posted = true; /* deferred, because this connection may be the one to close */
 		api->relief.deliver = evict_largest;
 		loop_post(api->loop, &api->relief);
 	}
+}
+
+static bool is_memory_tight(const struct grpc_conn *grpc)
+{
+	return quota_is_tight(grpc->account);
 }
 
 static void on_opened(struct grpc_conn *grpc)
@@ -285,6 +318,8 @@ static void on_opened(struct grpc_conn *grpc)
 	unlist(conn);
 	quota_close(grpc->account);
 	enter_quota(conn, QUOTA_KNOWN, id);
+	if (quota_has_excess_connections(grpc->account))
+		evict_sibling(conn);
 	conn->is_agent = strstr(id, "/spire/agent/") != NULL;
 	atomic_fetch_add_explicit(&agents, conn->is_agent, memory_order_relaxed);
 }
@@ -319,7 +354,8 @@ static struct grpc_server tcp_server, local_server; /* shared by all loops */
 static void register_routes(void)
 {
 	tcp_server =
-		(struct grpc_server){ &dispatch_hooks, { check_quota, on_charged, on_opened, on_closed, on_release } };
+		(struct grpc_server){ &dispatch_hooks,
+				      { check_quota, on_charged, on_opened, on_closed, on_release, is_memory_tight } };
 	local_server = tcp_server;
 	for (const struct route *route = routes; route < routes + n_routes; route++) {
 		enum grpc_type type = route->stream != NULL ? GRPC_BIDI_STREAM : GRPC_UNARY;
@@ -331,30 +367,38 @@ static void register_routes(void)
 	}
 }
 
-void api_conn_accept(struct api_loop *api, int fd, struct tls_context *tls, const struct ip_port *from)
+void api_conn_accept(struct api_loop *api, const struct api_socket *socket)
 {
 	static pthread_once_t once = PTHREAD_ONCE_INIT;
-	struct h2_options options = { .fd = fd, .tcp = tls != NULL, .tls = tls, .slab = api->slab };
-	char network[IP_PORT_TEXT];
+	struct h2_options options = { .fd = socket->fd,
+				      .slot = socket->slot,
+				      .tcp = socket->tls != NULL,
+				      .tls = socket->tls,
+				      .slab = api->slab };
+	const struct ip_port *from = &socket->from;
+	char name[IP_PORT_TEXT];
 	struct api_conn *conn;
 
 	if (options.tcp && !admit_anonymous(api, from)) {
-		close(fd);
+		close(socket->fd);
 		return;
 	}
 	pthread_once(&once, register_routes);
 	conn = xcalloc(1, sizeof *conn);
 	conn->shared.api = api;
+	conn->shared.is_first = socket->is_first;
 	conn->shared.caller.address = conn->address;
 	conn->shared.caller.ip = conn->ip;
 	if (options.tcp) {
 		options.max_age_ms = MAX_AGE_MS;
 		ip_port_ip(from, conn->ip);
 		ip_port_text(from, conn->address);
-		enter_quota(conn, QUOTA_ANONYMOUS, network_of(from, network));
+		enter_quota(conn, QUOTA_ANONYMOUS, api_conn_network(from, name));
 	} else {
-		identify_local(&conn->shared.caller, fd, api->server->config->audit_log_enabled);
-		enter_quota(conn, QUOTA_LOCAL, "");
+		pid_t pid = identify_local(&conn->shared.caller, socket->fd, api->server->config->audit_log_enabled);
+
+		snprintf(name, sizeof name, "process %d", (int)pid);
+		enter_quota(conn, QUOTA_LOCAL, name);
 	}
 	atomic_fetch_add_explicit(&api->n_conns, 1, memory_order_relaxed);
 	grpc_accept(options.tcp ? &tcp_server : &local_server, &conn->shared.grpc, api->pool, options);

@@ -3,13 +3,25 @@
 #define API_CONN_H
 
 #include "base/ip_port.h"
+#include "net/conn_share.h"
 #include "net/tls.h"
 #include "server/server.h"
 
 /* The API's connections. Call these functions on the thread of the API loop, unless noted. */
 
-/* Serves an accepted socket, and takes ownership of it. `tls` is NULL for the UNIX socket. */
-void api_conn_accept(struct api_loop *api, int fd, struct tls_context *tls, const struct ip_port *from);
+struct api_socket {
+	int fd;
+	struct tls_context *tls; /* NULL: the UNIX socket */
+	struct conn_slot *slot;  /* of the UNIX socket */
+	bool is_first;           /* no other connection from its address was waiting for a handshake */
+	struct ip_port from;     /* of a TCP client */
+};
+
+/* Serves an accepted socket, and takes ownership of its descriptor and its slot. */
+void api_conn_accept(struct api_loop *api, const struct api_socket *socket);
+
+/* The name of an anonymous caller: its IPv4 address, or its IPv6 /64 network. Returns `name`. Thread-safe. */
+const char *api_conn_network(const struct ip_port *from, char name[IP_PORT_TEXT]);
 
 /* The verify callback of `tls`. */
 enum code api_conn_verify_client(void *peer, X509 *leaf, STACK_OF(X509) * chain, struct err *err);

@@ -7,8 +7,10 @@
 #include "api/auth/signer_rights.h"
 #include "availability/availability.h"
 #include "base/clock.h"
+#include "base/cond.h"
 #include "base/fault.h"
 #include "base/reason.h"
+#include "base/task.h"
 #include "grpc/metadata.h"
 #include "server/server.h"
 
@@ -16,6 +18,42 @@
 #include <stdlib.h>
 
 enum { HANG_UP_PING_MS = 2000, FIRST_MESSAGE_MS = 60 * 1000 };
+
+/* --- waiting for the client --- */
+
+/* Waits with one of the grpc_await functions. Fails if the caller loses its right meanwhile. */
+static enum code await_client(struct call *call, enum code (*await)(struct grpc_call *call, int64_t until_ms))
+{
+	bool needs_right = !call->caller->local && !(call->route->who & WHO_ANY);
+	enum code rc;
+
+	do {
+		TRY(auth_ongoing(call));
+		rc = await(call->grpc,
+			   needs_right ? clock_sooner(call->deadline_ms, AUTH_AGAIN_MS) : call->deadline_ms);
+	} while (rc == CODE_DEADLINE_EXCEEDED && clock_mono_ms() < call->deadline_ms);
+	if (rc != CODE_OK)
+		return err_set(call->err, rc, rc == CODE_CANCELLED ? "context canceled" : "context deadline exceeded");
+	return auth_ongoing(call);
+}
+
+/* Before a handler builds a response, if it has waited since the call started. */
+static enum code await_room(struct call *call)
+{
+	if (call->grpc == NULL || grpc_await_room(call->grpc, 0) == CODE_OK)
+		return CODE_OK;
+	return await_client(call, grpc_await_room);
+}
+
+/* A decoded request can be a hundred times as large as its bytes. `before`: arena_used before it was decoded. */
+static enum code hold_decoded(struct call *call, size_t before)
+{
+	size_t decoded = arena_used(call->arena) - before;
+
+	TRY(call_hold(call, decoded));
+	call->decoded = decoded;
+	return CODE_OK;
+}
 
 /* --- interceptors --- */
 
@@ -83,12 +121,13 @@ static enum code run(struct call *call, const void *request)
 	if (route->unary == NULL)
 		return err_set(call->err, CODE_UNIMPLEMENTED, "method %s not implemented", route->method);
 	TRY(prepare_read(call, &stale));
+	TRY(await_room(call));
 	reply = pb_new(route->reply, call->arena);
 	rc = route->unary(call, request, reply);
 	if (rc == CODE_NOT_FOUND && stale)
 		return availability_no_leader(call->server, call->err); /* another node may have the record */
 	TRY(rc);
-	if (call->caller->as == WHO_AGENT) /* the agent may have been banned while the handler waited */
+	if (call->caller->as & (WHO_AGENT | WHO_DOWNSTREAM)) /* it may have lost its right while the handler waited */
 		TRY(auth_again(call));
 	if (!call->has_raw_reply)
 		pb_encode(reply, &call->reply);
@@ -141,8 +180,12 @@ enum code dispatch_call(struct call *call)
 	enum code rc;
 
 	add_node_trailer(call);
-	if (route->stream == NULL)
+	if (route->stream == NULL) {
+		size_t before = arena_used(call->arena);
+
 		TRY(pb_decode(route->request, call->request, call->arena, &request, call->err));
+		TRY(hold_decoded(call, before));
+	}
 	rc = authorize_and_run(call, request);
 	call_audit_await(call);
 	if (rc == CODE_PERMISSION_DENIED || rc == CODE_UNAUTHENTICATED)
@@ -155,27 +198,29 @@ enum code dispatch_call(struct call *call)
 
 /* --- the transport of streams --- */
 
-/* The caller can lose its right while the stream waits for a message. */
-static enum code await_message(struct call *call)
+/* Leaves a cancellation or an expired deadline to grpc_recv. */
+static enum code await_stream(struct call *call, enum code (*await)(struct grpc_call *call, int64_t until_ms))
 {
-	int64_t until_ms;
+	enum code rc = await_client(call, await);
 
-	if (call->caller->local || (call->route->who & WHO_ANY))
-		return CODE_OK;
-	do {
-		TRY(auth_again(call));
-		until_ms = clock_mono_ms() + AUTH_AGAIN_MS;
-	} while (until_ms < call->deadline_ms && grpc_await(call->grpc, until_ms) == CODE_DEADLINE_EXCEEDED);
-	return auth_again(call);
+	return rc == CODE_CANCELLED || rc == CODE_DEADLINE_EXCEEDED ? CODE_OK : rc;
 }
 
 /* As in grpc-go, a failure to receive is the call's status, whatever the handler returns. */
 static enum code stream_recv(struct call *call, const ProtobufCMessageDescriptor *type, void **out)
 {
+	size_t before;
 	enum code rc;
 
-	TRY(await_message(call));
+	call_release(call, call->decoded);
+	call->decoded = 0;
+	TRY(await_stream(call, grpc_await));
+	task_yield_slice(); /* a client can send many messages at once */
+	TRY(await_stream(call, grpc_await_room));
+	before = arena_used(call->arena);
 	rc = grpc_recv(call->grpc, type, call->arena, out, call->err);
+	if (rc == CODE_OK)
+		rc = hold_decoded(call, before);
 	if (rc != CODE_OK)
 		grpc_finish(call->grpc, rc, call->err, call->trailers);
 	return rc;
@@ -183,7 +228,8 @@ static enum code stream_recv(struct call *call, const ProtobufCMessageDescriptor
 
 static enum code stream_send(struct call *call, struct buf *message)
 {
-	TRY(auth_again(call));
+	task_yield_slice();
+	TRY(await_client(call, grpc_await_outbox));
 	return grpc_send(call->grpc, message, call->err);
 }
 

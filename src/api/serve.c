@@ -5,7 +5,8 @@
  * the same way: drain, wait, abort, end, as messages.
  *
  * A loop lets in a few connections by TCP each time it goes round, and the others queue. When a whole fleet comes at once, those
- * that are in are so served between the handshakes, and handshakes end one by one instead of all too late. */
+ * that are in are so served between the handshakes, and handshakes end one by one instead of all too late.
+ * A connection whose address has no other one waiting has a separate queue, so a flood delays only its own address. */
 #include "api/serve.h"
 
 #include "api/auth/auth.h"
@@ -14,6 +15,7 @@
 #include "base/clock.h"
 #include "base/limits.h"
 #include "base/log.h"
+#include "base/sum.h"
 #include "base/task.h"
 #include "grpc/h2.h"
 #include "net/conn.h"
@@ -30,7 +32,19 @@
 #include <unistd.h>
 
 enum { LOOPS_MAX = 64, LOCAL_LOOPS_MAX = 8, STOP_POLL_MS = 10, PROXY_MS = 5000, PROXIED_MAX = 256 /* of a loop */, ANONYMOUS_MIN = 64 /* of a loop */, CLOSED_AT_ONCE = 4 };
-enum { LET_IN_A_ROUND = 8, QUEUED_WHEN_FULL = 32, QUEUED_MS = LIMIT_HANDSHAKE_MS / 2 /* however busy the loop is: clients give up */ };
+enum {
+	LET_IN_A_ROUND = 8,
+	QUEUED_WHEN_FULL = 16,
+	QUEUED_MS = LIMIT_HANDSHAKE_MS / 2 /* however busy the loop is: clients give up */
+};
+
+enum { SOURCES = 256, CROWDED_MS = 100 };
+enum queue { FIRST, FURTHER, QUEUES };
+
+struct source { /* the addresses with the same hash */
+	unsigned n_queued;
+	int64_t crowded_until_ms; /* as in struct api_loop */
+};
 
 /* One api loop and what its handshakes show. */
 struct serving {
@@ -42,7 +56,8 @@ struct serving {
 	atomic_bool shrinking; /* and `shrink` */
 	atomic_bool told;    /* to drain: the connections that came before are counted */
 	unsigned n_proxied;  /* connections of balancers that have not said whom they are from */
-	struct link queue;   /* of handovers */
+	struct link queues[QUEUES]; /* of handovers */
+	struct source sources[SOURCES];
 	uv_idle_t door;      /* active while there are any */
 };
 
@@ -61,7 +76,6 @@ struct serve {
 		size_t n, next;
 	} hands[2];
 	int port;
-	size_t connections_max;
 };
 
 /* A descriptor on its way. */
@@ -70,19 +84,20 @@ struct handover {
 	struct link link;
 	int64_t came_ms;
 	struct serving *to;
-	int fd;
+	struct source *source;
+	struct api_socket socket;
 	bool full; /* there are as many connections as there may be: another one has to make room */
 };
 
 /* --- accepting: on main, then on the api loop --- */
 
-static void let_in(const struct handover *handover, const struct ip_port *from)
+static void let_in(const struct handover *handover)
 {
-	if (handover->full && !api_conn_evict_one(&handover->to->api, from)) {
+	if (handover->full && !api_conn_evict_one(&handover->to->api, &handover->socket.from)) {
 		quota_refused(QUOTA_KNOWN, QUOTA_CONNECTIONS, "");
-		close(handover->fd);
+		close(handover->socket.fd);
 	} else {
-		api_conn_accept(&handover->to->api, handover->fd, handover->to->tls, from);
+		api_conn_accept(&handover->to->api, &handover->socket);
 	}
 }
 
@@ -98,15 +113,14 @@ static bool is_proxy(const struct config *config, const struct ip_port *from)
 static void let_in_proxied(void *arg)
 {
 	struct handover *handover = arg;
-	struct ip_port from;
 	struct err err = { 0 };
 
-	ip_port_there(handover->fd, &from);
-	if (proxy_protocol_read(handover->fd, clock_mono_ms() + PROXY_MS, &from, &err) == CODE_OK) {
-		let_in(handover, &from);
+	if (proxy_protocol_read(handover->socket.fd, clock_mono_ms() + PROXY_MS, &handover->socket.from, &err) ==
+	    CODE_OK) {
+		let_in(handover);
 	} else {
 		log_debug("Connection closed", KV("subsystem_name", "endpoints"), KV("error", err.text));
-		close(handover->fd);
+		close(handover->socket.fd);
 	}
 	handover->to->n_proxied--;
 	free(handover);
@@ -115,39 +129,58 @@ static void let_in_proxied(void *arg)
 static void take_over(struct handover *handover)
 {
 	struct api_loop *api = &handover->to->api;
-	struct ip_port from;
 
-	ip_port_there(handover->fd, &from);
-	if (handover->to->tls == NULL || !is_proxy(api->server->config, &from)) {
-		let_in(handover, &from);
-	} else if (handover->to->n_proxied < PROXIED_MAX && task_spawn(api->loop, "proxy-header", let_in_proxied, handover) != NULL) {
+	if (handover->to->tls == NULL || !is_proxy(api->server->config, &handover->socket.from)) {
+		let_in(handover);
+	} else if (handover->to->n_proxied < PROXIED_MAX &&
+		   task_spawn(api->loop, "proxy-header", let_in_proxied, handover) != NULL) {
 		handover->to->n_proxied++; /* balancers say it at once: others of their network may not take all tasks */
 		return;
 	} else {
 		quota_refused(QUOTA_ANONYMOUS, QUOTA_CONNECTIONS, "a load balancer");
-		close(handover->fd);
+		close(handover->socket.fd);
 	}
 	free(handover);
 }
 
-static void take_queued(struct serving *serving, size_t at_least)
+static void extend(int64_t *until_ms, int64_t to_ms)
+{
+	if (*until_ms < to_ms)
+		*until_ms = to_ms;
+}
+
+/* Takes `at_least` connections and all that are overdue. Returns how many of `at_least` the queue did not have. */
+static size_t take_from(struct serving *serving, enum queue queue, size_t at_least)
 {
 	int64_t now = clock_mono_ms();
-	size_t n = 0;
 
-	LIST_FOR_SAFE (item, &serving->queue) {
+	LIST_FOR_SAFE (item, &serving->queues[queue]) {
 		struct handover *handover = LIST_ITEM(item, struct handover, link);
 		int64_t waited_ms = now - handover->came_ms;
 
-		if (n++ >= at_least && waited_ms < QUEUED_MS)
-			return;
-		if (serving->api.crowded_until_ms < now + waited_ms)
-			serving->api.crowded_until_ms = now + waited_ms;
+		if (at_least == 0 && waited_ms < QUEUED_MS)
+			break;
+		at_least -= at_least > 0;
+		extend(&serving->api.crowded_until_ms, now + waited_ms);
+		extend(&handover->source->crowded_until_ms, now + waited_ms);
+		if (queue == FIRST)
+			extend(&serving->api.first_crowded_until_ms, now + waited_ms);
+		handover->source->n_queued--;
 		list_remove(item);
 		atomic_fetch_sub_explicit(&serving->api.n_queued, 1, memory_order_relaxed);
 		take_over(handover);
 	}
-	uv_idle_stop(&serving->door);
+	return at_least;
+}
+
+/* Each queue gets half, and what the other one does not need. */
+static void take_queued(struct serving *serving, size_t at_least)
+{
+	size_t left = take_from(serving, FIRST, at_least / 2);
+
+	take_from(serving, FIRST, take_from(serving, FURTHER, at_least / 2 + left));
+	if (list_empty(&serving->queues[FIRST]) && list_empty(&serving->queues[FURTHER]))
+		uv_idle_stop(&serving->door);
 }
 
 static void on_round(uv_idle_t *door)
@@ -155,17 +188,29 @@ static void on_round(uv_idle_t *door)
 	take_queued(door->data, LET_IN_A_ROUND);
 }
 
+static struct source *source_of(struct serving *serving, const struct ip_port *from)
+{
+	char name[IP_PORT_TEXT];
+
+	api_conn_network(from, name);
+	return &serving->sources[sum_add(0, name, strlen(name)) % SOURCES];
+}
+
 static void deliver_handover(struct message *message)
 {
 	struct handover *handover = (struct handover *)message;
 	struct serving *serving = handover->to;
+	struct source *source;
 
 	if (serving->tls == NULL) {
 		take_over(handover);
 		return;
 	}
 	handover->came_ms = clock_mono_ms();
-	list_push(&serving->queue, &handover->link);
+	source = handover->source = source_of(serving, &handover->socket.from);
+	handover->socket.is_first =
+		source->n_queued++ == 0 && source->crowded_until_ms < handover->came_ms + CROWDED_MS;
+	list_push(&serving->queues[handover->socket.is_first ? FIRST : FURTHER], &handover->link);
 	if (handover->full) /* descriptors are short, and only who is in can give way */
 		take_queued(serving, SIZE_MAX);
 	else
@@ -186,14 +231,13 @@ static size_t count_queued(const struct serve *serve)
 	return n;
 }
 
-/* The UNIX socket is served all the same, from what is kept. */
 static bool is_full(const struct serve *serve)
 {
 	size_t n = count_queued(serve);
 
-	for (size_t i = 0; i < serve->n_loops; i++)
+	for (size_t i = 0; i < serve->hands[TCP].n; i++)
 		n += count(&serve->loops[i].api.n_conns);
-	return n >= serve->connections_max;
+	return n >= conn_share_max(SHARE_API);
 }
 
 /* Room is made on the loops: who accepts faster than they do that takes the descriptors that are kept for all else. */
@@ -209,10 +253,14 @@ static void hand_over(struct serve *serve, int fd, enum network network)
 
 	handover->message.deliver = deliver_handover;
 	handover->to = &hands->first[hands->next++ % hands->n];
-	handover->fd = fd;
+	handover->socket = (struct api_socket){ .fd = fd, .tls = handover->to->tls };
 	handover->full = network == TCP && is_full(serve);
-	if (network == TCP)
+	if (network == TCP) {
+		ip_port_there(fd, &handover->socket.from);
 		atomic_fetch_add_explicit(&handover->to->api.n_queued, 1, memory_order_relaxed);
+	} else {
+		handover->socket.slot = conn_share_add(SHARE_ADMIN, fd);
+	}
 	loop_post(handover->to->api.loop, &handover->message);
 }
 
@@ -301,7 +349,8 @@ static enum code open_loop(struct serving *serving, struct server *server, enum 
 	for (enum quota_kind kind = 0; kind < QUOTA_KINDS; kind++)
 		list_init(&serving->api.quiet[kind]);
 	serving->api.loop = loop_new(name);
-	list_init(&serving->queue);
+	list_init(&serving->queues[FIRST]);
+	list_init(&serving->queues[FURTHER]);
 	uv_idle_init(loop_uv(serving->api.loop), &serving->door);
 	serving->door.data = serving;
 	serving->api.pool = conn_pool_new(serving->api.loop);
@@ -324,22 +373,13 @@ static void free_loop(struct serving *serving)
 	shown_done(&serving->shown);
 }
 
-/* Each connection is a descriptor: take what we may have, as Go's runtime does, and leave some for all else. */
-static size_t count_connections_max(void)
+/* Each connection is a descriptor, so take the hard limit, as Go's runtime does. */
+static void raise_file_limit(void)
 {
 	struct rlimit limit;
-	size_t files, kept;
 
-	if (getrlimit(RLIMIT_NOFILE, &limit) != 0)
-		return LIMIT_CONNECTIONS;
-	if (limit.rlim_cur < limit.rlim_max) {
-		limit.rlim_cur = limit.rlim_max;
-		setrlimit(RLIMIT_NOFILE, &limit);
-		getrlimit(RLIMIT_NOFILE, &limit);
-	}
-	files = limit.rlim_cur < LIMIT_CONNECTIONS ? (size_t)limit.rlim_cur : LIMIT_CONNECTIONS;
-	kept = files / 2 < LIMIT_FILES_KEPT ? files / 2 : LIMIT_FILES_KEPT;
-	return files - kept;
+	if (getrlimit(RLIMIT_NOFILE, &limit) == 0)
+		setrlimit(RLIMIT_NOFILE, &(struct rlimit){ limit.rlim_max, limit.rlim_max });
 }
 
 /* Those that we may run on: fewer than the machine has in a container or under taskset. */
@@ -430,7 +470,7 @@ static enum code open_loops(struct serve *serve, struct err *err)
 
 enum code serve_start(struct serve *serve, struct err *err)
 {
-	serve->connections_max = count_connections_max();
+	raise_file_limit();
 	TRY(listener_unix(serve->main, serve->server->config->socket_path, &serve->local, err));
 	serve->local_address = xstrdup(listener_address(serve->local));
 	TRY(open_loops(serve, err));
@@ -440,6 +480,7 @@ enum code serve_start(struct serve *serve, struct err *err)
 	if (serve->tcp != NULL)
 		accept_tcp(serve);
 	listener_when_short(serve->local, make_room, serve);
+	listener_use_share(serve->local, SHARE_ADMIN);
 	listener_accept(serve->local, accepted_local, serve);
 	if (serve->server->config->n_proxies > 0)
 		say_of(serve, TCP, "PROXY protocol enabled on TCP listener");

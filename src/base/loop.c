@@ -81,9 +81,14 @@ static void deliver_all(struct loop *loop)
 	}
 }
 
-static bool has_work(struct loop *loop)
+static bool has_work_in_this_turn(struct loop *loop)
 {
 	return !list_empty(&loop->tasks.ready) || atomic_load(&loop->inbox) != NULL;
+}
+
+static bool has_work(struct loop *loop)
+{
+	return has_work_in_this_turn(loop) || !list_empty(&loop->tasks.deferred);
 }
 
 static bool has_jobs(struct loop *loop)
@@ -105,6 +110,7 @@ static void turn(struct loop *loop)
 		loop->steady_since_ms = now;
 	atomic_store_explicit(&loop->last_turn_ms, now, memory_order_relaxed);
 	tasks_expire(&loop->tasks, now);
+	tasks_begin_turn(&loop->tasks);
 	for (int pass = 0; pass < PASSES; pass++) {
 		stopping = atomic_load_explicit(&loop->stopping,
 						memory_order_acquire); /* before what it follows is taken */
@@ -112,7 +118,7 @@ static void turn(struct loop *loop)
 		if (stopping)
 			tasks_cancel_all(&loop->tasks);
 		tasks_run(&loop->tasks);
-		if (!has_work(loop))
+		if (!has_work_in_this_turn(loop))
 			break;
 	}
 	if (stopping && list_empty(&loop->tasks.all) && !has_jobs(loop) && !has_work(loop)) {

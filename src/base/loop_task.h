@@ -9,10 +9,21 @@
 
 #include <stddef.h>
 
+enum { SLICE_OWNERS = 64 };
+
+struct slice { /* the time that an owner's tasks have run in this turn */
+	uint64_t owner;
+	int64_t used_us;
+};
+
 /* What a loop keeps for its tasks: for loop.c, task.c and offload.c only. */
 struct loop_tasks {
 	struct link all;   /* struct task .all */
 	struct link ready; /* .ready: to be entered at the next pass */
+	struct link deferred; /* .ready: their owner's slice is over, so they wait for the next turn */
+	struct slice slices[SLICE_OWNERS];
+	size_t n_slices;
+	int64_t entered_us; /* of the running task */
 	struct stack home;  /* the thread's own, while a task runs */
 	struct task **heap; /* those with a deadline: a binary heap, the earliest first */
 	size_t n_heap, cap_heap;
@@ -25,6 +36,8 @@ struct loop_tasks *loop_tasks(struct loop *loop);
 
 void tasks_init(struct loop_tasks *tasks);
 void tasks_done(struct loop_tasks *tasks); /* when all have ended */
+
+void tasks_begin_turn(struct loop_tasks *tasks); /* gives every owner a new time slice */
 
 /* The one place that enters tasks: each that is ready now, once. */
 void tasks_run(struct loop_tasks *tasks);

@@ -2,6 +2,7 @@
 #ifndef BASE_OWNER_H
 #define BASE_OWNER_H
 
+#include <stdbool.h>
 #include <stdint.h>
 
 enum { OWNER_LEVELS = 3 };
@@ -16,5 +17,12 @@ struct owner {
  * task belongs to the program. Do not change the owner while the task holds a turn. */
 void task_set_owner(struct owner owner);
 struct owner task_owner(void); /* the program, outside of a task */
+
+/* In each turn of a loop, the tasks of one owner share a time slice of 2 ms. When it is used up, they wait in order for
+ * the next turn, so the loop handles its events and other owners in between. The program's tasks have no slice. */
+bool task_slice_is_over(void);
+/* For long computations: waits for the next turn if the slice is over, even if the task is canceled. Does nothing while
+ * the task is pinned. */
+void task_yield_slice(void);
 
 #endif

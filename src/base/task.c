@@ -22,7 +22,7 @@
 #include <stdatomic.h>
 #include <stdlib.h>
 
-enum { SPARE_MAX = 512, NOT_IN_HEAP = -1 };
+enum { SPARE_MAX = 512, NOT_IN_HEAP = -1, SLICE_US = 2000 };
 
 struct task {
 	struct link all, ready;
@@ -135,6 +135,61 @@ static void task_put(struct loop_tasks *t, struct task *task)
 	t->n_spare++;
 }
 
+/* --- time slices --- */
+
+static uint64_t slice_key(const struct task *task)
+{
+	uint64_t key = 0;
+
+	for (size_t level = 0; level < OWNER_LEVELS; level++)
+		key = key * 31 + task->owner.keys[level];
+	return key;
+}
+
+/* Returns NULL for a task of the program. A full table forgets the owner that has run for the shortest time. */
+static struct slice *slice_of(struct loop_tasks *t, const struct task *task)
+{
+	uint64_t key = slice_key(task);
+	struct slice *spare = t->slices;
+
+	if (key == 0)
+		return NULL;
+	for (struct slice *slice = t->slices; slice < t->slices + t->n_slices; slice++) {
+		if (slice->owner == key)
+			return slice;
+		if (slice->used_us < spare->used_us)
+			spare = slice;
+	}
+	if (t->n_slices < SLICE_OWNERS)
+		spare = &t->slices[t->n_slices++];
+	*spare = (struct slice){ .owner = key };
+	return spare;
+}
+
+bool task_slice_is_over(void)
+{
+	struct loop_tasks *t = self != NULL ? loop_tasks(self->loop) : NULL;
+	const struct slice *slice = t != NULL ? slice_of(t, self) : NULL;
+
+	return slice != NULL && slice->used_us + clock_mono_us() - t->entered_us >= SLICE_US;
+}
+
+void task_yield_slice(void)
+{
+	if (!task_slice_is_over() || self->pins > 0)
+		return;
+	list_push(&loop_tasks(self->loop)->deferred, &self->ready);
+	stack_switch(self->stack, &loop_tasks(self->loop)->home, false);
+}
+
+/* The deferred tasks go first, so that the later tasks of their owners do not overtake them. */
+void tasks_begin_turn(struct loop_tasks *t)
+{
+	t->n_slices = 0;
+	list_move_all(&t->ready, &t->deferred);
+	list_move_all(&t->deferred, &t->ready);
+}
+
 /* --- running --- */
 
 /* The first and last code on a task's stack. */
@@ -150,9 +205,19 @@ static void task_main(void)
 
 static void enter(struct loop_tasks *t, struct task *task)
 {
+	struct slice *slice = slice_of(t, task);
+
+	if (slice != NULL && slice->used_us >= SLICE_US) {
+		list_push(&t->deferred, &task->ready);
+		return;
+	}
 	self = task;
+	t->entered_us = clock_mono_us();
 	stack_switch(&t->home, task->stack, false);
 	self = NULL;
+	slice = slice_of(t, task); /* the task may have set its owner */
+	if (slice != NULL)
+		slice->used_us += clock_mono_us() - t->entered_us;
 	if (task->run == NULL) {
 		list_remove(&task->all);
 		stack_ended(task->stack);
@@ -347,6 +412,7 @@ void tasks_init(struct loop_tasks *t)
 	*t = (struct loop_tasks){ 0 };
 	list_init(&t->all);
 	list_init(&t->ready);
+	list_init(&t->deferred);
 }
 
 void tasks_done(struct loop_tasks *t)

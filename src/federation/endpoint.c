@@ -2,8 +2,8 @@
 /* One page over net/http.h (HTTP/1.1) or grpc/h2.h, as the client's ALPN has it. Nothing waits here but the task that
  * looks at the files of https_web; what a request needs of the state is one version number.
  *
- * Limits of HTTP/2: a number of connections, where one more takes the place of the oldest; two minutes for each, then a
- * client has to come again; and few bytes that a client may leave unread. */
+ * Both protocols share one limit on connections (net/conn_share.h). An HTTP/2 connection lasts two minutes at most, and
+ * its client may leave only a few bytes unread. */
 #include "federation/endpoint.h"
 
 #include "base/clock.h"
@@ -26,7 +26,6 @@
 #include <time.h>
 
 enum {
-	CONNECTIONS = 1024, /* of each protocol */
 	H2_GOAWAY_MS = 60 * 1000,
 	H2_AGE_MS = 120 * 1000,
 	H2_UNREAD = 64 << 10,
@@ -48,7 +47,6 @@ struct endpoint {
 	struct webacme *webacme; /* or by ACME */
 	struct http_server *http;
 	struct link h2; /* struct session, the oldest first */
-	size_t n_h2;
 	uv_timer_t sweep;
 	struct message stop, port;
 	atomic_bool want_open, port_posted;
@@ -256,7 +254,6 @@ static void h2_closed(void *ctx, const struct err *why __attribute__((unused)))
 	struct session *session = ctx;
 
 	list_remove(&session->link);
-	session->endpoint->n_h2--;
 	free(session);
 }
 
@@ -276,12 +273,9 @@ static void serve_h2(void *ctx, struct conn_pool *pool, struct conn *conn)
 	};
 	struct err err;
 
-	if (e->n_h2 >= CONNECTIONS)
-		h2_abort(LIST_ITEM(e->h2.next, struct session, link)->h2);
 	session->endpoint = e;
 	session->since_ms = clock_mono_ms();
 	list_push(&e->h2, &session->link);
-	e->n_h2++;
 	if (h2_open(pool, &options, &session->h2, &err) != CODE_OK) /* cannot be, with a connection that is open */
 		abort();
 }
@@ -354,7 +348,7 @@ enum code endpoint_bind(struct server *server, struct endpoint **out, struct err
 static void serve_port(struct endpoint *e)
 {
 	const struct http_options http = {
-		.tls = e->tls, .connections = CONNECTIONS, .handler = serve_http1, .ctx = e, .other = serve_h2
+		.tls = e->tls, .share = SHARE_BUNDLE, .handler = serve_http1, .ctx = e, .other = serve_h2
 	};
 
 	e->http = http_serve(e->loop, TAKE(e->listener), &http);

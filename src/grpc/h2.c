@@ -80,6 +80,7 @@ static void drop_stream(struct h2_stream *stream)
 	struct h2 *h2 = stream->h2;
 
 	list_remove(&stream->link);
+	conn_set_busy(h2->conn, !list_empty(&h2->streams));
 	h2_free_answer(stream);
 	h2_hold(h2, -(ptrdiff_t)(STREAM_COST + stream->headers_size));
 	if (stream->user != NULL)
@@ -133,6 +134,7 @@ static int on_begin_headers(nghttp2_session *session, const nghttp2_frame *frame
 	stream->headers_end = &stream->headers;
 	stream->last = &stream->first;
 	list_push(&h2->streams, &stream->link);
+	conn_set_busy(h2->conn, true);
 	h2_hold(h2, STREAM_COST);
 	nghttp2_session_set_stream_user_data(session, stream->id, stream);
 	return 0;
@@ -468,6 +470,7 @@ enum code h2_open(struct conn_pool *pool, const struct h2_options *options, stru
 	struct h2 *h2 = xcalloc(1, sizeof *h2);
 	struct conn_options conn = {
 		.fd = options->fd,
+		.slot = options->slot,
 		.tcp = options->tcp,
 		.tls = options->tls,
 		.handshake_ms = options->handshake_ms > 0 ? options->handshake_ms : LIMIT_HANDSHAKE_MS,

@@ -35,6 +35,7 @@ enum { H2_SLAB = 20 << 10 }; /* nghttp2's session and its buffer for a frame of 
 struct h2_options {
 	struct conn *conn; /* one that is open already (conn_hand_over); NULL: one is made of the next three */
 	int fd;            /* taken over, also on failure */
+	struct conn_slot *slot; /* of `fd`, taken over likewise; may be NULL */
 	bool tcp;
 	struct tls_context *tls; /* NULL: plain */
 	int64_t max_age_ms;      /* GOAWAY after so long, +-10 %; 0: never */

@@ -18,10 +18,18 @@
 #include <stdlib.h>
 
 enum { GRACE_MS = 100 }; /* after the deadline, for a running handler to report a more specific error */
+enum {
+	STARTING_MAX = 32,  /* calls of a connection that have a task, and have not reached their handler yet */
+	BACKLOG_FACTOR = 4, /* of backlog_max: above it, responses of calls that had already started are refused */
+	LARGE_RESPONSE = 16 << 10,
+};
 
 /* The state that an idle server stream does not need. It lives in the call's arena. A bidirectional stream still reads
  * after it has given up its arena, so its copy is on the heap. */
 struct grpc_io {
+	struct grpc_call *call;
+	struct link queued; /* in the connection's queue */
+	ptrdiff_t held;     /* by grpc_hold */
 	struct frame_reader reader;
 	bool has_message;    /* reader.message is complete */
 	struct buf unparsed; /* what followed that message, from `offset` on */
@@ -54,6 +62,12 @@ void grpc_charge(struct grpc_conn *conn, ptrdiff_t bytes)
 	account_charge(conn->account, RESOURCE_BYTES, bytes);
 	if (conn->server->conn.charged != NULL)
 		conn->server->conn.charged(conn, bytes);
+}
+
+void grpc_hold(struct grpc_call *call, ptrdiff_t bytes)
+{
+	call->io->held += bytes;
+	grpc_charge(call->conn, bytes);
 }
 
 static void charge_input(struct grpc_call *call)
@@ -149,6 +163,8 @@ static void finish(struct grpc_call *call, const char *http_status, enum code co
 {
 	if (call->state == GRPC_FINISHED)
 		return;
+	if (call->state == GRPC_QUEUED)
+		list_remove(&call->io->queued);
 	call->state = GRPC_FINISHED;
 	call->status = code;
 	if (call->arena == NULL)
@@ -188,15 +204,56 @@ static enum code await_event(struct grpc_call *call, int64_t until_ms)
 	return task_wait(&call->io->wait, until_ms);
 }
 
+static bool is_congested(const struct grpc_conn *conn)
+{
+	bool (*is_memory_tight)(const struct grpc_conn *conn) = conn->server->conn.is_memory_tight;
+	size_t backlog = h2_backlog(conn->h2);
+
+	if (conn->backlog_max > 0 && backlog > conn->backlog_max)
+		return true;
+	return backlog > LIMIT_OUTBOX && is_memory_tight != NULL && is_memory_tight(conn);
+}
+
+enum code grpc_await_room(struct grpc_call *call, int64_t until_ms)
+{
+	while (call->state != GRPC_FINISHED && is_congested(call->conn)) {
+		call->conn->has_blocked = true;
+		TRY(await_event(call, until_ms));
+	}
+	return call->state == GRPC_FINISHED ? CODE_CANCELLED : CODE_OK;
+}
+
+enum code grpc_await_outbox(struct grpc_call *call, int64_t until_ms)
+{
+	while (call->state != GRPC_FINISHED && h2_queued(call->stream) > LIMIT_OUTBOX)
+		TRY(await_event(call, until_ms));
+	return call->state == GRPC_FINISHED ? CODE_CANCELLED : CODE_OK;
+}
+
+/* A stream that has begun to respond is left out, because its own outbox limits it. */
+static bool is_overflowing(const struct grpc_call *call, const struct buf *message)
+{
+	const struct grpc_conn *conn = call->conn;
+
+	return message->len > LARGE_RESPONSE && !call->has_responded && conn->backlog_max > 0 &&
+	       h2_backlog(conn->h2) > BACKLOG_FACTOR * conn->backlog_max;
+}
+
 enum code grpc_send(struct grpc_call *call, struct buf *message, struct err *err)
 {
+	enum code rc = grpc_await_outbox(call, call->deadline_ms);
 	uint8_t head[FRAME_HEAD];
-	enum code rc = CODE_OK;
 
-	while (rc == CODE_OK && call->state != GRPC_FINISHED && h2_queued(call->stream) > LIMIT_OUTBOX)
-		rc = await_event(call, call->deadline_ms);
-	if (rc != CODE_OK || call->state == GRPC_FINISHED)
-		return context_error(rc != CODE_OK ? rc : CODE_CANCELLED, err);
+	if (rc != CODE_OK)
+		return context_error(rc, err);
+	if (is_overflowing(call, message))
+		return err_set(err, CODE_RESOURCE_EXHAUSTED,
+			       "the call was executed, but its response was dropped because too many "
+			       "earlier responses on this connection are unread");
+	if (message->cap - message->len > LARGE_RESPONSE && message->len > 0) { /* only `len` is charged */
+		message->data = xrealloc(message->data, message->len);
+		message->cap = message->len;
+	}
 	if (!call->has_responded)
 		send_headers(call, "200", NULL);
 	call->has_responded = true;
@@ -241,17 +298,26 @@ void grpc_resume(struct grpc_call *call)
 		call->conn->server->call->resume(call);
 }
 
+static void start_queued(struct grpc_conn *conn);
+
 static void run(void *arg)
 {
 	struct grpc_call *call = arg;
 	struct grpc_conn *conn = call->conn;
+	enum code rc;
 
-	if (task_cancelled() || call->deadline_ms <= clock_mono_ms())
+	task_set_owner(account_owner(conn->account));
+	task_yield_slice();
+	rc = grpc_await_room(call, call->deadline_ms);
+	conn->n_starting--;
+	start_queued(conn);
+	if (rc != CODE_OK || task_cancelled() || call->deadline_ms <= clock_mono_ms())
 		abort_call(call, task_cancelled() ? CODE_CANCELLED : CODE_DEADLINE_EXCEEDED, NULL);
 	else
 		conn->server->call->run(call);
 	call->task = NULL;
 	refund_request(call);
+	grpc_hold(call, -call->io->held);
 	account_charge(conn->account, RESOURCE_CALLS, -1);
 	if (call->state == GRPC_RUNNING) {
 		call->state = GRPC_PARKED;
@@ -261,11 +327,6 @@ static void run(void *arg)
 	}
 	shrink(call);
 	free_call_if_unused(call);
-}
-
-static bool is_congested(const struct grpc_conn *conn)
-{
-	return conn->backlog_max > 0 && h2_backlog(conn->h2) > conn->backlog_max;
 }
 
 static enum code spawn(struct grpc_call *call, struct err *err)
@@ -280,27 +341,48 @@ static void start(struct grpc_call *call)
 	struct grpc_conn *conn = call->conn;
 	struct err err;
 
-	call->timer_ms = INT64_MAX;
-	call->state = is_congested(conn) ? GRPC_QUEUED : GRPC_RUNNING;
-	if (call->state == GRPC_QUEUED) {
-		conn->has_queued = true;
+	call->state = GRPC_RUNNING;
+	account_charge(conn->account, RESOURCE_CALLS, 1);
+	if (spawn(call, &err) == CODE_OK) {
+		conn->n_starting++;
 		return;
 	}
-	account_charge(conn->account, RESOURCE_CALLS, 1);
-	if (spawn(call, &err) != CODE_OK) {
-		account_charge(conn->account, RESOURCE_CALLS, -1);
-		grpc_finish(call, err.code, &err, NULL);
+	account_charge(conn->account, RESOURCE_CALLS, -1);
+	grpc_finish(call, err.code, &err, NULL);
+}
+
+static void wake_blocked(struct grpc_conn *conn)
+{
+	conn->has_blocked = false;
+	LIST_FOR (item, &conn->calls) {
+		struct grpc_call *call = LIST_ITEM(item, struct grpc_call, link);
+
+		if (call->state == GRPC_RUNNING)
+			wait_done(&call->io->wait);
 	}
 }
 
 static void start_queued(struct grpc_conn *conn)
 {
-	if (!conn->has_queued || is_congested(conn))
+	if (conn->h2 == NULL || (list_empty(&conn->queue) && !conn->has_blocked) || is_congested(conn))
 		return;
-	conn->has_queued = false;
-	LIST_FOR (item, &conn->calls)
-		if (LIST_ITEM(item, struct grpc_call, link)->state == GRPC_QUEUED)
-			start(LIST_ITEM(item, struct grpc_call, link));
+	if (conn->has_blocked)
+		wake_blocked(conn);
+	while (!list_empty(&conn->queue) && conn->n_starting < STARTING_MAX) {
+		struct grpc_io *io = LIST_ITEM(conn->queue.next, struct grpc_io, queued);
+
+		list_remove(&io->queued);
+		start(io->call);
+	}
+}
+
+static void enqueue(struct grpc_call *call)
+{
+	call->timer_ms = INT64_MAX;
+	call->state = GRPC_QUEUED;
+	call->io->call = call;
+	list_push(&call->conn->queue, &call->io->queued);
+	start_queued(call->conn);
 }
 
 /* --- requests --- */
@@ -389,7 +471,7 @@ static void deliver_input(struct grpc_call *call)
 	if (call->state == GRPC_RECEIVING && call->io->error != NULL && !is_bidi(call))
 		grpc_finish(call, call->io->error->code, call->io->error, NULL);
 	else if (call->state == GRPC_RECEIVING)
-		start(call);
+		enqueue(call);
 	else if (call->state == GRPC_RUNNING)
 		wait_done(&call->io->wait);
 	else
@@ -507,7 +589,7 @@ static void *on_begin(void *ctx, struct h2_stream *stream, struct arena *arena, 
 	if (admit(call, headers, &http_status, &err) != CODE_OK)
 		finish(call, arena_printf(arena, "%d", http_status), err.code, &err, NULL);
 	else if (call->starts_early)
-		start(call);
+		enqueue(call);
 	return call;
 }
 
@@ -530,7 +612,8 @@ static void on_gone(void *user)
 
 	call->stream = NULL;
 	abort_call(call, CODE_CANCELLED, NULL);
-	if (call->conn->has_queued) /* its unsent responses were dropped; start nothing while the connection closes */
+	/* Its unsent responses were dropped. Start nothing here, because the connection may be closing. */
+	if (!list_empty(&call->conn->queue) || call->conn->has_blocked)
 		wake_by(call->conn, 0);
 	free_call_if_unused(call);
 }
@@ -607,6 +690,7 @@ void grpc_accept(const struct grpc_server *server, struct grpc_conn *conn, struc
 	conn->server = server;
 	conn->wake_ms = INT64_MAX;
 	list_init(&conn->calls);
+	list_init(&conn->queue);
 	options.events = &events;
 	options.ctx = conn;
 	if (h2_open(pool, &options, &conn->h2, &err) != CODE_OK)

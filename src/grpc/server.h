@@ -18,7 +18,9 @@
  *         +-------------------+---------------------------+---------------------+--> FINISHED
  *                          grpc_finish, the deadline, or the client cancels
  *
- * Only a running call has a task. A parked call has no stack, and a parked stream has no arena either. */
+ * Only a running call has a task, and its owner (base/owner.h) is the connection's account. The calls of a connection
+ * start a few at a time, so a burst of requests neither takes a stack each nor outruns the limit on unsent responses.
+ * A parked call has no stack, and a parked stream has no arena either. */
 
 #define GRPC_TOO_MANY_CALLS "the server has too many calls in flight"
 
@@ -46,7 +48,10 @@ struct grpc_conn {     /* the first member of the user's connection */
 	const struct grpc_server *server;
 	ptrdiff_t uncharged;
 	int64_t wake_ms;
-	bool has_queued, is_draining;
+	struct link queue;   /* of the QUEUED calls, in order */
+	unsigned n_starting; /* tasks that have not reached their handler yet */
+	bool has_blocked;    /* a task waits in grpc_await_room */
+	bool is_draining;
 };
 
 struct grpc_call { /* the first member of the user's call */
@@ -90,6 +95,7 @@ struct grpc_conn_hooks { /* all are optional */
 	void (*opened)(struct grpc_conn *conn);                   /* the TLS handshake is complete */
 	void (*closed)(struct grpc_conn *conn, const struct err *why);
 	void (*release)(struct grpc_conn *conn); /* its last task has returned too; the server frees it next */
+	bool (*is_memory_tight)(const struct grpc_conn *conn); /* true lowers backlog_max to LIMIT_OUTBOX */
 };
 
 struct grpc_server { /* read-only once it has connections, so loops can share it */
@@ -108,6 +114,14 @@ void grpc_accept(const struct grpc_server *server, struct grpc_conn *conn, struc
 /* Charges memory to the connection's account, or refunds it. The server charges for headers and queued messages. */
 void grpc_charge(struct grpc_conn *conn, ptrdiff_t bytes);
 
+/* Like grpc_charge, for memory of a running handler. What is left is refunded when its task returns. */
+void grpc_hold(struct grpc_call *call, ptrdiff_t bytes);
+
+/* Waits while the connection has too many unsent bytes for the handler to build a response, or the call too many for
+ * grpc_send to take one. Fails like task_wait. A call has room when it starts, but any wait may change that. */
+enum code grpc_await_room(struct grpc_call *call, int64_t until_ms);
+enum code grpc_await_outbox(struct grpc_call *call, int64_t until_ms);
+
 /* The encoded request of a unary call. Valid until the `done` hook, unless grpc_recv consumes it. */
 struct span grpc_request(const struct grpc_call *call);
 
@@ -119,7 +133,8 @@ enum code grpc_await(struct grpc_call *call, int64_t until_ms);
 enum code grpc_recv(struct grpc_call *call, const ProtobufCMessageDescriptor *type, struct arena *arena, void **out,
 		    struct err *err);
 
-/* Queues a response and leaves `message` empty. Waits while the call has more than LIMIT_OUTBOX bytes unsent. */
+/* Queues a response and leaves `message` empty. Waits while the call has more than LIMIT_OUTBOX bytes unsent. Refuses a
+ * large response with RESOURCE_EXHAUSTED if the connection is far above its backlog_max. */
 enum code grpc_send(struct grpc_call *call, struct buf *message, struct err *err);
 
 /* Sends the status, unless the call is already finished. `err` may be NULL for OK. If the call has no task, the `done`

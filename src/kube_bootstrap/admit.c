@@ -6,6 +6,7 @@
 
 #include "base/clock.h"
 #include "base/log.h"
+#include "base/span_text.h"
 #include "base/task.h"
 #include "base/text_file.h"
 #include "raft/link/link.h"
@@ -66,10 +67,12 @@ static enum code check_pod(struct pod *pod, const struct link_request *request, 
 {
 	struct kube_asking asking = { .fetcher = pod->roll.fetcher, .arena = arena, .deadline_ms = clock_mono_ms() + ASK_MS };
 	const struct config_kubernetes *config = pod->config->cluster.kubernetes;
-	const char *shown = arena_strndup(arena, (const char *)request->body.data, request->body.len), *token;
+	const char *shown = span_text(request->body, arena), *token;
 	struct shown own, other;
 	struct kube *kube;
 
+	if (shown == NULL)
+		return err_set(err, CODE_PERMISSION_DENIED, "the pod's service account token contains a NUL byte");
 	TRY(kube_find(config->kube_config_file, arena, &kube, err));
 	asking.kube = kube;
 	TRY(look_up(&asking, shown, &other, err));

@@ -62,6 +62,7 @@ struct conn {
 	uv_poll_t poll;
 	uv_timer_t timer;
 	struct tls *tls;
+	struct conn_slot *slot;
 	struct buf out;
 	size_t out_at;
 	int fd;
@@ -114,6 +115,7 @@ static void destroy(struct conn *conn)
 	buf_done(&conn->out);
 	uv_close((uv_handle_t *)&conn->poll, on_handle_closed);
 	uv_close((uv_handle_t *)&conn->timer, on_handle_closed);
+	conn_slot_free(TAKE(conn->slot));
 	close(conn->fd);
 }
 
@@ -465,6 +467,8 @@ static void on_readable(struct conn *conn)
 	struct conn_pool *pool = conn->pool;
 	ssize_t n = recv(conn->fd, pool->rx, sizeof pool->rx, MSG_DONTWAIT);
 
+	if (conn->state < FLUSHING)
+		conn_slot_touch(conn->slot);
 	if (n < 0) {
 		if (errno != EAGAIN && errno != EINTR)
 			end_errno(conn, errno, "read");
@@ -535,11 +539,14 @@ enum code conn_open(struct conn_pool *pool, const struct conn_options *options, 
 	if (options->tls != NULL)
 		rc = tls_new(options->tls, options->peer, &pool->wire, &conn->tls, err);
 	status = rc == CODE_OK ? uv_poll_init(loop_uv(pool->loop), &conn->poll, options->fd) : 0;
-	if (rc != CODE_OK || status != 0) {
+	if (status != 0)
+		rc = err_set(err, CODE_INTERNAL, "poll: %s", uv_strerror(status));
+	if (rc != CODE_OK) {
+		conn_slot_fail(options->slot, err);
 		close(options->fd);
 		tls_session_free(conn->tls);
 		free(conn);
-		return rc != CODE_OK ? rc : err_set(err, CODE_INTERNAL, "poll: %s", uv_strerror(status));
+		return rc;
 	}
 	uv_timer_init(loop_uv(pool->loop), &conn->timer);
 	conn->poll.data = conn->timer.data = conn;
@@ -548,6 +555,7 @@ enum code conn_open(struct conn_pool *pool, const struct conn_options *options, 
 	conn->events = options->events;
 	conn->ctx = options->ctx;
 	conn->fd = options->fd;
+	conn->slot = options->slot;
 	conn->any_protocol = options->any_protocol;
 	conn->reads_to_end = options->reads_to_end;
 	conn->state = conn->tls != NULL ? SHAKING : OPEN;
@@ -589,6 +597,11 @@ bool conn_has_input(const struct conn *conn)
 	uint8_t byte;
 
 	return recv(conn->fd, &byte, 1, MSG_PEEK | MSG_DONTWAIT) > 0;
+}
+
+void conn_set_busy(struct conn *conn, bool busy)
+{
+	conn_slot_set_busy(conn->slot, busy);
 }
 
 const struct tls *conn_tls(const struct conn *conn)

@@ -5,6 +5,7 @@
 #include "base/err.h"
 #include "base/loop.h"
 #include "base/own.h"
+#include "net/conn_share.h"
 #include "net/tls.h"
 
 #include <stdbool.h>
@@ -39,6 +40,7 @@ struct conn_events {
 
 struct conn_options {
 	int fd;                  /* taken over, also on failure */
+	struct conn_slot *slot;  /* of an accepted socket, taken over likewise; may be NULL */
 	bool tcp;                /* a TCP socket */
 	struct tls_context *tls; /* NULL: plain */
 	int64_t handshake_ms;    /* TLS: it is broken if the handshake takes longer */
@@ -68,6 +70,8 @@ bool conn_room(const struct conn *conn);                          /* false: enou
 void conn_timer(struct conn *conn, int64_t ms);
 
 bool conn_has_input(const struct conn *conn); /* the peer has sent what we have not read yet */
+
+void conn_set_busy(struct conn *conn, bool busy); /* see conn_slot_set_busy */
 
 const struct tls *conn_tls(const struct conn *conn);
 

@@ -1,11 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* One read buffer a connection. An answer is made when the connection takes output, so the next request is looked at
- * when the answer before it is on its way; those that came in one piece are answered in one piece. The list of
- * connections begins with the one that has been quiet for the longest. */
+ * when the answer before it is on its way; those that came in one piece are answered in one piece. */
 #include "net/http.h"
 
 #include "base/arena.h"
-#include "base/list.h"
+#include "base/clock.h"
 #include "net/http_head.h"
 
 #include <assert.h>
@@ -17,30 +16,27 @@
 #include <time.h>
 #include <unistd.h>
 
-enum { HEAD_MAX = 16 << 10, HEAD_MS = 10 * 1000, IDLE_MS = 60 * 1000, CONNECTIONS = 256, PIPELINE_MAX = 64 << 10 };
+enum { HEAD_MAX = 16 << 10, HEAD_MS = 10 * 1000, IDLE_MS = 60 * 1000, PIPELINE_MAX = 64 << 10 };
+enum { SLICE_US = 1000 }; /* of serving pipelined requests, before the loop's other work runs */
 
 struct http_server {
 	struct http_options options;
 	struct listener *listener;
 	struct conn_pool *pool;
-	struct link connections;
-	size_t n_connections;
 	void (*done)(void *ctx);
 	void *done_ctx;
 };
 
 struct connection {
-	struct link link;
 	struct http_server *server;
 	struct conn *conn;
 	struct buf in;
 	bool last, begun; /* no request is read any more; a head has begun and its time runs */
+	bool is_paused;   /* its time slice is used up, and the timer continues it */
 };
 
 static void forget(struct connection *c)
 {
-	list_remove(&c->link);
-	c->server->n_connections--;
 	buf_done(&c->in);
 	free(c);
 }
@@ -98,14 +94,32 @@ static void refuse(struct connection *c, int status)
 	buf_done(&answer.body);
 }
 
+/* Returns the path of a request target, or NULL if the target is malformed. A server must also accept the absolute
+ * form, "http://host/path", which clients send to proxies (RFC 9112, section 3.2.2). */
+static const char *target_path(char *target)
+{
+	size_t scheme = strncasecmp(target, "http://", 7) == 0 ? 7 : strncasecmp(target, "https://", 8) == 0 ? 8 : 0;
+	size_t host;
+
+	target[strcspn(target, "?")] = '\0';
+	if (scheme == 0)
+		return target[0] == '/' ? target : NULL;
+	host = strcspn(target + scheme, "/");
+	if (host == 0)
+		return NULL;
+	return target[scheme + host] != '\0' ? target + scheme + host : "/";
+}
+
 /* Splits "GET /path?query HTTP/1.1" in place. Returns the version, or NULL if the line is malformed. */
 static const char *split_request_line(char *line, struct http_request *request)
 {
 	char *method = strsep(&line, " "), *target = strsep(&line, " ");
 
-	if (line == NULL || method[0] == '\0' || target[0] != '/')
+	if (line == NULL || method[0] == '\0')
 		return NULL;
-	*request = (struct http_request){ method, strsep(&target, "?") };
+	*request = (struct http_request){ method, target_path(target) };
+	if (request->path == NULL)
+		return NULL;
 	return strcmp(line, "HTTP/1.1") == 0 || strcmp(line, "HTTP/1.0") == 0 ? line : NULL;
 }
 
@@ -181,6 +195,8 @@ static void conn_data(void *ctx, const uint8_t *data, size_t len)
 		return;
 	}
 	buf_append(&c->in, data, len);
+	if (c->is_paused)
+		return;
 	set_time(c);
 	conn_want_write(c->conn);
 }
@@ -188,17 +204,22 @@ static void conn_data(void *ctx, const uint8_t *data, size_t len)
 static void conn_writable(void *ctx)
 {
 	struct connection *c = ctx;
+	int64_t until_us = clock_mono_us() + SLICE_US;
 	bool served = false;
 
-	while (!c->last && conn_room(c->conn) && next_request(c))
+	while (!c->last && !c->is_paused && conn_room(c->conn) && next_request(c)) {
 		served = true;
+		c->is_paused = c->in.len > 0 && clock_mono_us() > until_us;
+	}
 	if (c->last) {
 		hang_up(c, true);
 		return;
 	}
+	if (c->is_paused) {
+		conn_timer(c->conn, 1);
+		return;
+	}
 	if (served) {
-		list_remove(&c->link);
-		list_push(&c->server->connections, &c->link);
 		if (c->in.len == 0)
 			buf_done(&c->in);
 		set_time(c);
@@ -209,7 +230,15 @@ static void conn_writable(void *ctx)
 
 static void conn_tick(void *ctx)
 {
-	hang_up(ctx, false);
+	struct connection *c = ctx;
+
+	if (!c->is_paused) {
+		hang_up(c, false);
+		return;
+	}
+	c->is_paused = false;
+	set_time(c);
+	conn_want_write(c->conn);
 }
 
 static void conn_closed(void *ctx, const struct err *why __attribute__((unused)))
@@ -226,6 +255,7 @@ static void accepted(void *ctx, int fd)
 	struct connection *c = xcalloc(1, sizeof *c);
 	const struct conn_options options = {
 		.fd = fd,
+		.slot = conn_share_add(server->options.share, fd),
 		.tcp = true,
 		.tls = server->options.tls,
 		.peer = server->options.peer,
@@ -236,16 +266,11 @@ static void accepted(void *ctx, int fd)
 	};
 	struct err err;
 
-	if (server->n_connections >= server->options.connections)
-		hang_up(LIST_ITEM(server->connections.next, struct connection, link), false);
 	c->server = server;
-	list_init(&c->link);
 	if (conn_open(server->pool, &options, &c->conn, &err) != CODE_OK) {
 		free(c);
 		return;
 	}
-	list_push(&server->connections, &c->link);
-	server->n_connections++;
 	conn_timer(c->conn, HEAD_MS);
 }
 
@@ -254,23 +279,20 @@ struct http_server *http_serve(struct loop *loop, struct listener *listener, con
 	struct http_server *server = xcalloc(1, sizeof *server);
 
 	server->options = *options;
-	if (server->options.connections == 0)
-		server->options.connections = CONNECTIONS;
 	server->listener = listener;
 	server->pool = conn_pool_new(loop);
-	list_init(&server->connections);
+	listener_use_share(listener, options->share);
 	listener_accept(listener, accepted, server);
 	return server;
 }
 
-enum code http_listen(struct loop *loop, const char *address, int port, http_handler *handler, void *ctx,
+enum code http_listen(struct loop *loop, const char *address, int port, const struct http_options *options,
 		      struct http_server **out, struct err *err)
 {
-	const struct http_options options = { .handler = handler, .ctx = ctx };
 	struct listener *listener;
 
 	TRY(listener_tcp(loop, address, port, &listener, err));
-	*out = http_serve(loop, listener, &options);
+	*out = http_serve(loop, listener, options);
 	return CODE_OK;
 }
 

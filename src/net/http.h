@@ -12,7 +12,7 @@
 /* A small HTTP/1.1 server (RFC 9112), plain or over TLS, for pages that are made on the spot: health, metrics, bundles.
  * Request bodies are not read: such a connection is closed after its answer. Connections are kept open between
  * requests. Limits: 16 KiB of request line and headers; 10 s for a handshake, for headers once begun, and 60 s between
- * requests; a number of connections: one more takes the place of the one that has been quiet for the longest. */
+ * requests; the connections of its share (net/conn_share.h). */
 struct http_server;
 
 struct http_request {
@@ -33,7 +33,7 @@ typedef void http_handler(void *ctx, const struct http_request *request, struct 
 struct http_options {
 	struct tls_context *tls; /* NULL: plain. It must outlive the server's loop */
 	void *peer;              /* of its verify callback */
-	size_t connections;      /* at a time; 0: 256 */
+	enum conn_share share;   /* also counts the connections that `other` takes */
 	http_handler *handler;
 	void *ctx; /* of both callbacks */
 	/* TLS: the client has agreed to the context's protocol, which is not HTTP/1.1: the connection is the callee's
@@ -46,7 +46,7 @@ struct http_server *http_serve(struct loop *loop, struct listener *listener, con
 
 /* Listens at once, or an error in the form "listen tcp 127.0.0.1:80: bind: address already in use". `address` is a name
  * or an IP address. On the loop's thread or before it runs. */
-enum code http_listen(struct loop *loop, const char *address, int port, http_handler *handler, void *ctx,
+enum code http_listen(struct loop *loop, const char *address, int port, const struct http_options *options,
 		      struct http_server **out, struct err *err);
 
 /* Stops listening, closes every connection at once, those that `other` took too. Freed by the loop once all handles are

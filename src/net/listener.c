@@ -49,6 +49,8 @@ struct listener {
 	bool (*make_room)(void *ctx); /* NULL: nobody can */
 	void *room_ctx;
 	bool (*is_behind)(void *ctx); /* NULL: never */
+	bool has_share;
+	enum conn_share share;
 	char address[256];
 };
 
@@ -96,13 +98,17 @@ static void readable(uv_poll_t *poll, int status __attribute__((unused)), int ev
 	const struct socket *socket = poll->data;
 	struct listener *l = socket->listener;
 
-	if (l->is_behind != NULL && l->is_behind(l->ctx)) {
-		pause_for(l, BEHIND_MS);
-		return;
-	}
 	for (int n = 0; n < ACCEPTS_A_TURN; n++) {
-		int fd = accept4(socket->fd, NULL, NULL, SOCK_NONBLOCK | SOCK_CLOEXEC), one = 1;
+		int64_t wait_ms = l->has_share ? conn_share_wait_ms(l->share) : 0;
+		int fd, one = 1;
 
+		if (l->is_behind != NULL && l->is_behind(l->ctx))
+			wait_ms = BEHIND_MS;
+		if (wait_ms > 0) {
+			pause_for(l, (uint64_t)wait_ms);
+			return;
+		}
+		fd = accept4(socket->fd, NULL, NULL, SOCK_NONBLOCK | SOCK_CLOEXEC);
 		if (fd >= 0) {
 			if (l->tcp)
 				setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &one, sizeof one);
@@ -132,6 +138,12 @@ void listener_when_short(struct listener *l, bool (*make_room)(void *ctx), void 
 void listener_hold_while(struct listener *l, bool (*is_behind)(void *ctx))
 {
 	l->is_behind = is_behind;
+}
+
+void listener_use_share(struct listener *l, enum conn_share share)
+{
+	l->has_share = true;
+	l->share = share;
 }
 
 /* --- opening --- */

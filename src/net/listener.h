@@ -4,6 +4,7 @@
 
 #include "base/err.h"
 #include "base/loop.h"
+#include "net/conn_share.h"
 
 #include <stdbool.h>
 
@@ -34,8 +35,12 @@ void listener_accept(struct listener *listener, listener_fn *accepted, void *ctx
  * ms in place of 100. On the loop's thread, before listener_accept; must not close the listener. */
 void listener_when_short(struct listener *listener, bool (*make_room)(void *ctx), void *ctx);
 
-/* Asked before each few connections, with the `ctx` of listener_accept. True: they wait in the kernel, where they take no descriptor. */
+/* Asked before each connection, with the `ctx` of listener_accept. True: clients wait in the kernel, where they take no
+ * descriptor. */
 void listener_hold_while(struct listener *listener, bool (*is_behind)(void *ctx));
+
+/* Accepts only while the share has room. The callback of listener_accept must call conn_share_add. */
+void listener_use_share(struct listener *listener, enum conn_share share);
 
 const char *listener_address(const struct listener *listener); /* "127.0.0.1:8081", "[::]:8081" or the path; of several
 								  the first, IPv4 before IPv6 */

@@ -329,7 +329,17 @@ static enum code call(struct external_stream *stream, const void *request, const
 enum code external_call(struct external *plugin, const char *method, const void *request, const ProtobufCMessageDescriptor *reply,
 			struct arena *arena, void **out, int64_t deadline_ms, struct err *err)
 {
-	return call(stream_new(plugin, method, deadline_ms), request, reply, arena, out, err);
+	int64_t began_ms = clock_mono_ms();
+	enum code rc = turns_take(&plugin->turns, deadline_ms);
+	struct external_stream *stream;
+
+	if (rc != CODE_OK)
+		return gave_up(plugin, rc, err);
+	stream = stream_new(plugin, method, deadline_ms);
+	stream->made_ms = began_ms; /* the wait was part of its time */
+	rc = call(stream, request, reply, arena, out, err);
+	turns_give(&plugin->turns);
+	return rc;
 }
 
 enum code call_early(struct external *plugin, const char *path, const void *request, const ProtobufCMessageDescriptor *reply,

@@ -41,7 +41,8 @@ enum code external_check(const struct config_plugin *declared, struct err *err);
  * no other call of that method, is restarted. To give up earlier, use task_limit. For external_recv that time is at
  * least a minute, and INT64_MAX marks a subscription, which may stay silent. */
 
-/* One message each way. A call that a plugin has died of is made again, a few times: it must not matter that it is carried out twice. */
+/* One message each way. The plugin gets only a few calls of one owner (base/owner.h) at a time. If the plugin exits
+ * during a call, the call is repeated a few times, so it must be safe to carry out twice. */
 enum code external_call(struct external *plugin, const char *method, const void *request, const ProtobufCMessageDescriptor *reply,
 			struct arena *arena, void **out, int64_t deadline_ms, struct err *err);
 

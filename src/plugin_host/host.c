@@ -21,6 +21,9 @@
 
 #define FOLDER NAME "-plugins-" /* each is locked by the server that lives there */
 
+/* Concurrent unary calls to one plugin. The plugin serves them in any order, so one caller may have only a few. */
+enum { CALLS_MAX = 512, CALLER_CALLS_MAX = 32 };
+
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* of what follows, and of each plugin's `seen` */
 static struct link plugins = { &plugins, &plugins };
 static struct host *host;
@@ -309,6 +312,7 @@ static struct external *external_new(const struct config *config, const struct c
 	plugin->subsystem = arena_printf(plugin->arena, "%s.%s", declared->name, file != NULL ? file + 1 : declared->cmd);
 	list_init(&plugin->link);
 	list_init(&plugin->waiting);
+	turns_init_per_group(&plugin->turns, CALLS_MAX, CALLER_CALLS_MAX);
 	return plugin;
 }
 
@@ -319,6 +323,7 @@ static void external_free(struct external *plugin)
 	pthread_mutex_unlock(&lock);
 	leave_host(); /* what was posted last is about the plugin */
 	buf_done(&plugin->first_line);
+	turns_done(&plugin->turns);
 	arena_free(plugin->arena);
 	free(plugin);
 }
@@ -328,6 +333,7 @@ static enum code begin(struct external *plugin, struct external **out, struct er
 	enum code rc = use_host(&plugin->host, err);
 
 	if (rc != CODE_OK) {
+		turns_done(&plugin->turns);
 		arena_free(plugin->arena);
 		free(plugin);
 		return rc;

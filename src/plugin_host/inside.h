@@ -7,6 +7,7 @@
 #include "base/list.h"
 #include "base/loop.h"
 #include "base/task.h"
+#include "base/turns.h"
 #include "config/config.h"
 #include "grpc/channel_stream.h"
 #include "plugin_host/external.h"
@@ -73,6 +74,7 @@ struct external {
 	/* call.c */
 	struct link waiting; /* struct external_stream */
 	atomic_uint calls;
+	struct turns turns; /* for unary calls, from any thread */
 
 	struct watch watch;
 

@@ -3,6 +3,7 @@
  * are offered only on this socket, in a directory that other users cannot enter. On the host's thread. */
 #include "plugin_host/services.h"
 
+#include "base/limits.h"
 #include "grpc/server.h"
 #include "net/listener.h"
 #include "plugin_host/inside.h"
@@ -56,9 +57,12 @@ static void register_services(void)
 
 static void accepted(void *ctx, int fd)
 {
+	const struct h2_options options = { .fd = fd, .slot = conn_share_add(SHARE_PLUGINS, fd) };
+	struct grpc_conn *conn = xcalloc(1, sizeof *conn);
 	struct host *host = ctx;
 
-	grpc_accept(&server, xcalloc(1, sizeof(struct grpc_conn)), host->pool, (struct h2_options){ .fd = fd });
+	conn->backlog_max = LIMIT_OUTBOX;
+	grpc_accept(&server, conn, host->pool, options);
 }
 
 enum code services_open(struct host *host, struct err *err)
@@ -69,6 +73,7 @@ enum code services_open(struct host *host, struct err *err)
 	pthread_once(&once, register_services);
 	buf_printf(&path, "%s/services", host->folder);
 	TRY(listener_unix(host->loop, buf_text(&path), &host->services, err));
+	listener_use_share(host->services, SHARE_PLUGINS);
 	listener_accept(host->services, accepted, host);
 	return CODE_OK;
 }

@@ -54,9 +54,10 @@ struct api_loop {
 	atomic_size_t n_conns;     /* any thread may read it */
 	atomic_size_t n_queued;       /* accepted, and waiting to be let in (serve.c) */
 	int64_t crowded_until_ms;     /* who has waited there is given as long again for what he has come for */
+	int64_t first_crowded_until_ms;    /* the same, counting only addresses that had no other connection waiting */
 	struct link quiet[QUOTA_KINDS];    /* all connections, the least recently active first (api/conn.c) */
 	size_t n_anonymous, anonymous_max; /* over TCP without a certificate, or not yet with one; this loop's part of all */
-	struct message relief;             /* anonymous callers take too much memory (api/conn.c) */
+	struct message relief;             /* callers take too much memory (api/conn.c) */
 	bool relief_posted;
 };
 

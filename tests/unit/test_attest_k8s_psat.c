@@ -275,10 +275,13 @@ TEST(what_an_agent_sends_is_judged_before_anybody_is_asked)
 {
 	static const char *const cases[][2] = {
 		{ "x", "failed to unmarshal data payload: invalid character 'x' looking for beginning of value" },
-		{ "[]", "failed to unmarshal data payload: json: cannot unmarshal array into Go value of type k8s.PSATAttestationData" },
+		{ "[]", "failed to unmarshal data payload: json: cannot unmarshal array into Go value of type "
+			"k8s.PSATAttestationData" },
 		{ "{\"cluster\":1}",
 		  "failed to unmarshal data payload: json: cannot unmarshal number into Go struct field PSATAttestationData.cluster of type string" },
 		{ "null", "missing cluster in attestation data" },
+		{ "{\"cluster\":\"a\\u0000b\"}", "cluster in attestation data contains a NUL byte" },
+		{ "{\"cluster\":\"a\",\"token\":\"a\\u0000b\"}", "token in attestation data contains a NUL byte" },
 		{ "{\"cluster\":\"\",\"token\":\"x\"}", "missing cluster in attestation data" },
 		{ "{\"cluster\":\"demo\"}", "missing token in attestation data" },
 		{ "{\"cluster\":\"nowhere\",\"token\":\"x\"}", "not configured for cluster \"nowhere\"" },

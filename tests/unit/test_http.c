@@ -148,6 +148,37 @@ TEST(what_is_no_request_is_refused_and_hung_up_on)
 	stop(&f);
 }
 
+TEST(a_target_may_have_the_absolute_form)
+{
+	static const struct {
+		const char *target, *want;
+	} cases[] = {
+		{ "http://127.0.0.1:8080/ready", "hello GET /ready" },
+		{ "HTTPS://Example.ORG/a/b?c=/d", "hello GET /a/b" },
+		{ "http://[::1]:80/live", "hello GET /live" },
+		{ "http://host", "hello GET /" },
+		{ "http://host?next=/a", "hello GET /" },
+		{ "/http://host/a", "hello GET /http://host/a" },
+		{ "http:///ready", "400 Bad Request\n" },
+		{ "http://", "400 Bad Request\n" },
+		{ "ftp://host/ready", "400 Bad Request\n" },
+		{ "host:80", "400 Bad Request\n" },
+	};
+	struct fixture f;
+
+	start(&f);
+	for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
+		OWN_BUF request = { 0 };
+		int fd = dial(f.port);
+
+		buf_printf(&request, "GET %s HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n", cases[i].target);
+		put(fd, buf_text(&request));
+		CHECK_STR(strstr(read_until(fd, NULL), "\r\n\r\n") + 4, cases[i].want);
+		close(fd);
+	}
+	stop(&f);
+}
+
 TEST(a_body_is_not_read)
 {
 	struct fixture f;
@@ -214,7 +245,8 @@ TEST(a_port_in_use_is_named)
 	char want[96];
 
 	start(&f);
-	CHECK_CODE(http_listen(f.loop, "127.0.0.1", f.port, answer_page, "x", &second, &err), CODE_UNAVAILABLE);
+	CHECK_CODE(http_listen(f.loop, "127.0.0.1", f.port, &(struct http_options){ 0 }, &second, &err),
+		   CODE_UNAVAILABLE);
 	snprintf(want, sizeof want, "listen tcp 127.0.0.1:%d: bind: address already in use", f.port);
 	CHECK_STR(err.text, want);
 	stop(&f);
@@ -238,25 +270,25 @@ TEST(open_connections_end_with_the_server)
 
 TEST(one_connection_too_many_takes_the_place_of_the_quietest)
 {
-	enum { MANY = 256 };
+	const size_t many = conn_share_max(SHARE_HEALTH);
 	struct fixture f;
-	int fds[MANY + 1];
+	int fds[256 + 1];
 
 	start(&f);
-	for (size_t i = 0; i < MANY; i++) {
+	for (size_t i = 0; i < many; i++) {
 		fds[i] = dial(f.port);
 		put(fds[i], "GET / HTTP/1.1\r\n\r\n");
 		read_until(fds[i], "hello GET /");
 	}
 	put(fds[0], "GET /again HTTP/1.1\r\n\r\n"); /* the second is the quietest now */
 	read_until(fds[0], "hello GET /again");
-	fds[MANY] = dial(f.port);
-	put(fds[MANY], "GET / HTTP/1.1\r\n\r\n");
-	CHECK(strstr(read_until(fds[MANY], "hello GET /"), "200 OK") != NULL);
+	fds[many] = dial(f.port);
+	put(fds[many], "GET / HTTP/1.1\r\n\r\n");
+	CHECK(strstr(read_until(fds[many], "hello GET /"), "200 OK") != NULL);
 	CHECK_STR(read_until(fds[1], NULL), "");
 	put(fds[0], "GET /third HTTP/1.1\r\n\r\n");
 	CHECK(strstr(read_until(fds[0], "hello GET /third"), "200 OK") != NULL);
-	for (size_t i = 0; i <= MANY; i++)
+	for (size_t i = 0; i <= many; i++)
 		close(fds[i]);
 	stop(&f);
 }

@@ -70,16 +70,18 @@ static void serve_metrics(void *ctx, const struct http_request *request __attrib
 enum code pages_open(struct agent *agent, struct err *err)
 {
 	const struct config *config = agent->config;
+	const struct http_options metrics = { .share = SHARE_METRICS, .handler = serve_metrics, .ctx = agent };
+	const struct http_options health = { .share = SHARE_HEALTH, .handler = serve_health, .ctx = agent };
 	struct sockets *sockets = agent->sockets;
 
 	sockets->page = config_metric_page(config, sockets->host);
-	if (config->prometheus_enabled &&
-	    http_listen(loop_self(), config->prometheus_host, config->prometheus_port, serve_metrics, agent, &sockets->metrics, err) != CODE_OK)
+	if (config->prometheus_enabled && http_listen(loop_self(), config->prometheus_host, config->prometheus_port,
+						      &metrics, &sockets->metrics, err) != CODE_OK)
 		log_warn("Failed to open the metrics port; continuing without metrics",
 			 KV("subsystem_name", "telemetry"), KV("error", err->text));
 	if (!config->health_enabled)
 		return CODE_OK;
-	TRY(http_listen(loop_self(), config->health_address, config->health_port, serve_health, agent, &sockets->health, err));
+	TRY(http_listen(loop_self(), config->health_address, config->health_port, &health, &sockets->health, err));
 	log_info("Serving health checks", KV("subsystem_name", "health"), KV("address", config->health_address), KV_NUM("port", config->health_port));
 	return CODE_OK;
 }

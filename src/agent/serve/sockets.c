@@ -17,13 +17,15 @@ static size_t least(uint64_t a, uint64_t b)
 }
 
 /* Each takes two descriptors. */
-static size_t connections_max(uint64_t memory)
+static size_t connections_max(const struct config *config, uint64_t memory)
 {
 	struct rlimit files = { 0 };
 
 	getrlimit(RLIMIT_NOFILE, &files);
 	files.rlim_cur = files.rlim_max;
 	setrlimit(RLIMIT_NOFILE, &files);
+	files.rlim_cur -= config->health_enabled ? conn_share_max(SHARE_HEALTH) : 0;
+	files.rlim_cur -= config->prometheus_enabled ? conn_share_max(SHARE_METRICS) : 0;
 	return least(least(CONNECTIONS_MAX, memory / 2 / CONNECTION_BYTES), (files.rlim_cur - least(FILES_KEPT, files.rlim_cur / 2)) / 2);
 }
 
@@ -47,7 +49,7 @@ enum code sockets_open(struct agent *agent, struct err *err)
 	uint64_t memory = memory_allowed();
 
 	sockets->public = (struct rpc_socket){ agent, { &workload_service, &sds_service, &health_service } };
-	sockets->public.max[RESOURCE_CONNECTIONS] = (ptrdiff_t)connections_max(memory);
+	sockets->public.max[RESOURCE_CONNECTIONS] = (ptrdiff_t)connections_max(agent->config, memory);
 	sockets->public.max[RESOURCE_BYTES] = (ptrdiff_t)least(BYTES_MAX, memory / 4);
 	TRY(open_public(&sockets->public, public, err));
 	log_info("Starting Workload and SDS APIs", KV("subsystem_name", "endpoints"), KV("address", public), KV("network", "unix"));

@@ -49,5 +49,6 @@ struct fetcher *attest_fetcher(struct call *call);
 
 /* "join_token", which is there without its plugin, too. */
 enum code attest_token(struct call *call, struct span payload, struct attested *out);
+bool attest_token_is_unknown(struct call *call, struct span payload); /* to this node, without asking the leader */
 
 #endif

@@ -100,6 +100,8 @@ static enum code read_field(const struct json *data, const char *name, const cha
 			json_kind_name(field), name);
 	if (field == NULL || field->len == 0)
 		return err_set(err, CODE_INVALID_ARGUMENT, "missing %s in attestation data", name);
+	if (strlen(field->text) != field->len)
+		return err_set(err, CODE_INVALID_ARGUMENT, "%s in attestation data contains a NUL byte", name);
 	*out = field->text;
 	return CODE_OK;
 }

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* NodeAttestor "join_token". The token is spent by the command that writes the agent's record. */
 #include "api/attest/attest.h"
+#include "base/span_text.h"
 #include "store/store.h"
 
 static const struct option no_options[] = { END };
@@ -18,17 +19,31 @@ PLUGIN(attest_token) = {
 	.check = check,
 };
 
+static enum code find_token(struct view *view, const char *token, struct err *err)
+{
+	int64_t expires_at;
+
+	return token != NULL ? view_token(view, token, &expires_at, err) : CODE_NOT_FOUND;
+}
+
+bool attest_token_is_unknown(struct call *call, struct span payload)
+{
+	OWN_STRUCT(view) view = NULL;
+
+	return call_view(call, &view) == CODE_OK &&
+	       find_token(view, span_text(payload, call->arena), call->err) == CODE_NOT_FOUND;
+}
+
 /* A token that is not there is refused without a command; one that is there is taken by the command that writes the record. */
 enum code attest_token(struct call *call, struct span payload, struct attested *out)
 {
-	const char *token = arena_strndup(call->arena, (const char *)payload.data, payload.len);
+	const char *token = span_text(payload, call->arena);
 	OWN_STRUCT(view) view = NULL;
-	int64_t expires_at;
 	enum code rc;
 
 	TRY(call_view(call, &view));
 	do {
-		rc = view_token(view, token, &expires_at, call->err);
+		rc = find_token(view, token, call->err);
 		if (rc == CODE_NOT_FOUND)
 			rc = err_set(call->err, CODE_INVALID_ARGUMENT, "failed to attest: join token does not exist or has already been used");
 	} while (rc == CODE_INVALID_ARGUMENT && call_look_again(call, &view, &rc));

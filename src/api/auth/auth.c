@@ -374,14 +374,33 @@ static bool has_its_record(struct call *call)
 	return rc == CODE_OK ? agent.serial[0] != '\0' && agent.seq == call->caller->record : rc != CODE_NOT_FOUND;
 }
 
+static bool is_due_again(const struct call *call)
+{
+	return !call->caller->local && !(call->route->who & WHO_ANY) &&
+	       clock_mono_ms() - call->authorized_ms >= AUTH_AGAIN_MS;
+}
+
 enum code auth_again(struct call *call)
 {
-	if (call->caller->local || (call->route->who & WHO_ANY) ||
-	    clock_mono_ms() - call->authorized_ms < AUTH_AGAIN_MS)
+	if (!is_due_again(call))
 		return CODE_OK;
 	call->authorized_ms = clock_mono_ms();
 	if (call->caller->as == WHO_AGENT && has_its_record(call))
 		return CODE_OK;
 	call->confirmed = call->unconfirmed = false; /* that was then */
 	return authorize(call);
+}
+
+enum code auth_ongoing(struct call *call)
+{
+	if (!is_due_again(call))
+		return CODE_OK;
+	if (!auth_is_over(call->server, call->caller->not_after_s)) {
+		TRY(check_standing(call));
+		return auth_again(call);
+	}
+	if (call->caller->as == WHO_AGENT)
+		TRY(authorize(call)); /* denies it with the reason that makes an agent attest again */
+	return err_set(call->err, CODE_UNAUTHENTICATED,
+		       "the caller's certificate has expired; connect again with a new certificate");
 }

@@ -69,4 +69,8 @@ enum code authorize(struct call *call);
 enum { AUTH_AGAIN_MS = 400 };
 enum code auth_again(struct call *call);
 
+/* auth_again for a call that lasts as long as its client likes: a stream or a long poll. Also fails once the caller's
+ * certificate has expired, or its CA is revoked. */
+enum code auth_ongoing(struct call *call);
+
 #endif

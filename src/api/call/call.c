@@ -3,11 +3,13 @@
  * and exchange messages. Every wait ends by the call's deadline. */
 #include "api/call/call.h"
 
+#include "api/call/limit.h"
 #include "availability/availability.h"
 #include "base/clock.h"
 #include "base/cond.h"
 #include "base/limits.h"
 #include "base/reason.h"
+#include "base/task.h"
 #include "grpc/metadata.h"
 #include "raft/replica.h"
 #include "server/server.h"
@@ -23,6 +25,7 @@ enum {
 	REQUEST_ID_MAX = 64,
 	REQUEST_KEEP_MAX_S = 12 * 3600,
 	REQUEST_LATE_MS = 60 * 1000, /* allows for a slow proposal and for clock skew */
+	HOLD_SMALL = 16 << 10,
 };
 
 /* --- the state --- */
@@ -210,12 +213,10 @@ enum code call_may_propose(struct call *call)
 								      : CODE_OK;
 }
 
-enum code call_propose_all(struct call *call, Pb__Command **commands, size_t n, Pb__Outcome **outs)
+static enum code propose_now(struct call *call, Pb__Command **commands, size_t n, Pb__Outcome **outs)
 {
 	enum code rc;
 
-	for (size_t i = 0; i < n; i++)
-		TRY(stamp_command(call, commands[i]));
 	TRY(call_may_propose(call));
 	rc = propose_all(call->server->replica, commands, n, call->deadline_ms, call->arena, outs, call->err);
 	if (rc != CODE_OK && call->err->reason == REASON_NO_LEADER && !has_no_cluster(call->server->availability))
@@ -223,6 +224,44 @@ enum code call_propose_all(struct call *call, Pb__Command **commands, size_t n, 
 	for (size_t i = 0; rc == CODE_OK && i < n; i++)
 		report_revision(call, outs[i]->revision);
 	return rc;
+}
+
+/* The log is applied in order. So bulk writes wait here, where a single write of another caller can pass them. */
+static enum code propose_in_turn(struct call *call, Pb__Command **commands, size_t n, Pb__Outcome **outs)
+{
+	struct turns *turns = limiters_write_turns(call->server->limiters, n, call->request.len);
+	enum code rc;
+
+	if (turns == NULL)
+		return propose_now(call, commands, n, outs);
+	rc = task_cancelled() ? CODE_CANCELLED : turns_take(turns, call->deadline_ms);
+	if (rc != CODE_OK)
+		return err_set(call->err, rc == CODE_CANCELLED ? rc : CODE_UNAVAILABLE,
+			       "%s while the change was still queued: nothing was changed",
+			       rc == CODE_CANCELLED ? "the call was canceled" : "the deadline passed");
+	rc = propose_now(call, commands, n, outs);
+	turns_give(turns);
+	return rc;
+}
+
+enum code call_propose_all(struct call *call, Pb__Command **commands, size_t n, Pb__Outcome **outs)
+{
+	for (size_t i = 0; i < n; i++)
+		TRY(stamp_command(call, commands[i]));
+	for (size_t done = 0, part; done < n; done += part) {
+		enum code rc;
+
+		part = n - done < LIMIT_BATCH_COMMANDS ? n - done : LIMIT_BATCH_COMMANDS;
+		rc = propose_in_turn(call, commands + done, part, outs + done);
+		if (rc != CODE_OK && done > 0) {
+			err_wrap(call->err, rc,
+				 "outcome unknown: the first %zu of %zu changes were processed; for the next %zu", done,
+				 n, part);
+			call->err->reason = REASON_IN_DOUBT;
+		}
+		TRY(rc);
+	}
+	return CODE_OK;
 }
 
 enum code call_propose(struct call *call, Pb__Command *command, Pb__Outcome **out)
@@ -253,6 +292,32 @@ enum code call_await_members(struct call *call)
 	if (pending != NULL)
 		call_trailer(call, TRAILER_PENDING, pending);
 	return CODE_OK;
+}
+
+/* --- memory --- */
+
+enum code call_hold(struct call *call, size_t bytes)
+{
+	const struct account *account;
+
+	if (call->grpc == NULL)
+		return CODE_OK;
+	account = call->grpc->conn->account;
+	if (bytes > HOLD_SMALL && quota_is_over(account)) {
+		quota_refused(quota_kind(account), QUOTA_MEMORY, account->name);
+		call->logged = true;
+		return err_set(
+			call->err, CODE_RESOURCE_EXHAUSTED,
+			"this client's calls use too much memory; wait for its other calls to finish, and try again");
+	}
+	grpc_hold(call->grpc, (ptrdiff_t)bytes);
+	return CODE_OK;
+}
+
+void call_release(struct call *call, size_t bytes)
+{
+	if (call->grpc != NULL)
+		grpc_hold(call->grpc, -(ptrdiff_t)bytes);
 }
 
 /* --- messages --- */

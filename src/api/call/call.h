@@ -79,6 +79,7 @@ struct call_conn { /* what the calls of one connection share */
 	struct call *parked;        /* a unary call whose reply is held back; see call_park */
 	struct news_watch *watch;   /* api/handlers/news.h; may be NULL */
 	struct sync_answer *synced; /* api/handlers/sync_answer.h; may be NULL */
+	bool is_first;              /* see struct api_socket */
 };
 
 struct call_transport { /* carries the messages of a stream; `send` may take the buffer's contents */
@@ -100,6 +101,7 @@ struct call { /* times are by clock_mono_ms */
 	int64_t sign_until_ms;   /* see call_sign_until_ms; 0 until then */
 	struct span request;     /* of a unary call, encoded */
 	uint8_t *request_digest; /* its SHA-256; NULL until a command needs it */
+	size_t decoded;          /* the memory of the last decoded request, charged by call_hold */
 	struct buf reply;        /* of a unary call, encoded */
 	bool has_raw_reply;      /* set by call_reply_raw */
 	bool confirmed;          /* call_confirm succeeded, so reads are linearizable */
@@ -131,7 +133,8 @@ Pb__Command *call_command(struct call *call, Pb__Command__KindCase kind);
 enum code call_may_propose(struct call *call); /* UNAVAILABLE: there is no leader */
 
 /* Proposes commands in the caller's name, and waits for their outcomes. call_propose returns the outcome's code, and
- * sets `out` for a refusal too. call_propose_all only reports whether there are outcomes: check the code of each. */
+ * sets `out` for a refusal too. call_propose_all only reports whether there are outcomes: check the code of each.
+ * It proposes a long list in parts, between which the commands of other callers are committed. */
 enum code call_propose(struct call *call, Pb__Command *command, Pb__Outcome **out);
 enum code call_propose_all(struct call *call, Pb__Command **commands, size_t n, Pb__Outcome **outs);
 /* After a revocation: waits until every reachable member in service has applied what this node has. A trailer names
@@ -215,8 +218,8 @@ void call_audit_await(struct call *call); /* before the reply: gives the log a m
 const char *call_metadata(struct call *call, const char *name);
 void call_trailer(struct call *call, const char *name, const char *value);
 
-/* Rate limits (spire-api.md 4.0). Waits for `n` tokens for the caller's IP address; local callers never wait. Fails
- * with RESOURCE_EXHAUSTED, and SPIRE's text after "what: ". */
+/* Rate limits (spire-api.md 4.0). Waits for `n` tokens for the caller's SPIFFE ID, or for its IP address if it has no
+ * certificate. Local callers never wait. Fails with RESOURCE_EXHAUSTED, and SPIRE's text after "what: ". */
 enum limiter {
 	LIMITER_ATTEST,
 	LIMITER_CSR,
@@ -224,9 +227,24 @@ enum limiter {
 	LIMITER_JSR,
 	LIMITER_PUSH_KEY,
 	LIMITER_POST_STATUS,
+	LIMITER_ATTEMPT, /* attestations that need an attestor's work, including those that fail */
+	LIMITER_GUESS,   /* attestations that a lookup can reject: join tokens */
+	LIMITER_REPEAT,  /* attestations with the same payload */
 	LIMITER_COUNT,
 };
 enum code call_limit(struct call *call, enum limiter limiter, unsigned n, const char *what);
+
+/* Like call_limit for an attestation, in stages, so that failures do not delay other agents at the same address.
+ * An attempt for which `is_futile` (may be NULL) returns true takes no token of LIMITER_ATTEST. Sets *has_token. If the
+ * attestation then fails, call_refund_attestation returns the token. */
+typedef bool futile_fn(struct call *call, struct span payload);
+enum code call_limit_attestation(struct call *call, struct span payload, futile_fn *is_futile, bool *has_token);
+void call_refund_attestation(struct call *call);
+
+/* Charges memory that the handler holds to its caller, until call_release or until the handler returns. Fails with
+ * RESOURCE_EXHAUSTED, and charges nothing, if the amount is large and the caller is already over its quota. */
+enum code call_hold(struct call *call, size_t bytes);
+void call_release(struct call *call, size_t bytes);
 
 /* Are connections waiting for a handshake, or were they a moment ago? */
 bool call_is_in_crowd(const struct call *call);

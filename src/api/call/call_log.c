@@ -12,7 +12,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { FIELDS_MAX = 96 };
+enum { FIELDS_MAX = 96, VALUE_MAX = 2048 };
 
 const char *route_service(const struct route *route)
 {
@@ -109,20 +109,41 @@ static void add_common(struct pairs *pairs, struct call *call)
 	PAIR(pairs, KV("subsystem_name", "api"));
 }
 
-static bool is_anonymous(const struct caller *caller)
+/* Limits the lines about failures of all callers, and the lines about successes of agents and downstream servers. */
+static bool is_within_quota(const struct caller *caller, enum log_level level)
 {
-	return !caller->local && caller->id == NULL;
+	bool is_admin = caller->local || (caller->as & (WHO_ADMIN | WHO_OPERATOR)) != 0;
+
+	if (level > ((caller->as & (WHO_AGENT | WHO_DOWNSTREAM)) != 0 ? LOG_INFO : LOG_WARN))
+		return true;
+	if (caller->local)
+		return quota_may_log(QUOTA_LOCAL, "", is_admin);
+	return quota_may_log(caller->id != NULL ? QUOTA_KNOWN : QUOTA_ANONYMOUS, caller->id ?: caller->ip, is_admin);
+}
+
+/* A value can come from the request, and be megabytes long. */
+static void shorten(struct call *call, struct log_pair *pair)
+{
+	int len = VALUE_MAX;
+
+	if (pair->kind != LOG_KIND_TEXT || pair->text == NULL || strnlen(pair->text, VALUE_MAX + 1) <= VALUE_MAX)
+		return;
+	while (len > 0 && (pair->text[len] & 0xc0) == 0x80) /* inside a UTF-8 character */
+		len--;
+	pair->text = arena_printf(call->arena, "%.*s...", len, pair->text);
 }
 
 void call_log(struct call *call, enum log_level level, const char *msg, const struct log_pair *pairs)
 {
 	struct pairs all = { .items = (struct log_pair[FIELDS_MAX + 1]){ { 0 } }, .max = FIELDS_MAX };
 
-	if (!log_enabled(level) || (level <= LOG_WARN && is_anonymous(call->caller) && !quota_may_log(call->caller->ip)))
+	if (!log_enabled(level) || !is_within_quota(call->caller, level))
 		return;
 	add_common(&all, call);
 	add_all(&all, call->fields);
 	add_all(&all, pairs);
+	for (size_t i = 0; i < all.n; i++)
+		shorten(call, &all.items[i]);
 	log_write(level, msg, all.items);
 }
 

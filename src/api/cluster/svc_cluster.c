@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Cluster: join tokens, removal, leadership (peers.md "Commands", "Metadata"). Any
  * member answers for the whole cluster. */
+#include "api/auth/auth.h"
 #include "api/cluster/cluster_status.h"
 #include "api/cluster/strays.h"
 #include "api/handlers/svc.h"
@@ -489,5 +490,6 @@ enum code cluster_wait(struct call *call, const void *request, void *reply)
 			return err_set(call->err, CODE_UNAVAILABLE, "%s", what);
 		if (task_sleep(POLL_MS) != CODE_OK)
 			return err_set(call->err, CODE_CANCELLED, "context canceled");
+		TRY(auth_ongoing(call));
 	}
 }

@@ -2,15 +2,27 @@
 #include "api/handlers/batch.h"
 
 #include "base/gotext.h"
+#include "base/limits.h"
 #include "proto/pb.h"
+#include "server/quota.h"
 
-struct batch_item *batch_new(struct call *call, size_t n)
+enum { ITEM_COST = 1 << 10 }; /* the command, the result and the texts of an item, even of an empty one */
+
+enum code batch_new(struct call *call, size_t n, struct batch_item **out)
 {
-	struct batch_item *items = arena_zalloc(call->arena, n * sizeof *items);
+	size_t max = call->grpc != NULL ? quota_memory_max(call->grpc->conn->account) / ITEM_COST : SIZE_MAX;
 
+	if (max > LIMIT_BATCH_ITEMS)
+		max = LIMIT_BATCH_ITEMS;
+	if (n > max)
+		return err_set(call->err, CODE_RESOURCE_EXHAUSTED,
+			       "the batch has %zu items, and the limit is %zu; send the items in smaller batches", n,
+			       max);
+	TRY(call_hold(call, n * ITEM_COST));
+	*out = arena_zalloc(call->arena, n * sizeof **out);
 	for (size_t i = 0; i < n; i++)
-		items[i].text = "OK";
-	return items;
+		(*out)[i].text = "OK";
+	return CODE_OK;
 }
 
 void batch_fail(struct call *call, struct batch_item *item, enum code code, const char *msg, const char *inner)

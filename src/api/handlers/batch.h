@@ -15,8 +15,12 @@ struct batch_item {
 	Pb__Outcome *outcome;          /* of the command */
 };
 
-/* All "OK", without a command. NULL for none. */
-struct batch_item *batch_new(struct call *call, size_t n);
+/* All "OK", without a command. Charges the memory that the items will need to the caller. RESOURCE_EXHAUSTED: there are
+ * too many items, or the caller is over its quota. */
+enum code batch_new(struct call *call, size_t n, struct batch_item **out);
+
+/* A loop over the items that lets other callers run in between. */
+#define BATCH_FOR(i, n) for (size_t i = 0; i < (n); i++, task_yield_slice())
 
 /* The item has failed: "msg" or "msg: inner" (NOT_FOUND: "msg"), with its line in the log. `inner` may be NULL. */
 void batch_fail(struct call *call, struct batch_item *item, enum code code, const char *msg, const char *inner);

@@ -244,11 +244,42 @@ static enum code send_result(struct call *call, const struct attested *who, cons
 	return CODE_OK;
 }
 
+static enum code await_rate_limit(struct call *call, const Pb__AttestAgentRequest *request, bool *has_token)
+{
+	const Pb__AttestationData *data =
+		request->step_case == PB__ATTEST_AGENT_REQUEST__STEP_PARAMS ? request->params->data : NULL;
+
+	if (data == NULL)
+		return call_limit_attestation(call, (struct span){ 0 }, NULL, has_token);
+	return call_limit_attestation(call, (struct span){ data->payload.data, data->payload.len },
+				      strcmp(data->type, "join_token") == 0 ? attest_token_is_unknown : NULL,
+				      has_token);
+}
+
+/* All steps before the agent's record is written. */
+static enum code verify_and_sign(struct call *call, const Pb__AttestAgentRequest *request, struct attested *who,
+				 struct signed_x509 *svid)
+{
+	enum code rc;
+
+	TRY(check_params(call, request));
+	CALL_AUDIT_ADD(call, KV("node_attestor_type", request->params->data->type));
+	TRY(call_may_propose(call)); /* before anything is consumed */
+	TRY(run_attestor(call, request->params->data, who));
+	CALL_AUDIT_ADD(call, KV("agent_id", who->id.text));
+	TRY(give_way_if_new(call, who));
+	rc = check_agent(call, who);
+	if (rc == CODE_OK)
+		rc = agent_svid(call, who->id.text, request->params->params->csr, 0, svid);
+	return rc == CODE_OK ? rc : spend_token(call, who, rc);
+}
+
 enum code agent_attest(struct call *call)
 {
 	Pb__AttestAgentRequest *request;
 	struct attested who;
 	struct signed_x509 svid;
+	bool has_token;
 	enum code rc;
 
 	if (call_recv(call, &pb__attest_agent_request__descriptor, (void **)&request) != CODE_OK)
@@ -256,18 +287,11 @@ enum code agent_attest(struct call *call)
 	if (request == NULL)
 		return err_set(call->err, CODE_INVALID_ARGUMENT, "failed to receive request from stream: EOF");
 	/* not before: who says nothing takes no place in the queue of its address */
-	TRY(call_limit(call, LIMITER_ATTEST, 1, "rejecting request due to attest agent rate limiting"));
-	TRY(check_params(call, request));
-	CALL_AUDIT_ADD(call, KV("node_attestor_type", request->params->data->type));
-	TRY(call_may_propose(call)); /* before anything is consumed */
-	TRY(run_attestor(call, request->params->data, &who));
-	CALL_AUDIT_ADD(call, KV("agent_id", who.id.text));
-	TRY(give_way_if_new(call, &who));
-	rc = check_agent(call, &who);
-	if (rc == CODE_OK)
-		rc = agent_svid(call, who.id.text, request->params->params->csr, 0, &svid);
-	if (rc != CODE_OK)
-		return spend_token(call, &who, rc);
+	TRY(await_rate_limit(call, request, &has_token));
+	rc = verify_and_sign(call, request, &who, &svid);
+	if (rc != CODE_OK && has_token)
+		call_refund_attestation(call);
+	TRY(rc);
 	TRY(write_record(call, &who, &svid.svid));
 	return send_result(call, &who, &svid);
 }
@@ -375,6 +399,16 @@ static bool prints(const char *text)
 	return true;
 }
 
+static bool has_version(struct call *call, const char *version)
+{
+	OWN_STRUCT(view) view = NULL;
+	struct agent_record record;
+
+	return call_view(call, &view) == CODE_OK &&
+	       view_agent(view, call->caller->id, call->arena, &record, NULL) == CODE_OK &&
+	       record.agent_version != NULL && strcmp(record.agent_version, version) == 0;
+}
+
 /* From SPIRE 1.14 on; 1.13.3 denies it to everybody. */
 enum code agent_post_status(struct call *call, const void *request, void *reply __attribute__((unused)))
 {
@@ -390,6 +424,9 @@ enum code agent_post_status(struct call *call, const void *request, void *reply 
 	if (!prints(req->agent_version))
 		return err_set(call->err, CODE_INVALID_ARGUMENT, "agent version must not contain control characters");
 	if (req->agent_version[0] == '\0')
+		return CODE_OK;
+	TRY(call_confirm(call, NULL)); /* another node may just have stored a different version */
+	if (has_version(call, req->agent_version))
 		return CODE_OK;
 	status.id = call->caller->id;
 	status.agent_version = req->agent_version;

@@ -91,10 +91,17 @@ static enum code send_page(struct sync *sync, const void *data, size_t len, bool
 static enum code send_first(struct sync *sync, bool *is_whole)
 {
 	OWN_STRUCT(sync_answer) answer = NULL;
+	size_t bytes = 0;
 
 	TRY(sync_answer_of(sync->call, sync->set, &answer));
 	for (size_t i = 0; i < answer->n_pages; i++)
+		bytes += answer->pages[i].cap;
+	if (answer->n_pages > 1) /* a single page is queued without a wait */
+		TRY(call_hold(sync->call, bytes));
+	for (size_t i = 0; i < answer->n_pages; i++)
 		TRY(call_send_raw(sync->call, &answer->pages[i]));
+	if (answer->n_pages > 1)
+		call_release(sync->call, bytes);
 	*is_whole = answer->n_pages == 1;
 	return CODE_OK;
 }
@@ -132,6 +139,7 @@ static enum code know_all(struct sync *sync)
 	if (sync->known)
 		return CODE_OK;
 	TRY(walk(sync->call, know_one, sync));
+	TRY(call_hold(sync->call, sync->entries.cap + sync->index_cap * sizeof *sync->index + arena_used(sync->kept)));
 	qsort(sync->index, sync->n_index, sizeof *sync->index, compare_entries);
 	sync->known = true;
 	return CODE_OK;

@@ -213,6 +213,20 @@ static enum code publish_above(struct call *call, Pb__BundleAppend *what)
 	return CODE_OK;
 }
 
+/* Like append, but without a write if the bundle already has the keys: downstream servers publish their keys again. */
+static enum code append_missing_keys(struct call *call, Pb__BundleAppend *what, Pb__Bundle **out)
+{
+	OWN_STRUCT(view) view = NULL;
+	size_t n_missing;
+
+	TRY(call_confirm(call, NULL));
+	TRY(call_view(call, &view));
+	TRY(view_bundle(view, call->server->td, call->arena, out, call->err));
+	view_close(TAKE(view));
+	jwt_keys_missing(*out, what->jwt_authorities, what->n_jwt_authorities, call->arena, &n_missing);
+	return n_missing == 0 ? CODE_OK : append(call, what, out);
+}
+
 enum code bundle_publish_jwt(struct call *call, const void *request, void *reply)
 {
 	const Pb__PublishJWTAuthorityRequest *req = request;
@@ -242,7 +256,7 @@ enum code bundle_publish_jwt(struct call *call, const void *request, void *reply
 		return err_wrap(call->err, rc, "failed to publish JWT key");
 	rc = publish_above(call, what);
 	if (rc == CODE_OK)
-		rc = append(call, what, &bundle);
+		rc = append_missing_keys(call, what, &bundle);
 	if (rc != CODE_OK)
 		return call_failed(call, rc, "failed to publish JWT key");
 	out->jwt_authorities = bundle->jwt_authorities;
@@ -392,16 +406,16 @@ static Pb__Bundle *write_finish(struct call *call, const struct write *write, st
 static enum code write_all(struct call *call, const struct write *write, Pb__Bundle *const *bundles, size_t n,
 			   const Pb__BundleMask *output, struct batch_item **items, Pb__Bundle ***out)
 {
-	*items = batch_new(call, n);
+	TRY(batch_new(call, n, items));
 	*out = arena_zalloc(call->arena, n * sizeof **out);
-	for (size_t i = 0; i < n; i++) {
+	BATCH_FOR (i, n) {
 		Pb__Bundle *bundle = write_prepare(call, write, bundles[i], &(*items)[i]);
 
 		if (bundle != NULL)
 			(*items)[i].command = write_command(call, write, bundle);
 	}
 	TRY(batch_run(call, *items, n));
-	for (size_t i = 0; i < n; i++) {
+	BATCH_FOR (i, n) {
 		(*out)[i] = write_finish(call, write, &(*items)[i], mask_of_bundle(output));
 		if (call_audits(call))
 			batch_audit(call, &(*items)[i],
@@ -421,7 +435,7 @@ enum code bundle_create_federated(struct call *call, const void *request, void *
 
 	TRY(write_all(call, &write, req->bundle, req->n_bundle, req->output_mask, &items, &bundles));
 	out->results = arena_alloc(call->arena, req->n_bundle * sizeof *out->results);
-	for (size_t i = 0; i < req->n_bundle; i++) {
+	BATCH_FOR (i, req->n_bundle) {
 		out->results[i] = pb_new(&pb__batch_create_federated_bundle_response__result__descriptor, call->arena);
 		out->results[i]->status = batch_status(call, &items[i]);
 		out->results[i]->bundle = bundles[i];
@@ -441,7 +455,7 @@ enum code bundle_update_federated(struct call *call, const void *request, void *
 
 	TRY(write_all(call, &write, req->bundle, req->n_bundle, req->output_mask, &items, &bundles));
 	out->results = arena_alloc(call->arena, req->n_bundle * sizeof *out->results);
-	for (size_t i = 0; i < req->n_bundle; i++) {
+	BATCH_FOR (i, req->n_bundle) {
 		out->results[i] = pb_new(&pb__batch_update_federated_bundle_response__result__descriptor, call->arena);
 		out->results[i]->status = batch_status(call, &items[i]);
 		out->results[i]->bundle = bundles[i];
@@ -460,7 +474,7 @@ enum code bundle_set_federated(struct call *call, const void *request, void *rep
 
 	TRY(write_all(call, &write, req->bundle, req->n_bundle, req->output_mask, &items, &bundles));
 	out->results = arena_alloc(call->arena, req->n_bundle * sizeof *out->results);
-	for (size_t i = 0; i < req->n_bundle; i++) {
+	BATCH_FOR (i, req->n_bundle) {
 		out->results[i] = pb_new(&pb__batch_set_federated_bundle_response__result__descriptor, call->arena);
 		out->results[i]->status = batch_status(call, &items[i]);
 		out->results[i]->bundle = bundles[i];
@@ -505,18 +519,19 @@ enum code bundle_delete_federated(struct call *call, const void *request, void *
 {
 	const Pb__BatchDeleteFederatedBundleRequest *req = request;
 	Pb__BatchDeleteFederatedBundleResponse *out = reply;
-	struct batch_item *items = batch_new(call, req->n_trust_domains);
+	struct batch_item *items;
 	int mode = (int)req->mode;
 
+	TRY(batch_new(call, req->n_trust_domains, &items));
 	if (mode_name(mode) == NULL) {
 		err_set(call->err, CODE_INVALID_ARGUMENT, "unhandled delete mode \"%d\"", mode);
 		return err_wrap(call->err, CODE_INVALID_ARGUMENT, "failed to parse deletion mode");
 	}
-	for (size_t i = 0; i < req->n_trust_domains; i++)
+	BATCH_FOR (i, req->n_trust_domains)
 		delete_prepare(call, req->trust_domains[i], mode, &items[i]);
 	TRY(batch_run(call, items, req->n_trust_domains));
 	out->results = arena_alloc(call->arena, req->n_trust_domains * sizeof *out->results);
-	for (size_t i = 0; i < req->n_trust_domains; i++) {
+	BATCH_FOR (i, req->n_trust_domains) {
 		if (items[i].outcome != NULL)
 			batch_refused(call, &items[i], "failed to delete federated bundle", "bundle not found");
 		out->results[i] = pb_new(&pb__batch_delete_federated_bundle_response__result__descriptor, call->arena);

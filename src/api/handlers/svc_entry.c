@@ -258,13 +258,14 @@ enum code entry_batch_create(struct call *call, const void *request, void *reply
 {
 	const Pb__BatchCreateEntryRequest *req = request;
 	Pb__BatchCreateEntryResponse *out = reply;
-	struct batch_item *items = batch_new(call, req->n_entries);
+	struct batch_item *items;
 
-	for (size_t i = 0; i < req->n_entries; i++)
+	TRY(batch_new(call, req->n_entries, &items));
+	BATCH_FOR (i, req->n_entries)
 		create_prepare(call, req->entries[i], &items[i]);
 	TRY(batch_run(call, items, req->n_entries));
 	out->results = arena_alloc(call->arena, req->n_entries * sizeof *out->results);
-	for (size_t i = 0; i < req->n_entries; i++) {
+	BATCH_FOR (i, req->n_entries) {
 		Pb__BatchCreateEntryResponse__Result *result =
 			pb_new(&pb__batch_create_entry_response__result__descriptor, call->arena);
 
@@ -299,14 +300,15 @@ enum code entry_batch_update(struct call *call, const void *request, void *reply
 {
 	const Pb__BatchUpdateEntryRequest *req = request;
 	Pb__BatchUpdateEntryResponse *out = reply;
-	struct batch_item *items = batch_new(call, req->n_entries);
+	struct batch_item *items;
 	uint32_t input = mask_of_entry(req->input_mask), output = mask_of_entry(req->output_mask);
 
-	for (size_t i = 0; i < req->n_entries; i++)
+	TRY(batch_new(call, req->n_entries, &items));
+	BATCH_FOR (i, req->n_entries)
 		update_prepare(call, req->entries[i], req->input_mask, input, &items[i]);
 	TRY(batch_run(call, items, req->n_entries));
 	out->results = arena_alloc(call->arena, req->n_entries * sizeof *out->results);
-	for (size_t i = 0; i < req->n_entries; i++) {
+	BATCH_FOR (i, req->n_entries) {
 		Pb__BatchUpdateEntryResponse__Result *result =
 			pb_new(&pb__batch_update_entry_response__result__descriptor, call->arena);
 
@@ -338,13 +340,14 @@ enum code entry_batch_delete(struct call *call, const void *request, void *reply
 {
 	const Pb__BatchDeleteEntryRequest *req = request;
 	Pb__BatchDeleteEntryResponse *out = reply;
-	struct batch_item *items = batch_new(call, req->n_ids);
+	struct batch_item *items;
 
-	for (size_t i = 0; i < req->n_ids; i++)
+	TRY(batch_new(call, req->n_ids, &items));
+	BATCH_FOR (i, req->n_ids)
 		delete_prepare(call, req->ids[i], &items[i]);
 	TRY(batch_run(call, items, req->n_ids));
 	out->results = arena_alloc(call->arena, req->n_ids * sizeof *out->results);
-	for (size_t i = 0; i < req->n_ids; i++) {
+	BATCH_FOR (i, req->n_ids) {
 		Pb__BatchDeleteEntryResponse__Result *result =
 			pb_new(&pb__batch_delete_entry_response__result__descriptor, call->arena);
 

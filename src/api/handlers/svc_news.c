@@ -222,12 +222,15 @@ void news_unwatch(struct news_watch *watch)
 
 /* --- the call --- */
 
-/* A caller with less time than that gets its answer, too. */
+/* A caller with less time than that gets its answer, too. The wait ends when the caller's certificate expires. */
 static int64_t wait_until_ms(const struct call *call)
 {
 	int64_t now_ms = clock_mono_ms(), most_ms = (call->deadline_ms - now_ms) / 10 * 9;
 	int64_t wait_ms = fault_number("news.wait_ms", WAIT_MS);
+	int64_t valid_s = call->caller->not_after_s - call_now_s(call);
 
+	if (valid_s < wait_ms / 1000)
+		wait_ms = ((valid_s > 0 ? valid_s : 0) + 1) * 1000;
 	return now_ms + (most_ms < wait_ms ? most_ms : wait_ms);
 }
 

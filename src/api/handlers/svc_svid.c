@@ -7,6 +7,7 @@
 #include "api/handlers/svc.h"
 #include "base/id.h"
 #include "base/string_list.h"
+#include "base/task.h"
 #include "ca/csr.h"
 #include "ca/jwt.h"
 #include "ca/x509.h"
@@ -123,6 +124,12 @@ enum code svid_new_x509(struct call *call, const void *request, void *reply)
 		result->status = status_new(call->arena, rc, call->err);
 		audit_new_x509(call, req->params[i], rc, result->svid);
 		out->results[out->n_results++] = result;
+		if (task_slice_is_over()) {
+			view_close(TAKE(view));
+			task_yield_slice();
+		}
+		if (task_cancelled())
+			return err_set(call->err, CODE_CANCELLED, "context canceled");
 	}
 	return CODE_OK;
 }

@@ -249,14 +249,15 @@ enum code td_create(struct call *call, const void *request, void *reply)
 	const Pb__BatchCreateFederationRelationshipRequest *req = request;
 	Pb__BatchCreateFederationRelationshipResponse *out = reply;
 	size_t n = req->n_federation_relationships;
-	struct batch_item *items = batch_new(call, n);
+	struct batch_item *items;
 
-	for (size_t i = 0; i < n; i++)
+	TRY(batch_new(call, n, &items));
+	BATCH_FOR (i, n)
 		create_prepare(call, req->federation_relationships[i], &items[i]);
 	TRY(batch_run(call, items, n));
 	refresher_changed(call->server->refresher);
 	out->results = arena_alloc(call->arena, n * sizeof *out->results);
-	for (size_t i = 0; i < n; i++) {
+	BATCH_FOR (i, n) {
 		out->results[i] =
 			pb_new(&pb__batch_create_federation_relationship_response__result__descriptor, call->arena);
 		if (done(call, &items[i], "failed to create federation relationship",
@@ -297,14 +298,15 @@ enum code td_update(struct call *call, const void *request, void *reply)
 	const Pb__BatchUpdateFederationRelationshipRequest *req = request;
 	Pb__BatchUpdateFederationRelationshipResponse *out = reply;
 	size_t n = req->n_federation_relationships;
-	struct batch_item *items = batch_new(call, n);
+	struct batch_item *items;
 
-	for (size_t i = 0; i < n; i++)
+	TRY(batch_new(call, n, &items));
+	BATCH_FOR (i, n)
 		update_prepare(call, req->federation_relationships[i], req->input_mask, &items[i]);
 	TRY(batch_run(call, items, n));
 	refresher_changed(call->server->refresher);
 	out->results = arena_alloc(call->arena, n * sizeof *out->results);
-	for (size_t i = 0; i < n; i++) {
+	BATCH_FOR (i, n) {
 		out->results[i] =
 			pb_new(&pb__batch_update_federation_relationship_response__result__descriptor, call->arena);
 		if (done(call, &items[i], "failed to update federation relationship",
@@ -347,15 +349,16 @@ enum code td_delete(struct call *call, const void *request, void *reply)
 	const Pb__BatchDeleteFederationRelationshipRequest *req = request;
 	Pb__BatchDeleteFederationRelationshipResponse *out = reply;
 	size_t n = req->n_trust_domains;
-	struct batch_item *items = batch_new(call, n);
+	struct batch_item *items;
 	const char **names = arena_alloc(call->arena, n * sizeof *names);
 
-	for (size_t i = 0; i < n; i++)
+	TRY(batch_new(call, n, &items));
+	BATCH_FOR (i, n)
 		names[i] = delete_prepare(call, req->trust_domains[i], &items[i]);
 	TRY(batch_run(call, items, n));
 	refresher_changed(call->server->refresher);
 	out->results = arena_alloc(call->arena, n * sizeof *out->results);
-	for (size_t i = 0; i < n; i++) {
+	BATCH_FOR (i, n) {
 		out->results[i] =
 			pb_new(&pb__batch_delete_federation_relationship_response__result__descriptor, call->arena);
 		if (items[i].outcome != NULL) {

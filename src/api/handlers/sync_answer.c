@@ -95,6 +95,12 @@ static void set_kept_max(void)
 	kept_max = part < LIMIT_SYNCS_KEPT ? (size_t)part : LIMIT_SYNCS_KEPT;
 }
 
+/* An agent that watches for changes syncs only after one. An agent with many connections must not fill the cache. */
+static bool is_worth_keeping(const struct call_conn *conn)
+{
+	return conn->watch == NULL && account_used(conn->grpc.account, RESOURCE_CONNECTIONS) <= LIMIT_NEWS_CALLER;
+}
+
 static void keep(struct call_conn *conn, struct sync_answer *answer)
 {
 	static pthread_once_t once = PTHREAD_ONCE_INIT;
@@ -140,7 +146,7 @@ enum code sync_answer_of(struct call *call, uint32_t set, struct sync_answer **o
 	}
 	answer = xmemdup(&(struct sync_answer){ .refs = 1, .set = set, .moment = topics_now() }, sizeof *answer);
 	TRY(call_view(call, &view));
-	if (fill(call, view, conn != NULL && conn->watch == NULL, answer) != CODE_OK) /* who is told of news asks only when there are some */
+	if (fill(call, view, conn != NULL && is_worth_keeping(conn), answer) != CODE_OK)
 		return err_wrap(call->err, CODE_INTERNAL, "failed to fetch entries");
 	if (conn != NULL && answer->topics.len > 0)
 		keep(conn, answer);

@@ -224,9 +224,10 @@ static void serve_metrics(void *ctx, const struct http_request *request __attrib
 static enum code start_health(struct pages *pages, struct loop *loop, struct err *err)
 {
 	const struct config *config = pages->server->config;
+	const struct http_options options = { .share = SHARE_HEALTH, .handler = serve_health, .ctx = pages };
 	OWN_BUF address = { 0 };
 
-	TRY(http_listen(loop, config->health_address, config->health_port, serve_health, pages, &pages->health, err));
+	TRY(http_listen(loop, config->health_address, config->health_port, &options, &pages->health, err));
 	buf_printf(&address, "%s:%d", config->health_address, config->health_port);
 	log_info("Serving health checks", KV("address", buf_text(&address)), KV("subsystem_name", "health"));
 	return CODE_OK;
@@ -235,7 +236,7 @@ static enum code start_health(struct pages *pages, struct loop *loop, struct err
 static enum code listen_for_metrics(struct pages *pages, struct loop *loop, struct err *err)
 {
 	const struct config *config = pages->server->config;
-	struct http_options options = { .handler = serve_metrics, .ctx = pages };
+	struct http_options options = { .share = SHARE_METRICS, .handler = serve_metrics, .ctx = pages };
 	struct listener *listener;
 
 	if (config->metrics_tls.enabled)

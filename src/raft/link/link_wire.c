@@ -32,7 +32,6 @@ enum {
 	SHARE = 64 << 10,   /* of consensus between two pieces */
 	A_TURN = 2 << 20,   /* bytes that one wire may send before the others have their turn */
 	KEEP = 512 << 10,   /* what a buffer may keep allocated */
-	STRANGERS_MAX = 64, /* accepted connections that have not said who they are */
 	CONNECT_MS = 2000,  /* of a member's dial: TCP would wait longer and longer between its attempts */
 };
 
@@ -593,7 +592,7 @@ static void evict_stranger(struct links *links)
 			most = weight;
 			victim = wire;
 		}
-		if (most > STRANGERS_MAX / 2 + 1) /* no other address can have more */
+		if (most > links->n_strangers / 2 + 1) /* no other address can have more */
 			break;
 	}
 	if (victim != NULL)
@@ -625,7 +624,7 @@ void wire_accept(struct links *links, int fd)
 		close(fd);
 		return;
 	}
-	if (links->n_strangers >= STRANGERS_MAX)
+	if (links->n_strangers >= conn_share_max(SHARE_PEER))
 		evict_stranger(links);
 	wire = wire_new(links, LINK_KIND_MEMBER, false);
 	note_source(wire, fd);
