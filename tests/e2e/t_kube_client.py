@@ -21,6 +21,7 @@ from t_psat_outage import FALLBACK, INTERNAL, KEYS_READ, OK, PLUGIN
 from t_registrar import annotated, entries, is_right, registrar
 
 NO_LIMIT = "ratelimit { attestation = false }"
+UNAUTHENTICATED = 16
 TOO_LARGE = "Timeout: Too large resource version: 1001, current: 5"
 # Counts its runs, fails while the file `broken` exists, and prints the file `token`.
 LOGIN = """#!/bin/sh
@@ -167,7 +168,8 @@ def retries(w):
         left = s.front.reject(lambda request: path in request.path and "probe" not in request.path, refusal(429, "0"))
         same("throttled at " + path, (s.attest()[0], left), (OK, []))
     s.front.reject(s.is_review, refusal(429, "0"))
-    same("Istio gets a verdict: the token has another audience", ask_istio(w, s.server, s.api.token, "p", "demo")[1], 16)
+    code = ask_istio(w, s.server, s.api.token, "p", "demo")[1]
+    same("Istio gets a verdict: the token has another audience", code, UNAUTHENTICATED)
     check(FALLBACK not in s.server.log(), "the server used the fallback")
 
 

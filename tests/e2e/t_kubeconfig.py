@@ -97,8 +97,10 @@ class ApiServer:
         server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler)
         server.socket.listen(64)
         server.socket = context.wrap_socket(server.socket, server_side=True, do_handshake_on_connect=False)
-        proxy = socketserver.ThreadingTCPServer(("127.0.0.1", 0), Proxy)
-        proxy.api, self.port, self.proxy_port = self, serve(server), serve(proxy)
+        plain, secure = (socketserver.ThreadingTCPServer(("127.0.0.1", 0), Proxy) for _ in range(2))
+        secure.socket = context.wrap_socket(secure.socket, server_side=True, do_handshake_on_connect=False)
+        plain.api = secure.api = self
+        self.port, self.proxy_port, self.tls_proxy_port = serve(server), serve(plain), serve(secure)
 
     def describe(self, request):
         seen = {name.lower(): request.headers.get_all(name) for name in request.headers
@@ -175,6 +177,8 @@ def table(w, api):
         "uncompressed": (config(more=", disable-compression: true"), dict(token, gzip=False)),
         "proxy": (config(more=", proxy-url: 'http://u:p%%40w@127.0.0.1:%d'" % api.proxy_port),
                   dict(token, proxy="http u:p@w")),
+        "tls-proxy": (config(more=", proxy-url: 'https://u:p@127.0.0.1:%d'" % api.tls_proxy_port),
+                      dict(token, proxy="http u:p")),
         "socks": (config(more=", tls-server-name: kube.test, proxy-url: 'socks5://127.0.0.1:%d'" % api.proxy_port),
                   dict(token, proxy="socks5")),
         "eks": (config(runs("command: login, args: [eks, get-token, 'a b', ''], "
