@@ -143,10 +143,13 @@ enum code kube_user_pod(const struct kube_user *user, const char *which, const c
 	return CODE_OK;
 }
 
-const char *kube_user_node(const struct kube_user *user)
+const char *kube_user_extra(const struct kube_user *user, const char *key)
 {
-	const struct json *list = json_get(user->extra, EXTRA "node-uid");
+	OWN_BUF name = { 0 };
+	const struct json *list;
 
+	buf_printf(&name, EXTRA "%s", key);
+	list = json_get(user->extra, buf_text(&name));
 	return list != NULL && list->n == 1 && list->first->kind == JSON_STRING && list->first->len > 0 ? list->first->text : NULL;
 }
 
@@ -175,6 +178,7 @@ enum code kube_get_pod(struct kube_asking *asking, const char *namespace, const 
 				  .node_name = text_or_empty(json_get(pod, "spec"), "nodeName"),
 				  .host_ip = text_or_empty(json_get(pod, "status"), "hostIP"),
 				  .owner_uid = controller_of(pod),
+				  .object = pod,
 				  .phase = text_or_empty(json_get(pod, "status"), "phase"),
 				  .labels = json_get(json_get(pod, "metadata"), "labels") };
 	return CODE_OK;
@@ -199,9 +203,14 @@ enum code kube_get_node(struct kube_asking *asking, const char *name, struct kub
 	return CODE_OK;
 }
 
-enum code kube_get_keys(struct kube_asking *asking, const struct json **out, struct err *err)
+enum code kube_get(struct kube_asking *asking, const char *path, const struct json **out, struct err *err)
 {
-	struct kube_request request = { .path = "/openid/v1/jwks" };
+	struct kube_request request = { .path = path };
 
 	return ask(asking, &request, out, err);
+}
+
+enum code kube_get_keys(struct kube_asking *asking, const struct json **out, struct err *err)
+{
+	return kube_get(asking, "/openid/v1/jwks", out, err);
 }

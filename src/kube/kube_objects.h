@@ -20,7 +20,7 @@ struct kube_user {
 	bool authenticated;
 	const char *name;         /* "system:serviceaccount:NAMESPACE:ACCOUNT"; NULL: none */
 	const struct json *groups;
-	const struct json *extra; /* what kube_user_pod and kube_user_node read */
+	const struct json *extra; /* what kube_user_pod and kube_user_extra read */
 };
 /* TokenReview. No audiences: those of the API server. */
 enum code kube_review_token(struct kube_asking *asking, const char *token, const char *const *audiences, size_t n,
@@ -36,14 +36,16 @@ enum code kube_user_account(const struct kube_user *user, struct arena *arena, s
 /* The pod that the token is bound to: which = "name" or "UID". */
 enum code kube_user_pod(const struct kube_user *user, const char *which, const char **out, struct err *err);
 
-/* The UID of the node that this pod runs on; NULL: the API server does not say (before Kubernetes 1.30, or there is none). */
-const char *kube_user_node(const struct kube_user *user);
+/* A fact about the token's binding, such as "pod-name" or "node-uid". NULL: the API server does not say. It names nodes
+ * since Kubernetes 1.30. */
+const char *kube_user_extra(const struct kube_user *user, const char *key);
 
 struct kube_pod {
 	const char *uid, *node_name, *host_ip; /* "": none */
 	const char *owner_uid;                 /* of the controller that made it: a StatefulSet, a DaemonSet; "": none */
 	const char *phase;                     /* "Pending", "Running" and so on; "": none */
 	const struct json *labels;             /* an object, or NULL */
+	const struct json *object;             /* the whole pod */
 };
 enum code kube_get_pod(struct kube_asking *asking, const char *namespace, const char *name, struct kube_pod *out,
 		       struct err *err);
@@ -53,6 +55,9 @@ struct kube_node {
 	const struct json *labels;
 };
 enum code kube_get_node(struct kube_asking *asking, const char *name, struct kube_node *out, struct err *err);
+
+/* Any object, by its path from the first slash. */
+enum code kube_get(struct kube_asking *asking, const char *path, const struct json **out, struct err *err);
 
 /* A JWKS document: who has signed the tokens of its service accounts. */
 enum code kube_get_keys(struct kube_asking *asking, const struct json **out, struct err *err);

@@ -64,7 +64,8 @@ static const char *const texts[SQL_COUNT] = {
 	[SQL_PARENT_HAS_CHILD] = "SELECT 1 FROM entry WHERE key BETWEEN ?1 << 32 AND (?1 << 32) + 4294967295 LIMIT 1",
 	[SQL_ENTRY_BY_ID] = ENTRY_COLUMNS "WHERE id = ?",
 	[SQL_ENTRY_IDS_BETWEEN] = "SELECT id FROM entry WHERE id >= ?1 AND id < ?2",
-	[SQL_ENTRY_SIMILAR] = ENTRY_COLUMNS "WHERE spiffe_id = ?1 AND similar = ?2 AND key BETWEEN ?3 << 32 AND (?3 << 32) + 4294967295",
+	[SQL_ENTRY_SIMILAR] = ENTRY_COLUMNS
+	"WHERE spiffe_id = ?1 AND similar = ?2 AND key BETWEEN ?3 << 32 AND (?3 << 32) + 4294967295",
 	[SQL_ENTRY_BY_SPIFFE_ID] = ENTRY_COLUMNS "WHERE spiffe_id = ?",
 	[SQL_ENTRY_RIGHTS] = "SELECT max(admin), max(downstream) FROM entry WHERE spiffe_id = ? AND admin + downstream",
 	[SQL_ENTRY_CHILDREN] = ENTRY_COLUMNS "WHERE key BETWEEN ?1 << 32 AND (?1 << 32) + 4294967295",
@@ -75,7 +76,8 @@ static const char *const texts[SQL_COUNT] = {
 	[SQL_ENTRY_KEYS_BY_SPIFFE_ID] = "SELECT key FROM entry WHERE spiffe_id = ?",
 	[SQL_ENTRY_EXPIRED] =
 		"SELECT key FROM entry WHERE expires_at AND expires_at < ? ORDER BY expires_at, key LIMIT ?",
-	[SQL_ENTRY_IS_NAMED] = "SELECT 1 FROM entry WHERE spiffe_id = ? AND NOT EXISTS (SELECT 1 FROM alias WHERE alias.key = entry.key) LIMIT 1",
+	[SQL_ENTRY_IS_NAMED] = "SELECT 1 FROM entry WHERE spiffe_id = ? AND NOT EXISTS "
+			       "(SELECT 1 FROM alias WHERE alias.key = entry.key) LIMIT 1",
 	[SQL_ALIAS_BY_SELECTOR] =
 		"SELECT entry.key, entry.spiffe_id, entry.blob FROM alias JOIN entry ON entry.key = alias.key WHERE alias.selector = ?",
 	[SQL_ALIAS_FILED] = "SELECT count(*) FROM (SELECT 1 FROM alias WHERE selector = ? LIMIT 1000)",
@@ -84,10 +86,13 @@ static const char *const texts[SQL_COUNT] = {
 	[SQL_FEDERATES_NEXT] = "SELECT key FROM federates WHERE td = ?1 AND key > ?2 ORDER BY key LIMIT 1",
 
 	[SQL_AGENT_ALL] = AGENT_COLUMNS "WHERE seq > ? ORDER BY seq",
+	/* Few agents are banned, so a scan of the table is faster than a lookup for each row of the index. */
+	[SQL_AGENT_BANNED] = AGENT_COLUMNS "WHERE serial = '' AND +seq > ? ORDER BY +seq",
 	[SQL_AGENT_REATTESTABLE] =
 		"SELECT count(*), coalesce(min(not_after), 0) FROM agent WHERE not_after > ? AND serial <> '' AND can_reattest & 1",
 	[SQL_TOKEN_COUNT] = "SELECT count(*) FROM token WHERE expires_at > ?",
-	[SQL_AGENT_EXPIRED] = "SELECT id FROM agent WHERE not_after < ?1 AND serial <> '' AND (can_reattest & 1 OR ?2) ORDER BY not_after, id LIMIT ?3",
+	[SQL_AGENT_EXPIRED] = "SELECT id FROM agent WHERE not_after < ?1 AND serial <> '' AND (can_reattest & 1 OR ?2) "
+			      "ORDER BY not_after, id LIMIT ?3",
 
 	[SQL_BUNDLE_ALL] = "SELECT seq, td, blob FROM bundle WHERE seq > ? ORDER BY seq",
 	[SQL_BUNDLE_VERSION] = "SELECT version FROM bundle WHERE td = ?",

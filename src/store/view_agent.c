@@ -90,7 +90,7 @@ enum code view_agents(struct view *view, const struct agent_filter *filter, uint
 			return err_set(err, CODE_INTERNAL, "cannot list by empty selectors set");
 		TRY(match_prepare(filter->selectors, "", arena, &set, err));
 	}
-	TRY(query_open(view->db, SQL_AGENT_ALL, &q, err));
+	TRY(query_open(view->db, filter->banned > 0 && limit == 0 ? SQL_AGENT_BANNED : SQL_AGENT_ALL, &q, err));
 	query_int(&q, 1, (int64_t)(after < INT64_MAX ? after : INT64_MAX));
 	while (limit == 0 || n < limit) {
 		struct agent_record agent;

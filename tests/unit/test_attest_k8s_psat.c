@@ -508,6 +508,27 @@ TEST(reading_the_keys_does_not_extend_max_staleness)
 	close_all();
 }
 
+TEST(max_staleness_ends_for_every_lasting_failure_of_reviews)
+{
+	static const char *const failures[] = { "401 {}", "429 {}", "500 {}", "503 {}" };
+	const char *token = open_with_known_agent("max_staleness = \"1s\"");
+
+	for (size_t i = 0; i < sizeof failures / sizeof failures[0]; i++) {
+		enum code rc;
+
+		answer_well();
+		CHECK_CODE(rc = attest_with(token, NULL), CODE_OK);
+		fail_all(REVIEWS, failures[i]);
+		for (int k = 0; k < 30 && rc == CODE_OK; k++) {
+			usleep(100 * 1000);
+			fetch_keys();
+			rc = attest_with(token, NULL);
+		}
+		CHECK_CODE(rc, CODE_INTERNAL);
+	}
+	close_all();
+}
+
 TEST(a_restart_does_not_extend_max_staleness)
 {
 	const char *token = open_with_known_agent("");

@@ -33,7 +33,10 @@ static void open_all(const char *clusters)
 	const char *kubeconfig, *text;
 
 	site = (struct kube_site){ .lock = PTHREAD_MUTEX_INITIALIZER,
-				   .places = { { "POST /apis/authentication.k8s.io/v1/tokenreviews HTTP/1.1\r\n", GOOD } } };
+				   .places = {
+					   { "POST /apis/authentication.k8s.io/v1/tokenreviews HTTP/1.1\r\n", GOOD },
+					   { "GET /api/v1/namespaces/production/pods/web-1 ", "404 {}" },
+					   { "GET /api/v1/nodes/node-1 ", "404 {}" } } };
 	kube_site_open(&site);
 	kubeconfig = printed("{current-context: c, contexts: [{name: c, context: {cluster: k, user: u}}], clusters: [{name: k, cluster: "
 			     "{server: 'http://127.0.0.1:%d'}}], users: [{name: u, user: {token: ours}}]}", site.port);
@@ -305,7 +308,7 @@ static void add_entry(const char *name, const char *parent_path, int32_t ttl_s, 
 	CHECK_NUM(harness_propose(h, &command)->code, CODE_OK);
 }
 
-static void add_agent(const char *path, bool banned)
+static void add_agent_with(const char *path, bool banned, Pb__Selector **selectors, size_t n_selectors)
 {
 	Pb__AgentAttest attest = PB__AGENT_ATTEST__INIT;
 	Pb__AgentSvid svid = PB__AGENT_SVID__INIT;
@@ -318,6 +321,8 @@ static void add_agent(const char *path, bool banned)
 	ban.id = attest.id = printed("spiffe://example.org%s", path);
 	attest.attestation_type = "k8s_psat";
 	attest.svid = &svid;
+	attest.selectors = selectors;
+	attest.n_selectors = n_selectors;
 	command.kind_case = PB__COMMAND__KIND_AGENT_ATTEST;
 	command.agent_attest = &attest;
 	CHECK_NUM(harness_propose(h, &command)->code, CODE_OK);
@@ -325,6 +330,11 @@ static void add_agent(const char *path, bool banned)
 	command.agent_ban = &ban;
 	if (banned)
 		CHECK_NUM(harness_propose(h, &command)->code, CODE_OK);
+}
+
+static void add_agent(const char *path, bool banned)
+{
+	add_agent_with(path, banned, NULL, 0);
 }
 
 TEST(entries_of_the_same_id_limit_it)
@@ -360,6 +370,70 @@ TEST(a_ban_counts_here_too)
 	site.places[0].answer = USER(WEB, GROUPS, "\"authentication.kubernetes.io/node-uid\":[\"other\"]");
 	CHECK_CODE(ask(NULL), CODE_OK);
 	close_all();
+}
+
+#define EXTRA(key, value) "\"authentication.kubernetes.io/" key "\":[\"" value "\"]"
+#define IN_POD EXTRA("pod-name", "web-1") "," EXTRA("pod-uid", "pod")
+#define TOKEN_ON(name, uid) USER(WEB, GROUPS, IN_POD "," EXTRA("node-name", name) "," EXTRA("node-uid", uid))
+#define TOKEN_1_29 USER(WEB, GROUPS, IN_POD)
+#define TOKEN_UNBOUND USER(WEB, GROUPS, "")
+#define POD_ON(name, uid) "200 {\"metadata\":{\"uid\":\"" uid "\"},\"spec\":{\"nodeName\":\"" name "\"}}"
+#define NODE_WITH(uid) "200 {\"metadata\":{\"uid\":\"" uid "\"}}"
+
+TEST(a_ban_applies_to_every_token_from_the_node)
+{
+	static const char *const agents[] = { "/spire/agent/k8s_psat/demo/banned", "/spire/agent/k8s_psat/demo/pod/p",
+					      "/spire/agent/k8s_psat/not-configured/banned" };
+	static const struct {
+		const char *token, *pod, *node;
+		enum code code;
+		int requests; /* including the TokenReview */
+	} cases[] = {
+		{ TOKEN_ON("node-1", "banned"), "500 {}", "500 {}", CODE_UNAUTHENTICATED, 1 },
+		{ TOKEN_ON("node-2", "other"), "500 {}", "500 {}", CODE_OK, 1 },
+		/* The token is older than the node's present registration. */
+		{ TOKEN_ON("node-1", "earlier"), "500 {}", NODE_WITH("banned"), CODE_UNAUTHENTICATED, 2 },
+		/* A rebuilt machine, or another cluster's node, has the same name. */
+		{ TOKEN_ON("node-1", "new"), "500 {}", NODE_WITH("new"), CODE_OK, 2 },
+		/* The token was issued while the node was absent. */
+		{ USER(WEB, GROUPS, IN_POD "," EXTRA("node-name", "node-1")), "500 {}", "404 {}", CODE_UNAVAILABLE, 2 },
+		{ TOKEN_1_29, POD_ON("node-1", "pod"), NODE_WITH("banned"), CODE_UNAUTHENTICATED, 3 },
+		{ TOKEN_1_29, POD_ON("node-2", "pod"), "500 {}", CODE_OK, 2 },
+		{ TOKEN_1_29, POD_ON("node-2", "later-pod"), "500 {}", CODE_UNAUTHENTICATED, 2 },
+		{ TOKEN_1_29, "404 {}", "500 {}", CODE_UNAUTHENTICATED, 2 },
+		{ TOKEN_1_29, "403 {}", "500 {}", CODE_UNAVAILABLE, 2 },
+		{ TOKEN_UNBOUND, "500 {}", NODE_WITH("banned"), CODE_UNAUTHENTICATED, 2 },
+		{ TOKEN_UNBOUND, "500 {}", NODE_WITH("new"), CODE_OK, 2 },
+		{ TOKEN_UNBOUND, "500 {}", "404 {}", CODE_OK, 2 },
+		{ TOKEN_UNBOUND, "500 {}", "500 {}", CODE_UNAVAILABLE, 2 },
+	};
+	Pb__Selector name = PB__SELECTOR__INIT, uid = PB__SELECTOR__INIT, *selectors[] = { &name, &uid };
+
+	name.type = uid.type = "k8s_psat";
+	name.value = "agent_node_name:node-1";
+	uid.value = "agent_node_uid:banned";
+	for (size_t a = 0; a < sizeof agents / sizeof agents[0]; a++) {
+		open_all("");
+		for (int banned = 0; banned <= 1; banned++) {
+			add_agent_with(agents[a], banned, selectors, 2);
+			for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
+				enum code code;
+
+				site.places[0].answer = cases[i].token;
+				site.places[1].answer = cases[i].pod;
+				site.places[2].answer = cases[i].node;
+				site.requests = 0;
+				code = ask(NULL);
+				if (code != (banned ? cases[i].code : CODE_OK) ||
+				    site.requests != (banned ? cases[i].requests : 1))
+					fail_msg("%s, case %zu: code %d, %d requests", agents[a], i, code,
+						 site.requests);
+				if (code != CODE_OK)
+					CHECK_STR(err.text, REFUSED);
+			}
+		}
+		close_all();
+	}
 }
 
 TEST(rights_at_this_server_are_not_given_out)

@@ -493,25 +493,6 @@ static enum code check(struct check *c, void *data, struct err *err)
 	return CODE_OK;
 }
 
-struct strings psat_agents_of_node(const struct config *config, const char *node_uid, struct arena *arena)
-{
-	struct strings ids = { 0 };
-
-	for (const struct attestor *attestor = config->attestors; attestor != NULL; attestor = attestor->next) {
-		const struct keys *keys = attestor->keys;
-		const struct cluster *clusters;
-
-		if (attestor->attest != attest)
-			continue;
-		clusters = keys->clusters.items;
-		ids.items = arena_alloc(arena, keys->clusters.n * sizeof *ids.items);
-		for (size_t i = 0; i < keys->clusters.n; i++)
-			if (clusters[i].use_pod_uid != TRI_TRUE)
-				ids.items[ids.n++] = agent_of_node(arena, config->trust_domain, &clusters[i], node_uid);
-	}
-	return ids;
-}
-
 const struct psat_cluster *psat_clusters(const struct attestor *attestor, struct arena *arena, size_t *n)
 {
 	const struct keys *keys = attestor->keys;

@@ -4,10 +4,6 @@
 
 #include "config/config.h"
 
-/* The SPIFFE IDs that the agent of a Kubernetes node may have, one for each cluster that agents attest from. (Not where they are named by
- * their pods.) In the arena. */
-struct strings psat_agents_of_node(const struct config *config, const char *node_uid, struct arena *arena);
-
 struct psat_cluster {
 	const char *name;
 	const char *kubeconfig; /* NULL for the pod's service account */

@@ -95,7 +95,11 @@ static enum code judge(const struct config_istio_cluster *cluster, const struct 
 			       buf_text(&quoted));
 	}
 	out->cluster = cluster->name;
-	out->node_uid = kube_user_node(user);
+	out->origin = (struct token_origin){ .namespace = out->account.namespace,
+					     .pod_name = kube_user_extra(user, "pod-name"),
+					     .pod_uid = kube_user_extra(user, "pod-uid"),
+					     .node_name = kube_user_extra(user, "node-name"),
+					     .node_uid = kube_user_extra(user, "node-uid") };
 	return CODE_OK;
 }
 
@@ -128,5 +132,22 @@ enum code istio_identify(struct call *call, struct istio_caller *out, struct err
 	TRY(find_token(call, &token, err));
 	TRY(find_place(call->server->istio, call_metadata(call, "clusterid"), &place, err));
 	TRY(review(call, place, token, &user, err));
+	out->lane = &place->lane;
 	return judge(place->cluster, &user, call->arena, out, err);
+}
+
+enum code istio_check_bans(struct call *call, const struct istio_caller *who, const struct node_ban *bans,
+			   struct err *err)
+{
+	struct kube_asking asking;
+	enum code rc;
+
+	if (!node_bans_need_lookup(bans, &who->origin))
+		return node_bans_check(bans, &who->origin, NULL, err);
+	rc = kube_lane_enter(who->lane, attest_fetcher(call), call->arena, call->deadline_ms, &asking, err);
+	if (rc != CODE_OK)
+		return err_wrap(err, rc == CODE_CANCELLED ? rc : CODE_UNAVAILABLE, "cannot look up the pod's node");
+	rc = node_bans_check(bans, &who->origin, &asking, err);
+	kube_lane_leave(who->lane);
+	return rc;
 }

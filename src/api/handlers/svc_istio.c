@@ -6,7 +6,6 @@
  *   token ---> identity (istio.c) ---> state: limits ---> CSR: its key alone ---> signature ---> chain and roots
  *
  * A refusal is told as istiod tells it: a stranger hears no reason. That stands in the log and in the audit log. */
-#include "api/attest/attest_k8s_psat.h"
 #include "api/attest/istio.h"
 #include "api/auth/auth.h"
 #include "api/auth/may_sign.h"
@@ -69,23 +68,7 @@ static enum code add_entry(const struct entry_row *row, void *ctx, struct err *e
 	return CODE_OK;
 }
 
-static enum code check_node(struct call *call, struct view *view, const struct istio_caller *who)
-{
-	struct strings agents = { 0 };
-	bool banned;
-
-	if (who->node_uid != NULL)
-		agents = psat_agents_of_node(call->server->config, who->node_uid, call->arena);
-	for (size_t i = 0; i < agents.n; i++) {
-		TRY(is_banned(view, agents.items[i], call->arena, &banned, call->err));
-		if (banned)
-			return err_set(call->err, CODE_UNAUTHENTICATED, "the agent on the pod's node is banned: '%s'",
-				       agents.items[i]);
-	}
-	return CODE_OK;
-}
-
-static enum code judge(struct call *call, struct view *view, const struct istio_caller *who, const char *id, int64_t *ttl_s)
+static enum code judge(struct call *call, struct view *view, const char *id, int64_t *ttl_s)
 {
 	const struct config *config = call->server->config;
 	struct known known = { .view = view, .arena = call->arena };
@@ -98,23 +81,36 @@ static enum code judge(struct call *call, struct view *view, const struct istio_
 	if (known.entries && !known.in_reach)
 		return err_set(call->err, CODE_UNAUTHENTICATED, "all agents that are authorized for '%s' are banned",
 			       id);
-	TRY(check_node(call, view, who));
 	if (known.ttl_s > 0 && known.ttl_s < *ttl_s)
 		*ttl_s = known.ttl_s;
 	return CODE_OK;
 }
 
+static enum code check_state(struct call *call, const struct istio_caller *who, const char *id, int64_t *ttl_s)
+{
+	OWN_STRUCT(view) view = NULL;
+	const struct node_ban *bans;
+
+	TRY(call_view(call, &view));
+	TRY(judge(call, view, id, ttl_s));
+	TRY(node_bans_read(view, call->arena, &bans, call->err));
+	view_close(TAKE(view));
+	return istio_check_bans(call, who, bans, call->err);
+}
+
 /* A no is said only once the leader has confirmed the state that it rests on. */
 static enum code limit(struct call *call, const struct istio_caller *who, const char *id, int64_t *ttl_s)
 {
-	OWN_STRUCT(view) view = NULL;
-	enum code rc;
+	enum code rc = check_state(call, who, id, ttl_s);
+	bool newer;
 
-	TRY(call_view(call, &view));
-	do
-		rc = judge(call, view, who, id, ttl_s);
-	while (rc == CODE_UNAUTHENTICATED && call_look_again(call, &view, &rc));
-	return rc == CODE_UNAUTHENTICATED ? refuse(call, rc, "request authenticate failure") : rc;
+	if (rc == CODE_UNAUTHENTICATED) {
+		TRY(call_confirm(call, &newer));
+		if (newer)
+			rc = check_state(call, who, id, ttl_s);
+	}
+	return rc == CODE_UNAUTHENTICATED || rc == CODE_UNAVAILABLE ? refuse(call, rc, "request authenticate failure")
+								    : rc;
 }
 
 /* --- the certificate --- */

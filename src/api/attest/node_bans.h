@@ -1,0 +1,35 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef API_ATTEST_NODE_BANS_H
+#define API_ATTEST_NODE_BANS_H
+
+#include "kube/kube_objects.h"
+#include "store/view.h"
+
+/* Decides whether a service account token comes from a Kubernetes node whose k8s_psat agent is banned. A ban applies to
+ * the node's UID, whatever the agent's ID looks like. Names do not suffice: other clusters and rebuilt machines have
+ * them too. */
+
+struct node_ban {
+	const char *agent_id, *node_uid;
+	const char *node_name; /* NULL: unknown */
+	const struct node_ban *next;
+};
+
+/* *out: a list in the arena; NULL if no k8s_psat agent is banned. */
+enum code node_bans_read(struct view *view, struct arena *arena, const struct node_ban **out, struct err *err);
+
+/* What a TokenReview says about where a token is used. Each member may be NULL. */
+struct token_origin {
+	const char *namespace, *pod_name, *pod_uid;
+	const char *node_name, *node_uid; /* since Kubernetes 1.30, as of when the token was issued */
+};
+
+/* Does the token alone leave the question open? Only then does node_bans_check use `asking`. */
+bool node_bans_need_lookup(const struct node_ban *bans, const struct token_origin *origin);
+
+/* In a task, without an open view. UNAUTHENTICATED: a ban applies. A token that is bound to no pod or node could be
+ * used anywhere, so the ban of any node in its cluster applies. UNAVAILABLE: the API server did not answer. */
+enum code node_bans_check(const struct node_ban *bans, const struct token_origin *origin, struct kube_asking *asking,
+			  struct err *err);
+
+#endif
