@@ -14,6 +14,8 @@
 
 enum { POD_UID_MAX = 64 };
 
+#define AGENT_PATH "/spire/agent/k8s_psat/" /* followed by CLUSTER/NODE_UID */
+
 struct registrar {
 	struct server *server;
 	const struct config_registrar *rules;
@@ -37,6 +39,7 @@ struct watch {
 	bool pods_known, nodes_known; /* a list has come whole */
 	bool look;                    /* all of it is to be compared with the state */
 	struct wait news;             /* for the task that keeps the entries */
+	int64_t eviction_warned_ms;
 };
 
 /* Answers other members about pods (tell.c). */
@@ -45,5 +48,8 @@ void registrar_take_question(void *registrar, struct link_request *request);
 bool registrar_leads(const struct registrar *registrar);
 void watch_tell(struct watch *watch); /* there is something to do for that task */
 void keep_entries(struct watch *watch); /* until it is cancelled */
+
+/* In the task that keeps the entries: evicts the agents of nodes that have a new UID. Logs its failures. */
+void stale_agents_evict(struct watch *watch);
 
 #endif

@@ -200,7 +200,7 @@ static bool read_wish(struct turns_of *t, struct pod *pod, struct wish *out, con
 	*out = (struct wish){ .entry_id = arena_printf(t->arena, "%s%s", t->watch->prefix, pod->said.uid),
 			      .td = r->server->td,
 			      .path = id.path,
-			      .parent_path = arena_printf(t->arena, "/spire/agent/k8s_psat/%s/%s", t->watch->cluster->name, node),
+			      .parent_path = arena_printf(t->arena, AGENT_PATH "%s/%s", t->watch->cluster->name, node),
 			      .pod_uid = pod->said.uid,
 			      .federates = wish_federates(&pod->said, r->server->td, t->arena, &why) };
 	if (why == NULL)
@@ -408,6 +408,7 @@ static enum code work(struct watch *w, int64_t *look_ms, struct err *err)
 	if (known && (w->look || clock_mono_ms() >= *look_ms)) {
 		w->look = false;
 		*look_ms = clock_mono_ms() + fault_number("registrar.look_ms", LOOK_MS);
+		stale_agents_evict(w); /* first, so that the agent does not see its pods' entries vanish */
 		TRY(look_over(w, err));
 	}
 	while (w->nodes_known && (!list_empty(&w->pods.waiting) || !list_empty(&w->pods.routine))) {

@@ -34,6 +34,9 @@ static void describe(const struct search *s, const struct pod *pod, enum code rc
 		out->reason = pod->refused;
 	} else if (pod->said.node[0] == '\0') {
 		out->reason = "the pod is not scheduled on a node yet";
+	} else if (s->watch->nodes_known && nodes_uid(&s->watch->pods, pod->said.node) == NULL) {
+		out->reason =
+			arena_printf(s->arena, "the pod's node %s is not registered in Kubernetes", pod->said.node);
 	} else {
 		out->reason = "the registrar has not processed the pod yet";
 	}

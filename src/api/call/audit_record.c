@@ -7,6 +7,7 @@
 #include "base/gojson.h"
 #include "base/log.h"
 #include "base/log_output.h"
+#include "registrar/registrar.h"
 
 #include <openssl/sha.h>
 #include <stdlib.h>
@@ -151,9 +152,8 @@ static bool looks_like_record(const char *line, size_t len)
 {
 #define FORMS(message) { message, "msg=\"" message "\"", "\"msg\":\"" message "\"" }
 	static const char *const marks[][3] = {
-		FORMS(RECORD_CALL),
-		FORMS(RECORD_LOG_LEVEL),
-		FORMS(RECORD_REGISTRAR),
+		FORMS(RECORD_CALL),       FORMS(RECORD_LOG_LEVEL),
+		FORMS(RECORD_REGISTRAR),  FORMS(RECORD_REGISTRAR_EVICTION),
 		FORMS(RECORD_CHAIN_ENDS),
 	};
 #undef FORMS
