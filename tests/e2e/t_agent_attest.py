@@ -244,7 +244,9 @@ def kubelet_troubles(w):
         check(SANITIZED or a.rss(peak=True) - before < 3000, "the list is not held as a whole")
 
         ok = b"HTTP/1.1 200 OK\r\n"
-        for raw, phrase in ((b"HTTP/1.1 403 Forbidden\r\n\r\nnot you", "nodes/proxy): unexpected status code 403 not you"), (b"SSH-2.0\n", "malformed HTTP"),
+        for raw, phrase in ((b"HTTP/1.1 403 Forbidden\r\n\r\nnot you",
+                             "nodes/pods, or before Kubernetes 1.33 on nodes/proxy): unexpected status code 403 not you"),
+                            (b"SSH-2.0\n", "malformed HTTP"),
                             (chunked(json.dumps(pods(2)).encode())[:-900], "unexpected EOF"), (ok + b"Content-Length: -1\r\n\r\n", r'response \"-1'),
                             (ok + b"x" * 20000, "exceeds 16384"), (ok + b"\r\n<html>", "invalid character '<'")):
             kubelet.answers["/pods"] = raw

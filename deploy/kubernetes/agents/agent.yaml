@@ -43,11 +43,12 @@ kind: ServiceAccount
 metadata: { name: spire-agent, namespace: spire }
 ---
 # The agent queries its kubelet to find the pod of each caller.
+# Kubernetes 1.29 to 1.32 also need ../more/agent-before-1.33.yaml.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata: { name: trefoil-spire-agent }
 rules:
-  - { apiGroups: [""], resources: [pods, nodes, nodes/proxy], verbs: [get] }
+  - { apiGroups: [""], resources: [nodes/pods], verbs: [get] }
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
@@ -87,7 +88,9 @@ spec:
           readinessProbe: { httpGet: { path: /ready, port: healthz }, periodSeconds: 10 }
           securityContext: { readOnlyRootFilesystem: true, allowPrivilegeEscalation: false, capabilities: { drop: [ALL] } }
           resources:
-            requests: { cpu: 50m, memory: 16Mi }
+            requests: { cpu: 50m, memory: 32Mi }
+            # The agent derives its quotas for workloads from this limit. A lower limit reduces them.
+            limits: { memory: 256Mi }
           volumeMounts:
             - { name: config, mountPath: /run/spire/config, readOnly: true }
             - { name: bundle, mountPath: /run/spire/bundle, readOnly: true }

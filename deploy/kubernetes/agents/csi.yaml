@@ -3,8 +3,8 @@ apiVersion: storage.k8s.io/v1
 kind: CSIDriver
 metadata:
   name: csi.spiffe.io
-  # Allow the volume in pods of every security profile.
-  labels: { security.kubernetes.io/csi-ephemeral-volume-profile: restricted }
+  # On OpenShift, allow the volume in pods of every security profile.
+  labels: { security.openshift.io/csi-ephemeral-volume-profile: restricted }
 spec:
   attachRequired: false
   podInfoOnMount: true

@@ -110,6 +110,7 @@ enum code kubelet_list(struct kubelet *kubelet, struct conn_pool *pool, struct p
 	kubelet->reload_at_ms = 0; /* newer files may be the remedy */
 	return err_wrap(err, CODE_INTERNAL, "unable to list pods from the kubelet at %s%s", request.host,
 			client.status == 403
-				? " (the agent's service account needs the \"get\" permission on nodes/proxy)"
+				? " (the agent's service account needs the \"get\" permission on nodes/pods, or before "
+				  "Kubernetes 1.33 on nodes/proxy)"
 				: "");
 }
