@@ -115,7 +115,7 @@ apiVersion: v1
 kind: ServiceAccount
 metadata: { name: spire-server, namespace: spire }
 ---
-# Permissions to bootstrap or join the cluster, and to publish the bundle. attestation.yaml allows TokenReviews.
+# Permissions to bootstrap, join and leave the cluster, and to publish the bundle. attestation.yaml allows TokenReviews.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata: { name: trefoil, namespace: spire }
@@ -123,6 +123,7 @@ rules:
   - { apiGroups: [""], resources: [configmaps], resourceNames: [trefoil], verbs: [get, patch] }
   - { apiGroups: [""], resources: [configmaps], resourceNames: [spire-bundle], verbs: [patch] }
   - { apiGroups: [""], resources: [pods], verbs: [get] }
+  - { apiGroups: [apps], resources: [statefulsets], resourceNames: [trefoil], verbs: [get] }
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
@@ -171,13 +172,15 @@ spec:
   replicas: 3
   # With OrderedReady, the cluster could not restart after a full outage: the first pod is not ready without a second.
   podManagementPolicy: Parallel
+  # A rollout stops at a pod that fails soon after its start.
+  minReadySeconds: 10
   selector: { matchLabels: { app: trefoil } }
   template:
     metadata: { labels: { app: trefoil } }
     spec:
       serviceAccountName: spire-server
-      # On SIGTERM, a leader transfers leadership. The server keeps serving for 5 s, and exits after about 7 s.
-      terminationGracePeriodSeconds: 30
+      # A pod normally exits after about 7 s. If the other pods need its vote, it keeps running for up to this long.
+      terminationGracePeriodSeconds: 300
       securityContext:
         runAsNonRoot: true
         runAsUser: 1000

@@ -187,6 +187,7 @@ struct availability {
 	availability_port_fn *port;
 	void *ctx;
 	bool stopped;
+	atomic_bool requires_leader;
 	_Atomic bool port_open; /* as the callback was last told, and could */
 	struct leader_poll *leader_poll;     /* NULL: set by hand */
 	struct address_check *address_check; /* as well */
@@ -586,12 +587,26 @@ enum code availability_refuse(const struct server *server, struct err *err)
 		       why == NULL ? "it is stopping" : why);
 }
 
+void availability_require_leader(struct availability *self, bool required)
+{
+	atomic_store(&self->requires_leader, required);
+}
+
+bool availability_awaits_leader(const struct availability *self)
+{
+	return self != NULL && atomic_load(&self->requires_leader) && machine_of(self).fresh_boot_ms == 0;
+}
+
 enum code availability_check(const struct server *server, struct err *err)
 {
 	if (atomic_load(&server->stopping))
 		return err_set(err, CODE_UNAVAILABLE, "this server is stopping");
 	if (availability_serves(server->availability))
-		return CODE_OK;
+		return availability_awaits_leader(server->availability)
+			       ? err_set(err, CODE_UNAVAILABLE,
+					 "this pod has not caught up with a leader since it started; check that it can "
+					 "reach the other members")
+			       : CODE_OK;
 	if (availability_now(server->availability) != NODE_OUT)
 		return err_set(err, CODE_UNAVAILABLE, "the API port is not open");
 	return availability_refuse(server, err);

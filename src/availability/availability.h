@@ -108,6 +108,11 @@ enum code availability_refuse(const struct server *server, struct err *err);
 /* Should agents come here? UNAVAILABLE, and why not. */
 enum code availability_check(const struct server *server, struct err *err);
 
+/* While this is set, availability_check also fails until a leader has confirmed this node's state for the first time
+ * since the start. availability_awaits_leader: that confirmation is required and still missing. */
+void availability_require_leader(struct availability *self, bool required);
+bool availability_awaits_leader(const struct availability *self);
+
 struct availability *availability_for_test(struct server *server, enum node_state now); /* stays so; availability_close */
 void availability_force(struct availability *self, enum node_state now);
 

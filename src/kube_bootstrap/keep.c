@@ -1,28 +1,23 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* While a node runs: its row in the roll stays true. The leader removes members whose pods are gone for good: who scales a StatefulSet down
- * says nothing to us. And a node that hears nobody looks whether anybody else has the cluster's state at all. */
+/* The periodic work of a running pod. It keeps its row in the ConfigMap up to date. The leader removes members whose
+ * pods are gone. A node without a leader checks whether it holds the only remaining data. */
 #include "kube_bootstrap/pod_inside.h"
+#include "kube_bootstrap/scale_down.h"
 #include "kube_bootstrap/zone.h"
 
+#include "availability/availability.h"
 #include "base/clock.h"
+#include "base/fault.h"
 #include "base/log.h"
 #include "base/task.h"
 #include "raft/node.h"
 
-#include <stdlib.h>
 #include <string.h>
 
 enum {
 	EVERY_MS = 3000,
 	SILENCE_MS = 3000, /* without a leader, until a node asks whether it is the last one */
 	ASK_MS = 5000,
-	REMOVE_MS = 15 * 1000,
-	MEMBERS = 64
-};
-
-struct gone { /* a member whose pod is not there */
-	uint64_t member;
-	int64_t since_ms;
 };
 
 /* The others went on from a state in which this node is no member. */
@@ -44,7 +39,7 @@ static void end_left_behind(const struct pod *pod)
 static const struct replica_member *self_of(const struct replica_cluster *cluster)
 {
 	for (size_t i = 0; i < cluster->n; i++)
-		if (cluster->members[i].self && cluster->members[i].n_pins > 0)
+		if (cluster->members[i].self && !cluster->members[i].removed && cluster->members[i].n_pins > 0)
 			return &cluster->members[i];
 	return NULL;
 }
@@ -88,6 +83,9 @@ static enum code write_row(const struct pod *pod, const struct roll *roll, const
 
 /* --- the last one with the state --- */
 
+#define OTHERS_LOST "All other members have lost their data; exiting to continue without them at the next start"
+#define SCALED_TO_ONE "The StatefulSet was scaled down to this pod; exiting to continue alone at the next start"
+
 /* Every other voter has written that it has nothing, from another data directory than the member's. */
 static bool others_are_lost(const struct roll *roll, const struct replica_cluster *cluster)
 {
@@ -116,7 +114,7 @@ static bool hears_nobody(struct replica *replica)
 	return !view.is_leader && !view.hears_leader && clock_mono_ms() - view.leader_heard_ms > SILENCE_MS;
 }
 
-static void end_as_last(const struct pod *pod)
+static void end_as_last(const struct pod *pod, const char *message)
 {
 	struct err err = { 0 };
 
@@ -124,8 +122,7 @@ static void end_as_last(const struct pod *pod)
 		log_error("Failed to mark the data directory for recovery", KV("subsystem_name", "raft"),
 			  KV("error", err.text));
 	else
-		log_fatal("All other members have lost their data; exiting to continue without them at the next start",
-			  KV("subsystem_name", "raft"));
+		log_fatal(message, KV("subsystem_name", "raft"));
 }
 
 /* A join waits for a founder that never comes back; others may wait for the same. */
@@ -138,87 +135,70 @@ static void watch_join(const struct pod *pod, const struct roll *roll)
 	if (roll->cluster.epoch > epoch)
 		end_left_behind(pod);
 	if (roll->n > 1 && roll_others(roll, pod->config->cluster.name) != ROLL_HELD)
-		end_as_last(pod);
+		end_as_last(pod, OTHERS_LOST);
 }
 
-/* --- members without pods: the leader's --- */
+/* --- the leader's work --- */
 
-static struct gone *gone_of(struct pod *pod, uint64_t member)
+static void remove_members(struct pod *pod, const struct replica_cluster *cluster)
 {
-	struct gone *free_one = NULL;
+	struct statefulset set = { STATEFULSET_UNKNOWN };
+	bool all_up = true;
 
-	for (size_t i = 0; i < MEMBERS; i++) {
-		if (pod->gone[i].member == member)
-			return &pod->gone[i];
-		if (pod->gone[i].member == 0 && free_one == NULL)
-			free_one = &pod->gone[i];
-	}
-	return free_one;
+	for (size_t i = 0; i < cluster->n; i++)
+		all_up &= cluster->members[i].up || cluster->members[i].removed;
+	if (!all_up)
+		statefulset_read(pod, clock_mono_ms() + ASK_MS, &set);
+	scale_down_remove_members(pod, cluster, &set, INT64_MAX);
 }
 
-static bool has_pod(const struct pod *pod, const char *name, struct arena *arena)
+/* After a conflict with another pod's change, the next round continues. */
+static enum code delete_obsolete_rows(struct pod *pod, struct roll roll, const struct replica_cluster *cluster,
+				      struct arena *arena, struct err *err)
 {
-	struct kube_asking asking = { .fetcher = pod->roll.fetcher, .arena = arena, .deadline_ms = clock_mono_ms() + ASK_MS };
-	struct kube_pod found;
-	struct kube *kube;
+	for (size_t i = 0; i < cluster->n; i++) {
+		const struct roll_row *row = roll_find(&roll, cluster->members[i].name);
 
-	if (kube_find(pod->config->cluster.kubernetes->kube_config_file, arena, &kube, NULL) != CODE_OK)
-		return true;
-	asking.kube = kube;
-	return kube_get_pod(&asking, pod->roll.namespace, name, &found, NULL) == CODE_OK || asking.status != 404;
+		if (row == NULL || !scale_down_row_is_obsolete(cluster, row))
+			continue;
+		TRY(roll_strike(&pod->roll, &roll, row->name, err));
+		TRY(roll_read(&pod->roll, arena, &roll, err));
+	}
+	return CODE_OK;
 }
 
-/* Other pods change the ConfigMap too. If a new pod of the same name has written the row meanwhile, the row stays. */
-static enum code delete_row(struct pod *pod, const struct roll *roll, const struct replica_member *member,
-			    struct arena *arena, struct err *err)
+/* --- readiness --- */
+
+/* A restarted node may sign without a leader, which makes it ready. That is needed only if the other pods cannot serve
+ * either. The requirement is never restored, so pods without a leader cannot make each other's readiness flap. */
+static void check_readiness(struct pod *pod, struct replica *replica, struct arena *arena)
 {
-	enum { ATTEMPTS = 10 };
-	struct roll current = *roll;
+	struct availability *availability = atomic_load(&pod->availability);
+	int64_t deadline_ms = clock_mono_ms() + ASK_MS;
+	struct replica_cluster cluster;
+	unsigned ready = 0;
 
-	for (int attempt = 1;; attempt++) {
-		const struct roll_row *row = roll_find(&current, member->name);
-		enum code rc;
+	if (availability == NULL || !availability_awaits_leader(availability) ||
+	    replica_cluster(replica, arena, &cluster, NULL) != CODE_OK)
+		return;
+	for (size_t i = 0; i < cluster.n; i++) {
+		const struct replica_member *member = &cluster.members[i];
 
-		if (row == NULL || (attempt > 1 && strcmp(row->node_id, member->node_id) != 0))
-			return CODE_OK;
-		rc = roll_strike(&pod->roll, &current, member->name, err);
-		if (rc != CODE_ABORTED || attempt == ATTEMPTS)
-			return rc;
-		TRY(roll_read(&pod->roll, arena, &current, err));
+		if (member->voter && !member->self)
+			ready += statefulset_pod_state(pod, member->name, deadline_ms) == POD_READY;
 	}
-}
-
-static void remove_gone(struct pod *pod, const struct roll *roll, const struct replica_member *member, struct arena *arena)
-{
-	const int64_t after_ms = pod->config->cluster.kubernetes->remove_after_s * 1000;
-	struct gone *gone = gone_of(pod, member->id);
-	struct err err = { 0 };
-
-	if (after_ms == 0 || gone == NULL)
-		return;
-	if (member->self || member->up || member->removed || has_pod(pod, member->name, arena)) {
-		if (gone->member == member->id)
-			gone->member = 0;
-		return;
-	}
-	if (gone->member == 0)
-		*gone = (struct gone){ member->id, clock_mono_ms() };
-	if (clock_mono_ms() - gone->since_ms < after_ms)
-		return;
-	gone->since_ms = clock_mono_ms(); /* not again at once, if it is refused */
-	if (replica_remove(atomic_load(&pod->replica), member->name, clock_mono_ms() + REMOVE_MS, &err) != CODE_OK) {
-		log_warn("Failed to remove a member whose pod no longer exists", KV("subsystem_name", "raft"),
-			 KV("member", member->name), KV("error", err.text));
-		return;
-	}
-	log_info("Removed a member whose pod no longer exists", KV("subsystem_name", "raft"),
-		 KV("member", member->name));
-	if (delete_row(pod, roll, member, arena, &err) != CODE_OK)
-		log_debug("Failed to delete the removed member from the ConfigMap", KV("subsystem_name", "raft"),
-			  KV("error", err.text));
+	if (ready <= cluster.voters / 2)
+		availability_require_leader(availability, false);
 }
 
 /* --- each few seconds --- */
+
+/* A stopping pod may get no answer from the API server, and then needs the grace period from here. */
+static void learn_about_pod(struct pod *pod, struct replica *replica)
+{
+	pod->zone_known = pod_find_zone(pod, replica);
+	statefulset_read(pod, clock_mono_ms() + ASK_MS, &(struct statefulset){ STATEFULSET_UNKNOWN });
+}
 
 static enum code look(struct pod *pod, struct err *err)
 {
@@ -230,6 +210,8 @@ static enum code look(struct pod *pod, struct err *err)
 
 	if (replica == NULL && atomic_load(&pod->joining) == 0)
 		return CODE_OK;
+	if (replica != NULL)
+		check_readiness(pod, replica, arena);
 	TRY(roll_read(&pod->roll, arena, &roll, err));
 	if (replica == NULL) {
 		watch_join(pod, &roll);
@@ -238,14 +220,18 @@ static enum code look(struct pod *pod, struct err *err)
 	TRY(replica_cluster(replica, arena, &cluster, err));
 	check_cluster(pod, &roll, &cluster);
 	if (!pod->zone_known)
-		pod->zone_known = pod_find_zone(pod, replica);
+		learn_about_pod(pod, replica);
 	if (hears_nobody(replica) && others_are_lost(&roll, &cluster))
-		end_as_last(pod);
-	TRY(write_row(pod, &roll, &cluster, err));
+		end_as_last(pod, OTHERS_LOST);
+	if (scale_down_left_alone(pod, &cluster, &roll) && hears_nobody(replica) && pod->stop_began_ms == 0)
+		end_as_last(pod, SCALED_TO_ONE);
+	if (!replica_is_removed(replica))
+		TRY(write_row(pod, &roll, &cluster, err));
 	replica_view(replica, &view);
-	for (size_t i = 0; view.is_leader && view.ready && i < cluster.n; i++)
-		remove_gone(pod, &roll, &cluster.members[i], arena);
-	return CODE_OK;
+	if (!view.is_leader || !view.ready)
+		return CODE_OK;
+	remove_members(pod, &cluster);
+	return delete_obsolete_rows(pod, roll, &cluster, arena, err);
 }
 
 void pod_keep(void *arg)
@@ -253,8 +239,7 @@ void pod_keep(void *arg)
 	struct pod *pod = arg;
 	bool told = false;
 
-	pod->gone = xcalloc(MEMBERS, sizeof *pod->gone);
-	while (task_sleep(EVERY_MS) == CODE_OK) {
+	while (task_sleep(fault_number("pod.every_ms", EVERY_MS)) == CODE_OK) {
 		struct err err = { 0 };
 		enum code rc = look(pod, &err);
 
@@ -263,6 +248,4 @@ void pod_keep(void *arg)
 				 KV("error", err.text));
 		told = rc != CODE_OK;
 	}
-	free(pod->gone);
-	pod->gone = NULL;
 }

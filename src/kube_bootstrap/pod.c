@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "kube_bootstrap/pod_inside.h"
 
+#include "availability/availability.h"
 #include "base/file.h"
 #include "base/reason.h"
 #include "base/task.h"
@@ -9,6 +10,7 @@
 #include <unistd.h>
 
 enum { AGAIN_US = 500 * 1000 };
+enum { DEFAULT_GRACE_S = 30 }; /* Kubernetes' default for terminationGracePeriodSeconds */
 #define OWN_NAMESPACE "/var/run/secrets/kubernetes.io/serviceaccount/namespace"
 
 static enum code find_namespace(struct pod *pod, struct err *err)
@@ -38,6 +40,7 @@ static enum code open_pod(const struct config *config, const struct replica_opti
 	pod->data_dir = options->data_dir;
 	pod->node_id = options->node_id;
 	pod->arena = arena_new();
+	pod->grace_s = DEFAULT_GRACE_S;
 	pthread_mutex_init(&pod->lock, NULL);
 	pod->roll.config = config->cluster.kubernetes;
 	TRY(find_namespace(pod, err));
@@ -98,6 +101,12 @@ enum code pod_start(const struct config *config, struct replica_options *options
 	replica_serve(*replica, REPLICA_ADMIT, pod_admit, pod);
 	*out = TAKE(pod);
 	return CODE_OK;
+}
+
+void pod_guard_readiness(struct pod *pod, struct availability *availability)
+{
+	availability_require_leader(availability, true);
+	atomic_store(&pod->availability, availability);
 }
 
 void pod_close(struct pod *pod)

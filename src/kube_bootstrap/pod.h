@@ -21,6 +21,18 @@ enum code pod_check_single(const char *data_dir, struct err *err);
  * `options` names the data directory and the node's id; both outlive the pod. */
 enum code pod_start(const struct config *config, struct replica_options *options, struct pod **out, struct replica **replica,
 		    struct err *err);
+
+/* Keeps a restarted pod unready until a leader has confirmed its state, for as long as a quorum of the other pods is
+ * ready. A rollout therefore stops at a pod that cannot reach the others. `availability` must outlive pod_close. */
+struct availability;
+void pod_guard_readiness(struct pod *pod, struct availability *availability);
+
+/* A graceful shutdown that protects the quorum; both calls accept NULL. Call pod_begin_stop at the signal. After
+ * `drain_end_ms`, a surplus pod leaves the cluster. pod_await_stop waits in a task until the node may exit, the pod's
+ * grace period is almost over, or *hurry is set. */
+void pod_begin_stop(struct pod *pod, int64_t drain_end_ms);
+void pod_await_stop(struct pod *pod, const bool *hurry);
+
 void pod_close(struct pod *pod); /* before replica_stop; NULL is fine */
 void pod_free(struct pod *pod);  /* after it */
 OWNABLE_STRUCT(pod, pod_free)

@@ -13,6 +13,13 @@
 
 #define MEMBERS_AUDIENCE NAME "-members" /* of the pods' projected tokens */
 
+enum { MISSING_PODS_MAX = 64 };
+
+struct missing_pod {
+	uint64_t member; /* 0: the record is free */
+	int64_t since_ms;
+};
+
 struct pod {
 	const struct config *config;
 	const char *data_dir, *node_id;
@@ -21,12 +28,24 @@ struct pod {
 	struct loop *loop; /* everything of this room runs here, but for what blocks a start */
 	struct replica *_Atomic replica; /* NULL: it has not started yet */
 	_Atomic uint64_t joining;        /* of replica_options */
-	struct gone *gone;               /* keep.c: members whose pods are not there */
 	char waits_for[ERR_TEXT_MAX];    /* of pod_say_waiting, before it has started */
 	int64_t said_ms;
 	bool zone_known;
 
-	struct message begin;
+	struct availability *_Atomic availability; /* NULL until pod_guard_readiness */
+	_Atomic int64_t grace_s;                   /* the time from SIGTERM to SIGKILL */
+	bool warned_of_permission;
+
+	/* scale_down.c */
+	struct missing_pod missing[MISSING_PODS_MAX];
+	int64_t removal_warned_ms;
+
+	/* stop.c */
+	_Atomic int64_t stop_began_ms; /* 0: the node is not stopping */
+	int64_t drain_end_ms;
+	atomic_bool stop_decided;
+
+	struct message begin, stop;
 
 	pthread_mutex_t lock;
 	bool closed;

@@ -37,8 +37,8 @@ static enum code go_on_alone(const char *data_dir, struct arena *arena, struct e
 	uint64_t epoch, revision;
 
 	TRY(offline_recover(data_dir, arena, &report, &epoch, &revision, err));
-	log_warn("The other members have lost their data; recovered the cluster from this node's data so that they can "
-		 "rejoin",
+	log_warn("The other members have lost their data or were scaled down; recovered the cluster from this node's "
+		 "data",
 		 KV("subsystem_name", "raft"), KV_NUM("epoch", (int64_t)epoch),
 		 KV_NUM("entries", (int64_t)report.entries));
 	return CODE_OK;

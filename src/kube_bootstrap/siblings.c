@@ -3,13 +3,12 @@
  * pod bootstraps only after the other pods of its StatefulSet have written that they have no data, which a member
  * never does. This depends neither on DNS nor on which pod is faster. The names of the other pods follow from this
  * pod's name, so the right to get pods is enough. */
-#include "kube_bootstrap/pod_inside.h"
+#include "kube_bootstrap/statefulset.h"
 
 #include "base/clock.h"
 #include "base/fault.h"
 #include "raft/consensus/conf.h"
 
-#include <stdlib.h>
 #include <string.h>
 
 enum {
@@ -42,11 +41,10 @@ enum code pod_check_siblings(struct pod *pod, const struct roll *roll, int64_t w
 	const char *own = pod->config->cluster.name, *dash = strrchr(own, '-');
 	bool is_patient = waited_ms < fault_number("pod.pending_ms", PENDING_MS);
 	struct kube *kube;
-	long ordinal;
+	long ordinal = statefulset_ordinal(own, own);
 
-	if (dash == NULL || dash[1] == '\0' || strlen(dash + 1) > 9 || dash[1 + strspn(dash + 1, "0123456789")] != '\0')
+	if (ordinal < 0)
 		return CODE_OK; /* not a StatefulSet's pod, so no other pod could join it */
-	ordinal = strtol(dash + 1, NULL, 10);
 	TRY(kube_find(pod->config->cluster.kubernetes->kube_config_file, arena, &kube, err));
 	asking.kube = kube;
 	for (long i = ordinal < CONF_MAX ? 0 : ordinal - CONF_MAX + 1; i < ordinal + CONF_MAX; i++) {

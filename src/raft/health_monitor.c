@@ -4,6 +4,7 @@
 #include "base/log_output.h"
 #include "base/log_queue.h"
 #include "base/progress.h"
+#include "raft/departure.h"
 #include "raft/health_text.h"
 #include "raft/leadership.h"
 #include "raft/member_reports.h"
@@ -128,7 +129,9 @@ static void measure(const struct replica *r, int64_t now_ms, struct health_repor
 		.log_stalled = log_is_stalled(),
 	};
 	log_is_failing(out->log_failure);
-	if (monitor->blocked_loop[0] != '\0')
+	if (departure_reason(r) != NULL)
+		snprintf(out->out_of_service, HEALTH_REASON_MAX, "%s", departure_reason(r));
+	else if (monitor->blocked_loop[0] != '\0')
 		snprintf(out->out_of_service, HEALTH_REASON_MAX, "its event loop '%s' is blocked",
 			 monitor->blocked_loop);
 	else

@@ -51,7 +51,21 @@ static unsigned meant_to_vote(const struct replica *r)
 	return n;
 }
 
-/* `verb`: "remove" or "demote". */
+/* Voters other than `member` whose removal or demotion is committed, but is not in the Raft configuration yet. */
+static unsigned losing_votes(const struct replica *r, const struct conf *conf, const Pb__Member *member)
+{
+	unsigned n = 0;
+
+	for (size_t i = 0; i < r->members->n; i++) {
+		const Pb__Member *row = r->members->rows[i];
+
+		n += row != member && (row->removed || row->signer) && conf_is_voter(conf, row->id);
+	}
+	return n;
+}
+
+/* `verb`: "remove" or "demote". A removed member is disconnected before it loses its vote, so two changes that each
+ * pass this check could together take the quorum. They run one after the other. */
 static enum code check_quorum(struct replica *r, const Pb__Member *member, const char *verb, bool *may_pass,
 			      struct err *err)
 {
@@ -62,8 +76,14 @@ static enum code check_quorum(struct replica *r, const Pb__Member *member, const
 	voters = conf_voters(&status.conf);
 	if (!conf_is_voter(&status.conf, member->id))
 		return CODE_OK;
+	*may_pass = true;
+	if (r->taking_vote)
+		return err_set(err, CODE_FAILED_PRECONDITION,
+			       "cannot %s '%s': another voter is being removed or demoted; try again when "
+			       "`cluster status` shows that change",
+			       verb, member->name);
 	*may_pass = member->id != r->id && meant_to_vote(r) > 2; /* a learner is about to be promoted */
-	if (voters <= 2)
+	if (voters - losing_votes(r, &status.conf, member) <= 2)
 		return err_set(
 			err, CODE_FAILED_PRECONDITION,
 			voters == 1 ? "cannot %s '%s': it is the only voter; to shut down the cluster, stop the server"
@@ -124,19 +144,12 @@ static enum code await(struct replica *r, const char *name, precondition *check,
 
 /* --- removal, promotion and demotion --- */
 
-enum code member_changes_remove(struct replica *r, const char *name, int64_t deadline_ms, struct err *err)
+static enum code commit_removal(struct replica *r, uint64_t id, const char *name, int64_t deadline_ms, struct err *err)
 {
 	Pb__MemberRemove remove = PB__MEMBER_REMOVE__INIT;
 	Pb__Command command = PB__COMMAND__INIT;
-	const Pb__Member *member;
 	struct core_status status;
-	uint64_t id;
 
-	TRY(await(r, name, check_quorum, "remove", deadline_ms, &member, err));
-	id = member->id;
-	if (id == r->id)
-		return err_set(err, CODE_FAILED_PRECONDITION,
-			       "'%s' is the leader: transfer leadership first (`cluster transfer`)", name);
 	remove.id = id;
 	command.kind_case = PB__COMMAND__KIND_MEMBER_REMOVE;
 	command.member_remove = &remove;
@@ -149,6 +162,35 @@ enum code member_changes_remove(struct replica *r, const char *name, int64_t dea
 	}
 	return err_set(err, CODE_UNAVAILABLE,
 		       "'%s' is marked as removed, but the Raft configuration change has not been committed yet", name);
+}
+
+/* Makes other removals and demotions of voters wait. False if the member has no vote to take. */
+static bool begin_taking_vote(struct replica *r, uint64_t id)
+{
+	struct core_status status;
+
+	core_status(r->core, &status);
+	if (!conf_is_voter(&status.conf, id))
+		return false;
+	r->taking_vote = true;
+	return true;
+}
+
+enum code member_changes_remove(struct replica *r, const char *name, int64_t deadline_ms, struct err *err)
+{
+	const Pb__Member *member;
+	bool takes_vote;
+	enum code rc;
+
+	TRY(await(r, name, check_quorum, "remove", deadline_ms, &member, err));
+	if (member->id == r->id)
+		return err_set(err, CODE_FAILED_PRECONDITION,
+			       "'%s' is the leader: transfer leadership first (`cluster transfer`)", name);
+	takes_vote = begin_taking_vote(r, member->id);
+	rc = commit_removal(r, member->id, name, deadline_ms, err);
+	if (takes_vote)
+		r->taking_vote = false;
+	return rc;
 }
 
 static bool has_role(struct replica *r, uint64_t id, bool signer)
@@ -195,6 +237,7 @@ enum code member_changes_set_role(struct replica *r, const char *name, bool sign
 	const Pb__Member *member = member_table_find(r, name);
 	Pb__MemberRole role = PB__MEMBER_ROLE__INIT;
 	Pb__Command command = PB__COMMAND__INIT;
+	bool takes_vote;
 	enum code rc;
 
 	TRY(check_leads(r, err));
@@ -211,10 +254,15 @@ enum code member_changes_set_role(struct replica *r, const char *name, bool sign
 	role.signer = signer;
 	command.kind_case = PB__COMMAND__KIND_MEMBER_ROLE;
 	command.member_role = &role;
-	TRY(member_table_propose(r, &command, 0, NULL, err));
-	set_promote_now(r, role.id, !signer);
-	rc = await_role(r, role.id, name, signer, deadline_ms, err);
-	set_promote_now(r, role.id, false);
+	takes_vote = signer && begin_taking_vote(r, role.id);
+	rc = member_table_propose(r, &command, 0, NULL, err);
+	if (rc == CODE_OK) {
+		set_promote_now(r, role.id, !signer);
+		rc = await_role(r, role.id, name, signer, deadline_ms, err);
+		set_promote_now(r, role.id, false);
+	}
+	if (takes_vote)
+		r->taking_vote = false;
 	return rc;
 }
 

@@ -8,6 +8,7 @@
 #include "base/rand.h"
 #include "raft/admission.h"
 #include "raft/batches.h"
+#include "raft/departure.h"
 #include "raft/log/member_starts.h"
 #include "raft/member_reports.h"
 #include "raft/member_table.h"
@@ -195,7 +196,7 @@ static void on_refused(void *ctx, uint64_t member, bool by_us, enum link_refusal
 		return;
 	if (is_clone || r->peers->attended)
 		node_retire_later(r->peers->node_dir, text);
-	if (status_mark_removed(r))
+	if (status_mark_removed(r) && departure_reason(r) == NULL)
 		raft_loop_spawn(r, "removed", exit_removed, xstrdup(text));
 }
 

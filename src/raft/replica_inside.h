@@ -61,6 +61,10 @@ struct replica {
 	struct vote *vote;
 	struct links *links;   /* NULL: a single server, or the node is stopping */
 	struct reader *reader; /* opened by the first member_table_reload */
+	bool taking_vote;      /* a removal or a demotion is in progress (member_changes.c) */
+
+	/* any thread */
+	atomic_int departure; /* enum departure */
 
 	/* apply thread, or the caller of pipeline_hold */
 	struct store *store;

@@ -89,6 +89,8 @@ def three(w):
             types = tool(peer_tool("helm"), "template", "crds", REAL + "/../spire-crds")
             machine.kube.kubectl("apply", "--server-side", "-f", w.write("types.yaml", types))
         machine.kube.kubectl("apply", "--server-side", "--validate=strict", "-f", w.write("all.yaml", out))
+        machine.kube.kubectl("apply", "--validate=strict", "-f", CHART + "/../rollout-policy.yaml",
+                             "-f", CHART + "/rollout-binding.yaml")
         nodes = StatefulSet(machine, "spire-server")
         left_by_spire(w, machine.claim("spire-data-spire-server-0", 1000, 0))
         nodes.scale(3)

@@ -1,10 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* A failed request to the API server neither admits a pod nor counts a pod as deleted. */
 #include "kube_bootstrap/admit.c"
-/* Both files define these constants. */
-#define ASK_MS KEEP_ASK_MS
-#define REMOVE_MS KEEP_REMOVE_MS
-#include "kube_bootstrap/keep.c"
+#include "kube_bootstrap/statefulset.h"
 
 #include "api/attest/attest.h"
 #include "lib/harness.h"
@@ -61,7 +58,9 @@ static enum code check_joiner(struct call *call, void *unused __attribute__((unu
 static enum code find_pod(struct call *call, void *unused __attribute__((unused)))
 {
 	member.roll.fetcher = attest_fetcher(call);
-	return has_pod(&member, "t-1", call->arena) ? CODE_OK : err_set(call->err, CODE_NOT_FOUND, "deleted");
+	if (statefulset_pod_state(&member, "t-1", clock_mono_ms() + ASK_MS) == POD_MISSING)
+		return err_set(call->err, CODE_NOT_FOUND, "deleted");
+	return CODE_OK;
 }
 
 TEST(no_pod_joins_without_the_api_server)

@@ -30,6 +30,8 @@ kind: Role
 metadata: { name: trefoil }
 rules:
   - { apiGroups: [""], resources: [configmaps], resourceNames: [trefoil], verbs: [get, patch] }
+  - { apiGroups: [""], resources: [pods], verbs: [get] }
+  - { apiGroups: [apps], resources: [statefulsets], resourceNames: [spire-server], verbs: [get] }
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding

@@ -17,7 +17,7 @@ spire-server:
   podDisruptionBudget:
     enabled: true
     maxUnavailable: 1
-  terminationGracePeriodSeconds: 30
+  terminationGracePeriodSeconds: 300 # Only a pod whose vote is needed takes this long.
   livenessProbe:
     initialDelaySeconds: 0
     periodSeconds: 10

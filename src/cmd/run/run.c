@@ -256,6 +256,8 @@ static enum code build(struct run *run)
 	TRY(open_state(run));
 	if (run->config.cluster.enabled)
 		TRY(availability_open(server, &server->availability, &run->err));
+	if (run->pod != NULL)
+		pod_guard_readiness(run->pod, server->availability);
 	TRY(refresher_new(server, &server->refresher, &run->err));
 	TRY(registrar_new(server, &server->registrar, &run->err));
 	TRY(rotation_new(server, run->loop, run->keys, &server->rotation, &run->err));
@@ -350,12 +352,14 @@ static void leave(struct run *run)
 
 	if (!cluster->enabled)
 		return;
+	pod_begin_stop(run->pod, end_ms);
 	atomic_store(&run->server.stopping, true);
 	log_info("Draining before shutdown: reporting not ready but still serving requests",
 		 KV("subsystem_name", "endpoints"), KV_NUM("seconds", cluster->drain_s));
 	while (!run->hurry && clock_mono_ms() < end_ms)
 		if (task_sleep(DRAIN_POLL_MS) != CODE_OK)
 			return;
+	pod_await_stop(run->pod, &run->hurry);
 	replica_view(run->server.replica, &view);
 	if (view.is_leader && replica_transfer(run->server.replica, NULL, clock_mono_ms() + TRANSFER_MS, &err) != CODE_OK)
 		log_info("Failed to transfer leadership before shutdown", KV("subsystem_name", "raft"),
