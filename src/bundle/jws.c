@@ -189,7 +189,8 @@ bool jws_is_signed_by(const struct jws *jws, EVP_PKEY *key)
 	return good;
 }
 
-static enum code read_parts(const char *token, struct buf parts[PARTS], struct arena *arena, struct jws *out, struct err *err)
+static enum code read_parts(const char *token, struct buf parts[PARTS], struct arena *arena, struct jws *out,
+			    struct err *err)
 {
 	*out = (struct jws){ .text = { .data = (const uint8_t *)token } };
 	TRY(split(token, parts, &out->text.len, err));
@@ -274,7 +275,8 @@ enum code jws_verify(const char *token, const struct json *keys, struct arena *a
 	for (const struct json *at = list == NULL ? NULL : list->first; at != NULL; at = at->next) {
 		OWN_JWK jwk = { 0 };
 
-		if (jwk_read(at, true, arena, &jwk, NULL) == CODE_OK && jwk.key != NULL && strcmp(jwk.kid, jws.kid) == 0 && jws_is_signed_by(&jws, jwk.key))
+		if (jwk_read(at, true, arena, &jwk, NULL) == CODE_OK && jwk.key != NULL &&
+		    strcmp(jwk.kid, jws.kid) == 0 && jws_is_signed_by(&jws, jwk.key))
 			return jws_claims(&jws, arena, claims, err);
 	}
 	return err_set(err, CODE_PERMISSION_DENIED, "the token is not signed by any known key");

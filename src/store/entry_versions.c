@@ -4,7 +4,7 @@
  *
  * - when a trust domain is dissociated from the entry;
  * - when the entry is deleted and created again within its creation second. For that second, the deleted entry leaves
- *   a tombstone among the stored request IDs, which expire by themselves.
+ *   a tombstone among the stored request IDs, which expire automatically.
  *
  * A store with fewer entries has no such agent, and numbers revisions exactly as SPIRE does. */
 #include "store/state.h"

@@ -3,17 +3,30 @@
 
 `SEED=7 tests/e2e/run t_agent_converge` tries another seed, and -long runs more rounds. A failure lists the steps.
 """
-import contextlib, sqlite3, ssl, struct
+import base64
+import contextlib
+import glob
+import json
+import os
+import pathlib
+import random
+import signal
+import sqlite3
+import ssl
+import struct
 
 from cluster import LONG
+from crowd import NO_LIMITS
+from lib import (OUR_AGENT, SEED, SERVER, STOCK_SERVER, TD, Fail, claims, has, peer_tool, run, same, test, until,
+                 wire)
 from t_agent import admin_of
 from t_plugins import Plugin
-from workloads import *
+from workloads import API, DELEGATED, X509, ask, create, entry, field, joined, served, values
 
 ROUNDS = 40 if LONG else 5
 DOMAINS, ENTRY_IDS = ["x.test", "y.test"], ["e%d" % n for n in range(6)]
 SELECTORS = ["uid:%d" % os.getuid(), "gid:%d" % os.getgid(), "uid:4242"]  # the test's process has the first two
-FAST_SPIRE = 'experimental { cache_reload_interval = "200ms" }'
+FAST_SPIRE = 'experimental { cache_reload_interval = "500ms" }'
 ENTRY_TABLES = "registered_entries", "selectors", "dns_names"
 
 
@@ -90,7 +103,9 @@ class Scenario:
                             "selectors": [{"type": "x509pop", "value": "subject:cn:" + name}]})
         for domain in DOMAINS:
             self.set_bundle(domain)
-        create(self.s, entry("always"), *[entry("filler%d" % n, 20000 + n) for n in range(fillers)])
+        create(self.s, entry("always"))
+        for first in range(0, fillers, 30):  # SPIRE creates entries slowly
+            create(self.s, *[entry("filler%d" % n, 20000 + n) for n in range(first, first + 30)])
         for name in ENTRY_IDS:
             self.recreate(name)
         self.store = Plugin(w, "AgentSVIDStore")
@@ -201,7 +216,8 @@ class Scenario:
         name = self.random.choice(ENTRY_IDS)
         self.recreate(name)
         created = self.s.call("Entry.GetEntry", {"id": name})["created_at"]
-        until("the agent has the new entry", lambda: saved_cache(self.agent)[0].get(name, {}).get("created_at") == created, 20)
+        until("the agent has the new entry",
+              lambda: saved_cache(self.agent)[0].get(name, {}).get("created_at") == created, 20)
         self.steps.append("the agent: " + fault)
         {"none": lambda: None, "freeze": self.agent.freeze, "stop": self.agent.stop, "kill": self.agent.kill}[fault]()
         self.recreate(name)  # most often within the same second
@@ -225,14 +241,15 @@ class Scenario:
         """What callers get, without the parts that differ in each SVID. Adds (SPIFFE ID, chain) to `leaves`."""
         x509 = self.fetch(agent, X509)
         jwts = self.fetch(agent, API + "FetchJWTSVID", field(1, "x"))
-        other = self.fetch(agent, DELEGATED + "SubscribeToX509SVIDs", field(1, field(1, "unix") + field(2, SELECTORS[2])),
-                           agent.admin)
+        other = self.fetch(agent, DELEGATED + "SubscribeToX509SVIDs",
+                           field(1, field(1, "unix") + field(2, SELECTORS[2])), agent.admin)
         leaves += zip(values(x509, 1, 1), values(x509, 1, 2))
         leaves += zip(values(other, 1, 1, 2, 2), values(other, 1, 1, 1))
         tokens = [claims(token.decode()) for token in values(jwts, 1, 2)]
         for token in values(jwts, 1, 2):
             self.fetch(self.fresh, API + "ValidateJWTSVID", field(1, "x") + field(2, token))
-        return ([values(x509, *path) for path in ((1, 1), (1, 4), (1, 5), (3,))], values(other, 1, 1, 2), values(other, 2),
+        return ([values(x509, *path) for path in ((1, 1), (1, 4), (1, 5), (3,))],
+                values(other, 1, 1, 2), values(other, 2),
                 [(t["sub"], t["exp"] - t["iat"]) for t in tokens], self.fetch(agent, API + "FetchJWTBundles"))
 
     def check_store(self, entries, bundles, leaves):
@@ -273,7 +290,8 @@ class Scenario:
             expect("entry " + name, old_entries.get(name), entries.get(name))
         expect("the bundles", old_bundles, bundles)
         leaves = [(entries[name]["spiffe_id"]["path"].encode(), chain) for name, chain in old_svids.items()]
-        leaves.append((b"/spire/agent/", ssl.PEM_cert_to_DER_cert(base64.b64decode(self.data_file()["svid"][0]).decode())))
+        own_svid = base64.b64decode(self.data_file()["svid"][0]).decode()
+        leaves.append((b"/spire/agent/", ssl.PEM_cert_to_DER_cert(own_svid)))
         expect("what callers get", self.served(self.agent, leaves), self.served(self.fresh, []))
         self.check_store(entries, bundles, leaves)
         self.check_leaves(leaves, entries, bundles[TD])
@@ -324,7 +342,8 @@ def revoked_while_down(w, binary):
     scenario.agent.kill()
     while scenario.rotations["X509"]:
         scenario.rotate("X509")
-    until("the server's bundle has one root", lambda: len(scenario.s.call("Bundle.GetBundle")["x509_authorities"]) == 1, 20)
+    until("the server's bundle has one root",
+          lambda: len(scenario.s.call("Bundle.GetBundle")["x509_authorities"]) == 1, 20)
     scenario.outage()  # SPIRE caches the roots that it accepts from clients
     scenario.agent.start()
     scenario.converge(0)
@@ -354,7 +373,7 @@ def stock_agent(w):
     s.cli("bundle", "delete", "-id", "spiffe://x.test", "-mode", "dissociate")
     s.cli("bundle", "set", "-id", "spiffe://x.test", stdin=bundle)
     os.kill(a.pid, signal.SIGCONT)
-    until("the federation has ended", lambda: values(ask(a), 3) == [], 15)
+    until("the federated bundle is gone", lambda: values(ask(a), 3) == [], 15)
 
     def reuses_the_creation_second():
         create(s, entry("b"))
@@ -389,7 +408,8 @@ def store_deletions(w):
     create(s, stored("new", "shared"))
     until("the successor is stored", lambda: holders()["shared"] == "new", 20)
     s.cli("entry", "delete", "-entryID", "old")
-    until("the successor is stored again", lambda: store.calls("DeleteX509SVID") and holders().get("shared") == "new", 20)
+    until("the successor is stored again",
+          lambda: store.calls("DeleteX509SVID") and holders().get("shared") == "new", 20)
 
     store.go_wrong("fail DeleteX509SVID")
     s.cli("entry", "delete", "-entryID", "gone")

@@ -220,6 +220,14 @@ void kept_flush(struct cache *cache)
 	kept->next_purge_ms = clock_mono_ms() + (int64_t)(kept->whole_len / PURGE_BYTES_PER_MS);
 }
 
+void kept_purge_now(struct cache *cache)
+{
+	if (kept_purge_due_ms(cache) == INT64_MAX)
+		return;
+	cache->kept->next_purge_ms = 0;
+	kept_flush(cache);
+}
+
 void kept_set_owner(struct cache *cache, struct span owner)
 {
 	if (cache->kept == NULL)

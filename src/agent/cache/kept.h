@@ -13,6 +13,7 @@ void kept_set_owner(struct cache *cache, struct span owner); /* before that SVID
 void kept_flush(struct cache *cache);                        /* before callers hear of a change */
 /* When kept_flush must be called to remove the secrets of deleted entries from the file; INT64_MAX: there are none. */
 int64_t kept_purge_due_ms(const struct cache *cache);
+void kept_purge_now(struct cache *cache); /* does not wait for that time */
 void kept_close(struct cache *cache);
 void kept_delete(struct cache *cache); /* and closes */
 

@@ -416,5 +416,6 @@ enum code agent_live(struct agent *agent, struct err *err)
 			malloc_trim(0); /* what the pages of a large sync have taken */
 		}
 	} while (condition_wait(&agent->work, next_moment(agent)) != CODE_CANCELLED);
+	kept_purge_now(agent->cache);
 	return CODE_OK;
 }

@@ -2,6 +2,7 @@
 /* A task of its own, so that a slow store holds up no sync. It holds no record over a wait: what it has to remember is a `place`. */
 #include "agent/sync/stores.h"
 
+#include "agent/cache/kept.h"
 #include "agent/sync/inside.h"
 #include "base/clock.h"
 #include "base/sum.h"
@@ -275,6 +276,8 @@ void stores_keep(void *agent)
 				if (record->is_stored && record->svid != NULL)
 					add_place(&places, record);
 		each_due(&places, delete_if_gone);
+		if (kept_purge_due_ms(cache) != INT64_MAX) /* so that a restart repeats no deletion */
+			condition_wake(&places.agent->work);
 		each_due(&places, put_if_new);
 		if (cache->changes == changes)
 			condition_wait(&places.agent->progress, next_moment(&places));
