@@ -3,6 +3,7 @@
 #include "bundle/jwks.h"
 
 #include "base/gotext.h"
+#include "base/io_source.h"
 #include "base/json_file.h"
 #include "base/json_writer.h"
 #include "base/own.h"
@@ -180,9 +181,8 @@ static enum code no_keys(enum jwks_rules rules, struct err *err)
 	return CODE_OK;
 }
 
-/* Why the strict rules skip an entry if other keys are usable, or NULL. `rc` and `why` are the result of jwk_read. */
-static const char *tolerated(const struct json *entry, enum jwks_rules rules, enum code rc, const struct err *why,
-			     struct arena *arena)
+/* Why the strict rules skip an entry if other keys are usable, or NULL. `rc` is the result of jwk_read. */
+static const char *tolerated(const struct json *entry, enum jwks_rules rules, enum code rc, struct arena *arena)
 {
 	const char *purpose = other_purpose(entry, arena);
 
@@ -190,7 +190,7 @@ static const char *tolerated(const struct json *entry, enum jwks_rules rules, en
 		return "found null in place of a key";
 	if (purpose != NULL && (json_text_of(entry, "use")[0] != '\0' || (rules == JWKS_GO_SPIFFE && rc == CODE_OK)))
 		return purpose;
-	return rc == CODE_UNIMPLEMENTED ? why->text : NULL;
+	return NULL;
 }
 
 /* SPIRE parses the whole document first, so an unreadable key is reported before a key with a wrong use. Without a
@@ -204,14 +204,16 @@ static enum code read_strictly(const struct json *keys, enum jwks_rules rules, b
 	for (const struct json *entry = keys->first; entry != NULL; entry = entry->next, index++) {
 		OWN_JWK jwk = { 0 };
 		enum code rc = jwk_read(entry, false, arena, &jwk, err);
-		const char *cause = tolerant ? tolerated(entry, rules, rc, err, arena) : NULL;
+		const char *cause = tolerant ? tolerated(entry, rules, rc, arena) : NULL;
 
 		if (cause != NULL) {
 			passed->n_others++;
 			warn(passed, arena, index, cause);
 		} else if (rc != CODE_OK) {
+			passed->error_offset = entry->offset;
 			return unreadable(rules, err);
 		} else if (first.code == CODE_OK) {
+			passed->error_offset = entry->offset;
 			(void)add_entry(bundle, &jwk, index, rules, arena, passed, &first);
 		}
 	}
@@ -251,18 +253,22 @@ static enum code bad_number(const struct json *value, const char *name, const ch
 		value->kind == JSON_NUMBER ? value->text : "", name, type);
 }
 
-static enum code read_numbers(const struct json *doc, enum jwks_rules rules, Pb__Bundle *bundle, struct err *err)
+static enum code read_numbers(const struct json *doc, enum jwks_rules rules, Pb__Bundle *bundle, size_t *offset,
+			      struct err *err)
 {
 	static const char sequence_name[] = "spiffe_sequence", hint_name[] = "spiffe_refresh_hint";
 	const struct json *sequence = json_find(doc, sequence_name), *hint = json_find(doc, hint_name);
 	uint64_t number = 0;
 
+	*offset = sequence != NULL ? sequence->offset : 0;
 	if (sequence != NULL && sequence->kind != JSON_NULL && !json_uint64(sequence, &number))
 		return bad_number(sequence, sequence_name, "uint64", err);
 	if (rules != JWKS_SPIRE)
 		bundle->sequence_number = number;
+	*offset = hint != NULL ? hint->offset : 0;
 	if (hint != NULL && hint->kind != JSON_NULL && !json_int64(hint, &bundle->refresh_hint))
 		return bad_number(hint, hint_name, "int64", err);
+	*offset = doc->offset;
 	return CODE_OK;
 }
 
@@ -286,8 +292,9 @@ enum code jwks_read_json(const struct json *doc, enum jwks_rules rules, const ch
 	pb__bundle__init(bundle);
 	bundle->trust_domain = arena_strdup(arena, trust_domain);
 	if ((doc->kind != JSON_OBJECT && doc->kind != JSON_NULL &&
-	     jwk_not_of_type(doc, rules != JWKS_GO_SPIFFE ? "bundleutil.bundleDoc" : "spiffebundle.bundleDoc", err) != CODE_OK) ||
-	    read_numbers(doc, rules, bundle, err) != CODE_OK)
+	     jwk_not_of_type(doc, rules != JWKS_GO_SPIFFE ? "bundleutil.bundleDoc" : "spiffebundle.bundleDoc", err) !=
+		     CODE_OK) ||
+	    read_numbers(doc, rules, bundle, &passed->error_offset, err) != CODE_OK)
 		return unreadable(rules, err);
 	TRY(read_keys(json_find(doc, "keys"), rules, bundle, arena, passed, err));
 	*out = bundle;
@@ -301,7 +308,9 @@ enum code jwks_read(struct span text, const char *name, enum jwks_rules rules, c
 
 	if (json_file_parse(text, name, arena, &doc, err) != CODE_OK)
 		return unreadable(rules, err);
-	return jwks_read_json(doc, rules, trust_domain, arena, out, passed, err);
+	if (jwks_read_json(doc, rules, trust_domain, arena, out, passed, err) == CODE_OK)
+		return CODE_OK;
+	return name == NULL ? err->code : json_file_value_error(io_from_span(&text), name, passed->error_offset, err);
 }
 
 /* ---- writing ---- */

@@ -32,14 +32,15 @@ struct jwks_passed {
 	size_t n_damaged;     /* for SVIDs, but unusable */
 	const char *why;      /* the first that is damaged: "entry 2: ..."; "" */
 	const char *warnings; /* the cause for each kind of skipped key, joined by "; "; "" */
+	size_t error_offset;  /* after an error: where its key or value is in the document */
 };
 
-/* Reads a document from clean text (base/text_file.h); syntax errors show `name`, unless that is NULL. `trust_domain`
- * becomes the bundle's, in the arena like the rest. INVALID_ARGUMENT with the texts of the reader, without the prefix
- * that a caller puts before them ("spiffebundle"). Entries of the same certificate are one, of the same kid the last.
- * Hostile input is fine; the caller limits its length, and must report `passed`.
+/* Reads a document from clean text (base/text_file.h). Errors show `name` and a line, unless `name` is NULL.
+ * `trust_domain` becomes the bundle's, in the arena like the rest. INVALID_ARGUMENT with the texts of the reader,
+ * without the prefix that a caller puts before them ("spiffebundle"). Entries of the same certificate are one, of the
+ * same kid the last. Hostile input is fine; the caller limits its length, and must report `passed`.
  *
- * Beside usable keys, all rules skip null and keys of an unknown use or type (RFC 7517, section 5). JWKS_FETCHED skips
+ * Beside usable keys, all rules skip null and keys of an unknown use (RFC 7517, section 5). JWKS_FETCHED skips
  * every key that cannot be used (SPIFFE Trust Domain and Bundle 4.2, X509-SVID 6.2), and of several certificates in x5c
  * takes the first. So a fetched bundle without an authority says that all were revoked only if nothing was damaged. */
 enum code jwks_read(struct span text, const char *name, enum jwks_rules rules, const char *trust_domain,

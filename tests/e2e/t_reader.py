@@ -82,6 +82,7 @@ def errors(w):
     s = w.server().start()
     many = json.dumps({"entries": [entry(n) for n in range(2000)]}, indent=1)
     last = many.count("\n")
+    good_key = json.dumps(json.loads(s.cli("bundle", "show", "-format", "spiffe"))["keys"][0])
     create, delete = ("entry", "create", "-data"), ("entry", "delete", "-file")
     federate, bundle = ("federation", "create", "-data"), ("bundle", "set", "-id", "a.test", "-path")
     for command, text, cause in (
@@ -98,6 +99,8 @@ def errors(w):
             (federate, "{\n'a': 1}", "line 2, column 1: keys and strings need double quotes"),
             (federate, '{"federationRelationships": [\n{}]}', "line 2, column 1)"),
             (bundle, '{"keys":\u00a0[]}', "line 1, column 9: U+00A0 is a non-breaking space"),
+            (bundle, '// partner\n{"keys": []}', "line 1, column 1: JSON has no comments"),
+            (bundle, '{"keys": [%s,\n{"use": "x509-svid", "kty": "ec"}]}' % good_key, "line 2, column 1)"),
             (bundle, read(make_ca(w, "ca")[1]), "line 1: found a private key, not a certificate")):
         refused(s, command + (w.write("bad", text.encode(), "wb"),), "/bad, " + cause)
     refused(s, bundle + (w.write("bad", PAGE),), "/bad is an HTML page")

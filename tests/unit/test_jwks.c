@@ -472,8 +472,6 @@ TEST(every_reader_names_the_keys_that_it_skips)
 		{ DOC("{" X509 "},{\"use\":\"wit-svid\",\"kty\":\"AKP\"}"),
 		  "entry 1: its use is \"wit-svid\", and WIT-SVIDs are not supported" },
 		{ DOC("{\"use\":\"X509-SVID\"," ED "},{" X509 "}"), "entry 0: its use is \"X509-SVID\"; only" },
-		{ DOC("{" X509 "},{\"use\":\"jwt-svid\",\"kty\":\"AKP\"}"),
-		  "go-jose/go-jose: unsupported key type/format" },
 		{ DOC("{" X509 "},{" JWT "},{" JWT "}"), "entry 2: the key replaces an earlier key with the same kid" },
 		{ "{\"keys\":[],\"keys\":[{" X509 "}]}", "\"keys\" occurs more than once" },
 	};

@@ -93,32 +93,38 @@ static enum code from_pem(struct span text, const char *name, const char *id, st
 	return CODE_OK;
 }
 
+static enum code report_jwks(enum code rc, const struct jwks_passed *passed, const char *name, struct err *err)
+{
+	if (rc != CODE_OK)
+		return err_wrap(err, CODE_INVALID_ARGUMENT, JWKS_ERROR);
+	if (passed->warnings[0] != '\0')
+		fprintf(stderr, "Warning: skipped keys in %s: %s\n", name, passed->warnings);
+	return CODE_OK;
+}
+
 enum code convert_jwks(const struct json *doc, const char *name, const char *td, struct arena *arena, Pb__Bundle **out,
 		       struct err *err)
 {
 	struct jwks_passed passed;
 
-	if (jwks_read_json(doc, JWKS_GO_SPIFFE, td, arena, out, &passed, err) != CODE_OK)
-		return err_wrap(err, CODE_INVALID_ARGUMENT, JWKS_ERROR);
-	if (passed.warnings[0] != '\0')
-		fprintf(stderr, "Warning: skipped keys in %s: %s\n", name, passed.warnings);
-	return CODE_OK;
+	return report_jwks(jwks_read_json(doc, JWKS_GO_SPIFFE, td, arena, out, &passed, err), &passed, name, err);
 }
 
 static enum code from_jwks(struct span text, const char *name, const char *id, struct arena *arena, Pb__Bundle **out,
 			   struct err *err)
 {
+	struct jwks_passed passed;
 	const struct json *doc;
 	const char *td;
+	enum code rc;
 
 	TRY(id_parse_td(id, arena, &td, err));
 	if (json_file_parse(text, name, arena, &doc, err) != CODE_OK)
 		return err_wrap(err, CODE_INVALID_ARGUMENT, JWKS_ERROR ": unable to parse JWKS");
 	if (consul_is_roots(doc))
 		return consul_read(doc, td, arena, out, err);
-	if (convert_jwks(doc, name, td, arena, out, err) == CODE_OK)
-		return CODE_OK;
-	return flags_are_spires() ? err->code : err_set(err, err->code, "%s (%s)", err->text, name);
+	rc = jwks_read(text, flags_are_spires() ? NULL : name, JWKS_GO_SPIFFE, td, arena, out, &passed, err);
+	return report_jwks(rc, &passed, name, err);
 }
 
 static bool is_object(struct span text)
@@ -127,6 +133,9 @@ static bool is_object(struct span text)
 
 	while (i < text.len && strchr(" \t\r\n", text.data[i]) != NULL && text.data[i] != '\0')
 		i++;
+	if (i < text.len && (text.data[i] == '/' || text.data[i] == '#')) /* a comment, before JSON or before PEM */
+		return memmem(text.data, text.len, "\"keys\"", strlen("\"keys\"")) != NULL &&
+		       memmem(text.data, text.len, "BEGIN", strlen("BEGIN")) == NULL;
 	return i < text.len && text.data[i] == '{';
 }
 
