@@ -6,6 +6,7 @@
 #include "agent/attest/workload.h"
 #include "agent/sync/agent.h"
 #include "base/clock.h"
+#include "base/file_access.h"
 #include "base/text_file.h"
 #include "ca/chain.h"
 #include "ca/keyfile.h"
@@ -156,6 +157,9 @@ enum code agent_checks_run(struct preflight *preflight, struct err *err)
 		{ 0 },
 	};
 
+	preflight_permissions(preflight, preflight->config->agent->keys_path);
+	file_access_warn(preflight->config->agent->keys_path, FILE_SECRET);
+	file_access_warn(preflight->config->agent->join_token_file, FILE_SECRET);
 	return preflight_run(preflight, steps, err);
 }
 

@@ -17,7 +17,6 @@
 #include <malloc.h>
 #include <signal.h>
 #include <stdlib.h>
-#include <sys/resource.h>
 #include <sys/stat.h>
 
 #define TEXT_FLAG(field, name, help) FLAG_STRING(struct config_agent_flags, field, name, "", help)
@@ -55,6 +54,12 @@ static const struct flag flag_rows[] = {
 		  "How long to tolerate an untrusted server certificate before bootstrapping again, such as 10m"),
 	BOOL_FLAG(allow_unauthenticated_verifiers, "allowUnauthenticatedVerifiers",
 		  "Serve the local trust bundle to callers that have no identity"),
+	{ .name = "allowDump",
+	  .type = FLAG_TYPE_BOOL,
+	  .offset = offsetof(struct config_agent_flags, allow_dump),
+	  .ours = true,
+	  .help = "Allow core dumps and debuggers, which expose private keys (by default only root can attach a "
+		  "debugger)" },
 	FLAG_END,
 };
 const struct flag_set agent_run_flags = { "run", flag_rows }, agent_validate_flags = { "validate", flag_rows };
@@ -221,12 +226,14 @@ int cmd_agent_run(int argc, char **argv)
 	mask_user_signals(SIG_BLOCK);
 	systemd_open();
 	umask(umask(0) | 0027);
-	setrlimit(RLIMIT_CORE, &(struct rlimit){ 0, 0 }); /* a core would hold the workloads' keys */
 	mallopt(M_ARENA_MAX, 1);                          /* its other threads do little */
 	memory_release_relocations();
 	if (load(&flags, arena, &run->config, &run->err) == CODE_OK &&
-	    load_plugins(&run->config, arena, &run->err) == CODE_OK)
+	    load_plugins(&run->config, arena, &run->err) == CODE_OK) {
+		if (!flags.allow_dump)
+			memory_protect_secrets(false);
 		return run_configured(run);
+	}
 	systemd_say("", run->err.text);
 	fprintf(stderr, "%s\n", run->err.text);
 	return 1;

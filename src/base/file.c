@@ -4,6 +4,7 @@
 
 #include "base/fault.h"
 #include "base/fd_reserve.h"
+#include "base/file_access.h"
 #include "base/offload.h"
 #include "base/progress.h"
 
@@ -122,7 +123,7 @@ enum code file_mark(const char *path, struct err *err)
 	int fd = fd_reserve_open(path, O_WRONLY | O_CREAT | O_CLOEXEC, 0600, 0);
 
 	if (fd < 0)
-		return err_errno(err, CODE_INTERNAL, errno, "open", path);
+		return file_access_error(err, CODE_INTERNAL, errno, "open", path);
 	fd_reserve_close(fd);
 	return file_sync_parent(path) ? CODE_OK : err_errno(err, CODE_INTERNAL, errno, "sync the directory of", path);
 }
@@ -146,7 +147,7 @@ static enum code write_new(const char *path, const char *final, struct span data
 	unlink(path); /* of a process that did not get to its end: its mode is not known */
 	fd = fd_reserve_open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC | O_NOFOLLOW, 0600, 0);
 	if (fd < 0)
-		return err_errno(err, CODE_INTERNAL, errno, "open", path);
+		return file_access_error(err, CODE_INTERNAL, errno, "open", path);
 	file_give(fd, final);
 	ok = file_pwrite(fd, data.data, data.len, 0) && !fails(fault, "sync") && fsync(fd) == 0;
 	why = errno;
@@ -211,7 +212,7 @@ static enum code read_work(void *ctx, struct err *err)
 	int fd = open(call->path, O_RDONLY | O_CLOEXEC), why;
 
 	if (fd < 0)
-		return err_errno(err, CODE_UNAVAILABLE, errno, "open", call->path);
+		return file_access_error(err, CODE_UNAVAILABLE, errno, "open", call->path);
 	why = file_read_fd(fd, call->max, &call->text) ? 0 : errno;
 	close(fd);
 	if (why != 0)
@@ -254,7 +255,7 @@ static enum code make_dir(const char *path, mode_t mode, struct err *err)
 	int fd;
 
 	if (mkdir(path, mode) != 0)
-		return errno == EEXIST ? CODE_OK : err_errno(err, CODE_INTERNAL, errno, "mkdir", path);
+		return errno == EEXIST ? CODE_OK : file_access_error(err, CODE_INTERNAL, errno, "mkdir", path);
 	fd = open(path, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
 	if (fd >= 0) {
 		file_give(fd, path);

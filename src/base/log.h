@@ -72,6 +72,7 @@ struct log_options {
 /* Until log_open: standard output, text, level INFO. log_open makes the process ignore SIGPIPE and SIGXFSZ, so that
  * neither a reader that exits nor a limit on file sizes kills the process. */
 enum code log_open(const struct log_options *options, struct err *err);
+void log_to_standard_error(void); /* for a command, whose standard output is its result */
 /* Opens the file again by name, after rotating it if rotation is enabled. On error the old file stays in use. */
 enum code log_reopen(struct err *err);
 void log_set_level(enum log_level level);

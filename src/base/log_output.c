@@ -7,6 +7,7 @@
 
 #include "base/arena.h"
 #include "base/file.h"
+#include "base/file_access.h"
 #include "base/json_writer.h"
 #include "base/log_inside.h"
 #include "base/metric.h"
@@ -34,10 +35,11 @@ static struct {
 	int fd;
 	char *path; /* NULL: standard output */
 	struct log_rotation rotation;
-	bool is_regular; /* `path` is a regular file */
-	bool to_journal; /* journald reads the lines, and takes a priority off their beginning */
-	bool in_line;    /* the last line is incomplete */
-	uint64_t size;   /* approximate, since another process can truncate the file */
+	bool path_is_open; /* `fd` is ours to close */
+	bool is_regular;   /* `path` is a regular file */
+	bool to_journal;   /* journald reads the lines, and takes a priority off their beginning */
+	bool in_line;      /* the last line is incomplete */
+	uint64_t size;     /* approximate, since another process can truncate the file */
 	int64_t checked_ms;
 } output = { .lock = PTHREAD_MUTEX_INITIALIZER, .fd = STDOUT_FILENO };
 
@@ -79,8 +81,8 @@ static void set_result(enum operation operation, int error)
 	metric_set(metric_get(METRIC_GAUGE, NAME "_log_failing", NULL), log_is_failing(why));
 	if (error == 0 || !log_queue_runs() || !log_is_due(&reported_ms[operation], REPORT_MS))
 		return;
-	err_errno_text(&err, CODE_UNAVAILABLE, error, operation_names[operation],
-		       output.path != NULL ? output.path : "standard output");
+	file_access_error_text(&err, CODE_UNAVAILABLE, error, operation_names[operation],
+			       output.path != NULL ? output.path : "standard output", false);
 	fprintf(stderr, "cannot write the log: %s; %s\n", err.text,
 		operation == OPERATION_WRITE ? "log lines and audit records are dropped until this is repaired"
 					     : "the log goes to the previous file until this is repaired");
@@ -135,9 +137,10 @@ static void use_descriptor(int fd)
 	OWN_BUF last = { 0 };
 	struct stat st = { 0 };
 
-	if (output.fd != STDOUT_FILENO)
+	if (output.path_is_open)
 		close(output.fd);
 	output.fd = fd;
+	output.path_is_open = output.path != NULL;
 	output.is_regular = fstat(fd, &st) == 0 && S_ISREG(st.st_mode) && output.path != NULL;
 	output.to_journal = is_journal(&st);
 	output.size = (uint64_t)st.st_size;
@@ -186,7 +189,7 @@ enum code log_output_open(const struct log_options *options, struct err *err)
 	int fd = options->file != NULL ? open_file(options->file) : STDOUT_FILENO;
 
 	if (fd < 0)
-		return err_errno(err, CODE_UNKNOWN, errno, "open", options->file);
+		return file_access_error(err, CODE_UNKNOWN, errno, "open", options->file);
 	pthread_mutex_lock(&output.lock);
 	free(output.path);
 	output.path = options->file != NULL ? xstrdup(options->file) : NULL;
@@ -196,6 +199,13 @@ enum code log_output_open(const struct log_options *options, struct err *err)
 		set_result(operation, 0);
 	pthread_mutex_unlock(&output.lock);
 	return CODE_OK;
+}
+
+void log_to_standard_error(void)
+{
+	pthread_mutex_lock(&output.lock);
+	output.fd = STDERR_FILENO;
+	pthread_mutex_unlock(&output.lock);
 }
 
 enum code log_reopen(struct err *err)

@@ -2,11 +2,15 @@
 /* The limits are files of the kernel. One that is not there, or says "max", limits nothing. */
 #include "base/memory.h"
 
+#include "base/log.h"
+
+#include <errno.h>
 #include <link.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
+#include <sys/prctl.h>
 #include <sys/resource.h>
 #include <unistd.h>
 
@@ -94,4 +98,13 @@ static int release_relocations(struct dl_phdr_info *program, size_t size __attri
 void memory_release_relocations(void)
 {
 	dl_iterate_phdr(release_relocations, NULL);
+}
+
+/* RLIMIT_CORE alone does not stop a core_pattern that pipes the dump to a program. */
+void memory_protect_secrets(bool is_workload)
+{
+	if (setrlimit(RLIMIT_CORE, &(struct rlimit){ 0, 0 }) != 0 ||
+	    ((!is_workload || geteuid() == 0) && prctl(PR_SET_DUMPABLE, 0) != 0))
+		log_warn("Failed to disable core dumps; a dump of this process would contain private keys",
+			 KV("error", strerror(errno)));
 }

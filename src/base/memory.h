@@ -2,6 +2,7 @@
 #ifndef BASE_MEMORY_H
 #define BASE_MEMORY_H
 
+#include <stdbool.h>
 #include <stdint.h>
 
 /* Bytes that this process may use: the least of the machine's memory, what its control groups allow (a container's limit,
@@ -11,5 +12,9 @@ uint64_t memory_allowed(void);
 /* Releases the pages of the program's relocation table, which only the dynamic loader reads. In the statically linked
  * agent it has half a megabyte. Packed relocations would be small, but they need glibc 2.36. */
 void memory_release_relocations(void);
+
+/* Disables core dumps, because the memory has private keys. Also keeps other processes of the user from reading it,
+ * unless `is_workload`: an agent must be able to inspect a process that calls its Workload API. Logs a failure. */
+void memory_protect_secrets(bool is_workload);
 
 #endif

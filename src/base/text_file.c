@@ -2,6 +2,7 @@
 #include "base/text_file.h"
 
 #include "base/crc.h"
+#include "base/file_access.h"
 #include "base/gojson.h"
 #include "base/io_source.h"
 #include "base/log.h"
@@ -61,6 +62,7 @@ enum code text_decode(struct span bytes, const char *name, size_t max, struct ar
 struct read_call {
 	const char *path;
 	size_t max;
+	enum file_role role;
 	struct buf text;
 };
 
@@ -68,10 +70,13 @@ static enum code read_text_work(void *ctx, struct err *err)
 {
 	struct read_call *call = ctx;
 	struct io_file file = { open(call->path, O_RDONLY | O_CLOEXEC), call->path };
+	struct stat st;
 	enum code rc;
 
 	if (file.fd < 0)
-		return err_errno(err, CODE_UNAVAILABLE, errno, "open", call->path);
+		return file_access_input_error(err, CODE_UNAVAILABLE, errno, call->path);
+	if (fstat(file.fd, &st) == 0)
+		file_access_warn_of(call->path, &st, call->role);
 	rc = read_stream(io_from_file(&file), call->path, call->max, &call->text, err);
 	close(file.fd);
 	return rc;
@@ -86,11 +91,19 @@ static enum code unavailable_unless_ok(enum code rc, struct err *err)
 	return CODE_UNAVAILABLE;
 }
 
+static enum code read_file(struct read_call call, struct arena *arena, struct span *out, struct err *err)
+{
+	return finish(unavailable_unless_ok(offload_call(read_text_work, &call, err), err), &call.text, arena, out);
+}
+
 enum code text_file_read(const char *path, size_t max, struct arena *arena, struct span *out, struct err *err)
 {
-	struct read_call call = { .path = path, .max = max };
+	return read_file((struct read_call){ path, max, FILE_TRUSTED }, arena, out, err);
+}
 
-	return finish(unavailable_unless_ok(offload_call(read_text_work, &call, err), err), &call.text, arena, out);
+enum code text_file_read_secret(const char *path, size_t max, struct arena *arena, struct span *out, struct err *err)
+{
+	return read_file((struct read_call){ path, max, FILE_SECRET }, arena, out, err);
 }
 
 /* ---- tokens ---- */
@@ -208,6 +221,6 @@ enum code text_file_read_token(const char *path, struct arena *arena, const char
 {
 	struct span text;
 
-	TRY(text_file_read(path, TEXT_FILE_MAX, arena, &text, err));
+	TRY(text_file_read_secret(path, TEXT_FILE_MAX, arena, &text, err));
 	return unavailable_unless_ok(text_token(text, path, arena, out, err), err);
 }

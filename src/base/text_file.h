@@ -15,6 +15,8 @@
 enum { TEXT_FILE_MAX = 1 << 20 }; /* the usual `max` */
 
 enum code text_file_read(const char *path, size_t max, struct arena *arena, struct span *out, struct err *err);
+/* Warns also if all users can read the file, and not only if they can write it (base/file_access.h). */
+enum code text_file_read_secret(const char *path, size_t max, struct arena *arena, struct span *out, struct err *err);
 
 /* The same for any stream, on the calling thread. INVALID_ARGUMENT, or the error of `source`. */
 enum code text_read_all(struct io_reader source, const char *name, size_t max, struct arena *arena, struct span *out,

@@ -256,7 +256,7 @@ enum code key_load_pem(const char *path, EVP_PKEY **out, struct err *err)
 	struct span pem;
 	enum code rc;
 
-	if (text_file_read(path, TEXT_FILE_MAX, arena, &pem, &why) != CODE_OK)
+	if (text_file_read_secret(path, TEXT_FILE_MAX, arena, &pem, &why) != CODE_OK)
 		return err_set(err, CODE_INVALID_ARGUMENT, "%s", why.text);
 	rc = read_first_key(pem, path, true, out, err);
 	OPENSSL_cleanse((void *)pem.data, pem.len);

@@ -4,6 +4,7 @@
 #include "ca/keyfile.h"
 
 #include "base/file.h"
+#include "base/file_access.h"
 #include "base/json_file.h"
 #include "base/json_writer.h"
 #include "base/secret.h"
@@ -108,13 +109,8 @@ static enum code read_whole(const char *path, struct buf *out, struct key_table 
 	int fd = open(path, O_RDONLY | O_CLOEXEC), why;
 	struct stat st;
 
-	if (fd < 0 && errno == EACCES && stat(path, &st) == 0)
-		return err_set(err, CODE_INTERNAL,
-			       "open %s: permission denied: the file is owned by user %u, but this process runs as "
-			       "user %u; change the file's owner, or set a different keys_path",
-			       path, (unsigned)st.st_uid, (unsigned)geteuid());
 	if (fd < 0)
-		return errno == ENOENT ? CODE_OK : err_errno(err, CODE_INTERNAL, errno, "open", path);
+		return errno == ENOENT ? CODE_OK : file_access_error(err, CODE_INTERNAL, errno, "open", path);
 	table->there = true;
 	table->mode = fstat(fd, &st) == 0 ? st.st_mode & 07777 : 0;
 	buf_reserve(out, 64 << 10); /* a reallocation would leave keys in freed memory */

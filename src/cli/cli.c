@@ -4,6 +4,7 @@
 
 #include "base/gotext.h"
 #include "base/limits.h"
+#include "base/log.h"
 #include "cli/client.h"
 #include "cli/input.h"
 #include "cli/interrupt.h"
@@ -71,6 +72,7 @@ int cli_main(const struct cli_command *command, int argc, char **argv)
 	if (!parse(command, &cli, options, argc, argv, &status))
 		return status;
 	suspect_flags(&command->flags, options, arena);
+	log_to_standard_error();
 	rc = command->run(&cli, options, &err);
 	client_close(cli.client);
 	advice = cli.reach == NULL || flags_are_spires() ? NULL : reach_advice(cli.reach, arena);

@@ -2,6 +2,7 @@
 #include "cli/reach.h"
 
 #include "base/clock.h"
+#include "base/file_access.h"
 #include "base/id.h"
 #include "base/path.h"
 #include "base/rand.h"
@@ -78,6 +79,7 @@ static enum code read_key(const char *path, struct arena *arena, EVP_PKEY **out,
 	enum code rc;
 
 	TRY(cli_read_file(path, arena, &text, err));
+	file_access_warn(path, FILE_SECRET);
 	rc = key_parse_pem(text, input_name(path), out, err);
 	explicit_bzero((void *)text.data, text.len);
 	return rc == CODE_OK ? rc : err_wrap(err, rc, "-key %s", path);

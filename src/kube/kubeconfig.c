@@ -4,6 +4,7 @@
 #include "kube/kubeconfig_fields.h"
 
 #include "base/file.h"
+#include "base/file_access.h"
 #include "base/text_file.h"
 #include "base/url.h"
 #include "base/yaml.h"
@@ -131,6 +132,7 @@ static enum code read_data_or_file(const struct section *s, const char **key, st
 	if (file == NULL)
 		return CODE_OK;
 	out->name = section_path(s, file);
+	file_access_warn(out->name, strcmp(*key, "client-key") == 0 ? FILE_SECRET : FILE_TRUSTED);
 	return file_read(out->name, s->arena, &out->text, s->err) == CODE_OK ? CODE_OK : section_wrap(s, *key);
 }
 
@@ -375,7 +377,7 @@ static enum code read_file(struct section *file)
 	struct span text;
 	bool more;
 
-	if (text_file_read(file->path, KUBECONFIG_MAX, file->arena, &text, file->err) != CODE_OK)
+	if (text_file_read_secret(file->path, KUBECONFIG_MAX, file->arena, &text, file->err) != CODE_OK)
 		return err_wrap(file->err, CODE_INVALID_ARGUMENT, "kubeconfig");
 	if (yaml_parse((const char *)text.data, text.len, file->arena, &file->json, &more, file->err) != CODE_OK)
 		return err_wrap(file->err, CODE_INVALID_ARGUMENT, "kubeconfig %s", file->path);

@@ -6,6 +6,7 @@
 #include "base/arena.h"
 #include "base/buf.h"
 #include "base/clock.h"
+#include "base/file_access.h"
 #include "base/ip_port.h"
 #include "base/log.h"
 #include "base/resolve.h"
@@ -175,6 +176,8 @@ static enum code failed(struct err *err, int fd, const char *network, const char
 	if (fd >= 0)
 		close(fd);
 	snprintf(what, sizeof what, "listen %s %s: %s", network, address, call);
+	if (why == EACCES && strcmp(network, "unix") == 0)
+		return file_access_error(err, CODE_UNAVAILABLE, why, "listen unix", address);
 	return err_errno(err, CODE_UNAVAILABLE, why, what, NULL);
 }
 

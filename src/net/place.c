@@ -2,6 +2,7 @@
 #include "net/place.h"
 
 #include "base/buf.h"
+#include "base/file_access.h"
 #include "base/log.h"
 
 #include <errno.h>
@@ -47,8 +48,8 @@ static enum code make_parents(const char *path, struct err *err)
 		level.len = 0;
 		buf_append(&level, path, (size_t)(slash - path));
 		if (mkdir(buf_text(&level), 0750) != 0 && errno != EEXIST)
-			return err_errno(err, CODE_UNAVAILABLE, errno, "create socket directory: mkdir",
-					 buf_text(&level));
+			return file_access_error(err, CODE_UNAVAILABLE, errno, "create socket directory: mkdir",
+						 buf_text(&level));
 		if (has_strangers && !warned && stat(buf_text(&level), &st) == 0 && S_ISDIR(st.st_mode) && is_open_to_others(&st)) {
 			warn_of_others(buf_text(&level), &st);
 			warned = true;
@@ -100,6 +101,6 @@ enum code place_prepare(const char *path, struct err *err)
 		log_warn("Another process is listening on this socket path; replacing its socket",
 			 KV("address", path), KV_NUM("pid", pid), KV("subsystem_name", "endpoints"));
 	if (unlink(path) != 0 && errno != ENOENT)
-		return err_errno(err, CODE_UNAVAILABLE, errno, "remove", path);
+		return file_access_error(err, CODE_UNAVAILABLE, errno, "remove", path);
 	return CODE_OK;
 }

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "preflight/paths.h"
 
+#include "base/file_access.h"
 #include "base/path.h"
 #include "net/listener.h"
 #include "net/place.h"
@@ -163,4 +164,30 @@ enum code preflight_log_file(struct preflight *preflight, struct err *err)
 	    !(is_left_to_systemd(&obstacle) && strstr(obstacle.directory, "/run") != NULL))
 		return reject_log(ENOENT, path, err);
 	return preflight_directory(preflight, "log_file", directory, err);
+}
+
+void preflight_permissions(const struct preflight *preflight, const char *keys_path)
+{
+	const struct config *config = preflight->config;
+
+	file_access_warn(config->path, config->has_password ? FILE_SECRET : FILE_TRUSTED);
+	file_access_warn(config->data_dir, FILE_DATA_DIR);
+	if (config->cluster.enabled)
+		file_access_warn(config->cluster.join_token_file, FILE_SECRET);
+	if (keys_path != NULL)
+		file_access_warn(parent_of(keys_path, preflight->arena), FILE_DIRECTORY);
+	if (config->log.file != NULL) {
+		file_access_warn(config->log.file, FILE_TRUSTED);
+		file_access_warn(parent_of(config->log.file, preflight->arena), FILE_DIRECTORY);
+	}
+	for (size_t i = 0; i < config->n_plugins; i++) {
+		const struct config_plugin *plugin = &config->plugins[i];
+
+		if (!plugin->enabled)
+			continue;
+		file_access_warn(plugin->data_file, FILE_TRUSTED);
+		file_access_warn(plugin->cmd, FILE_TRUSTED);
+		if (plugin->cmd != NULL && strchr(plugin->cmd, '/') != NULL)
+			file_access_warn(parent_of(plugin->cmd, preflight->arena), FILE_DIRECTORY);
+	}
 }

@@ -58,7 +58,7 @@ static enum code read_account(const char *path, struct arena *arena, struct acco
 	const char *type;
 	struct span text;
 
-	if (text_file_read(path, TEXT_FILE_MAX, arena, &text, err) != CODE_OK)
+	if (text_file_read_secret(path, TEXT_FILE_MAX, arena, &text, err) != CODE_OK)
 		return err_wrap(err, CODE_INVALID_ARGUMENT, "cannot read the service account key");
 	if (json_file_parse(text, path, arena, &doc, err) != CODE_OK)
 		return err_wrap(err, CODE_INVALID_ARGUMENT, "cannot parse the service account key %s", path);

@@ -2,6 +2,7 @@
 /* The node's own directory. The lock is the kernel's (flock): it goes with the process, however that ends; the pid in
  * the file is for the error message alone. The id is written once. */
 #include "raft/node.h"
+#include "base/file_access.h"
 #include "raft/owner.h"
 
 #include "base/arena.h"
@@ -41,7 +42,7 @@ enum code node_lock(const char *data_dir, int *fd, struct err *err)
 	buf_printf(&path, "%s/node/lock", data_dir);
 	*fd = open(buf_text(&path), O_RDWR | O_CREAT | O_CLOEXEC, 0600);
 	if (*fd < 0)
-		return err_errno(err, CODE_INTERNAL, errno, "open", buf_text(&path));
+		return file_access_error(err, CODE_INTERNAL, errno, "open", buf_text(&path));
 	if (flock(*fd, LOCK_EX | LOCK_NB) != 0) {
 		if (errno != EWOULDBLOCK)
 			return err_errno(err, CODE_INTERNAL, errno, "lock", buf_text(&path));
@@ -223,7 +224,8 @@ enum code node_look_for_data(const char *data_dir, struct arena *arena, const ch
 		return CODE_OK;
 	list = opendir(data_dir);
 	if (list == NULL)
-		return errno == ENOENT ? CODE_OK : err_errno(err, CODE_INVALID_ARGUMENT, errno, "open", data_dir);
+		return errno == ENOENT ? CODE_OK
+				       : file_access_error(err, CODE_INVALID_ARGUMENT, errno, "open", data_dir);
 	for (struct dirent *file; (file = readdir(list)) != NULL;)
 		if (is_state(file->d_name) || strcmp(file->d_name, "raft") == 0 ||
 		    (strcmp(file->d_name, "node") == 0 && !is_empty(arena_printf(arena, "%s/node", data_dir))))

@@ -5,12 +5,12 @@
 #include "raft/owner.h"
 
 #include "base/arena.h"
+#include "base/file_access.h"
 #include "base/log.h"
 
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
-#include <pwd.h>
 #include <stdbool.h>
 #include <stdio.h>
 #include <string.h>
@@ -109,29 +109,17 @@ void owner_give(const char *data_dir)
 		walk(&w);
 }
 
-static const char *name_of(uid_t uid, char out[64])
-{
-	const struct passwd *user = getpwuid(uid);
-
-	if (user != NULL)
-		snprintf(out, 64, "%s", user->pw_name);
-	else
-		snprintf(out, 64, "user %u", (unsigned)uid);
-	return out;
-}
-
 static bool check(struct walk *walk, int folder, const char *name, const struct stat *st, const char *path)
 {
-	char owner[64], self[64];
+	OWN_BUF text = { 0 }, remedy = { 0 };
 
 	if (st->st_uid == geteuid() || S_ISLNK(st->st_mode) ||
 	    faccessat(folder, name, R_OK | W_OK | (S_ISDIR(st->st_mode) ? X_OK : 0), AT_EACCESS) == 0 ||
 	    (errno != EACCES && errno != EPERM))
 		return true;
-	err_set(walk->err, CODE_FAILED_PRECONDITION,
-		"\"%s\" is owned by %s, and this process (running as %s) cannot access it: as root, run `chown -R "
-		"--reference=%s %s/*`",
-		path, name_of(st->st_uid, owner), name_of(geteuid(), self), walk->data_dir, walk->data_dir);
+	buf_printf(&remedy, "as root, run `chown -R --reference=%s %s/*`", walk->data_dir, walk->data_dir);
+	file_access_explain(&text, path, st->st_uid, buf_text(&remedy));
+	err_set(walk->err, CODE_FAILED_PRECONDITION, "%s", buf_text(&text));
 	return false;
 }
 

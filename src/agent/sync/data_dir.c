@@ -5,6 +5,7 @@
 #include "agent/sync/inside.h"
 
 #include "base/file.h"
+#include "base/file_access.h"
 #include "base/file_later.h"
 #include "base/gojson.h"
 #include "base/json_writer.h"
@@ -140,7 +141,7 @@ enum code data_dir_load(struct agent *agent, struct err *err)
 
 	TRY(file_make_folders(dir, 0755, err));
 	if (access(dir, W_OK) != 0)
-		return err_errno(err, CODE_INVALID_ARGUMENT, errno, "write to data_dir", dir);
+		return file_access_error(err, CODE_INVALID_ARGUMENT, errno, "write to data_dir", dir);
 	TRY(svid_key_load(agent, err));
 	TRY(read_data(dir, arena, &stored, err));
 	restore(agent, &stored, arena);

@@ -8,6 +8,7 @@
 
 #include "base/arena.h"
 #include "base/file.h"
+#include "base/file_access.h"
 #include "base/log.h"
 #include "base/log_output.h"
 
@@ -128,7 +129,8 @@ static enum code open_state(const char *data_dir, int flags, int *fd, struct sta
 			file_give(*fd, path);
 	}
 	if (*fd < 0)
-		return err_errno(err, CODE_FAILED_PRECONDITION, errno, "open", path);
+		return (flags & O_CREAT) ? file_access_error(err, CODE_FAILED_PRECONDITION, errno, "open", path)
+					 : err_errno(err, CODE_FAILED_PRECONDITION, errno, "open", path);
 	rc = load(*fd, path, state, err);
 	if (rc == CODE_OK && (flags & O_CREAT) && !save(*fd, state))
 		rc = err_errno(err, CODE_FAILED_PRECONDITION, errno, "write", path);

@@ -5,6 +5,7 @@
 
 #include "base/clock.h"
 #include "base/file.h"
+#include "base/file_access.h"
 #include "base/gotime.h"
 #include "base/gunzip.h"
 #include "base/io_source.h"
@@ -159,18 +160,14 @@ static enum code receive_from_any(struct cli *cli, int fd, const char *path, str
 	return CODE_OK;
 }
 
-static enum code fetch(struct cli *cli, const char *temporary, struct snapshot_about *out, struct err *err)
+static enum code fetch(struct cli *cli, int fd, const char *temporary, struct snapshot_about *out, struct err *err)
 {
-	int fd = open(temporary, O_RDWR | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
 	enum code rc;
 
-	if (fd < 0)
-		return err_errno(err, CODE_INVALID_ARGUMENT, errno, "open", temporary);
 	terminal_busy("Taking a snapshot");
 	rc = receive_from_any(cli, fd, temporary, err);
 	if (rc == CODE_OK && fsync(fd) != 0)
 		rc = err_errno(err, CODE_INTERNAL, errno, "sync", temporary);
-	close(fd);
 	terminal_idle();
 	TRY(rc);
 	return snapshot_check(cli, temporary, out, err);
@@ -181,14 +178,23 @@ enum code snapshot_fetch(struct cli *cli, const char *path, struct snapshot_abou
 	const char *temporary = arena_printf(cli->arena, "%s.part", path);
 	struct stat st;
 	enum code rc;
+	int fd;
 
 	if (stat(path, &st) == 0 && !S_ISREG(st.st_mode))
 		return err_set(err, CODE_INVALID_ARGUMENT,
 			       "refusing to replace \"%s\", which is not a regular file; choose another path, or - for "
 			       "standard output",
 			       path);
+	/* The directory can belong to another user, who may have put a link at the temporary name. */
+	unlink(temporary);
+	fd = open(temporary, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
+	if (fd < 0)
+		return err_errno(err, CODE_INVALID_ARGUMENT, errno, "open", temporary);
 	interrupt_removes(temporary);
-	rc = fetch(cli, temporary, out, err);
+	rc = fetch(cli, fd, temporary, out, err);
+	if (rc == CODE_OK)
+		file_access_inherit(fd, path);
+	close(fd);
 	if (rc == CODE_OK && (rename(temporary, path) != 0 || !file_sync_parent(path)))
 		rc = err_errno(err, CODE_INTERNAL, errno, "rename", temporary);
 	if (rc != CODE_OK)
@@ -230,7 +236,7 @@ static enum code fetch_to_stdout(struct cli *cli, struct snapshot_about *out, st
 	enum code rc;
 
 	TRY(open_unnamed(cli->arena, &file, &path, err));
-	rc = fetch(cli, path, out, err);
+	rc = fetch(cli, fileno(file), path, out, err);
 	if (rc == CODE_OK)
 		rc = copy(file, stdout, err);
 	fclose(file);
@@ -242,7 +248,7 @@ enum code snapshot_fetch_unnamed(struct cli *cli, const char **path, struct snap
 	FILE *file; /* open until this process ends */
 
 	TRY(open_unnamed(cli->arena, &file, path, err));
-	return fetch(cli, *path, out, err);
+	return fetch(cli, fileno(file), *path, out, err);
 }
 
 static enum code copy_input(struct io_file *input, FILE *to, struct err *err)

@@ -2,6 +2,7 @@
 #include "cmd/migrate/move.h"
 
 #include "base/gotime.h"
+#include "base/memory.h"
 #include "base/reason.h"
 #include "cli/print.h"
 
@@ -9,7 +10,6 @@
 #include <signal.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/resource.h>
 #include <sys/stat.h>
 #include <time.h>
 
@@ -95,7 +95,7 @@ enum code move_load(const struct config_flags *flags, struct arena *arena, struc
 	log_set_level(LOG_FATAL); /* standard output is the report's */
 	signal(SIGPIPE, SIG_IGN);
 	umask(umask(0) | 0027);
-	setrlimit(RLIMIT_CORE, &(struct rlimit){ 0, 0 }); /* private keys will be in our memory */
+	memory_protect_secrets(false);
 	all.bind_address = all.socket_path = all.trust_domain = all.log_file = all.log_format = all.log_level = "";
 	*refused = NULL;
 	if (bear(config_load(&all, arena, out, &notes, err), arena, refused, err) != CODE_OK ||

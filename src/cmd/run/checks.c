@@ -309,5 +309,6 @@ enum code checks_run(struct preflight *preflight, const struct attestor_check **
 
 	if (attestors != NULL)
 		*attestors = found;
+	preflight_permissions(preflight, preflight->config->key_manager->file);
 	return preflight_run(preflight, steps, err);
 }

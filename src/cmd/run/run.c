@@ -23,6 +23,7 @@
 #include "base/id.h"
 #include "base/json_writer.h"
 #include "base/log_queue.h"
+#include "base/memory.h"
 #include "base/reason.h"
 #include "base/string_list.h"
 #include "base/systemd.h"
@@ -46,7 +47,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/prctl.h>
 #include <sys/resource.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -126,20 +126,6 @@ static void tighten_umask(void)
 	snprintf(text, sizeof text, "Current umask %#04o is too permissive; setting umask %#04o", (unsigned)present,
 		 (unsigned)wanted);
 	log_warn(text);
-}
-
-/* Private keys are in our memory. An agent that gives us our identity by its Workload API has to see by /proc who we are, which
- * for another user than root is no longer so after PR_SET_DUMPABLE: below a server of another cluster there is just no core. */
-static void forbid_dumps(const struct run *run)
-{
-	static const struct rlimit none = { 0, 0 };
-
-	if (run->options.allow_dump)
-		return;
-	if (setrlimit(RLIMIT_CORE, &none) != 0 ||
-	    ((run->config.upstream == NULL || !run->config.upstream->is_server || geteuid() == 0) && prctl(PR_SET_DUMPABLE, 0) != 0))
-		log_warn("Failed to disable core dumps; a dump of this process would contain private keys",
-			 KV("error", strerror(errno)));
 }
 
 static void log_configured(const struct config *config, struct arena *arena)
@@ -224,7 +210,8 @@ static enum code check(struct run *run)
 
 	config_notes_log(&notes);
 	TRY(rc);
-	forbid_dumps(run); /* it is known now what stands above, and no key has been read yet */
+	if (!run->options.allow_dump)
+		memory_protect_secrets(run->config.upstream != NULL && run->config.upstream->is_server);
 	warn_of_datastore(&run->config);
 	warn_of_key_exchange();
 	TRY(checks_run(&preflight, NULL, &run->err));
