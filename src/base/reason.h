@@ -16,6 +16,7 @@ enum {
 	REASON_NOT_BUILT = -7,  /* a configuration has been read whole, and asks for what this version refuses */
 	REASON_REJECTED = -8,   /* the TLS peer has rejected our certificate */
 	REASON_TOO_LARGE = -9,  /* a received gRPC message exceeds the size limit */
+	REASON_CALLER_QUOTA = -10, /* a caller of the agent uses more than its share */
 };
 
 static inline void err_reason(struct err *err, int reason)

@@ -5,6 +5,10 @@
 #include "base/arena.h"
 #include "base/letter.h"
 
+#include <stdlib.h>
+
+enum { CANCELLED_REQUEST_MS = 200 };
+
 struct turn {
 	struct letter letter;      /* answered when the turn is granted */
 	struct fair_ticket ticket; /* leaves the queue when the turn is granted, before the task wakes */
@@ -72,4 +76,31 @@ void turns_give(struct turns *turns)
 	while ((next = fair_pop(&turns->queue)) != NULL)
 		letter_answer(&LIST_ITEM(next, struct turn, ticket)->letter);
 	pthread_mutex_unlock(&turns->lock);
+}
+
+struct late_turn {
+	struct turns *turns;
+	struct owner owner;
+};
+
+static void give_late(void *arg)
+{
+	struct late_turn *late = arg;
+
+	task_set_owner(late->owner);
+	task_sleep(CANCELLED_REQUEST_MS);
+	turns_give(late->turns);
+	free(late);
+}
+
+void turns_give_after_request(struct turns *turns)
+{
+	if (task_cancelled()) {
+		struct late_turn *late = xmemdup(&(struct late_turn){ turns, task_owner() }, sizeof *late);
+
+		if (task_spawn(loop_self(), "return a turn", give_late, late) != NULL)
+			return;
+		free(late);
+	}
+	turns_give(turns);
 }

@@ -24,4 +24,9 @@ void turns_done(struct turns *turns); /* when no task holds a turn or waits for 
 enum code turns_take(struct turns *turns, int64_t deadline_ms);
 void turns_give(struct turns *turns);
 
+/* Like turns_give, for a request to another process. That process may still work on the request of a cancelled task, so
+ * the turn then stays taken for a moment. Otherwise a caller could send requests without a limit by cancelling each.
+ * `turns` must outlive the loop. */
+void turns_give_after_request(struct turns *turns);
+
 #endif

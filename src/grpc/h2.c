@@ -456,6 +456,13 @@ static void conn_closed(void *ctx, const struct err *why)
 		finish(h2, why);
 }
 
+static bool conn_may_read(void *ctx)
+{
+	const struct h2 *h2 = ctx;
+
+	return h2->events->may_read == NULL || h2->events->may_read(h2->ctx);
+}
+
 /* --- the interface --- */
 
 enum code h2_open(struct conn_pool *pool, const struct h2_options *options, struct h2 **out, struct err *err)
@@ -466,6 +473,7 @@ enum code h2_open(struct conn_pool *pool, const struct h2_options *options, stru
 		.writable = conn_writable,
 		.timer = conn_tick,
 		.closed = conn_closed,
+		.may_read = conn_may_read,
 	};
 	struct h2 *h2 = xcalloc(1, sizeof *h2);
 	struct conn_options conn = {
@@ -477,6 +485,7 @@ enum code h2_open(struct conn_pool *pool, const struct h2_options *options, stru
 		.events = &events,
 		.ctx = h2,
 		.peer = options->ctx,
+		.never_lingers = options->never_lingers,
 	};
 	bool is_open = options->tls == NULL || options->conn != NULL;
 	int64_t now = clock_mono_ms();

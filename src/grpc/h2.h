@@ -28,6 +28,7 @@ struct h2_events { /* to whom `ctx` (the connection's) and `user` (a stream's) b
 	void (*held)(void *ctx, ptrdiff_t bytes);
 	void (*woken)(void *ctx); /* see h2_wake */
 	void (*drains)(void *ctx); /* a GOAWAY is on its way: by h2_drain, or for the connection's age */
+	bool (*may_read)(void *ctx); /* optional; see conn_events */
 };
 
 enum { H2_SLAB = 20 << 10 }; /* nghttp2's session and its buffer for a frame of 16 KiB, in whole pages */
@@ -40,6 +41,7 @@ struct h2_options {
 	struct tls_context *tls; /* NULL: plain */
 	int64_t max_age_ms;      /* GOAWAY after so long, +-10 %; 0: never */
 	int64_t handshake_ms;    /* for TLS, and again for the client's first SETTINGS; 0: LIMIT_HANDSHAKE_MS */
+	bool never_lingers;      /* see conn_options */
 	struct slab *slab;       /* of H2_SLAB bytes, the loop's; NULL: malloc */
 	const struct h2_events *events;
 	void *ctx; /* theirs, and the peer of the TLS context's verify callback */

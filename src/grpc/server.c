@@ -670,6 +670,13 @@ static void on_closed(void *ctx, const struct err *why)
 	free_conn_if_unused(conn);
 }
 
+static bool on_may_read(void *ctx)
+{
+	struct grpc_conn *conn = ctx;
+
+	return conn->server->conn.may_read == NULL || conn->server->conn.may_read(conn);
+}
+
 void grpc_accept(const struct grpc_server *server, struct grpc_conn *conn, struct conn_pool *pool,
 		 struct h2_options options)
 {
@@ -684,6 +691,7 @@ void grpc_accept(const struct grpc_server *server, struct grpc_conn *conn, struc
 		.held = on_held,
 		.woken = on_woken,
 		.drains = on_drains,
+		.may_read = on_may_read,
 	};
 	struct err err;
 

@@ -69,7 +69,7 @@ struct conn {
 	int polled; /* the events asked for */
 	enum state state;
 	int handles;       /* of libuv, open */
-	bool any_protocol, reads_to_end;
+	bool any_protocol, reads_to_end, never_lingers;
 	bool broken, more; /* writing failed; wants `writable` */
 	bool given_up;     /* conn_close has begun */
 	struct err *why;   /* of `broken` */
@@ -362,7 +362,7 @@ static void after_flush(struct conn *conn)
 static void begin_flush(struct conn *conn)
 {
 	list_remove(&conn->ready);
-	if (conn->broken) {
+	if (conn->broken || conn->never_lingers) {
 		destroy(conn);
 		return;
 	}
@@ -501,6 +501,11 @@ static void on_writable(struct conn *conn)
 		put_ready(conn);
 }
 
+static bool may_read(const struct conn *conn)
+{
+	return conn->state != OPEN || conn->events->may_read == NULL || conn->events->may_read(conn->ctx);
+}
+
 static void on_poll(uv_poll_t *poll, int status, int events)
 {
 	struct conn *conn = poll->data;
@@ -516,7 +521,7 @@ static void on_poll(uv_poll_t *poll, int status, int events)
 	}
 	if ((events & UV_WRITABLE) && waiting(conn) > 0)
 		on_writable(conn);
-	if ((events & UV_READABLE) && conn->state != CLOSED)
+	if ((events & UV_READABLE) && conn->state != CLOSED && may_read(conn))
 		on_readable(conn);
 	watch(conn);
 }
@@ -558,6 +563,7 @@ enum code conn_open(struct conn_pool *pool, const struct conn_options *options, 
 	conn->slot = options->slot;
 	conn->any_protocol = options->any_protocol;
 	conn->reads_to_end = options->reads_to_end;
+	conn->never_lingers = options->never_lingers;
 	conn->state = conn->tls != NULL ? SHAKING : OPEN;
 	list_init(&conn->ready);
 	list_push(&pool->conns, &conn->link);

@@ -36,6 +36,7 @@ struct conn_events {
 	void (*timer)(void *ctx);    /* see conn_timer */
 	/* It has ended by itself; `why` OK: the peer closed it. The last event; the connection is gone. */
 	void (*closed)(void *ctx, const struct err *why);
+	bool (*may_read)(void *ctx); /* optional; false leaves the input in the kernel until the next poll */
 };
 
 struct conn_options {
@@ -50,6 +51,7 @@ struct conn_options {
 	const struct conn_events *events;
 	void *ctx;  /* theirs */
 	void *peer; /* of the TLS context's verify callback */
+	bool never_lingers; /* for a UNIX socket: conn_close drops what the kernel does not take at once */
 };
 
 enum code conn_open(struct conn_pool *pool, const struct conn_options *options, struct conn **out, struct err *err);

@@ -149,7 +149,7 @@ void task_conn_close(struct task_conn *c)
 	if (c == NULL)
 		return;
 	if (c->options.semaphore != NULL)
-		turns_give(c->options.semaphore);
+		turns_give_after_request(c->options.semaphore);
 	if (c->conn != NULL)
 		conn_close(c->conn, false);
 	if (c->fd >= 0)

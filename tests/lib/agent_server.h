@@ -24,7 +24,7 @@ static struct {
 	SSL_CTX *tls;
 	const struct test_ca *ca; /* the active one */
 	Pb__Bundle *bundle;       /* also stands in for every federated bundle */
-	Pb__Entry *entries[8];
+	Pb__Entry *entries[72];
 	size_t n_entries;
 	int64_t agent_ttl_s;
 	bool reattestable, is_down;
@@ -220,7 +220,7 @@ static inline void on_change(struct agent *changed)
 
 	changed->cache->round++;
 	if (in_use != NULL)
-		agent_use_svid(changed, cache_find(changed->cache, in_use), &coming);
+		agent_use_svid(changed, cache_find(changed->cache, in_use), 0, &coming);
 }
 
 static inline enum code live(void *arg __attribute__((unused)))

@@ -278,7 +278,7 @@ LIFE_TEST(svids_of_an_authority_that_was_activated_since_the_last_sync_come_with
 	server.ca = new_ca("two");
 	add_to_bundle(server.bundle, server.ca);
 	in_use = "lazy";
-	agent_use_svid(&agent, cache_find(agent.cache, "lazy"), &coming);
+	agent_use_svid(&agent, cache_find(agent.cache, "lazy"), 0, &coming);
 	settle();
 	CHECK(is_signed_by(svid_of("lazy")->chain, server.ca));
 	CHECK_NUM(cache_bundle(agent.cache, TD)->message->n_x509_authorities, 2);

@@ -133,7 +133,7 @@ LIFE_TEST(a_refused_svid_is_retried_later_and_does_not_block_others)
 	server.refused_entry = add_entry("b")->id;
 	start("");
 	CHECK(svid_of("a") != NULL);
-	CHECK(agent_use_svid(&agent, cache_find(agent.cache, "b"), &coming) == NULL && !coming);
+	CHECK(agent_use_svid(&agent, cache_find(agent.cache, "b"), 0, &coming) == NULL && !coming);
 	pass(1);
 	CHECK_NUM(server.n_x509_requests, 2);
 	server.refused_entry = "";
@@ -151,13 +151,29 @@ LIFE_TEST(a_full_cache_fetches_on_demand_and_evicts_only_unused_svids)
 		bool coming = false;
 
 		in_use = server.entries[i]->id;
-		CHECK(agent_use_svid(&agent, cache_find(agent.cache, in_use), &coming) != NULL || coming);
+		CHECK(agent_use_svid(&agent, cache_find(agent.cache, in_use), 0, &coming) != NULL || coming);
 		pass(SYNC_S);
 		pass(SYNC_S);
 		CHECK(svid_of(in_use) != NULL);
 		CHECK_NUM(agent.cache->n_svids, 1);
 	}
 	CHECK(server.n_x509_requests <= 4);
+}
+
+LIFE_TEST(missing_svids_are_signed_by_their_rank)
+{
+	enum { N = 70 }; /* more than one batch */
+	bool coming = false;
+
+	for (int i = 0; i < N; i++)
+		add_entry(FORMAT("e%d", i))->additional_attributes->disable_x509_svid_prefetch = true;
+	start("");
+	for (int i = 0; i < N; i++)
+		agent_use_svid(&agent, cache_find(agent.cache, FORMAT("e%d", i)), (size_t)i + 1, &coming);
+	agent_use_svid(&agent, cache_find(agent.cache, FORMAT("e%d", N - 1)), 0, &coming); /* another caller */
+	pass(1);
+	for (int i = 0; i < 63; i++)
+		CHECK(svid_of(FORMAT("e%d", i))->number > svid_of(FORMAT("e%d", i > 0 ? i - 1 : N - 1))->number);
 }
 
 /* --- JWT-SVIDs --- */

@@ -15,6 +15,7 @@ static int hung_getpwuid_r(uid_t uid, struct passwd *user, char *room, size_t si
 #include "base/task.h"
 #include "lib/test.h"
 
+#include <stdatomic.h>
 #include <string.h>
 
 enum { IDS = 2000, TASKS = 8, LARGE_GROUP = 1000, UNKNOWN = 50000 };
@@ -22,20 +23,24 @@ enum { IDS = 2000, TASKS = 8, LARGE_GROUP = 1000, UNKNOWN = 50000 };
 static struct buf passwd_file, group_file;
 static sem_t nss_gate;
 static unsigned n_started, n_running, n_wrong;
+static atomic_uint n_opened;
+static int nss_error;
 
 static FILE *open_fake(const char *path, const char *mode __attribute__((unused)))
 {
 	struct buf *file = strcmp(path, "/etc/group") == 0 ? &group_file : &passwd_file;
 
+	n_opened++;
 	return fmemopen(file->data, file->len, "r");
 }
 
 static int hung_getpwuid_r(uid_t uid, struct passwd *user, char *room, size_t size, struct passwd **found)
 {
 	(void)uid, (void)user, (void)room, (void)size;
-	sem_wait(&nss_gate);
+	if (nss_error == 0)
+		sem_wait(&nss_gate);
 	*found = NULL;
-	return 0;
+	return nss_error;
 }
 
 static void run_tasks(void (*run)(void *arg))
@@ -59,9 +64,18 @@ static void run_tasks(void (*run)(void *arg))
 	buf_done(&group_file);
 }
 
+static const char *name_of_id(bool group, unsigned id, bool everywhere, struct arena *arena)
+{
+	const char *name = NULL;
+
+	n_wrong += names_of_ids(&(struct names_query){ group, everywhere, &id, 1 }, arena, &name, NULL) != CODE_OK;
+	return name;
+}
+
 static void expect_name(bool group, unsigned id, bool everywhere)
 {
-	const char *name = name_of_id(group, id, everywhere);
+	OWN_STRUCT(arena) arena = arena_new();
+	const char *name = name_of_id(group, id, everywhere, arena);
 	char expected[32];
 
 	snprintf(expected, sizeof expected, "%s%u", group ? "group" : "user", id);
@@ -94,10 +108,11 @@ TEST(concurrent_lookups_get_their_own_names)
 /* The last task looks up a local user after all others have reached NSS. */
 static void look_up_beside_hung_nss(void *arg __attribute__((unused)))
 {
+	OWN_STRUCT(arena) arena = arena_new();
 	unsigned n = n_started++;
 
 	if (n < TASKS - 1) {
-		n_wrong += name_of_id(false, UNKNOWN + n, true) != NULL;
+		n_wrong += name_of_id(false, UNKNOWN + n, true, arena) != NULL;
 	} else {
 		task_limit(clock_mono_ms() + 20 * 1000);
 		expect_name(false, 1, true);
@@ -111,5 +126,52 @@ static void look_up_beside_hung_nss(void *arg __attribute__((unused)))
 TEST(hung_nss_does_not_delay_local_users)
 {
 	run_tasks(look_up_beside_hung_nss);
+	CHECK_NUM(n_wrong, 0);
+}
+
+/* All IDs in descending order, each twice, and as many that have no name. */
+static void look_up_all_groups(void *arg __attribute__((unused)))
+{
+	enum { N = 4 * IDS };
+	OWN_STRUCT(arena) arena = arena_new();
+	const char **names = arena_alloc(arena, N * sizeof *names);
+	unsigned *ids = arena_alloc(arena, N * sizeof *ids);
+
+	for (unsigned i = 0; i < N; i++)
+		ids[i] = (N - 1 - i) / 2;
+	n_wrong += names_of_ids(&(struct names_query){ true, false, ids, N }, arena, names, NULL) != CODE_OK;
+	for (unsigned i = 0; i < N; i++)
+		n_wrong += ids[i] >= IDS ? names[i] != NULL
+					 : strcmp(names[i], arena_printf(arena, "group%u", ids[i])) != 0;
+	finish_task();
+}
+
+TEST(many_groups_take_one_pass_over_the_file)
+{
+	n_opened = 0;
+	run_tasks(look_up_all_groups);
+	CHECK_NUM(n_wrong, 0);
+	CHECK_NUM(n_opened, TASKS);
+}
+
+static void look_up_beside_failing_nss(void *arg __attribute__((unused)))
+{
+	const unsigned ids[] = { 7, UNKNOWN + 100 };
+	OWN_STRUCT(arena) arena = arena_new();
+	const char *names[2];
+
+	for (int i = 0; i < 2; i++) { /* a failure is not cached */
+		enum code rc = names_of_ids(&(struct names_query){ false, true, ids, 2 }, arena, names, NULL);
+
+		n_wrong += rc != CODE_UNAVAILABLE || strcmp(names[0], "user7") != 0 || names[1] != NULL;
+	}
+	finish_task();
+}
+
+TEST(a_failing_directory_service_is_an_error_and_not_a_missing_name)
+{
+	nss_error = EAGAIN;
+	run_tasks(look_up_beside_failing_nss);
+	nss_error = 0;
 	CHECK_NUM(n_wrong, 0);
 }

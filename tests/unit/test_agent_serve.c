@@ -257,12 +257,19 @@ TEST(one_process_gets_half_of_the_connections)
 	hang_up(wires[last]);
 }
 
-TEST(the_rest_is_reserved_for_other_processes_and_users)
+static struct account *open_process(struct account *total, const char *tenant, const char *user, const char *pid)
+{
+	return account_open_path(total, (const char *[]){ tenant, user, pid }, OWNER_LEVELS);
+}
+
+TEST(the_rest_is_reserved_for_other_processes_users_and_tenants)
 {
 	enum { MAX = 6400 };
 	struct account total = { 0 };
-	struct account *greedy = account_open(&total, "alice", "1"), *sibling = account_open(&total, "alice", "2");
-	struct account *other = account_open(&total, "bob", "3");
+	struct account *greedy = open_process(&total, "pod", "alice", "1");
+	struct account *sibling = open_process(&total, "pod", "alice", "2");
+	struct account *other = open_process(&total, "pod", "bob", "3");
+	struct account *neighbor = open_process(&total, "another pod", "alice", "4");
 
 	account_charge(greedy, RESOURCE_BYTES, MAX / 2 - 1);
 	CHECK(caller_within_quota(greedy, RESOURCE_BYTES, MAX));
@@ -272,12 +279,39 @@ TEST(the_rest_is_reserved_for_other_processes_and_users)
 	account_charge(greedy, RESOURCE_BYTES, MAX / 4);
 	CHECK(!caller_within_quota(sibling, RESOURCE_BYTES, MAX));
 	CHECK(caller_within_quota(other, RESOURCE_BYTES, MAX));
-	account_charge(greedy, RESOURCE_BYTES, MAX / 4);
+	account_charge(greedy, RESOURCE_BYTES, MAX / 8);
 	CHECK(!caller_within_quota(other, RESOURCE_BYTES, MAX));
+	CHECK(caller_within_quota(neighbor, RESOURCE_BYTES, MAX));
+	account_charge(greedy, RESOURCE_BYTES, MAX / 8);
+	CHECK(!caller_within_quota(neighbor, RESOURCE_BYTES, MAX));
 	account_close(greedy);
 	account_close(sibling);
 	account_close(other);
+	account_close(neighbor);
 	CHECK(total.children == NULL);
+}
+
+TEST(responses_that_a_caller_does_not_read_hold_back_its_other_streams)
+{
+	enum { STREAMS = 20 };
+	struct rawh2 *wire = dial();
+	struct rawh2_frame frame;
+	size_t received = 0;
+
+	for (int32_t stream = 1; stream < 2 * STREAMS; stream += 2) {
+		call(wire, stream, "/t.Test/Watch", NULL);
+		CHECK_NUM(next_version(wire), 1);
+	}
+	size = LARGE; /* together twice the limit */
+	change_to(2);
+	CHECK(account_used(&sock.total, RESOURCE_BYTES) < BYTES_MAX / 2);
+	for (int32_t stream = 1; stream < 2 * STREAMS; stream += 2)
+		wire_open_windows(wire, stream);
+	while (received < STREAMS * (size_t)LARGE) {
+		CHECK(rawh2_await(wire, DATA, &frame));
+		received += frame.len;
+	}
+	hang_up(wire);
 }
 
 static void stop(void)

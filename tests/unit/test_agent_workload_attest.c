@@ -150,10 +150,11 @@ ATTEST_TEST(a_cgroup_matcher_must_match_the_whole_path)
 
 /* --- attestors --- */
 
+static uint64_t failed;
+
 static enum code attest_task(void *selectors)
 {
-	workload_attest(&config, &(struct workload){ .pid = CALLER, .pool = pool }, selectors);
-	return CODE_OK;
+	return workload_attest(&config, &(struct workload){ .pid = CALLER, .pool = pool }, selectors, &failed, &err);
 }
 
 /* Returns the caller's selectors, separated by spaces. */

@@ -172,7 +172,8 @@ static enum code take_file(const struct locator *locator, const struct workload 
 {
 	OWN_BUF text = { 0 };
 
-	TRY(workload_read(workload, mounts ? "mountinfo" : "cgroup", &text, err));
+	TRY(mounts ? workload_read_lines(workload, "mountinfo", " - cgroup", &text, err)
+		   : workload_read(workload, "cgroup", &text, err));
 	for (char *rest = (char *)buf_text(&text); rest != NULL;) {
 		char *path = strchr(strsep(&rest, "\n"), '/');
 		const char *type = path == NULL ? NULL : strstr(path, " - ");

@@ -10,13 +10,13 @@
 
 #include <string.h>
 
-enum { ANSWER_MS = 10 * 1000, LIST_MAX = 128 << 20 };
+enum { ANSWER_MS = 10 * 1000, WARN_MS = 10 * 1000, LIST_MAX = 128 << 20 };
 
 struct kubelet {
 	const struct kubelet_access *access;
 	struct task_conn_tls tls;
 	char *token;
-	int64_t reload_at_ms;
+	int64_t reload_at_ms, warned_ms;
 };
 
 /* --- credentials: one that cannot be read anew stays as it was --- */
@@ -97,7 +97,8 @@ enum code kubelet_list(struct kubelet *kubelet, struct conn_pool *pool, struct p
 	OWN_HTTP_CLIENT client = { 0 };
 	struct io_reader body;
 
-	if (clock_mono_ms() >= kubelet->reload_at_ms && load(kubelet, err) != CODE_OK)
+	if (clock_mono_ms() >= kubelet->reload_at_ms && load(kubelet, err) != CODE_OK &&
+	    log_is_due(&kubelet->warned_ms, WARN_MS))
 		log_warn("Unable to load kubelet client", KV("error", err->text));
 	buf_printf(&address, strchr(host, ':') != NULL && host[0] != '[' ? "[%s]:%d" : "%s:%d", host, (int)access->port);
 	request.host = request.conn.address = buf_text(&address);

@@ -1,18 +1,22 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "agent/attest/workload.h"
 
+#include "agent/attest/caller_log.h"
 #include "base/clock.h"
 #include "base/file.h"
+#include "base/offload.h"
+#include "base/reason.h"
 #include "base/task.h"
 #include "config/agent.h"
 
 #include <errno.h>
 #include <fcntl.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <unistd.h>
 
 #define SUBSYSTEM KV("subsystem_name", "workload_attestor")
-enum { PROC_FILE_MAX = 16 << 20 };
+enum { PROC_FILE_MAX = 1 << 20 /* the status of a process with 65,536 groups has 0.7 MiB */ };
 
 void workload_attestor_add(struct check *c, const struct workload_attestor *attestor)
 {
@@ -67,31 +71,73 @@ static void log_selectors(pid_t pid, const char *selectors)
 	log_debug("PID attested to have selectors", SUBSYSTEM, KV_NUM("pid", pid), KV("selectors", buf_text(&list)));
 }
 
-void workload_attest(const struct config *config, const struct workload *workload, struct buf *selectors)
+enum code workload_reserve(const struct workload *workload, size_t bytes, struct err *err)
 {
-	int64_t began_us = clock_mono_us();
-	struct err err;
+	return workload->reserve != NULL ? workload->reserve(workload, bytes, err) : CODE_OK;
+}
 
-	for (const struct workload_attestor *at = config->agent->workload_attestors; at != NULL && !task_cancelled(); at = at->next) {
+/* Attestors beyond the 63rd share the last bit. */
+static uint64_t next_bit(uint64_t bit)
+{
+	return bit << 1 != 0 ? bit << 1 : bit;
+}
+
+const char *workload_failed_attestor(const struct config *config, uint64_t failed)
+{
+	const struct workload_attestor *at = config->agent->workload_attestors;
+
+	for (uint64_t bit = 1; (failed & bit) == 0 && at->next != NULL; bit = next_bit(bit))
+		at = at->next;
+	return at->name;
+}
+
+static void log_failure(const struct workload *workload, const char *name, struct err *why)
+{
+	const char *msg = "Failed to collect all selectors for PID";
+
+	err_wrap(why, why->code, "workload attestor \"%s\" failed", name);
+	if (workload->is_retry)
+		log_debug(msg, SUBSYSTEM, KV_NUM("pid", workload->pid), KV("error", why->text));
+	else
+		log_for_caller(LOG_ERROR, task_owner(), msg, SUBSYSTEM, KV_NUM("pid", workload->pid),
+			       KV("error", why->text));
+}
+
+enum code workload_attest(const struct config *config, const struct workload *workload, struct buf *selectors,
+			  uint64_t *failed, struct err *err)
+{
+	const struct workload_attestor *at = config->agent->workload_attestors;
+	int64_t began_us = clock_mono_us();
+
+	*failed = 0;
+	TRY(workload_reserve(workload, 0, err));
+	for (uint64_t bit = 1; at != NULL; at = at->next, bit = next_bit(bit)) {
 		int64_t own_us = clock_mono_us();
 		size_t before = selectors->len;
-		enum code rc = at->attest(at, workload, selectors, &err);
+		enum code rc = at->attest(at, workload, selectors, err);
 
 		if (config->prometheus_enabled)
 			count_one(at->name, rc, own_us);
-		if (rc == CODE_OK)
-			continue;
-		selectors->len = before;
 		if (task_cancelled())
-			return;
-		err_wrap(&err, rc, "workload attestor \"%s\" failed", at->name);
-		log_error("Failed to collect all selectors for PID", SUBSYSTEM, KV_NUM("pid", workload->pid), KV("error", err.text));
+			return err_set(err, CODE_CANCELLED, "context canceled");
+		if (rc == CODE_RESOURCE_EXHAUSTED && err->reason == REASON_CALLER_QUOTA)
+			return rc;
+		if (rc != CODE_OK && rc != CODE_ABORTED)
+			selectors->len = before;
+		if (rc != CODE_OK && rc != CODE_PERMISSION_DENIED)
+			*failed |= bit;
+		if (rc != CODE_OK)
+			log_failure(workload, at->name, err);
+		TRY(workload_reserve(workload, selectors->len, err));
 	}
 	if (config->prometheus_enabled)
 		count_all(buf_text(selectors), began_us);
 	if (log_enabled(LOG_DEBUG))
 		log_selectors(workload->pid, buf_text(selectors));
+	return CODE_OK;
 }
+
+/* --- files of /proc --- */
 
 const char *workload_path(const struct workload *workload, const char *name, struct buf *out)
 {
@@ -111,4 +157,57 @@ enum code workload_read(const struct workload *workload, const char *name, struc
 	why = !file_read_fd(fd, PROC_FILE_MAX, out) ? errno : out->len > PROC_FILE_MAX ? EFBIG : 0;
 	close(fd);
 	return why == 0 ? CODE_OK : err_errno(err, CODE_INTERNAL, why, "read", buf_text(&path));
+}
+
+struct line_search {
+	struct buf path, lines;
+	const char *part, *failed_call;
+	int error;
+};
+
+static void line_search_free(void *ctx)
+{
+	struct line_search *search = ctx;
+
+	buf_done(&search->path);
+	buf_done(&search->lines);
+	free(search);
+}
+
+static void search_lines(void *ctx)
+{
+	struct line_search *search = ctx;
+	FILE *file = fopen(buf_text(&search->path), "re");
+	char *line = NULL;
+	size_t size = 0;
+
+	search->failed_call = file == NULL ? "open" : "read";
+	if (file == NULL) {
+		search->error = errno;
+		return;
+	}
+	while (search->lines.len <= PROC_FILE_MAX && !offload_abandoned() && getline(&line, &size, file) > 0)
+		if (strstr(line, search->part) != NULL)
+			buf_puts(&search->lines, line);
+	search->error = ferror(file) ? errno : search->lines.len > PROC_FILE_MAX ? EFBIG : 0;
+	free(line);
+	fclose(file);
+}
+
+enum code workload_read_lines(const struct workload *workload, const char *name, const char *part, struct buf *out,
+			      struct err *err)
+{
+	struct line_search *search = xcalloc(1, sizeof *search);
+	enum code rc = CODE_OK;
+
+	workload_path(workload, name, &search->path);
+	search->part = part;
+	if (offload(search_lines, line_search_free, search) != CODE_OK)
+		return err_set(err, CODE_CANCELLED, "context canceled");
+	if (search->error != 0)
+		rc = err_errno(err, CODE_INTERNAL, search->error, search->failed_call, buf_text(&search->path));
+	else
+		buf_puts(out, buf_text(&search->lines));
+	line_search_free(search);
+	return rc;
 }

@@ -3,6 +3,7 @@
  * up ends the request of the others; it holds the list for half a poll_retry_interval. */
 #include "agent/attest/kubelet.h"
 
+#include "agent/attest/caller_log.h"
 #include "base/condition.h"
 #include "base/gotext.h"
 #include "base/task.h"
@@ -108,7 +109,8 @@ static enum code poll_for(struct k8s *k8s, const struct container *container, st
 		log_debug("Container id not found", KV("pod_uid", container->pod), KV("container_id", container->id), KV_NUM("attempt", attempt));
 		TRY(task_sleep(k8s->keys->retry_ms));
 	}
-	log_warn("Container id not found; giving up", KV("pod_uid", container->pod), KV("container_id", container->id));
+	log_for_caller(LOG_WARN, task_owner(), "Container id not found; giving up", KV("pod_uid", container->pod),
+		       KV("container_id", container->id));
 	return err_set(err, CODE_DEADLINE_EXCEEDED, "no selectors found after max poll attempts");
 }
 

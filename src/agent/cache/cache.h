@@ -25,6 +25,7 @@ struct record { /* an entry */
 	struct svid *svid;                      /* NULL: none. It may have ended: record_svid */
 	int64_t revision, created_at;
 	int64_t refused_ms; /* when the server last refused its SVID; 0: it has not */
+	uint32_t rank;      /* in the round `used`; see agent_use_svid */
 	uint32_t used;      /* the last round in which a caller wanted its SVID */
 	uint32_t seen;      /* the last sync that had it */
 	uint32_t unsettled_since_s; /* see agent/sync/entries.c; 0 in a new record */

@@ -1,6 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "agent/serve/caller.h"
 
+#include "agent/serve/tenant.h"
+#include "base/arena.h"
+
 #include <errno.h>
 #include <fcntl.h>
 #include <poll.h>
@@ -12,16 +15,59 @@
 #define SO_PEERPIDFD 77 /* Linux 6.5 */
 #endif
 
+enum { STACK_BYTES = 8 << 10 }; /* what a waiting call uses of its stack */
+
+/* --- shares --- */
+
+static ptrdiff_t used(const struct account *account, enum resource resource)
+{
+	ptrdiff_t stacks = resource == RESOURCE_BYTES ? account_used(account, RESOURCE_CALLS) * STACK_BYTES : 0;
+
+	return account_used(account, resource) + stacks;
+}
+
 bool caller_within_quota(const struct account *process, enum resource resource, ptrdiff_t max)
 {
-	const struct account *user = process->parent;
-	ptrdiff_t all = account_used(user->parent, resource);
+	const struct account *user = process->parent, *tenant = user->parent;
+	ptrdiff_t all = used(tenant->parent, resource);
 
 	if (all < max / 2)
 		return true;
-	return all < max && account_used(process, resource) <= max / 64 &&
-	       (all < max / 4 * 3 || account_used(user, resource) <= max / 16);
+	return all < max && used(process, resource) <= max / 64 &&
+	       (all < max / 4 * 3 || used(user, resource) <= max / 16) &&
+	       (all < max / 8 * 7 || used(tenant, resource) <= max / 16);
 }
+
+void caller_add_unsent(struct account *process, ptrdiff_t bytes)
+{
+	for (struct account *at = process; at->parent != NULL; at = at->parent)
+		caller_state(at)->unsent += (size_t)bytes;
+}
+
+bool caller_may_send(const struct account *process, size_t unsent, ptrdiff_t max)
+{
+	size_t own = caller_state(process)->unsent, limit = (size_t)max;
+
+	if (own == 0 && caller_within_quota(process, RESOURCE_BYTES, max))
+		return true;
+	return own < limit / 32 && caller_state(process->parent)->unsent < limit / 16 &&
+	       caller_state(process->parent->parent)->unsent < limit / 8 && unsent < limit / 4;
+}
+
+int caller_compare_connections(const struct account *a, const struct account *b)
+{
+	int order = 0;
+
+	for (; a->parent != NULL; a = a->parent, b = b->parent) {
+		ptrdiff_t more = used(a, RESOURCE_CONNECTIONS) - used(b, RESOURCE_CONNECTIONS);
+
+		if (more != 0)
+			order = more > 0 ? 1 : -1;
+	}
+	return order;
+}
+
+/* --- the process --- */
 
 /* The process may have exited, and its PID been reused, between its connect and this accept. Needs Linux 6.5. */
 static bool has_ended(int socket)
@@ -42,6 +88,7 @@ enum code caller_open(struct local_caller *caller, int socket, struct account *t
 {
 	socklen_t len = sizeof caller->is;
 	char path[32], user[16];
+	OWN_BUF tenant = { 0 };
 
 	if (getsockopt(socket, SOL_SOCKET, SO_PEERCRED, &caller->is, &len) != 0 || caller->is.pid == 0)
 		return err_set(err, CODE_UNAUTHENTICATED,
@@ -56,7 +103,12 @@ enum code caller_open(struct local_caller *caller, int socket, struct account *t
 		return err_set(err, CODE_UNAUTHENTICATED, "caller %d has exited", (int)caller->is.pid);
 	}
 	snprintf(user, sizeof user, "%u", (unsigned)caller->is.uid);
-	*account = account_open(total, user, path);
+	tenant_of(caller->is.pid, &tenant);
+	*account = account_open_path(total, (const char *[]){ buf_text(&tenant), user, path }, OWNER_LEVELS);
+	for (struct account *at = *account; at != total && at->data == NULL; at = at->parent) {
+		at->data = xcalloc(1, sizeof(struct caller_state));
+		condition_init(&caller_state(at)->attesting.ended);
+	}
 	return CODE_OK;
 }
 

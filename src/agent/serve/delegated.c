@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* SPIRE's delegated identity API: a workload of authorized_delegates asks for the SVIDs of others, as Cilium does. It is one for as long as
- * it has its entry. The call's state is the selectors of the other one. */
+ * it has its entry. The call's subject is the other workload. */
 #include "agent/serve/identities.h"
 
 #include "agent/serve/selectors_log.h"
@@ -14,18 +14,19 @@ static enum code check_delegate(struct rpc_call *call, struct arena *arena, stru
 	struct logged_selectors logged;
 	struct identities ids;
 
-	identities_of(call->agent, call->selectors, 0, arena, &ids);
+	identities_of(call->agent, call->attestation->selectors, 0, arena, &ids);
 	for (size_t i = 0; i < ids.n; i++)
 		if (strings_have(&call->agent->config->agent->delegates, ids.records[i]->spiffe_id))
 			return CODE_OK;
-	logged = selectors_for_log(call->selectors, arena);
+	TRY(attestation_check_complete(call->attestation, err));
+	logged = selectors_for_log(call->attestation->selectors, arena);
 	if (ids.n == 0) { /* SPIRE writes this message in lower case */
-		log_error("no identity issued", RPC_ABOUT(call), KV_SELECTORS("delegate_selectors", logged));
+		RPC_LOG(LOG_ERROR, call, "no identity issued", KV_SELECTORS("delegate_selectors", logged));
 		return err_set(err, CODE_PERMISSION_DENIED, "no identity issued");
 	}
-	log_error("Permission denied; caller not configured as an authorized delegate.", RPC_ABOUT(call),
-		  KV_SELECTORS("delegate_selectors", logged), KV_NUM("num_registered_entries", (int64_t)ids.n),
-		  KV("default_id", ids.records[0]->spiffe_id));
+	RPC_LOG(LOG_ERROR, call, "Permission denied; caller not configured as an authorized delegate.",
+		KV_SELECTORS("delegate_selectors", logged), KV_NUM("num_registered_entries", (int64_t)ids.n),
+		KV("default_id", ids.records[0]->spiffe_id));
 	return err_set(err, CODE_PERMISSION_DENIED, "caller not configured as an authorized delegate");
 }
 
@@ -51,8 +52,8 @@ static enum code attest_both(struct rpc_call *call, Pb__Selector *const *given, 
 	n = strings_sort_unique(unique, n); /* cache_match would scan the whole list again for each duplicate */
 	for (size_t i = 0; i < n; i++)
 		texts_add(&selectors, "%s", unique[i]);
-	call->state = n > 0 ? texts_copy(&selectors) : selectors_of_process(call->agent, pid);
-	return CODE_OK;
+	TRY(rpc_reserve(call, arena_used(arena), err));
+	return n > 0 ? attestation_of_selectors(call, &selectors, err) : attestation_of_subject(call, pid, err);
 }
 
 static enum code begin_x509_svids(struct rpc_call *call, const void *message, struct arena *arena, struct err *err)
@@ -91,7 +92,13 @@ static enum code push_x509_svids(struct rpc_call *call, struct arena *arena, str
 	bool wait;
 
 	TRY(check_delegate(call, arena, err));
-	identities_of(call->agent, call->state, NOT_PRIVILEGED, arena, &ids);
+	if (call->subject->version > 0) /* only the delegate knows whether the PID is still that of its workload */
+		return err_set(err, CODE_UNAVAILABLE,
+			       "a workload attestor has recovered from a failure; subscribe again");
+	identities_of(call->agent, call->subject->selectors, NOT_PRIVILEGED, arena, &ids);
+	if (ids.n == 0)
+		TRY(attestation_check_complete(call->subject, err));
+	ids.rank = rpc_rank(call);
 	TRY(identities_with_svids(call->agent, &ids, &wait, err));
 	if (wait || !rpc_has_changed(call, identities_sum(&ids)))
 		return CODE_OK;
@@ -113,7 +120,7 @@ static enum code fetch_jwts(struct rpc_call *call, const void *message, struct a
 	if (request->n_audience == 0)
 		return err_set(err, CODE_INVALID_ARGUMENT, "audience must be specified");
 	TRY(attest_both(call, request->selectors, request->n_selectors, request->pid, arena, err));
-	identities_of(call->agent, call->state, NOT_PRIVILEGED, arena, &ids);
+	identities_of(call->agent, call->subject->selectors, NOT_PRIVILEGED, arena, &ids);
 	TRY(identities_jwts(call, &ids, "", &(struct strings){ request->audience, request->n_audience }, arena, &out.svids, &out.n_svids, err));
 	return rpc_send(call, &out, err);
 }

@@ -1,37 +1,50 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "agent/serve/identities.h"
 
-#include "agent/attest/workload.h"
 #include "agent/serve/selectors_log.h"
 #include "base/sum.h"
 #include "proto/pb_wire.h"
 
-char *selectors_of_process(struct agent *agent, pid_t pid)
-{
-	OWN_BUF selectors = { 0 };
-
-	workload_attest(agent->config, &(struct workload){ pid, agent->cache->n_by_name > 0, agent->pool }, &selectors);
-	return texts_copy(&selectors);
-}
+enum { JWT_COPIES = 4 }; /* of the audiences, while a request is on its way to the server and back */
 
 enum code rpc_attest(struct rpc_call *call, bool needs_identity, struct arena *arena, struct err *err)
 {
 	struct record **records;
 
 	TRY(agent_check_known(call->agent, err));
-	call->selectors = selectors_of_process(call->agent, call->pid);
-	if (needs_identity && cache_match(call->agent->cache, call->selectors, arena, &records) == 0)
+	TRY(rpc_reserve(call, arena_used(arena), err));
+	TRY(attestation_of_caller(call, err));
+	TRY(rpc_reserve(call, arena_used(arena), err));
+	if (needs_identity && cache_match(call->agent->cache, call->attestation->selectors, arena, &records) == 0) {
 		agent_ask_server(call->agent);
+		TRY(rpc_reserve(call, arena_used(arena), err));
+	}
 	return agent_check_known(call->agent, err); /* it may have been banned meanwhile */
 }
 
-enum code no_identity(const struct rpc_call *call, const char *selectors, struct arena *arena, struct err *err)
+enum code no_identity(const struct rpc_call *call, const struct workload_attestation *attestation, struct arena *arena,
+		      struct err *err)
 {
-	struct logged_selectors logged = selectors_for_log(selectors, arena);
+	struct logged_selectors logged;
 
-	log_error("No identity issued", RPC_ABOUT(call), KV_BOOL("registered", false),
-		  KV_SELECTORS("selectors", logged));
+	TRY(attestation_check_complete(attestation, err));
+	logged = selectors_for_log(attestation->selectors, arena);
+	RPC_LOG(LOG_ERROR, call, "No identity issued", KV_BOOL("registered", false), KV_SELECTORS("selectors", logged));
 	return err_set(err, CODE_PERMISSION_DENIED, "no identity issued");
+}
+
+enum code check_bundles_complete(const struct rpc_call *call, const struct identities *ids, struct err *err)
+{
+	const struct bundle *first = call->agent->cache->bundles;
+
+	if (ids->n > 0 || first == NULL || first->next == NULL)
+		return CODE_OK;
+	return attestation_check_complete(call->attestation, err);
+}
+
+size_t rpc_rank(const struct rpc_call *call)
+{
+	return caller_state(call->grpc.conn->account)->n_calls;
 }
 
 /* Of those with one hint the oldest counts; of these the first. */
@@ -61,7 +74,6 @@ void identities_of(struct agent *agent, const char *selectors, unsigned how, str
 	for (const struct bundle *bundle = agent->cache->bundles; bundle != NULL; bundle = bundle->next)
 		n_bundles++;
 	*out = (struct identities){ .records = arena_alloc(arena, n * sizeof *all), .bundles = arena_alloc(arena, n_bundles * sizeof own) };
-	out->selectors = selectors;
 	if (own == NULL)
 		return;
 	for (size_t i = 0; i < n; i++)
@@ -80,7 +92,7 @@ enum code identities_with_svids(struct agent *agent, struct identities *ids, boo
 	*wait = false;
 	ids->n = 0;
 	for (size_t i = 0; i < entitled; i++)
-		if (agent_use_svid(agent, ids->records[i], wait) != NULL)
+		if (agent_use_svid(agent, ids->records[i], ids->rank + i, wait) != NULL)
 			ids->records[ids->n++] = ids->records[i];
 	if (entitled > 0 && ids->n == 0 && !*wait)
 		return err_set(
@@ -104,7 +116,10 @@ enum code identities_jwts(struct rpc_call *call, const struct identities *ids, c
 			  struct arena *arena, Pb__JWTSVID ***out, size_t *n, struct err *err)
 {
 	Pb__Entry **entries = arena_alloc(arena, ids->n * sizeof *entries);
+	size_t in_flight = 0;
 
+	for (size_t i = 0; i < audiences->n; i++)
+		in_flight += JWT_COPIES * (strlen(audiences->items[i]) + sizeof(char *));
 	*n = 0;
 	*out = arena_alloc(arena, ids->n * sizeof **out);
 	for (size_t i = 0; i < ids->n; i++)
@@ -113,8 +128,11 @@ enum code identities_jwts(struct rpc_call *call, const struct identities *ids, c
 	for (size_t i = 0; i < *n; i++) {
 		const struct record *now;
 
+		TRY(rpc_reserve(call, arena_used(arena) + in_flight, err));
 		if (agent_jwt(call->agent, entries[i]->id, audiences, arena, &(*out)[i], err) != CODE_OK) {
-			log_error("Could not fetch JWT-SVID", RPC_ABOUT(call), KV("entry_id", entries[i]->id), KV("error", err->text));
+			if (!task_cancelled())
+				RPC_LOG(LOG_ERROR, call, "Could not fetch JWT-SVID", KV("entry_id", entries[i]->id),
+					KV("error", err->text));
 			return err_wrap(err, CODE_UNAVAILABLE, "could not fetch JWT-SVID");
 		}
 		now = cache_find(call->agent->cache, entries[i]->id);
@@ -125,7 +143,8 @@ enum code identities_jwts(struct rpc_call *call, const struct identities *ids, c
 		(*out)[i]->hint = entries[i]->hint;
 		log_debug("Fetched JWT SVID", RPC_ABOUT(call), KV("spiffe_id", now->spiffe_id), KV_BOOL("registered", true));
 	}
-	return *n > 0 ? CODE_OK : no_identity(call, ids->selectors, arena, err);
+	return *n > 0 ? CODE_OK
+		      : no_identity(call, call->subject != NULL ? call->subject : call->attestation, arena, err);
 }
 
 enum code push_bundles(struct rpc_call *call, struct bundle *const *bundles, size_t n, unsigned number, bool jwt,

@@ -2,7 +2,7 @@
 #ifndef AGENT_SERVE_IDENTITIES_H
 #define AGENT_SERVE_IDENTITIES_H
 
-#include "agent/serve/rpc.h"
+#include "agent/serve/attestation.h"
 
 /* What a workload is entitled to now: good until the next wait. */
 struct identities {
@@ -10,7 +10,7 @@ struct identities {
 	size_t n;
 	struct bundle **bundles; /* the own one, then those that they federate with, by name */
 	size_t n_bundles;
-	const char *selectors; /* the workload's, as given to identities_of */
+	size_t rank; /* of its first missing SVID; see agent_use_svid */
 };
 
 enum { ONE_A_HINT = 1, NOT_PRIVILEGED = 2 };
@@ -28,10 +28,19 @@ enum code identities_jwts(struct rpc_call *call, const struct identities *ids, c
 enum code push_bundles(struct rpc_call *call, struct bundle *const *bundles, size_t n, unsigned number, bool jwt,
 		       struct err *err);
 
-char *selectors_of_process(struct agent *agent, pid_t pid); /* waits; to be freed */
-/* Sets the call's selectors. `needs_identity`: if it has none, the server is asked. */
+/* Sets call->attestation. `needs_identity`: if the caller has none, the server is asked. */
 enum code rpc_attest(struct rpc_call *call, bool needs_identity, struct arena *arena, struct err *err);
-/* Logs the selectors that match no entry, and returns PERMISSION_DENIED. */
-enum code no_identity(const struct rpc_call *call, const char *selectors, struct arena *arena, struct err *err);
+
+/* For a process that lacks the identity that it needs. UNAVAILABLE if its selectors are incomplete. Otherwise logs the
+ * selectors, and returns PERMISSION_DENIED. */
+enum code no_identity(const struct rpc_call *call, const struct workload_attestation *attestation, struct arena *arena,
+		      struct err *err);
+
+/* For a caller that needs no identity to get bundles. UNAVAILABLE if its selectors are incomplete and match no entry,
+ * and the agent has federated bundles that the caller might be entitled to. */
+enum code check_bundles_complete(const struct rpc_call *call, const struct identities *ids, struct err *err);
+
+/* The rank at which the missing SVIDs of this caller begin: a process with many calls queues behind others. */
+size_t rpc_rank(const struct rpc_call *call);
 
 #endif

@@ -2,19 +2,30 @@
 /* The agent's hooks for the gRPC server. A call becomes a watcher only after `start` has succeeded. */
 #include "agent/serve/rpc.h"
 
+#include "agent/serve/attestation.h"
 #include "base/clock.h"
+#include "base/reason.h"
 #include "base/task.h"
 #include "proto/pb.h"
 
 #include <stdlib.h>
 #include <unistd.h>
 
-enum { REQUEST_MAX = 1 << 20 /* Envoy lists all of its extensions */, WARN_MS = 10 * 1000 };
+enum {
+	REQUEST_MAX = 1 << 20, /* Envoy lists all of its extensions */
+	REQUEST_MAX_LOW = 256 << 10,
+	DECODING_FACTOR = 32, /* a decoded request can take this many times its size */
+	REQUESTS_PER_STEP = 16,
+	STALLED_RETRY_MS = 50,
+	WARN_MS = 10 * 1000,
+};
 
 struct rpc_conn {
 	struct grpc_conn grpc;
 	struct rpc_socket *socket;
 	struct local_caller caller;
+	struct link link; /* in the socket's conns, the oldest first */
+	size_t unsent;
 };
 
 static struct rpc_conn *conn_of(const struct rpc_call *call)
@@ -30,6 +41,28 @@ static void warn(const struct rpc_conn *conn, const char *msg, const struct err 
 		 KV_NUM("uid", conn->caller.is.uid), KV("error", why->text));
 }
 
+/* --- quotas --- */
+
+static enum code over_quota(enum resource resource, struct err *err)
+{
+	return err_because(err, CODE_RESOURCE_EXHAUSTED, REASON_CALLER_QUOTA,
+			   "this caller has too many open %s to the agent; close some and retry",
+			   resource == RESOURCE_BYTES ? "calls" : "connections");
+}
+
+static void warn_of_quota(const struct rpc_conn *conn, struct err *err)
+{
+	warn(conn, "Rejected a caller that exceeds its quota", err);
+	err->reason = 0;
+}
+
+enum code rpc_check_memory(struct rpc_socket *socket, const struct account *process, struct err *err)
+{
+	if (!caller_within_quota(process, RESOURCE_BYTES, socket->max[RESOURCE_BYTES]))
+		return over_quota(RESOURCE_BYTES, err);
+	return CODE_OK;
+}
+
 static enum code check_quota(struct grpc_conn *grpc, enum resource resource, struct err *err)
 {
 	struct rpc_conn *conn = (struct rpc_conn *)grpc;
@@ -37,18 +70,46 @@ static enum code check_quota(struct grpc_conn *grpc, enum resource resource, str
 	/* Calls are limited by their memory, not by their number. */
 	if (resource == RESOURCE_CALLS || caller_within_quota(grpc->account, resource, conn->socket->max[resource]))
 		return CODE_OK;
-	err_set(err, CODE_RESOURCE_EXHAUSTED, "this caller has too many open %s to the agent; close some and retry",
-		resource == RESOURCE_BYTES ? "calls" : "connections");
-	warn(conn, "Rejected a caller that exceeds its quota", err);
+	over_quota(resource, err);
+	warn_of_quota(conn, err);
 	return CODE_RESOURCE_EXHAUSTED;
+}
+
+static enum code charge(struct rpc_call *call, size_t bytes, struct err *err)
+{
+	size_t before = call->charged;
+
+	call->charged = call->state_size + bytes;
+	grpc_charge(call->grpc.conn, (ptrdiff_t)call->charged - (ptrdiff_t)before);
+	if (call->charged <= RPC_SMALL_BYTES || call->charged <= before)
+		return CODE_OK;
+	return rpc_check_memory(call->socket, call->grpc.conn->account, err);
+}
+
+enum code rpc_reserve(struct rpc_call *call, size_t bytes, struct err *err)
+{
+	TRY(charge(call, bytes, err));
+	if (schedule_yield(&call->socket->schedule, call->grpc.conn->account) != CODE_OK)
+		return err_set(err, CODE_CANCELLED, "context canceled");
+	return CODE_OK;
+}
+
+static void finish(struct rpc_call *call, enum code rc, struct err *err)
+{
+	if (rc == CODE_RESOURCE_EXHAUSTED && err->reason == REASON_CALLER_QUOTA)
+		warn_of_quota(conn_of(call), err);
+	err->reason = 0; /* the reason of a server's denial concerns the agent, not the workload */
+	grpc_finish(&call->grpc, rc, err, NULL);
 }
 
 /* --- responses --- */
 
 enum code rpc_send_raw(struct rpc_call *call, struct buf *message, struct err *err)
 {
-	if (!call->grpc.has_responded && call->selectors != NULL)
+	if (call->attestation != NULL && (!call->grpc.has_responded || call->version != call->attestation->version)) {
 		TRY(caller_check(&conn_of(call)->caller, err));
+		call->version = call->attestation->version;
+	}
 	return grpc_send(&call->grpc, message, err);
 }
 
@@ -70,17 +131,62 @@ bool rpc_has_changed(struct rpc_call *call, uint64_t sum)
 
 /* --- watchers --- */
 
-static enum code receive_and_push(struct rpc_call *call, struct err *err)
+static void set_deferred(struct rpc_call *call, bool is_deferred)
 {
-	while (call->method->receive != NULL && grpc_readable(&call->grpc)) {
+	call->socket->n_deferred += (size_t)(is_deferred - call->is_deferred);
+	call->is_deferred = is_deferred;
+}
+
+static void take_turn(struct schedule_step *step)
+{
+	struct rpc_call *call = LIST_ITEM(step, struct rpc_call, step);
+
+	set_deferred(call, false);
+	call->has_turn = true;
+	grpc_resume(&call->grpc);
+	call->has_turn = false;
+}
+
+static void resume_later(struct rpc_call *call)
+{
+	set_deferred(call, true);
+	schedule_later(&call->socket->schedule, &call->step, call->grpc.conn->account, take_turn);
+}
+
+/* Sets *has_more if it stops early for the sake of other callers. */
+static enum code receive_some(struct rpc_call *call, bool *has_more, struct err *err)
+{
+	for (int n = 0; call->method->receive != NULL && grpc_readable(&call->grpc); n++) {
 		OWN_STRUCT(arena) arena = arena_new();
 		void *request;
 
+		*has_more = n >= REQUESTS_PER_STEP && !schedule_may_run(&call->socket->schedule);
+		if (*has_more)
+			break;
 		TRY(grpc_recv(&call->grpc, call->method->request, arena, &request, err));
 		if (request == NULL)
 			break;
 		call->method->receive(call, request);
+		TRY(charge(call, 0, err));
 	}
+	return CODE_OK;
+}
+
+/* Sets *is_pushed unless the push has to wait. */
+static enum code receive_and_push(struct rpc_call *call, bool *is_pushed, struct err *err)
+{
+	struct rpc_socket *socket = call->socket;
+	bool has_more = false;
+
+	TRY(receive_some(call, &has_more, err));
+	if (has_more) {
+		resume_later(call);
+		return CODE_OK;
+	}
+	*is_pushed = caller_may_send(call->grpc.conn->account, socket->unsent, socket->max[RESOURCE_BYTES]);
+	grpc_set_timer(&call->grpc, *is_pushed ? INT64_MAX : clock_mono_ms() + STALLED_RETRY_MS);
+	if (!*is_pushed)
+		return CODE_OK;
 	OWN_STRUCT(arena) arena = arena_new();
 
 	return call->method->push(call, arena, err);
@@ -88,19 +194,35 @@ static enum code receive_and_push(struct rpc_call *call, struct err *err)
 
 static void on_resume(struct grpc_call *grpc)
 {
+	struct rpc_call *call = (struct rpc_call *)grpc;
 	enum grpc_type type = grpc->method->type;
-	bool is_last = type == GRPC_UNARY || (type == GRPC_BIDI_STREAM && grpc->is_half_closed);
+	bool is_last = type == GRPC_UNARY || (type == GRPC_BIDI_STREAM && grpc->is_half_closed), is_pushed = false;
 	struct err err;
-	enum code rc = receive_and_push((struct rpc_call *)grpc, &err);
+	enum code rc;
 
-	if (rc != CODE_OK || (is_last && grpc->has_responded))
-		grpc_finish(grpc, rc, &err, NULL);
+	if (!call->has_turn && !schedule_may_run(&call->socket->schedule)) {
+		resume_later(call);
+		return;
+	}
+	rc = receive_and_push(call, &is_pushed, &err);
+	if (rc != CODE_OK || (is_last && is_pushed && grpc->has_responded))
+		finish(call, rc, &err);
 }
 
 void rpc_notify(struct rpc_socket *socket)
 {
 	LIST_FOR_SAFE (item, &socket->watchers)
 		grpc_resume(&LIST_ITEM(item, struct rpc_call, link)->grpc);
+}
+
+void rpc_notify_users(struct rpc_socket *socket, const struct workload_attestation *attestation)
+{
+	LIST_FOR (item, &socket->watchers) {
+		struct rpc_call *call = LIST_ITEM(item, struct rpc_call, link);
+
+		if (call->attestation == attestation || call->subject == attestation)
+			resume_later(call);
+	}
 }
 
 /* --- calls --- */
@@ -123,6 +245,7 @@ static enum code on_admit(struct grpc_call *grpc, struct header *headers, struct
 	while (socket->services[i]->name != grpc->method->service)
 		i++;
 	call->agent = socket->agent;
+	call->socket = socket;
 	call->service = socket->services[i];
 	call->method = grpc->method->handler;
 	call->pid = conn_of(call)->caller.is.pid;
@@ -130,6 +253,7 @@ static enum code on_admit(struct grpc_call *grpc, struct header *headers, struct
 	++*call->open;
 	call->started_us = clock_mono_us();
 	list_init(&call->link);
+	caller_state(grpc->conn->account)->n_calls++;
 	if (call->service->needs_header && !has_security_header(headers))
 		return err_set(err, CODE_INVALID_ARGUMENT, "security header missing from request");
 	if (call->method->start == NULL)
@@ -137,28 +261,43 @@ static enum code on_admit(struct grpc_call *grpc, struct header *headers, struct
 	return check_quota(grpc->conn, RESOURCE_BYTES, err);
 }
 
+static enum code start(struct rpc_call *call, bool *has_request, struct err *err)
+{
+	struct account *process = call->grpc.conn->account;
+	OWN_STRUCT(arena) arena = arena_new();
+	void *request;
+
+	task_set_owner(account_owner(process));
+	call->arrived = caller_state(process)->attesting.n_started;
+	TRY(rpc_reserve(call, 0, err));
+	TRY(grpc_recv(&call->grpc, call->method->request, arena, &request, err));
+	*has_request = request != NULL;
+	if (request == NULL)
+		return CODE_OK;
+	TRY(charge(call, arena_used(arena), err));
+	TRY(call->method->start(call, request, arena, err));
+	return charge(call, 0, err);
+}
+
 static void on_run(struct grpc_call *grpc)
 {
-	OWN_STRUCT(arena) arena = arena_new();
 	struct rpc_call *call = (struct rpc_call *)grpc;
 	struct err err = { 0 };
-	void *request;
-	enum code rc = grpc_recv(grpc, call->method->request, arena, &request, &err);
-	ptrdiff_t decoded = (ptrdiff_t)arena_used(arena);
+	bool has_request = false;
+	enum code rc = start(call, &has_request, &err);
 
-	grpc_charge(grpc->conn, decoded);
-	if (request != NULL)
-		rc = call->method->start(call, request, arena, &err);
-	grpc_charge(grpc->conn, -decoded);
 	if (task_cancelled())
 		rc = err_set(&err, CODE_UNAVAILABLE, "the agent is shutting down");
-	err.reason = 0; /* the reason of a server's denial concerns the agent, not the workload */
-	if (rc != CODE_OK || request == NULL || call->method->push == NULL) {
-		grpc_finish(grpc, rc, &err, NULL);
+	if (rc != CODE_OK || !has_request || call->method->push == NULL) {
+		finish(call, rc, &err);
 		return;
 	}
-	list_push(&conn_of(call)->socket->watchers, &call->link);
+	list_push(&call->socket->watchers, &call->link);
 	on_resume(grpc);
+	if (grpc->state != GRPC_FINISHED) {
+		attestation_retry(call->attestation);
+		attestation_retry(call->subject);
+	}
 }
 
 static void count(const struct rpc_call *call)
@@ -176,20 +315,92 @@ static void count(const struct rpc_call *call)
 static void on_done(struct grpc_call *grpc)
 {
 	struct rpc_call *call = (struct rpc_call *)grpc;
+	struct caller_state *caller = caller_state(grpc->conn->account);
 
 	if (call->agent->config->prometheus_enabled)
 		count(call);
 	--*call->open;
 	list_remove(&call->link);
-	free(call->selectors);
+	schedule_cancel(&call->step);
+	set_deferred(call, false);
+	attestation_release(call->attestation);
+	attestation_release(call->subject);
+	if (--caller->n_calls == 0)
+		attestation_release(TAKE(caller->attesting.last));
 	free(call->state);
+	grpc_charge(grpc->conn, -(ptrdiff_t)call->charged);
 }
 
 /* --- connections --- */
 
+/* Every change of the unsent bytes is also a charge. */
+static void on_charged(struct grpc_conn *grpc, ptrdiff_t bytes __attribute__((unused)))
+{
+	struct rpc_conn *conn = (struct rpc_conn *)grpc;
+	size_t change = (grpc->h2 != NULL ? h2_backlog(grpc->h2) : 0) - conn->unsent; /* wraps around if it shrank */
+
+	if (change == 0)
+		return;
+	conn->unsent += change;
+	conn->socket->unsent += change;
+	caller_add_unsent(grpc->account, (ptrdiff_t)change);
+}
+
+/* The end of the stream is always read, so that the work of a caller that has left is cancelled. */
+static bool may_read(struct grpc_conn *grpc)
+{
+	return schedule_may_read(&((struct rpc_conn *)grpc)->socket->schedule, grpc->account) ||
+	       !h2_has_input(grpc->h2);
+}
+
 static void on_release(struct grpc_conn *grpc)
 {
-	caller_close(&((struct rpc_conn *)grpc)->caller, grpc->account);
+	struct rpc_conn *conn = (struct rpc_conn *)grpc;
+
+	list_remove(&conn->link);
+	caller_close(&conn->caller, grpc->account);
+}
+
+/* A connection with calls gives way only to the same user, and only if its process has more than a small share. */
+static bool gives_way(const struct rpc_conn *conn, const struct account *newcomer)
+{
+	const struct account *process = conn->grpc.account;
+	ptrdiff_t held = account_used(process, RESOURCE_CONNECTIONS);
+
+	if (conn->grpc.h2 == NULL || caller_compare_connections(process, newcomer) < 0)
+		return false;
+	if (list_empty(&conn->grpc.calls))
+		return true;
+	return process->parent == newcomer->parent && held > 1 && held > conn->socket->max[RESOURCE_CONNECTIONS] / 64;
+}
+
+/* Admits the first connection of a process that is over its share through no fault of its own: closes a connection of
+ * the caller that has the most, an idle and old one if possible. */
+static bool evict_for(const struct rpc_conn *newcomer)
+{
+	struct rpc_conn *victim = NULL;
+
+	if (account_used(newcomer->grpc.account, RESOURCE_CONNECTIONS) > 1)
+		return false;
+	LIST_FOR (item, &newcomer->socket->conns) {
+		struct rpc_conn *conn = LIST_ITEM(item, struct rpc_conn, link);
+		int order = victim != NULL ? caller_compare_connections(conn->grpc.account, victim->grpc.account) : 1;
+
+		if (order == 0)
+			order = list_empty(&conn->grpc.calls) - list_empty(&victim->grpc.calls);
+		if (order > 0 && gives_way(conn, newcomer->grpc.account))
+			victim = conn;
+	}
+	if (victim != NULL)
+		h2_end(victim->grpc.h2, "the agent needs the connection for another caller");
+	return victim != NULL;
+}
+
+static size_t request_max(const struct rpc_socket *socket)
+{
+	size_t max = (size_t)socket->max[RESOURCE_BYTES] / 2 / DECODING_FACTOR;
+
+	return max > REQUEST_MAX ? REQUEST_MAX : max < REQUEST_MAX_LOW ? REQUEST_MAX_LOW : max;
 }
 
 static void accepted(void *ctx, int fd)
@@ -198,14 +409,16 @@ static void accepted(void *ctx, int fd)
 	struct rpc_socket *socket = conn->socket = ctx;
 	struct err err;
 
-	conn->grpc.message_max = REQUEST_MAX;
+	conn->grpc.message_max = request_max(socket);
+	list_init(&conn->link);
 	if (caller_open(&conn->caller, fd, &socket->total, &conn->grpc.account, &err) != CODE_OK) {
 		warn(conn, "Connection failed during accept", &err);
-	} else if (check_quota(&conn->grpc, RESOURCE_CONNECTIONS, &err) != CODE_OK) {
+	} else if (check_quota(&conn->grpc, RESOURCE_CONNECTIONS, &err) != CODE_OK && !evict_for(conn)) {
 		on_release(&conn->grpc);
 	} else {
+		list_push(&socket->conns, &conn->link);
 		grpc_accept(&socket->server, &conn->grpc, socket->agent->pool,
-			    (struct h2_options){ .fd = fd, .slab = socket->slab });
+			    (struct h2_options){ .fd = fd, .slab = socket->slab, .never_lingers = true });
 		return;
 	}
 	close(fd);
@@ -216,12 +429,17 @@ enum code rpc_listen(struct rpc_socket *socket, const char *path, struct err *er
 {
 	static const struct grpc_call_hooks hooks = { sizeof(struct rpc_call), on_admit, on_run, on_resume, on_done };
 
-	socket->server = (struct grpc_server){ &hooks, { .check_quota = check_quota, .release = on_release } };
+	socket->server = (struct grpc_server){
+		&hooks,
+		{ .check_quota = check_quota, .charged = on_charged, .release = on_release, .may_read = may_read }
+	};
 	for (const struct rpc_service **service = socket->services; *service != NULL; service++)
 		for (const struct rpc_method *at = (*service)->methods; at->name != NULL; at++)
 			grpc_register(&socket->server,
 				      (struct grpc_method){ (*service)->name, at->name, at->type, at });
+	list_init(&socket->conns);
 	list_init(&socket->watchers);
+	schedule_init(&socket->schedule);
 	socket->slab = slab_new(H2_SLAB);
 	TRY(listener_unix(loop_self(), path, &socket->listener, err));
 	listener_accept(socket->listener, accepted, socket);

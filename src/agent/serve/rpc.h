@@ -2,7 +2,9 @@
 #ifndef AGENT_SERVE_RPC_H
 #define AGENT_SERVE_RPC_H
 
+#include "agent/attest/caller_log.h"
 #include "agent/serve/caller.h"
+#include "agent/serve/schedule.h"
 #include "agent/sync/agent.h"
 #include "base/metric.h"
 #include "grpc/server.h"
@@ -43,8 +45,11 @@ struct rpc_socket {
 	struct grpc_server server;
 	struct listener *listener;
 	struct slab *slab;
-	struct link watchers;
-	size_t open[4]; /* calls of each service */
+	struct schedule schedule;
+	struct link conns, watchers;
+	size_t n_deferred; /* watchers whose `push` waits for the loop */
+	size_t unsent;     /* bytes of responses */
+	size_t open[4];    /* calls of each service */
 	int64_t warned_ms;
 };
 
@@ -53,9 +58,17 @@ struct rpc_call {
 	struct agent *agent;
 	const struct rpc_service *service;
 	const struct rpc_method *method;
+	struct rpc_socket *socket;
+	struct workload_attestation *attestation; /* of the caller; set by rpc_attest */
+	struct workload_attestation *subject;     /* of the process for which a delegate asks */
+	uint64_t arrived;                         /* how many attestations of the process had begun before this call */
+	uint32_t version;                         /* of `attestation`, when the caller was last checked */
 	pid_t pid;
-	char *selectors;  /* texts.h; set by rpc_attest */
-	void *state;      /* the method's; freed with the call */
+	void *state; /* the method's; freed with the call */
+	size_t state_size;
+	size_t charged; /* see rpc_reserve */
+	struct schedule_step step;
+	bool is_deferred, has_turn;
 	uint64_t sent;    /* see rpc_has_changed */
 	struct link link; /* in the socket's watchers */
 	size_t *open;
@@ -66,9 +79,22 @@ struct rpc_call {
 enum code rpc_listen(struct rpc_socket *socket, const char *path, struct err *err);
 void rpc_free(struct rpc_socket *socket);
 
-void rpc_notify(struct rpc_socket *socket); /* the cache has changed: calls `push` of each watcher */
+/* The cache has changed: calls `push` of each watcher, at once or when it is the caller's turn. */
+void rpc_notify(struct rpc_socket *socket);
+void rpc_notify_users(struct rpc_socket *socket,
+		      const struct workload_attestation *attestation); /* only its watchers */
 
-/* Before the first response, these check that the caller is still the process that was attested. */
+/* Memory up to this size is charged, but never refused: it is covered by the admission of the call. */
+enum { RPC_SMALL_BYTES = 4 << 10 };
+
+/* RESOURCE_EXHAUSTED, with REASON_CALLER_QUOTA, if the process uses more than its share of the memory. */
+enum code rpc_check_memory(struct rpc_socket *socket, const struct account *process, struct err *err);
+
+/* For `start`, before it waits or does much work: charges the call's state and `bytes` more to the caller, in place of
+ * the previous amount, and lets other callers run. RESOURCE_EXHAUSTED or CANCELLED. */
+enum code rpc_reserve(struct rpc_call *call, size_t bytes, struct err *err);
+
+/* Before the first response with the present selectors, these check that the caller is still the attested process. */
 enum code rpc_send(struct rpc_call *call, const void *message, struct err *err);
 enum code rpc_send_raw(struct rpc_call *call, struct buf *message, struct err *err);
 
@@ -78,5 +104,9 @@ bool rpc_has_changed(struct rpc_call *call, uint64_t sum);
 #define RPC_ABOUT(call)                                                                                                \
 	KV("subsystem_name", "endpoints"), KV("service", (call)->service->short_name),                                 \
 		KV("method", (call)->method->name), KV_NUM("pid", (call)->pid)
+
+/* For each line above the debug level that a call causes. */
+#define RPC_LOG(level, call, msg, ...)                                                                                 \
+	log_for_caller((level), account_owner((call)->grpc.conn->account), (msg), RPC_ABOUT(call), __VA_ARGS__)
 
 #endif

@@ -17,7 +17,7 @@
 #include <stdlib.h>
 
 #define TLS_V3 "type.googleapis.com/envoy.extensions.transport_sockets.tls.v3."
-enum { NAMES_MAX = 16 << 10 };
+enum { NAMES_MAX = 16 << 10, ERROR_DETAIL_MAX = 1 << 10 };
 enum { /* numbers of fields */
        RESPONSE_VERSION = 1, RESPONSE_RESOURCES = 2, RESPONSE_TYPE = 4, RESPONSE_NONCE = 5,
        SECRET_CERTIFICATE = 2, SECRET_VALIDATION = 4, CERTIFICATE_CHAIN = 1, CERTIFICATE_KEY = 2,
@@ -53,24 +53,34 @@ static bool wants_plain(const Pb__SdsRequest__Node *node, bool plain)
 	return plain;
 }
 
+static void log_error_detail(const struct rpc_call *call, const char *message)
+{
+	char text[ERROR_DETAIL_MAX];
+
+	err_shorten(text, sizeof text, message);
+	RPC_LOG(LOG_ERROR, call, "Envoy reported errors applying secrets", KV("error", text));
+}
+
 static void take_request(struct rpc_call *call, const void *message)
 {
 	const Pb__SdsRequest *request = message;
 	bool plain = call->agent->config->agent->sds.plain;
 	struct sds *sds = call->state != NULL ? call->state : xmemdup(&(struct sds){ .plain = plain }, sizeof *sds);
+	size_t n_names = request->n_resource_names <= NAMES_MAX ? request->n_resource_names : 0;
 	OWN_BUF names = { 0 };
 
 	if (request->error_detail != NULL)
-		log_error("Envoy reported errors applying secrets", RPC_ABOUT(call), KV("error", request->error_detail->message));
+		log_error_detail(call, request->error_detail->message);
 	if (sds->nonce[0] != '\0' && strcmp(sds->nonce, request->response_nonce) != 0) /* its answer to the last response is yet to come */
 		return;
-	strings_sort(request->resource_names, request->n_resource_names);
-	for (size_t i = 0; i < request->n_resource_names; i++)
+	strings_sort(request->resource_names, n_names);
+	for (size_t i = 0; i < n_names; i++)
 		if (i == 0 || strcmp(request->resource_names[i], request->resource_names[i - 1]) != 0)
 			texts_add(&names, "%s", request->resource_names[i]);
-	sds->too_many = names.len > NAMES_MAX;
+	sds->too_many = names.len > NAMES_MAX || n_names < request->n_resource_names;
 	names.len = sds->too_many ? 0 : names.len;
-	call->state = sds = xrealloc(sds, sizeof *sds + names.len + 1);
+	call->state_size = sizeof *sds + names.len + 1;
+	call->state = sds = xrealloc(sds, call->state_size);
 	memcpy(sds->names, buf_text(&names), names.len + 1);
 	snprintf(sds->type_url, sizeof sds->type_url, "%s", request->type_url);
 	if (request->node != NULL)
@@ -187,9 +197,9 @@ static enum code choose(const struct rpc_call *call, struct arena *arena, struct
 			       NAMES_MAX >> 10);
 	if (sds->plain && texts_have(sds->names, config->sds.all_bundles))
 		return err_set(err, CODE_INTERNAL, "unable to use \"SPIFFE validator\" on Envoy below 1.17");
-	identities_of(call->agent, call->selectors, 0, arena, &ids);
+	identities_of(call->agent, call->attestation->selectors, 0, arena, &ids);
 	if (ids.n_bundles == 0)
-		return no_identity(call, ids.selectors, arena, err);
+		return no_identity(call, call->attestation, arena, err);
 	sorted = arena_memdup(arena, ids.bundles, ids.n_bundles * sizeof *sorted);
 	qsort(sorted, ids.n_bundles, sizeof *sorted, by_id);
 	*out = (struct choice){ sds->names, arena_alloc(arena, (ids.n + ids.n_bundles + 3) * sizeof *out->secrets) };
@@ -204,6 +214,9 @@ static enum code choose(const struct rpc_call *call, struct arena *arena, struct
 	TEXTS_FOR (name, sds->names)
 		if (!is_chosen(out, name))
 			buf_printf(&missing, "%s%s", missing.len > 0 ? " " : "", go_quoted(arena, name));
+	if (missing.len == 0 && (sds->names[0] != '\0' || ids.n > 0))
+		return is_chosen(out, config->sds.all_bundles) ? check_bundles_complete(call, &ids, err) : CODE_OK;
+	TRY(attestation_check_complete(call->attestation, err));
 	return missing.len == 0 ? CODE_OK : err_set(err, CODE_INVALID_ARGUMENT, "workload is not authorized for the requested identities [%s]", buf_text(&missing));
 }
 
@@ -217,16 +230,18 @@ static enum code put_response(struct rpc_call *call, struct buf *out, bool *has_
 	uint64_t sum = 0;
 
 	if (choose(call, arena, &choice, err) != CODE_OK) {
-		struct logged_selectors logged = selectors_for_log(call->selectors, arena);
+		struct logged_selectors logged = selectors_for_log(call->attestation->selectors, arena);
 
-		log_error(call->method->receive != NULL ? "Error building stream secrets response"
-							: "Error building fetch secrets response",
-			  RPC_ABOUT(call), KV("error", err->text), KV_SELECTORS("selectors", logged));
+		RPC_LOG(LOG_ERROR, call,
+			call->method->receive != NULL ? "Error building stream secrets response"
+						      : "Error building fetch secrets response",
+			KV("error", err->text), KV_SELECTORS("selectors", logged));
 		return err->code;
 	}
 	for (struct secret *at = choice.secrets; at < choice.secrets + choice.n; at++) {
 		struct identities its = { &at->record, at->record != NULL, at->bundles, at->n_bundles };
 
+		its.rank = rpc_rank(call) + (size_t)(at - choice.secrets);
 		TRY(identities_with_svids(call->agent, &its, &wait, err));
 		waits |= wait;
 		sum = sum_add(sum ^ identities_sum(&its), at->name, strlen(at->name));

@@ -8,13 +8,14 @@ enum {
 	/* Bytes of JSON. The text format can take five times as many, and journald splits a line at 48 KiB. */
 	LIST_MAX = 8 << 10,
 	SELECTOR_MAX = 1 << 10, /* one long value must not displace all the others */
+	SYNTAX_MIN = 16,        /* less than what JSON adds to a selector */
 };
 
 static bool append_selector(struct buf *list, const char *selector)
 {
 	size_t before = list->len, type_len = strcspn(selector, ":");
 
-	if (strlen(selector) > SELECTOR_MAX)
+	if (strlen(selector) > SELECTOR_MAX || before + strlen(selector) + SYNTAX_MIN > LIST_MAX)
 		return false;
 	json_write_object(list, J_STRN("type", selector, type_len),
 			  J_STR("value", selector + type_len + (selector[type_len] == ':')));

@@ -63,12 +63,20 @@ enum code sockets_open(struct agent *agent, struct err *err)
 	return CODE_OK;
 }
 
+static bool has_deferred(const struct sockets *sockets)
+{
+	return sockets->public.n_deferred + sockets->admin.n_deferred > 0;
+}
+
 void sockets_notify(struct agent *agent)
 {
+	if (!has_deferred(agent->sockets))
+		agent->open_rounds = 0;
 	agent->cache->round++;
 	rpc_notify(&agent->sockets->public);
 	if (agent->sockets->admin.listener != NULL)
 		rpc_notify(&agent->sockets->admin);
+	agent->open_rounds = has_deferred(agent->sockets) ? agent->open_rounds + 1 : 0;
 }
 
 void sockets_close(struct agent *agent)

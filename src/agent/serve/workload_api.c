@@ -5,6 +5,8 @@
 #include "base/id.h"
 #include "proto/pb.h"
 
+#define NO_KEYS "no keys found for trust domain" /* SPIRE's text, from validate_jwt */
+
 static enum code attest(struct rpc_call *call, const void *request __attribute__((unused)), struct arena *arena, struct err *err)
 {
 	return rpc_attest(call, true, arena, err);
@@ -21,9 +23,10 @@ static enum code push_x509_svids(struct rpc_call *call, struct arena *arena, str
 	struct identities ids;
 	bool wait;
 
-	identities_of(call->agent, call->selectors, ONE_A_HINT, arena, &ids);
+	identities_of(call->agent, call->attestation->selectors, ONE_A_HINT, arena, &ids);
 	if (ids.n == 0)
-		return no_identity(call, ids.selectors, arena, err);
+		return no_identity(call, call->attestation, arena, err);
+	ids.rank = rpc_rank(call);
 	TRY(identities_with_svids(call->agent, &ids, &wait, err));
 	if (wait || !rpc_has_changed(call, identities_sum(&ids)))
 		return CODE_OK;
@@ -52,9 +55,10 @@ static enum code push_its_bundles(struct rpc_call *call, bool jwt, struct arena 
 {
 	struct identities ids;
 
-	identities_of(call->agent, call->selectors, 0, arena, &ids);
+	identities_of(call->agent, call->attestation->selectors, 0, arena, &ids);
 	if (ids.n == 0 && !call->agent->config->agent->allow_unauthenticated_verifiers)
-		return no_identity(call, ids.selectors, arena, err);
+		return no_identity(call, call->attestation, arena, err);
+	TRY(check_bundles_complete(call, &ids, err));
 	return push_bundles(call, ids.bundles, ids.n_bundles, jwt ? 1 : 2, jwt, err);
 }
 
@@ -81,7 +85,7 @@ static enum code fetch_jwts(struct rpc_call *call, const void *message, struct a
 	if (request->spiffe_id[0] != '\0' && id_parse(request->spiffe_id, arena, &id, err) != CODE_OK)
 		return err_wrap(err, CODE_INVALID_ARGUMENT, "invalid requested SPIFFE ID");
 	TRY(rpc_attest(call, true, arena, err));
-	identities_of(call->agent, call->selectors, ONE_A_HINT, arena, &ids);
+	identities_of(call->agent, call->attestation->selectors, ONE_A_HINT, arena, &ids);
 	TRY(identities_jwts(call, &ids, request->spiffe_id, &(struct strings){ request->audience, request->n_audience }, arena, &svids, &out.n_svids, err));
 	out.svids = arena_alloc(arena, out.n_svids * sizeof *out.svids);
 	for (size_t i = 0; i < out.n_svids; i++) {
@@ -102,10 +106,12 @@ static enum code validate(struct rpc_call *call, const void *message, struct are
 	if (request->audience[0] == '\0' || request->svid[0] == '\0')
 		return err_set(err, CODE_INVALID_ARGUMENT, "%s must be specified", request->audience[0] == '\0' ? "audience" : "svid");
 	TRY(rpc_attest(call, false, arena, err));
-	identities_of(call->agent, call->selectors, 0, arena, &ids);
+	identities_of(call->agent, call->attestation->selectors, 0, arena, &ids);
 	if (validate_jwt(call->agent->config, &ids, request, arena, &out, err) == CODE_OK)
 		return rpc_send(call, &out, err);
-	log_warn("Failed to validate JWT", RPC_ABOUT(call), KV("error", err->text));
+	if (strncmp(err->text, NO_KEYS, strlen(NO_KEYS)) == 0) /* a missing entry may federate with that trust domain */
+		TRY(attestation_check_complete(call->attestation, err));
+	RPC_LOG(LOG_WARN, call, "Failed to validate JWT", KV("error", err->text));
 	return CODE_INVALID_ARGUMENT;
 }
 

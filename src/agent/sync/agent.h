@@ -7,6 +7,7 @@
 #include "agent/sync/fresh_key.h"
 #include "agent/sync/uplink.h"
 #include "base/condition.h"
+#include "base/turns.h"
 #include "ca/keyfile.h"
 #include "config/agent.h"
 
@@ -62,6 +63,8 @@ struct agent {
 	bool is_unready; /* as last logged */
 	struct fresh_key *spare_keys;
 	size_t batch;
+	uint32_t open_rounds;   /* the latest rounds of the cache that some streams have not seen yet */
+	struct turns jwt_turns; /* calls for JWT-SVIDs in flight */
 
 	/* From agent_live: it has an SVID for the first time, and may serve; what callers are to be told may have changed. */
 	enum code (*ready)(struct agent *agent, struct err *err);
@@ -87,8 +90,9 @@ void agent_ask_server(struct agent *agent);
 enum code agent_check_known(struct agent *agent, struct err *err);
 /* UNAVAILABLE: the agent has nothing to serve, with the reason. An agent without entries is ready. Does not wait. */
 enum code agent_check_ready(const struct agent *agent, struct err *err);
-/* Its SVID is in use from now on; NULL: there is none. *coming is set if it is worth waiting for. */
-const struct svid *agent_use_svid(struct agent *agent, struct record *record, bool *coming);
+/* Its SVID is in use from now on; NULL: there is none. *coming is set if it is worth waiting for. Missing SVIDs are
+ * signed by their lowest rank. Each caller numbers the SVIDs that it needs, so callers take turns. */
+const struct svid *agent_use_svid(struct agent *agent, struct record *record, size_t rank, bool *coming);
 /* From the cache, or the server; waits. Of *out, in the arena: token, issued_at, expires_at. */
 enum code agent_jwt(struct agent *agent, const char *entry_id, const struct strings *audiences, struct arena *arena, Pb__JWTSVID **out,
 		    struct err *err);

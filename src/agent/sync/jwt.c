@@ -2,6 +2,7 @@
 /* JWT-SVIDs: one is given out again for half of its life, and to its end if no server signs another. */
 #include "agent/sync/inside.h"
 
+#include "agent/attest/caller_log.h"
 #include "agent/cache/kept.h"
 #include "base/clock.h"
 #include "base/string_list.h"
@@ -69,6 +70,26 @@ static enum code ask(struct agent *agent, const char *entry_id, const struct str
 	return CODE_OK;
 }
 
+/* `key` is that of the cache: another call may fetch the same token while this one waits for its turn. */
+static enum code ask_in_turn(struct agent *agent, const char *entry_id, const struct strings *audiences,
+			     const uint8_t *key, struct arena *arena, Pb__JWTSVID **out, struct err *err)
+{
+	const struct jwt *held;
+	enum code rc;
+
+	if (turns_take(&agent->jwt_turns, clock_mono_ms() + SIGN_TIMEOUT_MS) != CODE_OK)
+		return err_set(err, CODE_UNAVAILABLE, "timed out waiting for earlier requests to the server");
+	held = cache_jwt(agent->cache, key);
+	if (held != NULL && clock_wall_s() < held->renew_at_s) {
+		*out = copy_of(held, arena);
+		turns_give(&agent->jwt_turns);
+		return CODE_OK;
+	}
+	rc = ask(agent, entry_id, audiences, arena, out, err);
+	turns_give_after_request(&agent->jwt_turns);
+	return rc;
+}
+
 static void keep(struct agent *agent, const char *entry_id, const uint8_t *key, const Pb__JWTSVID *svid)
 {
 	Pb__KeptJwt jwt = PB__KEPT_JWT__INIT;
@@ -104,14 +125,15 @@ enum code agent_jwt(struct agent *agent, const char *entry_id, const struct stri
 		return CODE_OK;
 	}
 	limit_ms = task_limit(held != NULL ? clock_mono_ms() + WITH_A_COPY_MS : INT64_MAX);
-	rc = ask(agent, entry_id, audiences, arena, out, err);
+	rc = ask_in_turn(agent, entry_id, audiences, key, arena, out, err);
 	task_limit(limit_ms);
 	if (rc == CODE_OK && !once)
 		keep(agent, entry_id, key, *out);
 	held = cache_jwt(agent->cache, key);
 	if (rc == CODE_OK || rc == CODE_PERMISSION_DENIED || rc == CODE_NOT_FOUND || held == NULL)
 		return rc;
-	log_warn("Unable to renew JWT; returning cached copy", MANAGER, KV("entry_id", entry_id), KV("error", err->text));
+	log_for_caller(LOG_WARN, task_owner(), "Unable to renew JWT; returning cached copy", MANAGER,
+		       KV("entry_id", entry_id), KV("error", err->text));
 	*out = copy_of(held, arena);
 	return CODE_OK;
 }

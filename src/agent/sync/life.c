@@ -19,6 +19,7 @@ enum {
 	TOLD_SYNC_MS = 5 * 60 * 1000,
 	ASK_EVERY_MS = 1000,
 	MANY_CHANGES = 200,
+	JWT_CALLS_MAX = 128, /* a quarter of a second at a server's default rate limit */
 };
 
 enum code agent_open(struct agent *agent, struct err *err)
@@ -30,6 +31,7 @@ enum code agent_open(struct agent *agent, struct err *err)
 	agent->attestor = node_attestor_of(agent->config);
 	condition_init(&agent->work);
 	condition_init(&agent->progress);
+	turns_init_per_group(&agent->jwt_turns, JWT_CALLS_MAX, JWT_CALLS_MAX / 2);
 	TRY(uplink_new(agent->config, agent->pool, &agent->uplink, err));
 	TRY(uplink_new(agent->config, agent->pool, &agent->stranger, err));
 	TRY(data_dir_load(agent, err));

@@ -22,15 +22,17 @@ int64_t renewal_time_s(const struct agent *agent, int64_t from_s, int64_t not_af
 	return not_after_s - left_s;
 }
 
-static bool is_in_use(const struct cache *cache, const struct record *record)
+static bool is_in_use(const struct agent *agent, const struct record *record)
 {
-	return record->used == cache->round || record->is_stored;
+	return (record->used != 0 && agent->cache->round - record->used <= agent->open_rounds) || record->is_stored;
 }
 
-const struct svid *agent_use_svid(struct agent *agent, struct record *record, bool *coming)
+const struct svid *agent_use_svid(struct agent *agent, struct record *record, size_t rank, bool *coming)
 {
 	const struct svid *svid = record_svid(record);
 
+	if (record->used != agent->cache->round || rank < record->rank)
+		record->rank = (uint32_t)rank;
 	record->used = agent->cache->round;
 	if (svid == NULL && record->refused_ms == 0) {
 		*coming |= !agent->is_failing;
@@ -42,14 +44,17 @@ const struct svid *agent_use_svid(struct agent *agent, struct record *record, bo
 
 /* --- room --- */
 
-static void evict(struct cache *cache, size_t max)
+static void evict(struct agent *agent, size_t max)
 {
+	struct cache *cache = agent->cache;
+
 	while (cache->n_svids - cache->n_stored > max) {
 		struct record *oldest = NULL;
 		size_t bucket;
 
 		CACHE_FOR (record, bucket, cache)
-			if (record->svid != NULL && !is_in_use(cache, record) && (oldest == NULL || record->used < oldest->used)) {
+			if (record->svid != NULL && !is_in_use(agent, record) &&
+			    (oldest == NULL || record->used < oldest->used)) {
 				oldest = record;
 				if (record->used == 0)
 					break;
@@ -72,7 +77,7 @@ void tidy_svids(struct agent *agent)
 	if (cache->n_svids - cache->n_stored <= max)
 		return;
 	agent->changed(agent); /* a new round: who is still there uses its SVIDs again */
-	evict(cache, max);
+	evict(agent, max);
 }
 
 /* --- choosing --- */
@@ -82,7 +87,7 @@ struct batch {
 	size_t n;
 };
 
-static enum urgency urgency_of(const struct cache *cache, const struct record *record, int64_t now_s, int64_t *next_s)
+static enum urgency urgency_of(const struct agent *agent, const struct record *record, int64_t now_s, int64_t *next_s)
 {
 	int64_t at_s = record->svid != NULL ? record->svid->renew_at_s : 0;
 
@@ -92,11 +97,23 @@ static enum urgency urgency_of(const struct cache *cache, const struct record *r
 		*next_s = at_s < *next_s ? at_s : *next_s;
 		return NOT_NOW;
 	}
-	return record->svid != NULL ? DUE : is_in_use(cache, record) ? AWAITED : record->on_demand ? NOT_NOW : AHEAD;
+	return record->svid != NULL ? DUE : is_in_use(agent, record) ? AWAITED : record->on_demand ? NOT_NOW : AHEAD;
+}
+
+/* Keeps the `max` records with the lowest ranks, in order. */
+static void add_by_rank(struct batch *batch, struct record *record, size_t max)
+{
+	size_t at = batch->n < max ? batch->n++ : max;
+
+	for (; at > 0 && batch->records[at - 1]->rank > record->rank; at--)
+		if (at < max)
+			batch->records[at] = batch->records[at - 1];
+	if (at < max)
+		batch->records[at] = record;
 }
 
 /* -> when the next one is due, if there is none now. */
-static int64_t choose(struct agent *agent, struct batch *out)
+static int64_t choose(struct agent *agent, size_t awaited_max, struct batch *out)
 {
 	const struct cache *cache = agent->cache;
 	size_t max = agent->config->agent->x509_cache_max, held = cache->n_svids - cache->n_stored, bucket;
@@ -105,13 +122,15 @@ static int64_t choose(struct agent *agent, struct batch *out)
 
 	out->n = 0;
 	CACHE_FOR (record, bucket, cache) {
-		enum urgency urgency = urgency_of(cache, record, now_s, &next_s);
+		enum urgency urgency = urgency_of(agent, record, now_s, &next_s);
 
 		if (urgency < first) {
 			first = urgency;
 			out->n = 0;
 		}
-		if (urgency == first && out->n < (urgency == AWAITED ? BATCH_MAX : agent->batch) && (urgency != AHEAD || held + out->n < max))
+		if (urgency == AWAITED)
+			add_by_rank(out, record, awaited_max);
+		else if (urgency == first && out->n < agent->batch && (urgency != AHEAD || held + out->n < max))
 			out->records[out->n++] = record;
 	}
 	return next_s;
@@ -212,7 +231,7 @@ enum code sign_some(struct agent *agent, struct err *err)
 	enum code rc;
 
 	agent->batch = agent->batch == 0 || !is_quick ? BATCH_MIN : agent->batch < BATCH_MAX ? 2 * agent->batch : BATCH_MAX;
-	next_s = choose(agent, &batch);
+	next_s = choose(agent, is_quick ? BATCH_MAX : BATCH_MIN, &batch);
 	if (batch.n == 0) {
 		agent->batch = 0;
 		agent->sign_due_s = next_s;

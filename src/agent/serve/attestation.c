@@ -1,0 +1,245 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The call that finds no attestation in flight runs one in its own task. If that call is cancelled, its work stops, and
+ * the next waiting call takes over. */
+#include "agent/serve/attestation.h"
+
+#include "agent/attest/workload.h"
+
+#include <stdlib.h>
+
+enum {
+	STACK_BYTES = 16 << 10, /* what attestors use of a task's stack */
+	RETRY_FIRST_MS = 500,
+	RETRY_MAX_MS = 30 * 1000,
+};
+
+/* --- one run of the attestors --- */
+
+struct attempt {
+	struct workload workload;
+	struct rpc_socket *socket;
+	struct account *process;
+	size_t charged;
+	struct buf selectors;
+	uint64_t failed;
+};
+
+static void attempt_done(struct attempt *attempt)
+{
+	account_charge(attempt->process, RESOURCE_BYTES, -(ptrdiff_t)attempt->charged);
+	buf_done(&attempt->selectors);
+}
+#define OWN_ATTEMPT __attribute__((cleanup(attempt_done))) struct attempt
+
+static enum code reserve(const struct workload *workload, size_t bytes, struct err *err)
+{
+	struct attempt *attempt = LIST_ITEM(workload, struct attempt, workload);
+	size_t before = attempt->charged;
+
+	attempt->charged = STACK_BYTES + bytes;
+	account_charge(attempt->process, RESOURCE_BYTES, (ptrdiff_t)attempt->charged - (ptrdiff_t)before);
+	if (bytes > RPC_SMALL_BYTES && attempt->charged > before)
+		TRY(rpc_check_memory(attempt->socket, attempt->process, err));
+	if (schedule_yield(&attempt->socket->schedule, attempt->process) != CODE_OK)
+		return err_set(err, CODE_CANCELLED, "context canceled");
+	return CODE_OK;
+}
+
+static enum code run_attestors(struct attempt *attempt, pid_t pid, struct err *err)
+{
+	const struct agent *agent = attempt->socket->agent;
+
+	attempt->workload.pid = pid;
+	attempt->workload.wants_names = agent->cache->n_by_name > 0;
+	attempt->workload.pool = agent->pool;
+	attempt->workload.reserve = reserve;
+	return workload_attest(agent->config, &attempt->workload, &attempt->selectors, &attempt->failed, err);
+}
+
+static enum code lock_process(struct caller_state *state, uint64_t arrived, bool *is_shared, struct err *err)
+{
+	while (!(*is_shared = state->attesting.last_number > arrived) && state->attesting.is_running)
+		if (condition_wait(&state->attesting.ended, INT64_MAX) != CODE_OK)
+			return err_set(err, CODE_CANCELLED, "context canceled");
+	state->attesting.is_running |= !*is_shared;
+	return CODE_OK;
+}
+
+static void unlock_process(struct caller_state *state)
+{
+	state->attesting.is_running = false;
+	condition_wake(&state->attesting.ended);
+}
+
+/* --- results --- */
+
+static void set_selectors(struct workload_attestation *attestation, struct buf *selectors)
+{
+	size_t len = selectors != NULL ? selectors->len : 0;
+
+	account_charge(attestation->process, RESOURCE_BYTES, (ptrdiff_t)len - (ptrdiff_t)attestation->len);
+	free(attestation->selectors);
+	attestation->selectors = selectors != NULL ? texts_copy(selectors) : NULL;
+	attestation->len = len;
+}
+
+static bool has_selectors(const struct workload_attestation *attestation, struct buf *selectors)
+{
+	return selectors->len == attestation->len &&
+	       memcmp(buf_text(selectors), attestation->selectors, selectors->len) == 0;
+}
+
+static struct workload_attestation *attestation_new(struct attempt *attempt)
+{
+	struct workload_attestation *attestation = xmalloc(sizeof *attestation);
+
+	*attestation = (struct workload_attestation){ .failed = attempt->failed,
+						      .refs = 1,
+						      .pid = attempt->workload.pid,
+						      .socket = attempt->socket,
+						      .process = attempt->process };
+	set_selectors(attestation, &attempt->selectors);
+	return attestation;
+}
+
+static void attestation_free(struct workload_attestation *attestation)
+{
+	set_selectors(attestation, NULL);
+	free(attestation);
+}
+
+void attestation_release(struct workload_attestation *attestation)
+{
+	if (attestation == NULL || --attestation->refs > 0)
+		return;
+	if (attestation->retry != NULL)
+		task_cancel(attestation->retry); /* which frees the attestation */
+	else
+		attestation_free(attestation);
+}
+
+enum code attestation_check_complete(const struct workload_attestation *attestation, struct err *err)
+{
+	if (attestation->failed == 0)
+		return CODE_OK;
+	return err_set(err, CODE_UNAVAILABLE,
+		       "workload attestation failed: workload attestor \"%s\" failed; retry, or see the agent's log",
+		       workload_failed_attestor(attestation->socket->agent->config, attestation->failed));
+}
+
+/* --- for calls --- */
+
+/* Keeps the previous copy if nothing has changed, so the streams of a process also share their selectors if they were
+ * opened one after the other. */
+static enum code attest_locked(struct rpc_call *call, struct caller_state *state, struct err *err)
+{
+	OWN_ATTEMPT attempt = { .socket = call->socket, .process = call->grpc.conn->account };
+	uint64_t number = ++state->attesting.n_started;
+	struct workload_attestation *last;
+
+	TRY(run_attestors(&attempt, call->pid, err));
+	last = state->attesting.last;
+	state->attesting.last_number = number;
+	if (last == NULL || last->failed != attempt.failed || !has_selectors(last, &attempt.selectors)) {
+		attestation_release(last);
+		state->attesting.last = attestation_new(&attempt);
+		state->attesting.last->is_of_caller = true;
+	}
+	return CODE_OK;
+}
+
+enum code attestation_of_caller(struct rpc_call *call, struct err *err)
+{
+	struct caller_state *state = caller_state(call->grpc.conn->account);
+	bool is_shared;
+
+	TRY(lock_process(state, call->arrived, &is_shared, err));
+	if (!is_shared) {
+		enum code rc = attest_locked(call, state, err);
+
+		unlock_process(state);
+		TRY(rc);
+	}
+	call->attestation = state->attesting.last;
+	call->attestation->refs++;
+	call->version = call->attestation->version;
+	return CODE_OK;
+}
+
+enum code attestation_of_subject(struct rpc_call *call, pid_t pid, struct err *err)
+{
+	OWN_ATTEMPT attempt = { .socket = call->socket, .process = call->grpc.conn->account };
+
+	TRY(run_attestors(&attempt, pid, err));
+	call->subject = attestation_new(&attempt);
+	return CODE_OK;
+}
+
+enum code attestation_of_selectors(struct rpc_call *call, struct buf *selectors, struct err *err)
+{
+	OWN_ATTEMPT attempt = { .socket = call->socket, .process = call->grpc.conn->account, .selectors = *selectors };
+
+	*selectors = (struct buf){ 0 };
+	TRY(reserve(&attempt.workload, attempt.selectors.len, err));
+	call->subject = attestation_new(&attempt);
+	return CODE_OK;
+}
+
+/* --- retries --- */
+
+/* Takes the new result only if an attestor has recovered and none has begun to fail, so that no retry takes away an
+ * identity. */
+static void retry_once(struct workload_attestation *attestation)
+{
+	OWN_ATTEMPT attempt = { .workload.is_retry = true,
+				.socket = attestation->socket,
+				.process = attestation->process };
+	struct err err;
+
+	if (run_attestors(&attempt, attestation->pid, &err) != CODE_OK || attempt.failed == attestation->failed ||
+	    (attempt.failed & ~attestation->failed) != 0)
+		return;
+	attestation->failed = attempt.failed;
+	if (has_selectors(attestation, &attempt.selectors))
+		return;
+	set_selectors(attestation, &attempt.selectors);
+	attestation->version++;
+	rpc_notify_users(attestation->socket, attestation);
+}
+
+static void keep_retrying(void *arg)
+{
+	struct workload_attestation *attestation = arg;
+	struct account *process = attestation->process;
+	int64_t pause_ms = RETRY_FIRST_MS;
+	bool is_shared;
+
+	task_set_owner(account_owner(process));
+	while (attestation->failed != 0 && task_sleep(pause_ms) == CODE_OK) {
+		/* With the lock, no call can begin to share these selectors while the attestors run. */
+		if (!attestation->is_of_caller) {
+			retry_once(attestation);
+		} else if (lock_process(caller_state(process), UINT64_MAX, &is_shared, NULL) == CODE_OK) {
+			retry_once(attestation);
+			unlock_process(caller_state(process));
+		}
+		pause_ms = 2 * pause_ms < RETRY_MAX_MS ? 2 * pause_ms : RETRY_MAX_MS;
+	}
+	attestation->retry = NULL;
+	if (attestation->refs == 0)
+		attestation_free(attestation);
+	account_charge(process, RESOURCE_BYTES, -STACK_BYTES);
+	account_close(process);
+}
+
+void attestation_retry(struct workload_attestation *attestation)
+{
+	if (attestation == NULL || attestation->failed == 0 || attestation->retry != NULL)
+		return;
+	attestation->retry = task_spawn(loop_self(), "retry attestation", keep_retrying, attestation);
+	if (attestation->retry == NULL)
+		return;
+	/* The task can outlive the process's last connection, so it keeps the account open like a connection. */
+	account_charge(attestation->process, RESOURCE_CONNECTIONS, 1);
+	account_charge(attestation->process, RESOURCE_BYTES, STACK_BYTES);
+}
