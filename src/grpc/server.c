@@ -453,9 +453,11 @@ enum code grpc_recv(struct grpc_call *call, const ProtobufCMessageDescriptor *ty
 	}
 	if (!call->io->has_message)
 		return call->io->reader.n_head == 0 ? CODE_OK : err_set(err, CODE_INTERNAL, "unexpected EOF");
-	if (call->method->type == GRPC_UNARY)
-		TRY(pb_decode(type, grpc_request(call), arena, out, err));
-	else if ((rc = pb_parse(type, grpc_request(call), arena, out, err)) != CODE_OK)
+	rc = pb_parse_within(type, grpc_request(call), arena,
+			     call->conn->decoded_max > 0 ? call->conn->decoded_max : LIMIT_DECODED, out, err);
+	if (rc != CODE_OK && call->method->type == GRPC_UNARY)
+		return err_wrap(err, rc, "grpc: error unmarshalling request");
+	if (rc != CODE_OK)
 		return err_wrap(err, rc, "grpc: failed to unmarshal the received message");
 	if (call->state == GRPC_RUNNING)
 		call->io->in_use = grpc_request(call).len;

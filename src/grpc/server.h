@@ -41,6 +41,7 @@ struct grpc_conn {     /* the first member of the user's connection */
 	/* Set by the user, and changed only while there are no calls. Zero means none, unless noted. */
 	struct account *account;
 	size_t message_max; /* of a request; 0: LIMIT_MESSAGE */
+	size_t decoded_max; /* of a decoded request; 0: LIMIT_DECODED */
 	size_t backlog_max; /* no call starts while more bytes of responses are unsent */
 	ptrdiff_t slack;    /* bytes by which the account may lag, which saves atomic operations */
 
@@ -96,7 +97,7 @@ struct grpc_conn_hooks { /* all are optional */
 	void (*closed)(struct grpc_conn *conn, const struct err *why);
 	void (*release)(struct grpc_conn *conn); /* its last task has returned too; the server frees it next */
 	bool (*is_memory_tight)(const struct grpc_conn *conn); /* true lowers backlog_max to LIMIT_OUTBOX */
-	bool (*may_read)(struct grpc_conn *conn); /* false postpones a read until the next poll */
+	bool (*may_read)(struct grpc_conn *conn);              /* false postpones a read until the next poll */
 };
 
 struct grpc_server { /* read-only once it has connections, so loops can share it */

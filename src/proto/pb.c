@@ -19,7 +19,7 @@ enum { FIRST_ITEMS = 4, GROUPS_MAX = 100 }; /* a repeated field's first array; g
 struct reader {
 	const uint8_t *at, *end;
 	struct arena *arena;
-	size_t arena_limit; /* of arena_used */
+	size_t max, arena_limit; /* of arena_used */
 	struct err *err;
 };
 
@@ -187,8 +187,8 @@ static enum code room(struct reader *r)
 {
 	if (arena_used(r->arena) <= r->arena_limit)
 		return CODE_OK;
-	return err_set(r->err, CODE_RESOURCE_EXHAUSTED, "the decoded message needs more than %d bytes of memory",
-		       LIMIT_DECODED);
+	return err_set(r->err, CODE_RESOURCE_EXHAUSTED, "the decoded message needs more than %zu bytes of memory",
+		       r->max);
 }
 
 static enum code get_message(struct reader *r, const ProtobufCMessageDescriptor *type, void *message);
@@ -321,16 +321,23 @@ void *pb_new(const ProtobufCMessageDescriptor *type, struct arena *arena)
 	return message;
 }
 
-enum code pb_parse(const ProtobufCMessageDescriptor *type, struct span bytes, struct arena *arena, void **out,
-		   struct err *err)
+enum code pb_parse_within(const ProtobufCMessageDescriptor *type, struct span bytes, struct arena *arena, size_t max,
+			  void **out, struct err *err)
 {
 	struct reader reader = { .at = bytes.data, .end = bytes.data + bytes.len, .arena = arena, .err = err };
 	void *message = pb_new(type, arena);
 
-	reader.arena_limit = arena_used(arena) + LIMIT_DECODED;
+	reader.max = max;
+	reader.arena_limit = arena_used(arena) + max;
 	TRY(get_message(&reader, type, message));
 	*out = message;
 	return CODE_OK;
+}
+
+enum code pb_parse(const ProtobufCMessageDescriptor *type, struct span bytes, struct arena *arena, void **out,
+		   struct err *err)
+{
+	return pb_parse_within(type, bytes, arena, LIMIT_DECODED, out, err);
 }
 
 enum code pb_decode(const ProtobufCMessageDescriptor *type, struct span bytes, struct arena *arena, void **out,

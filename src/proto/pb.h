@@ -21,7 +21,11 @@
  * invalid UTF-8". Strings and bytes are copied: `bytes` need not live on. */
 enum code pb_parse(const ProtobufCMessageDescriptor *type, struct span bytes, struct arena *arena, void **out, struct err *err);
 
-/* The same with the prefix of grpc-go's unary calls: "grpc: error unmarshalling request: ...". */
+/* pb_parse, which may take `max` bytes of the arena in place of LIMIT_DECODED. RESOURCE_EXHAUSTED beyond that. */
+enum code pb_parse_within(const ProtobufCMessageDescriptor *type, struct span bytes, struct arena *arena, size_t max,
+			  void **out, struct err *err);
+
+/* pb_parse with the prefix of grpc-go's unary calls: "grpc: error unmarshalling request: ...". */
 enum code pb_decode(const ProtobufCMessageDescriptor *type, struct span bytes, struct arena *arena, void **out, struct err *err);
 
 void pb_encode(const void *message, struct buf *out); /* appended */

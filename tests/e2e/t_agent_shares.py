@@ -299,16 +299,22 @@ def share_requests(w):
     agent = start(w, server)
     served(agent, "own")
     server.freeze()
-    for what, request in ("one huge audience", field(1, "a" * 900000)), ("many audiences", field(1, "") * 200000):
+    for what, request in ("one huge audience", field(1, "a" * 900000)), ("many audiences", field(1, "") * 40000):
         with Workload(agent) as greedy:
-            for _ in range(10):
+            for _ in range(20):
                 greedy.begin(JWT, request)
             until("a call is refused", lambda: greedy.read() and greedy.ended, 20)
             same(what, {greedy.status(stream)[0] for stream in greedy.ended}, {EXHAUSTED})
             is_served(agent, "own")
     os.kill(server.pid, signal.SIGCONT)
-    for request in field(3, "") * 400000, b"".join(field(3, "name-%d" % i) for i in range(50000)):
-        has("many resource names", ask(agent, SDS + "FetchSecrets", request)[1], "split them across several streams")
+    secrets = SDS + "FetchSecrets"
+    for call, request, phrase in (
+            (secrets, field(3, "") * 20000, "split them across several streams"),
+            (secrets, b"".join(field(3, "name-%d" % i) for i in range(10000)), "split them across several streams"),
+            (secrets, field(2, field(3, field(1, "") * 400000)), "needs more than 2097152 bytes of memory"),
+            (JWT, field(1, "") * 400000, "needs more than 2097152 bytes of memory"),
+            (VALIDATE, field(1, "x") + field(2, "y" * 200000), "longer than 128 KiB")):
+        has(call, ask(agent, call, request)[1], phrase)
     check(SANITIZED or agent.rss(peak=True) < 80 << 10, "%d KiB" % agent.rss(peak=True))
     same("exit status", agent.stop(), 0)
 
@@ -317,11 +323,13 @@ def share_requests(w):
 
 @test("agent-share-connections")
 def share_connections(w):
-    """24 processes hold idle connections, or streams. A new process of the same user and cgroup still gets in."""
+    """Processes fill both sockets with idle connections, or streams. Another one of the same user still gets in."""
     many_files()
     server = w.server().start()
     create(server, entry("own"))
-    agent = start(w, server, before=["prlimit", "--nofile=512", "--"])
+    w.admin_folder = tempfile.TemporaryDirectory(prefix="e2e-")
+    admin = w.admin_folder.name + "/admin.sock"
+    agent = start(w, server, before=["prlimit", "--nofile=512", "--"], agent='admin_socket_path = "%s"' % admin)
     served(agent, "own")
     script = """import socket, sys
 held, request = [], bytes.fromhex(sys.argv[2])
@@ -338,8 +346,8 @@ print(flush=True), sys.stdin.read()"""
     before = agent.descriptors()
     for request in b"", stream:
         with contextlib.ExitStack() as stack:
-            for _ in range(24):
-                argv = [sys.executable, "-Sc", script, agent.sock, (h2.PREFACE + h2.settings() + request).hex(), "12"]
+            for path in [agent.sock] * 24 + [admin] * 10:
+                argv = [sys.executable, "-Sc", script, path, (h2.PREFACE + h2.settings() + request).hex(), "12"]
                 stack.enter_context(subprocess.Popen(argv, stdin=subprocess.PIPE, stdout=subprocess.PIPE)).stdout.readline()
             agent.wait_log("Rejected a caller that exceeds its quota", 20)
             is_served(agent, "own")

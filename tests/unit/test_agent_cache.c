@@ -291,6 +291,22 @@ CACHE_TEST(the_least_recently_used_jwt_is_evicted)
 	CHECK_STR(cached_jwt(cache, 1), "token 1");
 }
 
+CACHE_TEST(an_entry_with_many_or_large_jwts_evicts_only_its_own)
+{
+	Pb__KeptJwt greedy = PB__KEPT_JWT__INIT;
+
+	put_jwt(cache, 1, "modest");
+	greedy.entry_sum = 7;
+	greedy.not_after = now_s + 300;
+	for (int i = 2; i < 40; i++) {
+		greedy.key = pb_bytes((struct span){ jwt_key(i), JWT_KEY_LEN });
+		greedy.token = FORMAT("%*d", i < 20 ? 1 : 64 << 10, i);
+		cache_put_jwt(cache, &greedy);
+		CHECK_STR(cached_jwt(cache, i), greedy.token);
+	}
+	CHECK_STR(cached_jwt(cache, 1), "modest");
+}
+
 CACHE_TEST(large_jwts_are_evicted_before_the_cache_is_full)
 {
 	const char *large = FORMAT("%*s", 64 << 10, "");

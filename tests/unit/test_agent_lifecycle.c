@@ -160,6 +160,24 @@ LIFE_TEST(a_full_cache_fetches_on_demand_and_evicts_only_unused_svids)
 	CHECK(server.n_x509_requests <= 4);
 }
 
+LIFE_TEST(an_svid_is_not_evicted_while_the_update_of_its_stream_waits)
+{
+	bool coming = false;
+
+	add_entry("b");
+	start("x509_svid_cache_max_size = 1");
+	agent.open_rounds = 1000;
+	agent_use_svid(&agent, cache_find(agent.cache, "a"), 0, &coming);
+	agent_use_svid(&agent, cache_find(agent.cache, "b"), 0, &coming);
+	pass(SYNC_S);
+	pass(SYNC_S);
+	CHECK_NUM(agent.cache->n_svids, 2);
+	agent.open_rounds = 0;
+	pass(SYNC_S);
+	pass(SYNC_S);
+	CHECK_NUM(agent.cache->n_svids, 1);
+}
+
 LIFE_TEST(missing_svids_are_signed_by_their_rank)
 {
 	enum { N = 70 }; /* more than one batch */

@@ -87,3 +87,34 @@ TEST(who_comes_first_is_first)
 	for (int i = 0; i < 4; i++)
 		CHECK_NUM(order[i], i);
 }
+
+static void cancel_a_request(void *arg __attribute__((unused)))
+{
+	CHECK(turns_take(&turns, INT64_MAX) == CODE_OK);
+	turns_give_after_request(&turns);
+	CHECK_NUM(turns.queue.root.held, 0);
+	CHECK(turns_take(&turns, INT64_MAX) == CODE_OK);
+	task_cancel(task_self());
+	turns_give_after_request(&turns);
+	CHECK_NUM(turns.queue.root.held, 1);
+}
+
+static void take_after_it(void *arg __attribute__((unused)))
+{
+	CHECK(turns_take(&turns, INT64_MAX) == CODE_OK);
+	turns_give(&turns);
+	loop_stop(loop_self());
+}
+
+TEST(the_turn_of_a_cancelled_request_comes_back_later)
+{
+	struct loop *loop = loop_new("turns");
+
+	turns_init(&turns, 1);
+	task_spawn(loop, "cancel", cancel_a_request, NULL);
+	task_spawn(loop, "take", take_after_it, NULL);
+	loop_run(loop);
+	loop_free(loop);
+	CHECK_NUM(turns.queue.root.held, 0);
+	turns_done(&turns);
+}

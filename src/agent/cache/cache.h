@@ -76,6 +76,10 @@ struct cache {
 	struct record *departed;
 	struct bundle *bundles;
 	void *jwts_by_key;
+	struct {
+		void *by_entry;
+		size_t n, weight;
+	} jwt_shares; /* what each entry has of the cached JWT-SVIDs */
 	struct link jwts;
 	size_t n_jwts, jwt_bytes, jwts_max;
 	uint64_t changes; /* of records, X509-SVIDs and bundles */

@@ -5,7 +5,8 @@
 #include "base/sum.h"
 #include "proto/pb_wire.h"
 
-enum { JWT_COPIES = 4 }; /* of the audiences, while a request is on its way to the server and back */
+enum { JWT_CALL_BYTES = 6 << 10 }; /* a deeper stack, and the stream to the server */
+enum { JWT_COPIES = 4 };           /* of the audiences, while a request is on its way to the server and back */
 
 enum code rpc_attest(struct rpc_call *call, bool needs_identity, struct arena *arena, struct err *err)
 {
@@ -116,7 +117,7 @@ enum code identities_jwts(struct rpc_call *call, const struct identities *ids, c
 			  struct arena *arena, Pb__JWTSVID ***out, size_t *n, struct err *err)
 {
 	Pb__Entry **entries = arena_alloc(arena, ids->n * sizeof *entries);
-	size_t in_flight = 0;
+	size_t in_flight = JWT_CALL_BYTES;
 
 	for (size_t i = 0; i < audiences->n; i++)
 		in_flight += JWT_COPIES * (strlen(audiences->items[i]) + sizeof(char *));

@@ -13,8 +13,7 @@
 
 enum {
 	REQUEST_MAX = 1 << 20, /* Envoy lists all of its extensions */
-	REQUEST_MAX_LOW = 256 << 10,
-	DECODING_FACTOR = 32, /* a decoded request can take this many times its size */
+	DECODED_MAX = 2 << 20, /* also limits the number of items in a request, and so the time of a step */
 	REQUESTS_PER_STEP = 16,
 	STALLED_RETRY_MS = 50,
 	WARN_MS = 10 * 1000,
@@ -26,6 +25,7 @@ struct rpc_conn {
 	struct local_caller caller;
 	struct link link; /* in the socket's conns, the oldest first */
 	size_t unsent;
+	uint64_t peeked_round; /* see may_read */
 };
 
 static struct rpc_conn *conn_of(const struct rpc_call *call)
@@ -67,8 +67,12 @@ static enum code check_quota(struct grpc_conn *grpc, enum resource resource, str
 {
 	struct rpc_conn *conn = (struct rpc_conn *)grpc;
 
-	/* Calls are limited by their memory, not by their number. */
-	if (resource == RESOURCE_CALLS || caller_within_quota(grpc->account, resource, conn->socket->max[resource]))
+	/* Calls are limited by their memory, which grows when they get a stack. Admission covers the first stack. */
+	if (resource == RESOURCE_CALLS && account_used(grpc->account, RESOURCE_CALLS) <= 1)
+		return CODE_OK;
+	if (resource == RESOURCE_CALLS)
+		resource = RESOURCE_BYTES;
+	if (caller_within_quota(grpc->account, resource, conn->socket->max[resource]))
 		return CODE_OK;
 	over_quota(resource, err);
 	warn_of_quota(conn, err);
@@ -349,8 +353,15 @@ static void on_charged(struct grpc_conn *grpc, ptrdiff_t bytes __attribute__((un
 /* The end of the stream is always read, so that the work of a caller that has left is cancelled. */
 static bool may_read(struct grpc_conn *grpc)
 {
-	return schedule_may_read(&((struct rpc_conn *)grpc)->socket->schedule, grpc->account) ||
-	       !h2_has_input(grpc->h2);
+	struct rpc_conn *conn = (struct rpc_conn *)grpc;
+	struct schedule *schedule = &conn->socket->schedule;
+
+	if (schedule_may_read(schedule, grpc->account))
+		return true;
+	if (conn->peeked_round == schedule->round) /* one poll can report a connection many times */
+		return false;
+	conn->peeked_round = schedule->round;
+	return !h2_has_input(grpc->h2);
 }
 
 static void on_release(struct grpc_conn *grpc)
@@ -396,20 +407,14 @@ static bool evict_for(const struct rpc_conn *newcomer)
 	return victim != NULL;
 }
 
-static size_t request_max(const struct rpc_socket *socket)
-{
-	size_t max = (size_t)socket->max[RESOURCE_BYTES] / 2 / DECODING_FACTOR;
-
-	return max > REQUEST_MAX ? REQUEST_MAX : max < REQUEST_MAX_LOW ? REQUEST_MAX_LOW : max;
-}
-
 static void accepted(void *ctx, int fd)
 {
 	struct rpc_conn *conn = xcalloc(1, sizeof *conn);
 	struct rpc_socket *socket = conn->socket = ctx;
 	struct err err;
 
-	conn->grpc.message_max = request_max(socket);
+	conn->grpc.message_max = REQUEST_MAX;
+	conn->grpc.decoded_max = DECODED_MAX;
 	list_init(&conn->link);
 	if (caller_open(&conn->caller, fd, &socket->total, &conn->grpc.account, &err) != CODE_OK) {
 		warn(conn, "Connection failed during accept", &err);

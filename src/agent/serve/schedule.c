@@ -136,13 +136,13 @@ bool schedule_may_read(struct schedule *schedule, struct account *process)
 {
 	int64_t allowed_ms = SLICE_MS, spent_ms;
 
-	if (caller_state(process)->n_scheduled >= BACKLOG_MAX)
-		return false;
 	if (schedule->round_began_ms == 0) {
 		schedule->round++;
 		schedule->round_began_ms = now_ms();
 		loop_post(schedule->loop, &schedule->end_round);
 	}
+	if (caller_state(process)->n_scheduled >= BACKLOG_MAX)
+		return false;
 	if (caller_state(process)->read_round == schedule->round &&
 	    account_used(process, RESOURCE_CALLS) >= BACKLOG_MAX)
 		return false;

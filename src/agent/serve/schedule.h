@@ -10,7 +10,7 @@
  * read from its connection, the part of a task between two waits, or an update of a stream. While the loop keeps up,
  * each step runs at once. Otherwise steps wait in a fair queue, and the loop polls for I/O between time slices. */
 
-struct schedule { /* private */
+struct schedule { /* private, except for `round` */
 	struct loop *loop;
 	struct fair_queue queue;
 	uv_idle_t idle; /* active while steps wait */

@@ -29,6 +29,16 @@ static size_t connections_max(const struct config *config, uint64_t memory)
 	return least(least(CONNECTIONS_MAX, memory / 2 / CONNECTION_BYTES), (files.rlim_cur - least(FILES_KEPT, files.rlim_cur / 2)) / 2);
 }
 
+/* Returns the connections of the admin socket. Where descriptors are scarce, the public socket gives them up. */
+static ptrdiff_t reserve_for_admin(ptrdiff_t *public)
+{
+	ptrdiff_t admin = (ptrdiff_t)least(ADMIN_CONNECTIONS, (uint64_t)*public / 4);
+
+	if (*public < CONNECTIONS_MAX)
+		*public -= admin;
+	return admin;
+}
+
 /* Every workload has to get there, whatever our umask is. */
 static enum code open_public(struct rpc_socket *socket, const char *path, struct err *err)
 {
@@ -56,7 +66,7 @@ enum code sockets_open(struct agent *agent, struct err *err)
 	if (admin == NULL)
 		return CODE_OK;
 	sockets->admin = (struct rpc_socket){ agent, { &delegated_service, &debug_service } };
-	sockets->admin.max[RESOURCE_CONNECTIONS] = ADMIN_CONNECTIONS;
+	sockets->admin.max[RESOURCE_CONNECTIONS] = reserve_for_admin(&sockets->public.max[RESOURCE_CONNECTIONS]);
 	sockets->admin.max[RESOURCE_BYTES] = BYTES_MAX;
 	TRY(rpc_listen(&sockets->admin, admin, err));
 	log_info("Starting Admin APIs", KV("subsystem_name", "debug_api"), KV("address", admin), KV("network", "unix"));

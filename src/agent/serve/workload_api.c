@@ -6,6 +6,7 @@
 #include "proto/pb.h"
 
 #define NO_KEYS "no keys found for trust domain" /* SPIRE's text, from validate_jwt */
+enum { TOKEN_MAX = 128 << 10 };                  /* its parsed claims can take 50 times as much memory */
 
 static enum code attest(struct rpc_call *call, const void *request __attribute__((unused)), struct arena *arena, struct err *err)
 {
@@ -105,6 +106,8 @@ static enum code validate(struct rpc_call *call, const void *message, struct are
 
 	if (request->audience[0] == '\0' || request->svid[0] == '\0')
 		return err_set(err, CODE_INVALID_ARGUMENT, "%s must be specified", request->audience[0] == '\0' ? "audience" : "svid");
+	if (strlen(request->svid) > TOKEN_MAX)
+		return err_set(err, CODE_INVALID_ARGUMENT, "the token is longer than %d KiB", TOKEN_MAX >> 10);
 	TRY(rpc_attest(call, false, arena, err));
 	identities_of(call->agent, call->attestation->selectors, 0, arena, &ids);
 	if (validate_jwt(call->agent->config, &ids, request, arena, &out, err) == CODE_OK)
