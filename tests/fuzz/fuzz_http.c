@@ -3,6 +3,7 @@
  *
  * The responses do not depend on how the bytes arrive. Each complete head gets one well-formed response, in order,
  * until a response closes the connection. The connection stays open only after a request without a body. */
+#include "base/clock.h"
 #include "fuzz/input.h"
 #include "net/http.h"
 #include "net/http_head.h"
@@ -23,11 +24,19 @@ static void echo(void *ctx, const struct http_request *request, struct http_answ
 	buf_printf(&answer->body, "%s %s", request->method, request->path);
 }
 
+/* With a running clock, the server would pause between pipelined requests, and seem idle. */
+static int64_t stopped_clock(void *ctx __attribute__((unused)))
+{
+	return 1000;
+}
+
 static void start_server(void)
 {
+	static const struct clock clock = { stopped_clock, stopped_clock };
 	struct listener *listener;
 	struct err err;
 
+	clock_use(&clock);
 	loop = loop_new("fuzz");
 	snprintf(address.sun_path, sizeof address.sun_path, "%s/http.sock", test_dir());
 	assert(listener_unix(loop, address.sun_path, &listener, &err) == CODE_OK);
