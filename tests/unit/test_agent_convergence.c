@@ -111,6 +111,7 @@ LIFE_TEST(a_change_that_keeps_the_version_reaches_the_cache_and_replaces_the_svi
 			const char *token;
 
 			server.is_paged = cases[i].is_paged;
+			server.entries[0]->n_federates_with = 0; /* a witness would be requested anyway */
 			server.entries[0]->created_at = now_s - (cases[i].is_new ? 0 : DAY_S);
 			one_sync();
 			chain = span_of(base64url(svid_of("a")->chain));
