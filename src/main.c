@@ -434,6 +434,8 @@ static const struct term environment[] = {
 	  "Redirect or disable requests to the EC2 instance metadata service." },
 	{ "GOOGLE_APPLICATION_CREDENTIALS, GCE_METADATA_HOST",
 	  "Credentials file and metadata server for the built-in Google Cloud plugins." },
+	{ "DD_AGENT_HOST, DD_DOGSTATSD_PORT, DD_ENTITY_ID",
+	  "For DogStatsd sinks: the collector of a block without an address, and Datadog's entity tag." },
 	COMMON_ENVIRONMENT,
 	{ 0 },
 };

@@ -12,7 +12,9 @@
 #include "ca/keyfile.h"
 #include "config/agent.h"
 #include "net/listener.h"
+#include "net/tls_policy.h"
 #include "plugin_host/external.h"
+#include "preflight/certificates.h"
 #include "preflight/paths.h"
 #include "preflight/ports.h"
 
@@ -46,6 +48,12 @@ static enum code check_keys(struct preflight *preflight, struct err *err)
 	TRY(key_file_read(path, &keys, err));
 	key_table_done(&keys);
 	return CODE_OK;
+}
+
+/* The metrics endpoint is the agent's only TLS listener. */
+static enum code check_tls_config(struct preflight *preflight, struct err *err)
+{
+	return preflight->config->metrics_tls.enabled ? tls_policy_check(preflight->config, err) : CODE_OK;
 }
 
 /* --- plugins --- */
@@ -145,6 +153,8 @@ enum code agent_checks_run(struct preflight *preflight, struct err *err)
 {
 	static const struct preflight_step steps[] = {
 		{ check_socket_length },
+		{ check_tls_config },
+		{ preflight_metrics_files },
 		{ check_external_plugins, .predicts = true },
 		{ check_data_dir, .predicts = true },
 		{ check_keys, .predicts = true },

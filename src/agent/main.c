@@ -72,12 +72,16 @@ static const struct term environment[] = {
 	{ "HOST_PROC", "Replaces /proc for workload attestation, for an agent in a container." },
 	{ "MY_NODE_NAME",
 	  "Name of the Kubernetes node, for WorkloadAttestor `k8s`. The key node_name_env selects another variable." },
+	{ "KUBERNETES_SERVICE_HOST, KUBERNETES_SERVICE_PORT",
+	  "Address of the Kubernetes API server, for enable_namespace_labels. Kubernetes sets them in every pod." },
 	{ "DBUS_SYSTEM_BUS_ADDRESS", "Address of the system bus, for WorkloadAttestor `systemd`." },
 	{ "TMPDIR", "Directory for the sockets of external plugins." },
 	{ "HTTPS_PROXY, HTTP_PROXY, NO_PROXY",
 	  "Proxy for outgoing HTTP requests, such as the download of trust_bundle_url, and the hosts that bypass it. "
 	  "The lowercase names also work." },
 	{ "SSL_CERT_FILE, SSL_CERT_DIR", "File and directories that replace the system's root certificates." },
+	{ "DD_AGENT_HOST, DD_DOGSTATSD_PORT, DD_ENTITY_ID",
+	  "For DogStatsd sinks: the collector of a block without an address, and Datadog's entity tag." },
 	COMMON_ENVIRONMENT,
 	{ 0 },
 };

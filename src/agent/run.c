@@ -60,6 +60,8 @@ static const struct flag flag_rows[] = {
 	  .ours = true,
 	  .help = "Allow core dumps and debuggers, which expose private keys (by default only root can attach a "
 		  "debugger)" },
+	BOOL_FLAG(disable_workload_api, "disableWorkloadAPI", "Do not serve the Workload API"),
+	BOOL_FLAG(disable_sds_api, "disableSDSAPI", "Do not serve Envoy's SDS"),
 	FLAG_END,
 };
 const struct flag_set agent_run_flags = { "run", flag_rows }, agent_validate_flags = { "validate", flag_rows };

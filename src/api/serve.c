@@ -336,6 +336,7 @@ static enum code open_loop(struct serving *serving, struct server *server, enum 
 		.ctx = &serving->shown,
 		.verify = api_conn_verify_client,
 		.only_pq = server->config->require_pq_kem,
+		.policy = &server->config->tls,
 	};
 	char name[16];
 

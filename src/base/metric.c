@@ -27,9 +27,13 @@ struct window {
 struct metric {
 	struct metric *next;
 	enum metric_kind kind;
-	char *name;
+	char *name; /* without dots */
+	char *key;  /* with dots; NULL until metric_drain needs it, unless the caller's name had dots */
 	struct metric_label labels[METRIC_LABELS_MAX]; /* sorted by name, values clean */
 	size_t n_labels;
+	uint8_t given[METRIC_LABELS_MAX]; /* the index in `labels` of the caller's first, second, ... label */
+	uint64_t drained_count;           /* `count` and `gauge` at the last metric_drain */
+	double drained_gauge;
 	_Atomic uint64_t count;
 	_Atomic uint64_t sum_millionths;
 	_Atomic double gauge;
@@ -41,8 +45,17 @@ static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
 static struct metric *all;
 static size_t n_all;
 
+/* Only gauges are ever freed, so an observation can point to its series. */
+struct observation {
+	struct metric *metric;
+	double value;
+};
+static pthread_mutex_t queue_lock = PTHREAD_MUTEX_INITIALIZER;
+static struct buf queue; /* of struct observation */
+static atomic_bool is_queueing;
+
 /* Runs of what is no word character, with an underscore that follows them, become one underscore. */
-static void put_clean(struct buf *out, const char *value)
+void metric_put_clean(struct buf *out, const char *value)
 {
 	for (const char *c = value; *c != '\0'; c++) {
 		if (isalnum((unsigned char)*c) || *c == '_') {
@@ -66,7 +79,7 @@ static size_t take_labels(const struct metric_label *from, struct metric_label o
 		OWN_BUF clean = { 0 };
 		size_t at = n;
 
-		put_clean(&clean, from->value);
+		metric_put_clean(&clean, from->value);
 		for (; at > 0 && strcmp(out[at - 1].name, from->name) > 0; at--)
 			out[at] = out[at - 1];
 		out[at] = (struct metric_label){ xstrdup(from->name), xstrdup(buf_text(&clean)) };
@@ -120,19 +133,34 @@ static struct metric *make(enum metric_kind kind, const char *name, const struct
 	return m;
 }
 
+static void remember_order(struct metric *m, const struct metric_label *given)
+{
+	for (size_t i = 0; i < m->n_labels; i++)
+		for (size_t at = 0; at < m->n_labels; at++)
+			if (strcmp(m->labels[at].name, given[i].name) == 0)
+				m->given[i] = (uint8_t)at;
+}
+
 struct metric *metric_get(enum metric_kind kind, const char *name, const struct metric_label *labels)
 {
 	struct metric_label taken[METRIC_LABELS_MAX];
 	size_t n = take_labels(labels, taken);
+	char *flat = xstrdup(name);
 	struct metric *m;
 
+	for (char *dot = flat; (dot = strchr(dot, '.')) != NULL;)
+		*dot = '_';
 	pthread_mutex_lock(&lock);
-	m = find(kind, name, taken, n);
-	if (m != NULL)
+	m = find(kind, flat, taken, n);
+	if (m != NULL) {
 		free_labels(taken, n);
-	else
-		m = make(kind, name, taken, n);
+	} else {
+		m = make(kind, flat, taken, n);
+		m->key = strchr(name, '.') != NULL ? xstrdup(name) : NULL;
+		remember_order(m, labels);
+	}
 	pthread_mutex_unlock(&lock);
+	free(flat);
 	return m;
 }
 
@@ -161,8 +189,20 @@ static void observe_window(struct metric *m, double value)
 	atomic_fetch_add_explicit(&window->buckets[bucket], 1, memory_order_relaxed);
 }
 
+static void queue_observation(struct metric *m, double value)
+{
+	const struct observation observation = { m, value };
+
+	pthread_mutex_lock(&queue_lock);
+	if (atomic_load(&is_queueing) && queue.len < METRIC_QUEUE_MAX * sizeof observation)
+		buf_append(&queue, &observation, sizeof observation);
+	pthread_mutex_unlock(&queue_lock);
+}
+
 void metric_observe(struct metric *m, double value)
 {
+	if (atomic_load_explicit(&is_queueing, memory_order_relaxed))
+		queue_observation(m, value);
 	atomic_fetch_add_explicit(&m->count, 1, memory_order_relaxed);
 	atomic_fetch_add_explicit(&m->sum_millionths, value > 0 ? (uint64_t)(value * 1e6) : 0, memory_order_relaxed);
 	if (m->kind == METRIC_SUMMARY) {
@@ -176,23 +216,33 @@ void metric_observe(struct metric *m, double value)
 		}
 }
 
-static void lookup_call(const char *name, enum code code, struct metric **count, struct metric **elapsed)
+static void lookup_call(const char *name, const struct metric_label *labels, struct metric **count,
+			struct metric **elapsed)
 {
-	const struct metric_label *labels = METRIC_LABELS({ "status", code_name(code) });
 	OWN_BUF text = { 0 };
 
-	buf_printf(&text, "%s_elapsed_time", name);
+	buf_printf(&text, "%s%celapsed_time", name, strchr(name, '.') != NULL ? '.' : '_');
 	*count = metric_get(METRIC_COUNTER, name, labels);
 	*elapsed = metric_get(METRIC_SUMMARY, buf_text(&text), labels);
 }
 
-void metric_call(const char *name, enum code code, double elapsed_ms)
+static void count_labeled_call(const char *name, const struct metric_label *labels, double elapsed_ms)
 {
 	struct metric *count, *elapsed;
 
-	lookup_call(name, code, &count, &elapsed);
+	lookup_call(name, labels, &count, &elapsed);
 	metric_add(count, 1);
 	metric_observe(elapsed, elapsed_ms);
+}
+
+void metric_call(const char *name, enum code code, double elapsed_ms)
+{
+	count_labeled_call(name, METRIC_LABELS({ "status", code_name(code) }), elapsed_ms);
+}
+
+void metric_call_with(const char *name, struct metric_label label, enum code code, double elapsed_ms)
+{
+	count_labeled_call(name, METRIC_LABELS(label, { "status", code_name(code) }), elapsed_ms);
 }
 
 void metric_call_at(struct metric_site *site, const char *name, enum code code, double elapsed_ms)
@@ -202,7 +252,7 @@ void metric_call_at(struct metric_site *site, const char *name, enum code code, 
 	struct metric *elapsed = atomic_load_explicit(&site->elapsed[at], memory_order_acquire);
 
 	if (count == NULL || elapsed == NULL) {
-		lookup_call(name, (enum code)at, &count, &elapsed);
+		lookup_call(name, METRIC_LABELS({ "status", code_name((int)at) }), &count, &elapsed);
 		atomic_store_explicit(&site->count[at], count, memory_order_release);
 		atomic_store_explicit(&site->elapsed[at], elapsed, memory_order_release);
 	}
@@ -245,9 +295,61 @@ void metric_forget(const char *name)
 		n_all--;
 		free_labels(m->labels, m->n_labels);
 		free(m->name);
+		free(m->key);
 		free(m);
 	}
 	pthread_mutex_unlock(&lock);
+}
+
+/* --- updates for a sink that pushes --- */
+
+void metric_queue_observations(bool on)
+{
+	pthread_mutex_lock(&queue_lock);
+	atomic_store(&is_queueing, on);
+	if (!on)
+		buf_done(&queue);
+	pthread_mutex_unlock(&queue_lock);
+}
+
+static void report(struct metric *m, double value, void (*each)(const struct metric_update *, void *), void *ctx)
+{
+	struct metric_label labels[METRIC_LABELS_MAX];
+
+	if (m->key == NULL)
+		m->key = xstrdup(metric_dotted_name(m->name));
+	for (size_t i = 0; i < m->n_labels; i++)
+		labels[i] = m->labels[m->given[i]];
+	each(&(struct metric_update){ m->kind, m->key, labels, m->n_labels, value }, ctx);
+}
+
+void metric_drain(bool all_gauges, void (*each)(const struct metric_update *update, void *ctx), void *ctx)
+{
+	OWN_BUF taken = { 0 };
+	const struct observation *observations;
+
+	pthread_mutex_lock(&queue_lock);
+	taken = queue;
+	queue = (struct buf){ 0 };
+	pthread_mutex_unlock(&queue_lock);
+	observations = (const void *)taken.data;
+
+	pthread_mutex_lock(&lock);
+	for (struct metric *m = all; m != NULL; m = m->next) {
+		uint64_t count = atomic_load_explicit(&m->count, memory_order_relaxed);
+		double gauge = atomic_load_explicit(&m->gauge, memory_order_relaxed);
+		bool is_news = count != m->drained_count || gauge != m->drained_gauge;
+
+		if (m->kind == METRIC_COUNTER && is_news)
+			report(m, (double)(count - m->drained_count), each, ctx);
+		if (m->kind == METRIC_GAUGE && count > 0 && (is_news || all_gauges))
+			report(m, gauge, each, ctx);
+		m->drained_count = count;
+		m->drained_gauge = gauge;
+	}
+	pthread_mutex_unlock(&lock);
+	for (size_t i = 0; i < taken.len / sizeof *observations; i++)
+		report(observations[i].metric, observations[i].value, each, ctx);
 }
 
 /* --- the page --- */
@@ -278,7 +380,7 @@ static void put_labels(struct page *page, const char *extra)
 			buf_printf(page->out, "%s%s=\"%s\"", between, m->labels[own].name, m->labels[own].value);
 		if (i < 2 && common[i].value != NULL) {
 			buf_printf(page->out, "%s%s=\"", between, common[i].name);
-			put_clean(page->out, common[i].value);
+			metric_put_clean(page->out, common[i].value);
 			buf_put(page->out, '"');
 			between = ",";
 		}

@@ -12,7 +12,10 @@
 /* What the process counts, and the page that Prometheus reads (text format 0.0.4). One registry a process, as with the log: any
  * layer counts where something happens. Thread-safe; counting is an atomic addition. A series lives as long as the process.
  * Names are SPIRE's without its prefix ("server_ca_sign_x509_svid", spire-operation.md 7.2), or begin with NAME "_" and
- * are exported unchanged. Every name needs a description in metric_help.c. */
+ * are exported unchanged. Every name needs a description in metric_help.c.
+ *
+ * StatsD needs the dots between the parts of SPIRE's names. metric_help.c has them for fixed names. A name that is
+ * assembled at run time contains its dots, and the Prometheus page shows them as underscores. */
 
 enum metric_kind {
 	METRIC_COUNTER,
@@ -39,6 +42,9 @@ void metric_observe(struct metric *summary_or_histogram, double value);
 
 /* SPIRE's "call": a counter NAME and a summary NAME_elapsed_time (milliseconds), both by status (a gRPC code's name). */
 void metric_call(const char *name, enum code code, double elapsed_ms);
+
+/* The same with one more label, which goes before the status. */
+void metric_call_with(const char *name, struct metric_label label, enum code code, double elapsed_ms);
 
 /* The same for what happens all the time: the series are looked up once. Zero-initialised, static or in a table of its own. */
 struct metric_site {
@@ -69,6 +75,28 @@ struct metric_page_options {
 	size_t n_allowed, n_blocked;
 };
 void metric_page(const struct metric_page_options *options, struct buf *out);
+
+/* Appends a label value, cleaned as metric_get does. */
+void metric_put_clean(struct buf *out, const char *value);
+
+/* --- for the one sink that pushes metrics (net/statsd.h) --- */
+
+struct metric_update {
+	enum metric_kind kind;
+	const char *key;                   /* the name with its dots */
+	const struct metric_label *labels; /* in the order in which metric_get got them */
+	size_t n_labels;
+	double value; /* a counter's increase, a gauge's value, or one observation */
+};
+
+/* While this is on, observations are queued for metric_drain. A full queue drops further observations. */
+enum { METRIC_QUEUE_MAX = 16384 };
+void metric_queue_observations(bool on);
+
+/* Reports what has changed since the last call: counters, gauges (all of them with `all_gauges`), and the queued
+ * observations. `each` may run under the registry's lock, so it must neither wait nor look up a metric. Only one
+ * thread may call this function. */
+void metric_drain(bool all_gauges, void (*each)(const struct metric_update *update, void *ctx), void *ctx);
 
 /* "BatchNewX509SVID" -> "batch_new_x509svid", as SPIRE makes the names of its RPC metrics. `out` holds 2 * strlen + 1. */
 void metric_snake_case(const char *camel, char *out);

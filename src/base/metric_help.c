@@ -6,7 +6,8 @@
 #include <stdbool.h>
 #include <string.h>
 
-/* A `*` in a name matches any text. Labels are written "name" or "name=value,value". Only the manual uses the type and
+/* A dot in a name is a dot for StatsD, and an underscore for Prometheus.
+ * A `*` in a name matches any text. Labels are written "name" or "name=value,value". Only the manual uses the type and
  * the labels. The table is one string because an array of pointers needs relocations, which would cost every agent
  * private memory even with metrics turned off. */
 #define METRIC(name, type, labels, help) name "\0" help "\0"
@@ -117,29 +118,29 @@ static const char table[] =
 	METRIC("rateLimit_*", counter, "status", "API calls that were subject to a rate limit.")
 	METRIC("rateLimit_*_elapsed_time", summary, "status",
 	       "Time that API calls waited for a rate limit, in milliseconds.")
-	METRIC("server_ca_sign_x509_svid", counter, "", "X509-SVIDs signed, including those for health checks.")
-	METRIC("server_ca_sign_jwt_svid", counter, "", "JWT-SVIDs signed.")
-	METRIC("server_ca_sign_x509_ca_svid", counter, "", "CA certificates signed for downstream servers.")
-	METRIC("ca_manager_x509_ca_prepare", counter, "status", "Attempts to prepare a new CA on this node.")
-	METRIC("ca_manager_x509_ca_prepare_elapsed_time", summary, "status", "Time to prepare a CA, in milliseconds.")
-	METRIC("ca_manager_jwt_key_prepare", counter, "status", "Attempts to prepare a new JWT key on this node.")
-	METRIC("ca_manager_jwt_key_prepare_elapsed_time", summary, "status",
+	METRIC("server_ca.sign.x509_svid", counter, "", "X509-SVIDs signed, including those for health checks.")
+	METRIC("server_ca.sign.jwt_svid", counter, "", "JWT-SVIDs signed.")
+	METRIC("server_ca.sign.x509_ca_svid", counter, "", "CA certificates signed for downstream servers.")
+	METRIC("ca.manager.x509_ca.prepare", counter, "status", "Attempts to prepare a new CA on this node.")
+	METRIC("ca.manager.x509_ca.prepare.elapsed_time", summary, "status", "Time to prepare a CA, in milliseconds.")
+	METRIC("ca.manager.jwt_key.prepare", counter, "status", "Attempts to prepare a new JWT key on this node.")
+	METRIC("ca.manager.jwt_key.prepare.elapsed_time", summary, "status",
 	       "Time to prepare a JWT key, in milliseconds.")
-	METRIC("ca_manager_x509_ca_activate", counter, "", "CAs activated on this node.")
-	METRIC("manager_jwt_key_activate", counter, "", "JWT keys activated on this node.")
-	METRIC("manager_x509_ca_rotate_expiration", gauge, "trust_domain_id",
+	METRIC("ca.manager.x509_ca.activate", counter, "", "CAs activated on this node.")
+	METRIC("manager.jwt_key.activate", counter, "", "JWT keys activated on this node.")
+	METRIC("manager.x509_ca.rotate.expiration", gauge, "trust_domain_id",
 	       "Unix time at which this node's active CA expires.")
-	METRIC("manager_x509_ca_rotate_ttl", gauge, "trust_domain_id",
+	METRIC("manager.x509_ca.rotate.ttl", gauge, "trust_domain_id",
 	       "Remaining lifetime of this node's active CA when it was activated, in seconds. The value does not "
 	       "count down.")
-	METRIC("svid_rotate", counter, "status", "Attempts to renew this node's own X509-SVID.")
-	METRIC("svid_rotate_elapsed_time", summary, "status",
+	METRIC("svid.rotate", counter, "status", "Attempts to renew this node's own X509-SVID.")
+	METRIC("svid.rotate.elapsed_time", summary, "status",
 	       "Time to renew this node's own X509-SVID, in milliseconds.")
-	METRIC("bundle_manager_fetch_federated_bundle", counter, "status trust_domain_id",
+	METRIC("bundle_manager.fetch.federated_bundle", counter, "status trust_domain_id",
 	       "Attempts to fetch a federated bundle. A failed attempt has the status Unknown.")
-	METRIC("bundle_manager_fetch_federated_bundle_elapsed_time", summary, "status trust_domain_id",
+	METRIC("bundle_manager.fetch.federated_bundle.elapsed_time", summary, "status trust_domain_id",
 	       "Time to fetch a federated bundle, in milliseconds.")
-	METRIC("bundle_manager_update_federated_bundle", counter, "trust_domain_id",
+	METRIC("bundle_manager.update.federated_bundle", counter, "trust_domain_id",
 	       "Fetches that changed the federated bundle.")
 
 	/* --- Agent synchronization and attestation --- */
@@ -148,23 +149,24 @@ static const char table[] =
 	METRIC(NAME "_agent_svid_expiry_timestamp_seconds", gauge, "",
 	       "Unix time at which the agent's own SVID expires.")
 	METRIC("bootstraped", gauge, "", "1 if the agent has received a trust bundle from a server, otherwise 0.")
-	METRIC("bootstrap_attempts", gauge, "",
+	METRIC("bootstrap_attempts", gauge, "mode=bootstrap,rebootstrap",
 	       "Number of attempts to bootstrap since the agent started or began to bootstrap again.")
-	METRIC("node_attestor_new_svid", counter, "status", "Node attestation attempts while the agent has no SVID.")
-	METRIC("node_attestor_new_svid_elapsed_time", summary, "status",
+	METRIC("node.attestor.new_svid", counter, "attestor status",
+	       "Node attestation attempts while the agent has no SVID.")
+	METRIC("node.attestor.new_svid.elapsed_time", summary, "attestor status",
 	       "Duration of node attestation while the agent has no SVID, in milliseconds.")
-	METRIC("node_attest", counter, "status", "Attempts to re-attest the agent.")
-	METRIC("node_attest_elapsed_time", summary, "status", "Duration of re-attestation, in milliseconds.")
-	METRIC("agent_svid_rotate", counter, "status", "Attempts to renew the agent's own SVID.")
-	METRIC("agent_svid_rotate_elapsed_time", summary, "status",
+	METRIC("node.attest", counter, "status", "Attempts to re-attest the agent.")
+	METRIC("node.attest.elapsed_time", summary, "status", "Duration of re-attestation, in milliseconds.")
+	METRIC("agent_svid.rotate", counter, "status", "Attempts to renew the agent's own SVID.")
+	METRIC("agent_svid.rotate.elapsed_time", summary, "status",
 	       "Time to renew the agent's own SVID, in milliseconds.")
-	METRIC("manager_sync_fetch_entries_updates", counter, "status",
+	METRIC("manager.sync.fetch_entries_updates", counter, "status",
 	       "Attempts to sync entries and bundles from a server.")
-	METRIC("manager_sync_fetch_entries_updates_elapsed_time", summary, "status",
+	METRIC("manager.sync.fetch_entries_updates.elapsed_time", summary, "status",
 	       "Time to sync entries and bundles, in milliseconds.")
-	METRIC("manager_sync_fetch_svids_updates", counter, "status",
+	METRIC("manager.sync.fetch_svids_updates", counter, "status",
 	       "Requests to a server to sign a batch of workload X509-SVIDs.")
-	METRIC("manager_sync_fetch_svids_updates_elapsed_time", summary, "status",
+	METRIC("manager.sync.fetch_svids_updates.elapsed_time", summary, "status",
 	       "Time to obtain a batch of workload X509-SVIDs, in milliseconds.")
 	METRIC("sync_bundles_total", gauge, "", "Number of trust bundles that the agent holds.")
 	METRIC("sync_entries_total", gauge, "", "Number of entries that the agent holds.")
@@ -179,26 +181,27 @@ static const char table[] =
 	METRIC("lru_cache_entry_add", counter, "", "Entries added to the agent's cache.")
 	METRIC("lru_cache_entry_update", counter, "", "Entries updated in the agent's cache.")
 	METRIC("lru_cache_entry_remove", counter, "", "Entries removed from the agent's cache.")
-	METRIC("cache_manager_expiring_svids", summary, "", "Number of workload X509-SVIDs in each batch of renewals.")
-	METRIC("cache_manager_tainted_x509_svids_workload", summary, "",
+	METRIC("cache_manager.expiring_svids", summary, "", "Number of workload X509-SVIDs in each batch of renewals.")
+	METRIC("cache_manager.tainted_x509_svids.workload", summary, "",
 	       "Number of workload X509-SVIDs that had to be renewed each time a CA was tainted.")
 
 	/* --- Agent APIs --- */
-	METRIC("workload_api_connection", counter, "", "Finished Workload API calls and streams.")
-	METRIC("workload_api_connections", gauge, "", "Number of open Workload API calls and streams.")
-	METRIC("sds_api_connection", counter, "", "Finished Envoy SDS calls and streams.")
-	METRIC("sds_api_connections", gauge, "", "Number of open Envoy SDS calls and streams.")
-	METRIC("delegated_identity_api_connection", counter, "", "Finished Delegated Identity API calls and streams.")
-	METRIC("delegated_identity_api_connections", gauge, "",
+	METRIC("workload_api.connection", counter, "", "Finished Workload API calls and streams.")
+	METRIC("workload_api.connections", gauge, "", "Number of open Workload API calls and streams.")
+	METRIC("sds_api.connection", counter, "", "Finished Envoy SDS calls and streams.")
+	METRIC("sds_api.connections", gauge, "", "Number of open Envoy SDS calls and streams.")
+	METRIC("delegated_identity_api.connection", counter, "", "Finished Delegated Identity API calls and streams.")
+	METRIC("delegated_identity_api.connections", gauge, "",
 	       "Number of open Delegated Identity API calls and streams.")
-	METRIC("workload_api_workload_attestation", counter, "status", "Workload attestations.")
-	METRIC("workload_api_workload_attestation_elapsed_time", summary, "status",
+	METRIC("workload_api.workload_attestation", counter, "status", "Workload attestations.")
+	METRIC("workload_api.workload_attestation.elapsed_time", summary, "status",
 	       "Time to attest a workload with all attestors, in milliseconds.")
-	METRIC("workload_api_workload_attestor", counter, "status attestor", "Calls to a workload attestor.")
-	METRIC("workload_api_workload_attestor_elapsed_time", summary, "status attestor",
+	METRIC("workload_api.workload_attestor", counter, "status attestor", "Calls to a workload attestor.")
+	METRIC("workload_api.workload_attestor.elapsed_time", summary, "status attestor",
 	       "Duration of a call to a workload attestor, in milliseconds.")
-	METRIC("workload_api_discovered_selectors", summary, "",
+	METRIC("workload_api.discovered_selectors", summary, "",
 	       "Number of selectors found in each workload attestation.")
+	METRIC("workload_api.rate_limit_exceeded", counter, "method", "Calls rejected by `experimental.ratelimit`.")
 
 	/* --- Server and agent metrics --- */
 	METRIC("started", gauge, "trust_domain_id version",
@@ -216,32 +219,52 @@ static const char table[] =
 	METRIC("*", any, "", "Metric reported by an external plugin.");
 /* clang-format on */
 
+static bool is_same_name(const char *dotted, const char *name)
+{
+	while (*dotted != '\0' && (*dotted == '.' ? '_' : *dotted) == *name) {
+		dotted++;
+		name++;
+	}
+	return *dotted == '\0' && *name == '\0';
+}
+
 static bool matches(const char *pattern, const char *name)
 {
 	const char *star = strchr(pattern, '*');
 	size_t head, tail, len = strlen(name);
 
 	if (star == NULL)
-		return strcmp(pattern, name) == 0;
+		return is_same_name(pattern, name);
 	head = (size_t)(star - pattern);
 	tail = strlen(star + 1);
 	return len >= head + tail && strncmp(name, pattern, head) == 0 && strcmp(name + len - tail, star + 1) == 0;
 }
 
-const char *metric_help(const char *name)
+/* Returns the longest pattern that matches. The last row matches every name. */
+static const char *find_pattern(const char *name)
 {
-	const char *best = NULL;
-	size_t best_len = 0;
+	const char *best = "";
 
 	for (const char *pattern = table; *pattern != '\0';) {
-		size_t len = strlen(pattern);
-		const char *help = pattern + len + 1;
+		const char *help = pattern + strlen(pattern) + 1;
 
-		if (len > best_len && matches(pattern, name)) {
-			best = help;
-			best_len = len;
-		}
+		if (strlen(pattern) > strlen(best) && matches(pattern, name))
+			best = pattern;
 		pattern = help + strlen(help) + 1;
 	}
 	return best;
+}
+
+const char *metric_help(const char *name)
+{
+	const char *pattern = find_pattern(name);
+
+	return pattern + strlen(pattern) + 1;
+}
+
+const char *metric_dotted_name(const char *name)
+{
+	const char *pattern = find_pattern(name);
+
+	return strchr(pattern, '*') == NULL ? pattern : name;
 }

@@ -6,4 +6,7 @@
  * plugins choose their own names, so an unknown name is described as a plugin's metric. */
 const char *metric_help(const char *name);
 
+/* Returns the name with SPIRE's dots ("svid.rotate" for "svid_rotate"), or else `name`. */
+const char *metric_dotted_name(const char *name);
+
 #endif

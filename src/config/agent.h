@@ -13,12 +13,24 @@ struct node_attestor;
 struct svid_store;
 struct workload_attestor;
 
+/* The methods that experimental.ratelimit can limit. */
+enum rate_limit {
+	RATE_X509_SVID,
+	RATE_JWT_SVID,
+	RATE_X509_BUNDLES,
+	RATE_JWT_BUNDLES,
+	RATE_STREAM_SECRETS,
+	RATE_FETCH_SECRETS,
+	RATE_LIMITS,
+};
+
 struct config_agent {
 	struct strings servers; /* names or IP addresses, without brackets */
 	int server_port;
 	const char *admin_socket_path; /* NULL: none */
 	const char *join_token, *join_token_file;
 
+	const char *trust_bundle_workload_api; /* the path of a socket; if it is set, the next three are not */
 	const char *trust_bundle_path, *trust_bundle_url, *trust_bundle_unix_socket; /* none of them: insecure_bootstrap */
 	bool trust_bundle_is_spiffe;                                                 /* else PEM */
 	enum { REBOOTSTRAP_NEVER, REBOOTSTRAP_AUTO, REBOOTSTRAP_ALWAYS } rebootstrap;
@@ -28,7 +40,9 @@ struct config_agent {
 	bool syncs_whole; /* by GetAuthorizedEntries */
 	const char *workload_key_type;
 	size_t x509_cache_max, jwt_cache_max;
-	bool allow_unauthenticated_verifiers;
+	bool allow_unauthenticated_verifiers, serves_workload_api, serves_sds;
+	int64_t rate_limits[RATE_LIMITS]; /* calls per second; 0: no limit */
+	struct strings log_selectors;     /* `items` is NULL unless the key is set */
 	struct strings foreign_jwt_claims, delegates;
 	struct {
 		const char *svid, *bundle, *all_bundles; /* names */
@@ -48,11 +62,16 @@ struct config_agent_flags { /* "", 0, false: not given */
 	int64_t server_port;
 	bool expand_env, log_source_location, allow_unauthenticated_verifiers, insecure_bootstrap, retry_bootstrap;
 	bool allow_dump;
+	bool disable_workload_api, disable_sds_api;
 };
 
 /* As config_load. */
 enum code config_load_agent(const struct config_agent_flags *flags, struct arena *arena, struct config *out, struct config_notes *notes,
 			    struct err *err);
+
+/* Returns the socket's path in a Workload API address (unix:///PATH). An error names the configuration key `key`. */
+enum code config_workload_api_path(const char *key, const char *address, struct arena *arena, const char **out,
+				   struct err *err);
 
 /* Like config_each_option, for the agent's file. The program must be linked with the agent's plugin_table. */
 void config_each_agent_option(void (*each)(const struct config_option *option, void *ctx), void *ctx);

@@ -535,12 +535,11 @@ static void note_finding(struct check *c, const struct finding *f)
 		     KV("key", f->key), KV_NUM("line", f->pos.line));
 }
 
-enum code check_findings(struct check *c, struct err *err)
+enum code check_refusals(struct check *c, struct err *err)
 {
 	OWN_BUF text = { 0 };
 
 	for (const struct finding *f = c->decoder.findings; f != NULL; f = f->next) {
-		note_finding(c, f);
 		if (f->kind == FINDING_REFUSED)
 			buf_printf(&text, "%s%s%s%s (line %d) is not supported: %s", text.len > 0 ? "; " : "", f->key,
 				   f->value != NULL ? " = " : "", f->value != NULL ? f->value : "", f->pos.line,
@@ -549,6 +548,13 @@ enum code check_findings(struct check *c, struct err *err)
 	if (text.len > 0)
 		return err_because(err, CODE_INVALID_ARGUMENT, REASON_NOT_BUILT, "%s", buf_text(&text));
 	return CODE_OK;
+}
+
+enum code check_findings(struct check *c, struct err *err)
+{
+	for (const struct finding *f = c->decoder.findings; f != NULL; f = f->next)
+		note_finding(c, f);
+	return check_refusals(c, err);
 }
 
 static enum code check_effects(struct check *c, struct err *err)
@@ -587,6 +593,7 @@ static enum code check_server(struct check *c, struct err *err)
 	note_long_ttls(c);
 	TRY(check_keys(c, err));
 	check_subject(c);
+	TRY(check_tls(c, &server->tls, err));
 	TRY(check_plugin_blocks(c, err));
 	TRY(check_pruning(c, err));
 	TRY(check_unknown(c, err));

@@ -114,6 +114,22 @@ struct config_naming {
 	bool across_environments;
 };
 
+/* tls_config {}, with OpenSSL's names. All zero: the defaults of net/tls.c. */
+struct config_tls {
+	bool only_tls13;
+	const char *ciphers;   /* for TLS 1.2, separated by colons; NULL: the default */
+	struct strings groups; /* none: the default */
+};
+
+/* One Statsd or DogStatsd block. */
+struct config_statsd {
+	bool has_tags;         /* DogStatsD */
+	const char *address;   /* as written */
+	const char *unix_path; /* NULL: UDP */
+	const char *host;
+	uint16_t port;
+};
+
 struct config {
 	/* server */
 	const char *trust_domain;
@@ -138,6 +154,7 @@ struct config {
 	bool ratelimit_attestation, ratelimit_signing; /* both true unless the file says no */
 	bool audit_log_enabled, audit_log_chain; /* the second one only with the first */
 	struct log_options log;
+	struct config_tls tls;
 
 	/* server.federation */
 	bool federation_configured; /* a bundle_endpoint or a federates_with is there */
@@ -163,6 +180,10 @@ struct config {
 	const char *health_address, *health_live_path, *health_ready_path;
 	int health_port;
 	bool prometheus_enabled;
+	bool metrics_enabled; /* for Prometheus or any other sink */
+	const struct config_statsd *statsd;
+	size_t n_statsd;
+	struct strings allowed_labels, blocked_labels;
 	const char *prometheus_host;
 	int prometheus_port;
 	const char *metric_prefix;               /* "spire_server" */

@@ -17,12 +17,16 @@ struct raw_sds {
 	enum tri plain;
 };
 
+struct raw_rates {
+	bool there;
+	int64_t per_second[RATE_LIMITS];
+};
+
 struct raw_trial {
 	bool there;
-	const char *sync_interval, *pipe, *jwt_hit_timeout;
+	const char *sync_interval;
 	enum tri use_sync, require_pq_kem;
-	struct strings feature_flags;
-	struct raw_node broker, ratelimit;
+	struct raw_rates rates;
 };
 
 struct raw_agent {
@@ -30,9 +34,11 @@ struct raw_agent {
 	const char *trust_domain, *data_dir, *socket_path, *admin_socket_path, *server_address, *join_token, *join_token_file, *plugin_dir;
 	const char *bundle_path, *bundle_url, *bundle_socket, *bundle_format, *rebootstrap_mode, *rebootstrap_delay;
 	const char *log_file, *log_format, *log_level, *key_type, *availability_target;
-	int64_t server_port, x509_max, jwt_max, profiling_number;
-	enum tri insecure, retry, log_source, unauthenticated, profiling, no_workload_api, no_sds;
-	struct strings foreign_claims, delegates, profiling_names, log_selectors;
+	int64_t server_port, x509_max, jwt_max;
+	enum tri insecure, retry, unauthenticated, no_workload_api, no_sds;
+	struct strings foreign_claims, delegates, log_selectors;
+	const char *bundle_workload_api;
+	struct raw_tls tls;
 	struct raw_log_rotation log_rotation;
 	struct raw_sds sds;
 	struct raw_trial experimental;
@@ -51,7 +57,19 @@ static const struct option sds_options[] = {
 };
 static const struct section section_sds = { NULL, 0, sizeof(struct raw_sds), sds_options };
 
-#define NO_PIPE "named pipes exist only on Windows; use socket_path or admin_socket_path"
+#define RATE(limit, key, method)                                                                                       \
+	OPT(INT, raw_rates, per_second[limit], key, NULL, "Limit for `" method "`. Default: no limit")
+static const struct option rate_options[] = {
+	RATE(RATE_X509_SVID, "fetch_x509_svid", "FetchX509SVID"),
+	RATE(RATE_JWT_SVID, "fetch_jwt_svid", "FetchJWTSVID"),
+	RATE(RATE_X509_BUNDLES, "fetch_x509_bundles", "FetchX509Bundles"),
+	RATE(RATE_JWT_BUNDLES, "fetch_jwt_bundles", "FetchJWTBundles"),
+	RATE(RATE_STREAM_SECRETS, "stream_secrets", "StreamSecrets"),
+	RATE(RATE_FETCH_SECRETS, "fetch_secrets", "FetchSecrets"),
+	END,
+};
+static const struct section section_rates = { NULL, 0, sizeof(struct raw_rates), rate_options };
+
 static const struct option trial_options[] = {
 	OPT(STRING, raw_trial, sync_interval, "sync_interval", "5s",
 	    "How often the agent polls a server that does not push changes, such as SPIRE Server. Trefoil servers "
@@ -59,27 +77,15 @@ static const struct option trial_options[] = {
 	OPT(BOOL, raw_trial, use_sync, "use_sync_authorized_entries", "true",
 	    "Fetch only the entries that have changed. If false, each sync fetches all entries"),
 	OPT(BOOL, raw_trial, require_pq_kem, "require_pq_kem", "false",
-	    "Require a post-quantum TLS key exchange with the servers. Needs OpenSSL 3.5 or later"),
-	IGNORED(STRINGS, raw_trial, feature_flags, "feature_flags",
-		"Trefoil has no feature flags",
-		"SPIRE's feature flags"),
-	IGNORED(STRING, raw_trial, jwt_hit_timeout, "jwt_svid_cache_hit_timeout",
-		"the timeout is always 1s",
-		"How long to wait for a server before returning a cached JWT-SVID"),
-	IGNORED(NODE, raw_trial, ratelimit, "ratelimit",
-		"the agent limits each caller's connections and memory instead; see docs/agent.md",
-		"Rate limits for Workload API calls"),
-	REFUSED(NODE, raw_trial, broker, "broker",
-		"the agent does not implement the Broker API; remove the block",
-		"SPIFFE Broker API"),
-	REFUSED(STRING, raw_trial, pipe, "named_pipe_name", NO_PIPE, "Named pipe of the Workload API"),
-	REFUSED(STRING, raw_trial, pipe, "admin_named_pipe_name", NO_PIPE, "Named pipe of the admin APIs"),
+	    "Require a post-quantum TLS key exchange with the servers, and on the metrics endpoint. Needs OpenSSL "
+	    "3.5 or later"),
+	BLOCK(BLOCK, raw_trial, rates, "ratelimit", &section_rates,
+	      "Calls per second that workloads with the same selectors may start together. Further calls fail with "
+	      "`Unavailable` (SPIRE 1.15)"),
 	END,
 };
 static const struct section section_trial = { NULL, 0, sizeof(struct raw_trial), trial_options };
 
-#define NO_GO "Trefoil does not include Go's profiler"
-#define BOTH_APIS "the socket always serves both the Workload API and SDS; remove the key"
 static const struct option agent_options[] = {
 	OPT(STRING, raw_agent, trust_domain, "trust_domain", NULL,
 	    "Name of the trust domain, the same as on the servers. Required"),
@@ -105,13 +111,17 @@ static const struct option agent_options[] = {
 	    "`../lib/" NAME "/plugins`, relative to the agent binary. See docs/plugins.md"),
 	OPT(STRING, raw_agent, bundle_path, "trust_bundle_path", NULL,
 	    "File with the bootstrap bundle, which verifies the server until the agent has cached a trust bundle. "
-	    "Set exactly one of `trust_bundle_path`, `trust_bundle_url` and `insecure_bootstrap`"),
+	    "Set exactly one of `trust_bundle_path`, `trust_bundle_url`, `trust_bundle_spiffe_workload_api` and "
+	    "`insecure_bootstrap`"),
 	OPT(STRING, raw_agent, bundle_url, "trust_bundle_url", NULL,
 	    "https URL from which to download the bootstrap bundle. Use it instead of a file if the CAs rotate "
 	    "faster than you can distribute the file"),
 	OPT(STRING, raw_agent, bundle_socket, "trust_bundle_unix_socket", NULL,
 	    "Unix socket through which to request `trust_bundle_url`. The URL must then start with `http://`, and "
 	    "its query parameters must not start with `spiffe-` or `spire-`"),
+	OPT(STRING, raw_agent, bundle_workload_api, "trust_bundle_spiffe_workload_api", NULL,
+	    "Workload API (`unix:///PATH`) from which to get the bootstrap bundle, such as the socket of another agent "
+	    "(SPIRE 1.15)"),
 	OPT(STRING, raw_agent, bundle_format, "trust_bundle_format", "pem",
 	    "Format of the bootstrap bundle: `pem` or `spiffe`"),
 	OPT(BOOL, raw_agent, insecure, "insecure_bootstrap", "false",
@@ -148,16 +158,15 @@ static const struct option agent_options[] = {
 	OPT(STRINGS, raw_agent, delegates, "authorized_delegates", NULL,
 	    "SPIFFE IDs in this trust domain that may use the Delegated Identity API on `admin_socket_path`. A "
 	    "delegate can get the SVIDs and private keys of all workloads of this agent"),
-	IGNORED(BOOL, raw_agent, log_source, "log_source_location", "Trefoil does not log source locations",
-		"Add the source file and line to log lines"),
-	IGNORED(STRINGS, raw_agent, log_selectors, "log_selectors", "log level DEBUG shows all selectors",
-		"Selectors to include in log lines"),
-	IGNORED(BOOL, raw_agent, profiling, "profiling_enabled", NO_GO, "Enable Go's profiler"),
-	IGNORED(INT, raw_agent, profiling_number, "profiling_port", NO_GO, "HTTP port of the profiler"),
-	IGNORED(INT, raw_agent, profiling_number, "profiling_freq", NO_GO, "Seconds between profile dumps"),
-	IGNORED(STRINGS, raw_agent, profiling_names, "profiling_names", NO_GO, "Profiles to dump"),
-	REFUSED(BOOL, raw_agent, no_workload_api, "disable_workload_api", BOTH_APIS, "Turn off the Workload API"),
-	REFUSED(BOOL, raw_agent, no_sds, "disable_sds_api", BOTH_APIS, "Turn off SDS"),
+	OPT(STRINGS, raw_agent, log_selectors, "log_selectors", NULL,
+	    "Kinds of selectors, such as `k8s:ns` or `unix`, that may appear in the log line for a rejected caller. "
+	    "Log level `DEBUG` shows all selectors. Default: all kinds (SPIRE 1.15)"),
+	OPT(BOOL, raw_agent, no_workload_api, "disable_workload_api", "false",
+	    "Do not serve the Workload API. With `disable_sds_api` as well, the agent does not create `socket_path` "
+	    "(SPIRE 1.15)"),
+	OPT(BOOL, raw_agent, no_sds, "disable_sds_api", "false", "Do not serve Envoy's SDS (SPIRE 1.15)"),
+	BLOCK(BLOCK, raw_agent, tls, "tls_config", &section_tls,
+	      "Restrict TLS on the metrics endpoint. It does not apply to connections to the servers (SPIRE 1.16)"),
 	BLOCK(BLOCK, raw_agent, sds, "sds", &section_sds,
 	      "Settings of Envoy's Secret Discovery Service (SDS). See docs/integrations.md"),
 	BLOCK(BLOCK, raw_agent, experimental, "experimental", &section_trial,
@@ -177,9 +186,8 @@ static const struct option root_options[] = {
 };
 static const struct section section_file = { "top-level", 0, sizeof(struct raw_config), root_options };
 
-/* The agent shares the table of telemetry {} with the server, with these two differences. */
+/* The agent shares the table of telemetry {} with the server, except for this default. */
 #define AGENT_METRIC_PREFIX "spire_agent"
-#define NO_METRICS_TLS "the agent cannot serve metrics over TLS; remove the block and set host to localhost"
 
 struct visitor {
 	void (*each)(const struct config_option *option, void *ctx);
@@ -188,16 +196,9 @@ struct visitor {
 
 static void visit_agent_option(const struct config_option *shared, void *ctx)
 {
-	static const char below_tls[] = "telemetry.Prometheus.tls.";
 	const struct visitor *visitor = ctx;
 	struct config_option option = *shared;
 
-	if (strncmp(option.path, below_tls, sizeof below_tls - 1) == 0)
-		return;
-	if (strcmp(option.path, "telemetry.Prometheus.tls") == 0) {
-		option.remark = NO_METRICS_TLS;
-		option.refused = true;
-	}
 	if (strcmp(option.path, "telemetry.MetricPrefix") == 0)
 		option.initial = AGENT_METRIC_PREFIX;
 	visitor->each(&option, visitor->ctx);
@@ -227,6 +228,8 @@ static void apply_flags(const struct config_agent_flags *flags, struct raw_agent
 	lay_over(&raw->rebootstrap_mode, flags->rebootstrap_mode);
 	lay_over(&raw->rebootstrap_delay, flags->rebootstrap_delay);
 	raw->server_port = flags->server_port != 0 ? flags->server_port : raw->server_port;
+	raw->no_workload_api = flags->disable_workload_api ? TRI_TRUE : raw->no_workload_api;
+	raw->no_sds = flags->disable_sds_api ? TRI_TRUE : raw->no_sds;
 	raw->insecure = flags->insecure_bootstrap ? TRI_TRUE : raw->insecure;
 	raw->unauthenticated = flags->allow_unauthenticated_verifiers ? TRI_TRUE : raw->unauthenticated;
 }
@@ -285,17 +288,48 @@ static enum code check_bundle_url(struct check *c, const struct raw_agent *raw, 
 	return CODE_OK;
 }
 
+enum code config_workload_api_path(const char *key, const char *address, struct arena *arena, const char **out,
+				   struct err *err)
+{
+	struct url url;
+
+	if (url_parse(address, arena, &url, err) != CODE_OK || strcmp(url.scheme, "unix") != 0 || url.host[0] != '\0' ||
+	    url.path[0] != '/' || url.has_query || url.fragment[0] != '\0')
+		return BAD("%s is not a valid SPIFFE Workload API endpoint address: expected unix:///PATH, got %s%s",
+			   key, go_quoted(arena, address),
+			   strncmp(address, "tcp:", 4) == 0 ? "; TCP endpoints are not supported" : "");
+	*out = url.path;
+	return CODE_OK;
+}
+
+static enum code check_bundle_workload_api(struct check *c, const struct raw_agent *raw, struct err *err)
+{
+	static const char key[] = "trust_bundle_spiffe_workload_api";
+
+	if (raw->insecure == TRI_TRUE)
+		return BAD("only one of insecure_bootstrap or %s can be specified, not both", key);
+	if (raw->bundle_url != NULL || raw->bundle_path != NULL)
+		return BAD("only one of trust_bundle_%s or %s can be specified, not both",
+			   raw->bundle_url != NULL ? "url" : "path", key);
+	if (raw->bundle_socket != NULL)
+		return BAD("trust_bundle_unix_socket can not be used with %s", key);
+	return config_workload_api_path(key, raw->bundle_workload_api, c->arena,
+					&c->out->agent->trust_bundle_workload_api, err);
+}
+
 static enum code check_bootstrap(struct check *c, const struct raw_agent *raw, struct err *err)
 {
 	bool insecure = raw->insecure == TRI_TRUE, path = raw->bundle_path != NULL, url = raw->bundle_url != NULL;
 	struct config_agent *out = c->out->agent;
 
+	if (raw->bundle_workload_api != NULL)
+		TRY(check_bundle_workload_api(c, raw, err));
 	if (insecure && path && url)
 		return BAD("only one of insecure_bootstrap, trust_bundle_url, or trust_bundle_path can be specified, not the three options");
 	if (insecure + path + url == 2)
 		return BAD("only one of %s or %s can be specified, not both", insecure ? "insecure_bootstrap" : "trust_bundle_url",
 			   path ? "trust_bundle_path" : "trust_bundle_url");
-	if (insecure + path + url == 0)
+	if (insecure + path + url == 0 && raw->bundle_workload_api == NULL)
 		return BAD("trust_bundle_path or trust_bundle_url must be configured unless insecure_bootstrap is set");
 	out->trust_bundle_is_spiffe = strcmp(raw->bundle_format, "spiffe") == 0;
 	if (!out->trust_bundle_is_spiffe && strcmp(raw->bundle_format, "pem") != 0)
@@ -322,11 +356,14 @@ static enum code check_sockets(struct check *c, const struct raw_agent *raw, str
 
 	TRY(absolute_path(c->arena, raw->socket_path, &c->out->socket_path, err));
 	public = c->out->socket_path;
+	out->serves_workload_api = raw->no_workload_api != TRI_TRUE;
+	out->serves_sds = raw->no_sds != TRI_TRUE;
 	if (raw->admin_socket_path != NULL) {
 		size_t folder_len = (size_t)(strrchr(public, '/') - public); /* 0: the root, which nobody mounts for a workload */
 
 		TRY(absolute_path(c->arena, raw->admin_socket_path, &out->admin_socket_path, err));
-		if (strncmp(out->admin_socket_path, public, (folder_len > 0 ? folder_len : strlen(public)) + 1) == 0)
+		if ((out->serves_workload_api || out->serves_sds) &&
+		    strncmp(out->admin_socket_path, public, (folder_len > 0 ? folder_len : strlen(public)) + 1) == 0)
 			return BAD("admin socket cannot be in the same directory or a subdirectory as that containing the Workload API socket");
 	}
 	for (size_t i = 0; i < raw->delegates.n; i++)
@@ -373,22 +410,36 @@ static enum code check_svids(struct check *c, const struct raw_agent *raw, struc
 	return CODE_OK;
 }
 
+static enum code check_rates(struct check *c, const struct raw_rates *raw, struct err *err)
+{
+	for (size_t i = 0; i < RATE_LIMITS; i++) {
+		if (raw->per_second[i] < 0)
+			return BAD("experimental.ratelimit.%s must not be negative", rate_options[i].key);
+		c->out->agent->rate_limits[i] = raw->per_second[i];
+	}
+	return CODE_OK;
+}
+
 static enum code check_agent(struct check *c, const struct raw_agent *raw, struct err *err)
 {
 	if (!c->raw->plugins.there)
 		return BAD("plugins section must be configured");
-	TRY(check_servers(c, raw, err));
-	TRY(check_bootstrap(c, raw, err));
+	TRY(check_refusals(c, err));
+	if (check_servers(c, raw, err) != CODE_OK || check_bootstrap(c, raw, err) != CODE_OK)
+		return name_unknown_keys(c, "agent", err);
 	TRY(check_log(c, raw->log_level, raw->log_file, raw->log_format, err));
 	TRY(check_log_rotation(c, &raw->log_rotation, err));
 	c->out->data_dir = raw->data_dir;
 	TRY(check_sockets(c, raw, err));
 	TRY(check_svids(c, raw, err));
+	TRY(check_rates(c, &raw->experimental.rates, err));
+	c->out->agent->log_selectors = raw->log_selectors;
 	TRY(check_plugin_blocks(c, err));
 	TRY(check_health(c, err));
 	TRY(check_telemetry(c, err));
-	if (c->out->metrics_tls.enabled)
-		return BAD("telemetry.Prometheus.tls: " NO_METRICS_TLS);
+	TRY(check_tls(c, &raw->tls, err));
+	if (raw->tls.there && !c->out->metrics_tls.enabled)
+		NOTE(c, LOG_INFO, "tls_config applies only to the metrics endpoint, which does not use TLS");
 	TRY(check_unknown(c, err));
 	return check_findings(c, err);
 }

@@ -5,6 +5,7 @@
 #include "config/config_raw.h"
 
 #include "base/gotext.h"
+#include "config/unsupported.h"
 
 #include <assert.h>
 #include <string.h>
@@ -250,17 +251,17 @@ static bool is_set(const struct hcl_item *item)
 	}
 }
 
-static void note_effect(struct decoder *d, const struct option *option, const char *path, const struct hcl_item *item)
+static void note_verdict(struct decoder *d, const char *path, const struct hcl_item *item)
 {
 	static const char *const shapes[] = { [HCL_LIST] = "[...]", [HCL_OBJECT] = "{...}" };
 	const struct hcl_value *value = item->value;
+	const struct unsupported_key *key = unsupported_key_find(path);
 	struct finding *finding;
 
-	if (option->effect == OPTION_WORKS || !is_set(item))
+	if (key == NULL || !is_set(item))
 		return;
-	finding =
-		found(d, option->effect == OPTION_REFUSED ? FINDING_REFUSED : FINDING_IGNORED, path, item->keys[0].pos);
-	finding->remark = option->remark;
+	finding = found(d, key->verdict == VERDICT_REFUSE ? FINDING_REFUSED : FINDING_IGNORED, path, item->keys[0].pos);
+	finding->remark = key->remark;
 	finding->value = value->kind < HCL_LIST ? value->text : shapes[value->kind];
 }
 
@@ -269,7 +270,7 @@ static enum code decode_item(struct decoder *d, const struct option *option, con
 {
 	void *field = field_of(option, target);
 
-	note_effect(d, option, path, item);
+	note_verdict(d, path, item);
 	if (item->n_keys > 1 && option->type <= OPTION_STRINGS)
 		return err_set(err, CODE_INVALID_ARGUMENT, "At %d:%d: %s: expected '=' and a value, got a block",
 			       item->keys[0].pos.line, item->keys[0].pos.column, path);
@@ -317,6 +318,24 @@ const struct option *option_find(const struct section *section, const char *key)
 	return NULL;
 }
 
+/* A key that its block's table lacks. If SPIRE has the key, only the type of its value is checked. */
+static enum code decode_other(struct decoder *d, const struct section *section, const char *path,
+			      const struct hcl_item *item, struct err *err)
+{
+	const struct unsupported_key *key = unsupported_key_find(path_of(d, path, item->keys[0].text));
+	union {
+		struct raw_node node;
+		struct strings strings;
+	} unused = { 0 };
+
+	if (key == NULL)
+		note_unknown(d, section, path, &item->keys[0]);
+	if (key == NULL || item->value->null)
+		return CODE_OK;
+	return decode_item(d, &(struct option){ .type = key->type <= OPTION_STRINGS ? key->type : OPTION_NODE },
+			   key->path, item, &unused, err);
+}
+
 enum code decode_items(struct decoder *d, const struct section *section, const char *path, const struct hcl_item *items,
 		       void *target, struct err *err)
 {
@@ -329,7 +348,7 @@ enum code decode_items(struct decoder *d, const struct section *section, const c
 		uint64_t bit;
 
 		if (option == NULL) {
-			note_unknown(d, section, path, key);
+			TRY(decode_other(d, section, path, item, err));
 			continue;
 		}
 		if (item->value->null && option->type != OPTION_STRING)

@@ -45,3 +45,16 @@ void note_remedies(struct check *c)
 			     KV_NUM("line", f->pos.line), KV("remedy", what));
 	}
 }
+
+enum code name_unknown_keys(struct check *c, const char *path, struct err *err)
+{
+	OWN_BUF text = { 0 };
+
+	buf_puts(&text, err->text);
+	for (const struct finding *f = c->decoder.findings; f != NULL; f = f->next)
+		if ((f->kind == FINDING_UNKNOWN || f->kind == FINDING_UNREAD) &&
+		    strcmp(f->key, arena_printf(c->arena, "%s.%s", path, f->value)) == 0)
+			buf_printf(&text, "; the key %s (line %d) is unknown", go_quoted(c->arena, f->value),
+				   f->pos.line);
+	return err_set(err, err->code, "%s", buf_text(&text));
+}

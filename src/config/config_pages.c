@@ -5,6 +5,7 @@
 #include "base/gotext.h"
 #include "base/id.h"
 
+#include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -56,16 +57,88 @@ static enum code check_metrics_tls(struct check *c, const struct raw_prometheus_
 	return CODE_OK;
 }
 
-/* Of the labels that all measurements have. The others tell them apart. */
-static bool has_label(struct check *c, const struct raw_telemetry *raw, const char *name)
+/* Prometheus needs the other labels to tell time series apart. */
+static void note_blocked_labels(struct check *c, const struct strings *labels)
 {
-	for (size_t i = 0; i < raw->blocked_labels.n; i++)
-		if (strcmp(raw->blocked_labels.items[i], "host") != 0 && strcmp(raw->blocked_labels.items[i], "trust_domain") != 0 &&
-		    strcmp(name, "host") == 0)
+	for (size_t i = 0; i < labels->n; i++)
+		if (strcmp(labels->items[i], "host") != 0 && strcmp(labels->items[i], "trust_domain") != 0)
 			NOTE(c, LOG_WARN,
-			     "Ignoring a label in BlockedLabels; only host and trust_domain can be blocked",
-			     KV("label", raw->blocked_labels.items[i]));
+			     "Ignoring a label in BlockedLabels for Prometheus; only host and trust_domain can be "
+			     "blocked there",
+			     KV("label", labels->items[i]));
+}
+
+static bool has_label(const struct raw_telemetry *raw, const char *name)
+{
 	return !strings_have(&raw->blocked_labels, name) && (raw->allowed_labels.n == 0 || strings_have(&raw->allowed_labels, name));
+}
+
+/* Where Datadog's client library sends without an address. */
+static const char *datadog_default(struct arena *arena)
+{
+	const char *host = getenv("DD_AGENT_HOST"), *port = getenv("DD_DOGSTATSD_PORT");
+
+	if (host == NULL || host[0] == '\0')
+		return "";
+	return arena_printf(arena, "%s:%s", host, port != NULL && port[0] != '\0' ? port : "8125");
+}
+
+static bool parse_collector(struct arena *arena, struct config_statsd *sink)
+{
+	static const char scheme[] = "unix://";
+	const char *colon = strrchr(sink->address, ':');
+	char *end;
+	long port;
+
+	if (sink->has_tags && strncmp(sink->address, scheme, strlen(scheme)) == 0) {
+		const char *path = sink->address + strlen(scheme);
+
+		sink->unix_path = arena_printf(arena, "/%s", path + strspn(path, "/"));
+		return true;
+	}
+	if (colon == NULL)
+		return false;
+	port = strtol(colon + 1, &end, 10);
+	sink->port = (uint16_t)port;
+	sink->host = trim_brackets(arena, arena_strndup(arena, sink->address, (size_t)(colon - sink->address)));
+	if (sink->host[0] == '\0')
+		sink->host = "localhost";
+	return *end == '\0' && port > 0 && port <= UINT16_MAX && strchr(sink->host, '/') == NULL;
+}
+
+/* A bad address is only a warning: no fault of a collector may stop the program. */
+static void add_sinks(struct check *c, const struct blocks *blocks, bool has_tags, struct config_statsd *sinks)
+{
+	const struct raw_sink *raw = blocks->items;
+
+	for (size_t i = 0; i < blocks->n; i++) {
+		struct config_statsd sink = { has_tags, raw[i].address != NULL ? raw[i].address : "" };
+
+		if (has_tags && sink.address[0] == '\0')
+			sink.address = datadog_default(c->arena);
+		if (parse_collector(c->arena, &sink))
+			sinks[c->out->n_statsd++] = sink;
+		else
+			NOTE(c, LOG_WARN, "Ignoring a metrics sink with an invalid address",
+			     KV("key", has_tags ? "telemetry.DogStatsd" : "telemetry.Statsd"),
+			     KV("address", sink.address),
+			     KV("expected", has_tags ? "HOST:PORT or unix:///PATH" : "HOST:PORT"));
+	}
+}
+
+static void check_sinks(struct check *c, const struct raw_telemetry *raw)
+{
+	struct config_statsd *sinks = arena_alloc(c->arena, (raw->statsd.n + raw->dog_statsd.n) * sizeof *sinks);
+	struct config *out = c->out;
+
+	add_sinks(c, &raw->statsd, false, sinks);
+	add_sinks(c, &raw->dog_statsd, true, sinks);
+	out->statsd = sinks;
+	out->metrics_enabled = raw->prometheus.there || out->n_statsd > 0;
+	out->allowed_labels = raw->allowed_labels;
+	out->blocked_labels = raw->blocked_labels;
+	if (raw->prometheus.there || out->n_statsd == 0)
+		note_blocked_labels(c, &raw->blocked_labels);
 }
 
 enum code check_telemetry(struct check *c, struct err *err)
@@ -78,10 +151,11 @@ enum code check_telemetry(struct check *c, struct err *err)
 	out->prometheus_host = trim_brackets(c->arena, raw->prometheus.host);
 	out->prometheus_port = (int)port;
 	out->metric_prefix = raw->metric_prefix;
-	out->trust_domain_label = raw->trust_domain_label == TRI_TRUE && has_label(c, raw, "trust_domain");
-	out->hostname_label = raw->hostname_label == TRI_TRUE && has_label(c, raw, "host");
+	out->trust_domain_label = raw->trust_domain_label == TRI_TRUE && has_label(raw, "trust_domain");
+	out->hostname_label = raw->hostname_label == TRI_TRUE && has_label(raw, "host");
 	out->allowed_prefixes = raw->allowed_prefixes;
 	out->blocked_prefixes = raw->blocked_prefixes;
+	check_sinks(c, raw);
 	if (port < 0 || port > 65535)
 		return err_set(err, CODE_INVALID_ARGUMENT,
 			       "telemetry.Prometheus.port: expected a port from 0 to 65535, got %lld", port);

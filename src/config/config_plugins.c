@@ -311,8 +311,9 @@ static enum code check_data(struct check *c, const struct config_plugin *declare
 	if (decode_items(&c->decoder, &plugin->keys, path, items, data, err) != CODE_OK)
 		return err_wrap(err, CODE_INVALID_ARGUMENT,
 				"rpc error: code = InvalidArgument desc = unable to decode configuration");
+	TRY(check_refusals(c, err));
 	apply_initial(&plugin->keys, data);
-	return plugin->check(c, data, err);
+	return plugin->check(c, data, err) == CODE_OK ? CODE_OK : name_unknown_keys(c, path, err);
 }
 
 static enum code configure(struct check *c, const struct config_plugin *declared, struct err *err)

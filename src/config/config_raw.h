@@ -73,9 +73,8 @@ struct raw_federation {
 struct raw_experimental {
 	bool there;
 	const char *cache_reload_interval, *full_cache_reload_interval, *prune_events_older_than, *event_timeout;
-	const char *sql_transaction_timeout, *named_pipe_name, *wit_key_type, *wit_issuer;
-	enum tri events_based_cache, require_pq_kem, agent_spiffe_id_as_selector;
-	struct raw_node auth_opa_policy_engine;
+	const char *sql_transaction_timeout, *named_pipe_name;
+	enum tri require_pq_kem, agent_spiffe_id_as_selector;
 	struct strings feature_flags;
 };
 
@@ -89,6 +88,12 @@ struct raw_log_rotation {
 	int64_t max_size_mb, max_files, max_age_days;
 };
 
+struct raw_tls {
+	bool there;
+	const char *min_version;
+	struct strings cipher_suites, curves;
+};
+
 struct raw_server {
 	bool there;
 	const char *trust_domain, *data_dir, *bind_address, *socket_path, *plugin_dir;
@@ -99,16 +104,13 @@ struct raw_server {
 	struct raw_ca_subject ca_subject;
 	enum tri audit_log_enabled, audit_log_chain, disable_jwt_svids;
 	const char *log_file, *log_format, *log_level;
-	enum tri log_source_location;
 	struct raw_log_rotation log_rotation;
 	struct raw_ratelimit ratelimit;
 	struct strings proxy_protocol_trusted_cidrs;
 	const char *prune_attested_nodes_expired_for, *max_attested_node_info_staleness;
 	int64_t prune_attested_nodes_batch_size;
 	enum tri prune_tofu_nodes;
-	enum tri profiling_enabled;
-	int64_t profiling_port, profiling_freq;
-	struct strings profiling_names;
+	struct raw_tls tls;
 	struct raw_federation federation;
 	struct raw_experimental experimental;
 };
@@ -201,7 +203,7 @@ struct raw_plugin {
 extern const struct section section_root, section_profile, section_plugin, section_telemetry, section_health;
 
 /* Blocks whose keys stand in the files that check them. */
-extern const struct section section_registrar, section_istio, section_cluster_kubernetes;
+extern const struct section section_registrar, section_istio, section_cluster_kubernetes, section_tls;
 
 /* Something in the file that deserves a line: found by the decoder, in the order of the file. */
 enum finding_kind {
@@ -268,6 +270,7 @@ enum code check_log_rotation(struct check *c, const struct raw_log_rotation *raw
 const char *trim_brackets(struct arena *arena, const char *host);
 enum code check_health(struct check *c, struct err *err);
 enum code check_telemetry(struct check *c, struct err *err);
+enum code check_tls(struct check *c, const struct raw_tls *raw, struct err *err);
 
 enum code check_federation_urls(struct check *c, struct err *err); /* what SPIRE looks at first */
 enum code check_federation(struct check *c, struct err *err);
@@ -287,5 +290,11 @@ enum code check_unknown(struct check *c, struct err *err);
 
 /* Warns of what has no effect, refuses what would be dangerous without one: all such keys in one text. */
 enum code check_findings(struct check *c, struct err *err);
+/* Only the refusals. Call it before checks that would blame another key for the absence of a refused one. */
+enum code check_refusals(struct check *c, struct err *err);
+
+/* After a failed check: appends the unknown keys directly below `path` to the error, because they may be its cause.
+ * Returns the error's code. */
+enum code name_unknown_keys(struct check *c, const char *path, struct err *err);
 
 #endif

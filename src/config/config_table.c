@@ -4,7 +4,10 @@
  */
 #include "config/config_raw.h"
 
+#include "config/unsupported.h"
+
 #include <stdio.h>
+#include <string.h>
 
 enum {
 	ORDER_TOP,
@@ -23,11 +26,6 @@ enum {
 	ORDER_AUTOPILOT,
 	ORDER_NAMING
 };
-
-#define NO_CACHE "each node reads entries and agents from its local state database and has no cache"
-#define NO_PROFILES "Trefoil does not include Go's profiler"
-#define NO_SINK "Trefoil exports metrics only to Prometheus"
-#define NO_WIT "Trefoil does not issue WIT-SVIDs"
 
 static const struct option ca_subject_options[] = {
 	OPT(STRINGS, raw_ca_subject, country, "country", NULL, "Country (C) values in the subject of CA certificates"),
@@ -149,33 +147,18 @@ static const struct option federation_options[] = {
 static const struct section section_federation = { NULL, 0, sizeof(struct raw_federation), federation_options };
 
 static const struct option experimental_options[] = {
-	IGNORED(STRING, raw_experimental, cache_reload_interval, "cache_reload_interval", NO_CACHE,
-		"Reload interval of SPIRE's entry cache"),
-	IGNORED(STRING, raw_experimental, full_cache_reload_interval, "full_cache_reload_interval", NO_CACHE,
-		"Interval between full reloads of SPIRE's entry cache"),
-	IGNORED(BOOL, raw_experimental, events_based_cache, "events_based_cache", NO_CACHE,
-		"Update SPIRE's entry cache from events"),
-	IGNORED(STRING, raw_experimental, prune_events_older_than, "prune_events_older_than", NO_CACHE,
-		"How long SPIRE keeps cache events"),
-	IGNORED(STRING, raw_experimental, event_timeout, "event_timeout", NO_CACHE,
-		"How long SPIRE waits for a skipped cache event"),
-	IGNORED(STRING, raw_experimental, sql_transaction_timeout, "sql_transaction_timeout", NO_CACHE,
-		"Deprecated name of `event_timeout`"),
-	REFUSED(NODE, raw_experimental, auth_opa_policy_engine, "auth_opa_policy_engine",
-		"only the built-in authorization policy would apply to API calls; remove the block",
-		"Custom OPA authorization policy for the API"),
+	UNSUPPORTED(STRING, raw_experimental, cache_reload_interval, "cache_reload_interval", NULL),
+	UNSUPPORTED(STRING, raw_experimental, full_cache_reload_interval, "full_cache_reload_interval", NULL),
+	UNSUPPORTED(STRING, raw_experimental, prune_events_older_than, "prune_events_older_than", NULL),
+	UNSUPPORTED(STRING, raw_experimental, event_timeout, "event_timeout", NULL),
+	UNSUPPORTED(STRING, raw_experimental, sql_transaction_timeout, "sql_transaction_timeout", NULL),
 	OPT(BOOL, raw_experimental, require_pq_kem, "require_pq_kem", "false",
 	    "Require a post-quantum TLS key exchange on the API port, the bundle endpoint and the metrics endpoint. "
 	    "Needs OpenSSL 3.5 or later"),
 	OPT(BOOL, raw_experimental, agent_spiffe_id_as_selector, "agent_spiffe_id_as_selector", "false",
 	    "Give each agent the selector `spiffe_id:ID` when it attests, so that a node alias can select a single "
 	    "agent (SPIRE 1.15)"),
-	IGNORED(STRING, raw_experimental, wit_key_type, "wit_key_type", NO_WIT,
-		"Key type of WIT authorities (SPIRE 1.14)"),
-	IGNORED(STRING, raw_experimental, wit_issuer, "wit_issuer", NO_WIT, "Issuer of WIT-SVIDs (SPIRE 1.14)"),
-	IGNORED(STRINGS, raw_experimental, feature_flags, "feature_flags",
-		"Trefoil has no feature flags",
-		"SPIRE's feature flags. An unknown flag is an error"),
+	UNSUPPORTED(STRINGS, raw_experimental, feature_flags, "feature_flags", NULL),
 	OPT(STRING, raw_experimental, named_pipe_name, "named_pipe_name", NULL,
 	    "Named pipe of the local API on Windows. Setting it is an error; use `socket_path`"),
 	END,
@@ -233,8 +216,6 @@ static const struct option server_options[] = {
 	OPT(STRING, raw_server, log_file, "log_file", NULL, "File to append the log to. Default: standard output"),
 	BLOCK(BLOCK, raw_server, log_rotation, "log_file_rotation", &section_log_rotation,
 	      "Rotate `log_file` by size, and on `SIGUSR2`. See docs/service.md (SPIRE 1.16)"),
-	IGNORED(BOOL, raw_server, log_source_location, "log_source_location", "Trefoil does not log source locations",
-		"Add the source file and line to log lines"),
 	BLOCK(BLOCK, raw_server, ratelimit, "ratelimit", &section_ratelimit,
 	      "Rate limits for each client IP address. Agents behind a load balancer or NAT share one address; for "
 	      "them, set `proxy_protocol_trusted_cidrs` or turn the limits off"),
@@ -249,12 +230,10 @@ static const struct option server_options[] = {
 	OPT(BOOL, raw_server, prune_tofu_nodes, "prune_tofu_nodes", "false",
 	    "Also delete expired agents that cannot re-attest (trust on first use), such as agents that used a join "
 	    "token. Needs `prune_attested_nodes_expired_for`"),
-	IGNORED(STRING, raw_server, max_attested_node_info_staleness, "max_attested_node_info_staleness", NO_CACHE,
-		"How long SPIRE caches agent records"),
-	IGNORED(BOOL, raw_server, profiling_enabled, "profiling_enabled", NO_PROFILES, "Enable Go's profiler"),
-	IGNORED(INT, raw_server, profiling_port, "profiling_port", NO_PROFILES, "HTTP port of the profiler"),
-	IGNORED(INT, raw_server, profiling_freq, "profiling_freq", NO_PROFILES, "Seconds between profile dumps"),
-	IGNORED(STRINGS, raw_server, profiling_names, "profiling_names", NO_PROFILES, "Profiles to dump"),
+	UNSUPPORTED(STRING, raw_server, max_attested_node_info_staleness, "max_attested_node_info_staleness", NULL),
+	BLOCK(BLOCK, raw_server, tls, "tls_config", &section_tls,
+	      "Restrict TLS on the API port, the bundle endpoint and the metrics endpoint. It does not apply to the "
+	      "peer port or to outgoing connections (SPIRE 1.16)"),
 	BLOCK(BLOCK, raw_server, federation, "federation", &section_federation,
 	      "Federation with other trust domains. See docs/federation.md"),
 	BLOCK(BLOCK, raw_server, experimental, "experimental", &section_experimental,
@@ -281,7 +260,7 @@ static const struct option prometheus_tls_options[] = {
 	    "PEM file with the endpoint's certificate and its chain. Required unless `use_spire_svid` is true"),
 	OPT(STRING, raw_prometheus_tls, key_file, "key_file", NULL, "PEM file with the private key for `cert_file`"),
 	OPT(BOOL, raw_prometheus_tls, use_spire_svid, "use_spire_svid", "false",
-	    "Present the server's own X509-SVID instead of `cert_file` and `key_file`"),
+	    "Present the server's or agent's own X509-SVID instead of `cert_file` and `key_file`"),
 	OPT(STRING, raw_prometheus_tls, client_ca_file, "client_ca_file", NULL,
 	    "PEM file with CA certificates. Clients must present a certificate from one of these CAs"),
 	OPT(STRINGS, raw_prometheus_tls, authorized_spiffe_ids, "authorized_spiffe_ids", NULL,
@@ -301,8 +280,14 @@ static const struct option prometheus_options[] = {
 static const struct section section_prometheus = { "Prometheus", ORDER_PROMETHEUS, sizeof(struct raw_prometheus),
 						   prometheus_options };
 
-static const struct option sink_options[] = {
-	OPT(STRING, raw_sink, address, "address", NULL, "Address of the collector. Ignored, like the whole block"),
+static const struct option statsd_options[] = {
+	OPT(STRING, raw_sink, address, "address", NULL, "`HOST:PORT` of the collector (UDP)"),
+	END,
+};
+static const struct option dog_statsd_options[] = {
+	OPT(STRING, raw_sink, address, "address", NULL,
+	    "`HOST:PORT` of the collector (UDP), or `unix:///PATH` of its datagram socket. Default: the environment "
+	    "variables `DD_AGENT_HOST` and `DD_DOGSTATSD_PORT` (8125)"),
 	END,
 };
 static const struct option m3_options[] = {
@@ -311,8 +296,8 @@ static const struct option m3_options[] = {
 	END,
 };
 static const struct section section_dog_statsd = { "DogStatsd", ORDER_DOG_STATSD, sizeof(struct raw_sink),
-						   sink_options };
-static const struct section section_statsd = { "Statsd", ORDER_STATSD, sizeof(struct raw_sink), sink_options };
+						   dog_statsd_options };
+static const struct section section_statsd = { "Statsd", ORDER_STATSD, sizeof(struct raw_sink), statsd_options };
 static const struct section section_m3 = { "M3", ORDER_M3, sizeof(struct raw_sink), m3_options };
 
 static const struct option in_mem_options[] = { END };
@@ -321,11 +306,12 @@ static const struct section section_in_mem = { "InMem", ORDER_IN_MEM, sizeof(str
 static const struct option telemetry_options[] = {
 	BLOCK(BLOCK, raw_telemetry, prometheus, "Prometheus", &section_prometheus,
 	      "Serve metrics for Prometheus over HTTP"),
-	IGNORED_BLOCK(BLOCKS, raw_telemetry, dog_statsd, "DogStatsd", &section_dog_statsd, NO_SINK,
-		      "Send metrics to DogStatsD"),
-	IGNORED_BLOCK(BLOCKS, raw_telemetry, statsd, "Statsd", &section_statsd, NO_SINK, "Send metrics to StatsD"),
-	IGNORED_BLOCK(BLOCKS, raw_telemetry, m3, "M3", &section_m3, NO_SINK, "Send metrics to M3"),
-	IGNORED_BLOCK(BLOCK, raw_telemetry, in_mem, "InMem", &section_in_mem, NO_SINK, "Collect metrics in memory"),
+	BLOCK(BLOCKS, raw_telemetry, dog_statsd, "DogStatsd", &section_dog_statsd,
+	      "Send metrics to DogStatsD collectors, with labels as tags. See docs/monitoring.md"),
+	BLOCK(BLOCKS, raw_telemetry, statsd, "Statsd", &section_statsd,
+	      "Send metrics to StatsD collectors, with label values appended to the names. See docs/monitoring.md"),
+	UNSUPPORTED(BLOCKS, raw_telemetry, m3, "M3", &section_m3),
+	UNSUPPORTED(BLOCK, raw_telemetry, in_mem, "InMem", &section_in_mem),
 	OPT(STRING, raw_telemetry, metric_prefix, "MetricPrefix", "spire_server",
 	    "Prefix of the metric names that are shared with SPIRE"),
 	OPT(BOOL, raw_telemetry, trust_domain_label, "EnableTrustDomainLabel", "false",
@@ -338,10 +324,9 @@ static const struct option telemetry_options[] = {
 	    "Do not export metrics whose names start with one of these prefixes. Separate the parts with dots, as in "
 	    "`spire_server.rpc`"),
 	OPT(STRINGS, raw_telemetry, allowed_labels, "AllowedLabels", NULL,
-	    "If set, export the labels `host` and `trust_domain` only if they are listed. Other labels are always "
-	    "exported"),
+	    "If set, export only these labels. For Prometheus, it applies only to `host` and `trust_domain`"),
 	OPT(STRINGS, raw_telemetry, blocked_labels, "BlockedLabels", NULL,
-	    "Labels to omit. Only `host` and `trust_domain` can be omitted"),
+	    "Labels to omit. For Prometheus, only `host` and `trust_domain` can be omitted"),
 	END,
 };
 const struct section section_telemetry = { NULL, 0, sizeof(struct raw_telemetry), telemetry_options };
@@ -471,32 +456,57 @@ static const char *type_name(enum option_type type)
 	return names[type];
 }
 
-static void each_of(const struct section *section, const char *path, void (*each)(const struct config_option *, void *),
-		    void *ctx)
+struct walk {
+	unsigned program; /* FOR_SERVER or FOR_AGENT */
+	void (*each)(const struct config_option *option, void *ctx);
+	void *ctx;
+};
+
+static void visit_unsupported(const struct walk *walk, const struct unsupported_key *key)
 {
+	walk->each(&(struct config_option){ key->path, type_name(key->type), NULL, key->help, key->remark,
+					    key->verdict == VERDICT_REFUSE },
+		   walk->ctx);
+}
+
+static void each_of(const struct walk *walk, const struct section *section, const char *path)
+{
+	size_t len = strlen(path);
 	char whole[128];
 
 	for (const struct option *option = section->options; option->key != NULL; option++) {
-		snprintf(whole, sizeof whole, "%s%s%s", path, path[0] == '\0' ? "" : ".", option->key);
-		each(&(struct config_option){ whole, type_name(option->type), option->initial, option->help,
-					      option->remark, option->effect == OPTION_REFUSED },
-		     ctx);
+		const struct unsupported_key *key;
+
+		snprintf(whole, sizeof whole, "%s%s%s", path, len == 0 ? "" : ".", option->key);
+		key = unsupported_key_find(whole);
+		if (key != NULL)
+			visit_unsupported(walk, key);
+		else
+			walk->each(&(struct config_option){ whole, type_name(option->type), option->initial,
+							    option->help },
+				   walk->ctx);
 		if (option->section != NULL)
-			each_of(option->section, whole, each, ctx);
+			each_of(walk, option->section, whole);
 	}
+	for (const struct unsupported_key *key = unsupported_keys; key->path != NULL; key++)
+		if ((key->programs & walk->program) != 0 && strncmp(key->path, path, len) == 0 &&
+		    strrchr(key->path, '.') == key->path + len && option_find(section, key->path + len + 1) == NULL)
+			visit_unsupported(walk, key);
 }
 
 void each_option_of_file(const struct section *root, void (*each)(const struct config_option *, void *), void *ctx)
 {
-	each_of(root, "", each, ctx);
-	each_of(&section_plugin, "plugins.TYPE.NAME", each, ctx);
+	const struct walk walk = { root == &section_root ? FOR_SERVER : FOR_AGENT, each, ctx };
+
+	each_of(&walk, root, "");
+	each_of(&walk, &section_plugin, "plugins.TYPE.NAME");
 	for (size_t i = 0; plugin_table[i] != NULL; i++) {
 		char path[128];
 
 		if (plugin_table[i]->keys.options == NULL)
 			continue;
 		snprintf(path, sizeof path, "plugins.%s.%s.plugin_data", plugin_table[i]->type, plugin_table[i]->name);
-		each_of(&plugin_table[i]->keys, path, each, ctx);
+		each_of(&walk, &plugin_table[i]->keys, path);
 	}
 }
 

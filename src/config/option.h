@@ -34,12 +34,6 @@ struct raw_node {
 	const struct hcl_value *literal; /* it is no block */
 };
 
-enum option_effect {
-	OPTION_WORKS,
-	OPTION_IGNORED, /* a WARN line when it is set to something */
-	OPTION_REFUSED, /* an error when it is set to something: without it the server would trust or allow more */
-};
-
 struct option {
 	const char *key;
 	enum option_type type;
@@ -48,8 +42,6 @@ struct option {
 	bool empty_counts;   /* an empty string is a value, too */
 	const char *help;
 	const struct section *section; /* of blocks */
-	enum option_effect effect;
-	const char *remark;
 };
 
 struct section {
@@ -73,21 +65,8 @@ const char *labelled_twice(const struct blocks *blocks, const struct section *se
 		.key = (key_), .type = OPTION_##type_, .offset = offsetof(struct of, member), .section = (section_),   \
 		.help = (help_)                                                                                        \
 	}
-#define IGNORED(type_, of, member, key_, remark_, help_)                                                               \
-	{                                                                                                              \
-		.key = (key_), .type = OPTION_##type_, .offset = offsetof(struct of, member), .help = (help_),         \
-		.effect = OPTION_IGNORED, .remark = (remark_)                                                          \
-	}
-#define IGNORED_BLOCK(type_, of, member, key_, section_, remark_, help_)                                               \
-	{                                                                                                              \
-		.key = (key_), .type = OPTION_##type_, .offset = offsetof(struct of, member), .section = (section_),   \
-		.help = (help_), .effect = OPTION_IGNORED, .remark = (remark_)                                         \
-	}
-#define REFUSED(type_, of, member, key_, remark_, help_)                                                               \
-	{                                                                                                              \
-		.key = (key_), .type = OPTION_##type_, .offset = offsetof(struct of, member), .help = (help_),         \
-		.effect = OPTION_REFUSED, .remark = (remark_)                                                          \
-	}
+/* A key of unsupported.c, which has its help, whose value or inner keys are checked all the same. */
+#define UNSUPPORTED(type_, of, member, key_, section_) BLOCK(type_, of, member, key_, section_, NULL)
 #define END                                                                                                            \
 	{                                                                                                              \
 		.key = NULL                                                                                            \

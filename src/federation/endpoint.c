@@ -335,6 +335,7 @@ enum code endpoint_bind(struct server *server, struct endpoint **out, struct err
 		tls.ctx = e->webcert;
 	}
 	tls.only_pq = server->config->require_pq_kem;
+	tls.policy = &server->config->tls;
 	TRY(tls_context_new(&tls, &e->tls, err));
 	TRY(listener_tcp(e->loop, config->address == NULL ? "" : config->address, config->port, &e->listener, err));
 	snprintf(e->address, sizeof e->address, "%s", listener_address(e->listener));

@@ -119,7 +119,7 @@ static void count_poll(const struct managed *m, enum code rc, int64_t begin_ms, 
 {
 	/* SPIRE's errors have no code here */
 	const char *status = rc == CODE_OK ? "OK" : "Unknown";
-	const struct metric_label *labels = METRIC_LABELS({ "status", status }, { "trust_domain_id", m->td });
+	const struct metric_label *labels = METRIC_LABELS({ "trust_domain_id", m->td }, { "status", status });
 	const struct metric_label *td = METRIC_LABELS({ "trust_domain_id", m->td });
 
 	metric_add(metric_get(METRIC_COUNTER, "bundle_manager_fetch_federated_bundle", labels), 1);

@@ -14,6 +14,7 @@
 #include "base/arena.h"
 #include "base/host_name.h"
 #include "base/reason.h"
+#include "net/tls_policy.h"
 #include "net/tls_provider.h"
 
 #include <openssl/err.h>
@@ -230,6 +231,8 @@ static enum code set_up(struct tls_context *context, struct err *err)
 	if (SSL_CTX_set_cipher_list(ssl, CIPHERS_TLS12) != 1 || SSL_CTX_set_ciphersuites(ssl, CIPHERS_TLS13) != 1 ||
 	    !set_groups(ssl, context->options.only_pq))
 		return tls_err(err, CODE_INTERNAL, "cannot set up TLS");
+	if (context->options.policy != NULL)
+		TRY(tls_policy_apply(ssl, context->options.policy, context->options.only_pq, err));
 	if (context->options.client)
 		SSL_CTX_set_alpn_protos(ssl, context->alpn, 1u + context->alpn[0]);
 	else

@@ -12,6 +12,8 @@
 /* TLS as bytes in, bytes out: no socket, no waiting. TLS 1.2 and later, no session tickets, no resumption, no
  * renegotiation; a session at rest holds no buffers. spire-api.md section 3. */
 
+struct config_tls;
+
 enum tls_alpn { TLS_ALPN_H2, TLS_ALPN_HTTP11 };
 
 /* Is this chain that of somebody whom we let in? `leaf` comes first in `chain` too. `peer` is what tls_new got.
@@ -27,6 +29,7 @@ struct tls_options {
 			     speaks HTTP without TLS, what is wrong */
 	bool only_tls13;
 	bool only_pq; /* with a post-quantum key exchange, which TLS 1.3 alone has; FAILED_PRECONDITION: tls_check_pq */
+	const struct config_tls *policy; /* a server: restrictions of net/tls_policy.h; NULL: none */
 	bool mutual; /* a server: a client that shows no certificate is refused; `verify` is set */
 	/* The identity to show, asked for at each new session: a reference, or NULL: none (a server then refuses the
 	 * handshake). */

@@ -13,10 +13,10 @@ static struct metric *series(struct host_question *q, enum metric_kind kind, con
 			     size_t n_labels)
 {
 	struct metric_label list[METRIC_LABELS_MAX + 1] = { 0 };
-	char *name = strings_join(q->arena, key, n_key, "_");
+	char *name = strings_join(q->arena, key, n_key, ".");
 
 	for (char *c = name; *c != '\0'; c++)
-		if (strchr("abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_", *c) == NULL)
+		if (strchr("abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_.", *c) == NULL)
 			*c = '_';
 	for (size_t i = 0; i < n_labels && i < METRIC_LABELS_MAX; i++)
 		list[i] = (struct metric_label){ labels[i]->name, labels[i]->value };

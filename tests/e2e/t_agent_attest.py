@@ -295,7 +295,8 @@ def docker(w):
         mock.asked.clear()
         for path, wanted in (("/own/x/%s", "docker:env:ALONE"), ("/own/x/%s/below", None), ("/docker/%s", None)):
             alike(*both, inside(path % cid(1)), wanted)
-        same("requests", mock.asked, [("/v1.41/containers/%s/json" % cid(1), None)] * 2)
+        same("requests", sorted(mock.asked),
+             [("/v1.41/containers/%s/json" % cid(1), None)] * 2 + [("/v1.41/images/docker:1/json", None)])
 
         of_user = "/user.slice/user@%d.service/%s-" + cid(1) + ".scope"
         first = Process(w, "first", inside(of_user % (1000, "libpod")) + ["sh", "-c", "echo up; exec sleep 600"]).spawn()
@@ -338,7 +339,7 @@ def systemd(w):
 def config(w):
     s = w.server()
     for plugin, data, phrase in (
-            ("k8s", "experimental { sigstore {} }", "sigstore is not supported"), ("k8s", "sigstore {}", "sigstore is not supported"),
+            ("k8s", "experimental { sigstore {} }", "does not verify image signatures"), ("k8s", "sigstore {}", "does not verify image signatures"),
             ("docker", 'experimental = { sigstore = { ignore_sct = true } }', "keep running SPIRE Agent"),
             ("k8s", "kubelet_read_only_port = 1 kubelet_secure_port = 2", "cannot use both"),
             ("k8s", "kubelet_secure_port = 70000", "must not exceed 65535"),

@@ -103,7 +103,7 @@ AGENT_TEST(invalid_keys_are_rejected)
 		{ INSECURE "availability_target = \"23h\"", "must be at least 24h" },
 		{ INSECURE "x509_svid_cache_max_size = -1", "x509_svid_cache_max_size should not be negative" },
 		{ INSECURE "workload_x509_svid_key_type = \"rsa-1024\"", "is unknown" },
-		{ INSECURE "disable_workload_api = true", "disable_workload_api" },
+		{ "trust_bundle_configmap {}", "agent.trust_bundle_configmap = {...} (line 1) is not supported" },
 		{ INSECURE "no_such_key = 1", "unknown configuration detected" },
 	};
 
@@ -120,8 +120,9 @@ AGENT_TEST(invalid_plugins_are_rejected)
 		{ PLUGIN_BLOCK("KeyManager", "disk", "") JOIN_TOKEN UNIX_ATTESTOR, "directory is required" },
 		{ "KeyManager \"x\" { plugin_cmd = \"/x\" } " JOIN_TOKEN UNIX_ATTESTOR, "external KeyManagers" },
 		{ KEYS_MEMORY PLUGIN_BLOCK("NodeAttestor", "k8s_psat", "") UNIX_ATTESTOR, "cluster is required" },
-		{ WITH_ATTESTOR("k8s", "sigstore {}"), "sigstore is not supported" },
-		{ WITH_ATTESTOR("docker", "experimental { sigstore {} }"), "sigstore is not supported" },
+		{ WITH_ATTESTOR("k8s", "sigstore {}"), "sigstore = {...} (line 1) is not supported" },
+		{ WITH_ATTESTOR("docker", "experimental { sigstore {} }"),
+		  "sigstore = {...} (line 1) is not supported" },
 		{ WITH_ATTESTOR("k8s", "kubelet_read_only_port = 1 kubelet_secure_port = 2"), "cannot use both" },
 		{ WITH_ATTESTOR("k8s", "certificate_path = \"/c\""), "must be set together" },
 		{ WITH_ATTESTOR("docker", "docker_socket_path = \"/s\""), "must start with unix:// or tcp://" },

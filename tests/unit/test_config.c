@@ -418,7 +418,7 @@ TEST(keys_without_effect_are_a_warning_when_they_ask_for_something)
 	check_warned(SERVER("max_attested_node_info_staleness = \"1m\""), "server.max_attested_node_info_staleness");
 	check_warned(SERVER("experimental { events_based_cache = true }"), "server.experimental.events_based_cache");
 	CHECK(find_note("Experimental features have been enabled.") != NULL);
-	check_warned("telemetry { DogStatsd = [{ address = \"x\" }] } " SERVER(""), "telemetry.DogStatsd");
+	check_warned("telemetry { M3 = [{ address = \"x\" }] } " SERVER(""), "telemetry.M3");
 	check_warned("telemetry { InMem {} } " SERVER(""), "telemetry.InMem");
 	check_warned("server { " HEAD "} plugins { Notifier \"gcs_bundle\" {} }", "plugins.Notifier \"gcs_bundle\"");
 	check_warned("server { " HEAD "} plugins { BundlePublisher x {} }", "plugins.BundlePublisher \"x\"");
@@ -521,13 +521,13 @@ static void check_option(const struct config_option *option, void *ctx)
 	CHECK(strlen(option->path) < sizeof seen[0]);
 	for (size_t i = 0; i < n_options; i++)
 		CHECK(strcmp(seen[i], option->path) != 0);
-	CHECK(n_options < 256);
+	CHECK(n_options < 512);
 	strcpy(seen[n_options++], option->path);
 }
 
 TEST(every_option_is_told_once_with_its_help)
 {
-	char seen[256][128];
+	char seen[512][128];
 
 	n_options = 0;
 	config_each_option(check_option, seen);

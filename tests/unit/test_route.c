@@ -26,12 +26,12 @@ TEST(names_of_log_and_metrics)
 	const struct route *svid = find("spire.api.server.svid.v1.SVID", "BatchNewX509SVID");
 
 	CHECK_STR(route_service(attest), "agent.v1.Agent");
-	CHECK_STR(route_metric(attest), "rpc_agent_v1_agent_attest_agent");
-	CHECK_STR(route_metric(svid), "rpc_svid_v1_svid_batch_new_x509svid");
+	CHECK_STR(route_metric(attest), "rpc.agent.v1.agent.attest_agent");
+	CHECK_STR(route_metric(svid), "rpc.svid.v1.svid.batch_new_x509svid");
 	CHECK_STR(route_service(find("grpc.health.v1.Health", "Check")), "Health");
-	CHECK_STR(route_metric(find("grpc.health.v1.Health", "Check")), "rpc_health_check");
+	CHECK_STR(route_metric(find("grpc.health.v1.Health", "Check")), "rpc.health.check");
 	CHECK_STR(route_service(find("spire.api.server.logger.v1.Logger", "GetLogger")), "Logger");
-	CHECK_STR(route_metric(find("spire.api.server.logger.v1.Logger", "GetLogger")), "rpc_logger_get_logger");
+	CHECK_STR(route_metric(find("spire.api.server.logger.v1.Logger", "GetLogger")), "rpc.logger.get_logger");
 	CHECK_STR(route_metric(find("spire.api.server.trustdomain.v1.TrustDomain", "RefreshBundle")),
-		  "rpc_trustdomain_v1_trust_domain_refresh_bundle");
+		  "rpc.trustdomain.v1.trust_domain.refresh_bundle");
 }

@@ -219,7 +219,6 @@ enum code container_locate(const struct locator *locator, const struct workload 
 /* --- keys --- */
 
 static const struct option experimental_options[] = {
-	OPT(NODE, locator_experimental, sigstore, "sigstore", NULL, SIGSTORE_HELP),
 	END,
 };
 const struct section section_locator_experimental = { .size = sizeof(struct locator_experimental), .options = experimental_options };
@@ -237,10 +236,6 @@ static size_t count_ids(const char *pattern)
 
 enum code locator_check(const struct locator *locator, struct err *err)
 {
-	if (locator->sigstore.there || locator->experimental.sigstore.there)
-		return WRONG(err, "sigstore is not supported: this agent does not verify image signatures; verify them "
-				  "before containers start, then remove the sigstore block and the image signature "
-				  "selectors from your entries, or keep running SPIRE Agent on this machine");
 	if (locator->matchers.n > 0 && locator->by_mounts != TRI_FALSE)
 		return WRONG(err, "container_id_cgroup_matchers requires use_new_container_locator = false");
 	for (size_t i = 0; i < locator->matchers.n; i++)

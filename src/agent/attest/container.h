@@ -23,20 +23,16 @@ struct locator {
 	struct strings matchers; /* none: 64 hexadecimal digits are an id */
 	struct locator_experimental {
 		bool there;
-		struct raw_node sigstore;
 	} experimental;
-	struct raw_node sigstore;
 };
 extern const struct section section_locator_experimental;
-#define SIGSTORE_HELP "Not supported: the agent does not verify image signatures, and does not start if this is set"
 #define LOCATOR_OPTIONS(of)                                                                                            \
 	OPT(BOOL, of, locator.by_mounts, "use_new_container_locator", "true",                                          \
 	    "Also search a workload's cgroup mounts for the container ID if its cgroup paths contain none"),           \
-	OPT(BOOL, of, locator.verbose, "verbose_container_locator_logs", "false",                                      \
-	    "Log each cgroup path and mount that the agent searches for a container ID, at the debug level"),          \
-	OPT(NODE, of, locator.sigstore, "sigstore", NULL, SIGSTORE_HELP),                                              \
-	BLOCK(BLOCK, of, locator.experimental, "experimental", &section_locator_experimental,                          \
-	      "SPIRE's experimental settings. The only key is `sigstore`, which is not supported")
+		OPT(BOOL, of, locator.verbose, "verbose_container_locator_logs", "false",                              \
+		    "Log each cgroup path and mount that the agent searches for a container ID, at the debug level"),  \
+		BLOCK(BLOCK, of, locator.experimental, "experimental", &section_locator_experimental,                  \
+		      "SPIRE's experimental settings, none of which is supported")
 enum code locator_check(const struct locator *locator, struct err *err);
 
 /* Whether `delegated` is the system service of a container runtime. Root chooses the names of system services. */

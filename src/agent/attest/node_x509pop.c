@@ -2,12 +2,14 @@
 /* NodeAttestor "x509pop": a certificate, and a signature by its key over the server's nonce and one of ours. */
 #include "agent/attest/node.h"
 
+#include "agent/attest/workload_client.h"
 #include "base/gojson.h"
 #include "base/json_writer.h"
 #include "base/rand.h"
 #include "ca/chain.h"
 #include "ca/der.h"
 #include "ca/key.h"
+#include "config/agent.h"
 
 #include <openssl/rsa.h>
 #include <openssl/x509.h>
@@ -18,21 +20,38 @@ enum { NONCE = 32 };
 
 struct pop {
 	const char *key_path, *certificate_path, *intermediates_path;
+	const char *endpoint, *socket_path; /* spiffe_endpoint_socket, and the path in it */
 };
 
 static const struct option options[] = {
 	OPT(STRING, pop, key_path, "private_key_path", NULL,
-	    "Path to the machine's private key (PEM, unencrypted, RSA or ECDSA). Required"),
+	    "Path to the machine's private key (PEM, unencrypted, RSA or ECDSA). Required unless "
+	    "`spiffe_endpoint_socket` is set"),
 	OPT(STRING, pop, certificate_path, "certificate_path", NULL,
 	    "Path to the machine's certificate (PEM), optionally followed by its intermediate CA certificates. "
-	    "Required"),
+	    "Required unless `spiffe_endpoint_socket` is set"),
 	OPT(STRING, pop, intermediates_path, "intermediates_path", NULL,
 	    "Path to additional intermediate CA certificates (PEM) to send to the server"),
+	OPT(STRING, pop, endpoint, "spiffe_endpoint_socket", NULL,
+	    "Workload API (`unix:///PATH`) of another agent. The agent attests with the X509-SVID that it gets there, "
+	    "instead of the files. The server's plugin needs `mode = \"spiffe\"` (SPIRE 1.15)"),
 	END,
 };
 
+static enum code fetch_svid(const char *socket_path, struct certs *certs, EVP_PKEY **key, struct err *err)
+{
+	OWN_STRUCT(own_svid) svid = NULL;
+
+	TRY(workload_client_svid(socket_path, &svid, err));
+	TRY(certs_parse(svid->chain, svid->n_chain, certs, err));
+	*key = TAKE(svid->key);
+	return CODE_OK;
+}
+
 static enum code load(const struct pop *pop, struct certs *certs, EVP_PKEY **key, struct err *err)
 {
+	if (pop->socket_path != NULL)
+		return fetch_svid(pop->socket_path, certs, key, err);
 	TRY(certs_load(pop->certificate_path, certs, err));
 	if (pop->intermediates_path != NULL)
 		TRY(certs_load(pop->intermediates_path, certs, err));
@@ -127,8 +146,16 @@ static enum code try_files(const struct config *config __attribute__((unused)), 
 
 static enum code check(struct check *c, void *data, struct err *err)
 {
-	const struct pop *pop = data;
+	struct pop *pop = data;
+	struct err why;
 
+	if (pop->endpoint != NULL) {
+		if (config_workload_api_path("spiffe_endpoint_socket", pop->endpoint, c->arena, &pop->socket_path,
+					     &why) != CODE_OK)
+			return WRONG(err, "%s", why.text);
+		node_attestor_set(c, &(struct node_attestor){ .name = "x509pop", .keys = pop, .attest = attest });
+		return CODE_OK;
+	}
 	TRY(plugin_require(pop->key_path, "private_key_path", err));
 	TRY(plugin_require(pop->certificate_path, "certificate_path", err));
 	node_attestor_set(c, &(struct node_attestor){ .name = "x509pop",

@@ -116,7 +116,7 @@ enum code workload_attest(const struct config *config, const struct workload *wo
 		size_t before = selectors->len;
 		enum code rc = at->attest(at, workload, selectors, err);
 
-		if (config->prometheus_enabled)
+		if (config->metrics_enabled)
 			count_one(at->name, rc, own_us);
 		if (task_cancelled())
 			return err_set(err, CODE_CANCELLED, "context canceled");
@@ -130,7 +130,7 @@ enum code workload_attest(const struct config *config, const struct workload *wo
 			log_failure(workload, at->name, err);
 		TRY(workload_reserve(workload, selectors->len, err));
 	}
-	if (config->prometheus_enabled)
+	if (config->metrics_enabled)
 		count_all(buf_text(selectors), began_us);
 	if (log_enabled(LOG_DEBUG))
 		log_selectors(workload->pid, buf_text(selectors));

@@ -51,13 +51,22 @@ static const char *daemon_of(const struct docker_keys *keys, const struct contai
 	return arena_printf(arena, "%.*s%s%s", (int)(mark - pattern), pattern, container->user, mark + strlen("%d"));
 }
 
-static enum code inspect(const struct http_client_request *request, struct arena *arena, const struct json **out,
-			 struct err *err)
+/* `kind` is "containers" or "images". */
+static enum code inspect(const struct docker_keys *keys, struct task_conn_options to, const char *kind,
+			 const char *name, struct arena *arena, const struct json **out, struct err *err)
 {
+	struct http_client_request request = { to, .host = to.address != NULL ? to.address : "localhost" };
 	OWN_HTTP_CLIENT client = { 0 };
+	OWN_BUF target = { 0 };
 	struct io_reader body;
 
-	TRY(http_client_get(&client, request, err));
+	if (keys->version != NULL)
+		buf_printf(&target, "/v%s", keys->version + (keys->version[0] == 'v'));
+	buf_printf(&target, "/%s/", kind);
+	url_escape(&target, name, "/:@");
+	buf_puts(&target, "/json");
+	request.target = buf_text(&target);
+	TRY(http_client_get(&client, &request, err));
 	TRY(http_client_body(&client, &body, err));
 	return json_walk(&body, NULL, arena, out, err);
 }
@@ -98,28 +107,38 @@ static void add_selectors(const struct json *config, struct buf *selectors)
 		texts_add(selectors, "docker:image_id:%s", json_text_of(config, "Image"));
 }
 
+/* The container records the ID of its image. That is safer than a lookup by name, because the tag may have moved to
+ * another image since the container started. Only old versions of Podman report a name there. */
+static void add_image_digest(const struct docker_keys *keys, struct task_conn_options to, const struct json *about,
+			     struct arena *arena, struct buf *selectors)
+{
+	const char *id = json_text_of(about, "Image"), *name = json_text_of(json_get(about, "Config"), "Image");
+	const struct json *image;
+	struct err ignored; /* as in SPIRE, the other selectors still count */
+
+	if (after(id, "sha256:") == NULL) {
+		if (name[0] == '\0' || inspect(keys, to, "images", name, arena, &image, &ignored) != CODE_OK)
+			return;
+		id = json_text_of(image, "Id");
+	}
+	if (id[0] != '\0')
+		texts_add(selectors, "docker:image_config_digest:%s", id);
+}
+
 static enum code ask(const struct docker_keys *keys, const struct container *container, struct task_conn_options to,
 		     struct buf *selectors, struct err *err)
 {
 	OWN_STRUCT(arena) arena = arena_new();
 	const char *daemon = daemon_of(keys, container, arena);
 	const struct json *about;
-	OWN_BUF target = { 0 };
-	const char *host;
 
 	to.unix_path = after(daemon, UNIX);
 	to.address = after(daemon, TCP);
-	host = to.address != NULL ? to.address : "localhost";
-	if (keys->version != NULL)
-		buf_printf(&target, "/v%s", keys->version + (keys->version[0] == 'v'));
-	buf_puts(&target, "/containers/");
-	url_escape(&target, container->id, "");
-	buf_puts(&target, "/json");
-	if (inspect(&(struct http_client_request){ to, .host = host, .target = buf_text(&target) }, arena, &about,
-		    err) != CODE_OK)
+	if (inspect(keys, to, "containers", container->id, arena, &about, err) != CODE_OK)
 		return err_wrap(err, CODE_UNAVAILABLE, "unable to inspect container %s at %s", container->id, daemon);
 	TRY(check_owner(&keys->locator, container, about, err));
 	add_selectors(json_get(about, "Config"), selectors);
+	add_image_digest(keys, to, about, arena, selectors);
 	return CODE_OK;
 }
 

@@ -4,19 +4,22 @@
 #include "agent/attest/kubelet.h"
 
 #include "agent/attest/caller_log.h"
+#include "agent/attest/namespaces.h"
 #include "base/condition.h"
 #include "base/gotext.h"
 #include "base/task.h"
 
 #include <stdlib.h>
 
-#define ACCOUNT "/var/run/secrets/kubernetes.io/serviceaccount/"
+#define DEFAULT_CA SERVICE_ACCOUNT_DIR "ca.crt"
+#define DEFAULT_TOKEN SERVICE_ACCOUNT_DIR "token"
+#define DEFAULT_NODE_NAME_ENV "MY_NODE_NAME"
 enum { SECURE_PORT = 10250, ATTEMPTS = 60, RETRY_MS = 500, RELOAD_MS = 60 * 1000, FAILURE_HELD_MS = 100 };
 
 struct k8s_keys {
 	int64_t read_only_port, attempts, retry_ms;
 	const char *retry, *reload, *node_name_env;
-	enum tri unverified, anonymous, without_containers;
+	enum tri unverified, anonymous, without_containers, namespace_labels, without_kubelet;
 	struct kubelet_access access;
 	struct locator locator;
 };
@@ -30,13 +33,13 @@ static const struct option options[] = {
 	OPT(STRING, k8s_keys, access.node_name, "node_name", NULL,
 	    "Host name or IP address of the kubelet. Overrides `node_name_env`. If neither provides a name, the agent "
 	    "connects to 127.0.0.1 and does not check the name in the kubelet's certificate"),
-	OPT(STRING, k8s_keys, node_name_env, "node_name_env", "MY_NODE_NAME",
+	OPT(STRING, k8s_keys, node_name_env, "node_name_env", DEFAULT_NODE_NAME_ENV,
 	    "Environment variable that contains the host name or IP address of the kubelet"),
-	OPT(STRING, k8s_keys, access.ca_path, "kubelet_ca_path", ACCOUNT "ca.crt",
+	OPT(STRING, k8s_keys, access.ca_path, "kubelet_ca_path", DEFAULT_CA,
 	    "Path to the CA certificates (PEM) that verify the kubelet's certificate"),
 	OPT(BOOL, k8s_keys, unverified, "skip_kubelet_verification", "false",
 	    "Do not verify the kubelet's certificate"),
-	OPT(STRING, k8s_keys, access.token_path, "token_path", ACCOUNT "token",
+	OPT(STRING, k8s_keys, access.token_path, "token_path", DEFAULT_TOKEN,
 	    "Path to the bearer token that authenticates the agent to the kubelet"),
 	OPT(STRING, k8s_keys, access.certificate_path, "certificate_path", NULL,
 	    "Path to a client certificate (PEM) that authenticates the agent to the kubelet instead of the token. "
@@ -55,6 +58,12 @@ static const struct option options[] = {
 	OPT(BOOL, k8s_keys, without_containers, "disable_container_selectors", "false",
 	    "Produce only pod selectors, and no container selectors. A workload can then be attested before the "
 	    "kubelet lists its container"),
+	OPT(BOOL, k8s_keys, namespace_labels, "enable_namespace_labels", "false",
+	    "Produce `k8s:ns-label` selectors from the labels of the pod's namespace. The agent must run in a pod "
+	    "whose service account may `get` namespaces (SPIRE 1.15)"),
+	OPT(BOOL, k8s_keys, without_kubelet, "disable_kubelet_client", "false",
+	    "Do not contact the kubelet. The plugin then produces no selectors. Cannot be combined with the keys for "
+	    "the kubelet (SPIRE 1.15)"),
 	LOCATOR_OPTIONS(k8s_keys),
 	END,
 };
@@ -62,6 +71,7 @@ static const struct option options[] = {
 struct k8s {
 	const struct k8s_keys *keys;
 	struct kubelet *kubelet;
+	struct namespaces *namespaces; /* NULL without enable_namespace_labels */
 	struct conn_pool *pool;
 	enum { LIST_NONE, LIST_COMING, LIST_THERE, LIST_FAILED } state;
 	struct condition news;
@@ -114,11 +124,26 @@ static enum code poll_for(struct k8s *k8s, const struct container *container, st
 	return err_set(err, CODE_DEADLINE_EXCEEDED, "no selectors found after max poll attempts");
 }
 
+/* The pod's selectors begin at `start`. */
+static enum code add_namespace_labels(struct k8s *k8s, struct buf *selectors, size_t start, struct err *err)
+{
+	static const char kind[] = "k8s:ns:";
+	OWN_BUF name = { 0 };
+
+	TEXTS_FOR (selector, buf_text(selectors) + start)
+		if (name.len == 0 && strncmp(selector, kind, strlen(kind)) == 0)
+			buf_puts(&name, selector + strlen(kind));
+	return name.len == 0 ? CODE_OK : namespaces_select(k8s->namespaces, k8s->pool, buf_text(&name), selectors, err);
+}
+
 static enum code attest(const struct workload_attestor *attestor, const struct workload *workload, struct buf *selectors, struct err *err)
 {
 	struct k8s *k8s = attestor->self;
+	size_t start = selectors->len;
 	struct container container;
 
+	if (k8s->keys->without_kubelet == TRI_TRUE)
+		return CODE_OK;
 	TRY(container_locate(&k8s->keys->locator, workload, &container, err));
 	if (container.id[0] == '\0' || (k8s->keys->locator.by_mounts == TRI_FALSE && !container.of_kubernetes))
 		return CODE_OK;
@@ -134,7 +159,8 @@ static enum code attest(const struct workload_attestor *attestor, const struct w
 							 container.delegated)
 					       : CODE_OK;
 	k8s->pool = workload->pool;
-	return poll_for(k8s, &container, selectors, err);
+	TRY(poll_for(k8s, &container, selectors, err));
+	return k8s->namespaces != NULL ? add_namespace_labels(k8s, selectors, start, err) : CODE_OK;
 }
 
 /* --- the plugin --- */
@@ -149,12 +175,15 @@ static enum code open_k8s(const struct config *config __attribute__((unused)), s
 		return err_wrap(err, CODE_INVALID_ARGUMENT, "failed to configure plugin \"k8s\"");
 	attestor->self = k8s = xmemdup(&(struct k8s){ .keys = keys, .kubelet = kubelet }, sizeof *k8s);
 	condition_init(&k8s->news);
+	if (keys->namespace_labels == TRI_TRUE)
+		k8s->namespaces = namespaces_new();
 	return CODE_OK;
 }
 
 static void close_k8s(struct workload_attestor *attestor)
 {
 	kubelet_close(((struct k8s *)attestor->self)->kubelet);
+	namespaces_free(((struct k8s *)attestor->self)->namespaces);
 	free(attestor->self);
 }
 
@@ -191,6 +220,37 @@ static enum code check_secure(struct k8s_keys *keys, struct err *err)
 	return CODE_OK;
 }
 
+/* SPIRE has this mode for agents that serve only the Broker API. */
+static enum code check_without_kubelet(struct check *c, struct k8s_keys *keys, struct err *err)
+{
+	const struct kubelet_access *access = &keys->access;
+	const struct {
+		const char *key;
+		bool is_set;
+	} conflicts[] = {
+		{ "kubelet_read_only_port", keys->read_only_port > 0 },
+		{ "kubelet_secure_port", access->port > 0 },
+		{ "kubelet_ca_path", strcmp(access->ca_path, DEFAULT_CA) != 0 },
+		{ "skip_kubelet_verification", keys->unverified == TRI_TRUE },
+		{ "token_path", strcmp(access->token_path, DEFAULT_TOKEN) != 0 },
+		{ "certificate_path", access->certificate_path != NULL },
+		{ "private_key_path", access->key_path != NULL },
+		{ "use_anonymous_authentication", keys->anonymous == TRI_TRUE },
+		{ "node_name_env", strcmp(keys->node_name_env, DEFAULT_NODE_NAME_ENV) != 0 },
+		{ "node_name", access->node_name != NULL },
+		{ "reload_interval", keys->reload != NULL },
+	};
+
+	for (size_t i = 0; i < sizeof conflicts / sizeof conflicts[0]; i++)
+		if (conflicts[i].is_set)
+			return WRONG(err, "disable_kubelet_client cannot be used with %s", conflicts[i].key);
+	keys->access = (struct kubelet_access){ 0 }; /* no credentials are read */
+	NOTE(c, LOG_WARN,
+	     "Workloads get no k8s selectors, because disable_kubelet_client is set and the agent does not serve the "
+	     "Broker API");
+	return CODE_OK;
+}
+
 static enum code check(struct check *c, void *data, struct err *err)
 {
 	struct k8s_keys *keys = data;
@@ -198,7 +258,9 @@ static enum code check(struct check *c, void *data, struct err *err)
 	TRY(locator_check(&keys->locator, err));
 	if (keys->read_only_port > 0 && keys->access.port > 0)
 		return WRONG(err, "cannot use both the read-only and secure port");
-	if (keys->read_only_port > 0)
+	if (keys->without_kubelet == TRI_TRUE)
+		TRY(check_without_kubelet(c, keys, err));
+	else if (keys->read_only_port > 0)
 		keys->access = (struct kubelet_access){ .port = keys->read_only_port };
 	else
 		TRY(check_secure(keys, err));

@@ -19,7 +19,7 @@ static enum code check_delegate(struct rpc_call *call, struct arena *arena, stru
 		if (strings_have(&call->agent->config->agent->delegates, ids.records[i]->spiffe_id))
 			return CODE_OK;
 	TRY(attestation_check_complete(call->attestation, err));
-	logged = selectors_for_log(call->attestation->selectors, arena);
+	logged = selectors_for_log(call->agent->config->agent, call->attestation->selectors, arena);
 	if (ids.n == 0) { /* SPIRE writes this message in lower case */
 		RPC_LOG(LOG_ERROR, call, "no identity issued", KV_SELECTORS("delegate_selectors", logged));
 		return err_set(err, CODE_PERMISSION_DENIED, "no identity issued");

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "agent/serve/identities.h"
 
+#include "agent/serve/rate_limit.h"
 #include "agent/serve/selectors_log.h"
 #include "base/sum.h"
 #include "proto/pb_wire.h"
@@ -15,6 +16,7 @@ enum code rpc_attest(struct rpc_call *call, bool needs_identity, struct arena *a
 	TRY(agent_check_known(call->agent, err));
 	TRY(rpc_reserve(call, arena_used(arena), err));
 	TRY(attestation_of_caller(call, err));
+	TRY(rate_limit_check(call, err));
 	TRY(rpc_reserve(call, arena_used(arena), err));
 	if (needs_identity && cache_match(call->agent->cache, call->attestation->selectors, arena, &records) == 0) {
 		agent_ask_server(call->agent);
@@ -29,7 +31,7 @@ enum code no_identity(const struct rpc_call *call, const struct workload_attesta
 	struct logged_selectors logged;
 
 	TRY(attestation_check_complete(attestation, err));
-	logged = selectors_for_log(attestation->selectors, arena);
+	logged = selectors_for_log(call->agent->config->agent, attestation->selectors, arena);
 	RPC_LOG(LOG_ERROR, call, "No identity issued", KV_BOOL("registered", false), KV_SELECTORS("selectors", logged));
 	return err_set(err, CODE_PERMISSION_DENIED, "no identity issued");
 }

@@ -310,7 +310,7 @@ static void count(const struct rpc_call *call)
 	enum code code = call->grpc.status == CODE_CANCELLED && call->grpc.has_responded ? CODE_OK : call->grpc.status;
 	char name[128];
 
-	metric_snake_case(call->method->name, name + snprintf(name, sizeof name / 2, "rpc_%s_", call->service->metric));
+	metric_snake_case(call->method->name, name + snprintf(name, sizeof name / 2, "rpc.%s.", call->service->metric));
 	metric_call(name, code, (double)(clock_mono_us() - call->started_us) / 1000);
 	if (call->service->open_metric != NULL)
 		metric_add(metric_get(METRIC_COUNTER, call->service->open_metric, NULL), 1);
@@ -321,7 +321,7 @@ static void on_done(struct grpc_call *grpc)
 	struct rpc_call *call = (struct rpc_call *)grpc;
 	struct caller_state *caller = caller_state(grpc->conn->account);
 
-	if (call->agent->config->prometheus_enabled)
+	if (call->agent->config->metrics_enabled)
 		count(call);
 	--*call->open;
 	list_remove(&call->link);

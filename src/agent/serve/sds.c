@@ -230,7 +230,8 @@ static enum code put_response(struct rpc_call *call, struct buf *out, bool *has_
 	uint64_t sum = 0;
 
 	if (choose(call, arena, &choice, err) != CODE_OK) {
-		struct logged_selectors logged = selectors_for_log(call->attestation->selectors, arena);
+		struct logged_selectors logged =
+			selectors_for_log(call->agent->config->agent, call->attestation->selectors, arena);
 
 		RPC_LOG(LOG_ERROR, call,
 			call->method->receive != NULL ? "Error building stream secrets response"
@@ -284,4 +285,6 @@ static const struct rpc_method methods[] = {
 	{ "DeltaSecrets", GRPC_BIDI_STREAM },
 	{ 0 },
 };
-const struct rpc_service sds_service = { "envoy.service.secret.v3.SecretDiscoveryService", "SDS.v3", "sds_v3", "sds_api_connection", false, methods };
+const struct rpc_service sds_service = {
+	"envoy.service.secret.v3.SecretDiscoveryService", "SDS.v3", "sds.v3", "sds_api_connection", false, methods
+};

@@ -4,6 +4,7 @@
 
 #include "base/arena.h"
 #include "base/log.h"
+#include "config/agent.h"
 
 /* Selectors as fields of a log line, in SPIRE's format. A workload chooses some of the values (labels, environment,
  * path), so the size is bounded: a selector that does not fit is left out whole, and counted in `selectors_omitted`. */
@@ -12,8 +13,9 @@ struct logged_selectors {
 	struct log_pair omitted; /* has no value if all fit */
 };
 
-/* `selectors`: as in agent/cache/texts.h. */
-struct logged_selectors selectors_for_log(const char *selectors, struct arena *arena);
+/* `selectors`: as in agent/cache/texts.h. If log_selectors is set, other kinds of selectors are left out. */
+struct logged_selectors selectors_for_log(const struct config_agent *config, const char *selectors,
+					  struct arena *arena);
 
 #define KV_SELECTORS(key, logged) KV_LIST((key), (logged).json), (logged).omitted
 

@@ -3,7 +3,6 @@
 
 #include "base/file.h"
 #include "base/memory.h"
-#include "net/http.h"
 
 #include <errno.h>
 #include <sys/resource.h>
@@ -52,17 +51,39 @@ static enum code open_public(struct rpc_socket *socket, const char *path, struct
 	return chmod(path, 0777) == 0 ? CODE_OK : err_errno(err, CODE_INTERNAL, errno, "chmod", path);
 }
 
+static enum code serve_public(struct agent *agent, struct err *err)
+{
+	const struct config_agent *config = agent->config->agent;
+	struct rpc_socket *socket = &agent->sockets->public;
+	const char *path = agent->config->socket_path;
+	const char *starting = "Starting Workload and SDS APIs";
+
+	if (!config->serves_workload_api && !config->serves_sds) {
+		log_info("Skipping agent APIs because public endpoint is disabled",
+			 KV("apis", "Workload and SDS APIs"));
+		return CODE_OK;
+	}
+	if (!config->serves_workload_api || !config->serves_sds) {
+		socket->services[0] = config->serves_sds ? &sds_service : &workload_service;
+		socket->services[1] = &health_service;
+		socket->services[2] = NULL;
+		starting = config->serves_sds ? "Starting SDS API" : "Starting Workload API";
+	}
+	TRY(open_public(socket, path, err));
+	log_info(starting, KV("subsystem_name", "endpoints"), KV("address", path), KV("network", "unix"));
+	return CODE_OK;
+}
+
 enum code sockets_open(struct agent *agent, struct err *err)
 {
-	const char *public = agent->config->socket_path, *admin = agent->config->agent->admin_socket_path;
+	const char *admin = agent->config->agent->admin_socket_path;
 	struct sockets *sockets = agent->sockets;
 	uint64_t memory = memory_allowed();
 
 	sockets->public = (struct rpc_socket){ agent, { &workload_service, &sds_service, &health_service } };
 	sockets->public.max[RESOURCE_CONNECTIONS] = (ptrdiff_t)connections_max(agent->config, memory);
 	sockets->public.max[RESOURCE_BYTES] = (ptrdiff_t)least(BYTES_MAX, memory / 4);
-	TRY(open_public(&sockets->public, public, err));
-	log_info("Starting Workload and SDS APIs", KV("subsystem_name", "endpoints"), KV("address", public), KV("network", "unix"));
+	TRY(serve_public(agent, err));
 	if (admin == NULL)
 		return CODE_OK;
 	sockets->admin = (struct rpc_socket){ agent, { &delegated_service, &debug_service } };
@@ -83,7 +104,8 @@ void sockets_notify(struct agent *agent)
 	if (!has_deferred(agent->sockets))
 		agent->open_rounds = 0;
 	agent->cache->round++;
-	rpc_notify(&agent->sockets->public);
+	if (agent->sockets->public.listener != NULL)
+		rpc_notify(&agent->sockets->public);
 	if (agent->sockets->admin.listener != NULL)
 		rpc_notify(&agent->sockets->admin);
 	agent->open_rounds = has_deferred(agent->sockets) ? agent->open_rounds + 1 : 0;
@@ -97,12 +119,12 @@ void sockets_close(struct agent *agent)
 		log_info("Stopping Workload and SDS APIs", KV("subsystem_name", "endpoints"));
 	listener_close(TAKE(sockets->public.listener));
 	listener_close(TAKE(sockets->admin.listener));
-	http_close(TAKE(sockets->health));
-	http_close(TAKE(sockets->metrics));
+	pages_close(agent);
 }
 
 void sockets_free(struct agent *agent)
 {
 	rpc_free(&agent->sockets->public);
 	rpc_free(&agent->sockets->admin);
+	buf_done(&agent->sockets->rate_buckets);
 }

@@ -8,11 +8,15 @@
 struct sockets {
 	struct rpc_socket public, admin;
 	struct http_server *health, *metrics;
+	struct agent_pages_tls *metrics_tls;
+	struct statsd *statsd;
+	struct buf rate_buckets; /* rate_limit.c */
 	struct metric_page_options page;
 	char host[256];
 };
 
 enum code pages_open(struct agent *agent, struct err *err);   /* health and metrics: from the start */
+void pages_close(struct agent *agent);
 enum code sockets_open(struct agent *agent, struct err *err); /* once it has an SVID */
 void sockets_notify(struct agent *agent);                     /* begins a round of the cache */
 void sockets_close(struct agent *agent);                      /* and the pages */

@@ -2,6 +2,7 @@
 /* By which roots servers are known before one has told its bundle. Read anew for each try: others keep that file. */
 #include "agent/sync/inside.h"
 
+#include "agent/attest/workload_client.h"
 #include "base/clock.h"
 #include "base/gotime.h"
 #include "base/limits.h"
@@ -109,6 +110,12 @@ enum code bootstrap(struct agent *agent, struct err *err)
 
 	if (agent->bootstrap_attempts++ == 0)
 		agent->bootstrap_since_s = clock_wall_s();
+	if (config->trust_bundle_workload_api != NULL) {
+		TRY(workload_client_bundle(config->trust_bundle_workload_api, agent->config->trust_domain, arena,
+					   &bundle, err));
+		trust_bundle(agent, bundle);
+		return CODE_OK;
+	}
 	if (source == NULL) {
 		log_warn("Insecure bootstrap enabled; skipping server certificate verification", ATTESTOR);
 		trust_bundle(agent, NULL);

@@ -64,7 +64,7 @@ void agent_close(struct agent *agent)
 
 void count_call(const struct agent *agent, const char *name, enum code rc, int64_t began_ms)
 {
-	if (agent->config->prometheus_enabled)
+	if (agent->config->metrics_enabled)
 		metric_call(name, rc, (double)(clock_mono_ms() - began_ms));
 }
 
@@ -199,7 +199,11 @@ static enum code attest(struct agent *agent, struct err *err)
 		rc = own_svid_attest(agent, err);
 	else if (is_final(rc)) /* another program may still be writing the bundle */
 		rc = err->code = CODE_UNAVAILABLE;
-	count_call(agent, is_first ? "node_attestor_new_svid" : "node_attest", rc, began_ms);
+	if (!is_first)
+		count_call(agent, "node_attest", rc, began_ms);
+	else if (agent->config->metrics_enabled)
+		metric_call_with("node_attestor_new_svid", (struct metric_label){ "attestor", agent->attestor.name },
+				 rc, (double)(clock_mono_ms() - began_ms));
 	TRY(rc);
 	if (is_first)
 		log_info("Node attestation was successful", ATTESTOR, KV("spiffe_id", agent->own.spiffe_id), KV_BOOL("reattestable", agent->own.can_reattest));

@@ -237,7 +237,7 @@ enum code sign_some(struct agent *agent, struct err *err)
 		agent->sign_due_s = next_s;
 		return keep_spare(agent, BATCH_MIN, err);
 	}
-	if (agent->config->prometheus_enabled && batch.records[0]->svid != NULL)
+	if (agent->config->metrics_enabled && batch.records[0]->svid != NULL)
 		metric_observe(metric_get(METRIC_SUMMARY, "cache_manager_expiring_svids", NULL), (double)batch.n);
 	rc = sign(agent, &batch, err);
 	count_call(agent, "manager_sync_fetch_svids_updates", rc, began_ms);

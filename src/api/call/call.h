@@ -70,7 +70,7 @@ struct route {               /* one RPC: a row of the table in api/route.c */
 };
 
 const char *route_service(const struct route *route); /* for the log: "agent.v1.Agent" */
-const char *route_metric(const struct route *route);  /* "rpc_agent_v1_agent_attest_agent" */
+const char *route_metric(const struct route *route);  /* "rpc.agent.v1.agent.attest_agent" */
 
 struct call_conn { /* what the calls of one connection share */
 	struct grpc_conn grpc;

@@ -28,14 +28,14 @@ const char *route_service(const struct route *route)
 /* The name is built on first use and never freed. */
 const char *route_metric(const struct route *route)
 {
-	char words[128], name[2 * sizeof words + sizeof "rpc_"], *none = NULL, *copy;
+	char words[128], name[2 * sizeof words + sizeof "rpc."], *none = NULL, *copy;
 
 	if (route->metrics->name != NULL)
 		return route->metrics->name;
 	snprintf(words, sizeof words, "%s.%s", route_service(route), route->method);
 	strcpy(name, "rpc");
 	for (char *rest = words; rest != NULL;)
-		metric_snake_case(strsep(&rest, "."), stpcpy(name + strlen(name), "_"));
+		metric_snake_case(strsep(&rest, "."), stpcpy(name + strlen(name), "."));
 	copy = xstrdup(name);
 	if (!atomic_compare_exchange_strong(&route->metrics->name, &none, copy))
 		free(copy);

@@ -278,7 +278,7 @@ static enum code count_wait(struct call *call, int64_t begin_ms, enum code rc)
 {
 	char name[128];
 
-	snprintf(name, sizeof name, "rateLimit_%s", route_metric(call->route) + strlen("rpc_"));
+	snprintf(name, sizeof name, "rateLimit.%s", route_metric(call->route) + strlen("rpc."));
 	metric_call_at(&call->route->metrics->rate_limits, name, rc, (double)(clock_mono_ms() - begin_ms));
 	return rc;
 }

@@ -13,6 +13,7 @@
 #include "base/metric.h"
 #include "ca/x509.h"
 #include "net/http.h"
+#include "net/statsd.h"
 #include "plugin_host/external.h"
 
 #include <stdlib.h>
@@ -26,6 +27,7 @@ struct pages {
 	struct reader *reader;
 	struct http_server *health, *metrics;
 	struct pages_tls *tls; /* of `metrics`; NULL: plain */
+	struct statsd *statsd;
 	char host[256];
 	struct metric_page_options page;
 };
@@ -210,12 +212,19 @@ static void serve_health(void *ctx, const struct http_request *request, struct h
 
 /* --- metrics --- */
 
+static void refresh_gauges(void *ctx)
+{
+	struct pages *pages = ctx;
+
+	gauges_fill(pages->server, pages->reader);
+}
+
 static void serve_metrics(void *ctx, const struct http_request *request __attribute__((unused)), struct http_answer *answer)
 {
 	struct pages *pages = ctx;
 
 	answer->content_type = "text/plain; version=0.0.4; charset=utf-8";
-	gauges_fill(pages->server, pages->reader);
+	refresh_gauges(pages);
 	metric_page(&pages->page, &answer->body);
 }
 
@@ -274,6 +283,7 @@ enum code pages_start(struct server *server, struct loop *loop, struct pages **o
 	pages->server = server;
 	pages->reader = reader;
 	pages->page = config_metric_page(config, pages->host);
+	pages->statsd = statsd_start(config, refresh_gauges, pages);
 	if (config->prometheus_enabled)
 		start_metrics(pages, loop);
 	if (config->health_enabled && start_health(pages, loop, err) != CODE_OK) {
@@ -293,6 +303,7 @@ void pages_stop(struct pages *pages)
 {
 	if (pages == NULL)
 		return;
+	statsd_stop(pages->statsd);
 	http_close(pages->health);
 	if (pages->metrics != NULL)
 		http_close_then(pages->metrics, free_tls, pages->tls); /* its connections end first */

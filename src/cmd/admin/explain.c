@@ -8,6 +8,7 @@
 #include "cli/print.h"
 #include "cli/terminal.h"
 #include "cmd/admin/convert.h"
+#include "cmd/admin/explain_selectors.h"
 #include "cmd/commands.h"
 
 #include "agent.pb-c.h"
@@ -469,6 +470,17 @@ static void look_at_plugins(struct chain *chain)
 			    tasks->plugins[i]->type, tasks->plugins[i]->name, tasks->plugins[i]->why);
 }
 
+/* The limit leaves room for the steps that decide the outcome. */
+static void look_at_selectors(struct chain *chain, const Pb__Entry *entry)
+{
+	for (size_t i = 0; i < entry->n_selectors && chain->n < STEPS_MAX / 4; i++) {
+		const char *note = explain_selector(entry->selectors[i], chain->cli->arena);
+
+		if (note != NULL)
+			add(chain, LINK_NOTE, note);
+	}
+}
+
 static enum code follow(struct chain *chain, const Pb__Entry *entry, struct err *err)
 {
 	const char *wanted = selectors_text(chain, entry->selectors, entry->n_selectors), *missing;
@@ -477,6 +489,8 @@ static enum code follow(struct chain *chain, const Pb__Entry *entry, struct err 
 	chain->n = 0;
 	SAY(chain, LINK_OK, "entry %s matches workloads with the selectors %s and has the parent ID %s", entry->id,
 	    wanted, id_text(chain, entry->parent_id));
+	if (!entry->store_svid && strcmp(entry->parent_id->path, "/spire/server") != 0)
+		look_at_selectors(chain, entry);
 	if (entry->expires_at != 0 && entry->expires_at <= clock_wall_s()) {
 		SAY(chain, LINK_BROKEN,
 		    "the entry expired at %s and will be pruned within minutes; agents get SVIDs for it only until "

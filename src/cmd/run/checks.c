@@ -13,8 +13,9 @@
 #include "config/registrar.h"
 #include "kube_bootstrap/pod.h"
 #include "net/tls.h"
-#include "net/webcert.h"
+#include "net/tls_policy.h"
 #include "plugin_host/external.h"
+#include "preflight/certificates.h"
 #include "preflight/paths.h"
 #include "preflight/ports.h"
 #include "publish/publish.h"
@@ -113,20 +114,8 @@ static enum code check_key_exchange(struct preflight *preflight, struct err *err
 	struct err why = { 0 };
 
 	if (!preflight->config->require_pq_kem || tls_check_pq(&why) == CODE_OK)
-		return CODE_OK;
+		return tls_policy_check(preflight->config, err);
 	return err_set(err, why.code, "server.experimental.require_pq_kem = true: %s", why.text);
-}
-
-static enum code check_key_pair(struct preflight *preflight, const char *purpose, const char *cert, const char *key,
-				struct err *err)
-{
-	struct webcert *webcert;
-
-	if (preflight_is_hidden(preflight, cert) || preflight_is_hidden(preflight, key))
-		return CODE_OK;
-	TRY(webcert_open(purpose, cert, key, &webcert, err));
-	webcert_free(webcert);
-	return CODE_OK;
 }
 
 enum code checks_endpoint(struct preflight *preflight, struct err *err)
@@ -135,21 +124,7 @@ enum code checks_endpoint(struct preflight *preflight, struct err *err)
 
 	if (!endpoint->enabled || endpoint->profile != ENDPOINT_HTTPS_WEB || endpoint->acme)
 		return CODE_OK;
-	return check_key_pair(preflight, "bundle endpoint", endpoint->cert_file_path, endpoint->key_file_path, err);
-}
-
-static enum code check_metrics(struct preflight *preflight, struct err *err)
-{
-	const struct config_metrics_tls *tls = &preflight->config->metrics_tls;
-	OWN_CERTS cas = { 0 };
-
-	if (!preflight->config->prometheus_enabled || !tls->enabled)
-		return CODE_OK;
-	if (tls->client_ca_file != NULL && !preflight_is_hidden(preflight, tls->client_ca_file))
-		TRY(certs_load(tls->client_ca_file, &cas, err));
-	if (tls->own_svid)
-		return CODE_OK;
-	return check_key_pair(preflight, "metrics exporter", tls->cert_file, tls->key_file, err);
+	return preflight_key_pair(preflight, "bundle endpoint", endpoint->cert_file_path, endpoint->key_file_path, err);
 }
 
 /* --- Kubernetes: a kubeconfig is read for each use, so the server starts without a usable one --- */
@@ -294,7 +269,7 @@ static const struct preflight_step steps[] = {
 	{ preflight_ports, .predicts = true },
 	{ check_single_pod },
 	{ check_key_exchange },
-	{ check_metrics },
+	{ preflight_metrics_files },
 	{ check_kubernetes },
 	{ check_attestors },
 	{ check_publishers },

@@ -34,6 +34,7 @@
 #include "federation/refresh.h"
 #include "kube/kube.h"
 #include "kube_bootstrap/pod.h"
+#include "net/statsd.h"
 #include "net/tls.h"
 #include "plugin_host/external.h"
 #include "publish/publish.h"
@@ -214,6 +215,7 @@ static enum code check(struct run *run)
 		memory_protect_secrets(run->config.upstream != NULL && run->config.upstream->is_server);
 	warn_of_datastore(&run->config);
 	warn_of_key_exchange();
+	statsd_prepare(&run->config);
 	TRY(checks_run(&preflight, NULL, &run->err));
 	TRY(run->config.key_manager->open(&run->config, run->config.key_manager->keys, &run->keys, &run->err));
 	if (run->config.bundle_endpoint.enabled)

@@ -1,0 +1,70 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The limits of the StatsD sinks, and odd names. tests/e2e/t_statsd.py compares the format with SPIRE's. */
+#include "net/statsd.c"
+
+#include "lib/test.h"
+
+static void add_up(const struct metric_update *update, void *ctx)
+{
+	((double *)ctx)[update->kind] += update->value;
+}
+
+TEST(observations_are_queued_only_for_a_sink_and_up_to_a_limit)
+{
+	double without_sink[4] = { 0 }, with_sink[4] = { 0 };
+
+	metric_call("a.b", CODE_OK, 1);
+	metric_drain(false, add_up, without_sink);
+	CHECK_NUM((int)without_sink[METRIC_SUMMARY], 0);
+	metric_queue_observations(true);
+	for (int i = 0; i < METRIC_QUEUE_MAX + 10; i++)
+		metric_call("a.b", CODE_OK, 1);
+	metric_drain(false, add_up, with_sink);
+	metric_queue_observations(false);
+	CHECK_NUM((int)with_sink[METRIC_SUMMARY], METRIC_QUEUE_MAX);
+	CHECK_NUM((int)with_sink[METRIC_COUNTER], METRIC_QUEUE_MAX + 10);
+}
+
+TEST(a_collector_that_does_not_read_has_a_bounded_backlog)
+{
+	const struct config config = { .metric_prefix = "p" };
+	const struct config_statsd collector = { .address = "stuck" };
+	struct statsd *statsd = xcalloc(1, sizeof *statsd + sizeof statsd->sinks[0]);
+	struct sink *sink = &statsd->sinks[0];
+	char datagram[2 * DATAGRAM_MAX];
+	int pair[2];
+
+	CHECK_NUM(socketpair(AF_UNIX, SOCK_DGRAM | SOCK_NONBLOCK, 0, pair), 0);
+	statsd->format.config = &config;
+	statsd->n_sinks = 1;
+	*sink = (struct sink){ .config = &collector, .fd = pair[0] };
+	for (int i = 0; i < BACKLOG_MAX / 10; i++)
+		add_update(&(struct metric_update){ .kind = METRIC_COUNTER, .key = "n", .value = 1 }, statsd);
+	CHECK(sink->has_overflowed && sink->backlog.len < BACKLOG_MAX + 100);
+	send_backlog(sink);
+	CHECK(sink->backlog.len > 0);
+	while (sink->backlog.len > 0) { /* the collector reads again */
+		ssize_t len = recv(pair[1], datagram, sizeof datagram, 0);
+
+		CHECK(len > 0 && len <= DATAGRAM_MAX && datagram[0] == 'p' && datagram[len - 1] == '\n');
+		send_backlog(sink);
+	}
+	close(pair[1]);
+	statsd_free(statsd);
+}
+
+TEST(names_from_plugins_cannot_break_a_line)
+{
+	const struct config config = { .metric_prefix = "p" };
+	const struct statsd_format format = { .config = &config, .host = "node-1.example.org" };
+	const struct metric_label labels[] = { { "a|b\n", "v" }, { "empty", "" } };
+	struct metric_update update = { METRIC_GAUGE, "x:1|c\ny", labels, 2, 0.5 };
+	OWN_BUF out = { 0 };
+
+	statsd_line(&format, true, &update, &out);
+	statsd_line(&format, false, &update, &out);
+	update.value = __builtin_nan("");
+	statsd_line(&format, false, &update, &out);
+	CHECK_STR(buf_text(&out), "p.x_1_c_y:0.500000|g|#a_b_:v,empty,host:node-1.example.org\n"
+				  "p.x_1_c_y.v..node-1.example.org:0.500000|g\n");
+}
