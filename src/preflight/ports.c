@@ -12,7 +12,7 @@
 struct port {
 	const char *key, *address; /* NULL: all */
 	int number;
-	bool dispensable; /* the server goes on without it */
+	bool dispensable; /* the program starts without it */
 };
 
 static bool is_every(const char *address)
@@ -86,7 +86,7 @@ static bool is_in_use(const struct port *port)
 	return true;
 }
 
-/* Of a name's addresses one is enough, as for net/listener.h. The `n` before it have theirs already. */
+/* One usable address of a name is enough, as in net/listener.h. The `n` listeners in `before` are opened first. */
 static enum code check_port(const struct port *port, const struct port *before, size_t n, struct err *err)
 {
 	const struct port *other = is_every(port->address) ? who_takes(before, n, port->number, NULL) : NULL;

@@ -52,6 +52,9 @@ class Database(Process):
 
 class Postgres(Database):
     kind, forms = "postgres", (["--data-only", "--column-inserts"], [], ["--column-inserts", "--rows-per-insert=3", "--clean", "--create", "--quote-all-identifiers"])
+    more_forms = ["--inserts", "--on-conflict-do-nothing"], ["--compress=1", "--disable-triggers", "--data-only"]
+    other_objects = """CREATE SCHEMA app; CREATE TABLE app.bundles(a text); INSERT INTO app.bundles VALUES ('x');
+        CREATE FUNCTION app.f() RETURNS int LANGUAGE plpgsql AS $$ begin DELETE FROM bundles; return 1; end; $$;"""
 
     def __init__(self, w):
         folder = os.path.dirname(max(glob.glob("/usr/lib/postgresql/*/bin/initdb"), default=""))
@@ -66,6 +69,10 @@ class Postgres(Database):
 
 class Mysql(Database):
     kind, forms = "mysql", (["--no-create-info", "--complete-insert", "--hex-blob", "--single-transaction"], ["--complete-insert"])
+    more_forms = [], ["--hex-blob", "--skip-quote-names", "--replace"], [
+        "--compatible=ansi", "--default-character-set=utf8mb4", "--compact"]
+    other_objects = """DELIMITER //
+        CREATE TRIGGER t BEFORE DELETE ON bundles FOR EACH ROW BEGIN DELETE FROM selectors WHERE type = '*/'; END//"""
 
     def __init__(self, w):
         program = shutil.which("mariadbd", path="/usr/sbin")

@@ -1,10 +1,17 @@
 # SPDX-License-Identifier: Apache-2.0
 """`validate` and `import spire` predict what `run` does. Each table has a row for each kind of broken setting."""
+import base64
 import hashlib
+import json
+import os
+import pathlib
+import re
+import shutil
+import socket
 import sqlite3
 import ssl
 
-from lib import *
+from lib import OUR_AGENT, SERVER, TD, Process, accepts, check, free_port, has, run, same, test, tool, tree, until
 
 # What `run` does. An import stops unless the server works.
 FAILS, BROKEN, WORKS = "fails", "starts, but does not work", "works"
@@ -334,7 +341,8 @@ def credentials(w):
         spire.expect_import(what, False, "Skipped checking a file")
     spire.configure(plugins='NodeAttestor "x509pop" { plugin_data_file = "%s" }' % secret)
     spire.expect_validate("plugin_data_file", 0, "systemd provides it")
-    argv = SERVER, "validate", "-expandEnv", "-config", spire.configure(plugins=upstream("$CREDENTIALS_DIRECTORY/x")).conf
+    spire.configure(plugins=upstream("$CREDENTIALS_DIRECTORY/x"))
+    argv = SERVER, "validate", "-expandEnv", "-config", spire.conf
     same("the variable outside the unit", command(*argv)[0], 0)
     same("the variable in the unit", command(*argv, env=outside_pod(CREDENTIALS_DIRECTORY=w.dir))[0], 1)
 
@@ -400,9 +408,9 @@ def agent(w):
             ("credential", "HIDDEN", "systemd provides it", pop("/run/credentials/trefoil-test.service/a", ca)),
             ("pod's token", "HIDDEN", "only in a pod", kubelet('token_path = "/var/run/secrets/trefoil-test/a"')))):
         home = "%s/%d" % (w.dir, n)
-        settings = {**dict(port=s.port, bundle=bundle, data=home, keys=home, socket=home + "/api.sock", agent="", top="",
-                           node=block("NodeAttestor", "join_token"), workload=block("WorkloadAttestor", "unix")),
-                    **settings}
+        settings = {**dict(port=s.port, bundle=bundle, data=home, keys=home, socket=home + "/api.sock", agent="",
+                           node=block("NodeAttestor", "join_token"), workload=block("WorkloadAttestor", "unix"),
+                           top=""), **settings}
         conf = w.write("agent.conf", AGENT_CONF % settings)
         status, text = command(OUR_AGENT, "validate", "-config", conf)
         same("%s: validate: %s" % (what, text), status, int(outcome == FAILS))
@@ -410,7 +418,8 @@ def agent(w):
         check(not os.path.exists(home), what + ": validate has created a directory")
         if outcome not in (WORKS, FAILS):
             continue
-        flags = [] if "x509pop" in settings["node"] else ["-joinToken", s.call("Agent.CreateJoinToken", {"ttl": 600})["value"]]
+        join_token = s.call("Agent.CreateJoinToken", {"ttl": 600})["value"]
+        flags = [] if "x509pop" in settings["node"] else ["-joinToken", join_token]
         process = Process(w, "agent-%d" % n, [OUR_AGENT, "run", "-config", conf] + flags,
                           {"RUNTIME_DIRECTORY": w.dir}).spawn()
         if outcome == FAILS:

@@ -79,11 +79,29 @@ def from_dumps(w, db, advice):
         knows_its_agents(s)
         s.stop()
         s.forget()
+    same("objects of other applications", db.run(db.other_objects)[::2], (0, ""))
+    for flags in db.more_forms:
+        s.move("-dump", db.dump(*flags))
+        s.tells(content)
+        s.stop()
+        s.forget()
     with open(db.dump(*db.forms[0]), newline="") as f:
         text = f.read()
     same("by a pipe", counts(s, "-check", "-dump", "-", stdin="\ufeff" + text), COUNTS)
     refused(s, ["-dump", w.write("cut.sql", text[:text.rindex("INSERT INTO")])], "the dump is truncated")
     refused(s, ["-dump", w.write("twice.sql", text + text)], "duplicate row in table")
+
+
+@takes_over("02-sqlite-dump")
+def from_sqlite_dump(w):
+    s = filled(w)
+    content = s.content()
+    s.stop()
+    db = sqlite3.connect(s.datastore)
+    dump = w.write("spire.sql", "\n".join(db.iterdump()).encode(), "wb")
+    db.close()
+    s.move("-dump", dump)
+    s.tells(content)
 
 
 @takes_over("02-postgres")
@@ -335,6 +353,9 @@ def bad_dumps(w):
                          (into + "VALUES (1, NULL, NULL, '" + "a" * 100_000_000, "longer than"),
                          ("SET " + "abcdefghi " * 10_000_000, "the dump is truncated")):
         refused(s, ["-dump", w.write("bad.sql", text)], "bad.sql", phrase)
-    refused(s, ["-dump", w.write("bad.sql", "SET a;".encode("utf-16"), "wb")], "not UTF-8")
+    garbled = into + "VALUES (1, NULL, NULL, '%s', 1);" % "Zo\u00eb".encode().decode("cp437")
+    refused(s, ["-dump", w.write("bad.sql", garbled.encode("utf-16"), "wb")], "not UTF-8")
+    os.mkdir(w.dir + "/archive")
+    refused(s, ["-dump", os.path.dirname(w.write("archive/toc.dat", "PGDMP"))], "pg_restore -f -")
     refused(s, ["-dump", w.dir], "is a directory")
     check(not os.path.exists(made), "a statement was run")

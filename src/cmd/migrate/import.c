@@ -2,6 +2,7 @@
 /* `import spire` (docs/migrate-from-spire.md). All that can be refused is, before the first byte is written. */
 #include "authority/slots.h"
 #include "base/gotime.h"
+#include "base/io_source.h"
 #include "cli/print.h"
 #include "cli/terminal.h"
 #include "cmd/commands.h"
@@ -11,6 +12,7 @@
 #include "takeover/publish.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <inttypes.h>
 #include <string.h>
 #include <unistd.h>
@@ -52,26 +54,33 @@ static enum code publish(struct cli *cli, const struct import_options *o, const 
 	return CODE_OK;
 }
 
-static enum code open_dump(const char *path, struct import *import, struct err *err)
+static enum code open_dump(const char *path, struct arena *arena, struct import *import, struct err *err)
 {
-	FILE *in = strcmp(path, "-") == 0 ? stdin : fopen(path, "re");
+	const struct config *config = import->config;
+	bool piped = strcmp(path, "-") == 0;
+	struct io_file file = { STDIN_FILENO, piped ? "standard input" : path };
+	const struct spire_dump dump = { io_from_file(&file), file.name, config->datastore_type,
+					 move_database_name(config, arena) };
 	enum code rc;
 
-	if (in == NULL)
+	if (!piped && access(arena_printf(arena, "%s/toc.dat", path), F_OK) == 0)
+		return spire_refuse_archive(path, err);
+	if (!piped && (file.fd = open(path, O_RDONLY | O_CLOEXEC)) < 0)
 		return err_errno(err, CODE_INVALID_ARGUMENT, errno, "open", path);
-	import->name = in == stdin ? "standard input" : path;
-	rc = spire_open_dump(in, import->name, &import->spire, err);
-	fclose(in);
+	import->name = file.name;
+	rc = spire_open_dump(&dump, &import->spire, err);
+	close(file.fd);
 	return rc;
 }
 
-static enum code open_source(const struct import_options *o, struct arena *arena, struct import_report *report, struct err *err)
+static enum code open_source(const struct import_options *o, struct arena *arena, struct import_report *report,
+			     struct err *err)
 {
 	const struct config *config = report->import.config;
 
 	report->kind = o->dump[0] != '\0' ? "dump" : config->datastore_type;
 	if (o->dump[0] != '\0')
-		return open_dump(o->dump, &report->import, err);
+		return open_dump(o->dump, arena, &report->import, err);
 	if (config->datastore_type == NULL)
 		return err_set(err, CODE_INVALID_ARGUMENT,
 			       "the configuration has no DataStore; pass the SPIRE server's configuration file with "
@@ -96,11 +105,17 @@ static const struct attestor_check *run_preflight(const struct import_options *o
 
 	if (checks_run(&preflight, &attestors, &invalid) != CODE_OK && report->refused == NULL)
 		report->refused = arena_strdup(arena, invalid.text);
+	if (spire_about(report->import.spire)->may_be_truncated)
+		preflight_warn(&preflight, PREFLIGHT_MINOR,
+			       "The dump has no end marker, so a truncation may go unnoticed; create the dump with its "
+			       "comments, and without --compact",
+			       NULL, NULL, NULL);
 	report->warnings = preflight.warnings;
 	return attestors;
 }
 
-static enum code look(const struct import_options *o, struct arena *arena, struct keys *keys, struct import_report *report, struct err *err)
+static enum code look(const struct import_options *o, struct arena *arena, struct keys *keys,
+		      struct import_report *report, struct err *err)
 {
 	struct import *import = &report->import;
 	struct attestation_test test = { attestor_check_agent };
@@ -118,7 +133,8 @@ static enum code look(const struct import_options *o, struct arena *arena, struc
 	if (report->before != NULL)
 		return CODE_OK;
 	TRY(keys_read(import->config, o->keys[0] == '\0' ? NULL : o->keys, arena, keys, err));
-	return succession_find(import->config, import->spire, import->survey.bundle, keys, arena, &import->succession, err);
+	return succession_find(import->config, import->spire, import->survey.bundle, keys, arena, &import->succession,
+			       err);
 }
 
 static enum code judge_preflight(const struct import_report *report, struct err *err)
@@ -162,7 +178,8 @@ static void show_progress(uint64_t done, uint64_t all)
 	terminal_progress("Importing: %" PRIu64 " of %" PRIu64 " entries and agents", done, all);
 }
 
-static enum code look_and_import(struct cli *cli, const struct import_options *o, struct import_report *report, struct err *err)
+static enum code look_and_import(struct cli *cli, const struct import_options *o, struct import_report *report,
+				 struct err *err)
 {
 	OWN_KEYS keys = { 0 };
 	enum code rc = CODE_OK;
@@ -203,7 +220,7 @@ static const struct flag import_flags[] = {
 	FLAG_BOOL(struct import_options, check, "check",
 		  "Report what would be imported and change nothing; SPIRE can keep running"),
 	FLAG_STRING(struct import_options, dump, "dump", "",
-		    "File written by pg_dump or mysqldump, or - for standard input"),
+		    "File written by pg_dump, mysqldump or sqlite3 .dump, or - for standard input"),
 	FLAG_STRING(struct import_options, keys, "keys", "", "Path to SPIRE's keys.json, if it is not at keys_path"),
 	FLAG_BOOL(struct import_options, publish, "publish",
 		  "Generate new keys and publish them in the running SPIRE server's bundle; use this if SPIRE's keys "
@@ -214,4 +231,6 @@ static const struct flag import_flags[] = {
 		  "Import even if the server would not start or work with this configuration on this machine"),
 	FLAG_END,
 };
-const struct cli_command cmd_import_spire = { { "import spire", import_flags }, sizeof(struct import_options), run_import };
+const struct cli_command cmd_import_spire = { { "import spire", import_flags },
+					      sizeof(struct import_options),
+					      run_import };

@@ -54,18 +54,44 @@ static void take_zone(const struct config *config, struct arena *arena)
 
 /* Only what is known to be no secret is taken from the string, and only in letters that mean nothing to a shell. */
 #define WORD "([[:alnum:]_.-]+)"
+struct form {
+	const char *command, *parts[4][2]; /* flag and pattern; the last part is the database */
+};
+
+static const struct form *form_of(const struct config *config)
+{
+	static const struct form
+		keywords = { "pg_dump --data-only --column-inserts",
+			     { { "-h ", "(^| )host='?([[:alnum:]_./:-]+)" },
+			       { "-p ", "(^| )port='?" WORD },
+			       { "-U ", "(^| )user='?" WORD },
+			       { "", "(^| )dbname='?" WORD } } },
+		url = { "pg_dump --data-only --column-inserts",
+			{ { "-h ", "://(.*@)?" WORD },
+			  { "-p ", ":([0-9]+)/[^@]*$" },
+			  { "-U ", "://" WORD "[^/]*@" },
+			  { "", "://[^/]*/" WORD "[^@]*$" } } },
+		mysql = { "mysqldump --no-create-info --complete-insert --hex-blob --single-transaction -p",
+			  { { "-h ", "@tcp\\(" WORD },
+			    { "-P ", ":([0-9]+)\\)/[^@]*$" },
+			    { "-u ", "^" WORD ".*@" },
+			    { "", "/" WORD "[^/@]*$" } } };
+	const char *text = config->datastore_connection;
+
+	return is_mysql(config) ? &mysql : strncmp(text, "postgres", strlen("postgres")) == 0 ? &url : &keywords;
+}
+
+const char *move_database_name(const struct config *config, struct arena *arena)
+{
+	if (config->datastore_connection == NULL)
+		return "";
+	return find(config->datastore_connection, form_of(config)->parts[3][1], arena);
+}
+
 const char *move_dump_command(const struct config *config, struct arena *arena)
 {
-	static const struct form {
-		const char *command, *parts[4][2];
-	} keywords = { "pg_dump --data-only --column-inserts",
-		       { { "-h ", "(^| )host='?([[:alnum:]_./:-]+)" }, { "-p ", "(^| )port='?" WORD }, { "-U ", "(^| )user='?" WORD }, { "", "(^| )dbname='?" WORD } } },
-	  url = { "pg_dump --data-only --column-inserts",
-		  { { "-h ", "://(.*@)?" WORD }, { "-p ", ":([0-9]+)/[^@]*$" }, { "-U ", "://" WORD "[^/]*@" }, { "", "://[^/]*/" WORD "[^@]*$" } } },
-	  mysql = { "mysqldump --no-create-info --complete-insert --hex-blob --single-transaction -p",
-		    { { "-h ", "@tcp\\(" WORD }, { "-P ", ":([0-9]+)\\)/[^@]*$" }, { "-u ", "^" WORD ".*@" }, { "", "/" WORD "[^/@]*$" } } };
 	const char *text = config->datastore_connection;
-	const struct form *form = is_mysql(config) ? &mysql : strncmp(text, "postgres", strlen("postgres")) == 0 ? &url : &keywords;
+	const struct form *form = form_of(config);
 	const char *command = form->command;
 
 	for (size_t i = 0; i < sizeof form->parts / sizeof form->parts[0]; i++) {

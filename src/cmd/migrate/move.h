@@ -18,6 +18,9 @@
  * this process is that of the datastore afterwards. */
 enum code move_load(const struct config_flags *flags, struct arena *arena, struct config *out, const char **refused, struct err *err);
 
+/* The name of its PostgreSQL or MySQL database, or "" if that is unknown. */
+const char *move_database_name(const struct config *config, struct arena *arena);
+
 /* The command that dumps its PostgreSQL or MySQL database, without the password. */
 const char *move_dump_command(const struct config *config, struct arena *arena);
 

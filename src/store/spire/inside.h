@@ -37,6 +37,7 @@ struct spire {
 
 /* open.c */
 enum code spire_open_scratch(const char *name, struct spire **out, struct err *err); /* temporary, with the columns of all schemas */
+enum code spire_refuse_empty(const char *name, struct err *err);
 enum code spire_read_about(struct spire *spire, struct err *err);
 /* Each `sql` is compiled once; `values` has one for each of its parameters, and lives as long as the query. */
 enum code spire_query(struct spire *spire, const char *sql, const struct cell *values, struct query *out, struct err *err);
@@ -48,9 +49,11 @@ enum code spire_damaged(const struct spire *spire, const char *what, const char 
 const struct spire_table *spire_table(const char *name); /* NULL: none of SPIRE's */
 const ProtobufCFieldDescriptor *spire_field(const struct spire_column *column); /* NULL: it holds no field of Entry */
 const struct spire_column *spire_list_column(const struct spire_table *table);  /* NULL: it holds no list of Entry */
+const struct spire_column *spire_column(const struct spire_table *table, const char *name); /* NULL if unknown */
 /* A column that the source has: it counts in *seen. NULL: an unknown one, which is noted. */
 const struct spire_column *spire_see_column(struct spire *spire, const struct spire_table *table, const char *name, unsigned *seen);
-enum code spire_check_seen(const struct spire *spire, const struct spire_table *table, unsigned seen, struct err *err);
+enum code spire_check_seen(const char *name, int schema, const struct spire_table *table, unsigned seen,
+			   struct err *err);
 enum code spire_make_tables(struct spire *spire, bool scratch, struct err *err);
 bool spire_parse_time(const char *text, int64_t *unix_ms);
 #define SQL_TIME(seconds) "strftime('%Y-%m-%d %H:%M:%S+00:00', " seconds ", 'unixepoch')"

@@ -156,6 +156,12 @@ static enum code see_columns(struct spire *spire, const struct spire_table *tabl
 	}
 }
 
+enum code spire_refuse_empty(const char *name, struct err *err)
+{
+	return err_set(err, CODE_INVALID_ARGUMENT,
+		       "\"%s\" has no rows in the table \"migrations\": it is empty or is not a SPIRE datastore", name);
+}
+
 enum code spire_read_about(struct spire *spire, struct err *err)
 {
 	OWN_QUERY q = { 0 };
@@ -164,10 +170,7 @@ enum code spire_read_about(struct spire *spire, struct err *err)
 	TRY(spire_query_once(spire, "SELECT version, code_version FROM migrations ORDER BY id", &q, err));
 	TRY(query_step(&q, &row, err));
 	if (!row)
-		return err_set(
-			err, CODE_INVALID_ARGUMENT,
-			"\"%s\" has no rows in the table \"migrations\": it is empty or is not a SPIRE datastore",
-			spire->db.path);
+		return spire_refuse_empty(spire->db.path, err);
 	spire->about.schema = (int)column_int(&q, 0);
 	spire->about.version = arena_strdup(spire->arena, column_text(&q, 1));
 	if (spire->about.schema < SPIRE_SCHEMA)
@@ -196,7 +199,7 @@ enum code spire_open(const char *path, struct spire **out, struct err *err)
 		if (table->is_hint)
 			continue;
 		TRY(see_columns(spire, table, &seen, err));
-		TRY(spire_check_seen(spire, table, seen, err));
+		TRY(spire_check_seen(path, spire->about.schema, table, seen, err));
 	}
 	*out = TAKE(spire);
 	return CODE_OK;

@@ -2,6 +2,7 @@
 #ifndef STORE_SPIRE_SPIRE_H
 #define STORE_SPIRE_SPIRE_H
 
+#include "base/io.h"
 #include "store/restore.h"
 
 #include <stdio.h>
@@ -19,14 +20,25 @@ OWNABLE_STRUCT(spire, spire_close)
 
 /* An SQLite file as of one moment, also beside its running server. No file is made or changed. */
 enum code spire_open(const char *path, struct spire **out, struct err *err);
-enum code spire_open_dump(FILE *in, const char *name, struct spire **out, struct err *err);
 /* Does a SPIRE server have that file open? Not while this process has. */
 bool spire_is_in_use(const char *path);
+
+/* The plain-text output of pg_dump, pg_dumpall, mysqldump or sqlite3 .dump, which may be compressed with gzip. */
+struct spire_dump {
+	struct io_reader in;
+	const char *name;
+	const char *database_type; /* of the configuration, for a dump that does not show its dialect; may be NULL */
+	const char *database;      /* of the configuration, for a dump with several datastores; may be NULL */
+};
+enum code spire_open_dump(const struct spire_dump *dump, struct spire **out, struct err *err);
+/* Sets the error for an archive of pg_dump, which says how to convert it. */
+enum code spire_refuse_archive(const char *name, struct err *err);
 
 struct spire_about {
 	int schema;
 	const char *version; /* of the newest server that has started on it */
 	const char *unknown; /* "table.column, ..." that are not read; "": none */
+	bool may_be_truncated; /* a dump without an end marker */
 };
 const struct spire_about *spire_about(const struct spire *spire);
 

@@ -114,35 +114,44 @@ const struct spire_column *spire_list_column(const struct spire_table *table)
 	return value->field != NULL && value[1].name == NULL ? value : NULL;
 }
 
+const struct spire_column *spire_column(const struct spire_table *table, const char *name)
+{
+	for (const struct spire_column *column = table->columns; column->name != NULL; column++)
+		if (strcmp(column->name, name) == 0)
+			return column;
+	return NULL;
+}
+
 const struct spire_column *spire_see_column(struct spire *spire, const struct spire_table *table, const char *name, unsigned *seen)
 {
 	enum { TOLD_MAX = 500 };
+	const struct spire_column *column = spire_column(table, name);
 	const char *told = spire->about.unknown;
 	OWN_BUF whole = { 0 };
 
-	for (unsigned i = 0; table->columns[i].name != NULL; i++)
-		if (strcmp(table->columns[i].name, name) == 0) {
-			*seen |= 1U << i;
-			return &table->columns[i];
-		}
+	if (column != NULL) {
+		*seen |= 1U << (column - table->columns);
+		return column;
+	}
 	buf_printf(&whole, "%s.%.64s", table->name, name);
 	if (strlen(told) < TOLD_MAX && strstr(told, buf_text(&whole)) == NULL)
 		spire->about.unknown = arena_printf(spire->arena, "%s%s%s", told, told[0] == '\0' ? "" : ", ", buf_text(&whole));
 	return NULL;
 }
 
-enum code spire_check_seen(const struct spire *spire, const struct spire_table *table, unsigned seen, struct err *err)
+enum code spire_check_seen(const char *name, int schema, const struct spire_table *table, unsigned seen,
+			   struct err *err)
 {
+	char version[40] = "";
+
+	if (schema != 0)
+		snprintf(version, sizeof version, " (schema version %d)", schema);
 	for (unsigned i = 0; table->columns[i].name != NULL; i++)
 		if ((seen & 1U << i) == 0 && !table->columns[i].later && !(table->later && seen == 0))
 			return err_set(err, CODE_FAILED_PRECONDITION,
 				       "\"%s\"%s lacks the column %s.%s: this version supports the datastores of SPIRE "
 				       "1.8 to 1.16",
-				       spire->db.path,
-				       spire->about.schema == 0 ? ""
-								: arena_printf(spire->arena, " (schema version %d)",
-									       spire->about.schema),
-				       table->name, table->columns[i].name);
+				       name, version, table->name, table->columns[i].name);
 	return CODE_OK;
 }
 

@@ -1,0 +1,93 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* source -> gunzip -> head -> text stream -> data */
+#include "store/spire/dump_input.h"
+
+#include "base/arena.h"
+#include "store/spire/spire.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+static enum code read_head(struct dump_input *in, struct err *err)
+{
+	size_t len = 0, got = 1;
+
+	while (len < DUMP_HEAD && got > 0) {
+		TRY(gunzip_read(in->source, in->head + len, DUMP_HEAD - len, &got, err));
+		len += got;
+	}
+	in->unread_head = (struct span){ in->head, len };
+	return CODE_OK;
+}
+
+static enum code read_with_head(void *ctx, void *out, size_t room, size_t *got, struct err *err)
+{
+	struct dump_input *in = ctx;
+	struct span *head = &in->unread_head;
+
+	if (head->len == 0)
+		return gunzip_read(in->source, out, room, got, err);
+	*got = head->len < room ? head->len : room;
+	memcpy(out, head->data, *got);
+	*head = (struct span){ head->data + *got, head->len - *got };
+	return CODE_OK;
+}
+
+static bool begins_with(const struct dump_input *in, const char *magic)
+{
+	return memcmp(in->head, magic, strlen(magic)) == 0;
+}
+
+enum code spire_refuse_archive(const char *name, struct err *err)
+{
+	return err_set(err, CODE_INVALID_ARGUMENT,
+		       "dump \"%s\" is an archive in the custom, tar or directory format, not the plain-text output of "
+		       "pg_dump: convert it with `pg_restore -f - FILE | " NAME " import spire -dump - ...`",
+		       name);
+}
+
+enum code dump_input_open(struct io_reader source, const char *name, struct dump_input **out, struct err *err)
+{
+	OWN_STRUCT(dump_input) in = xcalloc(1, sizeof *in);
+
+	in->name = name;
+	in->line = 1;
+	in->source = gunzip_new(source, name);
+	TRY(read_head(in, err));
+	if (begins_with(in, "PGDMP") || begins_with(in, "toc.dat")) /* the first file of a tar archive */
+		return spire_refuse_archive(name, err);
+	if (begins_with(in, "SQLite format 3"))
+		return err_set(err, CODE_INVALID_ARGUMENT,
+			       "\"%s\" is an SQLite database, not a dump: omit -dump, and name the file in the "
+			       "DataStore's connection_string",
+			       name);
+	in->reencoded = in->unread_head.len >= 2 && (begins_with(in, "\xff\xfe") || begins_with(in, "\xfe\xff") ||
+						     in->head[0] == '\0' || in->head[1] == '\0');
+	in->text = text_stream_new((struct io_reader){ read_with_head, in }, name, TEXT_EXACT);
+	*out = TAKE(in);
+	return CODE_OK;
+}
+
+void dump_input_close(struct dump_input *in)
+{
+	if (in->text != NULL)
+		text_stream_free(in->text);
+	gunzip_free(in->source);
+	free(in);
+}
+
+struct span dump_input_fill(struct dump_input *in, size_t want)
+{
+	size_t got = 1;
+
+	if (in->len - in->at < want) {
+		memmove(in->data, in->data + in->at, in->len - in->at);
+		in->len -= in->at;
+		in->at = 0;
+	}
+	while (in->len - in->at < want && got > 0 && in->failure.code == CODE_OK)
+		if (text_stream_read(in->text, in->data + in->len, DUMP_BUFFER - in->len, &got, &in->failure) ==
+		    CODE_OK)
+			in->len += got;
+	return (struct span){ in->data + in->at, in->len - in->at };
+}
