@@ -11,7 +11,8 @@ import socket
 import sqlite3
 import ssl
 
-from lib import OUR_AGENT, SERVER, TD, Process, accepts, check, free_port, has, run, same, test, tool, tree, until
+from lib import (OUR_AGENT, ROOT, SERVER, TD, Process, accepts, check, free_port, has, run, same, test, tool, tree,
+                 until)
 
 # What `run` does. An import stops unless the server works.
 FAILS, BROKEN, WORKS = "fails", "starts, but does not work", "works"
@@ -427,3 +428,30 @@ def agent(w):
         else:
             until("the agent listens", lambda: accepts(settings["socket"]), 30)
             process.kill()
+
+
+FAKE_GO = """#!/bin/sh
+case $1 in
+version) echo "go version go$INSTALLED linux/amd64" ;;
+env) [ -n "$IN_MODULE" ] && echo "go$IN_MODULE" ;;
+list) echo 1.25.3 ;;
+build) echo "the build begins with $(grep '^go ' go.mod)"; exit 3 ;;
+esac
+"""
+
+
+@test("preflight-plugins-go-version")
+def go_version(w):
+    """deploy/plugins checks the version of Go before the build."""
+    os.chmod(w.write("go", FAKE_GO), 0o755)
+    for installed, in_module, spire, status, phrase in (
+            ("1.19.8", "1.19.8", "", 1, "needs Go 1.26.6 or later, but %s/go is go1.19.8" % w.dir),
+            ("1.26.5", "", "", 1, "is go1.26.5"),  # the download of the toolchain has failed
+            ("1.24.4", "1.26.6", "", 3, "begins with go 1.26.6"),  # Go has downloaded the toolchain
+            ("1.26.10", "1.26.10", "", 3, "begins with go 1.26.6"),
+            ("1.25.3", "1.25.3", "v1.13.3", 3, "begins with go 1.25.3"),
+            ("1.19.8", "1.19.8", "v1.13.3", 1, "needs Go 1.25.3")):
+        env = outside_pod(PATH=w.dir + ":" + os.environ["PATH"], INSTALLED=installed, IN_MODULE=in_module, SPIRE=spire)
+        found, text = command(ROOT + "/deploy/plugins", "-o", w.dir + "/out", env=env)
+        same("Go %s: %s" % (installed, text), found, status)
+        has("Go " + installed, text, phrase)
