@@ -20,6 +20,8 @@
 
 #include <string.h>
 
+#define CANNOT_ATTEST "The agent cannot attest with its current credentials"
+
 static enum code check_socket_length(struct preflight *preflight, struct err *err)
 {
 	return listener_unix_check(preflight->config->socket_path, err);
@@ -79,12 +81,17 @@ static enum code check_external_plugins(struct preflight *preflight, struct err 
 static enum code check_node_attestor(struct preflight *preflight, struct err *err)
 {
 	struct node_attestor attestor = node_attestor_of(preflight->config);
+	enum code rc;
 
 	if (attestor.open == NULL || is_external(preflight->config, "NodeAttestor", attestor.name))
 		return CODE_OK;
-	TRY(attestor.open(preflight->config, &attestor, err));
-	if (attestor.close != NULL && attestor.self != NULL)
+	rc = attestor.open(preflight->config, &attestor, err);
+	if (rc == CODE_OK && attestor.close != NULL && attestor.self != NULL)
 		attestor.close(&attestor);
+	if (!attestor.reads_files)
+		return rc;
+	if (preflight_excuse(preflight, rc, err) != CODE_OK) /* the agent starts, and waits for the files */
+		preflight_warn(preflight, PREFLIGHT_ATTESTATION, CANNOT_ATTEST, "plugin", attestor.name, err->text);
 	return CODE_OK;
 }
 
@@ -133,8 +140,7 @@ static enum code check_credentials(struct preflight *preflight, struct err *err 
 	else if (attestor.certificate_file != NULL)
 		rc = check_certificate(attestor.certificate_file, &why);
 	if (preflight_excuse(preflight, rc, &why) != CODE_OK)
-		preflight_warn(preflight, PREFLIGHT_ATTESTATION, "The agent cannot attest with its current credentials",
-			       "plugin", attestor.name, why.text);
+		preflight_warn(preflight, PREFLIGHT_ATTESTATION, CANNOT_ATTEST, "plugin", attestor.name, why.text);
 	return CODE_OK;
 }
 

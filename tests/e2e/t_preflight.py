@@ -218,8 +218,9 @@ def kubeconfigs(w):
         ("missing context", BROKEN, '"other"', attestor(kubeconfig(w, "a", context="other"))),
         ("missing token", BROKEN, "no-token", attestor(kubeconfig(w, "b", user="tokenFile: no-token"))),
         ("missing CA", BROKEN, "no-ca", attestor(kubeconfig(w, "c", cluster="certificate-authority: no-ca"))),
-        ("missing program", BROKEN, "exec", attestor(kubeconfig(w, "d", user=executes(missing)))),
-        ("program not in PATH", BROKEN, "exec", attestor(kubeconfig(w, "e", user=executes("no-such-login")))),
+        ("missing program", BROKEN, missing, attestor(kubeconfig(w, "d", user=executes(missing)))),
+        ("program not in PATH", BROKEN, "not found in PATH",
+         attestor(kubeconfig(w, "e", user=executes("no-such-login")))),
         ("outside a pod", BROKEN, "KUBERNETES_SERVICE_HOST", attestor(None)),
         ("notifier", BROKEN, missing,
          dict(plugins=block("Notifier", "k8sbundle", 'kube_config_file_path = "%s"' % missing))),
@@ -389,7 +390,7 @@ def agent(w):
 
     def kubelet(data):
         return dict(workload=block("WorkloadAttestor", "k8s", "skip_kubelet_verification = true " + data))
-    # BROKEN: an agent that has attested starts. HIDDEN: the agent starts only in its unit or pod.
+    # BROKEN: the agent starts, but cannot attest. HIDDEN: the agent starts only in its unit or pod.
     for n, (what, outcome, phrase, settings) in enumerate((
             ("nothing wrong", WORKS, "is valid", {}),
             ("data_dir below a file", FAILS, "change data_dir", dict(data=file + "/data")),
@@ -399,13 +400,13 @@ def agent(w):
             ("socket is a file", FAILS, "is not a socket", dict(socket=file)),
             ("admin socket in /sys", FAILS, "admin_socket_path", dict(agent='admin_socket_path = "/sys/a/b.sock"')),
             ("foreign health address", FAILS, "cannot listen on", dict(top=health(NOT_HERE, free_port()))),
-            ("missing certificate", FAILS, missing, pop(missing, ca)),
-            ("another key", FAILS, "does not match", pop(ca, expired)),
+            ("missing certificate", BROKEN, missing, pop(missing, ca)),
+            ("another key", BROKEN, "does not match", pop(ca, expired)),
             ("missing kubelet token", FAILS, missing, kubelet('token_path = "%s"' % missing)),
             ("expired certificate", BROKEN, "has expired", pop(expired, expired)),
             ("missing token", BROKEN, missing, token(missing)),
             ("missing bundle", BROKEN, missing, dict(bundle=missing)),
-            ("empty bundle", BROKEN, "Cannot load trust_bundle_path", dict(bundle=file)),
+            ("empty bundle", BROKEN, "could not parse trust bundle", dict(bundle=file)),
             ("credential", "HIDDEN", "systemd provides it", pop("/run/credentials/trefoil-test.service/a", ca)),
             ("pod's token", "HIDDEN", "only in a pod", kubelet('token_path = "/var/run/secrets/trefoil-test/a"')))):
         home = "%s/%d" % (w.dir, n)
@@ -417,14 +418,17 @@ def agent(w):
         same("%s: validate: %s" % (what, text), status, int(outcome == FAILS))
         has(what, text, phrase)
         check(not os.path.exists(home), what + ": validate has created a directory")
-        if outcome not in (WORKS, FAILS):
+        if outcome == "HIDDEN":
             continue
         join_token = s.call("Agent.CreateJoinToken", {"ttl": 600})["value"]
-        flags = [] if "x509pop" in settings["node"] else ["-joinToken", join_token]
+        flags = ["-joinToken", join_token] if "join_token" in settings["node"] else []
         process = Process(w, "agent-%d" % n, [OUR_AGENT, "run", "-config", conf] + flags,
                           {"RUNTIME_DIRECTORY": w.dir}).spawn()
         if outcome == FAILS:
             same(what + ": run", process.exit_code(), 1)
+        elif outcome == BROKEN:
+            process.wait_log(phrase, 5)
+            process.kill()
         else:
             until("the agent listens", lambda: accepts(settings["socket"]), 30)
             process.kill()
