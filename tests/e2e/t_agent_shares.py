@@ -278,8 +278,8 @@ def share_selectors(w):
     with groups(w) as inside:
         server, kubelet = w.server().start(), Mock({"/pods": labeled_pods()})
         create(server, selected("greedy", "k8s", "sa:sa-0"), selected("modest", "k8s", "sa:sa-1"))
-        agent = start(w, server, 'WorkloadAttestor "k8s" { plugin_data { kubelet_read_only_port = %d } }' % kubelet.port,
-                      level="info")
+        block = 'WorkloadAttestor "k8s" { plugin_data { kubelet_read_only_port = %d } }' % kubelet.port
+        agent = start(w, server, block, level="info")
         greedy = inside(group(0))[-1]
         one = Workload(agent, GREEDY, greedy)
         same("500 streams", {one.outcome(stream) for _ in range(10) for stream in one.burst(50)}, {0})
@@ -348,7 +348,8 @@ print(flush=True), sys.stdin.read()"""
         with contextlib.ExitStack() as stack:
             for path in [agent.sock] * 24 + [admin] * 10:
                 argv = [sys.executable, "-Sc", script, path, (h2.PREFACE + h2.settings() + request).hex(), "12"]
-                stack.enter_context(subprocess.Popen(argv, stdin=subprocess.PIPE, stdout=subprocess.PIPE)).stdout.readline()
+                holder = stack.enter_context(subprocess.Popen(argv, stdin=subprocess.PIPE, stdout=subprocess.PIPE))
+                holder.stdout.readline()
             agent.wait_log("Rejected a caller that exceeds its quota", 20)
             is_served(agent, "own")
         until("the connections are closed", lambda: agent.descriptors() <= before, 20)
@@ -382,5 +383,5 @@ def share_log(w):
             return [line for line in agent.log(mark).splitlines() if 'msg="%s"' % message in line]
         check(0 < len(logged()) < count, "%d lines %r" % (len(logged()), message))
         check(max(map(len, logged())) < 5000, "a long line %r" % message)
-    until("a later line counts the dropped ones", lambda: ask(agent, call, request) and "suppressed=" in logged()[-1], 20)
+    until("a line counts the dropped ones", lambda: ask(agent, call, request) and "suppressed=" in logged()[-1], 20)
     same("exit status", agent.stop(), 0)
