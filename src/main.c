@@ -422,7 +422,8 @@ static const struct term environment[] = {
 	{ "SSL_CERT_FILE, SSL_CERT_DIR", "File and directories that replace the system's root certificates." },
 	{ "KUBERNETES_SERVICE_HOST, KUBERNETES_SERVICE_PORT",
 	  "Address of the Kubernetes API server, set in every pod. In a pod, the server does not warn if other "
-	  "users can write to the directories above its socket." },
+	  "users can write to its directories or read its secrets." },
+	{ "PATH", "Directories in which the `exec` command of a kubeconfig is looked up." },
 	{ "AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_SESSION_TOKEN",
 	  "Static credentials for the built-in AWS plugins." },
 	{ "AWS_WEB_IDENTITY_TOKEN_FILE, AWS_ROLE_ARN, AWS_ROLE_SESSION_NAME, AWS_ENDPOINT_URL_STS",
