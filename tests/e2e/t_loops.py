@@ -5,6 +5,7 @@ import ctypes
 import os
 import re
 import signal
+import subprocess
 import time
 
 import loopguard
