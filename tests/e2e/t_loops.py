@@ -118,7 +118,7 @@ def log_audit(w):
     same("exit status", node.stop(), 0)
     kept = pipe.read().count("method=BatchCreateEntry")
     check(kept < 43 <= kept + lost, "%d records were kept and %d dropped" % (kept, lost))
-    has("the next record", next(line for line in pipe.text.splitlines() if "/after" in line), " records_lost=%d " % lost)
+    has("the next record", re.search(".*/after.*", pipe.text)[0], " records_lost=%d " % lost)
     status, out, err = run([SERVER, "logger", "verify", "-dataDir", node.data, w.write("audit.log", pipe.text)])
     same("the chain: " + out + err, status, 0)
     has("the result", out, "Lost records     : %d\n" % lost)
