@@ -19,6 +19,7 @@ struct marker {
 	const char *start, *end;
 	size_t line;
 	bool begins, commented, regular;
+	bool prefixed; /* other text precedes it in its line */
 	bool closed; /* dashes follow the label */
 	char label[LABEL_MAX + 1];
 };
@@ -73,18 +74,38 @@ static size_t count_lines(const char *at, const char *end)
 	return n;
 }
 
+static bool begins_comment(const char *at, const char *end)
+{
+	return *at == '#' || *at == ';' || starts(at, end, "//") || starts(at, end, "-- ") || starts(at, end, "<!--");
+}
+
+/* The length of a space, a literal \t, or the > that quotes a line. */
+static size_t indent_len(const struct pem_text *text, const char *end)
+{
+	if (*text->at == '\\' && end - text->at >= 2 && text->at[1] == 't')
+		return 2;
+	if (*text->at > ' ' && *text->at < 0x7f)
+		return *text->at == '>' && text->previous == 0;
+	return text_blank_len(between(text->at, end));
+}
+
+/* A comment that begins a real line may contain a string, so a literal \n does not end that comment. */
 static void advance(struct pem_text *text, const char *to)
 {
 	while (text->at < to) {
 		size_t len = line_end_len(text->at, to);
 
-		if (len > 0) {
+		if (len == 1 || (len == 2 && (text->escaped || !text->in_comment))) {
 			text->line += *text->at == '\n';
-			text->mid_line = text->in_comment = false;
-		} else if (!text->mid_line) {
-			len = *text->at == '>' ? 1 : text_blank_len(between(text->at, to));
-			text->mid_line = len == 0;
-			text->in_comment = *text->at == '#' || *text->at == ';' || starts(text->at, to, "//");
+			text->previous = 0;
+			text->in_comment = false;
+			text->escaped = len == 2;
+		} else if (len == 0) {
+			len = indent_len(text, to);
+			if (len == 0 && text->previous == 0)
+				text->in_comment = begins_comment(text->at, to);
+			if (len == 0)
+				text->previous = *text->at;
 		}
 		text->at += len > 0 ? len : 1;
 	}
@@ -133,17 +154,26 @@ static const char *read_label(const char *at, const char *end, char label[LABEL_
 	return at;
 }
 
-/* Prose has lines such as "--- Begin forwarded message ---", and a signed mail has OpenPGP's markers. */
+/* Names and prose have "BACK-END CERTIFICATE CA" or "--- Begin partner certificate ---". */
+static bool is_prose(const struct marker *m, const char *keyword)
+{
+	if (keyword - m->start == 1 || (*m->start == '-' && m->start[1] == ' '))
+		return true;
+	return !isupper((uint8_t)keyword[1]) && (!m->closed || keyword[-1] == ' ' || count_lines(m->start, m->end) > 0);
+}
+
+/* A signed mail has OpenPGP's markers. A file may be truncated within a label. */
 static bool is_pem_label(const struct marker *m, const char *keyword)
 {
 	static const char *const words[] = { "CERTIFICATE", " KEY", "PKCS", "CMS" };
 
-	if (strncmp(m->label, "PGP ", 4) == 0)
+	if (strncmp(m->label, "PGP ", 4) == 0 || is_prose(m, keyword))
 		return false;
 	for (size_t i = 0; i < sizeof words / sizeof words[0]; i++)
-		if (strstr(m->label, words[i]) != NULL && (m->closed || isupper((uint8_t)keyword[1])))
+		if (strstr(m->label, words[i]) != NULL)
 			return true;
-	return m->closed && keyword - m->start >= DASHES && keyword[-1] == '-' && isupper((uint8_t)keyword[1]);
+	return (m->closed || m->begins) && keyword - m->start >= DASHES && keyword[-1] == '-' &&
+	       isupper((uint8_t)keyword[1]);
 }
 
 /* `at` is the first of some dashes, and `keyword` follows them. */
@@ -169,6 +199,13 @@ static bool read_marker(const char *at, const char *keyword, const char *end, st
 	return is_pem_label(m, keyword);
 }
 
+/* A block may be a value, or follow another block. Other parsers ignore a block after any text, so people disable one
+ * with a word or a sign. The bytes that are not ASCII end a curly quote, a long dash or a byte-order mark. */
+static bool may_precede_block(char c)
+{
+	return c == 0 || (uint8_t)c >= 0x80 || strchr("\"'`=,>|-", c) != NULL;
+}
+
 /* Moves to the next marker, or to the end. */
 static bool seek_marker(struct pem_text *text, struct marker *m)
 {
@@ -181,6 +218,7 @@ static bool seek_marker(struct pem_text *text, struct marker *m)
 			advance(text, at);
 			m->line = text->line;
 			m->commented = text->in_comment;
+			m->prefixed = !may_precede_block(text->previous);
 			m->regular = m->regular && first;
 			return true;
 		}
@@ -190,6 +228,12 @@ static bool seek_marker(struct pem_text *text, struct marker *m)
 	return false;
 }
 
+static void pass_end_marker(struct pem_text *text, const struct marker *m)
+{
+	advance(text, m->end);
+	text->previous = '-'; /* also if the next marker has taken the dashes */
+}
+
 /* ---- bodies ---- */
 
 /* The length of what may stand between the characters of base64. */
@@ -197,7 +241,7 @@ static size_t filler_len(const char *at, const char *end)
 {
 	if (*at == '\\')
 		return end - at >= 2 && (at[1] == 'n' || at[1] == 'r' || at[1] == 't') ? 2 : 1;
-	if (starts(at, end, "- ")) /* OpenPGP escapes a line that begins with a dash */
+	if (end - at == 2 && starts(at, end, "- ")) /* OpenPGP escapes the END line; a diff marks all removed lines */
 		return 2;
 	return *at == '>' || *at == '|' || *at == '"' ? 1 : text_blank_len(between(at, end));
 }
@@ -304,9 +348,12 @@ static bool read_block(struct pem_text *text, const struct marker *begin, struct
 	advance(text, begin->end);
 	ends = seek_marker(text, &end) && !end.begins;
 	if (ends)
-		advance(text, end.end);
+		pass_end_marker(text, &end);
 	if (begin->commented) {
 		pem_skip(&text->skipped, begin->line, false, "the block is commented out");
+	} else if (begin->prefixed) {
+		pem_skip(&text->skipped, begin->line, true,
+			 "other text precedes -----BEGIN; remove the text, or comment the block out with #");
 	} else if (!ends) {
 		pem_skip(&text->skipped, begin->line, true, "the block has no END line; it may be truncated");
 	} else if (!begin->closed || !end.closed) {
@@ -386,7 +433,7 @@ bool pem_next(struct pem_text *text, struct arena *arena, struct pem_block *out)
 
 		if (found && !m.begins) {
 			pem_skip(&text->skipped, m.line, !m.commented, "the END line has no BEGIN line");
-			advance(text, m.end);
+			pass_end_marker(text, &m);
 			continue;
 		}
 		check_gap(text, from, line, text->at);

@@ -116,6 +116,11 @@ static void add_pkcs7(struct pem_file *file, const struct pem_block *block)
 	STACK_OF(X509) *certs = p7 != NULL && PKCS7_type_is_signed(p7) && p7->d.sign != NULL ? p7->d.sign->cert : NULL;
 	bool sorts = sk_X509_num(certs) <= CHAIN_MAX;
 
+	if (certs != NULL && sk_PKCS7_SIGNER_INFO_num(p7->d.sign->signer_info) > 0) { /* `certs` are the signer's */
+		pem_skip(&file->skipped, block->line, true,
+			 "the PKCS #7 data is a signed message; extract its content with `openssl cms -verify`");
+		return;
+	}
 	if (sk_X509_num(certs) <= 0)
 		pem_skip(&file->skipped, block->line, true, "the PKCS #7 container is damaged or has no certificates");
 	for (int i = 0; !sorts && i < sk_X509_num(certs); i++)

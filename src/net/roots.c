@@ -134,6 +134,14 @@ static bool leads_elsewhere(int folder, const char *name)
 	return n < 0 || memchr(target, '/', (size_t)n) != NULL;
 }
 
+/* People compress a certificate to disable it. */
+static bool is_compressed(const char *name)
+{
+	const char *suffix = strrchr(name, '.');
+
+	return suffix != NULL && strcmp(suffix, ".gz") == 0;
+}
+
 static void visit_folder(const struct visit *visit, const char *path)
 {
 	DIR *dir = opendir(path);
@@ -142,7 +150,7 @@ static void visit_folder(const struct visit *visit, const char *path)
 	while (dir != NULL && (entry = readdir(dir)) != NULL) {
 		OWN_BUF file = { 0 };
 
-		if (!leads_elsewhere(dirfd(dir), entry->d_name))
+		if (is_compressed(entry->d_name) || !leads_elsewhere(dirfd(dir), entry->d_name))
 			continue;
 		buf_printf(&file, "%s/%s", path, entry->d_name);
 		visit_file(visit, buf_text(&file), false);

@@ -157,6 +157,16 @@ static const struct edit {
 	{ "in a signed mail", "-----BEGIN PGP SIGNED MESSAGE-----\nHash: SHA256\n\n- ", "-----END", "- -----END" },
 	{ "text before it", "--- Begin forwarded message ---\nsubject=CN = x\nBag Attributes\n", "\n", " \n" },
 	{ "commented out", "# ", "\n-", "\n# -", "the block is commented out" },
+	{ "a name with a hyphen", "issuer=CN = BACK-END CERTIFICATE CA\n", "\n", "\n" },
+	{ "a title with a dash", "Root " DASH "End Entity Certificate\n", "\n", "\n" },
+	{ "a heading", "--- Begin partner certificate ---\n", "\n", "\n" },
+	{ "a comment in a string", "ca=\"\\n# middle\\n\\t", "\n", "\\n" },
+	{ "a string in a comment", "# ca=\"\\n", "\n-----END", "\\n-----END", "the block is commented out" },
+	{ "an HTML comment", "<!-- ", "\n", "\n", "the block is commented out" },
+	{ "a C comment", "/* ", "\n", "\n", "other text precedes -----BEGIN" },
+	{ "disabled with a word", "DISABLED ", "\n", "\n", "other text precedes -----BEGIN" },
+	{ "disabled with a letter", "x", "\n", "\n", "other text precedes -----BEGIN" },
+	{ "removed in a diff", "-  ", "\n", "\n-  ", "'-' is not a base64 character" },
 	{ "no BEGIN line", "", "-----BEGIN", "", "the END line has no BEGIN line" },
 	{ "no END line", "", "-----END", "", "the block has no END line" },
 	{ "no markers", "", "-----", "", "base64 data lacks its BEGIN and END lines" },
@@ -211,6 +221,7 @@ TEST(certificates_in_other_encodings)
 	make_chain();
 	der = WRITTEN(i2d_X509_bio(b, certs[0]) && i2d_X509_bio(b, certs[1]) && i2d_X509_bio(b, certs[2]));
 	pem = around_middle(pem_of(certs[1], arena), arena);
+	check_certs(span_of(replace((const char *)pem.data, "-----\n-----", "-----", arena)), NULL);
 	check_certs(der, NULL);
 	check_certs(base64_of(der, arena), NULL);
 	check_certs(base64_of(pem, arena), NULL);
@@ -222,11 +233,15 @@ TEST(certificates_in_other_encodings)
 	check_certs(WRITTEN(i2d_PKCS7_bio(b, p7)), NULL);
 	check_certs(p7_pem, NULL);
 	check_certs(span_of(replace((const char *)p7_pem.data, "PKCS7", "CERTIFICATE", arena)), NULL);
+	CHECK(PKCS7_add_signature(p7, certs[0], key, EVP_sha256()) != NULL);
+	check_certs(around_middle((const char *)WRITTEN(PEM_write_bio_PKCS7(b, p7)).data, arena), "a signed message");
 	PKCS7_free(p7);
 
 	check_certs(around_middle((const char *)base64_of(span_of(pem_of(certs[1], arena)), arena).data, arena),
 		    "base64-encoded once more");
-	check_certs(WRITTEN(PEM_write_bio_X509(b, certs[0]) && i2d_X509_bio(b, certs[1]) &&
+	check_certs(span_of(arena_printf(arena, "%s-----BEGIN CERT", (const char *)around_middle("", arena).data)),
+		    "it may be truncated");
+	check_certs(WRITTEN(PEM_write_bio_X509(b, certs[0]) && i2d_X509_bio(b, certs[1]) && BIO_puts(b, "\n") &&
 			    PEM_write_bio_X509(b, certs[2])),
 		    "DER data is mixed with text");
 	buf_printf(&mixed, "%s%s\xff\xfe", pem_of(certs[0], arena), pem_of(certs[1], arena));

@@ -70,6 +70,7 @@ TEST(every_file_of_the_folders_is_read_whatever_its_name)
 	CHECK_CODE(verify(roots, &one), CODE_PERMISSION_DENIED);
 	CHECK(strstr(err.text, "install ca-certificates, or set SSL_CERT_FILE to a CA bundle") != NULL);
 	pki_pem_file(path_of("first/ca.pem"), &one.root, 1);
+	pki_pem_file(path_of("first/disabled.pem.gz"), &three.root, 1);
 	pki_pem_file(path_of("second/..data/ca"), &two.root, 1);
 	CHECK_NUM(symlink("..data/ca", path_of("second/ca")), 0);
 	CHECK_NUM(mkfifo(path_of("first/pipe"), 0600), 0); /* nobody writes: must not be waited for */
