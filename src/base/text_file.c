@@ -143,6 +143,14 @@ static bool remove_label(struct span *line)
 	return true;
 }
 
+static struct span without_comment(struct span line)
+{
+	for (size_t at = 1; at < line.len; at++)
+		if (line.data[at] == '#' && (line.data[at - 1] == ' ' || line.data[at - 1] == '\t'))
+			return trim((struct span){ line.data, at });
+	return line;
+}
+
 /* Some token files are read for each request, so the warning is not repeated for the same file. */
 static void warn_of_further_lines(const char *name, size_t line)
 {
@@ -184,6 +192,7 @@ static enum code text_token(struct span text, const char *name, struct arena *ar
 	const char *format = text_foreign_format(text);
 	struct span token = { 0 };
 	size_t token_line = 0, further_line = 0;
+	bool is_output = false; /* of a command, so only lines with the label count */
 
 	if (format != NULL)
 		return err_set(err, CODE_INVALID_ARGUMENT, "%s is %s", name, format);
@@ -195,17 +204,16 @@ static enum code text_token(struct span text, const char *name, struct arena *ar
 		bool labeled = remove_label(&line);
 
 		text = after(text, len);
-		if (!labeled && (line.len == 0 || line.data[0] == '#'))
+		if (!labeled && (is_output || line.len == 0 || line.data[0] == '#'))
 			continue;
-		if (labeled || token_line == 0) {
-			token = line;
+		if ((labeled && !is_output) || token_line == 0) {
+			token = without_comment(line);
 			token_line = number;
 			further_line = 0;
+			is_output = labeled;
 		} else if (further_line == 0) {
 			further_line = number;
 		}
-		if (labeled) /* the other lines are the rest of the command's output */
-			break;
 	}
 	if (token.len >= 2 && (token.data[0] == '"' || token.data[0] == '\'') &&
 	    token.data[token.len - 1] == token.data[0])

@@ -18,6 +18,7 @@ enum {
 	HEAD = 512,
 	BINARY_WITHIN = 64, /* DER and database files have a control character this early */
 	PADDING_MAX = 64 << 10,
+	SHRINK_MAX = 16, /* a blank line in UTF-32 with CR CR LF shrinks to a twelfth */
 	CHAR_MAX_BYTES = 4,
 	CTRL_Z = 0x1a,
 	BOM = 0xfeff,
@@ -32,6 +33,7 @@ struct text_stream {
 	size_t line;
 	bool mid_line, started;
 	size_t pending_cr; /* CRs that are one line end if an LF follows, as in CR CR LF */
+	uint64_t n_read, n_delivered;
 	struct buf clean;
 	size_t taken, ready; /* offsets in `clean` */
 	size_t at, len;      /* the unread part of `raw` */
@@ -70,6 +72,7 @@ static enum code fill(struct text_stream *s, size_t want, struct err *err)
 
 		TRY(gunzip_read(s->source, s->raw + s->len, CHUNK - s->len, &got, err));
 		s->len += got;
+		s->n_read += got;
 		s->ended = got == 0;
 	}
 	return CODE_OK;
@@ -214,6 +217,10 @@ static void add_char(struct text_stream *s, uint32_t c)
 /* Converts the next chunk. A character is left for the next call if its last bytes may not have been read yet. */
 static enum code convert(struct text_stream *s, struct err *err)
 {
+	/* Callers limit only the clean text, and a small gzip file can hold a gigabyte of what is removed. */
+	if (s->n_read / SHRINK_MAX > s->n_delivered + PADDING_MAX)
+		return err_set(err, CODE_INVALID_ARGUMENT,
+			       "read %s: the file consists mostly of byte-order marks or carriage returns", s->name);
 	buf_consume(&s->clean, s->taken);
 	s->taken = s->ready = 0;
 	TRY(fill(s, CHAR_MAX_BYTES, err));
@@ -248,5 +255,6 @@ enum code text_stream_read(void *stream, void *out, size_t room, size_t *got, st
 	*got = s->ready - s->taken < room ? s->ready - s->taken : room;
 	memcpy(out, s->clean.data + s->taken, *got);
 	s->taken += *got;
+	s->n_delivered += *got;
 	return CODE_OK;
 }

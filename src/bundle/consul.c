@@ -33,6 +33,9 @@ static enum code put_root(struct buf *pem, const struct json *root, size_t index
 
 	if (cert == NULL || cert->kind != JSON_STRING)
 		return err_set(err, CODE_INVALID_ARGUMENT, "Consul root %zu has no RootCert", index);
+	if (strstr(cert->text, "-----BEGIN") == NULL) /* base64 could hold gzip data far above the response's limit */
+		return err_set(err, CODE_INVALID_ARGUMENT,
+			       "cannot parse the Consul roots: no PEM blocks in the RootCert of root %zu", index);
 	buf_puts(pem, cert->text);
 	buf_put(pem, '\n');
 	return CODE_OK;

@@ -65,6 +65,7 @@ TEST(what_is_no_list_of_roots_takes_no_trust_away)
 		{ DOC("[{}]"), "Consul root 0 has no RootCert" },
 		{ DOC("[null]"), "Consul root 0 has no RootCert" },
 		{ DOC("[{\"RootCert\":\"\"}]"), "cannot parse the Consul roots: no PEM blocks" },
+		{ DOC("[{\"RootCert\":\"H4sIAAAAAAAAAwMAAAAAAAAAAAA=\"}]"), "no PEM blocks in the RootCert of root 0" },
 		{ DOC("[{\"RootCert\":\"-----BEGIN CERTIFICATE-----\\nAAAA\\n-----END CERTIFICATE-----\\n\"}]"),
 		  "cannot parse the Consul roots: unable to parse \"CERTIFICATE\" PEM block 1" },
 		{ "{\"TrustDomain\":null,\"Roots\":[]}", "Consul trust domain \"\"" },

@@ -141,6 +141,10 @@ TEST(unreadable_input_names_the_cause)
 	check_refused(buf_span(&packed), 100000, "read f: other data follows the gzip data");
 	packed.data[packed.len - 6] ^= 1;
 	check_refused(buf_span(&packed), 100000, "read f: the gzip data is damaged (incorrect data check)");
+	large.len = 0;
+	for (int i = 0; i < 400000; i++)
+		buf_puts(&large, "\xef\xbb\xbf");
+	check_refused(buf_span(&large), 99, "read f: the file consists mostly of byte-order marks");
 }
 
 TEST(token_files)
@@ -157,6 +161,8 @@ TEST(token_files)
 		{ B("# for node 2\n\"abc\"\n"), NULL },
 		{ B("\xc2\xa0\x61\x62\x63\xe2\x80\x8b\n"), NULL },
 		{ B("abc\nsecond\n"), NULL },
+		{ B("Token: abc\nWarning: x\nToken: second\n"), NULL },
+		{ B("\"abc\" # node 2 \xe2\x80\x93 rack 1\n"), NULL },
 		{ B("{\"expires_at\":\"7\",\"value\":\"abc\"}\n"), NULL },
 		{ B(" \n\n"), "token is empty" },
 		{ B("\na\xe2\x80\x93\x62"),
