@@ -31,6 +31,7 @@ bool kube_fits_header(const char *value)
 static enum code read_account(struct arena *arena, struct kube *out, struct err *err)
 {
 	const char *host = getenv("KUBERNETES_SERVICE_HOST"), *port = getenv("KUBERNETES_SERVICE_PORT");
+	struct kube_pem roots = { .name = ACCOUNT "ca.crt" };
 	const char *token;
 	bool v6;
 
@@ -41,7 +42,8 @@ static enum code read_account(struct arena *arena, struct kube *out, struct err 
 	v6 = strchr(host, ':') != NULL;
 	out->server = arena_printf(arena, "https://%s%s%s:%s", v6 ? "[" : "", host, v6 ? "]" : "", port);
 	if (text_file_read_token(ACCOUNT "token", arena, &token, err) != CODE_OK ||
-	    file_read(ACCOUNT "ca.crt", arena, &out->tls.roots, err) != CODE_OK)
+	    file_read(roots.name, arena, &roots.text, err) != CODE_OK ||
+	    (roots.text.len > 0 && kube_pem_roots(&roots, arena, &out->tls, err) != CODE_OK))
 		return err_wrap(err, CODE_FAILED_PRECONDITION, "cannot read the pod's service account credentials");
 	out->authorization = arena_printf(arena, "Bearer %s", token);
 	return CODE_OK;

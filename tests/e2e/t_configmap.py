@@ -228,11 +228,12 @@ def configmap_pod(w):
     folder = w.dir + "/run/secrets/kubernetes.io/serviceaccount"
     os.makedirs(folder)
     w.write("run/secrets/kubernetes.io/serviceaccount/token", "pod")
-    w.write("run/secrets/kubernetes.io/serviceaccount/ca.crt", read(w.dir + "/kube-ca.pem"))
+    w.write("run/secrets/kubernetes.io/serviceaccount/ca.crt", read(w.dir + "/kube-ca.pem") + "-----BEGIN CERT")
     s = w.server(plugins=plugin(place("pod")), env={"KUBERNETES_SERVICE_HOST": "127.0.0.1", "KUBERNETES_SERVICE_PORT": str(kube.port)})
     s.argv = ["unshare", "-m", "--", "sh", "-c", 'mount --bind "$0" /run && exec "$@"', w.dir + "/run"] + s.argv
     s.start()
     until("the bundle is there", lambda: kube.text("pod"), 20)
+    has("the log", s.log(), "serviceaccount/ca.crt", "it may be truncated")
 
 
 @test("configmap-cluster")
