@@ -2,6 +2,7 @@
 /* `run` builds an agent, lets it live on the main thread's loop, and takes it down; `validate` reads the same file and starts nothing but external plugins, to ask them. */
 #include "agent/run.h"
 
+#include "agent/attest/node.h"
 #include "agent/attest/workload.h"
 #include "agent/checks.h"
 #include "agent/serve/sockets.h"
@@ -216,6 +217,12 @@ static int run_configured(struct run *run)
 	return 1;
 }
 
+/* Whether another agent attests this process. Unless it runs as root, it needs access to /proc/PID/exe. */
+static bool is_workload(const struct config *config)
+{
+	return config->agent->trust_bundle_workload_api != NULL || node_attestor_of(config).calls_workload_api;
+}
+
 int cmd_agent_run(int argc, char **argv)
 {
 	OWN_STRUCT(arena) arena = arena_new();
@@ -233,7 +240,7 @@ int cmd_agent_run(int argc, char **argv)
 	if (load(&flags, arena, &run->config, &run->err) == CODE_OK &&
 	    load_plugins(&run->config, arena, &run->err) == CODE_OK) {
 		if (!flags.allow_dump)
-			memory_protect_secrets(false);
+			memory_protect_secrets(is_workload(&run->config));
 		return run_configured(run);
 	}
 	systemd_say("", run->err.text);

@@ -2,11 +2,13 @@
 """The agent's keys and selectors of SPIRE 1.14 and 1.15."""
 import os
 import re
+import shutil
 import threading
 import time
 
 from lib import OUR_AGENT, OWN_UID, TD, Skip, check, create_entry, has, run, same, test, tool, until
 from t_agent_attest import QUICK, Mock, certificate, cid, configured, group, pods, selectors, started, token
+from t_keys import SERVICE
 from workloads import API, SDS, X509, Caller, ask, create, entry, field, joined, served
 
 UNIMPLEMENTED, UNAVAILABLE = 12, 14
@@ -89,6 +91,33 @@ def below_another_agent(w):
     create_entry(s, "spire-exchange/node-1", "spiffe://%s/host" % TD, OWN_UID)
     served(lower, "web")
     same("exit status", lower.stop(), 0)
+
+
+@test("agent-below-unprivileged-agent", needs="root")
+def below_unprivileged_agent(w):
+    """An upper agent that is not root can read the path of the lower agent's executable."""
+    if os.getuid() != 0:
+        raise Skip("needs root")
+    os.chmod(w.dir, 0o777)
+    s = w.server(plugins='NodeAttestor "x509pop" { plugin_data { mode = "spiffe" } }').start()
+    program = shutil.copy(OUR_AGENT, w.dir + "/program")
+    create_entry(s, "spire-exchange/node-1", "spiffe://%s/host" % TD, "unix:path:" + program)
+
+    def unprivileged(name, old, new, **more):
+        a = w.agent(s, name, binary=program, **more)
+        with open(a.conf) as f:
+            w.write(name + ".conf", f.read().replace(old, new))
+        os.chmod(a.conf, 0o644)
+        os.chown("%s/%s" % (w.dir, name), SERVICE, SERVICE)
+        a.argv[:0] = ["setpriv", "--reuid", str(SERVICE), "--regid", str(SERVICE), "--clear-groups", "--"]
+        return a
+    upper = unprivileged("upper", "plugin_data {}",
+                         "plugin_data { discover_workload_path = true workload_size_limit = -1 }")
+    upper.start(s.cli("token", "generate", "-spiffeID", "spiffe://%s/host" % TD).split()[1])
+    unprivileged("by-svid", 'certificate_path = "CERT" private_key_path = "KEY"',
+                 'spiffe_endpoint_socket = "unix://%s"' % upper.sock, pop=("CERT", "KEY")).start()
+    unprivileged("by-bundle", "insecure_bootstrap = true",
+                 'trust_bundle_spiffe_workload_api = "unix://%s"' % upper.sock).start(token(s))
 
 
 def in_cgroup(w, path):

@@ -153,7 +153,9 @@ static enum code check(struct check *c, void *data, struct err *err)
 		if (config_workload_api_path("spiffe_endpoint_socket", pop->endpoint, c->arena, &pop->socket_path,
 					     &why) != CODE_OK)
 			return WRONG(err, "%s", why.text);
-		node_attestor_set(c, &(struct node_attestor){ .name = "x509pop", .keys = pop, .attest = attest });
+		node_attestor_set(
+			c, &(struct node_attestor){
+				   .name = "x509pop", .keys = pop, .calls_workload_api = true, .attest = attest });
 		return CODE_OK;
 	}
 	TRY(plugin_require(pop->key_path, "private_key_path", err));
