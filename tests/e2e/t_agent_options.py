@@ -192,6 +192,15 @@ def namespace_labels(w):
     until("the denial is reported",
           lambda: run(in_cgroup(w, group(0)) + [OUR_AGENT, "api", "fetch", "x509", "-socketPath", a.sock]) and
           "permission on namespaces" in a.log(), 20)
+    same("selectors without the permission", of_namespace(0), ["k8s:ns:shop"])
+
+    # While requests are failing, a caller does not wait for the timeout of the next request.
+    release.clear()
+    until("a caller gives up", lambda: of_namespace(1) and "gave up waiting for the labels" in a.log(), 20)
+    same("selectors while the API server hangs", of_namespace(1), ["k8s:ns:slow"])
+    release.set()
+    api.answers["/api/v1/namespaces/shop"] = {"metadata": {"labels": {"a": "b"}}}
+    until("the labels are back", lambda: of_namespace(0) == ["k8s:ns-label:a:b", "k8s:ns:shop"], 20)
     same("exit status", a.stop(), 0)
 
 

@@ -15,11 +15,12 @@
 
 #include <stdlib.h>
 
-enum { HOLD_MS = 1000, RESPONSE_MS = 10 * 1000, RESPONSE_MAX = 4 << 20 };
+enum { HOLD_MS = 1000, FAILING_WAIT_MS = 500, RESPONSE_MS = 10 * 1000, RESPONSE_MAX = 4 << 20 };
 
 struct namespaces {
 	struct link cached;
 	struct condition fetched;
+	bool is_failing; /* the last request failed */
 };
 
 struct cached_namespace {
@@ -97,6 +98,7 @@ static void fetch_and_hold(void *arg)
 
 	entry->code = fetch_labels(entry, &entry->err);
 	entry->is_fetched = true;
+	entry->owner->is_failing = entry->code != CODE_OK;
 	condition_wake(&entry->owner->fetched);
 	task_sleep(HOLD_MS);
 	remove_entry(entry);
@@ -123,13 +125,16 @@ static struct cached_namespace *find_or_fetch(struct namespaces *namespaces, str
 	return NULL;
 }
 
-enum code namespaces_select(struct namespaces *namespaces, struct conn_pool *pool, const char *name,
+enum code namespaces_select(struct namespaces *namespaces, const struct workload *workload, const char *name,
 			    struct buf *selectors, struct err *err)
 {
+	/* An unreachable API server must not make every call wait for the timeout. No caller waits for a retry. */
+	int64_t deadline_ms =
+		namespaces->is_failing && !workload->is_retry ? clock_mono_ms() + FAILING_WAIT_MS : INT64_MAX;
 	const struct cached_namespace *entry;
 
-	while ((entry = find_or_fetch(namespaces, pool, name)) != NULL && !entry->is_fetched) {
-		enum code rc = condition_wait(&namespaces->fetched, INT64_MAX);
+	while ((entry = find_or_fetch(namespaces, workload->pool, name)) != NULL && !entry->is_fetched) {
+		enum code rc = condition_wait(&namespaces->fetched, deadline_ms);
 
 		if (rc != CODE_OK)
 			return err_set(err, rc, "gave up waiting for the labels of namespace \"%s\"", name);

@@ -2,8 +2,7 @@
 #ifndef AGENT_ATTEST_NAMESPACES_H
 #define AGENT_ATTEST_NAMESPACES_H
 
-#include "base/buf.h"
-#include "net/conn.h"
+#include "agent/attest/workload.h"
 
 #define SERVICE_ACCOUNT_DIR "/var/run/secrets/kubernetes.io/serviceaccount/"
 
@@ -14,8 +13,9 @@ struct namespaces;
 struct namespaces *namespaces_new(void);
 void namespaces_free(struct namespaces *namespaces); /* after the loop has stopped; NULL is fine */
 
-/* Adds the selectors k8s:ns-label:KEY:VALUE, as by texts_add. Waits in a task. */
-enum code namespaces_select(struct namespaces *namespaces, struct conn_pool *pool, const char *name,
+/* Adds the selectors k8s:ns-label:KEY:VALUE, as by texts_add. Waits in a task, but only briefly while
+ * requests are failing. */
+enum code namespaces_select(struct namespaces *namespaces, const struct workload *workload, const char *name,
 			    struct buf *selectors, struct err *err);
 
 #endif

@@ -124,8 +124,10 @@ static enum code poll_for(struct k8s *k8s, const struct container *container, st
 	return err_set(err, CODE_DEADLINE_EXCEEDED, "no selectors found after max poll attempts");
 }
 
-/* The pod's selectors begin at `start`. */
-static enum code add_namespace_labels(struct k8s *k8s, struct buf *selectors, size_t start, struct err *err)
+/* The pod's selectors begin at `start`. They still count if the namespace cannot be read, so that only the entries with
+ * ns-label selectors depend on the API server. */
+static enum code add_namespace_labels(struct k8s *k8s, const struct workload *workload, struct buf *selectors,
+				      size_t start, struct err *err)
 {
 	static const char kind[] = "k8s:ns:";
 	OWN_BUF name = { 0 };
@@ -133,7 +135,9 @@ static enum code add_namespace_labels(struct k8s *k8s, struct buf *selectors, si
 	TEXTS_FOR (selector, buf_text(selectors) + start)
 		if (name.len == 0 && strncmp(selector, kind, strlen(kind)) == 0)
 			buf_puts(&name, selector + strlen(kind));
-	return name.len == 0 ? CODE_OK : namespaces_select(k8s->namespaces, k8s->pool, buf_text(&name), selectors, err);
+	if (name.len == 0 || namespaces_select(k8s->namespaces, workload, buf_text(&name), selectors, err) == CODE_OK)
+		return CODE_OK;
+	return err_set(err, CODE_ABORTED, "%s", err->text);
 }
 
 static enum code attest(const struct workload_attestor *attestor, const struct workload *workload, struct buf *selectors, struct err *err)
@@ -160,7 +164,7 @@ static enum code attest(const struct workload_attestor *attestor, const struct w
 					       : CODE_OK;
 	k8s->pool = workload->pool;
 	TRY(poll_for(k8s, &container, selectors, err));
-	return k8s->namespaces != NULL ? add_namespace_labels(k8s, selectors, start, err) : CODE_OK;
+	return k8s->namespaces != NULL ? add_namespace_labels(k8s, workload, selectors, start, err) : CODE_OK;
 }
 
 /* --- the plugin --- */
