@@ -521,11 +521,10 @@ void metric_page(const struct metric_page_options *options, struct buf *out)
 	struct metric **sorted;
 	size_t n = 0;
 
-	pthread_mutex_lock(&lock);
+	pthread_mutex_lock(&lock); /* until the end, because metric_forget may free a gauge on another thread */
 	sorted = arena_alloc(arena, n_all * sizeof *sorted);
 	for (struct metric *m = all; m != NULL; m = m->next)
 		sorted[n++] = m;
-	pthread_mutex_unlock(&lock);
 	if (n > 0)
 		qsort(sorted, n, sizeof *sorted, by_name);
 	for (size_t i = 0; i < n; i++) {
@@ -537,6 +536,7 @@ void metric_page(const struct metric_page_options *options, struct buf *out)
 			put_head(&page);
 		put_metric(&page);
 	}
+	pthread_mutex_unlock(&lock);
 }
 
 void metric_snake_case(const char *camel, char *out)
