@@ -410,14 +410,15 @@ static enum code check_svids(struct check *c, const struct raw_agent *raw, struc
 	return CODE_OK;
 }
 
-static enum code check_rates(struct check *c, const struct raw_rates *raw, struct err *err)
+static void check_rates(struct check *c, const struct raw_rates *raw)
 {
 	for (size_t i = 0; i < RATE_LIMITS; i++) {
 		if (raw->per_second[i] < 0)
-			return BAD("experimental.ratelimit.%s must not be negative", rate_options[i].key);
-		c->out->agent->rate_limits[i] = raw->per_second[i];
+			NOTE(c, LOG_WARN, "Ignoring a negative rate limit in experimental.ratelimit",
+			     KV("key", rate_options[i].key));
+		else
+			c->out->agent->rate_limits[i] = raw->per_second[i];
 	}
-	return CODE_OK;
 }
 
 static enum code check_agent(struct check *c, const struct raw_agent *raw, struct err *err)
@@ -432,7 +433,7 @@ static enum code check_agent(struct check *c, const struct raw_agent *raw, struc
 	c->out->data_dir = raw->data_dir;
 	TRY(check_sockets(c, raw, err));
 	TRY(check_svids(c, raw, err));
-	TRY(check_rates(c, &raw->experimental.rates, err));
+	check_rates(c, &raw->experimental.rates);
 	c->out->agent->log_selectors = raw->log_selectors;
 	TRY(check_plugin_blocks(c, err));
 	TRY(check_health(c, err));

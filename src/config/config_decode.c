@@ -260,7 +260,7 @@ static void note_verdict(struct decoder *d, const char *path, const struct hcl_i
 
 	if (key == NULL || !is_set(item))
 		return;
-	finding = found(d, key->verdict == VERDICT_REFUSE ? FINDING_REFUSED : FINDING_IGNORED, path, item->keys[0].pos);
+	finding = found(d, key->verdict == VERDICT_WARN ? FINDING_IGNORED : FINDING_REFUSED, path, item->keys[0].pos);
 	finding->remark = key->remark;
 	finding->value = value->kind < HCL_LIST ? value->text : shapes[value->kind];
 }

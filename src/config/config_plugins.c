@@ -5,6 +5,7 @@
 #include "config/config_raw.h"
 
 #include "base/gotext.h"
+#include "config/unsupported.h"
 
 #include <limits.h>
 #include <stdlib.h>
@@ -295,6 +296,18 @@ enum code plugin_require(const char *value, const char *key, struct err *err)
 	return value != NULL ? CODE_OK : WRONG(err, "%s is required", key);
 }
 
+/* A node without state may be about to join a cluster whose members run with the same file. */
+static void tolerate_keys(struct check *c)
+{
+	for (struct finding *f = c->decoder.findings; f != NULL; f = f->next) {
+		const struct unsupported_key *key = f->kind == FINDING_REFUSED ? unsupported_key_find(f->key) : NULL;
+
+		if (key != NULL && key->verdict == VERDICT_REFUSE_IF_NEW &&
+		    (c->out->cluster.enabled || holds_state(c->arena, c->out->data_dir)))
+			f->kind = FINDING_IGNORED;
+	}
+}
+
 static enum code check_data(struct check *c, const struct config_plugin *declared, const struct plugin *plugin,
 			    struct err *err)
 {
@@ -311,6 +324,7 @@ static enum code check_data(struct check *c, const struct config_plugin *declare
 	if (decode_items(&c->decoder, &plugin->keys, path, items, data, err) != CODE_OK)
 		return err_wrap(err, CODE_INVALID_ARGUMENT,
 				"rpc error: code = InvalidArgument desc = unable to decode configuration");
+	tolerate_keys(c);
 	TRY(check_refusals(c, err));
 	apply_initial(&plugin->keys, data);
 	return plugin->check(c, data, err) == CODE_OK ? CODE_OK : name_unknown_keys(c, path, err);

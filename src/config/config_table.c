@@ -465,7 +465,7 @@ struct walk {
 static void visit_unsupported(const struct walk *walk, const struct unsupported_key *key)
 {
 	walk->each(&(struct config_option){ key->path, type_name(key->type), NULL, key->help, key->remark,
-					    key->verdict == VERDICT_REFUSE },
+					    key->verdict != VERDICT_WARN },
 		   walk->ctx);
 }
 

@@ -72,9 +72,9 @@ const struct unsupported_key unsupported_keys[] = {
 	/* Authorization and attestation */
 	SERVER(REFUSE, NODE, "experimental.auth_opa_policy_engine", "Custom OPA authorization policy for the API",
 	       "only the built-in authorization policy would apply to API calls; remove the block"),
-	SERVER_PLUGIN("NodeAttestor.x509pop", REFUSE, STRING, "group_path_template",
+	SERVER_PLUGIN("NodeAttestor.x509pop", REFUSE_IF_NEW, STRING, "group_path_template",
 		      "Template of an agent's group (proposed for SPIRE 1.16)", NO_GROUPS),
-	SERVER_PLUGIN("NodeAttestor.x509pop", REFUSE, STRINGS, "groups",
+	SERVER_PLUGIN("NodeAttestor.x509pop", REFUSE_IF_NEW, STRINGS, "groups",
 		      "Groups that become selectors (proposed for SPIRE 1.16)", NO_GROUPS),
 	AGENT(REFUSE, NODE, "trust_bundle_configmap", "ConfigMap with the bootstrap bundle (proposed for SPIRE 1.16)",
 	      "the agent could not verify the server; mount the ConfigMap and set trust_bundle_path, or set "

@@ -9,10 +9,10 @@ WARNED = r'has no effect in this version.* key="?([\w.]+)'
 WIT = "does not issue WIT-SVIDs"
 
 
-def server(keys="", plugins="", top=""):
-    return SERVER, """server { trust_domain = "example.org" data_dir = "DIR/data" socket_path = "DIR/api.sock"
+def server(keys="", plugins="", top="", data="data"):
+    return SERVER, """server { trust_domain = "example.org" data_dir = "DIR/%s" socket_path = "DIR/api.sock"
         bind_address = "127.0.0.1" %s }
-        plugins { KeyManager "memory" {} %s } %s""" % (keys, plugins, top)
+        plugins { KeyManager "memory" {} %s } %s""" % (data, keys, plugins, top)
 
 
 def agent(keys="insecure_bootstrap = true", node='NodeAttestor "join_token" {}', workload="", top=""):
@@ -111,6 +111,9 @@ K8S, DOCKER = ("plugins.WorkloadAttestor.%s.plugin_data." % name for name in ("k
 CACHE_KEYS = ["server.experimental." + key for key in ("cache_reload_interval", "full_cache_reload_interval",
                                                        "events_based_cache", "prune_events_older_than",
                                                        "event_timeout")]
+POP_FILES = 'certificate_path = "DIR/cert" private_key_path = "DIR/key" '
+GROUPS = plugin("NodeAttestor", "x509pop", 'mode = "spiffe" group_path_template = "/a" groups = ["/a"]')
+GROUP_KEYS = ["plugins.NodeAttestor.x509pop.plugin_data." + key for key in ("group_path_template", "groups")]
 WIT_SERVER = {"wit_key_type": '"ec-p256"', "wit_issuer": '"https://w.test"', "default_wit_svid_ttl": '"1h"'}
 
 
@@ -155,23 +158,29 @@ CASES = [
     valid(server(top='telemetry { Statsd = [{ address = "udp://a:1" }, { address = "a:0" }, {}] }'),
           says=["invalid address", "udp://a:1", "a:0"]),
 
+    # SPIRE rejects these, but version 0.2.0 starts with them.
+    valid(attestor("k8s", "disable_kubelet_client = true kubelet_read_only_port = 10255"),
+          says=["Ignoring disable_kubelet_client", "key=kubelet_read_only_port"]),
+    valid(agent("insecure_bootstrap = true experimental { ratelimit { stream_secrets = -1 } }"),
+          says=["Ignoring a negative rate limit", "stream_secrets"]),
+    valid(agent(node=plugin("NodeAttestor", "x509pop", POP_FILES + 'spiffe_endpoint_socket = "/run/a.sock"')),
+          says=["Ignoring an invalid spiffe_endpoint_socket"]),
+    valid(agent(node=plugin("NodeAttestor", "x509pop", POP_FILES + 'spiffe_endpoint_socket = "unix:///run/a.sock"')),
+          says=["Ignoring the certificate and key files"]),
+    valid(server(plugins=GROUPS, data="used"), *GROUP_KEYS, says=["x509pop:group"]),
+
     refused(agent('trust_bundle_configmap { name = "b" }'), "agent.trust_bundle_configmap", "mount the ConfigMap"),
     refused(agent('trust_bundle_file = "b"'), 'the key "trust_bundle_file" (line 2) is unknown'),
     refused(agent('trust_bundle_spiffe_workload_api = "/run/a.sock"'), "trust_bundle_spiffe_workload_api", "unix:///"),
     refused(agent('trust_bundle_spiffe_workload_api = "tcp://127.0.0.1:1"'), "TCP endpoints are not supported"),
     refused(agent('trust_bundle_spiffe_workload_api = "unix:///a" trust_bundle_path = "b"'),
             "only one of trust_bundle_path or trust_bundle_spiffe_workload_api"),
-    refused(agent("insecure_bootstrap = true experimental { ratelimit { stream_secrets = -1 } }"),
-            "experimental.ratelimit.stream_secrets must not be negative"),
     refused(agent(node=plugin("NodeAttestor", "x509pop", 'spiffe_endpoint_socket = "unix://run/a.sock"')),
             "spiffe_endpoint_socket is not a valid"),
     refused(agent(node=plugin("NodeAttestor", "x509pop", 'tpm_key_handle = "1"')),
             'the key "tpm_key_handle" (line 3) is unknown'),
-    refused(attestor("k8s", 'disable_kubelet_client = true node_name = "n"'),
-            "disable_kubelet_client cannot be used with node_name"),
     refused(attestor("docker", "sigstore {} docker_socket_path = 1"), DOCKER + "sigstore", "image signatures"),
-    refused(server(plugins=plugin("NodeAttestor", "x509pop", 'group_path_template = "/a" groups = ["/a"]')),
-            "x509pop.plugin_data.group_path_template", "x509pop.plugin_data.groups", "x509pop:group"),
+    refused(server(plugins=GROUPS), *GROUP_KEYS, "x509pop:group"),
 ]
 
 
@@ -182,6 +191,7 @@ def validate(binary, path):
 
 @test("config-current-spire")
 def current_spire(w):
+    w.server(data=w.dir + "/used").start().stop()
     for (binary, text), want, ignored, says in CASES:
         status, output = validate(binary, w.write("case.conf", text.replace("DIR", w.dir)))
         check(status == want, "exit status %d for\n%s\n%s" % (status, text, output))

@@ -147,12 +147,21 @@ static enum code try_files(const struct config *config __attribute__((unused)), 
 static enum code check(struct check *c, void *data, struct err *err)
 {
 	struct pop *pop = data;
+	bool has_files = pop->key_path != NULL && pop->certificate_path != NULL;
 	struct err why;
 
-	if (pop->endpoint != NULL) {
-		if (config_workload_api_path("spiffe_endpoint_socket", pop->endpoint, c->arena, &pop->socket_path,
-					     &why) != CODE_OK)
+	if (pop->endpoint != NULL && config_workload_api_path("spiffe_endpoint_socket", pop->endpoint, c->arena,
+							      &pop->socket_path, &why) != CODE_OK) {
+		if (!has_files)
 			return WRONG(err, "%s", why.text);
+		NOTE(c, LOG_WARN, "Ignoring an invalid spiffe_endpoint_socket; using the certificate and key files",
+		     KV("error", arena_strdup(c->arena, why.text)));
+	}
+	if (pop->socket_path != NULL) {
+		if (has_files)
+			NOTE(c, LOG_WARN,
+			     "Ignoring the certificate and key files of x509pop, because spiffe_endpoint_socket is "
+			     "set; remove that key to use the files");
 		node_attestor_set(
 			c, &(struct node_attestor){
 				   .name = "x509pop", .keys = pop, .calls_workload_api = true, .attest = attest });

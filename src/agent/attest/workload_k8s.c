@@ -62,8 +62,8 @@ static const struct option options[] = {
 	    "Produce `k8s:ns-label` selectors from the labels of the pod's namespace. The agent must run in a pod "
 	    "whose service account may `get` namespaces (SPIRE 1.15)"),
 	OPT(BOOL, k8s_keys, without_kubelet, "disable_kubelet_client", "false",
-	    "Do not contact the kubelet. The plugin then produces no selectors. Cannot be combined with the keys for "
-	    "the kubelet (SPIRE 1.15)"),
+	    "Do not contact the kubelet. The plugin then produces no selectors. Ignored with a warning if a key for "
+	    "the kubelet is set (SPIRE 1.15)"),
 	LOCATOR_OPTIONS(k8s_keys),
 	END,
 };
@@ -224,8 +224,9 @@ static enum code check_secure(struct k8s_keys *keys, struct err *err)
 	return CODE_OK;
 }
 
-/* SPIRE has this mode for agents that serve only the Broker API. */
-static enum code check_without_kubelet(struct check *c, struct k8s_keys *keys, struct err *err)
+/* SPIRE has this mode for agents that serve only the Broker API. It rejects the keys for the kubelet, but
+ * version 0.2.0 accepts them and uses the kubelet. */
+static void check_without_kubelet(struct check *c, struct k8s_keys *keys)
 {
 	const struct kubelet_access *access = &keys->access;
 	const struct {
@@ -246,13 +247,16 @@ static enum code check_without_kubelet(struct check *c, struct k8s_keys *keys, s
 	};
 
 	for (size_t i = 0; i < sizeof conflicts / sizeof conflicts[0]; i++)
-		if (conflicts[i].is_set)
-			return WRONG(err, "disable_kubelet_client cannot be used with %s", conflicts[i].key);
+		if (conflicts[i].is_set) {
+			NOTE(c, LOG_WARN, "Ignoring disable_kubelet_client, because a key for the kubelet is set",
+			     KV("key", conflicts[i].key));
+			keys->without_kubelet = TRI_FALSE;
+			return;
+		}
 	keys->access = (struct kubelet_access){ 0 }; /* no credentials are read */
 	NOTE(c, LOG_WARN,
 	     "Workloads get no k8s selectors, because disable_kubelet_client is set and the agent does not serve the "
 	     "Broker API");
-	return CODE_OK;
 }
 
 static enum code check(struct check *c, void *data, struct err *err)
@@ -263,10 +267,10 @@ static enum code check(struct check *c, void *data, struct err *err)
 	if (keys->read_only_port > 0 && keys->access.port > 0)
 		return WRONG(err, "cannot use both the read-only and secure port");
 	if (keys->without_kubelet == TRI_TRUE)
-		TRY(check_without_kubelet(c, keys, err));
-	else if (keys->read_only_port > 0)
+		check_without_kubelet(c, keys);
+	if (keys->read_only_port > 0)
 		keys->access = (struct kubelet_access){ .port = keys->read_only_port };
-	else
+	else if (keys->without_kubelet != TRI_TRUE)
 		TRY(check_secure(keys, err));
 	if (keys->access.port > UINT16_MAX)
 		return WRONG(err, "the kubelet port must not exceed %d", UINT16_MAX);
