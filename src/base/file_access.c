@@ -67,7 +67,7 @@ static const char *exposure(mode_t mode, enum file_role role)
 	return role == FILE_SECRET && (mode & S_IROTH) != 0 && !in_pod ? "All users can read this secret" : NULL;
 }
 
-void file_access_warn_of(const char *path, const struct stat *st, enum file_role role)
+static void warn_if_exposed(const char *path, const struct stat *st, enum file_role role)
 {
 	const char *message = exposure(st->st_mode, role);
 	OWN_BUF remedy = { 0 };
@@ -79,6 +79,18 @@ void file_access_warn_of(const char *path, const struct stat *st, enum file_role
 	buf_puts(&remedy, role == FILE_SECRET ? "chmod o-rw " : "chmod o-w ");
 	put_shell_word(&remedy, path);
 	log_warn(message, KV("path", path), KV("mode", mode), KV("remedy", buf_text(&remedy)));
+}
+
+/* Whoever can write a directory can replace the files in it, whatever their modes are. */
+void file_access_warn_of(const char *path, const struct stat *st, enum file_role role)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	const char *directory = dirname(arena_strdup(arena, path));
+	struct stat directory_st;
+
+	warn_if_exposed(path, st, role);
+	if (S_ISREG(st->st_mode) && stat(directory, &directory_st) == 0)
+		warn_if_exposed(directory, &directory_st, FILE_DIRECTORY);
 }
 
 struct check {
@@ -194,13 +206,20 @@ static bool is_in_shared_directory(const char *path)
 	       (st.st_mode & (S_ISVTX | S_IWOTH)) == (S_ISVTX | S_IWOTH);
 }
 
+void file_access_copy(int fd, const struct stat *from)
+{
+	mode_t mode = from->st_mode & 0777;
+
+	if (fchown(fd, from->st_uid, from->st_gid) != 0 && fchown(fd, (uid_t)-1, from->st_gid) != 0)
+		mode &= ~(mode_t)S_IRWXG; /* the rights were meant for another group */
+	fchmod(fd, mode);
+}
+
 void file_access_inherit(int fd, const char *path)
 {
 	struct stat st;
 
 	if (lstat(path, &st) != 0 || !S_ISREG(st.st_mode) || (st.st_uid != geteuid() && is_in_shared_directory(path)))
 		return;
-	if (fchown(fd, st.st_uid, st.st_gid) != 0 && fchown(fd, (uid_t)-1, st.st_gid) != 0)
-		st.st_mode &= ~(mode_t)S_IRWXG; /* the rights were meant for another group */
-	fchmod(fd, st.st_mode & 0777);
+	file_access_copy(fd, &st);
 }

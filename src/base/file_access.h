@@ -21,7 +21,8 @@ enum file_role {
  * reported once. The group's rights do not count, because granting them is deliberate. In a Kubernetes pod, volumes and
  * secrets are open to all by default and there are no other users, so only a writable file draws a warning.
  *
- * file_access_warn ignores a path that is NULL or missing. In a task, it runs on a worker thread. */
+ * A file's directory is checked with it. file_access_warn ignores a path that is NULL or missing. In a task, it runs on
+ * a worker thread. */
 void file_access_warn(const char *path, enum file_role role);
 void file_access_warn_of(const char *path, const struct stat *st, enum file_role role);
 
@@ -39,5 +40,6 @@ void file_access_explain(struct buf *out, const char *path, uid_t owner, const c
 
 /* Gives `fd`, which is about to be renamed to `path`, the owner and the mode of the file that is there. */
 void file_access_inherit(int fd, const char *path);
+void file_access_copy(int fd, const struct stat *from); /* the same for a file that has been moved away */
 
 #endif

@@ -121,15 +121,27 @@ static void read_tail(size_t max, struct buf *out)
 	close(fd);
 }
 
-void log_read_tail(size_t max, struct buf *out)
+static struct log_position next_position(void)
 {
 	struct stat st;
 
+	if (!output.is_regular || fstat(output.fd, &st) != 0)
+		return (struct log_position){ 0 };
+	return (struct log_position){ st.st_ino, (uint64_t)st.st_size };
+}
+
+struct log_position log_read_tail(size_t max, struct buf *out)
+{
+	struct log_position end = { 0 };
+	struct stat st;
+
 	if (fstat(output.fd, &st) != 0 || !S_ISREG(st.st_mode))
-		return; /* without waiting for the lock, which a write to a full pipe holds */
+		return end; /* without waiting for the lock, which a write to a full pipe holds */
 	pthread_mutex_lock(&output.lock);
 	read_tail(max, out);
+	end = next_position();
 	pthread_mutex_unlock(&output.lock);
+	return end;
 }
 
 static void use_descriptor(int fd)
@@ -175,19 +187,37 @@ static int reopen(void)
 static int rotate(void)
 {
 	struct stat opened, named;
-	int error = 0;
+	bool moves = output.is_regular && fstat(output.fd, &opened) == 0 && stat(output.path, &named) == 0 &&
+		     opened.st_ino == named.st_ino && opened.st_size > 0;
+	int error = moves ? log_rotation_move_aside(output.path, &output.rotation) : 0;
 
-	if (output.is_regular && fstat(output.fd, &opened) == 0 && stat(output.path, &named) == 0 &&
-	    opened.st_ino == named.st_ino && opened.st_size > 0)
-		error = log_rotation_move_aside(output.path, &output.rotation);
 	set_result(OPERATION_RENAME, error);
-	return reopen();
+	moves = moves && error == 0;
+	error = reopen();
+	if (moves && error == 0)
+		file_access_copy(output.fd, &opened);
+	return error;
+}
+
+/* Otherwise a socket or a database would get the number of a closed stream, and with it the log. Writes to these
+ * placeholders fail. */
+static void reserve_standard_streams(void)
+{
+	int fd;
+
+	do
+		fd = open("/dev/null", O_RDONLY);
+	while (fd >= 0 && fd <= STDERR_FILENO);
+	if (fd >= 0)
+		close(fd);
 }
 
 enum code log_output_open(const struct log_options *options, struct err *err)
 {
-	int fd = options->file != NULL ? open_file(options->file) : STDOUT_FILENO;
+	int fd;
 
+	reserve_standard_streams();
+	fd = options->file != NULL ? open_file(options->file) : STDOUT_FILENO;
 	if (fd < 0)
 		return file_access_error(err, CODE_UNKNOWN, errno, "open", options->file);
 	pthread_mutex_lock(&output.lock);
@@ -330,12 +360,9 @@ static int write_line(struct buf *line, enum log_level level, int timeout_ms)
 /* Returns false if the seal has been removed. */
 static bool begin_record(struct buf *line, uint64_t lost_before)
 {
-	struct log_position position = { 0 };
-	struct stat st;
+	struct log_position position = next_position();
 	bool may_write;
 
-	if (output.is_regular && fstat(output.fd, &st) == 0)
-		position = (struct log_position){ st.st_ino, (uint64_t)st.st_size };
 	pthread_mutex_lock(&records.lock);
 	may_write = !records.removed;
 	records.lost += lost_before;

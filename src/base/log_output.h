@@ -35,8 +35,9 @@ void log_seal_install(const struct log_seal *seal, uint64_t lost);
  * forged. Returns the number of lost records that no record has reported. */
 uint64_t log_seal_remove(void);
 
-/* Reads the last `max` bytes of the log, or nothing if the log is not a regular file. Blocks. */
-void log_read_tail(size_t max, struct buf *out);
+/* Reads the last `max` bytes of the log, or nothing if the log is not a regular file. Returns the position of their
+ * end. Blocks. */
+struct log_position log_read_tail(size_t max, struct buf *out);
 
 /* Whether the last write has failed, or `log_file` cannot be opened again. Then `why` is a short text without the
  * path, such as "write log: no space left on device". Never blocks. */

@@ -12,7 +12,8 @@ import shutil
 import signal
 
 from cluster import Cluster
-from lib import SERVER, answer, check, has, run, same, test, until
+from lib import OUR_AGENT, SERVER, answer, check, has, run, same, test, until
+from t_agent_attest import token
 from t_health import problems
 from t_loops import LogPipe
 from workloads import create, entry, joined
@@ -65,6 +66,8 @@ def edits(w):
         r = [line for line in read(path).splitlines(True) if LINKS.search(line)]
         link = [LINKS.search(line)[2] for line in r]
         forged = r[1].replace("/e1", "/evil")
+        respelled = (" %s\n" % json.dumps(json.loads(strip(forged))) if form == "json" else
+                     strip(forged).replace("API ", "API  ").replace("type=audit", 'type="audit"'))
         data, zeros = ["-dataDir", s.data], "0" * 64
         whole = passes("the untouched log", "-strict", "-after", zeros, "-contains", link[2], *data, path)
         same("records", whole["records"], 6)
@@ -84,6 +87,8 @@ def edits(w):
             ("the first is moved to the end", r[1:] + r[:1], [], "a new chain begins here"),
             ("one without a chain is appended", r + [strip(forged)], [], ":7: "),
             ("a lookalike is inserted", r[:2] + [strip(forged).replace("API ", "API  ")] + r[2:], [], ":3: "),
+            ("one is inserted in another spelling", r[:2] + [respelled] + r[2:], [], ":3: "),
+            ("one is inserted behind other text", r[:2] + ["{}" + respelled] + r[2:], [], ":3: "),
             ("text follows the chain", r[:-1] + [r[-1][:-1] + " admin=true\n"], [], ":6: "),
             ("text precedes the records", ["Dec 26 n1 trefoil[7]: " + x for x in r], [], "journalctl -o cat"),
             ("the last is cut short", r[:-1] + [r[-1][:-20]], [], ":6: "),
@@ -97,6 +102,9 @@ def edits(w):
             same("%s: %s" % (form, what), status, 1)
             has("%s: %s" % (form, what), err, why)
         passes("a part, with -after", "-strict", "-after", link[1], w.write("part.log", "".join(r[2:])))
+    while len(r) < 66000:  # more than the verifier remembers
+        r.append(reseal('{"msg":"x","chain":"%s-%s"}\n' % (zeros, zeros), r[-1][-67:-3]))
+    has("many valid ones are appended", verify(*data, w.write("edited.log", "".join(r)))[2], "continues after the last")
 
 
 @test("log-audit-untouched")
@@ -128,7 +136,23 @@ def untouched(w):
     for what, data in [("gzip", gzip.compress(text)), ("CRLF", b"\xef\xbb\xbf" + text.replace(b"\n", b"\r\n")),
                        ("no final newline", text.rstrip()), ("NULs", text.replace(b"\ntime=", b"\n\0\0\0time="))]:
         same(what, passes(what, w.write("copy.log", data, "wb"))["records"], result["records"])
-    has("a cut gzip file", verify(w.write("cut.gz", gzip.compress(text)[:-30], "wb"))[2], "damaged or incomplete")
+    has("a cut gzip file", verify(w.write("cut.gz", gzip.compress(text)[:-30], "wb"))[2], "is truncated")
+    has("text after gzip", verify(w.write("more.gz", gzip.compress(text) + text, "wb"))[2], "other data follows")
+    has("all but the new data directory's records are deleted",
+        verify(w.write("end.log", text[text.index(b"has cu"):], "wb"))[2], "the beginning of the file is missing")
+
+
+@test("log-audit-journal")
+def journal(w):
+    """journald splits a line after 48 KiB, which include the priority, and removes spaces from the end of each part."""
+    zeros, size = "0" * 64, 48 << 10
+    for spaces in 0, 1, 5:
+        value = 'time="t" level=info msg="API accessed" hint="'.ljust(size - 3 - spaces, "x") + " " * spaces
+        value += "y" * size
+        line = "<6>" + reseal('%s" type=audit chain=%s-%s\n' % (value, zeros, zeros), zeros)
+        text = "".join(line[at:at + size].rstrip() + "\n" for at in range(0, len(line), size))[3:]
+        same("records", passes("%d spaces" % spaces, w.write("journal.log", text))["records"], 1)
+        same("an edit", verify(w.write("journal.log", text.replace("y", "z", 1)))[0], 1)
 
 
 @test("log-audit-killed-in-a-write")
@@ -213,6 +237,17 @@ def file_deleted(w):
     until("the file is back", lambda: s.cli("entry", "count") and os.path.exists(path), 20)
 
 
+@test("log-closed-streams")
+def closed_streams(w):
+    """No other descriptor takes the place of a closed standard stream, where it would receive the log."""
+    s = w.server().start()
+    a = w.agent(s, binary=OUR_AGENT)
+    a.argv = ["sh", "-c", 'exec "$@" <&- >&- 2>&-', "sh"] + a.argv + ["-allowDump"]
+    a.start(token(s))
+    same("the streams", [os.readlink("/proc/%d/fd/%d" % (a.pid, fd)) for fd in range(3)], ["/dev/null"] * 3)
+    same("the exit status", a.stop(), 0)
+
+
 @test("log-rotation")
 def rotation(w):
     """Rotation under load loses no record, keeps max_files, and deletes nothing else."""
@@ -237,12 +272,14 @@ def rotation(w):
 
     newest = w.write("server-2999-01-01T00-00-00.000.log", "")  # as after a clock that was ahead
     s = logging_to(w, path, CHAIN + "log_file_rotation { max_files = 2 }", name="rotating").start()
+    os.chmod(path, 0o600)
     os.kill(s.pid, signal.SIGUSR2)
     wanted = [newest, newest.replace(".000.", ".001."), path]
     until("SIGUSR2 rotates the file", lambda: files() == wanted, 10)
     check(all(map(os.path.exists, others)), "another file was deleted")
     create(s, entry("last"))
     s.stop()
+    same("the new file's mode", os.stat(path).st_mode & 0o777, 0o600)
     check(passes("the remaining files", "-dataDir", s.data, *files())["begins_elsewhere"], "the chain is complete")
 
     agent = joined(w, s.start(), agent='log_file = "%s/agent-own"\nlog_file_rotation {}' % w.dir)

@@ -208,6 +208,35 @@ TEST(the_state_file_of_release_0_2_0_continues)
 	store(link_path, &saved);
 	write_records(2, "a");
 	CHECK_LOG(4, 0, 0);
+	CHECK_NUM(verify().last.file_record, 4);
+}
+
+/* A new file can have the inode of the old one, and be longer at its first record. */
+TEST(the_numbers_begin_again_in_a_file_without_records)
+{
+	open_log("text");
+	write_records(1, "a");
+	CHECK_NUM(truncate(log_path, 0), 0);
+	log_info("Starting");
+	write_records(1, "b");
+	CHECK_LOG(1, 0, 0);
+}
+
+/* The state file is the one that a kill leaves just after the second record's write. */
+TEST(a_kill_does_not_excuse_the_deletion_of_a_written_record)
+{
+	OWN_BUF saved = { 0 };
+	struct audit_verifier before;
+
+	open_log("text");
+	write_records(2, "a");
+	before = verify();
+	buf_printf(&saved, "%s\n%s,%s", before.last.link, before.last.link, before.last.previous);
+	buf_puts(&saved, ",,0,0,0,1");
+	store(link_path, &saved);
+	write_records(1, "b");
+	CHECK_LOG(3, 0, 0);
+	CHECK_STR(verify().last.unconfirmed, "");
 }
 
 /* The limit lets a part of a line through, as a full disk does. The state file stays below it. */

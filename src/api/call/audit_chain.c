@@ -195,24 +195,45 @@ static void after_write(void *ctx, bool written, uint64_t lost)
 	save(chain->fd, &chain->state);
 }
 
-/* A new data directory continues the chain that the log file already has. */
-static void continue_from_log(struct audit_record *next)
+/* Finds the last record in `tail`. Release 0.2.0 did not number its records, so they are counted. */
+static bool find_last_record(struct buf *tail, struct audit_record *last)
 {
-	OWN_BUF tail = { 0 };
+	const char *line = buf_text(tail), *end;
 	struct audit_record record;
-	const char *line, *end;
 
-	log_read_tail(TAIL_BYTES, &tail);
-	line = buf_text(&tail);
-	for (size_t left = tail.len; (end = memchr(line, '\n', left)) != NULL; line = end + 1) {
-		enum audit_kind kind = audit_record_read(line, (size_t)(end - line), &record);
-
-		if (kind == AUDIT_INTACT) {
-			memcpy(next->previous, record.link, AUDIT_LINK);
-			next->after_pause = record.before_pause;
+	*last = (struct audit_record){ 0 };
+	for (size_t left = tail->len; (end = memchr(line, '\n', left)) != NULL; line = end + 1) {
+		if (audit_record_read(line, (size_t)(end - line), &record) == AUDIT_INTACT) {
+			if (record.file_record == 0)
+				record.file_record = last->file_record + 1;
+			*last = record;
 		}
 		left -= (size_t)(end - line) + 1;
 	}
+	return last->file_record > 0;
+}
+
+/* The log file knows more than the state file: which chain a new data directory continues, whether the record in doubt
+ * was written, and how many records the file has. A new file can have the inode of a deleted one. */
+static void learn_from_log(struct state *state)
+{
+	OWN_BUF tail = { 0 };
+	struct log_position end = log_read_tail(TAIL_BYTES, &tail);
+	struct audit_record last, *next = &state->next;
+
+	if (!find_last_record(&tail, &last)) {
+		if (end.size == tail.len)
+			state->log = (struct log_position){ 0 };
+		return;
+	}
+	if (strcmp(next->previous, AUDIT_NO_LINK) == 0) {
+		memcpy(next->previous, last.link, AUDIT_LINK);
+		next->after_pause = last.before_pause;
+	}
+	if (strcmp(next->previous, last.link) == 0)
+		next->unconfirmed[0] = '\0';
+	next->file_record = last.file_record;
+	state->log = (struct log_position){ end.inode, end.size > 0 ? end.size - 1 : 0 };
 }
 
 enum code audit_chain_open(const char *data_dir, bool enabled, struct audit_chain **out, struct err *err)
@@ -225,16 +246,13 @@ enum code audit_chain_open(const char *data_dir, bool enabled, struct audit_chai
 		TRY(open_state(data_dir, O_RDWR | O_CREAT, &chain.fd, &chain.state, err));
 	else if (open_state(data_dir, O_RDWR, &chain.fd, &chain.state, &ignored) != CODE_OK)
 		return CODE_OK;
-	if (strcmp(chain.state.next.previous, AUDIT_NO_LINK) == 0) {
-		if (enabled)
-			continue_from_log(&chain.state.next);
-		else
-			chain.state.next.after_pause = true;
-	}
+	if (!enabled && strcmp(chain.state.next.previous, AUDIT_NO_LINK) == 0)
+		chain.state.next.after_pause = true;
 	if (!is_sealing(&chain)) {
 		close(chain.fd);
 		return CODE_OK;
 	}
+	learn_from_log(&chain.state);
 	read_boot_id(chain.state.boot_id);
 	save(chain.fd, &chain.state);
 	*out = xmemdup(&chain, sizeof chain);

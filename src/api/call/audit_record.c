@@ -147,29 +147,54 @@ static bool has_unquoted(const char *line, size_t len, const char *mark)
 	return false;
 }
 
+static size_t skip_blanks(const char *line, size_t len, size_t at)
+{
+	while (at < len && (line[at] == ' ' || line[at] == '\t' || line[at] == '\r'))
+		at++;
+	return at;
+}
+
+/* Whether the line has this JSON member, even if the line as a whole is not JSON. Both texts include their quotes. */
+static bool has_member(const char *line, size_t len, const char *key, const char *value)
+{
+	for (const char *found; (found = memmem(line, len, key, strlen(key))) != NULL;) {
+		size_t at = skip_blanks(line, len, (size_t)(found - line) + strlen(key));
+
+		if (at < len && line[at] == ':') {
+			at = skip_blanks(line, len, at + 1);
+			if (len - at >= strlen(value) && memcmp(line + at, value, strlen(value)) == 0)
+				return true;
+		}
+		line += at;
+		len -= at;
+	}
+	return false;
+}
+
 /* A reader of the log takes a line for a record if it has a record's message or type, so the verifier must too. */
 static bool looks_like_record(const char *line, size_t len)
 {
-#define FORMS(message) { message, "msg=\"" message "\"", "\"msg\":\"" message "\"" }
+#define FORMS(message) { message, "msg=\"" message "\"", "\"" message "\"" }
 	static const char *const marks[][3] = {
 		FORMS(RECORD_CALL),       FORMS(RECORD_LOG_LEVEL),
 		FORMS(RECORD_REGISTRAR),  FORMS(RECORD_REGISTRAR_EVICTION),
 		FORMS(RECORD_CHAIN_ENDS),
 	};
 #undef FORMS
-	static const char json_type[] = "\"type\":\"audit\"";
+	size_t start = skip_blanks(line, len, 0);
 	OWN_STRUCT(arena) arena = arena_new();
 	const struct json *object = NULL;
 
-	if (len == 0 || line[0] != '{' || json_parse(line, len, arena, &object, NULL) != CODE_OK)
+	if (start == len || line[start] != '{' || json_parse(line, len, arena, &object, NULL) != CODE_OK)
 		object = NULL;
 	for (size_t i = 0; i < sizeof marks / sizeof marks[0]; i++)
 		if (strcmp(json_text_of(object, "msg"), marks[i][0]) == 0 ||
 		    (object == NULL && memmem(line, len, marks[i][1], strlen(marks[i][1])) != NULL) ||
-		    memmem(line, len, marks[i][2], strlen(marks[i][2])) != NULL)
+		    has_member(line, len, "\"msg\"", marks[i][2]))
 			return true;
-	return strcmp(json_text_of(object, "type"), "audit") == 0 || has_unquoted(line, len, " type=audit") ||
-	       has_unquoted(line, len, " " FIELD_CHAIN "=") || memmem(line, len, json_type, strlen(json_type)) != NULL;
+	return strcmp(json_text_of(object, "type"), "audit") == 0 || has_member(line, len, "\"type\"", "\"audit\"") ||
+	       has_unquoted(line, len, " type=audit") || has_unquoted(line, len, " type=\"audit\"") ||
+	       has_unquoted(line, len, " " FIELD_CHAIN "=");
 }
 
 enum audit_kind audit_record_read(const char *line, size_t len, struct audit_record *out)

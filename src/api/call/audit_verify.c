@@ -68,7 +68,9 @@ static bool settle_unchained(struct audit_verifier *verifier, const struct audit
 {
 	uint64_t n = verifier->n_pending;
 	bool was_off = next == NULL ? verifier->records == 0 : next->after_pause;
-	bool was_cut = next != NULL && (next->lost > 0 || next->unconfirmed[0] != '\0' || next->after_power_loss);
+	bool was_cut =
+		next != NULL && (next->lost > 0 || next->after_power_loss ||
+				 (next->unconfirmed[0] != '\0' && strcmp(next->previous, verifier->last.link) != 0));
 
 	verifier->n_pending = 0;
 	if (n == 0)

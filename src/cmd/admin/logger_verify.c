@@ -5,6 +5,8 @@
 
 #include "api/call/audit_chain.h"
 #include "api/call/audit_verify.h"
+#include "base/gunzip.h"
+#include "base/io_source.h"
 #include "cli/print.h"
 
 #include <errno.h>
@@ -13,7 +15,6 @@
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
-#include <zlib.h>
 
 #define FAILED "audit log verification failed: "
 #define BYTE_ORDER_MARK "\xef\xbb\xbf"
@@ -23,6 +24,7 @@ enum {
 	LINE_MAX_BYTES = 256 << 20,
 	JOURNAL_LINE = 48 << 10, /* journald splits longer lines */
 	JOURNAL_PRIORITY = 3,    /* "<6>" counts toward that length */
+	JOURNAL_SPACES = 1024,   /* the most that are restored at the end of a part */
 	GROWTH_WAIT_US = 100 * 1000,
 	SHOWN_MAX = 100,
 };
@@ -62,12 +64,13 @@ static void report(void *ctx, struct audit_place place, bool is_break, const cha
 
 /* --- lines --- */
 
-/* journald cuts a long line into parts, and removes a space from the end of a part. */
+/* journald cuts a long line into parts, and removes spaces from the end of a part. */
 static bool is_cut_by_journal(const char *part, size_t len, size_t full_len)
 {
 	struct audit_record ignored;
 
-	return (len == full_len || len + 1 == full_len) && audit_record_read(part, len, &ignored) < AUDIT_MODIFIED;
+	return len <= full_len && len + JOURNAL_SPACES >= full_len &&
+	       audit_record_read(part, len, &ignored) < AUDIT_MODIFIED;
 }
 
 static void flush_split(struct verification *verification)
@@ -105,35 +108,46 @@ static void take_line(struct verification *verification, struct audit_place plac
 	buf_append(split, line, len);
 	if (!is_cut_by_journal(line, len, full_len) || split->len > LINE_MAX_BYTES)
 		flush_split(verification);
-	else if (len < full_len)
-		buf_put(split, ' ');
+	else
+		buf_printf(split, "%*s", (int)(full_len - len), "");
 }
 
-/* Returns the number of bytes that were appended, or -1. */
-static int read_more(gzFile file, struct buf *text)
-{
-	int n;
+struct log_source {
+	struct io_file file;
+	bool in_line;
+};
 
-	buf_reserve(text, READ_BYTES);
-	n = gzread(file, text->data + text->len, READ_BYTES);
-	if (n == 0 && text->len > 0 && gzdirect(file)) { /* a running server can be in the middle of a line */
+/* A running server can be in the middle of a line. */
+static enum code read_growing(void *ctx, void *out, size_t room, size_t *got, struct err *err)
+{
+	struct log_source *source = ctx;
+	struct io_reader in = io_from_file(&source->file);
+
+	TRY(in.read(in.ctx, out, room, got, err));
+	if (*got == 0 && source->in_line) {
 		usleep(GROWTH_WAIT_US);
-		gzclearerr(file);
-		n = gzread(file, text->data + text->len, READ_BYTES);
+		TRY(in.read(in.ctx, out, room, got, err));
 	}
-	text->len += n > 0 ? (size_t)n : 0;
-	return n;
+	if (*got > 0)
+		source->in_line = ((const char *)out)[*got - 1] != '\n';
+	return CODE_OK;
 }
 
-static enum code read_lines(struct verification *verification, gzFile file, const char *path, struct err *err)
+static enum code read_lines(struct verification *verification, struct log_source *source, struct err *err)
 {
+	const char *path = source->file.name;
+	OWN_STRUCT(gunzip) stream = gunzip_new((struct io_reader){ read_growing, source }, path);
 	struct audit_place place = { path, 1 };
 	OWN_BUF text = { 0 };
-	int n, status;
 
-	while ((n = read_more(file, &text)) > 0) {
-		const uint8_t *line = text.data, *from = text.data + text.len - n, *end;
+	for (size_t got = 1; got > 0;) {
+		const uint8_t *line, *from, *end;
 
+		buf_reserve(&text, READ_BYTES);
+		line = text.data;
+		from = text.data + text.len;
+		TRY(gunzip_read(stream, text.data + text.len, READ_BYTES, &got, err));
+		text.len += got;
 		for (; (end = memchr(from, '\n', (size_t)(text.data + text.len - from))) != NULL;
 		     line = from = end + 1) {
 			take_line(verification, place, (const char *)line, (size_t)(end - line));
@@ -144,27 +158,20 @@ static enum code read_lines(struct verification *verification, gzFile file, cons
 			return err_set(err, CODE_INVALID_ARGUMENT, "%s:%" PRIu64 ": the line is too long for a log",
 				       path, place.line);
 	}
-	gzerror(file, &status);
-	if (status == Z_ERRNO)
-		return err_errno(err, CODE_INVALID_ARGUMENT, errno, "read", path);
-	if (status != Z_OK)
-		return err_set(err, CODE_INVALID_ARGUMENT, "%s: the gzip data is damaged or incomplete", path);
 	take_line(verification, place, buf_text(&text), text.len);
 	flush_split(verification);
 	return CODE_OK;
 }
 
-/* zlib reads plain files too. */
 static enum code read_log(struct verification *verification, const char *path, struct err *err)
 {
 	int fd = strcmp(path, "-") == 0 ? dup(STDIN_FILENO) : open(path, O_RDONLY | O_CLOEXEC);
-	gzFile file = fd < 0 ? NULL : gzdopen(fd, "r");
 	enum code rc;
 
-	if (file == NULL)
+	if (fd < 0)
 		return err_errno(err, CODE_INVALID_ARGUMENT, errno, "open", path);
-	rc = read_lines(verification, file, path, err);
-	gzclose(file);
+	rc = read_lines(verification, &(struct log_source){ .file = { fd, path } }, err);
+	close(fd);
 	return rc;
 }
 
@@ -217,7 +224,8 @@ static enum code check_end(const struct audit_verifier *verifier, const char *da
 			       FAILED "the last record that the server wrote is missing");
 	TRY(audit_chain_end(data_dir, &now, err));
 	if (!now.after_power_loss && strcmp(now.previous, verifier->last.link) != 0 &&
-	    (strcmp(now.previous, AUDIT_NO_LINK) == 0 || audit_verify_saw(verifier, now.previous)))
+	    (strcmp(now.previous, AUDIT_NO_LINK) == 0 || audit_verify_saw(verifier, now.previous) ||
+	     (strcmp(now.previous, before->previous) == 0 && has_found(verifier, WANTED_END))))
 		return err_set(err, CODE_FAILED_PRECONDITION,
 			       FAILED "the log continues after the last record that the server wrote");
 	return CODE_OK;
