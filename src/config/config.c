@@ -9,6 +9,7 @@
 #include "base/resolve.h"
 #include "base/string_list.h"
 #include "config/config_raw.h"
+#include "config/password.h"
 
 #include <arpa/inet.h>
 #include <netdb.h>
@@ -60,21 +61,6 @@ static enum code read_ttl(struct check *c, const char *name, const char *text, c
 
 /* --- reading */
 
-/* The parser limits the depth. */
-static bool has_password(const struct hcl_value *value)
-{
-	static const char *const keys[] = { "join_token", "secret_access_key", "token", "password", "client_secret" };
-
-	for (const struct hcl_item *item = value->items; item != NULL; item = item->next) {
-		for (size_t i = 0; item->value->kind == HCL_STRING && i < sizeof keys / sizeof *keys; i++)
-			if (strcmp(item->keys[0].text, keys[i]) == 0 && item->value->text[0] != '\0')
-				return true;
-		if (has_password(item->value))
-			return true;
-	}
-	return false;
-}
-
 enum code parse_file(const char *path, bool expand_env, const struct section *root, struct check *c, struct raw_config *raw, struct err *err)
 {
 	const char *whole;
@@ -95,7 +81,7 @@ enum code parse_file(const char *path, bool expand_env, const struct section *ro
 	if (rc != CODE_OK)
 		return err_wrap(err, rc, "unable to decode configuration at %s", go_quoted(c->arena, path));
 	c->out->path = path;
-	c->out->has_password = !expand_env && has_password(tree);
+	c->out->has_password = !expand_env && config_has_password(tree);
 	return CODE_OK;
 }
 

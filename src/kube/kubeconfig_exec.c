@@ -3,6 +3,7 @@
 #include "kube/kubeconfig_fields.h"
 
 #include "base/file.h"
+#include "base/file_access.h"
 #include "base/gotext.h"
 #include "base/json_tree.h"
 #include "base/json_writer.h"
@@ -124,6 +125,7 @@ static enum code find_program(const struct section *s, struct exec_plugin *out)
 	}
 	if (check_interpreter(out->path, s->arena, s->err) != CODE_OK)
 		return section_fail(s, "command", "%s: %s", s->what, s->err->text);
+	file_access_warn(out->path, FILE_TRUSTED);
 	out->argv[out->n_argv++] = command;
 	return CODE_OK;
 }

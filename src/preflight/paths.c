@@ -3,6 +3,7 @@
 
 #include "base/file_access.h"
 #include "base/path.h"
+#include "config/password.h"
 #include "net/listener.h"
 #include "net/place.h"
 
@@ -185,9 +186,8 @@ void preflight_permissions(const struct preflight *preflight, const char *keys_p
 
 		if (!plugin->enabled)
 			continue;
-		file_access_warn(plugin->data_file, FILE_TRUSTED);
+		file_access_warn(plugin->data_file,
+				 config_file_has_password(plugin->data_file) ? FILE_SECRET : FILE_TRUSTED);
 		file_access_warn(plugin->cmd, FILE_TRUSTED);
-		if (plugin->cmd != NULL && strchr(plugin->cmd, '/') != NULL)
-			file_access_warn(parent_of(plugin->cmd, preflight->arena), FILE_DIRECTORY);
 	}
 }

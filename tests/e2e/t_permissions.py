@@ -37,10 +37,13 @@ def server(w):
     ca = authority(w, "upstream")
     authority(w)
     web, metrics = web_pair(w, "web"), web_pair(w, "metrics")
+    os.mkdir(w.dir + "/bin")
+    program = w.write("bin/credentials", "#!/bin/sh\n")
     kubeconfig = w.write("kubeconfig", json.dumps({
         "current-context": "c", "contexts": [{"name": "c", "context": {"cluster": "c", "user": "u"}}],
         "clusters": [{"name": "c", "cluster": {"server": "https://127.0.0.1:%d" % free_port()}}],
-        "users": [{"name": "u", "user": {"token": "secret"}}]}))
+        "users": [{"name": "u", "user": {"exec": {
+            "apiVersion": "client.authentication.k8s.io/v1beta1", "command": program}}}]}))
     data = w.write("plugin.conf", 'ca_bundle_path = "%s"' % w.pop_authority())
     s = w.server(server="""federation { bundle_endpoint { address = "127.0.0.1" port = %d profile "https_web" {
             serving_cert_file { cert_file_path = "%s" key_file_path = "%s" } } } }""" % (free_port(), *web),
@@ -56,7 +59,26 @@ def server(w):
         (s.data, 0o777, REPLACE), (s.conf, 0o666, MODIFY), (data, 0o646, MODIFY), (kubeconfig, 0o644, READ),
         (w.dir + "/upstream.key", 0o666, MODIFY), (ca, 0o666, MODIFY), (web[1], 0o644, READ), (web[0], 0o644, None),
         (metrics[1], 0o640, None), (metrics[0], 0o602, MODIFY), (w.pop_authority(), 0o666, MODIFY),
+        (program, 0o777, MODIFY), (w.dir + "/bin", 0o777, REPLACE),
     ], s.start)
+
+
+@test("permissions-passwords")
+def passwords(w):
+    """A configuration or a plugin_data_file is a secret if it has a password, whichever plugin takes it."""
+    for setting, is_secret in [
+        ('approle_auth { approle_secret_id = "x" }', True), ('tenants = [{ app_secret = "x" }]', True),
+        ('connection_string = "dbname=spire password=x"', True), ('connection_string = "u:x@tcp(db)/spire"', True),
+        ('url = "https://u:x@host/"', True), ('url = "https://host:1/a@b"', False), ('token_path = "/t"', False),
+        ('connection_string = "postgres://u@db:5432/spire"', False), ('token = ""', False),
+    ]:
+        data = w.write("plugin.conf", setting)
+        for form in 'plugin_data_file = "%s"' % data, "plugin_data { %s }" % setting:
+            s = w.server(plugins='Notifier "other" { plugin_cmd = "/bin/true" %s }' % form)
+            os.chmod(data, 0o644)
+            os.chmod(s.conf, 0o644)
+            out = run([SERVER, "validate", "-config", s.conf])[1]
+            same(form + setting, warnings(out), [(READ, data if data in form else s.conf)] if is_secret else [])
 
 
 @test("permissions-cluster-token")
