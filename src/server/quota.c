@@ -3,6 +3,7 @@
 #include "server/quota.h"
 
 #include "base/clock.h"
+#include "base/fault.h"
 #include "base/limits.h"
 #include "base/log.h"
 #include "base/memory.h"
@@ -29,7 +30,7 @@ static struct account totals[QUOTA_KINDS];
 static _Atomic int64_t short_ms = INT64_MIN / 2; /* when the limit for all calls was last reached */
 
 static ptrdiff_t bytes_max[QUOTA_KINDS]; /* of all callers of a kind */
-static ptrdiff_t caller_calls_max;
+static ptrdiff_t agent_bytes_max, caller_calls_max;
 static size_t anonymous_max;
 static struct metric
 	*refusals[QUOTA_KINDS][QUOTA_LIMITS]; /* there from the start, so that the first one is seen to be one more */
@@ -66,6 +67,7 @@ static void measure(void)
 	bytes_max[QUOTA_LOCAL] = (ptrdiff_t)(memory / 8);
 	bytes_max[QUOTA_ANONYMOUS] = at_most((ptrdiff_t)(memory / 8), LIMIT_ANON_MEMORY);
 	bytes_max[QUOTA_KNOWN] = (ptrdiff_t)(memory / 4);
+	agent_bytes_max = at_most(bytes_max[QUOTA_KNOWN] / 4, fault_number("quota.agent_memory", LIMIT_AGENT_MEMORY));
 	caller_calls_max = at_most((ptrdiff_t)(memory / 16 / CALL_COST), LIMIT_CALLS_CALLER);
 	if (caller_calls_max < LIMIT_STREAMS)
 		caller_calls_max = LIMIT_STREAMS;
@@ -189,7 +191,7 @@ size_t quota_memory_max(const struct account *caller)
 
 	if (kind != QUOTA_KNOWN)
 		return (size_t)bytes_max[kind];
-	return (size_t)(is_agent(caller) ? at_most(bytes_max[kind] / 4, LIMIT_AGENT_MEMORY) : bytes_max[kind] / 2);
+	return (size_t)(is_agent(caller) ? agent_bytes_max : bytes_max[kind] / 2);
 }
 
 bool quota_is_tight(const struct account *caller)

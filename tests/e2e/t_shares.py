@@ -257,6 +257,37 @@ def memory(w):
     greedy.gets_svid("the greedy agent, afterwards")
 
 
+@test("shares-large-sync")
+def large_sync(w):
+    """An agent whose entries exceed its memory quota still gets all of them, in the steps that a stock agent takes."""
+    s = start(w, 2, env={"TREFOIL_SET": "quota.agent_memory=%d" % (512 << 10)})
+    agent = Agent(w, s, "agent")
+    agent.add_entries(1000, 4)
+    method = "Entry.SyncAuthorizedEntries"
+    with Client(s, agent.identity, window=1 << 30) as client:
+        stream = client.next_stream()
+        client.open(stream, method)
+
+        def exchange(request, field):
+            client.send_message(stream, encode(method, request), end=False)
+            ids, page = [], {"more": True}
+            while page.get("more"):
+                body = client.bodies.get(stream, b"")
+                end = 5 + int.from_bytes(body[1:5], "big")
+                if len(body) < end:
+                    check(stream not in client.ended, "the sync failed: %s" % client.headers.get(stream))
+                    client.read()
+                    continue
+                page, client.bodies[stream] = wire.decode(wire.METHODS[method][2], body[5:end]), body[end:]
+                ids += [item["id"] for item in page.get(field, [])]
+            return ids
+
+        ids = exchange({}, "entry_revisions")
+        same("revisions", len(ids), 1001)
+        for at in range(0, len(ids), 500):
+            same("entries", exchange({"ids": ids[at:at + 500]}, "entries"), sorted(ids[at:at + 500]))
+
+
 @test("shares-cpu", 300)
 def cpu(w):
     """On a single loop, an agent is served long before the queued work of another client is done."""

@@ -6,9 +6,13 @@
  * Sync of more than a page of entries: the client gets the revisions of all, page by page, then asks for those that it
  * lacks by id. No view may be open while the client thinks, so the revisions are gathered first, and what it asks for
  * is looked up afterwards: few ids one by one, many from one more walk whose entries are kept until the stream ends. An
- * entry may be newer than the revision announced; one that is gone by then is passed over, as an unknown id is. */
+ * entry may be newer than the revision announced; one that is gone by then is passed over, as an unknown id is.
+ *
+ * Entries that would fill the agent's memory quota are not kept, because the quota would then reject the agent's next
+ * request on the same stream. They are all looked up one by one. */
 #include "api/handlers/svc.h"
 #include "api/handlers/sync_answer.h"
+#include "base/task.h"
 #include "entry.pb-c.h"
 #include "proto/mask.h"
 #include "proto/pb.h"
@@ -62,7 +66,9 @@ struct sync {
 	struct arena *kept; /* the call's own, while a request has one of its own */
 	uint32_t set;
 	/* all entries, masked, once the client has asked for many: */
-	bool known;
+	bool known, is_too_large;
+	size_t bytes_max;
+	struct arena *ids;
 	struct buf entries;
 	struct sync_entry *index; /* by id */
 	size_t n_index, index_cap;
@@ -76,7 +82,8 @@ struct sync_entry {
 static void sync_done(struct sync *sync)
 {
 	buf_done(&sync->entries);
-	free(sync->index);
+	free(TAKE(sync->index));
+	arena_free(TAKE(sync->ids));
 }
 
 static enum code send_page(struct sync *sync, const void *data, size_t len, bool more)
@@ -108,6 +115,11 @@ static enum code send_first(struct sync *sync, bool *is_whole)
 
 /* --- the entries that the client lacks --- */
 
+static size_t kept_bytes(const struct sync *sync)
+{
+	return sync->entries.len + sync->index_cap * sizeof *sync->index + arena_used(sync->ids);
+}
+
 static enum code know_one(struct span blob, void *ctx, struct err *err)
 {
 	struct sync *sync = ctx;
@@ -121,12 +133,13 @@ static enum code know_one(struct span blob, void *ctx, struct err *err)
 		sync->index = xrealloc(sync->index, sync->index_cap * sizeof *sync->index);
 	}
 	entry = &sync->index[sync->n_index++];
-	entry->id = arena_strndup(sync->kept, (const char *)version.id.data, version.id.len);
+	entry->id = arena_strndup(sync->ids, (const char *)version.id.data, version.id.len);
 	entry->at = sync->entries.len;
 	if (!mask_embed(&sync->entries, SYNC_FIELD_ENTRIES, blob, sync->set))
 		return sync_damaged(err);
 	entry->len = sync->entries.len - entry->at;
-	return CODE_OK;
+	sync->is_too_large = kept_bytes(sync) > sync->bytes_max;
+	return sync->is_too_large ? err_set(err, CODE_RESOURCE_EXHAUSTED, "too many entries to keep") : CODE_OK;
 }
 
 static int compare_entries(const void *a, const void *b)
@@ -136,10 +149,25 @@ static int compare_entries(const void *a, const void *b)
 
 static enum code know_all(struct sync *sync)
 {
-	if (sync->known)
+	struct call *call = sync->call;
+	enum code rc;
+
+	if (sync->known || sync->is_too_large)
 		return CODE_OK;
-	TRY(walk(sync->call, know_one, sync));
-	TRY(call_hold(sync->call, sync->entries.cap + sync->index_cap * sizeof *sync->index + arena_used(sync->kept)));
+	sync->bytes_max = call->grpc != NULL ? quota_memory_max(call->grpc->conn->account) / 4 * 3 : SIZE_MAX;
+	sync->ids = arena_new();
+	rc = walk(call, know_one, sync);
+	if (sync->is_too_large) {
+		sync_done(sync);
+		*call->err = (struct err){ 0 };
+		return CODE_OK;
+	}
+	TRY(rc);
+	if (sync->entries.len > 0) { /* only `len` is charged */
+		sync->entries.data = xrealloc(sync->entries.data, sync->entries.len);
+		sync->entries.cap = sync->entries.len;
+	}
+	TRY(call_hold(call, kept_bytes(sync)));
 	qsort(sync->index, sync->n_index, sizeof *sync->index, compare_entries);
 	sync->known = true;
 	return CODE_OK;
@@ -168,17 +196,18 @@ static enum code add_entry(struct sync *sync, struct pages *pages, const void *d
 	return CODE_OK;
 }
 
-/* One of few: by a lookup. Unknown: nothing. */
+/* Appends nothing for an unknown ID. */
 static enum code look_up(struct sync *sync, const char *id, struct buf *out)
 {
 	struct call *call = sync->call;
 	OWN_STRUCT(view) view = NULL;
+	OWN_STRUCT(arena) arena = arena_new();
 	OWN_BUF bytes = { 0 };
 	Pb__Entry *entry;
 	enum code rc;
 
 	TRY(call_view(call, &view));
-	rc = view_authorized_entry(view, call->caller->id, id, call_agent_now_s(call), call->arena, &entry, call->err);
+	rc = view_authorized_entry(view, call->caller->id, id, call_agent_now_s(call), arena, &entry, call->err);
 	if (rc == CODE_NOT_FOUND)
 		return CODE_OK;
 	if (rc != CODE_OK)
@@ -200,6 +229,9 @@ static enum code add_by_id(struct sync *sync, struct pages *pages, const char *i
 			found = bsearch(&key, sync->index, sync->n_index, sizeof key, compare_entries);
 		return found == NULL ? CODE_OK : add_entry(sync, pages, sync->entries.data + found->at, found->len);
 	}
+	task_yield_slice();
+	if (task_cancelled())
+		return err_set(sync->call->err, CODE_CANCELLED, "context canceled");
 	TRY(look_up(sync, id, &bytes));
 	return bytes.len == 0 ? CODE_OK : add_entry(sync, pages, bytes.data, bytes.len);
 }
