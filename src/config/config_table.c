@@ -40,9 +40,10 @@ static const struct section section_ca_subject = { "ca_subject", ORDER_CA_SUBJEC
 
 static const struct option ratelimit_options[] = {
 	OPT(BOOL, raw_ratelimit, attestation, "attestation", "true",
-	    "Limit node attestation to 1 request per second for each client IP address"),
+	    "Limit successful node attestations to 1 per second for each client IP address. Failed attempts have "
+	    "separate, higher limits"),
 	OPT(BOOL, raw_ratelimit, signing, "signing", "true",
-	    "Limit X509-SVID and JWT-SVID signing to 500 per second for each client IP address"),
+	    "Limit X509-SVID and JWT-SVID signing to 500 per second for each caller's SPIFFE ID"),
 	END,
 };
 static const struct section section_ratelimit = { "ratelimit", ORDER_RATELIMIT, sizeof(struct raw_ratelimit),
@@ -217,8 +218,8 @@ static const struct option server_options[] = {
 	BLOCK(BLOCK, raw_server, log_rotation, "log_file_rotation", &section_log_rotation,
 	      "Rotate `log_file` by size, and on `SIGUSR2`. See docs/service.md (SPIRE 1.16)"),
 	BLOCK(BLOCK, raw_server, ratelimit, "ratelimit", &section_ratelimit,
-	      "Rate limits for each client IP address. Agents behind a load balancer or NAT share one address; for "
-	      "them, set `proxy_protocol_trusted_cidrs` or turn the limits off"),
+	      "Rate limits for each client. Agents behind a load balancer or NAT share the attestation rate of one "
+	      "address; for them, set `proxy_protocol_trusted_cidrs` or turn that limit off"),
 	OPT(STRINGS, raw_server, proxy_protocol_trusted_cidrs, "proxy_protocol_trusted_cidrs", NULL,
 	    "Networks of load balancers that send a PROXY protocol header, such as `10.0.0.0/8`. The server takes "
 	    "the client's address from that header (SPIRE 1.15)"),

@@ -434,6 +434,14 @@ def rate_limits(w):
         same("the 40th valid token", client.status(client.streams[-1])[0], EXHAUSTED)
         same("the token that was sent with a NUL", client.status(client.streams[0]), (0, ""))
 
+    fleet = [Client(s, source=GREEDY) for _ in range(10)]  # 1,000 agents behind a load balancer
+    for i, client in enumerate(fleet * 100):
+        client.burst("Agent.AttestAgent", attestation("x509pop", "agent %d" % i, csr), 1)
+    codes = [client.status(stream)[0] for client in fleet for stream in client.streams]
+    check(codes.count(EXHAUSTED) > 0 and codes.count(INVALID) >= 60, "all of the fleet was queued, or too little")
+    for client in fleet:
+        client.close()
+
 
 @test("shares-log-lines")
 def log_lines(w):

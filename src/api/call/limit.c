@@ -21,6 +21,7 @@ enum {
 	SHELVES = 1024,
 	IDLE_MS = 2000 /* every bucket is full by then */,
 	ATTEST_WAIT_MS = 60 * 1000,
+	ATTEMPT_WAIT_MS = 2000,
 	GIVE_WAY_MS = 15 * 1000,
 	LOOK_AGAIN_MS = 100
 };
@@ -291,19 +292,21 @@ enum code call_limit(struct call *call, enum limiter limiter, unsigned n, const 
 	return is_limited(call, limiter) ? count_wait(call, begin_ms, wait_for_turn(call, &demand, what)) : CODE_OK;
 }
 
-/* A client that repeats one payload waits behind itself. The second stage bounds guesses and the attestors' work. */
+/* A client that repeats one payload waits behind itself. The second stage bounds guesses and the attestors' work.
+ * Its queue is short, because the last stage admits only 60 of the calls that pass. With a long queue, a fleet behind
+ * one address would hold all anonymous calls, and reach the last stage with no time left. */
 static enum code pass_stages(struct call *call, struct span payload, futile_fn *is_futile, bool *has_token)
 {
 	static const char what[] = "rejecting request due to attest agent rate limiting";
 	int64_t until_ms = clock_sooner(call->deadline_ms, ATTEST_WAIT_MS); /* the caller need not set a deadline */
+	enum limiter attempts = is_futile != NULL ? LIMITER_GUESS : LIMITER_ATTEMPT;
 	const char *key = key_of(call->caller), *repeat;
 	uint8_t digest[SHA256_DIGEST_LENGTH];
 
 	SHA256(payload.data, payload.len, digest);
 	repeat = arena_printf(call->arena, "%s %s", key, arena_hex(call->arena, digest, sizeof digest / 4));
 	TRY(wait_for_turn(call, &(struct demand){ LIMITER_REPEAT, repeat, 1, until_ms }, what));
-	TRY(wait_for_turn(
-		call, &(struct demand){ is_futile != NULL ? LIMITER_GUESS : LIMITER_ATTEMPT, key, 1, until_ms }, what));
+	TRY(wait_for_turn(call, &(struct demand){ attempts, key, 1, clock_sooner(until_ms, ATTEMPT_WAIT_MS) }, what));
 	if (is_futile != NULL && is_futile(call, payload))
 		return CODE_OK;
 	TRY(wait_for_turn(call, &(struct demand){ LIMITER_ATTEST, key, 1, until_ms }, what));
