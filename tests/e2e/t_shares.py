@@ -485,7 +485,8 @@ def streams_end(w):
     operator_id = "spiffe://%s/operator" % TD
     short = w.server("short", home="short", env={"TREFOIL_SET": "news.wait_ms=3600000"},
                      server='agent_ttl = "6s" ' + NO_RATE_LIMITS).start()
-    s = Cluster(w, 1, env={"TREFOIL_SET": "news.wait_ms=3600000"}, server='admin_ids = ["%s"]' % operator_id).nodes[0]
+    admins = 'admin_ids = ["%s"]' % operator_id
+    s = Cluster(w, 1, env={"TREFOIL_SET": "news.wait_ms=3600000"}, server=admins, cluster=admins).nodes[0]
 
     def watch(server, identity):
         """Returns a function that checks that an open sync stream and a long poll both end."""
@@ -526,9 +527,24 @@ def streams_end(w):
     authority("revoke", "-authorityID", old)
     check_end("a replaced certificate of a revoked CA", UNAUTHENTICATED)
 
-    with Client(s, w.mint(s, "operator", operator_id, ttl=4)) as client:
-        wait = client.next_stream()
+    downstream_id = "spiffe://%s/downstream" % TD
+    create_entry(s, "downstream", operator_id, "a:b", more=["-downstream"])
+    downstream = Client(s, w.mint(s, "downstream", downstream_id, ttl=5))
+    operator = w.mint(s, "operator", operator_id, ttl=5)
+    idle = Client(s, operator)
+    with Client(s, operator) as client:
+        save, restore, wait = (client.next_stream() for _ in range(3))
+        client.open(save, "/trefoil.cluster.v1.Cluster/SnapshotSave")
+        client.open(restore, "/trefoil.cluster.v1.Cluster/SnapshotRestore")
         client.open(wait, "/trefoil.cluster.v1.Cluster/Wait", grpc_timeout="1H")
         client.send_message(wait, h2.message(b"\x18\x09"))  # for 9 members
-        same("an administrator's wait", client.status(wait)[0], UNAUTHENTICATED)
+        for name, stream in ("wait", wait), ("snapshot save", save), ("snapshot restore", restore):
+            code, text = client.status(stream)
+            has("an administrator's " + name, text, "the caller's certificate has expired")
+            same("an administrator's " + name, code, UNAUTHENTICATED)
+    for client, method in (idle, "Entry.ListEntries"), (downstream, "Bundle.PublishJWTAuthority"):
+        same(method + " on an open connection", client.status(client.burst(method, {}, 1)[0])[0], UNAUTHENTICATED)
+        while client.goaway is None:
+            client.read()
+        client.close()
     expiry("expiry", DENIED)

@@ -344,6 +344,14 @@ static enum code check_standing(struct call *call)
 		       "the CA that issued the caller's certificate is no longer trusted");
 }
 
+/* The GOAWAY makes the client connect again, with the certificate that it has by then. */
+static enum code deny_expired(struct call *call)
+{
+	call->hang_up = true;
+	return err_set(call->err, CODE_UNAUTHENTICATED,
+		       "the caller's certificate has expired; connect again with a new certificate");
+}
+
 enum code authorize(struct call *call)
 {
 	enum code rc = check_standing(call);
@@ -351,6 +359,9 @@ enum code authorize(struct call *call)
 	call->authorized_ms = clock_mono_ms();
 	if (rc == CODE_OK)
 		rc = decide(call);
+	if (rc == CODE_OK && (call->caller->as & (WHO_ADMIN | WHO_OPERATOR | WHO_DOWNSTREAM)) != 0 &&
+	    auth_is_over(call->server, call->caller->not_after_s))
+		rc = deny_expired(call);
 
 	if (rc != CODE_OK) { /* SPIRE's line has no authorized_as: nobody has been authorized */
 		call->caller->as = 0;
@@ -401,6 +412,5 @@ enum code auth_ongoing(struct call *call)
 	}
 	if (call->caller->as == WHO_AGENT)
 		TRY(authorize(call)); /* denies it with the reason that makes an agent attest again */
-	return err_set(call->err, CODE_UNAUTHENTICATED,
-		       "the caller's certificate has expired; connect again with a new certificate");
+	return deny_expired(call);
 }
