@@ -217,6 +217,8 @@ static enum code propose_now(struct call *call, Pb__Command **commands, size_t n
 {
 	enum code rc;
 
+	for (size_t i = 0; i < n; i++) /* after the wait for a turn, because a stamp expires */
+		TRY(stamp_command(call, commands[i]));
 	TRY(call_may_propose(call));
 	rc = propose_all(call->server->replica, commands, n, call->deadline_ms, call->arena, outs, call->err);
 	if (rc != CODE_OK && call->err->reason == REASON_NO_LEADER && !has_no_cluster(call->server->availability))
@@ -246,8 +248,6 @@ static enum code propose_in_turn(struct call *call, Pb__Command **commands, size
 
 enum code call_propose_all(struct call *call, Pb__Command **commands, size_t n, Pb__Outcome **outs)
 {
-	for (size_t i = 0; i < n; i++)
-		TRY(stamp_command(call, commands[i]));
 	for (size_t done = 0, part; done < n; done += part) {
 		enum code rc;
 
