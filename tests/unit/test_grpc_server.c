@@ -88,6 +88,14 @@ static enum code large(struct grpc_call *call, struct err *err)
 	return send_zeros(call, LARGE, err);
 }
 
+/* Responds only when three calls have started. */
+static enum code large_later(struct grpc_call *call, struct err *err)
+{
+	while (started < 3)
+		TRY(task_sleep(1));
+	return large(call, err);
+}
+
 static enum code flood(struct grpc_call *call, struct err *err)
 {
 	for (int i = 0; i < FLOOD_MESSAGES; i++)
@@ -111,6 +119,7 @@ static const struct handler handlers[] = {
 	{ "Poll", GRPC_UNARY },
 	{ "Watch", GRPC_SERVER_STREAM },
 	{ "Hold", GRPC_BIDI_STREAM, hold },
+	{ "LargeLater", GRPC_UNARY, large_later },
 };
 
 /* --- hooks --- */
@@ -382,6 +391,18 @@ TEST(a_call_is_queued_until_the_backlog_is_read_or_dropped)
 		CHECK_STATUS(wire, 3, "0");
 		hang_up(wire);
 	}
+}
+
+TEST(a_started_call_loses_its_response_far_above_the_backlog_limit)
+{
+	struct rawh2 *wire = dial();
+
+	for (int32_t stream = 1; stream <= 5; stream += 2)
+		call(wire, stream, "/t.Test/LargeLater", NULL);
+	AWAIT(finished == 3);
+	CHECK_NUM(sent, 2); /* together more than four times BACKLOG_MAX */
+	CHECK_NUM(last_status, CODE_RESOURCE_EXHAUSTED);
+	hang_up(wire);
 }
 
 static void open_gate(void)
