@@ -46,11 +46,14 @@ static void close_all(void)
 	kube_site_close(&site);
 }
 
-static enum code check_joiner(struct call *call, void *unused __attribute__((unused)))
+/* `token`: a struct span, or NULL for a valid token. */
+static enum code check_joiner(struct call *call, void *token)
 {
 	struct link_peer joiner = { .name = "t-1" };
-	const struct link_request request = { .body = { (const uint8_t *)"token", 5 }, .joining = &joiner };
+	struct link_request request = { .body = { (const uint8_t *)"token", 5 }, .joining = &joiner };
 
+	if (token != NULL)
+		request.body = *(struct span *)token;
 	member.roll.fetcher = attest_fetcher(call);
 	return check_pod(&member, &request, call->arena, call->err);
 }
@@ -76,6 +79,16 @@ TEST(no_pod_joins_without_the_api_server)
 		}
 		site.places[kind].answer = good;
 	}
+	close_all();
+}
+
+TEST(a_token_that_is_followed_by_a_nul_is_rejected)
+{
+	struct span token = { (const uint8_t *)"token\0x", 7 };
+
+	open_all();
+	CHECK_CODE(harness_run(h, harness_local(), check_joiner, &token, &err), CODE_PERMISSION_DENIED);
+	CHECK_STR(err.text, "the pod's service account token contains a NUL byte");
 	close_all();
 }
 
