@@ -214,6 +214,24 @@ static void add_char(struct text_stream *s, uint32_t c)
 		put(s, c);
 }
 
+/* Copies a run of bytes that add_char would neither change nor hold back. Returns false if there is no such run. */
+static bool copy_run(struct text_stream *s)
+{
+	const uint8_t *start = s->raw + s->at, *end = s->raw + s->len, *at = start;
+
+	if (s->unit != 1 || s->pending_cr > 0 || s->ready < s->clean.len)
+		return false;
+	while (at < end && ((*at >= ' ' && *at < 0x80) || *at == '\t'))
+		at++;
+	if (at == start)
+		return false;
+	buf_append(&s->clean, start, (size_t)(at - start));
+	s->at += (size_t)(at - start);
+	s->ready = s->clean.len;
+	s->mid_line = s->started = true;
+	return true;
+}
+
 /* Converts the next chunk. A character is left for the next call if its last bytes may not have been read yet. */
 static enum code convert(struct text_stream *s, struct err *err)
 {
@@ -231,6 +249,8 @@ static enum code convert(struct text_stream *s, struct err *err)
 	while (s->len - s->at >= (s->ended ? 1 : CHAR_MAX_BYTES)) {
 		uint32_t c;
 
+		if (copy_run(s))
+			continue;
 		if (!take_char(s, &c))
 			return err_set(
 				err, CODE_INVALID_ARGUMENT,
