@@ -240,6 +240,32 @@ DUMP_TEST(no_prefix_of_a_dump_without_comments_is_accepted)
 		CHECK(strstr(read_dump((struct span){ (const uint8_t *)text, len }, NULL), "\"x.sql\"") != NULL);
 }
 
+/* A tool's standard output is buffered, so `2>&1` can put a message at any byte. */
+DUMP_TEST(a_message_at_any_place_never_changes_the_entry)
+{
+#define SECOND_ROW " VALUES (2,NULL,NULL,1,'b','b');\n"
+	static const char *const cases[][2] = {
+		{ POSTGRES(ROWS(STANDARD) "INSERT INTO " SELECTORS SECOND_ROW),
+		  "pg_dump: dumping contents of table \"public.selectors\"\n" },
+		{ MYSQL(ROWS(ESCAPED) "INSERT INTO " SELECTORS SECOND_ROW), "-- Retrieving rows...\n" },
+		{ MYSQL(BASE "INSERT INTO `selectors` (" TIMES "registered_entry_id, type, value)" SELECTOR_ROW(
+			  ESCAPED) ";\nINSERT INTO " SELECTORS SECOND_ROW),
+		  "-- Sending SELECT query...\n" },
+	};
+
+	for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
+		const char *text = cases[i][0];
+
+		for (const char *at = strstr(text, "'e1'"); *at != '\0'; at++) {
+			const char *mixed = FORMAT("%.*s%s%s", (int)(at - text), text, cases[i][1], at);
+			const char *found = read_dump(plain(mixed), NULL);
+
+			if (strcmp(found, VALUE) != 0 && strstr(found, "\"x.sql\"") == NULL)
+				CHECK_STR(FORMAT("%s gives %s", mixed, found), VALUE);
+		}
+	}
+}
+
 DUMP_TEST(the_number_of_datastores_and_schemas_is_limited)
 {
 	OWN_BUF datastores = { 0 };

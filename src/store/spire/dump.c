@@ -236,8 +236,10 @@ static enum code read_insert(struct dump *d, struct err *err)
 	while (IS_ONE_OF(s, "IGNORE", "DELAYED", "LOW_PRIORITY", "OR", "REPLACE"));
 	TRY(scan_expect(s, "INTO", err));
 	TRY(read_target(d, err));
-	if (d->columns.table == NULL)
-		return skip_statement(d, err);
+	if (d->columns.table == NULL) /* the rest of a table's name would follow if a message had split the name */
+		return s->kind == TOKEN_END || IS_ONE_OF(s, "VALUES", "VALUE", "OVERRIDING", "DEFAULT", "SELECT", "SET")
+			       ? skip_statement(d, err)
+			       : scan_interrupted(s, err);
 	while (IS_ONE_OF(s, "OVERRIDING", "SYSTEM", "VALUE"))
 		TRY(scan_token(s, err));
 	TRY(scan_expect(s, "VALUES", err));

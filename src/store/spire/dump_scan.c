@@ -41,6 +41,13 @@ enum code scan_unexpected(const struct scanner *s, const char *wanted, struct er
 			   wanted);
 }
 
+enum code scan_interrupted(const struct scanner *s, struct err *err)
+{
+	return scan_refuse(s, err,
+			   "other text, such as a message of the dump tool, interrupts a statement: create a new dump "
+			   "without 2>&1");
+}
+
 bool scan_is(struct scanner *s, const char *word_or_sign)
 {
 	return (s->kind == TOKEN_WORD || s->kind == TOKEN_SIGN) && strcasecmp(buf_text(&s->text), word_or_sign) == 0;
@@ -289,6 +296,33 @@ static void drop_added_crs(struct scanner *s)
 		s->text.len--;
 }
 
+/* With `2>&1`, a tool's message lands wherever the tool last flushed its output, which is often inside a string.
+ * Returns whether the line that has just ended in the current token has such a message. */
+static bool ends_with_message(const struct scanner *s)
+{
+	static const char *const marks[] = { "pg_dump: ",
+					     "pg_dumpall: ",
+					     "pg_restore: ",
+					     "mysqldump: ",
+					     "mariadb-dump: ",
+					     "-- Retrieving ",
+					     "-- Sending SELECT",
+					     "-- Disconnecting ",
+					     "-- Connecting to ",
+					     "-- Setting savepoint",
+					     "-- Rolling back to savepoint",
+					     "-- Releasing savepoint",
+					     "-- Starting transaction" };
+	size_t start = s->text.len;
+
+	while (start > 0 && s->text.data[start - 1] != '\n')
+		start--;
+	for (size_t i = 0; start < s->text.len && i < sizeof marks / sizeof marks[0]; i++)
+		if (memmem(s->text.data + start, s->text.len - start, marks[i], strlen(marks[i])) != NULL)
+			return true;
+	return false;
+}
+
 static enum code scan_quoted(struct scanner *s, enum token_kind kind, bool escapes, struct err *err)
 {
 	int quote = next(s);
@@ -299,6 +333,8 @@ static enum code scan_quoted(struct scanner *s, enum token_kind kind, bool escap
 
 		if (c == quote && !takes(s, quote))
 			return CODE_OK;
+		if (c == '\n' && (kind == TOKEN_NAME || !s->skipping) && ends_with_message(s))
+			return scan_interrupted(s, err);
 		if (c == '\n')
 			drop_added_crs(s);
 		TRY(c == '\\' && escapes ? keep_escape(s, err) : keep(s, c, err));
@@ -362,7 +398,8 @@ static enum code scan_word(struct scanner *s, struct err *err)
 		TRY(keep(s, next(s), err));
 		c = peek(s, 0);
 	} while (is_letter(c) || c == '$' || (number && c == '.'));
-	return CODE_OK;
+	return c == ':' && peek(s, 1) == ' ' && strstr(buf_text(&s->text), "pg_") != NULL ? scan_interrupted(s, err)
+											  : CODE_OK;
 }
 
 enum code scan_token(struct scanner *s, struct err *err)

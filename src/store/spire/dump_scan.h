@@ -66,6 +66,8 @@ bool scan_is_complete(const struct scanner *s);   /* an end of the dump was seen
 /* INVALID_ARGUMENT, with name and line. */
 enum code scan_refuse(const struct scanner *s, struct err *err, const char *fmt, ...) __attribute__((format(printf, 3, 4)));
 enum code scan_unexpected(const struct scanner *s, const char *wanted, struct err *err);
+/* The error for a statement that a message of the dump tool interrupts. */
+enum code scan_interrupted(const struct scanner *s, struct err *err);
 /* The error for an input that ends too early: the reader's, or that the dump is truncated. */
 enum code scan_truncated(const struct scanner *s, struct err *err);
 
