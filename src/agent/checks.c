@@ -162,6 +162,7 @@ enum code agent_checks_run(struct preflight *preflight, struct err *err)
 		{ check_tls_config },
 		{ preflight_metrics_files },
 		{ check_external_plugins, .predicts = true },
+		{ preflight_log_rotation, .predicts = true },
 		{ check_data_dir, .predicts = true },
 		{ check_keys, .predicts = true },
 		{ check_sockets, .predicts = true },

@@ -46,6 +46,7 @@ struct kube_request {
 	bool repeats_conflict;     /* the request has no precondition, so a 409 is transient */
 	int64_t timeout_ms;        /* for all attempts, and the wait for an exec plugin */
 	int64_t *retry_after_ms;   /* optional; receives the Retry-After of the last response, or 0 */
+	bool *untrusted; /* optional, for kube_ask; receives whether the API server's certificate was refused */
 };
 
 /* From a task of the fetcher's loop. OK: the status is 2xx, and *answer (may be NULL) is the object, in the arena.

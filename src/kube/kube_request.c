@@ -143,6 +143,8 @@ static enum code fetch_object(struct exchange *x, struct err *err)
 	OWN_FETCH_ANSWER came = { 0 };
 	enum code rc = fetch(x->fetcher, new_request(x), &came, err);
 
+	if (x->request->untrusted != NULL)
+		*x->request->untrusted = came.unauthentic;
 	if (rc != CODE_OK)
 		return unanswered(x, rc, err);
 	if (!note_response(x, came.status, &came))

@@ -11,6 +11,7 @@
 #include <fcntl.h>
 #include <libgen.h>
 #include <linux/magic.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <sys/vfs.h>
@@ -165,6 +166,20 @@ enum code preflight_log_file(struct preflight *preflight, struct err *err)
 	    !(is_left_to_systemd(&obstacle) && strstr(obstacle.directory, "/run") != NULL))
 		return reject_log(ENOENT, path, err);
 	return preflight_directory(preflight, "log_file", directory, err);
+}
+
+enum code preflight_log_rotation(struct preflight *preflight, struct err *err __attribute__((unused)))
+{
+	const struct log_options *log = &preflight->config->log;
+	char *path = log->rotation.enabled ? realpath(log->file, NULL) : NULL;
+	struct err why = { 0 };
+	struct stat st;
+
+	if (path != NULL && stat(path, &st) == 0 && S_ISREG(st.st_mode) &&
+	    preflight_parent(preflight, "log_file", path, &why) != CODE_OK)
+		preflight_warn(preflight, PREFLIGHT_MINOR, "The log file cannot be rotated", NULL, NULL, why.text);
+	free(path);
+	return CODE_OK;
 }
 
 void preflight_permissions(const struct preflight *preflight, const char *keys_path)

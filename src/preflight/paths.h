@@ -22,6 +22,9 @@ enum code preflight_socket(struct preflight *preflight, const char *key, const c
 /* A step: whether the program can open log_file after an import. `run` and `validate` have opened the file already. */
 enum code preflight_log_file(struct preflight *preflight, struct err *err);
 
+/* A step: warns if log_file_rotation could not rename log_file, because its directory is not writable. */
+enum code preflight_log_rotation(struct preflight *preflight, struct err *err);
+
 /* Warns if all users can write or read what the configuration names (base/file_access.h). `keys_path` may be
  * NULL. Certificates, keys and tokens are also checked whenever they are read. */
 void preflight_permissions(const struct preflight *preflight, const char *keys_path);

@@ -5,7 +5,7 @@
 #include "base/json_writer.h"
 #include "base/url.h"
 #include "config/plugin.h"
-#include "kube/kube.h"
+#include "kube/kube_check.h"
 #include "publish/publish.h"
 
 #include <string.h>
@@ -192,7 +192,8 @@ static enum code look(const void *at, struct err *err)
 	const struct cluster *cluster = at;
 	struct kube *kube;
 
-	return kube_find(cluster->kubeconfig, arena, &kube, err);
+	TRY(kube_find(cluster->kubeconfig, arena, &kube, err));
+	return kube_check_expiry(kube, err);
 }
 
 static void add(struct check *c, struct cluster *cluster)

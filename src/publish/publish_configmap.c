@@ -4,7 +4,7 @@
 #include "base/fault.h"
 #include "base/json_writer.h"
 #include "config/plugin.h"
-#include "kube/kube.h"
+#include "kube/kube_check.h"
 #include "publish/publish.h"
 
 #include <string.h>
@@ -105,6 +105,8 @@ static enum code look(const void *at, struct err *err)
 	struct kube *kube;
 	enum code rc = find(map, arena, &kube, err);
 
+	if (rc == CODE_OK)
+		rc = kube_check_expiry(kube, err);
 	return rc == CODE_OK ? rc : err_wrap(err, rc, "cluster \"%s\"", map->cluster);
 }
 

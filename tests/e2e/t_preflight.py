@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """`validate` and `import spire` predict what `run` does. Each table has a row for each kind of broken setting."""
 import base64
+import functools
 import hashlib
 import json
 import os
@@ -10,14 +11,19 @@ import shutil
 import socket
 import sqlite3
 import ssl
+import time
 
 from lib import (OUR_AGENT, ROOT, SERVER, TD, Process, accepts, check, free_port, has, run, same, test, tool, tree,
                  until)
+from small_kube import Tokens, base64url
+from t_kube_client import Front, exec_user, refusal, runs
+from t_kubeconfig import ApiServer
 
 # What `run` does. An import stops unless the server works.
 FAILS, BROKEN, WORKS = "fails", "starts, but does not work", "works"
 NOT_HERE = "192.0.2.1"  # reserved for documentation; the tests only try to bind it
 PSAT_AGENT = ("k8s_psat", "k8s_psat/c/node", "cluster:c", "agent_ns:spire", "agent_sa:agent")
+NOT_TRIED = "Could not check whether the Kubernetes API server accepts"
 SERVER_CONF = """server {
   bind_address = "%(address)s" bind_port = "%(port)d" trust_domain = "%(td)s"
   data_dir = "%(data)s" socket_path = "%(socket)s" %(server)s
@@ -69,8 +75,21 @@ def health(address, port):
     return 'health_checks { listener_enabled = true bind_address = "%s" bind_port = "%d" }' % (address, port)
 
 
-def kubeconfig(w, name, context="x", cluster="", user="token: t"):
-    return w.write(name, KUBECONFIG % (context, free_port(), cluster, user))
+@functools.cache
+def closed_socket():
+    """Holds a port that refuses connections."""
+    held = socket.socket()
+    held.bind(("127.0.0.1", 0))
+    return held
+
+
+def kubeconfig(w, name, context="x", cluster="", user="token: t", port=None):
+    return w.write(name, KUBECONFIG % (context, port or closed_socket().getsockname()[1], cluster, user))
+
+
+def jwt(lifetime):
+    parts = json.dumps({"alg": "RS256"}), json.dumps({"exp": int(time.time()) + lifetime}), "signature"
+    return ".".join(base64url(part.encode()) for part in parts)
 
 
 def authority(w, name, expired=False):
@@ -210,6 +229,8 @@ def kubeconfigs(w):
     def executes(program):
         return "exec: {apiVersion: client.authentication.k8s.io/v1beta1, command: %s}" % program
     missing, good = w.dir + "/missing", kubeconfig(w, "good")
+    old = "client-certificate: {0}.pem, client-key: {0}.key".format(authority(w, "expired", expired=True))
+    old_token = kubeconfig(w, "f", user="token: " + jwt(-60))
     configmap = 'clusters = { "c" = { configmap_name = "b" configmap_key = "k" namespace = "n" format = "pem" %s } }'
     agree(w, [
         ("an unreachable API server", WORKS, "", attestor(good)),
@@ -221,6 +242,14 @@ def kubeconfigs(w):
         ("missing program", BROKEN, missing, attestor(kubeconfig(w, "d", user=executes(missing)))),
         ("program not in PATH", BROKEN, "not found in PATH",
          attestor(kubeconfig(w, "e", user=executes("no-such-login")))),
+        ("expired token", BROKEN, "the token of %s expired at" % old_token, attestor(old_token)),
+        ("expired certificate", BROKEN, "the client certificate of", attestor(kubeconfig(w, "g", user=old))),
+        ("expired certificate, valid token", WORKS, "",
+         attestor(kubeconfig(w, "h", user=old + ", token: " + jwt(999)))),
+        ("notifier with an expired token", BROKEN, "expired at",
+         dict(plugins=block("Notifier", "k8sbundle", 'kube_config_file_path = "%s"' % old_token))),
+        ("publisher with an expired token", BROKEN, "expired at",
+         dict(plugins=block("BundlePublisher", "k8s_configmap", configmap % ('kubeconfig_path = "%s"' % old_token)))),
         ("outside a pod", BROKEN, "KUBERNETES_SERVICE_HOST", attestor(None)),
         ("notifier", BROKEN, missing,
          dict(plugins=block("Notifier", "k8sbundle", 'kube_config_file_path = "%s"' % missing))),
@@ -234,6 +263,56 @@ def kubeconfigs(w):
          dict(top='istio { dns_names = ["a"] clusters = { "c" = { namespaces = ["n"] kube_config_file = "%s" } } }'
               % missing)),
     ])
+
+
+@test("preflight-api-server")
+def api_server(w):
+    """An import tries the credentials of each cluster that has agents. Only a definite rejection stops it."""
+    spire, api = Spire(w), Tokens(w)
+    front = Front(w, api.config, exec_user(w, "secret-token"))
+
+    def configure(path=api.config):
+        front.requests.clear()
+        return spire.configure(plugins=psat(path), agent=PSAT_AGENT + ("agent_pod_name:agent", "agent_node_name:n"))
+
+    def answer(part, status):
+        return lambda request: refusal(status) if part in request.path else None
+
+    spire.configure(plugins=psat(api.config)).expect_import("no agents", False)
+    configure().expect_validate("validate", 0)
+    same("requests and runs so far", (front.requests, os.path.exists(w.dir + "/runs")), ([], False))
+    spire.add_agent("k8s_psat", "k8s_psat/c/other", *PSAT_AGENT[2:], "agent_pod_name:agent", "agent_node_name:n")
+    check(NOT_TRIED not in spire.expect_import("accepted", False), "a warning")
+    same("the requests of -check and of the import", [request.path for request in front.requests], 2 * [
+        "/apis/authentication.k8s.io/v1/tokenreviews", "/api/v1/namespaces/spire/pods/agent", "/api/v1/nodes/n"])
+    same("runs", runs(w), 2)
+    for what, intercept, stops, phrase in (
+            ("rejected credentials", answer("/", 401), True, "status 401: rejected; renew the credentials"),
+            ("no TokenReviews", answer("/tokenreviews", 403), True, "allow the server to create tokenreviews"),
+            ("no pods", answer("/pods/", 403), True, "allow the server to get pods"),
+            ("no nodes", answer("/nodes/", 403), True, "allow the server to get nodes"),
+            ("an outage", answer("/", 503), False, NOT_TRIED),
+            ("throttling", answer("/", 429), False, NOT_TRIED)):
+        front.intercept = intercept
+        check("secret-token" not in configure().expect_import(what, stops, phrase), what + ": the token is shown")
+    front.intercept = lambda request: "hang"
+    status, text = configure().imports("-check")
+    check(status == 0 and NOT_TRIED in text, text)
+    w.write("broken", "")
+    configure().expect_import("a failing plugin", True, "exit code 255: the SSO session has expired")
+    same("the flag", spire.imports("-without-attestors")[0], 0)
+    if os.geteuid() == 0:
+        before = runs(w)
+        shutil.chown(configure().home + "/keys.json", "nobody")
+        status, text = spire.imports("-check")
+        check(status == 0 and "not run as root" in text and runs(w) == before, text)
+
+    port, other = ApiServer(w).port, authority(w, "other")
+    for what, cluster in (("another CA", "certificate-authority: %s.pem" % other),
+                          ("another name", "certificate-authority: ca.pem, tls-server-name: other.test"),
+                          ("another address", "certificate-authority: ca.pem, tls-server-name: 127.0.0.2")):
+        configure(kubeconfig(w, "tls", cluster=cluster, port=port)).expect_import(what, True, "or CA certificate")
+    configure(kubeconfig(w, "closed")).expect_import("unreachable", False, NOT_TRIED, "connection refused")
 
 
 @test("preflight-plugins")
@@ -357,7 +436,10 @@ def other_user(w):
     for name, owner, mode in ("roots", "root", 0o755), ("own", "nobody", 0o555), ("services", "daemon", 0o750):
         os.mkdir("%s/%s" % (w.dir, name), mode)
         shutil.chown("%s/%s" % (w.dir, name), owner)
+    shutil.chown(w.write("own/log", ""), "nobody")
+    rotated = dict(server='log_file = "%s/own/log" log_file_rotation {}' % w.dir)
     for what, status, phrase, settings in (
+            ("a log in a read-only directory", 0, "is valid", rotated),
             ("root's directory", 0, "A start as the current user would fail", dict(data=w.dir + "/roots/data")),
             ("own read-only directory", 1, "permission denied", dict(data=w.dir + "/own/data")),
             ("a service's directory", 0, "is valid", dict(data=w.dir + "/services/data")),
@@ -366,6 +448,7 @@ def other_user(w):
                               "-config", spire.configure(**settings).conf)
         same("%s: %s" % (what, text), found, status)
         has(what, text, phrase)
+    has("the log", pathlib.Path(w.dir + "/own/log").read_text(), "The log file cannot be rotated")
     os.mkdir(w.dir + "/volume")
     found, text = command("unshare", "-m", "sh", "-c", 'mount -t tmpfs -o ro none "$0" && exec "$@"', w.dir + "/volume",
                           SERVER, "validate", "-config", spire.configure(data=w.dir + "/volume/data").conf)

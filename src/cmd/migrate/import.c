@@ -96,10 +96,11 @@ static enum code open_source(const struct import_options *o, struct arena *arena
 	return spire_open(config->datastore_path, &report->import.spire, err);
 }
 
-static const struct attestor_check *run_preflight(const struct import_options *o, struct arena *arena,
-						  struct import_report *report)
+static enum code check_and_survey(const struct import_options *o, struct arena *arena, struct import_report *report,
+				  struct err *err)
 {
-	struct preflight preflight = { o->check ? PREFLIGHT_CHECK : PREFLIGHT_IMPORT, report->import.config, arena };
+	struct import *import = &report->import;
+	struct preflight preflight = { o->check ? PREFLIGHT_CHECK : PREFLIGHT_IMPORT, import->config, arena };
 	const struct attestor_check *attestors;
 	struct err invalid = { 0 };
 
@@ -110,22 +111,22 @@ static const struct attestor_check *run_preflight(const struct import_options *o
 			       "The dump has no end marker, so a truncation may go unnoticed; create the dump with its "
 			       "comments, and without --compact",
 			       NULL, NULL, NULL);
+	TRY(survey_take(import->config, import->spire, import->name,
+			&(struct attestation_test){ attestor_check_agent, attestors }, arena, &import->survey, err));
 	report->warnings = preflight.warnings;
-	return attestors;
+	return CODE_OK;
 }
 
 static enum code look(const struct import_options *o, struct arena *arena, struct keys *keys,
 		      struct import_report *report, struct err *err)
 {
 	struct import *import = &report->import;
-	struct attestation_test test = { attestor_check_agent };
 	enum code rc;
 
 	if (!o->check)
 		TRY(import_check_stopped(import->config, err));
 	TRY(open_source(o, arena, report, err));
-	test.ctx = run_preflight(o, arena, report);
-	TRY(survey_take(import->config, import->spire, import->name, &test, arena, &import->survey, err));
+	TRY(check_and_survey(o, arena, report, err));
 	rc = import_check_room(import, arena, &report->before, err);
 	if (rc == CODE_INVALID_ARGUMENT && report->refused != NULL) /* data_dir is unusable, which no flag overrides */
 		return err_set(err, rc, "the server would not start with this configuration: %s", report->refused);

@@ -7,18 +7,32 @@
 #include "api/attest/attest_k8s_psat.h"
 #include "base/clock.h"
 #include "ca/chain.h"
-#include "kube/kube.h"
+#include "ca/key_manager.h"
+#include "kube/kube_check.h"
 
 #include <openssl/evp.h>
 #include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
 
 #define PSAT_PATH "/spire/agent/k8s_psat/"
 #define CA_SELECTOR "ca:fingerprint:"
+#define NOT_TRIED "Could not check whether the Kubernetes API server accepts the server's credentials"
+
+/* SPIRE is down during an import, so the time for all clusters together is limited too. */
+enum { TRIAL_MS = 10 * 1000, ALL_TRIALS_MS = 30 * 1000 };
+
+struct cluster_state {
+	const char *problem; /* NULL if the cluster is usable */
+	bool tried;
+	int64_t trial_ms; /* how long the trial took */
+};
 
 struct attestor_check {
+	struct preflight *preflight;
 	bool has_psat;
 	const struct psat_cluster *clusters;
-	const char **cluster_problems; /* NULL for each usable cluster */
+	struct cluster_state *states;
 	size_t n_clusters;
 
 	const char *ca_files; /* of x509pop, for messages; NULL if its CAs are unknown */
@@ -31,8 +45,11 @@ const char *kubeconfig_problem(struct preflight *preflight, const char *path)
 	OWN_STRUCT(arena) arena = arena_new(); /* holds credentials */
 	struct err why = { 0 };
 	struct kube *kube;
+	enum code rc = kube_find(path, arena, &kube, &why);
 
-	if (preflight_excuse(preflight, kube_find(path, arena, &kube, &why), &why) == CODE_OK)
+	if (rc == CODE_OK && kube_check_expiry(kube, &why) != CODE_OK)
+		return arena_strdup(preflight->arena, why.text);
+	if (preflight_excuse(preflight, rc, &why) == CODE_OK)
 		return NULL;
 	return arena_printf(preflight->arena, "%s; %s", why.text,
 			    path != NULL ? "correct the kubeconfig or its path"
@@ -45,11 +62,11 @@ static void load_clusters(struct preflight *preflight, const struct attestor *ps
 {
 	check->has_psat = true;
 	check->clusters = psat_clusters(psat, preflight->arena, &check->n_clusters);
-	check->cluster_problems = arena_alloc(preflight->arena, check->n_clusters * sizeof *check->cluster_problems);
+	check->states = arena_zalloc(preflight->arena, check->n_clusters * sizeof *check->states);
 	for (size_t i = 0; i < check->n_clusters; i++) {
 		const char *problem = kubeconfig_problem(preflight, check->clusters[i].kubeconfig);
 
-		check->cluster_problems[i] = problem;
+		check->states[i].problem = problem;
 		if (problem != NULL)
 			preflight_warn(preflight, PREFLIGHT_ATTESTATION,
 				       "Cannot load the kubeconfig of a Kubernetes cluster; its agents cannot attest",
@@ -76,14 +93,81 @@ static const char *cluster_of(const Pb__SnapshotAgent *agent, struct arena *aren
 	return arena_strndup(arena, path, strcspn(path, "/"));
 }
 
+/* An exec plugin must not run as root for another user. It would lack that user's home directory and logins, and that
+ * user may be able to change the program. */
+static bool is_root_for_other_user(const struct config *config)
+{
+	const char *paths[] = { config->data_dir, config->key_manager->file };
+	struct stat st;
+
+	for (size_t i = 0; geteuid() == 0 && i < sizeof paths / sizeof paths[0]; i++)
+		if (paths[i] != NULL && stat(paths[i], &st) == 0 && st.st_uid != 0)
+			return true;
+	return false;
+}
+
+static const char *selector_or(const Pb__SnapshotAgent *agent, const char *prefix, const char *otherwise)
+{
+	const char *value = selector_value(agent, prefix);
+
+	return value != NULL && value[0] != '\0' ? value : otherwise;
+}
+
+/* The agent's own pod and node are used, because a role may be limited to some namespaces or names. */
+static enum code try_access(const struct attestor_check *check, const struct psat_cluster *cluster,
+			    const Pb__SnapshotAgent *agent, struct err *err)
+{
+	OWN_STRUCT(arena) arena = arena_new(); /* holds credentials */
+	const char *account = cluster->service_accounts.items[0];
+	const struct kube_trial trial = {
+		.namespace = selector_or(agent, "agent_ns:", arena_strndup(arena, account, strcspn(account, ":"))),
+		.pod = selector_or(agent, "agent_pod_name:", NAME "-probe"),
+		.node = selector_or(agent, "agent_node_name:", NAME "-probe"),
+		.timeout_ms = TRIAL_MS,
+	};
+	int64_t spent_ms = 0;
+	struct kube *kube;
+
+	if (kube_find(cluster->kubeconfig, arena, &kube, err) != CODE_OK)
+		return CODE_OK; /* a file is hidden, which has its own warning */
+	if (kube_runs_program(kube) && is_root_for_other_user(check->preflight->config))
+		return err_set(err, CODE_UNAVAILABLE,
+			       "the exec plugin is not run as root, because the server's files belong to another user; "
+			       "run -check as that user");
+	for (size_t i = 0; i < check->n_clusters; i++)
+		spent_ms += check->states[i].trial_ms;
+	if (spent_ms >= ALL_TRIALS_MS)
+		return err_set(err, CODE_UNAVAILABLE, "the other clusters have used up the time for this check");
+	return kube_check_access(kube, &trial, err);
+}
+
+static void try_cluster(const struct attestor_check *check, size_t i, const Pb__SnapshotAgent *agent)
+{
+	struct cluster_state *state = &check->states[i];
+	int64_t began_ms = clock_mono_ms();
+	struct err why = { 0 };
+	enum code rc = try_access(check, &check->clusters[i], agent, &why);
+
+	state->tried = true;
+	state->trial_ms = clock_mono_ms() - began_ms;
+	if (rc == CODE_PERMISSION_DENIED)
+		state->problem = arena_strdup(check->preflight->arena, why.text);
+	else if (rc != CODE_OK)
+		preflight_warn(check->preflight, PREFLIGHT_MINOR, NOT_TRIED, "cluster", check->clusters[i].name,
+			       why.text);
+}
+
 static const char *cluster_problem(const struct attestor_check *check, size_t i, const Pb__SnapshotAgent *agent,
 				   struct arena *arena)
 {
 	const char *namespace = selector_value(agent, "agent_ns:"), *account = selector_value(agent, "agent_sa:");
 	const struct psat_cluster *cluster = &check->clusters[i];
+	const struct cluster_state *state = &check->states[i];
 
-	if (check->cluster_problems[i] != NULL)
-		return arena_printf(arena, "cluster \"%s\": %s", cluster->name, check->cluster_problems[i]);
+	if (state->problem == NULL && !state->tried)
+		try_cluster(check, i, agent);
+	if (state->problem != NULL)
+		return arena_printf(arena, "cluster \"%s\": %s", cluster->name, state->problem);
 	if (namespace == NULL || account == NULL)
 		return NULL;
 	account = arena_printf(arena, "%s:%s", namespace, account);
@@ -187,6 +271,7 @@ const struct attestor_check *attestor_check_new(struct preflight *preflight)
 {
 	struct attestor_check *check = arena_zalloc(preflight->arena, sizeof *check);
 
+	check->preflight = preflight;
 	for (const struct attestor *at = preflight->config->attestors; at != NULL; at = at->next)
 		if (!at->external && strcmp(at->type, "k8s_psat") == 0)
 			load_clusters(preflight, at, check);

@@ -262,6 +262,7 @@ static enum code check_upstream(struct preflight *preflight, struct err *err)
 
 static const struct preflight_step steps[] = {
 	{ preflight_log_file, .predicts = true },
+	{ preflight_log_rotation, .predicts = true },
 	{ checks_endpoint, .predicts = true },
 	{ check_data_dir, .predicts = true },
 	{ check_keys, .predicts = true },
