@@ -204,6 +204,46 @@ def share_docker(w):
         same("exit status", agent.stop(), 0)
 
 
+@test("agent-share-cancelled", needs="root")
+def share_cancelled(w):
+    """A shared attestation outlives the call that started it, and stops when no call can use its result."""
+    with groups(w) as inside:
+        server, answers = w.server().start(), threading.Semaphore(0)
+        about = {"Config": {"Labels": {"app": "busy"}}}
+        daemon = Mock({"/containers/%s/json" % cid(1): lambda: answers.acquire() and about}, w.dir + "/docker.sock")
+        create(server, selected("busy", "docker", "label:app:busy"))
+        agent = start(w, server, plugins='WorkloadAttestor "docker" { plugin_data { docker_socket_path = "%s" } }'
+                      % ("unix://%s/docker.sock" % w.dir))
+        busy = Workload(agent, GREEDY, inside("/docker/" + cid(1))[-1])
+
+        def is_asked(count):
+            until("request %d reaches the daemon" % count, lambda: len(daemon.asked) >= count, 20)
+
+        def cancel(*streams):
+            busy.send(b"".join(h2.frame(h2.RST, 0, stream, (8).to_bytes(4, "big")) for stream in streams))
+            busy.sync()
+        first, = busy.burst(1)
+        is_asked(1)
+        oldest, newest = busy.burst(2)
+        busy.sync()
+        answers.release()
+        same("the first call", busy.outcome(first), 0)
+        is_asked(2)
+        cancel(oldest)
+        answers.release(2)
+        same("the remaining call", busy.outcome(newest), 0)
+        same("attestations for three calls", len(daemon.asked), 2)
+
+        answers.acquire()
+        abandoned = busy.burst(1)
+        is_asked(3)
+        later = busy.burst(2)
+        cancel(*abandoned)
+        is_asked(4)  # the later calls do not wait for a result that they cannot use
+        same("exit status with %d waiting calls" % len(later), agent.stop(), 0)
+        answers.release(2)
+
+
 def bytes_read(agent):
     with open("/proc/%d/io" % agent.pid, encoding="ascii") as f:
         return int(f.readline().split()[1])

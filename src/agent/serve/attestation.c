@@ -1,9 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The call that finds no attestation in flight runs one in its own task. If that call is cancelled, its work stops, and
- * the next waiting call takes over. */
+/* The call that finds no attestation in flight starts one. The attestation continues while any call can use its
+ * result. If it stopped with the call that started it, a busy process would never be served again after a stall: the
+ * oldest waiting call would always take over just before its deadline. */
 #include "agent/serve/attestation.h"
 
 #include "agent/attest/workload.h"
+#include "base/loop_task.h"
 
 #include <stdlib.h>
 
@@ -56,10 +58,24 @@ static enum code run_attestors(struct attempt *attempt, pid_t pid, struct err *e
 	return workload_attest(agent->config, &attempt->workload, &attempt->selectors, &attempt->failed, err);
 }
 
+/* Waits until the process's lock is released. The last call that can use the attestation in flight cancels it. */
+static enum code await_unlock(struct caller_state *state, uint64_t arrived)
+{
+	bool can_share = state->attesting.n_started > arrived;
+	enum code rc;
+
+	state->attesting.n_sharing += can_share;
+	rc = condition_wait(&state->attesting.ended, INT64_MAX);
+	state->attesting.n_sharing -= can_share;
+	if (state->attesting.n_sharing == 0 && state->attesting.task != NULL)
+		task_cancel(state->attesting.task);
+	return rc;
+}
+
 static enum code lock_process(struct caller_state *state, uint64_t arrived, bool *is_shared, struct err *err)
 {
 	while (!(*is_shared = state->attesting.last_number > arrived) && state->attesting.is_running)
-		if (condition_wait(&state->attesting.ended, INT64_MAX) != CODE_OK)
+		if (await_unlock(state, arrived) != CODE_OK)
 			return err_set(err, CODE_CANCELLED, "context canceled");
 	state->attesting.is_running |= !*is_shared;
 	return CODE_OK;
@@ -134,12 +150,11 @@ enum code attestation_check_complete(const struct workload_attestation *attestat
 static enum code attest_locked(struct rpc_call *call, struct caller_state *state, struct err *err)
 {
 	OWN_ATTEMPT attempt = { .socket = call->socket, .process = call->grpc.conn->account };
-	uint64_t number = ++state->attesting.n_started;
 	struct workload_attestation *last;
 
 	TRY(run_attestors(&attempt, call->pid, err));
 	last = state->attesting.last;
-	state->attesting.last_number = number;
+	state->attesting.last_number = state->attesting.n_started;
 	if (last == NULL || last->failed != attempt.failed || !has_selectors(last, &attempt.selectors)) {
 		attestation_release(last);
 		state->attesting.last = attestation_new(&attempt);
@@ -148,18 +163,51 @@ static enum code attest_locked(struct rpc_call *call, struct caller_state *state
 	return CODE_OK;
 }
 
+struct job {
+	struct rpc_call *call;
+	struct err *err;
+	enum code rc;
+	struct wait done;
+};
+
+static void attest_and_unlock(void *arg)
+{
+	struct job *job = arg;
+	struct account *process = job->call->grpc.conn->account;
+	struct caller_state *state = caller_state(process);
+
+	task_set_owner(account_owner(process));
+	job->rc = attest_locked(job->call, state, job->err);
+	state->attesting.task = NULL;
+	unlock_process(state);
+	wait_done(&job->done);
+}
+
+/* The only call of a process needs no second task, because later calls cannot use the result. Otherwise the call
+ * outlives that task even if it is cancelled, and so keeps the process's account open. */
+static enum code start_attestation(struct rpc_call *call, struct caller_state *state, struct err *err)
+{
+	struct job job = { .call = call, .err = err };
+
+	state->attesting.n_started++;
+	if (state->n_calls > 1)
+		state->attesting.task = task_spawn(loop_self(), "attest", attest_and_unlock, &job);
+	if (state->attesting.task != NULL)
+		await_unlock(state, call->arrived);
+	else
+		attest_and_unlock(&job);
+	task_wait_uncancelled(&job.done);
+	return task_cancelled() ? err_set(err, CODE_CANCELLED, "context canceled") : job.rc;
+}
+
 enum code attestation_of_caller(struct rpc_call *call, struct err *err)
 {
 	struct caller_state *state = caller_state(call->grpc.conn->account);
 	bool is_shared;
 
 	TRY(lock_process(state, call->arrived, &is_shared, err));
-	if (!is_shared) {
-		enum code rc = attest_locked(call, state, err);
-
-		unlock_process(state);
-		TRY(rc);
-	}
+	if (!is_shared)
+		TRY(start_attestation(call, state, err));
 	call->attestation = state->attesting.last;
 	call->attestation->refs++;
 	call->version = call->attestation->version;

@@ -30,6 +30,8 @@ struct caller_state {
 		bool is_running;
 		struct condition ended;
 		uint64_t n_started, last_number;
+		struct task *task; /* of the attestation in flight, unless that runs in the task of its call */
+		size_t n_sharing;  /* waiting calls that can use its result */
 		struct workload_attestation *last;
 	} attesting;
 };
