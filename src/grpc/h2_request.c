@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The header list of a request by RFC 9113 section 8, but for ":authority", which may be anything or missing: gRPC clients of
  * a UNIX socket put its path there, and it means nothing to us. nghttp2 would refuse them, so its own check is off. */
+#include "grpc/h2_request.h"
+
 #include "grpc/h2_inside.h"
 
 #include <string.h>
@@ -61,4 +63,10 @@ bool h2_headers_are_whole(unsigned seen)
 	const unsigned all = METHOD | SCHEME | PATH;
 
 	return (seen & all) == all;
+}
+
+/* No other frame may interrupt a header block, so it belongs to the newest stream. */
+bool h2_has_partial_headers(const struct h2 *h2)
+{
+	return !list_empty(&h2->streams) && LIST_ITEM(h2->streams.prev, struct h2_stream, link)->user == NULL;
 }

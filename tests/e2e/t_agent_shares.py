@@ -359,6 +359,36 @@ def share_requests(w):
     same("exit status", agent.stop(), 0)
 
 
+@test("agent-share-buffers")
+def share_buffers(w):
+    """Responses that wait in sockets, and incomplete headers, count toward the quota."""
+    many_files()
+    server = w.server().start()
+    create(server, entry("own"))
+    agent = start(w, server, level="info")
+    served(agent, "own")
+    with contextlib.ExitStack() as stack:
+        for _ in range(400):  # each response has 160 KB, which fit into the socket
+            caller = stack.enter_context(Caller(agent)).begin(JWT, field(1, "a" * 120000))
+            while caller.last not in caller.headers:
+                caller.read()
+            if caller.last in caller.ended:
+                same("status", caller.status(caller.last)[0], EXHAUSTED)
+                break
+        else:
+            check(False, "no call was rejected")
+    until("the quota is free again", lambda: isinstance(ask(agent), bytes), 20)
+    before = agent.descriptors()
+    with contextlib.ExitStack() as stack:
+        for _ in range(600):
+            caller = stack.enter_context(Caller(agent))
+            caller.read()  # acknowledges the agent's settings, which must not happen within the headers
+            caller.send(h2.frame(h2.HEADERS, 0, 1, (b"\0\1a\x7e" + b"x" * 126) * 100))
+        until("connections are closed", lambda: agent.descriptors() < before + 2 * 400, 20)
+        is_served(agent, "own")
+    same("exit status", agent.stop(), 0)
+
+
 # --- connections ---
 
 @test("agent-share-connections")

@@ -6,9 +6,12 @@
 #include "base/clock.h"
 #include "base/reason.h"
 #include "base/task.h"
+#include "grpc/h2_request.h"
 #include "proto/pb.h"
 
+#include <linux/sockios.h>
 #include <stdlib.h>
+#include <sys/ioctl.h>
 #include <unistd.h>
 
 enum {
@@ -17,6 +20,11 @@ enum {
 	REQUESTS_PER_STEP = 16,
 	STALLED_RETRY_MS = 50,
 	WARN_MS = 10 * 1000,
+	MEASURE_MS = 40, /* buffers are measured after this time or this much traffic, but only on demand */
+	MEASURE_BYTES = 256 << 10,
+	SOCKET_FULL_BYTES = 64 << 10,      /* with more unread bytes than this, a socket may be full */
+	OVERFLOW_BYTES = 128 << 10,        /* what a connection buffers for a full socket, at most */
+	PARTIAL_HEADERS_BYTES = 128 << 10, /* what nghttp2 buffers for an incomplete header field */
 };
 
 struct rpc_conn {
@@ -24,7 +32,10 @@ struct rpc_conn {
 	struct rpc_socket *socket;
 	struct local_caller caller;
 	struct link link; /* in the socket's conns, the oldest first */
-	size_t unsent;
+	struct link measure_link; /* in the socket's measuring.conns */
+	int fd;                   /* valid while grpc.h2 is not NULL */
+	size_t buffered, unread;  /* as last measured: all buffers, and the responses among them */
+	size_t unsent;            /* `unread`, and the responses that are queued in streams */
 	uint64_t peeked_round; /* see may_read */
 };
 
@@ -104,6 +115,69 @@ static void finish(struct rpc_call *call, enum code rc, struct err *err)
 		warn_of_quota(conn_of(call), err);
 	err->reason = 0; /* the reason of a server's denial concerns the agent, not the workload */
 	grpc_finish(&call->grpc, rc, err, NULL);
+}
+
+/* --- buffers of connections --- */
+
+/* The kernel charges what a caller has not read to the agent's cgroup, and does not report when the caller reads it. */
+static size_t unread_bytes(const struct rpc_conn *conn)
+{
+	int bytes = 0;
+
+	if (ioctl(conn->fd, SIOCOUTQ, &bytes) != 0)
+		return 0;
+	return (size_t)bytes + (bytes > SOCKET_FULL_BYTES ? OVERFLOW_BYTES : 0);
+}
+
+static void charge_buffers(struct rpc_conn *conn, size_t unread, bool has_partial_headers)
+{
+	size_t before = conn->buffered;
+
+	conn->unread = unread;
+	conn->buffered = unread + (has_partial_headers ? PARTIAL_HEADERS_BYTES : 0);
+	grpc_charge(&conn->grpc, (ptrdiff_t)conn->buffered - (ptrdiff_t)before);
+}
+
+/* Only closing the connection frees incomplete headers. The margin spares a caller that has just reached its quota. */
+static void measure(struct rpc_conn *conn)
+{
+	ptrdiff_t max = conn->socket->max[RESOURCE_BYTES];
+	bool is_partial = h2_has_partial_headers(conn->grpc.h2);
+	struct err err;
+
+	charge_buffers(conn, unread_bytes(conn), is_partial);
+	list_remove(&conn->measure_link);
+	if (conn->buffered > 0)
+		list_push(&conn->socket->measuring.conns, &conn->measure_link);
+	if (!is_partial || caller_within_quota(conn->grpc.account, RESOURCE_BYTES, max + max / 16) ||
+	    h2_has_input(conn->grpc.h2))
+		return;
+	over_quota(RESOURCE_BYTES, &err);
+	warn_of_quota(conn, &err);
+	h2_end(conn->grpc.h2, err.text);
+}
+
+static void measure_all(struct message *message)
+{
+	struct rpc_socket *socket = LIST_ITEM(message, struct rpc_socket, measuring.message);
+	struct link due;
+
+	list_init(&due);
+	list_move_all(&socket->measuring.conns, &due);
+	while (!list_empty(&due))
+		measure(LIST_ITEM(due.next, struct rpc_conn, measure_link));
+	socket->measuring.is_posted = false;
+	socket->measuring.traffic = 0;
+	socket->measuring.last_ms = clock_mono_ms();
+}
+
+static void measure_if_due(struct rpc_socket *socket)
+{
+	if (socket->measuring.is_posted ||
+	    (socket->measuring.traffic < MEASURE_BYTES && clock_mono_ms() < socket->measuring.last_ms + MEASURE_MS))
+		return;
+	socket->measuring.is_posted = true;
+	loop_post(loop_self(), &socket->measuring.message);
 }
 
 /* --- responses --- */
@@ -189,8 +263,10 @@ static enum code receive_and_push(struct rpc_call *call, bool *is_pushed, struct
 	}
 	*is_pushed = caller_may_send(call->grpc.conn->account, socket->unsent, socket->max[RESOURCE_BYTES]);
 	grpc_set_timer(&call->grpc, *is_pushed ? INT64_MAX : clock_mono_ms() + STALLED_RETRY_MS);
-	if (!*is_pushed)
+	if (!*is_pushed) {
+		measure_if_due(socket);
 		return CODE_OK;
+	}
 	OWN_STRUCT(arena) arena = arena_new();
 
 	return call->method->push(call, arena, err);
@@ -338,11 +414,18 @@ static void on_done(struct grpc_call *grpc)
 /* --- connections --- */
 
 /* Every change of the unsent bytes is also a charge. */
-static void on_charged(struct grpc_conn *grpc, ptrdiff_t bytes __attribute__((unused)))
+static void on_charged(struct grpc_conn *grpc, ptrdiff_t bytes)
 {
 	struct rpc_conn *conn = (struct rpc_conn *)grpc;
-	size_t change = (grpc->h2 != NULL ? h2_backlog(grpc->h2) : 0) - conn->unsent; /* wraps around if it shrank */
+	size_t unsent = grpc->h2 != NULL ? h2_backlog(grpc->h2) + conn->unread : 0;
+	size_t change = unsent - conn->unsent; /* wraps around if it shrank */
 
+	if (grpc->h2 != NULL) {
+		if (list_empty(&conn->measure_link))
+			list_push(&conn->socket->measuring.conns, &conn->measure_link);
+		conn->socket->measuring.traffic += (size_t)labs(bytes);
+		measure_if_due(conn->socket);
+	}
 	if (change == 0)
 		return;
 	conn->unsent += change;
@@ -362,6 +445,14 @@ static bool may_read(struct grpc_conn *grpc)
 		return false;
 	conn->peeked_round = schedule->round;
 	return !h2_has_input(grpc->h2);
+}
+
+static void on_closed(struct grpc_conn *grpc, const struct err *why __attribute__((unused)))
+{
+	struct rpc_conn *conn = (struct rpc_conn *)grpc;
+
+	list_remove(&conn->measure_link);
+	charge_buffers(conn, 0, false);
 }
 
 static void on_release(struct grpc_conn *grpc)
@@ -415,7 +506,9 @@ static void accepted(void *ctx, int fd)
 
 	conn->grpc.message_max = REQUEST_MAX;
 	conn->grpc.decoded_max = DECODED_MAX;
+	conn->fd = fd;
 	list_init(&conn->link);
+	list_init(&conn->measure_link);
 	if (caller_open(&conn->caller, fd, &socket->total, &conn->grpc.account, &err) != CODE_OK) {
 		warn(conn, "Connection failed during accept", &err);
 	} else if (check_quota(&conn->grpc, RESOURCE_CONNECTIONS, &err) != CODE_OK && !evict_for(conn)) {
@@ -434,16 +527,20 @@ enum code rpc_listen(struct rpc_socket *socket, const char *path, struct err *er
 {
 	static const struct grpc_call_hooks hooks = { sizeof(struct rpc_call), on_admit, on_run, on_resume, on_done };
 
-	socket->server = (struct grpc_server){
-		&hooks,
-		{ .check_quota = check_quota, .charged = on_charged, .release = on_release, .may_read = may_read }
-	};
+	socket->server = (struct grpc_server){ &hooks,
+					       { .check_quota = check_quota,
+						 .charged = on_charged,
+						 .closed = on_closed,
+						 .release = on_release,
+						 .may_read = may_read } };
 	for (const struct rpc_service **service = socket->services; *service != NULL; service++)
 		for (const struct rpc_method *at = (*service)->methods; at->name != NULL; at++)
 			grpc_register(&socket->server,
 				      (struct grpc_method){ (*service)->name, at->name, at->type, at });
 	list_init(&socket->conns);
 	list_init(&socket->watchers);
+	list_init(&socket->measuring.conns);
+	socket->measuring.message.deliver = measure_all;
 	schedule_init(&socket->schedule);
 	socket->slab = slab_new(H2_SLAB);
 	TRY(listener_unix(loop_self(), path, &socket->listener, err));

@@ -51,6 +51,13 @@ struct rpc_socket {
 	size_t unsent;     /* bytes of responses */
 	size_t open[4];    /* calls of each service */
 	int64_t warned_ms;
+	struct {                   /* of the memory in the buffers of connections */
+		struct link conns; /* that were active since the last measurement, or had something in their buffers */
+		struct message message;
+		bool is_posted;
+		size_t traffic; /* bytes charged or refunded since `last_ms` */
+		int64_t last_ms;
+	} measuring;
 };
 
 struct rpc_call {
