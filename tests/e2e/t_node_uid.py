@@ -152,15 +152,15 @@ def facts_change(w):
     def codes():
         return [mesh.ask(s, token)[1] for token in tokens]
     kube.pod("elsewhere", "node-2", "web", "production")
-    tokens = [mesh.token(), mesh.token(pod=None), mesh.token("elsewhere")]
+    tokens = [mesh.token(), mesh.token(pod=None), mesh.token("elsewhere")]  # a VM has the second kind
     same("before the ban", codes(), [0, 0, 0])
     for _ in range(2):  # the second time, the first token has the node's previous UID
         banned = attest(w, s, kube.token("agent"), "by_pod")[0]
         s.cli("agent", "ban", "-spiffeID", banned)
-        same("during the ban", codes(), [REFUSED[0], REFUSED[0], 0])
+        same("during the ban", codes(), [REFUSED[0], 0, 0])
         kube.delete_pod("agent")
         kube.pod("agent")
-        same("after the agent's pod was replaced", codes(), [REFUSED[0], REFUSED[0], 0])
+        same("after the agent's pod was replaced", codes(), [REFUSED[0], 0, 0])
         s.cli("agent", "evict", "-spiffeID", banned)
         same("after the ban", codes(), [0, 0, 0])
         kube.call("DELETE", CORE + "nodes/node-1")

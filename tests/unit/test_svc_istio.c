@@ -377,6 +377,9 @@ TEST(a_ban_counts_here_too)
 #define TOKEN_ON(name, uid) USER(WEB, GROUPS, IN_POD "," EXTRA("node-name", name) "," EXTRA("node-uid", uid))
 #define TOKEN_1_29 USER(WEB, GROUPS, IN_POD)
 #define TOKEN_UNBOUND USER(WEB, GROUPS, "")
+/* The claims are {"kubernetes.io":{}} and {"iss":"kubernetes/serviceaccount"}. */
+#define REQUESTED "Bearer eyJhbGciOiJSUzI1NiJ9.eyJrdWJlcm5ldGVzLmlvIjp7fX0.c2ln"
+#define LEGACY "Bearer eyJhbGciOiJSUzI1NiJ9.eyJpc3MiOiJrdWJlcm5ldGVzL3NlcnZpY2VhY2NvdW50In0.c2ln"
 #define POD_ON(name, uid) "200 {\"metadata\":{\"uid\":\"" uid "\"},\"spec\":{\"nodeName\":\"" name "\"}}"
 #define NODE_WITH(uid) "200 {\"metadata\":{\"uid\":\"" uid "\"}}"
 
@@ -387,7 +390,8 @@ TEST(a_ban_applies_to_every_token_from_the_node)
 	static const struct {
 		const char *token, *pod, *node;
 		enum code code;
-		int requests; /* including the TokenReview */
+		int requests;       /* including the TokenReview */
+		const char *bearer; /* NULL: not a JWT */
 	} cases[] = {
 		{ TOKEN_ON("node-1", "banned"), "500 {}", "500 {}", CODE_UNAUTHENTICATED, 1 },
 		{ TOKEN_ON("node-2", "other"), "500 {}", "500 {}", CODE_OK, 1 },
@@ -406,6 +410,9 @@ TEST(a_ban_applies_to_every_token_from_the_node)
 		{ TOKEN_UNBOUND, "500 {}", NODE_WITH("new"), CODE_OK, 2 },
 		{ TOKEN_UNBOUND, "500 {}", "404 {}", CODE_OK, 2 },
 		{ TOKEN_UNBOUND, "500 {}", "500 {}", CODE_UNAVAILABLE, 2 },
+		{ TOKEN_UNBOUND, "500 {}", NODE_WITH("banned"), CODE_UNAUTHENTICATED, 2, LEGACY },
+		{ TOKEN_UNBOUND, "500 {}", NODE_WITH("banned"), CODE_OK, 1, REQUESTED }, /* a VM */
+		{ TOKEN_1_29, POD_ON("node-1", "pod"), NODE_WITH("banned"), CODE_UNAUTHENTICATED, 3, REQUESTED },
 	};
 	Pb__Selector name = PB__SELECTOR__INIT, uid = PB__SELECTOR__INIT, *selectors[] = { &name, &uid };
 
@@ -419,6 +426,7 @@ TEST(a_ban_applies_to_every_token_from_the_node)
 			for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
 				enum code code;
 
+				token_header.value = cases[i].bearer != NULL ? cases[i].bearer : "Bearer to.k.en";
 				site.places[0].answer = cases[i].token;
 				site.places[1].answer = cases[i].pod;
 				site.places[2].answer = cases[i].node;

@@ -3,6 +3,7 @@
 
 #include "api/attest/attest.h"
 #include "base/gotext.h"
+#include "bundle/jws.h"
 #include "config/istio.h"
 #include "kube/kube_lane.h"
 #include "server/server.h"
@@ -103,6 +104,17 @@ static enum code judge(const struct config_istio_cluster *cluster, const struct 
 	return CODE_OK;
 }
 
+/* Only tokens from the TokenRequest API have the claim "kubernetes.io". The API server has verified the signature. */
+static bool may_be_legacy(const char *token, struct arena *arena)
+{
+	const struct json *claims;
+	struct err ignored = { 0 };
+	struct jws jws;
+
+	return jws_read(token, arena, &jws, &ignored) != CODE_OK ||
+	       jws_claims(&jws, arena, &claims, &ignored) != CODE_OK || json_get(claims, "kubernetes.io") == NULL;
+}
+
 static enum code review(struct call *call, struct place *place, const char *token, struct kube_user *out, struct err *err)
 {
 	static const char *usual[] = { "istio-ca" };
@@ -133,7 +145,9 @@ enum code istio_identify(struct call *call, struct istio_caller *out, struct err
 	TRY(find_place(call->server->istio, call_metadata(call, "clusterid"), &place, err));
 	TRY(review(call, place, token, &user, err));
 	out->lane = &place->lane;
-	return judge(place->cluster, &user, call->arena, out, err);
+	TRY(judge(place->cluster, &user, call->arena, out, err));
+	out->origin.may_be_legacy = out->origin.pod_name == NULL && may_be_legacy(token, call->arena);
+	return CODE_OK;
 }
 
 enum code istio_check_bans(struct call *call, const struct istio_caller *who, const struct node_ban *bans,

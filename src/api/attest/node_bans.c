@@ -73,8 +73,9 @@ bool node_bans_need_lookup(const struct node_ban *bans, const struct token_origi
 {
 	if (bans == NULL || find_by_uid(bans, origin->node_uid) != NULL)
 		return false;
-	/* If the node was registered again, the token has an outdated UID. */
-	return origin->node_name == NULL ? origin->node_uid == NULL : may_have_name(bans, origin->node_name);
+	if (origin->node_name != NULL) /* if the node was registered again, the token has an outdated UID */
+		return may_have_name(bans, origin->node_name);
+	return origin->node_uid == NULL && (origin->pod_name != NULL || origin->may_be_legacy);
 }
 
 static enum code lookup_failed(enum code rc, struct err *err)
@@ -112,7 +113,7 @@ static enum code check_pod(const struct node_ban *bans, const struct token_origi
 	return pod.node_name[0] == '\0' ? CODE_OK : check_node(bans, pod.node_name, asking, err);
 }
 
-static enum code check_unbound(const struct node_ban *bans, struct kube_asking *asking, struct err *err)
+static enum code check_legacy(const struct node_ban *bans, struct kube_asking *asking, struct err *err)
 {
 	for (const struct node_ban *ban = bans; ban != NULL; ban = ban->next) {
 		struct kube_node node = { .uid = ban->node_uid };
@@ -121,10 +122,11 @@ static enum code check_unbound(const struct node_ban *bans, struct kube_asking *
 		if (rc != CODE_OK && asking->status != 404)
 			return lookup_failed(rc, err);
 		if (rc == CODE_OK && strcmp(node.uid, ban->node_uid) == 0)
-			return err_set(err, CODE_UNAUTHENTICATED,
-				       "the token is not bound to a pod, so it may come from the node of the banned "
-				       "agent '%s'; use a projected token, or delete that Kubernetes node",
-				       ban->agent_id);
+			return err_set(
+				err, CODE_UNAUTHENTICATED,
+				"a legacy service account token may come from the node of the banned agent '%s'; "
+				"use a projected token or `kubectl create token`, or delete that Kubernetes node",
+				ban->agent_id);
 	}
 	return CODE_OK;
 }
@@ -140,5 +142,5 @@ enum code node_bans_check(const struct node_ban *bans, const struct token_origin
 		return CODE_OK;
 	if (origin->node_name != NULL)
 		return check_node(bans, origin->node_name, asking, err);
-	return origin->pod_name != NULL ? check_pod(bans, origin, asking, err) : check_unbound(bans, asking, err);
+	return origin->pod_name != NULL ? check_pod(bans, origin, asking, err) : check_legacy(bans, asking, err);
 }

@@ -18,17 +18,19 @@ struct node_ban {
 /* *out: a list in the arena; NULL if no k8s_psat agent is banned. */
 enum code node_bans_read(struct view *view, struct arena *arena, const struct node_ban **out, struct err *err);
 
-/* What a TokenReview says about where a token is used. Each member may be NULL. */
+/* What a reviewed token says about where it is used. Each pointer may be NULL. */
 struct token_origin {
 	const char *namespace, *pod_name, *pod_uid;
 	const char *node_name, *node_uid; /* since Kubernetes 1.30, as of when the token was issued */
+	bool may_be_legacy;               /* it may be a long-lived token from a Secret */
 };
 
 /* Does the token alone leave the question open? Only then does node_bans_check use `asking`. */
 bool node_bans_need_lookup(const struct node_ban *bans, const struct token_origin *origin);
 
-/* In a task, without an open view. UNAUTHENTICATED: a ban applies. A token that is bound to no pod or node could be
- * used anywhere, so the ban of any node in its cluster applies. UNAVAILABLE: the API server did not answer. */
+/* In a task, without an open view. UNAUTHENTICATED: a ban applies. UNAVAILABLE: the API server did not answer.
+ * A pod on any node can mount a legacy token, so the ban of any node in its cluster applies. No ban applies to other
+ * unbound tokens: VMs use them, and Kubernetes does not issue them to nodes. */
 enum code node_bans_check(const struct node_ban *bans, const struct token_origin *origin, struct kube_asking *asking,
 			  struct err *err);
 
