@@ -130,6 +130,7 @@ def scale_down(w):
     s.replicas = 3
     s.create(*pods[1:3])
     s.check_cluster(pods[:3])
+    check("keys_path contains" not in pods[2].log(), "the pod that rejoined has read its former keys")
 
 
 @test("pod-scale-down-old-role", slow=True, limit=400)

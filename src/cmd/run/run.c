@@ -217,6 +217,9 @@ static enum code check(struct run *run)
 	warn_of_key_exchange();
 	statsd_prepare(&run->config);
 	TRY(checks_run(&preflight, NULL, &run->err));
+	/* This may move a removed member's files aside, so it comes before the keys are read. */
+	if (run->config.cluster.kubernetes != NULL)
+		TRY(pod_settle(run->config.data_dir, &run->err));
 	TRY(run->config.key_manager->open(&run->config, run->config.key_manager->keys, &run->keys, &run->err));
 	if (run->config.bundle_endpoint.enabled)
 		TRY(endpoint_bind(&run->server, &run->endpoint, &run->err));
@@ -237,8 +240,6 @@ static enum code build(struct run *run)
 	server->istio = istio_open(&run->config);
 	run->loop = loop_new("main");
 	TRY(check(run));
-	if (run->config.cluster.kubernetes != NULL)
-		TRY(pod_settle(run->config.data_dir, &run->err));
 	TRY(node_open(run->config.data_dir, &run->node, &run->err));
 	server->node = node_id(run->node);
 	TRY(audit_chain_open(run->config.data_dir, run->config.audit_log_chain, &run->audit, &run->err));
