@@ -213,8 +213,18 @@ spec:
             - { name: healthz, containerPort: 8080 }
             - { name: metrics, containerPort: 9988 }
           # The health checks start only after the pod has joined the cluster. Allow ten minutes for that.
-          startupProbe: { httpGet: { path: /live, port: healthz }, periodSeconds: 5, failureThreshold: 120 }
-          livenessProbe: { httpGet: { path: /live, port: healthz }, periodSeconds: 10, timeoutSeconds: 5, failureThreshold: 6 }
+          startupProbe:
+            httpGet: { path: /live, port: healthz }
+            periodSeconds: 5
+            failureThreshold: 120
+            terminationGracePeriodSeconds: 30
+          livenessProbe:
+            httpGet: { path: /live, port: healthz }
+            periodSeconds: 10
+            timeoutSeconds: 5
+            failureThreshold: 6
+            # A hung server does not react to SIGTERM. Do not wait for the pod's long grace period to restart it.
+            terminationGracePeriodSeconds: 30
           # A stopping server fails /ready for 5 s before it closes its port. The probe must notice within that time.
           readinessProbe: { httpGet: { path: /ready, port: healthz }, periodSeconds: 2, timeoutSeconds: 5, failureThreshold: 1 }
           resources:

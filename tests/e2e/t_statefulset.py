@@ -120,7 +120,7 @@ class Installation:
 
 @test("statefulset-controller", needs="kube kubectl kube-controllers", limit=900)
 def controller(w):
-    """A rollout with a pod down, a bad image, a deleted pod, 7 to 3 to 1 to 3, and the StatefulSet's deletion."""
+    """Rollouts with pods down, a bad image, a deleted pod, 7 to 3 to 1 to 3, and the StatefulSet's deletion."""
     s = Installation(w)
     try:
         s.scale(3)
@@ -137,6 +137,18 @@ def controller(w):
         s.write(1)
         s.set_image("good")
         s.wait("the rollout is complete", lambda: s.images() == ["good"] * 3)
+        s.scale(3)
+
+        s.kubelet.broken.update(("trefoil-0", "trefoil-1"))
+        s.ready(1)
+        mark = s.controller.mark()
+        s.set_image("repaired")
+        s.wait("the policy keeps the last ready pod", lambda: DENIED in s.controller.log(mark))
+        for name in "trefoil-0", "trefoil-1":
+            s.kube.call("DELETE", "%s/%s" % (PODS, name))
+        s.wait("the deleted pods have the new image", lambda: s.images() == ["repaired", "repaired", "good"])
+        s.kubelet.broken.clear()
+        s.wait("the repair is complete", lambda: s.images() == ["repaired"] * 3)
         s.scale(3)
 
         s.kubelet.broken.add("trefoil-0")
@@ -194,7 +206,13 @@ def least_privilege(w):
     # The agent uses a quarter of its limit for calls, and docs/agent.md promises 64 MiB.
     agent = named["DaemonSet", "spire-agent"]["spec"]["template"]["spec"]["containers"][0]
     check(int(agent["resources"]["limits"]["memory"].removesuffix("Mi")) >= 4 * 64, "the agent's limit is too low")
+    server = named["StatefulSet", "trefoil"]["spec"]["template"]["spec"]["containers"][0]
+    same("the grace periods of a hung server",
+         [server[probe].get("terminationGracePeriodSeconds") for probe in ("startupProbe", "livenessProbe")], [30, 30])
 
+    same("the agent's permissions for namespace labels",
+         rules(render(["k/more/agent-namespace-labels.yaml"]), "spire-agent"),
+         {("get", "nodes/pods", "*"), ("get", "namespaces", "*")})
     old = render(["k/more/agent-before-1.33.yaml"], ["k/before-1.30"])
     same("the agent's permissions before 1.33", rules(old, "spire-agent"),
          {("get", "nodes/pods", "*"), ("get", "nodes/proxy", "*")})
