@@ -31,9 +31,16 @@ spec:
         (has(params.spec.ordinals) && has(params.spec.ordinals.start) ? params.spec.ordinals.start : 0)
     - name: othersReady
       expression: "(has(params.status.readyReplicas) ? params.status.readyReplicas : 0) - 1"
+    # After this policy is deleted and re-created, the API server uses an old copy of the StatefulSet until it restarts.
+    # That copy must not block later rollouts. It is older than the pod, and has another revision.
+    - name: outdated
+      expression: >-
+        has(params.status.currentRevision) &&
+        oldObject.metadata.labels['controller-revision-hash'] != params.status.currentRevision &&
+        int(oldObject.metadata.resourceVersion) > int(params.metadata.resourceVersion)
   validations:
     - expression: >-
-        !variables.owned || !variables.ready || params.spec.replicas < 3 ||
+        !variables.owned || !variables.ready || variables.outdated || params.spec.replicas < 3 ||
         variables.index < 0 || variables.index >= params.spec.replicas ||
         variables.othersReady > params.spec.replicas / 2
       reason: Forbidden

@@ -11,7 +11,7 @@ from cluster import Node, entries, one_cluster
 from kube import CORE, Kube
 from lib import ROOT, TD, Process, check, create_entry, free_port, has, peer_tool, same, test, tool, until
 from t_kubernetes import MANIFESTS, SET
-from t_pod_stop import DELAYS, HEALTH, is_ready
+from t_pod_stop import DELAYS, HEALTH, OWNER, is_ready
 
 PODS = CORE + "namespaces/spire/pods"
 DENIED = "the other Trefoil pods would have no quorum"
@@ -172,6 +172,42 @@ def controller(w):
     finally:
         s.kubelet.stopped = True
         s.kubelet.thread.join()
+
+
+@test("rollout-policy-re-created", needs="kube kubectl", limit=300)
+def policy_re_created(w):
+    """An operator deletes the policy to finish a rollout, and applies it again. It must not block the next rollout."""
+    kube, policy, controller = Kube(w), MANIFESTS + "/rollout-policy.yaml", "system:kube-controller-manager"
+    kube.kubectl("apply", "-k", MANIFESTS)
+    kube.kubectl("create", "clusterrolebinding", "controller", "--clusterrole=cluster-admin", "--user=" + controller)
+    owner = {**OWNER, "uid": kube.call("GET", SET)["metadata"]["uid"]}
+
+    def add_pod(name, revision):
+        labels = {"app": "trefoil", "controller-revision-hash": revision}
+        kube.call("POST", PODS, {"metadata": {"name": name, "labels": labels, "ownerReferences": [owner]}, "spec": {
+            "serviceAccountName": "spire-server", "containers": [{"name": "c", "image": "i"}]}})
+        kube.call("PATCH", "%s/%s/status" % (PODS, name),
+                  {"status": {"conditions": [{"type": "Ready", "status": "True"}]}})
+
+    def set_status(ready, revision):
+        kube.call("PATCH", SET + "/status",
+                  {"status": {"replicas": 3, "readyReplicas": ready, "currentRevision": revision}})
+
+    def is_denied(name):
+        return DENIED in kube.kubectl("delete", "pod", "-n", "spire", name, "--dry-run=server", "--as=" + controller,
+                                      code=None)[2]
+
+    add_pod("trefoil-0", "between")
+    set_status(2, "first")
+    add_pod("trefoil-1", "first")
+    until("the policy applies", lambda: is_denied("trefoil-0") and is_denied("trefoil-1"), 60)
+    kube.kubectl("delete", "-f", policy)
+    until("the policy is gone", lambda: not is_denied("trefoil-1"), 60)
+    kube.kubectl("apply", "-f", policy)
+    until("the policy applies again", lambda: is_denied("trefoil-1"), 60)
+    add_pod("trefoil-2", "second")
+    set_status(3, "second")
+    until("the next rollout can start", lambda: not is_denied("trefoil-2"), 20)
 
 
 def rules(objects, account):
