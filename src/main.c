@@ -299,8 +299,8 @@ static const struct command commands[] = {
 	  .examples = "logger set -level debug" },
 	{ "logger verify", "Checks an audit log for missing or changed records", &cmd_logger_verify, .ours = true,
 	  .description = "Checks that no record was changed, removed, inserted or moved in an audit log written with "
-			 "audit_log_chain. List the oldest file first, or pass `-` to read standard input. The "
-			 "files may be compressed with gzip. The command needs no running server.",
+			 "audit_log_chain. List plain or gzip files with the oldest first, or pass `-` to read "
+			 "standard input. The command needs no running server.",
 	  .examples = "logger verify server.log.1 server.log -dataDir /var/lib/trefoil" },
 	{ "manual", "Prints a manual page", .about = cmd_server_manual, .flags = &manual_flags, .ours = true,
 	  .description = "Prints a manual page. PAGE is `commands` for trefoil(1), `configuration` for "

@@ -36,7 +36,8 @@ def described():
     for section, rows in zip(parts[1::2], parts[2::2]):
         for name, kind, labels, text in re.findall(rf"METRIC\(({STRING}),\s*(\w+),\s*({STRING}),\s*({STRING})\)", rows):
             words = [re.split("[=,]", label) for label in unquote(labels).split()]
-            metrics.append(Metric(section, unquote(name).replace(".", "_"), kind, {w[0]: w[1:] for w in words}, unquote(text)))
+            values = {w[0]: w[1:] for w in words}
+            metrics.append(Metric(section, unquote(name).replace(".", "_"), kind, values, unquote(text)))
     return metrics
 
 
@@ -44,7 +45,7 @@ def emitted():
     """The names of the metrics in the code."""
     source = "".join(path.read_text() for path in ROOT.glob("src/**/*.c") if path != ROOT / TABLE)
     names = {"trefoil" + name for name in re.findall(r'NAME "(_\w+)"', source)}
-    functions = r"\b(metric_get|metric_count|metric_time|gauge|metric_call|metric_call_with|metric_call_at|count_call)\("
+    functions = r"\b(metric_(?:get|count|time|call|call_with|call_at)|gauge|count_call)\("
     for function, arguments in re.findall(rf"(?={functions}([^;{{]*))", source):
         for name in re.findall(r'(?<!NAME )"(\w+)"', arguments):
             names |= {name, name + "_elapsed_time"} if "call" in function else {name}

@@ -186,7 +186,7 @@ void log_queue_start(size_t max_bytes)
 	queue.max_bytes = max_bytes;
 	queue.lost_lines_total = metric_get(METRIC_COUNTER, name, METRIC_LABELS({ "kind", "line" }));
 	queue.lost_records_total = metric_get(METRIC_COUNTER, name, METRIC_LABELS({ "kind", "audit" }));
-	metric_get(METRIC_GAUGE, NAME "_log_failing", NULL);
+	metric_set(metric_get(METRIC_GAUGE, NAME "_log_failing", NULL), 0);
 	cond_init(&queue.wake);
 	cond_init(&queue.progress);
 	thread_start(&thread, writer_main, NULL, true);

@@ -44,7 +44,7 @@ static const struct replica_member *self_of(const struct replica_cluster *cluste
 	return NULL;
 }
 
-/* There is one cluster: who is in another than the roll says has a state from before a loss, or one that somebody has restored. */
+/* There is one cluster. A member of another one than the ConfigMap names has old or restored data. */
 static void check_cluster(const struct pod *pod, const struct roll *roll, const struct replica_cluster *cluster)
 {
 	const struct config_kubernetes *config = pod->config->cluster.kubernetes;
@@ -60,7 +60,8 @@ static void check_cluster(const struct pod *pod, const struct roll *roll, const 
 		end_left_behind(pod);
 }
 
-static enum code write_row(const struct pod *pod, const struct roll *roll, const struct replica_cluster *cluster, struct err *err)
+static enum code write_row(const struct pod *pod, const struct roll *roll, const struct replica_cluster *cluster,
+			   struct err *err)
 {
 	const struct replica_member *self = self_of(cluster);
 	const struct roll_row *now = roll_find(roll, pod->config->cluster.name);
@@ -75,8 +76,8 @@ static enum code write_row(const struct pod *pod, const struct roll *roll, const
 				 .state = ROLL_HELD };
 	if (now != NULL && strcmp(now->node_id, row.node_id) != 0)
 		return CODE_OK; /* a newer pod of this name; the others will tell this one that it is removed */
-	if (now != NULL && now->state == ROLL_HELD && pin_equal(&now->pin, &row.pin) && strcmp(now->address, row.address) == 0 &&
-	    roll->cluster.epoch >= cluster->epoch)
+	if (now != NULL && now->state == ROLL_HELD && pin_equal(&now->pin, &row.pin) &&
+	    strcmp(now->address, row.address) == 0 && roll->cluster.epoch >= cluster->epoch)
 		return CODE_OK;
 	return roll_write(&pod->roll, roll, &(struct roll_cluster){ cluster->cluster_id, cluster->epoch }, &row, err);
 }

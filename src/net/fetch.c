@@ -462,6 +462,8 @@ static void set_options(struct transfer *t, const char *url)
 	curl_easy_setopt(easy, CURLOPT_SSL_VERIFYHOST, t->request->verify == NULL ? 2L : 0L);
 	curl_easy_setopt(easy, CURLOPT_CAINFO, NULL); /* on_verify knows the roots */
 	curl_easy_setopt(easy, CURLOPT_CAPATH, NULL);
+	curl_easy_setopt(easy, CURLOPT_PROXY_CAINFO, NULL); /* on_verify also checks an HTTPS proxy */
+	curl_easy_setopt(easy, CURLOPT_PROXY_CAPATH, NULL);
 	if (t->request->tls != NULL) {
 		set_blob(t, CURLOPT_SSLCERT_BLOB, t->request->tls->cert);
 		set_blob(t, CURLOPT_SSLKEY_BLOB, t->request->tls->key);
