@@ -437,6 +437,42 @@ LIFE_TEST(the_agent_exits_if_a_rejected_token_file_does_not_change_or_there_is_n
 	CHECK_HAS(exit_reason.text, "join token was not provided");
 }
 
+static void check_exit_after_a_minute(const char *error)
+{
+	for (int waited_s = 0; waited_s < 60; waited_s += SYNC_S) {
+		CHECK(life->task != NULL);
+		pass(SYNC_S);
+	}
+	CHECK(life->task == NULL);
+	CHECK_HAS(exit_reason.text, error);
+}
+
+LIFE_TEST(the_agent_exits_if_a_file_is_still_missing_after_a_minute)
+{
+	for (int is_psat = 0; is_psat < 2; is_psat++) {
+		start_with_token_file(is_psat);
+		check_exit_after_a_minute(path_of("token"));
+	}
+	CHECK_NUM(unlink(path_of("bundle.pem")), 0);
+	start("");
+	check_exit_after_a_minute(path_of("bundle.pem"));
+}
+
+LIFE_TEST(an_agent_without_its_projected_token_exits_only_when_it_has_nothing_to_serve)
+{
+	server.reattestable = true;
+	write_text("token", "token");
+	start_with_token_file(true);
+	CHECK_NUM(unlink(path_of("token")), 0);
+	agent.own.renew_at_s = 0;
+	for (int i = 0; i < 20; i++)
+		pass(SYNC_S);
+	CHECK(life->task != NULL && svid_of("a") != NULL);
+	pass(server.agent_ttl_s);
+	CHECK(life->task == NULL);
+	CHECK_HAS(exit_reason.text, path_of("token"));
+}
+
 LIFE_TEST(an_expired_agent_waits_for_its_projected_token)
 {
 	server.reattestable = true;

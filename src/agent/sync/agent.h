@@ -46,6 +46,7 @@ struct agent {
 	int64_t bootstrap_since_s;
 	bool rebootstraps;
 	bool must_attest;
+	int64_t file_wait_until_ms; /* for a bundle or credentials that it cannot read; 0: it is not waiting */
 
 	struct condition work;     /* agent_live waits for it */
 	struct condition progress; /* a sync has ended, well or not; or the cache has changed */

@@ -18,6 +18,7 @@ enum {
 	LOOK_MS = 5000, /* at the clock, which may jump */
 	TOLD_SYNC_MS = 5 * 60 * 1000,
 	ASK_EVERY_MS = 1000,
+	FILE_WAIT_MS = 60 * 1000, /* like SPIRE's agent, and less than systemd's start timeout */
 	MANY_CHANGES = 200,
 	JWT_CALLS_MAX = 128, /* a quarter of a second at a server's default rate limit */
 };
@@ -188,6 +189,13 @@ bool is_final(enum code rc)
 	return rc == CODE_PERMISSION_DENIED || rc == CODE_INVALID_ARGUMENT || rc == CODE_FAILED_PRECONDITION;
 }
 
+bool may_wait_for_file(struct agent *agent)
+{
+	if (agent->file_wait_until_ms == 0)
+		agent->file_wait_until_ms = clock_mono_ms() + FILE_WAIT_MS;
+	return clock_mono_ms() < agent->file_wait_until_ms;
+}
+
 static enum code attest(struct agent *agent, struct err *err)
 {
 	bool is_first = agent->own.arena == NULL, starts_anew = !agent->has_cached_bundle;
@@ -197,7 +205,7 @@ static enum code attest(struct agent *agent, struct err *err)
 
 	if (rc == CODE_OK)
 		rc = own_svid_attest(agent, err);
-	else if (is_final(rc)) /* another program may still be writing the bundle */
+	else if (is_final(rc) && may_wait_for_file(agent))
 		rc = err->code = CODE_UNAVAILABLE;
 	if (!is_first)
 		count_call(agent, "node_attest", rc, began_ms);

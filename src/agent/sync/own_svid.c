@@ -162,7 +162,8 @@ static bool credentials_may_follow(const struct attesting *a, const struct err *
 	bool is_first = agent->own.arena == NULL;
 
 	if (a->payload_sum == 0) /* a join token serves only a first attestation */
-		return strcmp(agent->attestor.name, "join_token") != 0 || (is_first && agent->attestor.reads_files);
+		return (strcmp(agent->attestor.name, "join_token") != 0 || (is_first && agent->attestor.reads_files)) &&
+		       may_wait_for_file(agent);
 	if (!is_first || !agent->attestor.reads_files || a->stream == NULL)
 		return false;
 	log_warn("The server rejected the agent's credentials; checking whether their files are still being written",
@@ -187,6 +188,8 @@ enum code own_svid_attest(struct agent *agent, struct err *err)
 	if (a.stream != NULL)
 		uplink_close(a.stream);
 	channel_disconnect(uplink_channel(agent->stranger), CHANNEL_RECONNECT);
+	if (a.payload_sum != 0)
+		agent->file_wait_until_ms = 0;
 	if (a.result == NULL && is_final(rc) && credentials_may_follow(&a, err))
 		return err_because(err, CODE_UNAVAILABLE, 0, "%s", arena_strdup(arena, err->text));
 	return rc;
