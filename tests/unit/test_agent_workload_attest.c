@@ -362,6 +362,12 @@ ATTEST_TEST(k8s_finds_pods_below_a_runtimes_service_and_in_the_agents_own_guest)
 		"/system.slice/containerd.service",
 		"/system.slice/k3s-agent.service",
 		"/system.slice/snap.microk8s.daemon-containerd.service",
+		"/system.slice/snap.k8s.containerd.service",
+		"/system.slice/rke2-server.service",
+		"/system.slice/k0sworker.service",
+		"/runtime.slice/containerd.service",
+		"/openrc.k3s",
+		"/../../../..",
 		"/kubelet.slice/kubelet-kubepods.slice",
 		"/lxc.payload.node1",
 	};
@@ -373,6 +379,12 @@ ATTEST_TEST(k8s_finds_pods_below_a_runtimes_service_and_in_the_agents_own_guest)
 			  POD_SELECTORS);
 	CHECK_STR(attest_k8s("/lxc.payload.node/pod" POD "/" ID_A, WEB_POD, ""), "");
 	CHECK_STR(attest_k8s("/lxc.payload.node1/system.slice/ci.service/pod" POD "/" ID_A, WEB_POD, ""), "");
+
+	/* A node of kind or minikube is a scope that also holds the agent. */
+	set_cgroup(getpid(), "/system.slice/docker-" ID_B ".scope/kubepods.slice/cri-containerd-" ID_C ".scope");
+	CHECK_STR(attest_k8s("/system.slice/docker-" ID_B ".scope/kubepods.slice/" POD_SLICE "/docker-" ID_A ".scope",
+			     WEB_POD, only_pods),
+		  POD_SELECTORS);
 }
 
 ATTEST_TEST(docker_accepts_a_delegated_cgroup_only_if_the_container_runs_there)
