@@ -128,11 +128,34 @@ def cluster(w):
         check(a.is_news(stream), "no news at " + node.name)
         a.follows("at-" + node.name)
         mark = a.mark
+    histories = {node.call(AWAIT, {}, who)["history_id"] for node in (n1, n2, signer)}
+    same("the number of history IDs", len(histories), 1)
     since = signer.mark()
     n1.kill()
     n2.kill()
     signer.wait_log("state=alone", 60, since)
     until("it answers alone", lambda: code(signer, AWAIT, who) == 0, 30)
+
+
+@test("news-history")
+def history(w):
+    """The history ID is the same on each connection, and changes if versions of entries may have been reused."""
+    def check_history(s, name, rewind):
+        who, _ = w.attest(s, name)
+        first, second = (s.call(AWAIT, {}, who)["history_id"] for _ in range(2))
+        same("the history ID of another connection", second, first)
+        s.stop()
+        rewind()
+        s.start()
+        until("it answers agents", lambda: code(s, AWAIT, who) == 0, 30)
+        check(s.call(AWAIT, {}, who)["history_id"] != first, "the history ID has not changed")
+
+    def recover():
+        n2.kill()
+        same("the recovery", run([SERVER, "cluster", "recover", "-dataDir", n1.data, "-yes"])[0], 0)
+    check_history(w.server().start(), "standalone", lambda: None)
+    n1, n2 = Cluster(w, n=2).nodes
+    check_history(n1, "recovered", recover)
 
 
 @test("news-kept-sync")

@@ -37,6 +37,7 @@ static struct {
 	int n_syncs, n_requested, n_rejections;
 	int64_t skew_s;    /* its clock is ahead by this much when it signs */
 	const char *token; /* the valid join token */
+	grpc_stub_handler *await; /* answers the long poll; NULL: it is unimplemented */
 } server;
 
 static inline Pb__Entry *add_entry(const char *id)
@@ -183,6 +184,8 @@ static inline void handle(struct grpc_stub_call *call, struct span request)
 		new_x509_svids(call, parse(&pb__batch_new_x509_svidrequest__descriptor, request));
 	else if (strcmp(call->method, "NewJWTSVID") == 0)
 		new_jwt_svid(call, parse(&pb__new_jwtsvidrequest__descriptor, request));
+	else if (strcmp(call->method, "Await") == 0 && server.await != NULL)
+		server.await(call, request);
 	else
 		grpc_stub_finish(call, &(struct err){ CODE_UNIMPLEMENTED });
 }

@@ -4,6 +4,8 @@
 #include "lib/agent_server.h"
 
 #include "agent/cache/kept.h"
+#include "ca/der.h"
+#include "news.pb-c.h"
 #include "proto/entry_fields.h"
 
 static void one_sync(void)
@@ -155,6 +157,76 @@ LIFE_TEST(a_steady_paged_sync_requests_one_entry_for_each_trust_domain_and_notic
 	federated(server.entries[4], "x.org")->revision_number++; /* the former witness federates again */
 	one_sync();
 	check_converged("dissociation");
+}
+
+static struct {
+	struct grpc_stub_call *waiting;
+	uint8_t mark; /* differs on each connection */
+	uint64_t history_id;
+} news;
+
+static void send_news(struct grpc_stub_call *call)
+{
+	Pb__News response = PB__NEWS__INIT;
+
+	response.mark = pb_bytes((struct span){ &news.mark, 1 });
+	response.history_id = news.history_id;
+	grpc_stub_send(call, &response);
+	grpc_stub_finish(call, NULL);
+}
+
+static void answer_or_wait(struct grpc_stub_call *call, struct span request)
+{
+	const Pb__News *seen = parse(&pb__news__descriptor, request);
+
+	call->stays_open = true;
+	if (span_is(pb_span(seen->mark), &news.mark, 1))
+		news.waiting = call;
+	else
+		send_news(call);
+}
+
+static void await_long_poll(void)
+{
+	for (int i = 0; i < 10 && news.waiting == NULL; i++)
+		pass(1);
+	CHECK(news.waiting != NULL);
+}
+
+/* Returns how many entries the agent has requested on the new connection. */
+static int replace_connection(uint64_t history_id, bool is_orderly)
+{
+	int n_syncs = server.n_syncs;
+
+	if (is_orderly) {
+		send_news(news.waiting);
+		settle();
+	}
+	news = (typeof(news)){ .mark = news.mark + 1, .history_id = history_id };
+	server.n_requested = 0;
+	reconnect();
+	await_long_poll();
+	CHECK(server.n_syncs > n_syncs);
+	return server.n_requested;
+}
+
+LIFE_TEST(a_replaced_connection_to_the_same_history_downloads_no_entries_for_an_hour)
+{
+	server.is_paged = true;
+	server.await = answer_or_wait;
+	news = (typeof(news)){ .history_id = 1 };
+	start("");
+	await_long_poll();
+	for (int i = 0; i < 20; i++)
+		CHECK_NUM(replace_connection(1, true), 0);
+	CHECK_NUM(replace_connection(1, true), 1);
+	CHECK_NUM(replace_connection(1, true), 0);
+	CHECK_NUM(replace_connection(1, false), 1);
+	change(server.entries[0], 0);
+	CHECK_NUM(replace_connection(2, true), 1);
+	check_converged("a restore");
+	for (int i = 0; i < 2; i++) /* an older server */
+		CHECK_NUM(replace_connection(0, true), 1);
 }
 
 LIFE_TEST(the_order_of_selectors_and_trust_domains_is_no_change)

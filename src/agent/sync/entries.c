@@ -7,7 +7,8 @@
  *
  * - All entries, in its first sync on a connection and after a failed sync. The server may have been restored from a
  *   backup, and the cache may come from an agent version that stored fewer fields. Servers replace a connection every
- *   3 minutes, which also bounds the life of any error that the next two rules miss.
+ *   3 minutes, which also bounds the life of any error that the next two rules miss. If a Trefoil cluster shows that
+ *   its history continues, the agent skips this for up to an hour (hand_over in sync.c).
  * - A new entry, until it has settled. It can be deleted and created again within its creation second.
  * - One witness for each federated trust domain. Dissociation removes a trust domain from all entries at once, so one
  *   unchanged entry shows that none has lost it. */

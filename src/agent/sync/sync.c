@@ -10,6 +10,7 @@
 #include "proto/pb.h"
 
 enum { NEWS_TIMEOUT_MS = 45 * 1000, NEWS_PAUSE_MS = 100, NEWS_AGAIN_MS = 2000, NEWS_UNKNOWN_MS = 5 * 60 * 1000 };
+enum { HANDOVERS_MAX = 20 }; /* connections in about an hour */
 
 /* --- bundles --- */
 
@@ -124,17 +125,42 @@ enum code sync_once(struct agent *agent, struct err *err)
 
 /* --- a server of ours says when --- */
 
-static enum code hear_news(struct agent *agent, struct buf *mark)
+/* What the last response of the long poll has shown. */
+struct heard {
+	uint64_t connection, history_id; /* 0: unknown */
+	unsigned n_handovers;
+};
+
+/* Servers replace a connection every 3 minutes. If the new connection leads to the same history, the versions of the
+ * cached entries are still meaningful, so the next sync need not request all entries (entries.c). */
+static void hand_over(struct agent *agent, struct heard *last, uint64_t connection, uint64_t history_id)
+{
+	if (connection != last->connection) {
+		bool continues = history_id != 0 && history_id == last->history_id &&
+				 agent->synced_connection == last->connection && last->n_handovers < HANDOVERS_MAX;
+
+		last->n_handovers = continues ? last->n_handovers + 1 : 0;
+		if (continues)
+			agent->synced_connection = connection;
+	}
+	last->connection = connection;
+	last->history_id = history_id;
+}
+
+static enum code hear_news(struct agent *agent, struct buf *mark, struct heard *last)
 {
 	static const struct method await = { "/" NAME ".agent.v1.News/Await", &pb__news__descriptor, NEWS_TIMEOUT_MS,
 					     CALL_LONG_POLL };
 	OWN_STRUCT(arena) arena = arena_new();
+	uint64_t generation = channel_generation(uplink_channel(agent->uplink));
 	Pb__News request = PB__NEWS__INIT, *news;
 	struct err err;
 
 	request.mark = pb_bytes(buf_span(mark));
 	TRY(uplink_call(agent->uplink, &await, &request, arena, &news, &err));
 	uplink_set_ping_interval(agent->uplink, news->ping_interval_ms);
+	if (channel_generation(uplink_channel(agent->uplink)) == generation) /* else either server may have answered */
+		hand_over(agent, last, generation + 1, news->history_id);
 	if (mark->len == 0 || !span_is(pb_span(news->mark), mark->data, mark->len))
 		sync_soon(agent);
 	else if (!agent->is_failing)
@@ -147,6 +173,7 @@ static enum code hear_news(struct agent *agent, struct buf *mark)
 void await_news(void *arg)
 {
 	struct agent *agent = arg;
+	struct heard last = { 0 };
 	OWN_BUF mark = { 0 };
 
 	for (int64_t pause_ms = 0; task_sleep(pause_ms) == CODE_OK;) {
@@ -155,10 +182,11 @@ void await_news(void *arg)
 		while (agent->is_failing || !agent->cache->is_known) /* the syncs find out when a server is back */
 			if (condition_wait(&agent->progress, INT64_MAX) != CODE_OK)
 				return;
-		rc = hear_news(agent, &mark);
+		rc = hear_news(agent, &mark, &last);
 		if (rc != CODE_OK && agent->is_told)
 			sync_soon(agent);
 		if (rc != CODE_OK) {
+			last = (struct heard){ 0 };
 			mark.len = 0; /* so the next one is answered at once */
 			uplink_set_ping_interval(agent->uplink, 0);
 		}

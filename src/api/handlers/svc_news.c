@@ -14,12 +14,15 @@
 #include "base/clock.h"
 #include "base/fault.h"
 #include "base/limits.h"
+#include "base/little_endian.h"
 #include "base/rand.h"
+#include "base/sum.h"
 #include "base/task.h"
 #include "news.pb-c.h"
 #include "server/server.h"
 #include "store/topics.h"
 
+#include <pthread.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -43,6 +46,7 @@ struct interest {
 struct news_watch {
 	struct call_conn *conn;
 	uint8_t mark[MARK_LEN];
+	uint64_t history_id;
 	bool fresh;      /* nothing has happened since the mark was made */
 	struct link due; /* of news->due */
 	struct interest *interests;
@@ -99,6 +103,32 @@ static enum code subscribe(struct call *call, struct news_watch *watch, const st
 	return CODE_OK;
 }
 
+/* A standalone server has no cluster ID, so each start begins a new history. */
+static char process_id[37];
+
+static void make_process_id(void)
+{
+	rand_uuid4(process_id);
+}
+
+static enum code read_history_id(struct view *view, uint64_t *out, struct err *err)
+{
+	static pthread_once_t once = PTHREAD_ONCE_INIT;
+	OWN_STRUCT(arena) arena = arena_new();
+	const char *cluster_id;
+	uint8_t bytes[8];
+	uint64_t epoch;
+
+	TRY(view_cluster(view, arena, &cluster_id, &epoch, err));
+	if (cluster_id[0] == '\0') {
+		pthread_once(&once, make_process_id);
+		cluster_id = process_id;
+	}
+	le_put64(bytes, epoch);
+	*out = sum_add(sum_add(0, cluster_id, strlen(cluster_id)), bytes, sizeof bytes);
+	return CODE_OK;
+}
+
 /* A stale watch gets another mark, also if this fails. */
 static enum code refresh(struct call *call, struct news_watch *watch)
 {
@@ -108,6 +138,8 @@ static enum code refresh(struct call *call, struct news_watch *watch)
 	forget(watch);
 	rand_bytes(watch->mark, sizeof watch->mark);
 	TRY(call_view(call, &view));
+	if (watch->history_id == 0)
+		TRY(read_history_id(view, &watch->history_id, call->err));
 	TRY(view_authorized_topics(view, call->caller->id, call_agent_now_s(call), &topics, call->err));
 	return subscribe(call, watch, &topics);
 }
@@ -121,6 +153,7 @@ static void set_reply(struct call *call, struct news_watch *watch)
 
 	reply.ping_interval_ms = (uint32_t)(interval_ms > least_ms ? interval_ms : least_ms);
 	reply.mark = (ProtobufCBinaryData){ sizeof watch->mark, watch->mark };
+	reply.history_id = watch->history_id;
 	bytes->len = 0;
 	pb_encode(&reply, bytes);
 }
