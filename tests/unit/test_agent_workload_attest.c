@@ -235,7 +235,8 @@ ATTEST_TEST(docker_reports_labels_environment_and_image)
 	CHECK_STR(http.requests, "");
 	set_cgroup(CALLER, "/docker/" ID_A);
 	CHECK_STR(attest("docker", data), DOCKER_SELECTORS);
-	CHECK_STR(http.requests, "GET /v1.41/containers/" ID_A "/json HTTP/1.1\n");
+	CHECK_STR(http.requests,
+		  "GET /v1.41/containers/" ID_A "/json HTTP/1.1\nGET /v1.41/images/web:1/json HTTP/1.1\n");
 }
 
 ATTEST_TEST(a_failing_attestor_does_not_affect_the_others)

@@ -300,12 +300,22 @@ TEST(what_an_agent_sends_is_judged_before_anybody_is_asked)
 
 static EVP_PKEY *signer;
 
+/* A token with a duplicate member is refused for that alone. */
+static const char *unless_in(const char *claims, const char *key, const char *value)
+{
+	return strstr(claims, key) != NULL ? "" : printed("%s:%s,", key, value);
+}
+
 /* As a cluster signs it; `claims` has the members that differ. */
 static const char *signed_token(const char *claims, int64_t expires_s)
 {
 	static const char header[] = "{\"alg\":\"RS256\",\"kid\":\"k\"}";
-	const char *body = printed("{\"sub\":\"" AGENT "\",\"iss\":\"i\",\"aud\":[\"spire-server\"],\"kubernetes.io\":{\"pod\":{\"uid\":\"pod-uid\"},"
-				   "\"node\":{\"uid\":\"node-uid\"}},\"exp\":%lld%s}", (long long)expires_s, claims);
+	const char *body =
+		printed("{%s%s%s\"iss\":\"i\",\"exp\":%lld%s}", unless_in(claims, "\"sub\"", "\"" AGENT "\""),
+			unless_in(claims, "\"aud\"", "[\"spire-server\"]"),
+			unless_in(claims, "\"kubernetes.io\"",
+				  "{\"pod\":{\"uid\":\"pod-uid\"},\"node\":{\"uid\":\"node-uid\"}}"),
+			(long long)expires_s, claims);
 	EVP_MD_CTX *context = EVP_MD_CTX_new();
 	OWN_BUF token = { 0 };
 	uint8_t signature[256];

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The blocking client against servers that do what they should not. Each test's server is a script on a thread. */
 #include "base/clock.h"
+#include "base/reason.h"
 #include "cli/client.h"
 #include "entry.pb-c.h"
 #include "lib/rawh2.h"
@@ -262,7 +263,7 @@ TEST(answers_that_are_none)
 	for (size_t i = 0; i < sizeof want / sizeof want[0]; i++) {
 		CHECK_CODE(call(client), want[i].code);
 		CHECK_STR(err.text, want[i].text);
-		CHECK_NUM(err.reason, 0);
+		CHECK_NUM(err.reason, want[i].code == CODE_RESOURCE_EXHAUSTED ? REASON_TOO_LARGE : 0);
 	}
 	client_close(client);
 	served();

@@ -29,6 +29,7 @@ static void setup(void)
 	EVP_PKEY *key = pki_key("P-256"), *other = pki_key("P-256");
 	OWN(X509) cert = pki_ca("/CN=ca", key, NULL, NULL);
 
+	umask(077); /* secrets that all users can read draw a warning */
 	fixture_open();
 	pki_pem_file(path_of("cert"), &cert, 1);
 	pki_key_file(path_of("key"), key);
