@@ -55,6 +55,8 @@ def workloads(room, page, integrations):
     host.type("systemctl restart trefoil")
     room.fill["curl"] = "curl --cacert /etc/trefoil/endpoint.crt --connect-to :443:localhost:8443"
     integrations.type(host, "OpenID Connect")
+    host.type("trefoil localauthority jwt prepare")
+    host.type("curl -sS https://spire.example.org/keys", '"alg": "RS256"...')  # what Azure accepts
 
 
 @types("docs-naming", "docs/naming.md")

@@ -4,6 +4,7 @@ import json
 import os
 import re
 import shutil
+import subprocess
 
 from cluster import Cluster
 from lib import OUR_AGENT, SERVER, TD, check, create_entry, free_port, has, run, same, test, until
@@ -175,3 +176,16 @@ def memory(w):
         a.start(token(s))
         same("the owner of its memory", os.stat("/proc/%d/mem" % a.pid).st_uid, owner)
         a.kill()
+
+
+@test("permissions-memory-import", needs="root")
+def memory_import(w):
+    """`import spire` protects its memory too. It waits here for a dump on standard input."""
+    s = w.server(home="home")
+    as_service(w, s)
+    argv = s.argv[:-4] + [shutil.copy(SERVER, w.dir + "/program"), "import", "spire", "-check", "-config", s.conf]
+    child = subprocess.Popen(argv + ["-dump", "-"], stdin=subprocess.PIPE, stderr=subprocess.DEVNULL)
+    w.children.append(child)
+    until("the import runs", lambda: os.readlink("/proc/%d/exe" % child.pid) == w.dir + "/program", 20)
+    until("its memory belongs to root", lambda: os.stat("/proc/%d/mem" % child.pid).st_uid == 0, 20)
+    same("it still waits for the dump", child.poll(), None)
