@@ -61,8 +61,16 @@ static const struct flag flag_rows[] = {
 	  .ours = true,
 	  .help = "Allow core dumps and debuggers, which expose private keys (by default only root can attach a "
 		  "debugger)" },
-	BOOL_FLAG(disable_workload_api, "disableWorkloadAPI", "Do not serve the Workload API"),
-	BOOL_FLAG(disable_sds_api, "disableSDSAPI", "Do not serve Envoy's SDS"),
+	{ .name = "disableWorkloadAPI",
+	  .type = FLAG_TYPE_BOOL,
+	  .offset = offsetof(struct config_agent_flags, disable_workload_api),
+	  .ours = true,
+	  .help = "Do not serve the Workload API" },
+	{ .name = "disableSDSAPI",
+	  .type = FLAG_TYPE_BOOL,
+	  .offset = offsetof(struct config_agent_flags, disable_sds_api),
+	  .ours = true,
+	  .help = "Do not serve Envoy's SDS" },
 	FLAG_END,
 };
 const struct flag_set agent_run_flags = { "run", flag_rows }, agent_validate_flags = { "validate", flag_rows };

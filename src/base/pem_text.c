@@ -20,7 +20,7 @@ struct marker {
 	size_t line;
 	bool begins, commented, regular;
 	bool prefixed; /* other text precedes it in its line */
-	bool closed; /* dashes follow the label */
+	bool closed;   /* dashes follow the label */
 	char label[LABEL_MAX + 1];
 };
 

@@ -38,23 +38,25 @@ static void check_selectors(const struct json *config, size_t size)
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-	static bool has_processes;
-	const struct container container = { .id = ID, .user = "1000" };
+	static const struct locator locator = { .by_mounts = TRI_FALSE };
+	static struct container container;
 	struct input_stream stream = input_stream((struct span){ data, size }, 64);
 	OWN_STRUCT(arena) arena = arena_new();
 	const struct json *about, *pid;
 	struct err err = { 0 };
 	bool is_owner;
 
-	if (!has_processes)
+	if (container.id[0] == '\0') {
 		write_processes();
-	has_processes = true;
+		assert(container_locate(&locator, &(struct workload){ .pid = 2000000001 }, &container, &err) ==
+		       CODE_OK);
+		assert(strcmp(container.id, ID) == 0 && strcmp(container.user, "1000") == 0);
+	}
 	if (json_walk(&(struct io_reader){ input_stream_read, &stream }, NULL, arena, &about, &err) != CODE_OK)
 		return 0;
 	pid = json_get(json_get(about, "State"), "Pid");
 	is_owner = pid != NULL && pid->kind == JSON_NUMBER && strcmp(pid->text, "2000000001") == 0;
-	assert((check_owner(&(struct locator){ .by_mounts = TRI_FALSE }, &container, about, &err) == CODE_OK) ==
-	       is_owner);
+	assert((check_owner(&locator, &container, about, &err) == CODE_OK) == is_owner);
 	check_selectors(json_get(about, "Config"), size);
 	return 0;
 }

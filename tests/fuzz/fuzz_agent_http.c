@@ -10,6 +10,7 @@ enum { INPUT_MAX = 70 << 10, DECOMPRESSED_MAX = 40 << 10 };
 
 struct result {
 	int status;
+	bool is_compressed;
 	struct buf body;
 	struct err err;
 };
@@ -38,6 +39,7 @@ static enum code read_response(struct span bytes, size_t longest, struct result 
 	check_head(&client, bytes, bytes.len - stream.rest.len);
 	out->status = client.status;
 	TRY(http_client_body(&client, &body, &out->err));
+	out->is_compressed = client.body != NULL;
 	for (size_t got = 1; got > 0; out->body.len += got) {
 		buf_reserve(&out->body, room);
 		TRY(body.read(body.ctx, out->body.data + out->body.len, room, &got, &out->err));
@@ -73,15 +75,19 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
 	struct result whole = { 0 }, split = { 0 };
 	OWN_BUF bytes = { 0 };
-	enum code rc;
+	enum code rc, split_rc;
 
 	input_expand(data, size, INPUT_MAX, &bytes);
 	rc = read_response(buf_span(&bytes), 0, &whole);
-	assert(read_response(buf_span(&bytes), 1 + size % 16, &split) == rc);
+	split_rc = read_response(buf_span(&bytes), 1 + size % 16, &split);
 	assert(rc == CODE_OK || whole.err.text[0] != '\0');
-	assert(whole.status == split.status && input_equal(buf_span(&whole.body), buf_span(&split.body)));
-	/* The error for another status quotes only as much of the body as has arrived. */
-	assert(whole.status > 200 || strcmp(whole.err.text, split.err.text) == 0);
+	assert(whole.status == split.status && (rc == CODE_OK) == (split_rc == CODE_OK));
+	/* Where decompression fails, and which of two faults it meets first, depends on the size of the reads. */
+	if (rc == CODE_OK || !whole.is_compressed) {
+		assert(rc == split_rc && input_equal(buf_span(&whole.body), buf_span(&split.body)));
+		/* The error for another status quotes only as much of the body as has arrived. */
+		assert(whole.status > 200 || strcmp(whole.err.text, split.err.text) == 0);
+	}
 	buf_done(&whole.body);
 	buf_done(&split.body);
 	check_round_trip((struct span){ data, size });

@@ -35,8 +35,8 @@ static struct {
 	bool is_paged;           /* lists versions, as if it had more than 500 entries */
 	uint32_t mask;           /* the fields that the current sync has requested */
 	int n_syncs, n_requested, n_rejections;
-	int64_t skew_s;    /* its clock is ahead by this much when it signs */
-	const char *token; /* the valid join token */
+	int64_t skew_s;           /* its clock is ahead by this much when it signs */
+	const char *token;        /* the valid join token */
 	grpc_stub_handler *await; /* answers the long poll; NULL: it is unimplemented */
 } server;
 

@@ -22,7 +22,7 @@ struct node_attestor {
 	void (*close)(struct node_attestor *attestor);
 	/* In a task. Files are read anew each time: others renew them. */
 	enum code (*attest)(const struct node_attestor *attestor, struct attestation *attestation, struct err *err);
-	bool reads_files; /* the payload depends only on files, which another program may still be writing */
+	bool reads_files;        /* the payload depends only on files, which another program may still be writing */
 	bool calls_workload_api; /* of another agent, which then inspects this process */
 	void *self; /* what `open` has made */
 };

@@ -31,12 +31,12 @@ struct rpc_conn {
 	struct grpc_conn grpc;
 	struct rpc_socket *socket;
 	struct local_caller caller;
-	struct link link; /* in the socket's conns, the oldest first */
+	struct link link;         /* in the socket's conns, the oldest first */
 	struct link measure_link; /* in the socket's measuring.conns */
 	int fd;                   /* valid while grpc.h2 is not NULL */
 	size_t buffered, unread;  /* as last measured: all buffers, and the responses among them */
 	size_t unsent;            /* `unread`, and the responses that are queued in streams */
-	uint64_t peeked_round; /* see may_read */
+	uint64_t peeked_round;    /* see may_read */
 };
 
 static struct rpc_conn *conn_of(const struct rpc_call *call)
