@@ -4,6 +4,7 @@ import base64, json, threading, time
 
 from kube import Crowded, Kube
 from lib import *
+from t_shares import Client
 from sites import authority
 
 ALLOWED = 'service_account_allow_list = ["spire:spire-agent"]'
@@ -18,12 +19,16 @@ def reach(path):
     return 'kube_config_file = "%s"' % path
 
 
+def attest_request(token, cluster, csr):
+    payload = base64.b64encode(json.dumps({"cluster": cluster, "token": token}).encode()).decode()
+    return {"params": {"data": {"type": "k8s_psat", "payload": payload}, "params": {"csr": csr}}}
+
+
 def attest(w, s, token, cluster="demo", csr=None):
     """Our own client -> (the SPIFFE ID, or None, code, text)"""
-    payload = base64.b64encode(json.dumps({"cluster": cluster, "token": token}).encode()).decode()
-    params = {"data": {"type": "k8s_psat", "payload": payload}, "params": {"csr": csr or w.csr("probe")[0]}}
+    request = attest_request(token, cluster, csr or w.csr("probe")[0])
     link = s.link("tcp")
-    answers, code, text, _ = link.call("Agent.AttestAgent", [{"params": params}])
+    answers, code, text, _ = link.call("Agent.AttestAgent", [request])
     link.close()
     return "spiffe://%s%s" % (TD, answers[0]["result"]["svid"]["id"]["path"]) if code == 0 else None, code, text
 
@@ -165,7 +170,10 @@ def psat_crowd(w):
     crowd = [threading.Thread(target=lambda: done.append(attest(w, s, "t", "slow", csr)[1]), daemon=True) for _ in range(100)]
     for thread in crowd:
         thread.start()
-    until("as many as may ask do", lambda: slow.under_way == 32, 14)
+    until("one address has its share", lambda: slow.under_way == 24, 14)
+    other = Client(s, source="127.0.0.2")
+    other.burst("Agent.AttestAgent", attest_request("t", "slow", csr), 12)
+    until("another address gets the rest", lambda: slow.under_way == 32, 14)
     for _ in range(5):
         same("the other cluster's agent", attest(w, s, "t", "quick")[0], "spiffe://%s/spire/agent/k8s_psat/quick/u" % TD)
     same("nobody is through yet", (done, slow.under_way), ([], 32))
@@ -176,6 +184,7 @@ def psat_crowd(w):
     # Each of the server's loops has its own. Three probes and the key fetch add four, because the mock closes those.
     check(slow.connections <= 4 + 32 * os.cpu_count() and quick.connections <= 4 + os.cpu_count(),
           "%d and %d connections" % (slow.connections, quick.connections))
+    until("the other address is through", lambda: slow.under_way == 0, 30)
     slow.open.clear()
 
     def left_alone():
@@ -186,7 +195,7 @@ def psat_crowd(w):
 
     for _ in range(40):
         threading.Thread(target=left_alone, daemon=True).start()
-    until("some ask, and others wait", lambda: slow.under_way == 32, 14)
+    until("some ask, and others wait", lambda: slow.under_way == 24, 14)
     same("the server stops all the same", s.stop(), 0)
 
 
