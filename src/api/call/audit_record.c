@@ -200,7 +200,7 @@ static bool looks_like_record(const char *line, size_t len)
 enum audit_kind audit_record_read(const char *line, size_t len, struct audit_record *out)
 {
 	struct fields fields = { line, len, len > 0 && line[len - 1] == '}' };
-	char links[LINKS_LEN + 1], link[AUDIT_LINK + 1];
+	char links[LINKS_LEN + 1] = "", link[AUDIT_LINK + 1];
 	OWN_BUF hashed = { 0 };
 
 	*out = (struct audit_record){ 0 };

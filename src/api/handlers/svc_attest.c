@@ -278,7 +278,7 @@ enum code agent_attest(struct call *call)
 {
 	Pb__AttestAgentRequest *request;
 	struct attested who;
-	struct signed_x509 svid;
+	struct signed_x509 svid = { 0 };
 	bool has_token;
 	enum code rc;
 
@@ -362,7 +362,7 @@ enum code agent_renew(struct call *call, const void *request, void *reply)
 	bool alone = availability_is_leaderless(call->server->availability);
 	struct agent_record record;
 	Pb__AgentSvid written;
-	struct signed_x509 svid;
+	struct signed_x509 svid = { 0 };
 	struct spiffe_id id;
 	enum code rc;
 

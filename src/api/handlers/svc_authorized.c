@@ -225,7 +225,7 @@ static enum code add_by_id(struct sync *sync, struct pages *pages, const char *i
 	if (sync->known) {
 		const struct sync_entry key = { .id = id }, *found = NULL;
 
-		if (sync->n_index > 0)
+		if (sync->index != NULL && sync->n_index > 0)
 			found = bsearch(&key, sync->index, sync->n_index, sizeof key, compare_entries);
 		return found == NULL ? CODE_OK : add_entry(sync, pages, sync->entries.data + found->at, found->len);
 	}

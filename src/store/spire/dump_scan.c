@@ -175,7 +175,7 @@ bool scan_take_line(struct scanner *s, char line[SCAN_LINE_MAX])
 /* A line that begins with a backslash is a command of psql, and has no semicolon. */
 static void skip_line_comment(struct scanner *s)
 {
-	char line[SCAN_LINE_MAX];
+	char line[SCAN_LINE_MAX] = "";
 
 	scan_take_line(s, line);
 	scan_note_comment(s, line);
