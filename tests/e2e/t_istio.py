@@ -155,7 +155,7 @@ def istio_silent(w):
     crowd = [threading.Thread(target=lambda n=n: codes.append(ask(w, s, "t", "slow-%d" % n, "slow")[1:]), daemon=True) for n in range(40)]
     for thread in crowd:
         thread.start()
-    until("as many as may ask do", lambda: slow.under_way == 32, 14)
+    until("one address has its share", lambda: slow.under_way == 24, 14)
     same("another cluster's proxy", ask(w, s, "t", "quick", "quick")[1], 0)
     until("they have heard", lambda: len(codes) == 40, 40)
     same("what", set(codes), {(14, REFUSED[1])})
