@@ -415,6 +415,8 @@ static const struct term environment[] = {
 	{ "TREFOIL_JOIN_TOKEN",
 	  "Cluster token for the first `run` of a new node. It overrides join_token_file, and -join overrides it." },
 	{ "TREFOIL_FLAGS", "Additional flags for `run`. The systemd unit reads this variable; the program does not." },
+	{ "CREDENTIALS_DIRECTORY",
+	  "Directory of the systemd credentials that the configuration names. systemd sets it for the service." },
 	{ "TMPDIR", "Directory for the sockets of external plugins and for the files of `drill restore`." },
 	{ "HTTPS_PROXY, HTTP_PROXY, NO_PROXY",
 	  "Proxy for outgoing HTTP requests, such as bundle fetches, and the hosts that bypass it. The lowercase "

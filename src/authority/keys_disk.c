@@ -344,6 +344,15 @@ static enum code get(struct key_manager *manager, const char *id, struct key **o
 	return rc;
 }
 
+static void copy_keys(struct key_manager *manager, struct key_table *out)
+{
+	struct disk *disk = disk_of(manager);
+
+	pthread_mutex_lock(&disk->table_lock);
+	*out = key_table_copy(&disk->table);
+	pthread_mutex_unlock(&disk->table_lock);
+}
+
 static void close_disk(struct key_manager *manager)
 {
 	struct disk *disk = disk_of(manager);
@@ -356,7 +365,7 @@ static void close_disk(struct key_manager *manager)
 }
 
 static const struct key_manager_ops ops = {
-	.claim = claim, .get = get, .prepare = prepare, .noted = noted, .close = close_disk
+	.claim = claim, .get = get, .prepare = prepare, .noted = noted, .copy_keys = copy_keys, .close = close_disk
 };
 
 /* --- the plugin --- */

@@ -1,7 +1,31 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "base/io.h"
 
-enum { LONGEST_LINE = 16 << 10 };
+#include "base/secret.h"
+
+enum { LONGEST_LINE = 16 << 10, COPY_BUFFER = 64 << 10 };
+
+enum code io_read_up_to(struct io_reader in, void *out, size_t len, size_t *got, struct err *err)
+{
+	size_t n = 1;
+
+	for (*got = 0; *got < len && n > 0; *got += n)
+		TRY(in.read(in.ctx, (uint8_t *)out + *got, len - *got, &n, err));
+	return CODE_OK;
+}
+
+enum code io_copy(struct io_reader in, struct io_writer out, struct err *err)
+{
+	OWN_SECRET bytes = { 0 };
+
+	buf_reserve(&bytes, COPY_BUFFER);
+	for (;;) {
+		TRY(in.read(in.ctx, bytes.data, COPY_BUFFER, &bytes.len, err));
+		if (bytes.len == 0)
+			return CODE_OK;
+		TRY(out.write(out.ctx, buf_span(&bytes), err));
+	}
+}
 
 enum code io_read_full(struct io_reader in, size_t len, struct buf *out, struct err *err)
 {

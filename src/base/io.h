@@ -12,6 +12,18 @@ struct io_reader {
 	void *ctx;
 };
 
+/* A destination for bytes, like Go's io.Writer. */
+struct io_writer {
+	enum code (*write)(void *ctx, struct span bytes, struct err *err); /* writes all of them, or fails */
+	void *ctx;
+};
+
+/* Reads `len` bytes. *got is smaller only at the end of the stream. */
+enum code io_read_up_to(struct io_reader in, void *out, size_t len, size_t *got, struct err *err);
+
+/* Copies until `in` ends. The buffer in between is wiped, so the bytes may be secret. */
+enum code io_copy(struct io_reader in, struct io_writer out, struct err *err);
+
 /* Appends exactly `len` bytes to `out`. UNAVAILABLE if the stream ends first. */
 enum code io_read_full(struct io_reader in, size_t len, struct buf *out, struct err *err);
 

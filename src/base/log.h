@@ -39,6 +39,7 @@ void log_record(const char *msg, const struct log_pair *pairs);
 #define RECORD_CALL "API accessed"
 #define RECORD_LOG_LEVEL "Log level changed"
 #define RECORD_REGISTRAR "Registrar changed an entry"
+#define RECORD_REGISTRAR_EVICTION "Registrar evicted an agent"
 #define RECORD_CHAIN_ENDS "Audit log chain is turned off"
 
 #define LOG_(level, msg, ...) log_write((level), (msg), (const struct log_pair[]){ __VA_ARGS__ __VA_OPT__(, ) { 0 } })

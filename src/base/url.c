@@ -334,3 +334,12 @@ void url_escape(struct buf *out, const char *text, const char *keep)
 		else
 			buf_printf(out, "%%%02X", (unsigned char)*c);
 }
+
+bool url_is_endpoint(const char *text)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	struct url url;
+
+	return url_parse(text, arena, &url, NULL) == CODE_OK && url.host[0] != '\0' && !url.has_user &&
+	       !url.has_query && (strcmp(url.scheme, "https") == 0 || strcmp(url.scheme, "http") == 0);
+}

@@ -41,4 +41,7 @@ enum code url_resolve(const struct url *base, const char *location, struct arena
 /* Appends %XX for all but what RFC 3986 section 2.3 calls unreserved, and the bytes of `keep`. */
 void url_escape(struct buf *out, const char *text, const char *keep);
 
+/* Whether `text` is an http or https URL with a host, and without credentials or a query. */
+bool url_is_endpoint(const char *text);
+
 #endif

@@ -17,6 +17,8 @@ struct key_claim {
 	EVP_PKEY *public_key;
 };
 
+struct key_table; /* ca/keyfile.h */
+
 struct key_manager {
 	const struct key_manager_ops *ops;
 };
@@ -36,6 +38,8 @@ struct key_manager_ops {
 	/* It has. A manager that can keeps the former key of that id until now, and `get` answers it: whenever the process ends, the key that
 	 * the state says is there. Waits. NULL: `prepare` has replaced it. */
 	enum code (*noted)(struct key_manager *manager, const char *id, struct err *err);
+	/* For a backup: copies the private keys, without waiting. NULL: this manager's keys are not backed up. */
+	void (*copy_keys)(struct key_manager *manager, struct key_table *out);
 	void (*close)(struct key_manager *manager); /* when all loops have ended, and all keys are gone */
 	bool keeps_private; /* private keys never leave it: it is of no use for TLS, which does not wait for signatures */
 };
@@ -62,6 +66,10 @@ struct key_manager_plugin {
 	/* For `validate`: what a start would stumble over, and, in the log, what it would do that is worth a word. `node`: this node's id; "":
 	 * it has none yet. NULL: there is nothing to look at. */
 	enum code (*look)(const struct config *config, const void *keys, const char *node, struct err *err);
+	/* For an offline restore: stores the keys of the node `table->node` so that the next start finds them. It
+	 * destroys no key that is already there, and blocks. NULL: this manager cannot take keys from a backup. */
+	enum code (*restore)(const struct config *config, const void *keys, const struct key_table *table,
+			     struct err *err);
 	const char *file; /* that has the keys (ca/keyfile.h); NULL: none */
 	bool external;
 };

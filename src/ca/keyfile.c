@@ -149,19 +149,19 @@ static enum code parse_key(const char *id, const char *text, size_t len, EVP_PKE
 	return CODE_OK;
 }
 
-static enum code parse_json(const char *path, const struct buf *bytes, struct arena *arena, const struct json **out,
+static enum code parse_json(const char *path, struct span bytes, struct arena *arena, const struct json **out,
 			    struct err *err)
 {
 	struct span text;
 	enum code rc;
 
-	TRY(text_decode(buf_span(bytes), path, FILE_MAX, arena, &text, err));
+	TRY(text_decode(bytes, path, FILE_MAX, arena, &text, err));
 	rc = json_file_parse(text, path, arena, out, err);
 	OPENSSL_cleanse((void *)text.data, text.len);
 	return rc;
 }
 
-static enum code parse_file(const char *path, const struct buf *text, struct key_table *table, struct err *err)
+static enum code parse_file(const char *path, struct span text, struct key_table *table, struct err *err)
 {
 	OWN_STRUCT(arena) arena = arena_new();
 	const struct json *root, *keys, *node;
@@ -193,13 +193,22 @@ static enum code parse_file(const char *path, const struct buf *text, struct key
 	return CODE_OK;
 }
 
+enum code key_table_parse(struct span text, const char *name, struct key_table *out, struct err *err)
+{
+	*out = (struct key_table){ 0 };
+	if (parse_file(name, text, out, err) == CODE_OK)
+		return CODE_OK;
+	key_table_done(out);
+	return CODE_INTERNAL;
+}
+
 enum code key_file_read(const char *path, struct key_table *out, struct err *err)
 {
 	OWN_SECRET text = { 0 };
 
 	*out = (struct key_table){ 0 };
 	TRY(read_whole(path, &text, out, err));
-	if (out->there && parse_file(path, &text, out, err) != CODE_OK) {
+	if (out->there && parse_file(path, buf_span(&text), out, err) != CODE_OK) {
 		key_table_done(out);
 		return CODE_INTERNAL;
 	}
@@ -219,7 +228,7 @@ static enum code encode_key(const struct key_entry *entry, struct buf *out, stru
 }
 
 /* The same bytes as SPIRE's, but for the node: tabs, keys in order, no newline at the end. */
-static enum code encode_file(const struct key_table *table, struct buf *out, struct err *err)
+enum code key_table_format(const struct key_table *table, struct buf *out, struct err *err)
 {
 	OWN_SECRET compact = { 0 };
 
@@ -238,7 +247,7 @@ enum code key_file_write(const char *path, const struct key_table *table, struct
 {
 	OWN_SECRET text = { 0 };
 
-	TRY(encode_file(table, &text, err));
+	TRY(key_table_format(table, &text, err));
 	return file_replace(path, (struct span){ text.data, text.len }, "keys", err);
 }
 

@@ -35,6 +35,10 @@ enum code key_table_get(const struct key_table *table, const char *id, struct ke
 void key_table_drop(struct key_table *table, const char *id);
 struct key_table key_table_copy(const struct key_table *table);
 
+/* The text of a key file. key_table_parse quotes `name` in errors. The caller of key_table_format must wipe `out`. */
+enum code key_table_parse(struct span text, const char *name, struct key_table *out, struct err *err);
+enum code key_table_format(const struct key_table *table, struct buf *out, struct err *err);
+
 /* No file: an empty table, and OK. */
 enum code key_file_read(const char *path, struct key_table *out, struct err *err);
 /* Atomic and durable, 0600. Written by root, it belongs to whom the former file or the folder belongs to. */

@@ -200,6 +200,8 @@ struct config {
 	struct config_naming naming;
 	const struct config_registrar *registrar; /* config/registrar.h; NULL: none */
 	const struct config_istio *istio;         /* config/istio.h; NULL: none */
+	const struct config_backup *backups;      /* config/backup.h */
+	size_t n_backups;
 
 	struct config_agent *agent; /* config/agent.h; NULL: it is a server's */
 };

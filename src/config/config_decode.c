@@ -201,8 +201,14 @@ static enum code decode_labelled(struct decoder *d, const struct option *option,
 	}
 	if (item->value->kind != HCL_OBJECT)
 		return wrong_kind(path, "a block", item->value, err);
-	for (const struct hcl_item *at = item->value->items; at != NULL; at = at->next)
-		TRY(decode_label(d, option, path, at, blocks, err));
+	for (const struct hcl_item *at = item->value->items; at != NULL; at = at->next) {
+		enum code rc = decode_label(d, option, path, at, blocks, err);
+
+		if (rc != CODE_OK && option_find(option->section, at->keys[0].text) != NULL)
+			return err_set(err, rc, "%s; the block needs a name, as in %s \"NAME\" { ... }",
+				       arena_strdup(d->arena, err->text), option->key);
+		TRY(rc);
+	}
 	return CODE_OK;
 }
 

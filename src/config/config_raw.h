@@ -188,6 +188,7 @@ struct raw_config {
 	struct raw_cluster cluster;
 	struct raw_naming naming;
 	struct raw_node registrar, istio;
+	struct blocks backups; /* struct raw_backup */
 	struct raw_node agent; /* of an agent's file */
 };
 
@@ -203,7 +204,7 @@ struct raw_plugin {
 extern const struct section section_root, section_profile, section_plugin, section_telemetry, section_health;
 
 /* Blocks whose keys stand in the files that check them. */
-extern const struct section section_registrar, section_istio, section_cluster_kubernetes, section_tls;
+extern const struct section section_registrar, section_istio, section_backup, section_cluster_kubernetes, section_tls;
 
 /* Something in the file that deserves a line: found by the decoder, in the order of the file. */
 enum finding_kind {
@@ -279,6 +280,7 @@ enum code check_naming(struct check *c, struct err *err);
 enum code check_cluster_kubernetes(struct check *c, struct err *err);
 enum code check_registrar(struct check *c, struct err *err);
 enum code check_istio(struct check *c, struct err *err);
+enum code check_backups(struct check *c, struct err *err);
 enum code check_plugin_blocks(struct check *c, struct err *err);
 
 bool is_plugin_type(const char *type); /* "KeyManager" */

@@ -429,6 +429,8 @@ static const struct option root_options[] = {
 	      "Create entries automatically for annotated Kubernetes pods. See docs/integrations.md"),
 	BLOCK(NODE, raw_config, istio, "istio", &section_istio,
 	      "Serve Istio's certificate API on the API port. See docs/integrations.md"),
+	BLOCK(LABELLED, raw_config, backups, "backup", &section_backup,
+	      "Write backups on a schedule. Each block has its own name and destination. See docs/backup-restore.md"),
 	END,
 };
 const struct section section_root = { "top-level", ORDER_TOP, sizeof(struct raw_config), root_options };

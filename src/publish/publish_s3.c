@@ -94,10 +94,7 @@ static enum code put(struct fetcher *fetcher, const void *at, struct span docume
 
 static enum code check_endpoint(struct check *c, const char *text, struct err *err)
 {
-	struct url url;
-
-	if (url_parse(text, c->arena, &url, NULL) == CODE_OK && url.host[0] != '\0' && !url.has_user &&
-	    !url.has_query && (strcmp(url.scheme, "https") == 0 || strcmp(url.scheme, "http") == 0))
+	if (url_is_endpoint(text))
 		return CODE_OK;
 	return WRONG(err, "endpoint %s must be an http or https URL with a host, and without credentials or a query",
 		     go_quoted(c->arena, text));

@@ -9,8 +9,6 @@
  * while this node leads. */
 struct registrar;
 
-#define RECORD_REGISTRAR_EVICTION "Registrar evicted an agent" /* an audit record: see log_record */
-
 /* NULL without a registrar {} block. Opens a reader of the state. */
 enum code registrar_new(struct server *server, struct registrar **out, struct err *err);
 void registrar_start(struct registrar *registrar);

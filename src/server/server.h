@@ -14,6 +14,7 @@
 
 /* What all loops of a server share. Filled by cmd/run/run.c in order; nothing in it changes while loops run but what says
  * so. */
+struct backups;
 struct istio;
 struct refresher;
 struct renewals;
@@ -34,6 +35,7 @@ struct server {
 	struct refresher *refresher;  /* federation/refresh.h: fetches the bundles of other trust domains; NULL in tests */
 	struct registrar *registrar;  /* registrar/registrar.h: entries for pods; NULL: no registrar {} block */
 	struct istio *istio;          /* api/attest/istio.h: whom the proxies of a mesh are asked about; NULL: they get nothing */
+	struct backups *backups;      /* backup/schedule.h; NULL: no backup block */
 	struct limiters *limiters;           /* api/call/limit.h: the token buckets */
 	int64_t started_ms;                  /* clock_mono_ms */
 	enum log_level launch_level;

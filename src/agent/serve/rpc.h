@@ -19,7 +19,7 @@ struct rpc_method {
 	const char *name;
 	enum grpc_type type;
 	const ProtobufCMessageDescriptor *request;
-	/* Handles the first request, and may wait. NULL: the method is not implemented. */
+	/* Handles the first request, and may wait. NULL: the call fails with UNIMPLEMENTED. */
 	enum code (*start)(struct rpc_call *call, const void *request, struct arena *arena, struct err *err);
 	/* Makes the call a watcher. Runs after `start`, and after each change once the last response has left.
 	 * Sends at most one response, and must not wait. A unary call ends with that response. */

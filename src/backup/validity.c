@@ -1,0 +1,210 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* An authority counts if a restored node would load it (authority/slots.c): it is the newest entry of its slot, and is
+ * active or prepared. */
+#include "backup/validity.h"
+
+#include "authority/slots.h"
+#include "ca/x509.h"
+
+#include <string.h>
+
+/* A member that is this late in preparing its next CA is down, or has no quorum. */
+enum { PREPARE_LATE_S = 60 };
+
+enum code validity_read(const char *path, struct arena *arena, struct snapshot_authorities *out, struct err *err)
+{
+	struct snapshot_authorities a = { 0 };
+	OWN_STRUCT(snapshot) in = NULL;
+
+	TRY(snapshot_open(path, &in, err));
+	for (;;) {
+		OWN_STRUCT(arena) passing = arena_new();
+		enum snapshot_kind kind;
+		struct span bytes;
+		void *message;
+
+		TRY(snapshot_next(in, &kind, &bytes, err));
+		if (kind > SNAPSHOT_BUNDLE)
+			break;
+		message = snapshot_message(kind, bytes, kind == SNAPSHOT_BUNDLE ? passing : arena);
+		if (message == NULL)
+			return err_set(err, CODE_DATA_LOSS, "snapshot '%s' is damaged", path);
+		if (kind == SNAPSHOT_HEAD) {
+			a.head = message;
+		} else if (kind == SNAPSHOT_MEMBER) {
+			a.members = arena_grow(arena, a.members, a.n_members, sizeof(void *));
+			a.members[a.n_members++] = message;
+		} else if (kind == SNAPSHOT_JOURNAL) {
+			a.journals = arena_grow(arena, a.journals, a.n_journals, sizeof(void *));
+			a.journals[a.n_journals++] = message;
+		} else if (a.head != NULL && strcmp(((Pb__Bundle *)message)->trust_domain, a.head->trust_domain) == 0) {
+			a.bundle = snapshot_message(kind, bytes, arena);
+		}
+	}
+	*out = a;
+	return CODE_OK;
+}
+
+const Pb__Journal *validity_journal(const struct snapshot_authorities *authorities, const char *node_id)
+{
+	for (size_t i = 0; i < authorities->n_journals; i++)
+		if (strcmp(authorities->journals[i]->node, node_id) == 0)
+			return authorities->journals[i]->journal;
+	return NULL;
+}
+
+static bool x509_counts(const struct snapshot_authorities *a, const Pb__Journal *journal, size_t i)
+{
+	const Pb__Journal__X509Authority *ca = journal->x509[i];
+
+	for (size_t k = i + 1; k < journal->n_x509; k++)
+		if (strcmp(journal->x509[k]->slot, ca->slot) == 0)
+			return false;
+	return (int)ca->status != SLOT_OLD && (ca->n_upstream_chain > 0 || publishes_cert(a->bundle, &ca->certificate));
+}
+
+static bool jwt_counts(const Pb__Journal *journal, size_t i)
+{
+	for (size_t k = i + 1; k < journal->n_jwt; k++)
+		if (strcmp(journal->jwt[k]->slot, journal->jwt[i]->slot) == 0)
+			return false;
+	return (int)journal->jwt[i]->status != SLOT_OLD;
+}
+
+/* --- times --- */
+
+static const Pb__Journal__X509Authority *newest_ca(const struct snapshot_authorities *a, const char *node_id)
+{
+	const Pb__Journal *journal = validity_journal(a, node_id);
+
+	for (size_t i = journal == NULL ? 0 : journal->n_x509; i-- > 0;)
+		if (x509_counts(a, journal, i))
+			return journal->x509[i];
+	return NULL;
+}
+
+/* When the root above `ca` expires. If key IDs do not identify that root, the earliest root is assumed. */
+static int64_t root_expiry_s(const Pb__Bundle *bundle, const Pb__Journal__X509Authority *ca)
+{
+	const ProtobufCBinaryData *top = &ca->upstream_chain[ca->n_upstream_chain - 1];
+	OWN_STRUCT(arena) arena = arena_new();
+	int64_t issuer_s = 0, earliest_s = INT64_MAX;
+	struct x509_facts chain = { 0 }, root;
+
+	x509_read((struct span){ top->data, top->len }, arena, &chain, NULL);
+	for (size_t i = 0; bundle != NULL && i < bundle->n_x509_authorities; i++) {
+		const ProtobufCBinaryData *der = &bundle->x509_authorities[i]->asn1;
+
+		if (x509_read((struct span){ der->data, der->len }, arena, &root, NULL) != CODE_OK)
+			continue;
+		if (root.subject_key_id[0] != '\0' && strcmp(root.subject_key_id, chain.authority_key_id) == 0 &&
+		    root.not_after_s > issuer_s)
+			issuer_s = root.not_after_s;
+		if (root.not_after_s >= ca->not_after && root.not_after_s < earliest_s)
+			earliest_s = root.not_after_s;
+	}
+	return issuer_s != 0 ? issuer_s : earliest_s != INT64_MAX ? earliest_s : ca->not_after;
+}
+
+/* When the node is due to activate a CA that the snapshot lacks. INT64_MAX: the node does not follow its schedule. */
+static int64_t unknown_ca_s(const struct snapshot_authorities *a, const char *node_id)
+{
+	const Pb__Journal__X509Authority *ca = newest_ca(a, node_id);
+	struct slot slot = { 0 };
+
+	if (ca == NULL)
+		return INT64_MAX;
+	slot.issued_at_s = ca->issued_at;
+	slot.not_after_s = ca->not_after;
+	if (slot_prepare_after_s(&slot) + PREPARE_LATE_S < a->head->taken_at ||
+	    slot_activate_after_s(&slot) <= a->head->taken_at)
+		return INT64_MAX;
+	return slot_activate_after_s(&slot);
+}
+
+static int64_t earlier(int64_t a, int64_t b)
+{
+	return a < b ? a : b;
+}
+
+struct validity validity_of(const struct snapshot_authorities *authorities, const char *node_id)
+{
+	const Pb__Journal__X509Authority *ca = newest_ca(authorities, node_id);
+	struct validity v = { 0 };
+
+	if (ca == NULL)
+		return v;
+	v.upstream = ca->n_upstream_chain > 0;
+	v.expires_s = v.usable_until_s = v.upstream ? root_expiry_s(authorities->bundle, ca) : ca->not_after;
+	if (v.upstream)
+		return v;
+	v.usable_until_s = earlier(v.usable_until_s, unknown_ca_s(authorities, node_id));
+	for (size_t i = 0; i < authorities->n_members; i++)
+		if (!authorities->members[i]->removed)
+			v.usable_until_s =
+				earlier(v.usable_until_s, unknown_ca_s(authorities, authorities->members[i]->node_id));
+	return v;
+}
+
+/* --- keys --- */
+
+/* Takes over `public_key`. KeyManager "disk" finds a key under any ID that begins with the ID of its slot. */
+static bool has_key(const struct key_table *keys, const char *kind, const char *slot, EVP_PKEY *public_key)
+{
+	OWN(EVP_PKEY) wanted = public_key;
+	OWN_BUF id = { 0 };
+
+	buf_printf(&id, "%s-%s", kind, slot);
+	for (size_t i = 0; wanted != NULL && i < keys->n; i++)
+		if (strncmp(keys->entries[i].id, buf_text(&id), id.len) == 0 &&
+		    EVP_PKEY_eq(keys->entries[i].key, wanted) == 1)
+			return true;
+	return false;
+}
+
+static enum code lacks_key(const char *kind, int status, const char *authority_id, struct err *err)
+{
+	return err_set(err, CODE_FAILED_PRECONDITION, "the key of the %s %s %.64s is missing",
+		       status == SLOT_ACTIVE ? "active" : "prepared", kind, authority_id);
+}
+
+enum code validity_check_keys(const struct snapshot_authorities *authorities, const char *node_id,
+			      const struct key_table *keys, struct err *err)
+{
+	const Pb__Journal *journal = validity_journal(authorities, node_id);
+	int64_t taken_at = authorities->head->taken_at;
+
+	if (keys->n == 0)
+		return err_set(err, CODE_NOT_FOUND, "there are no keys");
+	if (journal == NULL || newest_ca(authorities, node_id) == NULL)
+		return err_set(err, CODE_FAILED_PRECONDITION, "the snapshot has no CA of this node");
+	for (size_t i = 0; i < journal->n_x509; i++) {
+		const Pb__Journal__X509Authority *ca = journal->x509[i];
+
+		if (x509_counts(authorities, journal, i) && ca->not_after > taken_at &&
+		    !has_key(keys, X509_KEY, ca->slot, key_of_cert(&ca->certificate)))
+			return lacks_key("CA", (int)ca->status, ca->authority_id, err);
+	}
+	for (size_t i = 0; i < journal->n_jwt; i++) {
+		const Pb__Journal__JWTAuthority *jwt = journal->jwt[i];
+
+		if (jwt_counts(journal, i) && jwt->not_after > taken_at &&
+		    !has_key(keys, JWT_KEY, jwt->slot, key_of_public(&jwt->public_key)))
+			return lacks_key("JWT authority", (int)jwt->status, jwt->authority_id, err);
+	}
+	return CODE_OK;
+}
+
+struct key_table validity_public_keys(struct key_manager *manager)
+{
+	static const char *const ids[] = { X509_KEY "-A", X509_KEY "-B", JWT_KEY "-A", JWT_KEY "-B" };
+	struct key_table table = { 0 };
+
+	for (size_t i = 0; i < sizeof ids / sizeof ids[0]; i++) {
+		OWN_STRUCT(key) key = NULL;
+
+		if (key_manager_get(manager, ids[i], &key, NULL) == CODE_OK)
+			key_table_put(&table, ids[i], key_public(key), true);
+	}
+	return table;
+}
