@@ -75,7 +75,8 @@ static void format_manifest(const struct archive_content *content, struct buf *o
 			  J_STR("trust_domain", head->trust_domain), J_STR("cluster_id", head->cluster_id),
 			  J_STR("node", head->node), J_STR("node_id", head->node_id), J_NUM("revision", head->revision),
 			  J_STR("taken_at", go_time_rfc3339(head->taken_at, taken_at)),
-			  J_STR("usable_until", go_time_rfc3339(content->usable_until_s, usable_until)),
+			  J_IF(content->usable_until_s != 0,
+			       J_STR("usable_until", go_time_rfc3339(content->usable_until_s, usable_until))),
 			  J_OPT("key_manager", content->key_manager), J_BOOL("includes_keys", content->keys != NULL));
 	json_indent(out, buf_span(&compact), "  ");
 	buf_put(out, '\n');

@@ -4,6 +4,7 @@
 #include <assert.h>
 #include <inttypes.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 struct header {
@@ -11,6 +12,8 @@ struct header {
 		version[2], rest[247];
 };
 static_assert(sizeof(struct header) == TAR_BLOCK, "a header is one block");
+
+enum { TYPE_FILE = '0', TYPE_GNU_NAME = 'L', TYPE_PAX = 'x', EXTENSION_MAX = 64 << 10 };
 
 static const uint8_t zeros[TAR_BLOCK];
 
@@ -60,7 +63,7 @@ static enum code write_counted(void *ctx, struct span bytes, struct err *err)
 enum code tar_write_file(struct io_writer out, const char *name, int64_t modified_s, uint64_t len,
 			 struct io_reader content, struct err *err)
 {
-	struct header header = { .type = '0', .magic = "ustar", .version = { '0', '0' } };
+	struct header header = { .type = TYPE_FILE, .magic = "ustar", .version = { '0', '0' } };
 	struct counted counted = { out };
 
 	snprintf(header.name, sizeof header.name, "%s", name);
@@ -88,7 +91,11 @@ enum code tar_write_end(struct io_writer out, struct err *err)
 
 bool tar_applies(struct span head)
 {
-	return head.len >= TAR_BLOCK && memcmp(head.data + offsetof(struct header, magic), "ustar", 5) == 0;
+	const size_t at = offsetof(struct header, magic);
+
+	/* The NUL counts, because text in another format may have "ustar" at this offset. */
+	return head.len >= at + sizeof "ustar  " && (memcmp(head.data + at, "ustar", sizeof "ustar") == 0 ||
+						     memcmp(head.data + at, "ustar  ", sizeof "ustar  ") == 0);
 }
 
 static enum code broken(const struct tar_reader *r, const char *how, struct err *err)
@@ -136,13 +143,56 @@ static enum code read_header(struct tar_reader *r, struct header *header, struct
 	return got == sizeof *header ? CODE_OK : broken(r, "truncated", err);
 }
 
+/* Keeps the last element of `path`. */
+static void set_name(struct tar_reader *r, const char *path, size_t max)
+{
+	size_t len = strnlen(path, max);
+	const char *slash = memrchr(path, '/', len);
+	const char *name = slash == NULL ? path : slash + 1;
+
+	snprintf(r->name, sizeof r->name, "%.*s", (int)(path + len - name), name);
+}
+
+/* A pax header consists of records of the form "LENGTH KEY=VALUE\n". */
+static void set_pax_name(struct tar_reader *r, const char *text, size_t len)
+{
+	static const char key[] = " path=";
+
+	while (len > 0) {
+		char *after;
+		size_t record = strtoul(text, &after, 10), value_at = (size_t)(after - text) + strlen(key);
+
+		if (record == 0 || record > len)
+			return;
+		if (value_at < record && strncmp(after, key, strlen(key)) == 0)
+			set_name(r, text + value_at, record - value_at - 1);
+		text += record;
+		len -= record;
+	}
+}
+
+/* A path of more than 100 bytes is in a record before the file's header. */
+static enum code read_long_name(struct tar_reader *r, char type, struct err *err)
+{
+	OWN_BUF text = { 0 };
+
+	if (r->len == 0 || r->len > EXTENSION_MAX)
+		return CODE_OK;
+	TRY(io_read_full((struct io_reader){ tar_read, r }, (size_t)r->len, &text, err));
+	if (type == TYPE_PAX)
+		set_pax_name(r, buf_text(&text), text.len);
+	else
+		set_name(r, buf_text(&text), text.len);
+	return CODE_OK;
+}
+
 enum code tar_next(struct tar_reader *r, bool *found, struct err *err)
 {
 	uint64_t checksum, everything = UINT64_MAX;
 	struct header header;
-	const char *slash;
 
-	do {
+	r->name[0] = '\0';
+	for (;;) {
 		TRY(read_header(r, &header, err));
 		*found = memcmp(&header, zeros, sizeof header) != 0;
 		if (!*found)
@@ -152,12 +202,15 @@ enum code tar_next(struct tar_reader *r, bool *found, struct err *err)
 			return broken(r, "damaged: a tar header is not valid", err);
 		r->unread = r->len;
 		r->padding = padding_of(r->len);
-	} while (header.type != '0' && header.type != '\0');
-	memcpy(r->name, header.name, TAR_NAME_MAX);
-	r->name[TAR_NAME_MAX] = '\0';
-	slash = strrchr(r->name, '/');
-	if (slash != NULL)
-		memmove(r->name, slash + 1, strlen(slash));
+		if (header.type == TYPE_FILE || header.type == '\0')
+			break;
+		if (header.type == TYPE_PAX || header.type == TYPE_GNU_NAME)
+			TRY(read_long_name(r, header.type, err));
+		else
+			r->name[0] = '\0';
+	}
+	if (r->name[0] == '\0')
+		set_name(r, header.name, sizeof header.name);
 	return CODE_OK;
 }
 

@@ -14,10 +14,10 @@
  *
  * The functions return false if OpenSSL fails or, in age_open, if the tag is wrong. */
 
-#define AGE_MAGIC "age-encryption.org/"
-#define AGE_VERSION_LINE AGE_MAGIC "v1"
+#define AGE_VERSION_LINE "age-encryption.org/v1"
 
 enum { AGE_FILE_KEY_LEN = 16, AGE_NONCE_LEN = 16, AGE_TAG_LEN = 16, AGE_MAC_LEN = 32, AGE_CHUNK = 64 << 10 };
+enum { AGE_HEADER_MAX = 64 << 10 }; /* room for 668 recipients */
 
 /* The key that encrypts the file key in a stanza. */
 bool age_wrap_key(const uint8_t secret[AGE_KEY_LEN], const struct age_recipient *share,

@@ -204,15 +204,22 @@ static const char *parse_identity(const char *line, struct age_identity *out)
 		return decode(IDENTITY_PREFIX, line, out->key) && derive_recipient(out)
 			       ? NULL
 			       : "the private key is incomplete or has a typing error; copy the file again";
-	if (has_prefix(line, RECIPIENT_PREFIX "1") || has_prefix(line, "Public key"))
-		return "this is a public key; use the file with the private key, which begins with AGE-SECRET-KEY-1";
 	if (has_prefix(line, "AGE-") || has_prefix(line, "-----BEGIN"))
 		return "SSH, PEM, plugin and post-quantum keys are not supported; expected a key that begins with "
 		       "AGE-SECRET-KEY-1";
 	return "expected a private key that begins with AGE-SECRET-KEY-1; such a file is created with " KEYGEN;
 }
 
-/* Removes the first line from `text`, and returns that line without the blanks around it. */
+/* A copy of a terminal's output has such a line beside the private key. */
+static bool is_public_key(struct span line)
+{
+	const char *text = (const char *)line.data;
+
+	return line.len > strlen("Public key") &&
+	       (has_prefix(text, RECIPIENT_PREFIX "1") || has_prefix(text, "Public key"));
+}
+
+/* Removes the first line from `text`, and returns that line without the blanks and quotes around it. */
 static struct span take_line(struct span *text)
 {
 	const uint8_t *end = memchr(text->data, '\n', text->len);
@@ -223,12 +230,15 @@ static struct span take_line(struct span *text)
 		line.len--;
 	while (line.len > 0 && isspace(line.data[0]))
 		line = (struct span){ line.data + 1, line.len - 1 };
+	if (line.len >= 2 && (line.data[0] == '"' || line.data[0] == '\'') && line.data[line.len - 1] == line.data[0])
+		line = (struct span){ line.data + 1, line.len - 2 };
 	return line;
 }
 
 enum code age_identities_parse(struct span text, const char *name, struct age_identities *out, struct err *err)
 {
 	OWN_AGE_IDENTITIES found = identities_new();
+	bool has_public_key = false;
 
 	if (age_applies(text))
 		return err_set(err, CODE_INVALID_ARGUMENT,
@@ -240,7 +250,8 @@ enum code age_identities_parse(struct span text, const char *name, struct age_id
 		char copy[AGE_KEY_TEXT + 1] = { 0 };
 		const char *problem = "the file has too many keys";
 
-		if (line.len == 0 || line.data[0] == '#')
+		has_public_key |= is_public_key(line);
+		if (line.len == 0 || line.data[0] == '#' || is_public_key(line))
 			continue;
 		memcpy(copy, line.data, line.len < AGE_KEY_TEXT ? line.len : AGE_KEY_TEXT);
 		if (found.n < AGE_IDENTITIES_MAX)
@@ -249,6 +260,12 @@ enum code age_identities_parse(struct span text, const char *name, struct age_id
 		if (problem != NULL)
 			return err_set(err, CODE_INVALID_ARGUMENT, "\"%s\", line %zu: %s", name, number, problem);
 	}
+	if (found.n == 0 && has_public_key)
+		return err_set(
+			err, CODE_INVALID_ARGUMENT,
+			"\"%s\" contains only a public key; use the file with the private key, which begins with "
+			"AGE-SECRET-KEY-1",
+			name);
 	if (found.n == 0)
 		return err_set(err, CODE_INVALID_ARGUMENT,
 			       "\"%s\" contains no private key; expected a line that begins with AGE-SECRET-KEY-1",
@@ -264,6 +281,10 @@ enum code age_identities_load(const char *path, struct age_identities *out, stru
 	struct span text;
 	enum code rc;
 
+	if (strcasestr(path, IDENTITY_PREFIX "1") != NULL && strlen(path) >= AGE_KEY_TEXT - 1)
+		return err_set(
+			err, CODE_INVALID_ARGUMENT,
+			"expected the path of a file, but this is the private key itself; save the key in a file");
 	TRY(text_file_read_secret(path, TEXT_FILE_MAX, arena, &text, err));
 	rc = age_identities_parse(text, path, out, err);
 	OPENSSL_cleanse((void *)text.data, text.len);

@@ -10,7 +10,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { HEADER_MAX = 64 << 10, BODY_COLUMNS = 64, SEALED_CHUNK = AGE_CHUNK + AGE_TAG_LEN };
+enum { BODY_COLUMNS = 64, SEALED_CHUNK = AGE_CHUNK + AGE_TAG_LEN };
 
 struct age_reader {
 	struct io_reader source;
@@ -43,7 +43,9 @@ static struct span after(struct span text, const char *prefix)
 
 bool age_applies(struct span head)
 {
-	return begins_with(head, AGE_MAGIC) || age_armor_applies(head);
+	/* A file whose first line is damaged or incomplete also counts, so that the error can say so. */
+	return begins_with(head, "age-e") || age_armor_applies(head) ||
+	       (head.len > strlen(AGE_VERSION_LINE) && begins_with(after(head, AGE_VERSION_LINE), "\n-> X25519 "));
 }
 
 static enum code broken(const struct age_reader *r, const char *how, struct err *err)
@@ -70,7 +72,7 @@ static enum code read_line(struct age_reader *r, struct span *line, struct err *
 			return broken(r, "truncated", err);
 		if (c == '\r')
 			return broken(r, "damaged: its line ends were converted, as a transfer in text mode does", err);
-		if (r->header.len == HEADER_MAX || (c != '\n' && (c < ' ' || c > '~')))
+		if (r->header.len == AGE_HEADER_MAX || (c != '\n' && (c < ' ' || c > '~')))
 			return bad_header(r, err);
 		buf_put(&r->header, c);
 	}
@@ -234,11 +236,11 @@ static const char *diagnose(struct age_reader *r, struct span sealed, bool last)
 		return last ? "truncated" : "damaged: other data follows the encrypted content";
 	if (sealed.len <= AGE_TAG_LEN)
 		return "truncated";
-	if (last && r->block == 0)
-		return "truncated or damaged: the end of the content cannot be decrypted";
-	if (last && (sealed.len - AGE_TAG_LEN) % r->block != 0)
-		return "truncated, or damaged at its end";
-	return "damaged: the content does not match its authentication tag";
+	if (!last)
+		return "damaged: the content does not match its authentication tag";
+	if (r->block != 0 && (sealed.len - AGE_TAG_LEN) % r->block == 0)
+		return "damaged, or possibly truncated: the content does not match its authentication tag";
+	return "truncated, or possibly damaged: the end of the content cannot be decrypted";
 }
 
 static enum code read_chunk(struct age_reader *r, struct err *err)

@@ -68,6 +68,8 @@ enum code age_writer_new(struct age_recipients recipients, struct io_writer out,
 		return err_crypto(err, CODE_INTERNAL, "cannot derive the encryption keys");
 	buf_put(&header, ' ');
 	put_base64_line(&header, mac, sizeof mac);
+	if (header.len > AGE_HEADER_MAX) /* the reader would refuse the file */
+		return err_set(err, CODE_INVALID_ARGUMENT, "%zu recipients are too many for one file", recipients.n);
 	buf_append(&header, nonce, sizeof nonce);
 	TRY(out.write(out.ctx, buf_span(&header), err));
 	*writer = TAKE(w);
