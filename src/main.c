@@ -317,6 +317,11 @@ static const struct command commands[] = {
 	{ "snapshot inspect", "Verifies a snapshot file and summarizes it", &cmd_snapshot_inspect, .ours = true,
 	  .description = "Verifies a snapshot file and summarizes its contents. The command needs no running server.",
 	  .examples = "snapshot inspect /backup/state.snap" },
+	{ "snapshot keygen", "Creates a key pair for encrypted backups", &cmd_snapshot_keygen, .ours = true,
+	  .description = "Writes a new age private key to FILE, which must not exist, and prints the public key; `-` "
+			 "writes to standard output. Run it on your workstation, because servers need only the public "
+			 "key. Without the private key, an encrypted backup cannot be restored.",
+	  .examples = "snapshot keygen backup-key.txt" },
 	{ "snapshot restore", "Restores a snapshot file into a running or new cluster", &cmd_snapshot_restore,
 	  .ours = true,
 	  .description = "Replaces the entries, federation relationships and federated bundles of a running cluster "
@@ -333,7 +338,9 @@ static const struct command commands[] = {
 	  .description = "Saves the state to FILE, replacing any existing file; `-` writes to standard output. You "
 			 "can run it on any node, even without quorum. A snapshot file contains no private keys, so "
 			 "back up the KeyManager's keys with it.",
-	  .examples = "snapshot save /backup/state.snap" },
+	  .examples = "snapshot save /backup/state.snap\n"
+		      "# Encrypt the file for a key from `snapshot keygen`\n"
+		      "snapshot save /backup/state.tar.age -recipient age1..." },
 	{ "status", "Shows the health of the server and its cluster", &cmd_status, .ours = true,
 	  .description = "Shows the health of the server, and lists each problem with its remedy. On a cluster "
 			 "member, this is the same as `trefoil cluster status`.",

@@ -13,6 +13,8 @@
 enum code snapshot_fetch(struct cli *cli, const char *path, struct snapshot_about *out, struct err *err);
 /* The same into a file that goes with this process. */
 enum code snapshot_fetch_unnamed(struct cli *cli, const char **path, struct snapshot_about *out, struct err *err);
+/* Creates a temporary file without a name. `path` leads to the file while it is open. */
+enum code snapshot_open_unnamed(struct arena *arena, FILE **file, const char **path, struct err *err);
 /* snapshot_verify, with a progress line. */
 enum code snapshot_check(struct cli *cli, const char *path, struct snapshot_about *out, struct err *err);
 
