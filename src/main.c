@@ -322,6 +322,12 @@ static const struct command commands[] = {
 			 "writes to standard output. Run it on your workstation, because servers need only the public "
 			 "key. Without the private key, an encrypted backup cannot be restored.",
 	  .examples = "snapshot keygen backup-key.txt" },
+	{ "snapshot list", "Lists the backups in a directory or an S3 bucket", &cmd_snapshot_list, .ours = true,
+	  .description =
+		  "Lists the verified backups at the destination of a `backup` block, grouped by cluster ID, and "
+		  "marks the one that `latest` means. The command needs no running server and no private key.",
+	  .examples = "snapshot list -config /etc/trefoil/server.conf\n"
+		      "snapshot list -config /etc/trefoil/server.conf -name offsite -output json" },
 	{ "snapshot restore", "Restores a snapshot file into a running or new cluster", &cmd_snapshot_restore,
 	  .ours = true,
 	  .description = "Replaces the entries, federation relationships and federated bundles of a running cluster "

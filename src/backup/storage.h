@@ -26,7 +26,8 @@ const char *storage_location(const struct config_backup *backup, const char *key
 /* --- writing: a file gets its key only when it is complete, durable and verified --- */
 
 struct upload;
-/* Creates the directories that the key needs. */
+/* Creates the folders that the key needs, but not the configured directory: that may be a missing mount.
+ * ALREADY_EXISTS, here or from upload_commit: a file has this key, and is not replaced. */
 enum code upload_begin(struct storage *storage, const char *key, struct upload **out, struct err *err);
 enum code upload_write(void *upload, struct span bytes, struct err *err); /* the `write` of a struct io_writer */
 /* Makes the file durable, reads it back from the disk or the bucket, and compares it with what was written. DATA_LOSS:
@@ -49,10 +50,14 @@ struct stored_file {
 	uint64_t len;
 };
 
-/* Lists the files below `folder`, which ends with a slash, down to one level of subfolders. A missing folder is
- * empty. */
+/* Lists the files in `folder`, which ends with a slash, down to the depth of a backup's key: A/B/NAME. A missing folder
+ * is empty, but a missing directory or bucket is an error. */
 enum code storage_list(struct storage *storage, const char *folder, struct arena *arena, struct stored_file **out,
 		       size_t *n, struct err *err);
+/* A cleanup stops after this many refused deletions, so that its cost does not grow in a bucket that refuses all. */
+enum { STORAGE_REFUSALS_MAX = 100 };
+
+/* A missing file is no error. PERMISSION_DENIED: the storage refuses to delete this file. */
 enum code storage_delete(struct storage *storage, const char *key, struct err *err);
 
 /* Removes what interrupted uploads have left behind, for the keys that begin with `folder` and that `is_mine`

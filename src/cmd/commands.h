@@ -28,6 +28,7 @@ extern const struct cli_command cmd_x509_activate, cmd_x509_prepare, cmd_x509_re
 extern const struct cli_command cmd_logger_get, cmd_logger_reset, cmd_logger_set, cmd_logger_verify;
 extern const struct cli_command cmd_snapshot_inspect, cmd_snapshot_restore, cmd_snapshot_save;
 extern const struct cli_command cmd_snapshot_keygen;
+extern const struct cli_command cmd_snapshot_list;
 extern const struct cli_command cmd_status;
 extern const struct cli_command cmd_token_generate;
 extern const struct cli_command cmd_upstreamauthority_revoke, cmd_upstreamauthority_taint;

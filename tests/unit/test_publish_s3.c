@@ -67,6 +67,9 @@ TEST(a_bucket_has_a_host_or_a_path)
 		  "https://b.s3.us-east-1.amazonaws.com/example.org" },
 		{ { .region = "cn-north-1", .bucket = "b", .object_key = "a/b c+\xc3\xa4" },
 		  "https://b.s3.cn-north-1.amazonaws.com.cn/a/b%20c%2B%C3%A4" },
+		{ { .region = "us-east-1", .bucket = "b", .object_key = "" }, "https://b.s3.us-east-1.amazonaws.com/" },
+		{ { .region = "us-east-1", .bucket = "b.test", .object_key = "" },
+		  "https://s3.us-east-1.amazonaws.com/b.test" },
 		{ { .region = "us-east-1", .bucket = "b.test", .object_key = "o" },
 		  "https://s3.us-east-1.amazonaws.com/b.test/o" },
 		{ { .region = "us-east-1",
@@ -77,6 +80,10 @@ TEST(a_bucket_has_a_host_or_a_path)
 	};
 	OWN_STRUCT(arena) urls = arena_new();
 
-	for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++)
-		CHECK_STR(url_of(&cases[i].s3, urls), cases[i].url);
+	for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
+		const struct s3 *s3 = &cases[i].s3;
+		const struct s3_bucket bucket = { s3->region, s3->bucket, s3->endpoint };
+
+		CHECK_STR(s3_url(&bucket, s3->object_key, urls), cases[i].url);
+	}
 }

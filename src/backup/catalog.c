@@ -1,0 +1,185 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The names of backups, and the choice of the latest one. */
+#include "backup/catalog.h"
+
+#include "base/gotime.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+#include <time.h>
+
+#define TIME_FORMAT "%Y%m%dT%H%M%SZ"
+#define NAME_CHARACTERS "abcdefghijklmnopqrstuvwxyz0123456789-"
+
+enum {
+	TIME_LEN = sizeof "20261225T180000Z" - 1,
+	NAME_MAX_LEN = 63,
+	CLOCK_SKEW_S = 5 * 60,
+	SAME_ROUND_S = 60 * 60,
+	CLUSTERS_SHOWN = 10,
+};
+
+static const char *format_key(const char *trust_domain, const struct catalog_entry *entry, struct arena *arena)
+{
+	time_t taken_at = (time_t)entry->taken_at;
+	char time[GO_TIME_MAX] = "";
+	struct tm tm;
+
+	if (gmtime_r(&taken_at, &tm) != NULL)
+		strftime(time, sizeof time, TIME_FORMAT, &tm);
+	return arena_printf(arena, "%s/%s/%s-%s-r%" PRIu64 ".tar%s", trust_domain, entry->cluster_id, time, entry->node,
+			    entry->revision, entry->encrypted ? ".age" : "");
+}
+
+struct catalog_entry catalog_entry_for(const Pb__SnapshotHead *head, bool encrypted, struct arena *arena)
+{
+	struct catalog_entry entry = {
+		.cluster_id = arena_strdup(arena, head->cluster_id[0] != '\0' ? head->cluster_id : head->node_id),
+		.node = arena_strdup(arena, head->node[0] != '\0' ? head->node : "server"),
+		.taken_at = head->taken_at,
+		.revision = head->revision,
+		.encrypted = encrypted,
+	};
+
+	entry.key = format_key(head->trust_domain, &entry, arena);
+	return entry;
+}
+
+static bool is_name(const char *text, size_t len)
+{
+	return len > 0 && len <= NAME_MAX_LEN && strspn(text, NAME_CHARACTERS) >= len;
+}
+
+/* A node name may contain "-r" and digits, so the time is read from the front and the revision from the back. */
+bool catalog_parse_key(const char *key, const char *trust_domain, struct arena *arena, struct catalog_entry *out)
+{
+	size_t domain_len = strlen(trust_domain);
+	struct catalog_entry entry = { 0 };
+	const char *cluster, *slash, *node, *dash;
+	struct tm tm = { 0 };
+	char *extension;
+
+	if (strncmp(key, trust_domain, domain_len) != 0 || key[domain_len] != '/')
+		return false;
+	cluster = key + domain_len + 1;
+	slash = strchr(cluster, '/');
+	if (slash == NULL || !is_name(cluster, (size_t)(slash - cluster)) || strlen(slash + 1) <= TIME_LEN ||
+	    strptime(slash + 1, TIME_FORMAT, &tm) == NULL)
+		return false;
+	node = slash + 1 + TIME_LEN + 1;
+	dash = strrchr(node, '-');
+	if (dash == NULL || dash[1] != 'r' || !is_name(node, (size_t)(dash - node)))
+		return false;
+	entry.cluster_id = arena_strndup(arena, cluster, (size_t)(slash - cluster));
+	entry.node = arena_strndup(arena, node, (size_t)(dash - node));
+	entry.taken_at = timegm(&tm);
+	entry.revision = strtoull(dash + 2, &extension, 10);
+	entry.encrypted = strcmp(extension, ".tar.age") == 0;
+	/* The comparison rejects every look-alike: February 30, leading zeros, an overflow, or another extension. */
+	entry.key = format_key(trust_domain, &entry, arena);
+	if (strcmp(entry.key, key) != 0)
+		return false;
+	*out = entry;
+	return true;
+}
+
+static int compare_age(const void *left, const void *right)
+{
+	const struct catalog_entry *a = left, *b = right;
+
+	if (a->taken_at != b->taken_at)
+		return a->taken_at < b->taken_at ? -1 : 1;
+	if (a->revision != b->revision)
+		return a->revision < b->revision ? -1 : 1;
+	return strcmp(a->key, b->key);
+}
+
+enum code catalog_list(struct storage *storage, const char *trust_domain, const char *cluster_id, struct arena *arena,
+		       struct catalog *out, struct err *err)
+{
+	OWN_STRUCT(arena) scratch = arena_new();
+	const char *folder = arena_printf(scratch, "%s/", trust_domain);
+	struct stored_file *files;
+	size_t n;
+
+	if (cluster_id != NULL && !is_name(cluster_id, strlen(cluster_id)))
+		return err_set(err, CODE_INVALID_ARGUMENT,
+			       "\"%.80s\" is not a cluster ID; `" NAME " snapshot list` shows the IDs", cluster_id);
+	if (cluster_id != NULL)
+		folder = arena_printf(scratch, "%s%s/", folder, cluster_id);
+	TRY(storage_list(storage, folder, scratch, &files, &n, err));
+	*out = (struct catalog){ arena_alloc(arena, n * sizeof *out->entries) };
+	for (size_t i = 0; i < n; i++)
+		if (strncmp(files[i].key, folder, strlen(folder)) == 0 &&
+		    catalog_parse_key(files[i].key, trust_domain, arena, &out->entries[out->n]))
+			out->entries[out->n++].len = files[i].len;
+	qsort(out->entries, out->n, sizeof *out->entries, compare_age);
+	return CODE_OK;
+}
+
+/* --- the latest backup --- */
+
+bool catalog_is_future(const struct catalog_entry *entry, int64_t now_s)
+{
+	return entry->taken_at > now_s + CLOCK_SKEW_S;
+}
+
+/* Adds the name to the set. False if it was there already. */
+static bool add_name(struct strings *set, const char *name, struct arena *arena)
+{
+	if (strings_have(set, name))
+		return false;
+	set->items = arena_grow(arena, set->items, set->n, sizeof *set->items);
+	set->items[set->n++] = name;
+	return true;
+}
+
+static enum code check_one_cluster(const struct catalog *catalog, struct arena *arena, struct err *err)
+{
+	struct strings clusters = { 0 };
+	OWN_BUF text = { 0 };
+	char time[GO_TIME_MAX];
+
+	for (size_t i = catalog->n; i-- > 0 && clusters.n <= CLUSTERS_SHOWN;) {
+		const struct catalog_entry *entry = &catalog->entries[i];
+
+		if (!add_name(&clusters, entry->cluster_id, arena))
+			continue;
+		if (clusters.n > CLUSTERS_SHOWN)
+			buf_puts(&text, ", and more");
+		else
+			buf_printf(&text, "%s%s (newest backup %s)", clusters.n == 1 ? "" : ", ", entry->cluster_id,
+				   go_time_rfc3339(entry->taken_at, time));
+	}
+	if (clusters.n == 1)
+		return CODE_OK;
+	return err_set(err, CODE_FAILED_PRECONDITION,
+		       "the backups belong to several clusters: %s; choose one with -cluster ID", buf_text(&text));
+}
+
+enum code catalog_latest(const struct catalog *catalog, int64_t now_s, const struct catalog_entry **out,
+			 struct err *err)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	const struct catalog_entry *best;
+	struct strings nodes = { 0 };
+	size_t n = catalog->n;
+	int64_t oldest_s;
+
+	if (n == 0)
+		return err_set(err, CODE_NOT_FOUND, "there is no backup");
+	TRY(check_one_cluster(catalog, arena, err));
+	while (n > 0 && catalog_is_future(&catalog->entries[n - 1], now_s))
+		n--;
+	if (n == 0)
+		n = catalog->n;
+	best = &catalog->entries[n - 1];
+	oldest_s = best->taken_at - SAME_ROUND_S;
+	/* A node's older file never wins: it has a higher revision only if a restore has since discarded that state. */
+	for (size_t i = n; i-- > 0 && catalog->entries[i].taken_at >= oldest_s;)
+		if (add_name(&nodes, catalog->entries[i].node, arena) && catalog->entries[i].revision > best->revision)
+			best = &catalog->entries[i];
+	*out = best;
+	return CODE_OK;
+}

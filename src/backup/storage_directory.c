@@ -1,0 +1,355 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Backups in a directory. A file is written as KEY.part, synced, read back from the disk, and only then renamed.
+ *
+ * Another user may own the directory while root runs a command. So every path below the configured directory is opened
+ * one level at a time, without following symbolic links. The code needs neither O_TMPFILE nor hard links, which network
+ * file systems may lack. */
+#include "backup/storage_inside.h"
+
+#include "base/fault.h"
+#include "base/file.h"
+#include "base/file_access.h"
+#include "base/io_source.h"
+
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#define PARTIAL ".part"
+
+/* Syncing in steps keeps the page cache small, and keeps one long flush from delaying the Raft log on the same disk. */
+enum { SYNC_STEP = 16 << 20 };
+
+static void close_fd(int *fd)
+{
+	if (*fd >= 0)
+		close(*fd);
+	*fd = -1;
+}
+#define OWN_DESCRIPTOR __attribute__((cleanup(close_fd))) int
+OWNABLE(DIR, closedir)
+
+static enum code failed(int number, const char *what, const char *path, struct err *err)
+{
+	static const struct {
+		int number;
+		enum code code;
+		const char *remedy;
+	} causes[] = {
+		{ ENOENT, CODE_NOT_FOUND, "" },
+		{ EROFS, CODE_FAILED_PRECONDITION,
+		  "; under systemd, add the backup directory to ReadWritePaths, and in a container, mount a writable "
+		  "volume there" },
+		{ ENOSPC, CODE_RESOURCE_EXHAUSTED, "; free some space, or lower keep and keep_daily" },
+		{ EDQUOT, CODE_RESOURCE_EXHAUSTED, "; raise the quota, or lower keep and keep_daily" },
+	};
+	struct err cause;
+
+	if (number == EACCES || number == EPERM)
+		return file_access_error(err, CODE_PERMISSION_DENIED, number, what, path);
+	err_errno(&cause, CODE_UNAVAILABLE, number, what, path);
+	for (size_t i = 0; i < sizeof causes / sizeof causes[0]; i++)
+		if (causes[i].number == number)
+			return err_set(err, causes[i].code, "%s%s", cause.text, causes[i].remedy);
+	return err_set(err, CODE_UNAVAILABLE, "%s", cause.text);
+}
+
+/* Some network and FUSE file systems cannot sync a directory. */
+static bool sync_directory(int fd)
+{
+	return fsync(fd) == 0 || errno == EINVAL || errno == ENOTSUP;
+}
+
+static enum code enter_folder(int *fd, const char *name, const char *path, bool create, struct err *err)
+{
+	bool created = create && mkdirat(*fd, name, 0700) == 0;
+	int mkdir_error = create && !created && errno != EEXIST ? errno : 0;
+	int next;
+
+	if (created && !sync_directory(*fd))
+		return failed(errno, "sync the directory of", path, err);
+	next = openat(*fd, name, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
+	if (next < 0 && (errno == ENOTDIR || errno == ELOOP))
+		return err_set(err, CODE_FAILED_PRECONDITION,
+			       "\"%s\" is not a directory; symbolic links inside the backup directory are not followed",
+			       path);
+	if (next < 0)
+		return mkdir_error != 0 ? failed(mkdir_error, "mkdir", path, err) : failed(errno, "open", path, err);
+	if (created)
+		file_give(next, path);
+	close(*fd);
+	*fd = next;
+	return CODE_OK;
+}
+
+/* Opens the folder that `key` names up to its last slash. NOT_FOUND: a folder below the directory is missing. */
+static enum code open_folder(const struct storage *storage, const char *key, bool create, int *out, struct err *err)
+{
+	const char *directory = storage->backup->directory;
+	OWN_STRUCT(arena) arena = arena_new();
+	OWN_DESCRIPTOR fd = open(directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+
+	if (fd < 0 && errno == ENOENT)
+		return err_set(err, CODE_FAILED_PRECONDITION,
+			       "the backup directory \"%s\" does not exist; create it, or mount its file system",
+			       directory);
+	if (fd < 0)
+		return failed(errno, "open", directory, err);
+	for (const char *name = key, *slash; (slash = strchr(name, '/')) != NULL; name = slash + 1) {
+		const char *folder = arena_strndup(arena, key, (size_t)(slash - key));
+
+		TRY(enter_folder(&fd, folder + (name - key), storage_location(storage->backup, folder, arena), create,
+				 err));
+	}
+	*out = fd;
+	fd = -1;
+	return CODE_OK;
+}
+
+static const char *base_name(const char *key)
+{
+	const char *slash = strrchr(key, '/');
+
+	return slash == NULL ? key : slash + 1;
+}
+
+/* O_NONBLOCK keeps a FIFO from blocking the open. */
+static enum code open_regular(int folder, const char *path, int *fd, struct err *err)
+{
+	struct stat st;
+
+	*fd = openat(folder, base_name(path), O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_NOCTTY | O_CLOEXEC);
+	if (*fd < 0 && errno != ELOOP)
+		return failed(errno, "open", path, err);
+	if (*fd < 0 || fstat(*fd, &st) != 0 || !S_ISREG(st.st_mode))
+		return err_set(err, CODE_FAILED_PRECONDITION, "\"%s\" is not a regular file", path);
+	return CODE_OK;
+}
+
+/* --- writing --- */
+
+struct file_upload {
+	int folder, fd;
+	const char *path, *partial_path;
+	const char *created; /* the path that this upload's file has at present, or NULL */
+	uint64_t synced;
+};
+
+static enum code already_exists(const char *path, struct err *err)
+{
+	return err_set(err, CODE_ALREADY_EXISTS, "\"%s\" already exists, and a backup is never overwritten", path);
+}
+
+static enum code begin_upload(struct upload *upload, struct err *err)
+{
+	struct file_upload *file = upload->state = arena_alloc(upload->arena, sizeof *file);
+	const char *path = storage_location(upload->storage->backup, upload->key, upload->arena);
+	struct stat st;
+
+	*file = (struct file_upload){ -1, -1, path, arena_printf(upload->arena, "%s" PARTIAL, path) };
+	TRY(open_folder(upload->storage, upload->key, true, &file->folder, err));
+	if (fstatat(file->folder, base_name(path), &st, AT_SYMLINK_NOFOLLOW) == 0)
+		return already_exists(path, err);
+	unlinkat(file->folder, base_name(file->partial_path), 0);
+	file->fd = openat(file->folder, base_name(file->partial_path), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
+	if (file->fd < 0)
+		return failed(errno, "create", file->partial_path, err);
+	file->created = file->partial_path;
+	file_give(file->fd, file->partial_path);
+	return CODE_OK;
+}
+
+/* Afterward, a read has to come from the disk or the file server. */
+static enum code sync_and_evict(const struct file_upload *file, struct err *err)
+{
+	if (fsync(file->fd) != 0)
+		return failed(errno, "sync", file->partial_path, err);
+	posix_fadvise(file->fd, 0, 0, POSIX_FADV_DONTNEED);
+	return CODE_OK;
+}
+
+static enum code write_upload(struct upload *upload, struct span bytes, struct err *err)
+{
+	struct file_upload *file = upload->state;
+
+	if (fault_at("backup.directory.write"))
+		return failed(ENOSPC, "write", file->partial_path, err);
+	if (!file_pwrite(file->fd, bytes.data, bytes.len, upload->len))
+		return failed(errno, "write", file->partial_path, err);
+	if (upload->len - file->synced < SYNC_STEP)
+		return CODE_OK;
+	file->synced = upload->len;
+	return sync_and_evict(file, err);
+}
+
+static bool rename_without_replacing(int folder, const char *from, const char *to)
+{
+	struct stat st;
+
+	if (renameat2(folder, from, folder, to, RENAME_NOREPLACE) == 0)
+		return true;
+	if (errno != EINVAL && errno != ENOSYS && errno != ENOTSUP)
+		return false;
+	/* NFS lacks the flag. Only this node writes this name, so a check in advance is enough. */
+	if (fstatat(folder, to, &st, AT_SYMLINK_NOFOLLOW) != 0)
+		return errno == ENOENT && renameat(folder, from, folder, to) == 0;
+	errno = EEXIST;
+	return false;
+}
+
+static enum code commit_upload(struct upload *upload, struct err *err)
+{
+	struct file_upload *file = upload->state;
+	struct io_file stored = { .name = file->partial_path };
+
+	TRY(sync_and_evict(file, err));
+	close_fd(&file->fd);
+	TRY(open_regular(file->folder, file->partial_path, &file->fd, err));
+	stored.fd = file->fd;
+	TRY(upload_verify(upload, io_from_file(&stored), err));
+	posix_fadvise(file->fd, 0, 0, POSIX_FADV_DONTNEED);
+	close_fd(&file->fd); /* SMB cannot rename an open file */
+	if (fault_at("backup.directory.rename"))
+		return failed(EIO, "rename", file->partial_path, err);
+	if (!rename_without_replacing(file->folder, base_name(file->partial_path), base_name(file->path)))
+		return errno == EEXIST ? already_exists(file->path, err)
+				       : failed(errno, "rename", file->partial_path, err);
+	file->created = file->path;
+	if (!sync_directory(file->folder))
+		return failed(errno, "sync the directory of", file->path, err);
+	return CODE_OK;
+}
+
+static void end_upload(struct upload *upload)
+{
+	struct file_upload *file = upload->state;
+
+	close_fd(&file->fd);
+	if (!upload->committed && file->created != NULL)
+		unlinkat(file->folder, base_name(file->created), 0);
+	close_fd(&file->folder);
+}
+
+/* --- reading --- */
+
+static enum code begin_download(struct download *download, struct err *err)
+{
+	struct io_file *file = download->state = arena_alloc(download->arena, sizeof *file);
+	OWN_DESCRIPTOR folder = -1;
+
+	*file = (struct io_file){ -1, storage_location(download->storage->backup, download->key, download->arena) };
+	TRY(open_folder(download->storage, download->key, false, &folder, err));
+	return open_regular(folder, file->name, &file->fd, err);
+}
+
+static enum code read_download(struct download *download, void *out, size_t room, size_t *got, struct err *err)
+{
+	struct io_reader reader = io_from_file(download->state);
+
+	return reader.read(reader.ctx, out, room, got, err);
+}
+
+static void end_download(struct download *download)
+{
+	struct io_file *file = download->state;
+
+	close_fd(&file->fd);
+}
+
+/* --- listing and deleting --- */
+
+/* Adds the regular files in `folder` to `files`, and its subfolders to `folders` unless that is NULL. */
+static enum code read_folder(struct storage *storage, const char *folder, struct file_list *files,
+			     struct file_list *folders, struct err *err)
+{
+	const char *path = storage_location(storage->backup, folder, files->arena);
+	OWN(DIR) dir = NULL;
+	OWN_BUF key = { 0 };
+	OWN_DESCRIPTOR fd = -1;
+	enum code rc = open_folder(storage, folder, false, &fd, err);
+
+	if (rc != CODE_OK)
+		return rc == CODE_NOT_FOUND ? CODE_OK : rc;
+	dir = fdopendir(fd);
+	if (dir == NULL)
+		return failed(errno, "list", path, err);
+	fd = -1;
+	for (;;) {
+		const struct dirent *entry;
+		struct stat st;
+
+		errno = 0;
+		entry = readdir(dir);
+		if (entry == NULL)
+			return errno == 0 ? CODE_OK : failed(errno, "list", path, err);
+		if (entry->d_name[0] == '.')
+			continue;
+		if (fstatat(dirfd(dir), entry->d_name, &st, AT_SYMLINK_NOFOLLOW) != 0) {
+			if (errno == ENOENT || errno == ESTALE) /* another node has just renamed or deleted it */
+				continue;
+			return failed(errno, "list", path, err);
+		}
+		key.len = 0;
+		buf_printf(&key, "%s%s%s", folder, entry->d_name, S_ISDIR(st.st_mode) ? "/" : "");
+		if (S_ISREG(st.st_mode))
+			TRY(file_list_add(files, buf_text(&key), (uint64_t)st.st_size, err));
+		else if (S_ISDIR(st.st_mode) && folders != NULL && strcmp(entry->d_name, "lost+found") != 0)
+			TRY(file_list_add(folders, buf_text(&key), 0, err));
+	}
+}
+
+static enum code list(struct storage *storage, const char *folder, struct file_list *out, struct err *err)
+{
+	struct file_list folders = { out->arena };
+	/* A foreign subfolder that this user cannot read must not stop the retention in a cluster's folder. */
+	bool descend = strchr(folder, '/') == strrchr(folder, '/');
+
+	TRY(read_folder(storage, folder, out, descend ? &folders : NULL, err));
+	for (size_t i = 0; i < folders.n; i++)
+		TRY(read_folder(storage, folders.files[i].key, out, NULL, err));
+	return CODE_OK;
+}
+
+static enum code remove_file(struct storage *storage, const char *key, struct err *err)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	const char *path = storage_location(storage->backup, key, arena);
+	OWN_DESCRIPTOR folder = -1;
+	enum code rc = open_folder(storage, key, false, &folder, err);
+
+	if (rc == CODE_OK && unlinkat(folder, base_name(key), 0) != 0)
+		rc = failed(errno, "delete", path, err);
+	return rc == CODE_NOT_FOUND ? CODE_OK : rc;
+}
+
+static enum code sweep(struct storage *storage, const char *folder, storage_filter *is_mine, void *ctx, struct err *err)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	struct file_list found = { arena };
+
+	TRY(list(storage, folder, &found, err));
+	for (size_t i = 0; i < found.n; i++) {
+		const char *key = key_without_suffix(found.files[i].key, PARTIAL, arena);
+
+		if (key != NULL && is_mine(key, ctx))
+			TRY(remove_file(storage, found.files[i].key, err));
+	}
+	return CODE_OK;
+}
+
+const struct storage_ops storage_directory_ops = {
+	.upload_begin = begin_upload,
+	.upload_write = write_upload,
+	.upload_commit = commit_upload,
+	.upload_end = end_upload,
+	.download_begin = begin_download,
+	.download_read = read_download,
+	.download_end = end_download,
+	.list = list,
+	.remove = remove_file,
+	.sweep = sweep,
+};

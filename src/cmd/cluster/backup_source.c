@@ -1,0 +1,108 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "cmd/cluster/backup_source.h"
+
+#include "base/clock.h"
+#include "base/gotime.h"
+#include "base/log.h"
+#include "cli/terminal.h"
+
+#include <errno.h>
+
+enum code backup_source_load(const struct backup_source_flags *flags, struct arena *arena, struct config *out,
+			     struct err *err)
+{
+	struct config_flags all = { .config = flags->config, .expand_env = flags->expand_env };
+	struct config_notes notes;
+
+	if (flags->config[0] == '\0')
+		return err_set(
+			err, CODE_INVALID_ARGUMENT,
+			"-config is required: the server's configuration file, whose backup block says where the "
+			"backups are");
+	log_to_standard_error();
+	log_set_level(LOG_ERROR);
+	all.bind_address = all.data_dir = all.socket_path = all.trust_domain = "";
+	all.log_file = all.log_format = all.log_level = "";
+	if (config_load(&all, arena, out, &notes, err) != CODE_OK)
+		return err_wrap(err, CODE_INVALID_ARGUMENT,
+				"invalid configuration (run `" NAME " validate` for details)");
+	return CODE_OK;
+}
+
+struct job {
+	struct backup_source source;
+	backup_source_fn *fn;
+	void *ctx;
+	struct err *err;
+	enum code rc;
+};
+
+static void run_job(void *arg)
+{
+	struct job *job = arg;
+	struct backup_source *source = &job->source;
+
+	job->rc = BUSY("Listing the backups",
+		       catalog_list(source->storage, source->config->trust_domain, source->cluster_id, source->arena,
+				    &source->catalog, job->err));
+	if (job->rc == CODE_OK)
+		job->rc = job->fn(source, job->ctx, job->err);
+}
+
+enum code backup_source_run(const struct backup_source_flags *flags, const struct config *config, struct arena *arena,
+			    backup_source_fn *fn, void *ctx, struct err *err)
+{
+	struct job job = { .source = { .config = config, .arena = arena }, fn, ctx, err };
+	struct fetcher *fetcher;
+	struct loop *loop;
+
+	if (flags->cluster[0] != '\0')
+		job.source.cluster_id = flags->cluster;
+	TRY(config_backup_find(config, flags->name, &job.source.block, err));
+	loop = loop_new_private("backups");
+	if (loop == NULL)
+		return err_errno(err, CODE_UNAVAILABLE, errno, "cannot create an event loop", NULL);
+	fetcher = fetcher_new(loop);
+	job.source.storage = storage_new(job.source.block, fetcher);
+	if (!loop_run_task(loop, run_job, &job))
+		job.rc = err_set(err, CODE_UNAVAILABLE, "cannot start a task");
+	storage_free(job.source.storage);
+	loop_free(loop);
+	fetcher_free(fetcher);
+	return job.rc;
+}
+
+const char *backup_source_location(const struct backup_source *source)
+{
+	const char *folder = arena_printf(source->arena, "%s/", source->config->trust_domain);
+
+	if (source->cluster_id != NULL)
+		folder = arena_printf(source->arena, "%s%s/", folder, source->cluster_id);
+	return storage_location(source->block, folder, source->arena);
+}
+
+enum code backup_source_latest(const struct backup_source *source, const struct catalog_entry **out, struct err *err)
+{
+	const struct catalog *catalog = &source->catalog;
+	int64_t now_s = clock_wall_s();
+	char time[GO_TIME_MAX];
+	size_t future = 0;
+
+	if (catalog->n == 0)
+		return err_set(err, CODE_NOT_FOUND, "there is no backup in %s; check %s",
+			       backup_source_location(source),
+			       source->cluster_id != NULL ? "the ID of -cluster with `" NAME " snapshot list`"
+							  : "trust_domain and the backup block in the configuration");
+	TRY(catalog_latest(catalog, now_s, out, err));
+	for (size_t i = 0; i < catalog->n; i++)
+		future += catalog_is_future(&catalog->entries[i], now_s);
+	go_time_rfc3339(catalog->entries[catalog->n - 1].taken_at, time);
+	if (future == catalog->n)
+		terminal_say("Warning: all backups are dated in the future, up to %s; check this machine's clock",
+			     time);
+	else if (future > 0)
+		terminal_say(
+			"Warning: `latest` ignores %zu %s dated in the future, up to %s; check this machine's clock",
+			future, cli_plural(future, "backup", "backups"), time);
+	return CODE_OK;
+}
