@@ -5,7 +5,7 @@ import base64, email, http.server, json, ssl, threading, urllib.parse
 from fleet import in_background, listening, pump
 from lib import *
 from sites import authority, web_pair
-from t_publish import KEY, SECRET, TOKEN, signature
+from s3_mock import KEY, SECRET, TOKEN, signature
 
 GOOGLE = ("storage.googleapis.com", "oauth2.googleapis.com")
 AWS = ("rolesanywhere.eu-west-2.amazonaws.com",)

@@ -1,29 +1,16 @@
 # SPDX-License-Identifier: Apache-2.0
 """BundlePublisher "aws_s3" against a store of our own that checks signatures as S3 does, with every source of credentials; and against moto, whose
 signatures are those of AWS's own library."""
-import hashlib, hmac, http.server, json, os, re, threading, urllib.error, urllib.parse, urllib.request
+import hashlib, http.server, json, os, re, threading, urllib.error, urllib.parse, urllib.request
 
 from cluster import Cluster
 from lib import *
+from s3_mock import KEY, QUIET, SECRET, STATIC, TOKEN, signature, signature_error
 import lib
 
-KEY, SECRET, TOKEN = "AKIDEXAMPLE", "wJalrXUtnFEMI/K7MDENG+bPxRfiCYEXAMPLEKEY", "session/token+1=="
 DOCUMENT = {"Code": "Success", "AccessKeyId": KEY, "SecretAccessKey": SECRET, "Token": TOKEN}
 XML = "<R><Credentials><AccessKeyId>%s</AccessKeyId><SecretAccessKey>%s</SecretAccessKey><SessionToken>%s</SessionToken></Credentials></R>" % (
     KEY, SECRET, TOKEN)
-
-
-def signature(method, path, headers, body, scope, signed, secret=SECRET):
-    """AWS Signature Version 4, from its specification: (date/region/service/aws4_request, names of the signed headers) -> hex."""
-    def mac(key, text):
-        return hmac.new(key, text.encode(), hashlib.sha256).digest()
-    canonical = "\n".join([method, path, ""] + ["%s:%s" % (n, headers[n].strip()) for n in signed] +
-                          ["", ";".join(signed), hashlib.sha256(body).hexdigest()])
-    text = "\n".join(["AWS4-HMAC-SHA256", headers["x-amz-date"], scope, hashlib.sha256(canonical.encode()).hexdigest()])
-    key = ("AWS4" + secret).encode()
-    for part in scope.split("/"):
-        key = mac(key, part)
-    return mac(key, text).hex()
 
 
 class Store:
@@ -70,7 +57,7 @@ class Store:
                 if self.path == "/latest/api/token":
                     return self.reply(200 if self.headers.get("X-aws-ec2-metadata-token-ttl-seconds") else 400, "m1")
                 store.puts.append(body)
-                why = store.broken or store.judge(self, body)
+                why = store.broken or signature_error(self, body)
                 if why:
                     return self.reply(403, "<?xml version=\"1.0\"?><Error><Code>%s</Code><Message>No &amp; no.</Message></Error>" % why)
                 store.objects[self.path] = (body.decode(), self.headers.get("Content-Type"))
@@ -80,33 +67,9 @@ class Store:
         self.url = "http://127.0.0.1:%d" % self.server.server_port
         threading.Thread(target=self.server.serve_forever, daemon=True).start()
 
-    def judge(self, request, body):
-        """None, or S3's code of an error."""
-        headers = {n.lower(): v for n, v in request.headers.items()}
-        kind, _, rest = headers.get("authorization", "").partition(" ")
-        parts = dict(p.strip().split("=", 1) for p in rest.split(",") if "=" in p)
-        if kind != "AWS4-HMAC-SHA256":
-            return "AccessDenied"
-        who, scope = parts["Credential"].split("/", 1)
-        signed = parts["SignedHeaders"].split(";")
-        if who != KEY or not {"host", "x-amz-date", "x-amz-content-sha256"} <= set(signed):
-            return "InvalidAccessKeyId"
-        if headers.get("x-amz-security-token", TOKEN) != TOKEN or ("x-amz-security-token" in headers and "x-amz-security-token" not in signed):
-            return "InvalidToken"
-        if headers["x-amz-content-sha256"] != hashlib.sha256(body).hexdigest():
-            return "XAmzContentSHA256Mismatch"
-        if scope.split("/")[1:] != ["eu-west-2", "s3", "aws4_request"] or parts["Signature"] != signature("PUT", request.path, headers, body, scope, signed):
-            return "SignatureDoesNotMatch"
-        return None
-
 
 def block(store, *more):
     return 'BundlePublisher "aws_s3" { plugin_data { region = "eu-west-2" bucket = "spire-bundles" endpoint = "%s" %s } }' % (store.url, " ".join(more))
-
-
-STATIC = 'access_key_id = "%s" secret_access_key = "%s"' % (KEY, SECRET)
-# The server must not find the credentials of whoever runs the tests. It treats an empty variable as unset.
-QUIET = dict({name: "" for name in os.environ if name.startswith("AWS_")}, AWS_EC2_METADATA_DISABLED="true")
 
 
 def published(store, path, seconds=15):
