@@ -4,8 +4,13 @@
  * Two rules keep every key that somebody may need. A file with keys that the state does not know, another server's
  * maybe, is read and never written: ours go into one beside it. And a new authority's key stands beside the one that it
  * is to follow, as "x509-CA-A.new", until the state has noted it: whenever the process ends, the file holds what the
- * state says. */
+ * state says.
+ *
+ * A file that cannot be decrypted may hold this node's keys. It is therefore an error, and never a reason to use
+ * another file. */
+#include "authority/keys_disk_encryption.h"
 #include "base/arena.h"
+#include "base/file.h"
 #include "base/list.h"
 #include "base/log.h"
 #include "base/offload.h"
@@ -13,6 +18,7 @@
 #include "ca/keyfile.h"
 #include "ca/new_pair.h"
 #include "config/plugin.h"
+#include "raft/node.h"
 
 #include <errno.h>
 #include <libgen.h>
@@ -33,7 +39,9 @@ struct disk {
 	pthread_mutex_t table_lock; /* held briefly to change `table`, and by readers, which run on a loop */
 	char *path;
 	struct key_table table;
-	bool claimed;
+	bool claimed; /* changes under both locks */
+	struct key_cipher cipher;
+	const char *data_dir;
 };
 
 static struct disk *disk_of(struct key_manager *manager)
@@ -79,6 +87,8 @@ static enum code check_mode(const char *path, const struct key_table *table, str
 			       "\"%s\" contains this server's private CA keys and is world-writable (mode %s); run "
 			       "chmod 600 on the file; " REPLACE,
 			       path, mode);
+	if (table->encrypted)
+		return CODE_OK;
 	if ((table->mode & 04) != 0)
 		log_warn(chmod(path, 0600) == 0 ? "The file with this server's private CA keys was world-readable and "
 						  "now has mode 0600; " REPLACE
@@ -92,44 +102,65 @@ static enum code check_mode(const char *path, const struct key_table *table, str
 	return CODE_OK;
 }
 
-/* Decides which file is written. `aside`: what the other one holds. */
+/* Reads keys_path, and this node's file beside it if `node` is not empty. Once that file exists, it has all keys of the
+ * node, so keys_path may be encrypted with a key that this node does not have. */
+static enum code read_files(const struct key_cipher *cipher, const char *path, const char *node,
+			    struct key_table *first, struct key_table *beside, struct err *err)
+{
+	char *own = key_file_beside(path, node);
+	enum code rc = node[0] == '\0' ? CODE_OK : key_cipher_read(cipher, own, beside, err);
+
+	free(own);
+	TRY(rc);
+	rc = key_cipher_read(cipher, path, first, err);
+	return beside->there && (rc == CODE_PERMISSION_DENIED || rc == CODE_UNAUTHENTICATED) ? CODE_OK : rc;
+}
+
+/* Decides which file is written. `table` begins as the content of keys_path, and becomes that of the chosen file.
+ * `aside`: what the other one holds. */
 static enum code choose_file(struct disk *disk, const char *node, const struct key_claim *known, size_t n,
-			     struct key_table *aside, struct err *err)
+			     struct key_table *table, struct key_table *aside, struct err *err)
 {
 	char *own = key_file_beside(disk->path, node);
-	struct key_table table;
-	enum code rc = key_file_read(own, &table, err);
+	struct key_table beside;
+	enum code rc = key_cipher_read(&disk->cipher, own, &beside, err);
 
-	if (rc != CODE_OK || (!table.there && is_ours(&disk->table, node, known, n))) {
+	if (rc != CODE_OK || (!beside.there && is_ours(table, node, known, n))) {
 		free(own);
-		return rc == CODE_OK ? check_mode(disk->path, &disk->table, err) : rc;
+		return rc == CODE_OK ? check_mode(disk->path, table, err) : rc;
 	}
-	if (table.there)
-		log_info("Using a separate key file next to keys_path", SUBSYSTEM,
-			 KV("path", own));
+	if (beside.there)
+		log_info("Using a separate key file next to keys_path", SUBSYSTEM, KV("path", own));
 	else
 		log_warn("keys_path contains keys that are not in this server's state, possibly from a SPIRE server; "
 			 "leaving the file unchanged and using a separate key file next to it",
 			 SUBSYSTEM, KV("keys_path", disk->path), KV("path", own));
-	*aside = disk->table;
-	disk->table = table;
+	*aside = *table;
+	*table = beside;
 	free(disk->path);
 	disk->path = own;
-	return check_mode(own, &disk->table, err);
+	return check_mode(own, table, err);
+}
+
+/* Stores `key` under `id` and a suffix from the key's hash, where find_key finds it. */
+static enum code put_with_suffix(struct key_table *table, const char *id, EVP_PKEY *key, struct err *err)
+{
+	uint8_t digest[20];
+	OWN_BUF name = { 0 };
+
+	TRY(key_subject_key_id(key, digest, err));
+	buf_printf(&name, "%s.%02x%02x%02x%02x", id, digest[0], digest[1], digest[2], digest[3]);
+	key_table_put(table, buf_text(&name), key, false);
+	return CODE_OK;
 }
 
 /* A key that the state does not know makes room for another one, and is kept. */
 static void move_aside(struct key_table *table, const char *id, const struct key_claim *known, size_t n)
 {
 	const struct key_entry *entry = key_table_find(table, id);
-	uint8_t digest[20];
-	OWN_BUF name = { 0 };
 
-	if (entry == NULL || entry->known || is_known(entry->key, known, n) ||
-	    key_subject_key_id(entry->key, digest, NULL) != CODE_OK)
-		return;
-	buf_printf(&name, "%s.%02x%02x%02x%02x", id, digest[0], digest[1], digest[2], digest[3]);
-	key_table_put(table, buf_text(&name), entry->key, false);
+	if (entry != NULL && !entry->known && !is_known(entry->key, known, n))
+		put_with_suffix(table, id, entry->key, NULL);
 }
 
 /* Under whatever name of `id`: as it is, new, or moved aside. */
@@ -193,28 +224,53 @@ static enum code check_directory(const char *path, struct err *err)
 	return rc;
 }
 
+/* Exchanges the table that readers see with `table`. */
+static void swap_table(struct disk *disk, struct key_table *table, bool claimed)
+{
+	struct key_table former = disk->table;
+
+	pthread_mutex_lock(&disk->table_lock);
+	disk->table = *table;
+	disk->claimed = claimed;
+	pthread_mutex_unlock(&disk->table_lock);
+	*table = former;
+}
+
+/* Works on a copy of the table, because a backup may read the table at any time. */
+static enum code claim_locked(struct disk *disk, const char *node, const struct key_claim *known, size_t n,
+			      struct err *err)
+{
+	OWN_KEY_TABLE table = key_table_copy(&disk->table);
+	OWN_KEY_TABLE aside = { 0 };
+	OWN_BUF keys_path = { 0 };
+
+	buf_puts(&keys_path, disk->path);
+	if (!disk->claimed) {
+		TRY(choose_file(disk, node, known, n, &table, &aside, err));
+		TRY(key_cipher_convert(&disk->cipher, disk->path, err));
+	}
+	free(table.node);
+	table.node = xstrdup(node);
+	if (arrange(&table, &aside, known, n))
+		TRY(key_cipher_write(&disk->cipher, disk->path, &table, err));
+	if (!disk->claimed && disk->cipher.path != NULL)
+		disk_encryption_convert_copies(&disk->cipher, disk->data_dir, buf_text(&keys_path), disk->path);
+	swap_table(disk, &table, true);
+	return CODE_OK;
+}
+
 /* Settles which file is written. It is that of keys_path if the state knows all keys in it or they are marked as this node's. Else
  * that one is never touched, and the one beside it is taken; keys that the state knows are found in either. FAILED_PRECONDITION:
  * everybody may write the file with our keys. */
 static enum code claim(struct key_manager *manager, const char *node, const struct key_claim *known, size_t n, struct err *err)
 {
 	struct disk *disk = disk_of(manager);
-	struct key_table aside = { 0 };
-	enum code rc = CODE_OK;
+	enum code rc;
 
 	TRY(check_directory(disk->path, err)); /* a first start has made it by now, if it lies in data_dir */
 	pthread_mutex_lock(&disk->lock);
-	if (!disk->claimed)
-		rc = choose_file(disk, node, known, n, &aside, err);
-	if (rc == CODE_OK) {
-		disk->claimed = true;
-		free(disk->table.node);
-		disk->table.node = xstrdup(node);
-		if (arrange(&disk->table, &aside, known, n))
-			rc = key_file_write(disk->path, &disk->table, err);
-	}
+	rc = claim_locked(disk, node, known, n, err);
 	pthread_mutex_unlock(&disk->lock);
-	key_table_done(&aside);
 	return rc;
 }
 
@@ -223,18 +279,12 @@ static enum code claim(struct key_manager *manager, const char *node, const stru
 /* The file becomes what `table` says, then ours does. Takes the table over. */
 static enum code replace(struct disk *disk, struct key_table *table, struct err *err)
 {
-	enum code rc = key_file_write(disk->path, table, err);
+	enum code rc = key_cipher_write(&disk->cipher, disk->path, table, err);
 
-	if (rc == CODE_OK) {
-		struct key_table former = disk->table;
-
-		pthread_mutex_lock(&disk->table_lock);
-		disk->table = *table;
-		pthread_mutex_unlock(&disk->table_lock);
-		*table = former;
-	} else {
+	if (rc == CODE_OK)
+		swap_table(disk, table, disk->claimed);
+	else
 		err_wrap(err, rc, "unable to write entries");
-	}
 	key_table_done(table);
 	return rc;
 }
@@ -349,7 +399,8 @@ static void copy_keys(struct key_manager *manager, struct key_table *out)
 	struct disk *disk = disk_of(manager);
 
 	pthread_mutex_lock(&disk->table_lock);
-	*out = key_table_copy(&disk->table);
+	/* Until the claim, the table may hold another server's keys. */
+	*out = disk->claimed ? key_table_copy(&disk->table) : (struct key_table){ 0 };
 	pthread_mutex_unlock(&disk->table_lock);
 }
 
@@ -358,6 +409,7 @@ static void close_disk(struct key_manager *manager)
 	struct disk *disk = disk_of(manager);
 
 	key_table_done(&disk->table);
+	key_cipher_done(&disk->cipher);
 	pthread_mutex_destroy(&disk->lock);
 	pthread_mutex_destroy(&disk->table_lock);
 	free(disk->path);
@@ -372,31 +424,128 @@ static const struct key_manager_ops ops = {
 
 struct disk_keys {
 	const char *keys_path;
+	struct key_encryption encryption;
+	enum tri encrypt;
 };
 
 static const struct option options[] = {
 	OPT(STRING, disk_keys, keys_path, "keys_path", NULL,
-	    "Path to the file that stores the server's private keys, unencrypted. Required"),
+	    "Path to the file that stores the server's private keys. The file is unencrypted unless an encryption key "
+	    "is set. Required"),
+	{ .key = "encryption_key_file",
+	  .type = OPTION_STRING,
+	  .offset = offsetof(struct disk_keys, encryption.key_file),
+	  .empty_counts = true,
+	  .help = "Path to an age identity file, from `" NAME
+		  " snapshot keygen` or `age-keygen`. Its first key encrypts "
+		  "keys_path, and further keys only decrypt it (docs/key-storage.md)" },
+	{ .key = "encryption_key_credential",
+	  .type = OPTION_STRING,
+	  .offset = offsetof(struct disk_keys, encryption.credential),
+	  .empty_counts = true,
+	  .help = "Name of a systemd credential that contains the identity file, instead of encryption_key_file" },
+	OPT(BOOL, disk_keys, encrypt, "encrypt", NULL,
+	    "If false, the encryption key only decrypts, and the next start stores keys_path unencrypted. The default "
+	    "is true if an encryption key is set"),
 	END,
 };
 
 /* Keys that are there are read; a new file may lie in a folder that is yet to be made. */
-static enum code open_disk(const struct config *config __attribute__((unused)), const void *data, struct key_manager **out,
-			   struct err *err)
+static enum code open_disk(const struct config *config, const void *data, struct key_manager **out, struct err *err)
 {
 	const struct disk_keys *keys = data;
+	const char *data_dir = config == NULL ? NULL : config->data_dir;
+	OWN_KEY_CIPHER cipher = { 0 };
+	OWN_KEY_TABLE beside = { 0 };
+	struct key_table table = { 0 };
 	struct disk *disk;
-	struct key_table table;
+	char node[37] = "";
 
-	TRY(key_file_read(keys->keys_path, &table, err));
+	if (data_dir != NULL)
+		node_peek(data_dir, node);
+	TRY(disk_encryption_open(config, keys->keys_path, &keys->encryption, &cipher, err));
+	TRY(read_files(&cipher, keys->keys_path, node, &table, &beside, err));
 	disk = xcalloc(1, sizeof *disk);
 	disk->manager.ops = &ops;
 	disk->path = xstrdup(keys->keys_path);
 	disk->table = table;
+	disk->data_dir = data_dir;
+	disk->cipher = cipher;
+	cipher = (struct key_cipher){ 0 };
 	pthread_mutex_init(&disk->lock, NULL);
 	pthread_mutex_init(&disk->table_lock, NULL);
 	*out = &disk->manager;
 	return CODE_OK;
+}
+
+/* Adds the keys that `table` lacks. An existing key keeps its ID, and the next claim gives each ID to the key that the
+ * restored state expects. */
+static enum code merge(struct key_table *table, const struct key_table *backup, struct err *err)
+{
+	for (size_t i = 0; i < backup->n; i++) {
+		const struct key_entry *entry = &backup->entries[i];
+
+		if (find_key(table, &(struct key_claim){ entry->id, entry->key }) != NULL)
+			continue;
+		if (key_table_find(table, entry->id) == NULL)
+			key_table_put(table, entry->id, entry->key, false);
+		else
+			TRY(put_with_suffix(table, entry->id, entry->key, err));
+	}
+	free(table->node);
+	table->node = xstrdup(backup->node);
+	return CODE_OK;
+}
+
+/* Creates the missing directories above `path`. If root restores for the owner of data_dir, that user gets them. */
+static enum code make_directories(const char *path, const char *data_dir, struct arena *arena, struct err *err)
+{
+	struct stat owner;
+	bool gives = geteuid() == 0 && stat(data_dir, &owner) == 0 && owner.st_uid != 0;
+
+	for (const char *slash = strchr(path + 1, '/'); slash != NULL; slash = strchr(slash + 1, '/')) {
+		const char *directory = arena_strndup(arena, path, (size_t)(slash - path));
+
+		if (access(directory, F_OK) == 0)
+			continue;
+		TRY(file_make_folders(directory, 0750, err));
+		if (gives && lchown(directory, owner.st_uid, owner.st_gid) != 0)
+			return err_errno(err, CODE_INTERNAL, errno, "chown", directory);
+		if (!file_sync_parent(directory))
+			return err_errno(err, CODE_INTERNAL, errno, "sync the directory of", directory);
+	}
+	return CODE_OK;
+}
+
+/* Chooses the file as a claim does, with the backup's keys in place of those that the state knows. */
+static enum code restore(const struct config *config, const void *data, const struct key_table *backup, struct err *err)
+{
+	const struct disk_keys *keys = data;
+	const char *path = keys->keys_path;
+	OWN_STRUCT(arena) arena = arena_new();
+	struct key_claim *known = arena_alloc(arena, (backup->n + 1) * sizeof *known);
+	OWN_KEY_CIPHER cipher = { 0 };
+	OWN_KEY_TABLE first = { 0 };
+	OWN_KEY_TABLE beside = { 0 };
+	struct key_table *table = &first;
+
+	if (backup->node == NULL || backup->node[0] == '\0')
+		return err_set(err, CODE_INVALID_ARGUMENT, "the keys in the backup do not name their node");
+	for (size_t i = 0; i < backup->n; i++)
+		known[i] = (struct key_claim){ backup->entries[i].id, backup->entries[i].key };
+	TRY(disk_encryption_open(config, path, &keys->encryption, &cipher, err));
+	TRY(read_files(&cipher, path, backup->node, &first, &beside, err));
+	if (beside.there || !is_ours(&first, backup->node, known, backup->n)) {
+		char *own = key_file_beside(path, backup->node);
+
+		path = arena_strdup(arena, own);
+		free(own);
+		table = &beside;
+	}
+	TRY(check_mode(path, table, err));
+	TRY(merge(table, backup, err));
+	TRY(make_directories(path, config->data_dir, arena, err));
+	return key_cipher_write(&cipher, path, table, err);
 }
 
 /* A first start makes the data directory, and those above it, before it writes keys. */
@@ -438,22 +587,35 @@ static enum place foresee(const struct key_table *table, const char *node, bool 
 	return node[0] == '\0' || table->node != NULL ? PLACE_BESIDE : PLACE_STATE;
 }
 
-static enum code look_at_files(const struct config *config, const char *path, const char *node, const char *own, struct err *err)
+static bool is_unreadable(const char *path)
 {
-	bool beside = node[0] != '\0' && access(own, F_OK) == 0;
-	struct key_table table;
+	return access(path, R_OK) != 0 && errno == EACCES;
+}
+
+static enum code look_at_files(const struct config *config, const struct disk_keys *keys, const char *node,
+			       const char *own, struct err *err)
+{
+	const char *path = keys->keys_path;
+	bool beside = node[0] != '\0' && access(own, F_OK) == 0, key_is_hidden;
+	OWN_KEY_CIPHER cipher = { 0 };
+	OWN_KEY_TABLE table = { 0 };
+	OWN_KEY_TABLE own_table = { .there = beside };
 	struct err hidden = { 0 };
 	enum place place;
+	enum code rc;
 
-	if (access(path, R_OK) != 0 && errno == EACCES && key_file_read(path, &table, &hidden) != CODE_OK) {
+	TRY(disk_encryption_look(config, path, &keys->encryption, &cipher, &key_is_hidden, err));
+	if (is_unreadable(path) && key_cipher_read(&cipher, path, &table, &hidden) != CODE_OK) {
 		log_warn("Cannot check keys_path", KV("error", hidden.text)); /* the server may be another user */
 		return CODE_OK;
 	}
 	if (!is_made_by_start(config, path))
 		TRY(check_directory(path, err));
-	TRY(key_file_read(path, &table, err));
+	rc = read_files(&cipher, path, is_unreadable(own) ? "" : node, &table, &own_table, err);
+	if (rc == CODE_UNAUTHENTICATED && key_is_hidden)
+		return beside ? look_at_mode(own, err) : look_at_mode(path, err);
+	TRY(rc);
 	place = foresee(&table, node, beside);
-	key_table_done(&table);
 	if (place == PLACE_BESIDE)
 		log_warn("keys_path contains another server's keys; this server will leave the file unchanged and use "
 			 "a separate key file next to it",
@@ -462,20 +624,18 @@ static enum code look_at_files(const struct config *config, const char *path, co
 		log_info("The server will use the keys in keys_path if they match the state in data_dir; otherwise it "
 			 "will leave the file unchanged and use a separate key file next to it",
 			 KV("keys_path", path), KV("path", own));
-	if (!beside)
-		return place == PLACE_HERE ? look_at_mode(path, err) : CODE_OK;
-	if (access(own, R_OK) == 0) {
-		TRY(key_file_read(own, &table, err));
-		key_table_done(&table);
-	}
-	return look_at_mode(own, err);
+	if (place == PLACE_BESIDE && cipher.encrypts && table.there && !table.encrypted)
+		log_warn(FOREIGN_FILE_STAYS_PLAIN, KV("path", path));
+	if (beside)
+		return look_at_mode(own, err);
+	return place == PLACE_HERE ? look_at_mode(path, err) : CODE_OK;
 }
 
 static enum code look(const struct config *config, const void *data, const char *node, struct err *err)
 {
 	const struct disk_keys *keys = data;
 	char *own = key_file_beside(keys->keys_path, node[0] == '\0' ? "*" : node);
-	enum code rc = look_at_files(config, keys->keys_path, node, own, err);
+	enum code rc = look_at_files(config, keys, node, own, err);
 
 	free(own);
 	return rc;
@@ -483,10 +643,20 @@ static enum code look(const struct config *config, const void *data, const char 
 
 static enum code check(struct check *c, void *data, struct err *err)
 {
-	const struct disk_keys *keys = data;
-	const struct key_manager_plugin plugin = { "disk", keys, open_disk, look, .file = keys->keys_path };
+	struct disk_keys *keys = data;
+	const struct key_manager_plugin plugin = {
+		.name = "disk",
+		.keys = keys,
+		.open = open_disk,
+		.look = look,
+		.restore = restore,
+		.file = keys->keys_path,
+		.encryption = &keys->encryption,
+	};
 
 	TRY(plugin_require(keys->keys_path, "keys_path", err));
+	TRY(disk_encryption_check(&keys->encryption, keys->encrypt == TRI_TRUE, err));
+	keys->encryption.decrypt_only = keys->encrypt == TRI_FALSE;
 	c->out->key_manager = arena_memdup(c->arena, &plugin, sizeof plugin);
 	return CODE_OK;
 }

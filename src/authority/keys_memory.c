@@ -4,8 +4,8 @@
 #include "base/arena.h"
 #include "base/file_later.h"
 #include "base/list.h"
+#include "ca/key_cipher.h"
 #include "ca/key_manager.h"
-#include "ca/keyfile.h"
 #include "ca/new_pair.h"
 #include "config/plugin.h"
 
@@ -34,7 +34,7 @@ static enum code claim(struct key_manager *manager, const char *node __attribute
 
 	if (memory->left.len == 0)
 		return CODE_OK;
-	TRY(key_file_read(buf_text(&memory->left), &left, err));
+	TRY(key_cipher_read(&(struct key_cipher){ 0 }, buf_text(&memory->left), &left, err));
 	for (size_t i = 0; i < n; i++) {
 		const struct key_entry *entry = key_table_find(&left, known[i].id);
 

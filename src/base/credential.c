@@ -10,7 +10,8 @@ enum code credential_path(const char *name, struct arena *arena, const char **ou
 	static const char *const stores[] = { "/run/credentials/" NAME ".service", "/etc/credstore", "/run/credstore" };
 	const char *directory = getenv("CREDENTIALS_DIRECTORY");
 
-	if (directory != NULL && directory[0] != '\0') {
+	/* Outside of a unit, `validate` sets the variable to a directory that does not exist. */
+	if (directory != NULL && (access(directory, F_OK) == 0 || errno != ENOENT)) {
 		*out = arena_printf(arena, "%s/%s", directory, name);
 		if (access(*out, F_OK) == 0 || errno != ENOENT)
 			return CODE_OK;

@@ -88,6 +88,8 @@ void file_access_warn_of(const char *path, const struct stat *st, enum file_role
 	const char *directory = dirname(arena_strdup(arena, path));
 	struct stat directory_st;
 
+	if (st->st_nlink == 0) /* a memfd has mode 0777, but no name by which others could open it */
+		return;
 	warn_if_exposed(path, st, role);
 	if (S_ISREG(st->st_mode) && stat(directory, &directory_st) == 0)
 		warn_if_exposed(directory, &directory_st, FILE_DIRECTORY);

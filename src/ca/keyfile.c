@@ -104,7 +104,7 @@ struct key_table key_table_copy(const struct key_table *table)
 
 /* ---- reading ---- */
 
-static enum code read_whole(const char *path, struct buf *out, struct key_table *table, struct err *err)
+enum code key_file_read_bytes(const char *path, struct buf *out, struct key_table *table, struct err *err)
 {
 	int fd = open(path, O_RDONLY | O_CLOEXEC), why;
 	struct stat st;
@@ -207,7 +207,7 @@ enum code key_file_read(const char *path, struct key_table *out, struct err *err
 	OWN_SECRET text = { 0 };
 
 	*out = (struct key_table){ 0 };
-	TRY(read_whole(path, &text, out, err));
+	TRY(key_file_read_bytes(path, &text, out, err));
 	if (out->there && parse_file(path, buf_span(&text), out, err) != CODE_OK) {
 		key_table_done(out);
 		return CODE_INTERNAL;

@@ -23,10 +23,12 @@ struct key_table {
 	size_t n;
 	char *node;  /* NULL: the file does not say */
 	bool there;  /* there is such a file */
+	bool encrypted; /* the file is (ca/key_cipher.h) */
 	mode_t mode; /* of the file */
 };
 
 void key_table_done(struct key_table *table);
+#define OWN_KEY_TABLE __attribute__((cleanup(key_table_done))) struct key_table
 struct key_entry *key_table_find(const struct key_table *table, const char *id);
 /* Takes a reference of `key`; what has been under `id` goes. */
 void key_table_put(struct key_table *table, const char *id, EVP_PKEY *key, bool known);
@@ -39,7 +41,9 @@ struct key_table key_table_copy(const struct key_table *table);
 enum code key_table_parse(struct span text, const char *name, struct key_table *out, struct err *err);
 enum code key_table_format(const struct key_table *table, struct buf *out, struct err *err);
 
-/* No file: an empty table, and OK. */
+/* Appends the bytes of a key file, which the caller must wipe, and sets table->there and table->mode. No file: OK. */
+enum code key_file_read_bytes(const char *path, struct buf *out, struct key_table *table, struct err *err);
+/* No file: an empty table, and OK. These two know no encryption, so the server uses ca/key_cipher.h for CA keys. */
 enum code key_file_read(const char *path, struct key_table *out, struct err *err);
 /* Atomic and durable, 0600. Written by root, it belongs to whom the former file or the folder belongs to. */
 enum code key_file_write(const char *path, const struct key_table *table, struct err *err);

@@ -173,7 +173,10 @@ static enum code put_all(void *ctx, struct view *view, const char *node, struct 
 	TRY(put_authorities(e, node, &keys, &changed, err));
 	TRY(put_rows(e, node, err));
 	TRY(spire_commit(e->to, err));
-	return changed ? keys_install(e->config, &keys.spires, err) : CODE_OK;
+	if (!changed && !keys.spires.encrypted)
+		return CODE_OK;
+	e->out->decrypted = keys.cipher.path != NULL;
+	return keys_install_for_spire(e->config, &keys, err);
 }
 
 enum code export_carry_out(const struct config *config, bool without_keys, struct spire *to, struct arena *arena, struct export_report *out,

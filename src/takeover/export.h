@@ -12,6 +12,7 @@ struct export_report {
 	uint32_t lost_fields;     /* the set of those fields (proto/mask.h) */
 	struct signers signers;
 	const char *place; /* of their keys */
+	bool decrypted;    /* an encryption key is configured, but `place` was written without encryption */
 };
 
 /* All that the node of data_dir has acknowledged goes into `to`, which is committed, and its keys go where SPIRE looks for them.

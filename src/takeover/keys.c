@@ -3,7 +3,7 @@
 #include "takeover/keys.h"
 
 #include "authority/slots.h"
-#include "base/file.h"
+#include "base/secret.h"
 #include "base/task.h"
 
 #include <stdlib.h>
@@ -77,15 +77,18 @@ enum code keys_read(const struct config *config, const char *file, struct arena 
 	out->place = file != NULL ? file : arena_printf(arena, "KeyManager \"%s\"", manager->name);
 	if (manager->external)
 		return keys_with_manager(config, ask_manager, out, err);
-	if (file != NULL && key_file_read(file, &out->spires, err) != CODE_OK)
+	TRY(key_cipher_open(manager->encryption, &out->cipher, err));
+	if (file != NULL && key_cipher_read(&out->cipher, file, &out->spires, err) != CODE_OK)
 		return err_wrap(err, CODE_FAILED_PRECONDITION, "cannot read the keys in \"%s\"", file);
-	return key_file_read(arena_printf(arena, "%s/" KEY_FILE_OF_TAKEOVER, config->data_dir), &out->ours, err);
+	return key_cipher_read(&out->cipher, arena_printf(arena, "%s/" KEY_FILE_OF_TAKEOVER, config->data_dir),
+			       &out->ours, err);
 }
 
 void keys_done(struct keys *keys)
 {
 	key_table_done(&keys->spires);
 	key_table_done(&keys->ours);
+	key_cipher_done(&keys->cipher);
 }
 
 static bool has(const struct key_table *table, const char *kind, const char *slot, const EVP_PKEY *key)
@@ -114,18 +117,22 @@ bool keys_have_jwt(const struct key_table *table, const Pb__Journal__JWTAuthorit
 
 /* --- moving --- */
 
-static enum code keep_copy(const char *path, struct arena *arena, struct err *err)
+static enum code keep_copy(const struct key_cipher *cipher, const char *path, struct err *err)
 {
+	OWN_STRUCT(arena) arena = arena_new();
 	const char *copy = arena_printf(arena, "%s.spire", path);
-	struct span now, kept;
+	OWN_SECRET now = { 0 };
 
-	TRY(file_read(path, arena, &now, err));
+	TRY(key_cipher_read_text(cipher, path, &now, err));
 	for (int n = 2; access(copy, F_OK) == 0; n++) {
-		if (file_read(copy, arena, &kept, NULL) == CODE_OK && kept.len == now.len && memcmp(kept.data, now.data, now.len) == 0)
-			return CODE_OK;
+		OWN_SECRET kept = { 0 };
+
+		if (key_cipher_read_text(cipher, copy, &kept, NULL) == CODE_OK && kept.len == now.len &&
+		    memcmp(kept.data, now.data, now.len) == 0)
+			return key_cipher_convert(cipher, copy, err);
 		copy = arena_printf(arena, "%s.spire.%d", path, n);
 	}
-	return file_replace(copy, now, "keys", err);
+	return key_cipher_write_text(cipher, copy, buf_span(&now), err);
 }
 
 static bool are_same(const struct key_table *a, const struct key_table *b)
@@ -137,20 +144,40 @@ static bool are_same(const struct key_table *a, const struct key_table *b)
 	return same;
 }
 
+/* `cipher` writes the copy, and `target` writes the file. */
+static enum code install(const struct key_cipher *cipher, const struct key_cipher *target, const char *path,
+			 const struct key_table *table, struct err *err)
+{
+	OWN_KEY_TABLE now = { 0 };
+
+	TRY(key_cipher_read(cipher, path, &now, err));
+	if (now.there)
+		TRY(keep_copy(cipher, path, err));
+	return are_same(&now, table) ? key_cipher_convert(target, path, err)
+				     : key_cipher_write(target, path, table, err);
+}
+
 enum code keys_install(const struct config *config, const struct key_table *table, struct err *err)
 {
 	OWN_STRUCT(arena) arena = arena_new();
 	const char *path = config->key_manager->file;
-	__attribute__((cleanup(key_table_done))) struct key_table now = { 0 };
+	OWN_KEY_CIPHER cipher = { 0 };
 
 	if (config->key_manager->external)
 		return CODE_OK; /* they have never left it */
+	TRY(key_cipher_open(config->key_manager->encryption, &cipher, err));
 	if (path == NULL)
-		return key_file_write(arena_printf(arena, "%s/" KEY_FILE_OF_TAKEOVER, config->data_dir), table, err);
-	TRY(key_file_read(path, &now, err));
-	if (now.there)
-		TRY(keep_copy(path, arena, err));
-	return are_same(&now, table) ? CODE_OK : key_file_write(path, table, err);
+		return key_cipher_write(&cipher, arena_printf(arena, "%s/" KEY_FILE_OF_TAKEOVER, config->data_dir),
+					table, err);
+	return install(&cipher, &cipher, path, table, err);
+}
+
+enum code keys_install_for_spire(const struct config *config, const struct keys *keys, struct err *err)
+{
+	struct key_cipher decrypting = keys->cipher; /* shares the identities */
+
+	decrypting.encrypts = false;
+	return install(&keys->cipher, &decrypting, config->key_manager->file, &keys->spires, err);
 }
 
 /* Takes `wanted` over. -> whether it has been put there. */
@@ -180,7 +207,7 @@ enum code keys_gather(const struct config *config, const char *node, const Pb__J
 	if (path == NULL)
 		return CODE_OK;
 	beside = key_file_beside(path, node);
-	rc = key_file_read(access(beside, F_OK) == 0 ? beside : path, &own, err);
+	rc = key_cipher_read(&keys->cipher, access(beside, F_OK) == 0 ? beside : path, &own, err);
 	free(beside);
 	for (size_t i = 0; i < journal->n_x509; i++)
 		if (journal->x509[i]->status != PB__JOURNAL__STATUS__OLD)

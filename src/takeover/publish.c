@@ -113,9 +113,13 @@ static enum code make_both(void *ctx, struct key_manager *manager, struct err *e
 	return m->config->disable_jwt_svids ? CODE_OK : make_jwt_key(m, err);
 }
 
-static enum code make(const struct config *config, struct key_table *table, struct arena *arena, Pb__Journal **out, struct err *err)
+static enum code make(const struct config *config, struct keys *keys, struct arena *arena, Pb__Journal **out,
+		      struct err *err)
 {
-	struct making m = { .config = config, .arena = arena, .table = table, .journal = pb_new(&pb__journal__descriptor, arena) };
+	struct making m = { .config = config,
+			    .arena = arena,
+			    .table = &keys->ours,
+			    .journal = pb_new(&pb__journal__descriptor, arena) };
 	enum code rc = composers_open(config, err);
 
 	if (rc == CODE_OK)
@@ -124,7 +128,8 @@ static enum code make(const struct config *config, struct key_table *table, stru
 	TRY(rc);
 	mkdir(config->data_dir, 0755); /* what is wrong with it is told at the first file */
 	if (!config->key_manager->external)
-		TRY(key_file_write(arena_printf(arena, "%s/" KEY_FILE_OF_TAKEOVER, config->data_dir), table, err));
+		TRY(key_cipher_write(&keys->cipher, arena_printf(arena, "%s/" KEY_FILE_OF_TAKEOVER, config->data_dir),
+				     &keys->ours, err));
 	*out = m.journal;
 	return file_replace(arena_printf(arena, "%s/" JOURNAL_FILE, config->data_dir), message_pack_arena(m.journal, arena), NULL, err);
 }
@@ -188,7 +193,7 @@ enum code publish_first(const struct config *config, struct arena *arena, struct
 	TRY(find_server(config, arena, &client, err));
 	TRY(keys_read(config, NULL, arena, &keys, err));
 	if (!will_do(journal, &keys.ours))
-		TRY(make(config, &keys.ours, arena, &journal, err));
+		TRY(make(config, &keys, arena, &journal, err));
 	*out = (struct signers){ journal->x509[0], journal->n_jwt > 0 ? journal->jwt[0] : NULL };
 	return append(client, out, arena, err);
 }

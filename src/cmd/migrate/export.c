@@ -112,6 +112,8 @@ static void print_report(FILE *out, const struct job *job, const char *where)
 	else
 		move_print(out, "Signs with", "a new CA, %s",
 			   config->upstream != NULL ? "signed by the UpstreamAuthority" : "which no agent trusts yet");
+	if (r->decrypted)
+		move_print(out, "Key file", "%s is unencrypted, because SPIRE cannot read an encrypted file", r->place);
 	if (r->lost_tokens > 0)
 		move_print(out, "Lost",
 			   "%" PRIu64 " unused join %s (only hashes are stored); generate new ones on SPIRE",
