@@ -314,6 +314,11 @@ static const struct command commands[] = {
 		      "run -config /etc/trefoil/server.conf\n"
 		      "# The first node of a new cluster\n"
 		      "run -config /etc/trefoil/server.conf -bootstrap" },
+	{ "snapshot backup", "Takes a backup now", &cmd_snapshot_backup, .ours = true,
+	  .description = "Has the node take a backup for each `backup` block of its configuration, and waits until the "
+			 "files are verified. The node needs no quorum for this.",
+	  .examples = "snapshot backup\n"
+		      "snapshot backup -name offsite" },
 	{ "snapshot inspect", "Verifies a snapshot file and summarizes it", &cmd_snapshot_inspect, .ours = true,
 	  .description = "Verifies a snapshot file and summarizes its contents. The command needs no running server.",
 	  .examples = "snapshot inspect /backup/state.snap" },

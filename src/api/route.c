@@ -166,6 +166,8 @@ const struct route routes[] = {
 	UNARY(CLUSTER, "Transfer", OPERATORS, TCP, AUDIT_CALL, cluster_transfer, cluster_transfer_request, cluster_transferred),
 	STREAM(CLUSTER, "SnapshotSave", OPERATORS, TCP, AUDIT_CALL, cluster_snapshot_save, snapshot_save_request, snapshot_piece),
 	STREAM(CLUSTER, "SnapshotRestore", OPERATORS, TCP, AUDIT_CALL, cluster_snapshot_restore, snapshot_piece, snapshot_restored),
+	UNARY(CLUSTER, "SnapshotBackup", OPERATORS, TCP, AUDIT_CALL, cluster_snapshot_backup, snapshot_backup_request,
+	      snapshot_backed_up),
 	UNARY(CLUSTER, "RotateKey", OPERATORS, TCP, AUDIT_CALL, cluster_rotate_key, cluster_rotate_key_request, cluster_key_rotated),
 	UNARY(CLUSTER, "Tasks", OPERATORS, TCP, AUDIT_NOT, cluster_tasks, cluster_tasks_request, cluster_tasks),
 };

@@ -93,6 +93,12 @@ static enum code open_folder(const struct storage *storage, const char *key, boo
 	OWN_STRUCT(arena) arena = arena_new();
 	OWN_DESCRIPTOR fd = open(directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
 
+	if (fd < 0 && errno == ENOENT && create) {
+		if (file_make_folders(directory, 0700, NULL) != CODE_OK)
+			return failed(errno, "create the backup directory", directory, err);
+		file_sync_parent(directory);
+		fd = open(directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	}
 	if (fd < 0 && errno == ENOENT)
 		return err_set(err, CODE_FAILED_PRECONDITION,
 			       "the backup directory \"%s\" does not exist; create it, or mount its file system",

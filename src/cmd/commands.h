@@ -29,6 +29,7 @@ extern const struct cli_command cmd_logger_get, cmd_logger_reset, cmd_logger_set
 extern const struct cli_command cmd_snapshot_inspect, cmd_snapshot_restore, cmd_snapshot_save;
 extern const struct cli_command cmd_snapshot_keygen;
 extern const struct cli_command cmd_snapshot_list;
+extern const struct cli_command cmd_snapshot_backup;
 extern const struct cli_command cmd_status;
 extern const struct cli_command cmd_token_generate;
 extern const struct cli_command cmd_upstreamauthority_revoke, cmd_upstreamauthority_taint;

@@ -8,6 +8,7 @@
  *   r      reads of files fail with EIO
  *   s MS   fsync and fdatasync take MS milliseconds longer
  *   h      fsync and fdatasync hang until the order changes
+ *   b      the same, but only for files below a directory named "backups"
  *   d      writes to the SQLite database and to its journal hang until the order changes
  *   a      syncs, writes, reads and statvfs hang until the order changes
  *   t N    of the Nth write to a file from now on a part gets there; the process is killed in the middle of it
@@ -91,8 +92,23 @@ static void hang_during(char which)
 
 /* --- syncs --- */
 
+static const char *path_of(int fd, char path[4096])
+{
+	char link[32];
+	ssize_t len;
+
+	snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
+	len = readlink(link, path, 4095);
+	path[len < 0 ? 0 : len] = '\0';
+	return path;
+}
+
 static int sync_file(long which, int fd)
 {
+	char path[4096];
+
+	if (order() == 'b' && strstr(path_of(fd, path), "/backups/") != NULL)
+		hang_during('b');
 	hang_during('h');
 	hang_during('a');
 	if (order() == '1')
@@ -129,15 +145,9 @@ static int is_on_disk(int fd)
 /* state.db, state.N.db, and the files that SQLite keeps beside them. */
 static int is_database(int fd)
 {
-	char link[32], path[4096];
-	ssize_t len;
+	char path[4096];
 
-	snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
-	len = readlink(link, path, sizeof path - 1);
-	if (len < 0)
-		return 0;
-	path[len] = '\0';
-	return strstr(path, "/state.") != NULL && strstr(strrchr(path, '/'), ".db") != NULL;
+	return strstr(path_of(fd, path), "/state.") != NULL && strstr(strrchr(path, '/'), ".db") != NULL;
 }
 
 /* How much of a write gets there; -1: it fails. */

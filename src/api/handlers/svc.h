@@ -55,6 +55,9 @@ unary_handler cluster_federation;
 /* svc_pods.c */
 unary_handler cluster_pods;
 
+/* svc_backup.c */
+unary_handler cluster_snapshot_backup;
+
 /* svc_snapshot.c, svc_restore.c */
 stream_handler cluster_snapshot_save, cluster_snapshot_restore;
 

@@ -8,6 +8,7 @@
 #include "base/reason.h"
 #include "ca/chain.h"
 #include "ca/key_manager.h"
+#include "cmd/run/backup_checks.h"
 #include "config/istio.h"
 #include "config/kubernetes.h"
 #include "config/registrar.h"
@@ -276,6 +277,7 @@ static const struct preflight_step steps[] = {
 	{ check_publishers },
 	{ check_composers },
 	{ check_upstream },
+	{ checks_backups },
 	{ 0 },
 };
 

@@ -17,6 +17,7 @@
 #include "authority/upstream.h"
 #include "availability/availability.h"
 #include "availability/supervisor.h"
+#include "backup/schedule.h"
 #include "base/blocking.h"
 #include "base/clock.h"
 #include "base/fault.h"
@@ -253,7 +254,7 @@ static enum code build(struct run *run)
 	TRY(rotation_new(server, run->loop, run->keys, &server->rotation, &run->err));
 	if (server->availability != NULL)
 		run->deputy = deputy_open(server);
-	return CODE_OK;
+	return backups_new(server, run->keys, &server->backups, &run->err);
 }
 
 /* --- on the loop --- */
@@ -376,6 +377,7 @@ static enum code serve_until_stopped(struct run *run)
 		availability_run(server->availability, run->loop, sign_is_ready, set_port, run);
 		replay_run(server, run->loop);
 	}
+	backups_start(server->backups);
 	supervisor_run(server, run->loop);
 	blocking_forbid(true);
 	task_wait(&run->stop, INT64_MAX);
@@ -465,6 +467,9 @@ static void end_by_signals(void)
 
 static int run_configured(struct run *run)
 {
+	bool backups_ended;
+	int status;
+
 	end_by_signals();
 	log_queue_start((size_t)fault_number("log.queue", LOG_QUEUE_BYTES));
 	tighten_umask();
@@ -475,8 +480,13 @@ static int run_configured(struct run *run)
 		listen_for_signals(run);
 	task_spawn(run->loop, "run", live, run); /* takes down what stands, if the building failed */
 	loop_run(run->loop);
+	backups_ended = backups_close(run->server.backups);
 	take_down(run);
-	return finish(run, run->code);
+	status = finish(run, run->code);
+	if (backups_ended)
+		return status;
+	log_flush();
+	_exit(status);
 }
 
 static enum code load(struct run *run, const struct config_flags *flags)

@@ -1,0 +1,50 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Cluster.SnapshotBackup: this node takes a backup now. The caller chooses only the block, so neither the destination
+ * nor the recipients of the keys. */
+#include "api/handlers/svc.h"
+#include "backup/schedule.h"
+#include "cluster.pb-c.h"
+
+static Pb__BackupResult *take(struct call *call, const struct config_backup *block)
+{
+	Pb__BackupResult *result = arena_alloc(call->arena, sizeof *result);
+	struct backup_status *status = arena_alloc(call->arena, sizeof *status);
+	struct err why = { 0 };
+
+	pb__backup_result__init(result);
+	result->name = block->name;
+	if (backups_take_now(call->server->backups, block, call->deadline_ms, status, &why) != CODE_OK) {
+		result->error = arena_strdup(call->arena, why.text);
+		return result;
+	}
+	result->location = status->location;
+	result->taken_at = status->taken_at_s;
+	result->revision = status->revision;
+	result->length = status->sum.len;
+	result->sha256 = (ProtobufCBinaryData){ ARCHIVE_DIGEST, status->sum.digest };
+	result->has_keys = status->has_keys;
+	result->upstream = status->upstream;
+	result->usable_until = status->usable_until_s;
+	return result;
+}
+
+enum code cluster_snapshot_backup(struct call *call, const void *request, void *reply)
+{
+	const Pb__SnapshotBackupRequest *in = request;
+	Pb__SnapshotBackedUp *out = reply;
+	const struct config *config = call->server->config;
+	const struct config_backup *blocks = config->backups;
+	size_t n = config->n_backups;
+
+	CALL_AUDIT_ADD(call, KV("name", in->name));
+	if (n == 0 || in->name[0] != '\0') {
+		TRY(config_backup_find(config, in->name, &blocks, call->err));
+		n = 1;
+	}
+	out->node = config->cluster.enabled ? config->cluster.name : "";
+	out->key_manager = config->key_manager->name;
+	out->results = arena_alloc(call->arena, n * sizeof(void *));
+	for (; out->n_results < n; out->n_results++)
+		out->results[out->n_results] = take(call, &blocks[out->n_results]);
+	return CODE_OK;
+}

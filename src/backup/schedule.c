@@ -1,0 +1,503 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Each backup block has a worker: one task on a private loop, whose thread may block. Health checks do not watch that
+ * loop.
+ *
+ * A destination can hang forever, as a lost NFS server does, and a shutdown must not wait for it. So the worker marks
+ * the time that it spends in its destination, and does not use the server during that time. backups_close abandons a
+ * worker that stays there, and an abandoned worker never comes back. */
+#include "backup/schedule.h"
+
+#include "availability/availability.h"
+#include "backup/take.h"
+#include "backup/watch.h"
+#include "base/blocking.h"
+#include "base/cond.h"
+#include "base/fault.h"
+#include "base/letter.h"
+#include "base/list.h"
+#include "base/log.h"
+
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+enum {
+	POLL_MS = 1000,
+	RETRY_MS = 30 * 1000,
+	GAP_MS = 10 * 1000,
+	SKIP_AFTER_MS = 30 * 1000, /* every start begins out of service, which is not worth a warning */
+	STALL_MS = 5 * 60 * 1000,
+	CLOSE_MS = 3000,
+};
+
+#define ABOUT(w) KV("subsystem_name", "backup"), KV("name", (w)->block->name)
+
+struct worker {
+	struct server *server;
+	struct key_manager *keys;
+	const struct config_backup *block;
+	struct loop *loop;
+	pthread_t thread;
+	bool started;
+	atomic_bool cancelled;
+	_Atomic int64_t progress_ms;
+
+	/* Only for the worker's thread. */
+	struct reader *reader;
+	struct fetcher *fetcher;
+	struct storage *storage;
+	struct timing timing;
+	struct link requests;
+	struct wait wake;
+	int64_t out_since_ms; /* a backup is due, but the node is out of service; 0: not so */
+	bool skipped, doubts_destination, has_ended;
+
+	pthread_mutex_t lock;
+	pthread_cond_t changed;
+	struct backup_record record; /* only the worker changes it */
+	uint64_t failures;
+	char problem[BACKUP_TEXT_MAX];
+	bool in_destination, stalled, abandoned, finished;
+};
+
+struct backups {
+	size_t n;
+	struct worker workers[];
+};
+
+struct request {
+	struct letter letter; /* first, so that letter_unref frees the request */
+	struct link link;
+	struct worker *worker;
+	struct err err;
+};
+
+/* --- status --- */
+
+static void set_problem(struct worker *w, const char *text, bool failed)
+{
+	pthread_mutex_lock(&w->lock);
+	err_shorten(w->problem, sizeof w->problem, text);
+	w->failures += failed && !w->stalled; /* a stall has been counted already */
+	w->stalled = false;
+	pthread_mutex_unlock(&w->lock);
+}
+
+static void set_record(struct worker *w, const struct backup_record *record)
+{
+	pthread_mutex_lock(&w->lock);
+	w->record = *record;
+	pthread_mutex_unlock(&w->lock);
+}
+
+/* A hung worker cannot report itself, so the reader of the status does. Called with the lock held. */
+static bool notice_stall(struct worker *w, struct arena *arena)
+{
+	if (!w->in_destination || w->stalled ||
+	    clock_mono_ms() - atomic_load(&w->progress_ms) < fault_number("backup.stall_ms", STALL_MS))
+		return false;
+	w->stalled = true;
+	w->failures++;
+	err_shorten(w->problem, sizeof w->problem,
+		    arena_printf(arena, "%s does not respond", storage_location(w->block, "", arena)));
+	return true;
+}
+
+static void status_of(struct worker *w, struct backup_status *out)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	const struct backup_record *record = &w->record;
+	bool stalled;
+
+	pthread_mutex_lock(&w->lock);
+	stalled = notice_stall(w, arena);
+	*out = (struct backup_status){ .name = w->block->name,
+				       .interval_s = w->block->interval_s,
+				       .taken_at_s = record->taken_at_s,
+				       .usable_until_s = record->validity.usable_until_s,
+				       .expires_s = record->validity.expires_s,
+				       .revision = record->revision,
+				       .sum = record->sum,
+				       .has_keys = record->has_keys,
+				       .upstream = record->validity.upstream,
+				       .failures = w->failures };
+	err_shorten(out->location, sizeof out->location, storage_location(w->block, record->key, arena));
+	memcpy(out->problem, w->problem, sizeof out->problem);
+	pthread_mutex_unlock(&w->lock);
+	if (stalled)
+		log_error("Backup is stalled", ABOUT(w), KV("error", out->problem));
+}
+
+size_t backups_status(struct backups *backups, struct arena *arena, struct backup_status **out)
+{
+	size_t n = backups == NULL ? 0 : backups->n;
+
+	*out = arena_alloc(arena, n * sizeof **out);
+	for (size_t i = 0; i < n; i++)
+		status_of(&backups->workers[i], &(*out)[i]);
+	return n;
+}
+
+/* --- the destination --- */
+
+static void enter_destination(struct worker *w)
+{
+	atomic_store(&w->progress_ms, clock_mono_ms());
+	pthread_mutex_lock(&w->lock);
+	w->in_destination = true;
+	pthread_cond_broadcast(&w->changed);
+	pthread_mutex_unlock(&w->lock);
+}
+
+static void leave_destination(struct worker *w)
+{
+	pthread_mutex_lock(&w->lock);
+	while (w->abandoned)
+		pthread_cond_wait(&w->changed, &w->lock); /* until the process exits */
+	w->in_destination = false;
+	pthread_mutex_unlock(&w->lock);
+}
+
+/* At the start: forgets the remembered backup if its file is gone, as it is when a pod has lost its volume. If the
+ * destination looks unusable, a backup is attempted at once, so that the log names the problem. */
+static void confirm_record(struct worker *w)
+{
+	const char *trust_domain = w->server->td, *directory = w->block->directory;
+	OWN_STRUCT(arena) arena = arena_new();
+	struct catalog catalog;
+	struct err err = { 0 };
+	enum code rc;
+
+	if (w->record.taken_at_s == 0)
+		return;
+	enter_destination(w);
+	rc = catalog_list(w->storage, trust_domain, NULL, arena, &catalog, &err);
+	w->doubts_destination = rc != CODE_OK || (directory != NULL && access(directory, W_OK | X_OK) != 0);
+	leave_destination(w);
+	set_problem(w, "", false);
+	if (rc != CODE_OK)
+		return;
+	for (size_t i = 0; i < catalog.n; i++)
+		if (strcmp(catalog.entries[i].key, w->record.key) == 0)
+			return;
+	log_warn("The newest backup of this node is no longer in its destination; taking a new one", ABOUT(w),
+		 KV("location", storage_location(w->block, w->record.key, arena)));
+	set_record(w, &(struct backup_record){ w->record.settings });
+}
+
+/* With `verified` false, this only removes what interrupted attempts have left. */
+static void prune(struct worker *w, const struct capture *capture, const struct catalog_entry *entry, bool verified)
+{
+	struct retention retention = { w->server->td, entry, w->block->keep, w->block->keep_daily, capture->members };
+	struct err err = { 0 };
+	enum code rc;
+
+	retention.clock_is_steady = verified && replica_may_prune(w->server->replica, &err) == CODE_OK;
+	if (verified && !retention.clock_is_steady)
+		log_info("Keeping all old backups until the next backup", ABOUT(w), KV("reason", err.text));
+	enter_destination(w);
+	rc = catalog_prune(w->storage, &retention, &err);
+	leave_destination(w);
+	if (verified && rc != CODE_OK && !task_cancelled())
+		log_warn("Failed to delete old backups", ABOUT(w), KV("error", err.text));
+}
+
+/* --- one backup --- */
+
+static void remember(struct worker *w, const struct backup_record *record, const char *reason, int64_t begin_ms)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	struct err err = { 0 };
+
+	if (backup_record_write(w->server->config->data_dir, w->block->name, record, &err) != CODE_OK)
+		log_warn("Failed to record the backup; the next start will take another one", ABOUT(w),
+			 KV("error", err.text));
+	set_record(w, record);
+	set_problem(w, "", false);
+	log_info("Backup verified", ABOUT(w), KV("reason", reason),
+		 KV("location", storage_location(w->block, record->key, arena)),
+		 KV_NUM("revision", (int64_t)record->revision), KV_NUM("bytes", (int64_t)record->sum.len),
+		 KV("sha256", arena_hex(arena, record->sum.digest, ARCHIVE_DIGEST)),
+		 KV("keys", record->has_keys ? "included" : "not included"),
+		 KV_TIME("usable_until", record->validity.usable_until_s),
+		 KV_NUM("elapsed_ms", clock_mono_ms() - begin_ms));
+}
+
+static enum code back_up(struct worker *w, const char *reason, uint64_t authorities, struct err *err)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	OWN_CAPTURE capture = { w->server->config, w->block, &w->cancelled, arena };
+	struct backup_record record = { w->record.settings, authorities };
+	int64_t begin_ms = clock_mono_ms();
+	struct catalog_entry entry;
+	enum code rc;
+
+	/* The name of a backup has its time in seconds. */
+	if (replica_now_ms(w->server->replica) / 1000 == w->record.taken_at_s)
+		task_sleep(1000 - replica_now_ms(w->server->replica) % 1000);
+	TRY(capture_take(&capture, w->server, w->keys, err));
+	entry = catalog_entry_for(capture.about.head, w->block->recipients.n > 0, arena);
+	if (w->block->directory != NULL && !w->timing.has_attempted)
+		prune(w, &capture, &entry, false); /* a crash may have left a file that fills the disk */
+	enter_destination(w);
+	rc = capture_store(&capture, w->storage, entry.key, &w->progress_ms, &record.sum, err);
+	leave_destination(w);
+	TRY(rc);
+	capture_done(&capture);
+	record.taken_at_s = entry.taken_at;
+	record.revision = entry.revision;
+	record.validity = capture.validity;
+	record.has_keys = capture.has_keys;
+	err_shorten(record.key, sizeof record.key, entry.key);
+	remember(w, &record, reason, begin_ms);
+	prune(w, &capture, &entry, true);
+	set_problem(w, "", false);
+	return CODE_OK;
+}
+
+static void answer(struct request *request, const struct err *result)
+{
+	request->err = *result;
+	letter_answer(&request->letter);
+}
+
+/* Answers the first `n` requests. */
+static void answer_requests(struct worker *w, size_t n, const struct err *result)
+{
+	for (; n > 0 && !list_empty(&w->requests); n--) {
+		struct request *request = LIST_ITEM(w->requests.next, struct request, link);
+
+		list_remove(&request->link);
+		answer(request, result);
+	}
+}
+
+static void attempt(struct worker *w, const char *reason, uint64_t authorities)
+{
+	size_t waiting = 0; /* later requests need a later backup */
+	struct err err = { 0 };
+
+	for (const struct link *at = w->requests.next; at != &w->requests; at = at->next)
+		waiting++;
+	err.code = back_up(w, reason, authorities, &err);
+	timing_attempted(&w->timing, authorities, err.code == CODE_OK, clock_mono_ms());
+	if (err.code != CODE_OK && !atomic_load(&w->cancelled)) {
+		set_problem(w, err.text, true);
+		log_error("Backup failed", ABOUT(w), KV("error", err.text),
+			  KV_NUM("retry_in_seconds", timing_retry_ms(&w->timing) / 1000));
+	}
+	answer_requests(w, waiting, &err);
+}
+
+/* --- the worker's task --- */
+
+/* A node that is out of service may have stale state, which must not become the latest backup. */
+static bool skips(struct worker *w)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	struct err why = { 0 };
+
+	if (availability_now(w->server->availability) != NODE_OUT) {
+		w->out_since_ms = 0;
+		w->skipped = false;
+		return false;
+	}
+	if (w->out_since_ms == 0)
+		w->out_since_ms = clock_mono_ms();
+	if (w->skipped || clock_mono_ms() - w->out_since_ms < fault_number("backup.skip_after_ms", SKIP_AFTER_MS))
+		return true;
+	w->skipped = true;
+	availability_refuse(w->server, &why);
+	set_problem(w, arena_printf(arena, "skipped: %s", why.text), false);
+	log_warn("Skipping backups until this node is in service again", ABOUT(w), KV("reason", why.text));
+	return true;
+}
+
+static void poll_once(struct worker *w)
+{
+	struct timing_facts facts = { clock_mono_ms(), replica_now_ms(w->server->replica) / 1000,
+				      .taken_at_s = w->record.taken_at_s, .taken_authorities = w->record.authorities };
+	const char *reason;
+
+	/* If the state cannot be read, the attempt fails and reports that. */
+	if (backup_watch(w->server, w->reader, &facts, NULL) != CODE_OK)
+		facts.authorities = 0;
+	reason = timing_due(&w->timing, &facts);
+	if (reason == NULL && w->doubts_destination && !w->timing.has_attempted)
+		reason = "start";
+	if (!list_empty(&w->requests))
+		attempt(w, "requested", facts.authorities);
+	else if (reason != NULL && !atomic_load(&w->server->stopping) && !skips(w))
+		attempt(w, reason, facts.authorities);
+}
+
+static const struct err stopping = { CODE_UNAVAILABLE, .text = "this node is stopping" };
+
+static void work(void *arg)
+{
+	struct worker *w = arg;
+
+	confirm_record(w);
+	while (!task_cancelled()) {
+		poll_once(w);
+		w->wake = (struct wait){ .done = !list_empty(&w->requests) };
+		task_wait(&w->wake, clock_mono_ms() + POLL_MS);
+	}
+	w->has_ended = true;
+	answer_requests(w, SIZE_MAX, &stopping);
+}
+
+static void *thread_main(void *arg)
+{
+	struct worker *w = arg;
+	BLOCKING_ALLOWED; /* this loop has no other task */
+
+	pthread_setname_np(pthread_self(), loop_name(w->loop));
+	loop_run(w->loop);
+	pthread_mutex_lock(&w->lock);
+	w->finished = true;
+	pthread_cond_broadcast(&w->changed);
+	pthread_mutex_unlock(&w->lock);
+	return NULL;
+}
+
+/* --- requests --- */
+
+static void receive(struct letter *letter)
+{
+	struct request *request = LIST_ITEM(letter, struct request, letter);
+	struct worker *w = request->worker;
+
+	if (w->has_ended || !w->started || letter_given_up(letter)) {
+		answer(request, &stopping);
+		return;
+	}
+	list_push(&w->requests, &request->link);
+	if (!w->wake.done)
+		wait_done(&w->wake);
+}
+
+enum code backups_take_now(struct backups *backups, const struct config_backup *block, int64_t deadline_ms,
+			   struct backup_status *out, struct err *err)
+{
+	struct worker *w = &backups->workers[block - backups->workers[0].block];
+	struct request *request = xcalloc(1, sizeof *request);
+	enum code rc;
+
+	letter_init(&request->letter, NULL);
+	request->worker = w;
+	letter_send(&request->letter, w->loop, receive);
+	rc = letter_wait(&request->letter, deadline_ms);
+	if (rc != CODE_OK)
+		err_set_text(err, rc, "the backup has not finished yet; the server's log will show its result");
+	else if (request->err.code != CODE_OK)
+		rc = err_set(err, request->err.code, "%s", request->err.text);
+	letter_unref(&request->letter);
+	status_of(w, out);
+	return rc;
+}
+
+/* --- start and stop --- */
+
+static enum code worker_open(struct worker *w, struct err *err)
+{
+	uint64_t settings;
+
+	w->loop = loop_new_private("backup");
+	if (w->loop == NULL)
+		return err_errno(err, CODE_RESOURCE_EXHAUSTED, errno, "create an event loop for backup",
+				 w->block->name);
+	w->fetcher = fetcher_new(w->loop);
+	w->storage = storage_new(w->block, w->fetcher);
+	w->timing = (struct timing){ w->block->interval_s, fault_number("backup.retry_ms", RETRY_MS),
+				     fault_number("backup.gap_ms", GAP_MS) };
+	TRY(replica_reader(w->server->replica, &w->reader, err));
+	TRY(backup_settings_sum(w->server, w->reader, w->block, &settings, err));
+	w->record = backup_record_read(w->server->config->data_dir, w->block->name, settings);
+	return CODE_OK;
+}
+
+enum code backups_new(struct server *server, struct key_manager *keys, struct backups **out, struct err *err)
+{
+	size_t n = server->config->n_backups;
+	struct backups *backups;
+
+	*out = NULL;
+	if (n == 0)
+		return CODE_OK;
+	backups = xcalloc(1, sizeof *backups + n * sizeof backups->workers[0]);
+	while (backups->n < n) {
+		struct worker *w = &backups->workers[backups->n];
+
+		w->server = server;
+		w->keys = keys;
+		w->block = &server->config->backups[backups->n++];
+		list_init(&w->requests);
+		pthread_mutex_init(&w->lock, NULL);
+		cond_init(&w->changed);
+		if (worker_open(w, err) != CODE_OK) {
+			backups_close(backups);
+			return err->code;
+		}
+	}
+	*out = backups;
+	return CODE_OK;
+}
+
+void backups_start(struct backups *backups)
+{
+	for (size_t i = 0; backups != NULL && i < backups->n; i++) {
+		struct worker *w = &backups->workers[i];
+
+		w->started = true;
+		task_spawn(w->loop, "backup", work, w);
+		thread_start(&w->thread, thread_main, w, true);
+	}
+}
+
+/* Returns false if the worker has been abandoned. */
+static bool worker_await(struct worker *w, int64_t deadline_ms)
+{
+	pthread_mutex_lock(&w->lock);
+	while (!w->finished && !w->abandoned)
+		if (cond_wait_until(&w->changed, &w->lock, w->in_destination ? deadline_ms : INT64_MAX) != 0)
+			w->abandoned = w->in_destination;
+	pthread_mutex_unlock(&w->lock);
+	if (!w->abandoned)
+		return pthread_join(w->thread, NULL) == 0;
+	log_warn("Shutting down without waiting for a backup whose destination does not respond", ABOUT(w));
+	return false;
+}
+
+static void worker_free(struct worker *w)
+{
+	if (w->storage != NULL)
+		storage_free(w->storage);
+	loop_free(w->loop);
+	fetcher_free(w->fetcher);
+	reader_close(w->reader);
+	pthread_cond_destroy(&w->changed);
+	pthread_mutex_destroy(&w->lock);
+}
+
+bool backups_close(struct backups *backups)
+{
+	int64_t deadline_ms = cond_in(CLOSE_MS);
+	size_t n = backups == NULL ? 0 : backups->n;
+	bool clean = true;
+
+	for (size_t i = 0; i < n; i++) {
+		atomic_store(&backups->workers[i].cancelled, true);
+		if (backups->workers[i].started)
+			loop_stop(backups->workers[i].loop);
+	}
+	for (size_t i = 0; i < n; i++)
+		if (backups->workers[i].started && !worker_await(&backups->workers[i], deadline_ms))
+			clean = false;
+	for (size_t i = 0; clean && i < n; i++)
+		worker_free(&backups->workers[i]);
+	if (clean)
+		free(backups);
+	return clean;
+}

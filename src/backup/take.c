@@ -1,0 +1,167 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The snapshot is written next to the state first, so that its read transaction does not wait for the destination. */
+#include "backup/take.h"
+
+#include "base/clock.h"
+#include "base/fault.h"
+#include "base/io_source.h"
+#include "base/task.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <sys/statvfs.h>
+#include <unistd.h>
+
+enum { RESERVE_MIB = 1024, MATCH_ATTEMPTS = 3, MATCH_PAUSE_MS = 500 };
+
+enum code backup_recipients(const struct config_backup *block, struct arena *arena, struct age_recipients *out,
+			    struct err *err)
+{
+	struct age_recipient *items = arena_alloc(arena, block->recipients.n * sizeof *items);
+
+	for (size_t i = 0; i < block->recipients.n; i++)
+		if (age_recipient_parse(block->recipients.items[i], &items[i], err) != CODE_OK)
+			return err_wrap(err, CODE_INVALID_ARGUMENT, "backup \"%s\": recipients", block->name);
+	*out = (struct age_recipients){ items, block->recipients.n };
+	return CODE_OK;
+}
+
+/* A full disk would stop the Raft log, so a backup leaves 1 GiB free, or a quarter of a smaller disk. */
+static enum code may_continue(const struct capture *c, struct err *err)
+{
+	uint64_t free_mib, reserve_mib;
+	struct statvfs fs;
+
+	if (atomic_load(c->cancelled))
+		return err_set(err, CODE_CANCELLED, "the server is shutting down");
+	if (statvfs(c->config->data_dir, &fs) != 0)
+		return CODE_OK;
+	free_mib = (uint64_t)fs.f_bavail * fs.f_frsize >> 20;
+	reserve_mib = ((uint64_t)fs.f_blocks * fs.f_frsize >> 20) / 4;
+	reserve_mib = (uint64_t)fault_number("backup.reserve_mib",
+					     reserve_mib < RESERVE_MIB ? (long)reserve_mib : RESERVE_MIB);
+	if (free_mib >= reserve_mib)
+		return CODE_OK;
+	return err_set(err, CODE_RESOURCE_EXHAUSTED,
+		       "the disk of data_dir \"%s\" has %" PRIu64 " MiB free, and a backup must leave %" PRIu64
+		       " MiB for the server; free some space or enlarge the disk",
+		       c->config->data_dir, free_mib, reserve_mib);
+}
+
+/* --- the snapshot and the keys --- */
+
+void capture_done(struct capture *c)
+{
+	if (c->about.head != NULL)
+		close(c->fd);
+	c->about.head = NULL;
+	key_table_done(&c->keys);
+}
+
+struct snapshot_guard {
+	const struct capture *capture;
+	struct err why;
+};
+
+static bool snapshot_may_continue(void *ctx)
+{
+	struct snapshot_guard *guard = ctx;
+
+	return may_continue(guard->capture, &guard->why) == CODE_OK;
+}
+
+static enum code take_snapshot(struct capture *c, const struct server *server, struct snapshot_authorities *authorities,
+			       struct err *err)
+{
+	const struct snapshot_taker taker = { .software = VERSION, .taken_at = replica_now_ms(server->replica) / 1000 };
+	struct snapshot_guard guard = { c };
+	struct snapshot_about about;
+	const char *path;
+	enum code rc;
+
+	TRY(may_continue(c, err));
+	rc = replica_snapshot(server->replica, &taker, snapshot_may_continue, &guard, c->arena, &path, &about, err);
+	if (rc != CODE_OK && guard.why.code != CODE_OK)
+		return err_set(err, guard.why.code, "%s", guard.why.text);
+	TRY(rc);
+	rc = validity_read(path, c->arena, authorities, err);
+	c->fd = rc == CODE_OK ? open(path, O_RDONLY | O_CLOEXEC) : -1;
+	if (rc == CODE_OK && c->fd < 0)
+		rc = err_errno(err, CODE_INTERNAL, errno, "open", path);
+	unlink(path);
+	if (rc == CODE_OK)
+		c->about = about;
+	return rc;
+}
+
+static struct strings member_names(const struct snapshot_authorities *authorities, struct arena *arena)
+{
+	struct strings names = { arena_alloc(arena, authorities->n_members * sizeof *names.items), 0 };
+
+	for (size_t i = 0; i < authorities->n_members; i++)
+		if (!authorities->members[i]->removed)
+			names.items[names.n++] = authorities->members[i]->name;
+	return names;
+}
+
+enum code capture_take(struct capture *c, const struct server *server, struct key_manager *keys, struct err *err)
+{
+	c->has_keys = c->block->include_keys && keys->ops->copy_keys != NULL;
+	/* A rotation between the two steps can replace a key that the snapshot still needs. */
+	for (unsigned attempt = 1;; attempt++) {
+		struct snapshot_authorities authorities;
+
+		TRY(take_snapshot(c, server, &authorities, err));
+		c->validity = validity_of(&authorities, server->node);
+		c->members = member_names(&authorities, c->arena);
+		if (!c->has_keys)
+			return CODE_OK;
+		keys->ops->copy_keys(keys, &c->keys);
+		if (validity_check_keys(&authorities, server->node, &c->keys, err) == CODE_OK)
+			return CODE_OK;
+		capture_done(c);
+		if (attempt == MATCH_ATTEMPTS || task_sleep(MATCH_PAUSE_MS) != CODE_OK)
+			return err_wrap(
+				err, CODE_FAILED_PRECONDITION,
+				"this node's keys do not match its authorities; the node needs a leader to prepare "
+				"new ones");
+	}
+}
+
+/* --- the file --- */
+
+struct guarded_upload {
+	const struct capture *capture;
+	struct upload *upload;
+	_Atomic int64_t *progress_ms;
+};
+
+static enum code write_guarded(void *ctx, struct span bytes, struct err *err)
+{
+	const struct guarded_upload *to = ctx;
+
+	TRY(may_continue(to->capture, err));
+	if (fault_at("backup.write"))
+		return err_errno(err, CODE_RESOURCE_EXHAUSTED, ENOSPC, "write", "the backup");
+	TRY(upload_write(to->upload, bytes, err));
+	atomic_store(to->progress_ms, clock_mono_ms());
+	return CODE_OK;
+}
+
+enum code capture_store(const struct capture *c, struct storage *storage, const char *key, _Atomic int64_t *progress_ms,
+			struct archive_sum *sum, struct err *err)
+{
+	struct io_file snapshot = { c->fd, "the temporary snapshot file" };
+	const struct archive_content content = { io_from_file(&snapshot), &c->about, c->has_keys ? &c->keys : NULL,
+						 c->config->key_manager->name, c->validity.usable_until_s };
+	struct guarded_upload to = { c, .progress_ms = progress_ms };
+	OWN_STRUCT(upload) upload = NULL;
+	struct age_recipients recipients;
+
+	TRY(backup_recipients(c->block, c->arena, &recipients, err));
+	TRY(upload_begin(storage, key, &upload, err));
+	to.upload = upload;
+	TRY(archive_write(&content, recipients, (struct io_writer){ write_guarded, &to }, sum, err));
+	return upload_commit(upload, err);
+}
