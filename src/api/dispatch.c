@@ -46,10 +46,8 @@ static enum code await_room(struct call *call)
 }
 
 /* A decoded request can be a hundred times as large as its bytes. `before`: arena_used before it was decoded. */
-static enum code hold_decoded(struct call *call, size_t before)
+static enum code hold_decoded(struct call *call, size_t decoded)
 {
-	size_t decoded = arena_used(call->arena) - before;
-
 	TRY(call_hold(call, decoded));
 	call->decoded = decoded;
 	return CODE_OK;
@@ -184,7 +182,7 @@ enum code dispatch_call(struct call *call)
 		size_t before = arena_used(call->arena);
 
 		TRY(pb_decode(route->request, call->request, call->arena, &request, call->err));
-		TRY(hold_decoded(call, before));
+		TRY(hold_decoded(call, arena_used(call->arena) - before));
 	}
 	rc = authorize_and_run(call, request);
 	call_audit_await(call);
@@ -207,7 +205,7 @@ static enum code await_stream(struct call *call, enum code (*await)(struct grpc_
 }
 
 /* As in grpc-go, a failure to receive is the call's status, whatever the handler returns. */
-static enum code stream_recv(struct call *call, const ProtobufCMessageDescriptor *type, void **out)
+static enum code stream_recv(struct call *call, const ProtobufCMessageDescriptor *type, struct arena *arena, void **out)
 {
 	size_t before;
 	enum code rc;
@@ -217,10 +215,10 @@ static enum code stream_recv(struct call *call, const ProtobufCMessageDescriptor
 	TRY(await_stream(call, grpc_await));
 	task_yield_slice(); /* a client can send many messages at once */
 	TRY(await_stream(call, grpc_await_room));
-	before = arena_used(call->arena);
-	rc = grpc_recv(call->grpc, type, call->arena, out, call->err);
+	before = arena_used(arena);
+	rc = grpc_recv(call->grpc, type, arena, out, call->err);
 	if (rc == CODE_OK)
-		rc = hold_decoded(call, before);
+		rc = hold_decoded(call, arena_used(arena) - before);
 	if (rc != CODE_OK)
 		grpc_finish(call->grpc, rc, call->err, call->trailers);
 	return rc;

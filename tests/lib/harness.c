@@ -45,7 +45,7 @@ struct harness_call {
 
 /* --- streams --- */
 
-static enum code stream_recv(struct call *call, const ProtobufCMessageDescriptor *type, void **out)
+static enum code stream_recv(struct call *call, const ProtobufCMessageDescriptor *type, struct arena *arena, void **out)
 {
 	struct harness_call *h = (struct harness_call *)call;
 	OWN_BUF bytes = { 0 };
@@ -54,7 +54,7 @@ static enum code stream_recv(struct call *call, const ProtobufCMessageDescriptor
 	if (h->at_request == h->n_requests)
 		return CODE_OK;
 	pb_encode(h->requests[h->at_request++], &bytes);
-	return pb_decode(type, buf_span(&bytes), call->arena, out, call->err);
+	return pb_decode(type, buf_span(&bytes), arena, out, call->err);
 }
 
 static enum code stream_send(struct call *call, struct buf *bytes)

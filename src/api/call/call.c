@@ -324,7 +324,12 @@ void call_release(struct call *call, size_t bytes)
 
 enum code call_recv(struct call *call, const ProtobufCMessageDescriptor *type, void **out)
 {
-	return call->transport->recv(call, type, out);
+	return call_recv_into(call, type, call->arena, out);
+}
+
+enum code call_recv_into(struct call *call, const ProtobufCMessageDescriptor *type, struct arena *arena, void **out)
+{
+	return call->transport->recv(call, type, arena, out);
 }
 
 enum code call_send(struct call *call, const void *message)

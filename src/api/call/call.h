@@ -83,7 +83,7 @@ struct call_conn { /* what the calls of one connection share */
 };
 
 struct call_transport { /* carries the messages of a stream; `send` may take the buffer's contents */
-	enum code (*recv)(struct call *call, const ProtobufCMessageDescriptor *type, void **out);
+	enum code (*recv)(struct call *call, const ProtobufCMessageDescriptor *type, struct arena *arena, void **out);
 	enum code (*send)(struct call *call, struct buf *message);
 };
 
@@ -159,6 +159,8 @@ enum code call_sign_failed(struct call *call, const char *what);
 /* For streams. call_recv sets *out to NULL at the client's half-close. call_send waits for a slow client. Both fail
  * within a second after the caller has lost its right to the call. */
 enum code call_recv(struct call *call, const ProtobufCMessageDescriptor *type, void **out);
+/* Decodes into `arena` instead of the call's arena, so that a long stream can free each message. */
+enum code call_recv_into(struct call *call, const ProtobufCMessageDescriptor *type, struct arena *arena, void **out);
 enum code call_send(struct call *call, const void *message);
 enum code call_send_raw(struct call *call, const struct buf *message);
 
