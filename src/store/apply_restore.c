@@ -5,6 +5,7 @@
  *
  * An entry that differs gets a revision above both, so that no agent takes what it has cached for it. */
 #include "base/string_list.h"
+#include "proto/pb.h"
 #include "store/snapshot_sum.h"
 #include "store/state.h"
 
@@ -134,15 +135,26 @@ static enum code drop_by_td(struct restoring *r, enum sql sql, enum table table,
 		if (strings_sorted_have(names->items, names->n, td) || (table == TABLE_BUNDLE && is_own(r, td)))
 			continue;
 		TRY(row_drop(store, table, CELLS(TEXT(td)), NULL, err));
+		(table == TABLE_BUNDLE ? r->out->bundle_changes : r->out->relationship_changes)->deleted++;
 		r->a->out->changed = true;
 	}
 }
 
 /* --- what is in it comes --- */
 
-static bool same(struct span a, struct span b)
+/* snapshot_diff.c predicts this comparison. */
+static bool same(enum snapshot_kind kind, struct span stored, struct span wanted, struct arena *arena)
 {
+	struct span a = snapshot_content(kind, stored, arena), b = snapshot_content(kind, wanted, arena);
+
 	return a.len == b.len && (a.len == 0 || memcmp(a.data, b.data, a.len) == 0);
+}
+
+static void count_written(struct restoring *r, Pb__RestoredChanges *changes, bool existed)
+{
+	changes->created += !existed;
+	changes->updated += existed;
+	r->a->out->changed = true;
 }
 
 static enum code bring_entry(struct restoring *r, Pb__Entry *entry, struct span bytes, struct err *err)
@@ -159,7 +171,7 @@ static enum code bring_entry(struct restoring *r, Pb__Entry *entry, struct span 
 	old = message_unpack(&pb__entry__descriptor, at.blob, store->arena);
 	if (old == NULL)
 		return err_set(err, CODE_DATA_LOSS, "an entry in '%s' is damaged", store->db->path);
-	if (same(snapshot_entry_core(at.blob, store->arena), snapshot_entry_core(bytes, store->arena))) {
+	if (same(SNAPSHOT_ENTRY, at.blob, bytes, store->arena)) {
 		r->out->kept++;
 		return CODE_OK;
 	}
@@ -180,10 +192,10 @@ static enum code bring_bundle(struct restoring *r, Pb__Bundle *bundle, struct sp
 		return CODE_OK;
 	r->out->bundles++;
 	TRY(query_first(store->db, SQL_BUNDLE_GET, CELLS(TEXT(bundle->trust_domain)), &q, &row, err));
-	if (row && same(column_blob(&q, 3), bytes))
+	if (row && same(SNAPSHOT_BUNDLE, column_blob(&q, 3), bytes, store->arena))
 		return CODE_OK;
 	query_done(&q);
-	r->a->out->changed = true;
+	count_written(r, r->out->bundle_changes, row);
 	return bundle_put(store, bundle, err);
 }
 
@@ -197,11 +209,11 @@ static enum code bring_relationship(struct restoring *r, Pb__FederationRelations
 
 	r->out->relationships++;
 	TRY(query_first(store->db, SQL_RELATIONSHIP_GET, CELLS(TEXT(relationship->trust_domain)), &q, &row, err));
-	if (row && same(column_blob(&q, 2), bytes))
+	if (row && same(SNAPSHOT_RELATIONSHIP, column_blob(&q, 2), bytes, store->arena))
 		return CODE_OK;
 	seq = row ? (uint64_t)column_int(&q, 1) : ++store->numbers[SEQ_RELATIONSHIP];
 	query_done(&q);
-	r->a->out->changed = true;
+	count_written(r, r->out->relationship_changes, row);
 	return row_replace(store, TABLE_RELATIONSHIP, CELLS(TEXT(relationship->trust_domain), INT(seq), BLOB(bytes)),
 			   err);
 }
@@ -226,6 +238,8 @@ enum code apply_restore(struct apply *a, struct err *err)
 		return err_set(err, CODE_INTERNAL, "cannot restore into '%s': the snapshot file is missing",
 			       a->store->db->path);
 	pb__restored__init(r.out);
+	r.out->bundle_changes = pb_new(&pb__restored_changes__descriptor, a->arena);
+	r.out->relationship_changes = pb_new(&pb__restored_changes__descriptor, a->arena);
 	TRY(each_record(&r, note, err));
 	if (r.foreign != NULL)
 		return outcome_refuse(a, CODE_FAILED_PRECONDITION,
@@ -239,6 +253,9 @@ enum code apply_restore(struct apply *a, struct err *err)
 	TRY(drop_by_td(&r, SQL_BUNDLE_ALL, TABLE_BUNDLE, &r.bundles, err));
 	TRY(each_record(&r, bring, err));
 	a->out->changed |= r.out->created + r.out->updated + r.out->deleted > 0;
+	/* Members store the outcome. unique_versions shows that all of them have FEATURE_THIRD, and so these fields. */
+	if (!a->command->unique_versions)
+		r.out->bundle_changes = r.out->relationship_changes = NULL;
 	a->out->restored = r.out;
 	return CODE_OK;
 }

@@ -4,20 +4,51 @@
 
 #include "store/snapshot.h"
 
-/* What a restore into a running cluster would do (apply_restore.c), by a snapshot of that cluster as it is now. */
+/* Predicts what a restore into a running cluster does (apply_restore.c), from a snapshot of the cluster's current
+ * state. The comparison needs less than 100 bytes of memory for each entry, and the result needs one byte. The changes
+ * are read from the two files on demand, so both files must stay in place. */
 
 enum snapshot_action { SNAPSHOT_CREATE, SNAPSHOT_CHANGE, SNAPSHOT_DELETE, SNAPSHOT_ACTIONS };
 
 struct snapshot_change {
 	enum snapshot_action action;
 	enum snapshot_kind kind; /* BUNDLE, RELATIONSHIP or ENTRY */
-	const char *name;        /* the trust domain, or the entry's id */
-	struct span bytes;       /* its message: what it would be; what it is, if it would be deleted */
-	struct snapshot_change *next;
+	const char *name;        /* the trust domain, or the entry's ID */
+	struct span bytes;       /* the message after the restore; for a deletion, the current message */
+	/* A changed entry that was deleted and created again with the same ID and fields. */
+	bool only_creation_time;
+	/* An entry that only a full restore can create. The cluster, or an earlier record of the file, has another
+	 * entry with the same SPIFFE ID, parent and selectors. */
+	bool has_similar;
+	size_t position; /* of the record in its file */
 };
 
-/* Both files are verified, and of this trust domain. The list is in the order of the file, deletions last; NULL: nothing differs. */
-enum code snapshot_diff(const char *now, const char *wanted, const char *trust_domain, struct arena *arena, struct snapshot_change **out,
+struct snapshot_diff_input {
+	const char *current, *wanted; /* paths of verified files of the trust domain */
+	const char *trust_domain;
+	/* Returns an entry as the cluster stores it, or NULL if that is unknown. It is called for the entries in which
+	 * `current` hides a join token (snapshot_token.h), because a restore knows those tokens. */
+	const Pb__Entry *(*stored_entry)(void *ctx, const char *id, struct arena *arena);
+	void *ctx;
+};
+
+struct snapshot_diff;
+
+/* The result lives in the arena, and refers to the strings of `input`. Blocks. */
+enum code snapshot_diff(const struct snapshot_diff_input *input, struct arena *arena, struct snapshot_diff **out,
 			struct err *err);
+
+/* Calls `visit` for each change, in the order of the wanted file and with deletions last. `change` is valid during the
+ * call. Stops at the first error. */
+typedef enum code snapshot_change_fn(void *ctx, const struct snapshot_change *change, struct err *err);
+enum code snapshot_diff_each(const struct snapshot_diff *diff, snapshot_change_fn *visit, void *ctx, struct err *err);
+
+/* Removes a change from the result. It may be called from `visit`. */
+void snapshot_diff_remove(struct snapshot_diff *diff, const struct snapshot_change *change);
+/* Removes all changes but the creations. */
+void snapshot_diff_keep_creations(struct snapshot_diff *diff);
+
+/* Whether the restore deletes a record, or changes more than the creation time of one. */
+bool snapshot_diff_loses(const struct snapshot_diff *diff);
 
 #endif

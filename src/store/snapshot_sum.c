@@ -4,10 +4,13 @@
 
 #include "store/state.h"
 
-struct span snapshot_entry_core(struct span blob, struct arena *arena)
+struct span snapshot_content(enum snapshot_kind kind, struct span blob, struct arena *arena)
 {
-	Pb__Entry *entry = message_unpack(&pb__entry__descriptor, blob, arena);
+	Pb__Entry *entry;
 
+	if (kind != SNAPSHOT_ENTRY)
+		return blob;
+	entry = message_unpack(&pb__entry__descriptor, blob, arena);
 	if (entry == NULL)
 		return (struct span){ 0 };
 	entry->revision_number = 0;
@@ -21,8 +24,7 @@ enum code snapshot_sum(struct hasher *hasher, uint64_t sum[4], enum snapshot_kin
 	const uint8_t tag = (uint8_t)kind;
 	uint8_t hash[32];
 
-	if (kind == SNAPSHOT_ENTRY)
-		blob = snapshot_entry_core(blob, arena);
+	blob = snapshot_content(kind, blob, arena);
 	if (blob.data == NULL)
 		return err_set(err, CODE_DATA_LOSS, "an entry in '%s' is damaged", where);
 	hasher_begin(hasher);

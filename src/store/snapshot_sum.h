@@ -12,7 +12,8 @@
 enum code snapshot_sum(struct hasher *hasher, uint64_t sum[4], enum snapshot_kind kind, struct span blob,
 		       const char *where, struct err *err);
 
-/* The entry's encoding without its revision number; NULL data: it is no entry. */
-struct span snapshot_entry_core(struct span blob, struct arena *arena);
+/* What a restore compares of a record: its encoding, without an entry's revision number. A restore writes the record if
+ * this differs, so the result must never change. NULL data: an entry is malformed. */
+struct span snapshot_content(enum snapshot_kind kind, struct span blob, struct arena *arena);
 
 #endif

@@ -2,10 +2,10 @@
 /* Unused join tokens in the entries of a snapshot: see snapshot_token.h. */
 #include "store/snapshot_token.h"
 
+#include "base/sum.h"
 #include "store/codec.h"
 #include "store/state.h"
 
-#include <stdlib.h>
 #include <string.h>
 
 #define AGENT "/spire/agent/join_token/"
@@ -97,24 +97,48 @@ struct known_token {
 	const char *hidden, *token;
 };
 
+/* A hash set, because each of a million entries may name the token of its agent. */
 struct known_tokens {
-	struct known_token *items; /* sorted by what hides them */
-	size_t n;
+	struct known_token *slots; /* open addressing, by `hidden`; at most half are in use */
+	size_t n, capacity;
 	struct arena *arena;
 };
 
-static int by_hidden(const void *a, const void *b)
+/* Returns the token's slot, or the free slot where it belongs. */
+static struct known_token *slot_of(const struct known_tokens *known, const char *hidden_token)
 {
-	return strcmp(((const struct known_token *)a)->hidden, ((const struct known_token *)b)->hidden);
+	size_t i = sum_add(0, hidden_token, strlen(hidden_token)) % known->capacity;
+
+	while (known->slots[i].hidden != NULL && strcmp(known->slots[i].hidden, hidden_token) != 0)
+		i = (i + 1) % known->capacity;
+	return &known->slots[i];
 }
 
-static const char *note(void *ctx, const char *token, struct arena *arena __attribute__((unused)))
+static void grow(struct known_tokens *known)
 {
-	struct known_tokens *known = ctx;
+	const struct known_tokens old = *known;
 
-	known->items = arena_grow(known->arena, known->items, known->n, sizeof *known->items);
-	known->items[known->n++] =
-		(struct known_token){ hidden(token, known->arena), arena_strdup(known->arena, token) };
+	known->capacity = 2 * old.capacity + 63;
+	known->slots = arena_zalloc(known->arena, known->capacity * sizeof *known->slots);
+	for (size_t i = 0; i < old.capacity; i++)
+		if (old.slots[i].hidden != NULL)
+			*slot_of(known, old.slots[i].hidden) = old.slots[i];
+}
+
+static const char *note(void *ctx, const char *token, struct arena *arena)
+{
+	const char *hidden_token = hidden(token, arena);
+	struct known_tokens *known = ctx;
+	struct known_token *slot;
+
+	if (2 * known->n >= known->capacity)
+		grow(known);
+	slot = slot_of(known, hidden_token);
+	if (slot->hidden == NULL) {
+		slot->hidden = arena_strdup(known->arena, hidden_token);
+		slot->token = arena_strdup(known->arena, token);
+		known->n++;
+	}
 	return NULL;
 }
 
@@ -128,7 +152,9 @@ struct known_tokens *known_tokens_new(struct arena *arena)
 
 void known_tokens_add_agent(struct known_tokens *known, const char *id)
 {
-	swap(&id, note, known, known->arena);
+	OWN_STRUCT(arena) passing = arena_new();
+
+	swap(&id, note, known, passing);
 }
 
 void known_tokens_add_entry(struct known_tokens *known, struct span entry)
@@ -136,12 +162,6 @@ void known_tokens_add_entry(struct known_tokens *known, struct span entry)
 	OWN_STRUCT(arena) passing = arena_new();
 
 	swap_all(entry, note, known, passing);
-}
-
-void known_tokens_sort(struct known_tokens *known)
-{
-	if (known->n > 1)
-		qsort(known->items, known->n, sizeof *known->items, by_hidden);
 }
 
 enum code known_tokens_read(struct db *db, struct arena *arena, struct known_tokens **out, struct err *err)
@@ -167,7 +187,6 @@ enum code known_tokens_read(struct db *db, struct arena *arena, struct known_tok
 			break;
 		known_tokens_add_entry(known, column_blob(&entries, 2));
 	}
-	known_tokens_sort(known);
 	*out = known;
 	return CODE_OK;
 }
@@ -180,11 +199,8 @@ bool snapshot_hides_token(struct span entry)
 static const char *show(void *ctx, const char *token, struct arena *arena __attribute__((unused)))
 {
 	const struct known_tokens *known = ctx;
-	const struct known_token wanted = { .hidden = token }, *found = NULL;
 
-	if (known->n > 0 && strlen(token) == HIDDEN_LEN)
-		found = bsearch(&wanted, known->items, known->n, sizeof wanted, by_hidden);
-	return found == NULL ? NULL : found->token;
+	return known->n > 0 && strlen(token) == HIDDEN_LEN ? slot_of(known, token)->token : NULL;
 }
 
 struct span snapshot_show_token(const struct known_tokens *known, struct span entry, struct arena *arena)

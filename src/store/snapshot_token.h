@@ -17,11 +17,10 @@ enum code snapshot_hide_token(struct db *db, struct span entry, struct arena *ar
 /* The tokens that `db` can tell by their digests: of its agents, and of entries for those that are yet to come. */
 struct known_tokens;
 enum code known_tokens_read(struct db *db, struct arena *arena, struct known_tokens **out, struct err *err);
-/* The same without a database: all are added, then sorted. */
+/* The same without a database. */
 struct known_tokens *known_tokens_new(struct arena *arena);
 void known_tokens_add_agent(struct known_tokens *known, const char *id);
 void known_tokens_add_entry(struct known_tokens *known, struct span entry);
-void known_tokens_sort(struct known_tokens *known);
 
 bool snapshot_hides_token(struct span entry);
 struct span snapshot_show_token(const struct known_tokens *known, struct span entry, struct arena *arena);

@@ -161,7 +161,8 @@ def restores(w):
     until("what is made gets a later date", lambda: time.time() > saved + 1, 5)
     same("brought back", restore("-missing-only"), {"create": missing, "change": [], "delete": []})
     same("entries", entries(s), {**before, **now})
-    same("the plan then", restore("-dry-run"), {"create": [], "change": [changed], "delete": [later]})
+    # The entries that were created again have a later creation time, which a full restore reverts.
+    same("the plan then", restore("-dry-run"), {"create": [], "change": sorted(gone + [changed]), "delete": [later]})
     s.cli("explain", "-spiffeID", "spiffe://example.org/federated")  # its agent is the one of the token
     status, _, err = s.cli("snapshot", "restore", snap, code=None)
     has("a script is told, and not asked", err, "delete entry " + later, "change entry " + changed)

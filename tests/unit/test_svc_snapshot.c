@@ -127,6 +127,17 @@ TEST(v20_a_saved_snapshot_comes_back)
 	harness_close(h);
 }
 
+TEST(an_upload_does_not_stay_in_memory)
+{
+	enum { LEN = 200 << 10 };
+	struct harness *h = harness_open();
+
+	CHECK_CODE(restore(h, arena_zalloc(h->arena, LEN), LEN, LEN, NULL), CODE_INVALID_ARGUMENT);
+	CHECK(strstr(err.text, "is not a snapshot file") != NULL); /* so all of it was received */
+	CHECK(harness_last_arena_used(h) < LEN / 10);
+	harness_close(h);
+}
+
 TEST(v20_what_is_no_whole_snapshot_changes_nothing)
 {
 	struct harness *h = harness_open();

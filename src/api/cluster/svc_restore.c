@@ -8,6 +8,7 @@
 #include "base/file_later.h"
 #include "base/offload.h"
 #include "cluster.pb-c.h"
+#include "proto/pb.h"
 #include "server/server.h"
 #include "store/snapshot.h"
 
@@ -65,9 +66,10 @@ static enum code receive(struct call *call, struct upload *file)
 	bool first = true;
 
 	for (;; first = false) {
+		OWN_STRUCT(arena) arena = arena_new();
 		const Pb__SnapshotPiece *piece;
 
-		TRY(call_recv(call, &pb__snapshot_piece__descriptor, (void **)&piece));
+		TRY(call_recv_into(call, &pb__snapshot_piece__descriptor, arena, (void **)&piece));
 		if (piece == NULL)
 			break;
 		if (first)
@@ -149,6 +151,19 @@ static enum code judge_file(struct call *call, const char *path, uint8_t digest[
 
 /* --- it is restored --- */
 
+static Pb__SnapshotChanges *convert_changes(const Pb__RestoredChanges *changes, struct arena *arena)
+{
+	Pb__SnapshotChanges *out;
+
+	if (changes == NULL)
+		return NULL;
+	out = pb_new(&pb__snapshot_changes__descriptor, arena);
+	out->created = changes->created;
+	out->updated = changes->updated;
+	out->deleted = changes->deleted;
+	return out;
+}
+
 static enum code carry_out(struct call *call, uint8_t digest[SNAPSHOT_DIGEST], Pb__SnapshotRestored *out)
 {
 	Pb__Restore restore = PB__RESTORE__INIT;
@@ -167,6 +182,8 @@ static enum code carry_out(struct call *call, uint8_t digest[SNAPSHOT_DIGEST], P
 		out->kept = outcome->restored->kept;
 		out->bundles = outcome->restored->bundles;
 		out->relationships = outcome->restored->relationships;
+		out->bundle_changes = convert_changes(outcome->restored->bundle_changes, call->arena);
+		out->relationship_changes = convert_changes(outcome->restored->relationship_changes, call->arena);
 	}
 	CALL_AUDIT_ADD(call, KV_NUM("revision", (int64_t)out->revision), KV_NUM("created", (int64_t)out->created),
 		       KV_NUM("updated", (int64_t)out->updated), KV_NUM("deleted", (int64_t)out->deleted));

@@ -1,4 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* A plan can have millions of changes, so they are printed and sent while they are read. */
 #include "cmd/cluster/restore_plan.h"
 
 #include "cli/print.h"
@@ -14,167 +15,321 @@
 enum { BATCH = 200, BATCH_BYTES = 1 << 20 };
 
 #define SPIRE "/spire.api.server."
-static const struct rpc entries_rpc = { SPIRE "entry.v1.Entry/BatchCreateEntry", &pb__batch_create_entry_response__descriptor },
-			bundles_rpc = { SPIRE "bundle.v1.Bundle/BatchCreateFederatedBundle",
-					&pb__batch_create_federated_bundle_response__descriptor },
-			relationships_rpc = { SPIRE "trustdomain.v1.TrustDomain/BatchCreateFederationRelationship",
+static const struct rpc count_rpc = { SPIRE "bundle.v1.Bundle/CountBundles", &pb__count_bundles_response__descriptor };
+static const struct rpc get_entry_rpc = { SPIRE "entry.v1.Entry/GetEntry", &pb__entry__descriptor };
+static const struct rpc entries_rpc = { SPIRE "entry.v1.Entry/BatchCreateEntry",
+					&pb__batch_create_entry_response__descriptor };
+static const struct rpc bundles_rpc = { SPIRE "bundle.v1.Bundle/BatchCreateFederatedBundle",
+					&pb__batch_create_federated_bundle_response__descriptor };
+static const struct rpc relationships_rpc = { SPIRE "trustdomain.v1.TrustDomain/BatchCreateFederationRelationship",
 					      &pb__batch_create_federation_relationship_response__descriptor };
 
 static const char *const actions[] = { "create", "change", "delete" };
-static const char *const kinds[] = { [SNAPSHOT_BUNDLE] = "bundle", [SNAPSHOT_RELATIONSHIP] = "relationship", [SNAPSHOT_ENTRY] = "entry" };
+static const char *const kinds[] = {
+	[SNAPSHOT_BUNDLE] = "bundle", [SNAPSHOT_RELATIONSHIP] = "relationship", [SNAPSHOT_ENTRY] = "entry"
+};
 
-enum code restore_plan(struct cli *cli, const char *path, const struct snapshot_about *about, struct snapshot_change **out,
-		       struct err *err)
+/* --- comparing --- */
+
+static enum code call_in(struct cli *cli, struct arena *arena, const struct rpc *rpc, const void *request, void *reply,
+			 struct err *err)
 {
-	const char *td = about->head->trust_domain, *now_path;
-	struct snapshot_about now;
+	enum code rc;
 
-	TRY(snapshot_fetch_unnamed(cli, &now_path, &now, err));
-	if (strcmp(td, now.head->trust_domain) != 0)
+	cli->replies = arena;
+	rc = cli_call(cli, rpc, request, reply, err);
+	cli->replies = NULL;
+	cli->lost = false; /* the caller tracks this for the restore itself */
+	return rc;
+}
+
+/* A follower takes a snapshot of its own replica, which may lack recent writes. An administrator's read is
+ * linearizable, so the replica has those writes afterwards. */
+static enum code await_recent_writes(struct cli *cli, struct err *err)
+{
+	Pb__CountBundlesRequest request = PB__COUNT_BUNDLES_REQUEST__INIT;
+	Pb__CountBundlesResponse *reply;
+	enum code rc = call_in(cli, cli->arena, &count_rpc, &request, &reply, err);
+
+	return rc == CODE_PERMISSION_DENIED ? CODE_OK : rc;
+}
+
+struct entry_lookup {
+	struct cli *cli;
+	bool failed;
+};
+
+static const Pb__Entry *stored_entry(void *ctx, const char *id, struct arena *arena)
+{
+	Pb__GetEntryRequest request = PB__GET_ENTRY_REQUEST__INIT;
+	struct entry_lookup *lookup = ctx;
+	struct err err = { 0 };
+	Pb__Entry *entry;
+	enum code rc;
+
+	if (lookup->failed)
+		return NULL;
+	request.id = id;
+	rc = call_in(lookup->cli, arena, &get_entry_rpc, &request, &entry, &err);
+	lookup->failed = rc != CODE_OK && rc != CODE_NOT_FOUND;
+	if (lookup->failed)
+		terminal_say("Warning: the list may be wrong for entries that name an unused join token: %s", err.text);
+	return rc == CODE_OK ? entry : NULL;
+}
+
+enum code restore_plan(struct cli *cli, const char *path, const struct snapshot_about *about,
+		       struct snapshot_diff **out, struct err *err)
+{
+	struct entry_lookup lookup = { cli };
+	struct snapshot_diff_input input = { NULL, path, about->head->trust_domain, stored_entry, &lookup };
+	struct snapshot_about current;
+
+	TRY(await_recent_writes(cli, err));
+	TRY(snapshot_fetch_unnamed(cli, &input.current, &current, err));
+	if (strcmp(input.trust_domain, current.head->trust_domain) != 0)
 		return err_set(err, CODE_FAILED_PRECONDITION,
-			       "the snapshot belongs to trust domain '%s', but this cluster serves '%s'", printable(td),
-			       printable(now.head->trust_domain));
-	return snapshot_diff(now_path, path, td, cli->arena, out, err);
+			       "the snapshot belongs to trust domain '%s', but this cluster serves '%s'",
+			       printable(input.trust_domain), printable(current.head->trust_domain));
+	return snapshot_diff(&input, cli->arena, out, err);
 }
 
-bool restore_plan_loses(const struct snapshot_change *plan)
+static void not_created(struct snapshot_diff *plan, const struct snapshot_change *change, const char *why)
 {
-	for (; plan != NULL; plan = plan->next)
-		if (plan->action != SNAPSHOT_CREATE)
-			return true;
-	return false;
+	terminal_say("Not created: %s %s: %s", kinds[change->kind], printable(change->name), printable(why));
+	snapshot_diff_remove(plan, change);
 }
 
-void restore_plan_keep_missing(struct snapshot_change **plan)
+static enum code remove_similar(void *plan, const struct snapshot_change *change,
+				struct err *err __attribute__((unused)))
 {
-	while (*plan != NULL)
-		if ((*plan)->action == SNAPSHOT_CREATE)
-			plan = &(*plan)->next;
-		else
-			*plan = (*plan)->next;
+	if (change->has_similar)
+		not_created(plan, change, "similar entry already exists");
+	return CODE_OK;
+}
+
+enum code restore_plan_keep_missing(struct snapshot_diff *plan, struct err *err)
+{
+	snapshot_diff_keep_creations(plan);
+	return snapshot_diff_each(plan, remove_similar, plan, err);
 }
 
 /* --- printing --- */
 
-/* NULL: it is no entry. */
+/* NULL: the record is not an entry. */
 static const char *spiffe_id_of(const struct snapshot_change *change, struct arena *arena)
 {
-	const Pb__Entry *entry = change->kind == SNAPSHOT_ENTRY ? snapshot_message(change->kind, change->bytes, arena) : NULL;
+	const Pb__Entry *entry =
+		change->kind == SNAPSHOT_ENTRY ? snapshot_message(change->kind, change->bytes, arena) : NULL;
 
 	if (entry == NULL || entry->spiffe_id == NULL)
 		return NULL;
 	return arena_printf(arena, "spiffe://%s%s", entry->spiffe_id->trust_domain, entry->spiffe_id->path);
 }
 
-void restore_plan_print(FILE *out, const struct snapshot_change *plan, bool json)
-{
-	struct buf lists[SNAPSHOT_ACTIONS] = { 0 };
-	size_t n[SNAPSHOT_ACTIONS] = { 0 };
-
-	for (; plan != NULL; plan = plan->next) {
-		OWN_STRUCT(arena) arena = arena_new();
-		const char *id = spiffe_id_of(plan, arena);
-
-		n[plan->action]++;
-		if (json)
-			json_write_object(&lists[plan->action], J_STR("kind", kinds[plan->kind]),
-					  J_STR("id", plan->name), J_OPT("spiffe_id", id));
-		else
-			fprintf(out, "%s %s %s%s%s\n", actions[plan->action], kinds[plan->kind], printable(plan->name), id != NULL ? " " : "",
-				id != NULL ? printable(id) : "");
-	}
-	if (json)
-		print_object(out, J_ARRAY(actions[0], J_FROM(&lists[0])), J_ARRAY(actions[1], J_FROM(&lists[1])),
-			     J_ARRAY(actions[2], J_FROM(&lists[2])));
-	else
-		fprintf(out, "In all: create %zu, change %zu, delete %zu\n", n[SNAPSHOT_CREATE], n[SNAPSHOT_CHANGE], n[SNAPSHOT_DELETE]);
-	for (size_t i = 0; i < SNAPSHOT_ACTIONS; i++)
-		buf_done(&lists[i]);
-}
-
-/* --- what is missing --- */
-
-/* One call for the first changes of a list. */
-struct batch {
-	size_t n;
-	const Pb__Status *statuses[BATCH];
+struct text_printer {
+	FILE *out;
+	size_t all[SNAPSHOT_ACTIONS], entries[SNAPSHOT_ACTIONS];
 };
 
-static enum code create_bundle(struct cli *cli, const struct snapshot_change *first, struct batch *out, struct err *err)
+static enum code print_line(void *ctx, const struct snapshot_change *change, struct err *err __attribute__((unused)))
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	const char *id = spiffe_id_of(change, arena);
+	struct text_printer *p = ctx;
+
+	p->all[change->action]++;
+	p->entries[change->action] += change->kind == SNAPSHOT_ENTRY;
+	fprintf(p->out, "%s %s %s%s%s%s\n", actions[change->action], kinds[change->kind], printable(change->name),
+		id != NULL ? " " : "", id != NULL ? printable(id) : "",
+		change->only_creation_time ? " (only the creation time)" : "");
+	return CODE_OK;
+}
+
+static void print_counts(FILE *out, const char *label, const size_t n[SNAPSHOT_ACTIONS])
+{
+	fprintf(out, "%s: create %zu, change %zu, delete %zu\n", label, n[SNAPSHOT_CREATE], n[SNAPSHOT_CHANGE],
+		n[SNAPSHOT_DELETE]);
+}
+
+static enum code print_text(FILE *out, const struct snapshot_diff *plan, struct err *err)
+{
+	struct text_printer p = { out };
+
+	TRY(snapshot_diff_each(plan, print_line, &p, err));
+	if (memcmp(p.all, p.entries, sizeof p.all) != 0)
+		print_counts(out, "Entries", p.entries); /* the result of a restore counts them separately */
+	print_counts(out, "In all", p.all);
+	return CODE_OK;
+}
+
+struct json_printer {
+	FILE *out;
+	enum snapshot_action action;
+	struct buf text;
+};
+
+/* Keeps the last character, from which the JSON writer knows whether a comma is needed. */
+static void flush_json(struct json_printer *p)
+{
+	json_escape_for_terminal(&p->text, 0);
+	fwrite(p->text.data, 1, p->text.len - 1, p->out);
+	buf_consume(&p->text, p->text.len - 1);
+}
+
+static enum code print_element(void *ctx, const struct snapshot_change *change, struct err *err __attribute__((unused)))
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	struct json_printer *p = ctx;
+
+	if (change->action != p->action)
+		return CODE_OK;
+	json_write_object(&p->text, J_STR("kind", kinds[change->kind]), J_STR("id", change->name),
+			  J_OPT("spiffe_id", spiffe_id_of(change, arena)),
+			  J_IF(change->only_creation_time, J_BOOL("only_creation_time", true)));
+	flush_json(p);
+	return CODE_OK;
+}
+
+static enum code print_lists(FILE *out, const struct snapshot_diff *plan, struct err *err)
+{
+	struct json_printer p = { out };
+	enum code rc = CODE_OK;
+
+	json_write(&p.text, J_BEGIN_OBJECT(NULL));
+	for (; p.action < SNAPSHOT_ACTIONS && rc == CODE_OK; p.action++) {
+		json_write(&p.text, J_BEGIN_ARRAY(actions[p.action]));
+		rc = snapshot_diff_each(plan, print_element, &p, err);
+		json_write(&p.text, J_END_ARRAY);
+	}
+	json_write(&p.text, J_END_OBJECT);
+	if (rc == CODE_OK)
+		fprintf(out, "%s\n", buf_text(&p.text));
+	buf_done(&p.text);
+	return rc;
+}
+
+enum code restore_plan_print(FILE *out, const struct snapshot_diff *plan, bool json, struct err *err)
+{
+	return json ? print_lists(out, plan, err) : print_text(out, plan, err);
+}
+
+/* --- creating the missing records --- */
+
+/* The records of one call: several entries, or one record of another kind. */
+struct batch {
+	struct cli *cli;
+	struct snapshot_diff *plan;
+	size_t refused;
+	struct arena *arena; /* holds the changes, the request and the reply */
+	size_t n, bytes;
+	struct snapshot_change *changes;
+	const Pb__Status **statuses;
+};
+
+static void batch_begin(struct batch *b)
+{
+	b->arena = arena_new();
+	b->n = b->bytes = 0;
+	b->changes = arena_alloc(b->arena, BATCH * sizeof *b->changes);
+	b->statuses = arena_zalloc(b->arena, BATCH * sizeof(void *));
+}
+
+static void *message_at(const struct batch *b, size_t i)
+{
+	return snapshot_message(b->changes[i].kind, b->changes[i].bytes, b->arena);
+}
+
+static enum code create_bundle(struct batch *b, struct err *err)
 {
 	Pb__BatchCreateFederatedBundleRequest request = PB__BATCH_CREATE_FEDERATED_BUNDLE_REQUEST__INIT;
-	Pb__Bundle *bundle = snapshot_message(first->kind, first->bytes, cli->replies);
+	Pb__Bundle *bundle = message_at(b, 0);
 	Pb__BatchCreateFederatedBundleResponse *reply;
 
 	request.bundle = &bundle;
-	request.n_bundle = out->n = 1;
-	TRY(cli_call(cli, &bundles_rpc, &request, &reply, err));
-	out->statuses[0] = reply->n_results > 0 ? reply->results[0]->status : NULL;
+	request.n_bundle = 1;
+	TRY(call_in(b->cli, b->arena, &bundles_rpc, &request, &reply, err));
+	b->statuses[0] = reply->n_results > 0 ? reply->results[0]->status : NULL;
 	return CODE_OK;
 }
 
-static enum code create_relationship(struct cli *cli, const struct snapshot_change *first, struct batch *out, struct err *err)
+static enum code create_relationship(struct batch *b, struct err *err)
 {
 	Pb__BatchCreateFederationRelationshipRequest request = PB__BATCH_CREATE_FEDERATION_RELATIONSHIP_REQUEST__INIT;
-	Pb__FederationRelationship *relationship = snapshot_message(first->kind, first->bytes, cli->replies);
+	Pb__FederationRelationship *relationship = message_at(b, 0);
 	Pb__BatchCreateFederationRelationshipResponse *reply;
 
 	request.federation_relationships = &relationship;
-	request.n_federation_relationships = out->n = 1;
-	TRY(cli_call(cli, &relationships_rpc, &request, &reply, err));
-	out->statuses[0] = reply->n_results > 0 ? reply->results[0]->status : NULL;
+	request.n_federation_relationships = 1;
+	TRY(call_in(b->cli, b->arena, &relationships_rpc, &request, &reply, err));
+	b->statuses[0] = reply->n_results > 0 ? reply->results[0]->status : NULL;
 	return CODE_OK;
 }
 
-static enum code create_entries(struct cli *cli, const struct snapshot_change *first, struct batch *out, struct err *err)
+static enum code create_entries(struct batch *b, struct err *err)
 {
 	Pb__BatchCreateEntryRequest request = PB__BATCH_CREATE_ENTRY_REQUEST__INIT;
 	Pb__BatchCreateEntryResponse *reply;
 	Pb__Entry *entries[BATCH];
-	size_t bytes = 0;
 
-	for (; first != NULL && first->kind == SNAPSHOT_ENTRY && out->n < BATCH && bytes < BATCH_BYTES; first = first->next) {
-		entries[out->n++] = snapshot_message(first->kind, first->bytes, cli->replies);
-		bytes += first->bytes.len;
-	}
+	for (size_t i = 0; i < b->n; i++)
+		entries[i] = message_at(b, i);
 	request.entries = entries;
-	request.n_entries = out->n;
-	TRY(cli_call(cli, &entries_rpc, &request, &reply, err));
-	for (size_t i = 0; i < reply->n_results && i < out->n; i++)
-		out->statuses[i] = reply->results[i]->status;
+	request.n_entries = b->n;
+	TRY(call_in(b->cli, b->arena, &entries_rpc, &request, &reply, err));
+	for (size_t i = 0; i < reply->n_results && i < b->n; i++)
+		b->statuses[i] = reply->results[i]->status;
 	return CODE_OK;
 }
 
-/* A snapshot has bundles before the relationships and entries that need them. */
-enum code restore_plan_create(struct cli *cli, struct snapshot_change **plan, size_t *refused, struct err *err)
+static enum code batch_send(struct batch *b, struct err *err)
 {
-	*refused = 0;
-	while (*plan != NULL) {
-		OWN_STRUCT(arena) arena = arena_new();
-		struct batch batch = { 0 };
-		enum code rc;
+	if (b->changes[0].kind == SNAPSHOT_BUNDLE)
+		TRY(create_bundle(b, err));
+	else if (b->changes[0].kind == SNAPSHOT_RELATIONSHIP)
+		TRY(create_relationship(b, err));
+	else
+		TRY(create_entries(b, err));
+	for (size_t i = 0; i < b->n; i++) {
+		const Pb__Status *status = b->statuses[i];
 
-		cli->replies = arena;
-		if ((*plan)->kind == SNAPSHOT_BUNDLE)
-			rc = create_bundle(cli, *plan, &batch, err);
-		else if ((*plan)->kind == SNAPSHOT_RELATIONSHIP)
-			rc = create_relationship(cli, *plan, &batch, err);
-		else
-			rc = create_entries(cli, *plan, &batch, err);
-		cli->replies = NULL;
-		TRY(rc);
-		for (size_t i = 0; i < batch.n && *plan != NULL; i++) {
-			const Pb__Status *status = batch.statuses[i];
-
-			if (status != NULL && status->code == CODE_OK) {
-				plan = &(*plan)->next;
-				continue;
-			}
-			terminal_say("Not created: %s %s: %s", kinds[(*plan)->kind], printable((*plan)->name),
-				     status != NULL ? printable(status->message) : "the server returned no result");
-			*refused += status == NULL || status->code != CODE_ALREADY_EXISTS;
-			*plan = (*plan)->next;
-		}
+		if (status != NULL && status->code == CODE_OK)
+			continue;
+		not_created(b->plan, &b->changes[i],
+			    status != NULL ? status->message : "the server returned no result");
+		b->refused += status == NULL || status->code != CODE_ALREADY_EXISTS;
 	}
+	arena_free(b->arena);
+	batch_begin(b);
 	return CODE_OK;
+}
+
+/* A snapshot has its bundles before the relationships and entries that need them, and its entries last. */
+static enum code batch_add(void *ctx, const struct snapshot_change *change, struct err *err)
+{
+	struct batch *b = ctx;
+	struct snapshot_change *copy;
+
+	if (b->n > 0 && change->kind != SNAPSHOT_ENTRY)
+		TRY(batch_send(b, err));
+	copy = &b->changes[b->n++];
+	*copy = *change;
+	copy->name = arena_strdup(b->arena, change->name);
+	copy->bytes.data = arena_memdup(b->arena, change->bytes.data, change->bytes.len);
+	b->bytes += change->bytes.len;
+	return change->kind != SNAPSHOT_ENTRY || b->n == BATCH || b->bytes >= BATCH_BYTES ? batch_send(b, err)
+											  : CODE_OK;
+}
+
+enum code restore_plan_create(struct cli *cli, struct snapshot_diff *plan, size_t *refused, struct err *err)
+{
+	struct batch b = { cli, plan };
+	enum code rc;
+
+	batch_begin(&b);
+	rc = snapshot_diff_each(plan, batch_add, &b, err);
+	if (rc == CODE_OK && b.n > 0)
+		rc = batch_send(&b, err);
+	arena_free(b.arena);
+	*refused = b.refused;
+	return rc;
 }

@@ -7,18 +7,20 @@
 
 #include <stdio.h>
 
-/* What `snapshot restore` would do to the running cluster, name by name; and the part of it that takes nothing away. */
+/* The preview of `snapshot restore` into a running cluster, and the restore of only the missing records. */
 
-/* Of a verified file. FAILED_PRECONDITION: it is of another trust domain. */
-enum code restore_plan(struct cli *cli, const char *path, const struct snapshot_about *about, struct snapshot_change **out,
-		       struct err *err);
-bool restore_plan_loses(const struct snapshot_change *plan); /* something would be changed or deleted */
-void restore_plan_keep_missing(struct snapshot_change **plan);
+/* Compares a verified file with the cluster. FAILED_PRECONDITION: the file belongs to another trust domain. */
+enum code restore_plan(struct cli *cli, const char *path, const struct snapshot_about *about,
+		       struct snapshot_diff **out, struct err *err);
 
-void restore_plan_print(FILE *out, const struct snapshot_change *plan, bool json);
+/* Reduces the plan to the records that restore_plan_create can create. A missing entry is reported on standard error
+ * instead if a similar entry exists. */
+enum code restore_plan_keep_missing(struct snapshot_diff *plan, struct err *err);
 
-/* Creates what the plan has, by the calls that any admin makes; it can be done again. What is there by now under another id, and what
- * is refused, is named on standard error and leaves the plan. */
-enum code restore_plan_create(struct cli *cli, struct snapshot_change **plan, size_t *refused, struct err *err);
+enum code restore_plan_print(FILE *out, const struct snapshot_diff *plan, bool json, struct err *err);
+
+/* Creates the records of a reduced plan with ordinary API calls, and may be repeated. A record that the server rejects
+ * is reported on standard error and removed from the plan. *refused counts those that do not exist afterwards. */
+enum code restore_plan_create(struct cli *cli, struct snapshot_diff *plan, size_t *refused, struct err *err);
 
 #endif

@@ -141,21 +141,40 @@ static enum code restore_at_any(struct cli *cli, int fd, const char *path, uint6
 	return CODE_OK;
 }
 
+/* `c` is NULL while a member of the cluster is older than 0.3.0. */
+static const char *changes_json(const Pb__SnapshotChanges *c, struct arena *arena)
+{
+	return c == NULL ? "null"
+			 : json_object_text(arena, J_NUM("created", c->created), J_NUM("updated", c->updated),
+					    J_NUM("deleted", c->deleted));
+}
+
+static const char *changes_text(const Pb__SnapshotChanges *c, struct arena *arena)
+{
+	if (c == NULL || c->created + c->updated + c->deleted == 0)
+		return "";
+	return arena_printf(arena, " (%" PRIu64 " created, %" PRIu64 " reverted, %" PRIu64 " deleted)", c->created,
+			    c->updated, c->deleted);
+}
+
 static void print_restored(const struct cli *cli, const Pb__SnapshotRestored *r)
 {
 	if (cli_json(cli)) {
 		print_object(stdout, J_NUM("revision", r->revision), J_NUM("created", r->created),
 			     J_NUM("updated", r->updated), J_NUM("deleted", r->deleted), J_NUM("kept", r->kept),
 			     J_NUM("bundles", r->bundles), J_NUM("relationships", r->relationships),
-			     J_STR("without_file", r->missing));
+			     J_STR("without_file", r->missing),
+			     J_RAW("bundle_changes", changes_json(r->bundle_changes, cli->arena)),
+			     J_RAW("relationship_changes", changes_json(r->relationship_changes, cli->arena)));
 		return;
 	}
 	printf("Restored         : revision %" PRIu64 "\n", r->revision);
 	printf("Entries          : %" PRIu64 " created, %" PRIu64 " reverted, %" PRIu64 " deleted, %" PRIu64
 	       " unchanged\n",
 	       r->created, r->updated, r->deleted, r->kept);
-	printf("Federated bundles: %" PRIu64 "\n", r->bundles);
-	printf("Relationships    : %" PRIu64 "\n", r->relationships);
+	printf("Federated bundles: %" PRIu64 "%s\n", r->bundles, changes_text(r->bundle_changes, cli->arena));
+	printf("Relationships    : %" PRIu64 "%s\n", r->relationships,
+	       changes_text(r->relationship_changes, cli->arena));
 	if (r->missing[0] != '\0')
 		printf("Without the file : %s (did not receive the snapshot file, and will catch up from a Raft "
 		       "snapshot)\n",
@@ -184,17 +203,17 @@ static enum code restore_whole(struct cli *cli, const char *path, uint64_t len, 
 	return CODE_OK;
 }
 
-static enum code restore_missing(struct cli *cli, struct snapshot_change *plan, struct err *err)
+static enum code restore_missing(struct cli *cli, struct snapshot_diff *plan, struct err *err)
 {
 	size_t refused;
-	enum code rc = BUSY("Creating missing records", restore_plan_create(cli, &plan, &refused, err));
+	enum code rc = BUSY("Creating missing records", restore_plan_create(cli, plan, &refused, err));
 
 	cli->exit_code = EXIT_UNKNOWN_OUTCOME;
 	if (rc != CODE_OK)
 		return err_set(err, rc,
 			       "%s\nSome records may already have been created. You can safely run the command again",
 			       err->text);
-	restore_plan_print(stdout, plan, cli_json(cli));
+	TRY(restore_plan_print(stdout, plan, cli_json(cli), err));
 	return refused == 0
 		       ? CODE_OK
 		       : err_set(err, CODE_ABORTED,
@@ -204,7 +223,7 @@ static enum code restore_missing(struct cli *cli, struct snapshot_change *plan, 
 static enum code restore_online(struct cli *cli, const struct restore_options *o, const char *path, struct err *err)
 {
 	bool asks = !o->yes && isatty(STDIN_FILENO) && isatty(STDERR_FILENO);
-	struct snapshot_change *plan = NULL;
+	struct snapshot_diff *plan = NULL;
 	struct snapshot_about about;
 	enum code rc;
 
@@ -217,15 +236,13 @@ static enum code restore_online(struct cli *cli, const struct restore_options *o
 	if (rc != CODE_OK) /* a script's restore needs no room for a second snapshot */
 		terminal_say("Warning: cannot list the records that the restore changes or deletes: %s", err->text);
 	if (o->missing_only)
-		restore_plan_keep_missing(&plan);
-	if (o->dry_run) {
-		restore_plan_print(stdout, plan, cli_json(cli));
-		return CODE_OK;
-	}
+		TRY(restore_plan_keep_missing(plan, err));
+	if (o->dry_run)
+		return restore_plan_print(stdout, plan, cli_json(cli), err);
 	if (o->missing_only)
 		return restore_missing(cli, plan, err);
-	if (restore_plan_loses(plan)) {
-		restore_plan_print(stderr, plan, false);
+	if (plan != NULL && snapshot_diff_loses(plan)) {
+		TRY(restore_plan_print(stderr, plan, false, err));
 		if (asks)
 			TRY(terminal_confirm(stderr,
 					     "The restore discards all changes made since the snapshot. To keep them, "
