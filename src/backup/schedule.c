@@ -16,6 +16,7 @@
 #include "base/letter.h"
 #include "base/list.h"
 #include "base/log.h"
+#include "raft/clocks.h"
 
 #include <errno.h>
 #include <stdlib.h>
@@ -51,6 +52,7 @@ struct worker {
 	struct link requests;
 	struct wait wake;
 	int64_t out_since_ms; /* a backup is due, but the node is out of service; 0: not so */
+	bool clock_continued; /* at the start, the previous backup was recent, or there was none */
 	bool skipped, doubts_destination, has_ended;
 
 	pthread_mutex_t lock;
@@ -186,6 +188,17 @@ static void confirm_record(struct worker *w)
 	set_record(w, &(struct backup_record){ w->record.settings });
 }
 
+/* After a start, the server distrusts its clock for ten minutes (V13), because it cannot tell downtime from a jump.
+ * Retention need not wait if the previous backup is so recent that there was neither. */
+static bool clock_is_steady(const struct worker *w, struct err *err)
+{
+	struct replica *replica = w->server->replica;
+	enum code rc = replica_may_prune(replica, err);
+
+	return rc == CODE_OK || (rc == CODE_UNAVAILABLE && w->clock_continued &&
+				 llabs(replica_steady_ms(replica) - clock_wall_ms()) <= CLOCK_APART_MS);
+}
+
 /* With `verified` false, this only removes what interrupted attempts have left. */
 static void prune(struct worker *w, const struct capture *capture, const struct catalog_entry *entry, bool verified)
 {
@@ -193,7 +206,7 @@ static void prune(struct worker *w, const struct capture *capture, const struct 
 	struct err err = { 0 };
 	enum code rc;
 
-	retention.clock_is_steady = verified && replica_may_prune(w->server->replica, &err) == CODE_OK;
+	retention.clock_is_steady = verified && clock_is_steady(w, &err);
 	if (verified && !retention.clock_is_steady)
 		log_info("Keeping all old backups until the next backup", ABOUT(w), KV("reason", err.text));
 	enter_destination(w);
@@ -403,6 +416,7 @@ enum code backups_take_now(struct backups *backups, const struct config_backup *
 static enum code worker_open(struct worker *w, struct err *err)
 {
 	uint64_t settings;
+	int64_t age_s;
 
 	w->loop = loop_new_private("backup");
 	if (w->loop == NULL)
@@ -415,6 +429,9 @@ static enum code worker_open(struct worker *w, struct err *err)
 	TRY(replica_reader(w->server->replica, &w->reader, err));
 	TRY(backup_settings_sum(w->server, w->reader, w->block, &settings, err));
 	w->record = backup_record_read(w->server->config->data_dir, w->block->name, settings);
+	age_s = clock_wall_s() - w->record.taken_at_s;
+	w->clock_continued =
+		w->record.taken_at_s == 0 || (age_s >= 0 && age_s <= w->block->interval_s + CLOCK_STEADY_MS / 1000);
 	return CODE_OK;
 }
 
