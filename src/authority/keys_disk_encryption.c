@@ -165,7 +165,7 @@ static void check_foreign_file(const struct sweep *sweep, const char *path)
 
 	if (rc != CODE_OK)
 		return;
-	if (table.encrypted && table.node == NULL) /* SPIRE's file, which an import has encrypted */
+	if (table.encrypted && table.node == NULL) /* an import has written it */
 		convert_copy(sweep, path);
 	else if (sweep->cipher->encrypts && !table.encrypted && table.n > 0)
 		log_warn(FOREIGN_FILE_STAYS_PLAIN, SUBSYSTEM, KV("path", path));

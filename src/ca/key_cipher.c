@@ -31,19 +31,20 @@ static enum code add_remedy(struct err *err, enum code code, const char *remedy)
 enum code key_cipher_open(const struct key_encryption *settings, struct key_cipher *out, struct err *err)
 {
 	OWN_STRUCT(arena) arena = arena_new();
-	const char *option, *path;
+	const char *failure, *path;
 	enum code rc;
 
 	*out = (struct key_cipher){ 0 };
 	if (settings == NULL || (settings->key_file == NULL && settings->credential == NULL))
 		return CODE_OK;
-	option = settings->credential != NULL ? "encryption_key_credential" : "encryption_key_file";
+	failure = settings->credential != NULL ? "cannot load encryption_key_credential"
+					       : "cannot load encryption_key_file";
 	path = settings->key_file;
 	if (settings->credential != NULL && credential_path(settings->credential, arena, &path, err) != CODE_OK)
-		return err_wrap(err, CODE_NOT_FOUND, "cannot load %s", option);
+		return err_wrap(err, CODE_NOT_FOUND, "%s", failure);
 	rc = age_identities_load(path, &out->identities, err);
 	if (rc != CODE_OK) {
-		err_wrap(err, rc, "cannot load %s", option);
+		err_wrap(err, rc, "%s", failure);
 		return add_remedy(err, rc,
 				  "provide the key that encrypted keys_path, or, to turn encryption on, create a key "
 				  "with `" NAME " snapshot keygen FILE`");

@@ -153,8 +153,8 @@ static enum code install(const struct key_cipher *cipher, const struct key_ciphe
 	TRY(key_cipher_read(cipher, path, &now, err));
 	if (now.there)
 		TRY(keep_copy(cipher, path, err));
-	return are_same(&now, table) ? key_cipher_convert(target, path, err)
-				     : key_cipher_write(target, path, table, err);
+	/* An unchanged file stays unencrypted until the first start, so that SPIRE can start after a failed import. */
+	return are_same(&now, table) ? CODE_OK : key_cipher_write(target, path, table, err);
 }
 
 enum code keys_install(const struct config *config, const struct key_table *table, struct err *err)
@@ -177,7 +177,8 @@ enum code keys_install_for_spire(const struct config *config, const struct keys 
 	struct key_cipher decrypting = keys->cipher; /* shares the identities */
 
 	decrypting.encrypts = false;
-	return install(&keys->cipher, &decrypting, config->key_manager->file, &keys->spires, err);
+	TRY(install(&keys->cipher, &decrypting, config->key_manager->file, &keys->spires, err));
+	return key_cipher_convert(&decrypting, config->key_manager->file, err);
 }
 
 /* Takes `wanted` over. -> whether it has been put there. */

@@ -24,7 +24,7 @@ bool keys_have_ca(const struct key_table *table, const Pb__Journal__X509Authorit
 bool keys_have_jwt(const struct key_table *table, const Pb__Journal__JWTAuthority *jwt);
 
 /* The KeyManager of the configuration has these from now on. What its file held is kept in FILE.spire, or FILE.spire.2
- * and so on. With an encryption key, both files are encrypted. */
+ * and so on. With an encryption key, each file that is written is encrypted. */
 enum code keys_install(const struct config *config, const struct key_table *table, struct err *err);
 /* The same with keys->spires for a SPIRE server, which cannot read an encrypted file. Only the copy is encrypted. */
 enum code keys_install_for_spire(const struct config *config, const struct keys *keys, struct err *err);
