@@ -152,8 +152,13 @@ static enum code rotate_kind(struct rotation *r, struct slots *slots, bool publi
 		return rotate_is_ripe(r, slots, current) ? rotate_activate(r, slots, current, err) : CODE_OK;
 	if (rotate_now_s(r) < slot_prepare_after_s(current))
 		return CODE_OK;
-	if (publish && (slot_is_empty(next) || !slot_is_in_time(next, rotate_now_s(r))))
+	if (publish && (slot_is_empty(next) || !slot_is_in_time(next, rotate_now_s(r)))) {
 		TRY(rotate_prepare(r, slots, next, err));
+		/* After an outage or a restore, agents know only the current CA. It must sign the server's first SVID,
+		 * so that they can connect and fetch the next one. */
+		if (!r->running)
+			return CODE_OK;
+	}
 	if (slot_is_empty(next) || !slot_is_in_time(next, rotate_now_s(r)) ||
 	    rotate_now_s(r) < slot_activate_after_s(current) || !rotate_is_ripe(r, slots, next))
 		return CODE_OK;

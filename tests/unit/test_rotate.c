@@ -165,6 +165,22 @@ TEST(a_step_of_the_rotation_is_due_in_the_second_of_its_threshold)
 	node_free(&node);
 }
 
+/* As after a restore: agents cannot know a CA that this start has prepared. */
+TEST(a_late_start_signs_with_the_authorities_that_agents_know)
+{
+	struct node node = node_new();
+	const char *ca, *jwt;
+
+	restart_at(&node, 0);
+	ca = node_signer(&node);
+	jwt = node_jwt_signer(&node);
+	restart_at(&node, 21 * HOUR_MS);
+	CHECK_NUM(node_bundle(&node)->n_x509_authorities, 2);
+	CHECK_STR(node_signer(&node), ca);
+	CHECK_STR(node_jwt_signer(&node), jwt);
+	node_free(&node);
+}
+
 TEST(what_begins_in_the_future_is_made_anew)
 {
 	struct node node = node_new();
