@@ -145,11 +145,13 @@ static const struct command commands[] = {
 			 "the server on this machine, so run those on a voter.",
 	  .examples = "drill failover -server 10.0.0.1:8081,10.0.0.2:8081,10.0.0.3:8081 -svid ./admin -report "
 		      "drill.html" },
-	{ "drill restore", "Tests that a snapshot file can be restored", &cmd_drill_restore, .ours = true,
-	  .description = "Restores a snapshot file into a temporary directory, starts a server on it, and compares "
-			 "what that server returns with the file. The command needs no running server and does not "
-			 "affect the cluster.",
-	  .examples = "drill restore /backup/state.snap" },
+	{ "drill restore", "Tests that a backup or snapshot file can be restored", &cmd_drill_restore, .ours = true,
+	  .description = "Restores FILE into a temporary directory, starts a server on it, and compares what that "
+			 "server returns with the file. With the keys, the server also signs SVIDs, which must verify "
+			 "against the backup's trust bundle. The drill fails if the keys do not match or have expired. "
+			 "The command needs no running server and does not affect the cluster.",
+	  .examples = "drill restore latest -identity backup.key -config /etc/trefoil/server.conf\n"
+		      "drill restore /backup/state.snap -keys /backup/keys.json" },
 	{ "entry count", "Counts registration entries", &cmd_entry_count,
 	  .description = "Prints the number of registration entries that match the filters.",
 	  .examples = "entry count -parentID spiffe://example.org/host" },
@@ -319,9 +321,13 @@ static const struct command commands[] = {
 			 "files are verified. The node needs no quorum for this.",
 	  .examples = "snapshot backup\n"
 		      "snapshot backup -name offsite" },
-	{ "snapshot inspect", "Verifies a snapshot file and summarizes it", &cmd_snapshot_inspect, .ours = true,
-	  .description = "Verifies a snapshot file and summarizes its contents. The command needs no running server.",
-	  .examples = "snapshot inspect /backup/state.snap" },
+	{ "snapshot inspect", "Verifies a backup or snapshot file and summarizes it", &cmd_snapshot_inspect,
+	  .ours = true,
+	  .description = "Verifies FILE, summarizes its contents, and shows whether its keys match and until when it "
+			 "restores without bootstrapping agents again. With -config, FILE may also be `latest` or a "
+			 "location from `snapshot list`. The command needs no running server.",
+	  .examples = "snapshot inspect /backup/state.snap\n"
+		      "snapshot inspect latest -identity backup.key -config /etc/trefoil/server.conf" },
 	{ "snapshot keygen", "Creates a key pair for encrypted backups", &cmd_snapshot_keygen, .ours = true,
 	  .description = "Writes a new age private key to FILE, which must not exist, and prints the public key; `-` "
 			 "writes to standard output. Run it on your workstation, because servers need only the public "
@@ -333,18 +339,20 @@ static const struct command commands[] = {
 		  "marks the one that `latest` means. The command needs no running server and no private key.",
 	  .examples = "snapshot list -config /etc/trefoil/server.conf\n"
 		      "snapshot list -config /etc/trefoil/server.conf -name offsite -output json" },
-	{ "snapshot restore", "Restores a snapshot file into a running or new cluster", &cmd_snapshot_restore,
+	{ "snapshot restore", "Restores a backup or snapshot file into a running or new cluster", &cmd_snapshot_restore,
 	  .ours = true,
 	  .description = "Replaces the entries, federation relationships and federated bundles of a running cluster "
-			 "with those in a snapshot file; run it on a voter. Later changes to them are lost, and the "
-			 "command asks for confirmation only on a terminal. With -dataDir, it instead restores the "
-			 "whole state into an empty data directory, without a running server.",
-	  .examples = "# Show what would change\n"
+			 "with those in FILE; run it on a voter. Later changes to them are lost, and the command asks "
+			 "for confirmation only on a terminal. With -config, it instead rebuilds a lost cluster "
+			 "without a running server: it restores the whole state and the keys, and refuses if agents "
+			 "would be locked out. FILE may then also be `latest` or a location from `snapshot list`. With "
+			 "only -dataDir, it restores the state without the keys.",
+	  .examples = "# Rebuild a lost cluster from the newest backup\n"
+		      "snapshot restore latest -identity backup.key -config /etc/trefoil/server.conf\n"
+		      "# Show what would change in the running cluster\n"
 		      "snapshot restore /backup/state.snap -dry-run\n"
 		      "# Bring back deleted entries, and change nothing else\n"
-		      "snapshot restore /backup/state.snap -missing-only\n"
-		      "# Rebuild a lost cluster on the node that has the keys of n1\n"
-		      "snapshot restore /backup/state.snap -dataDir /var/lib/trefoil -as n1" },
+		      "snapshot restore /backup/state.snap -missing-only" },
 	{ "snapshot save", "Saves the cluster's state to a snapshot file", &cmd_snapshot_save, .ours = true,
 	  .description = "Saves the state to FILE, replacing any existing file; `-` writes to standard output. You "
 			 "can run it on any node, even without quorum. A snapshot file contains no private keys, so "
@@ -435,7 +443,8 @@ static const struct term environment[] = {
 	{ "TREFOIL_FLAGS", "Additional flags for `run`. The systemd unit reads this variable; the program does not." },
 	{ "CREDENTIALS_DIRECTORY",
 	  "Directory of the systemd credentials that the configuration names. systemd sets it for the service." },
-	{ "TMPDIR", "Directory for the sockets of external plugins and for the files of `drill restore`." },
+	{ "TMPDIR", "Directory for the sockets of external plugins, for temporary copies of snapshots, and for the "
+		    "files of `drill restore`." },
 	{ "HTTPS_PROXY, HTTP_PROXY, NO_PROXY",
 	  "Proxy for outgoing HTTP requests, such as bundle fetches, and the hosts that bypass it. The lowercase "
 	  "names also work." },

@@ -272,7 +272,7 @@ bool publishes_cert(const Pb__Bundle *bundle, const ProtobufCBinaryData *cert)
 	return false;
 }
 
-static bool publishes_kid(const Pb__Bundle *bundle, const char *kid)
+bool publishes_kid(const Pb__Bundle *bundle, const char *kid)
 {
 	for (size_t i = 0; bundle != NULL && i < bundle->n_jwt_authorities; i++)
 		if (strcmp(bundle->jwt_authorities[i]->key_id, kid) == 0)

@@ -85,6 +85,7 @@ bool slot_bring_back(const struct slots *slots, struct slot *slot, const struct 
 EVP_PKEY *key_of_cert(const ProtobufCBinaryData *der);
 EVP_PKEY *key_of_public(const ProtobufCBinaryData *der);
 bool publishes_cert(const Pb__Bundle *bundle, const ProtobufCBinaryData *cert);
+bool publishes_kid(const Pb__Bundle *bundle, const char *kid);
 
 /* Tells the key manager which keys the state knows as this node's, before any is read or made. `stored` may be NULL. Waits. */
 enum code journal_claim_keys(const Pb__Journal *stored, struct key_manager *keys, const char *node, struct err *err);

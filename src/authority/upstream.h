@@ -48,6 +48,7 @@ struct upstream {
 	const void *keys;     /* as the check has found them good */
 	struct strings files; /* that `open` reads; some may be NULL */
 	const char *roots_file; /* the file with its root certificates; NULL if they are not known in advance */
+	const char *cert_file;  /* the file with its own certificate and intermediates; NULL likewise */
 	bool is_server; /* of our trust domain: others have SVIDs of its CA, too, and an agent of its gives us ours */
 
 	/* Sets `self`, and may still change what it can do. Before anything is written; `validate` has those opened that read files. The text

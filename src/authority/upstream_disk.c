@@ -271,6 +271,7 @@ static enum code check(struct check *c, void *data, struct err *err __attribute_
 		.keys = keys,
 		.files = { arena_memdup(c->arena, files, sizeof files), sizeof files / sizeof files[0] },
 		.roots_file = keys->bundle_file_path != NULL ? keys->bundle_file_path : keys->cert_file_path,
+		.cert_file = keys->cert_file_path,
 		.open = open_disk,
 		.close = close_disk,
 		.mint = mint,

@@ -63,12 +63,14 @@ static bool x509_counts(const struct snapshot_authorities *a, const Pb__Journal 
 	return (int)ca->status != SLOT_OLD && (ca->n_upstream_chain > 0 || publishes_cert(a->bundle, &ca->certificate));
 }
 
-static bool jwt_counts(const Pb__Journal *journal, size_t i)
+static bool jwt_counts(const struct snapshot_authorities *a, const Pb__Journal *journal, size_t i)
 {
+	const Pb__Journal__JWTAuthority *jwt = journal->jwt[i];
+
 	for (size_t k = i + 1; k < journal->n_jwt; k++)
-		if (strcmp(journal->jwt[k]->slot, journal->jwt[i]->slot) == 0)
+		if (strcmp(journal->jwt[k]->slot, jwt->slot) == 0)
 			return false;
-	return (int)journal->jwt[i]->status != SLOT_OLD;
+	return (int)jwt->status != SLOT_OLD && publishes_kid(a->bundle, jwt->authority_id);
 }
 
 /* --- times --- */
@@ -116,10 +118,10 @@ static int64_t unknown_ca_s(const struct snapshot_authorities *a, const char *no
 		return INT64_MAX;
 	slot.issued_at_s = ca->issued_at;
 	slot.not_after_s = ca->not_after;
-	if (slot_prepare_after_s(&slot) + PREPARE_LATE_S < a->head->taken_at ||
-	    slot_activate_after_s(&slot) <= a->head->taken_at)
+	/* A CA that was prepared by hand can wait for its activation beyond the time at which its successor is due. */
+	if ((int)ca->status == SLOT_ACTIVE && slot_prepare_after_s(&slot) + PREPARE_LATE_S < a->head->taken_at)
 		return INT64_MAX;
-	return slot_activate_after_s(&slot);
+	return slot_activate_after_s(&slot) <= a->head->taken_at ? INT64_MAX : slot_activate_after_s(&slot);
 }
 
 static int64_t earlier(int64_t a, int64_t b)
@@ -127,22 +129,35 @@ static int64_t earlier(int64_t a, int64_t b)
 	return a < b ? a : b;
 }
 
-struct validity validity_of(const struct snapshot_authorities *authorities, const char *node_id)
+struct validity validity_without_upstream(const struct snapshot_authorities *authorities, const char *node_id)
 {
-	const Pb__Journal__X509Authority *ca = newest_ca(authorities, node_id);
+	const Pb__Journal *journal = validity_journal(authorities, node_id);
 	struct validity v = { 0 };
 
-	if (ca == NULL)
-		return v;
-	v.upstream = ca->n_upstream_chain > 0;
-	v.expires_s = v.usable_until_s = v.upstream ? root_expiry_s(authorities->bundle, ca) : ca->not_after;
-	if (v.upstream)
-		return v;
-	v.usable_until_s = earlier(v.usable_until_s, unknown_ca_s(authorities, node_id));
+	/* After ca_ttl was lowered, the prepared CA can expire before the active one. */
+	for (size_t i = 0; journal != NULL && i < journal->n_x509; i++)
+		if (x509_counts(authorities, journal, i) && journal->x509[i]->not_after > v.ca_expires_s)
+			v.ca_expires_s = journal->x509[i]->not_after;
+	for (size_t i = 0; journal != NULL && i < journal->n_jwt; i++)
+		if (jwt_counts(authorities, journal, i) && journal->jwt[i]->not_after > v.jwt_expires_s)
+			v.jwt_expires_s = journal->jwt[i]->not_after;
+	v.expires_s = v.ca_expires_s;
+	v.usable_until_s = earlier(v.expires_s, unknown_ca_s(authorities, node_id));
 	for (size_t i = 0; i < authorities->n_members; i++)
 		if (!authorities->members[i]->removed)
 			v.usable_until_s =
 				earlier(v.usable_until_s, unknown_ca_s(authorities, authorities->members[i]->node_id));
+	return v;
+}
+
+struct validity validity_of(const struct snapshot_authorities *authorities, const char *node_id)
+{
+	const Pb__Journal__X509Authority *ca = newest_ca(authorities, node_id);
+	struct validity v = validity_without_upstream(authorities, node_id);
+
+	v.upstream = ca != NULL && ca->n_upstream_chain > 0;
+	if (v.upstream)
+		v.expires_s = v.usable_until_s = root_expiry_s(authorities->bundle, ca);
 	return v;
 }
 
@@ -188,11 +203,52 @@ enum code validity_check_keys(const struct snapshot_authorities *authorities, co
 	for (size_t i = 0; i < journal->n_jwt; i++) {
 		const Pb__Journal__JWTAuthority *jwt = journal->jwt[i];
 
-		if (jwt_counts(journal, i) && jwt->not_after > taken_at &&
+		if (jwt_counts(authorities, journal, i) && jwt->not_after > taken_at &&
 		    !has_key(keys, JWT_KEY, jwt->slot, key_of_public(&jwt->public_key)))
 			return lacks_key("JWT authority", (int)jwt->status, jwt->authority_id, err);
 	}
 	return CODE_OK;
+}
+
+enum key_coverage validity_key_coverage(const struct snapshot_authorities *authorities, const char *node_id,
+					const struct key_table *keys)
+{
+	const Pb__Journal *journal = validity_journal(authorities, node_id);
+	bool any = false, newest_x509 = false, newest_jwt = true;
+
+	for (size_t i = 0; journal != NULL && i < journal->n_x509; i++) {
+		const Pb__Journal__X509Authority *ca = journal->x509[i];
+
+		if (!x509_counts(authorities, journal, i))
+			continue;
+		newest_x509 = has_key(keys, X509_KEY, ca->slot, key_of_cert(&ca->certificate));
+		any |= newest_x509;
+	}
+	for (size_t i = 0; journal != NULL && i < journal->n_jwt; i++) {
+		const Pb__Journal__JWTAuthority *jwt = journal->jwt[i];
+
+		if (!jwt_counts(authorities, journal, i) || jwt->not_after <= authorities->head->taken_at)
+			continue;
+		newest_jwt = has_key(keys, JWT_KEY, jwt->slot, key_of_public(&jwt->public_key));
+		any |= newest_jwt;
+	}
+	return newest_x509 && newest_jwt ? COVERS_NEWEST : any ? COVERS_SOME : COVERS_NOTHING;
+}
+
+enum code validity_verify_chain(const struct snapshot_authorities *authorities, const struct certs *chain,
+				int64_t now_s, struct err *err)
+{
+	const Pb__Bundle *bundle = authorities->bundle;
+	const struct certs intermediates = { chain->list + 1, chain->n - 1 };
+	OWN_CERTS roots = { 0 };
+	OWN_CERTS issuers = { 0 };
+
+	for (size_t i = 0; bundle != NULL && i < bundle->n_x509_authorities; i++) {
+		const ProtobufCBinaryData *der = &bundle->x509_authorities[i]->asn1;
+
+		TRY(certs_parse(&(struct span){ der->data, der->len }, 1, &roots, err));
+	}
+	return chain_verify(chain->list[0], &intermediates, &roots, now_s, &issuers, err);
 }
 
 struct key_table validity_public_keys(struct key_manager *manager)

@@ -2,6 +2,7 @@
 #ifndef BACKUP_VALIDITY_H
 #define BACKUP_VALIDITY_H
 
+#include "ca/chain.h"
 #include "ca/key_manager.h"
 #include "ca/keyfile.h"
 #include "store/snapshot.h"
@@ -33,15 +34,33 @@ struct validity {
 	/* The node's CA is signed by an upstream CA. Both times are then the expiry of the root, and a restore needs
 	 * the upstream CA instead of the node's keys. */
 	bool upstream;
+	/* When the node's own CAs and JWT authorities have all expired; 0: it has none. */
+	int64_t ca_expires_s, jwt_expires_s;
 };
 
 /* `node_id` is the node whose place a restore takes: head->node_id, unless the user chose another member. */
 struct validity validity_of(const struct snapshot_authorities *authorities, const char *node_id);
+/* The same for a restored node that has no UpstreamAuthority, and so depends on its keys. */
+struct validity validity_without_upstream(const struct snapshot_authorities *authorities, const char *node_id);
 
 /* Whether `keys` has the key of each active and prepared authority of that node. Public keys are enough.
  * NOT_FOUND: `keys` is empty. FAILED_PRECONDITION: an authority's key is missing; the text names that authority. */
 enum code validity_check_keys(const struct snapshot_authorities *authorities, const char *node_id,
 			      const struct key_table *keys, struct err *err);
+
+/* How useful `keys` is for a restore. Keys that are newer than the snapshot may lack an authority whose successor they
+ * have. They fail validity_check_keys, but a restored node continues with that successor. */
+enum key_coverage {
+	COVERS_NOTHING,
+	COVERS_SOME,
+	COVERS_NEWEST, /* the node's newest CA and its newest JWT authority */
+};
+enum key_coverage validity_key_coverage(const struct snapshot_authorities *authorities, const char *node_id,
+					const struct key_table *keys);
+
+/* Verifies a certificate, which its intermediates follow, against the snapshot's trust bundle. */
+enum code validity_verify_chain(const struct snapshot_authorities *authorities, const struct certs *chain,
+				int64_t now_s, struct err *err);
 
 /* The public keys that a KeyManager has for authorities, after key_manager_claim. Does not wait. */
 struct key_table validity_public_keys(struct key_manager *manager);

@@ -234,6 +234,30 @@ enum code node_look_for_data(const char *data_dir, struct arena *arena, const ch
 	return CODE_OK;
 }
 
+enum code node_check_empty(const char *data_dir, struct err *err)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	const char *name;
+
+	TRY(node_look_for_data(data_dir, arena, &name, err));
+	if (name == NULL)
+		return CODE_OK;
+	return err_set(err, CODE_FAILED_PRECONDITION,
+		       "\"%s\" already contains server data (%s): specify an empty directory, or empty this one",
+		       data_dir, name);
+}
+
+bool node_is_locked(const char *data_dir)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	int fd = open(arena_printf(arena, "%s/node/lock", data_dir), O_RDONLY | O_CLOEXEC);
+	bool locked = fd >= 0 && flock(fd, LOCK_SH | LOCK_NB) != 0 && errno == EWOULDBLOCK;
+
+	if (fd >= 0)
+		close(fd);
+	return locked;
+}
+
 static enum code begin_making(struct node *node, const char *data_dir, const char *id, struct arena *arena, struct err *err)
 {
 	TRY(file_make_folders(data_dir, 0755, err));
@@ -254,16 +278,10 @@ enum code node_make(const char *data_dir, const char *id, struct node **out, str
 {
 	OWN_STRUCT(arena) arena = arena_new();
 	OWN_STRUCT(node) node = xcalloc(1, sizeof *node);
-	const char *name;
 
 	node->lock_fd = -1;
 	node->dir = xstrdup(arena_printf(arena, "%s/node", data_dir));
-	TRY(node_look_for_data(data_dir, arena, &name, err));
-	if (name != NULL)
-		return err_set(
-			err, CODE_FAILED_PRECONDITION,
-			"\"%s\" already contains server data (%s): specify an empty directory, or empty this one",
-			data_dir, name);
+	TRY(node_check_empty(data_dir, err));
 	TRY(begin_making(node, data_dir, id, arena, err));
 	*out = TAKE(node);
 	return CODE_OK;

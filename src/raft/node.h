@@ -6,6 +6,8 @@
 #include "base/err.h"
 #include "base/own.h"
 
+#include <stdbool.h>
+
 /* What a node is apart from the replicated state: the directory `data_dir/node`, its lock, its id (peers.md
  * "Configuration"). */
 struct node;
@@ -20,6 +22,8 @@ enum code node_check(const char *data_dir, struct err *err);
 enum code node_make(const char *data_dir, const char *id, struct node **out, struct err *err);
 /* *name: what node_make would refuse it for; NULL: nothing. */
 enum code node_look_for_data(const char *data_dir, struct arena *arena, const char **name, struct err *err);
+enum code node_check_empty(const char *data_dir, struct err *err); /* fails like node_make, and changes nothing */
+bool node_is_locked(const char *data_dir);                         /* by a running server or a command */
 enum code node_made(struct node *node, struct err *err); /* durable when it returns */
 /* The lock alone, of a directory that has a node/: to be closed. */
 enum code node_lock(const char *data_dir, int *fd, struct err *err);

@@ -3,7 +3,7 @@
  *
  *   recover   copy of the state -> the log's entries on it -> the new epoch in it -> term raised -> the pointer moves
  *             (the next start finds a log that does not reach the state, and drops it: consensus.md "Startup")
- *   restore   mark "unfinished" -> state, member record, log, vote record -> mark removed */
+ *   restore   mark "unfinished" -> keys -> state, member record, log, vote record -> mark removed */
 #include "raft/offline.h"
 
 #include "base/string_list.h"
@@ -457,18 +457,25 @@ static enum code make_data(const char *data_dir, struct node *node, const struct
 	return node_made(node, err);
 }
 
-enum code offline_restore(const char *data_dir, const char *snapshot, const char *as, struct arena *arena,
-			  struct offline_restored *out, struct err *err)
+enum code offline_restore(const struct offline_request *request, struct arena *arena, struct offline_restored *out,
+			  struct err *err)
 {
-	const struct record_source source = snapshot_records(snapshot);
+	const struct record_source source = snapshot_records(request->snapshot);
 	OWN_STRUCT(node) node = NULL;
 	Pb__Member member;
 
 	*out = (struct offline_restored){ 0 };
-	TRY(snapshot_verify(snapshot, NULL, arena, &out->snapshot, err));
-	TRY(choose_member(snapshot, as, arena, out->snapshot.head, &member, err));
-	TRY(node_make(data_dir, member.node_id, &node, err));
-	return make_data(data_dir, node, &source, &member, arena, out, err);
+	if (request->verified != NULL)
+		out->snapshot = *request->verified;
+	else
+		TRY(snapshot_verify(request->snapshot, NULL, arena, &out->snapshot, err));
+	TRY(choose_member(request->snapshot, request->as, arena, out->snapshot.head, &member, err));
+	if (request->name != NULL)
+		member.name = request->name;
+	TRY(node_make(request->data_dir, member.node_id, &node, err));
+	if (request->before_state != NULL)
+		TRY(request->before_state(request->ctx, err));
+	return make_data(request->data_dir, node, &source, &member, arena, out, err);
 }
 
 enum code offline_fill(const char *data_dir, struct node *node, const Pb__SnapshotHead *head, const struct record_source *source,

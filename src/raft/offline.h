@@ -36,17 +36,27 @@ enum code offline_recover(const char *data_dir, struct arena *arena, struct rest
  * member. It can be killed at any moment and done again. *path: where it is now. */
 enum code offline_set_aside(const char *data_dir, struct arena *arena, const char **path, struct err *err);
 
-/* A new cluster of one from a snapshot, in a directory without a server's data (or one in which an earlier restore was
- * cut short, which is begun anew). It takes the place of the member `as` (by name; NULL: of the node that took the
- * snapshot): with that one's keys its authorities go on. INVALID_ARGUMENT: there is none of that name. */
+/* Creates a cluster of one node from a snapshot. The directory must have no server's data, except for the remains of an
+ * interrupted restore. */
+struct offline_request {
+	const char *data_dir, *snapshot;
+	const struct snapshot_about *verified; /* NULL: the snapshot has yet to be verified */
+	/* The name of the member whose place the new node takes, and whose authorities it continues to use. NULL: the
+	 * node that took the snapshot. INVALID_ARGUMENT: there is no such member. */
+	const char *as;
+	const char *name; /* of the new node; NULL: the name of that member */
+	/* Optional. Runs before the state is written, while the directory is locked and no server can start on it. */
+	enum code (*before_state)(void *ctx, struct err *err);
+	void *ctx;
+};
 struct offline_restored {
 	struct snapshot_about snapshot;
 	struct restore_report report;
 	const char *cluster_id, *name;
 	uint64_t epoch, revision;
 };
-enum code offline_restore(const char *data_dir, const char *snapshot, const char *as, struct arena *arena,
-			  struct offline_restored *out, struct err *err);
+enum code offline_restore(const struct offline_request *request, struct arena *arena, struct offline_restored *out,
+			  struct err *err);
 /* The same from records without members, for a node that node_make has begun; it ends with node_made. */
 struct node;
 enum code offline_fill(const char *data_dir, struct node *node, const Pb__SnapshotHead *head, const struct record_source *source,

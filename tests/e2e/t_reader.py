@@ -3,6 +3,7 @@
 error with file, line and cause."""
 import base64
 import gzip
+import hashlib
 import json
 import os
 
@@ -234,6 +235,7 @@ def snapshots(w):
     plain = read(w.dir + "/plain", "rb")
     packed = w.write("snapshot.gz", gzip.compress(plain), "wb")
     want = tool(SERVER, "snapshot", "inspect", w.dir + "/plain")
+    want = want.replace(hashlib.sha256(plain).hexdigest(), hashlib.sha256(read(packed, "rb")).hexdigest())
     same("gzip", tool(SERVER, "snapshot", "inspect", packed), want.replace(w.dir + "/plain", packed))
     for name in "-", "/dev/stdin":
         same("a pipe", tool("sh", "-c", 'cat "$0" | "$1" snapshot inspect "$2"', packed, SERVER, name),

@@ -12,6 +12,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#define REQUEST(...) (&(struct offline_request){ __VA_ARGS__ })
+
 static struct err err;
 
 __attribute__((constructor)) static void quiet(void)
@@ -145,7 +147,7 @@ TEST(v20_a_restored_directory_starts_as_a_cluster_of_one)
 	file = state_path(&s, "f.snap");
 	dir = state_path(&s, "data");
 	CHECK_CODE(snapshot_take(s.path, file, &state_taker, NULL, NULL, s.arena, &about, &err), CODE_OK);
-	CHECK_CODE(offline_restore(dir, file, "n3", s.arena, &made, &err), CODE_OK);
+	CHECK_CODE(offline_restore(REQUEST(dir, file, .as = "n3"), s.arena, &made, &err), CODE_OK);
 	CHECK_NUM(made.epoch, 2);
 	CHECK_NUM(made.revision, about.head->revision + 1);
 	CHECK_NUM(made.report.entries, 20);
@@ -153,7 +155,7 @@ TEST(v20_a_restored_directory_starts_as_a_cluster_of_one)
 	CHECK_NUM(made.report.members, 3);
 	CHECK_STR(made.name, "n3");
 	CHECK(strcmp(made.cluster_id, "c1") != 0);
-	CHECK_CODE(offline_restore(dir, file, NULL, s.arena, &made, &err), CODE_FAILED_PRECONDITION);
+	CHECK_CODE(offline_restore(REQUEST(dir, file), s.arena, &made, &err), CODE_FAILED_PRECONDITION);
 	CHECK(strstr(err.text, "already contains server data") != NULL);
 
 	CHECK_CODE(node_open(dir, &node, &err), CODE_OK);
@@ -193,10 +195,10 @@ TEST(v20_restore_refuses_by_name)
 	file = state_path(&s, "g.snap");
 	dir = state_path(&s, "other");
 	CHECK_CODE(snapshot_take(s.path, file, &state_taker, NULL, NULL, s.arena, &about, &err), CODE_OK);
-	CHECK_CODE(offline_restore(dir, file, "n9", s.arena, &made, &err), CODE_INVALID_ARGUMENT);
+	CHECK_CODE(offline_restore(REQUEST(dir, file, .as = "n9"), s.arena, &made, &err), CODE_INVALID_ARGUMENT);
 	CHECK_STR(err.text, "the snapshot has no member named 'n9'");
 	CHECK(access(dir, F_OK) != 0);
-	CHECK_CODE(offline_restore(dir, s.path, NULL, s.arena, &made, &err), CODE_INVALID_ARGUMENT);
+	CHECK_CODE(offline_restore(REQUEST(dir, s.path), s.arena, &made, &err), CODE_INVALID_ARGUMENT);
 	CHECK(access(dir, F_OK) != 0);
 
 	/* cut short: refused at a start, begun anew by the next restore */
@@ -205,7 +207,7 @@ TEST(v20_restore_refuses_by_name)
 	node_close(node);
 	CHECK_CODE(node_open(dir, &node, &err), CODE_FAILED_PRECONDITION);
 	CHECK(strstr(err.text, "did not finish") != NULL);
-	CHECK_CODE(offline_restore(dir, file, NULL, s.arena, &made, &err), CODE_OK);
+	CHECK_CODE(offline_restore(REQUEST(dir, file), s.arena, &made, &err), CODE_OK);
 	CHECK(holds(dir, "state.db", s.arena) && holds(dir, "raft/vote", s.arena) &&
 	      !holds(dir, "node/unfinished", s.arena));
 	state_end(&s);
@@ -231,7 +233,7 @@ TEST(v20_recovery_refuses_by_name)
 	file = state_path(&s, "h.snap");
 	dir = state_path(&s, "one");
 	CHECK_CODE(snapshot_take(s.path, file, &state_taker, NULL, NULL, s.arena, &taken, &err), CODE_OK);
-	CHECK_CODE(offline_restore(dir, file, NULL, s.arena, &made, &err), CODE_OK);
+	CHECK_CODE(offline_restore(REQUEST(dir, file), s.arena, &made, &err), CODE_OK);
 	CHECK_CODE(offline_look(dir, s.arena, &about, &err), CODE_OK);
 	CHECK(about.alone && about.n_voters == 1 && about.epoch == 2 && about.last == made.revision);
 	CHECK_CODE(offline_recover(dir, s.arena, &report, &epoch, &revision, &err), CODE_FAILED_PRECONDITION);

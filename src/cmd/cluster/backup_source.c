@@ -5,14 +5,20 @@
 #include "base/gotime.h"
 #include "base/log.h"
 #include "cli/terminal.h"
+#include "preflight/preflight.h"
 
 #include <errno.h>
+#include <stdlib.h>
+
+#define CREDENTIALS "CREDENTIALS_DIRECTORY"
 
 enum code backup_source_load(const struct backup_source_flags *flags, struct arena *arena, struct config *out,
 			     struct err *err)
 {
 	struct config_flags all = { .config = flags->config, .expand_env = flags->expand_env };
+	bool in_unit = getenv(CREDENTIALS) != NULL;
 	struct config_notes notes;
+	enum code rc;
 
 	if (flags->config[0] == '\0')
 		return err_set(
@@ -21,9 +27,15 @@ enum code backup_source_load(const struct backup_source_flags *flags, struct are
 			"backups are");
 	log_to_standard_error();
 	log_set_level(LOG_ERROR);
-	all.bind_address = all.data_dir = all.socket_path = all.trust_domain = "";
+	all.data_dir = flags->data_dir != NULL ? flags->data_dir : "";
+	all.joins = true; /* the trust domain exists already, so the rules for a new one do not apply */
+	all.bind_address = all.socket_path = all.trust_domain = "";
 	all.log_file = all.log_format = all.log_level = "";
-	if (config_load(&all, arena, out, &notes, err) != CODE_OK)
+	preflight_assume_credentials();
+	rc = config_load(&all, arena, out, &notes, err);
+	if (!in_unit)
+		unsetenv(CREDENTIALS); /* base/credential.h then searches systemd's stores */
+	if (rc != CODE_OK)
 		return err_wrap(err, CODE_INVALID_ARGUMENT,
 				"invalid configuration (run `" NAME " validate` for details)");
 	return CODE_OK;

@@ -10,6 +10,7 @@
 struct backup_source_flags {
 	const char *config, *name, *cluster; /* "" if not given */
 	bool expand_env;
+	const char *data_dir; /* replaces that of the file; NULL or "": not given */
 };
 
 /* The rows of -config, -expandEnv, -name and -cluster, for the `member` of a command's options. */

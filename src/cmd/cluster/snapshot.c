@@ -1,35 +1,92 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* `snapshot inspect` (peers.md "Commands"), and how commands open and print a snapshot file. */
+/* `snapshot inspect` (peers.md "Commands"), and how commands verify and print a snapshot file. */
 #include "cmd/cluster/snapshot.h"
 
-#include "base/file.h"
 #include "base/gotime.h"
-#include "base/gunzip.h"
-#include "base/io_source.h"
-#include "cli/input.h"
-#include "cli/print.h"
 #include "cli/terminal.h"
+#include "cmd/cluster/snapshot_assess.h"
+#include "cmd/cluster/snapshot_input.h"
 #include "cmd/commands.h"
 
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
+#include <libgen.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/mman.h>
 #include <unistd.h>
 
-static enum code snapshot_file(const struct cli *cli, const char *command, const char **path, struct err *err)
+/* --- files --- */
+
+static const char *nearest_existing(const char *path, struct arena *arena)
 {
-	if (cli->rest.argc != 1)
-		return err_set(err, CODE_INVALID_ARGUMENT,
-			       "expected exactly one snapshot file; usage: " NAME " %s FILE", command);
-	*path = cli->rest.argv[0];
+	char *at = arena_strdup(arena, path);
+
+	while (access(at, F_OK) != 0 && strcmp(at, "/") != 0 && strcmp(at, ".") != 0)
+		at = dirname(at);
+	return at;
+}
+
+static int open_unnamed_in(const char *directory, struct arena *arena)
+{
+	int fd = open(directory, O_TMPFILE | O_RDWR | O_CLOEXEC, 0600);
+	char *name;
+
+	if (fd >= 0 || errno != EOPNOTSUPP)
+		return fd;
+	name = arena_printf(arena, "%s/" NAME "-XXXXXX", directory);
+	fd = mkostemp(name, O_CLOEXEC);
+	if (fd >= 0)
+		unlink(name);
+	return fd;
+}
+
+enum code snapshot_open_unnamed(const char *near, struct arena *arena, struct io_file *file, const char **path,
+				struct err *err)
+{
+	/* /tmp is often a small file system in memory. */
+	const char *places[] = { near != NULL && near[0] != '\0' ? nearest_existing(near, arena) : NULL,
+				 getenv("TMPDIR"), "/var/tmp", "/tmp" };
+	struct io_file made = { -1 };
+
+	for (size_t i = 0; made.fd < 0 && i < sizeof places / sizeof places[0]; i++) {
+		if (places[i] == NULL || places[i][0] == '\0')
+			continue;
+		made.fd = open_unnamed_in(places[i], arena);
+		made.name = arena_printf(arena, "a temporary copy of the snapshot in %s%s", places[i],
+					 i > 0 ? " (set TMPDIR to use another directory)" : "");
+	}
+	if (made.fd < 0)
+		made = (struct io_file){ memfd_create("snapshot", MFD_CLOEXEC), "a copy of the snapshot in memory" };
+	if (made.fd < 0)
+		return err_set(err, CODE_INTERNAL,
+			       "cannot create a temporary file: %s; set TMPDIR to a writable directory",
+			       strerror(errno));
+	*file = made;
+	*path = arena_printf(arena, "/proc/self/fd/%d", made.fd);
 	return CODE_OK;
 }
 
-enum code snapshot_check(struct cli *cli, const char *path, struct snapshot_about *out, struct err *err)
+enum code snapshot_check(struct cli *cli, struct snapshot_file *file, struct err *err)
 {
-	return BUSY("Verifying the snapshot", snapshot_verify(path, NULL, cli->arena, out, err));
+	TRY(BUSY("Verifying the snapshot", snapshot_verify(file->path, NULL, cli->arena, &file->about, err)));
+	return validity_read(file->path, cli->arena, &file->authorities, err);
+}
+
+enum code snapshot_file_sum(const char *path, struct archive_sum *out, struct err *err)
+{
+	OWN_STRUCT(archive_summer) summer = archive_summer_new((struct io_writer){ 0 });
+	struct io_file file = { open(path, O_RDONLY | O_CLOEXEC), path };
+	enum code rc;
+
+	if (file.fd < 0)
+		return err_errno(err, CODE_INVALID_ARGUMENT, errno, "open", path);
+	rc = io_copy(io_from_file(&file), (struct io_writer){ archive_summer_write, summer }, err);
+	close(file.fd);
+	if (rc == CODE_OK)
+		*out = archive_summer_end(summer);
+	return rc;
 }
 
 /* --- printing --- */
@@ -42,35 +99,33 @@ const char *snapshot_digest_hex(const struct snapshot_about *about, struct arena
 	return arena_strdup(arena, buf_text(&hex));
 }
 
-static void print_json(const struct cli *cli, FILE *out, const char *path, const struct snapshot_about *about)
+const char *snapshot_json(const struct snapshot_file *file, struct arena *arena)
 {
+	const struct snapshot_about *about = &file->about;
 	const Pb__SnapshotHead *head = about->head;
 	const Pb__SnapshotEnd *end = about->end;
 	OWN_BUF content = { 0 };
 	char time[GO_TIME_MAX];
 
 	buf_hex(&content, end->content.data, end->content.len);
-	print_object(out, J_STR("file", path), J_STR("trust_domain", head->trust_domain),
-		     J_STR("cluster_id", head->cluster_id), J_NUM("epoch", head->epoch),
-		     J_NUM("revision", head->revision), J_STR("taken_at", go_time_rfc3339(head->taken_at, time)),
-		     J_STR("node", head->node), J_STR("version", head->software), J_NUM("entries", end->entries),
-		     J_NUM("agents", end->agents), J_NUM("bundles", end->bundles),
-		     J_NUM("relationships", end->relationships), J_NUM("members", end->members),
-		     J_NUM("bytes", about->len), J_STR("content", buf_text(&content)),
-		     J_STR("digest", snapshot_digest_hex(about, cli->arena)));
+	return json_text(arena, J_STR("file", file->name), J_STR("trust_domain", head->trust_domain),
+			 J_STR("cluster_id", head->cluster_id), J_NUM("epoch", head->epoch),
+			 J_NUM("revision", head->revision), J_STR("taken_at", go_time_rfc3339(head->taken_at, time)),
+			 J_STR("node", head->node), J_STR("version", head->software), J_NUM("entries", end->entries),
+			 J_NUM("agents", end->agents), J_NUM("bundles", end->bundles),
+			 J_NUM("relationships", end->relationships), J_NUM("members", end->members),
+			 J_NUM("bytes", about->len), J_STR("content", buf_text(&content)),
+			 J_STR("digest", snapshot_digest_hex(about, arena)));
 }
 
-void snapshot_print(const struct cli *cli, FILE *out, const char *path, const struct snapshot_about *about)
+void snapshot_print_summary(const struct snapshot_file *file, struct arena *arena, FILE *out)
 {
+	const struct snapshot_about *about = &file->about;
 	const Pb__SnapshotHead *head = about->head;
 	const Pb__SnapshotEnd *end = about->end;
 	char time[GO_TIME_MAX];
 
-	if (cli_json(cli)) {
-		print_json(cli, out, path, about);
-		return;
-	}
-	fprintf(out, "Snapshot         : %s (%" PRIu64 " bytes)\n", path, about->len);
+	fprintf(out, "Snapshot         : %s (%" PRIu64 " bytes)\n", printable(file->name), about->len);
 	fprintf(out, "Trust domain     : %s\n", printable(head->trust_domain));
 	if (head->cluster_id[0] != '\0')
 		fprintf(out, "Cluster          : %s\n", printable(head->cluster_id));
@@ -82,87 +137,51 @@ void snapshot_print(const struct cli *cli, FILE *out, const char *path, const st
 	fprintf(out, "Agents           : %" PRIu64 "\n", end->agents);
 	fprintf(out, "Federated bundles: %" PRIu64 "\n", end->bundles);
 	fprintf(out, "Relationships    : %" PRIu64 "\n", end->relationships);
-	fprintf(out, "Digest           : sha256:%s\n", snapshot_digest_hex(about, cli->arena));
+	fprintf(out, "Digest           : sha256:%s\n", snapshot_digest_hex(about, arena));
 }
 
-/* --- standard streams: into and out of a container that has no shell and no place for files --- */
-
-static enum code copy_input(struct io_file *input, FILE *to, struct err *err)
+enum code snapshot_print(const struct cli *cli, FILE *out, const struct snapshot_file *file, struct err *err)
 {
-	OWN_STRUCT(gunzip) plain = gunzip_new(io_from_file(input), input->name);
-	char piece[4096];
-	size_t n;
+	struct assessment assessment;
 
-	do {
-		TRY(gunzip_read(plain, piece, sizeof piece, &n, err));
-		if (fwrite(piece, 1, n, to) != n || (n == 0 && fflush(to) != 0))
-			return err_errno(err, CODE_INTERNAL, errno, "write a copy of the snapshot in", P_tmpdir);
-	} while (n > 0);
+	TRY(assessment_make(file, "", cli->arena, &assessment, err));
+	if (cli_json(cli)) {
+		print_object(out, J_RAW(NULL, snapshot_json(file, cli->arena)),
+			     J_RAW(NULL, assessment_json(&assessment)));
+	} else {
+		snapshot_print_summary(file, cli->arena, out);
+		assessment_print(&assessment, out);
+	}
+	assessment_warn(&assessment);
 	return CODE_OK;
 }
-
-static enum code open_plain(struct cli *cli, const char *name, const char **path, struct err *err)
-{
-	bool from_stdin = strcmp(name, "-") == 0;
-	struct io_file input = { from_stdin ? STDIN_FILENO : open(name, O_RDONLY | O_CLOEXEC), input_name(name) };
-	enum code rc = CODE_OK;
-	uint8_t head[2];
-	ssize_t got;
-
-	if (input.fd < 0)
-		return err_errno(err, errno == ENOENT ? CODE_NOT_FOUND : CODE_INVALID_ARGUMENT, errno, "open", name);
-	*path = name;
-	got = file_pread(input.fd, head, sizeof head, 0); /* fails for a pipe */
-	if (from_stdin || got < 0 || gunzip_applies((struct span){ head, (size_t)got })) {
-		FILE *file; /* open until this process ends */
-
-		rc = snapshot_open_unnamed(cli->arena, &file, path, err);
-		if (rc == CODE_OK)
-			rc = copy_input(&input, file, err);
-	}
-	if (!from_stdin)
-		close(input.fd);
-	return rc;
-}
-
-enum code snapshot_with_input(struct cli *cli, const char *command, snapshot_work *work, const void *options,
-			      struct err *err)
-{
-	const char *name, *path, *shown;
-	enum code rc;
-
-	TRY(snapshot_file(cli, command, &name, err));
-	TRY(open_plain(cli, name, &path, err));
-	rc = work(cli, options, path, name, err);
-	shown = rc != CODE_OK && path != name ? strstr(err->text, path) : NULL;
-	if (shown == NULL)
-		return rc;
-	return err_set(err, rc, "%.*s%s%s", (int)(shown - err->text), err->text, input_name(name),
-		       shown + strlen(path));
-}
-
-struct inspect_options {
-	struct cli_flags cli;
-};
 
 /* --- inspect --- */
 
-static enum code inspect(struct cli *cli, const void *options __attribute__((unused)), const char *path,
-			 const char *name, struct err *err)
-{
-	struct snapshot_about about;
+struct inspect_options {
+	struct cli_flags cli;
+	struct snapshot_input_flags input;
+};
 
-	TRY(snapshot_check(cli, path, &about, err));
-	snapshot_print(cli, stdout, name, &about);
-	return CODE_OK;
+static enum code inspect(struct cli *cli, const void *options __attribute__((unused)), const struct snapshot_file *file,
+			 struct err *err)
+{
+	return snapshot_print(cli, stdout, file, err);
 }
 
 static enum code run_inspect(struct cli *cli, const void *options, struct err *err)
 {
-	return snapshot_with_input(cli, "snapshot inspect", inspect, options, err);
+	struct snapshot_input input = { "snapshot inspect", &((const struct inspect_options *)options)->input };
+
+	TRY(snapshot_input_configure(cli, &input, err));
+	return snapshot_with_input(cli, &input, inspect, options, err);
 }
 
-static const struct flag inspect_flags[] = { CLI_OUTPUT_FLAG(struct inspect_options), FLAG_END };
+static const struct flag inspect_flags[] = {
+	CLI_OUTPUT_FLAG(struct inspect_options),
+	SNAPSHOT_INPUT_FLAGS(struct inspect_options),
+	FLAG_END,
+};
 const struct cli_command cmd_snapshot_inspect = {
 	{ "snapshot inspect", inspect_flags, "FILE" }, sizeof(struct inspect_options), run_inspect, .words = true
 };

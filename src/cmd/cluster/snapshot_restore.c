@@ -1,20 +1,19 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* `snapshot restore` (peers.md "Commands"): into the running cluster; with -dataDir offline, a new cluster of
- * one in an empty directory. */
+/* `snapshot restore` (peers.md "Commands"), and its restore into a running cluster. snapshot_rebuild.c has the offline
+ * restore. */
 #include "cli/reach.h"
-#include "cmd/cluster/snapshot.h"
+#include "cmd/cluster/snapshot_input.h"
+#include "cmd/cluster/snapshot_rebuild.h"
 #include "cmd/commands.h"
 
 #include "cluster.pb-c.h"
 
 #include "base/file.h"
-#include "base/gotime.h"
 #include "base/log.h"
 #include "cli/client.h"
 #include "cli/print.h"
 #include "cli/terminal.h"
 #include "cmd/cluster/restore_plan.h"
-#include "raft/offline.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -26,56 +25,10 @@
 
 struct restore_options {
 	struct cli_flags cli;
-	const char *data_dir, *as;
-	bool dry_run, missing_only, yes;
+	struct snapshot_input_flags input;
+	const char *as;
+	bool dry_run, missing_only, yes, online, new_ca;
 };
-
-/* --- offline --- */
-
-static void print_made(const struct cli *cli, const char *data_dir, const struct offline_restored *made)
-{
-	const struct restore_report *report = &made->report;
-	char time[GO_TIME_MAX];
-
-	if (cli_json(cli)) {
-		print_object(stdout, J_STR("data_dir", data_dir), J_STR("name", made->name),
-			     J_STR("cluster_id", made->cluster_id), J_NUM("epoch", made->epoch),
-			     J_NUM("revision", made->revision), J_NUM("entries", report->entries),
-			     J_NUM("agents", report->agents), J_NUM("agents_marked", report->marked),
-			     J_NUM("bundles", made->snapshot.end->bundles),
-			     J_NUM("relationships", report->relationships), J_NUM("members_removed", report->members),
-			     J_STR("digest", snapshot_digest_hex(&made->snapshot, cli->arena)));
-		return;
-	}
-	printf("Restored         : %s, cluster %s, epoch %" PRIu64 ", revision %" PRIu64 "\n", data_dir,
-	       made->cluster_id, made->epoch, made->revision);
-	printf("Digest           : sha256:%s\n", snapshot_digest_hex(&made->snapshot, cli->arena));
-	printf("Entries          : %" PRIu64 "\n", report->entries);
-	printf("Agents           : %" PRIu64 " (%" PRIu64 " may present one SVID that is newer than the snapshot)\n",
-	       report->agents, report->marked);
-	printf("Federated bundles: %" PRIu64 "\n", made->snapshot.end->bundles);
-	printf("Relationships    : %" PRIu64 "\n", report->relationships);
-	printf("Removed          : %" PRIu64 " former members\n", report->members);
-	printf("Older            : the data is from %s; later changes are lost\n",
-	       go_time_rfc3339(made->snapshot.head->taken_at, time));
-	printf("Not in a snapshot: CA keys, join tokens, request IDs\n");
-	printf("If you have a backup of the keys, put it where the KeyManager expects it. Then start the server with "
-	       "its\nprevious configuration, and add nodes with `" NAME " cluster token`\n");
-}
-
-static enum code restore_offline(struct cli *cli, const struct restore_options *o, const char *path, struct err *err)
-{
-	struct offline_restored made;
-
-	if (o->dry_run || o->missing_only)
-		return err_set(err, CODE_INVALID_ARGUMENT,
-			       "-dry-run and -missing-only apply to a running cluster and cannot be combined with "
-			       "-dataDir; to test an offline restore, use `" NAME " drill restore`");
-	log_set_level(LOG_ERROR); /* standard output is the report's */
-	TRY(BUSY("Restoring", offline_restore(o->data_dir, path, o->as[0] == '\0' ? NULL : o->as, cli->arena, &made, err)));
-	print_made(cli, o->data_dir, &made);
-	return CODE_OK;
-}
 
 /* --- into the running cluster --- */
 
@@ -157,7 +110,7 @@ static const char *changes_text(const Pb__SnapshotChanges *c, struct arena *aren
 			    c->updated, c->deleted);
 }
 
-static void print_restored(const struct cli *cli, const Pb__SnapshotRestored *r)
+static void print_restored(const struct cli *cli, const Pb__SnapshotRestored *r, const struct assessment *assessment)
 {
 	if (cli_json(cli)) {
 		print_object(stdout, J_NUM("revision", r->revision), J_NUM("created", r->created),
@@ -165,7 +118,8 @@ static void print_restored(const struct cli *cli, const Pb__SnapshotRestored *r)
 			     J_NUM("bundles", r->bundles), J_NUM("relationships", r->relationships),
 			     J_STR("without_file", r->missing),
 			     J_RAW("bundle_changes", changes_json(r->bundle_changes, cli->arena)),
-			     J_RAW("relationship_changes", changes_json(r->relationship_changes, cli->arena)));
+			     J_RAW("relationship_changes", changes_json(r->relationship_changes, cli->arena)),
+			     J_RAW(NULL, assessment_json(assessment)));
 		return;
 	}
 	printf("Restored         : revision %" PRIu64 "\n", r->revision);
@@ -179,18 +133,23 @@ static void print_restored(const struct cli *cli, const Pb__SnapshotRestored *r)
 		printf("Without the file : %s (did not receive the snapshot file, and will catch up from a Raft "
 		       "snapshot)\n",
 		       r->missing);
+	/* Without warnings, because the cluster keeps its own CAs. */
+	assessment_print(assessment, stdout);
 }
 
-static enum code restore_whole(struct cli *cli, const char *path, uint64_t len, struct err *err)
+static enum code restore_whole(struct cli *cli, const struct snapshot_file *file, struct err *err)
 {
 	Pb__SnapshotRestored *restored = NULL;
+	const char *path = file->path;
+	struct assessment assessment;
 	enum code rc;
 	int fd;
 
+	TRY(assessment_make(file, "", cli->arena, &assessment, err));
 	fd = open(path, O_RDONLY | O_CLOEXEC);
 	if (fd < 0)
 		return err_errno(err, CODE_INVALID_ARGUMENT, errno, "open", path);
-	rc = BUSY("Restoring", restore_at_any(cli, fd, path, len, &restored, err));
+	rc = BUSY("Restoring", restore_at_any(cli, fd, path, file->about.len, &restored, err));
 	close(fd);
 	if (rc != CODE_OK) {
 		cli->exit_code = cli->lost ? EXIT_UNKNOWN_OUTCOME : 0;
@@ -199,7 +158,7 @@ static enum code restore_whole(struct cli *cli, const char *path, uint64_t len, 
 					   "safely run the command again"
 					 : "");
 	}
-	print_restored(cli, restored);
+	print_restored(cli, restored, &assessment);
 	return CODE_OK;
 }
 
@@ -220,17 +179,15 @@ static enum code restore_missing(struct cli *cli, struct snapshot_diff *plan, st
 				 "%zu of the missing records could not be created; all others were created", refused);
 }
 
-static enum code restore_online(struct cli *cli, const struct restore_options *o, const char *path, struct err *err)
+static enum code restore_online(struct cli *cli, const void *options, const struct snapshot_file *file, struct err *err)
 {
+	const struct restore_options *o = options;
 	bool asks = !o->yes && isatty(STDIN_FILENO) && isatty(STDERR_FILENO);
 	struct snapshot_diff *plan = NULL;
-	struct snapshot_about about;
 	enum code rc;
 
-	if (o->as[0] != '\0')
-		return err_set(err, CODE_INVALID_ARGUMENT, "-as requires -dataDir");
-	TRY(snapshot_check(cli, path, &about, err));
-	rc = BUSY("Comparing the snapshot with the current state", restore_plan(cli, path, &about, &plan, err));
+	rc = BUSY("Comparing the snapshot with the current state",
+		  restore_plan(cli, file->path, &file->about, &plan, err));
 	if (rc != CODE_OK && (asks || o->dry_run || o->missing_only || rc == CODE_UNAVAILABLE))
 		return rc;
 	if (rc != CODE_OK) /* a script's restore needs no room for a second snapshot */
@@ -249,33 +206,85 @@ static enum code restore_online(struct cli *cli, const struct restore_options *o
 					     "use -missing-only.",
 					     err));
 	}
-	return restore_whole(cli, path, about.len, err);
+	return restore_whole(cli, file, err);
 }
 
-static enum code restore_file(struct cli *cli, const void *options, const char *path,
-			      const char *name __attribute__((unused)), struct err *err)
+/* --- the command --- */
+
+static enum code restore_offline(struct cli *cli, const void *options, const struct snapshot_file *file,
+				 struct err *err)
 {
 	const struct restore_options *o = options;
+	const struct rebuild_options rebuild = { o->input.source.data_dir, o->as, o->dry_run, o->new_ca };
 
-	return o->data_dir[0] != '\0' ? restore_offline(cli, o, path, err) : restore_online(cli, o, path, err);
+	log_set_level(LOG_ERROR); /* standard output is the report's */
+	return snapshot_rebuild(cli, &rebuild, file, err);
+}
+
+static enum code check_flags(const struct restore_options *o, bool offline, struct err *err)
+{
+	bool has_config = o->input.source.config[0] != '\0', has_data_dir = o->input.source.data_dir[0] != '\0';
+	const enum code rc = CODE_INVALID_ARGUMENT;
+
+	if (has_data_dir && (o->online || o->missing_only))
+		return err_set(err, rc,
+			       "-online and -missing-only apply to a running cluster and cannot be combined with "
+			       "-dataDir");
+	if (has_data_dir && !has_config && o->dry_run)
+		return err_set(err, rc,
+			       "to test an offline restore with -dry-run, pass -config; or use `" NAME
+			       " drill restore`");
+	if (offline && !has_data_dir && o->cli.servers[0] != '\0')
+		return err_set(err, rc,
+			       "-config restores offline on this machine; to restore into the cluster of -server, also "
+			       "pass -online");
+	if (!offline && o->as[0] != '\0')
+		return err_set(err, rc, "-as requires -dataDir or -config, and applies only to an offline restore");
+	if (o->new_ca && !(offline && has_config))
+		return err_set(err, rc, "-newCA requires -config, and applies only to an offline restore");
+	if (!offline && o->input.keys[0] != '\0')
+		return err_set(err, rc,
+			       "-keys applies only to an offline restore, because a running cluster keeps its own "
+			       "keys; pass -config to rebuild a lost cluster");
+	return CODE_OK;
 }
 
 static enum code run_restore(struct cli *cli, const void *options, struct err *err)
 {
-	return snapshot_with_input(cli, "snapshot restore", restore_file, options, err);
+	const struct restore_options *o = options;
+	const struct backup_source_flags *source = &o->input.source;
+	bool offline = source->data_dir[0] != '\0' || (source->config[0] != '\0' && !o->online && !o->missing_only);
+	struct snapshot_input input = { "snapshot restore", &o->input };
+
+	TRY(check_flags(o, offline, err));
+	TRY(snapshot_input_configure(cli, &input, err));
+	if (!offline)
+		return snapshot_with_input(cli, &input, restore_online, options, err);
+	if (input.config != NULL && !o->dry_run) /* before a long download; a dry run first prints its findings */
+		TRY(snapshot_rebuild_check_target(input.config, err));
+	input.near = input.config != NULL ? input.config->data_dir : source->data_dir;
+	return snapshot_with_input(cli, &input, restore_offline, options, err);
 }
 
 static const struct flag restore_flags[] = {
 	CLI_LONG_FLAGS(struct restore_options),
-	FLAG_STRING(struct restore_options, data_dir, "dataDir", "",
-		    "Restore offline into this empty data directory, as a new single-node cluster"),
+	SNAPSHOT_INPUT_FLAGS(struct restore_options),
+	FLAG_STRING(struct restore_options, input.source.data_dir, "dataDir", "",
+		    "Restore offline into this empty data directory, as a new single-node cluster. Without -config, "
+		    "the keys are not restored"),
 	FLAG_STRING(struct restore_options, as, "as", "",
-		    "With -dataDir: name of the member whose keys the restored node uses (default: the member that "
-		    "took the snapshot)"),
+		    "Offline: name of the member whose keys the restored node uses (default: the member whose keys "
+		    "match, or else the member that took the snapshot)"),
+	FLAG_BOOL(struct restore_options, new_ca, "newCA",
+		  "With -config: restore even if the keys are missing, do not match or have expired. Every agent then "
+		  "needs a new bootstrap bundle"),
+	FLAG_BOOL(struct restore_options, online, "online",
+		  "Restore into the running cluster, and use -config only to find the backup"),
 	FLAG_BOOL(struct restore_options, dry_run, "dry-run",
-		  "List what would be created, changed and deleted, and change nothing"),
+		  "Change nothing. List what would be created, changed and deleted, or with -config, run the checks "
+		  "of an offline restore"),
 	FLAG_BOOL(struct restore_options, missing_only, "missing-only",
-		  "Create only the records that the cluster lacks; change and delete nothing"),
+		  "Create only the records that the running cluster lacks; change and delete nothing"),
 	FLAG_BOOL(struct restore_options, yes, "yes",
 		  "Do not ask for confirmation (the command asks only on a terminal)"),
 	FLAG_END,

@@ -3,11 +3,8 @@
  * verified and synced, so an interrupted save leaves the previous file in place. */
 #include "cmd/cluster/snapshot.h"
 
-#include "backup/archive.h"
-#include "backup/validity.h"
 #include "base/file.h"
 #include "base/file_access.h"
-#include "base/io_source.h"
 #include "cli/client.h"
 #include "cli/interrupt.h"
 #include "cli/reach.h"
@@ -90,44 +87,34 @@ static enum code receive_from_any(struct cli *cli, int fd, const char *path, str
 	return CODE_OK;
 }
 
-static enum code fetch(struct cli *cli, int fd, const char *temporary, struct snapshot_about *out, struct err *err)
+static enum code fetch(struct cli *cli, const struct io_file *to, struct snapshot_file *out, struct err *err)
 {
 	enum code rc;
 
 	terminal_busy("Taking a snapshot");
-	rc = receive_from_any(cli, fd, temporary, err);
-	if (rc == CODE_OK && fsync(fd) != 0)
-		rc = err_errno(err, CODE_INTERNAL, errno, "sync", temporary);
+	rc = receive_from_any(cli, to->fd, to->name, err);
+	if (rc == CODE_OK && fsync(to->fd) != 0)
+		rc = err_errno(err, CODE_INTERNAL, errno, "sync", to->name);
 	terminal_idle();
 	TRY(rc);
-	return snapshot_check(cli, temporary, out, err);
-}
-
-enum code snapshot_open_unnamed(struct arena *arena, FILE **file, const char **path, struct err *err)
-{
-	*file = tmpfile();
-	if (*file == NULL)
-		return err_errno(err, CODE_INTERNAL, errno, "create a temporary file in", P_tmpdir);
-	*path = arena_printf(arena, "/proc/self/fd/%d", fileno(*file));
-	return CODE_OK;
+	return snapshot_check(cli, out, err);
 }
 
 /* The file stays open until this process exits. */
-static enum code fetch_unnamed(struct cli *cli, struct io_file *file, struct snapshot_about *out, struct err *err)
+static enum code fetch_unnamed(struct cli *cli, struct io_file *file, struct snapshot_file *out, struct err *err)
 {
-	FILE *stream;
-
-	TRY(snapshot_open_unnamed(cli->arena, &stream, &file->name, err));
-	file->fd = fileno(stream);
-	return fetch(cli, file->fd, file->name, out, err);
+	TRY(snapshot_open_unnamed(NULL, cli->arena, file, &out->path, err));
+	return fetch(cli, file, out, err);
 }
 
 enum code snapshot_fetch_unnamed(struct cli *cli, const char **path, struct snapshot_about *out, struct err *err)
 {
+	struct snapshot_file fetched = { 0 };
 	struct io_file file;
 
-	TRY(fetch_unnamed(cli, &file, out, err));
-	*path = file.name;
+	TRY(fetch_unnamed(cli, &file, &fetched, err));
+	*path = fetched.path;
+	*out = fetched.about;
 	return CODE_OK;
 }
 
@@ -135,32 +122,35 @@ enum code snapshot_fetch_unnamed(struct cli *cli, const char **path, struct snap
 
 /* Downloads the snapshot into an unnamed file, and verifies it, before the first byte goes to `to`. */
 static enum code fetch_and_copy(struct cli *cli, struct age_recipients recipients, struct io_file *to,
-				struct snapshot_about *out, struct err *err)
+				struct snapshot_file *out, struct err *err)
 {
 	struct io_file plain;
-	struct archive_content content = { io_from_file(&plain), out };
-	struct snapshot_authorities authorities;
-	struct archive_sum sum;
+	struct archive_content content = { io_from_file(&plain), &out->about };
 
 	TRY(fetch_unnamed(cli, &plain, out, err));
-	if (recipients.n == 0)
+	if (recipients.n == 0) {
+		TRY(snapshot_file_sum(out->path, &out->archive.sum, err));
 		return io_copy(content.snapshot, io_to_file(to), err);
-	TRY(validity_read(plain.name, cli->arena, &authorities, err));
-	content.usable_until_s = validity_of(&authorities, out->head->node_id).usable_until_s;
-	return BUSY("Encrypting the snapshot", archive_write(&content, recipients, io_to_file(to), &sum, err));
+	}
+	content.usable_until_s = validity_of(&out->authorities, out->about.head->node_id).usable_until_s;
+	return BUSY("Encrypting the snapshot",
+		    archive_write(&content, recipients, io_to_file(to), &out->archive.sum, err));
 }
 
 static enum code fill_file(struct cli *cli, struct age_recipients recipients, struct io_file *file,
-			   struct snapshot_about *out, struct err *err)
+			   struct snapshot_file *out, struct err *err)
 {
-	if (recipients.n == 0)
-		return fetch(cli, file->fd, file->name, out, err);
+	if (recipients.n == 0) {
+		out->path = file->name;
+		TRY(fetch(cli, file, out, err));
+		return snapshot_file_sum(out->path, &out->archive.sum, err);
+	}
 	TRY(fetch_and_copy(cli, recipients, file, out, err));
 	return fsync(file->fd) == 0 ? CODE_OK : err_errno(err, CODE_INTERNAL, errno, "sync", file->name);
 }
 
 static enum code save_to_file(struct cli *cli, struct age_recipients recipients, const char *path,
-			      struct snapshot_about *out, struct err *err)
+			      struct snapshot_file *out, struct err *err)
 {
 	struct io_file temporary = { .name = arena_printf(cli->arena, "%s.part", path) };
 	struct stat st;
@@ -191,10 +181,14 @@ static enum code save_to_file(struct cli *cli, struct age_recipients recipients,
 
 enum code snapshot_fetch(struct cli *cli, const char *path, struct snapshot_about *out, struct err *err)
 {
-	return save_to_file(cli, (struct age_recipients){ 0 }, path, out, err);
+	struct snapshot_file saved = { 0 };
+
+	TRY(save_to_file(cli, (struct age_recipients){ 0 }, path, &saved, err));
+	*out = saved.about;
+	return CODE_OK;
 }
 
-static enum code save_to_stdout(struct cli *cli, struct age_recipients recipients, struct snapshot_about *out,
+static enum code save_to_stdout(struct cli *cli, struct age_recipients recipients, struct snapshot_file *out,
 				struct err *err)
 {
 	if (isatty(STDOUT_FILENO))
@@ -242,20 +236,18 @@ static enum code run_save(struct cli *cli, const void *options, struct err *err)
 {
 	const struct save_options *o = options;
 	struct age_recipients recipients;
-	struct snapshot_about about;
-	const char *path;
+	struct snapshot_file file = { 0 };
 	bool to_stdout;
 
 	if (cli->rest.argc != 1)
 		return err_set(err, CODE_INVALID_ARGUMENT,
 			       "expected exactly one snapshot file; usage: " NAME " snapshot save FILE");
 	TRY(parse_recipients(o->recipients, cli->arena, &recipients, err));
-	path = cli->rest.argv[0];
-	to_stdout = strcmp(path, "-") == 0;
-	TRY(to_stdout ? save_to_stdout(cli, recipients, &about, err)
-		      : save_to_file(cli, recipients, path, &about, err));
-	snapshot_print(cli, to_stdout ? stderr : stdout, path, &about);
-	return CODE_OK;
+	file.name = cli->rest.argv[0];
+	to_stdout = strcmp(file.name, "-") == 0;
+	TRY(to_stdout ? save_to_stdout(cli, recipients, &file, err)
+		      : save_to_file(cli, recipients, file.name, &file, err));
+	return snapshot_print(cli, to_stdout ? stderr : stdout, &file, err);
 }
 
 static const struct flag save_flags[] = {

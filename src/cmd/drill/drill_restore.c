@@ -1,13 +1,20 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* `drill restore F`: does this snapshot come back? It is restored into a directory of its own, a server of this program
  * is started on it, on a socket there and a free port of loopback, and what that serves is compared with the file. The
- * directory goes at the end, whatever came out; so does the server if this process is killed. */
-#include "cmd/cluster/snapshot.h"
+ * directory goes at the end, whatever came out; so does the server if this process is killed.
+ *
+ * If the keys match, the server starts with them and must sign with the backup's authorities. Its key file is encrypted
+ * for a throwaway identity that exists only in memory. */
+#include "cmd/cluster/snapshot_input.h"
+#include "cmd/cluster/snapshot_rebuild.h"
 #include "cmd/commands.h"
+#include "cmd/drill/drill_signing.h"
 
 #include "base/clock.h"
 #include "base/fault.h"
+#include "base/file.h"
 #include "base/log.h"
+#include "base/secret.h"
 #include "cli/client.h"
 #include "cli/interrupt.h"
 #include "cli/print.h"
@@ -24,6 +31,7 @@
 #include <signal.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/mman.h>
 #include <sys/prctl.h>
 #include <sys/stat.h>
 #include <sys/wait.h>
@@ -34,6 +42,7 @@ enum { SERVE_MS = 60 * 1000, POLL_MS = 20, STOP_MS = 10 * 1000 };
 
 struct drill_options {
 	struct cli_flags cli;
+	struct snapshot_input_flags input;
 	const char *scratch;
 };
 
@@ -43,6 +52,9 @@ struct drill {
 	pid_t server; /* 0: none */
 	int64_t serve_ms;
 	struct snapshot_about before, after;
+	struct assessment assessment;
+	int identity_fd; /* which the server inherits; -1: the server has no keys */
+	struct drill_signing signing;
 };
 
 /* --- the scratch directory --- */
@@ -99,6 +111,20 @@ static int free_port(void)
 	return port;
 }
 
+static enum code make_identity(struct drill *drill, struct err *err)
+{
+	OWN_AGE_IDENTITIES identities = { 0 };
+	OWN_SECRET text = { 0 };
+
+	TRY(age_identities_generate(&identities, err));
+	age_identity_format(&identities.items[0], &text);
+	drill->identity_fd = memfd_create("identity", 0);
+	if (drill->identity_fd < 0 || fchmod(drill->identity_fd, 0600) != 0 ||
+	    !file_pwrite(drill->identity_fd, text.data, text.len, 0))
+		return err_errno(err, CODE_INTERNAL, errno, "create", "a file in memory");
+	return CODE_OK;
+}
+
 static enum code write_conf(const struct drill *drill, struct err *err)
 {
 	OWN_BUF text = { 0 };
@@ -107,9 +133,28 @@ static enum code write_conf(const struct drill *drill, struct err *err)
 		&text,
 		"server { bind_address = \"127.0.0.1\" bind_port = \"%d\" socket_path = \"%s\" trust_domain = \"%s\"\n"
 		"data_dir = \"%s/data\" log_level = \"WARN\" }\n"
-		"plugins { KeyManager \"memory\" { plugin_data {} } NodeAttestor \"join_token\" { plugin_data {} } }\n",
+		"plugins { NodeAttestor \"join_token\" { plugin_data {} }\n",
 		free_port(), drill->sock, drill->before.head->trust_domain, drill->dir);
+	if (drill->identity_fd < 0)
+		buf_puts(&text, "KeyManager \"memory\" { plugin_data {} } }\n");
+	else
+		buf_printf(&text,
+			   "KeyManager \"disk\" { plugin_data { keys_path = \"%s/data/keys.json\"\n"
+			   "encryption_key_file = \"/proc/self/fd/%d\" } } }\n",
+			   drill->dir, drill->identity_fd);
 	return cli_write_file(drill->conf, (struct span){ text.data, text.len }, 0600, err);
+}
+
+/* Stores the keys as a real restore does. */
+static enum code write_keys(struct drill *drill, struct err *err)
+{
+	const struct backup_source_flags flags = { .config = drill->conf };
+	struct config_notes notes;
+	struct config config;
+
+	TRY(backup_source_load(&flags, drill->cli->arena, &config, err));
+	TRY(config_plugins(&config, drill->cli->arena, &notes, err));
+	return snapshot_restore_keys(&config, &drill->assessment, err);
 }
 
 /* --- the server --- */
@@ -117,8 +162,10 @@ static enum code write_conf(const struct drill *drill, struct err *err)
 static enum code start(struct drill *drill, struct err *err)
 {
 	pid_t parent = getpid();
-	int log = open(drill->log, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
+	int log;
 
+	fault_at("drill.start");
+	log = open(drill->log, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
 	if (log < 0)
 		return err_errno(err, CODE_INTERNAL, errno, "open", drill->log);
 	fflush(NULL);
@@ -259,70 +306,104 @@ static enum code compare(struct drill *drill, uint64_t entries, struct err *err)
 	return CODE_OK;
 }
 
-static void print_drill(const struct drill *drill, const char *path)
+static void print_drill(const struct drill *drill)
 {
+	const char *path = drill->assessment.file->name;
 	const char *digest = snapshot_digest_hex(&drill->before, drill->cli->arena);
 	const Pb__SnapshotEnd *end = drill->before.end;
 
 	if (!cli_json(drill->cli)) {
-		printf("Restored         : %s, revision %" PRIu64 "\n", path, drill->before.head->revision);
+		printf("Restored         : %s, revision %" PRIu64 "\n", printable(path), drill->before.head->revision);
 		printf("Time to serve    : %" PRId64 " ms\n", drill->serve_ms);
 		printf("Equal            : %" PRIu64 " entries, %" PRIu64 " agents, %" PRIu64
 		       " federated bundles, %" PRIu64 " federation relationships\n",
 		       end->entries, end->agents, end->bundles, end->relationships);
 		printf("Digest           : sha256:%s\n", digest);
+		assessment_print(&drill->assessment, stdout);
+		printf("Signing          : %s\n", drill->signing.summary);
 		return;
 	}
 	print_object(stdout, J_STR("file", path), J_NUM("revision", drill->before.head->revision),
 		     J_NUM("serve_ms", drill->serve_ms), J_NUM("entries", end->entries), J_NUM("agents", end->agents),
 		     J_NUM("bundles", end->bundles), J_NUM("relationships", end->relationships),
-		     J_STR("digest", digest), J_BOOL("passed", true));
+		     J_STR("digest", digest), J_RAW(NULL, assessment_json(&drill->assessment)),
+		     J_BOOL("x509_svid_verified", drill->signing.x509), J_BOOL("jwt_svid_verified", drill->signing.jwt),
+		     J_BOOL("passed", true));
 }
 
-static enum code drill_all(struct drill *drill, const char *path, struct err *err)
+static enum code drill_all(struct drill *drill, const struct snapshot_file *file, struct err *err)
 {
 	const char *data = arena_printf(drill->cli->arena, "%s/data", drill->dir);
+	const struct offline_request request = { data, file->path, &file->about, assessment_as(&drill->assessment) };
+	bool with_keys = drill_signing_is_possible(&drill->assessment);
 	int64_t begin_ms = clock_mono_ms(), check_ms;
 	struct offline_restored made;
 	uint64_t entries = 0;
 
-	TRY(offline_restore(data, path, NULL, drill->cli->arena, &made, err));
+	TRY(offline_restore(&request, drill->cli->arena, &made, err));
 	if (interrupted())
 		return err_set(err, CODE_CANCELLED, "interrupted");
 	check_ms = clock_mono_ms();
 	TRY(check_state(drill, data, err));
+	if (with_keys)
+		TRY(make_identity(drill, err));
 	TRY(write_conf(drill, err));
+	if (with_keys)
+		TRY(write_keys(drill, err));
 	begin_ms += clock_mono_ms() - check_ms;
 	TRY(start(drill, err));
 	TRY(await_service(drill, &entries, err));
 	drill->serve_ms = clock_mono_ms() - begin_ms;
+	TRY(drill_signing_check(&drill->assessment, drill->sock, with_keys, &drill->signing, err));
 	return compare(drill, entries, err);
 }
 
-static enum code drill_file(struct cli *cli, const void *options, const char *path, const char *name, struct err *err)
+/* A plain snapshot file by itself also serves to restore entries, at any age, so it only draws warnings. */
+static enum code check_usable(const struct assessment *assessment, struct err *err)
 {
-	struct drill drill = { .cli = cli };
+	const struct snapshot_file *file = assessment->file;
+
+	if (!file->archive.is_tar && !file->archive.has_keys && file->config == NULL)
+		return CODE_OK;
+	if (assessment_check(assessment, false, err) != CODE_OK ||
+	    (file->config != NULL && assessment_check_upstream(assessment, file->config, err) != CODE_OK))
+		return err_wrap(err, CODE_FAILED_PRECONDITION, "\"%s\" cannot rebuild the cluster", file->name);
+	return CODE_OK;
+}
+
+static enum code drill_file(struct cli *cli, const void *options, const struct snapshot_file *file, struct err *err)
+{
+	struct drill drill = { .cli = cli, .before = file->about, .identity_fd = -1 };
 	enum code rc;
 
 	log_set_level(LOG_ERROR); /* standard output is the report's */
-	TRY(snapshot_check(cli, path, &drill.before, err));
+	TRY(assessment_make(file, "", cli->arena, &drill.assessment, err));
+	TRY(check_usable(&drill.assessment, err));
 	interrupt_defer();
 	TRY(make_scratch(&drill, ((const struct drill_options *)options)->scratch, err));
-	rc = BUSY("Restoring into a temporary directory", drill_all(&drill, path, err));
+	rc = BUSY("Restoring into a temporary directory", drill_all(&drill, file, err));
 	stop(&drill);
 	remove_tree(drill.dir, 3);
-	if (rc == CODE_OK)
-		print_drill(&drill, name);
-	return rc;
+	if (drill.identity_fd >= 0)
+		close(drill.identity_fd);
+	TRY(rc);
+	print_drill(&drill);
+	assessment_warn(&drill.assessment);
+	return CODE_OK;
 }
 
 static enum code run_drill(struct cli *cli, const void *options, struct err *err)
 {
-	return snapshot_with_input(cli, "drill restore", drill_file, options, err);
+	const struct drill_options *o = options;
+	struct snapshot_input input = { "drill restore", &o->input, o->scratch };
+
+	TRY(snapshot_input_configure(cli, &input, err));
+	return snapshot_with_input(cli, &input, drill_file, options, err);
 }
 
 static const struct flag drill_flags[] = {
 	CLI_OUTPUT_FLAG(struct drill_options),
+	SNAPSHOT_INPUT_FLAGS(struct drill_options),
 	FLAG_STRING(struct drill_options, scratch, "scratch", "",
 		    "Create the temporary directory in this directory (default: $TMPDIR or /tmp)"),
 	FLAG_END,

@@ -1,0 +1,280 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "cmd/cluster/snapshot_assess.h"
+
+#include "authority/upstream.h"
+#include "base/clock.h"
+#include "base/gotime.h"
+#include "cli/terminal.h"
+
+#include <string.h>
+
+#define NEW_CA                                                                                                         \
+	"a restored server creates a new CA, so every agent needs a new bootstrap bundle, and agents that attested "   \
+	"with a join token need a new token"
+
+/* --- assessing --- */
+
+static void choose_node(struct assessment *a, const struct restore_node *node)
+{
+	const struct snapshot_authorities *authorities = &a->file->authorities;
+	int64_t now_s = clock_wall_s();
+
+	a->node = node;
+	a->validity = a->ignores_upstream ? validity_without_upstream(authorities, node->id)
+					  : validity_of(authorities, node->id);
+	if (a->validity.expires_s == 0)
+		a->ca = CA_NONE;
+	else if (now_s >= a->validity.expires_s)
+		a->ca = CA_EXPIRED;
+	else
+		a->ca = now_s >= a->validity.usable_until_s ? CA_OUTDATED : CA_USABLE;
+}
+
+static void add_members(struct assessment *a, struct restore_node *nodes, const char *only_name)
+{
+	const struct snapshot_authorities *authorities = &a->file->authorities;
+
+	for (size_t i = 0; i < authorities->n_members; i++) {
+		const Pb__Member *member = authorities->members[i];
+		bool skip = member->removed || (only_name != NULL && strcmp(member->name, only_name) != 0);
+
+		for (size_t k = 0; k < a->n_candidates; k++)
+			skip |= strcmp(nodes[k].id, member->node_id) == 0;
+		if (!skip)
+			nodes[a->n_candidates++] = (struct restore_node){ member->node_id, member->name };
+	}
+}
+
+static void list_candidates(struct assessment *a, const char *as)
+{
+	const struct snapshot_file *file = a->file;
+	struct restore_node *nodes = arena_alloc(a->arena, (file->authorities.n_members + 1) * sizeof *nodes);
+
+	a->candidates = nodes;
+	if (as[0] != '\0') {
+		add_members(a, nodes, as);
+		return;
+	}
+	nodes[a->n_candidates++] = (struct restore_node){ file->about.head->node_id, file->about.head->node };
+	if (file->config != NULL && file->config->cluster.enabled)
+		add_members(a, nodes, file->config->cluster.name);
+	add_members(a, nodes, NULL);
+}
+
+/* Whether a KeyManager of that name has keys that outlive the node's disk. */
+static bool keeps_keys(const char *key_manager)
+{
+	return key_manager[0] != '\0' && strcmp(key_manager, "disk") != 0 && strcmp(key_manager, "memory") != 0;
+}
+
+enum code assessment_make(const struct snapshot_file *file, const char *as, struct arena *arena, struct assessment *out,
+			  struct err *err)
+{
+	struct assessment a = { .file = file, .arena = arena };
+
+	list_candidates(&a, as);
+	if (a.n_candidates == 0)
+		return err_set(err, CODE_INVALID_ARGUMENT, "the snapshot has no member named '%s'", as);
+	choose_node(&a, &a.candidates[0]);
+	if (keeps_keys(file->archive.key_manager)) {
+		a.keys = KEYS_IN_KEY_MANAGER;
+		a.key_manager = file->archive.key_manager;
+	}
+	for (size_t i = 0; file->archive.has_keys && i < a.n_candidates; i++)
+		assessment_offer_keys(&a, &a.candidates[i], &file->archive.keys, NULL);
+	*out = a;
+	return CODE_OK;
+}
+
+void assessment_offer_keys(struct assessment *a, const struct restore_node *node, const struct key_table *keys,
+			   const char *key_manager)
+{
+	enum key_coverage coverage = validity_key_coverage(&a->file->authorities, node->id, keys);
+	struct err why = { 0 };
+
+	if (a->keys >= KEYS_MISMATCH && coverage <= a->coverage)
+		return;
+	choose_node(a, node);
+	a->coverage = coverage;
+	a->key_manager = key_manager;
+	a->keys = coverage == COVERS_NEWEST ? KEYS_MATCH : KEYS_MISMATCH;
+	if (a->keys == KEYS_MATCH)
+		return;
+	if (validity_check_keys(&a->file->authorities, node->id, keys, &why) == CODE_OK)
+		a->mismatch = "the CAs had expired when the snapshot was taken";
+	else
+		a->mismatch = arena_strdup(a->arena, printable(why.text));
+}
+
+void assessment_ignore_upstream(struct assessment *a)
+{
+	a->ignores_upstream = true;
+	choose_node(a, a->node);
+}
+
+const char *assessment_as(const struct assessment *a)
+{
+	return strcmp(a->node->id, a->file->about.head->node_id) == 0 ? NULL : a->node->name;
+}
+
+/* --- errors and warnings --- */
+
+static const char *time_text(const struct assessment *a, int64_t time_s)
+{
+	return go_time_rfc3339(time_s, arena_alloc(a->arena, GO_TIME_MAX));
+}
+
+static const char *keys_subject(const struct assessment *a)
+{
+	if (a->key_manager == NULL)
+		return "the keys";
+	return arena_printf(a->arena, "the keys in KeyManager \"%s\"", printable(a->key_manager));
+}
+
+enum code assessment_check(const struct assessment *a, bool needs_keys, struct err *err)
+{
+	const enum code rc = CODE_FAILED_PRECONDITION;
+
+	if (a->ca == CA_NONE)
+		return err_set(err, rc, "the node had no CA when the snapshot was taken: " NEW_CA);
+	if (a->ca == CA_EXPIRED && a->validity.upstream)
+		return err_set(err, rc,
+			       "the root CA in this backup expired at %s: agents that do not already trust the "
+			       "upstream CA's current root need a new bootstrap bundle",
+			       time_text(a, a->validity.expires_s));
+	if (a->ca == CA_EXPIRED)
+		return err_set(err, rc, "the CAs in this backup expired at %s: " NEW_CA,
+			       time_text(a, a->validity.expires_s));
+	if (a->validity.upstream || a->keys == KEYS_MATCH)
+		return CODE_OK;
+	if (a->keys == KEYS_MISMATCH)
+		return err_set(err, rc, "%s do not match the snapshot (%s): without the matching keys, " NEW_CA,
+			       keys_subject(a), a->mismatch);
+	if (!needs_keys)
+		return CODE_OK;
+	if (a->keys == KEYS_IN_KEY_MANAGER)
+		return err_set(err, rc,
+			       "the keys were kept by KeyManager \"%s\", but the configured KeyManager does not have "
+			       "them: without the keys, " NEW_CA,
+			       printable(a->key_manager));
+	return err_set(err, rc,
+		       "neither the backup nor the configured KeyManager has the keys: without the keys, " NEW_CA);
+}
+
+enum code assessment_check_upstream(const struct assessment *a, const struct config *config, struct err *err)
+{
+	const char *path = config->upstream != NULL ? config->upstream->cert_file : NULL;
+	OWN_CERTS chain = { 0 };
+	struct err why = { 0 };
+
+	if (!a->validity.upstream || path == NULL)
+		return CODE_OK;
+	if (certs_load(path, &chain, &why) != CODE_OK) {
+		terminal_say("Warning: cannot check that the upstream CA belongs to this backup: %s. The server needs "
+			     "this file to start",
+			     why.text);
+		return CODE_OK;
+	}
+	if (validity_verify_chain(&a->file->authorities, &chain, clock_wall_s(), &why) == CODE_OK)
+		return CODE_OK;
+	return err_set(err, CODE_FAILED_PRECONDITION,
+		       "the upstream CA in \"%s\" does not chain to a root CA of this backup (%s): agents that do not "
+		       "already trust its root need a new bootstrap bundle",
+		       path, why.text);
+}
+
+void assessment_warn_outdated(const struct assessment *a)
+{
+	if (a->ca == CA_OUTDATED)
+		terminal_say(
+			"Warning: this backup was usable until %s. If the cluster ran beyond that time, it "
+			"activated CAs that the backup lacks, and after a restore agents that attested with a join "
+			"token may need a new token. Prefer a newer backup",
+			time_text(a, a->validity.usable_until_s));
+}
+
+void assessment_warn(const struct assessment *a)
+{
+	struct err why = { 0 };
+
+	if (assessment_check(a, false, &why) != CODE_OK)
+		terminal_say("Warning: %s", why.text);
+	else
+		assessment_warn_outdated(a);
+}
+
+/* --- printing --- */
+
+static const char *usable_text(const struct assessment *a)
+{
+	const char *time = time_text(a, a->validity.usable_until_s);
+	const char *condition = a->validity.upstream    ? ", given the upstream CA"
+				: a->keys != KEYS_MATCH ? ", given the matching keys"
+							: "";
+
+	if (a->ca == CA_NONE)
+		return "never (the node had no CA)";
+	if (a->ca != CA_USABLE)
+		return arena_printf(a->arena, "%s (this time has passed)", time);
+	return arena_printf(a->arena, "%s (restores without bootstrapping agents again%s)", time, condition);
+}
+
+static const char *keys_text(const struct assessment *a)
+{
+	OWN_BUF text = { 0 };
+
+	if (a->keys == KEYS_NOT_INCLUDED)
+		buf_puts(&text, "not included");
+	else if (a->keys == KEYS_IN_KEY_MANAGER)
+		buf_printf(&text, "kept by KeyManager \"%s\"", printable(a->key_manager));
+	else if (a->keys == KEYS_MISMATCH)
+		buf_printf(&text, "do not match: %s", a->mismatch);
+	else if (a->ca == CA_EXPIRED)
+		buf_printf(&text, "match, but expired at %s", time_text(a, a->validity.expires_s));
+	else
+		buf_printf(&text, "match, usable until %s", time_text(a, a->validity.usable_until_s));
+	if (a->keys >= KEYS_MISMATCH && a->key_manager != NULL)
+		buf_printf(&text, "; kept by KeyManager \"%s\"", printable(a->key_manager));
+	if (a->keys >= KEYS_MISMATCH && assessment_as(a) != NULL)
+		buf_printf(&text, "; of member %s", printable(a->node->name));
+	if (a->keys != KEYS_MATCH && a->validity.upstream)
+		buf_puts(&text, "; not needed with the upstream CA");
+	return arena_strdup(a->arena, buf_text(&text));
+}
+
+static const char *sum_text(const struct assessment *a)
+{
+	char *hex = arena_zalloc(a->arena, 2 * ARCHIVE_DIGEST + 1);
+
+	hex_encode(hex, a->file->archive.sum.digest, ARCHIVE_DIGEST);
+	return hex;
+}
+
+void assessment_print(const struct assessment *a, FILE *out)
+{
+	fprintf(out, "File SHA-256     : %s\n", sum_text(a));
+	fprintf(out, "Keys             : %s\n", keys_text(a));
+	fprintf(out, "Usable until     : %s\n", usable_text(a));
+	if (a->ca != CA_NONE)
+		fprintf(out, "CA expiry        : %s%s\n", time_text(a, a->validity.expires_s),
+			a->validity.upstream ? " (the upstream root CA)" : "");
+}
+
+const char *assessment_json(const struct assessment *a)
+{
+	static const char *const keys[] = { [KEYS_NOT_INCLUDED] = "not_included",
+					    [KEYS_IN_KEY_MANAGER] = "key_manager",
+					    [KEYS_MISMATCH] = "mismatch",
+					    [KEYS_MATCH] = "match" };
+	static const char *const states[] = {
+		[CA_NONE] = "no_ca", [CA_USABLE] = "usable", [CA_OUTDATED] = "outdated", [CA_EXPIRED] = "expired"
+	};
+	bool has_ca = a->ca != CA_NONE;
+
+	return json_text(a->arena, J_STR("sha256", sum_text(a)), J_STR("keys", keys[a->keys]),
+			 J_STR("key_manager", a->key_manager != NULL ? a->key_manager : ""),
+			 J_STR("validity", states[a->ca]),
+			 J_STR("usable_until", has_ca ? time_text(a, a->validity.usable_until_s) : ""),
+			 J_STR("expires_at", has_ca ? time_text(a, a->validity.expires_s) : ""),
+			 J_BOOL("upstream", a->validity.upstream));
+}

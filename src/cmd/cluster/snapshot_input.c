@@ -1,0 +1,238 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* A plain snapshot file is read in place. Any other input is unpacked into a temporary file without a name. Private
+ * keys stay in memory. */
+#include "cmd/cluster/snapshot_input.h"
+
+#include "base/file.h"
+#include "base/memory.h"
+#include "ca/key_cipher.h"
+#include "cli/input.h"
+#include "cli/terminal.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <string.h>
+#include <unistd.h>
+
+#define LATEST "latest"
+
+/* --- the command line and the configuration --- */
+
+static bool is_standard_input(const char *name)
+{
+	return strcmp(name, "-") == 0 || strcmp(name, "/dev/stdin") == 0;
+}
+
+static const char *path_of(const char *name)
+{
+	return strcmp(name, "-") == 0 ? "/dev/stdin" : name;
+}
+
+static bool has_prefix(const char *text, const char *prefix)
+{
+	return strncmp(text, prefix, strlen(prefix)) == 0;
+}
+
+static bool needs_config(const char *name)
+{
+	return strcmp(name, LATEST) == 0 || has_prefix(name, "s3://");
+}
+
+static enum code load_config(const struct backup_source_flags *flags, struct arena *arena, struct config *config,
+			     struct err *err)
+{
+	struct config_notes notes;
+	size_t n = 0;
+
+	TRY(backup_source_load(flags, arena, config, err));
+	for (size_t i = 0; i < config->n_plugins; i++)
+		if (strcmp(config->plugins[i].type, "KeyManager") == 0 ||
+		    strcmp(config->plugins[i].type, "UpstreamAuthority") == 0)
+			config->plugins[n++] = config->plugins[i];
+	config->n_plugins = n;
+	if (config_plugins(config, arena, &notes, err) != CODE_OK)
+		return err_wrap(err, CODE_INVALID_ARGUMENT,
+				"invalid configuration (run `" NAME " validate` for details)");
+	return CODE_OK;
+}
+
+enum code snapshot_input_configure(struct cli *cli, struct snapshot_input *input, struct err *err)
+{
+	const struct snapshot_input_flags *flags = input->flags;
+	const struct backup_source_flags *source = &flags->source;
+	const char *name;
+
+	if (cli->rest.argc != 1)
+		return err_set(err, CODE_INVALID_ARGUMENT,
+			       "expected exactly one snapshot file; usage: " NAME " %s FILE", input->command);
+	name = cli->rest.argv[0];
+	if (is_standard_input(name) + is_standard_input(flags->identity) + is_standard_input(flags->keys) > 1)
+		return err_set(err, CODE_INVALID_ARGUMENT,
+			       "only one of the backup, -identity and -keys can be read from standard input");
+	if (!needs_config(name) && (source->name[0] != '\0' || source->cluster[0] != '\0'))
+		return err_set(err, CODE_INVALID_ARGUMENT,
+			       "-name and -cluster choose among the backups for `" LATEST "`, but \"%s\" names a file",
+			       name);
+	if (source->config[0] == '\0')
+		return CODE_OK;
+	input->config = arena_zalloc(cli->arena, sizeof *input->config);
+	return load_config(source, cli->arena, input->config, err);
+}
+
+/* --- the snapshot --- */
+
+struct unpacking {
+	struct cli *cli;
+	const struct snapshot_input *input;
+	const struct age_identities *identities;
+	struct snapshot_file *file;
+};
+
+static enum code unpack(const struct unpacking *u, struct io_reader in, struct err *err)
+{
+	struct io_file copy;
+
+	TRY(snapshot_open_unnamed(u->input->near, u->cli->arena, &copy, &u->file->path, err));
+	return BUSY("Reading the backup", archive_read(in, input_name(u->file->name), u->identities, io_to_file(&copy),
+						       &u->file->archive, err));
+}
+
+static enum code open_error(const char *name, int number, struct err *err)
+{
+	if (number == ENOENT && needs_config(name))
+		return err_set(err, CODE_NOT_FOUND,
+			       "\"%s\" requires -config with the server's configuration file, whose backup block says "
+			       "where the backups are",
+			       name);
+	return err_errno(err, number == ENOENT ? CODE_NOT_FOUND : CODE_INVALID_ARGUMENT, number, "open", name);
+}
+
+static enum code open_file(const struct unpacking *u, struct err *err)
+{
+	const char *name = u->file->name;
+	bool from_stdin = strcmp(name, "-") == 0;
+	struct io_file in = { from_stdin ? STDIN_FILENO : open(name, O_RDONLY | O_CLOEXEC), input_name(name) };
+	uint8_t head[IO_PEEK_LEN];
+	enum code rc;
+	ssize_t got;
+
+	if (in.fd < 0)
+		return open_error(name, errno, err);
+	u->file->path = name;
+	got = file_pread(in.fd, head, sizeof head, 0); /* fails for a pipe */
+	if (from_stdin || got < 0 || archive_applies((struct span){ head, (size_t)got }))
+		rc = unpack(u, io_from_file(&in), err);
+	else
+		rc = snapshot_file_sum(name, &u->file->archive.sum, err);
+	if (!from_stdin)
+		close(in.fd);
+	return rc;
+}
+
+static enum code find_entry(const struct backup_source *source, const char *name, const struct catalog_entry **out,
+			    struct err *err)
+{
+	if (strcmp(name, LATEST) == 0)
+		return backup_source_latest(source, out, err);
+	for (size_t i = 0; i < source->catalog.n; i++) {
+		*out = &source->catalog.entries[i];
+		if (strcmp(storage_location(source->block, (*out)->key, source->arena), name) == 0)
+			return CODE_OK;
+	}
+	return err_set(err, CODE_NOT_FOUND,
+		       "there is no backup \"%s\" in %s; `" NAME " snapshot list` shows the backups", name,
+		       backup_source_location(source));
+}
+
+static enum code download_entry(const struct backup_source *source, void *ctx, struct err *err)
+{
+	const struct unpacking *u = ctx;
+	OWN_STRUCT(download) download = NULL;
+	const struct catalog_entry *entry;
+
+	TRY(find_entry(source, u->file->name, &entry, err));
+	u->file->name = storage_location(source->block, entry->key, source->arena);
+	TRY(download_begin(source->storage, entry->key, &download, err));
+	return unpack(u, (struct io_reader){ download_read, download }, err);
+}
+
+static enum code open_stored(struct unpacking *u, struct err *err)
+{
+	const struct config *config = u->input->config;
+	struct backup_source_flags flags = u->input->flags->source;
+
+	for (size_t i = 0; flags.name[0] == '\0' && i < config->n_backups; i++) {
+		const char *folder = arena_printf(u->cli->arena, "%s/", config->trust_domain);
+
+		if (has_prefix(u->file->name, storage_location(&config->backups[i], folder, u->cli->arena)))
+			flags.name = config->backups[i].name;
+	}
+	return backup_source_run(&flags, config, u->cli->arena, download_entry, u, err);
+}
+
+/* --- the keys --- */
+
+/* The file may be encrypted for -identity, or be a copy from a KeyManager with encryption. */
+static enum code read_keys(const struct snapshot_input *input, const struct age_identities *identities,
+			   struct archive *archive, struct err *err)
+{
+	const char *path = path_of(input->flags->keys);
+	OWN_KEY_CIPHER own = { 0 };
+	struct key_cipher borrowed = { *identities, (char *)input->flags->identity };
+	struct key_table keys;
+
+	if (input->config != NULL && key_cipher_open(input->config->key_manager->encryption, &own, NULL) == CODE_OK &&
+	    own.identities.n > 0) {
+		for (size_t i = 0; i < identities->n && own.identities.n < AGE_IDENTITIES_MAX; i++)
+			own.identities.items[own.identities.n++] = identities->items[i];
+		borrowed = own;
+	}
+	if (borrowed.identities.n == 0)
+		borrowed.path = NULL;
+	if (key_cipher_read(&borrowed, path, &keys, err) != CODE_OK)
+		return err->code != CODE_UNAUTHENTICATED
+			       ? err->code
+			       : err_set(err, CODE_UNAUTHENTICATED,
+					 "\"%s\" is encrypted; pass its private key with -identity FILE", path);
+	if (!keys.there)
+		return err_errno(err, CODE_NOT_FOUND, ENOENT, "open", path);
+	key_table_done(&archive->keys);
+	archive->keys = keys;
+	archive->has_keys = true;
+	return CODE_OK;
+}
+
+static enum code open_input(struct cli *cli, const struct snapshot_input *input, struct snapshot_file *file,
+			    struct err *err)
+{
+	const struct snapshot_input_flags *flags = input->flags;
+	OWN_AGE_IDENTITIES identities = { 0 };
+	struct unpacking unpacking = { cli, input, &identities, file };
+
+	if (flags->identity[0] != '\0' || flags->keys[0] != '\0' || input->config != NULL)
+		memory_protect_secrets(false);
+	if (flags->identity[0] != '\0' && age_identities_load(path_of(flags->identity), &identities, err) != CODE_OK)
+		return err_wrap(err, CODE_INVALID_ARGUMENT, "-identity");
+	TRY(input->config != NULL && needs_config(file->name) ? open_stored(&unpacking, err)
+							      : open_file(&unpacking, err));
+	if (flags->keys[0] != '\0' && read_keys(input, &identities, &file->archive, err) != CODE_OK)
+		return err_wrap(err, CODE_INVALID_ARGUMENT, "-keys");
+	return snapshot_check(cli, file, err);
+}
+
+enum code snapshot_with_input(struct cli *cli, const struct snapshot_input *input, snapshot_work *work,
+			      const void *options, struct err *err)
+{
+	struct snapshot_file file = { .name = cli->rest.argv[0], .config = input->config };
+	enum code rc = open_input(cli, input, &file, err);
+	const char *shown;
+
+	if (rc == CODE_OK)
+		rc = work(cli, options, &file, err);
+	archive_done(&file.archive);
+	shown = rc != CODE_OK && file.path != NULL && file.path != file.name ? strstr(err->text, file.path) : NULL;
+	if (shown == NULL)
+		return rc;
+	return err_set(err, rc, "%.*s%s%s", (int)(shown - err->text), err->text, input_name(file.name),
+		       shown + strlen(file.path));
+}

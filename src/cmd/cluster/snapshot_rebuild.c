@@ -1,0 +1,379 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* All checks come before the first write. The keys are written before the state, while the data directory is marked as
+ * unfinished. After a crash, no server starts on that directory, and the same command can run again. */
+#include "cmd/cluster/snapshot_rebuild.h"
+
+#include "authority/slots.h"
+#include "base/file.h"
+#include "base/gotime.h"
+#include "base/loop.h"
+#include "base/task.h"
+#include "ca/key_cipher.h"
+#include "cli/terminal.h"
+#include "preflight/paths.h"
+#include "raft/node.h"
+#include "raft/offline.h"
+
+#include <inttypes.h>
+#include <libgen.h>
+#include <limits.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+struct rebuild {
+	struct cli *cli;
+	const struct rebuild_options *options;
+	const struct snapshot_file *file;
+	const struct config *config; /* NULL: restore only the state */
+	struct assessment assessment;
+	bool writes_keys;
+	bool new_ca; /* -newCA has overridden a refusal */
+};
+
+/* --- directories --- */
+
+/* With DynamicUser, /var/lib/trefoil is a link to private/trefoil, and the link can outlive its target. Returns that
+ * target if it is missing, and otherwise `path`. */
+static const char *real_directory(const char *path, struct arena *arena)
+{
+	char *link = arena_strdup(arena, path), *target = arena_zalloc(arena, PATH_MAX);
+
+	for (size_t len = strlen(link); len > 1 && link[len - 1] == '/'; len--)
+		link[len - 1] = '\0';
+	if (access(link, F_OK) == 0 || readlink(link, target, PATH_MAX - 1) <= 0)
+		return path;
+	return target[0] == '/' ? target : arena_printf(arena, "%s/%s", dirname(link), target);
+}
+
+static const char *keys_directory(const struct config *config, struct arena *arena)
+{
+	return real_directory(dirname(arena_strdup(arena, config->key_manager->file)), arena);
+}
+
+enum code snapshot_rebuild_check_target(const struct config *config, struct err *err)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	struct preflight preflight = { PREFLIGHT_CHECK, config, arena };
+
+	if (node_is_locked(config->data_dir))
+		return err_set(err, CODE_FAILED_PRECONDITION,
+			       "a running server uses the data directory \"%s\"; to restore entries into the running "
+			       "cluster, pass -online; to replace the cluster, stop the server and empty the directory",
+			       config->data_dir);
+	TRY(node_check_empty(config->data_dir, err));
+	return preflight_own_directory(&preflight, "data_dir", real_directory(config->data_dir, arena), err);
+}
+
+/* --- the keys that the KeyManager already has --- */
+
+struct claim {
+	struct key_manager *manager;
+	const Pb__Journal *journal;
+	const char *node_id;
+	enum code code;
+	struct err *err;
+};
+
+static void run_claim(void *arg)
+{
+	struct claim *claim = arg;
+
+	claim->code = journal_claim_keys(claim->journal, claim->manager, claim->node_id, claim->err);
+	loop_stop(loop_self());
+}
+
+static enum code ask_manager(const struct rebuild *r, const struct restore_node *node, struct key_table *out,
+			     struct err *err)
+{
+	const struct key_manager_plugin *plugin = r->config->key_manager;
+	struct claim claim = { NULL, validity_journal(&r->file->authorities, node->id), node->id, CODE_OK, err };
+	struct loop *loop;
+
+	TRY(plugin->open(r->config, plugin->keys, &claim.manager, err));
+	loop = loop_new("keys");
+	if (task_spawn(loop, "keys", run_claim, &claim) == NULL)
+		out_of_memory(0);
+	loop_run(loop);
+	loop_free(loop);
+	if (claim.code == CODE_OK)
+		*out = validity_public_keys(claim.manager);
+	key_manager_close(claim.manager);
+	return claim.code;
+}
+
+/* A claim could rewrite the files. The node's keys may be in keys_path, in the file beside it, or in both. */
+static enum code read_key_files(const struct key_manager_plugin *plugin, const char *node_id, struct key_table *out,
+				struct err *err)
+{
+	char *own_path = key_file_beside(plugin->file, node_id);
+	OWN_KEY_CIPHER cipher = { 0 };
+	OWN_KEY_TABLE first = { 0 };
+	enum code rc = key_cipher_open(plugin->encryption, &cipher, err);
+
+	if (rc == CODE_OK)
+		rc = key_cipher_read(&cipher, own_path, out, err);
+	free(own_path);
+	TRY(rc);
+	rc = key_cipher_read(&cipher, plugin->file, &first, err);
+	for (size_t i = 0; i < first.n; i++) {
+		OWN_BUF id = { 0 };
+
+		buf_printf(&id, "%s.first", first.entries[i].id); /* validity.h matches an ID by its beginning */
+		key_table_put(out, buf_text(&id), first.entries[i].key, false);
+	}
+	return out->there ? CODE_OK : rc;
+}
+
+/* Opens the KeyManager even if the file's keys match, so that a missing encryption key is found before any write. */
+static enum code search_manager(struct rebuild *r, struct err *err)
+{
+	const struct key_manager_plugin *plugin = r->config->key_manager;
+	struct assessment *a = &r->assessment;
+	size_t i = 0;
+
+	do {
+		OWN_KEY_TABLE keys = { 0 };
+
+		TRY(plugin->file != NULL ? read_key_files(plugin, a->candidates[i].id, &keys, err)
+					 : ask_manager(r, &a->candidates[i], &keys, err));
+		if (keys.n > 0)
+			assessment_offer_keys(a, &a->candidates[i], &keys, plugin->name);
+	} while (++i < a->n_candidates && a->keys != KEYS_MATCH);
+	return CODE_OK;
+}
+
+static bool uses_file_keys(const struct assessment *a)
+{
+	return a->key_manager == NULL && a->coverage != COVERS_NOTHING;
+}
+
+static enum code find_keys(struct rebuild *r, struct err *err)
+{
+	const struct key_manager_plugin *plugin = r->config->key_manager;
+	struct assessment *a = &r->assessment;
+	enum code rc;
+
+	if (plugin->restore == NULL && a->key_manager == NULL) {
+		a->keys = KEYS_NOT_INCLUDED; /* the file's keys have nowhere to go */
+		a->coverage = COVERS_NOTHING;
+	}
+	rc = BUSY("Checking the KeyManager", search_manager(r, err));
+	r->writes_keys = uses_file_keys(a);
+	if (rc == CODE_OK)
+		return CODE_OK;
+	err_wrap(err, rc, "cannot open KeyManager \"%s\"", plugin->name);
+	if (r->writes_keys || (!a->validity.upstream && !r->options->new_ca))
+		return rc;
+	terminal_say("Warning: %s", err->text);
+	return CODE_OK;
+}
+
+/* --- checks --- */
+
+static const char *remedy(const struct rebuild *r)
+{
+	const struct assessment *a = &r->assessment;
+
+	if (a->ignores_upstream && validity_of(&r->file->authorities, a->node->id).upstream)
+		return "This backup was taken with an upstream CA, so add its UpstreamAuthority to the configuration";
+	if (a->ca == CA_NONE || a->ca == CA_EXPIRED)
+		return "Restore a newer backup";
+	if (a->validity.upstream)
+		return "Configure the upstream CA that the cluster used";
+	return "Pass the matching keys.json with -keys, or restore another backup";
+}
+
+static enum code check_agents_continue(const struct rebuild *r, struct err *err)
+{
+	const struct key_manager_plugin *plugin = r->config->key_manager;
+	const struct assessment *a = &r->assessment;
+
+	if (plugin->restore == NULL && r->file->archive.has_keys && a->keys != KEYS_MATCH && !a->validity.upstream)
+		return err_set(err, CODE_FAILED_PRECONDITION,
+			       "KeyManager \"%s\" cannot store the keys of this backup: without the keys, a restored "
+			       "server creates a new CA, and every agent needs a new bootstrap bundle\n"
+			       "Configure KeyManager \"disk\"",
+			       plugin->name);
+	if (assessment_check(a, true, err) == CODE_OK && assessment_check_upstream(a, r->config, err) == CODE_OK)
+		return CODE_OK;
+	return err_set(err, CODE_FAILED_PRECONDITION, "%s\n%s", err->text, remedy(r));
+}
+
+static enum code check_with_config(struct rebuild *r, struct err *err)
+{
+	const struct config *config = r->config;
+	const char *trust_domain = r->file->about.head->trust_domain;
+	struct preflight preflight = { PREFLIGHT_CHECK, config, r->cli->arena };
+
+	if (strcmp(trust_domain, config->trust_domain) != 0)
+		return err_set(err, CODE_FAILED_PRECONDITION,
+			       "snapshot '%s' belongs to trust domain '%s', but the configuration has '%s'",
+			       r->file->name, printable(trust_domain), config->trust_domain);
+	if (config->upstream == NULL)
+		assessment_ignore_upstream(&r->assessment);
+	TRY(find_keys(r, err));
+	if (r->writes_keys && config->key_manager->file != NULL)
+		TRY(preflight_own_directory(&preflight, "keys_path", keys_directory(config, r->cli->arena), err));
+	if (check_agents_continue(r, err) == CODE_OK) {
+		assessment_warn_outdated(&r->assessment);
+		return CODE_OK;
+	}
+	if (!r->options->new_ca)
+		return err_set(err, CODE_FAILED_PRECONDITION,
+			       "%s. To restore this backup anyway, pass -newCA. Nothing was changed", err->text);
+	r->new_ca = true;
+	terminal_say("Warning: %.*s", (int)strcspn(err->text, "\n"), err->text);
+	return CODE_OK;
+}
+
+/* --- writing --- */
+
+enum code snapshot_restore_keys(const struct config *config, const struct assessment *assessment, struct err *err)
+{
+	const struct key_manager_plugin *plugin = config->key_manager;
+	struct key_table keys = assessment->file->archive.keys; /* borrowed */
+
+	keys.node = arena_strdup(assessment->arena, assessment->node->id);
+	return plugin->restore(config, plugin->keys, &keys, err);
+}
+
+static enum code write_keys(void *ctx, struct err *err)
+{
+	const struct rebuild *r = ctx;
+	enum code rc = r->writes_keys ? snapshot_restore_keys(r->config, &r->assessment, err) : CODE_OK;
+
+	return rc == CODE_OK ? CODE_OK : err_wrap(err, rc, "cannot store the keys");
+}
+
+static enum code write_all(struct rebuild *r, const char *data_dir, struct offline_restored *made, struct err *err)
+{
+	const char *target = real_directory(data_dir, r->cli->arena);
+	const struct offline_request request = {
+		.data_dir = data_dir,
+		.snapshot = r->file->path,
+		.verified = &r->file->about,
+		.as = assessment_as(&r->assessment),
+		.name = r->config != NULL && r->config->cluster.enabled ? r->config->cluster.name : NULL,
+		.before_state = write_keys,
+		.ctx = r,
+	};
+
+	if (target != data_dir)
+		TRY(file_make_folders(target, 0700, err));
+	return offline_restore(&request, r->cli->arena, made, err);
+}
+
+/* --- printing --- */
+
+static const char *keys_path(const struct rebuild *r)
+{
+	return r->writes_keys && r->config->key_manager->file != NULL ? r->config->key_manager->file : "";
+}
+
+static void print_next_steps(const struct rebuild *r)
+{
+	const struct config *config = r->config;
+	unsigned step = 0;
+
+	printf("\nNext steps:\n");
+	if (config == NULL && r->file->archive.has_keys)
+		printf("  %u. The keys were not restored. Empty the data directory, and repeat this command with "
+		       "-config.\n",
+		       ++step);
+	else if (config == NULL && !r->assessment.validity.upstream)
+		printf("  %u. If you have a backup of the keys, put it where the KeyManager expects it.\n", ++step);
+	printf("  %u. Start the server, without -bootstrap and without a cluster token.\n", ++step);
+	if (r->new_ca)
+		printf("  %u. Give each agent a new bootstrap bundle from `" NAME
+		       " bundle show`, and a new join token if "
+		       "it used one.\n",
+		       ++step);
+	if (config != NULL ? config->cluster.enabled : r->file->authorities.n_members > 0)
+		printf("  %u. Join the other nodes, with empty data directories and a token from `" NAME
+		       " cluster token`.\n",
+		       ++step);
+	printf("  %u. Repeat the changes that were made after the backup, especially bans and deletions.\n", ++step);
+}
+
+static void print_made(const struct rebuild *r, const char *data_dir, const struct offline_restored *made)
+{
+	const struct restore_report *report = &made->report;
+	const char *digest = snapshot_digest_hex(&made->snapshot, r->cli->arena);
+	char time[GO_TIME_MAX];
+
+	if (cli_json(r->cli)) {
+		print_object(stdout, J_STR("data_dir", data_dir), J_STR("name", made->name),
+			     J_STR("cluster_id", made->cluster_id), J_NUM("epoch", made->epoch),
+			     J_NUM("revision", made->revision), J_NUM("entries", report->entries),
+			     J_NUM("agents", report->agents), J_NUM("agents_marked", report->marked),
+			     J_NUM("bundles", made->snapshot.end->bundles),
+			     J_NUM("relationships", report->relationships), J_NUM("members_removed", report->members),
+			     J_STR("digest", digest), J_STR("file", r->file->name),
+			     J_RAW(NULL, assessment_json(&r->assessment)), J_STR("keys_path", keys_path(r)),
+			     J_BOOL("new_ca", r->new_ca));
+		return;
+	}
+	printf("Restored         : %s, cluster %s, epoch %" PRIu64 ", revision %" PRIu64 "\n", data_dir,
+	       made->cluster_id, made->epoch, made->revision);
+	printf("From             : %s\n", printable(r->file->name));
+	printf("Digest           : sha256:%s\n", digest);
+	printf("Entries          : %" PRIu64 "\n", report->entries);
+	printf("Agents           : %" PRIu64 " (%" PRIu64 " may present one SVID that is newer than the snapshot)\n",
+	       report->agents, report->marked);
+	printf("Federated bundles: %" PRIu64 "\n", made->snapshot.end->bundles);
+	printf("Relationships    : %" PRIu64 "\n", report->relationships);
+	printf("Removed          : %" PRIu64 " former members\n", report->members);
+	printf("Older            : the data is from %s; later changes are lost\n",
+	       go_time_rfc3339(made->snapshot.head->taken_at, time));
+	printf("Not in a snapshot: %sjoin tokens, request IDs\n", r->writes_keys ? "" : "CA keys, ");
+	assessment_print(&r->assessment, stdout);
+	if (keys_path(r)[0] != '\0')
+		printf("Keys restored to : %s\n", keys_path(r));
+	print_next_steps(r);
+}
+
+static void print_dry_run(const struct rebuild *r)
+{
+	const char *data_dir = r->config->data_dir;
+
+	if (cli_json(r->cli)) {
+		print_object(stdout, J_BOOL("dry_run", true), J_STR("data_dir", data_dir),
+			     J_RAW(NULL, snapshot_json(r->file, r->cli->arena)),
+			     J_RAW(NULL, assessment_json(&r->assessment)), J_STR("keys_path", keys_path(r)),
+			     J_BOOL("new_ca", r->new_ca));
+		return;
+	}
+	snapshot_print_summary(r->file, r->cli->arena, stdout);
+	assessment_print(&r->assessment, stdout);
+	printf("Would restore    : the state to %s%s%s\n", data_dir,
+	       keys_path(r)[0] != '\0' ? ", and the keys to " : "", keys_path(r));
+}
+
+enum code snapshot_rebuild(struct cli *cli, const struct rebuild_options *options, const struct snapshot_file *file,
+			   struct err *err)
+{
+	struct rebuild r = { cli, options, file, file->config };
+	const char *data_dir = r.config != NULL ? r.config->data_dir : options->data_dir;
+	struct offline_restored made;
+
+	TRY(assessment_make(file, options->as, cli->arena, &r.assessment, err));
+	if (r.config != NULL) {
+		umask(umask(0) | 0027); /* as the server does */
+		TRY(check_with_config(&r, err));
+		if (options->dry_run) {
+			print_dry_run(&r);
+			return snapshot_rebuild_check_target(r.config, err);
+		}
+	}
+	TRY(BUSY("Restoring", write_all(&r, data_dir, &made, err)));
+	print_made(&r, data_dir, &made);
+	if (r.config == NULL)
+		assessment_warn(&r.assessment);
+	if (r.config == NULL && file->archive.has_keys)
+		terminal_say(
+			"Warning: the keys were not restored, because only -config says where they belong. A server "
+			"that starts without its keys creates a new CA");
+	return CODE_OK;
+}

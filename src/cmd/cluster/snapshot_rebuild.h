@@ -1,0 +1,26 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef CMD_CLUSTER_SNAPSHOT_REBUILD_H
+#define CMD_CLUSTER_SNAPSHOT_REBUILD_H
+
+#include "cmd/cluster/snapshot_assess.h"
+
+/* The offline form of `snapshot restore`, which builds a new single-node cluster in an empty data directory. */
+
+struct rebuild_options {
+	const char *data_dir, *as;
+	bool dry_run, new_ca;
+};
+
+/* For a restore with -config. Fails if a server uses the data directory, or if the directory has data or cannot be
+ * written. Changes nothing. */
+enum code snapshot_rebuild_check_target(const struct config *config, struct err *err);
+
+/* With file->config, whose plugins must be loaded, restores the keys and the state, and refuses a restore that would
+ * lock out agents. Without it, restores only the state, and only warns. */
+enum code snapshot_rebuild(struct cli *cli, const struct rebuild_options *options, const struct snapshot_file *file,
+			   struct err *err);
+
+/* Gives the file's keys to the configured KeyManager, as those of the assessment's node. */
+enum code snapshot_restore_keys(const struct config *config, const struct assessment *assessment, struct err *err);
+
+#endif
