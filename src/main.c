@@ -147,9 +147,9 @@ static const struct command commands[] = {
 		      "drill.html" },
 	{ "drill restore", "Tests that a backup or snapshot file can be restored", &cmd_drill_restore, .ours = true,
 	  .description = "Restores FILE into a temporary directory, starts a server on it, and compares what that "
-			 "server returns with the file. With the keys, the server also signs SVIDs, which must verify "
-			 "against the backup's trust bundle. The drill fails if the keys do not match or have expired. "
-			 "The command needs no running server and does not affect the cluster.",
+			 "server returns with the file. If there are keys, they must match and be valid, and the "
+			 "server must sign SVIDs that the backup's trust bundle verifies. The command needs no running "
+			 "server and does not affect the cluster.",
 	  .examples = "drill restore latest -identity backup.key -config /etc/trefoil/server.conf\n"
 		      "drill restore /backup/state.snap -keys /backup/keys.json" },
 	{ "entry count", "Counts registration entries", &cmd_entry_count,
@@ -342,11 +342,10 @@ static const struct command commands[] = {
 	{ "snapshot restore", "Restores a backup or snapshot file into a running or new cluster", &cmd_snapshot_restore,
 	  .ours = true,
 	  .description = "Replaces the entries, federation relationships and federated bundles of a running cluster "
-			 "with those in FILE; run it on a voter. Later changes to them are lost, and the command asks "
-			 "for confirmation only on a terminal. With -config, it instead rebuilds a lost cluster "
-			 "without a running server: it restores the whole state and the keys, and refuses if agents "
-			 "would be locked out. FILE may then also be `latest` or a location from `snapshot list`. With "
-			 "only -dataDir, it restores the state without the keys.",
+			 "with those in FILE; run it on a voter, and it asks for confirmation only on a terminal. With "
+			 "-config, it instead rebuilds a lost cluster offline, with the whole state and the keys, and "
+			 "FILE may be `latest` or a location from `snapshot list`. With only -dataDir, it restores the "
+			 "state offline without the keys.",
 	  .examples = "# Rebuild a lost cluster from the newest backup\n"
 		      "snapshot restore latest -identity backup.key -config /etc/trefoil/server.conf\n"
 		      "# Show what would change in the running cluster\n"

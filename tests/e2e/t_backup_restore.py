@@ -390,7 +390,7 @@ def external_keys(w):
     same("the CA", authority(s.start())["authority_id"], wanted)
 
 
-@test("restore-killed")
+@test("restore-keys-killed")
 def killed(w):
     """After kill -9, no server starts on the directory, there is no state without keys, and the command can repeat."""
     s = w.server().start()
