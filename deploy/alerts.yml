@@ -159,3 +159,46 @@ groups:
           remedy: >-
             Free up disk space. Writes are rejected when a single server, or a majority of the voters, has less than 8
             MiB free.
+
+  # Each node reports the backups of all members, including those that are down. The label cluster_id separates clusters.
+  - name: backups
+    rules:
+      # The 5-minute windows bridge restarts, which would otherwise reset the waiting time.
+      # Fires when a `backup` block has not succeeded on any node for three intervals, or has never succeeded, and
+      # this has lasted for 10 minutes.
+      - alert: BackupIsOld
+        expr: |
+          time() - max by (cluster_id, name) (last_over_time(trefoil_cluster_backup_last_success_timestamp_seconds[5m]))
+            > 3 * min by (cluster_id, name) (last_over_time(trefoil_cluster_backup_interval_seconds[5m]))
+        for: 10m
+        annotations:
+          summary: >-
+            Backup {{ $labels.name }} of cluster {{ $labels.cluster_id }} has not succeeded for three intervals, or
+            has never succeeded
+          remedy: >-
+            Run `trefoil status` to see each node's error. Fix the cause, and run `trefoil snapshot backup`.
+
+      # Fires when the newest backup of a `backup` block has had less than a quarter of its usable time left, or none,
+      # for 5 minutes. Afterward, a restore can lock out agents.
+      - alert: BackupBecomesUnusable
+        expr: |
+          max by (cluster_id, name) (trefoil_cluster_backup_keys_end_timestamp_seconds) - time()
+            < 0.25 * (max by (cluster_id, name) (trefoil_cluster_backup_keys_end_timestamp_seconds)
+              - max by (cluster_id, name) (trefoil_cluster_backup_last_success_timestamp_seconds > 0))
+        for: 5m
+        annotations:
+          summary: >-
+            The newest backup {{ $labels.name }} of cluster {{ $labels.cluster_id }}
+            {{ if gt $value 0.0 }}is usable for only {{ $value | humanizeDuration }}{{ else }}is not usable{{ end }}
+          remedy: >-
+            Run `trefoil snapshot backup` now, and fix any error that it reports. See docs/backup-restore.md.
+
+      # Fires when all of a node's attempts for a `backup` block have failed, been skipped or hung for 15 minutes.
+      - alert: BackupIsFailing
+        expr: trefoil_backup_failing == 1
+        for: 15m
+        annotations:
+          summary: "Backup {{ $labels.name }} has been failing on {{ $labels.instance }} for 15 minutes"
+          remedy: >-
+            Run `trefoil status` to see the error. Check the permissions and the free space of the directory, or the
+            credentials for the bucket.

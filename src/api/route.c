@@ -150,6 +150,8 @@ const struct route routes[] = {
 	UNARY(NEWS, "Await", AGENTS, TCP, AUDIT_NOT, news_await, news, news),
 
 	UNARY(CLUSTER, "Status", ONLOOKERS, TCP, AUDIT_NOT, cluster_status, cluster_status_request, cluster_status),
+	UNARY(CLUSTER, "BackupOverview", ONLOOKERS, TCP, AUDIT_NOT, cluster_backup_overview, backup_overview_request,
+	      backup_overview),
 	UNARY(CLUSTER, "Led", ANYONE, TCP, AUDIT_NOT, cluster_led, cluster_led_request, cluster_led),
 	UNARY(CLUSTER, "Wait", ONLOOKERS, TCP, AUDIT_NOT, cluster_wait, cluster_wait_request, cluster_waited),
 	UNARY(CLUSTER, "Federation", ONLOOKERS, TCP, AUDIT_NOT, cluster_federation, cluster_federation_request, cluster_federation),

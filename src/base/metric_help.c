@@ -57,6 +57,25 @@ static const char table[] =
 	METRIC(NAME "_bundle_publish_total", counter, "plugin status",
 	       "Attempts to publish the local trust bundle with a BundlePublisher.")
 
+	/* --- Backups --- */
+	METRIC(NAME "_backup_last_success_timestamp_seconds", gauge, "name",
+	       "Unix time of this node's newest verified backup, or 0 if there is none.")
+	METRIC(NAME "_backup_keys_end_timestamp_seconds", gauge, "name",
+	       "Unix time until which this node's newest backup restores without disturbing agents, or 0 if there is "
+	       "no backup.")
+	METRIC(NAME "_backup_size_bytes", gauge, "name", "Size of this node's newest backup, or 0 if there is none.")
+	METRIC(NAME "_backup_interval_seconds", gauge, "name", "Configured time between this node's backups.")
+	METRIC(NAME "_backup_failures_total", counter, "name", "Backups that failed on this node.")
+	METRIC(NAME "_backup_failing", gauge, "name",
+	       "1 if this node's last attempt failed, was skipped or hangs, otherwise 0.")
+	METRIC(NAME "_cluster_backup_last_success_timestamp_seconds", gauge, "cluster_id name",
+	       "Unix time of the newest verified backup of any member, or 0 if there is none.")
+	METRIC(NAME "_cluster_backup_keys_end_timestamp_seconds", gauge, "cluster_id name",
+	       "Unix time until which the newest backup of any member restores without disturbing agents, or 0 if "
+	       "there is no backup.")
+	METRIC(NAME "_cluster_backup_interval_seconds", gauge, "cluster_id name",
+	       "Shortest time between backups that any member has configured.")
+
 	/* --- Cluster --- */
 	METRIC(NAME "_cluster_quorum", gauge, "",
 	       "1 if this node is the leader or has contact with the leader, otherwise 0.")

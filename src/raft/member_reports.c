@@ -6,6 +6,7 @@
 #include "base/rand.h"
 #include "proto/pb.h"
 #include "raft/autopilot_inside.h"
+#include "raft/backup_reports.h"
 #include "raft/capacity.h"
 #include "raft/clocks.h"
 #include "raft/health_monitor.h"
@@ -88,6 +89,7 @@ enum code member_reports_handle(struct replica *r, struct peer_rpc *rpc, struct 
 	out.election_timeout_ms = r->cluster->election_timeout_ms;
 	out.health = health_monitor_report(r, rpc->arena);
 	out.autopilot = autopilot_report(r, rpc->arena);
+	out.backups = pb_bytes(backup_reports_get(r, r->id, rpc->arena));
 	pthread_mutex_lock(&r->lock);
 	out.applied = r->status.applied;
 	out.n_digests = judge_marks(r->reports->digests, r->status.applied, marks);
@@ -232,6 +234,10 @@ void member_reports_receive(struct replica *r, const struct peer_call *call, con
 		return;
 	take_report(r, call->member, call->sent_ms, body);
 	autopilot_take_report(r, call->member, body->autopilot);
+	/* A member that is starting has no backup report yet, and its last one still holds. A downgraded member has no
+	 * health report either, and takes no backups. */
+	if (body->backups.len > 0 || body->health == NULL)
+		backup_reports_receive(r, call->member, pb_span(body->backups));
 	learned_members_request(r, call->member, body->leader);
 	clocks_update(r);
 	rebuild_compare(r);

@@ -6,6 +6,7 @@
 #include "base/cond.h"
 #include "base/reason.h"
 #include "raft/autopilot_inside.h"
+#include "raft/backup_reports.h"
 #include "raft/batches.h"
 #include "raft/capacity.h"
 #include "raft/checkpoints.h"
@@ -187,6 +188,7 @@ struct replica *replica_new(const struct replica_options *options)
 	pthread_mutex_init(&r->lock, NULL);
 	cond_init(&r->changed);
 	autopilot_init(r);
+	backup_reports_init(r);
 	batches_init(r);
 	capacity_init(r);
 	checkpoints_init(r);
@@ -217,6 +219,7 @@ void replica_free(struct replica *r)
 	vote_close(r->vote);
 	wal_close(r->wal);  /* completes the pending writes */
 	loop_free(r->loop); /* delivers the last messages, which still use the modules */
+	backup_reports_close(r);
 	batches_close(r);
 	reader_close(r->reader);
 	pipeline_close(r);

@@ -78,6 +78,7 @@ struct replica {
 
 	/* modules */
 	struct autopilot *autopilot;
+	struct backup_reports *backup_reports;
 	struct batches *batches;
 	struct capacity *capacity;
 	struct checkpoints *checkpoints;

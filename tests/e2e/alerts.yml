@@ -236,3 +236,88 @@ tests:
                 identity
               remedy: >-
                 Look in the leader's log for errors from the Kubernetes API server.
+
+  # Time begins at 0. In cluster a, n2 takes the backup "offsite" until it goes down at 2h. The block "local" of the
+  # same cluster and the block "offsite" of cluster b keep working.
+  - name: the node with the newest backup goes down, next to a working block and a working cluster
+    interval: 1m
+    input_series:
+      - {series: 'trefoil_cluster_backup_last_success_timestamp_seconds{cluster_id="a",instance="n1",name="offsite"}', values: '1+60x119 7200x280'}
+      - {series: 'trefoil_cluster_backup_interval_seconds{cluster_id="a",instance="n1",name="offsite"}', values: '3600x400'}
+      - {series: 'trefoil_cluster_backup_last_success_timestamp_seconds{cluster_id="a",instance="n2",name="offsite"}', values: '1+60x119 7200 stale'}
+      - {series: 'trefoil_cluster_backup_interval_seconds{cluster_id="a",instance="n2",name="offsite"}', values: '3600x120 stale'}
+      - {series: 'trefoil_cluster_backup_last_success_timestamp_seconds{cluster_id="a",instance="n3",name="offsite"}', values: '0x400'}
+      - {series: 'trefoil_cluster_backup_interval_seconds{cluster_id="a",instance="n3",name="offsite"}', values: '3600x400'}
+      - {series: 'trefoil_cluster_backup_last_success_timestamp_seconds{cluster_id="a",instance="n1",name="local"}', values: '1+60x400'}
+      - {series: 'trefoil_cluster_backup_interval_seconds{cluster_id="a",instance="n1",name="local"}', values: '60x400'}
+      - {series: 'trefoil_cluster_backup_last_success_timestamp_seconds{cluster_id="b",instance="m1",name="offsite"}', values: '1+60x400'}
+      - {series: 'trefoil_cluster_backup_interval_seconds{cluster_id="b",instance="m1",name="offsite"}', values: '60x400'}
+    alert_rule_test:
+      - {eval_time: 310m, alertname: BackupIsOld, exp_alerts: []}
+      - eval_time: 312m
+        alertname: BackupIsOld
+        exp_alerts: &old_backup
+          - exp_labels: {cluster_id: a, name: offsite}
+            exp_annotations:
+              summary: Backup offsite of cluster a has not succeeded for three intervals, or has never succeeded
+              remedy: >-
+                Run `trefoil status` to see each node's error. Fix the cause, and run `trefoil snapshot backup`.
+
+  # Both servers start at 1h. The server of cluster a restarts once, never succeeds, and loses its block at 90m.
+  - name: a first backup that never succeeds, and one that takes five minutes
+    interval: 1m
+    input_series:
+      - {series: 'trefoil_cluster_backup_last_success_timestamp_seconds{cluster_id="a",name="offsite"}', values: '_x60 0x4 stale _ 0x22 stale'}
+      - {series: 'trefoil_cluster_backup_keys_end_timestamp_seconds{cluster_id="a",name="offsite"}', values: '_x60 0x4 stale _ 0x22 stale'}
+      - {series: 'trefoil_cluster_backup_interval_seconds{cluster_id="a",name="offsite"}', values: '_x60 600x4 stale _ 600x22 stale'}
+      - {series: 'trefoil_cluster_backup_last_success_timestamp_seconds{cluster_id="b",name="offsite"}', values: '_x60 0x4 3900+60x40'}
+      - {series: 'trefoil_cluster_backup_interval_seconds{cluster_id="b",name="offsite"}', values: '_x60 600x45'}
+    alert_rule_test:
+      - {eval_time: 69m, alertname: BackupIsOld, exp_alerts: []}
+      - {eval_time: 71m, alertname: BackupIsOld, exp_alerts: *old_backup}
+      - {eval_time: 89m, alertname: BackupBecomesUnusable, exp_alerts: []}
+      - {eval_time: 96m, alertname: BackupIsOld, exp_alerts: []}
+
+  - name: a backup from 1h is usable until 5h, and another cluster keeps taking backups
+    interval: 1m
+    input_series:
+      - {series: 'trefoil_cluster_backup_last_success_timestamp_seconds{cluster_id="a",name="offsite"}', values: '_x60 3600x260 19260x9'}
+      - {series: 'trefoil_cluster_backup_keys_end_timestamp_seconds{cluster_id="a",name="offsite"}', values: '_x60 18000x260 40000x9'}
+      - {series: 'trefoil_cluster_backup_last_success_timestamp_seconds{cluster_id="b",name="offsite"}', values: '1+60x330'}
+      - {series: 'trefoil_cluster_backup_keys_end_timestamp_seconds{cluster_id="b",name="offsite"}', values: '1200+60x330'}
+    alert_rule_test:
+      - {eval_time: 245m, alertname: BackupBecomesUnusable, exp_alerts: []}
+      - eval_time: 250m
+        alertname: BackupBecomesUnusable
+        exp_alerts:
+          - exp_labels: {cluster_id: a, name: offsite}
+            exp_annotations:
+              summary: The newest backup offsite of cluster a is usable for only 50m 0s
+              remedy: &unusable_remedy >-
+                Run `trefoil snapshot backup` now, and fix any error that it reports. See docs/backup-restore.md.
+      - eval_time: 310m
+        alertname: BackupBecomesUnusable
+        exp_alerts:
+          - exp_labels: {cluster_id: a, name: offsite}
+            exp_annotations:
+              summary: The newest backup offsite of cluster a is not usable
+              remedy: *unusable_remedy
+      - {eval_time: 322m, alertname: BackupBecomesUnusable, exp_alerts: []}
+
+  - name: a backup fails briefly on one node, and keeps failing on another
+    interval: 1m
+    input_series:
+      - {series: 'trefoil_backup_failing{instance="n1",name="offsite"}', values: '0 1x9 0x30'}
+      - {series: 'trefoil_backup_failing{instance="n2",name="offsite"}', values: '0 1x29 0x10'}
+    alert_rule_test:
+      - {eval_time: 15m, alertname: BackupIsFailing, exp_alerts: []}
+      - eval_time: 17m
+        alertname: BackupIsFailing
+        exp_alerts:
+          - exp_labels: {instance: n2, name: offsite}
+            exp_annotations:
+              summary: Backup offsite has been failing on n2 for 15 minutes
+              remedy: >-
+                Run `trefoil status` to see the error. Check the permissions and the free space of the directory, or
+                the credentials for the bucket.
+      - {eval_time: 32m, alertname: BackupIsFailing, exp_alerts: []}

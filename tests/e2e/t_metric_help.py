@@ -8,6 +8,7 @@ import urllib.request
 
 from cluster import Cluster
 from lib import OUR_AGENT, PATIENCE, ROOT, TD, check, free_port, peer_tool, same, test
+from t_metrics import BACKUP
 from workloads import create, entry, served
 
 sys.path.append(ROOT + "/tests")
@@ -41,7 +42,7 @@ def check_page(page):
 def metrics_help(w):
     """Every exported metric has the HELP text, the type and the labels that the manual gives."""
     ports = {name: free_port() for name in ("n1", "n2", "n3", "agent")}
-    leader = Cluster(w, 3, top=lambda name: TELEMETRY % ports[name]).leader()
+    leader = Cluster(w, 3, top=lambda name: TELEMETRY % ports[name] + BACKUP % w.dir).leader()
     agent = w.agent(leader, binary=OUR_AGENT, top=TELEMETRY % ports["agent"])
     agent.start(leader.cli("token", "generate", "-spiffeID", "spiffe://%s/host" % TD).split()[1])
     create(leader, entry("a"))
@@ -51,4 +52,5 @@ def metrics_help(w):
         with urllib.request.urlopen("http://127.0.0.1:%d/metrics" % port, timeout=10 * PATIENCE) as page:
             used |= check_page(page.read().decode())
     same("metrics that were not exported",
-         {"trefoil_raft_term", "rpc_*_elapsed_time", "workload_api_workload_attestor"} - used, set())
+         {"trefoil_raft_term", "rpc_*_elapsed_time", "workload_api_workload_attestor", "trefoil_backup_failures_total",
+          "trefoil_cluster_backup_interval_seconds"} - used, set())

@@ -14,6 +14,7 @@ agents_connected agents entries svid_issue_seconds svid_rotation_failures_total 
 server_svid_not_after_seconds state_bytes disk_free_bytes forwarded_total denied_total
 cluster_healthy cluster_problem raft_peer_lag_seconds raft_handovers_total
 disk_wait_seconds apply_wait_seconds signing_wait_seconds""".split()
+BACKUP = ' backup "local" { encrypt = false directory = "%s/backups" }'
 
 
 def scrape(port):
@@ -33,7 +34,7 @@ def metrics_of_a_cluster(w):
     """Each series of the contract is there on some node, tells the truth, and goes when its member does. The alert rules name no others."""
     ports = {name: free_port() for name in ("n1", "n2", "n3")}
     c = Cluster(w, 3, top=lambda name: 'telemetry { Prometheus { host = "127.0.0.1" port = %d } } registrar { kubernetes { clusters = { "demo" = { kube_config_file = "%s" } } } }'
-                % (ports[name], Pods(w, "pods-" + name).config), steady=True)
+                % (ports[name], Pods(w, "pods-" + name).config) + BACKUP % w.dir, steady=True)
     leader = c.leader()
     follower, other = [n for n in c.nodes if n is not leader]
     create_entry(follower, "web", "spiffe://example.org/node", "unix:uid:1")

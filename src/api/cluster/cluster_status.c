@@ -1,12 +1,14 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Cluster.Status and Cluster.Led: the members and their health (peers.md "Status as JSON"). */
+/* Cluster.Status, Cluster.BackupOverview and Cluster.Led: the members and their health (peers.md "Status as JSON"). */
 #include "api/cluster/cluster_status.h"
 
 #include "api/auth/may_sign.h"
 #include "api/cluster/cluster_autopilot.h"
+#include "api/cluster/cluster_backups.h"
 #include "api/cluster/strays.h"
 #include "api/handlers/svc.h"
 #include "availability/availability.h"
+#include "backup/overview.h"
 #include "base/clock.h"
 #include "raft/health_text.h"
 #include "server/server.h"
@@ -273,7 +275,21 @@ enum code cluster_status(struct call *call, const void *request, void *reply)
 	TRY(strays_list(call, NULL, &out->stray_authorities, &out->n_stray_authorities));
 	add_health_problems(call->arena, &cluster, out);
 	cluster_add_autopilot_problems(call, out);
+	out->backups = backup_overview_collect(call->server, &cluster, call->arena);
+	cluster_add_backup_problems(call->arena, out);
 	cluster_conclude(call->arena, out);
+	return CODE_OK;
+}
+
+/* Unlike Cluster.Status, this also works on a single server. */
+enum code cluster_backup_overview(struct call *call, const void *request __attribute__((unused)), void *reply)
+{
+	bool is_member = call->server->config->cluster.enabled;
+	struct replica_cluster cluster;
+
+	if (is_member)
+		TRY(replica_cluster(call->server->replica, call->arena, &cluster, call->err));
+	*(Pb__BackupOverview *)reply = *backup_overview_collect(call->server, is_member ? &cluster : NULL, call->arena);
 	return CODE_OK;
 }
 

@@ -4,6 +4,9 @@
 
 #include "api/conn.h"
 #include "availability/availability.h"
+#include "backup/overview.h"
+#include "backup/schedule.h"
+#include "backup/summary.h"
 #include "base/clock.h"
 #include "base/metric.h"
 #include "ca/x509.h"
@@ -222,6 +225,64 @@ static void fill_authorities(struct server *server, struct view *view, struct ar
 	}
 }
 
+/* --- backups --- */
+
+static void set_number(const char *name, const struct metric_label *labels, int64_t value)
+{
+	metric_set(metric_get(METRIC_GAUGE, name, labels), (double)value);
+}
+
+static void fill_own_backups(struct server *server, uint64_t *counted_failures, struct arena *arena)
+{
+	struct backup_status *blocks;
+	size_t n = backups_status(server->backups, arena, &blocks);
+
+	for (size_t i = 0; i < n; i++) {
+		const struct backup_status *block = &blocks[i];
+		const struct metric_label *labels = METRIC_LABELS({ "name", block->name });
+
+		set_number(NAME "_backup_last_success_timestamp_seconds", labels, block->taken_at_s);
+		set_number(NAME "_backup_keys_end_timestamp_seconds", labels, block->usable_until_s);
+		set_number(NAME "_backup_interval_seconds", labels, block->interval_s);
+		set_number(NAME "_backup_size_bytes", labels, (int64_t)block->sum.len);
+		set_number(NAME "_backup_failing", labels, block->problem[0] != '\0');
+		metric_add(metric_get(METRIC_COUNTER, NAME "_backup_failures_total", labels),
+			   block->failures - counted_failures[i]);
+		counted_failures[i] = block->failures;
+	}
+}
+
+/* Every node exports these, even one without a block. So the alerts still work when the node with the newest backup is
+ * down, and they forget a removed block or member at once. */
+static void fill_cluster_backups(struct server *server, struct view *view, struct arena *arena)
+{
+	struct replica_cluster cluster;
+	bool is_member = replica_cluster(server->replica, arena, &cluster, NULL) == CODE_OK;
+	struct backup_group *groups;
+	size_t n = backup_groups(backup_overview_collect(server, is_member ? &cluster : NULL, arena), arena, &groups);
+	const char *cluster_id;
+	uint64_t epoch;
+
+	metric_forget(NAME "_cluster_backup_last_success_timestamp_seconds");
+	metric_forget(NAME "_cluster_backup_keys_end_timestamp_seconds");
+	metric_forget(NAME "_cluster_backup_interval_seconds");
+	if (n == 0 || view_cluster(view, arena, &cluster_id, &epoch, NULL) != CODE_OK)
+		return;
+	if (cluster_id[0] == '\0') /* a single server, whose folder of backups has this name too */
+		cluster_id = server->node;
+	for (size_t i = 0; i < n; i++) {
+		const Pb__BackupState *newest = groups[i].newest;
+		const struct metric_label *labels =
+			METRIC_LABELS({ "cluster_id", cluster_id }, { "name", groups[i].name });
+
+		set_number(NAME "_cluster_backup_last_success_timestamp_seconds", labels,
+			   newest == NULL ? 0 : newest->taken_at);
+		set_number(NAME "_cluster_backup_keys_end_timestamp_seconds", labels,
+			   newest == NULL ? 0 : newest->usable_until);
+		set_number(NAME "_cluster_backup_interval_seconds", labels, groups[i].interval_s);
+	}
+}
+
 /* --- all --- */
 
 /* Whoever watches for a rise must have seen the counter before. */
@@ -251,7 +312,7 @@ static void fill_process(struct server *server)
 		gauge(NAME "_disk_free_bytes", (double)free_bytes);
 }
 
-void gauges_fill(struct server *server, struct reader *reader)
+void gauges_fill(struct server *server, struct reader *reader, uint64_t *backup_failures)
 {
 	OWN_STRUCT(arena) arena = arena_new();
 	OWN_STRUCT(view) view = NULL;
@@ -264,10 +325,12 @@ void gauges_fill(struct server *server, struct reader *reader)
 		gauge(NAME "_cluster_state_differs", replica_differs(server->replica, text));
 	fill_members(server, arena);
 	external_fill_gauges();
+	fill_own_backups(server, backup_failures, arena);
 	if (view_open(reader, &view, NULL) != CODE_OK)
 		return;
 	if (!has_no_cluster(server->availability))
 		fill_budget(server, view);
 	fill_counts(view);
 	fill_authorities(server, view, arena);
+	fill_cluster_backups(server, view, arena);
 }

@@ -4,7 +4,8 @@
 
 #include "server/server.h"
 
-/* The gauges that are asked for when somebody reads the metrics, not kept (peers.md "Metrics"). On the main loop's thread. */
-void gauges_fill(struct server *server, struct reader *reader);
+/* Updates the metrics that are computed when they are read (peers.md "Metrics"). On the main loop's thread.
+ * `backup_failures` has one element for each backup block, which starts as 0 and keeps what has been counted so far. */
+void gauges_fill(struct server *server, struct reader *reader, uint64_t *backup_failures);
 
 #endif

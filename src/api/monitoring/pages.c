@@ -27,6 +27,7 @@ struct pages {
 	struct reader *reader;
 	struct http_server *health, *metrics;
 	struct pages_tls *tls; /* of `metrics`; NULL: plain */
+	uint64_t *backup_failures; /* for gauges_fill */
 	struct statsd *statsd;
 	char host[256];
 	struct metric_page_options page;
@@ -216,7 +217,7 @@ static void refresh_gauges(void *ctx)
 {
 	struct pages *pages = ctx;
 
-	gauges_fill(pages->server, pages->reader);
+	gauges_fill(pages->server, pages->reader, pages->backup_failures);
 }
 
 static void serve_metrics(void *ctx, const struct http_request *request __attribute__((unused)), struct http_answer *answer)
@@ -282,6 +283,7 @@ enum code pages_start(struct server *server, struct loop *loop, struct pages **o
 	pages = xcalloc(1, sizeof *pages);
 	pages->server = server;
 	pages->reader = reader;
+	pages->backup_failures = xcalloc(config->n_backups + 1, sizeof *pages->backup_failures);
 	pages->page = config_metric_page(config, pages->host);
 	pages->statsd = statsd_start(config, refresh_gauges, pages);
 	if (config->prometheus_enabled)
@@ -310,5 +312,6 @@ void pages_stop(struct pages *pages)
 	else
 		pages_tls_free(pages->tls);
 	reader_close(pages->reader);
+	free(pages->backup_failures);
 	free(pages);
 }

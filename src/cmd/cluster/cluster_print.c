@@ -6,6 +6,7 @@
 #include "base/gotime.h"
 #include "cli/print.h"
 #include "cli/terminal.h"
+#include "cmd/cluster/backup_print.h"
 
 #include <inttypes.h>
 #include <stdbool.h>
@@ -67,6 +68,7 @@ void cluster_put_health(struct buf *out, const Pb__ClusterStatus *status)
 		json_write_object(&problems, J_STR("code", p->code), J_STRINGS("members", p->members, p->n_members),
 				  J_STR("text", p->text), J_STR("remedy", p->remedy), J_BOOL("degrades", p->degrades));
 	}
+	backup_put_json(out, status);
 	json_write(out, J_STR("health", status->health), J_ARRAY("problems", J_FROM(&problems)));
 }
 
@@ -205,7 +207,7 @@ static void print_reattestable(FILE *out, const Pb__ClusterStatus *status)
 		status->reattestable_agents, status->reattestable_agents == 1 ? "agent" : "agents");
 	if (status->reattestable_agents > 0)
 		fprintf(out, "; the earliest SVID expires in %" PRId64 " s", left_s > 0 ? left_s : 0);
-	fprintf(out, "\n\n");
+	fprintf(out, "\n");
 }
 
 void cluster_print_pretty(FILE *out, const Pb__ClusterStatus *status)
@@ -230,6 +232,8 @@ void cluster_print_pretty(FILE *out, const Pb__ClusterStatus *status)
 	fprintf(out, "Signing budget   : %" PRId64 " s (signing time left without a leader)\n",
 		status->signing_budget_s);
 	print_reattestable(out, status);
+	backup_print_line(out, status);
+	fprintf(out, "\n");
 	print_head(out, with_zones);
 	for (size_t i = 0; i < status->n_members; i++)
 		if (is_present(status->members[i]) || terminal_width(out) == 0)
@@ -238,5 +242,6 @@ void cluster_print_pretty(FILE *out, const Pb__ClusterStatus *status)
 			removed++;
 	if (removed > 0)
 		fprintf(out, "Removed members not shown: %zu (use -output json to list them)\n", removed);
+	backup_print_table(out, status);
 	cluster_print_problems(out, status);
 }

@@ -12,7 +12,8 @@
  * cluster's figures, a table of the members, and each problem with its remedy. */
 void cluster_print_json(FILE *out, const Pb__ClusterStatus *status);
 void cluster_print_pretty(FILE *out, const Pb__ClusterStatus *status);
-void cluster_put_health(struct buf *out, const Pb__ClusterStatus *status); /* the JSON members health and problems */
+/* The JSON members that a single server has too: its backups, its health and its problems. */
+void cluster_put_health(struct buf *out, const Pb__ClusterStatus *status);
 void cluster_print_problems(FILE *out, const Pb__ClusterStatus *status);
 void cluster_print_removed(FILE *out, const Pb__ClusterRemoved *removed); /* JSON */
 void cluster_print_stray(FILE *out, const Pb__StrayAuthority *stray); /* a warning, with what ends it */

@@ -1,8 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* `status` and `cluster status`: the verdict, and each problem with its remedy. `status` needs no cluster. */
+#include "api/cluster/cluster_backups.h"
 #include "api/cluster/cluster_problems.h"
 #include "cli/health.h"
 #include "cli/print.h"
+#include "cmd/cluster/backup_print.h"
 #include "cmd/cluster/cluster_print.h"
 #include "cmd/commands.h"
 #include "raft/health_text.h"
@@ -20,6 +22,8 @@ static const struct rpc bundle_rpc = { SPIRE "bundle.v1.Bundle/GetBundle", &pb__
 
 static const struct rpc status_rpc = { "/" NAME ".cluster.v1.Cluster/Status", &pb__cluster_status__descriptor };
 static const struct rpc tasks_rpc = { "/" NAME ".cluster.v1.Cluster/Tasks", &pb__cluster_tasks__descriptor };
+static const struct rpc backups_rpc = { "/" NAME ".cluster.v1.Cluster/BackupOverview",
+					&pb__backup_overview__descriptor };
 
 enum { EXIT_DEGRADED = 3, EXIT_NO_QUORUM = 4 }; /* 1 and 2 mean that the command itself failed */
 
@@ -57,6 +61,19 @@ static void assess_log(struct cli *cli, Pb__ClusterStatus *status)
 	cluster_add_problem(cli->arena, status, &problem);
 }
 
+/* SPIRE and older releases lack the call, and have no scheduled backups. */
+static void assess_backups(struct cli *cli, Pb__ClusterStatus *status)
+{
+	Pb__BackupOverviewRequest request = PB__BACKUP_OVERVIEW_REQUEST__INIT;
+	struct err ignored = { 0 };
+	Pb__BackupOverview *backups;
+
+	if (cli_call(cli, &backups_rpc, &request, &backups, &ignored) != CODE_OK)
+		return;
+	status->backups = backups;
+	cluster_add_backup_problems(cli->arena, status);
+}
+
 static void assess_single(struct cli *cli, Pb__ClusterStatus *status)
 {
 	struct err why = { 0 };
@@ -74,6 +91,7 @@ static void assess_single(struct cli *cli, Pb__ClusterStatus *status)
 		cluster_add_problem(cli->arena, status, &problem);
 	}
 	assess_log(cli, status);
+	assess_backups(cli, status);
 	cluster_conclude(cli->arena, status);
 }
 
@@ -104,6 +122,9 @@ static enum code show_single(struct cli *cli, const struct status_options *optio
 	printf("Trust domain     : %s\n", printable(bundle->trust_domain));
 	printf("Entries          : %d\n", entries->count);
 	printf("Agents           : %d\n", agents->count);
+	if (status.backups != NULL)
+		backup_print_line(stdout, &status);
+	backup_print_table(stdout, &status);
 	cluster_print_problems(stdout, &status);
 	return check_verdict(cli, options, &status, err);
 }

@@ -17,6 +17,7 @@
 #include "authority/upstream.h"
 #include "availability/availability.h"
 #include "availability/supervisor.h"
+#include "backup/overview.h"
 #include "backup/schedule.h"
 #include "base/blocking.h"
 #include "base/clock.h"
@@ -361,6 +362,7 @@ static enum code serve_until_stopped(struct run *run)
 {
 	struct server *server = &run->server;
 
+	backup_overview_publish(server, run->loop);
 	TRY(rotation_init(server->rotation, &run->err));
 	TRY(external_serve(server, &run->err));
 	TRY(pages_start(server, run->loop, &run->pages, &run->err)); /* first: who reaches the API reaches the pages, too */

@@ -1,0 +1,106 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* What the status says about backups. None of these problems degrades the cluster: scripts use the verdict to decide
+ * whether a restart or an upgrade is safe, and a broken bucket must not hold up either of them. */
+#include "api/cluster/cluster_backups.h"
+
+#include "api/cluster/cluster_problems.h"
+#include "backup/summary.h"
+#include "base/gotime.h"
+
+#include <string.h>
+
+/* deploy/alerts.yml uses the same values. */
+enum { OLD_AFTER_INTERVALS = 3, FIRST_BACKUP_S = 10 * 60 };
+
+static const char *backup_command(struct arena *arena, const char *name, const char *node)
+{
+	return arena_printf(arena, "`" NAME " snapshot backup -name %s`%s%s", name, node[0] != '\0' ? " on " : "",
+			    node);
+}
+
+static void check_block(struct arena *arena, Pb__ClusterStatus *status, const Pb__BackupState *block)
+{
+	struct cluster_problem problem = { .code = "backup_failing" };
+
+	if (block->problem[0] == '\0' || block->unreachable) /* an unreachable member has a problem of its own */
+		return;
+	problem.member = block->node[0] != '\0' ? block->node : NULL;
+	problem.text = arena_printf(arena, "backup \"%s\"%s%s is failing: %s", block->name,
+				    problem.member != NULL ? " on " : "", block->node, block->problem);
+	problem.remedy =
+		arena_printf(arena, "Fix the cause, then run %s.", backup_command(arena, block->name, block->node));
+	cluster_add_problem(arena, status, &problem);
+}
+
+/* Names a reachable node that has the block, if there is one. */
+static const char *retry_remedy(struct arena *arena, const Pb__BackupOverview *overview, const char *name)
+{
+	const Pb__BackupState *choice = NULL;
+
+	for (size_t i = 0; i < overview->n_blocks; i++)
+		if (strcmp(overview->blocks[i]->name, name) == 0 &&
+		    (choice == NULL || (choice->unreachable && !overview->blocks[i]->unreachable)))
+			choice = overview->blocks[i];
+	if (choice != NULL && choice->unreachable)
+		return arena_printf(arena, "Start %s, or add the block backup \"%s\" to a member that is up.",
+				    choice->node, name);
+	return arena_printf(arena, "Run %s, and fix any error that it reports.",
+			    backup_command(arena, name, choice != NULL ? choice->node : ""));
+}
+
+static void check_age(struct arena *arena, Pb__ClusterStatus *status, const struct backup_group *group)
+{
+	int64_t limit_s = OLD_AFTER_INTERVALS * group->interval_s;
+	struct cluster_problem problem = { .code = "backup_old" };
+
+	if (group->newest == NULL) {
+		if (status->backups->now - group->started_at <= (limit_s < FIRST_BACKUP_S ? limit_s : FIRST_BACKUP_S))
+			return;
+		problem.text = arena_printf(arena, "backup \"%s\" has not succeeded on any node yet", group->name);
+	} else {
+		int64_t age_s = backup_age_s(status->backups, group->newest);
+
+		if (age_s <= limit_s)
+			return;
+		problem.text = arena_printf(
+			arena, "backup \"%s\" has not succeeded on any node for %s; its interval is %s", group->name,
+			backup_duration_text(age_s, arena), backup_duration_text(group->interval_s, arena));
+	}
+	problem.remedy = retry_remedy(arena, status->backups, group->name);
+	cluster_add_problem(arena, status, &problem);
+}
+
+static void check_usable(struct arena *arena, Pb__ClusterStatus *status, const struct backup_group *group)
+{
+	struct cluster_problem problem = { .code = "backup_unusable" };
+	const Pb__BackupState *newest = group->newest;
+	const char *state = "contains no CA", *effect = "every agent needs a new bootstrap bundle";
+	char time[GO_TIME_MAX];
+
+	if (newest == NULL || newest->usable_until > status->backups->now)
+		return;
+	if (newest->usable_until != 0)
+		state = arena_printf(arena, "was usable only until %s", go_time_rfc3339(newest->usable_until, time));
+	if (newest->expires_at > status->backups->now)
+		effect = "agents that used a join token may need a new token";
+	problem.text =
+		arena_printf(arena, "the newest backup \"%s\" %s; after a restore, %s", group->name, state, effect);
+	problem.remedy = retry_remedy(arena, status->backups, group->name);
+	cluster_add_problem(arena, status, &problem);
+}
+
+void cluster_add_backup_problems(struct arena *arena, Pb__ClusterStatus *status)
+{
+	struct backup_group *groups;
+	size_t n;
+
+	if (status->backups == NULL)
+		return;
+	for (size_t i = 0; i < status->backups->n_blocks; i++)
+		check_block(arena, status, status->backups->blocks[i]);
+	n = backup_groups(status->backups, arena, &groups);
+	for (size_t i = 0; i < n; i++) {
+		check_age(arena, status, &groups[i]);
+		check_usable(arena, status, &groups[i]);
+	}
+}

@@ -1,0 +1,104 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* A task copies this node's report to the replica, so the Raft loop never calls the scheduler or waits for its lock.
+ * The task also runs on a single server, because the scheduler notices a hung destination only when its status is
+ * read. */
+#include "backup/overview.h"
+
+#include "backup/report.h"
+#include "backup/schedule.h"
+#include "base/clock.h"
+#include "base/task.h"
+#include "proto/pb.h"
+#include "raft/backup_reports.h"
+#include "store/store.h"
+
+static Pb__BackupOverview *new_overview(struct arena *arena)
+{
+	Pb__BackupOverview *overview = pb_new(&pb__backup_overview__descriptor, arena);
+
+	overview->now = clock_wall_s();
+	return overview;
+}
+
+static void add_own_blocks(struct server *server, const char *node, struct arena *arena, Pb__BackupOverview *out)
+{
+	struct backup_status *own;
+	size_t n = backups_status(server->backups, arena, &own);
+
+	for (size_t i = 0; i < n; i++) {
+		Pb__BackupState *block = pb_new(&pb__backup_state__descriptor, arena);
+
+		block->node = node;
+		block->name = own[i].name;
+		block->interval_s = own[i].interval_s;
+		block->started_at = out->now - (clock_mono_ms() - server->started_ms) / 1000;
+		block->taken_at = own[i].taken_at_s;
+		block->usable_until = own[i].usable_until_s;
+		block->expires_at = own[i].expires_s;
+		block->size_bytes = own[i].sum.len;
+		block->has_keys = own[i].has_keys;
+		block->upstream = own[i].upstream;
+		block->failures = own[i].failures;
+		block->problem = own[i].problem;
+		if (!backup_report_sanitize(block, arena))
+			continue;
+		out->blocks = arena_grow(arena, out->blocks, out->n_blocks, sizeof(void *));
+		out->blocks[out->n_blocks++] = block;
+	}
+}
+
+static void update_report(struct server *server)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	Pb__BackupOverview *own = new_overview(arena);
+	OWN_BUF report = { 0 };
+
+	add_own_blocks(server, "", arena, own);
+	backup_report_encode(own, &report);
+	backup_reports_set_own(server->replica, buf_span(&report));
+}
+
+static void update_reports(void *server)
+{
+	while (task_sleep(HEALTH_REPORT_MS) == CODE_OK)
+		update_report(server);
+}
+
+void backup_overview_publish(struct server *server, struct loop *loop)
+{
+	update_report(server);
+	if (server->backups != NULL)
+		task_spawn(loop, "report backups", update_reports, server);
+}
+
+static bool is_unreachable(const struct replica_cluster *cluster, const struct replica_member *member)
+{
+	return !member->up || member->health_index < 0 ||
+	       cluster->health->verdicts[member->health_index].problem == HEALTH_UNREACHABLE;
+}
+
+static void add_member_blocks(struct server *server, const struct replica_cluster *cluster,
+			      const struct replica_member *member, struct arena *arena, Pb__BackupOverview *out)
+{
+	size_t first = out->n_blocks;
+
+	if (backup_report_decode(backup_reports_get(server->replica, member->id, arena), member->name, arena, out)) {
+		for (size_t i = first; i < out->n_blocks; i++)
+			out->blocks[i]->unreachable = is_unreachable(cluster, member);
+	} else if ((member->features & FEATURE_THIRD) != 0) { /* an older version cannot have a backup block */
+		out->unreported = arena_grow(arena, out->unreported, out->n_unreported, sizeof(void *));
+		out->unreported[out->n_unreported++] = member->name;
+	}
+}
+
+Pb__BackupOverview *backup_overview_collect(struct server *server, const struct replica_cluster *cluster,
+					    struct arena *arena)
+{
+	Pb__BackupOverview *overview = new_overview(arena);
+
+	add_own_blocks(server, cluster == NULL ? "" : cluster->name, arena, overview);
+	for (size_t i = 0; cluster != NULL && i < cluster->n; i++)
+		if (!cluster->members[i].self && !cluster->members[i].removed)
+			add_member_blocks(server, cluster, &cluster->members[i], arena, overview);
+	return overview;
+}
