@@ -4,6 +4,7 @@
 #include "config/backup.h"
 
 #include "base/fault.h"
+#include "base/metric.h"
 #include "base/url.h"
 #include "config/config_raw.h"
 
@@ -182,6 +183,15 @@ static bool same_destination(const struct config_backup *a, const struct config_
 	       same_text(a->s3->prefix, b->s3->prefix);
 }
 
+static bool same_metric_label(const char *a, const char *b)
+{
+	OWN_BUF label_a = { 0 }, label_b = { 0 };
+
+	metric_put_clean(&label_a, a);
+	metric_put_clean(&label_b, b);
+	return strcmp(buf_text(&label_a), buf_text(&label_b)) == 0;
+}
+
 static enum code check_distinct(const struct config_backup *backups, size_t n, struct err *err)
 {
 	for (size_t i = 0; i < n; i++)
@@ -189,6 +199,12 @@ static enum code check_distinct(const struct config_backup *backups, size_t n, s
 			if (strcmp(backups[i].name, backups[k].name) == 0)
 				return INVALID(err, "backup \"%s\" is configured twice; give each block a unique name",
 					       backups[i].name);
+			if (same_metric_label(backups[i].name, backups[k].name))
+				return INVALID(
+					err,
+					"backup \"%s\" and backup \"%s\" would share their metrics, in which '-' "
+					"becomes '_'; rename one of them",
+					backups[k].name, backups[i].name);
 			if (same_destination(&backups[i], &backups[k]))
 				return INVALID(
 					err,

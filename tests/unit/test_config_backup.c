@@ -58,6 +58,7 @@ TEST(mistakes)
 		{ SERVER("") " backup { " LOCAL " }", "the block needs a name, as in backup \"NAME\"" },
 		{ SERVER("") BLOCK("../x", LOCAL), "the name must have" },
 		{ BACKUP(LOCAL) BLOCK("b", S3("")), "is configured twice" },
+		{ SERVER("") BLOCK("a-b", LOCAL) BLOCK("a_b", S3("")), "would share their metrics" },
 		{ BACKUP(LOCAL) BLOCK("c", KEY "directory = \"/b/\""), "the same destination" },
 		{ BACKUP(S3("prefix = \"p\"")) BLOCK("c", S3("prefix = \"p/\"")), "the same destination" },
 		{ BACKUP(LOCAL "interval = \"30s\""), "backup \"b\": interval must be at least 1m" },
