@@ -37,7 +37,7 @@ enum code archive_write(const struct archive_content *content, struct age_recipi
 
 struct archive {
 	bool encrypted;
-	bool is_tar; /* false: the input was a snapshot file by itself */
+	bool is_tar; /* false: the input was a bare snapshot file */
 	bool has_keys;
 	struct key_table keys;
 	char key_manager[64]; /* from the manifest; "": unknown */
@@ -49,7 +49,7 @@ void archive_done(struct archive *archive);
 /* Whether data that begins with `head` needs archive_read before it can be opened as a snapshot file. */
 bool archive_applies(struct span head);
 
-/* Reads a backup file, or a snapshot file by itself. Either may be encrypted with age, and compressed with gzip before
+/* Reads a backup file, or a bare snapshot file. Either may be encrypted with age, and compressed with gzip before
  * or after that. Writes the snapshot to `snapshot`, and does not verify it. After an error, discard what was written.
  *
  * `identities` may be NULL. UNAUTHENTICATED: the file is encrypted, and there are none. Other errors are those of

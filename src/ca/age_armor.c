@@ -23,9 +23,15 @@ struct age_armor {
 	uint8_t input[INPUT_LEN];
 };
 
+/* Editors on Windows begin a file with the three bytes of a byte order mark. */
+static bool may_precede_armor(uint8_t c)
+{
+	return isspace(c) || c == 0xef || c == 0xbb || c == 0xbf;
+}
+
 bool age_armor_applies(struct span head)
 {
-	while (head.len > 0 && isspace(head.data[0]))
+	while (head.len > 0 && may_precede_armor(head.data[0]))
 		head = (struct span){ head.data + 1, head.len - 1 };
 	return head.len >= strlen(BEGIN_LINE) && memcmp(head.data, BEGIN_LINE, strlen(BEGIN_LINE)) == 0;
 }
@@ -61,7 +67,7 @@ static bool match_marker(struct age_armor *a, const char *line, uint8_t c)
 
 static bool take(struct age_armor *a, uint8_t c)
 {
-	if (a->matched == 0 && isspace(c))
+	if (a->matched == 0 && (a->state == IN_BEGIN_LINE ? may_precede_armor(c) : isspace(c)))
 		return true;
 	if (a->state == IN_BODY && c == '-')
 		a->state = IN_END_LINE;

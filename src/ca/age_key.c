@@ -148,6 +148,11 @@ enum code age_recipient_parse(const char *text, struct age_recipient *out, struc
 		return CODE_OK;
 	if (text_explain_first(text, &cause))
 		; /* the cause is known */
+	else if (*text != '\0' && (isspace((uint8_t)*text) || isspace((uint8_t)text[strlen(text) - 1])))
+		buf_puts(&cause, "remove the blanks and line breaks around the key");
+	else if (has_prefix(text, RECIPIENT_PREFIX "1") && strpbrk(text, ", \n") != NULL &&
+		 strstr(text + 1, RECIPIENT_PREFIX "1") != NULL)
+		buf_puts(&cause, "the text has several keys; give each key as a separate string");
 	else if (has_prefix(text, "ssh-") || (has_prefix(text, RECIPIENT_PREFIX "1") && strchr(text + 4, '1') != NULL &&
 					      strlen(text) > strlen(RECIPIENT_PREFIX "1") + DIGITS))
 		buf_puts(&cause, "SSH, plugin and post-quantum keys are not supported; create a key pair with " KEYGEN);

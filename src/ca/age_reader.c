@@ -71,7 +71,8 @@ static enum code read_line(struct age_reader *r, struct span *line, struct err *
 		if (got == 0)
 			return broken(r, "truncated", err);
 		if (c == '\r')
-			return broken(r, "damaged: its line ends were converted, as a transfer in text mode does", err);
+			return broken(r, "damaged: its line endings were converted, as a transfer in text mode does",
+				      err);
 		if (r->header.len == AGE_HEADER_MAX || (c != '\n' && (c < ' ' || c > '~')))
 			return bad_header(r, err);
 		buf_put(&r->header, c);
@@ -108,6 +109,12 @@ static void try_identities(struct age_reader *r, const struct age_identities *id
 	OPENSSL_cleanse(file_key, sizeof file_key);
 }
 
+static bool has_empty_argument(struct span arguments)
+{
+	return arguments.len == 0 || arguments.data[0] == ' ' || arguments.data[arguments.len - 1] == ' ' ||
+	       memmem(arguments.data, arguments.len, "  ", 2) != NULL;
+}
+
 /* `arguments` follow the "-> ". Stanzas of other types are for other programs, and are skipped. */
 static enum code read_stanza(struct age_reader *r, struct span arguments, const struct age_identities *identities,
 			     struct err *err)
@@ -119,7 +126,7 @@ static enum code read_stanza(struct age_reader *r, struct span arguments, const 
 	struct span line;
 
 	r->has_passphrase |= begins_with(arguments, "scrypt ");
-	if (arguments.len == 0 || (is_x25519 && !decode(after(arguments, "X25519 "), &key)))
+	if (has_empty_argument(arguments) || (is_x25519 && !decode(after(arguments, "X25519 "), &key)))
 		return bad_header(r, err);
 	do {
 		TRY(read_line(r, &line, err));

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """The backup file format from outside: `snapshot keygen`, `snapshot save -recipient`, and stock age and tar."""
+import gzip
 import json
 import os
 import pathlib
@@ -129,3 +130,50 @@ def backup_opens_with_stock_tools(world):
     same("the manifest", [manifest[k] for k in ("format", "trust_domain", "revision", "taken_at", "includes_keys")],
          [1, TD, saved["revision"], saved["taken_at"], False])
     check(manifest["usable_until"] > manifest["taken_at"], "the manifest has no future usable_until: %r" % manifest)
+
+
+@test("backup-from-stock-tools", needs="age")
+def backup_from_stock_tools(world):
+    server, top = server_with_entry(world), pathlib.Path(world.dir, "files")
+    folder = top / ("long-name-" * 9) / "backup"  # only the long forms of tar can hold this path
+    folder.mkdir(parents=True)
+    digest = json.loads(server.cli("snapshot", "save", str(folder / "state.snap"), "-output", "json"))["digest"]
+    (folder / "keys.json").write_bytes(pathlib.Path(server.data, "keys.json").read_bytes())
+    stock_key = world.dir + "/stock.txt"
+    tool("age-keygen", "-o", stock_key)
+    recipient, (other_key, other) = tool("age-keygen", "-y", stock_key).strip(), keygen(world, "other.txt")
+
+    def output(*argv, data=b""):
+        return subprocess.run(argv, input=data, stdout=subprocess.PIPE, check=True, timeout=60 * PATIENCE).stdout
+
+    def python_tar(form):
+        with tarfile.open(world.dir + "/python.tar", "w", format=form) as archive:
+            archive.add(top, "files")
+        return pathlib.Path(world.dir, "python.tar").read_bytes()
+
+    def inspect(data, key=stock_key):
+        return run([SERVER, "snapshot", "inspect", world.write("input", data, "wb"), "-identity", key])
+
+    def opens(what, data, has_keys=True):
+        status, out, err = inspect(data)
+        same("%s: %s" % (what, err), (status, digest in out, ": match" in out), (0, True, has_keys))
+
+    archives = {"ustar with ./": output("tar", "-c", "--format=ustar", "-C", folder, ".")}
+    for form in "gnu", "pax", "ustar":
+        archives["tar " + form] = output("tar", "-c", "--format=" + form, "-C", world.dir, "files")
+    for form in tarfile.GNU_FORMAT, tarfile.PAX_FORMAT, tarfile.USTAR_FORMAT:
+        archives["tarfile %d" % form] = python_tar(form)
+    for name, data in archives.items():
+        opens(name, output("age", "-r", recipient, data=data))
+
+    plain = archives["ustar with ./"]
+    encrypted = output("age", "-r", recipient, data=plain)
+    opens("unencrypted", plain)
+    opens("armored, with CRLF", output("age", "-a", "-r", recipient, data=plain).replace(b"\n", b"\r\n"))
+    opens("the second recipient", output("age", "-r", other, "-r", recipient, data=plain))
+    opens("gzip inside and outside", gzip.compress(output("age", "-r", recipient, data=gzip.compress(plain))))
+    opens("a bare snapshot", output("age", "-r", recipient, folder / "state.snap"), has_keys=False)
+
+    fails("a changed byte", inspect(encrypted[:999] + bytes([encrypted[999] ^ 1]) + encrypted[1000:]), "is damaged")
+    fails("a cut", inspect(encrypted[:4096]), "is truncated")
+    fails("a wrong identity", inspect(encrypted, other_key), "wrong identity", other)
