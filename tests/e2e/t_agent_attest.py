@@ -339,7 +339,8 @@ def systemd(w):
 def config(w):
     s = w.server()
     for plugin, data, phrase in (
-            ("k8s", "experimental { sigstore {} }", "does not verify image signatures"), ("k8s", "sigstore {}", "does not verify image signatures"),
+            ("k8s", "experimental { sigstore {} }", "does not verify image signatures"),
+            ("k8s", "sigstore {}", "does not verify image signatures"),
             ("docker", 'experimental = { sigstore = { ignore_sct = true } }', "keep running SPIRE Agent"),
             ("k8s", "kubelet_read_only_port = 1 kubelet_secure_port = 2", "cannot use both"),
             ("k8s", "kubelet_secure_port = 70000", "must not exceed 65535"),

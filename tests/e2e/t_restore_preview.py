@@ -42,7 +42,8 @@ def preview_equals_result(world):
     server.cli("bundle", "set", "-id", "new.org", stdin=bundle)
     server.cli("federation", "create", "-trustDomain", "new.org", "-bundleEndpointURL", "https://127.0.0.1:1",
                "-bundleEndpointProfile", "https_web")
-    has("the preview", restore("-dry-run")[0], "change entry %s spiffe://%s/child (only the creation time)" % (child, TD),
+    has("the preview", restore("-dry-run")[0],
+        "change entry %s spiffe://%s/child (only the creation time)" % (child, TD),
         "Entries: create 1, change 1, delete 1\nIn all: create 2, change 1, delete 3")
     plan = json.loads(restore("-dry-run", "-output", "json")[0])
     same("the mark in JSON", [item.get("only_creation_time") for item in plan["change"]], [True])
