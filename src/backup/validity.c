@@ -134,10 +134,15 @@ struct validity validity_without_upstream(const struct snapshot_authorities *aut
 	const Pb__Journal *journal = validity_journal(authorities, node_id);
 	struct validity v = { 0 };
 
-	/* After ca_ttl was lowered, the prepared CA can expire before the active one. */
-	for (size_t i = 0; journal != NULL && i < journal->n_x509; i++)
-		if (x509_counts(authorities, journal, i) && journal->x509[i]->not_after > v.ca_expires_s)
+	for (size_t i = 0; journal != NULL && i < journal->n_x509; i++) {
+		if (!x509_counts(authorities, journal, i))
+			continue;
+		if (v.begins_s == 0)
+			v.begins_s = journal->x509[i]->issued_at;
+		/* After ca_ttl was lowered, the prepared CA can expire before the active one. */
+		if (journal->x509[i]->not_after > v.ca_expires_s)
 			v.ca_expires_s = journal->x509[i]->not_after;
+	}
 	for (size_t i = 0; journal != NULL && i < journal->n_jwt; i++)
 		if (jwt_counts(authorities, journal, i) && journal->jwt[i]->not_after > v.jwt_expires_s)
 			v.jwt_expires_s = journal->jwt[i]->not_after;
@@ -214,7 +219,7 @@ enum key_coverage validity_key_coverage(const struct snapshot_authorities *autho
 					const struct key_table *keys)
 {
 	const Pb__Journal *journal = validity_journal(authorities, node_id);
-	bool any = false, newest_x509 = false, newest_jwt = true;
+	bool any_x509 = false, any_jwt = false, newest_x509 = false, newest_jwt = true;
 
 	for (size_t i = 0; journal != NULL && i < journal->n_x509; i++) {
 		const Pb__Journal__X509Authority *ca = journal->x509[i];
@@ -222,7 +227,7 @@ enum key_coverage validity_key_coverage(const struct snapshot_authorities *autho
 		if (!x509_counts(authorities, journal, i))
 			continue;
 		newest_x509 = has_key(keys, X509_KEY, ca->slot, key_of_cert(&ca->certificate));
-		any |= newest_x509;
+		any_x509 |= newest_x509;
 	}
 	for (size_t i = 0; journal != NULL && i < journal->n_jwt; i++) {
 		const Pb__Journal__JWTAuthority *jwt = journal->jwt[i];
@@ -230,9 +235,11 @@ enum key_coverage validity_key_coverage(const struct snapshot_authorities *autho
 		if (!jwt_counts(authorities, journal, i) || jwt->not_after <= authorities->head->taken_at)
 			continue;
 		newest_jwt = has_key(keys, JWT_KEY, jwt->slot, key_of_public(&jwt->public_key));
-		any |= newest_jwt;
+		any_jwt |= newest_jwt;
 	}
-	return newest_x509 && newest_jwt ? COVERS_NEWEST : any ? COVERS_SOME : COVERS_NOTHING;
+	if (newest_x509 && newest_jwt)
+		return COVERS_NEWEST;
+	return any_x509 ? COVERS_A_CA : any_jwt ? COVERS_ONLY_JWT : COVERS_NOTHING;
 }
 
 enum code validity_verify_chain(const struct snapshot_authorities *authorities, const struct certs *chain,

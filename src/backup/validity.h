@@ -36,6 +36,7 @@ struct validity {
 	bool upstream;
 	/* When the node's own CAs and JWT authorities have all expired; 0: it has none. */
 	int64_t ca_expires_s, jwt_expires_s;
+	int64_t begins_s; /* when the oldest of those CAs was issued */
 };
 
 /* `node_id` is the node whose place a restore takes: head->node_id, unless the user chose another member. */
@@ -52,7 +53,8 @@ enum code validity_check_keys(const struct snapshot_authorities *authorities, co
  * have. They fail validity_check_keys, but a restored node continues with that successor. */
 enum key_coverage {
 	COVERS_NOTHING,
-	COVERS_SOME,
+	COVERS_ONLY_JWT,
+	COVERS_A_CA,
 	COVERS_NEWEST, /* the node's newest CA and its newest JWT authority */
 };
 enum key_coverage validity_key_coverage(const struct snapshot_authorities *authorities, const char *node_id,

@@ -151,8 +151,7 @@ def latest_agents(w):
         listed = json.loads(n1.cli("agent", "list", "-output", "json"))["agents"]
         same("agents", len(listed), 2)
         return [int(agent["x509svid_expires_at"]) for agent in listed]
-    n1.wait_log("X509 CA prepared", 120, n1.mark())
-    time.sleep(max(0, int(first["expires_at"]) - 20 - time.time()))
+    n1.wait_log("X509 CA activated", 120, n1.mark())
     until("both agents have an SVID from the second CA", lambda: min(expiries()) > int(first["expires_at"]), 60)
     second, wanted, latest_expiry = authority(n1), sorted(entries(n1)), max(expiries())
     check(second["authority_id"] != first["authority_id"], "the CA was not rotated")
@@ -257,15 +256,14 @@ def old_keys(w):
     lose(s)
 
     restore = ["snapshot", "restore", "-config", s.conf]
-    for source in ([snapshot, "-keys", old], [pack(w, "old.tar", snapshot, old)]):
-        source = source[1:] + source[:1]
+    for source in [snapshot, "-keys", old], [pack(w, "old.tar", snapshot, old)]:
         out, err = trefoil("snapshot", "inspect", *source)
         has("inspect", out, "Keys             : do not match: the key of the active CA " + second)
         has("its warning", err, "Warning: the keys do not match", NEW_CA)
         refused(["drill", "restore", *source], "cannot rebuild the cluster", "do not match")
-        refused(restore + source, "do not match", NEW_CA, "-newCA", "Nothing was changed")
+        refused(restore[:2] + source + restore[2:], "do not match", NEW_CA, "-newCA", "Nothing was changed")
     refused(restore + [snapshot], "neither the backup nor the configured KeyManager has the keys", NEW_CA)
-    refused(restore + ["-keys", old, prepared], "the key of the prepared CA " + second)
+    refused(restore + ["-keys", old, prepared], "the key of the prepared CA " + second, "replaces that authority")
     check(not os.path.exists(s.data), "a refused restore has created the data directory")
 
     drilled = report("drill", "restore", snapshot, "-keys", keys)
@@ -327,6 +325,9 @@ def validity(w):
     has("inspect", out, 'Keys             : kept by KeyManager "pkcs11"')
     lose(s)
 
+    refused(["snapshot", "restore", aged(w, snapshot, -2), "-keys", keys, "-config", s.conf],
+            "the CAs in this backup are not valid before", "Correct the clock")
+
     # After 21 hours, a server that starts is also due to replace the CA, which agents must learn of first.
     late = aged(w, snapshot, 21)
     out, err = trefoil("drill", "restore", late, "-keys", keys)
@@ -364,6 +365,12 @@ def upstream_checks(w):
         refused([command, "restore", old, "-config", other], 'other.crt" does not chain to a root CA of this backup')
     refused(["snapshot", "restore", old, "-config", edited(w, s, "none.conf", upstream, "")],
             "the CAs in this backup expired", "add its UpstreamAuthority")
+    expiry = seconds(report("snapshot", "inspect", snapshot)["expires_at"])
+    data = read(snapshot, "rb")[:-32].replace(time.strftime("%y%m%d%H%M%SZ", time.gmtime(expiry)).encode(),
+                                              b"200101000000Z")
+    ended = w.write("ended.snap", data + hashlib.sha256(data).digest(), "wb")
+    for command in "snapshot", "drill":
+        refused([command, "restore", ended, "-config", s.conf], "the root CA in this backup expired at 2020-01-01")
     hidden = edited(w, s, "hidden.conf", w.dir + "/root.", "/run/credentials/no-such.service/root.")
     has("files of the unit", trefoil("snapshot", "restore", old, "-config", hidden, "-dry-run")[1],
         "Warning: cannot check that the upstream CA belongs to this backup")
@@ -512,6 +519,20 @@ def read_only_root(w):
     for words in ["inspect", backup], ["restore", backup, "-config", s.conf]:
         has(words[0], tool("unshare", "-m", "sh", "-c", script, w.dir, SERVER, "snapshot", *words), ": match")
     same("owners", {os.stat(os.path.join(s.data, path)).st_uid for path in tree(s.data)}, {61234})
+
+
+@test("restore-unprivileged", needs="root")
+def unprivileged(w):
+    """A process that hides its memory can still open its own temporary files, and read a pipe of root, as with sudo."""
+    identity, recipient = keygen(w)
+    s = w.server(top=block(w, recipient)).start()
+    s.cli("snapshot", "backup")
+    lose(s)
+    tool("chown", "-R", "61234", w.dir)
+    for command in "drill", "snapshot":
+        status, out, err = run(["setpriv", "--reuid", "61234", "--", SERVER, command, "restore", "latest", "-identity",
+                                "/dev/stdin", "-config", s.conf], stdin=read(identity))
+        same(out + err, (status, "Keys             : match" in out), (0, True))
 
 
 @test("restore-bad-input")

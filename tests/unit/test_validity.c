@@ -133,6 +133,7 @@ TEST(a_prepared_ca_extends_both_times)
 	f.head->taken_at = AT(13);
 	add_ca(&f, 0, "B", SLOT_PREPARED, 12, 24);
 	CHECK_TIMES(validity_of(&f.a, "n1"), 32, 36);
+	CHECK_NUM(validity_of(&f.a, "n1").begins_s, AT(0));
 	CHECK_NUM(validity_of(&f.a, "unknown").expires_s, 0);
 }
 
@@ -242,9 +243,9 @@ TEST(each_replaced_key_is_named)
 		enum key_coverage coverage;
 	} rows[] = {
 		{ X509_KEY "-A", "the key of the active CA ca-0 is missing", COVERS_NEWEST },
-		{ X509_KEY "-B", "the key of the prepared CA ca-12 is missing", COVERS_SOME },
+		{ X509_KEY "-B", "the key of the prepared CA ca-12 is missing", COVERS_A_CA },
 		{ JWT_KEY "-A", "the key of the active JWT authority jwt-0 is missing", COVERS_NEWEST },
-		{ JWT_KEY "-B", "the key of the prepared JWT authority jwt-12 is missing", COVERS_SOME },
+		{ JWT_KEY "-B", "the key of the prepared JWT authority jwt-12 is missing", COVERS_A_CA },
 	};
 
 	for (size_t i = 0; i < sizeof rows / sizeof rows[0]; i++) {
@@ -268,6 +269,9 @@ TEST(keys_belong_to_one_node)
 	CHECK_CODE(validity_check_keys(&f.a, "n2", &f.keys, &err), CODE_FAILED_PRECONDITION);
 	CHECK_CODE(validity_check_keys(&f.a, "unknown", &f.keys, &err), CODE_FAILED_PRECONDITION);
 	CHECK_CODE(validity_check_keys(&f.a, "n1", &(struct key_table){ 0 }, &err), CODE_NOT_FOUND);
+	key_table_drop(&f.keys, X509_KEY "-A");
+	key_table_drop(&f.keys, X509_KEY "-B");
+	CHECK_NUM(validity_key_coverage(&f.a, "n1", &f.keys), COVERS_ONLY_JWT);
 }
 
 TEST(a_key_is_found_under_the_names_of_its_own_slot_only)

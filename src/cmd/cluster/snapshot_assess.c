@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "cmd/cluster/snapshot_assess.h"
 
+#include "authority/slots.h"
 #include "authority/upstream.h"
 #include "base/clock.h"
 #include "base/gotime.h"
@@ -24,6 +25,8 @@ static void choose_node(struct assessment *a, const struct restore_node *node)
 					  : validity_of(authorities, node->id);
 	if (a->validity.expires_s == 0)
 		a->ca = CA_NONE;
+	else if (now_s + BEGINS_SOON_S < a->validity.begins_s)
+		a->ca = CA_FUTURE;
 	else if (now_s >= a->validity.expires_s)
 		a->ca = CA_EXPIRED;
 	else
@@ -137,6 +140,11 @@ enum code assessment_check(const struct assessment *a, bool needs_keys, struct e
 
 	if (a->ca == CA_NONE)
 		return err_set(err, rc, "the node had no CA when the snapshot was taken: " NEW_CA);
+	if (a->ca == CA_FUTURE)
+		return err_set(err, rc,
+			       "this machine's clock shows %s, but the CAs in this backup are not valid before %s: "
+			       "with this clock, " NEW_CA,
+			       time_text(a, clock_wall_s()), time_text(a, a->validity.begins_s));
 	if (a->ca == CA_EXPIRED && a->validity.upstream)
 		return err_set(err, rc,
 			       "the root CA in this backup expired at %s: agents that do not already trust the "
@@ -147,6 +155,11 @@ enum code assessment_check(const struct assessment *a, bool needs_keys, struct e
 			       time_text(a, a->validity.expires_s));
 	if (a->validity.upstream || a->keys == KEYS_MATCH)
 		return CODE_OK;
+	if (a->keys == KEYS_MISMATCH && a->coverage == COVERS_A_CA)
+		return err_set(err, rc,
+			       "%s do not match the snapshot (%s): a restored server replaces that authority, so SVIDs "
+			       "that it signed may be rejected, and their agents must attest again",
+			       keys_subject(a), a->mismatch);
 	if (a->keys == KEYS_MISMATCH)
 		return err_set(err, rc, "%s do not match the snapshot (%s): without the matching keys, " NEW_CA,
 			       keys_subject(a), a->mismatch);
@@ -214,7 +227,7 @@ static const char *usable_text(const struct assessment *a)
 
 	if (a->ca == CA_NONE)
 		return "never (the node had no CA)";
-	if (a->ca != CA_USABLE)
+	if (a->ca == CA_OUTDATED || a->ca == CA_EXPIRED)
 		return arena_printf(a->arena, "%s (this time has passed)", time);
 	return arena_printf(a->arena, "%s (restores without bootstrapping agents again%s)", time, condition);
 }
@@ -266,9 +279,11 @@ const char *assessment_json(const struct assessment *a)
 					    [KEYS_IN_KEY_MANAGER] = "key_manager",
 					    [KEYS_MISMATCH] = "mismatch",
 					    [KEYS_MATCH] = "match" };
-	static const char *const states[] = {
-		[CA_NONE] = "no_ca", [CA_USABLE] = "usable", [CA_OUTDATED] = "outdated", [CA_EXPIRED] = "expired"
-	};
+	static const char *const states[] = { [CA_NONE] = "no_ca",
+					      [CA_FUTURE] = "not_yet_valid",
+					      [CA_USABLE] = "usable",
+					      [CA_OUTDATED] = "outdated",
+					      [CA_EXPIRED] = "expired" };
 	bool has_ca = a->ca != CA_NONE;
 
 	return json_text(a->arena, J_STR("sha256", sum_text(a)), J_STR("keys", keys[a->keys]),

@@ -15,6 +15,7 @@ enum keys_state { KEYS_NOT_INCLUDED, KEYS_IN_KEY_MANAGER, KEYS_MISMATCH, KEYS_MA
 
 enum ca_state {
 	CA_NONE,     /* the node has no CA in the snapshot */
+	CA_FUTURE,   /* before begins_s, so a clock is wrong */
 	CA_USABLE,   /* before usable_until_s */
 	CA_OUTDATED, /* before expires_s */
 	CA_EXPIRED,
@@ -51,7 +52,7 @@ void assessment_ignore_upstream(struct assessment *assessment);
 /* The name of the node for struct offline_request. */
 const char *assessment_as(const struct assessment *assessment);
 
-/* FAILED_PRECONDITION, with the cause and its effect on agents: the CAs have expired, or needed keys do not match.
+/* FAILED_PRECONDITION, with the cause and its effect on agents: the CAs are not valid, or needed keys do not match.
  * Missing keys are an error only if `needs_keys`. */
 enum code assessment_check(const struct assessment *assessment, bool needs_keys, struct err *err);
 

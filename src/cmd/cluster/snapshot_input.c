@@ -5,6 +5,7 @@
 
 #include "base/file.h"
 #include "base/memory.h"
+#include "base/text_file.h"
 #include "ca/key_cipher.h"
 #include "cli/input.h"
 #include "cli/terminal.h"
@@ -21,11 +22,6 @@
 static bool is_standard_input(const char *name)
 {
 	return strcmp(name, "-") == 0 || strcmp(name, "/dev/stdin") == 0;
-}
-
-static const char *path_of(const char *name)
-{
-	return strcmp(name, "-") == 0 ? "/dev/stdin" : name;
 }
 
 static bool has_prefix(const char *text, const char *prefix)
@@ -110,7 +106,7 @@ static enum code open_error(const char *name, int number, struct err *err)
 static enum code open_file(const struct unpacking *u, struct err *err)
 {
 	const char *name = u->file->name;
-	bool from_stdin = strcmp(name, "-") == 0;
+	bool from_stdin = is_standard_input(name);
 	struct io_file in = { from_stdin ? STDIN_FILENO : open(name, O_RDONLY | O_CLOEXEC), input_name(name) };
 	uint8_t head[IO_PEEK_LEN];
 	enum code rc;
@@ -172,11 +168,29 @@ static enum code open_stored(struct unpacking *u, struct err *err)
 
 /* --- the keys --- */
 
+/* /dev/stdin cannot be opened if it is a socket, or a pipe of another user, as with ssh and sudo. */
+static enum code load_identities(const char *name, struct age_identities *out, struct err *err)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	struct io_file in = { STDIN_FILENO, input_name("-") };
+	struct span text;
+	enum code rc;
+
+	if (!is_standard_input(name))
+		return age_identities_load(name, out, err);
+	if (isatty(STDIN_FILENO))
+		terminal_say("Paste the private key, and then press Enter and Ctrl-D.");
+	TRY(text_read_all(io_from_file(&in), in.name, TEXT_FILE_MAX, arena, &text, err));
+	rc = age_identities_parse(text, in.name, out, err);
+	explicit_bzero((void *)text.data, text.len);
+	return rc;
+}
+
 /* The file may be encrypted for -identity, or be a copy from a KeyManager with encryption. */
 static enum code read_keys(const struct snapshot_input *input, const struct age_identities *identities,
 			   struct archive *archive, struct err *err)
 {
-	const char *path = path_of(input->flags->keys);
+	const char *path = is_standard_input(input->flags->keys) ? "/dev/stdin" : input->flags->keys;
 	OWN_KEY_CIPHER own = { 0 };
 	struct key_cipher borrowed = { *identities, (char *)input->flags->identity };
 	struct key_table keys;
@@ -211,7 +225,7 @@ static enum code open_input(struct cli *cli, const struct snapshot_input *input,
 
 	if (flags->identity[0] != '\0' || flags->keys[0] != '\0' || input->config != NULL)
 		memory_protect_secrets(false);
-	if (flags->identity[0] != '\0' && age_identities_load(path_of(flags->identity), &identities, err) != CODE_OK)
+	if (flags->identity[0] != '\0' && load_identities(flags->identity, &identities, err) != CODE_OK)
 		return err_wrap(err, CODE_INVALID_ARGUMENT, "-identity");
 	TRY(input->config != NULL && needs_config(file->name) ? open_stored(&unpacking, err)
 							      : open_file(&unpacking, err));

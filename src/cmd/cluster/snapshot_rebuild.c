@@ -9,6 +9,7 @@
 #include "base/loop.h"
 #include "base/task.h"
 #include "ca/key_cipher.h"
+#include "cli/input.h"
 #include "cli/terminal.h"
 #include "preflight/paths.h"
 #include "raft/node.h"
@@ -176,6 +177,8 @@ static const char *remedy(const struct rebuild *r)
 {
 	const struct assessment *a = &r->assessment;
 
+	if (a->ca == CA_FUTURE)
+		return "Correct the clock";
 	if (a->ignores_upstream && validity_of(&r->file->authorities, a->node->id).upstream)
 		return "This backup was taken with an upstream CA, so add its UpstreamAuthority to the configuration";
 	if (a->ca == CA_NONE || a->ca == CA_EXPIRED)
@@ -222,7 +225,9 @@ static enum code check_with_config(struct rebuild *r, struct err *err)
 	}
 	if (!r->options->new_ca)
 		return err_set(err, CODE_FAILED_PRECONDITION,
-			       "%s. To restore this backup anyway, pass -newCA. Nothing was changed", err->text);
+			       "refusing to restore \"%s\": %s. To restore this backup anyway, pass -newCA. "
+			       "Nothing was changed",
+			       input_name(r->file->name), err->text);
 	r->new_ca = true;
 	terminal_say("Warning: %.*s", (int)strcspn(err->text, "\n"), err->text);
 	return CODE_OK;

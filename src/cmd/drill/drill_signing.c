@@ -14,12 +14,11 @@
 
 #define SVID_SERVICE "/spire.api.server.svid.v1.SVID/"
 
-/* The SVIDs never leave this process. An authority that is about to expire cannot be tested reliably. */
-enum { CALL_MS = 60 * 1000, SVID_TTL_S = 60, EXPIRY_MARGIN_S = 2 };
+enum { CALL_MS = 60 * 1000, SVID_TTL_S = 60 };
 
 bool drill_signing_is_possible(const struct assessment *a)
 {
-	return a->keys == KEYS_MATCH && clock_wall_s() < a->validity.ca_expires_s;
+	return a->keys == KEYS_MATCH && a->ca != CA_FUTURE && clock_wall_s() < a->validity.ca_expires_s;
 }
 
 static enum code add_cert(struct certs *chain, const ProtobufCBinaryData *der, struct err *err)
@@ -88,7 +87,7 @@ static enum code check_svids(const struct assessment *a, const char *socket, str
 			"the restored server did not sign an X509-SVID that the backup's trust bundle verifies");
 	out->x509 = true;
 	out->summary = "an X509-SVID verifies against the backup's trust bundle; the backup has no valid JWT authority";
-	if (clock_wall_s() + EXPIRY_MARGIN_S >= a->validity.jwt_expires_s)
+	if (clock_wall_s() >= a->validity.jwt_expires_s)
 		return CODE_OK;
 	if (check_jwt(a, client, id, err) != CODE_OK)
 		return err_wrap(err, CODE_FAILED_PRECONDITION,
