@@ -369,13 +369,29 @@ static const struct command commands[] = {
 	  .description = "Creates a join token, with which one agent can attest once. To add a server node, use "
 			 "`trefoil cluster token` instead.",
 	  .examples = "token generate -spiffeID spiffe://example.org/host" },
+	{ "upstreamauthority init", "Creates an offline root CA and an intermediate CA", &cmd_upstreamauthority_init,
+	  .ours = true,
+	  .description = "Creates a root CA that you keep offline, an intermediate CA for UpstreamAuthority \"disk\" "
+			 "on each node, and a bootstrap bundle for agents. The files go into the subdirectories "
+			 "offline, node and agent of DIR. The command needs no server, and never overwrites a file.",
+	  .examples = "upstreamauthority init -trustDomain example.org ./pki\n"
+		      "# Encrypt the root key\n"
+		      "upstreamauthority init -trustDomain example.org -passphraseFile ./passphrase ./pki" },
+	{ "upstreamauthority renew", "Issues a new intermediate CA from an offline root CA",
+	  &cmd_upstreamauthority_renew, .ours = true,
+	  .description =
+		  "Issues an intermediate CA with a new key for UpstreamAuthority \"disk\", and writes its files "
+		  "into the subdirectory node of DIR. The root may come from `trefoil upstreamauthority init` "
+		  "or from OpenSSL. The command needs no server, and never overwrites a file.",
+	  .examples = "upstreamauthority renew -rootCert offline/root.crt -rootKey offline/root.key ./renewed" },
 	{ "upstreamauthority revoke", "Removes an old upstream CA from the trust bundle", &cmd_upstreamauthority_revoke,
 	  .description = "Removes an old, tainted upstream CA from the trust bundle. SVIDs that chain to it are no "
 			 "longer trusted, and this cannot be undone.",
 	  .examples = "upstreamauthority revoke -subjectKeyID 8b5c3e1f0a7d4c6e9f2b1a0d3c5e7f9a1b2c4d6e" },
 	{ "upstreamauthority taint", "Marks an old upstream CA as tainted", &cmd_upstreamauthority_taint,
 	  .description = "Marks an old upstream CA as tainted, which makes agents replace the SVIDs that chain to "
-			 "it. First activate CAs that are signed by the new upstream CA. This cannot be undone.",
+			 "it. First activate CAs that are signed by the new upstream CA. If the nodes use an "
+			 "intermediate CA, give the ID of its root. This cannot be undone.",
 	  .examples = "upstreamauthority taint -subjectKeyID 8b5c3e1f0a7d4c6e9f2b1a0d3c5e7f9a1b2c4d6e" },
 	{ "validate", "Checks a server's configuration file", .run = cmd_validate, .flags = &validate_flags,
 	  .description = "Checks a configuration file without starting the server, and lists the keys that have no "
@@ -408,7 +424,7 @@ static const struct term groups[] = {
 	{ "logger", "Changes the log level and verifies audit logs" },
 	{ "snapshot", "Backs up and restores the state" },
 	{ "token", "Creates join tokens for agents" },
-	{ "upstreamauthority", "Taints and revokes an old upstream CA" },
+	{ "upstreamauthority", "Creates, renews and revokes upstream CAs" },
 	{ "x509", "Mints X509-SVIDs" },
 	{ 0 },
 };

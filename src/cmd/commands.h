@@ -32,6 +32,7 @@ extern const struct cli_command cmd_snapshot_list;
 extern const struct cli_command cmd_snapshot_backup;
 extern const struct cli_command cmd_status;
 extern const struct cli_command cmd_token_generate;
+extern const struct cli_command cmd_upstreamauthority_init, cmd_upstreamauthority_renew;
 extern const struct cli_command cmd_upstreamauthority_revoke, cmd_upstreamauthority_taint;
 extern const struct cli_command cmd_x509_mint;
 
