@@ -5,6 +5,7 @@
 #include "authority/rotate_inside.h"
 
 #include "authority/compose.h"
+#include "authority/upstream_chain.h"
 #include "base/clock.h"
 #include "base/fault.h"
 #include "base/log.h"
@@ -56,6 +57,21 @@ enum code rotate_mint(struct rotation *r, const struct key *key, struct arena *a
 	if (rc != CODE_OK)
 		return err_wrap(err, rc, "upstreamauthority(%s)", upstream->name);
 	return check(r, key, out, arena, err);
+}
+
+void rotate_warn_of_expiry(struct rotation *r)
+{
+	const Pb__Journal__X509Authority *ca = upstream_newest_ca(r->server->config, journal_message(r->journal));
+	OWN_STRUCT(arena) arena = arena_new();
+	struct upstream_expiry expiry;
+	Pb__Bundle *bundle;
+
+	if (ca != NULL && rotate_read_bundle(r, arena, &bundle, NULL) == CODE_OK &&
+	    upstream_expires_soon(ca, bundle, rotate_now_s(r), arena, &expiry))
+		log_warn("An upstream CA expires soon", KV("subsystem_name", "ca_manager"),
+			 KV("subject_key_id", expiry.facts.subject_key_id),
+			 KV_TIME("expiration", expiry.facts.not_after_s),
+			 KV("remedy", upstream_expiry_remedy(&expiry)));
 }
 
 /* --- roots --- */

@@ -2,6 +2,7 @@
 /* LocalAuthority, as the rotation carries it out: a request is a letter to the rotation's loop, answered between
  * passes, so that a timer and an operator never cross. The letter has two owners: who asks may give up first. */
 #include "authority/rotate_inside.h"
+#include "authority/upstream_chain.h"
 #include "availability/availability.h"
 #include "base/clock.h"
 #include "base/letter.h"
@@ -207,18 +208,56 @@ static enum code op_prepare(struct rotation *r, struct slots *slots, struct err 
 	return CODE_OK;
 }
 
-/* Only what signed the old authority alone may go: not what the present one hangs on. */
+/* Whether `id` is a root above an intermediate CA that signed this slot's CA, or any CA in the journal for NULL. */
+static bool is_root_above_intermediate(struct rotation *r, const struct slot *slot, const char *id)
+{
+	const Pb__Journal *journal = journal_message(r->journal);
+	OWN_STRUCT(arena) arena = arena_new();
+
+	for (size_t i = 0; i < journal->n_x509; i++) {
+		const Pb__Journal__X509Authority *ca = journal->x509[i];
+
+		if ((slot == NULL || strcmp(ca->authority_id, slot->authority_id) == 0) &&
+		    strcmp(ca->upstream_authority_id, id) != 0 && strcmp(upstream_root_id(ca, arena), id) == 0)
+			return true;
+	}
+	return false;
+}
+
+/* `localauthority x509 show` prints the ID of the intermediate CA, so the error says which ID to use instead. */
+static enum code explain_intermediate(struct rotation *r, const char *id, struct err *err)
+{
+	const Pb__Journal *journal = journal_message(r->journal);
+	OWN_STRUCT(arena) arena = arena_new();
+
+	for (size_t i = 0; id[0] != '\0' && i < journal->n_x509; i++) {
+		const char *root = upstream_root_id(journal->x509[i], arena);
+
+		if (strcmp(journal->x509[i]->upstream_authority_id, id) == 0 && strcmp(root, id) != 0)
+			return err_set(err, err->code,
+				       "%s: this is an intermediate CA, and only a root can be tainted or revoked; "
+				       "activate CAs below a new root, and then pass the old root's ID, %s",
+				       arena_strdup(arena, err->text), root);
+	}
+	return err->code;
+}
+
+/* Only the upstream CA of an old CA may go, and not one that the active CA chains to. SPIRE accepts only the direct
+ * issuer, so it cannot taint anything if that issuer is an intermediate CA. */
 static enum code check_above(struct rotation *r, const char *id, struct err *err)
 {
-	const struct slot *next = slots_next(&r->x509);
+	const struct slot *current = slots_current(&r->x509), *next = slots_next(&r->x509);
 
 	if (id[0] == '\0')
 		return err_set(err, CODE_INVALID_ARGUMENT, "no subject key ID provided");
-	if (strcmp(id, slots_current(&r->x509)->upstream_id) == 0)
+	if (strcmp(id, current->upstream_id) == 0 || is_root_above_intermediate(r, current, id))
 		return err_set(err, CODE_INVALID_ARGUMENT,
 			       "unable to use upstream authority singing current authority");
-	if (strcmp(id, next->upstream_id) != 0)
+	if (strcmp(id, next->upstream_id) != 0 && !is_root_above_intermediate(r, next, id)) {
+		if (is_root_above_intermediate(r, NULL, id))
+			return CODE_OK;
 		return err_set(err, CODE_INVALID_ARGUMENT, "upstream authority didn't sign the old local authority");
+	}
 	if (next->status != SLOT_OLD)
 		return err_set(err, CODE_INVALID_ARGUMENT,
 			       "only upstream authorities signing an old authority can be used");
@@ -232,13 +271,14 @@ static enum code op_above(struct rotation *r, const struct request *request, str
 	if (!rotate_is_below(r))
 		return err_set(err, CODE_FAILED_PRECONDITION, "upstream authority is not configured");
 	if (check_above(r, request->authority_id, err) != CODE_OK)
-		return err_wrap(err, CODE_INVALID_ARGUMENT,
-				taint ? "provided subject key id is not valid" : "invalid subject key ID");
-	if (authority_command(r, request, err) != CODE_OK)
-		return err_wrap(err, not_carried_out(err),
-				taint ? "failed to taint upstream authority"
-				      : "failed to revoke X.509 upstream authority");
-	return taint ? leave_tainted(r, request->authority_id, err) : CODE_OK;
+		err_wrap(err, CODE_INVALID_ARGUMENT,
+			 taint ? "provided subject key id is not valid" : "invalid subject key ID");
+	else if (authority_command(r, request, err) != CODE_OK)
+		err_wrap(err, not_carried_out(err),
+			 taint ? "failed to taint upstream authority" : "failed to revoke X.509 upstream authority");
+	else
+		return taint ? leave_tainted(r, request->authority_id, err) : CODE_OK;
+	return explain_intermediate(r, request->authority_id, err);
 }
 
 /* Tainting or revoking the authority of a removed member needs no active authority on this node. */

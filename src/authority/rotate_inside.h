@@ -108,6 +108,8 @@ bool rotate_is_below(const struct rotation *r); /* is there an UpstreamAuthority
 /* A certificate for `key` by the authority above, checked. Waits. */
 enum code rotate_mint(struct rotation *r, const struct key *key, struct arena *arena, struct upstream_minted *out,
 		      struct err *err);
+/* Logs a warning if an upstream CA of the newest CA in the journal expires soon. */
+void rotate_warn_of_expiry(struct rotation *r);
 /* Our bundle gets what these roots have more (marked, if tainted), and loses what is tainted here and no longer above.
  * Roots that are tainted above alone stay as they are: rotate_roots_tainted follows. */
 enum code rotate_take_roots(struct rotation *r, Pb__X509Certificate *const *roots, size_t n, struct err *err);

@@ -221,6 +221,8 @@ enum code rotate_prepare(struct rotation *r, struct slots *slots, struct slot *s
 	replica_view(r->server->replica, &view);
 	slot->published = view.applied;
 	log_authority(x509 ? "X509 CA prepared" : "JWT key prepared", slots, slot, true);
+	if (x509)
+		rotate_warn_of_expiry(r);
 	return CODE_OK;
 }
 

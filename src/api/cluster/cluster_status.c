@@ -5,6 +5,7 @@
 #include "api/auth/may_sign.h"
 #include "api/cluster/cluster_autopilot.h"
 #include "api/cluster/cluster_backups.h"
+#include "api/cluster/cluster_upstream.h"
 #include "api/cluster/strays.h"
 #include "api/handlers/svc.h"
 #include "availability/availability.h"
@@ -277,6 +278,7 @@ enum code cluster_status(struct call *call, const void *request, void *reply)
 	cluster_add_autopilot_problems(call, out);
 	out->backups = backup_overview_collect(call->server, &cluster, call->arena);
 	cluster_add_backup_problems(call->arena, out);
+	TRY(cluster_add_upstream_problems(call, out));
 	cluster_conclude(call->arena, out);
 	return CODE_OK;
 }

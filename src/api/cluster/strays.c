@@ -3,6 +3,7 @@
  * still count. */
 #include "api/cluster/strays.h"
 
+#include "authority/upstream_chain.h"
 #include "ca/x509.h"
 #include "server/server.h"
 
@@ -64,6 +65,10 @@ static void add_journal(struct search *s, const Pb__Member *member, const Pb__Jo
 		const char *above = authority->upstream_authority_id;
 		const Pb__X509Certificate *root = x509_in_bundle(s, above[0] == '\0' ? authority->authority_id : above);
 
+		if (root == NULL && above[0] != '\0') { /* an intermediate CA is not in the bundle */
+			above = upstream_root_id(authority, s->call->arena);
+			root = x509_in_bundle(s, above);
+		}
 		if (root != NULL)
 			add(s, member, "x509", authority->authority_id, above, authority->not_after, root->tainted);
 	}

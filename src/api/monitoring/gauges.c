@@ -3,6 +3,7 @@
 #include "api/monitoring/gauges.h"
 
 #include "api/conn.h"
+#include "authority/upstream_chain.h"
 #include "availability/availability.h"
 #include "backup/overview.h"
 #include "backup/schedule.h"
@@ -137,6 +138,8 @@ static void fill_budget(struct server *server, struct view *view)
 struct ca_owner { /* whose CA it is */
 	const char *node;
 	const Pb__Journal__X509Authority *authority;
+	bool removed;      /* the node was removed, so nobody rotates its CA */
+	bool watch_issuer; /* the node's next CA will come from the same upstream CAs, unless they are renewed */
 };
 
 struct owners {
@@ -144,19 +147,32 @@ struct owners {
 	size_t n;
 };
 
-static void add_journal(struct view *view, const char *node_id, const char *name, struct arena *arena, struct owners *owners)
+static void add_journal(const struct server *server, struct view *view, const struct replica_member *member,
+			struct arena *arena, struct owners *owners)
 {
 	struct ca_owner *items;
 	Pb__Journal *journal;
 
-	if (view_journal(view, node_id, arena, &journal, NULL) != CODE_OK || journal->n_x509 == 0)
+	if (view_journal(view, member->node_id, arena, &journal, NULL) != CODE_OK || journal->n_x509 == 0)
 		return;
 	items = arena_alloc(arena, (owners->n + journal->n_x509) * sizeof *items);
 	if (owners->n > 0)
 		memcpy(items, owners->items, owners->n * sizeof *items);
 	for (size_t i = 0; i < journal->n_x509; i++)
-		items[owners->n++] = (struct ca_owner){ name, journal->x509[i] };
+		items[owners->n++] =
+			(struct ca_owner){ member->name, journal->x509[i], member->removed,
+					   !member->removed &&
+						   journal->x509[i] == upstream_newest_ca(server->config, journal) };
 	owners->items = items;
+}
+
+/* A restored node takes over the node ID, and thus the journal, of a removed member. */
+static bool has_successor(const struct replica_cluster *cluster, const struct replica_member *member)
+{
+	for (size_t i = 0; member->removed && i < cluster->n; i++)
+		if (!cluster->members[i].removed && strcmp(cluster->members[i].node_id, member->node_id) == 0)
+			return true;
+	return false;
 }
 
 static void find_owners(struct server *server, struct view *view, struct arena *arena, struct owners *owners)
@@ -164,11 +180,13 @@ static void find_owners(struct server *server, struct view *view, struct arena *
 	struct replica_cluster cluster;
 
 	if (replica_cluster(server->replica, arena, &cluster, NULL) != CODE_OK) {
-		add_journal(view, server->node, "", arena, owners);
+		add_journal(server, view, &(struct replica_member){ .node_id = server->node, .name = "" }, arena,
+			    owners);
 		return;
 	}
 	for (size_t i = 0; i < cluster.n; i++)
-		add_journal(view, cluster.members[i].node_id, cluster.members[i].name, arena, owners);
+		if (!has_successor(&cluster, &cluster.members[i]))
+			add_journal(server, view, &cluster.members[i], arena, owners);
 }
 
 static void put_authority(const struct x509_facts *facts, const char *state, const char *role, const char *node)
@@ -180,11 +198,23 @@ static void put_authority(const struct x509_facts *facts, const char *state, con
 	metric_set(metric_get(METRIC_GAUGE, NAME "_x509_authority_not_before_seconds", labels), (double)facts->not_before_s);
 }
 
-static const char *state_name(const Pb__Journal__X509Authority *authority)
+static const char *state_name(const struct ca_owner *owner)
 {
-	return authority->status == PB__JOURNAL__STATUS__ACTIVE	    ? "active"
-	       : authority->status == PB__JOURNAL__STATUS__PREPARED ? "prepared"
-								    : "old";
+	if (owner->removed)
+		return "old";
+	return owner->authority->status == PB__JOURNAL__STATUS__ACTIVE     ? "active"
+	       : owner->authority->status == PB__JOURNAL__STATUS__PREPARED ? "prepared"
+									   : "old";
+}
+
+static void put_upstream_intermediates(const struct ca_owner *owner, struct arena *arena)
+{
+	const ProtobufCBinaryData *chain = owner->authority->upstream_chain;
+	struct x509_facts facts;
+
+	for (size_t i = 1; i < owner->authority->n_upstream_chain; i++)
+		if (x509_read((struct span){ chain[i].data, chain[i].len }, arena, &facts, NULL) == CODE_OK)
+			put_authority(&facts, "upstream", "intermediate", owner->node);
 }
 
 /* A root of the bundle is a node's, or stands above the nodes. */
@@ -198,7 +228,7 @@ static void put_root(const Pb__X509Certificate *root, const struct owners *owner
 	for (size_t i = 0; i < owners->n; i++) {
 		if (strcmp(owners->items[i].authority->authority_id, facts.subject_key_id) != 0)
 			continue;
-		state = state_name(owners->items[i].authority);
+		state = state_name(&owners->items[i]);
 		node = owners->items[i].node;
 	}
 	put_authority(&facts, root->tainted ? "tainted" : state, "root", node);
@@ -221,7 +251,9 @@ static void fill_authorities(struct server *server, struct view *view, struct ar
 		struct x509_facts facts;
 
 		if (authority->upstream_authority_id[0] != '\0' && x509_read(certificate, arena, &facts, NULL) == CODE_OK)
-			put_authority(&facts, state_name(authority), "intermediate", owners.items[i].node);
+			put_authority(&facts, state_name(&owners.items[i]), "intermediate", owners.items[i].node);
+		if (owners.items[i].watch_issuer)
+			put_upstream_intermediates(&owners.items[i], arena);
 	}
 }
 

@@ -157,7 +157,10 @@ static void tell_who_is_below(struct cli *cli, const char *id)
 	struct slots slots;
 
 	if (get_slots(cli, true, &reply, &slots, &err) == CODE_OK && slots.old != NULL &&
-	    strcasecmp(slots.old->upstream_authority_subject_key_id, id) == 0)
+	    (strcasecmp(slots.old->upstream_authority_subject_key_id, id) == 0 ||
+	     (slots.active != NULL && /* `id` may be the root above the old CA's intermediate CA */
+	      strcmp(slots.old->upstream_authority_subject_key_id, slots.active->upstream_authority_subject_key_id) !=
+		      0)))
 		advise_against_revoking(cli, slots.old->authority_id, &err);
 }
 

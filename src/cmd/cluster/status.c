@@ -42,7 +42,7 @@ static enum code check_verdict(struct cli *cli, const struct status_options *opt
 }
 
 /* SPIRE lacks the call, and a remote caller can lack the right to it. Neither is a problem of the server. */
-static void assess_log(struct cli *cli, Pb__ClusterStatus *status)
+static void assess_reported(struct cli *cli, Pb__ClusterStatus *status)
 {
 	Pb__ClusterTasksRequest request = PB__CLUSTER_TASKS_REQUEST__INIT;
 	struct cluster_problem problem = { .degrades = true };
@@ -50,8 +50,15 @@ static void assess_log(struct cli *cli, Pb__ClusterStatus *status)
 	enum health_problem kind;
 	Pb__ClusterTasks *tasks;
 
-	if (cli_call(cli, &tasks_rpc, &request, &tasks, &ignored) != CODE_OK ||
-	    (!tasks->log_stalled && tasks->log_failure[0] == '\0'))
+	if (cli_call(cli, &tasks_rpc, &request, &tasks, &ignored) != CODE_OK)
+		return;
+	for (size_t i = 0; i < tasks->n_problems; i++)
+		cluster_add_problem(cli->arena, status,
+				    &(struct cluster_problem){ .code = tasks->problems[i]->code,
+							       .text = tasks->problems[i]->text,
+							       .remedy = tasks->problems[i]->remedy,
+							       .degrades = tasks->problems[i]->degrades });
+	if (!tasks->log_stalled && tasks->log_failure[0] == '\0')
 		return;
 	kind = tasks->log_stalled ? HEALTH_LOG_STALLED : HEALTH_LOG_FAILING;
 	problem.code = health_code(kind);
@@ -90,8 +97,8 @@ static void assess_single(struct cli *cli, Pb__ClusterStatus *status)
 
 		cluster_add_problem(cli->arena, status, &problem);
 	}
-	assess_log(cli, status);
 	assess_backups(cli, status);
+	assess_reported(cli, status);
 	cluster_conclude(cli->arena, status);
 }
 
