@@ -4,6 +4,7 @@
 #include "backup/validity.h"
 
 #include "authority/slots.h"
+#include "authority/upstream_chain.h"
 #include "ca/x509.h"
 
 #include <string.h>
@@ -161,8 +162,10 @@ struct validity validity_of(const struct snapshot_authorities *authorities, cons
 	struct validity v = validity_without_upstream(authorities, node_id);
 
 	v.upstream = ca != NULL && ca->n_upstream_chain > 0;
-	if (v.upstream)
-		v.expires_s = v.usable_until_s = root_expiry_s(authorities->bundle, ca);
+	if (!v.upstream)
+		return v;
+	v.expires_s = root_expiry_s(authorities->bundle, ca);
+	v.usable_until_s = upstream_is_nested(ca) ? earlier(v.usable_until_s, v.expires_s) : v.expires_s;
 	return v;
 }
 

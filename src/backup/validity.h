@@ -32,7 +32,8 @@ struct validity {
 	 * new member can make this happen earlier. */
 	int64_t usable_until_s;
 	/* The node's CA is signed by an upstream CA. Both times are then the expiry of the root, and a restore needs
-	 * the upstream CA instead of the node's keys. */
+	 * the upstream CA instead of the node's keys. A nested server adopts no SVIDs from CAs that the snapshot lacks
+	 * (V4), so its usable_until_s is not extended. */
 	bool upstream;
 	/* When the node's own CAs and JWT authorities have all expired; 0: it has none. */
 	int64_t ca_expires_s, jwt_expires_s;

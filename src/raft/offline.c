@@ -13,6 +13,7 @@
 #include "raft/restore.h"
 #include "store/copy.h"
 
+#include "base/clock.h"
 #include "base/fault.h"
 #include "base/file.h"
 #include "base/rand.h"
@@ -435,6 +436,16 @@ static enum code make_raft(const char *data_dir, const char *owner, const struct
 	return CODE_OK;
 }
 
+/* The lost cluster may have changed its trust bundle after the snapshot, and federated servers reject a sequence number
+ * that goes down. No cluster makes a change every second. A snapshot that was just taken is restored unchanged. */
+static uint64_t sequence_step(const Pb__SnapshotHead *head)
+{
+	enum { FRESH_S = 60 };
+	int64_t now_s = clock_wall_s();
+
+	return head->taken_at > 0 && head->taken_at < now_s - FRESH_S ? (uint64_t)(now_s - head->taken_at) : 0;
+}
+
 static enum code make_data(const char *data_dir, struct node *node, const struct record_source *source, const Pb__Member *member,
 			   struct arena *arena, struct offline_restored *out, struct err *err)
 {
@@ -448,6 +459,7 @@ static enum code make_data(const char *data_dir, struct node *node, const struct
 	place.index = out->revision = out->snapshot.head->revision + 1;
 	place.term = out->snapshot.head->term + 1;
 	place.member = member->id;
+	place.sequence_step = sequence_step(out->snapshot.head);
 	TRY(conf_of_one(member->id, &conf, err));
 	place.conf = (struct span){ conf.data, conf.len };
 	out->name = arena_strdup(arena, member->name);

@@ -7,6 +7,9 @@
 #include "base/log.h"
 #include "base/rand.h"
 #include "base/task.h"
+#include "store/view.h"
+
+#include <stdlib.h>
 
 enum {
 	ENTRIES_EVERY_MS = 5 * 60 * 1000,
@@ -67,19 +70,47 @@ static void entries(void *arg)
 	}
 }
 
+struct agent_pruner {
+	struct server *server;
+	int64_t tofu_from_ms; /* clock_mono_ms before which agents that cannot re-attest are kept */
+};
+
+/* A restored record shows an old SVID until its agent connects. The agent's real SVID can be valid for agent_ttl after
+ * the restore, and an agent that cannot attest again must find its record until then. The time of the restore is not
+ * stored, so each start of a restored server counts. Blocks. */
+static int64_t tofu_from_ms(struct server *server)
+{
+	uint64_t epoch = 0, first_epoch = server->config->cluster.enabled ? 1 : 0;
+	OWN_STRUCT(arena) arena = arena_new();
+	struct reader *reader;
+	struct view *view;
+	const char *id;
+
+	if (replica_reader(server->replica, &reader, NULL) != CODE_OK)
+		return 0;
+	if (view_open(reader, &view, NULL) == CODE_OK) {
+		view_cluster(view, arena, &id, &epoch, NULL);
+		view_close(view);
+	}
+	reader_close(reader);
+	return epoch > first_epoch ? clock_mono_ms() + server->config->agent_ttl_s * 1000 : 0;
+}
+
 static void agents(void *arg)
 {
-	struct server *server = arg;
+	const struct agent_pruner pruner = *(struct agent_pruner *)arg;
+	struct server *server = pruner.server;
 	int64_t at_once = server->config->prune_attested_nodes_batch_size;
 	int64_t every_ms = AGENTS_EVERY_MS + (int64_t)((2 * rand_unit() - 1) * AGENTS_JITTER_MS);
 
+	free(arg);
 	while (task_sleep(every_ms) == CODE_OK) {
 		Pb__AgentPrune what = PB__AGENT_PRUNE__INIT;
 		Pb__Command command = PB__COMMAND__INIT;
 
 		what.before =
 			replica_now_ms(server->replica) / 1000 - server->config->prune_attested_nodes_expired_for_s;
-		what.tofu = server->config->prune_tofu_nodes;
+		what.tofu = server->config->prune_tofu_nodes && clock_mono_ms() >= pruner.tofu_from_ms;
 		what.limit = at_once > 0 && at_once < UINT32_MAX ? (uint32_t)at_once : AGENTS_AT_ONCE;
 		command.kind_case = PB__COMMAND__KIND_AGENT_PRUNE;
 		command.agent_prune = &what;
@@ -100,6 +131,9 @@ void prune_run(struct server *server, struct loop *loop)
 {
 	task_spawn(loop, "watch the clock", watch_clock, server);
 	task_spawn(loop, "prune entries", entries, server);
-	if (server->config->prune_attested_nodes_expired_for_s > 0)
-		task_spawn(loop, "prune agents", agents, server);
+	if (server->config->prune_attested_nodes_expired_for_s > 0) {
+		const struct agent_pruner pruner = { server, tofu_from_ms(server) };
+
+		task_spawn(loop, "prune agents", agents, xmemdup(&pruner, sizeof pruner));
+	}
 }

@@ -154,6 +154,13 @@ static enum code bring_journal(struct store *store, const Pb__SnapshotJournal *i
 	return row_put(store, TABLE_JOURNAL, CELLS(TEXT(in->node), BLOB(blob)), err);
 }
 
+static enum code bring_bundle(struct store *store, Pb__Bundle *bundle, const struct restoring *r, struct err *err)
+{
+	if (strcmp(bundle->trust_domain, store->trust_domain) == 0)
+		bundle->sequence_number += r->place->sequence_step;
+	return bundle_put(store, bundle, err);
+}
+
 static enum code bring_agent(struct store *store, const Pb__SnapshotAgent *in, struct restore_report *report,
 			     struct err *err)
 {
@@ -207,7 +214,7 @@ static enum code bring(struct store *store, enum snapshot_kind kind, void *messa
 	case SNAPSHOT_JOURNAL:
 		return bring_journal(store, message, err);
 	case SNAPSHOT_BUNDLE:
-		return bundle_put(store, message, err);
+		return bring_bundle(store, message, r, err);
 	case SNAPSHOT_RELATIONSHIP:
 		return bring_relationship(store, message, err);
 	case SNAPSHOT_ENTRY:

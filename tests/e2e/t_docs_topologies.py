@@ -1,13 +1,15 @@
 # SPDX-License-Identifier: Apache-2.0
 """The pages on where CAs come from and where nodes run: an upstream CA, signers and nested clusters."""
+import re
+
 from lib import check, has, same, until
-from page_setups import BOOTSTRAP, JOIN, first_agent, is_served, new_node, three
+from page_setups import BOOTSTRAP, JOIN, first_agent, installed, is_served, new_node, three
 from pages import Page, types
 
 QUICK = 's/# (drain += )"5s"/\\1"1s"/; s/# (authority_spread = )"10m"/\\1"2s"/; '
 CREATE, INSTALL, CONFIGURE = "1. Create the upstream CA", "2. Install the files on each node", "3. Configure each node"
 SWITCH, CHECK, ROTATE = "Switch a running cluster", "5. Check the result", "Rotate the upstream CA"
-BUNDLE, INTERMEDIATE = "6. Give agents the root as their bootstrap bundle", "Use an intermediate CA"
+RENEW, OWN = "Renew the intermediate CA", "Use your own CA"
 
 
 def add_to_block(host, block, text):
@@ -15,9 +17,9 @@ def add_to_block(host, block, text):
     host.type("editor /etc/trefoil/server.conf", edit="/^%s \\{/r /root/addition" % block)
 
 
-def hand_out(workstation, host, *files):
-    for name in files:
-        workstation.carry(name, host)
+def hand_out(workstation, host, directory):
+    workstation.type("rm -rf node; cp -a %s/node node" % directory)
+    workstation.carry("node", host)
 
 
 def await_active_cas(host):
@@ -35,7 +37,7 @@ def new_cluster(room, page, workstation):
     guide, nodes = Page("docs/cluster.md"), [new_node(room, n, QUICK) for n in (1, 2, 3)]
     page.type(workstation, CREATE)
     for host in nodes:
-        hand_out(workstation, host, "ca.crt", "ca.key")
+        hand_out(workstation, host, "pki")
         page.type(host, INSTALL)
         add_to_block(host, "plugins", page.samples[CONFIGURE][0])
         page.type(host, CONFIGURE)
@@ -46,42 +48,50 @@ def new_cluster(room, page, workstation):
     await_active_cas(nodes[0])
     for host in nodes:
         page.type(host, CHECK)
-    page.type(nodes[0], BUNDLE)
-    same("the trust bundle", nodes[0].type("cat bundle.pem"), workstation.type("cat ca.crt"))
+    same("the trust bundle", nodes[0].type("trefoil bundle show"), workstation.type("cat pki/agent/bundle.pem"))
     has("another user", nodes[0].run("setpriv --reuid 1000 --regid 1000 --clear-groups "
                                      "cat /etc/trefoil/upstream/ca.key", code=1), "Permission denied")
     return nodes
 
 
+def renew_intermediate(page, workstation, nodes):
+    renewed = re.search(r"Intermediate CA *: (\w+)", page.type(workstation, RENEW, 0))[1]
+    for host in nodes:
+        hand_out(workstation, host, "renewed")
+        page.type(host, RENEW, 1)
+    same("members with the new intermediate CA", page.type(nodes[0], RENEW, 2).count(renewed), 3)
+    same("the trust bundle", nodes[0].type("trefoil bundle show"), workstation.type("cat pki/agent/bundle.pem"))
+
+
 def rotate_root(page, workstation, nodes, agent):
     n1 = nodes[0]
     page.type(n1, ROTATE, 0)
-    page.type(workstation, CREATE)
+    page.type(workstation, ROTATE, 1)
     for host in nodes:
-        hand_out(workstation, host, "ca.crt", "ca.key")
-        page.type(host, ROTATE, 1)
-    page.type(n1, ROTATE, 2)
+        hand_out(workstation, host, "new-pki")
+        page.type(host, ROTATE, 2)
+    page.type(n1, ROTATE, 3)
     is_served(agent, n1, "prepared")  # the agent has synced, which the 10 minutes of the page ensure
-    page.type(n1, ROTATE, 3, 4)
+    page.type(n1, ROTATE, 4, 5)
     until("the agent has renewed", lambda: n1.type("trefoil localauthority x509 show -cluster").count(
         "no agent has an SVID") == 3, 90)
-    page.type(n1, ROTATE, 5, 6)
-    same("the trust bundle", n1.type("trefoil bundle show"), workstation.type("cat ca.crt"))
+    page.type(n1, ROTATE, 6, 7)
+    same("the trust bundle", n1.type("trefoil bundle show"), workstation.type("cat new-pki/agent/bundle.pem"))
     is_served(agent, n1, "rotated")
-    agent.write("/root/root.crt", workstation.type("cat ca.crt"))
+    agent.write("/root/root.crt", workstation.type("cat new-pki/agent/bundle.pem"))
     until("the workload's SVID chains to the new root", lambda: chains_to(agent, "root.crt"), 60)
 
 
-def switch_to_intermediate(room, page, workstation):
+def switch_to_own_root(room, page, workstation):
     n1 = new_node(room, 1, QUICK)
     Page("docs/cluster.md").type(n1, BOOTSTRAP)
     agent = first_agent(room, n1)
-    page.type(workstation, INTERMEDIATE, 0)
-    hand_out(workstation, n1, "ca.crt", "ca.key", "root.crt")
+    workstation.type("openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -noenc -days 3650 -subj /CN=own "
+                     "-addext keyUsage=critical,keyCertSign,cRLSign -keyout root.key -out root.crt")
+    page.type(workstation, OWN)
+    hand_out(workstation, n1, "own-pki")
     page.type(n1, INSTALL)
-    page.type(n1, INTERMEDIATE, 1)
-    add_to_block(n1, "plugins", page.samples[CONFIGURE][0].replace(
-        "plugin_data {\n", "plugin_data {\n" + page.samples[INTERMEDIATE][0]))
+    add_to_block(n1, "plugins", page.samples[CONFIGURE][0])
     page.type(n1, CONFIGURE)
     n1.type("/usr/share/trefoil/restart")
     page.type(n1, SWITCH, 0)
@@ -89,8 +99,8 @@ def switch_to_intermediate(room, page, workstation):
     page.type(n1, SWITCH, 1)
     n1.type("/usr/share/trefoil/restart")
     page.type(n1, CHECK)
-    n1.type("openssl s_client -connect 10.0.0.1:8081 -alpn h2 -CAfile root.crt < /dev/null | tr -d '\\200-\\377'",
-            "Verification: OK")
+    n1.type("openssl s_client -connect 10.0.0.1:8081 -alpn h2 -CAfile /etc/trefoil/upstream/root.crt < /dev/null | "
+            "tr -d '\\200-\\377'", "Verification: OK")
 
     # With an upstream CA, a restore needs no keys.
     n1.type("trefoil snapshot save /root/state.snap; systemctl stop trefoil; rm -r /var/lib/trefoil/*")
@@ -100,12 +110,13 @@ def switch_to_intermediate(room, page, workstation):
 
 @types("docs-upstream-ca", "docs/upstream-ca.md", limit=600)
 def upstream_ca(room, page):
-    workstation = room.boot(8)
+    workstation = installed(room.boot(8))
     nodes = new_cluster(room, page, workstation)
+    renew_intermediate(page, workstation, nodes)
     rotate_root(page, workstation, nodes, first_agent(room, nodes[0]))
     for host in nodes[1:]:
         host.off()
-    switch_to_intermediate(room, page, workstation)
+    switch_to_own_root(room, page, workstation)
 
 
 @types("docs-multi-site", "docs/multi-site.md", limit=600)

@@ -209,6 +209,7 @@ static enum code adopt(struct call *call, const struct verdict *verdict, bool *a
 			 KV("svid_serial_num", call->caller->serial),
 			 KV("reason", verdict->late.went_back   ? "the data directory was restored from an older copy"
 				      : verdict->late.overtaken ? "an earlier renewal was committed after this one"
+				      : verdict->late.lost_ca   ? "the upstream CA issued its CA after the backup"
 								: NULL));
 	return CODE_OK;
 }

@@ -28,6 +28,9 @@ struct auth_peer {                    /* of a verified client certificate */
 	/* SHA-256 of the public keys that stand above it: of who has signed it first, of the authority in the bundle last */
 	uint8_t signers[LIMIT_CHAIN + 1][AUTH_KEY_LEN];
 	size_t n_signers;
+	/* Of the signing CA, if n_signers > 1: its notBefore, and the SHA-256 of its issuer's name. */
+	int64_t signer_not_before_s;
+	uint8_t signer_issuer[AUTH_KEY_LEN];
 	uint8_t anchor[AUTH_ANCHOR_LEN]; /* SHA-256 of the authority that its chain leads to; zeros: none that is trusted */
 	bool tainted;                    /* that one is tainted */
 	bool bound; /* its serial number is good for its own key alone (ca/serial.h): nobody else can have one of that number */

@@ -4,6 +4,7 @@
  * only when it has heard none for 10 s, so an answer that is younger is good.) */
 #include "api/auth/auth_late.h"
 
+#include "api/auth/auth_upstream.h"
 #include "api/auth/signers.h"
 #include "availability/availability.h"
 #include "availability/renewals.h"
@@ -111,11 +112,16 @@ enum code auth_late(struct call *call, struct view *view, const struct agent_rec
 	bool tainted;
 
 	*out = (struct late){ 0 };
-	if (caller->peer == NULL || caller->peer->n_signers == 0 || caller->not_before_s <= record->not_before)
+	if (caller->peer == NULL || caller->peer->n_signers == 0 || caller->not_before_s <= record->not_before ||
+	    caller->tainted)
 		return CODE_OK;
 	TRY(whose(call, view, &whose_is));
-	if (whose_is.signer == NULL)
+	if (whose_is.signer == NULL) {
+		if (record->brought_back)
+			TRY(auth_is_from_lost_ca(call, view, record, &out->lost_ca));
+		out->possible = out->adopt = out->lost_ca;
 		return CODE_OK;
+	}
 	TRY(is_tainted(call, view, whose_is.signer, &tainted));
 	if (tainted)
 		return CODE_OK;

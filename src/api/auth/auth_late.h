@@ -8,10 +8,11 @@
 /* An agent presents an SVID that its record does not know, but that is later than the record (availability.md V4): was
  * it given out by a member that could not tell the others? */
 struct late {
-	bool possible;         /* later than the record, signed by an untainted authority of a member itself */
+	bool possible;         /* later than the record, and signed directly by a member's untainted CA, or lost_ca */
 	const char *elsewhere; /* that member, if it is cut off or has renewals to replay: it may know the SVID; NULL:
 				  not so */
 	bool adopt;            /* the record was brought back from a copy: it may take the SVID over, once */
+	bool lost_ca;          /* with `adopt`: its CA is in no journal (auth_upstream.h) */
 	bool went_back;        /* this server alone gives out SVIDs, and notes them first: its disk is an older copy */
 	bool overtaken;        /* the record waits for the use of another renewal, which is no later: the command of that one
 				  came after this one's. Nobody has heard its answer */

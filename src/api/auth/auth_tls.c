@@ -230,6 +230,12 @@ static void note_signers(STACK_OF(X509) * chain, struct auth_peer *peer)
 		if (X509_pubkey_digest(sk_X509_value(chain, i), EVP_sha256(), peer->signers[peer->n_signers++], NULL) !=
 		    1)
 			out_of_memory(0);
+	if (peer->n_signers < 2)
+		return;
+	peer->signer_not_before_s = cert_time(X509_get0_notBefore(sk_X509_value(chain, 1)));
+	if (X509_NAME_digest(X509_get_issuer_name(sk_X509_value(chain, 1)), digest_md(DIGEST_SHA256),
+			     peer->signer_issuer, NULL) != 1)
+		out_of_memory(0);
 }
 
 /* *same_name: it fails at a signature, so that another root of that name might have made it. */
