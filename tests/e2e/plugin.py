@@ -228,9 +228,12 @@ class Plugin:
             raise Refused(7, "own: this is not " + name)
         agent = "spiffe://%s/spire/agent/own/%s" % (Plugin.config["core_configuration"]["trust_domain"], name)
         known = Plugin.ask("GetAgentInfo", {"agent_id": agent})[1] == 0
+        once = "trust_on_first_use" in Plugin.config.get("hcl_configuration", "")
+        if once and known:
+            raise Refused(7, "attestation data has already been used to attest an agent")
         who = Plugin.ask("FetchX509Identity", {})[0]
         selectors = ["name:" + name, "known:%d" % known, "certificates:%d" % len(who[0]["identity"]["cert_chain"])]
-        call.send({"agent_attributes": {"spiffe_id": agent, "selector_values": selectors, "can_reattest": True}})
+        call.send({"agent_attributes": {"spiffe_id": agent, "selector_values": selectors, "can_reattest": not once}})
 
     def AidAttestation(call):
         call.send({"payload": "one"})
