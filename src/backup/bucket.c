@@ -201,7 +201,7 @@ static enum code check_response(const struct bucket *bucket, const struct operat
 	int status = answer->status;
 	/* CompleteMultipartUpload sends status 200 before it knows the result. */
 	bool late_error = status == 200 && op->request.method != NULL && strstr(buf_text(&answer->body), "<Error");
-	enum code rc = CODE_FAILED_PRECONDITION;
+	enum code rc = CODE_PERMISSION_DENIED;
 	const char *code;
 	char *text;
 
@@ -213,9 +213,9 @@ static enum code check_response(const struct bucket *bucket, const struct operat
 	if (late_error || (status >= 500 && status != 501) || status == 429 || strcmp(code, "SlowDown") == 0 ||
 	    strcmp(code, "RequestTimeout") == 0 || strcmp(code, "BadDigest") == 0 || strcmp(code, "ExpiredToken") == 0)
 		rc = CODE_UNAVAILABLE;
-	else if (status == 403 || status == 405 || status == 409) /* some services use the latter for locked objects */
-		rc = CODE_PERMISSION_DENIED;
-	else if (status == 404 && strcmp(code, "NoSuchBucket") != 0)
+	else if (strcmp(code, "NoSuchBucket") == 0)
+		rc = CODE_FAILED_PRECONDITION;
+	else if (status == 404)
 		rc = CODE_NOT_FOUND;
 	else if (status == 416)
 		rc = CODE_OUT_OF_RANGE;

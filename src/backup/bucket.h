@@ -7,7 +7,8 @@
 /* The S3 operations that backups need. Keys are relative to the configured prefix. The functions wait in a task.
  *
  * A request is sent up to three times if the connection fails or S3 reports a temporary error, but not again after a
- * timeout. Status 404 is NOT_FOUND, and 403 is PERMISSION_DENIED. */
+ * timeout. NOT_FOUND: there is no such object. PERMISSION_DENIED: S3 refused the request with any other status, since
+ * services differ in how they refuse to delete a locked object. */
 struct bucket;
 
 enum { BUCKET_PART_SIZE = 8 << 20, BUCKET_PARTS_MAX = 10000 };

@@ -10,7 +10,6 @@
 #include <time.h>
 
 #define TIME_FORMAT "%Y%m%dT%H%M%SZ"
-#define NAME_CHARACTERS "abcdefghijklmnopqrstuvwxyz0123456789-"
 
 enum {
 	TIME_LEN = sizeof "20261225T180000Z" - 1,
@@ -48,7 +47,7 @@ struct catalog_entry catalog_entry_for(const Pb__SnapshotHead *head, bool encryp
 
 static bool is_name(const char *text, size_t len)
 {
-	return len > 0 && len <= NAME_MAX_LEN && strspn(text, NAME_CHARACTERS) >= len;
+	return len > 0 && len <= NAME_MAX_LEN && strspn(text, STORAGE_NAME_CHARACTERS) >= len;
 }
 
 /* A node name may contain "-r" and digits, so the time is read from the front and the revision from the back. */

@@ -80,7 +80,7 @@ static enum code delete_expired(struct storage *storage, const struct retention 
 		else if (rc == CODE_PERMISSION_DENIED)
 			refusals++;
 		else /* the storage is down, and each further request could take a whole timeout */
-			return err->code;
+			return refusals == 0 ? rc : CODE_PERMISSION_DENIED;
 	}
 	return refusals == 0 ? CODE_OK : CODE_PERMISSION_DENIED;
 }

@@ -51,6 +51,7 @@ struct worker {
 	struct timing timing;
 	struct link requests;
 	struct wait wake;
+	int64_t named_at_s;   /* the time in the name of the last attempt's file */
 	int64_t out_since_ms; /* a backup is due, but the node is out of service; 0: not so */
 	bool clock_continued; /* at the start, the previous backup was recent, or there was none */
 	bool skipped, doubts_destination, has_ended;
@@ -242,15 +243,16 @@ static enum code back_up(struct worker *w, const char *reason, uint64_t authorit
 	OWN_STRUCT(arena) arena = arena_new();
 	OWN_CAPTURE capture = { w->server->config, w->block, &w->cancelled, arena };
 	struct backup_record record = { w->record.settings, authorities };
-	int64_t begin_ms = clock_mono_ms();
+	int64_t begin_ms = clock_mono_ms(), now_s = replica_now_ms(w->server->replica) / 1000;
 	struct catalog_entry entry;
 	enum code rc;
 
-	/* The name of a backup has its time in seconds. */
-	if (replica_now_ms(w->server->replica) / 1000 == w->record.taken_at_s)
+	/* The name of a backup has its time in seconds, and a failed attempt may have left its name in use. */
+	if (now_s == w->record.taken_at_s || now_s == w->named_at_s)
 		task_sleep(1000 - replica_now_ms(w->server->replica) % 1000);
 	TRY(capture_take(&capture, w->server, w->keys, err));
 	entry = catalog_entry_for(capture.about.head, w->block->recipients.n > 0, arena);
+	w->named_at_s = entry.taken_at;
 	if (w->block->directory != NULL && !w->timing.has_attempted)
 		prune(w, &capture, &entry, false); /* a crash may have left a file that fills the disk */
 	enter_destination(w);

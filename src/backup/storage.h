@@ -11,9 +11,11 @@
  * with slashes. Memory use does not depend on the size of a file.
  *
  * Call these functions from a task of a private loop (base/loop.h) whose thread may block. They block that thread for
- * file I/O, and wait in the task for S3. Every S3 request has a timeout, and ends when the task is cancelled. Errors
- * name the file or the object, and never a credential. */
+ * file I/O, and wait in the task for S3. Every S3 request has a timeout, and is aborted when the task is cancelled.
+ * Errors name the file or the object, and never a credential. */
 struct storage;
+
+#define STORAGE_NAME_CHARACTERS "abcdefghijklmnopqrstuvwxyz0123456789-" /* of cluster IDs and node names */
 
 /* Does no I/O. The arguments must outlive the storage. */
 struct storage *storage_new(const struct config_backup *backup, struct fetcher *fetcher);
@@ -26,7 +28,7 @@ const char *storage_location(const struct config_backup *backup, const char *key
 /* --- writing: a file gets its key only when it is complete, durable and verified --- */
 
 struct upload;
-/* Creates the folders that the key needs, but not the configured directory: that may be a missing mount.
+/* Creates the configured directory, and the folders that the key needs.
  * ALREADY_EXISTS, here or from upload_commit: a file has this key, and is not replaced. */
 enum code upload_begin(struct storage *storage, const char *key, struct upload **out, struct err *err);
 enum code upload_write(void *upload, struct span bytes, struct err *err); /* the `write` of a struct io_writer */
@@ -50,8 +52,8 @@ struct stored_file {
 	uint64_t len;
 };
 
-/* Lists the files in `folder`, which ends with a slash, down to the depth of a backup's key: A/B/NAME. A missing folder
- * is empty, but a missing directory or bucket is an error. */
+/* Lists the files in `folder`, which ends with a slash, down to the depth of a backup's key:
+ * TRUST_DOMAIN/CLUSTER_ID/NAME. A missing folder is empty, but a missing directory or bucket is an error. */
 enum code storage_list(struct storage *storage, const char *folder, struct arena *arena, struct stored_file **out,
 		       size_t *n, struct err *err);
 /* A cleanup stops after this many refused deletions, so that its cost does not grow in a bucket that refuses all. */

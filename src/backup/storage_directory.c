@@ -58,6 +58,15 @@ static enum code failed(int number, const char *what, const char *path, struct e
 	return err_set(err, CODE_UNAVAILABLE, "%s", cause.text);
 }
 
+/* The usual advice is chown, which would lock the server out if an operator followed it to run a command. */
+static enum code open_failed(int number, const char *path, bool for_writing, struct err *err)
+{
+	if (number != EACCES || for_writing)
+		return failed(number, "open", path, err);
+	return err_set(err, CODE_PERMISSION_DENIED,
+		       "open %s: permission denied; backups are readable only by the server's user and by root", path);
+}
+
 /* Some network and FUSE file systems cannot sync a directory. */
 static bool sync_directory(int fd)
 {
@@ -78,11 +87,26 @@ static enum code enter_folder(int *fd, const char *name, const char *path, bool 
 			       "\"%s\" is not a directory; symbolic links inside the backup directory are not followed",
 			       path);
 	if (next < 0)
-		return mkdir_error != 0 ? failed(mkdir_error, "mkdir", path, err) : failed(errno, "open", path, err);
+		return mkdir_error != 0 ? failed(mkdir_error, "mkdir", path, err)
+					: open_failed(errno, path, create, err);
 	if (created)
 		file_give(next, path);
 	close(*fd);
 	*fd = next;
+	return CODE_OK;
+}
+
+static enum code create_directory(const char *directory, struct err *err)
+{
+	struct err cause;
+
+	if (file_make_folders(directory, 0700, &cause) != CODE_OK)
+		return err_set(
+			err, CODE_FAILED_PRECONDITION,
+			"cannot create the backup directory \"%s\": %s; create it for the server's user, and under "
+			"systemd add it to ReadWritePaths",
+			directory, cause.text);
+	file_sync_parent(directory);
 	return CODE_OK;
 }
 
@@ -94,17 +118,14 @@ static enum code open_folder(const struct storage *storage, const char *key, boo
 	OWN_DESCRIPTOR fd = open(directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
 
 	if (fd < 0 && errno == ENOENT && create) {
-		if (file_make_folders(directory, 0700, NULL) != CODE_OK)
-			return failed(errno, "create the backup directory", directory, err);
-		file_sync_parent(directory);
+		TRY(create_directory(directory, err));
 		fd = open(directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
 	}
 	if (fd < 0 && errno == ENOENT)
 		return err_set(err, CODE_FAILED_PRECONDITION,
-			       "the backup directory \"%s\" does not exist; create it, or mount its file system",
-			       directory);
+			       "the backup directory \"%s\" does not exist; check the path and the mounts", directory);
 	if (fd < 0)
-		return failed(errno, "open", directory, err);
+		return open_failed(errno, directory, create, err);
 	for (const char *name = key, *slash; (slash = strchr(name, '/')) != NULL; name = slash + 1) {
 		const char *folder = arena_strndup(arena, key, (size_t)(slash - key));
 
@@ -130,7 +151,7 @@ static enum code open_regular(int folder, const char *path, int *fd, struct err 
 
 	*fd = openat(folder, base_name(path), O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_NOCTTY | O_CLOEXEC);
 	if (*fd < 0 && errno != ELOOP)
-		return failed(errno, "open", path, err);
+		return open_failed(errno, path, false, err);
 	if (*fd < 0 || fstat(*fd, &st) != 0 || !S_ISREG(st.st_mode))
 		return err_set(err, CODE_FAILED_PRECONDITION, "\"%s\" is not a regular file", path);
 	return CODE_OK;
@@ -268,6 +289,12 @@ static void end_download(struct download *download)
 
 /* --- listing and deleting --- */
 
+/* Other folders, such as lost+found, are often unreadable. */
+static bool may_be_cluster_id(const char *name)
+{
+	return name[strspn(name, STORAGE_NAME_CHARACTERS)] == '\0';
+}
+
 /* Adds the regular files in `folder` to `files`, and its subfolders to `folders` unless that is NULL. */
 static enum code read_folder(struct storage *storage, const char *folder, struct file_list *files,
 			     struct file_list *folders, struct err *err)
@@ -303,7 +330,7 @@ static enum code read_folder(struct storage *storage, const char *folder, struct
 		buf_printf(&key, "%s%s%s", folder, entry->d_name, S_ISDIR(st.st_mode) ? "/" : "");
 		if (S_ISREG(st.st_mode))
 			TRY(file_list_add(files, buf_text(&key), (uint64_t)st.st_size, err));
-		else if (S_ISDIR(st.st_mode) && folders != NULL && strcmp(entry->d_name, "lost+found") != 0)
+		else if (S_ISDIR(st.st_mode) && folders != NULL && may_be_cluster_id(entry->d_name))
 			TRY(file_list_add(folders, buf_text(&key), 0, err));
 	}
 }

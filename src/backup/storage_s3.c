@@ -18,6 +18,11 @@
 #define UNVERIFIED ".unverified"
 #define VERIFIED ".verified"
 
+static size_t part_size(void)
+{
+	return (size_t)fault_number("backup.s3_part_bytes", BUCKET_PART_SIZE);
+}
+
 static const char *marker_key(const char *key, const char *suffix, struct arena *arena)
 {
 	return arena_printf(arena, "%s%s", key, suffix);
@@ -28,15 +33,14 @@ static const char *marker_key(const char *key, const char *suffix, struct arena 
 struct object_download {
 	struct buf part;
 	size_t used;           /* of `part` */
-	uint64_t offset, size; /* where the next part begins, and where the object ends */
+	uint64_t offset, size; /* of the next part, and of the object */
 };
 
 static enum code begin_download(struct download *download, struct err *err)
 {
 	struct object_download *object = download->state = arena_zalloc(download->arena, sizeof *object);
 
-	TRY(bucket_get(download->storage->bucket, download->key, 0, BUCKET_PART_SIZE, &object->part, &object->size,
-		       err));
+	TRY(bucket_get(download->storage->bucket, download->key, 0, part_size(), &object->part, &object->size, err));
 	object->offset = object->part.len;
 	return CODE_OK;
 }
@@ -49,8 +53,8 @@ static enum code read_download(struct download *download, void *out, size_t room
 		uint64_t size;
 
 		object->used = 0;
-		TRY(bucket_get(download->storage->bucket, download->key, object->offset, BUCKET_PART_SIZE,
-			       &object->part, &size, err));
+		TRY(bucket_get(download->storage->bucket, download->key, object->offset, part_size(), &object->part,
+			       &size, err));
 		if (size != object->size)
 			return err_set(err, CODE_ABORTED, "%s was replaced during the download",
 				       storage_location(download->storage->backup, download->key, download->arena));
@@ -79,15 +83,17 @@ struct object_upload {
 	uint64_t lost_before;        /* bucket_lost_requests at the start */
 };
 
-/* Without s3:ListBucket, S3 answers 403 for a missing object. */
+/* Without s3:ListBucket, S3 responds with 403 for a missing object. Any other refusal recurs at the first write. */
 static enum code check_absent(struct upload *upload, struct err *err)
 {
 	OWN_BUF first_byte = { 0 };
 	uint64_t size;
 	enum code rc = bucket_get(upload->storage->bucket, upload->key, 0, 1, &first_byte, &size, err);
 
+	if (rc == CODE_NOT_FOUND || rc == CODE_PERMISSION_DENIED)
+		return CODE_OK;
 	if (rc != CODE_OK)
-		return rc == CODE_NOT_FOUND || rc == CODE_PERMISSION_DENIED ? CODE_OK : rc;
+		return err_wrap(err, rc, "cannot start the upload");
 	return err_set(err, CODE_ALREADY_EXISTS, "%s already exists, and a backup is never overwritten",
 		       storage_location(upload->storage->backup, upload->key, upload->arena));
 }
@@ -116,7 +122,7 @@ static enum code write_upload(struct upload *upload, struct span bytes, struct e
 	struct object_upload *object = upload->state;
 
 	while (bytes.len > 0) {
-		size_t len = BUCKET_PART_SIZE - object->part.len;
+		size_t len = part_size() - object->part.len;
 
 		if (len == 0) {
 			TRY(bucket_put_part(upload->storage->bucket, &object->multipart, buf_span(&object->part), err));
@@ -251,14 +257,15 @@ static enum code sweep_marker(struct bucket *bucket, const struct listing *listi
 			      struct err *err)
 {
 	bool exists = has(listing, key, "");
+	enum code rc;
 
 	if (!is_hidden(listing, key)) /* the markers of a verified backup go after the backup */
 		return exists ? CODE_OK : bucket_delete(bucket, marker, err);
-	if (exists)
-		TRY(bucket_delete(bucket, key, err));
-	else
-		TRY(bucket_abort_all(bucket, key, err));
-	return bucket_delete(bucket, marker, err);
+	rc = exists ? bucket_delete(bucket, key, err) : bucket_abort_all(bucket, key, err);
+	/* A refused abort is reported once. The marker hides no object, and keeping it would repeat the refusal. */
+	if (rc == CODE_OK || (rc == CODE_PERMISSION_DENIED && !exists))
+		TRY(bucket_delete(bucket, marker, rc == CODE_OK ? err : &(struct err){ 0 }));
+	return rc;
 }
 
 static enum code sweep(struct storage *storage, const char *folder, storage_filter *is_mine, void *ctx, struct err *err)
@@ -279,7 +286,7 @@ static enum code sweep(struct storage *storage, const char *folder, storage_filt
 			continue;
 		rc = sweep_marker(storage->bucket, &listing, marker, key, refusals == 0 ? err : &later);
 		if (rc != CODE_OK && rc != CODE_PERMISSION_DENIED)
-			return err->code;
+			return refusals == 0 ? rc : CODE_PERMISSION_DENIED;
 		refusals += rc != CODE_OK;
 	}
 	return refusals == 0 ? CODE_OK : CODE_PERMISSION_DENIED;

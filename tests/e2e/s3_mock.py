@@ -22,7 +22,6 @@ STATIC = 'access_key_id = "%s" secret_access_key = "%s"' % (KEY, SECRET)
 REGION = "eu-west-2"
 # A program must not find the credentials of whoever runs the tests. It treats an empty variable as unset.
 QUIET = dict({name: "" for name in os.environ if name.startswith("AWS_")}, AWS_EC2_METADATA_DISABLED="true")
-MIN_PART = 5 << 20
 
 # operation: Put, Get, Delete, List, CreateUpload, PutPart, Complete, Abort or ListUploads
 Request = collections.namedtuple("Request", "operation key query")
@@ -86,7 +85,7 @@ def error(status, code, **more):
 
 
 def etag(data):
-    return '"%s"' % hashlib.md5(data).hexdigest()
+    return '"%s"' % hashlib.new("md5", data).hexdigest()
 
 
 class Handler(http.server.BaseHTTPRequestHandler):
@@ -127,6 +126,7 @@ class S3Mock:
         self.requests = []  # every correctly signed Request
         self.credential_requests = []  # the paths of requests for credentials, see `credentials_env`
         self.page_size = 1000
+        self.min_part = 5 << 20  # the smallest size of any part but the last
         # The faults. They apply to the requests for which `when` is true.
         self.when = lambda request: True
         self.status = None  # respond with this error status; 200 is an error in the body of a success
@@ -178,7 +178,7 @@ class S3Mock:
         if bucket != self.bucket:
             return error(404, "NoSuchBucket")
         # A bucket with Object Lock requires the header.
-        digest = base64.b64encode(hashlib.md5(body).digest()).decode()
+        digest = base64.b64encode(hashlib.new("md5", body).digest()).decode()
         if http.command == "PUT" and http.headers.get("Content-MD5") != digest:
             return error(400, "InvalidDigest")
         query = parse_query(query)
@@ -252,7 +252,7 @@ class S3Mock:
         named = re.findall(r"<Part><PartNumber>(\d+)</PartNumber><ETag>(.*?)</ETag></Part>", body.decode())
         if named != [(str(number), etag(data)) for number, data in parts]:
             return error(400, "InvalidPart")
-        if any(len(data) < MIN_PART for _, data in parts[:-1]):
+        if any(len(data) < self.min_part for _, data in parts[:-1]):
             return error(400, "EntityTooSmall")
         del self.uploads[request.query["uploadId"]]
         self.objects[request.key] = b"".join(data for _, data in parts)
