@@ -140,6 +140,9 @@ $(B)/%.o: src/%.c $(FLAGS) | gen
 	@mkdir -p $(@D)
 	$(Q)$(CC) $(CFLAGS) -c -o $@ $<
 
+# Only the PKCS #11 header of p11-kit is used. The server loads the HSM's own library at run time.
+$(B)/authority/pkcs11_%.o: private CFLAGS += $(shell pkg-config --cflags p11-kit-1)
+
 $(B)/gen/%.o: $(GEN)/%.c $(FLAGS)
 	@mkdir -p $(@D)
 	$(Q)$(CC) $(CFLAGS) -w -c -o $@ $<

@@ -8,11 +8,12 @@
 	ROW(datastore_sql)                                                                                             \
 	ROW(keys_memory)                                                                                               \
 	ROW(keys_disk)                                                                                                 \
+	ROW(keys_pkcs11)                                                                                               \
 	ROW(keys_external)                                                                                             \
 	ROW(attest_token)                                                                                              \
 	ROW(attest_x509pop)                                                                                            \
 	ROW(attest_k8s_psat)                                                                                           \
-	ROW(attest_external)                                                                                            \
+	ROW(attest_external)                                                                                           \
 	ROW(upstream_disk)                                                                                             \
 	ROW(upstream_spire)                                                                                            \
 	ROW(upstream_external)                                                                                         \
@@ -34,7 +35,7 @@
 	}
 
 #define NOT_BUILT_IN "the plugin is not built in; " BUILD_IT
-#define KEYS_ELSEWHERE NOT_BUILT_IN ", or use KeyManager \"disk\" or \"memory\""
+#define KEYS_ELSEWHERE NOT_BUILT_IN ", or use KeyManager \"disk\", \"memory\" or \"pkcs11\""
 #define NO_ATTESTOR NOT_BUILT_IN ", remove the block, or use NodeAttestor \"join_token\", \"x509pop\" or \"k8s_psat\""
 #define NO_UPSTREAM NOT_BUILT_IN ", use UpstreamAuthority \"disk\" or \"spire\", or remove the block"
 

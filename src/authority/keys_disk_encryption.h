@@ -5,7 +5,7 @@
 #include "ca/key_cipher.h"
 #include "config/config.h"
 
-/* The parts of KeyManager "disk" that only matter with an encryption key. Only keys_disk.c includes this header. */
+/* The parts of KeyManager "disk" that only matter with an encryption key. */
 
 #define FOREIGN_FILE_STAYS_PLAIN                                                                                       \
 	"Another server's key file stays unencrypted, because this server never modifies it; delete the file when no " \

@@ -3,18 +3,19 @@
 #include "authority/upstream.h"
 #include "authority/rotate_inside.h"
 
-#include "ca/new_pair.h"
+#include "authority/compose.h"
+#include "authority/missing_keys.h"
 #include "authority/sign.h"
 #include "authority/sign_stall.h"
-#include "authority/compose.h"
+#include "availability/availability.h"
 #include "base/clock.h"
 #include "base/fault.h"
 #include "base/log.h"
 #include "base/metric.h"
 #include "ca/chain.h"
+#include "ca/new_pair.h"
 #include "ca/x509.h"
 #include "config/istio.h"
-#include "availability/availability.h"
 
 #include <stdlib.h>
 
@@ -352,6 +353,7 @@ static enum code load(struct rotation *r, struct err *err)
 	TRY(journal_claim_keys(stored, r->keys, r->server->node, err));
 	if (stored == NULL)
 		return CODE_OK;
+	TRY(missing_keys_check(stored, r->keys, !r->server->config->disable_jwt_svids, rotate_now_s(r), err));
 	TRY(journal_load(r->journal, stored, bundle, r->keys, &r->x509, &r->jwt, rotate_now_s(r), err));
 	return CODE_OK;
 }

@@ -29,6 +29,10 @@ struct key_manager_ops {
 	 * answers. Waits. NULL: there is nothing to do. */
 	enum code (*claim)(struct key_manager *manager, const char *node, const struct key_claim *known, size_t n,
 			   struct err *err);
+	/* At a start, if the keys of these unexpired authorities are missing. OK: the server replaces the authorities.
+	 * After an error it exits. NULL: always OK. */
+	enum code (*allow_missing)(struct key_manager *manager, const char *const *authority_ids, size_t n,
+				   struct err *err);
 	/* At once, also while the place where the keys are is not in reach. NOT_FOUND: there is none of that id. */
 	enum code (*get)(struct key_manager *manager, const char *id, struct key **out, struct err *err);
 	/* The same as a SPIRE server would be answered there. NULL: it keeps no private keys for one. */

@@ -1,0 +1,441 @@
+# SPDX-License-Identifier: Apache-2.0
+"""KeyManager "pkcs11" with SoftHSM: keys, rotation, refusals, migration and restores. t_pkcs11_faults.py has the
+failures of a running HSM."""
+import json
+import os
+import pathlib
+import re
+import shutil
+
+from cluster import Cluster
+from hsm import PIN, Token, Wrapper
+from lib import OWN_UID, SERVER, TD, check, create_entry, free_port, has, run, same, test, tool, tree, until
+from spire import Host
+from t_acme import Pebble, Site, fetch
+from t_hung_plugins import edit_config
+
+KINDS = "x509", "jwt"
+MINT_JWT = {"id": {"trust_domain": TD, "path": "/web"}, "audience": ["x"]}
+FIRST_SLOTS = ["JWT-Signer-A", "x509-CA-A"]
+ALL_SLOTS = ["JWT-Signer-A", "JWT-Signer-B", "x509-CA-A", "x509-CA-B"]
+FROM_FILE = "Using a key from a file"
+
+
+def authorities(server, state="active"):
+    """-> the X.509 and the JWT authority's ID"""
+    calls = "LocalAuthority.GetX509AuthorityState", "LocalAuthority.GetJWTAuthorityState"
+    return [server.call(call).get(state, {}).get("authority_id") for call in calls]
+
+
+def prepare(server, kind):
+    out = server.cli("localauthority", kind, "prepare", "-output", "json")
+    return json.loads(out)["prepared_authority"]["authority_id"]
+
+
+def activate(server, kind, authority):
+    until("the authority is activated",
+          lambda: server.cli("localauthority", kind, "activate", "-authorityID", authority, code=None)[0] == 0, 20)
+
+
+def rotate(server, kinds=KINDS):
+    for kind in kinds:
+        activate(server, kind, prepare(server, kind))
+
+
+def signs(server):
+    """Mints an SVID of each kind, and has openssl verify the certificate."""
+    w = server.world
+    certificate, _ = w.mint(server, "minted", "spiffe://%s/web" % TD)
+    tool("openssl", "verify", "-CAfile", w.write("bundle.pem", server.cli("bundle", "show")), certificate)
+    server.call("SVID.MintJWTSVID", MINT_JWT)
+
+
+def refusal(server):
+    """Starts a server that must exit. -> its log"""
+    since = server.mark() if os.path.exists(server.path) else 0
+    same("exit status", server.spawn().exit_code(), 1)
+    log = server.log(since)
+    check("CA prepared" not in log and "key prepared" not in log, "a new authority was created:\n" + log)
+    return log
+
+
+def command(server, *args):
+    """Runs a command that reads the server's configuration. -> (status, output)"""
+    status, out, err = run([SERVER, *args, "-config", server.conf], env={**os.environ, **server.env})
+    check("Sanitizer" not in err, err)
+    return status, out + err
+
+
+class Workload:
+    """A stock agent with a join token, and its workload."""
+
+    def __init__(self, w, server):
+        self.parent, self.names = "spiffe://%s/host" % TD, []
+        token = server.cli("token", "generate", "-spiffeID", self.parent).split()[1]
+        self.agent = w.agent(server).start(token)
+        self.is_served(server)
+
+    def is_served(self, server):
+        """A new entry gets both kinds of SVID, and the agent has attested only once."""
+        self.names.append("web%d" % len(self.names))
+        create_entry(server, self.names[-1], self.parent, OWN_UID)
+        self.agent.wait_x509(*self.names)
+        jwt = self.agent.jwt("x", self.names[-1])
+        self.agent.api("validate", "jwt", "-audience", "x", "-svid", jwt, code=0)
+        same("attestations", self.agent.log().count("Node attestation was successful"), 1)
+
+
+@test("pkcs11-agent", agent=True, needs="softhsm")
+def with_agent(w):
+    """A stock agent continues through a restart, a rotation, a taint and a revocation."""
+    token = Token(w)
+    s = token.use(w.server()).start()
+    workload, first = Workload(w, s), authorities(s)
+    same("exit status", s.stop(), 0)
+    same("authorities after a restart", authorities(s.start()), first)
+    first_keys = token.ids()
+    rotate(s)
+    for kind, authority in zip(KINDS, first):
+        s.cli("localauthority", kind, "taint", "-authorityID", authority)
+    workload.agent.wait_log("Successfully rotated agent SVID", 40)
+    for kind, authority in zip(KINDS, first):
+        s.cli("localauthority", kind, "revoke", "-authorityID", authority)
+    workload.is_served(s)
+    for kind in KINDS:
+        prepare(s, kind)
+    same("keys", token.slots(), ALL_SLOTS)
+    same("revoked keys in the token", token.ids() & first_keys, set())
+    same("public keys", len(token.objects("pubkey")), len(ALL_SLOTS))
+    same("key files", [path for path in tree(s.data) if "keys" in path], [])
+
+
+@test("pkcs11-key-types", needs="softhsm", limit=300)
+def key_types(w):
+    """Each key type signs, also after a restart, and no private key can leave the token."""
+    token = Token(w)
+    for n, types in enumerate((("ec-p384", "rsa-4096"), ("rsa-2048", "ec-p384"))):
+        s = w.server("s%d" % n, 'ca_key_type = "%s" jwt_key_type = "%s"' % types, home="s%d" % n)
+        first = authorities(token.use(s, key_label_prefix="s%d" % n).start(60))
+        s.stop()
+        same("authorities after a restart", authorities(s.start(60)), first)
+        signs(s)
+    listing = token.tool("--list-objects", "--type", "pubkey")
+    has("the keys", listing, "RSA 4096 bits", "RSA 2048 bits", "EC_POINT 384 bits")
+    for key in token.objects():
+        same("usage", key["Usage"], "sign")
+        same("access", key["Access"], "sensitive, always sensitive, never extractable, local")
+        check(re.fullmatch(r"s[01]:[0-9a-f-]{36}:(x509-CA|JWT-Signer)-A", key["label"]), key["label"])
+
+
+@test("pkcs11-bad-settings", needs="softhsm")
+def bad_settings(w):
+    """`validate` and `run` name the cause, and create nothing."""
+    token, s = Token(w), w.server()
+    token.add("twin")
+    token.add("twin")
+    libc = tool("cc", "-print-file-name=libm.so.6").strip()
+    for settings, text in (
+        (dict(module=None), "module_path is required"),
+        (dict(module="libsofthsm2.so"), "must be an absolute path"),
+        (dict(module=w.dir + "/none.so"), "cannot load module_path"),
+        (dict(module=token.pin_file), "cannot load module_path"),
+        (dict(module=libc), "is not a PKCS #11 module"),
+        (dict(token_label=None), "token_label or token_serial is required"),
+        (dict(token_label="c"), "set token_label or token_serial to one of"),
+        (dict(token_serial="1"), "cannot find the token"),
+        (dict(token_label="twin"), "2 tokens match"),
+        (dict(pin_credential="pin"), "exactly one of pin_file and pin_credential"),
+        (dict(pin_file=w.dir + "/none"), "cannot read the PIN"),
+        (dict(pin_file=w.write("empty", "\n")), "is empty"),
+        (dict(pin_file=w.write("lines", PIN + "\nmore\n")), "must contain only the PIN"),
+        (dict(sessions=-1), "sessions must be between 1 and 256"),
+        (dict(sessions=257), "sessions must be between 1 and 256"),
+        (dict(key_label_prefix="x" * 65), "at most 64 bytes"),
+    ):
+        status, out = command(token.use(s, **settings), "validate")
+        same("validate with %s: %s" % (settings, out), status, 1)
+        has("validate", out, text)
+        has("the log", refusal(s), text)
+    serial = re.search(r'"twin" \(serial (\w+)', command(token.use(s, token_label="twin"), "validate")[1])[1]
+    same("validate with a serial", command(token.use(s, token_label=None, token_serial=serial), "validate")[0], 0)
+    same("validate", command(token.use(s, pin_file=w.write("crlf", "\ufeff" + PIN + "\r\n")), "validate")[0], 0)
+
+    status, out = command(token.use(s, pin_file=None, pin_credential="hsm-pin"), "validate")
+    same("validate outside of the unit", (status, "Skipped checking the PIN" in out), (0, True))
+    has("the log", refusal(s), "cannot find the systemd credential")
+    same("objects and data_dir", (token.ids(), os.path.exists(s.data)), (set(), False))
+    shutil.copy(token.pin_file, w.dir + "/hsm-pin")
+    s.env["CREDENTIALS_DIRECTORY"] = w.dir
+    signs(s.start())
+
+
+@test("pkcs11-wrong-pin", needs="softhsm")
+def wrong_pin(w):
+    """A wrong PIN costs one attempt, however often the server is restarted."""
+    token, s = Token(w), w.server()
+    hsm = Wrapper(token, s)
+    w.write("pin", "wrong")
+    has("validate", command(s, "validate")[1], "the token rejected the PIN", "CKR_PIN_INCORRECT")
+    check(not os.path.exists(s.data), "validate created data_dir")
+    has("the log", refusal(s), "the token rejected the PIN")
+    for _ in range(3):
+        w.write("pin", "wrong")  # as systemd does with a credential
+        has("the log", refusal(s), "has already rejected the PIN")
+    has("validate", command(s, "validate")[1], "has already rejected the PIN")
+    same("logins", hsm.count("C_Login"), 2)
+    os.remove(s.data + "/pkcs11-rejected-pin")
+    has("the log", refusal(s), "the token rejected the PIN")
+
+    w.write("pin", PIN)
+    for flags, text in ((0x20000, "one more wrong PIN would lock the token"), (0x40000, "the token's PIN is locked")):
+        hsm.set("flags", flags)
+        has("the log", refusal(s), text)
+    same("logins", hsm.count("C_Login"), 3)
+    hsm.clear("flags")
+    signs(s.start())
+    check(not os.path.exists(s.data + "/pkcs11-rejected-pin"), "the record of the rejected PIN remains")
+
+
+def abandoned(log):
+    return re.findall(r"\w{20,}", re.search(r"abandon_authorities = \[(.*?)\]", log)[1])
+
+
+@test("pkcs11-missing-keys", needs="softhsm")
+def missing_keys(w):
+    """The server replaces a live authority only if the configuration names it."""
+    token = Token(w)
+    token.add("other")
+    s = token.use(w.server()).start()
+    first, keys = authorities(s), token.ids()
+    prepare(s, "x509")
+    s.stop()
+    prepared, = token.ids() - keys
+    token.tool("--delete-object", "--type", "privkey", "--id", prepared)
+    same("authorities without the prepared key", authorities(s.start()), first)
+    s.stop()
+
+    for settings in dict(token_label="other"), dict(key_label_prefix="other"):
+        has("the log", refusal(token.use(s, **settings)), "the token lacks keys that this node signs with")
+    same("authorities with the right token", authorities(token.use(s).start()), first)
+    s.stop()
+    jwt_key, = (key["ID"] for key in token.objects() if "JWT" in key["label"])
+    token.tool("--delete-object", "--type", "privkey", "--id", jwt_key)
+    same("missing authorities", abandoned(refusal(s)), first[1:])
+    refusal(token.use(s, abandon_authorities=first[:1]))
+    second = authorities(token.use(s, abandon_authorities=first[1:]).start())
+    same("which authorities stay", [a == b for a, b in zip(first, second)], [True, False])
+    signs(s)
+    s.stop()
+    has("the log", refusal(token.use(s, token_label="other", abandon_authorities=first[1:])), "the token lacks keys")
+
+
+def crash_in_prepare(server, point):
+    server.env["TREFOIL_FAULT"] = point + ":1:kill"
+    server.start()
+    del server.env["TREFOIL_FAULT"]
+    server.cli("localauthority", "x509", "prepare", code=None)
+    same("exit status", server.exit_code(), -9)
+
+
+@test("pkcs11-crashes", needs="softhsm")
+def crashes(w):
+    """SIGKILL during a rotation loses no key, leftovers are limited and later destroyed, and foreign keys stay."""
+    token, s = Token(w), w.server()
+    hsm = Wrapper(token, s)
+    prepared = prepare(s.start(), "x509")
+    first = authorities(s)
+    s.stop()
+    label, = (key["label"] for key in token.objects() if key["label"].endswith("x509-CA-B"))
+    foreign = {"01", "02" * 24}
+    for key_id in foreign:
+        token.tool("--keypairgen", "--key-type", "EC:prime256v1", "--label", label, "--id", key_id)
+
+    for _ in range(5):
+        crash_in_prepare(s, "pkcs11.generated")
+    same("keys: three in use and three leftovers", len(token.ids() - foreign), 6)
+    same("the prepared authority", authorities(s.start(), "prepared")[0], prepared)
+    s.stop()
+    crash_in_prepare(s, "pkcs11.noted")
+    newer = authorities(s.start(), "prepared")[0]
+    check(newer not in (None, prepared), "the noted authority is lost")
+    same("authorities", authorities(s), first)
+    activate(s, "x509", newer)
+    signs(s)
+
+    hsm.set("C_DestroyObject", "fail 0x1b")
+    prepare(s, "jwt")
+    has("the log", s.log(), "Cannot destroy an unused key", "CKR_ACTION_PROHIBITED")
+    hsm.clear("C_DestroyObject")
+    prepare(s, "jwt")
+    for kind in "privkey", "pubkey":
+        ids = {key["ID"] for key in token.objects(kind)}
+        same(kind + " objects", (len(ids - foreign), ids & foreign), (len(ALL_SLOTS), foreign))
+
+
+@test("pkcs11-from-disk", agent=True, needs="softhsm")
+def from_disk(w):
+    """A single server moves from KeyManager "disk" to the HSM, and its agent continues."""
+    token, s = Token(w), w.server().start()
+    workload, first, path = Workload(w, s), authorities(s), s.data + "/keys.json"
+    s.stop()
+    content = pathlib.Path(path).read_bytes()
+    has("the log", refusal(token.use(s)), "set previous_keys_path")
+    has("the log", refusal(token.use(s, previous_keys_path=token.pin_file)), "cannot read previous_keys_path")
+    same("authorities", authorities(token.use(s, previous_keys_path=path).start()), first)
+    has("the log", s.log(), FROM_FILE)
+    workload.is_served(s)
+    prepared = [prepare(s, kind) for kind in KINDS]
+    s.kill()
+    s.start()
+    workload.is_served(s)
+    for kind, authority in zip(KINDS, prepared):
+        activate(s, kind, authority)
+    s.stop()
+    same("the key file", pathlib.Path(path).read_bytes(), content)
+    os.remove(path)
+    same("authorities without the file", authorities(s.start()), prepared)
+    workload.is_served(s)
+
+
+@test("pkcs11-from-encrypted-disk", needs="softhsm")
+def from_encrypted_disk(w):
+    token, s, key = Token(w), w.server(), w.dir + "/key.txt"
+    tool(SERVER, "snapshot", "keygen", key)
+    edit_config(s, "keys_path", 'encryption_key_file = "%s" keys_path' % key)
+    first, path = authorities(s.start()), s.data + "/keys.json"
+    s.stop()
+    has("the log", refusal(token.use(s, previous_keys_path=path)), "cannot read previous_keys_path", "encrypted")
+    same("validate", command(s, "validate")[0], 1)
+    same("authorities", authorities(token.use(s, previous_keys_path=path, encryption_key_file=key).start()), first)
+    signs(s)
+
+
+@test("pkcs11-cluster", agent=True, needs="softhsm", limit=300)
+def cluster(w):
+    """Three nodes move to one token, one at a time. Each touches only its own keys."""
+    token, c = Token(w), Cluster(w)
+    workload = Workload(w, c.nodes[0])
+    for node in c.nodes:
+        until("the node has its own authorities", lambda: all(authorities(node)), 30)
+        first = authorities(node)
+        node.stop()
+        same("authorities", authorities(token.use(node, previous_keys_path=node.data + "/keys.json").start()), first)
+        c.leader()
+    for node in c.nodes:
+        rotate(node)
+        os.remove(node.data + "/keys.json")
+    before = token.ids()
+    same("keys", len(before), 6)
+    for _ in range(2):
+        prepare(c.nodes[1], "x509")
+    same("keys that remain", (before - token.ids(), len(token.ids())), (set(), 7))
+    active = [authorities(node) for node in c.nodes]
+    for node in c.nodes:
+        node.kill()
+    for node in c.nodes:
+        token.use(node).spawn()
+    for node, expected in zip(c.nodes, active):
+        until("the node listens", node.listens, 30)
+        same("authorities", authorities(node), expected)
+        signs(node)
+    workload.is_served(c.nodes[0])
+
+
+def lose_and_restore(server, backup, identity, *flags):
+    """Deletes the data directory, and restores a backup. -> (status, output)"""
+    if server.alive():
+        server.kill()
+    shutil.rmtree(server.data, ignore_errors=True)
+    return command(server, "snapshot", "restore", backup, "-identity", identity, *flags)
+
+
+def with_backups(w, token):
+    """-> a running server, the identity file, and a function that takes a backup and returns a copy of it"""
+    identity, directory = w.dir + "/identity.txt", pathlib.Path(w.dir, "backups")
+    directory.mkdir()
+    recipient = re.search(r"age1\w+", tool(SERVER, "snapshot", "keygen", identity))[0]
+    s = token.use(w.server(top='backup "b" { interval = "1h" recipients = ["%s"] directory = "%s" }'
+                           % (recipient, directory))).start()
+
+    def back_up(name):
+        path = re.search(r"/\S+\.tar\.age", s.cli("snapshot", "backup"))[0]
+        return shutil.copy(path, w.dir + "/" + name)
+    return s, identity, back_up
+
+
+@test("pkcs11-total-loss", agent=True, needs="softhsm age")
+def total_loss(w):
+    """A backup has no keys. With the token, it restores the server, and the agent continues."""
+    token = Token(w)
+    token.add("other")
+    s, identity, back_up = with_backups(w, token)
+    workload = Workload(w, s)
+    rotate(s)
+    active, backup = authorities(s), back_up("backup")
+    members = tool("sh", "-c", 'age -d -i "$0" "$1" | tar t', identity, backup).split()
+    check("state.snap" in members and "keys.json" not in members, members)
+    status, out = lose_and_restore(token.use(s, token_label="other"), backup, identity)
+    same("a restore with another token: " + out, status, 1)
+    status, out = lose_and_restore(token.use(s), "latest", identity)
+    same("restore: " + out, status, 0)
+    same("authorities", authorities(s.start()), active)
+    workload.is_served(s)
+
+
+@test("pkcs11-older-backup", needs="softhsm")
+def older_backup(w):
+    """A node that is restored from an older backup keeps the keys of newer backups, until they must have expired."""
+    token = Token(w)
+    s, identity, back_up = with_backups(w, token)
+    first, older = authorities(s), back_up("older")
+    rotate(s)
+    second, newer, keys = authorities(s), back_up("newer"), token.ids()
+    same("restore", lose_and_restore(s, older, identity)[0], 0)
+    same("authorities", authorities(s.start()), first)
+    for _ in range(2):
+        prepare(s, "x509")
+    same("keys that were destroyed, and added", (keys - token.ids(), len(token.ids() - keys)), (set(), 1))
+
+    same("restore", lose_and_restore(s, newer, identity)[0], 0)
+    s.env["TREFOIL_SET"] = "pkcs11.foreign_key_s=0"
+    same("authorities", authorities(s.start()), second)
+    prepare(s, "x509")
+    same("keys", token.slots(), ALL_SLOTS)
+    signs(s)
+
+    status, out = lose_and_restore(s, older, identity)
+    same("a restore whose key was destroyed: " + out, status, 1)
+    same("restore with -newCA", lose_and_restore(s, older, identity, "-newCA")[0], 0)
+    same("missing authorities", abandoned(refusal(s)), first[:1])
+    signs(token.use(s, abandon_authorities=first[:1]).start())
+
+
+@test("pkcs11-import", cli=True, needs="softhsm")
+def import_spire(w):
+    """SPIRE's keys sign until they are rotated, and then the server deletes its copy of them."""
+    token, s = Token(w), Host(w).start(60)
+    who, _ = w.attest(s, "agent")
+    first, copy = authorities(s), s.data + "/takeover-keys.json"
+    s.stop()
+    status, out = command(token.use(s), "import", "spire", "-keys", s.data + "/keys.json")
+    same("import: " + out, (status, "memory" in out), (0, False))
+    same("authorities", authorities(s.runs(SERVER)), first)
+    who = s.renew(who, "renewed")
+    rotate(s)
+    s.stop()
+    check(s.start().accepts(who) and os.path.exists(copy), "the agent or the imported keys are gone")
+    for kind in KINDS:
+        prepare(s, kind)
+    until("the imported keys are deleted", lambda: not os.path.exists(copy), 10)
+    same("keys", token.slots(), ALL_SLOTS)
+
+
+@test("pkcs11-acme", needs="softhsm pebble", limit=150)
+def acme(w):
+    """TLS cannot wait for an HSM, so the ACME keys stay in data_dir."""
+    token, port = Token(w), free_port()
+    pebble = Pebble(w, port, 3600)
+    s = token.use(Site(w, port, pebble.ca, pebble.url).server).start()
+    s.wait_log("Bundle endpoint certificate obtained", 60)
+    check(fetch(port, pebble.root(w))["keys"], "the bundle is empty")
+    same("keys", token.slots(), FIRST_SLOTS)
