@@ -77,6 +77,7 @@ def snapshot_save_recipient(world):
         data = path.read_bytes()
         same("the result", (printed["entries"], data[:22], data.count(b"\n-> X25519 ")),
              (1, b"age-encryption.org/v1\n", stanzas))
+        same("the size", printed["bytes"], len(data))
         check(TD.encode() not in data, "the file contains the trust domain")
     same("the directory", (os.listdir(folder), path.stat().st_mode & 0o777), (["state.tar.age"], 0o600))
 

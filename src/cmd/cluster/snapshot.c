@@ -99,6 +99,12 @@ const char *snapshot_digest_hex(const struct snapshot_about *about, struct arena
 	return arena_strdup(arena, buf_text(&hex));
 }
 
+/* For a backup, the size of the whole file and not of the snapshot in it. */
+static uint64_t size_of(const struct snapshot_file *file)
+{
+	return file->archive.is_tar || file->archive.encrypted ? file->archive.sum.len : file->about.len;
+}
+
 const char *snapshot_json(const struct snapshot_file *file, struct arena *arena)
 {
 	const struct snapshot_about *about = &file->about;
@@ -114,7 +120,7 @@ const char *snapshot_json(const struct snapshot_file *file, struct arena *arena)
 			 J_STR("node", head->node), J_STR("version", head->software), J_NUM("entries", end->entries),
 			 J_NUM("agents", end->agents), J_NUM("bundles", end->bundles),
 			 J_NUM("relationships", end->relationships), J_NUM("members", end->members),
-			 J_NUM("bytes", about->len), J_STR("content", buf_text(&content)),
+			 J_NUM("bytes", size_of(file)), J_STR("content", buf_text(&content)),
 			 J_STR("digest", snapshot_digest_hex(about, arena)));
 }
 
@@ -125,7 +131,7 @@ void snapshot_print_summary(const struct snapshot_file *file, struct arena *aren
 	const Pb__SnapshotEnd *end = about->end;
 	char time[GO_TIME_MAX];
 
-	fprintf(out, "Snapshot         : %s (%" PRIu64 " bytes)\n", printable(file->name), about->len);
+	fprintf(out, "Snapshot         : %s (%" PRIu64 " bytes)\n", printable(file->name), size_of(file));
 	fprintf(out, "Trust domain     : %s\n", printable(head->trust_domain));
 	if (head->cluster_id[0] != '\0')
 		fprintf(out, "Cluster          : %s\n", printable(head->cluster_id));

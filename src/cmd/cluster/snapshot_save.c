@@ -132,6 +132,7 @@ static enum code fetch_and_copy(struct cli *cli, struct age_recipients recipient
 		TRY(snapshot_file_sum(out->path, &out->archive.sum, err));
 		return io_copy(content.snapshot, io_to_file(to), err);
 	}
+	out->archive.encrypted = out->archive.is_tar = true;
 	content.usable_until_s = validity_of(&out->authorities, out->about.head->node_id).usable_until_s;
 	return BUSY("Encrypting the snapshot",
 		    archive_write(&content, recipients, io_to_file(to), &out->archive.sum, err));
