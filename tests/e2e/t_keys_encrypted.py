@@ -196,7 +196,8 @@ def warnings(w):
     has("validate", validate(with_key(s, key))[1], shared)
     has("validate", validate(with_key(s, shutil.copy(key, s.data + "/sub")))[1], misplaced)
     w.write(s.conf, pathlib.Path(s.conf).read_text().replace(s.data + "/keys.json", w.dir + "/keys.json"))
-    has("the log", with_key(s, key).start().log(), misplaced, shared)
+    os.symlink(w.write("target.json", "{}"), w.dir + "/keys.json")
+    has("the log", with_key(s, key).start().log(), misplaced, shared, "was a symbolic or hard link")
 
 
 @test("keys-encrypted-beside")
@@ -218,6 +219,22 @@ def beside(w):
     is_refused(configure(s), "no encryption key is configured", "keys.json.trefoil-")
     is_refused(with_key(s, keygen(w, "other")[0]), "wrong encryption key", "keys.json.trefoil-")
     same("the authorities", after_start(with_key(s, key)), first)
+
+
+@test("keys-encrypted-lost-key")
+def lost_key(w):
+    """A backup restores the CAs under a new encryption key."""
+    identity, recipient = keygen(w, "backup")
+    s = w.server(top='backup "b" { interval = "1h" recipients = ["%s"] directory = "%s/b" }' % (recipient, w.dir))
+    first = authorities(with_key(s, keygen(w, "lost")[0]).start())
+    s.cli("snapshot", "backup")
+    s.stop()
+    os.unlink(w.dir + "/lost")
+    is_refused(with_key(s, keygen(w, "new")[0]), "if that key is lost")
+    os.rename(s.data, w.dir + "/away")
+    tool(SERVER, "snapshot", "restore", "latest", "-identity", identity, "-config", s.conf)
+    same("the authorities", after_start(s), first)
+    same("unencrypted files", unencrypted(w.dir), [])
 
 
 @test("keys-encrypted-full-disk", needs="root")
