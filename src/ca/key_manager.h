@@ -17,7 +17,7 @@ struct key_claim {
 	EVP_PKEY *public_key;
 };
 
-struct key_table; /* ca/keyfile.h */
+struct key_table;      /* ca/keyfile.h */
 struct key_encryption; /* ca/key_cipher.h */
 
 struct key_manager {

@@ -23,7 +23,7 @@ struct key_table {
 	size_t n;
 	char *node;  /* NULL: the file does not say */
 	bool there;  /* there is such a file */
-	bool encrypted; /* the file is (ca/key_cipher.h) */
+	bool encrypted; /* the file is encrypted (ca/key_cipher.h) */
 	mode_t mode; /* of the file */
 };
 
