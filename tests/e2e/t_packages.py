@@ -208,6 +208,8 @@ def deb(w):
         out = m.run("dpkg -i %s" % first)
         check("rror" not in out, out)
         same("it waits for its trust domain", m.run("systemctl is-active trefoil; systemctl is-enabled trefoil", code=None), "inactive\ndisabled\n")
+        recipient = json.loads(m.run("trefoil snapshot keygen /root/backup.key -output json"))["recipient"]
+        m.run("""sed -i '/^# backup "local"/,/^# }/{s/^# //; s/age1.../%s/}' /etc/trefoil/server.conf""" % recipient)
         m.run("sed -i 's/example.org/prod.example.org/' /etc/trefoil/server.conf && systemctl enable --now trefoil")
         until("it answers", lambda: "Found 0" in m.run("spire-server entry show -socketPath " + SOCK, code=None), 20)
         same("its user", m.run("ps -o user= -C trefoil"), "trefoil\n")
@@ -222,6 +224,9 @@ def deb(w):
         def workload():
             return "spiffe://prod.example.org/web" in m.run("%s api fetch x509 -socketPath /run/agent.sock" % STOCK_AGENT, code=None)
         until("a workload gets its SVID", workload, 40)
+
+        backup = json.loads(m.run("trefoil snapshot backup -output json"))["backups"][0]["location"]
+        same("the backup directory", m.run("stat -c '%U %a' /var/backups/trefoil"), "trefoil 700\n")
 
         def pid():
             return m.run("systemctl show -P MainPID trefoil").strip()
@@ -242,6 +247,7 @@ def deb(w):
              "inactive\nserver.conf\n/var/lib/trefoil/state.db\n")
         m.run("dpkg -P trefoil")
         same("purged", m.run("ls -d /etc/trefoil /var/lib/trefoil /var/lib/private/trefoil 2> /dev/null", code=None), "")
+        m.run("test -s " + backup)
         until("lintian exits", lambda: lint is None or lint.poll() is not None, 200)
         check(lint is None or lint.returncode == 0, lambda: "lintian: " + open(w.dir + "/lint").read())
     finally:

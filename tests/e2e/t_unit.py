@@ -4,6 +4,7 @@ import json, platform, struct, sys
 
 from cluster import *
 from lib import *
+from s3_mock import S3Mock
 from small_kube import Pods
 from t_configmap import read
 from t_keys import SERVICE, as_service
@@ -84,7 +85,13 @@ def restrictions(w):
     config["users"][0]["user"] = {"exec": {"apiVersion": "client.authentication.k8s.io/v1beta1", "command": "sh",
                                            "args": ["-c", LOGIN]}}
     os.chmod(w.write("exec.kubeconfig", json.dumps(config)), 0o644)
-    n = Node(w, "n1", top=registrar(demo=w.dir + "/exec.kubeconfig"))
+    recipient = json.loads(tool(SERVER, "snapshot", "keygen", w.dir + "/backup.key", "-output", "json"))["recipient"]
+    os.mkdir(w.dir + "/backups")
+    os.chown(w.dir + "/backups", SERVICE, SERVICE)
+    destinations = {"local": 'directory = "%s/backups"' % w.dir, "offsite": S3Mock().block()}
+    backups = "".join('\nbackup "%s" { recipients = ["%s"] %s }' % (name, recipient, destination)
+                      for name, destination in destinations.items())
+    n = Node(w, "n1", top=registrar(demo=w.dir + "/exec.kubeconfig") + backups)
     as_service(w, n)
     n.argv = [sys.executable, "-c", LAUNCH, raw, str(SERVICE)] + n.argv[n.argv.index("--") + 1:]
     n.start("-bootstrap")
@@ -94,6 +101,7 @@ def restrictions(w):
     until("the exec plugin's token is used", lambda: any(a[2] == "Bearer sandboxed" for a in pods.asked), 20)
     n.cli("localauthority", "x509", "prepare")
     n.cli("snapshot", "save", w.dir + "/f.snap")
+    has("backups", n.cli("snapshot", "backup"), "local, verified", "offsite, verified")
     with open("/proc/%d/status" % n.pid) as f:
         has("the filter", f.read(), "Seccomp:\t2", "NoNewPrivs:\t1")
     with open("/proc/%d/limits" % n.pid) as f:
