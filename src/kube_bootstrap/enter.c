@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The way of a node without data. It asks the roll:
  *
+ *   a restore is under way -> it waits for the restored pod (reserve.c)
  *   all others say "none"  -> it writes that it founds a cluster, and does if it was the first
  *   somebody has a state   -> it writes "none", shows those its token, writes "joining", joins
  *
@@ -188,12 +189,27 @@ static enum code write_row(struct search *search, enum roll_state state, struct 
 	return rc;
 }
 
+static enum code check_no_reservation(const struct pod *pod, const struct roll *roll, struct err *err)
+{
+	const char *name = roll_reserved_for(roll);
+
+	if (name == NULL)
+		return CODE_OK;
+	if (strcmp(name, pod->config->cluster.name) != 0)
+		return err_set(err, CODE_UNAVAILABLE, "waiting for pod %s to start with the data of a restored backup",
+			       name);
+	return err_set(err, CODE_UNAVAILABLE,
+		       "a restore into this pod's volume was started, but the volume has no data; restore the backup "
+		       "again, or clear the ConfigMap's data to bootstrap an empty cluster");
+}
+
 static enum code look(struct search *search, struct err *err)
 {
 	OWN_STRUCT(arena) arena = arena_new();
 	struct roll roll;
 
 	TRY(roll_read(&search->pod->roll, arena, &roll, err));
+	TRY(check_no_reservation(search->pod, &roll, err));
 	if (roll_others(&roll, search->pod->config->cluster.name) == ROLL_NONE)
 		return found_or_wait(search, &roll, err);
 	search->empty_since_ms = 0;

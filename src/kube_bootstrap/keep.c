@@ -44,12 +44,20 @@ static const struct replica_member *self_of(const struct replica_cluster *cluste
 	return NULL;
 }
 
+/* True until a restored node has written its row for the first time. */
+static bool has_reservation(const struct pod *pod, const struct roll *roll)
+{
+	const char *name = roll_reserved_for(roll);
+
+	return name != NULL && strcmp(name, pod->config->cluster.name) == 0;
+}
+
 /* There is one cluster. A member of another one than the ConfigMap names has old or restored data. */
 static void check_cluster(const struct pod *pod, const struct roll *roll, const struct replica_cluster *cluster)
 {
 	const struct config_kubernetes *config = pod->config->cluster.kubernetes;
 
-	if (roll->cluster.id[0] == '\0')
+	if (roll->cluster.id[0] == '\0' || has_reservation(pod, roll))
 		return;
 	if (strcmp(roll->cluster.id, cluster->cluster_id) != 0)
 		log_fatal("The ConfigMap and this node's data belong to different clusters; to keep this node's data, "
@@ -74,7 +82,7 @@ static enum code write_row(const struct pod *pod, const struct roll *roll, const
 				 .node_id = pod->node_id,
 				 .pin = self->pins[0],
 				 .state = ROLL_HELD };
-	if (now != NULL && strcmp(now->node_id, row.node_id) != 0)
+	if (now != NULL && strcmp(now->node_id, row.node_id) != 0 && !has_reservation(pod, roll))
 		return CODE_OK; /* a newer pod of this name; the others will tell this one that it is removed */
 	if (now != NULL && now->state == ROLL_HELD && pin_equal(&now->pin, &row.pin) &&
 	    strcmp(now->address, row.address) == 0 && roll->cluster.epoch >= cluster->epoch)

@@ -2,7 +2,6 @@
 #include "kube_bootstrap/pod_inside.h"
 
 #include "availability/availability.h"
-#include "base/file.h"
 #include "base/reason.h"
 #include "base/task.h"
 
@@ -11,18 +10,6 @@
 
 enum { AGAIN_US = 500 * 1000 };
 enum { DEFAULT_GRACE_S = 30 }; /* Kubernetes' default for terminationGracePeriodSeconds */
-#define OWN_NAMESPACE "/var/run/secrets/kubernetes.io/serviceaccount/namespace"
-
-static enum code find_namespace(struct pod *pod, struct err *err)
-{
-	const struct config_kubernetes *config = pod->config->cluster.kubernetes;
-
-	pod->roll.namespace = config->namespace;
-	if (config->namespace == NULL && file_read_line(OWN_NAMESPACE, pod->arena, &pod->roll.namespace, err) != CODE_OK)
-		return err_wrap(err, CODE_INVALID_ARGUMENT,
-				"cluster.kubernetes.namespace: must be configured when no service account is mounted");
-	return CODE_OK;
-}
 
 static void begin(struct message *message)
 {
@@ -42,8 +29,7 @@ static enum code open_pod(const struct config *config, const struct replica_opti
 	pod->arena = arena_new();
 	pod->grace_s = DEFAULT_GRACE_S;
 	pthread_mutex_init(&pod->lock, NULL);
-	pod->roll.config = config->cluster.kubernetes;
-	TRY(find_namespace(pod, err));
+	TRY(roll_locate(config->cluster.kubernetes, pod->arena, &pod->roll, err));
 	pod->loop = loop_new("pod");
 	pod->roll.fetcher = fetcher_new(pod->loop);
 	pod->begin.deliver = begin;

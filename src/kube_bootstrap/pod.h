@@ -17,6 +17,12 @@ enum code pod_settle(const char *data_dir, struct err *err);
  * is a pod that is not the first of its set, and it has no data. */
 enum code pod_check_single(const char *data_dir, struct err *err);
 
+/* Call this after all checks of a restore, and before it writes into the empty config->data_dir. With
+ * cluster { kubernetes {} }, it replaces the records in the membership ConfigMap with a reservation for this pod. No
+ * pod bootstraps a cluster from then on, and the other pods wait until the restored node runs. Blocks.
+ * FAILED_PRECONDITION: another pod of the StatefulSet exists. */
+enum code pod_reserve_for_restore(const struct config *config, struct err *err);
+
 /* replica_start, and where there is no data the way to them: founding, or a join. Waits for as long as neither can be, and says for what.
  * `options` names the data directory and the node's id; both outlive the pod. */
 enum code pod_start(const struct config *config, struct replica_options *options, struct pod **out, struct replica **replica,

@@ -3,12 +3,15 @@
  * one key, so that labels and annotations of others stay. */
 #include "kube_bootstrap/roll.h"
 
+#include "base/file.h"
 #include "base/json_writer.h"
 
 #include <stdio.h>
 #include <string.h>
 
 #define CLUSTER "cluster"
+#define RESTORING "restoring" /* the cluster ID and the node ID of a reservation */
+#define OWN_NAMESPACE "/var/run/secrets/kubernetes.io/serviceaccount/namespace"
 enum { ASK_MS = 10 * 1000 };
 
 /* --- rows --- */
@@ -106,7 +109,28 @@ enum roll_state roll_others(const struct roll *roll, const char *name)
 	return most;
 }
 
+const char *roll_reserved_for(const struct roll *roll)
+{
+	if (strcmp(roll->cluster.id, RESTORING) != 0)
+		return NULL;
+	for (size_t i = 0; i < roll->n; i++)
+		if (strcmp(roll->rows[i].node_id, RESTORING) == 0)
+			return roll->rows[i].name;
+	return NULL;
+}
+
 /* --- the API server --- */
+
+enum code roll_locate(const struct config_kubernetes *config, struct arena *arena, struct roll_place *out,
+		      struct err *err)
+{
+	out->config = config;
+	out->namespace = config->namespace;
+	if (config->namespace == NULL && file_read_line(OWN_NAMESPACE, arena, &out->namespace, err) != CODE_OK)
+		return err_wrap(err, CODE_INVALID_ARGUMENT,
+				"cluster.kubernetes.namespace: must be configured when no service account is mounted");
+	return CODE_OK;
+}
 
 static const char *remedy(int status, const char *verb, struct arena *arena)
 {
@@ -147,8 +171,9 @@ enum code roll_read(const struct roll_place *place, struct arena *arena, struct 
 	return CODE_OK;
 }
 
-static enum code patch(const struct roll_place *place, const struct roll *seen, const struct roll_cluster *cluster, const char *name,
-		       const char *value, struct err *err)
+/* `data` has the JSON members to merge into the ConfigMap's data. The cluster record is added unless it is NULL. */
+static enum code patch(const struct roll_place *place, const struct roll *seen, const struct roll_cluster *cluster,
+		       struct buf *data, struct err *err)
 {
 	OWN_STRUCT(arena) arena = arena_new();
 	OWN_BUF body = { 0 };
@@ -158,21 +183,45 @@ static enum code patch(const struct roll_place *place, const struct roll *seen, 
 	if (cluster != NULL)
 		identity = json_object_text(arena, J_STR("id", cluster->id), J_NUM("epoch", cluster->epoch));
 	json_write_object(&body, J_OBJECT("metadata", J_STR("resourceVersion", seen->version)),
-			  J_OBJECT("data", J_OPT(CLUSTER, identity), J_STR(name, value)));
+			  J_OBJECT("data", J_OPT(CLUSTER, identity), J_FROM(data)));
 	request.body = (struct span){ body.data, body.len };
 	return ask(place, &request, "patch", arena, NULL, err);
+}
+
+static void add_row(struct buf *data, const struct roll_row *row)
+{
+	OWN_BUF value = { 0 };
+
+	roll_put_row(row, &value);
+	json_write(data, J_STR(row->name, buf_text(&value)));
 }
 
 enum code roll_write(const struct roll_place *place, const struct roll *seen, const struct roll_cluster *cluster,
 		     const struct roll_row *row, struct err *err)
 {
-	OWN_BUF value = { 0 };
+	OWN_BUF data = { 0 };
 
-	roll_put_row(row, &value);
-	return patch(place, seen, cluster, row->name, buf_text(&value), err);
+	add_row(&data, row);
+	return patch(place, seen, cluster, &data, err);
 }
 
 enum code roll_strike(const struct roll_place *place, const struct roll *seen, const char *name, struct err *err)
 {
-	return patch(place, seen, NULL, name, NULL, err);
+	OWN_BUF data = { 0 };
+
+	json_write(&data, J_NULL(name));
+	return patch(place, seen, NULL, &data, err);
+}
+
+enum code roll_reserve(const struct roll_place *place, const struct roll *seen, const char *name, const char *address,
+		       struct err *err)
+{
+	OWN_BUF data = { 0 };
+
+	add_row(&data,
+		&(struct roll_row){ .name = name, .address = address, .node_id = RESTORING, .state = ROLL_HELD });
+	for (size_t i = 0; i < seen->n; i++)
+		if (strcmp(seen->rows[i].name, name) != 0)
+			json_write(&data, J_NULL(seen->rows[i].name));
+	return patch(place, seen, &(struct roll_cluster){ .id = RESTORING }, &data, err);
 }

@@ -35,6 +35,10 @@ struct roll_place {
 	const char *namespace;
 };
 
+/* Sets everything but the fetcher. Blocks. */
+enum code roll_locate(const struct config_kubernetes *config, struct arena *arena, struct roll_place *out,
+		      struct err *err);
+
 /* From a task. What is read lives in the arena. Texts name the ConfigMap and, where it is the role's or the installation's fault, the way
  * out. INVALID_ARGUMENT: somebody has written something else into it. */
 enum code roll_read(const struct roll_place *place, struct arena *arena, struct roll *out, struct err *err);
@@ -44,6 +48,12 @@ enum code roll_write(const struct roll_place *place, const struct roll *seen, co
 		     const struct roll_row *row, struct err *err);
 /* The row of a member that was removed goes. */
 enum code roll_strike(const struct roll_place *place, const struct roll *seen, const char *name, struct err *err);
+
+/* Replaces all records with a reservation for the pod `name`, whose volume receives a restore. The reservation has
+ * placeholders for the cluster ID and that pod's node ID. The restored node's first write replaces it. */
+enum code roll_reserve(const struct roll_place *place, const struct roll *seen, const char *name, const char *address,
+		       struct err *err);
+const char *roll_reserved_for(const struct roll *roll); /* the pod's name; NULL: there is no reservation */
 
 const struct roll_row *roll_find(const struct roll *roll, const char *name); /* NULL: there is none */
 /* The most that anybody but this one says. */

@@ -5,7 +5,7 @@ A pod has a network of its own with a new address each time, a root file system 
 modes, its user and no capabilities; its probes are asked as they say, and it is started again when it ends. All of it is in a network that the
 test makes and that goes with it (needs root).
 """
-import copy, ctypes, json, os, shutil, threading, time, urllib.request
+import base64, copy, ctypes, json, os, shutil, threading, time, urllib.request
 
 import lib
 from fleet import Balancer
@@ -108,12 +108,19 @@ class Pod(Server):
                 for item in source["configMap"].get("items", [{"key": k, "path": k} for k in data]):
                     check(item["key"] in data, lambda: "pod %s waits for the key %s of the ConfigMap %s" % (self.name, item["key"], name))
                     yield item["path"], data[item["key"]]
+            elif "secret" in source:
+                yield from self.secret(source["secret"]["secretName"]).items()
             elif "downwardAPI" in source:
                 for item in source["downwardAPI"]["items"]:
                     yield item["path"], self.field(item["fieldRef"]["fieldPath"])
             else:
                 wanted = source["serviceAccountToken"]
                 yield wanted["path"], kube.token(self.name, wanted.get("audience"), self.spec["serviceAccountName"], space)
+
+    def secret(self, name, optional=False):
+        path = CORE + "namespaces/%s/secrets/%s" % (self.meta["namespace"], name)
+        found = self.machine.kube.call("GET", path, None, *[404] * optional) or {"data": {}}
+        return {key: base64.b64decode(value).decode() for key, value in found["data"].items()}
 
     def field(self, path):
         return {"metadata.name": self.name, "metadata.namespace": self.meta["namespace"], "spec.nodeName": self.spec["nodeName"],
@@ -122,8 +129,15 @@ class Pod(Server):
     def environment(self):
         env = {"PATH": "/opt/spire/bin:/usr/bin:/bin", "KUBERNETES_SERVICE_HOST": HERE, "KUBERNETES_SERVICE_PORT": str(self.machine.kube.port)}
         for source in self.container.get("envFrom", []):
+            if "secretRef" in source:
+                env.update(self.secret(**source["secretRef"]))
+                continue
             env.update(self.machine.kube.call("GET", CORE + "namespaces/%s/configmaps/%s" % (self.meta["namespace"], source["configMapRef"]["name"]))["data"])
         for item in self.container.get("env", []):
+            if "secretKeyRef" in item.get("valueFrom", {}):
+                wanted = item["valueFrom"]["secretKeyRef"]
+                env[item["name"]] = self.secret(wanted["name"])[wanted["key"]]
+                continue
             env[item["name"]] = item["value"] if "value" in item else self.field(item["valueFrom"]["fieldRef"]["fieldPath"])
         return env
 

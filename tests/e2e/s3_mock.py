@@ -119,7 +119,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
 
 
 class S3Mock:
-    def __init__(self, bucket="backups"):
+    def __init__(self, bucket="backups", host="127.0.0.1"):
         self.bucket = bucket
         self.objects = {}  # key: bytes
         self.uploads = {}  # ID of an unfinished multipart upload: (key, {part number: bytes})
@@ -136,9 +136,9 @@ class S3Mock:
         self.refuse_delete = False
         self.hanging = []  # the requests that wait at present
         self.lock = threading.Lock()
-        self.server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler)
+        self.server = http.server.ThreadingHTTPServer((host, 0), Handler)
         self.server.mock = self
-        self.url = "http://127.0.0.1:%d" % self.server.server_port
+        self.url = "http://%s:%d" % self.server.server_address
         threading.Thread(target=self.server.serve_forever, daemon=True).start()
 
     def block(self, prefix="", region=REGION, bucket=None, credentials=STATIC):

@@ -11,6 +11,7 @@
 #include "ca/key_cipher.h"
 #include "cli/input.h"
 #include "cli/terminal.h"
+#include "kube_bootstrap/pod.h"
 #include "preflight/paths.h"
 #include "raft/node.h"
 #include "raft/offline.h"
@@ -280,6 +281,7 @@ static const char *keys_path(const struct rebuild *r)
 static void print_next_steps(const struct rebuild *r)
 {
 	const struct config *config = r->config;
+	bool is_pod = config != NULL && config->cluster.kubernetes != NULL;
 	unsigned step = 0;
 
 	printf("\nNext steps:\n");
@@ -289,13 +291,15 @@ static void print_next_steps(const struct rebuild *r)
 		       ++step);
 	else if (config == NULL && !r->assessment.validity.upstream)
 		printf("  %u. If you have a backup of the keys, put it where the KeyManager expects it.\n", ++step);
-	printf("  %u. Start the server, without -bootstrap and without a cluster token.\n", ++step);
+	printf("  %u. %s.\n", ++step,
+	       is_pod ? "Scale the StatefulSet up. The other pods need empty volumes, and join automatically"
+		      : "Start the server, without -bootstrap and without a cluster token");
 	if (r->new_ca)
 		printf("  %u. Give each agent a new bootstrap bundle from `" NAME
 		       " bundle show`, and a new join token if "
 		       "it used one.\n",
 		       ++step);
-	if (config != NULL ? config->cluster.enabled : r->file->authorities.n_members > 0)
+	if (config != NULL ? config->cluster.enabled && !is_pod : r->file->authorities.n_members > 0)
 		printf("  %u. Join the other nodes, with empty data directories and a token from `" NAME
 		       " cluster token`.\n",
 		       ++step);
@@ -371,6 +375,7 @@ enum code snapshot_rebuild(struct cli *cli, const struct rebuild_options *option
 			print_dry_run(&r);
 			return snapshot_rebuild_check_target(r.config, err);
 		}
+		TRY(BUSY("Preparing the restore", pod_reserve_for_restore(r.config, err)));
 	}
 	TRY(BUSY("Restoring", write_all(&r, data_dir, &made, err)));
 	print_made(&r, data_dir, &made);
