@@ -27,6 +27,13 @@ def authorities(server, state="active"):
     return [server.call(call).get(state, {}).get("authority_id") for call in calls]
 
 
+def await_authorities(node):
+    """In a cluster, a node's first authorities become active only after they have propagated."""
+    def are_active():
+        return all(node.cli("localauthority", kind, "show", code=None)[0] == 0 for kind in KINDS)
+    until("the node has its own authorities", lambda: are_active() and all(authorities(node)), 30)
+
+
 def prepare(server, kind):
     out = server.cli("localauthority", kind, "prepare", "-output", "json")
     return json.loads(out)["prepared_authority"]["authority_id"]
@@ -95,6 +102,7 @@ def with_agent(w):
     same("authorities after a restart", authorities(s.start()), first)
     first_keys = token.ids()
     rotate(s)
+    workload.is_served(s)  # so the agent has the new CA before the server's own SVID changes
     for kind, authority in zip(KINDS, first):
         s.cli("localauthority", kind, "taint", "-authorityID", authority)
     workload.agent.wait_log("Successfully rotated agent SVID", 40)
@@ -316,7 +324,7 @@ def cluster(w):
     token, c = Token(w), Cluster(w)
     workload = Workload(w, c.nodes[0])
     for node in c.nodes:
-        until("the node has its own authorities", lambda: all(authorities(node)), 30)
+        await_authorities(node)
         first = authorities(node)
         node.stop()
         same("authorities", authorities(token.use(node, previous_keys_path=node.data + "/keys.json").start()), first)
@@ -324,6 +332,7 @@ def cluster(w):
     for node in c.nodes:
         rotate(node)
         os.remove(node.data + "/keys.json")
+    workload.is_served(c.nodes[0])
     before = token.ids()
     same("keys", len(before), 6)
     for _ in range(2):
@@ -339,6 +348,15 @@ def cluster(w):
         same("authorities", authorities(node), expected)
         signs(node)
     workload.is_served(c.nodes[0])
+
+    node = c.nodes[0]
+    node.stop()
+    lost = abandoned(refusal(token.use(node, key_label_prefix="other")))
+    same("missing authorities", lost, active[0])
+    token.use(node, key_label_prefix="other", abandon_authorities=lost).start()
+    await_authorities(node)
+    same("authorities that were not replaced", set(authorities(node)) & set(lost), set())
+    workload.is_served(node)
 
 
 def lose_and_restore(server, backup, identity, *flags):
@@ -371,6 +389,7 @@ def total_loss(w):
     s, identity, back_up = with_backups(w, token)
     workload = Workload(w, s)
     rotate(s)
+    workload.is_served(s)
     active, backup = authorities(s), back_up("backup")
     members = tool("sh", "-c", 'age -d -i "$0" "$1" | tar t', identity, backup).split()
     check("state.snap" in members and "keys.json" not in members, members)

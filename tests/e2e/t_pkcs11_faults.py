@@ -8,7 +8,7 @@ from crowd import NO_LIMITS
 from hsm import Token, Wrapper
 from lib import PATIENCE, check, free_port, has, same, test, until
 from t_hung_plugins import HEALTH, RECOVERED, STALLED, page
-from t_pkcs11 import ALL_SLOTS, MINT_JWT, authorities, prepare, refusal, rotate, signs
+from t_pkcs11 import ALL_SLOTS, MINT_JWT, authorities, await_authorities, prepare, refusal, rotate, signs
 
 RECONNECTED = "Reconnected to the PKCS #11 token"
 DEVICE_ERROR, DEVICE_REMOVED, TOKEN_NOT_PRESENT = 0x30, 0x32, 0xe0
@@ -194,7 +194,7 @@ def failover(w):
     """Three nodes share a token. Other members sign for a node whose module fails or hangs."""
     c = WrappedCluster(w)
     for node in c.nodes:
-        until("the node has its own authorities", lambda: all(authorities(node)), 30)
+        await_authorities(node)
     same("labels", len({key["label"] for key in c.token.objects()}), 6)
     node, hsm = c.nodes[0], c.wrappers[0]
     for fault in "fail %d" % DEVICE_ERROR, "hang 1":
