@@ -328,10 +328,13 @@ static const struct command commands[] = {
 			 "location from `snapshot list`. The command needs no running server.",
 	  .examples = "snapshot inspect /backup/state.snap\n"
 		      "snapshot inspect latest -identity backup.key -config /etc/trefoil/server.conf" },
-	{ "snapshot keygen", "Creates a key pair for encrypted backups", &cmd_snapshot_keygen, .ours = true,
-	  .description = "Writes a new age private key to FILE, which must not exist, and prints the public key; `-` "
-			 "writes to standard output. Run it on your workstation, because servers need only the public "
-			 "key. Without the private key, an encrypted backup cannot be restored.",
+	{ "snapshot keygen", "Creates a key pair that encrypts backups or a server's key file", &cmd_snapshot_keygen,
+	  .ours = true,
+	  .description =
+		  "Writes a new age private key to FILE, which must not exist, and prints the public key; `-` "
+		  "writes to standard output. For backups, run it on your workstation, because servers need only "
+		  "the public key. Without the private key, an encrypted backup cannot be restored. To encrypt a "
+		  "server's key file, create a separate key for encryption_key_file or encryption_key_credential.",
 	  .examples = "snapshot keygen backup-key.txt" },
 	{ "snapshot list", "Lists the backups in a directory or an S3 bucket", &cmd_snapshot_list, .ours = true,
 	  .description =

@@ -53,7 +53,7 @@ def snapshot_keygen(world):
     same("the files", sorted(os.listdir(world.dir)), ["key.txt", "link"])
 
     printed = tool(SERVER, "snapshot", "keygen", world.dir + "/other.txt")
-    has("the output", printed, "Public key : age1")
+    has("the output", printed, "Public key : age1", "`recipients`", "encryption_key_file")
     check("AGE-SECRET" not in printed and recipient not in printed, "the output has the wrong key: " + printed)
 
     status, out, err = run([SERVER, "snapshot", "keygen", "-"])

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* `snapshot keygen`: creates the key pair for encrypted backups. An existing file is never replaced, because it may be
- * the only key of older backups. */
+/* `snapshot keygen`: creates a key pair for encrypted backups or an encrypted key file. An existing file is never
+ * replaced, because it may be the only key that decrypts them. */
 #include "base/file.h"
 #include "base/io_source.h"
 #include "base/secret.h"
@@ -29,9 +29,10 @@ static enum code write_new_file(const char *path, struct span text, struct err *
 	enum code rc;
 
 	if (fd < 0 && errno == EEXIST)
-		return err_set(err, CODE_ALREADY_EXISTS,
-			       "\"%s\" already exists, and older backups may need the key in it; choose another path",
-			       path);
+		return err_set(
+			err, CODE_ALREADY_EXISTS,
+			"\"%s\" already exists, and backups or a server may need the key in it; choose another path",
+			path);
 	if (fd < 0)
 		return err_errno(err, CODE_INVALID_ARGUMENT, errno, "open", path);
 	interrupt_removes(path);
@@ -79,8 +80,12 @@ static enum code run_keygen(struct cli *cli, const void *options __attribute__((
 	else
 		printf("Private key: %s\n"
 		       "Public key : %s\n"
-		       "Add the public key to `recipients` in a backup block. Store the private key in two places\n"
-		       "other than the servers: an encrypted backup cannot be restored without it.\n",
+		       "\n"
+		       "To encrypt backups, add the public key to `recipients` in a backup block. Store the private\n"
+		       "key in two places other than the servers, because a backup cannot be restored without it.\n"
+		       "\n"
+		       "To encrypt a server's CA keys instead, name the private key file in encryption_key_file or\n"
+		       "encryption_key_credential of KeyManager \"disk\". Do not use one key for both purposes.\n",
 		       path, recipient);
 	return CODE_OK;
 }
