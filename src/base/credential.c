@@ -7,7 +7,9 @@
 
 enum code credential_path(const char *name, struct arena *arena, const char **out, struct err *err)
 {
-	static const char *const stores[] = { "/run/credentials/" NAME ".service", "/etc/credstore", "/run/credstore" };
+	/* The next start loads the stored file, and discards the running unit's copy. `validate` must therefore check
+	 * the stored file, while that copy can still be saved. */
+	static const char *const stores[] = { "/etc/credstore", "/run/credstore", "/run/credentials/" NAME ".service" };
 	const char *directory = getenv("CREDENTIALS_DIRECTORY");
 
 	/* Outside of a unit, `validate` sets the variable to a directory that does not exist. */
@@ -24,8 +26,10 @@ enum code credential_path(const char *name, struct arena *arena, const char **ou
 		if (access(*out, F_OK) == 0)
 			return CODE_OK;
 	}
-	return err_set(err, CODE_NOT_FOUND,
-		       "cannot find the systemd credential \"%s\"; set CREDENTIALS_DIRECTORY to a directory that "
-		       "contains a file of that name",
-		       name);
+	return err_set(
+		err, CODE_NOT_FOUND,
+		"cannot find the systemd credential \"%s\"; for the service, add LoadCredential=%s:PATH to the "
+		"unit and run `systemctl daemon-reload`; for a command, set CREDENTIALS_DIRECTORY to a directory "
+		"that contains a file of that name",
+		name, name);
 }

@@ -7,7 +7,7 @@
 
 /* Returns the path of the systemd credential `name` (systemd.exec(5)), in the arena. A service finds its credentials in
  * $CREDENTIALS_DIRECTORY. A command that runs outside of the unit, such as `validate` or `snapshot restore`, looks
- * among the credentials of the running unit, and then in systemd's stores of unencrypted credentials. Blocks.
+ * in systemd's stores of unencrypted credentials, and then among the credentials of the running unit. Blocks.
  *
  * NOT_FOUND, with a remedy. */
 enum code credential_path(const char *name, struct arena *arena, const char **out, struct err *err);

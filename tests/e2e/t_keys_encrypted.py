@@ -143,6 +143,8 @@ def refusals(w):
             (other, "wrong encryption key", "add the key that encrypted the file"),
             (w.dir + "/missing", "cannot load encryption_key_file", "no such file", "snapshot keygen"),
             (w.write("empty", ""), "contains no private key"),
+            (w.write("hex", bytes(range(32)).hex()), "AGE-SECRET-KEY-1", "snapshot keygen"),
+            (w.write("binary", bytes(range(32)), "wb"), "snapshot keygen"),
             (w.write("public", recipient), "a public key"),
             (w.write("cut", secret[:-1]), "incomplete"),
             (w.dir, "is a directory"),
@@ -182,7 +184,26 @@ def credential(w):
     same("validate outside the unit: " + text, status, 0)
     has("validate", text, "systemd provides the credential only to the service")
     s.env = {}
-    fails_to_start(s, "cannot find the systemd credential", "set CREDENTIALS_DIRECTORY")
+    fails_to_start(s, "cannot find the systemd credential", "add LoadCredential=", "set CREDENTIALS_DIRECTORY")
+
+
+@test("keys-encrypted-replaced-credential", needs="root")
+def replaced_credential(w):
+    """`validate` must fail before a restart discards the only copy of the key, which is the running unit's."""
+    small_disks(w)  # for the mount namespace
+    tool("mount", "-t", "tmpfs", "tmpfs", "/run")
+    unit, store, name = "/run/credentials/trefoil.service", "/run/credstore", "trefoil-test-keys"
+    for folder in unit, store:
+        os.makedirs(folder)
+    shutil.copy(keygen(w, name)[0], unit)
+    s = configure(w.server(env={"CREDENTIALS_DIRECTORY": unit}), 'encryption_key_credential = "%s"' % name)
+    after_start(s)
+    status, text = validate(s)
+    check(status == 0 and "Skipped" not in text, "validate with the unit's copy: " + text)
+    tool(SERVER, "snapshot", "keygen", "%s/%s" % (store, name))
+    status, text = validate(s)
+    same("validate with a replaced key: " + text, status, 1)
+    has("validate", text, "wrong encryption key", store)
 
 
 @test("keys-encrypted-warnings")
