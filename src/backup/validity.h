@@ -13,7 +13,7 @@
 /* The records of a snapshot file that describe its authorities. */
 struct snapshot_authorities {
 	const Pb__SnapshotHead *head;
-	const Pb__Bundle *bundle; /* of the own trust domain; NULL: none */
+	const Pb__Bundle *bundle; /* of the local trust domain; NULL: none */
 	const Pb__Member **members;
 	size_t n_members;
 	const Pb__SnapshotJournal **journals;

@@ -539,7 +539,7 @@ def unprivileged(w):
 def bad_input(w):
     """Each mistake is named, and nothing is written."""
     identity, recipient = keygen(w)
-    stranger, _ = keygen(w, "other.key")
+    other_identity, _ = keygen(w, "other.key")
     s = w.server(top=block(w, recipient)).start()
     s.cli("snapshot", "backup")
     snapshot, keys = two_files(w, s, "new")
@@ -554,7 +554,7 @@ def bad_input(w):
         return ["-identity", identity, "-config", edited(w, s, name, old, new)]
     for words, *phrases in (
             ([backup, "-config", s.conf], "is encrypted", "-identity"),
-            ([backup, "-identity", stranger, "-config", s.conf], os.path.basename(backup)),
+            ([backup, "-identity", other_identity, "-config", s.conf], os.path.basename(backup)),
             ([backup, "-identity", w.dir + "/missing", "-config", s.conf], "-identity", "no such file"),
             ([backup, "-identity", w.write("public", recipient), "-config", s.conf], "-identity", "public key"),
             (["-", "-identity", "/dev/stdin", "-config", s.conf], "only one of"),

@@ -222,6 +222,29 @@ TEST(with_an_upstream_ca_the_issuing_root_sets_both_times)
 	CHECK_CODE(validity_verify_chain(&f.a, &chain, AT(1), &err), CODE_PERMISSION_DENIED);
 }
 
+TEST(a_nested_server_keeps_the_limit_of_its_own_schedule)
+{
+	OWN_FIXTURE f = taken_at(1);
+	OWN_STRUCT(key) root_key = new_key(&f, NULL);
+	Pb__Journal__X509Authority *ca = add_entry(&f, 0, "A", SLOT_ACTIVE, 0, 24);
+	ProtobufCBinaryData root = add_root(&f, root_key, 0, 1000);
+	struct x509_authority *parent;
+	OWN_BUF spki = { 0 };
+	struct x509_svid made;
+
+	CHECK_CODE(x509_authority_new(root_key, (struct span){ root.data, root.len }, NULL, 0, &parent, &err), CODE_OK);
+	CHECK_CODE(key_public_der(key_public(root_key), &spki, &err), CODE_OK);
+	CHECK_CODE(x509_issue_downstream(parent, "example.org", buf_span(&spki), AT(24) - T0, T0, NULL, f.arena, &made,
+					 &err),
+		   CODE_OK);
+	x509_authority_free(parent);
+	ca->certificate = (ProtobufCBinaryData){ made.cert.len, (uint8_t *)made.cert.data };
+	ca->upstream_chain = &ca->certificate;
+	ca->n_upstream_chain = 1;
+	CHECK(validity_of(&f.a, "n1").upstream);
+	CHECK_TIMES(validity_of(&f.a, "n1"), 20, 1000);
+}
+
 /* --- keys --- */
 
 static struct fixture in_mid_rotation(void)

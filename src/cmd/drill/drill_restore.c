@@ -358,7 +358,7 @@ static enum code drill_all(struct drill *drill, const struct snapshot_file *file
 	return compare(drill, entries, err);
 }
 
-/* A plain snapshot file by itself also serves to restore entries, at any age, so it only draws warnings. */
+/* A snapshot file without keys also serves to restore entries, at any age, so it only draws warnings. */
 static enum code check_usable(const struct assessment *assessment, struct err *err)
 {
 	const struct snapshot_file *file = assessment->file;
