@@ -1,48 +1,34 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The pages on backups and disaster recovery."""
-from lib import check, has, same, until
-from page_setups import WEB, first_agent, is_served, new_node, service, three
+"""The page on disaster recovery."""
+import re
+
+from lib import check
+from page_setups import first_agent, is_served, new_node, service, three
 from pages import Page, types
 
 QUICK = 's/# (drain += )"5s"/\\1"1s"/'
-SCHEDULE, LATEST = "Schedule backups", "/var/backups/trefoil/latest"
 QUORUM, RESTORE, AFTER = "Recover from quorum loss", "Restore the first node", "After a recovery or restore"
 EMPTY, REVOKE = "Empty a data directory", "Revoke the CAs of lost members"
+TWO_FILES, OPEN = "Restore a snapshot file and a key file", "Open a backup without Trefoil"
+BACKUPS, KEY, CONF = "/var/backups/trefoil", "/root/backup.key", "/etc/trefoil/server.conf"
 
 
-def back_up(node, to):
-    """Takes a backup as the manual does, and stores it on another machine where the restore procedure expects it."""
-    Page("docs/backup-restore.md").type(node, SCHEDULE)
-    node.type("cp -rL %s /root/restore" % LATEST)
-    node.carry("/root/restore", to)
+def allow_backups(host, block):
+    """Follows steps 2 and 3 of "Schedule backups"."""
+    Page("docs/backup-restore.md").type(host, "Schedule backups", 1)
+    host.write("/root/block", block)
+    host.run("cat /root/block >> " + CONF)
 
 
-@types("docs-backup", "docs/backup-restore.md")
-def backup(room, page):
-    n1, n2, _ = three(room, QUICK)
-    agent = first_agent(room, n1)
-    n1.run("mkdir -p /var/backups/trefoil/outdated; touch -d '8 days ago' /var/backups/trefoil/outdated")
-    page.type(n1, SCHEDULE)
-    check("outdated" not in n1.run("ls /var/backups/trefoil"), "the script keeps a backup that is 8 days old")
-    same("modes", n1.run("stat -Lc %%a %s %s/keys.json" % (LATEST, LATEST)).split(), ["700", "600"])
-
-    first = n1.run("readlink " + LATEST)
-    n1.write("/etc/systemd/system/trefoil-backup.timer.d/soon.conf", "[Timer]\nOnCalendar=*:*:0/3\nAccuracySec=1ms\n")
-    n1.run("systemctl daemon-reload; systemctl restart trefoil-backup.timer")
-    until("the timer takes a backup", lambda: n1.run("readlink " + LATEST, code=None) not in ("", first), 60)
-    n1.run("systemctl stop trefoil-backup.timer; systemctl start trefoil-backup.service")
-    page.type(n1, "Verify a backup")
-
-    n1.type("trefoil entry delete -entryID $(trefoil entry show -spiffeID %s -output json | jq -r '.entries[0].id')"
-            % WEB)
-    is_served(agent, n1, "later")
-    page.type(n1, "Restore deleted entries")
-    has("entries", n2.type("trefoil entry show"), WEB, "/later")
-    page.type(n1, "Revert all entries to a backup", answer="yes")
-    n2.type("trefoil entry count", "2 registration entries")
-
-    is_served(agent, n1, "unasked")
-    n1.type("trefoil snapshot restore %s/state.snap < /dev/null" % LATEST, "1 deleted")
+def back_up(node, safe):
+    """Turns backups on, and copies them and their private key to the machine `safe`. Returns the backup block."""
+    recipient = re.search(r"age1\w+", node.type("trefoil snapshot keygen " + KEY))[0]
+    block = 'backup "local" { recipients = ["%s"] directory = "%s" }\n' % (recipient, BACKUPS)
+    allow_backups(node, block)
+    node.type("systemctl restart trefoil; trefoil snapshot backup")
+    for path in BACKUPS, KEY:
+        node.carry(path, safe)
+    return block
 
 
 def rejoin(page, first, others):
@@ -52,11 +38,10 @@ def rejoin(page, first, others):
     page.type(first, AFTER, 2)
 
 
-@types("docs-recovery", "docs/disaster-recovery.md", limit=600)
+@types("docs-recovery", "docs/disaster-recovery.md", limit=600, needs="age")
 def recovery(room, page):
     n1, n2, n3 = three(room, QUICK)
     agent = first_agent(room, n1)
-    back_up(n1, agent)
 
     # Quorum loss: n2 is gone, and n3 has a damaged data directory.
     n2.off()
@@ -74,14 +59,24 @@ def recovery(room, page):
     page.type(n1, REVOKE)
     check(room.fill["5d1f8a3c..."] not in n1.type("trefoil status"), "the revoked CA is still listed as orphaned")
 
-    # All nodes are lost. The restore works on a machine that has run the server, and on a new one.
+    # All nodes are lost. The two files of n2's backup restore on a machine that has run the server.
+    block = back_up(n2, agent)
+    is_served(agent, n1, "unsaved")
     n2.off()
     n3.off()
     page.type(n1, EMPTY)
-    page.type(n1, RESTORE)
+    for path in BACKUPS, KEY:
+        agent.carry(path, n1)
+    room.fill["FILE"] = n1.run("ls %s/*/*/*.tar.age" % BACKUPS).split()[-1]
+    page.type(n1, OPEN)
+    page.type(n1, TWO_FILES)
+    n1.type("systemctl start trefoil; trefoil entry count", "3 registration entries")
+
+    # The backup itself restores on a new machine, where systemd has yet to create the data directory.
     n1 = new_node(room, 1, QUICK)
-    agent.carry("/root/restore", n1)
-    n1.type("trefoil snapshot restore /root/restore/state.snap -dataDir /root/other -as n2", "Restored")
+    for path in BACKUPS, KEY:
+        agent.carry(path, n1)
+    allow_backups(n1, block)
     page.type(n1, RESTORE)
     rejoin(page, n1, [new_node(room, n, QUICK) for n in (2, 3)])
     is_served(agent, n1, "restored")
@@ -93,7 +88,6 @@ def single_server(room):
     agent = first_agent(room, n1)
     back_up(n1, agent)
     page.type(n1, EMPTY)
-    n1.type("trefoil snapshot restore /root/restore/state.snap -dataDir /var/lib/trefoil -as n1",
-            "Error: the snapshot has no member named 'n1'")
+    n1.type("rm -r /var/lib/private/trefoil")  # /var/lib/trefoil is a link to it
     page.type(n1, RESTORE)
     is_served(agent, n1, "restored")
