@@ -273,7 +273,7 @@ def old_keys(w):
     same("the CA with newer keys", authority(s.start())["authority_id"], second)
     lose(s)
     out, err = trefoil(*restore, "-keys", old, "-newCA", snapshot)
-    has("-newCA", out + err, "Warning: the keys do not match", "Give each agent a new bootstrap bundle")
+    has("-newCA", out + err, "Warning: the keys do not match", "Give each agent that cannot reconnect a new")
     check(authority(s.start())["authority_id"] != second, "the server signs without the key")
 
 
@@ -438,6 +438,7 @@ def sources(w):
     latest = ["latest", "-name", "local", *config]
 
     refused(["snapshot", "restore", *latest], "a running server uses the data directory", "-online")
+    refused(["snapshot", "restore", *latest, "-dataDir", w.dir + "/trial"], "is in the data directory of a running")
     for flag, result in ("-missing-only", "create 1"), ("-online", "1 created"):
         s.cli("entry", "delete", "-entryID", entry)
         has(flag, trefoil("snapshot", "restore", *latest, flag, "-socketPath", s.sock)[0], result)
@@ -519,6 +520,27 @@ def read_only_root(w):
     for words in ["inspect", backup], ["restore", backup, "-config", s.conf]:
         has(words[0], tool("unshare", "-m", "sh", "-c", script, w.dir, SERVER, "snapshot", *words), ": match")
     same("owners", {os.stat(os.path.join(s.data, path)).st_uid for path in tree(s.data)}, {61234})
+
+
+@test("restore-full-disk", needs="root")
+def full_disk(w):
+    """Wherever the disk fills up, the error says so, and the same command succeeds when there is space."""
+    s = w.server().start()
+    wanted = authority(s)["authority_id"]
+    backup = pack(w, "backup.tar", *two_files(w, s, "new"))
+    lose(s)
+    os.mkdir(s.data)
+    tool("mount", "-t", "tmpfs", "-o", "size=8k,mode=700", "tmpfs", s.data)
+    w.mounts.append(s.data)
+    w.write("data/filler", "x" * 8192)
+    restore = ["snapshot", "restore", backup, "-config", s.conf]
+    for size in 8, 12, 16, 20, 24, 64:
+        tool("mount", "-o", "remount,size=%dk" % size, s.data)
+        _, err = trefoil(*restore, code=1)
+        check(re.search("no space left|disk is full", err, re.I), err)
+    tool("mount", "-o", "remount,size=256m", s.data)
+    trefoil(*restore)
+    same("the CA", authority(s.start())["authority_id"], wanted)
 
 
 @test("restore-unprivileged", needs="root")

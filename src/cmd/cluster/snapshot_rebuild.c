@@ -205,11 +205,24 @@ static enum code check_agents_continue(const struct rebuild *r, struct err *err)
 	return err_set(err, CODE_FAILED_PRECONDITION, "%s\n%s", err->text, remedy(r));
 }
 
+static enum code check_keys_path(const struct config *config, struct arena *arena, struct err *err)
+{
+	struct preflight preflight = { PREFLIGHT_CHECK, config, arena };
+	const char *directory = keys_directory(config, arena);
+
+	/* -dataDir does not move keys_path. A server on the target directory has its own error. */
+	if (node_is_locked(directory) && !node_is_locked(config->data_dir))
+		return err_set(err, CODE_FAILED_PRECONDITION,
+			       "keys_path \"%s\" is in the data directory of a running server; to test a backup, use "
+			       "`" NAME " drill restore`",
+			       config->key_manager->file);
+	return preflight_own_directory(&preflight, "keys_path", directory, err);
+}
+
 static enum code check_with_config(struct rebuild *r, struct err *err)
 {
 	const struct config *config = r->config;
 	const char *trust_domain = r->file->about.head->trust_domain;
-	struct preflight preflight = { PREFLIGHT_CHECK, config, r->cli->arena };
 
 	if (strcmp(trust_domain, config->trust_domain) != 0)
 		return err_set(err, CODE_FAILED_PRECONDITION,
@@ -219,7 +232,7 @@ static enum code check_with_config(struct rebuild *r, struct err *err)
 		assessment_ignore_upstream(&r->assessment);
 	TRY(find_keys(r, err));
 	if (r->writes_keys && config->key_manager->file != NULL)
-		TRY(preflight_own_directory(&preflight, "keys_path", keys_directory(config, r->cli->arena), err));
+		TRY(check_keys_path(config, r->cli->arena, err));
 	if (check_agents_continue(r, err) == CODE_OK) {
 		assessment_warn_outdated(&r->assessment);
 		return CODE_OK;
@@ -295,10 +308,12 @@ static void print_next_steps(const struct rebuild *r)
 	       is_pod ? "Scale the StatefulSet up. The other pods need empty volumes, and join automatically"
 		      : "Start the server, without -bootstrap and without a cluster token");
 	if (r->new_ca)
-		printf("  %u. Give each agent a new bootstrap bundle from `" NAME
-		       " bundle show`, and a new join token if "
-		       "it used one.\n",
+		printf("  %u. Give each agent that cannot reconnect a new bootstrap bundle from `" NAME
+		       " bundle show`.\n",
 		       ++step);
+	printf("  %u. Help the agents that must attest again, for example because their SVID has expired "
+	       "(docs/agents-after-outage.md).\n",
+	       ++step);
 	if (config != NULL ? config->cluster.enabled && !is_pod : r->file->authorities.n_members > 0)
 		printf("  %u. Join the other nodes, with empty data directories and a token from `" NAME
 		       " cluster token`.\n",
