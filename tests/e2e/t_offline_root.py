@@ -494,11 +494,15 @@ def await_renewals(server, before, *agents):
           *((lambda a=agent: not a.alive(), agent.log) for agent in agents))
 
 
-def validates_own_jwt(agent):
+def fetch_jwt(agent):
+    """Returns a request that validates a new JWT-SVID, or None."""
     audience = field(1, "audience-%d" % time.monotonic_ns())  # no cache has a token for it
     tokens = ask(agent, API + "FetchJWTSVID", audience)
-    return isinstance(tokens, bytes) and isinstance(
-        ask(agent, API + "ValidateJWTSVID", audience + field(2, values(tokens, 1, 2)[0])), bytes)
+    return audience + field(2, values(tokens, 1, 2)[0]) if isinstance(tokens, bytes) else None
+
+
+def is_valid(agent, request):
+    return request and isinstance(ask(agent, API + "ValidateJWTSVID", request), bytes)
 
 
 @test("root-restore-agents", agent=True, limit=240)
@@ -529,7 +533,7 @@ def restore_agents(w):
     create_entry(server.start(), "new", HOST, OWN_UID)
     for agent in agents:
         served(agent, "web", "new")  # the revision number of "web" went down
-        until("a new JWT-SVID is valid", lambda: validates_own_jwt(agent), 30)
+        until("a new JWT-SVID is valid", lambda: is_valid(agent, fetch_jwt(agent)), 30)
         same("attestations", agent.log().count("Node attestation was successful"), 1)
     same("adoptions", server.log(mark).count(ADOPTED), 2)
     same("the trust bundle", server.cli("bundle", "show"), read(pki.bundle))
@@ -544,7 +548,8 @@ def restore_month(w):
     pki, endpoint, identity = Pki(w, env=env), free_port(), w.dir + "/identity"
     recipient = re.search(r"age1\w+", tool(SERVER, "snapshot", "keygen", identity))[0]
     backup = 'backup "b" { interval = "1h" recipients = ["%s"] directory = "%s/backups" }' % (recipient, w.dir)
-    settings = 'ca_ttl = "480h" agent_ttl = "480h" ratelimit { attestation = false } federation { %s }'
+    settings = """ca_ttl = "480h" agent_ttl = "480h" ratelimit { attestation = false } federation { %s }
+        prune_attested_nodes_expired_for = "1h" prune_tofu_nodes = true"""
     server = w.server(plugins=pki.plugin, top=backup, server=settings % (ENDPOINT % endpoint),
                       env={**env, "TREFOIL_SET": "rotate.check_ms=500"}).start()
     create_entry(server, "web", HOST, OWN_UID)
@@ -574,15 +579,17 @@ def restore_month(w):
     for _ in range(3):
         server.cli("localauthority", "jwt", "prepare")
     partner.refresh(TD)
+    lost_jwts = [fetch_jwt(agent) for agent in agents]
 
     w.write(server.conf, backup, "a")
     pki.renew()
     lose_and_restore(server, "latest", "-identity", identity)
     mark = server.mark()
     create_entry(server.start(), "new", HOST, OWN_UID)
-    for agent in agents:
+    for agent, lost_jwt in zip(agents, lost_jwts):
         served(agent, "web", "new")
-        until("a new JWT-SVID is valid", lambda: validates_own_jwt(agent), 30)
+        until("a new JWT-SVID is valid", lambda: is_valid(agent, fetch_jwt(agent)), 30)
+        check(lost_jwt and not is_valid(agent, lost_jwt), "a JWT-SVID from a lost key is valid")
     same("adoptions", server.log(mark).count(ADOPTED), 2)
     same("problems", problems(server), [])
     same("the trust bundle", server.cli("bundle", "show"), read(pki.bundle))
