@@ -377,16 +377,16 @@ static const struct command commands[] = {
 	  .description = "Creates a root CA that you keep offline, an intermediate CA for UpstreamAuthority \"disk\" "
 			 "on each node, and a bootstrap bundle for agents. The files go into the subdirectories "
 			 "offline, node and agent of DIR. The command needs no server, and never overwrites a file.",
-	  .examples = "upstreamauthority init -trustDomain example.org ./pki\n"
+	  .examples = "upstreamauthority init ./pki -trustDomain example.org\n"
 		      "# Encrypt the root key\n"
-		      "upstreamauthority init -trustDomain example.org -passphraseFile ./passphrase ./pki" },
+		      "upstreamauthority init ./pki -trustDomain example.org -passphraseFile ./passphrase" },
 	{ "upstreamauthority renew", "Issues a new intermediate CA from an offline root CA",
 	  &cmd_upstreamauthority_renew, .ours = true,
 	  .description =
 		  "Issues an intermediate CA with a new key for UpstreamAuthority \"disk\", and writes its files "
 		  "into the subdirectory node of DIR. The root may come from `trefoil upstreamauthority init` "
 		  "or from OpenSSL. The command needs no server, and never overwrites a file.",
-	  .examples = "upstreamauthority renew -rootCert offline/root.crt -rootKey offline/root.key ./renewed" },
+	  .examples = "upstreamauthority renew ./renewed -rootCert offline/root.crt -rootKey offline/root.key" },
 	{ "upstreamauthority revoke", "Removes an old upstream CA from the trust bundle", &cmd_upstreamauthority_revoke,
 	  .description = "Removes an old, tainted upstream CA from the trust bundle. SVIDs that chain to it are no "
 			 "longer trusted, and this cannot be undone.",

@@ -34,6 +34,13 @@ static enum code flush(struct err *err)
 }
 
 /* Words may stand before the flags, too: `cluster remove n3 -socketPath x`. */
+/* Whether `rest`, the end of argv, is one word and then further flags, as in `-trustDomain T DIR -output json`. */
+static bool is_between_flags(struct flag_rest rest, int argc, char **argv)
+{
+	return rest.argc > 1 && rest.argc < argc && strcmp(argv[argc - rest.argc - 1], "--") != 0 &&
+	       rest.argv[1][0] == '-' && rest.argv[1][1] != '\0';
+}
+
 static bool parse(const struct cli_command *command, struct cli *cli, void *options, int argc, char **argv, int *status)
 {
 	int before = 0;
@@ -52,6 +59,16 @@ static bool parse(const struct cli_command *command, struct cli *cli, void *opti
 		before++;
 	if (!flags_parse(&command->flags, options, cli->arena, argc - before, argv + before, &cli->rest, status))
 		return false;
+	if (before == 0 && is_between_flags(cli->rest, argc, argv)) {
+		words = arena_memdup(cli->arena, argv, (size_t)argc * sizeof *words);
+		memmove(words + 1, words, (size_t)(argc - cli->rest.argc) * sizeof *words);
+		words[0] = cli->rest.argv[0];
+		argv = words;
+		before = 1;
+		memset(options, 0, command->options_size);
+		if (!flags_parse(&command->flags, options, cli->arena, argc - 1, argv + 1, &cli->rest, status))
+			return false;
+	}
 	words = arena_alloc(cli->arena, (size_t)(before + cli->rest.argc + 1) * sizeof *words);
 	memcpy(words, argv, (size_t)before * sizeof *words);
 	memcpy(words + before, cli->rest.argv, (size_t)cli->rest.argc * sizeof *words);

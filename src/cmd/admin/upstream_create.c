@@ -135,8 +135,7 @@ static enum code begin(struct cli *cli, const struct create_options *o, struct c
 	struct layout layout = layout_of(c);
 
 	if (cli->rest.argc != 1 || cli->rest.argv[0][0] == '\0' || strcmp(cli->rest.argv[0], "-") == 0)
-		return err_set(err, CODE_INVALID_ARGUMENT,
-			       "give exactly one directory for the new files, before or after all flags");
+		return err_set(err, CODE_INVALID_ARGUMENT, "give exactly one directory for the new files");
 	c->directory = cli->rest.argv[0];
 	if (key_type_parse(o->key_type, &c->request.key_type, err) != CODE_OK)
 		return err_wrap(err, CODE_INVALID_ARGUMENT, "invalid value for -keyType");
