@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""`upstreamauthority init` and `renew`, servers that use such a root, and restores of backups whose CAs have expired."""
+"""`upstreamauthority init` and `renew`, servers that use such a root, and restores of old backups."""
 import base64
 import calendar
 import contextlib
@@ -139,7 +139,7 @@ def init(w):
     verify(root, svid, svid)
     same("problems", problems(server), [])
 
-    made = succeed("init", w.dir, "-trustDomain", "spiffe://" + "a" * 200)  # the directory has other files
+    made = succeed("init", "-trustDomain", "spiffe://" + "a" * 200, w.dir)  # the directory has other files
     same("days", (days_left(made["root"]), days_left(made["intermediate"])), (3650, 365))
     verify(made["bootstrap_bundle_file"], made["intermediate"]["cert_file"])
     made = succeed("init", w.dir + "/long", "-trustDomain", TD, "-keyType", "ec-p384", "-rootTTL", "36500d",
@@ -161,7 +161,7 @@ def init_refused(w):
     cases = [
         ((new,), "-trustDomain is required"),
         (named, "exactly one directory"),
-        ((*named, new, "-keyType", "rsa-2048"), "exactly one directory"),
+        ((*named, new, "other"), "exactly one directory"),
         ((new, "-trustDomain", "Example.org"), "for -trustDomain"),
         ((new, *named, "-keyType", "dsa"), "for -keyType"),
         *(((new, *named, "-rootTTL", ttl), "such as 365d") for ttl in ("0d", "-1h", "365", "10y", "99999999999d")),
@@ -582,6 +582,14 @@ def restore_month(w):
     lost_jwts = [fetch_jwt(agent) for agent in agents]
 
     w.write(server.conf, backup, "a")
+    expired = w.dir + "/expired"
+    w.write("past", "%-15d" % (-2 * DAY))
+    succeed("renew", expired, "-rootCert", pki.bundle, "-rootKey", pki.made["root"]["key_file"], "-intermediateTTL",
+            "1d", env={**env, "FAULTCLOCK": w.dir + "/past"})
+    pki.install(expired)
+    has("a drill with an expired intermediate CA",
+        run([SERVER, "drill", "restore", "latest", "-identity", identity, "-config", server.conf])[2],
+        "upstreamauthority renew")
     pki.renew()
     lose_and_restore(server, "latest", "-identity", identity)
     mark = server.mark()

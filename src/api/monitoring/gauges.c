@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Gauges as of now: the disk, the state, the budget, consensus and members, authorities. What happens is counted where it happens. */
+/* Gauges that are computed at scrape time: the disk, the state, the signing budget, Raft, members and authorities.
+ * Events are counted where they happen. */
 #include "api/monitoring/gauges.h"
 
 #include "api/conn.h"
@@ -33,7 +34,8 @@ static void fill_counts(struct view *view)
 	for (int banned = 0; banned <= 1; banned++) {
 		agents.banned = banned;
 		if (view_agent_count(view, &agents, &n, NULL) == CODE_OK)
-			metric_set(metric_get(METRIC_GAUGE, NAME "_agents", METRIC_LABELS({ "state", banned ? "banned" : "attested" })),
+			metric_set(metric_get(METRIC_GAUGE, NAME "_agents",
+					      METRIC_LABELS({ "state", banned ? "banned" : "attested" })),
 				   (double)n);
 	}
 	gauge(NAME "_revision", (double)view_revision(view));
@@ -104,9 +106,11 @@ static void fill_members(struct server *server, struct arena *arena)
 	gauge(NAME "_epoch", (double)cluster.epoch);
 	for (size_t i = 0; i < cluster.n; i++)
 		for (size_t r = 0; r < sizeof roles / sizeof roles[0]; r++)
-			counts[r] += !cluster.members[i].removed && strcmp(replica_role(&cluster.members[i]), roles[r]) == 0;
+			counts[r] +=
+				!cluster.members[i].removed && strcmp(replica_role(&cluster.members[i]), roles[r]) == 0;
 	for (size_t r = 0; r < sizeof roles / sizeof roles[0]; r++)
-		metric_set(metric_get(METRIC_GAUGE, NAME "_cluster_members", METRIC_LABELS({ "role", roles[r] })), counts[r]);
+		metric_set(metric_get(METRIC_GAUGE, NAME "_cluster_members", METRIC_LABELS({ "role", roles[r] })),
+			   counts[r]);
 	metric_forget(NAME "_raft_peer_lag");
 	metric_forget(NAME "_raft_peer_last_contact_seconds");
 	metric_forget(NAME "_raft_peer_lag_seconds");
@@ -126,7 +130,8 @@ static void fill_budget(struct server *server, struct view *view)
 
 	replica_view(server->replica, &now);
 	gauge(NAME "_signing_budget_seconds",
-	      (double)(now.hears_leader ? server->config->cluster.max_staleness_s : availability_budget_left_s(server->availability)));
+	      (double)(now.hears_leader ? server->config->cluster.max_staleness_s
+					: availability_budget_left_s(server->availability)));
 	if (view_reattestable(view, clock_wall_s(), &n, &end_s, NULL) != CODE_OK)
 		return;
 	gauge(NAME "_reattestable_agents", (double)n);
@@ -191,11 +196,13 @@ static void find_owners(struct server *server, struct view *view, struct arena *
 
 static void put_authority(const struct x509_facts *facts, const char *state, const char *role, const char *node)
 {
-	const struct metric_label *labels =
-		METRIC_LABELS({ "authority_id", facts->subject_key_id }, { "node", node }, { "role", role }, { "state", state });
+	const struct metric_label *labels = METRIC_LABELS({ "authority_id", facts->subject_key_id }, { "node", node },
+							  { "role", role }, { "state", state });
 
-	metric_set(metric_get(METRIC_GAUGE, NAME "_x509_authority_not_after_seconds", labels), (double)facts->not_after_s);
-	metric_set(metric_get(METRIC_GAUGE, NAME "_x509_authority_not_before_seconds", labels), (double)facts->not_before_s);
+	metric_set(metric_get(METRIC_GAUGE, NAME "_x509_authority_not_after_seconds", labels),
+		   (double)facts->not_after_s);
+	metric_set(metric_get(METRIC_GAUGE, NAME "_x509_authority_not_before_seconds", labels),
+		   (double)facts->not_before_s);
 }
 
 static const char *state_name(const struct ca_owner *owner)
@@ -250,7 +257,8 @@ static void fill_authorities(struct server *server, struct view *view, struct ar
 		struct span certificate = { authority->certificate.data, authority->certificate.len };
 		struct x509_facts facts;
 
-		if (authority->upstream_authority_id[0] != '\0' && x509_read(certificate, arena, &facts, NULL) == CODE_OK)
+		if (authority->upstream_authority_id[0] != '\0' &&
+		    x509_read(certificate, arena, &facts, NULL) == CODE_OK)
 			put_authority(&facts, state_name(&owners.items[i]), "intermediate", owners.items[i].node);
 		if (owners.items[i].watch_issuer)
 			put_upstream_intermediates(&owners.items[i], arena);
@@ -335,7 +343,9 @@ static void fill_process(struct server *server)
 	int64_t state_bytes = capacity_state_bytes(server->replica), free_bytes = capacity_free_bytes(server->replica);
 
 	gauge("uptime_in_ms", (double)(clock_mono_ms() - server->started_ms));
-	metric_set(metric_get(METRIC_GAUGE, "started", METRIC_LABELS({ "version", VERSION }, { "trust_domain_id", server->td })), 1);
+	metric_set(metric_get(METRIC_GAUGE, "started",
+			      METRIC_LABELS({ "version", VERSION }, { "trust_domain_id", server->td })),
+		   1);
 	if (keyring != NULL)
 		gauge(NAME "_server_svid_not_after_seconds", (double)keyring->server_not_after_s);
 	if (state_bytes >= 0)

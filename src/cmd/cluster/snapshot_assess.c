@@ -179,6 +179,7 @@ enum code assessment_check_upstream(const struct assessment *a, const struct con
 	const char *path = config->upstream != NULL ? config->upstream->cert_file : NULL;
 	OWN_CERTS chain = { 0 };
 	struct err why = { 0 };
+	int64_t expires_s;
 
 	if (!a->validity.upstream || path == NULL)
 		return CODE_OK;
@@ -190,6 +191,12 @@ enum code assessment_check_upstream(const struct assessment *a, const struct con
 	}
 	if (validity_verify_chain(&a->file->authorities, &chain, clock_wall_s(), &why) == CODE_OK)
 		return CODE_OK;
+	expires_s = cert_time(X509_get0_notAfter(chain.list[0]));
+	if (expires_s <= clock_wall_s())
+		return err_set(err, CODE_FAILED_PRECONDITION,
+			       "the upstream CA in \"%s\" expired at %s, so the server cannot start; issue a new "
+			       "intermediate CA from the same root with `" NAME " upstreamauthority renew`",
+			       path, time_text(a, expires_s));
 	return err_set(err, CODE_FAILED_PRECONDITION,
 		       "the upstream CA in \"%s\" does not chain to a root CA of this backup (%s): agents that do not "
 		       "already trust its root need a new bootstrap bundle",
