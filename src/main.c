@@ -392,9 +392,9 @@ static const struct command commands[] = {
 			 "longer trusted, and this cannot be undone.",
 	  .examples = "upstreamauthority revoke -subjectKeyID 8b5c3e1f0a7d4c6e9f2b1a0d3c5e7f9a1b2c4d6e" },
 	{ "upstreamauthority taint", "Marks an old upstream CA as tainted", &cmd_upstreamauthority_taint,
-	  .description = "Marks an old upstream CA as tainted, which makes agents replace the SVIDs that chain to "
-			 "it. First activate CAs that are signed by the new upstream CA. If the nodes use an "
-			 "intermediate CA, give the ID of its root. This cannot be undone.",
+	  .description = "Marks an old upstream root CA as tainted, which makes agents replace the SVIDs that chain "
+			 "to it. First activate CAs that chain to the new root, and give the old root's ID even if "
+			 "the nodes use an intermediate CA. This cannot be undone.",
 	  .examples = "upstreamauthority taint -subjectKeyID 8b5c3e1f0a7d4c6e9f2b1a0d3c5e7f9a1b2c4d6e" },
 	{ "validate", "Checks a server's configuration file", .run = cmd_validate, .flags = &validate_flags,
 	  .description = "Checks a configuration file without starting the server, and lists the keys that have no "
