@@ -42,7 +42,6 @@ struct worker {
 	pthread_t thread;
 	bool started;
 	atomic_bool cancelled;
-	_Atomic int64_t progress_ms;
 
 	/* Only for the worker's thread. */
 	struct reader *reader;
@@ -61,6 +60,7 @@ struct worker {
 	struct backup_record record; /* only the worker changes it */
 	uint64_t failures;
 	char problem[BACKUP_TEXT_MAX];
+	int64_t entered_ms; /* when in_destination became true */
 	bool in_destination, stalled, abandoned, finished;
 };
 
@@ -97,8 +97,9 @@ static void set_record(struct worker *w, const struct backup_record *record)
 /* A hung worker cannot report itself, so the reader of the status does. Called with the lock held. */
 static bool notice_stall(struct worker *w, struct arena *arena)
 {
-	if (!w->in_destination || w->stalled ||
-	    clock_mono_ms() - atomic_load(&w->progress_ms) < fault_number("backup.stall_ms", STALL_MS))
+	int64_t since_ms = clock_mono_ms() - fault_number("backup.stall_ms", STALL_MS);
+
+	if (!w->in_destination || w->stalled || w->entered_ms > since_ms || storage_progress_ms(w->storage) > since_ms)
 		return false;
 	w->stalled = true;
 	w->failures++;
@@ -146,8 +147,8 @@ size_t backups_status(struct backups *backups, struct arena *arena, struct backu
 
 static void enter_destination(struct worker *w)
 {
-	atomic_store(&w->progress_ms, clock_mono_ms());
 	pthread_mutex_lock(&w->lock);
+	w->entered_ms = clock_mono_ms();
 	w->in_destination = true;
 	pthread_cond_broadcast(&w->changed);
 	pthread_mutex_unlock(&w->lock);
@@ -256,7 +257,7 @@ static enum code back_up(struct worker *w, const char *reason, uint64_t authorit
 	if (w->block->directory != NULL && !w->timing.has_attempted)
 		prune(w, &capture, &entry, false); /* a crash may have left a file that fills the disk */
 	enter_destination(w);
-	rc = capture_store(&capture, w->storage, entry.key, &w->progress_ms, &record.sum, err);
+	rc = capture_store(&capture, w->storage, entry.key, &record.sum, err);
 	leave_destination(w);
 	TRY(rc);
 	capture_done(&capture);

@@ -3,10 +3,12 @@
  * written. */
 #include "backup/bucket.h"
 #include "backup/storage_inside.h"
+#include "base/clock.h"
 #include "base/url.h"
 
 #include <inttypes.h>
 #include <openssl/sha.h>
+#include <stdatomic.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -40,6 +42,16 @@ const char *storage_location(const struct config_backup *backup, const char *key
 	return url_join(backup->directory, arena_printf(arena, "/%s", key), arena);
 }
 
+int64_t storage_progress_ms(const struct storage *storage)
+{
+	return atomic_load(&storage->progress_ms);
+}
+
+static void note_progress(struct storage *storage)
+{
+	atomic_store(&storage->progress_ms, clock_mono_ms());
+}
+
 /* --- writing --- */
 
 static EVP_MD_CTX *sha256_new(void)
@@ -69,6 +81,7 @@ enum code upload_write(void *upload, struct span bytes, struct err *err)
 	TRY(self->storage->ops->upload_write(self, bytes, err));
 	EVP_DigestUpdate(self->hash, bytes.data, bytes.len);
 	self->len += bytes.len;
+	note_progress(self->storage);
 	return CODE_OK;
 }
 
@@ -80,10 +93,12 @@ enum code upload_verify(struct upload *upload, struct io_reader stored, struct e
 
 	EVP_DigestFinal_ex(upload->hash, written, NULL);
 	EVP_DigestInit_ex(upload->hash, EVP_sha256(), NULL);
+	note_progress(upload->storage);
 	for (size_t got = 1; got > 0 && len <= upload->len; len += got) {
 		if (stored.read(stored.ctx, buffer, VERIFY_BUFFER, &got, err) != CODE_OK)
 			return err_wrap(err, err->code, "cannot verify the backup");
 		EVP_DigestUpdate(upload->hash, buffer, got);
+		note_progress(upload->storage);
 	}
 	EVP_DigestFinal_ex(upload->hash, found, NULL);
 	if (len == upload->len && memcmp(written, found, sizeof found) == 0)
@@ -173,7 +188,10 @@ enum code storage_list(struct storage *storage, const char *folder, struct arena
 
 enum code storage_delete(struct storage *storage, const char *key, struct err *err)
 {
-	return storage->ops->remove(storage, key, err);
+	enum code rc = storage->ops->remove(storage, key, err);
+
+	note_progress(storage);
+	return rc;
 }
 
 enum code storage_sweep(struct storage *storage, const char *folder, bool (*is_mine)(const char *key, void *ctx),

@@ -22,6 +22,9 @@ struct storage *storage_new(const struct config_backup *backup, struct fetcher *
 void storage_free(struct storage *storage);
 OWNABLE_STRUCT(storage, storage_free)
 
+/* Returns clock_mono_ms of the last completed write, read-back or deletion, or 0. From any thread. */
+int64_t storage_progress_ms(const struct storage *storage);
+
 /* A path or an s3:// URL, for people. `key` may be "". */
 const char *storage_location(const struct config_backup *backup, const char *key, struct arena *arena);
 

@@ -14,6 +14,7 @@ struct storage {
 	const struct storage_ops *ops;
 	const struct config_backup *backup;
 	struct bucket *bucket; /* NULL for a directory */
+	_Atomic int64_t progress_ms;
 };
 
 struct upload {

@@ -2,7 +2,6 @@
 /* The snapshot is written next to the state first, so that its read transaction does not wait for the destination. */
 #include "backup/take.h"
 
-#include "base/clock.h"
 #include "base/fault.h"
 #include "base/io_source.h"
 #include "base/task.h"
@@ -134,7 +133,6 @@ enum code capture_take(struct capture *c, const struct server *server, struct ke
 struct guarded_upload {
 	const struct capture *capture;
 	struct upload *upload;
-	_Atomic int64_t *progress_ms;
 };
 
 static enum code write_guarded(void *ctx, struct span bytes, struct err *err)
@@ -144,18 +142,16 @@ static enum code write_guarded(void *ctx, struct span bytes, struct err *err)
 	TRY(may_continue(to->capture, err));
 	if (fault_at("backup.write"))
 		return err_errno(err, CODE_RESOURCE_EXHAUSTED, ENOSPC, "write", "the backup");
-	TRY(upload_write(to->upload, bytes, err));
-	atomic_store(to->progress_ms, clock_mono_ms());
-	return CODE_OK;
+	return upload_write(to->upload, bytes, err);
 }
 
-enum code capture_store(const struct capture *c, struct storage *storage, const char *key, _Atomic int64_t *progress_ms,
-			struct archive_sum *sum, struct err *err)
+enum code capture_store(const struct capture *c, struct storage *storage, const char *key, struct archive_sum *sum,
+			struct err *err)
 {
 	struct io_file snapshot = { c->fd, "the temporary snapshot file" };
 	const struct archive_content content = { io_from_file(&snapshot), &c->about, c->has_keys ? &c->keys : NULL,
 						 c->config->key_manager->name, c->validity.usable_until_s };
-	struct guarded_upload to = { c, .progress_ms = progress_ms };
+	struct guarded_upload to = { c };
 	OWN_STRUCT(upload) upload = NULL;
 	struct age_recipients recipients;
 

@@ -29,9 +29,9 @@ void capture_done(struct capture *capture);
 /* Takes a verified snapshot, and copies the keys if the block includes them. The keys match the snapshot. */
 enum code capture_take(struct capture *capture, const struct server *server, struct key_manager *keys, struct err *err);
 
-/* Writes the backup file under `key`, and verifies it. Stores clock_mono_ms in *progress_ms as the file grows. */
+/* Writes the backup file under `key`, and verifies it. */
 enum code capture_store(const struct capture *capture, struct storage *storage, const char *key,
-			_Atomic int64_t *progress_ms, struct archive_sum *sum, struct err *err);
+			struct archive_sum *sum, struct err *err);
 
 /* The block's recipients, in the arena. Errors name the block. */
 enum code backup_recipients(const struct config_backup *block, struct arena *arena, struct age_recipients *out,

@@ -193,6 +193,27 @@ def backup_s3_hangs(w):
     same("the list", listed(server), before)
 
 
+@test("backup-s3-slow")
+def backup_s3_slow(w):
+    """A read-back and a retention run are no stall while they make progress, even if they take long."""
+    s3, stall_s = S3Mock(), 2 * PATIENCE
+    s3.min_part = 256
+    server = start(w, s3.block(), "keep = 1 keep_daily = 0", s3_part_bytes=256, stall_ms=1000 * stall_s)
+    back_up(server)  # returns after the retention
+    folder = s3.keys()[0].rpartition("/")[0] + "/"
+    s3.objects.update({folder + file_name(days * DAY): b"x" for days in range(1, 30)})
+    delays = {"Get": 16, "Delete": 16}
+
+    def delay(request):
+        if delays.get(request.operation):
+            delays[request.operation] -= 1
+            time.sleep(stall_s / 10)
+            server.failures()  # a scrape looks for a stall
+    s3.when = delay
+    back_up(server)
+    same("unused delays and failures", (delays, server.failures()), ({"Get": 0, "Delete": 0}, 0))
+
+
 @test("backup-s3-killed")
 def backup_s3_killed(w):
     """The server is killed between two parts, and before the read-back."""
