@@ -44,8 +44,8 @@ static enum code failed(int number, const char *what, const char *path, struct e
 		{ EROFS, CODE_FAILED_PRECONDITION,
 		  "; under systemd, add the backup directory to ReadWritePaths, and in a container, mount a writable "
 		  "volume there" },
-		{ ENOSPC, CODE_RESOURCE_EXHAUSTED, "; free some space, or lower keep and keep_daily" },
-		{ EDQUOT, CODE_RESOURCE_EXHAUSTED, "; raise the quota, or lower keep and keep_daily" },
+		{ ENOSPC, CODE_RESOURCE_EXHAUSTED, "; delete old backups by hand, and lower keep and keep_daily" },
+		{ EDQUOT, CODE_RESOURCE_EXHAUSTED, "; raise the quota, or delete old backups by hand" },
 	};
 	struct err cause;
 

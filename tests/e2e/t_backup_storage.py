@@ -314,7 +314,7 @@ def backup_directory_failures(w):
     before = files_in(directory)
     usage = os.statvfs(disk)
     tool("mount", "-o", "remount,size=%d" % ((usage.f_blocks - usage.f_bfree) * usage.f_frsize), disk)
-    backup_fails(server, "no space left on device", "lower keep and keep_daily")
+    backup_fails(server, "no space left on device", "delete old backups by hand", "lower keep and keep_daily")
     tool("mount", "-o", "remount,ro", disk)
     backup_fails(server, "read-only file system", "ReadWritePaths")
     same("the files", files_in(directory), before)
