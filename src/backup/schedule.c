@@ -298,6 +298,8 @@ static void attempt(struct worker *w, const char *reason, uint64_t authorities)
 		waiting++;
 	err.code = back_up(w, reason, authorities, &err);
 	timing_attempted(&w->timing, authorities, err.code == CODE_OK, clock_mono_ms());
+	w->out_since_ms = 0;
+	w->skipped = false; /* the result replaces the report of a skip, so the next skip is reported again */
 	if (err.code != CODE_OK && !atomic_load(&w->cancelled)) {
 		set_problem(w, err.text, true);
 		log_error("Backup failed", ABOUT(w), KV("error", err.text),
@@ -314,11 +316,8 @@ static bool skips(struct worker *w)
 	OWN_STRUCT(arena) arena = arena_new();
 	struct err why = { 0 };
 
-	if (availability_now(w->server->availability) != NODE_OUT) {
-		w->out_since_ms = 0;
-		w->skipped = false;
+	if (availability_now(w->server->availability) != NODE_OUT)
 		return false;
-	}
 	if (w->out_since_ms == 0)
 		w->out_since_ms = clock_mono_ms();
 	if (w->skipped || clock_mono_ms() - w->out_since_ms < fault_number("backup.skip_after_ms", SKIP_AFTER_MS))

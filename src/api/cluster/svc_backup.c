@@ -2,8 +2,10 @@
 /* Cluster.SnapshotBackup: this node takes a backup now. The caller chooses only the block, so neither the destination
  * nor the recipients of the keys. */
 #include "api/handlers/svc.h"
+#include "availability/availability.h"
 #include "backup/schedule.h"
 #include "cluster.pb-c.h"
+#include "grpc/metadata.h"
 
 static Pb__BackupResult *take(struct call *call, const struct config_backup *block)
 {
@@ -28,6 +30,18 @@ static Pb__BackupResult *take(struct call *call, const struct config_backup *blo
 	return result;
 }
 
+/* The schedule skips a node that is out of service. A request does not, because this node may be the last one. */
+static void warn_if_out_of_service(struct call *call)
+{
+	struct err why = { 0 };
+
+	if (availability_now(call->server->availability) != NODE_OUT)
+		return;
+	availability_refuse(call->server, &why);
+	call_trailer(call, TRAILER_WARNING,
+		     arena_printf(call->arena, "the backup may lack recent changes, because %s", why.text));
+}
+
 enum code cluster_snapshot_backup(struct call *call, const void *request, void *reply)
 {
 	const Pb__SnapshotBackupRequest *in = request;
@@ -41,6 +55,7 @@ enum code cluster_snapshot_backup(struct call *call, const void *request, void *
 		TRY(config_backup_find(config, in->name, &blocks, call->err));
 		n = 1;
 	}
+	warn_if_out_of_service(call);
 	out->node = config->cluster.enabled ? config->cluster.name : "";
 	out->key_manager = config->key_manager->name;
 	out->results = arena_alloc(call->arena, n * sizeof(void *));
