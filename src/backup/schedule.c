@@ -69,7 +69,7 @@ struct backups {
 	struct worker workers[];
 };
 
-struct request {
+struct backup_request {
 	struct letter letter; /* first, so that letter_unref frees the request */
 	struct link link;
 	struct worker *worker;
@@ -272,7 +272,7 @@ static enum code back_up(struct worker *w, const char *reason, uint64_t authorit
 	return CODE_OK;
 }
 
-static void answer(struct request *request, const struct err *result)
+static void answer(struct backup_request *request, const struct err *result)
 {
 	request->err = *result;
 	letter_answer(&request->letter);
@@ -282,7 +282,7 @@ static void answer(struct request *request, const struct err *result)
 static void answer_requests(struct worker *w, size_t n, const struct err *result)
 {
 	for (; n > 0 && !list_empty(&w->requests); n--) {
-		struct request *request = LIST_ITEM(w->requests.next, struct request, link);
+		struct backup_request *request = LIST_ITEM(w->requests.next, struct backup_request, link);
 
 		list_remove(&request->link);
 		answer(request, result);
@@ -381,7 +381,7 @@ static void *thread_main(void *arg)
 
 static void receive(struct letter *letter)
 {
-	struct request *request = LIST_ITEM(letter, struct request, letter);
+	struct backup_request *request = LIST_ITEM(letter, struct backup_request, letter);
 	struct worker *w = request->worker;
 
 	if (w->has_ended || !w->started || letter_given_up(letter)) {
@@ -393,17 +393,23 @@ static void receive(struct letter *letter)
 		wait_done(&w->wake);
 }
 
-enum code backups_take_now(struct backups *backups, const struct config_backup *block, int64_t deadline_ms,
-			   struct backup_status *out, struct err *err)
+struct backup_request *backups_request(struct backups *backups, const struct config_backup *block)
 {
 	struct worker *w = &backups->workers[block - backups->workers[0].block];
-	struct request *request = xcalloc(1, sizeof *request);
-	enum code rc;
+	struct backup_request *request = xcalloc(1, sizeof *request);
 
 	letter_init(&request->letter, NULL);
 	request->worker = w;
 	letter_send(&request->letter, w->loop, receive);
-	rc = letter_wait(&request->letter, deadline_ms);
+	return request;
+}
+
+enum code backup_request_finish(struct backup_request *request, int64_t deadline_ms, struct backup_status *out,
+				struct err *err)
+{
+	struct worker *w = request->worker;
+	enum code rc = letter_wait(&request->letter, deadline_ms);
+
 	if (rc != CODE_OK)
 		err_set_text(err, rc, "the backup has not finished yet; the server's log will show its result");
 	else if (request->err.code != CODE_OK)

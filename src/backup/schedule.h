@@ -39,8 +39,10 @@ bool backups_close(struct backups *backups);
 /* Returns the number of blocks. From any thread, without waiting. */
 size_t backups_status(struct backups *backups, struct arena *arena, struct backup_status **out);
 
-/* Starts a backup for that block, and waits in the task until it is verified. */
-enum code backups_take_now(struct backups *backups, const struct config_backup *block, int64_t deadline_ms,
-			   struct backup_status *out, struct err *err);
+/* Starts a backup for that block, from a task. The same task must pass the result to backup_request_finish. */
+struct backup_request *backups_request(struct backups *backups, const struct config_backup *block);
+/* Waits until the backup is verified, and frees the request. The backup continues after the deadline. */
+enum code backup_request_finish(struct backup_request *request, int64_t deadline_ms, struct backup_status *out,
+				struct err *err);
 
 #endif

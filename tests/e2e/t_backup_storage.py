@@ -6,6 +6,7 @@ import pathlib
 import re
 import time
 
+from cluster import Node
 from lib import PATIENCE, SERVER, TD, Process, answer, check, free_port, has, run, same, test, tool, until
 from s3_mock import QUIET, SECRET, STATIC, S3Mock
 from t_clocks import DAY, set_clock
@@ -193,10 +194,25 @@ def backup_s3_hangs(w):
     same("the list", listed(server), before)
 
 
+@test("backup-s3-hangs-one-block")
+def backup_s3_hangs_one_block(w):
+    """`snapshot backup` takes the other blocks' backups while the first block hangs, and says which one hangs."""
+    s3 = S3Mock()
+    s3.hang = True
+    top = block(w, s3.block(), name="first") + block(w, 'directory = "%s/local"' % w.dir, name="second")
+    node = Node(w, "n1", top=top, env=QUIET).start("-bootstrap")
+    node.wait_log("Backup verified", 60)
+    status, out, err = node.cli("snapshot", "backup", "-timeout", "%ds" % (2 * PATIENCE), code=None)
+    same("exit status", status, 1)
+    has("the output", out, "second, verified")
+    has("the error", err, 'backup "first" failed on n1: the backup has not finished yet')
+    s3.heal()
+
+
 @test("backup-s3-slow")
 def backup_s3_slow(w):
     """A read-back and a retention run are no stall while they make progress, even if they take long."""
-    s3, stall_s = S3Mock(), 2 * PATIENCE
+    s3, stall_s = S3Mock(), PATIENCE
     s3.min_part = 256
     server = start(w, s3.block(), "keep = 1 keep_daily = 0", s3_part_bytes=256, stall_ms=1000 * stall_s)
     back_up(server)  # returns after the retention

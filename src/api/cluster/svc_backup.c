@@ -4,10 +4,24 @@
 #include "api/handlers/svc.h"
 #include "availability/availability.h"
 #include "backup/schedule.h"
+#include "base/clock.h"
 #include "cluster.pb-c.h"
 #include "grpc/metadata.h"
 
-static Pb__BackupResult *take(struct call *call, const struct config_backup *block)
+enum { RESPONSE_MS = 1000 };
+
+/* Ends before the call does, so that the caller learns which blocks have succeeded and which have not finished. */
+static int64_t wait_deadline_ms(const struct call *call)
+{
+	int64_t margin_ms = (call->deadline_ms - clock_mono_ms()) / 4;
+
+	if (call->deadline_ms == INT64_MAX)
+		return INT64_MAX;
+	return call->deadline_ms - (margin_ms < RESPONSE_MS ? margin_ms : RESPONSE_MS);
+}
+
+static Pb__BackupResult *finish(struct call *call, const struct config_backup *block, struct backup_request *request,
+				int64_t deadline_ms)
 {
 	Pb__BackupResult *result = arena_alloc(call->arena, sizeof *result);
 	struct backup_status *status = arena_alloc(call->arena, sizeof *status);
@@ -15,7 +29,7 @@ static Pb__BackupResult *take(struct call *call, const struct config_backup *blo
 
 	pb__backup_result__init(result);
 	result->name = block->name;
-	if (backups_take_now(call->server->backups, block, call->deadline_ms, status, &why) != CODE_OK) {
+	if (backup_request_finish(request, deadline_ms, status, &why) != CODE_OK) {
 		result->error = arena_strdup(call->arena, why.text);
 		return result;
 	}
@@ -48,6 +62,8 @@ enum code cluster_snapshot_backup(struct call *call, const void *request, void *
 	Pb__SnapshotBackedUp *out = reply;
 	const struct config *config = call->server->config;
 	const struct config_backup *blocks = config->backups;
+	int64_t deadline_ms = wait_deadline_ms(call);
+	struct backup_request **requests;
 	size_t n = config->n_backups;
 
 	CALL_AUDIT_ADD(call, KV("name", in->name));
@@ -59,7 +75,12 @@ enum code cluster_snapshot_backup(struct call *call, const void *request, void *
 	out->node = config->cluster.enabled ? config->cluster.name : "";
 	out->key_manager = config->key_manager->name;
 	out->results = arena_alloc(call->arena, n * sizeof(void *));
-	for (; out->n_results < n; out->n_results++)
-		out->results[out->n_results] = take(call, &blocks[out->n_results]);
+	out->n_results = n;
+	/* All blocks start at once, so that a hung destination does not hold up the others. */
+	requests = arena_alloc(call->arena, n * sizeof(void *));
+	for (size_t i = 0; i < n; i++)
+		requests[i] = backups_request(call->server->backups, &blocks[i]);
+	for (size_t i = 0; i < n; i++)
+		out->results[i] = finish(call, &blocks[i], requests[i], deadline_ms);
 	return CODE_OK;
 }

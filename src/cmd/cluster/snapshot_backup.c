@@ -70,8 +70,8 @@ static enum code run_backup(struct cli *cli, const void *options, struct err *er
 		const Pb__BackupResult *r = reply->results[i];
 
 		if (r->error[0] != '\0') {
-			buf_printf(&failures, "%sbackup \"%s\" failed: ", failures.len > 0 ? "; " : "",
-				   printable(r->name));
+			buf_printf(&failures, "%sbackup \"%s\" failed%s%s: ", failures.len > 0 ? "; " : "",
+				   printable(r->name), reply->node[0] != '\0' ? " on " : "", printable(reply->node));
 			buf_puts(&failures, printable(r->error));
 		} else if (!cli_json(cli)) {
 			if (printed++ > 0)
