@@ -56,8 +56,7 @@ struct hsm {
 	struct pkcs11_workers *workers;
 	pthread_mutex_t lock; /* for the `current` keys */
 	struct key_slot slots[N_SLOTS];
-	uint8_t origin[PKCS11_ORIGIN_LEN];
-	bool has_origin;
+	struct pkcs11_key_id last_id; /* of the last key that this data directory began to generate */
 	struct buf imported_path; /* the keys that `import spire` has left; empty if there are none */
 };
 
@@ -285,25 +284,6 @@ static enum code get(struct key_manager *manager, const char *id, struct key **o
 
 /* --- destroying extra keys --- */
 
-/* A restore creates a new directory `node`, and so gets another origin. A new origin is always safe. */
-static enum code load_origin(struct hsm *hsm, struct err *err)
-{
-	OWN_STRUCT(arena) arena = arena_new();
-	const char *path = arena_printf(arena, "%s/node/pkcs11-origin", hsm->config->data_dir);
-	struct span stored;
-
-	if (hsm->has_origin)
-		return CODE_OK;
-	if (file_read(path, arena, &stored, NULL) == CODE_OK && stored.len == sizeof hsm->origin) {
-		memcpy(hsm->origin, stored.data, stored.len);
-	} else {
-		rand_bytes(hsm->origin, sizeof hsm->origin);
-		TRY(file_replace(path, (struct span){ hsm->origin, sizeof hsm->origin }, NULL, err));
-	}
-	hsm->has_origin = true;
-	return CODE_OK;
-}
-
 static void warn_of_extra_keys(const struct err *err)
 {
 	if (err->code != CODE_CANCELLED)
@@ -328,7 +308,7 @@ static bool destroy(struct hsm *hsm, const struct key_slot *slot, const struct p
 
 static bool has_own_origin(const struct hsm *hsm, const struct pkcs11_key_id *id)
 {
-	return memcmp(id->origin, hsm->origin, sizeof hsm->origin) == 0;
+	return memcmp(id->origin, hsm->last_id.origin, sizeof id->origin) == 0;
 }
 
 static bool has_expired(const struct hsm *hsm, const struct pkcs11_key_id *id)
@@ -376,6 +356,45 @@ static void remove_imported_keys(struct hsm *hsm)
 
 /* --- rotation --- */
 
+/* A data directory that was rolled back or cloned, for example with its virtual machine, keeps its origin. The token
+ * then has keys of that origin that are newer than `last_id`. */
+static enum code find_newer_keys(struct hsm *hsm, bool *found, struct err *err)
+{
+	for (size_t i = 0; i < N_SLOTS; i++) {
+		OWN_LIST list = { 0 };
+
+		TRY(list_slot(hsm, &hsm->slots[i], &list, err));
+		for (size_t k = 0; k < list.n; k++)
+			*found |= has_own_origin(hsm, &list.keys[k].id) &&
+				  pkcs11_key_id_created_ms(&list.keys[k].id) > pkcs11_key_id_created_ms(&hsm->last_id);
+	}
+	return CODE_OK;
+}
+
+/* Sets `last_id` to a new ID, and stores it before its key exists. A restore creates a new directory `node`, and so
+ * gets another origin. A new origin is always safe. */
+static enum code next_key_id(struct hsm *hsm, struct err *err)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	const char *path = arena_printf(arena, "%s/node/pkcs11-origin", hsm->config->data_dir);
+	bool is_stored, is_copy = false;
+	struct span stored;
+
+	is_stored = file_read(path, arena, &stored, NULL) == CODE_OK && stored.len == sizeof hsm->last_id;
+	if (is_stored) {
+		memcpy(&hsm->last_id, stored.data, stored.len);
+		TRY(find_newer_keys(hsm, &is_copy, err));
+	}
+	if (is_copy)
+		log_warn("The PKCS #11 token has keys of this node that are newer than the data directory; keeping "
+			 "them. Make sure that no copy of this node is running",
+			 PKCS11_SUBSYSTEM);
+	if (!is_stored || is_copy)
+		rand_bytes(hsm->last_id.origin, sizeof hsm->last_id.origin);
+	hsm->last_id = pkcs11_key_id_new(hsm->last_id.origin);
+	return file_replace(path, (struct span){ (const uint8_t *)&hsm->last_id, sizeof hsm->last_id }, NULL, err);
+}
+
 static enum code prepare(struct key_manager *manager, const char *id, enum key_type type, struct key **out,
 			 struct err *err)
 {
@@ -384,19 +403,17 @@ static enum code prepare(struct key_manager *manager, const char *id, enum key_t
 					  type == KEY_RSA_2048 || type == KEY_RSA_4096 ? GENERATE_RSA_MS : MANAGE_MS };
 	struct hsm *hsm = hsm_of(manager);
 	struct key_slot *slot = find_slot(hsm, id);
-	struct pkcs11_key_id key_id;
 
 	assert(slot != NULL);
-	TRY(load_origin(hsm, err));
+	TRY(next_key_id(hsm, err));
 	key_unref(slot->prepared.key);
 	slot->prepared = (struct slot_key){ 0 };
 	/* Failing rotations must not fill the token. The newest keys stay, because a write that failed with an unknown
 	 * outcome may have put one of them into the state. */
 	TRY(sweep(hsm, slot, SPARES, err));
-	key_id = pkcs11_key_id_new(hsm->origin);
-	request.name = name_of(slot, &key_id);
+	request.name = name_of(slot, &hsm->last_id);
 	TRY(call_token(hsm->workers, call, err));
-	TRY(token_key(hsm, slot, &key_id, request.public_key, &slot->prepared, err));
+	TRY(token_key(hsm, slot, &hsm->last_id, request.public_key, &slot->prepared, err));
 	if (fault_at("pkcs11.generated"))
 		return err_set(err, CODE_INTERNAL, "fault pkcs11.generated");
 	*out = key_ref(slot->prepared.key);

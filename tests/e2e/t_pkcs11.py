@@ -429,6 +429,28 @@ def older_backup(w):
     signs(token.use(s, abandon_authorities=first[:1]).start())
 
 
+@test("pkcs11-rollback", needs="softhsm")
+def rollback(w):
+    """A data directory that is rolled back, as with a virtual machine, does not destroy the newer keys."""
+    token = Token(w)
+    s = token.use(w.server()).start()
+    s.stop()
+    shutil.copytree(s.data, w.dir + "/older")
+    rotate(s.start())
+    active, keys = authorities(s), token.ids()
+    s.stop()
+    os.rename(s.data, w.dir + "/newer")
+    os.rename(w.dir + "/older", s.data)
+    for _ in range(2):
+        prepare(s.start(), "x509")
+        s.stop()
+    same("keys that were destroyed, and added", (keys - token.ids(), len(token.ids() - keys)), (set(), 1))
+    same("warnings", s.log().count("newer than the data directory"), 1)
+    shutil.rmtree(s.data)
+    os.rename(w.dir + "/newer", s.data)
+    same("authorities", authorities(s.start()), active)
+
+
 @test("pkcs11-import", cli=True, needs="softhsm")
 def import_spire(w):
     """SPIRE's keys sign until they are rotated, and then the server deletes its copy of them."""
