@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "authority/missing_keys.h"
 
+#include "base/file.h"
+
 #include <stdio.h>
 #include <string.h>
 
@@ -51,21 +53,20 @@ static void count(struct census *census, struct key_manager *keys, struct entry 
 }
 
 /* A prepared authority can be prepared again without harm while the active one still signs. */
-static void add_missing(const struct census *census, const char **ids, size_t *n)
+static void add_missing(const struct census *census, struct missing_keys *out)
 {
 	for (size_t i = 0; (census->lacks_active || !census->has_key) && i < census->n_missing; i++)
-		ids[(*n)++] = census->missing[i];
+		out->ids[out->n++] = census->missing[i];
 }
 
-enum code missing_keys_check(const Pb__Journal *journal, struct key_manager *keys, bool with_jwt, int64_t now_s,
-			     struct err *err)
+struct missing_keys missing_keys_find(const Pb__Journal *journal, struct key_manager *keys, bool with_jwt,
+				      int64_t now_s)
 {
 	struct census x509 = { X509_KEY }, jwt = { JWT_KEY };
-	const char *ids[2 * SLOTS];
-	size_t n = 0;
+	struct missing_keys missing = { 0 };
 
-	if (keys->ops->allow_missing == NULL)
-		return CODE_OK;
+	if (journal == NULL || keys->ops->allow_missing == NULL)
+		return missing;
 	for (size_t i = journal->n_x509; i-- > 0;) {
 		const Pb__Journal__X509Authority *ca = journal->x509[i];
 
@@ -78,7 +79,42 @@ enum code missing_keys_check(const Pb__Journal *journal, struct key_manager *key
 		count(&jwt, keys, (struct entry){ key->slot, key->authority_id, key->status, key->not_after <= now_s },
 		      key_of_public(&key->public_key));
 	}
-	add_missing(&x509, ids, &n);
-	add_missing(&jwt, ids, &n);
+	add_missing(&x509, &missing);
+	add_missing(&jwt, &missing);
+	return missing;
+}
+
+/* Each ID in this file stands between two line breaks. */
+static const char *abandoned_path(const char *data_dir, struct arena *arena)
+{
+	return arena_printf(arena, "%s/node/abandoned-authorities", data_dir);
+}
+
+enum code missing_keys_abandon(const struct missing_keys *missing, const char *data_dir, struct err *err)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	OWN_BUF text = { 0 };
+
+	if (missing->n == 0)
+		return CODE_OK;
+	buf_puts(&text, "\n");
+	for (size_t i = 0; i < missing->n; i++)
+		buf_printf(&text, "%s\n", missing->ids[i]);
+	return file_replace(abandoned_path(data_dir, arena), (struct span){ text.data, text.len }, NULL, err);
+}
+
+enum code missing_keys_check(const struct missing_keys *missing, struct key_manager *keys, const char *data_dir,
+			     struct err *err)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	const char *ids[MISSING_KEYS_MAX], *abandoned = "";
+	struct span text;
+	size_t n = 0;
+
+	if (missing->n > 0 && file_read(abandoned_path(data_dir, arena), arena, &text, NULL) == CODE_OK)
+		abandoned = (const char *)text.data;
+	for (size_t i = 0; i < missing->n; i++)
+		if (strstr(abandoned, arena_printf(arena, "\n%s\n", missing->ids[i])) == NULL)
+			ids[n++] = missing->ids[i];
 	return n == 0 ? CODE_OK : keys->ops->allow_missing(keys, ids, n, err);
 }

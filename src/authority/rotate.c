@@ -348,12 +348,14 @@ static enum code load(struct rotation *r, struct err *err)
 	OWN_STRUCT(arena) arena = arena_new();
 	Pb__Journal *stored = NULL;
 	Pb__Bundle *bundle = NULL;
+	struct missing_keys missing;
 
 	TRY(read_state(r, arena, &stored, &bundle, err));
 	TRY(journal_claim_keys(stored, r->keys, r->server->node, err));
 	if (stored == NULL)
 		return CODE_OK;
-	TRY(missing_keys_check(stored, r->keys, !r->server->config->disable_jwt_svids, rotate_now_s(r), err));
+	missing = missing_keys_find(stored, r->keys, !r->server->config->disable_jwt_svids, rotate_now_s(r));
+	TRY(missing_keys_check(&missing, r->keys, r->server->config->data_dir, err));
 	TRY(journal_load(r->journal, stored, bundle, r->keys, &r->x509, &r->jwt, rotate_now_s(r), err));
 	return CODE_OK;
 }

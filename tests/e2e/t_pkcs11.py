@@ -425,8 +425,9 @@ def older_backup(w):
     status, out = lose_and_restore(s, older, identity)
     same("a restore whose key was destroyed: " + out, status, 1)
     same("restore with -newCA", lose_and_restore(s, older, identity, "-newCA")[0], 0)
-    same("missing authorities", abandoned(refusal(s)), first[:1])
-    signs(token.use(s, abandon_authorities=first[:1]).start())
+    same("keys that the restore did not abandon", abandoned(refusal(token.use(s, key_label_prefix="other"))), first[1:])
+    same("which authorities stay", [a == b for a, b in zip(first, authorities(token.use(s).start()))], [False, True])
+    signs(s)
 
 
 @test("pkcs11-rollback", needs="softhsm")

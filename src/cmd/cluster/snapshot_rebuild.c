@@ -3,7 +3,9 @@
  * unfinished. After a crash, no server starts on that directory, and the same command can run again. */
 #include "cmd/cluster/snapshot_rebuild.h"
 
+#include "authority/missing_keys.h"
 #include "authority/slots.h"
+#include "base/clock.h"
 #include "base/file.h"
 #include "base/gotime.h"
 #include "base/loop.h"
@@ -30,6 +32,7 @@ struct rebuild {
 	const struct snapshot_file *file;
 	const struct config *config; /* NULL: restore only the state */
 	struct assessment assessment;
+	struct missing_keys missing; /* of the assessment's node */
 	bool writes_keys;
 	bool new_ca; /* -newCA has overridden a refusal */
 };
@@ -87,7 +90,7 @@ static void run_claim(void *arg)
 }
 
 static enum code ask_manager(const struct rebuild *r, const struct restore_node *node, struct key_table *out,
-			     struct err *err)
+			     struct missing_keys *missing, struct err *err)
 {
 	const struct key_manager_plugin *plugin = r->config->key_manager;
 	struct claim claim = { NULL, validity_journal(&r->file->authorities, node->id), node->id, CODE_OK, err };
@@ -99,8 +102,10 @@ static enum code ask_manager(const struct rebuild *r, const struct restore_node 
 		out_of_memory(0);
 	loop_run(loop);
 	loop_free(loop);
-	if (claim.code == CODE_OK)
+	if (claim.code == CODE_OK) {
 		*out = validity_public_keys(claim.manager);
+		*missing = missing_keys_find(claim.journal, claim.manager, true, clock_wall_s());
+	}
 	key_manager_close(claim.manager);
 	return claim.code;
 }
@@ -137,11 +142,14 @@ static enum code search_manager(struct rebuild *r, struct err *err)
 
 	do {
 		OWN_KEY_TABLE keys = { 0 };
+		struct missing_keys missing = { 0 };
 
 		TRY(plugin->file != NULL ? read_key_files(plugin, a->candidates[i].id, &keys, err)
-					 : ask_manager(r, &a->candidates[i], &keys, err));
+					 : ask_manager(r, &a->candidates[i], &keys, &missing, err));
 		if (keys.n > 0)
 			assessment_offer_keys(a, &a->candidates[i], &keys, plugin->name);
+		if (a->node == &a->candidates[i])
+			r->missing = missing;
 	} while (++i < a->n_candidates && a->keys != KEYS_MATCH);
 	return CODE_OK;
 }
@@ -263,6 +271,9 @@ static enum code write_keys(void *ctx, struct err *err)
 	const struct rebuild *r = ctx;
 	enum code rc = r->writes_keys ? snapshot_restore_keys(r->config, &r->assessment, err) : CODE_OK;
 
+	/* Otherwise the server would refuse to start without the keys that this restore has declared unnecessary. */
+	if (rc == CODE_OK && r->config != NULL && (r->options->new_ca || r->assessment.validity.upstream))
+		rc = missing_keys_abandon(&r->missing, r->config->data_dir, err);
 	return rc == CODE_OK ? CODE_OK : err_wrap(err, rc, "cannot store the keys");
 }
 
