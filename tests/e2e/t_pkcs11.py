@@ -393,6 +393,10 @@ def total_loss(w):
     active, backup = authorities(s), back_up("backup")
     members = tool("sh", "-c", 'age -d -i "$0" "$1" | tar t', identity, backup).split()
     check("state.snap" in members and "keys.json" not in members, members)
+    for label, expected, text in (("other", 1, "does not have them"), ("none", 0, "cannot check that the HSM has"),
+                                  (token.label, 0, "match, usable until")):
+        status, out = command(token.use(s, token_label=label), "drill", "restore", backup, "-identity", identity)
+        same("a drill with the token %s: %s" % (label, out), (status, text in out), (expected, True))
     status, out = lose_and_restore(token.use(s, token_label="other"), backup, identity)
     same("a restore with another token: " + out, status, 1)
     status, out = lose_and_restore(token.use(s), "latest", identity)

@@ -180,6 +180,15 @@ static enum code find_keys(struct rebuild *r, struct err *err)
 	return CODE_OK;
 }
 
+enum code snapshot_find_keys(struct assessment *assessment, struct err *err)
+{
+	struct rebuild r = { .file = assessment->file, .config = assessment->file->config, .assessment = *assessment };
+
+	TRY(BUSY("Checking the KeyManager", search_manager(&r, err)));
+	*assessment = r.assessment;
+	return CODE_OK;
+}
+
 /* --- checks --- */
 
 static const char *remedy(const struct rebuild *r)

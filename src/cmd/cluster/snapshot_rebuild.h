@@ -20,6 +20,9 @@ enum code snapshot_rebuild_check_target(const struct config *config, struct err 
 enum code snapshot_rebuild(struct cli *cli, const struct rebuild_options *options, const struct snapshot_file *file,
 			   struct err *err);
 
+/* Offers the assessment the keys that the KeyManager of the file's configuration already has. */
+enum code snapshot_find_keys(struct assessment *assessment, struct err *err);
+
 /* Gives the file's keys to the configured KeyManager, as those of the assessment's node. */
 enum code snapshot_restore_keys(const struct config *config, const struct assessment *assessment, struct err *err);
 

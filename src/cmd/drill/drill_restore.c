@@ -358,14 +358,30 @@ static enum code drill_all(struct drill *drill, const struct snapshot_file *file
 	return compare(drill, entries, err);
 }
 
+/* Only reads the token. An external plugin is not started, because it could disturb the one of a running server.
+ * Returns whether the token was searched. */
+static bool search_hsm(struct assessment *assessment)
+{
+	const struct config *config = assessment->file->config;
+	struct err why = { 0 };
+
+	if (config == NULL || assessment->keys != KEYS_IN_KEY_MANAGER || config->key_manager->external ||
+	    strcmp(config->key_manager->name, assessment->key_manager) != 0)
+		return false;
+	if (snapshot_find_keys(assessment, &why) == CODE_OK)
+		return true;
+	terminal_say("Warning: cannot check that the HSM has the keys of this backup: %s", why.text);
+	return false;
+}
+
 /* A snapshot file without keys also serves to restore entries, at any age, so it only draws warnings. */
-static enum code check_usable(const struct assessment *assessment, struct err *err)
+static enum code check_usable(struct assessment *assessment, struct err *err)
 {
 	const struct snapshot_file *file = assessment->file;
 
 	if (!file->archive.is_tar && !file->archive.has_keys && file->config == NULL)
 		return CODE_OK;
-	if (assessment_check(assessment, false, err) != CODE_OK ||
+	if (assessment_check(assessment, search_hsm(assessment), err) != CODE_OK ||
 	    (file->config != NULL && assessment_check_upstream(assessment, file->config, err) != CODE_OK))
 		return err_wrap(err, CODE_FAILED_PRECONDITION, "\"%s\" cannot rebuild the cluster", file->name);
 	return CODE_OK;

@@ -18,7 +18,8 @@ enum { CALL_MS = 60 * 1000, SVID_TTL_S = 60 };
 
 bool drill_signing_is_possible(const struct assessment *a)
 {
-	return a->keys == KEYS_MATCH && a->ca != CA_FUTURE && clock_wall_s() < a->validity.ca_expires_s;
+	return a->keys == KEYS_MATCH && a->key_manager == NULL && a->ca != CA_FUTURE &&
+	       clock_wall_s() < a->validity.ca_expires_s;
 }
 
 static enum code add_cert(struct certs *chain, const ProtobufCBinaryData *der, struct err *err)
@@ -128,7 +129,7 @@ enum code drill_signing_check(const struct assessment *a, const char *socket, bo
 			"to a root CA in its trust bundle";
 		return check_upstream_chain(a, err);
 	}
-	out->summary = a->keys == KEYS_IN_KEY_MANAGER ? "not tested, because the drill does not use that KeyManager"
-						      : "not tested, because the keys are not included; pass -keys";
+	out->summary = a->key_manager != NULL ? "not tested, because the drill does not use that KeyManager"
+					      : "not tested, because the keys are not included; pass -keys";
 	return CODE_OK;
 }
