@@ -399,6 +399,7 @@ def total_loss(w):
         same("a drill with the token %s: %s" % (label, out), (status, text in out), (expected, True))
     status, out = lose_and_restore(token.use(s, token_label="other"), backup, identity)
     same("a restore with another token: " + out, status, 1)
+    has("the remedy", out, "Configure the KeyManager as it was")
     status, out = lose_and_restore(token.use(s), "latest", identity)
     same("restore: " + out, status, 0)
     same("authorities", authorities(s.start()), active)

@@ -203,6 +203,8 @@ static const char *remedy(const struct rebuild *r)
 		return "Restore a newer backup";
 	if (a->validity.upstream)
 		return "Configure the upstream CA that the cluster used";
+	if (a->key_manager != NULL && r->config->key_manager->restore == NULL)
+		return "Configure the KeyManager as it was on the lost node, or restore another backup";
 	return "Pass the matching keys.json with -keys, or restore another backup";
 }
 
