@@ -78,7 +78,7 @@ static enum code check_schedule(struct check *c, const struct raw_backup *raw, s
 	if (raw->keep < 0 || raw->keep_daily < 0)
 		return INVALID(err, "keep and keep_daily must not be negative");
 	out->keep = raw->keep;
-	/* OPTION_LIMIT tells an explicit 0 from a missing key. */
+	/* OPTION_LIMIT distinguishes an explicit 0 from a missing key. */
 	out->keep_daily = raw->keep_daily == INT64_MAX ? 0 : raw->keep_daily;
 	if (out->keep_daily > KEEP_DAILY_MAX)
 		out->keep_daily = KEEP_DAILY_MAX;
