@@ -5,11 +5,10 @@
 
 #include "base/clock.h"
 #include "base/log.h"
+#include "base/offload.h"
 #include "base/rand.h"
 #include "base/task.h"
 #include "store/view.h"
-
-#include <stdlib.h>
 
 enum {
 	ENTRIES_EVERY_MS = 5 * 60 * 1000,
@@ -70,47 +69,56 @@ static void entries(void *arg)
 	}
 }
 
-struct agent_pruner {
-	struct server *server;
-	int64_t tofu_from_ms; /* clock_mono_ms before which agents that cannot re-attest are kept */
-};
-
-/* A restored record shows an old SVID until its agent connects. The agent's real SVID can be valid for agent_ttl after
- * the restore, and an agent that cannot attest again must find its record until then. The time of the restore is not
- * stored, so each start of a restored server counts. Blocks. */
-static int64_t tofu_from_ms(struct server *server)
+static enum code check_not_restored(const struct agent_record *agent, void *ctx __attribute__((unused)),
+				    struct err *err)
 {
-	uint64_t epoch = 0, first_epoch = server->config->cluster.enabled ? 1 : 0;
-	OWN_STRUCT(arena) arena = arena_new();
+	return agent->brought_back ? err_set(err, CODE_UNAVAILABLE, "an agent has not connected since a restore")
+				   : CODE_OK;
+}
+
+/* Checks the agents that cannot attest again. Blocks. */
+static enum code check_none_restored(void *ctx, struct err *err)
+{
+	const struct agent_filter tofu = { .banned = 0, .can_reattest = 0 };
+	struct server *server = ctx;
 	struct reader *reader;
 	struct view *view;
-	const char *id;
+	enum code rc;
 
-	if (replica_reader(server->replica, &reader, NULL) != CODE_OK)
-		return 0;
-	if (view_open(reader, &view, NULL) == CODE_OK) {
-		view_cluster(view, arena, &id, &epoch, NULL);
+	TRY(replica_reader(server->replica, &reader, err));
+	rc = view_open(reader, &view, err);
+	if (rc == CODE_OK) {
+		rc = view_agents(view, &tofu, 0, 0, check_not_restored, NULL, err);
 		view_close(view);
 	}
 	reader_close(reader);
-	return epoch > first_epoch ? clock_mono_ms() + server->config->agent_ttl_s * 1000 : 0;
+	return rc;
+}
+
+/* A restored record shows an old SVID until its agent connects. The agent's real SVID can be valid for agent_ttl after
+ * the restore, and an agent that cannot attest again must find its record until then. The time of the restore is not
+ * stored, so the wait begins at each start of the server. */
+static bool may_prune_tofu(struct server *server, int64_t uptime_ms)
+{
+	struct err err = { 0 };
+
+	return uptime_ms >= server->config->agent_ttl_s * 1000 ||
+	       offload_call(check_none_restored, server, &err) == CODE_OK;
 }
 
 static void agents(void *arg)
 {
-	const struct agent_pruner pruner = *(struct agent_pruner *)arg;
-	struct server *server = pruner.server;
-	int64_t at_once = server->config->prune_attested_nodes_batch_size;
+	struct server *server = arg;
+	int64_t at_once = server->config->prune_attested_nodes_batch_size, started_ms = clock_mono_ms();
 	int64_t every_ms = AGENTS_EVERY_MS + (int64_t)((2 * rand_unit() - 1) * AGENTS_JITTER_MS);
 
-	free(arg);
 	while (task_sleep(every_ms) == CODE_OK) {
 		Pb__AgentPrune what = PB__AGENT_PRUNE__INIT;
 		Pb__Command command = PB__COMMAND__INIT;
 
 		what.before =
 			replica_now_ms(server->replica) / 1000 - server->config->prune_attested_nodes_expired_for_s;
-		what.tofu = server->config->prune_tofu_nodes && clock_mono_ms() >= pruner.tofu_from_ms;
+		what.tofu = server->config->prune_tofu_nodes && may_prune_tofu(server, clock_mono_ms() - started_ms);
 		what.limit = at_once > 0 && at_once < UINT32_MAX ? (uint32_t)at_once : AGENTS_AT_ONCE;
 		command.kind_case = PB__COMMAND__KIND_AGENT_PRUNE;
 		command.agent_prune = &what;
@@ -131,9 +139,6 @@ void prune_run(struct server *server, struct loop *loop)
 {
 	task_spawn(loop, "watch the clock", watch_clock, server);
 	task_spawn(loop, "prune entries", entries, server);
-	if (server->config->prune_attested_nodes_expired_for_s > 0) {
-		const struct agent_pruner pruner = { server, tofu_from_ms(server) };
-
-		task_spawn(loop, "prune agents", agents, xmemdup(&pruner, sizeof pruner));
-	}
+	if (server->config->prune_attested_nodes_expired_for_s > 0)
+		task_spawn(loop, "prune agents", agents, server);
 }
