@@ -329,7 +329,8 @@ def revoke_stock_agent(w):
 
 @test("root-removed-member")
 def removed_member(w):
-    """A removed member has a CA from the intermediate CA. The remedy names the root, and RootEnds stays silent."""
+    """A removed member has a CA from the intermediate CA. The remedy names the root, and RootEnds stays silent.
+    The root can be tainted only when no current member signs below it."""
     pki = Pki(w)
     cluster = Cluster(w, plugins=pki.plugin, metrics=True, steady=True)
     until("all members have an active CA", lambda: all(
@@ -340,6 +341,16 @@ def removed_member(w):
     series = r'trefoil_x509_authority_not_after_seconds(?=[^}]*node="%s")(?=[^}]*state="%s")'
     same("series of the removed member",
          [len(first.gauges(series % (second.name, state))) for state in ("active", "upstream", "old")], [0, 0, 1])
+
+    third, = (node for node in cluster.nodes if node not in (first, second))
+    Pki(w, "new")
+    rotate(first)
+    for verb in "taint", "revoke":
+        has(verb, first.cli("upstreamauthority", verb, "-subjectKeyID", pki.root_id, code=None)[2],
+            "the active CA of member '%s' still chains" % third.name)
+    rotate(third)
+    for verb in "taint", "revoke":
+        first.cli("upstreamauthority", verb, "-subjectKeyID", pki.root_id)
 
 
 # --- restores ---
