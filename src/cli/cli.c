@@ -33,7 +33,6 @@ static enum code flush(struct err *err)
 	return CODE_OK;
 }
 
-/* Words may stand before the flags, too: `cluster remove n3 -socketPath x`. */
 /* Whether `rest`, the end of argv, is one word and then further flags, as in `-trustDomain T DIR -output json`. */
 static bool is_between_flags(struct flag_rest rest, int argc, char **argv)
 {
@@ -41,6 +40,7 @@ static bool is_between_flags(struct flag_rest rest, int argc, char **argv)
 	       rest.argv[1][0] == '-' && rest.argv[1][1] != '\0';
 }
 
+/* Words may stand before the flags, too: `cluster remove n3 -socketPath x`. */
 static bool parse(const struct cli_command *command, struct cli *cli, void *options, int argc, char **argv, int *status)
 {
 	int before = 0;
