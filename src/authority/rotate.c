@@ -247,6 +247,21 @@ static int64_t chain_begins_s(struct rotation *r)
 	return begins_s;
 }
 
+/* After an outage or a restore, the next CA may be published only just before it is activated. Agents that have not
+ * reconnected yet cannot verify that CA, so the server keeps an SVID from the current CA for longer. */
+static int64_t server_svid_ttl_s(struct rotation *r)
+{
+	const struct slot *current = slots_current(&r->x509), *next = slots_next(&r->x509);
+	int64_t ttl_s = r->server->config->default_x509_svid_ttl_s, now_s = rotate_now_s(r);
+	int64_t prepared_s = !slot_is_empty(next) && slot_is_in_time(next, now_s) ? next->issued_at_s : now_s;
+	int64_t late_s = (slot_prepare_after_s(current) + slot_activate_after_s(current)) / 2;
+	int64_t left_s = current->not_after_s - now_s;
+
+	if (rotate_is_below(r) || !rotate_is_usable(r, current) || prepared_s < late_s)
+		return ttl_s;
+	return left_s > ttl_s ? left_s : ttl_s;
+}
+
 static enum code sign_server_svid(struct rotation *r, struct err *err)
 {
 	OWN_STRUCT(arena) arena = arena_new();
@@ -255,7 +270,7 @@ static enum code sign_server_svid(struct rotation *r, struct err *err)
 	struct x509_request request = { .kind = "server",
 					.spiffe_id = r->server->server_id,
 					.composing = compose_x509(r->server->config),
-					.ttl_s = r->server->config->default_x509_svid_ttl_s };
+					.ttl_s = server_svid_ttl_s(r) };
 	const struct config_istio *istio = r->server->config->istio;
 	struct signed_x509 svid;
 

@@ -181,6 +181,27 @@ TEST(a_late_start_signs_with_the_authorities_that_agents_know)
 	node_free(&node);
 }
 
+TEST(the_server_svid_lasts_longer_if_the_next_ca_was_prepared_late)
+{
+	static const struct {
+		int64_t earlier_start_h, start_h, before_ca_expiry_h;
+	} rows[] = { { 0, 13, 10 }, { 13, 17, 6 }, { 0, 17, 0 }, { 0, 21, 0 }, { 13, 32, 0 } };
+
+	for (size_t i = 0; i < sizeof rows / sizeof rows[0]; i++) {
+		struct node node = node_new();
+		OWN_STRUCT(keyring) keyring = NULL;
+		int64_t before_ca_expiry_s;
+
+		restart_at(&node, 0);
+		restart_at(&node, rows[i].earlier_start_h * HOUR_MS);
+		restart_at(&node, rows[i].start_h * HOUR_MS);
+		keyring = keyring_current(node.h->server->keyring);
+		before_ca_expiry_s = keyring->x509->not_after_s - keyring->server_not_after_s;
+		CHECK_NUM((before_ca_expiry_s + 1800) / 3600, rows[i].before_ca_expiry_h);
+		node_free(&node);
+	}
+}
+
 TEST(what_begins_in_the_future_is_made_anew)
 {
 	struct node node = node_new();
