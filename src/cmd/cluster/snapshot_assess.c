@@ -228,9 +228,10 @@ void assessment_warn(const struct assessment *a)
 static const char *usable_text(const struct assessment *a)
 {
 	const char *time = time_text(a, a->validity.usable_until_s);
-	const char *condition = a->validity.upstream    ? ", given the upstream CA"
-				: a->keys != KEYS_MATCH ? ", given the matching keys"
-							: "";
+	bool lacks_keys = a->keys != KEYS_MATCH || a->skips_keys;
+	const char *condition = a->validity.upstream ? ", given the upstream CA"
+				: lacks_keys         ? ", given the matching keys"
+						     : "";
 
 	if (a->ca == CA_NONE)
 		return "never (the node had no CA)";
@@ -257,6 +258,8 @@ static const char *keys_text(const struct assessment *a)
 		buf_printf(&text, "; kept by KeyManager \"%s\"", printable(a->key_manager));
 	if (a->keys >= KEYS_MISMATCH && assessment_as(a) != NULL)
 		buf_printf(&text, "; of member %s", printable(a->node->name));
+	if (a->keys == KEYS_MATCH && a->skips_keys)
+		buf_puts(&text, "; not restored");
 	if (a->keys != KEYS_MATCH && a->validity.upstream)
 		buf_puts(&text, "; not needed with the upstream CA");
 	return arena_strdup(a->arena, buf_text(&text));

@@ -29,6 +29,7 @@ struct assessment {
 	size_t n_candidates;
 	const struct restore_node *node; /* the first candidate whose keys match best */
 	bool ignores_upstream;
+	bool skips_keys;          /* the restore writes only the state */
 	struct validity validity; /* of that node */
 	enum ca_state ca;
 	enum keys_state keys;

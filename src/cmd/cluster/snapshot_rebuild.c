@@ -405,6 +405,7 @@ enum code snapshot_rebuild(struct cli *cli, const struct rebuild_options *option
 	struct offline_restored made;
 
 	TRY(assessment_make(file, options->as, cli->arena, &r.assessment, err));
+	r.assessment.skips_keys = r.config == NULL;
 	if (r.config != NULL) {
 		umask(umask(0) | 0027); /* as the server does */
 		TRY(check_with_config(&r, err));
