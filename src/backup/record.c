@@ -53,6 +53,7 @@ struct backup_record backup_record_read(const char *data_dir, const char *name, 
 	record.validity.expires_s = (int64_t)number_of(json, "expires");
 	record.validity.upstream = truth_of(json, "upstream");
 	record.has_keys = truth_of(json, "has_keys");
+	record.clock_was_steady = truth_of(json, "clock_was_steady");
 	snprintf(record.key, sizeof record.key, "%s", json_text_of(json, "key"));
 	return record;
 }
@@ -67,7 +68,7 @@ enum code backup_record_write(const char *data_dir, const char *name, const stru
 			  J_STR("key", record->key), J_NUM("taken_at", record->taken_at_s),
 			  J_NUM("revision", record->revision), J_NUM("usable_until", record->validity.usable_until_s),
 			  J_NUM("expires", record->validity.expires_s), J_BOOL("upstream", record->validity.upstream),
-			  J_BOOL("has_keys", record->has_keys), J_NUM("bytes", record->sum.len),
-			  J_BASE64("sha256", record->sum.digest, ARCHIVE_DIGEST));
+			  J_BOOL("has_keys", record->has_keys), J_BOOL("clock_was_steady", record->clock_was_steady),
+			  J_NUM("bytes", record->sum.len), J_BASE64("sha256", record->sum.digest, ARCHIVE_DIGEST));
 	return file_replace(path_of(data_dir, name, arena), buf_span(&text), NULL, err);
 }

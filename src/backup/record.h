@@ -17,7 +17,7 @@ struct backup_record {
 	uint64_t revision;
 	struct validity validity;
 	struct archive_sum sum;
-	bool has_keys;
+	bool has_keys, clock_was_steady;
 	char key[RECORD_KEY_MAX]; /* backup/storage.h */
 };
 

@@ -52,7 +52,7 @@ struct worker {
 	struct wait wake;
 	int64_t named_at_s;   /* the time in the name of the last attempt's file */
 	int64_t out_since_ms; /* a backup is due, but the node is out of service; 0: not so */
-	bool clock_continued; /* at the start, the previous backup was recent, or there was none */
+	bool clock_continued; /* at the start, the previous backup was recent and its clock steady, or none existed */
 	bool skipped, doubts_destination, has_ended;
 
 	pthread_mutex_t lock;
@@ -208,9 +208,7 @@ static void prune(struct worker *w, const struct capture *capture, const struct 
 	struct err err = { 0 };
 	enum code rc;
 
-	retention.clock_is_steady = verified && clock_is_steady(w, &err);
-	if (verified && !retention.clock_is_steady)
-		log_info("Keeping all old backups until the next backup", ABOUT(w), KV("reason", err.text));
+	retention.clock_is_steady = verified && w->record.clock_was_steady;
 	enter_destination(w);
 	rc = catalog_prune(w->storage, &retention, &err);
 	leave_destination(w);
@@ -266,7 +264,10 @@ static enum code back_up(struct worker *w, const char *reason, uint64_t authorit
 	record.validity = capture.validity;
 	record.has_keys = capture.has_keys;
 	err_shorten(record.key, sizeof record.key, entry.key);
+	record.clock_was_steady = clock_is_steady(w, err);
 	remember(w, &record, reason, begin_ms);
+	if (!record.clock_was_steady)
+		log_info("Keeping all old backups until the next backup", ABOUT(w), KV("reason", err->text));
 	prune(w, &capture, &entry, true);
 	set_problem(w, "", false);
 	return CODE_OK;
@@ -438,8 +439,8 @@ static enum code worker_open(struct worker *w, struct err *err)
 	TRY(backup_settings_sum(w->server, w->reader, w->block, &settings, err));
 	w->record = backup_record_read(w->server->config->data_dir, w->block->name, settings);
 	age_s = clock_wall_s() - w->record.taken_at_s;
-	w->clock_continued =
-		w->record.taken_at_s == 0 || (age_s >= 0 && age_s <= w->block->interval_s + CLOCK_STEADY_MS / 1000);
+	w->clock_continued = w->record.taken_at_s == 0 || (w->record.clock_was_steady && age_s >= 0 &&
+							   age_s <= w->block->interval_s + CLOCK_STEADY_MS / 1000);
 	return CODE_OK;
 }
 

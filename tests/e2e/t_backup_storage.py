@@ -318,6 +318,10 @@ def backup_clock_jump(w):
         back_up(server)
         check(before < files_in(directory), "a backup was added, and none was deleted: %s" % files_in(directory))
     has("the log", server.log(), "Keeping all old backups", "the clock has not been stable")
+    before = files_in(directory)
+    server.kill()
+    back_up(server.start())
+    check(before < files_in(directory), "a restart ended the wait: %s" % files_in(directory))
 
 
 @test("backup-directory-failures", needs="root")
