@@ -234,13 +234,42 @@ enum code node_look_for_data(const char *data_dir, struct arena *arena, const ch
 	return CODE_OK;
 }
 
+static bool has_only(const char *dir, bool (*is_allowed)(const char *name))
+{
+	DIR *list = opendir(dir);
+	bool only = list != NULL;
+
+	for (struct dirent *file; only && (file = readdir(list)) != NULL;)
+		only = is_allowed(file->d_name);
+	if (list != NULL)
+		closedir(list);
+	return only;
+}
+
+static bool is_not_replica(const char *name)
+{
+	return !is_state(name) && strcmp(name, "raft") != 0;
+}
+
+static bool is_id_or_lock(const char *name)
+{
+	return name[0] == '.' || strcmp(name, "id") == 0 || strcmp(name, "lock") == 0;
+}
+
+/* A node that fails to start without -bootstrap or a token has only chosen its ID. */
+static bool has_never_started(const char *data_dir, struct arena *arena)
+{
+	return has_only(data_dir, is_not_replica) &&
+	       has_only(arena_printf(arena, "%s/node", data_dir), is_id_or_lock) && !node_is_locked(data_dir);
+}
+
 enum code node_check_empty(const char *data_dir, struct err *err)
 {
 	OWN_STRUCT(arena) arena = arena_new();
 	const char *name;
 
 	TRY(node_look_for_data(data_dir, arena, &name, err));
-	if (name == NULL)
+	if (name == NULL || has_never_started(data_dir, arena))
 		return CODE_OK;
 	return err_set(err, CODE_FAILED_PRECONDITION,
 		       "\"%s\" already contains server data (%s): specify an empty directory, or empty this one",

@@ -453,6 +453,9 @@ def sources(w):
         "Would restore    : the state to %s, and the keys to %s/keys.json" % (s.data, s.data))
     same("the dry run as JSON", report("snapshot", "restore", *latest, "-dry-run")["entries"], 1)
     check(tree(w.dir) == before, "a dry run has written something")
+    os.makedirs(w.dir + "/bare/node")  # as a start without -bootstrap or a token leaves it
+    w.write("bare/node/id", "31111111-2222-4333-8444-555555555555\n")
+    w.write("bare/node/lock", "")
     out, err = trefoil("snapshot", "restore", backups(w)[-1], "-identity", identity, "-dataDir", w.dir + "/bare")
     has("without -config", out, "; not restored\n", "again, given the matching keys)")
     has("without -config", err, "Warning: the keys were not restored")

@@ -14,7 +14,7 @@
 /* A snapshot, and the file in which the user keeps it. */
 struct snapshot_file {
 	const char *name; /* of the user's file */
-	const char *path; /* leads to the snapshot by itself, which may be a temporary copy */
+	const char *path; /* leads to the snapshot alone, which may be a temporary copy */
 	struct snapshot_about about;
 	struct snapshot_authorities authorities;
 	struct archive archive;      /* the sum and the keys of the user's file */

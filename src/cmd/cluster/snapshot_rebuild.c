@@ -217,7 +217,8 @@ static enum code check_agents_continue(const struct rebuild *r, struct err *err)
 		return err_set(err, CODE_FAILED_PRECONDITION,
 			       "KeyManager \"%s\" cannot store the keys of this backup: without the keys, a restored "
 			       "server creates a new CA, and every agent needs a new bootstrap bundle\n"
-			       "Configure KeyManager \"disk\"",
+			       "Configure KeyManager \"disk\", or name a copy of the key file in previous_keys_path of "
+			       "KeyManager \"pkcs11\"",
 			       plugin->name);
 	if (assessment_check(a, true, err) == CODE_OK && assessment_check_upstream(a, r->config, err) == CODE_OK)
 		return CODE_OK;
@@ -380,21 +381,25 @@ static void print_made(const struct rebuild *r, const char *data_dir, const stru
 	print_next_steps(r);
 }
 
-static void print_dry_run(const struct rebuild *r)
+/* The backup is described even if the data directory is not empty yet. */
+static enum code dry_run(const struct rebuild *r, struct err *err)
 {
 	const char *data_dir = r->config->data_dir;
+	enum code rc = snapshot_rebuild_check_target(r->config, err);
 
 	if (cli_json(r->cli)) {
 		print_object(stdout, J_BOOL("dry_run", true), J_STR("data_dir", data_dir),
 			     J_RAW(NULL, snapshot_json(r->file, r->cli->arena)),
 			     J_RAW(NULL, assessment_json(&r->assessment)), J_STR("keys_path", keys_path(r)),
 			     J_BOOL("new_ca", r->new_ca));
-		return;
+		return rc;
 	}
 	snapshot_print_summary(r->file, r->cli->arena, stdout);
 	assessment_print(&r->assessment, stdout);
-	printf("Would restore    : the state to %s%s%s\n", data_dir,
-	       keys_path(r)[0] != '\0' ? ", and the keys to " : "", keys_path(r));
+	if (rc == CODE_OK)
+		printf("Would restore    : the state to %s%s%s\n", data_dir,
+		       keys_path(r)[0] != '\0' ? ", and the keys to " : "", keys_path(r));
+	return rc;
 }
 
 enum code snapshot_rebuild(struct cli *cli, const struct rebuild_options *options, const struct snapshot_file *file,
@@ -409,10 +414,8 @@ enum code snapshot_rebuild(struct cli *cli, const struct rebuild_options *option
 	if (r.config != NULL) {
 		umask(umask(0) | 0027); /* as the server does */
 		TRY(check_with_config(&r, err));
-		if (options->dry_run) {
-			print_dry_run(&r);
-			return snapshot_rebuild_check_target(r.config, err);
-		}
+		if (options->dry_run)
+			return dry_run(&r, err);
 		TRY(BUSY("Preparing the restore", pod_reserve_for_restore(r.config, err)));
 	}
 	TRY(BUSY("Restoring", write_all(&r, data_dir, &made, err)));
