@@ -656,6 +656,10 @@ static enum code check(struct check *c, void *data, struct err *err)
 
 	TRY(plugin_require(keys->keys_path, "keys_path", err));
 	TRY(disk_encryption_check(&keys->encryption, keys->encrypt == TRI_TRUE, err));
+	/* An unknown key is usually only a warning, but here the keys would stay unencrypted. */
+	if (plugin_has_unknown_key(c, "KeyManager", "crypt"))
+		return WRONG(err, "the settings for encryption are encryption_key_file, encryption_key_credential and "
+				  "encrypt");
 	keys->encryption.decrypt_only = keys->encrypt == TRI_FALSE;
 	c->out->key_manager = arena_memdup(c->arena, &plugin, sizeof plugin);
 	return CODE_OK;

@@ -5,6 +5,7 @@
 
 #include "base/clock.h"
 #include "base/gotime.h"
+#include "base/id.h"
 #include "base/log.h"
 #include "base/metric.h"
 #include "base/offload.h"
@@ -135,6 +136,20 @@ static void close_disk(void *self)
 	free(disk);
 }
 
+/* The CA works all the same, as it does in SPIRE, but it was probably created with a typing error. */
+static void warn_of_other_trust_domain(const struct disk *disk)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	struct x509_facts facts = { 0 };
+	const char *named = NULL;
+
+	x509_read(buf_span(&disk->loaded.cert), arena, &facts, NULL);
+	if (facts.uri != NULL && strncmp(facts.uri, "spiffe://", strlen("spiffe://")) == 0 &&
+	    id_parse_td(facts.uri, arena, &named, NULL) == CODE_OK && strcmp(named, disk->trust_domain) != 0)
+		log_warn("The upstream CA was created for another trust domain", KV("path", disk->keys->cert_file_path),
+			 KV("certificate_trust_domain", named), KV("trust_domain", disk->trust_domain));
+}
+
 static enum code open_disk(struct upstream *upstream, const struct config *config, struct err *err)
 {
 	struct disk *disk = xcalloc(1, sizeof *disk);
@@ -148,6 +163,7 @@ static enum code open_disk(struct upstream *upstream, const struct config *confi
 		return err_set(err, why.code, "failed to configure plugin \"disk\": rpc error: code = %s desc = %s", code_name(why.code),
 			       why.text);
 	}
+	warn_of_other_trust_domain(disk);
 	upstream->self = disk;
 	return CODE_OK;
 }

@@ -296,6 +296,17 @@ enum code plugin_require(const char *value, const char *key, struct err *err)
 	return value != NULL ? CODE_OK : WRONG(err, "%s is required", key);
 }
 
+bool plugin_has_unknown_key(const struct check *c, const char *type, const char *word)
+{
+	const char *path = arena_printf(c->arena, "plugins.%s.", type);
+
+	for (const struct finding *f = c->decoder.findings; f != NULL; f = f->next)
+		if (f->kind == FINDING_UNREAD && strncmp(f->key, path, strlen(path)) == 0 &&
+		    strcasestr(f->value, word) != NULL)
+			return true;
+	return false;
+}
+
 /* A node without state may be about to join a cluster whose members run with the same file. */
 static void tolerate_keys(struct check *c)
 {

@@ -67,6 +67,9 @@ void add_note(struct check *c, enum log_level level, const char *msg, const stru
 #define NOTE(c, level, msg, ...)                                                                                       \
 	add_note((c), (level), (msg), (const struct log_pair[]){ __VA_ARGS__ __VA_OPT__(, ){ 0 } })
 
+/* Whether the file has an unknown key in a plugin's data whose name contains `word`. */
+bool plugin_has_unknown_key(const struct check *c, const char *type, const char *word);
+
 /* "KEY is required", unless it has a value. */
 enum code plugin_require(const char *value, const char *key, struct err *err);
 

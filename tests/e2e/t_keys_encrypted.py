@@ -153,6 +153,7 @@ def refusals(w):
         is_refused(with_key(s, bad), *phrases)
     check(secret[20:-1] not in s.log(), "the log has the private key")
     is_refused(configure(s), "no encryption key is configured", "encrypt = false")
+    is_refused(configure(s, 'encryption_keyfile = "%s"' % key), "encryption_keyfile", "is unknown")
     is_refused(configure(s, "encrypt = true"), "requires encryption_key_file")
     is_refused(with_key(s, key, 'encryption_key_credential = "k"'), "both set")
     is_refused(configure(s, 'encryption_key_credential = "%s"' % key), "for a path, use encryption_key_file")

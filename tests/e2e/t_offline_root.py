@@ -138,6 +138,11 @@ def init(w):
     svid, _ = w.mint(server, "web", "spiffe://%s/web" % TD)
     verify(root, svid, svid)
     same("problems", problems(server), [])
+    check("another trust domain" not in server.log(), "a warning about the right trust domain")
+    edit(server, 'trust_domain = "%s"' % TD, 'trust_domain = "exmaple.org"')
+    server.stop()
+    shutil.rmtree(server.data)
+    has("a typing error", "".join(run([SERVER, "validate", "-config", server.conf])[1:]), "another trust domain")
 
     made = succeed("init", "-trustDomain", "spiffe://" + "a" * 200, w.dir)  # the directory has other files
     same("days", (days_left(made["root"]), days_left(made["intermediate"])), (3650, 365))
