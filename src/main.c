@@ -332,8 +332,8 @@ static const struct command commands[] = {
 	  .ours = true,
 	  .description =
 		  "Writes a new age private key to FILE, which must not exist, and prints the public key; `-` "
-		  "writes to standard output. For backups, run it on your workstation, because servers need only "
-		  "the public key. Without the private key, an encrypted backup cannot be restored. To encrypt a "
+		  "writes to standard output. For backups, run it on your workstation, and keep the file: only it "
+		  "can decrypt the backups. To encrypt a "
 		  "server's key file, create a separate key for encryption_key_file or encryption_key_credential.",
 	  .examples = "snapshot keygen backup-key.txt" },
 	{ "snapshot list", "Lists the backups in a directory or an S3 bucket", &cmd_snapshot_list, .ours = true,

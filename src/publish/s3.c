@@ -115,7 +115,7 @@ const char *s3_error_text(const struct s3_client *client, struct fetch_answer *a
 	OWN_BUF text = { 0 };
 
 	if (code == NULL)
-		buf_printf(&text, "status %d: %.*s", answer->status, SHOWN_MAX, body);
+		buf_printf(&text, "status %d%s%.*s", answer->status, body[0] == '\0' ? "" : ": ", SHOWN_MAX, body);
 	else
 		buf_printf(&text, "status %d: %.64s: %.*s", answer->status, code, SHOWN_MAX,
 			   message == NULL ? "" : message);

@@ -214,6 +214,10 @@ def cluster_backups(w):
         back_up(node)
         check(files(w, "*-%s-r*" % node.name), "no backup of " + node.name)
     same("cluster folders", os.listdir("%s/backups/%s" % (w.dir, TD)), [n1.status()["cluster_id"]])
+    until("all nodes sign", lambda: all(m["x509_authority"] for m in n1.status()["members"]), 20)
+    until("n2 has a JWT key", lambda: "JWT key activated" in n2.log(), 20)
+    for node in cluster.settle():
+        back_up(node)
     mark = n1.mark()
     n2.cli("localauthority", "jwt", "prepare")
     until("n1 backs up the new key of n2", lambda: "authorities changed" in reasons(n1, mark), 10)
