@@ -8,7 +8,7 @@
  *   r      reads of files fail with EIO
  *   s MS   fsync and fdatasync take MS milliseconds longer
  *   h      fsync and fdatasync hang until the order changes
- *   b      the same, but only for files below a directory named "backups"
+ *   b      the same, but only for files below a directory named "backups"; faccessat on that directory hangs too
  *   d      writes to the SQLite database and to its journal hang until the order changes
  *   a      syncs, writes, reads and statvfs hang until the order changes
  *   t N    of the Nth write to a file from now on a part gets there; the process is killed in the middle of it
@@ -130,6 +130,13 @@ int fsync(int fd)
 int fdatasync(int fd)
 {
 	return sync_file(SYS_fdatasync, fd);
+}
+
+int faccessat(int directory, const char *path, int mode, int flags)
+{
+	if (strstr(path, "/backups") != NULL)
+		hang_during('b');
+	return ((__typeof__(&faccessat))dlsym(RTLD_NEXT, "faccessat"))(directory, path, mode, flags);
 }
 
 /* --- writes --- */

@@ -202,6 +202,9 @@ def hung_directory(w):
     same("the backups", files(w), [])
     same("exit status", s.stop(), 0)
     has("the log", s.log(), "Shutting down without waiting for a backup", "Server stopped gracefully")
+    status, out, err = run([SERVER, "validate", "-config", s.conf], env=dict(env, TREFOIL_SET="backup.probe_s=1"))
+    same("the exit status of validate", status, 0)
+    has("validate", out + err, "their directory does not respond")
 
 
 @test("backup-cluster", limit=180)

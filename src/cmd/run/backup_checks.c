@@ -2,12 +2,17 @@
 #include "cmd/run/backup_checks.h"
 
 #include "backup/take.h"
+#include "base/fault.h"
 #include "base/gotext.h"
+#include "base/loop.h"
 #include "base/path.h"
 #include "preflight/paths.h"
 
 #include <string.h>
+#include <time.h>
 #include <unistd.h>
+
+enum { PROBE_S = 10 };
 
 static void warn(struct preflight *preflight, const struct config_backup *block, const char *msg, const char *cause)
 {
@@ -26,16 +31,52 @@ static bool is_inside(const char *path, const char *directory, struct arena *are
 	return strncmp(path, directory, len) == 0 && (path[len] == '\0' || path[len] == '/');
 }
 
+/* Everything that the thread uses, because a thread that hangs is left behind. */
+struct probe {
+	struct preflight preflight;
+	const char *directory;
+	enum code code;
+	struct err why;
+};
+
+static void *run_probe(void *arg)
+{
+	struct probe *probe = arg;
+
+	probe->code = preflight_directory(&probe->preflight, "directory", probe->directory, &probe->why);
+	return NULL;
+}
+
+/* A hung network share must not block `validate`, which each rolling restart runs first. */
+static void check_writable(struct preflight *preflight, const struct config_backup *block)
+{
+	struct arena *arena = arena_new();
+	struct probe *probe = arena_zalloc(arena, sizeof *probe);
+	struct timespec deadline;
+	pthread_t thread;
+
+	probe->preflight = (struct preflight){ preflight->mode, .arena = arena };
+	probe->directory = arena_strdup(arena, block->directory);
+	clock_gettime(CLOCK_REALTIME, &deadline);
+	deadline.tv_sec += fault_number("backup.probe_s", PROBE_S);
+	thread = xthread(run_probe, probe);
+	if (pthread_timedjoin_np(thread, NULL, &deadline) != 0) {
+		pthread_detach(thread);
+		warn(preflight, block, "Backups will fail, because their directory does not respond", block->directory);
+		return;
+	}
+	if (probe->code != CODE_OK)
+		warn(preflight, block, "Backups will fail, because their directory is not writable", probe->why.text);
+	arena_free(arena);
+}
+
 static void check_directory(struct preflight *preflight, const struct config_backup *block)
 {
-	struct err why = { 0 };
-
 	if (is_inside(block->directory, preflight->config->data_dir, preflight->arena))
 		warn(preflight, block, "The backup directory is inside data_dir, and would be lost with it",
 		     "use another disk, or S3");
-	if (preflight->mode != PREFLIGHT_RUN &&
-	    preflight_directory(preflight, "directory", block->directory, &why) != CODE_OK)
-		warn(preflight, block, "Backups will fail, because their directory is not writable", why.text);
+	if (preflight->mode != PREFLIGHT_RUN)
+		check_writable(preflight, block);
 }
 
 /* With an upstream CA, a restore needs neither recent CAs nor their keys. */
