@@ -57,7 +57,7 @@ struct hsm {
 	pthread_mutex_t lock; /* for the `current` keys */
 	struct key_slot slots[N_SLOTS];
 	struct pkcs11_key_id last_id; /* of the last key that this data directory began to generate */
-	struct buf imported_path; /* the keys that `import spire` has left; empty if there are none */
+	struct buf imported_path;     /* the keys that `import spire` has left; empty if there are none */
 };
 
 static struct hsm *hsm_of(struct key_manager *manager)

@@ -65,7 +65,9 @@ def backups(w):
 
 
 def authority(node, kind="x509"):
-    return json.loads(node.cli("localauthority", kind, "show", "-output", "json"))["active"]
+    """A node that has just joined has no active authority for a moment."""
+    return until("an active authority",
+                 lambda: json.loads(node.cli("localauthority", kind, "show", "-output", "json")).get("active"), 30)
 
 
 def rotate(node, activate=True):
@@ -177,7 +179,6 @@ def other_node(w):
     n1, n2, n3 = c.nodes
     agent, _ = w.attest(n1, "agent")
     create_entry(n1, "web", "spiffe://%s/host" % TD, OWN_UID)
-    until("all nodes have a CA", lambda: all((authority(n) or {}).get("authority_id") for n in c.nodes), 30)
     ids = {n.name: authority(n)["authority_id"] for n in c.nodes}
     c.settle()
     n2.cli("snapshot", "backup")

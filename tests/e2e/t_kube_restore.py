@@ -85,7 +85,8 @@ def kustomization(site):
 
 
 def active_ca(pod):
-    return json.loads(pod.cli("localauthority", "x509", "show", "-output", "json"))["active"]["authority_id"]
+    show = "localauthority", "x509", "show", "-output", "json"
+    return until("an active CA", lambda: json.loads(pod.cli(*show)).get("active"), 30)["authority_id"]
 
 
 def back_up(pod):

@@ -156,6 +156,13 @@ def scale_down_mixed(w):
     s.write(s.pods[0])
     s.pods[0].cli("cluster", "transfer", s.pods[0].name)
     s.scale_down(2)
+    s.write(s.pods[0])  # three of five voters are gone, and the quorum has survived
+    # The new pod leaves as soon as that is safe. One old pod may then stay a member until remove_after.
+    report = json.loads(s.pods[0].cli("cluster", "status", "-output", "json"))
+    left = {m["name"] for m in report["members"] if m["state"] != "removed"} - {pod.name for pod in s.pods[:2]}
+    check(len(left) <= 1, "surplus members: %s" % left)
+    for name in left:
+        s.pods[0].cli("cluster", "remove", name)
     s.check_cluster(s.pods[:2])
 
 

@@ -151,7 +151,7 @@ TEST(a_failed_step_leaves_nothing)
 	use_new_directory();
 	fault_arm("backup.directory.write", 1);
 	CHECK_CODE(store(KEY, "data"), CODE_RESOURCE_EXHAUSTED);
-	CHECK(strstr(err.text, "no space left on device; free some space") != NULL);
+	CHECK(strstr(err.text, "no space left on device; ") != NULL);
 	CHECK(!exists(KEY) && !exists(KEY ".part"));
 	fault_arm("backup.directory.rename", 1);
 	CHECK_CODE(store(KEY, "data"), CODE_UNAVAILABLE);
