@@ -13,6 +13,7 @@
 #include "base/fault.h"
 #include "base/log.h"
 
+#include <assert.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -287,6 +288,7 @@ static enum code run_once(struct pkcs11_token *token, pkcs11_operation *operatio
 	enum code rc;
 
 	TRY(acquire(token, &session, connection, err));
+	assert(session != NULL);
 	pthread_mutex_unlock(&token->lock);
 	rc = operation(session, args, err);
 	pthread_mutex_lock(&token->lock);

@@ -106,15 +106,17 @@ static struct strings member_names(const struct snapshot_authorities *authoritie
 
 enum code capture_take(struct capture *c, const struct server *server, struct key_manager *keys, struct err *err)
 {
-	c->has_keys = c->block->include_keys && keys->ops->copy_keys != NULL;
+	bool has_keys = c->block->include_keys && keys->ops->copy_keys != NULL;
+
+	c->has_keys = has_keys;
 	/* A rotation between the two steps can replace a key that the snapshot still needs. */
 	for (unsigned attempt = 1;; attempt++) {
-		struct snapshot_authorities authorities;
+		struct snapshot_authorities authorities = { 0 };
 
 		TRY(take_snapshot(c, server, &authorities, err));
 		c->validity = validity_of(&authorities, server->node);
 		c->members = member_names(&authorities, c->arena);
-		if (!c->has_keys)
+		if (!has_keys)
 			return CODE_OK;
 		keys->ops->copy_keys(keys, &c->keys);
 		if (validity_check_keys(&authorities, server->node, &c->keys, err) == CODE_OK)
