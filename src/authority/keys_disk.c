@@ -142,35 +142,13 @@ static enum code choose_file(struct disk *disk, const char *node, const struct k
 	return check_mode(own, table, err);
 }
 
-/* Stores `key` under `id` and a suffix from the key's hash, where find_key finds it. */
-static enum code put_with_suffix(struct key_table *table, const char *id, EVP_PKEY *key, struct err *err)
-{
-	uint8_t digest[20];
-	OWN_BUF name = { 0 };
-
-	TRY(key_subject_key_id(key, digest, err));
-	buf_printf(&name, "%s.%02x%02x%02x%02x", id, digest[0], digest[1], digest[2], digest[3]);
-	key_table_put(table, buf_text(&name), key, false);
-	return CODE_OK;
-}
-
 /* A key that the state does not know makes room for another one, and is kept. */
 static void move_aside(struct key_table *table, const char *id, const struct key_claim *known, size_t n)
 {
 	const struct key_entry *entry = key_table_find(table, id);
 
 	if (entry != NULL && !entry->known && !is_known(entry->key, known, n))
-		put_with_suffix(table, id, entry->key, NULL);
-}
-
-/* Under whatever name of `id`: as it is, new, or moved aside. */
-static struct key_entry *find_key(const struct key_table *table, const struct key_claim *claim)
-{
-	for (size_t i = 0; i < table->n; i++)
-		if (strncmp(table->entries[i].id, claim->id, strlen(claim->id)) == 0 &&
-		    EVP_PKEY_eq(table->entries[i].key, claim->public_key) == 1)
-			return &table->entries[i];
-	return NULL;
+		key_table_put_aside(table, id, entry->key, NULL);
 }
 
 /* `id` is `key` from now on, and the key has no other name. */
@@ -194,12 +172,13 @@ static bool arrange(struct key_table *table, const struct key_table *aside, cons
 	bool taken = false;
 
 	for (size_t i = 0; i < n; i++) {
-		const struct key_entry *have = key_table_find(table, known[i].id), *found = find_key(table, &known[i]);
+		const struct key_entry *have = key_table_find(table, known[i].id);
+		const struct key_entry *found = key_table_find_key(table, known[i].id, known[i].public_key);
 
 		if (have != NULL && have->known)
 			continue;
 		if (found == NULL) {
-			found = find_key(aside, &known[i]);
+			found = key_table_find_key(aside, known[i].id, known[i].public_key);
 			taken |= found != NULL;
 		}
 		if (found != NULL)
@@ -478,25 +457,6 @@ static enum code open_disk(const struct config *config, const void *data, struct
 	return CODE_OK;
 }
 
-/* Adds the keys that `table` lacks. An existing key keeps its ID, and the next claim gives each ID to the key that the
- * restored state expects. */
-static enum code merge(struct key_table *table, const struct key_table *backup, struct err *err)
-{
-	for (size_t i = 0; i < backup->n; i++) {
-		const struct key_entry *entry = &backup->entries[i];
-
-		if (find_key(table, &(struct key_claim){ entry->id, entry->key }) != NULL)
-			continue;
-		if (key_table_find(table, entry->id) == NULL)
-			key_table_put(table, entry->id, entry->key, false);
-		else
-			TRY(put_with_suffix(table, entry->id, entry->key, err));
-	}
-	free(table->node);
-	table->node = xstrdup(backup->node);
-	return CODE_OK;
-}
-
 /* Creates the missing directories above `path`. If root restores for the owner of data_dir, that user gets them. */
 static enum code make_directories(const char *path, const char *data_dir, struct arena *arena, struct err *err)
 {
@@ -543,7 +503,10 @@ static enum code restore(const struct config *config, const void *data, const st
 		table = &beside;
 	}
 	TRY(check_mode(path, table, err));
-	TRY(merge(table, backup, err));
+	/* The next claim gives each ID to the key that the restored state expects. */
+	TRY(key_table_merge(table, backup, err));
+	free(table->node);
+	table->node = xstrdup(backup->node);
 	TRY(make_directories(path, config->data_dir, arena, err));
 	return key_cipher_write(&cipher, path, table, err);
 }

@@ -57,7 +57,7 @@ struct hsm {
 	pthread_mutex_t lock; /* for the `current` keys */
 	struct key_slot slots[N_SLOTS];
 	struct pkcs11_key_id last_id; /* of the last key that this data directory began to generate */
-	struct buf imported_path;     /* the keys that `import spire` has left; empty if there are none */
+	struct buf imported_path;     /* the keys from an import or a restore; empty if there are none */
 };
 
 static struct hsm *hsm_of(struct key_manager *manager)
@@ -185,7 +185,21 @@ enum code keys_pkcs11_read_previous(const struct pkcs11_config *own, const char 
 	return rc == CODE_OK ? CODE_OK : err_wrap(err, rc, "keymanager(pkcs11): cannot read previous_keys_path");
 }
 
-/* The keys of KeyManager "disk" and of an import. */
+enum code keys_pkcs11_restore(const struct config *config, const void *own, const struct key_table *backup,
+			      struct err *err)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	const char *path = arena_printf(arena, "%s/" KEY_FILE_OF_TAKEOVER, config->data_dir);
+	OWN_KEY_CIPHER cipher = { 0 };
+	OWN_KEY_TABLE table = { 0 };
+
+	TRY(key_cipher_open(&((const struct pkcs11_config *)own)->encryption, &cipher, err));
+	TRY(key_cipher_read(&cipher, path, &table, err));
+	TRY(key_table_merge(&table, backup, err));
+	return key_cipher_write(&cipher, path, &table, err);
+}
+
+/* The keys of KeyManager "disk", and those of an import or a restore. */
 struct key_files {
 	struct key_table tables[2];
 };
@@ -206,19 +220,20 @@ static enum code read_key_files(struct hsm *hsm, const char *node, struct key_fi
 	return CODE_OK;
 }
 
-/* Leaves the slot empty if the key is in neither place. */
-static enum code take_key(struct hsm *hsm, struct key_slot *slot, EVP_PKEY *wanted, const struct pkcs11_list *list,
-			  const struct key_files *files, struct err *err)
+/* Leaves `out` empty if the key is in neither place. */
+static enum code find_key(struct hsm *hsm, const struct key_slot *slot, EVP_PKEY *wanted,
+			  const struct pkcs11_list *list, const struct key_files *files, struct slot_key *out,
+			  struct err *err)
 {
 	for (size_t i = 0; i < list->n; i++)
 		if (list->keys[i].public_key != NULL && EVP_PKEY_eq(list->keys[i].public_key, wanted) == 1)
-			return token_key(hsm, slot, &list->keys[i].id, wanted, &slot->current, err);
+			return token_key(hsm, slot, &list->keys[i].id, wanted, out, err);
 	for (size_t t = 0; t < sizeof files->tables / sizeof files->tables[0]; t++)
 		for (size_t i = 0; i < files->tables[t].n; i++)
 			if (EVP_PKEY_eq(files->tables[t].entries[i].key, wanted) == 1) {
 				log_info("Using a key from a file until a key in the HSM replaces it", PKCS11_SUBSYSTEM,
 					 KV("label", slot->label));
-				return key_of_pair(files->tables[t].entries[i].key, &slot->current.key, err);
+				return key_of_pair(files->tables[t].entries[i].key, &out->key, err);
 			}
 	return CODE_OK;
 }
@@ -233,13 +248,17 @@ static enum code claim(struct key_manager *manager, const char *node, const stru
 	TRY(read_key_files(hsm, node, &files, err));
 	for (size_t i = 0; i < N_SLOTS; i++) {
 		struct key_slot *slot = &hsm->slots[i];
+		struct slot_key found = slot->current;
 		OWN_LIST list = { 0 };
 
 		snprintf(slot->label, sizeof slot->label, "%s:%s:%s", hsm->own->key_label_prefix, node, slot_ids[i]);
 		TRY(list_slot(hsm, slot, &list, err));
-		for (size_t k = 0; k < n && slot->current.key == NULL; k++)
+		for (size_t k = 0; k < n && found.key == NULL; k++)
 			if (strcmp(known[k].id, slot_ids[i]) == 0)
-				TRY(take_key(hsm, slot, known[k].public_key, &list, &files, err));
+				TRY(find_key(hsm, slot, known[k].public_key, &list, &files, &found, err));
+		pthread_mutex_lock(&hsm->lock);
+		slot->current = found;
+		pthread_mutex_unlock(&hsm->lock);
 	}
 	return CODE_OK;
 }
@@ -280,6 +299,22 @@ static enum code get(struct key_manager *manager, const char *id, struct key **o
 		return err_set(err, CODE_NOT_FOUND, "no such key \"%s\"", id);
 	*out = key;
 	return CODE_OK;
+}
+
+/* The token does not have the keys that came from a file, so they would be lost with the node. */
+static void copy_keys(struct key_manager *manager, struct key_table *out)
+{
+	struct hsm *hsm = hsm_of(manager);
+
+	*out = (struct key_table){ 0 };
+	pthread_mutex_lock(&hsm->lock);
+	for (size_t i = 0; i < N_SLOTS; i++) {
+		const struct key *key = hsm->slots[i].current.key;
+
+		if (key != NULL && key_pair(key) != NULL)
+			key_table_put(out, slot_ids[i], key_pair(key), true);
+	}
+	pthread_mutex_unlock(&hsm->lock);
 }
 
 /* --- destroying extra keys --- */
@@ -474,6 +509,7 @@ static const struct key_manager_ops ops = {
 	.get = get,
 	.prepare = prepare,
 	.noted = noted,
+	.copy_keys = copy_keys,
 	.close = close_hsm,
 	.keeps_private = true,
 };

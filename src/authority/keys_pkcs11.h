@@ -14,7 +14,7 @@ struct pkcs11_config {
 	const char *key_label_prefix;
 	int64_t sessions;
 	const char *previous_keys_path;
-	struct key_encryption encryption; /* of previous_keys_path */
+	struct key_encryption encryption; /* of previous_keys_path, and of KEY_FILE_OF_TAKEOVER */
 	struct strings abandon_authorities;
 };
 
@@ -26,5 +26,10 @@ enum code keys_pkcs11_open(const struct config *config, const struct pkcs11_conf
  * NOT_FOUND: the credential with the encryption key is not available. */
 enum code keys_pkcs11_read_previous(const struct pkcs11_config *own, const char *node, struct key_table *out,
 				    struct err *err);
+
+/* The `restore` of struct key_manager_plugin. The keys go into a file in data_dir, and the server deletes that file
+ * when keys in the token have replaced them. */
+enum code keys_pkcs11_restore(const struct config *config, const void *own, const struct key_table *backup,
+			      struct err *err);
 
 #endif

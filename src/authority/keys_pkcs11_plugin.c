@@ -30,9 +30,9 @@ static const struct option options[] = {
 	OPT(STRING, pkcs11_config, previous_keys_path, "previous_keys_path", NULL,
 	    "The former keys_path of KeyManager \"disk\". Its keys sign until they are rotated"),
 	OPT(STRING, pkcs11_config, encryption.key_file, "encryption_key_file", NULL,
-	    "Decrypts previous_keys_path, as in KeyManager \"disk\""),
+	    "As in KeyManager \"disk\". Decrypts previous_keys_path, and encrypts keys from an import or a restore"),
 	OPT(STRING, pkcs11_config, encryption.credential, "encryption_key_credential", NULL,
-	    "Decrypts previous_keys_path, as in KeyManager \"disk\""),
+	    "Name of a systemd credential that contains the identity file, instead of encryption_key_file"),
 	OPT(STRINGS, pkcs11_config, abandon_authorities, "abandon_authorities", NULL,
 	    "IDs of authorities whose keys are lost. The server replaces them instead of refusing to start"),
 	END,
@@ -121,9 +121,17 @@ static enum code check_values(const struct pkcs11_config *own, struct err *err)
 
 static enum code check(struct check *c, void *data, struct err *err)
 {
-	const struct key_manager_plugin plugin = { .name = "pkcs11", .keys = data, .open = open_manager, .look = look };
+	const struct pkcs11_config *own = data;
+	const struct key_manager_plugin plugin = {
+		.name = "pkcs11",
+		.keys = own,
+		.open = open_manager,
+		.look = look,
+		.restore = keys_pkcs11_restore,
+		.encryption = &own->encryption,
+	};
 
-	TRY(check_values(data, err));
+	TRY(check_values(own, err));
 	c->out->key_manager = arena_memdup(c->arena, &plugin, sizeof plugin);
 	return CODE_OK;
 }

@@ -106,9 +106,8 @@ static struct strings member_names(const struct snapshot_authorities *authoritie
 
 enum code capture_take(struct capture *c, const struct server *server, struct key_manager *keys, struct err *err)
 {
-	bool has_keys = c->block->include_keys && keys->ops->copy_keys != NULL;
+	bool copies_keys = c->block->include_keys && keys->ops->copy_keys != NULL;
 
-	c->has_keys = has_keys;
 	/* A rotation between the two steps can replace a key that the snapshot still needs. */
 	for (unsigned attempt = 1;; attempt++) {
 		struct snapshot_authorities authorities = { 0 };
@@ -116,10 +115,13 @@ enum code capture_take(struct capture *c, const struct server *server, struct ke
 		TRY(take_snapshot(c, server, &authorities, err));
 		c->validity = validity_of(&authorities, server->node);
 		c->members = member_names(&authorities, c->arena);
-		if (!has_keys)
+		if (!copies_keys)
 			return CODE_OK;
 		keys->ops->copy_keys(keys, &c->keys);
-		if (validity_check_keys(&authorities, server->node, &c->keys, err) == CODE_OK)
+		c->has_keys = c->keys.n > 0;
+		/* With an HSM, the copy has only the keys that the node still takes from a file. */
+		if (keys->ops->keeps_private ||
+		    validity_check_keys(&authorities, server->node, &c->keys, err) == CODE_OK)
 			return CODE_OK;
 		capture_done(c);
 		if (attempt == MATCH_ATTEMPTS || task_sleep(MATCH_PAUSE_MS) != CODE_OK)

@@ -171,18 +171,14 @@ struct validity validity_of(const struct snapshot_authorities *authorities, cons
 
 /* --- keys --- */
 
-/* Takes over `public_key`. KeyManager "disk" finds a key under any ID that begins with the ID of its slot. */
+/* Takes over `public_key`. */
 static bool has_key(const struct key_table *keys, const char *kind, const char *slot, EVP_PKEY *public_key)
 {
 	OWN(EVP_PKEY) wanted = public_key;
 	OWN_BUF id = { 0 };
 
 	buf_printf(&id, "%s-%s", kind, slot);
-	for (size_t i = 0; wanted != NULL && i < keys->n; i++)
-		if (strncmp(keys->entries[i].id, buf_text(&id), id.len) == 0 &&
-		    EVP_PKEY_eq(keys->entries[i].key, wanted) == 1)
-			return true;
-	return false;
+	return wanted != NULL && key_table_find_key(keys, buf_text(&id), wanted) != NULL;
 }
 
 static enum code lacks_key(const char *kind, int status, const char *authority_id, struct err *err)

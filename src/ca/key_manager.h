@@ -43,8 +43,8 @@ struct key_manager_ops {
 	/* It has. A manager that can keeps the former key of that id until now, and `get` answers it: whenever the process ends, the key that
 	 * the state says is there. Waits. NULL: `prepare` has replaced it. */
 	enum code (*noted)(struct key_manager *manager, const char *id, struct err *err);
-	/* For a backup: copies the private keys, without waiting. Before `claim` has succeeded, the table is empty.
-	 * NULL: this manager's keys are not backed up. */
+	/* For a backup: copies the private keys that this process has, without waiting. Before `claim` has succeeded,
+	 * the table is empty. NULL: this manager's keys are not backed up. */
 	void (*copy_keys)(struct key_manager *manager, struct key_table *out);
 	void (*close)(struct key_manager *manager); /* when all loops have ended, and all keys are gone */
 	bool keeps_private; /* private keys never leave it: it is of no use for TLS, which does not wait for signatures */
@@ -77,7 +77,7 @@ struct key_manager_plugin {
 	enum code (*restore)(const struct config *config, const void *keys, const struct key_table *table,
 			     struct err *err);
 	const char *file; /* that has the keys (ca/keyfile.h); NULL: none */
-	const struct key_encryption *encryption; /* of `file`; NULL: none */
+	const struct key_encryption *encryption; /* of its key files; NULL: none */
 	bool external;
 };
 

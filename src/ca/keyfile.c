@@ -102,6 +102,40 @@ struct key_table key_table_copy(const struct key_table *table)
 	return copy;
 }
 
+enum code key_table_put_aside(struct key_table *table, const char *id, EVP_PKEY *key, struct err *err)
+{
+	uint8_t digest[20];
+	OWN_BUF name = { 0 };
+
+	TRY(key_subject_key_id(key, digest, err));
+	buf_printf(&name, "%s.%02x%02x%02x%02x", id, digest[0], digest[1], digest[2], digest[3]);
+	key_table_put(table, buf_text(&name), key, false);
+	return CODE_OK;
+}
+
+struct key_entry *key_table_find_key(const struct key_table *table, const char *id, EVP_PKEY *key)
+{
+	for (size_t i = 0; i < table->n; i++)
+		if (strncmp(table->entries[i].id, id, strlen(id)) == 0 && EVP_PKEY_eq(table->entries[i].key, key) == 1)
+			return &table->entries[i];
+	return NULL;
+}
+
+enum code key_table_merge(struct key_table *table, const struct key_table *from, struct err *err)
+{
+	for (size_t i = 0; i < from->n; i++) {
+		const struct key_entry *entry = &from->entries[i];
+
+		if (key_table_find_key(table, entry->id, entry->key) != NULL)
+			continue;
+		if (key_table_find(table, entry->id) == NULL)
+			key_table_put(table, entry->id, entry->key, false);
+		else
+			TRY(key_table_put_aside(table, entry->id, entry->key, err));
+	}
+	return CODE_OK;
+}
+
 /* ---- reading ---- */
 
 enum code key_file_read_bytes(const char *path, struct buf *out, struct key_table *table, struct err *err)

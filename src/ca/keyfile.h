@@ -37,6 +37,13 @@ enum code key_table_get(const struct key_table *table, const char *id, struct ke
 void key_table_drop(struct key_table *table, const char *id);
 struct key_table key_table_copy(const struct key_table *table);
 
+/* Two keys for one ID can share a table, because one of them gets the ID with a suffix. key_table_put_aside adds such a
+ * suffix, and key_table_find_key finds a key with or without one. */
+enum code key_table_put_aside(struct key_table *table, const char *id, EVP_PKEY *key, struct err *err);
+struct key_entry *key_table_find_key(const struct key_table *table, const char *id, EVP_PKEY *key);
+/* Adds the keys of `from` that `table` lacks. An existing key keeps its ID. */
+enum code key_table_merge(struct key_table *table, const struct key_table *from, struct err *err);
+
 /* The text of a key file. key_table_parse quotes `name` in errors. The caller of key_table_format must wipe `out`. */
 enum code key_table_parse(struct span text, const char *name, struct key_table *out, struct err *err);
 enum code key_table_format(const struct key_table *table, struct buf *out, struct err *err);
@@ -49,7 +56,7 @@ enum code key_file_read(const char *path, struct key_table *out, struct err *err
 enum code key_file_write(const char *path, const struct key_table *table, struct err *err);
 char *key_file_beside(const char *path, const char *node); /* where a node's keys are if `path` has another server's; to be freed */
 
-/* In data_dir: keys for the move from SPIRE that no KeyManager has yet. */
+/* In data_dir: keys from SPIRE or from a backup that the KeyManager cannot store in its usual place. */
 #define KEY_FILE_OF_TAKEOVER "takeover-keys.json"
 
 #endif

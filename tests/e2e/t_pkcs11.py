@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """KeyManager "pkcs11" with SoftHSM: keys, rotation, refusals, migration and restores. t_pkcs11_faults.py has the
 failures of a running HSM."""
+import itertools
 import json
 import os
 import pathlib
@@ -77,14 +78,14 @@ class Workload:
     """A stock agent with a join token, and its workload."""
 
     def __init__(self, w, server):
-        self.parent, self.names = "spiffe://%s/host" % TD, []
+        self.parent, self.names, self.numbers = "spiffe://%s/host" % TD, [], itertools.count()
         token = server.cli("token", "generate", "-spiffeID", self.parent).split()[1]
         self.agent = w.agent(server).start(token)
         self.is_served(server)
 
     def is_served(self, server):
         """A new entry gets both kinds of SVID, and the agent has attested only once."""
-        self.names.append("web%d" % len(self.names))
+        self.names.append("web%d" % next(self.numbers))
         create_entry(server, self.names[-1], self.parent, OWN_UID)
         self.agent.wait_x509(*self.names)
         jwt = self.agent.jwt("x", self.names[-1])
@@ -367,13 +368,13 @@ def lose_and_restore(server, backup, identity, *flags):
     return command(server, "snapshot", "restore", backup, "-identity", identity, *flags)
 
 
-def with_backups(w, token):
+def with_backups(w, token=None):
     """-> a running server, the identity file, and a function that takes a backup and returns a copy of it"""
     identity, directory = w.dir + "/identity.txt", pathlib.Path(w.dir, "backups")
     directory.mkdir()
     recipient = re.search(r"age1\w+", tool(SERVER, "snapshot", "keygen", identity))[0]
-    s = token.use(w.server(top='backup "b" { interval = "1h" recipients = ["%s"] directory = "%s" }'
-                           % (recipient, directory))).start()
+    s = w.server(top='backup "b" { interval = "1h" recipients = ["%s"] directory = "%s" }' % (recipient, directory))
+    (token.use(s) if token else s).start()
 
     def back_up(name):
         path = re.search(r"/\S+\.tar\.age", s.cli("snapshot", "backup"))[0]
@@ -404,6 +405,67 @@ def total_loss(w):
     same("restore: " + out, status, 0)
     same("authorities", authorities(s.start()), active)
     workload.is_served(s)
+
+
+@test("pkcs11-loss-during-move", agent=True, needs="softhsm age")
+def loss_during_move(w):
+    """Until the HSM has all keys, backups include the others. Each stage of the move restores without the key file."""
+    token, key = Token(w), w.dir + "/key.txt"
+    token.add("other")
+    tool(SERVER, "snapshot", "keygen", key)
+    s, identity, back_up = with_backups(w)
+    workload, first, copy = Workload(w, s), authorities(s), pathlib.Path(s.data, "takeover-keys.json")
+    disk = pathlib.Path(s.conf).read_text()
+
+    def keys_in(backup):
+        listing = tool("sh", "-c", 'age -d -i "$0" "$1" | tar t', identity, backup).split()
+        text = tool("sh", "-c", 'age -d -i "$0" "$1" | tar xO keys.json', identity, backup) \
+            if "keys.json" in listing else '{"keys": {}}'
+        return sorted(json.loads(text)["keys"])
+
+    def restores(backup, *flags):
+        status, out = lose_and_restore(s, backup, identity, *flags)
+        same("restore: " + out, status, 0)
+        same("active authorities", authorities(s.start()), first)
+        del workload.names[1:]  # these entries are newer than the backups
+        workload.is_served(s)
+        return out
+
+    before = back_up("before")
+    s.stop()
+    token.use(s, previous_keys_path=s.data + "/keys.json").start()
+    has("the backup", s.cli("snapshot", "backup"), "included, except those in the HSM")
+    moved = back_up("moved")
+    prepared = [prepare(s, kind) for kind in KINDS]
+    mixed = back_up("mixed")
+    same("keys in the backups", [keys_in(moved), keys_in(mixed)], [FIRST_SLOTS] * 2)
+    has("the backup", tool(SERVER, "snapshot", "inspect", mixed, "-identity", identity), 'kept by KeyManager "pkcs11"')
+    for backup, text in (moved, "an X509-SVID and a JWT-SVID verify"), (mixed, "match, usable until"):
+        status, out = command(s, "drill", "restore", backup, "-identity", identity)
+        same("drill: " + out, (status, text in out), (0, True))
+
+    token.use(s)
+    for backup in before, moved:
+        has("restore", restores(backup), "Keys restored to : %s" % copy)
+    same("the mode of the restored keys", copy.stat().st_mode & 0o777, 0o600)
+
+    # If the token is lost too, the prepared authorities are gone, but agents still trust the active ones.
+    for configure in lambda: token.use(s, token_label="other"), lambda: pathlib.Path(s.conf).write_text(disk):
+        configure()
+        status, out = lose_and_restore(s, mixed, identity)
+        same("a restore without the token: " + out, (status, "-newCA" in out), (1, True))
+        restores(mixed, "-newCA")
+
+    token.use(s, encryption_key_file=key)
+    restores(mixed)
+    same("prepared authorities", authorities(s, "prepared"), prepared)
+    check(copy.read_bytes().startswith(b"age-encryption.org/v1"), "the restored keys are not encrypted")
+    same("keys in the next backup", keys_in(back_up("restored")), FIRST_SLOTS)
+    for kind, authority in zip(KINDS, prepared):
+        activate(s, kind, authority)
+        prepare(s, kind)
+    until("the restored keys are deleted", lambda: not copy.exists(), 10)
+    same("keys in a backup after the move", keys_in(back_up("after")), [])
 
 
 @test("pkcs11-older-backup", needs="softhsm")

@@ -83,8 +83,14 @@ enum code assessment_make(const struct snapshot_file *file, const char *as, stru
 		a.keys = KEYS_IN_KEY_MANAGER;
 		a.key_manager = file->archive.key_manager;
 	}
-	for (size_t i = 0; file->archive.has_keys && i < a.n_candidates; i++)
-		assessment_offer_keys(&a, &a.candidates[i], &file->archive.keys, NULL);
+	for (size_t i = 0; file->archive.has_keys && i < a.n_candidates; i++) {
+		const struct restore_node *node = &a.candidates[i];
+
+		/* During a move to an HSM, the keys that the file lacks are no mismatch. */
+		if (a.keys != KEYS_IN_KEY_MANAGER ||
+		    validity_key_coverage(&file->authorities, node->id, &file->archive.keys) == COVERS_NEWEST)
+			assessment_offer_keys(&a, node, &file->archive.keys, NULL);
+	}
 	*out = a;
 	return CODE_OK;
 }

@@ -7,6 +7,7 @@
 
 #include <inttypes.h>
 #include <stdio.h>
+#include <string.h>
 
 struct backup_options {
 	struct cli_flags cli;
@@ -37,6 +38,7 @@ static void print_json(const Pb__SnapshotBackedUp *reply, struct arena *arena)
 
 static void print_result(const Pb__SnapshotBackedUp *reply, const Pb__BackupResult *r, struct arena *arena)
 {
+	bool has_all_keys = r->has_keys && strcmp(reply->key_manager, "disk") == 0;
 	char time[GO_TIME_MAX];
 
 	printf("Backup           : %s, verified\n", printable(r->name));
@@ -44,14 +46,16 @@ static void print_result(const Pb__SnapshotBackedUp *reply, const Pb__BackupResu
 	printf("Revision         : %" PRIu64 "\n", r->revision);
 	printf("Taken at         : %s%s%s\n", go_time_rfc3339(r->taken_at, time), reply->node[0] != '\0' ? " on " : "",
 	       printable(reply->node));
-	if (r->has_keys)
+	if (has_all_keys)
 		printf("Keys             : included\n");
+	else if (r->has_keys)
+		printf("Keys             : included, except those in the HSM\n");
 	else
 		printf("Keys             : not included (KeyManager \"%s\")\n", printable(reply->key_manager));
 	printf("Usable until     : %s%s\n", go_time_rfc3339(r->usable_until, time),
-	       r->upstream   ? ", with the upstream CA"
-	       : r->has_keys ? ""
-			     : ", with this node's keys");
+	       r->upstream    ? ", with the upstream CA"
+	       : has_all_keys ? ""
+			      : ", with this node's keys");
 	printf("SHA-256          : %s\n", arena_hex(arena, r->sha256.data, r->sha256.len));
 }
 

@@ -107,7 +107,9 @@ static enum code ask_manager(const struct rebuild *r, const struct restore_node 
 		*missing = missing_keys_find(claim.journal, claim.manager, true, clock_wall_s());
 	}
 	key_manager_close(claim.manager);
-	return claim.code;
+	TRY(claim.code);
+	/* A node that was moving to an HSM had some keys in the token, and the others in its backup. */
+	return plugin->restore != NULL ? key_table_merge(out, &r->file->archive.keys, err) : CODE_OK;
 }
 
 /* A claim could rewrite the files. The node's keys may be in keys_path, in the file beside it, or in both. */
@@ -124,12 +126,7 @@ static enum code read_key_files(const struct key_manager_plugin *plugin, const c
 	free(own_path);
 	TRY(rc);
 	rc = key_cipher_read(&cipher, plugin->file, &first, err);
-	for (size_t i = 0; i < first.n; i++) {
-		OWN_BUF id = { 0 };
-
-		buf_printf(&id, "%s.first", first.entries[i].id); /* validity.h matches an ID by its beginning */
-		key_table_put(out, buf_text(&id), first.entries[i].key, false);
-	}
+	TRY(key_table_merge(out, &first, err));
 	return out->there ? CODE_OK : rc;
 }
 
@@ -154,9 +151,12 @@ static enum code search_manager(struct rebuild *r, struct err *err)
 	return CODE_OK;
 }
 
-static bool uses_file_keys(const struct assessment *a)
+static bool uses_file_keys(const struct assessment *a, const struct key_manager_plugin *plugin)
 {
-	return a->key_manager == NULL && a->coverage != COVERS_NOTHING;
+	bool has_better_keys = plugin->file != NULL && a->key_manager != NULL && a->keys >= KEYS_MISMATCH;
+
+	return plugin->restore != NULL && !has_better_keys &&
+	       validity_key_coverage(&a->file->authorities, a->node->id, &a->file->archive.keys) != COVERS_NOTHING;
 }
 
 static enum code find_keys(struct rebuild *r, struct err *err)
@@ -170,11 +170,11 @@ static enum code find_keys(struct rebuild *r, struct err *err)
 		a->coverage = COVERS_NOTHING;
 	}
 	rc = BUSY("Checking the KeyManager", search_manager(r, err));
-	r->writes_keys = uses_file_keys(a);
+	r->writes_keys = uses_file_keys(a, plugin);
 	if (rc == CODE_OK)
 		return CODE_OK;
 	err_wrap(err, rc, "cannot open KeyManager \"%s\"", plugin->name);
-	if (r->writes_keys || (!a->validity.upstream && !r->options->new_ca))
+	if ((r->writes_keys && plugin->file != NULL) || (!a->validity.upstream && !r->options->new_ca))
 		return rc;
 	terminal_say("Warning: %s", err->text);
 	return CODE_OK;
@@ -203,7 +203,7 @@ static const char *remedy(const struct rebuild *r)
 		return "Restore a newer backup";
 	if (a->validity.upstream)
 		return "Configure the upstream CA that the cluster used";
-	if (a->key_manager != NULL && r->config->key_manager->restore == NULL)
+	if (a->key_manager != NULL && r->config->key_manager->file == NULL)
 		return "Configure the KeyManager as it was on the lost node, or restore another backup";
 	return "Pass the matching keys.json with -keys, or restore another backup";
 }
@@ -217,8 +217,7 @@ static enum code check_agents_continue(const struct rebuild *r, struct err *err)
 		return err_set(err, CODE_FAILED_PRECONDITION,
 			       "KeyManager \"%s\" cannot store the keys of this backup: without the keys, a restored "
 			       "server creates a new CA, and every agent needs a new bootstrap bundle\n"
-			       "Configure KeyManager \"disk\", or name a copy of the key file in previous_keys_path of "
-			       "KeyManager \"pkcs11\"",
+			       "Configure KeyManager \"disk\" or \"pkcs11\"",
 			       plugin->name);
 	if (assessment_check(a, true, err) == CODE_OK && assessment_check_upstream(a, r->config, err) == CODE_OK)
 		return CODE_OK;
@@ -311,7 +310,11 @@ static enum code write_all(struct rebuild *r, const char *data_dir, struct offli
 
 static const char *keys_path(const struct rebuild *r)
 {
-	return r->writes_keys && r->config->key_manager->file != NULL ? r->config->key_manager->file : "";
+	if (!r->writes_keys)
+		return "";
+	if (r->config->key_manager->file != NULL)
+		return r->config->key_manager->file;
+	return arena_printf(r->cli->arena, "%s/" KEY_FILE_OF_TAKEOVER, r->config->data_dir);
 }
 
 static void print_next_steps(const struct rebuild *r)
