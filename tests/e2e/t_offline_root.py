@@ -225,6 +225,11 @@ def renew(w):
         return openssl_ca(w, "path%d" % length, *CA_USAGE, "-addext", "basicConstraints=CA:TRUE,pathlen:%d" % length)
 
     has("pathlen:2", command(*flags(limited(2), *named))[2], "nested servers cannot be used")
+    no_id = openssl_ca(w, "no-id", *CA_USAGE, "-addext", "subjectKeyIdentifier=none",
+                       "-addext", "authorityKeyIdentifier=none")
+    for pair, warns in (no_id, True), (foreign, False):
+        status, _, err = command(*flags(pair, *named))
+        same("a warning about the key identifier: " + err, (status, "cannot taint or revoke" in err), (0, warns))
     for args, why in [
         (flags(root), "pass -passphraseFile"),
         (flags((foreign[0], w.dir + "/old.key"), "-passphraseFile", w.write("wrong", "x")), "passphrase is wrong"),

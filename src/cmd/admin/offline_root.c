@@ -77,6 +77,9 @@ static enum code check_root(X509 *cert, const struct x509_facts *facts, const ch
 	if (path_len == CAS_BELOW_ROOT)
 		terminal_say("Warning: the root CA limits the path length to %d, so nested servers cannot be used",
 			     CAS_BELOW_ROOT);
+	if (facts->subject_key_id[0] == '\0')
+		terminal_say("Warning: the root CA has no subject key identifier, so you cannot taint or revoke it "
+			     "after a theft; prefer a root from `" NAME " upstreamauthority init`");
 	return CODE_OK;
 }
 
