@@ -274,9 +274,17 @@ static bool has_active_ca_below(const Pb__Journal *journal, const char *root_id,
 	return false;
 }
 
+static bool has_prepared_ca_elsewhere(const Pb__Journal *journal, const char *root_id, struct arena *arena)
+{
+	const Pb__Journal__X509Authority *newest = journal->x509[journal->n_x509 - 1];
+
+	return newest->status == PB__JOURNAL__STATUS__PREPARED && strcmp(upstream_root_id(newest, arena), root_id) != 0;
+}
+
 /* A member keeps signing with its active CA after the root is revoked, and nobody would trust those SVIDs. A taint
- * needs this check too, because the next node that prepares a CA revokes a tainted root. */
-static enum code check_no_member_below(struct rotation *r, const char *root_id, struct err *err)
+ * needs this check too, because the next node that prepares a CA revokes a tainted root. So a taint may precede the
+ * activations, but not the preparations. */
+static enum code check_no_member_below(struct rotation *r, const char *root_id, bool taint, struct err *err)
 {
 	OWN_STRUCT(arena) arena = arena_new();
 	OWN_STRUCT(view) view = NULL;
@@ -290,7 +298,8 @@ static enum code check_no_member_below(struct rotation *r, const char *root_id, 
 
 		if (!members[i]->removed && strcmp(members[i]->node_id, r->server->node) != 0 &&
 		    view_journal(view, members[i]->node_id, arena, &journal, NULL) == CODE_OK &&
-		    has_active_ca_below(journal, root_id, rotate_now_s(r), arena))
+		    has_active_ca_below(journal, root_id, rotate_now_s(r), arena) &&
+		    !(taint && has_prepared_ca_elsewhere(journal, root_id, arena)))
 			return err_set(
 				err, CODE_FAILED_PRECONDITION,
 				"the active CA of member '%s' still chains to this root; prepare and activate a CA "
@@ -309,7 +318,7 @@ static enum code op_above(struct rotation *r, const struct request *request, str
 	if (check_above(r, request->authority_id, err) != CODE_OK)
 		err_wrap(err, CODE_INVALID_ARGUMENT,
 			 taint ? "provided subject key id is not valid" : "invalid subject key ID");
-	else if (check_no_member_below(r, request->authority_id, err) != CODE_OK)
+	else if (check_no_member_below(r, request->authority_id, taint, err) != CODE_OK)
 		return err->code;
 	else if (authority_command(r, request, err) != CODE_OK)
 		err_wrap(err, not_carried_out(err),

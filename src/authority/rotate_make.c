@@ -336,6 +336,7 @@ enum code rotate_activate(struct rotation *r, struct slots *slots, struct slot *
 			former->status = SLOT_OLD;
 	}
 	slots->current = (int)(slot - slots->slots);
+	r->bundle_version = 0; /* the server's SVID may only now be able to leave a tainted root */
 	rotate_publish_keyring(r);
 	count_activation(r, slots, slot);
 	log_activation(r, slots, slot);

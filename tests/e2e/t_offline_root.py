@@ -340,7 +340,7 @@ def revoke_stock_agent(w):
 @test("root-removed-member")
 def removed_member(w):
     """A removed member has a CA from the intermediate CA. The remedy names the root, and RootEnds stays silent.
-    The root can be tainted only when no current member signs below it."""
+    A taint of the root needs a new CA on each current member, and a revocation needs that CA to be active."""
     pki = Pki(w)
     cluster = Cluster(w, plugins=pki.plugin, metrics=True, steady=True)
     until("all members have an active CA", lambda: all(
@@ -353,14 +353,28 @@ def removed_member(w):
          [len(first.gauges(series % (second.name, state))) for state in ("active", "upstream", "old")], [0, 0, 1])
 
     third, = (node for node in cluster.nodes if node not in (first, second))
-    Pki(w, "new")
+    new_root = Pki(w, "new").made["root"]["cert_file"]
     rotate(first)
-    for verb in "taint", "revoke":
+
+    def is_refused(verb):
         has(verb, first.cli("upstreamauthority", verb, "-subjectKeyID", pki.root_id, code=None)[2],
             "the active CA of member '%s' still chains" % third.name)
-    rotate(third)
-    for verb in "taint", "revoke":
-        first.cli("upstreamauthority", verb, "-subjectKeyID", pki.root_id)
+
+    def succeeds(verb):
+        """The journal of the other member may still be on its way."""
+        until(verb, lambda: first.cli("upstreamauthority", verb, "-subjectKeyID", pki.root_id, code=None)[0] == 0, 30)
+
+    is_refused("taint")
+    is_refused("revoke")
+    prepared = json.loads(third.cli("localauthority", "x509", "prepare", "-output", "json"))["prepared_authority"]
+    succeeds("taint")
+    third.wait_log("forcing rotation of the Server SVID", 30)
+    is_refused("revoke")
+    third.cli("localauthority", "x509", "activate", "-authorityID", prepared["authority_id"])
+    until("the member has a TLS certificate below the new root", lambda: "Verification: OK" in run(
+        ["openssl", "s_client", "-connect", "127.0.0.1:%d" % third.port, "-alpn", "h2", "-CAfile", new_root],
+        stdin="")[1], 30)
+    succeeds("revoke")
 
 
 # --- restores ---
