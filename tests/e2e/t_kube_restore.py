@@ -84,9 +84,14 @@ def kustomization(site):
     return apply
 
 
+def cas(pod):
+    """Returns the IDs of the pod's active and prepared CA, by state."""
+    shown = json.loads(pod.cli("localauthority", "x509", "show", "-output", "json"))
+    return {state: shown[state]["authority_id"] for state in ("active", "prepared") if shown.get(state)}
+
+
 def active_ca(pod):
-    show = "localauthority", "x509", "show", "-output", "json"
-    return until("an active CA", lambda: json.loads(pod.cli(*show)).get("active"), 30)["authority_id"]
+    return until("an active CA", lambda: cas(pod).get("active"), 30)
 
 
 def back_up(pod):
@@ -104,12 +109,15 @@ def start_all(nodes):
         if ordinal not in nodes.pods:
             nodes.add(ordinal)
     nodes.wait_ready()
+    until("each pod has published a CA", lambda: all(cas(pod) for pod in nodes.pods.values()), 30)
     return one_cluster(nodes.pods.values())
 
 
 def restore_with_old_records(site, nodes, apply):
     """The ConfigMap still describes the old cluster, and the backup is not from the first pod."""
-    ca, backup = active_ca(nodes.pods[2]), back_up(nodes.pods[2])["local"]
+    # Any pod may have bootstrapped the cluster. The others activate their CA only after authority_spread.
+    joined = max(nodes.pods[1], nodes.pods[2], key=lambda pod: "prepared" in cas(pod))
+    (ca,), backup = cas(joined).values(), back_up(joined)["local"]
     has("a restore while the servers run", site.restore_job("latest")[2], "--replicas 0")
     apply(stopped=True)
     nodes.pods.pop(0).crash()
