@@ -237,18 +237,30 @@ static void remember(struct worker *w, const struct backup_record *record, const
 		 KV_NUM("elapsed_ms", clock_mono_ms() - begin_ms));
 }
 
+/* The name of a backup has its time in seconds, and a failed attempt may have left its name in use. A timer can fire
+ * slightly before the wall clock has reached the next second, so the clock is read again. */
+static enum code await_unused_second(const struct worker *w, struct err *err)
+{
+	for (;;) {
+		int64_t now_ms = replica_now_ms(w->server->replica);
+
+		if (now_ms / 1000 != w->record.taken_at_s && now_ms / 1000 != w->named_at_s)
+			return CODE_OK;
+		if (task_sleep(1000 - now_ms % 1000) != CODE_OK)
+			return err_set(err, CODE_CANCELLED, "the server is shutting down");
+	}
+}
+
 static enum code back_up(struct worker *w, const char *reason, uint64_t authorities, struct err *err)
 {
 	OWN_STRUCT(arena) arena = arena_new();
 	OWN_CAPTURE capture = { w->server->config, w->block, &w->cancelled, arena };
 	struct backup_record record = { w->record.settings, authorities };
-	int64_t begin_ms = clock_mono_ms(), now_s = replica_now_ms(w->server->replica) / 1000;
+	int64_t begin_ms = clock_mono_ms();
 	struct catalog_entry entry;
 	enum code rc;
 
-	/* The name of a backup has its time in seconds, and a failed attempt may have left its name in use. */
-	if (now_s == w->record.taken_at_s || now_s == w->named_at_s)
-		task_sleep(1000 - replica_now_ms(w->server->replica) % 1000);
+	TRY(await_unused_second(w, err));
 	TRY(capture_take(&capture, w->server, w->keys, err));
 	entry = catalog_entry_for(capture.about.head, w->block->recipients.n > 0, arena);
 	w->named_at_s = entry.taken_at;
