@@ -13,6 +13,7 @@
 #include "ca/upstream.h"
 #include "ca/x509.h"
 #include "proto/pb.h"
+#include "store/view.h"
 
 #include <string.h>
 
@@ -76,6 +77,46 @@ void rotate_warn_of_expiry(struct rotation *r)
 
 /* --- roots --- */
 
+static bool has_active_ca_below(const Pb__Journal *journal, const char *root_id, int64_t now_s, struct arena *arena)
+{
+	for (size_t i = journal->n_x509; i-- > 0;)
+		if (journal->x509[i]->status == PB__JOURNAL__STATUS__ACTIVE)
+			return journal->x509[i]->not_after > now_s &&
+			       strcmp(upstream_root_id(journal->x509[i], arena), root_id) == 0;
+	return false;
+}
+
+static bool has_prepared_ca_elsewhere(const Pb__Journal *journal, const char *root_id, struct arena *arena)
+{
+	const Pb__Journal__X509Authority *newest = journal->x509[journal->n_x509 - 1];
+
+	return newest->status == PB__JOURNAL__STATUS__PREPARED && strcmp(upstream_root_id(newest, arena), root_id) != 0;
+}
+
+enum code rotate_check_root_unused(struct rotation *r, const char *root_id, bool taint, struct err *err)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	OWN_STRUCT(view) view = NULL;
+	Pb__Member **members;
+	size_t n;
+
+	TRY(view_open(r->reader, &view, err));
+	TRY(view_members(view, arena, &members, &n, err));
+	for (size_t i = 0; i < n; i++) {
+		Pb__Journal *journal;
+
+		if (!members[i]->removed && view_journal(view, members[i]->node_id, arena, &journal, NULL) == CODE_OK &&
+		    has_active_ca_below(journal, root_id, rotate_now_s(r), arena) &&
+		    !(taint && has_prepared_ca_elsewhere(journal, root_id, arena)))
+			return err_set(
+				err, CODE_FAILED_PRECONDITION,
+				"the active CA of member '%s' still chains to this root; prepare and activate a CA "
+				"below the new root on that member, or remove the member",
+				members[i]->name);
+	}
+	return CODE_OK;
+}
+
 /* What our bundle and the roots above have to do with each other. A root is itself by its bytes; taints go by subject
  * key id. */
 struct comparison {
@@ -131,7 +172,7 @@ static void add_revoke(struct rotation *r, struct comparison *c, const char *id,
 }
 
 static void compare(struct rotation *r, const Pb__Bundle *ours, Pb__X509Certificate *const *roots, size_t n,
-		    struct arena *arena, struct comparison *c)
+		    bool waits_for_members, struct arena *arena, struct comparison *c)
 {
 	Pb__BundleAppend *append = pb_new(&pb__bundle_append__descriptor, arena);
 
@@ -149,9 +190,16 @@ static void compare(struct rotation *r, const Pb__Bundle *ours, Pb__X509Certific
 	for (size_t i = 0; i < append->n_x509_authorities; i++)
 		if (append->x509_authorities[i]->tainted)
 			add_taint(r, c, subject_key_id(append->x509_authorities[i], arena), arena);
-	for (size_t i = 0; i < ours->n_x509_authorities; i++)
-		if (ours->x509_authorities[i]->tainted && find_root(roots, n, ours->x509_authorities[i]) == NULL)
-			add_revoke(r, c, subject_key_id(ours->x509_authorities[i], arena), arena);
+	for (size_t i = 0; i < ours->n_x509_authorities; i++) {
+		const Pb__X509Certificate *root = ours->x509_authorities[i];
+		const char *id;
+
+		if (!root->tainted || find_root(roots, n, root) != NULL)
+			continue;
+		id = subject_key_id(root, arena);
+		if (!waits_for_members || rotate_check_root_unused(r, id, false, NULL) == CODE_OK)
+			add_revoke(r, c, id, arena);
+	}
 }
 
 static enum code own_bundle(struct rotation *r, struct arena *arena, Pb__Bundle **out, struct err *err)
@@ -163,14 +211,15 @@ static enum code own_bundle(struct rotation *r, struct arena *arena, Pb__Bundle 
 	return rc == CODE_NOT_FOUND ? CODE_OK : rc;
 }
 
-enum code rotate_take_roots(struct rotation *r, Pb__X509Certificate *const *roots, size_t n, struct err *err)
+enum code rotate_take_roots(struct rotation *r, Pb__X509Certificate *const *roots, size_t n, bool waits_for_members,
+			    struct err *err)
 {
 	OWN_STRUCT(arena) arena = arena_new();
 	struct comparison c;
 	Pb__Bundle *ours;
 
 	TRY(own_bundle(r, arena, &ours, err));
-	compare(r, ours, roots, n, arena, &c);
+	compare(r, ours, roots, n, waits_for_members, arena, &c);
 	if (c.n == 0)
 		return CODE_OK;
 	if (fault_at("rotate.roots"))
@@ -331,7 +380,7 @@ static enum code follow(struct rotation *r, const struct buf *news, bool *again,
 		return err_set(err, CODE_INTERNAL, "the upstream server's bundle has no X.509 authority");
 	TRY(own_bundle(r, arena, &ours, err));
 	find_lost(r, ours, before, now, arena, &lost);
-	TRY(rotate_take_roots(r, now->x509_authorities, now->n_x509_authorities, err));
+	TRY(rotate_take_roots(r, now->x509_authorities, now->n_x509_authorities, false, err));
 	TRY(append_keys(r, ours, now, arena, err));
 	for (size_t i = 0; i < lost.n; i++)
 		*again = *again || !has_root(now, lost.ders[i]);

@@ -8,7 +8,6 @@
 #include "base/letter.h"
 #include "base/log.h"
 #include "ca/x509.h"
-#include "store/view.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -265,50 +264,6 @@ static enum code check_above(struct rotation *r, const char *id, struct err *err
 	return CODE_OK;
 }
 
-static bool has_active_ca_below(const Pb__Journal *journal, const char *root_id, int64_t now_s, struct arena *arena)
-{
-	for (size_t i = journal->n_x509; i-- > 0;)
-		if (journal->x509[i]->status == PB__JOURNAL__STATUS__ACTIVE)
-			return journal->x509[i]->not_after > now_s &&
-			       strcmp(upstream_root_id(journal->x509[i], arena), root_id) == 0;
-	return false;
-}
-
-static bool has_prepared_ca_elsewhere(const Pb__Journal *journal, const char *root_id, struct arena *arena)
-{
-	const Pb__Journal__X509Authority *newest = journal->x509[journal->n_x509 - 1];
-
-	return newest->status == PB__JOURNAL__STATUS__PREPARED && strcmp(upstream_root_id(newest, arena), root_id) != 0;
-}
-
-/* A member keeps signing with its active CA after the root is revoked, and nobody would trust those SVIDs. A taint
- * needs this check too, because the next node that prepares a CA revokes a tainted root. So a taint may precede the
- * activations, but not the preparations. */
-static enum code check_no_member_below(struct rotation *r, const char *root_id, bool taint, struct err *err)
-{
-	OWN_STRUCT(arena) arena = arena_new();
-	OWN_STRUCT(view) view = NULL;
-	Pb__Member **members;
-	size_t n;
-
-	TRY(view_open(r->reader, &view, err));
-	TRY(view_members(view, arena, &members, &n, err));
-	for (size_t i = 0; i < n; i++) {
-		Pb__Journal *journal;
-
-		if (!members[i]->removed && strcmp(members[i]->node_id, r->server->node) != 0 &&
-		    view_journal(view, members[i]->node_id, arena, &journal, NULL) == CODE_OK &&
-		    has_active_ca_below(journal, root_id, rotate_now_s(r), arena) &&
-		    !(taint && has_prepared_ca_elsewhere(journal, root_id, arena)))
-			return err_set(
-				err, CODE_FAILED_PRECONDITION,
-				"the active CA of member '%s' still chains to this root; prepare and activate a CA "
-				"below the new root on that member, or remove the member",
-				members[i]->name);
-	}
-	return CODE_OK;
-}
-
 static enum code op_above(struct rotation *r, const struct request *request, struct err *err)
 {
 	bool taint = request->op == AUTHORITY_TAINT_ABOVE;
@@ -318,7 +273,7 @@ static enum code op_above(struct rotation *r, const struct request *request, str
 	if (check_above(r, request->authority_id, err) != CODE_OK)
 		err_wrap(err, CODE_INVALID_ARGUMENT,
 			 taint ? "provided subject key id is not valid" : "invalid subject key ID");
-	else if (check_no_member_below(r, request->authority_id, taint, err) != CODE_OK)
+	else if (rotate_check_root_unused(r, request->authority_id, taint, err) != CODE_OK)
 		return err->code;
 	else if (authority_command(r, request, err) != CODE_OK)
 		err_wrap(err, not_carried_out(err),

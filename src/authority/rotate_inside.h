@@ -111,8 +111,13 @@ enum code rotate_mint(struct rotation *r, const struct key *key, struct arena *a
 /* Logs a warning if an upstream CA of the newest CA in the journal expires soon. */
 void rotate_warn_of_expiry(struct rotation *r);
 /* Our bundle gets what these roots have more (marked, if tainted), and loses what is tainted here and no longer above.
- * Roots that are tainted above alone stay as they are: rotate_roots_tainted follows. */
-enum code rotate_take_roots(struct rotation *r, Pb__X509Certificate *const *roots, size_t n, struct err *err);
+ * Roots that are tainted above alone stay as they are: rotate_follow handles them. With `waits_for_members`, a root
+ * stays while a member depends on it. A revocation by an upstream server must not wait for a member that is down. */
+enum code rotate_take_roots(struct rotation *r, Pb__X509Certificate *const *roots, size_t n, bool waits_for_members,
+			    struct err *err);
+/* FAILED_PRECONDITION: a member's active CA chains to this root, so nobody would trust its SVIDs after a revocation.
+ * With `taint`, a member passes if it has prepared a CA that chains to another root. */
+enum code rotate_check_root_unused(struct rotation *r, const char *root_id, bool taint, struct err *err);
 /* Tells the authority above of a JWT key; *keys are those of the trust domain as it knows them, and key->expires_at is
  * what counts there, if that is sooner. UNIMPLEMENTED: it does
  * not deal in JWT keys (said once). Waits. */

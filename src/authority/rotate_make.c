@@ -136,7 +136,7 @@ static enum code publish_x509(struct rotation *r, struct slot *slot, const struc
 	Pb__BundleAppend append = PB__BUNDLE_APPEND__INIT;
 
 	if (rotate_is_below(r)) {
-		TRY(rotate_take_roots(r, minted->roots, minted->n_roots, err));
+		TRY(rotate_take_roots(r, minted->roots, minted->n_roots, true, err));
 	} else {
 		append.n_x509_authorities = minted->n_roots;
 		append.x509_authorities = minted->roots;

@@ -366,10 +366,15 @@ def removed_member(w):
 
     is_refused("taint")
     is_refused("revoke")
-    prepared = json.loads(third.cli("localauthority", "x509", "prepare", "-output", "json"))["prepared_authority"]
+    third.cli("localauthority", "x509", "prepare")
     succeeds("taint")
     third.wait_log("forcing rotation of the Server SVID", 30)
     is_refused("revoke")
+    # Preparing a CA revokes a tainted root, but not one that this or another member still depends on.
+    for node in first, third:
+        prepared = json.loads(node.cli("localauthority", "x509", "prepare", "-output", "json"))["prepared_authority"]
+        roots = json.loads(node.cli("bundle", "show", "-output", "json"))["x509_authorities"]
+        same("taints after a prepare on " + node.name, sorted(root["tainted"] for root in roots), [False, True])
     third.cli("localauthority", "x509", "activate", "-authorityID", prepared["authority_id"])
     until("the member has a TLS certificate below the new root", lambda: "Verification: OK" in run(
         ["openssl", "s_client", "-connect", "127.0.0.1:%d" % third.port, "-alpn", "h2", "-CAfile", new_root],

@@ -526,8 +526,11 @@ def import_spire(w):
     who, _ = w.attest(s, "agent")
     first, copy = authorities(s), s.data + "/takeover-keys.json"
     s.stop()
-    status, out = command(token.use(s), "import", "spire", "-keys", s.data + "/keys.json")
+    key = w.dir + "/key.txt"
+    tool(SERVER, "snapshot", "keygen", key)
+    status, out = command(token.use(s, encryption_key_file=key), "import", "spire", "-keys", s.data + "/keys.json")
     same("import: " + out, (status, "memory" in out), (0, False))
+    check(pathlib.Path(copy).read_bytes().startswith(b"age-encryption.org/v1"), "the imported keys are not encrypted")
     same("authorities", authorities(s.runs(SERVER)), first)
     who = s.renew(who, "renewed")
     rotate(s)
