@@ -106,7 +106,7 @@ static void checkpoint(struct replica *r, bool exclusive)
 	if (left > 0 || position.index == 0 || position.conf_index == 0)
 		return;
 	pthread_mutex_unlock(&r->lock);
-	restore_remove_files(r, position.index);
+	restore_remove_files(r);
 	pthread_mutex_lock(&r->lock);
 	r->checkpoints->durable = position;
 	raft_loop_signal(r, &r->checkpoints->compact, compact_log);

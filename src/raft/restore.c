@@ -2,9 +2,11 @@
 /* Saves snapshot files, and restores them into a running cluster (availability.md V20).
  *
  * The node that receives the request stages the file on itself and on every connected member. It then proposes a
- * Restore command with the file's digest. A member that has the file applies it, and deletes it once the result is
- * durable. Any other member fetches a Raft snapshot from that index or later. Both ways lead to the same state, so a
- * staged file may be deleted at any time. */
+ * Restore command with the file's digest. A member that has the file applies it. Any other member fetches a Raft
+ * snapshot from that index or later. Both ways lead to the same state, but one member must have the file.
+ *
+ * The file therefore stays for a day after it was staged, even if it has been applied. A retry after a leader change,
+ * or a second restore of the same file, can commit another command with the same digest. */
 #include "raft/restore.h"
 
 #include "base/fault.h"
@@ -32,10 +34,6 @@ enum { AGAIN_MS = 500, LINK_MS = 5 * 1000, WARN_MS = 10 * 1000, KEPT_S = 24 * 36
 #define STAGED "restore-"
 
 struct restore {
-	/* under the lock */
-	uint64_t applied;                /* the index of the last restore; 0: its file was removed */
-	uint8_t digest[SNAPSHOT_DIGEST]; /* of that file */
-
 	struct raft_signal fetch;
 	bool fetching; /* Raft loop */
 };
@@ -120,14 +118,11 @@ enum code restore_receive_end(struct replica *r, uint64_t from, ProtobufCBinaryD
 	return put_in_place(incoming_path(r, from, digest, arena), staged_path(r, digest.data, arena), err);
 }
 
-/* Removes the staged files that are a day old, and the file with the digest `applied`. */
-static void remove_staged(const struct replica *r, const uint8_t *applied)
+void restore_remove_files(const struct replica *r)
 {
 	OWN_STRUCT(arena) arena = arena_new();
 	DIR *dir = opendir(r->raft_dir);
 
-	if (applied != NULL)
-		unlink(staged_path(r, applied, arena));
 	if (dir == NULL)
 		return;
 	for (struct dirent *file; (file = readdir(dir)) != NULL;) {
@@ -139,20 +134,6 @@ static void remove_staged(const struct replica *r, const uint8_t *applied)
 			unlink(path);
 	}
 	closedir(dir);
-}
-
-void restore_remove_files(struct replica *r, uint64_t durable)
-{
-	uint8_t digest[SNAPSHOT_DIGEST];
-	bool due;
-
-	pthread_mutex_lock(&r->lock);
-	due = r->restore->applied != 0 && durable >= r->restore->applied;
-	memcpy(digest, r->restore->digest, sizeof digest);
-	if (due)
-		r->restore->applied = 0;
-	pthread_mutex_unlock(&r->lock);
-	remove_staged(r, due ? digest : NULL);
 }
 
 /* --- the apply thread --- */
@@ -188,8 +169,6 @@ void restore_applied(struct replica *r, const struct store_step *step)
 
 	if (restore == NULL || step->snapshot == NULL)
 		return;
-	r->restore->applied = step->index;
-	memcpy(r->restore->digest, restore->digest.data, SNAPSHOT_DIGEST);
 	checkpoints_request(r); /* the file is needed until the restore is durable */
 	log_info("Restored a snapshot file", KV("subsystem_name", "raft"), KV_NUM("index", (int64_t)step->index));
 }

@@ -15,8 +15,8 @@ const char *restore_name_file(const char *raft_dir, struct store_step *step, str
 /* On the apply thread: the file for the restore at `index` is missing. Starts fetching a Raft snapshot instead. */
 void restore_request_snapshot(struct replica *replica, uint64_t index);
 void restore_applied(struct replica *replica, const struct store_step *step); /* any step; under the lock */
-/* On the checkpoint thread: removes expired staged files, and the file of a restore up to index `durable`. */
-void restore_remove_files(struct replica *replica, uint64_t durable);
+/* On the checkpoint thread: removes the staged files that are a day old. */
+void restore_remove_files(const struct replica *replica);
 
 enum code restore_handle(struct replica *replica, struct peer_rpc *rpc, struct err *err); /* METHOD_STATE */
 /* Receive a snapshot file from another member. The second runs on a worker thread, once the file is complete. */

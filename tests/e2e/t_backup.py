@@ -311,7 +311,10 @@ def restore_running(w):
     c.settle()
     for n in c.nodes:
         same("content of " + n.name, save(n, path + "." + n.name)["content"], told["content"])
-        until("the file goes", lambda: not [f for f in os.listdir(n.data + "/raft") if f.startswith("restore-")], 20)
+        os.utime(n.data + "/raft/restore-" + told["digest"], (0, 0))  # a staged file is kept for a day
+    restore(asked, path + "." + asked.name)
+    for n in c.nodes:
+        until("the file goes", lambda: not os.path.exists(n.data + "/raft/restore-" + told["digest"]), 20)
     c.nodes[0].cli("cluster", "wait", "-all")
     until("all members are up", lambda: all(m["state"] == "up" for m in c.nodes[0].status()["members"]), 10)
 

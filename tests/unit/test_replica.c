@@ -12,9 +12,11 @@
 #include "raft/member_reports.h"
 #include "store/view.h"
 
+#include <fcntl.h>
 #include <glob.h>
 #include <pthread.h>
 #include <stdatomic.h>
+#include <sys/stat.h>
 #include <sys/syscall.h>
 #include <sys/wait.h>
 #include <unistd.h>
@@ -157,6 +159,7 @@ TEST(v20_a_restore_is_alone_in_its_entry)
 	struct snapshot_about about;
 	struct replica_status before, after;
 	OWN_BUF name = { 0 };
+	const char *expired;
 
 	begin(&f);
 	for (int i = 0; i < 3; i++)
@@ -175,6 +178,9 @@ TEST(v20_a_restore_is_alone_in_its_entry)
 	commands[1] = (Pb__Command)PB__COMMAND__INIT;
 	commands[1].kind_case = PB__COMMAND__KIND_RESTORE;
 	commands[1].restore = &restore;
+	expired = arena_printf(arena, "%s-raft/restore-expired", f.path);
+	CHECK_NUM(close(creat(expired, 0600)), 0);
+	CHECK_NUM(utimensat(AT_FDCWD, expired, (struct timespec[2]){ { 1, 0 }, { 1, 0 } }, 0), 0);
 	CHECK_CODE(propose_all(f.replica, all, 3, clock_mono_ms() + 60000, arena, outs, &err), CODE_OK);
 	replica_status(f.replica, &after);
 	CHECK_NUM(after.batches - before.batches, 3);
@@ -182,6 +188,13 @@ TEST(v20_a_restore_is_alone_in_its_entry)
 	CHECK_NUM(outs[1]->restored->kept, 3);
 	CHECK(outs[0]->revision < outs[1]->revision && outs[1]->revision < outs[2]->revision);
 	CHECK_NUM(count(&f), 4);
+
+	/* The same command can be committed again after the cleanup that follows a restore. */
+	for (int64_t end_ms = clock_mono_ms() + 60000; access(expired, F_OK) == 0; usleep(1000))
+		CHECK(clock_mono_ms() < end_ms);
+	CHECK_NUM(access(buf_text(&name), F_OK), 0);
+	CHECK_CODE(propose(f.replica, &commands[1], clock_mono_ms() + 60000, arena, &outs[1], &err), CODE_OK);
+	CHECK_NUM(count(&f), 3);
 	replica_stop(f.replica);
 }
 
