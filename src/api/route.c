@@ -3,6 +3,7 @@
  * One row an RPC: who may call it, what answers it, what goes in and out. The rows of a service stand together. */
 #include "api/route.h"
 
+#include "access.pb-c.h"
 #include "agent.pb-c.h"
 #include "api/handlers/svc.h"
 #include "bundle.pb-c.h"
@@ -152,6 +153,8 @@ const struct route routes[] = {
 	UNARY(CLUSTER, "Status", ONLOOKERS, TCP, AUDIT_NOT, cluster_status, cluster_status_request, cluster_status),
 	UNARY(CLUSTER, "BackupOverview", ONLOOKERS, TCP, AUDIT_NOT, cluster_backup_overview, backup_overview_request,
 	      backup_overview),
+	UNARY(CLUSTER, "ApiAddresses", ONLOOKERS, TCP, AUDIT_NOT, cluster_api_addresses, api_addresses_request,
+	      api_addresses),
 	UNARY(CLUSTER, "Led", ANYONE, TCP, AUDIT_NOT, cluster_led, cluster_led_request, cluster_led),
 	UNARY(CLUSTER, "Wait", ONLOOKERS, TCP, AUDIT_NOT, cluster_wait, cluster_wait_request, cluster_waited),
 	UNARY(CLUSTER, "Federation", ONLOOKERS, TCP, AUDIT_NOT, cluster_federation, cluster_federation_request, cluster_federation),

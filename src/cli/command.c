@@ -299,8 +299,10 @@ static void set_usage_hint(const struct line *line, const struct command *comman
 }
 
 /* `api fetch jtw`: a command that is a group, too. SPIRE runs it, without the flags behind that word. */
-static bool has_unknown_child(const struct line *line)
+static bool has_unknown_child(const struct line *line, const struct command *command)
 {
+	if (command->client != NULL && command->client->words)
+		return false;
 	return !line->spire && line->argc > 0 && line->argv[0][0] != '-' && find(line, line->words, true) != NULL;
 }
 
@@ -332,7 +334,7 @@ int command_main(const struct program *program, int argc, char **argv)
 		return line.help ? 0 : EXIT_UNKNOWN;
 	}
 	command = find(&line, line.words, false);
-	if (command == NULL || has_unknown_child(&line)) {
+	if (command == NULL || has_unknown_child(&line, command)) {
 		group_help(&line, line.words);
 		name_unknown(&line);
 		return line.help ? 0 : 1;

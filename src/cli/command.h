@@ -36,6 +36,7 @@ struct term {
 #define COMMON_ENVIRONMENT                                                                                             \
 	{ "NOTIFY_SOCKET, JOURNAL_STREAM",                                                                             \
 	  "Set by systemd, for readiness and watchdog notifications and for logging to the journal." },                \
+	{ "NO_COLOR, TERM", "Output to a terminal has no colors if NO_COLOR is set, or if TERM is dumb." },            \
 	{ "TZ", "Time zone of printed times." },                                                                       \
 	{ "COMP_LINE, COMP_POINT",                                                                                     \
 	  "Set by bash during completion. If COMP_LINE is set, the program prints completions and runs no command." }, \

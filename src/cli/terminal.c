@@ -6,6 +6,7 @@
 #include "base/cond.h"
 
 #include <stdarg.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/ioctl.h>
 #include <unistd.h>
@@ -30,6 +31,26 @@ int terminal_width(FILE *out)
 	if (!isatty(fileno(out)))
 		return 0;
 	return ioctl(fileno(out), TIOCGWINSZ, &size) == 0 && size.ws_col > 0 ? size.ws_col : USUAL_WIDTH;
+}
+
+static bool has_colors(FILE *out)
+{
+	const char *no_color = getenv("NO_COLOR"), *term = getenv("TERM");
+
+	return (no_color == NULL || no_color[0] == '\0') && term != NULL && strcmp(term, "dumb") != 0 &&
+	       isatty(fileno(out));
+}
+
+void terminal_print(FILE *out, enum terminal_style style, const char *text)
+{
+	static const char *const codes[] = {
+		[STYLE_GOOD] = "32", [STYLE_WARNING] = "33", [STYLE_BAD] = "1;31", [STYLE_BOLD] = "1"
+	};
+
+	if (style != STYLE_PLAIN && has_colors(out))
+		fprintf(out, "\033[%sm%s\033[0m", codes[style], text);
+	else
+		fputs(text, out);
 }
 
 static void erase(void)

@@ -12,6 +12,10 @@
 
 int terminal_width(FILE *out); /* 0: it is no terminal */
 
+enum terminal_style { STYLE_PLAIN, STYLE_GOOD, STYLE_WARNING, STYLE_BAD, STYLE_BOLD };
+/* Prints the text. It has the style only on a terminal, and not with NO_COLOR or TERM=dumb. */
+void terminal_print(FILE *out, enum terminal_style style, const char *text);
+
 /* Something begins that may take long. After a second a line on standard error says what, and counts the seconds, until
  * terminal_idle. Of pairs within each other the outer one is shown. */
 void terminal_busy(const char *what);

@@ -47,6 +47,9 @@ unary_handler cluster_status, cluster_led, cluster_token, cluster_remove, cluste
 	cluster_rotate_key, cluster_promote, cluster_demote, cluster_replace, cluster_pause_autopilot,
 	cluster_backup_overview;
 
+/* api_addresses.c */
+unary_handler cluster_api_addresses;
+
 /* svc_tasks.c */
 unary_handler cluster_tasks;
 

@@ -1,10 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The text of a join token: PREFIX, then base64url of the encoded message (link.proto) followed by the first four bytes
- * of its SHA-256. The checksum is there for the operator: a token that lost its end in a terminal is told apart from
- * one that somebody made up. */
+/* The payload of a cluster token (base/token_text.h) is a message of link.proto. */
 #include "raft/link/join_token.h"
 
 #include "base/rand.h"
+#include "base/token_text.h"
 #include "link.pb-c.h"
 #include "proto/pb.h"
 #include "store/codec.h"
@@ -12,16 +11,10 @@
 #include <openssl/sha.h>
 
 #include <assert.h>
-#include <ctype.h>
-#include <stdbool.h>
-#include <stdlib.h>
 #include <string.h>
 #include <time.h>
 
-#define PREFIX "join1."
-#define REMEDY "copy the whole token, or create a new one with `cluster token`"
-
-enum { CHECK_LEN = 4, CLUSTER_ID_LEN = 36, TRUST_DOMAIN_MAX = 255, ADDRESS_MAX = 255 };
+enum { CLUSTER_ID_LEN = 36 };
 
 void join_token_secret(struct join_token *token)
 {
@@ -47,7 +40,6 @@ void join_token_encode(const struct join_token *token, struct buf *out)
 	const char *addresses[JOIN_ADDRESSES_MAX];
 	Pb__ClusterToken message = PB__CLUSTER_TOKEN__INIT;
 	OWN_BUF bytes = { 0 };
-	uint8_t digest[32];
 
 	assert(token->n_addresses >= 1 && token->n_addresses <= JOIN_ADDRESSES_MAX);
 	assert(token->n_pins >= 1 && token->n_pins <= JOIN_PINS_MAX);
@@ -64,10 +56,7 @@ void join_token_encode(const struct join_token *token, struct buf *out)
 	message.expires_at = token->expires_at;
 	message.secret = (ProtobufCBinaryData){ JOIN_SECRET_LEN, (uint8_t *)token->secret };
 	pb_encode(&message, &bytes);
-	SHA256(bytes.data, bytes.len, digest);
-	buf_append(&bytes, digest, CHECK_LEN);
-	buf_puts(out, PREFIX);
-	buf_base64(out, bytes.data, bytes.len, 1);
+	token_encode(TOKEN_CLUSTER, buf_span(&bytes), out);
 	OPENSSL_cleanse(bytes.data, bytes.len);
 }
 
@@ -75,65 +64,7 @@ void join_token_encode(const struct join_token *token, struct buf *out)
 
 static enum code malformed(const char *what, struct err *err)
 {
-	return err_set(err, CODE_INVALID_ARGUMENT, "the cluster token %s: " REMEDY, what);
-}
-
-/* The token without what stands around it, its prefix checked. */
-static enum code strip(const char *text, struct span *out, struct err *err)
-{
-	size_t len;
-
-	while (isspace((unsigned char)*text))
-		text++;
-	len = strnlen(text, JOIN_TOKEN_TEXT_MAX + 1);
-	if (len == 0)
-		return err_set(err, CODE_INVALID_ARGUMENT,
-			       "the cluster token is empty: create one with `cluster token` on any member, or start "
-			       "the first node of a new cluster with -bootstrap");
-	if (len > JOIN_TOKEN_TEXT_MAX)
-		return malformed("is too long", err);
-	while (len > 0 && isspace((unsigned char)text[len - 1]))
-		len--;
-	for (size_t i = 0; i < len; i++)
-		if (isspace((unsigned char)text[i]))
-			return malformed("contains a space or a line break", err);
-	if (len < strlen(PREFIX) || strncmp(text, PREFIX, strlen(PREFIX)) != 0) {
-		size_t digits = len > 4 && strncmp(text, "join", 4) == 0 ? strspn(text + 4, "0123456789") : 0;
-
-		if (digits > 0 && 4 + digits < len && text[4 + digits] == '.')
-			return err_set(
-				err, CODE_UNIMPLEMENTED,
-				"the cluster token was created by a newer version: upgrade this node to that version");
-		return err_set(err, CODE_INVALID_ARGUMENT,
-			       "this is not a cluster token (it must start with \"" PREFIX
-			       "\"): create one with `cluster token` on any member");
-	}
-	*out = (struct span){ (const uint8_t *)text + strlen(PREFIX), len - strlen(PREFIX) };
-	return CODE_OK;
-}
-
-static bool plain(const char *text, size_t max)
-{
-	size_t len = strlen(text);
-
-	if (len == 0 || len > max)
-		return false;
-	for (const char *c = text; *c != '\0'; c++)
-		if ((unsigned char)*c <= ' ' || (unsigned char)*c >= 0x7f)
-			return false;
-	return true;
-}
-
-static bool is_address(const char *text)
-{
-	const char *colon = strrchr(text, ':');
-	char *end;
-	long port;
-
-	if (!plain(text, ADDRESS_MAX) || colon == NULL || colon == text || !isdigit((unsigned char)colon[1]))
-		return false;
-	port = strtol(colon + 1, &end, 10);
-	return *end == '\0' && port >= 1 && port <= 65535;
+	return token_malformed(TOKEN_CLUSTER, what, err);
 }
 
 static enum code from_message(const Pb__ClusterToken *message, struct join_token *out, struct err *err)
@@ -143,7 +74,7 @@ static enum code from_message(const Pb__ClusterToken *message, struct join_token
 	if (message->n_addresses < 1 || message->n_addresses > JOIN_ADDRESSES_MAX)
 		return malformed("does not list between 1 and 9 members", err);
 	for (size_t i = 0; i < message->n_addresses; i++) {
-		if (!is_address(message->addresses[i]))
+		if (!token_is_address(message->addresses[i]))
 			return malformed("contains a member address that is not HOST:PORT", err);
 		token.addresses[token.n_addresses++] = message->addresses[i];
 	}
@@ -157,7 +88,7 @@ static enum code from_message(const Pb__ClusterToken *message, struct join_token
 	if (strlen(token.cluster_id) != CLUSTER_ID_LEN ||
 	    strspn(token.cluster_id, "0123456789abcdef-") != CLUSTER_ID_LEN)
 		return malformed("has no valid cluster ID", err);
-	if (!plain(token.trust_domain, TRUST_DOMAIN_MAX))
+	if (!token_is_word(token.trust_domain))
 		return malformed("has no valid trust domain", err);
 	if (message->expires_at <= 0 || message->expires_at > INT64_C(253402300799))
 		return malformed("has no valid expiration time", err);
@@ -171,20 +102,11 @@ static enum code from_message(const Pb__ClusterToken *message, struct join_token
 
 enum code join_token_decode(const char *text, struct arena *arena, struct join_token *out, struct err *err)
 {
-	OWN_BUF bytes = { 0 };
 	const Pb__ClusterToken *message;
-	struct span inner = { 0 };
-	uint8_t digest[32];
+	struct span payload;
 
-	TRY(strip(text, &inner, err));
-	if (buf_unbase64(&bytes, (const char *)inner.data, inner.len, 1) == 0 || bytes.len <= CHECK_LEN)
-		return malformed("is truncated or contains an invalid character", err);
-	bytes.len -= CHECK_LEN;
-	SHA256(bytes.data, bytes.len, digest);
-	if (memcmp(digest, bytes.data + bytes.len, CHECK_LEN) != 0)
-		return malformed("is incomplete or was altered", err);
-	message = message_unpack(&pb__cluster_token__descriptor, (struct span){ bytes.data, bytes.len }, arena);
-	OPENSSL_cleanse(bytes.data, bytes.len);
+	TRY(token_decode(TOKEN_CLUSTER, text, arena, &payload, err));
+	message = message_unpack(&pb__cluster_token__descriptor, payload, arena);
 	if (message == NULL)
 		return malformed("cannot be decoded", err);
 	return from_message(message, out, err);

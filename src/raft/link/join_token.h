@@ -16,8 +16,7 @@
 enum {
 	JOIN_SECRET_LEN = 32,
 	JOIN_ADDRESSES_MAX = 9,
-	JOIN_PINS_MAX = 18,        /* two of each member while keys rotate */
-	JOIN_TOKEN_TEXT_MAX = 8192 /* characters; longer is no token */
+	JOIN_PINS_MAX = 18, /* two of each member while keys rotate */
 };
 
 struct join_token {
