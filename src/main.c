@@ -17,6 +17,10 @@ static const struct command commands[] = {
 	{ "agent count", "Counts attested agents", &cmd_agent_count,
 	  .description = "Prints the number of attested agents that match the filters.",
 	  .examples = "agent count -attestationType join_token" },
+	{ "agent enroll", "Sets up and starts the agent on this machine", .of_agent = true, .ours = true,
+	  .description = "Configures and starts the agent on this machine with an enrollment token. The same as "
+			 "`trefoil-agent enroll`.",
+	  .examples = "agent enroll agent1.Cg0xMC4wLjAuMTo4" },
 	{ "agent evict", "Removes an agent; it may attest again", &cmd_agent_evict,
 	  .description = "Deletes an agent's record, so that the agent must attest again. An agent that attested "
 			 "with a join token needs a new token.",
@@ -41,6 +45,13 @@ static const struct command commands[] = {
 	{ "agent show", "Shows the details of an agent", &cmd_agent_show,
 	  .description = "Shows an attested agent's attestation type, expiration time and selectors.",
 	  .examples = "agent show -spiffeID spiffe://example.org/spire/agent/k8s_psat/prod/node-1" },
+	{ "agent status", "Shows the state of the local agent", .of_agent = true, .ours = true,
+	  .description = "Shows the state of the agent on this machine. The same as `trefoil-agent status`.",
+	  .examples = "agent status" },
+	{ "agent token", "Creates a token that enrolls an agent with one command", &cmd_agent_token, .ours = true,
+	  .description = "Creates an enrollment token, and prints the command to run on the agent's machine. The "
+			 "token carries the servers' addresses and pins the trust bundle. It works once.",
+	  .examples = "agent token" },
 	{ "agent validate", "Checks an agent's configuration file", .of_agent = true, .ours = true,
 	  .description = "Checks an agent's configuration file. The same as `trefoil-agent validate`.",
 	  .examples = "agent validate -config /etc/trefoil/agent.conf" },
@@ -66,6 +77,14 @@ static const struct command commands[] = {
 	  .description = "Prints the trust bundle of the server's own trust domain. New agents and federated trust "
 			 "domains need this bundle to verify the servers.",
 	  .examples = "bundle show > bundle.pem" },
+	{ "ca list", "Lists the CAs and JWT keys of all nodes", &cmd_ca_list, .ours = true,
+	  .description = "Lists the active, prepared and old CAs and JWT keys of all nodes, with one row for each.",
+	  .examples = "ca list" },
+	{ "ca rotate", "Replaces the CAs and JWT keys of all nodes", &cmd_ca_rotate, .ours = true,
+	  .description = "Prepares and activates new CAs and JWT keys on all nodes, and then taints and revokes the "
+			 "old ones. The command waits until each step is safe. After an interruption, run it again "
+			 "to continue.",
+	  .examples = "ca rotate" },
 	{ "cluster autopilot pause", "Suspends the automatic replacement of voters", &cmd_cluster_pause, .ours = true,
 	  .description = "Stops the autopilot from replacing voters or removing members, for example during "
 			 "maintenance. The pause lasts for at most 30 days, and it survives restarts and elections.",
@@ -131,6 +150,11 @@ static const struct command commands[] = {
 			 "expires. The command also waits for a server that has not started yet.",
 	  .examples = "cluster wait -members 3 -leader -timeout 2m" },
 	COMMAND_COMPLETE,
+	{ "console", "Serves a read-only web page about the cluster", &cmd_console, .ours = true,
+	  .description = "Serves a read-only web page on a loopback address until you press Ctrl-C. The page shows "
+			 "members, CAs, backups, federation, entries and agents. The command reads them with your "
+			 "own credentials.",
+	  .examples = "console" },
 	{ "debug getinfo", "Shows the server's uptime, counts and certificates", &cmd_debug_getinfo, .later = true,
 	  .description = "Shows the server's uptime, its certificate chain, and the number of agents, entries and "
 			 "federated bundles.",
@@ -139,6 +163,10 @@ static const struct command commands[] = {
 	  .description = "Shows what each task of the server is doing and for how long, and the state of its "
 			 "external plugins. Use it to diagnose a server that hangs.",
 	  .examples = "debug tasks" },
+	{ "doctor", "Checks a cluster against the production checklist", &cmd_doctor, .ours = true,
+	  .description = "Checks a running cluster against the production checklist, and prints a remedy for each "
+			 "finding. It can also write a support bundle, which contains no secrets.",
+	  .examples = "doctor" },
 	{ "drill failover", "Forces failovers and measures their effect on clients", &cmd_drill_failover, .ours = true,
 	  .description = "Forces leader changes in a live cluster under a test load, and reports stalls, failed "
 			 "calls and lost writes. With `-kind stop`, `kill` or `replace`, it stops, kills or freezes "
@@ -224,6 +252,15 @@ static const struct command commands[] = {
 		      "import spire -config /opt/spire/conf/server/server.conf -check\n"
 		      "# Import from a PostgreSQL or MySQL dump\n"
 		      "import spire -config /opt/spire/conf/server/server.conf -dump spire.sql" },
+	{ "init", "Creates a cluster on this machine", &cmd_init, .ours = true,
+	  .description = "Writes the configuration, starts the service as the first node of a new cluster, and "
+			 "prints the command that joins the other nodes. Run it as root. It is safe to run it again.",
+	  .examples = "init -trustDomain example.org" },
+	{ "join", "Joins this machine to a cluster", &cmd_join, .ours = true,
+	  .description = "Writes the configuration, starts the service, and waits until this node is a member of the "
+			 "cluster. Run it as root, with the token that `trefoil init` or `trefoil cluster token` "
+			 "prints. It is safe to run it again.",
+	  .examples = "join join1.Cg0xMC4wLjAuMTo4" },
 	{ "jwt mint", "Mints a JWT-SVID", &cmd_jwt_mint,
 	  .description = "Signs a JWT-SVID for a SPIFFE ID in the trust domain, without an agent or a registration "
 			 "entry.",
@@ -308,6 +345,10 @@ static const struct command commands[] = {
 	  .description = "Prints a manual page. PAGE is `commands` for trefoil(1), `configuration` for "
 			 "trefoil.conf(5), or `markdown` for the command reference in Markdown.",
 	  .examples = "manual configuration | man -l -" },
+	{ "restart", "Restarts the service when the cluster can tolerate it", &cmd_restart, .ours = true,
+	  .description = "Validates the configuration, waits until all other members are up, and restarts the "
+			 "service on this machine. The command returns when the node is back in the cluster.",
+	  .examples = "restart" },
 	{ "run", "Runs the server", .run = cmd_run, .flags = &run_flags,
 	  .description = "Runs the server in the foreground until it receives SIGTERM or SIGINT. Flags override the "
 			 "configuration file. On its first start, a cluster node needs either -bootstrap or a "
@@ -412,6 +453,7 @@ static const struct command commands[] = {
 static const struct term groups[] = {
 	{ "agent", "Manages attested agents, or runs the local agent" },
 	{ "bundle", "Manages the local and federated trust bundles" },
+	{ "ca", "Lists and rotates the CAs and JWT keys of all nodes" },
 	{ "cluster", "Manages cluster members, leadership and recovery" },
 	{ "cluster autopilot", "Pauses or resumes the automatic replacement of voters" },
 	{ "debug", "Shows diagnostic information about a server" },

@@ -29,6 +29,11 @@ static const struct command commands[] = {
 			 "is unavailable, the command keeps retrying.",
 	  .examples = "api watch -socketPath /run/trefoil-agent/public/api.sock" },
 	COMMAND_COMPLETE,
+	{ "enroll", "Sets up and starts the agent with one token", &cmd_agent_enroll, .ours = true,
+	  .description = "Writes the configuration, starts the service, and waits until the agent has attested. Run "
+			 "it as root, with the token that `trefoil agent token` prints on a server. It is safe to "
+			 "run it again.",
+	  .examples = "enroll agent1.Cg0xMC4wLjAuMTo4" },
 	{ "healthcheck", "Checks the health of the agent", &cmd_agent_healthcheck,
 	  .description = "Checks whether the agent on this machine is healthy, and exits with 0 if it is.",
 	  .examples = "healthcheck -socketPath /run/trefoil-agent/public/api.sock" },
@@ -43,6 +48,9 @@ static const struct command commands[] = {
 	  .examples = "run -config /etc/trefoil/agent.conf\n"
 		      "# The first start, with a token from `trefoil token generate`\n"
 		      "run -config /etc/trefoil/agent.conf -joinTokenFile ./token" },
+	{ "status", "Shows the state of the agent", &cmd_agent_status, .ours = true,
+	  .description = "Shows the agent's server, its last sync, the expiration of its SVID, and its cached entries.",
+	  .examples = "status" },
 	{ "validate", "Checks an agent's configuration file", NULL, cmd_agent_validate, &agent_validate_flags,
 	  .description = "Checks a configuration file without starting the agent. Run it on the agent's machine, "
 			 "because it also checks the plugins and their files, the directories and the ports.",

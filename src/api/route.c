@@ -8,7 +8,9 @@
 #include "api/handlers/svc.h"
 #include "bundle.pb-c.h"
 #include "cluster.pb-c.h"
+#include "contacts.pb-c.h"
 #include "debug.pb-c.h"
+#include "diagnostics.pb-c.h"
 #include "entry.pb-c.h"
 #include "health.pb-c.h"
 #include "istio.pb-c.h"
@@ -155,6 +157,10 @@ const struct route routes[] = {
 	      backup_overview),
 	UNARY(CLUSTER, "ApiAddresses", ONLOOKERS, TCP, AUDIT_NOT, cluster_api_addresses, api_addresses_request,
 	      api_addresses),
+	UNARY(CLUSTER, "AgentContacts", ONLOOKERS, TCP, AUDIT_NOT, cluster_agent_contacts, agent_contacts_request,
+	      agent_contacts),
+	UNARY(CLUSTER, "Diagnostics", OPERATORS, TCP, AUDIT_CALL, cluster_diagnostics, diagnostics_request,
+	      diagnostics),
 	UNARY(CLUSTER, "Led", ANYONE, TCP, AUDIT_NOT, cluster_led, cluster_led_request, cluster_led),
 	UNARY(CLUSTER, "Wait", ONLOOKERS, TCP, AUDIT_NOT, cluster_wait, cluster_wait_request, cluster_waited),
 	UNARY(CLUSTER, "Federation", ONLOOKERS, TCP, AUDIT_NOT, cluster_federation, cluster_federation_request, cluster_federation),

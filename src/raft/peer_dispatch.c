@@ -111,6 +111,8 @@ static const struct method {
 	[REPLICA_AUTHORITY] = { .take = call_service },
 	[REPLICA_FEDERATION] = { .take = call_service },
 	[REPLICA_PODS] = { .take = call_service },
+	[REPLICA_CONTACTS] = { .take = call_service },
+	[REPLICA_DIAGNOSTICS] = { .take = call_service },
 	[REPLICA_ADMIT] = { .take = call_service, .open = true },
 };
 

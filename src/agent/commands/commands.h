@@ -7,5 +7,6 @@
 extern const struct cli_command cmd_fetch_x509, cmd_watch;       /* x509.c */
 extern const struct cli_command cmd_fetch_jwt, cmd_validate_jwt; /* jwt.c */
 extern const struct cli_command cmd_agent_healthcheck;           /* health.c */
+extern const struct cli_command cmd_agent_enroll, cmd_agent_status;
 
 #endif

@@ -50,6 +50,12 @@ unary_handler cluster_status, cluster_led, cluster_token, cluster_remove, cluste
 /* api_addresses.c */
 unary_handler cluster_api_addresses;
 
+/* svc_contacts.c */
+unary_handler cluster_agent_contacts;
+
+/* svc_diagnostics.c */
+unary_handler cluster_diagnostics;
+
 /* svc_tasks.c */
 unary_handler cluster_tasks;
 

@@ -1,0 +1,12 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "cmd/commands.h"
+
+static enum code run(struct cli *cli __attribute__((unused)), const void *options __attribute__((unused)),
+		     struct err *err)
+{
+	return err_set(err, CODE_UNIMPLEMENTED, "this command is not implemented");
+}
+
+static const struct flag flags[] = { FLAG_END };
+
+const struct cli_command cmd_join = { { "join", flags }, sizeof(struct cli_flags), run };
