@@ -14,6 +14,7 @@
 
 /* What all loops of a server share. Filled by cmd/run/run.c in order; nothing in it changes while loops run but what says
  * so. */
+struct admin_ids_version;
 struct backups;
 struct istio;
 struct refresher;
@@ -38,7 +39,9 @@ struct server {
 	struct backups *backups;      /* backup/schedule.h; NULL: no backup block */
 	struct limiters *limiters;           /* api/call/limit.h: the token buckets */
 	int64_t started_ms;                  /* clock_mono_ms */
-	enum log_level launch_level;
+	_Atomic(enum log_level) launch_level; /* the configured level, which a reload can change */
+	/* Read it through server/admin_ids.h. NULL: no reload has changed the lists in `config`. */
+	_Atomic(struct admin_ids_version *) admin_ids;
 	_Atomic uint64_t last_signer; /* the member that signed for this one last; 0: none (authority/sign.c) */
 	atomic_bool stopping; /* /ready says so first */
 };

@@ -18,6 +18,7 @@
 #include "bundle/pem.h"
 #include "ca/csr.h"
 #include "istio.pb-c.h"
+#include "server/admin_ids.h"
 #include "server/server.h"
 
 #include <string.h>
@@ -70,11 +71,10 @@ static enum code add_entry(const struct entry_row *row, void *ctx, struct err *e
 
 static enum code judge(struct call *call, struct view *view, const char *id, int64_t *ttl_s)
 {
-	const struct config *config = call->server->config;
 	struct known known = { .view = view, .arena = call->arena };
 
 	TRY(view_entries(view, &(struct entry_filter){ .spiffe_id = id }, 0, 0, add_entry, &known, call->err));
-	if (known.rights || strings_have(&config->admin_ids, id) || strings_have(&config->cluster.admin_ids, id))
+	if (known.rights || admin_ids_have(call->server, id))
 		return err_set(
 			call->err, CODE_UNAUTHENTICATED,
 			"'%s' has admin or downstream rights on this server, so it is issued only through agents", id);
