@@ -1,0 +1,273 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Starts do not block, so that a command can show progress and notice a restart loop. plugin_host/process.h is not used,
+ * because it needs an event loop. */
+#include "setup/unit.h"
+
+#include "base/clock.h"
+#include "cli/terminal.h"
+#include "setup/waiter.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <poll.h>
+#include <signal.h>
+#include <spawn.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+enum {
+	TIMEOUT_MS = 90000, /* well above TimeoutStopSec of both units */
+	OUTPUT_MAX = 256 << 10,
+	JOURNAL_LINES = 10,
+};
+
+/* The child gets its own process group, so that Ctrl-C does not cut a step short. Returns an errno. */
+static int spawn(const char *const *argv, int output, pid_t *pid)
+{
+	posix_spawn_file_actions_t actions;
+	posix_spawnattr_t attributes;
+	int why;
+
+	posix_spawn_file_actions_init(&actions);
+	posix_spawn_file_actions_adddup2(&actions, output, STDOUT_FILENO);
+	posix_spawn_file_actions_adddup2(&actions, output, STDERR_FILENO);
+	posix_spawn_file_actions_addopen(&actions, STDIN_FILENO, "/dev/null", O_RDONLY, 0);
+	posix_spawnattr_init(&attributes);
+	posix_spawnattr_setflags(&attributes, POSIX_SPAWN_SETPGROUP);
+	why = posix_spawnp(pid, argv[0], &actions, &attributes, (char *const *)argv, environ);
+	posix_spawnattr_destroy(&attributes);
+	posix_spawn_file_actions_destroy(&actions);
+	return why;
+}
+
+/* Returns false at the time limit. */
+static bool read_output(int fd, struct buf *out)
+{
+	int64_t deadline_ms = clock_mono_ms() + TIMEOUT_MS;
+
+	for (int64_t left_ms = TIMEOUT_MS; left_ms > 0; left_ms = deadline_ms - clock_mono_ms()) {
+		char chunk[1024];
+		ssize_t n;
+
+		if (poll(&(struct pollfd){ .fd = fd, .events = POLLIN }, 1, (int)left_ms) <= 0)
+			continue;
+		n = read(fd, chunk, sizeof chunk);
+		if (n == 0 || (n < 0 && errno != EINTR))
+			return true;
+		if (n > 0 && out->len < OUTPUT_MAX)
+			buf_append(out, chunk, (size_t)n);
+	}
+	return false;
+}
+
+/* Both output streams end up in `out`, without the last newline and without control characters. */
+static enum code run(const char *const *argv, struct arena *arena, const char **out, struct err *err)
+{
+	OWN_BUF output = { 0 };
+	int ends[2], why, status = 0;
+	bool finished;
+	pid_t pid;
+
+	if (pipe2(ends, O_CLOEXEC) != 0)
+		return err_errno(err, CODE_INTERNAL, errno, "run", argv[0]);
+	why = spawn(argv, ends[1], &pid);
+	close(ends[1]);
+	finished = why == 0 && read_output(ends[0], &output);
+	close(ends[0]);
+	if (why != 0)
+		return err_errno(err, CODE_UNAVAILABLE, why, "run", argv[0]);
+	if (!finished)
+		kill(pid, SIGKILL);
+	while (waitpid(pid, &status, 0) < 0 && errno == EINTR)
+		continue;
+	while (output.len > 0 && output.data[output.len - 1] == '\n')
+		output.len--;
+	for (size_t i = 0; i < output.len; i++)
+		if (output.data[i] < ' ' && output.data[i] != '\n')
+			output.data[i] = ' ';
+	if (!finished)
+		return err_set(err, CODE_DEADLINE_EXCEEDED, "`%s %s` did not finish within %d s", argv[0], argv[1],
+			       TIMEOUT_MS / 1000);
+	if (status != 0)
+		return err_set(err, CODE_UNAVAILABLE, "`%s %s` failed: %s", argv[0], argv[1], buf_text(&output));
+	*out = arena_strdup(arena, buf_text(&output));
+	return CODE_OK;
+}
+
+bool unit_has_systemd(void)
+{
+	return access("/run/systemd/system", F_OK) == 0; /* as sd_booted(3) */
+}
+
+/* The rest of the line that begins with `key`. */
+static const char *property(struct arena *arena, const char *text, const char *key)
+{
+	for (const char *line = text; *line != '\0';) {
+		size_t len = strcspn(line, "\n");
+
+		if (strncmp(line, key, strlen(key)) == 0)
+			return arena_strndup(arena, line + strlen(key), len - strlen(key));
+		line += len + (line[len] == '\n');
+	}
+	return "";
+}
+
+enum code unit_state(const struct unit *unit, struct unit_state *out, struct err *err)
+{
+	static const char wanted[] = "LoadState,UnitFileState,ActiveState,SubState,Job,StatusText,ExecStart,"
+				     "InvocationID,MainPID";
+	const char *argv[] = { "systemctl", "show", "-p", wanted, unit->name, NULL };
+	struct arena *arena = unit->setup->arena;
+	const char *text, *load, *active, *program;
+
+	TRY(run(argv, arena, &text, err));
+	load = property(arena, text, "LoadState=");
+	active = property(arena, text, "ActiveState=");
+	program = property(arena, text, "ExecStart={ path=");
+	*out = (struct unit_state){
+		.installed = strcmp(load, "not-found") != 0,
+		.masked = strcmp(load, "masked") == 0,
+		.enabled = strcmp(property(arena, text, "UnitFileState="), "enabled") == 0,
+		.active = strcmp(active, "active") == 0 || strcmp(active, "reloading") == 0,
+		.busy = strcmp(active, "activating") == 0 || strcmp(active, "deactivating") == 0,
+		.has_job = atol(property(arena, text, "Job=")) != 0,
+		.sub_state = property(arena, text, "SubState="),
+		.status = property(arena, text, "StatusText="),
+		.program = arena_strndup(arena, program, strcspn(program, " ")),
+		.invocation = property(arena, text, "InvocationID="),
+		.pid = (pid_t)atol(property(arena, text, "MainPID=")),
+	};
+	return CODE_OK;
+}
+
+enum code unit_require(const struct unit *unit, const char *alternative, struct err *err)
+{
+	const char *otherwise = alternative != NULL ? arena_printf(unit->setup->arena, ", or %s", alternative) : "";
+	struct unit_state state;
+
+	if (!unit_has_systemd())
+		return err_set(err, CODE_FAILED_PRECONDITION, "systemd is not running on this machine%s%s",
+			       alternative != NULL ? "; " : "", alternative != NULL ? alternative : "");
+	TRY(unit_state(unit, &state, err));
+	if (!state.installed)
+		return err_set(err, CODE_FAILED_PRECONDITION,
+			       "the unit %s is not installed; install the package or run `make install`%s", unit->name,
+			       otherwise);
+	if (state.masked)
+		return err_set(err, CODE_FAILED_PRECONDITION, "the unit %s is masked; run `systemctl unmask %s`%s",
+			       unit->name, unit->name, otherwise);
+	return CODE_OK;
+}
+
+static enum code systemctl(const struct unit *unit, const char *verb, const char *option, struct err *err)
+{
+	const char *argv[] = { "systemctl", verb, unit->name, option, NULL }, *output;
+
+	setup_say(unit->setup, "%s systemctl %s %s", unit->setup->dry_run ? "Would run" : "Running", verb, unit->name);
+	return unit->setup->dry_run ? CODE_OK : run(argv, unit->setup->arena, &output, err);
+}
+
+enum code unit_run(const struct unit *unit, const char *verb, struct err *err)
+{
+	return systemctl(unit, verb, NULL, err);
+}
+
+enum code unit_launch(struct unit *unit, const char *verb, struct err *err)
+{
+	struct unit_state state = { .invocation = "" };
+
+	if (!unit->setup->dry_run)
+		TRY(unit_state(unit, &state, err));
+	/* If the service is already starting, "start" adopts that process. */
+	unit->old_invocation = strcmp(verb, "start") == 0 && state.pid != 0 ? "" : state.invocation;
+	unit->new_invocation = NULL;
+	unit->launched_s = clock_wall_s();
+	return systemctl(unit, verb, "--no-block", err);
+}
+
+/* `filter` selects the lines: the service's own, or also systemd's about it. */
+static const char *journal(const struct unit *unit, const char *filter, int lines)
+{
+	struct arena *arena = unit->setup->arena;
+	const char *count = arena_printf(arena, "--lines=%d", lines), *text = "";
+	const char *since = arena_printf(arena, "--since=@%lld", (long long)unit->launched_s);
+	struct err ignored;
+
+	run((const char *[]){ "journalctl", "--sync", NULL }, arena, &text, &ignored);
+	if (run((const char *[]){ "journalctl", "--quiet", "--output=cat", filter, count, since, NULL }, arena, &text,
+		&ignored) != CODE_OK)
+		return "";
+	return text;
+}
+
+const char *unit_journal(const struct unit *unit, int lines)
+{
+	struct arena *arena = unit->setup->arena;
+	const char *own = journal(unit, arena_printf(arena, "_SYSTEMD_UNIT=%s", unit->name), lines);
+
+	/* Only systemd can say why a process did not start at all. */
+	return own[0] != '\0' ? own : journal(unit, arena_printf(arena, "--unit=%s", unit->name), lines);
+}
+
+void unit_print_journal(const struct unit *unit)
+{
+	const char *text = unit_journal(unit, JOURNAL_LINES);
+
+	if (text[0] != '\0')
+		terminal_say("The last log lines of %s:", unit->name);
+	for (const char *line = text; *line != '\0';) {
+		int len = (int)strcspn(line, "\n");
+
+		terminal_say("    %.*s", len, line);
+		line += len + (line[len] == '\n');
+	}
+}
+
+static bool has_exited(const struct unit *unit, const struct unit_state *state)
+{
+	if (unit->new_invocation != NULL && strcmp(state->invocation, unit->new_invocation) != 0)
+		return true;
+	if (unit->new_invocation == NULL && state->has_job)
+		return false; /* the state is still that of the old process */
+	return !(state->active || state->busy) || strncmp(state->sub_state, "auto-restart", 12) == 0;
+}
+
+enum code unit_poll(struct unit *unit, struct unit_state *out, struct err *err)
+{
+	struct unit_state state;
+
+	TRY(unit_state(unit, &state, err));
+	if (unit->new_invocation == NULL && state.invocation[0] != '\0' &&
+	    strcmp(state.invocation, unit->old_invocation) != 0)
+		unit->new_invocation = state.invocation;
+	if (has_exited(unit, &state)) {
+		const char *last = unit_journal(unit, 1);
+
+		return err_set(err, CODE_ABORTED, "%s exited%s%s", unit->name, last[0] != '\0' ? ": " : "", last);
+	}
+	if (unit->new_invocation == NULL && state.has_job) {
+		state.active = false;
+		state.status = "";
+	}
+	*out = state;
+	return CODE_OK;
+}
+
+enum code unit_await_active(struct unit *unit, int64_t timeout_ms, struct err *err)
+{
+	WAITER(waiter, arena_printf(unit->setup->arena, "%s to start", unit->name), timeout_ms);
+
+	while (!unit->setup->dry_run) {
+		struct unit_state state;
+		enum code rc = unit_poll(unit, &state, err);
+
+		if (rc == CODE_ABORTED)
+			unit_print_journal(unit);
+		if (rc != CODE_OK || state.active)
+			return rc;
+		TRY(waiter_pause(&waiter, state.status, err));
+	}
+	return CODE_OK;
+}

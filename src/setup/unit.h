@@ -1,0 +1,56 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef SETUP_UNIT_H
+#define SETUP_UNIT_H
+
+#include "setup/setup.h"
+
+/* A systemd service. The functions run `systemctl` and `journalctl` from $PATH, without a shell and with a time limit.
+ * Under -dry-run, those that would change something only print the command. */
+
+struct unit {
+	const struct setup *setup;
+	const char *name; /* "trefoil.service" */
+	/* Set by unit_launch and unit_poll: */
+	const char *old_invocation, *new_invocation;
+	int64_t launched_s;
+};
+
+struct unit_state {
+	bool installed, masked, enabled;
+	bool active;            /* running and ready */
+	bool busy;              /* starting, stopping, or between two restarts */
+	bool has_job;           /* systemd has not finished a requested start or stop */
+	const char *sub_state;  /* "running", "start", "auto-restart", "dead" */
+	const char *status;     /* the service's own Status line; may be empty */
+	const char *program;    /* the path in ExecStart; may be empty */
+	const char *invocation; /* changes with each start; may be empty */
+	pid_t pid;              /* 0: no process */
+};
+
+bool unit_has_systemd(void);
+
+/* FAILED_PRECONDITION if systemd is not running, or if the unit is missing or masked. `alternative` completes the
+ * message's remedy: "pass -no-start to only write the files". It may be NULL. */
+enum code unit_require(const struct unit *unit, const char *alternative, struct err *err);
+
+enum code unit_state(const struct unit *unit, struct unit_state *out, struct err *err);
+
+/* Runs `systemctl VERB NAME`, and waits for it: "enable", "disable", "stop" or "reload". */
+enum code unit_run(const struct unit *unit, const char *verb, struct err *err);
+
+/* Requests "start" or "restart", and does not wait. "start" leaves a running or starting service alone. */
+enum code unit_launch(struct unit *unit, const char *verb, struct err *err);
+
+/* After unit_launch: like unit_state, but `active` refers to the launched process. ABORTED if that process has exited;
+ * the error then has its last log line. systemd keeps restarting the service until you stop it. */
+enum code unit_poll(struct unit *unit, struct unit_state *out, struct err *err);
+
+/* After unit_launch: polls until the service is active, and shows its Status line meanwhile. Fails like unit_poll and
+ * waiter_pause. Prints the last journal lines if the process has exited. */
+enum code unit_await_active(struct unit *unit, int64_t timeout_ms, struct err *err);
+
+/* The service's last log lines, since unit_launch if that was called. Empty if the journal is unavailable. */
+const char *unit_journal(const struct unit *unit, int lines);
+void unit_print_journal(const struct unit *unit); /* on standard error */
+
+#endif
