@@ -11,6 +11,7 @@
 #include "base/list.h"
 #include "store/reader.h"
 #include "store/store.h"
+#include "store/changes.h"
 #include "store/topics.h"
 
 #include <assert.h>
@@ -117,6 +118,7 @@ void seat_move(struct seat *seat, const char *path)
 	let_go(former);
 	pthread_mutex_unlock(&seat->lock);
 	topics_publish(&topics);
+	changes_publish(ALL_STATE_PARTS);
 }
 
 const char *seat_path(struct seat *seat, struct arena *arena)
