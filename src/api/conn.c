@@ -8,11 +8,13 @@
 #include "api/conn.h"
 
 #include "api/auth/auth.h"
+#include "api/contact.h"
 #include "api/dispatch.h"
 #include "api/handlers/news.h"
 #include "api/handlers/sync_answer.h"
 #include "api/route.h"
 #include "base/clock.h"
+#include "server/admin_ids.h"
 
 #include <pthread.h>
 #include <stdlib.h>
@@ -36,6 +38,7 @@ struct api_conn {
 	struct auth_peer auth;
 	char address[IP_PORT_TEXT], ip[IP_PORT_TEXT];
 	bool is_agent;
+	struct conn_contact contact;
 	ptrdiff_t bytes;   /* charged to its account */
 	struct link quiet; /* in api->quiet[kind] */
 	int64_t moved_ms;  /* to the end of that list */
@@ -46,6 +49,14 @@ static atomic_size_t agents;
 size_t api_conn_agents(void)
 {
 	return atomic_load_explicit(&agents, memory_order_relaxed);
+}
+
+void api_conn_note_call(struct call *call, enum code rc)
+{
+	struct api_conn *conn = (struct api_conn *)call->conn;
+
+	if (conn != NULL && conn->is_agent)
+		conn_contact_note_call(&conn->contact, call, rc);
 }
 
 /* --- the caller --- */
@@ -87,9 +98,10 @@ enum code api_conn_verify_client(void *peer, X509 *leaf, STACK_OF(X509) * chain,
 	struct api_conn *conn = peer;
 	struct api_loop *api = conn->shared.api;
 	struct caller *caller = &conn->shared.caller;
+	struct admin_ids admins = admin_ids_get(api->server);
 	OWN_STRUCT(arena) arena = arena_new();
 
-	TRY(auth_verify_client(api, &api->server->config->admin_ids, leaf, chain, arena, &conn->auth, err));
+	TRY(auth_verify_client(api, &admins.server, leaf, chain, arena, &conn->auth, err));
 	caller->id = conn->auth.id = xstrdup(conn->auth.id);
 	caller->serial = conn->auth.serial;
 	caller->not_before_s = conn->auth.not_before_s;
@@ -332,6 +344,7 @@ static void on_closed(struct grpc_conn *grpc, const struct err *why)
 		log_debug("Connection closed", KV("subsystem_name", "endpoints"),
 			  KV("caller_addr", conn->shared.caller.local ? NULL : conn->address), KV("error", why->text));
 	unlist(conn);
+	conn_contact_close(&conn->contact);
 	atomic_fetch_sub_explicit(&agents, conn->is_agent, memory_order_relaxed);
 	atomic_fetch_sub_explicit(&conn->shared.api->n_conns, 1, memory_order_relaxed);
 }

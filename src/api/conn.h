@@ -33,6 +33,10 @@ void api_conn_drain_all(struct api_loop *api, int64_t finish_ms);
  * descriptor, or NULL. Returns false if this loop has no such connection. */
 bool api_conn_evict_one(struct api_loop *api, const struct ip_port *from);
 
+/* Records a finished call of an agent, for Cluster.AgentContacts. */
+struct call;
+void api_conn_note_call(struct call *call, enum code rc);
+
 size_t api_conn_agents(void); /* the number of agents' connections on all loops; thread-safe */
 
 #endif

@@ -5,6 +5,7 @@
 
 #include "api/auth/auth.h"
 #include "api/auth/signer_rights.h"
+#include "api/conn.h"
 #include "availability/availability.h"
 #include "base/clock.h"
 #include "base/cond.h"
@@ -285,6 +286,7 @@ static void on_run(struct grpc_call *grpc)
 	if (call->route->stream == NULL)
 		call->request = grpc_request(grpc);
 	rc = dispatch_call(call);
+	api_conn_note_call(call, rc);
 	if (rc == CODE_DEADLINE_EXCEEDED && call->err->text[0] == '\0')
 		err_set(call->err, rc, "context deadline exceeded");
 	if (rc != CODE_OK || call->conn->parked != call)

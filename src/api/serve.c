@@ -10,6 +10,7 @@
 #include "api/serve.h"
 
 #include "api/auth/auth.h"
+#include "api/cluster/contact_table.h"
 #include "api/conn.h"
 #include "api/handlers/news.h"
 #include "base/clock.h"
@@ -478,6 +479,8 @@ enum code serve_start(struct serve *serve, struct err *err)
 	for (size_t i = 0; i < serve->n_loops; i++)
 		loop_start(serve->loops[i].api.loop);
 	serve->started = true;
+	if (serve->server->config->cluster.enabled)
+		replica_serve(serve->server->replica, REPLICA_CONTACTS, contact_answer_member, NULL);
 	if (serve->tcp != NULL)
 		accept_tcp(serve);
 	listener_when_short(serve->local, make_room, serve);

@@ -1,0 +1,178 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* A hash table of agents that is also sorted by the hash, so that all members list their agents in the same order.
+ *
+ * The lock is taken when a connection opens or closes, and for one page at a time. A record with a connection is never
+ * freed. The other records are dropped after a week, or oldest first when the table is full. */
+#include "api/cluster/contact_table.h"
+
+#include "base/clock.h"
+#include "base/fault.h"
+#include "base/ip_port.h"
+#include "base/list.h"
+#include "base/sum.h"
+#include "proto/pb.h"
+#include "raft/link/link.h"
+
+#include <pthread.h>
+#include <stdlib.h>
+#include <string.h>
+
+enum {
+	BUCKET_BITS = 14,
+	TABLE_BYTES = 48 << 20, /* 200,000 agents with IDs of 100 bytes */
+	KEEP_MS = 7 * 24 * 3600 * 1000,
+	PAGE_BYTES = 256 << 10,
+	ROW_BYTES = 192, /* of an encoded contact, without its ID */
+	KEY_BYTES = 32,  /* what a record counts as with only_connected; this limits the time under the lock */
+};
+
+struct record {
+	struct contact contact;
+	struct record *next; /* in its bucket, by ascending key */
+	struct link idle;    /* in `disconnected`, if it has no connection */
+	uint64_t key;
+	unsigned n_connections;
+	char address[IP_PORT_TEXT];
+	char id[];
+};
+
+static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
+static struct record *buckets[1 << BUCKET_BITS];
+static struct link disconnected = { &disconnected, &disconnected }; /* the oldest first */
+static size_t table_bytes;
+
+/* This function is part of the peer protocol. The multiplication spreads the last bytes of the ID to the top bits. */
+static uint64_t key_of(const char *id)
+{
+	return sum_add(0, id, strlen(id)) * UINT64_C(0x9e3779b97f4a7c15);
+}
+
+static size_t bucket_of(uint64_t key)
+{
+	return key >> (64 - BUCKET_BITS);
+}
+
+static size_t record_size(const char *id)
+{
+	return sizeof(struct record) + strlen(id) + 1;
+}
+
+/* Returns the link to the agent's record, or the place to insert it. */
+static struct record **find(uint64_t key, const char *id)
+{
+	struct record **at = &buckets[bucket_of(key)];
+
+	while (*at != NULL && ((*at)->key < key || ((*at)->key == key && strcmp((*at)->id, id) != 0)))
+		at = &(*at)->next;
+	return at;
+}
+
+static void drop_old_records(int64_t now_ms)
+{
+	size_t max = (size_t)fault_number("contacts.table_bytes", TABLE_BYTES);
+
+	/* A few at a time, so that no connection waits for many. */
+	for (int n = 0; n < 32 && !list_empty(&disconnected); n++) {
+		struct record *oldest = LIST_ITEM(disconnected.next, struct record, idle);
+
+		if (table_bytes <= max && now_ms - oldest->contact.call_ms < KEEP_MS)
+			return;
+		*find(oldest->key, oldest->id) = oldest->next;
+		list_remove(&oldest->idle);
+		table_bytes -= record_size(oldest->id);
+		free(oldest);
+	}
+}
+
+struct contact *contact_connect(const char *id, const char *ip)
+{
+	int64_t now_ms = clock_mono_ms();
+	uint64_t key = key_of(id);
+	struct record **at, *record;
+
+	pthread_mutex_lock(&lock);
+	at = find(key, id);
+	record = *at;
+	if (record == NULL || record->key != key) {
+		record = xcalloc(1, record_size(id));
+		record->next = *at;
+		record->key = key;
+		list_init(&record->idle);
+		strcpy(record->id, id);
+		*at = record;
+		table_bytes += record_size(id);
+	}
+	list_remove(&record->idle);
+	record->n_connections++;
+	record->contact.call_ms = now_ms;
+	snprintf(record->address, sizeof record->address, "%s", ip);
+	drop_old_records(now_ms);
+	pthread_mutex_unlock(&lock);
+	return &record->contact;
+}
+
+void contact_disconnect(struct contact *contact)
+{
+	struct record *record = LIST_ITEM(contact, struct record, contact);
+
+	pthread_mutex_lock(&lock);
+	if (--record->n_connections == 0)
+		list_push(&disconnected, &record->idle);
+	pthread_mutex_unlock(&lock);
+}
+
+static void add_record(Pb__MemberContacts *page, const struct record *record, bool only_connected, int64_t now_ms,
+		       struct arena *arena)
+{
+	Pb__MemberContact *out;
+
+	if (only_connected && record->n_connections == 0)
+		return;
+	page->contacts = arena_grow(arena, page->contacts, page->n_contacts, sizeof *page->contacts);
+	out = page->contacts[page->n_contacts++] = pb_new(&pb__member_contact__descriptor, arena);
+	out->key = record->key;
+	out->connected = record->n_connections > 0;
+	if (only_connected)
+		return;
+	out->id = arena_strdup(arena, record->id);
+	out->address = arena_strdup(arena, record->address);
+	out->call_age_ms = now_ms - record->contact.call_ms;
+	out->received_sequence = record->contact.received_sequence;
+	out->sent_sequence = record->contact.sent_sequence;
+	out->sent_age_ms = now_ms - record->contact.sent_ms;
+}
+
+Pb__MemberContacts *contact_page(const Pb__MemberContactsRequest *request, struct arena *arena)
+{
+	Pb__MemberContacts *page = pb_new(&pb__member_contacts__descriptor, arena);
+	int64_t left = fault_number("contacts.page_bytes", PAGE_BYTES), now_ms = clock_mono_ms();
+
+	pthread_mutex_lock(&lock);
+	for (size_t i = bucket_of(request->from_key); i < 1 << BUCKET_BITS && page->next_key == 0; i++)
+		for (const struct record *record = buckets[i]; record != NULL; record = record->next) {
+			if (record->key < request->from_key)
+				continue;
+			if (left <= 0 && record->key > request->from_key) {
+				page->next_key = record->key;
+				break;
+			}
+			left -= request->only_connected ? KEY_BYTES : ROW_BYTES + (int64_t)strlen(record->id);
+			add_record(page, record, request->only_connected, now_ms, arena);
+		}
+	pthread_mutex_unlock(&lock);
+	return page;
+}
+
+/* On the Raft loop, which a page occupies for about a millisecond. */
+void contact_answer_member(void *ctx __attribute__((unused)), struct link_request *request)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	Pb__MemberContactsRequest *in;
+	OWN_BUF answer = { 0 };
+	struct err err = { 0 };
+	enum code rc = pb_parse(&pb__member_contacts_request__descriptor, request->body, arena, (void **)&in, &err);
+
+	if (rc == CODE_OK)
+		pb_encode(contact_page(in, arena), &answer);
+	link_answer(request, rc, buf_span(&answer), &err);
+}

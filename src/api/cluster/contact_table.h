@@ -1,0 +1,28 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef API_CLUSTER_CONTACT_TABLE_H
+#define API_CLUSTER_CONTACT_TABLE_H
+
+#include "base/arena.h"
+#include "contacts.pb-c.h"
+#include "raft/replica.h"
+
+#include <stdatomic.h>
+
+/* The agents that have called this process, in memory. All functions are thread-safe. */
+
+/* Connections update these fields without a lock. Times are by clock_mono_ms. */
+struct contact {
+	_Atomic int64_t call_ms, sent_ms;
+	_Atomic uint64_t sent_sequence, received_sequence; /* of the local trust bundle; 0: none */
+};
+
+/* Registers a connection of an agent, as of a call now. The contact is valid until the matching contact_disconnect. */
+struct contact *contact_connect(const char *id, const char *ip);
+void contact_disconnect(struct contact *contact);
+
+/* One page, in the arena. Its size is limited, so that the pages of nine members fit into one gRPC message. */
+Pb__MemberContacts *contact_page(const Pb__MemberContactsRequest *request, struct arena *arena);
+
+replica_rpc_fn contact_answer_member; /* serves REPLICA_CONTACTS */
+
+#endif

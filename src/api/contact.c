@@ -1,0 +1,131 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* A CA rotation relies on the bundle that each agent is said to have, so this file errs on the side of an older one.
+ *
+ * - Only GetBundle delivers the local bundle. News.Await only tells an agent to call it, also on each new connection.
+ * - Anyone may call GetBundle. It counts only on a connection with the current SVID of an attested agent.
+ * - A response can be lost, or the agent can be frozen. So a bundle counts as received only when the response has left,
+ *   and the agent sends something on the same connection at least CONFIRM_MS later: its next poll, or a PING.
+ *
+ * A call costs one atomic store. The lock of the table is taken only for the first call of a connection. */
+#include "api/contact.h"
+
+#include "api/cluster/contact_table.h"
+#include "api/handlers/svc.h"
+#include "base/clock.h"
+#include "base/fault.h"
+#include "base/task.h"
+#include "bundle.pb-c.h"
+#include "proto/pb_wire.h"
+#include "server/server.h"
+
+#include <string.h>
+
+enum { CONFIRM_MS = 1000, CHECK_MS = 250 };
+enum { FIELD_SEQUENCE = 5 }; /* of message Bundle */
+
+/* Of this thread's loop. */
+static _Thread_local struct link unconfirmed;
+static _Thread_local bool is_checking;
+
+static void check_unconfirmed(void *arg __attribute__((unused)))
+{
+	int64_t confirm_ms = fault_number("contacts.confirm_ms", CONFIRM_MS);
+
+	while (!list_empty(&unconfirmed) && task_sleep(CHECK_MS) == CODE_OK)
+		LIST_FOR_SAFE (item, &unconfirmed) {
+			struct conn_contact *conn = LIST_ITEM(item, struct conn_contact, unconfirmed);
+
+			if (h2_heard_ms(conn->grpc->h2) < conn->sent_ms + confirm_ms || h2_backlog(conn->grpc->h2) > 0)
+				continue;
+			conn->contact->received_sequence = conn->sequence;
+			list_remove(item);
+		}
+	is_checking = false;
+}
+
+/* Returns 0 if the request's mask has removed the sequence number or a kind of authority. */
+static uint64_t sequence_of(const struct call *call)
+{
+	OWN_STRUCT(arena) arena = NULL;
+	struct span reply = buf_span(&call->reply);
+	struct pb_wire_field field;
+	Pb__GetBundleRequest *request;
+	uint64_t sequence = 0;
+	struct err ignored;
+
+	if (call->request.len > 0) { /* agents send no mask */
+		arena = arena_new();
+		if (pb_parse(call->route->request, call->request, arena, (void **)&request, &ignored) != CODE_OK)
+			return 0;
+		if (request->output_mask != NULL &&
+		    !(request->output_mask->x509_authorities && request->output_mask->jwt_authorities))
+			return 0;
+	}
+	while (reply.len > 0 && pb_wire_next(&reply, &field))
+		if (field.number == FIELD_SEQUENCE)
+			sequence = field.varint;
+	return sequence;
+}
+
+static void note_bundle(struct conn_contact *conn, const struct call *call, int64_t now_ms)
+{
+	uint64_t sequence = sequence_of(call);
+
+	if (sequence == 0)
+		return;
+	conn->contact->sent_sequence = sequence;
+	conn->contact->sent_ms = now_ms;
+	if (sequence == conn->contact->received_sequence) {
+		list_remove(&conn->unconfirmed);
+		return;
+	}
+	if (unconfirmed.next == NULL)
+		list_init(&unconfirmed);
+	if (list_empty(&conn->unconfirmed) || sequence != conn->sequence) {
+		conn->sequence = sequence;
+		conn->sent_ms = now_ms;
+		list_remove(&conn->unconfirmed);
+		list_push(&unconfirmed, &conn->unconfirmed);
+	}
+	if (!is_checking)
+		is_checking = task_spawn(call->api->loop, "confirm bundles", check_unconfirmed, NULL) != NULL;
+}
+
+/* An agent that spreads its calls over several nodes may send only GetBundle on a connection. */
+static bool has_current_svid(struct call *call)
+{
+	OWN_STRUCT(view) view = NULL;
+	struct agent_record agent;
+
+	return call_view(call, &view) == CODE_OK &&
+	       view_agent(view, call->caller->id, call->arena, &agent, NULL) == CODE_OK && agent.serial[0] != '\0' &&
+	       (strcmp(agent.serial, call->caller->serial) == 0 || strcmp(agent.new_serial, call->caller->serial) == 0);
+}
+
+void conn_contact_note_call(struct conn_contact *conn, struct call *call, enum code rc)
+{
+	bool sends_bundle = rc == CODE_OK && call->route->unary == bundle_get_own && !task_cancelled();
+	int64_t now_ms;
+
+	if (call->conn->grpc.h2 == NULL || (call->caller->as != WHO_AGENT && !sends_bundle))
+		return;
+	if (conn->contact == NULL) {
+		if (call->caller->as != WHO_AGENT && !has_current_svid(call))
+			return;
+		conn->contact = contact_connect(call->caller->id, call->caller->ip);
+		conn->grpc = &call->conn->grpc;
+		list_init(&conn->unconfirmed);
+	}
+	now_ms = clock_mono_ms();
+	atomic_store_explicit(&conn->contact->call_ms, now_ms, memory_order_relaxed);
+	if (sends_bundle)
+		note_bundle(conn, call, now_ms);
+}
+
+void conn_contact_close(struct conn_contact *conn)
+{
+	if (conn->contact == NULL)
+		return;
+	list_remove(&conn->unconfirmed);
+	contact_disconnect(TAKE(conn->contact));
+}

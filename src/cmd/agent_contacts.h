@@ -1,0 +1,28 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef CMD_AGENT_CONTACTS_H
+#define CMD_AGENT_CONTACTS_H
+
+#include "cli/cli.h"
+#include "contacts.pb-c.h"
+
+/* Cluster.AgentContacts for commands (proto/contacts.proto). Errors are those of cli_call: UNIMPLEMENTED means that the
+ * server is SPIRE or an earlier release. Results are in cli->replies if that is set, and else in cli->arena.
+ *
+ * An agent without a contact has not called any answering member since that member started. A contact can outlive the
+ * eviction of its agent, so take the list of agents from ListAgents. If `silent` is not empty, contacts can be missing
+ * or outdated. */
+
+/* All pages as one message, with the contacts sorted by ID. */
+enum code agent_contacts_fetch(struct cli *cli, Pb__AgentContacts **out, struct err *err);
+/* The same through any connection: `fetch` makes one call with the request, and `arena` gets the result. */
+typedef enum code agent_contacts_fn(void *ctx, const struct rpc *rpc, const Pb__AgentContactsRequest *request,
+				    Pb__AgentContacts **out, struct err *err);
+enum code agent_contacts_fetch_with(agent_contacts_fn *fetch, void *ctx, struct arena *arena, Pb__AgentContacts **out,
+				    struct err *err);
+/* Searches such a message. NULL: no contact, or `contacts` is NULL. */
+const Pb__AgentContact *agent_contacts_find(const Pb__AgentContacts *contacts, const char *id);
+
+/* Only `connected` and `silent`, in one call. */
+enum code agent_contacts_count(struct cli *cli, Pb__AgentContacts **out, struct err *err);
+
+#endif
