@@ -6,6 +6,7 @@
 #include "authority/answer_members.h"
 
 #include "authority/compose.h"
+#include "authority/node_report.h"
 #include "authority/sign.h"
 #include "authority/sign_stall.h"
 #include "base/cond.h"
@@ -19,6 +20,7 @@
 #include "peer.pb-c.h"
 #include "proto/pb.h"
 #include "raft/link/link.h"
+#include "server/admin_ids.h"
 
 #include <pthread.h>
 #include <stdio.h>
@@ -29,7 +31,8 @@ enum {
 	OPEN_MAX = 256, /* requests at a time; more are refused, and the next member is asked */
 	TTL_MAX_S = INT32_MAX,
 	NAMES_MAX = 1000,
-	ASK_MS = 60 * 1000
+	ASK_MS = 60 * 1000,
+	OP_REPORT = 64, /* in place of an enum authority_op; the answer is an AuthorityNode */
 };
 
 struct deputy {
@@ -161,6 +164,7 @@ static enum code sign_any_jwt(const struct server *server, const struct keyring 
 	TRY(check_ttl(in->ttl_s, err));
 	compose_jwt(server->config, &request);
 	TRY(jwt_issue(keyring->jwt, &request, arena, &svid, err));
+	node_report_jwt_signed(keyring->jwt->kid, svid.expires_at_s);
 	out->token = svid.token;
 	out->not_before = svid.issued_at_s;
 	out->not_after = svid.expires_at_s;
@@ -254,7 +258,6 @@ static bool signer_lacks(const struct server *server, uint64_t member, unsigned 
 /* What a signer signs itself gives nobody an admin's rights (api/auth/signers.h), so we sign none of that for it. */
 static enum code check_for_signer(const struct server *server, const struct link_request *request, struct arena *arena, struct err *err)
 {
-	const struct config *config = server->config;
 	Pb__SignRequest *in;
 	struct admin_query query = { .server = server, .err = err };
 	bool admin;
@@ -268,7 +271,7 @@ static enum code check_for_signer(const struct server *server, const struct link
 	offload_wait(query_admin, &query);
 	TRY(query.code);
 	admin = query.admin;
-	if (!admin && !strings_have(&config->admin_ids, in->x509->spiffe_id) && !strings_have(&config->cluster.admin_ids, in->x509->spiffe_id))
+	if (!admin && !admin_ids_have(server, in->x509->spiffe_id))
 		return CODE_OK;
 	return err_set(err, CODE_PERMISSION_DENIED,
 		       "'%s' is an admin ID, and the requesting node is a signer; signers cannot issue admin SVIDs",
@@ -323,6 +326,10 @@ static enum code carry_out(struct job *job, struct arena *arena, struct buf *ans
 	Pb__AuthorityRequest *in;
 
 	TRY(pb_parse(&pb__authority_request__descriptor, job->request->body, arena, (void **)&in, err));
+	if (in->op == OP_REPORT) {
+		pb_encode(node_report(job->deputy->server, arena), answer);
+		return CODE_OK;
+	}
 	if (in->op != AUTHORITY_STATE && signer_lacks(job->deputy->server, job->request->from, CONFIG_SIGNER_AUTHORITIES))
 		return err_set(
 			err, CODE_PERMISSION_DENIED,
@@ -484,6 +491,7 @@ enum code deputy_ask(struct server *server, const char *node, enum authority_kin
 	struct span bytes;
 	bool self = true;
 	uint64_t id = 0;
+	enum code rc;
 
 	if (node[0] != '\0')
 		TRY(member_named(server, node, arena, &id, &self, err));
@@ -493,11 +501,33 @@ enum code deputy_ask(struct server *server, const char *node, enum authority_kin
 	request.op = (uint32_t)op;
 	request.authority_id = authority_id;
 	pb_encode(&request, &body);
-	TRY(replica_ask(server->replica, id, REPLICA_AUTHORITY, (struct span){ body.data, body.len },
-			clock_sooner(deadline_ms, ASK_MS), arena, &bytes, err));
+	rc = replica_ask(server->replica, id, REPLICA_AUTHORITY, buf_span(&body), clock_sooner(deadline_ms, ASK_MS),
+			 arena, &bytes, err);
+	if (rc == CODE_DEADLINE_EXCEEDED && op != AUTHORITY_STATE)
+		return err_set(err, rc, "member '%s' did not answer in time; " AUTHORITY_OUTCOME_UNKNOWN, node);
+	TRY(rc);
 	TRY(pb_parse(&pb__authority_answer__descriptor, bytes, arena, (void **)&answer, err));
 	TRY(replica_await(server->replica, answer->revision, clock_sooner(deadline_ms, ASK_MS),
 			  err)); /* who asks reads what is done */
 	TRY(state_from_proto(answer->current, &out->current, err));
 	return state_from_proto(answer->next, &out->next, err);
+}
+
+enum code deputy_ask_report(struct server *server, uint64_t member, int64_t deadline_ms, struct arena *arena,
+			    Pb__AuthorityNode **out, struct err *err)
+{
+	Pb__AuthorityRequest request = PB__AUTHORITY_REQUEST__INIT;
+	OWN_BUF body = { 0 };
+	struct span bytes;
+	enum code rc;
+
+	request.op = OP_REPORT;
+	pb_encode(&request, &body);
+	rc = replica_ask(server->replica, member, REPLICA_AUTHORITY, buf_span(&body), deadline_ms, arena, &bytes, err);
+	if (rc == CODE_UNIMPLEMENTED || rc == CODE_PERMISSION_DENIED) { /* how release 0.2.0 answers */
+		*out = pb_new(&pb__authority_node__descriptor, arena);
+		return CODE_OK;
+	}
+	TRY(rc);
+	return pb_parse(&pb__authority_node__descriptor, bytes, arena, (void **)out, err);
 }

@@ -52,6 +52,8 @@ struct authority_answer {
 	struct authority_state current, next; /* AUTHORITY_STATE: both; else `next` is the one that was acted on */
 };
 
+#define AUTHORITY_OUTCOME_UNKNOWN "the operation may still complete (outcome unknown)"
+
 /* From a task of any loop; waits at most until `deadline_ms`. Codes and texts are SPIRE's (spire-api.md 4.6). */
 enum code rotation_ask(struct rotation *rotation, enum authority_kind kind, enum authority_op op,
 		       const char *authority_id, int64_t deadline_ms, struct authority_answer *out, struct err *err);

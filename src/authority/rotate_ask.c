@@ -377,7 +377,8 @@ enum code rotation_ask(struct rotation *r, enum authority_kind kind, enum author
 		if (rc != CODE_OK)
 			*err = request->err;
 	} else {
-		err_set(err, rc, "timed out waiting for the authority operation; it may still complete");
+		err_set(err, rc, "timed out waiting for the authority operation%s",
+			op == AUTHORITY_STATE ? "" : "; " AUTHORITY_OUTCOME_UNKNOWN);
 	}
 	letter_unref(&request->letter);
 	return rc;

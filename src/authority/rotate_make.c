@@ -5,6 +5,7 @@
 #include "authority/rotate_inside.h"
 
 #include "authority/compose.h"
+#include "authority/node_report.h"
 #include "availability/availability.h"
 #include "base/clock.h"
 #include "base/fault.h"
@@ -155,6 +156,7 @@ static enum code make_jwt(struct rotation *r, struct slot *slot, struct err *err
 	now_s = replica_now_ms(r->server->replica) / 1000;
 	jwt_new_kid(kid);
 	TRY(jwt_authority_new(key, kid, now_s + r->server->config->ca_ttl_s, &slot->jwt, err));
+	node_report_jwt_key_created(kid);
 	slot->issued_at_s = slot->begins_at_s = now_s;
 	slot->not_after_s = slot->jwt->not_after_s;
 	memcpy(slot->authority_id, slot->jwt->kid, sizeof slot->authority_id);
@@ -338,6 +340,8 @@ enum code rotate_activate(struct rotation *r, struct slots *slots, struct slot *
 	slots->current = (int)(slot - slots->slots);
 	r->bundle_version = 0; /* the server's SVID may only now be able to leave a tainted root */
 	rotate_publish_keyring(r);
+	if (slots->kind == AUTHORITY_X509)
+		node_report_ca_activated(rotate_now_s(r));
 	count_activation(r, slots, slot);
 	log_activation(r, slots, slot);
 	return CODE_OK;

@@ -6,6 +6,7 @@
 #include "authority/sign.h"
 
 #include "authority/compose.h"
+#include "authority/node_report.h"
 #include "authority/sign_stall.h"
 #include "availability/availability.h"
 #include "base/clock.h"
@@ -451,9 +452,13 @@ enum code sign_downstream(struct server *server, struct keyring *keyring, struct
 static enum code jwt_here(const struct work *work, const struct keyring *keyring, struct arena *arena, struct err *err)
 {
 	struct jwt_request request = *(const struct jwt_request *)work->request;
+	struct jwt_svid *out = work->out;
 
 	compose_jwt(work->server->config, &request);
-	return jwt_issue(keyring == NULL ? NULL : keyring->jwt, &request, arena, work->out, err);
+	TRY(jwt_issue(keyring == NULL ? NULL : keyring->jwt, &request, arena, out, err));
+	assert(keyring != NULL);
+	node_report_jwt_signed(keyring->jwt->kid, out->expires_at_s);
+	return CODE_OK;
 }
 
 static enum code issue_jwt(struct server *server, struct keyring *keyring, const struct jwt_request *request,

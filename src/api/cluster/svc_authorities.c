@@ -1,0 +1,218 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Cluster.ListAuthorities, Cluster.BeginRotation and Cluster.RetireAuthorities. The CLI drives a rotation
+ * (cmd/ca/rotate.c), and these calls keep no state but the rotation's record. */
+#include "api/handlers/svc.h"
+#include "authority/answer_members.h"
+#include "authority/inventory.h"
+#include "authority/node_report.h"
+#include "authority/rotation_record.h"
+#include "base/clock.h"
+#include "base/cond.h"
+#include "proto/pb.h"
+
+#include <string.h>
+
+unary_handler cluster_list_authorities, cluster_begin_rotation, cluster_retire_authorities;
+
+enum { ASK_ONE_MS = 1000, ASK_ALL_MS = 4000, IDS_MAX = 4096 };
+
+static enum code read_inventory(struct call *call, Pb__Authorities *out)
+{
+	OWN_STRUCT(view) view = NULL;
+
+	TRY(call_view(call, &view));
+	return inventory_read(call->server, view, call->arena, out, call->err);
+}
+
+/* --- ListAuthorities --- */
+
+static enum code found_entry(const struct entry_row *row __attribute__((unused)), void *found,
+			     struct err *err __attribute__((unused)))
+{
+	*(protobuf_c_boolean *)found = true;
+	return CODE_OK;
+}
+
+static enum code find_downstream(struct call *call, Pb__Authorities *out)
+{
+	const struct entry_filter filter = { .downstream = true };
+	OWN_STRUCT(view) view = NULL;
+
+	TRY(call_view(call, &view));
+	return view_entries(view, &filter, 0, 1, found_entry, &out->has_downstream, call->err);
+}
+
+static Pb__AuthorityNode *ask_member(struct call *call, const struct replica_facts *member, int64_t latest_ms)
+{
+	struct err why = { .text = "it is unreachable" };
+	Pb__AuthorityNode *node;
+
+	if (member->self)
+		return node_report(call->server, call->arena);
+	if (member->up && deputy_ask_report(call->server, member->id, clock_sooner(latest_ms, ASK_ONE_MS), call->arena,
+					    &node, &why) == CODE_OK)
+		return node;
+	node = pb_new(&pb__authority_node__descriptor, call->arena);
+	node->error = arena_strdup(call->arena, why.text[0] != '\0' ? why.text : "it did not answer");
+	return node;
+}
+
+enum code cluster_list_authorities(struct call *call, const void *request, void *reply)
+{
+	const Pb__ListAuthoritiesRequest *in = request;
+	Pb__Authorities *out = reply;
+	struct replica_facts *members;
+	int64_t latest_ms;
+	size_t n;
+
+	if (in->linearizable)
+		TRY(call_confirm(call, NULL));
+	TRY(read_inventory(call, out));
+	if (in->find_downstream)
+		TRY(find_downstream(call, out));
+	latest_ms = clock_mono_ms() + ASK_ALL_MS;
+	n = replica_census(call->server->replica, call->arena, &members);
+	out->nodes = arena_alloc(call->arena, (n + 1) * sizeof *out->nodes);
+	for (size_t i = 0; i < n; i++) {
+		Pb__AuthorityNode *node = ask_member(call, &members[i], latest_ms);
+
+		node->name = call->server->config->cluster.enabled ? members[i].name : "";
+		out->nodes[out->n_nodes++] = node;
+	}
+	return CODE_OK;
+}
+
+/* --- BeginRotation --- */
+
+static bool is_requested(const Pb__BeginRotationRequest *in, const Pb__Authority *a)
+{
+	if (!(a->jwt ? in->jwt : in->x509) || a->state == PB__AUTHORITY__STATE__UPSTREAM)
+		return false;
+	return a->state != PB__AUTHORITY__STATE__FOREIGN || in->foreign;
+}
+
+enum code cluster_begin_rotation(struct call *call, const void *request, void *reply __attribute__((unused)))
+{
+	const Pb__BeginRotationRequest *in = request;
+	Pb__Command *command = call_command(call, PB__COMMAND__KIND_JOURNAL_SET);
+	Pb__RotationRecord record = PB__ROTATION_RECORD__INIT;
+	Pb__Authorities all = PB__AUTHORITIES__INIT;
+	int64_t expires_at = 0;
+	Pb__Outcome *outcome;
+
+	if (!in->x509 && !in->jwt)
+		return err_set(call->err, CODE_INVALID_ARGUMENT, "a rotation needs at least one kind of authority");
+	CALL_AUDIT_ADD(call, KV_BOOL("x509", in->x509), KV_BOOL("jwt", in->jwt), KV_BOOL("foreign", in->foreign));
+	TRY(call_confirm(call, NULL));
+	TRY(read_inventory(call, &all));
+	record.began_at = all.now;
+	record.ids = arena_alloc(call->arena, (all.n_authorities + 1) * sizeof *record.ids);
+	for (size_t i = 0; i < all.n_authorities; i++) {
+		const Pb__Authority *a = all.authorities[i];
+
+		if (!is_requested(in, a) && !(a->replace && all.rotation_began_at != 0))
+			continue;
+		record.ids[record.n_ids++] = a->id;
+		expires_at = a->expires_at > expires_at ? a->expires_at : expires_at;
+	}
+	command->journal_set = rotation_record_write(&record, expires_at > all.now ? expires_at : all.now, call->arena);
+	TRY(call_propose(call, command, &outcome));
+	CALL_LOG(call, LOG_INFO, "CA rotation began", KV_NUM("authorities", (int64_t)record.n_ids));
+	return CODE_OK;
+}
+
+/* --- RetireAuthorities --- */
+
+static bool is_named(const Pb__RetireAuthoritiesRequest *in, const Pb__Authority *a)
+{
+	for (size_t i = 0; i < in->n_ids; i++)
+		if (strcmp(in->ids[i], a->id) == 0)
+			return true;
+	return false;
+}
+
+static enum code check_retirable(struct call *call, const Pb__Authority *a, bool revoke)
+{
+	if (!a->replace || !a->revocable)
+		return err_set(call->err, CODE_FAILED_PRECONDITION, "authority '%s' is not part of the rotation",
+			       a->id);
+	if (a->state == PB__AUTHORITY__STATE__ACTIVE || a->state == PB__AUTHORITY__STATE__PREPARED)
+		return err_set(call->err, CODE_FAILED_PRECONDITION, "authority '%s' is still active or prepared",
+			       a->id);
+	if (revoke && !a->tainted)
+		return err_set(call->err, CODE_FAILED_PRECONDITION, "authority '%s' is not tainted yet", a->id);
+	return CODE_OK;
+}
+
+static Pb__Command *retire_command(struct call *call, const Pb__Authority *a, bool revoke)
+{
+	Pb__Command *command =
+		call_command(call, revoke ? PB__COMMAND__KIND_AUTHORITY_REVOKE : PB__COMMAND__KIND_AUTHORITY_TAINT);
+
+	if (revoke) {
+		command->authority_revoke = pb_new(&pb__authority_revoke__descriptor, call->arena);
+		command->authority_revoke->trust_domain = call->server->td;
+		command->authority_revoke->x509_subject_key_id = a->jwt ? "" : a->id;
+		command->authority_revoke->jwt_key_id = a->jwt ? a->id : "";
+	} else {
+		command->authority_taint = pb_new(&pb__authority_taint__descriptor, call->arena);
+		command->authority_taint->trust_domain = call->server->td;
+		command->authority_taint->x509_subject_key_id = a->jwt ? "" : a->id;
+		command->authority_taint->jwt_key_id = a->jwt ? a->id : "";
+	}
+	return command;
+}
+
+/* Another client that continues the same rotation may have been faster. */
+static bool is_done_already(const Pb__Outcome *outcome, bool revoke)
+{
+	return outcome->code == CODE_NOT_FOUND || (!revoke && outcome->code == CODE_INVALID_ARGUMENT);
+}
+
+static void log_retired(struct call *call, const Pb__Authority *a, bool revoke)
+{
+	static const char *const messages[2][2] = {
+		{ "X.509 authority tainted successfully", "X.509 authority revoked successfully" },
+		{ "JWT authority tainted successfully", "JWT authority revoked successfully" },
+	};
+
+	CALL_LOG(call, LOG_INFO, messages[a->jwt][revoke], KV("local_authority_id", a->id));
+	CALL_AUDIT_ITEM(call, CODE_OK, "", KV("local_authority_id", a->id), KV_BOOL("revoke", revoke));
+}
+
+enum code cluster_retire_authorities(struct call *call, const void *request, void *reply __attribute__((unused)))
+{
+	const Pb__RetireAuthoritiesRequest *in = request;
+	Pb__Authorities all = PB__AUTHORITIES__INIT;
+	const Pb__Authority **targets;
+	Pb__Command **commands;
+	Pb__Outcome **outcomes;
+	size_t n = 0;
+
+	TRY(call_confirm(call, NULL));
+	TRY(read_inventory(call, &all));
+	if (in->n_ids > IDS_MAX)
+		return err_set(call->err, CODE_INVALID_ARGUMENT, "a request can name at most %d authorities", IDS_MAX);
+	targets = arena_alloc(call->arena, (all.n_authorities + 1) * sizeof *targets);
+	commands = arena_alloc(call->arena, (all.n_authorities + 1) * sizeof *commands);
+	outcomes = arena_zalloc(call->arena, (all.n_authorities + 1) * sizeof *outcomes);
+	for (size_t i = 0; i < all.n_authorities; i++) {
+		const Pb__Authority *a = all.authorities[i];
+
+		if (!is_named(in, a) || (a->tainted && !in->revoke))
+			continue;
+		TRY(check_retirable(call, a, in->revoke));
+		targets[n] = a;
+		commands[n++] = retire_command(call, a, in->revoke);
+	}
+	if (n == 0)
+		return CODE_OK;
+	TRY(call_propose_all(call, commands, n, outcomes));
+	for (size_t i = 0; i < n; i++) {
+		if (outcomes[i]->code == CODE_OK)
+			log_retired(call, targets[i], in->revoke);
+		else if (!is_done_already(outcomes[i], in->revoke))
+			return err_set(call->err, (enum code)outcomes[i]->code, "%s", outcomes[i]->message);
+	}
+	return call_await_members(call);
+}

@@ -1,0 +1,276 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* A journal says whose an authority is, and the trust bundle says whether it is still trusted. */
+#include "authority/inventory.h"
+
+#include "authority/rotation_record.h"
+#include "authority/upstream_chain.h"
+#include "proto/pb.h"
+
+#include <string.h>
+
+enum { FOREIGN_MAX = 1000 }; /* of each kind; an administrator can append many more to the bundle */
+
+struct journal_owner {
+	const char *name;
+	const Pb__Journal *journal;
+	bool present; /* otherwise its authorities are orphaned */
+};
+
+struct published { /* an authority of the trust bundle */
+	const char *id;
+	int64_t issued_at, expires_at;
+	bool jwt, tainted;
+};
+
+struct inventory {
+	const struct config *config;
+	struct arena *arena;
+	struct journal_owner *owners;
+	struct published *published;
+	size_t n_owners, n_published;
+	bool nested;
+	Pb__Authorities *out;
+};
+
+/* --- the sources --- */
+
+static enum code add_owner(struct inventory *inv, struct view *view, const char *node_id, struct journal_owner owner,
+			   struct err *err)
+{
+	struct err failure = { 0 };
+	Pb__Journal *journal;
+	enum code rc = view_journal(view, node_id, inv->arena, &journal, &failure);
+
+	if (rc != CODE_OK)
+		return rc == CODE_NOT_FOUND ? CODE_OK : err_set(err, rc, "%s", failure.text);
+	owner.journal = journal;
+	inv->owners[inv->n_owners++] = owner;
+	return CODE_OK;
+}
+
+/* Present members come first, because a node that has joined again also has a row as a removed member. */
+static enum code read_owners(struct inventory *inv, const struct server *server, struct view *view, struct err *err)
+{
+	bool is_member = inv->config->cluster.enabled;
+	Pb__Member **members;
+	size_t n;
+
+	TRY(view_members(view, inv->arena, &members, &n, err));
+	inv->owners = arena_alloc(inv->arena, (n + 2) * sizeof *inv->owners);
+	if (!is_member)
+		TRY(add_owner(inv, view, server->node, (struct journal_owner){ "", .present = true }, err));
+	for (int present = 1; present >= 0; present--)
+		for (size_t i = 0; i < n; i++)
+			if ((is_member && !members[i]->removed) == present)
+				TRY(add_owner(inv, view, members[i]->node_id,
+					      (struct journal_owner){ members[i]->name, .present = present }, err));
+	return add_owner(inv, view, JOURNAL_OF_SPIRE, (struct journal_owner){ "" }, err);
+}
+
+static enum code read_bundle(struct inventory *inv, const struct server *server, struct view *view, struct err *err)
+{
+	struct err failure = { 0 };
+	Pb__Bundle *bundle;
+	enum code rc = view_bundle(view, server->td, inv->arena, &bundle, &failure);
+
+	if (rc != CODE_OK)
+		return rc == CODE_NOT_FOUND ? CODE_OK : err_set(err, rc, "%s", failure.text);
+	inv->out->bundle_sequence = bundle->sequence_number;
+	inv->published = arena_alloc(inv->arena, (bundle->n_x509_authorities + bundle->n_jwt_authorities + 1) *
+							 sizeof *inv->published);
+	for (size_t i = 0; i < bundle->n_x509_authorities; i++) {
+		const Pb__X509Certificate *ca = bundle->x509_authorities[i];
+		struct x509_facts facts;
+
+		if (x509_read(pb_span(ca->asn1), inv->arena, &facts, NULL) == CODE_OK)
+			inv->published[inv->n_published++] =
+				(struct published){ arena_strdup(inv->arena, facts.subject_key_id), facts.not_before_s,
+						    facts.not_after_s, false, ca->tainted };
+	}
+	for (size_t i = 0; i < bundle->n_jwt_authorities; i++) {
+		const Pb__JWTKey *key = bundle->jwt_authorities[i];
+
+		inv->published[inv->n_published++] =
+			(struct published){ key->key_id, 0, key->expires_at, true, key->tainted };
+	}
+	return CODE_OK;
+}
+
+static const struct published *find_published(const struct inventory *inv, bool jwt, const char *id)
+{
+	for (size_t i = 0; i < inv->n_published; i++)
+		if (inv->published[i].jwt == jwt && strcmp(inv->published[i].id, id) == 0)
+			return &inv->published[i];
+	return NULL;
+}
+
+/* --- the list --- */
+
+static bool is_listed(const struct inventory *inv, bool jwt, const char *id)
+{
+	for (size_t i = 0; i < inv->out->n_authorities; i++)
+		if (inv->out->authorities[i]->jwt == jwt && strcmp(inv->out->authorities[i]->id, id) == 0)
+			return true;
+	return false;
+}
+
+static void add(struct inventory *inv, const Pb__Authority *authority)
+{
+	Pb__Authorities *out = inv->out;
+
+	out->authorities = arena_grow(inv->arena, out->authorities, out->n_authorities, sizeof *out->authorities);
+	out->authorities[out->n_authorities++] = arena_memdup(inv->arena, authority, sizeof *authority);
+}
+
+/* A nested server publishes its JWT keys upstream, and would get a revoked key back from there. */
+static bool is_nested(const struct inventory *inv)
+{
+	for (size_t i = 0; inv->config->upstream != NULL && i < inv->n_owners; i++) {
+		const Pb__Journal *journal = inv->owners[i].journal;
+
+		if (inv->owners[i].present && journal->n_x509 > 0 &&
+		    upstream_is_nested(journal->x509[journal->n_x509 - 1]))
+			return true;
+	}
+	return false;
+}
+
+struct entry_state { /* the fields that both kinds of journal entries have */
+	Pb__Journal__Status status;
+	int64_t known_ms;
+	bool ripe, is_newest;
+};
+
+static void add_entry(struct inventory *inv, const struct journal_owner *owner, Pb__Authority *a,
+		      struct entry_state entry, bool *has_active)
+{
+	const struct config_cluster *cluster = &inv->config->cluster;
+	bool is_below = a->upstream_id[0] != '\0';
+	const struct published *trusted = find_published(inv, a->jwt, is_below ? a->root_id : a->id);
+
+	if (trusted == NULL && is_below) /* an intermediate CA can be a trust anchor, too */
+		trusted = find_published(inv, false, a->upstream_id);
+	a->node = owner->name;
+	a->state = owner->present ? PB__AUTHORITY__STATE__OLD : PB__AUTHORITY__STATE__ORPHANED;
+	/* A single server leaves the status of a prepared authority as it is when it prepares another one. */
+	if (owner->present && entry.status == PB__JOURNAL__STATUS__PREPARED && entry.is_newest) {
+		a->state = PB__AUTHORITY__STATE__PREPARED;
+		if (cluster->enabled && !entry.ripe)
+			a->may_sign_at = (entry.known_ms != 0 ? entry.known_ms / 1000 : inv->out->now) +
+					 cluster->authority_spread_s + 1;
+	} else if (owner->present && entry.status == PB__JOURNAL__STATUS__ACTIVE && !*has_active) {
+		a->state = PB__AUTHORITY__STATE__ACTIVE;
+		*has_active = true;
+	} else if (trusted == NULL || (is_below && a->expires_at <= inv->out->now)) {
+		return;
+	}
+	a->tainted = trusted != NULL && trusted->tainted;
+	a->revocable = trusted != NULL && !is_below && !(a->jwt && inv->nested);
+	if (!is_listed(inv, a->jwt, a->id))
+		add(inv, a);
+}
+
+static void add_cas(struct inventory *inv, const struct journal_owner *owner)
+{
+	bool has_active = false;
+
+	for (size_t n = owner->journal->n_x509, i = n; i-- > 0;) {
+		const Pb__Journal__X509Authority *ca = owner->journal->x509[i];
+		Pb__Authority a = PB__AUTHORITY__INIT;
+
+		a.id = ca->authority_id;
+		a.issued_at = ca->issued_at;
+		a.expires_at = ca->not_after;
+		if (ca->n_upstream_chain > 0) {
+			a.upstream_id = ca->upstream_authority_id;
+			a.root_id = upstream_root_id(ca, inv->arena);
+		}
+		add_entry(inv, owner, &a, (struct entry_state){ ca->status, ca->known_ms, ca->ripe, i + 1 == n },
+			  &has_active);
+	}
+}
+
+static void add_jwt_keys(struct inventory *inv, const struct journal_owner *owner)
+{
+	bool has_active = false;
+
+	for (size_t n = owner->journal->n_jwt, i = n; i-- > 0;) {
+		const Pb__Journal__JWTAuthority *key = owner->journal->jwt[i];
+		Pb__Authority a = PB__AUTHORITY__INIT;
+
+		a.jwt = true;
+		a.id = key->authority_id;
+		a.issued_at = key->issued_at;
+		a.expires_at = key->not_after;
+		add_entry(inv, owner, &a, (struct entry_state){ key->status, key->known_ms, key->ripe, i + 1 == n },
+			  &has_active);
+	}
+}
+
+static bool is_upstream_root(const struct inventory *inv, const char *id)
+{
+	for (size_t i = 0; i < inv->out->n_authorities; i++) {
+		const Pb__Authority *a = inv->out->authorities[i];
+
+		if (a->upstream_id[0] != '\0' && (strcmp(a->root_id, id) == 0 || strcmp(a->upstream_id, id) == 0))
+			return true;
+	}
+	return false;
+}
+
+static void add_unowned(struct inventory *inv, bool jwt)
+{
+	size_t added = 0;
+
+	for (size_t i = 0; i < inv->n_published && added < FOREIGN_MAX; i++) {
+		const struct published *published = &inv->published[i];
+		Pb__Authority a = PB__AUTHORITY__INIT;
+
+		if (published->jwt != jwt || is_listed(inv, jwt, published->id))
+			continue;
+		a.jwt = jwt;
+		a.id = published->id;
+		a.issued_at = published->issued_at;
+		a.expires_at = published->expires_at;
+		a.tainted = published->tainted;
+		a.state = inv->nested || (!jwt && is_upstream_root(inv, a.id)) ? PB__AUTHORITY__STATE__UPSTREAM
+									       : PB__AUTHORITY__STATE__FOREIGN;
+		a.revocable = a.state == PB__AUTHORITY__STATE__FOREIGN && a.id[0] != '\0';
+		add(inv, &a);
+		added++;
+	}
+}
+
+/* A rotation whose remaining authorities have all expired is over, so the next command begins a new one. */
+static void mark_rotation(Pb__Authorities *out, const Pb__RotationRecord *record)
+{
+	for (size_t i = 0; i < out->n_authorities; i++) {
+		Pb__Authority *a = out->authorities[i];
+		bool in_use = a->state == PB__AUTHORITY__STATE__ACTIVE || a->state == PB__AUTHORITY__STATE__PREPARED;
+
+		a->replace = (in_use || a->revocable) && rotation_record_has(record, a->id);
+		if (a->replace && (a->expires_at > out->now || a->expires_at == 0))
+			out->rotation_began_at = record->began_at;
+	}
+}
+
+enum code inventory_read(const struct server *server, struct view *view, struct arena *arena, Pb__Authorities *out,
+			 struct err *err)
+{
+	struct inventory inv = { .config = server->config, .arena = arena, .out = out };
+	Pb__RotationRecord *record;
+
+	out->now = replica_now_ms(server->replica) / 1000;
+	TRY(read_owners(&inv, server, view, err));
+	inv.nested = is_nested(&inv);
+	TRY(read_bundle(&inv, server, view, err));
+	TRY(rotation_record_read(view, arena, &record, err));
+	for (size_t i = 0; i < inv.n_owners; i++)
+		add_cas(&inv, &inv.owners[i]);
+	add_unowned(&inv, false);
+	for (size_t i = 0; i < inv.n_owners; i++)
+		add_jwt_keys(&inv, &inv.owners[i]);
+	add_unowned(&inv, true);
+	mark_rotation(out, record);
+	return CODE_OK;
+}
