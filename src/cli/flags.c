@@ -84,6 +84,8 @@ static enum code set_value(const struct flag *flag, void *options, const char *t
 {
 	void *field = field_of(flag, options);
 
+	if (flag->set != NULL) /* a flag of any type can have one, for example to notice that the flag was given */
+		return flag->set(field, text, arena, err);
 	switch (flag->type) {
 	case FLAG_TYPE_STRING:
 		*(const char **)field = text;
@@ -98,12 +100,10 @@ static enum code set_value(const struct flag *flag, void *options, const char *t
 		if (go_parse_duration(text, field, NULL) != CODE_OK)
 			return err_set(err, CODE_INVALID_ARGUMENT, "parse error");
 		return CODE_OK;
-	case FLAG_TYPE_STRINGS:
+	default:
+		assert(flag->type == FLAG_TYPE_STRINGS);
 		add_string(field, text, arena);
 		return CODE_OK;
-	default:
-		assert(flag->type == FLAG_TYPE_VALUE);
-		return flag->set(field, text, arena, err);
 	}
 }
 
