@@ -259,7 +259,7 @@ static void put_flag(struct buf *out, const struct flag *flag)
 	bool short_bool = flag->type == FLAG_TYPE_BOOL && strlen(flag->name) == 1;
 
 	buf_printf(out, "  -%s%s%s", flag->name, flag_type_word(flag->type), short_bool ? "\t" : "\n    \t");
-	for (const char *at = flag->help; *at != '\0'; at++) {
+	for (const char *at = as_spire && flag->spire_help != NULL ? flag->spire_help : flag->help; *at != '\0'; at++) {
 		if (*at == '\n')
 			buf_puts(out, "\n    \t");
 		else
