@@ -61,12 +61,14 @@ static enum code read_ttl(struct check *c, const char *name, const char *text, c
 
 /* --- reading */
 
-enum code parse_file(const char *path, bool expand_env, const struct section *root, struct check *c, struct raw_config *raw, struct err *err)
+static enum code parse_source(const struct io_reader *source, const char *path, bool expand_env,
+			      const struct section *root, struct check *c, struct raw_config *raw, struct err *err)
 {
 	const char *whole;
 	struct hcl_value *tree;
 	struct span text;
-	enum code rc = read_config_file(path, expand_env, c->arena, &text, err);
+	enum code rc = source != NULL ? read_config_source(*source, path, expand_env, c->arena, &text, err)
+				      : read_config_file(path, expand_env, c->arena, &text, err);
 
 	if (rc == CODE_NOT_FOUND) {
 		TRY(absolute_path(c->arena, path, &whole, err));
@@ -81,8 +83,15 @@ enum code parse_file(const char *path, bool expand_env, const struct section *ro
 	if (rc != CODE_OK)
 		return err_wrap(err, rc, "unable to decode configuration at %s", go_quoted(c->arena, path));
 	c->out->path = path;
+	c->out->tree = tree;
 	c->out->has_password = !expand_env && config_has_password(tree);
 	return CODE_OK;
+}
+
+enum code parse_file(const char *path, bool expand_env, const struct section *root, struct check *c,
+		     struct raw_config *raw, struct err *err)
+{
+	return parse_source(NULL, path, expand_env, root, c, raw, err);
 }
 
 void lay_over(const char **field, const char *flag)
@@ -609,7 +618,8 @@ enum code config_load(const struct config_flags *flags, struct arena *arena, str
 	*out = (struct config){ 0 };
 	*notes = (struct config_notes){ 0 };
 	decoder_init(&c.decoder, arena);
-	TRY(parse_file(flags->config[0] != '\0' ? flags->config : "conf/server/server.conf", flags->expand_env, &section_root, &c, raw, err));
+	TRY(parse_source(flags->source, flags->config[0] != '\0' ? flags->config : "conf/server/server.conf",
+			 flags->expand_env, &section_root, &c, raw, err));
 	apply_flags(flags, &raw->server);
 	apply_initial(&section_root, raw);
 	TRY(check_server(&c, err));

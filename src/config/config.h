@@ -15,6 +15,8 @@
 struct attestor;
 struct composer;
 struct hcl_item;
+struct hcl_value;
+struct io_reader;
 struct key_manager_plugin;
 struct publish_place;
 struct upstream;
@@ -136,10 +138,11 @@ struct config {
 	const char *data_dir;
 	const char *path;         /* of the configuration file */
 	bool has_password;        /* that file contains a token or a password */
+	const struct hcl_value *tree; /* that file as it was parsed, for config/reload.h */
 	const char *bind_address; /* without brackets */
 	int bind_port;
 	const char *socket_path; /* absolute */
-	struct strings admin_ids;
+	struct strings admin_ids; /* a running server reads both lists through server/admin_ids.h */
 	int64_t ca_ttl_s, default_x509_svid_ttl_s, default_jwt_svid_ttl_s;
 	int64_t agent_ttl_s;                    /* never 0: defaults to default_x509_svid_ttl_s */
 	const char *ca_key_type, *jwt_key_type; /* "rsa-2048" "rsa-4096" "ec-p256" "ec-p384" */
@@ -217,6 +220,7 @@ struct config_flags {
 	int64_t server_port; /* 0 = not given */
 	bool log_source_location;
 	bool joins; /* no flag of both: a token to join a cluster with was given */
+	const struct io_reader *source; /* no flag: the content of `config`; NULL: that path is opened */
 };
 
 /* What is worth a line in the log once it is open: the order is SPIRE's. `log_write(note.level, note.msg, note.pairs)`.

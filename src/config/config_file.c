@@ -91,18 +91,13 @@ static enum code expand(struct span in, const char *path, struct arena *arena, s
 	return CODE_OK;
 }
 
-enum code read_config_file(const char *path, bool expand_env, struct arena *arena, struct span *out, struct err *err)
+enum code read_config_source(struct io_reader source, const char *path, bool expand_env, struct arena *arena,
+			     struct span *out, struct err *err)
 {
-	struct io_file file = { open(path, O_RDONLY | O_CLOEXEC), path };
 	OWN_BUF expanded = { 0 };
 	struct span text;
-	enum code rc;
 
-	if (file.fd < 0)
-		return err_errno(err, errno == ENOENT ? CODE_NOT_FOUND : CODE_INVALID_ARGUMENT, errno, "open", path);
-	rc = text_read_all(io_from_file(&file), path, LIMIT_CONFIG, arena, &text, err);
-	close(file.fd);
-	if (rc != CODE_OK)
+	if (text_read_all(source, path, LIMIT_CONFIG, arena, &text, err) != CODE_OK)
 		return err_set(err, CODE_INVALID_ARGUMENT, "%s", err->text);
 	if (expand_env) {
 		TRY(expand(text, path, arena, &expanded, err));
@@ -110,6 +105,18 @@ enum code read_config_file(const char *path, bool expand_env, struct arena *aren
 	}
 	*out = text;
 	return CODE_OK;
+}
+
+enum code read_config_file(const char *path, bool expand_env, struct arena *arena, struct span *out, struct err *err)
+{
+	struct io_file file = { open(path, O_RDONLY | O_CLOEXEC), path };
+	enum code rc;
+
+	if (file.fd < 0)
+		return err_errno(err, errno == ENOENT ? CODE_NOT_FOUND : CODE_INVALID_ARGUMENT, errno, "open", path);
+	rc = read_config_source(io_from_file(&file), path, expand_env, arena, out, err);
+	close(file.fd);
+	return rc;
 }
 
 /* A name or a path with such a character looks right, and is another one. The parser limits the depth. */

@@ -3,6 +3,7 @@
 #define CONFIG_CONFIG_RAW_H
 
 #include "base/buf.h"
+#include "base/io.h"
 #include "config/config.h"
 #include "config/hcl.h"
 #include "config/plugin.h"
@@ -248,6 +249,9 @@ void each_option_of_file(const struct section *root, void (*each)(const struct c
 /* config_file.c: the whole file, $NAME and ${NAME} replaced by the environment if `expand_env`. NOT_FOUND: there is no
  * such file. */
 enum code read_config_file(const char *path, bool expand_env, struct arena *arena, struct span *out, struct err *err);
+/* The same for an open file, which errors call `path`. */
+enum code read_config_source(struct io_reader source, const char *path, bool expand_env, struct arena *arena,
+			     struct span *out, struct err *err);
 /* hcl_parse. It also names a file of another format, and notes invisible and typographic characters in strings. */
 enum code parse_config_text(struct check *c, const char *path, struct span text, struct hcl_value **root,
 			    struct err *err);
