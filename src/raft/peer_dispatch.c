@@ -113,6 +113,7 @@ static const struct method {
 	[REPLICA_PODS] = { .take = call_service },
 	[REPLICA_CONTACTS] = { .take = call_service },
 	[REPLICA_DIAGNOSTICS] = { .take = call_service },
+	[REPLICA_RESTART] = { .take = call_service },
 	[REPLICA_ADMIT] = { .take = call_service, .open = true },
 };
 
