@@ -88,6 +88,8 @@ int cli_main(const struct cli_command *command, int argc, char **argv)
 
 	if (!parse(command, &cli, options, argc, argv, &status))
 		return status;
+	if (command->scope != SCOPE_CLUSTER)
+		((struct cli_flags *)options)->scope = command->scope;
 	suspect_flags(&command->flags, options, arena);
 	log_to_standard_error();
 	rc = command->run(&cli, options, &err);
@@ -131,8 +133,12 @@ enum code cli_set_output(void *field, const char *text, struct arena *arena __at
 
 enum code cli_reach(struct cli *cli, struct reach **out, struct err *err)
 {
-	if (cli->reach == NULL)
-		TRY(reach_new(cli->flags, cli->arena, &cli->reach, err));
+	enum code rc = cli->reach == NULL ? reach_new(cli->flags, cli->arena, &cli->reach, err) : CODE_OK;
+
+	if (rc != CODE_OK) {
+		reach_free(TAKE(cli->reach));
+		return rc;
+	}
 	*out = cli->reach;
 	return CODE_OK;
 }
@@ -217,14 +223,27 @@ enum code cli_attempt(struct cli *cli, struct reach_call *call, struct err *err)
 	return reach_call(reach, &cli->client, call, err);
 }
 
+/* A mistake in the flags, or a problem of the credentials. Neither is the status of an RPC. */
+static bool is_about_access(const struct cli *cli, enum code rc)
+{
+	if (cli->reach == NULL)
+		return !flags_are_spires();
+	return (rc == CODE_PERMISSION_DENIED && cli->client == NULL) ||
+	       (rc == CODE_UNAUTHENTICATED && reach_context(cli->reach) != NULL);
+}
+
 enum code cli_call(struct cli *cli, const struct rpc *rpc, const void *request, void *reply, struct err *err)
 {
 	struct unary unary = { cli, rpc, request, NULL };
 	struct reach_call call = { rpc->method, attempt, &unary };
 	enum code rc;
 
+	if (cli->call != NULL)
+		return cli->call(cli, rpc, request, reply, err);
 	cli->sent = cli->lost = false;
 	rc = BUSY(CLI_WAITING, cli_attempt(cli, &call, err));
+	if (rc != CODE_OK && is_about_access(cli, rc))
+		return err_set(err, rc, "%s", printable(err->text));
 	if (rc != CODE_OK)
 		return cli_refusal(rc, err);
 	memcpy(reply, &unary.reply, sizeof unary.reply);

@@ -30,6 +30,7 @@ extern const char cli_default_socket[];
 #define CLI_TEMPLATE_VARIABLE "SPIRE_SERVER_PRIVATE_SOCKET_TEMPLATE"
 #define CLI_SERVERS_VARIABLE "TREFOIL_SERVERS" /* the name is part of the contract (peers.md "Commands") */
 #define CLI_OWN_SOCKET_VARIABLE "TREFOIL_SOCKET"
+#define CLI_CONTEXT_VARIABLE "TREFOIL_CONTEXT"
 #define CLI_SVID_VARIABLE "TREFOIL_SVID"
 #define CLI_KEY_VARIABLE "TREFOIL_KEY"
 #define CLI_BUNDLE_VARIABLE "TREFOIL_BUNDLE"
@@ -38,13 +39,21 @@ extern const char cli_default_socket[];
 
 enum output { OUTPUT_UNSET, OUTPUT_PRETTY, OUTPUT_JSON };
 
+enum cli_scope {
+	SCOPE_CLUSTER, /* any member can answer */
+	SCOPE_NODE,    /* the command changes the node that answers, so it ignores the current context */
+	SCOPE_SOCKET,  /* only the socket has its calls, so it also ignores CLI_SERVERS_VARIABLE */
+};
+
 struct cli_flags { /* the first member of every command's options, by the name of `cli` */
 	const char *socket_path, *instance;
 	const char *servers;             /* HOST:PORT[,HOST:PORT...]: by TCP instead, */
 	const char *svid, *key, *bundle; /* as an admin: files of an X509-SVID; or: */
 	const char *workload_socket;     /* of an agent that gives it */
+	const char *context;             /* or a login (cli/context.h) */
 	int64_t timeout_ns;              /* of a whole call */
 	enum output output;
+	enum cli_scope scope; /* of the command */
 };
 
 flag_set_fn cli_set_output;
@@ -57,9 +66,12 @@ flag_set_fn cli_set_output;
 #define CLI_SERVER_FLAGS(options, default_timeout_ns)                                                                  \
 	CLI_OURS(options, cli.instance, "instance", FLAG_TYPE_STRING, "", 0,                                           \
 		 "Name of a local server instance; it replaces %i in " CLI_TEMPLATE_VARIABLE),                         \
+		CLI_OURS(options, cli.context, "context", FLAG_TYPE_STRING, "", 0,                                     \
+			 "Login to use instead of the current context, or `local` for this machine's socket "          \
+			 "(environment: " CLI_CONTEXT_VARIABLE ")"),                                                   \
 		CLI_OURS(options, cli.servers, "server", FLAG_TYPE_STRING, "", 0,                                      \
 			 "Comma-separated HOST:PORT addresses of servers to call instead of the socket. If one is "    \
-			 "unavailable, the next is tried. Requires -svid or -workloadSocket "                          \
+			 "unavailable, the next is tried. Requires a login, -svid or -workloadSocket "                 \
 			 "(environment: " CLI_SERVERS_VARIABLE ")"),                                                   \
 		CLI_OURS(options, cli.svid, "svid", FLAG_TYPE_STRING, "", 0,                                           \
 			 "Admin X509-SVID for -server: a PEM file, with -key and -bundle, or a directory written by "  \
@@ -97,6 +109,7 @@ flag_set_fn cli_set_output;
 
 struct client;
 struct reach; /* cli/reach.h */
+struct rpc;
 
 struct cli {
 	struct arena *arena; /* of the whole command */
@@ -110,6 +123,8 @@ struct cli {
 	bool sent, lost;       /* of the last call: it left this process; of (one of) its attempts nobody knows the outcome */
 	bool said_stale;       /* the warning about it is out */
 	const char *said_pending; /* those whom the last such warning named */
+	/* If set, cli_call only calls this function: for a command that has its own connections, and must not print. */
+	enum code (*call)(struct cli *cli, const struct rpc *rpc, const void *request, void *reply, struct err *err);
 };
 
 struct cli_command {
@@ -118,6 +133,7 @@ struct cli_command {
 	enum code (*run)(struct cli *cli, const void *options, struct err *err);
 	bool words; /* takes words, before its flags or behind them */
 	bool bare;  /* no "Error: " before its errors, as with spire-agent */
+	enum cli_scope scope;
 };
 
 /* Reads the flags argv[0..argc), runs, prints the error. The exit code. */

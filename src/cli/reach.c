@@ -2,36 +2,34 @@
 #include "cli/reach.h"
 
 #include "base/clock.h"
-#include "base/file_access.h"
-#include "base/id.h"
-#include "base/path.h"
+#include "base/gotext.h"
 #include "base/rand.h"
-#include "bundle/pem.h"
-#include "ca/key.h"
-#include "ca/x509.h"
+#include "base/token_text.h"
 #include "cli/cli.h"
-#include "cli/input.h"
+#include "cli/credentials.h"
 #include "cli/terminal.h"
 #include "grpc/metadata.h"
-#include "grpc/workload.h"
 
 #include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/stat.h>
 #include <time.h>
 #include <unistd.h>
 
 enum { SERVERS_MAX = 64, CONNECT_MS = 5000, ATTEMPT_MIN_MS = 2000, PAUSE_MS = 100, PAUSE_MAX_MS = 1000, KEEP_MAX_MS = 12 * 3600 * 1000 };
 
-enum { NOTICE_MS = 2000 };
+enum { NOTICE_MS = 2000, EXPIRY_WARNING_S = 3 * 24 * 3600 };
 
 struct reach {
-	struct client_options options;
-	EVP_PKEY *key;
-	struct own_svid *svid; /* of an agent; NULL: from files */
+	struct arena *arena;
+	struct credentials credentials;
+	struct context context;           /* if the credentials are a login */
+	bool learns;                      /* the members' addresses are added to `servers`, and stored in the context */
+	bool warned;                      /* that the login expires soon */
+	bool denied;                      /* the last call was denied to an SVID */
+	const char *unused;               /* the context or variable that a command for this node has ignored */
 	const char *servers[SERVERS_MAX]; /* none: the socket */
 	const char *socket;
 	bool searched, failed; /* nobody has named the socket; the last try to connect to it has failed */
@@ -49,94 +47,15 @@ static enum code split(const char *list, struct arena *arena, struct reach *reac
 	for (char *word = strtok_r(text, ", ", &save); word != NULL; word = strtok_r(NULL, ", ", &save)) {
 		const char *colon = strrchr(word, ':');
 
+		if (strstr(word, "://") != NULL)
+			return err_set(err, CODE_INVALID_ARGUMENT, "-server: expected HOST:PORT, got the URL '%s'",
+				       word);
 		if (colon == NULL || colon == word || colon[1] == '\0')
 			return err_set(err, CODE_INVALID_ARGUMENT, "-server: expected HOST:PORT, got '%s'", word);
 		if (reach->n == SERVERS_MAX)
 			return err_set(err, CODE_INVALID_ARGUMENT, "-server: more than %d servers", SERVERS_MAX);
 		reach->servers[reach->n++] = word;
 	}
-	return CODE_OK;
-}
-
-static enum code read_certs(const char *flag, const char *path, struct arena *arena, const struct span **out, size_t *n,
-			    struct err *err)
-{
-	struct pem_input in = { .name = input_name(path) };
-	struct span *certs;
-
-	TRY(cli_read_file(path, arena, &in.bytes, err));
-	if (pem_read_certs(&in, arena, &certs, n, err) != CODE_OK)
-		return err_set(err, CODE_INVALID_ARGUMENT, "-%s %s: %s", flag, path, err->text);
-	if (in.skipped.n > 0)
-		fprintf(stderr, "Warning: -%s: skipped a PEM block: %s\n", flag, pem_skipped_text(&in, arena));
-	*out = certs;
-	return CODE_OK;
-}
-
-static enum code read_key(const char *path, struct arena *arena, EVP_PKEY **out, struct err *err)
-{
-	struct span text;
-	enum code rc;
-
-	TRY(cli_read_file(path, arena, &text, err));
-	file_access_warn(path, FILE_SECRET);
-	rc = key_parse_pem(text, input_name(path), out, err);
-	explicit_bzero((void *)text.data, text.len);
-	return rc == CODE_OK ? rc : err_wrap(err, rc, "-key %s", path);
-}
-
-struct svid_request {
-	int64_t timeout_ms;
-	struct arena *arena;
-	Pb__WorkloadX509SVIDResponse *response;
-};
-
-static enum code request_svids(struct channel *channel, void *arg, struct err *err)
-{
-	struct svid_request *request = arg;
-	OWN_STRUCT(channel_stream) stream = workload_watch(channel, clock_mono_ms() + request->timeout_ms);
-
-	TRY(channel_stream_recv(stream, &pb__workload_x509_svidresponse__descriptor, request->arena, &request->response,
-				err));
-	if (request->response == NULL || request->response->n_svids == 0)
-		return err_set(err, CODE_UNAVAILABLE, "the agent returned no X509-SVID for this process");
-	return CODE_OK;
-}
-
-/* Fetches the first X509-SVID that the agent has for this process. */
-static enum code fetch_svid(struct reach *reach, const char *socket, struct arena *arena, struct err *err)
-{
-	const struct client_options options = { .unix_path = socket, .connect_timeout_ms = reach->timeout_ms };
-	struct svid_request request = { reach->timeout_ms, arena, NULL };
-	OWN_STRUCT(client) client = NULL;
-	enum code rc;
-
-	if (client_open(&options, &client, err) != CODE_OK ||
-	    client_run(client, request_svids, &request, err) != CODE_OK)
-		return err_wrap(err, err->code, "cannot fetch an X509-SVID from the Workload API at \"%s\"", socket);
-	rc = workload_svid(request.response->svids[0], NULL, &reach->svid, err);
-	workload_wipe(request.response);
-	if (rc != CODE_OK)
-		return err_wrap(err, rc, "cannot use the X509-SVID '%s' from the Workload API at \"%s\"",
-				request.response->svids[0]->spiffe_id, socket);
-	return CODE_OK;
-}
-
-/* From an agent, as any workload gets it. */
-static enum code fetch_identity(struct reach *reach, const struct cli_flags *flags, struct arena *arena, struct err *err)
-{
-	struct client_options *options = &reach->options;
-
-	if (flags->svid[0] != '\0' || flags->key[0] != '\0' || flags->bundle[0] != '\0')
-		return err_set(err, CODE_INVALID_ARGUMENT,
-			       "-workloadSocket cannot be combined with -svid, -key or -bundle");
-	TRY(fetch_svid(reach, flags->workload_socket, arena, err));
-	options->chain = reach->svid->chain;
-	options->n_chain = reach->svid->n_chain;
-	options->roots = reach->svid->roots;
-	options->n_roots = reach->svid->n_roots;
-	options->key = reach->svid->key;
-	options->server_id = id_of_server(reach->svid->td, arena);
 	return CODE_OK;
 }
 
@@ -147,60 +66,68 @@ static const char *variable(const char *name)
 	return text == NULL ? "" : text;
 }
 
-/* A flag, then its variable, then the file of that name in a folder that stands for the SVID. */
-static struct cli_flags find_identity(struct cli_flags flags, struct arena *arena)
-{
-	struct stat st;
-
-	flags.svid = flags.svid[0] != '\0' ? flags.svid : variable(CLI_SVID_VARIABLE);
-	flags.key = flags.key[0] != '\0' ? flags.key : variable(CLI_KEY_VARIABLE);
-	flags.bundle = flags.bundle[0] != '\0' ? flags.bundle : variable(CLI_BUNDLE_VARIABLE);
-	if (stat(flags.svid, &st) != 0 || !S_ISDIR(st.st_mode))
-		return flags;
-	flags.key = flags.key[0] != '\0' ? flags.key : path_join(arena, flags.svid, "key.pem");
-	flags.bundle = flags.bundle[0] != '\0' ? flags.bundle : path_join(arena, flags.svid, "bundle.pem");
-	flags.svid = path_join(arena, flags.svid, "svid.pem");
-	return flags;
-}
-
-/* The servers are those of the trust domain of the SVID. */
-static enum code read_identity(struct reach *reach, const struct cli_flags *flags, struct arena *arena, struct err *err)
-{
-	struct client_options *options = &reach->options;
-	const struct cli_flags files = find_identity(*flags, arena);
-	struct x509_facts facts;
-	struct spiffe_id id;
-
-	if (flags->workload_socket[0] != '\0')
-		return fetch_identity(reach, flags, arena, err);
-	if (files.svid[0] == '\0' || files.key[0] == '\0' || files.bundle[0] == '\0')
-		return err_set(err, CODE_INVALID_ARGUMENT,
-			       "-server requires an admin X509-SVID: pass -svid, -key and -bundle, or -workloadSocket "
-			       "to fetch it from an agent; you can also set -svid or " CLI_SVID_VARIABLE
-			       " (currently '%s') to a directory written by `" NAME " x509 mint -write`",
-			       files.svid);
-	TRY(read_certs("svid", files.svid, arena, &options->chain, &options->n_chain, err));
-	TRY(read_certs("bundle", files.bundle, arena, &options->roots, &options->n_roots, err));
-	TRY(read_key(files.key, arena, &reach->key, err));
-	options->key = reach->key;
-	TRY(x509_read(options->chain[0], arena, &facts, err));
-	if (facts.n_uris != 1 || id_parse(facts.uri, arena, &id, err) != CODE_OK)
-		return err_set(err, CODE_INVALID_ARGUMENT, "-svid %s: not an X509-SVID", files.svid);
-	options->server_id = id_of_server(id.td, arena);
-	return CODE_OK;
-}
-
 static bool names_a_socket(const struct cli_flags *flags)
 {
 	return flags->socket_path[0] != '\0' && strcmp(flags->socket_path, CLI_SOCKET_PATH) != 0;
 }
 
-/* The flag, then a socket that a flag names, then the environment. */
+static bool types_a_socket(const struct cli_flags *flags)
+{
+	return flags->socket_path != cli_default_socket && flags->socket_path[0] != '\0';
+}
+
+/* The flag, then a socket or a context that a flag names, then the environment. */
 static const char *server_list(const struct cli_flags *flags)
 {
 	if (flags->servers[0] != '\0')
 		return flags->servers;
-	return names_a_socket(flags) || flags->instance[0] != '\0' ? "" : variable(CLI_SERVERS_VARIABLE);
+	if (names_a_socket(flags) || flags->instance[0] != '\0' || flags->context[0] != '\0')
+		return "";
+	return variable(CLI_SERVERS_VARIABLE);
+}
+
+/* The context that applies without -context. Scripts that call spire-server never get one by default. */
+static const char *default_context(const struct reach *reach, const struct cli_flags *flags)
+{
+	if (reach->n == 0 && (types_a_socket(flags) || flags->instance[0] != '\0'))
+		return CONTEXT_LOCAL;
+	if (variable(CLI_CONTEXT_VARIABLE)[0] != '\0')
+		return variable(CLI_CONTEXT_VARIABLE);
+	return flags_are_spires() || (reach->n == 0 && !reach->searched) ? CONTEXT_LOCAL
+									 : context_current(reach->arena);
+}
+
+static enum code use_context(struct reach *reach, const char *name, struct err *err)
+{
+	TRY(context_read(name, reach->arena, &reach->context, err));
+	reach->learns = reach->n == 0;
+	for (size_t i = 0; reach->learns && i < reach->context.addresses.n; i++)
+		reach->servers[reach->n++] = reach->context.addresses.items[i];
+	return credentials_of_context(&reach->context, reach->arena, &reach->credentials, err);
+}
+
+static enum code choose_credentials(struct reach *reach, const struct cli_flags *flags, struct err *err)
+{
+	const char *name = flags->context;
+
+	if (name[0] != '\0' && strcmp(name, CONTEXT_LOCAL) != 0) {
+		if (flags->svid[0] != '\0' || flags->workload_socket[0] != '\0')
+			return err_set(err, CODE_INVALID_ARGUMENT,
+				       "-context cannot be combined with -svid or -workloadSocket");
+		if (flags->scope == SCOPE_SOCKET)
+			return err_set(
+				err, CODE_INVALID_ARGUMENT,
+				"this command works only on a node's socket; run it on the node, without -context");
+	} else if (name[0] == '\0') {
+		name = reach->n > 0 && credentials_name_svid(flags) ? CONTEXT_LOCAL : default_context(reach, flags);
+		if (reach->n == 0 && flags->scope != SCOPE_CLUSTER && strcmp(name, CONTEXT_LOCAL) != 0) {
+			reach->unused = arena_printf(reach->arena, "the context '%s'", name);
+			name = CONTEXT_LOCAL;
+		}
+	}
+	if (strcmp(name, CONTEXT_LOCAL) != 0)
+		return use_context(reach, name, err);
+	return reach->n > 0 ? credentials_of_svid(flags, reach->arena, &reach->credentials, err) : CODE_OK;
 }
 
 static bool answers(const char *path)
@@ -213,13 +140,13 @@ static bool answers(const char *path)
 }
 
 /* SPIRE's place comes first: scripts that name none have always meant it. */
-static const char *usual_socket(void)
+static const char *usual_socket(bool quiet)
 {
 	if (access(CLI_SERVICE_SOCKET, F_OK) != 0 && errno != EACCES)
 		return CLI_SOCKET_PATH;
 	if (!answers(CLI_SOCKET_PATH))
 		return CLI_SERVICE_SOCKET;
-	if (!flags_are_spires())
+	if (!flags_are_spires() && !quiet)
 		fprintf(stderr, "Warning: using the server at " CLI_SOCKET_PATH ", not the one at " CLI_SERVICE_SOCKET
 				"; set " CLI_OWN_SOCKET_VARIABLE " to choose\n");
 	return CLI_SOCKET_PATH;
@@ -228,10 +155,9 @@ static const char *usual_socket(void)
 /* spire-operation.md 2.1. "": nobody names one. */
 static enum code named_socket(const struct cli_flags *flags, struct arena *arena, const char **out, struct err *err)
 {
-	bool typed = flags->socket_path != cli_default_socket && flags->socket_path[0] != '\0';
 	const char *template = variable(CLI_TEMPLATE_VARIABLE), *place;
 
-	*out = typed ? flags->socket_path : variable(CLI_OWN_SOCKET_VARIABLE);
+	*out = types_a_socket(flags) ? flags->socket_path : variable(CLI_OWN_SOCKET_VARIABLE);
 	if (!names_a_socket(flags) && flags->instance[0] != '\0') {
 		if (template[0] == '\0')
 			return err_set(err, CODE_INVALID_ARGUMENT, "you must define " CLI_TEMPLATE_VARIABLE " to use the instance flag");
@@ -254,23 +180,24 @@ enum code reach_new(const struct cli_flags *flags, struct arena *arena, struct r
 	if (reach->timeout_ms <= 0)
 		return err_set(err, CODE_INVALID_ARGUMENT, "-timeout must be at least 1ms");
 	snprintf(reach->request_keep, sizeof reach->request_keep, "%" PRId64, (reach->timeout_ms + 999) / 1000);
+	reach->arena = arena;
 	TRY(split(server_list(flags), arena, reach, err));
+	if (reach->n > 0 && flags->scope == SCOPE_SOCKET && flags->servers[0] == '\0') {
+		reach->unused = CLI_SERVERS_VARIABLE;
+		reach->n = 0;
+	}
 	TRY(named_socket(flags, arena, &reach->socket, err));
 	reach->searched = reach->socket[0] == '\0';
+	TRY(choose_credentials(reach, flags, err));
 	if (reach->searched)
-		reach->socket = usual_socket();
-	if (reach->n > 0)
-		return read_identity(reach, flags, arena, err);
-	reach->options.unix_path = reach->socket;
+		reach->socket = usual_socket(reach->n > 0);
 	return CODE_OK;
 }
 
 void reach_free(struct reach *reach)
 {
-	if (reach == NULL)
-		return;
-	EVP_PKEY_free(reach->key);
-	own_svid_free(reach->svid);
+	if (reach != NULL)
+		credentials_done(&reach->credentials);
 }
 
 bool reach_by_tcp(const struct reach *reach)
@@ -285,7 +212,15 @@ const char *reach_server(const struct reach *reach, size_t n)
 
 const struct client_options *reach_options(const struct reach *reach)
 {
-	return &reach->options;
+	static struct client_options local;
+
+	local.unix_path = reach->socket;
+	return reach->n > 0 ? &reach->credentials.options : &local;
+}
+
+const struct context *reach_context(const struct reach *reach)
+{
+	return reach->credentials.context;
 }
 
 const char *reach_socket(const struct reach *reach)
@@ -295,6 +230,12 @@ const char *reach_socket(const struct reach *reach)
 
 const char *reach_advice(const struct reach *reach, struct arena *arena)
 {
+	if (reach->denied)
+		return arena_printf(
+			arena,
+			"%s is not an administrator on %s. Add it to admin_ids in the server block of every "
+			"node and reload the nodes, or use `" NAME " login`",
+			printable(reach->credentials.spiffe_id), reach->servers[reach->at]);
 	if (!reach->failed)
 		return NULL;
 	if (access(reach->socket, W_OK) != 0 && errno == EACCES)
@@ -302,11 +243,14 @@ const char *reach_advice(const struct reach *reach, struct arena *arena)
 			arena,
 			"The current user cannot open %s. Run the command as root or as a member of the server's group",
 			reach->socket);
+	if (reach->unused != NULL)
+		return arena_printf(arena, "This command does not use %s. Run the command on a node", reach->unused);
 	if (!reach->searched)
 		return NULL;
 	return "No server is listening at " CLI_SOCKET_PATH " or " CLI_SERVICE_SOCKET
 	       ".\nStart the server, or specify its socket (-socketPath or " CLI_OWN_SOCKET_VARIABLE
-	       ") or its address (-server or " CLI_SERVERS_VARIABLE ")";
+	       ") or its address (-server or " CLI_SERVERS_VARIABLE ").\nFor a cluster on other machines, use `" NAME
+	       " login`";
 }
 
 void reach_set_timeout(struct reach *reach, int64_t ms)
@@ -314,19 +258,80 @@ void reach_set_timeout(struct reach *reach, int64_t ms)
 	reach->timeout_ms = ms;
 }
 
+/* --- connecting --- */
+
+enum code reach_connect(const struct reach *reach, const char *address, int64_t timeout_ms, struct client **out,
+			struct err *err)
+{
+	const struct client_options local = { .unix_path = reach->socket, .connect_timeout_ms = timeout_ms };
+	OWN_STRUCT(arena) arena = arena_new();
+	const Pb__LoginFacts *facts;
+
+	if (address == NULL)
+		return client_open(&local, out, err);
+	return credentials_connect(&reach->credentials, address, timeout_ms > 0 ? timeout_ms : CONNECT_MS, arena,
+				   &facts, out, err);
+}
+
+static void add_once(struct strings *list, size_t max, const char *address, struct arena *arena)
+{
+	if (list->n < max && token_is_address(address) && !strings_have(list, address))
+		list->items[list->n++] = arena_strdup(arena, address);
+}
+
+/* The next command begins with the address that has answered, and knows the members of today. */
+static void learn_addresses(struct reach *reach, const Pb__LoginFacts *facts, struct arena *arena)
+{
+	struct strings *stored = &reach->context.addresses, servers = { reach->servers, reach->n };
+	struct strings wanted = { arena_alloc(arena, CONTEXT_ADDRESSES_MAX * sizeof *wanted.items) };
+	bool keeps = reach->context.fixed_addresses || facts->n_addresses == 0, same;
+
+	add_once(&wanted, CONTEXT_ADDRESSES_MAX, reach->servers[reach->at], arena);
+	for (size_t i = 0; i < (keeps ? stored->n : facts->n_addresses); i++)
+		add_once(&wanted, CONTEXT_ADDRESSES_MAX, keeps ? stored->items[i] : facts->addresses[i], arena);
+	same = wanted.n == stored->n;
+	for (size_t i = 0; i < wanted.n; i++) {
+		same = same && strcmp(wanted.items[i], stored->items[i]) == 0;
+		add_once(&servers, SERVERS_MAX, wanted.items[i], reach->arena);
+	}
+	reach->n = servers.n;
+	if (!same && wanted.n > 0)
+		context_update_addresses(&reach->context, wanted);
+}
+
+static void warn_of_expiry(struct reach *reach, const Pb__LoginFacts *facts)
+{
+	char left[GO_DURATION_MAX];
+
+	if (reach->warned || facts->seconds_left > EXPIRY_WARNING_S || terminal_width(stderr) == 0 ||
+	    facts->seconds_left > facts->lifetime_s / 10)
+		return;
+	reach->warned = true;
+	terminal_say("Warning: the login of context '%s' expires in %s; get a new token with `" NAME
+		     " login token` on a server",
+		     reach->context.name, go_format_duration(facts->seconds_left * GO_SECOND, left));
+}
+
 static enum code open_client(struct reach *reach, int64_t wait_ms, struct client **out, struct err *err)
 {
+	OWN_STRUCT(arena) arena = arena_new();
+	const Pb__LoginFacts *facts;
 	enum code rc;
 
-	if (reach->n > 0) {
-		reach->options.tcp = reach->servers[reach->at];
-		reach->options.connect_timeout_ms = wait_ms < CONNECT_MS ? wait_ms : CONNECT_MS;
-	} else if (reach->searched && reach->failed) { /* it may have been started since */
-		reach->options.unix_path = reach->socket = usual_socket();
+	if (reach->n == 0) {
+		if (reach->searched && reach->failed) /* it may have been started since */
+			reach->socket = usual_socket(false);
+		rc = reach_connect(reach, NULL, 0, out, err);
+		reach->failed = rc != CODE_OK;
+		return rc;
 	}
-	rc = client_open(&reach->options, out, err);
-	reach->failed = reach->n == 0 && rc != CODE_OK;
-	return rc;
+	TRY(credentials_connect(&reach->credentials, reach->servers[reach->at],
+				wait_ms < CONNECT_MS ? wait_ms : CONNECT_MS, arena, &facts, out, err));
+	if (facts != NULL && reach->learns)
+		learn_addresses(reach, facts, arena);
+	if (facts != NULL)
+		warn_of_expiry(reach, facts);
+	return CODE_OK;
 }
 
 /* --- a call --- */
@@ -359,6 +364,7 @@ static enum code attempt(struct reach *reach, struct client **client, struct rea
 {
 	int64_t timeout_ms = attempt_ms(reach, end_ms);
 	bool limits_keep = request_id != NULL && !call->transfer && reach->timeout_ms <= KEEP_MAX_MS;
+	enum code rc;
 
 	if (*client == NULL)
 		TRY(open_client(reach, timeout_ms, client, err));
@@ -366,33 +372,60 @@ static enum code attempt(struct reach *reach, struct client **client, struct rea
 	/* With this the server holds few request IDs at a time, even for a script with many writes. */
 	client_metadata(*client, METADATA_REQUEST_KEEP, limits_keep ? reach->request_keep : NULL);
 	client_timeout(*client, timeout_ms);
-	return call->attempt(*client, call, err);
+	rc = call->attempt(*client, call, err);
+	/* SPIRE's text for a denial names no cause, and must stay as it is. */
+	reach->denied =
+		rc == CODE_PERMISSION_DENIED && reach->credentials.spiffe_id != NULL &&
+		strcmp(err->text, arena_printf(reach->arena, "authorization denied for method %s", call->method)) == 0;
+	return rc;
+}
+
+/* The servers that do not accept the credentials. Another server may, for example if an address has a new owner. */
+struct refusals {
+	size_t in_a_row;
+	struct err last;
+};
+
+static enum code give_up(const struct refusals *refusals, enum code rc, struct err *err)
+{
+	if (refusals->last.code == CODE_OK || rc == CODE_DEADLINE_EXCEEDED)
+		return rc;
+	*err = refusals->last;
+	return err->code;
 }
 
 enum code reach_call(struct reach *reach, struct client **client, struct reach_call *call, struct err *err)
 {
 	int64_t began_ms = clock_mono_ms(), end_ms = began_ms + reach->timeout_ms, backoff_ms = PAUSE_MS;
 	bool has_id = reach->n > 0 && !is_read(call->method), quiet = call->transfer;
+	struct refusals refusals = { 0 };
 	char request_id[37];
 
 	if (has_id)
 		rand_uuid4(request_id);
 	for (size_t attempts = 1;; attempts++) {
 		enum code rc = attempt(reach, client, call, has_id ? request_id : NULL, end_ms, err);
-		bool retryable = rc == CODE_UNAVAILABLE || (rc == CODE_DEADLINE_EXCEEDED && !call->transfer);
+		bool refused = rc == CODE_PERMISSION_DENIED && *client == NULL;
+		bool retryable = refused || rc == CODE_UNAVAILABLE || (rc == CODE_DEADLINE_EXCEEDED && !call->transfer);
 		int64_t pause_ms;
 
-		if (!retryable || call->final || reach->n == 0)
+		refusals.in_a_row = refused ? refusals.in_a_row + 1 : 0;
+		if (!retryable || call->final || reach->n == 0 || refusals.in_a_row >= reach->n)
 			return rc;
+		if (refused)
+			refusals.last = *err;
+		else if (*client != NULL) /* this server accepts the credentials, so its error is the better one */
+			refusals.last.code = CODE_OK;
 		client_close(TAKE(*client));
 		if (!quiet && clock_mono_ms() - began_ms > NOTICE_MS) {
-			terminal_say("No server has answered yet; retrying until -timeout expires: %s", err->text);
+			terminal_say("No server has answered yet; retrying until -timeout expires: %s",
+				     printable(refusals.last.code != CODE_OK ? refusals.last.text : err->text));
 			quiet = true;
 		}
 		reach->at = (reach->at + 1) % reach->n;
 		pause_ms = attempts % reach->n == 0 ? backoff_ms : 0;
 		if (clock_mono_ms() + pause_ms >= end_ms)
-			return rc;
+			return give_up(&refusals, rc, err);
 		if (pause_ms == 0)
 			continue;
 		nanosleep(&(struct timespec){ pause_ms / 1000, pause_ms % 1000 * 1000000 }, NULL);

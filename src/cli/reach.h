@@ -9,14 +9,15 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-/* How the commands reach a server: through the socket of -socketPath, or as an admin over TLS at one of a list of
- * servers.
+/* How the commands reach a server: through the socket of -socketPath, or over TLS at one of a list of servers, with an
+ * admin SVID or a login (cli/credentials.h).
  *
  * A channel (grpc/channel.h) fails over between connections, but this file retries whole calls: each server gets a
  * share of -timeout for connecting and answering together, a write keeps its request ID, and the user gets a notice
  * between attempts. So each attempt has a client with one address. */
 struct reach;
 struct cli_flags;
+struct context;
 
 /* INVALID_ARGUMENT: flags that do not fit together, files that cannot be used. */
 enum code reach_new(const struct cli_flags *flags, struct arena *arena, struct reach **out, struct err *err);
@@ -25,7 +26,12 @@ bool reach_by_tcp(const struct reach *reach);
 const char *reach_server(const struct reach *reach, size_t n);         /* HOST:PORT; NULL: no more */
 const struct client_options *reach_options(const struct reach *reach); /* for connections of the caller's own */
 const char *reach_socket(const struct reach *reach);                   /* of the local server, even with -server */
-/* If the last try to connect to the socket has failed: where it was looked for, or what to do. Else NULL. */
+const struct context *reach_context(const struct reach *reach);        /* NULL unless the command uses a login */
+/* A connection of the caller's own to HOST:PORT, or with NULL to the socket. Any thread may call it. After a call on
+ * that connection has failed with UNAVAILABLE, close it and connect again, because the CAs may have changed. */
+enum code reach_connect(const struct reach *reach, const char *address, int64_t timeout_ms, struct client **out,
+			struct err *err);
+/* What to do after a failure to connect to the socket, or after a denial that names no cause. Otherwise NULL. */
 const char *reach_advice(const struct reach *reach, struct arena *arena);
 void reach_set_timeout(struct reach *reach, int64_t ms); /* of reads from now on, in place of -timeout */
 

@@ -25,6 +25,7 @@
 #include "base/cond.h"
 #include "base/gotext.h"
 #include "command.pb-c.h"
+#include "server/admin_ids.h"
 #include "server/server.h"
 #include "types.pb-c.h"
 
@@ -102,11 +103,11 @@ static enum code check_agent(struct call *call, struct view *view, struct verdic
 /* Which of the route's classes the configuration gives the caller; 0: none. */
 static enum who by_config(const struct call *call)
 {
-	const struct config *config = call->server->config;
+	struct admin_ids ids = admin_ids_get(call->server);
 
-	if ((call->route->who & WHO_ADMIN) && strings_have(&config->admin_ids, call->caller->id))
+	if ((call->route->who & WHO_ADMIN) && strings_have(&ids.server, call->caller->id))
 		return WHO_ADMIN;
-	return (call->route->who & WHO_OPERATOR) && strings_have(&config->cluster.admin_ids, call->caller->id) ? WHO_OPERATOR : 0;
+	return (call->route->who & WHO_OPERATOR) && strings_have(&ids.cluster, call->caller->id) ? WHO_OPERATOR : 0;
 }
 
 /* One look at the state, for a TCP caller with a certificate. Who is no agent needs one that a member has signed. */

@@ -135,4 +135,6 @@ static enum code run_getinfo(struct cli *cli, const void *options __attribute__(
 }
 
 static const struct flag info_flags[] = { CLI_FLAGS(struct info_options), FLAG_END };
-const struct cli_command cmd_debug_getinfo = { { "debug getinfo", info_flags }, sizeof(struct info_options), run_getinfo };
+const struct cli_command cmd_debug_getinfo = {
+	{ "debug getinfo", info_flags }, sizeof(struct info_options), run_getinfo, .scope = SCOPE_SOCKET
+};

@@ -16,6 +16,6 @@ static const struct flag health_flags[] = {
 	FLAG_END,
 };
 
-const struct cli_command cmd_healthcheck = { { "healthcheck", health_flags },
-					     sizeof(struct health_options),
-					     run_healthcheck };
+const struct cli_command cmd_healthcheck = {
+	{ "healthcheck", health_flags }, sizeof(struct health_options), run_healthcheck, .scope = SCOPE_SOCKET
+};

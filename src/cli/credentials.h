@@ -1,0 +1,37 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef CLI_CREDENTIALS_H
+#define CLI_CREDENTIALS_H
+
+#include "access.pb-c.h"
+#include "cli/cli.h"
+#include "cli/client.h"
+#include "cli/context.h"
+
+/* What a command presents to a server over TCP, and how it verifies the server: an admin X509-SVID from files or from
+ * an agent, or a login. */
+struct credentials {
+	struct client_options options;
+	const struct context *context; /* NULL: an SVID */
+	const char *spiffe_id;
+	const char *svid_path, *bundle_path; /* NULL unless the SVID is from files */
+	EVP_PKEY *key;
+	struct own_svid *svid; /* from an agent */
+};
+
+/* Whether the flags or the environment name an SVID. */
+bool credentials_name_svid(const struct cli_flags *flags);
+
+/* `out` must be zeroed, and needs credentials_done even after a failure. INVALID_ARGUMENT for flags that do not fit
+ * together, and for files that cannot be used. */
+enum code credentials_of_svid(const struct cli_flags *flags, struct arena *arena, struct credentials *out,
+			      struct err *err);
+enum code credentials_of_context(const struct context *context, struct arena *arena, struct credentials *out,
+				 struct err *err);
+void credentials_done(struct credentials *credentials);
+
+/* Connects to HOST:PORT, from any thread. For a login, *facts is what the server says about it; otherwise NULL.
+ * PERMISSION_DENIED: this server and these credentials do not fit together. UNAUTHENTICATED: the login has ended. */
+enum code credentials_connect(const struct credentials *credentials, const char *address, int64_t timeout_ms,
+			      struct arena *arena, const Pb__LoginFacts **facts, struct client **out, struct err *err);
+
+#endif
