@@ -7,6 +7,7 @@
 #include "agent.pb-c.h"
 #include "api/handlers/svc.h"
 #include "bundle.pb-c.h"
+#include "changes.pb-c.h"
 #include "cluster.pb-c.h"
 #include "contacts.pb-c.h"
 #include "debug.pb-c.h"
@@ -161,6 +162,8 @@ const struct route routes[] = {
 	      agent_contacts),
 	UNARY(CLUSTER, "Diagnostics", OPERATORS, TCP, AUDIT_CALL, cluster_diagnostics, diagnostics_request,
 	      diagnostics),
+	UNARY(CLUSTER, "ChangeCounts", ONLOOKERS, TCP, AUDIT_NOT, cluster_change_counts, change_counts_request,
+	      change_counts),
 	UNARY(CLUSTER, "Led", ANYONE, TCP, AUDIT_NOT, cluster_led, cluster_led_request, cluster_led),
 	UNARY(CLUSTER, "Wait", ONLOOKERS, TCP, AUDIT_NOT, cluster_wait, cluster_wait_request, cluster_waited),
 	UNARY(CLUSTER, "Federation", ONLOOKERS, TCP, AUDIT_NOT, cluster_federation, cluster_federation_request, cluster_federation),

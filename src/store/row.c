@@ -5,6 +5,7 @@
 
 #include "base/fault.h"
 #include "base/little_endian.h"
+#include "store/changes.h"
 
 #include <string.h>
 
@@ -177,6 +178,17 @@ static void note_topic(struct store *store, enum table table, const struct cell 
 		topics_add(&store->topics, TOPIC_ALL);
 }
 
+static void note_part(struct store *store, enum table table)
+{
+	if (table == TABLE_ENTRY)
+		store->changed_parts |= 1u << PART_ENTRIES;
+	else if (table == TABLE_AGENT)
+		store->changed_parts |= 1u << PART_AGENTS;
+	else if (table == TABLE_BUNDLE || table == TABLE_RELATIONSHIP || table == TABLE_JOURNAL ||
+		 table == TABLE_MEMBER)
+		store->changed_parts |= 1u << PART_TRUST;
+}
+
 enum code row_put(struct store *store, enum table table, const struct cell *cells, struct err *err)
 {
 	OWN_QUERY q = { 0 };
@@ -187,6 +199,7 @@ enum code row_put(struct store *store, enum table table, const struct cell *cell
 	TRY(query_first(store->db, tables[table].put, cells, &q, &row, err));
 	digest_cells(store, table, cells);
 	note_topic(store, table, cells);
+	note_part(store, table);
 	if (tables[table].count != 0)
 		store->numbers[tables[table].count]++;
 	return CODE_OK;
@@ -217,6 +230,7 @@ enum code row_drop(struct store *store, enum table table, const struct cell *key
 		return err_set(err, CODE_INTERNAL, "cannot write '%s': fault injected", store->db->path);
 	TRY(query_first(store->db, tables[table].put + 2, key, &q, &row, err));
 	note_topic(store, table, key);
+	note_part(store, table);
 	if (tables[table].count != 0)
 		store->numbers[tables[table].count]--;
 	return CODE_OK;

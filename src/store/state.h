@@ -42,6 +42,7 @@ struct store {
 	struct arena *arena;
 	const char *snapshot; /* the file that a restore names */
 	struct buf topics;    /* of what it has changed so far */
+	unsigned changed_parts; /* a bit for each enum state_part (changes.h) */
 	bool unique_versions; /* of the current command */
 };
 

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The writer: opening the file, whole log entries in one transaction, the applied index and the digest in it. */
+#include "store/changes.h"
 #include "store/state.h"
 
 #include "base/fault.h"
@@ -329,6 +330,8 @@ static enum code end_batch(struct store *store, struct err *err)
 	store->term = store->index_term;
 	store->stamp_ms = store->now_ms;
 	topics_publish(&store->topics);
+	changes_publish(store->changed_parts);
+	store->changed_parts = 0;
 	return CODE_OK;
 }
 

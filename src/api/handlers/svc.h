@@ -50,6 +50,9 @@ unary_handler cluster_status, cluster_led, cluster_token, cluster_remove, cluste
 /* api_addresses.c */
 unary_handler cluster_api_addresses;
 
+/* svc_changes.c */
+unary_handler cluster_change_counts;
+
 /* svc_contacts.c */
 unary_handler cluster_agent_contacts;
 
