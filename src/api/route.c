@@ -6,6 +6,7 @@
 #include "access.pb-c.h"
 #include "agent.pb-c.h"
 #include "api/handlers/svc.h"
+#include "authorities.pb-c.h"
 #include "bundle.pb-c.h"
 #include "changes.pb-c.h"
 #include "cluster.pb-c.h"
@@ -164,6 +165,12 @@ const struct route routes[] = {
 	      diagnostics),
 	UNARY(CLUSTER, "ChangeCounts", ONLOOKERS, TCP, AUDIT_NOT, cluster_change_counts, change_counts_request,
 	      change_counts),
+	UNARY(CLUSTER, "ListAuthorities", ONLOOKERS, TCP, AUDIT_NOT, cluster_list_authorities, list_authorities_request,
+	      authorities),
+	UNARY(CLUSTER, "BeginRotation", ADMINS, TCP, AUDIT_CALL, cluster_begin_rotation, begin_rotation_request,
+	      rotation_begun),
+	UNARY(CLUSTER, "RetireAuthorities", ADMINS, TCP, AUDIT_NOT, cluster_retire_authorities,
+	      retire_authorities_request, authorities_retired),
 	UNARY(CLUSTER, "Led", ANYONE, TCP, AUDIT_NOT, cluster_led, cluster_led_request, cluster_led),
 	UNARY(CLUSTER, "Wait", ONLOOKERS, TCP, AUDIT_NOT, cluster_wait, cluster_wait_request, cluster_waited),
 	UNARY(CLUSTER, "Federation", ONLOOKERS, TCP, AUDIT_NOT, cluster_federation, cluster_federation_request, cluster_federation),

@@ -30,6 +30,8 @@ static const struct {
 	{ ".TrustDomain", "BatchUpdateFederationRelationship", CONFIG_SIGNER_FEDERATION },
 	{ ".TrustDomain", "BatchDeleteFederationRelationship", CONFIG_SIGNER_FEDERATION },
 	{ ".TrustDomain", "RefreshBundle", CONFIG_SIGNER_FEDERATION },
+	{ ".Cluster", "BeginRotation", MEMBERS },
+	{ ".Cluster", "RetireAuthorities", MEMBERS },
 	{ ".Cluster", "Token", MEMBERS },
 	{ ".Cluster", "Remove", MEMBERS },
 	{ ".Cluster", "Promote", MEMBERS },
