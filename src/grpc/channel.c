@@ -175,6 +175,10 @@ static void on_closed(void *ctx, struct transport *transport, const struct err *
 	list_remove(&transport->link);
 	if (connecting || transport == channel->current) {
 		channel->error = *why;
+		if (why->reason == REASON_WRONG_PROTOCOL)
+			err_because(&channel->error, why->code, why->reason,
+				    "%s; this looks like the peer port, so use the API port (8081 by default)",
+				    why->text);
 		connection_error(channel, transport->state == TRANSPORT_HANDSHAKE
 						  ? "transport: authentication handshake failed"
 					  : connecting ? "error reading server preface"

@@ -388,7 +388,7 @@ static bool is_certificate_alert(unsigned long error)
 /* What an answer below 1 means. OpenSSL has written the alert already. */
 static enum tls_result outcome(struct tls *tls, int answer, const char *what, struct err *err)
 {
-	bool is_rejected;
+	bool is_rejected, is_wrong_protocol;
 
 	switch (SSL_get_error(tls->ssl, answer)) {
 	case SSL_ERROR_WANT_READ:
@@ -399,10 +399,14 @@ static enum tls_result outcome(struct tls *tls, int answer, const char *what, st
 		break;
 	}
 	is_rejected = is_certificate_alert(ERR_peek_error());
+	is_wrong_protocol = ERR_GET_LIB(ERR_peek_error()) == ERR_LIB_SSL &&
+			    ERR_GET_REASON(ERR_peek_error()) == SSL_AD_REASON_OFFSET + SSL_AD_NO_APPLICATION_PROTOCOL;
 	if (!tls->refused)
 		tls_err(err, CODE_UNAVAILABLE, "%s", what);
 	if (is_rejected)
 		err_reason(err, REASON_REJECTED);
+	if (is_wrong_protocol)
+		err_reason(err, REASON_WRONG_PROTOCOL);
 	ERR_clear_error();
 	return TLS_FAILED;
 }
