@@ -26,9 +26,12 @@ enum rate_limit {
 
 struct config_agent {
 	struct strings servers; /* names or IP addresses, without brackets */
-	int server_port;
+	int server_port;        /* of the first one */
+	struct strings addresses;      /* the same servers as HOST:PORT */
 	const char *admin_socket_path; /* NULL: none */
-	const char *join_token, *join_token_file;
+	const char *join_token, *join_token_file; /* either may hold an enrollment token */
+	bool join_token_is_pipe;                  /* so it can be read only once */
+	bool needs_enrollment_token;              /* no trust_bundle_* key is set, and neither is insecure_bootstrap */
 
 	const char *trust_bundle_workload_api; /* the path of a socket; if it is set, the next three are not */
 	const char *trust_bundle_path, *trust_bundle_url, *trust_bundle_unix_socket; /* none of them: insecure_bootstrap */
@@ -68,6 +71,10 @@ struct config_agent_flags { /* "", 0, false: not given */
 /* As config_load. */
 enum code config_load_agent(const struct config_agent_flags *flags, struct arena *arena, struct config *out, struct config_notes *notes,
 			    struct err *err);
+
+/* The same without flags, as if join_token_file already contained `token`. */
+enum code config_preview_agent(const char *path, const char *token, struct arena *arena, struct config *out,
+			       struct config_notes *notes, struct err *err);
 
 /* Returns the socket's path in a Workload API address (unix:///PATH). An error names the configuration key `key`. */
 enum code config_workload_api_path(const char *key, const char *address, struct arena *arena, const char **out,

@@ -3,12 +3,17 @@
 #include "config/agent.h"
 
 #include "base/gotext.h"
+#include "base/host_name.h"
 #include "base/id.h"
+#include "base/text_file.h"
 #include "base/url.h"
 #include "config/config_raw.h"
+#include "config/enrollment_token.h"
 
+#include <stdlib.h>
 #include <string.h>
 #include <strings.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 struct raw_sds {
@@ -35,6 +40,7 @@ struct raw_agent {
 	const char *bundle_path, *bundle_url, *bundle_socket, *bundle_format, *rebootstrap_mode, *rebootstrap_delay;
 	const char *log_file, *log_format, *log_level, *key_type, *availability_target;
 	int64_t server_port, x509_max, jwt_max;
+	int default_port; /* from an enrollment token */
 	enum tri insecure, retry, unauthenticated, no_workload_api, no_sds;
 	struct strings foreign_claims, delegates, log_selectors;
 	const char *bundle_workload_api;
@@ -88,7 +94,8 @@ static const struct section section_trial = { NULL, 0, sizeof(struct raw_trial),
 
 static const struct option agent_options[] = {
 	OPT(STRING, raw_agent, trust_domain, "trust_domain", NULL,
-	    "Name of the trust domain, the same as on the servers. Required"),
+	    "Name of the trust domain, the same as on the servers. Required, unless the join token is an enrollment "
+	    "token"),
 	OPT(STRING, raw_agent, data_dir, "data_dir", ".",
 	    "Directory in which the agent stores its own SVID and the cached trust bundle"),
 	OPT(STRING, raw_agent, socket_path, "socket_path", CONFIG_AGENT_SOCKET,
@@ -97,22 +104,24 @@ static const struct option agent_options[] = {
 	    "Unix socket for the Delegated Identity API and the Debug API. It must not be in or below the directory "
 	    "of `socket_path`. Default: these APIs are off"),
 	OPT(STRING, raw_agent, server_address, "server_address", NULL,
-	    "DNS name or IP address of the servers, without a port. Required. For failover, use a name with several "
-	    "addresses or a comma-separated list. See docs/agent.md"),
-	OPT(INT, raw_agent, server_port, "server_port", NULL, "API port of the servers, usually 8081. Required"),
+	    "DNS name or IP address of the servers. Required, unless the join token is an enrollment token. For "
+	    "failover, use a name with several addresses or a comma-separated list. See docs/agent.md"),
+	OPT(INT, raw_agent, server_port, "server_port", NULL,
+	    "API port of the servers, usually 8081. If the servers have different ports, omit this key and write each "
+	    "address as HOST:PORT"),
 	OPT(STRING, raw_agent, join_token, "join_token", NULL,
-	    "Join token from `" NAME " token generate`, for the first attestation. If set, the agent uses it instead "
-	    "of the configured NodeAttestor"),
+	    "Enrollment token from `" NAME " agent token`, or join token from `" NAME " token generate`, for the first "
+	    "attestation. If set, the agent uses it instead of the configured NodeAttestor"),
 	OPT(STRING, raw_agent, join_token_file, "join_token_file", NULL,
-	    "File with the join token. Cannot be combined with `join_token`. The file is not needed after the agent "
-	    "has attested"),
+	    "File with the enrollment token or the join token. Cannot be combined with `join_token`. After the agent "
+	    "has attested, it needs the file only if the token supplies `trust_domain` or `server_address`"),
 	OPT(STRING, raw_agent, plugin_dir, "plugin_dir", NULL,
 	    "Directory with the binaries of SPIRE plugins that are not built in, as `AgentTYPE/NAME`. Default: "
 	    "`../lib/" NAME "/plugins`, relative to the agent binary. See docs/plugins.md"),
 	OPT(STRING, raw_agent, bundle_path, "trust_bundle_path", NULL,
 	    "File with the bootstrap bundle, which verifies the server until the agent has cached a trust bundle. "
 	    "Set exactly one of `trust_bundle_path`, `trust_bundle_url`, `trust_bundle_spiffe_workload_api` and "
-	    "`insecure_bootstrap`"),
+	    "`insecure_bootstrap`. An enrollment token needs none of them, and takes precedence"),
 	OPT(STRING, raw_agent, bundle_url, "trust_bundle_url", NULL,
 	    "https URL from which to download the bootstrap bundle. Use it instead of a file if the CAs rotate "
 	    "faster than you can distribute the file"),
@@ -234,26 +243,103 @@ static void apply_flags(const struct config_agent_flags *flags, struct raw_agent
 	raw->unauthenticated = flags->allow_unauthenticated_verifiers ? TRI_TRUE : raw->unauthenticated;
 }
 
+static bool has_bundle_source(const struct raw_agent *raw)
+{
+	return raw->insecure == TRI_TRUE || raw->bundle_path != NULL || raw->bundle_url != NULL ||
+	       raw->bundle_workload_api != NULL;
+}
+
+static void fill_from_token(struct check *c, const struct enrollment_token *token, struct raw_agent *raw)
+{
+	OWN_BUF list = { 0 };
+
+	if (raw->trust_domain == NULL)
+		raw->trust_domain = token->trust_domain;
+	if (raw->server_address != NULL) {
+		raw->default_port = atoi(host_port(token->addresses[0]));
+		return;
+	}
+	for (size_t i = 0; i < token->n_addresses; i++) {
+		const char *address = token->addresses[i];
+		const char *end = raw->server_port != 0 ? strrchr(address, ':') : strchr(address, '\0');
+
+		buf_printf(&list, "%.*s,", (int)(end - address), address);
+	}
+	raw->server_address = arena_strdup(c->arena, buf_text(&list));
+}
+
+/* An enrollment token supplies what the configuration omits. An attested agent with a complete configuration does not
+ * need its token, so a missing or damaged token is an error here only if a value depends on it. */
+static enum code apply_token(struct check *c, const char *future_token, struct raw_agent *raw, struct err *err)
+{
+	bool lacks_values = raw->server_address == NULL || raw->trust_domain == NULL;
+	const char *file = raw->join_token_file, *text = raw->join_token;
+	struct config_agent *out = c->out->agent;
+	const struct enrollment_token *token;
+	struct stat st;
+
+	out->join_token_is_pipe = file != NULL && stat(file, &st) == 0 && !S_ISREG(st.st_mode);
+	if ((file == NULL) == (text == NULL) || (!lacks_values && raw->server_port != 0 && has_bundle_source(raw)))
+		return CODE_OK;
+	if (file != NULL && (text = future_token) == NULL) {
+		if (text_file_read_token(file, c->arena, &text, err) != CODE_OK) {
+			out->needs_enrollment_token = !has_bundle_source(raw);
+			if (!lacks_values)
+				return CODE_OK;
+			return err_wrap(err, CODE_INVALID_ARGUMENT,
+					"%s must be configured, or come from an enrollment token",
+					raw->server_address == NULL ? "server_address" : "trust_domain");
+		}
+		if (out->join_token_is_pipe) {
+			raw->join_token = text;
+			raw->join_token_file = NULL;
+		}
+	}
+	out->needs_enrollment_token = !has_bundle_source(raw) && token_kind_of(text) != TOKEN_KINDS;
+	if (enrollment_token_unwrap(text, c->arena, &token, err) != CODE_OK)
+		return lacks_values ? err->code : CODE_OK;
+	if (token != NULL)
+		fill_from_token(c, token, raw);
+	return CODE_OK;
+}
+
+static enum code add_server(struct check *c, const struct raw_agent *raw, const char *name, struct err *err)
+{
+	const char *colon = strrchr(name, ':'), *host = name;
+	bool has_port = colon != NULL && (colon == strchr(name, ':') || colon[-1] == ']');
+	int64_t port = raw->server_port != 0 ? raw->server_port : raw->default_port;
+	struct config_agent *out = c->out->agent;
+
+	if (strchr(name, '/') != NULL || (has_port && (raw->server_port != 0 || !token_is_address(name))))
+		return BAD("server_address %s: expected a DNS name or an IP address; put the port in server_port",
+			   go_quoted(c->arena, name));
+	if (has_port) {
+		host = arena_strndup(c->arena, name, (size_t)(colon - name));
+		port = atoi(colon + 1);
+	}
+	if (port == 0)
+		return BAD("server_port must be configured");
+	if (port < 0 || port > 65535)
+		return BAD("server_port: expected a port from 1 to 65535, got %lld", (long long)port);
+	if (out->servers.n == 0)
+		out->server_port = (int)port;
+	host = out->servers.items[out->servers.n++] = trim_brackets(c->arena, host);
+	out->addresses.items[out->addresses.n++] =
+		arena_printf(c->arena, strchr(host, ':') != NULL ? "[%s]:%d" : "%s:%d", host, (int)port);
+	return CODE_OK;
+}
+
 static enum code check_servers(struct check *c, const struct raw_agent *raw, struct err *err)
 {
 	struct config_agent *out = c->out->agent;
 	char *rest = arena_strdup(c->arena, raw->server_address != NULL ? raw->server_address : "");
 
 	out->servers.items = arena_alloc(c->arena, strlen(rest) * sizeof *out->servers.items);
-	for (const char *name; (name = strtok_r(rest, ", ", &rest)) != NULL;) {
-		if (strchr(name, '/') != NULL || (strchr(name, ':') != NULL && strchr(name, ':') == strrchr(name, ':')))
-			return BAD(
-				"server_address %s: expected a DNS name or an IP address; put the port in server_port",
-				go_quoted(c->arena, name));
-		out->servers.items[out->servers.n++] = trim_brackets(c->arena, name);
-	}
+	out->addresses.items = arena_alloc(c->arena, strlen(rest) * sizeof *out->addresses.items);
+	for (const char *name; (name = strtok_r(rest, ", ", &rest)) != NULL;)
+		TRY(add_server(c, raw, name, err));
 	if (out->servers.n == 0)
 		return BAD("server_address must be configured");
-	if (raw->server_port == 0)
-		return BAD("server_port must be configured");
-	if (raw->server_port < 0 || raw->server_port > 65535)
-		return BAD("server_port: expected a port from 1 to 65535, got %lld", (long long)raw->server_port);
-	out->server_port = (int)raw->server_port;
 	if (raw->trust_domain == NULL)
 		return BAD("trust_domain must be configured");
 	if (id_parse_td(raw->trust_domain, c->arena, &c->out->trust_domain, err) != CODE_OK)
@@ -329,8 +415,10 @@ static enum code check_bootstrap(struct check *c, const struct raw_agent *raw, s
 	if (insecure + path + url == 2)
 		return BAD("only one of %s or %s can be specified, not both", insecure ? "insecure_bootstrap" : "trust_bundle_url",
 			   path ? "trust_bundle_path" : "trust_bundle_url");
-	if (insecure + path + url == 0 && raw->bundle_workload_api == NULL)
-		return BAD("trust_bundle_path or trust_bundle_url must be configured unless insecure_bootstrap is set");
+	if (!has_bundle_source(raw) && !out->needs_enrollment_token)
+		return BAD(
+			"trust_bundle_path or trust_bundle_url must be configured unless insecure_bootstrap is set%s",
+			raw->join_token_file != NULL ? ", or the token is from `" NAME " agent token`" : "");
 	out->trust_bundle_is_spiffe = strcmp(raw->bundle_format, "spiffe") == 0;
 	if (!out->trust_bundle_is_spiffe && strcmp(raw->bundle_format, "pem") != 0)
 		return BAD("invalid value for trust_bundle_format, expected \"pem\" or \"spiffe\"");
@@ -445,8 +533,8 @@ static enum code check_agent(struct check *c, const struct raw_agent *raw, struc
 	return check_findings(c, err);
 }
 
-enum code config_load_agent(const struct config_agent_flags *flags, struct arena *arena, struct config *out, struct config_notes *notes,
-			    struct err *err)
+static enum code load_agent(const struct config_agent_flags *flags, const char *future_token, struct arena *arena,
+			    struct config *out, struct config_notes *notes, struct err *err)
 {
 	struct raw_config *file = arena_zalloc(arena, sizeof *file);
 	struct check c = { .raw = file, .arena = arena, .out = out, .notes = notes };
@@ -463,5 +551,20 @@ enum code config_load_agent(const struct config_agent_flags *flags, struct arena
 	apply_initial(&section_file, file);
 	apply_initial(&section_agent, &raw);
 	file->server.plugin_dir = raw.plugin_dir;
+	TRY(apply_token(&c, future_token, &raw, err));
 	return check_agent(&c, &raw, err);
+}
+
+enum code config_load_agent(const struct config_agent_flags *flags, struct arena *arena, struct config *out,
+			    struct config_notes *notes, struct err *err)
+{
+	return load_agent(flags, NULL, arena, out, notes, err);
+}
+
+enum code config_preview_agent(const char *path, const char *token, struct arena *arena, struct config *out,
+			       struct config_notes *notes, struct err *err)
+{
+	const struct config_agent_flags flags = { path, "", "", "", "", "", "", "", "", "", "", "", "", "", "" };
+
+	return load_agent(&flags, token, arena, out, notes, err);
 }

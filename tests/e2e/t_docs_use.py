@@ -28,10 +28,7 @@ def is_valid(host, sample, block):
 @types("docs-workloads", "docs/workloads.md", "docs/integrations.md")
 def workloads(room, page, integrations):
     host = service(room.boot(1))
-    host.type("sed s/spire.example.org/localhost/ deploy/agent.conf > /etc/trefoil/agent.conf; "
-              "trefoil bundle show > /etc/trefoil/bundle.pem")
-    host.type("trefoil token generate -spiffeID spiffe://example.org/host")
-    host.type("echo TOKEN > /etc/trefoil/agent.token; systemctl start trefoil-agent")
+    host.type("trefoil agent token -name web1 | trefoil-agent enroll -")
 
     def fetch():
         return host.run("runuser -u web -- trefoil-agent api fetch x509 -write /tmp %s 2>&1 && "

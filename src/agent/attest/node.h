@@ -2,6 +2,7 @@
 #ifndef AGENT_ATTEST_NODE_H
 #define AGENT_ATTEST_NODE_H
 
+#include "config/enrollment_token.h"
 #include "config/plugin.h"
 
 /* NodeAttestors of the agent: node_*.c. Its check (config/plugin.h) sets config->agent->node_attestor. */
@@ -11,6 +12,7 @@
 struct attestation {
 	enum code (*say)(struct attestation *attestation, struct span bytes, struct span *challenge, struct err *err);
 	struct arena *arena;
+	const struct enrollment_token *enrollment; /* set before the first `say`, if the payload comes from one */
 };
 
 struct node_attestor {
@@ -30,5 +32,8 @@ void node_attestor_set(struct check *c, const struct node_attestor *attestor); /
 
 /* A join token that is given goes before the plugin of the file. */
 struct node_attestor node_attestor_of(const struct config *config);
+
+/* Whether the join token is, or claims to be, an enrollment token. A token file is read again, unless it is a pipe. */
+bool node_has_enrollment_token(const struct config_agent *agent);
 
 #endif

@@ -2,6 +2,7 @@
 /* NodeAttestors "join_token" and "k8s_psat": a token is shown, and nothing is asked. */
 #include "agent/attest/node.h"
 
+#include "base/clock.h"
 #include "base/json_writer.h"
 #include "base/text_file.h"
 #include "config/agent.h"
@@ -30,7 +31,8 @@ static enum code show(struct attestation *attestation, const char *payload, stru
 
 static enum code attest_join(const struct node_attestor *attestor, struct attestation *attestation, struct err *err)
 {
-	const struct config_agent *agent = attestor->keys;
+	const struct config *config = attestor->keys;
+	const struct config_agent *agent = config->agent;
 	const char *token = agent->join_token;
 
 	if (agent->join_token_file != NULL)
@@ -39,7 +41,23 @@ static enum code attest_join(const struct node_attestor *attestor, struct attest
 		return err_set(err, CODE_INVALID_ARGUMENT,
 			       "join token was not provided: create one with `" NAME
 			       " token generate` and pass it with -joinToken");
-	return show(attestation, token, err);
+	TRY(enrollment_token_unwrap(token, attestation->arena, &attestation->enrollment, err));
+	if (attestation->enrollment == NULL)
+		return show(attestation, token, err);
+	TRY(enrollment_token_check(attestation->enrollment, config->trust_domain, clock_wall_s(), err));
+	return show(attestation, attestation->enrollment->join_token, err);
+}
+
+bool node_has_enrollment_token(const struct config_agent *agent)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	const char *token = agent->join_token;
+	struct err ignored;
+
+	if (agent->join_token_file != NULL &&
+	    (agent->join_token_is_pipe || read_token(agent->join_token_file, arena, &token, &ignored) != CODE_OK))
+		return false;
+	return token != NULL && token_kind_of(token) != TOKEN_KINDS;
 }
 
 struct node_attestor node_attestor_of(const struct config *config)
@@ -49,7 +67,7 @@ struct node_attestor node_attestor_of(const struct config *config)
 	if (agent->node_attestor != NULL && agent->join_token == NULL && agent->join_token_file == NULL)
 		return *agent->node_attestor;
 	return (struct node_attestor){ .name = "join_token",
-				       .keys = agent,
+				       .keys = config,
 				       .attest = attest_join,
 				       .reads_files = agent->join_token_file != NULL };
 }

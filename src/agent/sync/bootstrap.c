@@ -57,7 +57,7 @@ enum code agent_check_trust_bundle(const struct config *config, struct err *err)
 	Pb__Bundle *bundle;
 	struct span text;
 
-	if (path == NULL)
+	if (path == NULL || node_has_enrollment_token(config->agent))
 		return CODE_OK;
 	TRY(text_file_read(path, LIMIT_INPUT, arena, &text, err));
 	if (parse(config, text, arena, &bundle, err) != CODE_OK)
@@ -110,6 +110,10 @@ enum code bootstrap(struct agent *agent, struct err *err)
 
 	if (agent->bootstrap_attempts++ == 0)
 		agent->bootstrap_since_s = clock_wall_s();
+	if (config->needs_enrollment_token || node_has_enrollment_token(config)) {
+		trust_bundle(agent, pb_new(&pb__bundle__descriptor, arena)); /* no root, until pins.c has found some */
+		return CODE_OK;
+	}
 	if (config->trust_bundle_workload_api != NULL) {
 		TRY(workload_client_bundle(config->trust_bundle_workload_api, agent->config->trust_domain, arena,
 					   &bundle, err));

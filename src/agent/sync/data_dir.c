@@ -4,6 +4,7 @@
  * The file is always replaced atomically. */
 #include "agent/sync/inside.h"
 
+#include "agent/sync/one_shot.h"
 #include "base/file.h"
 #include "base/file_access.h"
 #include "base/file_later.h"
@@ -12,12 +13,14 @@
 #include "base/limits.h"
 #include "base/pem_text.h"
 #include "bundle/pem.h"
+#include "ca/x509.h"
 #include "proto/pb.h"
 
 #include <errno.h>
+#include <openssl/err.h>
 #include <unistd.h>
 
-#define DATA_FILE "%s/agent-data.json"
+#define DATA_FILE "%s/" AGENT_DATA_FILE
 
 static void put_cert(struct buf *out, struct span der)
 {
@@ -111,6 +114,24 @@ enum code agent_check_data(const struct config *config, struct err *err)
 	struct stored_data stored;
 
 	return read_data(config->data_dir, arena, &stored, err);
+}
+
+struct stored_identity agent_stored_identity(const char *data_dir, const char *keys_path, struct arena *arena)
+{
+	OWN_STRUCT(identity) identity = NULL;
+	OWN_KEY_TABLE keys = { 0 };
+	struct stored_data stored;
+	struct x509_facts facts;
+	struct err ignored;
+
+	if (keys_path == NULL || read_data(data_dir, arena, &stored, &ignored) != CODE_OK || stored.n_svid == 0 ||
+	    x509_read(stored.svid[0], arena, &facts, &ignored) != CODE_OK ||
+	    key_file_read(keys_path, &keys, &ignored) != CODE_OK)
+		return (struct stored_identity){ 0 };
+	for (size_t i = 0; i < keys.n && identity == NULL; i++)
+		identity_new(keys.entries[i].key, stored.svid, stored.n_svid, &identity, NULL);
+	ERR_clear_error();
+	return (struct stored_identity){ identity != NULL ? facts.uri : NULL, facts.not_after_s };
 }
 
 static void restore(struct agent *agent, const struct stored_data *stored, struct arena *arena)

@@ -25,6 +25,10 @@ enum code svid_key_next(struct agent *agent, EVP_PKEY **out, struct err *err);
 void trust_bundle(struct agent *agent, const Pb__Bundle *bundle); /* copied; NULL: anybody */
 enum code bootstrap(struct agent *agent, struct err *err);        /* trusts what the configuration names */
 
+/* pins.c */
+/* Replaces the trusted bundle with the roots that the token pins. Waits. FAILED_PRECONDITION: no server has them. */
+enum code trust_pinned_roots(struct agent *agent, const struct enrollment_token *token, struct err *err);
+
 /* own_svid.c */
 enum code own_svid_set(struct agent *agent, const struct span *chain, size_t n, bool can_reattest, struct err *err);
 enum code own_svid_attest(struct agent *agent, struct err *err);

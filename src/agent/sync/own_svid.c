@@ -91,6 +91,24 @@ struct attesting {
 	uint64_t payload_sum; /* 0: the attestor has produced no payload */
 };
 
+/* The pins of an enrollment token replace the bootstrap bundle, and a cached bundle that verifies no server. */
+static enum code apply_pins(struct agent *agent, const struct enrollment_token *token, struct err *err)
+{
+	if (token == NULL && !agent->has_cached_bundle && agent->config->agent->needs_enrollment_token)
+		return err_set(err, CODE_FAILED_PRECONDITION,
+			       "cannot verify the servers: set trust_bundle_path, or use a token from `" NAME
+			       " agent token`");
+	if (token == NULL)
+		return CODE_OK;
+	if (agent->has_cached_bundle) {
+		enum code rc = uplink_connect(agent->stranger, err);
+
+		if (rc == CODE_OK || err->reason != REASON_UNVERIFIED)
+			return rc;
+	}
+	return trust_pinned_roots(agent, token, err);
+}
+
 /* The bundle comes first: once a token is spent nothing may fail any more. */
 static enum code begin(struct attesting *a, struct span payload, Pb__AttestAgentRequest *request, struct err *err)
 {
@@ -98,6 +116,7 @@ static enum code begin(struct attesting *a, struct span payload, Pb__AttestAgent
 	struct arena *arena = a->attestation.arena;
 	struct agent *agent = a->agent;
 
+	TRY(apply_pins(agent, a->attestation.enrollment, err));
 	if (!agent->has_cached_bundle) {
 		TRY(fetch_own_bundle(agent->stranger, arena, &a->bundle, err));
 		trust_bundle(agent, a->bundle);

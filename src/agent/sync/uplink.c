@@ -26,18 +26,13 @@ enum code uplink_new(const struct config *config, struct conn_pool *pool, struct
 {
 	struct uplink *uplink = *out = xcalloc(1, sizeof *uplink);
 	struct arena *arena = uplink->arena = arena_new();
-	const struct strings *names = &config->agent->servers;
-	const char **addresses = arena_alloc(arena, names->n * sizeof *addresses);
 	const struct channel_options options = { .pool = pool,
-						 .addresses = addresses,
-						 .n_addresses = names->n,
+						 .addresses = config->agent->addresses.items,
+						 .n_addresses = config->agent->addresses.n,
 						 .round_robin = true,
 						 .server = &uplink->server,
 						 .only_pq = config->require_pq_kem };
 
-	for (size_t i = 0; i < names->n; i++)
-		addresses[i] = arena_printf(arena, strchr(names->items[i], ':') != NULL ? "[%s]:%d" : "%s:%d",
-					    names->items[i], config->agent->server_port);
 	uplink->server.id = id_of_server(config->trust_domain, arena);
 	uplink->server.id_hint = arena_printf(arena, "expected a server of trust_domain %s", config->trust_domain);
 	uplink->server.insecure = true;

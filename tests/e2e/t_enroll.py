@@ -1,0 +1,197 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Enrollment tokens: `agent token`, `trefoil-agent enroll -no-start`, and `trefoil-agent run` with such a token."""
+import json
+import os
+import pathlib
+import socket
+import time
+
+from cluster import Cluster
+from lib import OUR_AGENT, OWN_UID, TD, Process, check, create_entry, has, run, same, test, until
+
+NO_LIMIT = "ratelimit { attestation = false }"
+WEB1 = "spiffe://%s/host/web1" % TD
+BARE = """agent { data_dir = "%(dir)s/data" socket_path = "%(dir)s/api.sock" %(more)s }
+plugins {
+  NodeAttestor "join_token" { plugin_data {} }
+  KeyManager "disk" { plugin_data { directory = "%(dir)s/data" } }
+  WorkloadAttestor "unix" { plugin_data {} }
+}
+"""
+
+
+def new_token(server, *flags):
+    return json.loads(server.cli("agent", "token", "-name", "web1", "-output", "json", *flags))["token"]
+
+
+def count_agents(server):
+    return len(json.loads(server.cli("agent", "list", "-output", "json"))["agents"])
+
+
+def replace_ca(server):
+    def authority(*words):
+        return json.loads(server.cli("localauthority", "x509", *words, "-output", "json"))
+    old = authority("show")["active"]["authority_id"]
+    authority("activate", "-authorityID", authority("prepare")["prepared_authority"]["authority_id"])
+    authority("taint", "-authorityID", old)
+    return old
+
+
+class Host:
+    """The files of one agent, in the test's directory."""
+
+    def __init__(self, w, name="host"):
+        self.w, self.name, self.dir = w, name, os.path.join(w.dir, name)
+        self.conf, self.sock = pathlib.Path(self.dir, "agent.conf"), self.dir + "/api.sock"
+        os.mkdir(self.dir)
+
+    def enroll(self, token, *flags, code=0, fault=None):
+        argv = [OUR_AGENT, "enroll", token, "-no-start", "-config", str(self.conf), "-dataDir", self.dir + "/data",
+                "-socketPath", self.sock, *flags]
+        status, out, err = run(argv, env=dict(os.environ, **({"TREFOIL_FAULT": fault} if fault else {})))
+        check(status == code and "Sanitizer" not in err, "enroll: exit status %d\n%s%s" % (status, out, err))
+        return out + err
+
+    def files(self):
+        return {str(path): path.read_bytes() for path in pathlib.Path(self.dir).rglob("*") if path.is_file()}
+
+    def spawn(self, *flags, **env):
+        self.agent = Process(self.w, self.name, [OUR_AGENT, "run", "-config", str(self.conf)],
+                             {"RUNTIME_DIRECTORY": self.w.dir, **env}).spawn(*flags)
+        self.w.servers.append(self.agent)
+        return self.agent
+
+    def await_output(self, words, text):
+        until(text, lambda: text in run([OUR_AGENT, *words, "-socketPath", self.sock])[1], 40,
+              (lambda: not self.agent.alive(), self.agent.log))
+
+    def serves(self, name):
+        self.await_output(["api", "fetch", "x509"], "spiffe://%s/%s" % (TD, name))
+
+
+@test("enroll-cluster")
+def enroll_cluster(w):
+    """The token has all members, and survives a new CA and the loss of a node. Enrolling twice changes nothing."""
+    cluster = Cluster(w, server=NO_LIMIT)
+    first, host = cluster.nodes[0], Host(w)
+    printed = first.cli("agent", "token", "-name", "web1")
+    token = printed.split()[1]
+    has("the output", printed, "trefoil-agent enroll " + token, "-parentID " + WEB1)
+    first.cli("localauthority", "x509", "prepare")
+    create_entry(first, "web", WEB1, OWN_UID)
+    first.kill()
+
+    dry_run = host.enroll(token, "-dry-run")
+    has("the dry run", dry_run, "Verified a server", "server_address")
+    check(token not in dry_run and "/join_token/" not in dry_run, "the dry run shows the secret")
+    same("the files after a dry run", os.listdir(host.dir), [])
+    has("the output", host.enroll(w.write("token", printed)), "Parent ID : " + WEB1)
+    has("the configuration", host.conf.read_text(), *("127.0.0.1:%d" % node.port for node in cluster.nodes))
+    before = host.files()
+    has("the second run", host.enroll(token), "already attested with this token")
+    same("the files after the second run", host.files(), before)
+    host.spawn()
+    host.serves("web")
+    has("another token", host.enroll(new_token(cluster.leader()), code=1), "an agent is running")
+
+
+@test("enroll-bad-tokens")
+def enroll_bad_tokens(w):
+    """Each failure names its cause, and leaves the files as they are."""
+    node, other, host = Cluster(w, 1, server=NO_LIMIT).nodes[0], w.server().start(), Host(w)
+    expired, expires = new_token(node, "-ttl", "1s"), time.time() + 2
+    used, unused = new_token(node), new_token(node)
+    Host(w, "first").enroll(used)
+    host.enroll(new_token(node))
+    before = host.files()
+    until("the token has expired", lambda: time.time() > expires, 10)
+    for token, cause in ((used, "already been used"), (expired, "expired at"), (unused[:-9], "copy the whole token"),
+                         (node.token(), "but a cluster token"),
+                         (new_token(other, "-address", "127.0.0.1:%d" % node.port), "none of the CAs"),
+                         (new_token(node, "-address", "127.0.0.1:%d" % node.peer_port), "looks like the peer port")):
+        has("the error", host.enroll(token, code=1), cause)
+        same("the files", host.files(), before)
+    mixed = new_token(node, "-address", "127.0.0.1:%d,127.0.0.1:%d" % (other.port, node.port))
+    Host(w, "mixed").enroll(mixed)
+    same("agents of the foreign server", count_agents(other), 0)
+    for flags, cause in ((["-ttl", "720h"], "-ttl is too long"), (["-name", "a/b"], "use only letters"),
+                         (["-spiffeID", "spiffe://other.org/a"], "invalid -spiffeID"),
+                         (["-address", 'a"b'], "HOST:PORT")):
+        has("the error", node.cli("agent", "token", *flags, code=None)[2], cause)
+
+    # The pinned root is still in the bundle, but the server's certificate no longer comes from it.
+    stale = new_token(other)
+    replace_ca(other)
+    has("the error", until("the server has a new certificate", lambda: (out := run(
+        [OUR_AGENT, "enroll", stale, "-no-start", "-dry-run", "-config", str(host.conf)]))[0] and out[2], 30),
+        "from a CA that the token pins")
+
+
+@test("enroll-again")
+def enroll_again(w):
+    """An interrupted run continues, an edited configuration stays, and an evicted agent enrolls again."""
+    server, host = w.server(server=NO_LIMIT).start(), Host(w)
+    create_entry(server, "web", WEB1, OWN_UID)
+    token = new_token(server)
+    host.enroll(token, fault="enroll.rename:2:kill", code=-9)
+    agent_id = host.enroll(token).split("Agent ID  : ")[1].split()[0]
+    same("attested agents", count_agents(server), 1)
+    edited = host.conf.read_text().replace('"INFO"', '"DEBUG"')
+    host.conf.write_text(edited)
+    host.spawn()
+    host.serves("web")
+    server.cli("agent", "evict", "-spiffeID", agent_id)
+    same("the exit status of the evicted agent", host.agent.exit_code(60), 1)
+
+    server.cli("localauthority", "x509", "revoke", "-authorityID", replace_ca(server))
+    has("the output", host.enroll(new_token(server)), "Keeping your own")
+    same("the configuration", host.conf.read_text(), edited)
+    host.spawn()
+    host.serves("web")
+    host.agent.stop()
+
+    foreign = edited.replace('"%s"' % TD, '"other.org"')
+    host.conf.write_text(foreign)
+    token = new_token(server)
+    has("the error", host.enroll(token, code=1), '"other.org"', "-force")
+    host.enroll(token, "-force")
+    same("the backup", pathlib.Path(str(host.conf) + ".bak").read_text(), foreign)
+
+
+@test("enroll-run")
+def enroll_run(w):
+    """`run` takes everything from the token, also if the cached trust bundle verifies no server."""
+    server, host = w.server(server=NO_LIMIT).start(), Host(w)
+    host.conf.write_text(BARE % {"dir": host.dir, "more": ""})
+    path = w.write("token", new_token(server))
+    for _ in range(2):
+        host.spawn("-joinTokenFile", path)
+        host.await_output(["healthcheck"], "is healthy")
+        host.agent.stop()
+
+    other, data = w.server("other", home="other").start(), pathlib.Path(host.dir, "data/agent-data.json")
+    data.write_text(json.dumps({**json.loads(data.read_text()), "svid": []}))
+    host.spawn("-joinToken", new_token(other))
+    host.await_output(["healthcheck"], "is healthy")
+    same("agents of the new server", count_agents(other), 1)
+
+    wrong = Host(w, "wrong")
+    wrong.conf.write_text(BARE % {"dir": wrong.dir, "more": ""})
+    for flags, cause in ((["-joinToken", "login1.AAAA"], "not an agent join token, but a login token"),
+                         (["-joinToken", new_token(other), "-serverPort", str(server.port)], "none of the CAs")):
+        same("the exit status", wrong.spawn(*flags).exit_code(), 1)
+        has("the log", wrong.agent.log(), cause)
+
+
+@test("enroll-restart-delay")
+def restart_delay(w):
+    """Under systemd, the first failure exits at once, and the next ones wait."""
+    host = Host(w)
+    host.conf.write_text(BARE % {"dir": host.dir, "more": 'trust_domain = "%s" server_address = "127.0.0.1" '
+                                                          'server_port = 1 insecure_bootstrap = true' % TD})
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as systemd:
+        systemd.bind(w.dir + "/notify")
+        same("the exit status", host.spawn(NOTIFY_SOCKET=w.dir + "/notify").exit_code(), 1)
+        check("keeps failing" not in host.agent.log(), "the first failure waits")
+        same("the exit status", host.spawn(NOTIFY_SOCKET=w.dir + "/notify").exit_code(), 1)
+        has("the log", host.agent.log(), "Agent keeps failing", "seconds=2")
