@@ -90,6 +90,15 @@ void table_style(struct text_table *table, enum terminal_style style)
 	table->cells[table->n_cells - 1].style = style;
 }
 
+int table_width(const struct text_table *table)
+{
+	int width = -GAP;
+
+	for (size_t i = 0; i < table->n_columns; i++)
+		width += table->widths[i] + GAP;
+	return width;
+}
+
 void table_print(const struct text_table *table, FILE *out)
 {
 	assert(table->n_cells % table->n_columns == 0);

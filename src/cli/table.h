@@ -28,6 +28,7 @@ void table_cell(struct text_table *table, const char *text);
 void table_cellf(struct text_table *table, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
 void table_style(struct text_table *table, enum terminal_style style); /* of the cell that was added last */
 
+int table_width(const struct text_table *table); /* in columns of a terminal */
 void table_print(const struct text_table *table, FILE *out);
 
 #endif

@@ -11,7 +11,7 @@
 #include <sys/ioctl.h>
 #include <unistd.h>
 
-enum { USUAL_WIDTH = 80, TICK_MS = 1000 };
+enum { USUAL_WIDTH = 80, USUAL_HEIGHT = 24, TICK_MS = 1000 };
 
 static struct {
 	unsigned depth; /* the command's own thread alone */
@@ -24,21 +24,48 @@ static struct {
 	int drawn; /* columns */
 } line = { .lock = PTHREAD_MUTEX_INITIALIZER };
 
+static FILE *composed;
+
+void terminal_compose_in(FILE *buffer)
+{
+	composed = buffer;
+}
+
+static int descriptor_of(FILE *out)
+{
+	return out == composed ? STDOUT_FILENO : fileno(out);
+}
+
 int terminal_width(FILE *out)
 {
 	struct winsize size;
 
-	if (!isatty(fileno(out)))
+	if (!isatty(descriptor_of(out)))
 		return 0;
-	return ioctl(fileno(out), TIOCGWINSZ, &size) == 0 && size.ws_col > 0 ? size.ws_col : USUAL_WIDTH;
+	return ioctl(descriptor_of(out), TIOCGWINSZ, &size) == 0 && size.ws_col > 0 ? size.ws_col : USUAL_WIDTH;
+}
+
+static bool has_escapes(FILE *out)
+{
+	const char *term = getenv("TERM");
+
+	return term != NULL && strcmp(term, "dumb") != 0 && isatty(descriptor_of(out));
+}
+
+int terminal_height(FILE *out)
+{
+	struct winsize size;
+
+	if (!has_escapes(out))
+		return 0;
+	return ioctl(descriptor_of(out), TIOCGWINSZ, &size) == 0 && size.ws_row > 0 ? size.ws_row : USUAL_HEIGHT;
 }
 
 static bool has_colors(FILE *out)
 {
-	const char *no_color = getenv("NO_COLOR"), *term = getenv("TERM");
+	const char *no_color = getenv("NO_COLOR");
 
-	return (no_color == NULL || no_color[0] == '\0') && term != NULL && strcmp(term, "dumb") != 0 &&
-	       isatty(fileno(out));
+	return (no_color == NULL || no_color[0] == '\0') && has_escapes(out);
 }
 
 void terminal_print(FILE *out, enum terminal_style style, const char *text)

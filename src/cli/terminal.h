@@ -12,6 +12,11 @@
 
 int terminal_width(FILE *out); /* 0: it is no terminal */
 
+/* The rows of a terminal whose cursor can be moved; otherwise 0. */
+int terminal_height(FILE *out);
+/* Makes the functions of this file treat `buffer` as standard output, to compose a screen in memory. NULL ends that. */
+void terminal_compose_in(FILE *buffer);
+
 enum terminal_style { STYLE_PLAIN, STYLE_GOOD, STYLE_WARNING, STYLE_BAD, STYLE_BOLD };
 /* Prints the text. It has the style only on a terminal, and not with NO_COLOR or TERM=dumb. */
 void terminal_print(FILE *out, enum terminal_style style, const char *text);

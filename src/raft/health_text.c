@@ -108,7 +108,7 @@ const char *health_link_text(const struct link_health *link, const char *name, c
 
 const char *health_remedy(enum health_problem problem, const char *name, struct arena *arena)
 {
-	if (!problems[problem].may_be_lost)
+	if (!problems[problem].may_be_lost || name == NULL)
 		return problems[problem].remedy;
 	return arena_printf(arena, "%s If it is permanently lost, run `" NAME " cluster remove %s -revoke`.",
 			    problems[problem].remedy, name);

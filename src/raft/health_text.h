@@ -14,6 +14,7 @@ const char *health_code(enum health_problem problem);
 const char *health_member_text(const struct health *health, unsigned i, const char *name, struct arena *arena);
 const char *health_link_text(const struct link_health *link, const char *name, const char *other_name,
 			     struct arena *arena);
+/* `name` is the member that the remedy may suggest to remove. Pass NULL without quorum, which a removal needs. */
 const char *health_remedy(enum health_problem problem, const char *name, struct arena *arena);
 
 #endif

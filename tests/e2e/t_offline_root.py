@@ -347,7 +347,7 @@ def removed_member(w):
         member["x509_authority"] for member in cluster.nodes[0].status()["members"]), 30)
     first, second = cluster.leader(), cluster.follower()
     first.cli("cluster", "remove", second.name)
-    has("status", first.cli("status"), "upstreamauthority taint -subjectKeyID " + pki.root_id)
+    has("status", first.cli("status", "-all"), "upstreamauthority taint -subjectKeyID " + pki.root_id)
     series = r'trefoil_x509_authority_not_after_seconds(?=[^}]*node="%s")(?=[^}]*state="%s")'
     same("series of the removed member",
          [len(first.gauges(series % (second.name, state))) for state in ("active", "upstream", "old")], [0, 0, 1])

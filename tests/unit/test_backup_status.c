@@ -75,7 +75,20 @@ static const char *codes(struct arena *arena, Pb__BackupOverview *overview)
 	return all;
 }
 
-static const char *printed(void (*print)(FILE *, const Pb__ClusterStatus *), struct arena *arena,
+static void print_json(FILE *out, const struct status_report *report)
+{
+	OWN_BUF json = { 0 };
+
+	status_report_put_json(&json, report);
+	print_document(out, J_FROM(&json));
+}
+
+static void print_text(FILE *out, const struct status_report *report)
+{
+	cluster_print_status(out, report, STATUS_USUAL);
+}
+
+static const char *printed(void (*print)(FILE *, const struct status_report *), struct arena *arena,
 			   Pb__BackupOverview *overview)
 {
 	char *text = NULL;
@@ -83,7 +96,7 @@ static const char *printed(void (*print)(FILE *, const Pb__ClusterStatus *), str
 	FILE *out = open_memstream(&text, &len);
 	const char *copy;
 
-	print(out, status_of(arena, overview));
+	print(out, &(struct status_report){ status_of(arena, overview) });
 	fclose(out);
 	copy = arena_strdup(arena, text);
 	free(text);
@@ -92,7 +105,7 @@ static const char *printed(void (*print)(FILE *, const Pb__ClusterStatus *), str
 
 static void shows(struct arena *arena, Pb__BackupOverview *overview, const char *want)
 {
-	const char *text = printed(cluster_print_pretty, arena, overview);
+	const char *text = printed(print_text, arena, overview);
 
 	if (strstr(text, want) == NULL)
 		fail_msg("missing:\n%s\nin:\n%s", want, text);
@@ -104,14 +117,14 @@ TEST(status_without_backups_has_one_line_and_no_warning)
 	Pb__BackupOverview *overview = new_overview(arena);
 
 	shows(arena, overview, "Backup           : no node has a backup block (see docs/backup-restore.md)\n\nNAME ");
-	assert_null(strstr(printed(cluster_print_pretty, arena, overview), "BACKUP"));
-	assert_null(strstr(printed(cluster_print_json, arena, overview), "backup"));
+	assert_null(strstr(printed(print_text, arena, overview), "BACKUP"));
+	assert_null(strstr(printed(print_json, arena, overview), "backup"));
 	CHECK_STR(codes(arena, overview), "");
 	shows(arena, NULL, "Backup           : unknown: this node's version does not report backups\n");
 	overview->unreported = (const char *[]){ "n2", "n3" };
 	overview->n_unreported = 2;
 	shows(arena, overview, "Backup           : unknown: no report from n2, n3\n");
-	assert_non_null(strstr(printed(cluster_print_json, arena, overview), "\"backups_unreported\":[\"n2\",\"n3\"]"));
+	assert_non_null(strstr(printed(print_json, arena, overview), "\"backups_unreported\":[\"n2\",\"n3\"]"));
 }
 
 TEST(status_shows_the_newest_backup_and_each_member)
@@ -131,7 +144,7 @@ TEST(status_shows_the_newest_backup_and_each_member)
 	      "Warning: backup \"offsite\" on n2 is failing: status 500\n"
 	      "  Remedy: Fix the cause, then run `trefoil snapshot backup -name offsite` on n2.\n");
 	assert_non_null(strstr(
-		printed(cluster_print_json, arena, overview),
+		printed(print_json, arena, overview),
 		"],\"newest_backup\":{\"name\":\"offsite\",\"node\":\"n1\",\"status\":\"ok\",\"interval_s\":3600,"
 		"\"age_s\":750,\"taken_at\":\"2001-09-09T01:34:10Z\",\"usable_until\":\"2001-09-09T02:46:40Z\","
 		"\"expires_at\":\"2001-09-09T03:46:40Z\",\"size_bytes\":9000,\"has_keys\":true,\"failures\":0},"

@@ -28,7 +28,20 @@ static Pb__ClusterMember member(uint64_t id, const char *name, const char *state
 	return m;
 }
 
-static char *printed(void (*print)(FILE *, const Pb__ClusterStatus *), const Pb__ClusterStatus *status)
+static void print_json(FILE *out, const struct status_report *report)
+{
+	OWN_BUF json = { 0 };
+
+	status_report_put_json(&json, report);
+	print_document(out, J_FROM(&json));
+}
+
+static void print_text(FILE *out, const struct status_report *report)
+{
+	cluster_print_status(out, report, STATUS_USUAL);
+}
+
+static char *printed(void (*print)(FILE *, const struct status_report *), const Pb__ClusterStatus *status)
 {
 	OWN_STRUCT(arena) arena = arena_new();
 	Pb__ClusterStatus concluded = *status;
@@ -37,7 +50,7 @@ static char *printed(void (*print)(FILE *, const Pb__ClusterStatus *), const Pb_
 	FILE *out = open_memstream(&text, &len);
 
 	cluster_conclude(arena, &concluded);
-	print(out, &concluded);
+	print(out, &(struct status_report){ &concluded, .now_s = clock_wall_s() });
 	fclose(out);
 	return text;
 }
@@ -65,7 +78,7 @@ TEST(status_as_json)
 	status.reattestable_agents_end = 1000000000;
 	status.members = members;
 	status.n_members = 1;
-	text = printed(cluster_print_json, &status);
+	text = printed(print_json, &status);
 	CHECK_STR(
 		text,
 		"{\"cluster_id\":\"c\",\"trust_domain\":\"example.org\",\"epoch\":1,\"node\":\"n1\",\"leader\":\"\","
@@ -101,7 +114,7 @@ TEST(status_warns)
 	gone.version = "0.0.1";
 	one.x509_ca_issued_at = now_s - 10 * 3600; /* a CA of a day, not due yet */
 	one.x509_ca_expires_at = now_s + 14 * 3600;
-	text = printed(cluster_print_pretty, &status);
+	text = printed(print_text, &status);
 	assert_null(strstr(text, "Warning"));
 	assert_ptr_equal(strstr(text, "Health           : healthy\n"), text);
 	assert_non_null(strstr(
@@ -126,7 +139,7 @@ TEST(status_warns)
 	status.reattestable_agents = 3;
 	status.reattestable_agents_end = now_s - 5; /* it has just ended */
 	two.version = "0.2.0";
-	text = printed(cluster_print_pretty, &status);
+	text = printed(print_text, &status);
 	assert_ptr_equal(strstr(text, "Health           : no quorum\n"), text);
 	assert_non_null(strstr(text, " s\n  Remedy: Start the voters that are down."));
 	assert_true(strstr(text, "the clock of n1") < strstr(text, "n1 has only 100 MiB")); /* advice comes last */
@@ -146,6 +159,7 @@ TEST(status_warns)
 	assert_non_null(strstr(text, "different versions"));
 	assert_non_null(strstr(text, "the previous peer key of n1 stays valid until"));
 	assert_null(strstr(text, "n3 cannot"));
+	assert_null(strstr(text, "remove ")); /* a removal needs quorum */
 	free(text);
 }
 
@@ -161,8 +175,42 @@ TEST(status_blames_the_clock_that_differs_from_the_others)
 	status.members = members;
 	status.n_members = 3;
 	two.clock_ahead_ms = three.clock_ahead_ms = -5000;
-	text = printed(cluster_print_pretty, &status);
+	text = printed(print_text, &status);
 	assert_non_null(strstr(text, "the clock of n1 is 5000 ms ahead"));
 	assert_null(strstr(text, "the clock of n2"));
+	free(text);
+}
+
+TEST(status_shows_each_ca)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	Pb__ClusterStatus status = PB__CLUSTER_STATUS__INIT;
+	const struct status_report report = { &status, .now_s = 1000000000 };
+	const Pb__NodeCa cas[] = {
+		{ .node = "n1", "a", 1000003600, "" },
+		{ .node = "n2", "b", 1000000090, "c" },
+		{ .node = "n3", "d", 1000000090, "e", 1 },
+		{ .node = "n4", "", 0, "f", 1000000045 },
+		{ .node = "n5", "", 0, "" },
+		{ .node = "n6", "g", 1000000000, "" },
+	};
+	char *text = NULL;
+	size_t len;
+	FILE *out = open_memstream(&text, &len);
+
+	for (size_t i = 0; i < sizeof cas / sizeof *cas; i++)
+		*cluster_add_ca(arena, &status, "") = cas[i];
+	print_text(out, &report);
+	print_json(out, &report);
+	fclose(out);
+	assert_non_null(strstr(text, "CA               : n1: expires in 1h, at 2001-09-09T02:46:40Z\n"));
+	assert_non_null(strstr(text, "n2: expires in 1m30s, at 2001-09-09T01:48:10Z; the next CA is prepared\n"));
+	assert_non_null(strstr(text, "n3: expires in 1m30s, at 2001-09-09T01:48:10Z; the next CA is propagating\n"));
+	assert_non_null(strstr(text, "n4: does not sign yet: agents need 45s to get its CA\n"));
+	assert_non_null(strstr(text, "n5: has no CA yet\n"));
+	assert_non_null(strstr(text, "n6: expired at 2001-09-09T01:46:40Z\n"));
+	assert_non_null(strstr(text, "{\"node\":\"n4\",\"state\":\"pending\",\"authority_id\":\"\",\"expires_at\":\"\","
+				     "\"next_authority_id\":\"f\",\"next_may_sign_at\":\"2001-09-09T01:47:25Z\"}"));
+	assert_non_null(strstr(text, "{\"node\":\"n6\",\"state\":\"expired\","));
 	free(text);
 }

@@ -43,6 +43,15 @@ void cluster_add_problem(struct arena *arena, Pb__ClusterStatus *status, const s
 	status->problems = all;
 }
 
+Pb__NodeCa *cluster_add_ca(struct arena *arena, Pb__ClusterStatus *status, const char *node)
+{
+	Pb__NodeCa *ca = pb_new(&pb__node_ca__descriptor, arena);
+
+	ca->node = node;
+	status->cas = arena_grow(arena, status->cas, status->n_cas, sizeof *status->cas);
+	return status->cas[status->n_cas++] = ca;
+}
+
 struct findings {
 	struct arena *arena;
 	Pb__ClusterStatus *status;
@@ -87,16 +96,17 @@ static bool is_named(const Pb__ClusterStatus *status, const char *name)
 static void check_state(const struct findings *findings)
 {
 	const Pb__ClusterMember *member = findings->member;
+	const char *removable = findings->status->quorum ? member->name : NULL;
 
 	if (is_named(findings->status, member->name))
 		return;
 	if (has_state(member, "unreachable"))
 		add(findings, DEGRADES, health_code(HEALTH_UNREACHABLE),
-		    health_remedy(HEALTH_UNREACHABLE, member->name, findings->arena), "%s cannot be reached at %s%s%s",
+		    health_remedy(HEALTH_UNREACHABLE, removable, findings->arena), "%s cannot be reached at %s%s%s",
 		    member->name, member->peer_address, member->why[0] != '\0' ? ": " : "", member->why);
 	else if (has_state(member, "lagging"))
 		add(findings, DEGRADES, health_code(HEALTH_LAGGING),
-		    health_remedy(HEALTH_LAGGING, member->name, findings->arena), "%s lags by %" PRIu64 " changes",
+		    health_remedy(HEALTH_LAGGING, removable, findings->arena), "%s lags by %" PRIu64 " changes",
 		    member->name, member->lag);
 }
 
@@ -134,7 +144,9 @@ static void check_member(const struct findings *findings)
 
 	check_state(findings);
 	if (member->former_peer_key[0] != '\0')
-		add(findings, ADVICE, "former_peer_key", "Start the members that are down, or remove them.",
+		add(findings, ADVICE, "former_peer_key",
+		    findings->status->quorum ? "Start the members that are down, or remove them."
+					     : "Start the members that are down.",
 		    "the previous peer key of %s stays valid until every member has applied the new key", member->name);
 	if (member->asked[0] != '\0')
 		add(findings, ADVICE, "asked_for_leader",
@@ -185,15 +197,15 @@ struct cluster_problem cluster_stray_problem(struct arena *arena, const Pb__Stra
 	char end[GO_TIME_MAX];
 
 	return (struct cluster_problem){
-		.code = "orphaned_authority",
+		.code = ORPHANED_AUTHORITY,
 		.member = stray->node,
 		.text = arena_printf(arena,
 				     "former member %s can still sign until %s with its orphaned %s authority %s%s",
 				     stray->node, go_time_rfc3339(stray->expires_at, end), x509 ? "X.509" : "JWT",
 				     stray->authority_id,
 				     upstream ? ", which chains to the upstream CA that all members share" : ""),
-		.remedy = arena_printf(arena, "%s" NAME " %s revoke %s %s     # one minute after the taint",
-				       taint, command, flag, id),
+		.remedy = arena_printf(arena, "%s" NAME " %s revoke %s %s     # one minute after the taint", taint,
+				       command, flag, id),
 	};
 }
 

@@ -5,6 +5,7 @@
 #include "api/auth/may_sign.h"
 #include "api/cluster/cluster_autopilot.h"
 #include "api/cluster/cluster_backups.h"
+#include "api/cluster/cluster_cas.h"
 #include "api/cluster/cluster_upstream.h"
 #include "api/cluster/strays.h"
 #include "api/handlers/svc.h"
@@ -193,7 +194,7 @@ static void add_health_problem(struct arena *arena, Pb__ClusterStatus *status, e
 			       struct cluster_problem about)
 {
 	about.code = health_code(problem);
-	about.remedy = health_remedy(problem, about.member, arena);
+	about.remedy = health_remedy(problem, status->quorum ? about.member : NULL, arena);
 	about.degrades = true;
 	cluster_add_problem(arena, status, &about);
 }
@@ -228,6 +229,24 @@ static void add_health_problems(struct arena *arena, const struct replica_cluste
 	}
 }
 
+/* The store keeps both numbers, so nothing is counted. */
+static enum code add_totals(struct call *call, struct view *view, Pb__ClusterStatus *out)
+{
+	out->totals = pb_new(&pb__state_totals__descriptor, call->arena);
+	TRY(view_entry_count(view, NULL, &out->totals->entries, call->err));
+	return view_agent_count(view, NULL, &out->totals->agents, call->err);
+}
+
+static enum code describe_single(struct call *call, Pb__ClusterStatus *out)
+{
+	OWN_STRUCT(view) view = NULL;
+
+	out->trust_domain = call->server->td;
+	TRY(call_view(call, &view));
+	TRY(add_totals(call, view, out));
+	return cluster_add_cas(call, view, out);
+}
+
 enum code cluster_status(struct call *call, const void *request, void *reply)
 {
 	const Pb__ClusterStatusRequest *in = request;
@@ -237,6 +256,8 @@ enum code cluster_status(struct call *call, const void *request, void *reply)
 	uint64_t known = 0;
 	OWN_STRUCT(view) view = NULL;
 
+	if (in->allow_single && !call->server->config->cluster.enabled)
+		return describe_single(call, out);
 	TRY(cluster_survey(call, &cluster));
 	replica_view(call->server->replica, &now);
 	out->cluster_id = cluster.cluster_id;
@@ -272,6 +293,8 @@ enum code cluster_status(struct call *call, const void *request, void *reply)
 			member->api_unreachable = why;
 		out->members[out->n_members++] = member;
 	}
+	TRY(add_totals(call, view, out));
+	TRY(cluster_add_cas(call, view, out));
 	view_close(TAKE(view));
 	TRY(strays_list(call, NULL, &out->stray_authorities, &out->n_stray_authorities));
 	add_health_problems(call->arena, &cluster, out);

@@ -30,7 +30,7 @@ static const char *describe_newest(const Pb__BackupOverview *overview, const Pb_
 			    newest->has_keys || newest->upstream ? "" : ", no keys");
 }
 
-static const char *describe(const Pb__BackupOverview *overview, struct arena *arena)
+const char *backup_describe(const Pb__BackupOverview *overview, struct arena *arena)
 {
 	const Pb__BackupState *newest;
 	OWN_BUF names = { 0 };
@@ -47,13 +47,6 @@ static const char *describe(const Pb__BackupOverview *overview, struct arena *ar
 	if (overview->n_blocks > 0)
 		return "no backup has succeeded yet";
 	return "no node has a backup block (see docs/backup-restore.md)";
-}
-
-void backup_print_line(FILE *out, const Pb__ClusterStatus *status)
-{
-	OWN_STRUCT(arena) arena = arena_new();
-
-	fprintf(out, "Backup           : %s\n", printable(describe(status->backups, arena)));
 }
 
 /* --- the table --- */

@@ -1,134 +1,252 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* The status as text. Scripts read it from a pipe, so a pipe gets every released key, on one line each, and nothing but
+ * warnings and backups below the table of members. A terminal gets colors, wrapped lines, and no lines that say 0. */
 #include "cmd/cluster/cluster_print.h"
 
 #include "api/cluster/cluster_problems.h"
-#include "base/clock.h"
+#include "backup/summary.h"
 #include "base/gotime.h"
-#include "cli/print.h"
+#include "cli/help.h"
 #include "cli/terminal.h"
 #include "cmd/cluster/backup_print.h"
+#include "cmd/cluster/member_rows.h"
 
 #include <inttypes.h>
-#include <stdbool.h>
-#include <stdlib.h>
 #include <string.h>
 
-enum { WIDE = 124 }; /* the table of members with all its columns */
+enum {
+	LABEL_MAX = 32,
+	WIDE = 110, /* a terminal that has room for the time of a CA's expiry */
+};
 
-static const char *time_or_empty(int64_t unix_s, char text[GO_TIME_MAX])
+struct page {
+	FILE *out;
+	struct arena *arena;
+	const struct status_report *report;
+	const Pb__ClusterStatus *status;
+	enum status_detail detail;
+	bool is_terminal;
+};
+
+/* --- lines --- */
+
+/* Prints a label and a text. On a terminal, a long text continues below its own beginning. */
+static void print_labeled(FILE *out, const char *label, enum terminal_style label_style, const char *text,
+			  enum terminal_style style)
 {
-	return unix_s == 0 ? "" : go_time_rfc3339(unix_s, text);
-}
+	size_t width = (size_t)terminal_width(out), indent = strlen(label);
+	OWN_BUF wrapped = { 0 };
+	char spaces[LABEL_MAX];
 
-static void put_member(struct buf *out, const Pb__ClusterMember *m)
-{
-	char time[GO_TIME_MAX];
-
-	json_write_object(
-		out, J_NUM("id", m->id), J_STR("name", m->name), J_STR("role", m->role), J_BOOL("voter", m->voter),
-		J_STR("state", m->state), J_STR("peer_address", m->peer_address), J_STR("api_address", m->api_address),
-		J_NUM("applied", m->applied), J_NUM("lag", m->lag), J_NUM("last_contact_ms", m->last_contact_ms),
-		J_STR("version", m->version), J_STR("x509_authority", m->x509_authority),
-		J_STR("x509_ca_expires_at", time_or_empty(m->x509_ca_expires_at, time)),
-		J_NUM("disk_free_mb", m->disk_free_mb), J_STR("peer_key", m->peer_key),
-		J_STR("former_peer_key", m->former_peer_key), J_NUM("clock_ahead_ms", m->clock_ahead_ms),
-		J_BOOL("healthy", strcmp(m->state, "up") == 0 && !m->slow), J_NUM("lag_ms", m->lag_ms),
-		J_NUM("disk_wait_ms", m->disk_wait_ms), J_NUM("apply_wait_ms", m->apply_wait_ms),
-		J_NUM("sign_wait_ms", m->sign_wait_ms), J_OPT("out_of_service", m->out_of_service),
-		J_OPT("zone", m->zone), J_OPT("why", m->why), J_OPT("asked", m->asked),
-		J_OPT("api_unreachable", m->api_unreachable), J_IF(m->holds_back, J_BOOL("holds_back", true)));
-}
-
-static void put_stray(struct buf *out, const Pb__StrayAuthority *stray)
-{
-	char time[GO_TIME_MAX];
-
-	json_write_object(
-		out, J_STR("node", stray->node), J_STR("kind", stray->kind), J_STR("authority_id", stray->authority_id),
-		J_STR("upstream_authority_id", stray->upstream_authority_id),
-		J_STR("expires_at", time_or_empty(stray->expires_at, time)), J_BOOL("tainted", stray->tainted));
-}
-
-static void put_waiting(struct buf *out, const Pb__WaitingAuthority *waiting)
-{
-	char time[GO_TIME_MAX];
-
-	json_write_object(out, J_STR("node", waiting->node), J_STR("kind", waiting->x509 ? "x509" : "jwt"),
-			  J_STR("authority_id", waiting->authority_id),
-			  J_STR("ripe_at", time_or_empty(waiting->ripe_at, time)));
-}
-
-void cluster_put_health(struct buf *out, const Pb__ClusterStatus *status)
-{
-	OWN_BUF problems = { 0 };
-
-	for (size_t i = 0; i < status->n_problems; i++) {
-		const Pb__ClusterProblem *p = status->problems[i];
-
-		json_write_object(&problems, J_STR("code", p->code), J_STRINGS("members", p->members, p->n_members),
-				  J_STR("text", p->text), J_STR("remedy", p->remedy), J_BOOL("degrades", p->degrades));
+	text = printable(text);
+	/* A command stays on one line, so that it can be copied. */
+	if (width > 0 && indent + strlen(text) > width && strncmp(text, NAME " ", strlen(NAME " ")) != 0) {
+		snprintf(spaces, sizeof spaces, "%*s", (int)indent, "");
+		help_put_wrapped(&wrapped, spaces, text, width);
+		wrapped.len--; /* the last newline */
+		if (wrapped.len > indent)
+			text = buf_text(&wrapped) + indent;
 	}
-	backup_put_json(out, status);
-	json_write(out, J_STR("health", status->health), J_ARRAY("problems", J_FROM(&problems)));
+	terminal_print(out, label_style, label);
+	terminal_print(out, style, text);
+	fputc('\n', out);
 }
 
-void cluster_print_removed(FILE *out, const Pb__ClusterRemoved *removed)
+__attribute__((format(printf, 4, 5))) static void field(const struct page *page, const char *key,
+							enum terminal_style style, const char *format, ...)
 {
-	OWN_BUF strays = { 0 };
+	const char *value;
+	va_list args;
 
-	for (size_t i = 0; i < removed->n_authorities; i++)
-		put_stray(&strays, removed->authorities[i]);
-	print_object(out, J_STR("removed", removed->name), J_NUM("voters", removed->voters),
-		     J_NUM("survives", removed->survives),
-		     J_IF(strays.len > 0, J_ARRAY("authorities", J_FROM(&strays))));
+	va_start(args, format);
+	value = arena_vprintf(page->arena, format, args);
+	va_end(args);
+	print_labeled(page->out, arena_printf(page->arena, "%-17s: ", key), STYLE_PLAIN, value, style);
 }
 
-void cluster_print_json(FILE *out, const Pb__ClusterStatus *status)
+static const char *time_until(const struct page *page, int64_t unix_s)
 {
-	OWN_BUF members = { 0 }, waiting = { 0 }, strays = { 0 }, health = { 0 };
-	char time[GO_TIME_MAX];
-
-	for (size_t i = 0; i < status->n_members; i++)
-		put_member(&members, status->members[i]);
-	for (size_t i = 0; i < status->n_waiting_authorities; i++)
-		put_waiting(&waiting, status->waiting_authorities[i]);
-	for (size_t i = 0; i < status->n_stray_authorities; i++)
-		put_stray(&strays, status->stray_authorities[i]);
-	cluster_put_health(&health, status);
-	/* The `restart` script of release 0.2.0 expects "node" before the first nested object. */
-	print_object(out, J_STR("cluster_id", status->cluster_id), J_STR("trust_domain", status->trust_domain),
-		     J_NUM("epoch", status->epoch), J_STR("node", status->node), J_STR("leader", status->leader),
-		     J_NUM("term", status->term), J_BOOL("quorum", status->quorum), J_NUM("voters", status->voters),
-		     J_NUM("survives", status->survives), J_NUM("revision", status->revision),
-		     J_NUM("signing_budget_s", status->signing_budget_s),
-		     J_NUM("reattestable_agents", status->reattestable_agents),
-		     J_STR("reattestable_agents_end", time_or_empty(status->reattestable_agents_end, time)),
-		     J_ARRAY("members", J_FROM(&members)), J_OPT("differs", status->differs),
-		     J_IF(waiting.len > 0, J_ARRAY("waiting_authorities", J_FROM(&waiting))),
-		     J_IF(strays.len > 0, J_ARRAY("stray_authorities", J_FROM(&strays))), J_FROM(&health));
+	return backup_duration_text(unix_s > page->report->now_s ? unix_s - page->report->now_s : 0, page->arena);
 }
-
-/* --- for people --- */
 
 static bool is_present(const Pb__ClusterMember *member)
 {
 	return strcmp(member->state, "removed") != 0;
 }
 
-static void print_problem(FILE *out, const char *text, const char *remedy)
+/* --- the figures --- */
+
+static void print_verdict(const struct page *page)
+{
+	const char *health = page->status->health;
+	enum terminal_style unhealthy = page->status->quorum ? STYLE_WARNING : STYLE_BAD;
+
+	field(page, "Health", strcmp(health, "healthy") == 0 ? STYLE_GOOD : unhealthy, "%s", health);
+}
+
+/* Agents that renew by re-attesting need a leader, whatever the signing budget of this node. */
+static void print_reattestable(const struct page *page)
+{
+	uint64_t n = page->status->reattestable_agents;
+	int64_t left_s = page->status->reattestable_agents_end - page->report->now_s;
+	const char *expiry = n == 0 ? ""
+				    : arena_printf(page->arena, "; the earliest SVID expires in %" PRId64 " s",
+						   left_s > 0 ? left_s : 0);
+
+	if (n > 0 || !page->is_terminal)
+		field(page, "Need a leader", page->status->quorum ? STYLE_PLAIN : STYLE_WARNING,
+		      "%" PRIu64 " %s (those that renew by re-attesting)%s", n, n == 1 ? "agent" : "agents", expiry);
+}
+
+static void print_cluster(const struct page *page)
+{
+	const Pb__ClusterStatus *status = page->status;
+	enum terminal_style quorum_style = status->quorum ? STYLE_PLAIN : STYLE_BAD;
+	bool is_full = page->detail != STATUS_BRIEF;
+	size_t spares = 0;
+
+	for (size_t i = 0; i < status->n_members; i++)
+		spares += strcmp(status->members[i]->role, "spare") == 0;
+	if (is_full) {
+		field(page, "Cluster", STYLE_PLAIN, "%s (epoch %" PRIu64 ")", status->cluster_id, status->epoch);
+		field(page, "Trust domain", STYLE_PLAIN, "%s", status->trust_domain);
+	}
+	field(page, "Node", STYLE_PLAIN, "%s", status->node);
+	field(page, "Leader", quorum_style, "%s", status->leader[0] != '\0' ? status->leader : "none");
+	if (is_full) {
+		field(page, "Term", STYLE_PLAIN, "%" PRIu64, status->term);
+		field(page, "Quorum", quorum_style, "%s", status->quorum ? "yes" : "no");
+	}
+	field(page, "Voters", status->survives == 0 && status->voters > 1 ? STYLE_WARNING : STYLE_PLAIN,
+	      "%" PRIu32 " (survives %" PRIu32 ")", status->voters, status->survives);
+	if (spares > 0 || !page->is_terminal)
+		field(page, "Spares", STYLE_PLAIN, "%zu", spares);
+	if (is_full) {
+		field(page, "Revision", STYLE_PLAIN, "%" PRIu64, status->revision);
+		field(page, "Signing budget", quorum_style, "%" PRId64 " s (signing time left without a leader)",
+		      status->signing_budget_s);
+	}
+	if (is_full || !status->quorum)
+		print_reattestable(page);
+}
+
+static void print_totals(const struct page *page)
+{
+	const Pb__AgentContacts *contacts = page->report->contacts;
+	const Pb__StateTotals *totals = page->status->totals;
+	OWN_BUF silent = { 0 };
+
+	if (totals != NULL) {
+		field(page, "Entries", STYLE_PLAIN, "%" PRIu64, totals->entries);
+		field(page, "Agents", STYLE_PLAIN, "%" PRIu64, totals->agents);
+	}
+	if (contacts == NULL) {
+		field(page, "Agents connected", STYLE_PLAIN, "unknown: this node did not report its agents");
+		return;
+	}
+	for (size_t i = 0; i < contacts->n_silent; i++)
+		buf_printf(&silent, "%s%s%s", i == 0 ? " (no report from " : ", ", contacts->silent[i],
+			   i + 1 == contacts->n_silent ? ")" : "");
+	field(page, "Agents connected", STYLE_PLAIN, "%" PRIu32 "%s", contacts->connected, buf_text(&silent));
+}
+
+/* --- the CAs --- */
+
+static const char *describe_pending_ca(const struct page *page, const Pb__NodeCa *ca)
+{
+	if (ca->next_authority_id[0] == '\0')
+		return "has no CA yet";
+	if (ca->next_may_sign_at <= page->report->now_s)
+		return "does not sign yet";
+	return arena_printf(page->arena, "does not sign yet: agents need %s to get its CA",
+			    time_until(page, ca->next_may_sign_at));
+}
+
+static const char *describe_active_ca(const struct page *page, const Pb__NodeCa *ca)
+{
+	const char *next = ca->next_may_sign_at != 0 ? "; the next CA is propagating" : "; the next CA is prepared";
+	bool has_room = !page->is_terminal || terminal_width(page->out) >= WIDE;
+	char time[GO_TIME_MAX];
+
+	go_time_rfc3339(ca->expires_at, time);
+	if (ca->expires_at <= page->report->now_s)
+		return arena_printf(page->arena, "expired at %s", time);
+	return arena_printf(page->arena, "expires in %s%s%s%s", time_until(page, ca->expires_at),
+			    has_room ? ", at " : "", has_room ? time : "",
+			    ca->next_authority_id[0] != '\0' ? next : "");
+}
+
+/* The key of the line says "CA", and a member's line names the member. */
+static void print_cas(const struct page *page)
+{
+	for (size_t i = 0; i < page->status->n_cas; i++) {
+		const Pb__NodeCa *ca = page->status->cas[i];
+		const char *state = status_ca_state(ca, page->report->now_s);
+		bool is_pending = strcmp(state, "pending") == 0, is_active = strcmp(state, "active") == 0;
+		enum terminal_style unusual = is_pending ? STYLE_WARNING : STYLE_BAD;
+
+		if (is_active && page->detail == STATUS_BRIEF)
+			continue;
+		field(page, "CA", is_active ? STYLE_PLAIN : unusual, "%s%s%s", ca->node,
+		      ca->node[0] != '\0' ? ": " : "",
+		      is_pending ? describe_pending_ca(page, ca) : describe_active_ca(page, ca));
+	}
+}
+
+/* --- the members --- */
+
+static bool is_name_reused(const Pb__ClusterStatus *status, const Pb__ClusterMember *member)
+{
+	for (size_t i = 0; i < status->n_members; i++) {
+		const Pb__ClusterMember *other = status->members[i];
+
+		if (strcmp(other->name, member->name) == 0 && (is_present(other) || other->id > member->id))
+			return true;
+	}
+	return false;
+}
+
+/* A released script may wait for a member's row to say "removed". So a pipe keeps the row until the name is reused. */
+static bool is_listed(const struct page *page, const Pb__ClusterMember *member)
+{
+	return is_present(member) || page->detail == STATUS_ALL ||
+	       (!page->is_terminal && !is_name_reused(page->status, member));
+}
+
+static void print_members(const struct page *page)
+{
+	const Pb__ClusterStatus *status = page->status;
+	const Pb__ClusterMember **listed = arena_alloc(page->arena, status->n_members * sizeof *listed);
+	size_t n = 0;
+
+	for (size_t i = 0; i < status->n_members; i++)
+		if (is_listed(page, status->members[i]))
+			listed[n++] = status->members[i];
+	fputc('\n', page->out);
+	member_rows_print(page->out, listed, n);
+	if (n < status->n_members && page->is_terminal && page->detail != STATUS_BRIEF)
+		fprintf(page->out, "Removed members not shown: %zu (use -all to list them)\n", status->n_members - n);
+}
+
+void cluster_print_member(FILE *out, const Pb__ClusterMember *member, bool json)
+{
+	if (json)
+		cluster_print_member_json(out, member);
+	else
+		member_rows_print(out, &member, 1);
+}
+
+/* --- the problems --- */
+
+static void print_problem(FILE *out, const char *text, const char *remedy, bool degrades)
 {
 	OWN_STRUCT(arena) arena = arena_new();
 	char *rest = arena_strdup(arena, remedy), *line;
 
-	fprintf(out, "Warning: %s\n", printable(text));
-	for (const char *label = "Remedy:"; (line = strsep(&rest, "\n")) != NULL && line[0] != '\0'; label = "")
-		fprintf(out, "  %-7s %s\n", label, printable(line));
-}
-
-void cluster_print_problems(FILE *out, const Pb__ClusterStatus *status)
-{
-	for (size_t i = 0; i < status->n_problems; i++)
-		print_problem(out, status->problems[i]->text, status->problems[i]->remedy);
+	print_labeled(out, "Warning: ", degrades ? STYLE_BAD : STYLE_WARNING, text, STYLE_PLAIN);
+	for (const char *label = "  Remedy: "; (line = strsep(&rest, "\n")) != NULL && line[0] != '\0';
+	     label = "          ")
+		print_labeled(out, label, STYLE_PLAIN, line, STYLE_PLAIN);
 }
 
 void cluster_print_stray(FILE *out, const Pb__StrayAuthority *stray)
@@ -136,112 +254,77 @@ void cluster_print_stray(FILE *out, const Pb__StrayAuthority *stray)
 	OWN_STRUCT(arena) arena = arena_new();
 	struct cluster_problem problem = cluster_stray_problem(arena, stray);
 
-	print_problem(out, problem.text, problem.remedy);
+	print_problem(out, problem.text, problem.remedy, false);
 }
 
-/* A person's terminal that is too narrow gets fewer columns; pipes get all. */
-static bool is_narrow(FILE *out)
+static bool is_first_of_its_node(const Pb__ClusterStatus *status, size_t at)
 {
-	return terminal_width(out) > 0 && terminal_width(out) < WIDE;
+	for (size_t i = 0; i < at; i++)
+		if (strcmp(status->stray_authorities[i]->node, status->stray_authorities[at]->node) == 0)
+			return false;
+	return true;
 }
 
-/* The last columns. ZONE is shown only if a member has a zone. */
-static void end_row(FILE *out, const char *version, const char *zone, bool with_zones)
+/* One warning for all orphaned authorities. A restore leaves up to four for each former member. */
+static void print_strays_summary(const struct page *page)
 {
-	if (!with_zones) {
-		fprintf(out, "  %s\n", printable(version));
-		return;
+	const Pb__ClusterStatus *status = page->status;
+	char time[GO_TIME_MAX];
+	OWN_BUF names = { 0 };
+	int64_t last_s = 0;
+	size_t n_names = 0;
+
+	for (size_t i = 0; i < status->n_stray_authorities; i++) {
+		const Pb__StrayAuthority *stray = status->stray_authorities[i];
+
+		if (is_first_of_its_node(status, i))
+			buf_printf(&names, "%s%s", n_names++ == 0 ? "" : ", ", stray->node);
+		if (stray->expires_at > last_s)
+			last_s = stray->expires_at;
 	}
-	fprintf(out, "  %-8s %s\n", printable(version), zone[0] != '\0' ? printable(zone) : "-");
+	print_problem(page->out,
+		      arena_printf(page->arena, "former %s %s can still sign until %s with %zu orphaned authorities",
+				   n_names == 1 ? "member" : "members", buf_text(&names), go_time_rfc3339(last_s, time),
+				   status->n_stray_authorities),
+		      "If someone else may have the old disks, revoke the authorities. `" NAME
+		      " status -all` prints the commands.",
+		      false);
 }
 
-static void print_row(FILE *out, const Pb__ClusterMember *member, bool with_zones)
+static void print_problems(const struct page *page)
 {
-	const char *state = member->slow ? "slow" : member->state;
-	char contact[32] = "never";
+	bool sums_up_strays = page->detail != STATUS_ALL && page->status->n_stray_authorities > 1;
 
-	if (is_narrow(out)) {
-		fprintf(out, "%-16s %-10s %-12s %-22s %6" PRIu64, printable(member->name), member->role, state,
-			printable(member->peer_address), member->lag);
-		end_row(out, member->version, member->zone, with_zones);
-		return;
+	for (size_t i = 0; i < page->status->n_problems; i++) {
+		const Pb__ClusterProblem *problem = page->status->problems[i];
+
+		if (!sums_up_strays || strcmp(problem->code, ORPHANED_AUTHORITY) != 0)
+			print_problem(page->out, problem->text, problem->remedy, problem->degrades);
 	}
-	if (member->last_contact_ms >= 0)
-		snprintf(contact, sizeof contact, "%" PRId64 " ms", member->last_contact_ms);
-	fprintf(out, "%-16s %-10s %-12s %-22s %-22s %10" PRIu64 " %6" PRIu64 " %10s", printable(member->name),
-		member->role, state, printable(member->peer_address), printable(member->api_address),
-		member->applied, member->lag, contact);
-	end_row(out, member->version, member->zone, with_zones);
+	if (sums_up_strays)
+		print_strays_summary(page);
 }
 
-static void print_head(FILE *out, bool with_zones)
+void cluster_print_status(FILE *out, const struct status_report *report, enum status_detail detail)
 {
-	if (is_narrow(out))
-		fprintf(out, "%-16s %-10s %-12s %-22s %6s", "NAME", "ROLE", "STATE", "PEER ADDRESS", "LAG");
-	else
-		fprintf(out, "%-16s %-10s %-12s %-22s %-22s %10s %6s %10s", "NAME", "ROLE", "STATE", "PEER ADDRESS",
-			"API ADDRESS", "APPLIED", "LAG", "CONTACT");
-	end_row(out, "VERSION", "ZONE", with_zones);
-}
+	OWN_STRUCT(arena) arena = arena_new();
+	const Pb__ClusterStatus *status = report->status;
+	const struct page page = { out, arena, report, status, detail, terminal_width(out) > 0 };
 
-void cluster_print_member(FILE *out, const Pb__ClusterMember *member, bool json)
-{
-	if (json) {
-		OWN_BUF object = { 0 };
-
-		put_member(&object, member);
-		print_document(out, J_FROM(&object));
-		return;
+	print_verdict(&page);
+	if (status_is_single(status)) {
+		field(&page, "Cluster", STYLE_PLAIN, "none, a single server");
+		field(&page, "Trust domain", STYLE_PLAIN, "%s", status->trust_domain);
+	} else {
+		print_cluster(&page);
 	}
-	print_head(out, member->zone[0] != '\0');
-	print_row(out, member, member->zone[0] != '\0');
-}
-
-/* Agents that renew by re-attesting need a leader, whatever the signing budget of this node. */
-static void print_reattestable(FILE *out, const Pb__ClusterStatus *status)
-{
-	int64_t left_s = status->reattestable_agents_end - clock_wall_s();
-
-	fprintf(out,
-		"Need a leader    : %" PRIu64 " %s (those that renew by re-attesting)",
-		status->reattestable_agents, status->reattestable_agents == 1 ? "agent" : "agents");
-	if (status->reattestable_agents > 0)
-		fprintf(out, "; the earliest SVID expires in %" PRId64 " s", left_s > 0 ? left_s : 0);
-	fprintf(out, "\n");
-}
-
-void cluster_print_pretty(FILE *out, const Pb__ClusterStatus *status)
-{
-	size_t removed = 0, spares = 0;
-	bool with_zones = false;
-
-	for (size_t i = 0; i < status->n_members; i++) {
-		spares += strcmp(status->members[i]->role, "spare") == 0;
-		with_zones |= is_present(status->members[i]) && status->members[i]->zone[0] != '\0';
-	}
-	fprintf(out, "Health           : %s\n", printable(status->health));
-	fprintf(out, "Cluster          : %s (epoch %" PRIu64 ")\n", printable(status->cluster_id), status->epoch);
-	fprintf(out, "Trust domain     : %s\n", printable(status->trust_domain));
-	fprintf(out, "Node             : %s\n", printable(status->node));
-	fprintf(out, "Leader           : %s\n", status->leader[0] != '\0' ? printable(status->leader) : "none");
-	fprintf(out, "Term             : %" PRIu64 "\n", status->term);
-	fprintf(out, "Quorum           : %s\n", status->quorum ? "yes" : "no");
-	fprintf(out, "Voters           : %" PRIu32 " (survives %" PRIu32 ")\n", status->voters, status->survives);
-	fprintf(out, "Spares           : %zu\n", spares);
-	fprintf(out, "Revision         : %" PRIu64 "\n", status->revision);
-	fprintf(out, "Signing budget   : %" PRId64 " s (signing time left without a leader)\n",
-		status->signing_budget_s);
-	print_reattestable(out, status);
-	backup_print_line(out, status);
-	fprintf(out, "\n");
-	print_head(out, with_zones);
-	for (size_t i = 0; i < status->n_members; i++)
-		if (is_present(status->members[i]) || terminal_width(out) == 0)
-			print_row(out, status->members[i], with_zones);
-		else
-			removed++;
-	if (removed > 0)
-		fprintf(out, "Removed members not shown: %zu (use -output json to list them)\n", removed);
-	backup_print_table(out, status);
-	cluster_print_problems(out, status);
+	print_totals(&page);
+	print_cas(&page);
+	if (detail != STATUS_BRIEF && (status->backups != NULL || !status_is_single(status)))
+		field(&page, "Backup", STYLE_PLAIN, "%s", backup_describe(status->backups, arena));
+	if (!status_is_single(status))
+		print_members(&page);
+	if (detail != STATUS_BRIEF)
+		backup_print_table(out, status);
+	print_problems(&page);
 }

@@ -1,0 +1,200 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Collects the status. Only the first call must succeed: a sick server, an earlier release or SPIRE gives a report with
+ * fewer facts. A current server audits none of the calls, so that -watch does not fill its audit log. */
+#include "cmd/cluster/status_report.h"
+
+#include "api/cluster/cluster_backups.h"
+#include "api/cluster/cluster_problems.h"
+#include "base/clock.h"
+#include "cli/health.h"
+#include "cmd/agent_contacts.h"
+#include "proto/pb.h"
+#include "raft/health_text.h"
+
+#include "agent.pb-c.h"
+#include "bundle.pb-c.h"
+#include "entry.pb-c.h"
+
+#include <string.h>
+
+#define SPIRE "/spire.api.server."
+static const struct rpc bundle_rpc = { SPIRE "bundle.v1.Bundle/GetBundle", &pb__bundle__descriptor },
+			entries_rpc = { SPIRE "entry.v1.Entry/CountEntries", &pb__count_entries_response__descriptor },
+			agents_rpc = { SPIRE "agent.v1.Agent/CountAgents", &pb__count_agents_response__descriptor };
+
+static const struct rpc status_rpc = { "/" NAME ".cluster.v1.Cluster/Status", &pb__cluster_status__descriptor };
+static const struct rpc tasks_rpc = { "/" NAME ".cluster.v1.Cluster/Tasks", &pb__cluster_tasks__descriptor };
+static const struct rpc backups_rpc = { "/" NAME ".cluster.v1.Cluster/BackupOverview",
+					&pb__backup_overview__descriptor };
+
+static struct arena *arena_of(const struct cli *cli)
+{
+	return cli->replies != NULL ? cli->replies : cli->arena;
+}
+
+/* --- servers that send no totals and no CAs --- */
+
+static enum code count_records(struct cli *cli, Pb__ClusterStatus *status, struct err *err)
+{
+	Pb__CountEntriesRequest count_entries = PB__COUNT_ENTRIES_REQUEST__INIT;
+	Pb__CountAgentsRequest count_agents = PB__COUNT_AGENTS_REQUEST__INIT;
+	Pb__CountEntriesResponse *entries;
+	Pb__CountAgentsResponse *agents;
+
+	TRY(cli_call(cli, &entries_rpc, &count_entries, &entries, err));
+	TRY(cli_call(cli, &agents_rpc, &count_agents, &agents, err));
+	status->totals = pb_new(&pb__state_totals__descriptor, arena_of(cli));
+	status->totals->entries = (uint64_t)entries->count;
+	status->totals->agents = (uint64_t)agents->count;
+	return CODE_OK;
+}
+
+static enum code describe_older_single(struct cli *cli, Pb__ClusterStatus **out, struct err *err)
+{
+	Pb__ClusterStatus *status = pb_new(&pb__cluster_status__descriptor, arena_of(cli));
+	Pb__GetBundleRequest get_bundle = PB__GET_BUNDLE_REQUEST__INIT;
+	Pb__Bundle *bundle;
+
+	TRY(cli_call(cli, &bundle_rpc, &get_bundle, &bundle, err));
+	TRY(count_records(cli, status, err));
+	status->trust_domain = bundle->trust_domain;
+	*out = status;
+	return CODE_OK;
+}
+
+static void derive_ca(struct arena *arena, Pb__ClusterStatus *status, const Pb__ClusterMember *member)
+{
+	Pb__NodeCa *ca = cluster_add_ca(arena, status, member->name);
+
+	ca->authority_id = member->x509_authority;
+	ca->expires_at = member->x509_ca_expires_at;
+	for (size_t i = 0; i < status->n_waiting_authorities; i++) {
+		const Pb__WaitingAuthority *waiting = status->waiting_authorities[i];
+
+		if (waiting->x509 && strcmp(waiting->node, member->name) == 0) {
+			ca->next_authority_id = waiting->authority_id;
+			ca->next_may_sign_at = waiting->ripe_at;
+		}
+	}
+}
+
+/* The counts are linearizable reads, so they would wait for a leader. */
+static void complete_older_member(struct cli *cli, Pb__ClusterStatus *status)
+{
+	bool has_cas = status->n_cas > 0;
+	struct err ignored = { 0 };
+
+	for (size_t i = 0; i < status->n_members && !has_cas; i++)
+		if (strcmp(status->members[i]->state, "removed") != 0)
+			derive_ca(arena_of(cli), status, status->members[i]);
+	if (status->quorum)
+		count_records(cli, status, &ignored);
+}
+
+/* --- a single server --- */
+
+/* SPIRE lacks the call, and a remote caller can lack the right to it. Neither is a problem of the server. */
+static void assess_reported(struct cli *cli, Pb__ClusterStatus *status)
+{
+	Pb__ClusterTasksRequest request = PB__CLUSTER_TASKS_REQUEST__INIT;
+	struct cluster_problem problem = { .degrades = true };
+	struct err ignored = { 0 };
+	enum health_problem kind;
+	Pb__ClusterTasks *tasks;
+
+	if (cli_call(cli, &tasks_rpc, &request, &tasks, &ignored) != CODE_OK)
+		return;
+	for (size_t i = 0; i < tasks->n_problems; i++)
+		cluster_add_problem(arena_of(cli), status,
+				    &(struct cluster_problem){ .code = tasks->problems[i]->code,
+							       .text = tasks->problems[i]->text,
+							       .remedy = tasks->problems[i]->remedy,
+							       .degrades = tasks->problems[i]->degrades });
+	if (!tasks->log_stalled && tasks->log_failure[0] == '\0')
+		return;
+	kind = tasks->log_stalled ? HEALTH_LOG_STALLED : HEALTH_LOG_FAILING;
+	problem.code = health_code(kind);
+	problem.text = arena_printf(arena_of(cli), "the server cannot write its log: %s",
+				    tasks->log_stalled ? "the write is blocked" : tasks->log_failure);
+	problem.remedy = health_remedy(kind, "", arena_of(cli));
+	cluster_add_problem(arena_of(cli), status, &problem);
+}
+
+/* SPIRE and older releases lack the call, and have no scheduled backups. */
+static void assess_backups(struct cli *cli, Pb__ClusterStatus *status)
+{
+	Pb__BackupOverviewRequest request = PB__BACKUP_OVERVIEW_REQUEST__INIT;
+	struct err ignored = { 0 };
+	Pb__BackupOverview *backups;
+
+	if (cli_call(cli, &backups_rpc, &request, &backups, &ignored) != CODE_OK)
+		return;
+	status->backups = backups;
+	cluster_add_backup_problems(arena_of(cli), status);
+}
+
+static void assess_single(struct cli *cli, Pb__ClusterStatus *status)
+{
+	struct err why = { 0 };
+
+	status->quorum = true;
+	if (health_check_server(cli, &why) != CODE_OK) {
+		struct cluster_problem problem = {
+			.code = "out_of_service",
+			.text = arena_printf(arena_of(cli), "the server is unhealthy: %s", why.text),
+			.remedy =
+				"Check the server's log. The /ready endpoint of health_checks shows which check fails.",
+			.degrades = true,
+		};
+
+		cluster_add_problem(arena_of(cli), status, &problem);
+	}
+	assess_backups(cli, status);
+	assess_reported(cli, status);
+	cluster_conclude(arena_of(cli), status);
+}
+
+/* --- all servers --- */
+
+static enum code collect(struct cli *cli, bool allow_single, struct status_report *out, struct err *err)
+{
+	Pb__ClusterStatusRequest request = PB__CLUSTER_STATUS_REQUEST__INIT;
+	Pb__AgentContacts *contacts = NULL;
+	struct err ignored = { 0 };
+	Pb__ClusterStatus *status;
+	enum code rc;
+
+	request.allow_single = allow_single;
+	rc = cli_call(cli, &status_rpc, &request, &status, err);
+	if (allow_single && (rc == CODE_FAILED_PRECONDITION || rc == CODE_UNIMPLEMENTED))
+		TRY(describe_older_single(cli, &status, err));
+	else if (rc != CODE_OK)
+		return rc;
+	else if (status->totals == NULL)
+		complete_older_member(cli, status);
+	else if (agent_contacts_count(cli, &contacts, &ignored) != CODE_OK)
+		contacts = NULL;
+	if (status_is_single(status))
+		assess_single(cli, status);
+	else if (status->health[0] == '\0')
+		cluster_conclude(arena_of(cli), status);
+	*out = (struct status_report){ status, contacts, clock_wall_s() };
+	return CODE_OK;
+}
+
+enum code status_report_collect(struct cli *cli, struct status_report *out, struct err *err)
+{
+	return collect(cli, true, out, err);
+}
+
+enum code status_report_collect_cluster(struct cli *cli, struct status_report *out, struct err *err)
+{
+	return collect(cli, false, out, err);
+}
+
+const char *status_ca_state(const Pb__NodeCa *ca, int64_t now_s)
+{
+	if (ca->authority_id[0] == '\0')
+		return "pending";
+	return ca->expires_at <= now_s ? "expired" : "active";
+}
