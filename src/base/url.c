@@ -335,6 +335,26 @@ void url_escape(struct buf *out, const char *text, const char *keep)
 			buf_printf(out, "%%%02X", (unsigned char)*c);
 }
 
+const char *url_query_value(const char *query, const char *name, size_t nth, struct arena *arena)
+{
+	size_t name_len = strlen(name), len;
+
+	for (const char *at = query; *at != '\0'; at += len + (at[len] == '&')) {
+		char *value;
+
+		len = strcspn(at, "&");
+		if (len <= name_len || strncmp(at, name, name_len) != 0 || at[name_len] != '=' || nth-- > 0)
+			continue;
+		value = arena_strndup(arena, at + name_len + 1, len - name_len - 1);
+		for (char *plus = value; (plus = strchr(plus, '+')) != NULL;)
+			*plus = ' ';
+		if (check(value, PART_PATH, NULL) != CODE_OK || strstr(value, "%00") != NULL)
+			return NULL;
+		return decode(value, arena);
+	}
+	return NULL;
+}
+
 bool url_is_endpoint(const char *text)
 {
 	OWN_STRUCT(arena) arena = arena_new();

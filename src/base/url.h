@@ -41,6 +41,10 @@ enum code url_resolve(const struct url *base, const char *location, struct arena
 /* Appends %XX for all but what RFC 3986 section 2.3 calls unreserved, and the bytes of `keep`. */
 void url_escape(struct buf *out, const char *text, const char *keep);
 
+/* Returns the decoded value of the parameter `name` in a query of the form a=1&b=2, or of its occurrence number `nth`
+ * (from 0). NULL if there is none, or if the value has a malformed escape or a NUL. */
+const char *url_query_value(const char *query, const char *name, size_t nth, struct arena *arena);
+
 /* Whether `text` is an http or https URL with a host, and without credentials or a query. */
 bool url_is_endpoint(const char *text);
 

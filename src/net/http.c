@@ -5,7 +5,6 @@
 
 #include "base/arena.h"
 #include "base/clock.h"
-#include "net/http_head.h"
 
 #include <assert.h>
 #include <stdbool.h>
@@ -27,21 +26,39 @@ struct http_server {
 	void *done_ctx;
 };
 
-struct connection {
+struct http_connection {
 	struct http_server *server;
 	struct conn *conn;
 	struct buf in;
 	bool last, begun; /* no request is read any more; a head has begun and its time runs */
 	bool is_paused;   /* its time slice is used up, and the timer continues it */
+	bool is_head;     /* the current request's method is HEAD */
+	struct http_deferred *deferred; /* the current request's answer has not been sent */
 };
 
-static void forget(struct connection *c)
+struct http_deferred {
+	struct http_connection *connection; /* NULL: it is closed */
+	bool is_finished;
+	struct http_answer answer;
+};
+
+static void free_deferred(struct http_deferred *deferred)
 {
+	buf_done(&deferred->answer.body);
+	free(deferred);
+}
+
+static void forget(struct http_connection *c)
+{
+	if (c->deferred != NULL && c->deferred->is_finished)
+		free_deferred(c->deferred);
+	else if (c->deferred != NULL)
+		c->deferred->connection = NULL;
 	buf_done(&c->in);
 	free(c);
 }
 
-static void hang_up(struct connection *c, bool flush)
+static void hang_up(struct http_connection *c, bool flush)
 {
 	conn_close(c->conn, flush);
 	forget(c);
@@ -54,18 +71,24 @@ static const char *reason(int status)
 		return "OK";
 	case 400:
 		return "Bad Request";
+	case 401:
+		return "Unauthorized";
+	case 403:
+		return "Forbidden";
 	case 404:
 		return "Not Found";
 	case 405:
 		return "Method Not Allowed";
 	case 431:
 		return "Request Header Fields Too Large";
+	case 503:
+		return "Service Unavailable";
 	default:
 		return "Internal Server Error";
 	}
 }
 
-static void send_answer(struct connection *c, const struct http_answer *answer, bool without_body)
+static void send_answer(struct http_connection *c, const struct http_answer *answer, bool without_body)
 {
 	char date[64], head[512];
 	time_t now = time(NULL);
@@ -75,16 +98,19 @@ static void send_answer(struct connection *c, const struct http_answer *answer, 
 	gmtime_r(&now, &tm);
 	strftime(date, sizeof date, "%a, %d %b %Y %H:%M:%S GMT", &tm);
 	len = snprintf(head, sizeof head,
-		       "HTTP/1.1 %d %s\r\nContent-Type: %s\r\nDate: %s\r\nContent-Length: %zu\r\n%s%s\r\n",
-		       answer->status, reason(answer->status), answer->content_type, date, answer->body.len,
+		       "HTTP/1.1 %d %s\r\nContent-Type: %s\r\nDate: %s\r\nContent-Length: %zu\r\n%s%s", answer->status,
+		       reason(answer->status), answer->content_type, date, answer->body.len,
 		       answer->no_cache ? "Cache-Control: no-cache\r\n" : "", c->last ? "Connection: close\r\n" : "");
 	assert(len > 0 && (size_t)len < sizeof head);
 	conn_write(c->conn, head, (size_t)len);
+	if (answer->headers != NULL)
+		conn_write(c->conn, answer->headers, strlen(answer->headers));
+	conn_write(c->conn, "\r\n", 2);
 	if (!without_body)
 		conn_write(c->conn, answer->body.data, answer->body.len);
 }
 
-static void refuse(struct connection *c, int status)
+static void refuse(struct http_connection *c, int status)
 {
 	struct http_answer answer = { .status = status, .content_type = "text/plain; charset=utf-8" };
 
@@ -94,36 +120,38 @@ static void refuse(struct connection *c, int status)
 	buf_done(&answer.body);
 }
 
-/* Returns the path of a request target, or NULL if the target is malformed. A server must also accept the absolute
- * form, "http://host/path", which clients send to proxies (RFC 9112, section 3.2.2). */
-static const char *target_path(char *target)
+/* Sets the path, the query and, if the target has one, the host. Returns false if the target is malformed. A server
+ * must also accept the absolute form, "http://host/path", which clients send to proxies (RFC 9112, section 3.2.2). */
+static bool split_target(char *target, struct arena *arena, struct http_request *request)
 {
 	size_t scheme = strncasecmp(target, "http://", 7) == 0 ? 7 : strncasecmp(target, "https://", 8) == 0 ? 8 : 0;
+	char *query = target;
 	size_t host;
 
-	target[strcspn(target, "?")] = '\0';
+	request->path = strsep(&query, "?");
+	request->query = query != NULL ? query : "";
 	if (scheme == 0)
-		return target[0] == '/' ? target : NULL;
+		return target[0] == '/';
 	host = strcspn(target + scheme, "/");
-	if (host == 0)
-		return NULL;
-	return target[scheme + host] != '\0' ? target + scheme + host : "/";
+	request->host = arena_strndup(arena, target + scheme, host);
+	request->path = target[scheme + host] != '\0' ? target + scheme + host : "/";
+	return host > 0;
 }
 
 /* Splits "GET /path?query HTTP/1.1" in place. Returns the version, or NULL if the line is malformed. */
-static const char *split_request_line(char *line, struct http_request *request)
+static const char *split_request_line(char *line, struct arena *arena, struct http_request *request)
 {
 	char *method = strsep(&line, " "), *target = strsep(&line, " ");
 
 	if (line == NULL || method[0] == '\0')
 		return NULL;
-	*request = (struct http_request){ method, target_path(target) };
-	if (request->path == NULL)
+	*request = (struct http_request){ .method = method };
+	if (!split_target(target, arena, request))
 		return NULL;
 	return strcmp(line, "HTTP/1.1") == 0 || strcmp(line, "HTTP/1.0") == 0 ? line : NULL;
 }
 
-static void serve_head(struct connection *c, struct span text)
+static void serve_head(struct http_connection *c, struct span text)
 {
 	const struct http_options *options = &c->server->options;
 	struct http_answer answer = { .status = 200, .content_type = "text/plain; charset=utf-8" };
@@ -133,20 +161,56 @@ static void serve_head(struct connection *c, struct span text)
 	struct http_head head;
 
 	if (http_head_parse(text, arena, &head, NULL) != CODE_OK ||
-	    (version = split_request_line(head.start_line, &request)) == NULL) {
+	    (version = split_request_line(head.start_line, arena, &request)) == NULL) {
 		refuse(c, 400);
 		return;
 	}
 	connection = http_head_field(&head, "Connection");
 	c->last = strcmp(version, "HTTP/1.0") == 0 || (connection != NULL && strcasecmp(connection, "close") == 0) ||
 		  head.content_length > 0 || http_head_field(&head, "Transfer-Encoding") != NULL;
+	c->is_head = strcmp(request.method, "HEAD") == 0;
+	request.host = request.host != NULL ? request.host : http_head_field(&head, "Host");
+	request.head = &head;
+	request.connection = c;
 	options->handler(options->ctx, &request, &answer);
-	send_answer(c, &answer, strcmp(request.method, "HEAD") == 0);
+	if (c->deferred == NULL)
+		send_answer(c, &answer, c->is_head);
 	buf_done(&answer.body);
 }
 
+struct http_deferred *http_defer(const struct http_request *request)
+{
+	struct http_connection *c = request->connection;
+
+	assert(c->deferred == NULL);
+	c->deferred = xcalloc(1, sizeof *c->deferred);
+	c->deferred->connection = c;
+	return c->deferred;
+}
+
+void http_finish(struct http_deferred *deferred, struct http_answer *answer)
+{
+	deferred->answer = *answer;
+	deferred->is_finished = true;
+	answer->body = (struct buf){ 0 };
+	if (deferred->connection == NULL)
+		free_deferred(deferred);
+	else
+		conn_want_write(deferred->connection->conn);
+}
+
+/* Returns true if it has sent an answer. */
+static bool send_deferred(struct http_connection *c)
+{
+	if (c->deferred == NULL || !c->deferred->is_finished)
+		return false;
+	send_answer(c, &c->deferred->answer, c->is_head);
+	free_deferred(TAKE(c->deferred));
+	return true;
+}
+
 /* Answers the next buffered request. Returns false if no complete head has arrived. */
-static bool next_request(struct connection *c)
+static bool next_request(struct http_connection *c)
 {
 	size_t len = http_head_length((struct span){ c->in.data, c->in.len < HEAD_MAX ? c->in.len : HEAD_MAX });
 
@@ -162,7 +226,7 @@ static bool next_request(struct connection *c)
 }
 
 /* A head has HEAD_MS from its first byte on, however it trickles in. */
-static void set_time(struct connection *c)
+static void set_time(struct http_connection *c)
 {
 	if (c->in.len > 0 && c->begun)
 		return;
@@ -174,7 +238,7 @@ static void set_time(struct connection *c)
 
 static void conn_opened(void *ctx)
 {
-	struct connection *c = ctx;
+	struct http_connection *c = ctx;
 	struct http_server *server = c->server;
 	struct conn *conn = c->conn;
 
@@ -188,14 +252,14 @@ static void conn_opened(void *ctx)
 
 static void conn_data(void *ctx, const uint8_t *data, size_t len)
 {
-	struct connection *c = ctx;
+	struct http_connection *c = ctx;
 
 	if (c->in.len > PIPELINE_MAX) { /* it sends on while we answer */
 		hang_up(c, false);
 		return;
 	}
 	buf_append(&c->in, data, len);
-	if (c->is_paused)
+	if (c->is_paused || c->deferred != NULL)
 		return;
 	set_time(c);
 	conn_want_write(c->conn);
@@ -203,13 +267,17 @@ static void conn_data(void *ctx, const uint8_t *data, size_t len)
 
 static void conn_writable(void *ctx)
 {
-	struct connection *c = ctx;
+	struct http_connection *c = ctx;
 	int64_t until_us = clock_mono_us() + SLICE_US;
-	bool served = false;
+	bool served = send_deferred(c);
 
-	while (!c->last && !c->is_paused && conn_room(c->conn) && next_request(c)) {
+	while (!c->last && !c->is_paused && c->deferred == NULL && conn_room(c->conn) && next_request(c)) {
 		served = true;
-		c->is_paused = c->in.len > 0 && clock_mono_us() > until_us;
+		c->is_paused = c->deferred == NULL && c->in.len > 0 && clock_mono_us() > until_us;
+	}
+	if (c->deferred != NULL) {
+		conn_timer(c->conn, -1); /* the handler's owner limits the time */
+		return;
 	}
 	if (c->last) {
 		hang_up(c, true);
@@ -230,7 +298,7 @@ static void conn_writable(void *ctx)
 
 static void conn_tick(void *ctx)
 {
-	struct connection *c = ctx;
+	struct http_connection *c = ctx;
 
 	if (!c->is_paused) {
 		hang_up(c, false);
@@ -252,7 +320,7 @@ static void accepted(void *ctx, int fd)
 {
 	static const struct conn_events events = { conn_opened, conn_data, conn_writable, conn_tick, conn_closed };
 	struct http_server *server = ctx;
-	struct connection *c = xcalloc(1, sizeof *c);
+	struct http_connection *c = xcalloc(1, sizeof *c);
 	const struct conn_options options = {
 		.fd = fd,
 		.slot = conn_share_add(server->options.share, fd),

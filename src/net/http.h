@@ -6,10 +6,11 @@
 #include "base/err.h"
 #include "base/loop.h"
 #include "net/conn.h"
+#include "net/http_head.h"
 #include "net/listener.h"
 #include "net/tls.h"
 
-/* A small HTTP/1.1 server (RFC 9112), plain or over TLS, for pages that are made on the spot: health, metrics, bundles.
+/* A small HTTP/1.1 server (RFC 9112), plain or over TLS, for health, metrics, bundles and the console.
  * Request bodies are not read: such a connection is closed after its answer. Connections are kept open between
  * requests. Limits: 16 KiB of request line and headers; 10 s for a handshake, for headers once begun, and 60 s between
  * requests; the connections of its share (net/conn_share.h). */
@@ -18,17 +19,29 @@ struct http_server;
 struct http_request {
 	const char *method; /* "GET" */
 	const char *path;   /* without the query */
+	const char *query;  /* as written, without "?"; "": none. See url_query_value */
+	const char *host;   /* of an absolute target, or else the Host field; NULL: neither */
+	const struct http_head *head;
+	struct http_connection *connection; /* for http_defer */
 };
 
 struct http_answer {
 	int status;               /* 200 */
 	const char *content_type; /* a constant */
+	const char *headers;      /* a constant with further header lines, each ending with CRLF; or NULL */
 	bool no_cache;            /* caches must ask again for each request */
 	struct buf body;
 };
 
 /* On the loop's thread; `answer` is 200 with an empty body until it says otherwise. */
 typedef void http_handler(void *ctx, const struct http_request *request, struct http_answer *answer);
+
+/* For a handler whose answer takes time. The server then ignores `answer`, and the connection's later requests wait.
+ * The request is valid only in the handler. */
+struct http_deferred *http_defer(const struct http_request *request);
+/* Call it once, on the loop's thread and after the handler has returned, even if the client has left or the server is
+ * closed. Takes the answer's body, and frees `deferred`. */
+void http_finish(struct http_deferred *deferred, struct http_answer *answer);
 
 struct http_options {
 	struct tls_context *tls; /* NULL: plain. It must outlive the server's loop */

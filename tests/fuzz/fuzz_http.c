@@ -4,6 +4,7 @@
  * The responses do not depend on how the bytes arrive. Each complete head gets one well-formed response, in order,
  * until a response closes the connection. The connection stays open only after a request without a body. */
 #include "base/clock.h"
+#include "base/url.h"
 #include "fuzz/input.h"
 #include "net/http.h"
 #include "net/http_head.h"
@@ -19,7 +20,11 @@ static struct loop *loop;
 
 static void echo(void *ctx, const struct http_request *request, struct http_answer *answer)
 {
+	OWN_STRUCT(arena) arena = arena_new();
+	const char *value = url_query_value(request->query, "x", 0, arena);
+
 	(void)ctx;
+	assert(value == NULL || strlen(value) < strlen(request->query));
 	assert(request->method[0] != '\0' && request->path[0] == '/' && strpbrk(request->path, "? \n") == NULL);
 	buf_printf(&answer->body, "%s %s", request->method, request->path);
 }

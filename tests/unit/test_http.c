@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "base/arena.h"
+#include "base/url.h"
 #include "lib/test.h"
 #include "net/http.h"
 
@@ -12,8 +13,35 @@
 
 static struct err err;
 
+static struct http_deferred *waiting;
+
+/* /wait is answered when /release is requested. */
+static void release(struct http_answer *answer)
+{
+	struct http_answer late = { .status = 503, .content_type = "text/plain" };
+
+	buf_puts(&answer->body, waiting != NULL ? "found " : "none ");
+	if (waiting == NULL)
+		return;
+	buf_puts(&late.body, "late");
+	http_finish(TAKE(waiting), &late);
+}
+
+static void describe(const struct http_request *request, struct http_answer *answer)
+{
+	answer->headers = "X-One: 1\r\nX-Two: 2\r\n";
+	buf_printf(&answer->body, "[%s|%s|%s] ", request->host, request->query,
+		   http_head_field(request->head, "x-field"));
+}
+
 static void answer_page(void *ctx, const struct http_request *request, struct http_answer *answer)
 {
+	if (strcmp(request->path, "/wait") == 0)
+		waiting = http_defer(request);
+	if (strcmp(request->path, "/release") == 0)
+		release(answer);
+	if (strcmp(request->path, "/describe") == 0)
+		describe(request, answer);
 	answer->content_type = "text/plain";
 	if (strcmp(request->path, "/missing") == 0)
 		answer->status = 404;
@@ -102,6 +130,83 @@ TEST(requests_on_one_connection_are_answered_in_turn)
 	CHECK(strstr(got, "Connection: close\r\n\r\nhello GET /missing") != NULL);
 	close(fd);
 	stop(&f);
+}
+
+TEST(a_handler_sees_the_host_the_query_and_the_fields)
+{
+	struct fixture f;
+	const char *got;
+	int fd;
+
+	start(&f);
+	fd = dial(f.port);
+	put(fd, "GET /describe?a=1&b=? HTTP/1.1\r\nHost: one:1\r\nX-Field: v\r\n\r\n"
+		"GET http://two:2/describe HTTP/1.1\r\nHost: one\r\nX-Field: w\r\nConnection: close\r\n\r\n");
+	got = read_until(fd, NULL);
+	CHECK(strstr(got, "\r\nX-One: 1\r\nX-Two: 2\r\n\r\n[one:1|a=1&b=?|v] ") != NULL);
+	CHECK(strstr(got, "[two:2||w] ") != NULL);
+	close(fd);
+	stop(&f);
+}
+
+static void release_waiting(int port)
+{
+	int fd = dial(port);
+
+	do
+		put(fd, "GET /release HTTP/1.1\r\n\r\n");
+	while (strstr(read_until(fd, "GET /release"), "found") == NULL);
+	close(fd);
+}
+
+TEST(a_deferred_answer_keeps_its_place_and_delays_no_other_connection)
+{
+	struct fixture f;
+	const char *got;
+	int fd;
+
+	start(&f);
+	fd = dial(f.port);
+	put(fd, "GET /wait HTTP/1.1\r\n\r\nGET /next HTTP/1.1\r\n\r\n");
+	release_waiting(f.port);
+	got = read_until(fd, "hello GET /next");
+	CHECK(strncmp(got, "HTTP/1.1 503 Service Unavailable\r\n", 34) == 0);
+	CHECK(strstr(got, "\r\n\r\nlateHTTP/1.1 200 OK\r\n") != NULL);
+	put(fd, "GET /wait HTTP/1.0\r\n\r\n");
+	release_waiting(f.port);
+	CHECK(strstr(read_until(fd, NULL), "Connection: close\r\n\r\nlate") != NULL);
+	close(fd);
+	stop(&f);
+}
+
+TEST(a_deferred_answer_may_outlive_its_connection)
+{
+	struct fixture f;
+	int fd;
+
+	start(&f);
+	fd = dial(f.port);
+	put(fd, "GET /first HTTP/1.1\r\n\r\nGET /wait HTTP/1.1\r\n\r\n");
+	read_until(fd, "hello GET /first");
+	shutdown(fd, SHUT_WR);
+	read_until(fd, NULL);
+	close(fd);
+	stop(&f);
+	if (waiting != NULL) /* unless the server paused after the first request */
+		http_finish(TAKE(waiting), &(struct http_answer){ .status = 200 });
+}
+
+TEST(query_values_are_decoded)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	const char *query = "qq=no&q=a+b%2Bc%26&&q&q=&bad=%4&nul=a%00b";
+
+	CHECK_STR(url_query_value(query, "q", 0, arena), "a b+c&");
+	CHECK_STR(url_query_value(query, "q", 1, arena), "");
+	CHECK(url_query_value(query, "q", 2, arena) == NULL);
+	CHECK(url_query_value(query, "bad", 0, arena) == NULL);
+	CHECK(url_query_value(query, "nul", 0, arena) == NULL);
+	CHECK(url_query_value("", "q", 0, arena) == NULL);
 }
 
 TEST(a_request_may_come_byte_by_byte)
