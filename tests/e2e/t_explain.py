@@ -36,7 +36,11 @@ def explained(w):
     # A token's alias, and the agent by it.
     token = s.cli("token", "generate", "-spiffeID", td + "/agent/node1").split(": ")[1].strip()
     agent = "%s/spire/agent/join_token/%s" % (td, token)
-    has("nobody has used the token", explain(s, "/service-a")[0][0][1], "agent %s is not attested" % agent, "spire-agent run -joinToken " + token)
+    has("nobody has used the token", explain(s, "/service-a")[0][0][1], "agent %s is not attested" % agent,
+        "trefoil-agent run -joinToken " + token)
+    _, out, err = s.cli("explain", "-spiffeID", td + "/service-a", code=None)
+    same("the reason is printed once", (out + err).count(agent + " is not attested"), 1)
+    has("the error", err, "is not issued: see the step marked BROKEN")
     has("the agent's own id", explain(s, agent[len(td):])[1], "is not attested")
     w.attest(s, "agent", token)
     explain(s, agent[len(td):], issued=True)

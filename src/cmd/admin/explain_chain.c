@@ -1,0 +1,654 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Uses only calls that any admin may make. Each entry with the SPIFFE ID has a chain of its own, which goes up parent
+ * by parent to an attested agent, and then checks the other conditions. The first broken link ends a chain. */
+#include "cmd/admin/explain_chain.h"
+
+#include "base/clock.h"
+#include "base/gotime.h"
+#include "cmd/admin/convert.h"
+#include "cmd/admin/explain_selectors.h"
+
+#include "agent.pb-c.h"
+#include "bundle.pb-c.h"
+#include "entry.pb-c.h"
+
+#include <ctype.h>
+#include <inttypes.h>
+#include <string.h>
+
+enum { STEPS_MAX = 64, PARENTS_MAX = 16, PAGE = 200, NAMED_MAX = 3 };
+
+#define SPIRE "/spire.api.server."
+static const struct rpc entries_rpc = { SPIRE "entry.v1.Entry/ListEntries", &pb__list_entries_response__descriptor },
+			agents_rpc = { SPIRE "agent.v1.Agent/ListAgents", &pb__list_agents_response__descriptor },
+			agent_rpc = { SPIRE "agent.v1.Agent/GetAgent", &pb__agent__descriptor },
+			bundle_rpc = { SPIRE "bundle.v1.Bundle/GetFederatedBundle", &pb__bundle__descriptor },
+			own_bundle_rpc = { SPIRE "bundle.v1.Bundle/GetBundle", &pb__bundle__descriptor },
+			federation_rpc = { "/" NAME ".cluster.v1.Cluster/Federation",
+					   &pb__cluster_federation__descriptor },
+			status_rpc = { "/" NAME ".cluster.v1.Cluster/Status", &pb__cluster_status__descriptor },
+			pods_rpc = { "/" NAME ".cluster.v1.Cluster/Pods", &pb__cluster_pods__descriptor },
+			tasks_rpc = { "/" NAME ".cluster.v1.Cluster/Tasks", &pb__cluster_tasks__descriptor };
+
+struct chain {
+	struct cli *cli;
+	const char *td;            /* the server's */
+	const Pb__SPIFFEID *agent; /* the one that is asked about; NULL: any will do */
+	Pb__Selector **selectors;  /* of the workload */
+	size_t n_selectors;
+	struct explain_step next; /* the part, subject and entry of the steps that are added now */
+	struct explain_step *steps;
+	size_t n;
+};
+
+static void check_part(struct chain *chain, enum explain_part part, const char *subject, const Pb__Entry *entry)
+{
+	chain->next = (struct explain_step){ .part = part, .subject = subject };
+	chain->next.entry_id = entry != NULL ? entry->id : NULL;
+}
+
+/* In a full chain a step replaces the last one, so that a broken link is never dropped. */
+static void add(struct chain *chain, enum explain_link link, const char *finding)
+{
+	chain->n -= chain->n == STEPS_MAX;
+	chain->next.link = link;
+	chain->next.finding = finding;
+	chain->steps[chain->n++] = chain->next;
+}
+
+#define SAY(chain, link, ...) add((chain), (link), arena_printf((chain)->cli->arena, __VA_ARGS__))
+/* Sets the remedy of the last step. */
+#define ADVISE(chain, ...) ((chain)->steps[(chain)->n - 1].remedy = arena_printf((chain)->cli->arena, __VA_ARGS__))
+
+static bool is_broken(const struct chain *chain)
+{
+	return chain->n > 0 && chain->steps[chain->n - 1].link == LINK_BROKEN;
+}
+
+/* --- texts and comparisons --- */
+
+static const char *id_text(const struct chain *chain, const Pb__SPIFFEID *id)
+{
+	return arena_printf(chain->cli->arena, "spiffe://%s%s", id->trust_domain, id->path);
+}
+
+static bool same_id(const Pb__SPIFFEID *a, const Pb__SPIFFEID *b)
+{
+	return strcmp(a->trust_domain, b->trust_domain) == 0 && strcmp(a->path, b->path) == 0;
+}
+
+static bool is_agent(const Pb__SPIFFEID *id)
+{
+	return strncmp(id->path, "/spire/agent/", 13) == 0;
+}
+
+static bool may_have_entries(const struct chain *chain, const Pb__SPIFFEID *id)
+{
+	return strcmp(id->trust_domain, chain->td) == 0 && id->path[0] != '\0' && strcmp(id->path, "/spire") != 0 &&
+	       strncmp(id->path, "/spire/", 7) != 0;
+}
+
+static const char *selectors_text(const struct chain *chain, Pb__Selector *const *selectors, size_t n)
+{
+	OWN_BUF text = { 0 };
+
+	for (size_t i = 0; i < n; i++)
+		buf_printf(&text, "%s%s:%s", i > 0 ? ", " : "", selectors[i]->type, selectors[i]->value);
+	return arena_strdup(chain->cli->arena, buf_text(&text));
+}
+
+/* Those of `wanted` that `have` lacks; NULL: none. */
+static const char *lacking(const struct chain *chain, Pb__Selector *const *wanted, size_t n_wanted,
+			   Pb__Selector *const *have, size_t n_have)
+{
+	Pb__Selector **missing = arena_alloc(chain->cli->arena, (n_wanted + 1) * sizeof(Pb__Selector *));
+	size_t n = 0;
+
+	for (size_t i = 0; i < n_wanted; i++) {
+		bool found = false;
+
+		for (size_t k = 0; k < n_have && !found; k++)
+			found = strcmp(wanted[i]->type, have[k]->type) == 0 &&
+				strcmp(wanted[i]->value, have[k]->value) == 0;
+		if (!found)
+			missing[n++] = wanted[i];
+	}
+	return n == 0 ? NULL : selectors_text(chain, missing, n);
+}
+
+/* --- what the server says --- */
+
+static enum code find_entries(const struct chain *chain, const Pb__SPIFFEID *id, Pb__ListEntriesResponse **out,
+			      struct err *err)
+{
+	Pb__ListEntriesRequest request = PB__LIST_ENTRIES_REQUEST__INIT;
+	Pb__ListEntriesRequest__Filter filter = PB__LIST_ENTRIES_REQUEST__FILTER__INIT;
+	static Pb__ListEntriesResponse none = PB__LIST_ENTRIES_RESPONSE__INIT;
+	Pb__SPIFFEID by = *id;
+
+	*out = &none;
+	if (!may_have_entries(chain, id)) /* the server refuses to look */
+		return CODE_OK;
+	filter.by_spiffe_id = &by;
+	request.filter = &filter;
+	request.page_size = PAGE;
+	return cli_call(chain->cli, &entries_rpc, &request, out, err);
+}
+
+/* NULL: there is none. */
+static enum code find_agent(const struct chain *chain, const Pb__SPIFFEID *id, Pb__Agent **out, struct err *err)
+{
+	Pb__GetAgentRequest request = PB__GET_AGENT_REQUEST__INIT;
+	Pb__SPIFFEID asked = *id;
+	enum code rc;
+
+	*out = NULL;
+	if (!is_agent(id))
+		return CODE_OK;
+	request.id = &asked;
+	rc = cli_call(chain->cli, &agent_rpc, &request, out, err);
+	return rc == CODE_NOT_FOUND ? CODE_OK : rc;
+}
+
+static enum code find_matching(const struct chain *chain, const Pb__Entry *alias, Pb__ListAgentsResponse **out,
+			       struct err *err)
+{
+	Pb__ListAgentsRequest request = PB__LIST_AGENTS_REQUEST__INIT;
+	Pb__ListAgentsRequest__Filter filter = PB__LIST_AGENTS_REQUEST__FILTER__INIT;
+	Pb__SelectorMatch match = PB__SELECTOR_MATCH__INIT;
+
+	match.match = PB__SELECTOR_MATCH__MATCH_BEHAVIOR__MATCH_SUPERSET;
+	match.selectors = alias->selectors;
+	match.n_selectors = alias->n_selectors;
+	filter.by_selector_match = &match;
+	request.filter = &filter;
+	request.page_size = PAGE;
+	return cli_call(chain->cli, &agents_rpc, &request, out, err);
+}
+
+/* --- links --- */
+
+static void check_agent(struct chain *chain, const Pb__Agent *agent)
+{
+	const char *id = id_text(chain, agent->id);
+	char time[GO_TIME_MAX];
+
+	check_part(chain, EXPLAIN_AGENT, id, NULL);
+	if (chain->agent != NULL && !same_id(agent->id, chain->agent)) {
+		SAY(chain, LINK_BROKEN, "the entry is delivered to agent %s, not to %s", id,
+		    id_text(chain, chain->agent));
+	} else if (agent->banned) {
+		SAY(chain, LINK_BROKEN, "agent %s is banned", id);
+		ADVISE(chain, "run `" NAME " agent evict -spiffeID %s` so that it can attest again%s", id,
+		       strcmp(agent->attestation_type, "join_token") == 0
+			       ? " with a new join token, generated with the same -spiffeID as before"
+			       : "");
+	} else if (agent->x509svid_expires_at <= clock_wall_s()) {
+		SAY(chain, LINK_BROKEN, "agent %s must attest again: its SVID expired at %s", id,
+		    go_time_utc(agent->x509svid_expires_at, time));
+		ADVISE(chain, "check that the agent is running, and read its log");
+	} else {
+		SAY(chain, LINK_OK, "agent %s is attested by %s, and its SVID is valid until %s", id,
+		    agent->attestation_type, go_time_utc(agent->x509svid_expires_at, time));
+	}
+}
+
+static void miss_agent(struct chain *chain, const Pb__SPIFFEID *agent)
+{
+	static const char by_token[] = "/spire/agent/join_token/";
+
+	check_part(chain, EXPLAIN_AGENT, id_text(chain, agent), NULL);
+	SAY(chain, LINK_BROKEN, "agent %s is not attested", id_text(chain, agent));
+	if (strncmp(agent->path, by_token, strlen(by_token)) == 0)
+		ADVISE(chain,
+		       "Run the enroll command that was printed with its token, or start the agent with `" NAME
+		       "-agent run -joinToken %s`. If that token is used, expired or from another server, create a new "
+		       "one with `" NAME " agent token -name NAME`",
+		       agent->path + strlen(by_token));
+	else
+		ADVISE(chain, "Check the agent's log for the reason; `" NAME " agent list` shows the attested agents");
+}
+
+/* Banned agents and those that are gone count only where there is no other. */
+static void drop_absent(Pb__ListAgentsResponse *matching)
+{
+	size_t n = 0;
+
+	for (size_t i = 0; i < matching->n_agents; i++)
+		if (!matching->agents[i]->banned && matching->agents[i]->x509svid_expires_at > clock_wall_s())
+			matching->agents[n++] = matching->agents[i];
+	if (matching->n_agents > 0 && (n > 0 || matching->next_page_token[0] == '\0'))
+		matching->n_agents = n > 0 ? n : 1;
+}
+
+/* An entry below the server itself stands for all nodes with its selectors. */
+static enum code climb_to_nodes(struct chain *chain, const Pb__Entry *alias, struct err *err)
+{
+	const char *wanted = selectors_text(chain, alias->selectors, alias->n_selectors);
+	Pb__ListAgentsResponse *matching;
+	OWN_BUF names = { 0 };
+	Pb__Agent *agent;
+
+	check_part(chain, EXPLAIN_ALIAS, id_text(chain, alias->spiffe_id), alias);
+	SAY(chain, LINK_OK, "node entry %s assigns %s to agents with the selectors %s", alias->id,
+	    id_text(chain, alias->spiffe_id), wanted);
+	if (chain->agent != NULL) {
+		const char *missing;
+
+		TRY(find_agent(chain, chain->agent, &agent, err));
+		if (agent == NULL) {
+			miss_agent(chain, chain->agent);
+			return CODE_OK;
+		}
+		missing = lacking(chain, alias->selectors, alias->n_selectors, agent->selectors, agent->n_selectors);
+		check_part(chain, EXPLAIN_AGENT, id_text(chain, chain->agent), NULL);
+		if (missing != NULL)
+			SAY(chain, LINK_BROKEN, "agent %s lacks the selectors %s", id_text(chain, chain->agent),
+			    missing);
+		else
+			check_agent(chain, agent);
+		return CODE_OK;
+	}
+	TRY(find_matching(chain, alias, &matching, err));
+	drop_absent(matching);
+	check_part(chain, EXPLAIN_AGENT, "", NULL);
+	if (matching->n_agents == 0) {
+		SAY(chain, LINK_BROKEN, "no agent has the selectors %s", wanted);
+		ADVISE(chain, "`" NAME " agent show -spiffeID ID` shows an agent's selectors");
+	} else if (matching->n_agents == 1) {
+		check_agent(chain, matching->agents[0]);
+	} else {
+		for (size_t i = 0; i < matching->n_agents && i < NAMED_MAX; i++)
+			buf_printf(&names, "%s%s", i > 0 ? ", " : "", id_text(chain, matching->agents[i]->id));
+		SAY(chain, LINK_OK, "%zu%s agents have these selectors: %s%s", matching->n_agents,
+		    matching->next_page_token[0] != '\0' ? " or more" : "", buf_text(&names),
+		    matching->n_agents > NAMED_MAX ? ", ..." : "");
+	}
+	return CODE_OK;
+}
+
+/* One parent up; several entries may have its id: the first whose chain holds counts, else the last one is shown. */
+static enum code climb(struct chain *chain, const Pb__SPIFFEID *parent, int depth, struct err *err)
+{
+	const char *id = id_text(chain, parent);
+	size_t from = chain->n;
+	Pb__ListEntriesResponse *above;
+	Pb__Agent *agent;
+
+	TRY(find_agent(chain, parent, &agent, err));
+	if (agent != NULL) {
+		check_agent(chain, agent);
+		return CODE_OK;
+	}
+	if (is_agent(parent)) {
+		miss_agent(chain, parent);
+		return CODE_OK;
+	}
+	TRY(find_entries(chain, parent, &above, err));
+	check_part(chain, EXPLAIN_PARENT, id, NULL);
+	if (depth == PARENTS_MAX) {
+		SAY(chain, LINK_BROKEN, "the parent chain at %s is circular or has more than 16 levels", id);
+		return CODE_OK;
+	}
+	if (above->n_entries == 0) {
+		SAY(chain, LINK_BROKEN, "the parent ID %s is not the SPIFFE ID of any agent or entry", id);
+		ADVISE(chain, "If it is spelled correctly, assign it to a group of agents with `" NAME
+			      " entry create -node -spiffeID ID -selector ...` or to one agent with `" NAME
+			      " token generate -spiffeID ID`, or use an agent's own SPIFFE ID as the parent ID");
+		return CODE_OK;
+	}
+	for (size_t i = 0; i < above->n_entries; i++) {
+		const Pb__Entry *entry = above->entries[i];
+
+		chain->n = from;
+		if (strcmp(entry->parent_id->path, "/spire/server") == 0) {
+			TRY(climb_to_nodes(chain, entry, err));
+		} else {
+			check_part(chain, EXPLAIN_PARENT, id, entry);
+			SAY(chain, LINK_OK, "entry %s has the SPIFFE ID %s and the parent ID %s", entry->id, id,
+			    id_text(chain, entry->parent_id));
+			TRY(climb(chain, entry->parent_id, depth + 1, err));
+		}
+		if (!is_broken(chain))
+			return CODE_OK;
+	}
+	return CODE_OK;
+}
+
+/* --- bundles of other trust domains --- */
+
+/* ", 3 h 20 min ago": in two units at most. */
+static void put_age(struct buf *out, int64_t s)
+{
+	if (s < 60)
+		buf_printf(out, ", %" PRId64 " s ago", s < 0 ? 0 : s);
+	else if (s < 3600)
+		buf_printf(out, ", %" PRId64 " min ago", s / 60);
+	else if (s < 86400)
+		buf_printf(out, ", %" PRId64 " h %" PRId64 " min ago", s / 3600, s % 3600 / 60);
+	else
+		buf_printf(out, ", %" PRId64 " d %" PRId64 " h ago", s / 86400, s % 86400 / 3600);
+}
+
+static void put_current(struct buf *out, const Pb__ClusterFederation *looks)
+{
+	char time[GO_TIME_MAX];
+
+	if (looks->current_at != 0) {
+		buf_printf(out, "was last refreshed at %s", go_time_utc(looks->current_at / 1000, time));
+		put_age(out, (clock_wall_ms() - looks->current_at) / 1000);
+		return;
+	}
+	buf_puts(out, "has not been refreshed since the servers started");
+	for (size_t i = 0; i < looks->n_silent; i++)
+		buf_printf(out, "%s%s",
+			   i == 0 ? "; these members did not respond and may have newer information: " : ", ",
+			   looks->silent[i]);
+}
+
+static void put_next(struct buf *out, const Pb__ClusterFederation *looks)
+{
+	const char *who = looks->looks[0] == '\0' ? "the server" : looks->looks;
+	char time[GO_TIME_MAX];
+
+	if (looks->next_at == 0)
+		buf_puts(out, "no refresh is scheduled, because only the leader schedules refreshes and no leader is "
+			      "reachable");
+	else if (looks->next_at <= clock_wall_ms())
+		buf_printf(out, "%s is refreshing it now", who);
+	else
+		buf_printf(out, "%s refreshes it next at %s", who, go_time_utc(looks->next_at / 1000, time));
+}
+
+/* How old what is here may be, and why. Servers that are not ours do not say. */
+static enum code look_at_refresh(struct chain *chain, const char *td, struct err *err)
+{
+	Pb__ClusterFederationRequest request = PB__CLUSTER_FEDERATION_REQUEST__INIT;
+	Pb__ClusterFederation *looks;
+	char time[GO_TIME_MAX];
+	OWN_BUF text = { 0 };
+	enum code rc;
+
+	request.trust_domain = td;
+	rc = cli_call(chain->cli, &federation_rpc, &request, &looks, err);
+	if (rc == CODE_UNIMPLEMENTED || (rc == CODE_OK && !looks->related))
+		return CODE_OK;
+	TRY(rc);
+	buf_printf(&text, "the bundle of %s ", td);
+	put_current(&text, looks);
+	buf_puts(&text, "; ");
+	put_next(&text, looks);
+	if (looks->failed_at != 0)
+		buf_printf(&text, ". Every refresh since %s has failed: %s",
+			   go_time_utc(looks->failing_since / 1000, time), looks->error);
+	SAY(chain, looks->failed_at != 0 || looks->current_at == 0 ? LINK_NOTE : LINK_OK, "%s", buf_text(&text));
+	chain->steps[chain->n - 1].refresh = looks;
+	if (looks->failed_at != 0)
+		ADVISE(chain,
+		       "After you fix the cause, run `" NAME " federation refresh -id %s` to refresh immediately", td);
+	return CODE_OK;
+}
+
+/* What is issued, and does not hold up the identity itself. */
+static enum code look_at_federation(struct chain *chain, const Pb__Entry *entry, struct err *err)
+{
+	for (size_t i = 0; i < entry->n_federates_with; i++) {
+		Pb__GetFederatedBundleRequest request = PB__GET_FEDERATED_BUNDLE_REQUEST__INIT;
+		const char *td = entry->federates_with[i];
+		Pb__Bundle *bundle;
+		enum code rc;
+
+		request.trust_domain = td;
+		rc = cli_call(chain->cli, &bundle_rpc, &request, &bundle, err);
+		check_part(chain, EXPLAIN_BUNDLE, td, NULL);
+		if (rc == CODE_NOT_FOUND) {
+			SAY(chain, LINK_NOTE,
+			    "the bundle of %s is missing, so the workload cannot verify that trust domain", td);
+			ADVISE(chain, "Add the bundle with `" NAME " bundle set` or `" NAME " federation create`");
+		} else if (rc != CODE_OK) {
+			return rc;
+		} else if (bundle->n_x509_authorities == 0) {
+			SAY(chain, LINK_NOTE, "the bundle of %s has no X.509 authority", td);
+		} else {
+			SAY(chain, LINK_OK, "the bundle of %s is present, with %zu X.509 and %zu JWT authorities", td,
+			    bundle->n_x509_authorities, bundle->n_jwt_authorities);
+		}
+		TRY(look_at_refresh(chain, td, err));
+	}
+	return CODE_OK;
+}
+
+/* Whether this server signs; one without other members has no reason not to, one that is not ours does not say. */
+static enum code look_at_signer(struct chain *chain, const Pb__Entry *entry, struct err *err)
+{
+	Pb__ClusterStatusRequest request = PB__CLUSTER_STATUS_REQUEST__INIT;
+	Pb__ClusterStatus *status;
+	enum code rc;
+
+	request.path = entry->spiffe_id->path;
+	rc = cli_call(chain->cli, &status_rpc, &request, &status, err);
+	if (rc == CODE_UNIMPLEMENTED || rc == CODE_FAILED_PRECONDITION)
+		return CODE_OK;
+	if (rc != CODE_OK)
+		return rc;
+	check_part(chain, EXPLAIN_SERVER, status->node, NULL);
+	if (status->path_closed)
+		SAY(chain, LINK_BROKEN,
+		    "this server (%s) has no contact with a leader, and fail_closed covers this path", status->node);
+	else if (status->quorum)
+		SAY(chain, LINK_OK, "this server (%s) has contact with the leader and can sign", status->node);
+	else if (status->signing_budget_s > 0)
+		SAY(chain, LINK_NOTE,
+		    "this server (%s) has no contact with a leader; it can sign for another %" PRId64 " s",
+		    status->node, (int64_t)status->signing_budget_s);
+	else
+		SAY(chain, LINK_BROKEN,
+		    "this server (%s) has no contact with a leader, and its signing budget (max_staleness) is used up",
+		    status->node);
+	if (is_broken(chain))
+		ADVISE(chain, "`" NAME " status` shows which members are unreachable");
+	return CODE_OK;
+}
+
+/* External plugins that do not run. Servers that are not ours have none to tell of, and not everybody may ask. */
+static void look_at_plugins(struct chain *chain)
+{
+	Pb__ClusterTasksRequest request = PB__CLUSTER_TASKS_REQUEST__INIT;
+	Pb__ClusterTasks *tasks;
+	struct err ignored;
+
+	if (cli_call(chain->cli, &tasks_rpc, &request, &tasks, &ignored) != CODE_OK)
+		return;
+	check_part(chain, EXPLAIN_SERVER, tasks->node, NULL);
+	for (size_t i = 0; i < tasks->n_plugins; i++)
+		if (!tasks->plugins[i]->runs)
+			SAY(chain, LINK_NOTE,
+			    "%s \"%s\" is not running on this server, so requests that need the plugin must wait: %s",
+			    tasks->plugins[i]->type, tasks->plugins[i]->name, tasks->plugins[i]->why);
+}
+
+/* The limit leaves room for the steps that decide the outcome. */
+static void look_at_selectors(struct chain *chain, const Pb__Entry *entry)
+{
+	for (size_t i = 0; i < entry->n_selectors && chain->n < STEPS_MAX / 4; i++) {
+		const char *note = explain_selector(entry->selectors[i], chain->cli->arena);
+
+		if (note != NULL)
+			add(chain, LINK_NOTE, note);
+	}
+}
+
+static enum code follow(struct chain *chain, const Pb__Entry *entry, struct err *err)
+{
+	const char *wanted = selectors_text(chain, entry->selectors, entry->n_selectors), *missing;
+	char time[GO_TIME_MAX];
+
+	chain->n = 0;
+	check_part(chain, EXPLAIN_ENTRY, id_text(chain, entry->spiffe_id), entry);
+	SAY(chain, LINK_OK, "entry %s matches workloads with the selectors %s and has the parent ID %s", entry->id,
+	    wanted, id_text(chain, entry->parent_id));
+	if (!entry->store_svid && strcmp(entry->parent_id->path, "/spire/server") != 0)
+		look_at_selectors(chain, entry);
+	if (entry->expires_at != 0 && entry->expires_at <= clock_wall_s()) {
+		SAY(chain, LINK_BROKEN,
+		    "the entry expired at %s and will be pruned within minutes; agents get SVIDs for it only "
+		    "until then",
+		    go_time_utc(entry->expires_at, time));
+		ADVISE(chain,
+		       "To keep it, run `" NAME
+		       " entry update -entryID %s -entryExpiry 0` with all of the entry's other flags",
+		       entry->id);
+		return CODE_OK;
+	}
+	if (strcmp(entry->parent_id->path, "/spire/server") == 0)
+		TRY(climb_to_nodes(chain, entry, err));
+	else
+		TRY(climb(chain, entry->parent_id, 0, err));
+	if (is_broken(chain))
+		return CODE_OK;
+	check_part(chain, EXPLAIN_WORKLOAD, "", NULL);
+	missing = lacking(chain, entry->selectors, entry->n_selectors, chain->selectors, chain->n_selectors);
+	if (chain->n_selectors > 0 && missing != NULL) {
+		SAY(chain, LINK_BROKEN,
+		    "the agent receives the entry, but the workload lacks the selectors %s (it has %s)", missing,
+		    selectors_text(chain, chain->selectors, chain->n_selectors));
+		ADVISE(chain,
+		       "To change the entry's selectors, run `" NAME
+		       " entry update -entryID %s` with all of the entry's flags",
+		       entry->id);
+		return CODE_OK;
+	}
+	if (chain->n_selectors > 0)
+		SAY(chain, LINK_OK, "the workload has all of the entry's selectors");
+	if (entry->store_svid)
+		SAY(chain, LINK_NOTE,
+		    "the entry has -storeSVID: the agent passes the SVID to an SVIDStore plugin, not to workloads");
+	TRY(look_at_federation(chain, entry, err));
+	look_at_plugins(chain);
+	return look_at_signer(chain, entry, err);
+}
+
+/* --- the question --- */
+
+/* NULL: nobody knows of any. Not every server knows pods. */
+static const Pb__ClusterPods *find_pods(struct cli *cli, const Pb__SPIFFEID *id)
+{
+	Pb__ClusterPodsRequest request = PB__CLUSTER_PODS_REQUEST__INIT;
+	Pb__ClusterPods *pods;
+	struct err ignored;
+
+	request.path = id->path;
+	return cli_call(cli, &pods_rpc, &request, &pods, &ignored) == CODE_OK && pods->n_pods > 0 ? pods : NULL;
+}
+
+static enum code read_question(struct chain *chain, const struct explain_question *question, Pb__SPIFFEID **id,
+			       struct err *err)
+{
+	struct arena *arena = chain->cli->arena;
+	Pb__SPIFFEID *agent;
+
+	TRY(convert_id(question->spiffe_id, arena, id, err));
+	if (question->agent[0] != '\0') {
+		TRY(convert_id(question->agent, arena, &agent, err));
+		chain->agent = agent;
+	}
+	return convert_selectors(&question->selectors, arena, &chain->selectors, &chain->n_selectors, err);
+}
+
+static enum code learn_td(struct chain *chain, struct err *err)
+{
+	Pb__GetBundleRequest request = PB__GET_BUNDLE_REQUEST__INIT;
+	Pb__Bundle *bundle;
+
+	TRY(cli_call(chain->cli, &own_bundle_rpc, &request, &bundle, err));
+	chain->td = bundle->trust_domain;
+	return CODE_OK;
+}
+
+/* People know an agent by the name that its token gave it. */
+static enum code resolve_agent(struct chain *chain, struct err *err)
+{
+	Pb__ListEntriesResponse *named;
+	Pb__Agent *agent = NULL;
+
+	if (chain->agent == NULL)
+		return CODE_OK;
+	TRY(find_entries(chain, chain->agent, &named, err));
+	for (size_t i = named->n_entries; i > 0 && agent == NULL; i--) /* the latest one */
+		TRY(find_agent(chain, named->entries[i - 1]->parent_id, &agent, err));
+	if (agent != NULL)
+		chain->agent = agent->id;
+	return CODE_OK;
+}
+
+/* A chain of one link: an agent has its own id by attestation; any other needs an entry. */
+static enum code follow_without_entry(struct chain *chain, const Pb__SPIFFEID *id, struct err *err)
+{
+	check_part(chain, EXPLAIN_ENTRY, id_text(chain, id), NULL);
+	if (strcmp(id->trust_domain, chain->td) != 0) {
+		SAY(chain, LINK_BROKEN, "this server's trust domain is %s", chain->td);
+		ADVISE(chain, "run the command against a server of %s", id->trust_domain);
+	} else if (is_agent(id)) {
+		return climb(chain, id, 0, err);
+	} else if (!may_have_entries(chain, id)) {
+		SAY(chain, LINK_BROKEN,
+		    "a workload's SPIFFE ID must have a path, and the path must not be under /spire");
+	} else {
+		SAY(chain, LINK_BROKEN, "no entry has this SPIFFE ID");
+		ADVISE(chain, "create one with `" NAME " entry create -spiffeID %s -parentID ID -selector TYPE:VALUE`",
+		       id_text(chain, id));
+	}
+	return CODE_OK;
+}
+
+static void keep_chain(const struct chain *chain, const char *entry_id, struct explanation *out)
+{
+	struct explain_step *steps = arena_memdup(chain->cli->arena, chain->steps, chain->n * sizeof *steps);
+
+	out->chains[out->n_chains++] = (struct explain_chain){ entry_id, steps, chain->n };
+	out->issued = out->issued || !is_broken(chain);
+}
+
+enum code explain(struct cli *cli, const struct explain_question *question, struct explanation *out, struct err *err)
+{
+	struct chain chain = { .cli = cli, .steps = arena_alloc(cli->arena, STEPS_MAX * sizeof *chain.steps) };
+	struct explanation result = { 0 };
+	Pb__ListEntriesResponse *found;
+	Pb__SPIFFEID *id;
+
+	TRY(read_question(&chain, question, &id, err));
+	TRY(learn_td(&chain, err));
+	TRY(resolve_agent(&chain, err));
+	TRY(find_entries(&chain, id, &found, err));
+	result.spiffe_id = id_text(&chain, id);
+	result.chains = arena_alloc(cli->arena, (found->n_entries + 1) * sizeof *result.chains);
+	if (found->n_entries == 0) {
+		TRY(follow_without_entry(&chain, id, err));
+		keep_chain(&chain, NULL, &result);
+	}
+	for (size_t i = 0; i < found->n_entries; i++) {
+		TRY(follow(&chain, found->entries[i], err));
+		keep_chain(&chain, found->entries[i]->id, &result);
+	}
+	result.pods = find_pods(cli, id);
+	*out = result;
+	return CODE_OK;
+}
+
+bool explain_is_broken(const struct explain_chain *chain)
+{
+	return chain->steps[chain->n_steps - 1].link == LINK_BROKEN;
+}
+
+const char *explain_link_name(enum explain_link link)
+{
+	return link == LINK_OK ? "ok" : link == LINK_NOTE ? "note" : "broken";
+}
+
+const char *explain_step_text(const struct explain_step *step, struct arena *arena)
+{
+	if (step->remedy == NULL)
+		return step->finding;
+	return arena_printf(arena, "%s%s %s", step->finding, isupper((unsigned char)step->remedy[0]) ? "." : ";",
+			    step->remedy);
+}

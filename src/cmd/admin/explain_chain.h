@@ -1,0 +1,62 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef CMD_ADMIN_EXPLAIN_CHAIN_H
+#define CMD_ADMIN_EXPLAIN_CHAIN_H
+
+#include "cli/cli.h"
+
+#include "cluster.pb-c.h"
+
+/* Finds out why an identity is or is not issued, for `explain` and the console. Prints nothing. */
+
+enum explain_link { LINK_OK, LINK_NOTE, LINK_BROKEN };
+
+/* What a step checks. */
+enum explain_part {
+	EXPLAIN_ENTRY,  /* an entry with the SPIFFE ID */
+	EXPLAIN_PARENT, /* an entry above it */
+	EXPLAIN_ALIAS,  /* a node entry */
+	EXPLAIN_AGENT,
+	EXPLAIN_WORKLOAD,
+	EXPLAIN_BUNDLE, /* of a federated trust domain */
+	EXPLAIN_SERVER,
+};
+
+struct explain_step {
+	enum explain_link link;
+	enum explain_part part;
+	const char *subject;  /* the part's SPIFFE ID or name; may be empty */
+	const char *entry_id; /* of an entry, a parent or an alias; else NULL */
+	const char *finding;
+	const char *remedy;                   /* NULL: none */
+	const Pb__ClusterFederation *refresh; /* of the bundle of `subject`, in the step that is about its refreshes */
+};
+
+/* From an entry up through its parents to an agent, and then the other conditions. A broken step is the last. */
+struct explain_chain {
+	const char *entry_id; /* NULL: no entry has the SPIFFE ID */
+	struct explain_step *steps;
+	size_t n_steps;
+};
+
+struct explain_question {
+	const char *spiffe_id;
+	const char *agent;        /* "": any agent */
+	struct strings selectors; /* of the workload; none: they are not checked */
+};
+
+struct explanation {
+	const char *spiffe_id;
+	bool issued;
+	struct explain_chain *chains; /* one for each entry, and at least one */
+	size_t n_chains;
+	const Pb__ClusterPods *pods; /* that request the SPIFFE ID and are refused; NULL: none is known */
+};
+
+/* The result is in cli->arena. */
+enum code explain(struct cli *cli, const struct explain_question *question, struct explanation *out, struct err *err);
+
+bool explain_is_broken(const struct explain_chain *chain);
+const char *explain_link_name(enum explain_link link);                               /* "ok", "note", "broken" */
+const char *explain_step_text(const struct explain_step *step, struct arena *arena); /* the finding and the remedy */
+
+#endif
