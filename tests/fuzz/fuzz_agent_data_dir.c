@@ -79,9 +79,9 @@ static enum code load(struct agent *agent, struct buf *state)
 /* Opening an agent creates TLS contexts, which is too slow to repeat for each input. */
 static void open_agent(struct agent *agent)
 {
-	static const char *servers[] = { "127.0.0.1" };
+	static const char *servers[] = { "127.0.0.1:1" };
 	static char data_dir[128], keys_path[128];
-	static struct config_agent keys = { .servers = { .items = servers, .n = 1 }, .keys_path = keys_path };
+	static struct config_agent keys = { .addresses = { .items = servers, .n = 1 }, .keys_path = keys_path };
 	static struct config config = { .trust_domain = "example.org", .data_dir = data_dir, .agent = &keys };
 	struct err err;
 

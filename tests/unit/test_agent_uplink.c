@@ -46,15 +46,17 @@ static void connect_and_run(void *run)
 
 static void with_servers(size_t n, void (*run)(void))
 {
-	static const char *names[] = { "127.0.0.1", "127.0.0.2" };
-	struct config_agent agent = { .servers = { names, n } };
+	const char *names[] = { "127.0.0.1", "127.0.0.2" };
+	OWN_STRUCT(arena) texts = arena_new();
+	struct config_agent agent = { .addresses = { names, n } };
 	const struct config config = { .trust_domain = "example.org", .agent = &agent };
 	struct loop *loop = loop_new_private("test");
 	struct conn_pool *pool = conn_pool_new(loop);
 
 	current = fake_grpc_start(names[0], 0, NULL);
 	other = fake_grpc_start(names[1], current->port, NULL);
-	agent.server_port = current->port;
+	for (size_t i = 0; i < n; i++)
+		names[i] = arena_printf(texts, "%s:%d", names[i], current->port);
 	CHECK_CODE(uplink_new(&config, pool, &uplink, &err), CODE_OK);
 	uplink_set_bundle(uplink, fake_bundle());
 	CHECK(loop_run_task(loop, connect_and_run, (void *)run));

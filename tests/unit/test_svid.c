@@ -94,7 +94,9 @@ TEST(the_channel_of_a_nested_server_or_a_probe)
 static void connect_agent(void *arg __attribute__((unused)))
 {
 	static const char *name = "127.0.0.1";
-	struct config_agent agent = { .servers = { &name, 1 }, .server_port = server->port };
+	OWN_STRUCT(arena) texts = arena_new();
+	const char *address = arena_printf(texts, "%s:%d", name, server->port);
+	struct config_agent agent = { .addresses = { &address, 1 } };
 	const struct config config = { .trust_domain = TD, .agent = &agent };
 	struct uplink *uplink;
 
