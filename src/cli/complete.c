@@ -3,6 +3,7 @@
 #include "cli/command.h"
 
 #include "cli/hand_over.h"
+#include "cli/table_flag.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -121,6 +122,8 @@ static void complete(const struct command *commands, int argc, char **argv, bool
 		offer_next(commands, &begun);
 	if (begun.waits != NULL && strcmp(begun.waits->name, "output") == 0) {
 		offer(&begun, "pretty", strlen("pretty"), "Human-readable text");
+		if (begun.waits->set == cli_set_table_output && !begun.spire)
+			offer(&begun, "table", strlen("table"), "One row for each item");
 		offer(&begun, "json", strlen("json"), "JSON, for scripts");
 	}
 }

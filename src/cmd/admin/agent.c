@@ -5,6 +5,7 @@
 #include "cli/print.h"
 #include "cmd/admin/convert.h"
 #include "cmd/admin/print_records.h"
+#include "cmd/admin/record_tables.h"
 #include "cmd/commands.h"
 #include "proto/mask.h"
 
@@ -104,6 +105,8 @@ static enum code run_list(struct cli *cli, const void *options, struct err *err)
 	} while (request.page_token[0] != '\0');
 	if (cli_json(cli))
 		return cli_print_json(&all, err);
+	if (cli_table(cli))
+		return print_agent_table(cli, all.agents, all.n_agents, err);
 	if (all.n_agents == 0) {
 		printf("No attested agents found\n");
 		return CODE_OK;
@@ -188,31 +191,29 @@ static enum code run_evict(struct cli *cli, const void *options, struct err *err
 	return finish(cli, reply, "Agent evicted successfully", err);
 }
 
-static const struct flag filter_flags[] = {
-	CLI_FLAGS(struct filter_options),
-	FLAG_STRINGS(struct filter_options, selectors, "selector", "Filter by selector, as type:value (repeatable)"),
-	FLAG_STRING(struct filter_options, match_selectors, "matchSelectorsOn", "superset",
-		    "Match mode for -selector: exact, any, superset or subset"),
-	FLAG_STRING(struct filter_options, attestation_type, "attestationType", "",
-		    "Filter by attestation type, for example join_token"),
-	FLAG_STRING(struct filter_options, expires_before, "expiresBefore", "",
-		    "Filter by SVID expiry before this time (format: 2006-01-02 15:04:05 -0700 -07)"),
-	FLAG_VALUE(struct filter_options, banned, "banned", set_yes_no,
-		   "Filter by whether the agent is banned: true or false"),
-	FLAG_VALUE(struct filter_options, can_reattest, "canReattest", set_yes_no,
-		   "Filter by whether the agent can re-attest: true or false"),
-	FLAG_END,
-};
+#define FILTER_FLAGS                                                                                                   \
+	FLAG_STRINGS(struct filter_options, selectors, "selector", "Filter by selector, as type:value (repeatable)"),  \
+		FLAG_STRING(struct filter_options, match_selectors, "matchSelectorsOn", "superset",                    \
+			    "Match mode for -selector: exact, any, superset or subset"),                               \
+		FLAG_STRING(struct filter_options, attestation_type, "attestationType", "",                            \
+			    "Filter by attestation type, for example join_token"),                                     \
+		FLAG_STRING(struct filter_options, expires_before, "expiresBefore", "",                                \
+			    "Filter by SVID expiry before this time (format: 2006-01-02 15:04:05 -0700 -07)"),         \
+		FLAG_VALUE(struct filter_options, banned, "banned", set_yes_no,                                        \
+			   "Filter by whether the agent is banned: true or false"),                                    \
+		FLAG_VALUE(struct filter_options, can_reattest, "canReattest", set_yes_no,                             \
+			   "Filter by whether the agent can re-attest: true or false")
+
+static const struct flag list_flags[] = { CLI_TABLE_FLAGS(struct filter_options), FILTER_FLAGS, FLAG_END };
+static const struct flag count_flags[] = { CLI_FLAGS(struct filter_options), FILTER_FLAGS, FLAG_END };
 static const struct flag id_flags[] = {
 	CLI_FLAGS(struct id_options),
 	FLAG_STRING(struct id_options, spiffe_id, "spiffeID", "", "SPIFFE ID of the agent"),
 	FLAG_END,
 };
 
-const struct cli_command cmd_agent_list = { { "agent list", filter_flags }, sizeof(struct filter_options), run_list };
-const struct cli_command cmd_agent_count = { { "agent count", filter_flags },
-					     sizeof(struct filter_options),
-					     run_count };
+const struct cli_command cmd_agent_list = { { "agent list", list_flags }, sizeof(struct filter_options), run_list };
+const struct cli_command cmd_agent_count = { { "agent count", count_flags }, sizeof(struct filter_options), run_count };
 const struct cli_command cmd_agent_show = { { "agent show", id_flags }, sizeof(struct id_options), run_show };
 const struct cli_command cmd_agent_ban = { { "agent ban", id_flags }, sizeof(struct id_options), run_ban };
 const struct cli_command cmd_agent_evict = { { "agent evict", id_flags }, sizeof(struct id_options), run_evict };

@@ -4,6 +4,7 @@
 #include "cli/print.h"
 #include "cmd/admin/convert.h"
 #include "cmd/admin/print_records.h"
+#include "cmd/admin/record_tables.h"
 #include "cmd/commands.h"
 #include "proto/pb.h"
 #include "store/codec.h"
@@ -32,7 +33,6 @@ struct filter_options {
 };
 
 #define FILTER_FLAGS                                                                                                   \
-	CLI_FLAGS(struct filter_options),                                                                              \
 		FLAG_STRING(struct filter_options, parent_id, "parentID", "", "Filter by parent ID"),                  \
 		FLAG_STRING(struct filter_options, spiffe_id, "spiffeID", "", "Filter by SPIFFE ID"),                  \
 		FLAG_STRINGS(struct filter_options, selectors, "selector",                                             \
@@ -200,6 +200,10 @@ static enum code run_show(struct cli *cli, const void *options, struct err *err)
 	sort_entries(&all);
 	if (cli_json(cli))
 		return cli_print_json(&all, err);
+	if (cli_table(cli)) {
+		print_entry_table(all.entries, all.n_entries);
+		return CODE_OK;
+	}
 	printf("Found %zu %s\n", all.n_entries, cli_plural(all.n_entries, "entry", "entries"));
 	for (size_t i = 0; i < all.n_entries; i++)
 		print_entry(stdout, all.entries[i]);
@@ -224,11 +228,12 @@ static enum code run_count(struct cli *cli, const void *options, struct err *err
 }
 
 static const struct flag show_flags[] = {
+	CLI_TABLE_FLAGS(struct filter_options),
 	FILTER_FLAGS,
 	FLAG_STRING(struct filter_options, entry_id, "entryID", "", "Show only the entry with this ID"),
 	FLAG_END,
 };
-static const struct flag count_flags[] = { FILTER_FLAGS, FLAG_END };
+static const struct flag count_flags[] = { CLI_FLAGS(struct filter_options), FILTER_FLAGS, FLAG_END };
 
 const struct cli_command cmd_entry_show = { { "entry show", show_flags }, sizeof(struct filter_options), run_show };
 const struct cli_command cmd_entry_count = { { "entry count", count_flags }, sizeof(struct filter_options), run_count };

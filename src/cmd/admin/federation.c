@@ -3,6 +3,7 @@
 #include "cli/print.h"
 #include "cmd/admin/federation_data.h"
 #include "cmd/admin/print_records.h"
+#include "cmd/admin/record_tables.h"
 #include "cmd/commands.h"
 
 #include "base/gotext.h"
@@ -119,6 +120,10 @@ static enum code run_list(struct cli *cli, const void *options __attribute__((un
 	if (cli_json(cli))
 		return cli_print_json(reply, err);
 	n = reply->n_federation_relationships;
+	if (cli_table(cli)) {
+		print_relationship_table(reply->federation_relationships, n);
+		return CODE_OK;
+	}
 	printf("Found %zu %s\n", n, cli_plural(n, "federation relationship", "federation relationships"));
 	for (size_t i = 0; i < n; i++) {
 		printf("\n");
@@ -222,7 +227,7 @@ static const struct flag write_flags[] = {
 		    "JSON file with the relationships, or - for standard input"),
 	FLAG_END,
 };
-static const struct flag list_flags[] = { CLI_FLAGS(struct name_options), FLAG_END };
+static const struct flag list_flags[] = { CLI_TABLE_FLAGS(struct name_options), FLAG_END };
 static const struct flag show_flags[] = {
 	CLI_FLAGS(struct name_options),
 	FLAG_STRING(struct name_options, trust_domain, "trustDomain", "", "Trust domain of the relationship to show"),

@@ -1,0 +1,16 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef CMD_ADMIN_RECORD_TABLES_H
+#define CMD_ADMIN_RECORD_TABLES_H
+
+#include "cli/table_flag.h"
+#include "types.pb-c.h"
+
+/* -output table, on standard output. IDs are never shortened, so that they can be copied. */
+
+void print_entry_table(Pb__Entry *const *entries, size_t n);
+void print_relationship_table(Pb__FederationRelationship *const *relationships, size_t n);
+
+/* agent_table.c. Also fetches the agents' aliases and contacts, and sorts the rows by name. */
+enum code print_agent_table(struct cli *cli, Pb__Agent *const *agents, size_t n, struct err *err);
+
+#endif
