@@ -57,7 +57,7 @@ def recovery(room, page):
     n2 = new_node(room, 2, QUICK)
     rejoin(page, n1, (n2, n3))
     page.type(n1, REVOKE)
-    check(room.fill["5d1f8a3c..."] not in n1.type("trefoil status"), "the revoked CA is still listed as orphaned")
+    check(room.fill["5d1f8a3c..."] not in n1.type("trefoil status -all"), "the revoked CA is still listed")
 
     # All nodes are lost. The two files of n2's backup restore on a machine that has run the server.
     block = back_up(n2, agent)
