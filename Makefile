@@ -140,6 +140,9 @@ $(B)/%.o: src/%.c $(FLAGS) | gen
 	@mkdir -p $(@D)
 	$(Q)$(CC) $(CFLAGS) -c -o $@ $<
 
+# The assembler includes the sample, so the compiler does not list it as a dependency.
+$(B)/cmd/setup/node_config.o: deploy/cluster.conf
+
 # Only the PKCS #11 header of p11-kit is used. The server loads the HSM's own library at run time.
 $(B)/authority/pkcs11_%.o: private CFLAGS += $(shell pkg-config --cflags p11-kit-1)
 
