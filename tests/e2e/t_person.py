@@ -36,6 +36,10 @@ class Terminal:
         same("exit status behind %r" % self.read(), self.child.returncode, status)
         return self.text
 
+    def visible_text(self):
+        """The output of a command that succeeds, without colors and carriage returns."""
+        return re.sub(r"\x1b\[[\d;]*m|\r", "", self.ends(0))
+
     def ctrl_c(self):
         self.child.send_signal(signal.SIGINT)
         return self.ends(-signal.SIGINT)
@@ -114,7 +118,7 @@ def waits(w):
     has("remove", Terminal(n1, "cluster", "remove", "n3", "-revoke").shows("Waiting 30 s for agents").ctrl_c(),
         "run the same command again")
     has("once more", n1.cli("cluster", "remove", "n3", "-revoke", "-renewIn", "0s"), "Revoked 2 authorities")
-    table = Terminal(n1, "status").ends(0).partition("Warning")[0]
+    table = Terminal(n1, "status").visible_text().partition("Warning")[0]
     check(max(map(len, table.splitlines())) <= 80 and "n3" not in table and "Removed members not shown: 1" in table,
           table)
     has("a pipe", n1.cli("status"), "API ADDRESS", "n3")

@@ -9,8 +9,6 @@ from cluster import Cluster, Node
 from lib import SERVER, Process, answer, check, create_entry, has, run, same, test, until
 from t_person import Terminal
 
-ESCAPES = re.compile(r"\x1b\[[\d;]*[A-Za-z]|\r")
-
 
 def status(server):
     return json.loads(server.cli("status", "-output", "json"))
@@ -86,7 +84,7 @@ def cluster(w):
     until("healthy", lambda: status(n1)["health"] == "healthy" and status(n1)["cas"][2].get("next_authority_id"), 30)
     same("CAs", [ca["state"] for ca in status(n1)["cas"]], ["active", "pending", "pending"])
     has("a pipe", n1.cli("status"), "n3: does not sign yet", "Need a leader    : 0")
-    screen = ESCAPES.sub("", terminal(n1, "status").ends(0))
+    screen = terminal(n1, "status").visible_text()
     check(max(map(len, screen.splitlines())) <= 80 and "Need a leader" not in screen, screen)
 
     n1.cli("cluster", "transfer", "n1")
