@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Starts do not block, so that a command can show progress and notice a restart loop. plugin_host/process.h is not used,
- * because it needs an event loop. */
+/* Starts do not block, so that a command can show progress and notice a restart loop. plugin_host/process.h is not
+ * used, because it needs an event loop. */
 #include "setup/unit.h"
 
 #include "base/clock.h"
@@ -234,6 +234,37 @@ static bool has_exited(const struct unit *unit, const struct unit_state *state)
 	return !(state->active || state->busy) || strncmp(state->sub_state, "auto-restart", 12) == 0;
 }
 
+/* The field `error` of a log line in the text format, or else the whole line. */
+static const char *logged_error(struct arena *arena, const char *line)
+{
+	static const char key[] = " error=\"";
+	const char *at = strstr(line, key);
+	OWN_BUF text = { 0 };
+
+	if (at == NULL)
+		return line;
+	for (at += strlen(key); *at != '\0' && *at != '"'; at++) {
+		if (at[0] == '\\' && (at[1] == '"' || at[1] == '\\'))
+			at++;
+		buf_put(&text, (uint8_t)*at);
+	}
+	return arena_strdup(arena, buf_text(&text));
+}
+
+/* The journal can lag behind, or lack the origin of a process's last lines, and with log_file it has no lines at all.
+ * Our programs also put a failed start into the Status line, but systemd clears that line at the next start. */
+static const char *exit_cause(const struct unit *unit, const struct unit_state *state)
+{
+	const char *line = unit_journal(unit, 1), *fatal = strstr(line, "level=fatal");
+	bool is_same = unit->new_invocation != NULL && strcmp(state->invocation, unit->new_invocation) == 0;
+
+	if (fatal != NULL)
+		return fatal;
+	if (strstr(line, "level=error") == NULL && is_same && state->status[0] != '\0')
+		return state->status;
+	return logged_error(unit->setup->arena, line);
+}
+
 enum code unit_poll(struct unit *unit, struct unit_state *out, struct err *err)
 {
 	struct unit_state state;
@@ -243,7 +274,7 @@ enum code unit_poll(struct unit *unit, struct unit_state *out, struct err *err)
 	    strcmp(state.invocation, unit->old_invocation) != 0)
 		unit->new_invocation = state.invocation;
 	if (has_exited(unit, &state)) {
-		const char *last = unit_journal(unit, 1);
+		const char *last = exit_cause(unit, &state);
 
 		return err_set(err, CODE_ABORTED, "%s exited%s%s", unit->name, last[0] != '\0' ? ": " : "", last);
 	}
