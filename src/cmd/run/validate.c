@@ -7,6 +7,7 @@
 
 #include "cmd/run/checks.h"
 
+#include <errno.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -27,6 +28,18 @@ static int invalid(const struct err *err)
 {
 	fprintf(stderr, "SPIRE server configuration file is invalid: %s\n", err->text);
 	return 1;
+}
+
+/* SPIRE's default comes first, because scripts that name no file have always meant it. */
+static void find_config(struct config_flags *flags)
+{
+	static const char service_config[] = "/etc/" NAME "/server.conf";
+
+	if (flags_are_spires() || flags->config[0] != '\0' || access("conf/server/server.conf", F_OK) == 0 ||
+	    (access(service_config, F_OK) != 0 && errno == ENOENT))
+		return;
+	flags->config = service_config;
+	fprintf(stderr, "Checking %s\n", service_config);
 }
 
 static enum code load(const struct config_flags *flags, struct arena *arena, struct config *config, struct err *err)
@@ -106,6 +119,7 @@ int cmd_validate(int argc, char **argv)
 		flags_suggest(&validate_flags, argc, argv);
 		return invalid(&err);
 	}
+	find_config(&options.config);
 	if (options.output == OUTPUT_JSON)
 		return validate_as_json(&options.config, arena);
 	if (load(&options.config, arena, &config, &err) != CODE_OK)
