@@ -68,15 +68,20 @@ bool peers_may_return(const struct replica *r, uint64_t member)
 	return link.member != 0 && clock_mono_ms() - link.down_since_ms < fault_number("member.return_ms", RETURN_MS);
 }
 
-void peers_warn_if_unreached(struct replica *r)
+bool peers_reach_this_node(const struct replica *r)
 {
 	struct link_status link;
 
-	if (!replica_warning_is_due(&r->peers->unreached_warning_ms, UNREACHED_MS))
-		return;
 	for (size_t i = 0; r->links != NULL && i < r->members->n; i++)
 		if (link_status(r->links, r->members->rows[i]->id, &link) && link.heard)
-			return;
+			return true;
+	return false;
+}
+
+void peers_warn_if_unreached(struct replica *r)
+{
+	if (!replica_warning_is_due(&r->peers->unreached_warning_ms, UNREACHED_MS) || peers_reach_this_node(r))
+		return;
 	log_warn("This node has joined, but no member has connected to it yet; check that cluster { advertise } is "
 		 "correct and that the peer port is open",
 		 KV("subsystem_name", "raft"), KV("address", r->cluster->advertise));

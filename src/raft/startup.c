@@ -9,12 +9,14 @@
 #include "base/offload.h"
 #include "base/rand.h"
 #include "base/reason.h"
+#include "base/systemd.h"
 #include "raft/autopilot_inside.h"
 #include "raft/bootstrap_check.h"
 #include "raft/capacity.h"
 #include "raft/clocks.h"
 #include "raft/disk_writes.h"
 #include "raft/join.h"
+#include "raft/join_status.h"
 #include "raft/learned_members.h"
 #include "raft/link/join_token.h"
 #include "raft/member_reports.h"
@@ -111,10 +113,12 @@ static enum code check_intent(const struct startup *s, bool is_new, struct err *
 		return err_set(err, CODE_INVALID_ARGUMENT,
 			       "-bootstrap creates a cluster and -join joins an existing one: pass only one of them");
 	if (clustered && !joins && !s->options->bootstrap)
-		return err_because(
-			err, CODE_FAILED_PRECONDITION, REASON_NO_TOKEN,
-			"this node has no data: start it with -bootstrap to create a new cluster, or with -join TOKEN "
-			"to join an existing one (run `cluster token` on any member to get a token)");
+		return err_because(err, CODE_FAILED_PRECONDITION, REASON_NO_TOKEN,
+				   "this node has no data: to create a new cluster, run `" NAME " init` or start the "
+				   "node with -bootstrap (systemd: TREFOIL_FLAGS in /etc/" NAME "/first-start); to "
+				   "join a cluster, get a token from `" NAME " cluster token` on any member, and run "
+				   "`" NAME " join TOKEN` or start the node with -join TOKEN (systemd: /etc/" NAME
+				   "/join)");
 	return CODE_OK;
 }
 
@@ -353,6 +357,7 @@ static enum code join(struct startup *s, struct err *err)
 	struct replica *r = s->replica;
 	enum code rc = CODE_UNAVAILABLE;
 
+	systemd_say("", "Joining the cluster");
 	if (!has_data(s) && s->join_token[0] != '\0')
 		rc = join_cluster(r, s->join_token, s->options->attended, err);
 	if (rc == CODE_OK)
@@ -362,6 +367,7 @@ static enum code join(struct startup *s, struct err *err)
 	else
 		return rc;
 	publish_joining(s, r->record.epoch);
+	join_status_start(r);
 	if (r->record.joined == JOINED_AS_SECOND_VOTER) {
 		TRY(second_voter_await(r, &s->vote, err));
 		if (s->vote.term > 0)
