@@ -116,7 +116,7 @@ static enum code check_port(const struct port *port, const struct port *before, 
 				  port->address, strerror(why));
 }
 
-enum code preflight_ports(struct preflight *preflight, struct err *err)
+static enum code check_ports(struct preflight *preflight, bool must_be_free, struct err *err)
 {
 	const struct config *config = preflight->config;
 	const struct config_bundle_endpoint *endpoint = &config->bundle_endpoint;
@@ -137,7 +137,7 @@ enum code preflight_ports(struct preflight *preflight, struct err *err)
 		struct err why = { 0 };
 		enum code rc = check_port(&ports[i], ports, i, &why);
 
-		if (rc == CODE_OK && preflight->mode == PREFLIGHT_IMPORT && is_in_use(&ports[i]))
+		if (rc == CODE_OK && must_be_free && is_in_use(&ports[i]))
 			rc = err_set(&why, CODE_UNAVAILABLE,
 				     "%s: port %d is in use; stop the process that listens there, which may be SPIRE",
 				     ports[i].key, ports[i].number);
@@ -148,4 +148,14 @@ enum code preflight_ports(struct preflight *preflight, struct err *err)
 		preflight_warn(preflight, PREFLIGHT_MINOR, "Metrics will not be available", NULL, NULL, why.text);
 	}
 	return CODE_OK;
+}
+
+enum code preflight_ports(struct preflight *preflight, struct err *err)
+{
+	return check_ports(preflight, preflight->mode == PREFLIGHT_IMPORT, err);
+}
+
+enum code preflight_free_ports(struct preflight *preflight, struct err *err)
+{
+	return check_ports(preflight, true, err);
 }

@@ -8,5 +8,7 @@
  * share a port. A port that is in use is an error only for PREFLIGHT_IMPORT, because otherwise the program itself may
  * hold the port. A problem with the metrics port is only a warning, as it is for `run`. */
 enum code preflight_ports(struct preflight *preflight, struct err *err);
+/* The same, for a caller that knows that the program is not running. A port that is in use is then an error. */
+enum code preflight_free_ports(struct preflight *preflight, struct err *err);
 
 #endif

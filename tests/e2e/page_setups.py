@@ -1,10 +1,13 @@
 # SPDX-License-Identifier: Apache-2.0
-"""What the tests of several manual pages begin with: a server, a cluster by docs/cluster.md, and a stock agent."""
+"""What the tests of several manual pages begin with: a server, a cluster, and a stock agent."""
+import re
+
 from lib import STOCK_AGENT, until
 from pages import Page
 
-CONFIGURE, BOOTSTRAP, JOIN = "2. Configure each node", "3. Bootstrap the first node", "4. Join the other nodes"
-VERIFY = "5. Check the cluster"
+GUIDE, BY_HAND = "docs/cluster.md", "docs/cluster-by-hand.md"
+INIT, JOIN, VERIFY = "2. Create the cluster", "3. Join the other nodes", "4. Check the cluster"
+CONFIGURE, BOOTSTRAP, FINISH = "1. Configure each node", "2. Bootstrap the first node", "4. Finish"  # by hand
 WEB = "spiffe://example.org/web"
 AGENT_CONF = """agent {
   trust_domain = "example.org"  server_address = "spire.example.org"  server_port = "8081"
@@ -39,20 +42,27 @@ def as_node(n):
 def new_node(room, n, edit="", page=None):
     """A machine that is configured as node n, and has not started it. edit: a sed script for deploy/cluster.conf"""
     host = installed(room.boot(n))
-    (page or Page("docs/cluster.md")).type(host, CONFIGURE, edit=as_node(n) + edit)
+    (page or Page(BY_HAND)).type(host, CONFIGURE, edit=as_node(n) + edit)
     return host
 
 
+def init(host):
+    """Starts a configured node as the first one. In later commands, join1... stands for its token."""
+    said = host.type("trefoil init", "Using your configuration")
+    host.room.fill["join1..."] = re.search(r"trefoil join (\S+)", said)[1]
+
+
 def three(room, edit="", page=None):
-    page = page or Page("docs/cluster.md")
+    """A cluster that is set up by hand, so that a test can edit the configuration."""
+    page = page or Page(BY_HAND)
     nodes = [new_node(room, n, edit, page) for n in (1, 2, 3)]
     page.type(nodes[0], BOOTSTRAP)
     page.type(nodes[0], JOIN, 0)
     for host in nodes[1:]:
         page.type(host, JOIN, 1)
-    page.type(nodes[0], VERIFY, 0)
+    page.type(nodes[0], FINISH, 0)
     for host in nodes:
-        page.type(host, VERIFY, 1)
+        page.type(host, FINISH, 1)
     return nodes
 
 

@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """The pages for users of SPIRE, typed on machines where stock SPIRE runs as a service with its own user."""
 from lib import STOCK_SERVER, same, until
-from page_setups import AGENT_CONF, JOIN, WEB, installed, is_served, new_node
+from page_setups import AGENT_CONF, WEB, installed, is_served, new_node
 from pages import Page, types
 from spire import DISK, MEMORY
 
@@ -98,7 +98,7 @@ def from_sqlite(room):
     others = [new_node(room, n) for n in (2, 3)]
     page.type(host, CLUSTER, 1, 2)
     for other in others:
-        Page("docs/cluster.md").type(other, JOIN, 1)
+        other.type("trefoil join join1...", "has joined")
     page.type(host, CLUSTER, 4)
     is_served(agent, others[0], "cluster")
 

@@ -3,7 +3,7 @@
 import glob
 
 from lib import ROOT, same, test
-from page_setups import JOIN, first_agent, is_served, new_node, three
+from page_setups import BY_HAND, GUIDE, INIT, JOIN, VERIFY, first_agent, installed, is_served, new_node, three
 from page_text import PageText, commands, compare
 from pages import TYPED, types
 
@@ -38,13 +38,23 @@ def quickstart(room, readme, page):
     page.type(host, clean_up)
 
 
-@types("docs-cluster", "docs/cluster.md", limit=600)
+@types("docs-cluster", GUIDE, limit=600)
 def cluster(room, page):
-    n1, n2, n3 = three(room, page=page)
+    n1, n2, n3 = (installed(room.boot(n)) for n in (1, 2, 3))
+    page.type(n1, INIT)
+    page.type(n2, JOIN)
+    page.type(n3, JOIN)
+    page.type(n3, VERIFY)
     n1.type("trefoil status", "Voters : 3 (survives 1)")
     agent = first_agent(room, n1)
     n1.off()
     is_served(agent, n2, "later")
+
+
+@types("docs-cluster-by-hand", BY_HAND, limit=600)
+def cluster_by_hand(room, page):
+    n1, n2, _ = three(room, page=page)
+    n1.type("trefoil status", "Voters : 3 (survives 1)")
 
     # The operator forgets to edit the addresses, and then corrects them.
     page.type(n2, JOIN, 0)

@@ -3,8 +3,8 @@
 import re
 
 from lib import check, has, same, until
-from page_setups import BOOTSTRAP, JOIN, first_agent, installed, is_served, new_node, three
-from pages import Page, types
+from page_setups import first_agent, init, installed, is_served, new_node, three
+from pages import types
 
 QUICK = 's/# (drain += )"5s"/\\1"1s"/; s/# (authority_spread = )"10m"/\\1"2s"/; '
 CREATE, INSTALL, CONFIGURE = "1. Create the upstream CA", "2. Install the files on each node", "3. Configure each node"
@@ -34,17 +34,16 @@ def chains_to(agent, root):
 
 
 def new_cluster(room, page, workstation):
-    guide, nodes = Page("docs/cluster.md"), [new_node(room, n, QUICK) for n in (1, 2, 3)]
+    nodes = [new_node(room, n, QUICK) for n in (1, 2, 3)]
     page.type(workstation, CREATE)
     for host in nodes:
         hand_out(workstation, host, "pki")
         page.type(host, INSTALL)
         add_to_block(host, "plugins", page.samples[CONFIGURE][0])
         page.type(host, CONFIGURE)
-    guide.type(nodes[0], BOOTSTRAP)
-    guide.type(nodes[0], JOIN, 0)
+    init(nodes[0])
     for host in nodes[1:]:
-        guide.type(host, JOIN, 1)
+        host.type("trefoil join join1...", "has joined")
     await_active_cas(nodes[0])
     for host in nodes:
         page.type(host, CHECK)
@@ -84,7 +83,7 @@ def rotate_root(page, workstation, nodes, agent):
 
 def switch_to_own_root(room, page, workstation):
     n1 = new_node(room, 1, QUICK)
-    Page("docs/cluster.md").type(n1, BOOTSTRAP)
+    init(n1)
     agent = first_agent(room, n1)
     workstation.type("openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -noenc -days 3650 -subj /CN=own "
                      "-addext keyUsage=critical,keyCertSign,cRLSign -keyout root.key -out root.crt")
@@ -139,7 +138,7 @@ def multi_site(room, page):
     east.type("useradd --system trefoil; cp /usr/share/trefoil/agent.conf /etc/trefoil")
     east.type("echo TOKEN > /etc/trefoil/agent.token; systemctl start trefoil-agent")
     add_to_block(east, "plugins", page.samples[nested][0])
-    Page("docs/cluster.md").type(east, BOOTSTRAP)
+    init(east)
     page.type(east, nested, 2)
 
     page.type(east, retire, 0)

@@ -100,6 +100,12 @@ static enum code read_slots(struct pair *pair, uint8_t slots[2][RECORD_MAX], enu
 	return CODE_OK;
 }
 
+static unsigned newest_slot(uint8_t slots[2][RECORD_MAX], const enum slot_state states[2])
+{
+	return states[0] == SLOT_BAD ||
+	       (states[1] == SLOT_GOOD && le_get64(slots[1] + NUMBER_AT) > le_get64(slots[0] + NUMBER_AT));
+}
+
 static enum code load(struct pair *pair, void *body, struct err *err)
 {
 	uint8_t slots[2][RECORD_MAX];
@@ -108,8 +114,7 @@ static enum code load(struct pair *pair, void *body, struct err *err)
 	TRY(read_slots(pair, slots, states, err));
 	if (states[0] == SLOT_BAD || states[1] == SLOT_BAD)
 		log_warn("One of the two copies of a record is damaged; using the intact copy", KV("path", pair->path));
-	pair->synced = states[0] == SLOT_BAD ||
-		       (states[1] == SLOT_GOOD && le_get64(slots[1] + NUMBER_AT) > le_get64(slots[0] + NUMBER_AT));
+	pair->synced = newest_slot(slots, states);
 	/* It may be in memory only: written by a process that was killed, or one whose sync failed, after which Linux takes
 	 * the page for clean. So it is written again before it counts. */
 	if (!file_pwrite(pair->fd, slots[pair->synced], BODY_AT + pair->kind.body_len, (uint64_t)pair->synced * SLOT) ||
@@ -137,17 +142,40 @@ static enum code make_file(struct pair *pair, const char *temporary, const void 
 	return CODE_OK;
 }
 
-enum code pair_open(const char *path, const struct pair_kind *kind, const char *owner, bool make, void *body,
-		    struct pair **out, struct err *err)
+/* The descriptor is negative, with errno set, if the file cannot be opened. */
+static struct pair *pair_new(const char *path, const struct pair_kind *kind, const char *owner, int mode)
 {
-	OWN_STRUCT(pair) pair = xcalloc(1, sizeof *pair);
-	OWN_STRUCT(arena) arena = arena_new();
+	struct pair *pair = xcalloc(1, sizeof *pair);
 
 	assert(kind->body_len <= PAIR_BODY_MAX && strlen(owner) < PAIR_OWNER_MAX);
 	pair->kind = *kind;
 	pair->path = xstrdup(path);
 	strcpy(pair->owner, owner);
-	pair->fd = open(path, O_RDWR | O_CLOEXEC);
+	pair->fd = open(path, mode | O_CLOEXEC);
+	return pair;
+}
+
+enum code pair_read(const char *path, const struct pair_kind *kind, const char *owner, void *body, struct err *err)
+{
+	OWN_STRUCT(pair) pair = pair_new(path, kind, owner, O_RDONLY);
+	uint8_t slots[2][RECORD_MAX];
+	enum slot_state states[2];
+
+	if (pair->fd < 0 && errno == ENOENT)
+		return err_set(err, CODE_NOT_FOUND, "%s \"%s\" is missing", kind->what, path);
+	if (pair->fd < 0)
+		return err_errno(err, CODE_INTERNAL, errno, "open", path);
+	TRY(read_slots(pair, slots, states, err));
+	memcpy(body, slots[newest_slot(slots, states)] + BODY_AT, kind->body_len);
+	return CODE_OK;
+}
+
+enum code pair_open(const char *path, const struct pair_kind *kind, const char *owner, bool make, void *body,
+		    struct pair **out, struct err *err)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	OWN_STRUCT(pair) pair = pair_new(path, kind, owner, O_RDWR);
+
 	if (pair->fd >= 0) {
 		TRY(load(pair, body, err));
 	} else if (errno != ENOENT) {

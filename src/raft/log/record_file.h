@@ -26,6 +26,8 @@ struct pair_kind {
  * (FAILED_PRECONDITION), both copies damaged or another kind (DATA_LOSS). */
 enum code pair_open(const char *path, const struct pair_kind *kind, const char *owner, bool make, void *body,
 		    struct pair **out, struct err *err);
+/* Only reads the record, so another process may have the file open. Fails like pair_open without `make`. */
+enum code pair_read(const char *path, const struct pair_kind *kind, const char *owner, void *body, struct err *err);
 void pair_close(struct pair *pair); /* NULL is fine */
 OWNABLE_STRUCT(pair, pair_close)
 

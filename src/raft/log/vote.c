@@ -76,6 +76,15 @@ enum code vote_open(const char *path, const char *owner, bool make, struct vote 
 	return CODE_OK;
 }
 
+enum code vote_peek_term(const char *path, const char *owner, uint64_t *term, struct err *err)
+{
+	struct body body;
+
+	TRY(pair_read(path, &kind, owner, &body, err));
+	*term = le64toh(body.term);
+	return CODE_OK;
+}
+
 void vote_close(struct vote *vote)
 {
 	if (vote == NULL)

@@ -22,6 +22,8 @@ struct vote_state {
  * node's file (FAILED_PRECONDITION), a damaged or missing one (DATA_LOSS). */
 enum code vote_open(const char *path, const char *owner, bool make, struct vote **out, struct vote_state *state,
 		    struct err *err);
+/* Only reads the term, so a server may have the file open. Fails like pair_read. */
+enum code vote_peek_term(const char *path, const char *owner, uint64_t *term, struct err *err);
 void vote_close(struct vote *vote); /* waits for a background write and posts its message; NULL is fine */
 OWNABLE_STRUCT(vote, vote_close)
 

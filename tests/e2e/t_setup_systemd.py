@@ -1,0 +1,128 @@
+# SPDX-License-Identifier: Apache-2.0
+"""`init` and `join` on machines with systemd and the Debian package."""
+import contextlib
+import json
+import re
+
+from lib import check, has, same, test, until
+from machine import Machine, Switch
+from t_packages import needs_packages, packages
+
+NEEDS = "root systemd"
+
+
+@contextlib.contextmanager
+def machines(w, *numbers):
+    """n1 is 10.0.0.1, and so on."""
+    needs_packages()
+    package, switch, all_machines = packages(w)[0], Switch(w), []
+    try:
+        for n in numbers:
+            all_machines.append(Machine(w, "n%d" % n, switch.plug("10.0.0.%d" % n)).boot())
+            all_machines[-1].run("dpkg -i " + package)
+        yield all_machines
+    finally:
+        for machine in all_machines:
+            machine.off()
+
+
+def join_command(said):
+    return re.search(r"(?m)^    (trefoil join join1\.\S+)$", said)[1]
+
+
+def unit(machine):
+    return machine.run("systemctl is-active trefoil; systemctl is-enabled trefoil", code=None).split()
+
+
+def main_pid(machine):
+    return machine.run("systemctl show -P MainPID trefoil")
+
+
+def is_tidy(machine, *state):
+    same("the files of " + machine.name, machine.run("ls /etc/trefoil").split(), ["server.conf"])
+    check(unit(machine) in [list(state), ["failed" if state[0] == "inactive" else state[0], state[1]]],
+          lambda: "the unit of %s is %s" % (machine.name, unit(machine)))
+
+
+def killed_at(machine, command, condition, signal="KILL"):
+    """Sends the signal to the command as soon as a shell condition holds."""
+    return machine.run("env --default-signal %s & until %s || ! kill -0 $!; do sleep 0.02; done; kill -%s $!; wait $!"
+                       % (command, condition, signal), code=None)
+
+
+@test("setup-systemd-cluster", limit=500, needs=NEEDS)
+def cluster(w):
+    """Three commands give a healthy cluster, also after the usual mistakes and interruptions."""
+    with machines(w, 1, 2, 3) as (n1, n2, n3):
+        init = "trefoil init -trustDomain example.org"
+        has("another user", n1.run("setpriv --reuid 1000 " + init, code=1), "needs root")
+        has("another path", n1.run(init + " -config /root/a.conf", code=1), "require -no-start")
+        has("a masked unit", n1.run("systemctl mask trefoil; " + init, code=1), "systemctl unmask")
+        n1.run("systemctl unmask trefoil; ip addr add 10.0.1.1/24 dev eth0")
+        has("a dry run", n1.run(init + " -dry-run"), "Would run systemctl start", "also has 10.0.1.1 (eth0)")
+        n1.run("cmp /etc/trefoil/server.conf /usr/share/trefoil/server.conf")
+        is_tidy(n1, "inactive", "disabled")
+
+        killed_at(n1, init, "[ -e /var/lib/trefoil/node ]")
+        join = join_command(n1.run(init))
+        is_tidy(n1, "active", "enabled")
+        has("validate", n1.run("cd /; trefoil validate"), "Checking /etc/trefoil/server.conf", "is valid")
+        has("SPIRE's name", n1.run("cd /; spire-server validate", code=1), "/conf/server/server.conf")
+
+        # A leftover flag must not make n2 create a cluster of its own.
+        n2.run("echo TREFOIL_FLAGS=-bootstrap > /etc/trefoil/first-start; hostname N1.example.org")
+        has("a duplicate host name", n2.run(join, code=1), "a member named 'n1' already exists", "-name NAME")
+        is_tidy(n2, "inactive", "disabled")
+        has("the second node", n2.run(join + " -name n2"), "n2 has joined", "Voters       : 2")
+
+        n3.run("ip route add unreachable 10.0.0.1")
+        has("no route to the cluster", n3.run(join, code=1), "cannot connect to any member", "10.0.0.1:8082")
+        n3.run("ip route del unreachable 10.0.0.1; cmp /etc/trefoil/server.conf /usr/share/trefoil/server.conf")
+        wrong = join + " -address 10.0.0.33"
+        said = killed_at(n3, wrong, "systemctl status trefoil | grep -q 'Waiting for a member'", "INT")
+        has("Ctrl-C", said, "interrupted while waiting", "keeps trying")
+        has("init on a joining node", n3.run(init, code=1), "this node is joining cluster")
+        has("a wrong address", n3.run(wrong, code=1), "no interface of this machine has the address",
+            "Waiting for the node to join", "no member can connect to it at 10.0.0.33:8082")
+        is_tidy(n3, "active", "enabled")
+        has("the Status line", n3.run("systemctl status trefoil"), "No member has connected to this node at 10.0.0.33")
+        has("the third node", n3.run(join + " -address 10.0.0.3"), "n3 has joined", "Voters       : 3 (survives 1)")
+        until("the cluster is healthy", lambda: "Health       : healthy" in n3.run(join), 30)
+        is_tidy(n3, "active", "enabled")
+
+        before = main_pid(n1), main_pid(n2)
+        check(join_command(n1.run("trefoil init")) != join, "init printed the used token again")
+        has("a used token", n2.run(join), "n2 is already a member")
+        same("the processes", (main_pid(n1), main_pid(n2)), before)
+
+        n3.run("systemctl disable --now trefoil")
+        n1.run("trefoil cluster remove n3")
+        n3.run("rm -r /var/lib/trefoil/*")
+        has("a used token on a new node", n3.run(join, code=1), "the cluster token has already been used")
+        is_tidy(n3, "inactive", "disabled")
+        n3.run("! systemctl start trefoil; systemctl stop trefoil; journalctl --sync")
+        has("no token", n3.run("journalctl -u trefoil -n 20"), "run `trefoil init`", "trefoil join TOKEN")
+
+
+@test("setup-systemd-single-server", limit=300, needs=NEEDS)
+def single_server(w):
+    """A server that runs with the sample keeps its data. A flag changes one value of a generated file."""
+    with machines(w, 1) as (n1,):
+        n1.run("systemctl start trefoil")
+        bundle = n1.run("trefoil bundle show")
+        has("another trust domain", n1.run("trefoil init -trustDomain other.org", code=1), "already has the data")
+        made = json.loads(n1.run("trefoil init -trustDomain example.org -healthPort 8090 -output json 2> /dev/null"))
+        same("the JSON", [made[key] for key in ("had_data", "peer_address", "role")], [True, "10.0.0.1:8082", "voter"])
+        same("the trust bundle", n1.run("trefoil bundle show"), bundle)
+
+        n1.run("ip addr add 10.0.0.11/24 dev eth0; trefoil init -address 10.0.0.11")
+        until("the new address", lambda: "10.0.0.11:8082" in n1.run("trefoil cluster status -output json"), 20)
+        has("the configuration", n1.run("cat /etc/trefoil/server.conf"), '"8090"', '["10.0.0.11:8082"]')
+        n1.run("curl -sf http://10.0.0.11:8090/live; curl -sf http://10.0.0.11:9988/metrics")
+        is_tidy(n1, "active", "enabled")
+
+        # Root can read this file, so only the service notices the mistake.
+        n1.run("systemctl stop trefoil")
+        n1.run("sed -i 's|^  log_level|  log_file = \"/root/log\"\\n&|' /etc/trefoil/server.conf")
+        has("a start that fails", n1.run("trefoil init", code=1), "trefoil.service exited", "/root/log", "is stopped")
+        is_tidy(n1, "inactive", "enabled")
