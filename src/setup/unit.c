@@ -62,8 +62,7 @@ static bool read_output(int fd, struct buf *out)
 	return false;
 }
 
-/* Both output streams end up in `out`, without the last newline and without control characters. */
-static enum code run(const char *const *argv, struct arena *arena, const char **out, struct err *err)
+enum code unit_command(const char *const *argv, struct arena *arena, const char **out, struct err *err)
 {
 	OWN_BUF output = { 0 };
 	int ends[2], why, status = 0;
@@ -90,9 +89,9 @@ static enum code run(const char *const *argv, struct arena *arena, const char **
 	if (!finished)
 		return err_set(err, CODE_DEADLINE_EXCEEDED, "`%s %s` did not finish within %d s", argv[0], argv[1],
 			       TIMEOUT_MS / 1000);
+	*out = arena_strdup(arena, buf_text(&output));
 	if (status != 0)
 		return err_set(err, CODE_UNAVAILABLE, "`%s %s` failed: %s", argv[0], argv[1], buf_text(&output));
-	*out = arena_strdup(arena, buf_text(&output));
 	return CODE_OK;
 }
 
@@ -122,7 +121,7 @@ enum code unit_state(const struct unit *unit, struct unit_state *out, struct err
 	struct arena *arena = unit->setup->arena;
 	const char *text, *load, *active, *program;
 
-	TRY(run(argv, arena, &text, err));
+	TRY(unit_command(argv, arena, &text, err));
 	load = property(arena, text, "LoadState=");
 	active = property(arena, text, "ActiveState=");
 	program = property(arena, text, "ExecStart={ path=");
@@ -166,7 +165,7 @@ static enum code systemctl(const struct unit *unit, const char *verb, const char
 	const char *argv[] = { "systemctl", verb, unit->name, option, NULL }, *output;
 
 	setup_say(unit->setup, "%s systemctl %s %s", unit->setup->dry_run ? "Would run" : "Running", verb, unit->name);
-	return unit->setup->dry_run ? CODE_OK : run(argv, unit->setup->arena, &output, err);
+	return unit->setup->dry_run ? CODE_OK : unit_command(argv, unit->setup->arena, &output, err);
 }
 
 enum code unit_run(const struct unit *unit, const char *verb, struct err *err)
@@ -195,9 +194,9 @@ static const char *journal(const struct unit *unit, const char *filter, int line
 	const char *since = arena_printf(arena, "--since=@%lld", (long long)unit->launched_s);
 	struct err ignored;
 
-	run((const char *[]){ "journalctl", "--sync", NULL }, arena, &text, &ignored);
-	if (run((const char *[]){ "journalctl", "--quiet", "--output=cat", filter, count, since, NULL }, arena, &text,
-		&ignored) != CODE_OK)
+	unit_command((const char *[]){ "journalctl", "--sync", NULL }, arena, &text, &ignored);
+	if (unit_command((const char *[]){ "journalctl", "--quiet", "--output=cat", filter, count, since, NULL }, arena,
+			 &text, &ignored) != CODE_OK)
 		return "";
 	return text;
 }

@@ -27,6 +27,10 @@ struct unit_state {
 	pid_t pid;              /* 0: no process */
 };
 
+/* Runs any program in that way. `out` gets both of its output streams, without the last newline and without control
+ * characters, also if the program exits with an error (UNAVAILABLE). DEADLINE_EXCEEDED at the time limit. */
+enum code unit_command(const char *const *argv, struct arena *arena, const char **out, struct err *err);
+
 bool unit_has_systemd(void);
 
 /* FAILED_PRECONDITION if systemd is not running, or if the unit is missing or masked. `alternative` completes the
