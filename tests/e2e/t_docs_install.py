@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """The pages that install Trefoil and set up an agent."""
 from lib import ROOT, STOCK_AGENT, has, same, until
+from page_enroll import enroll_by_page
 from page_setups import fetches, service
 from pages import Page, types
 from t_packages import agent_package, needs_packages, packages
@@ -81,6 +82,7 @@ def install(room, page):
 def agent(room, page):
     build_packages(room)
     server = service(room.boot(1), 's/# (agent_ttl *= )"1h"/\\1"40s"/')
+    enroll_by_page(room, page, server)
     from_source = room.boot(8)
     from_source.type("make install")
     page.type(from_source, CONFIGURE, 1)
