@@ -81,10 +81,14 @@ static enum code run_token(struct cli *cli, const void *options, struct err *err
 	TRY(cli_call(cli, &token_rpc, &request, &answer, err));
 	if (o->spare && !answer->spare)
 		return err_set(err, CODE_FAILED_PRECONDITION, "the server does not support spares; upgrade it first");
-	if (cli_json(cli))
+	if (cli_json(cli)) {
 		print_object(stdout, J_STR("token", answer->token), J_NUM("expires_at", answer->expires_at));
-	else
-		printf("Token: %s\n", answer->token);
+		return CODE_OK;
+	}
+	printf("Token: %s\n", answer->token);
+	if (!flags_are_spires())
+		terminal_say("\nRun this command as root on %s:\n\n    " NAME " join %s",
+			     o->uses == 1 ? "the new node" : "each new node", printable(answer->token));
 	return CODE_OK;
 }
 
@@ -234,9 +238,9 @@ static const struct flag remove_flags[] = {
 const struct cli_command cmd_cluster_remove = {
 	{ "cluster remove", remove_flags, "NAME" }, sizeof(struct remove_options), run_remove, .words = true
 };
-const struct cli_command cmd_cluster_leave = { { "cluster leave", name_flags },
-					       sizeof(struct remove_options),
-					       run_leave };
+const struct cli_command cmd_cluster_leave = {
+	{ "cluster leave", name_flags }, sizeof(struct remove_options), run_leave, .scope = SCOPE_NODE
+};
 
 /* --- promote, demote --- */
 
@@ -407,9 +411,9 @@ static const struct flag rotate_flags[] = {
 		  "Revoke the previous peer key immediately, even if some members do not have the new key yet"),
 	FLAG_END,
 };
-const struct cli_command cmd_cluster_rotate_key = { { "cluster rotate-key", rotate_flags },
-						    sizeof(struct rotate_options),
-						    run_rotate };
+const struct cli_command cmd_cluster_rotate_key = {
+	{ "cluster rotate-key", rotate_flags }, sizeof(struct rotate_options), run_rotate, .scope = SCOPE_NODE
+};
 
 /* --- wait --- */
 
