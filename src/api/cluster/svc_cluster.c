@@ -121,6 +121,22 @@ static enum code await_removal(struct call *call, const char *name)
 		       name);
 }
 
+static enum code transfer(struct call *call, const char *name, Pb__ClusterTransferred *out);
+
+/* The leader refuses its own removal only after all other checks, so a removal that must fail causes no election. */
+static enum code remove_once(struct call *call, const char *name)
+{
+	Pb__ClusterTransferred transferred = PB__CLUSTER_TRANSFERRED__INIT;
+	enum code rc = replica_remove(call->server->replica, name, cluster_deadline_ms(call), call->err);
+
+	if (rc != CODE_FAILED_PRECONDITION || strstr(call->err->text, "' is the leader") == NULL)
+		return rc;
+	TRY(transfer(call, "", &transferred));
+	CALL_LOG(call, LOG_INFO, "Transferred leadership before removing the leader", KV("member", name),
+		 KV("leader", transferred.leader));
+	return replica_remove(call->server->replica, name, cluster_deadline_ms(call), call->err);
+}
+
 static enum code remove_member(struct call *call, const char *name, Pb__ClusterRemoved *out)
 {
 	int64_t end_ms = clock_mono_ms() + BARRIER_MS;
@@ -129,7 +145,7 @@ static enum code remove_member(struct call *call, const char *name, Pb__ClusterR
 	enum code rc;
 
 	do {
-		rc = replica_remove(call->server->replica, name, cluster_deadline_ms(call), call->err);
+		rc = remove_once(call, name);
 	} while (try_again(call, rc, end_ms));
 	if (rc == CODE_OK || rc == CODE_NOT_FOUND) {
 		out->is_self = strcmp(name, call->server->config->cluster.name) == 0;
