@@ -252,6 +252,8 @@ static void mark_rotation(Pb__Authorities *out, const Pb__RotationRecord *record
 		if (a->replace && (a->expires_at > out->now || a->expires_at == 0))
 			out->rotation_began_at = record->began_at;
 	}
+	out->rotation_has_x509 = out->rotation_began_at != 0 && record->x509;
+	out->rotation_has_jwt = out->rotation_began_at != 0 && record->jwt;
 }
 
 enum code inventory_read(const struct server *server, struct view *view, struct arena *arena, Pb__Authorities *out,
@@ -261,6 +263,7 @@ enum code inventory_read(const struct server *server, struct view *view, struct 
 	Pb__RotationRecord *record;
 
 	out->now = replica_now_ms(server->replica) / 1000;
+	out->node = server->config->cluster.enabled ? server->config->cluster.name : "";
 	TRY(read_owners(&inv, server, view, err));
 	inv.nested = is_nested(&inv);
 	TRY(read_bundle(&inv, server, view, err));

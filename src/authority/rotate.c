@@ -16,8 +16,10 @@
 #include "ca/new_pair.h"
 #include "ca/x509.h"
 #include "config/istio.h"
+#include "proto/pb.h"
 
 #include <stdlib.h>
+#include <string.h>
 
 OWNABLE(X509, X509_free)
 
@@ -329,6 +331,23 @@ enum code rotate_leave_tainted(struct rotation *r, const struct span *tainted, s
 	return rotate_server_svid(r, err);
 }
 
+enum code rotate_leave_revoked(struct rotation *r, const Pb__Bundle *bundle, struct err *err)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	struct x509_facts svid, root;
+
+	/* A longer chain ends in an upstream root, whose revocation rotate_above.c handles. */
+	if (r->n_server_chain != 1 || x509_read(r->server_chain[0], arena, &svid, NULL) != CODE_OK)
+		return CODE_OK;
+	for (size_t i = 0; i < bundle->n_x509_authorities; i++)
+		if (x509_read(pb_span(bundle->x509_authorities[i]->asn1), arena, &root, NULL) == CODE_OK &&
+		    strcmp(root.subject_key_id, svid.authority_key_id) == 0)
+			return CODE_OK;
+	log_info("The CA of the server SVID is not in the trust bundle; replacing the server SVID",
+		 KV("subsystem_name", "svid_rotator"), KV("local_authority_id", svid.authority_key_id));
+	return rotate_server_svid(r, err);
+}
+
 static bool server_svid_due(const struct rotation *r)
 {
 	int64_t begins_s = r->server_not_before_s, now_s = rotate_now_s(r);
@@ -428,9 +447,9 @@ static void pass(struct rotation *r)
 /* What others wait for, or we: looked at more often. */
 static void look_around(struct rotation *r)
 {
+	rotate_watch(r);
 	if (has_no_cluster(r->server->availability))
 		return;
-	rotate_watch(r);
 	rotate_judge(r);
 	if (!rotate_is_usable(r, slots_current(&r->x509)))
 		rotate_kind(r, &r->x509, false, NULL);

@@ -5,6 +5,7 @@
 #include "authority/rotate_inside.h"
 
 #include "authority/compose.h"
+#include "authority/rotation_record.h"
 #include "authority/upstream_chain.h"
 #include "base/clock.h"
 #include "base/fault.h"
@@ -171,6 +172,17 @@ static void add_revoke(struct rotation *r, struct comparison *c, const char *id,
 	c->revoked[c->n_revoked++] = id;
 }
 
+/* `ca rotate` revokes the self-signed CAs from before the switch to an upstream CA, once that is safe. */
+static bool is_being_rotated(struct rotation *r, const char *id)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	OWN_STRUCT(view) view = NULL;
+	Pb__RotationRecord *record;
+
+	return view_open(r->reader, &view, NULL) == CODE_OK &&
+	       rotation_record_read(view, arena, &record, NULL) == CODE_OK && rotation_record_has(record, id);
+}
+
 static void compare(struct rotation *r, const Pb__Bundle *ours, Pb__X509Certificate *const *roots, size_t n,
 		    bool waits_for_members, struct arena *arena, struct comparison *c)
 {
@@ -197,6 +209,8 @@ static void compare(struct rotation *r, const Pb__Bundle *ours, Pb__X509Certific
 		if (!root->tainted || find_root(roots, n, root) != NULL)
 			continue;
 		id = subject_key_id(root, arena);
+		if (is_being_rotated(r, id))
+			continue;
 		if (!waits_for_members || rotate_check_root_unused(r, id, false, NULL) == CODE_OK)
 			add_revoke(r, c, id, arena);
 	}

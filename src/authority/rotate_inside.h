@@ -71,6 +71,8 @@ void rotate_publish_keyring(struct rotation *r);
 enum code rotate_read_bundle(struct rotation *r, struct arena *arena, Pb__Bundle **out, struct err *err);
 /* A new server SVID if the present one's chain ends in one of these authorities (DER). */
 enum code rotate_leave_tainted(struct rotation *r, const struct span *tainted, size_t n, struct err *err);
+/* A new server SVID if its CA has left the bundle. A node that was cut off may never have seen the taint. */
+enum code rotate_leave_revoked(struct rotation *r, const Pb__Bundle *bundle, struct err *err);
 /* Does the chain (leaf first) lead to one of these authorities? */
 bool rotate_leads_to(const struct rotation *r, const struct span *chain, size_t n_chain, const struct span *authorities, size_t n);
 

@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Taints come from any node. What hangs on a tainted authority is left here too: the server's own SVID is signed anew,
- * and an authority of ours signs no more, not for others either. On a server without other members the one who taints
- * does all of it (rotate_ask.c), as in SPIRE. */
+ * and an authority of ours signs no more, not for others either. */
 #include "authority/rotate_inside.h"
 
 #include "availability/availability.h"
@@ -11,6 +10,7 @@
 #include <string.h>
 
 struct taints {
+	const Pb__Bundle *bundle; /* NULL: there is none */
 	struct span *certs;
 	const char **kids;
 	size_t n_certs, n_kids;
@@ -30,6 +30,7 @@ static enum code look(struct rotation *r, struct arena *arena, struct taints *ou
 	if (!*news || *version == 0)
 		return CODE_OK;
 	TRY(view_bundle(view, r->server->td, arena, &bundle, err));
+	out->bundle = bundle;
 	out->certs = arena_alloc(arena, (bundle->n_x509_authorities + 1) * sizeof *out->certs);
 	out->kids = arena_alloc(arena, (bundle->n_jwt_authorities + 1) * sizeof *out->kids);
 	for (size_t i = 0; i < bundle->n_x509_authorities; i++)
@@ -82,7 +83,8 @@ void rotate_watch(struct rotation *r)
 	if (look(r, arena, &taints, &version, &news, &err) == CODE_OK && news) {
 		drop_tainted(r, &r->x509, &taints);
 		drop_tainted(r, &r->jwt, &taints);
-		if (rotate_leave_tainted(r, taints.certs, taints.n_certs, &err) == CODE_OK)
+		if (rotate_leave_tainted(r, taints.certs, taints.n_certs, &err) == CODE_OK &&
+		    (taints.bundle == NULL || rotate_leave_revoked(r, taints.bundle, &err) == CODE_OK))
 			r->bundle_version = version;
 	}
 	if (err.code != CODE_OK) /* again at the next look */

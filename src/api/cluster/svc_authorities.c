@@ -12,8 +12,6 @@
 
 #include <string.h>
 
-unary_handler cluster_list_authorities, cluster_begin_rotation, cluster_retire_authorities;
-
 enum { ASK_ONE_MS = 1000, ASK_ALL_MS = 4000, IDS_MAX = 4096 };
 
 static enum code read_inventory(struct call *call, Pb__Authorities *out)
@@ -106,6 +104,8 @@ enum code cluster_begin_rotation(struct call *call, const void *request, void *r
 	TRY(call_confirm(call, NULL));
 	TRY(read_inventory(call, &all));
 	record.began_at = all.now;
+	record.x509 = in->x509 || all.rotation_has_x509;
+	record.jwt = in->jwt || all.rotation_has_jwt;
 	record.ids = arena_alloc(call->arena, (all.n_authorities + 1) * sizeof *record.ids);
 	for (size_t i = 0; i < all.n_authorities; i++) {
 		const Pb__Authority *a = all.authorities[i];

@@ -7,7 +7,9 @@
 #include "cli/interrupt.h"
 #include "cli/print.h"
 #include "cli/print_json.h"
+#include "cli/table_flag.h"
 #include "cmd/admin/authority_advice.h"
+#include "cmd/ca/authorities.h"
 #include "cmd/cluster/cluster_print.h"
 #include "cmd/commands.h"
 
@@ -66,6 +68,21 @@ static bool is_x509(const struct action *action)
 	return strcmp(action->kind, "X.509") == 0;
 }
 
+/* A node goes on with an operation after the call has timed out or its connection was lost. */
+static enum code call_change(struct cli *cli, const struct action *action, const ProtobufCMessage *request,
+			     ProtobufCMessage **reply, struct err *err)
+{
+	enum code rc = cli_call(cli, &action->rpc, request, reply, err);
+	bool unknown = cli->sent && (rc == CODE_DEADLINE_EXCEEDED || (rc == CODE_UNAVAILABLE && cli->lost));
+
+	if (!unknown || flags_are_spires())
+		return rc;
+	return err_set(err, rc, "%s%s. Check with `" NAME " ca list`", arena_strdup(cli->arena, err->text),
+		       strstr(err->text, "outcome unknown") == NULL
+			       ? "; the operation may still complete (outcome unknown)"
+			       : "");
+}
+
 static enum code call_action(struct cli *cli, const struct action *action, const char *id, ProtobufCMessage **reply,
 			     struct err *err)
 {
@@ -78,7 +95,7 @@ static enum code call_action(struct cli *cli, const struct action *action, const
 	if (action->request->n_fields > 0)
 		*(const char **)only_field(request) = id;
 	if (rc == CODE_OK)
-		rc = cli_call(cli, &action->rpc, request, reply, err);
+		rc = call_change(cli, action, request, reply, err);
 	return rc == CODE_OK ? rc : err_wrap(err, rc, "could not %s %s authority", action->verb, action->kind);
 }
 
@@ -354,11 +371,22 @@ static enum code show_everywhere(struct cli *cli, bool x509, struct err *err)
 
 /* --- show --- */
 
+static enum code show_table(struct cli *cli, bool x509, bool all_nodes, struct err *err)
+{
+	const Pb__Authorities *all;
+
+	TRY(authorities_collect(cli, &all, err));
+	authorities_print_table(all, x509 ? "x509" : "jwt", all_nodes ? NULL : all->node);
+	return CODE_OK;
+}
+
 static enum code run_show(struct cli *cli, const struct authority_options *options, bool x509, struct err *err)
 {
 	struct slots slots;
 	ProtobufCMessage *reply;
 
+	if (cli_table(cli))
+		return show_table(cli, x509, options->cluster, err);
 	if (options->cluster)
 		return show_everywhere(cli, x509, err);
 	TRY(get_slots(cli, x509, &reply, &slots, err));
@@ -383,6 +411,7 @@ static enum code run_jwt_show(struct cli *cli, const void *options, struct err *
 	CLI_OURS(struct authority_options, cluster, "cluster", FLAG_TYPE_BOOL, NULL, 0,                                \
 		 "Run on every member in turn; without -authorityID, use each member's prepared or old authority")
 
+static const struct flag show_flags[] = { CLI_TABLE_FLAGS(struct authority_options), FLAG_CLUSTER, FLAG_END };
 static const struct flag no_id[] = { CLI_FLAGS(struct authority_options), FLAG_CLUSTER, FLAG_END };
 static const struct flag local_id[] = {
 	CLI_FLAGS(struct authority_options),
@@ -397,7 +426,7 @@ static const struct flag upstream_id[] = {
 };
 
 #define SHOW(name, words, function)                                                                                    \
-	const struct cli_command cmd_##name = { { words, no_id }, sizeof(struct authority_options), function }
+	const struct cli_command cmd_##name = { { words, show_flags }, sizeof(struct authority_options), function }
 
 /* A command of one call: its C name, its words, who runs it, its flags, what it says, its method and messages. */
 #define ACTION(name, words, runner, flags, kind, verb, done, method, message)                                          \

@@ -120,6 +120,7 @@ static enum code collect_slots(struct cli *cli, const Pb__Authorities **out, str
 	f.out = pb_new(&pb__authorities__descriptor, f.arena);
 	f.out->now = clock_wall_s();
 	f.out->partial = true;
+	f.out->node = f.status->node;
 	f.out->nodes = arena_alloc(f.arena, (f.status->n_members + 1) * sizeof *f.out->nodes);
 	for (size_t i = 0; i < f.status->n_members; i++) {
 		const Pb__ClusterMember *member = f.status->members[i];

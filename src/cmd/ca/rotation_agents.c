@@ -1,0 +1,74 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "cmd/ca/rotation_agents.h"
+
+#include "cmd/agent_contacts.h"
+
+#include "agent.pb-c.h"
+#include "entry.pb-c.h"
+
+enum { PAGE = 1000 };
+
+static const struct rpc agents_rpc = { "/spire.api.server.agent.v1.Agent/ListAgents",
+				       &pb__list_agents_response__descriptor };
+static const struct rpc entries_rpc = { "/spire.api.server.entry.v1.Entry/ListEntries",
+					&pb__list_entries_response__descriptor };
+
+static void add(struct rotation_agents *agents, const Pb__Agent *agent, const Pb__AgentContacts *contacts,
+		int64_t now_s, struct arena *arena)
+{
+	const char *id = arena_printf(arena, "spiffe://%s%s", agent->id->trust_domain, agent->id->path);
+	const Pb__AgentContact *contact = agent_contacts_find(contacts, id);
+	bool connected = contact != NULL && contact->connected;
+
+	/* After a restore or a time without a leader, the record of a connected agent can show an earlier SVID. */
+	if (agent->banned || (agent->x509svid_expires_at < now_s && !connected))
+		return;
+	agents->items = arena_grow(arena, agents->items, agents->n, sizeof *agents->items);
+	agents->items[agents->n++] =
+		(struct rotation_agent){ id, agent->x509svid_serial_number, agent->x509svid_expires_at,
+					 contact != NULL ? contact->bundle_sequence : 0, connected };
+}
+
+enum code rotation_agents_fetch(struct cli *cli, int64_t now_s, struct rotation_agents *out, struct err *err)
+{
+	Pb__ListAgentsRequest request = PB__LIST_AGENTS_REQUEST__INIT;
+	Pb__AgentMask mask = PB__AGENT_MASK__INIT;
+	struct rotation_agents agents = { 0 };
+	Pb__AgentContacts *contacts;
+	Pb__ListAgentsResponse *page;
+
+	TRY(agent_contacts_fetch(cli, &contacts, err));
+	mask.x509svid_serial_number = mask.x509svid_expires_at = mask.banned = true;
+	request.output_mask = &mask;
+	request.page_size = PAGE;
+	do {
+		TRY(cli_call(cli, &agents_rpc, &request, &page, err));
+		for (size_t i = 0; i < page->n_agents; i++)
+			if (page->agents[i]->id != NULL)
+				add(&agents, page->agents[i], contacts, now_s, cli->replies);
+		request.page_token = page->next_page_token;
+	} while (request.page_token[0] != '\0');
+	*out = agents;
+	return CODE_OK;
+}
+
+enum code rotation_longest_jwt_ttl(struct cli *cli, int64_t *out_s, struct err *err)
+{
+	Pb__ListEntriesRequest request = PB__LIST_ENTRIES_REQUEST__INIT;
+	Pb__EntryMask mask = PB__ENTRY_MASK__INIT;
+	Pb__ListEntriesResponse *page;
+	int64_t longest_s = 0;
+
+	mask.jwt_svid_ttl = true;
+	request.output_mask = &mask;
+	request.page_size = PAGE;
+	do {
+		TRY(cli_call(cli, &entries_rpc, &request, &page, err));
+		for (size_t i = 0; i < page->n_entries; i++)
+			if (page->entries[i]->jwt_svid_ttl > longest_s)
+				longest_s = page->entries[i]->jwt_svid_ttl;
+		request.page_token = page->next_page_token;
+	} while (request.page_token[0] != '\0');
+	*out_s = longest_s;
+	return CODE_OK;
+}

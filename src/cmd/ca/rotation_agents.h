@@ -1,0 +1,27 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef CMD_CA_ROTATION_AGENTS_H
+#define CMD_CA_ROTATION_AGENTS_H
+
+#include "cli/cli.h"
+
+/* What a rotation needs to know about agents and entries. Results live in cli->replies. */
+
+struct rotation_agent {
+	const char *id, *serial;
+	int64_t expires_at_s;     /* of its SVID */
+	uint64_t bundle_sequence; /* of the trust bundle that it has; 0: unknown */
+	bool connected;
+};
+
+struct rotation_agents {
+	struct rotation_agent *items;
+	size_t n;
+};
+
+/* The agents that can still call a server: those that are not banned, and whose SVID has not expired. */
+enum code rotation_agents_fetch(struct cli *cli, int64_t now_s, struct rotation_agents *out, struct err *err);
+
+/* The longest jwt_svid_ttl of any entry; 0: no entry sets one. */
+enum code rotation_longest_jwt_ttl(struct cli *cli, int64_t *out_s, struct err *err);
+
+#endif

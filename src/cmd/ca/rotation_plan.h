@@ -1,0 +1,29 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef CMD_CA_ROTATION_PLAN_H
+#define CMD_CA_ROTATION_PLAN_H
+
+#include "cmd/ca/rotation_waits.h"
+
+/* What `ca rotate` tells the operator before and after a rotation. */
+
+struct rotation_plan {
+	const struct rotation_policy *policy;
+	const Pb__Authorities *all; /* before the rotation, with `replace` set on all that it covers */
+	struct rotation_agents agents;
+	bool kinds[2];     /* indexed by `jwt` */
+	bool resumes;      /* it continues an unfinished rotation */
+	bool jwt_disabled; /* so the JWT keys are left out */
+};
+
+void rotation_print_plan(const struct rotation_plan *plan, FILE *out, struct arena *arena);
+void rotation_print_plan_json(const struct rotation_plan *plan, struct arena *arena);
+
+/* `after`: the authorities at the end. `skipped`: the agents that the rotation did not wait for, or NULL. */
+void rotation_print_result(const struct rotation_plan *plan, const Pb__Authorities *after, int64_t elapsed_s,
+			   const char *skipped, bool json, struct arena *arena);
+
+const char *rotation_duration(int64_t seconds, struct arena *arena); /* "1m30s" */
+const char *rotation_kind_label(bool jwt);                           /* "X.509" or "JWT" */
+const char *rotation_count(size_t n, bool jwt, struct arena *arena); /* "3 CAs", "1 JWT key" */
+
+#endif

@@ -1,0 +1,364 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The loop of `ca rotate`. Each round reads the authorities, derives the next step for each kind, and takes it if that
+ * is safe. A failed call needs no recovery, because the next round shows whether it took effect. */
+#include "cmd/ca/rotation_run.h"
+
+#include "base/clock.h"
+#include "base/fault.h"
+#include "cli/client.h"
+#include "cli/interrupt.h"
+#include "cli/terminal.h"
+#include "cmd/ca/authorities.h"
+
+#include "localauthority.pb-c.h"
+
+#include <string.h>
+#include <sys/param.h>
+
+#define CLUSTER "/" NAME ".cluster.v1.Cluster/"
+#define LOCAL_AUTHORITY "/spire.api.server.localauthority.v1.LocalAuthority/"
+
+enum {
+	PAUSE_MS = 1000,
+	PAUSE_MAX_MS = 10 * 1000,
+	REPEAT_MS = 30 * 1000, /* of the line about a wait */
+	FAILURES_MAX = 3,      /* in a row; a refusal can be due to another client that takes the same step */
+};
+
+struct announcement { /* the last line about a wait */
+	enum rotation_reason reason;
+	int64_t at_ms;
+	bool advised;
+};
+
+struct run {
+	struct cli *cli;
+	const struct rotation_plan *plan;
+	int64_t began_ms;
+	struct rotation_progress progress[2];
+	struct announcement waits[2], retry;
+	const char *skipped;
+	unsigned failures, restarts;
+};
+
+struct round {
+	Pb__Authorities *all;
+	struct rotation_agents agents;
+	bool has_agents, acted, finished;
+	struct buf status; /* for the terminal's progress line */
+};
+
+/* --- progress --- */
+
+static void say(const struct run *run, const char *label, const char *text)
+{
+	int seconds = (int)((clock_mono_ms() - run->began_ms) / 1000);
+
+	terminal_say("[%2d:%02d] %-6s %s", seconds / 60, seconds % 60, label, text);
+}
+
+static const char *advice(enum rotation_reason reason, bool repeated)
+{
+	if (reason == WAIT_MEMBERS)
+		return "Start the member, or remove it with `" NAME " cluster remove`";
+	if (reason == WAIT_AGENTS && repeated)
+		return "Start these agents, evict them with `" NAME " agent evict`, or run again with -agentWait";
+	return NULL;
+}
+
+static void announce(struct run *run, struct announcement *last, const char *label, const struct rotation_wait *wait)
+{
+	struct arena *arena = run->cli->replies;
+	bool repeated = last->reason == wait->reason;
+	const char *remedy = advice(wait->reason, repeated), *left = "";
+
+	if (repeated && clock_mono_ms() - last->at_ms < fault_number("rotation.repeat_ms", REPEAT_MS))
+		return;
+	if (wait->left_s > 0)
+		left = arena_printf(arena, " %s%s", wait->reason == WAIT_AGENTS ? "up to " : "",
+				    rotation_duration(wait->left_s, arena));
+	say(run, label,
+	    arena_printf(arena, "Waiting%s for %s%s%s", left, wait->what, wait->names != NULL ? ": " : "",
+			 wait->names != NULL ? wait->names : ""));
+	if (remedy != NULL && !(repeated && last->advised))
+		say(run, label, remedy);
+	*last = (struct announcement){ wait->reason, clock_mono_ms(), remedy != NULL };
+}
+
+static void add_status(struct round *round, bool jwt, const struct rotation_wait *wait, struct arena *arena)
+{
+	buf_printf(&round->status, "%s%s: ", round->status.len > 0 ? "; " : "", rotation_kind_label(jwt));
+	if (wait->left_s > 0 && wait->reason != WAIT_AGENTS)
+		buf_printf(&round->status, "%s left", rotation_duration(wait->left_s, arena));
+	else
+		buf_printf(&round->status, "waiting for %s", wait->reason == WAIT_AGENTS ? "agents" : wait->names);
+}
+
+/* --- calls --- */
+
+static enum code explain_unimplemented(enum code rc, struct err *err)
+{
+	if (rc != CODE_UNIMPLEMENTED)
+		return rc;
+	return err_set(err, rc,
+		       "the server that answered does not support `ca rotate`; run the command on a node with "
+		       "version " VERSION " or later, or use the `localauthority` commands");
+}
+
+enum code rotation_list(struct cli *cli, bool find_downstream, Pb__Authorities **out, struct err *err)
+{
+	Pb__ListAuthoritiesRequest request = PB__LIST_AUTHORITIES_REQUEST__INIT;
+
+	request.linearizable = true;
+	request.find_downstream = find_downstream;
+	return explain_unimplemented(cli_call(cli, &authorities_rpc, &request, out, err), err);
+}
+
+static enum code call_begin(struct cli *cli, const Pb__BeginRotationRequest *request, struct err *err)
+{
+	static const struct rpc rpc = { CLUSTER "BeginRotation", &pb__rotation_begun__descriptor };
+	Pb__RotationBegun *reply;
+
+	return cli_call(cli, &rpc, request, &reply, err);
+}
+
+static enum code call_prepare(struct cli *cli, bool jwt, const Pb__AuthorityState **out, struct err *err)
+{
+	static const struct rpc x509_rpc = { LOCAL_AUTHORITY "PrepareX509Authority",
+					     &pb__prepare_x509_authority_response__descriptor };
+	static const struct rpc jwt_rpc = { LOCAL_AUTHORITY "PrepareJWTAuthority",
+					    &pb__prepare_jwtauthority_response__descriptor };
+	const Pb__PrepareX509AuthorityRequest x509_request = PB__PREPARE_X509_AUTHORITY_REQUEST__INIT;
+	const Pb__PrepareJWTAuthorityRequest jwt_request = PB__PREPARE_JWTAUTHORITY_REQUEST__INIT;
+	Pb__PrepareX509AuthorityResponse *ca;
+	Pb__PrepareJWTAuthorityResponse *key;
+
+	TRY(jwt ? cli_call(cli, &jwt_rpc, &jwt_request, &key, err) : cli_call(cli, &x509_rpc, &x509_request, &ca, err));
+	*out = jwt ? key->prepared_authority : ca->prepared_authority;
+	return *out != NULL ? CODE_OK : err_set(err, CODE_INTERNAL, "server response missing the authority");
+}
+
+static enum code call_activate(struct cli *cli, const Pb__Authority *a, struct err *err)
+{
+	static const struct rpc x509_rpc = { LOCAL_AUTHORITY "ActivateX509Authority",
+					     &pb__activate_x509_authority_response__descriptor };
+	static const struct rpc jwt_rpc = { LOCAL_AUTHORITY "ActivateJWTAuthority",
+					    &pb__activate_jwtauthority_response__descriptor };
+	Pb__ActivateX509AuthorityRequest x509_request = PB__ACTIVATE_X509_AUTHORITY_REQUEST__INIT;
+	Pb__ActivateJWTAuthorityRequest jwt_request = PB__ACTIVATE_JWTAUTHORITY_REQUEST__INIT;
+	void *reply;
+
+	x509_request.authority_id = jwt_request.authority_id = a->id;
+	return a->jwt ? cli_call(cli, &jwt_rpc, &jwt_request, &reply, err)
+		      : cli_call(cli, &x509_rpc, &x509_request, &reply, err);
+}
+
+/* --- steps --- */
+
+static enum code act_on_node(struct run *run, enum rotation_action action, const Pb__Authority *a, struct err *err)
+{
+	const char *where = a->node[0] != '\0' ? arena_printf(run->cli->replies, " on %s", printable(a->node)) : "";
+	const char *noun = a->jwt ? "JWT key" : "CA";
+	const Pb__AuthorityState *prepared = NULL;
+	enum code rc;
+
+	run->cli->node = a->node[0] != '\0' ? a->node : NULL;
+	rc = action == ACTION_PREPARE ? call_prepare(run->cli, a->jwt, &prepared, err)
+				      : call_activate(run->cli, a, err);
+	run->cli->node = NULL;
+	if (rc != CODE_OK)
+		return err_set(err, rc, "cannot %s the %s%s: %s", action == ACTION_PREPARE ? "prepare" : "activate",
+			       noun, where, arena_strdup(run->cli->replies, cli_reason(err)));
+	say(run, rotation_kind_label(a->jwt),
+	    arena_printf(run->cli->replies, "%s %s%s %s%s", prepared != NULL ? "Prepared" : "Activated",
+			 action == ACTION_ACTIVATE_FIRST ? "the first " : "", noun,
+			 printable(prepared != NULL ? prepared->authority_id : a->id), where));
+	return CODE_OK;
+}
+
+static enum code retire(struct run *run, const struct rotation_step *step, struct err *err)
+{
+	static const struct rpc rpc = { CLUSTER "RetireAuthorities", &pb__authorities_retired__descriptor };
+	Pb__RetireAuthoritiesRequest request = PB__RETIRE_AUTHORITIES_REQUEST__INIT;
+	struct arena *arena = run->cli->replies;
+	bool jwt = step->targets[0]->jwt;
+	Pb__AuthoritiesRetired *reply;
+	enum code rc;
+
+	request.revoke = step->action == ACTION_REVOKE;
+	request.ids = arena_alloc(arena, step->n * sizeof *request.ids);
+	for (size_t i = 0; i < step->n; i++)
+		request.ids[request.n_ids++] = step->targets[i]->id;
+	rc = cli_call(run->cli, &rpc, &request, &reply, err);
+	if (rc != CODE_OK)
+		return err_set(err, rc, "cannot %s %s: %s", request.revoke ? "revoke" : "taint",
+			       rotation_count(step->n, jwt, arena), arena_strdup(arena, cli_reason(err)));
+	say(run, rotation_kind_label(jwt),
+	    arena_printf(arena, "%s %s", request.revoke ? "Revoked" : "Tainted", rotation_count(step->n, jwt, arena)));
+	return CODE_OK;
+}
+
+static enum code take_step(struct run *run, const struct rotation_step *step, struct err *err)
+{
+	if (step->action == ACTION_TAINT || step->action == ACTION_REVOKE)
+		return retire(run, step, err);
+	for (size_t i = 0; i < step->n && !interrupted(); i++)
+		TRY(act_on_node(run, step->action, step->targets[i], err));
+	return CODE_OK;
+}
+
+static enum code advance(struct run *run, struct round *round, bool jwt, struct err *err)
+{
+	const struct rotation_policy *policy = run->plan->policy;
+	struct rotation_progress *progress = &run->progress[jwt];
+	struct arena *arena = run->cli->replies;
+	struct rotation_step step = rotation_next_step(round->all, jwt, arena);
+	struct rotation_wait wait;
+
+	if (step.action == ACTION_NONE)
+		return CODE_OK;
+	round->finished = false;
+	rotation_progress_update(progress, &step, round->all, run->cli->arena);
+	if (!round->has_agents && rotation_needs_agents(policy, progress, &step, round->all)) {
+		TRY(rotation_agents_fetch(run->cli, round->all->now, &round->agents, err));
+		round->has_agents = true;
+	}
+	wait = rotation_check(policy, progress, &step, round->all, &round->agents, arena);
+	if (wait.skipped != NULL) {
+		say(run, rotation_kind_label(jwt), arena_printf(arena, "No longer waiting for %s", wait.skipped));
+		run->skipped = arena_strdup(run->cli->arena, wait.skipped);
+	}
+	if (wait.reason != WAIT_NOTHING) {
+		announce(run, &run->waits[jwt], rotation_kind_label(jwt), &wait);
+		add_status(round, jwt, &wait, arena);
+		return CODE_OK;
+	}
+	run->waits[jwt].reason = WAIT_NOTHING;
+	round->acted = true;
+	return take_step(run, &step, err);
+}
+
+/* Of two clients that begin rotations at the same moment, the second can overwrite the record of the first. */
+static bool record_lacks_a_target(const struct rotation_plan *plan, const Pb__Authorities *all)
+{
+	for (size_t i = 0; i < all->n_authorities; i++) {
+		const Pb__Authority *a = all->authorities[i];
+
+		if (a->replace || !plan->kinds[a->jwt] || !(authority_is_in_use(a) || a->revocable))
+			continue;
+		for (size_t k = 0; k < plan->all->n_authorities; k++)
+			if (plan->all->authorities[k]->replace && strcmp(plan->all->authorities[k]->id, a->id) == 0)
+				return true;
+	}
+	return false;
+}
+
+static enum code begin_again(struct run *run, struct round *round, const Pb__BeginRotationRequest *first,
+			     struct err *err)
+{
+	Pb__BeginRotationRequest request = *first;
+
+	request.x509 = run->plan->kinds[false];
+	request.jwt = run->plan->kinds[true];
+	round->finished = false;
+	if (run->restarts == FAILURES_MAX)
+		return err_set(err, CODE_ABORTED, "another client keeps replacing the record of this rotation");
+	TRY(call_begin(run->cli, &request, err));
+	run->restarts++;
+	return CODE_OK;
+}
+
+static enum code run_round(struct run *run, struct round *round, const Pb__BeginRotationRequest *begin, struct err *err)
+{
+	enum code rc = CODE_OK;
+
+	TRY(rotation_list(run->cli, false, &round->all, err));
+	round->finished = true;
+	if (record_lacks_a_target(run->plan, round->all))
+		return begin_again(run, round, begin, err);
+	for (int jwt = 0; jwt <= 1 && !interrupted(); jwt++) {
+		struct err ignored; /* one kind goes on while the other fails */
+		enum code kind_rc =
+			run->plan->kinds[jwt] ? advance(run, round, jwt, rc == CODE_OK ? err : &ignored) : CODE_OK;
+
+		rc = rc == CODE_OK ? kind_rc : rc;
+	}
+	return rc;
+}
+
+static bool is_transient(enum code rc)
+{
+	return rc == CODE_UNAVAILABLE || rc == CODE_DEADLINE_EXCEEDED || rc == CODE_CANCELLED || rc == CODE_UNKNOWN ||
+	       rc == CODE_RESOURCE_EXHAUSTED;
+}
+
+/* Returns the error if another round would not help. */
+static enum code handle_failure(struct run *run, enum code rc, struct err *err)
+{
+	const struct rotation_wait wait = { WAIT_RETRY, "the cluster", .names = cli_reason(err) };
+
+	if (!is_transient(rc))
+		return ++run->failures < FAILURES_MAX ? CODE_OK : rc;
+	client_close(TAKE(run->cli->client));
+	announce(run, &run->retry, "", &wait);
+	terminal_progress("Waiting for the cluster");
+	return CODE_OK;
+}
+
+static enum code run_rounds(struct run *run, const Pb__BeginRotationRequest *begin, Pb__Authorities **after,
+			    struct err *err)
+{
+	struct cli *cli = run->cli;
+
+	while (!interrupted()) {
+		int64_t began_ms = clock_mono_ms();
+		struct round round = { 0 };
+		enum code rc;
+
+		arena_free(cli->replies);
+		cli->replies = arena_new();
+		rc = run_round(run, &round, begin, err);
+		if (round.status.len > 0)
+			terminal_progress("%s", buf_text(&round.status));
+		buf_done(&round.status);
+		if (rc == CODE_OK && round.finished && !interrupted()) {
+			*after = round.all;
+			return CODE_OK;
+		}
+		if (rc == CODE_OK) {
+			run->failures = 0;
+			run->retry.reason = WAIT_NOTHING;
+		} else {
+			TRY(handle_failure(run, rc, err));
+		}
+		/* With many agents a round is expensive, so the pause grows with it. */
+		if (rc != CODE_OK || !round.acted)
+			interrupt_sleep(MAX(fault_number("rotation.pause_ms", PAUSE_MS),
+					    rc == CODE_OK ? MIN(2 * (clock_mono_ms() - began_ms), PAUSE_MAX_MS) : 0));
+	}
+	return err_set(err, CODE_CANCELLED, "interrupted");
+}
+
+enum code rotation_carry_out(struct cli *cli, const struct rotation_plan *plan, const Pb__BeginRotationRequest *begin,
+			     struct err *err)
+{
+	struct run run = { .cli = cli, .plan = plan, .began_ms = clock_mono_ms() };
+	struct arena *former = cli->replies;
+	Pb__Authorities *after = NULL;
+	enum code rc;
+
+	interrupt_defer();
+	if ((begin->x509 || begin->jwt) && (rc = call_begin(cli, begin, err)) != CODE_OK)
+		return err_wrap(err, rc, "cannot begin the rotation");
+	cli->replies = NULL;
+	rc = BUSY("Rotating", run_rounds(&run, begin, &after, err));
+	if (rc == CODE_OK)
+		rotation_print_result(plan, after, (clock_mono_ms() - run.began_ms) / 1000, run.skipped, cli_json(cli),
+				      cli->arena);
+	arena_free(cli->replies);
+	cli->replies = former;
+	if (rc == CODE_OK)
+		return rc;
+	return err_set(err, rc, "%s\nThe rotation is not finished. To continue it, run the command again",
+		       arena_strdup(cli->arena, err->text));
+}

@@ -1,0 +1,231 @@
+# SPDX-License-Identifier: Apache-2.0
+"""`ca rotate` on single servers and in clusters."""
+import json
+import signal
+import time
+
+from cluster import Cluster, Node
+from lib import OUR_AGENT, SERVER, STOCK_AGENT, TD, check, claims, free_port, has, peer_tool, run, same, test, until
+from rotations import FAST_CONTACTS, Rotation, Workload, bundle_keys, check_replaced, ids, listed
+from t_offline_root import Pki, edit
+from t_person import Terminal
+from workloads import create, entry, joined, served
+
+HOSTS = ["127.0.0.%d" % n for n in (2, 3, 4)]
+
+
+def authority(server, kind, verb, *flags):
+    reply = json.loads(server.cli("localauthority", kind, verb, *flags, "-output", "json"))
+    return next(iter(reply.values()))["authority_id"]
+
+
+def plan(server, *flags):
+    return json.loads(server.cli("ca", "rotate", "-dry-run", "-output", "json", *flags))
+
+
+def fails(server, *flags):
+    status, _, err = server.cli("ca", "rotate", *flags, code=None)
+    same("exit status of ca rotate %s" % " ".join(flags), status, 1)
+    return err
+
+
+def await_authorities(server, nodes):
+    until("all members have authorities", lambda: len(bundle_keys(server)) == 2 * nodes, 20)
+    return bundle_keys(server)
+
+
+@test("ca-rotate-single")
+def single(world):
+    """Forgotten, superseded and prepared keys go too. The plan and refusals change nothing."""
+    server = world.server().start()
+    for kind in "x509", "jwt":
+        for _ in range(2):
+            authority(server, kind, "activate", "-authorityID", authority(server, kind, "prepare"))
+        authority(server, kind, "prepare")
+        authority(server, kind, "prepare")
+    before = bundle_keys(server)
+    same("keys", len(before), 10)
+
+    planned = plan(server)
+    same("the JWT steps", planned["steps"]["jwt"],
+         ["Prepare 1 JWT key", "Activate 1 JWT key", "Taint 5 JWT keys", "Revoke 5 JWT keys"])
+    same("planned", {a["authority_id"] for a in planned["replaced"]}, ids(server))
+    has("the plan", server.cli("ca", "rotate", "-dry-run"), "of this server", "Revoke 5 CAs", "Estimated time: ")
+    has("a bad kind", fails(server, "-kind", "ssh"), "-kind must be x509, jwt or all")
+    has("a negative wait", fails(server, "-svidWait", "-1s"), "must not be negative")
+    has("an emergency in a script", fails(server, "-emergency"), "pass -yes")
+    has("a declined confirmation", Terminal(server, "ca", "rotate").shows("Type yes").ends(1, "no\n"),
+        "nothing was changed")
+    same("after the plans and refusals", (bundle_keys(server), listed(server)["rotation_began_at"]), (before, 0))
+
+    cas = ids(server, kind="x509")
+    Terminal(server, "ca", "rotate", "-kind", "jwt").shows("Type yes").ends(0, "yes\n")
+    same("after rotating one kind", (ids(server, kind="x509"), len(ids(server, kind="jwt"))), (cas, 1))
+    before |= bundle_keys(server)
+    replaced = ids(server)
+    result = json.loads(server.cli("ca", "rotate", "-output", "json"))
+    same("replaced", {a["authority_id"] for a in result["replaced"]}, replaced)
+    same("authorities", {a["authority_id"] for a in result["authorities"]}, ids(server))
+    check_replaced(server, before, 1)
+    bundle = world.write("bundle.pem", server.cli("bundle", "show"))
+    out = run(["openssl", "s_client", "-connect", "127.0.0.1:%d" % server.port, "-CAfile", bundle, "-alpn", "h2"])[1]
+    has("the server's own SVID", out, "Verification: OK")
+
+
+@test("ca-rotate-resume")
+def resume(world):
+    """An agent that does not sync holds the rotation up. A later run continues it, unless it is told to restart."""
+    server = world.server(env=FAST_CONTACTS).start()
+    _, silent = world.attest(server, "silent")
+    before, active = bundle_keys(server), ids(server, state="active")
+    has("the plan's warning", " ".join(plan(server)["warnings"]), "1 agent that is not connected: " + silent)
+
+    first = Rotation(world, server).says("1 of 1 agent to receive the new trust bundle: " + silent).says("agent evict")
+    first.child.send_signal(signal.SIGTERM)
+    same("the signal ends the command", first.exit_code(), -signal.SIGTERM)
+    has("the output", first.log(), "The rotation is not finished")
+    same("active authorities", ids(server, state="active"), active)
+    has("ca list", server.cli("ca", "list", code=None)[2], "is not finished")
+    abandoned = ids(server, state="prepared")
+
+    Rotation(world, server, "-restart").says("Waiting up to").kill()
+    prepared = ids(server, state="prepared")
+    same("new keys after -restart", (len(prepared), prepared & abandoned), (2, set()))
+    server.kill()
+    server.start()
+
+    # Without the restart, the server would know that its old key has signed nothing.
+    last = Rotation(world, server, "-agentWait", "1s").says("Continuing the rotation").says("Revoked 2 CAs")
+    has("the output", last.log(), "No longer waiting for " + silent, "for the JWT-SVIDs of the old keys to expire")
+    last.kill()
+    same("the prepared keys were kept", ids(server, state="active"), prepared)
+    same("the finished kind does not begin again", plan(server)["steps"]["x509"], [])
+
+    server.cli("agent", "evict", "-spiffeID", silent)
+    before |= bundle_keys(server)
+    has("an emergency", Rotation(world, server, "-emergency", "-yes").finishes(), "JWT-SVIDs that are in use")
+    check_replaced(server, before, 1)
+
+
+@test("ca-rotate-tokens")
+def tokens(world):
+    """A JWT key stays until its last token has expired, also across a restart of the server."""
+    server = world.server().start()
+    token = server.cli("jwt", "mint", "-spiffeID", "spiffe://%s/w" % TD, "-audience", "a", "-ttl", "5s").strip()
+    rotation = Rotation(world, server, "-kind", "jwt").says("for the JWT-SVIDs of the old keys to expire")
+    server.kill()
+    rotation.says("Waiting for the cluster")
+    server.start()
+    rotation.finishes()
+    check(time.time() >= claims(token)["exp"], "the key is revoked only after the token has expired")
+    same("JWT keys", len(ids(server, kind="jwt")), 1)
+
+
+@test("ca-rotate-other-clients")
+def other_clients(world):
+    """Clients without evidence get a timer, foreign keys stay unless asked for, and an admin SVID is refused."""
+    admin = "spiffe://%s/admin" % TD
+    endpoint = 'federation { bundle_endpoint { address = "127.0.0.1" port = %d } }' % free_port()
+    server = world.server(server='admin_ids = ["%s"]\n%s' % (admin, endpoint)).start()
+    other = world.server("other", home="other", server="disable_jwt_svids = true").start()
+    server.call("Bundle.AppendBundle", {"x509_authorities": other.call("Bundle.GetBundle")["x509_authorities"]})
+    foreign = ids(other)
+    same("foreign", ids(server, state="foreign"), foreign)
+    has("without JWT-SVIDs", " ".join(plan(other)["warnings"]), "JWT-SVIDs are disabled")
+    has("without JWT-SVIDs", fails(other, "-kind", "jwt"), "nothing to rotate")
+
+    server.cli("x509", "mint", "-spiffeID", admin, "-write", world.dir)
+    before = bundle_keys(server)
+    status, _, err = run([SERVER, "ca", "rotate", "-server", "127.0.0.1:%d" % server.port, "-svid", world.dir])
+    same("with an admin SVID", (status, bundle_keys(server)), (1, before))
+    has("the refusal", err, "would invalidate your admin SVID", "login token")
+
+    check(plan(server)["estimate_s"] >= 600, "the estimate includes the bundle endpoint")
+    Rotation(world, server).says("for clients of the bundle endpoint to receive the new trust bundle").kill()
+    has("the result", Rotation(world, server, "-emergency", "-yes").finishes(), "pass -foreign", *foreign)
+    same("foreign", ids(server, state="foreign"), foreign)
+    Rotation(world, server, "-emergency", "-yes", "-foreign").finishes()
+    check_replaced(server, before, 1)
+
+
+@test("ca-rotate-upstream")
+def upstream(world):
+    """The switch to an upstream CA revokes the self-signed CA. Later CAs are replaced, but cannot be revoked."""
+    server, pki = world.server().start(), Pki(world)
+    before = bundle_keys(server)
+    server.stop()
+    edit(server, "plugins {", "plugins {\n" + pki.plugin)
+    server.start()
+    Rotation(world, server, "-kind", "x509").finishes()
+    same("CAs in the bundle", len(bundle_keys(server) - before), 1)
+    same("the self-signed CA", (ids(server, state="old"), ids(server, state="upstream")), (set(), {pki.root_id}))
+
+    world.attest(server, "silent")  # it has the root already, so it holds nothing up
+    old = ids(server, kind="x509", state="active")
+    has("the result", Rotation(world, server, "-kind", "x509").finishes(), "cannot be revoked")
+    same("the old CA", ids(server, state="old", tainted=False), old)
+    same("unfinished rotation", listed(server)["rotation_began_at"], 0)
+
+
+def with_agent(world, binary):
+    nodes = Cluster(world, spread="10m", hosts=HOSTS, port=free_port(), env=FAST_CONTACTS)
+    create(nodes.nodes[0], entry("web"))
+    agent = joined(world, nodes.nodes[0], binary=binary, address=", ".join(HOSTS) if binary == OUR_AGENT else HOSTS[0])
+    served(agent, "web")
+    return nodes, agent, await_authorities(nodes.nodes[0], 3)
+
+
+def check_served(server, agent, workload):
+    workload.check_uninterrupted(3)
+    create(server, entry("later"))
+    served(agent, "web", "later")
+
+
+@test("ca-rotate-stock-agent", agent=True)
+def stock_agent(world):
+    """SPIRE's agent follows the rotation of a new cluster, without a wait for authority_spread."""
+    nodes, agent, before = with_agent(world, STOCK_AGENT)
+    workload = Workload(agent)
+    Rotation(world, nodes.nodes[1]).finishes()
+    check_replaced(nodes.nodes[1], before, 3)
+    check_served(nodes.nodes[1], agent, workload)
+
+
+@test("ca-rotate-members")
+def members(world):
+    """Two runs at once rotate voters, a spare and a signer. They revoke a removed leader's keys, and wait for a member
+    that is down after they have finished the others."""
+    nodes = Cluster(world, spread="10m", server='default_jwt_svid_ttl = "2s"')  # a removed member reports no tokens
+    spare, signer = (nodes.add("-join", nodes.nodes[0].token(role)) for role in ("-spare", "-signer"))
+    before = await_authorities(signer, 5)
+    removed, voter = nodes.leader(), next(n for n in nodes.nodes[:3] if n is not nodes.leader())
+    has("the removal of the leader", voter.cli("cluster", "remove", removed.name), "Removed " + removed.name)
+    removed.kill()
+    has("on a signer", fails(signer), "is a signer", "send this request to a voter")
+    signer.kill()
+    waiting = ids(voter, node=signer.name)
+
+    runs = [Rotation(world, node) for node in (voter, spare)]
+    for rotation in runs:
+        rotation.says("X.509  Waiting for a member that does not answer: " + signer.name)
+    until("the other members are finished", lambda: ids(voter, being_replaced=True) == waiting, 30)
+    signer.start()
+    for rotation in runs:
+        rotation.finishes()
+    same("keys from before the rotation", bundle_keys(voter) & before, set())
+    same("active authorities", len(ids(voter, state="active")), 8)
+
+
+@test("ca-rotate-release-0.2.0", needs="0.2.0")
+def released(world):
+    """A member of release 0.2.0 is rotated from a newer one, and applies the rotation's record."""
+    nodes = Cluster(world, n=2, spread="2s")
+    old = Node(world, "old", binary=peer_tool("0.2.0"), spread="2s").start("-join", nodes.nodes[0].token())
+    before = await_authorities(nodes.nodes[0], 3)
+    has("on the older member", fails(old), "does not support `ca rotate`")
+    same("its list", (listed(old)["partial"], ids(old)), (True, ids(nodes.nodes[0])))
+    Rotation(world, nodes.nodes[0], "-emergency", "-yes").finishes()
+    check_replaced(nodes.nodes[0], before, 3)
+    old.cli("cluster", "wait", "-all")
+    same("the bundle of the older member", bundle_keys(old), bundle_keys(nodes.nodes[0]))
+    same("states that differ", nodes.nodes[0].status().get("differs") or "", "")
