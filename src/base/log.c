@@ -14,6 +14,7 @@
 #include "base/json_writer.h"
 #include "base/log_inside.h"
 #include "base/log_queue.h"
+#include "base/log_recent.h"
 
 #include <inttypes.h>
 #include <signal.h>
@@ -243,11 +244,16 @@ void log_format(struct buf *line, enum log_level level, const char *msg, const s
 		free(sorted);
 }
 
-static void put_line(enum log_level level, const char *msg, const struct log_pair *pairs, bool record)
+enum line_kind { LINE_OWN, LINE_FOREIGN, LINE_RECORD };
+
+static void put_line(enum log_level level, const char *msg, const struct log_pair *pairs, enum line_kind kind)
 {
+	bool record = kind == LINE_RECORD;
 	OWN_BUF line = { 0 };
 
 	log_format(&line, level, msg, pairs);
+	if (kind == LINE_OWN)
+		log_recent_add(&line, level);
 	if (!log_enqueue(&line, level, record))
 		log_output(&line, level, record, 0, FULL_PIPE_MS);
 }
@@ -255,12 +261,18 @@ static void put_line(enum log_level level, const char *msg, const struct log_pai
 void log_write(enum log_level level, const char *msg, const struct log_pair *pairs)
 {
 	if (log_enabled(level))
-		put_line(level, msg, pairs, false);
+		put_line(level, msg, pairs, LINE_OWN);
+}
+
+void log_write_foreign(enum log_level level, const char *msg, const struct log_pair *pairs)
+{
+	if (log_enabled(level))
+		put_line(level, msg, pairs, LINE_FOREIGN);
 }
 
 void log_record(const char *msg, const struct log_pair *pairs)
 {
-	put_line(LOG_INFO, msg, pairs, true);
+	put_line(LOG_INFO, msg, pairs, LINE_RECORD);
 }
 
 void log_end(void)

@@ -17,6 +17,9 @@ enum code log_output_open(const struct log_options *options, struct err *err);
  * limits the wait for a full non-blocking descriptor (-1: no limit). Returns false if the line was not written. */
 bool log_output(struct buf *line, enum log_level level, bool record, uint64_t lost_before, int timeout_ms);
 
+/* log_recent.c. Does nothing before log_recent_start. */
+void log_recent_add(const struct buf *line, enum log_level level);
+
 /* log_rotation.c. Renames the file, and deletes rotated files that exceed the limits. Returns 0 or an errno. */
 int log_rotation_move_aside(const char *path, const struct log_rotation *rotation);
 

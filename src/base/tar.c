@@ -9,7 +9,7 @@
 
 struct header {
 	char name[TAR_NAME_MAX], mode[8], uid[8], gid[8], size[12], mtime[12], checksum[8], type, link[100], magic[6],
-		version[2], rest[247];
+		version[2], owners_and_device[80], directory[TAR_DIRECTORY_MAX], unused[12];
 };
 static_assert(sizeof(struct header) == TAR_BLOCK, "a header is one block");
 
@@ -64,9 +64,12 @@ enum code tar_write_file(struct io_writer out, const char *name, int64_t modifie
 			 struct io_reader content, struct err *err)
 {
 	struct header header = { .type = TYPE_FILE, .magic = "ustar", .version = { '0', '0' } };
+	const char *slash = strrchr(name, '/');
 	struct counted counted = { out };
 
-	snprintf(header.name, sizeof header.name, "%s", name);
+	if (slash != NULL)
+		snprintf(header.directory, sizeof header.directory, "%.*s", (int)(slash - name), name);
+	snprintf(header.name, sizeof header.name, "%s", slash != NULL ? slash + 1 : name);
 	put_number(header.mode, sizeof header.mode, 0600);
 	put_number(header.uid, sizeof header.uid, 0);
 	put_number(header.gid, sizeof header.gid, 0);

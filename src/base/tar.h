@@ -10,9 +10,10 @@
  * tar, bsdtar and Python write, and skips everything but regular files. Nothing is ever extracted to a path from the
  * archive. */
 
-enum { TAR_BLOCK = 512, TAR_NAME_MAX = 100 };
+enum { TAR_BLOCK = 512, TAR_NAME_MAX = 100, TAR_DIRECTORY_MAX = 155 };
 
-/* Writes a file with mode 0600. `content` must have exactly `len` bytes, and `name` fewer than TAR_NAME_MAX. */
+/* Writes a file with mode 0600. `content` must have exactly `len` bytes. `name` must have fewer than TAR_NAME_MAX
+ * bytes after its last slash, and fewer than TAR_DIRECTORY_MAX before it. */
 enum code tar_write_file(struct io_writer out, const char *name, int64_t modified_s, uint64_t len,
 			 struct io_reader content, struct err *err);
 enum code tar_write_end(struct io_writer out, struct err *err);
