@@ -4,7 +4,7 @@
 
 #include "base/gojson.h"
 #include "base/json_tree.h"
-#include "base/log.h"
+#include "base/log_recent.h"
 
 #include <string.h>
 
@@ -77,7 +77,7 @@ static bool log_object(const struct external *plugin, const struct json *line, s
 		if (n < PAIRS_MAX && is_plain(value->name) && strcmp(value->name, "@message") != 0 && strcmp(value->name, "@level") != 0 &&
 		    strcmp(value->name, "@timestamp") != 0)
 			pairs[n++] = (struct log_pair)KV(value->name, text_of(value, arena));
-	log_write(level < LOG_ERROR ? LOG_ERROR : level, message, pairs);
+	log_write_foreign(level < LOG_ERROR ? LOG_ERROR : level, message, pairs);
 	return true;
 }
 
@@ -91,5 +91,5 @@ void output_log(struct external *plugin, const char *line, size_t len)
 		return;
 	level = level_of_text(plugin, line);
 	if (level < LOG_TRACE)
-		LOG_(level, line, SOURCE(plugin));
+		log_write_foreign(level, line, (const struct log_pair[]){ SOURCE(plugin), { 0 } });
 }

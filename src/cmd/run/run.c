@@ -25,6 +25,7 @@
 #include "base/id.h"
 #include "base/json_writer.h"
 #include "base/log_queue.h"
+#include "base/log_recent.h"
 #include "base/memory.h"
 #include "base/reason.h"
 #include "base/string_list.h"
@@ -473,6 +474,7 @@ static int run_configured(struct run *run)
 	int status;
 
 	end_by_signals();
+	log_recent_start();
 	log_queue_start((size_t)fault_number("log.queue", LOG_QUEUE_BYTES));
 	tighten_umask();
 	log_configured(&run->config, run->arena);
