@@ -2,6 +2,7 @@
 /* Health and metrics. Health is asked for, not polled: the checks are a few reads, made when somebody wants to know. */
 #include "api/monitoring/pages.h"
 
+#include "api/cluster/diagnostics.h"
 #include "api/monitoring/gauges.h"
 #include "api/monitoring/pages_tls.h"
 #include "authority/rotate.h"
@@ -225,6 +226,7 @@ static void serve_metrics(void *ctx, const struct http_request *request __attrib
 	struct pages *pages = ctx;
 
 	answer->content_type = "text/plain; version=0.0.4; charset=utf-8";
+	diagnostics_note_scrape();
 	refresh_gauges(pages);
 	metric_page(&pages->page, &answer->body);
 }
@@ -286,6 +288,7 @@ enum code pages_start(struct server *server, struct loop *loop, struct pages **o
 	pages->backup_failures = xcalloc(config->n_backups + 1, sizeof *pages->backup_failures);
 	pages->page = config_metric_page(config, pages->host);
 	pages->statsd = statsd_start(config, refresh_gauges, pages);
+	diagnostics_set_gauges(refresh_gauges, pages);
 	if (config->prometheus_enabled)
 		start_metrics(pages, loop);
 	if (config->health_enabled && start_health(pages, loop, err) != CODE_OK) {
@@ -305,6 +308,7 @@ void pages_stop(struct pages *pages)
 {
 	if (pages == NULL)
 		return;
+	diagnostics_set_gauges(NULL, NULL);
 	statsd_stop(pages->statsd);
 	http_close(pages->health);
 	if (pages->metrics != NULL)
