@@ -67,6 +67,9 @@ static void put_value(struct buf *out, const char *key, const ProtobufCFieldDesc
 	char digits[24];
 
 	switch (field->type) {
+	case PROTOBUF_C_TYPE_UINT32:
+		json_write(out, J_NUM(key, *(const uint32_t *)member));
+		break;
 	case PROTOBUF_C_TYPE_INT32:
 		json_write(out, J_NUM(key, *(const int32_t *)member));
 		break;

@@ -1,0 +1,387 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The checks, and the table of all items. The e2e test doctor-checklist compares the table with the manual's page.
+ *
+ * A failure endangers identities or keys now. A warning is a risk that an operator may accept. */
+#include "cmd/doctor/checklist.h"
+
+#include "base/gotext.h"
+#include "base/limits.h"
+#include "base/string_list.h"
+
+#include <inttypes.h>
+#include <string.h>
+
+#define WARN(assessment, ...) assessment_add(assessment, RESULT_WARNING, __VA_ARGS__)
+#define FAIL(assessment, ...) assessment_add(assessment, RESULT_FAILURE, __VA_ARGS__)
+#define UNKNOWN(assessment, ...) assessment_add(assessment, RESULT_UNKNOWN, __VA_ARGS__)
+
+enum { SCRAPE_MAX_S = 10 * 60, FIRST_SCRAPE_S = 2 * 60, SVID_TTL_MAX_S = 7 * 24 * 3600, CA_TTL_PARTS = 6 };
+
+static const char *duration(struct assessment *a, int64_t seconds)
+{
+	const int64_t max_s = INT64_MAX / GO_SECOND;
+
+	seconds = seconds < 0 ? 0 : seconds > max_s ? max_s : seconds;
+	return go_format_duration(seconds * GO_SECOND, arena_alloc(a->arena, GO_DURATION_MAX));
+}
+
+static bool is_present(const Pb__ClusterMember *member)
+{
+	return strcmp(member->state, "removed") != 0;
+}
+
+/* With `name` NULL: whether any member is a signer. */
+static bool is_signer(const struct assessment *a, const char *name)
+{
+	const Pb__ClusterStatus *status = a->evidence->status;
+
+	for (size_t i = 0; i < status->n_members; i++)
+		if (is_present(status->members[i]) && strcmp(status->members[i]->role, "signer") == 0 &&
+		    (name == NULL || strcmp(status->members[i]->name, name) == 0))
+			return true;
+	return false;
+}
+
+/* Returns NULL after a finding that says why. */
+static const Pb__NodeDiskFacts *disk_facts(struct assessment *a, const Pb__NodeFacts *facts)
+{
+	if (facts->disk == NULL)
+		UNKNOWN(a, "Check the node's disks and mounts, including the backup directories.",
+			"the file system did not respond in time");
+	return facts->disk;
+}
+
+/* --- cluster --- */
+
+static void check_reports(struct assessment *a)
+{
+	static const char *const remedies[][2] = {
+		{ "unsupported", "Upgrade it, because its version cannot report its settings." },
+		{ "denied", "Run the command on a voter, or with a login." },
+	};
+
+	for (size_t i = 0; i < a->evidence->n_members; i++) {
+		const Pb__MemberDiagnostics *member = a->evidence->members[i];
+		const char *remedy = "Check that it runs and responds, and run the command again.";
+
+		for (size_t k = 0; k < sizeof remedies / sizeof *remedies; k++)
+			if (strcmp(member->failure, remedies[k][0]) == 0)
+				remedy = remedies[k][1];
+		a->member = member->name;
+		if (member->facts == NULL)
+			UNKNOWN(a, remedy, "the node was not checked: %s", member->error);
+	}
+}
+
+/* `status` reports two voters. */
+static void check_voters(struct assessment *a)
+{
+	const Pb__ClusterStatus *status = a->evidence->status;
+
+	if (status->n_members == 0)
+		WARN(a, "Turn it into a cluster of three nodes.", "a single server cannot survive a failure");
+	else if (status->voters == 1)
+		WARN(a, "Add two members: run `" NAME " cluster token`.", "one voter cannot survive a failure");
+	else if (status->voters > 2 && status->voters % 2 == 0)
+		WARN(a, "Add a voter, or make one a spare.", "%u voters survive no more failures than %u",
+		     status->voters, status->voters - 1);
+}
+
+static void check_failure_domains(struct assessment *a)
+{
+	const Pb__ClusterStatus *status = a->evidence->status;
+
+	for (size_t i = 0; i < status->n_members; i++) {
+		const Pb__ClusterMember *one = status->members[i];
+		const char *port = strrchr(one->peer_address, ':');
+		size_t len = port == NULL ? 0 : (size_t)(port - one->peer_address);
+
+		for (size_t k = 0; k < status->n_members && len > 0; k++) {
+			const Pb__ClusterMember *other = status->members[k];
+
+			if (k == i || !one->voter || !other->voter || !is_present(one) || !is_present(other) ||
+			    strncmp(one->peer_address, other->peer_address, len + 1) != 0)
+				continue;
+			a->member = one->name;
+			WARN(a, "Give each voter its own machine.", "these voters share the address %.*s", (int)len,
+			     one->peer_address);
+		}
+	}
+}
+
+/* NULL: the member did not report the setting. */
+static const char *setting_of(const Pb__MemberDiagnostics *member, const char *key)
+{
+	for (size_t i = 0; member->facts != NULL && i < member->facts->n_shared_settings; i++)
+		if (strcmp(member->facts->shared_settings[i]->key, key) == 0)
+			return member->facts->shared_settings[i]->value;
+	return NULL;
+}
+
+static const char *setting_text(const char *value)
+{
+	return value[0] != '\0' ? value : "not set";
+}
+
+/* Compares the member with the most common value. Of equally common values, that of the first member counts. */
+static void check_setting(struct assessment *a, const Pb__NodeSetting *own)
+{
+	const struct evidence *evidence = a->evidence;
+	const char **names = arena_alloc(a->arena, evidence->n_members * sizeof *names), *usual = own->value, *on = "";
+	size_t most = 0;
+
+	for (size_t i = 0; i < evidence->n_members; i++) {
+		const char *value = setting_of(evidence->members[i], own->key), *other;
+		size_t n = 0;
+
+		for (size_t k = 0; value != NULL && k < evidence->n_members; k++)
+			if ((other = setting_of(evidence->members[k], own->key)) != NULL && strcmp(other, value) == 0)
+				names[n++] = evidence->members[k]->name;
+		if (n > most) {
+			most = n;
+			usual = value;
+			on = strings_join(a->arena, names, n, ", ");
+		}
+	}
+	if (strcmp(usual, own->value) != 0)
+		WARN(a, "Use the same value on all nodes, and restart the nodes that you change.",
+		     "%s is %s, but %s on %s", own->key, setting_text(own->value), setting_text(usual), on);
+}
+
+static void check_settings(struct assessment *a, const Pb__NodeFacts *facts)
+{
+	enum { SETTINGS_MAX = 100 }; /* the comparison is quadratic, and the list comes from another machine */
+
+	for (size_t i = 0; i < facts->n_shared_settings && i < SETTINGS_MAX; i++)
+		check_setting(a, facts->shared_settings[i]);
+}
+
+/* The table of docs/sizing.md. The kernel and the unit's MemoryMax take a part of a machine's memory. */
+static void check_resources(struct assessment *a, const Pb__NodeFacts *facts)
+{
+	static const struct {
+		uint64_t agents, cores, memory_mb;
+	} sizes[] = { { 100000, 8, 4096 }, { 10000, 2, 1024 }, { 1000, 1, 512 } };
+	size_t i = 0;
+
+	if (facts->open_files_max != 0 && facts->open_files_max < facts->agents + LIMIT_FILES_KEPT)
+		WARN(a, "Raise LimitNOFILE in the systemd unit.",
+		     "the limit of %" PRIu64 " open files is too low for %" PRIu64 " agents", facts->open_files_max,
+		     facts->agents);
+	while (i < sizeof sizes / sizeof *sizes && facts->agents < sizes[i].agents)
+		i++;
+	if (i == sizeof sizes / sizeof *sizes)
+		return;
+	if (facts->cores != 0 && facts->cores < sizes[i].cores)
+		WARN(a, "Give the node more cores.", "%" PRIu64 " agents need about %" PRIu64 " cores, not %u",
+		     facts->agents, sizes[i].cores, facts->cores);
+	if (disk_facts(a, facts) != NULL && facts->disk->memory_bytes >> 20 < sizes[i].memory_mb * 2 / 3)
+		WARN(a, "Give the node more memory.",
+		     "%" PRIu64 " agents need about %" PRIu64 " MiB of memory, not %" PRIu64 " MiB", facts->agents,
+		     sizes[i].memory_mb, facts->disk->memory_bytes >> 20);
+}
+
+static void check_supervisor(struct assessment *a, const Pb__NodeFacts *facts)
+{
+	if (facts->supervisor[0] == '\0')
+		UNKNOWN(a, "Use the systemd unit. With another supervisor, pass -skip supervisor.",
+			"the server detects neither systemd nor Kubernetes");
+}
+
+static void check_first_start(struct assessment *a, const Pb__NodeFacts *facts)
+{
+	const Pb__NodeDiskFacts *disk = a->evidence->status->n_members > 0 ? disk_facts(a, facts) : NULL;
+
+	if (disk == NULL)
+		return;
+	for (size_t i = 0; i < disk->n_first_start_files; i++)
+		WARN(a, "Delete the file. A node that loses its data would use it again.",
+		     "%s is left over from the first start", disk->first_start_files[i]);
+	if (disk->first_start_error[0] != '\0')
+		UNKNOWN(a, "Check on the node that the file does not exist.", "%s", disk->first_start_error);
+}
+
+/* --- CAs and lifetimes --- */
+
+static void check_upstream(struct assessment *a, const Pb__NodeFacts *facts)
+{
+	if (facts->upstream_authority[0] == '\0')
+		WARN(a, "Create an upstream CA with `" NAME " upstreamauthority init`.",
+		     "there is no upstream CA, so a copy of the trust bundle, or a backup, is outdated within %s",
+		     duration(a, facts->ca_ttl_s));
+}
+
+static void check_key_manager(struct assessment *a, const Pb__NodeFacts *facts)
+{
+	if (strcmp(facts->key_manager, "memory") == 0)
+		FAIL(a, "Use KeyManager \"disk\" or \"pkcs11\".",
+		     "KeyManager \"memory\" loses the keys at each restart");
+}
+
+static void check_lifetimes(struct assessment *a, const Pb__NodeFacts *facts)
+{
+	const struct {
+		const char *key;
+		int64_t ttl_s;
+	} ttls[] = { { "default_x509_svid_ttl", facts->x509_svid_ttl_s },
+		     { "default_jwt_svid_ttl", facts->jwt_svid_ttl_s },
+		     { "agent_ttl", facts->agent_ttl_s != facts->x509_svid_ttl_s ? facts->agent_ttl_s : 0 } };
+	int64_t max_s =
+		facts->ca_ttl_s / CA_TTL_PARTS < SVID_TTL_MAX_S ? facts->ca_ttl_s / CA_TTL_PARTS : SVID_TTL_MAX_S;
+
+	for (size_t i = 0; i < sizeof ttls / sizeof *ttls; i++)
+		if (ttls[i].ttl_s > max_s)
+			WARN(a, "Use at most one sixth of ca_ttl, and at most 7 days.",
+			     "%s is %s, but some SVIDs get only %s", ttls[i].key, duration(a, ttls[i].ttl_s),
+			     duration(a, max_s));
+}
+
+/* --- hardening --- */
+
+static void check_key_encryption(struct assessment *a, const Pb__NodeFacts *facts)
+{
+	if (facts->keys_unencrypted)
+		WARN(a, "Set encryption_key_credential in KeyManager \"disk\", or use an HSM.",
+		     "the private CA keys are stored unencrypted");
+}
+
+static void check_socket(struct assessment *a, const Pb__NodeFacts *facts)
+{
+	if (disk_facts(a, facts) != NULL && facts->disk->open_socket[0] != '\0')
+		FAIL(a, "Remove the other users' access with chmod o-rwx.",
+		     "every user of the machine is an administrator, because all can connect to %s",
+		     facts->disk->open_socket);
+}
+
+static void check_signer_permissions(struct assessment *a, const Pb__NodeFacts *facts)
+{
+	if (facts->signers_may_create_entries && is_signer(a, NULL))
+		WARN(a, "Remove \"entries\" from signer_permissions, unless you trust the signers fully.",
+		     "signers may create entries, and therefore administrators");
+}
+
+static void check_audit_log(struct assessment *a, const Pb__NodeFacts *facts)
+{
+	if (!facts->audit_log)
+		WARN(a, "Set audit_log_enabled and audit_log_chain to true.", "the audit log is off");
+	else if (!facts->audit_log_chain)
+		WARN(a, "Set audit_log_chain to true.", "changes to the audit log cannot be detected");
+}
+
+static void check_debug_flags(struct assessment *a, const Pb__NodeFacts *facts)
+{
+	if (facts->allows_core_dumps)
+		WARN(a, "Start the server without -allowDump.",
+		     "a core dump or a debugger can expose the private keys");
+	if (facts->allows_fault_injection)
+		WARN(a, "Start the server without -allowFaultInjection.", "fault injection is allowed");
+}
+
+static void check_plugin_checksums(struct assessment *a, const Pb__NodeFacts *facts)
+{
+	if (facts->n_plugins_without_checksum > 0)
+		WARN(a, "Set plugin_checksum to the SHA-256 of each binary.", "external plugins have no checksum: %s",
+		     strings_join(a->arena, facts->plugins_without_checksum, facts->n_plugins_without_checksum, ", "));
+}
+
+/* --- backups and monitoring --- */
+
+/* A signer's site may not be trusted with backups. */
+static void check_backups(struct assessment *a, const Pb__NodeFacts *facts)
+{
+	if (facts->n_backups == 0 && !is_signer(a, a->member))
+		WARN(a, "Add a backup block to the configuration.", "no backups are scheduled");
+}
+
+static void check_backup_location(struct assessment *a, const Pb__NodeFacts *facts)
+{
+	if (facts->n_backups > 0 && disk_facts(a, facts) != NULL &&
+	    facts->disk->n_backups_on_data_disk >= facts->n_backups)
+		WARN(a, "Add a backup block that writes to S3, or to a mount of another machine.",
+		     "all backups are on the same file system as data_dir");
+}
+
+static void check_metrics(struct assessment *a, const Pb__NodeFacts *facts)
+{
+	static const char scrape[] = "Add the node to Prometheus, and check the firewall.";
+
+	if (facts->statsd)
+		return;
+	if (!facts->prometheus)
+		WARN(a, "Add a Prometheus block to the telemetry block.", "no metrics are exported");
+	else if (facts->scrape_age_s > SCRAPE_MAX_S)
+		WARN(a, scrape, "the metrics have not been scraped for more than %d minutes", SCRAPE_MAX_S / 60);
+	else if (facts->scrape_age_s < 0 && facts->uptime_s > FIRST_SCRAPE_S)
+		WARN(a, scrape, "the metrics have not been scraped since the server started");
+	else if (facts->scrape_age_s < 0)
+		UNKNOWN(a, scrape, "the server has just started, and its metrics have not been scraped yet");
+}
+
+/* clang-format off */
+const struct checklist_item checklist[] = {
+	{ "health", "The status reports no other problem", "health.md#problems", "*" },
+	{ "reports", "Every member reports its settings", "troubleshooting.md#create-a-support-bundle",
+	  .check_cluster = check_reports },
+	{ "voters", "The cluster has three or five voters", "cluster.md", "two_voters", check_voters },
+	{ "failure-domains", "No address or zone has too many voters", "autopilot.md", "zone_majority",
+	  check_failure_domains },
+	{ "versions", "All members run the same version", "upgrade.md",
+	  "mixed_versions old_version autopilot_inactive" },
+	{ "settings", "Shared settings are equal on all members", "production-checklist.md#shared-settings",
+	  "autopilot_settings_differ", .check_member = check_settings },
+	{ "resources", "The nodes have enough CPU, memory and disk", "sizing.md", "disk_low",
+	  .check_member = check_resources },
+	{ "clocks", "The members' clocks agree", "health.md#other-problems-and-advice", "clock_skew ca_not_yet_valid" },
+	{ "supervisor", "A supervisor restarts the server", "service.md", .check_member = check_supervisor },
+	{ "first-start", "No file of the first start is left", "production-checklist.md#cluster",
+	  .check_member = check_first_start },
+	{ "ntp", "NTP runs on all nodes and agents' machines", "production-checklist.md#cluster" },
+	{ "agent-address", "Agents can reach every node", "cluster.md" },
+	{ "known-members", "A second -bootstrap would be refused", "server-config.md#cluster" },
+	{ "spare", "You have decided whether to keep a spare", "autopilot.md" },
+
+	{ "upstream-ca", "The nodes use an upstream CA", "upstream-ca.md", .check_member = check_upstream },
+	{ "ca-expiry", "No CA is about to expire", "ca-rotation.md", "ca_expires upstream_ca_expires" },
+	{ "key-manager", "The keys survive a restart", "key-storage.md", .check_member = check_key_manager },
+	{ "lifetimes", "SVID lifetimes fit the CA's lifetime", "server-config.md#server",
+	  .check_member = check_lifetimes },
+	{ "root-key", "The root key is offline, in two places", "upstream-ca.md" },
+	{ "agent-ttl", "agent_ttl covers the longest outage", "agents-after-outage.md" },
+	{ "max-staleness", "max_staleness and fail_closed fit your needs", "architecture.md#without-quorum" },
+
+	{ "key-encryption", "The CA keys are encrypted, or in an HSM or KMS", "key-storage.md",
+	  .check_member = check_key_encryption },
+	{ "socket", "The API socket is closed to other users", "access-control.md", .check_member = check_socket },
+	{ "signer-permissions", "Signers cannot create administrators", "multi-site.md",
+	  .check_member = check_signer_permissions },
+	{ "audit-log", "The audit log is on, with its hash chain", "audit-log.md", .check_member = check_audit_log },
+	{ "debug-flags", "Core dumps and fault injection are off", "service.md", .check_member = check_debug_flags },
+	{ "plugin-checksums", "Each external plugin has a checksum", "plugins.md",
+	  .check_member = check_plugin_checksums },
+	{ "firewall", "A firewall restricts the ports", "cluster.md#1-open-the-ports" },
+	{ "node-access", "Only administrators have root on the nodes", "security-model.md" },
+	{ "administrators", "You have reviewed logins and admin entries", "access-control.md" },
+	{ "agent-bootstrap", "No agent uses insecure_bootstrap", "agent.md" },
+
+	{ "backups", "Backups are scheduled, recent and usable", "backup-restore.md#schedule-backups",
+	  "backup_failing backup_old backup_unusable", .check_member = check_backups },
+	{ "backup-location", "Backups are not only on the data disk", "backup-restore.md#schedule-backups",
+	  .check_member = check_backup_location },
+	{ "backup-storage", "Backups are off the cluster's machines", "backup-restore.md#schedule-backups" },
+	{ "backup-key", "Two verified copies of the backup key exist", "backup-restore.md#verify-a-backup" },
+	{ "other-copies", "You have copies of what a backup lacks", "production-checklist.md#backups" },
+	{ "restore-time", "You can restore while a backup is usable", "backup-restore.md#how-old-a-backup-may-be" },
+	{ "volume-snapshots", "You do not rely on volume snapshots", "disaster-recovery.md" },
+
+	{ "metrics", "The metrics of every node are collected", "monitoring.md#collect-metrics",
+	  .check_member = check_metrics },
+	{ "alerts", "The alerts are loaded, and reach somebody", "monitoring.md#install-the-alert-rules" },
+	{ "logs", "Logs are collected on another machine", "audit-log.md" },
+
+	{ "drills", "You have run a failover and a restore drill", "drills.md" },
+	{ "practice", "You have replaced a node, and upgraded", "replace-node.md" },
+	{ "on-call", "The people on call need no SVID", "disaster-recovery.md" },
+};
+/* clang-format on */
+
+const size_t n_checklist = sizeof checklist / sizeof *checklist;
