@@ -34,7 +34,8 @@ struct attributes_data {
 };
 
 struct entries_data {
-	struct json_list entries; /* struct entry_data */
+	struct json_list entries;      /* struct entry_data */
+	const struct json *page_token; /* ignored; the output of `entry show` has it */
 };
 
 static const struct json_field selector_fields[] = {
@@ -69,6 +70,7 @@ static const struct json_shape entry_shape = { "common", "RegistrationEntry", si
 
 static const struct json_field entries_fields[] = {
 	{ "entries", JSON_READ_OBJECTS, offsetof(struct entries_data, entries), &entry_shape },
+	{ "next_page_token", JSON_READ_ANY, offsetof(struct entries_data, page_token), NULL },
 	{ 0 },
 };
 static const struct json_shape entries_shape = { "common", "RegistrationEntries", sizeof(struct entries_data),
@@ -131,6 +133,56 @@ static enum code to_proto(const struct entry_data *data, struct arena *arena, Pb
 	return CODE_OK;
 }
 
+/* --- the output of `entry show -output json` --- */
+
+static void set_text(struct json *value, enum json_kind kind, const char *text)
+{
+	value->kind = kind;
+	value->text = text;
+	value->len = (uint32_t)strlen(text);
+	value->first = NULL;
+	value->n = 0;
+}
+
+/* The server assigns the revision and the creation time, so they become null. */
+static void convert_shown_member(struct json *member, struct arena *arena)
+{
+	if (strcmp(member->name, "id") == 0) {
+		member->name = "entry_id";
+	} else if (strcmp(member->name, "expires_at") == 0) {
+		member->name = "entryExpiry";
+		member->kind = member->kind == JSON_STRING ? JSON_NUMBER : member->kind;
+	} else if (strcmp(member->name, "revision_number") == 0 || strcmp(member->name, "created_at") == 0) {
+		set_text(member, JSON_NULL, "");
+		return;
+	} else if (member->kind == JSON_OBJECT &&
+		   (strcmp(member->name, "spiffe_id") == 0 || strcmp(member->name, "parent_id") == 0)) {
+		set_text(member, JSON_STRING,
+			 arena_printf(arena, "spiffe://%s%s", json_text_of(member, "trust_domain"),
+				      json_text_of(member, "path")));
+		return;
+	} else {
+		return;
+	}
+	member->name_len = (uint32_t)strlen(member->name);
+}
+
+/* Returns an entry of that output in the form of a -data file, and any other item unchanged. SPIRE refuses the output. */
+static const struct json *convert_shown(const struct json *item, struct arena *arena)
+{
+	const struct json *id = json_get(item, "spiffe_id");
+	struct json *copy;
+
+	if (flags_are_spires() || id == NULL || id->kind != JSON_OBJECT)
+		return item;
+	copy = arena_memdup(arena, item, sizeof *item);
+	for (struct json **member = &copy->first; *member != NULL; member = &(*member)->next) {
+		*member = arena_memdup(arena, *member, sizeof **member);
+		convert_shown_member(*member, arena);
+	}
+	return copy;
+}
+
 /* --- the file --- */
 
 struct entry_file {
@@ -191,6 +243,7 @@ static enum code judge_item(void *ctx, const struct json *item, const struct jso
 		walk->unusable = (struct err){ 0 };
 	}
 	walk->file->n++;
+	item = convert_shown(item, walk->arena);
 	if (walk->mistyped.code == CODE_OK && json_read_item(item, walk->file->shape, &read, walk->arena,
 							     &walk->mistyped_offset, &walk->mistyped) == CODE_OK) {
 		note_item(walk, item, read);
@@ -209,7 +262,7 @@ static const struct json *last_list(const struct entry_file *file, const struct 
 	const struct json *found = NULL;
 
 	for (const struct json *at = doc->kind == JSON_OBJECT ? doc->first : NULL; at != NULL; at = at->next)
-		if (json_field_of(file->shape, at) != NULL && at->kind != JSON_NULL)
+		if (json_field_of(file->shape, at) == file->shape->fields && at->kind != JSON_NULL)
 			found = at;
 	return found;
 }
@@ -335,6 +388,7 @@ static enum code gather_item(void *ctx, const struct json *item, const struct js
 	}
 	if (walk->lists != walk->file->list)
 		return CODE_OK;
+	item = convert_shown(item, walk->arena);
 	TRY(json_read_item(item, walk->file->shape, &read, walk->arena, &walk->mistyped_offset, err));
 	TRY(convert_item(walk, &read, err));
 	walk->items[walk->n++] = read;

@@ -205,6 +205,9 @@ static enum code restore_online(struct cli *cli, const void *options, const stru
 					     "The restore discards all changes made since the snapshot. To keep them, "
 					     "use -missing-only.",
 					     err));
+		else if (!o->yes)
+			terminal_say("Warning: restoring without confirmation, because there is no terminal; pass -yes "
+				     "to confirm, or -dry-run to see only the changes");
 	}
 	return restore_whole(cli, file, err);
 }
