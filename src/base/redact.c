@@ -185,7 +185,7 @@ static void mark_private_keys(const struct scan *scan)
 	}
 }
 
-/* A password can contain any character, so the last @ ends it. */
+/* A password can contain any character, so it extends to the last @. */
 static void mark_urls(const struct scan *scan)
 {
 	for (const char *at = scan->text; (at = find(scan, at, "://")) != NULL;) {

@@ -16,7 +16,7 @@ struct member_request {
 };
 
 struct member_answer {
-	uint64_t member; /* set by the caller; 0: nobody is asked, and the other fields stay as they are */
+	uint64_t member; /* set by the caller; 0: no request is sent, and the other fields stay as they are */
 	void *reply;     /* NULL: there is none, and the next two fields say why */
 	enum code code;
 	const char *error;
