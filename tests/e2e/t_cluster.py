@@ -349,6 +349,7 @@ def drill(w):
     terms = c.nodes[0].status()["term"]
     told = json.loads(failover("-kind", "step-down", "-rounds", "3", "-output", "json"))
     same("step-down", (told["kind"], len(told["rounds"]), told["missing"], told["svids_refused"], told["ended"]), ("step-down", 3, 0, 0, ""))
+    same("leaders that stepped down", sorted(r["from"] for r in told["rounds"]), ["n1", "n2", "n3"])
     check(c.nodes[0].status()["term"] >= terms + 3, "no elections")
 
     def supervise():  # to the end: children of a thread die with it

@@ -11,28 +11,33 @@ TEST(drill_percentiles_and_verdict)
 	struct drill_round rounds[4] = {
 		{ .stalled_ms = 30 }, { .stalled_ms = 10 }, { .stalled_ms = 90 }, { .stalled_ms = 20 }
 	};
-	struct drill_report report = {
-		.kind = "transfer", .wanted = 4, .rounds = rounds, .n = 4, .unchecked = "", .ended = ""
-	};
+	struct drill_report report = { .wanted = 4, .rounds = rounds, .n = 4, .completed = 4 }, bad[7];
 
 	drill_sum_up(&report);
 	CHECK_NUM(report.p50_ms, 20);
 	CHECK_NUM(report.p99_ms, 90);
 	CHECK_NUM(report.max_ms, 90);
+	report.load.failed[14] = 3; /* calls that were retried do not fail the drill */
 	assert_true(drill_passed(&report));
-	report.load.failed[14] = 3; /* retried: no failure of the drill */
+	report.stall_limit_ms = 90;
 	assert_true(drill_passed(&report));
-	report.missing = 1;
-	assert_false(drill_passed(&report));
-	report.missing = 0;
-	report.load.svids_refused = 1;
-	assert_false(drill_passed(&report));
-	report.load.svids_refused = 0;
-	report.unchecked = "n3";
-	assert_false(drill_passed(&report));
-	report.n = 0;
-	drill_sum_up(&report);
-	CHECK_NUM(report.max_ms, 0);
+	for (size_t i = 0; i < 7; i++)
+		bad[i] = report;
+	bad[0].completed = 3;
+	bad[1].failed_voter = "n3";
+	bad[2].missing = 1;
+	bad[3].n_unchecked = 1;
+	bad[4].load.svids_refused = 1;
+	bad[5].load.renewals_refused = 1;
+	bad[6].stall_limit_ms = 89;
+	for (size_t i = 0; i < 7; i++) {
+		struct drill_criterion criteria[DRILL_CRITERIA_MAX];
+
+		CHECK_NUM(drill_criteria(&bad[i], criteria), 7);
+		for (size_t c = 0; c < 7; c++)
+			CHECK_NUM(criteria[c].met, c != i);
+		assert_false(drill_passed(&bad[i]));
+	}
 }
 
 TEST(drill_waits_keep_the_longest)
@@ -65,32 +70,38 @@ static char *page_of(const struct drill_report *report)
 	return text;
 }
 
-TEST(drill_page_escapes_and_names_what_failed)
+TEST(drill_page_escapes_and_shows_the_timeline)
 {
+	OWN_STRUCT(arena) arena = arena_new();
 	struct drill_waits waits = { 0 };
-	struct drill_round rounds[2] = { { .from = "n1", .to = "n2", .from_ms = 300, .taken_ms = 500, .to_ms = 700, .stalled_ms = 210 },
-					 { .from = "n2", .from_ms = 700, .taken_ms = 900 } };
-	struct drill_report report = { .kind = "kill", .wanted = 2, .rounds = rounds, .n = 1, .unchecked = "", .ended = "no leader <within> 30 s & more" };
+	struct drill_round rounds[2] = {
+		{ .from = "n1", .to = "n2", .begun = true, .begin_ms = 500, .elected_ms = 700, .stalled_ms = 210 },
+		{ .from = "n1", .begun = true, .begin_ms = 1500 },
+	};
+	struct drill_report report = { arena, DRILL_KILL, "example.org", .wanted = 2, .rounds = rounds, .n = 1 };
 	char *text;
 
-	drill_waits_add(&waits, 500, 210);
-	report.td = "example.org";
-	report.first = "n2";
-	report.nodes[0] = (struct drill_node){ "n1", "/a<b", &waits };
-	report.nodes[1] = (struct drill_node){ "n2", "h:2", &waits };
-	report.n_nodes = 2;
+	report.unchecked = "";
+	report.ended = "no leader <within> 30 s & more";
+	drill_waits_add(&waits, 1200, 300);
+	report.nodes[report.n_nodes++] = (struct drill_node){ "n1", "/a<b", &waits, true };
+	report.nodes[report.n_nodes++] = (struct drill_node){ "n2", NULL, NULL, true };
+	drill_period_begin(&report, "n1", DRILL_LEADER, 0);
+	drill_period_end(&report, DRILL_LEADER, 500);
+	drill_period_begin(&report, "n1", DRILL_DOWN, 500);
+	drill_period_begin(&report, "n2", DRILL_LEADER, 700);
+	drill_period_begin(&report, "n2", DRILL_LEADER, 800);
+	drill_period_end(&report, DRILL_DOWN, 1100);
 	report.length_ms = 2000;
+	drill_sum_up(&report);
+	CHECK_NUM(drill_time_in(&report, "n1", DRILL_DOWN), 600);
 	text = page_of(&report);
 	assert_non_null(strstr(text, "<h1>Failover drill: failed</h1>"));
-	assert_non_null(strstr(text, "Ended early: no leader &lt;within> 30 s &amp; more."));
+	assert_non_null(strstr(text, "no leader &lt;within> 30 s &amp; more"));
 	assert_non_null(strstr(text, "/a&lt;b"));
-	assert_non_null(strstr(text, "\"fault\" x=\"450.0\" y=\"0\" width=\"550.0\"")); /* the round that never ended */
-	assert_non_null(strstr(text, "\"leads\" x=\"0.0\" y=\"88\" width=\"150.0\""));   /* n2, n1, n2 */
-	assert_non_null(strstr(text, "\"leads\" x=\"150.0\" y=\"88\" width=\"100.0\""));
-	assert_non_null(strstr(text, "\"leads\" x=\"350.0\" y=\"88\" width=\"100.0\""));
-	free(text);
-	report = (struct drill_report){ .kind = "transfer", .rounds = rounds, .unchecked = "", .ended = "", .td = "example.org" };
-	text = page_of(&report); /* nothing has happened */
-	assert_null(strstr(text, "nan"));
+	assert_non_null(strstr(text, "\"fault\" x=\"750.0\" width=\"250.0\"")); /* the round that never ended */
+	assert_non_null(strstr(text, "\"down\" x=\"250.0\" width=\"300.0\""));
+	assert_non_null(strstr(text, "\"leads\" x=\"350.0\" width=\"650.0\""));
+	assert_non_null(strstr(text, "(300 ms) was outside the measured rounds"));
 	free(text);
 }

@@ -159,18 +159,19 @@ static const struct load loads[] = {
 static enum code open_admin(struct worker *worker, struct err *err)
 {
 	const struct bench *bench = worker->bench;
-	struct client_options options = *reach_options(bench->reach);
+	const char *address = NULL;
 	size_t n = 0;
 
 	while (reach_server(bench->reach, n) != NULL)
 		n++;
 	if (n > 0)
-		options.tcp = reach_server(bench->reach, worker->number % n);
-	TRY(client_open(&options, &worker->client, err));
+		address = reach_server(bench->reach, worker->number % n);
+	TRY(reach_connect(bench->reach, address, CALL_MS, &worker->client, err));
 	client_timeout(worker->client, CALL_MS);
 	if (!bench->load->by_agent)
 		return CODE_OK;
-	return probe_agent_join(worker->client, n > 0 ? options.tcp : bench->options->agent_address, bench->td, &worker->agent, err);
+	return probe_agent_join(worker->client, address != NULL ? address : bench->options->agent_address, bench->td,
+				&worker->agent, err);
 }
 
 static void note(struct worker *worker, enum code rc, int64_t took_us)

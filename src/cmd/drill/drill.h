@@ -6,46 +6,98 @@
 
 #include <stdio.h>
 
-/* What a drill has found: `drill failover` prints it. */
-enum { DRILL_ROUNDS_MAX = 1000 };
+/* The result of `drill failover`. Times with the suffix _ms count from the end of the warm-up. */
+enum { DRILL_ROUNDS_MAX = 1000, DRILL_CRITERIA_MAX = 8, DRILL_NOTES_MAX = 8 };
+
+enum drill_kind { DRILL_TRANSFER, DRILL_STEP_DOWN, DRILL_STOP, DRILL_KILL, DRILL_REPLACE, DRILL_KINDS };
 
 struct drill_round {
-	char from[64], to[64]; /* who led before and after */
+	const char *from, *to; /* the leaders before and after */
 	uint64_t term;
-	int64_t stalled_ms;       /* the slowest write of the round */
-	/* since the load began: `from` leads; the leadership is taken away; `to` leads */
-	int64_t from_ms, taken_ms, to_ms;
+	bool begun;
+	int64_t begin_ms, elected_ms; /* of the failure, and of the first sign of the new leader */
+	int64_t stalled_ms;           /* the latency of the slowest write from begin_ms until writes resumed */
 	/* -kind replace: the frozen voter, the member that got its vote, and the time until `survives` was restored */
-	char replaced[64], successor[64];
+	const char *replaced, *successor;
 	int64_t repaired_ms;
 };
 
+/* A member that is a voter, or that gets test load, or both. */
 struct drill_node {
-	const char *name, *label; /* of the member; where it was asked */
-	const struct drill_waits *waits;
+	const char *name;
+	const char *address;             /* at which it got test load; NULL: it got none */
+	const struct drill_waits *waits; /* of the writes that it acknowledged; NULL without load */
+	bool voter;
+	bool led; /* writes were acknowledged while it was the leader */
+};
+
+enum drill_state { DRILL_LEADER, DRILL_DOWN, DRILL_FROZEN };
+
+struct drill_period {
+	const char *node;
+	enum drill_state state;
+	int64_t begin_ms, end_ms; /* end_ms is -1 until the period ends */
 };
 
 struct drill_report {
-	const char *kind;           /* "transfer", "step-down", "stop", "kill", "replace" */
-	int64_t wanted;             /* rounds */
-	struct drill_round *rounds; /* room for all: one that was not finished stands after the last of the `n` */
-	size_t n;
+	struct arena *arena;
+	enum drill_kind kind;
+	const char *td;
+	int64_t wanted;         /* rounds */
+	int64_t stall_limit_ms; /* 0: none */
+
+	struct drill_round *rounds;     /* `wanted` of them; the one after the first `n` may have begun */
+	size_t n;                       /* rounds whose stall was measured */
+	size_t completed;               /* rounds after which the cluster was restored, too */
 	int64_t p50_ms, p99_ms, max_ms; /* of the rounds' stalls */
-	struct drill_load_result load;
-	uint64_t missing;
-	const char *unchecked; /* nodes that could not be asked at the end; "" : none */
-	const char *ended;     /* why it ended before all rounds were done; "": it did not */
-	const char *td, *first; /* who led before all */
+
 	struct drill_node nodes[DRILL_TARGETS_MAX];
 	size_t n_nodes;
-	int64_t length_ms; /* of the load */
+	struct drill_period *periods; /* in the order of their beginnings */
+	size_t n_periods;
+	int64_t length_ms;
+
+	struct drill_load_result load;
+	uint64_t missing;
+	size_t n_unchecked;
+	const char *unchecked;              /* the nodes that could not be read at the end, with the errors; "": none */
+	const char *ended;                  /* why the drill ended early; "": it did not */
+	const char *failed_voter;           /* that could not take over leadership; NULL: none */
+	const char *notes[DRILL_NOTES_MAX]; /* what the drill did not test */
+	size_t n_notes;
 };
 
-void drill_sum_up(struct drill_report *report); /* the percentiles */
+/* A condition for passing. The drill passes if it meets all of them. */
+struct drill_criterion {
+	const char *key;   /* for JSON */
+	const char *label; /* for people */
+	const char *unit;  /* "" or " ms" */
+	int64_t measured;
+	int64_t limit; /* -1: none */
+	bool is_minimum;
+	bool met;
+};
+
+/* drill_report.c */
+const char *drill_kind_name(enum drill_kind kind);
+const char *drill_state_name(enum drill_state state);
+struct drill_node *drill_node_named(struct drill_report *report, const char *name); /* NULL: there is none */
+void drill_add_note(struct drill_report *report, const char *text);
+/* Does nothing if the node is in that state already. A new leader ends the period of the previous one. */
+void drill_period_begin(struct drill_report *report, const char *node, enum drill_state state, int64_t at_ms);
+void drill_period_end(struct drill_report *report, enum drill_state state, int64_t at_ms);
+int64_t drill_time_in(const struct drill_report *report, const char *node, enum drill_state state);
+void drill_sum_up(struct drill_report *report); /* computes the percentiles, and ends all periods at length_ms */
+size_t drill_criteria(const struct drill_report *report, struct drill_criterion out[DRILL_CRITERIA_MAX]);
 bool drill_passed(const struct drill_report *report);
+/* These return text in the report's arena. */
+const char *drill_voter_names(const struct drill_report *report, bool led); /* "n1, n2" */
+const char *drill_limit_text(const struct drill_report *report, const struct drill_criterion *criterion);
+const char *drill_failed_calls_text(const struct drill_report *report); /* "Unavailable 3, connection lost 1" */
+
+/* drill_print.c, drill_page.c */
 void drill_print_json(FILE *out, const struct drill_report *report);
 void drill_print_pretty(FILE *out, const struct drill_report *report);
-void drill_print_failures(FILE *out, const struct drill_report *report); /* "UNAVAILABLE 3, connection lost 1" */
 void drill_print_html(FILE *out, const struct drill_report *report);
 
 #endif

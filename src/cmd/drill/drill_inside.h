@@ -2,7 +2,7 @@
 #ifndef CMD_DRILL_DRILL_INSIDE_H
 #define CMD_DRILL_DRILL_INSIDE_H
 
-/* Shared by drill.c and drill_replace.c. */
+/* Shared by the files that run `drill failover`. */
 
 #include "cli/cli.h"
 #include "cmd/drill/drill.h"
@@ -11,46 +11,69 @@
 
 #include <sys/types.h>
 
-enum { POLL_MS = 20, RESTART_MS = 60 * 1000 };
+enum { POLL_MS = 20, CALL_MS = 12 * 1000, RESTART_MS = 60 * 1000 };
 
 #define SERVICE "/" NAME ".cluster.v1.Cluster/"
 
-struct failover_options {
-	struct cli_flags cli;
-	int64_t rounds, rate;
-	const char *kind, *report;
-	bool yes;
-};
-
 struct drill {
 	struct arena *arena;
-	const struct failover_options *options;
 	struct drill_target targets[DRILL_TARGETS_MAX];
 	struct client *clients[DRILL_TARGETS_MAX];
 	size_t n;
-	const Pb__ClusterStatus *cluster; /* under test, as the first target reported it at the start */
+	const Pb__ClusterStatus *cluster; /* under test, as it was at the start */
+	const char *cluster_address;      /* of the node that reported `cluster` */
 	const char *socket;               /* of the local server */
-	pid_t ended;                      /* the process that was signalled last */
-	char run[9];
-	const char *td;
+	const char *local;                /* that server's name, if the drill signals it */
+	pid_t signaled;                   /* the process that got the last signal */
+	char run[9];                      /* the random part of the test entries' IDs */
 	struct drill_load *load;
+	const char *leader;              /* the last one seen */
+	size_t turns[DRILL_TARGETS_MAX]; /* for each of report.nodes: the round of its last turn, or 0 */
 	struct drill_report report;
 };
 
-/* drill.c */
+/* drill_cluster.c: the members under test, and calls to them */
 void drill_sleep_ms(int64_t ms);
+enum code drill_call(struct drill *drill, size_t at, const char *method, const void *request,
+		     const ProtobufCMessageDescriptor *type, struct arena *arena, void **out, struct err *err);
+/* Calls the first target that is available. */
 enum code drill_call_any(struct drill *drill, const char *method, const void *request,
 			 const ProtobufCMessageDescriptor *type, void **out, struct err *err);
 enum code drill_status_of(struct drill *drill, size_t at, Pb__ClusterStatus **out, struct err *err);
-enum code drill_own_status(struct drill *drill, Pb__ClusterStatus **out, struct err *err);
 const Pb__ClusterMember *drill_find_member(const Pb__ClusterStatus *status, const char *name);
+bool drill_is_member(const struct drill *drill, const Pb__ClusterStatus *status);
+const char *drill_describe(const struct drill *drill, const char *address, const Pb__ClusterStatus *status);
+enum code drill_find_socket(struct drill *drill, struct cli *cli, struct err *err);
+/* Finds the targets, and checks that they belong to one cluster that can tolerate a failure. */
+enum code drill_find_cluster(struct drill *drill, struct cli *cli, struct err *err);
+/* Fills report.nodes, when the targets are final. */
+void drill_list_nodes(struct drill *drill);
+
+/* drill_local.c: the server on this machine */
+bool drill_needs_local_server(const struct drill *drill);
+enum code drill_local_pid(const struct drill *drill, pid_t *out, struct err *err);
+enum code drill_local_status(struct drill *drill, Pb__ClusterStatus **out, struct err *err);
+/* Finds the process that gets the signal, and checks that the drill may signal it. */
 enum code drill_find_local_server(struct drill *drill, pid_t *pid, Pb__ClusterStatus **status, struct err *err);
+enum code drill_check_local_server(struct drill *drill, struct err *err); /* once, before the drill changes anything */
+enum code drill_await_restart(struct drill *drill, struct err *err);
+
+/* drill_rounds.c */
+int64_t drill_now_ms(const struct drill *drill);
+void drill_see_leader(struct drill *drill, const char *name);
 void drill_begin_round(struct drill *drill, struct drill_round *round);
+enum code drill_check_voters(struct drill *drill, struct err *err); /* each one is up, or comes up soon */
+enum code drill_warm_up(struct drill *drill, struct err *err);
+enum code drill_run_round(struct drill *drill, struct err *err);
 
 /* drill_replace.c */
 enum code drill_check_spare(const Pb__ClusterStatus *status, struct err *err);
 enum code drill_drop_target(struct drill *drill, const char *name, struct err *err);
-enum code drill_freeze_own(struct drill *drill, struct drill_round *round, struct err *err);
+enum code drill_freeze_local(struct drill *drill, struct drill_round *round, struct err *err);
 enum code drill_give_vote_back(struct drill *drill, const struct drill_round *round, struct err *err);
+
+/* drill_verify.c: after the load has stopped */
+void drill_verify_and_delete_entries(struct drill *drill);
+void drill_delete_agents(struct drill *drill);
 
 #endif

@@ -3,6 +3,7 @@
 
 #include "base/clock.h"
 #include "base/cond.h"
+#include "cli/reach.h"
 #include "cmd/admin/csr.h"
 #include "config/config.h"
 
@@ -12,6 +13,7 @@
 #include <assert.h>
 #include <inttypes.h>
 #include <pthread.h>
+#include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -39,7 +41,6 @@ struct worker {
 	int64_t waiting_since_ms; /* 0: no write is under way */
 	uint8_t *acknowledged;    /* one for each write begun */
 	uint64_t n, cap;
-	struct drill_waits waits;
 };
 
 struct drill_load {
@@ -49,9 +50,11 @@ struct drill_load {
 	pthread_mutex_t lock;
 	pthread_cond_t stop_wake;
 	bool stop;
+	atomic_bool aborted;
 	struct drill_load_result result;
+	struct drill_waits waits[DRILL_TARGETS_MAX];
+	struct err rejection;
 	int64_t began_ms, slowest_ms;
-	uint64_t round_writes;
 };
 
 /* Waits so long, or until the load stops: then false. */
@@ -78,18 +81,37 @@ static void note_failure(struct drill_load *load, enum code code, bool lost)
 	pthread_mutex_unlock(&load->lock);
 }
 
+/* Does nothing if a retry may succeed. */
+static void note_rejection(struct drill_load *load, enum code code, const char *text)
+{
+	if (code != CODE_PERMISSION_DENIED && code != CODE_UNAUTHENTICATED && code != CODE_INVALID_ARGUMENT)
+		return;
+	pthread_mutex_lock(&load->lock);
+	err_set_text(&load->rejection, code, "%s", text);
+	pthread_mutex_unlock(&load->lock);
+}
+
+enum code drill_target_connect(const struct drill_target *target, int64_t timeout_ms, struct client **out,
+			       struct err *err)
+{
+	const struct client_options options = { .unix_path = target->address, .connect_timeout_ms = timeout_ms };
+
+	if (target->reach != NULL)
+		return reach_connect(target->reach, target->address, timeout_ms, out, err);
+	return client_open(&options, out, err);
+}
+
 /* The connection to that node, made if need be; NULL: it takes none. */
 static struct client *client_to(struct worker *worker, unsigned target)
 {
-	struct client_options options = worker->load->options.targets[target].options;
 	struct err err = { 0 };
 
 	if (worker->clients[target] != NULL)
 		return worker->clients[target];
 	if (clock_mono_ms() < worker->down_until_ms[target])
 		return NULL;
-	options.connect_timeout_ms = CONNECT_MS;
-	if (client_open(&options, &worker->clients[target], &err) == CODE_OK) {
+	if (drill_target_connect(&worker->load->options.targets[target], CONNECT_MS, &worker->clients[target], &err) ==
+	    CODE_OK) {
 		client_timeout(worker->clients[target], CALL_MS);
 		return worker->clients[target];
 	}
@@ -148,36 +170,41 @@ static enum code try_write(struct worker *worker, unsigned target, uint64_t n, b
 			 &pb__batch_create_entry_response__descriptor, arena, &answer, &err);
 	if (rc != CODE_OK) {
 		note_failure(load, rc, was_lost(worker, target));
+		note_rejection(load, rc, err.text);
 		return rc;
 	}
 	reply = answer;
-	rc = reply->n_results == 1 && reply->results[0]->status != NULL ? (enum code)reply->results[0]->status->code
-									: CODE_INTERNAL;
-	if (rc == CODE_ALREADY_EXISTS && again)
-		rc = CODE_OK;
-	if (rc != CODE_OK)
-		note_failure(load, rc, false);
+	if (reply->n_results != 1 || reply->results[0]->status == NULL) {
+		note_failure(load, CODE_INTERNAL, false);
+		return CODE_INTERNAL;
+	}
+	rc = (enum code)reply->results[0]->status->code;
+	if (rc == CODE_OK || (rc == CODE_ALREADY_EXISTS && again))
+		return CODE_OK;
+	note_failure(load, rc, false);
+	note_rejection(load, rc, reply->results[0]->status->message);
 	return rc;
 }
 
-static bool write_until_acknowledged(struct worker *worker, uint64_t n)
+/* Returns the target that acknowledged the write, or -1. */
+static int write_until_acknowledged(struct worker *worker, uint64_t n)
 {
 	struct drill_load *load = worker->load;
 	int64_t end_ms = clock_mono_ms() + GIVE_UP_MS;
 	unsigned target = worker->number;
 	bool again = false;
 
-	while (clock_mono_ms() < end_ms) {
+	while (clock_mono_ms() < end_ms && !load->aborted) {
 		if (client_to(worker, target) != NULL) {
 			if (try_write(worker, target, n, again) == CODE_OK)
-				return true;
+				return (int)target;
 			again = true;
 		}
 		target = (target + 1) % load->options.n;
 		if (target == worker->number)
 			nanosleep(&(struct timespec){ 0, AGAIN_MS * 1000000 }, NULL);
 	}
-	return false;
+	return -1;
 }
 
 static uint64_t begin_write(struct worker *worker)
@@ -197,19 +224,21 @@ static uint64_t begin_write(struct worker *worker)
 	return n;
 }
 
-static void end_write(struct worker *worker, uint64_t n, bool acknowledged)
+static void end_write(struct worker *worker, uint64_t n, int target)
 {
 	struct drill_load *load = worker->load;
+	bool acknowledged = target >= 0;
 	int64_t took_ms;
 
 	pthread_mutex_lock(&load->lock);
 	took_ms = clock_mono_ms() - worker->waiting_since_ms;
-	drill_waits_add(&worker->waits, worker->waiting_since_ms - load->began_ms, took_ms);
+	if (worker->waiting_since_ms >= load->began_ms)
+		drill_waits_add(&load->waits[acknowledged ? (unsigned)target : worker->number],
+				worker->waiting_since_ms - load->began_ms, took_ms);
 	worker->waiting_since_ms = 0;
 	worker->acknowledged[n] = acknowledged;
 	load->result.writes += acknowledged;
 	load->result.given_up += !acknowledged;
-	load->round_writes += acknowledged;
 	if (took_ms > load->slowest_ms)
 		load->slowest_ms = took_ms;
 	pthread_mutex_unlock(&load->lock);
@@ -260,7 +289,7 @@ static void mint_once(struct worker *worker)
 	if (rc != CODE_OK && !lost) {
 		load->result.svids_refused++;
 		snprintf(load->result.refusal, sizeof load->result.refusal, "%s: %.200s",
-			 load->options.targets[worker->number].label, err.text);
+			 load->options.targets[worker->number].address, err.text);
 	}
 	pthread_mutex_unlock(&load->lock);
 }
@@ -291,7 +320,7 @@ static void renew_once(struct worker *worker)
 	load->result.renewals += rc == CODE_OK;
 	load->result.renewals_refused += refused;
 	if (refused)
-		snprintf(load->result.refusal, sizeof load->result.refusal, "%s: %.200s", target->label, err.text);
+		snprintf(load->result.refusal, sizeof load->result.refusal, "%s: %.200s", target->address, err.text);
 	pthread_mutex_unlock(&load->lock);
 }
 
@@ -382,6 +411,12 @@ void drill_load_stop(struct drill_load *load)
 	}
 }
 
+void drill_load_abort(struct drill_load *load)
+{
+	load->aborted = true;
+	drill_load_stop(load);
+}
+
 void drill_load_free(struct drill_load *load)
 {
 	if (load == NULL)
@@ -400,29 +435,37 @@ int64_t drill_load_age_ms(const struct drill_load *load)
 	return clock_mono_ms() - load->began_ms;
 }
 
-void drill_load_round(struct drill_load *load)
+void drill_load_end_warm_up(struct drill_load *load)
 {
 	pthread_mutex_lock(&load->lock);
-	load->slowest_ms = 0;
-	load->round_writes = 0;
+	load->began_ms = clock_mono_ms();
+	memset(load->waits, 0, sizeof load->waits);
 	pthread_mutex_unlock(&load->lock);
 }
 
-int64_t drill_load_slowest_ms(struct drill_load *load, uint64_t *acknowledged)
+void drill_load_measure(struct drill_load *load)
 {
-	int64_t now_ms = clock_mono_ms(), slowest_ms;
+	pthread_mutex_lock(&load->lock);
+	load->slowest_ms = 0;
+	pthread_mutex_unlock(&load->lock);
+}
+
+void drill_load_progress(struct drill_load *load, struct drill_load_progress *out)
+{
+	int64_t now_ms;
 
 	pthread_mutex_lock(&load->lock);
-	slowest_ms = load->slowest_ms;
+	now_ms = clock_mono_ms();
+	*out = (struct drill_load_progress){ load->result.writes, load->slowest_ms, 0, load->rejection };
 	for (unsigned i = 0; i < load->options.n; i++) {
 		int64_t since_ms = load->writers[i].waiting_since_ms;
 
-		if (since_ms != 0 && now_ms - since_ms > slowest_ms)
-			slowest_ms = now_ms - since_ms;
+		if (since_ms != 0 && now_ms - since_ms > out->pending_ms)
+			out->pending_ms = now_ms - since_ms;
 	}
-	*acknowledged = load->round_writes;
 	pthread_mutex_unlock(&load->lock);
-	return slowest_ms;
+	if (out->pending_ms > out->slowest_ms)
+		out->slowest_ms = out->pending_ms;
 }
 
 void drill_load_result(struct drill_load *load, struct drill_load_result *out)
@@ -439,7 +482,7 @@ bool drill_load_acknowledged(struct drill_load *load, unsigned writer, uint64_t 
 	return n < worker->n && worker->acknowledged[n] != 0;
 }
 
-const struct drill_waits *drill_load_waits(const struct drill_load *load, unsigned writer)
+const struct drill_waits *drill_load_waits(const struct drill_load *load, unsigned target)
 {
-	return &load->writers[writer].waits;
+	return &load->waits[target];
 }

@@ -9,17 +9,23 @@
 #include <stddef.h>
 #include <stdint.h>
 
-/* The probe load of a drill: for each node a thread that creates entries, one that has an X509-SVID minted, and one that
- * renews an agent's. A write
- * that fails is tried again, at another node, until it is acknowledged: what a client waits is what counts. What was
- * acknowledged is remembered: entry n of writer w is `/drill/<run>/<w>/<n>`, all below `/drill/<run>`. */
+/* The test load of a drill. For each target, one thread creates entries, one mints X509-SVIDs, and one renews a test
+ * agent. A write that fails is retried at the next target until it is acknowledged, because a client waits that long.
+ * Entry n of writer w has the path `/drill/<run>/<w>/<n>`, and the parent `/drill/<run>`. */
 enum { DRILL_TARGETS_MAX = 9, DRILL_CODES = 17 };
 
+struct reach;
+
 struct drill_target {
-	struct client_options options;
-	const char *label;
-	struct probe_agent *agent; /* which renews there, by a thread of the load */
+	struct reach *reach; /* has the credentials for `address`; NULL: `address` is a socket */
+	const char *address;
+	const char *name;        /* of the member */
+	const char *api_address; /* at which agents reach the member */
+	struct probe_agent *agent;
 };
+
+enum code drill_target_connect(const struct drill_target *target, int64_t timeout_ms, struct client **out,
+			       struct err *err);
 
 struct drill_load;
 
@@ -30,14 +36,24 @@ struct drill_load_options {
 	int64_t rate; /* writes a second, of all together */
 };
 enum code drill_load_start(const struct drill_load_options *options, struct drill_load **out, struct err *err);
-void drill_load_stop(struct drill_load *load); /* waits for the writes that are under way; once is enough */
-void drill_load_free(struct drill_load *load); /* stops it first; NULL is fine */
+void drill_load_stop(struct drill_load *load);  /* waits until the pending writes are acknowledged or time out */
+void drill_load_abort(struct drill_load *load); /* the same, but does not retry them */
+void drill_load_free(struct drill_load *load);  /* stops it first; NULL is fine */
 
-int64_t drill_load_age_ms(const struct drill_load *load); /* since the start */
-/* A round begins: writes that wait now, or begin from now on, count for it. */
-void drill_load_round(struct drill_load *load);
-/* How long the slowest write of the round has taken, those that still wait included; `acknowledged`: of this round. */
-int64_t drill_load_slowest_ms(struct drill_load *load, uint64_t *acknowledged);
+/* Restarts the clock, and forgets the latencies so far. The first writes also wait for their connections. */
+void drill_load_end_warm_up(struct drill_load *load);
+int64_t drill_load_age_ms(const struct drill_load *load);
+
+/* Starts a measurement of the writes that are pending now or begin later. */
+void drill_load_measure(struct drill_load *load);
+
+struct drill_load_progress {
+	uint64_t acknowledged; /* since the start of the load */
+	int64_t slowest_ms;    /* of the measurement, including the writes that are pending */
+	int64_t pending_ms;    /* the age of the oldest pending write; 0: there is none */
+	struct err rejection;  /* the last failure of a write that a retry cannot fix */
+};
+void drill_load_progress(struct drill_load *load, struct drill_load_progress *out);
 
 struct drill_load_result {
 	uint64_t writes;              /* acknowledged */
@@ -50,7 +66,7 @@ struct drill_load_result {
 };
 void drill_load_result(struct drill_load *load, struct drill_load_result *out);
 bool drill_load_acknowledged(struct drill_load *load, unsigned writer, uint64_t n); /* after the stop */
-/* How long the clients of that node waited for their writes: after the stop, until the load is freed. */
-const struct drill_waits *drill_load_waits(const struct drill_load *load, unsigned writer);
+/* The latencies of the writes that the target acknowledged. Valid after the stop, until the load is freed. */
+const struct drill_waits *drill_load_waits(const struct drill_load *load, unsigned target);
 
 #endif

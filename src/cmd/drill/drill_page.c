@@ -1,19 +1,19 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The report of `drill failover` as a page that needs nothing else: a lane for each node with what its clients waited, and who led. */
+/* The result of `drill failover` as an HTML page that needs no other file and no script. */
 #include "cmd/drill/drill.h"
 
 #include <inttypes.h>
 #include <string.h>
 #include <time.h>
 
-static const char look[] =
+static const char style[] =
 #include "report.css.h"
 	;
 
-/* In a plot all is a thousandth of the time wide and a hundredth of the height high; waits stand on the line of who leads. */
-enum { WIDTH = 1000, FLOOR = 88, ROOF = 6, LINE = 10, TICKS_MAX = 6, EDGE = 970 /* no text begins behind it */ };
+/* A plot is WIDTH units wide and 100 units high. Bars stand on FLOOR, and the scale ends at ROOF. */
+enum { WIDTH = 1000, FLOOR = 99, ROOF = 4, TICKS_MAX = 8, LAST_TICK = 970, ROUND_LABELS_MAX = 20, LABEL_WIDTH = 55 };
 
-/* It stands between tags, never inside of one. */
+/* For text between tags, not for attributes. */
 static void put_escaped(FILE *out, const char *text)
 {
 	for (; *text != '\0'; text++) {
@@ -26,22 +26,11 @@ static void put_escaped(FILE *out, const char *text)
 	}
 }
 
-static bool replaces(const struct drill_report *report)
+static void put_text(FILE *out, const char *before, const char *text, const char *after)
 {
-	return strcmp(report->kind, "replace") == 0;
-}
-
-static const char *describe_round(const struct drill_report *report)
-{
-	if (replaces(report))
-		return "a voter was frozen until a spare replaced it";
-	if (strcmp(report->kind, "kill") == 0)
-		return "the leader was killed with SIGKILL";
-	if (strcmp(report->kind, "stop") == 0)
-		return "the leader was stopped with SIGTERM";
-	if (strcmp(report->kind, "step-down") == 0)
-		return "the leader stepped down and forced an election";
-	return "the leader transferred leadership to another voter";
+	fputs(before, out);
+	put_escaped(out, text);
+	fputs(after, out);
 }
 
 /* The next of 1, 2, 5, 10, 20, ... */
@@ -54,245 +43,361 @@ static int64_t round_up(int64_t value)
 	return value <= unit ? unit : value <= 2 * unit ? 2 * unit : value <= 5 * unit ? 5 * unit : 10 * unit;
 }
 
-static void put_duration(FILE *out, int64_t ms)
+static double seconds(int64_t ms)
 {
-	if (ms < 10000)
-		fprintf(out, "%" PRId64 " ms", ms);
-	else
-		fprintf(out, "%.4g s", (double)ms / 1000);
+	return (double)ms / 1000;
 }
 
-static double across(const struct drill_report *report, int64_t ms)
+static bool signals(const struct drill_report *report)
 {
-	return ms >= report->length_ms ? WIDTH : (double)WIDTH * (double)ms / (double)report->length_ms;
+	return report->kind == DRILL_STOP || report->kind == DRILL_KILL;
 }
 
-static uint64_t refused(const struct drill_report *report)
-{
-	return report->load.svids_refused + report->load.renewals_refused;
-}
+/* --- the verdict --- */
 
-/* --- in words --- */
-
-static void put_fault(FILE *out, const char *what, const char *text)
+static void put_problem(FILE *out, const char *label, const char *text)
 {
 	if (text[0] == '\0')
 		return;
-	fprintf(out, " %s", what);
-	put_escaped(out, text);
-	fputc('.', out);
+	fprintf(out, "<p><strong>%s:</strong> ", label);
+	put_text(out, "", text, "</p>\n");
 }
 
 static void put_verdict(FILE *out, const struct drill_report *report)
 {
-	const char *verdict = drill_passed(report) ? "passed" : "failed";
+	static const char *const failures[DRILL_KINDS] = {
+		[DRILL_TRANSFER] = "the leader transferred leadership to the next voter",
+		[DRILL_STEP_DOWN] = "the leader stepped down and forced an election",
+		[DRILL_STOP] = "the leader was stopped with SIGTERM",
+		[DRILL_KILL] = "the leader was killed with SIGKILL",
+		[DRILL_REPLACE] = "a voter was frozen until a spare replaced it",
+	};
+	bool passed = drill_passed(report);
 	time_t now = time(NULL);
 	struct tm tm;
 	char date[32];
 
+	fprintf(out, "<header class=\"verdict %s\"><h1>Failover drill: %s</h1>\n", passed ? "passed" : "failed",
+		passed ? "passed" : "failed");
+	if (passed)
+		fputs("<p>No acknowledged write was lost, and no SVID request was refused.</p>\n", out);
+	put_problem(out, "Ended early", report->ended);
+	put_problem(out, "Last refusal", report->load.refusal);
+	put_problem(out, "Not checked", report->unchecked);
+	if (report->missing > 0)
+		fprintf(out, "<p><strong>Acknowledged writes lost:</strong> %" PRIu64 "</p>\n", report->missing);
+	if (report->stall_limit_ms > 0 && report->max_ms > report->stall_limit_ms)
+		fprintf(out, "<p>Writes stalled for %" PRId64 " ms, which exceeds the limit of %" PRId64 " ms.</p>\n",
+			report->max_ms, report->stall_limit_ms);
 	strftime(date, sizeof date, "%Y-%m-%d %H:%M UTC", gmtime_r(&now, &tm));
-	fprintf(out, "<h1>Failover drill: %s</h1>\n<p class=\"soft\">Trust domain ", verdict);
-	put_escaped(out, report->td);
+	put_text(out, "</header>\n<p class=\"soft\">Trust domain ", report->td, ", ");
 	fprintf(out,
-		", %s, " NAME " " VERSION "</p>\n<p>Completed %zu of %" PRId64 " rounds (%s). In each round, %s "
-		"while test clients created entries, minted X509-SVIDs and renewed agent SVIDs.",
-		date, report->n, report->wanted, report->kind, describe_round(report));
-	if (drill_passed(report))
-		fprintf(out, " No acknowledged write was lost, and no SVID request was refused.</p>\n");
-	else {
-		fputs("</p>\n<p class=\"bad\">Failed:", out);
-		if (report->missing > 0)
-			fprintf(out, " %" PRIu64 " acknowledged writes were lost.", report->missing);
-		if (refused(report) > 0)
-			fprintf(out, " %" PRIu64 " SVID requests or agent renewals were refused.", refused(report));
-		put_fault(out, "Last refusal: ", report->load.refusal);
-		put_fault(out, "Ended early: ", report->ended);
-		put_fault(out, "Nodes that could not be checked: ", report->unchecked);
-		fputs("</p>\n", out);
-	}
+		"%s, " NAME " " VERSION "</p>\n<p>The drill ran %zu of %" PRId64 " rounds (%s). In each round, %s "
+		"while test clients created entries, minted X509-SVIDs and renewed agent SVIDs.</p>\n",
+		date, report->n, report->wanted, drill_kind_name(report->kind), failures[report->kind]);
 }
 
 static void put_figures(FILE *out, const struct drill_report *report)
 {
-	const struct drill_load_result *load = &report->load;
+	size_t voters = 0, led = 0;
 
+	for (size_t i = 0; i < report->n_nodes; i++) {
+		voters += report->nodes[i].voter;
+		led += report->nodes[i].voter && report->nodes[i].led;
+	}
 	fprintf(out,
-		"<dl class=\"facts\">\n<div><dt>Median write stall</dt><dd>%" PRId64
-		" ms</dd></div>\n<div><dt>Longest write stall</dt><dd>%" PRId64
-		" ms</dd></div>\n<div><dt>Acknowledged writes lost</dt><dd>%" PRIu64 " of %" PRIu64
-		"</dd></div>\n<div><dt>X509-SVIDs refused</dt><dd>%" PRIu64 " of %" PRIu64
-		"</dd></div>\n<div><dt>Agent renewals refused</dt><dd>%" PRIu64 " of %" PRIu64 "</dd></div>\n</dl>\n",
-		report->p50_ms, report->max_ms, report->missing, load->writes, load->svids_refused, load->svids + load->svids_refused,
-		load->renewals_refused, load->renewals + load->renewals_refused);
-	fputs("<p class=\"soft\">The write stall of a round is the latency of its slowest write.</p>\n", out);
+		"<dl class=\"facts\">\n<div><dt>Median write stall</dt><dd>%" PRId64 " ms</dd></div>\n"
+		"<div><dt>Voters that led</dt><dd>%zu of %zu</dd></div>\n"
+		"<div><dt>Writes acknowledged</dt><dd>%" PRIu64 "</dd></div>\n"
+		"<div><dt>X509-SVIDs issued</dt><dd>%" PRIu64 "</dd></div>\n"
+		"<div><dt>Agent renewals</dt><dd>%" PRIu64 "</dd></div>\n</dl>\n",
+		report->p50_ms, led, voters, report->load.writes, report->load.svids, report->load.renewals);
 }
 
-/* --- the picture --- */
-
-static void put_band(FILE *out, const struct drill_report *report, const char *class, int64_t from_ms, int64_t to_ms, int y, int height)
+static void put_criteria(FILE *out, const struct drill_report *report)
 {
-	double x = across(report, from_ms);
+	struct drill_criterion criteria[DRILL_CRITERIA_MAX];
+	size_t n = drill_criteria(report, criteria);
 
-	if (to_ms <= from_ms)
-		return;
-	fprintf(out, "<rect class=\"%s\" x=\"%.1f\" y=\"%d\" width=\"%.1f\" height=\"%d\"/>", class, x, y, across(report, to_ms) - x,
-		height);
+	fputs("<h2>Pass criteria</h2>\n<div class=\"wide\"><table><tr><th>Criterion</th><th class=\"number\">Limit</th>"
+	      "<th class=\"number\">Measured</th><th>Result</th></tr>\n",
+	      out);
+	for (const struct drill_criterion *c = criteria; c < criteria + n; c++) {
+		const char *result = c->limit < 0 ? "<span class=\"soft\">set a limit with -maxStall</span>"
+				     : c->met     ? "<span class=\"good\">passed</span>"
+						  : "<strong class=\"bad\">failed</strong>";
+
+		fprintf(out,
+			"<tr><td>%s</td><td class=\"number\">%s</td><td class=\"number\">%" PRId64
+			"%s</td><td>%s</td></tr>\n",
+			c->label, drill_limit_text(report, c), c->measured, c->unit, result);
+	}
+	fputs("</table></div>\n", out);
+	if (report->n_notes > 0)
+		fputs("<h3>What this drill did not cover</h3>\n", out);
+	for (size_t i = 0; i < report->n_notes; i++)
+		put_text(out, "<p>", report->notes[i], "</p>\n");
 }
 
-static bool was_begun(const struct drill_report *report, int64_t i)
+/* --- the charts --- */
+
+static double x_of(const struct drill_report *report, int64_t ms)
 {
-	return i < report->wanted && report->rounds[i].taken_ms > 0;
+	return ms >= report->length_ms ? WIDTH : (double)WIDTH * (double)ms / (double)report->length_ms;
 }
 
-/* One that was not finished lasts to the end. */
-static void put_rounds(FILE *out, const struct drill_report *report)
+static const char *class_of(enum drill_state state)
 {
-	for (int64_t i = 0; was_begun(report, i); i++) {
+	return state == DRILL_LEADER ? "leads" : drill_state_name(state);
+}
+
+static void put_band(FILE *out, const struct drill_report *report, const char *class, int64_t begin_ms, int64_t end_ms)
+{
+	double x = x_of(report, begin_ms);
+
+	if (end_ms > begin_ms)
+		fprintf(out, "<rect class=\"%s\" x=\"%.1f\" width=\"%.1f\" height=\"100\"/>", class, x,
+			x_of(report, end_ms) - x);
+}
+
+static bool has_begun(const struct drill_report *report, int64_t round)
+{
+	return round < report->wanted && report->rounds[round].begun;
+}
+
+/* A failover that found no new leader lasts to the end. */
+static void put_failovers(FILE *out, const struct drill_report *report)
+{
+	for (int64_t i = 0; has_begun(report, i); i++) {
 		const struct drill_round *round = &report->rounds[i];
 
-		put_band(out, report, "fault", round->taken_ms, round->to_ms > 0 ? round->to_ms : report->length_ms, 0, 100);
+		put_band(out, report, "fault", round->begin_ms,
+			 round->to != NULL ? round->elected_ms : report->length_ms);
 	}
 }
 
-static void put_reigns(FILE *out, const struct drill_report *report, const char *name)
+static void begin_plot(FILE *out, const char *class)
 {
-	if (was_begun(report, 0) && strcmp(report->first, name) == 0)
-		put_band(out, report, "leads", 0, report->rounds[0].from_ms, FLOOR, LINE);
-	for (int64_t i = 0; was_begun(report, i); i++) {
-		const struct drill_round *round = &report->rounds[i];
-
-		if (strcmp(round->from, name) == 0)
-			put_band(out, report, "leads", round->from_ms, round->taken_ms, FLOOR, LINE);
-		if (replaces(report) && strcmp(round->from, name) == 0 && strcmp(round->to, name) == 0)
-			put_band(out, report, "leads", round->taken_ms, round->to_ms, FLOOR, LINE);
-		if (strcmp(round->to, name) == 0)
-			put_band(out, report, "leads", round->to_ms, was_begun(report, i + 1) ? round[1].from_ms : report->length_ms, FLOOR,
-				 LINE);
-	}
+	fprintf(out, "<div class=\"%s\"><svg viewBox=\"0 0 %d 100\" preserveAspectRatio=\"none\" aria-hidden=\"true\">",
+		class, WIDTH);
 }
 
-static void put_waits(FILE *out, const struct drill_report *report, const struct drill_waits *waits, int64_t top_ms)
+static void put_round_labels(FILE *out, const struct drill_report *report)
 {
-	fprintf(out, "<path class=\"late\" d=\"M0 %d", FLOOR);
-	for (size_t i = 0; i < waits->n; i++)
-		if (i == 0 || i + 1 == waits->n || waits->slowest_ms[i] != waits->slowest_ms[i - 1])
-			fprintf(out, "H%.1fV%.1f", across(report, (int64_t)i * waits->step_ms),
-				FLOOR - (double)(FLOOR - ROOF) * waits->slowest_ms[i] / (double)top_ms);
-	fprintf(out, "H%.1fV%dZ\"/>", across(report, (int64_t)waits->n * waits->step_ms), FLOOR);
-}
+	int64_t step = round_up((report->wanted + ROUND_LABELS_MAX - 1) / ROUND_LABELS_MAX);
 
-static void put_lane(FILE *out, const struct drill_report *report, const struct drill_node *node, int64_t top_ms)
-{
-	fputs("<div class=\"lane\"><div><strong>", out);
-	put_escaped(out, node->name);
-	fputs("</strong><small>slowest write ", out);
-	put_duration(out, node->waits->worst_ms);
-	fprintf(out, "</small></div><div class=\"plot\"><svg viewBox=\"0 0 %d 100\" preserveAspectRatio=\"none\" aria-hidden=\"true\">",
-		WIDTH);
-	put_rounds(out, report);
-	fprintf(out, "<line class=\"rule\" x1=\"0\" x2=\"%d\" y1=\"%d\" y2=\"%d\"/>", WIDTH, ROOF, ROOF);
-	put_waits(out, report, node->waits, top_ms);
-	put_reigns(out, report, node->name);
-	fprintf(out, "</svg><span class=\"tick\" style=\"top:%d%%\">", ROOF);
-	put_duration(out, top_ms);
-	fputs("</span></div></div>\n", out);
-}
-
-static void put_time(FILE *out, const struct drill_report *report)
-{
-	int64_t step_ms = round_up(report->length_ms / TICKS_MAX);
-
-	fputs("<div class=\"lane\"><div></div><div class=\"time\">", out);
-	for (int64_t at_ms = 0; at_ms == 0 || across(report, at_ms) < EDGE; at_ms += step_ms)
-		fprintf(out, "<span style=\"left:%.1f%%\">%g s</span>", across(report, at_ms) * 100 / WIDTH, (double)at_ms / 1000);
+	fputs("<div class=\"lane\"><small>Round</small><div class=\"time marks\">", out);
+	for (int64_t i = step - 1; has_begun(report, i); i += step)
+		fprintf(out, "<span style=\"left:%.1f%%\">%" PRId64 "</span>",
+			x_of(report, report->rounds[i].begin_ms) * 100 / WIDTH, i + 1);
 	fputs("</div></div>\n", out);
 }
 
-static void put_picture(FILE *out, const struct drill_report *report)
+static void put_time_axis(FILE *out, const struct drill_report *report)
 {
-	int64_t top_ms = 1;
+	int64_t step_ms = round_up(report->length_ms / TICKS_MAX);
+
+	fputs("<div class=\"lane\"><small>Time</small><div class=\"time\">", out);
+	for (int64_t at_ms = 0; at_ms == 0 || x_of(report, at_ms) < LAST_TICK; at_ms += step_ms)
+		fprintf(out, "<span style=\"left:%.1f%%\">%g s</span>", x_of(report, at_ms) * 100 / WIDTH,
+			seconds(at_ms));
+	fputs("</div></div>\n", out);
+}
+
+static void put_key(FILE *out, const char *class, const char *text)
+{
+	fprintf(out,
+		"<svg class=\"key\" aria-hidden=\"true\"><rect class=\"%s\" width=\"100%%\" height=\"100%%\"/></svg>%s",
+		class, text);
+}
+
+/* The periods are labeled where there is space, so that the chart does not depend on color. */
+static void put_states(FILE *out, const struct drill_report *report, const struct drill_node *node)
+{
+	put_text(out, "<div class=\"lane\"><strong>", node->name, "</strong>");
+	begin_plot(out, "plot states");
+	put_failovers(out, report);
+	for (size_t i = 0; i < report->n_periods; i++) {
+		const struct drill_period *period = &report->periods[i];
+
+		if (strcmp(period->node, node->name) == 0)
+			put_band(out, report, class_of(period->state), period->begin_ms, period->end_ms);
+	}
+	fputs("</svg>", out);
+	for (size_t i = 0; i < report->n_periods; i++) {
+		const struct drill_period *period = &report->periods[i];
+		double x = x_of(report, period->begin_ms), width = x_of(report, period->end_ms) - x;
+
+		if (strcmp(period->node, node->name) == 0 && width >= LABEL_WIDTH)
+			fprintf(out, "<span style=\"left:%.1f%%;width:%.1f%%\">%s</span>", x * 100 / WIDTH,
+				width * 100 / WIDTH, drill_state_name(period->state));
+	}
+	fputs("</div></div>\n", out);
+}
+
+static void put_timeline(FILE *out, const struct drill_report *report)
+{
+	fputs("<h2>Timeline</h2>\n<figure>\n", out);
+	put_round_labels(out, report);
+	for (size_t i = 0; i < report->n_nodes; i++)
+		put_states(out, report, &report->nodes[i]);
+	put_time_axis(out, report);
+	fputs("<figcaption>", out);
+	put_key(out, "leads", "Leader");
+	if (signals(report))
+		put_key(out, "down", "Down, from the signal until the node has rejoined");
+	if (report->kind == DRILL_REPLACE)
+		put_key(out, "frozen", "Frozen");
+	put_key(out, "fault", "Failover in progress");
+	if (report->kind != DRILL_TRANSFER)
+		fputs("<br>Between the rounds, the drill transfers leadership so that every voter leads.", out);
+	fputs("</figcaption>\n</figure>\n", out);
+}
+
+static void put_bars(FILE *out, const struct drill_report *report, const struct drill_waits *waits, int64_t top_ms)
+{
+	fprintf(out, "<path class=\"late bars\" d=\"M0 %d", FLOOR);
+	for (size_t i = 0; i < waits->n; i++)
+		if (i == 0 || i + 1 == waits->n || waits->slowest_ms[i] != waits->slowest_ms[i - 1])
+			fprintf(out, "H%.1fV%.1f", x_of(report, (int64_t)i * waits->step_ms),
+				FLOOR - (double)(FLOOR - ROOF) * waits->slowest_ms[i] / (double)top_ms);
+	fprintf(out, "H%.1fV%dZ\"/>", x_of(report, (int64_t)waits->n * waits->step_ms), FLOOR);
+}
+
+static void put_latency(FILE *out, const struct drill_report *report, const struct drill_node *node, int64_t top_ms)
+{
+	put_text(out, "<div class=\"lane\"><div><strong>", node->name, "</strong>");
+	fprintf(out, "<small>slowest write %" PRId64 " ms</small></div>", node->waits->worst_ms);
+	begin_plot(out, "plot");
+	put_failovers(out, report);
+	for (size_t i = 0; i < report->n_periods; i++) {
+		const struct drill_period *period = &report->periods[i];
+
+		if (period->state != DRILL_LEADER && strcmp(period->node, node->name) == 0)
+			put_band(out, report, "down faint", period->begin_ms, period->end_ms);
+	}
+	fprintf(out, "<line class=\"rule\" x1=\"0\" x2=\"%d\" y1=\"%d\" y2=\"%d\"/>", WIDTH, ROOF, ROOF);
+	put_bars(out, report, node->waits, top_ms);
+	fprintf(out, "</svg><span class=\"scale\">%" PRId64 " ms</span></div></div>\n", top_ms);
+}
+
+static void put_latencies(FILE *out, const struct drill_report *report)
+{
+	int64_t slowest_ms = 0;
 
 	for (size_t i = 0; i < report->n_nodes; i++)
-		if (report->nodes[i].waits->worst_ms > top_ms)
-			top_ms = report->nodes[i].waits->worst_ms;
+		if (report->nodes[i].waits != NULL && report->nodes[i].waits->worst_ms > slowest_ms)
+			slowest_ms = report->nodes[i].waits->worst_ms;
 	fputs("<h2>Write latency by node</h2>\n<figure>\n", out);
+	put_round_labels(out, report);
 	for (size_t i = 0; i < report->n_nodes; i++)
-		put_lane(out, report, &report->nodes[i], round_up(top_ms));
-	put_time(out, report);
-	fputs("<figcaption><svg class=\"key\" aria-hidden=\"true\"><rect class=\"late\" width=\"100%\" "
-	      "height=\"100%\"/></svg>Write latency"
-	      "<svg class=\"key\" aria-hidden=\"true\"><rect class=\"leads\" width=\"100%\" "
-	      "height=\"100%\"/></svg>Node is the leader"
-	      "<svg class=\"key\" aria-hidden=\"true\"><rect class=\"fault\" width=\"100%\" height=\"100%\"/></svg>",
+		if (report->nodes[i].waits != NULL)
+			put_latency(out, report, &report->nodes[i], round_up(slowest_ms));
+	put_time_axis(out, report);
+	fputs("<figcaption>", out);
+	put_key(out, "late", "Time until the node acknowledged a write, including attempts on other nodes");
+	if (signals(report))
+		put_key(out, "down faint", "Down");
+	put_key(out, "fault", "Failover in progress");
+	fputs("</figcaption>\n</figure>\n<p>The <em>write stall</em> of a round is the latency of the slowest write "
+	      "between the failure and the return to normal. A node's <em>slowest write</em> also includes the time "
+	      "between the rounds, so it can be longer.",
 	      out);
-	fprintf(out, "%s<br>The height of a bar is the time until a write was acknowledged, including retries on other "
-		"nodes. The chart covers the whole drill, not only the rounds.</figcaption>\n</figure>\n",
-		replaces(report) ? "Voter is frozen" : "Failover in progress");
+	if (slowest_ms > report->max_ms)
+		fprintf(out, " The slowest write of this drill (%" PRId64 " ms) was outside the measured rounds.",
+			slowest_ms);
+	fputs("</p>\n", out);
 }
 
 /* --- the tables --- */
 
-static void put_swap(FILE *out, const struct drill_round *round)
+static void put_change(FILE *out, const char *from, const char *to)
 {
-	fputs("<td class=\"text\">", out);
-	put_escaped(out, round->replaced);
-	fputs(" → ", out);
-	put_escaped(out, round->successor);
-	fprintf(out, "</td><td class=\"number\">%" PRId64 " ms</td>", round->repaired_ms);
+	put_text(out, "<td class=\"text\">", from, " → ");
+	put_text(out, "", to, "</td>");
+}
+
+/* The cell for the time for which the round's signal took the server down. */
+static void put_downtime(FILE *out, const struct drill_report *report, const struct drill_round *round)
+{
+	int64_t down_ms = 0;
+
+	for (size_t i = 0; i < report->n_periods; i++)
+		if (report->periods[i].state == DRILL_DOWN && report->periods[i].begin_ms == round->begin_ms)
+			down_ms = report->periods[i].end_ms - round->begin_ms;
+	fprintf(out, "<td class=\"number\">%.1f s</td>", seconds(down_ms));
 }
 
 static void put_round_table(FILE *out, const struct drill_report *report)
 {
-	fprintf(out,
-		"<h2>Rounds</h2>\n<div class=\"wide\"><table><tr><th>Round</th><th class=\"number\">Started at</th>"
-		"<th class=\"number\">Write stall</th><th>Leader change</th>"
-		"<th class=\"number\">Raft term</th>%s</tr>\n",
-		replaces(report) ? "<th>Voter change</th><th class=\"number\">Redundancy restored after</th>" : "");
+	fputs("<h2>Rounds</h2>\n<div class=\"wide\"><table><tr><th class=\"number\">Round</th>"
+	      "<th class=\"number\">Time</th><th class=\"number\">Write stall</th><th>Leader change</th>"
+	      "<th class=\"number\">Raft term</th>",
+	      out);
+	if (signals(report))
+		fputs("<th class=\"number\">Node down for</th>", out);
+	if (report->kind == DRILL_REPLACE)
+		fputs("<th>Voter change</th><th class=\"number\">Redundancy restored after</th>", out);
+	fputs("</tr>\n", out);
 	for (size_t i = 0; i < report->n; i++) {
 		const struct drill_round *round = &report->rounds[i];
 
 		fprintf(out,
-			"<tr><td>%zu</td><td class=\"number\">%.1f s</td><td class=\"number\">%" PRId64
-			" ms</td><td class=\"text\">",
-			i + 1, (double)round->taken_ms / 1000, round->stalled_ms);
-		put_escaped(out, round->from);
-		fputs(" → ", out);
-		put_escaped(out, round->to);
-		fprintf(out, "</td><td class=\"number\">%" PRIu64 "</td>", round->term);
-		if (replaces(report))
-			put_swap(out, round);
+			"<tr><td class=\"number\">%zu</td><td class=\"number\">%.1f s</td><td class=\"number\">%" PRId64
+			" ms</td>",
+			i + 1, seconds(round->begin_ms), round->stalled_ms);
+		put_change(out, round->from, round->to);
+		fprintf(out, "<td class=\"number\">%" PRIu64 "</td>", round->term);
+		if (signals(report))
+			put_downtime(out, report, round);
+		if (report->kind == DRILL_REPLACE) {
+			put_change(out, round->replaced, round->successor);
+			fprintf(out, "<td class=\"number\">%" PRId64 " ms</td>", round->repaired_ms);
+		}
 		fputs("</tr>\n", out);
 	}
 	fputs("</table></div>\n", out);
 }
 
+static void put_time_cell(FILE *out, int64_t ms)
+{
+	if (ms > 0)
+		fprintf(out, "<td class=\"number\">%.1f s</td>", seconds(ms));
+	else
+		fputs("<td class=\"number\">never</td>", out);
+}
+
 static void put_node_table(FILE *out, const struct drill_report *report)
 {
-	fputs("<h2>Nodes</h2>\n<div class=\"wide\"><table><tr><th>Node</th>"
-	      "<th class=\"number\">Slowest write</th><th>Address</th></tr>\n",
-	      out);
-	for (size_t i = 0; i < report->n_nodes; i++) {
-		fputs("<tr><td class=\"text\">", out);
-		put_escaped(out, report->nodes[i].name);
-		fprintf(out, "</td><td class=\"number\">%" PRId64 " ms</td><td class=\"text\">", report->nodes[i].waits->worst_ms);
-		put_escaped(out, report->nodes[i].label);
-		fputs("</td></tr>\n", out);
+	enum drill_state outage = report->kind == DRILL_REPLACE ? DRILL_FROZEN : DRILL_DOWN;
+
+	fprintf(out,
+		"<h2>Nodes</h2>\n<div class=\"wide\"><table><tr><th>Node</th><th>Voter</th>"
+		"<th class=\"number\">Leader for</th><th class=\"number\">%s for</th><th>Address</th></tr>\n",
+		outage == DRILL_FROZEN ? "Frozen" : "Down");
+	for (const struct drill_node *node = report->nodes; node < report->nodes + report->n_nodes; node++) {
+		put_text(out, "<tr><td>", node->name, node->voter ? "</td><td>yes</td>" : "</td><td>no</td>");
+		put_time_cell(out, drill_time_in(report, node->name, DRILL_LEADER));
+		put_time_cell(out, drill_time_in(report, node->name, outage));
+		put_text(out, "<td class=\"text\">", node->address != NULL ? node->address : "no test load",
+			 "</td></tr>\n");
 	}
-	fprintf(out, "</table></div>\n<p>Writes that timed out: %" PRIu64 ". Failed calls that were retried: ",
-		report->load.given_up);
-	drill_print_failures(out, report);
-	fputs(".</p>\n", out);
+	fprintf(out, "</table></div>\n<p>Writes that timed out: %" PRIu64 ". Failed calls that were retried: %s.</p>\n",
+		report->load.given_up, drill_failed_calls_text(report));
 }
 
 void drill_print_html(FILE *out, const struct drill_report *report)
 {
 	fprintf(out,
-		"<!DOCTYPE html>\n<html lang=\"en\"><head><meta charset=\"utf-8\"><meta name=\"viewport\" content=\"width=device-width\">"
-		"<title>Failover drill: %s</title>\n<style>\n%s</style></head>\n<body><main>\n",
-		drill_passed(report) ? "passed" : "failed", look);
+		"<!DOCTYPE html>\n<html lang=\"en\"><head><meta charset=\"utf-8\">"
+		"<meta name=\"viewport\" content=\"width=device-width\">"
+		"<title>Failover drill: %s</title>\n<style>\n%s</style></head>\n<body><main class=\"drill\">\n",
+		drill_passed(report) ? "passed" : "failed", style);
 	put_verdict(out, report);
 	put_figures(out, report);
-	put_picture(out, report);
+	put_criteria(out, report);
+	put_timeline(out, report);
+	put_latencies(out, report);
 	put_round_table(out, report);
 	put_node_table(out, report);
 	fputs("</main></body></html>\n", out);

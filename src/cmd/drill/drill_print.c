@@ -1,58 +1,65 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* The result of `drill failover` as text and as JSON. */
 #include "cli/print.h"
+#include "cli/table.h"
 #include "cmd/drill/drill.h"
 
 #include <inttypes.h>
-#include <stdlib.h>
-#include <string.h>
 
-static int by_size(const void *a, const void *b)
+/* --- JSON --- */
+
+static void write_criteria(struct buf *out, const struct drill_report *report)
 {
-	const int64_t *left = a, *right = b;
+	struct drill_criterion criteria[DRILL_CRITERIA_MAX];
+	size_t n = drill_criteria(report, criteria);
 
-	return *left < *right ? -1 : *left > *right;
+	for (const struct drill_criterion *c = criteria; c < criteria + n; c++)
+		json_write_object(out, J_STR("name", c->key), J_NUM("measured", c->measured),
+				  J_IF(c->limit >= 0, J_NUM(c->is_minimum ? "min" : "max", c->limit)),
+				  J_BOOL("passed", c->met));
 }
 
-/* The nearest rank. */
-static int64_t percentile(const int64_t *sorted, size_t n, unsigned p)
+static void write_rounds(struct buf *out, const struct drill_report *report)
 {
-	return n == 0 ? 0 : sorted[(n * p + 99) / 100 - 1];
+	for (const struct drill_round *r = report->rounds; r < report->rounds + report->n; r++)
+		json_write_object(out, J_STR("from", r->from), J_STR("to", r->to), J_NUM("term", r->term),
+				  J_NUM("stalled_ms", r->stalled_ms), J_NUM("begin_ms", r->begin_ms),
+				  J_IF(r->replaced != NULL, J_STR("replaced", r->replaced),
+				       J_STR("successor", r->successor), J_NUM("repaired_ms", r->repaired_ms)));
 }
 
-void drill_sum_up(struct drill_report *report)
+static void write_nodes(struct buf *out, const struct drill_report *report)
 {
-	int64_t *stalls = xcalloc(report->n + 1, sizeof *stalls);
-
-	for (size_t i = 0; i < report->n; i++)
-		stalls[i] = report->rounds[i].stalled_ms;
-	qsort(stalls, report->n, sizeof *stalls, by_size);
-	report->p50_ms = percentile(stalls, report->n, 50);
-	report->p99_ms = percentile(stalls, report->n, 99);
-	report->max_ms = percentile(stalls, report->n, 100);
-	free(stalls);
+	for (const struct drill_node *node = report->nodes; node < report->nodes + report->n_nodes; node++)
+		json_write_object(out, J_STR("name", node->name), J_BOOL("voter", node->voter),
+				  J_BOOL("led", node->led), J_OPT("address", node->address));
 }
 
-bool drill_passed(const struct drill_report *report)
+static void write_timeline(struct buf *out, const struct drill_report *report)
 {
-	return report->missing == 0 && report->load.svids_refused == 0 && report->load.renewals_refused == 0 && report->unchecked[0] == '\0' &&
-	       report->ended[0] == '\0';
+	for (size_t i = 0; i < report->n_periods; i++) {
+		const struct drill_period *period = &report->periods[i];
+
+		json_write_object(out, J_STR("node", period->node), J_STR("state", drill_state_name(period->state)),
+				  J_NUM("begin_ms", period->begin_ms), J_NUM("end_ms", period->end_ms));
+	}
 }
 
 void drill_print_json(FILE *out, const struct drill_report *report)
 {
-	OWN_BUF rounds = { 0 }, failed = { 0 };
+	OWN_BUF criteria = { 0 }, rounds = { 0 }, nodes = { 0 }, timeline = { 0 }, failed = { 0 };
 
-	for (const struct drill_round *r = report->rounds; r < report->rounds + report->n; r++)
-		json_write_object(&rounds, J_STR("from", r->from), J_STR("to", r->to), J_NUM("term", r->term),
-				  J_NUM("stalled_ms", r->stalled_ms),
-				  J_IF(r->replaced[0] != '\0', J_STR("replaced", r->replaced),
-				       J_STR("successor", r->successor), J_NUM("repaired_ms", r->repaired_ms)));
+	write_criteria(&criteria, report);
+	write_rounds(&rounds, report);
+	write_nodes(&nodes, report);
+	write_timeline(&timeline, report);
 	for (int i = 0; i < DRILL_CODES; i++)
 		if (report->load.failed[i] > 0)
 			json_write(&failed, J_NUM(code_name(i), report->load.failed[i]));
 	if (report->load.lost > 0)
 		json_write(&failed, J_NUM("ConnectionLost", report->load.lost));
-	print_object(out, J_STR("kind", report->kind), J_NUM("rounds_wanted", report->wanted),
+	print_object(out, J_BOOL("passed", drill_passed(report)), J_ARRAY("criteria", J_FROM(&criteria)),
+		     J_STR("kind", drill_kind_name(report->kind)), J_NUM("rounds_wanted", report->wanted),
 		     J_ARRAY("rounds", J_FROM(&rounds)),
 		     J_OBJECT("stalled_ms", J_NUM("p50", report->p50_ms), J_NUM("p99", report->p99_ms),
 			      J_NUM("max", report->max_ms)),
@@ -61,41 +68,105 @@ void drill_print_json(FILE *out, const struct drill_report *report)
 		     J_NUM("svids_refused", report->load.svids_refused), J_NUM("renewals", report->load.renewals),
 		     J_NUM("renewals_refused", report->load.renewals_refused), J_NUM("missing", report->missing),
 		     J_STR("unchecked", report->unchecked), J_STR("ended", report->ended),
-		     J_BOOL("passed", drill_passed(report)));
+		     J_OPT("failed_voter", report->failed_voter), J_ARRAY("nodes", J_FROM(&nodes)),
+		     J_ARRAY("timeline", J_FROM(&timeline)), J_STRINGS("notes", report->notes, report->n_notes));
 }
 
-void drill_print_failures(FILE *out, const struct drill_report *report)
-{
-	const char *before = "";
+/* --- text --- */
 
-	for (int i = 0; i < DRILL_CODES; i++) {
-		if (report->load.failed[i] == 0)
-			continue;
-		fprintf(out, "%s%s %" PRIu64, before, code_name(i), report->load.failed[i]);
-		before = ", ";
+static void print_line(FILE *out, const char *key, const char *text)
+{
+	if (text[0] != '\0')
+		fprintf(out, "%-17s: %s\n", key, printable(text));
+}
+
+static void print_verdict(FILE *out, const struct drill_report *report)
+{
+	bool passed = drill_passed(report);
+
+	fputs("Result           : ", out);
+	terminal_print(out, passed ? STYLE_GOOD : STYLE_BAD, passed ? "passed" : "failed");
+	fputc('\n', out);
+	print_line(out, "Ended early", report->ended);
+	print_line(out, "Last refusal", report->load.refusal);
+	print_line(out, "Not checked", report->unchecked);
+}
+
+static void print_criteria(FILE *out, const struct drill_report *report)
+{
+	OWN_STRUCT(text_table) table = TABLE_NEW("CRITERION", ">LIMIT", ">MEASURED", "RESULT");
+	struct drill_criterion criteria[DRILL_CRITERIA_MAX];
+	size_t n = drill_criteria(report, criteria);
+
+	for (const struct drill_criterion *c = criteria; c < criteria + n; c++) {
+		table_cell(table, c->label);
+		table_cell(table, drill_limit_text(report, c));
+		table_cellf(table, "%" PRId64 "%s", c->measured, c->unit);
+		table_cell(table, c->limit < 0 ? "" : c->met ? "ok" : "FAILED");
+		if (c->limit >= 0)
+			table_style(table, c->met ? STYLE_GOOD : STYLE_BAD);
 	}
-	if (report->load.lost > 0)
-		fprintf(out, "%sconnection lost %" PRIu64, before, report->load.lost);
-	else if (before[0] == '\0')
-		fprintf(out, "none");
+	table_print(table, out);
 }
 
 static void print_round(FILE *out, size_t number, const struct drill_round *round)
 {
 	fprintf(out, "Round %-3zu        : ", number);
-	if (round->replaced[0] != '\0')
-		fprintf(out, "%s replaced by %s, redundancy restored after %" PRId64 " ms", round->replaced,
-			round->successor, round->repaired_ms);
+	if (round->replaced != NULL)
+		fprintf(out, "%s replaced by %s, redundancy restored after %" PRId64 " ms", printable(round->replaced),
+			printable(round->successor), round->repaired_ms);
 	else
-		fprintf(out, "%s -> %s (term %" PRIu64 ")", round->from, round->to, round->term);
+		fprintf(out, "%s -> %s (term %" PRIu64 ")", printable(round->from), printable(round->to), round->term);
 	fprintf(out, ", writes stalled for %" PRId64 " ms\n", round->stalled_ms);
+}
+
+static void print_leaders(FILE *out, const struct drill_report *report)
+{
+	const char *others = drill_voter_names(report, false);
+
+	fprintf(out, "Leaders          : %s", printable(drill_voter_names(report, true)));
+	if (others[0] == '\0')
+		fputs(" (every voter)\n", out);
+	else
+		fprintf(out, " (%s did not lead)\n", printable(others));
+}
+
+static void print_downtime(FILE *out, const struct drill_report *report)
+{
+	const struct drill_period *longest = NULL;
+	size_t n = 0;
+
+	for (size_t i = 0; i < report->n_periods; i++) {
+		const struct drill_period *period = &report->periods[i];
+
+		if (period->state == DRILL_LEADER)
+			continue;
+		n++;
+		if (longest == NULL || period->end_ms - period->begin_ms > longest->end_ms - longest->begin_ms)
+			longest = period;
+	}
+	if (longest == NULL)
+		return;
+	fprintf(out, "Downtime         : %s was %s ", printable(longest->node), drill_state_name(longest->state));
+	if (n > 1)
+		fprintf(out, "%zu times, for up to ", n);
+	else
+		fputs("for ", out);
+	fprintf(out, "%" PRId64 " ms\n", longest->end_ms - longest->begin_ms);
 }
 
 void drill_print_pretty(FILE *out, const struct drill_report *report)
 {
+	print_verdict(out, report);
+	fputc('\n', out);
+	print_criteria(out, report);
+	fputc('\n', out);
 	for (size_t i = 0; i < report->n; i++)
 		print_round(out, i + 1, &report->rounds[i]);
-	fprintf(out, "Rounds           : %zu of %" PRId64 " (%s)\n", report->n, report->wanted, report->kind);
+	fprintf(out, "Rounds           : %zu of %" PRId64 " (%s)\n", report->n, report->wanted,
+		drill_kind_name(report->kind));
+	print_leaders(out, report);
+	print_downtime(out, report);
 	fprintf(out, "Stall of writes  : p50 %" PRId64 " ms, p99 %" PRId64 " ms, max %" PRId64 " ms\n", report->p50_ms,
 		report->p99_ms, report->max_ms);
 	fprintf(out, "Writes           : %" PRIu64 " acknowledged, %" PRIu64 " timed out\n", report->load.writes,
@@ -104,13 +175,8 @@ void drill_print_pretty(FILE *out, const struct drill_report *report)
 		report->load.svids_refused);
 	fprintf(out, "Renewals         : %" PRIu64 " by agents, %" PRIu64 " refused\n", report->load.renewals,
 		report->load.renewals_refused);
-	if (report->load.refusal[0] != '\0')
-		fprintf(out, "Last refusal     : %s\n", report->load.refusal);
-	fprintf(out, "Failed calls     : ");
-	drill_print_failures(out, report);
-	fprintf(out, "\nMissing          : %" PRIu64 "\n", report->missing);
-	if (report->unchecked[0] != '\0')
-		fprintf(out, "Not checked      : %s\n", report->unchecked);
-	if (report->ended[0] != '\0')
-		fprintf(out, "Ended early      : %s\n", report->ended);
+	print_line(out, "Failed calls", drill_failed_calls_text(report));
+	fprintf(out, "Missing          : %" PRIu64 "\n", report->missing);
+	for (size_t i = 0; i < report->n_notes; i++)
+		print_line(out, "Note", report->notes[i]);
 }

@@ -33,18 +33,19 @@ enum code drill_drop_target(struct drill *drill, const char *name, struct err *e
 	for (size_t i = 0; i < drill->n; i++) {
 		struct client *client = TAKE(drill->clients[i]);
 
-		if (strcmp(drill->report.nodes[i].name, name) == 0) {
+		if (strcmp(drill->targets[i].name, name) == 0) {
 			client_close(client);
 			continue;
 		}
 		drill->clients[n] = client;
-		drill->targets[n] = drill->targets[i];
-		drill->report.nodes[n++] = drill->report.nodes[i];
+		drill->targets[n++] = drill->targets[i];
 	}
-	drill->n = drill->report.n_nodes = n;
+	drill->n = n;
 	if (n == 0)
 		return err_set(err, CODE_INVALID_ARGUMENT,
-			       "-kind replace freezes %s, so list the other members in -server or -socketPath", name);
+			       "-kind replace freezes %s, so run the drill with a login, "
+			       "or list the other members in -server or -socketPath",
+			       name);
 	return CODE_OK;
 }
 
@@ -71,19 +72,25 @@ static enum code wait_repair(struct drill *drill, const Pb__ClusterStatus *befor
 		if (interrupted())
 			return err_set(err, CODE_CANCELLED, "interrupted");
 		drill_sleep_ms(POLL_MS * 5);
-		if (drill_status_of(drill, at, &now, err) != CODE_OK || now->survives < before->survives ||
-		    new_voter(before, now) == NULL)
+		if (drill_status_of(drill, at, &now, err) != CODE_OK || now->leader[0] == '\0' ||
+		    strcmp(now->leader, before->node) == 0)
+			continue;
+		drill_see_leader(drill, now->leader);
+		if (round->to == NULL)
+			round->elected_ms =
+				strcmp(now->leader, round->from) == 0 ? round->begin_ms : drill_now_ms(drill);
+		round->to = now->leader;
+		if (now->survives < before->survives || new_voter(before, now) == NULL)
 			continue;
 		round->repaired_ms = clock_mono_ms() - began_ms;
 		round->term = now->term;
-		snprintf(round->to, sizeof round->to, "%s", now->leader);
-		snprintf(round->successor, sizeof round->successor, "%s", new_voter(before, now));
+		round->successor = new_voter(before, now);
 		return CODE_OK;
 	}
 	return err_set(err, CODE_UNAVAILABLE, "%s was not replaced within %" PRId64 " s", before->node, limit_s);
 }
 
-enum code drill_freeze_own(struct drill *drill, struct drill_round *round, struct err *err)
+enum code drill_freeze_local(struct drill *drill, struct drill_round *round, struct err *err)
 {
 	struct drill_freeze freeze;
 	Pb__ClusterStatus *before;
@@ -92,14 +99,18 @@ enum code drill_freeze_own(struct drill *drill, struct drill_round *round, struc
 
 	TRY(drill_find_local_server(drill, &pid, &before, err));
 	TRY(drill_check_spare(before, err));
-	snprintf(round->from, sizeof round->from, "%s", before->leader);
-	snprintf(round->replaced, sizeof round->replaced, "%s", before->node);
+	drill_see_leader(drill, before->leader);
+	round->replaced = before->node;
 	terminal_say("Freezing process %d (member %s at %s) for about %" PRId64 " s", (int)pid, before->node,
 		     drill->socket, before->replace_after_s);
 	drill_begin_round(drill, round);
 	TRY(drill_freeze(pid, &freeze, err));
+	if (strcmp(before->leader, before->node) == 0)
+		drill_period_end(&drill->report, DRILL_LEADER, round->begin_ms);
+	drill_period_begin(&drill->report, before->node, DRILL_FROZEN, round->begin_ms);
 	rc = wait_repair(drill, before, round, err);
 	drill_thaw(&freeze);
+	drill_period_end(&drill->report, DRILL_FROZEN, drill_now_ms(drill));
 	return rc;
 }
 
@@ -119,7 +130,7 @@ enum code drill_give_vote_back(struct drill *drill, const struct drill_round *ro
 
 		swapped = swapped || drill_call_any(drill, SERVICE "Replace", &request,
 						    &pb__cluster_replaced__descriptor, &answer, err) == CODE_OK;
-		if (swapped && drill_own_status(drill, &status, err) == CODE_OK &&
+		if (swapped && drill_local_status(drill, &status, err) == CODE_OK &&
 		    (self = drill_find_member(status, round->replaced)) != NULL && self->voter &&
 		    status->survives >= drill->cluster->survives && drill_check_spare(status, err) == CODE_OK)
 			return CODE_OK;

@@ -16,6 +16,7 @@
 #include "base/log.h"
 #include "base/secret.h"
 #include "cli/client.h"
+#include "cli/context.h"
 #include "cli/interrupt.h"
 #include "cli/print.h"
 #include "cli/terminal.h"
@@ -290,6 +291,7 @@ static enum code compare(struct drill *drill, uint64_t entries, struct err *err)
 
 	flags.socket_path = drill->sock;
 	flags.servers = flags.instance = "";
+	flags.context = CONTEXT_LOCAL;
 	flags.timeout_ns = CLI_LONG_TIMEOUT_NS;
 	rc = snapshot_fetch(&there, arena_printf(there.arena, "%s/again", drill->dir), &drill->after, err);
 	client_close(there.client);
@@ -306,6 +308,26 @@ static enum code compare(struct drill *drill, uint64_t entries, struct err *err)
 	return CODE_OK;
 }
 
+static void print_result(bool passed)
+{
+	fputs("Result           : ", stdout);
+	terminal_print(stdout, passed ? STYLE_GOOD : STYLE_BAD, passed ? "passed" : "failed");
+	putchar('\n');
+}
+
+/* The cause follows on standard error. An interrupted drill has no result. */
+static enum code print_failure(const struct drill *drill, enum code rc, const struct err *err)
+{
+	if (interrupted())
+		return rc;
+	if (cli_json(drill->cli))
+		print_object(stdout, J_BOOL("passed", false), J_STR("file", drill->assessment.file->name),
+			     J_STR("error", err->text));
+	else
+		print_result(false);
+	return rc;
+}
+
 static void print_drill(const struct drill *drill)
 {
 	const char *path = drill->assessment.file->name;
@@ -313,6 +335,7 @@ static void print_drill(const struct drill *drill)
 	const Pb__SnapshotEnd *end = drill->before.end;
 
 	if (!cli_json(drill->cli)) {
+		print_result(true);
 		printf("Restored         : %s, revision %" PRIu64 "\n", printable(path), drill->before.head->revision);
 		printf("Time to serve    : %" PRId64 " ms\n", drill->serve_ms);
 		printf("Equal            : %" PRIu64 " entries, %" PRIu64 " agents, %" PRIu64
@@ -323,12 +346,12 @@ static void print_drill(const struct drill *drill)
 		printf("Signing          : %s\n", drill->signing.summary);
 		return;
 	}
-	print_object(stdout, J_STR("file", path), J_NUM("revision", drill->before.head->revision),
-		     J_NUM("serve_ms", drill->serve_ms), J_NUM("entries", end->entries), J_NUM("agents", end->agents),
-		     J_NUM("bundles", end->bundles), J_NUM("relationships", end->relationships),
-		     J_STR("digest", digest), J_RAW(NULL, assessment_json(&drill->assessment)),
-		     J_BOOL("x509_svid_verified", drill->signing.x509), J_BOOL("jwt_svid_verified", drill->signing.jwt),
-		     J_BOOL("passed", true));
+	print_object(
+		stdout, J_BOOL("passed", true), J_STR("file", path), J_NUM("revision", drill->before.head->revision),
+		J_NUM("serve_ms", drill->serve_ms), J_NUM("entries", end->entries), J_NUM("agents", end->agents),
+		J_NUM("bundles", end->bundles), J_NUM("relationships", end->relationships), J_STR("digest", digest),
+		J_RAW(NULL, assessment_json(&drill->assessment)), J_BOOL("x509_svid_verified", drill->signing.x509),
+		J_BOOL("jwt_svid_verified", drill->signing.jwt));
 }
 
 static enum code drill_all(struct drill *drill, const struct snapshot_file *file, struct err *err)
@@ -394,7 +417,9 @@ static enum code drill_file(struct cli *cli, const void *options, const struct s
 
 	log_set_level(LOG_ERROR); /* standard output is the report's */
 	TRY(assessment_make(file, "", cli->arena, &drill.assessment, err));
-	TRY(check_usable(&drill.assessment, err));
+	rc = check_usable(&drill.assessment, err);
+	if (rc != CODE_OK)
+		return print_failure(&drill, rc, err);
 	interrupt_defer();
 	TRY(make_scratch(&drill, ((const struct drill_options *)options)->scratch, err));
 	rc = BUSY("Restoring into a temporary directory", drill_all(&drill, file, err));
@@ -402,7 +427,8 @@ static enum code drill_file(struct cli *cli, const void *options, const struct s
 	remove_tree(drill.dir, 3);
 	if (drill.identity_fd >= 0)
 		close(drill.identity_fd);
-	TRY(rc);
+	if (rc != CODE_OK)
+		return print_failure(&drill, rc, err);
 	print_drill(&drill);
 	assessment_warn(&drill.assessment);
 	return CODE_OK;

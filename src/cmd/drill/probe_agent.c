@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "cmd/drill/probe_agent.h"
 
+#include "base/clock.h"
+#include "base/id.h"
 #include "ca/key.h"
 #include "cmd/admin/csr.h"
 #include "config/config.h"
@@ -19,7 +21,8 @@ enum {
 	CALL_MS = 12 * 1000, /* a node waits 10 s for a leader (V7) */
 	CONNECT_MS = 1000,
 	TOKEN_TTL_S = 60,
-	ATTEMPTS = 10 /* attestations from one address are limited to one a second */
+	BUNDLE_MS = 5000, /* how often a real agent syncs */
+	ATTEMPTS = 10     /* attestations from one address are limited to one a second */
 };
 
 struct probe_agent {
@@ -27,6 +30,7 @@ struct probe_agent {
 	struct arena *bundle; /* of `roots` */
 	struct span *roots;
 	size_t n_roots;
+	int64_t bundle_ms; /* when it was fetched */
 	char path[128]; /* of its SPIFFE ID */
 	struct arena *svid; /* of `chain` */
 	struct span *chain;
@@ -71,7 +75,9 @@ static enum code take_svid(struct probe_agent *agent, const Pb__X509SVID *svid, 
 
 static enum code open_client(const struct probe_agent *agent, struct client **out, struct err *err)
 {
+	OWN_STRUCT(arena) arena = arena_new();
 	const struct client_options options = { .tcp = agent->address,
+						.server_id = id_of_server(agent->td, arena),
 						.roots = agent->roots,
 						.n_roots = agent->n_roots,
 						.chain = agent->chain,
@@ -86,14 +92,22 @@ static enum code open_client(const struct probe_agent *agent, struct client **ou
 
 /* --- attestation --- */
 
-static enum code learn_bundle(struct probe_agent *agent, struct client *admin, struct err *err)
+static enum code learn_bundle(struct probe_agent *agent, struct client *client, struct err *err)
 {
 	Pb__GetBundleRequest request = PB__GET_BUNDLE_REQUEST__INIT;
+	OWN_STRUCT(arena) arena = arena_new();
 	const Pb__Bundle *bundle;
 	void *answer;
 
-	TRY(client_call(admin, "/spire.api.server.bundle.v1.Bundle/GetBundle", &request, &pb__bundle__descriptor, agent->bundle, &answer, err));
+	TRY(client_call(client, "/spire.api.server.bundle.v1.Bundle/GetBundle", &request, &pb__bundle__descriptor,
+			arena, &answer, err));
 	bundle = answer;
+	if (bundle->n_x509_authorities == 0) /* a client without roots would accept any server */
+		return err_set(err, CODE_INTERNAL, "the trust bundle contains no X.509 authority");
+	arena_free(agent->bundle);
+	agent->bundle = TAKE(arena);
+	agent->bundle_ms = clock_mono_ms();
+	agent->n_roots = 0;
 	agent->roots = arena_alloc(agent->bundle, (bundle->n_x509_authorities + 1) * sizeof *agent->roots);
 	for (size_t i = 0; i < bundle->n_x509_authorities; i++)
 		agent->roots[agent->n_roots++] =
@@ -158,7 +172,6 @@ enum code probe_agent_join(struct client *admin, const char *address, const char
 
 	agent->address = address;
 	agent->td = td;
-	agent->bundle = arena_new();
 	TRY(learn_bundle(agent, admin, err));
 	request.ttl = TOKEN_TTL_S;
 	TRY(client_call(admin, AGENT "CreateJoinToken", &request, &pb__join_token__descriptor, arena, &token, err));
@@ -190,6 +203,9 @@ enum code probe_agent_renew(struct probe_agent *agent, bool *answered, struct er
 	*answered = false;
 	TRY(make_request(agent, &csr, &key, err));
 	TRY(open_client(agent, &client, err));
+	/* The CAs can rotate during a long drill. After a failure, the next renewal fetches the bundle again. */
+	if (clock_mono_ms() - agent->bundle_ms > BUNDLE_MS)
+		(void)learn_bundle(agent, client, err);
 	params.csr = (ProtobufCBinaryData){ csr.len, csr.data };
 	request.params = &params;
 	arena = arena_new();

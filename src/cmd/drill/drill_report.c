@@ -1,0 +1,179 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The timeline and the pass criteria of a failover drill. The text, the JSON and the HTML page all use these. */
+#include "cmd/drill/drill.h"
+
+#include "base/string_list.h"
+
+#include <assert.h>
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+
+const char *drill_kind_name(enum drill_kind kind)
+{
+	static const char *const names[DRILL_KINDS] = { "transfer", "step-down", "stop", "kill", "replace" };
+
+	return names[kind];
+}
+
+const char *drill_state_name(enum drill_state state)
+{
+	return state == DRILL_LEADER ? "leader" : state == DRILL_DOWN ? "down" : "frozen";
+}
+
+struct drill_node *drill_node_named(struct drill_report *report, const char *name)
+{
+	for (size_t i = 0; i < report->n_nodes; i++)
+		if (strcmp(report->nodes[i].name, name) == 0)
+			return &report->nodes[i];
+	return NULL;
+}
+
+void drill_add_note(struct drill_report *report, const char *text)
+{
+	assert(report->n_notes < DRILL_NOTES_MAX);
+	report->notes[report->n_notes++] = text;
+}
+
+/* --- the timeline --- */
+
+/* At most one period of each state is open. */
+static struct drill_period *open_period(struct drill_report *report, enum drill_state state)
+{
+	for (size_t i = report->n_periods; i-- > 0;)
+		if (report->periods[i].state == state)
+			return report->periods[i].end_ms < 0 ? &report->periods[i] : NULL;
+	return NULL;
+}
+
+void drill_period_end(struct drill_report *report, enum drill_state state, int64_t at_ms)
+{
+	struct drill_period *period = open_period(report, state);
+
+	if (period != NULL)
+		period->end_ms = at_ms;
+}
+
+void drill_period_begin(struct drill_report *report, const char *node, enum drill_state state, int64_t at_ms)
+{
+	const struct drill_period *period = open_period(report, state);
+
+	if (period != NULL && strcmp(period->node, node) == 0)
+		return;
+	drill_period_end(report, state, at_ms);
+	report->periods = arena_grow(report->arena, report->periods, report->n_periods, sizeof *report->periods);
+	report->periods[report->n_periods++] = (struct drill_period){ node, state, at_ms, -1 };
+}
+
+int64_t drill_time_in(const struct drill_report *report, const char *node, enum drill_state state)
+{
+	int64_t total_ms = 0;
+
+	for (size_t i = 0; i < report->n_periods; i++) {
+		const struct drill_period *period = &report->periods[i];
+
+		if (period->state == state && strcmp(period->node, node) == 0)
+			total_ms += period->end_ms - period->begin_ms;
+	}
+	return total_ms;
+}
+
+/* --- the verdict --- */
+
+static int by_size(const void *a, const void *b)
+{
+	const int64_t *left = a, *right = b;
+
+	return *left < *right ? -1 : *left > *right;
+}
+
+/* The nearest rank. */
+static int64_t percentile(const int64_t *sorted, size_t n, unsigned p)
+{
+	return n == 0 ? 0 : sorted[(n * p + 99) / 100 - 1];
+}
+
+void drill_sum_up(struct drill_report *report)
+{
+	int64_t *stalls = xcalloc(report->n + 1, sizeof *stalls);
+
+	for (size_t i = 0; i < report->n; i++)
+		stalls[i] = report->rounds[i].stalled_ms;
+	qsort(stalls, report->n, sizeof *stalls, by_size);
+	report->p50_ms = percentile(stalls, report->n, 50);
+	report->p99_ms = percentile(stalls, report->n, 99);
+	report->max_ms = percentile(stalls, report->n, 100);
+	free(stalls);
+	for (size_t i = 0; i < report->n_periods; i++)
+		if (report->periods[i].end_ms < 0)
+			report->periods[i].end_ms = report->length_ms;
+}
+
+size_t drill_criteria(const struct drill_report *report, struct drill_criterion out[DRILL_CRITERIA_MAX])
+{
+	const struct drill_criterion all[] = {
+		{ "rounds_completed", "Rounds completed", "", (int64_t)report->completed, report->wanted, true },
+		{ "failed_takeovers", "Voters that could not take over", "", report->failed_voter != NULL, 0 },
+		{ "missing", "Acknowledged writes lost", "", (int64_t)report->missing, 0 },
+		{ "unchecked_nodes", "Nodes not checked for lost writes", "", (int64_t)report->n_unchecked, 0 },
+		{ "svids_refused", "X509-SVIDs refused", "", (int64_t)report->load.svids_refused, 0 },
+		{ "renewals_refused", "Agent renewals refused", "", (int64_t)report->load.renewals_refused, 0 },
+		{ "max_stall_ms", "Longest write stall", " ms", report->max_ms,
+		  report->stall_limit_ms > 0 ? report->stall_limit_ms : -1 },
+	};
+	const size_t n = sizeof all / sizeof all[0];
+
+	static_assert(sizeof all / sizeof all[0] <= DRILL_CRITERIA_MAX, "too many criteria");
+	for (size_t i = 0; i < n; i++) {
+		out[i] = all[i];
+		out[i].met = all[i].limit < 0 ||
+			     (all[i].is_minimum ? all[i].measured >= all[i].limit : all[i].measured <= all[i].limit);
+	}
+	return n;
+}
+
+bool drill_passed(const struct drill_report *report)
+{
+	struct drill_criterion criteria[DRILL_CRITERIA_MAX];
+	size_t n = drill_criteria(report, criteria);
+
+	for (size_t i = 0; i < n; i++)
+		if (!criteria[i].met)
+			return false;
+	return true;
+}
+
+/* --- shared texts --- */
+
+const char *drill_voter_names(const struct drill_report *report, bool led)
+{
+	const char *names[DRILL_TARGETS_MAX];
+	size_t n = 0;
+
+	for (size_t i = 0; i < report->n_nodes; i++)
+		if (report->nodes[i].voter && report->nodes[i].led == led)
+			names[n++] = report->nodes[i].name;
+	return strings_join(report->arena, names, n, ", ");
+}
+
+const char *drill_limit_text(const struct drill_report *report, const struct drill_criterion *criterion)
+{
+	const char *bound = criterion->is_minimum ? "at least " : criterion->limit > 0 ? "at most " : "";
+
+	if (criterion->limit < 0)
+		return "no limit";
+	return arena_printf(report->arena, "%s%" PRId64 "%s", bound, criterion->limit, criterion->unit);
+}
+
+const char *drill_failed_calls_text(const struct drill_report *report)
+{
+	const char *items[DRILL_CODES + 1];
+	size_t n = 0;
+
+	for (int i = 0; i < DRILL_CODES; i++)
+		if (report->load.failed[i] > 0)
+			items[n++] = arena_printf(report->arena, "%s %" PRIu64, code_name(i), report->load.failed[i]);
+	if (report->load.lost > 0)
+		items[n++] = arena_printf(report->arena, "connection lost %" PRIu64, report->load.lost);
+	return n == 0 ? "none" : strings_join(report->arena, items, n, ", ");
+}

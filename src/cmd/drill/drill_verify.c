@@ -1,0 +1,173 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The end of a failover drill: checks that every target has every acknowledged write, and deletes the test data. */
+#include "cmd/drill/drill_inside.h"
+
+#include "base/string_list.h"
+
+#include "agent.pb-c.h"
+#include "entry.pb-c.h"
+
+#include <assert.h>
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+
+enum { PAGE = 1000, DELETE_AT_ONCE = 200 };
+
+#define ENTRY "/spire.api.server.entry.v1.Entry/"
+
+struct found {
+	uint8_t *there[DRILL_TARGETS_MAX]; /* for each writer, one byte for each of its writes */
+	uint64_t n;
+	const char **ids; /* the entries to delete, as the first node lists them */
+	size_t n_ids, cap_ids;
+};
+
+static void note_entry(struct drill *drill, struct found *found, const Pb__Entry *entry, bool with_ids)
+{
+	unsigned writer;
+	uint64_t n;
+
+	if (with_ids) {
+		if (found->n_ids == found->cap_ids)
+			found->ids =
+				xrealloc(found->ids, (found->cap_ids = 2 * found->cap_ids + 256) * sizeof *found->ids);
+		found->ids[found->n_ids++] = arena_strdup(drill->arena, entry->id);
+	}
+	if (sscanf(entry->spiffe_id->path, "/drill/%*8[0-9a-f]/%u/%" SCNu64, &writer, &n) == 2 && writer < drill->n &&
+	    n < found->n)
+		found->there[writer][n] = 1;
+}
+
+static enum code list_probe(struct drill *drill, size_t at, struct found *found, bool with_ids, struct err *err)
+{
+	Pb__SPIFFEID parent = PB__SPIFFEID__INIT;
+	Pb__ListEntriesRequest__Filter filter = PB__LIST_ENTRIES_REQUEST__FILTER__INIT;
+	Pb__ListEntriesRequest request = PB__LIST_ENTRIES_REQUEST__INIT;
+
+	parent.trust_domain = drill->report.td;
+	parent.path = arena_printf(drill->arena, "/drill/%s", drill->run);
+	filter.by_parent_id = &parent;
+	request.filter = &filter;
+	request.page_size = PAGE;
+	request.page_token = "";
+	do {
+		OWN_STRUCT(arena) arena = arena_new();
+		const Pb__ListEntriesResponse *page;
+		void *answer = NULL;
+
+		TRY(drill_call(drill, at, ENTRY "ListEntries", &request, &pb__list_entries_response__descriptor, arena,
+			       &answer, err));
+		page = answer;
+		for (size_t i = 0; i < page->n_entries; i++)
+			note_entry(drill, found, page->entries[i], with_ids);
+		request.page_token = arena_strdup(drill->arena, page->next_page_token);
+	} while (request.page_token[0] != '\0');
+	return CODE_OK;
+}
+
+/* Waits until the node has applied the revision. */
+static enum code catch_up(struct drill *drill, size_t at, uint64_t revision, struct err *err)
+{
+	Pb__ClusterWaitRequest request = PB__CLUSTER_WAIT_REQUEST__INIT;
+	void *answer = NULL;
+
+	request.revision = revision;
+	return drill_call(drill, at, SERVICE "Wait", &request, &pb__cluster_waited__descriptor, drill->arena, &answer,
+			  err);
+}
+
+static void compare(struct drill *drill, struct found *found)
+{
+	const char **unchecked = arena_alloc(drill->arena, drill->n * sizeof *unchecked);
+	size_t n_unchecked = 0;
+	uint64_t revision = 0;
+	struct err err = { 0 };
+
+	for (size_t i = 0; i < drill->n; i++) {
+		Pb__ClusterStatus *status;
+
+		if (drill_status_of(drill, i, &status, &err) == CODE_OK && status->revision > revision)
+			revision = status->revision;
+	}
+	for (size_t i = 0; i < drill->n; i++) {
+		for (size_t w = 0; w < drill->n; w++) {
+			assert(found->there[w] != NULL);
+			memset(found->there[w], 0, found->n);
+		}
+		if (catch_up(drill, i, revision, &err) != CODE_OK ||
+		    list_probe(drill, i, found, found->n_ids == 0, &err) != CODE_OK) {
+			unchecked[n_unchecked++] =
+				arena_printf(drill->arena, "%s (%s)", drill->targets[i].address, err.text);
+			continue;
+		}
+		for (size_t w = 0; w < drill->n; w++) {
+			const uint8_t *there = found->there[w];
+
+			assert(there != NULL);
+			for (uint64_t n = 0; n < found->n; n++)
+				drill->report.missing +=
+					drill_load_acknowledged(drill->load, (unsigned)w, n) && !there[n];
+		}
+	}
+	drill->report.n_unchecked = n_unchecked;
+	drill->report.unchecked = strings_join(drill->arena, unchecked, n_unchecked, ", ");
+}
+
+/* A test entry that remains matches no workload, so a failure is only a warning. */
+static void delete_entries(struct drill *drill, const struct found *found)
+{
+	struct err err = { 0 };
+
+	for (size_t at = 0; at < found->n_ids; at += DELETE_AT_ONCE) {
+		Pb__BatchDeleteEntryRequest request = PB__BATCH_DELETE_ENTRY_REQUEST__INIT;
+		void *answer = NULL;
+
+		request.ids = found->ids + at;
+		request.n_ids = found->n_ids - at < DELETE_AT_ONCE ? found->n_ids - at : DELETE_AT_ONCE;
+		if (drill_call_any(drill, ENTRY "BatchDeleteEntry", &request,
+				   &pb__batch_delete_entry_response__descriptor, &answer, &err) != CODE_OK) {
+			fprintf(stderr, "Warning: could not delete all test entries under /drill/%s: %s\n", drill->run,
+				err.text);
+			return;
+		}
+	}
+}
+
+void drill_delete_agents(struct drill *drill)
+{
+	struct err err = { 0 };
+	void *answer;
+
+	for (size_t i = 0; i < drill->n; i++) {
+		struct probe_agent *agent = drill->targets[i].agent;
+		Pb__SPIFFEID id = PB__SPIFFEID__INIT;
+		Pb__DeleteAgentRequest request = PB__DELETE_AGENT_REQUEST__INIT;
+
+		if (agent == NULL)
+			continue;
+		id.trust_domain = drill->report.td;
+		id.path = probe_agent_path(agent);
+		request.id = &id;
+		if (drill_call_any(drill, "/spire.api.server.agent.v1.Agent/DeleteAgent", &request,
+				   &pb__empty__descriptor, &answer, &err) != CODE_OK)
+			fprintf(stderr, "Warning: could not delete the test agent spiffe://%s%s: %s\n",
+				drill->report.td, id.path, err.text);
+		probe_agent_free(agent);
+	}
+}
+
+void drill_verify_and_delete_entries(struct drill *drill)
+{
+	struct found found = { 0 };
+
+	drill_load_result(drill->load, &drill->report.load);
+	found.n = drill->report.load.writes + drill->report.load.given_up + 1;
+	for (size_t w = 0; w < drill->n; w++)
+		found.there[w] = xcalloc(found.n, 1);
+	compare(drill, &found);
+	delete_entries(drill, &found);
+	for (size_t w = 0; w < drill->n; w++)
+		free(found.there[w]);
+	free(found.ids);
+}

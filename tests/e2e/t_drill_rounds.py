@@ -1,0 +1,91 @@
+# SPDX-License-Identifier: Apache-2.0
+"""A failover drill makes every voter lead, states its verdict, and says what it did not cover."""
+import json
+import os
+import signal
+
+from cluster import Cluster, entries
+from lib import SERVER, Process, check, has, run, same, test, until
+
+NAMES = ["n1", "n2", "n3"]
+
+
+def three_voters(w, **more):
+    cluster = Cluster(w, steady=True, log="INFO", **more)
+    until("all members know of three voters", lambda: all(n.status()["survives"] == 1 for n in cluster.nodes), 60)
+    return cluster
+
+
+def command(nodes, *words):
+    return [SERVER, "drill", "failover", "-rate", "20", "-socketPath", ",".join(n.sock for n in nodes), *words]
+
+
+def failover(nodes, *words, code=0):
+    status, out, err = run(command(nodes, *words), seconds=120)
+    same("exit status of the drill: %s%s" % (out, err), status, code)
+    return out, err
+
+
+def result_of(drill):
+    return json.loads(next(line for line in drill.log().splitlines() if line.startswith("{")))
+
+
+def failed_criteria(result):
+    return [c["name"] for c in result["criteria"] if not c["passed"]]
+
+
+def leaders(result):
+    return sorted({p["node"] for p in result["timeline"] if p["state"] == "leader"})
+
+
+@test("drill-every-voter", limit=240)
+def every_voter(w):
+    """In a new cluster, in which only the first node has an active CA, each voter leads in turn."""
+    cluster = three_voters(w, spread="1h")
+    first = cluster.nodes[0]
+    result = json.loads(failover(cluster.nodes, "-rounds", "3", "-output", "json")[0])
+    same("new leaders", sorted(r["to"] for r in result["rounds"]), NAMES)
+    same("the first field, failed criteria and notes", (next(iter(result)), failed_criteria(result), result["notes"]),
+         ("passed", [], []))
+
+    out, err = failover([first], "-rounds", "1")
+    same("the first line", out.splitlines()[0], "Result           : passed")
+    has("a drill with one socket and one round", out, "did not lead)", "n2, n3 got no test load", "too few rounds")
+    has("its warning", err, "tests only 1 of 3 members")
+
+    drill = Process(w, "kill", command(cluster.nodes, "-kind", "kill", "-yes", "-rounds", "1", "-maxStall", "1ms",
+                                       "-output", "json")).spawn()
+    same("how n1 ended", first.exit_code(60), -signal.SIGKILL)
+    first.start()
+    same("exit status above -maxStall", drill.exit_code(90), 1)
+    result = result_of(drill)
+    check("max_stall_ms" in failed_criteria(result), "the stall is within 1 ms: %s" % result)
+    same("leaders", leaders(result), NAMES)
+    same("outages", [(p["node"], p["begin_ms"]) for p in result["timeline"] if p["state"] == "down"],
+         [("n1", result["rounds"][0]["begin_ms"])])
+    has("notes", " ".join(result["notes"]), "Only n1 was killed", "n1 had the only active CA")
+
+
+@test("drill-voter-fails", limit=240)
+def voter_fails(w):
+    """A voter that cannot lead fails the drill with its name. A drill that cannot start prints only the reason."""
+    cluster = three_voters(w)
+    page = os.path.join(w.dir, "report.html")
+    status, out, err = run([SERVER, "drill", "failover", "-kind", "kill", "-yes", "-report", page,
+                            "-socketPath", w.dir + "/none.sock"])
+    same("without a server: " + err, (status, out, len(err.splitlines()), os.path.exists(page)), (1, "", 1, False))
+    has("the reason", err, "-kind kill must run on a voter's machine")
+
+    victim = cluster.follower()
+    others = [n for n in cluster.nodes if n is not victim]
+    drill = Process(w, "drill", command(others, "-rounds", "1000", "-output", "json", "-report", page),
+                    {"TREFOIL_SET": "drill.voter_ms=500"}).spawn()
+    until("the load runs", lambda: entries(others[0]), 30)
+    victim.stop()
+    same("exit status", drill.exit_code(90), 1)
+    result = result_of(drill)
+    same("the voter and the criteria", (result["failed_voter"], failed_criteria(result)),
+         (victim.name, ["rounds_completed", "failed_takeovers"]))
+    with open(page, encoding="utf-8") as f:
+        has("the report", f.read(), "Failover drill: failed", "voter %s cannot take over leadership" % victim.name)
+    same("entries left", entries(others[0]), {})
