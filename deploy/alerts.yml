@@ -112,6 +112,17 @@ groups:
 
   - name: cluster
     rules:
+      # The other rules read the metrics of running nodes, so they are silent in this case.
+      # Fires when Prometheus has had no metrics from any node for 2 minutes. Agents get no new SVIDs.
+      - alert: AllNodesAreDown
+        expr: absent(trefoil_cluster_quorum)
+        for: 2m
+        annotations:
+          summary: "No Trefoil node has reported metrics for 2 minutes"
+          remedy: >-
+            Run `systemctl status trefoil` on each node, and start the servers. If they are running, check that
+            Prometheus can reach their metrics ports. If all nodes are permanently lost, see docs/disaster-recovery.md.
+
       # Fires when a node has had no contact with a leader for 1 minute. The node rejects writes.
       - alert: NoLeader
         expr: trefoil_cluster_quorum == 0

@@ -88,6 +88,8 @@ static const char table[] =
 	       "Number of additional voters that can fail before the cluster loses quorum.")
 	METRIC(NAME "_cluster_members", gauge, "role=leader,follower,candidate,learner,signer,spare",
 	       "Number of members.")
+	METRIC(NAME "_member_info", gauge, "member role=leader,follower,candidate,learner,signer,spare",
+	       "Always 1. The labels give this node's member name and its role.")
 	METRIC(NAME "_cluster_state_differs", gauge, "",
 	       "1 if the members' states have diverged and no majority has the same state, otherwise 0.")
 	METRIC(NAME "_autopilot_swaps_total", counter, "",
@@ -132,6 +134,12 @@ static const char table[] =
 	METRIC(NAME "_apply_wait_seconds", gauge, "",
 	       "Age of this node's oldest unfinished update of the state database.")
 	METRIC(NAME "_signing_wait_seconds", gauge, "", "Age of this node's oldest unfinished signing operation.")
+
+	/* --- Process --- */
+	METRIC(NAME "_process_cpu_milliseconds_total", counter, "",
+	       "CPU time that the server process has used, without its external plugins.")
+	METRIC(NAME "_process_resident_memory_bytes", gauge, "",
+	       "Resident memory of the server process, without its external plugins.")
 
 	/* --- Server metrics with SPIRE's names --- */
 	METRIC("rateLimit_*", counter, "status", "API calls that were subject to a rate limit.")

@@ -321,3 +321,24 @@ tests:
                 Run `trefoil status` to see the error. Check the permissions and the free space of the directory, or
                 the credentials for the bucket.
       - {eval_time: 32m, alertname: BackupIsFailing, exp_alerts: []}
+
+  - name: one node stops, then the other stops briefly, and then for long
+    interval: 1m
+    input_series:
+      - {series: 'trefoil_cluster_quorum{instance="n1"}', values: '1x4 stale'}
+      - {series: 'trefoil_cluster_quorum{instance="n2"}', values: '1x9 stale 1x8 stale _x9 1x5'}
+    alert_rule_test:
+      - {eval_time: 9m, alertname: AllNodesAreDown, exp_alerts: []}
+      - {eval_time: 10m, alertname: AllNodesAreDown, exp_alerts: []}
+      - {eval_time: 12m, alertname: AllNodesAreDown, exp_alerts: []}
+      - {eval_time: 21m, alertname: AllNodesAreDown, exp_alerts: []}
+      - eval_time: 22m
+        alertname: AllNodesAreDown
+        exp_alerts:
+          - exp_annotations:
+              summary: No Trefoil node has reported metrics for 2 minutes
+              remedy: >-
+                Run `systemctl status trefoil` on each node, and start the servers. If they are running, check that
+                Prometheus can reach their metrics ports. If all nodes are permanently lost, see
+                docs/disaster-recovery.md.
+      - {eval_time: 31m, alertname: AllNodesAreDown, exp_alerts: []}

@@ -16,7 +16,10 @@
 #include "raft/capacity.h"
 #include "raft/health_text.h"
 
+#include <stdio.h>
 #include <string.h>
+#include <time.h>
+#include <unistd.h>
 
 static void gauge(const char *name, double value)
 {
@@ -82,6 +85,9 @@ static void fill_member(const struct replica_cluster *cluster, const struct repl
 
 	fill_problem(health, member);
 	if (member->self) {
+		metric_set(metric_get(METRIC_GAUGE, NAME "_member_info",
+				      METRIC_LABELS({ "member", member->name }, { "role", replica_role(member) })),
+			   1);
 		set_seconds(NAME "_disk_wait_seconds", NULL, report->disk_wait_ms);
 		set_seconds(NAME "_apply_wait_seconds", NULL, report->apply_wait_ms);
 		set_seconds(NAME "_signing_wait_seconds", NULL, report->sign_wait_ms);
@@ -115,6 +121,7 @@ static void fill_members(struct server *server, struct arena *arena)
 	metric_forget(NAME "_raft_peer_last_contact_seconds");
 	metric_forget(NAME "_raft_peer_lag_seconds");
 	metric_forget(NAME "_cluster_problem");
+	metric_forget(NAME "_member_info");
 	gauge(NAME "_cluster_healthy", cluster.quorum && !health_has_problems(cluster.health));
 	for (size_t i = 0; i < cluster.n; i++)
 		if (cluster.members[i].health_index >= 0)
@@ -337,6 +344,28 @@ static void show_counters(void)
 	metric_get(METRIC_COUNTER, NAME "_raft_handovers_total", NULL);
 }
 
+/* Reading /proc does not wait for a disk. */
+static void fill_resources(void)
+{
+	static uint64_t counted_ms;
+	FILE *statm = fopen("/proc/self/statm", "re");
+	struct timespec used;
+	unsigned long pages;
+
+	if (clock_gettime(CLOCK_PROCESS_CPUTIME_ID, &used) == 0) {
+		uint64_t used_ms = (uint64_t)used.tv_sec * 1000 + (uint64_t)used.tv_nsec / 1000000;
+
+		metric_add(metric_get(METRIC_COUNTER, NAME "_process_cpu_milliseconds_total", NULL),
+			   used_ms - counted_ms);
+		counted_ms = used_ms;
+	}
+	if (statm == NULL)
+		return;
+	if (fscanf(statm, "%*s %lu", &pages) == 1)
+		gauge(NAME "_process_resident_memory_bytes", (double)pages * (double)sysconf(_SC_PAGESIZE));
+	fclose(statm);
+}
+
 static void fill_process(struct server *server)
 {
 	OWN_STRUCT(keyring) keyring = keyring_current(server->keyring);
@@ -362,6 +391,7 @@ void gauges_fill(struct server *server, struct reader *reader, uint64_t *backup_
 
 	show_counters();
 	fill_process(server);
+	fill_resources();
 	fill_raft(server);
 	if (server->config->cluster.enabled)
 		gauge(NAME "_cluster_state_differs", replica_differs(server->replica, text));
