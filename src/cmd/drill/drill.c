@@ -240,11 +240,12 @@ static const struct flag failover_flags[] = {
 		struct failover_options, kind, "kind", "transfer",
 		"Kind of failover: transfer (leadership transfer), step-down (forces an election), stop (SIGTERM), "
 		"kill (SIGKILL) or replace (SIGSTOP until a spare takes over). The last three signal the local "
-		"server, even with -server. The local server is the one at the first -socketPath, " CLI_OWN_SOCKET_VARIABLE
+		"server, even with -server. The local server is the one at the first "
+		"-socketPath, " CLI_OWN_SOCKET_VARIABLE
 		" or the default socket. It must be a voter in the cluster under test"),
 	FLAG_DURATION(
 		struct failover_options, max_stall_ns, "maxStall", 0,
-		"Fail the drill if writes stall for longer than this in any round. Without this flag, there is no limit"),
+		"Fail the drill if writes stall for longer than this in any round. By default, there is no limit"),
 	FLAG_INT(struct failover_options, rate, "rate", 50, "Writes per second, in total across all nodes"),
 	FLAG_STRING(struct failover_options, report, "report", "", "Write an HTML report to this file"),
 	FLAG_BOOL(struct failover_options, yes, "yes", "Confirm -kind stop, kill or replace"),
