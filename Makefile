@@ -312,7 +312,8 @@ install: all
 	install -D -m 644 deploy/completion/_trefoil $(SHARE)/zsh/site-functions/_trefoil
 	umask 022 && sed 's,/usr/local/,$(PREFIX)/,' deploy/trefoil.service > $(DESTDIR)$(PREFIX)/lib/systemd/system/$(NAME).service
 	umask 022 && sed 's,/usr/local/,$(PREFIX)/,' deploy/trefoil-agent.service > $(DESTDIR)$(PREFIX)/lib/systemd/system/$(NAME)-agent.service
-	install -m 644 deploy/agent.conf deploy/server.conf deploy/cluster.conf deploy/alerts.yml $(SHARE)/$(NAME)
+	install -m 644 deploy/agent.conf deploy/server.conf deploy/cluster.conf deploy/alerts.yml \
+		deploy/dashboard.json $(SHARE)/$(NAME)
 	install -m 644 deploy/entries.jq deploy/relationships.jq $(SHARE)/$(NAME)
 	install -m 755 deploy/plugins deploy/restart $(SHARE)/$(NAME)
 	install -m 644 LICENSES/* $(DOC)/LICENSES

@@ -49,8 +49,9 @@ static enum code read_options(const struct failover_options *o, struct drill_rep
 			       "pass -yes to confirm");
 	if ((kind == DRILL_STOP || kind == DRILL_KILL) && !o->yes)
 		return err_set(err, CODE_INVALID_ARGUMENT,
-			       "-kind %s terminates the local server in each round, and its supervisor must restart it; "
-			       "pass -yes to confirm", o->kind);
+			       "-kind %s terminates the local server in each round, and its supervisor must "
+			       "restart it; pass -yes to confirm",
+			       o->kind);
 	if (o->rounds.n < 1 || o->rounds.n > DRILL_ROUNDS_MAX)
 		return err_set(err, CODE_INVALID_ARGUMENT, "-rounds: expected 1 to %d", DRILL_ROUNDS_MAX);
 	if (o->rate < 1 || o->rate > RATE_MAX)
