@@ -89,3 +89,19 @@ def voter_fails(w):
     with open(page, encoding="utf-8") as f:
         has("the report", f.read(), "Failover drill: failed", "voter %s cannot take over leadership" % victim.name)
     same("entries left", entries(others[0]), {})
+
+
+@test("drill-voter-absent", limit=240)
+def voter_absent(w):
+    """Five voters tolerate a failure while one is down, so the drill skips that voter and says so."""
+    cluster = Cluster(w, 5, steady=True)
+    until("five voters", lambda: all(n.status()["survives"] == 2 for n in cluster.nodes), 60)
+    absent = cluster.follower()
+    others = [n for n in cluster.nodes if n is not absent]
+    absent.stop()
+    until("the others notice", lambda: all(n.status()["survives"] == 1 for n in others), 60)
+    out, err = failover(others, "-output", "json")
+    result = json.loads(out)
+    same("leaders and notes", (leaders(result), result["notes"]),
+         ([n.name for n in others], ["The drill skipped the voters that were not up: %s." % absent.name]))
+    has("the warning", err, "skips the voters that are not up: " + absent.name)

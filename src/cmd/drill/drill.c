@@ -93,7 +93,6 @@ static enum code check(struct drill *drill, struct cli *cli, const struct failov
 	TRY(BUSY(CLI_WAITING, drill_find_cluster(drill, cli, err)));
 	if (drill_needs_local_server(drill))
 		TRY(drill_check_local_server(drill, err));
-	TRY(BUSY("Waiting for all voters", drill_check_voters(drill, err)));
 	if (!o->rounds.given && drill->cluster->voters > report->wanted)
 		report->wanted = drill->cluster->voters;
 	report->rounds = arena_zalloc(drill->arena, (size_t)report->wanted * sizeof *report->rounds);
@@ -146,7 +145,7 @@ static void sum_up(struct drill *drill)
 		if (node != NULL)
 			node->waits = drill_load_waits(drill->load, (unsigned)i);
 	}
-	if (report->ended[0] == '\0' && drill_voter_names(report, false)[0] != '\0')
+	if (report->ended[0] == '\0' && drill_next_to_lead(report) != NULL)
 		drill_add_note(report, "There were too few rounds for every voter to lead. Omit -rounds to cover all.");
 	drill_sum_up(report);
 }
@@ -237,13 +236,12 @@ static const struct flag failover_flags[] = {
 	  .number = ROUNDS,
 	  .set = set_rounds,
 	  .help = "Number of failovers to perform. Without this flag, the drill performs at least one for each voter" },
-	FLAG_STRING(
-		struct failover_options, kind, "kind", "transfer",
-		"Kind of failover: transfer (leadership transfer), step-down (forces an election), stop (SIGTERM), "
-		"kill (SIGKILL) or replace (SIGSTOP until a spare takes over). The last three signal the local "
-		"server, even with -server. The local server is the one at the first "
-		"-socketPath, " CLI_OWN_SOCKET_VARIABLE
-		" or the default socket. It must be a voter in the cluster under test"),
+	FLAG_STRING(struct failover_options, kind, "kind", "transfer",
+		    "Kind of failover: transfer (leadership transfer), step-down (forces an election), stop (SIGTERM), "
+		    "kill (SIGKILL) or replace (SIGSTOP until a spare takes over). The last three signal the local "
+		    "server, even with -server. The local server is the one at the first "
+		    "-socketPath, " CLI_OWN_SOCKET_VARIABLE
+		    " or the default socket. It must be a voter in the cluster under test"),
 	FLAG_DURATION(
 		struct failover_options, max_stall_ns, "maxStall", 0,
 		"Fail the drill if writes stall for longer than this in any round. By default, there is no limit"),

@@ -28,7 +28,8 @@ struct drill_node {
 	const char *address;             /* at which it got test load; NULL: it got none */
 	const struct drill_waits *waits; /* of the writes that it acknowledged; NULL without load */
 	bool voter;
-	bool led; /* writes were acknowledged while it was the leader */
+	bool absent; /* a voter that was not up at the start; the drill does not try to make it the leader */
+	bool led;    /* writes were acknowledged while it was the leader */
 };
 
 enum drill_state { DRILL_LEADER, DRILL_DOWN, DRILL_FROZEN };
@@ -82,6 +83,7 @@ struct drill_criterion {
 const char *drill_kind_name(enum drill_kind kind);
 const char *drill_state_name(enum drill_state state);
 struct drill_node *drill_node_named(struct drill_report *report, const char *name); /* NULL: there is none */
+const struct drill_node *drill_next_to_lead(const struct drill_report *report);     /* NULL: no voter is left */
 void drill_add_note(struct drill_report *report, const char *text);
 /* Does nothing if the node is in that state already. A new leader ends the period of the previous one. */
 void drill_period_begin(struct drill_report *report, const char *node, enum drill_state state, int64_t at_ms);

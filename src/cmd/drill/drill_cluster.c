@@ -247,6 +247,22 @@ static void note_untested(struct drill *drill)
 		     remedy);
 }
 
+/* A cluster of five voters can still tolerate a failure while one of them is down. */
+static void note_absent(struct drill_report *report)
+{
+	const char *names[DRILL_TARGETS_MAX], *list;
+	size_t n = 0;
+
+	for (size_t i = 0; i < report->n_nodes; i++)
+		if (report->nodes[i].absent)
+			names[n++] = report->nodes[i].name;
+	if (n == 0)
+		return;
+	list = strings_join(report->arena, names, n, ", ");
+	drill_add_note(report, arena_printf(report->arena, "The drill skipped the voters that were not up: %s.", list));
+	terminal_say("Warning: the drill skips the voters that are not up: %s; see `" NAME " status`", printable(list));
+}
+
 void drill_list_nodes(struct drill *drill)
 {
 	struct drill_report *report = &drill->report;
@@ -261,7 +277,9 @@ void drill_list_nodes(struct drill *drill)
 			.name = member->name,
 			.address = target != NULL ? target->address : NULL,
 			.voter = member->voter,
+			.absent = member->voter && strcmp(member->state, "up") != 0,
 		};
 	}
+	note_absent(report);
 	note_untested(drill);
 }

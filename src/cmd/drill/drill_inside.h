@@ -62,7 +62,6 @@ enum code drill_await_restart(struct drill *drill, struct err *err);
 int64_t drill_now_ms(const struct drill *drill);
 void drill_see_leader(struct drill *drill, const char *name);
 void drill_begin_round(struct drill *drill, struct drill_round *round);
-enum code drill_check_voters(struct drill *drill, struct err *err); /* each one is up, or comes up soon */
 enum code drill_warm_up(struct drill *drill, struct err *err);
 enum code drill_run_round(struct drill *drill, struct err *err);
 

@@ -150,10 +150,9 @@ static enum code check_other_cas(struct drill *drill, Pb__ClusterStatus *status,
 		return CODE_OK;
 	go_time_utc(until_s, when);
 	if (drill->report.kind == DRILL_REPLACE)
-		return err_set(err, CODE_FAILED_PRECONDITION,
-			       "cannot start the drill: %s has the only active CA of this new cluster, so freezing it "
-			       "could lock out agents; run the drill on another voter, or after %s",
-			       drill->local, when);
+		terminal_say("Warning: %s has the only active CA until %s. Freezing it activates another CA early, "
+			     "which locks out agents that have not received that CA.",
+			     printable(drill->local), when);
 	drill_add_note(&drill->report, arena_printf(drill->arena,
 						    "%s had the only active CA, so signing paused while %s was down. "
 						    "To test signing by the other members, repeat the drill after %s.",

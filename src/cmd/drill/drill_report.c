@@ -29,6 +29,14 @@ struct drill_node *drill_node_named(struct drill_report *report, const char *nam
 	return NULL;
 }
 
+const struct drill_node *drill_next_to_lead(const struct drill_report *report)
+{
+	for (size_t i = 0; i < report->n_nodes; i++)
+		if (report->nodes[i].voter && !report->nodes[i].absent && !report->nodes[i].led)
+			return &report->nodes[i];
+	return NULL;
+}
+
 void drill_add_note(struct drill_report *report, const char *text)
 {
 	assert(report->n_notes < DRILL_NOTES_MAX);

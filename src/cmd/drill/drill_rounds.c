@@ -132,20 +132,6 @@ static enum code blame(struct drill *drill, const char *name, enum code rc, stru
 	return err_wrap(err, rc, "voter %s cannot take over leadership", name);
 }
 
-enum code drill_check_voters(struct drill *drill, struct err *err)
-{
-	for (size_t i = 0; i < drill->cluster->n_members; i++) {
-		const Pb__ClusterMember *member = drill->cluster->members[i];
-		enum code rc = CODE_OK;
-
-		if (member->voter && strcmp(member->state, "up") != 0 && strcmp(member->state, "removed") != 0)
-			rc = blame(drill, member->name, await_voter(drill, member->name, err), err);
-		if (rc != CODE_OK)
-			return err_wrap(err, rc, "cannot start the drill");
-	}
-	return CODE_OK;
-}
-
 /* `to` is NULL for a step-down. */
 static enum code transfer(struct drill *drill, const char *to, uint64_t *term, struct err *err)
 {
@@ -176,7 +162,7 @@ static enum code make_leader(struct drill *drill, const char *name, struct err *
 }
 
 /* Gives the turn to the voter whose last turn was longest ago. The search begins at the leader, or with `skip_leader`
- * after it. */
+ * after it. An absent voter gets a turn only if there is no other. */
 static const char *take_turn(struct drill *drill, bool skip_leader)
 {
 	struct drill_report *report = &drill->report;
@@ -188,7 +174,8 @@ static const char *take_turn(struct drill *drill, bool skip_leader)
 
 		if (!report->nodes[i].voter || (skip_leader && &report->nodes[i] == leader))
 			continue;
-		if (best == SIZE_MAX || drill->turns[i] < drill->turns[best])
+		if (best == SIZE_MAX || report->nodes[best].absent ||
+		    (!report->nodes[i].absent && drill->turns[i] < drill->turns[best]))
 			best = i;
 	}
 	drill->turns[best] = report->n + 1;
@@ -197,15 +184,14 @@ static const char *take_turn(struct drill *drill, bool skip_leader)
 
 static enum code promote_one_that_has_not_led(struct drill *drill, struct err *err)
 {
-	TRY(refresh_leader(drill, err));
-	for (size_t i = 0; i < drill->report.n_nodes; i++) {
-		const struct drill_node *node = &drill->report.nodes[i];
+	const struct drill_node *node = drill_next_to_lead(&drill->report);
 
-		if (node->voter && !node->led)
-			return strcmp(node->name, drill->leader) == 0 ? await_writes(drill, NULL, err)
-								      : make_leader(drill, node->name, err);
-	}
-	return CODE_OK;
+	TRY(refresh_leader(drill, err));
+	if (node == NULL)
+		return CODE_OK;
+	if (strcmp(node->name, drill->leader) == 0)
+		return await_writes(drill, NULL, err);
+	return make_leader(drill, node->name, err);
 }
 
 /* --- failures --- */
