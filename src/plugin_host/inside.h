@@ -63,6 +63,7 @@ struct external {
 	struct process *process;
 	struct buf first_line; /* of its standard output */
 	bool has_line, output_ended;
+	struct buf last_errors; /* the last lines of its standard error that the log shows at debug level only */
 	bool panics; /* what it prints from here on is how it died */
 	char *socket; /* the path that it has told; NULL: none */
 	char *tcp_address; /* instead of `socket` */
@@ -139,6 +140,7 @@ void watch_forget(struct watched_method *method, const struct external_stream *s
 /* --- output.c --- */
 
 void output_log(struct external *plugin, const char *line, size_t len); /* a line of its standard error */
+void output_explain(struct external *plugin, struct err *err); /* appends `last_errors` to the error of a start */
 
 /* --- services.c --- */
 

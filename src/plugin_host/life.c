@@ -96,8 +96,10 @@ static enum code start_process(struct external *plugin, struct err *err)
 static enum code start(struct external *plugin, struct err *err)
 {
 	struct err why = { 0 };
-	enum code rc = start_process(plugin, &why);
+	enum code rc;
 
+	plugin->last_errors.len = 0;
+	rc = start_process(plugin, &why);
 	if (rc != CODE_OK)
 		return err_set(err, rc, "failed to load plugin \"%s\": failed to launch plugin: %s", plugin->name, why.text);
 	host_show(plugin, PHASE_STARTS, NULL);
@@ -207,17 +209,21 @@ void life_run(void *arg)
 	do {
 		char how[32] = "";
 		int64_t ran_ms = 0;
+		bool has_exited;
 		enum code rc;
 
 		why = (struct err){ 0 };
 		rc = start(plugin, &why);
 		if (rc == CODE_OK)
 			ran_ms = run(plugin, &why);
-		else if (!first && !plugin->told_to_end)
-			log_error("Failed to restart plugin", ABOUT(plugin), KV("error", why.text));
 		if (plugin->told_to_end && rc == CODE_OK)
 			log_debug("Unloading plugin", ABOUT(plugin));
-		end(plugin, rc == CODE_OK, how);
+		has_exited = plugin->output_ended;
+		end(plugin, rc == CODE_OK, how); /* reads the rest of its standard error */
+		if (rc != CODE_OK && has_exited)
+			output_explain(plugin, &why);
+		if (rc != CODE_OK && !first && !plugin->told_to_end)
+			log_error("Failed to restart plugin", ABOUT(plugin), KV("error", why.text));
 		if (plugin->told_to_end || (first && rc != CODE_OK))
 			break;
 		if (rc == CODE_OK && why.code == CODE_OK) {
@@ -232,6 +238,7 @@ void life_run(void *arg)
 	} while (!plugin->told_to_end);
 	if (why.code == CODE_OK)
 		err_set(&why, CODE_UNAVAILABLE, "the plugin has exited");
+	buf_done(&plugin->last_errors);
 	calls_give_up(plugin, INT64_MAX, &why);
 	host_show(plugin, PHASE_OVER, &why);
 	wait_done(&plugin->settled);

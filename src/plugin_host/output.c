@@ -3,12 +3,13 @@
 #include "plugin_host/inside.h"
 
 #include "base/gojson.h"
+#include "base/gotext.h"
 #include "base/json_tree.h"
 #include "base/log_recent.h"
 
 #include <string.h>
 
-enum { PAIRS_MAX = 24 };
+enum { PAIRS_MAX = 24, LAST_ERRORS_MAX = 600 };
 
 #define SOURCE(plugin)                                                                                                 \
 	KV_BOOL("external", true), KV("plugin_name", (plugin)->name), KV("plugin_type", (plugin)->type), KV("subsystem_name", (plugin)->subsystem)
@@ -81,6 +82,28 @@ static bool log_object(const struct external *plugin, const struct json *line, s
 	return true;
 }
 
+/* Drops whole lines from the front. */
+static void remember(struct buf *lines, const char *line)
+{
+	buf_printf(lines, "%.*s\n", LAST_ERRORS_MAX - 1, line);
+	while (lines->len > LAST_ERRORS_MAX) {
+		size_t first = strcspn(buf_text(lines), "\n") + 1;
+
+		lines->len -= first;
+		memmove(lines->data, lines->data + first, lines->len);
+	}
+}
+
+void output_explain(struct external *plugin, struct err *err)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	const struct buf *lines = &plugin->last_errors;
+
+	if (lines->len > 0)
+		err_set(err, err->code, "%s; the plugin's standard error ends with %s", arena_strdup(arena, err->text),
+			go_quoted(arena, arena_strndup(arena, (const char *)lines->data, lines->len - 1)));
+}
+
 void output_log(struct external *plugin, const char *line, size_t len)
 {
 	OWN_STRUCT(arena) arena = arena_new();
@@ -90,6 +113,8 @@ void output_log(struct external *plugin, const char *line, size_t len)
 	if (len == 0 || (line[0] == '{' && json_parse(line, len, arena, &object, NULL) == CODE_OK && log_object(plugin, object, arena)))
 		return;
 	level = level_of_text(plugin, line);
+	if (level == LOG_DEBUG)
+		remember(&plugin->last_errors, line);
 	if (level < LOG_TRACE)
 		log_write_foreign(level, line, (const struct log_pair[]){ SOURCE(plugin), { 0 } });
 }
