@@ -312,6 +312,7 @@ install: all
 	install -D -m 644 deploy/completion/_trefoil $(SHARE)/zsh/site-functions/_trefoil
 	umask 022 && sed 's,/usr/local/,$(PREFIX)/,' deploy/trefoil.service > $(DESTDIR)$(PREFIX)/lib/systemd/system/$(NAME).service
 	umask 022 && sed 's,/usr/local/,$(PREFIX)/,' deploy/trefoil-agent.service > $(DESTDIR)$(PREFIX)/lib/systemd/system/$(NAME)-agent.service
+	install -m 644 deploy/trefoil-reload.path deploy/trefoil-reload.service $(DESTDIR)$(PREFIX)/lib/systemd/system
 	install -m 644 deploy/agent.conf deploy/server.conf deploy/cluster.conf deploy/alerts.yml \
 		deploy/dashboard.json $(SHARE)/$(NAME)
 	install -m 644 deploy/entries.jq deploy/relationships.jq $(SHARE)/$(NAME)

@@ -345,6 +345,11 @@ static const struct command commands[] = {
 	  .description = "Prints a manual page. PAGE is `commands` for trefoil(1), `configuration` for "
 			 "trefoil.conf(5), or `markdown` for the command reference in Markdown.",
 	  .examples = "manual configuration | man -l -" },
+	{ "reload", "Applies admin_ids and the log level to the running service", &cmd_reload, .ours = true,
+	  .description = "Makes the service on this machine read its configuration file again, and prints what has "
+			 "changed. Only `admin_ids` and `log_level` take effect without a restart. Run it as root; "
+			 "`systemctl reload trefoil` runs this command.",
+	  .examples = "reload" },
 	{ "restart", "Restarts the service when the cluster can tolerate it", &cmd_restart, .ours = true,
 	  .description = "Validates the configuration, waits until all other members are up, and restarts the "
 			 "service on this machine. The command returns when the node is back in the cluster.",

@@ -7,6 +7,8 @@
 /* The two `admin_ids` lists as they are now. A reload can replace them, so read them here: `struct config` keeps the
  * lists of the start. */
 
+#define RECORD_ADMIN_IDS "Admin IDs changed" /* a message of log_record */
+
 struct server;
 
 struct admin_ids {

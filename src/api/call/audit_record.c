@@ -8,6 +8,7 @@
 #include "base/log.h"
 #include "base/log_output.h"
 #include "registrar/registrar.h"
+#include "server/admin_ids.h"
 
 #include <openssl/sha.h>
 #include <stdlib.h>
@@ -178,7 +179,7 @@ static bool looks_like_record(const char *line, size_t len)
 	static const char *const marks[][3] = {
 		FORMS(RECORD_CALL),       FORMS(RECORD_LOG_LEVEL),
 		FORMS(RECORD_REGISTRAR),  FORMS(RECORD_REGISTRAR_EVICTION),
-		FORMS(RECORD_CHAIN_ENDS),
+		FORMS(RECORD_CHAIN_ENDS), FORMS(RECORD_ADMIN_IDS),
 	};
 #undef FORMS
 	size_t start = skip_blanks(line, len, 0);

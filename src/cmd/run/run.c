@@ -22,6 +22,7 @@
 #include "base/blocking.h"
 #include "base/clock.h"
 #include "base/fault.h"
+#include "base/hangup.h"
 #include "base/id.h"
 #include "base/json_writer.h"
 #include "base/log_queue.h"
@@ -33,6 +34,8 @@
 #include "base/task.h"
 #include "base/text_file.h"
 #include "cmd/run/checks.h"
+#include "cmd/run/reload.h"
+#include "cmd/run/restart_lock.h"
 #include "federation/endpoint.h"
 #include "federation/refresh.h"
 #include "kube/kube.h"
@@ -43,6 +46,7 @@
 #include "publish/publish.h"
 #include "raft/node.h"
 #include "registrar/registrar.h"
+#include "server/admin_ids.h"
 #include "server/prune.h"
 #include "takeover/import.h"
 
@@ -104,6 +108,9 @@ struct run {
 	struct endpoint *endpoint;
 	struct deputy *deputy;
 	struct pod *pod;
+	struct reloader *reloader;
+	struct control *control;
+	struct restart_lock restart_lock;
 	uv_signal_t signals[4];
 	size_t n_signals;
 	struct wait stop;      /* ended by SIGINT or SIGTERM */
@@ -195,13 +202,13 @@ static void warn_of_datastore(const struct config *config)
 			 KV("path", config->datastore_path));
 }
 
-/* SPIRE's servers and agents have it among each other. */
-static void warn_of_key_exchange(void)
+/* SPIRE has it by default. This is no warning, because it depends on the system's OpenSSL. */
+static void log_key_exchange(void)
 {
 	struct err why = { 0 };
 
 	if (tls_check_pq(&why) != CODE_OK)
-		log_warn("Post-quantum key exchange is not available for TLS connections", KV("reason", why.text));
+		log_info("Post-quantum key exchange is not available for TLS connections", KV("reason", why.text));
 }
 
 /* What can be wrong without our having written anything: another server's port, keys that cannot be read, bad options.
@@ -217,7 +224,7 @@ static enum code check(struct run *run)
 	if (!run->options.allow_dump)
 		memory_protect_secrets(run->config.upstream != NULL && run->config.upstream->is_server);
 	warn_of_datastore(&run->config);
-	warn_of_key_exchange();
+	log_key_exchange();
 	statsd_prepare(&run->config);
 	TRY(checks_run(&preflight, NULL, &run->err));
 	/* This may move a removed member's files aside, so it comes before the keys are read. */
@@ -274,6 +281,7 @@ static void heard(uv_signal_t *handle, int number)
 		log_rotate();
 		break;
 	default:
+		hangup_log_stop();
 		if (!run->stop.done)
 			wait_done(&run->stop);
 		else
@@ -359,6 +367,22 @@ static void leave(struct run *run)
 			 KV("reason", err.text));
 }
 
+static enum code handle_control(void *ctx, const struct control_request *request, struct buf *reply, struct err *err)
+{
+	struct run *run = ctx;
+
+	switch (request->command) {
+	case CONTROL_RELOAD:
+		return reloader_handle(run->reloader, request, reply, err);
+	case CONTROL_LOCK:
+		return restart_lock_take(&run->restart_lock, err);
+	case CONTROL_UNLOCK:
+		restart_lock_release(&run->restart_lock);
+		return CODE_OK;
+	}
+	return err_set(err, CODE_UNIMPLEMENTED, "the running server does not support this request");
+}
+
 static enum code serve_until_stopped(struct run *run)
 {
 	struct server *server = &run->server;
@@ -381,6 +405,9 @@ static enum code serve_until_stopped(struct run *run)
 		replay_run(server, run->loop);
 	}
 	backups_start(server->backups);
+	run->reloader = reloader_start(server, &run->options.config, run->arena);
+	run->control = control_open(handle_control, run, run->arena);
+	restart_lock_serve(&run->restart_lock, server, run->control != NULL);
 	supervisor_run(server, run->loop);
 	blocking_forbid(true);
 	task_wait(&run->stop, INT64_MAX);
@@ -407,6 +434,7 @@ static void live(void *arg)
 	endpoint_stop(run->endpoint);
 	serve_stop(run->serve);
 	pages_stop(run->pages);
+	control_close(run->control);
 	for (size_t i = 0; i < run->n_signals; i++)
 		uv_close((uv_handle_t *)&run->signals[i], NULL);
 	loop_stop(run->loop);
@@ -440,6 +468,7 @@ static void take_down(struct run *run)
 	kube_close();
 	audit_chain_close(run->audit);
 	node_close(run->node);
+	admin_ids_free(server);
 }
 
 static int finish(struct run *run, enum code rc)
@@ -530,6 +559,7 @@ int cmd_run(int argc, char **argv)
 		return 1;
 	}
 	run->options.config.joins = run->options.join[0] != '\0' || getenv(JOIN_TOKEN_VARIABLE) != NULL;
+	hangup_catch();
 	systemd_open();
 	if (load(run, &run->options.config) != CODE_OK) {
 		systemd_say("", run->err.text);

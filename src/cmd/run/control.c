@@ -1,0 +1,225 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* A request is small and sent with one sendmsg, so one recvmsg receives all of it. */
+#include "cmd/run/control.h"
+
+#include "base/file.h"
+#include "base/log.h"
+#include "base/offload.h"
+#include "base/systemd.h"
+#include "base/task.h"
+#include "net/listener.h"
+
+#include <errno.h>
+#include <poll.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/socket.h>
+#include <sys/un.h>
+#include <unistd.h>
+
+#define SOCKET_NAME "control.sock"
+
+enum { REQUEST_MAX = 2048, REPLY_MAX = 32 << 10, REQUEST_MS = 5000, REPLY_S = 60 };
+
+union descriptor_space {
+	struct cmsghdr header;
+	char bytes[CMSG_SPACE(sizeof(int))];
+};
+
+const char *control_runtime_path(const char *name, struct arena *arena)
+{
+	const char *directories = getenv("RUNTIME_DIRECTORY");
+
+	if (directories == NULL || directories[0] != '/')
+		return NULL;
+	return arena_printf(arena, "%.*s/%s", (int)strcspn(directories, ":"), directories, name);
+}
+
+/* --- the server --- */
+
+struct control {
+	struct listener *listener;
+	control_fn *handle;
+	void *ctx;
+};
+
+struct connection {
+	const struct control *control;
+	int fd;
+	struct control_request request; /* its text is NULL if none has arrived */
+	char bytes[REQUEST_MAX + 1];
+};
+
+static void receive_request(void *arg)
+{
+	struct connection *conn = arg;
+	union descriptor_space space;
+	struct msghdr message = { .msg_iov = &(struct iovec){ conn->bytes, REQUEST_MAX },
+				  .msg_iovlen = 1,
+				  .msg_control = &space,
+				  .msg_controllen = CMSG_LEN(sizeof(int)) };
+	const struct cmsghdr *header;
+
+	if (poll(&(struct pollfd){ .fd = conn->fd, .events = POLLIN }, 1, REQUEST_MS) <= 0 ||
+	    recvmsg(conn->fd, &message, MSG_CMSG_CLOEXEC) <= 0)
+		return;
+	conn->request.command = (enum control_command)conn->bytes[0];
+	conn->request.text = conn->bytes + 1;
+	header = CMSG_FIRSTHDR(&message);
+	if (header != NULL && header->cmsg_level == SOL_SOCKET && header->cmsg_type == SCM_RIGHTS)
+		memcpy(&conn->request.fd, CMSG_DATA(header), sizeof(int));
+}
+
+static void answer(struct connection *conn)
+{
+	OWN_BUF text = { 0 };
+	OWN_BUF reply = { 0 };
+	struct err err = { 0 };
+	enum code rc = conn->control->handle(conn->control->ctx, &conn->request, &text, &err);
+
+	buf_put(&reply, (char)('A' + rc));
+	buf_printf(&reply, "%.*s", REPLY_MAX, rc == CODE_OK ? buf_text(&text) : err.text);
+	send(conn->fd, reply.data, reply.len, MSG_NOSIGNAL); /* it fits into the socket's buffer */
+}
+
+static void close_connection(void *arg)
+{
+	struct connection *conn = arg;
+
+	if (conn->request.fd >= 0)
+		close(conn->request.fd);
+	close(conn->fd);
+	free(conn);
+}
+
+static void serve_connection(void *arg)
+{
+	struct connection *conn = arg;
+
+	offload_wait(receive_request, conn);
+	if (conn->request.text != NULL && !task_cancelled())
+		answer(conn);
+	close_connection(conn);
+}
+
+static bool is_trusted(int fd)
+{
+	struct ucred peer;
+	socklen_t len = sizeof peer;
+
+	return getsockopt(fd, SOL_SOCKET, SO_PEERCRED, &peer, &len) == 0 && (peer.uid == 0 || peer.uid == geteuid());
+}
+
+static void accepted(void *control, int fd)
+{
+	struct connection *conn = xcalloc(1, sizeof *conn);
+
+	conn->control = control;
+	conn->fd = fd;
+	conn->request.fd = -1;
+	if (!is_trusted(fd) || task_spawn(loop_self(), "control request", serve_connection, conn) == NULL)
+		close_connection(conn);
+}
+
+struct control *control_open(control_fn *handle, void *ctx, struct arena *arena)
+{
+	const char *path = control_runtime_path(SOCKET_NAME, arena);
+	struct control *control = arena_zalloc(arena, sizeof *control);
+	struct err err = { 0 };
+
+	if (path == NULL || !systemd_listens())
+		return NULL;
+	if (listener_unix(loop_self(), path, &control->listener, &err) != CODE_OK) {
+		log_warn("Failed to open the control socket; `systemctl reload` will fail", KV("error", err.text));
+		return NULL;
+	}
+	control->handle = handle;
+	control->ctx = ctx;
+	listener_accept(control->listener, accepted, control);
+	return control;
+}
+
+void control_close(struct control *control)
+{
+	if (control != NULL)
+		listener_close(TAKE(control->listener));
+}
+
+/* --- a command --- */
+
+static enum code connect_to(int fd, const char *path, struct err *err)
+{
+	const struct timeval limit = { .tv_sec = REPLY_S };
+	struct sockaddr_un address = { .sun_family = AF_UNIX };
+
+	snprintf(address.sun_path, sizeof address.sun_path, "%s", path);
+	setsockopt(fd, SOL_SOCKET, SO_SNDTIMEO, &limit, sizeof limit);
+	setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &limit, sizeof limit);
+	if (connect(fd, (const struct sockaddr *)&address, sizeof address) == 0)
+		return CODE_OK;
+	if (errno == EACCES)
+		return err_set(err, CODE_PERMISSION_DENIED, "the current user cannot open %s; run the command as root",
+			       path);
+	if (errno != ENOENT && errno != ECONNREFUSED)
+		return err_errno(err, CODE_UNAVAILABLE, errno, "connect", path);
+	return err_set(err, CODE_UNIMPLEMENTED,
+		       "no server is listening at %s: the service is stopped, is starting, or runs a version before "
+		       "0.3.0, which needs a restart instead",
+		       path);
+}
+
+static bool send_request(int fd, const struct control_request *request, struct arena *arena)
+{
+	char *bytes = arena_printf(arena, "%c%.*s", (char)request->command, REQUEST_MAX - 1, request->text);
+	struct msghdr message = { .msg_iov = &(struct iovec){ bytes, strlen(bytes) }, .msg_iovlen = 1 };
+	union descriptor_space space = { .bytes = { 0 } };
+
+	if (request->fd >= 0) {
+		space.header.cmsg_len = CMSG_LEN(sizeof(int));
+		space.header.cmsg_level = SOL_SOCKET;
+		space.header.cmsg_type = SCM_RIGHTS;
+		memcpy(space.bytes + CMSG_LEN(0), &request->fd, sizeof(int));
+		message.msg_control = &space;
+		message.msg_controllen = sizeof space;
+	}
+	return sendmsg(fd, &message, MSG_NOSIGNAL) > 0;
+}
+
+static enum code exchange(int fd, const struct control_request *request, struct arena *arena, const char **reply,
+			  struct err *err)
+{
+	const char *path = control_runtime_path(SOCKET_NAME, arena);
+	OWN_BUF bytes = { 0 };
+	int code;
+
+	TRY(connect_to(fd, path != NULL ? path : "/run/" NAME "/" SOCKET_NAME, err));
+	errno = 0;
+	if (!send_request(fd, request, arena) || !file_read_fd(fd, REPLY_MAX + 1, &bytes) || bytes.len == 0)
+		return errno == EAGAIN
+			       ? err_set(err, CODE_DEADLINE_EXCEEDED, "the server did not reply within %d s", REPLY_S)
+			       : err_set(err, CODE_UNAVAILABLE,
+					 "the server closed the control socket without a reply; it accepts only root");
+	for (size_t i = 0; i < bytes.len; i++)
+		if (bytes.data[i] < ' ' && bytes.data[i] != '\n')
+			bytes.data[i] = ' ';
+	code = bytes.data[0] - 'A';
+	if (code < CODE_OK || code > CODE_UNAUTHENTICATED)
+		code = CODE_UNKNOWN;
+	if (code != CODE_OK)
+		return err_set(err, (enum code)code, "%s", buf_text(&bytes) + 1);
+	*reply = arena_strdup(arena, buf_text(&bytes) + 1);
+	return CODE_OK;
+}
+
+enum code control_call(const struct control_request *request, struct arena *arena, const char **reply, struct err *err)
+{
+	int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
+	enum code rc;
+
+	if (fd < 0)
+		return err_errno(err, CODE_INTERNAL, errno, "socket", SOCKET_NAME);
+	rc = exchange(fd, request, arena, reply, err);
+	close(fd);
+	return rc;
+}

@@ -1,0 +1,272 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The unit passes server.conf as a credential. That copy never changes, and the service's user, which may be dynamic,
+ * cannot open the original. So root opens the original, and passes it through the control socket:
+ *
+ *   SIGHUP -> reload.request -> trefoil-reload.path -> systemctl reload -> trefoil reload -> reloader_handle
+ *
+ * A server whose configuration is not a credential reads its own file, for a signal and for a request alike. */
+#include "cmd/run/reload.h"
+
+#include "base/clock.h"
+#include "base/condition.h"
+#include "base/fault.h"
+#include "base/file.h"
+#include "base/hangup.h"
+#include "base/io_source.h"
+#include "base/json_writer.h"
+#include "base/offload.h"
+#include "base/string_list.h"
+#include "base/task.h"
+#include "config/reload.h"
+#include "server/admin_ids.h"
+
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#define SERVER_IDS "server.admin_ids"
+#define CLUSTER_IDS "cluster.admin_ids"
+#define LOG_LEVEL "server.log_level"
+
+enum { HANDOVER_MS = 20 * 1000 };
+
+struct reloader {
+	struct server *server;
+	struct config_flags flags;
+	bool is_credential;
+	const char *request_path; /* NULL: the service has no runtime directory */
+	bool busy;                /* one reload at a time, so that an older file cannot overtake a newer one */
+	uint64_t n_begun;
+	struct condition changed;
+};
+
+struct reload {
+	const struct reloader *reloader;
+	const struct control_request *request; /* NULL: the server opens its own file */
+	struct arena *arena;
+	struct config config;
+	struct config_notes notes, plugin_notes;
+	struct strings applied, pending;
+};
+
+/* --- on a worker thread --- */
+
+static enum code parse(struct reload *reload, struct io_file file, struct err *err)
+{
+	static const char *const reloadable[] = { SERVER_IDS, CLUSTER_IDS, LOG_LEVEL, NULL };
+	const struct config *running = reload->reloader->server->config;
+	const struct io_reader source = io_from_file(&file);
+	struct config_flags flags = reload->reloader->flags;
+
+	flags.config = file.name;
+	flags.source = &source;
+	TRY(config_load(&flags, reload->arena, &reload->config, &reload->notes, err));
+	TRY(config_plugins(&reload->config, reload->arena, &reload->plugin_notes, err));
+	if (strcmp(reload->config.trust_domain, running->trust_domain) != 0)
+		return err_set(err, CODE_INVALID_ARGUMENT,
+			       "trust_domain is '%s' in %s, but this server's trust domain is '%s' and cannot change",
+			       reload->config.trust_domain, file.name, running->trust_domain);
+	reload->pending = config_changed_keys(running->tree, reload->config.tree, reloadable, reload->arena);
+	return CODE_OK;
+}
+
+static enum code load(void *arg, struct err *err)
+{
+	struct reload *reload = arg;
+	const struct control_request *request = reload->request;
+	struct io_file file = { .name = reload->reloader->server->config->path };
+	enum code rc;
+
+	if (request != NULL && request->fd < 0)
+		return err_set(err, CODE_UNAVAILABLE, "%s", request->text);
+	if (request != NULL)
+		return parse(reload, (struct io_file){ request->fd, request->text }, err);
+	TRY(config_reload_open(file.name, &file.fd, err));
+	rc = parse(reload, file, err);
+	close(file.fd);
+	return rc;
+}
+
+/* --- applying --- */
+
+/* The items of `list` that `other` lacks. */
+static struct strings difference(struct strings list, struct strings other, struct arena *arena)
+{
+	struct strings out = { arena_alloc(arena, list.n * sizeof *out.items), 0 };
+	const char **sorted = arena_alloc(arena, other.n * sizeof *sorted);
+
+	for (size_t i = 0; i < other.n; i++)
+		sorted[i] = other.items[i];
+	strings_sort(sorted, other.n);
+	for (size_t i = 0; i < list.n; i++)
+		if (!strings_sorted_have(sorted, other.n, list.items[i]))
+			out.items[out.n++] = list.items[i];
+	out.n = strings_sort_unique(out.items, out.n);
+	return out;
+}
+
+struct list_change {
+	const char *key;
+	struct strings added, removed;
+};
+
+static struct list_change compare_lists(const char *key, struct strings before, struct strings after,
+					struct arena *arena)
+{
+	return (struct list_change){ key, difference(after, before, arena), difference(before, after, arena) };
+}
+
+static bool is_change(const struct list_change *change)
+{
+	return change->added.n + change->removed.n > 0;
+}
+
+static void report_list(struct reload *reload, const struct list_change *change, struct buf *report)
+{
+	const char *added = json_text(reload->arena, J_STRINGS(NULL, change->added.items, change->added.n));
+	const char *removed = json_text(reload->arena, J_STRINGS(NULL, change->removed.items, change->removed.n));
+
+	if (!is_change(change))
+		return;
+	reload->applied.items[reload->applied.n++] = change->key;
+	log_record(RECORD_ADMIN_IDS, (const struct log_pair[]){ KV("key", change->key),
+								KV_LIST("added", added),
+								KV_LIST("removed", removed),
+								KV("subsystem_name", "reconfigurer"),
+								{ 0 } });
+	for (size_t i = 0; i < change->added.n; i++)
+		buf_printf(report, "%s: added %s\n", change->key, change->added.items[i]);
+	for (size_t i = 0; i < change->removed.n; i++)
+		buf_printf(report, "%s: removed %s\n", change->key, change->removed.items[i]);
+}
+
+static void apply(struct server *server, struct reload *reload, struct buf *report)
+{
+	const struct config *config = &reload->config;
+	const struct admin_ids old = admin_ids_get(server), new = { config->admin_ids, config->cluster.admin_ids };
+	const struct list_change of_server = compare_lists(SERVER_IDS, old.server, new.server, reload->arena);
+	const struct list_change of_cluster = compare_lists(CLUSTER_IDS, old.cluster, new.cluster, reload->arena);
+
+	reload->applied.items = arena_alloc(reload->arena, 3 * sizeof *reload->applied.items);
+	if (is_change(&of_server) || is_change(&of_cluster))
+		admin_ids_set(server, new);
+	buf_printf(report, "Reloaded %s\n", config->path);
+	report_list(reload, &of_server, report);
+	report_list(reload, &of_cluster, report);
+	if (config_reload_log_level(atomic_exchange(&server->launch_level, config->log.level), config->log.level)) {
+		reload->applied.items[reload->applied.n++] = LOG_LEVEL;
+		buf_printf(report, LOG_LEVEL ": changed to %s\n", log_level_name(config->log.level));
+	}
+	for (size_t i = 0; i < reload->pending.n; i++)
+		buf_printf(report, "%s: changed, but needs a restart\n", reload->pending.items[i]);
+	if (reload->applied.n + reload->pending.n == 0)
+		buf_puts(report, "Nothing has changed\n");
+	config_reload_log_success(config->path, reload->applied, reload->pending, reload->arena);
+}
+
+/* The error does not name unknown keys; the notes do. */
+static void name_unknown_keys(const struct config_notes *notes, struct arena *arena, struct err *err)
+{
+	for (size_t i = 0; i < notes->n; i++)
+		for (const struct log_pair *pair = notes->items[i].pairs; pair->kind != LOG_KIND_END; pair++)
+			if (notes->items[i].level == LOG_ERROR && strcmp(pair->key, "keys") == 0)
+				err_set(err, err->code, "%s: %s", arena_strdup(arena, err->text), pair->text);
+}
+
+static enum code reload_now(struct reloader *reloader, const struct control_request *request, struct buf *report,
+			    struct err *err)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	struct reload *reload = arena_zalloc(arena, sizeof *reload);
+	enum code rc;
+
+	while (reloader->busy)
+		if (condition_wait(&reloader->changed, INT64_MAX) != CODE_OK)
+			return err_set(err, CODE_UNAVAILABLE, "the server is stopping");
+	reloader->busy = true;
+	reloader->n_begun++;
+	reload->reloader = reloader;
+	reload->request = request;
+	reload->arena = arena;
+	rc = offload_call(load, reload, err);
+	config_notes_log(&reload->notes);
+	config_notes_log(&reload->plugin_notes);
+	if (rc == CODE_OK) {
+		apply(reloader->server, reload, report);
+	} else {
+		name_unknown_keys(&reload->notes, arena, err);
+		config_reload_log_failure(err);
+	}
+	reloader->busy = false;
+	condition_wake(&reloader->changed);
+	return rc;
+}
+
+enum code reloader_handle(struct reloader *reloader, const struct control_request *request, struct buf *report,
+			  struct err *err)
+{
+	return reload_now(reloader, reloader->is_credential ? request : NULL, report, err);
+}
+
+/* --- SIGHUP --- */
+
+static enum code mark_request(void *path, struct err *err)
+{
+	return file_mark(path, err);
+}
+
+static enum code request_handover(struct reloader *reloader, struct err *err)
+{
+	int64_t deadline_ms = clock_mono_ms() + fault_number("reload.handover_ms", HANDOVER_MS);
+	uint64_t before = reloader->n_begun;
+
+	if (reloader->request_path != NULL) {
+		TRY(offload_call(mark_request, (void *)reloader->request_path, err));
+		while (reloader->n_begun == before && condition_wait(&reloader->changed, deadline_ms) == CODE_OK)
+			continue;
+	}
+	if (reloader->n_begun != before || task_cancelled())
+		return CODE_OK;
+	return err_set(err, CODE_UNAVAILABLE,
+		       "%s is a copy that systemd made at the start, and " NAME "-reload.path did not deliver the "
+		       "current file; run `systemctl reload " NAME "`, or restart the server",
+		       reloader->server->config->path);
+}
+
+static void on_hangup(void *arg)
+{
+	struct reloader *reloader = arg;
+	OWN_BUF report = { 0 };
+	struct err err = { 0 };
+
+	if (!reloader->is_credential)
+		reload_now(reloader, NULL, &report, &err);
+	else if (request_handover(reloader, &err) != CODE_OK)
+		config_reload_log_failure(&err);
+}
+
+static void serve_hangups(void *reloader)
+{
+	hangup_serve(on_hangup, reloader);
+}
+
+static bool is_credential(const char *path)
+{
+	const char *directory = getenv("CREDENTIALS_DIRECTORY");
+
+	return directory != NULL && directory[0] == '/' && strncmp(path, directory, strlen(directory)) == 0 &&
+	       path[strlen(directory)] == '/';
+}
+
+struct reloader *reloader_start(struct server *server, const struct config_flags *flags, struct arena *arena)
+{
+	struct reloader *reloader = arena_zalloc(arena, sizeof *reloader);
+
+	reloader->server = server;
+	reloader->flags = *flags;
+	reloader->is_credential = is_credential(server->config->path);
+	reloader->request_path = control_runtime_path("reload.request", arena);
+	condition_init(&reloader->changed);
+	task_spawn(loop_self(), "reload on SIGHUP", serve_hangups, reloader);
+	return reloader;
+}
