@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The agent's commands, sorted by words, and their help. -h, trefoil-agent(1) and docs/cli.md are printed from these
  * tables. After a change, record the page again: RECORD=1 tests/e2e/run help-page */
+#include "agent/commands/ask.h"
 #include "agent/commands/commands.h"
 #include "agent/run.h"
 #include "cli/command.h"
@@ -8,26 +9,25 @@
 static const struct command commands[] = {
 	{ "api fetch", "Fetches SVIDs; X509-SVIDs by default", &cmd_fetch_x509,
 	  .description = "Fetches the caller's X509-SVIDs from the local agent. The same as `api fetch x509`.",
-	  .examples = "api fetch -socketPath /run/trefoil-agent/public/api.sock" },
+	  .examples = "api fetch" },
 	{ "api fetch jwt", "Fetches the caller's JWT-SVIDs", &cmd_fetch_jwt,
 	  .description = "Fetches a JWT-SVID for each of the caller's identities from the local agent, and prints "
 			 "the tokens and the JWT bundles. Run it as the workload's user.",
-	  .examples = "api fetch jwt -audience vault -socketPath /run/trefoil-agent/public/api.sock" },
+	  .examples = "api fetch jwt -audience vault" },
 	{ "api fetch x509", "Fetches the caller's X509-SVIDs", &cmd_fetch_x509,
 	  .description = "Fetches the caller's X509-SVIDs from the local agent. Run it as the workload's user, "
 			 "because the agent attests the calling process. With `-output json`, the output includes "
 			 "the private keys.",
 	  .examples = "# Save the SVIDs, keys and bundles in an existing directory\n"
-		      "api fetch x509 -write ./svids -socketPath /run/trefoil-agent/public/api.sock" },
+		      "api fetch x509 -write ./svids" },
 	{ "api validate jwt", "Validates a JWT-SVID", &cmd_validate_jwt,
 	  .description = "Asks the local agent to validate a JWT-SVID. Prints the token's SPIFFE ID and claims, or "
 			 "the reason why it is not valid.",
-	  .examples = "api validate jwt -audience vault -svid \"$TOKEN\" -socketPath "
-		      "/run/trefoil-agent/public/api.sock" },
+	  .examples = "api validate jwt -audience vault -svid \"$TOKEN\"" },
 	{ "api watch", "Prints the caller's X509-SVIDs whenever they change", &cmd_watch,
 	  .description = "Prints the caller's X509-SVIDs whenever they change, until you press Ctrl-C. If the agent "
 			 "is unavailable, the command keeps retrying.",
-	  .examples = "api watch -socketPath /run/trefoil-agent/public/api.sock" },
+	  .examples = "api watch" },
 	COMMAND_COMPLETE,
 	{ "enroll", "Sets up and starts the agent with one token", &cmd_agent_enroll, .ours = true,
 	  .description = "Writes the configuration, starts the service, and waits until the agent has attested. Run "
@@ -36,7 +36,7 @@ static const struct command commands[] = {
 	  .examples = "enroll agent1.Cg0xMC4wLjAuMTo4" },
 	{ "healthcheck", "Checks the health of the agent", &cmd_agent_healthcheck,
 	  .description = "Checks whether the agent on this machine is healthy, and exits with 0 if it is.",
-	  .examples = "healthcheck -socketPath /run/trefoil-agent/public/api.sock" },
+	  .examples = "healthcheck" },
 	{ "manual", "Prints the manual page", .about = cmd_manual, .flags = &manual_flags, .ours = true,
 	  .description = "Prints a manual page. PAGE is `commands` for trefoil-agent(1), or `markdown` for the "
 			 "command reference in Markdown.",
@@ -44,13 +44,16 @@ static const struct command commands[] = {
 	{ "run", "Runs the agent", NULL, cmd_agent_run, &agent_run_flags,
 	  .description = "Runs the agent in the foreground until it receives SIGTERM or SIGINT. The agent attests to "
 			 "a server and serves the Workload API on this machine. Flags override the configuration "
-			 "file.",
+			 "file. SIGHUP reloads the log level.",
 	  .examples = "run -config /etc/trefoil/agent.conf\n"
 		      "# The first start, with a token from `trefoil token generate`\n"
 		      "run -config /etc/trefoil/agent.conf -joinTokenFile ./token" },
 	{ "status", "Shows the state of the agent", &cmd_agent_status, .ours = true,
-	  .description = "Shows the agent's server, its last sync, the expiration of its SVID, and its cached entries.",
-	  .examples = "status" },
+	  .description = "Shows the health of the agent on this machine, its server, its last sync and last error, "
+			 "its SVID, its trust bundle and its cache. Only root and the agent's user see more than the "
+			 "health. Exits with 3 if the agent is degraded, and with 4 if it is unhealthy.",
+	  .examples = "status\n"
+		      "status -output json" },
 	{ "validate", "Checks an agent's configuration file", NULL, cmd_agent_validate, &agent_validate_flags,
 	  .description = "Checks a configuration file without starting the agent. Run it on the agent's machine, "
 			 "because it also checks the plugins and their files, the directories and the ports.",
@@ -66,14 +69,18 @@ static const struct term groups[] = {
 
 static const struct term exit_codes[] = {
 	{ "0", "Success." },
-	{ "1",
-	  "Failure, including a wrong flag or an unknown subcommand. The reason is on standard error. `api watch` "
-	  "also exits with 1 after Ctrl-C." },
+	{ "1", "Failure, including a wrong flag or an unknown subcommand. The reason is on standard error. `api watch` "
+	       "also exits with 1 after Ctrl-C." },
+	{ "3", "`status`: the agent is degraded. It serves workloads, but its calls to the servers fail." },
+	{ "4", "`status`: the agent is unhealthy. It has no valid SVID to serve." },
 	{ "127", "The command is missing or unknown." },
 	{ 0 },
 };
 
 static const struct term environment[] = {
+	{ ASK_SOCKET_VARIABLE,
+	  "Address of the agent's socket as unix:///PATH, for `api`, `healthcheck` and `status`. -socketPath overrides "
+	  "it." },
 	{ "TREFOIL_FLAGS", "Additional flags for `run`. The systemd unit reads this variable; the program does not." },
 	{ "RUNTIME_DIRECTORY",
 	  "Directory in which the agent keeps its cache across restarts. systemd sets it; the default is /dev/shm." },
@@ -98,6 +105,8 @@ static const struct term files[] = {
 	{ "/etc/trefoil/agent.conf", "Configuration file of trefoil-agent.service." },
 	{ "/etc/trefoil/agent.env", "Optional environment file of trefoil-agent.service." },
 	{ "/run/trefoil-agent/public/api.sock", "Workload API socket in the sample configuration." },
+	{ "/run/trefoil-agent/status.sock",
+	  "Socket of the service for `status`. It is open before the agent has attested." },
 	{ 0 },
 };
 
@@ -108,7 +117,7 @@ static const struct program program = {
 		       "workloads, attests them, and delivers their SVIDs through the SPIFFE Workload API.",
 	.examples = "validate -config /etc/trefoil/agent.conf\n"
 		    "run -config /etc/trefoil/agent.conf\n"
-		    "api fetch x509 -socketPath /run/trefoil-agent/public/api.sock",
+		    "api fetch x509",
 	.commands = commands,
 	.groups = groups,
 	.exit_codes = exit_codes,
@@ -119,5 +128,9 @@ static const struct program program = {
 
 int main(int argc, char **argv)
 {
-	return command_main(&program, argc, argv);
+	int status = command_main(&program, argc, argv);
+
+	if (status != 0)
+		ask_print_advice();
+	return status;
 }

@@ -5,10 +5,13 @@
 #include "agent/attest/node.h"
 #include "agent/attest/workload.h"
 #include "agent/checks.h"
+#include "agent/reload.h"
+#include "agent/restart_delay.h"
 #include "agent/serve/sockets.h"
 #include "agent/sync/stores.h"
 #include "base/blocking.h"
 #include "base/fault.h"
+#include "base/hangup.h"
 #include "base/log_queue.h"
 #include "base/memory.h"
 #include "base/systemd.h"
@@ -85,6 +88,7 @@ struct run {
 	struct config config;
 	struct agent agent;
 	struct sockets sockets;
+	struct agent_reloader reloader;
 	uv_signal_t signals[SIGNALS];
 	struct task *life;
 	enum code code;
@@ -127,12 +131,14 @@ static void heard(uv_signal_t *handle, int number)
 {
 	struct run *run = handle->data;
 
-	if (number == SIGINT || number == SIGTERM)
-		task_cancel(run->life);
-	else if (number == SIGUSR1)
+	if (number == SIGUSR1) {
 		external_reload();
-	else if (number == SIGUSR2)
+	} else if (number == SIGUSR2) {
 		log_rotate();
+	} else {
+		hangup_log_stop();
+		task_cancel(run->life);
+	}
 }
 
 static void tell_systemd(void *arg)
@@ -167,6 +173,8 @@ static void live(void *arg)
 		uv_signal_start(&run->signals[i], heard, signal_numbers[i]);
 	}
 	mask_user_signals(SIG_UNBLOCK);
+	agent_reloader_start(&run->reloader, &run->config);
+	sockets_open_status(&run->agent);
 	run->code = pages_open(&run->agent, &run->err);
 	if (run->code == CODE_OK)
 		run->code = agent_live(&run->agent, &run->err);
@@ -222,6 +230,7 @@ static int run_configured(struct run *run)
 	}
 	systemd_say("", run->err.text);
 	log_error("Agent crashed", KV("error", run->err.text));
+	restart_delay(run->err.text);
 	return 1;
 }
 
@@ -241,6 +250,8 @@ int cmd_agent_run(int argc, char **argv)
 	if (!flags_parse(&agent_run_flags, &flags, arena, argc, argv, NULL, &status))
 		return status;
 	mask_user_signals(SIG_BLOCK);
+	hangup_catch();
+	run->reloader.flags = flags;
 	systemd_open();
 	umask(umask(0) | 0027);
 	mallopt(M_ARENA_MAX, 1);                          /* its other threads do little */

@@ -4,16 +4,120 @@
 #include "cli/client.h"
 #include "cli/terminal.h"
 
+#include <errno.h>
+#include <limits.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
-static enum code begin(struct cli *cli, const struct rpc *rpc, const void *request, struct err *err)
+enum { PROBE_MS = 2000 };
+
+const char ask_default_socket[] = CONFIG_AGENT_SOCKET;
+
+static struct {
+	const char *named; /* by the flag or the variable; "": by neither; NULL: not determined yet */
+	bool warned, advised;
+	char advice[PATH_MAX + 256]; /* for the last connection attempt; empty: none */
+} discovery;
+
+/* --- finding the socket, in the same order as cli/reach.c --- */
+
+static const char *named_socket(struct cli *cli)
+{
+	const char *typed = cli->flags->socket_path, *address = getenv(ASK_SOCKET_VARIABLE), *path;
+	struct err why = { 0 };
+
+	if (typed != ask_default_socket && typed[0] != '\0')
+		return typed;
+	if (address == NULL || address[0] == '\0')
+		return "";
+	if (config_workload_api_path(ASK_SOCKET_VARIABLE, address, cli->arena, &path, &why) == CODE_OK)
+		return path;
+	if (!flags_are_spires()) /* no error, because spire-agent and earlier releases ignore the variable */
+		terminal_say("Warning: %s; ignoring it", why.text);
+	return "";
+}
+
+static bool answers(const char *path)
+{
+	const struct client_options options = { .unix_path = path, .connect_timeout_ms = PROBE_MS };
+	OWN_STRUCT(client) client = NULL;
+	struct err ignored;
+
+	return client_open(&options, &client, &ignored) == CODE_OK;
+}
+
+/* SPIRE's path comes first, because scripts that name no socket have always meant it. */
+static const char *usual_socket(void)
+{
+	if (access(ASK_SERVICE_SOCKET, F_OK) != 0 && errno != EACCES)
+		return CONFIG_AGENT_SOCKET;
+	if (!answers(CONFIG_AGENT_SOCKET))
+		return ASK_SERVICE_SOCKET;
+	if (!flags_are_spires() && !discovery.warned)
+		terminal_say("Warning: using the agent at " CONFIG_AGENT_SOCKET ", not the one at " ASK_SERVICE_SOCKET
+			     "; set " ASK_SOCKET_VARIABLE " to choose");
+	discovery.warned = true;
+	return CONFIG_AGENT_SOCKET;
+}
+
+static void note_advice(const char *path)
+{
+	if (access(path, W_OK) != 0 && errno == EACCES)
+		snprintf(discovery.advice, sizeof discovery.advice,
+			 "The current user cannot open %s. Check the permissions of its directories, or run the "
+			 "command as root",
+			 printable(path));
+	else if (discovery.named[0] == '\0')
+		snprintf(discovery.advice, sizeof discovery.advice,
+			 "No agent is listening at " CONFIG_AGENT_SOCKET " or " ASK_SERVICE_SOCKET ".\n"
+			 "Start the agent, or specify its socket (-socketPath or " ASK_SOCKET_VARIABLE ").\n"
+			 "An agent opens its socket after it has attested; run `" NAME "-agent status` as root");
+}
+
+void ask_print_advice(void)
+{
+	if (discovery.advice[0] == '\0' || discovery.advised || flags_are_spires())
+		return;
+	discovery.advised = true;
+	terminal_say("%s", discovery.advice);
+}
+
+/* Searches for each connection, because `api watch` may run before the agent starts. */
+static enum code connect_to_agent(struct cli *cli, const char *fallback, int64_t ms, struct err *err)
+{
+	struct client_options options = { .plain_path = true, .connect_timeout_ms = ms };
+	struct err ignored;
+	bool searches;
+	enum code rc;
+
+	if (discovery.named == NULL)
+		discovery.named = named_socket(cli);
+	searches = discovery.named[0] == '\0';
+	options.unix_path = searches ? usual_socket() : discovery.named;
+	discovery.advice[0] = '\0';
+	rc = client_open(&options, &cli->client, err);
+	if (rc != CODE_OK && fallback != NULL && (searches || strcmp(discovery.named, ASK_SERVICE_SOCKET) == 0)) {
+		struct client_options other = options;
+
+		other.unix_path = fallback;
+		if (client_open(&other, &cli->client, &ignored) == CODE_OK)
+			return CODE_OK;
+	}
+	if (rc != CODE_OK)
+		note_advice(options.unix_path);
+	return rc;
+}
+
+/* --- calls --- */
+
+static enum code begin(struct cli *cli, const char *fallback, const struct rpc *rpc, const void *request,
+		       struct err *err)
 {
 	int64_t ms = cli->flags->timeout_ns > 0 ? (cli->flags->timeout_ns - 1) / 1000000 + 1 : 0;
-	const struct client_options options = { .unix_path = cli->flags->socket_path, .plain_path = true, .connect_timeout_ms = ms };
 
 	client_close(TAKE(cli->client));
-	TRY(client_open(&options, &cli->client, err));
+	TRY(connect_to_agent(cli, fallback, ms, err));
 	client_timeout(cli->client, ms);
 	client_metadata(cli->client, "workload.spiffe.io", "true");
 	TRY(client_stream(cli->client, rpc->method, err));
@@ -35,13 +139,19 @@ enum code ask_next(struct cli *cli, const struct rpc *rpc, void *reply, struct e
 	return CODE_OK;
 }
 
-enum code ask(struct cli *cli, const struct rpc *rpc, const void *request, void *reply, struct err *err)
+enum code ask_or_fall_back(struct cli *cli, const char *fallback, const struct rpc *rpc, const void *request,
+			   void *reply, struct err *err)
 {
 	enum code rc;
 
 	terminal_busy("Waiting for the agent");
-	rc = begin(cli, rpc, request, err);
+	rc = begin(cli, fallback, rpc, request, err);
 	return terminal_idle_after(rc == CODE_OK ? ask_next(cli, rpc, reply, err) : cli_refusal(rc, err));
+}
+
+enum code ask(struct cli *cli, const struct rpc *rpc, const void *request, void *reply, struct err *err)
+{
+	return ask_or_fall_back(cli, NULL, rpc, request, reply, err);
 }
 
 static int by_key(const void *a, const void *b)

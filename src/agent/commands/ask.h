@@ -9,9 +9,17 @@
 
 /* Calls to an agent's socket, for commands in the frame of cli/cli.h. `reply` and the texts of errors are as with cli_call. */
 
+#define ASK_SERVICE_DIRECTORY "/run/" NAME "-agent"
+#define ASK_SERVICE_SOCKET ASK_SERVICE_DIRECTORY "/public/api.sock" /* of deploy/agent.conf */
+#define ASK_SOCKET_VARIABLE "SPIFFE_ENDPOINT_SOCKET"
+
+/* CONFIG_AGENT_SOCKET as the default of -socketPath. Its address distinguishes it from a typed path. */
+extern const char ask_default_socket[];
+
 #define ASK_SOCKET_FLAG(options)                                                                                       \
-	FLAG_STRING(options, cli.socket_path, "socketPath", CONFIG_AGENT_SOCKET,                                       \
-		    "Path of the agent's Workload API socket")
+	FLAG_STRING(options, cli.socket_path, "socketPath", ask_default_socket,                                        \
+		    "Path of the agent's Workload API socket (environment: " ASK_SOCKET_VARIABLE "). If you set "      \
+		    "neither, the command also finds the service's socket, " ASK_SERVICE_SOCKET)
 #define ASK_FLAGS(options)                                                                                             \
 	ASK_SOCKET_FLAG(options), CLI_OUTPUT_FLAG(options),                                                            \
 		FLAG_DURATION(options, cli.timeout_ns, "timeout", 5 * GO_SECOND,                                       \
@@ -19,8 +27,14 @@
 
 /* The first answer, on a new connection. */
 enum code ask(struct cli *cli, const struct rpc *rpc, const void *request, void *reply, struct err *err);
+/* The same. If the service's Workload API socket is not open, the call goes to `fallback`. */
+enum code ask_or_fall_back(struct cli *cli, const char *fallback, const struct rpc *rpc, const void *request,
+			   void *reply, struct err *err);
 /* The next one of that call. Its end is an error, too. */
 enum code ask_next(struct cli *cli, const struct rpc *rpc, void *reply, struct err *err);
+
+/* After an error has been printed: if the last connection attempt failed, prints the remedy, once. */
+void ask_print_advice(void);
 
 /* By trust domain: an agent sends them in any order. */
 void sort_bundles(Pb__WorkloadBundle **bundles, size_t n);

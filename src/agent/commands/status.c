@@ -1,12 +1,151 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* `status`: the agent's verdict, and for an administrator the facts behind it. */
+#include "agent/commands/ask.h"
 #include "agent/commands/commands.h"
+#include "agent/serve/sockets.h"
+#include "base/clock.h"
+#include "base/gotime.h"
+#include "cli/terminal.h"
 
-static enum code run(struct cli *cli __attribute__((unused)), const void *options __attribute__((unused)),
-		     struct err *err)
+#include "agent_status.pb-c.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+
+enum { EXIT_DEGRADED = 3, EXIT_UNHEALTHY = 4 }; /* as for `trefoil status -check` */
+
+static const struct rpc status_rpc = { "/" NAME ".agent.v1.Agent/Status", &pb__agent_report__descriptor };
+
+struct status_options {
+	struct cli_flags cli;
+};
+
+/* NULL for 0. */
+static const char *timestamp(int64_t unix_s, struct arena *arena)
 {
-	return err_set(err, CODE_UNIMPLEMENTED, "this command is not implemented");
+	return unix_s != 0 ? go_time_rfc3339(unix_s, arena_alloc(arena, GO_TIME_MAX)) : NULL;
 }
 
-static const struct flag flags[] = { FLAG_END };
+/* "2026-01-02T15:04:05Z (in 59m3s)" */
+static const char *moment(int64_t unix_s, struct arena *arena)
+{
+	int64_t ahead_s = unix_s - clock_wall_s();
+	char distance[GO_DURATION_MAX];
 
-const struct cli_command cmd_agent_status = { { "status", flags }, sizeof(struct cli_flags), run };
+	if (unix_s == 0)
+		return "never";
+	if (llabs(ahead_s) > INT64_MAX / GO_SECOND)
+		return timestamp(unix_s, arena);
+	return arena_printf(arena, ahead_s > 0 ? "%s (in %s)" : "%s (%s ago)", timestamp(unix_s, arena),
+			    go_format_duration(llabs(ahead_s) * GO_SECOND, distance));
+}
+
+static void print_line(const char *key, const char *value)
+{
+	printf("%-19s: %s\n", key, printable(value));
+}
+
+static const char *bundle_text(const Pb__AgentReportDetails *d, struct arena *arena)
+{
+	if (d->x509_authorities == 0)
+		return "none";
+	return arena_printf(arena, "%" PRIu32 " X.509 %s, %" PRIu32 " JWT %s", d->x509_authorities,
+			    cli_plural(d->x509_authorities, "authority", "authorities"), d->jwt_authorities,
+			    cli_plural(d->jwt_authorities, "key", "keys"));
+}
+
+static void print_details(const Pb__AgentReportDetails *d, struct arena *arena)
+{
+	if (d->problem[0] != '\0')
+		print_line("Problem", d->problem);
+	print_line("Agent ID", d->agent_id[0] != '\0' ? d->agent_id : "none");
+	if (d->svid_expires_at != 0)
+		print_line("Agent SVID expires", moment(d->svid_expires_at, arena));
+	print_line("Server", d->server[0] != '\0' ? d->server : "not connected");
+	for (size_t i = 0; i < d->n_configured_servers; i++)
+		print_line("Configured server", d->configured_servers[i]);
+	print_line("Last sync", arena_printf(arena, "%s%s", moment(d->last_sync_at, arena),
+					     d->watching ? ", watching for changes" : ""));
+	print_line("Trust domain", d->trust_domain);
+	print_line("Trust bundle", bundle_text(d, arena));
+	if (d->bundle_expires_at != 0)
+		print_line("Bundle expires", moment(d->bundle_expires_at, arena));
+	if (d->federated_bundles > 0)
+		print_line("Federated bundles", arena_printf(arena, "%" PRIu32, d->federated_bundles));
+	print_line("Cached entries", arena_printf(arena, "%" PRIu32, d->entries));
+	print_line("Cached SVIDs",
+		   arena_printf(arena, "%" PRIu32 " X.509, %" PRIu32 " JWT", d->x509_svids, d->jwt_svids));
+	print_line("Started", moment(d->started_at, arena));
+	print_line("Version", d->version);
+	print_line("Last error", d->last_error_at == 0 ? "none" : d->last_error);
+	if (d->last_error_at != 0)
+		print_line("Last error at", moment(d->last_error_at, arena));
+}
+
+static void print_pretty(const Pb__AgentReport *status, int exit_code, struct arena *arena)
+{
+	printf("%-19s: ", "Health");
+	terminal_print(stdout,
+		       exit_code == 0               ? STYLE_GOOD
+		       : exit_code == EXIT_DEGRADED ? STYLE_WARNING
+						    : STYLE_BAD,
+		       printable(status->health));
+	putchar('\n');
+	if (status->details != NULL)
+		print_details(status->details, arena);
+	else
+		terminal_say("For details, run this command as root or as the agent's user, outside of any container.");
+}
+
+static void print_as_json(const Pb__AgentReport *status, struct arena *arena)
+{
+	const Pb__AgentReportDetails *d = status->details;
+	OWN_BUF details = { 0 };
+
+	if (d != NULL) {
+		json_write(&details, J_STR("problem", d->problem), J_STR("agent_id", d->agent_id),
+			   J_STR("svid_expires_at", timestamp(d->svid_expires_at, arena)), J_STR("server", d->server),
+			   J_STRINGS("configured_servers", d->configured_servers, d->n_configured_servers),
+			   J_STR("last_sync_at", timestamp(d->last_sync_at, arena)), J_BOOL("watching", d->watching),
+			   J_STR("trust_domain", d->trust_domain));
+		json_write(&details,
+			   J_OBJECT("bundle", J_NUM("x509_authorities", d->x509_authorities),
+				    J_NUM("jwt_authorities", d->jwt_authorities),
+				    J_STR("expires_at", timestamp(d->bundle_expires_at, arena))),
+			   J_NUM("federated_bundles", d->federated_bundles), J_NUM("entries", d->entries),
+			   J_NUM("x509_svids", d->x509_svids), J_NUM("jwt_svids", d->jwt_svids),
+			   J_STR("started_at", timestamp(d->started_at, arena)), J_STR("version", d->version),
+			   J_STR("last_error", d->last_error),
+			   J_STR("last_error_at", timestamp(d->last_error_at, arena)));
+	}
+	print_object(stdout, J_STR("health", status->health), J_BOOL("restricted", d == NULL),
+		     J_IF(d != NULL, J_FROM(&details)));
+}
+
+static enum code show_status(struct cli *cli, const void *options __attribute__((unused)), struct err *err)
+{
+	Pb__Empty request = PB__EMPTY__INIT;
+	Pb__AgentReport *status;
+	enum code rc = ask_or_fall_back(cli, ASK_SERVICE_DIRECTORY "/" AGENT_STATUS_SOCKET, &status_rpc, &request,
+					&status, err);
+
+	if (rc == CODE_UNIMPLEMENTED)
+		return err_set(err, rc,
+			       "the agent does not support `status`: it is spire-agent, or " NAME "-agent before "
+			       "version 0.3.0; use `healthcheck` instead");
+	TRY(rc);
+	if (strcmp(status->health, "healthy") != 0)
+		cli->exit_code = strcmp(status->health, "degraded") == 0 ? EXIT_DEGRADED : EXIT_UNHEALTHY;
+	if (cli_json(cli))
+		print_as_json(status, cli->arena);
+	else
+		print_pretty(status, cli->exit_code, cli->arena);
+	if (cli->exit_code != 0)
+		return err_set(err, CODE_ABORTED, "the agent is %s", printable(status->health));
+	return CODE_OK;
+}
+
+static const struct flag flags[] = { ASK_FLAGS(struct status_options), FLAG_END };
+
+const struct cli_command cmd_agent_status = { { "status", flags }, sizeof(struct status_options), show_status };

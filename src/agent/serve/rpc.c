@@ -44,6 +44,11 @@ static struct rpc_conn *conn_of(const struct rpc_call *call)
 	return (struct rpc_conn *)call->grpc.conn;
 }
 
+const struct local_caller *rpc_caller(const struct rpc_call *call)
+{
+	return &conn_of(call)->caller;
+}
+
 static void warn(const struct rpc_conn *conn, const char *msg, const struct err *why)
 {
 	if (!log_is_due(&conn->socket->warned_ms, WARN_MS))
@@ -397,7 +402,7 @@ static void on_done(struct grpc_call *grpc)
 	struct rpc_call *call = (struct rpc_call *)grpc;
 	struct caller_state *caller = caller_state(grpc->conn->account);
 
-	if (call->agent->config->metrics_enabled)
+	if (call->agent->config->metrics_enabled && call->service->metric != NULL)
 		count(call);
 	--*call->open;
 	list_remove(&call->link);

@@ -30,16 +30,17 @@ struct rpc_method {
 
 struct rpc_service {
 	const char *name, *short_name; /* in paths; in the log */
-	const char *metric;            /* "workload_api" */
+	const char *metric;            /* "workload_api"; NULL: its calls are not counted */
 	const char *open_metric;       /* counts its open calls; NULL: none */
 	bool needs_header;
 	const struct rpc_method *methods; /* ends with one that has no name */
 };
 extern const struct rpc_service workload_service, sds_service, health_service, delegated_service, debug_service;
+extern const struct rpc_service status_service;
 
 struct rpc_socket {
 	struct agent *agent;
-	const struct rpc_service *services[4]; /* ends with NULL */
+	const struct rpc_service *services[5]; /* ends with NULL */
 	ptrdiff_t max[RESOURCES];              /* connections and bytes of all callers together */
 	struct account total;
 	struct grpc_server server;
@@ -90,6 +91,8 @@ void rpc_free(struct rpc_socket *socket);
 void rpc_notify(struct rpc_socket *socket);
 void rpc_notify_users(struct rpc_socket *socket,
 		      const struct workload_attestation *attestation); /* only its watchers */
+
+const struct local_caller *rpc_caller(const struct rpc_call *call);
 
 /* Memory up to this size is charged, but never refused: it is covered by the admission of the call. */
 enum { RPC_SMALL_BYTES = 4 << 10 };

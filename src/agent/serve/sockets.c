@@ -3,12 +3,17 @@
 
 #include "base/file.h"
 #include "base/memory.h"
+#include "base/systemd.h"
 
 #include <errno.h>
+#include <stdlib.h>
+#include <string.h>
 #include <sys/resource.h>
 #include <sys/stat.h>
 
 enum { CONNECTIONS_MAX = 8192, CONNECTION_BYTES = 16 << 10, BYTES_MAX = 64 << 20, ADMIN_CONNECTIONS = 128, FILES_KEPT = 128 };
+
+enum { STATUS_CONNECTIONS = 16 };
 
 static size_t least(uint64_t a, uint64_t b)
 {
@@ -66,7 +71,8 @@ static enum code serve_public(struct agent *agent, struct err *err)
 	if (!config->serves_workload_api || !config->serves_sds) {
 		socket->services[0] = config->serves_sds ? &sds_service : &workload_service;
 		socket->services[1] = &health_service;
-		socket->services[2] = NULL;
+		socket->services[2] = &status_service;
+		socket->services[3] = NULL;
 		starting = config->serves_sds ? "Starting SDS API" : "Starting Workload API";
 	}
 	TRY(open_public(socket, path, err));
@@ -80,7 +86,8 @@ enum code sockets_open(struct agent *agent, struct err *err)
 	struct sockets *sockets = agent->sockets;
 	uint64_t memory = memory_allowed();
 
-	sockets->public = (struct rpc_socket){ agent, { &workload_service, &sds_service, &health_service } };
+	sockets->public =
+		(struct rpc_socket){ agent, { &workload_service, &sds_service, &health_service, &status_service } };
 	sockets->public.max[RESOURCE_CONNECTIONS] = (ptrdiff_t)connections_max(agent->config, memory);
 	sockets->public.max[RESOURCE_BYTES] = (ptrdiff_t)least(BYTES_MAX, memory / 4);
 	TRY(serve_public(agent, err));
@@ -92,6 +99,23 @@ enum code sockets_open(struct agent *agent, struct err *err)
 	TRY(rpc_listen(&sockets->admin, admin, err));
 	log_info("Starting Admin APIs", KV("subsystem_name", "debug_api"), KV("address", admin), KV("network", "unix"));
 	return CODE_OK;
+}
+
+void sockets_open_status(struct agent *agent)
+{
+	const char *directories = getenv("RUNTIME_DIRECTORY"), *path;
+	struct rpc_socket *socket = &agent->sockets->status;
+	OWN_STRUCT(arena) arena = arena_new();
+	struct err err = { 0 };
+
+	if (!systemd_listens() || directories == NULL || directories[0] != '/')
+		return;
+	path = arena_printf(arena, "%.*s/" AGENT_STATUS_SOCKET, (int)strcspn(directories, ":"), directories);
+	*socket = (struct rpc_socket){ agent, { &status_service } };
+	socket->max[RESOURCE_CONNECTIONS] = STATUS_CONNECTIONS;
+	socket->max[RESOURCE_BYTES] = BYTES_MAX;
+	if (rpc_listen(socket, path, &err) != CODE_OK)
+		log_warn("Failed to open the status socket", KV("subsystem_name", "endpoints"), KV("error", err.text));
 }
 
 static bool has_deferred(const struct sockets *sockets)
@@ -119,6 +143,7 @@ void sockets_close(struct agent *agent)
 		log_info("Stopping Workload and SDS APIs", KV("subsystem_name", "endpoints"));
 	listener_close(TAKE(sockets->public.listener));
 	listener_close(TAKE(sockets->admin.listener));
+	listener_close(TAKE(sockets->status.listener));
 	pages_close(agent);
 }
 
@@ -126,5 +151,6 @@ void sockets_free(struct agent *agent)
 {
 	rpc_free(&agent->sockets->public);
 	rpc_free(&agent->sockets->admin);
+	rpc_free(&agent->sockets->status);
 	buf_done(&agent->sockets->rate_buckets);
 }

@@ -4,9 +4,11 @@
 
 #include "agent/serve/rpc.h"
 
+#define AGENT_STATUS_SOCKET "status.sock" /* in $RUNTIME_DIRECTORY */
+
 /* Where an agent listens. */
 struct sockets {
-	struct rpc_socket public, admin;
+	struct rpc_socket public, admin, status;
 	struct http_server *health, *metrics;
 	struct agent_pages_tls *metrics_tls;
 	struct statsd *statsd;
@@ -17,6 +19,8 @@ struct sockets {
 
 enum code pages_open(struct agent *agent, struct err *err);   /* health and metrics: from the start */
 void pages_close(struct agent *agent);
+/* Only for a systemd service, from the start: `status` must also work while the agent cannot attest. */
+void sockets_open_status(struct agent *agent);
 enum code sockets_open(struct agent *agent, struct err *err); /* once it has an SVID */
 void sockets_notify(struct agent *agent);                     /* begins a round of the cache */
 void sockets_close(struct agent *agent);                      /* and the pages */

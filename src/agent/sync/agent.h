@@ -59,6 +59,8 @@ struct agent {
 	int64_t last_wall_s;       /* to notice a step of the clock */
 	int64_t bundle_refetch_ms; /* before then, an SVID of an unknown CA causes no request for the bundle */
 	struct backoff own_backoff, sync_backoff, sign_backoff;
+	struct err last_error;   /* of a call to a server, or of a bootstrap */
+	int64_t last_error_at_s; /* 0: there has been none */
 	bool is_told;    /* the server says when something is new */
 	bool is_failing; /* the last sync or signing has failed: nobody waits for the next */
 	bool is_unready; /* as last logged */

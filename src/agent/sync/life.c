@@ -162,6 +162,8 @@ static enum code judge(struct agent *agent, enum code rc, const char *line, stru
 {
 	if (rc == CODE_OK || task_cancelled())
 		return CODE_OK;
+	agent->last_error = *err;
+	agent->last_error_at_s = clock_wall_s();
 	if (err->reason == REASON_UNVERIFIED)
 		note_unverified(agent);
 	if (rc != CODE_PERMISSION_DENIED || err->reason <= 0) {

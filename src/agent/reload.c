@@ -1,0 +1,69 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* SIGHUP: reads the agent's configuration file again, on a worker thread, and applies its log level. */
+#include "agent/reload.h"
+
+#include "base/hangup.h"
+#include "base/offload.h"
+#include "base/task.h"
+#include "config/reload.h"
+
+#include <unistd.h>
+
+static const char *reloadable[] = { "agent.log_level", NULL };
+
+struct reload {
+	const struct agent_reloader *reloader;
+	struct arena *arena;
+	struct config config;
+	struct config_notes notes, plugin_notes;
+	struct strings pending;
+};
+
+static enum code load(void *arg, struct err *err)
+{
+	struct reload *reload = arg;
+	const struct config *running = reload->reloader->running;
+	int fd;
+
+	TRY(config_reload_open(running->path, &fd, err)); /* a pipe would block the next step */
+	close(fd);
+	TRY(config_load_agent(&reload->reloader->flags, reload->arena, &reload->config, &reload->notes, err));
+	TRY(config_plugins(&reload->config, reload->arena, &reload->plugin_notes, err));
+	reload->pending = config_changed_keys(running->tree, reload->config.tree, reloadable, reload->arena);
+	return CODE_OK;
+}
+
+static void on_hangup(void *arg)
+{
+	struct agent_reloader *reloader = arg;
+	OWN_STRUCT(arena) arena = arena_new();
+	struct reload *reload = arena_zalloc(arena, sizeof *reload);
+	struct err err = { 0 };
+	enum code rc;
+	bool changed;
+
+	reload->reloader = reloader;
+	reload->arena = arena;
+	rc = offload_call(load, reload, &err);
+	config_notes_log(&reload->notes);
+	config_notes_log(&reload->plugin_notes);
+	if (rc != CODE_OK) {
+		config_reload_log_failure(&err);
+		return;
+	}
+	changed = config_reload_log_level(reloader->level, reload->config.log.level);
+	reloader->level = reload->config.log.level;
+	config_reload_log_success(reload->config.path, (struct strings){ reloadable, changed }, reload->pending, arena);
+}
+
+static void serve_hangups(void *reloader)
+{
+	hangup_serve(on_hangup, reloader);
+}
+
+void agent_reloader_start(struct agent_reloader *reloader, const struct config *running)
+{
+	reloader->running = running;
+	reloader->level = running->log.level;
+	task_spawn(loop_self(), "reload on SIGHUP", serve_hangups, reloader);
+}

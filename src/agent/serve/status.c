@@ -1,0 +1,139 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The call behind `trefoil-agent status`. Any process can reach the public socket, so only an administrator of the
+ * machine learns more than the verdict. The call never waits for a server. */
+#include "agent/serve/rpc.h"
+
+#include "agent_status.pb-c.h"
+#include "base/clock.h"
+#include "base/file.h"
+#include "ca/x509.h"
+#include "proto/pb.h"
+
+#include <fcntl.h>
+#include <string.h>
+#include <unistd.h>
+
+enum { PROC_STATUS_MAX = 1 << 20 }; /* the list of groups can be long */
+
+/* NSpid lists one ID for each PID namespace from the agent's down to the caller's. Some sandboxes lack the line. */
+static bool shares_pid_namespace(const struct local_caller *caller)
+{
+	static const char key[] = "\nNSpid:\t";
+	int fd = openat(caller->proc, "status", O_RDONLY | O_CLOEXEC);
+	OWN_BUF text = { 0 };
+	bool was_read = fd >= 0 && file_read_fd(fd, PROC_STATUS_MAX, &text);
+	const char *ids = strstr(buf_text(&text), key);
+
+	if (fd >= 0)
+		close(fd);
+	if (ids == NULL)
+		return was_read;
+	ids += strlen(key);
+	return ids[strcspn(ids, "\t\n")] != '\t';
+}
+
+/* Root in a container is a workload, not an administrator. */
+static bool may_see_details(const struct local_caller *caller)
+{
+	return (caller->is.uid == 0 || caller->is.uid == geteuid()) && shares_pid_namespace(caller);
+}
+
+static const char *verdict(const struct agent *agent, struct arena *arena, const char **problem)
+{
+	struct err why = { 0 };
+
+	if (agent->own.arena == NULL) {
+		*problem = "the agent has not attested yet";
+		return "unhealthy";
+	}
+	if (agent_check_ready(agent, &why) != CODE_OK) {
+		*problem = arena_strdup(arena, why.text);
+		return "unhealthy";
+	}
+	if (agent->is_failing)
+		*problem = "the agent cannot sync with a server, and serves workloads from its cache";
+	else if (agent->own_backoff.pause_ms > 0)
+		*problem = "the agent cannot renew its own SVID";
+	else if (agent->synced_at_s == 0)
+		*problem = "the agent has not synced since it started, and serves workloads from its cache";
+	else
+		*problem = "";
+	return (*problem)[0] != '\0' ? "degraded" : "healthy";
+}
+
+static void describe_servers(const struct agent *agent, Pb__AgentReportDetails *out)
+{
+	const char *current = channel_address(uplink_channel(agent->uplink));
+	const struct strings *addresses = &agent->config->agent->addresses;
+
+	out->server = current != NULL ? current : "";
+	out->n_configured_servers = addresses->n;
+	out->configured_servers = addresses->items;
+}
+
+static void describe_bundle(const Pb__Bundle *bundle, Pb__AgentReportDetails *out, struct arena *arena)
+{
+	if (bundle == NULL)
+		return;
+	out->x509_authorities = (uint32_t)bundle->n_x509_authorities;
+	out->jwt_authorities = (uint32_t)bundle->n_jwt_authorities;
+	for (size_t i = 0; i < bundle->n_x509_authorities; i++) {
+		struct x509_facts root;
+
+		if (x509_read(pb_span(bundle->x509_authorities[i]->asn1), arena, &root, NULL) == CODE_OK &&
+		    root.not_after_s > out->bundle_expires_at)
+			out->bundle_expires_at = root.not_after_s;
+	}
+}
+
+static void describe_cache(const struct agent *agent, Pb__AgentReportDetails *out, struct arena *arena)
+{
+	const struct bundle *own = cache_bundle(agent->cache, agent->config->trust_domain);
+	size_t bucket;
+
+	describe_bundle(own != NULL ? own->message : agent->trusted, out, arena);
+	for (const struct bundle *bundle = agent->cache->bundles; bundle != NULL; bundle = bundle->next)
+		out->federated_bundles += bundle != own;
+	out->entries = (uint32_t)agent->cache->n_records;
+	CACHE_FOR (record, bucket, agent->cache)
+		out->x509_svids += record_svid(record) != NULL;
+	LIST_FOR (item, &agent->cache->jwts)
+		out->jwt_svids += jwt_is_valid_now(LIST_ITEM(item, struct jwt, link));
+}
+
+static void describe(const struct agent *agent, Pb__AgentReportDetails *out, struct arena *arena)
+{
+	out->version = VERSION;
+	out->trust_domain = agent->config->trust_domain;
+	out->started_at = clock_wall_s() - (clock_mono_ms() - agent->started_ms) / 1000;
+	if (agent->own.arena != NULL) {
+		out->agent_id = agent->own.spiffe_id;
+		out->svid_expires_at = agent->own.not_after_s;
+	}
+	out->last_sync_at = agent->synced_at_s;
+	out->watching = agent->is_told && !agent->is_failing;
+	out->last_error = agent->last_error.text;
+	out->last_error_at = agent->last_error_at_s;
+	describe_servers(agent, out);
+	describe_cache(agent, out, arena);
+}
+
+static enum code get_status(struct rpc_call *call, const void *request __attribute__((unused)), struct arena *arena,
+			    struct err *err)
+{
+	Pb__AgentReportDetails details = PB__AGENT_REPORT_DETAILS__INIT;
+	Pb__AgentReport out = PB__AGENT_REPORT__INIT;
+
+	out.health = verdict(call->agent, arena, &details.problem);
+	if (may_see_details(rpc_caller(call))) {
+		describe(call->agent, &details, arena);
+		out.details = &details;
+	}
+	return rpc_send(call, &out, err);
+}
+
+static const struct rpc_method methods[] = {
+	{ "Status", GRPC_UNARY, &pb__empty__descriptor, get_status },
+	{ 0 },
+};
+const struct rpc_service status_service = { NAME ".agent.v1.Agent", "Agent", NULL, NULL, false, methods };
