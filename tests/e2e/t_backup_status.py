@@ -9,7 +9,7 @@ import socket
 import time
 
 from cluster import Node
-from lib import ROOT, SERVER, check, free_port, has, peer_tool, run, same, test, tool, until
+from lib import SERVER, check, free_port, has, peer_tool, run, same, test, tool, until
 from t_metrics import scrape
 from t_person import Terminal
 from t_statsd import HOST, Collector
@@ -170,9 +170,12 @@ def skipped(w):
 
 
 def members_for_restart_script(node):
-    """What deploy/restart reads from the status."""
-    with open(ROOT + "/deploy/restart") as f:
-        parser = "".join(re.findall(r"(?m)^\t(?:members|me)=.*\n", f.read()))
+    """What the restart script of release 0.2.0 reads from the status."""
+    parser = r"""
+members=$(sed 's/{/\n/g' <<< "$answer" |
+    sed -nE 's/.*"name":"([^"]+)".*"state":"([^"]+)".*"version":"([^"]*)".*/\1 \2 \3/p' | grep -v ' removed ' | sort)
+me=$(sed -nE 's/^\{[^{]*"node":"([^"]+)".*/\1/p' <<< "$answer")
+"""
     script = 'answer=$(cat)\n%secho "$me"; cut -d " " -f 1,2 <<< "$members"' % parser
     return run(["bash", "-c", script], stdin=node.cli("cluster", "status", "-output", "json"))[1].splitlines()
 
@@ -188,7 +191,7 @@ def cluster(w):
         until("%s knows all backups" % node.name,
               lambda: results(node) == {("n1", "local"): "ok", ("n2", "offsite"): "ok"}, 30)
     until("n2 has the newest backup", lambda: status(n3)["newest_backup"]["node"] == "n2", 30)
-    screen = Terminal(n3, "status").ends(0).replace("\r", "").partition("Warning")[0]
+    screen = Terminal(n3, "status").visible_text().partition("Warning")[0]
     check(max(map(len, screen.splitlines())) <= 80, screen)
     for text in screen, n3.cli("cluster", "status"):
         shows("the line", text, r"^Backup {11}: \w+ ago by n[12], usable until 2\S+Z$")
