@@ -155,6 +155,13 @@ static const struct command commands[] = {
 			 "members, CAs, backups, federation, entries and agents. The command reads them with your "
 			 "own credentials.",
 	  .examples = "console" },
+	{ "context list", "Lists the stored logins", &cmd_context_list, .ours = true,
+	  .description = "Lists the contexts that `trefoil login` has stored for your user, and marks the current one.",
+	  .examples = "context list" },
+	{ "context use", "Chooses the cluster that commands use", &cmd_context_use, .ours = true,
+	  .description = "Makes a context the current one. The name `local` selects the server on this machine.",
+	  .examples = "context use staging\n"
+		      "context use local" },
 	{ "debug getinfo", "Shows the server's uptime, counts and certificates", &cmd_debug_getinfo, .later = true,
 	  .description = "Shows the server's uptime, its certificate chain, and the number of agents, entries and "
 			 "federated bundles.",
@@ -341,6 +348,27 @@ static const struct command commands[] = {
 			 "audit_log_chain. List plain or gzip files with the oldest first, or pass `-` to read "
 			 "standard input. The command needs no running server.",
 	  .examples = "logger verify server.log.1 server.log -dataDir /var/lib/trefoil" },
+	{ "login", "Logs in to a cluster from another machine", &cmd_login, .ours = true,
+	  .description = "Redeems a login token, and stores a context that all commands then use. The key is created "
+			 "on this machine. TOKEN can also be a file that contains the token, or - for standard "
+			 "input.",
+	  .examples = "login login1.Cg0xMC4wLjAuMTo4\n"
+		      "# A second cluster with the same trust domain\n"
+		      "login login1.Cg0xMC4wLjAuMTo4 -name staging" },
+	{ "login list", "Lists the logins of a cluster", &cmd_login_list, .ours = true,
+	  .description = "Lists the valid logins and the unused login tokens.", .examples = "login list -all" },
+	{ "login revoke", "Revokes a login on all nodes", &cmd_login_revoke, .ours = true,
+	  .description = "Revokes the login with this ID, or all logins and unused tokens with this name. The "
+			 "command returns when every reachable member refuses them. You cannot undo it.",
+	  .examples = "login revoke alice" },
+	{ "login token", "Creates a token that logs an administrator in", &cmd_login_token, .ours = true,
+	  .description = "Creates a login token, and prints the command that uses it. Run it on a voter or on a "
+			 "single server. The token works once, and gives full admin rights.",
+	  .examples = "login token -name alice\n"
+		      "login token -name ci -lifetime 8h -address spire.example.org:443" },
+	{ "logout", "Revokes your login and deletes its context", &cmd_logout, .ours = true,
+	  .description = "Revokes the login of the current context, or of the given one, and deletes the context.",
+	  .examples = "logout" },
 	{ "manual", "Prints a manual page", .about = cmd_server_manual, .flags = &manual_flags, .ours = true,
 	  .description = "Prints a manual page. PAGE is `commands` for trefoil(1), `configuration` for "
 			 "trefoil.conf(5), or `markdown` for the command reference in Markdown.",
@@ -461,6 +489,7 @@ static const struct term groups[] = {
 	{ "ca", "Lists and rotates the CAs and JWT keys of all nodes" },
 	{ "cluster", "Manages cluster members, leadership and recovery" },
 	{ "cluster autopilot", "Pauses or resumes the automatic replacement of voters" },
+	{ "context", "Chooses between the clusters that you are logged in to" },
 	{ "debug", "Shows diagnostic information about a server" },
 	{ "drill", "Tests a failover or a restore" },
 	{ "entry", "Manages registration entries" },
@@ -485,9 +514,9 @@ static const struct term exit_codes[] = {
 	  "Failure, including a wrong flag or an unknown subcommand. The reason is on standard error. As in SPIRE, "
 	  "the commands that SPIRE also has exit with 1 after a timeout, even though the change may have been "
 	  "applied." },
-	{ "2",
-	  "Outcome unknown: a `cluster` command or `snapshot restore` may or may not have made its change. The "
-	  "message says how to check." },
+	{ "2", "Outcome unknown: a `cluster` command, `login revoke` or `snapshot restore` may or may not "
+	       "have made its change. The"
+	       "message says how to check." },
 	{ "3", "With `status -check` or `cluster status -check`: the health is degraded." },
 	{ "4", "With `status -check` or `cluster status -check`: the cluster has no quorum." },
 	{ "127", "The command is missing or unknown." },
@@ -499,7 +528,10 @@ static const struct term environment[] = {
 	  "Default for -socketPath, in this order. If neither is set, the CLI uses "
 	  "/tmp/spire-server/private/api.sock if a server answers there, and otherwise /run/trefoil/api.sock." },
 	{ "SPIRE_SERVER_PRIVATE_SOCKET_TEMPLATE", "Socket path for -instance, whose value replaces `%i`." },
-	{ "TREFOIL_SERVERS", "Default for -server. Ignored if -socketPath or -instance selects another socket." },
+	{ "TREFOIL_SERVERS", "Default for -server. Ignored if -socketPath, -instance or -context selects a server." },
+	{ "TREFOIL_CONTEXT", "Default for -context. It overrides the current context." },
+	{ "XDG_CONFIG_HOME, HOME", "Location of the contexts: $XDG_CONFIG_HOME/trefoil, or else ~/.config/trefoil." },
+	{ "SUDO_USER", "Default for `login token -name`." },
 	{ "TREFOIL_SVID, TREFOIL_KEY, TREFOIL_BUNDLE",
 	  "Defaults for -svid, -key and -bundle. TREFOIL_SVID is enough if it is a directory written by `x509 mint "
 	  "-write`." },
@@ -537,6 +569,8 @@ static const struct term environment[] = {
 
 static const struct term files[] = {
 	{ "/etc/trefoil/server.conf", "Configuration file of trefoil.service." },
+	{ "~/.config/trefoil/contexts",
+	  "The logins of `trefoil login`. Anyone who has such a file is an administrator." },
 	{ "/run/trefoil/api.sock",
 	  "API socket in the sample configuration. Anyone who can open it is an administrator." },
 	{ 0 },

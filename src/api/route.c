@@ -191,6 +191,11 @@ const struct route routes[] = {
 	      snapshot_backed_up),
 	UNARY(CLUSTER, "RotateKey", OPERATORS, TCP, AUDIT_CALL, cluster_rotate_key, cluster_rotate_key_request, cluster_key_rotated),
 	UNARY(CLUSTER, "Tasks", OPERATORS, TCP, AUDIT_NOT, cluster_tasks, cluster_tasks_request, cluster_tasks),
+	UNARY(CLUSTER, "LoginCreate", LOCAL, TCP, AUDIT_CALL, login_create, login_create_request, login_summary),
+	UNARY(CLUSTER, "LoginHello", ANYONE, TCP, AUDIT_NOT, login_hello_answer, login_hello_request, login_hello),
+	UNARY(CLUSTER, "LoginRedeem", ANYONE, TCP, AUDIT_CALL, login_redeem, login_redeem_request, login_summary),
+	READ(CLUSTER, "LoginList", OPERATORS, TCP, AUDIT_CALL, login_list, login_list_request, logins),
+	UNARY(CLUSTER, "LoginRevoke", OPERATORS, TCP, AUDIT_CALL, login_revoke, login_revoke_request, logins),
 };
 /* clang-format on */
 

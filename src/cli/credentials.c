@@ -222,7 +222,9 @@ enum code credentials_connect(const struct credentials *credentials, const char 
 	options.tcp = address;
 	options.connect_timeout_ms = timeout_ms;
 	*facts = NULL;
+	if (credentials->token_key != NULL) /* the servers do not know the client key yet */
+		options.n_chain = 0;
 	if (credentials->context != NULL)
-		TRY(login_hello(credentials->context, NULL, &options, arena, facts, err));
+		TRY(login_hello(credentials->context, credentials->token_key, &options, arena, facts, err));
 	return explain_handshake(credentials, address, client_open(&options, out, err), err);
 }

@@ -12,6 +12,7 @@
 struct credentials {
 	struct client_options options;
 	const struct context *context; /* NULL: an SVID */
+	const uint8_t *token_key;      /* set while the login is only a token: see login_hello */
 	const char *spiffe_id;
 	const char *svid_path, *bundle_path; /* NULL unless the SVID is from files */
 	EVP_PKEY *key;

@@ -40,10 +40,11 @@ struct reach {
 
 /* --- flags --- */
 
-static enum code split(const char *list, struct arena *arena, struct reach *reach, struct err *err)
+enum code reach_split(const char *list, struct arena *arena, struct strings *out, struct err *err)
 {
 	char *text = arena_strdup(arena, list), *save = NULL;
 
+	*out = (struct strings){ arena_alloc(arena, SERVERS_MAX * sizeof *out->items) };
 	for (char *word = strtok_r(text, ", ", &save); word != NULL; word = strtok_r(NULL, ", ", &save)) {
 		const char *colon = strrchr(word, ':');
 
@@ -52,9 +53,9 @@ static enum code split(const char *list, struct arena *arena, struct reach *reac
 				       word);
 		if (colon == NULL || colon == word || colon[1] == '\0')
 			return err_set(err, CODE_INVALID_ARGUMENT, "-server: expected HOST:PORT, got '%s'", word);
-		if (reach->n == SERVERS_MAX)
+		if (out->n == SERVERS_MAX)
 			return err_set(err, CODE_INVALID_ARGUMENT, "-server: more than %d servers", SERVERS_MAX);
-		reach->servers[reach->n++] = word;
+		out->items[out->n++] = word;
 	}
 	return CODE_OK;
 }
@@ -64,6 +65,28 @@ static const char *variable(const char *name)
 	const char *text = getenv(name);
 
 	return text == NULL ? "" : text;
+}
+
+const char *reach_default_context(struct arena *arena)
+{
+	return variable(CLI_CONTEXT_VARIABLE)[0] != '\0' ? variable(CLI_CONTEXT_VARIABLE) : context_current(arena);
+}
+
+const char *reach_overriding_variable(void)
+{
+	static const char *const names[] = { CLI_SERVERS_VARIABLE, CLI_CONTEXT_VARIABLE, CLI_OWN_SOCKET_VARIABLE,
+					     CLI_SOCKET_VARIABLE };
+
+	for (size_t i = 0; i < sizeof names / sizeof names[0]; i++)
+		if (variable(names[i])[0] != '\0')
+			return names[i];
+	return NULL;
+}
+
+static void use_servers(struct reach *reach, struct strings servers)
+{
+	for (reach->n = 0; reach->n < servers.n; reach->n++)
+		reach->servers[reach->n] = servers.items[reach->n];
 }
 
 static bool names_a_socket(const struct cli_flags *flags)
@@ -101,8 +124,8 @@ static enum code use_context(struct reach *reach, const char *name, struct err *
 {
 	TRY(context_read(name, reach->arena, &reach->context, err));
 	reach->learns = reach->n == 0;
-	for (size_t i = 0; reach->learns && i < reach->context.addresses.n; i++)
-		reach->servers[reach->n++] = reach->context.addresses.items[i];
+	if (reach->learns)
+		use_servers(reach, reach->context.addresses);
 	return credentials_of_context(&reach->context, reach->arena, &reach->credentials, err);
 }
 
@@ -171,17 +194,42 @@ static enum code named_socket(const struct cli_flags *flags, struct arena *arena
 	return CODE_OK;
 }
 
-enum code reach_new(const struct cli_flags *flags, struct arena *arena, struct reach **out, struct err *err)
+static enum code allocate(const struct cli_flags *flags, struct arena *arena, struct reach **out, struct err *err)
 {
-	struct reach *reach = arena_zalloc(arena, sizeof *reach);
+	struct reach *reach = *out = arena_zalloc(arena, sizeof *reach);
 
-	*out = reach; /* at once: what it owns is freed in any case */
+	reach->arena = arena;
 	reach->timeout_ms = flags->timeout_ns / 1000000;
 	if (reach->timeout_ms <= 0)
 		return err_set(err, CODE_INVALID_ARGUMENT, "-timeout must be at least 1ms");
 	snprintf(reach->request_keep, sizeof reach->request_keep, "%" PRId64, (reach->timeout_ms + 999) / 1000);
-	reach->arena = arena;
-	TRY(split(server_list(flags), arena, reach, err));
+	return CODE_OK;
+}
+
+enum code reach_for_context(const struct cli_flags *flags, const struct context *context, const uint8_t *token_key,
+			    struct arena *arena, struct reach **out, struct err *err)
+{
+	struct reach *reach;
+
+	TRY(allocate(flags, arena, out, err));
+	reach = *out;
+	reach->context = *context;
+	reach->socket = usual_socket(true);
+	reach->warned = true;
+	reach->credentials.token_key = token_key;
+	use_servers(reach, context->addresses);
+	return credentials_of_context(&reach->context, arena, &reach->credentials, err);
+}
+
+enum code reach_new(const struct cli_flags *flags, struct arena *arena, struct reach **out, struct err *err)
+{
+	struct strings servers;
+	struct reach *reach;
+
+	TRY(allocate(flags, arena, out, err));
+	reach = *out;
+	TRY(reach_split(server_list(flags), arena, &servers, err));
+	use_servers(reach, servers);
 	if (reach->n > 0 && flags->scope == SCOPE_SOCKET && flags->servers[0] == '\0') {
 		reach->unused = CLI_SERVERS_VARIABLE;
 		reach->n = 0;

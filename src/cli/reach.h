@@ -18,9 +18,14 @@
 struct reach;
 struct cli_flags;
 struct context;
+struct strings;
 
 /* INVALID_ARGUMENT: flags that do not fit together, files that cannot be used. */
 enum code reach_new(const struct cli_flags *flags, struct arena *arena, struct reach **out, struct err *err);
+/* For a context that need not be stored, and only its addresses. Of the flags it reads the timeout. `token_key`: the
+ * proof key of a login token that is not redeemed yet, or NULL. *out needs reach_free even after a failure. */
+enum code reach_for_context(const struct cli_flags *flags, const struct context *context, const uint8_t *token_key,
+			    struct arena *arena, struct reach **out, struct err *err);
 void reach_free(struct reach *reach); /* NULL is fine */
 bool reach_by_tcp(const struct reach *reach);
 const char *reach_server(const struct reach *reach, size_t n);         /* HOST:PORT; NULL: no more */
@@ -34,6 +39,13 @@ enum code reach_connect(const struct reach *reach, const char *address, int64_t 
 /* What to do after a failure to connect to the socket, or after a denial that names no cause. Otherwise NULL. */
 const char *reach_advice(const struct reach *reach, struct arena *arena);
 void reach_set_timeout(struct reach *reach, int64_t ms); /* of reads from now on, in place of -timeout */
+
+/* The value of -server as a list. */
+enum code reach_split(const char *list, struct arena *arena, struct strings *out, struct err *err);
+/* The context that the environment or `context use` has chosen, or CONTEXT_LOCAL. */
+const char *reach_default_context(struct arena *arena);
+/* The name of a variable that is set and takes precedence over the current context, or NULL. */
+const char *reach_overriding_variable(void);
 
 /* A call that is attempted at one server after the other, until one is available or the timeout expires. */
 struct reach_call {

@@ -29,6 +29,8 @@ extern const struct cli_command cmd_import_spire, cmd_export_spire;
 extern const struct cli_command cmd_jwt_mint;
 extern const struct cli_command cmd_jwt_activate, cmd_jwt_prepare, cmd_jwt_revoke, cmd_jwt_show, cmd_jwt_taint;
 extern const struct cli_command cmd_x509_activate, cmd_x509_prepare, cmd_x509_revoke, cmd_x509_show, cmd_x509_taint;
+extern const struct cli_command cmd_context_list, cmd_context_use, cmd_logout;
+extern const struct cli_command cmd_login, cmd_login_list, cmd_login_revoke, cmd_login_token;
 extern const struct cli_command cmd_logger_get, cmd_logger_reset, cmd_logger_set, cmd_logger_verify;
 extern const struct cli_command cmd_snapshot_inspect, cmd_snapshot_restore, cmd_snapshot_save;
 extern const struct cli_command cmd_snapshot_keygen;

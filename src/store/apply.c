@@ -2,6 +2,7 @@
 /* One command on one state has one outcome, on every node: no time, chance, socket or configuration here. A refusal is
  * an outcome and leaves no trace, so an applier looks at everything before it writes anything; what SQLite then refuses
  * is a fault of ours or of the file, and ends this node while the others go on. */
+#include "store/login.h"
 #include "store/state.h"
 
 #include <stdarg.h>
@@ -45,6 +46,9 @@ static applier *const appliers[] = {
 	[PB__COMMAND__KIND_RESTORE] = apply_restore,
 	[PB__COMMAND__KIND_MEMBER_ROLE] = apply_member_role,
 	[PB__COMMAND__KIND_MEMBER_PLAN] = apply_member_plan,
+	[PB__COMMAND__KIND_LOGIN_CREATE] = apply_login_create,
+	[PB__COMMAND__KIND_LOGIN_REDEEM] = apply_login_redeem,
+	[PB__COMMAND__KIND_LOGIN_REVOKE] = apply_login_revoke,
 };
 
 bool command_kind_known(Pb__Command__KindCase kind)
@@ -65,7 +69,7 @@ static uint64_t field_features(const Pb__Entry *entry)
 
 uint64_t store_features(void)
 {
-	return FEATURE_FIRST | FEATURE_SECOND | FEATURE_THIRD | field_features(NULL);
+	return FEATURE_FIRST | FEATURE_SECOND | FEATURE_THIRD | FEATURE_LOGINS | field_features(NULL);
 }
 
 /* The kinds of the first version by their numbers. A later release gives its kinds, and a format that it writes, a bit of their own. */
@@ -83,6 +87,8 @@ uint64_t command_feature(Pb__Command__KindCase kind)
 	for (size_t i = 0; i < sizeof ranges / sizeof ranges[0]; i++)
 		if ((int)kind >= ranges[i].first && (int)kind <= ranges[i].last)
 			return FEATURE_FIRST;
+	if (kind >= PB__COMMAND__KIND_LOGIN_CREATE && kind <= PB__COMMAND__KIND_LOGIN_REVOKE)
+		return FEATURE_LOGINS;
 	return kind == PB__COMMAND__KIND_MEMBER_PLAN ? FEATURE_THIRD : FEATURE_SECOND;
 }
 
@@ -119,6 +125,18 @@ enum code outcome_refuse_reason(struct apply *a, Pb__PermissionDeniedDetails__Re
 	return outcome_refuse(a, CODE_PERMISSION_DENIED, "%s", text);
 }
 
+/* A write that races with a revocation is either before it in the log, or refused. */
+static enum code check_login(struct apply *a, bool *allowed, struct err *err)
+{
+	Pb__Login *login;
+
+	TRY(login_read(a->store->db, login_id_of_caller(a->command->caller) ?: "", a->arena, &login, err));
+	*allowed = login != NULL && login->revoked_at == 0;
+	return *allowed
+		       ? CODE_OK
+		       : outcome_refuse(a, CODE_PERMISSION_DENIED, "the login of '%s' was revoked", a->command->caller);
+}
+
 /* The caller may have lost, since the edge looked, the entry that gave it its right. */
 static enum code check_right(struct apply *a, bool *allowed, struct err *err)
 {
@@ -127,6 +145,8 @@ static enum code check_right(struct apply *a, bool *allowed, struct err *err)
 	*allowed = true;
 	if (a->command->right == PB__COMMAND__RIGHT__NONE)
 		return CODE_OK;
+	if (a->command->right == PB__COMMAND__RIGHT__VALID_LOGIN)
+		return check_login(a, allowed, err);
 	TRY(rights_by_entry(a->store->db, a->command->caller, &admin, &downstream, err));
 	*allowed = (a->command->right == PB__COMMAND__RIGHT__ADMIN_ENTRY && admin) ||
 		   (a->command->right == PB__COMMAND__RIGHT__DOWNSTREAM_ENTRY && downstream);

@@ -67,6 +67,9 @@ enum sql {
 	SQL_ORIGIN_PUT,
 	SQL_ORIGIN_GET,
 	SQL_ORIGIN_DROP,
+	SQL_LOGIN_PUT,
+	SQL_LOGIN_GET,
+	SQL_LOGIN_DROP,
 	SQL_TABLES_END, /* what follows belongs to no single table's rows */
 
 	SQL_BEGIN = SQL_TABLES_END,
@@ -74,6 +77,7 @@ enum sql {
 	SQL_META_GET,
 	SQL_META_SET,
 	SQL_VIEW,
+	SQL_TABLE_EXISTS,
 
 	SQL_PARENT_BY_ID,
 	SQL_PARENT_NAMED,
@@ -109,6 +113,7 @@ enum sql {
 	SQL_JOURNAL_ALL,
 	SQL_MEMBER_ALL,
 	SQL_ORIGIN_ALL,
+	SQL_LOGIN_ALL,
 	SQL_CONF_GET,
 	SQL_CONF_SET,
 	SQL_CLUSTER_GET,
@@ -159,6 +164,11 @@ struct span column_blob(const struct query *query, int at);
 struct span column_blob_copy(const struct query *query, int at, struct arena *arena);
 
 const char *sql_text(enum sql sql);
-extern const char schema_text[];
+extern const char schema_text[]; /* of FORMAT_FIRST */
+
+/* The formats of the state file. A file gets a later format only with the first command that needs it, so that an
+ * upgrade can be rolled back until then. schema_upgrades[F] turns format F - 1 into F. */
+enum state_format { FORMAT_FIRST = 1, FORMAT_LOGINS, FORMAT_NEWEST = FORMAT_LOGINS };
+extern const char *const schema_upgrades[FORMAT_NEWEST + 1];
 
 #endif

@@ -88,6 +88,7 @@ static enum code recover(struct store *store, void *ctx, struct err *err)
 	TRY(remove_others(store, r, err));
 	TRY(drop_all(store, TABLE_TOKEN, "token", &r->report->tokens, err));
 	TRY(drop_all(store, TABLE_JOIN, "join_secret", &joins, err));
+	TRY(logins_drop_unused(store, err));
 	TRY(agents_bring_back(store, &r->report->marked, err));
 	r->report->entries = store->numbers[N_ENTRIES];
 	r->report->agents = store->numbers[N_AGENTS];

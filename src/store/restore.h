@@ -9,8 +9,9 @@
  * transaction, on the disk when it returns; on failure the file is worth nothing.
  *
  * In either case the agents' records are marked: each may adopt one later SVID of its agent, once, since what an agent
- * has renewed after the last that is known here is lost. Join tokens and join secrets are withdrawn: they may have been
- * redeemed. Every former member but `member` is marked as removed: ids are never used again (R12). */
+ * has renewed after the last that is known here is lost. Join tokens, join secrets and login tokens are withdrawn: they
+ * may have been redeemed.
+ * Every former member but `member` is marked as removed: ids are never used again (R12). */
 
 struct restore_place { /* where the new state stands */
 	const char *cluster_id;

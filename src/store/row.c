@@ -30,6 +30,7 @@ static const struct {
 	[TABLE_MEMBER] = { "member", 2, SQL_MEMBER_PUT },
 	[TABLE_JOIN] = { "join_secret", 2, SQL_JOIN_PUT },
 	[TABLE_ORIGIN] = { "origin", 2, SQL_ORIGIN_PUT },
+	[TABLE_LOGIN] = { "login", 2, SQL_LOGIN_PUT },
 };
 
 void digest_move(uint64_t sum[4], const uint8_t hash[32], bool add)
@@ -167,6 +168,13 @@ enum code query_message(struct db *db, enum sql sql, struct cell key, const Prot
 	return CODE_OK;
 }
 
+enum code table_exists(struct db *db, enum table table, bool *out, struct err *err)
+{
+	OWN_QUERY q = { 0 };
+
+	return query_first(db, SQL_TABLE_EXISTS, CELLS(TEXT(tables[table].name)), &q, out, err);
+}
+
 /* Whom a row concerns that comes or goes. An agent's selectors never change without its record. */
 static void note_topic(struct store *store, enum table table, const struct cell *key)
 {
@@ -249,6 +257,9 @@ enum code state_digest(struct store *store, uint64_t out[4], struct err *err)
 		OWN_QUERY q = { 0 };
 		bool row;
 
+		TRY(table_exists(store->db, (enum table)i, &row, err));
+		if (!row && i >= TABLE_LOGIN)
+			continue;
 		TRY(query_open_table(store->db, tables[i].name, &q, err));
 		for (;;) {
 			TRY(query_step(&q, &row, err));

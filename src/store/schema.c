@@ -23,6 +23,10 @@ const char schema_text[] =
 
 	"CREATE TABLE request(caller TEXT NOT NULL, id BLOB NOT NULL, item INTEGER NOT NULL, digest BLOB NOT NULL, stamp_ms INTEGER NOT NULL, outcome BLOB NOT NULL, PRIMARY KEY(caller, id, item)) WITHOUT ROWID;CREATE INDEX request_stamp ON request(stamp_ms);CREATE TABLE request_count(caller TEXT PRIMARY KEY, n INTEGER NOT NULL) WITHOUT ROWID;";
 
+const char *const schema_upgrades[FORMAT_NEWEST + 1] = {
+	[FORMAT_LOGINS] = "CREATE TABLE login(id TEXT PRIMARY KEY, blob BLOB NOT NULL) WITHOUT ROWID",
+};
+
 #define TABLE(NAME, name, values, key)                                                                                 \
 	[SQL_##NAME##_PUT] = "INSERT INTO " #name " VALUES(" values ")",                                               \
 	[SQL_##NAME##_GET] = "SELECT * FROM " #name " WHERE " key,                                                     \
@@ -49,6 +53,7 @@ static const char *const texts[SQL_COUNT] = {
 	TABLE(MEMBER, member, "?,?", "id = ?"),
 	TABLE(JOIN, join_secret, "?,?", "hash = ?"),
 	TABLE(ORIGIN, origin, "?,?", "boot = ?"),
+	TABLE(LOGIN, login, "?,?", "id = ?"),
 
 	[SQL_BEGIN] = "BEGIN IMMEDIATE",
 	[SQL_COMMIT] = "COMMIT",
@@ -56,6 +61,7 @@ static const char *const texts[SQL_COUNT] = {
 		"SELECT trust_domain, applied, stamp_ms, digest, parents, entries, agents, bundles, relationships, n_entries, n_agents, n_bundles, n_requests, members, term FROM meta",
 	[SQL_META_SET] =
 		"UPDATE meta SET trust_domain = ?1, applied = ?2, stamp_ms = ?3, digest = ?4, parents = ?5, entries = ?6, agents = ?7, bundles = ?8, relationships = ?9, n_entries = ?10, n_agents = ?11, n_bundles = ?12, n_requests = ?13, members = ?14, term = ?15 WHERE one = 1",
+	[SQL_TABLE_EXISTS] = "SELECT 1 FROM sqlite_schema WHERE type = 'table' AND name = ?",
 	[SQL_VIEW] = "SELECT applied, n_entries, n_agents, n_bundles FROM meta WHERE one = 1",
 
 	[SQL_PARENT_BY_ID] = "SELECT n, named FROM parent WHERE id = ?",
@@ -100,6 +106,7 @@ static const char *const texts[SQL_COUNT] = {
 	[SQL_JOURNAL_ALL] = "SELECT node, blob FROM journal ORDER BY node",
 	[SQL_MEMBER_ALL] = "SELECT id, blob FROM member ORDER BY id",
 	[SQL_ORIGIN_ALL] = "SELECT boot, blob FROM origin ORDER BY boot",
+	[SQL_LOGIN_ALL] = "SELECT blob FROM login ORDER BY id",
 	[SQL_CONF_GET] = "SELECT at, blob FROM conf",
 	[SQL_CONF_SET] = "UPDATE conf SET at = ?, blob = ?",
 	[SQL_CLUSTER_GET] = "SELECT id, epoch FROM cluster",

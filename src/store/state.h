@@ -62,6 +62,7 @@ enum table {
 	TABLE_MEMBER,
 	TABLE_JOIN,
 	TABLE_ORIGIN,
+	TABLE_LOGIN, /* from FORMAT_LOGINS on */
 	TABLE_COUNT,
 };
 
@@ -85,6 +86,10 @@ enum code query_first(struct db *db, enum sql sql, const struct cell *cells, str
  * message if it is damaged, and is followed by the key if that is a text. */
 enum code query_message(struct db *db, enum sql sql, struct cell key, const ProtobufCMessageDescriptor *type,
 			const char *what, struct arena *arena, void *out, struct err *err);
+
+/* For the tables of later formats. */
+enum code table_exists(struct db *db, enum table table, bool *out, struct err *err);
+enum code store_raise_format(struct store *store, enum state_format format, struct err *err); /* within a batch */
 
 /* A row that is not there yet; there already is our mistake or a damaged file: an error. */
 enum code row_put(struct store *store, enum table table, const struct cell *cells, struct err *err);
@@ -127,6 +132,7 @@ applier apply_bundle_append, apply_bundle_create, apply_bundle_update, apply_bun
 applier apply_journal_set, apply_journal_prune, apply_authority_ripe, apply_authority_withdraw;
 applier apply_restore;
 applier apply_member_plan;
+applier apply_login_create, apply_login_redeem, apply_login_revoke;
 applier apply_cluster_found, apply_member_put, apply_member_remove, apply_member_role, apply_join_create,
 	apply_join_redeem;
 
@@ -167,6 +173,11 @@ enum code entry_first_revision(struct store *store, const Pb__Entry *entry, int6
 /* view_cluster and view_members (store/view.h), also for the writer's connection. */
 enum code cluster_read(struct db *db, struct arena *arena, const char **id, uint64_t *epoch, struct err *err);
 enum code members_read(struct db *db, struct arena *arena, Pb__Member ***out, size_t *n, struct err *err);
+
+/* view_login and view_logins (store/login.h), likewise. */
+enum code login_read(struct db *db, const char *id, struct arena *arena, Pb__Login **out, struct err *err);
+enum code logins_read(struct db *db, struct arena *arena, Pb__Login ***out, size_t *n, struct err *err);
+enum code logins_drop_unused(struct store *store, struct err *err); /* within a batch */
 
 enum { AGENT_CAN_REATTEST = 1, AGENT_BROUGHT_BACK = 2 }; /* bits of the column `can_reattest` */
 

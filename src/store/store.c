@@ -15,7 +15,6 @@
 #include <unistd.h>
 
 enum {
-	STATE_FORMAT = 1,                  /* user_version of the file */
 	STATE_APPLICATION_ID = 0x53504654, /* "SPFT": ours, whatever the name of the product */
 };
 
@@ -90,9 +89,11 @@ static enum code make_schema(struct store *store, struct err *err)
 
 	TRY(db_exec(store->db, "BEGIN IMMEDIATE", err));
 	TRY(db_exec(store->db, schema_text, err));
-	snprintf(text, sizeof text,
-		 "PRAGMA application_id = %d; PRAGMA user_version = %d;INSERT INTO meta VALUES(1, '', 0, 0, x'', 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0)",
-		 STATE_APPLICATION_ID, STATE_FORMAT);
+	snprintf(
+		text, sizeof text,
+		"PRAGMA application_id = %d; PRAGMA user_version = %d;"
+		 "INSERT INTO meta VALUES(1, '', 0, 0, x'', 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0)",
+		STATE_APPLICATION_ID, FORMAT_FIRST);
 	TRY(db_exec(store->db, text, err));
 	store->trust_domain = xstrdup("");
 	digest_numbers(store, store->digest, store->numbers, true);
@@ -115,12 +116,27 @@ static enum code check_format(struct store *store, bool *empty, struct err *err)
 	if (application != STATE_APPLICATION_ID)
 		return err_set(err, CODE_FAILED_PRECONDITION, "'%s' is not a valid state database",
 			       store->db->path);
-	if (format > STATE_FORMAT)
+	if (format > FORMAT_NEWEST)
 		return err_set(err, CODE_FAILED_PRECONDITION,
 			       "state database '%s' has format %lld, but this version supports formats up to %d: run a "
 			       "newer version",
-			       store->db->path, (long long)format, STATE_FORMAT);
+			       store->db->path, (long long)format, FORMAT_NEWEST);
 	return CODE_OK;
+}
+
+enum code store_raise_format(struct store *store, enum state_format format, struct err *err)
+{
+	int64_t present = 0;
+	char text[64];
+
+	TRY(pragma_int(store->db, "PRAGMA user_version", &present, err));
+	if (present >= format)
+		return CODE_OK;
+	for (int next = FORMAT_FIRST + 1; next <= (int)format; next++)
+		if (next > present)
+			TRY(db_exec(store->db, schema_upgrades[next], err));
+	snprintf(text, sizeof text, "PRAGMA user_version = %d", (int)format);
+	return db_exec(store->db, text, err);
 }
 
 static enum code check_trust_domain(const struct store *store, const char *trust_domain, struct err *err)
@@ -377,6 +393,7 @@ static bool changes_trust(const struct store_step *step)
 			case PB__COMMAND__KIND_AUTHORITY_REVOKE:
 			case PB__COMMAND__KIND_BUNDLE_APPEND:
 			case PB__COMMAND__KIND_RESTORE:
+			case PB__COMMAND__KIND_LOGIN_REVOKE:
 				return true;
 			default:
 				break;

@@ -17,6 +17,7 @@
 #include "api/auth/auth.h"
 
 #include "api/auth/auth_late.h"
+#include "api/auth/auth_login.h"
 #include "api/auth/replay.h"
 #include "api/auth/signers.h"
 #include "availability/availability.h"
@@ -53,6 +54,7 @@ struct verdict {
 	struct agent_record record;      /* allowed as an agent: as the state has it */
 	bool stranger;                   /* it would have a right, if a member had signed its certificate */
 	bool by_signer;                  /* one has, but a signer */
+	bool tainted;                    /* it would have a right, if its CA were not tainted */
 	bool moved_on;                   /* by this node without a leader: not yet replayed */
 	struct late late;                /* not active */
 };
@@ -126,6 +128,7 @@ static enum code look(struct call *call, struct verdict *verdict)
 		admit(call, configured, "config");
 		return CODE_OK;
 	}
+	verdict->tainted = configured != 0 && call->caller->tainted;
 	verdict->answer = verdict->stranger ? NO_BY_STATE : NO;
 	TRY(call_view(call, &view));
 	if (who & (WHO_ADMIN | WHO_DOWNSTREAM)) {
@@ -134,6 +137,7 @@ static enum code look(struct call *call, struct verdict *verdict)
 		if (view_caller_rights(view, call->caller->id, &admin, &downstream, call->err) != CODE_OK)
 			return err_wrap(call->err, CODE_INTERNAL, "failed to fetch caller entries");
 		verdict->stranger |= ((admin ? WHO_ADMIN : 0) & who & ~vouched) != 0 || ((downstream ? WHO_DOWNSTREAM : 0) & who & ~vouched) != 0;
+		verdict->tainted |= admin && (who & WHO_ADMIN) != 0 && call->caller->tainted;
 		admin = admin && (vouched & WHO_ADMIN) != 0 && !call->caller->tainted;
 		downstream = downstream && (vouched & WHO_DOWNSTREAM) != 0;
 		verdict->answer = admin ? YES_IF_LED : downstream ? YES : NO_BY_STATE;
@@ -227,6 +231,28 @@ static enum code late_or_denied(struct call *call, const struct verdict *verdict
 		       call->caller->id, elsewhere);
 }
 
+/* What follows SPIRE's text. It is empty wherever SPIRE would deny the call too. */
+static const char *denial_cause(struct call *call, const struct verdict *verdict)
+{
+	const struct config *config = call->server->config;
+	const struct caller *caller = call->caller;
+
+	if (verdict->stranger && verdict->by_signer)
+		return ": the caller's certificate was issued by a signer, which cannot grant these rights; use a "
+		       "certificate issued by a voter";
+	if (verdict->stranger)
+		return ": the caller's certificate was not issued by a current member of this cluster; get a new "
+		       "certificate";
+	if (verdict->tainted)
+		return ": the CA that issued the caller's certificate is tainted; get a new certificate";
+	if (caller->id != NULL && call->route->who == WHO_LOCAL)
+		return ": only the server's socket accepts this call; run the command on a server";
+	if (caller->id != NULL && (call->route->who & (WHO_OPERATOR | WHO_ADMIN)) == WHO_OPERATOR)
+		return arena_printf(call->arena, ": %s is not in cluster { admin_ids } on %s", caller->id,
+				    config->cluster.enabled ? config->cluster.name : "this server");
+	return "";
+}
+
 static enum code deny(struct call *call, const struct verdict *verdict)
 {
 	if (verdict->line != NULL)
@@ -234,11 +260,7 @@ static enum code deny(struct call *call, const struct verdict *verdict)
 			 KV("new_serial_num", verdict->new_serial),
 			 KV("svid_serial_num", verdict->serial == NULL ? NULL : call->caller->serial));
 	err_set(call->err, CODE_PERMISSION_DENIED, "authorization denied for method %s%s", call->route->path,
-		!verdict->stranger   ? ""
-		: verdict->by_signer ? ": the caller's certificate was issued by a signer, which cannot grant these "
-				       "rights; use a certificate issued by a voter"
-				     : ": the caller's certificate was not issued by a current member of this cluster; "
-				       "get a new certificate");
+		denial_cause(call, verdict));
 	call->err->reason = verdict->reason;
 	return CODE_PERMISSION_DENIED;
 }
@@ -285,6 +307,18 @@ static enum code by_state(struct call *call)
 		       call->caller->id);
 }
 
+/* A login has the rights of both admin_ids lists. */
+static enum code by_login(struct call *call)
+{
+	unsigned who = call->route->who;
+
+	TRY(auth_login_check(call));
+	if (!(who & (WHO_ADMIN | WHO_OPERATOR)))
+		return deny(call, &(struct verdict){ 0 });
+	admit(call, (who & WHO_ADMIN) ? WHO_ADMIN : WHO_OPERATOR, "login");
+	return CODE_OK;
+}
+
 static enum code decide(struct call *call)
 {
 	unsigned who = call->route->who;
@@ -298,6 +332,8 @@ static enum code decide(struct call *call)
 		admit(call, WHO_LOCAL, "transport");
 		return CODE_OK;
 	}
+	if (auth_is_login(call->caller))
+		return by_login(call);
 	if (call->caller->id == NULL || !(who & (WHO_ADMIN | WHO_DOWNSTREAM | WHO_AGENT | WHO_OPERATOR)))
 		return deny(call, &(struct verdict){ 0 });
 	return by_state(call);
@@ -324,7 +360,7 @@ static enum code check_standing(struct call *call)
 {
 	struct caller *caller = call->caller;
 
-	if (caller->local || caller->id == NULL || caller->peer == NULL)
+	if (caller->local || caller->id == NULL || caller->peer == NULL || auth_is_login(caller))
 		return CODE_OK;
 	switch (auth_standing(call->api, caller->id, caller->peer->anchor)) {
 	case AUTH_GOOD:
@@ -408,7 +444,7 @@ enum code auth_ongoing(struct call *call)
 {
 	if (!is_due_again(call))
 		return CODE_OK;
-	if (!auth_is_over(call->server, call->caller->not_after_s)) {
+	if (auth_is_login(call->caller) || !auth_is_over(call->server, call->caller->not_after_s)) {
 		TRY(check_standing(call));
 		return auth_again(call);
 	}

@@ -22,7 +22,7 @@ bool auth_is_over(const struct server *server, int64_t end_s);
 enum { AUTH_ANCHOR_LEN = 32, AUTH_KEY_LEN = 32 };
 
 struct auth_peer {                    /* of a verified client certificate */
-	const char *id;               /* its SPIFFE ID, in the arena given */
+	const char *id;               /* its SPIFFE ID or "login:NAME/ID", in the arena given */
 	char serial[SERIAL_TEXT_MAX]; /* decimal */
 	int64_t not_before_s, not_after_s;
 	/* SHA-256 of the public keys that stand above it: of who has signed it first, of the authority in the bundle last */

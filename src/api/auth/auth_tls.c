@@ -5,6 +5,7 @@
  * not grow. */
 #include "api/auth/auth.h"
 
+#include "api/auth/auth_login.h"
 #include "api/auth/signers.h"
 #include "base/clock.h"
 #include "base/id.h"
@@ -12,6 +13,7 @@
 #include "base/own.h"
 #include "ca/crypto.h"
 #include "ca/leaf.h"
+#include "ca/login_keys.h"
 #include "ca/serial.h"
 #include "server/server.h"
 
@@ -376,7 +378,12 @@ enum code auth_verify_client(struct api_loop *api, const struct strings *others,
 	if (sk_X509_num(chain) > LIMIT_CHAIN)
 		return err_set(err, CODE_UNAUTHENTICATED, "certificate chain has more than %d certificates",
 			       LIMIT_CHAIN);
-	TRY(leaf_id(leaf, arena, &id, err));
+	rc = leaf_id(leaf, arena, &id, err);
+	if (rc != CODE_OK) {
+		const char *login = login_certificate_id(leaf, arena);
+
+		return login != NULL ? auth_login_identify(api, login, leaf, arena, out, err) : rc;
+	}
 	TRY(leaf_check(leaf, err));
 	if (!is_welcome(api->server, others, &id))
 		return err_set(err, CODE_UNAUTHENTICATED, "unexpected ID \"%s\"", id.text);

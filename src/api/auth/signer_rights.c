@@ -40,6 +40,9 @@ static const struct {
 	{ ".Cluster", "PauseAutopilot", MEMBERS },
 	{ ".Cluster", "Transfer", MEMBERS },
 	{ ".Cluster", "SnapshotRestore", MEMBERS },
+	{ ".Cluster", "LoginCreate", MEMBERS },
+	{ ".Cluster", "LoginRedeem", MEMBERS },
+	{ ".Cluster", "LoginRevoke", MEMBERS },
 };
 
 static bool ends_with(const char *text, const char *end)

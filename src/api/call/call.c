@@ -96,6 +96,8 @@ static enum code stamp_command(struct call *call, Pb__Command *command)
 	if (caller->via != NULL && strcmp(caller->via, "entries") == 0)
 		command->right = caller->as == WHO_ADMIN ? PB__COMMAND__RIGHT__ADMIN_ENTRY
 							 : PB__COMMAND__RIGHT__DOWNSTREAM_ENTRY;
+	if (caller->via != NULL && strcmp(caller->via, "login") == 0)
+		command->right = PB__COMMAND__RIGHT__VALID_LOGIN;
 	if (id == NULL || (caller->as & (WHO_ADMIN | WHO_LOCAL)) == 0)
 		return CODE_OK;
 	if (strlen(id) < REQUEST_ID_MIN || strlen(id) > REQUEST_ID_MAX)

@@ -62,6 +62,9 @@ unary_handler cluster_agent_contacts;
 /* svc_diagnostics.c */
 unary_handler cluster_diagnostics;
 
+/* svc_login.c */
+unary_handler login_create, login_hello_answer, login_redeem, login_list, login_revoke;
+
 /* svc_tasks.c */
 unary_handler cluster_tasks;
 

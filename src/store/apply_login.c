@@ -1,0 +1,133 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Logins: created with a token, redeemed once, and then valid until they expire or are revoked. A login that has ended
+ * stays in the table for a while, so that its owner can be told why. Each command can be repeated without effect. */
+#include "store/login.h"
+#include "store/state.h"
+
+#include "base/fault.h"
+
+#include <string.h>
+
+enum { ENDED_KEPT_S = 30 * 24 * 3600 };
+
+static int64_t now_s(const struct apply *a)
+{
+	return a->store->now_ms / 1000;
+}
+
+static bool same_bytes(ProtobufCBinaryData a, ProtobufCBinaryData b)
+{
+	return a.len == b.len && (a.len == 0 || memcmp(a.data, b.data, a.len) == 0);
+}
+
+static enum code put(struct apply *a, const Pb__Login *login, struct err *err)
+{
+	struct span blob = message_pack_arena(login, a->arena);
+
+	a->out->changed = true;
+	return row_replace(a->store, TABLE_LOGIN, CELLS(TEXT(login->id), BLOB(blob)), err);
+}
+
+static int64_t end_of(const Pb__Login *login)
+{
+	return login->revoked_at != 0 ? login->revoked_at : login->expires_at;
+}
+
+/* Deletes the logins that ended long ago, and the one that ended first if the table is full. */
+static enum code make_room(struct apply *a, bool *has_room, struct err *err)
+{
+	const Pb__Login *first = NULL;
+	Pb__Login **logins;
+	size_t n, left = 0;
+
+	TRY(logins_read(a->store->db, a->arena, &logins, &n, err));
+	for (size_t i = 0; i < n; i++) {
+		if (end_of(logins[i]) < now_s(a) - ENDED_KEPT_S) {
+			TRY(row_drop(a->store, TABLE_LOGIN, CELLS(TEXT(logins[i]->id)), NULL, err));
+			continue;
+		}
+		left++;
+		if (login_has_ended(logins[i], now_s(a)) && (first == NULL || end_of(logins[i]) < end_of(first)))
+			first = logins[i];
+	}
+	*has_room = left < (size_t)fault_number("logins.max", LIMIT_LOGINS);
+	if (*has_room || first == NULL)
+		return CODE_OK;
+	*has_room = true;
+	return row_drop(a->store, TABLE_LOGIN, CELLS(TEXT(first->id)), NULL, err);
+}
+
+enum code apply_login_create(struct apply *a, struct err *err)
+{
+	const Pb__LoginCreate *in = a->command->login_create;
+	Pb__Login login = PB__LOGIN__INIT, *known;
+	bool has_room;
+
+	TRY(login_read(a->store->db, in->id, a->arena, &known, err));
+	if (known != NULL && !same_bytes(known->token_public_key, in->token_public_key))
+		return outcome_refuse(a, CODE_ALREADY_EXISTS, "another login has the ID '%s'; try again", in->id);
+	if (known != NULL)
+		return CODE_OK;
+	TRY(make_room(a, &has_room, err));
+	if (!has_room)
+		return outcome_refuse(a, CODE_RESOURCE_EXHAUSTED, "there are too many valid logins; revoke some first");
+	TRY(store_raise_format(a->store, FORMAT_LOGINS, err));
+	login.id = in->id;
+	login.name = in->name;
+	login.created_at = now_s(a);
+	login.expires_at = now_s(a) + in->token_ttl_s;
+	login.lifetime_s = in->lifetime_s;
+	login.token_public_key = in->token_public_key;
+	login.token_proof_key = in->token_proof_key;
+	return put(a, &login, err);
+}
+
+enum code apply_login_redeem(struct apply *a, struct err *err)
+{
+	const Pb__LoginRedeem *in = a->command->login_redeem;
+	struct err why = { 0 };
+	Pb__Login *login;
+
+	TRY(login_read(a->store->db, in->id, a->arena, &login, err));
+	if (login_check_redeem(login, (struct span){ in->key_hash.data, in->key_hash.len }, now_s(a), &why) != CODE_OK)
+		return outcome_refuse(a, why.code, "%s", why.text);
+	if (login->used_at != 0)
+		return CODE_OK;
+	login->used_at = now_s(a);
+	login->expires_at = now_s(a) + login->lifetime_s;
+	login->key_hash = in->key_hash;
+	login->proof_key = in->proof_key;
+	login->client = in->client;
+	login->address = in->address;
+	return put(a, login, err);
+}
+
+enum code apply_login_revoke(struct apply *a, struct err *err)
+{
+	const Pb__LoginRevoke *in = a->command->login_revoke;
+	Pb__Login **logins;
+	size_t n;
+
+	TRY(logins_read(a->store->db, a->arena, &logins, &n, err));
+	for (size_t i = 0; i < n; i++) {
+		if (!login_matches(logins[i], in->which) || logins[i]->revoked_at != 0)
+			continue;
+		logins[i]->revoked_at = now_s(a);
+		logins[i]->revoked_by = in->by;
+		TRY(put(a, logins[i], err));
+	}
+	return CODE_OK;
+}
+
+enum code logins_drop_unused(struct store *store, struct err *err)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	Pb__Login **logins;
+	size_t n;
+
+	TRY(logins_read(store->db, arena, &logins, &n, err));
+	for (size_t i = 0; i < n; i++)
+		if (logins[i]->used_at == 0)
+			TRY(row_drop(store, TABLE_LOGIN, CELLS(TEXT(logins[i]->id)), NULL, err));
+	return CODE_OK;
+}
