@@ -202,6 +202,8 @@ void credentials_done(struct credentials *credentials)
 static enum code explain_handshake(const struct credentials *credentials, const char *address, enum code rc,
 				   struct err *err)
 {
+	if (err->reason == REASON_WRONG_PROTOCOL)
+		return err_set(err, CODE_PERMISSION_DENIED, "%s", err->text);
 	if (credentials->svid_path != NULL && err->reason == REASON_UNVERIFIED)
 		return err_wrap(err, CODE_PERMISSION_DENIED,
 				"%s lacks the CA that the server at %s uses now (" NEW_SVID ")",

@@ -89,11 +89,10 @@ static enum code make_schema(struct store *store, struct err *err)
 
 	TRY(db_exec(store->db, "BEGIN IMMEDIATE", err));
 	TRY(db_exec(store->db, schema_text, err));
-	snprintf(
-		text, sizeof text,
-		"PRAGMA application_id = %d; PRAGMA user_version = %d;"
+	snprintf(text, sizeof text,
+		 "PRAGMA application_id = %d; PRAGMA user_version = %d;"
 		 "INSERT INTO meta VALUES(1, '', 0, 0, x'', 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0)",
-		STATE_APPLICATION_ID, FORMAT_FIRST);
+		 STATE_APPLICATION_ID, FORMAT_FIRST);
 	TRY(db_exec(store->db, text, err));
 	store->trust_domain = xstrdup("");
 	digest_numbers(store, store->digest, store->numbers, true);

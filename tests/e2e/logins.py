@@ -1,0 +1,53 @@
+# SPDX-License-Identifier: Apache-2.0
+"""An administrator's own machine: a home directory for contexts, and no server.
+
+    laptop = Laptop(w).login(node)
+    laptop.cli("entry", "count")
+"""
+import json
+import os
+
+from lib import SERVER, Process, check, run
+
+
+def login_token(node, *flags):
+    return json.loads(node.cli("login", "token", "-output", "json", *flags))["token"]
+
+
+class Laptop:
+    def __init__(self, world, name="laptop", env=None):
+        self.world, self.name = world, name
+        self.home = os.path.join(world.dir, name)
+        self.contexts = os.path.join(self.home, "trefoil", "contexts")
+        self.env = {"XDG_CONFIG_HOME": self.home, **(env or {})}
+
+    def login(self, node, *flags):
+        """Logs in under this machine's name. The flags are those of `login token`."""
+        self.cli("login", login_token(node, "-name", self.name, *flags))
+        return self
+
+    def cli(self, *args, code=0, stdin=None, seconds=60, env=None):
+        """Returns the standard output, or with code=None (status, stdout, stderr)."""
+        done = run([SERVER, *args], stdin, seconds, {**os.environ, **self.env, **(env or {})})
+        if code is None:
+            return done
+        check(done[0] == code, lambda: "%s: exit status %d, want %d\n%s%s" % (" ".join(args), done[0], code, *done[1:]))
+        return done[1]
+
+    def error(self, *args, **more):
+        """The command must fail. Returns its standard error."""
+        status, out, err = self.cli(*args, code=None, **more)
+        check(status == 1, lambda: "%s: exit status %d, want 1\n%s%s" % (" ".join(args), status, out, err))
+        return err
+
+    def spawn(self, name, *args):
+        return Process(self.world, name, [SERVER, *args], self.env).spawn()
+
+    def context(self, name="example.org"):
+        with open(os.path.join(self.contexts, name + ".json")) as f:
+            return json.load(f)
+
+    def edit_context(self, name="example.org", **fields):
+        changed = {**self.context(name), **fields}
+        with open(os.path.join(self.contexts, name + ".json"), "w") as f:
+            json.dump(changed, f)

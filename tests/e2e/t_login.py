@@ -1,0 +1,273 @@
+# SPDX-License-Identifier: Apache-2.0
+"""Logins: remote administration that needs no SVID, and outlasts the CAs."""
+import json
+import os
+import re
+import socket
+import ssl
+import stat
+import threading
+
+import h2
+import wire
+from cluster import Cluster, Node
+from lib import TD, Fail, check, free_port, has, peer_tool, same, test, tool, until
+from logins import Laptop, login_token
+
+DAY = 86400
+ENTRY = ["entry", "create", "-parentID", "spiffe://example.org/host", "-selector", "unix:uid:1", "-spiffeID"]
+
+
+def address(node):
+    return "127.0.0.1:%d" % node.port
+
+
+def states(cli, *flags):
+    logins = json.loads(cli("login", "list", "-output", "json", *flags))["logins"]
+    return [(login["name"], login["state"]) for login in logins]
+
+
+def roots(node):
+    return {root["asn1"] for root in node.call("Bundle.GetBundle")["x509_authorities"]}
+
+
+def certificate(w, name, login_id, key=None):
+    """What a client with this login presents in TLS -> (certificate file, key file)."""
+    path = w.write(name + ".key", key or tool("openssl", "ecparam", "-name", "prime256v1", "-genkey", "-noout"))
+    tool("openssl", "req", "-x509", "-new", "-key", path, "-subj", "/O=test", "-out", "%s/%s.pem" % (w.dir, name),
+         "-addext", "subjectAltName=DNS:%s.login.invalid" % login_id)
+    return "%s/%s.pem" % (w.dir, name), path
+
+
+@test("login-single-server")
+def single_server(w):
+    """A token works once, and only its key gives rights. Each refusal names its cause."""
+    s = w.server(server="audit_log_enabled = true").start()
+    alice, thief = Laptop(w, "alice"), Laptop(w, "thief")
+    token = login_token(s, "-name", "alice")
+    same("an unused token", states(s.cli), [("alice", "unused")])
+    has("a cut token", alice.error("login", token[:-9]), "the login token is", "copy the whole token")
+    has("login", alice.cli("login", "-", stdin="Token: %s\n" % token), "Logged in to example.org as alice until")
+    same("the files", os.listdir(alice.contexts), ["example.org.json"])
+    same("the mode", stat.S_IMODE(os.stat(alice.contexts + "/example.org.json").st_mode), 0o600)
+    context = alice.context()
+    alice.cli("login", token)
+    same("the context after a second run", alice.context(), context)
+    has("a used token", thief.error("login", token), "was already used at", "login revoke " + context["login_id"])
+    same("what a refused login leaves", os.listdir(thief.contexts), [])
+
+    alice.cli(*ENTRY, "spiffe://example.org/web")
+    has("the audit log", s.log(), "authorized_via=login", 'caller_id="login:alice/%s"' % context["login_id"])
+    check(token not in s.log(), "the token is in the log")
+    has("a token from afar", alice.error("login", "token", "-server", address(s)), "run the command on a server")
+    has("a command for the socket", alice.error("logger", "get", "-context", TD), "works only on a node's socket")
+
+    try:
+        forged = s.link(certificate(w, "forged", context["login_id"])).call("Entry.CountEntries", [{}])
+    except (OSError, EOFError, ValueError, Fail) as e:
+        forged = e
+    check(isinstance(forged, Exception), "another key with the login's ID got an answer: %s" % (forged,))
+    link = s.link(certificate(w, "real", context["login_id"], context["key"]))
+    same("the login's key", link.call("Entry.CountEntries", [{}])[1], 0)
+    same("a call for agents", wire.CODES[link.call("Entry.GetAuthorizedEntries", [{}])[1]], wire.CODES[7])
+
+    s.kill()
+    s.start()
+    has("after a restart", alice.cli("entry", "count"), "1 registration entry")
+    link = s.link(certificate(w, "real", context["login_id"], context["key"]))
+    same("before the revocation", link.call("Entry.CountEntries", [{}])[1], 0)
+    has("an unknown name", s.cli("login", "revoke", "-socketPath", s.sock, "bob", code=None)[2], "no login has")
+    s.cli("login", "revoke", "alice")
+    _, code, text, _ = link.call("Entry.CountEntries", [{}])
+    same("an open connection", (code, "was revoked at" in text), (16, True))
+    has("a revoked login", alice.error("entry", "count"), "Error: the login 'alice' was revoked at", "login token")
+    same("the lists", (states(s.cli), states(s.cli, "-all")), ([], [("alice", "revoked")]))
+    alice.cli("logout")
+    same("after logout", os.listdir(alice.contexts), [])
+
+
+@test("login-ends")
+def ends(w):
+    """Tokens and logins expire, and a full table drops the logins that have ended."""
+    s = w.server(env={"TREFOIL_SET": "logins.max=3"}).start()
+    laptop = Laptop(w)
+    late = login_token(s, "-name", "late", "-ttl", "1s")
+    laptop.login(s, "-lifetime", "1s")
+    until("both have expired", lambda: states(s.cli) == [], 20)
+    has("an expired token", Laptop(w, "late").error("login", late), "the login token 'late' expired at")
+    has("an expired login", laptop.error("status"), "the login 'laptop' expired at")
+    for name in "abc":
+        login_token(s, "-name", name)
+    has("a forgotten login", laptop.error("status"), "the login of context 'example.org' expired at")
+    has("a full table", s.cli("login", "token", code=None)[2], "too many valid logins")
+    for flags, cause in [(["-lifetime", "367d"], "between 1 second and 366 days"), (["-lifetime", "soon"], "30d or 8h"),
+                         (["-ttl", "169h"], "between 1 second and 7 days"), (["-name", "a/b"], "-name must have"),
+                         (["-address", "https://host:1"], "expected HOST:PORT")]:
+        has(" ".join(flags), s.cli("login", "token", *flags, code=None)[2], cause)
+
+
+@test("login-contexts")
+def contexts(w):
+    """Two servers with one trust domain: each command goes to the chosen one."""
+    production, staging = (w.server(name, home=name + "-home").start() for name in ("production", "staging"))
+    production.cli(*ENTRY, "spiffe://example.org/web")
+    laptop = Laptop(w).login(production)
+    token = login_token(staging)
+    has("a name that is taken", laptop.error("login", token), "pass -name NAME", "has not been used")
+    laptop.cli("login", token, "-name", "staging")
+
+    def count(*flags, **more):
+        return int(laptop.cli("entry", "count", *flags, **more).split()[0])
+    same("the newest context", count(), 0)
+    same("-context", count("-context", TD), 1)
+    same("the variable", count(env={"TREFOIL_CONTEXT": TD}), 1)
+    same("-socketPath", count("-socketPath", production.sock), 1)
+    same("the socket's variable", count(env={"TREFOIL_SOCKET": production.sock}), 1)
+    has("another cluster's address", laptop.error("status", "-server", address(production)), "does not know the login")
+    laptop.cli("context", "use", TD)
+    same("context use", count(), 1)
+    check(re.search(r"(?m)^\* +example.org .*\n +staging ", laptop.cli("context", "list")), "the current context")
+    has("an unknown context", laptop.error("context", "use", "prod"), 'there is no context "prod"')
+
+    laptop.login(production)
+    same("a renewal", sorted(states(laptop.cli, "-all")), [("laptop", "active"), ("laptop", "revoked")])
+    laptop.edit_context(addresses=[])
+    has("a damaged file", laptop.error("status"), "example.org.json is damaged", '"addresses"')
+    laptop.cli("logout", "-force")
+    staging.kill()
+    has("logout without a server", laptop.error("logout", "staging", "-timeout", "1s"), "add -force")
+    staging.start()
+    laptop.cli("logout", "staging")
+    same("logout revokes", states(staging.cli), [])
+
+
+def impostor(w, facts):
+    """Answers every call with a LoginHello that has no valid proof -> its port, and the requests that it got."""
+    cert, key = certificate(w, "impostor", "0" * 12)
+    tool("openssl", "req", "-x509", "-new", "-key", key, "-subj", "/O=test", "-out", cert,
+         "-addext", "subjectAltName=URI:spiffe://example.org/spire/server", "-addext", "basicConstraints=CA:FALSE")
+    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    tls.load_cert_chain(cert, key)
+    tls.set_alpn_protocols(["h2"])
+    listener, connections = socket.create_server(("127.0.0.1", 0)), []
+    hello = b"\x0a" + bytes([len(facts)]) + facts + b"\x12\x20" + bytes(32)
+    headers = b"\x88\x0f\x10\x10application/grpc"
+
+    def serve():
+        while True:
+            with tls.wrap_socket(listener.accept()[0], server_side=True) as link:
+                connections.append(link)
+                link.sendall(h2.frame(4))
+                got = b""
+                while (more := link.recv(4096)) and (got := got + more) and b"0123456789ab" not in got:
+                    pass
+                link.sendall(h2.frame(1, 4, 1, headers) + h2.frame(0, 0, 1, len(hello).to_bytes(5, "big") + hello)
+                             + h2.frame(1, 5, 1, b"\x00\x0bgrpc-status\x010"))
+                while link.recv(4096):
+                    pass
+    threading.Thread(target=serve, daemon=True).start()
+    return listener.getsockname()[1], connections
+
+
+@test("login-impostor")
+def login_impostor(w):
+    """A server without the proof key gets no second connection, whatever bundle it offers."""
+    laptop = Laptop(w).login(w.server().start())
+    port, connections = impostor(w, b"\x0a\x04root")
+    laptop.edit_context(addresses=["127.0.0.1:%d" % port], login_id="0123456789ab")
+    has("the refusal", laptop.error("entry", "count"), "cannot prove that it belongs to this login's cluster")
+    same("connections", len(connections), 1)
+
+
+@test("login-after-a-week", limit=180)
+def after_a_week(w):
+    """Nobody uses the login for a week, so no CA of its first day is left. After 30 days it has expired."""
+    clock = w.write("clock", "%-15d" % 0)
+    env = {"LD_PRELOAD": w.preload("faultclock"), "FAULTCLOCK": clock}
+    s = w.server(env=env).start()
+    laptop = Laptop(w, env=env).login(s)
+    first = roots(s)
+
+    def skip_to(days):
+        s.stop()
+        w.write("clock", "%-15d" % (days * DAY))
+        s.start()
+    skip_to(7)
+    until("the server has a new CA", lambda: roots(s) - first, 30)
+    laptop.cli(*ENTRY, "spiffe://example.org/web")
+    skip_to(31)
+    until("the login has expired", lambda: "expired at" in laptop.cli("entry", "count", code=None)[2], 30)
+
+
+@test("login-cluster", limit=180)
+def cluster(w):
+    """A login follows the members, works without a quorum, and is revoked on all nodes at once."""
+    c = Cluster(w, 1)
+    first = c.nodes[0]
+    alice = Laptop(w, "alice").login(first)
+    token = login_token(first, "-name", "bob")
+    c.join()
+    c.join()
+    first.cli("cluster", "wait", "-members", "3")
+    alice.cli("status")
+    same("the addresses", sorted(alice.context()["addresses"]), sorted(map(address, c.nodes)))
+
+    bob = Laptop(w, "bob")
+    has("a dead address", bob.error("login", token, "-server", "127.0.0.1:%d" % free_port(), "-timeout", "1s"),
+        "Run the same command again")
+    unfinished = bob.context(os.listdir(bob.contexts)[0][:-len(".json")])
+    bob.cli("login", token, "-server", address(c.nodes[2]))
+    same("the key of the first attempt", bob.context()["key"], unfinished["key"])
+    alice.cli("cluster", "token")
+    alice.cli("login", "revoke", "bob")
+    for node in c.nodes:
+        has("bob at " + node.name, bob.error("status", "-server", address(node)), "revoked at", "by login:alice/")
+
+    first.kill()
+    alice.cli(*ENTRY, "spiffe://example.org/web")
+    check(alice.context()["addresses"][0] != address(first), "the next command would try the dead node first")
+    c.nodes[1].kill()
+    until("the status shows it", lambda: "no quorum" in alice.cli("status", "-timeout", "5s", code=None)[1], 60)
+
+
+@test("login-older-member", needs="0.2.0", limit=180)
+def older_member(w):
+    """No login is created while a member could not apply it. A single server's state then has a newer format."""
+    old = peer_tool("0.2.0")
+    c = Cluster(w, 1, binary=old)
+    new = Node(w, "n2").start("-join", c.nodes[0].token())
+    new.cli("cluster", "wait", "-members", "2")
+    has("the refusal", new.cli("login", "token", code=None)[2], "member 'n1' (version 0.2.0)", "upgrade that member")
+    has("the old server", c.nodes[0].cli("login", "token", code=None)[2], "does not support this command")
+
+    s = w.server("single", home="single-home").start()
+    s.stop()
+    w.server("rolled-back", home="single-home", binary=old).start().stop()
+    login_token(s.start())
+    s.stop()
+    back = w.server("too-late", home="single-home", binary=old).spawn()
+    same("a rollback after the first login", back.exit_code(), 1)
+    has("its cause", back.log(), "has format 2")
+
+
+@test("admin-svid-refusals")
+def admin_svid_refusals(w):
+    """The ways in which an admin SVID stops working are named at once."""
+    admin = "spiffe://example.org/admin"
+    node = Cluster(w, 1, server='admin_ids = ["%s"]' % admin).nodes[0]
+    laptop = Laptop(w)
+
+    def mint(name, spiffe_id=admin, server=node, ttl="1h"):
+        os.mkdir(w.dir + "/" + name)
+        server.cli("x509", "mint", "-spiffeID", spiffe_id, "-ttl", ttl, "-write", w.dir + "/" + name)
+        return ["-server", address(node), "-timeout", "1h", "-svid", w.dir + "/" + name]
+    short, good, nobody = mint("short", ttl="1s"), mint("good"), mint("nobody", "spiffe://example.org/web")
+    foreign = mint("foreign", server=w.server("other", home="other-home").start())
+    has("one list", laptop.error("cluster", "token", *good), admin + " is not in cluster { admin_ids } on n1")
+    has("no list", laptop.error("entry", "count", *nobody), "spiffe://example.org/web is not an administrator on")
+    has("an old bundle", laptop.error("status", *foreign), "bundle.pem lacks the CA that the server at")
+    has("an untrusted SVID", laptop.error("status", *foreign, "-bundle", w.dir + "/good/bundle.pem"), "rejects")
+    has("a URL", laptop.error("status", "-server", "https://" + address(node)), "expected HOST:PORT, got the URL")
+    check(laptop.error("status", "-server", address(node)).startswith("Error: -server requires"), "a usage error")
+    has("the peer port", laptop.error("status", *good, "-server", "127.0.0.1:%d" % node.peer_port), "the peer port")
+    until("the SVID has expired", lambda: "short/svid.pem expired at" in laptop.cli("status", *short, code=None)[2], 20)
