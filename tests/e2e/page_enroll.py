@@ -20,6 +20,7 @@ def enroll_by_page(room, page, server):
     page.type(host, ENROLL)
     page.type(server, CHECK, 0)
     page.type(host, CHECK, 1)
+    page.type(host, "Show the agent's status")
     later_days(server, host, token)
     page.type(server, CHECK, 2)
     host.off()

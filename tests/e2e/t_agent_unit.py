@@ -2,7 +2,7 @@
 """The agent's attestors work under the restrictions of deploy/trefoil-agent.service."""
 import shutil
 
-from lib import OUR_AGENT, ROOT, SERVER, TD, same, test, until
+from lib import OUR_AGENT, ROOT, SERVER, TD, check, has, same, test, until
 from machine import Machine, Network, needs_machines
 
 SERVER_CONF = """server { bind_address = "127.0.0.1" trust_domain = "%s" data_dir = "/var/lib/server" }
@@ -44,10 +44,21 @@ def agent_unit(w):
         fetch = ("systemd-run --wait --pipe --collect --unit web -p User=nobody -p ProtectSystem=yes "
                  "trefoil-agent api fetch x509 -timeout 30s")
         until("the service gets its SVID", lambda: "spiffe://%s/web" % TD in m.run(fetch, code=None), 20)
+        has("the status", m.run("trefoil-agent status"), ": healthy", "spiffe://%s/spire/agent/join_token/" % TD)
+        check("Agent ID" not in m.run("setpriv --reuid 1000 trefoil-agent status"), "another user sees the details")
+        m.run("sed -i '1a log_level = \"DEBUG\"' /etc/trefoil/agent.conf; systemctl reload trefoil-agent")
+        until("the new log level", lambda: "new_log_level=debug" in m.run("journalctl -u trefoil-agent"), 20)
         inside = "nsenter -m -t $(systemctl show -P MainPID trefoil-agent) "
         for path in "/usr/bin", "/proc/sys/kernel/hostname", "/sys/fs/cgroup":
             same(path, m.run(inside + "findmnt -no VFS-OPTIONS -T " + path).splitlines()[-1][:3], "ro,")
         for setting in "ProtectKernelLogs", "ProtectKernelModules", "RestrictSUIDSGID":
             same(setting, m.run("systemctl show -P %s trefoil-agent" % setting), "yes\n")
+
+        # An agent that has no SVID and no server opens only its status socket.
+        m.run("systemctl stop trefoil-agent; rm -r /usr/local/var/spire/*; sed -i s/8081/8089/ /etc/trefoil/agent.conf;"
+              "systemctl start --no-block trefoil-agent")
+        until("the status before attestation",
+              lambda: "has not attested yet" in m.run("trefoil-agent status", code=None), 20)
+        m.run("trefoil-agent status", code=4)
     finally:
         m.off()

@@ -117,9 +117,33 @@ def check_supervision(host):
     same("restarts", unit(host, "NRestarts"), "0")
     host.run("kill -STOP " + unit(host, "MainPID"))
     until("a server that hangs is restarted", lambda: restarted(1), 60)
-    host.run("kill -HUP " + unit(host, "MainPID"))
-    until("SIGHUP terminates the server", lambda: restarted(2), 60)
-    check("stopped gracefully" not in host.run("journalctl --sync; journalctl -u trefoil"), "SIGHUP was handled")
+
+
+def check_reload(host, page):
+    """The server runs as a dynamic user, which cannot read the original file."""
+    def edit(script):
+        host.type("editor /etc/trefoil/server.conf", edit=script)
+
+    def has_level(level):
+        return "Logger Level : " + level in host.run("trefoil logger get")
+
+    heading, pid = "Reload the configuration", unit(host, "MainPID")
+    host.run("chmod 600 /etc/trefoil/server.conf; cp /etc/trefoil/server.conf /root/original.conf")
+    edit(setting(page.samples[heading][0]))
+    page.type(host, heading)
+
+    edit('s/(ca_ttl += )"24h"/\\1"oops"/')
+    host.run("systemctl reload trefoil", code=1)
+    has("an invalid file", host.run("trefoil reload", code=1), "cannot reload the configuration", "oops")
+    edit("s/oops/48h/")
+    has("another key", host.run("trefoil reload"), "server.ca_ttl: changed, but needs a restart")
+
+    for level in "debug", "warn", "info":
+        edit('s/(log_level += )"[A-Za-z]+"/\\1"%s"/' % level)
+        host.run("kill -HUP " + pid)
+        until("SIGHUP applies the level " + level, lambda: has_level(level), 30)
+    host.run("cp /root/original.conf /etc/trefoil/server.conf; systemctl reload trefoil")
+    same("the process", unit(host, "MainPID"), pid)
 
 
 def check_log_files(host, page, audit):
@@ -149,6 +173,7 @@ def single_server(room, page, audit):
     page.type(host, "Logs")
     check("level=info" not in host.type("journalctl -u trefoil -p warning"), "the journal does not know the levels")
     check_supervision(host)
+    check_reload(host, page)
     check_log_files(host, page, audit)
 
     page.type(host, "Take a core dump")
@@ -159,6 +184,7 @@ def single_server(room, page, audit):
     has("another user", host.run("setpriv --reuid 1000 trefoil status", code=1),
         "The current user cannot open /run/trefoil/api.sock")
     host.type("trefoil status -socketPath /tmp/spire-server/private/api.sock", "Error: ... no such file")
-    host.type("systemctl stop trefoil")
+    host.type("systemctl stop trefoil; rm /etc/trefoil/server.conf")
+    host.type("systemctl start trefoil", "Assertion failed on job for trefoil.service", fails=True)
     host.type("trefoil status",
               "Error: ... No server is listening at /tmp/spire-server/private/api.sock or /run/trefoil/api.sock")

@@ -194,6 +194,7 @@ def packages(w):
 
 
 SOCK = "/run/trefoil/api.sock"
+MAIN_PID = "systemctl show -P MainPID trefoil"
 
 
 @test("packages-deb", limit=400, agent=True)
@@ -297,9 +298,38 @@ def on_all(w, machines, name, *argv):
     return said
 
 
+def one_at_a_time(w, net, machines, name, *argv):
+    """Runs a command that restarts the service on all machines at once -> what they said."""
+    log = w.write(name + "-away", "")
+    watch = subprocess.Popen(["nsenter", "--net=/proc/%d/ns/net" % net.holder.pid, sys.executable, "-c", WATCH, log])
+    w.children.append(watch)
+    before = [m.run(MAIN_PID) for m in machines]
+    said = on_all(w, machines, name, *argv)
+    watch.kill()
+    for m, pid, text in zip(machines, before, said):
+        has(name, text, "version 99999 is running")
+        check(m.run(MAIN_PID) not in (pid, "0\n"), m.name + " was not restarted")
+    with open(log) as f:
+        seen = f.read().split()
+    check(len(seen) > 20 and "1" in seen, "the restarts were seen: %s" % seen[-50:])
+    check(max(seen) == "1", "never two of them were away: %s" % seen)
+    return said
+
+
+def reload_all(machines):
+    """Each node applies both admin_ids lists without a restart, and each is told in another way."""
+    for m, command in zip(machines, ("systemctl reload trefoil", "kill -HUP $(%s)" % MAIN_PID, "trefoil reload")):
+        pid = m.run(MAIN_PID)
+        m.run("sed -i 's/# admin_ids/admin_ids/' /etc/trefoil/server.conf; " + command)
+        log = until("%s has reloaded" % m.name,
+                    lambda: "Configuration reloaded" in (text := m.run("journalctl -u trefoil")) and text, 30)
+        has(command, log, "Admin IDs changed", "key=server.admin_ids", "key=cluster.admin_ids")
+        same("the process after " + command, m.run(MAIN_PID), pid)
+
+
 @test("packages-cluster-updated", limit=500, needs="root systemd")
 def cluster_updated(w):
-    """Three machines get the new package at the same moment: they restart one after the other."""
+    """Three machines restart one after the other, for a new package and for `trefoil restart`. They also reload."""
     needs_packages()
     first, later = packages(w)
     net, machines = Network(w), []
@@ -317,16 +347,10 @@ def cluster_updated(w):
                 m.run("umask 077; echo %s > /etc/trefoil/join" % token)
             m.run("systemctl enable --now trefoil")
             until("%d members" % n, lambda: "Error" not in machines[0].run("trefoil cluster wait -members %d -leader -timeout 5s -socketPath %s" % (n, SOCK), code=None), 40)
-        log = w.write("away", "")
-        watch = subprocess.Popen(["nsenter", "--net=/proc/%d/ns/net" % net.holder.pid, sys.executable, "-c", WATCH, log])
-        w.children.append(watch)
-        for said in on_all(w, machines, "later", "dpkg", "-i", later):
-            has("the update", said, "version 99999 is running")
-        watch.kill()
-        with open(log) as f:
-            seen = f.read().split()
-        check(len(seen) > 20 and "1" in seen, "the restarts were seen: %s" % seen[-50:])
-        check(max(seen) == "1", "never two of them were away: %s" % seen)
+        one_at_a_time(w, net, machines, "later", "dpkg", "-i", later)
+        reload_all(machines)
+        said = one_at_a_time(w, net, machines, "restart", "trefoil", "restart")
+        check("pausing" not in "".join(said), "the nodes did not use the restart lock: %s" % said)
         machines[2].off()
         has("a restart beside a dead node", machines[0].run("/usr/share/trefoil/restart -t 4", code=1),
             "not all cluster members are up: n3; the service was not restarted")

@@ -53,20 +53,19 @@ static const char intro[] =
 	"\n"
 	"## Apply a change\n"
 	"\n"
-	"The agent reads the file only at startup, so **every change needs a restart**. An agent that uses a join\n"
-	"token and KeyManager `memory` needs a new token after each restart.\n"
+	"A reload applies `log_level`. **Every other key needs a restart.** An agent that uses a join token and\n"
+	"KeyManager `memory` needs a new token after each restart.\n"
 	"\n"
 	"The following can change while the agent runs:\n"
 	"\n"
 	"| What | When it takes effect |\n"
 	"|---|---|\n"
+	"| `log_level` | Run `systemctl reload trefoil-agent`, or send `SIGHUP`. |\n"
 	"| The log file, after you rotate it | Send `SIGUSR2` to reopen `log_file`. |\n"
 	"| An external plugin's `plugin_data_file` | Send `SIGUSR1` to reload it. |\n"
 	"| The bootstrap bundle | Loaded each time the agent bootstraps. See `rebootstrap_mode`. |\n"
 	"| The token or certificate files of the NodeAttestor | Read for each attestation. |\n"
-	"| The kubelet credentials of WorkloadAttestor `k8s` | Reloaded every `reload_interval`. |\n"
-	"\n"
-	"Do not send `SIGHUP`: it terminates the agent.\n";
+	"| The kubelet credentials of WorkloadAttestor `k8s` | Reloaded every `reload_interval`. |\n";
 
 static const char plugins[] =
 	"Each plugin is a block `TYPE \"NAME\" { ... }` inside `plugins`. The plugin's own keys go in its "

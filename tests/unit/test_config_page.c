@@ -59,22 +59,22 @@ static const char intro[] =
 	"\n"
 	"## Apply a change\n"
 	"\n"
-	"The server reads the file only at startup, so **every change needs a restart**. In a cluster, each node has\n"
-	"its own file. Restart one node at a time, as [Run the service](service.md#restart-a-node) describes.\n"
+	"A [reload](service.md#reload-the-configuration) applies `log_level` and both `admin_ids` lists. **Every other\n"
+	"key needs a [restart](service.md#restart-a-node).** In a cluster, each node has its own file.\n"
 	"\n"
 	"The following can change while the server runs:\n"
 	"\n"
 	"| What | When it takes effect |\n"
 	"|---|---|\n"
-	"| The log level | Run `trefoil logger set -level debug`. A restart restores `log_level`. |\n"
+	"| `admin_ids` and `log_level` | Run `systemctl reload trefoil`, or send `SIGHUP`. |\n"
+	"| The log level, temporarily | Run `trefoil logger set -level debug`. A restart restores `log_level`. |\n"
 	"| The log file, after you rotate it | Send `SIGUSR2` to reopen `log_file`. |\n"
 	"| An external plugin's `plugin_data_file` | Send `SIGUSR1` to reload it. |\n"
 	"| The bundle endpoint's `serving_cert_file` files | Reloaded every `file_sync_interval`. |\n"
 	"| The files in `telemetry.Prometheus.tls` | Reloaded when they change. |\n"
 	"| The files of UpstreamAuthority `disk` | Reloaded each time the upstream CA signs a new CA. |\n"
 	"\n"
-	"Do not send `SIGHUP`: it terminates the server. For signals and the systemd unit, see the\n"
-	"[service guide](service.md).\n";
+	"For signals and the systemd unit, see the [service guide](service.md).\n";
 
 static const char plugins[] =
 	"Each plugin is a block `TYPE \"NAME\" { ... }` inside `plugins`. The plugin's own keys go in its `plugin_data`\n"
