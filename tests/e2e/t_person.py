@@ -66,7 +66,7 @@ def mistypes(w):
         same(typed, code, status)
         has(typed, err.splitlines()[-1], last)
         check(last not in run([spire] + typed.split())[2], "spire-server says " + last)
-    has("a wrong value", run([SERVER, "entry", "show", "-output", "yaml"])[2], "(pretty or json)")
+    has("a wrong value", run([SERVER, "entry", "show", "-output", "yaml"])[2], "(pretty, table or json)")
     has("a word too many", run([SERVER, "entry", "show", "-socketPath", w.dir + "/none", "web"])[2],
         'Warning: ignoring the unexpected argument "web"')
     commands = all_commands()
