@@ -258,14 +258,6 @@ const char *reach_server(const struct reach *reach, size_t n)
 	return n < reach->n ? reach->servers[n] : NULL;
 }
 
-const struct client_options *reach_options(const struct reach *reach)
-{
-	static struct client_options local;
-
-	local.unix_path = reach->socket;
-	return reach->n > 0 ? &reach->credentials.options : &local;
-}
-
 const struct context *reach_context(const struct reach *reach)
 {
 	return reach->credentials.context;

@@ -29,7 +29,6 @@ enum code reach_for_context(const struct cli_flags *flags, const struct context 
 void reach_free(struct reach *reach); /* NULL is fine */
 bool reach_by_tcp(const struct reach *reach);
 const char *reach_server(const struct reach *reach, size_t n);         /* HOST:PORT; NULL: no more */
-const struct client_options *reach_options(const struct reach *reach); /* for connections of the caller's own */
 const char *reach_socket(const struct reach *reach);                   /* of the local server, even with -server */
 const struct context *reach_context(const struct reach *reach);        /* NULL unless the command uses a login */
 /* A connection of the caller's own to HOST:PORT, or with NULL to the socket. Any thread may call it. After a call on
