@@ -140,8 +140,9 @@ $(B)/%.o: src/%.c $(FLAGS) | gen
 	@mkdir -p $(@D)
 	$(Q)$(CC) $(CFLAGS) -c -o $@ $<
 
-# The assembler includes the sample, so the compiler does not list it as a dependency.
+# The assembler includes these files, so the compiler does not list them as dependencies.
 $(B)/cmd/setup/node_config.o: deploy/cluster.conf
+$(B)/cmd/console/page_files.o: $(wildcard src/cmd/console/page/*)
 
 # Only the PKCS #11 header of p11-kit is used. The server loads the HSM's own library at run time.
 $(B)/authority/pkcs11_%.o: private CFLAGS += $(shell pkg-config --cflags p11-kit-1)

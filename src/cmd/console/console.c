@@ -1,12 +1,78 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* `console`: serves a read-only web page on loopback (docs/console.md). It changes and stores nothing, so a signal
+ * simply ends the process. It opens no browser, because the token would be visible in the browser's arguments. */
+#include "base/rand.h"
+#include "cli/client.h"
+#include "cli/terminal.h"
+#include "cmd/cluster/status_report.h"
 #include "cmd/commands.h"
+#include "cmd/console/listing.h"
+#include "cmd/console/queries.h"
+#include "cmd/console/routes.h"
+#include "cmd/console/sources.h"
 
-static enum code run(struct cli *cli __attribute__((unused)), const void *options __attribute__((unused)),
-		     struct err *err)
+#include <stdio.h>
+
+#define ADDRESS "127.0.0.1"
+
+enum { TOKEN_BYTES = 16 };
+
+struct console_options {
+	struct cli_flags cli;
+	int64_t port;
+};
+
+static void start_feeds(struct console *console)
 {
-	return err_set(err, CODE_UNIMPLEMENTED, "this command is not implemented");
+	console->status = feed_start(&status_source, console->servers);
+	console->connected = feed_start(&connected_source, console->servers);
+	console->authorities = feed_start(&authorities_source, console->servers);
+	console->federation = feed_start(&federation_source, console->servers);
+	console->entries = feed_start(&entries_source, console->servers);
+	console->agents = feed_start(&agents_source, console->servers);
+	console->contacts = feed_start(&contacts_source, console->servers);
 }
 
-static const struct flag flags[] = { FLAG_END };
+static enum code run(struct cli *cli, const void *given, struct err *err)
+{
+	const struct console_options *options = given;
+	struct console console = { 0 };
+	const struct http_options http = { .share = SHARE_ADMIN, .handler = console_handle, .ctx = &console };
+	uint8_t token[TOKEN_BYTES];
+	struct status_report report;
+	struct listener *listener;
+	struct loop *loop;
 
-const struct cli_command cmd_console = { { "console", flags }, sizeof(struct cli_flags), run };
+	if (options->port < 0 || options->port > UINT16_MAX)
+		return err_set(err, CODE_INVALID_ARGUMENT, "-port must be between 0 and 65535");
+	/* Wrong flags or credentials fail here, with the messages of any other command. */
+	TRY(status_report_collect(cli, &report, err));
+	client_close(TAKE(cli->client));
+	loop = loop_new("console");
+	loop_disable_heartbeat(loop);
+	if (listener_tcp(loop, ADDRESS, (int)options->port, &listener, err) != CODE_OK) {
+		loop_free(loop);
+		return err_wrap(err, err->code, "cannot serve the console; choose another -port");
+	}
+	rand_bytes(token, sizeof token);
+	console.token = arena_hex(cli->arena, token, sizeof token);
+	console.servers = servers_new(cli);
+	start_feeds(&console);
+	http_serve(loop, listener, &http);
+
+	/* A browser sends the fragment to no server, not even in a Referer. */
+	printf("http://" ADDRESS ":%d/#token=%s\n", listener_port(listener), console.token);
+	fflush(stdout);
+	terminal_say("Open this URL to see the console of %s. Press Ctrl-C to stop.",
+		     printable(report.status->trust_domain));
+	loop_run(loop);
+	return CODE_OK;
+}
+
+static const struct flag flags[] = {
+	CLI_SOCKET_FLAG(struct console_options),
+	FLAG_INT(struct console_options, port, "port", 0, "Port to listen on at " ADDRESS "; 0 selects a free port"),
+	FLAG_END,
+};
+
+const struct cli_command cmd_console = { { "console", flags }, sizeof(struct console_options), run };

@@ -1,0 +1,113 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* `explain` for the page: the chains as JSON, with the parts of each step apart. */
+#include "base/json_writer.h"
+#include "base/url.h"
+#include "cmd/admin/explain_chain.h"
+#include "cmd/console/join_tokens.h"
+#include "cmd/console/listing.h"
+#include "cmd/console/queries.h"
+
+enum { TIMEOUT_MS = 8000, SELECTORS_MAX = 64 };
+
+struct attested {
+	const struct explanation *explanation;
+	const struct listing *agents; /* NULL: not listed yet */
+};
+
+static bool is_attested(const void *ctx, const char *path)
+{
+	const struct attested *attested = ctx;
+
+	for (size_t i = 0; i < attested->explanation->n_chains; i++) {
+		const struct explain_chain *chain = &attested->explanation->chains[i];
+
+		for (const struct explain_step *step = chain->steps; step < chain->steps + chain->n_steps; step++) {
+			const char *found = strstr(step->subject, path);
+
+			if (step->part == EXPLAIN_AGENT && step->link == LINK_OK && found != NULL &&
+			    strcmp(found, path) == 0)
+				return true;
+		}
+	}
+	return listing_has_agent(attested->agents, path);
+}
+
+static void put_text(struct buf *out, const char *key, const char *text, const struct attested *attested)
+{
+	OWN_BUF visible = { 0 };
+
+	join_tokens_hide(&visible, text != NULL ? text : "", is_attested, attested);
+	json_write(out, J_STR(key, buf_text(&visible)));
+}
+
+static void put_chain(struct buf *out, const struct explain_chain *chain, const struct attested *attested)
+{
+	static const char *const parts[] = {
+		[EXPLAIN_ENTRY] = "entry",   [EXPLAIN_PARENT] = "parent",     [EXPLAIN_ALIAS] = "alias",
+		[EXPLAIN_AGENT] = "agent",   [EXPLAIN_WORKLOAD] = "workload", [EXPLAIN_BUNDLE] = "bundle",
+		[EXPLAIN_SERVER] = "server",
+	};
+
+	json_write(out, J_BEGIN_ARRAY(NULL));
+	for (const struct explain_step *step = chain->steps; step < chain->steps + chain->n_steps; step++) {
+		json_write(out, J_BEGIN_OBJECT(NULL), J_STR("link", explain_link_name(step->link)),
+			   J_STR("part", parts[step->part]), J_OPT("entry_id", step->entry_id));
+		put_text(out, "subject", step->subject, attested);
+		put_text(out, "finding", step->finding, attested);
+		put_text(out, "remedy", step->remedy, attested);
+		json_write(out, J_END_OBJECT);
+	}
+	json_write(out, J_END_ARRAY);
+}
+
+static void put_explanation(struct buf *out, const struct attested *attested)
+{
+	const struct explanation *result = attested->explanation;
+	OWN_BUF chains = { 0 }, pods = { 0 };
+
+	for (size_t i = 0; i < result->n_chains; i++)
+		put_chain(&chains, &result->chains[i], attested);
+	for (size_t i = 0; result->pods != NULL && i < result->pods->n_pods; i++) {
+		const Pb__ClusterPod *pod = result->pods->pods[i];
+
+		json_write_object(&pods, J_STR("cluster", pod->cluster), J_STR("namespace", pod->namespace_),
+				  J_STR("pod", pod->name), J_STR("reason", pod->reason), J_STR("remedy", pod->remedy));
+	}
+	json_write_object(out, J_OBJECT("data", J_STR("spiffe_id", result->spiffe_id), J_BOOL("issued", result->issued),
+					J_ARRAY("chains", J_FROM(&chains)), J_ARRAY("pods", J_FROM(&pods))));
+}
+
+static void read_question(const char *query, struct arena *arena, struct explain_question *out)
+{
+	const char *id = url_query_value(query, "id", 0, arena), *agent = url_query_value(query, "agent", 0, arena);
+	struct strings selectors = { arena_alloc(arena, SELECTORS_MAX * sizeof *selectors.items) };
+	const char *selector;
+
+	while (selectors.n < SELECTORS_MAX &&
+	       (selector = url_query_value(query, "selector", selectors.n, arena)) != NULL)
+		selectors.items[selectors.n++] = selector;
+	*out = (struct explain_question){ id != NULL ? id : "", agent != NULL ? agent : "", selectors };
+}
+
+void query_explain(const struct console *console, const char *query, struct buf *out)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	struct explain_question question;
+	OWN_READING agents = { 0 };
+	struct explanation result;
+	struct session session;
+	struct err err = { 0 };
+	enum code rc;
+
+	read_question(query, arena, &question);
+	session_init(&session, console->servers, TIMEOUT_MS);
+	session.cli.arena = arena;
+	rc = explain(&session.cli, &question, &result, &err);
+	session_disconnect(&session);
+	if (rc != CODE_OK) {
+		json_write_object(out, J_STR("code", code_name((int)rc)), J_STR("error", err.text));
+		return;
+	}
+	feed_read(console->agents, &agents);
+	put_explanation(out, &(struct attested){ &result, feed_data(&agents) });
+}

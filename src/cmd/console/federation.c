@@ -1,0 +1,139 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The feed of the federated trust domains. Listings are audited, so only the state of the refreshes is fetched each
+ * time. */
+#include "base/json_writer.h"
+#include "cmd/console/sources.h"
+
+#include "bundle.pb-c.h"
+#include "trustdomain.pb-c.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+enum { PAGE_SIZE = 100 };
+
+#define SPIRE "/spire.api.server."
+static const struct rpc relationships_rpc = { SPIRE "trustdomain.v1.TrustDomain/ListFederationRelationships",
+					      &pb__list_federation_relationships_response__descriptor };
+static const struct rpc bundles_rpc = { SPIRE "bundle.v1.Bundle/ListFederatedBundles",
+					&pb__list_federated_bundles_response__descriptor };
+static const struct rpc refresh_rpc = { "/" NAME ".cluster.v1.Cluster/Federation",
+					&pb__cluster_federation__descriptor };
+
+struct federated_domain {
+	const char *name;
+	const char *url; /* NULL: it has a bundle, but no relationship */
+	size_t n_x509, n_jwt;
+	bool has_bundle;
+};
+
+static struct federated_domain *find_or_add(struct federation *all, const char *name, struct arena *arena)
+{
+	for (size_t i = 0; i < all->n; i++)
+		if (strcmp(all->domains[i].name, name) == 0)
+			return &all->domains[i];
+	all->domains = arena_grow(arena, all->domains, all->n, sizeof *all->domains);
+	all->domains[all->n].name = name;
+	return &all->domains[all->n++];
+}
+
+static enum code list_relationships(struct cli *cli, struct federation *all, struct err *err)
+{
+	Pb__ListFederationRelationshipsRequest request = PB__LIST_FEDERATION_RELATIONSHIPS_REQUEST__INIT;
+	Pb__ListFederationRelationshipsResponse *page;
+
+	request.page_size = PAGE_SIZE;
+	do {
+		TRY(cli_call(cli, &relationships_rpc, &request, &page, err));
+		for (size_t i = 0; i < page->n_federation_relationships; i++) {
+			const Pb__FederationRelationship *relationship = page->federation_relationships[i];
+
+			find_or_add(all, relationship->trust_domain, cli->arena)->url =
+				relationship->bundle_endpoint_url;
+		}
+		request.page_token = page->next_page_token;
+	} while (request.page_token[0] != '\0');
+	return CODE_OK;
+}
+
+static enum code list_bundles(struct cli *cli, struct federation *all, struct err *err)
+{
+	Pb__ListFederatedBundlesRequest request = PB__LIST_FEDERATED_BUNDLES_REQUEST__INIT;
+	Pb__ListFederatedBundlesResponse *page;
+
+	request.page_size = PAGE_SIZE;
+	do {
+		TRY(cli_call(cli, &bundles_rpc, &request, &page, err));
+		for (size_t i = 0; i < page->n_bundles; i++) {
+			struct federated_domain *domain = find_or_add(all, page->bundles[i]->trust_domain, cli->arena);
+
+			domain->has_bundle = true;
+			domain->n_x509 = page->bundles[i]->n_x509_authorities;
+			domain->n_jwt = page->bundles[i]->n_jwt_authorities;
+		}
+		request.page_token = page->next_page_token;
+	} while (request.page_token[0] != '\0');
+	return CODE_OK;
+}
+
+static void copy_domains(const struct federation *from, struct federation *to, struct arena *arena)
+{
+	to->n = from->n;
+	to->domains = arena_alloc(arena, from->n * sizeof *from->domains);
+	for (size_t i = 0; i < from->n; i++) {
+		to->domains[i] = from->domains[i];
+		to->domains[i].name = arena_strdup(arena, from->domains[i].name);
+		if (from->domains[i].url != NULL)
+			to->domains[i].url = arena_strdup(arena, from->domains[i].url);
+	}
+}
+
+static int by_name(const void *a, const void *b)
+{
+	return strcmp(((const struct federated_domain *)a)->name, ((const struct federated_domain *)b)->name);
+}
+
+static enum code put_domain(struct buf *out, struct cli *cli, const struct federated_domain *domain, struct err *err)
+{
+	Pb__ClusterFederationRequest request = PB__CLUSTER_FEDERATION_REQUEST__INIT;
+	const Pb__ClusterFederation *refresh = NULL;
+	enum code rc;
+
+	request.trust_domain = domain->name;
+	rc = domain->url != NULL ? cli_call(cli, &refresh_rpc, &request, &refresh, err) : CODE_OK;
+	if (rc != CODE_OK && rc != CODE_UNIMPLEMENTED)
+		return rc;
+	json_write(out, J_BEGIN_OBJECT(NULL), J_STR("trust_domain", domain->name), J_OPT("url", domain->url),
+		   J_BOOL("has_bundle", domain->has_bundle), J_NUM("x509_authorities", domain->n_x509),
+		   J_NUM("jwt_authorities", domain->n_jwt));
+	if (refresh != NULL)
+		json_write(out, J_NUM("refreshed_ms", refresh->current_at),
+			   J_IF(refresh->failed_at != 0, J_STR("error", refresh->error)));
+	json_write(out, J_END_OBJECT);
+	return CODE_OK;
+}
+
+static enum code fetch_federation(struct session *session, const struct feed_copy *last, struct feed_copy *next,
+				  struct err *err)
+{
+	struct federation *all = arena_zalloc(next->arena, sizeof *all);
+	OWN_BUF domains = { 0 };
+	bool changed;
+
+	TRY(source_check_changes(session, SOURCE_TRUST, last, next, &changed, err));
+	if (changed) {
+		TRY(list_relationships(&session->cli, all, err));
+		TRY(list_bundles(&session->cli, all, err));
+	} else {
+		copy_domains(last->data, all, next->arena);
+	}
+	if (all->n > 0)
+		qsort(all->domains, all->n, sizeof *all->domains, by_name);
+	for (size_t i = 0; i < all->n; i++)
+		TRY(put_domain(&domains, &session->cli, &all->domains[i], err));
+	all->json = json_text(next->arena, J_ARRAY(NULL, J_FROM(&domains)));
+	next->data = all;
+	return CODE_OK;
+}
+
+const struct feed_source federation_source = { fetch_federation, 3000, 10 * 1000, 5 };

@@ -1,0 +1,134 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "cmd/console/feed.h"
+
+#include "base/cond.h"
+#include "base/json_writer.h"
+#include "base/loop.h"
+
+#include <stdlib.h>
+
+enum { WANTED_MS = 10 * 1000, PAUSE_MAX_MS = 60 * 1000, REFUSED_PAUSE_MS = 5000 };
+
+struct feed {
+	const struct feed_source *source;
+	struct session session;
+	pthread_mutex_t lock; /* for the following fields */
+	pthread_cond_t wanted;
+	int64_t wanted_until_ms;
+	struct feed_copy *copy;
+	int64_t current_ms;    /* by clock_boot_ms, so that data ages while a laptop sleeps */
+	int64_t busy_since_ms; /* 0: no fetch is in progress */
+	struct err failure;
+};
+
+static void release(struct feed_copy *copy)
+{
+	if (copy == NULL || atomic_fetch_sub(&copy->references, 1) > 1)
+		return;
+	arena_free(copy->arena);
+	free(copy);
+}
+
+/* --- the feed's thread --- */
+
+static void await_turn(struct feed *feed, int64_t due_ms)
+{
+	pthread_mutex_lock(&feed->lock);
+	while (clock_mono_ms() < due_ms || clock_mono_ms() > feed->wanted_until_ms)
+		cond_wait_until(&feed->wanted, &feed->lock, clock_mono_ms() < due_ms ? due_ms : INT64_MAX);
+	feed->busy_since_ms = clock_mono_ms();
+	pthread_mutex_unlock(&feed->lock);
+}
+
+static enum code refresh(struct feed *feed)
+{
+	struct feed_copy *next = xcalloc(1, sizeof *next), *unused = next;
+	struct err failure = { 0 };
+	enum code rc;
+
+	atomic_init(&next->references, 1);
+	feed->session.cli.arena = next->arena = arena_new();
+	rc = feed->source->fetch(&feed->session, feed->copy, next, &failure);
+
+	pthread_mutex_lock(&feed->lock);
+	if (rc == CODE_OK && next->data != NULL) {
+		unused = feed->copy;
+		feed->copy = next;
+	}
+	if (rc == CODE_OK)
+		feed->current_ms = clock_boot_ms();
+	feed->failure = failure;
+	feed->failure.code = rc;
+	feed->busy_since_ms = 0;
+	pthread_mutex_unlock(&feed->lock);
+	release(unused);
+	return rc;
+}
+
+static int64_t pause_ms(const struct feed_source *source, enum code rc, int64_t took_ms)
+{
+	int64_t rest_ms = took_ms * source->rest;
+
+	if (rc == CODE_UNAUTHENTICATED || rc == CODE_PERMISSION_DENIED)
+		return REFUSED_PAUSE_MS;
+	if (rc != CODE_OK || rest_ms < source->interval_ms)
+		return source->interval_ms;
+	return rest_ms < PAUSE_MAX_MS ? rest_ms : PAUSE_MAX_MS;
+}
+
+static void *run(void *arg)
+{
+	struct feed *feed = arg;
+
+	for (int64_t due_ms = 0;;) {
+		int64_t began_ms;
+		enum code rc;
+
+		await_turn(feed, due_ms);
+		began_ms = clock_mono_ms();
+		rc = refresh(feed);
+		due_ms = clock_mono_ms() + pause_ms(feed->source, rc, clock_mono_ms() - began_ms);
+	}
+	return NULL;
+}
+
+struct feed *feed_start(const struct feed_source *source, struct servers *servers)
+{
+	struct feed *feed = xcalloc(1, sizeof *feed);
+
+	feed->source = source;
+	session_init(&feed->session, servers, source->timeout_ms);
+	pthread_mutex_init(&feed->lock, NULL);
+	cond_init(&feed->wanted);
+	pthread_detach(xthread(run, feed));
+	return feed;
+}
+
+/* --- readers --- */
+
+void feed_read(struct feed *feed, struct feed_reading *out)
+{
+	pthread_mutex_lock(&feed->lock);
+	feed->wanted_until_ms = clock_mono_ms() + WANTED_MS;
+	pthread_cond_signal(&feed->wanted);
+	out->copy = feed->copy;
+	if (out->copy != NULL)
+		atomic_fetch_add(&out->copy->references, 1);
+	out->age_ms = out->copy != NULL ? clock_boot_ms() - feed->current_ms : 0;
+	out->busy_ms = feed->busy_since_ms != 0 ? clock_mono_ms() - feed->busy_since_ms : 0;
+	out->failure = feed->failure;
+	pthread_mutex_unlock(&feed->lock);
+}
+
+void feed_reading_done(struct feed_reading *reading)
+{
+	release(TAKE(reading->copy));
+}
+
+void feed_put_state(struct buf *out, const struct feed_reading *reading)
+{
+	json_write(out, J_NUM("age_ms", reading->age_ms), J_NUM("busy_ms", reading->busy_ms));
+	if (reading->failure.code != CODE_OK)
+		json_write(out, J_STR("code", code_name((int)reading->failure.code)),
+			   J_STR("error", reading->failure.text));
+}

@@ -1,0 +1,51 @@
+// SPDX-License-Identifier: Apache-2.0
+// Calls the console command.
+import {queryText} from "./dom.js";
+
+const TOKEN_KEY = "trefoil-console-token";
+let token = "";
+
+// Moves the token out of the address bar, so that a copied link or a screenshot does not contain it. Unlike a cookie,
+// local storage belongs to this port alone.
+export function takeToken() {
+  const given = /^#token=([0-9a-f]+)$/.exec(location.hash)?.[1];
+  if (given) {
+    token = given;
+    history.replaceState(null, "", "#/");
+  }
+  try {
+    if (given) localStorage.setItem(TOKEN_KEY, given);
+    token = localStorage.getItem(TOKEN_KEY) ?? token;
+  } catch {
+    // The browser blocks storage, so the token lasts only as long as this page.
+  }
+}
+
+// Returns the command's answer, or {lost: "token"} or {lost: "command"}.
+export async function get(name, parameters = {}, signal = undefined) {
+  if (!token) return {lost: "token"};
+  try {
+    const response = await fetch(`api/${name}${queryText(parameters)}`,
+      {headers: {Authorization: `Bearer ${token}`}, signal});
+    if (response.status === 401) return {lost: "token"};
+    return response.ok ? await response.json() : {error: `the request failed with status ${response.status}`};
+  } catch {
+    return {lost: "command"};
+  }
+}
+
+export const sleep = ms => new Promise(resolve => setTimeout(resolve, ms));
+
+// Repeats a request until `signal` aborts. A hidden tab pauses, and then the command stops calling the servers.
+export async function poll(name, parameters, signal, receive) {
+  for (let first = true; !signal.aborted; first = false) {
+    let loading = false;
+    if (first || !document.hidden) {
+      const reading = await get(name, parameters, signal);
+      if (signal.aborted) return;
+      if (!reading.lost) receive(reading);
+      loading = !reading.lost && !reading.data && !reading.error;
+    }
+    await sleep(loading ? 150 : 1000);
+  }
+}

@@ -1,0 +1,101 @@
+// SPDX-License-Identifier: Apache-2.0
+// Builds and updates the document. Every string becomes a text node or an attribute value, and never markup.
+
+// Control characters and direction overrides could make one name look like another.
+const INVISIBLE = /[\u0000-\u0008\u000b-\u001f\u007f-\u009f\u061c\u200b-\u200f\u2028-\u202e\u2066-\u2069\ufeff]/g;
+
+function visible(text) {
+  return String(text).replace(INVISIBLE, c => "\\u" + c.charCodeAt(0).toString(16).padStart(4, "0"));
+}
+
+// Children may be nested arrays. Absent values, false and "" are skipped.
+function toNodes(children) {
+  return children.flat(Infinity)
+    .filter(child => child !== null && child !== undefined && child !== false && child !== "")
+    .map(child => child instanceof Node ? child : document.createTextNode(visible(child)));
+}
+
+function setAttribute(element, name, value) {
+  // The content security policy forbids the style attribute, but not the style object.
+  if (name === "style") element.style.cssText = value;
+  else element.setAttribute(name, value);
+}
+
+// h("td.number", {title: "..."}, children...). The attributes are optional.
+export function h(selector, ...children) {
+  const [tag, ...classes] = selector.split(".");
+  const element = document.createElement(tag);
+  if (classes.length > 0) element.className = classes.join(" ").trim();
+  if (children[0]?.constructor === Object) {
+    for (const [name, value] of Object.entries(children.shift())) setAttribute(element, name, value);
+  }
+  element.append(...toNodes(children));
+  return element;
+}
+
+function patch(old, next) {
+  if (old.nodeName !== next.nodeName) {
+    old.replaceWith(next);
+  } else if (old.nodeType === Node.TEXT_NODE) {
+    if (old.data !== next.data) old.data = next.data;
+  } else if (!old.isEqualNode(next)) {
+    for (const name of old.getAttributeNames()) {
+      if (!next.hasAttribute(name)) old.removeAttribute(name);
+    }
+    for (const {name, value} of next.attributes) {
+      if (old.getAttribute(name) !== value) setAttribute(old, name, value);
+    }
+    update(old, [...next.childNodes]);
+  }
+}
+
+// Changes only what differs, so that the selection, the focus and tooltips survive each refresh.
+export function update(parent, ...children) {
+  const old = [...parent.childNodes], next = toNodes(children);
+  next.forEach((node, i) => i < old.length ? patch(old[i], node) : parent.append(node));
+  old.slice(next.length).forEach(node => node.remove());
+}
+
+// --- parts that several views use ---
+
+// Parameters are an object or a list of pairs. Empty values are omitted.
+export function queryText(parameters) {
+  const pairs = Array.isArray(parameters) ? parameters : Object.entries(parameters);
+  const text = pairs.filter(([, value]) => value).map(([name, value]) => `${name}=${encodeURIComponent(value)}`);
+  return text.length > 0 ? "?" + text.join("&") : "";
+}
+
+export const href = (view, parameters = {}) => `#/${view}${queryText(parameters)}`;
+export const link = (view, parameters, ...children) => h("a", {href: href(view, parameters)}, children);
+
+// A tone is good, warn, bad, info or quiet.
+export const state = (tone, text) => h(`span.state.${tone}`, text);
+export const tag = (tone, text) => h(`span.tag.${tone}`, text);
+export const quiet = (...children) => h("span.quiet", children);
+export const empty = (...children) => h("p.empty", children);
+
+export function card(title, aside, ...children) {
+  return h("section.card", h("div.card-head", h("h2", title), h("span.aside", aside)), children);
+}
+
+// A column is [heading, function of the row, optional class].
+export function table(columns, rows) {
+  return h("div.scroll", h("table",
+    h("thead", h("tr", columns.map(([heading, , kind = ""]) => h(`th.${kind}`, heading)))),
+    h("tbody", rows.map(row => h("tr", columns.map(([, cell, kind = ""]) => h(`td.${kind}`, cell(row))))))));
+}
+
+// The server's messages put commands between backticks.
+export function prose(text) {
+  const sentence = /^[a-z]+ /.test(text) && !/^\S+ (is|has|was) /.test(text)
+    ? text[0].toUpperCase() + text.slice(1) : text;
+  return sentence.split("`").map((part, i) => i % 2 === 1 ? h("code", part) : part);
+}
+
+// Shows a feed's data, with a note if it is outdated.
+export function whenLoaded(reading, render) {
+  if (!reading?.data) return empty(reading?.error ? `Cannot load this data: ${reading.error}` : "Loading…");
+  const age = Math.round(reading.age_ms / 1000);
+  const problem = reading.error ?? (reading.busy_ms > 5000 && "the server is slow to answer");
+  return [problem && h("p.note.outdated", `This data is ${age} s old: ${problem}`), render(reading.data)];
+}

@@ -1,0 +1,100 @@
+// SPDX-License-Identifier: Apache-2.0
+// Polls the status, says how current it is, and shows the view that the URL's fragment names.
+//
+// A view is a function of {parameters, signal, redraw}. It starts its own requests, which end when `signal` aborts,
+// and returns {title, render(status), controls}. `controls` is optional, and is not redrawn while the view is open.
+import {get, sleep, takeToken} from "./api.js";
+import {authoritiesView} from "./authorities.js";
+import {h, prose, state, update} from "./dom.js";
+import {explainView} from "./explain.js";
+import {duration} from "./format.js";
+import {overviewView, recordStatus} from "./overview.js";
+import {agentView, agentsView, entriesView, entryView} from "./records.js";
+
+// Each view with the tab that it belongs to.
+const VIEWS = new Map([
+  ["", [overviewView, ""]],
+  ["authorities", [authoritiesView, "authorities"]],
+  ["entries", [entriesView, "entries"]],
+  ["entry", [entryView, "entries"]],
+  ["agents", [agentsView, "agents"]],
+  ["agent", [agentView, "agents"]],
+  ["explain", [explainView, "explain"]],
+]);
+const SLOW_MS = 3000, REQUEST_TIMEOUT_MS = 10000;
+
+const element = id => document.getElementById(id);
+let view, leaveView = new AbortController();
+let reading = {}, status = null, statusTime = 0;
+
+// Returns {label, text} if the page does not show current data.
+function trouble() {
+  const shown = status ? ` The page shows data from ${duration((Date.now() - statusTime) / 1000)} ago.` : "";
+  if (reading.lost === "token") {
+    return {label: "No access",
+      text: "This page has no valid token. Open the complete URL that `trefoil console` printed."};
+  }
+  if (reading.lost) {
+    return {label: "Disconnected", text: "The console command has exited or is unreachable. " +
+      "Run `trefoil console` again, and open the new URL." + shown};
+  }
+  if (reading.code === "Unauthenticated") {
+    return {label: "Login ended", text: `Your login has ended: ${reading.error}.${shown}`};
+  }
+  if (reading.error) {
+    return {label: "Stale", text: `Cannot get the status from any server: ${reading.error}.${shown} Retrying…`};
+  }
+  return reading.busy_ms > SLOW_MS ? {label: "Stale", text: `Waiting for a server to answer.${shown}`} : null;
+}
+
+function redraw() {
+  const problem = trouble();
+  const noQuorum = status?.quorum === false && "The cluster has no quorum. This is the state as " +
+    `${status.node} last knew it.`;
+  const message = problem?.text ?? noQuorum;
+  const current = status && reading.age_ms < 2 * SLOW_MS;
+  document.body.classList.toggle("stale", problem !== null);
+  document.title = [view.title, status?.trust_domain, "Trefoil"].filter(Boolean).join(" · ");
+  update(element("domain"), status?.trust_domain);
+  update(element("live"), problem ? state("bad", problem.label)
+    : current ? state("good", status.node ? `Live from ${status.node}` : "Live") : state("quiet", "Connecting"));
+  update(element("banner"), message && h("p", prose(message)));
+  update(element("view"), (status || !problem) && view.render(status));
+}
+
+function navigate() {
+  takeToken();
+  const [, name = "", query = ""] = /^#\/([^?]*)\??(.*)$/s.exec(location.hash) ?? [];
+  const [open, tab] = VIEWS.get(name) ?? VIEWS.get("");
+  leaveView.abort();
+  leaveView = new AbortController();
+  view = open({parameters: new URLSearchParams(query), signal: leaveView.signal, redraw});
+  for (const anchor of document.querySelectorAll("nav a")) {
+    anchor.ariaCurrent = anchor.hash === `#/${tab}` ? "page" : null;
+  }
+  element("controls").replaceChildren(view.controls ?? "");
+  element("view").replaceChildren();
+  element("controls").querySelector("input")?.focus();
+  scrollTo(0, 0);
+  redraw();
+}
+
+async function watchStatus() {
+  for (let first = true; ; first = false) {
+    if (first || !document.hidden) {
+      if (reading.lost === "token") takeToken(); // another tab may have stored a new one
+      reading = await get("status", {}, AbortSignal.timeout(REQUEST_TIMEOUT_MS));
+      if (reading.data) {
+        status = reading.data;
+        statusTime = Date.now() - reading.age_ms;
+        if (!trouble()) recordStatus(status);
+      }
+      redraw();
+    }
+    await sleep(status || trouble() ? 1000 : 150);
+  }
+}
+
+addEventListener("hashchange", navigate);
+navigate();
+watchStatus();

@@ -1,0 +1,178 @@
+// SPDX-License-Identifier: Apache-2.0
+// The first view: the verdict, the problems, the members, the CAs, the backups and federation.
+import {poll} from "./api.js";
+import {timeline} from "./authorities.js";
+import {card, empty, h, href, link, prose, quiet, state, table, tag, whenLoaded} from "./dom.js";
+import {bytes, count, duration, number, relative} from "./format.js";
+
+const SAMPLES = 40, ELECTIONS_SHOWN = 3, LAGGING_MS = 2000;
+const MEMBER_TONES = {up: "good", lagging: "warn", unhealthy: "warn", unreachable: "bad"};
+const BACKUP_TONES = {ok: "good", pending: "quiet", failing: "bad", unreachable: "warn"};
+
+// What this page has seen since it was opened.
+const samples = new Map(), elections = [];
+let lastLeader = "";
+
+const presentMembers = status => (status.members ?? []).filter(member => member.state !== "removed");
+
+export function recordStatus(status) {
+  for (const member of presentMembers(status)) {
+    const sample = {tone: MEMBER_TONES[member.state] ?? "warn", lag_ms: member.lag_ms};
+    samples.set(member.id, [...samples.get(member.id) ?? [], sample].slice(-SAMPLES));
+  }
+  if (status.leader && lastLeader && status.leader !== lastLeader) {
+    elections.unshift({from: lastLeader, to: status.leader, at: Date.now() / 1000});
+    elections.splice(ELECTIONS_SHOWN);
+  }
+  lastLeader = status.leader || lastLeader;
+}
+
+// --- the verdict ---
+
+function summary(status) {
+  if (!status.members) return "This is a single server, so it has no failover.";
+  const voters = presentMembers(status).filter(member => member.voter && member.state !== "unreachable");
+  const reachable = `${voters.length} of ${count(status.voters, "voter")} reachable.`;
+  if (!status.quorum) {
+    const signing = status.signing_budget_s > 0
+      ? `${status.node} can sign for another ${duration(status.signing_budget_s)}.`
+      : `${status.node} has stopped signing.`;
+    return `${reachable} Changes are not possible. ${signing}`;
+  }
+  return `${reachable} ` + (status.survives > 0 ? `The cluster survives ${count(status.survives, "failure")}.`
+    : "The cluster cannot survive the failure of a voter.");
+}
+
+function verdict(status) {
+  const tone = {healthy: "good", degraded: "warn"}[status.health] ?? "bad";
+  return h(`section.verdict.${tone}`,
+    h("div.headline", h("h1", status.health[0].toUpperCase() + status.health.slice(1)), h("p", summary(status))),
+    status.problems.map(problem => h("div.problem",
+      tag(problem.degrades ? "warn" : "quiet", problem.degrades ? "problem" : "notice"),
+      h("div", h("p", prose(problem.text)), problem.remedy && h("p.remedy", prose(problem.remedy))))));
+}
+
+function tile(label, value, detail, target) {
+  const parts = [h("span.label", label), h("strong", value), h("span.detail", detail)];
+  return target ? h("a.tile", {href: href(target)}, parts) : h("div.tile", parts);
+}
+
+function tiles(status, connected) {
+  const known = n => n === undefined ? "–" : number(n);
+  const expiries = (status.cas ?? []).map(ca => ca.expires_at).filter(Boolean).sort();
+  const contacts = connected?.error ? null : connected?.data;
+  const backup = status.newest_backup;
+  return h("div.tiles",
+    status.members && tile("Leader", status.leader || "None", `term ${number(status.term)}`),
+    tile("Entries", known(status.entries), status.members && `revision ${number(status.revision)}`, "entries"),
+    tile("Agents", known(status.agents),
+      contacts && `${contacts.silent.length > 0 ? "at least " : ""}${number(contacts.connected)} connected`, "agents"),
+    tile("Next CA expiry", relative(expiries[0]), count(expiries.length, "active CA"), "authorities"),
+    tile("Newest backup", backup ? relative(backup.taken_at) : "None",
+      backup ? `verified, ${bytes(backup.size_bytes)}` : status.backups ? "none is verified yet" : "not configured"));
+}
+
+// --- members ---
+
+// One bar for each second. The color is the member's state, and the height is its lag.
+function recentHistory(member) {
+  const seen = samples.get(member.id) ?? [];
+  const height = sample => sample.tone === "bad" ? 100 : 35 + 65 * Math.min(1, sample.lag_ms / LAGGING_MS);
+  return h("span.history", {title: "State and lag in each of the last seconds"},
+    Array.from({length: SAMPLES - seen.length}, () => h("i")),
+    seen.map(sample => h(`i.${sample.tone}`, {style: `height: ${Math.round(height(sample))}%`})));
+}
+
+function memberState(member) {
+  const reason = member.why ?? member.out_of_service ?? member.api_unreachable;
+  const slow = member.state === "up" && !member.healthy;
+  return [state(slow ? "warn" : MEMBER_TONES[member.state] ?? "warn", slow ? "slow" : member.state),
+    reason && h("div.reason", reason)];
+}
+
+function lag(member) {
+  if (member.state === "unreachable") {
+    return quiet(member.last_contact_ms < 0 ? "never seen" : `seen ${duration(member.last_contact_ms / 1000)} ago`);
+  }
+  return member.lag > 0 ? `${number(member.lag)} (${number(member.lag_ms)} ms)` : "0";
+}
+
+function members(status) {
+  const present = presentMembers(status);
+  const columns = [
+    ["Name", member => h("strong", member.name)],
+    ["Role", member => member.name === status.leader ? tag("info", "leader") : member.role],
+    ["State", memberState],
+    [`Last ${SAMPLES} s`, recentHistory],
+    ["Lag", lag, "number"],
+    ["Applied", member => number(member.applied), "number"],
+    present.some(member => member.zone) && ["Zone", member => member.zone],
+    ["API address", member => member.api_address, "mono"],
+    ["Free disk", member => member.disk_free_mb > 0 ? bytes(member.disk_free_mb * 2 ** 20) : quiet("–"), "number"],
+    ["Version", member => member.version],
+  ];
+  return card("Members", `cluster ${status.cluster_id.slice(0, 8)}`, table(columns.filter(Boolean), present),
+    elections.map(election =>
+      h("p.note", `The leader changed from ${election.from} to ${election.to} `, relative(election.at), ".")));
+}
+
+// --- backups and federation ---
+
+function backups(status) {
+  const unreported = status.backups_unreported &&
+    h("p.note", `The backups of ${status.backups_unreported.join(", ")} are unknown.`);
+  if (!status.backups) {
+    return card("Backups", "", unreported ||
+      empty(prose("No backups are scheduled. Add a `backup` block to the server's configuration.")));
+  }
+  return card("Backups", "", table([
+    ["Backup", backup => [h("strong", backup.name), backup.node && quiet(` on ${backup.node}`)]],
+    ["Status", backup => [state(BACKUP_TONES[backup.status] ?? "warn", backup.status),
+      backup.error && h("div.reason", backup.error)]],
+    ["Taken", backup => relative(backup.taken_at)],
+    ["Every", backup => duration(backup.interval_s)],
+    ["Size", backup => backup.taken_at ? bytes(backup.size_bytes) : quiet("–"), "number"],
+  ], status.backups), unreported);
+}
+
+function refreshState(domain) {
+  if (domain.error) return [state("bad", "failing"), h("div.reason", domain.error)];
+  if (!domain.url) return state("quiet", "static bundle");
+  return domain.refreshed_ms ? state("good", "ok") : state("quiet", "not refreshed yet");
+}
+
+function federation(reading) {
+  return card("Federation", "", whenLoaded(reading, domains => domains.length === 0
+    ? empty(prose("No trust domain is federated. Add one with `trefoil federation create`."))
+    : table([
+      ["Trust domain", domain => h("strong", {title: domain.url ?? ""}, domain.trust_domain)],
+      ["Status", refreshState],
+      ["Refreshed", domain => relative(domain.refreshed_ms / 1000)],
+      ["Bundle", domain => domain.has_bundle
+        ? `${domain.x509_authorities} X.509, ${domain.jwt_authorities} JWT` : state("warn", "missing")],
+    ], domains)));
+}
+
+function cas(reading) {
+  const signs = authority => authority.kind === "x509" && ["active", "prepared"].includes(authority.state);
+  return card("X.509 CAs", link("authorities", {}, "All authorities"),
+    whenLoaded(reading, all => timeline(all, all.authorities.filter(signs))));
+}
+
+export function overviewView({signal, redraw}) {
+  const readings = {};
+  for (const name of ["connected", "authorities", "federation"]) {
+    poll(name, {}, signal, reading => {
+      readings[name] = reading;
+      redraw();
+    });
+  }
+  const render = status => !status ? empty("Loading…") : [
+    verdict(status),
+    tiles(status, readings.connected),
+    status.members && members(status),
+    cas(readings.authorities),
+    h("div.columns", backups(status), federation(readings.federation)),
+  ];
+  return {title: "Overview", render};
+}

@@ -1,0 +1,155 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The page's files hold no data, so they need no token. Everything below /api/ needs the token in a header. A browser
+ * adds no such header to a request of another site, as it would add a cookie. */
+#include "cmd/console/routes.h"
+
+#include "base/host_name.h"
+#include "base/json_writer.h"
+#include "base/offload.h"
+#include "cmd/console/page_files.h"
+#include "cmd/console/queries.h"
+#include "cmd/console/sources.h"
+
+#include <openssl/crypto.h>
+#include <stdlib.h>
+#include <string.h>
+
+#define JSON "application/json"
+#define HEADERS                                                                                                        \
+	"Content-Security-Policy: default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; "           \
+	"connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; "                            \
+	"require-trusted-types-for 'script'\r\n"                                                                       \
+	"Referrer-Policy: no-referrer\r\n"                                                                             \
+	"X-Content-Type-Options: nosniff\r\n"                                                                          \
+	"Cross-Origin-Opener-Policy: same-origin\r\n"                                                                  \
+	"Cross-Origin-Resource-Policy: same-origin\r\n"                                                                \
+	"Cache-Control: no-store\r\n"
+
+/* --- answers from a feed --- */
+
+static void answer_feed(const struct console *console, struct feed *feed, struct http_answer *answer)
+{
+	OWN_READING reading = { 0 };
+	const char *json;
+
+	feed_read(feed, &reading);
+	json = feed_data(&reading);
+	if (json != NULL && feed == console->federation)
+		json = ((const struct federation *)feed_data(&reading))->json;
+	answer->content_type = JSON;
+	json_write(&answer->body, J_BEGIN_OBJECT(NULL));
+	feed_put_state(&answer->body, &reading);
+	json_write(&answer->body, J_RAW("data", json != NULL ? json : "null"), J_END_OBJECT);
+}
+
+/* --- answers from a worker thread --- */
+
+struct job {
+	struct offload_job offload;
+	const struct console *console;
+	query_fn *run;
+	char *query;
+	struct http_deferred *deferred;
+	struct http_answer answer;
+};
+
+/* Each work function has its own threads, so explanations that wait for a server do not delay searches. */
+static void search(struct offload_job *offload)
+{
+	struct job *job = (struct job *)offload;
+
+	job->run(job->console, job->query, &job->answer.body);
+}
+
+static void explain_identity(struct offload_job *offload)
+{
+	struct job *job = (struct job *)offload;
+
+	query_explain(job->console, job->query, &job->answer.body);
+}
+
+static void finish(struct offload_job *offload)
+{
+	struct job *job = (struct job *)offload;
+
+	http_finish(job->deferred, &job->answer);
+	free(job->query);
+	free(job);
+}
+
+static void defer(const struct console *console, const struct http_request *request, offload_fn *work, query_fn *run)
+{
+	struct job *job = xcalloc(1, sizeof *job);
+
+	job->console = console;
+	job->run = run;
+	job->query = xstrdup(request->query);
+	job->deferred = http_defer(request);
+	job->answer = (struct http_answer){ .status = 200, .content_type = JSON, .headers = HEADERS };
+	offload_start(&job->offload, work, finish);
+}
+
+/* --- requests --- */
+
+static void refuse(struct http_answer *answer, int status, const char *text)
+{
+	answer->status = status;
+	buf_printf(&answer->body, "%s\n", text);
+}
+
+static bool has_token(const struct console *console, const struct http_request *request)
+{
+	static const char scheme[] = "Bearer ";
+	const char *field = http_head_field(request->head, "Authorization");
+	size_t len = strlen(console->token);
+
+	return field != NULL && strlen(field) == strlen(scheme) + len && strncmp(field, scheme, strlen(scheme)) == 0 &&
+	       CRYPTO_memcmp(field + strlen(scheme), console->token, len) == 0;
+}
+
+static void answer_api(const struct console *console, const char *name, const struct http_request *request,
+		       struct http_answer *answer)
+{
+	if (!has_token(console, request)) {
+		answer->headers = HEADERS "WWW-Authenticate: Bearer\r\n";
+		refuse(answer, 401, "The token is missing or wrong. Open the URL that `" NAME " console` printed.");
+	} else if (strcmp(name, "status") == 0) {
+		answer_feed(console, console->status, answer);
+	} else if (strcmp(name, "connected") == 0) {
+		answer_feed(console, console->connected, answer);
+	} else if (strcmp(name, "authorities") == 0) {
+		answer_feed(console, console->authorities, answer);
+	} else if (strcmp(name, "federation") == 0) {
+		answer_feed(console, console->federation, answer);
+	} else if (strcmp(name, "entries") == 0) {
+		defer(console, request, search, query_entries);
+	} else if (strcmp(name, "agents") == 0) {
+		defer(console, request, search, query_agents);
+	} else if (strcmp(name, "explain") == 0) {
+		defer(console, request, explain_identity, NULL);
+	} else {
+		refuse(answer, 404, "Not found.");
+	}
+}
+
+void console_handle(void *ctx, const struct http_request *request, struct http_answer *answer)
+{
+	static const char api[] = "/api/";
+	const struct page_file *file = page_file_find(request->path);
+
+	answer->headers = HEADERS;
+	/* This defeats DNS rebinding. Any port is accepted, because an SSH tunnel may use another one. */
+	if (request->host == NULL || !host_is_loopback(request->host)) {
+		refuse(answer, 403, "The console accepts only localhost or a loopback address as the host name.");
+	} else if (strcmp(request->method, "GET") != 0) {
+		answer->headers = HEADERS "Allow: GET\r\n";
+		refuse(answer, 405, "The console is read-only, and accepts only GET.");
+	} else if (strncmp(request->path, api, strlen(api)) == 0) {
+		answer_api(ctx, request->path + strlen(api), request, answer);
+	} else if (file != NULL) {
+		answer->content_type = file->content_type;
+		buf_puts(&answer->body, file->text);
+	} else {
+		refuse(answer, 404, "Not found.");
+	}
+}

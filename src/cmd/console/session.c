@@ -1,0 +1,141 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "cmd/console/session.h"
+
+#include "base/token_text.h"
+#include "cli/context.h"
+#include "cli/reach.h"
+#include "grpc/metadata.h"
+
+#include <pthread.h>
+#include <stdlib.h>
+#include <string.h>
+
+enum { ADDRESSES_MAX = 128, CONNECT_MS = 3000 };
+
+struct servers {
+	struct cli_flags flags;
+	bool learns;
+	pthread_mutex_t lock; /* for the following fields */
+	struct arena *arena;
+	const char *addresses[ADDRESSES_MAX];
+	size_t n, chosen;
+};
+
+/* --- servers --- */
+
+struct servers *servers_new(struct cli *cli)
+{
+	struct servers *servers = arena_zalloc(cli->arena, sizeof *servers);
+	const struct context *context = reach_context(cli->reach);
+	const char *listed = getenv(CLI_SERVERS_VARIABLE), *address;
+
+	pthread_mutex_init(&servers->lock, NULL);
+	servers->arena = cli->arena;
+	while (servers->n < ADDRESSES_MAX && (address = reach_server(cli->reach, servers->n)) != NULL)
+		servers->addresses[servers->n++] = address;
+	servers->learns = context != NULL && !context->fixed_addresses && cli->flags->servers[0] == '\0' &&
+			  (listed == NULL || listed[0] == '\0');
+	/* A later `context use` must not move the console to another cluster. */
+	servers->flags = *cli->flags;
+	if (context != NULL) {
+		servers->flags.context = context->name;
+	} else if (servers->n == 0) {
+		servers->flags.context = CONTEXT_LOCAL;
+		servers->flags.instance = "";
+		servers->flags.socket_path = reach_socket(cli->reach);
+	}
+	return servers;
+}
+
+void servers_learn(struct servers *servers, const Pb__ClusterStatus *status)
+{
+	pthread_mutex_lock(&servers->lock);
+	for (size_t i = 0; servers->learns && i < status->n_members && servers->n < ADDRESSES_MAX; i++) {
+		const struct strings known = { servers->addresses, servers->n };
+		const Pb__ClusterMember *member = status->members[i];
+
+		if (member->voter && token_is_address(member->api_address) &&
+		    !strings_have(&known, member->api_address))
+			servers->addresses[servers->n++] = arena_strdup(servers->arena, member->api_address);
+	}
+	pthread_mutex_unlock(&servers->lock);
+}
+
+void servers_choose_next(struct servers *servers)
+{
+	pthread_mutex_lock(&servers->lock);
+	if (servers->n > 0)
+		servers->chosen = (servers->chosen + 1) % servers->n;
+	pthread_mutex_unlock(&servers->lock);
+}
+
+size_t servers_count(struct servers *servers)
+{
+	size_t n;
+
+	pthread_mutex_lock(&servers->lock);
+	n = servers->n;
+	pthread_mutex_unlock(&servers->lock);
+	return n;
+}
+
+static const char *chosen_address(struct servers *servers)
+{
+	const char *address;
+
+	pthread_mutex_lock(&servers->lock);
+	address = servers->addresses[servers->chosen];
+	pthread_mutex_unlock(&servers->lock);
+	return address;
+}
+
+/* --- sessions --- */
+
+void session_disconnect(struct session *session)
+{
+	client_close(TAKE(session->client));
+	reach_free(TAKE(session->reach));
+	arena_free(TAKE(session->arena));
+}
+
+/* Each connection reads the credentials again, so the console follows a renewed SVID or a new login. */
+static enum code open_connection(struct session *session, const char *address, struct err *err)
+{
+	session_disconnect(session);
+	session->arena = arena_new();
+	session->address = address;
+	TRY(reach_new(&session->servers->flags, session->arena, &session->reach, err));
+	return reach_connect(session->reach, address, CONNECT_MS, &session->client, err);
+}
+
+static enum code call(struct cli *cli, const struct rpc *rpc, const void *request, void *reply, struct err *err)
+{
+	struct session *session = (struct session *)cli;
+	const char *address = chosen_address(session->servers);
+	void *message;
+	enum code rc;
+
+	if (session->declined != NULL && strcmp(strrchr(rpc->method, '/') + 1, session->declined) == 0)
+		return err_set(err, CODE_CANCELLED, "this session does not call %s", session->declined);
+	if (session->client == NULL || session->address != address)
+		TRY(open_connection(session, address, err));
+	client_metadata(session->client, METADATA_NODE, cli->node);
+	client_timeout(session->client, session->timeout_ms);
+	rc = client_call(session->client, rpc->method, request, rpc->reply,
+			 cli->replies != NULL ? cli->replies : cli->arena, &message, err);
+	if (rc == CODE_OK)
+		memcpy(reply, &message, sizeof message);
+	else if (rc == CODE_UNAVAILABLE || rc == CODE_DEADLINE_EXCEEDED || rc == CODE_UNAUTHENTICATED ||
+		 rc == CODE_PERMISSION_DENIED)
+		session_disconnect(session);
+	return rc;
+}
+
+void session_init(struct session *session, struct servers *servers, int64_t timeout_ms)
+{
+	*session = (struct session){
+		.cli = { .flags = &servers->flags, .call = call },
+		.servers = servers,
+		.timeout_ms = timeout_ms,
+	};
+}

@@ -1,0 +1,34 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef CMD_CONSOLE_SESSION_H
+#define CMD_CONSOLE_SESSION_H
+
+#include "cli/cli.h"
+#include "cluster.pb-c.h"
+
+/* The console's connections. Each thread has its own session, and all sessions call the same server. Only the session
+ * of the status chooses another server, so a slow listing never moves the live view. */
+struct servers;
+
+/* Takes the addresses and the credentials of a command that has made a call. The result lives in cli->arena. */
+struct servers *servers_new(struct cli *cli);
+/* Adds the members' addresses, unless the operator has chosen the addresses. */
+void servers_learn(struct servers *servers, const Pb__ClusterStatus *status);
+void servers_choose_next(struct servers *servers);
+size_t servers_count(struct servers *servers); /* 0: the console uses the socket */
+
+struct session {
+	struct cli cli; /* for cli_call; the owner sets its arena */
+	struct servers *servers;
+	int64_t timeout_ms;
+	int64_t no_quorum_since_ms; /* for the session of the status; 0: its server has a quorum */
+	const char *declined;       /* a method whose calls fail immediately; NULL: none */
+	const char *address;        /* of `client`; NULL: the socket */
+	struct arena *arena;        /* of `reach` */
+	struct reach *reach;
+	struct client *client;
+};
+
+void session_init(struct session *session, struct servers *servers, int64_t timeout_ms);
+void session_disconnect(struct session *session);
+
+#endif

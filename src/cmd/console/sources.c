@@ -1,0 +1,129 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "cmd/console/sources.h"
+
+#include "base/clock.h"
+#include "base/json_writer.h"
+#include "cmd/agent_contacts.h"
+#include "cmd/ca/authorities.h"
+#include "cmd/cluster/status_report.h"
+
+#include "changes.pb-c.h"
+
+enum { LIVE_TIMEOUT_MS = 4000, TIMEOUT_MS = 10 * 1000, RELIST_MS = 30 * 1000, MINORITY_MS = 5000 };
+
+static const struct rpc changes_rpc = { "/" NAME ".cluster.v1.Cluster/ChangeCounts", &pb__change_counts__descriptor };
+
+enum code source_check_changes(struct session *session, enum source_part part, const struct feed_copy *last,
+			       struct feed_copy *next, bool *changed, struct err *err)
+{
+	const Pb__ChangeCountsRequest request = PB__CHANGE_COUNTS_REQUEST__INIT;
+	const Pb__ChangeCounts *counts;
+	enum code rc = cli_call(&session->cli, &changes_rpc, &request, &counts, err);
+
+	if (rc == CODE_UNIMPLEMENTED) { /* SPIRE, or release 0.2.0 */
+		*changed = last == NULL || clock_mono_ms() - last->listed_ms >= RELIST_MS;
+	} else {
+		TRY(rc);
+		next->change_count = part == SOURCE_ENTRIES  ? counts->entries
+				     : part == SOURCE_AGENTS ? counts->agents
+							     : counts->trust;
+		*changed = last == NULL || last->change_count != next->change_count;
+	}
+	next->listed_ms = *changed ? clock_mono_ms() : last->listed_ms;
+	return CODE_OK;
+}
+
+/* --- the status --- */
+
+/* Stays with the first server that answers. */
+static enum code collect_status(struct session *session, struct status_report *out, struct err *err)
+{
+	size_t n = servers_count(session->servers), attempts = n > 0 ? n : 1;
+	struct err refusal = { 0 };
+
+	for (size_t i = 0; i < attempts; i++) {
+		enum code rc = status_report_collect(&session->cli, out, err);
+
+		if (rc == CODE_OK)
+			return CODE_OK;
+		if (rc == CODE_UNAUTHENTICATED || (rc == CODE_PERMISSION_DENIED && refusal.code == CODE_OK))
+			refusal = *err;
+		servers_choose_next(session->servers);
+	}
+	if (refusal.code != CODE_OK) /* it says more than the connection error of a stopped server */
+		*err = refusal;
+	return err->code;
+}
+
+/* A server without a quorum may be the only one that is cut off. Trying a hung server delays the live view, so the
+ * console looks for a better server only now and then. */
+static void leave_minority(struct session *session, const Pb__ClusterStatus *status)
+{
+	if (status->quorum) {
+		session->no_quorum_since_ms = 0;
+	} else if (session->no_quorum_since_ms == 0) {
+		session->no_quorum_since_ms = clock_mono_ms();
+	} else if (clock_mono_ms() - session->no_quorum_since_ms >= MINORITY_MS) {
+		session->no_quorum_since_ms = 0;
+		servers_choose_next(session->servers);
+	}
+}
+
+static enum code fetch_status(struct session *session, const struct feed_copy *last __attribute__((unused)),
+			      struct feed_copy *next, struct err *err)
+{
+	struct status_report report;
+	OWN_BUF json = { 0 };
+
+	/* That call waits for a hung member, so it has its own feed. */
+	session->declined = "AgentContacts";
+	TRY(collect_status(session, &report, err));
+	servers_learn(session->servers, report.status);
+	leave_minority(session, report.status);
+	status_report_put_json(&json, &report);
+	next->data = arena_strdup(next->arena, buf_text(&json));
+	return CODE_OK;
+}
+
+const struct feed_source status_source = { fetch_status, 1000, LIVE_TIMEOUT_MS, 0 };
+
+/* --- the others --- */
+
+static enum code fetch_connected(struct session *session, const struct feed_copy *last __attribute__((unused)),
+				 struct feed_copy *next, struct err *err)
+{
+	Pb__AgentContacts *counts;
+
+	TRY(agent_contacts_count(&session->cli, &counts, err));
+	next->data = json_object_text(next->arena, J_NUM("connected", counts->connected),
+				      J_STRINGS("silent", counts->silent, counts->n_silent));
+	return CODE_OK;
+}
+
+const struct feed_source connected_source = { fetch_connected, 2000, TIMEOUT_MS, 2 };
+
+static enum code fetch_contacts(struct session *session, const struct feed_copy *last __attribute__((unused)),
+				struct feed_copy *next, struct err *err)
+{
+	Pb__AgentContacts *contacts;
+
+	TRY(agent_contacts_fetch(&session->cli, &contacts, err));
+	next->data = contacts;
+	return CODE_OK;
+}
+
+const struct feed_source contacts_source = { fetch_contacts, 2000, TIMEOUT_MS, 5 };
+
+static enum code fetch_authorities(struct session *session, const struct feed_copy *last __attribute__((unused)),
+				   struct feed_copy *next, struct err *err)
+{
+	const Pb__Authorities *all;
+	OWN_BUF json = { 0 };
+
+	TRY(authorities_collect(&session->cli, &all, err));
+	authorities_put_json(&json, all);
+	next->data = arena_strdup(next->arena, buf_text(&json));
+	return CODE_OK;
+}
+
+const struct feed_source authorities_source = { fetch_authorities, 2000, TIMEOUT_MS, 2 };

@@ -1,0 +1,95 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The console's page in Chromium."""
+import json
+
+from browser import Browser
+from cluster import Cluster
+from console import Console
+from lib import check, create_entry, same, test, until
+from logins import Laptop
+
+MARKUP = "<img src=x onerror=document.title='run'><script>document.title='run'</script>\"'&amp;"
+HOST = "spiffe://example.org/host/web1"
+
+
+@test("console-page", limit=240, needs="chromium")
+def page(w):
+    server = w.server().start()
+    console = Console(w, "-socketPath", server.sock)
+    origin = "http://127.0.0.1:%d/" % console.port
+    with Browser(w) as browser:
+        browser.open(origin)
+        browser.shows("no valid token")
+        browser.open(console.url)
+        browser.shows("Healthy", "single server", "No backups are scheduled", "No trust domain is federated", "active")
+        same("the address", browser.evaluate("location.href"), origin + "#/")
+        backgrounds = set()
+        for scheme in "dark", "light":
+            browser.prefer(scheme)
+            backgrounds.add(browser.evaluate("getComputedStyle(document.body).backgroundColor"))
+        same("color schemes", len(backgrounds), 2)
+        browser.click("Authorities")
+        browser.shows("JWT keys", "signs now")
+        browser.click("Agents")
+        browser.shows("No agent has attested yet")
+        browser.click("Entries")
+        browser.shows("There are no entries yet")
+
+        token = json.loads(server.cli("token", "generate", "-spiffeID", HOST, "-output", "json"))["value"]
+        create_entry(server, "web", HOST, "unix:uid:1")
+        create_entry(server, "odd", HOST, "label:" + MARKUP, "label:a\u202eb", more=["-hint", MARKUP])
+        browser.shows("3 entries", MARKUP, "a\\u202eb", "join_token/(hidden)")
+        browser.type("q", "ONERROR")
+        browser.shows("1 of 3 entries")
+        browser.call("Page.reload")
+        browser.shows("1 of 3 entries")
+        browser.click("/odd")
+        browser.shows("Entry ID", "Hint\n" + MARKUP)
+        browser.click("Explain")
+        browser.shows("Not issued", "is not attested", MARKUP)
+        check(token not in browser.text(), "the page shows an unused join token")
+        same("elements from text", browser.evaluate("document.querySelectorAll('main img, main script').length"), 0)
+
+        _, agent_id = w.attest(server, "agent", token)
+        browser.type("spiffe", "spiffe://example.org/web")
+        browser.type("selectors", "unix:uid:1")
+        browser.click("Explain")
+        browser.shows("Issued", "has all of the entry's selectors")
+        same("the chain", browser.text(".chain .part").split(), ["Entry", "Parent", "Agent", "Workload"])
+        browser.click(agent_id)
+        browser.shows(HOST, "join_token", "SVID expires")
+        browser.open(origin + "#/entry?id=" + MARKUP.replace("&", "%26"))
+        browser.shows("There is no entry with the ID", MARKUP)
+
+        same("errors of the page", browser.errors, [])
+        for request in browser.requests:
+            check(request["url"].startswith(origin) and console.token not in request["url"]
+                  and not request["headers"].get("Referer"), "an unexpected request: %s" % request)
+        same("cookies", browser.evaluate("document.cookie"), "")
+        server.stop()
+        browser.shows("Cannot get the status", "The page shows data from", within="#banner")
+        console.stop()
+        browser.shows("The console command has exited", within="#banner")
+
+
+@test("console-page-failover", limit=300, needs="chromium")
+def failover(w):
+    cluster = Cluster(w)
+    laptop = Laptop(w).login(cluster.leader())
+    console = Console(w, env=laptop.env)
+    with Browser(w) as browser:
+        browser.open(console.url)
+        browser.shows("Healthy", "3 of 3 voters reachable")
+        old = cluster.leader()
+        browser.shows("Leader\n" + old.name)
+        old.kill()
+        browser.shows("Degraded", "unreachable", "The leader changed from %s to" % old.name)
+        check(browser.text(".remedy"), "the problem has no remedy")
+        cluster.leader().kill()
+        browser.shows("No quorum", "Changes are not possible", "The cluster has no quorum")
+        old.start()
+        browser.shows("2 of 3 voters reachable", "Degraded")
+        until("the banner is gone", lambda: browser.text("#banner") == "", 30)
+        laptop.cli("logout")
+        browser.shows("Your login has ended", within="#banner")
+        same("errors of the page", browser.errors, [])
