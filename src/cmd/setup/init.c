@@ -70,7 +70,7 @@ static enum code run_init(struct cli *cli, const void *arg, struct err *err)
 	plan->command = NAME " init";
 	TRY(check_options(options, cli->arena, &plan->trust_domain, err));
 	TRY(node_plan_make(plan, cli, err));
-	TRY(node_start(plan, NULL, &status, err));
+	TRY(node_start_service(plan, NULL, &status, err));
 	if (status != NULL && !cli_json(cli))
 		printf("\n%s %s cluster %s.\n", printable(status->node),
 		       plan->membership.stage == MEMBERSHIP_NONE ? "is the first node of the new" : "is a member of",

@@ -29,7 +29,7 @@ static enum code run_join(struct cli *cli, const void *options, struct err *err)
 	plan->trust_domain = token.trust_domain;
 	plan->token = &token;
 	TRY(node_plan_make(plan, cli, err));
-	TRY(node_start(plan, text, &status, err));
+	TRY(node_start_service(plan, text, &status, err));
 	if (cli_json(cli)) {
 		node_put_outcome(&json, plan, status);
 		print_object(stdout, J_FROM(&json));

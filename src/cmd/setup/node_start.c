@@ -300,7 +300,7 @@ static enum code follow_server(struct node_plan *plan, const char *token, Pb__Cl
 	return token_file != NULL ? setup_remove(&plan->setup, token_file, err) : CODE_OK;
 }
 
-enum code node_start(struct node_plan *plan, const char *token, Pb__ClusterStatus **status, struct err *err)
+enum code node_start_service(struct node_plan *plan, const char *token, Pb__ClusterStatus **status, struct err *err)
 {
 	bool changed = false;
 

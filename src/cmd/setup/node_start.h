@@ -12,7 +12,7 @@
  * stopped and disabled. A node that a cluster has admitted keeps running, because the cluster may need its vote. */
 
 /* `token` is the text of plan->token, or NULL. *status is NULL if no server runs, under -dry-run or -no-start. */
-enum code node_start(struct node_plan *plan, const char *token, Pb__ClusterStatus **status, struct err *err);
+enum code node_start_service(struct node_plan *plan, const char *token, Pb__ClusterStatus **status, struct err *err);
 
 /* One call of the Cluster service at the node's own socket, whatever the environment or a login says. */
 enum code node_call(const struct node_plan *plan, const struct rpc *rpc, const void *request, void *reply,
