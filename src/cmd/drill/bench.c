@@ -24,6 +24,7 @@
 #include <string.h>
 
 enum { CLIENTS_MAX = 256, SECONDS_MAX = 600, CALL_MS = 12 * 1000, SVID_TTL_S = 300, DELETE_AT_ONCE = 200 };
+enum { CONNECT_MS = 5000 };
 
 #define ENTRY "/spire.api.server.entry.v1.Entry/"
 
@@ -44,6 +45,8 @@ struct load {
 struct bench {
 	const struct bench_options *options;
 	struct reach *reach;
+	const char **servers; /* none: the socket */
+	size_t n_servers;
 	const char *td;
 	char run[9];
 	struct buf csr;
@@ -159,13 +162,8 @@ static const struct load loads[] = {
 static enum code open_admin(struct worker *worker, struct err *err)
 {
 	const struct bench *bench = worker->bench;
-	const char *address = NULL;
-	size_t n = 0;
+	const char *address = bench->n_servers > 0 ? bench->servers[worker->number % bench->n_servers] : NULL;
 
-	while (reach_server(bench->reach, n) != NULL)
-		n++;
-	if (n > 0)
-		address = reach_server(bench->reach, worker->number % n);
 	TRY(reach_connect(bench->reach, address, CALL_MS, &worker->client, err));
 	client_timeout(worker->client, CALL_MS);
 	if (!bench->load->by_agent)
@@ -354,6 +352,28 @@ static enum code learn_td(struct cli *cli, struct bench *bench, struct err *err)
 	return rc;
 }
 
+/* A context also lists members that are down, or that this machine cannot reach. The load omits those. */
+static enum code find_servers(struct cli *cli, struct bench *bench, struct err *err)
+{
+	struct err why = { 0 };
+	const char *address;
+
+	for (size_t i = 0; (address = reach_server(bench->reach, i)) != NULL; i++) {
+		OWN_STRUCT(client) client = NULL;
+
+		if (reach_context(bench->reach) != NULL &&
+		    reach_connect(bench->reach, address, CONNECT_MS, &client, &why) != CODE_OK) {
+			terminal_say("Warning: the load omits %s: %s", printable(address), printable(why.text));
+			continue;
+		}
+		bench->servers = arena_grow(cli->arena, bench->servers, bench->n_servers, sizeof *bench->servers);
+		bench->servers[bench->n_servers++] = address;
+	}
+	if (bench->n_servers == 0 && reach_by_tcp(bench->reach))
+		return err_set(err, CODE_UNAVAILABLE, "cannot reach any server of the context: %s", why.text);
+	return CODE_OK;
+}
+
 static const struct load *find_load(const char *name)
 {
 	for (size_t i = 0; i < sizeof loads / sizeof loads[0]; i++)
@@ -382,6 +402,8 @@ static enum code run_bench(struct cli *cli, const void *options, struct err *err
 	snprintf(bench.run, sizeof bench.run, "%.8s", id);
 	TRY(cli_reach(cli, &bench.reach, err));
 	rc = learn_td(cli, &bench, err);
+	if (rc == CODE_OK)
+		rc = BUSY(CLI_WAITING, find_servers(cli, &bench, err));
 	interrupt_defer();
 	for (char *name = strtok_r(names, ",", &save); name != NULL && rc == CODE_OK && !interrupted(); name = strtok_r(NULL, ",", &save)) {
 		bench.load = find_load(name);
