@@ -47,7 +47,7 @@ struct work {
 	bool same_root; /* all active CAs are below an upstream root */
 };
 
-/* A key that still signs and has valid JWT-SVIDs will probably sign more until it is replaced. */
+/* The estimate covers the JWT-SVIDs that exist now. An active key can sign more before it is replaced. */
 static void count_tokens(const struct rotation_plan *plan, const Pb__Authority *key, struct work *work)
 {
 	int64_t left_s = rotation_tokens_expire_at(plan->policy, plan->all, key) - plan->all->now;
@@ -324,8 +324,8 @@ void rotation_print_result(const struct rotation_plan *plan, const Pb__Authoriti
 		return;
 	}
 	printf("Rotated %s in %s.\n", subject(plan, arena), rotation_duration(elapsed_s, arena));
-	printf("Earlier backups have the old keys. Nodes with a backup block take a new backup now; otherwise run `" NAME
-	       " snapshot save`.\n");
+	printf("Earlier backups have the old keys. Nodes with a backup block take a new backup now.\n"
+	       "Without that block, run `" NAME " snapshot save`.\n");
 	if (revokes_cas(plan))
 		printf("Replace bootstrap bundles, unused tokens that pin the old CAs, and SVIDs from `" NAME
 		       " x509 mint`.\n");

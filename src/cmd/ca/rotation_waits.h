@@ -7,7 +7,8 @@
 
 /* Decides when an activation or a revocation is safe. It uses evidence where there is any: the trust bundle and the
  * SVID that each agent has, and the last JWT-SVID that each key signed. For all other clients it uses timers. What it
- * remembers only shortens waits, so losing that memory is safe. It makes no calls. Times are the server's, in seconds. */
+ * remembers only shortens waits, so losing that memory is safe. It makes no calls. Times are in seconds on the
+ * server's clock. */
 
 struct rotation_policy {
 	int64_t agent_wait_s;    /* the longest wait for agents at one step; 0: until their SVIDs expire */
