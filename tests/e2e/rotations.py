@@ -18,10 +18,11 @@ NUMBERS = itertools.count()
 class Rotation(Process):
     """`ca rotate` in the background. Without a server, `env` says where it connects."""
 
-    def __init__(self, world, server, *flags, env=None):
+    def __init__(self, world, server, *flags, env=None, quick=True):
         where = ["-socketPath", server.sock] if server else []
-        super().__init__(world, "rotate-%d" % next(NUMBERS), [SERVER, "ca", "rotate", *where, *QUICK, *flags],
-                         {**FAST_ROUNDS, **(env or {})})
+        waits, rounds = (QUICK, FAST_ROUNDS) if quick else ((), {})
+        super().__init__(world, "rotate-%d" % next(NUMBERS), [SERVER, "ca", "rotate", *where, *waits, *flags],
+                         {**rounds, **(env or {})})
         world.servers.append(self)  # its output is shown after a failure, and searched for sanitizers' reports
         self.spawn()
 
@@ -29,9 +30,13 @@ class Rotation(Process):
         self.wait_log(phrase, 60)
         return self
 
-    def finishes(self):
-        same("exit status after\n%s" % self.log(), self.exit_code(90), 0)
+    def finishes(self, seconds=90, code=0):
+        status = self.exit_code(seconds)
+        same("exit status after\n%s" % self.log(), status, code)
         return self.log()
+
+    def fails(self):
+        return self.finishes(code=1)
 
 
 def listed(server):

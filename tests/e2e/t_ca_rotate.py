@@ -1,11 +1,13 @@
 # SPDX-License-Identifier: Apache-2.0
 """`ca rotate` on single servers and in clusters."""
 import json
+import os
 import signal
 import time
 
 from cluster import Cluster, Node
 from lib import OUR_AGENT, SERVER, STOCK_AGENT, TD, check, claims, free_port, has, peer_tool, run, same, test, until
+from logins import Laptop
 from rotations import FAST_CONTACTS, Rotation, Workload, bundle_keys, check_replaced, ids, listed
 from t_offline_root import Pki, edit
 from t_person import Terminal
@@ -167,8 +169,8 @@ def upstream(world):
     same("unfinished rotation", listed(server)["rotation_began_at"], 0)
 
 
-def with_agent(world, binary):
-    nodes = Cluster(world, spread="10m", hosts=HOSTS, port=free_port(), env=FAST_CONTACTS)
+def with_agent(world, binary, env=FAST_CONTACTS, **more):
+    nodes = Cluster(world, spread="10m", hosts=HOSTS, port=free_port(), env=env, **more)
     create(nodes.nodes[0], entry("web"))
     agent = joined(world, nodes.nodes[0], binary=binary, address=", ".join(HOSTS) if binary == OUR_AGENT else HOSTS[0])
     served(agent, "web")
@@ -189,6 +191,56 @@ def stock_agent(world):
     Rotation(world, nodes.nodes[1]).finishes()
     check_replaced(nodes.nodes[1], before, 3)
     check_served(nodes.nodes[1], agent, workload)
+
+
+def rotate_with_login(world, kill_after, defaults=False):
+    """Rotates a new cluster from another machine, and returns how many seconds that took.
+    kill_after: the progress message after which the leader is killed and restarted"""
+    # After a restart, the command waits for the longest JWT TTL.
+    settings = {"env": None} if defaults else {"server": 'default_jwt_svid_ttl = "5s"'}
+    nodes, agent, before = with_agent(world, OUR_AGENT, **settings)
+    laptop, workload = Laptop(world).login(nodes.nodes[0]), Workload(agent)
+    same("active authorities of a new cluster", len(ids(laptop, state="active")), 2)
+
+    began = time.monotonic()
+    rotation = Rotation(world, None, env=laptop.env, quick=not defaults)
+    if kill_after:
+        rotation.says(kill_after)
+        leader = nodes.leader()
+        leader.kill()
+        check(rotation.alive(), "the rotation ended before the leader was killed")
+        nodes.leader(30)
+        if not defaults:  # the other members finish, so the restarted node finds their old CAs revoked
+            rotation.says("X.509  Waiting for a member that does not answer: " + leader.name)
+        leader.start()
+    output = rotation.finishes(600 if defaults else 90)
+    seconds = time.monotonic() - began
+    has("the result", output, "Rotated the CAs and JWT keys of n1, n2, n3")
+
+    for node in nodes.settle():
+        check_replaced(node, before, 3)
+        laptop.cli("entry", "count", "-server", "%s:%d" % (node.host, node.port), "-context", "example.org")
+    same("the login's list", ids(laptop), ids(nodes.nodes[0]))
+    check_served(nodes.nodes[0], agent, workload)
+    return seconds
+
+
+@test("ca-rotate-login-failover", limit=240)
+def login_failover(world):
+    """A login rotates all keys while the leader is killed and restarted. The login and the workload keep working."""
+    rotate_with_login(world, "Prepared CA")
+
+
+def measure(name, kill_after):
+    @test("ca-rotate-time-" + name, limit=900)
+    def timed(world):
+        world.note = "the rotation took %d s" % rotate_with_login(world, kill_after, defaults=True)
+
+
+if os.environ.get("MEASURE"):  # for docs/performance.md
+    measure("plain", None)
+    measure("early-kill", "Prepared CA")
+    measure("late-kill", "Tainted 3 CAs")
 
 
 @test("ca-rotate-members")
@@ -218,14 +270,20 @@ def members(world):
 
 @test("ca-rotate-release-0.2.0", needs="0.2.0")
 def released(world):
-    """A member of release 0.2.0 is rotated from a newer one, and applies the rotation's record."""
-    nodes = Cluster(world, n=2, spread="2s")
-    old = Node(world, "old", binary=peer_tool("0.2.0"), spread="2s").start("-join", nodes.nodes[0].token())
-    before = await_authorities(nodes.nodes[0], 3)
-    has("on the older member", fails(old), "does not support `ca rotate`")
-    same("its list", (listed(old)["partial"], ids(old)), (True, ids(nodes.nodes[0])))
-    Rotation(world, nodes.nodes[0], "-emergency", "-yes").finishes()
-    check_replaced(nodes.nodes[0], before, 3)
-    old.cli("cluster", "wait", "-all")
-    same("the bundle of the older member", bundle_keys(old), bundle_keys(nodes.nodes[0]))
-    same("states that differ", nodes.nodes[0].status().get("differs") or "", "")
+    """A member of release 0.2.0 is rotated from a newer one. It applies the rotation's record, and can save it."""
+    old = Node(world, "old", binary=peer_tool("0.2.0")).start("-bootstrap")
+    new = Node(world, "new").start("-join", old.token())
+    before = await_authorities(new, 2)
+    has("on the older member", Rotation(world, old).fails(), "does not support `ca rotate`")
+    partial = json.loads(run([SERVER, "ca", "list", "-socketPath", old.sock, "-output", "json"])[1])
+    same("its list", (partial["partial"], {a["authority_id"] for a in partial["authorities"]}), (True, ids(new)))
+    Rotation(world, new, "-emergency", "-yes").finishes()
+    check_replaced(new, before, 2)
+    old.cli("cluster", "wait", "-revision", str(new.status()["revision"]))
+    same("the bundle of the older member", bundle_keys(old), bundle_keys(new))
+    for node in old, new:
+        same("orphaned authorities on " + node.name, node.status().get("stray_authorities") or [], [])
+        snapshot = os.path.join(world.dir, node.name + ".snap")
+        node.cli("snapshot", "save", snapshot)
+        for binary in peer_tool("0.2.0"), SERVER:
+            same("exit status of snapshot inspect", run([binary, "snapshot", "inspect", snapshot])[0], 0)
