@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The pages about daily operation: membership, administration, CA rotation, drills, and the service."""
+"""The pages about daily operation: membership, administration, drills, and the service."""
 from lib import check, has, same, until
 from page_setups import VERIFY, fetches, first_agent, is_served, new_node, service, three
 from pages import Page, types
@@ -57,23 +57,8 @@ def members(room, membership, replace, autopilot):
     is_served(agent, n4, "later")
 
 
-def rotate_cas(page, node, agent):
-    def show():
-        return node.type("trefoil localauthority x509 show -cluster")
-
-    page.type(node, "Show the current CAs")
-    page.type(node, "Steps", 0)
-    until("the new CAs have propagated", lambda: "can be activated at" not in show(), 90)
-    is_served(agent, node, "prepared")  # with so short an authority_spread, the agent may not have synced yet
-    page.type(node, "Steps", 1, 2)
-    until("the agent has renewed", lambda: "still has" not in show(), 90)
-    page.type(node, "Steps", 3, 4)
-    is_served(agent, node, "rotated")
-
-
-@types("docs-administration", "docs/access-control.md", "docs/using-the-cli.md", "docs/drills.md",
-       "docs/ca-rotation.md", limit=600)
-def administration(room, access, cli, drills, rotation):
+@types("docs-administration", "docs/access-control.md", "docs/using-the-cli.md", "docs/drills.md", limit=600)
+def administration(room, access, cli, drills):
     remote, from_agent = "Administer from another machine", "Get the admin SVID from an agent"
     n1, n2, _ = three(room, 's/# admin_ids/admin_ids/; s/# (authority_spread = )"10m"/\\1"15s"/')
     agent = first_agent(room, n1)
@@ -97,7 +82,6 @@ def administration(room, access, cli, drills, rotation):
         drills.type(n2, heading)
     n2.type("cat drill.html", "Failover drill: passed")
     n1.type("trefoil cluster wait -members 3 -leader")
-    rotate_cas(rotation, n1, agent)
 
 
 def unit(host, name):

@@ -93,10 +93,10 @@ def switch_to_own_root(room, page, workstation):
     add_to_block(n1, "plugins", page.samples[CONFIGURE][0])
     page.type(n1, CONFIGURE)
     n1.type("/usr/share/trefoil/restart")
-    page.type(n1, SWITCH, 0)
-    is_served(agent, n1, "prepared")
-    page.type(n1, SWITCH, 1)
-    n1.type("/usr/share/trefoil/restart")
+    room.fill["ca rotate"] = "ca rotate -bundleWait 1s -svidWait 1s"
+    page.type(n1, SWITCH)
+    same("the trust bundle", n1.type("trefoil bundle show"), workstation.type("cat root.crt"))
+    is_served(agent, n1, "switched")
     page.type(n1, CHECK)
     n1.type("openssl s_client -connect 10.0.0.1:8081 -alpn h2 -CAfile /etc/trefoil/upstream/root.crt < /dev/null | "
             "tr -d '\\200-\\377'", "Verification: OK")
