@@ -74,7 +74,8 @@ static void announce(struct run *run, struct announcement *last, const char *lab
 
 	if (repeated && clock_mono_ms() - last->at_ms < fault_number("rotation.repeat_ms", REPEAT_MS))
 		return;
-	if (wait->left_s > 0)
+	/* Running agents sync within seconds, so their upper bound of an hour would mislead at first. */
+	if (wait->left_s > 0 && (wait->reason != WAIT_AGENTS || repeated))
 		left = arena_printf(arena, " %s%s", wait->reason == WAIT_AGENTS ? "up to " : "",
 				    rotation_duration(wait->left_s, arena));
 	say(run, label,
