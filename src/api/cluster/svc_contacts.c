@@ -3,14 +3,13 @@
  *
  * Every member lists its contacts in the order of their keys. A merged page ends where the first of the members' pages
  * ends, so it has everything that the members know about each of its agents. */
+#include "api/cluster/ask_members.h"
 #include "api/cluster/contact_table.h"
 #include "api/handlers/svc.h"
 #include "base/clock.h"
 #include "base/cond.h"
-#include "base/task.h"
 #include "server/server.h"
 
-#include <stdlib.h>
 #include <string.h>
 
 enum {
@@ -18,51 +17,15 @@ enum {
 	UNHEARD_MS = 2000, /* members report four times a second, so such a member is not worth a wait */
 };
 
-/* One request to every member. The handler and its tasks share it, because a canceled handler returns first. */
+/* One page of every member. */
 struct round {
-	struct arena *arena;
-	struct replica *replica;
-	struct buf body;
-	int64_t deadline_ms;
-	struct wait done;
-	unsigned refs, n_asking;
 	size_t n;
 	struct answer {
-		struct round *round;
-		uint64_t member;
-		Pb__MemberContacts *page; /* NULL: the member is silent */
-		int64_t at_ms;            /* clock_wall_ms */
-		size_t next;              /* the first contact of the page that is not merged yet */
-	} answers[];
+		const Pb__MemberContacts *page; /* NULL: the member is silent */
+		int64_t at_ms;                  /* clock_wall_ms */
+		size_t next;                    /* the first contact of the page that is not merged yet */
+	} *answers;
 };
-
-static void round_unref(struct round *round)
-{
-	if (round == NULL || --round->refs > 0)
-		return;
-	arena_free(round->arena);
-	buf_done(&round->body);
-	free(round);
-}
-
-OWNABLE_STRUCT(round, round_unref)
-
-static void ask_member(void *arg)
-{
-	struct answer *answer = arg;
-	OWN_STRUCT(round) round = answer->round;
-	struct err ignored = { 0 };
-	struct span bytes;
-
-	if (replica_ask(round->replica, answer->member, REPLICA_CONTACTS, buf_span(&round->body), round->deadline_ms,
-			round->arena, &bytes, &ignored) != CODE_OK ||
-	    pb_parse(&pb__member_contacts__descriptor, bytes, round->arena, (void **)&answer->page, &ignored) !=
-		    CODE_OK)
-		answer->page = NULL;
-	answer->at_ms = clock_wall_ms();
-	if (--round->n_asking == 0)
-		wait_done(&round->done);
-}
 
 struct query {
 	struct call *call;
@@ -73,35 +36,27 @@ struct query {
 	Pb__AgentContacts *out;
 };
 
-static enum code ask_all(const struct query *query, uint64_t from_key, struct round **out)
+static enum code ask_all(const struct query *query, uint64_t from_key, struct arena *arena, struct round *out)
 {
-	OWN_STRUCT(round) round = xcalloc(1, sizeof *round + query->n * sizeof *round->answers);
 	Pb__MemberContactsRequest request = PB__MEMBER_CONTACTS_REQUEST__INIT;
-	struct call *call = query->call;
+	const struct member_request question = { REPLICA_CONTACTS, &request, &pb__member_contacts__descriptor,
+						 .deadline_ms = clock_sooner(query->call->deadline_ms, ASK_MS) };
+	struct member_answer *answers = arena_zalloc(arena, query->n * sizeof *answers);
 
 	request.from_key = from_key;
 	request.only_connected = query->only_counts;
-	round->arena = arena_new();
-	round->replica = call->server->replica;
-	round->deadline_ms = clock_sooner(call->deadline_ms, ASK_MS);
-	round->refs = 1;
-	round->n = query->n;
-	pb_encode(&request, &round->body);
 	for (size_t i = 0; i < query->n; i++) {
-		struct answer *answer = &round->answers[i];
-
-		*answer = (struct answer){ round, query->members[i].id, .at_ms = clock_wall_ms() };
 		if (query->members[i].self) {
-			answer->page = contact_page(&request, round->arena);
-		} else if (!query->silent[i] &&
-			   task_spawn(call->api->loop, "ask for agent contacts", ask_member, answer) != NULL) {
-			round->refs++;
-			round->n_asking++;
+			answers[i].at_ms = clock_wall_ms();
+			answers[i].reply = contact_page(&request, arena);
+		} else if (!query->silent[i]) {
+			answers[i].member = query->members[i].id;
 		}
 	}
-	if ((round->n_asking > 0 ? task_wait(&round->done, INT64_MAX) : task_sleep(0)) != CODE_OK)
-		return err_set(call->err, CODE_CANCELLED, "context canceled");
-	*out = TAKE(round);
+	TRY(ask_members(query->call, &question, answers, query->n, arena));
+	*out = (struct round){ query->n, arena_alloc(arena, query->n * sizeof *out->answers) };
+	for (size_t i = 0; i < query->n; i++)
+		out->answers[i] = (struct answer){ answers[i].reply, answers[i].at_ms };
 	return CODE_OK;
 }
 
@@ -174,21 +129,22 @@ static void add_contact(const struct query *query, const Pb__AgentContact *conta
 static enum code add_page(const struct query *query)
 {
 	uint64_t from_key = query->out->next_page, end_key = 0;
-	OWN_STRUCT(round) round = NULL;
+	OWN_STRUCT(arena) arena = arena_new(); /* one for each page, because a count reads all pages in one call */
 	const Pb__MemberContact *agent;
+	struct round round;
 
-	TRY(ask_all(query, from_key, &round));
+	TRY(ask_all(query, from_key, arena, &round));
 	for (size_t i = 0; i < query->n; i++) {
-		const Pb__MemberContacts *page = round->answers[i].page;
+		const Pb__MemberContacts *page = round.answers[i].page;
 
 		query->silent[i] = page == NULL;
 		if (page != NULL && page->next_key > from_key && (end_key == 0 || page->next_key < end_key))
 			end_key = page->next_key;
 	}
-	while ((agent = first_unmerged(round)) != NULL && (end_key == 0 || agent->key < end_key)) {
+	while ((agent = first_unmerged(&round)) != NULL && (end_key == 0 || agent->key < end_key)) {
 		Pb__AgentContact merged = PB__AGENT_CONTACT__INIT;
 
-		merge_agent(query, round, agent, &merged);
+		merge_agent(query, &round, agent, &merged);
 		query->out->connected += merged.connected;
 		if (!query->only_counts)
 			add_contact(query, &merged);
