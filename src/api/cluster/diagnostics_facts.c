@@ -100,7 +100,9 @@ static bool has_unencrypted_keys(const struct key_manager_plugin *keys)
 
 static void add_config(const struct config *config, struct arena *arena, Pb__NodeFacts *out)
 {
-	out->key_manager = config->key_manager->name;
+	/* An external plugin can have the name of a built-in one. */
+	out->key_manager = arena_printf(arena, "%s%s", config->key_manager->name,
+					config->key_manager->external ? " (external)" : "");
 	out->keys_unencrypted = has_unencrypted_keys(config->key_manager);
 	out->upstream_authority = config->upstream != NULL ? config->upstream->name : "";
 	out->audit_log = config->audit_log_enabled;

@@ -78,7 +78,7 @@ static void add_silent_member(struct evidence *evidence, const char *name, enum 
 	Pb__MemberDiagnostics *member = pb_new(&pb__member_diagnostics__descriptor, arena);
 
 	member->name = name;
-	member->failure = rc == CODE_UNIMPLEMENTED       ? "unsupported"
+	member->failure = rc == CODE_UNIMPLEMENTED       ? "asked_old"
 			  : rc == CODE_PERMISSION_DENIED ? "denied"
 							 : "unreachable";
 	member->error = rc == CODE_UNIMPLEMENTED ? "the server that was asked runs an older version" : why;
