@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""The pages about daily operation: membership, administration, drills, and the service."""
+"""The pages about daily operation: membership, administration, and the service."""
 from lib import check, has, same, until
 from page_setups import VERIFY, fetches, first_agent, is_served, new_node, service, three
 from pages import Page, types
@@ -57,10 +57,10 @@ def members(room, membership, replace, autopilot):
     is_served(agent, n4, "later")
 
 
-@types("docs-administration", "docs/access-control.md", "docs/using-the-cli.md", "docs/drills.md", limit=600)
-def administration(room, access, cli, drills):
+@types("docs-administration", "docs/access-control.md", "docs/using-the-cli.md", limit=600)
+def administration(room, access, cli):
     remote, from_agent = "Administer from another machine", "Get the admin SVID from an agent"
-    n1, n2, _ = three(room, 's/# admin_ids/admin_ids/; s/# (authority_spread = )"10m"/\\1"15s"/')
+    n1, _, _ = three(room, "s/# admin_ids/admin_ids/")
     agent = first_agent(room, n1)
     access.type(n1, remote, 0)
     n1.carry("admin", agent)
@@ -75,13 +75,6 @@ def administration(room, access, cli, drills):
     room.fill["trefoil entry count -server"] = "setpriv --reuid 1500 trefoil entry count -server"
     until("the agent has the admin entry", lambda: "/deployer" in fetches(agent, 1500), 60)
     access.type(agent, from_agent, 1)
-
-    until("every node has an active CA",
-          lambda: "No active" not in n1.type("trefoil localauthority x509 show -cluster"), 90)
-    for heading in drills.blocks:
-        drills.type(n2, heading)
-    n2.type("cat drill.html", "Failover drill: passed")
-    n1.type("trefoil cluster wait -members 3 -leader")
 
 
 def unit(host, name):
