@@ -31,7 +31,7 @@ static const struct command commands[] = {
 	  .examples = "agent healthcheck -socketPath /run/trefoil-agent/public/api.sock" },
 	{ "agent list", "Lists attested agents", &cmd_agent_list,
 	  .description = "Lists the attested agents that match the filters.",
-	  .examples = "agent list\n"
+	  .examples = "agent list -output table\n"
 		      "# Only the banned agents\n"
 		      "agent list -banned true" },
 	{ "agent purge", "Removes expired agents that can attest again", &cmd_agent_purge,
@@ -51,7 +51,9 @@ static const struct command commands[] = {
 	{ "agent token", "Creates a token that enrolls an agent with one command", &cmd_agent_token, .ours = true,
 	  .description = "Creates an enrollment token, and prints the command to run on the agent's machine. The "
 			 "token carries the servers' addresses and pins the trust bundle. It works once.",
-	  .examples = "agent token" },
+	  .examples = "agent token -name web1\n"
+		      "# For agents that reach the servers through a load balancer\n"
+		      "agent token -name web1 -address spire.example.org -ttl 1h" },
 	{ "agent validate", "Checks an agent's configuration file", .of_agent = true, .ours = true,
 	  .description = "Checks an agent's configuration file. The same as `trefoil-agent validate`.",
 	  .examples = "agent validate -config /etc/trefoil/agent.conf" },
@@ -84,7 +86,11 @@ static const struct command commands[] = {
 	  .description = "Prepares and activates new CAs and JWT keys on all nodes, and then taints and revokes the "
 			 "old ones. The command waits until each step is safe. After an interruption, run it again "
 			 "to continue.",
-	  .examples = "ca rotate" },
+	  .examples = "# Show the plan and how long it will take\n"
+		      "ca rotate -dry-run\n"
+		      "ca rotate\n"
+		      "# After a compromise\n"
+		      "ca rotate -emergency" },
 	{ "cluster autopilot pause", "Suspends the automatic replacement of voters", &cmd_cluster_pause, .ours = true,
 	  .description = "Stops the autopilot from replacing voters or removing members, for example during "
 			 "maintenance. The pause lasts for at most 30 days, and it survives restarts and elections.",
@@ -173,13 +179,17 @@ static const struct command commands[] = {
 	{ "doctor", "Checks a cluster against the production checklist", &cmd_doctor, .ours = true,
 	  .description = "Checks a running cluster against the production checklist, and prints a remedy for each "
 			 "finding. It can also write a support bundle, which contains no secrets.",
-	  .examples = "doctor" },
+	  .examples = "doctor\n"
+		      "# For monitoring: the exit code reports the findings\n"
+		      "doctor -check -skip upstream-ca\n"
+		      "doctor -supportBundle support.tar.gz" },
 	{ "drill failover", "Forces failovers and measures their effect on clients", &cmd_drill_failover, .ours = true,
 	  .description = "Forces leader changes in a live cluster under a test load, and reports stalls, failed "
 			 "calls and lost writes. With `-kind stop`, `kill` or `replace`, it stops, kills or freezes "
 			 "the server on this machine, so run those on a voter.",
-	  .examples = "drill failover -server 10.0.0.1:8081,10.0.0.2:8081,10.0.0.3:8081 -svid ./admin -report "
-		      "drill.html" },
+	  .examples = "# With a login\n"
+		      "drill failover -report drill.html\n"
+		      "drill failover -server 10.0.0.1:8081,10.0.0.2:8081,10.0.0.3:8081 -svid ./admin" },
 	{ "drill restore", "Tests that a backup or snapshot file can be restored", &cmd_drill_restore, .ours = true,
 	  .description = "Restores FILE into a temporary directory, starts a server on it, and compares what that "
 			 "server returns with the file. If there are keys, they must match and be valid, and the "
@@ -205,7 +215,8 @@ static const struct command commands[] = {
 	{ "entry show", "Lists registration entries", &cmd_entry_show,
 	  .description = "Lists the registration entries that match the filters, or all entries if you give no "
 			 "filter.",
-	  .examples = "entry show -spiffeID spiffe://example.org/web" },
+	  .examples = "entry show -spiffeID spiffe://example.org/web\n"
+		      "entry show -output table" },
 	{ "entry update", "Replaces registration entries", &cmd_entry_update,
 	  .description = "Replaces a registration entry, or all entries in a JSON file. Give every field, including "
 			 "those that do not change: a field that you omit is reset to its default.",
@@ -262,7 +273,9 @@ static const struct command commands[] = {
 	{ "init", "Creates a cluster on this machine", &cmd_init, .ours = true,
 	  .description = "Writes the configuration, starts the service as the first node of a new cluster, and "
 			 "prints the command that joins the other nodes. Run it as root. It is safe to run it again.",
-	  .examples = "init -trustDomain example.org" },
+	  .examples = "init -trustDomain example.org\n"
+		      "# Show the configuration and the steps\n"
+		      "init -trustDomain example.org -dry-run" },
 	{ "join", "Joins this machine to a cluster", &cmd_join, .ours = true,
 	  .description = "Writes the configuration, starts the service, and waits until this node is a member of the "
 			 "cluster. Run it as root, with the token that `trefoil init` or `trefoil cluster token` "
@@ -440,6 +453,7 @@ static const struct command commands[] = {
 	  .description = "Shows the health of the server, and lists each problem with its remedy. On a cluster "
 			 "member, this is the same as `trefoil cluster status`.",
 	  .examples = "status\n"
+		      "status -watch\n"
 		      "# For monitoring: the exit code reports the health\n"
 		      "status -check -output json" },
 	{ "token generate", "Creates a join token for an agent", &cmd_token_generate,
@@ -517,8 +531,10 @@ static const struct term exit_codes[] = {
 	{ "2", "Outcome unknown: a `cluster` command, `login revoke` or `snapshot restore` may or may not "
 	       "have made its change. The"
 	       "message says how to check." },
-	{ "3", "With `status -check` or `cluster status -check`: the health is degraded." },
-	{ "4", "With `status -check` or `cluster status -check`: the cluster has no quorum." },
+	{ "3", "With `status -check` or `cluster status -check`: the health is degraded. With `doctor -check`: there "
+	       "is a warning, or a check could not be made." },
+	{ "4", "With `status -check` or `cluster status -check`: the cluster has no quorum. With `doctor -check`: a "
+	       "check failed." },
 	{ "127", "The command is missing or unknown." },
 	{ 0 },
 };
