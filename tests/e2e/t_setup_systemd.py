@@ -44,6 +44,23 @@ def is_tidy(machine, *state):
           lambda: "the unit of %s is %s" % (machine.name, unit(machine)))
 
 
+def check_doctor(n1, n2):
+    """A new cluster has only the findings that the administrator has yet to deal with."""
+    def findings():
+        checks = json.loads(n1.run("trefoil doctor -output json"))["checks"]
+        return {c["name"]: c["findings"] for c in checks if c["result"] != "ok"}
+    n1.run("for n in 1 2 3; do curl -sf http://10.0.0.$n:9988/metrics > /dev/null || exit; done")
+    until("all members report", lambda: "reports" not in findings(), 20)
+    found = findings()
+    check(set(found) == {"upstream-ca", "key-encryption", "audit-log", "backups"}, lambda: "doctor finds %s" % found)
+
+    # The service cannot read this file, but must notice it.
+    n2.run("umask 077; echo join1.left-over > /etc/trefoil/join")
+    same("first-start", [(f["members"], f["text"]) for f in findings()["first-start"]],
+         [(["n2"], "/etc/trefoil/join is left over from the first start")])
+    n2.run("rm /etc/trefoil/join")
+
+
 def killed_at(machine, command, condition, signal="KILL"):
     """Sends the signal to the command as soon as a shell condition holds."""
     return machine.run("env --default-signal %s & until %s || ! kill -0 $!; do sleep 0.02; done; kill -%s $!; wait $!"
@@ -89,6 +106,7 @@ def cluster(w):
         has("the third node", n3.run(join + " -address 10.0.0.3"), "n3 has joined", "Voters       : 3 (survives 1)")
         until("the cluster is healthy", lambda: "Health       : healthy" in n3.run(join), 30)
         is_tidy(n3, "active", "enabled")
+        check_doctor(n1, n2)
 
         before = main_pid(n1), main_pid(n2)
         check(join_command(n1.run("trefoil init")) != join, "init printed the used token again")
