@@ -202,11 +202,10 @@ def rotate_with_login(world, kill_after, defaults=False):
     laptop, workload = Laptop(world).login(nodes.nodes[0]), Workload(agent)
     same("active authorities of a new cluster", len(ids(laptop, state="active")), 2)
 
-    began = time.monotonic()
+    leader, began = nodes.leader(), time.monotonic()
     rotation = Rotation(world, None, env=laptop.env, quick=not defaults)
     if kill_after:
         rotation.says(kill_after)
-        leader = nodes.leader()
         leader.kill()
         check(rotation.alive(), "the rotation ended before the leader was killed")
         nodes.leader(30)
