@@ -192,6 +192,7 @@ struct unary {
 	const struct rpc *rpc;
 	const void *request;
 	void *reply;
+	size_t unreachable; /* answers which said that cli->node cannot be reached */
 };
 
 static enum code attempt(struct client *client, struct reach_call *call, struct err *err)
@@ -206,6 +207,9 @@ static enum code attempt(struct client *client, struct reach_call *call, struct 
 			 cli->replies != NULL ? cli->replies : cli->arena, &unary->reply, err);
 	if (rc != CODE_OK && reach_was_lost(cli->client))
 		cli->lost = true;
+	/* Once there is such an answer for each server, more attempts would only wait for a member that is down. */
+	if (rc == CODE_UNAVAILABLE && cli->node != NULL && strstr(err->text, "' is unreachable") != NULL)
+		call->final = reach_server(cli->reach, ++unary->unreachable) == NULL;
 	if (rc == CODE_OK) {
 		warn_stale(cli);
 		warn_pending(cli);
