@@ -242,7 +242,7 @@ if os.environ.get("MEASURE"):  # for docs/performance.md
     measure("late-kill", "Tainted 3 CAs")
 
 
-@test("ca-rotate-members")
+@test("ca-rotate-members", slow=True)
 def members(world):
     """Two runs at once rotate voters, a spare and a signer. They revoke a removed leader's keys, and wait for a member
     that is down after they have finished the others."""
