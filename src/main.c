@@ -547,6 +547,7 @@ static const struct term environment[] = {
 	{ "TREFOIL_SERVERS", "Default for -server. Ignored if -socketPath, -instance or -context selects a server." },
 	{ "TREFOIL_CONTEXT", "Default for -context. It overrides the current context." },
 	{ "XDG_CONFIG_HOME, HOME", "Location of the contexts: $XDG_CONFIG_HOME/trefoil, or else ~/.config/trefoil." },
+	{ "DPKG_MAINTSCRIPT_NAME", "Set by dpkg. `restart` then follows the machine's policy for starting services." },
 	{ "SUDO_USER", "Default for `login token -name`." },
 	{ "TREFOIL_SVID, TREFOIL_KEY, TREFOIL_BUNDLE",
 	  "Defaults for -svid, -key and -bundle. TREFOIL_SVID is enough if it is a directory written by `x509 mint "
