@@ -6,6 +6,7 @@ import signal
 
 from cluster import Cluster, entries
 from lib import SERVER, Process, check, has, run, same, test, until
+from t_autopilot import autopilot, join
 
 NAMES = ["n1", "n2", "n3"]
 
@@ -105,3 +106,15 @@ def voter_absent(w):
     same("leaders and notes", (leaders(result), result["notes"]),
          ([n.name for n in others], ["The drill skipped the voters that were not up: %s." % absent.name]))
     has("the warning", err, "skips the voters that are not up: " + absent.name)
+
+
+@test("drill-replace-only-ca", limit=240, slow=True)
+def replace_only_ca(w):
+    """The drill warns before it freezes the only node with an active CA, and still passes."""
+    cluster = Cluster(w, cluster=autopilot("3s"), spread="1h", log="INFO")
+    until("three voters", lambda: all(n.status()["survives"] == 1 for n in cluster.nodes), 60)
+    join(cluster, "-spare")
+    until("the spare is up", lambda: cluster.nodes[0].member("n4")["state"] == "up", 20)
+    out, err = failover(cluster.nodes, "-kind", "replace", "-yes", "-rounds", "1")
+    has("the warning", err, "n1 has the only active CA")
+    has("the note", out, "n1 had the only active CA")

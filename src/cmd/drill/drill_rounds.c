@@ -49,7 +49,7 @@ static enum code await_leader(struct drill *drill, uint64_t term, Pb__ClusterSta
 	return err_set(err, CODE_UNAVAILABLE, "no new leader was elected within %d s", ROUND_MS / 1000);
 }
 
-/* The cluster can also change its leader by itself. */
+/* The cluster can also hold an election that the drill did not cause. */
 static enum code refresh_leader(struct drill *drill, struct err *err)
 {
 	Pb__ClusterStatus *status;
@@ -247,7 +247,7 @@ static enum code fail_by_signal(struct drill *drill, struct drill_round *round, 
 			       strerror(errno));
 	drill_period_end(&drill->report, DRILL_LEADER, round->begin_ms);
 	drill_period_begin(&drill->report, status->node, DRILL_DOWN, round->begin_ms);
-	/* If the server has just lost leadership by itself, there is no election. */
+	/* If the server lost leadership just before the signal, there is no election. */
 	TRY(await_leader(drill, strcmp(status->leader, status->node) == 0 ? status->term : 0, &status, err));
 	drill_see_leader(drill, status->leader);
 	round->term = status->term;
