@@ -147,10 +147,10 @@ def single_server(room, page, audit):
     selectors = "$(seq -f '-selector unix:user:%0200g' 600)"  # journald splits this record into three lines
     host.run("trefoil entry create -parentID spiffe://example.org/a -spiffeID spiffe://example.org/b " + selectors)
     audit.type(host, "Verify the hash chain", 0)
-    page.type(host, "Logs")
-    check("level=info" not in host.type("journalctl -u trefoil -p warning"), "the journal does not know the levels")
     check_supervision(host)
     check_reload(host, page)
+    page.type(host, "Logs")  # a reload has logged a warning
+    check("level=info" not in host.type("journalctl -u trefoil -p warning"), "the journal does not know the levels")
     check_log_files(host, page, audit)
 
     page.type(host, "Take a core dump")
