@@ -34,9 +34,10 @@ class Browser:
                 stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log, env={**os.environ, "HOME": home})
         world.children.append(self.child)
         self.received, self.last_id, self.session, self.errors, self.requests = b"", 0, None, [], []
+        self.loads = 0
         target = self.call("Target.createTarget", url="about:blank")["targetId"]
         self.session = self.call("Target.attachToTarget", targetId=target, flatten=True)["sessionId"]
-        for domain in "Runtime", "Log", "Network":
+        for domain in "Page", "Runtime", "Log", "Network":
             self.call(domain + ".enable")
         self.resize(1280, 900)
 
@@ -58,7 +59,9 @@ class Browser:
         return json.loads(message)
 
     def note(self, event, params):
-        if event == "Network.requestWillBeSent":
+        if event == "Page.loadEventFired":
+            self.loads += 1
+        elif event == "Network.requestWillBeSent":
             self.requests.append(params["request"])
         elif (event == "Runtime.exceptionThrown" or event == "Runtime.consoleAPICalled"
               or event == "Log.entryAdded" and params["entry"]["level"] in ("error", "warning")):
@@ -81,7 +84,17 @@ class Browser:
         return result["result"].get("value")
 
     def open(self, url):
-        self.call("Page.navigate", url=url)
+        loads = self.loads
+        if "loaderId" in self.call("Page.navigate", url=url):  # otherwise only the fragment has changed
+            self.await_load(loads)
+
+    def await_load(self, loads):
+        until("the page loads", lambda: self.call("Browser.getVersion") and self.loads > loads, 30)
+
+    def reload(self):
+        loads = self.loads
+        self.call("Page.reload")
+        self.await_load(loads)
 
     def text(self, selector="body"):
         return self.evaluate("[...document.querySelectorAll(%s)].map(e => e.innerText).join('\\n')"

@@ -10,6 +10,7 @@ from cluster import Cluster
 from console import Console
 from lib import SERVER, check, create_entry, has, run, same, test, until
 from logins import Laptop
+from t_status import connect_agent
 
 API = "status", "connected", "authorities", "federation", "entries", "agents", "explain"
 
@@ -68,6 +69,12 @@ def search(w):
     console = Console(w, "-socketPath", server.sock)
     same("no entries", console.data("entries")["total"], 0)
     same("no federation", console.data("federation"), [])
+    server.cli("bundle", "set", "-id", "spiffe://static.test", stdin=server.cli("bundle", "show"))
+    server.cli("federation", "create", "-trustDomain", "peer.test", "-bundleEndpointProfile", "https_web",
+               "-bundleEndpointURL", "https://127.0.0.1:%d/" % server.port)
+    domains = console.data("federation", lambda domains: len(domains) == 2 and "error" in domains[0])
+    same("federation", [(domain["trust_domain"], domain["has_bundle"]) for domain in domains],
+         [("peer.test", False), ("static.test", True)])
     link = server.link()
     ids = crowd.create(link, n=400) + crowd.create(link, n=120)  # more than one page of the server
     link.close()
@@ -90,7 +97,11 @@ def search(w):
         check(token not in shown and "join_token/(hidden)" in shown, "an unused token is shown: " + shown)
     same("a search for the token", console.data("entries", q=token)["matches"], 0)
 
-    _, agent_id = w.attest(server, "agent", token)
+    agent_link, agent_id = connect_agent(w, server, "agent", token)
+    console.data("agents", lambda page: page["matches"] == 1, filter="connected")
+    console.data("connected", lambda counts: counts["connected"] == 1)
+    agent_link.close()
+    console.data("agents", lambda page: page["matches"] == 1, filter="disconnected")
     console.data("entries", lambda page: page["matches"] == 1, q=token)
     same("the agent by its name", console.data("agents", q="host/web1")["rows"][0]["id"], agent_id)
     chain = console.data("explain", id="spiffe://example.org/shop/Web", selector=["unix:uid:7", "unix:gid:8"])
@@ -146,5 +157,7 @@ def cluster_faults(w):
 
     laptop.cli("logout")
     until("the login has ended", lambda: console.get("status").get("code") == "Unauthenticated", 30)
+    until("the deleted context is reported", lambda: "context" in console.get("status")["error"], 30)
+    same("the cause", console.get("status")["code"], "Unauthenticated")
     laptop.login(cluster.leader())
     console.data("status")

@@ -41,7 +41,7 @@ def page(w):
         browser.shows("3 entries", MARKUP, "a\\u202eb", "join_token/(hidden)")
         browser.type("q", "ONERROR")
         browser.shows("1 of 3 entries")
-        browser.call("Page.reload")
+        browser.reload()
         browser.shows("1 of 3 entries")
         browser.click("/odd")
         browser.shows("Entry ID", "Hint\n" + MARKUP)

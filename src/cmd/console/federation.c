@@ -10,7 +10,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { PAGE_SIZE = 100 };
+enum { PAGE_SIZE = 100, INTERVAL_MS = 3000, TIMEOUT_MS = 6000, REST = 5 };
 
 #define SPIRE "/spire.api.server."
 static const struct rpc relationships_rpc = { SPIRE "trustdomain.v1.TrustDomain/ListFederationRelationships",
@@ -136,4 +136,4 @@ static enum code fetch_federation(struct session *session, const struct feed_cop
 	return CODE_OK;
 }
 
-const struct feed_source federation_source = { fetch_federation, 3000, 10 * 1000, 5 };
+const struct feed_source federation_source = { fetch_federation, INTERVAL_MS, TIMEOUT_MS, REST };

@@ -81,13 +81,15 @@ static void *run(void *arg)
 	struct feed *feed = arg;
 
 	for (int64_t due_ms = 0;;) {
-		int64_t began_ms;
+		int64_t began_ms, took_ms;
 		enum code rc;
 
 		await_turn(feed, due_ms);
 		began_ms = clock_mono_ms();
+		feed->session.lost_ms = 0;
 		rc = refresh(feed);
-		due_ms = clock_mono_ms() + pause_ms(feed->source, rc, clock_mono_ms() - began_ms);
+		took_ms = clock_mono_ms() - began_ms - feed->session.lost_ms;
+		due_ms = clock_mono_ms() + pause_ms(feed->source, rc, took_ms);
 	}
 	return NULL;
 }

@@ -20,8 +20,8 @@ struct feed_copy {
 };
 
 struct feed_source {
-	/* Fills `next`, whose arena is also the session's. If `last` is still current, it leaves next->data NULL. `last`
-	 * is NULL at first. */
+	/* Fills `next`, whose arena is also the session's. If `last` is still current, it leaves next->data NULL.
+	 * `last` is NULL at first. */
 	enum code (*fetch)(struct session *session, const struct feed_copy *last, struct feed_copy *next,
 			   struct err *err);
 	int64_t interval_ms, timeout_ms;

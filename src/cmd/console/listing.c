@@ -9,7 +9,7 @@
 
 #include <stdlib.h>
 
-enum { PAGE_SIZE = 500, INTERVAL_MS = 1000, TIMEOUT_MS = 15 * 1000, REST = 10 };
+enum { PAGE_SIZE = 500, INTERVAL_MS = 1000, TIMEOUT_MS = 8000, REST = 10 };
 
 #define SPIRE "/spire.api.server."
 static const struct rpc entries_rpc = { SPIRE "entry.v1.Entry/ListEntries", &pb__list_entries_response__descriptor };

@@ -10,7 +10,7 @@
 
 #include <stdlib.h>
 
-enum { PAGE_ROWS = 50, WORDS_MAX = 16 };
+enum { PAGE_ROWS = 50, WORDS_MAX = 16, STARTING_MS = 2000 };
 
 struct search {
 	const char *words[WORDS_MAX];
@@ -45,6 +45,12 @@ static bool row_has_word(const struct row *row, const char *word)
 		if (strcasestr(text, word) != NULL)
 			return true;
 	return false;
+}
+
+/* Whether the first copy is worth waiting for. */
+static bool is_starting(const struct feed_reading *reading)
+{
+	return reading->copy == NULL && reading->failure.code == CODE_OK && reading->busy_ms < STARTING_MS;
 }
 
 static bool is_on_page(const struct search *search, size_t index)
@@ -155,7 +161,7 @@ void query_entries(const struct console *console, const char *query, struct buf 
 	feed_read(console->entries, &entries);
 	feed_read(console->agents, &agents);
 	/* Without the agents, every token would be hidden for a moment. */
-	listing = agents.copy != NULL || agents.failure.code != CODE_OK ? feed_data(&entries) : NULL;
+	listing = is_starting(&agents) ? NULL : feed_data(&entries);
 	for (size_t i = 0; listing != NULL && i < listing->n; i++) {
 		struct row row = without_tokens(listing->rows[i], feed_data(&agents), &texts);
 
@@ -245,7 +251,8 @@ void query_agents(const struct console *console, const char *query, struct buf *
 	feed_read(console->agents, &agents);
 	feed_read(console->entries, &entries);
 	feed_read(console->contacts, &contacts);
-	listing = feed_data(&agents);
+	/* Without the contacts, every state would be unknown for a moment. */
+	listing = is_starting(&contacts) ? NULL : feed_data(&agents);
 	known = contacts.failure.code == CODE_OK ? feed_data(&contacts) : NULL;
 	found = arena_alloc(arena, (listing != NULL ? listing->n : 0) * sizeof *found);
 	for (size_t i = 0; listing != NULL && i < listing->n; i++) {

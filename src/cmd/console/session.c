@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "cmd/console/session.h"
 
+#include "base/clock.h"
 #include "base/token_text.h"
 #include "cli/context.h"
 #include "cli/reach.h"
@@ -14,7 +15,7 @@ enum { ADDRESSES_MAX = 128, CONNECT_MS = 3000 };
 
 struct servers {
 	struct cli_flags flags;
-	bool learns;
+	bool has_login, learns;
 	pthread_mutex_t lock; /* for the following fields */
 	struct arena *arena;
 	const char *addresses[ADDRESSES_MAX];
@@ -33,6 +34,7 @@ struct servers *servers_new(struct cli *cli)
 	servers->arena = cli->arena;
 	while (servers->n < ADDRESSES_MAX && (address = reach_server(cli->reach, servers->n)) != NULL)
 		servers->addresses[servers->n++] = address;
+	servers->has_login = context != NULL;
 	servers->learns = context != NULL && !context->fixed_addresses && cli->flags->servers[0] == '\0' &&
 			  (listed == NULL || listed[0] == '\0');
 	/* A later `context use` must not move the console to another cluster. */
@@ -101,22 +103,25 @@ void session_disconnect(struct session *session)
 /* Each connection reads the credentials again, so the console follows a renewed SVID or a new login. */
 static enum code open_connection(struct session *session, const char *address, struct err *err)
 {
+	enum code rc;
+
 	session_disconnect(session);
 	session->arena = arena_new();
 	session->address = address;
-	TRY(reach_new(&session->servers->flags, session->arena, &session->reach, err));
+	rc = reach_new(&session->servers->flags, session->arena, &session->reach, err);
+	if (rc != CODE_OK && session->servers->has_login) /* `logout` has deleted the context */
+		rc = err->code = CODE_UNAUTHENTICATED;
+	TRY(rc);
 	return reach_connect(session->reach, address, CONNECT_MS, &session->client, err);
 }
 
-static enum code call(struct cli *cli, const struct rpc *rpc, const void *request, void *reply, struct err *err)
+static enum code attempt(struct session *session, const char *address, const struct rpc *rpc, const void *request,
+			 void *reply, struct err *err)
 {
-	struct session *session = (struct session *)cli;
-	const char *address = chosen_address(session->servers);
+	const struct cli *cli = &session->cli;
 	void *message;
 	enum code rc;
 
-	if (session->declined != NULL && strcmp(strrchr(rpc->method, '/') + 1, session->declined) == 0)
-		return err_set(err, CODE_CANCELLED, "this session does not call %s", session->declined);
 	if (session->client == NULL || session->address != address)
 		TRY(open_connection(session, address, err));
 	client_metadata(session->client, METADATA_NODE, cli->node);
@@ -128,7 +133,28 @@ static enum code call(struct cli *cli, const struct rpc *rpc, const void *reques
 	else if (rc == CODE_UNAVAILABLE || rc == CODE_DEADLINE_EXCEEDED || rc == CODE_UNAUTHENTICATED ||
 		 rc == CODE_PERMISSION_DENIED)
 		session_disconnect(session);
+	if (rc == CODE_DEADLINE_EXCEEDED)
+		return err_set(err, rc, "%s did not answer within %d s", address != NULL ? address : "the server",
+			       (int)(session->timeout_ms / 1000));
 	return rc;
+}
+
+static enum code call(struct cli *cli, const struct rpc *rpc, const void *request, void *reply, struct err *err)
+{
+	struct session *session = (struct session *)cli;
+	const char *first = chosen_address(session->servers), *second;
+	int64_t began_ms = clock_mono_ms();
+	enum code rc;
+
+	if (session->declined != NULL && strcmp(strrchr(rpc->method, '/') + 1, session->declined) == 0)
+		return err_set(err, CODE_CANCELLED, "this session does not call %s", session->declined);
+	rc = attempt(session, first, rpc, request, reply, err);
+	second = chosen_address(session->servers);
+	/* The session of the status may have found a working server meanwhile. */
+	if (second == first || (rc != CODE_UNAVAILABLE && rc != CODE_DEADLINE_EXCEEDED))
+		return rc;
+	session->lost_ms += clock_mono_ms() - began_ms;
+	return attempt(session, second, rpc, request, reply, err);
 }
 
 void session_init(struct session *session, struct servers *servers, int64_t timeout_ms)

@@ -20,6 +20,7 @@ struct session {
 	struct cli cli; /* for cli_call; the owner sets its arena */
 	struct servers *servers;
 	int64_t timeout_ms;
+	int64_t lost_ms;            /* the time spent on attempts that were repeated at another server */
 	int64_t no_quorum_since_ms; /* for the session of the status; 0: its server has a quorum */
 	const char *declined;       /* a method whose calls fail immediately; NULL: none */
 	const char *address;        /* of `client`; NULL: the socket */

@@ -9,7 +9,7 @@
 
 #include "changes.pb-c.h"
 
-enum { LIVE_TIMEOUT_MS = 4000, TIMEOUT_MS = 10 * 1000, RELIST_MS = 30 * 1000, MINORITY_MS = 5000 };
+enum { LIVE_TIMEOUT_MS = 4000, TIMEOUT_MS = 6000, RELIST_MS = 30 * 1000, MINORITY_MS = 5000 };
 
 static const struct rpc changes_rpc = { "/" NAME ".cluster.v1.Cluster/ChangeCounts", &pb__change_counts__descriptor };
 

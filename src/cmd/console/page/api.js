@@ -43,8 +43,9 @@ export async function poll(name, parameters, signal, receive) {
     if (first || !document.hidden) {
       const reading = await get(name, parameters, signal);
       if (signal.aborted) return;
-      if (!reading.lost) receive(reading);
-      loading = !reading.lost && !reading.data && !reading.error;
+      // The first request makes the command refresh data that nobody has read for a while.
+      loading = !reading.lost && !reading.error && (!reading.data || first && reading.age_ms > 3000);
+      if (!reading.lost && !loading) receive(reading);
     }
     await sleep(loading ? 150 : 1000);
   }

@@ -31,7 +31,8 @@ function makeScale(now, authorities) {
 }
 
 function axis(scale) {
-  const label = time => time % DAY === 0 ? utc(time).slice(scale.step >= 30 * DAY ? 0 : 5, 10)
+  const date = {timeZone: "UTC", month: "short", day: "numeric", year: scale.step >= 30 * DAY ? "numeric" : undefined};
+  const label = time => time % DAY === 0 ? new Date(time * 1000).toLocaleDateString("en-US", date)
     : utc(time).slice(11, scale.step < 60 ? 19 : 16);
   const fits = time => Math.abs(scale.percent(time) - scale.percent(scale.now)) > 7 &&
     Math.abs(scale.percent(time) - 50) < 47;

@@ -4,6 +4,8 @@
 // Control characters and direction overrides could make one name look like another.
 const INVISIBLE = /[\u0000-\u0008\u000b-\u001f\u007f-\u009f\u061c\u200b-\u200f\u2028-\u202e\u2066-\u2069\ufeff]/g;
 
+const OUTDATED_S = 10;
+
 function visible(text) {
   return String(text).replace(INVISIBLE, c => "\\u" + c.charCodeAt(0).toString(16).padStart(4, "0"));
 }
@@ -87,8 +89,8 @@ export function table(columns, rows) {
 
 // The server's messages put commands between backticks.
 export function prose(text) {
-  const sentence = /^[a-z]+ /.test(text) && !/^\S+ (is|has|was) /.test(text)
-    ? text[0].toUpperCase() + text.slice(1) : text;
+  // A message can also begin with a node's name, whose case must not change.
+  const sentence = text.replace(/^(an?|the|this|no|run|check|create) /, word => word[0].toUpperCase() + word.slice(1));
   return sentence.split("`").map((part, i) => i % 2 === 1 ? h("code", part) : part);
 }
 
@@ -96,6 +98,6 @@ export function prose(text) {
 export function whenLoaded(reading, render) {
   if (!reading?.data) return empty(reading?.error ? `Cannot load this data: ${reading.error}` : "Loading…");
   const age = Math.round(reading.age_ms / 1000);
-  const problem = reading.error ?? (reading.busy_ms > 5000 && "the server is slow to answer");
-  return [problem && h("p.note.outdated", `This data is ${age} s old: ${problem}`), render(reading.data)];
+  const cause = reading.error ? `: ${reading.error}` : age > OUTDATED_S && ". Updating…";
+  return [cause && h("p.note.outdated", `This data is ${age} s old${cause}`), render(reading.data)];
 }

@@ -14,22 +14,42 @@ function subject(step) {
   return step.part === "agent" && step.link === "ok" && step.subject ? link("agent", {id: step.subject}, text) : text;
 }
 
-function chainLink(step) {
-  const [tone, mark] = LINKS[step.link];
-  return h(`li.${tone}`, h("span.part", PARTS[step.part]), h("span.mark", {role: "img", "aria-label": step.link}, mark),
-    h("div", step.subject && h("p.subject", subject(step)), h("p.finding", prose(step.finding)),
-      step.remedy && h("p.fix", prose(step.remedy))));
+// The heading of the link already names the entry or the agent.
+function finding(step) {
+  const names = [[`entry ${step.entry_id} `, "the entry "], [`node entry ${step.entry_id} `, "the entry "],
+    [`agent ${step.subject} `, "the agent "]];
+  const [long, short] = names.find(([name]) => step.finding.startsWith(name)) ?? ["", ""];
+  return [h(`p.finding.${LINKS[step.link][0]}`, prose(short + step.finding.slice(long.length))),
+    step.remedy && h("p.fix", prose(step.remedy))];
+}
+
+// Consecutive steps about the same thing form one link.
+function groupSteps(steps) {
+  const groups = [], key = step => [step.part, step.subject, step.entry_id].join(" ");
+  for (const step of steps) {
+    if (groups.length > 0 && key(groups.at(-1)[0]) === key(step)) groups.at(-1).push(step);
+    else groups.push([step]);
+  }
+  return groups;
+}
+
+function chainLink(steps) {
+  const worst = steps.findLast(step => step.link !== "ok") ?? steps[0];
+  const [tone, mark] = LINKS[worst.link];
+  return h(`li.${tone}`, h("span.part", PARTS[worst.part]),
+    h("span.mark", {role: "img", "aria-label": worst.link}, mark),
+    h("div", worst.subject && h("p.subject", subject(worst)), steps.map(finding)));
 }
 
 function explanation(result, hasSelectors) {
   const {chains} = result;
   const caveat = result.issued && !hasSelectors && chains[0][0].entry_id &&
-    " Only workloads with all of the entry's selectors get it.";
+    "Only workloads with all of the entry's selectors get it.";
   return [
     h(`section.verdict.${result.issued ? "good" : "bad"}`, h("div.headline",
-      h("h1", result.issued ? "Issued" : "Not issued"), h("p", spiffeId(result.spiffe_id), caveat && [".", caveat]))),
+      h("h1", result.issued ? "Issued" : "Not issued"), spiffeId(result.spiffe_id), caveat && h("p.quiet", caveat))),
     chains.map((steps, i) => card(chains.length > 1 ? `Chain ${i + 1} of ${chains.length}` : "Chain", "",
-      h("ol.chain", steps.map(chainLink)))),
+      h("ol.chain", groupSteps(steps).map(chainLink)))),
     result.pods.length > 0 && card("Pods that request this SPIFFE ID and are refused", "", result.pods.map(pod =>
       h("p.note", h("strong", `${pod.namespace}/${pod.pod}`), ` in cluster ${pod.cluster}: ${pod.reason}. `,
         prose(pod.remedy)))),

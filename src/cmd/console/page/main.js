@@ -39,7 +39,7 @@ function trouble() {
       "Run `trefoil console` again, and open the new URL." + shown};
   }
   if (reading.code === "Unauthenticated") {
-    return {label: "Login ended", text: `Your login has ended: ${reading.error}.${shown}`};
+    return {label: "Login ended", text: `Your login has ended: ${reading.error}.${shown} Log in to continue.`};
   }
   if (reading.error) {
     return {label: "Stale", text: `Cannot get the status from any server: ${reading.error}.${shown} Retrying…`};

@@ -77,7 +77,7 @@ function tiles(status, connected) {
 // One bar for each second. The color is the member's state, and the height is its lag.
 function recentHistory(member) {
   const seen = samples.get(member.id) ?? [];
-  const height = sample => sample.tone === "bad" ? 100 : 35 + 65 * Math.min(1, sample.lag_ms / LAGGING_MS);
+  const height = sample => sample.tone === "bad" ? 100 : 50 + 50 * Math.min(1, sample.lag_ms / LAGGING_MS);
   return h("span.history", {title: "State and lag in each of the last seconds"},
     Array.from({length: SAMPLES - seen.length}, () => h("i")),
     seen.map(sample => h(`i.${sample.tone}`, {style: `height: ${Math.round(height(sample))}%`})));
@@ -113,7 +113,7 @@ function members(status) {
   ];
   return card("Members", `cluster ${status.cluster_id.slice(0, 8)}`, table(columns.filter(Boolean), present),
     elections.map(election =>
-      h("p.note", `The leader changed from ${election.from} to ${election.to} `, relative(election.at), ".")));
+      h("p.note", `The leader changed from ${election.from} to ${election.to} (`, relative(election.at), ").")));
 }
 
 // --- backups and federation ---
@@ -155,7 +155,7 @@ function federation(reading) {
 
 function cas(reading) {
   const signs = authority => authority.kind === "x509" && ["active", "prepared"].includes(authority.state);
-  return card("X.509 CAs", link("authorities", {}, "All authorities"),
+  return card("X.509 CAs", [h("span", "times in UTC"), link("authorities", {}, "All authorities")],
     whenLoaded(reading, all => timeline(all, all.authorities.filter(signs))));
 }
 

@@ -36,7 +36,7 @@ const ENTRIES = {
   columns: [
     ["SPIFFE ID", entry => [link("entry", {id: entry.id}, spiffePath(entry.spiffe_id)), entryTags(entry)], "wide"],
     ["Parent ID", entry => spiffePath(entry.parent_id), "wide"],
-    ["Selectors", someSelectors, "wide"],
+    ["Selectors", someSelectors, "widest"],
     ["", entry => link("explain", {id: entry.spiffe_id}, "Explain"), "number"],
   ],
 };
