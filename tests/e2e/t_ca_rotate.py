@@ -114,7 +114,7 @@ def tokens(world):
     """A JWT key stays until its last token has expired, also across a restart of the server."""
     server = world.server().start()
     token = server.cli("jwt", "mint", "-spiffeID", "spiffe://%s/w" % TD, "-audience", "a", "-ttl", "5s").strip()
-    rotation = Rotation(world, server, "-kind", "jwt").says("for the JWT-SVIDs of the old keys to expire")
+    rotation = Rotation(world, server, "-kind", "jwt").says("JWT    Waiting ")
     server.kill()
     rotation.says("Waiting for the cluster")
     server.start()
@@ -239,7 +239,7 @@ def measure(name, kill_after):
 if os.environ.get("MEASURE"):  # for docs/performance.md
     measure("plain", None)
     measure("early-kill", "Prepared CA")
-    measure("late-kill", "Tainted 3 CAs")
+    measure("late-kill", "Revoked 3 JWT keys")
 
 
 @test("ca-rotate-members", slow=True)
