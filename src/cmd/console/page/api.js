@@ -43,7 +43,7 @@ export async function poll(name, parameters, signal, receive) {
     if (first || !document.hidden) {
       const reading = await get(name, parameters, signal);
       if (signal.aborted) return;
-      // The first request makes the command refresh data that nobody has read for a while.
+      // The first request makes the command refresh a feed that has been idle.
       loading = !reading.lost && !reading.error && (!reading.data || first && reading.age_ms > 3000);
       if (!reading.lost && !loading) receive(reading);
     }
