@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The sender tells the two meanings apart, and libuv's signal handles do not report the sender. */
+/* The sender distinguishes the two meanings, and libuv's signal handles do not report the sender. */
 #include "base/hangup.h"
 
 #include "base/log.h"

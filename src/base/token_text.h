@@ -9,7 +9,7 @@
 #include <stdbool.h>
 
 /* The text form of the tokens that people copy between machines: a prefix such as "join1.", and then base64url of the
- * payload and of a checksum. The checksum tells a token that was not copied completely from one that is wrong. */
+ * payload and of a checksum. The checksum distinguishes an incomplete copy from a wrong token. */
 
 enum token_kind {
 	TOKEN_CLUSTER, /* lets a node join */

@@ -31,7 +31,7 @@ enum code credentials_of_context(const struct context *context, struct arena *ar
 void credentials_done(struct credentials *credentials);
 
 /* Connects to HOST:PORT, from any thread. For a login, *facts is what the server says about it; otherwise NULL.
- * PERMISSION_DENIED: this server and these credentials do not fit together. UNAUTHENTICATED: the login has ended. */
+ * PERMISSION_DENIED: this address will not accept the credentials. UNAUTHENTICATED: the login is no longer valid. */
 enum code credentials_connect(const struct credentials *credentials, const char *address, int64_t timeout_ms,
 			      struct arena *arena, const Pb__LoginFacts **facts, struct client **out, struct err *err);
 

@@ -16,7 +16,7 @@
  * key of the login's token, or NULL to use that of the login.
  *
  * PERMISSION_DENIED: the server does not know the login, or cannot prove that it does; another address may.
- * UNAUTHENTICATED: the cluster says that the login has ended. Both texts have the cause and the remedy. */
+ * UNAUTHENTICATED: the login has expired or was revoked. Both texts have the cause and the remedy. */
 enum code login_hello(const struct context *context, const uint8_t *token_key, struct client_options *options,
 		      struct arena *arena, const Pb__LoginFacts **out, struct err *err);
 

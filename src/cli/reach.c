@@ -18,8 +18,8 @@
 #include <time.h>
 #include <unistd.h>
 
-enum { SERVERS_MAX = 64, CONNECT_MS = 5000, ATTEMPT_MIN_MS = 2000, PAUSE_MS = 100, PAUSE_MAX_MS = 1000, KEEP_MAX_MS = 12 * 3600 * 1000 };
-
+enum { SERVERS_MAX = 64, CONNECT_MS = 5000, ATTEMPT_MIN_MS = 2000, PAUSE_MS = 100, PAUSE_MAX_MS = 1000 };
+enum { KEEP_MAX_MS = 12 * 3600 * 1000 };
 enum { NOTICE_MS = 2000, EXPIRY_WARNING_S = 3 * 24 * 3600 };
 
 struct reach {
@@ -183,7 +183,8 @@ static enum code named_socket(const struct cli_flags *flags, struct arena *arena
 	*out = types_a_socket(flags) ? flags->socket_path : variable(CLI_OWN_SOCKET_VARIABLE);
 	if (!names_a_socket(flags) && flags->instance[0] != '\0') {
 		if (template[0] == '\0')
-			return err_set(err, CODE_INVALID_ARGUMENT, "you must define " CLI_TEMPLATE_VARIABLE " to use the instance flag");
+			return err_set(err, CODE_INVALID_ARGUMENT,
+				       "you must define " CLI_TEMPLATE_VARIABLE " to use the instance flag");
 		place = strstr(template, "%i");
 		if (place == NULL)
 			return err_set(err, CODE_INVALID_ARGUMENT, "failed to find %%i in " CLI_TEMPLATE_VARIABLE);

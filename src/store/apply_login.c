@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Logins: created with a token, redeemed once, and then valid until they expire or are revoked. A login that has ended
+/* Logins: created with a token, redeemed once, and then valid until they expire or are revoked. After that, a login
  * stays in the table for a while, so that its owner can be told why. Each command can be repeated without effect. */
 #include "store/login.h"
 #include "store/state.h"

@@ -13,7 +13,7 @@ enum code auth_login_identify(struct api_loop *api, const char *id, X509 *leaf, 
 
 bool auth_is_login(const struct caller *caller);
 
-/* UNAUTHENTICATED with the cause if the caller's login has ended. No view may be open. */
+/* UNAUTHENTICATED with the cause if the caller's login is no longer valid. No view may be open. */
 enum code auth_login_check(struct call *call);
 
 /* The time by which logins expire. After a clock jump it is the earlier of the two times (V13). */

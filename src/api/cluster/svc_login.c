@@ -131,7 +131,7 @@ static enum code collect_facts(struct call *call, const Pb__Login *login, bool w
 
 	if (!with_token && login_check(login, now_s, &why) != CODE_OK) { /* LoginRedeem checks a token */
 		facts->refusal = arena_strdup(call->arena, why.text);
-		CALL_LOG(call, LOG_WARN, "Refused a login that has ended",
+		CALL_LOG(call, LOG_WARN, "Refused an expired or revoked login",
 			 KV("login", login_caller(login, call->arena)), KV("state", state_of(login, now_s)));
 		return CODE_OK;
 	}

@@ -68,7 +68,7 @@ static bool is_x509(const struct action *action)
 	return strcmp(action->kind, "X.509") == 0;
 }
 
-/* A node goes on with an operation after the call has timed out or its connection was lost. */
+/* A node continues an operation after the call has timed out or its connection was lost. */
 static enum code call_change(struct cli *cli, const struct action *action, const ProtobufCMessage *request,
 			     ProtobufCMessage **reply, struct err *err)
 {

@@ -72,7 +72,7 @@ static bool has_work_left(const Pb__Authorities *all, bool jwt)
 	return false;
 }
 
-/* Decides which kinds begin anew, and marks their authorities as Cluster.BeginRotation will. */
+/* Decides which kinds start over, and marks their authorities as Cluster.BeginRotation will. */
 static Pb__BeginRotationRequest plan_beginning(const struct rotate_options *o, struct rotation_plan *plan,
 					       Pb__Authorities *all)
 {

@@ -61,7 +61,7 @@ struct drill_load_result {
 	uint64_t failed[DRILL_CODES]; /* attempts, by gRPC code */
 	uint64_t lost;                /* attempts whose connection ended */
 	uint64_t svids, svids_refused;
-	uint64_t renewals, renewals_refused; /* UNAVAILABLE and DEADLINE_EXCEEDED, which agents try again, are in `failed` */
+	uint64_t renewals, renewals_refused; /* errors that agents retry are in `failed` */
 	char refusal[256]; /* the last one's text */
 };
 void drill_load_result(struct drill_load *load, struct drill_load_result *out);

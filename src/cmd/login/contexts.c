@@ -120,7 +120,7 @@ static enum code revoke_login(struct cli *cli, const char *name, struct err *err
 	TRY(reach_for_context(cli->flags, &context, NULL, cli->arena, &cli->reach, err));
 	request.which = context.login_id;
 	rc = cli_call(cli, &rpc, &request, &reply, err);
-	if (rc == CODE_OK || rc == CODE_UNAUTHENTICATED) /* the cluster says that the login has ended already */
+	if (rc == CODE_OK || rc == CODE_UNAUTHENTICATED) /* the login is invalid already */
 		return CODE_OK;
 	return err_set(err, rc, "cannot revoke the login: %s\nTo delete the context anyway, add -force",
 		       cli_reason(err));
