@@ -136,8 +136,8 @@ struct config {
 	/* server */
 	const char *trust_domain;
 	const char *data_dir;
-	const char *path;         /* of the configuration file */
-	bool has_password;        /* that file contains a token or a password */
+	const char *path;             /* of the configuration file */
+	bool has_password;            /* that file contains a token or a password */
 	const struct hcl_value *tree; /* that file as it was parsed, for config/reload.h */
 	const char *bind_address; /* without brackets */
 	int bind_port;

@@ -9,9 +9,9 @@
 
 #include "base/blocking.h"
 #include "base/list.h"
+#include "store/changes.h"
 #include "store/reader.h"
 #include "store/store.h"
-#include "store/changes.h"
 #include "store/topics.h"
 
 #include <assert.h>

@@ -43,7 +43,7 @@ struct store {
 	const char *snapshot; /* the file that a restore names */
 	struct buf topics;    /* of what it has changed so far */
 	unsigned changed_parts; /* a bit for each enum state_part (changes.h) */
-	bool unique_versions; /* of the current command */
+	bool unique_versions;   /* of the current command */
 };
 
 enum table {

@@ -167,7 +167,7 @@ static void convert_shown_member(struct json *member, struct arena *arena)
 	member->name_len = (uint32_t)strlen(member->name);
 }
 
-/* Returns an entry of that output in the form of a -data file, and any other item unchanged. SPIRE refuses the output. */
+/* Returns an entry of that output in the form of a -data file, and any other item unchanged. */
 static const struct json *convert_shown(const struct json *item, struct arena *arena)
 {
 	const struct json *id = json_get(item, "spiffe_id");
