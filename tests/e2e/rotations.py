@@ -5,6 +5,7 @@ import itertools
 import json
 import ssl
 import threading
+import time
 
 from lib import SERVER, Process, check, run, same, until
 from workloads import Caller, values
@@ -72,10 +73,12 @@ def split_der(data):
 
 
 class Workload(threading.Thread):
-    """Records each X509-SVID and bundle that an agent sends on one stream."""
+    """Records each X509-SVID and bundle that an agent sends on one stream.
+    retries: how often the workload opens a new stream after the agent has ended one, as SPIFFE libraries do"""
 
-    def __init__(self, agent):
+    def __init__(self, agent, retries=0):
         super().__init__(daemon=True)
+        self.retries = retries
         self.world, self.updates, self.ended = agent.world, [], None
         self.caller = Caller(agent).begin()
         self.start()
@@ -83,8 +86,12 @@ class Workload(threading.Thread):
 
     def run(self):
         try:
-            while isinstance(update := self.caller.next(), bytes):
-                self.updates.append((values(update, 1, 2)[0], values(update, 1, 4)[0]))
+            for attempt in range(self.retries + 1):
+                if attempt > 0:
+                    time.sleep(0.5)
+                    self.caller.begin()
+                while isinstance(update := self.caller.next(), bytes):
+                    self.updates.append((values(update, 1, 2)[0], values(update, 1, 4)[0]))
             self.ended = update
         except Exception as error:  # also when the test stops the agent
             self.ended = error

@@ -187,7 +187,7 @@ def check_served(server, agent, workload):
 def stock_agent(world):
     """SPIRE's agent follows the rotation of a new cluster, without a wait for authority_spread."""
     nodes, agent, before = with_agent(world, STOCK_AGENT)
-    workload = Workload(agent)
+    workload = Workload(agent, retries=20)  # this agent discards a tainted SVID before it has the next one
     Rotation(world, nodes.nodes[1]).finishes()
     check_replaced(nodes.nodes[1], before, 3)
     check_served(nodes.nodes[1], agent, workload)
