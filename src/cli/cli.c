@@ -25,6 +25,7 @@
 #include <unistd.h>
 
 const char cli_default_socket[] = CLI_SOCKET_PATH;
+const char cli_no_context[] = "";
 
 static enum code flush(struct err *err)
 {

@@ -12,6 +12,7 @@
 
 #include <errno.h>
 #include <inttypes.h>
+#include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -129,10 +130,30 @@ static enum code use_context(struct reach *reach, const char *name, struct err *
 	return credentials_of_context(&reach->context, reach->arena, &reach->credentials, err);
 }
 
+/* A context that the command line does not name must not surprise the user. */
+static enum code check_default_context(const struct reach *reach, const struct cli_flags *flags, const char *name,
+				       struct err *err)
+{
+	static atomic_flag said = ATOMIC_FLAG_INIT;
+
+	if (reach->n > 0 || strcmp(name, CONTEXT_LOCAL) == 0)
+		return CODE_OK;
+	if (flags->svid[0] != '\0' || flags->workload_socket[0] != '\0')
+		return err_set(err, CODE_INVALID_ARGUMENT,
+			       "-svid and -workloadSocket require -server; without them, the context '%s' is used",
+			       name);
+	if (variable(CLI_CONTEXT_VARIABLE)[0] == '\0' && access(CLI_SERVICE_SOCKET, F_OK) == 0 &&
+	    !atomic_flag_test_and_set(&said))
+		terminal_say("Note: using the context '%s', not the server on this machine", printable(name));
+	return CODE_OK;
+}
+
 static enum code choose_credentials(struct reach *reach, const struct cli_flags *flags, struct err *err)
 {
 	const char *name = flags->context;
 
+	if (name[0] == '\0' && name != cli_no_context) /* probably a script's unset variable */
+		return err_set(err, CODE_INVALID_ARGUMENT, "-context must not be empty");
 	if (name[0] != '\0' && strcmp(name, CONTEXT_LOCAL) != 0) {
 		if (flags->svid[0] != '\0' || flags->workload_socket[0] != '\0')
 			return err_set(err, CODE_INVALID_ARGUMENT,
@@ -147,6 +168,7 @@ static enum code choose_credentials(struct reach *reach, const struct cli_flags 
 			reach->unused = arena_printf(reach->arena, "the context '%s'", name);
 			name = CONTEXT_LOCAL;
 		}
+		TRY(check_default_context(reach, flags, name, err));
 	}
 	if (strcmp(name, CONTEXT_LOCAL) != 0)
 		return use_context(reach, name, err);

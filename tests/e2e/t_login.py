@@ -114,7 +114,14 @@ def contexts(w):
     laptop = Laptop(w).login(production)
     token = login_token(staging)
     has("a name that is taken", laptop.error("login", token), "pass -name NAME", "has not been used")
+    laptop.edit_context(addresses=[address(staging)])  # as with one tunnel for both
+    has("the same loopback address", laptop.error("login", token), "pass -name NAME")
+    laptop.edit_context(addresses=[address(production)])
     laptop.cli("login", token, "-name", "staging")
+    has("an unset variable", laptop.error("entry", "count", "-context", ""), "-context must not be empty")
+    has("an SVID without a server", laptop.error("entry", "count", "-svid", w.dir), "require -server")
+    has("an offline restore", laptop.error("snapshot", "restore", "x", "-config", staging.conf, "-context", TD),
+        "restore offline on this machine")
 
     def count(*flags, **more):
         return int(laptop.cli("entry", "count", *flags, **more).split()[0])

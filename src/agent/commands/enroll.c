@@ -5,6 +5,7 @@
 
 #include "agent/commands/commands.h"
 #include "base/clock.h"
+#include "base/file.h"
 #include "base/gotext.h"
 #include "base/gotime.h"
 #include "base/path.h"
@@ -57,6 +58,27 @@ static bool listens(const char *socket_path)
 	accepts = connect(fd, (const struct sockaddr *)&address, sizeof address) == 0 || errno == EAGAIN;
 	close(fd);
 	return accepts;
+}
+
+/* The service would refuse to start with both that flag and the token file. */
+static enum code check_no_token_flag(const struct enrollment *e, struct err *err)
+{
+	static const char path[] = "/etc/" NAME "/agent.env";
+	struct span text;
+	char *rest;
+
+	if (file_read(path, e->setup.arena, &text, NULL) != CODE_OK)
+		return CODE_OK;
+	rest = arena_strdup(e->setup.arena, (const char *)text.data);
+	for (const char *line; (line = strsep(&rest, "\n")) != NULL;)
+		if (strncmp(line + strspn(line, " \t"), "TREFOIL_FLAGS=", strlen("TREFOIL_FLAGS=")) == 0 &&
+		    strstr(line, "-joinToken") != NULL)
+			return err_set(
+				err, CODE_FAILED_PRECONDITION,
+				"%s passes another join token to the agent; remove that flag from TREFOIL_FLAGS, "
+				"and run this command again (the token was not used)",
+				path);
+	return CODE_OK;
 }
 
 /* A token that is pasted on the wrong machine must not take the SVIDs away from that machine's workloads. */
@@ -175,6 +197,8 @@ static enum code enroll(struct enrollment *e, struct unit *unit, struct err *err
 		setup_say(&e->setup, "The agent has already attested with this token");
 	} else {
 		TRY(check_replaceable(e, unit, err));
+		if (!e->options->no_start)
+			TRY(check_no_token_flag(e, err));
 		TRY(enroll_stage_identity(e, err));
 		if (!e->options->no_start)
 			TRY(stop(unit, err));

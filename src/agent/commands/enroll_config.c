@@ -188,7 +188,7 @@ enum code enroll_plan_config(struct enrollment *e, struct err *err)
 		e->old_data_dir = data_dir;
 		e->old_keys_path = path_join(arena, data_dir, "keys.json");
 	}
-	if (!is_loaded && socket_path != NULL)
+	if (!is_loaded && socket_path != NULL && strcmp(e->old_data_dir, ENROLL_DATA_DIR) != 0)
 		e->old_socket = socket_path;
 	e->replaces_own_file = origin == CONFIG_OPERATOR && o->force;
 	if (origin != CONFIG_OPERATOR || o->force)

@@ -16,6 +16,7 @@
 
 #include <dirent.h>
 #include <errno.h>
+#include <fcntl.h>
 #include <openssl/crypto.h>
 #include <string.h>
 #include <unistd.h>
@@ -35,7 +36,9 @@ bool enroll_is_own(const struct enrollment *e, struct stored_identity identity)
 
 void enroll_remove_staged(const struct enrollment *e)
 {
-	DIR *directory = e->setup.dry_run ? NULL : opendir(staged(e, NULL));
+	/* Root may be running this in a data directory of another user, who could plant a link. */
+	int fd = e->setup.dry_run ? -1 : open(staged(e, NULL), O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
+	DIR *directory = fd < 0 ? NULL : fdopendir(fd);
 
 	if (directory == NULL)
 		return;
@@ -168,12 +171,21 @@ enum code enroll_stage_identity(const struct enrollment *e, struct err *err)
 
 static enum code install_file(const struct enrollment *e, const char *name, const char *path, struct err *err)
 {
-	struct span data;
+	int directory = open(staged(e, NULL), O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
+	int fd = directory < 0 ? -1 : openat(directory, name, O_RDONLY | O_NOFOLLOW | O_CLOEXEC);
+	OWN_BUF data = { 0 };
 	enum code rc;
 
-	TRY(file_read_up_to(staged(e, name), LIMIT_INPUT, e->setup.arena, &data, err));
-	rc = file_replace(path, data, "enroll", err);
-	OPENSSL_cleanse((void *)data.data, data.len);
+	if (fd < 0 || !file_read_fd(fd, LIMIT_INPUT, &data))
+		rc = err_errno(err, CODE_UNAVAILABLE, errno, "read", staged(e, name));
+	else
+		rc = file_replace(path, buf_span(&data), "enroll", err);
+	if (data.len > 0)
+		OPENSSL_cleanse(data.data, data.len);
+	if (fd >= 0)
+		close(fd);
+	if (directory >= 0)
+		close(directory);
 	return rc;
 }
 

@@ -122,14 +122,15 @@ static bool holds_proof_key(const Pb__Login *login, const void *request)
 			       pb_span(in->proof));
 }
 
-static enum code collect_facts(struct call *call, const Pb__Login *login, bool with_token, Pb__LoginFacts *facts)
+static enum code collect_facts(struct call *call, const Pb__Login *login, Pb__LoginFacts *facts)
 {
 	Pb__ApiAddresses addresses = PB__API_ADDRESSES__INIT;
 	int64_t now_s = auth_login_now_s(call->server);
 	const struct span *roots;
 	struct err why = { 0 };
 
-	if (!with_token && login_check(login, now_s, &why) != CODE_OK) { /* LoginRedeem checks a token */
+	if (login_has_ended(login, now_s)) { /* only LoginRedeem can tell whether a used token is the caller's */
+		login_check_redeem(login, (struct span){ 0 }, now_s, &why);
 		facts->refusal = arena_strdup(call->arena, why.text);
 		CALL_LOG(call, LOG_WARN, "Refused an expired or revoked login",
 			 KV("login", login_caller(login, call->arena)), KV("state", state_of(login, now_s)));
@@ -156,7 +157,7 @@ enum code login_hello_answer(struct call *call, const void *request, void *reply
 	Pb__Login *login;
 
 	TRY(find_proven(call, in->id, holds_proof_key, in, &login));
-	TRY(collect_facts(call, login, in->with_token, &facts));
+	TRY(collect_facts(call, login, &facts));
 	pb_encode(&facts, &bytes);
 	out->facts = (ProtobufCBinaryData){ bytes.len, arena_memdup(call->arena, bytes.data, bytes.len) };
 	out->proof = (ProtobufCBinaryData){ LOGIN_KEY_LEN, arena_alloc(call->arena, LOGIN_KEY_LEN) };

@@ -11,6 +11,7 @@
 #include "base/file.h"
 #include "base/log.h"
 #include "cli/client.h"
+#include "cli/context.h"
 #include "cli/print.h"
 #include "cli/terminal.h"
 #include "cmd/cluster/restore_plan.h"
@@ -241,6 +242,10 @@ static enum code check_flags(const struct restore_options *o, bool offline, stru
 		return err_set(err, rc,
 			       "-config restores offline on this machine; to restore into the cluster of -server, also "
 			       "pass -online");
+	if (offline && o->cli.context[0] != '\0' && strcmp(o->cli.context, CONTEXT_LOCAL) != 0)
+		return err_set(err, rc,
+			       "-config and -dataDir restore offline on this machine; to restore into the cluster of "
+			       "-context, pass -config with -online");
 	if (!offline && o->as[0] != '\0')
 		return err_set(err, rc, "-as requires -dataDir or -config, and applies only to an offline restore");
 	if (o->new_ca && !(offline && has_config))

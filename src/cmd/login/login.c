@@ -21,7 +21,7 @@
 #include <string.h>
 #include <unistd.h>
 
-enum { CLIENT_NAME_MAX = 80, FAREWELL_MS = 5000 };
+enum { CLIENT_NAME_MAX = 80, BRIEF_MS = 5000 };
 
 struct login_options {
 	struct cli_flags cli;
@@ -35,16 +35,33 @@ struct login {
 	struct context context;
 	Pb__LoginRedeemRequest request;
 	const Pb__LoginSummary *summary;
+	bool is_finished; /* by an earlier run, so the token's proof key is no longer a secret */
 };
 
 /* --- the context --- */
 
+/* A loopback address says nothing, because it can be a tunnel to any cluster. */
 static bool shares_an_address(const struct context *context, struct strings addresses)
 {
 	for (size_t i = 0; i < context->addresses.n; i++)
 		for (size_t j = 0; j < addresses.n; j++)
-			if (host_same_address(context->addresses.items[i], addresses.items[j]))
+			if (!host_is_loopback(addresses.items[j]) &&
+			    host_same_address(context->addresses.items[i], addresses.items[j]))
 				return true;
+	return false;
+}
+
+static bool is_known_at(const struct context *context, struct strings addresses, struct arena *arena)
+{
+	for (size_t i = 0; i < addresses.n; i++) {
+		struct client_options options = { .tcp = addresses.items[i], .connect_timeout_ms = BRIEF_MS };
+		const Pb__LoginFacts *facts;
+		struct err why = { 0 };
+		enum code rc = login_hello(context, NULL, &options, arena, &facts, &why);
+
+		if (rc != CODE_UNAVAILABLE && rc != CODE_DEADLINE_EXCEEDED)
+			return rc != CODE_PERMISSION_DENIED;
+	}
 	return false;
 }
 
@@ -59,12 +76,14 @@ static enum code choose_name(const struct login *login, const char *given, const
 		return err_set(err, CODE_INVALID_ARGUMENT,
 			       "pass -name with " LOGIN_NAME_RULE ", other than '" CONTEXT_LOCAL "'");
 	if (given[0] != '\0' || context_read(domain, login->arena, &known, err) != CODE_OK ||
-	    strcmp(known.login_id, login->token->id) == 0 || shares_an_address(&known, login->context.addresses))
+	    strcmp(known.login_id, login->token->id) == 0 || shares_an_address(&known, login->context.addresses) ||
+	    is_known_at(&known, login->context.addresses, login->arena))
 		return CODE_OK;
-	return err_set(err, CODE_ALREADY_EXISTS,
-		       "the context '%s' exists and has other servers (%s); pass -name NAME to add a context, or "
-		       "-name %s to replace that one; the token has not been used",
-		       domain, strings_join(login->arena, known.addresses.items, known.addresses.n, ", "), domain);
+	return err_set(
+		err, CODE_ALREADY_EXISTS,
+		"the context '%s' exists and may belong to another cluster (%s); pass -name NAME to add a context, or "
+		"-name %s to replace that one; the token has not been used",
+		domain, strings_join(login->arena, known.addresses.items, known.addresses.n, ", "), domain);
 }
 
 static enum code create_keys(struct login *login, struct err *err)
@@ -100,9 +119,10 @@ static enum code prepare_keys(struct login *login, struct err *err)
 {
 	struct strings names = context_names(login->arena);
 
-	for (size_t i = 0; i < names.n; i++)
-		if (take_keys_of(login, names.items[i]))
-			return CODE_OK;
+	for (size_t i = 0; i < names.n && !login->is_finished; i++)
+		login->is_finished = take_keys_of(login, names.items[i]);
+	if (login->is_finished)
+		return CODE_OK;
 	if (!take_keys_of(login, login->context.name))
 		TRY(create_keys(login, err));
 	return context_write(&login->context, err);
@@ -149,7 +169,8 @@ static enum code redeem(struct cli *cli, struct login *login, struct err *err)
 	enum code rc;
 
 	TRY(sign_claim(login, err));
-	TRY(reach_for_context(cli->flags, &login->context, login->keys.proof_key, cli->arena, &cli->reach, err));
+	TRY(reach_for_context(cli->flags, &login->context, login->is_finished ? NULL : login->keys.proof_key,
+			      cli->arena, &cli->reach, err));
 	rc = cli_call(cli, &rpc, &login->request, &login->summary, err);
 	if (rc == CODE_UNAUTHENTICATED) /* these keys will never be of use */
 		context_delete(login->context.name, &ignored);
@@ -173,7 +194,7 @@ static void revoke_replaced(struct cli *cli, const struct context *context, cons
 	struct err ignored = { 0 };
 	const Pb__Logins *reply;
 
-	flags.timeout_ns = (int64_t)FAREWELL_MS * 1000000;
+	flags.timeout_ns = (int64_t)BRIEF_MS * 1000000;
 	request.which = id;
 	if (reach_for_context(&flags, context, NULL, cli->arena, &other.reach, &ignored) == CODE_OK)
 		cli_call(&other, &rpc, &request, &reply, &ignored);
