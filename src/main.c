@@ -386,7 +386,7 @@ static const struct command commands[] = {
 	  .description = "Prints a manual page. PAGE is `commands` for trefoil(1), `configuration` for "
 			 "trefoil.conf(5), or `markdown` for the command reference in Markdown.",
 	  .examples = "manual configuration | man -l -" },
-	{ "reload", "Applies admin_ids and the log level to the running service", &cmd_reload, .ours = true,
+	{ "reload", "Applies new admin_ids and a new log level", &cmd_reload, .ours = true,
 	  .description = "Makes the service on this machine read its configuration file again, and prints what has "
 			 "changed. Only `admin_ids` and `log_level` take effect without a restart. Run it as root; "
 			 "`systemctl reload trefoil` runs this command.",
@@ -597,13 +597,14 @@ static const struct program program = {
 	.name = NAME,
 	.summary = "highly available SPIFFE identity server",
 	.description = "Trefoil is a highly available, drop-in replacement for SPIRE Server that needs no external "
-		       "database. `trefoil run` starts a server. Most other commands call a running server through "
-		       "its API socket.",
-	.examples = "run -config /etc/trefoil/server.conf\n"
-		    "status\n"
-		    "token generate -spiffeID spiffe://example.org/host\n"
-		    "entry create -parentID spiffe://example.org/host -spiffeID spiffe://example.org/web -selector "
-		    "unix:uid:1000",
+		       "database. `trefoil init` sets up a cluster, and `trefoil run` starts a server. Most other "
+		       "commands call a running server.",
+	.examples =
+		"init -trustDomain example.org\n"
+		"status\n"
+		"agent token -name web1\n"
+		"entry create -parentID spiffe://example.org/host/web1 -spiffeID spiffe://example.org/web -selector "
+		"unix:uid:1000",
 	.commands = commands,
 	.groups = groups,
 	.exit_codes = exit_codes,

@@ -42,9 +42,9 @@ static const struct command commands[] = {
 			 "command reference in Markdown.",
 	  .examples = "manual commands | man -l -" },
 	{ "run", "Runs the agent", NULL, cmd_agent_run, &agent_run_flags,
-	  .description = "Runs the agent in the foreground until it receives SIGTERM or SIGINT. The agent attests to "
-			 "a server and serves the Workload API on this machine. Flags override the configuration "
-			 "file. SIGHUP reloads the log level.",
+	  .description = "Runs the agent in the foreground until it receives SIGTERM or SIGINT; SIGHUP reloads the "
+			 "log level. The agent attests to a server and serves the Workload API on this machine. Flags "
+			 "override the configuration file.",
 	  .examples = "run -config /etc/trefoil/agent.conf\n"
 		      "# The first start, with a token from `trefoil token generate`\n"
 		      "run -config /etc/trefoil/agent.conf -joinTokenFile ./token" },

@@ -85,7 +85,7 @@ def three_nodes(w):
     other = first_node(w, "other")
     has("a token of another cluster", n2.join(other.new_token(), code=1), "already has the data of cluster", n2.data)
     has("another name", n2.join(token, "-name", "x", code=1), 'already a member as "n2"')
-    has("another trust domain", n1.init("-trustDomain", "other.org", code=1), 'data of trust domain "example.org"')
+    has("another trust domain", n1.init("-trustDomain", "other.org", code=1), 'names trust domain "example.org"')
 
     # known_members survives the loss of the data, so the node cannot create a second cluster.
     n3.server.kill()

@@ -129,6 +129,14 @@ def single_server(w):
         n1.run("systemctl start trefoil")
         bundle = n1.run("trefoil bundle show")
         has("another trust domain", n1.run("trefoil init -trustDomain other.org", code=1), "already has the data")
+        n1.run("systemd-run --unit busy python3 -m http.server 8082")
+        n1.run("until curl -so /dev/null 127.0.0.1:8082; do :; done")
+        has("a busy port", n1.run("trefoil init -trustDomain example.org", code=1), "previous configuration is back")
+        n1.run("systemctl stop busy; cmp /etc/trefoil/server.conf /usr/share/trefoil/server.conf")
+        until("the server is back", lambda: n1.run("trefoil bundle show", code=None) == bundle, 20)
+        n1.run("mv /etc/trefoil/server.conf /root")
+        has("data without a file", n1.run("trefoil init -trustDomain example.org", code=1), "put the file back")
+        n1.run("mv /root/server.conf /etc/trefoil")
         made = json.loads(n1.run("trefoil init -trustDomain example.org -healthPort 8090 -output json 2> /dev/null"))
         same("the JSON", [made[key] for key in ("had_data", "peer_address", "role")], [True, "10.0.0.1:8082", "voter"])
         same("the trust bundle", n1.run("trefoil bundle show"), bundle)
@@ -138,6 +146,10 @@ def single_server(w):
         has("the configuration", n1.run("cat /etc/trefoil/server.conf"), '"8090"', '["10.0.0.11:8082"]')
         n1.run("curl -sf http://10.0.0.11:8090/live; curl -sf http://10.0.0.11:9988/metrics")
         is_tidy(n1, "active", "enabled")
+
+        n1.run("systemctl stop trefoil; mkdir /root/data; mv /var/lib/trefoil/* /root/data")
+        has("lost data", n1.run("trefoil init", code=1), "this machine was a member of a cluster")
+        n1.run("mv /root/data/* /var/lib/trefoil")
 
         # Root can read this file, so only the service notices the mistake.
         n1.run("systemctl stop trefoil")

@@ -12,6 +12,7 @@
 #include "store/codec.h"
 
 #include <assert.h>
+#include <stdlib.h>
 #include <string.h>
 
 /* Together these stay below LINK_BODY_MAX. */
@@ -254,6 +255,9 @@ Pb__MemberDiagnostics *diagnostics_report(struct call *call, bool with_files)
 	OWN_BUF config = { 0 };
 
 	config_redact(call->server->config, call->arena, &redactor, &config);
+	/* An S3 service can quote them in its errors. */
+	redactor_add(&redactor, getenv("AWS_SECRET_ACCESS_KEY") ?: "", "", call->arena);
+	redactor_add(&redactor, getenv("AWS_SESSION_TOKEN") ?: "", "", call->arena);
 	for (size_t i = 0; i < disk.plugin_data.n; i++)
 		config_redact_plugin_data(disk.plugin_data.items[i], buf_text(&config), call->arena, &redactor);
 	report.facts = diagnostics_facts(call);

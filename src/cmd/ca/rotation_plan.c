@@ -328,6 +328,6 @@ void rotation_print_result(const struct rotation_plan *plan, const Pb__Authoriti
 	       "Without that block, run `" NAME " snapshot save`.\n");
 	if (revokes_cas(plan))
 		printf("Replace bootstrap bundles, unused tokens that pin the old CAs, and SVIDs from `" NAME
-		       " x509 mint`.\n");
+		       " x509 mint`.\nAgents whose SVID had already expired need a new trust bundle.\n");
 	print_warnings(&warnings);
 }

@@ -203,8 +203,14 @@ static enum code take_step(struct run *run, const struct rotation_step *step, st
 {
 	if (step->action == ACTION_TAINT || step->action == ACTION_REVOKE)
 		return retire(run, step, err);
-	for (size_t i = 0; i < step->n && !interrupted(); i++)
-		TRY(act_on_node(run, step->action, step->targets[i], err));
+	for (size_t i = 0; i < step->n && !interrupted(); i++) {
+		enum code rc = act_on_node(run, step->action, step->targets[i], err);
+
+		if (rc != CODE_OK && step->targets[i]->node[0] != '\0')
+			return err_set(err, rc, "%s; if this lasts, stop %s, so that the other nodes can finish",
+				       err->text, printable(step->targets[i]->node));
+		TRY(rc);
+	}
 	return CODE_OK;
 }
 
@@ -278,7 +284,7 @@ static enum code run_round(struct run *run, struct round *round, const Pb__Begin
 	if (record_lacks_a_target(run->plan, round->all))
 		return begin_again(run, round, begin, err);
 	for (int jwt = 0; jwt <= 1 && !interrupted(); jwt++) {
-		struct err ignored; /* one kind goes on while the other fails */
+		struct err ignored; /* one kind continues while the other fails */
 		enum code kind_rc =
 			run->plan->kinds[jwt] ? advance(run, round, jwt, rc == CODE_OK ? err : &ignored) : CODE_OK;
 

@@ -42,6 +42,7 @@ static enum code run(struct cli *cli, const void *given, struct err *err)
 	struct status_report report;
 	struct listener *listener;
 	struct loop *loop;
+	const char *url;
 
 	if (options->port < 0 || options->port > UINT16_MAX)
 		return err_set(err, CODE_INVALID_ARGUMENT, "-port must be between 0 and 65535");
@@ -61,7 +62,11 @@ static enum code run(struct cli *cli, const void *given, struct err *err)
 	http_serve(loop, listener, &http);
 
 	/* A browser sends the fragment to no server, not even in a Referer. */
-	printf("http://" ADDRESS ":%d/#token=%s\n", listener_port(listener), console.token);
+	url = arena_printf(cli->arena, "http://" ADDRESS ":%d/#token=%s", listener_port(listener), console.token);
+	if (cli_json(cli))
+		print_object(stdout, J_STR("url", url));
+	else
+		puts(url);
 	fflush(stdout);
 	terminal_say("Open this URL to see the console of %s. Press Ctrl-C to stop.",
 		     printable(report.status->trust_domain));
@@ -70,7 +75,7 @@ static enum code run(struct cli *cli, const void *given, struct err *err)
 }
 
 static const struct flag flags[] = {
-	CLI_SOCKET_FLAG(struct console_options),
+	CLI_FLAGS(struct console_options),
 	FLAG_INT(struct console_options, port, "port", 0, "Port to listen on at " ADDRESS "; 0 selects a free port"),
 	FLAG_END,
 };

@@ -73,9 +73,9 @@ struct context_options {
 	bool force;
 };
 
-static const struct flag list_flags[] = { CLI_OUTPUT_FLAG(struct context_options), FLAG_END };
+static const struct flag output_flags[] = { CLI_OUTPUT_FLAG(struct context_options), FLAG_END };
 
-const struct cli_command cmd_context_list = { { "context list", list_flags },
+const struct cli_command cmd_context_list = { { "context list", output_flags },
 					      sizeof(struct context_options),
 					      run_list };
 
@@ -92,7 +92,9 @@ static enum code run_use(struct cli *cli, const void *options __attribute__((unu
 	if (!is_local)
 		TRY(context_read(name, cli->arena, &context, err));
 	TRY(context_set_current(name, err));
-	if (is_local)
+	if (cli_json(cli))
+		print_object(stdout, J_STR("current", name));
+	else if (is_local)
 		puts("Commands now use the server on this machine.");
 	else
 		printf("Commands now use the context '%s'.\n", name);
@@ -100,10 +102,8 @@ static enum code run_use(struct cli *cli, const void *options __attribute__((unu
 	return CODE_OK;
 }
 
-static const struct flag use_flags[] = { FLAG_END };
-
 const struct cli_command cmd_context_use = {
-	{ "context use", use_flags, "NAME" }, sizeof(struct context_options), run_use, .words = true
+	{ "context use", output_flags, "NAME" }, sizeof(struct context_options), run_use, .words = true
 };
 
 /* --- logout --- */
@@ -138,13 +138,17 @@ static enum code run_logout(struct cli *cli, const void *options, struct err *er
 	if (!o->force || !strings_have(&names, name))
 		TRY(revoke_login(cli, name, err));
 	TRY(context_delete(name, err));
-	printf(o->force ? "Deleted the context '%s'. Its login stays valid until it expires or is revoked.\n"
-			: "Revoked the login and deleted the context '%s'.\n",
-	       name);
+	if (cli_json(cli))
+		print_object(stdout, J_STR("deleted", name), J_BOOL("revoked", !o->force));
+	else
+		printf(o->force ? "Deleted the context '%s'. Its login stays valid until it expires or is revoked.\n"
+				: "Revoked the login and deleted the context '%s'.\n",
+		       name);
 	return CODE_OK;
 }
 
 static const struct flag logout_flags[] = {
+	CLI_OUTPUT_FLAG(struct context_options),
 	FLAG_BOOL(struct context_options, force, "force", "Only delete the context, without contacting the cluster"),
 	FLAG_DURATION(struct context_options, cli.timeout_ns, "timeout", CLI_TIMEOUT_NS,
 		      "Time limit, including retries on other servers"),

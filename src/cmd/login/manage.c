@@ -254,5 +254,5 @@ static const struct flag revoke_flags[] = {
 };
 
 const struct cli_command cmd_login_revoke = {
-	{ "login revoke", revoke_flags, "[NAME|ID]" }, sizeof(struct all_options), run_revoke, .words = true
+	{ "login revoke", revoke_flags, "[NAME]" }, sizeof(struct all_options), run_revoke, .words = true
 };

@@ -195,10 +195,11 @@ static enum code check_trust_domain(struct node_plan *plan, struct err *err)
 	if (plan->origin == CONFIG_ABSENT || strcmp(plan->trust_domain, existing) == 0)
 		return CODE_OK;
 	if (has_data)
-		return err_set(err, CODE_FAILED_PRECONDITION,
-			       "this machine already has the data of trust domain \"%s\", not \"%s\"; to discard the "
-			       "data, first empty %s (" EMPTY_IT ")",
-			       existing, plan->trust_domain, plan->config.data_dir);
+		return err_set(
+			err, CODE_FAILED_PRECONDITION,
+			"this machine already has the data of a server, and %s names trust domain \"%s\", not "
+			"\"%s\"; correct the one that is wrong, or to discard the data, first empty %s (" EMPTY_IT ")",
+			plan->path, existing, plan->trust_domain, plan->config.data_dir);
 	if (plan->origin == CONFIG_OPERATOR)
 		return err_set(
 			err, CODE_FAILED_PRECONDITION,
@@ -272,6 +273,12 @@ static enum code generate(struct node_plan *plan, struct node_values values, str
 			       plan->config.data_dir);
 	TRY(membership_peek(values.data_dir, arena, &plan->membership, err));
 	TRY(check_data(plan, values.data_dir, err));
+	if (plan->origin == CONFIG_ABSENT && plan->membership.stage != MEMBERSHIP_NONE && !plan->options->no_start)
+		return err_set(
+			err, CODE_FAILED_PRECONDITION,
+			"%s has data, but %s is missing, and default settings could lose the node's keys; put the "
+			"file back, or pass -no-start to write a new one, and check it before you start the service",
+			values.data_dir, plan->path);
 	TRY(choose_name_and_host(plan, &values, err));
 	values.trust_domain = plan->trust_domain;
 	values.token_file = token_file_for(plan);
@@ -351,6 +358,20 @@ static enum code decide(struct node_plan *plan, struct config_notes *notes, stru
 	return generate(plan, overlay.values, notes, err);
 }
 
+/* The first node's known_members lists only itself, so the server cannot notice that its cluster still exists. A first
+ * attempt that failed leaves the unit disabled, or the flag in place. */
+static enum code check_not_emptied(const struct node_plan *plan, const struct unit_state *state, struct err *err)
+{
+	if (plan->token != NULL || plan->origin != CONFIG_GENERATED || plan->membership.stage != MEMBERSHIP_NONE ||
+	    plan->config.cluster.known_members.n > 1 || !state->enabled || access(NODE_FIRST_START, F_OK) == 0)
+		return CODE_OK;
+	return err_set(err, CODE_FAILED_PRECONDITION,
+		       "this machine was a member of a cluster, but %s has no data; if the cluster still has other "
+		       "members, see docs/replace-node.md; to create a new cluster, run `systemctl disable --now " NAME
+		       "` first",
+		       plan->config.data_dir);
+}
+
 static enum code run_preflight(struct node_plan *plan, struct config_notes *notes, struct err *err)
 {
 	struct preflight preflight = { PREFLIGHT_VALIDATE, &plan->config, plan->setup.arena };
@@ -365,6 +386,7 @@ static enum code run_preflight(struct node_plan *plan, struct config_notes *note
 	TRY(checks_run(&preflight, NULL, err));
 	if (!plan->options->no_start)
 		TRY(unit_state(&plan->unit, &state, err));
+	TRY(check_not_emptied(plan, &state, err));
 	if (state.pid != 0 || state.busy)
 		return CODE_OK;
 	if (!node_is_locked(plan->config.data_dir)) {

@@ -68,6 +68,7 @@ struct node_plan {
 	struct membership membership; /* before this command changed anything */
 	struct config config;         /* with which the server will run */
 	const char *text;             /* of the file to write; NULL: the existing file stays */
+	const char *old_text;         /* of the file that `text` has replaced; NULL: none */
 	struct node_address address;  /* how the address was chosen */
 };
 

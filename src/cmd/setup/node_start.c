@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "cmd/setup/node_start.h"
 
+#include "base/file.h"
 #include "cli/interrupt.h"
 #include "cli/terminal.h"
 #include "cmd/setup/first_start.h"
@@ -247,6 +248,12 @@ static void clean_up_failure(struct node_plan *plan, const struct unit_state *be
 	for (size_t i = 0; plan->origin != CONFIG_OPERATOR && i < sizeof remedies / sizeof remedies[0]; i++)
 		if (exited && strstr(err->text, remedies[i].message) != NULL)
 			add_line(err, remedies[i].remedy);
+	if (exited && has_data && before->active && plan->text != NULL && plan->old_text != NULL &&
+	    setup_write(&plan->setup, &(struct setup_file){ plan->path, plan->old_text, 0640 }, &(bool){ false },
+			&ignored) == CODE_OK) {
+		add_line(err, "The previous configuration is back, and the service restarts with it");
+		return;
+	}
 	if (!has_data || (exited && before->pid == 0 && !before->busy)) {
 		unit_run(&plan->unit, "stop", &ignored);
 		if (has_data || current_stage(plan) == MEMBERSHIP_NONE) {
@@ -303,9 +310,12 @@ static enum code follow_server(struct node_plan *plan, const char *token, Pb__Cl
 enum code node_start_service(struct node_plan *plan, const char *token, Pb__ClusterStatus **status, struct err *err)
 {
 	bool changed = false;
+	struct span old;
 
 	*status = NULL;
 	print_plan(plan);
+	if (plan->text != NULL && file_read(plan->path, plan->setup.arena, &old, NULL) == CODE_OK)
+		plan->old_text = (const char *)old.data;
 	if (plan->text != NULL)
 		TRY(setup_write(&plan->setup, &(struct setup_file){ plan->path, plan->text, 0640 }, &changed, err));
 	if (!changed)
