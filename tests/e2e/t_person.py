@@ -80,8 +80,10 @@ def mistypes(w):
     for line, want in ("spire-server entry cr", "create\n"), ("spire-server token ", "generate\n"), ("spire-server entry show -pa", "-parentID\n"):
         same(line, run([spire, "spire-server"], env={"COMP_LINE": line + "rest", "COMP_POINT": str(len(line))}), (0, want, ""))
     s = w.server().start()
-    same("status", json.loads(s.cli("status", "-output", "json")), {"health": "healthy", "problems": [],
-         "cluster_id": "", "trust_domain": TD, "entries": 0, "agents": 0})
+    status = json.loads(s.cli("status", "-output", "json"))
+    same("the CAs in the status", len(status.pop("cas")), 1)
+    same("status", status, {"health": "healthy", "problems": [], "cluster_id": "", "trust_domain": TD, "entries": 0,
+                            "agents": 0, "agents_connected": 0})
     same("healthcheck", json.loads(s.cli("healthcheck", "-output", "json")), {"healthy": True})
     for conf, valid in (s.conf, True), (w.dir + '/"none', False):
         code, out, _ = run([SERVER, "validate", "-config", conf, "-output", "json"])

@@ -71,7 +71,7 @@ TEST(a_peer_rpc_that_is_unknown_or_malformed_gets_an_error)
 		const char *text;
 	} cases[] = {
 		{ 0, "Unimplemented: this version does not support peer request type 0" },
-		{ 20, "Unimplemented: this version does not support peer request type 20" },
+		{ 29, "Unimplemented: this version does not support peer request type 29" },
 		{ 200, "Unimplemented: this version does not support peer request type 200" },
 		{ METHOD_COPY, "InvalidArgument: malformed request" },
 		{ METHOD_HOLDS, "InvalidArgument: malformed request" },

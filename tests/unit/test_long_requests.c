@@ -149,6 +149,8 @@ static const struct row rows[] = {
 	RELATIONSHIP_ROWS("TrustDomain.BatchCreateFederationRelationship"),
 	RELATIONSHIP_ROWS("TrustDomain.BatchUpdateFederationRelationship"),
 	{ "TrustDomain.BatchDeleteFederationRelationship", "trust_domains", "=td#", "" },
+	{ "Cluster.AgentContacts", "skip", "=n#", "" },
+	{ "Cluster.RetireAuthorities", "ids", "=a#", "" },
 	/* The harness has no istio {} block, so this row covers the decoder only. */
 	{ "IstioCertificateService.CreateCertificate", "metadata.fields", ".key=k#", "", CODE_UNIMPLEMENTED },
 };

@@ -156,7 +156,7 @@ TEST(newer_format_and_other_trust_domain_are_refused)
 	run_sql(s.path, "PRAGMA user_version = 9");
 	CHECK_CODE(store_open(s.path, "example.org", &store, &err), CODE_FAILED_PRECONDITION);
 	snprintf(want, sizeof want,
-		 "state database '%s' has format 9, but this version supports formats up to 1: run a newer version",
+		 "state database '%s' has format 9, but this version supports formats up to 2: run a newer version",
 		 s.path);
 	CHECK_STR(err.text, want);
 }
@@ -272,12 +272,15 @@ TEST(statements_find_their_rows_by_an_index)
 {
 	static const enum sql whole[] = { SQL_META_GET,   SQL_PARENT_ANY_NAMED, SQL_JOURNAL_ALL, SQL_ALIAS_FILED,
 					  SQL_MEMBER_ALL, SQL_ORIGIN_ALL,       SQL_CONF_GET,    SQL_CLUSTER_GET,
-					  SQL_CONF_SET,   SQL_CLUSTER_SET,      SQL_TOKEN_COUNT, SQL_AGENT_BANNED };
+					  SQL_CONF_SET,   SQL_CLUSTER_SET,      SQL_TOKEN_COUNT, SQL_AGENT_BANNED,
+					  SQL_LOGIN_ALL,  SQL_TABLE_EXISTS };
 	struct state s;
 	struct err err = { 0 };
 	struct db *db;
 
 	state_begin(&s);
+	for (int format = FORMAT_FIRST + 1; format <= FORMAT_NEWEST; format++)
+		run_sql(s.path, schema_upgrades[format]);
 	CHECK_CODE(db_open(s.path, DB_READER, &db, &err), CODE_OK);
 	for (int i = 0; i < SQL_COUNT; i++) {
 		char text[1024];
