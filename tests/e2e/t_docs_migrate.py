@@ -196,7 +196,7 @@ def compatibility(room, page):
     host.type("trefoil bundle set -id spiffe://b.example.com < b.pem")
     page.type(host, trial, 1)
     same("the copied data", contents(), before)
-    host.type("trefoil explain -spiffeID " + WEB, "not attested ... trefoil token generate", fails=True)
+    host.type("trefoil explain -spiffeID " + WEB, "not attested ... trefoil agent token", fails=True)
     host.end_running()
     start_service(host)
     same("SPIRE's CA after the trial", host.type("trefoil bundle show"), authority)
