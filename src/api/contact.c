@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* A CA rotation relies on the bundle that each agent is said to have, so this file errs on the side of an older one.
  *
- * - Only GetBundle delivers the local bundle. News.Await only tells an agent to call it, also on each new connection.
+ * - Only GetBundle delivers the local bundle. News.Await only asks an agent to call it, also on each new connection.
  * - Anyone may call GetBundle. It counts only on a connection with the current SVID of an attested agent.
  * - A response can be lost, or the agent can be frozen. So a bundle counts as received only when the response has left,
  *   and the agent sends something on the same connection at least CONFIRM_MS later: its next poll, or a PING.

@@ -4,7 +4,7 @@
 
 #include "cmd/ca/rotation_waits.h"
 
-/* What `ca rotate` tells the operator before and after a rotation. */
+/* What `ca rotate` prints before and after a rotation. */
 
 struct rotation_plan {
 	const struct rotation_policy *policy;

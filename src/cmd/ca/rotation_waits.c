@@ -152,7 +152,7 @@ static bool is_root_in_use(const Pb__Authorities *all, const char *root_id)
 	return false;
 }
 
-/* Everybody already trusts a CA below the present upstream root. */
+/* Everybody already trusts a CA that chains to the present upstream root. */
 static bool is_trusted_already(const struct rotation_step *step, const Pb__Authorities *all)
 {
 	for (size_t i = 0; i < step->n; i++)
