@@ -110,26 +110,43 @@ int cli_main(const struct cli_command *command, int argc, char **argv)
 	return cli.exit_code != 0 ? cli.exit_code : 1;
 }
 
-/* Each use must agree with the one before. */
-enum code cli_set_output(void *field, const char *text, struct arena *arena __attribute__((unused)), struct err *err)
+/* The flag may be repeated, but only with the same format. */
+static enum code set_output(enum output *output, const char *text, bool has_table, struct err *err)
 {
-	enum output *output = field, wanted = OUTPUT_UNSET;
+	static const char *const names[] = {
+		[OUTPUT_PRETTY] = "pretty", [OUTPUT_JSON] = "json", [OUTPUT_TABLE] = "table"
+	};
+	const char *choices = has_table ? " (pretty, table or json)" : " (pretty or json)";
+	enum output wanted = OUTPUT_UNSET;
 	OWN_BUF quoted = { 0 };
 
 	if (strcasecmp(text, "json") == 0)
 		wanted = OUTPUT_JSON;
 	else if (strcasecmp(text, "pretty") == 0 || strcasecmp(text, "prettyprint") == 0)
 		wanted = OUTPUT_PRETTY;
+	else if (has_table && strcasecmp(text, "table") == 0)
+		wanted = OUTPUT_TABLE;
 	if (wanted == OUTPUT_UNSET) {
 		go_quote(&quoted, text);
 		return err_set(err, CODE_INVALID_ARGUMENT, "bad formatter flag: unknown format option: %s%s",
-			       buf_text(&quoted), flags_are_spires() ? "" : " (pretty or json)");
+			       buf_text(&quoted), flags_are_spires() ? "" : choices);
 	}
 	if (*output != OUTPUT_UNSET && *output != wanted)
 		return err_set(err, CODE_INVALID_ARGUMENT, "the output format has already been set to \"%s\"",
-			       *output == OUTPUT_JSON ? "json" : "pretty");
+			       names[*output]);
 	*output = wanted;
 	return CODE_OK;
+}
+
+enum code cli_set_output(void *field, const char *text, struct arena *arena __attribute__((unused)), struct err *err)
+{
+	return set_output(field, text, false, err);
+}
+
+enum code cli_set_table_output(void *field, const char *text, struct arena *arena __attribute__((unused)),
+			       struct err *err)
+{
+	return set_output(field, text, !flags_are_spires(), err);
 }
 
 enum code cli_reach(struct cli *cli, struct reach **out, struct err *err)
@@ -266,6 +283,11 @@ const char *cli_reason(const struct err *err)
 bool cli_json(const struct cli *cli)
 {
 	return cli->flags->output == OUTPUT_JSON;
+}
+
+bool cli_table(const struct cli *cli)
+{
+	return cli->flags->output == OUTPUT_TABLE;
 }
 
 enum code cli_print_json(const void *message, struct err *err)

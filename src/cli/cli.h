@@ -38,7 +38,7 @@ extern const char cli_no_context[]; /* likewise for -context, whose default is e
 #define CLI_WAITING "Waiting for the server"
 #define CLI_TIMEOUT_NS (30 * INT64_C(1000000000))
 
-enum output { OUTPUT_UNSET, OUTPUT_PRETTY, OUTPUT_JSON };
+enum output { OUTPUT_UNSET, OUTPUT_PRETTY, OUTPUT_JSON, OUTPUT_TABLE };
 
 enum cli_scope {
 	SCOPE_CLUSTER, /* any member can answer */
@@ -57,7 +57,7 @@ struct cli_flags { /* the first member of every command's options, by the name o
 	enum cli_scope scope; /* of the command */
 };
 
-flag_set_fn cli_set_output;
+flag_set_fn cli_set_output, cli_set_table_output;
 
 #define CLI_OURS(options, field_, name_, type_, text_, number_, help_)                                                 \
 	{                                                                                                              \
@@ -102,6 +102,14 @@ flag_set_fn cli_set_output;
 		.help = CLI_OUTPUT_HELP, .ours = true, .only_ours = true                                               \
 	}
 #define CLI_FLAGS(options) CLI_SOCKET_FLAG(options), CLI_OUTPUT_FLAG(options)
+/* Adds -output table (cli/table.h). Under the name spire-server, the flag keeps SPIRE's values, help and errors. */
+#define CLI_TABLE_FLAGS(options)                                                                                       \
+	CLI_SOCKET_FLAG(options),                                                                                      \
+	{                                                                                                              \
+		.name = "output", .type = FLAG_TYPE_VALUE, .offset = offsetof(options, cli.output),                    \
+		.set = cli_set_table_output, .help = "Output format: pretty (the default), table or json",             \
+		.spire_help = CLI_OUTPUT_HELP                                                                          \
+	}
 /* A command that carries a whole file. */
 #define CLI_LONG_TIMEOUT_NS (600 * INT64_C(1000000000))
 #define CLI_LONG_FLAGS(options)                                                                                        \
@@ -162,6 +170,7 @@ static inline enum code cli_refusal(enum code rc, struct err *err) /* makes that
 const char *cli_reason(const struct err *err); /* of such a refusal: "agent not found" */
 
 bool cli_json(const struct cli *cli);                           /* -output json */
+bool cli_table(const struct cli *cli);                          /* -output table */
 enum code cli_print_json(const void *message, struct err *err); /* the message, a line on standard output */
 
 /* A whole file, "-" is standard input (cli/input.h). */

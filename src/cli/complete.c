@@ -2,8 +2,8 @@
 /* What may stand next on a command line. The scripts in deploy/completion hand over the line as far as it is written, and show the answer. */
 #include "cli/command.h"
 
+#include "cli/cli.h"
 #include "cli/hand_over.h"
-#include "cli/table_flag.h"
 
 #include <stdlib.h>
 #include <string.h>

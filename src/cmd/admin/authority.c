@@ -7,7 +7,6 @@
 #include "cli/interrupt.h"
 #include "cli/print.h"
 #include "cli/print_json.h"
-#include "cli/table_flag.h"
 #include "cmd/admin/authority_advice.h"
 #include "cmd/ca/authorities.h"
 #include "cmd/cluster/cluster_print.h"

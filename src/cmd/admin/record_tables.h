@@ -2,7 +2,7 @@
 #ifndef CMD_ADMIN_RECORD_TABLES_H
 #define CMD_ADMIN_RECORD_TABLES_H
 
-#include "cli/table_flag.h"
+#include "cli/cli.h"
 #include "types.pb-c.h"
 
 /* -output table, on standard output. IDs are never shortened, so that they can be copied. */
