@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "cli/context.h"
 
+#include "base/clock.h"
 #include "base/file.h"
 #include "base/gojson.h"
 #include "base/gotext.h"
@@ -38,6 +39,11 @@ static const char *in_directory(const char *name, struct arena *arena)
 const char *context_path(const char *name, struct arena *arena)
 {
 	return in_directory(arena_printf(arena, "contexts/%s" SUFFIX, name), arena);
+}
+
+bool context_has_expired(const struct context *context)
+{
+	return context->expires_at != 0 && context->expires_at <= clock_wall_s();
 }
 
 /* --- reading --- */

@@ -25,6 +25,9 @@ struct context {
 	uint8_t proof_key[LOGIN_KEY_LEN];
 };
 
+/* By this machine's clock, and by the server's rule: the second `expires_at` is the first one without the login. */
+bool context_has_expired(const struct context *context);
+
 const char *context_path(const char *name, struct arena *arena);
 /* Decodes the text of a context's file, but does not set the name. INVALID_ARGUMENT. */
 enum code context_parse(struct span text, struct arena *arena, struct context *out, struct err *err);

@@ -162,7 +162,7 @@ enum code credentials_of_svid(const struct cli_flags *flags, struct arena *arena
 	TRY(x509_read(options->chain[0], arena, &facts, err));
 	if (facts.n_uris != 1 || id_parse(facts.uri, arena, &id, err) != CODE_OK)
 		return err_set(err, CODE_INVALID_ARGUMENT, "-svid %s: not an X509-SVID", files.svid);
-	if (facts.not_after_s < clock_wall_s())
+	if (facts.not_after_s <= clock_wall_s())
 		return err_set(err, CODE_INVALID_ARGUMENT, "%s expired at %s; " NEW_SVID, files.svid,
 			       go_time_rfc3339(facts.not_after_s, time));
 	options->server_id = id_of_server(id.td, arena);

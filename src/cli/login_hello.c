@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "cli/login_hello.h"
 
-#include "base/clock.h"
 #include "base/gotime.h"
 #include "base/id.h"
 #include "base/rand.h"
@@ -36,7 +35,7 @@ static enum code refuse_unknown(const struct context *context, bool with_token, 
 			       "the server at %s does not know this login token: the token expired long ago, or the "
 			       "address belongs to another cluster; " NEW_TOKEN,
 			       address);
-	if (context->expires_at != 0 && context->expires_at < clock_wall_s())
+	if (context_has_expired(context))
 		return err_set(err, CODE_PERMISSION_DENIED, "the login of context '%s' expired at %s; " NEW_TOKEN,
 			       context->name, go_time_rfc3339(context->expires_at, time));
 	return err_set(err, CODE_PERMISSION_DENIED,

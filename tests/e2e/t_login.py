@@ -7,6 +7,7 @@ import socket
 import ssl
 import stat
 import threading
+from datetime import datetime
 
 import h2
 import wire
@@ -29,6 +30,11 @@ def states(cli, *flags):
 
 def roots(node):
     return {root["asn1"] for root in node.call("Bundle.GetBundle")["x509_authorities"]}
+
+
+def frozen_clock(w, unix_s):
+    """The environment of a command whose wall clock stands still at this time."""
+    return {"LD_PRELOAD": w.preload("faultclock"), "FAULTCLOCK": w.write("frozen", "0 %d -1000000" % unix_s)}
 
 
 def certificate(w, name, login_id, key=None):
@@ -99,6 +105,11 @@ def ends(w):
     for name in "abc":
         login_token(s, "-name", name)
     has("a forgotten login", laptop.error("status"), "the login of context 'example.org' expired at")
+    expiry = int(datetime.fromisoformat(laptop.context()["expires_at"]).timestamp())
+    has("the second of the expiry", laptop.error("status", env=frozen_clock(w, expiry)), "expired at")
+    has("the second before", laptop.error("status", env=frozen_clock(w, expiry - 1)), "does not know the login")
+    laptop.cli("logout")
+    same("after logout", os.listdir(laptop.contexts), [])
     has("a full table", s.cli("login", "token", code=None)[2], "too many valid logins")
     for flags, cause in [(["-lifetime", "367d"], "between 1 second and 366 days"), (["-lifetime", "soon"], "30d or 8h"),
                          (["-ttl", "169h"], "between 1 second and 7 days"), (["-name", "a/b"], "-name must have"),
@@ -230,9 +241,13 @@ def cluster(w):
     for node in c.nodes:
         has("bob at " + node.name, bob.error("status", "-server", address(node)), "revoked at", "by login:alice/")
 
-    first.kill()
+    alice.edit_context(addresses=[address(node) for node in c.nodes])
+    first.freeze()
     alice.cli(*ENTRY, "spiffe://example.org/web")
-    check(alice.context()["addresses"][0] != address(first), "the next command would try the dead node first")
+    check(alice.context()["addresses"][0] != address(first), "the next command would try the frozen node first")
+    first.kill()
+    alice.edit_context(addresses=[address(node) for node in c.nodes])
+    has("with a dead node", alice.cli("entry", "count"), "1 registration entry")
     c.nodes[1].kill()
     until("the status shows it", lambda: "no quorum" in alice.cli("status", "-timeout", "5s", code=None)[1], 60)
 
@@ -264,11 +279,11 @@ def admin_svid_refusals(w):
     node = Cluster(w, 1, server='admin_ids = ["%s"]' % admin).nodes[0]
     laptop = Laptop(w)
 
-    def mint(name, spiffe_id=admin, server=node, ttl="1h"):
+    def mint(name, spiffe_id=admin, server=node):
         os.mkdir(w.dir + "/" + name)
-        server.cli("x509", "mint", "-spiffeID", spiffe_id, "-ttl", ttl, "-write", w.dir + "/" + name)
+        server.cli("x509", "mint", "-spiffeID", spiffe_id, "-write", w.dir + "/" + name)
         return ["-server", address(node), "-timeout", "1h", "-svid", w.dir + "/" + name]
-    short, good, nobody = mint("short", ttl="1s"), mint("good"), mint("nobody", "spiffe://example.org/web")
+    good, nobody = mint("good"), mint("nobody", "spiffe://example.org/web")
     foreign = mint("foreign", server=w.server("other", home="other-home").start())
     has("one list", laptop.error("cluster", "token", *good), admin + " is not in cluster { admin_ids } on n1")
     has("no list", laptop.error("entry", "count", *nobody), "spiffe://example.org/web is not an administrator on")
@@ -277,4 +292,6 @@ def admin_svid_refusals(w):
     has("a URL", laptop.error("status", "-server", "https://" + address(node)), "expected HOST:PORT, got the URL")
     check(laptop.error("status", "-server", address(node)).startswith("Error: -server requires"), "a usage error")
     has("the peer port", laptop.error("status", *good, "-server", "127.0.0.1:%d" % node.peer_port), "the peer port")
-    until("the SVID has expired", lambda: "short/svid.pem expired at" in laptop.cli("status", *short, code=None)[2], 20)
+    not_after = tool("openssl", "x509", "-noout", "-enddate", "-in", w.dir + "/good/svid.pem").strip().split("=")[1]
+    at_expiry = frozen_clock(w, ssl.cert_time_to_seconds(not_after))
+    has("an expired SVID", laptop.error("status", *good, env=at_expiry), "good/svid.pem expired at")

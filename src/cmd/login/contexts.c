@@ -1,6 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* `context list`, `context use` and `logout`: the client's side of logins. */
-#include "base/clock.h"
 #include "base/gotime.h"
 #include "base/string_list.h"
 #include "cli/login_hello.h"
@@ -27,7 +26,7 @@ static void add_row(struct text_table *table, const struct context *context, boo
 	table_cell(table, context->trust_domain);
 	table_cell(table, context->login_name);
 	table_cell(table, go_time_rfc3339(context->expires_at, time));
-	table_style(table, context->expires_at < clock_wall_s() ? STYLE_BAD : STYLE_PLAIN);
+	table_style(table, context_has_expired(context) ? STYLE_BAD : STYLE_PLAIN);
 	table_cell(table, strings_join(arena, context->addresses.items, context->addresses.n, ","));
 }
 
@@ -121,6 +120,8 @@ static enum code revoke_login(struct cli *cli, const char *name, struct err *err
 	request.which = context.login_id;
 	rc = cli_call(cli, &rpc, &request, &reply, err);
 	if (rc == CODE_OK || rc == CODE_UNAUTHENTICATED) /* the login is invalid already */
+		return CODE_OK;
+	if (rc == CODE_PERMISSION_DENIED && context_has_expired(&context)) /* and the cluster has deleted it */
 		return CODE_OK;
 	return err_set(err, rc, "cannot revoke the login: %s\nTo delete the context anyway, add -force",
 		       cli_reason(err));
