@@ -21,6 +21,8 @@
 
 #define NEW_SVID "create a new SVID with `" NAME " x509 mint -write` on a voter, or use `" NAME " login`, which lasts"
 
+enum { CLOCK_TOLERANCE_S = 20 }; /* a smaller error can pass while the command retries */
+
 /* --- an X509-SVID --- */
 
 static enum code read_certs(const char *flag, const char *path, struct arena *arena, const struct span **out, size_t *n,
@@ -206,7 +208,8 @@ static enum code explain_handshake(const struct credentials *credentials, const 
 		return err_set(err, CODE_PERMISSION_DENIED, "%s", err->text);
 	if (credentials->svid_path != NULL && err->reason == REASON_UNVERIFIED)
 		return err_wrap(err, CODE_PERMISSION_DENIED,
-				"%s lacks the CA that the server at %s uses now (" NEW_SVID ")",
+				"%s lacks the CA that the server at %s uses now (" NEW_SVID
+				"), or this machine's clock is wrong",
 				credentials->bundle_path, address);
 	if (credentials->svid_path != NULL && err->reason == REASON_REJECTED)
 		return err_wrap(err, CODE_PERMISSION_DENIED,
@@ -216,10 +219,26 @@ static enum code explain_handshake(const struct credentials *credentials, const 
 	return rc;
 }
 
+/* A login has just received the server's own bundle, so the usual reason why it cannot verify the server is time. */
+static enum code explain_clock(const Pb__LoginFacts *facts, const char *address, enum code rc, struct err *err)
+{
+	int64_t now_s = clock_wall_s();
+	char here[GO_TIME_MAX], there[GO_TIME_MAX];
+
+	if (err->reason != REASON_UNVERIFIED ||
+	    (facts->now >= now_s - CLOCK_TOLERANCE_S && facts->now <= now_s + CLOCK_TOLERANCE_S))
+		return rc;
+	return err_set(err, CODE_PERMISSION_DENIED,
+		       "cannot verify the server at %s, because its time is %s and this machine's time is %s; correct "
+		       "the clock that is wrong",
+		       address, go_time_rfc3339(facts->now, there), go_time_rfc3339(now_s, here));
+}
+
 enum code credentials_connect(const struct credentials *credentials, const char *address, int64_t timeout_ms,
 			      struct arena *arena, const Pb__LoginFacts **facts, struct client **out, struct err *err)
 {
 	struct client_options options = credentials->options;
+	enum code rc;
 
 	options.tcp = address;
 	options.connect_timeout_ms = timeout_ms;
@@ -228,5 +247,9 @@ enum code credentials_connect(const struct credentials *credentials, const char 
 		options.n_chain = 0;
 	if (credentials->context != NULL)
 		TRY(login_hello(credentials->context, credentials->token_key, &options, arena, facts, err));
-	return explain_handshake(credentials, address, client_open(&options, out, err), err);
+	rc = client_open(&options, out, err);
+	if (rc == CODE_OK)
+		return rc;
+	rc = explain_handshake(credentials, address, rc, err);
+	return *facts != NULL ? explain_clock(*facts, address, rc, err) : rc;
 }

@@ -7,6 +7,7 @@ import socket
 import ssl
 import stat
 import threading
+import time
 from datetime import datetime
 
 import h2
@@ -115,6 +116,18 @@ def ends(w):
                          (["-ttl", "169h"], "between 1 second and 7 days"), (["-name", "a/b"], "-name must have"),
                          (["-address", "https://host:1"], "expected HOST:PORT")]:
         has(" ".join(flags), s.cli("login", "token", *flags, code=None)[2], cause)
+
+
+@test("login-wrong-clock")
+def wrong_clock(w):
+    """A wrong clock is named at once, and does not use up the token."""
+    s = w.server().start()
+    laptop, token = Laptop(w), login_token(s)
+    tomorrow, yesterday = (int(time.time()) + days * DAY for days in (1, -1))
+    has("login", laptop.error("login", token, "-timeout", "1h", env=frozen_clock(w, yesterday)), "correct the clock")
+    laptop.cli("login", token)
+    has("status", laptop.error("status", "-timeout", "1h", env=frozen_clock(w, tomorrow)), "correct the clock",
+        time.strftime("this machine's time is %Y-%m-%dT%H:%M:%SZ", time.gmtime(tomorrow)))
 
 
 @test("login-contexts")

@@ -145,6 +145,7 @@ static enum code collect_facts(struct call *call, const Pb__Login *login, Pb__Lo
 	facts->n_addresses = addresses.n_addresses;
 	facts->seconds_left = login->expires_at - now_s;
 	facts->lifetime_s = login->lifetime_s;
+	facts->now = now_s;
 	return CODE_OK;
 }
 
