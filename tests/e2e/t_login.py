@@ -1,5 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """Logins: remote administration that needs no SVID, and outlasts the CAs."""
+import base64
+import hmac
 import json
 import os
 import re
@@ -18,6 +20,14 @@ from logins import Laptop, login_token
 
 DAY = 86400
 ENTRY = ["entry", "create", "-parentID", "spiffe://example.org/host", "-selector", "unix:uid:1", "-spiffeID"]
+
+wire.MESSAGES.update({
+    "LoginHelloRequest": [(1, "id", "string"), (2, "with_token", "bool"), (3, "nonce", "bytes"), (4, "proof", "bytes")],
+    "LoginClaim": [(1, "id", "string"), (2, "key_hash", "bytes"), (3, "proof_key", "bytes"), (4, "client", "string")],
+    "LoginRedeemRequest": [(1, "claim", "LoginClaim"), (2, "signature", "bytes")],
+})
+for call in ("LoginHello", "LoginRedeem"):
+    wire.METHODS["Cluster." + call] = ("trefoil.cluster.v1.Cluster/" + call, call + "Request", "Empty")
 
 
 def address(node):
@@ -91,6 +101,36 @@ def single_server(w):
     same("the lists", (states(s.cli), states(s.cli, "-all")), ([], [("alice", "revoked")]))
     alice.cli("logout")
     same("after logout", os.listdir(alice.contexts), [])
+
+
+@test("login-id-is-no-secret")
+def id_is_no_secret(w):
+    """Lists and logs show the ID of a login. Without a key, the ID redeems no token and reveals nothing."""
+    s = w.server().start()
+    context = Laptop(w, "alice").login(s).context()
+    unused = json.loads(s.cli("login", "token", "-name", "bob", "-output", "json"))
+    link, nonce, unknown = s.link("tcp"), b"n" * 16, (5, "unknown login")
+
+    def hello(login_id, key, side=b"client", with_token=False):
+        proof = hmac.digest(key, b"login %s 1" % side + nonce, "sha256")
+        return link.call("Cluster.LoginHello", [{"id": login_id, "with_token": with_token,
+                                                 "nonce": base64.b64encode(nonce),
+                                                 "proof": base64.b64encode(proof)}])[1:3]
+    key, other = base64.b64decode(context["proof_key"]), b"k" * 32
+    same("the login's proof key", hello(context["login_id"], key), (0, ""))
+    same("an unknown ID", hello("0" * 12, key), unknown)
+    same("another key", hello(context["login_id"], other), unknown)
+    same("a server's proof", hello(context["login_id"], key, b"server"), unknown)
+    same("another key for a token", hello(unused["id"], other, with_token=True), unknown)
+    same("the missing key of an unused token", hello(unused["id"], b""), unknown)
+
+    claim = {"id": unused["id"], "key_hash": base64.b64encode(other), "proof_key": base64.b64encode(other),
+             "client": "eve@host"}
+    for signature in (b"", bytes(64), b"s" * 64):
+        request = {"claim": claim, "signature": base64.b64encode(signature)}
+        same("a claim signed with %r" % signature, link.call("Cluster.LoginRedeem", [request])[1:3], unknown)
+    same("the token", states(s.cli), [("alice", "active"), ("bob", "unused")])
+    Laptop(w, "bob").cli("login", unused["token"])
 
 
 @test("login-ends")
@@ -261,6 +301,9 @@ def cluster(w):
     first.kill()
     alice.edit_context(addresses=[address(node) for node in c.nodes])
     has("with a dead node", alice.cli("entry", "count"), "1 registration entry")
+    login_token(c.nodes[1], "-name", "carol")
+    status, _, warning = alice.cli("login", "revoke", "carol", code=None)
+    check(status == 0 and first.name in warning, "a revocation must name the member that lacks it: " + warning)
     c.nodes[1].kill()
     until("the status shows it", lambda: "no quorum" in alice.cli("status", "-timeout", "5s", code=None)[1], 60)
 
