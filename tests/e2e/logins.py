@@ -7,11 +7,19 @@
 import json
 import os
 
-from lib import SERVER, Process, check, run
+from lib import SERVER, Process, check, run, tool
 
 
 def login_token(node, *flags):
     return json.loads(node.cli("login", "token", "-output", "json", *flags))["token"]
+
+
+def certificate(w, name, login_id, key=None):
+    """What a client with this login presents in TLS -> (certificate file, key file)."""
+    path = w.write(name + ".key", key or tool("openssl", "ecparam", "-name", "prime256v1", "-genkey", "-noout"))
+    tool("openssl", "req", "-x509", "-new", "-key", path, "-subj", "/O=test", "-out", "%s/%s.pem" % (w.dir, name),
+         "-addext", "subjectAltName=DNS:%s.login.invalid" % login_id)
+    return "%s/%s.pem" % (w.dir, name), path
 
 
 class Laptop:
@@ -46,6 +54,11 @@ class Laptop:
     def context(self, name="example.org"):
         with open(os.path.join(self.contexts, name + ".json")) as f:
             return json.load(f)
+
+    def certificate(self):
+        """The login's identity for `Server.link`."""
+        context = self.context()
+        return certificate(self.world, self.name + "-login", context["login_id"], context["key"])
 
     def edit_context(self, name="example.org", **fields):
         changed = {**self.context(name), **fields}

@@ -16,7 +16,7 @@ import h2
 import wire
 from cluster import Cluster, Node
 from lib import TD, Fail, check, free_port, has, peer_tool, same, test, tool, until
-from logins import Laptop, login_token
+from logins import Laptop, certificate, login_token
 
 DAY = 86400
 ENTRY = ["entry", "create", "-parentID", "spiffe://example.org/host", "-selector", "unix:uid:1", "-spiffeID"]
@@ -48,14 +48,6 @@ def frozen_clock(w, unix_s):
     return {"LD_PRELOAD": w.preload("faultclock"), "FAULTCLOCK": w.write("frozen", "0 %d -1000000" % unix_s)}
 
 
-def certificate(w, name, login_id, key=None):
-    """What a client with this login presents in TLS -> (certificate file, key file)."""
-    path = w.write(name + ".key", key or tool("openssl", "ecparam", "-name", "prime256v1", "-genkey", "-noout"))
-    tool("openssl", "req", "-x509", "-new", "-key", path, "-subj", "/O=test", "-out", "%s/%s.pem" % (w.dir, name),
-         "-addext", "subjectAltName=DNS:%s.login.invalid" % login_id)
-    return "%s/%s.pem" % (w.dir, name), path
-
-
 @test("login-single-server")
 def single_server(w):
     """A token works once, and only its key gives rights. Each refusal names its cause."""
@@ -84,14 +76,14 @@ def single_server(w):
     except (OSError, EOFError, ValueError, Fail) as e:
         forged = e
     check(isinstance(forged, Exception), "another key with the login's ID got an answer: %s" % (forged,))
-    link = s.link(certificate(w, "real", context["login_id"], context["key"]))
+    link = s.link(alice.certificate())
     same("the login's key", link.call("Entry.CountEntries", [{}])[1], 0)
     same("a call for agents", wire.CODES[link.call("Entry.GetAuthorizedEntries", [{}])[1]], wire.CODES[7])
 
     s.kill()
     s.start()
     has("after a restart", alice.cli("entry", "count"), "1 registration entry")
-    link = s.link(certificate(w, "real", context["login_id"], context["key"]))
+    link = s.link(alice.certificate())
     same("before the revocation", link.call("Entry.CountEntries", [{}])[1], 0)
     has("an unknown name", s.cli("login", "revoke", "-socketPath", s.sock, "bob", code=None)[2], "no login has")
     s.cli("login", "revoke", "alice")
