@@ -177,8 +177,9 @@ static enum code redeem(struct cli *cli, struct login *login, struct err *err)
 	if (rc == CODE_UNAVAILABLE || rc == CODE_DEADLINE_EXCEEDED)
 		return err_set(
 			err, rc,
-			"cannot log in at %s: %s\nRun the same command again. If this machine reaches the servers "
-			"at another address, add -server HOST:PORT",
+			"cannot log in at %s: %s\nCheck that the servers are running, and that no firewall blocks "
+			"these ports. Run the same command again. If this machine reaches the servers at another "
+			"address, add -server HOST:PORT",
 			strings_join(cli->arena, login->context.addresses.items, login->context.addresses.n, ", "),
 			cli_reason(err));
 	return rc == CODE_OK ? rc : err_set(err, rc, "%s", cli_reason(err));
