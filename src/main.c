@@ -143,7 +143,7 @@ static const struct command commands[] = {
 		      "cluster status -check -output json" },
 	{ "cluster token", "Creates a cluster token, which lets a node join", &cmd_cluster_token, .ours = true,
 	  .description = "Creates a cluster token, with which a new node joins the cluster. Run it on a voter, and "
-			 "keep the token secret. To attest an agent, use `trefoil token generate` instead.",
+			 "keep the token secret. To add an agent, use `trefoil agent token` instead.",
 	  .examples = "# One token for two new voters\n"
 		      "cluster token -uses 2\n"
 		      "# A token for a spare, valid for an hour\n"
@@ -457,8 +457,9 @@ static const struct command commands[] = {
 		      "# For monitoring: the exit code reports the health\n"
 		      "status -check -output json" },
 	{ "token generate", "Creates a join token for an agent", &cmd_token_generate,
-	  .description = "Creates a join token, with which one agent can attest once. To add a server node, use "
-			 "`trefoil cluster token` instead.",
+	  .description = "Creates a join token, with which one agent can attest once. For trefoil-agent, "
+			 "`trefoil agent token` is simpler, because the agent then needs no bundle file. To add a "
+			 "server node, use `trefoil cluster token` instead.",
 	  .examples = "token generate -spiffeID spiffe://example.org/host" },
 	{ "upstreamauthority init", "Creates an offline root CA and an intermediate CA", &cmd_upstreamauthority_init,
 	  .ours = true,

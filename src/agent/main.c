@@ -46,7 +46,7 @@ static const struct command commands[] = {
 			 "log level. The agent attests to a server and serves the Workload API on this machine. Flags "
 			 "override the configuration file.",
 	  .examples = "run -config /etc/trefoil/agent.conf\n"
-		      "# The first start, with a token from `trefoil token generate`\n"
+		      "# The first start, with a token from `trefoil agent token`\n"
 		      "run -config /etc/trefoil/agent.conf -joinTokenFile ./token" },
 	{ "status", "Shows the state of the agent", &cmd_agent_status, .ours = true,
 	  .description = "Shows the health of the agent on this machine, its server, its last sync and last error, "

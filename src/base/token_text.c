@@ -16,7 +16,7 @@ static const struct {
 	const char *command, *where; /* that creates one */
 	const char *reader, *if_empty;
 } kinds[TOKEN_KINDS] = {
-	[TOKEN_CLUSTER] = { "join", "cluster token", "a cluster token, for `" NAME " join`", "cluster token",
+	[TOKEN_CLUSTER] = { "join", "cluster token", "a cluster token, for `" NAME " join`", NAME " cluster token",
 			    "on any member", "node", ", or start the first node of a new cluster with -bootstrap" },
 	[TOKEN_AGENT] = { "agent", "enrollment token", "an enrollment token, for `" NAME "-agent enroll`",
 			  NAME " agent token", "on a server", "agent", "" },

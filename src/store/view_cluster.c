@@ -67,15 +67,15 @@ enum code join_check(const Pb__Join *join, int64_t now_ms, bool let_in, struct e
 	if (join == NULL)
 		return err_set(err, CODE_NOT_FOUND,
 			       "this cluster does not recognize the cluster token: create a new one with "
-			       "`cluster token` on any member");
+			       "`" NAME " cluster token` on any member");
 	if (join->expires_at * 1000 <= now_ms)
 		return err_set(err, CODE_FAILED_PRECONDITION,
 			       "the cluster token expired at %s (the cluster's time is %s): create a new one with "
-			       "`cluster token` on any member",
+			       "`" NAME " cluster token` on any member",
 			       go_time_rfc3339(join->expires_at, expired), go_time_rfc3339(now_ms / 1000, now));
 	if (join->uses == 0 && !let_in)
-		return err_set(
-			err, CODE_FAILED_PRECONDITION,
-			"the cluster token has already been used: create a new one with `cluster token` on any member");
+		return err_set(err, CODE_FAILED_PRECONDITION,
+			       "the cluster token has already been used: create a new one with `" NAME
+			       " cluster token` on any member");
 	return CODE_OK;
 }

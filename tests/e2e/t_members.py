@@ -58,12 +58,13 @@ def joins_refused(w):
     n1 = c.nodes[0]
     late = Node(w, "n2")
     good = n1.token()
-    refused(late, "-join", "nonsense", words=["this is not a cluster token", "`cluster token`"])
+    refused(late, "-join", "nonsense", words=["this is not a cluster token", "`trefoil cluster token`"])
     refused(late, "-join", good[:-9], words=["the cluster token", "create a new one"])
     short = n1.token("-ttl", "1s")
     next_second(1)
     refused(late, "-join", short,
-            words=["the cluster token expired at", "the cluster's time is", "create a new one with `cluster token`"])
+            words=["the cluster token expired at", "the cluster's time is",
+                   "create a new one with `trefoil cluster token`"])
     n1.stop()
     refused(late, "-join", short,
             words=["the cluster token expired at",
@@ -78,7 +79,7 @@ def joins_refused(w):
     other = Node(w, "n3")
     other.start("-join", used)
     late2 = Node(w, "n4")
-    refused(late2, "-join", used, words=["the cluster token has already been used", "`cluster token`"])
+    refused(late2, "-join", used, words=["the cluster token has already been used", "`trefoil cluster token`"])
     twin = Node(w, "twin")
     rewrite(twin, 'name = "twin"', 'name = "n2"')
     refused(twin, "-join", n1.token(),

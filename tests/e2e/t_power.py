@@ -129,7 +129,8 @@ def invented_token(w):
     for _ in range(3):
         late.spawn("-join", wrong)
         same("exit status", late.exit_code(60), 1)
-    has("why", late.log(), "this cluster does not recognize the cluster token: create a new one with `cluster token`")
+    has("why", late.log(),
+        "this cluster does not recognize the cluster token: create a new one with `trefoil cluster token`")
     same("revision", n1.status()["revision"], before)
     late.start("-join", good)
     until("n2 votes", lambda: n1.status()["voters"] == 2, 20)

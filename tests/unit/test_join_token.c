@@ -72,12 +72,14 @@ TEST(what_is_no_token_is_told_so)
 	char *long_text = calloc(1, 10001);
 
 	CHECK_CODE(decode("", arena, &got), CODE_INVALID_ARGUMENT);
-	CHECK_STR(err.text, "the cluster token is empty: create one with `cluster token` on any member, or start the "
-			    "first node of a new cluster with -bootstrap");
+	CHECK_STR(err.text,
+		  "the cluster token is empty: create one with `trefoil cluster token` on any member, or start the "
+		  "first node of a new cluster with -bootstrap");
 	CHECK_CODE(decode(" \n", arena, &got), CODE_INVALID_ARGUMENT);
 	CHECK_CODE(decode("8fd5a9a0-8f0a-4f5c-a44a-3f5fd3c2a5c8", arena, &got), CODE_INVALID_ARGUMENT);
-	CHECK_STR(err.text, "this is not a cluster token (it must start with \"join1.\"): create one with `cluster "
-			    "token` on any member");
+	CHECK_STR(err.text,
+		  "this is not a cluster token (it must start with \"join1.\"): create one with `trefoil cluster "
+		  "token` on any member");
 	CHECK_CODE(decode("join", arena, &got), CODE_INVALID_ARGUMENT);
 	CHECK_CODE(decode("join1", arena, &got), CODE_INVALID_ARGUMENT);
 	CHECK_CODE(decode("join1.", arena, &got), CODE_INVALID_ARGUMENT);
@@ -118,7 +120,7 @@ TEST(every_cut_and_every_changed_letter_is_noticed)
 	copy[20] = '\n';
 	CHECK_CODE(decode(copy, arena, &got), CODE_INVALID_ARGUMENT);
 	CHECK_STR(err.text, "the cluster token contains a space or a line break: copy the whole token, or create a new "
-			    "one with `cluster token`");
+			    "one with `trefoil cluster token`");
 	free(copy);
 }
 
@@ -167,7 +169,7 @@ TEST(a_token_is_for_one_trust_domain_and_for_a_while)
 	CHECK_CODE(join_token_check(&token, "example.org", 1800000000, &err), CODE_FAILED_PRECONDITION);
 	CHECK_STR(err.text,
 		  "the cluster token expired at 2027-01-15T08:00:00Z (this node's time is 2027-01-15T08:00:00Z): "
-		  "create a new one with `cluster token`, or correct the clock");
+		  "create a new one with `trefoil cluster token`, or correct the clock");
 	CHECK_CODE(join_token_check(&token, "other.org", 1, &err), CODE_FAILED_PRECONDITION);
 	CHECK_STR(err.text, "the cluster token is for trust domain \"example.org\", but this node is configured for "
 			    "\"other.org\": correct trust_domain, or create a token on a member of the right cluster");

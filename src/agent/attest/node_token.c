@@ -40,7 +40,7 @@ static enum code attest_join(const struct node_attestor *attestor, struct attest
 	if (token == NULL)
 		return err_set(err, CODE_INVALID_ARGUMENT,
 			       "join token was not provided: create one with `" NAME
-			       " token generate` and pass it with -joinToken");
+			       " agent token` and pass it with -joinToken");
 	TRY(enrollment_token_unwrap(token, attestation->arena, &attestation->enrollment, err));
 	if (attestation->enrollment == NULL)
 		return show(attestation, token, err);

@@ -134,7 +134,7 @@ enum code join_token_check(const struct join_token *token, const char *trust_dom
 	if (token->expires_at <= now_s)
 		return err_set(err, CODE_FAILED_PRECONDITION,
 			       "the cluster token expired at %s (this node's time is %s): create a new one with "
-			       "`cluster token`, or correct the clock",
+			       "`" NAME " cluster token`, or correct the clock",
 			       when(token->expires_at, expired), when(now_s, now));
 	return CODE_OK;
 }
