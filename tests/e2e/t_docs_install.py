@@ -7,6 +7,7 @@ from pages import Page, types
 from t_packages import agent_package, needs_packages, packages
 
 PACKAGES, SINGLE = "Install the Debian packages", "Run a single server"
+BY_HAND = "docs/agent-by-hand.md"
 CONFIGURE, TOKEN = "1. Install and configure the agent", "2. Save the trust bundle and create a join token"
 START, CHECK = "3. Start the agent", "4. Check the agent with a first entry"
 STOCK, REPLACE, ROLL_BACK = "Use spire-agent instead", "Replace spire-agent", "Roll back to spire-agent"
@@ -44,7 +45,7 @@ def start_agent(page, server, host):
 @types("docs-install", "docs/install.md", limit=600)
 def install(room, page):
     build_packages(room)
-    agent_page = Page("docs/agent.md")
+    agent_page = Page(BY_HAND)
 
     host = room.boot(1)
     host.run("rm /usr/local/bin/spire-agent")
@@ -78,11 +79,11 @@ def install(room, page):
     host.run("ls /etc/trefoil/server.conf /var/lib/private/trefoil/keys.json")
 
 
-@types("docs-agent", "docs/agent.md")
-def agent(room, page):
+@types("docs-agent", "docs/agent.md", BY_HAND)
+def agent(room, guide, page):
     build_packages(room)
     server = service(room.boot(1), 's/# (agent_ttl *= )"1h"/\\1"40s"/')
-    enroll_by_page(room, page, server)
+    enroll_by_page(room, guide, server)
     from_source = room.boot(8)
     from_source.type("make install")
     page.type(from_source, CONFIGURE, 1)
@@ -111,11 +112,11 @@ def agent(room, page):
     host.type("rm -r /opt/spire/data; install -D %s /opt/spire/bin/spire-agent" % STOCK_AGENT)
     host.type("systemctl start spire-agent")
     is_served()
-    page.type(host, REPLACE)
+    guide.type(host, REPLACE)
     is_served()
     main_pid = "$(systemctl show -P MainPID spire-agent)"
     has("the running program", host.run("readlink /proc/%s/exe" % main_pid), "trefoil-agent")
     until("trefoil-agent has stored a key of its own",
           lambda: "Successfully rotated agent SVID" in host.run("journalctl _PID=" + main_pid), 60)
-    page.type(host, ROLL_BACK)
+    guide.type(host, ROLL_BACK)
     is_served()
