@@ -201,7 +201,7 @@ enum code enrollment_token_check(const struct enrollment_token *token, const cha
 		return INVALID("the enrollment token is for trust domain \"%s\", but the agent is configured for "
 			       "\"%s\": correct trust_domain, or create a token on one of the right servers",
 			       token->trust_domain, trust_domain);
-	if (token->expires_at < now_s)
+	if (token->expires_at <= now_s) /* the servers reject the token from the beginning of that second */
 		return INVALID("the enrollment token expired at %s (this machine's time is %s): create a new one with "
 			       "`" NAME " agent token`, or correct the clock",
 			       go_time_rfc3339(token->expires_at, expired), go_time_rfc3339(now_s, now));
