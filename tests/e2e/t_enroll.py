@@ -3,11 +3,13 @@
 import json
 import os
 import pathlib
+import signal
 import socket
 import time
 
 from cluster import Cluster
-from lib import OUR_AGENT, OWN_UID, TD, Process, check, create_entry, has, run, same, test, until
+from lib import OUR_AGENT, OWN_UID, TD, Process, check, create_entry, has, run, same, test, tree, until
+from wire import free_port
 
 NO_LIMIT = "ratelimit { attestation = false }"
 WEB1 = "spiffe://%s/host/web1" % TD
@@ -45,10 +47,13 @@ class Host:
         self.conf, self.sock = pathlib.Path(self.dir, "agent.conf"), self.dir + "/api.sock"
         os.mkdir(self.dir)
 
-    def enroll(self, token, *flags, code=0, fault=None):
-        argv = [OUR_AGENT, "enroll", token, "-no-start", "-config", str(self.conf), "-dataDir", self.dir + "/data",
+    def enroll_command(self, token, *flags):
+        return [OUR_AGENT, "enroll", token, "-no-start", "-config", str(self.conf), "-dataDir", self.dir + "/data",
                 "-socketPath", self.sock, *flags]
-        status, out, err = run(argv, env=dict(os.environ, **({"TREFOIL_FAULT": fault} if fault else {})))
+
+    def enroll(self, token, *flags, code=0, fault=None):
+        env = dict(os.environ, **({"TREFOIL_FAULT": fault} if fault else {}))
+        status, out, err = run(self.enroll_command(token, *flags), env=env)
         check(status == code and "Sanitizer" not in err, "enroll: exit status %d\n%s%s" % (status, out, err))
         return out + err
 
@@ -76,7 +81,8 @@ def enroll_cluster(w):
     first, host = cluster.nodes[0], Host(w)
     printed = first.cli("agent", "token", "-name", "web1")
     token = printed.split()[1]
-    has("the output", printed, "trefoil-agent enroll " + token, "-parentID " + WEB1)
+    has("the output", printed, "trefoil-agent enroll " + token, "-parentID " + WEB1,
+        *("127.0.0.1:%d" % node.port for node in cluster.nodes))
     first.cli("localauthority", "x509", "prepare")
     create_entry(first, "web", WEB1, OWN_UID)
     first.kill()
@@ -111,20 +117,77 @@ def enroll_bad_tokens(w):
                          (new_token(node, "-address", "127.0.0.1:%d" % node.peer_port), "looks like the peer port")):
         has("the error", host.enroll(token, code=1), cause)
         same("the files", host.files(), before)
+    closed = "127.0.0.1:%d" % free_port()
+    said = host.enroll(new_token(node, "-address", closed), "-timeout", "1s", code=1)
+    has("the error", said, "timed out", "no firewall blocks " + closed)
+    check("transport:" not in said, "the error has gRPC's wrapper:\n" + said)
     mixed = new_token(node, "-address", "127.0.0.1:%d,127.0.0.1:%d" % (other.port, node.port))
     Host(w, "mixed").enroll(mixed)
     same("agents of the foreign server", count_agents(other), 0)
     for flags, cause in ((["-ttl", "720h"], "-ttl is too long"), (["-name", "a/b"], "use only letters"),
                          (["-spiffeID", "spiffe://other.org/a"], "invalid -spiffeID"),
-                         (["-address", 'a"b'], "HOST:PORT")):
+                         (["-address", 'a"b'], "HOST:PORT"), (["web1"], "pass -name")):
         has("the error", node.cli("agent", "token", *flags, code=None)[2], cause)
 
     # The pinned root is still in the bundle, but the server's certificate no longer comes from it.
     stale = new_token(other)
     replace_ca(other)
-    has("the error", until("the server has a new certificate", lambda: (out := run(
-        [OUR_AGENT, "enroll", stale, "-no-start", "-dry-run", "-config", str(host.conf)]))[0] and out[2], 30),
-        "from a CA that the token pins")
+    command = host.enroll_command(stale, "-dry-run", "-timeout", "1s")
+    until("enroll rejects the new certificate", lambda: "from a CA that the token pins" in run(command)[2], 30)
+
+
+@test("enroll-unsafe-directories")
+def unsafe_directories(w):
+    """No key is overwritten or written through a link. Each refusal comes before the token is used."""
+    server, host = w.server(server=NO_LIMIT).start(), Host(w)
+    token, keys = new_token(server), pathlib.Path(server.data, "keys.json")
+    staging, elsewhere = pathlib.Path(host.dir, "data/enrollment"), pathlib.Path(w.dir, "elsewhere")
+
+    def refused(cause, *flags):
+        before = tree(host.dir), keys.read_bytes()
+        has("the error", host.enroll(token, *flags, code=1), cause)
+        check((tree(host.dir), keys.read_bytes()) == before, "a file has changed")
+
+    refused("has the private keys of a server", "-dataDir", server.data)
+    refused("has the private keys of a server", "-dataDir", server.data, "-dry-run")
+    refused("/proc/agent", "-dataDir", "/proc/agent")
+    elsewhere.mkdir(0o700)
+    staging.parent.mkdir()
+    staging.symlink_to(elsewhere)
+    refused("is not a private directory")
+    same("the link's target", os.listdir(elsewhere), [])
+    staging.unlink()
+    staging.mkdir()
+    staging.chmod(0o777)
+    refused("is not a private directory")
+    staging.chmod(0o700)
+    if os.geteuid() == 0:
+        os.chown(staging, 1234, 1234)
+        refused("is not a private directory")
+        os.chown(staging, 0, 0)
+    unreadable = pathlib.Path(host.dir, "data/keys.json")  # as an encrypted key file is
+    unreadable.write_text("no key file of an agent")
+    refused("remove the file if nothing needs it")
+    unreadable.unlink()
+    host.conf.write_text(BARE % {"dir": host.dir + "/$NAME", "more": 'join_token_file = "%s/token"' % host.dir})
+    refused("has a variable", "-dataDir", "", "-socketPath", "")
+    host.conf.unlink()
+
+    same("attested agents", count_agents(server), 0)
+    host.enroll(token)
+    same("the data directory", sorted(os.listdir(staging.parent)), ["agent-data.json", "keys.json"])
+
+
+@test("enroll-interrupted")
+def interrupted(w):
+    """A signal during the attestation does not waste the token: the command first stores the identity."""
+    server, host = w.server(server=NO_LIMIT).start(), Host(w)
+    command = Process(w, "enroll", host.enroll_command(new_token(server))).spawn()
+    while command.alive() and not os.path.exists(host.dir + "/data/enrollment"):
+        time.sleep(0.001)  # `until` polls too slowly to hit the attestation
+    command.child.send_signal(signal.SIGTERM)
+    command.exit_code()
+    has("the output", command.log(), "The agent is enrolled")
 
 
 @test("enroll-again")

@@ -27,7 +27,11 @@ def enroll_service_fails(w):
         enroll = "trefoil-agent enroll " + new_token(m)
         has("without the unit", m.run(enroll, code=1), "is not installed")
         m.run("set -e; cp {0}/deploy/trefoil-agent.service /etc/systemd/system; cp {0}/deploy/agent.conf /etc/trefoil;"
-              "echo TREFOIL_FLAGS=-logLevel loud > /etc/trefoil/agent.env; systemctl daemon-reload".format(ROOT))
+              "systemctl daemon-reload".format(ROOT))
+        for flags, name in (("-joinToken old", "-joinToken"), ('"-expandEnv \\\n  --dataDir=/opt"', "-dataDir")):
+            m.run("cp %s /etc/trefoil" % w.write("agent.env", "TREFOIL_FLAGS=%s\n" % flags))
+            has("with " + name, m.run(enroll, code=1), "passes %s to the agent" % name, "the token was not used")
+        m.run("cp %s /etc/trefoil" % w.write("agent.env", "# -joinToken old\nTREFOIL_FLAGS=-logLevel loud\n"))
         has("with a wrong flag", m.run(enroll, code=1), "the agent failed and was stopped", "loud")
         same("the unit's state", m.run("systemctl show -P SubState trefoil-agent").strip() in ("dead", "failed"), True)
         has("after the repair", m.run("rm /etc/trefoil/agent.env; " + enroll), "enrolled and running")

@@ -60,24 +60,40 @@ static bool listens(const char *socket_path)
 	return accepts;
 }
 
-/* The service would refuse to start with both that flag and the token file. */
-static enum code check_no_token_flag(const struct enrollment *e, struct err *err)
+/* Returns the flag that `word` passes, if the service would then miss the identity or the socket of this enrollment. */
+static const char *conflicting_flag(const char *word)
 {
-	static const char path[] = "/etc/" NAME "/agent.env";
+	static const char *const flags[] = { "-joinToken", "-joinTokenFile", "-config",
+					     "-dataDir",   "-socketPath",    "-trustDomain" };
+
+	word += word[0] == '-' && word[1] == '-';
+	for (size_t i = 0; i < sizeof flags / sizeof flags[0]; i++)
+		if (strcmp(word, flags[i]) == 0)
+			return flags[i];
+	return NULL;
+}
+
+static enum code check_service_flags(const struct enrollment *e, struct err *err)
+{
+	static const char path[] = "/etc/" NAME "/agent.env", separators[] = " \t\r=\"'\\";
 	struct span text;
-	char *rest;
+	char *rest, *line;
 
 	if (file_read(path, e->setup.arena, &text, NULL) != CODE_OK)
 		return CODE_OK;
 	rest = arena_strdup(e->setup.arena, (const char *)text.data);
-	for (const char *line; (line = strsep(&rest, "\n")) != NULL;)
-		if (strncmp(line + strspn(line, " \t"), "TREFOIL_FLAGS=", strlen("TREFOIL_FLAGS=")) == 0 &&
-		    strstr(line, "-joinToken") != NULL)
-			return err_set(
-				err, CODE_FAILED_PRECONDITION,
-				"%s passes another join token to the agent; remove that flag from TREFOIL_FLAGS, "
-				"and run this command again (the token was not used)",
-				path);
+	/* TREFOIL_FLAGS can continue over several lines, so only comments are skipped. */
+	while ((line = strsep(&rest, "\n")) != NULL) {
+		if (strchr("#;", line[strspn(line, " \t")]) != NULL)
+			continue;
+		for (const char *word; (word = strsep(&line, separators)) != NULL;)
+			if (conflicting_flag(word) != NULL)
+				return err_set(
+					err, CODE_FAILED_PRECONDITION,
+					"%s passes %s to the agent, which would override this enrollment; remove "
+					"that flag from TREFOIL_FLAGS, and " ENROLL_AGAIN,
+					path, conflicting_flag(word));
+	}
 	return CODE_OK;
 }
 
@@ -90,10 +106,8 @@ static enum code check_replaceable(const struct enrollment *e, const struct unit
 	if (!e->options->no_start)
 		TRY(unit_state(unit, &state, err));
 	if (state.pid == 0 && !state.busy && (listens(e->old_socket) || listens(e->config.socket_path)))
-		return err_set(
-			err, CODE_FAILED_PRECONDITION,
-			"an agent is running at %s; stop it, and run this command again (the token was not used)",
-			listens(e->old_socket) ? e->old_socket : e->config.socket_path);
+		return err_set(err, CODE_FAILED_PRECONDITION, "an agent is running at %s; stop it, and " ENROLL_AGAIN,
+			       listens(e->old_socket) ? e->old_socket : e->config.socket_path);
 	if (!state.active || old.spiffe_id == NULL || old.expires_s <= clock_wall_s() || e->options->replace)
 		return CODE_OK;
 	return err_set(err, CODE_ALREADY_EXISTS,
@@ -198,7 +212,7 @@ static enum code enroll(struct enrollment *e, struct unit *unit, struct err *err
 	} else {
 		TRY(check_replaceable(e, unit, err));
 		if (!e->options->no_start)
-			TRY(check_no_token_flag(e, err));
+			TRY(check_service_flags(e, err));
 		TRY(enroll_stage_identity(e, err));
 		if (!e->options->no_start)
 			TRY(stop(unit, err));

@@ -11,6 +11,7 @@
 #define ENROLL_CONFIG "/etc/" NAME "/agent.conf" /* of deploy/trefoil-agent.service */
 #define ENROLL_DATA_DIR "/var/lib/" NAME "-agent"
 #define ENROLL_SOCKET "/run/" NAME "-agent/public/api.sock"
+#define ENROLL_AGAIN "run this command again (the token was not used)"
 #define ENROLL_NEW_TOKEN "create a new token with `" NAME " agent token` on a server"
 
 struct enroll_options {
@@ -33,6 +34,8 @@ struct enrollment {
 	const char *config_text; /* NULL: the operator's file stays */
 	bool replaces_own_file;  /* -force applies to a file that the operator wrote */
 	const char *old_data_dir, *old_keys_path, *old_socket; /* of an agent that may be running */
+
+	const char *staging; /* set by enroll_stage_identity: the open staging directory, as a path below /proc */
 };
 
 /* enroll_config.c */
@@ -42,7 +45,7 @@ enum code enroll_write_config(const struct enrollment *e, bool *changed, struct 
 /* enroll_identity.c */
 bool enroll_is_own(const struct enrollment *e, struct stored_identity identity); /* it came from this token */
 /* Verifies the servers, and attests into a staging directory, unless an earlier run has done that. */
-enum code enroll_stage_identity(const struct enrollment *e, struct err *err);
+enum code enroll_stage_identity(struct enrollment *e, struct err *err);
 enum code enroll_install_identity(const struct enrollment *e, struct err *err); /* no agent may be running */
 void enroll_remove_staged(const struct enrollment *e);
 

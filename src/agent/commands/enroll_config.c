@@ -55,7 +55,16 @@ static enum code check_same_path(const struct enrollment *e, const char *flag, c
 static enum code check_own_file(const struct enrollment *e, struct err *err)
 {
 	const struct config_agent *agent = e->config.agent;
+	const char *const paths[] = { e->config.data_dir, e->config.socket_path, agent->keys_path,
+				      agent->join_token_file };
 
+	/* With -expandEnv, the agent would look for its identity in another place. */
+	for (size_t i = 0; i < sizeof paths / sizeof paths[0]; i++)
+		if (paths[i] != NULL && strchr(paths[i], '$') != NULL)
+			return err_set(err, CODE_FAILED_PRECONDITION,
+				       "the path %s in %s has a variable, which this command cannot expand; write the "
+				       "path out, or pass the token to `" NAME "-agent run -joinToken`",
+				       paths[i], e->config_path);
 	if (strcmp(e->config.trust_domain, e->token.trust_domain) != 0)
 		return err_set(err, CODE_FAILED_PRECONDITION,
 			       "the token is for trust domain \"%s\", but %s has \"%s\"; use a token from the right "
@@ -190,6 +199,12 @@ enum code enroll_plan_config(struct enrollment *e, struct err *err)
 	}
 	if (!is_loaded && socket_path != NULL && strcmp(e->old_data_dir, ENROLL_DATA_DIR) != 0)
 		e->old_socket = socket_path;
+	if (origin == CONFIG_OPERATOR && o->force) { /* the new file must not inherit a variable as a path */
+		if (data_dir == NULL && strchr(e->old_data_dir, '$') != NULL)
+			data_dir = ENROLL_DATA_DIR;
+		if (socket_path == NULL && strchr(e->old_socket, '$') != NULL)
+			socket_path = ENROLL_SOCKET;
+	}
 	e->replaces_own_file = origin == CONFIG_OPERATOR && o->force;
 	if (origin != CONFIG_OPERATOR || o->force)
 		return plan_generated(e, data_dir, socket_path, err);

@@ -3,7 +3,10 @@
  * data_dir. A token that the servers reject therefore changes nothing, and an agent that is running keeps running.
  *
  * A token works only once. The staged files are copied, not moved, and are removed last, so that the next run can
- * finish the job after a crash at any point. */
+ * finish the job after a crash at any point.
+ *
+ * Root may be working in the data directory of another user, who can plant symbolic links there. So the staging
+ * directory belongs to the user of the command, and is accessed only through its descriptor. */
 #include "agent/commands/enroll.h"
 
 #include "base/clock.h"
@@ -12,6 +15,8 @@
 #include "base/limits.h"
 #include "base/path.h"
 #include "base/reason.h"
+#include "base/string_list.h"
+#include "cli/interrupt.h"
 #include "setup/waiter.h"
 
 #include <dirent.h>
@@ -19,14 +24,48 @@
 #include <fcntl.h>
 #include <openssl/crypto.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
-/* Behind a load balancer, the next attempt may reach a server that still has a pinned CA. */
-enum { UNVERIFIED_ATTEMPTS = 5, ATTEMPT_MS = 20 * 1000 };
+/* A server needs a moment to replace a certificate from a CA that was just tainted. And behind a load balancer, the
+ * next attempt may reach a server that still has a pinned CA. */
+enum { UNVERIFIED_MS = 10 * 1000, ATTEMPT_MS = 20 * 1000 };
+
+static const char *staging_path(const struct enrollment *e)
+{
+	return path_join(e->setup.arena, e->config.data_dir, "enrollment");
+}
+
+static int open_staging(const struct enrollment *e)
+{
+	return open(staging_path(e), O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
+}
+
+/* Sets e->staging, unless there is no staging directory. The descriptor stays open until the process exits. */
+static enum code find_staging(struct enrollment *e, struct err *err)
+{
+	int fd = open_staging(e);
+	struct stat st;
+
+	if (fd < 0 && lstat(staging_path(e), &st) != 0)
+		return CODE_OK;
+	if (fd < 0 || fstat(fd, &st) != 0 || st.st_uid != geteuid() || (st.st_mode & 022) != 0)
+		return err_set(err, CODE_FAILED_PRECONDITION,
+			       "%s is not a private directory of the current user; remove it, and " ENROLL_AGAIN,
+			       staging_path(e));
+	e->staging = arena_printf(e->setup.arena, "/proc/self/fd/%d", fd);
+	return CODE_OK;
+}
 
 static const char *staged(const struct enrollment *e, const char *name)
 {
-	return path_join(e->setup.arena, path_join(e->setup.arena, e->config.data_dir, "enrollment"), name);
+	return path_join(e->setup.arena, e->staging, name);
+}
+
+/* `usual_ms`, or -timeout if that is shorter. */
+static int64_t within_timeout(const struct enrollment *e, int64_t usual_ms)
+{
+	return e->timeout_ms > 0 && e->timeout_ms < usual_ms ? e->timeout_ms : usual_ms;
 }
 
 bool enroll_is_own(const struct enrollment *e, struct stored_identity identity)
@@ -36,8 +75,7 @@ bool enroll_is_own(const struct enrollment *e, struct stored_identity identity)
 
 void enroll_remove_staged(const struct enrollment *e)
 {
-	/* Root may be running this in a data directory of another user, who could plant a link. */
-	int fd = e->setup.dry_run ? -1 : open(staged(e, NULL), O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
+	int fd = e->setup.dry_run ? -1 : open_staging(e);
 	DIR *directory = fd < 0 ? NULL : fdopendir(fd);
 
 	if (directory == NULL)
@@ -45,37 +83,45 @@ void enroll_remove_staged(const struct enrollment *e)
 	for (const struct dirent *entry; (entry = readdir(directory)) != NULL;)
 		unlinkat(dirfd(directory), entry->d_name, 0);
 	closedir(directory);
-	rmdir(staged(e, NULL));
+	rmdir(staging_path(e));
 }
 
 static const char *address_list(const struct enrollment *e)
 {
 	const struct strings *addresses = &e->config.agent->addresses;
-	OWN_BUF list = { 0 };
 
-	for (size_t i = 0; i < addresses->n; i++)
-		buf_printf(&list, "%s%s", i > 0 ? ", " : "", addresses->items[i]);
-	return arena_strdup(e->setup.arena, buf_text(&list));
+	return strings_join(e->setup.arena, addresses->items, addresses->n, ", ");
+}
+
+/* The channel words a failure to connect as gRPC does: `connection error: desc = "transport: ...: CAUSE"`. */
+static const char *plain_cause(const char *error, struct arena *arena)
+{
+	static const char begin[] = "connection error: desc = \"", dialing[] = "transport: Error while dialing: ";
+	const char *wrapper = strstr(error, begin), *cause, *end = strrchr(error, '"');
+
+	if (wrapper == NULL || strncmp(wrapper + strlen(begin), dialing, strlen(dialing)) != 0)
+		return printable(error);
+	cause = wrapper + strlen(begin) + strlen(dialing);
+	return printable(arena_printf(arena, "%.*s%.*s", (int)(wrapper - error), error,
+				      (int)(end > cause ? (size_t)(end - cause) : strlen(cause)), cause));
 }
 
 /* --- verifying the servers --- */
 
 static enum code await_verified_server(const struct enrollment *e, struct err *err)
 {
-	int64_t attempt_ms = e->timeout_ms > 0 && e->timeout_ms < ATTEMPT_MS ? e->timeout_ms : ATTEMPT_MS;
 	WAITER(waiter, "a server", e->timeout_ms);
 	struct err why = { 0 };
-	int unverified = 0;
 
-	while (agent_verify_servers(&e->config, &e->token, attempt_ms, &why) != CODE_OK) {
+	while (agent_verify_servers(&e->config, &e->token, within_timeout(e, ATTEMPT_MS), &why) != CODE_OK) {
 		if (agent_error_is_final(&why))
 			return err_set(err, why.code, "%s", printable(why.text));
-		if (why.reason == REASON_UNVERIFIED && ++unverified == UNVERIFIED_ATTEMPTS)
+		if (why.reason == REASON_UNVERIFIED && waiter_elapsed_ms(&waiter) >= within_timeout(e, UNVERIFIED_MS))
 			return err_set(err, CODE_FAILED_PRECONDITION,
 				       "no server has a valid certificate from a CA that the token pins; check this "
 				       "machine's clock, or " ENROLL_NEW_TOKEN ": %s",
 				       printable(why.text));
-		TRY(waiter_pause(&waiter, printable(why.text), err));
+		TRY(waiter_pause(&waiter, plain_cause(why.text, e->setup.arena), err));
 	}
 	return CODE_OK;
 }
@@ -88,15 +134,26 @@ static enum code verify_servers(const struct enrollment *e, struct err *err)
 		setup_say(&e->setup, "Verified a server of trust domain %s (addresses: %s)", e->token.trust_domain,
 			  address_list(e));
 	else if (rc == CODE_DEADLINE_EXCEEDED)
-		err_wrap(err, rc,
-			 "the token was not used; check that this machine can reach %s, and run the command again",
-			 address_list(e));
+		err_set(err, rc, "%s; check that a server is running and that no firewall blocks %s, and " ENROLL_AGAIN,
+			arena_strdup(e->setup.arena, err->text), address_list(e));
 	if (rc != CODE_OK && e->config_text == NULL)
 		err_wrap(err, rc, "with server_address from %s", e->config_path);
 	return rc;
 }
 
 /* --- attesting --- */
+
+/* The servers use SPIRE's texts, which have no remedy. */
+static const char *remedy_for(const struct enrollment *e, const char *error)
+{
+	if (strstr(error, "has already been used") != NULL)
+		return "; a token works only once, so " ENROLL_NEW_TOKEN;
+	if (strstr(error, "join token expired") != NULL)
+		return "; " ENROLL_NEW_TOKEN;
+	if (strstr(error, e->staging) != NULL)
+		return arena_printf(e->setup.arena, "; check the file system of %s", e->config.data_dir);
+	return "";
+}
 
 static enum code attest(const struct enrollment *e, struct err *err)
 {
@@ -106,16 +163,15 @@ static enum code attest(const struct enrollment *e, struct err *err)
 	struct err why = { 0 };
 
 	config.agent = &agent;
-	config.data_dir = staged(e, NULL);
+	config.data_dir = e->staging;
 	agent.keys_path = staged(e, "keys.json");
 	agent.join_token = e->token_text;
 	agent.join_token_file = NULL;
 	while (agent_attest_once(&config, &why) != CODE_OK) {
 		if (agent_error_is_final(&why))
-			return err_set(err, why.code,
-				       "the agent could not attest: %s; a token works only once, so " ENROLL_NEW_TOKEN,
-				       printable(why.text));
-		TRY(waiter_pause(&waiter, printable(why.text), err));
+			return err_set(err, why.code, "the agent could not attest: %s%s", printable(why.text),
+				       remedy_for(e, why.text));
+		TRY(waiter_pause(&waiter, plain_cause(why.text, e->setup.arena), err));
 	}
 	return CODE_OK;
 }
@@ -129,7 +185,7 @@ static enum code make_directory(const char *path, mode_t mode, struct err *err)
 	return CODE_OK;
 }
 
-static enum code make_directories(const struct enrollment *e, struct err *err)
+static enum code make_directories(struct enrollment *e, struct err *err)
 {
 	const struct config_agent *agent = e->config.agent;
 	struct arena *arena = e->setup.arena;
@@ -141,14 +197,30 @@ static enum code make_directories(const struct enrollment *e, struct err *err)
 	TRY(make_directory(path_join(arena, agent->keys_path, ".."), 0750, err));
 	TRY(make_directory(e->config.data_dir, 0750, err));
 	enroll_remove_staged(e);
-	return make_directory(staged(e, NULL), 0700, err);
+	if (mkdir(staging_path(e), 0700) != 0 || !file_sync_parent(staging_path(e)))
+		return file_access_error(err, CODE_INTERNAL, errno, "mkdir", staging_path(e));
+	e->staging = NULL;
+	TRY(find_staging(e, err));
+	return e->staging != NULL ? CODE_OK : err_errno(err, CODE_INTERNAL, ENOENT, "open", staging_path(e));
 }
 
-enum code enroll_stage_identity(const struct enrollment *e, struct err *err)
+static bool has_staged_identity(const struct enrollment *e)
 {
-	struct stored_identity earlier = agent_stored_identity(staged(e, NULL), staged(e, "keys.json"), e->setup.arena);
+	struct stored_identity earlier = agent_stored_identity(e->staging, staged(e, "keys.json"), e->setup.arena);
 
-	if (enroll_is_own(e, earlier) && earlier.expires_s > clock_wall_s()) {
+	return enroll_is_own(e, earlier) && earlier.expires_s > clock_wall_s();
+}
+
+enum code enroll_stage_identity(struct enrollment *e, struct err *err)
+{
+	/* A server's key file has the same name, and the installation replaces the whole file. */
+	if (agent_check_key_file(e->config.agent->keys_path, err) != CODE_OK)
+		return err_set(err, CODE_FAILED_PRECONDITION,
+			       "%s; give the agent a directory of its own, or remove the file if nothing needs it, "
+			       "and " ENROLL_AGAIN,
+			       arena_strdup(e->setup.arena, err->text));
+	TRY(find_staging(e, err));
+	if (e->staging != NULL && has_staged_identity(e)) {
 		setup_say(&e->setup, "Continuing an interrupted enrollment");
 		return CODE_OK;
 	}
@@ -158,6 +230,7 @@ enum code enroll_stage_identity(const struct enrollment *e, struct err *err)
 		setup_say(&e->setup, "Would attest, which uses up the token");
 		return CODE_OK;
 	}
+	interrupt_defer(); /* the answer to a spent token must be stored */
 	TRY(make_directories(e, err));
 	if (attest(e, err) != CODE_OK) {
 		enroll_remove_staged(e);
@@ -171,21 +244,18 @@ enum code enroll_stage_identity(const struct enrollment *e, struct err *err)
 
 static enum code install_file(const struct enrollment *e, const char *name, const char *path, struct err *err)
 {
-	int directory = open(staged(e, NULL), O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
-	int fd = directory < 0 ? -1 : openat(directory, name, O_RDONLY | O_NOFOLLOW | O_CLOEXEC);
+	int fd = open(staged(e, name), O_RDONLY | O_CLOEXEC);
 	OWN_BUF data = { 0 };
 	enum code rc;
 
 	if (fd < 0 || !file_read_fd(fd, LIMIT_INPUT, &data))
-		rc = err_errno(err, CODE_UNAVAILABLE, errno, "read", staged(e, name));
+		rc = err_errno(err, CODE_UNAVAILABLE, errno, "read", path_join(e->setup.arena, staging_path(e), name));
 	else
 		rc = file_replace(path, buf_span(&data), "enroll", err);
 	if (data.len > 0)
 		OPENSSL_cleanse(data.data, data.len);
 	if (fd >= 0)
 		close(fd);
-	if (directory >= 0)
-		close(directory);
 	return rc;
 }
 

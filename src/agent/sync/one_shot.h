@@ -27,4 +27,7 @@ struct stored_identity {
 /* What an agent with these files would start with. Changes nothing. */
 struct stored_identity agent_stored_identity(const char *data_dir, const char *keys_path, struct arena *arena);
 
+/* Fails unless the file is missing, or has only the keys of an agent. */
+enum code agent_check_key_file(const char *path, struct err *err);
+
 #endif

@@ -6,7 +6,10 @@
  * has its key, whenever the process exits. In the key table, `known` marks a key that no SVID uses yet. */
 #include "agent/sync/inside.h"
 
+#include "agent/sync/one_shot.h"
 #include "base/file.h"
+
+#include <string.h>
 
 #define SLOT_A "agent-svid-A"
 #define SLOT_B "agent-svid-B"
@@ -21,6 +24,18 @@ enum code svid_key_load(struct agent *agent, struct err *err)
 	buf_append(&directory, path, (size_t)(strrchr(path, '/') - path));
 	TRY(file_make_folders(buf_text(&directory), 0755, err));
 	return key_file_read(path, &agent->keys, err);
+}
+
+enum code agent_check_key_file(const char *path, struct err *err)
+{
+	OWN_KEY_TABLE keys = { 0 };
+
+	TRY(key_file_read(path, &keys, err));
+	for (size_t i = 0; i < keys.n; i++)
+		if (strcmp(keys.entries[i].id, SLOT_A) != 0 && strcmp(keys.entries[i].id, SLOT_B) != 0)
+			return err_set(err, CODE_FAILED_PRECONDITION,
+				       "%s has the private keys of a server or of another program", path);
+	return CODE_OK;
 }
 
 enum code svid_key_next(struct agent *agent, EVP_PKEY **out, struct err *err)

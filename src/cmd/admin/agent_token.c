@@ -8,6 +8,7 @@
 #include "base/host_name.h"
 #include "base/id.h"
 #include "base/rand.h"
+#include "base/string_list.h"
 #include "bundle.pb-c.h"
 #include "ca/x509.h"
 #include "cli/terminal.h"
@@ -141,6 +142,7 @@ static void print_token(struct cli *cli, const struct enrollment_token *token, c
 	printf("The token works once, until %s. On the agent's machine, run as root:\n\n",
 	       go_time_rfc3339(token->expires_at, when));
 	printf("    " NAME "-agent enroll %s\n\n", text);
+	printf("The agent will connect to %s\n", strings_join(cli->arena, token->addresses, token->n_addresses, ", "));
 	printf("Create the agent's entries with -parentID %s\n", parent_id);
 	if (parent_id == agent_id)
 		terminal_say(
@@ -166,6 +168,9 @@ static enum code run(struct cli *cli, const void *options, struct err *err)
 	char join_token[37];
 	const char *text;
 
+	if (cli->rest.argc > 0)
+		return err_set(err, CODE_INVALID_ARGUMENT, "unexpected argument %s; to name the agent, pass -name",
+			       go_quoted(cli->arena, cli->rest.argv[0]));
 	TRY(check_flags(o, cli->arena, err));
 	TRY(token_addresses(cli, TOKEN_AGENT, o->address, &addresses, err));
 	rand_uuid4(join_token);
@@ -201,4 +206,4 @@ static const struct flag flags[] = {
 	FLAG_END,
 };
 
-const struct cli_command cmd_agent_token = { { "agent token", flags }, sizeof(struct options), run };
+const struct cli_command cmd_agent_token = { { "agent token", flags }, sizeof(struct options), run, .words = true };
