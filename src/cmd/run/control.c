@@ -2,6 +2,7 @@
 /* A request is small and sent with one sendmsg, so one recvmsg receives all of it. */
 #include "cmd/run/control.h"
 
+#include "base/fault.h"
 #include "base/file.h"
 #include "base/log.h"
 #include "base/offload.h"
@@ -29,11 +30,14 @@ union descriptor_space {
 
 const char *control_runtime_path(const char *name, struct arena *arena)
 {
-	const char *directories = getenv("RUNTIME_DIRECTORY");
+	const char *directories = getenv("RUNTIME_DIRECTORY"), *chosen = NULL;
+	char *rest = directories != NULL ? arena_strdup(arena, directories) : NULL;
 
-	if (directories == NULL || directories[0] != '/')
-		return NULL;
-	return arena_printf(arena, "%.*s/%s", (int)strcspn(directories, ":"), directories, name);
+	/* A drop-in file can add directories, and systemd sorts them. */
+	for (const char *at; (at = strsep(&rest, ":")) != NULL;)
+		if (at[0] == '/' && (chosen == NULL || strcmp(strrchr(at, '/'), "/" NAME) == 0))
+			chosen = at;
+	return chosen != NULL ? arena_printf(arena, "%s/%s", chosen, name) : NULL;
 }
 
 /* --- the server --- */
@@ -59,9 +63,10 @@ static void receive_request(void *arg)
 				  .msg_iovlen = 1,
 				  .msg_control = &space,
 				  .msg_controllen = CMSG_LEN(sizeof(int)) };
+	int timeout_ms = (int)fault_number("control.request_ms", REQUEST_MS);
 	const struct cmsghdr *header;
 
-	if (poll(&(struct pollfd){ .fd = conn->fd, .events = POLLIN }, 1, REQUEST_MS) <= 0 ||
+	if (poll(&(struct pollfd){ .fd = conn->fd, .events = POLLIN }, 1, timeout_ms) <= 0 ||
 	    recvmsg(conn->fd, &message, MSG_CMSG_CLOEXEC) <= 0)
 		return;
 	conn->request.command = (enum control_command)conn->bytes[0];
@@ -71,6 +76,18 @@ static void receive_request(void *arg)
 		memcpy(&conn->request.fd, CMSG_DATA(header), sizeof(int));
 }
 
+static void shorten(struct buf *text)
+{
+	static const char note[] = "(more changes are in the server's log)\n";
+
+	if (text->len <= REPLY_MAX)
+		return;
+	text->len = REPLY_MAX - strlen(note);
+	while (text->len > 0 && text->data[text->len - 1] != '\n')
+		text->len--;
+	buf_puts(text, note);
+}
+
 static void answer(struct connection *conn)
 {
 	OWN_BUF text = { 0 };
@@ -78,8 +95,9 @@ static void answer(struct connection *conn)
 	struct err err = { 0 };
 	enum code rc = conn->control->handle(conn->control->ctx, &conn->request, &text, &err);
 
+	shorten(&text);
 	buf_put(&reply, (char)('A' + rc));
-	buf_printf(&reply, "%.*s", REPLY_MAX, rc == CODE_OK ? buf_text(&text) : err.text);
+	buf_puts(&reply, rc == CODE_OK ? buf_text(&text) : err.text);
 	send(conn->fd, reply.data, reply.len, MSG_NOSIGNAL); /* it fits into the socket's buffer */
 }
 
@@ -165,7 +183,7 @@ static enum code connect_to(int fd, const char *path, struct err *err)
 		return err_errno(err, CODE_UNAVAILABLE, errno, "connect", path);
 	return err_set(err, CODE_UNIMPLEMENTED,
 		       "no server is listening at %s: the service is stopped, is starting, or runs a version before "
-		       "0.3.0, which needs a restart instead",
+		       "0.3.0, which needs a restart instead; without systemd, send SIGHUP to the server",
 		       path);
 }
 
@@ -189,7 +207,9 @@ static bool send_request(int fd, const struct control_request *request, struct a
 static enum code exchange(int fd, const struct control_request *request, struct arena *arena, const char **reply,
 			  struct err *err)
 {
-	const char *path = control_runtime_path(SOCKET_NAME, arena);
+	/* systemd sets MAINPID for ExecReload. Without it, RUNTIME_DIRECTORY is that of another service, such as a
+	 * configuration manager that runs this command. */
+	const char *path = getenv("MAINPID") != NULL ? control_runtime_path(SOCKET_NAME, arena) : NULL;
 	OWN_BUF bytes = { 0 };
 	int code;
 

@@ -4,6 +4,7 @@
 #include "cmd/run/restart_lock.h"
 
 #include "base/clock.h"
+#include "base/fault.h"
 #include "raft/link/link.h"
 
 enum { LEASE_MS = 60 * 1000, ASK_MS = 3000 };
@@ -60,7 +61,7 @@ enum code restart_lock_take(struct restart_lock *lock, struct err *err)
 
 	if (lock->server->stopping)
 		return err_set(err, CODE_UNAVAILABLE, "this node is already stopping");
-	lock->until_ms = clock_mono_ms() + LEASE_MS;
+	lock->until_ms = clock_mono_ms() + fault_number("restart.lease_ms", LEASE_MS);
 	rc = ask_members(lock->server->replica, err);
 	if (rc != CODE_OK)
 		restart_lock_release(lock);

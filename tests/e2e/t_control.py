@@ -1,0 +1,107 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The control socket of the service, and the restart lock behind it. The tests stand in for systemd."""
+import os
+import pathlib
+import shutil
+import signal
+import socket
+
+from cluster import Cluster
+from lib import PATIENCE, SERVER, accepts, check, has, run, same, test, until
+
+OK, UNIMPLEMENTED, UNAVAILABLE = 0, 12, 14
+RELOAD, LOCK, UNLOCK = b"r", b"l", b"u"
+
+
+def as_service(directory, settings=None):
+    env = {"NOTIFY_SOCKET": directory + "/notify", "RUNTIME_DIRECTORY": directory}
+    return {**env, "TREFOIL_SET": settings} if settings else env
+
+
+def connect(server):
+    path = os.path.dirname(server.sock) + "/control.sock"
+    until("the control socket is open", lambda: accepts(path), 10)
+    client = socket.socket(socket.AF_UNIX)
+    client.settimeout(60 * PATIENCE)
+    client.connect(path)
+    return client
+
+
+def ask(server, request):
+    """-> (status code, text)"""
+    with connect(server) as client:
+        client.sendall(request)
+        reply = client.recv(1 << 16)
+    return reply[0] - ord("A"), reply[1:].decode()
+
+
+@test("control-socket-limits")
+def limits(w):
+    """A silent client is disconnected, a long request is cut, and a long reply says that it is incomplete."""
+    server = w.server(server="admin_ids = []", env=as_service(w.dir, "control.request_ms=500")).start()
+    with connect(server) as silent:
+        same("what a silent client gets", silent.recv(1), b"")
+    same("the exit status", server.stop(), 0)
+
+    server.env = as_service(w.dir)
+    server.start()
+    same("an unknown command", ask(server, b"?")[0], UNIMPLEMENTED)
+    has("a long request", ask(server, RELOAD + b"x" * 10000)[1], "Nothing has changed")
+    conf, ids = pathlib.Path(server.conf), ['"spiffe://example.org/admin/%d"' % n for n in range(1000)]
+    conf.write_text(conf.read_text().replace("[]", "[%s]" % ", ".join(ids)))
+    status, out, err = run([SERVER, "reload"], env=dict(os.environ, MAINPID=str(server.pid), RUNTIME_DIRECTORY=w.dir))
+    same("trefoil reload", (status, err), (0, ""))
+    check(len(out) <= 32 << 10, "the reply has %d bytes" % len(out))
+    same("the last line", out.splitlines()[-1], "(more changes are in the server's log)")
+    has("the log", server.log(), "admin/999")
+
+
+@test("control-socket-other-user", needs="root")
+def other_user(w):
+    """The server checks the client's user, even if the permissions of the socket allow more."""
+    server = w.server(env=as_service(w.dir)).start()
+    connect(server).close()
+    os.chmod(w.dir, 0o755)
+    os.chmod(w.dir + "/control.sock", 0o777)
+    command = ["setpriv", "--reuid=1234", shutil.copy(SERVER, w.dir), "reload"]
+    status, _, err = run(command, env=dict(os.environ, MAINPID=str(server.pid), RUNTIME_DIRECTORY=w.dir))
+    same("the exit status", status, 1)
+    has("the error", err, "it accepts only root")
+
+
+def takes_lock(node):
+    """A member that answers late only delays the lock."""
+    until("%s takes the lock" % node.name, lambda: ask(node, LOCK)[0] == OK, 20)
+
+
+def waits_for(node, holder):
+    def is_refused():
+        return ask(node, LOCK) == (UNAVAILABLE, holder.name + " is restarting")
+    until("%s waits for %s" % (node.name, holder.name), is_refused, 20)
+
+
+@test("control-restart-lock")
+def restart_lock(w):
+    """One node at a time has the lock. The lock ends with an unlock, with its lease, or with the process."""
+    def env(name):
+        return as_service(os.path.join(w.dir, name), "restart.lease_ms=%d" % (300 if name == "n3" else 3600000))
+    cluster = Cluster(w, env=env, drain="1h")
+    n1, n2, n3 = cluster.nodes
+    takes_lock(n1)
+    waits_for(n2, n1)
+    same("unlock", ask(n1, UNLOCK)[0], OK)
+    takes_lock(n3)
+    takes_lock(n2)  # after the lease of n3
+    waits_for(n1, n2)
+    ask(n2, UNLOCK)
+
+    n3.child.send_signal(signal.SIGTERM)
+    n3.wait_log("Draining before shutdown", 10)
+    waits_for(n1, n3)
+    same("a stopping node", ask(n3, LOCK), (UNAVAILABLE, "this node is already stopping"))
+    n3.kill()
+    takes_lock(n1)
+
+    n3.env = {}
+    n3.start()
+    until("n1 falls back to name order", lambda: ask(n1, LOCK)[0] == UNIMPLEMENTED, 20)
