@@ -21,6 +21,7 @@ enum {
 	TIMEOUT_MS = 90000, /* well above TimeoutStopSec of both units */
 	OUTPUT_MAX = 256 << 10,
 	JOURNAL_LINES = 10,
+	POLICY_DENIES = 101, /* the exit code of policy-rc.d, as deb-systemd-invoke reads it */
 };
 
 /* The child gets its own process group, so that Ctrl-C does not cut a step short. Returns an errno. */
@@ -62,10 +63,10 @@ static bool read_output(int fd, struct buf *out)
 	return false;
 }
 
-enum code unit_command(const char *const *argv, struct arena *arena, const char **out, struct err *err)
+static enum code run(const char *const *argv, struct arena *arena, const char **out, int *status, struct err *err)
 {
 	OWN_BUF output = { 0 };
-	int ends[2], why, status = 0;
+	int ends[2], why;
 	bool finished;
 	pid_t pid;
 
@@ -78,8 +79,8 @@ enum code unit_command(const char *const *argv, struct arena *arena, const char 
 	if (why != 0)
 		return err_errno(err, CODE_UNAVAILABLE, why, "run", argv[0]);
 	if (!finished)
-		kill(pid, SIGKILL);
-	while (waitpid(pid, &status, 0) < 0 && errno == EINTR)
+		kill(-pid, SIGKILL);
+	while (waitpid(pid, status, 0) < 0 && errno == EINTR)
 		continue;
 	while (output.len > 0 && output.data[output.len - 1] == '\n')
 		output.len--;
@@ -90,9 +91,24 @@ enum code unit_command(const char *const *argv, struct arena *arena, const char 
 		return err_set(err, CODE_DEADLINE_EXCEEDED, "`%s %s` did not finish within %d s", argv[0], argv[1],
 			       TIMEOUT_MS / 1000);
 	*out = arena_strdup(arena, buf_text(&output));
-	if (status != 0)
+	if (*status != 0)
 		return err_set(err, CODE_UNAVAILABLE, "`%s %s` failed: %s", argv[0], argv[1], buf_text(&output));
 	return CODE_OK;
+}
+
+enum code unit_command(const char *const *argv, struct arena *arena, const char **out, struct err *err)
+{
+	return run(argv, arena, out, &(int){ 0 }, err);
+}
+
+bool unit_policy_denies(const struct unit *unit, const char *verb)
+{
+	const char *argv[] = { "/usr/sbin/policy-rc.d", unit->name, verb, NULL }, *output;
+	struct err ignored;
+	int status = 0;
+
+	run(argv, unit->setup->arena, &output, &status, &ignored);
+	return WIFEXITED(status) && WEXITSTATUS(status) == POLICY_DENIES;
 }
 
 bool unit_has_systemd(void)

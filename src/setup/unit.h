@@ -39,6 +39,9 @@ enum code unit_require(const struct unit *unit, const char *alternative, struct 
 
 enum code unit_state(const struct unit *unit, struct unit_state *out, struct err *err);
 
+/* Whether Debian's policy-rc.d forbids packages to do this to the service. */
+bool unit_policy_denies(const struct unit *unit, const char *verb);
+
 /* Runs `systemctl VERB NAME`, and waits for it: "enable", "disable", "stop" or "reload". */
 enum code unit_run(const struct unit *unit, const char *verb, struct err *err);
 

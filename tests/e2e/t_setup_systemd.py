@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""`init` and `join` on machines with systemd and the Debian package."""
+"""`init`, `join` and `restart` on machines with systemd and the Debian package."""
 import contextlib
 import json
 import re
@@ -99,6 +99,8 @@ def cluster(w):
         said = killed_at(n3, wrong, "systemctl status trefoil | grep -q 'Waiting for a member'", "INT")
         has("Ctrl-C", said, "interrupted while waiting", "keeps trying")
         has("init on a joining node", n3.run(init, code=1), "this node is joining cluster")
+        # In this state the command restarts the node, and so waits for the whole time again.
+        until("n3 reports its address", lambda: "No member has" in n3.run("systemctl status trefoil", code=None), 20)
         has("a wrong address", n3.run(wrong, code=1), "no interface of this machine has the address",
             "Waiting for the node to join", "no member can connect to it at 10.0.0.33:8082")
         is_tidy(n3, "active", "enabled")
@@ -114,6 +116,11 @@ def cluster(w):
         same("the processes", (main_pid(n1), main_pid(n2)), before)
 
         n3.run("systemctl disable --now trefoil")
+        until("n3 is down", lambda: '"unreachable"' in n1.run("trefoil cluster status -output json"), 20)
+        has("a restart beside a stopped node", n1.run("trefoil init -healthPort 8090 -timeout 2s", code=1),
+            "nothing was changed", "not all cluster members are up: n3")
+        n1.run("! grep 8090 /etc/trefoil/server.conf")
+        same("the process", main_pid(n1), before[0])
         n1.run("trefoil cluster remove n3")
         n3.run("rm -r /var/lib/trefoil/*")
         has("a used token on a new node", n3.run(join, code=1), "the cluster token has already been used")
@@ -149,6 +156,7 @@ def single_server(w):
 
         n1.run("systemctl stop trefoil; mkdir /root/data; mv /var/lib/trefoil/* /root/data")
         has("lost data", n1.run("trefoil init", code=1), "this machine was a member of a cluster")
+        has("lost data and a new name", n1.run("trefoil init -trustDomain other.org -dry-run"), "Would write")
         n1.run("mv /root/data/* /var/lib/trefoil")
 
         # Root can read this file, so only the service notices the mistake.
@@ -156,3 +164,54 @@ def single_server(w):
         n1.run("sed -i 's|^  log_level|  log_file = \"/root/log\"\\n&|' /etc/trefoil/server.conf")
         has("a start that fails", n1.run("trefoil init", code=1), "trefoil.service exited", "/root/log", "is stopped")
         is_tidy(n1, "inactive", "enabled")
+
+
+def drop_in(machine, *lines):
+    machine.run("mkdir -p /etc/systemd/system/trefoil.service.d; cd /etc/systemd/system/trefoil.service.d;"
+                "printf '%%s\\n' '[Service]' '%s' > test.conf; systemctl daemon-reload" % "' '".join(lines))
+
+
+def check_policy(n1, first, later):
+    n1.run("printf '#!/bin/sh\\necho $* > /root/asked; exit 101\\n' > /usr/sbin/policy-rc.d;"
+           "chmod +x /usr/sbin/policy-rc.d")
+    before = main_pid(n1)
+    has("a denied upgrade", n1.run("dpkg -i " + later), "policy-rc.d denies the restart", "run trefoil restart")
+    same("the question", n1.run("cat /root/asked"), "trefoil.service restart\n")
+    same("the process", main_pid(n1), before)
+    has("the operator's restart", n1.run("trefoil restart"), "version 99999 is running")
+    before = main_pid(n1)
+    n1.run("sed -i s/101/0/ /usr/sbin/policy-rc.d")
+    has("an allowed downgrade", n1.run("dpkg -i " + first), " is running")
+    check(main_pid(n1) != before, "the package has not restarted the service")
+
+
+def check_runtime_directories(n1):
+    """The unit has a second runtime directory, which sorts first."""
+    has("a reload from another service", n1.run("RUNTIME_DIRECTORY=/run/other trefoil reload"), "Nothing has changed")
+    n1.run("sed -i s/INFO/WARN/ /etc/trefoil/server.conf; kill -HUP " + main_pid(n1))
+    until("SIGHUP applies the level", lambda: "Logger Level : warn" in n1.run("trefoil logger get"), 20)
+
+
+def check_foreign_binaries(n1):
+    """If the installed version lacks the command, the script uses the running binary, but only a trusted one."""
+    script, refusal = "/usr/share/trefoil/restart", "not a trefoil binary that only root can change"
+    n1.run("mkdir /opt/copy; cp /usr/bin/trefoil /opt/copy; install /bin/true /usr/bin/trefoil")
+    drop_in(n1, "ExecStart=", "ExecStart=/opt/copy/trefoil run -config %d/server.conf")
+    n1.run("systemctl restart trefoil")
+    before = main_pid(n1)
+    for change in "chown trefoil trefoil", "chown root trefoil; chmod g+w trefoil", "chmod g-w trefoil; mv trefoil sh":
+        has(change, n1.run("cd /opt/copy; %s; %s" % (change, script), code=1), refusal, "was not restarted")
+    same("the process", main_pid(n1), before)
+    has("a trusted binary", n1.run("cd /opt/copy; mv sh trefoil; " + script), " is running")
+    check(main_pid(n1) != before, "the script has not restarted the service")
+
+
+@test("restart-systemd", limit=300, needs=NEEDS)
+def restart(w):
+    """Packages respect policy-rc.d, the control socket has a fixed path, and the script runs no foreign binary."""
+    with machines(w, 1) as (n1,):
+        drop_in(n1, "RuntimeDirectory=spire")
+        n1.run("systemctl start trefoil")
+        check_runtime_directories(n1)
+        check_policy(n1, w.dir + "/first.deb", w.dir + "/later.deb")
+        check_foreign_binaries(n1)

@@ -195,17 +195,18 @@ static enum code check_trust_domain(struct node_plan *plan, struct err *err)
 	if (plan->origin == CONFIG_ABSENT || strcmp(plan->trust_domain, existing) == 0)
 		return CODE_OK;
 	if (has_data)
-		return err_set(
-			err, CODE_FAILED_PRECONDITION,
-			"this machine already has the data of a server, and %s names trust domain \"%s\", not "
-			"\"%s\"; correct the one that is wrong, or to discard the data, first empty %s (" EMPTY_IT ")",
-			plan->path, existing, plan->trust_domain, plan->config.data_dir);
+		return err_set(err, CODE_FAILED_PRECONDITION,
+			       "this machine already has the data of a server, and %s names trust domain \"%s\", not "
+			       "\"%s\"; a server cannot change its trust domain; to discard the data, first empty %s "
+			       "(" EMPTY_IT ")",
+			       plan->path, existing, plan->trust_domain, plan->config.data_dir);
 	if (plan->origin == CONFIG_OPERATOR)
 		return err_set(
 			err, CODE_FAILED_PRECONDITION,
 			"%s has your own settings, and its trust domain is \"%s\", not \"%s\"; correct the file, "
 			"or move it away",
 			plan->path, existing, plan->trust_domain);
+	plan->changes_trust_domain = true;
 	return CODE_OK;
 }
 
@@ -255,7 +256,7 @@ static struct strings former_members(const struct node_plan *plan)
 	const struct config_cluster *old = &plan->config.cluster;
 	struct strings others = { 0 };
 
-	if (plan->origin != CONFIG_GENERATED || strcmp(plan->config.trust_domain, plan->trust_domain) != 0)
+	if (plan->origin != CONFIG_GENERATED || plan->changes_trust_domain)
 		return others;
 	for (size_t i = 0; i < old->known_members.n; i++)
 		if (strcmp(old->known_members.items[i], old->advertise) != 0)
@@ -363,7 +364,8 @@ static enum code decide(struct node_plan *plan, struct config_notes *notes, stru
 static enum code check_not_emptied(const struct node_plan *plan, const struct unit_state *state, struct err *err)
 {
 	if (plan->token != NULL || plan->origin != CONFIG_GENERATED || plan->membership.stage != MEMBERSHIP_NONE ||
-	    plan->config.cluster.known_members.n > 1 || !state->enabled || access(NODE_FIRST_START, F_OK) == 0)
+	    plan->changes_trust_domain || plan->config.cluster.known_members.n > 1 || !state->enabled ||
+	    access(NODE_FIRST_START, F_OK) == 0)
 		return CODE_OK;
 	return err_set(err, CODE_FAILED_PRECONDITION,
 		       "this machine was a member of a cluster, but %s has no data; if the cluster still has other "

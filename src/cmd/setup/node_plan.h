@@ -65,6 +65,7 @@ struct node_plan {
 	const char *path;             /* of the configuration; absolute */
 	bool for_unit;                /* systemd will run the server with this configuration */
 	enum config_origin origin;    /* of the file that was there */
+	bool changes_trust_domain;    /* that file has another trust domain, and no data */
 	struct membership membership; /* before this command changed anything */
 	struct config config;         /* with which the server will run */
 	const char *text;             /* of the file to write; NULL: the existing file stays */

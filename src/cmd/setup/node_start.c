@@ -5,6 +5,7 @@
 #include "cli/interrupt.h"
 #include "cli/terminal.h"
 #include "cmd/setup/first_start.h"
+#include "cmd/setup/restart_turn.h"
 #include "raft/join_status.h"
 #include "raft/node.h"
 #include "setup/waiter.h"
@@ -132,6 +133,31 @@ static bool needs_restart(const struct node_plan *plan, const struct unit_state 
 	return plan->origin == CONFIG_GENERATED && self != NULL &&
 	       (strcmp(self->peer_address, plan->config.cluster.advertise) != 0 ||
 		strcmp(self->api_address, plan->config.cluster.api_advertise) != 0);
+}
+
+/* Without quorum, a new address can be the repair, and no turn would ever come. */
+static bool must_take_turn(const struct node_plan *plan)
+{
+	Pb__ClusterStatus *status;
+	struct err ignored = { 0 };
+
+	if (plan->options->no_start || plan->setup.dry_run || plan->membership.stage != MEMBERSHIP_MEMBER ||
+	    !node_is_locked(plan->config.data_dir) || get_status(plan, &status, &ignored) != CODE_OK ||
+	    own_row(status) == NULL)
+		return false;
+	return status->quorum || strcmp(own_row(status)->peer_address, plan->config.cluster.advertise) == 0;
+}
+
+/* A new configuration restarts the node, which must be as safe as with `restart`. */
+static enum code await_turn(const struct node_plan *plan, struct err *err)
+{
+	const struct restart_turn turn = { &plan->unit, VERSION, plan->config.socket_path,
+					   plan->options->cli.timeout_ns / 1000000 };
+
+	if (!must_take_turn(plan) || restart_await_turn(&turn, err) == CODE_OK)
+		return CODE_OK;
+	return err_set(err, err->code, "nothing was changed, because the new settings need a restart: %s",
+		       arena_strdup(plan->setup.arena, err->text));
 }
 
 static enum code write_token(const struct node_plan *plan, const char *path, const char *token, struct err *err)
@@ -314,6 +340,8 @@ enum code node_start_service(struct node_plan *plan, const char *token, Pb__Clus
 
 	*status = NULL;
 	print_plan(plan);
+	if (plan->text != NULL)
+		TRY(await_turn(plan, err));
 	if (plan->text != NULL && file_read(plan->path, plan->setup.arena, &old, NULL) == CODE_OK)
 		plan->old_text = (const char *)old.data;
 	if (plan->text != NULL)
