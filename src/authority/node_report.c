@@ -27,17 +27,22 @@ static struct {
 
 static _Atomic int64_t ca_activated_at_s;
 
-/* Called with the lock held. */
+/* Called with the lock held. A full table forgets the key whose tokens expire first. */
 static struct key_usage *usage_of(const char *kid)
 {
-	for (size_t i = 0; i < usage.n; i++)
+	struct key_usage *key = &usage.keys[0];
+
+	for (size_t i = 0; i < usage.n; i++) {
 		if (strcmp(usage.keys[i].kid, kid) == 0)
 			return &usage.keys[i];
-	usage.n += usage.n < KEYS_MAX;
-	memmove(&usage.keys[1], &usage.keys[0], (usage.n - 1) * sizeof usage.keys[0]);
-	usage.keys[0] = (struct key_usage){ 0 };
-	snprintf(usage.keys[0].kid, sizeof usage.keys[0].kid, "%s", kid);
-	return &usage.keys[0];
+		if (usage.keys[i].tokens_expire_at_s < key->tokens_expire_at_s)
+			key = &usage.keys[i];
+	}
+	if (usage.n < KEYS_MAX)
+		key = &usage.keys[usage.n++];
+	*key = (struct key_usage){ 0 };
+	snprintf(key->kid, sizeof key->kid, "%s", kid);
+	return key;
 }
 
 void node_report_jwt_key_created(const char *kid)

@@ -91,15 +91,14 @@ static void log_authority(const char *msg, const struct slots *slots, const stru
 	log_write(LOG_INFO, msg, pairs);
 }
 
-static enum code self_sign(struct rotation *r, const struct key *key, struct arena *arena, Pb__X509Certificate **root,
-			   struct x509_authority **out, struct err *err)
+static enum code self_sign(struct rotation *r, const struct key *key, int64_t now_s, struct arena *arena,
+			   Pb__X509Certificate **root, struct x509_authority **out, struct err *err)
 {
 	const struct config *config = r->server->config;
 	const struct x509_ca_subject subject = compose_ca_subject(config);
 	struct x509_svid cert;
 
-	TRY(x509_self_sign(key, &subject, r->server->td, config->ca_ttl_s, replica_now_ms(r->server->replica) / 1000,
-			   arena, &cert, err));
+	TRY(x509_self_sign(key, &subject, r->server->td, config->ca_ttl_s, now_s, arena, &cert, err));
 	*root = pb_new(&pb__x509_certificate__descriptor, arena);
 	(*root)->asn1 = (ProtobufCBinaryData){ cert.cert.len, (uint8_t *)cert.cert.data };
 	return x509_authority_new(key, cert.cert, NULL, 0, out, err);
@@ -111,18 +110,22 @@ static enum code make_x509(struct rotation *r, struct slot *slot, struct arena *
 {
 	OWN_STRUCT(key) key = NULL;
 	struct x509_facts facts;
+	int64_t now_s;
 
 	TRY(key_manager_prepare(r->keys, slot->key_id, r->x509_type, &key, err));
 	if (rotate_is_below(r)) {
 		TRY(rotate_mint(r, key, arena, minted, err));
 		TRY(x509_authority_new(key, minted->chain[0], minted->chain, minted->n_chain, &slot->x509, err));
+		now_s = replica_now_ms(r->server->replica) / 1000;
 	} else {
+		/* One reading of the clock, so that the schedule uses a lifetime of exactly ca_ttl. */
+		now_s = replica_now_ms(r->server->replica) / 1000;
 		minted->roots = arena_alloc(arena, sizeof *minted->roots);
-		TRY(self_sign(r, key, arena, &minted->roots[0], &slot->x509, err));
+		TRY(self_sign(r, key, now_s, arena, &minted->roots[0], &slot->x509, err));
 		minted->n_roots = 1;
 	}
 	TRY(x509_read((struct span){ slot->x509->cert.data, slot->x509->cert.len }, arena, &facts, err));
-	slot->issued_at_s = replica_now_ms(r->server->replica) / 1000;
+	slot->issued_at_s = now_s;
 	slot->begins_at_s = slot->x509->not_before_s;
 	slot->not_after_s = slot->x509->not_after_s;
 	memcpy(slot->upstream_id, facts.authority_key_id, sizeof slot->upstream_id);

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The authorities of a node over its life: first start, restarts with and without keys, rotation by time, by hand, and
  * steps that fail half-way. */
+#include "authority/node_report.h"
 #include "authority/rotate_inside.h"
 #include "authority/sign.h"
 #include "availability/availability.h"
@@ -11,6 +12,8 @@
 #include "lib/node.h"
 #include "lib/test.h"
 #include "localauthority.pb-c.h"
+
+#include <time.h>
 
 #define err node_err
 
@@ -162,6 +165,55 @@ TEST(a_step_of_the_rotation_is_due_in_the_second_of_its_threshold)
 	CHECK_NUM(node_bundle(&node)->n_x509_authorities, 2);
 	restart_in_second(&node, keyring->x509->not_after_s - 4 * 3600);
 	CHECK(strcmp(node_signer(&node), first) != 0);
+	node_free(&node);
+}
+
+static int64_t fast_wall_ms(void *now_ms)
+{
+	return __atomic_add_fetch((int64_t *)now_ms, 1000, __ATOMIC_RELAXED);
+}
+
+static int64_t system_mono_ms(void *ctx __attribute__((unused)))
+{
+	struct timespec now;
+
+	clock_gettime(CLOCK_MONOTONIC, &now);
+	return now.tv_sec * 1000 + now.tv_nsec / 1000000;
+}
+
+/* Each reading of this clock is in a new second. */
+TEST(the_schedule_does_not_depend_on_how_long_signing_takes)
+{
+	static int64_t now_ms;
+	static const struct clock fast = { .wall_ms = fast_wall_ms, .mono_ms = system_mono_ms, .ctx = &now_ms };
+	struct node node;
+	const struct slot *ca;
+
+	now_ms = clock_wall_ms();
+	clock_use(&fast);
+	node = (struct node){ .h = harness_open(), .keys = node_keys() };
+	node.h->config->ca_ttl_s = 24 * 3600;
+	CHECK_CODE(node_start(&node), CODE_OK);
+	ca = slots_current(&node.rotation->x509);
+	CHECK_NUM(ca->not_after_s - slot_prepare_after_s(ca), 12 * 3600);
+	CHECK_NUM(ca->not_after_s - slot_activate_after_s(ca), 4 * 3600);
+	node_free(&node);
+}
+
+TEST(unused_jwt_keys_do_not_displace_the_report_on_a_key_with_valid_tokens)
+{
+	struct node node = node_new();
+	int64_t expires_at_s = clock_wall_s() + 3600, reported_s = 0;
+	const Pb__AuthorityNode *report;
+
+	node_report_jwt_signed("used", expires_at_s);
+	for (int i = 0; i < 30; i++)
+		node_report_jwt_key_created(arena_printf(node.h->arena, "unused-%d", i));
+	report = node_report(node.h->server, node.h->arena);
+	for (size_t i = 0; i < report->n_jwt_usage; i++)
+		if (strcmp(report->jwt_usage[i]->id, "used") == 0)
+			reported_s = report->jwt_usage[i]->tokens_expire_at;
+	CHECK_NUM(reported_s, expires_at_s);
 	node_free(&node);
 }
 
