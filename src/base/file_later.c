@@ -5,6 +5,7 @@
 #include "base/file.h"
 #include "base/offload.h"
 
+#include <errno.h>
 #include <stdlib.h>
 #include <unistd.h>
 
@@ -55,7 +56,13 @@ void file_replace_later(const char *path, struct span data, const char *fault, e
 
 static void remove_file(struct offload_job *job)
 {
-	unlink(change_of(job)->path);
+	const char *path = change_of(job)->path;
+	struct err err = { 0 };
+
+	if (unlink(path) == 0 || errno == ENOENT)
+		return;
+	err_errno_text(&err, CODE_INTERNAL, errno, "remove", path);
+	log_warn("Failed to delete a file that is no longer needed; delete it manually", KV("error", err.text));
 }
 
 void file_remove_later(const char *path)
