@@ -184,8 +184,7 @@ def revoke_is_never_skipped(w):
 
     status, out, err = remove(other, other, code=None)
     check(status != 0, "a node claimed to revoke its own authorities: " + out)
-    if "Removed" in out:  # otherwise the others closed its connections before it got the answer
-        has("the remedy", err, "run the same command on another member")
+    has("the output", out + err, "Removed " + other.name, "run the same command on another member")
     has("at another member", remove(leader, other), "Revoked 2 authorities")
 
 

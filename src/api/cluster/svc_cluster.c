@@ -102,8 +102,7 @@ static bool still_votes(struct call *call, const char *name)
 	if (replica_cluster(call->server->replica, arena, &cluster, NULL) != CODE_OK)
 		return false;
 	for (size_t i = 0; i < cluster.n; i++)
-		if (strcmp(cluster.members[i].name, name) == 0 && cluster.members[i].voter &&
-		    !cluster.members[i].self)
+		if (strcmp(cluster.members[i].name, name) == 0 && cluster.members[i].voter)
 			return true;
 	return false;
 }
@@ -137,6 +136,29 @@ static enum code remove_once(struct call *call, const char *name)
 	return replica_remove(call->server->replica, name, cluster_deadline_ms(call), call->err);
 }
 
+/* The other members can reject this node before their response arrives, so that rejection also means success.
+ * `before`: the cluster as this node knew it, because a removed node gets no further updates. */
+static enum code remove_self(struct call *call, const struct replica_cluster *before, int64_t end_ms,
+			     Pb__ClusterRemoved *out)
+{
+	struct replica_view view;
+	enum code rc;
+
+	do {
+		rc = remove_once(call, before->name);
+		replica_view(call->server->replica, &view);
+	} while (!view.removed && try_again(call, rc, end_ms));
+	if (!view.removed)
+		TRY(explained(call, rc));
+	CALL_AUDIT_ADD(call, KV("member", before->name));
+	out->name = before->name;
+	out->voters = before->voters;
+	for (size_t i = 0; i < before->n; i++)
+		out->voters -= before->members[i].self && before->members[i].voter;
+	out->survives = cluster_survives_without_self(call, before);
+	return CODE_OK;
+}
+
 static enum code remove_member(struct call *call, const char *name, Pb__ClusterRemoved *out)
 {
 	int64_t end_ms = clock_mono_ms() + BARRIER_MS;
@@ -144,14 +166,15 @@ static enum code remove_member(struct call *call, const char *name, Pb__ClusterR
 	bool gone = false;
 	enum code rc;
 
+	TRY(replica_cluster(call->server->replica, call->arena, &cluster, call->err));
+	out->is_self = strcmp(name, cluster.name) == 0;
+	if (out->is_self)
+		return remove_self(call, &cluster, end_ms, out);
 	do {
 		rc = remove_once(call, name);
 	} while (try_again(call, rc, end_ms));
-	if (rc == CODE_OK || rc == CODE_NOT_FOUND) {
-		out->is_self = strcmp(name, call->server->config->cluster.name) == 0;
-		if (!out->is_self)
-			TRY(await_removal(call, name));
-	}
+	if (rc == CODE_OK || rc == CODE_NOT_FOUND)
+		TRY(await_removal(call, name));
 	if (rc == CODE_NOT_FOUND && was_removed(call, name, &gone) == CODE_OK && gone)
 		rc = CODE_OK;
 	if (rc == CODE_NOT_FOUND)
@@ -373,16 +396,6 @@ enum code cluster_pause_autopilot(struct call *call, const void *request, void *
 
 /* --- leaving --- */
 
-/* What the others are, without this node, by what was known of them before. */
-static void describe_rest(struct call *call, const struct replica_cluster *before, Pb__ClusterRemoved *out)
-{
-	out->name = before->name;
-	out->voters = before->voters;
-	for (size_t i = 0; i < before->n; i++)
-		out->voters -= before->members[i].self && before->members[i].voter;
-	out->survives = cluster_survives_without_self(call, before);
-}
-
 /* One that is meant to vote has joined, and does not vote yet. */
 static bool grows(const struct replica_cluster *cluster)
 {
@@ -393,14 +406,13 @@ static bool grows(const struct replica_cluster *cluster)
 	return false;
 }
 
-/* A leader hands over first. That this node has left it may hear by being refused as a member, before any answer. */
+/* A leader transfers leadership first. */
 enum code cluster_leave(struct call *call, const void *request __attribute__((unused)), void *reply)
 {
 	Pb__ClusterTransferred ignored = PB__CLUSTER_TRANSFERRED__INIT;
 	int64_t end_ms = clock_mono_ms() + BARRIER_MS;
 	struct replica_view view;
 	struct replica_cluster cluster;
-	enum code rc;
 
 	TRY(replica_cluster(call->server->replica, call->arena, &cluster, call->err));
 	while (cluster.voters <= 2 && grows(&cluster) && clock_mono_ms() < end_ms) {
@@ -419,15 +431,7 @@ enum code cluster_leave(struct call *call, const void *request __attribute__((un
 				       cluster.name);
 		TRY(transfer(call, "", &ignored));
 	}
-	do {
-		rc = replica_remove(call->server->replica, cluster.name, cluster_deadline_ms(call), call->err);
-		replica_view(call->server->replica, &view);
-	} while (!view.removed && try_again(call, rc, end_ms));
-	if (!view.removed)
-		TRY(explained(call, rc));
-	CALL_AUDIT_ADD(call, KV("member", cluster.name));
-	describe_rest(call, &cluster, reply);
-	return CODE_OK;
+	return remove_self(call, &cluster, end_ms, reply);
 }
 
 /* Of this node alone: nobody else has its private key. */

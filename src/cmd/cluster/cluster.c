@@ -193,6 +193,27 @@ static enum code end_authorities(struct cli *cli, const Pb__ClusterRemoved *remo
 	return CODE_OK;
 }
 
+static void advise_removed_self(const struct cli *cli, const Pb__ClusterRemoved *removed)
+{
+	if (!cli_json(cli))
+		terminal_say("Now disable the service on that node. Its authorities stay trusted until they expire; to "
+			     "revoke them now, run `" NAME " cluster remove %s -revoke` on a remaining member",
+			     removed->name);
+}
+
+/* A node that has removed itself cannot revoke anything. It refuses further calls, so the next server answers. */
+static enum code ask_another_member(struct cli *cli, const Pb__ClusterRemoveRequest *request,
+				    Pb__ClusterRemoved **removed, struct err *err)
+{
+	if (reach_by_tcp(cli->reach) && reach_server(cli->reach, 1) != NULL) {
+		client_close(TAKE(cli->client));
+		if (cli_call(cli, &remove_rpc, request, removed, err) == CODE_OK && !(*removed)->is_self)
+			return CODE_OK;
+	}
+	return err_set(err, CODE_FAILED_PRECONDITION,
+		       "%s cannot revoke its own authorities: run the same command on another member", request->name);
+}
+
 static enum code run_remove(struct cli *cli, const void *options, struct err *err)
 {
 	const struct remove_options *o = options;
@@ -203,11 +224,11 @@ static enum code run_remove(struct cli *cli, const void *options, struct err *er
 	TRY(change(cli, &remove_rpc, &request, &removed, err));
 	print_removed(cli, removed);
 	if (o->revoke && removed->is_self)
-		return err_set(err, CODE_FAILED_PRECONDITION,
-			       "%s cannot revoke its own authorities: run the same command on another member",
-			       removed->name);
+		TRY(ask_another_member(cli, &request, &removed, err));
 	if (o->revoke)
 		return end_authorities(cli, removed, o->renew_ns, err);
+	if (removed->is_self)
+		advise_removed_self(cli, removed);
 	for (size_t i = 0; i < removed->n_authorities; i++)
 		cluster_print_stray(stderr, removed->authorities[i]);
 	return CODE_OK;
@@ -220,10 +241,7 @@ static enum code run_leave(struct cli *cli, const void *options __attribute__((u
 
 	TRY(change(cli, &leave_rpc, &request, &removed, err));
 	print_removed(cli, removed);
-	if (!cli_json(cli))
-		terminal_say("Now disable the service on that node. Its authorities stay trusted until they expire; to "
-			     "revoke them now, run `" NAME " cluster remove %s -revoke` on a remaining member",
-			     removed->name);
+	advise_removed_self(cli, removed);
 	return CODE_OK;
 }
 
