@@ -32,7 +32,6 @@ enum {
 	TTL_MAX_S = INT32_MAX,
 	NAMES_MAX = 1000,
 	ASK_MS = 60 * 1000,
-	OP_REPORT = 64, /* in place of an enum authority_op; the answer is an AuthorityNode */
 };
 
 struct deputy {
@@ -326,7 +325,7 @@ static enum code carry_out(struct job *job, struct arena *arena, struct buf *ans
 	Pb__AuthorityRequest *in;
 
 	TRY(pb_parse(&pb__authority_request__descriptor, job->request->body, arena, (void **)&in, err));
-	if (in->op == OP_REPORT) {
+	if (in->op == DEPUTY_OP_REPORT) {
 		pb_encode(node_report(job->deputy->server, arena), answer);
 		return CODE_OK;
 	}
@@ -511,23 +510,4 @@ enum code deputy_ask(struct server *server, const char *node, enum authority_kin
 			  err)); /* who asks reads what is done */
 	TRY(state_from_proto(answer->current, &out->current, err));
 	return state_from_proto(answer->next, &out->next, err);
-}
-
-enum code deputy_ask_report(struct server *server, uint64_t member, int64_t deadline_ms, struct arena *arena,
-			    Pb__AuthorityNode **out, struct err *err)
-{
-	Pb__AuthorityRequest request = PB__AUTHORITY_REQUEST__INIT;
-	OWN_BUF body = { 0 };
-	struct span bytes;
-	enum code rc;
-
-	request.op = OP_REPORT;
-	pb_encode(&request, &body);
-	rc = replica_ask(server->replica, member, REPLICA_AUTHORITY, buf_span(&body), deadline_ms, arena, &bytes, err);
-	if (rc == CODE_UNIMPLEMENTED || rc == CODE_PERMISSION_DENIED) { /* how release 0.2.0 answers */
-		*out = pb_new(&pb__authority_node__descriptor, arena);
-		return CODE_OK;
-	}
-	TRY(rc);
-	return pb_parse(&pb__authority_node__descriptor, bytes, arena, (void **)out, err);
 }

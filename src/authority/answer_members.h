@@ -2,7 +2,6 @@
 #ifndef AUTHORITY_ANSWER_MEMBERS_H
 #define AUTHORITY_ANSWER_MEMBERS_H
 
-#include "authorities.pb-c.h"
 #include "authority/rotate.h"
 #include "server/server.h"
 
@@ -24,8 +23,8 @@ enum code deputy_sign(const struct server *server, struct span request, struct a
 /* The other side: rotation_ask of the member of that name ("": of this node). From a task. */
 enum code deputy_ask(struct server *server, const char *node, enum authority_kind kind, enum authority_op op,
 		     const char *authority_id, int64_t deadline_ms, struct authority_answer *out, struct err *err);
-/* Asks another member for its node_report. A member that cannot report answers with an empty message. From a task. */
-enum code deputy_ask_report(struct server *server, uint64_t member, int64_t deadline_ms, struct arena *arena,
-			    Pb__AuthorityNode **out, struct err *err);
+
+/* In an AuthorityRequest, in place of an enum authority_op. The answer is the member's node_report. */
+enum { DEPUTY_OP_REPORT = 64 };
 
 #endif

@@ -4,6 +4,7 @@
 
 #include "authority/rotation_record.h"
 #include "authority/upstream_chain.h"
+#include "base/fault.h"
 #include "proto/pb.h"
 
 #include <string.h>
@@ -220,14 +221,18 @@ static bool is_upstream_root(const struct inventory *inv, const char *id)
 
 static void add_unowned(struct inventory *inv, bool jwt)
 {
-	size_t added = 0;
+	long left = fault_number("inventory.foreign_max", FOREIGN_MAX);
 
-	for (size_t i = 0; i < inv->n_published && added < FOREIGN_MAX; i++) {
+	for (size_t i = 0; i < inv->n_published; i++) {
 		const struct published *published = &inv->published[i];
 		Pb__Authority a = PB__AUTHORITY__INIT;
 
 		if (published->jwt != jwt || is_listed(inv, jwt, published->id))
 			continue;
+		if (left-- == 0) {
+			inv->out->truncated = true;
+			return;
+		}
 		a.jwt = jwt;
 		a.id = published->id;
 		a.issued_at = published->issued_at;
@@ -237,7 +242,6 @@ static void add_unowned(struct inventory *inv, bool jwt)
 									       : PB__AUTHORITY__STATE__FOREIGN;
 		a.revocable = a.state == PB__AUTHORITY__STATE__FOREIGN && a.id[0] != '\0';
 		add(inv, &a);
-		added++;
 	}
 }
 

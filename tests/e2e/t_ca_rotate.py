@@ -1,19 +1,30 @@
 # SPDX-License-Identifier: Apache-2.0
 """`ca rotate` on single servers and in clusters."""
+import contextlib
 import json
 import os
 import signal
 import time
 
 from cluster import Cluster, Node
-from lib import OUR_AGENT, SERVER, STOCK_AGENT, TD, check, claims, free_port, has, peer_tool, run, same, test, until
+from lib import (OUR_AGENT, SERVER, STOCK_AGENT, TD, answer, check, claims, free_port, has, peer_tool, run, same, test,
+                 until)
 from logins import Laptop
 from rotations import FAST_CONTACTS, Rotation, Workload, bundle_keys, check_replaced, ids, listed
+from t_contacts import received, sequence
+from t_hung_plugins import PluginCluster
 from t_offline_root import Pki, edit
 from t_person import Terminal
 from workloads import create, entry, joined, served
+import wire
 
 HOSTS = ["127.0.0.%d" % n for n in (2, 3, 4)]
+INVALID_ARGUMENT, FAILED_PRECONDITION = 3, 9
+
+wire.MESSAGES.update({"RetireRequest": [(1, "ids", "[]string"), (2, "revoke", "bool")],
+                      "BeginRequest": [(1, "x509", "bool")], "RotationReply": []})
+wire.METHODS.update({"Cluster." + name: ("trefoil.cluster.v1.Cluster/" + name, request, "RotationReply")
+                     for name, request in (("RetireAuthorities", "RetireRequest"), ("BeginRotation", "BeginRequest"))})
 
 
 def authority(server, kind, verb, *flags):
@@ -109,18 +120,79 @@ def resume(world):
     check_replaced(server, before, 1)
 
 
+def mint(server, ttl):
+    return server.cli("jwt", "mint", "-spiffeID", "spiffe://%s/w" % TD, "-audience", "a", "-ttl", ttl).strip()
+
+
 @test("ca-rotate-tokens")
 def tokens(world):
-    """A JWT key stays until its last token has expired, also across a restart of the server."""
-    server = world.server().start()
-    token = server.cli("jwt", "mint", "-spiffeID", "spiffe://%s/w" % TD, "-audience", "a", "-ttl", "5s").strip()
+    """A JWT key stays until its last token has expired, even if a restart makes the server forget that token."""
+    server = world.server(server='default_jwt_svid_ttl = "1s"').start()
+    token = mint(server, "3s")
+    Rotation(world, server, "-kind", "jwt").finishes()
+    check(time.time() >= claims(token)["exp"], "the key was revoked before its token expired")
+
+    mint(server, "1h")
     rotation = Rotation(world, server, "-kind", "jwt").says("JWT    Waiting ")
     server.kill()
     rotation.says("Waiting for the cluster")
     server.start()
+    for _ in range(3):  # these lines are a second apart, so the default TTL has passed
+        rotation.wait_log("for the JWT-SVIDs of the old keys to expire", 30, rotation.mark())
+    same("old JWT keys", len(ids(server, kind="jwt", state="old")), 1)
+
+
+@test("ca-rotate-limits")
+def limits(world):
+    """The server limits the list and the requests, and the commands say when the list is incomplete."""
+    server = world.server(env={"TREFOIL_SET": "inventory.foreign_max=2"}).start()
+
+    def call(method, request):
+        with contextlib.closing(server.link()) as link:
+            return link.call("Cluster." + method, [request])[1:3]
+
+    unknown = ["x" * 100_000] + ["id-%d" % n for n in range(4095)]
+    same("the most IDs", call("RetireAuthorities", {"ids": unknown})[0], 0)
+    same("one more ID", call("RetireAuthorities", {"ids": unknown + ["id"]}),
+         (INVALID_ARGUMENT, "a request can name at most 4096 authorities"))
+    same("no kind", call("BeginRotation", {})[0], INVALID_ARGUMENT)
+
+    key = server.call("Bundle.GetBundle")["jwt_authorities"][0]
+    for kid, truncated in ("a", False), ("b", False), ("c", True):
+        server.call("Bundle.AppendBundle", {"jwt_authorities": [dict(key, key_id=kid)]})
+        same("truncated after key " + kid, listed(server)["truncated"], truncated)
+    has("ca list", server.cli("ca", "list", code=None)[2], "more authorities than this list shows")
+    same("outside a rotation", call("RetireAuthorities", {"ids": ["a"]}),
+         (FAILED_PRECONDITION, "authority 'a' is not part of the rotation"))
+    has("the result", Rotation(world, server, "-kind", "jwt", "-foreign", "-emergency", "-yes").finishes(),
+        "run another rotation with -foreign")
+    same("what is left", (ids(server, state="foreign"), listed(server)["truncated"]), ({"c"}, False))
+
+    same("a rotation begins", call("BeginRotation", {"x509": True})[0], 0)
+    has("an active CA", call("RetireAuthorities", {"ids": list(ids(server, kind="x509"))})[1], "is still active")
+
+
+@test("ca-rotate-broken-member", slow=True)
+def broken_member(world):
+    """A member that cannot create keys stops the rotation before any key changes. The others finish without it."""
+    nodes = PluginCluster(world, "KeyManager")
+    healthy, broken, _ = nodes.nodes
+    await_authorities(healthy, 3)
+    until("all authorities are active", lambda: len(ids(healthy, state="active")) == 6, 30)
+    before, stuck = ids(healthy), ids(healthy, node=broken.name)
+    broken.plugin.go_wrong("fail GenerateKey")
+    has("the failure", Rotation(world, healthy).fails(), "cannot prepare the CA on n2: ",
+        "if n2 keeps failing, repair it, or stop it", "The rotation is not finished")
+    same("active authorities", ids(healthy, state="active", tainted=False), before)
+
+    broken.stop()
+    nodes.leader(30)
+    rotation = Rotation(world, healthy, "-emergency", "-yes").says("Waiting for a member that does not answer: n2")
+    until("the other members are finished", lambda: ids(healthy, being_replaced=True) == stuck, 60)
+    broken.plugin.go_wrong(None)
+    broken.start()
     rotation.finishes()
-    check(time.time() >= claims(token)["exp"], "the key is revoked only after the token has expired")
-    same("JWT keys", len(ids(server, kind="jwt")), 1)
+    same("authorities from before the rotation", ids(healthy) & before, set())
 
 
 @test("ca-rotate-other-clients")
@@ -193,6 +265,15 @@ def stock_agent(world):
     check_served(nodes.nodes[1], agent, workload)
 
 
+def agent_that_syncs_once(world, server):
+    """Returns the ID of an agent that has the current trust bundle, and will fetch no later one."""
+    credentials, agent_id = world.attest(server, "silent")
+    with contextlib.closing(server.link(credentials)) as link:
+        until("the agent has the bundle", lambda: answer(link.call("Bundle.GetBundle", [{}])) and
+              received(server, agent_id) == sequence(server), 30)
+    return agent_id
+
+
 def rotate_with_login(world, kill_after, defaults=False):
     """Rotates a new cluster from another machine, and returns how many seconds that took.
     kill_after: the progress message after which the leader is killed and restarted"""
@@ -202,14 +283,17 @@ def rotate_with_login(world, kill_after, defaults=False):
     laptop, workload = Laptop(world).login(nodes.nodes[0]), Workload(agent)
     same("active authorities of a new cluster", len(ids(laptop, state="active")), 2)
 
+    # This agent lets the first authorities of new nodes pass, but delays the prepared ones until the test evicts it.
+    silent = None if defaults else agent_that_syncs_once(world, nodes.nodes[0])
     leader, began = nodes.leader(), time.monotonic()
     rotation = Rotation(world, None, env=laptop.env, quick=not defaults)
     if kill_after:
         rotation.says(kill_after)
         leader.kill()
         check(rotation.alive(), "the rotation ended before the leader was killed")
-        nodes.leader(30)
-        if not defaults:  # the other members finish, so the restarted node finds their old CAs revoked
+        successor = nodes.leader(30)
+        if silent:  # the other members finish, so the restarted node finds their old CAs revoked
+            successor.cli("agent", "evict", "-spiffeID", silent)
             rotation.says("X.509  Waiting for a member that does not answer: " + leader.name)
         leader.start()
     output = rotation.finishes(600 if defaults else 90)
@@ -249,7 +333,8 @@ def members(world):
     nodes = Cluster(world, spread="10m", server='default_jwt_svid_ttl = "2s"')  # a removed member reports no tokens
     spare, signer = (nodes.add("-join", nodes.nodes[0].token(role)) for role in ("-spare", "-signer"))
     before = await_authorities(signer, 5)
-    removed, voter = nodes.leader(), next(n for n in nodes.nodes[:3] if n is not nodes.leader())
+    removed = nodes.leader()
+    voter = next(n for n in nodes.nodes[:3] if n is not removed)
     has("the removal of the leader", voter.cli("cluster", "remove", removed.name), "Removed " + removed.name)
     removed.kill()
     has("on a signer", fails(signer), "is a signer", "send this request to a voter")
@@ -265,6 +350,34 @@ def members(world):
         rotation.finishes()
     same("keys from before the rotation", bundle_keys(voter) & before, set())
     same("active authorities", len(ids(voter, state="active")), 8)
+
+
+@test("cluster-remove-leader")
+def remove_leader(world):
+    """The leader transfers leadership and is removed, even if it gets the command itself. A refusal changes nothing."""
+    nodes = Cluster(world, 4, steady=True)
+    laptop = Laptop(world).login(nodes.nodes[0])
+    until("four voters", lambda: all(n.status()["voters"] == 4 for n in nodes.nodes), 30)
+    await_authorities(nodes.nodes[0], 4)
+
+    leader = nodes.leader()
+    others = [n for n in nodes.nodes if n is not leader]
+    servers = ",".join("%s:%d" % (n.host, n.port) for n in [leader] + others)
+    has("with a login", laptop.cli("cluster", "remove", leader.name, "-revoke", "-renewIn", "0s", "-server", servers,
+                                   "-context", TD), "Removed %s; 3 voters left" % leader.name, "Revoked 2 authorities")
+    leader.kill()
+
+    until("three voters", lambda: all(n.status()["voters"] == 3 for n in others), 30)
+    leader = nodes.leader()
+    status, out, err = leader.cli("cluster", "remove", leader.name, code=None)
+    same("on the leader: " + err, (status, out), (0, "Removed %s; 2 voters left, survives 0 failures\n" % leader.name))
+    has("the advice", err, "Its authorities stay trusted", "-revoke")
+    leader.kill()
+
+    leader = nodes.leader()
+    mark = leader.mark()
+    has("the refusal", leader.cli("cluster", "remove", leader.name, code=None)[2], "two voters cannot shrink to one")
+    check("Transferred leadership" not in leader.log(mark), "a refused removal transferred leadership")
 
 
 @test("ca-rotate-release-0.2.0", needs="0.2.0")

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Cluster.ListAuthorities, Cluster.BeginRotation and Cluster.RetireAuthorities. The CLI drives a rotation
  * (cmd/ca/rotate.c), and these calls keep no state but the rotation's record. */
+#include "api/cluster/ask_members.h"
 #include "api/handlers/svc.h"
 #include "authority/answer_members.h"
 #include "authority/inventory.h"
@@ -10,9 +11,11 @@
 #include "base/cond.h"
 #include "proto/pb.h"
 
+#include "peer.pb-c.h"
+
 #include <string.h>
 
-enum { ASK_ONE_MS = 1000, ASK_ALL_MS = 4000, IDS_MAX = 4096 };
+enum { ASK_MS = 1500, IDS_MAX = 4096 };
 
 static enum code read_inventory(struct call *call, Pb__Authorities *out)
 {
@@ -40,44 +43,56 @@ static enum code find_downstream(struct call *call, Pb__Authorities *out)
 	return view_entries(view, &filter, 0, 1, found_entry, &out->has_downstream, call->err);
 }
 
-static Pb__AuthorityNode *ask_member(struct call *call, const struct replica_facts *member, int64_t latest_ms)
+static Pb__AuthorityNode *report_of(struct call *call, const struct replica_facts *member,
+				    const struct member_answer *answer)
 {
-	struct err why = { .text = "it is unreachable" };
 	Pb__AuthorityNode *node;
 
 	if (member->self)
 		return node_report(call->server, call->arena);
-	if (member->up && deputy_ask_report(call->server, member->id, clock_sooner(latest_ms, ASK_ONE_MS), call->arena,
-					    &node, &why) == CODE_OK)
-		return node;
+	if (answer->reply != NULL)
+		return answer->reply;
 	node = pb_new(&pb__authority_node__descriptor, call->arena);
-	node->error = arena_strdup(call->arena, why.text[0] != '\0' ? why.text : "it did not answer");
+	if (!member->up)
+		node->error = "it is unreachable";
+	else if (answer->code != CODE_UNIMPLEMENTED && answer->code != CODE_PERMISSION_DENIED) /* release 0.2.0 */
+		node->error = answer->error[0] != '\0' ? answer->error : "it did not answer";
 	return node;
 }
 
-enum code cluster_list_authorities(struct call *call, const void *request, void *reply)
+static enum code add_reports(struct call *call, Pb__Authorities *out)
 {
-	const Pb__ListAuthoritiesRequest *in = request;
-	Pb__Authorities *out = reply;
+	Pb__AuthorityRequest message = PB__AUTHORITY_REQUEST__INIT;
+	const struct member_request request = { REPLICA_AUTHORITY, &message, &pb__authority_node__descriptor,
+						.deadline_ms = clock_sooner(call->deadline_ms, ASK_MS) };
 	struct replica_facts *members;
-	int64_t latest_ms;
-	size_t n;
+	size_t n = replica_census(call->server->replica, call->arena, &members);
+	struct member_answer *answers = arena_zalloc(call->arena, (n + 1) * sizeof *answers);
 
-	if (in->linearizable)
-		TRY(call_confirm(call, NULL));
-	TRY(read_inventory(call, out));
-	if (in->find_downstream)
-		TRY(find_downstream(call, out));
-	latest_ms = clock_mono_ms() + ASK_ALL_MS;
-	n = replica_census(call->server->replica, call->arena, &members);
+	message.op = DEPUTY_OP_REPORT;
+	for (size_t i = 0; i < n; i++)
+		answers[i].member = members[i].up && !members[i].self ? members[i].id : 0;
+	TRY(ask_members(call, &request, answers, n, call->arena));
 	out->nodes = arena_alloc(call->arena, (n + 1) * sizeof *out->nodes);
 	for (size_t i = 0; i < n; i++) {
-		Pb__AuthorityNode *node = ask_member(call, &members[i], latest_ms);
+		Pb__AuthorityNode *node = report_of(call, &members[i], &answers[i]);
 
 		node->name = call->server->config->cluster.enabled ? members[i].name : "";
 		out->nodes[out->n_nodes++] = node;
 	}
 	return CODE_OK;
+}
+
+enum code cluster_list_authorities(struct call *call, const void *request, void *reply)
+{
+	const Pb__ListAuthoritiesRequest *in = request;
+
+	if (in->linearizable)
+		TRY(call_confirm(call, NULL));
+	TRY(read_inventory(call, reply));
+	if (in->find_downstream)
+		TRY(find_downstream(call, reply));
+	return add_reports(call, reply);
 }
 
 /* --- BeginRotation --- */
@@ -189,10 +204,10 @@ enum code cluster_retire_authorities(struct call *call, const void *request, voi
 	Pb__Outcome **outcomes;
 	size_t n = 0;
 
-	TRY(call_confirm(call, NULL));
-	TRY(read_inventory(call, &all));
 	if (in->n_ids > IDS_MAX)
 		return err_set(call->err, CODE_INVALID_ARGUMENT, "a request can name at most %d authorities", IDS_MAX);
+	TRY(call_confirm(call, NULL));
+	TRY(read_inventory(call, &all));
 	targets = arena_alloc(call->arena, (all.n_authorities + 1) * sizeof *targets);
 	commands = arena_alloc(call->arena, (all.n_authorities + 1) * sizeof *commands);
 	outcomes = arena_zalloc(call->arena, (all.n_authorities + 1) * sizeof *outcomes);

@@ -78,7 +78,8 @@ static enum code who_hangs_on(struct cli *cli, const char *authority_id, const c
 		for (size_t i = 0; i < page->n_agents; i++) {
 			const Pb__Agent *agent = page->agents[i];
 
-			if (agent->banned || agent->x509svid_expires_at < now_s || !serial_is_by(agent->x509svid_serial_number, authority_id))
+			if (agent->banned || agent->x509svid_expires_at <= now_s ||
+			    !serial_is_by(agent->x509svid_serial_number, authority_id))
 				continue;
 			n++;
 			if (agent->x509svid_expires_at > until_s)

@@ -29,7 +29,7 @@ void authorities_put_json(struct buf *out, const Pb__Authorities *all)
 			json_write_object(out, J_STR("node", all->nodes[i]->name),
 					  J_STR("error", all->nodes[i]->error));
 	json_write(out, J_END_ARRAY, J_NUM("rotation_began_at", all->rotation_began_at),
-		   J_BOOL("partial", all->partial), J_END_OBJECT);
+		   J_BOOL("partial", all->partial), J_BOOL("truncated", all->truncated), J_END_OBJECT);
 }
 
 static void add_note(struct buf *notes, const char *text, const char *detail)
@@ -82,10 +82,12 @@ static void print_notes(const Pb__Authorities *all, const char *only_node)
 	if (all->partial)
 		terminal_say("Note: the server runs an earlier version, which reports neither taints nor older "
 			     "authorities");
+	if (all->truncated)
+		terminal_say("Note: the trust bundle has more authorities than this list shows. To see all of them, "
+			     "run `" NAME " bundle show -format spiffe`");
 	if (all->rotation_began_at != 0)
 		terminal_say("Note: the rotation that began at %s is not finished. If `" NAME
-			     " ca rotate` is no longer "
-			     "running, run it again",
+			     " ca rotate` is no longer running, run it again",
 			     go_time_rfc3339(all->rotation_began_at, when));
 }
 

@@ -143,7 +143,8 @@ static enum code run(struct cli *cli, const void *options, struct err *err)
 	TRY(check_credentials(cli, &plan, err));
 	TRY(rotation_agents_fetch(cli, all->now, &plan.agents, err));
 	if (plan.kinds[true] && !o->emergency)
-		TRY(rotation_longest_jwt_ttl(cli, &policy.entry_jwt_ttl_s, err));
+		TRY(rotation_longest_jwt_ttl(cli, &policy.jwt_ttl_s, err));
+	rotation_policy_update(&policy, all, cli->arena);
 	if (o->dry_run && cli_json(cli))
 		rotation_print_plan_json(&plan, cli->arena);
 	else

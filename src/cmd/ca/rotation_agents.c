@@ -13,20 +13,25 @@ static const struct rpc agents_rpc = { "/spire.api.server.agent.v1.Agent/ListAge
 static const struct rpc entries_rpc = { "/spire.api.server.entry.v1.Entry/ListEntries",
 					&pb__list_entries_response__descriptor };
 
+bool rotation_agent_counts(const struct rotation_agent *agent, int64_t now_s)
+{
+	/* After a restore or a time without a leader, the record of a connected agent can show an earlier SVID. */
+	return agent->expires_at_s > now_s || agent->connected;
+}
+
 static void add(struct rotation_agents *agents, const Pb__Agent *agent, const Pb__AgentContacts *contacts,
 		int64_t now_s, struct arena *arena)
 {
 	const char *id = arena_printf(arena, "spiffe://%s%s", agent->id->trust_domain, agent->id->path);
 	const Pb__AgentContact *contact = agent_contacts_find(contacts, id);
-	bool connected = contact != NULL && contact->connected;
+	const struct rotation_agent item = { id, agent->x509svid_serial_number, agent->x509svid_expires_at,
+					     contact != NULL ? contact->bundle_sequence : 0,
+					     contact != NULL && contact->connected };
 
-	/* After a restore or a time without a leader, the record of a connected agent can show an earlier SVID. */
-	if (agent->banned || (agent->x509svid_expires_at < now_s && !connected))
+	if (agent->banned || !rotation_agent_counts(&item, now_s))
 		return;
 	agents->items = arena_grow(arena, agents->items, agents->n, sizeof *agents->items);
-	agents->items[agents->n++] =
-		(struct rotation_agent){ id, agent->x509svid_serial_number, agent->x509svid_expires_at,
-					 contact != NULL ? contact->bundle_sequence : 0, connected };
+	agents->items[agents->n++] = item;
 }
 
 enum code rotation_agents_fetch(struct cli *cli, int64_t now_s, struct rotation_agents *out, struct err *err)

@@ -18,7 +18,10 @@ struct rotation_agents {
 	size_t n;
 };
 
-/* The agents that can still call a server: those that are not banned, and whose SVID has not expired. */
+/* Whether the agent can still call a server with its SVID. */
+bool rotation_agent_counts(const struct rotation_agent *agent, int64_t now_s);
+
+/* The agents that count, and are not banned. */
 enum code rotation_agents_fetch(struct cli *cli, int64_t now_s, struct rotation_agents *out, struct err *err);
 
 /* The longest jwt_svid_ttl of any entry; 0: no entry sets one. */

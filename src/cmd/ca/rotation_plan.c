@@ -100,12 +100,12 @@ static void add_wait(struct lines *steps, int64_t seconds, const char *what)
 
 static void add_bundle_wait(struct lines *steps, const struct rotation_plan *plan, int64_t issued_s)
 {
-	struct rotation_timer timer = rotation_bundle_timer(plan->policy, plan->all, steps->arena);
+	struct rotation_timer timer = rotation_bundle_timer(plan->policy, steps->arena);
 	int64_t agents_s = plan->agents.n > 0 ? AGENT_SYNC_S + plan->policy->bundle_wait_s : 0, timer_s;
 
 	if (timer.seconds == 0 && plan->agents.n > 0 && rotation_has_older_members(plan->all) &&
 	    !plan->policy->emergency)
-		timer = (struct rotation_timer){ rotation_spread_s(plan->all), "the agents of older members" };
+		timer = (struct rotation_timer){ plan->policy->spread_s, "the agents of older members" };
 	timer_s = timer.seconds == 0 ? 0 : issued_s + timer.seconds - plan->all->now;
 	add_wait(steps, MAX(agents_s, timer_s),
 		 arena_printf(steps->arena, "%s to receive the trust bundle",
@@ -114,7 +114,7 @@ static void add_bundle_wait(struct lines *steps, const struct rotation_plan *pla
 
 static void add_svid_wait(struct lines *steps, const struct rotation_plan *plan)
 {
-	struct rotation_timer timer = rotation_certificate_timer(plan->policy, plan->all);
+	struct rotation_timer timer = rotation_certificate_timer(plan->policy);
 	int64_t agents_s = plan->agents.n > 0 ? AGENT_SYNC_S + plan->policy->svid_wait_s : NO_AGENTS_S;
 	const char *who = plan->agents.n > 0 ? "agents and workloads" : "the servers";
 
@@ -186,6 +186,10 @@ static void warn_of_remainder(struct lines *warnings, const struct rotation_plan
 			 "authorities too, pass -foreign",
 			 foreign.n, cli_plural(foreign.n, "authority", "authorities"),
 			 name_list_text(&foreign, warnings->arena));
+	if (all->truncated)
+		ADD_LINE(warnings,
+			 "the trust bundle has more foreign authorities than one rotation can cover. To revoke "
+			 "the rest, run another rotation with -foreign");
 	if (plan->jwt_disabled)
 		ADD_LINE(warnings, "JWT-SVIDs are disabled, so the JWT keys are not rotated");
 }

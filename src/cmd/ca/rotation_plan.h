@@ -7,7 +7,7 @@
 /* What `ca rotate` prints before and after a rotation. */
 
 struct rotation_plan {
-	const struct rotation_policy *policy;
+	struct rotation_policy *policy;
 	const Pb__Authorities *all; /* before the rotation, with `replace` set on all that it covers */
 	struct rotation_agents agents;
 	bool kinds[2];     /* indexed by `jwt` */

@@ -22,7 +22,7 @@ enum {
 	PAUSE_MS = 1000,
 	PAUSE_MAX_MS = 10 * 1000,
 	REPEAT_MS = 30 * 1000, /* of the line about a wait */
-	FAILURES_MAX = 3,      /* in a row; a refusal can be due to another client that takes the same step */
+	FAILURES_MAX = 3,      /* of the same step in a row */
 };
 
 struct announcement { /* the last line about a wait */
@@ -38,6 +38,7 @@ struct run {
 	struct rotation_progress progress[2];
 	struct announcement waits[2], retry;
 	const char *skipped;
+	struct buf failed_step; /* the step that `failures` counts */
 	unsigned failures, restarts;
 };
 
@@ -45,6 +46,7 @@ struct round {
 	Pb__Authorities *all;
 	struct rotation_agents agents;
 	bool has_agents, acted, finished;
+	const char *failed_step; /* identifies the first step that failed; "": none did */
 	struct buf status; /* for the terminal's progress line */
 };
 
@@ -62,7 +64,8 @@ static const char *advice(enum rotation_reason reason, bool repeated)
 	if (reason == WAIT_MEMBERS)
 		return "Start the member, or remove it with `" NAME " cluster remove`";
 	if (reason == WAIT_AGENTS && repeated)
-		return "Start these agents, evict them with `" NAME " agent evict`, or run again with -agentWait";
+		return "Start these agents, evict them with `" NAME " agent evict`, or run again with -agentWait. "
+		       "`" NAME " agent list -output table` shows their names";
 	return NULL;
 }
 
@@ -199,17 +202,24 @@ static enum code retire(struct run *run, const struct rotation_step *step, struc
 	return CODE_OK;
 }
 
-static enum code take_step(struct run *run, const struct rotation_step *step, struct err *err)
+/* A failure on one member ends the step for all, so that no member gets ahead of a member that needs a repair. */
+static enum code take_step(struct run *run, struct round *round, const struct rotation_step *step, struct err *err)
 {
-	if (step->action == ACTION_TAINT || step->action == ACTION_REVOKE)
-		return retire(run, step, err);
-	for (size_t i = 0; i < step->n && !interrupted(); i++) {
-		enum code rc = act_on_node(run, step->action, step->targets[i], err);
+	bool retires = step->action == ACTION_TAINT || step->action == ACTION_REVOKE;
 
-		if (rc != CODE_OK && step->targets[i]->node[0] != '\0')
-			return err_set(err, rc, "%s; if this lasts, stop %s, so that the other nodes can finish",
-				       err->text, printable(step->targets[i]->node));
-		TRY(rc);
+	for (size_t i = 0; i < (retires ? 1 : step->n) && !interrupted(); i++) {
+		const Pb__Authority *a = step->targets[i];
+		enum code rc = retires ? retire(run, step, err) : act_on_node(run, step->action, a, err);
+
+		if (rc == CODE_OK)
+			continue;
+		if (round->failed_step[0] == '\0')
+			round->failed_step = arena_printf(run->cli->replies, "%d %s", (int)step->action, a->id);
+		if (retires || a->node[0] == '\0')
+			return rc;
+		return err_set(err, rc,
+			       "%s; if %s keeps failing, repair it, or stop it so that the other nodes can finish",
+			       err->text, printable(a->node));
 	}
 	return CODE_OK;
 }
@@ -242,7 +252,7 @@ static enum code advance(struct run *run, struct round *round, bool jwt, struct 
 	}
 	run->waits[jwt].reason = WAIT_NOTHING;
 	round->acted = true;
-	return take_step(run, &step, err);
+	return take_step(run, round, &step, err);
 }
 
 /* Of two clients that begin rotations at the same moment, the second can overwrite the record of the first. */
@@ -280,6 +290,7 @@ static enum code run_round(struct run *run, struct round *round, const Pb__Begin
 	enum code rc = CODE_OK;
 
 	TRY(rotation_list(run->cli, false, &round->all, err));
+	rotation_policy_update(run->plan->policy, round->all, run->cli->arena);
 	round->finished = true;
 	if (record_lacks_a_target(run->plan, round->all))
 		return begin_again(run, round, begin, err);
@@ -299,13 +310,25 @@ static bool is_transient(enum code rc)
 	       rc == CODE_RESOURCE_EXHAUSTED;
 }
 
+/* A step also fails if another client has just taken it. That can happen to many steps in a row, but only once to each
+ * step. */
+static unsigned count_failure(struct run *run, const char *step)
+{
+	if (strcmp(buf_text(&run->failed_step), step) != 0) {
+		buf_done(&run->failed_step);
+		buf_printf(&run->failed_step, "%s", step);
+		run->failures = 0;
+	}
+	return ++run->failures;
+}
+
 /* Returns the error if another round would not help. */
-static enum code handle_failure(struct run *run, enum code rc, struct err *err)
+static enum code handle_failure(struct run *run, const struct round *round, enum code rc, struct err *err)
 {
 	const struct rotation_wait wait = { WAIT_RETRY, "the cluster", .names = cli_reason(err) };
 
 	if (!is_transient(rc))
-		return ++run->failures < FAILURES_MAX ? CODE_OK : rc;
+		return count_failure(run, round->failed_step) < FAILURES_MAX ? CODE_OK : rc;
 	client_close(TAKE(run->cli->client));
 	announce(run, &run->retry, "", &wait);
 	terminal_progress("Waiting for the cluster");
@@ -319,7 +342,7 @@ static enum code run_rounds(struct run *run, const Pb__BeginRotationRequest *beg
 
 	while (!interrupted()) {
 		int64_t began_ms = clock_mono_ms();
-		struct round round = { 0 };
+		struct round round = { .failed_step = "" };
 		enum code rc;
 
 		arena_free(cli->replies);
@@ -336,7 +359,7 @@ static enum code run_rounds(struct run *run, const Pb__BeginRotationRequest *beg
 			run->failures = 0;
 			run->retry.reason = WAIT_NOTHING;
 		} else {
-			TRY(handle_failure(run, rc, err));
+			TRY(handle_failure(run, &round, rc, err));
 		}
 		/* With many agents a round is expensive, so the pause grows with it. */
 		if (rc != CODE_OK || !round.acted)
@@ -356,13 +379,16 @@ enum code rotation_carry_out(struct cli *cli, const struct rotation_plan *plan, 
 
 	interrupt_defer();
 	if ((begin->x509 || begin->jwt) && (rc = call_begin(cli, begin, err)) != CODE_OK)
-		return err_wrap(err, rc, "cannot begin the rotation");
+		return err_set(err, rc, "cannot begin the rotation: %s\nNo key was changed%s",
+			       arena_strdup(cli->arena, cli_reason(err)),
+			       is_transient(rc) ? ". Check `" NAME " status`, and run the command again" : "");
 	cli->replies = NULL;
 	rc = BUSY("Rotating", run_rounds(&run, begin, &after, err));
 	if (rc == CODE_OK)
 		rotation_print_result(plan, after, (clock_mono_ms() - run.began_ms) / 1000, run.skipped, cli_json(cli),
 				      cli->arena);
 	arena_free(cli->replies);
+	buf_done(&run.failed_step);
 	cli->replies = former;
 	if (rc == CODE_OK)
 		return rc;

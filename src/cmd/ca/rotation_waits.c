@@ -34,54 +34,47 @@ bool rotation_has_older_members(const Pb__Authorities *all)
 	return false;
 }
 
-int64_t rotation_spread_s(const Pb__Authorities *all)
+void rotation_policy_update(struct rotation_policy *policy, const Pb__Authorities *all, struct arena *arena)
 {
-	int64_t longest_s = 0;
+	struct name_list *readers = &policy->bundle_readers;
 
-	for (size_t i = 0; i < all->n_nodes; i++)
-		longest_s = MAX(longest_s, all->nodes[i]->bundle_delay_s);
-	return longest_s;
+	for (size_t i = 0; i < all->n_nodes; i++) {
+		const Pb__AuthorityNode *node = all->nodes[i];
+
+		policy->spread_s = MAX(policy->spread_s, node->bundle_delay_s);
+		policy->istio_ttl_s = MAX(policy->istio_ttl_s, node->istio_ttl_s);
+		policy->jwt_ttl_s = MAX(policy->jwt_ttl_s, node->default_jwt_ttl_s);
+		for (size_t k = 0; k < node->n_bundle_readers && readers->n < NAMES_MAX; k++)
+			if (readers->text == NULL || strstr(readers->text, node->bundle_readers[k]) == NULL)
+				name_list_add(readers, node->bundle_readers[k], arena);
+	}
 }
 
-struct rotation_timer rotation_bundle_timer(const struct rotation_policy *policy, const Pb__Authorities *all,
-					    struct arena *arena)
+struct rotation_timer rotation_bundle_timer(const struct rotation_policy *policy, struct arena *arena)
 {
-	struct name_list who = { 0 };
+	struct name_list who = policy->bundle_readers;
 
-	for (size_t i = 0; i < all->n_nodes; i++)
-		for (size_t k = 0; k < all->nodes[i]->n_bundle_readers; k++)
-			if (who.text == NULL || strstr(who.text, all->nodes[i]->bundle_readers[k]) == NULL)
-				name_list_add(&who, all->nodes[i]->bundle_readers[k], arena);
 	if (policy->has_downstream)
 		name_list_add(&who, "nested servers", arena);
 	if (who.n == 0 || policy->emergency)
 		return (struct rotation_timer){ 0 };
-	return (struct rotation_timer){ rotation_spread_s(all), name_list_text(&who, arena) };
+	return (struct rotation_timer){ policy->spread_s, name_list_text(&who, arena) };
 }
 
-static int64_t istio_ttl_s(const Pb__Authorities *all)
-{
-	int64_t longest_s = 0;
-
-	for (size_t i = 0; i < all->n_nodes; i++)
-		longest_s = MAX(longest_s, all->nodes[i]->istio_ttl_s);
-	return longest_s;
-}
-
-struct rotation_timer rotation_certificate_timer(const struct rotation_policy *policy, const Pb__Authorities *all)
+struct rotation_timer rotation_certificate_timer(const struct rotation_policy *policy)
 {
 	if (policy->emergency)
 		return (struct rotation_timer){ 0 };
 	if (policy->has_downstream) /* the spread is at least Istio's TTL */
-		return (struct rotation_timer){ rotation_spread_s(all), "nested servers and their agents" };
-	return (struct rotation_timer){ istio_ttl_s(all), "Istio proxies" };
+		return (struct rotation_timer){ policy->spread_s, "nested servers and their agents" };
+	return (struct rotation_timer){ policy->istio_ttl_s, "Istio proxies" };
 }
 
 /* Istio proxies do not react to a taint, so their timer runs from the last activation, also across interruptions. */
 static int64_t certificates_replaced_at(const struct rotation_policy *policy, const struct rotation_progress *progress,
 					const Pb__Authorities *all)
 {
-	struct rotation_timer timer = rotation_certificate_timer(policy, all);
+	struct rotation_timer timer = rotation_certificate_timer(policy);
 	int64_t from_s = 0;
 
 	for (size_t i = 0; i < all->n_nodes; i++)
@@ -91,22 +84,27 @@ static int64_t certificates_replaced_at(const struct rotation_policy *policy, co
 	return timer.seconds == 0 ? 0 : from_s + timer.seconds;
 }
 
+/* NULL: the key's node has not reported on the key. */
+static const Pb__JwtKeyUsage *usage_of(const Pb__Authorities *all, const Pb__Authority *key)
+{
+	const Pb__AuthorityNode *node = authority_node(all, key);
+
+	for (size_t i = 0; node != NULL && i < node->n_jwt_usage; i++)
+		if (strcmp(node->jwt_usage[i]->id, key->id) == 0)
+			return node->jwt_usage[i];
+	return NULL;
+}
+
 int64_t rotation_tokens_expire_at(const struct rotation_policy *policy, const Pb__Authorities *all,
 				  const Pb__Authority *key)
 {
 	const Pb__AuthorityNode *node = authority_node(all, key);
-	int64_t ttl_s = policy->entry_jwt_ttl_s, at_s;
-
-	for (size_t i = 0; i < all->n_nodes; i++)
-		ttl_s = MAX(ttl_s, all->nodes[i]->default_jwt_ttl_s);
+	const Pb__JwtKeyUsage *usage = usage_of(all, key);
 	/* A node knows only what it has signed since it started. */
-	at_s = (node != NULL && node->reports ? node->started_at : all->now) + ttl_s;
-	for (size_t i = 0; node != NULL && i < node->n_jwt_usage; i++) {
-		const Pb__JwtKeyUsage *usage = node->jwt_usage[i];
+	int64_t at_s = (node != NULL && node->reports ? node->started_at : all->now) + policy->jwt_ttl_s;
 
-		if (strcmp(usage->id, key->id) == 0)
-			at_s = usage->complete ? usage->tokens_expire_at : MAX(at_s, usage->tokens_expire_at);
-	}
+	if (usage != NULL)
+		at_s = usage->complete ? usage->tokens_expire_at : MAX(at_s, usage->tokens_expire_at);
 	return key->expires_at != 0 ? MIN(at_s, key->expires_at) : at_s;
 }
 
@@ -210,7 +208,7 @@ static struct rotation_wait check_agents(const struct rotation_policy *policy, s
 
 	/* Without evidence, the rules of the manual procedure apply. */
 	if (rotation_has_older_members(all))
-		assume_at_s = activates(step) ? newest_issue_s(step) + rotation_spread_s(all) : 0;
+		assume_at_s = activates(step) ? newest_issue_s(step) + policy->spread_s : 0;
 	for (size_t i = 0; i < agents->n; i++) {
 		const struct rotation_agent *agent = &agents->items[i];
 		bool lacks_bundle = agent->bundle_sequence < progress->bundle_sequence && all->now < assume_at_s;
@@ -248,20 +246,28 @@ static void add_timer(struct rotation_wait *wait, const Pb__Authorities *all, in
 	wait->left_s = until_s - all->now;
 }
 
-static int64_t last_token_expiry(const struct rotation_policy *policy, struct rotation_progress *progress,
-				 const struct rotation_step *step, const Pb__Authorities *all)
+static void add_token_timers(struct rotation_wait *wait, const struct rotation_policy *policy,
+			     struct rotation_progress *progress, const struct rotation_step *step,
+			     const Pb__Authorities *all, struct arena *arena)
 {
-	int64_t last_s = 0;
+	static const char what[] = "the JWT-SVIDs of the old keys to expire";
 
 	for (size_t i = 0; i < step->n; i++) {
-		struct rotation_target *target = find_target(progress, step->targets[i]->id);
+		const Pb__Authority *key = step->targets[i];
+		struct rotation_target *target = find_target(progress, key->id);
+		const Pb__JwtKeyUsage *usage = usage_of(all, key);
 
-		/* The key signs no more, so an earlier bound still holds after its node has exited. */
-		target->tokens_expire_at_s =
-			MIN(target->tokens_expire_at_s, rotation_tokens_expire_at(policy, all, step->targets[i]));
-		last_s = MAX(last_s, target->tokens_expire_at_s);
+		/* The key signs no more, so an earlier bound still holds after its node has exited. A bound from the
+		 * configured TTLs can miss a minted token, so it never overrides a reported expiry. */
+		target->tokens_bound_s = MIN(target->tokens_bound_s, rotation_tokens_expire_at(policy, all, key));
+		if (usage != NULL)
+			target->tokens_signed_s = MAX(target->tokens_signed_s, usage->tokens_expire_at);
+		add_timer(wait, all, target->tokens_signed_s, WAIT_TOKENS, what);
+		add_timer(wait, all, target->tokens_bound_s, WAIT_TOKENS,
+			  arena_printf(arena,
+				       "%s (the longest TTL, because %s has restarted or cannot report its tokens)",
+				       what, key->node[0] != '\0' ? printable(key->node) : "the server"));
 	}
-	return last_s;
 }
 
 static void add_timers(struct rotation_wait *wait, const struct rotation_policy *policy,
@@ -272,14 +278,14 @@ static void add_timers(struct rotation_wait *wait, const struct rotation_policy 
 	struct rotation_timer timer;
 
 	if (activates(step) && !is_trusted_already(step, all)) {
-		timer = rotation_bundle_timer(policy, all, arena);
+		timer = rotation_bundle_timer(policy, arena);
 		add_timer(wait, all, ready_s + policy->bundle_wait_s, WAIT_WORKLOADS,
 			  "workloads to load the new trust bundle");
 		if (timer.seconds != 0)
 			add_timer(wait, all, newest_issue_s(step) + timer.seconds, WAIT_BUNDLE_READERS,
 				  arena_printf(arena, "%s to receive the new trust bundle", timer.who));
 	} else if (step->action == ACTION_REVOKE && !step->targets[0]->jwt) {
-		timer = rotation_certificate_timer(policy, all);
+		timer = rotation_certificate_timer(policy);
 		add_timer(wait, all, progress->began_at_s + SERVER_SVID_S, WAIT_SERVERS,
 			  "the servers to replace their own SVIDs");
 		add_timer(wait, all, ready_s + policy->svid_wait_s, WAIT_WORKLOADS,
@@ -288,8 +294,7 @@ static void add_timers(struct rotation_wait *wait, const struct rotation_policy 
 			add_timer(wait, all, certificates_replaced_at(policy, progress, all), WAIT_BUNDLE_READERS,
 				  arena_printf(arena, "%s to replace their certificates", timer.who));
 	} else if (step->action == ACTION_REVOKE && !policy->emergency) {
-		add_timer(wait, all, last_token_expiry(policy, progress, step, all), WAIT_TOKENS,
-			  "the JWT-SVIDs of the old keys to expire");
+		add_token_timers(wait, policy, progress, step, all, arena);
 	}
 }
 

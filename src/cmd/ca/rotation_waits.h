@@ -6,24 +6,39 @@
 #include "cmd/ca/rotation_steps.h"
 
 /* Decides when an activation or a revocation is safe. It uses evidence where there is any: the trust bundle and the
- * SVID that each agent has, and the last JWT-SVID that each key signed. For all other clients it uses timers. What it
- * remembers only shortens waits, so losing that memory is safe. It makes no calls. Times are in seconds on the
- * server's clock. */
+ * SVID that each agent has, and the last JWT-SVID that each key signed. For all other clients it uses timers. It makes
+ * no calls. Times are in seconds on the server's clock. */
+
+/* Collects "a, b, c and 7 more". */
+struct name_list {
+	const char *text; /* NULL while it is empty */
+	size_t n;
+};
+void name_list_add(struct name_list *list, const char *name, struct arena *arena);
+const char *name_list_text(const struct name_list *list, struct arena *arena); /* NULL if it is empty */
 
 struct rotation_policy {
-	int64_t agent_wait_s;    /* the longest wait for agents at one step; 0: until their SVIDs expire */
-	int64_t bundle_wait_s;   /* for workloads to load a new trust bundle */
-	int64_t svid_wait_s;     /* for workloads to get and load new X509-SVIDs */
-	bool emergency;          /* wait only for agents and their workloads */
-	int64_t entry_jwt_ttl_s; /* the longest of any entry */
+	int64_t agent_wait_s;  /* the longest wait for agents at one step; 0: until their SVIDs expire */
+	int64_t bundle_wait_s; /* for workloads to load a new trust bundle */
+	int64_t svid_wait_s;   /* for workloads to get and load new X509-SVIDs */
+	bool emergency;        /* wait only for agents and their workloads */
 	bool has_downstream;
+	struct name_list bundle_readers; /* the kinds of clients, other than agents, that get the trust bundle */
+	int64_t spread_s;                /* how long such clients need to receive a change */
+	int64_t istio_ttl_s;             /* 0: Istio is not served */
+	int64_t jwt_ttl_s;               /* the longest of any entry or member */
 };
+
+/* Adds the settings of the members that answered. The policy keeps them, so that a member that restarts or answers
+ * late does not end a wait. `arena` must live as long as `policy`. */
+void rotation_policy_update(struct rotation_policy *policy, const Pb__Authorities *all, struct arena *arena);
 
 struct rotation_progress { /* of the present step of one kind; zeroed at first */
 	enum rotation_action action;
 	struct rotation_target {
 		const char *id;
-		int64_t tokens_expire_at_s; /* the earliest upper bound that was seen */
+		int64_t tokens_bound_s;  /* the earliest result of rotation_tokens_expire_at */
+		int64_t tokens_signed_s; /* the latest expiry that the key's node has reported */
 	} *targets;
 	size_t n_targets;
 	int64_t began_at_s;
@@ -71,22 +86,12 @@ struct rotation_timer {
 };
 
 /* How long after its preparation an authority reaches the clients about which there is no evidence. */
-struct rotation_timer rotation_bundle_timer(const struct rotation_policy *policy, const Pb__Authorities *all,
-					    struct arena *arena);
+struct rotation_timer rotation_bundle_timer(const struct rotation_policy *policy, struct arena *arena);
 /* How long after a taint the clients other than agents have new certificates. */
-struct rotation_timer rotation_certificate_timer(const struct rotation_policy *policy, const Pb__Authorities *all);
+struct rotation_timer rotation_certificate_timer(const struct rotation_policy *policy);
 /* By when all JWT-SVIDs of the key have expired, if it signs no more from now on. */
 int64_t rotation_tokens_expire_at(const struct rotation_policy *policy, const Pb__Authorities *all,
 				  const Pb__Authority *key);
 bool rotation_has_older_members(const Pb__Authorities *all); /* they cannot tell which bundle their agents have */
-int64_t rotation_spread_s(const Pb__Authorities *all);
-
-/* Collects "a, b, c and 7 more". */
-struct name_list {
-	const char *text; /* NULL while it is empty */
-	size_t n;
-};
-void name_list_add(struct name_list *list, const char *name, struct arena *arena);
-const char *name_list_text(const struct name_list *list, struct arena *arena); /* NULL if it is empty */
 
 #endif

@@ -1,0 +1,230 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The decisions of `ca rotate`: the next step, and whether that step is safe. */
+#include "base/fault.h"
+#include "cmd/ca/authorities.h"
+#include "cmd/ca/rotation_run.h"
+#include "lib/test.h"
+#include "proto/pb.h"
+
+enum { NOW = 1000000, N_NODES = 2 };
+
+struct rotation {
+	struct arena *arena;
+	Pb__Authorities *all;
+	struct rotation_policy policy;
+	struct rotation_progress progress;
+	struct rotation_agents agents;
+	struct rotation_step step;
+};
+
+static void answers(struct rotation *r, size_t index)
+{
+	Pb__AuthorityNode *node = r->all->nodes[index];
+
+	node->error = "";
+	node->reports = true;
+	node->started_at = node->ca_activated_at = r->all->now;
+	node->default_jwt_ttl_s = 300;
+	node->bundle_delay_s = 600;
+}
+
+static void goes_down(struct rotation *r, size_t index)
+{
+	Pb__AuthorityNode *node = pb_new(&pb__authority_node__descriptor, r->arena);
+
+	node->name = r->all->nodes[index]->name;
+	node->error = "it is unreachable";
+	r->all->nodes[index] = node;
+}
+
+static struct rotation two_nodes(void)
+{
+	struct rotation r = { arena_new() };
+
+	r.all = pb_new(&pb__authorities__descriptor, r.arena);
+	r.all->now = NOW;
+	r.all->bundle_sequence = 7;
+	r.all->nodes = arena_alloc(r.arena, N_NODES * sizeof *r.all->nodes);
+	for (size_t i = 0; i < N_NODES; i++) {
+		r.all->nodes[r.all->n_nodes++] = pb_new(&pb__authority_node__descriptor, r.arena);
+		r.all->nodes[i]->name = arena_printf(r.arena, "n%zu", i + 1);
+		answers(&r, i);
+	}
+	return r;
+}
+
+/* Only a prepared authority is new. An old authority is tainted. */
+static Pb__Authority *add(struct rotation *r, const char *node, Pb__Authority__State state, const char *id)
+{
+	Pb__Authority *a = pb_new(&pb__authority__descriptor, r->arena);
+
+	a->node = node;
+	a->state = state;
+	a->id = id;
+	a->issued_at = NOW;
+	a->revocable = true;
+	a->replace = state != PB__AUTHORITY__STATE__PREPARED;
+	a->tainted = state == PB__AUTHORITY__STATE__OLD;
+	r->all->authorities = arena_grow(r->arena, r->all->authorities, r->all->n_authorities, sizeof a);
+	return r->all->authorities[r->all->n_authorities++] = a;
+}
+
+static void add_prepared(struct rotation *r, const char *node)
+{
+	add(r, node, PB__AUTHORITY__STATE__ACTIVE, arena_printf(r->arena, "active-%s", node));
+	add(r, node, PB__AUTHORITY__STATE__PREPARED, arena_printf(r->arena, "prepared-%s", node));
+}
+
+/* One round of the command, `seconds` after NOW. */
+static struct rotation_wait round_at(struct rotation *r, int64_t seconds)
+{
+	r->all->now = NOW + seconds;
+	rotation_policy_update(&r->policy, r->all, r->arena);
+	r->step = rotation_next_step(r->all, r->all->authorities[0]->jwt, r->arena);
+	rotation_progress_update(&r->progress, &r->step, r->all, r->arena);
+	return rotation_check(&r->policy, &r->progress, &r->step, r->all, &r->agents, r->arena);
+}
+
+TEST(a_member_that_stops_answering_does_not_end_the_wait_for_its_bundle_endpoint)
+{
+	struct rotation r = two_nodes();
+
+	add_prepared(&r, "n1");
+	add_prepared(&r, "n2");
+	r.all->nodes[1]->bundle_readers = (const char *[]){ "clients of the bundle endpoint" };
+	r.all->nodes[1]->n_bundle_readers = 1;
+	r.all->nodes[1]->bundle_delay_s = 900;
+	CHECK_NUM(round_at(&r, 0).left_s, 900);
+	CHECK_NUM(r.step.n, 2);
+	goes_down(&r, 1);
+	CHECK_NUM(round_at(&r, 899).reason, WAIT_BUNDLE_READERS);
+	CHECK_NUM(round_at(&r, 900).reason, WAIT_NOTHING);
+	CHECK_NUM(r.step.action, ACTION_ACTIVATE);
+	CHECK_NUM(r.step.n, 1);
+	arena_free(r.arena);
+}
+
+TEST(a_member_that_stops_answering_does_not_end_the_wait_for_its_istio_proxies)
+{
+	struct rotation r = two_nodes();
+
+	add(&r, "n1", PB__AUTHORITY__STATE__OLD, "old");
+	r.all->nodes[1]->istio_ttl_s = 3600;
+	CHECK_NUM(round_at(&r, 0).left_s, 3600);
+	goes_down(&r, 1);
+	CHECK_NUM(round_at(&r, 3599).reason, WAIT_BUNDLE_READERS);
+	CHECK_NUM(round_at(&r, 3600).reason, WAIT_NOTHING);
+	arena_free(r.arena);
+}
+
+TEST(a_reported_token_counts_after_its_node_has_restarted)
+{
+	struct rotation r = two_nodes();
+	Pb__JwtKeyUsage usage = PB__JWT_KEY_USAGE__INIT, *usages[] = { &usage };
+
+	add(&r, "n1", PB__AUTHORITY__STATE__OLD, "old")->jwt = true;
+	usage.id = "old";
+	usage.tokens_expire_at = NOW + 3600;
+	usage.complete = true;
+	r.all->nodes[0]->jwt_usage = usages;
+	r.all->nodes[0]->n_jwt_usage = 1;
+	CHECK_STR(round_at(&r, 0).what, "the JWT-SVIDs of the old keys to expire");
+	goes_down(&r, 0);
+	CHECK_NUM(round_at(&r, 10).left_s, 3590);
+	answers(&r, 0);
+	CHECK_NUM(round_at(&r, 3599).reason, WAIT_TOKENS);
+	CHECK_NUM(round_at(&r, 3600).reason, WAIT_NOTHING);
+	arena_free(r.arena);
+}
+
+TEST(a_restart_does_not_extend_the_wait_for_tokens)
+{
+	struct rotation r = two_nodes();
+
+	add(&r, "n1", PB__AUTHORITY__STATE__OLD, "old")->jwt = true;
+	CHECK_NUM(round_at(&r, 0).left_s, 300);
+	goes_down(&r, 0);
+	CHECK_NUM(round_at(&r, 100).left_s, 200);
+	answers(&r, 0);
+	CHECK(strstr(round_at(&r, 299).what, "because n1 has restarted") != NULL);
+	CHECK_NUM(round_at(&r, 300).reason, WAIT_NOTHING);
+	arena_free(r.arena);
+}
+
+TEST(the_activation_waits_for_agents_and_then_for_workloads)
+{
+	struct rotation r = two_nodes();
+	struct rotation_agent agent = { "spiffe://example.org/a", "1", NOW + 3600, 6, true };
+
+	add_prepared(&r, "n1");
+	r.policy.bundle_wait_s = 10;
+	r.agents = (struct rotation_agents){ &agent, 1 };
+	CHECK_NUM(round_at(&r, 0).reason, WAIT_AGENTS);
+	agent.bundle_sequence = 7;
+	r.all->bundle_sequence = 8; /* a later change of the bundle is not needed */
+	CHECK_NUM(round_at(&r, 5).reason, WAIT_WORKLOADS);
+	CHECK_NUM(round_at(&r, 14).reason, WAIT_WORKLOADS);
+	CHECK_NUM(round_at(&r, 15).reason, WAIT_NOTHING);
+	arena_free(r.arena);
+}
+
+TEST(an_agent_counts_until_its_svid_expires)
+{
+	CHECK(rotation_agent_counts(&(struct rotation_agent){ .expires_at_s = NOW + 1 }, NOW));
+	CHECK(!rotation_agent_counts(&(struct rotation_agent){ .expires_at_s = NOW }, NOW));
+	CHECK(rotation_agent_counts(&(struct rotation_agent){ .expires_at_s = NOW, .connected = true }, NOW));
+}
+
+/* --- the loop --- */
+
+enum { REFUSALS = 10 };
+
+/* A server that refuses each activation. After REFUSALS of them, another client has finished the rotation. */
+static struct {
+	struct rotation rotation;
+	bool prepares_again; /* the other client replaces the prepared CA before each activation */
+	unsigned refusals;
+} fake;
+
+static enum code call_fake(struct cli *cli __attribute__((unused)), const struct rpc *rpc,
+			   const void *request __attribute__((unused)), void *reply, struct err *err)
+{
+	struct rotation *r = &fake.rotation;
+
+	if (strstr(rpc->method, "/Activate") == NULL) {
+		*(void **)reply = rpc == &authorities_rpc ? (void *)r->all : pb_new(rpc->reply, r->arena);
+		return CODE_OK;
+	}
+	if (fake.prepares_again)
+		r->all->authorities[1]->id = arena_printf(r->arena, "prepared-%u", fake.refusals);
+	if (++fake.refusals == REFUSALS)
+		r->all->n_authorities = 0;
+	return err_set(err, CODE_INVALID_ARGUMENT, "unexpected authority ID");
+}
+
+static enum code carry_out(bool prepares_again, struct err *err)
+{
+	const Pb__BeginRotationRequest begun = PB__BEGIN_ROTATION_REQUEST__INIT;
+	const struct cli_flags flags = { 0 };
+	struct rotation *r = &fake.rotation;
+	enum code rc;
+
+	fault_number_set("rotation.pause_ms", 0);
+	*r = two_nodes();
+	add_prepared(r, "n1");
+	fake.prepares_again = prepares_again;
+	fake.refusals = 0;
+	rc = rotation_carry_out(&(struct cli){ r->arena, .flags = &flags, .call = call_fake },
+				&(struct rotation_plan){ &r->policy, r->all, .kinds = { true, false } }, &begun, err);
+	arena_free(r->arena);
+	return rc;
+}
+
+TEST(only_repeated_failures_of_the_same_step_end_the_command)
+{
+	struct err err = { 0 };
+
+	CHECK_CODE(carry_out(true, &err), CODE_OK);
+	CHECK_CODE(carry_out(false, &err), CODE_INVALID_ARGUMENT);
+	CHECK_NUM(fake.refusals, 3);
+}
