@@ -87,7 +87,7 @@ def single(world):
 
 @test("ca-rotate-resume")
 def resume(world):
-    """An agent that does not sync holds the rotation up. A later run continues it, unless it is told to restart."""
+    """An agent that does not sync delays the rotation. A later run continues the rotation, unless it has -restart."""
     server = world.server(env=FAST_CONTACTS).start()
     _, silent = world.attest(server, "silent")
     before, active = bundle_keys(server), ids(server, state="active")
@@ -95,7 +95,7 @@ def resume(world):
 
     first = Rotation(world, server).says("1 of 1 agent to receive the new trust bundle: " + silent).says("agent evict")
     first.child.send_signal(signal.SIGTERM)
-    same("the signal ends the command", first.exit_code(), -signal.SIGTERM)
+    same("exit status after the signal", first.exit_code(), -signal.SIGTERM)
     has("the output", first.log(), "The rotation is not finished")
     same("active authorities", ids(server, state="active"), active)
     has("ca list", server.cli("ca", "list", code=None)[2], "is not finished")

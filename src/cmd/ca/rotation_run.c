@@ -202,7 +202,7 @@ static enum code retire(struct run *run, const struct rotation_step *step, struc
 	return CODE_OK;
 }
 
-/* A failure on one member ends the step for all, so that no member gets ahead of a member that needs a repair. */
+/* Stops at the first member that fails. The members take each step together, so that the waits apply only once. */
 static enum code take_step(struct run *run, struct round *round, const struct rotation_step *step, struct err *err)
 {
 	bool retires = step->action == ACTION_TAINT || step->action == ACTION_REVOKE;

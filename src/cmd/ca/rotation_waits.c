@@ -235,7 +235,7 @@ static struct rotation_wait check_agents(const struct rotation_policy *policy, s
 	};
 }
 
-/* Makes the timer that ends last the reason to wait. */
+/* Makes the timer that expires last the reason to wait. */
 static void add_timer(struct rotation_wait *wait, const Pb__Authorities *all, int64_t until_s,
 		      enum rotation_reason reason, const char *what)
 {
