@@ -36,7 +36,10 @@ def printed_command(output):
 
 
 def status(laptop):
-    return json.loads(laptop.run(ALICE + "trefoil status -output json"))
+    """Reads only standard output, because the CLI reports its retries during a failover on standard error."""
+    code, out, err = laptop.command(*(ALICE + "trefoil status -output json").split())
+    check(code == 0, "trefoil status has failed: " + err)
+    return json.loads(out)
 
 
 def wait_healthy(machine, user=""):
@@ -62,8 +65,8 @@ def has_svid_of(web1, bundle):
 
 def authorities(laptop):
     """-> the state of each CA and JWT key, by its ID"""
-    rows = [line.split() for line in laptop.run(ALICE + "trefoil ca list").splitlines()]
-    return {row[3]: row[2] for row in rows if row[1] in ("x509", "jwt")}
+    rows = re.findall(r"(?m)^\S+ +(?:x509|jwt) +(\S+) +(\S+)", laptop.run(ALICE + "trefoil ca list"))
+    return {authority: state for state, authority in rows}
 
 
 def rotate_through_a_failover(w, nodes, web1, laptop):
@@ -72,7 +75,7 @@ def rotate_through_a_failover(w, nodes, web1, laptop):
     command = ALICE + "trefoil ca rotate -bundleWait 1s -svidWait 1s"
     rotation = Process(w, "rotation", laptop.inside(*command.split())).spawn()
     rotation.wait_log("Waiting for 1 of 1 agent", 60)
-    before = until("a leader", lambda: (now := status(laptop))["leader"] and now, 30)
+    before = until("a leader", lambda: (now := status(laptop)).get("leader") and now, 30)
     leader, = [node for node in nodes if node.name == before["leader"]]
     leader.run("systemctl kill -s KILL trefoil")
     until("a new term", lambda: status(laptop)["term"] > before["term"], 30)
