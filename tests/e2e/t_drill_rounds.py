@@ -2,6 +2,7 @@
 """A failover drill makes every voter lead, states its verdict, and says what it did not cover."""
 import json
 import os
+import re
 import signal
 
 from cluster import Cluster, entries
@@ -39,6 +40,15 @@ def leaders(result):
     return sorted({p["node"] for p in result["timeline"] if p["state"] == "leader"})
 
 
+def unreachable(result):
+    return sorted({p["node"] for p in result["timeline"] if p["state"] == "unreachable"})
+
+
+def await_unreachable(observer, *nodes):
+    until("%s notices the outage" % observer.name,
+          lambda: all(observer.member(n.name)["state"] == "unreachable" for n in nodes), 60)
+
+
 @test("drill-every-voter", limit=240)
 def every_voter(w):
     """In a new cluster, in which only the first node has an active CA, each voter leads in turn."""
@@ -58,9 +68,9 @@ def every_voter(w):
                                        "-output", "json")).spawn()
     same("how n1 ended", first.exit_code(60), -signal.SIGKILL)
     first.start()
-    same("exit status above -maxStall", drill.exit_code(90), 1)
-    result = result_of(drill)
-    check("max_stall_ms" in failed_criteria(result), "the stall is within 1 ms: %s" % result)
+    status, result = drill.exit_code(90), result_of(drill)
+    is_slow = result["stalled_ms"]["max"] > 1  # on a fast machine, the failover can fall between two writes
+    same("the verdict by -maxStall", (status, failed_criteria(result)), (1, ["max_stall_ms"]) if is_slow else (0, []))
     same("leaders", leaders(result), NAMES)
     same("outages", [(p["node"], p["begin_ms"]) for p in result["timeline"] if p["state"] == "down"],
          [("n1", result["rounds"][0]["begin_ms"])])
@@ -69,43 +79,70 @@ def every_voter(w):
 
 @test("drill-voter-fails", limit=240)
 def voter_fails(w):
-    """A voter that cannot lead fails the drill with its name. A drill that cannot start prints only the reason."""
-    cluster = three_voters(w)
-    page = os.path.join(w.dir, "report.html")
-    status, out, err = run([SERVER, "drill", "failover", "-kind", "kill", "-yes", "-report", page,
-                            "-socketPath", w.dir + "/none.sock"])
+    """A voter that goes down fails the drill with its name. The next drill skips that voter, and says so."""
+    cluster = Cluster(w, 5, steady=True)
+    until("five voters with a CA each", lambda: all(
+        s["survives"] == 2 and all(ca["state"] == "active" for ca in s["cas"])
+        for s in (n.status() for n in cluster.nodes)), 60)
+    first, page = cluster.nodes[0], os.path.join(w.dir, "report.html")
+    kill = "-kind", "kill", "-yes", "-rounds", "1", "-output", "json", "-report", page
+    status, out, err = run([SERVER, "drill", "failover", *kill, "-socketPath", w.dir + "/none.sock"])
     same("without a server: " + err, (status, out, len(err.splitlines()), os.path.exists(page)), (1, "", 1, False))
     has("the reason", err, "-kind kill must run on a voter's machine")
 
-    victim = cluster.follower()
-    others = [n for n in cluster.nodes if n is not victim]
-    drill = Process(w, "drill", command(others, "-rounds", "1000", "-output", "json", "-report", page),
-                    {"TREFOIL_SET": "drill.voter_ms=500"}).spawn()
-    until("the load runs", lambda: entries(others[0]), 30)
+    # The drill waits for the restart of n1. It then turns to the first voter that has not led.
+    first.cli("cluster", "transfer", first.name)
+    drill = Process(w, "drill", command([first], *kill), {"TREFOIL_SET": "drill.voter_ms=500"}).spawn()
+    same("how n1 ended", first.exit_code(60), -signal.SIGKILL)
+    leader = cluster.leader(60)
+    victim = next(n for n in cluster.up() if n is not leader)
     victim.stop()
+    first.start()
     same("exit status", drill.exit_code(90), 1)
     result = result_of(drill)
-    same("the voter and the criteria", (result["failed_voter"], failed_criteria(result)),
+    same("the voter and the criteria", (result["failed_voter"], failed_criteria(result)[:2]),
          (victim.name, ["rounds_completed", "failed_takeovers"]))
     with open(page, encoding="utf-8") as f:
         has("the report", f.read(), "Failover drill: failed", "voter %s cannot take over leadership" % victim.name)
-    same("entries left", entries(others[0]), {})
+    same("entries left", entries(first), {})
 
-
-@test("drill-voter-absent", limit=240)
-def voter_absent(w):
-    """Five voters tolerate a failure while one is down, so the drill skips that voter and says so."""
-    cluster = Cluster(w, 5, steady=True)
-    until("five voters", lambda: all(n.status()["survives"] == 2 for n in cluster.nodes), 60)
-    absent = cluster.follower()
-    others = [n for n in cluster.nodes if n is not absent]
-    absent.stop()
+    others = cluster.up()
     until("the others notice", lambda: all(n.status()["survives"] == 1 for n in others), 60)
-    out, err = failover(others, "-output", "json")
+    out, err = failover(others, "-rounds", "4", "-output", "json")
     result = json.loads(out)
     same("leaders and notes", (leaders(result), result["notes"]),
-         ([n.name for n in others], ["The drill skipped the voters that were not up: %s." % absent.name]))
-    has("the warning", err, "skips the voters that are not up: " + absent.name)
+         ([n.name for n in others], ["The drill skipped the voters that were not up: %s." % victim.name]))
+    check(victim.name in unreachable(result), "the timeline shows the absent voter: " + out)
+    has("the warning", err, "skips the voters that are not up: " + victim.name)
+
+
+@test("drill-quorum-lost", limit=240)
+def quorum_lost(w):
+    """The result names the lost voters and blames no other. The warnings say how to delete the test data."""
+    cluster = three_voters(w)
+    survivor, *lost = cluster.nodes
+    term = survivor.status()["term"]
+    drill = Process(w, "drill", command(cluster.nodes, "-rounds", "1000", "-output", "json"),
+                    {"TREFOIL_SET": "drill.round_ms=10000"}).spawn()
+    until("the first round is over", lambda: survivor.status()["term"] >= term + 2, 60)
+    drill.freeze()  # so that the drill sees both failures at once
+    for node in lost:
+        node.kill()
+    await_unreachable(survivor, *lost)
+    until("no leader", lambda: not survivor.status()["leader"], 60)
+    os.kill(drill.pid, signal.SIGCONT)
+    same("exit status", drill.exit_code(120), 1)
+    result = result_of(drill)
+    has("the reason", result["ended"], "lost its quorum (unreachable voters: n2, n3)")
+    same("the blamed voter and the outages", (result.get("failed_voter"), unreachable(result)), (None, ["n2", "n3"]))
+    check(result["given_up"] == 0 or result["stalled_ms"]["max"] >= 1000, "the outage is no stall: %s" % result)
+
+    for node in lost:
+        node.spawn()
+    until("a leader", lambda: survivor.status()["leader"], 60)
+    commands = [text.split() for text in re.findall(r"`trefoil ((?:entry|agent) .*?)`", drill.log())]
+    same("remedies", [words[1] for words in commands], ["show", "evict", "evict", "evict"])
+    has("the test entries", survivor.cli(*commands[0]), "drill:probe")
 
 
 @test("drill-replace-only-ca", limit=240, slow=True)

@@ -87,11 +87,11 @@ TEST(drill_page_escapes_and_shows_the_timeline)
 	report.nodes[report.n_nodes++] = (struct drill_node){ "n1", "/a<b", &waits, true };
 	report.nodes[report.n_nodes++] = (struct drill_node){ "n2", NULL, NULL, true };
 	drill_period_begin(&report, "n1", DRILL_LEADER, 0);
-	drill_period_end(&report, DRILL_LEADER, 500);
+	drill_period_end(&report, NULL, DRILL_LEADER, 500);
 	drill_period_begin(&report, "n1", DRILL_DOWN, 500);
 	drill_period_begin(&report, "n2", DRILL_LEADER, 700);
 	drill_period_begin(&report, "n2", DRILL_LEADER, 800);
-	drill_period_end(&report, DRILL_DOWN, 1100);
+	drill_period_end(&report, NULL, DRILL_DOWN, 1100);
 	report.length_ms = 2000;
 	drill_sum_up(&report);
 	CHECK_NUM(drill_time_in(&report, "n1", DRILL_DOWN), 600);
@@ -103,5 +103,37 @@ TEST(drill_page_escapes_and_shows_the_timeline)
 	assert_non_null(strstr(text, "\"down\" x=\"250.0\" width=\"300.0\""));
 	assert_non_null(strstr(text, "\"leads\" x=\"350.0\" width=\"650.0\""));
 	assert_non_null(strstr(text, "(300 ms) was outside the measured rounds"));
+	free(text);
+}
+
+TEST(drill_page_shows_outages_that_the_drill_did_not_cause)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	struct drill_round round = { .from = "n1", .begun = true, .begin_ms = 500 };
+	struct drill_report report = { arena, DRILL_TRANSFER, "example.org", 1, 2000, &round };
+	char *text;
+
+	report.unchecked = report.ended = "";
+	report.nodes[report.n_nodes++] = (struct drill_node){ "n1", .voter = true };
+	report.nodes[report.n_nodes++] = (struct drill_node){ "n2", .voter = true };
+	report.nodes[report.n_nodes++] = (struct drill_node){ "n3", .voter = true };
+	report.nodes[report.n_nodes++] = (struct drill_node){ "spare" };
+	drill_period_begin(&report, "spare", DRILL_UNREACHABLE, -700);
+	drill_period_begin(&report, "n2", DRILL_UNREACHABLE, 1000);
+	drill_period_end(&report, "n2", DRILL_UNREACHABLE, 2000);
+	drill_period_begin(&report, "n3", DRILL_UNREACHABLE, 3000);
+	assert_null(drill_lost_voters(&report));
+	drill_period_begin(&report, "n2", DRILL_UNREACHABLE, 1500); /* another member's last contact was earlier */
+	CHECK_STR(drill_lost_voters(&report), "n2, n3");
+	report.length_ms = 10000;
+	report.final_stall_ms = 7000;
+	drill_sum_up(&report);
+	CHECK_NUM(drill_time_in(&report, "spare", DRILL_UNREACHABLE), 10000);
+	CHECK_NUM(drill_time_in(&report, "n2", DRILL_UNREACHABLE), 9000);
+	text = page_of(&report);
+	assert_non_null(strstr(text, "\"down\" x=\"300.0\" width=\"700.0\""));
+	assert_non_null(strstr(text, ">never</td><td class=\"number\">9.0 s</td>"));
+	assert_non_null(strstr(text, "Writes stalled for 7000 ms, which exceeds the limit"));
+	assert_non_null(strstr(text, "<dd>not measured</dd>"));
 	free(text);
 }

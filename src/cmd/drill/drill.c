@@ -121,13 +121,18 @@ static enum code run_rounds(struct drill *drill, struct err *err)
 {
 	struct drill_report *report = &drill->report;
 	enum code rc = drill_warm_up(drill, err);
+	const char *lost;
 
 	if (rc != CODE_OK)
-		return err_wrap(err, rc, "cannot start the drill");
+		return rc == CODE_CANCELLED ? rc : err_wrap(err, rc, "cannot start the drill");
 	while (rc == CODE_OK && (int64_t)report->completed < report->wanted)
 		rc = drill_run_round(drill, err);
+	drill_survey(drill);
 	if (rc == CODE_OK)
 		return CODE_OK;
+	lost = drill_lost_voters(report);
+	if (lost != NULL)
+		(void)err_wrap(err, rc, "the cluster lost its quorum (unreachable voters: %s)", lost);
 	if (report->n == 0 && report->failed_voter == NULL &&
 	    (!report->rounds[0].begun || rc == CODE_PERMISSION_DENIED))
 		return rc == CODE_CANCELLED ? rc : err_wrap(err, rc, "cannot start the drill");
@@ -152,15 +157,19 @@ static void sum_up(struct drill *drill)
 
 static enum code run_drill(struct drill *drill, int64_t rate, struct err *err)
 {
+	struct drill_load_progress progress;
 	enum code rc;
 
 	TRY(start_load(drill, rate, err));
 	drill_list_nodes(drill);
 	rc = run_rounds(drill, err);
-	if (rc == CODE_OK)
+	if (rc == CODE_OK && drill->report.ended[0] == '\0') {
 		drill_load_stop(drill->load);
-	else
+	} else {
 		drill_load_abort(drill->load);
+		drill_load_progress(drill->load, &progress);
+		drill->report.final_stall_ms = progress.slowest_ms;
+	}
 	drill->report.length_ms = drill_now_ms(drill);
 	drill_verify_and_delete_entries(drill);
 	sum_up(drill);

@@ -26,18 +26,19 @@ struct drill_round {
 struct drill_node {
 	const char *name;
 	const char *address;             /* at which it got test load; NULL: it got none */
-	const struct drill_waits *waits; /* of the writes that it acknowledged; NULL without load */
+	const struct drill_waits *waits; /* of the writes that waited longest at this node; NULL without load */
 	bool voter;
 	bool absent; /* a voter that was not up at the start; the drill does not try to make it the leader */
 	bool led;    /* writes were acknowledged while it was the leader */
 };
 
-enum drill_state { DRILL_LEADER, DRILL_DOWN, DRILL_FROZEN };
+/* The drill's own signal makes a node down or frozen. A node is unreachable if another member reports that. */
+enum drill_state { DRILL_LEADER, DRILL_DOWN, DRILL_FROZEN, DRILL_UNREACHABLE, DRILL_STATES };
 
 struct drill_period {
 	const char *node;
 	enum drill_state state;
-	int64_t begin_ms, end_ms; /* end_ms is -1 until the period ends */
+	int64_t begin_ms, end_ms; /* end_ms is -1 while the period is open */
 };
 
 struct drill_report {
@@ -50,11 +51,12 @@ struct drill_report {
 	struct drill_round *rounds;     /* `wanted` of them; the one after the first `n` may have begun */
 	size_t n;                       /* rounds whose stall was measured */
 	size_t completed;               /* rounds after which the cluster was restored, too */
-	int64_t p50_ms, p99_ms, max_ms; /* of the rounds' stalls */
+	int64_t final_stall_ms;         /* if the drill ended early: of the writes since the last round began */
+	int64_t p50_ms, p99_ms, max_ms; /* of the rounds' stalls; max_ms includes final_stall_ms */
 
 	struct drill_node nodes[DRILL_TARGETS_MAX];
 	size_t n_nodes;
-	struct drill_period *periods; /* in the order of their beginnings */
+	struct drill_period *periods; /* in the order in which the drill noticed them */
 	size_t n_periods;
 	int64_t length_ms;
 
@@ -85,11 +87,14 @@ const char *drill_state_name(enum drill_state state);
 struct drill_node *drill_node_named(struct drill_report *report, const char *name); /* NULL: there is none */
 const struct drill_node *drill_next_to_lead(const struct drill_report *report);     /* NULL: no voter is left */
 void drill_add_note(struct drill_report *report, const char *text);
-/* Does nothing if the node is in that state already. A new leader ends the period of the previous one. */
+/* Does nothing if the node is in that state already. A new leader closes the period of the previous one. */
 void drill_period_begin(struct drill_report *report, const char *node, enum drill_state state, int64_t at_ms);
-void drill_period_end(struct drill_report *report, enum drill_state state, int64_t at_ms);
+/* With `node` NULL, closes the period of whichever node is in that state. */
+void drill_period_end(struct drill_report *report, const char *node, enum drill_state state, int64_t at_ms);
+/* If the voters that are not in an outage now are too few for a quorum, returns the others' names. Otherwise NULL. */
+const char *drill_lost_voters(const struct drill_report *report);
 int64_t drill_time_in(const struct drill_report *report, const char *node, enum drill_state state);
-void drill_sum_up(struct drill_report *report); /* computes the percentiles, and ends all periods at length_ms */
+void drill_sum_up(struct drill_report *report); /* computes the percentiles, and closes all periods at length_ms */
 size_t drill_criteria(const struct drill_report *report, struct drill_criterion out[DRILL_CRITERIA_MAX]);
 bool drill_passed(const struct drill_report *report);
 /* These return text in the report's arena. */

@@ -39,14 +39,26 @@ enum code drill_call(struct drill *drill, size_t at, const char *method, const v
 enum code drill_call_any(struct drill *drill, const char *method, const void *request,
 			 const ProtobufCMessageDescriptor *type, void **out, struct err *err)
 {
+	struct err answered = { 0 }; /* explains more than the failure to reach another target */
 	enum code rc = CODE_UNAVAILABLE;
 
 	for (size_t i = 0; i < drill->n; i++) {
-		rc = drill_call(drill, i, method, request, type, drill->arena, out, err);
-		if (rc != CODE_UNAVAILABLE)
-			break;
+		size_t at = (drill->preferred + i) % drill->n;
+		bool has_answer;
+
+		rc = drill_call(drill, at, method, request, type, drill->arena, out, err);
+		has_answer = drill->clients[at] != NULL;
+		if (rc != CODE_UNAVAILABLE && (rc != CODE_DEADLINE_EXCEEDED || has_answer)) {
+			drill->preferred = at;
+			return rc;
+		}
+		if (has_answer)
+			answered = *err;
 	}
-	return rc;
+	if (answered.code == CODE_OK)
+		return rc;
+	*err = answered;
+	return CODE_UNAVAILABLE;
 }
 
 enum code drill_status_of(struct drill *drill, size_t at, Pb__ClusterStatus **out, struct err *err)

@@ -20,6 +20,7 @@ struct drill {
 	struct drill_target targets[DRILL_TARGETS_MAX];
 	struct client *clients[DRILL_TARGETS_MAX];
 	size_t n;
+	size_t preferred;                 /* the target that answered last; a hung target then delays only one call */
 	const Pb__ClusterStatus *cluster; /* under test, as it was at the start */
 	const char *cluster_address;      /* of the node that reported `cluster` */
 	const char *socket;               /* of the local server */
@@ -28,6 +29,7 @@ struct drill {
 	char run[9];                      /* the random part of the test entries' IDs */
 	struct drill_load *load;
 	const char *leader;              /* the last one seen */
+	uint64_t term;                   /* of that leader */
 	size_t turns[DRILL_TARGETS_MAX]; /* for each of report.nodes: the round of its last turn, or 0 */
 	struct drill_report report;
 };
@@ -36,7 +38,7 @@ struct drill {
 void drill_sleep_ms(int64_t ms);
 enum code drill_call(struct drill *drill, size_t at, const char *method, const void *request,
 		     const ProtobufCMessageDescriptor *type, struct arena *arena, void **out, struct err *err);
-/* Calls the first target that is available. */
+/* Calls one target after the other, until one is available. */
 enum code drill_call_any(struct drill *drill, const char *method, const void *request,
 			 const ProtobufCMessageDescriptor *type, void **out, struct err *err);
 enum code drill_status_of(struct drill *drill, size_t at, Pb__ClusterStatus **out, struct err *err);
@@ -61,6 +63,9 @@ enum code drill_await_restart(struct drill *drill, struct err *err);
 /* drill_rounds.c */
 int64_t drill_now_ms(const struct drill *drill);
 void drill_see_leader(struct drill *drill, const char *name);
+/* Adds the leader and the unreachable members to the timeline. Returns the status of a target that knows the current
+ * leader, or NULL. */
+const Pb__ClusterStatus *drill_survey(struct drill *drill);
 void drill_begin_round(struct drill *drill, struct drill_round *round);
 enum code drill_warm_up(struct drill *drill, struct err *err);
 enum code drill_run_round(struct drill *drill, struct err *err);

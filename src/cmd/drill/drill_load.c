@@ -23,6 +23,7 @@ enum {
 	CALL_MS = 12 * 1000, /* an attempt: a node waits 10 s for a leader (V7) */
 	CONNECT_MS = 1000,
 	GIVE_UP_MS = 60 * 1000, /* a write */
+	ABORT_MS = 1000,        /* a write, if the drill has failed */
 	AGAIN_MS = 10,
 	DOWN_MS = 500, /* a node that did not take the connection is passed over for so long */
 	MINT_MS = 100,
@@ -186,25 +187,31 @@ static enum code try_write(struct worker *worker, unsigned target, uint64_t n, b
 	return rc;
 }
 
-/* Returns the target that acknowledged the write, or -1. */
-static int write_until_acknowledged(struct worker *worker, uint64_t n)
+/* Returns whether the write was acknowledged. *slowest is the target at which it waited longest, so that the report
+ * shows a hung node as slow, and not the node that took the write afterward. */
+static bool write_until_acknowledged(struct worker *worker, uint64_t n, unsigned *slowest)
 {
 	struct drill_load *load = worker->load;
-	int64_t end_ms = clock_mono_ms() + GIVE_UP_MS;
-	unsigned target = worker->number;
+	int64_t waited_ms[DRILL_TARGETS_MAX] = { 0 }, began_ms = clock_mono_ms();
+	unsigned target = *slowest = worker->number;
 	bool again = false;
 
-	while (clock_mono_ms() < end_ms && !load->aborted) {
-		if (client_to(worker, target) != NULL) {
-			if (try_write(worker, target, n, again) == CODE_OK)
-				return (int)target;
-			again = true;
-		}
+	while (clock_mono_ms() - began_ms < (load->aborted ? ABORT_MS : GIVE_UP_MS)) {
+		int64_t attempt_ms = clock_mono_ms();
+		bool is_connected = client_to(worker, target) != NULL;
+		bool is_done = is_connected && try_write(worker, target, n, again) == CODE_OK;
+
+		waited_ms[target] += clock_mono_ms() - attempt_ms;
+		if (waited_ms[target] + is_done > waited_ms[*slowest])
+			*slowest = target;
+		if (is_done)
+			return true;
+		again |= is_connected;
 		target = (target + 1) % load->options.n;
 		if (target == worker->number)
 			nanosleep(&(struct timespec){ 0, AGAIN_MS * 1000000 }, NULL);
 	}
-	return -1;
+	return false;
 }
 
 static uint64_t begin_write(struct worker *worker)
@@ -224,17 +231,15 @@ static uint64_t begin_write(struct worker *worker)
 	return n;
 }
 
-static void end_write(struct worker *worker, uint64_t n, int target)
+static void end_write(struct worker *worker, uint64_t n, bool acknowledged, unsigned target)
 {
 	struct drill_load *load = worker->load;
-	bool acknowledged = target >= 0;
 	int64_t took_ms;
 
 	pthread_mutex_lock(&load->lock);
 	took_ms = clock_mono_ms() - worker->waiting_since_ms;
 	if (worker->waiting_since_ms >= load->began_ms)
-		drill_waits_add(&load->waits[acknowledged ? (unsigned)target : worker->number],
-				worker->waiting_since_ms - load->began_ms, took_ms);
+		drill_waits_add(&load->waits[target], worker->waiting_since_ms - load->began_ms, took_ms);
 	worker->waiting_since_ms = 0;
 	worker->acknowledged[n] = acknowledged;
 	load->result.writes += acknowledged;
@@ -253,6 +258,8 @@ static void *write_all(void *arg)
 
 	for (;;) {
 		int64_t now_ms = clock_mono_ms();
+		bool acknowledged;
+		unsigned slowest;
 		uint64_t n;
 
 		if (!pause_for(load, next_ms > now_ms ? next_ms - now_ms : 0))
@@ -260,7 +267,8 @@ static void *write_all(void *arg)
 		now_ms = clock_mono_ms();
 		next_ms = next_ms + every_ms > now_ms ? next_ms + every_ms : now_ms;
 		n = begin_write(worker);
-		end_write(worker, n, write_until_acknowledged(worker, n));
+		acknowledged = write_until_acknowledged(worker, n, &slowest);
+		end_write(worker, n, acknowledged, slowest);
 	}
 }
 

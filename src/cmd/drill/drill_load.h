@@ -37,7 +37,7 @@ struct drill_load_options {
 };
 enum code drill_load_start(const struct drill_load_options *options, struct drill_load **out, struct err *err);
 void drill_load_stop(struct drill_load *load);  /* waits until the pending writes are acknowledged or time out */
-void drill_load_abort(struct drill_load *load); /* the same, but does not retry them */
+void drill_load_abort(struct drill_load *load); /* the same, but they time out after a second */
 void drill_load_free(struct drill_load *load);  /* stops it first; NULL is fine */
 
 /* Restarts the clock, and forgets the latencies so far. The first writes also wait for their connections. */
@@ -66,7 +66,7 @@ struct drill_load_result {
 };
 void drill_load_result(struct drill_load *load, struct drill_load_result *out);
 bool drill_load_acknowledged(struct drill_load *load, unsigned writer, uint64_t n); /* after the stop */
-/* The latencies of the writes that the target acknowledged. Valid after the stop, until the load is freed. */
+/* The latencies of the writes that waited longest at the target. Valid after the stop, until the load is freed. */
 const struct drill_waits *drill_load_waits(const struct drill_load *load, unsigned target);
 
 #endif

@@ -208,7 +208,7 @@ enum code drill_await_restart(struct drill *drill, struct err *err)
 			continue;
 		self = drill_find_member(status, drill->local);
 		if (self != NULL && strcmp(self->state, "up") == 0) {
-			drill_period_end(&drill->report, DRILL_DOWN, drill_now_ms(drill));
+			drill_period_end(&drill->report, NULL, DRILL_DOWN, drill_now_ms(drill));
 			return CODE_OK;
 		}
 	}

@@ -10,8 +10,9 @@ static const char style[] =
 #include "report.css.h"
 	;
 
-/* A plot is WIDTH units wide and 100 units high. Bars stand on FLOOR, and the scale ends at ROOF. */
-enum { WIDTH = 1000, FLOOR = 99, ROOF = 4, TICKS_MAX = 8, LAST_TICK = 970, ROUND_LABELS_MAX = 20, LABEL_WIDTH = 55 };
+/* A plot is WIDTH units wide and 100 units high. Bars stand on FLOOR, and the top of the scale is at ROOF. */
+enum { WIDTH = 1000, FLOOR = 99, ROOF = 4, TICKS_MAX = 8, LAST_TICK = 970 };
+enum { ROUND_LABELS_MAX = 20, ROUND_LABEL_WIDTH = 30, LETTER_WIDTH = 10 };
 
 /* For text between tags, not for attributes. */
 static void put_escaped(FILE *out, const char *text)
@@ -46,6 +47,21 @@ static int64_t round_up(int64_t value)
 static double seconds(int64_t ms)
 {
 	return (double)ms / 1000;
+}
+
+/* The labels of a chart have no space for five digits. */
+static const char *short_time(const struct drill_report *report, int64_t ms)
+{
+	return ms < 10000 ? arena_printf(report->arena, "%" PRId64 " ms", ms)
+			  : arena_printf(report->arena, "%.0f s", seconds(ms));
+}
+
+static bool has_state(const struct drill_report *report, enum drill_state state)
+{
+	for (size_t i = 0; i < report->n_periods; i++)
+		if (report->periods[i].state == state)
+			return true;
+	return false;
 }
 
 static bool signals(const struct drill_report *report)
@@ -106,12 +122,13 @@ static void put_figures(FILE *out, const struct drill_report *report)
 		led += report->nodes[i].voter && report->nodes[i].led;
 	}
 	fprintf(out,
-		"<dl class=\"facts\">\n<div><dt>Median write stall</dt><dd>%" PRId64 " ms</dd></div>\n"
+		"<dl class=\"facts\">\n<div><dt>Median write stall</dt><dd>%s</dd></div>\n"
 		"<div><dt>Voters that led</dt><dd>%zu of %zu</dd></div>\n"
 		"<div><dt>Writes acknowledged</dt><dd>%" PRIu64 "</dd></div>\n"
 		"<div><dt>X509-SVIDs issued</dt><dd>%" PRIu64 "</dd></div>\n"
 		"<div><dt>Agent renewals</dt><dd>%" PRIu64 "</dd></div>\n</dl>\n",
-		report->p50_ms, led, voters, report->load.writes, report->load.svids, report->load.renewals);
+		report->n > 0 ? short_time(report, report->p50_ms) : "not measured", led, voters, report->load.writes,
+		report->load.svids, report->load.renewals);
 }
 
 static void put_criteria(FILE *out, const struct drill_report *report)
@@ -148,7 +165,7 @@ static double x_of(const struct drill_report *report, int64_t ms)
 
 static const char *class_of(enum drill_state state)
 {
-	return state == DRILL_LEADER ? "leads" : drill_state_name(state);
+	return state == DRILL_LEADER ? "leads" : state == DRILL_FROZEN ? "frozen" : "down";
 }
 
 static void put_band(FILE *out, const struct drill_report *report, const char *class, int64_t begin_ms, int64_t end_ms)
@@ -184,12 +201,18 @@ static void begin_plot(FILE *out, const char *class)
 
 static void put_round_labels(FILE *out, const struct drill_report *report)
 {
-	int64_t step = round_up((report->wanted + ROUND_LABELS_MAX - 1) / ROUND_LABELS_MAX);
+	int64_t step = round_up(((int64_t)report->n + ROUND_LABELS_MAX - 1) / ROUND_LABELS_MAX);
+	double free_from = 0; /* after a long outage, the earlier rounds are close together */
 
 	fputs("<div class=\"lane\"><small>Round</small><div class=\"time marks\">", out);
-	for (int64_t i = step - 1; has_begun(report, i); i += step)
-		fprintf(out, "<span style=\"left:%.1f%%\">%" PRId64 "</span>",
-			x_of(report, report->rounds[i].begin_ms) * 100 / WIDTH, i + 1);
+	for (int64_t i = step - 1; has_begun(report, i); i += step) {
+		double x = x_of(report, report->rounds[i].begin_ms);
+
+		if (x < free_from)
+			continue;
+		fprintf(out, "<span style=\"left:%.1f%%\">%" PRId64 "</span>", x * 100 / WIDTH, i + 1);
+		free_from = x + ROUND_LABEL_WIDTH;
+	}
 	fputs("</div></div>\n", out);
 }
 
@@ -227,10 +250,11 @@ static void put_states(FILE *out, const struct drill_report *report, const struc
 	for (size_t i = 0; i < report->n_periods; i++) {
 		const struct drill_period *period = &report->periods[i];
 		double x = x_of(report, period->begin_ms), width = x_of(report, period->end_ms) - x;
+		const char *label = drill_state_name(period->state);
 
-		if (strcmp(period->node, node->name) == 0 && width >= LABEL_WIDTH)
+		if (strcmp(period->node, node->name) == 0 && width >= LETTER_WIDTH * (double)strlen(label))
 			fprintf(out, "<span style=\"left:%.1f%%;width:%.1f%%\">%s</span>", x * 100 / WIDTH,
-				width * 100 / WIDTH, drill_state_name(period->state));
+				width * 100 / WIDTH, label);
 	}
 	fputs("</div></div>\n", out);
 }
@@ -248,6 +272,8 @@ static void put_timeline(FILE *out, const struct drill_report *report)
 		put_key(out, "down", "Down, from the signal until the node has rejoined");
 	if (report->kind == DRILL_REPLACE)
 		put_key(out, "frozen", "Frozen");
+	if (has_state(report, DRILL_UNREACHABLE))
+		put_key(out, "down", "Unreachable, for a reason other than the drill");
 	put_key(out, "fault", "Failover in progress");
 	if (report->kind != DRILL_TRANSFER)
 		fputs("<br>Between the rounds, the drill transfers leadership so that every voter leads.", out);
@@ -267,7 +293,7 @@ static void put_bars(FILE *out, const struct drill_report *report, const struct 
 static void put_latency(FILE *out, const struct drill_report *report, const struct drill_node *node, int64_t top_ms)
 {
 	put_text(out, "<div class=\"lane\"><div><strong>", node->name, "</strong>");
-	fprintf(out, "<small>slowest write %" PRId64 " ms</small></div>", node->waits->worst_ms);
+	fprintf(out, "<small>slowest write %s</small></div>", short_time(report, node->waits->worst_ms));
 	begin_plot(out, "plot");
 	put_failovers(out, report);
 	for (size_t i = 0; i < report->n_periods; i++) {
@@ -278,7 +304,7 @@ static void put_latency(FILE *out, const struct drill_report *report, const stru
 	}
 	fprintf(out, "<line class=\"rule\" x1=\"0\" x2=\"%d\" y1=\"%d\" y2=\"%d\"/>", WIDTH, ROOF, ROOF);
 	put_bars(out, report, node->waits, top_ms);
-	fprintf(out, "</svg><span class=\"scale\">%" PRId64 " ms</span></div></div>\n", top_ms);
+	fprintf(out, "</svg><span class=\"scale\">%s</span></div></div>\n", short_time(report, top_ms));
 }
 
 static void put_latencies(FILE *out, const struct drill_report *report)
@@ -295,8 +321,8 @@ static void put_latencies(FILE *out, const struct drill_report *report)
 			put_latency(out, report, &report->nodes[i], round_up(slowest_ms));
 	put_time_axis(out, report);
 	fputs("<figcaption>", out);
-	put_key(out, "late", "Time until the node acknowledged a write, including attempts on other nodes");
-	if (signals(report))
+	put_key(out, "late", "Latency of a write with its retries, shown at the node where it waited longest");
+	if (signals(report) || has_state(report, DRILL_UNREACHABLE))
 		put_key(out, "down faint", "Down");
 	put_key(out, "fault", "Failover in progress");
 	fputs("</figcaption>\n</figure>\n<p>The <em>write stall</em> of a round is the latency of the slowest write "
@@ -313,8 +339,10 @@ static void put_latencies(FILE *out, const struct drill_report *report)
 
 static void put_change(FILE *out, const char *from, const char *to)
 {
-	put_text(out, "<td class=\"text\">", from, " → ");
-	put_text(out, "", to, "</td>");
+	bool is_same = strcmp(from, to) == 0;
+
+	put_text(out, "<td class=\"text\">", from, is_same ? " (no change)" : " → ");
+	put_text(out, "", is_same ? "" : to, "</td>");
 }
 
 /* The cell for the time for which the round's signal took the server down. */
@@ -369,16 +397,18 @@ static void put_time_cell(FILE *out, int64_t ms)
 
 static void put_node_table(FILE *out, const struct drill_report *report)
 {
-	enum drill_state outage = report->kind == DRILL_REPLACE ? DRILL_FROZEN : DRILL_DOWN;
-
 	fprintf(out,
 		"<h2>Nodes</h2>\n<div class=\"wide\"><table><tr><th>Node</th><th>Voter</th>"
 		"<th class=\"number\">Leader for</th><th class=\"number\">%s for</th><th>Address</th></tr>\n",
-		outage == DRILL_FROZEN ? "Frozen" : "Down");
+		report->kind == DRILL_REPLACE ? "Frozen or down" : "Down");
 	for (const struct drill_node *node = report->nodes; node < report->nodes + report->n_nodes; node++) {
+		int64_t down_ms = 0;
+
+		for (enum drill_state state = DRILL_DOWN; state < DRILL_STATES; state++)
+			down_ms += drill_time_in(report, node->name, state);
 		put_text(out, "<tr><td>", node->name, node->voter ? "</td><td>yes</td>" : "</td><td>no</td>");
 		put_time_cell(out, drill_time_in(report, node->name, DRILL_LEADER));
-		put_time_cell(out, drill_time_in(report, node->name, outage));
+		put_time_cell(out, down_ms);
 		put_text(out, "<td class=\"text\">", node->address != NULL ? node->address : "no test load",
 			 "</td></tr>\n");
 	}
@@ -398,7 +428,8 @@ void drill_print_html(FILE *out, const struct drill_report *report)
 	put_criteria(out, report);
 	put_timeline(out, report);
 	put_latencies(out, report);
-	put_round_table(out, report);
+	if (report->n > 0)
+		put_round_table(out, report);
 	put_node_table(out, report);
 	fputs("</main></body></html>\n", out);
 }

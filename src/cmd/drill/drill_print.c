@@ -5,6 +5,7 @@
 #include "cmd/drill/drill.h"
 
 #include <inttypes.h>
+#include <string.h>
 
 /* --- JSON --- */
 
@@ -131,28 +132,26 @@ static void print_leaders(FILE *out, const struct drill_report *report)
 		fprintf(out, " (%s did not lead)\n", printable(others));
 }
 
-static void print_downtime(FILE *out, const struct drill_report *report)
+static void print_downtime(FILE *out, const struct drill_report *report, const char *node, enum drill_state state)
 {
-	const struct drill_period *longest = NULL;
+	int64_t longest_ms = 0;
 	size_t n = 0;
 
-	for (size_t i = 0; i < report->n_periods; i++) {
-		const struct drill_period *period = &report->periods[i];
-
-		if (period->state == DRILL_LEADER)
+	for (const struct drill_period *p = report->periods; p < report->periods + report->n_periods; p++) {
+		if (p->state != state || strcmp(p->node, node) != 0)
 			continue;
 		n++;
-		if (longest == NULL || period->end_ms - period->begin_ms > longest->end_ms - longest->begin_ms)
-			longest = period;
+		if (p->end_ms - p->begin_ms > longest_ms)
+			longest_ms = p->end_ms - p->begin_ms;
 	}
-	if (longest == NULL)
+	if (n == 0)
 		return;
-	fprintf(out, "Downtime         : %s was %s ", printable(longest->node), drill_state_name(longest->state));
+	fprintf(out, "Downtime         : %s was %s ", printable(node), drill_state_name(state));
 	if (n > 1)
 		fprintf(out, "%zu times, for up to ", n);
 	else
 		fputs("for ", out);
-	fprintf(out, "%" PRId64 " ms\n", longest->end_ms - longest->begin_ms);
+	fprintf(out, "%" PRId64 " ms\n", longest_ms);
 }
 
 void drill_print_pretty(FILE *out, const struct drill_report *report)
@@ -166,7 +165,9 @@ void drill_print_pretty(FILE *out, const struct drill_report *report)
 	fprintf(out, "Rounds           : %zu of %" PRId64 " (%s)\n", report->n, report->wanted,
 		drill_kind_name(report->kind));
 	print_leaders(out, report);
-	print_downtime(out, report);
+	for (size_t i = 0; i < report->n_nodes; i++)
+		for (enum drill_state state = DRILL_DOWN; state < DRILL_STATES; state++)
+			print_downtime(out, report, report->nodes[i].name, state);
 	fprintf(out, "Stall of writes  : p50 %" PRId64 " ms, p99 %" PRId64 " ms, max %" PRId64 " ms\n", report->p50_ms,
 		report->p99_ms, report->max_ms);
 	fprintf(out, "Writes           : %" PRIu64 " acknowledged, %" PRIu64 " timed out\n", report->load.writes,

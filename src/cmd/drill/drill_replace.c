@@ -66,16 +66,16 @@ static enum code wait_repair(struct drill *drill, const Pb__ClusterStatus *befor
 {
 	int64_t began_ms = clock_mono_ms(), limit_s = before->replace_after_s + RESTART_MS / 1000;
 
-	for (size_t at = 0; clock_mono_ms() < began_ms + limit_s * 1000; at = (at + 1) % drill->n) {
-		Pb__ClusterStatus *now;
+	while (clock_mono_ms() < began_ms + limit_s * 1000) {
+		const Pb__ClusterStatus *now;
 
-		if (interrupted())
-			return err_set(err, CODE_CANCELLED, "interrupted");
 		drill_sleep_ms(POLL_MS * 5);
-		if (drill_status_of(drill, at, &now, err) != CODE_OK || now->leader[0] == '\0' ||
-		    strcmp(now->leader, before->node) == 0)
+		now = drill_survey(drill);
+		/* Once the spare votes, only a finished round gives the vote back. */
+		if (interrupted() && (now == NULL || new_voter(before, now) == NULL))
+			return err_set(err, CODE_CANCELLED, "interrupted");
+		if (now == NULL || strcmp(now->leader, before->node) == 0)
 			continue;
-		drill_see_leader(drill, now->leader);
 		if (round->to == NULL)
 			round->elected_ms =
 				strcmp(now->leader, round->from) == 0 ? round->begin_ms : drill_now_ms(drill);
@@ -105,12 +105,14 @@ enum code drill_freeze_local(struct drill *drill, struct drill_round *round, str
 		     drill->socket, before->replace_after_s);
 	drill_begin_round(drill, round);
 	TRY(drill_freeze(pid, &freeze, err));
-	if (strcmp(before->leader, before->node) == 0)
-		drill_period_end(&drill->report, DRILL_LEADER, round->begin_ms);
+	if (strcmp(before->leader, before->node) == 0) {
+		drill_period_end(&drill->report, NULL, DRILL_LEADER, round->begin_ms);
+		drill->term = before->term + 1; /* the others still name the frozen leader for a moment */
+	}
 	drill_period_begin(&drill->report, before->node, DRILL_FROZEN, round->begin_ms);
 	rc = wait_repair(drill, before, round, err);
 	drill_thaw(&freeze);
-	drill_period_end(&drill->report, DRILL_FROZEN, drill_now_ms(drill));
+	drill_period_end(&drill->report, NULL, DRILL_FROZEN, drill_now_ms(drill));
 	return rc;
 }
 

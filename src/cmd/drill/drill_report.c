@@ -18,7 +18,9 @@ const char *drill_kind_name(enum drill_kind kind)
 
 const char *drill_state_name(enum drill_state state)
 {
-	return state == DRILL_LEADER ? "leader" : state == DRILL_DOWN ? "down" : "frozen";
+	static const char *const names[DRILL_STATES] = { "leader", "down", "frozen", "unreachable" };
+
+	return names[state];
 }
 
 struct drill_node *drill_node_named(struct drill_report *report, const char *name)
@@ -45,32 +47,57 @@ void drill_add_note(struct drill_report *report, const char *text)
 
 /* --- the timeline --- */
 
-/* At most one period of each state is open. */
-static struct drill_period *open_period(struct drill_report *report, enum drill_state state)
+/* The latest period of the node, or with NULL of any node. */
+static struct drill_period *last_period(const struct drill_report *report, const char *node, enum drill_state state)
 {
 	for (size_t i = report->n_periods; i-- > 0;)
-		if (report->periods[i].state == state)
-			return report->periods[i].end_ms < 0 ? &report->periods[i] : NULL;
+		if (report->periods[i].state == state && (node == NULL || strcmp(report->periods[i].node, node) == 0))
+			return &report->periods[i];
 	return NULL;
 }
 
-void drill_period_end(struct drill_report *report, enum drill_state state, int64_t at_ms)
+static bool is_open(const struct drill_period *period)
 {
-	struct drill_period *period = open_period(report, state);
+	return period != NULL && period->end_ms < 0;
+}
 
-	if (period != NULL)
+void drill_period_end(struct drill_report *report, const char *node, enum drill_state state, int64_t at_ms)
+{
+	struct drill_period *period = last_period(report, node, state);
+
+	if (is_open(period))
 		period->end_ms = at_ms;
 }
 
 void drill_period_begin(struct drill_report *report, const char *node, enum drill_state state, int64_t at_ms)
 {
-	const struct drill_period *period = open_period(report, state);
+	const struct drill_period *last = last_period(report, node, state);
+	int64_t earliest_ms = last != NULL ? last->end_ms : 0; /* an outage is dated back to the last contact */
 
-	if (period != NULL && strcmp(period->node, node) == 0)
+	if (is_open(last))
 		return;
-	drill_period_end(report, state, at_ms);
+	if (state == DRILL_LEADER)
+		drill_period_end(report, NULL, state, at_ms);
 	report->periods = arena_grow(report->arena, report->periods, report->n_periods, sizeof *report->periods);
-	report->periods[report->n_periods++] = (struct drill_period){ node, state, at_ms, -1 };
+	report->periods[report->n_periods++] =
+		(struct drill_period){ node, state, at_ms > earliest_ms ? at_ms : earliest_ms, -1 };
+}
+
+const char *drill_lost_voters(const struct drill_report *report)
+{
+	const char *names[DRILL_TARGETS_MAX];
+	size_t voters = 0, n = 0;
+
+	for (const struct drill_node *node = report->nodes; node < report->nodes + report->n_nodes; node++) {
+		bool is_lost = false;
+
+		for (enum drill_state state = DRILL_DOWN; state < DRILL_STATES; state++)
+			is_lost |= is_open(last_period(report, node->name, state));
+		voters += node->voter;
+		if (node->voter && is_lost)
+			names[n++] = node->name;
+	}
+	return 2 * n >= voters ? strings_join(report->arena, names, n, ", ") : NULL;
 }
 
 int64_t drill_time_in(const struct drill_report *report, const char *node, enum drill_state state)
@@ -112,6 +139,8 @@ void drill_sum_up(struct drill_report *report)
 	report->p99_ms = percentile(stalls, report->n, 99);
 	report->max_ms = percentile(stalls, report->n, 100);
 	free(stalls);
+	if (report->final_stall_ms > report->max_ms)
+		report->max_ms = report->final_stall_ms;
 	for (size_t i = 0; i < report->n_periods; i++)
 		if (report->periods[i].end_ms < 0)
 			report->periods[i].end_ms = report->length_ms;

@@ -20,6 +20,7 @@
 #include <string.h>
 
 enum { SETTLE_MS = 300, ROUND_MS = 30 * 1000, VOTER_MS = 15 * 1000 };
+enum { OVERDUE_MS = 1000 }; /* after so long, a wait looks for outages, and Ctrl-C need not let the round finish */
 
 int64_t drill_now_ms(const struct drill *drill)
 {
@@ -36,27 +37,94 @@ void drill_see_leader(struct drill *drill, const char *name)
 	drill_period_begin(&drill->report, name, DRILL_LEADER, drill_now_ms(drill));
 }
 
-/* Waits until a target reports a leader in a later term than `term`. */
-static enum code await_leader(struct drill *drill, uint64_t term, Pb__ClusterStatus **out, struct err *err)
+/* The local server is left out, because the drill records the outages that it causes itself. */
+static void note_outages(struct drill *drill, const Pb__ClusterStatus *status)
 {
-	int64_t end_ms = clock_mono_ms() + ROUND_MS;
+	struct drill_report *report = &drill->report;
+	int64_t now_ms = drill_now_ms(drill);
 
-	for (; clock_mono_ms() < end_ms; drill_sleep_ms(POLL_MS))
-		for (size_t i = 0; i < drill->n; i++)
-			if (drill_status_of(drill, i, out, err) == CODE_OK && (*out)->leader[0] != '\0' &&
-			    (*out)->term > term)
-				return CODE_OK;
-	return err_set(err, CODE_UNAVAILABLE, "no new leader was elected within %d s", ROUND_MS / 1000);
+	for (const struct drill_node *node = report->nodes; node < report->nodes + report->n_nodes; node++) {
+		const Pb__ClusterMember *member = drill_find_member(status, node->name);
+
+		if (member == NULL || (drill->local != NULL && strcmp(node->name, drill->local) == 0))
+			continue;
+		if (strcmp(member->state, "unreachable") != 0)
+			drill_period_end(report, node->name, DRILL_UNREACHABLE, now_ms);
+		else if (member->last_contact_ms >= 0)
+			drill_period_begin(report, node->name, DRILL_UNREACHABLE, now_ms - member->last_contact_ms);
+		else if (node->absent) /* otherwise the target has just restarted, and is still connecting */
+			drill_period_begin(report, node->name, DRILL_UNREACHABLE, 0);
+	}
+}
+
+/* Returns the status of a target that knows a leader of `term` or later, or NULL. */
+static const Pb__ClusterStatus *survey(struct drill *drill, uint64_t term)
+{
+	const Pb__ClusterStatus *leaderless = NULL;
+	size_t first = drill->preferred;
+	bool any_has_leader = false;
+
+	for (size_t i = 0; i < drill->n; i++) {
+		size_t at = (first + i) % drill->n;
+		Pb__ClusterStatus *status;
+		struct err ignored;
+
+		if (drill_status_of(drill, at, &status, &ignored) != CODE_OK)
+			continue;
+		drill->preferred = at;
+		if (status->leader[0] == '\0') {
+			leaderless = status;
+			continue;
+		}
+		any_has_leader = true;
+		if (status->term < term)
+			continue;
+		drill->term = status->term;
+		drill_see_leader(drill, status->leader);
+		note_outages(drill, status);
+		return status;
+	}
+	if (leaderless != NULL && !any_has_leader) {
+		drill_period_end(&drill->report, NULL, DRILL_LEADER, drill_now_ms(drill));
+		note_outages(drill, leaderless);
+	}
+	return NULL;
+}
+
+const Pb__ClusterStatus *drill_survey(struct drill *drill)
+{
+	return survey(drill, drill->term);
+}
+
+static int64_t round_ms(void)
+{
+	return fault_number("drill.round_ms", ROUND_MS);
+}
+
+/* Waits until a target reports a leader of `term` or later. */
+static enum code await_leader(struct drill *drill, uint64_t term, const Pb__ClusterStatus **out, struct err *err)
+{
+	const int64_t begin_ms = clock_mono_ms();
+
+	while ((*out = survey(drill, term)) == NULL) {
+		int64_t waited_ms = clock_mono_ms() - begin_ms;
+
+		if (waited_ms > OVERDUE_MS && interrupted())
+			return err_set(err, CODE_CANCELLED, "interrupted");
+		if (waited_ms > round_ms())
+			return err_set(err, CODE_UNAVAILABLE, "no new leader was elected within %" PRId64 " s",
+				       round_ms() / 1000);
+		drill_sleep_ms(POLL_MS);
+	}
+	return CODE_OK;
 }
 
 /* The cluster can also hold an election that the drill did not cause. */
 static enum code refresh_leader(struct drill *drill, struct err *err)
 {
-	Pb__ClusterStatus *status;
+	const Pb__ClusterStatus *status;
 
-	TRY(await_leader(drill, 0, &status, err));
-	drill_see_leader(drill, status->leader);
-	return CODE_OK;
+	return await_leader(drill, drill->term, &status, err);
 }
 
 /* Waits until the writes that are pending now have finished, and one more for each target has been acknowledged. */
@@ -79,8 +147,16 @@ static enum code await_writes(struct drill *drill, int64_t *slowest_ms, struct e
 		if (now.acknowledged == 0 && now.rejection.code != CODE_OK)
 			return err_set(err, now.rejection.code, "the cluster rejects the test entries: %s",
 				       now.rejection.text);
-		if (waited_ms > ROUND_MS)
-			return err_set(err, CODE_UNAVAILABLE, "writes did not resume within %d s", ROUND_MS / 1000);
+		if (waited_ms > round_ms())
+			return err_set(err, CODE_UNAVAILABLE, "writes did not resume within %" PRId64 " s",
+				       round_ms() / 1000);
+		if (waited_ms <= OVERDUE_MS)
+			continue;
+		if (interrupted())
+			return err_set(err, CODE_CANCELLED, "interrupted");
+		if (drill->leader != NULL) /* the timeline begins after the warm-up */
+			drill_survey(drill);
+		drill_sleep_ms(POLL_MS * 5);
 	}
 	if (slowest_ms != NULL)
 		*slowest_ms = now.slowest_ms;
@@ -94,8 +170,10 @@ enum code drill_warm_up(struct drill *drill, struct err *err)
 {
 	TRY(await_writes(drill, NULL, err));
 	drill_load_end_warm_up(drill->load);
+	drill_load_measure(drill->load);
 	TRY(refresh_leader(drill, err));
-	drill->report.periods[0].begin_ms = 0;
+	for (size_t i = 0; i < drill->report.n_periods; i++)
+		drill->report.periods[i].begin_ms = 0;
 	return await_writes(drill, NULL, err); /* shows the normal latency before the first round */
 }
 
@@ -108,9 +186,9 @@ static enum code await_voter(struct drill *drill, const char *name, struct err *
 
 	for (;; drill_sleep_ms(POLL_MS * 5)) {
 		const Pb__ClusterMember *member;
-		Pb__ClusterStatus *status;
+		const Pb__ClusterStatus *status;
 
-		TRY(await_leader(drill, 0, &status, err));
+		TRY(await_leader(drill, drill->term, &status, err));
 		member = drill_find_member(status, name);
 		if (member == NULL || !member->voter)
 			return err_set(err, CODE_FAILED_PRECONDITION, "it is no longer a voter");
@@ -123,10 +201,13 @@ static enum code await_voter(struct drill *drill, const char *name, struct err *
 	}
 }
 
-/* Attributes a failure to the voter, unless the drill itself was interrupted or denied. */
+/* Attributes a failure to the voter, unless the drill was interrupted or denied, or no voter could have led. */
 static enum code blame(struct drill *drill, const char *name, enum code rc, struct err *err)
 {
 	if (rc == CODE_OK || rc == CODE_CANCELLED || rc == CODE_PERMISSION_DENIED || rc == CODE_UNAUTHENTICATED)
+		return rc;
+	drill_survey(drill);
+	if (drill_lost_voters(&drill->report) != NULL)
 		return rc;
 	drill->report.failed_voter = name;
 	return err_wrap(err, rc, "voter %s cannot take over leadership", name);
@@ -141,11 +222,11 @@ static enum code transfer(struct drill *drill, const char *to, uint64_t *term, s
 
 	request.name = to != NULL ? to : "";
 	request.step_down = to == NULL;
-	drill_period_end(&drill->report, DRILL_LEADER, drill_now_ms(drill));
+	drill_period_end(&drill->report, NULL, DRILL_LEADER, drill_now_ms(drill));
 	TRY(drill_call_any(drill, SERVICE "Transfer", &request, &pb__cluster_transferred__descriptor, &answer, err));
 	done = answer;
 	drill_see_leader(drill, done->leader);
-	*term = done->term;
+	*term = drill->term = done->term;
 	return CODE_OK;
 }
 
@@ -233,6 +314,7 @@ static enum code fail_by_step_down(struct drill *drill, struct drill_round *roun
 static enum code fail_by_signal(struct drill *drill, struct drill_round *round, struct err *err)
 {
 	bool kills = drill->report.kind == DRILL_KILL;
+	const Pb__ClusterStatus *after;
 	Pb__ClusterStatus *status;
 
 	TRY(make_leader(drill, drill->local, err));
@@ -245,12 +327,12 @@ static enum code fail_by_signal(struct drill *drill, struct drill_round *round, 
 	if (kill(drill->signaled, kills ? SIGKILL : SIGTERM) != 0)
 		return err_set(err, CODE_FAILED_PRECONDITION, "cannot signal process %d: %s", (int)drill->signaled,
 			       strerror(errno));
-	drill_period_end(&drill->report, DRILL_LEADER, round->begin_ms);
+	drill_period_end(&drill->report, NULL, DRILL_LEADER, round->begin_ms);
 	drill_period_begin(&drill->report, status->node, DRILL_DOWN, round->begin_ms);
 	/* If the server lost leadership just before the signal, there is no election. */
-	TRY(await_leader(drill, strcmp(status->leader, status->node) == 0 ? status->term : 0, &status, err));
-	drill_see_leader(drill, status->leader);
-	round->term = status->term;
+	TRY(await_leader(drill, strcmp(status->leader, status->node) == 0 ? status->term + 1 : drill->term, &after,
+			 err));
+	round->term = after->term;
 	end_election(drill, round);
 	return CODE_OK;
 }
@@ -266,13 +348,19 @@ enum code drill_run_round(struct drill *drill, struct err *err)
 	};
 	struct drill_report *report = &drill->report;
 	struct drill_round *round = &report->rounds[report->n];
+	enum code rc;
 
 	if (interrupted())
 		return err_set(err, CODE_CANCELLED, "interrupted");
 	terminal_progress("Round %zu of %" PRId64, report->n + 1, report->wanted);
 	TRY(refresh_leader(drill, err));
 	TRY(failures[report->kind](drill, round, err));
-	TRY(blame(drill, round->to, await_writes(drill, &round->stalled_ms, err), err));
+	rc = blame(drill, round->to, await_writes(drill, &round->stalled_ms, err), err);
+	if (rc != CODE_OK && round->successor != NULL)
+		terminal_say("Warning: %s has the vote of %s; to restore the roles, run `" NAME
+			     " cluster replace %s %s`",
+			     round->successor, round->replaced, round->successor, round->replaced);
+	TRY(rc);
 	report->n++;
 	if (drill_needs_local_server(drill)) {
 		TRY(report->kind == DRILL_REPLACE ? drill_give_vote_back(drill, round, err)

@@ -3,6 +3,7 @@
 #include "cmd/drill/drill_inside.h"
 
 #include "base/string_list.h"
+#include "cli/terminal.h"
 
 #include "agent.pb-c.h"
 #include "entry.pb-c.h"
@@ -19,8 +20,9 @@ enum { PAGE = 1000, DELETE_AT_ONCE = 200 };
 struct found {
 	uint8_t *there[DRILL_TARGETS_MAX]; /* for each writer, one byte for each of its writes */
 	uint64_t n;
-	const char **ids; /* the entries to delete, as the first node lists them */
+	const char **ids; /* the entries to delete, as the first node that answers lists them */
 	size_t n_ids, cap_ids;
+	bool has_ids;
 };
 
 static void note_entry(struct drill *drill, struct found *found, const Pb__Entry *entry, bool with_ids)
@@ -95,12 +97,15 @@ static void compare(struct drill *drill, struct found *found)
 			assert(found->there[w] != NULL);
 			memset(found->there[w], 0, found->n);
 		}
+		if (!found->has_ids)
+			found->n_ids = 0;
 		if (catch_up(drill, i, revision, &err) != CODE_OK ||
-		    list_probe(drill, i, found, found->n_ids == 0, &err) != CODE_OK) {
+		    list_probe(drill, i, found, !found->has_ids, &err) != CODE_OK) {
 			unchecked[n_unchecked++] =
 				arena_printf(drill->arena, "%s (%s)", drill->targets[i].address, err.text);
 			continue;
 		}
+		found->has_ids = true;
 		for (size_t w = 0; w < drill->n; w++) {
 			const uint8_t *there = found->there[w];
 
@@ -114,24 +119,28 @@ static void compare(struct drill *drill, struct found *found)
 	drill->report.unchecked = strings_join(drill->arena, unchecked, n_unchecked, ", ");
 }
 
-/* A test entry that remains matches no workload, so a failure is only a warning. */
-static void delete_entries(struct drill *drill, const struct found *found)
+static enum code delete_entries(struct drill *drill, const struct found *found, struct err *err)
 {
-	struct err err = { 0 };
-
+	if (!found->has_ids)
+		return err_set(err, CODE_UNAVAILABLE, "no node listed them");
 	for (size_t at = 0; at < found->n_ids; at += DELETE_AT_ONCE) {
 		Pb__BatchDeleteEntryRequest request = PB__BATCH_DELETE_ENTRY_REQUEST__INIT;
+		const Pb__BatchDeleteEntryResponse *reply;
 		void *answer = NULL;
 
 		request.ids = found->ids + at;
 		request.n_ids = found->n_ids - at < DELETE_AT_ONCE ? found->n_ids - at : DELETE_AT_ONCE;
-		if (drill_call_any(drill, ENTRY "BatchDeleteEntry", &request,
-				   &pb__batch_delete_entry_response__descriptor, &answer, &err) != CODE_OK) {
-			fprintf(stderr, "Warning: could not delete all test entries under /drill/%s: %s\n", drill->run,
-				err.text);
-			return;
+		TRY(drill_call_any(drill, ENTRY "BatchDeleteEntry", &request,
+				   &pb__batch_delete_entry_response__descriptor, &answer, err));
+		reply = answer;
+		for (size_t i = 0; i < reply->n_results; i++) {
+			const Pb__Status *status = reply->results[i]->status;
+
+			if (status != NULL && status->code != CODE_OK && status->code != CODE_NOT_FOUND)
+				return err_set(err, CODE_INTERNAL, "%s", status->message);
 		}
 	}
+	return CODE_OK;
 }
 
 void drill_delete_agents(struct drill *drill)
@@ -151,8 +160,9 @@ void drill_delete_agents(struct drill *drill)
 		request.id = &id;
 		if (drill_call_any(drill, "/spire.api.server.agent.v1.Agent/DeleteAgent", &request,
 				   &pb__empty__descriptor, &answer, &err) != CODE_OK)
-			fprintf(stderr, "Warning: could not delete the test agent spiffe://%s%s: %s\n",
-				drill->report.td, id.path, err.text);
+			terminal_say("Warning: could not delete a test agent: %s; "
+				     "run `" NAME " agent evict -spiffeID spiffe://%s%s`",
+				     printable(err.text), drill->report.td, id.path);
 		probe_agent_free(agent);
 	}
 }
@@ -160,13 +170,18 @@ void drill_delete_agents(struct drill *drill)
 void drill_verify_and_delete_entries(struct drill *drill)
 {
 	struct found found = { 0 };
+	struct err err = { 0 };
 
 	drill_load_result(drill->load, &drill->report.load);
 	found.n = drill->report.load.writes + drill->report.load.given_up + 1;
 	for (size_t w = 0; w < drill->n; w++)
 		found.there[w] = xcalloc(found.n, 1);
 	compare(drill, &found);
-	delete_entries(drill, &found);
+	/* A test entry that remains matches no workload, so a failure is only a warning. */
+	if (delete_entries(drill, &found, &err) != CODE_OK)
+		terminal_say("Warning: could not delete all test entries: %s; "
+			     "list them with `" NAME " entry show -parentID spiffe://%s/drill/%s`, and delete them",
+			     printable(err.text), drill->report.td, drill->run);
 	for (size_t w = 0; w < drill->n; w++)
 		free(found.there[w]);
 	free(found.ids);
