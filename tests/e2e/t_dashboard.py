@@ -90,6 +90,8 @@ def model(w):
     same("distinct titles", len(PANELS), sum(panel["type"] != "row" for panel in DASHBOARD["panels"]))
     for title, panel in PANELS.items():
         check(panel["description"] and panel["fieldConfig"]["defaults"]["unit"], title + " lacks a text or a unit")
+        steps = panel["fieldConfig"]["defaults"].get("thresholds", {}).get("steps")
+        check(panel["type"] != "stat" or steps[0]["color"] != "green", title + " is green when it has no data")
         same("data source of " + title, panel["datasource"]["uid"], "${datasource}")
         for target in panel["targets"]:
             for name, selector in re.findall(r"(\w+)\{(.*?)\}", target["expr"]):
@@ -158,3 +160,8 @@ def queries(w):
     prometheus.shows_values("Health", 0)
     cluster.up()[0].kill()
     prometheus.shows_values("Health", -1)
+    same("instances, although they are down", len(prometheus.choose("instance")), 3)
+    prometheus.shows_values("Nodes down", 3)
+    for title, panel in PANELS.items():
+        if panel["options"].get("textMode") == "name":  # without a series, Grafana leaves such a panel blank
+            prometheus.shows(title, lambda series: len(series) == 1 and all(value <= 0 for value in series.values()))
