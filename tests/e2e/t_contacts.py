@@ -17,15 +17,23 @@ wire.MESSAGES.update({
 wire.METHODS["Cluster.AgentContacts"] = ("trefoil.cluster.v1.Cluster/AgentContacts", "ContactsRequest", "Contacts")
 
 
+def page(server, request, silent=()):
+    """The server does not wait long for a member, so on a busy machine any member can be silent for a moment."""
+    def complete():
+        reply = server.call("Cluster.AgentContacts", request)
+        return reply.get("silent", []) == list(silent) and reply
+    return until("exactly %s are silent" % list(silent), complete, 30)
+
+
 def pages(server):
-    found = [server.call("Cluster.AgentContacts")]
+    found = [page(server, {})]
     while "next_page" in found[-1]:
-        found.append(server.call("Cluster.AgentContacts", {"page": found[-1]["next_page"]}))
+        found.append(page(server, {"page": found[-1]["next_page"]}))
     return found
 
 
 def contacts(server):
-    listed = [contact for page in pages(server) for contact in page.get("contacts", [])]
+    listed = [contact for reply in pages(server) for contact in reply.get("contacts", [])]
     same("each agent is listed once", len({contact["id"] for contact in listed}), len(listed))
     return {contact["id"]: contact for contact in listed}
 
@@ -51,7 +59,7 @@ def sync(link):
 
 @test("contacts-bundle")
 def bundle(w):
-    """A bundle counts only if an attested agent fetched all of it, and was heard from afterwards."""
+    """A bundle counts only if an attested agent fetched all of it, and sent something afterward."""
     server = w.server(env={"TREFOIL_SET": "contacts.confirm_ms=200"}, server="ratelimit { attestation = false }")
     server.start()
     agents = {name: w.attest(server, name) for name in ("polls", "freezes", "masks", "syncs", "evicted")}
@@ -59,6 +67,7 @@ def bundle(w):
     links = {name: server.link(agent[0]) for name, agent in agents.items()}
     same("before the first call", contacts(server), {})
     server.cli("agent", "evict", "-spiffeID", ids["evicted"])
+    sync(links["freezes"])  # the first call also acknowledges the server's HTTP/2 settings, possibly late
     answer(links["freezes"].call("Bundle.GetBundle", [{}]))
 
     def all_call():
@@ -109,14 +118,13 @@ def cluster(w):
 
     second = n2.link(agents[0][0])
     until("the last call counts", lambda: sync(second) or contacts(n3)[agents[0][1]]["node"] == "n2", 10)
-    counts = n1.call("Cluster.AgentContacts", {"only_counts": True})
-    same("counts", (counts["connected"], counts.get("contacts"), counts.get("silent")), (9, None, None))
-    same("the sum of the pages", sum(page.get("connected", 0) for page in pages(n1)), 9)
-    same("skipped", n1.call("Cluster.AgentContacts", {"skip": ["n1", "n2"]})["silent"], ["n2"])
+    counts = page(n1, {"only_counts": True})
+    same("counts", (counts["connected"], counts.get("contacts")), (9, None))
+    same("the sum of the pages", sum(reply.get("connected", 0) for reply in pages(n1)), 9)
+    page(n1, {"skip": ["n1", "n2"]}, silent=["n2"])
 
     n3.freeze()
-    counts = n1.call("Cluster.AgentContacts", {"only_counts": True})
-    same("with a hung member", (counts["connected"], counts["silent"]), (6, ["n3"]))
+    same("with a hung member", page(n1, {"only_counts": True}, silent=["n3"])["connected"], 6)
     os.kill(n3.pid, signal.SIGCONT)
     until("the member answers again", lambda: len(contacts(n1)) == 9, 10)
 

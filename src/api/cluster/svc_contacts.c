@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Cluster.AgentContacts: asks all members at once for a page of their contacts, and merges the pages.
  *
- * Every member lists its contacts in the order of their keys. A merged page ends where the first of the members' pages
- * ends, so it has everything that the members know about each of its agents. */
+ * Every member lists its contacts in the order of their keys. A merged page stops at the lowest key that any member's
+ * page omits, so it has everything that the members know about each of its agents. */
 #include "api/cluster/ask_members.h"
 #include "api/cluster/contact_table.h"
 #include "api/handlers/svc.h"
