@@ -122,6 +122,12 @@ enum code client_open(const struct client_options *options, struct client **out,
 	return CODE_OK;
 }
 
+/* As in grpc-go, every failure to connect has the code UNAVAILABLE, so only the text tells. */
+bool client_open_timed_out(const struct err *err)
+{
+	return strstr(err->text, "context deadline exceeded") != NULL;
+}
+
 void client_close(struct client *client)
 {
 	if (client == NULL)

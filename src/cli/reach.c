@@ -20,6 +20,7 @@
 #include <unistd.h>
 
 enum { SERVERS_MAX = 64, CONNECT_MS = 5000, ATTEMPT_MIN_MS = 2000, PAUSE_MS = 100, PAUSE_MAX_MS = 1000 };
+enum { SOCKET_CONNECT_MS = 20 * 1000 }; /* as in SPIRE's CLI */
 enum { KEEP_MAX_MS = 12 * 3600 * 1000 };
 enum { NOTICE_MS = 2000, EXPIRY_WARNING_S = 3 * 24 * 3600 };
 
@@ -34,6 +35,7 @@ struct reach {
 	const char *servers[SERVERS_MAX]; /* none: the socket */
 	const char *socket;
 	bool searched, failed; /* nobody has named the socket; the last try to connect to it has failed */
+	bool hung;             /* in that try, the server accepted the connection and did not answer */
 	size_t n, at;
 	int64_t timeout_ms;
 	char request_keep[24]; /* for how many seconds a write may be sent again */
@@ -301,6 +303,11 @@ const char *reach_advice(const struct reach *reach, struct arena *arena)
 			printable(reach->credentials.spiffe_id), reach->servers[reach->at]);
 	if (!reach->failed)
 		return NULL;
+	if (reach->hung)
+		return arena_printf(arena,
+				    "The server at %s does not answer. Check whether its process is stopped or hung. "
+				    "In a cluster, run the command on another node",
+				    reach->socket);
 	if (access(reach->socket, W_OK) != 0 && errno == EACCES)
 		return arena_printf(
 			arena,
@@ -312,8 +319,10 @@ const char *reach_advice(const struct reach *reach, struct arena *arena)
 		return NULL;
 	return "No server is listening at " CLI_SOCKET_PATH " or " CLI_SERVICE_SOCKET
 	       ".\nStart the server, or specify its socket (-socketPath or " CLI_OWN_SOCKET_VARIABLE
-	       ") or its address (-server or " CLI_SERVERS_VARIABLE ").\nFor a cluster on other machines, use `" NAME
-	       " login`";
+	       ") or its address (-server or " CLI_SERVERS_VARIABLE ").\n"
+	       "To set up a server on this machine, run `" NAME " init` or `" NAME " join TOKEN`.\n"
+	       "For a cluster on other machines, run `" NAME " login token` on one of its nodes, "
+	       "and then `" NAME " login TOKEN` here";
 }
 
 void reach_set_timeout(struct reach *reach, int64_t ms)
@@ -384,8 +393,10 @@ static enum code open_client(struct reach *reach, int64_t wait_ms, struct client
 	if (reach->n == 0) {
 		if (reach->searched && reach->failed) /* it may have been started since */
 			reach->socket = usual_socket(false);
-		rc = reach_connect(reach, NULL, 0, out, err);
+		wait_ms = wait_ms > ATTEMPT_MIN_MS ? wait_ms : ATTEMPT_MIN_MS;
+		rc = reach_connect(reach, NULL, wait_ms < SOCKET_CONNECT_MS ? wait_ms : SOCKET_CONNECT_MS, out, err);
 		reach->failed = rc != CODE_OK;
+		reach->hung = reach->failed && client_open_timed_out(err);
 		return rc;
 	}
 	TRY(credentials_connect(&reach->credentials, reach->servers[reach->at],

@@ -14,7 +14,7 @@ int terminal_width(FILE *out); /* 0: it is no terminal */
 
 /* The rows of a terminal whose cursor can be moved; otherwise 0. */
 int terminal_height(FILE *out);
-/* Makes the functions of this file treat `buffer` as standard output, to compose a screen in memory. NULL ends that. */
+/* Makes these functions treat `buffer` as standard output, to compose a screen in memory. NULL undoes that. */
 void terminal_compose_in(FILE *buffer);
 
 enum terminal_style { STYLE_PLAIN, STYLE_GOOD, STYLE_WARNING, STYLE_BAD, STYLE_BOLD };

@@ -3,10 +3,11 @@
 import json
 import os
 import re
+import signal
 from unittest import mock
 
 from cluster import Cluster, Node
-from lib import SERVER, Process, answer, check, create_entry, has, run, same, test, until
+from lib import OUR_AGENT, SERVER, Process, answer, check, create_entry, free_port, has, run, same, test, until
 from t_person import Terminal
 
 
@@ -77,11 +78,25 @@ def watch(w):
     check(text.count("\x1b[H") > 1 and "\x1b[?" not in text, "it redraws, and changes no mode: %r" % text)
 
 
+@test("status-hung")
+def hung(w):
+    """A frozen server or agent accepts the connection and says nothing. The error names that cause."""
+    server = w.server().start()
+    agent = w.agent(server, binary=OUR_AGENT).start(server.call("Agent.CreateJoinToken", {"ttl": 600})["value"])
+    for program, process, kind in (OUR_AGENT, agent, "agent"), (SERVER, server, "server"):
+        process.freeze()
+        code, _, err = run([program, "status", "-timeout", "1s", "-socketPath", process.sock])
+        os.kill(process.pid, signal.SIGCONT)
+        same("exit status", code, 1)
+        has("the advice", err, "The %s at %s does not answer" % (kind, process.sock))
+
+
 @test("status-cluster")
 def cluster(w):
     c = Cluster(w, spread="1h")
     n1, n2, n3 = c.nodes
-    until("healthy", lambda: status(n1)["health"] == "healthy" and status(n1)["cas"][2].get("next_authority_id"), 30)
+    until("the X.509 and JWT authorities of n2 and n3", lambda: len(status(n1).get("waiting_authorities", [])) == 4, 30)
+    until("healthy", lambda: status(n1)["health"] == "healthy", 30)
     same("CAs", [ca["state"] for ca in status(n1)["cas"]], ["active", "pending", "pending"])
     has("a pipe", n1.cli("status"), "n3: does not sign yet", "Need a leader    : 0")
     screen = terminal(n1, "status").visible_text()
@@ -95,13 +110,21 @@ def cluster(w):
     same("orphaned authorities with -all", n1.cli("status", "-all").count("orphaned"), 2)
     os.rename(w.dir + "/n3", w.dir + "/n3.old")
     new = Node(w, "n3", spread="1h").start("-join", n1.token())
-    same("rows of a reused name", [n1.cli("status", *more).count("\nn3 ") for more in ([], ["-all"])], [1, 2])
+    until("n1 lists the new n3", lambda: n1.cli("status", "-all").count("\nn3 ") == 2, 30)
+    same("rows of a reused name", n1.cli("status").count("\nn3 "), 1)
 
-    n2.kill()
+    unreachable = Node(w, "n4", gate=lambda node, host, port: (host, free_port())).spawn("-join", n1.token())
+    until("n4 is admitted", lambda: "\nn4 " in n1.cli("status"), 30)
+    same("contact with a member that has never answered", n1.member("n4")["last_contact_ms"], -1)
+    unreachable.kill()
+
+    n2.freeze()
     new.kill()
-    until("no quorum", lambda: status(n1)["health"] == "no quorum" and "unreachable" in codes(n1), 30)
+    until("no quorum", lambda: status(n1)["health"] == "no quorum" and codes(n1).count("unreachable") == 3, 30)
     text = n1.cli("status")
     check("cluster remove" not in text and "Entries          : 0" in text, text)
+    same("the first problem", codes(n1)[0], "no_quorum")
+    n2.kill()
 
 
 @test("status-tables")

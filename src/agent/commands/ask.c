@@ -61,9 +61,14 @@ static const char *usual_socket(void)
 	return CONFIG_AGENT_SOCKET;
 }
 
-static void note_advice(const char *path)
+/* `is_early`: the command has also tried the socket that an agent opens before it has attested. */
+static void note_advice(const char *path, bool is_early, const struct err *err)
 {
-	if (access(path, W_OK) != 0 && errno == EACCES)
+	if (client_open_timed_out(err))
+		snprintf(discovery.advice, sizeof discovery.advice,
+			 "The agent at %s does not answer. Check whether its process is stopped or hung",
+			 printable(path));
+	else if (access(path, W_OK) != 0 && errno == EACCES)
 		snprintf(discovery.advice, sizeof discovery.advice,
 			 "The current user cannot open %s. Check the permissions of its directories, or run the "
 			 "command as root",
@@ -72,7 +77,10 @@ static void note_advice(const char *path)
 		snprintf(discovery.advice, sizeof discovery.advice,
 			 "No agent is listening at " CONFIG_AGENT_SOCKET " or " ASK_SERVICE_SOCKET ".\n"
 			 "Start the agent, or specify its socket (-socketPath or " ASK_SOCKET_VARIABLE ").\n"
-			 "An agent opens its socket after it has attested; run `" NAME "-agent status` as root");
+			 "%sTo set up an agent on this machine, run `" NAME "-agent enroll TOKEN`",
+			 is_early ? ""
+				  : "An agent opens its socket after it has attested; "
+				    "run `" NAME "-agent status` as root.\n");
 }
 
 void ask_print_advice(void)
@@ -105,7 +113,7 @@ static enum code connect_to_agent(struct cli *cli, const char *fallback, int64_t
 			return CODE_OK;
 	}
 	if (rc != CODE_OK)
-		note_advice(options.unix_path);
+		note_advice(options.unix_path, fallback != NULL && geteuid() == 0, err);
 	return rc;
 }
 

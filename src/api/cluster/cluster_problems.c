@@ -20,11 +20,11 @@ enum {
 	SOON_S = 60,
 };
 
-void cluster_add_problem(struct arena *arena, Pb__ClusterStatus *status, const struct cluster_problem *problem)
+static void insert_problem(struct arena *arena, Pb__ClusterStatus *status, const struct cluster_problem *problem,
+			   size_t at)
 {
 	Pb__ClusterProblem *out = pb_new(&pb__cluster_problem__descriptor, arena);
 	Pb__ClusterProblem **all = arena_alloc(arena, (status->n_problems + 1) * sizeof *all);
-	size_t at = status->n_problems++;
 
 	out->code = problem->code;
 	out->text = problem->text;
@@ -35,12 +35,20 @@ void cluster_add_problem(struct arena *arena, Pb__ClusterStatus *status, const s
 		out->members[out->n_members++] = problem->member;
 	if (problem->other_member != NULL)
 		out->members[out->n_members++] = problem->other_member;
-	for (size_t i = 0; i < at; i++)
-		all[i] = status->problems[i];
-	for (; at > 0 && out->degrades && !all[at - 1]->degrades; at--)
-		all[at] = all[at - 1];
+	for (size_t i = 0; i < status->n_problems; i++)
+		all[i + (i >= at)] = status->problems[i];
 	all[at] = out;
 	status->problems = all;
+	status->n_problems++;
+}
+
+void cluster_add_problem(struct arena *arena, Pb__ClusterStatus *status, const struct cluster_problem *problem)
+{
+	size_t at = status->n_problems;
+
+	while (at > 0 && problem->degrades && !status->problems[at - 1]->degrades)
+		at--;
+	insert_problem(arena, status, problem, at);
 }
 
 Pb__NodeCa *cluster_add_ca(struct arena *arena, Pb__ClusterStatus *status, const char *node)
@@ -209,16 +217,29 @@ struct cluster_problem cluster_stray_problem(struct arena *arena, const Pb__Stra
 	};
 }
 
+/* This problem comes first, because a small screen shows only the first problems. */
+static void add_no_quorum(const struct findings *findings)
+{
+	Pb__ClusterStatus *status = findings->status;
+	struct cluster_problem problem = {
+		.code = "no_quorum",
+		.text = arena_printf(findings->arena,
+				     "no quorum: writes are unavailable; this node can sign for another %" PRId64 " s",
+				     status->signing_budget_s),
+		.remedy = "Start the voters that are down. If they are permanently lost, run `" NAME
+			  " cluster recover` (docs/disaster-recovery.md).",
+		.degrades = true,
+	};
+
+	insert_problem(findings->arena, status, &problem, 0);
+}
+
 void cluster_conclude(struct arena *arena, Pb__ClusterStatus *status)
 {
 	struct findings findings = { arena, status, NULL };
 
 	if (!status->quorum)
-		add(&findings, DEGRADES, "no_quorum",
-		    "Start the voters that are down. If they are permanently lost, run `" NAME
-		    " cluster recover` (docs/disaster-recovery.md).",
-		    "no quorum: writes are unavailable; this node can sign for another %" PRId64 " s",
-		    status->signing_budget_s);
+		add_no_quorum(&findings);
 	if (status->differs[0] != '\0')
 		add(&findings, DEGRADES, "state_differs",
 		    "Remove the member whose state is wrong, or add a member to break the tie.", "%s", status->differs);

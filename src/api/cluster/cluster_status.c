@@ -130,6 +130,18 @@ static void describe_health(const struct health *health, int i, Pb__ClusterMembe
 	out->out_of_service = report->out_of_service;
 }
 
+/* A member whose peer port is blocked can still call this node. */
+static bool has_ever_answered(struct call *call, uint64_t id)
+{
+	struct replica_facts *members;
+	size_t n = replica_census(call->server->replica, call->arena, &members);
+
+	for (size_t i = 0; i < n; i++)
+		if (members[i].id == id)
+			return members[i].heard_ms != 0;
+	return false;
+}
+
 Pb__ClusterMember *cluster_describe_member(struct call *call, const struct replica_cluster *cluster,
 					   const struct replica_member *from)
 {
@@ -144,7 +156,7 @@ Pb__ClusterMember *cluster_describe_member(struct call *call, const struct repli
 	out->peer_address = from->address;
 	out->api_address = from->api_address;
 	out->version = from->software;
-	out->last_contact_ms = from->last_contact_ms;
+	out->last_contact_ms = from->removed || has_ever_answered(call, from->id) ? from->last_contact_ms : -1;
 	out->applied = from->answered || from->applied > from->match ? from->applied : from->match;
 	if (!from->up && !from->removed && from->why != NULL)
 		out->why = from->why;

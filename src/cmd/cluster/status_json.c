@@ -31,14 +31,15 @@ static void put_member(struct buf *out, const Pb__ClusterMember *m)
 		J_OPT("api_unreachable", m->api_unreachable), J_IF(m->holds_back, J_BOOL("holds_back", true)));
 }
 
-static void put_stray(struct buf *out, const Pb__StrayAuthority *stray)
+static void put_orphan(struct buf *out, const Pb__StrayAuthority *orphan)
 {
 	char time[GO_TIME_MAX];
 
-	json_write_object(
-		out, J_STR("node", stray->node), J_STR("kind", stray->kind), J_STR("authority_id", stray->authority_id),
-		J_STR("upstream_authority_id", stray->upstream_authority_id),
-		J_STR("expires_at", time_or_empty(stray->expires_at, time)), J_BOOL("tainted", stray->tainted));
+	json_write_object(out, J_STR("node", orphan->node), J_STR("kind", orphan->kind),
+			  J_STR("authority_id", orphan->authority_id),
+			  J_STR("upstream_authority_id", orphan->upstream_authority_id),
+			  J_STR("expires_at", time_or_empty(orphan->expires_at, time)),
+			  J_BOOL("tainted", orphan->tainted));
 }
 
 static void put_waiting(struct buf *out, const Pb__WaitingAuthority *waiting)
@@ -98,7 +99,7 @@ static void put_health(struct buf *out, const Pb__ClusterStatus *status)
 /* The `restart` script of release 0.2.0 expects "node" before the first nested object. */
 static void put_cluster(struct buf *out, const Pb__ClusterStatus *status)
 {
-	OWN_BUF members = { 0 }, waiting = { 0 }, strays = { 0 };
+	OWN_BUF members = { 0 }, waiting = { 0 }, orphans = { 0 };
 	char time[GO_TIME_MAX];
 
 	for (size_t i = 0; i < status->n_members; i++)
@@ -106,7 +107,7 @@ static void put_cluster(struct buf *out, const Pb__ClusterStatus *status)
 	for (size_t i = 0; i < status->n_waiting_authorities; i++)
 		put_waiting(&waiting, status->waiting_authorities[i]);
 	for (size_t i = 0; i < status->n_stray_authorities; i++)
-		put_stray(&strays, status->stray_authorities[i]);
+		put_orphan(&orphans, status->stray_authorities[i]);
 	json_write(out, J_STR("cluster_id", status->cluster_id), J_STR("trust_domain", status->trust_domain),
 		   J_NUM("epoch", status->epoch), J_STR("node", status->node), J_STR("leader", status->leader),
 		   J_NUM("term", status->term), J_BOOL("quorum", status->quorum), J_NUM("voters", status->voters),
@@ -116,7 +117,7 @@ static void put_cluster(struct buf *out, const Pb__ClusterStatus *status)
 		   J_STR("reattestable_agents_end", time_or_empty(status->reattestable_agents_end, time)),
 		   J_ARRAY("members", J_FROM(&members)), J_OPT("differs", status->differs),
 		   J_IF(waiting.len > 0, J_ARRAY("waiting_authorities", J_FROM(&waiting))),
-		   J_IF(strays.len > 0, J_ARRAY("stray_authorities", J_FROM(&strays))));
+		   J_IF(orphans.len > 0, J_ARRAY("stray_authorities", J_FROM(&orphans))));
 }
 
 void status_report_put_json_members(struct buf *out, const struct status_report *report)
@@ -141,13 +142,13 @@ void status_report_put_json(struct buf *out, const struct status_report *report)
 
 void cluster_print_removed(FILE *out, const Pb__ClusterRemoved *removed)
 {
-	OWN_BUF strays = { 0 };
+	OWN_BUF orphans = { 0 };
 
 	for (size_t i = 0; i < removed->n_authorities; i++)
-		put_stray(&strays, removed->authorities[i]);
+		put_orphan(&orphans, removed->authorities[i]);
 	print_object(out, J_STR("removed", removed->name), J_NUM("voters", removed->voters),
 		     J_NUM("survives", removed->survives),
-		     J_IF(strays.len > 0, J_ARRAY("authorities", J_FROM(&strays))));
+		     J_IF(orphans.len > 0, J_ARRAY("authorities", J_FROM(&orphans))));
 }
 
 void cluster_print_member_json(FILE *out, const Pb__ClusterMember *member)

@@ -168,6 +168,10 @@ static enum code collect(struct cli *cli, bool allow_single, struct status_repor
 	rc = cli_call(cli, &status_rpc, &request, &status, err);
 	if (allow_single && (rc == CODE_FAILED_PRECONDITION || rc == CODE_UNIMPLEMENTED))
 		TRY(describe_older_single(cli, &status, err));
+	else if (rc == CODE_DEADLINE_EXCEEDED && cli->call == NULL)
+		return err_set(err, rc,
+			       "the server did not answer in time. Its process may be stopped, or its disk may hang. "
+			       "In a cluster, run the command on another node");
 	else if (rc != CODE_OK)
 		return rc;
 	else if (status->totals == NULL)
