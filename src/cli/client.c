@@ -122,7 +122,7 @@ enum code client_open(const struct client_options *options, struct client **out,
 	return CODE_OK;
 }
 
-/* As in grpc-go, every failure to connect has the code UNAVAILABLE, so only the text tells. */
+/* As in grpc-go, every failure to connect has the code UNAVAILABLE, so only the text names the cause. */
 bool client_open_timed_out(const struct err *err)
 {
 	return strstr(err->text, "context deadline exceeded") != NULL;
