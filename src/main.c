@@ -581,6 +581,8 @@ static const struct term environment[] = {
 	  "Credentials file and metadata server for the built-in Google Cloud plugins." },
 	{ "DD_AGENT_HOST, DD_DOGSTATSD_PORT, DD_ENTITY_ID",
 	  "For DogStatsd sinks: the collector of a block without an address, and Datadog's entity tag." },
+	{ "RUNTIME_DIRECTORY, MAINPID",
+	  "Set by systemd, so that the server and `systemctl reload` find the control socket." },
 	COMMON_ENVIRONMENT,
 	{ 0 },
 };
