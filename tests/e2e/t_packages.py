@@ -317,7 +317,7 @@ def one_at_a_time(w, net, machines, name, *argv):
 
 
 def reload_all(machines):
-    """Each node applies both admin_ids lists without a restart, and each is told in another way."""
+    """Each node applies both admin_ids lists without a restart, each after a different command."""
     for m, command in zip(machines, ("systemctl reload trefoil", "kill -HUP $(%s)" % MAIN_PID, "trefoil reload")):
         pid = m.run(MAIN_PID)
         m.run("sed -i 's/# admin_ids/admin_ids/' /etc/trefoil/server.conf; " + command)
