@@ -397,7 +397,9 @@ void rotate_answer(struct rotation *r)
 	while (!list_empty(&r->requests)) {
 		struct request *request = first_request(r);
 
-		serve_request(r, request);
+		/* Retries queue up behind a KeyManager that hangs, and each would publish another authority. */
+		if (!letter_given_up(&request->letter))
+			serve_request(r, request);
 		letter_answer(&request->letter);
 	}
 }

@@ -130,8 +130,18 @@ void journal_free(struct journal *journal)
 	free(journal);
 }
 
-/* Returns a copy of a list of pointers with room for one more. A full list loses its oldest entry. */
-static void *with_room(const void *list, size_t *n, struct arena *arena)
+/* Whether the first entry is the newest one that is active. That happens after many preparations in a row. */
+static bool oldest_entry_signs(const Pb__Journal *m, enum authority_kind kind)
+{
+	for (size_t i = kind == AUTHORITY_X509 ? m->n_x509 : m->n_jwt; i-- > 0;)
+		if ((kind == AUTHORITY_X509 ? m->x509[i]->status : m->jwt[i]->status) == PB__JOURNAL__STATUS__ACTIVE)
+			return i == 0;
+	return false;
+}
+
+/* Returns a copy of a list of pointers with room for one more. A full list loses its first entry, or with
+ * `keep_first` its second. */
+static void *with_room(const void *list, size_t *n, bool keep_first, struct arena *arena)
 {
 	void **copy = arena_alloc(arena, (*n + 1) * sizeof *copy);
 
@@ -139,6 +149,8 @@ static void *with_room(const void *list, size_t *n, struct arena *arena)
 		memcpy(copy, list, *n * sizeof *copy);
 	if (*n < JOURNAL_MAX)
 		return copy;
+	if (keep_first)
+		copy[1] = copy[0];
 	--*n;
 	return copy + 1;
 }
@@ -163,7 +175,7 @@ void journal_append(struct journal *journal, enum authority_kind kind, const str
 		entry.issued_at = slot->issued_at_s;
 		entry.not_after = slot->not_after_s;
 		entry.status = (Pb__Journal__Status)slot->status;
-		m->x509 = with_room(m->x509, &m->n_x509, journal->arena);
+		m->x509 = with_room(m->x509, &m->n_x509, oldest_entry_signs(m, kind), journal->arena);
 		m->x509[m->n_x509++] = &entry;
 		journal_replace(journal, m);
 	} else {
@@ -175,7 +187,7 @@ void journal_append(struct journal *journal, enum authority_kind kind, const str
 		entry.issued_at = slot->issued_at_s;
 		entry.not_after = slot->not_after_s;
 		entry.status = (Pb__Journal__Status)slot->status;
-		m->jwt = with_room(m->jwt, &m->n_jwt, journal->arena);
+		m->jwt = with_room(m->jwt, &m->n_jwt, oldest_entry_signs(m, kind), journal->arena);
 		m->jwt[m->n_jwt++] = &entry;
 		journal_replace(journal, m);
 	}

@@ -355,6 +355,27 @@ TEST(an_operator_moves_authorities_by_hand)
 	node_free(&node);
 }
 
+static enum code prepare_and_give_up(struct call *call __attribute__((unused)), void *rotation)
+{
+	struct authority_answer answer;
+
+	return rotation_ask(rotation, AUTHORITY_X509, AUTHORITY_PREPARE, "", clock_mono_ms() + 1, &answer, &err);
+}
+
+/* Until node_rotate, requests only queue up, as they do behind a KeyManager that hangs. */
+TEST(a_queued_request_is_dropped_if_its_caller_has_given_up)
+{
+	struct node node = node_new();
+
+	CHECK_CODE(node_start(&node), CODE_OK);
+	CHECK_CODE(harness_run(node.h, harness_local(), prepare_and_give_up, node.rotation, &err),
+		   CODE_DEADLINE_EXCEEDED);
+	node_rotate(&node);
+	CHECK_CODE(node_act(&node, "PrepareX509Authority", NULL, NULL), CODE_OK);
+	CHECK_NUM(node_bundle(&node)->n_x509_authorities, 2);
+	node_free(&node);
+}
+
 TEST(the_servers_own_svid_leaves_a_tainted_authority)
 {
 	struct node node = node_new();
