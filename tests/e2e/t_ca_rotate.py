@@ -145,7 +145,7 @@ def tokens(world):
 @test("ca-rotate-limits")
 def limits(world):
     """The server limits the list and the requests, and the commands say when the list is incomplete."""
-    server = world.server(env={"TREFOIL_SET": "inventory.foreign_max=2"}).start()
+    server = world.server(env={"TREFOIL_SET": "inventory.foreign_max=60"}).start()
 
     def call(method, request):
         with contextlib.closing(server.link()) as link:
@@ -158,15 +158,15 @@ def limits(world):
     same("no kind", call("BeginRotation", {})[0], INVALID_ARGUMENT)
 
     key = server.call("Bundle.GetBundle")["jwt_authorities"][0]
-    for kid, truncated in ("a", False), ("b", False), ("c", True):
-        server.call("Bundle.AppendBundle", {"jwt_authorities": [dict(key, key_id=kid)]})
-        same("truncated after key " + kid, listed(server)["truncated"], truncated)
+    for kids, truncated in (unknown[1:61], False), (["last"], True):
+        server.call("Bundle.AppendBundle", {"jwt_authorities": [dict(key, key_id=kid) for kid in kids]})
+        same("truncated after key " + kids[-1], listed(server)["truncated"], truncated)
     has("ca list", server.cli("ca", "list", code=None)[2], "more authorities than this list shows")
-    same("outside a rotation", call("RetireAuthorities", {"ids": ["a"]}),
-         (FAILED_PRECONDITION, "authority 'a' is not part of the rotation"))
+    same("outside a rotation", call("RetireAuthorities", {"ids": ["id-0"]}),
+         (FAILED_PRECONDITION, "authority 'id-0' is not part of the rotation"))
     has("the result", Rotation(world, server, "-kind", "jwt", "-foreign", "-emergency", "-yes").finishes(),
-        "run another rotation with -foreign")
-    same("what is left", (ids(server, state="foreign"), listed(server)["truncated"]), ({"c"}, False))
+        "Revoked 50 JWT keys", "Revoked 11 JWT keys", "run another rotation with -foreign")
+    same("what is left", (ids(server, state="foreign"), listed(server)["truncated"]), ({"last"}, False))
 
     same("a rotation begins", call("BeginRotation", {"x509": True})[0], 0)
     has("an active CA", call("RetireAuthorities", {"ids": list(ids(server, kind="x509"))})[1], "is still active")

@@ -55,6 +55,8 @@ static Pb__AuthorityNode *report_of(struct call *call, const struct replica_fact
 	node = pb_new(&pb__authority_node__descriptor, call->arena);
 	if (!member->up)
 		node->error = "it is unreachable";
+	else if (answer->code == CODE_DEADLINE_EXCEEDED)
+		node->error = "timed out";
 	else if (answer->code != CODE_UNIMPLEMENTED && answer->code != CODE_PERMISSION_DENIED) /* release 0.2.0 */
 		node->error = answer->error[0] != '\0' ? answer->error : "it did not answer";
 	return node;

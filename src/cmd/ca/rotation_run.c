@@ -22,6 +22,7 @@ enum {
 	PAUSE_MS = 1000,
 	PAUSE_MAX_MS = 10 * 1000,
 	REPEAT_MS = 30 * 1000, /* of the line about a wait */
+	RETIRE_MAX = 50,       /* in one call; each authority rewrites the trust bundle, and delays other writes */
 	FAILURES_MAX = 3,      /* of the same step in a row */
 };
 
@@ -186,19 +187,20 @@ static enum code retire(struct run *run, const struct rotation_step *step, struc
 	Pb__RetireAuthoritiesRequest request = PB__RETIRE_AUTHORITIES_REQUEST__INIT;
 	struct arena *arena = run->cli->replies;
 	bool jwt = step->targets[0]->jwt;
+	size_t n = MIN(step->n, RETIRE_MAX);
 	Pb__AuthoritiesRetired *reply;
 	enum code rc;
 
 	request.revoke = step->action == ACTION_REVOKE;
-	request.ids = arena_alloc(arena, step->n * sizeof *request.ids);
-	for (size_t i = 0; i < step->n; i++)
+	request.ids = arena_alloc(arena, n * sizeof *request.ids);
+	for (size_t i = 0; i < n; i++)
 		request.ids[request.n_ids++] = step->targets[i]->id;
 	rc = cli_call(run->cli, &rpc, &request, &reply, err);
 	if (rc != CODE_OK)
 		return err_set(err, rc, "cannot %s %s: %s", request.revoke ? "revoke" : "taint",
-			       rotation_count(step->n, jwt, arena), arena_strdup(arena, cli_reason(err)));
+			       rotation_count(n, jwt, arena), arena_strdup(arena, cli_reason(err)));
 	say(run, rotation_kind_label(jwt),
-	    arena_printf(arena, "%s %s", request.revoke ? "Revoked" : "Tainted", rotation_count(step->n, jwt, arena)));
+	    arena_printf(arena, "%s %s", request.revoke ? "Revoked" : "Tainted", rotation_count(n, jwt, arena)));
 	return CODE_OK;
 }
 

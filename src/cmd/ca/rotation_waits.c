@@ -246,6 +246,14 @@ static void add_timer(struct rotation_wait *wait, const Pb__Authorities *all, in
 	wait->left_s = until_s - all->now;
 }
 
+static const char *why_unknown(const Pb__Authorities *all, const Pb__Authority *key, struct arena *arena)
+{
+	if (authority_node(all, key) == NULL)
+		return "one key belongs to no current member";
+	return arena_printf(arena, "%s has restarted or cannot report its tokens",
+			    key->node[0] != '\0' ? printable(key->node) : "the server");
+}
+
 static void add_token_timers(struct rotation_wait *wait, const struct rotation_policy *policy,
 			     struct rotation_progress *progress, const struct rotation_step *step,
 			     const Pb__Authorities *all, struct arena *arena)
@@ -264,9 +272,7 @@ static void add_token_timers(struct rotation_wait *wait, const struct rotation_p
 			target->tokens_signed_s = MAX(target->tokens_signed_s, usage->tokens_expire_at);
 		add_timer(wait, all, target->tokens_signed_s, WAIT_TOKENS, what);
 		add_timer(wait, all, target->tokens_bound_s, WAIT_TOKENS,
-			  arena_printf(arena,
-				       "%s (the longest TTL, because %s has restarted or cannot report its tokens)",
-				       what, key->node[0] != '\0' ? printable(key->node) : "the server"));
+			  arena_printf(arena, "%s (the longest TTL, because %s)", what, why_unknown(all, key, arena)));
 	}
 }
 
