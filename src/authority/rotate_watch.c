@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Taints come from any node. What hangs on a tainted authority is left here too: the server's own SVID is signed anew,
- * and an authority of ours signs no more, not for others either. */
+ * and a tainted authority of this node no longer signs, not even for other members. */
 #include "authority/rotate_inside.h"
 
 #include "availability/availability.h"

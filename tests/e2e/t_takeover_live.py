@@ -133,6 +133,7 @@ def published(w, keys):
 def publish(w):
     s, _ = published(w, MEMORY)
     s.prepare("x509")
+    # A worker thread deletes the file, and the response to `prepare` does not wait for that thread.
     until("the keys are gone from the disk", lambda: not glob.glob(s.data + "/takeover*"), 30)
     s.stop()
     has("the way back", s.command("export", "-to", w.dir + "/back", code=1), "-without-keys")

@@ -3,6 +3,7 @@
 #include "lib/test.h"
 
 #include "base/clock.h"
+#include "base/file_later.h"
 #include "base/log.h"
 
 #include <errno.h>
@@ -365,4 +366,13 @@ TEST(a_repeating_line_is_due_once_in_its_interval)
 	last_ms -= hour_ms;
 	CHECK(log_is_due(&last_ms, hour_ms));
 	CHECK(!log_is_due(&last_ms, hour_ms));
+}
+
+TEST(a_failed_deletion_in_the_background_is_logged)
+{
+	open_log("text", LOG_INFO);
+	file_remove_later("no-such-file");
+	file_remove_later(test_dir()); /* unlink refuses a directory */
+	CHECK(strstr(written(path), "no-such-file") == NULL);
+	CHECK(strstr(written(path), "Failed to delete a file") != NULL);
 }
