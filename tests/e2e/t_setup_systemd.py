@@ -192,6 +192,15 @@ def check_runtime_directories(n1):
     until("SIGHUP applies the level", lambda: "Logger Level : warn" in n1.run("trefoil logger get"), 20)
 
 
+def check_variables(n1):
+    """A configuration with variables is valid only with the flag and the variables."""
+    n1.run("printf 'DOMAIN=example.org\\nTREFOIL_FLAGS=-expandEnv\\n' > /etc/trefoil/server.env; "
+           "sed -i.plain 's/\"example.org\"/\"$DOMAIN\"/' /etc/trefoil/server.conf")
+    has("without the flag", n1.run("DOMAIN=example.org trefoil restart", code=1), "rejects", "was not restarted")
+    has("with the flag", n1.run("DOMAIN=example.org trefoil restart -expandEnv"), " is running")
+    n1.run("cd /etc/trefoil; rm server.env; mv server.conf.plain server.conf")
+
+
 def check_foreign_binaries(n1):
     """If the installed version lacks the command, the script uses the running binary, but only a trusted one."""
     script, refusal = "/usr/share/trefoil/restart", "not a trefoil binary that only root can change"
@@ -214,4 +223,5 @@ def restart(w):
         n1.run("systemctl start trefoil")
         check_runtime_directories(n1)
         check_policy(n1, w.dir + "/first.deb", w.dir + "/later.deb")
+        check_variables(n1)
         check_foreign_binaries(n1)

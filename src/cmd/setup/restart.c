@@ -16,6 +16,7 @@
 struct restart_options {
 	struct cli_flags cli;
 	const char *config;
+	bool expand_env;
 };
 
 struct restart {
@@ -23,7 +24,7 @@ struct restart {
 	struct unit unit;
 	struct unit_state old; /* before the restart */
 	struct restart_turn turn;
-	bool from_package;
+	bool from_package, expand_env;
 };
 
 /* --- the installed binary --- */
@@ -41,15 +42,15 @@ static bool runs_installed_binary(const struct restart *restart)
 static enum code validate(struct restart *restart, const char *path, struct err *err)
 {
 	const char *program = restart->old.program, *output = NULL, *last;
-	const struct config_flags flags = { path, false, "", "", "", "", "", "", "", 0, false };
+	const struct config_flags flags = { path, restart->expand_env, "", "", "", "", "", "", "", 0, false };
+	const char *argv[] = { program, "validate", "-config", path, restart->expand_env ? "-expandEnv" : NULL, NULL };
 	struct config *config = arena_zalloc(restart->arena, sizeof *config);
 	struct config_notes notes;
 
 	if (unit_command((const char *[]){ program, "--version", NULL }, restart->arena, &restart->turn.version, err) !=
 	    CODE_OK)
 		return err_wrap(err, CODE_FAILED_PRECONDITION, "cannot run %s", program);
-	if (unit_command((const char *[]){ program, "validate", "-config", path, NULL }, restart->arena, &output,
-			 err) != CODE_OK) {
+	if (unit_command(argv, restart->arena, &output, err) != CODE_OK) {
 		output = output != NULL ? output : arena_strdup(restart->arena, err->text);
 		last = strrchr(output, '\n');
 		return err_set(err, CODE_INVALID_ARGUMENT, "version %s rejects %s: %s", restart->turn.version, path,
@@ -134,7 +135,8 @@ static enum code run(struct cli *cli, const void *arg, struct err *err)
 	const char *script = getenv("DPKG_MAINTSCRIPT_NAME");
 	struct restart restart = { .arena = cli->arena,
 				   .unit = { .setup = &setup, .name = NAME ".service" },
-				   .from_package = script != NULL && script[0] != '\0' };
+				   .from_package = script != NULL && script[0] != '\0',
+				   .expand_env = options->expand_env };
 	enum code rc;
 
 	if (cli->rest.argc > 0)
@@ -150,6 +152,8 @@ static enum code run(struct cli *cli, const void *arg, struct err *err)
 static const struct flag flags[] = {
 	FLAG_STRING(struct restart_options, config, "config", "/etc/" NAME "/server.conf",
 		    "Path of the service's configuration file"),
+	FLAG_BOOL(struct restart_options, expand_env, "expandEnv",
+		  "Validate the file with your environment variables, for a service that runs with -expandEnv"),
 	FLAG_DURATION(struct restart_options, cli.timeout_ns, "timeout", 300 * GO_SECOND,
 		      "Time limit for the wait before the restart, and again for the wait after it"),
 	FLAG_END,
