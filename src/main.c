@@ -122,9 +122,9 @@ static const struct command commands[] = {
 		      "# Recover; the command asks for confirmation\n"
 		      "cluster recover -dataDir /var/lib/trefoil" },
 	{ "cluster remove", "Removes a member, whether it is running or not", &cmd_cluster_remove, .ours = true,
-	  .description = "Removes a member from the cluster; run it on a healthy voter. The removed node can join "
-			 "again only with an empty data directory. Its CA and JWT key stay valid until they expire, "
-			 "unless you pass -revoke, which cannot be undone.",
+	  .description = "Removes a member from the cluster, after a leadership transfer if it leads; run it on a "
+			 "healthy voter. The removed node can join again only with an empty data directory. Its CA and "
+			 "JWT key stay valid until they expire, unless you pass -revoke, which cannot be undone.",
 	  .examples = "# Remove a lost node and revoke its CA and JWT key\n"
 		      "cluster remove n3 -revoke" },
 	{ "cluster replace", "Gives a voter's vote to a spare", &cmd_cluster_replace, .ours = true,
