@@ -68,6 +68,14 @@ void log_recent_add(const struct buf *line, enum log_level level)
 	pthread_mutex_unlock(&recent.lock);
 }
 
+void log_recent_keep(enum log_level level, const char *msg, const struct log_pair *pairs)
+{
+	OWN_BUF line = { 0 };
+
+	log_format(&line, level, msg, pairs);
+	log_recent_add(&line, level);
+}
+
 void log_recent_copy(enum log_recent_kind kind, struct buf *out)
 {
 	const struct ring *ring = &recent.rings[kind];

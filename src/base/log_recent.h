@@ -21,7 +21,11 @@ void log_recent_start(void);
 /* Appends whole lines, the oldest first. */
 void log_recent_copy(enum log_recent_kind kind, struct buf *out);
 
-/* Like log_write, but the line is not kept. For the output of other programs, which can contain their secrets. */
+/* Keeps a line without writing it. For a line of log_write_foreign, without the fields that can contain secrets. */
+void log_recent_keep(enum log_level level, const char *msg, const struct log_pair *pairs);
+
+/* Like log_write, but the line is not kept. For text that can contain secrets which the redaction does not know,
+ * such as the output of other programs. */
 void log_write_foreign(enum log_level level, const char *msg, const struct log_pair *pairs);
 
 #endif

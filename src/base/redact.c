@@ -4,6 +4,7 @@
 #include "base/redact.h"
 
 #include "base/gotext.h"
+#include "base/json_writer.h"
 #include "base/token_text.h"
 
 #include <ctype.h>
@@ -20,7 +21,8 @@
 
 enum {
 	RANDOM_WORD_MIN = 8,
-	LONG_VALUE = 16, /* is removed even from the inside of a word */
+	LONG_VALUE = 16,    /* is removed even from the inside of a word */
+	QUOTING_LEVELS = 2, /* an error quotes the value, and the log quotes the error */
 	UUID_LEN = 36,
 	HASH_SHOWN = 6,      /* bytes */
 	CREDENTIAL_MIN = 20, /* characters before the next dot */
@@ -53,14 +55,31 @@ static bool looks_random(const char *word, size_t len)
 	return irregular && len >= RANDOM_WORD_MIN;
 }
 
-void redactor_add(struct redactor *redactor, const char *value, const char *public_text, struct arena *arena)
+static const char *without_quotes(const char *quoted, struct arena *arena)
 {
-	const char *quoted = go_quoted(arena, value);
-	const char *escaped = arena_strndup(arena, quoted + 1, strlen(quoted) - 2);
+	return arena_strndup(arena, quoted + 1, strlen(quoted) - 2);
+}
+
+/* The text format of the log escapes other characters than its JSON format. */
+static void add_escaped(struct redactor *redactor, const char *value, int levels, const char *public_text,
+			struct arena *arena)
+{
+	const char *as_text, *as_json;
 
 	add_secret(redactor, value, public_text, arena);
-	if (strcmp(escaped, value) != 0) /* as a log line has it */
-		add_secret(redactor, escaped, public_text, arena);
+	if (levels == 0)
+		return;
+	as_text = without_quotes(go_quoted(arena, value), arena);
+	as_json = without_quotes(json_text(arena, J_STR(NULL, value)), arena);
+	if (strcmp(as_text, value) != 0)
+		add_escaped(redactor, as_text, levels - 1, public_text, arena);
+	if (strcmp(as_json, value) != 0 && strcmp(as_json, as_text) != 0)
+		add_escaped(redactor, as_json, levels - 1, public_text, arena);
+}
+
+void redactor_add(struct redactor *redactor, const char *value, const char *public_text, struct arena *arena)
+{
+	add_escaped(redactor, value, QUOTING_LEVELS, public_text, arena);
 	for (const char *at = value; *at != '\0'; at += strcspn(at, WORD)) {
 		size_t len = strspn(at, WORD);
 
@@ -97,10 +116,32 @@ static bool continues_word(const struct scan *scan, const char *at)
 	return at > scan->text && is_alphanumeric(at[-1]) && !(at - 1 > scan->text && at[-2] == '\\');
 }
 
+/* A long error is shortened in the middle or at its end, which can leave the start or the end of a long word. */
+static void mark_cut_word(const struct scan *scan, const char *word, size_t len)
+{
+	const char *end = scan->text + scan->len, *tail = word + len - LONG_VALUE, *at;
+	size_t n;
+
+	for (at = scan->text; (at = memmem(at, (size_t)(end - at), word, LONG_VALUE)) != NULL; at += n) {
+		for (n = LONG_VALUE; n < len && at[n] == word[n];)
+			n++;
+		mark(scan, at, n, REMOVE);
+	}
+	for (at = scan->text; (at = memmem(at, (size_t)(end - at), tail, LONG_VALUE)) != NULL; at += LONG_VALUE) {
+		for (n = 0; tail - n > word && at - n > scan->text && *(at - n - 1) == *(tail - n - 1);)
+			n++;
+		mark(scan, at - n, n + LONG_VALUE, REMOVE);
+	}
+}
+
 static void mark_value(const struct scan *scan, const char *value)
 {
 	size_t len = strlen(value);
 
+	if (len >= 2 * LONG_VALUE && strspn(value, WORD) == len) {
+		mark_cut_word(scan, value, len);
+		return;
+	}
 	for (const char *at = scan->text; (at = find(scan, at, value)) != NULL; at += len >= LONG_VALUE ? len : 1)
 		if (len >= LONG_VALUE || (!continues_word(scan, at) && !is_alphanumeric(at[len])))
 			mark(scan, at, len, REMOVE);

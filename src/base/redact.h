@@ -9,7 +9,7 @@
 
 /* Removes secrets from free text, such as log lines and error messages, for the support bundle. It removes:
  *
- * - the values that redactor_add was given
+ * - the values that redactor_add was given, also if they are escaped, and the start and the end of a long word
  * - the join token in an agent's SPIFFE ID. The start of its SHA-256 replaces it, so that agents stay distinguishable.
  * - cluster tokens, enrollment tokens, login tokens, JWTs, and private keys in PEM or age format
  * - the user, password and query of a URL */

@@ -5,6 +5,7 @@
 #include "config/config_raw.h"
 
 #include "base/gotext.h"
+#include "config/data_history.h"
 #include "config/unsupported.h"
 
 #include <limits.h>
@@ -269,6 +270,7 @@ enum code config_read_data(const struct config_plugin *plugin, struct arena *are
 
 	if (read_config_file(plugin->data_file, false, arena, &text, err) != CODE_OK)
 		return err_wrap(err, CODE_INVALID_ARGUMENT, "failed to load plugin data");
+	data_history_add(plugin->data_file, text);
 	*out = arena_strndup(arena, (const char *)text.data, text.len);
 	return CODE_OK;
 }
@@ -285,6 +287,7 @@ static enum code load_items(struct check *c, const struct config_plugin *plugin,
 		return CODE_OK;
 	if (read_config_file(plugin->data_file, false, c->arena, &text, err) != CODE_OK)
 		return err_wrap(err, CODE_INVALID_ARGUMENT, "failed to load plugin data");
+	data_history_add(plugin->data_file, text);
 	if (parse_config_text(c, plugin->data_file, text, &root, err) != CODE_OK)
 		return err_wrap(err, CODE_INVALID_ARGUMENT, "failed to load plugin data: %s", plugin->data_file);
 	*out = root->items;

@@ -3,9 +3,11 @@
 #include "config/redact.h"
 
 #include "config/config_raw.h"
+#include "config/data_history.h"
 
 #include <string.h>
 #include <strings.h>
+#include <unistd.h>
 
 /* The keys whose text is no secret in any block that has them. Add a new key only if that holds for it. */
 static const char public_keys[] =
@@ -111,14 +113,20 @@ static struct scope enter(const struct printer *printer, struct scope outer, con
 	}
 }
 
-static void hide(struct printer *printer, const struct hcl_value *value)
+static void hide_text(struct printer *printer, const char *text)
 {
 	struct strings *hidden = &printer->hidden;
 
-	if (value->kind == HCL_STRING || value->kind == HCL_NUMBER) {
-		hidden->items = arena_grow(printer->arena, hidden->items, hidden->n, sizeof *hidden->items);
-		hidden->items[hidden->n++] = value->text;
-	}
+	if (strings_have(hidden, text)) /* the versions of a file have most values in common */
+		return;
+	hidden->items = arena_grow(printer->arena, hidden->items, hidden->n, sizeof *hidden->items);
+	hidden->items[hidden->n++] = text;
+}
+
+static void hide(struct printer *printer, const struct hcl_value *value)
+{
+	if (value->kind == HCL_STRING || value->kind == HCL_NUMBER)
+		hide_text(printer, value->text);
 	for (const struct hcl_value *element = value->first; element != NULL; element = element->next)
 		hide(printer, element);
 	for (const struct hcl_item *item = value->items; item != NULL; item = item->next)
@@ -193,10 +201,43 @@ static void put_items(struct printer *printer, struct scope outer, const struct 
 	}
 }
 
-static void add_hidden(const struct printer *printer, const char *shown, struct redactor *redactor)
+static void hide_plugin_data_files(struct printer *printer)
 {
-	for (size_t i = 0; i < printer->hidden.n; i++)
-		redactor_add(redactor, printer->hidden.items[i], shown, printer->arena);
+	const struct strings texts = data_history_copy(printer->arena);
+
+	for (size_t i = 0; i < texts.n; i++) {
+		struct err ignored = { 0 };
+		struct hcl_value *root;
+
+		if (hcl_parse(texts.items[i], strlen(texts.items[i]), printer->arena, &root, &ignored) == CODE_OK)
+			hide(printer, root);
+		else
+			hide_text(printer, texts.items[i]);
+	}
+}
+
+static bool is_secret_variable(const char *name)
+{
+	static const char *const words[] = { "SECRET", "TOKEN", "PASSWORD", "PASSPHRASE", "ACCESS_KEY", "API_KEY" };
+	const char *last = strrchr(name, '_');
+
+	if (last != NULL && (strcmp(last, "_FILE") == 0 || strcmp(last, "_PATH") == 0))
+		return false;
+	for (size_t i = 0; i < sizeof words / sizeof *words; i++)
+		if (strcasestr(name, words[i]) != NULL)
+			return true;
+	return false;
+}
+
+/* External plugins inherit the environment, and take credentials such as VAULT_TOKEN from it. */
+static void hide_environment(struct printer *printer)
+{
+	for (char **variable = environ; *variable != NULL; variable++) {
+		size_t len = strcspn(*variable, "=");
+
+		if ((*variable)[len] == '=' && is_secret_variable(arena_strndup(printer->arena, *variable, len)))
+			hide_text(printer, *variable + len + 1);
+	}
 }
 
 void config_redact(const struct config *config, struct arena *arena, struct redactor *redactor, struct buf *out)
@@ -209,19 +250,8 @@ void config_redact(const struct config *config, struct arena *arena, struct reda
 	shown = redact_string(&(struct redactor){ 0 }, buf_text(&printer.text), arena); /* a URL can have a password */
 	buf_done(&printer.text);
 	buf_puts(out, shown);
-	add_hidden(&printer, shown, redactor);
-}
-
-void config_redact_plugin_data(const char *text, const char *shown, struct arena *arena, struct redactor *redactor)
-{
-	struct printer printer = { .arena = arena };
-	struct err ignored = { 0 };
-	struct hcl_value *root;
-
-	if (hcl_parse(text, strlen(text), arena, &root, &ignored) == CODE_OK) {
-		hide(&printer, root);
-		add_hidden(&printer, shown, redactor);
-	} else {
-		redactor_add(redactor, text, shown, arena);
-	}
+	hide_plugin_data_files(&printer);
+	hide_environment(&printer);
+	for (size_t i = 0; i < printer.hidden.n; i++)
+		redactor_add(redactor, printer.hidden.items[i], shown, arena);
 }

@@ -11,12 +11,9 @@
  * printed only if a table of keys describes it, and if it is a number, a bool, or the text of a key on an allowlist.
  * So the settings of external plugins, unknown keys and newly added keys are all left out. */
 
-/* Appends the text in HCL. Adds the values that it leaves out to `redactor`, because errors can quote them. */
+/* Appends the text in HCL. Adds the values that it leaves out to `redactor`, because errors can quote them. Also adds
+ * the values in each plugin_data_file, and those of the environment variables whose names suggest a secret. */
 void config_redact(const struct config *config, struct arena *arena, struct redactor *redactor, struct buf *out);
-
-/* The same for the content of a plugin_data_file, of which nothing is printed. `shown` is the output of config_redact.
- */
-void config_redact_plugin_data(const char *text, const char *shown, struct arena *arena, struct redactor *redactor);
 
 /* Whether the allowlist has the key. */
 bool config_key_is_public(const char *key);

@@ -4,6 +4,8 @@
 #include "config/reload.h"
 
 #include "base/json_writer.h"
+#include "base/log_recent.h"
+#include "base/redact.h"
 #include "config/hcl.h"
 
 #include <errno.h>
@@ -148,7 +150,11 @@ void config_reload_log_success(const char *path, struct strings applied, struct 
 		 KV_LIST("applied", json_text(arena, J_STRINGS(NULL, applied.items, applied.n))));
 }
 
+/* The error can quote a secret of the rejected file, so the support bundle gets the line without the error. */
 void config_reload_log_failure(const struct err *why)
 {
-	log_error("Failed to reload the configuration; nothing was changed", SUBSYSTEM, KV("error", why->text));
+	static const char msg[] = "Failed to reload the configuration; nothing was changed";
+
+	log_write_foreign(LOG_ERROR, msg, (const struct log_pair[]){ SUBSYSTEM, KV("error", why->text), { 0 } });
+	log_recent_keep(LOG_ERROR, msg, (const struct log_pair[]){ SUBSYSTEM, KV("error", REDACTED), { 0 } });
 }

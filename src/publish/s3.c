@@ -2,6 +2,7 @@
 #include "publish/s3.h"
 
 #include "base/clock.h"
+#include "base/redact.h"
 #include "base/url.h"
 
 #include <openssl/sha.h>
@@ -103,8 +104,22 @@ enum code s3_send(struct s3_client *client, const struct s3_request *request, st
 	TRY(find_credentials(client, err));
 	TRY(aws_fetch(client->fetcher, &client->credentials, client->bucket.region, "s3", &http, out, err));
 	if (out->status == 400 || out->status == 403) /* the credentials may have expired or been revoked */
-		arena_free(TAKE(client->arena));
+		client->found_at_ms -= CREDENTIALS_REUSE_MS;
 	return CODE_OK;
+}
+
+/* A service or a proxy can quote the request. The error reaches the log, and the status of other members, which cannot
+ * recognize this node's credentials. */
+static const char *without_credentials(const struct s3_client *client, const char *text, struct arena *arena)
+{
+	const struct aws_credentials *used = &client->credentials;
+	const char *const secrets[] = { used->access_key_id, used->secret_access_key, used->session_token };
+	struct redactor redactor = { 0 };
+
+	for (size_t i = 0; client->arena != NULL && i < sizeof secrets / sizeof *secrets; i++)
+		if (secrets[i] != NULL)
+			redactor_add(&redactor, secrets[i], "", arena);
+	return redact_string(&redactor, text, arena);
 }
 
 const char *s3_error_text(const struct s3_client *client, struct fetch_answer *answer, struct arena *arena)
@@ -115,10 +130,11 @@ const char *s3_error_text(const struct s3_client *client, struct fetch_answer *a
 	OWN_BUF text = { 0 };
 
 	if (code == NULL)
-		buf_printf(&text, "status %d%s%.*s", answer->status, body[0] == '\0' ? "" : ": ", SHOWN_MAX, body);
+		buf_printf(&text, "status %d%s%.*s", answer->status, body[0] == '\0' ? "" : ": ", SHOWN_MAX,
+			   without_credentials(client, body, arena));
 	else
 		buf_printf(&text, "status %d: %.64s: %.*s", answer->status, code, SHOWN_MAX,
-			   message == NULL ? "" : message);
+			   message == NULL ? "" : without_credentials(client, message, arena));
 	if (region == NULL)
 		region = aws_xml_text(body, "Region", arena);
 	if (region != NULL && region[0] != '\0' && strcmp(region, client->bucket.region) != 0)

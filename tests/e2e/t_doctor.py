@@ -5,6 +5,7 @@ import os
 import pathlib
 import re
 import signal
+import tempfile
 
 from cluster import Cluster
 from lib import ROOT, TD, check, free_port, has, same, test, tool, until
@@ -18,10 +19,9 @@ def doctor(node, *flags):
 
 def unpack(world, node):
     """Writes a support bundle, and reads it with tar. -> {path: text}"""
-    path, directory = world.dir + "/support.tar.gz", pathlib.Path(world.dir, "unpacked-" + node.name)
+    path, directory = world.dir + "/support.tar.gz", pathlib.Path(tempfile.mkdtemp(dir=world.dir))
     node.cli("doctor", "-supportBundle", path)
     same("the mode", os.stat(path).st_mode & 0o777, 0o600)
-    directory.mkdir()
     tool("tar", "-xzf", path, "-C", str(directory), "--strip-components", "1")
     return {str(f.relative_to(directory)): f.read_text() for f in directory.rglob("*") if f.is_file()}
 

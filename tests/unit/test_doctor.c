@@ -1,9 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The checks of `doctor` whose conditions are expensive to produce, and the log lines for the support bundle. */
+/* The checks of `doctor` whose conditions are expensive to produce, and what the support bundle keeps in memory. */
 #include "base/limits.h"
 #include "base/log_inside.h"
 #include "base/log_recent.h"
 #include "cmd/doctor/checklist.h"
+#include "config/data_history.h"
 #include "lib/test.h"
 #include "proto/pb.h"
 
@@ -130,4 +131,24 @@ TEST(the_recent_log_keeps_the_newest_whole_lines)
 	buf_done(&warnings);
 	log_recent_copy(LOG_RECENT_WARNINGS, &warnings);
 	CHECK_NUM(warnings.len, LOG_RECENT_WARNINGS_BYTES / LINE * LINE);
+}
+
+static void add_version(const char *path, const char *text)
+{
+	data_history_add(path, (struct span){ (const uint8_t *)text, strlen(text) });
+}
+
+TEST(each_plugin_data_file_keeps_its_newest_versions)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	struct strings kept;
+
+	add_version("other", "unchanged");
+	for (int i = 0; i <= DATA_HISTORY_VERSIONS; i++) {
+		add_version("rotated", arena_printf(arena, "%d", i));
+		add_version("rotated", arena_printf(arena, "%d", i));
+	}
+	kept = data_history_copy(arena);
+	CHECK_NUM(kept.n, DATA_HISTORY_VERSIONS + 1);
+	CHECK(strings_have(&kept, "unchanged") && strings_have(&kept, "1") && !strings_have(&kept, "0"));
 }

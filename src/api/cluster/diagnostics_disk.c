@@ -25,8 +25,6 @@ struct job {
 	struct arena *arena;
 	const struct config *config; /* outlives the job, because a loop waits for its jobs */
 	Pb__NodeDiskFacts facts;
-	struct strings plugin_data;
-	bool has_all_plugin_data;
 };
 
 static void append(struct arena *arena, const char ***items, size_t *n, const char *text)
@@ -101,25 +99,6 @@ static void check_backup_directories(struct job *job)
 			       block->name);
 }
 
-static void read_plugin_data(struct job *job)
-{
-	job->has_all_plugin_data = true;
-	for (size_t i = 0; i < job->config->n_plugins; i++) {
-		const struct config_plugin *plugin = &job->config->plugins[i];
-		struct err ignored = { 0 };
-		const char *text;
-		struct stat st;
-
-		if (!plugin->enabled || plugin->data_file == NULL)
-			continue;
-		if (stat(plugin->data_file, &st) == 0 && S_ISREG(st.st_mode) && /* a pipe could block forever */
-		    config_read_data(plugin, job->arena, &text, &ignored) == CODE_OK)
-			append(job->arena, &job->plugin_data.items, &job->plugin_data.n, text);
-		else
-			job->has_all_plugin_data = false;
-	}
-}
-
 static void work(void *ctx)
 {
 	struct job *job = ctx;
@@ -128,7 +107,6 @@ static void work(void *ctx)
 	check_first_start(job);
 	check_socket(job);
 	check_backup_directories(job);
-	read_plugin_data(job);
 }
 
 static void release(void *ctx)
@@ -136,19 +114,10 @@ static void release(void *ctx)
 	arena_free(((struct job *)ctx)->arena);
 }
 
-static bool has_plugin_data_file(const struct config *config)
+static Pb__NodeDiskFacts *copy_facts(const struct job *job, struct arena *arena)
 {
-	for (size_t i = 0; i < config->n_plugins; i++)
-		if (config->plugins[i].enabled && config->plugins[i].data_file != NULL)
-			return true;
-	return false;
-}
-
-static struct disk_findings copy_findings(const struct job *job, struct arena *arena)
-{
-	struct disk_findings out = { .has_all_plugin_data = job->has_all_plugin_data };
 	const Pb__NodeDiskFacts *from = &job->facts;
-	Pb__NodeDiskFacts *to = out.facts = arena_memdup(arena, from, sizeof *from);
+	Pb__NodeDiskFacts *to = arena_memdup(arena, from, sizeof *from);
 
 	to->first_start_error = arena_strdup(arena, from->first_start_error);
 	to->first_start_files = arena_alloc(arena, from->n_first_start_files * sizeof(char *));
@@ -157,18 +126,15 @@ static struct disk_findings copy_findings(const struct job *job, struct arena *a
 	to->backups_on_data_disk = arena_alloc(arena, from->n_backups_on_data_disk * sizeof(char *));
 	for (size_t i = 0; i < from->n_backups_on_data_disk; i++)
 		to->backups_on_data_disk[i] = from->backups_on_data_disk[i];
-	for (size_t i = 0; i < job->plugin_data.n; i++)
-		append(arena, &out.plugin_data.items, &out.plugin_data.n,
-		       arena_strdup(arena, job->plugin_data.items[i]));
-	return out;
+	return to;
 }
 
-struct disk_findings diagnostics_disk(struct call *call)
+Pb__NodeDiskFacts *diagnostics_disk(struct call *call)
 {
 	const struct config *config = call->server->config;
 	struct arena *arena = arena_new();
 	struct job *job = arena_alloc(arena, sizeof *job);
-	struct disk_findings findings;
+	Pb__NodeDiskFacts *facts;
 	int64_t former_ms;
 	enum code rc;
 
@@ -177,8 +143,8 @@ struct disk_findings diagnostics_disk(struct call *call)
 	rc = offload(work, release, job);
 	task_limit(former_ms);
 	if (rc != CODE_OK)
-		return (struct disk_findings){ .has_all_plugin_data = !has_plugin_data_file(config) };
-	findings = copy_findings(job, call->arena);
+		return NULL;
+	facts = copy_facts(job, call->arena);
 	release(job);
-	return findings;
+	return facts;
 }

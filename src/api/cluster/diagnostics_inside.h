@@ -11,13 +11,8 @@
 /* diagnostics_facts.c. The facts are not redacted yet. */
 Pb__NodeFacts *diagnostics_facts(struct call *call);
 
-/* diagnostics_disk.c */
-struct disk_findings {
-	Pb__NodeDiskFacts *facts;   /* NULL: the file system did not respond in time */
-	struct strings plugin_data; /* the content of each plugin_data_file */
-	bool has_all_plugin_data;
-};
-struct disk_findings diagnostics_disk(struct call *call);
+/* diagnostics_disk.c. NULL: the file system did not respond in time. */
+Pb__NodeDiskFacts *diagnostics_disk(struct call *call);
 
 /* diagnostics_report.c. This node's answer, without secrets and without its name. */
 Pb__MemberDiagnostics *diagnostics_report(struct call *call, bool with_files);

@@ -138,17 +138,6 @@ static void add_log(struct arena *arena, Pb__NodeFiles *files)
 	files->warnings = keep(arena, &text);
 }
 
-/* A plugin's error can quote its settings, and without all of them such a quote would not be recognized. */
-static void remove_plugin_errors(struct arena *arena, Pb__NodeFiles *files)
-{
-	add_note(arena, files,
-		 "the log and the plugins' errors are left out: a plugin_data_file could not be read, so its secrets "
-		 "could not be removed from them");
-	files->log.len = files->warnings.len = 0;
-	for (size_t i = 0; files->tasks != NULL && i < files->tasks->n_plugins; i++)
-		files->tasks->plugins[i]->why = "";
-}
-
 static Pb__NodeFiles *collect_files(struct call *call, struct buf *config)
 {
 	Pb__NodeFiles *files = pb_new(&pb__node_files__descriptor, call->arena);
@@ -250,21 +239,14 @@ static Pb__MemberDiagnostics *redact_report(struct call *call, struct redactor *
 Pb__MemberDiagnostics *diagnostics_report(struct call *call, bool with_files)
 {
 	Pb__MemberDiagnostics report = PB__MEMBER_DIAGNOSTICS__INIT;
-	const struct disk_findings disk = diagnostics_disk(call);
+	Pb__NodeDiskFacts *disk = diagnostics_disk(call);
 	struct redactor redactor = { 0 };
 	OWN_BUF config = { 0 };
 
 	config_redact(call->server->config, call->arena, &redactor, &config);
-	/* An S3 service can quote them in its errors. */
-	redactor_add(&redactor, getenv("AWS_SECRET_ACCESS_KEY") ?: "", "", call->arena);
-	redactor_add(&redactor, getenv("AWS_SESSION_TOKEN") ?: "", "", call->arena);
-	for (size_t i = 0; i < disk.plugin_data.n; i++)
-		config_redact_plugin_data(disk.plugin_data.items[i], buf_text(&config), call->arena, &redactor);
 	report.facts = diagnostics_facts(call);
-	report.facts->disk = disk.facts;
+	report.facts->disk = disk;
 	if (with_files)
 		report.files = collect_files(call, &config);
-	if (with_files && !disk.has_all_plugin_data)
-		remove_plugin_errors(call->arena, report.files);
 	return redact_report(call, &redactor, &report);
 }
