@@ -100,7 +100,7 @@ def released(world):
     until("the versions differ", lambda: results(doctor(n1), "versions") == ["warning"], 20)
     files = unpack(world, n1)
     same("the bundle's members", {path.split("/")[1] for path in files if "/" in path}, {"n1", "n2"})
-    has("the bundle's README", files["README.txt"], "- old: ")
+    has("the bundle's README", files["README.txt"], "- old: it runs an older version")
 
     checks = doctor(old)
     same("unchecked members", sorted(checks["socket"]["unchecked_members"]), ["n1", "n2", "old"])

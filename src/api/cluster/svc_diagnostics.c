@@ -146,6 +146,7 @@ static Pb__MemberDiagnostics *report_of(struct call *call, const struct member_a
 			  : answer->code == CODE_PERMISSION_DENIED ? "denied"
 								   : "unreachable";
 	report->error = answer->code == CODE_DEADLINE_EXCEEDED ? "it did not answer in time"
+			: answer->code == CODE_UNIMPLEMENTED   ? "it runs an older version"
 			: answer->code == CODE_OK              ? "its answer is empty"
 							       : answer->error;
 	return report;

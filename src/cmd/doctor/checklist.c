@@ -68,6 +68,8 @@ static void check_reports(struct assessment *a)
 		for (size_t k = 0; k < sizeof remedies / sizeof *remedies; k++)
 			if (strcmp(member->failure, remedies[k][0]) == 0)
 				remedy = remedies[k][1];
+		if (a->evidence->is_older && a->evidence->status->n_members == 0)
+			remedy = "Upgrade the server.";
 		a->member = member->name;
 		if (member->facts == NULL)
 			UNKNOWN(a, remedy, "the node was not checked: %s", member->error);
@@ -212,6 +214,13 @@ static void check_upstream(struct assessment *a, const Pb__NodeFacts *facts)
 		     duration(a, facts->ca_ttl_s));
 }
 
+static void check_ca_expiry(struct assessment *a)
+{
+	if (a->evidence->is_older)
+		UNKNOWN(a, "Check the expiry times with `" NAME " bundle show` and OpenSSL, or upgrade the server.",
+			"the server that was asked is too old to report the expiry of all CAs");
+}
+
 static void check_key_manager(struct assessment *a, const Pb__NodeFacts *facts)
 {
 	if (strcmp(facts->key_manager, "memory") == 0)
@@ -342,7 +351,8 @@ const struct checklist_item checklist[] = {
 	{ "spare", "You have decided whether to keep a spare", "autopilot.md" },
 
 	{ "upstream-ca", "The nodes use an upstream CA", "upstream-ca.md", .check_member = check_upstream },
-	{ "ca-expiry", "No CA is about to expire", "ca-rotation.md", "ca_expires upstream_ca_expires" },
+	{ "ca-expiry", "No CA is about to expire", "ca-rotation.md", "ca_expires upstream_ca_expires",
+	  check_ca_expiry },
 	{ "key-manager", "The keys survive a restart", "key-storage.md", .check_member = check_key_manager },
 	{ "lifetimes", "SVID lifetimes fit the CA's lifetime", "server-config.md#server",
 	  .check_member = check_lifetimes },

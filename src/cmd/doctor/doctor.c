@@ -103,6 +103,7 @@ static enum code collect(struct cli *cli, struct evidence *out, struct err *err)
 		out->n_members = reply->n_members;
 		return CODE_OK;
 	}
+	out->is_older = rc == CODE_UNIMPLEMENTED;
 	reason = arena_strdup(cli->arena, cli_reason(&why));
 	for (size_t i = 0; i < out->status->n_members; i++)
 		if (strcmp(out->status->members[i]->state, "removed") != 0)

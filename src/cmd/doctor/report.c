@@ -169,6 +169,8 @@ void doctor_print(FILE *out, const struct assessment *all, bool lists_all)
 			for (size_t k = 0; k < all[i].n_findings; k++)
 				if (all[i].findings[k].result == result && !all[i].findings[k].skipped)
 					print_finding(out, &all[i], &all[i].findings[k]);
+	if (doctor_verdict(all) != RESULT_OK)
+		fputs("\nThe package installs the manual in /usr/share/doc/" NAME ".\n", out);
 	if (lists_all)
 		print_items(out, all);
 }
