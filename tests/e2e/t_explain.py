@@ -23,10 +23,10 @@ def explained(w):
     s = w.server().start()
     td = "spiffe://example.org"
     has("no entry", explain(s, "/service-a")[1], "spiffe://example.org/service-a is not issued: no entry has this SPIFFE ID")
-    # The operator's own snippet: nobody has the parent's id.
+    # No agent or entry has the parent ID.
     create_entry(s, "service-a", td + "/agent/node1", "k8s:sa:service-a")
     steps, err = explain(s, "/service-a")
-    has("nobody has the parent's id", steps[0][1],
+    has("an unknown parent ID", steps[0][1],
         "the parent ID spiffe://example.org/agent/node1 is not the SPIFFE ID of any agent or entry",
         "entry create -node -spiffeID")
     same("links", [link for link, _ in steps], ["broken", "ok"])
@@ -36,7 +36,7 @@ def explained(w):
     # A token's alias, and the agent by it.
     token = s.cli("token", "generate", "-spiffeID", td + "/agent/node1").split(": ")[1].strip()
     agent = "%s/spire/agent/join_token/%s" % (td, token)
-    has("nobody has used the token", explain(s, "/service-a")[0][0][1], "agent %s is not attested" % agent,
+    has("an unused token", explain(s, "/service-a")[0][0][1], "agent %s is not attested" % agent,
         "trefoil-agent run -joinToken " + token)
     _, out, err = s.cli("explain", "-spiffeID", td + "/service-a", code=None)
     same("the reason is printed once", (out + err).count(agent + " is not attested"), 1)
@@ -182,3 +182,18 @@ def explained_federation_in_a_cluster(w):
     other.start()
     third.cli("federation", "refresh", "-id", other.td)
     until("it is back", lambda: (found := looks(asked))[0] == "ok" and "error" not in found[2], 20)
+
+
+@test("explain-circular-parents")
+def circular_parents(w):
+    """Each level has several entries, so a search without limits would make millions of calls."""
+    s = w.server().start()
+
+    def create(*levels):
+        answer(s.link().call("Entry.BatchCreateEntry", [{"entries": [
+            {"spiffe_id": {"trust_domain": TD, "path": path}, "parent_id": {"trust_domain": TD, "path": parent},
+             "selectors": [{"type": "unix", "value": "uid:%d" % i}]} for path, parent in levels for i in range(3)]}]))
+    create(("/a", "/b"), ("/b", "/a"))
+    has("a circle", s.cli("explain", "-spiffeID", "spiffe://example.org/a", code=None)[1], "is circular")
+    create(*[("/level%d" % i, "/level%d" % (i + 1)) for i in range(15)])
+    has("many chains", s.cli("explain", "-spiffeID", "spiffe://example.org/level0", code=None)[2], "more than 2000 chains")

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Uses only calls that any admin may make. Each entry with the SPIFFE ID has a chain of its own, which goes up parent
- * by parent to an attested agent, and then checks the other conditions. The first broken link ends a chain. */
+ * by parent to an attested agent, and then checks the other conditions. A chain stops at its first broken link. */
 #include "cmd/admin/explain_chain.h"
 
 #include "base/clock.h"
@@ -16,7 +16,7 @@
 #include <inttypes.h>
 #include <string.h>
 
-enum { STEPS_MAX = 64, PARENTS_MAX = 16, PAGE = 200, NAMED_MAX = 3 };
+enum { STEPS_MAX = 64, PARENTS_MAX = 16, CLIMBS_MAX = 2000, PAGE = 200, NAMED_MAX = 3 };
 
 #define SPIRE "/spire.api.server."
 static const struct rpc entries_rpc = { SPIRE "entry.v1.Entry/ListEntries", &pb__list_entries_response__descriptor },
@@ -33,12 +33,14 @@ static const struct rpc entries_rpc = { SPIRE "entry.v1.Entry/ListEntries", &pb_
 struct chain {
 	struct cli *cli;
 	const char *td;            /* the server's */
-	const Pb__SPIFFEID *agent; /* the one that is asked about; NULL: any will do */
+	const Pb__SPIFFEID *agent; /* the agent in question; NULL: any agent */
 	Pb__Selector **selectors;  /* of the workload */
 	size_t n_selectors;
 	struct explain_step next; /* the part, subject and entry of the steps that are added now */
 	struct explain_step *steps;
 	size_t n;
+	const Pb__SPIFFEID *parents[PARENTS_MAX]; /* from the entry up to the present step */
+	size_t n_climbs;                          /* for the present entry */
 };
 
 static void check_part(struct chain *chain, enum explain_part part, const char *subject, const Pb__Entry *entry)
@@ -97,7 +99,7 @@ static const char *selectors_text(const struct chain *chain, Pb__Selector *const
 	return arena_strdup(chain->cli->arena, buf_text(&text));
 }
 
-/* Those of `wanted` that `have` lacks; NULL: none. */
+/* The selectors of `wanted` that `have` lacks; NULL: none. */
 static const char *lacking(const struct chain *chain, Pb__Selector *const *wanted, size_t n_wanted,
 			   Pb__Selector *const *have, size_t n_have)
 {
@@ -116,7 +118,7 @@ static const char *lacking(const struct chain *chain, Pb__Selector *const *wante
 	return n == 0 ? NULL : selectors_text(chain, missing, n);
 }
 
-/* --- what the server says --- */
+/* --- lookups --- */
 
 static enum code find_entries(const struct chain *chain, const Pb__SPIFFEID *id, Pb__ListEntriesResponse **out,
 			      struct err *err)
@@ -127,7 +129,7 @@ static enum code find_entries(const struct chain *chain, const Pb__SPIFFEID *id,
 	Pb__SPIFFEID by = *id;
 
 	*out = &none;
-	if (!may_have_entries(chain, id)) /* the server refuses to look */
+	if (!may_have_entries(chain, id)) /* the server would reject the filter */
 		return CODE_OK;
 	filter.by_spiffe_id = &by;
 	request.filter = &filter;
@@ -174,6 +176,7 @@ static void check_agent(struct chain *chain, const Pb__Agent *agent)
 	char time[GO_TIME_MAX];
 
 	check_part(chain, EXPLAIN_AGENT, id, NULL);
+	chain->next.is_attested = true;
 	if (chain->agent != NULL && !same_id(agent->id, chain->agent)) {
 		SAY(chain, LINK_BROKEN, "the entry is delivered to agent %s, not to %s", id,
 		    id_text(chain, chain->agent));
@@ -209,7 +212,7 @@ static void miss_agent(struct chain *chain, const Pb__SPIFFEID *agent)
 		ADVISE(chain, "Check the agent's log for the reason; `" NAME " agent list` shows the attested agents");
 }
 
-/* Banned agents and those that are gone count only where there is no other. */
+/* Banned and expired agents count only if no other agent matches. */
 static void drop_absent(Pb__ListAgentsResponse *matching)
 {
 	size_t n = 0;
@@ -221,7 +224,7 @@ static void drop_absent(Pb__ListAgentsResponse *matching)
 		matching->n_agents = n > 0 ? n : 1;
 }
 
-/* An entry below the server itself stands for all nodes with its selectors. */
+/* An entry whose parent is the server applies to all agents that have its selectors. */
 static enum code climb_to_nodes(struct chain *chain, const Pb__Entry *alias, struct err *err)
 {
 	const char *wanted = selectors_text(chain, alias->selectors, alias->n_selectors);
@@ -242,6 +245,7 @@ static enum code climb_to_nodes(struct chain *chain, const Pb__Entry *alias, str
 		}
 		missing = lacking(chain, alias->selectors, alias->n_selectors, agent->selectors, agent->n_selectors);
 		check_part(chain, EXPLAIN_AGENT, id_text(chain, chain->agent), NULL);
+		chain->next.is_attested = true;
 		if (missing != NULL)
 			SAY(chain, LINK_BROKEN, "agent %s lacks the selectors %s", id_text(chain, chain->agent),
 			    missing);
@@ -260,6 +264,7 @@ static enum code climb_to_nodes(struct chain *chain, const Pb__Entry *alias, str
 	} else {
 		for (size_t i = 0; i < matching->n_agents && i < NAMED_MAX; i++)
 			buf_printf(&names, "%s%s", i > 0 ? ", " : "", id_text(chain, matching->agents[i]->id));
+		chain->next.is_attested = true;
 		SAY(chain, LINK_OK, "%zu%s agents have these selectors: %s%s", matching->n_agents,
 		    matching->next_page_token[0] != '\0' ? " or more" : "", buf_text(&names),
 		    matching->n_agents > NAMED_MAX ? ", ..." : "");
@@ -267,7 +272,15 @@ static enum code climb_to_nodes(struct chain *chain, const Pb__Entry *alias, str
 	return CODE_OK;
 }
 
-/* One parent up; several entries may have its id: the first whose chain holds counts, else the last one is shown. */
+static bool is_circular(const struct chain *chain, const Pb__SPIFFEID *parent, int depth)
+{
+	for (int i = 0; i < depth; i++)
+		if (same_id(chain->parents[i], parent))
+			return true;
+	return false;
+}
+
+/* Goes up to one parent. Several entries may have its ID. The first unbroken chain counts, or else the last chain. */
 static enum code climb(struct chain *chain, const Pb__SPIFFEID *parent, int depth, struct err *err)
 {
 	const char *id = id_text(chain, parent);
@@ -275,6 +288,10 @@ static enum code climb(struct chain *chain, const Pb__SPIFFEID *parent, int dept
 	Pb__ListEntriesResponse *above;
 	Pb__Agent *agent;
 
+	if (++chain->n_climbs > CLIMBS_MAX) /* the alternatives multiply with each level */
+		return err_set(err, CODE_RESOURCE_EXHAUSTED,
+			       "the entry has more than %d chains of parents; explain one of its parent IDs instead",
+			       CLIMBS_MAX);
 	TRY(find_agent(chain, parent, &agent, err));
 	if (agent != NULL) {
 		check_agent(chain, agent);
@@ -286,7 +303,7 @@ static enum code climb(struct chain *chain, const Pb__SPIFFEID *parent, int dept
 	}
 	TRY(find_entries(chain, parent, &above, err));
 	check_part(chain, EXPLAIN_PARENT, id, NULL);
-	if (depth == PARENTS_MAX) {
+	if (depth == PARENTS_MAX || is_circular(chain, parent, depth)) {
 		SAY(chain, LINK_BROKEN, "the parent chain at %s is circular or has more than 16 levels", id);
 		return CODE_OK;
 	}
@@ -294,9 +311,10 @@ static enum code climb(struct chain *chain, const Pb__SPIFFEID *parent, int dept
 		SAY(chain, LINK_BROKEN, "the parent ID %s is not the SPIFFE ID of any agent or entry", id);
 		ADVISE(chain, "If it is spelled correctly, assign it to a group of agents with `" NAME
 			      " entry create -node -spiffeID ID -selector ...` or to one agent with `" NAME
-			      " token generate -spiffeID ID`, or use an agent's own SPIFFE ID as the parent ID");
+			      " agent token -spiffeID ID`, or use an agent's own SPIFFE ID as the parent ID");
 		return CODE_OK;
 	}
+	chain->parents[depth] = parent;
 	for (size_t i = 0; i < above->n_entries; i++) {
 		const Pb__Entry *entry = above->entries[i];
 
@@ -360,7 +378,7 @@ static void put_next(struct buf *out, const Pb__ClusterFederation *looks)
 		buf_printf(out, "%s refreshes it next at %s", who, go_time_utc(looks->next_at / 1000, time));
 }
 
-/* How old what is here may be, and why. Servers that are not ours do not say. */
+/* Reports when the bundle was last refreshed, and any failure since. SPIRE lacks the call. */
 static enum code look_at_refresh(struct chain *chain, const char *td, struct err *err)
 {
 	Pb__ClusterFederationRequest request = PB__CLUSTER_FEDERATION_REQUEST__INIT;
@@ -389,7 +407,7 @@ static enum code look_at_refresh(struct chain *chain, const char *td, struct err
 	return CODE_OK;
 }
 
-/* What is issued, and does not hold up the identity itself. */
+/* A missing bundle does not prevent the SVID, so the steps are at most notes. */
 static enum code look_at_federation(struct chain *chain, const Pb__Entry *entry, struct err *err)
 {
 	for (size_t i = 0; i < entry->n_federates_with; i++) {
@@ -418,7 +436,7 @@ static enum code look_at_federation(struct chain *chain, const Pb__Entry *entry,
 	return CODE_OK;
 }
 
-/* Whether this server signs; one without other members has no reason not to, one that is not ours does not say. */
+/* Checks whether this server can sign. A single server needs no leader, and SPIRE lacks the call. */
 static enum code look_at_signer(struct chain *chain, const Pb__Entry *entry, struct err *err)
 {
 	Pb__ClusterStatusRequest request = PB__CLUSTER_STATUS_REQUEST__INIT;
@@ -450,7 +468,7 @@ static enum code look_at_signer(struct chain *chain, const Pb__Entry *entry, str
 	return CODE_OK;
 }
 
-/* External plugins that do not run. Servers that are not ours have none to tell of, and not everybody may ask. */
+/* Notes the external plugins that do not run. SPIRE lacks the call, and a caller can lack the right to it. */
 static void look_at_plugins(struct chain *chain)
 {
 	Pb__ClusterTasksRequest request = PB__CLUSTER_TASKS_REQUEST__INIT;
@@ -483,7 +501,7 @@ static enum code follow(struct chain *chain, const Pb__Entry *entry, struct err 
 	const char *wanted = selectors_text(chain, entry->selectors, entry->n_selectors), *missing;
 	char time[GO_TIME_MAX];
 
-	chain->n = 0;
+	chain->n = chain->n_climbs = 0;
 	check_part(chain, EXPLAIN_ENTRY, id_text(chain, entry->spiffe_id), entry);
 	SAY(chain, LINK_OK, "entry %s matches workloads with the selectors %s and has the parent ID %s", entry->id,
 	    wanted, id_text(chain, entry->parent_id));
@@ -530,7 +548,7 @@ static enum code follow(struct chain *chain, const Pb__Entry *entry, struct err 
 
 /* --- the question --- */
 
-/* NULL: nobody knows of any. Not every server knows pods. */
+/* NULL: no pod is refused, or the server has no registrar. */
 static const Pb__ClusterPods *find_pods(struct cli *cli, const Pb__SPIFFEID *id)
 {
 	Pb__ClusterPodsRequest request = PB__CLUSTER_PODS_REQUEST__INIT;
@@ -565,7 +583,7 @@ static enum code learn_td(struct chain *chain, struct err *err)
 	return CODE_OK;
 }
 
-/* People know an agent by the name that its token gave it. */
+/* Resolves the alias that an agent got from its token. */
 static enum code resolve_agent(struct chain *chain, struct err *err)
 {
 	Pb__ListEntriesResponse *named;
@@ -581,7 +599,7 @@ static enum code resolve_agent(struct chain *chain, struct err *err)
 	return CODE_OK;
 }
 
-/* A chain of one link: an agent has its own id by attestation; any other needs an entry. */
+/* A chain of one link. An agent gets its own ID by attestation, and any other ID needs an entry. */
 static enum code follow_without_entry(struct chain *chain, const Pb__SPIFFEID *id, struct err *err)
 {
 	check_part(chain, EXPLAIN_ENTRY, id_text(chain, id), NULL);

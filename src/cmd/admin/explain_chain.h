@@ -26,6 +26,7 @@ struct explain_step {
 	enum explain_part part;
 	const char *subject;  /* the part's SPIFFE ID or name; may be empty */
 	const char *entry_id; /* of an entry, a parent or an alias; else NULL */
+	bool is_attested;     /* the subject is an attested agent; without a subject, the finding lists such agents */
 	const char *finding;
 	const char *remedy;                   /* NULL: none */
 	const Pb__ClusterFederation *refresh; /* of the bundle of `subject`, in the step that is about its refreshes */

@@ -22,10 +22,9 @@ static bool is_attested(const void *ctx, const char *path)
 		const struct explain_chain *chain = &attested->explanation->chains[i];
 
 		for (const struct explain_step *step = chain->steps; step < chain->steps + chain->n_steps; step++) {
-			const char *found = strstr(step->subject, path);
+			const char *text = step->subject[0] != '\0' ? step->subject : step->finding;
 
-			if (step->part == EXPLAIN_AGENT && step->link == LINK_OK && found != NULL &&
-			    strcmp(found, path) == 0)
+			if (step->is_attested && strstr(text, path) != NULL)
 				return true;
 		}
 	}
