@@ -43,3 +43,8 @@ class Console(Process):
             reading = self.get(name, **query)
             return "error" not in reading and reading.get("data") is not None and condition(reading["data"]) and reading
         return until("the console's %s %s" % (name, query), current, seconds)["data"]
+
+    def await_refresh(self, name):
+        """Returns when the age of the data has been reset, so the console has asked the server about the data."""
+        ages = [0]
+        until("a refresh of " + name, lambda: ages.append(self.get(name)["age_ms"]) or ages[-1] < ages[-2], 30)

@@ -109,15 +109,13 @@ def search(w):
     same("a bad ID", console.get("explain", id="web")["code"], "InvalidArgument")
     server.cli("agent", "ban", "-spiffeID", agent_id)
     console.data("agents", lambda page: page["matches"] == 1, filter="banned")
+    fresh = Console(w, "-socketPath", server.sock, name="fresh")  # It has not listed the agents yet.
+    has("a used token", fresh.data("explain", id="spiffe://example.org/shop/Web")["chains"][0][-1]["remedy"], agent_id)
 
-    def await_check():
-        """Returns when the age of the entries has been reset, so the console has asked the server about them."""
-        ages = [0]
-        until("a check", lambda: ages.append(console.get("entries")["age_ms"]) or ages[-1] < ages[-2], 30)
-    await_check()
-    await_check()
+    console.await_refresh("entries")
+    console.await_refresh("entries")
     listings = server.log().count("ListEntries")
-    await_check()
+    console.await_refresh("entries")
     check(listings > 0, "the log does not show listings")
     same("listings without a change", server.log().count("ListEntries"), listings)
 
@@ -140,6 +138,7 @@ def cluster_faults(w):
     def answering():
         name = console.data("status")["node"]
         return next(node for node in cluster.nodes if node.name == name)
+    console.data("status", lambda status: status["voters"] == 3)
     hung = answering()
     hung.freeze()
     console.data("status", lambda status: status["node"] != hung.name and status["leader"] not in ("", hung.name))
@@ -156,7 +155,7 @@ def cluster_faults(w):
     console.data("status", lambda status: status["health"] == "healthy", seconds=60)
 
     laptop.cli("logout")
-    until("the login has ended", lambda: console.get("status").get("code") == "Unauthenticated", 30)
+    until("the login is refused", lambda: console.get("status").get("code") == "Unauthenticated", 30)
     until("the deleted context is reported", lambda: "context" in console.get("status")["error"], 30)
     same("the cause", console.get("status")["code"], "Unauthenticated")
     laptop.login(cluster.leader())

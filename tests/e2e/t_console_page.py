@@ -3,7 +3,7 @@
 import json
 
 from browser import Browser
-from cluster import Cluster
+from cluster import Cluster, Node
 from console import Console
 from lib import check, create_entry, same, test, until
 from logins import Laptop
@@ -74,7 +74,7 @@ def page(w):
 
 @test("console-page-failover", limit=300, needs="chromium")
 def failover(w):
-    cluster = Cluster(w)
+    cluster = Cluster(w, steady=True)
     laptop = Laptop(w).login(cluster.leader())
     console = Console(w, env=laptop.env)
     with Browser(w) as browser:
@@ -91,5 +91,32 @@ def failover(w):
         browser.shows("2 of 3 voters reachable", "Degraded")
         until("the banner is gone", lambda: browser.text("#banner") == "", 30)
         laptop.cli("logout")
-        browser.shows("Your login has ended", within="#banner")
+        browser.shows("Your login is no longer valid", within="#banner")
         same("errors of the page", browser.errors, [])
+
+
+@test("console-page-layout", limit=240, needs="chromium")
+def layout(w):
+    """Long names do not widen the page, hide a tab, or squeeze a heading."""
+    domain, path = "a-long-label." * 8 + "example", "/" + "x" * 300
+    server = Node(w, "n" * 63, td=domain).start("-bootstrap")
+    server.cli("entry", "create", "-spiffeID", "spiffe://" + domain + path, "-parentID", "spiffe://%s/host" % domain,
+               "-selector", "label:" + path, "-entryID", "long")
+    console = Console(w, "-socketPath", server.sock)
+    views = {"": "active", "authorities": "JWT keys", "entries": "1 entry", "entry?id=long": "Entry ID",
+             "explain?id=spiffe://" + domain + path: "Not issued"}
+    with Browser(w) as browser:
+        browser.open(console.url)
+        for view, phrase in views.items():
+            browser.open("http://127.0.0.1:%d/#/%s" % (console.port, view))
+            browser.shows(phrase, "Live from")
+            for width in 1280, 800, 380:
+                browser.resize(width, 900)
+                what = "%s at %d px" % (view[:10], width)
+                until(what, lambda: browser.evaluate("innerWidth") == width, 10)
+                same("parts beyond the edge of " + what, browser.evaluate(
+                    "[...document.querySelectorAll('header *, #view > *, #controls *')]"
+                    ".filter(e => e.getBoundingClientRect().right > innerWidth).map(e => e.tagName)"), [])
+                same("tall headings in " + what, browser.evaluate(
+                    "[...document.querySelectorAll('h2, .tile')].filter(e => e.offsetHeight > 3 * e.offsetWidth)"
+                    ".length"), 0)

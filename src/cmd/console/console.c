@@ -25,6 +25,7 @@ struct console_options {
 static void start_feeds(struct console *console)
 {
 	console->status = feed_start(&status_source, console->servers);
+	console->better_server = feed_start(&better_server_source, console->servers);
 	console->connected = feed_start(&connected_source, console->servers);
 	console->authorities = feed_start(&authorities_source, console->servers);
 	console->federation = feed_start(&federation_source, console->servers);

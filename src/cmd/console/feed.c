@@ -65,9 +65,9 @@ static enum code refresh(struct feed *feed)
 	return rc;
 }
 
-static int64_t pause_ms(const struct feed_source *source, enum code rc, int64_t took_ms)
+static int64_t pause_ms(const struct feed_source *source, enum code rc, int64_t work_ms)
 {
-	int64_t rest_ms = took_ms * source->rest;
+	int64_t rest_ms = work_ms * source->rest;
 
 	if (rc == CODE_UNAUTHENTICATED || rc == CODE_PERMISSION_DENIED)
 		return REFUSED_PAUSE_MS;
@@ -81,15 +81,12 @@ static void *run(void *arg)
 	struct feed *feed = arg;
 
 	for (int64_t due_ms = 0;;) {
-		int64_t began_ms, took_ms;
 		enum code rc;
 
 		await_turn(feed, due_ms);
-		began_ms = clock_mono_ms();
-		feed->session.lost_ms = 0;
+		feed->session.work_ms = 0;
 		rc = refresh(feed);
-		took_ms = clock_mono_ms() - began_ms - feed->session.lost_ms;
-		due_ms = clock_mono_ms() + pause_ms(feed->source, rc, took_ms);
+		due_ms = clock_mono_ms() + pause_ms(feed->source, rc, feed->session.work_ms);
 	}
 	return NULL;
 }

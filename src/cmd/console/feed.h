@@ -25,7 +25,7 @@ struct feed_source {
 	enum code (*fetch)(struct session *session, const struct feed_copy *last, struct feed_copy *next,
 			   struct err *err);
 	int64_t interval_ms, timeout_ms;
-	int64_t rest; /* after a fetch, pause for this multiple of its duration, which limits the server's load */
+	int64_t rest; /* after a fetch, pause for this multiple of its work_ms, which limits the server's load */
 };
 
 struct feed *feed_start(const struct feed_source *source, struct servers *servers);

@@ -7,7 +7,7 @@
 struct console {
 	const char *token;
 	struct servers *servers;
-	struct feed *status, *connected, *authorities, *federation, *entries, *agents, *contacts;
+	struct feed *status, *better_server, *connected, *authorities, *federation, *entries, *agents, *contacts;
 };
 
 /* The requests that take time, and therefore run on worker threads. Each appends a JSON object. `query` is the query of

@@ -114,6 +114,9 @@ static void answer_api(const struct console *console, const char *name, const st
 		answer->headers = HEADERS "WWW-Authenticate: Bearer\r\n";
 		refuse(answer, 401, "The token is missing or wrong. Open the URL that `" NAME " console` printed.");
 	} else if (strcmp(name, "status") == 0) {
+		OWN_READING unused = { 0 };
+
+		feed_read(console->better_server, &unused);
 		answer_feed(console, console->status, answer);
 	} else if (strcmp(name, "connected") == 0) {
 		answer_feed(console, console->connected, answer);

@@ -8,14 +8,18 @@
 #include "grpc/metadata.h"
 
 #include <pthread.h>
+#include <stdatomic.h>
 #include <stdlib.h>
 #include <string.h>
 
 enum { ADDRESSES_MAX = 128, CONNECT_MS = 3000 };
+/* A call that takes longer has waited for a leader or for a member, which is no load for the server. */
+enum { CALL_WORK_MAX_MS = 250 };
 
 struct servers {
 	struct cli_flags flags;
 	bool has_login, learns;
+	atomic_bool lacks_quorum;
 	pthread_mutex_t lock; /* for the following fields */
 	struct arena *arena;
 	const char *addresses[ADDRESSES_MAX];
@@ -71,6 +75,32 @@ void servers_choose_next(struct servers *servers)
 	pthread_mutex_unlock(&servers->lock);
 }
 
+void servers_choose(struct servers *servers, const char *address)
+{
+	pthread_mutex_lock(&servers->lock);
+	for (size_t i = 0; i < servers->n; i++)
+		if (servers->addresses[i] == address)
+			servers->chosen = i;
+	pthread_mutex_unlock(&servers->lock);
+	servers->lacks_quorum = false;
+}
+
+void servers_set_quorum(struct servers *servers, bool has_quorum)
+{
+	servers->lacks_quorum = !has_quorum;
+}
+
+const char *servers_alternative(struct servers *servers, size_t index)
+{
+	const char *address = NULL;
+
+	pthread_mutex_lock(&servers->lock);
+	if (servers->lacks_quorum && index + 1 < servers->n)
+		address = servers->addresses[(servers->chosen + 1 + index) % servers->n];
+	pthread_mutex_unlock(&servers->lock);
+	return address;
+}
+
 size_t servers_count(struct servers *servers)
 {
 	size_t n;
@@ -119,6 +149,7 @@ static enum code attempt(struct session *session, const char *address, const str
 			 void *reply, struct err *err)
 {
 	const struct cli *cli = &session->cli;
+	int64_t began_ms, took_ms;
 	void *message;
 	enum code rc;
 
@@ -126,8 +157,11 @@ static enum code attempt(struct session *session, const char *address, const str
 		TRY(open_connection(session, address, err));
 	client_metadata(session->client, METADATA_NODE, cli->node);
 	client_timeout(session->client, session->timeout_ms);
+	began_ms = clock_mono_ms();
 	rc = client_call(session->client, rpc->method, request, rpc->reply,
 			 cli->replies != NULL ? cli->replies : cli->arena, &message, err);
+	took_ms = clock_mono_ms() - began_ms;
+	session->work_ms += took_ms < CALL_WORK_MAX_MS ? took_ms : CALL_WORK_MAX_MS;
 	if (rc == CODE_OK)
 		memcpy(reply, &message, sizeof message);
 	else if (rc == CODE_UNAVAILABLE || rc == CODE_DEADLINE_EXCEEDED || rc == CODE_UNAUTHENTICATED ||
@@ -143,17 +177,17 @@ static enum code call(struct cli *cli, const struct rpc *rpc, const void *reques
 {
 	struct session *session = (struct session *)cli;
 	const char *first = chosen_address(session->servers), *second;
-	int64_t began_ms = clock_mono_ms();
 	enum code rc;
 
 	if (session->declined != NULL && strcmp(strrchr(rpc->method, '/') + 1, session->declined) == 0)
 		return err_set(err, CODE_CANCELLED, "this session does not call %s", session->declined);
+	if (session->only_address != NULL)
+		return attempt(session, session->only_address, rpc, request, reply, err);
 	rc = attempt(session, first, rpc, request, reply, err);
 	second = chosen_address(session->servers);
-	/* The session of the status may have found a working server meanwhile. */
+	/* Another session may have found a working server meanwhile. */
 	if (second == first || (rc != CODE_UNAVAILABLE && rc != CODE_DEADLINE_EXCEEDED))
 		return rc;
-	session->lost_ms += clock_mono_ms() - began_ms;
 	return attempt(session, second, rpc, request, reply, err);
 }
 

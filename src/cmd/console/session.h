@@ -5,8 +5,8 @@
 #include "cli/cli.h"
 #include "cluster.pb-c.h"
 
-/* The console's connections. Each thread has its own session, and all sessions call the same server. Only the session
- * of the status chooses another server, so a slow listing never moves the live view. */
+/* The console's connections. Each thread has its own session, and all sessions call the same server. Only a request for
+ * the status leads to another server, so a slow listing never moves the live view. */
 struct servers;
 
 /* Takes the addresses and the credentials of a command that has made a call. The result lives in cli->arena. */
@@ -14,14 +14,18 @@ struct servers *servers_new(struct cli *cli);
 /* Adds the members' addresses, unless the operator has chosen the addresses. */
 void servers_learn(struct servers *servers, const Pb__ClusterStatus *status);
 void servers_choose_next(struct servers *servers);
+void servers_choose(struct servers *servers, const char *address); /* a result of servers_alternative */
+void servers_set_quorum(struct servers *servers, bool has_quorum); /* of the chosen server */
+/* The other addresses, while the chosen server has no quorum. NULL: there are no more. */
+const char *servers_alternative(struct servers *servers, size_t index);
 size_t servers_count(struct servers *servers); /* 0: the console uses the socket */
 
 struct session {
 	struct cli cli; /* for cli_call; the owner sets its arena */
 	struct servers *servers;
 	int64_t timeout_ms;
-	int64_t lost_ms;            /* the time spent on attempts that were repeated at another server */
-	int64_t no_quorum_since_ms; /* for the session of the status; 0: its server has a quorum */
+	int64_t work_ms;            /* the sum of the calls' durations, without long waits */
+	const char *only_address;   /* NULL: calls go to the chosen server */
 	const char *declined;       /* a method whose calls fail immediately; NULL: none */
 	const char *address;        /* of `client`; NULL: the socket */
 	struct arena *arena;        /* of `reach` */

@@ -9,7 +9,7 @@
 
 #include "changes.pb-c.h"
 
-enum { LIVE_TIMEOUT_MS = 4000, TIMEOUT_MS = 6000, RELIST_MS = 30 * 1000, MINORITY_MS = 5000 };
+enum { LIVE_TIMEOUT_MS = 4000, TIMEOUT_MS = 6000, RELIST_MS = 30 * 1000 };
 
 static const struct rpc changes_rpc = { "/" NAME ".cluster.v1.Cluster/ChangeCounts", &pb__change_counts__descriptor };
 
@@ -55,20 +55,6 @@ static enum code collect_status(struct session *session, struct status_report *o
 	return err->code;
 }
 
-/* A server without a quorum may be the only one that is cut off. Trying a hung server delays the live view, so the
- * console looks for a better server only now and then. */
-static void leave_minority(struct session *session, const Pb__ClusterStatus *status)
-{
-	if (status->quorum) {
-		session->no_quorum_since_ms = 0;
-	} else if (session->no_quorum_since_ms == 0) {
-		session->no_quorum_since_ms = clock_mono_ms();
-	} else if (clock_mono_ms() - session->no_quorum_since_ms >= MINORITY_MS) {
-		session->no_quorum_since_ms = 0;
-		servers_choose_next(session->servers);
-	}
-}
-
 static enum code fetch_status(struct session *session, const struct feed_copy *last __attribute__((unused)),
 			      struct feed_copy *next, struct err *err)
 {
@@ -79,13 +65,33 @@ static enum code fetch_status(struct session *session, const struct feed_copy *l
 	session->declined = "AgentContacts";
 	TRY(collect_status(session, &report, err));
 	servers_learn(session->servers, report.status);
-	leave_minority(session, report.status);
+	servers_set_quorum(session->servers, report.status->quorum);
 	status_report_put_json(&json, &report);
 	next->data = arena_strdup(next->arena, buf_text(&json));
 	return CODE_OK;
 }
 
 const struct feed_source status_source = { fetch_status, 1000, LIVE_TIMEOUT_MS, 0 };
+
+/* A server without a quorum may be the only one that is cut off. But the other servers may hang, so the search has its
+ * own feed, and the console moves only to a server that has a quorum. */
+static enum code find_better_server(struct session *session, const struct feed_copy *last __attribute__((unused)),
+				    struct feed_copy *next __attribute__((unused)),
+				    struct err *err __attribute__((unused)))
+{
+	session->declined = "AgentContacts";
+	for (size_t i = 0; (session->only_address = servers_alternative(session->servers, i)) != NULL; i++) {
+		struct status_report report;
+		struct err ignored = { 0 };
+
+		if (status_report_collect(&session->cli, &report, &ignored) == CODE_OK && report.status->quorum)
+			servers_choose(session->servers, session->only_address);
+		session_disconnect(session);
+	}
+	return CODE_OK;
+}
+
+const struct feed_source better_server_source = { find_better_server, 2000, LIVE_TIMEOUT_MS, 0 };
 
 /* --- the others --- */
 

@@ -74,17 +74,21 @@ export const link = (view, parameters, ...children) => h("a", {href: href(view, 
 export const state = (tone, text) => h(`span.state.${tone}`, text);
 export const tag = (tone, text) => h(`span.tag.${tone}`, text);
 export const quiet = (...children) => h("span.quiet", children);
+// One line, which is cut if it is too long. The tooltip has the whole text.
+export const clipped = text => h("span.clipped", {title: text}, text);
 export const empty = (...children) => h("p.empty", children);
 
 export function card(title, aside, ...children) {
   return h("section.card", h("div.card-head", h("h2", title), h("span.aside", aside)), children);
 }
 
-// A column is [heading, function of the row, optional class].
-export function table(columns, rows) {
+// A column is [heading, function of the row, optional class]. `noteOf` gives a text for the full width below a row.
+export function table(columns, rows, noteOf = () => null) {
+  const lines = row => [h("tr", columns.map(([, cell, kind = ""]) => h(`td.${kind}`, cell(row)))),
+    noteOf(row) && h("tr", h("td.reason", {colspan: columns.length}, noteOf(row)))];
   return h("div.scroll", h("table",
     h("thead", h("tr", columns.map(([heading, , kind = ""]) => h(`th.${kind}`, heading)))),
-    h("tbody", rows.map(row => h("tr", columns.map(([, cell, kind = ""]) => h(`td.${kind}`, cell(row))))))));
+    h("tbody", rows.map(lines))));
 }
 
 // The server's messages put commands between backticks.

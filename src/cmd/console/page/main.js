@@ -5,7 +5,7 @@
 // and returns {title, render(status), controls}. `controls` is optional, and is not redrawn while the view is open.
 import {get, sleep, takeToken} from "./api.js";
 import {authoritiesView} from "./authorities.js";
-import {h, prose, state, update} from "./dom.js";
+import {clipped, h, prose, state, update} from "./dom.js";
 import {explainView} from "./explain.js";
 import {duration} from "./format.js";
 import {overviewView, recordStatus} from "./overview.js";
@@ -39,7 +39,8 @@ function trouble() {
       "Run `trefoil console` again, and open the new URL." + shown};
   }
   if (reading.code === "Unauthenticated") {
-    return {label: "Login ended", text: `Your login has ended: ${reading.error}.${shown} Log in to continue.`};
+    return {label: "Logged out",
+      text: `Your login is no longer valid: ${reading.error}.${shown} Log in to continue.`};
   }
   if (reading.error) {
     return {label: "Stale", text: `Cannot get the status from any server: ${reading.error}.${shown} Retrying…`};
@@ -55,9 +56,10 @@ function redraw() {
   const current = status && reading.age_ms < 2 * SLOW_MS;
   document.body.classList.toggle("stale", problem !== null);
   document.title = [view.title, status?.trust_domain, "Trefoil"].filter(Boolean).join(" · ");
-  update(element("domain"), status?.trust_domain);
+  update(element("domain"), status && clipped(status.trust_domain));
   update(element("live"), problem ? state("bad", problem.label)
-    : current ? state("good", status.node ? `Live from ${status.node}` : "Live") : state("quiet", "Connecting"));
+    : current ? state("good", clipped(status.node ? `Live from ${status.node}` : "Live"))
+      : state("quiet", "Connecting"));
   update(element("banner"), message && h("p", prose(message)));
   update(element("view"), (status || !problem) && view.render(status));
 }
@@ -87,7 +89,7 @@ async function watchStatus() {
       if (reading.data) {
         status = reading.data;
         statusTime = Date.now() - reading.age_ms;
-        if (!trouble()) recordStatus(status);
+        if (!trouble() && reading.age_ms < 2 * SLOW_MS) recordStatus(status);
       }
       redraw();
     }

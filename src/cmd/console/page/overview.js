@@ -2,26 +2,30 @@
 // The first view: the verdict, the problems, the members, the CAs, the backups and federation.
 import {poll} from "./api.js";
 import {timeline} from "./authorities.js";
-import {card, empty, h, href, link, prose, quiet, state, table, tag, whenLoaded} from "./dom.js";
+import {card, clipped, empty, h, href, link, prose, quiet, state, table, tag, whenLoaded} from "./dom.js";
 import {bytes, count, duration, number, relative} from "./format.js";
 
-const SAMPLES = 40, ELECTIONS_SHOWN = 3, LAGGING_MS = 2000;
+const SAMPLES = 40, ELECTIONS_SHOWN = 3, LAGGING_MS = 2000, GAP_MS = 15000;
 const MEMBER_TONES = {up: "good", lagging: "warn", unhealthy: "warn", unreachable: "bad"};
 const BACKUP_TONES = {ok: "good", pending: "quiet", failing: "bad", unreachable: "warn"};
 
 // What this page has seen since it was opened.
 const samples = new Map(), elections = [];
-let lastLeader = "";
+let lastLeader = "", lastRecordTime = 0;
 
 const presentMembers = status => (status.members ?? []).filter(member => member.state !== "removed");
 
 export function recordStatus(status) {
+  // After a pause, as in a hidden tab, the old samples would pass for recent ones.
+  const afterGap = Date.now() - lastRecordTime > GAP_MS;
+  lastRecordTime = Date.now();
+  if (afterGap) samples.clear();
   for (const member of presentMembers(status)) {
     const sample = {tone: MEMBER_TONES[member.state] ?? "warn", lag_ms: member.lag_ms};
     samples.set(member.id, [...samples.get(member.id) ?? [], sample].slice(-SAMPLES));
   }
   if (status.leader && lastLeader && status.leader !== lastLeader) {
-    elections.unshift({from: lastLeader, to: status.leader, at: Date.now() / 1000});
+    elections.unshift({from: lastLeader, to: status.leader, at: afterGap ? 0 : Date.now() / 1000});
     elections.splice(ELECTIONS_SHOWN);
   }
   lastLeader = status.leader || lastLeader;
@@ -57,18 +61,25 @@ function tile(label, value, detail, target) {
   return target ? h("a.tile", {href: href(target)}, parts) : h("div.tile", parts);
 }
 
+function connectedAgents({connected, silent}) {
+  if (silent.length === 0) return `${number(connected)} connected`;
+  return connected > 0 ? `at least ${number(connected)} connected` : "connections unknown";
+}
+
+// Release 0.2.0 lacks the call for connections. It also does not report the backups of newer members.
+const isOlder = connected => connected?.code === "Unimplemented";
+
 function tiles(status, connected) {
   const known = n => n === undefined ? "–" : number(n);
   const expiries = (status.cas ?? []).map(ca => ca.expires_at).filter(Boolean).sort();
   const contacts = connected?.error ? null : connected?.data;
   const backup = status.newest_backup;
   return h("div.tiles",
-    status.members && tile("Leader", status.leader || "None", `term ${number(status.term)}`),
+    status.members && tile("Leader", clipped(status.leader || "None"), `term ${number(status.term)}`),
     tile("Entries", known(status.entries), status.members && `revision ${number(status.revision)}`, "entries"),
-    tile("Agents", known(status.agents),
-      contacts && `${contacts.silent.length > 0 ? "at least " : ""}${number(contacts.connected)} connected`, "agents"),
-    tile("Next CA expiry", relative(expiries[0]), count(expiries.length, "active CA"), "authorities"),
-    tile("Newest backup", backup ? relative(backup.taken_at) : "None",
+    tile("Agents", known(status.agents), contacts && connectedAgents(contacts), "agents"),
+    tile("Next CA expiry", relative(expiries[0]), status.cas && count(expiries.length, "active CA"), "authorities"),
+    !isOlder(connected) && tile("Newest backup", backup ? relative(backup.taken_at) : "None",
       backup ? `verified, ${bytes(backup.size_bytes)}` : status.backups ? "none is verified yet" : "not configured"));
 }
 
@@ -84,10 +95,8 @@ function recentHistory(member) {
 }
 
 function memberState(member) {
-  const reason = member.why ?? member.out_of_service ?? member.api_unreachable;
   const slow = member.state === "up" && !member.healthy;
-  return [state(slow ? "warn" : MEMBER_TONES[member.state] ?? "warn", slow ? "slow" : member.state),
-    reason && h("div.reason", reason)];
+  return state(slow ? "warn" : MEMBER_TONES[member.state] ?? "warn", slow ? "slow" : member.state);
 }
 
 function lag(member) {
@@ -100,7 +109,7 @@ function lag(member) {
 function members(status) {
   const present = presentMembers(status);
   const columns = [
-    ["Name", member => h("strong", member.name)],
+    ["Name", member => h("strong", member.name), "name"],
     ["Role", member => member.name === status.leader ? tag("info", "leader") : member.role],
     ["State", memberState],
     [`Last ${SAMPLES} s`, recentHistory],
@@ -111,14 +120,17 @@ function members(status) {
     ["Free disk", member => member.disk_free_mb > 0 ? bytes(member.disk_free_mb * 2 ** 20) : quiet("–"), "number"],
     ["Version", member => member.version],
   ];
-  return card("Members", `cluster ${status.cluster_id.slice(0, 8)}`, table(columns.filter(Boolean), present),
+  const reason = member => member.why ?? member.out_of_service ?? member.api_unreachable;
+  return card("Members", `cluster ${status.cluster_id.slice(0, 8)}`, table(columns.filter(Boolean), present, reason),
     elections.map(election =>
-      h("p.note", `The leader changed from ${election.from} to ${election.to} (`, relative(election.at), ").")));
+      h("p.note", `The leader changed from ${election.from} to ${election.to}`,
+        election.at > 0 && [" (", relative(election.at), ")"], ".")));
 }
 
 // --- backups and federation ---
 
-function backups(status) {
+function backups(status, connected) {
+  if (isOlder(connected)) return card("Backups", "", empty("This server's release does not report backups."));
   const unreported = status.backups_unreported &&
     h("p.note", `The backups of ${status.backups_unreported.join(", ")} are unknown.`);
   if (!status.backups) {
@@ -126,17 +138,17 @@ function backups(status) {
       empty(prose("No backups are scheduled. Add a `backup` block to the server's configuration.")));
   }
   return card("Backups", "", table([
-    ["Backup", backup => [h("strong", backup.name), backup.node && quiet(` on ${backup.node}`)]],
-    ["Status", backup => [state(BACKUP_TONES[backup.status] ?? "warn", backup.status),
-      backup.error && h("div.reason", backup.error)]],
+    ["Backup", backup => [h("strong", backup.name), backup.node && [" ", quiet(`on ${backup.node}`)]],
+      "name"],
+    ["Status", backup => state(BACKUP_TONES[backup.status] ?? "warn", backup.status)],
     ["Taken", backup => relative(backup.taken_at)],
     ["Every", backup => duration(backup.interval_s)],
     ["Size", backup => backup.taken_at ? bytes(backup.size_bytes) : quiet("–"), "number"],
-  ], status.backups), unreported);
+  ], status.backups, backup => backup.error), unreported);
 }
 
 function refreshState(domain) {
-  if (domain.error) return [state("bad", "failing"), h("div.reason", domain.error)];
+  if (domain.error) return state("bad", "failing");
   if (!domain.url) return state("quiet", "static bundle");
   return domain.refreshed_ms ? state("good", "ok") : state("quiet", "not refreshed yet");
 }
@@ -145,12 +157,12 @@ function federation(reading) {
   return card("Federation", "", whenLoaded(reading, domains => domains.length === 0
     ? empty(prose("No trust domain is federated. Add one with `trefoil federation create`."))
     : table([
-      ["Trust domain", domain => h("strong", {title: domain.url ?? ""}, domain.trust_domain)],
+      ["Trust domain", domain => h("strong", {title: domain.url ?? ""}, domain.trust_domain), "name"],
       ["Status", refreshState],
       ["Refreshed", domain => relative(domain.refreshed_ms / 1000)],
       ["Bundle", domain => domain.has_bundle
         ? `${domain.x509_authorities} X.509, ${domain.jwt_authorities} JWT` : state("warn", "missing")],
-    ], domains)));
+    ], domains, domain => domain.error)));
 }
 
 function cas(reading) {
@@ -172,7 +184,7 @@ export function overviewView({signal, redraw}) {
     tiles(status, readings.connected),
     status.members && members(status),
     cas(readings.authorities),
-    h("div.columns", backups(status), federation(readings.federation)),
+    h("div.columns", backups(status, readings.connected), federation(readings.federation)),
   ];
   return {title: "Overview", render};
 }

@@ -51,7 +51,8 @@ const AGENTS = {
   columns: [
     ["Agent", agent => link("agent", {id: agent.id}, spiffePath(agent.name ?? agent.id)), "wide"],
     ["State", agentState],
-    ["Last call", agent => [relative(agent.last_call_ms / 1000), agent.node && quiet(` to ${agent.node}`)]],
+    ["Last call", agent => [relative(agent.last_call_ms / 1000), agent.node && [" ", quiet(`to ${agent.node}`)]],
+      "name"],
     ["Address", agent => agent.address ?? quiet("–"), "mono"],
     ["Attestor", agent => agent.attestor],
     ["Version", agent => agent.version || quiet("–")],
