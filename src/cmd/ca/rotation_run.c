@@ -48,7 +48,7 @@ struct round {
 	struct rotation_agents agents;
 	bool has_agents, acted, finished;
 	const char *failed_step; /* identifies the first step that failed; "": none did */
-	struct buf status; /* for the terminal's progress line */
+	struct buf status;       /* for the terminal's progress line */
 };
 
 /* --- progress --- */

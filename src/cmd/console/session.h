@@ -24,11 +24,11 @@ struct session {
 	struct cli cli; /* for cli_call; the owner sets its arena */
 	struct servers *servers;
 	int64_t timeout_ms;
-	int64_t work_ms;            /* the sum of the calls' durations, without long waits */
-	const char *only_address;   /* NULL: calls go to the chosen server */
-	const char *declined;       /* a method whose calls fail immediately; NULL: none */
-	const char *address;        /* of `client`; NULL: the socket */
-	struct arena *arena;        /* of `reach` */
+	int64_t work_ms;          /* the sum of the calls' durations, without long waits */
+	const char *only_address; /* NULL: calls go to the chosen server */
+	const char *declined;     /* a method whose calls fail immediately; NULL: none */
+	const char *address;      /* of `client`; NULL: the socket */
+	struct arena *arena;      /* of `reach` */
 	struct reach *reach;
 	struct client *client;
 };
