@@ -57,8 +57,7 @@ static enum code authority_command(struct rotation *r, const struct request *req
 	return rotate_carry_out(r, (Pb__Command *[]){ &command }, 1, err);
 }
 
-/* The authority has been tainted in the bundle: our own server SVID does not stay behind. */
-static enum code leave_tainted(struct rotation *r, const char *subject_key_id, struct err *err)
+static enum code replace_server_svid(struct rotation *r, const char *subject_key_id, struct err *err)
 {
 	OWN_STRUCT(arena) arena = arena_new();
 	struct x509_facts facts;
@@ -75,6 +74,17 @@ static enum code leave_tainted(struct rotation *r, const char *subject_key_id, s
 			tainted[n++] = der;
 	}
 	return rotate_leave_tainted(r, tainted, n, err);
+}
+
+/* Replaces the server's SVID if it chains to the CA that was just tainted. The taint is committed, so a failure must
+ * not fail the call. rotate_watch tries again. */
+static void leave_tainted(struct rotation *r, const char *subject_key_id)
+{
+	struct err err = { 0 };
+
+	if (replace_server_svid(r, subject_key_id, &err) != CODE_OK)
+		log_warn("Cannot replace the server SVID of the tainted authority yet; retrying",
+			 KV("subsystem_name", "svid_rotator"), KV("error", err.text));
 }
 
 /* The first one of a node that has joined is prepared in the current slot: until it is ripe a member signs. */
@@ -154,7 +164,9 @@ static enum code op_taint(struct rotation *r, struct slots *slots, const struct 
 			       slot_status_name(next->status));
 	if (authority_command(r, request, err) != CODE_OK)
 		return err_wrap(err, not_carried_out(err), "failed to taint %s authority", kind_name(slots));
-	return slots->kind == AUTHORITY_X509 ? leave_tainted(r, request->authority_id, err) : CODE_OK;
+	if (slots->kind == AUTHORITY_X509)
+		leave_tainted(r, request->authority_id);
+	return CODE_OK;
 }
 
 static enum code revocable_jwt(struct rotation *r, const char *kid, struct err *err)
@@ -270,17 +282,20 @@ static enum code op_above(struct rotation *r, const struct request *request, str
 
 	if (!rotate_is_below(r))
 		return err_set(err, CODE_FAILED_PRECONDITION, "upstream authority is not configured");
-	if (check_above(r, request->authority_id, err) != CODE_OK)
+	if (check_above(r, request->authority_id, err) != CODE_OK) {
 		err_wrap(err, CODE_INVALID_ARGUMENT,
 			 taint ? "provided subject key id is not valid" : "invalid subject key ID");
-	else if (rotate_check_root_unused(r, request->authority_id, taint, err) != CODE_OK)
-		return err->code;
-	else if (authority_command(r, request, err) != CODE_OK)
+		return explain_intermediate(r, request->authority_id, err);
+	}
+	TRY(rotate_check_root_unused(r, request->authority_id, taint, err));
+	if (authority_command(r, request, err) != CODE_OK) {
 		err_wrap(err, not_carried_out(err),
 			 taint ? "failed to taint upstream authority" : "failed to revoke X.509 upstream authority");
-	else
-		return taint ? leave_tainted(r, request->authority_id, err) : CODE_OK;
-	return explain_intermediate(r, request->authority_id, err);
+		return explain_intermediate(r, request->authority_id, err);
+	}
+	if (taint)
+		leave_tainted(r, request->authority_id);
+	return CODE_OK;
 }
 
 /* Tainting or revoking the authority of a removed member needs no active authority on this node. */

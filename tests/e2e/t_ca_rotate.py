@@ -9,7 +9,7 @@ import time
 from cluster import Cluster, Node
 from lib import (OUR_AGENT, SERVER, STOCK_AGENT, TD, answer, check, claims, free_port, has, peer_tool, run, same, test,
                  until)
-from logins import Laptop
+from logins import Laptop, login_token
 from rotations import FAST_CONTACTS, Rotation, Workload, bundle_keys, check_replaced, ids, listed
 from t_contacts import received, sequence
 from t_hung_plugins import PluginCluster
@@ -378,6 +378,22 @@ def remove_leader(world):
     mark = leader.mark()
     has("the refusal", leader.cli("cluster", "remove", leader.name, code=None)[2], "two voters cannot shrink to one")
     check("Transferred leadership" not in leader.log(mark), "a refused removal transferred leadership")
+
+
+@test("cluster-remove-only-signer", limit=180)
+def remove_only_signer(world):
+    """In a new cluster, only the first node has an active CA. Its revocation succeeds although nobody can sign."""
+    nodes = Cluster(world, steady=True, spread="1h")
+    first, second, _ = nodes.nodes
+    await_authorities(second, 3)
+    revoked = {a["authority_id"] for a in json.loads(second.cli("ca", "list", "-output", "json"))["authorities"]
+               if a["node"] == first.name}
+    same("the first node's authorities", len(revoked), 2)
+    has("the removal", second.cli("cluster", "remove", first.name, "-revoke", "-renewIn", "0s"),
+        "Revoked 2 authorities")
+    same("revoked authorities that remain", ids(second) & revoked, set())
+    until("a login can verify the other nodes", lambda: Laptop(world).cli(
+        "login", login_token(second), "-timeout", "5s", code=None)[0] == 0, 90)
 
 
 @test("ca-rotate-release-0.2.0", needs="0.2.0")

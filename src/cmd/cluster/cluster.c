@@ -154,9 +154,11 @@ static enum code end_authority(struct cli *cli, const Pb__StrayAuthority *stray,
 
 	taint_x509.authority_id = taint_jwt.authority_id = revoke_x509.authority_id = revoke_jwt.authority_id = stray->authority_id;
 	rc = cli_call(cli, &rpcs[revoke][x509], requests[revoke][x509], &reply, err);
-	return rc == CODE_OK ? rc
-			     : err_wrap(err, rc, "could not %s %s authority %s", revoke ? "revoke" : "taint", x509 ? "X.509" : "JWT",
-					stray->authority_id);
+	/* A retry at another server finds the taint of an attempt whose answer was lost. The text is SPIRE's. */
+	if (rc == CODE_OK || (!revoke && strstr(err->text, "is already tainted") != NULL))
+		return CODE_OK;
+	return err_wrap(err, rc, "could not %s %s authority %s (run the same command again to finish)",
+			revoke ? "revoke" : "taint", x509 ? "X.509" : "JWT", stray->authority_id);
 }
 
 /* Whoever has an SVID of theirs gets another one in between. */
