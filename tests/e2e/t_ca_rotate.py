@@ -382,7 +382,7 @@ def remove_leader(world):
 
 @test("cluster-remove-only-signer", limit=180)
 def remove_only_signer(world):
-    """In a new cluster, only the first node has an active CA. Its revocation succeeds although nobody can sign."""
+    """In a new cluster, only the first node has an active CA. Its revocation succeeds although no node can sign."""
     nodes = Cluster(world, steady=True, spread="1h")
     first, second, _ = nodes.nodes
     await_authorities(second, 3)
