@@ -8,6 +8,8 @@
 #define METADATA_REQUEST_KEEP NAME "-request-keep"
 #define METADATA_MIN_REVISION NAME "-min-revision"
 #define METADATA_NODE NAME "-node"
+#define METADATA_CHANGE NAME "-change" /* a caller's calls with the same value are one change in the history */
+#define METADATA_NOTE NAME "-note"     /* for the history: UTF-8, percent-encoded */
 
 #define TRAILER_NODE NAME "-node"
 #define TRAILER_REVISION NAME "-revision" /* of the state that the answer knows of, at the least; of a change, its own */

@@ -5,21 +5,23 @@
 
 #include <string.h>
 
-static enum code relationship_get(struct apply *a, const char *td, Pb__FederationRelationship **out, uint64_t *seq,
+/* *seq is 0 if there is none. */
+static enum code relationship_get(struct store *store, const char *td, Pb__FederationRelationship **out, uint64_t *seq,
 				  struct err *err)
 {
 	OWN_QUERY q = { 0 };
 	bool row;
 
 	*out = NULL;
-	TRY(query_first(a->store->db, SQL_RELATIONSHIP_GET, CELLS(TEXT(td)), &q, &row, err));
+	*seq = 0;
+	TRY(query_first(store->db, SQL_RELATIONSHIP_GET, CELLS(TEXT(td)), &q, &row, err));
 	if (!row)
 		return CODE_OK;
 	*seq = (uint64_t)column_int(&q, 1);
-	*out = message_unpack(&pb__federation_relationship__descriptor, column_blob(&q, 2), a->arena);
+	*out = message_unpack(&pb__federation_relationship__descriptor, column_blob(&q, 2), store->arena);
 	return *out != NULL ? CODE_OK
 			    : err_set(err, CODE_DATA_LOSS, "the federation relationship with '%s' in '%s' is damaged",
-				      td, a->store->db->path);
+				      td, store->db->path);
 }
 
 /* The bundle that came with the relationship, if one did, takes the place of the stored one. */
@@ -33,16 +35,23 @@ static enum code bundle_take(struct apply *a, const Pb__Bundle *given, struct er
 	return bundle_put(a->store, bundle, err);
 }
 
-static enum code relationship_put(struct apply *a, uint64_t seq, const Pb__FederationRelationship *relationship,
-				  struct err *err)
+enum code relationship_put(struct store *store, const Pb__FederationRelationship *relationship, struct err *err)
 {
-	Pb__FederationRelationship *bare = arena_memdup(a->arena, relationship, sizeof *relationship);
+	Pb__FederationRelationship bare = *relationship, *old;
 	struct span blob;
+	uint64_t seq;
 
-	bare->trust_domain_bundle = NULL;
-	blob = message_pack_arena(bare, a->arena);
-	a->out->changed = true;
-	return row_replace(a->store, TABLE_RELATIONSHIP, CELLS(TEXT(bare->trust_domain), INT(seq), BLOB(blob)), err);
+	TRY(relationship_get(store, bare.trust_domain, &old, &seq, err));
+	if (old == NULL)
+		seq = ++store->numbers[SEQ_RELATIONSHIP];
+	bare.trust_domain_bundle = NULL;
+	blob = message_pack_arena(&bare, store->arena);
+	return row_replace(store, TABLE_RELATIONSHIP, CELLS(TEXT(bare.trust_domain), INT(seq), BLOB(blob)), err);
+}
+
+enum code relationship_drop(struct store *store, const char *td, bool *found, struct err *err)
+{
+	return row_drop(store, TABLE_RELATIONSHIP, CELLS(TEXT(td)), found, err);
 }
 
 /* What the edge has checked; false: refused. */
@@ -72,12 +81,13 @@ enum code apply_relationship_create(struct apply *a, struct err *err)
 
 	if (!is_whole(a, in))
 		return CODE_OK;
-	TRY(relationship_get(a, in->trust_domain, &old, &seq, err));
+	TRY(relationship_get(a->store, in->trust_domain, &old, &seq, err));
 	if (old != NULL)
 		return outcome_refuse(a, CODE_INTERNAL,
 				      "datastore-sql: UNIQUE constraint failed: federated_trust_domains.trust_domain");
 	TRY(bundle_take(a, in->trust_domain_bundle, err));
-	TRY(relationship_put(a, ++a->store->numbers[SEQ_RELATIONSHIP], in, err));
+	TRY(relationship_put(a->store, in, err));
+	a->out->changed = true;
 	a->out->relationship = arena_memdup(a->arena, in, sizeof *in);
 	if (in->trust_domain_bundle != NULL)
 		a->out->relationship->trust_domain_bundle = bundle_untainted(in->trust_domain_bundle, a->arena);
@@ -93,13 +103,14 @@ enum code apply_relationship_update(struct apply *a, struct err *err)
 
 	if (!is_whole(a, in))
 		return CODE_OK;
-	TRY(relationship_get(a, in->trust_domain, &now, &seq, err));
+	TRY(relationship_get(a->store, in->trust_domain, &now, &seq, err));
 	if (now == NULL)
 		return outcome_refuse(a, CODE_INTERNAL, "unable to fetch federation relationship: record not found");
 	mask_merge(now, in, mask_of_relationship(mask));
 	if (mask == NULL || mask->trust_domain_bundle)
 		TRY(bundle_take(a, in->trust_domain_bundle, err));
-	TRY(relationship_put(a, seq, now, err));
+	TRY(relationship_put(a->store, now, err));
+	a->out->changed = true;
 	TRY(bundle_get(a->store->db, in->trust_domain, a->arena, &now->trust_domain_bundle, err));
 	a->out->relationship = now;
 	return CODE_OK;
@@ -109,8 +120,7 @@ enum code apply_relationship_delete(struct apply *a, struct err *err)
 {
 	bool found;
 
-	TRY(row_drop(a->store, TABLE_RELATIONSHIP, CELLS(TEXT(a->command->relationship_delete->trust_domain)), &found,
-		     err));
+	TRY(relationship_drop(a->store, a->command->relationship_delete->trust_domain, &found, err));
 	if (!found)
 		return outcome_refuse(a, CODE_NOT_FOUND, "federation relationship not found");
 	a->out->changed = true;

@@ -31,6 +31,12 @@ static const struct {
 	[TABLE_JOIN] = { "join_secret", 2, SQL_JOIN_PUT },
 	[TABLE_ORIGIN] = { "origin", 2, SQL_ORIGIN_PUT },
 	[TABLE_LOGIN] = { "login", 2, SQL_LOGIN_PUT },
+	[TABLE_ROLE] = { "role", 2, SQL_ROLE_PUT },
+	[TABLE_ROLE_MEMBER] = { "role_member", 2, SQL_ROLE_MEMBER_PUT },
+	[TABLE_HISTORY_STATE] = { "history_state", 2, SQL_HISTORY_STATE_PUT },
+	[TABLE_HISTORY_OWNER] = { "history_owner", 2, SQL_HISTORY_OWNER_PUT },
+	[TABLE_HISTORY_CHANGE] = { "history_change", 7, SQL_HISTORY_CHANGE_PUT },
+	[TABLE_HISTORY_RECORD] = { "history_record", 8, SQL_HISTORY_RECORD_PUT },
 };
 
 void digest_move(uint64_t sum[4], const uint8_t hash[32], bool add)

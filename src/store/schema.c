@@ -25,6 +25,23 @@ const char schema_text[] =
 
 const char *const schema_upgrades[FORMAT_NEWEST + 1] = {
 	[FORMAT_LOGINS] = "CREATE TABLE login(id TEXT PRIMARY KEY, blob BLOB NOT NULL) WITHOUT ROWID",
+	/* history.c describes its tables. */
+	[FORMAT_HISTORY] =
+		"CREATE TABLE role(name TEXT PRIMARY KEY, blob BLOB NOT NULL) WITHOUT ROWID;"
+		"CREATE TABLE role_member(member TEXT NOT NULL, name TEXT NOT NULL, PRIMARY KEY(member, name))"
+		" WITHOUT ROWID;"
+		"CREATE TABLE history_state(one INTEGER PRIMARY KEY CHECK(one = 1), blob BLOB NOT NULL);"
+		"CREATE TABLE history_owner(owner INTEGER PRIMARY KEY, size INTEGER NOT NULL);"
+		"CREATE TABLE history_change(number INTEGER PRIMARY KEY, owner INTEGER NOT NULL,"
+		" token INTEGER NOT NULL, stamp_ms INTEGER NOT NULL, incomplete INTEGER NOT NULL, author TEXT NOT NULL,"
+		" note TEXT NOT NULL);"
+		"CREATE INDEX history_change_owner ON history_change(owner);"
+		"CREATE INDEX history_change_token ON history_change(token, owner) WHERE token <> 0;"
+		"CREATE TABLE history_record(number INTEGER PRIMARY KEY, change INTEGER NOT NULL,"
+		" stamp_ms INTEGER NOT NULL, kind INTEGER NOT NULL, action INTEGER NOT NULL, name TEXT NOT NULL,"
+		" old_value BLOB NOT NULL, new_value BLOB NOT NULL);"
+		"CREATE INDEX history_record_change ON history_record(change);"
+		"CREATE INDEX history_record_deleted ON history_record(name) WHERE action = 2",
 };
 
 #define TABLE(NAME, name, values, key)                                                                                 \
@@ -54,6 +71,12 @@ static const char *const texts[SQL_COUNT] = {
 	TABLE(JOIN, join_secret, "?,?", "hash = ?"),
 	TABLE(ORIGIN, origin, "?,?", "boot = ?"),
 	TABLE(LOGIN, login, "?,?", "id = ?"),
+	TABLE(ROLE, role, "?,?", "name = ?"),
+	TABLE(ROLE_MEMBER, role_member, "?,?", "member = ? AND name = ?"),
+	TABLE(HISTORY_STATE, history_state, "?,?", "one = ?"),
+	TABLE(HISTORY_OWNER, history_owner, "?,?", "owner = ?"),
+	TABLE(HISTORY_CHANGE, history_change, "?,?,?,?,?,?,?", "number = ?"),
+	TABLE(HISTORY_RECORD, history_record, "?,?,?,?,?,?,?,?", "number = ?"),
 
 	[SQL_BEGIN] = "BEGIN IMMEDIATE",
 	[SQL_COMMIT] = "COMMIT",
@@ -73,6 +96,7 @@ static const char *const texts[SQL_COUNT] = {
 	[SQL_ENTRY_SIMILAR] = ENTRY_COLUMNS
 	"WHERE spiffe_id = ?1 AND similar = ?2 AND key BETWEEN ?3 << 32 AND (?3 << 32) + 4294967295",
 	[SQL_ENTRY_BY_SPIFFE_ID] = ENTRY_COLUMNS "WHERE spiffe_id = ?",
+	[SQL_ENTRY_SPIFFE_IDS_BETWEEN] = ENTRY_COLUMNS "WHERE spiffe_id >= ?1 AND spiffe_id < ?2",
 	[SQL_ENTRY_RIGHTS] = "SELECT max(admin), max(downstream) FROM entry WHERE spiffe_id = ? AND admin + downstream",
 	[SQL_ENTRY_CHILDREN] = ENTRY_COLUMNS "WHERE key BETWEEN ?1 << 32 AND (?1 << 32) + 4294967295",
 	[SQL_ENTRY_CHILDREN_AFTER] =
@@ -111,6 +135,20 @@ static const char *const texts[SQL_COUNT] = {
 	[SQL_CONF_SET] = "UPDATE conf SET at = ?, blob = ?",
 	[SQL_CLUSTER_GET] = "SELECT id, epoch FROM cluster",
 	[SQL_CLUSTER_SET] = "UPDATE cluster SET id = ?, epoch = ?",
+
+	[SQL_ROLE_ALL] = "SELECT blob FROM role ORDER BY name",
+	[SQL_ROLES_OF_MEMBER] = "SELECT blob FROM role_member JOIN role USING(name) WHERE member = ? ORDER BY name",
+
+	[SQL_HISTORY_CHANGE_BY_TOKEN] = "SELECT number FROM history_change INDEXED BY history_change_token "
+					"WHERE token = ? AND owner = ? AND token <> 0",
+	[SQL_HISTORY_CHANGES_BEFORE] = "SELECT * FROM history_change WHERE number < ? ORDER BY number DESC",
+	[SQL_HISTORY_OLDEST_CHANGE] = "SELECT * FROM history_change WHERE number > ? ORDER BY number LIMIT 1",
+	[SQL_HISTORY_OLDEST_OF_OWNER] = "SELECT * FROM history_change WHERE owner = ? ORDER BY number LIMIT 1",
+	[SQL_HISTORY_LARGEST_OWNER] = "SELECT owner, size FROM history_owner ORDER BY size DESC, owner LIMIT 1",
+	[SQL_HISTORY_RECORDS_AFTER] = "SELECT * FROM history_record WHERE number > ? ORDER BY number",
+	[SQL_HISTORY_RECORDS_OF_CHANGE] =
+		"SELECT * FROM history_record WHERE change = ? AND number > ? ORDER BY number",
+	[SQL_HISTORY_DELETIONS_OF] = "SELECT * FROM history_record WHERE name = ? AND action = 2",
 
 	[SQL_REQUEST_EXPIRED] =
 		"SELECT caller, id, item FROM request WHERE stamp_ms <= ?1 ORDER BY stamp_ms, caller, id, item LIMIT ?2",

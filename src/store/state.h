@@ -44,6 +44,8 @@ struct store {
 	struct buf topics;    /* of what it has changed so far */
 	unsigned changed_parts; /* a bit for each enum state_part (changes.h) */
 	bool unique_versions;   /* of the current command */
+
+	struct recorder *recorder; /* history.c; NULL until the first command */
 };
 
 enum table {
@@ -63,6 +65,12 @@ enum table {
 	TABLE_JOIN,
 	TABLE_ORIGIN,
 	TABLE_LOGIN, /* from FORMAT_LOGINS on */
+	TABLE_ROLE,  /* this one and the rest: from FORMAT_HISTORY on */
+	TABLE_ROLE_MEMBER,
+	TABLE_HISTORY_STATE,
+	TABLE_HISTORY_OWNER,
+	TABLE_HISTORY_CHANGE,
+	TABLE_HISTORY_RECORD,
 	TABLE_COUNT,
 };
 
@@ -131,6 +139,9 @@ applier apply_bundle_append, apply_bundle_create, apply_bundle_update, apply_bun
 	apply_bundle_prune, apply_authority_taint, apply_authority_revoke;
 applier apply_journal_set, apply_journal_prune, apply_authority_ripe, apply_authority_withdraw;
 applier apply_restore;
+applier apply_compare_and_set;
+applier apply_history_set, apply_history_prune;
+applier apply_role_set, apply_role_delete;
 applier apply_member_plan;
 applier apply_login_create, apply_login_redeem, apply_login_revoke;
 applier apply_cluster_found, apply_member_put, apply_member_remove, apply_member_role, apply_join_create,
@@ -152,6 +163,11 @@ enum code entry_bring(struct store *store, const Pb__Entry *entry, struct err *e
 /* `new` in the place of `old`, which is at `key`. */
 enum code entry_replace(struct store *store, int64_t key, const Pb__Entry *old, const Pb__Entry *new, struct err *err);
 enum code entry_drop(struct store *store, int64_t key, const Pb__Entry *entry, struct err *err);
+/* Whether the entry has a selector or a DNS name twice, which SPIRE's indexes refuse. */
+bool entry_has_duplicates(const Pb__Entry *entry, struct arena *arena);
+/* Calls `each` for the entries with the SPIFFE ID, the parent and the selectors of `entry`, until it returns true. */
+enum code entries_similar(struct db *db, struct hasher *hasher, const Pb__Entry *entry, struct arena *arena,
+			  bool (*each)(void *ctx, const struct entry_at *at), void *ctx, struct err *err);
 /* The entry with that key without `td` in federates_with. */
 enum code entry_dissociate(struct store *store, int64_t key, const char *td, struct err *err);
 enum code entry_drop_by_key(struct store *store, int64_t key, struct err *err);
@@ -194,9 +210,14 @@ enum code bundle_get(struct db *db, const char *td, struct arena *arena, Pb__Bun
 		     struct err *err);                                          /* NULL: none */
 Pb__Bundle *bundle_untainted(const Pb__Bundle *given, struct arena *arena);     /* a copy without taint marks */
 enum code bundle_put(struct store *store, Pb__Bundle *bundle, struct err *err); /* new or in the place of the old one */
+enum code bundle_drop(struct store *store, const char *td, struct err *err);    /* if there is one */
 /* The own bundle without that authority, by its certificate or key id (the other one empty). *gone: it was there; false
  * also for the last one of its kind, which stays. */
 enum code bundle_take_out(struct apply *a, const char *td, struct span cert, const char *kid, bool *gone, struct err *err);
+
+/* Federation relationships (apply_relationship.c). relationship_put does not store the relationship's bundle. */
+enum code relationship_put(struct store *store, const Pb__FederationRelationship *relationship, struct err *err);
+enum code relationship_drop(struct store *store, const char *td, bool *found, struct err *err);
 
 /* Request ids (request.c). *known: answered from memory, `out` is set. */
 enum code request_recall(struct apply *a, bool *known, struct err *err);

@@ -79,7 +79,13 @@ enum { COMMAND_FORMAT = 1 };
 enum code command_check(const Pb__Command *command, struct err *err);
 /* Kinds and formats come in sets, a bit each; all that this version knows, and the one that a kind belongs to (V12). FEATURE_FIRST is
  * what every version knows. */
-enum { FEATURE_FIRST = 1 << 0, FEATURE_SECOND = 1 << 1, FEATURE_THIRD = 1 << 2, FEATURE_LOGINS = 1 << 3 };
+enum {
+	FEATURE_FIRST = 1 << 0,
+	FEATURE_SECOND = 1 << 1,
+	FEATURE_THIRD = 1 << 2,
+	FEATURE_LOGINS = 1 << 3,
+	FEATURE_HISTORY = 1 << 4, /* also CompareAndSet and roles */
+};
 uint64_t store_features(void);
 uint64_t command_feature(Pb__Command__KindCase kind);
 /* The features that a member needs to apply the command: those of its kind and of the entry fields that it sets. */

@@ -1,0 +1,101 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "store/object.h"
+
+#include "proto/pb.h"
+#include "store/state.h"
+
+#include <openssl/sha.h>
+#include <stddef.h>
+#include <string.h>
+
+static const struct {
+	const ProtobufCMessageDescriptor *type;
+	size_t offset; /* in ObjectValue */
+	enum sql get;  /* by name; the message is the last column */
+} kinds[] = {
+	[PB__OBJECT_KIND__ENTRY] = { &pb__entry__descriptor, offsetof(Pb__ObjectValue, entry), SQL_ENTRY_BY_ID },
+	[PB__OBJECT_KIND__RELATIONSHIP] = { &pb__federation_relationship__descriptor,
+					    offsetof(Pb__ObjectValue, relationship), SQL_RELATIONSHIP_GET },
+	[PB__OBJECT_KIND__BUNDLE] = { &pb__bundle__descriptor, offsetof(Pb__ObjectValue, bundle), SQL_BUNDLE_GET },
+	[PB__OBJECT_KIND__ROLE] = { &pb__role__descriptor, offsetof(Pb__ObjectValue, role), SQL_ROLE_GET },
+};
+
+static bool has_value(Pb__ObjectKind kind)
+{
+	return (size_t)kind < sizeof kinds / sizeof kinds[0] && kinds[kind].type != NULL;
+}
+
+Pb__ObjectValue *object_value(Pb__ObjectKind kind, const void *message, struct arena *arena)
+{
+	Pb__ObjectValue *value;
+
+	if (message == NULL || !has_value(kind))
+		return NULL;
+	value = pb_new(&pb__object_value__descriptor, arena);
+	memcpy((char *)value + kinds[kind].offset, &message, sizeof message);
+	return value;
+}
+
+void *object_message(Pb__ObjectKind kind, const Pb__ObjectValue *value)
+{
+	void *message = NULL;
+
+	if (value != NULL && has_value(kind))
+		memcpy(&message, (const char *)value + kinds[kind].offset, sizeof message);
+	return message;
+}
+
+enum code object_unpack(Pb__ObjectKind kind, struct span bytes, struct arena *arena, Pb__ObjectValue **out,
+			struct err *err)
+{
+	*out = NULL;
+	if (bytes.len == 0 || !has_value(kind))
+		return CODE_OK;
+	*out = object_value(kind, message_unpack(kinds[kind].type, bytes, arena), arena);
+	return *out != NULL ? CODE_OK : err_set(err, CODE_DATA_LOSS, "a record of the history is damaged");
+}
+
+enum code object_read(struct db *db, Pb__ObjectKind kind, const char *name, struct arena *arena, Pb__ObjectValue **out,
+		      struct err *err)
+{
+	void *message = NULL;
+
+	if (has_value(kind))
+		TRY(query_message(db, kinds[kind].get, TEXT(name), kinds[kind].type, "the object", arena, &message,
+				  err));
+	*out = object_value(kind, message, arena);
+	return CODE_OK;
+}
+
+ProtobufCBinaryData object_digest(const Pb__ObjectValue *value, struct arena *arena)
+{
+	uint8_t hash[SHA256_DIGEST_LENGTH];
+	Pb__FederationRelationship bare;
+	Pb__ObjectValue content;
+	OWN_BUF bytes = { 0 };
+
+	if (value == NULL)
+		return (ProtobufCBinaryData){ 0, NULL };
+	content = *value;
+	if (value->entry != NULL) {
+		content.entry = entry_normalized(value->entry, arena);
+		content.entry->revision_number = content.entry->created_at = 0;
+		content.entry->n_selectors = selectors_set(value->entry->selectors, value->entry->n_selectors, arena,
+							   &content.entry->selectors);
+	}
+	if (value->relationship != NULL) {
+		bare = *value->relationship;
+		bare.trust_domain_bundle = NULL;
+		content.relationship = &bare;
+	}
+	if (value->bundle != NULL)
+		content.bundle = bundle_untainted(value->bundle, arena);
+	pb_encode(&content, &bytes);
+	SHA256(bytes.data, bytes.len, hash);
+	return (ProtobufCBinaryData){ OBJECT_DIGEST_LEN, arena_memdup(arena, hash, OBJECT_DIGEST_LEN) };
+}
+
+bool object_digests_equal(ProtobufCBinaryData a, ProtobufCBinaryData b)
+{
+	return a.len == b.len && (a.len == 0 || memcmp(a.data, b.data, a.len) == 0);
+}
