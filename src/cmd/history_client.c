@@ -1,0 +1,209 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "cmd/history_client.h"
+
+#include "cli/terminal.h"
+#include "proto/pb.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+
+#define SERVICE "/" NAME ".cluster.v1.Cluster/"
+
+static const struct rpc changes_rpc = { SERVICE "HistoryChanges", &pb__history_changes__descriptor };
+static const struct rpc records_rpc = { SERVICE "HistoryRecords", &pb__history_records__descriptor };
+
+static struct arena *result_arena(const struct cli *cli)
+{
+	return cli->replies != NULL ? cli->replies : cli->arena;
+}
+
+static enum code call(struct cli *cli, const struct rpc *rpc, const void *request, void *reply, struct err *err)
+{
+	enum code rc = cli_call(cli, rpc, request, reply, err);
+
+	if (rc == CODE_UNIMPLEMENTED)
+		return err_set(err, rc,
+			       "the server has no history, because it is SPIRE or an earlier release of Trefoil; "
+			       "restore deleted entries from a snapshot or a database backup");
+	return rc == CODE_OK ? rc : err_set(err, rc, "cannot read the history: %s", cli_reason(err));
+}
+
+static enum code check_page(const Pb__HistoryStatus *status, bool advances, struct err *err)
+{
+	if (status == NULL || !advances)
+		return err_set(err, CODE_INTERNAL, "the server returned an invalid page of the history");
+	return CODE_OK;
+}
+
+static void add_change(Pb__HistoryChange ***changes, size_t *n, Pb__HistoryChange *change, struct arena *arena)
+{
+	*changes = arena_grow(arena, *changes, *n, sizeof **changes);
+	(*changes)[(*n)++] = change;
+}
+
+enum code history_fetch_changes(struct cli *cli, const Pb__HistoryChangesRequest *request, Pb__HistoryChanges **out,
+				struct err *err)
+{
+	Pb__HistoryChanges *all = pb_new(&pb__history_changes__descriptor, result_arena(cli)), *page;
+	Pb__HistoryChangesRequest next = *request;
+
+	do {
+		TRY(call(cli, &changes_rpc, &next, &page, err));
+		TRY(check_page(page->status, next.before == 0 || page->next < next.before, err));
+		for (size_t i = 0; i < page->n_changes; i++)
+			add_change(&all->changes, &all->n_changes, page->changes[i], result_arena(cli));
+		if (all->status == NULL) /* later pages cannot contain the changes that were made since the first */
+			all->status = page->status;
+		next.before = all->next = page->next;
+		next.limit = request->limit > all->n_changes ? request->limit - (uint32_t)all->n_changes : 0;
+	} while (all->next != 0 && (request->limit == 0 || next.limit > 0));
+	*out = all;
+	return CODE_OK;
+}
+
+static int by_number(const void *a, const void *b)
+{
+	const Pb__HistoryChange *left = *(Pb__HistoryChange *const *)a, *right = *(Pb__HistoryChange *const *)b;
+
+	return (left->number > right->number) - (left->number < right->number);
+}
+
+/* A change occurs in each page that has its records. It is incomplete if any page says so. */
+static void merge_changes(Pb__HistoryRecords *all)
+{
+	size_t n = 0;
+
+	if (all->n_changes > 1)
+		qsort(all->changes, all->n_changes, sizeof *all->changes, by_number);
+	for (size_t i = 0; i < all->n_changes; i++) {
+		if (n > 0 && all->changes[n - 1]->number == all->changes[i]->number)
+			all->changes[n - 1]->incomplete |= all->changes[i]->incomplete;
+		else
+			all->changes[n++] = all->changes[i];
+	}
+	all->n_changes = n;
+}
+
+enum code history_fetch_records(struct cli *cli, const Pb__HistoryRecordsRequest *request, Pb__HistoryRecords **out,
+				struct err *err)
+{
+	struct arena *arena = result_arena(cli);
+	Pb__HistoryRecords *all = pb_new(&pb__history_records__descriptor, arena), *page;
+	Pb__HistoryRecordsRequest next = *request;
+
+	do {
+		TRY(call(cli, &records_rpc, &next, &page, err));
+		TRY(check_page(page->status, page->next == 0 || page->next > next.after, err));
+		for (size_t i = 0; i < page->n_records; i++) {
+			all->records = arena_grow(arena, all->records, all->n_records, sizeof *all->records);
+			all->records[all->n_records++] = page->records[i];
+		}
+		for (size_t i = 0; i < page->n_changes; i++)
+			add_change(&all->changes, &all->n_changes, page->changes[i], arena);
+		all->status = page->status;
+		next.after = all->next = page->next;
+		next.limit = request->limit > all->n_records ? request->limit - (uint32_t)all->n_records : 0;
+		if (all->next != 0 && cli->call == NULL)
+			terminal_progress("Reading the history: %zu records", all->n_records);
+	} while (all->next != 0 && (request->limit == 0 || next.limit > 0));
+	merge_changes(all);
+	*out = all;
+	return CODE_OK;
+}
+
+const Pb__HistoryChange *history_change_of(const Pb__HistoryRecords *records, const Pb__HistoryRecord *record)
+{
+	static const Pb__HistoryChange unknown = PB__HISTORY_CHANGE__INIT;
+	const Pb__HistoryChange wanted = { .number = record->change }, *key = &wanted;
+	Pb__HistoryChange **found = NULL;
+
+	if (records->n_changes > 0)
+		found = bsearch(&key, records->changes, records->n_changes, sizeof *records->changes, by_number);
+	return found != NULL ? *found : &unknown;
+}
+
+enum code history_fetch_change(struct cli *cli, uint64_t number, const Pb__HistoryChange **out, struct err *err)
+{
+	Pb__HistoryChangesRequest request = PB__HISTORY_CHANGES_REQUEST__INIT;
+	Pb__HistoryFilter filter = PB__HISTORY_FILTER__INIT;
+	Pb__HistoryChanges *found;
+
+	filter.change = number;
+	request.filter = &filter;
+	request.limit = 1;
+	TRY(history_fetch_changes(cli, &request, &found, err));
+	if (found->n_changes == 0 || found->changes[0]->number != number)
+		return err_set(err, CODE_NOT_FOUND,
+			       "change %" PRIu64 " is not in the history; `" NAME " history` lists the changes",
+			       number);
+	*out = found->changes[0];
+	return CODE_OK;
+}
+
+enum code history_fetch_status(struct cli *cli, const Pb__HistoryStatus **out, struct err *err)
+{
+	Pb__HistoryRecordsRequest request = PB__HISTORY_RECORDS_REQUEST__INIT;
+	Pb__HistoryRecords *none;
+
+	request.after = INT64_MAX;
+	TRY(history_fetch_records(cli, &request, &none, err));
+	*out = none->status;
+	return CODE_OK;
+}
+
+static const struct {
+	const char *one, *many, *created, *deleted;
+} kinds[] = {
+	[PB__OBJECT_KIND__ENTRY] = { "entry", "entries", "created", "deleted" },
+	[PB__OBJECT_KIND__RELATIONSHIP] = { "relationship", "relationships", "created", "deleted" },
+	[PB__OBJECT_KIND__BUNDLE] = { "bundle", "bundles", "created", "deleted" },
+	[PB__OBJECT_KIND__AGENT] = { "agent", "agents", "created", "evicted" },
+	[PB__OBJECT_KIND__ROLE] = { "role", "roles", "created", "deleted" },
+	[PB__OBJECT_KIND__MEMBER] = { "member", "members", "added", "removed" },
+	[PB__OBJECT_KIND__LOGIN] = { "login", "logins", "created", "revoked" },
+};
+
+static bool is_known(Pb__ObjectKind kind)
+{
+	return (size_t)kind < sizeof kinds / sizeof kinds[0];
+}
+
+const char *history_kind_name(Pb__ObjectKind kind, size_t n)
+{
+	return is_known(kind) ? cli_plural(n, kinds[kind].one, kinds[kind].many) : cli_plural(n, "object", "objects");
+}
+
+const char *history_action_name(Pb__ObjectKind kind, Pb__HistoryAction action)
+{
+	switch (action) {
+	case PB__HISTORY_ACTION__CREATED:
+		return is_known(kind) ? kinds[kind].created : "created";
+	case PB__HISTORY_ACTION__UPDATED:
+		return "updated";
+	case PB__HISTORY_ACTION__DELETED:
+		return is_known(kind) ? kinds[kind].deleted : "deleted";
+	case PB__HISTORY_ACTION__BANNED:
+		return "banned";
+	default:
+		return "changed";
+	}
+}
+
+const char *history_change_text(const Pb__HistoryChange *change, struct arena *arena)
+{
+	OWN_BUF text = { 0 };
+
+	for (size_t i = 0; i < change->n_counts; i++) {
+		const Pb__HistoryCount *count = change->counts[i];
+		const char *kind = history_kind_name(count->kind, count->count);
+
+		buf_printf(&text, "%s%s ", i > 0 ? ", " : "", history_action_name(count->kind, count->action));
+		if (change->n_counts == 1 && count->count == 1 && change->name[0] != '\0')
+			buf_printf(&text, "%s %s", kind, change->name);
+		else
+			buf_printf(&text, "%" PRIu64 " %s", count->count, kind);
+	}
+	if (change->incomplete)
+		buf_puts(&text, " (incomplete)");
+	return arena_strdup(arena, buf_text(&text));
+}

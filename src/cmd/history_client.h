@@ -1,0 +1,30 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef CMD_HISTORY_CLIENT_H
+#define CMD_HISTORY_CLIENT_H
+
+#include "cli/cli.h"
+#include "history.pb-c.h"
+
+/* Reads the history for commands (proto/history.proto), through cli_call. UNIMPLEMENTED means that the server is SPIRE
+ * or an earlier release. Error texts are fit for the user. Results are in cli->replies if that is set, and else in
+ * cli->arena. Their `status` is never NULL. */
+
+/* Follows the pages until it has request->limit changes, or with 0 all. Newest first. `next` is 0 if none is left. */
+enum code history_fetch_changes(struct cli *cli, const Pb__HistoryChangesRequest *request, Pb__HistoryChanges **out,
+				struct err *err);
+/* The same for records, oldest first. `changes` has each of their changes once. `status` is that of the last page. */
+enum code history_fetch_records(struct cli *cli, const Pb__HistoryRecordsRequest *request, Pb__HistoryRecords **out,
+				struct err *err);
+/* The change of one of these records. Never NULL. */
+const Pb__HistoryChange *history_change_of(const Pb__HistoryRecords *records, const Pb__HistoryRecord *record);
+
+/* One change with its counts. NOT_FOUND: it does not exist, it was pruned, or the caller's roles hide it. */
+enum code history_fetch_change(struct cli *cli, uint64_t number, const Pb__HistoryChange **out, struct err *err);
+enum code history_fetch_status(struct cli *cli, const Pb__HistoryStatus **out, struct err *err);
+
+/* "deleted 412 entries, deleted 1 bundle", or "updated entry ID" for a single object. The text is not escaped. */
+const char *history_change_text(const Pb__HistoryChange *change, struct arena *arena);
+const char *history_kind_name(Pb__ObjectKind kind, size_t n);                   /* "entry" if n is 1, or "entries" */
+const char *history_action_name(Pb__ObjectKind kind, Pb__HistoryAction action); /* "deleted", "evicted" */
+
+#endif
