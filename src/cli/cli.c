@@ -13,6 +13,7 @@
 #include "cli/reach.h"
 #include "cli/suspect.h"
 #include "cli/terminal.h"
+#include "grpc/change_note.h"
 #include "grpc/metadata.h"
 
 #include <errno.h>
@@ -147,6 +148,20 @@ enum code cli_set_table_output(void *field, const char *text, struct arena *aren
 			       struct err *err)
 {
 	return set_output(field, text, !flags_are_spires(), err);
+}
+
+enum code cli_set_note(void *field, const char *text, struct arena *arena, struct err *err)
+{
+	size_t len;
+
+	/* HTTP/2 forbids spaces at the ends of a header's value. */
+	text += strspn(text, " ");
+	for (len = strlen(text); len > 0 && text[len - 1] == ' ';)
+		len--;
+	text = arena_strndup(arena, text, len);
+	TRY(change_note_check(text, err));
+	*(const char **)field = text;
+	return CODE_OK;
 }
 
 enum code cli_reach(struct cli *cli, struct reach **out, struct err *err)

@@ -52,12 +52,13 @@ struct cli_flags { /* the first member of every command's options, by the name o
 	const char *svid, *key, *bundle; /* as an admin: files of an X509-SVID; or: */
 	const char *workload_socket;     /* of an agent that gives it */
 	const char *context;             /* or a login (cli/context.h) */
+	const char *note;                /* of CLI_NOTE_FLAG; NULL or empty: none */
 	int64_t timeout_ns;              /* of a whole call */
 	enum output output;
 	enum cli_scope scope; /* of the command */
 };
 
-flag_set_fn cli_set_output, cli_set_table_output;
+flag_set_fn cli_set_output, cli_set_table_output, cli_set_note;
 
 #define CLI_OURS(options, field_, name_, type_, text_, number_, help_)                                                 \
 	{                                                                                                              \
@@ -102,6 +103,16 @@ flag_set_fn cli_set_output, cli_set_table_output;
 		.help = CLI_OUTPUT_HELP, .ours = true, .only_ours = true                                               \
 	}
 #define CLI_FLAGS(options) CLI_SOCKET_FLAG(options), CLI_OUTPUT_FLAG(options)
+/* For a command whose changes the history lists. All calls of a command are one change, with or without this flag. */
+#define CLI_NOTE_FLAG(options)                                                                                         \
+	{ .name = "note",                                                                                              \
+	  .type = FLAG_TYPE_STRING,                                                                                    \
+	  .offset = offsetof(options, cli.note),                                                                       \
+	  .text = "",                                                                                                  \
+	  .set = cli_set_note,                                                                                         \
+	  .help = "Reason for the change, which `" NAME " history` shows (up to 256 bytes)",                           \
+	  .ours = true }
+#define CLI_CHANGE_FLAGS(options) CLI_FLAGS(options), CLI_NOTE_FLAG(options)
 /* Adds -output table (cli/table.h). Under the name spire-server, the flag keeps SPIRE's values, help and errors. */
 #define CLI_TABLE_FLAGS(options)                                                                                       \
 	CLI_SOCKET_FLAG(options),                                                                                      \

@@ -8,6 +8,7 @@
 #include "cli/cli.h"
 #include "cli/credentials.h"
 #include "cli/terminal.h"
+#include "grpc/frame.h"
 #include "grpc/metadata.h"
 
 #include <errno.h>
@@ -39,6 +40,8 @@ struct reach {
 	size_t n, at;
 	int64_t timeout_ms;
 	char request_keep[24]; /* for how many seconds a write may be sent again */
+	char change[17];       /* makes all calls of the command one change in the history */
+	const char *note;      /* percent-encoded; NULL: none */
 };
 
 /* --- flags --- */
@@ -228,6 +231,9 @@ static enum code allocate(const struct cli_flags *flags, struct arena *arena, st
 	if (reach->timeout_ms <= 0)
 		return err_set(err, CODE_INVALID_ARGUMENT, "-timeout must be at least 1ms");
 	snprintf(reach->request_keep, sizeof reach->request_keep, "%" PRId64, (reach->timeout_ms + 999) / 1000);
+	snprintf(reach->change, sizeof reach->change, "%016" PRIx64, rand_u64());
+	if (flags->note != NULL && flags->note[0] != '\0')
+		reach->note = frame_percent_encode(flags->note, arena);
 	return CODE_OK;
 }
 
@@ -445,6 +451,8 @@ static enum code attempt(struct reach *reach, struct client **client, struct rea
 	client_metadata(*client, METADATA_REQUEST_ID, request_id);
 	/* With this the server holds few request IDs at a time, even for a script with many writes. */
 	client_metadata(*client, METADATA_REQUEST_KEEP, limits_keep ? reach->request_keep : NULL);
+	client_metadata(*client, METADATA_CHANGE, reach->change);
+	client_metadata(*client, METADATA_NOTE, reach->note);
 	client_timeout(*client, timeout_ms);
 	rc = call->attempt(*client, call, err);
 	/* SPIRE's text for a denial names no cause, and must stay as it is. */

@@ -190,8 +190,7 @@ void frame_head(uint8_t head[FRAME_HEAD], size_t size)
 
 /* --- a status --- */
 
-/* Printable ASCII without '%' stays, what is no UTF-8 becomes U+FFFD. */
-static const char *percent_encode(const char *text, struct arena *arena)
+const char *frame_percent_encode(const char *text, struct arena *arena)
 {
 	size_t len = strlen(text);
 	OWN_BUF out = { 0 };
@@ -255,13 +254,13 @@ const struct header *frame_status(enum code code, const struct err *err, const s
 	if (code != CODE_OK && err->reason > 0)
 		list = before(list, "grpc-status-details-bin", details(code, err, arena), arena);
 	if (code != CODE_OK && err->text[0] != '\0')
-		list = before(list, "grpc-message", percent_encode(err->text, arena), arena);
+		list = before(list, "grpc-message", frame_percent_encode(err->text, arena), arena);
 	return before(list, "grpc-status", arena_printf(arena, "%u", (unsigned)code), arena);
 }
 
 /* --- a status that was received --- */
 
-static const char *percent_decode(struct arena *arena, const char *text)
+const char *frame_percent_decode(const char *text, struct arena *arena)
 {
 	char *out = arena_strdup(arena, text), *to = out;
 
@@ -345,7 +344,7 @@ enum code frame_parse_status(const struct header *headers, struct arena *arena, 
 		return err_set(err, CODE_INTERNAL, "transport: malformed grpc-status: '%s'", number);
 	if (code == 0)
 		return CODE_OK;
-	err_set(err, (enum code)code, "%s", message != NULL ? percent_decode(arena, message) : "");
+	err_set(err, (enum code)code, "%s", message != NULL ? frame_percent_decode(message, arena) : "");
 	if (err != NULL)
 		err->reason = reason_of(headers, arena);
 	return (enum code)code;

@@ -54,6 +54,11 @@ void frame_head(uint8_t head[FRAME_HEAD], size_t size);
 
 /* --- a status --- */
 
+/* The encoding of grpc-message. Printable ASCII except '%' stays as it is, and invalid UTF-8 becomes U+FFFD. Decoding
+ * keeps malformed escapes, and turns %00 into '?'. */
+const char *frame_percent_encode(const char *text, struct arena *arena);
+const char *frame_percent_decode(const char *text, struct arena *arena);
+
 /* grpc-status, grpc-message if there is text, grpc-status-details-bin if a denial has a reason (above 0); then `more`. */
 const struct header *frame_status(enum code code, const struct err *err, const struct header *more,
 				  struct arena *arena);

@@ -206,14 +206,12 @@ static enum code run_evict(struct cli *cli, const void *options, struct err *err
 
 static const struct flag list_flags[] = { CLI_TABLE_FLAGS(struct filter_options), FILTER_FLAGS, FLAG_END };
 static const struct flag count_flags[] = { CLI_FLAGS(struct filter_options), FILTER_FLAGS, FLAG_END };
-static const struct flag id_flags[] = {
-	CLI_FLAGS(struct id_options),
-	FLAG_STRING(struct id_options, spiffe_id, "spiffeID", "", "SPIFFE ID of the agent"),
-	FLAG_END,
-};
+#define ID_FLAG FLAG_STRING(struct id_options, spiffe_id, "spiffeID", "", "SPIFFE ID of the agent")
+static const struct flag show_flags[] = { CLI_FLAGS(struct id_options), ID_FLAG, FLAG_END };
+static const struct flag id_flags[] = { CLI_CHANGE_FLAGS(struct id_options), ID_FLAG, FLAG_END };
 
 const struct cli_command cmd_agent_list = { { "agent list", list_flags }, sizeof(struct filter_options), run_list };
 const struct cli_command cmd_agent_count = { { "agent count", count_flags }, sizeof(struct filter_options), run_count };
-const struct cli_command cmd_agent_show = { { "agent show", id_flags }, sizeof(struct id_options), run_show };
+const struct cli_command cmd_agent_show = { { "agent show", show_flags }, sizeof(struct id_options), run_show };
 const struct cli_command cmd_agent_ban = { { "agent ban", id_flags }, sizeof(struct id_options), run_ban };
 const struct cli_command cmd_agent_evict = { { "agent evict", id_flags }, sizeof(struct id_options), run_evict };

@@ -135,7 +135,7 @@ static enum code run_purge(struct cli *cli, const void *options, struct err *err
 }
 
 static const struct flag purge_flags[] = {
-	CLI_FLAGS(struct purge_options),
+	CLI_CHANGE_FLAGS(struct purge_options),
 	FLAG_DURATION(struct purge_options, expired_for_ns, "expiredFor", 720 * 3600 * GO_SECOND,
 		      "Purge only agents whose SVID has been expired for longer than this"),
 	FLAG_BOOL(struct purge_options, dry_run, "dryRun",

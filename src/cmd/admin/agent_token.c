@@ -195,7 +195,7 @@ static enum code run(struct cli *cli, const void *options, struct err *err)
 }
 
 static const struct flag flags[] = {
-	CLI_FLAGS(struct options),
+	CLI_CHANGE_FLAGS(struct options),
 	FLAG_STRING(struct options, name, "name", "",
 		    "Name of the agent's machine. The agent gets the alias spiffe://TRUST_DOMAIN/host/NAME, which "
 		    "entries use as their parent ID"),

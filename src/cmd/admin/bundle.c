@@ -247,7 +247,7 @@ static const struct flag list_flags[] = {
 	FLAG_END,
 };
 static const struct flag set_flags[] = {
-	CLI_FLAGS(struct bundle_options),
+	CLI_CHANGE_FLAGS(struct bundle_options),
 	FLAG_STRING(struct bundle_options, format, "format", pem_format,
 		    "Bundle format: pem or spiffe; detected from the content if omitted"),
 	FLAG_STRING(struct bundle_options, id, "id", "", "SPIFFE ID of the trust domain"),
@@ -256,7 +256,7 @@ static const struct flag set_flags[] = {
 	FLAG_END,
 };
 static const struct flag delete_flags[] = {
-	CLI_FLAGS(struct bundle_options),
+	CLI_CHANGE_FLAGS(struct bundle_options),
 	FLAG_STRING(struct bundle_options, id, "id", "", "SPIFFE ID of the trust domain"),
 	FLAG_STRING(struct bundle_options, mode, "mode", "restrict",
 		    "How to handle entries that federate with the bundle: restrict (refuse to delete the bundle), "

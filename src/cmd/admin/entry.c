@@ -37,7 +37,7 @@ struct write_options {
 
 #define WRITE_FLAGS                                                                                                    \
 	ENTRY_INPUT_FIELDS(INPUT_FLAG)                                                                                 \
-	CLI_FLAGS(struct write_options),                                                                               \
+	CLI_CHANGE_FLAGS(struct write_options),                                                                        \
 		FLAG_STRING(struct write_options, data, "data", "",                                                    \
 			    "JSON file with the entries, or - for standard input"),                                    \
 		FLAG_STRING(struct write_options, parent_id, "parentID", "", "SPIFFE ID of the entry's parent"),       \
@@ -421,7 +421,7 @@ static const struct flag update_flags[] = {
 	FLAG_END,
 };
 static const struct flag delete_flags[] = {
-	CLI_FLAGS(struct delete_options),
+	CLI_CHANGE_FLAGS(struct delete_options),
 	FLAG_STRING(struct delete_options, entry_id, "entryID", "", "ID of the entry to delete"),
 	FLAG_STRING(struct delete_options, file, "file", "", "JSON file with the entry IDs, or - for standard input"),
 	FLAG_END,

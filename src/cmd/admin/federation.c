@@ -210,7 +210,7 @@ static enum code run_refresh(struct cli *cli, const void *options, struct err *e
 }
 
 static const struct flag write_flags[] = {
-	CLI_FLAGS(struct write_options),
+	CLI_CHANGE_FLAGS(struct write_options),
 	FLAG_STRING(struct write_options, relationship.trust_domain, "trustDomain", "",
 		    "Name of the trust domain to federate with"),
 	FLAG_STRING(struct write_options, relationship.url, "bundleEndpointURL", "",
@@ -233,11 +233,9 @@ static const struct flag show_flags[] = {
 	FLAG_STRING(struct name_options, trust_domain, "trustDomain", "", "Trust domain of the relationship to show"),
 	FLAG_END,
 };
-static const struct flag id_flags[] = {
-	CLI_FLAGS(struct name_options),
-	FLAG_STRING(struct name_options, trust_domain, "id", "", "SPIFFE ID of the trust domain"),
-	FLAG_END,
-};
+#define ID_FLAG FLAG_STRING(struct name_options, trust_domain, "id", "", "SPIFFE ID of the trust domain")
+static const struct flag delete_flags[] = { CLI_CHANGE_FLAGS(struct name_options), ID_FLAG, FLAG_END };
+static const struct flag refresh_flags[] = { CLI_FLAGS(struct name_options), ID_FLAG, FLAG_END };
 
 #define COMMAND(name, flags, options, run)                                                                             \
 	const struct cli_command cmd_federation_##name = { { "federation " #name, flags }, sizeof(options), run }
@@ -245,5 +243,5 @@ COMMAND(create, write_flags, struct write_options, run_create);
 COMMAND(update, write_flags, struct write_options, run_update);
 COMMAND(list, list_flags, struct name_options, run_list);
 COMMAND(show, show_flags, struct name_options, run_show);
-COMMAND(delete, id_flags, struct name_options, run_delete);
-COMMAND(refresh, id_flags, struct name_options, run_refresh);
+COMMAND(delete, delete_flags, struct name_options, run_delete);
+COMMAND(refresh, refresh_flags, struct name_options, run_refresh);

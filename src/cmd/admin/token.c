@@ -46,7 +46,7 @@ static enum code run_generate(struct cli *cli, const void *options, struct err *
 }
 
 static const struct flag generate_flags[] = {
-	CLI_FLAGS(struct token_options),
+	CLI_CHANGE_FLAGS(struct token_options),
 	FLAG_INT(struct token_options, ttl, "ttl", 600, "How long the join token is valid, in seconds"),
 	FLAG_STRING(struct token_options, spiffe_id, "spiffeID", "",
 		    "Additional SPIFFE ID to assign to the agent that uses the token"),

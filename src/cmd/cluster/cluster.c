@@ -248,8 +248,9 @@ static enum code run_leave(struct cli *cli, const void *options __attribute__((u
 }
 
 static const struct flag name_flags[] = { CLI_FLAGS(struct remove_options), FLAG_END };
+static const struct flag member_flags[] = { CLI_CHANGE_FLAGS(struct remove_options), FLAG_END };
 static const struct flag remove_flags[] = {
-	CLI_FLAGS(struct remove_options),
+	CLI_CHANGE_FLAGS(struct remove_options),
 	FLAG_BOOL(struct remove_options, revoke, "revoke", "Also taint and revoke the member's CAs and JWT keys"),
 	FLAG_DURATION(struct remove_options, renew_ns, "renewIn", 30 * GO_SECOND,
 		      "With -revoke: how long to wait between tainting and revoking, so that agents can renew"),
@@ -259,7 +260,7 @@ const struct cli_command cmd_cluster_remove = {
 	{ "cluster remove", remove_flags, "NAME" }, sizeof(struct remove_options), run_remove, .words = true
 };
 const struct cli_command cmd_cluster_leave = {
-	{ "cluster leave", name_flags }, sizeof(struct remove_options), run_leave, .scope = SCOPE_NODE
+	{ "cluster leave", member_flags }, sizeof(struct remove_options), run_leave, .scope = SCOPE_NODE
 };
 
 /* --- promote, demote --- */
@@ -287,10 +288,10 @@ static enum code run_demote(struct cli *cli, const void *options __attribute__((
 }
 
 const struct cli_command cmd_cluster_promote = {
-	{ "cluster promote", name_flags, "NAME" }, sizeof(struct remove_options), run_promote, .words = true
+	{ "cluster promote", member_flags, "NAME" }, sizeof(struct remove_options), run_promote, .words = true
 };
 const struct cli_command cmd_cluster_demote = {
-	{ "cluster demote", name_flags, "NAME" }, sizeof(struct remove_options), run_demote, .words = true
+	{ "cluster demote", member_flags, "NAME" }, sizeof(struct remove_options), run_demote, .words = true
 };
 
 /* --- replace, autopilot --- */
@@ -317,7 +318,7 @@ static enum code run_replace(struct cli *cli, const void *options __attribute__(
 }
 
 const struct cli_command cmd_cluster_replace = {
-	{ "cluster replace", name_flags, "OLD [NEW]" }, sizeof(struct remove_options), run_replace, .words = true
+	{ "cluster replace", member_flags, "OLD [NEW]" }, sizeof(struct remove_options), run_replace, .words = true
 };
 
 struct pause_options {

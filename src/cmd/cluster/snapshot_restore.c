@@ -276,6 +276,7 @@ static enum code run_restore(struct cli *cli, const void *options, struct err *e
 
 static const struct flag restore_flags[] = {
 	CLI_LONG_FLAGS(struct restore_options),
+	CLI_NOTE_FLAG(struct restore_options),
 	SNAPSHOT_INPUT_FLAGS(struct restore_options),
 	FLAG_STRING(struct restore_options, input.source.data_dir, "dataDir", "",
 		    "Restore offline into this empty data directory, as a new single-node cluster. Without -config, "

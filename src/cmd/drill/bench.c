@@ -11,6 +11,7 @@
 #include "cmd/admin/csr.h"
 #include "cmd/commands.h"
 #include "cmd/drill/probe_agent.h"
+#include "grpc/metadata.h"
 
 #include "agent.pb-c.h"
 #include "bundle.pb-c.h"
@@ -166,6 +167,8 @@ static enum code open_admin(struct worker *worker, struct err *err)
 
 	TRY(reach_connect(bench->reach, address, CALL_MS, &worker->client, err));
 	client_timeout(worker->client, CALL_MS);
+	/* Without METADATA_CHANGE, the load does not displace people's changes in the history. */
+	client_metadata(worker->client, METADATA_NOTE, NAME " bench");
 	if (!bench->load->by_agent)
 		return CODE_OK;
 	return probe_agent_join(worker->client, address != NULL ? address : bench->options->agent_address, bench->td,

@@ -6,6 +6,7 @@
 #include "cli/reach.h"
 #include "cmd/admin/csr.h"
 #include "config/config.h"
+#include "grpc/metadata.h"
 
 #include "entry.pb-c.h"
 #include "svid.pb-c.h"
@@ -98,8 +99,12 @@ enum code drill_target_connect(const struct drill_target *target, int64_t timeou
 	const struct client_options options = { .unix_path = target->address, .connect_timeout_ms = timeout_ms };
 
 	if (target->reach != NULL)
-		return reach_connect(target->reach, target->address, timeout_ms, out, err);
-	return client_open(&options, out, err);
+		TRY(reach_connect(target->reach, target->address, timeout_ms, out, err));
+	else
+		TRY(client_open(&options, out, err));
+	/* Without METADATA_CHANGE, the load does not displace people's changes in the history. */
+	client_metadata(*out, METADATA_NOTE, NAME " drill");
+	return CODE_OK;
 }
 
 /* The connection to that node, made if need be; NULL: it takes none. */
