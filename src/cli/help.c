@@ -19,7 +19,8 @@ static bool calls_server(const struct command *command)
 /* The options of a client begin with struct cli_flags. */
 static enum help_flags kind_of(const struct command *command, const struct flag *flag)
 {
-	if (!calls_server(command) || flag->offset >= sizeof(struct cli_flags))
+	if (!calls_server(command) || flag->offset >= sizeof(struct cli_flags) ||
+	    flag->offset == offsetof(struct cli_flags, note))
 		return HELP_OWN;
 	if (flag->offset == offsetof(struct cli_flags, output))
 		return HELP_OUTPUT;
