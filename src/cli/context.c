@@ -46,6 +46,11 @@ bool context_has_expired(const struct context *context)
 	return context->expires_at != 0 && context->expires_at <= clock_wall_s();
 }
 
+const char *login_role_cell(const char *role)
+{
+	return role[0] != '\0' ? role : "(admin)";
+}
+
 /* --- reading --- */
 
 static bool parse_addresses(const struct json *list, struct arena *arena, struct strings *out)
@@ -86,6 +91,7 @@ enum code context_parse(struct span text, struct arena *arena, struct context *o
 	*out = (struct context){ .trust_domain = json_text_of(doc, "trust_domain"),
 				 .login_id = json_text_of(doc, "login_id"),
 				 .login_name = json_text_of(doc, "login_name"),
+				 .role = json_text_of(doc, "role"),
 				 .fixed_addresses = fixed != NULL && fixed->kind == JSON_BOOL && fixed->truth,
 				 .key_pem = { (const uint8_t *)key, strlen(key) } };
 	if (!token_is_word(out->trust_domain))
@@ -183,7 +189,7 @@ static enum code write_locked(const struct context *context, struct arena *arena
 
 	json_write_object(
 		&compact, J_STR("trust_domain", context->trust_domain), J_STR("login_id", context->login_id),
-		J_STR("login_name", context->login_name),
+		J_STR("login_name", context->login_name), J_OPT("role", context->role),
 		J_OPT("expires_at", context->expires_at == 0 ? "" : go_time_rfc3339(context->expires_at, time)),
 		J_STRINGS("addresses", context->addresses.items, context->addresses.n),
 		J_BOOL("fixed_addresses", context->fixed_addresses),

@@ -18,6 +18,7 @@ enum { CONTEXT_ADDRESSES_MAX = 32 };
 struct context {
 	const char *name;
 	const char *trust_domain, *login_id, *login_name;
+	const char *role;         /* of the login; "" or NULL: full admin rights */
 	int64_t expires_at;       /* Unix seconds; 0 until the token is redeemed */
 	struct strings addresses; /* at least one; the one that answered last is first */
 	bool fixed_addresses;     /* the members' addresses do not replace them */
@@ -27,6 +28,9 @@ struct context {
 
 /* By this machine's clock, and by the server's rule: the second `expires_at` is the first one without the login. */
 bool context_has_expired(const struct context *context);
+
+/* A login's role for a table. No role can have the name that stands for full admin rights. */
+const char *login_role_cell(const char *role);
 
 const char *context_path(const char *name, struct arena *arena);
 /* Decodes the text of a context's file, but does not set the name. INVALID_ARGUMENT. */

@@ -2,6 +2,7 @@
 /* Logins: created with a token, redeemed once, and then valid until they expire or are revoked. After that, a login
  * stays in the table for a while, so that its owner can be told why. Each command can be repeated without effect. */
 #include "store/login.h"
+#include "store/object.h"
 #include "store/state.h"
 
 #include "base/fault.h"
@@ -57,23 +58,40 @@ static enum code make_room(struct apply *a, bool *has_room, struct err *err)
 	return row_drop(a->store, TABLE_LOGIN, CELLS(TEXT(first->id)), NULL, err);
 }
 
+static enum code role_exists(struct apply *a, const char *name, bool *exists, struct err *err)
+{
+	Pb__ObjectValue *role = NULL;
+
+	TRY(table_exists(a->store->db, TABLE_ROLE, exists, err));
+	if (*exists)
+		TRY(object_read(a->store->db, PB__OBJECT_KIND__ROLE, name, a->arena, &role, err));
+	*exists = role != NULL;
+	return CODE_OK;
+}
+
 enum code apply_login_create(struct apply *a, struct err *err)
 {
 	const Pb__LoginCreate *in = a->command->login_create;
 	Pb__Login login = PB__LOGIN__INIT, *known;
-	bool has_room;
+	bool has_room, has_role = true;
 
 	TRY(login_read(a->store->db, in->id, a->arena, &known, err));
 	if (known != NULL && !same_bytes(known->token_public_key, in->token_public_key))
 		return outcome_refuse(a, CODE_ALREADY_EXISTS, "another login has the ID '%s'; try again", in->id);
 	if (known != NULL)
 		return CODE_OK;
+	if (in->role[0] != '\0')
+		TRY(role_exists(a, in->role, &has_role, err));
+	if (!has_role)
+		return outcome_refuse(a, CODE_NOT_FOUND, "there is no role '%s'; `" NAME " role show` lists the roles",
+				      in->role);
 	TRY(make_room(a, &has_room, err));
 	if (!has_room)
 		return outcome_refuse(a, CODE_RESOURCE_EXHAUSTED, "there are too many valid logins; revoke some first");
 	TRY(store_raise_format(a->store, FORMAT_LOGINS, err));
 	login.id = in->id;
 	login.name = in->name;
+	login.role = in->role;
 	login.created_at = now_s(a);
 	login.expires_at = now_s(a) + in->token_ttl_s;
 	login.lifetime_s = in->lifetime_s;
@@ -102,6 +120,15 @@ enum code apply_login_redeem(struct apply *a, struct err *err)
 	return put(a, login, err);
 }
 
+static enum code revoke_login(struct apply *a, Pb__Login *login, const char *by, struct err *err)
+{
+	if (login->revoked_at != 0)
+		return CODE_OK;
+	login->revoked_at = now_s(a);
+	login->revoked_by = by;
+	return put(a, login, err);
+}
+
 enum code apply_login_revoke(struct apply *a, struct err *err)
 {
 	const Pb__LoginRevoke *in = a->command->login_revoke;
@@ -109,13 +136,22 @@ enum code apply_login_revoke(struct apply *a, struct err *err)
 	size_t n;
 
 	TRY(logins_read(a->store->db, a->arena, &logins, &n, err));
-	for (size_t i = 0; i < n; i++) {
-		if (!login_matches(logins[i], in->which) || logins[i]->revoked_at != 0)
-			continue;
-		logins[i]->revoked_at = now_s(a);
-		logins[i]->revoked_by = in->by;
-		TRY(put(a, logins[i], err));
-	}
+	for (size_t i = 0; i < n; i++)
+		if (login_matches(logins[i], in->which))
+			TRY(revoke_login(a, logins[i], in->by, err));
+	return CODE_OK;
+}
+
+enum code logins_revoke_role(struct apply *a, const char *role, struct err *err)
+{
+	const char *by = arena_printf(a->arena, "the deletion of role '%s'", role);
+	Pb__Login **logins;
+	size_t n;
+
+	TRY(logins_read(a->store->db, a->arena, &logins, &n, err));
+	for (size_t i = 0; i < n; i++)
+		if (strcmp(logins[i]->role, role) == 0)
+			TRY(revoke_login(a, logins[i], by, err));
 	return CODE_OK;
 }
 

@@ -194,6 +194,8 @@ enum code members_read(struct db *db, struct arena *arena, Pb__Member ***out, si
 enum code login_read(struct db *db, const char *id, struct arena *arena, Pb__Login **out, struct err *err);
 enum code logins_read(struct db *db, struct arena *arena, Pb__Login ***out, size_t *n, struct err *err);
 enum code logins_drop_unused(struct store *store, struct err *err); /* within a batch */
+/* For a role that is deleted, so that a later role with its name gives its logins no rights. */
+enum code logins_revoke_role(struct apply *a, const char *role, struct err *err);
 
 enum { AGENT_CAN_REATTEST = 1, AGENT_BROUGHT_BACK = 2 }; /* bits of the column `can_reattest` */
 

@@ -2,12 +2,14 @@
 /* The calls that create, redeem, list and revoke logins (docs/design/logins.md). They work on a single server too. */
 #include "access.pb-c.h"
 #include "api/auth/auth_login.h"
+#include "api/call/features.h"
 #include "api/cluster/api_addresses.h"
 #include "api/handlers/svc.h"
 #include "base/token_text.h"
 #include "ca/login_keys.h"
 #include "server/server.h"
 #include "store/login.h"
+#include "store/store.h"
 
 #include <inttypes.h>
 #include <string.h>
@@ -33,6 +35,7 @@ static void summarize(struct call *call, const Pb__Login *login, Pb__LoginSummar
 {
 	out->id = login->id;
 	out->name = login->name;
+	out->role = login->role;
 	out->state = state_of(login, auth_login_now_s(call->server));
 	out->created_at = login->created_at;
 	out->used_at = login->used_at;
@@ -72,7 +75,8 @@ enum code login_create(struct call *call, const void *request, void *reply)
 	Pb__Command *command = call_command(call, PB__COMMAND__KIND_LOGIN_CREATE);
 	Pb__LoginCreate *create = command->login_create = pb_new(&pb__login_create__descriptor, call->arena);
 
-	CALL_AUDIT_ADD(call, KV("login_id", in->id), KV("name", in->name), KV_NUM("ttl", in->lifetime_s));
+	CALL_AUDIT_ADD(call, KV("login_id", in->id), KV("name", in->name), KV_NUM("ttl", in->lifetime_s),
+		       KV("login_role", in->role[0] != '\0' ? in->role : NULL));
 	if (!login_is_name(in->name))
 		return err_set(call->err, CODE_INVALID_ARGUMENT, "the name of a login must have " LOGIN_NAME_RULE);
 	if (!login_is_id(in->id) || in->token_public_key.len != LOGIN_KEY_LEN ||
@@ -80,7 +84,10 @@ enum code login_create(struct call *call, const void *request, void *reply)
 		return err_set(call->err, CODE_INVALID_ARGUMENT, "the ID or the keys of the login are malformed");
 	TRY(check_time(call, "the lifetime of a login", in->lifetime_s, LIMIT_LOGIN_DAYS));
 	TRY(check_time(call, "the lifetime of a login token", in->token_ttl_s, LIMIT_LOGIN_TOKEN_DAYS));
+	if (in->role[0] != '\0')
+		TRY(call_require_features(call, FEATURE_HISTORY, "roles"));
 	create->id = in->id;
+	create->role = in->role;
 	create->name = in->name;
 	create->lifetime_s = in->lifetime_s;
 	create->token_ttl_s = in->token_ttl_s;

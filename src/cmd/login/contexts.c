@@ -25,6 +25,7 @@ static void add_row(struct text_table *table, const struct context *context, boo
 	table_cell(table, context->name);
 	table_cell(table, context->trust_domain);
 	table_cell(table, context->login_name);
+	table_cell(table, login_role_cell(context->role));
 	table_cell(table, go_time_rfc3339(context->expires_at, time));
 	table_style(table, context_has_expired(context) ? STYLE_BAD : STYLE_PLAIN);
 	table_cell(table, strings_join(arena, context->addresses.items, context->addresses.n, ","));
@@ -36,13 +37,14 @@ static void add_json(struct buf *out, const struct context *context)
 
 	json_write_object(out, J_STR("name", context->name), J_STR("trust_domain", context->trust_domain),
 			  J_STR("login_id", context->login_id), J_STR("login_name", context->login_name),
-			  J_STR("expires_at", go_time_rfc3339(context->expires_at, time)),
+			  J_STR("role", context->role), J_STR("expires_at", go_time_rfc3339(context->expires_at, time)),
 			  J_STRINGS("addresses", context->addresses.items, context->addresses.n));
 }
 
 static enum code run_list(struct cli *cli, const void *options __attribute__((unused)), struct err *err)
 {
-	OWN_STRUCT(text_table) table = TABLE_NEW("CURRENT", "NAME", "TRUST DOMAIN", "LOGIN", "EXPIRES", "SERVERS");
+	OWN_STRUCT(text_table)
+	table = TABLE_NEW("CURRENT", "NAME", "TRUST DOMAIN", "LOGIN", "ROLE", "EXPIRES", "SERVERS");
 	struct strings names = context_names(cli->arena);
 	const char *current = context_current(cli->arena);
 	OWN_BUF items = { 0 };

@@ -212,6 +212,7 @@ static enum code store(struct cli *cli, struct login *login, const char *name, s
 
 	login->context.name = name;
 	login->context.login_name = login->summary->name;
+	login->context.role = login->summary->role;
 	login->context.expires_at = login->summary->expires_at;
 	TRY(context_write(&login->context, err));
 	TRY(context_set_current(name, err));
@@ -229,7 +230,11 @@ static void report(struct cli *cli, const struct context *context)
 	if (cli_json(cli))
 		print_object(stdout, J_STR("context", context->name), J_STR("trust_domain", context->trust_domain),
 			     J_STR("id", context->login_id), J_STR("name", context->login_name),
-			     J_STR("expires_at", time));
+			     J_STR("expires_at", time), J_STR("role", context->role));
+	else if (context->role[0] != '\0')
+		printf("Logged in to %s as %s with the role '%s' until %s.\nCommands now use the context '%s'.\n",
+		       context->trust_domain, printable(context->login_name), printable(context->role), time,
+		       context->name);
 	else
 		printf("Logged in to %s as %s until %s.\nCommands now use the context '%s'. Try `" NAME " status`.\n",
 		       context->trust_domain, printable(context->login_name), time, context->name);

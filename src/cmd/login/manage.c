@@ -39,7 +39,7 @@ static const char *time_or_empty(int64_t unix_s, struct arena *arena)
 
 struct token_options {
 	struct cli_flags cli;
-	const char *name, *addresses;
+	const char *name, *addresses, *role;
 	int64_t lifetime_s, ttl_ns;
 };
 
@@ -55,6 +55,19 @@ static enum code set_lifetime(void *field, const char *text, struct arena *arena
 	else
 		*seconds = go_parse_duration(text, &ns, err) == CODE_OK ? ns / GO_SECOND : 0;
 	return *seconds > 0 ? CODE_OK : err_set(err, CODE_INVALID_ARGUMENT, "expected a duration such as 30d or 8h");
+}
+
+/* An empty name, as from an unset shell variable, must not mean full admin rights. */
+static enum code set_role(void *field, const char *text, struct arena *arena __attribute__((unused)), struct err *err)
+{
+	const char **role = field;
+
+	if (text[0] == '\0')
+		return err_set(err, CODE_INVALID_ARGUMENT, "expected the name of a role");
+	if (*role != NULL && strcmp(*role, text) != 0)
+		return err_set(err, CODE_INVALID_ARGUMENT, "a login can have only one role");
+	*role = text;
+	return CODE_OK;
 }
 
 static const char *lifetime_text(int64_t seconds, struct arena *arena)
@@ -79,16 +92,20 @@ static const char *default_name(void)
 static void print_token(struct cli *cli, const char *token, const Pb__LoginSummary *login)
 {
 	const char *expires = time_or_empty(login->expires_at, cli->arena);
+	const char *rights = login->role[0] == '\0'
+				     ? "full admin rights"
+				     : arena_printf(cli->arena, "the rights of the role '%s'", printable(login->role));
 
 	if (cli_json(cli)) {
 		print_object(stdout, J_STR("token", token), J_STR("id", login->id), J_STR("name", login->name),
-			     J_STR("expires_at", expires), J_NUM("lifetime_s", login->lifetime_s));
+			     J_STR("expires_at", expires), J_NUM("lifetime_s", login->lifetime_s),
+			     J_STR("role", login->role));
 		return;
 	}
 	printf("Token: %s\n", token);
 	terminal_say("\nRun this command on the administrator's machine:\n\n    " NAME " login %s\n\n"
-		     "The token works once, and expires at %s.\nThe login '%s' then gives full admin rights for %s.",
-		     token, expires, login->name, lifetime_text(login->lifetime_s, cli->arena));
+		     "The token works once, and expires at %s.\nThe login '%s' then gives %s for %s.",
+		     token, expires, login->name, rights, lifetime_text(login->lifetime_s, cli->arena));
 }
 
 /* The secret is created here, and the server gets only keys that cannot redeem the token. */
@@ -105,6 +122,7 @@ static enum code run_token(struct cli *cli, const void *options, struct err *err
 	request.name = o->name[0] != '\0' ? o->name : arena_strdup(cli->arena, default_name());
 	if (!login_is_name(request.name))
 		return err_set(err, CODE_INVALID_ARGUMENT, "-name must have " LOGIN_NAME_RULE);
+	request.role = o->role ?: "";
 	TRY(token_addresses(cli, TOKEN_LOGIN, o->addresses, &addresses, err));
 	rand_bytes(secret, sizeof secret);
 	rand_bytes(id, sizeof id);
@@ -130,6 +148,8 @@ static const struct flag token_flags[] = {
 		    "Who the login is for, as shown in lists and in the audit log (default: your user name)"),
 	FLAG_VALUE(struct token_options, lifetime_s, "lifetime", set_lifetime,
 		   "How long the login lasts, such as 7d or 8h (default 30d)"),
+	FLAG_VALUE(struct token_options, role, "role", set_role,
+		   "Role that limits what the login may do (default: full admin rights)"),
 	FLAG_DURATION(struct token_options, ttl_ns, "ttl", DEFAULT_TOKEN_S *GO_SECOND, "How long the token is valid"),
 	TOKEN_ADDRESS_FLAG(struct token_options, addresses),
 	FLAG_END,
@@ -162,7 +182,7 @@ static void print_json(struct cli *cli, const Pb__Logins *list)
 		const Pb__LoginSummary *login = list->logins[i];
 
 		json_write_object(&items, J_STR("id", login->id), J_STR("name", login->name),
-				  J_STR("state", login->state),
+				  J_STR("role", login->role), J_STR("state", login->state),
 				  J_STR("created_at", time_or_empty(login->created_at, cli->arena)),
 				  J_STR("used_at", time_or_empty(login->used_at, cli->arena)),
 				  J_STR("expires_at", time_or_empty(login->expires_at, cli->arena)),
@@ -175,7 +195,7 @@ static void print_json(struct cli *cli, const Pb__Logins *list)
 
 static void print_logins(struct cli *cli, Pb__Logins *list)
 {
-	OWN_STRUCT(text_table) table = TABLE_NEW("NAME", "ID", "STATE", "UNTIL", "CLIENT", "ADDRESS");
+	OWN_STRUCT(text_table) table = TABLE_NEW("NAME", "ID", "STATE", "UNTIL", "CLIENT", "ADDRESS", "ROLE");
 
 	if (list->n_logins > 1)
 		qsort(list->logins, list->n_logins, sizeof *list->logins, by_name_and_age);
@@ -193,6 +213,7 @@ static void print_logins(struct cli *cli, Pb__Logins *list)
 		table_cell(table, time_or_empty(revoked ? login->revoked_at : login->expires_at, cli->arena));
 		table_cell(table, login->client);
 		table_cell(table, login->address);
+		table_cell(table, login_role_cell(login->role));
 	}
 	if (list->n_logins > 0)
 		table_print(table, stdout);
