@@ -1,0 +1,108 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef CMD_CHANGES_PLAN_H
+#define CMD_CHANGES_PLAN_H
+
+#include "cli/cli.h"
+
+#include "objects.pb-c.h"
+
+/* A plan is a list of conditional writes, which `apply` and `history undo` make in the client.
+ *
+ *   struct plan plan = { .arena = cli->arena };
+ *   plan_add(&plan, (struct plan_step){ .kind = ..., .name = ..., .before = ..., .after = ... });
+ *   TRY(plan_check(cli, &plan, err));
+ *   plan_print(stdout, &plan);
+ *   TRY(plan_refuse_problems(&plan, err));
+ *   TRY(plan_confirm(&plan, yes, err));
+ *   TRY(plan_write(cli, &plan, err));
+ *   plan_print_result(stdout, &plan);
+ *
+ * plan.c builds a plan, plan_print.c prints it, and plan_write.c talks to the server. */
+
+enum plan_action { PLAN_CREATE, PLAN_CHANGE, PLAN_DELETE, PLAN_ACTIONS };
+
+enum step_state {
+	STEP_PENDING,
+	STEP_UNCHANGED, /* the object already has the new content */
+	STEP_PROBLEM,   /* it prevents the whole plan */
+	STEP_SKIPPED,   /* it has a problem, and the plan goes on without it */
+	STEP_WRITTEN,
+};
+
+struct plan_step {
+	Pb__ObjectKind kind;
+	const char *name;
+	const Pb__ObjectValue *before, *after; /* NULL: the object does not exist. At least one is set. */
+	ProtobufCBinaryData expected;          /* if it is empty, plan_add computes it from `before` */
+	uint64_t record;                       /* ObjectWrite.record */
+	const char *place;                     /* where the step comes from, such as FILE:LINE; may be NULL */
+
+	/* A caller may add a step as STEP_PROBLEM or STEP_SKIPPED, with a `problem`. Such a step is never sent. */
+	enum step_state state;
+	const char *problem;           /* in words, without the object's name */
+	Pb__WriteProblem__Cause cause; /* of a problem that the server has found */
+	const char *other;             /* WriteProblem.other */
+};
+
+struct plan {
+	struct arena *arena;
+	struct plan_step *steps; /* no object occurs twice */
+	size_t n;
+	size_t unchanged; /* objects that the caller has found equal, and has not added */
+	const char *set;  /* with planned_at, as in CompareAndSetRequest; may be NULL */
+	uint64_t planned_at;
+
+	size_t parts;              /* set by plan_check: the number of requests */
+	uint64_t change, revision; /* set by plan_write; 0: unknown */
+};
+
+/* The values are not copied. A step whose `before` and `after` have the same content is still added. */
+void plan_add(struct plan *plan, struct plan_step step);
+/* Sorts the steps into the order of writing: bundles, relationships, entries, then deletions in the reverse order. */
+void plan_sort(struct plan *plan);
+
+enum plan_action plan_action(const struct plan_step *step);
+size_t plan_count(const struct plan *plan, enum step_state state);
+void plan_set_problem(struct plan_step *step, Pb__WriteProblem__Cause cause, const char *other, const char *text);
+
+/* --- printing --- */
+
+const char *plan_kind_name(Pb__ObjectKind kind); /* "entry" */
+
+/* Prints a line that begins with +, ~ or -, and for a change the fields that differ. With `details`, it also prints
+ * the fields of a created or deleted object. */
+void plan_print_step(FILE *out, const struct plan_step *step, bool details);
+/* Prints the steps that are pending or have a problem, in their order. A long plan has fewer details, and on a terminal
+ * only the first steps of each kind and action. */
+void plan_print(FILE *out, const struct plan *plan);
+/* "create 1, change 2, delete 0", of the same steps. */
+const char *plan_summary(const struct plan *plan);
+/* "Created 1, changed 2, deleted 0, unchanged 40 (change 12, revision 8813)", of the written steps. */
+void plan_print_result(FILE *out, const struct plan *plan);
+
+/* Appends a step as a JSON object: action, kind, name, place, state, problem, fields, before and after. */
+void plan_step_json(struct buf *out, const struct plan_step *step);
+/* Prints a JSON object with the steps, their counts, and the result. `members` (base/json_writer.h) may be NULL. */
+void plan_print_json(FILE *out, const struct plan *plan, struct buf *members);
+
+/* Lists the steps with a problem on standard error. FAILED_PRECONDITION if there is one. */
+enum code plan_refuse_problems(const struct plan *plan, struct err *err);
+/* Prints the summary and asks for a "yes", if standard input is a terminal, `yes` is false and a step is pending. */
+enum code plan_confirm(const struct plan *plan, bool yes, struct err *err);
+
+/* --- the server --- */
+
+/* Sorts the plan and checks it with dry runs, which can turn a pending step into STEP_UNCHANGED or STEP_PROBLEM.
+ * A problem is no error. UNIMPLEMENTED: the server has no CompareAndSet. */
+enum code plan_check(struct cli *cli, struct plan *plan, struct err *err);
+/* After plan_check: skips each step with a problem, and each step that depends on a skipped one. */
+enum code plan_skip_problems(struct cli *cli, struct plan *plan, struct err *err);
+/* Lists the skipped steps on standard error. */
+void plan_print_skipped(const struct plan *plan);
+
+/* Writes the pending steps: in one request if they fit, else in parts. After a failure, the error says how much was
+ * written, and cli->exit_code is 2 if the outcome of a request is unknown. Ctrl-C ends it after the current request.
+ * ABORTED: an object or the set has changed since the plan was made. FAILED_PRECONDITION: a member needs an upgrade. */
+enum code plan_write(struct cli *cli, struct plan *plan, struct err *err);
+
+#endif
