@@ -196,6 +196,8 @@ const struct route routes[] = {
 	UNARY(CLUSTER, "LoginRedeem", ANYONE, TCP, AUDIT_CALL, login_redeem, login_redeem_request, login_summary),
 	READ(CLUSTER, "LoginList", OPERATORS, TCP, AUDIT_CALL, login_list, login_list_request, logins),
 	UNARY(CLUSTER, "LoginRevoke", OPERATORS, TCP, AUDIT_CALL, login_revoke, login_revoke_request, logins),
+	UNARY(CLUSTER, "CompareAndSet", ADMINS, TCP, AUDIT_NOT, cluster_compare_and_set, compare_and_set_request,
+	      compare_and_set_result),
 };
 /* clang-format on */
 

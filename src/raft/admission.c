@@ -48,6 +48,7 @@ void admission_enable_features(struct replica *r, Pb__Command *command)
 	case PB__COMMAND__KIND_ENTRY_PRUNE:
 	case PB__COMMAND__KIND_AGENT_DELETE:
 	case PB__COMMAND__KIND_BUNDLE_DELETE:
+	case PB__COMMAND__KIND_COMPARE_AND_SET:
 	case PB__COMMAND__KIND_RESTORE:
 		command->unique_versions = check_feature(r, FEATURE_THIRD, NULL) == CODE_OK;
 		break;

@@ -26,6 +26,16 @@ static unsigned unless(bool own, unsigned permission)
 	return own ? 0 : permission;
 }
 
+static unsigned writes_need(const Pb__CompareAndSet *command)
+{
+	unsigned needs = 0;
+
+	for (size_t i = 0; i < command->n_writes; i++)
+		needs |= command->writes[i]->kind == PB__OBJECT_KIND__ENTRY ? CONFIG_SIGNER_ENTRIES
+									    : CONFIG_SIGNER_FEDERATION;
+	return needs;
+}
+
 unsigned signer_needs(const struct signer *signer, const Pb__Command *command)
 {
 	switch (command->kind_case) {
@@ -57,6 +67,8 @@ unsigned signer_needs(const struct signer *signer, const Pb__Command *command)
 	case PB__COMMAND__KIND_ENTRY_UPDATE:
 	case PB__COMMAND__KIND_ENTRY_DELETE:
 		return CONFIG_SIGNER_ENTRIES;
+	case PB__COMMAND__KIND_COMPARE_AND_SET:
+		return writes_need(command->compare_and_set);
 	case PB__COMMAND__KIND_AGENT_BAN:
 	case PB__COMMAND__KIND_AGENT_DELETE:
 	case PB__COMMAND__KIND_TOKEN_CREATE:

@@ -2,6 +2,7 @@
 /* One command on one state has one outcome, on every node: no time, chance, socket or configuration here. A refusal is
  * an outcome and leaves no trace, so an applier looks at everything before it writes anything; what SQLite then refuses
  * is a fault of ours or of the file, and ends this node while the others go on. */
+#include "store/history.h"
 #include "store/login.h"
 #include "store/state.h"
 
@@ -13,6 +14,7 @@ static applier *const appliers[] = {
 	[PB__COMMAND__KIND_ENTRY_UPDATE] = apply_entry_update,
 	[PB__COMMAND__KIND_ENTRY_DELETE] = apply_entry_delete,
 	[PB__COMMAND__KIND_ENTRY_PRUNE] = apply_entry_prune,
+	[PB__COMMAND__KIND_COMPARE_AND_SET] = apply_compare_and_set,
 	[PB__COMMAND__KIND_AGENT_ATTEST] = apply_agent_attest,
 	[PB__COMMAND__KIND_AGENT_RENEW] = apply_agent_renew,
 	[PB__COMMAND__KIND_AGENT_ACTIVATE] = apply_agent_activate,
@@ -49,6 +51,8 @@ static applier *const appliers[] = {
 	[PB__COMMAND__KIND_LOGIN_CREATE] = apply_login_create,
 	[PB__COMMAND__KIND_LOGIN_REDEEM] = apply_login_redeem,
 	[PB__COMMAND__KIND_LOGIN_REVOKE] = apply_login_revoke,
+	[PB__COMMAND__KIND_HISTORY_SET] = apply_history_set,
+	[PB__COMMAND__KIND_HISTORY_PRUNE] = apply_history_prune,
 };
 
 bool command_kind_known(Pb__Command__KindCase kind)
@@ -67,9 +71,19 @@ static uint64_t field_features(const Pb__Entry *entry)
 	return features;
 }
 
+static uint64_t written_features(const Pb__CompareAndSet *command)
+{
+	uint64_t features = 0;
+
+	for (size_t i = 0; i < command->n_writes; i++)
+		if (command->writes[i]->value != NULL && command->writes[i]->value->entry != NULL)
+			features |= field_features(command->writes[i]->value->entry);
+	return features;
+}
+
 uint64_t store_features(void)
 {
-	return FEATURE_FIRST | FEATURE_SECOND | FEATURE_THIRD | FEATURE_LOGINS | field_features(NULL);
+	return FEATURE_FIRST | FEATURE_SECOND | FEATURE_THIRD | FEATURE_LOGINS | FEATURE_HISTORY | field_features(NULL);
 }
 
 /* The kinds of the first version by their numbers. A later release gives its kinds, and a format that it writes, a bit of their own. */
@@ -89,6 +103,9 @@ uint64_t command_feature(Pb__Command__KindCase kind)
 			return FEATURE_FIRST;
 	if (kind >= PB__COMMAND__KIND_LOGIN_CREATE && kind <= PB__COMMAND__KIND_LOGIN_REVOKE)
 		return FEATURE_LOGINS;
+	if (kind == PB__COMMAND__KIND_COMPARE_AND_SET ||
+	    (kind >= PB__COMMAND__KIND_ROLE_SET && kind <= PB__COMMAND__KIND_HISTORY_PRUNE))
+		return FEATURE_HISTORY;
 	return kind == PB__COMMAND__KIND_MEMBER_PLAN ? FEATURE_THIRD : FEATURE_SECOND;
 }
 
@@ -99,6 +116,11 @@ uint64_t command_needs(const Pb__Command *command)
 
 	if (command->kind_case == PB__COMMAND__KIND_RESTORE) /* the entries of the snapshot may set any field */
 		return features | field_features(NULL);
+	if (command->kind_case == PB__COMMAND__KIND_COMPARE_AND_SET)
+		return features | written_features(command->compare_and_set);
+	if (command->right == PB__COMMAND__RIGHT__ROLE ||
+	    (command->kind_case == PB__COMMAND__KIND_LOGIN_CREATE && command->login_create->role[0] != '\0'))
+		features |= FEATURE_HISTORY;
 	if (command->kind_case == PB__COMMAND__KIND_ENTRY_CREATE)
 		entry = command->entry_create->entry;
 	else if (command->kind_case == PB__COMMAND__KIND_ENTRY_UPDATE)
@@ -211,7 +233,9 @@ enum code apply_command(struct store *store, const Pb__Command *command, struct 
 	*a.out = (Pb__Outcome)PB__OUTCOME__INIT;
 	a.out->revision = store->index;
 	store->unique_versions = command->unique_versions;
+	TRY(history_begin_command(store, command, err));
 	TRY(run(&a, err));
+	history_end_command(store);
 	if (a.out->code != CODE_OK)
 		a.out->message = reword(a.out->message, arena);
 	*out = a.out;

@@ -7,6 +7,7 @@
  *   active --replay--> active with what a node without a leader has given out    brought back from a copy --adopt--> active
  *
  * A ban outlives attestation; only delete lifts it. */
+#include "store/history.h"
 #include "store/state.h"
 #include "store/view.h"
 
@@ -305,6 +306,7 @@ enum code apply_agent_ban(struct apply *a, struct err *err)
 	TRY(agent_find(a, a->command->agent_ban->id, &ok, &agent, err));
 	if (!ok || is_banned(&agent))
 		return CODE_OK;
+	TRY(history_event(a->store, PB__OBJECT_KIND__AGENT, PB__HISTORY_ACTION__BANNED, agent.id, err));
 	agent.serial = agent.new_serial = "";
 	return agent_set(a, &agent, err);
 }
@@ -343,6 +345,7 @@ static enum code agent_drop(struct apply *a, const struct agent_record *agent, s
 {
 	OWN_BUF keys = { 0 };
 
+	TRY(history_event(a->store, PB__OBJECT_KIND__AGENT, PB__HISTORY_ACTION__DELETED, agent->id, err));
 	TRY(row_drop(a->store, TABLE_AGENT, CELLS(TEXT(agent->id)), NULL, err));
 	TRY(row_drop(a->store, TABLE_AGENT_SELECTORS, CELLS(INT(agent->seq)), NULL, err));
 	a->out->changed = true;

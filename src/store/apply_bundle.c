@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Bundles: the own one (append, prune, taint, revoke: each raises its sequence number by one) and federated ones (kept
  * as they were given, without taint marks). One table; the row's version is the index of its last change. */
+#include "store/history.h"
 #include "store/state.h"
 
 #include <search.h>
@@ -11,6 +12,23 @@ enum code bundle_get(struct db *db, const char *td, struct arena *arena, Pb__Bun
 	return query_message(db, SQL_BUNDLE_GET, TEXT(td), &pb__bundle__descriptor, "the bundle of", arena, out, err);
 }
 
+/* `new` is NULL for a deletion. The own bundle changes with each rotation, and is not recorded. */
+static enum code record_bundle(struct store *store, const char *td, const Pb__Bundle *new, struct err *err)
+{
+	Pb__Bundle *old;
+
+	if (!history_is_recording(store) || strcmp(td, store->trust_domain) == 0)
+		return CODE_OK;
+	TRY(bundle_get(store->db, td, store->arena, &old, err));
+	return history_record(store, PB__OBJECT_KIND__BUNDLE, td, old, new, err);
+}
+
+enum code bundle_drop(struct store *store, const char *td, struct err *err)
+{
+	TRY(record_bundle(store, td, NULL, err));
+	return row_drop(store, TABLE_BUNDLE, CELLS(TEXT(td)), NULL, err);
+}
+
 enum code bundle_put(struct store *store, Pb__Bundle *bundle, struct err *err)
 {
 	uint64_t seq;
@@ -18,6 +36,7 @@ enum code bundle_put(struct store *store, Pb__Bundle *bundle, struct err *err)
 	OWN_QUERY q = { 0 };
 	struct span blob = message_pack_arena(bundle, store->arena);
 
+	TRY(record_bundle(store, bundle->trust_domain, bundle, err));
 	TRY(query_first(store->db, SQL_BUNDLE_GET, CELLS(TEXT(bundle->trust_domain)), &q, &found, err));
 	seq = found ? (uint64_t)column_int(&q, 1) : ++store->numbers[SEQ_BUNDLE];
 	query_done(&q);
@@ -256,7 +275,6 @@ static enum code entries_let_go(struct apply *a, const char *td, bool delete, st
 enum code apply_bundle_delete(struct apply *a, struct err *err)
 {
 	const Pb__BundleDelete *in = a->command->bundle_delete;
-	bool found;
 
 	if (strcmp(in->trust_domain, a->store->trust_domain) == 0)
 		return outcome_refuse(a, CODE_INVALID_ARGUMENT,
@@ -275,7 +293,7 @@ enum code apply_bundle_delete(struct apply *a, struct err *err)
 				a->out->count);
 	}
 	TRY(entries_let_go(a, in->trust_domain, in->mode == PB__BUNDLE_DELETE__MODE__DELETE, err));
-	TRY(row_drop(a->store, TABLE_BUNDLE, CELLS(TEXT(in->trust_domain)), &found, err));
+	TRY(bundle_drop(a->store, in->trust_domain, err));
 	a->out->changed = true;
 	return CODE_OK;
 }

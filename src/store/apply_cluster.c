@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The cluster: its founding, its members, the secrets by which new ones come in (availability.md V17, V19). */
+#include "store/history.h"
 #include "store/state.h"
 #include "store/view.h"
 
@@ -18,6 +19,14 @@ static enum code member_write(struct apply *a, const Pb__Member *member, struct 
 	a->out->changed = true;
 	a->out->member = (Pb__Member *)member;
 	return row_replace(a->store, TABLE_MEMBER, CELLS(INT(member->id), BLOB(blob)), err);
+}
+
+/* For a change of who is a member or who votes, which the history lists. */
+static enum code member_write_listed(struct apply *a, const Pb__Member *member, Pb__HistoryAction action,
+				     struct err *err)
+{
+	TRY(history_event(a->store, PB__OBJECT_KIND__MEMBER, action, member->name, err));
+	return member_write(a, member, err);
 }
 
 /* Calls `each` with every member until it answers true; *out is that one, or NULL. */
@@ -149,7 +158,7 @@ enum code apply_member_remove(struct apply *a, struct err *err)
 		return outcome_refuse(a, CODE_NOT_FOUND, "no member has ID %llu", (unsigned long long)id);
 	member->removed = true;
 	member->lost = false; /* not its own to say */
-	return member_write(a, member, err);
+	return member_write_listed(a, member, PB__HISTORY_ACTION__DELETED, err);
 }
 
 /* How many are members, and how many of those are meant to vote. */
@@ -204,7 +213,7 @@ enum code apply_member_role(struct apply *a, struct err *err)
 	member->signer = in->signer;
 	member->spare = false;
 	member->replaces = 0;
-	return member_write(a, member, err);
+	return member_write_listed(a, member, PB__HISTORY_ACTION__UPDATED, err);
 }
 
 /* --- the autopilot --- */
@@ -232,12 +241,12 @@ static enum code plan_roles(struct apply *a, const Pb__MemberPlan *in, struct er
 	TRY(forget_successor(a, voter->id, err));
 	voter->spare = false;
 	voter->replaces = in->rollback ? 0 : in->to_spare;
-	TRY(member_write(a, voter, err));
+	TRY(member_write_listed(a, voter, PB__HISTORY_ACTION__UPDATED, err));
 	if (spare == NULL)
 		return CODE_OK;
 	spare->spare = true;
 	spare->replaces = 0;
-	return member_write(a, spare, err);
+	return member_write_listed(a, spare, PB__HISTORY_ACTION__UPDATED, err);
 }
 
 static enum code plan_zone(struct apply *a, const Pb__MemberPlan__Zone *in, struct err *err)
@@ -432,5 +441,5 @@ enum code apply_join_redeem(struct apply *a, struct err *err)
 	if (known == NULL && !member->signer)
 		member->spare = join->spare || (in->max_voters != 0 && voters >= in->max_voters);
 	TRY(join_take(a, hash, join, member->id, err));
-	return member_write(a, member, err);
+	return member_write_listed(a, member, PB__HISTORY_ACTION__CREATED, err);
 }

@@ -2,6 +2,8 @@
 /* Registration entries: the row, what is searched beside it (parent, alias, federates), and the commands that change
  * them. Texts are SPIRE's inner ones: the API puts "failed to create entry: " before what is not NOT_FOUND or the
  * similar entry. */
+#include "store/history.h"
+#include "store/object.h"
 #include "store/state.h"
 
 #include "base/string_list.h"
@@ -204,6 +206,7 @@ static enum code entry_put(struct store *store, uint64_t seq, const Pb__Entry *e
 {
 	int64_t parent;
 
+	TRY(history_record(store, PB__OBJECT_KIND__ENTRY, entry->id, NULL, entry, err));
 	TRY(parent_take(store, spiffe_id_text(entry->parent_id, store->arena), &parent, err));
 	return rows_put(store, parent, seq, entry, err);
 }
@@ -215,6 +218,7 @@ enum code entry_bring(struct store *store, const Pb__Entry *entry, struct err *e
 
 enum code entry_drop(struct store *store, int64_t key, const Pb__Entry *entry, struct err *err)
 {
+	TRY(history_record(store, PB__OBJECT_KIND__ENTRY, entry->id, entry, NULL, err));
 	TRY(entry_leave_tombstone(store, entry, err));
 	TRY(rows_drop(store, key, entry, err));
 	return parent_release(store, key >> 32, err);
@@ -225,6 +229,7 @@ enum code entry_replace(struct store *store, int64_t key, const Pb__Entry *old, 
 {
 	int64_t parent;
 
+	TRY(history_record(store, PB__OBJECT_KIND__ENTRY, new->id, old, new, err));
 	TRY(parent_take(store, spiffe_id_text(new->parent_id, store->arena), &parent, err));
 	TRY(rows_drop(store, key, old, err));
 	TRY(rows_put(store, parent, (uint32_t)key, new, err));
@@ -262,28 +267,36 @@ enum code entry_by_key(struct db *db, int64_t key, struct arena *arena, Pb__Entr
 	return query_message(db, SQL_ENTRY_GET, INT(key), &pb__entry__descriptor, "an entry", arena, out, err);
 }
 
-/* Same SPIFFE ID, same parent, same set of selectors. The hash finds it, the sets decide. */
-static enum code entry_similar(struct store *store, const Pb__Entry *entry, struct entry_at *out, struct err *err)
+/* The hash of the selectors finds the candidates, and the sets decide. */
+enum code entries_similar(struct db *db, struct hasher *hasher, const Pb__Entry *entry, struct arena *arena,
+			  bool (*each)(void *ctx, const struct entry_at *at), void *ctx, struct err *err)
 {
 	struct selector_set set;
+	struct entry_at at;
 	int64_t parent;
 	bool named;
 	OWN_QUERY q = { 0 };
 
-	*out = (struct entry_at){ 0 };
-	TRY(parent_number(store->db, spiffe_id_text(entry->parent_id, store->arena), &parent, &named, err));
+	TRY(parent_number(db, spiffe_id_text(entry->parent_id, arena), &parent, &named, err));
 	if (parent == 0)
 		return CODE_OK;
-	set.n = selectors_set(entry->selectors, entry->n_selectors, store->arena, &set.items);
-	TRY(query_open(store->db, SQL_ENTRY_SIMILAR, &q, err));
-	query_text(&q, 1, spiffe_id_text(entry->spiffe_id, store->arena));
-	query_int(&q, 2, similar_hash(store->hasher, set.items, set.n));
+	set.n = selectors_set(entry->selectors, entry->n_selectors, arena, &set.items);
+	TRY(query_open(db, SQL_ENTRY_SIMILAR, &q, err));
+	query_text(&q, 1, spiffe_id_text(entry->spiffe_id, arena));
+	query_int(&q, 2, similar_hash(hasher, set.items, set.n));
 	query_int(&q, 3, parent);
 	do
-		TRY(entry_read(&q, store->arena, out, err));
-	while (out->found &&
-	       !selectors_match(out->blob, ENTRY_SELECTORS, &set, PB__SELECTOR_MATCH__MATCH_BEHAVIOR__MATCH_EXACT));
+		TRY(entry_read(&q, arena, &at, err));
+	while (at.found &&
+	       !(selectors_match(at.blob, ENTRY_SELECTORS, &set, PB__SELECTOR_MATCH__MATCH_BEHAVIOR__MATCH_EXACT) &&
+		 each(ctx, &at)));
 	return CODE_OK;
+}
+
+static bool take_first(void *out, const struct entry_at *at)
+{
+	*(struct entry_at *)out = *at;
+	return true;
 }
 
 Pb__Entry *entry_normalized(const Pb__Entry *entry, struct arena *arena)
@@ -384,13 +397,23 @@ static bool has_duplicates(const char *const *strings, size_t n, struct arena *a
 	return strings_sort_unique(arena_memdup(arena, strings, n * sizeof *strings), n) != n;
 }
 
-/* SPIRE's words for what its indexes refuse. *ok: nothing is twice. */
-static enum code check_twice(struct apply *a, const Pb__Entry *entry, bool *ok)
+static bool has_duplicate_selectors(const Pb__Entry *entry, struct arena *arena)
 {
 	Pb__Selector **set;
 
+	return selectors_set(entry->selectors, entry->n_selectors, arena, &set) != entry->n_selectors;
+}
+
+bool entry_has_duplicates(const Pb__Entry *entry, struct arena *arena)
+{
+	return has_duplicate_selectors(entry, arena) || has_duplicates(entry->dns_names, entry->n_dns_names, arena);
+}
+
+/* SPIRE's words for what its indexes refuse. *ok: nothing is twice. */
+static enum code check_twice(struct apply *a, const Pb__Entry *entry, bool *ok)
+{
 	*ok = false;
-	if (selectors_set(entry->selectors, entry->n_selectors, a->arena, &set) != entry->n_selectors)
+	if (has_duplicate_selectors(entry, a->arena))
 		return outcome_refuse(a, CODE_ALREADY_EXISTS,
 				      "datastore-sql: UNIQUE constraint failed: selectors.registered_entry_id, selectors.type, selectors.value");
 	if (has_duplicates(entry->dns_names, entry->n_dns_names, a->arena))
@@ -424,12 +447,12 @@ enum code entry_create(struct apply *a, const Pb__Entry *given, struct err *err)
 	struct store *store = a->store;
 	Pb__Entry *entry = entry_normalized(given, a->arena);
 	const char *fault = entry_check_create(entry);
-	struct entry_at other;
+	struct entry_at other = { 0 };
 	bool ok;
 
 	if (fault != NULL)
 		return outcome_refuse(a, CODE_INVALID_ARGUMENT, "%s", fault);
-	TRY(entry_similar(store, entry, &other, err));
+	TRY(entries_similar(store->db, store->hasher, entry, store->arena, take_first, &other, err));
 	if (other.found) {
 		TRY(entry_decode(store->db, other.blob, a->arena, &a->out->entry, err));
 		return outcome_refuse(a, CODE_ALREADY_EXISTS, "similar entry already exists");

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Federation relationships. The row holds the relationship without a bundle: the bundle has its own row and may be
  * there without it. */
+#include "store/history.h"
 #include "store/state.h"
 
 #include <string.h>
@@ -35,22 +36,35 @@ static enum code bundle_take(struct apply *a, const Pb__Bundle *given, struct er
 	return bundle_put(a->store, bundle, err);
 }
 
-enum code relationship_put(struct store *store, const Pb__FederationRelationship *relationship, struct err *err)
+enum code relationship_put_bytes(struct store *store, const Pb__FederationRelationship *relationship, struct span bytes,
+				 struct err *err)
 {
-	Pb__FederationRelationship bare = *relationship, *old;
-	struct span blob;
+	const char *td = relationship->trust_domain;
+	Pb__FederationRelationship *old;
 	uint64_t seq;
 
-	TRY(relationship_get(store, bare.trust_domain, &old, &seq, err));
+	TRY(relationship_get(store, td, &old, &seq, err));
 	if (old == NULL)
 		seq = ++store->numbers[SEQ_RELATIONSHIP];
+	TRY(history_record(store, PB__OBJECT_KIND__RELATIONSHIP, td, old, relationship, err));
+	return row_replace(store, TABLE_RELATIONSHIP, CELLS(TEXT(td), INT(seq), BLOB(bytes)), err);
+}
+
+enum code relationship_put(struct store *store, const Pb__FederationRelationship *relationship, struct err *err)
+{
+	Pb__FederationRelationship bare = *relationship;
+
 	bare.trust_domain_bundle = NULL;
-	blob = message_pack_arena(&bare, store->arena);
-	return row_replace(store, TABLE_RELATIONSHIP, CELLS(TEXT(bare.trust_domain), INT(seq), BLOB(blob)), err);
+	return relationship_put_bytes(store, &bare, message_pack_arena(&bare, store->arena), err);
 }
 
 enum code relationship_drop(struct store *store, const char *td, bool *found, struct err *err)
 {
+	Pb__FederationRelationship *old;
+	uint64_t seq;
+
+	TRY(relationship_get(store, td, &old, &seq, err));
+	TRY(history_record(store, PB__OBJECT_KIND__RELATIONSHIP, td, old, NULL, err));
 	return row_drop(store, TABLE_RELATIONSHIP, CELLS(TEXT(td)), found, err);
 }
 

@@ -134,7 +134,7 @@ static enum code drop_by_td(struct restoring *r, enum sql sql, enum table table,
 		query_done(&q);
 		if (strings_sorted_have(names->items, names->n, td) || (table == TABLE_BUNDLE && is_own(r, td)))
 			continue;
-		TRY(row_drop(store, table, CELLS(TEXT(td)), NULL, err));
+		TRY(table == TABLE_BUNDLE ? bundle_drop(store, td, err) : relationship_drop(store, td, NULL, err));
 		(table == TABLE_BUNDLE ? r->out->bundle_changes : r->out->relationship_changes)->deleted++;
 		r->a->out->changed = true;
 	}
@@ -204,18 +204,16 @@ static enum code bring_relationship(struct restoring *r, Pb__FederationRelations
 {
 	struct store *store = r->a->store;
 	OWN_QUERY q = { 0 };
-	uint64_t seq;
 	bool row;
 
 	r->out->relationships++;
 	TRY(query_first(store->db, SQL_RELATIONSHIP_GET, CELLS(TEXT(relationship->trust_domain)), &q, &row, err));
 	if (row && same(SNAPSHOT_RELATIONSHIP, column_blob(&q, 2), bytes, store->arena))
 		return CODE_OK;
-	seq = row ? (uint64_t)column_int(&q, 1) : ++store->numbers[SEQ_RELATIONSHIP];
 	query_done(&q);
 	count_written(r, r->out->relationship_changes, row);
-	return row_replace(store, TABLE_RELATIONSHIP, CELLS(TEXT(relationship->trust_domain), INT(seq), BLOB(bytes)),
-			   err);
+	/* Released versions store the file's bytes, which need not be the canonical ones. */
+	return relationship_put_bytes(store, relationship, bytes, err);
 }
 
 static enum code bring(struct restoring *r, enum snapshot_kind kind, void *message, struct span bytes, struct err *err)

@@ -2,7 +2,9 @@
 #include "store/object.h"
 
 #include "proto/pb.h"
-#include "store/state.h"
+#include "store/history.h"
+#include "store/reader.h"
+#include "store/snapshot_token.h"
 
 #include <openssl/sha.h>
 #include <stddef.h>
@@ -98,4 +100,22 @@ ProtobufCBinaryData object_digest(const Pb__ObjectValue *value, struct arena *ar
 bool object_digests_equal(ProtobufCBinaryData a, ProtobufCBinaryData b)
 {
 	return a.len == b.len && (a.len == 0 || memcmp(a.data, b.data, a.len) == 0);
+}
+
+enum code view_restore_token(struct view *view, Pb__ObjectWrite *write, struct arena *arena, struct err *err)
+{
+	const Pb__Entry *entry = object_message(PB__OBJECT_KIND__ENTRY, write->value);
+	OWN_QUERY q = { 0 };
+	bool row;
+
+	if (write->record == 0 || entry == NULL || !snapshot_hides_token(message_pack_arena(entry, arena)))
+		return CODE_OK;
+	TRY(table_exists(view->db, TABLE_HISTORY_RECORD, &row, err));
+	if (row)
+		TRY(query_first(view->db, SQL_HISTORY_RECORD_GET, CELLS(INT(write->record)), &q, &row, err));
+	if (!row || column_int(&q, RECORD_KIND) != PB__OBJECT_KIND__ENTRY ||
+	    strcmp(column_text(&q, RECORD_NAME), write->name) != 0 || column_blob(&q, RECORD_OLD).len == 0)
+		return err_set(err, CODE_FAILED_PRECONDITION,
+			       "entry '%s' names a join token, and the history no longer has its record", write->name);
+	return object_unpack(PB__OBJECT_KIND__ENTRY, column_blob(&q, RECORD_OLD), arena, &write->value, err);
 }

@@ -27,6 +27,12 @@ struct db;
 enum code object_read(struct db *db, Pb__ObjectKind kind, const char *name, struct arena *arena, Pb__ObjectValue **out,
 		      struct err *err);
 
+/* Whether the entry has a selector or a DNS name twice, which SPIRE's indexes refuse. */
+bool entry_has_duplicates(const Pb__Entry *entry, struct arena *arena);
+
+/* If the write restores an entry in which the history has hidden a join token, its value becomes the recorded one. */
+enum code view_restore_token(struct view *view, Pb__ObjectWrite *write, struct arena *arena, struct err *err);
+
 /* What the command would do now. Fills `problems` without texts, `unchanged` and `written`. */
 enum code view_compare(struct view *view, const Pb__CompareAndSet *command, struct arena *arena,
 		       Pb__CompareAndSetResult *out, struct err *err);

@@ -163,8 +163,6 @@ enum code entry_bring(struct store *store, const Pb__Entry *entry, struct err *e
 /* `new` in the place of `old`, which is at `key`. */
 enum code entry_replace(struct store *store, int64_t key, const Pb__Entry *old, const Pb__Entry *new, struct err *err);
 enum code entry_drop(struct store *store, int64_t key, const Pb__Entry *entry, struct err *err);
-/* Whether the entry has a selector or a DNS name twice, which SPIRE's indexes refuse. */
-bool entry_has_duplicates(const Pb__Entry *entry, struct arena *arena);
 /* Calls `each` for the entries with the SPIFFE ID, the parent and the selectors of `entry`, until it returns true. */
 enum code entries_similar(struct db *db, struct hasher *hasher, const Pb__Entry *entry, struct arena *arena,
 			  bool (*each)(void *ctx, const struct entry_at *at), void *ctx, struct err *err);
@@ -219,6 +217,8 @@ enum code bundle_take_out(struct apply *a, const char *td, struct span cert, con
 
 /* Federation relationships (apply_relationship.c). relationship_put does not store the relationship's bundle. */
 enum code relationship_put(struct store *store, const Pb__FederationRelationship *relationship, struct err *err);
+enum code relationship_put_bytes(struct store *store, const Pb__FederationRelationship *relationship, struct span bytes,
+				 struct err *err); /* with its encoding */
 enum code relationship_drop(struct store *store, const char *td, bool *found, struct err *err);
 
 /* Request ids (request.c). *known: answered from memory, `out` is set. */

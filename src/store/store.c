@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The writer: opening the file, whole log entries in one transaction, the applied index and the digest in it. */
 #include "store/changes.h"
+#include "store/history.h"
 #include "store/state.h"
 
 #include "base/fault.h"
@@ -213,6 +214,7 @@ void store_close(struct store *store)
 	if (store == NULL)
 		return;
 	db_close(store->db);
+	history_close(store);
 	hasher_free(store->hasher);
 	buf_done(&store->scratch);
 	buf_done(&store->topics);
@@ -374,6 +376,7 @@ static enum code apply_step(struct store *store, const struct store_step *step, 
 		for (size_t i = 0; i < parcel->n && !parcel->repeated; i++)
 			TRY(apply_command(store, parcel->items[i].command, arena, &parcel->items[i].outcome, err));
 	}
+	TRY(history_end_step(store, err));
 	if (step->conf.len > 0)
 		return conf_write(store, step->index, step->conf, err);
 	return CODE_OK;
@@ -393,6 +396,8 @@ static bool changes_trust(const struct store_step *step)
 			case PB__COMMAND__KIND_BUNDLE_APPEND:
 			case PB__COMMAND__KIND_RESTORE:
 			case PB__COMMAND__KIND_LOGIN_REVOKE:
+			case PB__COMMAND__KIND_ROLE_SET:
+			case PB__COMMAND__KIND_ROLE_DELETE:
 				return true;
 			default:
 				break;

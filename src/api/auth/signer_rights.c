@@ -78,10 +78,9 @@ static const struct replica_member *voter_of(const struct replica_cluster *clust
 	return found;
 }
 
-enum code signer_may_call(struct call *call)
+enum code signer_may(struct call *call, unsigned permission)
 {
 	const struct server *server = call->server;
-	unsigned permission = needed(call->route);
 	const struct replica_member *voter;
 	struct replica_cluster cluster;
 
@@ -105,4 +104,9 @@ enum code signer_may_call(struct call *call)
 			       permission == MEMBERS ? "" : "\"] } on all nodes");
 	}
 	return CODE_OK;
+}
+
+enum code signer_may_call(struct call *call)
+{
+	return signer_may(call, needed(call->route));
 }

@@ -3,6 +3,7 @@
  * and exchange messages. Every wait ends by the call's deadline. */
 #include "api/call/call.h"
 
+#include "api/call/author.h"
 #include "api/call/limit.h"
 #include "availability/availability.h"
 #include "base/clock.h"
@@ -250,6 +251,11 @@ static enum code propose_in_turn(struct call *call, Pb__Command **commands, size
 
 enum code call_propose_all(struct call *call, Pb__Command **commands, size_t n, Pb__Outcome **outs)
 {
+	Pb__Author *author;
+
+	TRY(call_author(call, n, &author));
+	for (size_t i = 0; i < n; i++)
+		commands[i]->author = author;
 	for (size_t done = 0, part; done < n; done += part) {
 		enum code rc;
 

@@ -53,6 +53,9 @@ unary_handler cluster_api_addresses;
 /* svc_changes.c */
 unary_handler cluster_change_counts;
 
+/* svc_compare.c */
+unary_handler cluster_compare_and_set;
+
 /* svc_authorities.c */
 unary_handler cluster_list_authorities, cluster_begin_rotation, cluster_retire_authorities;
 
