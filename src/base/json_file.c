@@ -103,6 +103,14 @@ enum code json_file_syntax_error(struct io_reader text, const char *name, size_t
 	return add_place(&place, name, &cause, err);
 }
 
+size_t json_file_explain(struct span text, size_t offset, const struct err *err, struct buf *cause)
+{
+	struct place place = find_place(io_from_span(&text), offset);
+
+	explain(&place, err->text, cause);
+	return place.line;
+}
+
 enum code json_file_value_error(struct io_reader text, const char *name, size_t offset, struct err *err)
 {
 	struct place place = find_place(text, offset);

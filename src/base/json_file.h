@@ -17,4 +17,7 @@ enum code json_file_parse(struct span text, const char *name, struct arena *aren
 enum code json_file_syntax_error(struct io_reader text, const char *name, size_t offset, struct err *err);
 enum code json_file_value_error(struct io_reader text, const char *name, size_t offset, struct err *err);
 
+/* For a caller that words the message itself: returns the line of a syntax error, and appends its cause, if known. */
+size_t json_file_explain(struct span text, size_t offset, const struct err *err, struct buf *cause);
+
 #endif

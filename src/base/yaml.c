@@ -21,6 +21,7 @@ struct node {
 	size_t size;   /* expanded */
 	bool is_open;  /* a collection whose end has not been read */
 	bool is_merge; /* the key << */
+	bool is_merged;
 };
 
 struct anchor {
@@ -40,17 +41,23 @@ struct builder {
 	struct arena *arena;
 	void *anchors; /* tsearch(3) */
 	struct collection open[YAML_DEPTH];
-	size_t depth, size;
+	size_t depth, size, size_max;
 	struct node *root;
+	bool at_end; /* of the stream */
+	size_t error_line;
 	struct err *err;
 };
 
-#define INVALID(b, line, text, ...)                                                                                    \
-	err_set((b)->err, CODE_INVALID_ARGUMENT, "line %zu: " text, (size_t)(line)__VA_OPT__(, ) __VA_ARGS__)
+#define INVALID(b, line, ...) ((b)->error_line = (line), err_set((b)->err, CODE_INVALID_ARGUMENT, __VA_ARGS__))
 
 size_t yaml_line(const struct json *value)
 {
 	return ((const struct node *)value)->line;
+}
+
+bool yaml_is_merged(const struct json *member)
+{
+	return ((const struct node *)member)->is_merged;
 }
 
 /* --- scalars --- */
@@ -58,10 +65,14 @@ size_t yaml_line(const struct json *value)
 /* `words` has a space before and after each word. */
 static bool is_one_of(const char *text, const char *words)
 {
-	char word[8];
+	char word[8] = " ";
+	size_t len = strnlen(text, sizeof word);
 
-	return strchr(text, ' ') == NULL && snprintf(word, sizeof word, " %s ", text) < (int)sizeof word &&
-	       strstr(words, word) != NULL;
+	if (len + sizeof "  " > sizeof word || strchr(text, ' ') != NULL)
+		return false;
+	memcpy(word + 1, text, len);
+	word[len + 1] = ' ';
+	return strstr(words, word) != NULL;
 }
 
 static bool is_number(const struct json *scalar)
@@ -168,8 +179,11 @@ static enum code merge_mapping(struct builder *b, struct collection *parent, con
 	if (from->kind != JSON_OBJECT)
 		return INVALID(b, line, "a merge key (<<) needs a mapping or a list of mappings");
 	for (const struct json *member = from->first; member != NULL; member = member->next) {
+		struct node *copy = arena_memdup(b->arena, member, sizeof *copy);
+
+		copy->is_merged = true;
 		b->size += NODE_SIZE;
-		append(parent, arena_memdup(b->arena, member, sizeof(struct node)));
+		append(parent, copy);
 	}
 	return CODE_OK;
 }
@@ -247,8 +261,10 @@ static enum code take_event(struct builder *b, const yaml_event_t *event)
 
 	if (event->type == YAML_MAPPING_END_EVENT || event->type == YAML_SEQUENCE_END_EVENT)
 		return close_collection(b);
-	if (event->type == YAML_STREAM_START_EVENT || event->type == YAML_DOCUMENT_START_EVENT)
+	if (event->type == YAML_STREAM_START_EVENT || event->type == YAML_DOCUMENT_START_EVENT ||
+	    event->type == YAML_DOCUMENT_END_EVENT)
 		return CODE_OK;
+	b->at_end = event->type == YAML_STREAM_END_EVENT;
 	node = arena_zalloc(b->arena, sizeof *node);
 	node->line = event->start_mark.line + 1;
 	node->size = NODE_SIZE;
@@ -260,12 +276,12 @@ static enum code take_event(struct builder *b, const yaml_event_t *event)
 		} else if (event->type == YAML_SCALAR_EVENT) {
 			TRY(read_scalar(b, event, node));
 			set_anchor(b, event->data.scalar.anchor, node);
-		} /* else the stream is empty, and the root is null */
+		} /* else the stream has ended, and the root is null */
 		b->size += node->size;
 	}
-	if (b->size > EXPANDED_MAX)
-		return INVALID(b, node->line, "the document is larger than %d MiB with its aliases expanded",
-			       EXPANDED_MAX >> 20);
+	if (b->size > b->size_max)
+		return INVALID(b, node->line, "the document is larger than %zu MiB with its aliases expanded",
+			       b->size_max >> 20);
 	return node->is_open ? CODE_OK : attach(b, node);
 }
 
@@ -311,24 +327,61 @@ static bool has_more(struct builder *b)
 	}
 }
 
-enum code yaml_parse(const char *data, size_t len, struct arena *arena, const struct json **out, bool *more,
-		     struct err *err)
+static struct builder *builder_new(const char *data, size_t len, size_t size_max, struct err *err)
 {
 	struct builder *b = xcalloc(1, sizeof *b);
-	enum code rc;
 
-	b->arena = arena;
+	b->size_max = size_max;
 	b->err = err;
 	if (yaml_parser_initialize(&b->parser) == 0)
 		out_of_memory(0);
 	yaml_parser_set_input_string(&b->parser, (const unsigned char *)data, len);
-	rc = read_document(b, data);
-	if (rc == CODE_OK)
-		*out = &b->root->json;
-	if (rc == CODE_OK && more != NULL)
-		*more = has_more(b);
+	return b;
+}
+
+static void builder_free(struct builder *b)
+{
 	yaml_parser_delete(&b->parser);
 	tdestroy(b->anchors, free);
 	free(b);
+}
+
+enum code yaml_parse(const char *data, size_t len, struct arena *arena, const struct json **out, bool *more,
+		     struct err *err)
+{
+	struct builder *b = builder_new(data, len, EXPANDED_MAX, err);
+	enum code rc;
+
+	b->arena = arena;
+	rc = read_document(b, data);
+	if (rc == CODE_OK)
+		*out = &b->root->json;
+	else if (err != NULL)
+		err_set(err, rc, "line %zu: %s", b->error_line, err->text);
+	if (rc == CODE_OK && more != NULL)
+		*more = has_more(b);
+	builder_free(b);
+	return rc;
+}
+
+enum code yaml_each_document(const char *data, size_t len, void (*each)(void *ctx, const struct json *document),
+			     void *ctx, size_t *error_line, struct err *err)
+{
+	/* A node takes at least two bytes of the text, so only aliases can exceed this limit. */
+	struct builder *b = builder_new(data, len, EXPANDED_MAX + len * NODE_SIZE, err);
+	enum code rc = CODE_OK;
+
+	while (rc == CODE_OK && !b->at_end) {
+		OWN_STRUCT(arena) arena = arena_new();
+
+		b->arena = arena;
+		b->root = NULL;
+		rc = read_document(b, data);
+		if (rc == CODE_OK && !b->at_end)
+			each(ctx, &b->root->json);
+		tdestroy(TAKE(b->anchors), free);
+	}
+	*error_line = b->error_line;
+	builder_free(b);
 	return rc;
 }

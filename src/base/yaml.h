@@ -17,7 +17,14 @@ enum { YAML_DEPTH = 100 }; /* sequences and mappings within each other */
 enum code yaml_parse(const char *data, size_t len, struct arena *arena, const struct json **out, bool *more,
 		     struct err *err);
 
-/* The line of a value from yaml_parse, counted from 1. For a member of a mapping, it is the line of the key. */
+/* Reads all documents in the same way, and passes each to `each`. A document is freed when `each` returns, and its
+ * anchors end with it. An error sets *error_line, and its text does not name the line. */
+enum code yaml_each_document(const char *data, size_t len, void (*each)(void *ctx, const struct json *document),
+			     void *ctx, size_t *error_line, struct err *err);
+
+/* The line of a value from these functions, counted from 1. For a member of a mapping, it is the line of the key. */
 size_t yaml_line(const struct json *value);
+/* Whether a merge key (<<) added this member to its mapping. */
+bool yaml_is_merged(const struct json *member);
 
 #endif

@@ -5,8 +5,8 @@
 #include "agent.pb-c.h"
 #include "base/log.h"
 #include "cmd/admin/entry_data.h"
-#include "cmd/admin/entry_input.h"
 #include "cmd/admin/print_records.h"
+#include "cmd/input/entry_input.h"
 #include "entry.pb-c.h"
 #include "lib/harness.h"
 #include "store/spire/inside.h"
@@ -26,7 +26,7 @@ static const ProtobufCFieldDescriptor *named(const ProtobufCMessageDescriptor *t
 	return field;
 }
 
-/* The field's type as cmd/admin/entry_input.h spells it. The tables support no other types. */
+/* The field's type as cmd/input/entry_input.h spells it. The tables support no other types. */
 static const char *type_name(const ProtobufCFieldDescriptor *field)
 {
 	if (field->label == PROTOBUF_C_LABEL_REPEATED)
@@ -100,7 +100,7 @@ TEST(every_field_has_a_row_in_the_cli)
 
 	ENTRY_FIELDS_FOR (field)
 		if (!mask_has(input_fields() | converted | SET_BY_SERVER, field->id))
-			fail_msg("add %s to src/cmd/admin/entry_input.h", field->name);
+			fail_msg("add %s to src/cmd/input/entry_input.h", field->name);
 	for (size_t i = 0; i < N_INPUTS; i++)
 		CHECK_STR(inputs[i].type, type_name(named(&pb__entry__descriptor, inputs[i].field)));
 }

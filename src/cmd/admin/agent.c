@@ -3,10 +3,10 @@
 #include "base/gotime.h"
 #include "cli/cli.h"
 #include "cli/print.h"
-#include "cmd/admin/convert.h"
 #include "cmd/admin/print_records.h"
 #include "cmd/admin/record_tables.h"
 #include "cmd/commands.h"
+#include "cmd/input/convert.h"
 #include "proto/mask.h"
 
 #include "agent.pb-c.h"

@@ -5,8 +5,8 @@
 #include "base/gotext.h"
 #include "cli/cli.h"
 #include "cli/print.h"
-#include "cmd/admin/convert.h"
 #include "cmd/commands.h"
+#include "cmd/input/convert.h"
 
 #include "agent.pb-c.h"
 

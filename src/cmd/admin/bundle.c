@@ -4,8 +4,8 @@
 #include "bundle/pem.h"
 #include "cli/cli.h"
 #include "cli/input.h"
-#include "cmd/admin/convert.h"
 #include "cmd/commands.h"
+#include "cmd/input/convert.h"
 
 #include "base/gotext.h"
 #include "bundle.pb-c.h"

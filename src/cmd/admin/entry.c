@@ -4,11 +4,11 @@
 #include "cli/print.h"
 #include "cli/print_json.h"
 #include "cli/terminal.h"
-#include "cmd/admin/convert.h"
 #include "cmd/admin/entry_data.h"
-#include "cmd/admin/entry_input.h"
 #include "cmd/admin/print_records.h"
 #include "cmd/commands.h"
+#include "cmd/input/convert.h"
+#include "cmd/input/entry_input.h"
 #include "proto/pb.h"
 
 #include "entry.pb-c.h"

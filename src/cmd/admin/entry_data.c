@@ -6,75 +6,15 @@
 #include "base/json_file.h"
 #include "cli/flags.h"
 #include "cli/input.h"
-#include "cmd/admin/convert.h"
-#include "cmd/admin/entry_input.h"
 #include "cmd/admin/entry_notes.h"
-#include "cmd/admin/json_read.h"
+#include "cmd/input/convert.h"
+#include "cmd/input/entry_json.h"
 #include "proto/pb.h"
 
 #include <stdlib.h>
 #include <string.h>
 
 enum { PART_ITEMS = 5000, PART_BYTES = 2 << 20, JUDGED_BYTES = 1 << 20 };
-
-struct selector_data {
-	const char *type, *value;
-};
-
-struct entry_data {
-	struct json_list selectors; /* struct selector_data */
-	const char *parent_id, *spiffe_id, *entry_id;
-	int64_t revision_number, created_at;
-	struct entry_input in;
-	const struct json *attributes; /* struct attributes_data */
-};
-
-struct attributes_data {
-	bool no_prefetch, include_jti;
-};
-
-struct entries_data {
-	struct json_list entries;      /* struct entry_data */
-	const struct json *page_token; /* ignored; the output of `entry show` has it */
-};
-
-static const struct json_field selector_fields[] = {
-	{ "type", JSON_READ_STRING, offsetof(struct selector_data, type), NULL },
-	{ "value", JSON_READ_STRING, offsetof(struct selector_data, value), NULL },
-	{ 0 },
-};
-static const struct json_shape selector_shape = { "common", "Selector", sizeof(struct selector_data), selector_fields };
-
-static const struct json_field attributes_fields[] = {
-	{ "disable_x509_svid_prefetch", JSON_READ_BOOL, offsetof(struct attributes_data, no_prefetch), NULL },
-	{ "jwt_svid_include_jti", JSON_READ_BOOL, offsetof(struct attributes_data, include_jti), NULL },
-	{ 0 },
-};
-static const struct json_shape attributes_shape = { "common", "RegistrationEntry_AdditionalAttributes",
-						    sizeof(struct attributes_data), attributes_fields };
-
-#define INPUT_KEY(field, type, key, ...) { key, JSON_READ_##type, offsetof(struct entry_data, in.field), NULL },
-
-static const struct json_field entry_keys[] = {
-	{ "selectors", JSON_READ_OBJECTS, offsetof(struct entry_data, selectors), &selector_shape },
-	{ "parent_id", JSON_READ_STRING, offsetof(struct entry_data, parent_id), NULL },
-	{ "spiffe_id", JSON_READ_STRING, offsetof(struct entry_data, spiffe_id), NULL },
-	{ "entry_id", JSON_READ_STRING, offsetof(struct entry_data, entry_id), NULL },
-	{ "revision_number", JSON_READ_INT64, offsetof(struct entry_data, revision_number), NULL },
-	{ "created_at", JSON_READ_INT64, offsetof(struct entry_data, created_at), NULL },
-	{ "additional_attributes", JSON_READ_ANY, offsetof(struct entry_data, attributes), &attributes_shape },
-	ENTRY_INPUT_FIELDS(INPUT_KEY) /* the other fields */
-	{ 0 },
-};
-static const struct json_shape entry_shape = { "common", "RegistrationEntry", sizeof(struct entry_data), entry_keys };
-
-static const struct json_field entries_fields[] = {
-	{ "entries", JSON_READ_OBJECTS, offsetof(struct entries_data, entries), &entry_shape },
-	{ "next_page_token", JSON_READ_ANY, offsetof(struct entries_data, page_token), NULL },
-	{ 0 },
-};
-static const struct json_shape entries_shape = { "common", "RegistrationEntries", sizeof(struct entries_data),
-						 entries_fields };
 
 static const struct json_field ids_fields[] = { { "ids", JSON_READ_STRINGS, 0, NULL }, { 0 } };
 static const struct json_shape ids_shape = { "entryv1", "BatchDeleteEntryRequest", sizeof(struct strings), ids_fields };
@@ -86,35 +26,6 @@ static enum code parse_id(const char *text, const char *what, struct arena *aren
 	return rc == CODE_OK ? rc : err_wrap(err, rc, "invalid %s", what);
 }
 
-static void copy_selectors(const struct json_list *list, Pb__Entry *out, struct arena *arena)
-{
-	out->selectors = arena_alloc(arena, list->n * sizeof *out->selectors);
-	for (size_t i = 0; i < list->n; i++) {
-		const struct selector_data *data = list->items[i];
-		Pb__Selector *selector = pb_new(&pb__selector__descriptor, arena);
-
-		if (data != NULL) {
-			selector->type = data->type;
-			selector->value = data->value;
-		}
-		out->selectors[out->n_selectors++] = selector;
-	}
-}
-
-static enum code copy_attributes(const struct json *given, Pb__Entry *out, struct arena *arena, struct err *err)
-{
-	struct attributes_data data = { 0 };
-	size_t offset;
-
-	if (given == NULL || given->kind == JSON_NULL)
-		return CODE_OK;
-	TRY(json_read_value(given, &attributes_shape, &data, arena, &offset, err));
-	out->additional_attributes = pb_new(&pb__entry__additional_attributes__descriptor, arena);
-	out->additional_attributes->disable_x509_svid_prefetch = data.no_prefetch;
-	out->additional_attributes->jwt_svid_include_jti = data.include_jti;
-	return CODE_OK;
-}
-
 static enum code to_proto(const struct entry_data *data, struct arena *arena, Pb__Entry **entry, struct err *err)
 {
 	Pb__Entry *out = pb_new(&pb__entry__descriptor, arena);
@@ -123,12 +34,7 @@ static enum code to_proto(const struct entry_data *data, struct arena *arena, Pb
 		return err_set(err, CODE_INVALID_ARGUMENT, "missing registration entry");
 	TRY(parse_id(data->spiffe_id, "SPIFFE ID", arena, &out->spiffe_id, err));
 	TRY(parse_id(data->parent_id, "parent ID", arena, &out->parent_id, err));
-	copy_selectors(&data->selectors, out, arena);
-	out->id = data->entry_id;
-	TRY(entry_input_copy(&data->in, out, err));
-	out->revision_number = data->revision_number;
-	out->created_at = data->created_at;
-	TRY(copy_attributes(data->attributes, out, arena, err));
+	TRY(entry_json_copy(data, arena, out, err));
 	*entry = out;
 	return CODE_OK;
 }
@@ -227,7 +133,7 @@ static void note_item(struct walk *walk, const struct json *item, const void *re
 	const struct entry_data *data = read;
 
 	if (walk->file->kind == ENTRY_FILE_DATA && data != NULL)
-		entry_note(walk->notes, item, &entry_shape, walk->file->n, data->spiffe_id, walk->arena);
+		entry_note(walk->notes, item, &entry_json_shape, walk->file->n, data->spiffe_id, walk->arena);
 }
 
 static enum code judge_item(void *ctx, const struct json *item, const struct json *list,
@@ -333,7 +239,7 @@ enum code entry_file_open(const char *path, enum entry_file_kind kind, struct en
 
 	file->kind = kind;
 	file->name = input_name(path);
-	file->shape = kind == ENTRY_FILE_DATA ? &entries_shape : &ids_shape;
+	file->shape = kind == ENTRY_FILE_DATA ? &entries_json_shape : &ids_shape;
 	TRY(input_open(path, &file->input, err));
 	walk->file = file;
 	walk->notes = &notes;

@@ -3,68 +3,13 @@
 
 #include "base/gotext.h"
 #include "cli/cli.h"
-#include "cli/guess.h"
 #include "cli/print.h"
 #include "cli/suspect.h"
 
 #include <stdio.h>
 #include <string.h>
 
-enum { NAMED = 5, KEY_MAX = 32 };
-
-/* What SPIRE's other tongues call a field: `entry show`, older versions, the Kubernetes controller. Letters alone
- * count. */
-static const char *const also[][2] = {
-	{ "expiresat", "entryExpiry" },
-	{ "expiry", "entryExpiry" },
-	{ "ttl", "x509_svid_ttl" },
-	{ "svidttl", "x509_svid_ttl" },
-	{ "id", "entry_id" },
-	{ "parent", "parent_id" },
-	{ "dns", "dns_names" },
-	{ "selector", "selectors" },
-	{ "federates", "federates_with" },
-	{ "entryids", "ids" },
-	{ "id", "ids" },
-};
-
-/* "x509SvidTtl" and "x509_svid_ttl" are the same name to whoever writes them. */
-static void letters_of(const char *name, char out[KEY_MAX])
-{
-	size_t n = 0;
-
-	for (; *name != '\0' && n < KEY_MAX - 1; name++)
-		if (*name != '_' && *name != '-')
-			out[n++] = (char)(*name >= 'A' && *name <= 'Z' ? *name | 0x20 : *name);
-	out[n] = '\0';
-}
-
-static bool is_other_name(const char *letters, const char *field)
-{
-	for (size_t i = 0; i < sizeof also / sizeof also[0]; i++)
-		if (strcmp(letters, also[i][0]) == 0 && strcmp(field, also[i][1]) == 0)
-			return true;
-	return false;
-}
-
-/* The field that was meant, NULL if that is anybody's guess. */
-static const char *meant(const char *name, const struct json_shape *shape)
-{
-	char letters[KEY_MAX], field_letters[KEY_MAX];
-	struct guess guess = { .typed = name };
-
-	letters_of(name, letters);
-	for (const struct json_field *field = shape->fields; field->type != JSON_READ_END; field++) {
-		letters_of(field->name, field_letters);
-		if (strcmp(letters, field_letters) == 0 || is_other_name(letters, field->name))
-			return field->name;
-		guess_offer(&guess, field->name);
-	}
-	for (const struct json_field *field = shape->fields; field->type != JSON_READ_END; field++)
-		if (strcmp(guess.best, field->name) == 0)
-			return field->name;
-	return NULL;
-}
+enum { NAMED = 5 };
 
 /* `name` is NULL for a warning about the whole file. */
 static void add(struct entry_notes *notes, const char *text, size_t number, const char *name)
@@ -109,7 +54,7 @@ static const char *check_key(const struct json *member, const struct json_shape 
 					       field->name)
 				: NULL;
 	}
-	wanted = meant(key, shape);
+	wanted = json_field_meant(key, shape);
 	if (wanted != NULL)
 		return arena_printf(arena, "unknown key %s is ignored (did you mean \"%s\"?)", go_quoted(arena, key),
 				    wanted);
@@ -172,7 +117,7 @@ void entry_note_document(struct entry_notes *notes, const struct json *doc, cons
 
 	/* A file without the list is often one bare item, whose keys are not worth a line each. */
 	for (const struct json *at = doc->kind == JSON_OBJECT ? doc->first : NULL; at != NULL; at = at->next)
-		if (has_list || doc->n == 1 || (at->kind == JSON_ARRAY && meant(at->name, shape) != NULL))
+		if (has_list || doc->n == 1 || (at->kind == JSON_ARRAY && json_field_meant(at->name, shape) != NULL))
 			add(notes, check_key(at, shape, &seen, notes->arena), 0, NULL);
 	if (!has_list)
 		add(notes,

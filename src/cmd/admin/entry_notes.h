@@ -3,7 +3,7 @@
 #define CMD_ADMIN_ENTRY_NOTES_H
 
 #include "base/arena.h"
-#include "cmd/admin/json_read.h"
+#include "cmd/input/json_read.h"
 
 /* What a file of entries says in vain: the entries are made without it, as with SPIRE, and whoever wrote the file
  * learns it from here alone. One line for each thing, with the entries that have it. */

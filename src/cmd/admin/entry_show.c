@@ -2,10 +2,10 @@
 /* entry show, entry count: the same filter. */
 #include "cli/cli.h"
 #include "cli/print.h"
-#include "cmd/admin/convert.h"
 #include "cmd/admin/print_records.h"
 #include "cmd/admin/record_tables.h"
 #include "cmd/commands.h"
+#include "cmd/input/convert.h"
 #include "proto/pb.h"
 #include "store/codec.h"
 

@@ -5,8 +5,8 @@
 
 #include "base/clock.h"
 #include "base/gotime.h"
-#include "cmd/admin/convert.h"
 #include "cmd/admin/explain_selectors.h"
+#include "cmd/input/convert.h"
 
 #include "agent.pb-c.h"
 #include "bundle.pb-c.h"

@@ -10,9 +10,9 @@
 #include "base/secret.h"
 #include "bundle/pem.h"
 #include "cli/cli.h"
-#include "cmd/admin/convert.h"
 #include "cmd/admin/csr.h"
 #include "cmd/commands.h"
+#include "cmd/input/convert.h"
 
 #include "base/path.h"
 #include "bundle.pb-c.h"

@@ -5,7 +5,7 @@
 #include "base/gotext.h"
 #include "base/gotime.h"
 #include "cli/print.h"
-#include "cmd/admin/entry_input.h"
+#include "cmd/input/entry_input.h"
 #include "proto/field.h"
 
 #include <inttypes.h>

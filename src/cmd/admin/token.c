@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "cli/cli.h"
 #include "cli/reach.h"
-#include "cmd/admin/convert.h"
 #include "cmd/commands.h"
+#include "cmd/input/convert.h"
 
 #include "base/rand.h"
 

@@ -6,8 +6,8 @@
 #include "base/secret.h"
 #include "bundle/jws.h"
 #include "cli/client.h"
-#include "cmd/admin/convert.h"
 #include "cmd/admin/csr.h"
+#include "cmd/input/convert.h"
 #include "svid.pb-c.h"
 
 #include <string.h>

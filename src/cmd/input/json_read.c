@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Tables of fields walked along the document. Nesting is that of the shapes: three. */
-#include "cmd/admin/json_read.h"
+#include "cmd/input/json_read.h"
+
+#include "cli/guess.h"
 
 #include <assert.h>
 #include <string.h>
@@ -170,7 +172,61 @@ const struct json_field *json_field_of(const struct json_shape *shape, const str
 	return folded;
 }
 
-static void clear(const struct json_shape *shape, void *out)
+enum { KEY_MAX = 32 };
+
+/* Other names of a field, as letters_of returns them: in `entry show`, in older versions, and in Kubernetes. */
+static const char *const also[][2] = {
+	{ "expiresat", "entryExpiry" },
+	{ "expiry", "entryExpiry" },
+	{ "ttl", "x509_svid_ttl" },
+	{ "svidttl", "x509_svid_ttl" },
+	{ "id", "entry_id" },
+	{ "parent", "parent_id" },
+	{ "dns", "dns_names" },
+	{ "selector", "selectors" },
+	{ "federates", "federates_with" },
+	{ "entryids", "ids" },
+	{ "id", "ids" },
+};
+
+/* "x509SvidTtl" and "x509_svid_ttl" are the same name to whoever writes them. */
+static void letters_of(const char *name, char out[KEY_MAX])
+{
+	size_t n = 0;
+
+	for (; *name != '\0' && n < KEY_MAX - 1; name++)
+		if (*name != '_' && *name != '-')
+			out[n++] = (char)(*name >= 'A' && *name <= 'Z' ? *name | 0x20 : *name);
+	out[n] = '\0';
+}
+
+static bool is_other_name(const char *letters, const char *field)
+{
+	for (size_t i = 0; i < sizeof also / sizeof also[0]; i++)
+		if (strcmp(letters, also[i][0]) == 0 && strcmp(field, also[i][1]) == 0)
+			return true;
+	return false;
+}
+
+const char *json_field_meant(const char *name, const struct json_shape *shape)
+{
+	char letters[KEY_MAX], field_letters[KEY_MAX];
+	struct guess guess = { .typed = name };
+
+	letters_of(name, letters);
+	for (const struct json_field *field = shape->fields; field->type != JSON_READ_END; field++) {
+		letters_of(field->name, field_letters);
+		if (strcmp(letters, field_letters) == 0 || is_other_name(letters, field->name))
+			return field->name;
+		guess_offer(&guess, field->name);
+	}
+	for (const struct json_field *field = shape->fields; field->type != JSON_READ_END; field++)
+		if (strcmp(guess.best, field->name) == 0)
+			return field->name;
+	return NULL;
+}
+
+void json_shape_clear(const struct json_shape *shape, void *out)
 {
 	memset(out, 0, shape->size);
 	for (const struct json_field *field = shape->fields; field->type != JSON_READ_END; field++)
@@ -182,7 +238,7 @@ static enum code read_object(const struct json *value, const struct where *up, c
 			     void *out, struct arena *arena, size_t *offset, struct err *err)
 {
 	*offset = value->offset;
-	clear(shape, out);
+	json_shape_clear(shape, out);
 	if (value->kind == JSON_NULL)
 		return CODE_OK;
 	if (value->kind != JSON_OBJECT)

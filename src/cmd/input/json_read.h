@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#ifndef CMD_ADMIN_JSON_READ_H
-#define CMD_ADMIN_JSON_READ_H
+#ifndef CMD_INPUT_JSON_READ_H
+#define CMD_INPUT_JSON_READ_H
 
 #include "base/arena.h"
 #include "base/err.h"
@@ -46,8 +46,18 @@ struct json_shape {
 	const struct json_field *fields; /* ended by JSON_READ_END */
 };
 
+/* Defines a shape whose errors need no Go names, and one of its fields. */
+#define JSON_SHAPE(name, type, ...)                                                                                    \
+	static const struct json_shape name = { "", "", sizeof(type),                                                  \
+						(const struct json_field[]){ __VA_ARGS__, { 0 } } }
+#define JSON_KEY(type, member, key, kind) { key, JSON_READ_##kind, offsetof(type, member), NULL }
+
 /* The field that takes a member; NULL: none does. */
 const struct json_field *json_field_of(const struct json_shape *shape, const struct json *member);
+/* The field that an unknown key probably means, or NULL. */
+const char *json_field_meant(const char *name, const struct json_shape *shape);
+/* Gives each field of `out` the value that it has if its key is absent. */
+void json_shape_clear(const struct json_shape *shape, void *out);
 
 /* What has been parsed already: a whole document, or one item of the list that is the first field of `shape` (*out: a
  * struct of its shape, NULL for null; or a text). `null` alone fills nothing. INVALID_ARGUMENT: a value has the wrong

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#ifndef CMD_ADMIN_ENTRY_INPUT_H
-#define CMD_ADMIN_ENTRY_INPUT_H
+#ifndef CMD_INPUT_ENTRY_INPUT_H
+#define CMD_INPUT_ENTRY_INPUT_H
 
 #include "config/config.h"
 #include "types.pb-c.h"

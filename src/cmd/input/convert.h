@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#ifndef CMD_ADMIN_CONVERT_H
-#define CMD_ADMIN_CONVERT_H
+#ifndef CMD_INPUT_CONVERT_H
+#define CMD_INPUT_CONVERT_H
 
 #include "base/arena.h"
 #include "base/err.h"

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "cmd/admin/convert.h"
+#include "cmd/input/convert.h"
 
 #include "base/id.h"
 #include "base/json_file.h"

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#include "cmd/admin/entry_input.h"
+#include "cmd/input/entry_input.h"
 
 #include "cli/cli.h"
 

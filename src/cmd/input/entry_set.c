@@ -1,0 +1,68 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "cmd/input/entry_set.h"
+
+#include "base/gotext.h"
+
+#include <string.h>
+
+#define SET_PREFIX "set."
+#define SET_CHARACTERS "-_0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz"
+
+/* The rest of `text` after `prefix`, or NULL. */
+static const char *after(const char *text, const char *prefix)
+{
+	return text != NULL && strncmp(text, prefix, strlen(prefix)) == 0 ? text + strlen(prefix) : NULL;
+}
+
+enum code set_check_name(const char *set, struct err *err)
+{
+	OWN_BUF quoted = { 0 };
+	size_t len = strlen(set);
+
+	if (len > 0 && len <= SET_NAME_MAX && strspn(set, SET_CHARACTERS) == len)
+		return CODE_OK;
+	go_quote(&quoted, set);
+	return err_set(err, CODE_INVALID_ARGUMENT,
+		       "invalid set name %s: use 1 to %d letters, digits, hyphens and underscores", buf_text(&quoted),
+		       SET_NAME_MAX);
+}
+
+const char *set_entry_id(const char *set, const char *name, struct arena *arena)
+{
+	return arena_printf(arena, SET_PREFIX "%s.%s", set, name);
+}
+
+const char *set_entry_name(const char *set, const char *id)
+{
+	const char *name = after(after(after(id, SET_PREFIX), set), ".");
+
+	return name != NULL && name[0] != '\0' ? name : NULL;
+}
+
+const char *set_of_id(const char *id, struct arena *arena)
+{
+	const char *set = after(id, SET_PREFIX);
+	size_t len = set != NULL ? strspn(set, SET_CHARACTERS) : 0;
+
+	if (len == 0 || len > SET_NAME_MAX || set[len] != '.' || set[len + 1] == '\0')
+		return NULL;
+	return arena_strndup(arena, set, len);
+}
+
+static bool is_token_alias(const Pb__Entry *entry)
+{
+	const Pb__SPIFFEID *parent = entry->parent_id;
+	const char *path;
+
+	if (parent == NULL || after(parent->path, "/spire/agent/join_token/") == NULL || entry->n_selectors != 1 ||
+	    strcmp(entry->selectors[0]->type, "spiffe_id") != 0)
+		return false;
+	path = after(after(entry->selectors[0]->value, "spiffe://"), parent->trust_domain);
+	return path != NULL && strcmp(path, parent->path) == 0;
+}
+
+bool entry_is_generated(const Pb__Entry *entry)
+{
+	return after(entry->id, "registrar.") != NULL ||
+	       (after(entry->id, SET_PREFIX) == NULL && is_token_alias(entry));
+}
