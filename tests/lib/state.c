@@ -104,6 +104,7 @@ Pb__Outcome *state_do(struct state *state, Pb__Command__KindCase kind, void *mes
 	Pb__Command command = PB__COMMAND__INIT;
 
 	command.kind_case = kind;
+	command.author = state->author;
 	command.entry_create = message; /* a union of pointers: this one is as good as any */
 	return state_apply(state, &command);
 }

@@ -18,6 +18,7 @@ struct state {
 	char path[128];
 	int64_t now_ms; /* stamp of the next batch */
 	struct err err;
+	Pb__Author *author; /* of the commands of state_do; may be NULL */
 };
 
 void state_begin(struct state *state); /* trust domain example.org, now = 1,000,000 s */

@@ -61,7 +61,8 @@ static void *locate(ProtobufCMessage *message, const char *path, bool append, st
 	return path[len] == '\0' ? at : locate(*at, path + len + 1, append, arena);
 }
 
-/* `fields`: "path=value path=value", each path after `prefix`. A value that ends with '#' gets `number` instead. */
+/* `fields`: "path=value path=value", each path after `prefix`. A value that ends with '#' gets `number` instead,
+ * and "%1" is the value 1 of an enum or a bool. */
 static void set_fields(void *request, const char *prefix, const char *fields, size_t number, struct arena *arena)
 {
 	char *rest = arena_strdup(arena, fields), *value;
@@ -73,7 +74,9 @@ static void set_fields(void *request, const char *prefix, const char *fields, si
 
 		if (strcmp(value, "KEY") == 0)
 			bytes = &public_key;
-		if (bytes != NULL)
+		if (value[0] == '%')
+			*(int *)at = value[1] - '0';
+		else if (bytes != NULL)
 			*(ProtobufCBinaryData *)at = pb_bytes(buf_span(bytes));
 		else
 			*(char **)at = value[len] == '#' ? arena_printf(arena, "%.*s%zu", len, value, number) : value;
@@ -125,6 +128,12 @@ static void *make_request(const struct row *row, size_t n, struct arena *arena)
 #define FILTER_ROWS(method)                                                                                            \
 	{ method, "filter.by_selectors.selectors", SELECTOR, "" },                                                     \
 		{ method, "filter.by_federates_with.trust_domains", "=td#", "" }
+#define WRITTEN_ENTRY "writes.name=e0 " ENTRY("writes.value.entry", "e0")
+#define ROLE_ROWS(method, at)                                                                                          \
+	{ method, at ".members", "=spiffe://example.org/m#", "" }, { method, at ".permissions", "=read", "" },         \
+		{ method, at ".paths", "=/p#", "" }, { method, at ".parents", "=/p#", "" },                            \
+		{ method, at ".dns_names", "=host#", "" }, { method, at ".federates_with", "=td#", "" },               \
+		{ method, at ".agents", "=/a#", "" }
 
 static const struct row rows[] = {
 	{ "SVID.NewJWTSVID", "audience", "=a", "entry_id=web" },
@@ -150,6 +159,16 @@ static const struct row rows[] = {
 	RELATIONSHIP_ROWS("TrustDomain.BatchUpdateFederationRelationship"),
 	{ "TrustDomain.BatchDeleteFederationRelationship", "trust_domains", "=td#", "" },
 	{ "Cluster.AgentContacts", "skip", "=n#", "" },
+	{ "Cluster.CompareAndSet", "writes", ".name=e# " ENTRY(".value.entry", "e#"), "" },
+	{ "Cluster.CompareAndSet", "writes", ".name=e# " ENTRY(".value.entry", "e#"), "dry_run=%1" },
+	{ "Cluster.CompareAndSet", "writes.value.entry.selectors", SELECTOR, WRITTEN_ENTRY },
+	{ "Cluster.CompareAndSet", "writes.value.entry.federates_with", "=td#", WRITTEN_ENTRY },
+	{ "Cluster.CompareAndSet", "writes.value.entry.dns_names", "=host#", WRITTEN_ENTRY },
+	BUNDLE_ROWS("Cluster.CompareAndSet", "writes.value.bundle",
+		    "writes.kind=%2 writes.name=td writes.value.bundle.trust_domain=td"),
+	BUNDLE_ROWS("Cluster.CompareAndSet", "writes.value.relationship.trust_domain_bundle",
+		    "writes.kind=%1 writes.name=td0 " RELATIONSHIP("writes.value.relationship")),
+	ROLE_ROWS("Cluster.CompareAndSet", "writes.value.role"),
 	{ "Cluster.RetireAuthorities", "ids", "=a#", "" },
 	/* The harness has no istio {} block, so this row covers the decoder only. */
 	{ "IstioCertificateService.CreateCertificate", "metadata.fields", ".key=k#", "", CODE_UNIMPLEMENTED },

@@ -156,7 +156,7 @@ TEST(newer_format_and_other_trust_domain_are_refused)
 	run_sql(s.path, "PRAGMA user_version = 9");
 	CHECK_CODE(store_open(s.path, "example.org", &store, &err), CODE_FAILED_PRECONDITION);
 	snprintf(want, sizeof want,
-		 "state database '%s' has format 9, but this version supports formats up to 2: run a newer version",
+		 "state database '%s' has format 9, but this version supports formats up to 3: run a newer version",
 		 s.path);
 	CHECK_STR(err.text, want);
 }
@@ -270,10 +270,12 @@ TEST(failed_write_is_no_outcome)
 
 TEST(statements_find_their_rows_by_an_index)
 {
-	static const enum sql whole[] = { SQL_META_GET,   SQL_PARENT_ANY_NAMED, SQL_JOURNAL_ALL, SQL_ALIAS_FILED,
-					  SQL_MEMBER_ALL, SQL_ORIGIN_ALL,       SQL_CONF_GET,    SQL_CLUSTER_GET,
-					  SQL_CONF_SET,   SQL_CLUSTER_SET,      SQL_TOKEN_COUNT, SQL_AGENT_BANNED,
-					  SQL_LOGIN_ALL,  SQL_TABLE_EXISTS };
+	static const enum sql whole[] = {
+		SQL_META_GET,   SQL_PARENT_ANY_NAMED, SQL_JOURNAL_ALL, SQL_ALIAS_FILED,
+		SQL_MEMBER_ALL, SQL_ORIGIN_ALL,       SQL_CONF_GET,    SQL_CLUSTER_GET,
+		SQL_CONF_SET,   SQL_CLUSTER_SET,      SQL_TOKEN_COUNT, SQL_AGENT_BANNED,
+		SQL_LOGIN_ALL,  SQL_TABLE_EXISTS,     SQL_ROLE_ALL,    SQL_HISTORY_LARGEST_OWNER
+	};
 	struct state s;
 	struct err err = { 0 };
 	struct db *db;

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Random commands against a model (lib/store_model.h). What the store answers and what its views show must be what the
  * model says, and the kept digest that of the rows. SEED= repeats a run. */
+#include "lib/recorded.h"
 #include "lib/store_model.h"
 #include "store/codec.h"
 
@@ -322,4 +323,140 @@ TEST(random_commands_do_what_the_model_does)
 
 	run(seed, 1200);
 	run(seed * 2654435761u, 1200);
+}
+
+/* --- the history --- */
+
+struct moment { /* the model's entries and bundles, and the last record at that time */
+	const void *objects[2][ENTRIES];
+	size_t n[2];
+	uint64_t record;
+};
+
+enum { OF_ENTRIES, OF_BUNDLES };
+
+static void remember(struct model *m, struct moment *moment)
+{
+	*moment = (struct moment){ .record = recorded_state(&m->s)->last_record };
+	for (size_t i = 0; i < m->n_entries; i++)
+		moment->objects[OF_ENTRIES][moment->n[OF_ENTRIES]++] = message_copy(m->entries[i], m->arena);
+	for (size_t i = 0; i < DOMAINS; i++)
+		if (m->bundles[i] != NULL)
+			moment->objects[OF_BUNDLES][moment->n[OF_BUNDLES]++] = message_copy(m->bundles[i], m->arena);
+}
+
+static const char *name_of(int list, const void *object)
+{
+	return list == OF_ENTRIES ? ((const Pb__Entry *)object)->id : ((const Pb__Bundle *)object)->trust_domain;
+}
+
+static size_t place_of(const struct moment *moment, int list, const char *name)
+{
+	size_t i = 0;
+
+	while (i < moment->n[list] && strcmp(name_of(list, moment->objects[list][i]), name) != 0)
+		i++;
+	return i;
+}
+
+/* As `entry show -at` does it. */
+static void take_back(struct moment *moment, const Pb__HistoryRecord *record)
+{
+	int list = record->kind == PB__OBJECT_KIND__ENTRY ? OF_ENTRIES : OF_BUNDLES;
+	size_t i = place_of(moment, list, record->name);
+
+	if (record->kind == PB__OBJECT_KIND__AGENT)
+		return;
+	CHECK_NUM(i < moment->n[list], record->after != NULL);
+	if (record->after != NULL) {
+		model_check_same(object_message(record->kind, record->after), moment->objects[list][i]);
+		moment->objects[list][i] = moment->objects[list][--moment->n[list]];
+	}
+	if (record->before != NULL)
+		moment->objects[list][moment->n[list]++] = object_message(record->kind, record->before);
+}
+
+static void check_same_moment(const struct moment *got, const struct moment *want)
+{
+	for (int list = OF_ENTRIES; list <= OF_BUNDLES; list++) {
+		CHECK_NUM(got->n[list], want->n[list]);
+		for (size_t i = 0; i < want->n[list]; i++) {
+			size_t k = place_of(got, list, name_of(list, want->objects[list][i]));
+
+			CHECK(k < got->n[list]);
+			model_check_same(got->objects[list][k], want->objects[list][i]);
+		}
+	}
+}
+
+/* The store has these objects and no others, whatever their revisions. */
+static void check_store_has(struct model *m, const struct moment *want)
+{
+	Pb__ObjectWrite *writes[ENTRIES + DOMAINS];
+	Pb__CompareAndSet command = PB__COMPARE_AND_SET__INIT;
+	Pb__CompareAndSetResult result = PB__COMPARE_AND_SET_RESULT__INIT;
+	struct err err = { 0 };
+
+	command.writes = writes;
+	for (int list = OF_ENTRIES; list <= OF_BUNDLES; list++)
+		for (size_t i = 0; i < want->n[list]; i++)
+			writes[command.n_writes++] =
+				write_of(&m->s, list == OF_ENTRIES ? PB__OBJECT_KIND__ENTRY : PB__OBJECT_KIND__BUNDLE,
+					 name_of(list, want->objects[list][i]), NULL, want->objects[list][i]);
+	CHECK_CODE(view_compare(state_view(&m->s), &command, m->arena, &result, &err), CODE_OK);
+	CHECK_NUM(result.n_unchanged, command.n_writes);
+	CHECK_NUM(recorded_number(&m->s, "SELECT count(*) FROM entry"), want->n[OF_ENTRIES]);
+	CHECK_NUM(recorded_number(&m->s, "SELECT count(*) FROM bundle"), want->n[OF_BUNDLES]);
+}
+
+/* An update can make two entries similar. An undo restores no such pair, so the step ends without one of them. */
+static void delete_similar(struct model *m)
+{
+	for (size_t i = 0; i < m->n_entries; i++)
+		for (size_t k = 0; k < i; k++) {
+			const Pb__Entry *a = m->entries[i], *b = m->entries[k];
+
+			if (strcmp(a->spiffe_id->path, b->spiffe_id->path) == 0 &&
+			    strcmp(a->parent_id->path, b->parent_id->path) == 0 && a->n_selectors == b->n_selectors &&
+			    model_subset(a->selectors, a->n_selectors, b->selectors, b->n_selectors))
+				return model_delete(m, a->id);
+		}
+}
+
+TEST(the_history_leads_back_through_every_state_of_the_model)
+{
+	enum { STEPS = 500 };
+	struct moment *moments = calloc(STEPS + 1, sizeof *moments), walked;
+	struct model *m = calloc(1, sizeof *m);
+	Pb__HistoryRecord **records;
+	size_t n;
+
+	model_seed(test_seed());
+	state_begin(&m->s);
+	m->s.now_ms = INT64_C(1000) * 10000;
+	m->arena = m->s.arena;
+	recorded_start(&m->s, 100000);
+	recorded_as(&m->s, "alice", 0);
+	for (int i = 1; i <= STEPS; i++) {
+		model_step(m);
+		delete_similar(m);
+		remember(m, &moments[i]);
+	}
+	n = recorded_after(&m->s, 0, &records);
+	CHECK(n > STEPS / 4);
+	walked = moments[STEPS];
+	for (int i = STEPS - 1; i >= 0; i--) {
+		while (n > moments[i].record)
+			take_back(&walked, records[--n]);
+		check_same_moment(&walked, &moments[i]);
+		CHECK_NUM(recorded_undo(&m->s, moments[i].record, moments[i + 1].record)->n_problems, 0);
+		check_store_has(m, &moments[i]);
+	}
+	state_check_empty(&m->s, "parent");
+	state_check_empty(&m->s, "alias");
+	state_check_empty(&m->s, "federates");
+	state_check_digest(&m->s);
+	state_end(&m->s);
+	free(moments);
+	free(m);
 }

@@ -59,10 +59,10 @@ static enum code read_bundle(struct call *call, const Pb__Bundle *from, Pb__Fede
 	if (bundle_from_proto(call->arena, from, &to->trust_domain_bundle, err) != CODE_OK)
 		return err_wrap(err, CODE_INVALID_ARGUMENT, "failed to parse bundle");
 	if (strcmp(to->trust_domain_bundle->trust_domain, to->trust_domain) != 0)
-		return err_set(
-			err, CODE_INVALID_ARGUMENT,
-			"trust domain bundle (\"%s\") must match the trust domain of the federation relationship (\"%s\")",
-			from->trust_domain, to->trust_domain);
+		return err_set(err, CODE_INVALID_ARGUMENT,
+			       "trust domain bundle (\"%s\") must match the trust domain of the federation "
+			       "relationship (\"%s\")",
+			       from->trust_domain, to->trust_domain);
 	return CODE_OK;
 }
 
