@@ -627,6 +627,7 @@ enum code config_load(const struct config_flags *flags, struct arena *arena, str
 	TRY(check_telemetry(&c, err));
 	TRY(check_cluster(&c, err));
 	TRY(check_naming(&c, err));
+	TRY(check_history(&c, err));
 	TRY(check_cluster_kubernetes(&c, err));
 	TRY(check_registrar(&c, err));
 	TRY(check_istio(&c, err));

@@ -116,6 +116,11 @@ struct config_naming {
 	bool across_environments;
 };
 
+struct config_history {
+	int64_t keep_s; /* 0: nothing is recorded */
+	uint64_t max_records;
+};
+
 /* tls_config {}, with OpenSSL's names. All zero: the defaults of net/tls.c. */
 struct config_tls {
 	bool only_tls13;
@@ -201,6 +206,7 @@ struct config {
 
 	struct config_cluster cluster;
 	struct config_naming naming;
+	struct config_history history;            /* a running server reads it through server/history_settings.h */
 	const struct config_registrar *registrar; /* config/registrar.h; NULL: none */
 	const struct config_istio *istio;         /* config/istio.h; NULL: none */
 	const struct config_backup *backups;      /* config/backup.h */

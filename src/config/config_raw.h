@@ -180,6 +180,12 @@ struct raw_naming {
 	enum tri across_environments;
 };
 
+struct raw_history {
+	bool there;
+	const char *keep;
+	int64_t max_records;
+};
+
 struct raw_config {
 	bool there;
 	struct raw_server server;
@@ -188,6 +194,7 @@ struct raw_config {
 	struct raw_health_checks health_checks;
 	struct raw_cluster cluster;
 	struct raw_naming naming;
+	struct raw_history history;
 	struct raw_node registrar, istio;
 	struct blocks backups; /* struct raw_backup */
 	struct raw_node agent; /* of an agent's file */
@@ -281,6 +288,7 @@ enum code check_federation_urls(struct check *c, struct err *err); /* what SPIRE
 enum code check_federation(struct check *c, struct err *err);
 enum code check_cluster(struct check *c, struct err *err);
 enum code check_naming(struct check *c, struct err *err);
+enum code check_history(struct check *c, struct err *err);
 enum code check_cluster_kubernetes(struct check *c, struct err *err);
 enum code check_registrar(struct check *c, struct err *err);
 enum code check_istio(struct check *c, struct err *err);

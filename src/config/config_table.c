@@ -24,7 +24,8 @@ enum {
 	ORDER_HEALTH,
 	ORDER_CLUSTER,
 	ORDER_AUTOPILOT,
-	ORDER_NAMING
+	ORDER_NAMING,
+	ORDER_HISTORY
 };
 
 static const struct option ca_subject_options[] = {
@@ -413,6 +414,17 @@ static const struct option naming_options[] = {
 };
 static const struct section section_naming = { "naming", ORDER_NAMING, sizeof(struct raw_naming), naming_options };
 
+static const struct option history_options[] = {
+	OPT(STRING, raw_history, keep, "keep", "720h",
+	    "How long the history keeps a record. `\"0\"` stops the recording. A reload applies a change"),
+	OPT(LIMIT, raw_history, max_records, "max_records", "200000",
+	    "Maximum number of records, from 100 to 10000000. A record counts once for each started KiB. A reload "
+	    "applies a change"),
+	END,
+};
+static const struct section section_history = { "history", ORDER_HISTORY, sizeof(struct raw_history), history_options,
+						true };
+
 static const struct option root_options[] = {
 	BLOCK(BLOCK, raw_config, server, "server", &section_server, "General settings of the server. Required"),
 	OPT(NODE, raw_config, plugins, "plugins", NULL,
@@ -425,6 +437,9 @@ static const struct option root_options[] = {
 	BLOCK(BLOCK, raw_config, naming, "naming", &section_naming,
 	      "Check trust domain names and SPIFFE IDs against naming conventions. Off without this block. See "
 	      "docs/naming.md"),
+	BLOCK(BLOCK, raw_config, history, "history", &section_history,
+	      "Limits of the change history, which is also recorded without this block. In a cluster, the leader's "
+	      "values apply"),
 	BLOCK(NODE, raw_config, registrar, "registrar", &section_registrar,
 	      "Create entries automatically for annotated Kubernetes pods. See docs/integrations.md"),
 	BLOCK(NODE, raw_config, istio, "istio", &section_istio,

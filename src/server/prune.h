@@ -4,8 +4,8 @@
 
 #include "server/server.h"
 
-/* Starts the tasks that take out what has ended (spire-operation.md 8.6): expired entries every 5 minutes, and, if the
- * configuration says so, agents whose SVID ended long ago, once an hour. */
+/* Starts the tasks that prune (spire-operation.md 8.6): expired entries and old history records every 5 minutes, and,
+ * if so configured, agents whose SVID expired long ago, once an hour. */
 void prune_run(struct server *server, struct loop *loop);
 
 #endif

@@ -42,6 +42,8 @@ struct server {
 	_Atomic(enum log_level) launch_level; /* the configured level, which a reload can change */
 	/* Read it through server/admin_ids.h. NULL: no reload has changed the lists in `config`. */
 	_Atomic(struct admin_ids_version *) admin_ids;
+	_Atomic int64_t history_keep_s; /* these two: through server/history_settings.h */
+	_Atomic uint64_t history_max_records;
 	_Atomic uint64_t last_signer; /* the member that signed for this one last; 0: none (authority/sign.c) */
 	atomic_bool stopping; /* /ready says so first */
 };

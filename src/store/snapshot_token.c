@@ -91,6 +91,16 @@ enum code snapshot_hide_token(struct db *db, struct span entry, struct arena *ar
 	return h.code;
 }
 
+enum code snapshot_hide_token_in(struct db *db, const char *text, struct arena *arena, const char **out,
+				 struct err *err)
+{
+	struct hiding h = { db, CODE_OK, err };
+
+	swap(&text, hide, &h, arena);
+	*out = text;
+	return h.code;
+}
+
 /* --- showing --- */
 
 struct known_token {

@@ -13,6 +13,9 @@
 
 /* The entry as a snapshot may hold it; *out is `entry` itself if it names no unused token of `db`. */
 enum code snapshot_hide_token(struct db *db, struct span entry, struct arena *arena, struct span *out, struct err *err);
+/* The same for a text, such as the ID of an agent. */
+enum code snapshot_hide_token_in(struct db *db, const char *text, struct arena *arena, const char **out,
+				 struct err *err);
 
 /* The tokens that `db` can tell by their digests: of its agents, and of entries for those that are yet to come. */
 struct known_tokens;

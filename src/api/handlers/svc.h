@@ -65,6 +65,9 @@ unary_handler cluster_agent_contacts;
 /* svc_diagnostics.c */
 unary_handler cluster_diagnostics;
 
+/* svc_history.c */
+unary_handler cluster_history_changes, cluster_history_records;
+
 /* svc_login.c */
 unary_handler login_create, login_hello_answer, login_redeem, login_list, login_revoke;
 

@@ -11,6 +11,7 @@
 #include "base/condition.h"
 #include "base/fault.h"
 #include "base/file.h"
+#include "base/gotext.h"
 #include "base/hangup.h"
 #include "base/io_source.h"
 #include "base/json_writer.h"
@@ -19,7 +20,9 @@
 #include "base/task.h"
 #include "config/reload.h"
 #include "server/admin_ids.h"
+#include "server/history_settings.h"
 
+#include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -27,8 +30,15 @@
 #define SERVER_IDS "server.admin_ids"
 #define CLUSTER_IDS "cluster.admin_ids"
 #define LOG_LEVEL "server.log_level"
+#define HISTORY_KEEP "history.keep"
+#define HISTORY_MAX_RECORDS "history.max_records"
 
 enum { HANDOVER_MS = 20 * 1000 };
+
+/* "history" is the key of an empty block. */
+static const char *const reloadable[] = {
+	SERVER_IDS, CLUSTER_IDS, LOG_LEVEL, HISTORY_KEEP, HISTORY_MAX_RECORDS, "history", NULL,
+};
 
 struct reloader {
 	struct server *server;
@@ -53,7 +63,6 @@ struct reload {
 
 static enum code parse(struct reload *reload, struct io_file file, struct err *err)
 {
-	static const char *const reloadable[] = { SERVER_IDS, CLUSTER_IDS, LOG_LEVEL, NULL };
 	const struct config *running = reload->reloader->server->config;
 	const struct io_reader source = io_from_file(&file);
 	struct config_flags flags = reload->reloader->flags;
@@ -140,6 +149,22 @@ static void report_list(struct reload *reload, const struct list_change *change,
 		buf_printf(report, "%s: removed %s\n", change->key, change->removed.items[i]);
 }
 
+static void apply_history(struct server *server, struct reload *reload, struct buf *report)
+{
+	const struct config_history old = history_settings_get(server), new = reload->config.history;
+	char text[GO_DURATION_MAX];
+
+	history_settings_set(server, new);
+	if (new.keep_s != old.keep_s) {
+		reload->applied.items[reload->applied.n++] = HISTORY_KEEP;
+		buf_printf(report, HISTORY_KEEP ": changed to %s\n", go_format_duration(new.keep_s *GO_SECOND, text));
+	}
+	if (new.max_records != old.max_records) {
+		reload->applied.items[reload->applied.n++] = HISTORY_MAX_RECORDS;
+		buf_printf(report, HISTORY_MAX_RECORDS ": changed to %" PRIu64 "\n", new.max_records);
+	}
+}
+
 static void apply(struct server *server, struct reload *reload, struct buf *report)
 {
 	const struct config *config = &reload->config;
@@ -147,7 +172,7 @@ static void apply(struct server *server, struct reload *reload, struct buf *repo
 	const struct list_change of_server = compare_lists(SERVER_IDS, old.server, new.server, reload->arena);
 	const struct list_change of_cluster = compare_lists(CLUSTER_IDS, old.cluster, new.cluster, reload->arena);
 
-	reload->applied.items = arena_alloc(reload->arena, 3 * sizeof *reload->applied.items);
+	reload->applied.items = arena_alloc(reload->arena, sizeof reloadable);
 	if (is_change(&of_server) || is_change(&of_cluster))
 		admin_ids_set(server, new);
 	buf_printf(report, "Reloaded %s\n", config->path);
@@ -157,6 +182,7 @@ static void apply(struct server *server, struct reload *reload, struct buf *repo
 		reload->applied.items[reload->applied.n++] = LOG_LEVEL;
 		buf_printf(report, LOG_LEVEL ": changed to %s\n", log_level_name(config->log.level));
 	}
+	apply_history(server, reload, report);
 	for (size_t i = 0; i < reload->pending.n; i++)
 		buf_printf(report, "%s: changed, but needs a restart\n", reload->pending.items[i]);
 	if (reload->applied.n + reload->pending.n == 0)

@@ -47,6 +47,7 @@
 #include "raft/node.h"
 #include "registrar/registrar.h"
 #include "server/admin_ids.h"
+#include "server/history_settings.h"
 #include "server/prune.h"
 #include "takeover/import.h"
 
@@ -391,6 +392,7 @@ static enum code serve_until_stopped(struct run *run)
 	TRY(rotation_init(server->rotation, &run->err));
 	TRY(external_serve(server, &run->err));
 	TRY(pages_start(server, run->loop, &run->pages, &run->err)); /* first: who reaches the API reaches the pages, too */
+	TRY(history_settings_start(server, &run->err));
 	TRY(serve_start(run->serve, &run->err));
 	if (run->endpoint != NULL)
 		TRY(endpoint_start(run->endpoint, run->keys, &run->err));
