@@ -5,6 +5,7 @@
 #include "base/clock.h"
 #include "base/log.h"
 #include "raft/departure.h"
+#include "store/author.h"
 
 #include <string.h>
 
@@ -68,7 +69,8 @@ void scale_down_remove_members(struct pod *pod, const struct replica_cluster *cl
 
 		if (!is_gone(pod, member, set, missing_ms))
 			continue;
-		rc = replica_remove(atomic_load(&pod->replica), member->name, clock_mono_ms() + REMOVE_MS, &err);
+		rc = replica_remove(atomic_load(&pod->replica), member->name,
+				    AUTHOR_CLUSTER("the pod no longer exists"), clock_mono_ms() + REMOVE_MS, &err);
 		if (rc == CODE_OK)
 			log_info("Removed a member whose pod no longer exists", KV("subsystem_name", "raft"),
 				 KV("member", member->name));

@@ -15,6 +15,7 @@
 #include "base/rand.h"
 #include "base/task.h"
 #include "raft/node.h"
+#include "store/author.h"
 
 #include <string.h>
 
@@ -140,7 +141,8 @@ static enum code leave(struct stop *stop, const struct replica_cluster *cluster,
 	replica_view(stop->replica, &view);
 	if (view.is_leader)
 		TRY(replica_transfer(stop->replica, successor(stop, cluster), clock_mono_ms() + CHANGE_MS, err));
-	return replica_remove(stop->replica, cluster->name, clock_mono_ms() + CHANGE_MS, err);
+	return replica_remove(stop->replica, cluster->name, AUTHOR_CLUSTER("the StatefulSet was scaled down"),
+			      clock_mono_ms() + CHANGE_MS, err);
 }
 
 /* After a later scale-up, the pod then joins at its first start, without being rejected first. */

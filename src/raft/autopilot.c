@@ -8,6 +8,7 @@
 #include "raft/member_table.h"
 #include "raft/peers.h"
 #include "raft/snapshot_send.h"
+#include "store/author.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -102,19 +103,21 @@ const Pb__Member *autopilot_failed_voter(struct replica *r)
 
 /* --- acting --- */
 
-static enum code commit_plan(struct replica *r, Pb__MemberPlan *plan, struct err *err)
+static enum code commit_plan(struct replica *r, Pb__MemberPlan *plan, const Pb__Author *author, struct err *err)
 {
 	Pb__Command command = PB__COMMAND__INIT;
 
 	plan->term = r->role.term;
 	command.kind_case = PB__COMMAND__KIND_MEMBER_PLAN;
 	command.member_plan = plan;
+	command.author = (Pb__Author *)author;
 	TRY(member_table_propose(r, &command, 0, NULL, err));
 	member_table_reload(r);
 	return CODE_OK;
 }
 
-enum code autopilot_plan(struct replica *r, struct policy_decision decision, const char *reason, struct err *err)
+enum code autopilot_plan(struct replica *r, struct policy_decision decision, const char *reason,
+			 const Pb__Author *author, struct err *err)
 {
 	Pb__MemberPlan plan = PB__MEMBER_PLAN__INIT;
 	enum code rc;
@@ -125,7 +128,7 @@ enum code autopilot_plan(struct replica *r, struct policy_decision decision, con
 	plan.to_spare = decision.out;
 	plan.rollback = decision.action == POLICY_ROLL_BACK;
 	r->autopilot->planning = true;
-	rc = commit_plan(r, &plan, err);
+	rc = commit_plan(r, &plan, author, err);
 	r->autopilot->planning = false;
 	TRY(rc);
 	log_info("Autopilot is reassigning a vote", KV("subsystem_name", "raft"),
@@ -139,7 +142,8 @@ static enum code remove_silent(struct replica *r, uint64_t id, struct err *err)
 	char name[LINK_NAME_MAX + 1];
 
 	snprintf(name, sizeof name, "%s", member_table_name(r, id));
-	TRY(member_changes_remove(r, name, clock_mono_ms() + CONFIRM_MS, err));
+	TRY(member_changes_remove(r, name, AUTHOR_CLUSTER("autopilot: the member does not respond"),
+				  clock_mono_ms() + CONFIRM_MS, err));
 	log_warn("Autopilot removed an unresponsive member; its authorities stay valid until you revoke them",
 		 KV("subsystem_name", "raft"), KV("member", name));
 	return CODE_OK;
@@ -169,6 +173,7 @@ static enum code act(struct replica *r, struct err *err)
 		[POLICY_FILL] = "the cluster has too few voters",
 	};
 	struct policy_decision decision;
+	char note[96];
 
 	if (decide(r).action == POLICY_NOTHING)
 		return CODE_OK;
@@ -180,7 +185,8 @@ static enum code act(struct replica *r, struct err *err)
 		return CODE_OK;
 	if (decision.action == POLICY_REMOVE)
 		return remove_silent(r, decision.out, err);
-	return autopilot_plan(r, decision, reasons[decision.action], err);
+	snprintf(note, sizeof note, "autopilot: %s", reasons[decision.action]);
+	return autopilot_plan(r, decision, reasons[decision.action], AUTHOR_CLUSTER(note), err);
 }
 
 /* The table keeps the zones, so that the zone of a member that is down is known to every leader. */
@@ -206,7 +212,7 @@ static enum code record_zones(struct replica *r, struct err *err)
 		zones[plan.n_zones++]->zone = arena_strdup(arena, zone);
 	}
 	pthread_mutex_unlock(&r->lock);
-	return plan.n_zones == 0 || !autopilot_is_active(r) ? CODE_OK : commit_plan(r, &plan, err);
+	return plan.n_zones == 0 || !autopilot_is_active(r) ? CODE_OK : commit_plan(r, &plan, NULL, err);
 }
 
 static void run(void *arg)

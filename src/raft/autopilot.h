@@ -32,8 +32,8 @@ void autopilot_status(struct replica *replica, struct arena *arena, struct autop
 
 /* Gives the vote of `name` to `successor` ("": the best candidate), and waits for the end of the swap. *chosen is the
  * successor's name. The leader cannot be replaced. From a task, on any member. */
-enum code autopilot_replace(struct replica *replica, const char *name, const char *successor, int64_t deadline_ms,
-			    struct arena *arena, const char **chosen, struct err *err);
+enum code autopilot_replace(struct replica *replica, const char *name, const char *successor, const Pb__Author *author,
+			    int64_t deadline_ms, struct arena *arena, const char **chosen, struct err *err);
 
 /* No new automatic change begins until then (Unix time); 0 resumes. From a task, on any member. */
 enum code autopilot_pause(struct replica *replica, int64_t until_ms, int64_t deadline_ms, struct err *err);

@@ -63,8 +63,10 @@ bool autopilot_leads(const struct replica *replica); /* and has committed an ent
 void autopilot_describe(struct replica *replica, struct policy_cluster *out);
 /* A voter that cannot replicate, as this node sees it; NULL if there is none. */
 const Pb__Member *autopilot_failed_voter(struct replica *replica);
-/* In a task of the leader: writes a decision that changes roles into the table. `reason` is for the log. */
-enum code autopilot_plan(struct replica *replica, struct policy_decision decision, const char *reason, struct err *err);
+/* In a task of the leader: writes a decision that changes roles into the table. `reason` is for the log, and
+ * `author` for the history. */
+enum code autopilot_plan(struct replica *replica, struct policy_decision decision, const char *reason,
+			 const Pb__Author *author, struct err *err);
 
 /* reconcile.c */
 void reconcile_start(struct replica *replica);

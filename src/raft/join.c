@@ -14,6 +14,7 @@
 #include "raft/link/join_token.h"
 #include "raft/member_table.h"
 #include "raft/peers.h"
+#include "store/author.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -192,6 +193,7 @@ enum code join_handle(struct replica *r, struct peer_rpc *rpc, struct err *err)
 	redeem.max_voters = autopilot_is_active(r) ? autopilot_leader_settings(r).voters : 0;
 	command.kind_case = PB__COMMAND__KIND_JOIN_REDEEM;
 	command.join_redeem = &redeem;
+	command.author = (Pb__Author *)AUTHOR_CLUSTER("joined with a cluster token");
 	rc = member_table_propose(r, &command, 0, &answer.id, err);
 	if (rc != CODE_OK)
 		return name_silent_members(r, rc, arena, err);

@@ -9,6 +9,7 @@
 #include "raft/member_changes.h"
 #include "raft/member_table.h"
 #include "raft/raft_call.h"
+#include "store/codec.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -19,12 +20,12 @@ static enum code execute(struct replica *r, enum peer_method method, const Pb__N
 {
 	switch (method) {
 	case METHOD_REPLACE:
-		return member_changes_replace(r, in->name, in->successor, deadline_ms, response, err);
+		return member_changes_replace(r, in->name, in->successor, in->author, deadline_ms, response, err);
 	case METHOD_REMOVE:
-		return member_changes_remove(r, in->name, deadline_ms, err);
+		return member_changes_remove(r, in->name, in->author, deadline_ms, err);
 	case METHOD_PROMOTE:
 	case METHOD_DEMOTE:
-		return member_changes_set_role(r, in->name, method == METHOD_DEMOTE, deadline_ms, err);
+		return member_changes_set_role(r, in->name, method == METHOD_DEMOTE, in->author, deadline_ms, err);
 	case METHOD_STEP_DOWN:
 		raft_loop_tick(r);
 		return core_step_down(r->core, err);
@@ -52,11 +53,15 @@ enum code leader_requests_handle(struct replica *r, struct peer_rpc *rpc, struct
 
 /* --- from a task of any loop --- */
 
+enum { AUTHOR_MAX = 2560 }; /* room for a SPIFFE ID of 2048 bytes and a note */
+
 struct leader_request {
 	enum peer_method method;
 	int64_t deadline_ms;
 	char name[LINK_NAME_MAX + 1];
 	char successor[LINK_NAME_MAX + 1]; /* METHOD_REPLACE: as requested, then as the leader has chosen */
+	uint8_t author[AUTHOR_MAX];        /* encoded, because the request can outlive its caller */
+	size_t author_len;
 };
 
 static enum code send_to_leader(struct replica *r, void *args, struct err *err)
@@ -71,6 +76,9 @@ static enum code send_to_leader(struct replica *r, void *args, struct err *err)
 		return err_because(err, CODE_UNAVAILABLE, REASON_NO_LEADER, "no leader");
 	message.name = request->name;
 	message.successor = request->successor;
+	if (request->author_len > 0)
+		message.author = message_unpack(&pb__author__descriptor,
+						(struct span){ request->author, request->author_len }, arena);
 	if (r->role.leader == r->id) {
 		TRY(execute(r, request->method, &message, request->deadline_ms, &chosen, err));
 	} else {
@@ -82,47 +90,55 @@ static enum code send_to_leader(struct replica *r, void *args, struct err *err)
 	return CODE_OK;
 }
 
-static enum code submit(struct replica *r, struct leader_request *request, const char *name, struct err *err)
+static enum code submit(struct replica *r, struct leader_request *request, const char *name, const Pb__Author *author,
+			struct err *err)
 {
 	TRY(replica_check_cluster(r, err));
 	snprintf(request->name, sizeof request->name, "%s", name);
+	if (author != NULL && protobuf_c_message_get_packed_size(&author->base) > sizeof request->author)
+		return err_set(err, CODE_INVALID_ARGUMENT, "the caller's SPIFFE ID is too long: nothing was changed");
+	if (author != NULL)
+		request->author_len = protobuf_c_message_pack(&author->base, request->author);
 	return raft_call_task(r, "run a cluster operation", send_to_leader, request, sizeof *request,
 			      request->deadline_ms, err);
 }
 
-enum code autopilot_replace(struct replica *r, const char *name, const char *successor, int64_t deadline_ms,
-			    struct arena *arena, const char **chosen, struct err *err)
+enum code autopilot_replace(struct replica *r, const char *name, const char *successor, const Pb__Author *author,
+			    int64_t deadline_ms, struct arena *arena, const char **chosen, struct err *err)
 {
 	struct leader_request request = { METHOD_REPLACE, deadline_ms };
 
 	TRY(autopilot_require(r, err)); /* an older leader would not understand the request */
 	snprintf(request.successor, sizeof request.successor, "%s", successor);
-	TRY(submit(r, &request, name, err));
+	TRY(submit(r, &request, name, author, err));
 	*chosen = arena_strdup(arena, request.successor);
 	return CODE_OK;
 }
 
-enum code replica_remove(struct replica *r, const char *name, int64_t deadline_ms, struct err *err)
+enum code replica_remove(struct replica *r, const char *name, const Pb__Author *author, int64_t deadline_ms,
+			 struct err *err)
 {
-	return submit(r, &(struct leader_request){ METHOD_REMOVE, deadline_ms }, name, err);
+	return submit(r, &(struct leader_request){ METHOD_REMOVE, deadline_ms }, name, author, err);
 }
 
-enum code replica_promote(struct replica *r, const char *name, int64_t deadline_ms, struct err *err)
+enum code replica_promote(struct replica *r, const char *name, const Pb__Author *author, int64_t deadline_ms,
+			  struct err *err)
 {
-	return submit(r, &(struct leader_request){ METHOD_PROMOTE, deadline_ms }, name, err);
+	return submit(r, &(struct leader_request){ METHOD_PROMOTE, deadline_ms }, name, author, err);
 }
 
-enum code replica_demote(struct replica *r, const char *name, int64_t deadline_ms, struct err *err)
+enum code replica_demote(struct replica *r, const char *name, const Pb__Author *author, int64_t deadline_ms,
+			 struct err *err)
 {
-	return submit(r, &(struct leader_request){ METHOD_DEMOTE, deadline_ms }, name, err);
+	return submit(r, &(struct leader_request){ METHOD_DEMOTE, deadline_ms }, name, author, err);
 }
 
 enum code replica_step_down(struct replica *r, int64_t deadline_ms, struct err *err)
 {
-	return submit(r, &(struct leader_request){ METHOD_STEP_DOWN, deadline_ms }, "", err);
+	return submit(r, &(struct leader_request){ METHOD_STEP_DOWN, deadline_ms }, "", NULL, err);
 }
 
 enum code replica_transfer(struct replica *r, const char *name, int64_t deadline_ms, struct err *err)
 {
-	return submit(r, &(struct leader_request){ METHOD_TRANSFER, deadline_ms }, name == NULL ? "" : name, err);
+	return submit(r, &(struct leader_request){ METHOD_TRANSFER, deadline_ms }, name == NULL ? "" : name, NULL, err);
 }

@@ -144,7 +144,8 @@ static enum code await(struct replica *r, const char *name, precondition *check,
 
 /* --- removal, promotion and demotion --- */
 
-static enum code commit_removal(struct replica *r, uint64_t id, const char *name, int64_t deadline_ms, struct err *err)
+static enum code commit_removal(struct replica *r, uint64_t id, const char *name, const Pb__Author *author,
+				int64_t deadline_ms, struct err *err)
 {
 	Pb__MemberRemove remove = PB__MEMBER_REMOVE__INIT;
 	Pb__Command command = PB__COMMAND__INIT;
@@ -153,6 +154,7 @@ static enum code commit_removal(struct replica *r, uint64_t id, const char *name
 	remove.id = id;
 	command.kind_case = PB__COMMAND__KIND_MEMBER_REMOVE;
 	command.member_remove = &remove;
+	command.author = (Pb__Author *)author;
 	TRY(member_table_propose(r, &command, 0, NULL, err));
 	for (int64_t end_ms = wait_until_ms(deadline_ms); clock_mono_ms() < end_ms;) {
 		core_status(r->core, &status);
@@ -176,7 +178,8 @@ static bool begin_taking_vote(struct replica *r, uint64_t id)
 	return true;
 }
 
-enum code member_changes_remove(struct replica *r, const char *name, int64_t deadline_ms, struct err *err)
+enum code member_changes_remove(struct replica *r, const char *name, const Pb__Author *author, int64_t deadline_ms,
+				struct err *err)
 {
 	const Pb__Member *member;
 	bool takes_vote;
@@ -187,7 +190,7 @@ enum code member_changes_remove(struct replica *r, const char *name, int64_t dea
 		return err_set(err, CODE_FAILED_PRECONDITION,
 			       "'%s' is the leader: transfer leadership first (`cluster transfer`)", name);
 	takes_vote = begin_taking_vote(r, member->id);
-	rc = commit_removal(r, member->id, name, deadline_ms, err);
+	rc = commit_removal(r, member->id, name, author, deadline_ms, err);
 	if (takes_vote)
 		r->taking_vote = false;
 	return rc;
@@ -231,8 +234,8 @@ static enum code await_role(struct replica *r, uint64_t id, const char *name, bo
 		       signer ? "signer" : "voter");
 }
 
-enum code member_changes_set_role(struct replica *r, const char *name, bool signer, int64_t deadline_ms,
-				  struct err *err)
+enum code member_changes_set_role(struct replica *r, const char *name, bool signer, const Pb__Author *author,
+				  int64_t deadline_ms, struct err *err)
 {
 	const Pb__Member *member = member_table_find(r, name);
 	Pb__MemberRole role = PB__MEMBER_ROLE__INIT;
@@ -254,6 +257,7 @@ enum code member_changes_set_role(struct replica *r, const char *name, bool sign
 	role.signer = signer;
 	command.kind_case = PB__COMMAND__KIND_MEMBER_ROLE;
 	command.member_role = &role;
+	command.author = (Pb__Author *)author;
 	takes_vote = signer && begin_taking_vote(r, role.id);
 	rc = member_table_propose(r, &command, 0, NULL, err);
 	if (rc == CODE_OK) {
@@ -347,8 +351,8 @@ static enum code choose_swap(struct replica *r, const Pb__Member *row, const cha
 }
 
 /* Commits the plan, unless an earlier attempt of the same request has. */
-static enum code begin_swap(struct replica *r, const char *name, const char *wanted, int64_t deadline_ms,
-			    struct policy_decision *swap, struct err *err)
+static enum code begin_swap(struct replica *r, const char *name, const char *wanted, const Pb__Author *author,
+			    int64_t deadline_ms, struct policy_decision *swap, struct err *err)
 {
 	int64_t until_ms = member_changes_patience_ms(deadline_ms);
 
@@ -368,7 +372,7 @@ static enum code begin_swap(struct replica *r, const char *name, const char *wan
 		}
 		rc = choose_swap(r, old, wanted, swap, &may_pass, err);
 		if (rc == CODE_OK)
-			return autopilot_plan(r, *swap, "cluster replace", err);
+			return autopilot_plan(r, *swap, "cluster replace", author, err);
 		if (!may_pass || clock_mono_ms() >= until_ms)
 			return rc;
 		if (task_sleep(POLL_MS) != CODE_OK)
@@ -376,15 +380,15 @@ static enum code begin_swap(struct replica *r, const char *name, const char *wan
 	}
 }
 
-enum code member_changes_replace(struct replica *r, const char *name, const char *successor, int64_t deadline_ms,
-				 struct buf *chosen, struct err *err)
+enum code member_changes_replace(struct replica *r, const char *name, const char *successor, const Pb__Author *author,
+				 int64_t deadline_ms, struct buf *chosen, struct err *err)
 {
 	struct policy_decision swap = { 0 };
 	char differs[512];
 
 	if (replica_differs(r, differs))
 		return err_set(err, CODE_FAILED_PRECONDITION, "%s", differs);
-	TRY(begin_swap(r, name, successor, deadline_ms, &swap, err));
+	TRY(begin_swap(r, name, successor, author, deadline_ms, &swap, err));
 	for (int64_t end_ms = wait_until_ms(deadline_ms); clock_mono_ms() < end_ms;) {
 		const Pb__Member *row = member_table_get(r, swap.in);
 

@@ -241,14 +241,18 @@ enum join_role { JOIN_AS_VOTER, JOIN_AS_SIGNER, JOIN_AS_SPARE };
 enum code replica_token(struct replica *replica, int64_t ttl_s, uint32_t uses, enum join_role role, int64_t deadline_ms,
 			struct arena *arena, const char **text, struct err *err);
 
-/* Removes a member, a dead one too; refuses what would lose the quorum, by name and remedy. From a task, on any member. */
-enum code replica_remove(struct replica *replica, const char *name, int64_t deadline_ms, struct err *err);
+/* Removes a member, a dead one too; refuses what would lose the quorum, by name and remedy. From a task, on any member.
+ * The history shows `author` for this change and for the following two. */
+enum code replica_remove(struct replica *replica, const char *name, const Pb__Author *author, int64_t deadline_ms,
+			 struct err *err);
 
 /* A signer becomes a voter, a voter a signer (which gets the log, serves and signs, and has no vote); what is so already is fine.
  * Refused by name and remedy: fewer than two voters would be left, or no quorum of them; the leader; one that cannot be reached
  * to be promoted. From a task, on any member. */
-enum code replica_promote(struct replica *replica, const char *name, int64_t deadline_ms, struct err *err);
-enum code replica_demote(struct replica *replica, const char *name, int64_t deadline_ms, struct err *err);
+enum code replica_promote(struct replica *replica, const char *name, const Pb__Author *author, int64_t deadline_ms,
+			  struct err *err);
+enum code replica_demote(struct replica *replica, const char *name, const Pb__Author *author, int64_t deadline_ms,
+			 struct err *err);
 
 /* Hands leadership to that voter (NULL: to the one that is furthest), waits for it. From a task, on any member. */
 enum code replica_transfer(struct replica *replica, const char *name, int64_t deadline_ms, struct err *err);

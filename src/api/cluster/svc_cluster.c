@@ -2,6 +2,7 @@
 /* Cluster: join tokens, removal, leadership (peers.md "Commands", "Metadata"). Any
  * member answers for the whole cluster. */
 #include "api/auth/auth.h"
+#include "api/call/author.h"
 #include "api/cluster/cluster_status.h"
 #include "api/cluster/strays.h"
 #include "api/handlers/svc.h"
@@ -122,18 +123,30 @@ static enum code await_removal(struct call *call, const char *name)
 
 static enum code transfer(struct call *call, const char *name, Pb__ClusterTransferred *out);
 
+/* The history has no values for members, so the name of the command serves as the note if the caller gave none. */
+static enum code author_of(struct call *call, const char *command, Pb__Author **out)
+{
+	TRY(call_author(call, 1, out));
+	if (*out != NULL && (*out)->note[0] == '\0')
+		(*out)->note = command;
+	return CODE_OK;
+}
+
 /* The leader refuses its own removal only after all other checks, so a removal that must fail causes no election. */
 static enum code remove_once(struct call *call, const char *name)
 {
 	Pb__ClusterTransferred transferred = PB__CLUSTER_TRANSFERRED__INIT;
-	enum code rc = replica_remove(call->server->replica, name, cluster_deadline_ms(call), call->err);
+	Pb__Author *author;
+	enum code rc;
 
+	TRY(call_author(call, 1, &author));
+	rc = replica_remove(call->server->replica, name, author, cluster_deadline_ms(call), call->err);
 	if (rc != CODE_FAILED_PRECONDITION || strstr(call->err->text, "' is the leader") == NULL)
 		return rc;
 	TRY(transfer(call, "", &transferred));
 	CALL_LOG(call, LOG_INFO, "Transferred leadership before removing the leader", KV("member", name),
 		 KV("leader", transferred.leader));
-	return replica_remove(call->server->replica, name, cluster_deadline_ms(call), call->err);
+	return replica_remove(call->server->replica, name, author, cluster_deadline_ms(call), call->err);
 }
 
 /* The other members can reject this node before their response arrives, so that rejection also means success.
@@ -226,13 +239,15 @@ static enum code change_role(struct call *call, const char *name, bool voter, Pb
 {
 	int64_t end_ms = clock_mono_ms() + BARRIER_MS;
 	int64_t retry_ms = clock_sooner(cluster_deadline_ms(call) - LAST_TRY_MS, BARRIER_MS);
+	Pb__Author *author;
 	enum code rc;
 
 	if (name[0] == '\0')
 		return err_set(call->err, CODE_INVALID_ARGUMENT, "a member name is required");
+	TRY(author_of(call, voter ? "cluster promote" : "cluster demote", &author));
 	do {
-		rc = (voter ? replica_promote : replica_demote)(call->server->replica, name, cluster_deadline_ms(call),
-								call->err);
+		rc = (voter ? replica_promote : replica_demote)(call->server->replica, name, author,
+								cluster_deadline_ms(call), call->err);
 	} while (try_again(call, rc, retry_ms));
 	TRY(explained(call, rc));
 	CALL_AUDIT_ADD(call, KV("member", name));
@@ -339,12 +354,14 @@ static enum code replace_once(struct call *call, const Pb__ClusterReplaceRequest
 {
 	Pb__ClusterTransferred ignored = PB__CLUSTER_TRANSFERRED__INIT;
 	struct replica_cluster cluster;
+	Pb__Author *author;
 
+	TRY(author_of(call, "cluster replace", &author));
 	TRY(replica_cluster(call->server->replica, call->arena, &cluster, call->err));
 	if (strcmp(cluster_leader_name(&cluster), in->name) == 0 && has_candidate(&cluster, in->successor))
 		TRY(transfer(call, "", &ignored));
-	return autopilot_replace(call->server->replica, in->name, in->successor, cluster_deadline_ms(call), call->arena,
-				 successor, call->err);
+	return autopilot_replace(call->server->replica, in->name, in->successor, author, cluster_deadline_ms(call),
+				 call->arena, successor, call->err);
 }
 
 enum code cluster_replace(struct call *call, const void *request, void *reply)
