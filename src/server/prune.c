@@ -4,6 +4,7 @@
 #include "server/prune.h"
 
 #include "base/clock.h"
+#include "base/fault.h"
 #include "base/log.h"
 #include "base/offload.h"
 #include "base/rand.h"
@@ -62,7 +63,7 @@ static void entries(void *arg)
 {
 	struct server *server = arg;
 
-	while (task_sleep(ENTRIES_EVERY_MS) == CODE_OK) {
+	while (task_sleep(fault_number("prune.entries_ms", ENTRIES_EVERY_MS)) == CODE_OK) {
 		Pb__EntryPrune what = PB__ENTRY_PRUNE__INIT;
 		Pb__Command command = PB__COMMAND__INIT;
 
