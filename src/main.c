@@ -262,6 +262,29 @@ static const struct command commands[] = {
 	  .description = "Checks whether one server is healthy, and exits with 0 if it is. For the health of the "
 			 "whole cluster, use `trefoil status -check`.",
 	  .examples = "healthcheck" },
+	{ "history", "Lists who changed what, and undoes changes", &cmd_history, .ours = true,
+	  .description = "Lists the changes to entries, federation, agents, roles, logins and members, newest first. "
+			 "A change is one command or one API call. To restore what a change has deleted, pass its "
+			 "number to `trefoil history undo`.",
+	  .examples = "history\n"
+		      "# Who deleted this identity?\n"
+		      "history -deleted -spiffeID spiffe://example.org/web\n"
+		      "history -since 2h -path /ns/payments/ -follow" },
+	{ "history diff", "Shows the net difference between two times", &cmd_history_diff, .ours = true,
+	  .description = "Shows how entries, federation and roles differ between two times. A change number includes "
+			 "that change in the period. The command fails if records of the period are missing.",
+	  .examples = "history diff -from 1h\n"
+		      "history diff -from 09:00 -to 12:30 -path /ns/payments/" },
+	{ "history show", "Shows each object of a change", &cmd_history_show, .ours = true,
+	  .description = "Shows who made a change, and the fields of each object before and after it.",
+	  .examples = "history show 12" },
+	{ "history undo", "Undoes a change, or all changes since a time", &cmd_history_undo, .ours = true,
+	  .description = "Restores entries, federation relationships and bundles as they were before a change. If "
+			 "somebody has changed one of them since, the command names it and changes nothing. An undo "
+			 "is a new change, which you can undo too.",
+	  .examples = "history undo 12\n"
+		      "# Preview the undo of what one caller has done since 17:00\n"
+		      "history undo -since 17:00 -caller spiffe://example.org/ci -dry-run" },
 	{ "import spire", "Imports the datastore and keys of a SPIRE server", &cmd_import_spire, .ours = true,
 	  .description = "Imports the datastore and keys of a SPIRE server, so that Trefoil can replace it. Run it "
 			 "on SPIRE's machine with SPIRE's configuration file. Stop SPIRE first, unless you pass "

@@ -132,12 +132,27 @@ enum code history_fetch_change(struct cli *cli, uint64_t number, const Pb__Histo
 	request.filter = &filter;
 	request.limit = 1;
 	TRY(history_fetch_changes(cli, &request, &found, err));
-	if (found->n_changes == 0 || found->changes[0]->number != number)
+	if (found->n_changes == 0 && !found->status->recording)
+		return err_set(err, CODE_NOT_FOUND,
+			       "change %" PRIu64 " is not in the history, and changes are not being recorded: %s",
+			       number, printable(found->status->reason));
+	if (found->n_changes == 0)
 		return err_set(err, CODE_NOT_FOUND,
 			       "change %" PRIu64 " is not in the history; `" NAME " history` lists the changes",
 			       number);
 	*out = found->changes[0];
 	return CODE_OK;
+}
+
+/* Reads the change last, so that it is marked as incomplete if records were pruned during the paging. */
+enum code history_fetch_whole_change(struct cli *cli, const Pb__HistoryFilter *filter, const Pb__HistoryChange **change,
+				     Pb__HistoryRecords **records, struct err *err)
+{
+	Pb__HistoryRecordsRequest request = PB__HISTORY_RECORDS_REQUEST__INIT;
+
+	request.filter = (Pb__HistoryFilter *)filter;
+	TRY(history_fetch_records(cli, &request, records, err));
+	return history_fetch_change(cli, filter->change, change, err);
 }
 
 enum code history_fetch_status(struct cli *cli, const Pb__HistoryStatus **out, struct err *err)

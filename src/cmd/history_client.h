@@ -20,11 +20,21 @@ const Pb__HistoryChange *history_change_of(const Pb__HistoryRecords *records, co
 
 /* One change with its counts. NOT_FOUND: it does not exist, it was pruned, or the caller's roles hide it. */
 enum code history_fetch_change(struct cli *cli, uint64_t number, const Pb__HistoryChange **out, struct err *err);
+/* The change filter->change, and those of its records that match the filter. */
+enum code history_fetch_whole_change(struct cli *cli, const Pb__HistoryFilter *filter, const Pb__HistoryChange **change,
+				     Pb__HistoryRecords **records, struct err *err);
 enum code history_fetch_status(struct cli *cli, const Pb__HistoryStatus **out, struct err *err);
 
 /* "deleted 412 entries, deleted 1 bundle", or "updated entry ID" for a single object. The text is not escaped. */
 const char *history_change_text(const Pb__HistoryChange *change, struct arena *arena);
 const char *history_kind_name(Pb__ObjectKind kind, size_t n);                   /* "entry" if n is 1, or "entries" */
 const char *history_action_name(Pb__ObjectKind kind, Pb__HistoryAction action); /* "deleted", "evicted" */
+
+/* The history only lists the changes of other kinds. */
+static inline bool history_can_undo(Pb__ObjectKind kind)
+{
+	return kind == PB__OBJECT_KIND__ENTRY || kind == PB__OBJECT_KIND__RELATIONSHIP ||
+	       kind == PB__OBJECT_KIND__BUNDLE;
+}
 
 #endif

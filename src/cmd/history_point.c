@@ -109,8 +109,12 @@ enum code history_point_resolve(struct cli *cli, const struct history_point *poi
 
 	if (point->kind == POINT_CHANGE) {
 		TRY(history_fetch_change(cli, (uint64_t)point->value, &change, err));
-		*out = (struct history_position){ .record = edge == PERIOD_START ? change->first_record - 1
-										 : change->last_record };
+		*out = (struct history_position){ .record = change->last_record, .anchor = change->last_record };
+		if (edge == PERIOD_START)
+			*out = (struct history_position){ .record = change->first_record - 1,
+							  .anchor = change->first_record };
+		if (edge == PERIOD_START && change->incomplete)
+			out->anchor = 0; /* the change began with a record that was pruned */
 		return CODE_OK;
 	}
 	if (time_ms > status->now_ms)
@@ -121,11 +125,6 @@ enum code history_point_resolve(struct cli *cli, const struct history_point *poi
 	return CODE_OK;
 }
 
-bool history_is_after(const Pb__HistoryRecord *record, struct history_position position)
-{
-	return record->time_ms >= position.time_ms && record->number > position.record;
-}
-
 enum code history_check_complete(const Pb__HistoryStatus *status, struct history_position position, struct arena *arena,
 				 struct err *err)
 {
@@ -133,11 +132,25 @@ enum code history_check_complete(const Pb__HistoryStatus *status, struct history
 		return err_set(err, CODE_FAILED_PRECONDITION, "changes are not being recorded: %s",
 			       printable(status->reason));
 	if (position.time_ms != 0 ? position.time_ms >= status->complete_from_ms
-				  : position.record + 1 >= status->complete_from_record)
+				  : position.anchor >= status->complete_from_record)
 		return CODE_OK;
 	return err_set(err, CODE_FAILED_PRECONDITION,
 		       "the history does not have all changes since that time; the earliest complete time is %s",
 		       history_time_exact(status->complete_from_ms, arena));
+}
+
+/* The last page's status also reveals records that were pruned between two pages. */
+enum code history_fetch_since(struct cli *cli, struct history_position position, const Pb__HistoryFilter *filter,
+			      Pb__HistoryRecords **out, struct err *err)
+{
+	Pb__HistoryRecordsRequest request = PB__HISTORY_RECORDS_REQUEST__INIT;
+	Pb__HistoryFilter since = *filter;
+
+	since.since_ms = position.time_ms;
+	request.filter = &since;
+	request.after = position.record;
+	TRY(history_fetch_records(cli, &request, out, err));
+	return history_check_complete((*out)->status, position, cli->arena, err);
 }
 
 /* --- printing --- */

@@ -8,7 +8,8 @@
 /* A point in the history, as the user writes it for -since, -from, -to and -at. */
 
 #define HISTORY_POINT_FORMS                                                                                            \
-	"a duration (2h, 7d), a local time (17:00, 2026-12-25, \"2026-12-25 17:00\"), an RFC 3339 time, or a change number"
+	"a duration (2h, 7d), a local time (17:00, 2026-12-25, 2026-12-25T17:00), an RFC 3339 time, "                  \
+	"or a change number"
 
 struct history_point {
 	enum { POINT_NONE, POINT_TIME, POINT_AGO, POINT_CHANGE } kind;
@@ -24,6 +25,7 @@ flag_set_fn history_point_set; /* for FLAG_VALUE */
 struct history_position {
 	int64_t time_ms; /* 0 if the point is a change */
 	uint64_t record; /* 0 if the point is a time */
+	uint64_t anchor; /* the adjacent record of that change; a pause of the recording lies before or after it */
 };
 
 /* A change number always includes that change: a period starts before the change, and ends after it. */
@@ -32,11 +34,13 @@ enum history_edge { PERIOD_START, PERIOD_END };
 /* A duration counts back from the cluster's time. Refuses a time in the future, and a change that does not exist. */
 enum code history_point_resolve(struct cli *cli, const struct history_point *point, enum history_edge edge,
 				const Pb__HistoryStatus *status, struct history_position *out, struct err *err);
-bool history_is_after(const Pb__HistoryRecord *record, struct history_position position);
 
 /* FAILED_PRECONDITION if a record after the position may be missing. The text names the earliest complete time. */
 enum code history_check_complete(const Pb__HistoryStatus *status, struct history_position position, struct arena *arena,
 				 struct err *err);
+/* All records after the position that match the filter. Fails like history_check_complete. */
+enum code history_fetch_since(struct cli *cli, struct history_position position, const Pb__HistoryFilter *filter,
+			      Pb__HistoryRecords **out, struct err *err);
 
 /* RFC 3339. For people: whole seconds in the local zone, like the times that they type. For JSON: UTC, milliseconds. */
 const char *history_time_local(int64_t unix_ms, struct arena *arena);

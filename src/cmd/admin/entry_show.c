@@ -2,6 +2,8 @@
 /* entry show, entry count: the same filter. */
 #include "cli/cli.h"
 #include "cli/print.h"
+#include "cli/terminal.h"
+#include "cmd/admin/entry_past.h"
 #include "cmd/admin/print_records.h"
 #include "cmd/admin/record_tables.h"
 #include "cmd/commands.h"
@@ -27,6 +29,7 @@ static const struct rpc count_rpc = { SERVICE "CountEntries", &pb__count_entries
 struct filter_options {
 	struct cli_flags cli;
 	const char *entry_id; /* of show */
+	struct history_point at; /* of show */
 	const char *parent_id, *spiffe_id, *hint, *match_selectors, *match_federates_with;
 	struct strings selectors, federates_with;
 	bool downstream;
@@ -185,18 +188,41 @@ static enum code fetch_one(struct cli *cli, const char *id, Pb__ListEntriesRespo
 	return CODE_OK;
 }
 
+/* Reads the history last, so that its records also cover the changes that were made during the listing. */
+static enum code fetch_past(struct cli *cli, const struct filter_options *o, Pb__ListEntriesResponse *all,
+			    struct err *err)
+{
+	Pb__ListEntriesRequest__Filter filter = PB__LIST_ENTRIES_REQUEST__FILTER__INIT;
+	struct history_position position;
+	enum code rc;
+
+	TRY(entry_past_position(cli, &o->at, &position, err));
+	if (o->entry_id[0] == '\0') {
+		TRY(make_filter(o, cli->arena, &filter, err));
+		TRY(fetch_all(cli, o, all, err));
+	} else if ((rc = fetch_one(cli, o->entry_id, all, err)) != CODE_OK && rc != CODE_NOT_FOUND) {
+		return rc;
+	}
+	TRY(entry_past_rewind(cli, position, &filter, o->entry_id, all, err));
+	if (o->entry_id[0] != '\0' && all->n_entries == 0)
+		return err_set(err, CODE_NOT_FOUND, "the history has no entry with the ID %s at that time",
+			       go_quoted(cli->arena, o->entry_id));
+	return CODE_OK;
+}
+
 static enum code run_show(struct cli *cli, const void *options, struct err *err)
 {
 	const struct filter_options *o = options;
 	Pb__ListEntriesResponse all = PB__LIST_ENTRIES_RESPONSE__INIT;
 
-	if (o->entry_id[0] != '\0') {
-		if (o->parent_id[0] != '\0' || o->spiffe_id[0] != '\0' || o->selectors.n > 0)
-			return err_set(err, CODE_INVALID_ARGUMENT, "the -entryID flag can't be combined with others");
+	if (o->entry_id[0] != '\0' && (o->parent_id[0] != '\0' || o->spiffe_id[0] != '\0' || o->selectors.n > 0))
+		return err_set(err, CODE_INVALID_ARGUMENT, "the -entryID flag can't be combined with others");
+	if (o->at.kind != POINT_NONE)
+		TRY(BUSY(CLI_WAITING, fetch_past(cli, o, &all, err)));
+	else if (o->entry_id[0] != '\0')
 		TRY(fetch_one(cli, o->entry_id, &all, err));
-	} else {
+	else
 		TRY(fetch_all(cli, o, &all, err));
-	}
 	sort_entries(&all);
 	if (cli_json(cli))
 		return cli_print_json(&all, err);
@@ -231,6 +257,12 @@ static const struct flag show_flags[] = {
 	CLI_TABLE_FLAGS(struct filter_options),
 	FILTER_FLAGS,
 	FLAG_STRING(struct filter_options, entry_id, "entryID", "", "Show only the entry with this ID"),
+	{ .name = "at",
+	  .type = FLAG_TYPE_VALUE,
+	  .offset = offsetof(struct filter_options, at),
+	  .set = history_point_set,
+	  .help = "Show the entries as they were at this time, or after this change: " HISTORY_POINT_FORMS,
+	  .ours = true },
 	FLAG_END,
 };
 static const struct flag count_flags[] = { CLI_FLAGS(struct filter_options), FILTER_FLAGS, FLAG_END };

@@ -1,0 +1,274 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* `history`: lists the changes, or follows them. Advice goes to standard error, so that pipes get only the table. */
+#include "base/gotext.h"
+#include "cli/client.h"
+#include "cli/interrupt.h"
+#include "cli/reach.h"
+#include "cli/table.h"
+#include "cmd/changes/history_options.h"
+#include "cmd/commands.h"
+#include "cmd/history_client.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <string.h>
+
+enum { DEFAULT_LIMIT = 30, POLL_MS = 500 };
+enum { FOLLOW_CALL_MS = 5000 }; /* replaces the default -timeout, so that a hung server does not delay the output */
+
+struct options {
+	struct cli_flags cli;
+	struct history_selection selection;
+	struct history_point since;
+	int64_t limit;
+	bool deleted, follow;
+};
+
+static void warn_unless_recording(const Pb__HistoryStatus *status)
+{
+	if (!status->recording)
+		terminal_say("Warning: changes are not being recorded: %s", printable(status->reason));
+}
+
+/* --- the list --- */
+
+static void print_table(const Pb__HistoryChanges *list, struct arena *arena)
+{
+	OWN_STRUCT(text_table) table = TABLE_NEW("CHANGE", "TIME", "BY", "WHAT", "NOTE");
+
+	for (size_t i = 0; i < list->n_changes; i++) {
+		const Pb__HistoryChange *change = list->changes[i];
+
+		table_cellf(table, "%" PRIu64, change->number);
+		table_cell(table, history_time_local(change->time_ms, arena));
+		table_cell(table, change->by);
+		table_cell(table, history_change_text(change, arena));
+		table_cell(table, change->note);
+	}
+	table_print(table, stdout);
+}
+
+static void print_json(const Pb__HistoryChanges *list, bool more, struct arena *arena)
+{
+	const Pb__HistoryStatus *status = list->status;
+	OWN_BUF changes = { 0 };
+
+	for (size_t i = 0; i < list->n_changes; i++) {
+		json_write(&changes, J_BEGIN_OBJECT(NULL));
+		history_change_json(&changes, list->changes[i], arena);
+		json_write(&changes, J_END_OBJECT);
+	}
+	print_object(
+		stdout, J_ARRAY("changes", J_FROM(&changes)), J_BOOL("more", more),
+		J_BOOL("recording", status->recording), J_OPT("reason", status->reason),
+		J_IF(status->recording, J_STR("complete_from", history_time_exact(status->complete_from_ms, arena))));
+}
+
+static void print_list(struct cli *cli, const Pb__HistoryChanges *list, bool more)
+{
+	const Pb__HistoryStatus *status = list->status;
+
+	if (cli_json(cli)) {
+		print_json(list, more, cli->arena);
+	} else if (list->n_changes > 0) {
+		print_table(list, cli->arena);
+		if (more)
+			terminal_say("\nThese are the latest %zu changes. Pass -limit 0 to list all.", list->n_changes);
+		terminal_say("\nTo inspect a change:             " NAME " history show CHANGE\n"
+			     "To undo a change:                " NAME " history undo CHANGE\n"
+			     "To undo it and all later ones:   " NAME " history undo -since CHANGE");
+	} else {
+		puts("No changes found");
+		if (status->recording)
+			terminal_say("The history is complete from %s.",
+				     history_time_local(status->complete_from_ms, cli->arena));
+	}
+	warn_unless_recording(status);
+}
+
+/* --- -follow --- */
+
+struct follower {
+	Pb__HistoryFilter filter;
+	uint64_t first_record;             /* of -since, or 0 */
+	uint64_t last_record, last_change; /* that a poll has covered */
+	int64_t polled_at_ms;
+	int widths[4]; /* of all columns but the last; they only grow, because earlier lines cannot move */
+	bool recording;
+};
+
+static void print_cells(struct follower *f, const char *const cells[5])
+{
+	for (size_t i = 0; i < 4; i++) {
+		const char *text = printable(cells[i]);
+
+		if ((int)strlen(text) > f->widths[i])
+			f->widths[i] = (int)strlen(text);
+		printf("%-*s  ", f->widths[i], text);
+	}
+	puts(cells[4][0] != '\0' ? printable(cells[4]) : "-");
+}
+
+static void print_line(struct cli *cli, struct follower *f, const Pb__HistoryChange *change, bool has_grown,
+		       struct arena *arena)
+{
+	const char *what = history_change_text(change, arena);
+	OWN_BUF members = { 0 };
+
+	if (cli_json(cli)) {
+		history_change_json(&members, change, arena);
+		print_object(stdout, J_FROM(&members));
+		return;
+	}
+	print_cells(f,
+		    (const char *const[]){ arena_printf(arena, "%" PRIu64, change->number),
+					   history_time_local(change->time_ms, arena), change->by,
+					   has_grown ? arena_printf(arena, "%s in all", what) : what, change->note });
+}
+
+/* Prints the changes oldest first, and moves the cursor behind them. */
+static enum code advance(struct cli *cli, struct follower *f, const Pb__HistoryChanges *list, struct arena *arena,
+			 struct err *err)
+{
+	uint64_t printed = f->last_change;
+
+	for (size_t i = list->n_changes; i-- > 0;) {
+		print_line(cli, f, list->changes[i], list->changes[i]->number <= printed, arena);
+		if (list->changes[i]->number > f->last_change)
+			f->last_change = list->changes[i]->number;
+	}
+	if (list->status->last_record > f->last_record) /* after a failover, the node may be behind */
+		f->last_record = list->status->last_record;
+	f->polled_at_ms = list->status->now_ms;
+	if (f->recording)
+		warn_unless_recording(list->status);
+	f->recording = list->status->recording;
+	if (fflush(stdout) != 0 || ferror(stdout) != 0)
+		return err_errno(err, CODE_INTERNAL, errno, "write", "/dev/stdout");
+	return CODE_OK;
+}
+
+/* A change that has grown since the last poll gets the counts of all its records. */
+static enum code add_earlier_records(struct cli *cli, const struct follower *f, Pb__HistoryChange **change,
+				     struct err *err)
+{
+	Pb__HistoryChangesRequest request = PB__HISTORY_CHANGES_REQUEST__INIT;
+	Pb__HistoryFilter filter = f->filter;
+	Pb__HistoryChanges *whole;
+
+	filter.change = (*change)->number;
+	request.filter = &filter;
+	request.after_record = f->first_record;
+	TRY(history_fetch_changes(cli, &request, &whole, err));
+	if (whole->n_changes > 0)
+		*change = whole->changes[0];
+	return CODE_OK;
+}
+
+static enum code fetch_news(struct cli *cli, struct follower *f, Pb__HistoryChanges **out, struct err *err)
+{
+	Pb__HistoryChangesRequest request = PB__HISTORY_CHANGES_REQUEST__INIT;
+	const Pb__HistoryStatus *status;
+
+	request.filter = &f->filter;
+	request.after_record = f->last_record;
+	TRY(history_fetch_changes(cli, &request, out, err));
+	status = (*out)->status;
+	if (status->last_record < f->last_record && status->complete_from_ms > f->polled_at_ms) {
+		terminal_say("Note: the cluster was rebuilt, and its history starts again");
+		f->first_record = f->last_record = f->last_change = 0;
+		return fetch_news(cli, f, out, err);
+	}
+	for (size_t i = 0; i < (*out)->n_changes; i++)
+		if ((*out)->changes[i]->number <= f->last_change)
+			TRY(add_earlier_records(cli, f, &(*out)->changes[i], err));
+	return CODE_OK;
+}
+
+static enum code follow(struct cli *cli, const Pb__HistoryChangesRequest *request, const Pb__HistoryChanges *first,
+			struct err *err)
+{
+	struct follower f = { *request->filter, request->after_record, .widths = { 6, 0, 24, 24 }, .recording = true };
+	struct reach *reach;
+	bool is_failing = false;
+
+	TRY(cli_reach(cli, &reach, err));
+	if (cli->flags->timeout_ns == CLI_TIMEOUT_NS)
+		reach_set_timeout(reach, FOLLOW_CALL_MS);
+	f.widths[1] = (int)strlen(history_time_local(first->status->now_ms, cli->arena));
+	if (!cli_json(cli))
+		print_cells(&f, (const char *const[]){ "CHANGE", "TIME", "BY", "WHAT", "NOTE" });
+	TRY(advance(cli, &f, first, cli->arena, err));
+	for (;;) {
+		OWN_STRUCT(arena) arena = arena_new();
+		Pb__HistoryChanges *news;
+		enum code rc;
+
+		interrupt_sleep(POLL_MS);
+		cli->replies = arena;
+		rc = fetch_news(cli, &f, &news, err);
+		cli->replies = NULL;
+		if (rc == CODE_PERMISSION_DENIED || rc == CODE_UNAUTHENTICATED)
+			return rc;
+		if (rc != CODE_OK && !is_failing)
+			terminal_say("Warning: %s; trying again", err->text);
+		if (rc == CODE_OK && is_failing)
+			terminal_say("A server answers again.");
+		is_failing = rc != CODE_OK;
+		if (is_failing)
+			client_close(TAKE(cli->client));
+		else
+			TRY(advance(cli, &f, news, arena, err));
+	}
+}
+
+/* --- the command --- */
+
+static enum code run(struct cli *cli, const void *options, struct err *err)
+{
+	const struct options *o = options;
+	Pb__HistoryChangesRequest request = PB__HISTORY_CHANGES_REQUEST__INIT;
+	struct history_position since = { 0 };
+	const Pb__HistoryStatus *status;
+	Pb__HistoryChanges *list;
+	Pb__HistoryFilter filter;
+	bool more;
+
+	if (cli->rest.argc > 0)
+		return err_set(err, CODE_INVALID_ARGUMENT,
+			       "unexpected argument %s; the subcommands are show, diff and undo",
+			       go_quoted(cli->arena, cli->rest.argv[0]));
+	if (o->limit < 0 || o->limit >= UINT32_MAX)
+		return err_set(err, CODE_INVALID_ARGUMENT, "-limit must be a number of changes, or 0 for all");
+	TRY(history_selection_filter(&o->selection, cli->arena, &filter, err));
+	if (o->since.kind != POINT_NONE) {
+		TRY(history_fetch_status(cli, &status, err));
+		TRY(history_point_resolve(cli, &o->since, PERIOD_START, status, &since, err));
+	}
+	filter.since_ms = since.time_ms;
+	filter.only_deletions = o->deleted;
+	request.filter = &filter;
+	request.after_record = since.record;
+	request.limit = o->limit > 0 ? (uint32_t)o->limit + 1 : 0;
+	TRY(BUSY(CLI_WAITING, history_fetch_changes(cli, &request, &list, err)));
+	more = o->limit > 0 && list->n_changes > (size_t)o->limit;
+	if (more)
+		list->n_changes = (size_t)o->limit;
+	if (o->follow)
+		return follow(cli, &request, list, err);
+	print_list(cli, list, more);
+	return CODE_OK;
+}
+
+static const struct flag flags[] = {
+	CLI_FLAGS(struct options),
+	HISTORY_OBJECT_FLAGS(struct options),
+	HISTORY_CALLER_FLAG(struct options),
+	FLAG_VALUE(struct options, since, "since", history_point_set, "Start of the period: " HISTORY_POINT_FORMS),
+	FLAG_BOOL(struct options, deleted, "deleted", "Only deletions"),
+	FLAG_INT(struct options, limit, "limit", DEFAULT_LIMIT, "List at most this many changes, or with 0 all"),
+	FLAG_BOOL(struct options, follow, "follow", "List the oldest change first, and keep printing new changes"),
+	FLAG_END,
+};
+
+const struct cli_command cmd_history = { { "history", flags }, sizeof(struct options), run, .words = true };

@@ -1,0 +1,226 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The server only compares an object with its last record. A foreign write between two records is found here. */
+#include "cmd/changes/undo_plan.h"
+
+#include "base/string_list.h"
+#include "cmd/history_client.h"
+#include "cmd/history_net.h"
+#include "cmd/history_point.h"
+#include "store/codec.h"
+
+#include "agent.pb-c.h"
+
+#include <inttypes.h>
+#include <string.h>
+
+#define TOKEN_AGENT "/spire/agent/join_token/"
+
+enum { AGENT_PAGE = 1000 };
+
+static const struct rpc agents_rpc = { "/spire.api.server.agent.v1.Agent/ListAgents",
+				       &pb__list_agents_response__descriptor };
+
+struct undo {
+	struct cli *cli;
+	struct plan *plan;
+	struct object_histories objects;
+	int64_t now_s;
+
+	const char **agents; /* the sorted paths of the join token agents; read for the first alias */
+	size_t n_agents;
+	bool has_agents, agents_denied;
+};
+
+/* --- what is left out --- */
+
+/* The entry that a join token brings with it, and that an eviction deletes (store/apply_agent.c). */
+static bool is_token_alias(const Pb__ObjectValue *value, struct arena *arena)
+{
+	const Pb__Entry *entry = value != NULL ? value->entry : NULL;
+
+	return entry != NULL && entry->parent_id != NULL && entry->n_selectors == 1 &&
+	       strncmp(entry->parent_id->path, TOKEN_AGENT, strlen(TOKEN_AGENT)) == 0 &&
+	       strcmp(entry->selectors[0]->type, "spiffe_id") == 0 &&
+	       strcmp(entry->selectors[0]->value, spiffe_id_text(entry->parent_id, arena)) == 0;
+}
+
+static enum code fetch_token_agents(struct undo *u, struct err *err)
+{
+	Pb__ListAgentsRequest request = PB__LIST_AGENTS_REQUEST__INIT;
+	Pb__ListAgentsRequest__Filter filter = PB__LIST_AGENTS_REQUEST__FILTER__INIT;
+	Pb__AgentMask only_id = PB__AGENT_MASK__INIT;
+	Pb__ListAgentsResponse *page;
+
+	u->has_agents = true;
+	filter.by_attestation_type = "join_token";
+	request.filter = &filter;
+	request.output_mask = &only_id;
+	request.page_size = AGENT_PAGE;
+	do {
+		enum code rc = cli_call(u->cli, &agents_rpc, &request, &page, err);
+
+		u->agents_denied = rc == CODE_PERMISSION_DENIED;
+		if (rc != CODE_OK)
+			return u->agents_denied ? CODE_OK : err_wrap(err, rc, "cannot list the agents");
+		for (size_t i = 0; i < page->n_agents; i++) {
+			u->agents = arena_grow(u->plan->arena, u->agents, u->n_agents, sizeof *u->agents);
+			u->agents[u->n_agents++] = page->agents[i]->id != NULL ? page->agents[i]->id->path : "";
+		}
+		request.page_token = page->next_page_token;
+	} while (request.page_token[0] != '\0');
+	strings_sort(u->agents, u->n_agents);
+	return CODE_OK;
+}
+
+/* An alias belongs to its token or agent. But the workloads of an attested agent need the alias to get their SVIDs. */
+static enum code why_skip_alias(struct undo *u, const struct plan_step *step, const char **why, struct err *err)
+{
+	const Pb__Entry *alias = (step->after != NULL ? step->after : step->before)->entry;
+	const char *name = spiffe_id_text(alias->spiffe_id, u->plan->arena);
+
+	if (step->after == NULL) {
+		*why = arena_printf(
+			u->plan->arena,
+			"it is the alias %s of a join token; to remove it, evict the agent or delete the entry", name);
+		return CODE_OK;
+	}
+	if (!u->has_agents)
+		TRY(fetch_token_agents(u, err));
+	if (u->agents_denied)
+		*why = arena_printf(u->plan->arena,
+				    "it is the alias %s of a join token, and you may not check its agent; ask an "
+				    "administrator to repeat this undo",
+				    name);
+	else if (!strings_sorted_have(u->agents, u->n_agents, alias->parent_id->path))
+		*why = arena_printf(
+			u->plan->arena,
+			"it is the alias %s of a join token whose agent is not attested; create a new token "
+			"with `" NAME " agent token`",
+			name);
+	return CODE_OK;
+}
+
+static enum code add_step(struct undo *u, const struct object_history *object, struct err *err)
+{
+	struct arena *arena = u->plan->arena;
+	struct plan_step step = { object->kind, object->name, object->last->after, object->first->before,
+				  object->last->after_digest };
+	const Pb__Entry *entry = step.after != NULL ? step.after->entry : NULL;
+
+	if (step.after != NULL)
+		step.record = object->first->number;
+	if (entry != NULL && entry->expires_at != 0 && entry->expires_at <= u->now_s)
+		step.problem =
+			arena_printf(arena, "it expired at %s",
+				     history_time_local(entry->expires_at > 0 ? entry->expires_at * 1000 : 0, arena));
+	else if (is_token_alias(step.after != NULL ? step.after : step.before, arena))
+		TRY(why_skip_alias(u, &step, &step.problem, err));
+	step.state = step.problem != NULL ? STEP_SKIPPED : STEP_PENDING;
+	plan_add(u->plan, step);
+	return CODE_OK;
+}
+
+/* --- conflicts --- */
+
+static bool is_changed(const struct plan_step *step)
+{
+	return step->state == STEP_PROBLEM && step->cause == PB__WRITE_PROBLEM__CAUSE__CHANGED;
+}
+
+/* Returns whether a step was skipped, which can affect the other steps. */
+static bool classify(struct undo *u)
+{
+	bool skipped = false;
+
+	for (struct plan_step *step = u->plan->steps; step < u->plan->steps + u->plan->n; step++) {
+		if (step->state == STEP_PENDING &&
+		    history_has_gap(history_of_object(&u->objects, step->kind, step->name)))
+			plan_set_problem(step, PB__WRITE_PROBLEM__CAUSE__CHANGED, "", "it was also changed by others");
+		if (is_changed(step) && step->kind == PB__OBJECT_KIND__ENTRY && history_is_registrar_entry(step->name))
+			step->problem = "the Kubernetes registrar manages it";
+		else if (step->state != STEP_PROBLEM || step->cause != PB__WRITE_PROBLEM__CAUSE__SIMILAR)
+			continue;
+		step->state = STEP_SKIPPED;
+		skipped = true;
+	}
+	return skipped;
+}
+
+/* The newest of the records in `all` that is not one of `own`, and comes after the first of those. */
+static const Pb__HistoryRecord *newest_foreign(const struct object_history *own, const struct object_history *all)
+{
+	size_t n_own = own->n_records;
+
+	for (size_t i = all != NULL ? all->n_records : 0; i-- > 0 && all->records[i]->number > own->first->number;) {
+		while (own->records[n_own - 1]->number > all->records[i]->number)
+			n_own--;
+		if (own->records[n_own - 1]->number != all->records[i]->number)
+			return all->records[i];
+	}
+	return NULL;
+}
+
+static const char *conflict_text(const struct object_history *own, const struct object_history *all,
+				 const Pb__HistoryRecords *later, struct arena *arena)
+{
+	const Pb__HistoryRecord *foreign = newest_foreign(own, all);
+
+	if (foreign != NULL)
+		return arena_printf(arena, "it was %s %s in change %" PRIu64 " by %s",
+				    history_action_name(foreign->kind, foreign->action),
+				    foreign->number > own->last->number ? "later" : "in between", foreign->change,
+				    history_change_of(later, foreign)->by);
+	if (own->kind == PB__OBJECT_KIND__BUNDLE)
+		return "it has changed since, probably by a refresh from its bundle endpoint";
+	return "it has changed since, and the history does not show by whom";
+}
+
+static enum code explain_conflicts(struct undo *u, struct err *err)
+{
+	Pb__HistoryRecordsRequest request = PB__HISTORY_RECORDS_REQUEST__INIT;
+	Pb__HistoryFilter filter = PB__HISTORY_FILTER__INIT;
+	struct plan_step *end = u->plan->steps + u->plan->n;
+	struct object_histories all;
+	Pb__HistoryRecords *later;
+	size_t n = 0;
+
+	for (const struct plan_step *step = u->plan->steps; step < end; step++) {
+		uint64_t first = history_of_object(&u->objects, step->kind, step->name)->first->number;
+
+		if (!is_changed(step))
+			continue;
+		request.after = n == 0 || first < request.after ? first : request.after;
+		filter.name = n++ == 0 ? step->name : "";
+	}
+	if (n == 0)
+		return CODE_OK;
+	request.filter = &filter;
+	TRY(history_fetch_records(u->cli, &request, &later, err));
+	all = history_by_object(later, u->plan->arena);
+	for (struct plan_step *step = u->plan->steps; step < end; step++)
+		if (is_changed(step))
+			step->problem =
+				conflict_text(history_of_object(&u->objects, step->kind, step->name),
+					      history_of_object(&all, step->kind, step->name), later, u->plan->arena);
+	return CODE_OK;
+}
+
+enum code undo_plan(struct cli *cli, const Pb__HistoryRecords *records, struct plan *plan, struct err *err)
+{
+	struct undo u = { cli, plan, history_by_object(records, plan->arena), records->status->now_ms / 1000 };
+
+	for (const struct object_history *object = u.objects.items; object < u.objects.items + u.objects.n; object++) {
+		if (!history_can_undo(object->kind))
+			continue;
+		if (history_cancels_out(object))
+			plan->unchanged++;
+		else
+			TRY(add_step(&u, object, err));
+	}
+	if (plan->n == 0)
+		return CODE_OK;
+	do
+		TRY(plan_check(cli, plan, err));
+	while (classify(&u));
+	return explain_conflicts(&u, err);
+}
