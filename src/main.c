@@ -57,6 +57,13 @@ static const struct command commands[] = {
 	{ "agent validate", "Checks an agent's configuration file", .of_agent = true, .ours = true,
 	  .description = "Checks an agent's configuration file. The same as `trefoil-agent validate`.",
 	  .examples = "agent validate -config /etc/trefoil/agent.conf" },
+	{ "apply", "Makes entries and federation match a set of files", &cmd_apply, .ours = true,
+	  .description = "Creates and updates entries and federation relationships so that they match the files, and "
+			 "with -prune deletes the set's other entries. A plan of up to 1 MiB is written completely or "
+			 "not at all. The command asks first if standard input is a terminal.",
+	  .examples = "apply -f identities/ -set payments\n"
+		      "# In a CI job\n"
+		      "apply -f identities/ -set payments -prune -yes -note 'commit 4f2a9c1'" },
 	{ "bench", "Measures a server's throughput and latency", &cmd_bench, .ours = true,
 	  .description = "Measures the throughput and latency of a Trefoil or SPIRE server. The command sends "
 			 "requests as fast as the server answers, so it slows down other clients. It deletes the "
@@ -176,6 +183,11 @@ static const struct command commands[] = {
 	  .description = "Shows what each task of the server is doing and for how long, and the state of its "
 			 "external plugins. Use it to diagnose a server that hangs.",
 	  .examples = "debug tasks" },
+	{ "diff", "Shows what apply would change", &cmd_diff, .ours = true,
+	  .description = "Compares entries and federation relationships with the files, and changes nothing. It exits "
+			 "with 0 if they are equal, with 3 if they differ, and with 1 if `trefoil apply` would be "
+			 "refused.",
+	  .examples = "diff -f identities/ -set payments -prune" },
 	{ "doctor", "Checks a cluster against the production checklist", &cmd_doctor, .ours = true,
 	  .description = "Checks a running cluster against the production checklist, and prints a remedy for each "
 			 "finding. It can also write a support bundle, which contains no secrets.",
@@ -552,11 +564,11 @@ static const struct term exit_codes[] = {
 	  "Failure, including a wrong flag or an unknown subcommand. The reason is on standard error. As in SPIRE, "
 	  "the commands that SPIRE also has exit with 1 after a timeout, even though the change may have been "
 	  "applied." },
-	{ "2", "Outcome unknown: a `cluster` command, `login revoke` or `snapshot restore` may or may not "
-	       "have made its change. The"
-	       "message says how to check." },
-	{ "3", "With `status -check` or `cluster status -check`: the health is degraded. With `doctor -check`: there "
-	       "is a warning, or a check could not be made." },
+	{ "2",
+	  "Outcome unknown: `apply`, `history undo`, a `cluster` command, `login revoke` or `snapshot restore` may "
+	  "or may not have made its change. The message says what to do." },
+	{ "3", "With `diff`: there are differences. With `status -check` or `cluster status -check`: the health is "
+	       "degraded. With `doctor -check`: there is a warning, or a check could not be made." },
 	{ "4", "With `status -check` or `cluster status -check`: the cluster has no quorum. With `doctor -check`: a "
 	       "check failed." },
 	{ "127", "The command is missing or unknown." },

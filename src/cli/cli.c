@@ -99,6 +99,13 @@ int cli_main(const struct cli_command *command, int argc, char **argv)
 	advice = cli.reach == NULL || flags_are_spires() ? NULL : reach_advice(cli.reach, arena);
 	reach_free(cli.reach);
 	written = flush(&broken);
+	/* An error without a text only reports a result in the exit code, as `diff` does. */
+	if (rc != CODE_OK && cli.exit_code != 0 && err.text[0] == '\0') {
+		if (written == CODE_OK)
+			return cli.exit_code;
+		cli.exit_code = 0;
+		rc = CODE_OK;
+	}
 	if (rc == CODE_OK && written != CODE_OK)
 		err = broken;
 	if (rc != CODE_OK || written != CODE_OK)

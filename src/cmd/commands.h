@@ -9,6 +9,7 @@
 extern const struct cli_command cmd_agent_ban, cmd_agent_count, cmd_agent_evict, cmd_agent_list, cmd_agent_purge,
 	cmd_agent_show;
 extern const struct cli_command cmd_agent_token;
+extern const struct cli_command cmd_apply, cmd_diff;
 extern const struct cli_command cmd_bench;
 extern const struct cli_command cmd_ca_list, cmd_ca_rotate;
 extern const struct cli_command cmd_console, cmd_doctor;

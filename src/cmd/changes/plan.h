@@ -87,11 +87,15 @@ void plan_print_json(FILE *out, const struct plan *plan, struct buf *members);
 
 /* Lists the steps with a problem on standard error. FAILED_PRECONDITION if there is one. */
 enum code plan_refuse_problems(const struct plan *plan, struct err *err);
-/* Prints the summary and asks for a "yes", if standard input is a terminal, `yes` is false and a step is pending. */
+/* Whether plan_confirm asks: standard input is a terminal, `yes` is false, and a step is pending. */
+bool plan_asks(const struct plan *plan, bool yes);
+/* If so, prints the summary on standard error and asks for a "yes". CANCELLED for any other answer. */
 enum code plan_confirm(const struct plan *plan, bool yes, struct err *err);
 
 /* --- the server --- */
 
+/* Sets `planned_at`; call it before the plan's first read. UNIMPLEMENTED: the server has no CompareAndSet. */
+enum code plan_begin(struct cli *cli, struct plan *plan, struct err *err);
 /* Sorts the plan and checks it with dry runs, which can turn a pending step into STEP_UNCHANGED or STEP_PROBLEM.
  * A problem is no error. UNIMPLEMENTED: the server has no CompareAndSet. */
 enum code plan_check(struct cli *cli, struct plan *plan, struct err *err);

@@ -163,11 +163,16 @@ void plan_print_skipped(const struct plan *plan)
 	list_problems(plan, STEP_SKIPPED, "Skipped: ");
 }
 
+bool plan_asks(const struct plan *plan, bool yes)
+{
+	return !yes && isatty(STDIN_FILENO) && plan_count(plan, STEP_PENDING) > 0;
+}
+
 enum code plan_confirm(const struct plan *plan, bool yes, struct err *err)
 {
 	const char *parts = "";
 
-	if (yes || !isatty(STDIN_FILENO) || plan_count(plan, STEP_PENDING) == 0)
+	if (!plan_asks(plan, yes))
 		return CODE_OK;
 	if (plan->parts > 1)
 		parts = arena_printf(plan->arena, " It is written in %zu parts, and only each part is atomic.",

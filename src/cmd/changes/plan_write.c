@@ -19,6 +19,7 @@
 enum {
 	PART_BYTES = LIMIT_COMMAND - (16 << 10), /* the server adds the caller, the note and the request ID */
 	WRITE_OVERHEAD = 4,                      /* its tag and length in the request */
+	WRITE_MIN = 16,                          /* a request may have 65,536 writes */
 	PAGE = 500,
 	EXIT_UNKNOWN_OUTCOME = 2,
 };
@@ -43,8 +44,9 @@ static Pb__ObjectWrite write_of(const struct plan_step *step)
 static size_t write_size(const struct plan_step *step)
 {
 	Pb__ObjectWrite write = write_of(step);
+	size_t size = protobuf_c_message_get_packed_size(&write.base) + WRITE_OVERHEAD;
 
-	return protobuf_c_message_get_packed_size(&write.base) + WRITE_OVERHEAD;
+	return size > WRITE_MIN ? size : WRITE_MIN;
 }
 
 struct part {
@@ -81,6 +83,17 @@ static Pb__CompareAndSetRequest *request_of(const struct plan *plan, struct part
 		request->planned_at = plan->planned_at;
 	}
 	return request;
+}
+
+enum code plan_begin(struct cli *cli, struct plan *plan, struct err *err)
+{
+	Pb__CompareAndSetRequest request = PB__COMPARE_AND_SET_REQUEST__INIT;
+	Pb__CompareAndSetResult *result;
+
+	request.dry_run = true;
+	TRY(cli_call(cli, &compare_rpc, &request, &result, err));
+	plan->planned_at = result->revision;
+	return CODE_OK;
 }
 
 /* --- checking --- */
@@ -137,7 +150,8 @@ static void omit_new_bundles(const struct check *c, struct part part, Pb__Object
 		if (step == NULL || plan_action(step) != PLAN_CREATE)
 			copy->federates_with[copy->n_federates_with++] = entry->federates_with[i];
 	}
-	write->value = object_value(PB__OBJECT_KIND__ENTRY, copy, arena);
+	if (copy->n_federates_with < entry->n_federates_with)
+		write->value = object_value(PB__OBJECT_KIND__ENTRY, copy, arena);
 }
 
 static bool federates_with(const Pb__ObjectValue *value, const char *td)
@@ -151,7 +165,7 @@ static bool federates_with(const Pb__ObjectValue *value, const char *td)
 static void bundle_in_use(const struct check *c, struct plan_step *step, const char *entry_id)
 {
 	plan_set_problem(step, PB__WRITE_PROBLEM__CAUSE__BUNDLE_IN_USE, arena_strdup(c->plan->arena, entry_id),
-			 arena_printf(c->plan->arena, "entry %s federates with this trust domain", entry_id));
+			 arena_printf(c->plan->arena, "entry '%s' federates with this trust domain", entry_id));
 }
 
 /* A problem names only one entry that uses the bundle, so this function reads all of them. */
@@ -211,9 +225,13 @@ static enum code check_part(const struct check *c, struct part part, struct err 
 	for (size_t i = 0; i < part.n; i++)
 		omit_new_bundles(c, part, request->writes[i], arena);
 	TRY(cli_call(c->cli, &compare_rpc, request, &result, err));
-	for (size_t i = 0; i < result->n_unchanged; i++)
-		if (result->unchanged[i] < part.n)
-			part.steps[result->unchanged[i]].step->state = STEP_UNCHANGED;
+	for (size_t i = 0; i < result->n_unchanged; i++) {
+		size_t index = result->unchanged[i];
+
+		/* An entry may differ only by an omitted bundle. */
+		if (index < part.n && request->writes[index]->value == part.steps[index].step->after)
+			part.steps[index].step->state = STEP_UNCHANGED;
+	}
 	for (size_t i = 0; i < result->n_problems; i++)
 		if (result->problems[i]->index < part.n)
 			TRY(note_problem(c, part, result->problems[i], err));
@@ -245,7 +263,7 @@ static void check_between_parts(const struct check *c)
 			    (step->before == NULL || !entries_are_similar(step->before->entry, step->after->entry)))
 				plan_set_problem(step, PB__WRITE_PROBLEM__CAUSE__SIMILAR, first->name,
 						 arena_printf(c->plan->arena,
-							      "entry %s has the same SPIFFE ID, parent and selectors",
+							      "entry '%s' has the same SPIFFE ID, parent and selectors",
 							      first->name));
 		}
 	}

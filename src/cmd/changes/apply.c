@@ -1,0 +1,322 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* diff and apply: both make and check the same plan, and apply writes it. */
+#include "base/clock.h"
+#include "base/fault.h"
+#include "base/gotext.h"
+#include "cli/terminal.h"
+#include "cmd/changes/apply_plan.h"
+#include "cmd/changes/batch_write.h"
+#include "cmd/commands.h"
+#include "cmd/input/entry_set.h"
+
+#include "bundle.pb-c.h"
+#include "cluster.pb-c.h"
+
+enum {
+	EXIT_DIFFERS = 3,
+	FREE_DELETIONS = 10, /* -prune may delete this many objects, or this part of them, without -allowDelete */
+	FREE_PART = 5,
+	PLAN_AGE_MAX_MS = 30 * 60 * 1000, /* the cluster remembers the last write to a set for an hour */
+};
+
+static const struct rpc bundle_rpc = { "/spire.api.server.bundle.v1.Bundle/GetBundle", &pb__bundle__descriptor };
+static const struct rpc status_rpc = { "/" NAME ".cluster.v1.Cluster/Status", &pb__cluster_status__descriptor };
+
+struct apply_options {
+	struct cli_flags cli;
+	struct strings paths;
+	const char *set;
+	struct apply_rules rules;
+	int64_t allow_delete;
+	bool yes;
+};
+
+struct job {
+	struct cli *cli;
+	const struct apply_options *o;
+	bool writes; /* apply, not diff */
+	const char *td;
+	enum { SERVER_ATOMIC, SERVER_BATCHES, SERVER_READ_ONLY } server;
+	struct desired desired;
+	struct plan plan;
+	struct apply_counts counts;
+	int64_t planned_ms;
+};
+
+/* --- making the plan --- */
+
+static enum code check_flags(const struct job *job, struct err *err)
+{
+	const struct apply_options *o = job->o;
+
+	/* The shell turns `-f *.yaml` into such words, and -prune would delete the entries of the ignored files. */
+	if (job->cli->rest.argc > 0)
+		return err_set(err, CODE_INVALID_ARGUMENT,
+			       "unexpected argument %s; put -f before each file, or name their folder",
+			       go_quoted(job->cli->arena, job->cli->rest.argv[0]));
+	if (o->paths.n == 0)
+		return err_set(err, CODE_INVALID_ARGUMENT, "-f is required: a file, a folder, or - for standard input");
+	if (o->set[0] == '\0')
+		return err_set(err, CODE_INVALID_ARGUMENT,
+			       "-set is required: a name of your choice for the entries that these files own");
+	if (o->allow_delete < 0)
+		return err_set(err, CODE_INVALID_ARGUMENT, "-allowDelete must not be negative");
+	if (o->allow_delete > 0 && !o->rules.prune && !o->rules.prune_federation)
+		return err_set(err, CODE_INVALID_ARGUMENT, "-allowDelete needs -prune or -pruneFederation");
+	return set_check_name(o->set, err);
+}
+
+static enum code read_trust_domain(struct job *job, struct err *err)
+{
+	Pb__GetBundleRequest request = PB__GET_BUNDLE_REQUEST__INIT;
+	Pb__BundleMask only_name = PB__BUNDLE_MASK__INIT;
+	Pb__Bundle *bundle;
+
+	request.output_mask = &only_name;
+	TRY(cli_call(job->cli, &bundle_rpc, &request, &bundle, err));
+	job->td = bundle->trust_domain;
+	return CODE_OK;
+}
+
+static enum code read_files(struct job *job, struct err *err)
+{
+	const struct apply_options *o = job->o;
+	const struct desired_input input = { o->paths, o->set, job->td, o->rules.prune || o->rules.prune_federation };
+	enum code rc = BUSY("Reading the files", desired_read(&input, job->cli->arena, &job->desired, err));
+
+	desired_print_messages(&job->desired);
+	TRY(rc);
+	if (input.prune && job->desired.n_entries + job->desired.n_relationships == 0 && o->allow_delete == 0)
+		return err_set(err, CODE_FAILED_PRECONDITION,
+			       "the files define nothing, so pruning would delete everything. If you want that, pass "
+			       "-allowDelete with the number of objects");
+	return CODE_OK;
+}
+
+static enum code refuse_adopt(const struct job *job, const char *why, struct err *err)
+{
+	if (!job->o->rules.adopt)
+		return CODE_OK;
+	return err_set(
+		err, CODE_FAILED_PRECONDITION,
+		"-adopt needs atomic changes, but %s. Upgrade to Trefoil 0.3.0 on all nodes, or delete the similar "
+		"entries yourself; nothing was changed",
+		why);
+}
+
+static enum code probe_server(struct job *job, struct apply_rules *rules, struct err *err)
+{
+	Pb__ClusterStatusRequest request = PB__CLUSTER_STATUS_REQUEST__INIT;
+	enum code rc = plan_begin(job->cli, &job->plan, err);
+	Pb__ClusterStatus *status;
+
+	if (rc == CODE_PERMISSION_DENIED && !job->writes) {
+		job->server = SERVER_READ_ONLY;
+		return CODE_OK;
+	}
+	if (rc != CODE_UNIMPLEMENTED)
+		return rc;
+	job->server = SERVER_BATCHES;
+	rules->is_spire = cli_call(job->cli, &status_rpc, &request, &status, err) == CODE_UNIMPLEMENTED;
+	return refuse_adopt(job, "this server does not support them", err);
+}
+
+static void add_remedies(struct job *job)
+{
+	struct plan *plan = &job->plan;
+
+	for (struct plan_step *step = plan->steps; step < plan->steps + plan->n; step++) {
+		if (step->state != STEP_PROBLEM || step->cause != PB__WRITE_PROBLEM__CAUSE__NO_BUNDLE)
+			continue;
+		step->problem = arena_printf(
+			plan->arena, "%s. %s", step->problem,
+			apply_find_relationship(&job->desired, step->other) != NULL
+				? "Add the first bundle to the relationship, or apply the relationship alone and wait "
+				  "until the server has fetched the bundle"
+				: "Add a relationship with a first bundle, or run `" NAME " bundle set`");
+	}
+}
+
+static enum code make_plan(struct job *job, struct err *err)
+{
+	struct apply_rules rules = job->o->rules;
+	struct cli *cli = job->cli;
+
+	TRY(check_flags(job, err));
+	TRY(read_trust_domain(job, err));
+	TRY(read_files(job, err));
+	job->plan = (struct plan){ .arena = cli->arena, .set = job->o->set };
+	job->planned_ms = clock_boot_ms();
+	TRY(probe_server(job, &rules, err));
+	TRY(BUSY("Comparing with the server", apply_plan(cli, &job->desired, &rules, &job->plan, &job->counts, err)));
+	if (job->server == SERVER_ATOMIC)
+		TRY(plan_check(cli, &job->plan, err));
+	else if (job->server == SERVER_BATCHES)
+		TRY(apply_check_bundles(cli, job->td, &job->plan, err));
+	add_remedies(job);
+	return CODE_OK;
+}
+
+/* --- refusing it --- */
+
+static bool is_mass_deletion(struct prune_count count)
+{
+	return (count.pruned > 0 && count.in_files == 0) ||
+	       (count.pruned > FREE_DELETIONS && count.pruned * FREE_PART > count.stored);
+}
+
+static enum code refuse_mass_deletion(const struct job *job, struct err *err)
+{
+	const struct prune_count entries = job->counts.entries, relationships = job->counts.relationships;
+	size_t all = entries.pruned + relationships.pruned;
+	const char *what;
+
+	if (all <= (uint64_t)job->o->allow_delete)
+		return CODE_OK;
+	if (is_mass_deletion(entries))
+		what = arena_printf(job->cli->arena, "-prune would delete %zu of %zu entries in the set '%s'",
+				    entries.pruned, entries.stored, job->o->set);
+	else if (is_mass_deletion(relationships))
+		what = arena_printf(job->cli->arena, "-pruneFederation would delete %zu of %zu relationships",
+				    relationships.pruned, relationships.stored);
+	else
+		return CODE_OK;
+	return err_set(err, CODE_FAILED_PRECONDITION,
+		       "%s; nothing was changed. Check that no file is missing. To delete them, pass -allowDelete %zu",
+		       what, all);
+}
+
+static enum code refuse(const struct job *job, struct err *err)
+{
+	plan_print_skipped(&job->plan);
+	TRY(plan_refuse_problems(&job->plan, err));
+	return refuse_mass_deletion(job, err);
+}
+
+/* --- the commands --- */
+
+static void print_json_plan(const struct job *job, enum code rc, const struct err *err)
+{
+	OWN_BUF members = { 0 };
+
+	json_write(&members, J_STR("set", job->o->set),
+		   J_IF(job->writes, J_BOOL("atomic", job->server == SERVER_ATOMIC && job->plan.parts <= 1)),
+		   J_IF(rc != CODE_OK, J_STR("error", err->text)));
+	plan_print_json(stdout, &job->plan, &members);
+}
+
+static enum code run_diff(struct cli *cli, const void *options, struct err *err)
+{
+	struct job job = { cli, options, false };
+	const struct plan *plan = &job.plan;
+	size_t unchanged, steps;
+	enum code rc;
+
+	TRY(make_plan(&job, err));
+	unchanged = plan->unchanged + plan_count(plan, STEP_UNCHANGED);
+	steps = plan_count(plan, STEP_PENDING) + plan_count(plan, STEP_PROBLEM);
+	if (!cli_json(cli)) {
+		plan_print(stdout, plan);
+		printf("%s%s, unchanged %zu\n", steps > 0 ? "Plan: " : "No differences",
+		       steps > 0 ? plan_summary(plan) : "", unchanged);
+	}
+	rc = refuse(&job, err);
+	if (cli_json(cli))
+		print_json_plan(&job, rc, err);
+	if (rc != CODE_OK || steps == 0)
+		return rc;
+	if (job.server == SERVER_READ_ONLY)
+		terminal_say("Warning: the server has not checked this plan, because you may only read");
+	cli->exit_code = EXIT_DIFFERS;
+	return err_set(err, CODE_FAILED_PRECONDITION, "%s", ""); /* without a text, it only sets the exit code */
+}
+
+static enum code confirm(const struct job *job, struct err *err)
+{
+	TRY(plan_confirm(&job->plan, job->o->yes, err));
+	if (clock_boot_ms() - job->planned_ms >= fault_number("plan.max_age_ms", PLAN_AGE_MAX_MS))
+		return err_set(err, CODE_ABORTED,
+			       "the plan is older than %d minutes; nothing was changed. Run the command again",
+			       PLAN_AGE_MAX_MS / 60000);
+	return CODE_OK;
+}
+
+static enum code write_in_batches(struct job *job, const char *why, struct err *err)
+{
+	job->server = SERVER_BATCHES;
+	job->plan.parts = 0;
+	terminal_say("Warning: this apply is not atomic, because %s. A failure can leave a part of the plan written, "
+		     "and concurrent changes are overwritten",
+		     why);
+	TRY(confirm(job, err));
+	return batch_write(job->cli, &job->plan, err);
+}
+
+static enum code write_plan(struct job *job, struct err *err)
+{
+	static const char older_member[] = "a member of the cluster runs an older version";
+	enum code rc;
+
+	if (plan_count(&job->plan, STEP_PENDING) == 0)
+		return CODE_OK;
+	if (job->server == SERVER_BATCHES)
+		return write_in_batches(job, "the server does not support atomic changes", err);
+	TRY(confirm(job, err));
+	rc = plan_write(job->cli, &job->plan, err);
+	/* Only a real write tells that a member is too old. After a failover, that member may answer itself. */
+	if ((rc != CODE_FAILED_PRECONDITION && rc != CODE_UNIMPLEMENTED) || job->cli->exit_code != 0 ||
+	    plan_count(&job->plan, STEP_WRITTEN) > 0)
+		return rc;
+	terminal_say("Warning: %s", cli_reason(err));
+	TRY(refuse_adopt(job, older_member, err));
+	return write_in_batches(job, older_member, err);
+}
+
+static enum code run_apply(struct cli *cli, const void *options, struct err *err)
+{
+	struct job job = { cli, options, true };
+	enum code rc;
+
+	TRY(make_plan(&job, err));
+	if (!cli_json(cli))
+		plan_print(stdout, &job.plan);
+	if (plan_asks(&job.plan, job.o->yes) && (cli_json(cli) || terminal_width(stdout) == 0))
+		plan_print(stderr, &job.plan); /* nobody should confirm a plan that went elsewhere */
+	rc = refuse(&job, err);
+	if (rc == CODE_OK)
+		rc = write_plan(&job, err);
+	if (cli_json(cli))
+		print_json_plan(&job, rc, err);
+	else if (rc == CODE_OK)
+		plan_print_result(stdout, &job.plan);
+	return rc;
+}
+
+#define PLAN_FLAGS                                                                                                     \
+	FLAG_STRINGS(                                                                                                  \
+		struct apply_options, paths, "f",                                                                      \
+		"File or folder with entries and federation relationships, or - for standard input (repeatable)"),     \
+		FLAG_STRING(struct apply_options, set, "set", "",                                                      \
+			    "Name of the set that owns the entries. Their IDs begin with set.NAME."),                  \
+		FLAG_BOOL(struct apply_options, rules.prune, "prune",                                                  \
+			  "Delete the entries of the set that are not in the files"),                                  \
+		FLAG_BOOL(struct apply_options, rules.prune_federation, "pruneFederation",                             \
+			  "Delete all federation relationships that are not in the files"),                            \
+		FLAG_INT(struct apply_options, allow_delete, "allowDelete", 0,                                         \
+			 "Allow pruning to delete up to this many objects. Required for more than 10 that are also "   \
+			 "more than a fifth, and if the files have none"),                                             \
+		FLAG_BOOL(struct apply_options, rules.adopt, "adopt",                                                  \
+			  "Replace an entry that has the same SPIFFE ID, parent and selectors under another ID")
+
+static const struct flag diff_flags[] = { CLI_FLAGS(struct apply_options), PLAN_FLAGS, FLAG_END };
+static const struct flag apply_flags[] = {
+	CLI_CHANGE_FLAGS(struct apply_options),
+	PLAN_FLAGS,
+	FLAG_BOOL(struct apply_options, yes, "yes", "Do not ask for confirmation on a terminal"),
+	FLAG_END,
+};
+
+const struct cli_command cmd_diff = { { "diff", diff_flags }, sizeof(struct apply_options), run_diff, .words = true };
+const struct cli_command cmd_apply = {
+	{ "apply", apply_flags }, sizeof(struct apply_options), run_apply, .words = true
+};

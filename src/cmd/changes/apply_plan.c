@@ -1,0 +1,410 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The server's entries are read page by page, and only those that the plan needs are kept. The pages are no snapshot.
+ * That is safe, because each write names the content that it expects. */
+#include "cmd/changes/apply_plan.h"
+
+#include "base/clock.h"
+#include "base/gotime.h"
+#include "base/string_list.h"
+#include "cli/client.h"
+#include "cli/terminal.h"
+#include "cmd/changes/plan_order.h"
+#include "cmd/input/entry_set.h"
+#include "grpc/metadata.h"
+#include "store/codec.h"
+#include "store/object.h"
+
+#include "bundle.pb-c.h"
+#include "entry.pb-c.h"
+#include "trustdomain.pb-c.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+enum { PAGE = 500 };
+
+#define SPIRE "/spire.api.server."
+static const struct rpc entries_rpc = { SPIRE "entry.v1.Entry/ListEntries", &pb__list_entries_response__descriptor };
+static const struct rpc bundles_rpc = { SPIRE "bundle.v1.Bundle/ListFederatedBundles",
+					&pb__list_federated_bundles_response__descriptor };
+static const struct rpc relationships_rpc = { SPIRE "trustdomain.v1.TrustDomain/ListFederationRelationships",
+					      &pb__list_federation_relationships_response__descriptor };
+
+static enum code confirmed_read(struct cli *cli, const struct rpc *rpc, const char *what, const void *request,
+				void *reply, struct arena *arena, struct err *err)
+{
+	enum code rc;
+
+	cli->said_stale = true; /* the error below replaces the warning */
+	cli->replies = arena;
+	rc = cli_call(cli, rpc, request, reply, err);
+	cli->replies = NULL;
+	if (rc != CODE_OK)
+		return err_wrap(err, rc, "cannot list the %s", what);
+	if (client_trailer(cli->client, TRAILER_STALE) != NULL)
+		return err_set(err, CODE_UNAVAILABLE,
+			       "the server has no contact with the leader, so its %s may be outdated. Check `" NAME
+			       " status`, or use another node",
+			       what);
+	return CODE_OK;
+}
+
+static const char *place_text(struct desired_place place, struct arena *arena)
+{
+	return arena_printf(arena, "%s:%zu", place.file, place.line);
+}
+
+static bool same_content(Pb__ObjectKind kind, const void *a, const void *b, struct arena *scratch)
+{
+	return object_digests_equal(object_digest(object_value(kind, a, scratch), scratch),
+				    object_digest(object_value(kind, b, scratch), scratch));
+}
+
+static struct plan_step step_of(Pb__ObjectKind kind, const char *name, const void *before, const void *after,
+				struct arena *arena)
+{
+	return (struct plan_step){ kind, name, object_value(kind, before, arena), object_value(kind, after, arena) };
+}
+
+/* --- entries --- */
+
+/* What the server has for an entry of the files. */
+struct match {
+	bool exists;
+	const Pb__Entry *differing; /* the stored entry, unless it is equal */
+};
+
+/* A stored entry that the files do not name. */
+struct extra_entry {
+	const Pb__Entry *entry;
+	bool pruned;
+	const struct desired_entry *similar; /* or NULL */
+};
+
+struct comparison {
+	const struct desired *desired;
+	const struct apply_rules *rules;
+	struct plan *plan;
+	struct prune_count *count;
+	struct match *matches;        /* one for each desired entry */
+	struct similar_index similar; /* of the desired entries; built on first use */
+	struct extra_entry *extras;   /* only those that are pruned or similar */
+	size_t n_extras;
+	bool saw_attributes;
+};
+
+static const struct desired_entry *similar_in_files(struct comparison *c, const Pb__Entry *entry)
+{
+	if (c->similar.n < c->desired->n_entries) {
+		for (size_t i = 0; i < c->desired->n_entries; i++)
+			similar_add(&c->similar, c->desired->entries[i].entry, &c->desired->entries[i], c->plan->arena);
+		similar_sort(&c->similar);
+	}
+	return similar_find(&c->similar, entry, 0);
+}
+
+static void compare_stored(struct comparison *c, const Pb__Entry *entry, struct arena *scratch)
+{
+	bool owned = set_entry_name(c->plan->set, entry->id) != NULL;
+	const struct desired_entry *wanted = owned ? desired_find(c->desired, entry->id) : NULL;
+	struct arena *arena = c->plan->arena;
+	struct extra_entry extra;
+
+	c->count->stored += owned;
+	c->saw_attributes |= entry->additional_attributes != NULL;
+	if (wanted != NULL) {
+		struct match *match = &c->matches[wanted - c->desired->entries];
+
+		match->exists = true;
+		if (!same_content(PB__OBJECT_KIND__ENTRY, entry, wanted->entry, scratch))
+			match->differing = message_copy(entry, arena);
+		return;
+	}
+	extra = (struct extra_entry){ .pruned = owned && c->rules->prune, .similar = similar_in_files(c, entry) };
+	if (!extra.pruned && extra.similar == NULL)
+		return;
+	extra.entry = message_copy(entry, arena);
+	c->extras = arena_grow(arena, c->extras, c->n_extras, sizeof *c->extras);
+	c->extras[c->n_extras++] = extra;
+}
+
+static enum code read_entries(struct cli *cli, struct comparison *c, struct err *err)
+{
+	Pb__ListEntriesRequest request = PB__LIST_ENTRIES_REQUEST__INIT;
+	size_t read = 0;
+
+	request.page_size = PAGE;
+	do {
+		OWN_STRUCT(arena) scratch = arena_new();
+		Pb__ListEntriesResponse *page;
+
+		TRY(confirmed_read(cli, &entries_rpc, "entries", &request, &page, scratch, err));
+		for (size_t i = 0; i < page->n_entries; i++)
+			compare_stored(c, page->entries[i], scratch);
+		read += page->n_entries;
+		if (page->n_entries == PAGE)
+			terminal_progress("Comparing with the server: %zu entries read", read);
+		request.page_token = arena_strdup(cli->arena, page->next_page_token);
+	} while (request.page_token[0] != '\0');
+	return CODE_OK;
+}
+
+/* SPIRE has no call that tells its version. If no stored entry has attributes, the server probably drops them, and a
+ * write for them alone would be repeated on every run. */
+static void ignore_dropped_attributes(struct comparison *c)
+{
+	size_t n = 0;
+
+	for (size_t i = 0; i < c->desired->n_entries; i++) {
+		Pb__Entry known = *c->desired->entries[i].entry;
+
+		if (known.additional_attributes == NULL ||
+		    protobuf_c_message_get_packed_size(&known.additional_attributes->base) == 0)
+			continue;
+		n++;
+		known.additional_attributes = NULL;
+		if (c->matches[i].differing != NULL &&
+		    same_content(PB__OBJECT_KIND__ENTRY, c->matches[i].differing, &known, c->plan->arena))
+			c->matches[i].differing = NULL;
+	}
+	if (n > 0)
+		terminal_say(
+			"Warning: %zu %s additional_attributes, which SPIRE 1.13 does not store. They are sent, but "
+			"not compared",
+			n, cli_plural(n, "entry has", "entries have"));
+}
+
+static const char *conflict_text(const struct comparison *c, const Pb__Entry *similar)
+{
+	struct arena *arena = c->plan->arena;
+	const char *set = set_of_id(similar->id, arena), *remedy = "Pass -adopt to replace it";
+
+	if (set != NULL && strcmp(set, c->plan->set) == 0)
+		remedy = "If you renamed the entry, pass -prune or -adopt";
+	else if (set != NULL)
+		remedy = arena_printf(arena, "Pass -adopt to take it from the set '%s'", set);
+	return arena_printf(arena, "entry '%s' has the same SPIFFE ID, parent and selectors. %s", similar->id, remedy);
+}
+
+static bool has_expired(const Pb__Entry *entry, int64_t now_s)
+{
+	return entry->expires_at != 0 && entry->expires_at <= now_s;
+}
+
+/* Whether the plan gives the entry a new SPIFFE ID, parent or selectors, which no other entry may have. */
+static bool takes_new_place(const struct comparison *c, const struct desired_entry *wanted, int64_t now_s)
+{
+	const struct match *match = &c->matches[wanted - c->desired->entries];
+
+	if (!match->exists)
+		return !has_expired(wanted->entry, now_s);
+	return match->differing != NULL && !entries_are_similar(match->differing, wanted->entry);
+}
+
+/* Adds the deletions, and sets conflicts[i] to an entry that is in the way of the desired entry i. */
+static void plan_extra_entries(struct comparison *c, int64_t now_s, const Pb__Entry **conflicts)
+{
+	for (const struct extra_entry *s = c->extras; s < c->extras + c->n_extras; s++) {
+		bool in_the_way = s->similar != NULL && takes_new_place(c, s->similar, now_s);
+
+		if (s->pruned || (in_the_way && c->rules->adopt))
+			plan_add(c->plan,
+				 step_of(PB__OBJECT_KIND__ENTRY, s->entry->id, s->entry, NULL, c->plan->arena));
+		else if (in_the_way)
+			conflicts[s->similar - c->desired->entries] = s->entry;
+		c->count->pruned += s->pruned && !in_the_way;
+	}
+}
+
+static void plan_entries(struct comparison *c)
+{
+	struct arena *arena = c->plan->arena;
+	const Pb__Entry **conflicts = arena_zalloc(arena, c->desired->n_entries * sizeof *conflicts);
+	int64_t now_s = clock_wall_s();
+	char when[GO_TIME_MAX];
+
+	plan_extra_entries(c, now_s, conflicts);
+	for (size_t i = 0; i < c->desired->n_entries; i++) {
+		const struct desired_entry *wanted = &c->desired->entries[i];
+		const struct match *match = &c->matches[i];
+		struct plan_step step;
+
+		if (match->exists && match->differing == NULL) {
+			c->plan->unchanged++;
+			continue;
+		}
+		step = step_of(PB__OBJECT_KIND__ENTRY, wanted->entry->id, match->differing, wanted->entry, arena);
+		step.place = place_text(wanted->place, arena);
+		if (conflicts[i] != NULL) {
+			plan_set_problem(&step, PB__WRITE_PROBLEM__CAUSE__SIMILAR, conflicts[i]->id,
+					 conflict_text(c, conflicts[i]));
+		} else if (!match->exists && has_expired(wanted->entry, now_s)) {
+			/* The server would delete it again. */
+			step.state = STEP_SKIPPED;
+			step.problem = arena_printf(arena, "it expired at %s",
+						    go_time_rfc3339(wanted->entry->expires_at, when));
+		}
+		plan_add(c->plan, step);
+	}
+}
+
+/* --- federation --- */
+
+/* The sorted trust domains that have a federated bundle. */
+static enum code read_bundle_names(struct cli *cli, struct strings *out, struct err *err)
+{
+	Pb__ListFederatedBundlesRequest request = PB__LIST_FEDERATED_BUNDLES_REQUEST__INIT;
+	Pb__BundleMask only_name = PB__BUNDLE_MASK__INIT;
+	Pb__ListFederatedBundlesResponse *page;
+
+	request.output_mask = &only_name;
+	request.page_size = PAGE;
+	do {
+		TRY(confirmed_read(cli, &bundles_rpc, "federated bundles", &request, &page, cli->arena, err));
+		for (size_t i = 0; i < page->n_bundles; i++) {
+			out->items = arena_grow(cli->arena, out->items, out->n, sizeof *out->items);
+			out->items[out->n++] = page->bundles[i]->trust_domain;
+		}
+		request.page_token = page->next_page_token;
+	} while (request.page_token[0] != '\0');
+	strings_sort(out->items, out->n);
+	return CODE_OK;
+}
+
+/* A stored bundle may have been fetched since, so the file's bundle never replaces it. */
+static enum code plan_first_bundles(struct cli *cli, const struct desired *desired, struct plan *plan, struct err *err)
+{
+	struct strings stored = { 0 };
+	bool listed = false;
+
+	for (size_t i = 0; i < desired->n_relationships; i++) {
+		const struct desired_relationship *wanted = &desired->relationships[i];
+		const char *td = wanted->relationship->trust_domain;
+		struct plan_step step;
+
+		if (wanted->first_bundle == NULL)
+			continue;
+		if (!listed)
+			TRY(read_bundle_names(cli, &stored, err));
+		listed = true;
+		if (strings_sorted_have(stored.items, stored.n, td))
+			continue;
+		step = step_of(PB__OBJECT_KIND__BUNDLE, td, NULL, wanted->first_bundle, plan->arena);
+		step.place = place_text(wanted->place, plan->arena);
+		plan_add(plan, step);
+	}
+	return CODE_OK;
+}
+
+static int by_trust_domain(const void *td, const void *item)
+{
+	return strcmp(td, ((const struct desired_relationship *)item)->relationship->trust_domain);
+}
+
+const struct desired_relationship *apply_find_relationship(const struct desired *desired, const char *td)
+{
+	if (desired->n_relationships == 0)
+		return NULL;
+	return bsearch(td, desired->relationships, desired->n_relationships, sizeof *desired->relationships,
+		       by_trust_domain);
+}
+
+/* The API does not list the relationships of the configuration file, so they are never touched. */
+static enum code plan_relationships(struct cli *cli, const struct desired *desired, bool prune, struct plan *plan,
+				    struct prune_count *count, struct err *err)
+{
+	const Pb__ObjectKind kind = PB__OBJECT_KIND__RELATIONSHIP;
+	Pb__ListFederationRelationshipsRequest request = PB__LIST_FEDERATION_RELATIONSHIPS_REQUEST__INIT;
+	Pb__FederationRelationshipMask mask = PB__FEDERATION_RELATIONSHIP_MASK__INIT;
+	const void **stored = arena_zalloc(plan->arena, desired->n_relationships * sizeof *stored);
+	Pb__ListFederationRelationshipsResponse *page;
+
+	mask.bundle_endpoint_url = mask.bundle_endpoint_profile = true;
+	request.output_mask = &mask;
+	request.page_size = PAGE;
+	do {
+		TRY(confirmed_read(cli, &relationships_rpc, "federation relationships", &request, &page, plan->arena,
+				   err));
+		for (size_t i = 0; i < page->n_federation_relationships; i++) {
+			const Pb__FederationRelationship *one = page->federation_relationships[i];
+			const struct desired_relationship *wanted = apply_find_relationship(desired, one->trust_domain);
+
+			count->stored++;
+			if (wanted != NULL) {
+				stored[wanted - desired->relationships] = one;
+			} else if (prune) {
+				plan_add(plan, step_of(kind, one->trust_domain, one, NULL, plan->arena));
+				count->pruned++;
+			}
+		}
+		request.page_token = page->next_page_token;
+	} while (request.page_token[0] != '\0');
+	for (size_t i = 0; i < desired->n_relationships; i++) {
+		const Pb__FederationRelationship *wanted = desired->relationships[i].relationship;
+		struct plan_step step = step_of(kind, wanted->trust_domain, stored[i], wanted, plan->arena);
+
+		step.place = place_text(desired->relationships[i].place, plan->arena);
+		if (same_content(kind, stored[i], wanted, plan->arena))
+			plan->unchanged++;
+		else
+			plan_add(plan, step);
+	}
+	return CODE_OK;
+}
+
+enum code apply_plan(struct cli *cli, const struct desired *desired, const struct apply_rules *rules, struct plan *plan,
+		     struct apply_counts *counts, struct err *err)
+{
+	struct comparison c = { desired, rules, plan, &counts->entries };
+
+	*counts = (struct apply_counts){ .entries.in_files = desired->n_entries,
+					 .relationships.in_files = desired->n_relationships };
+	/* A caller whose role covers only one kind of object may not list the other. */
+	if (desired->n_entries > 0 || rules->prune) {
+		c.matches = arena_zalloc(plan->arena, desired->n_entries * sizeof *c.matches);
+		TRY(read_entries(cli, &c, err));
+		if (rules->is_spire && !c.saw_attributes)
+			ignore_dropped_attributes(&c);
+		plan_entries(&c);
+	}
+	if (desired->n_relationships > 0 || rules->prune_federation) {
+		TRY(plan_first_bundles(cli, desired, plan, err));
+		TRY(plan_relationships(cli, desired, rules->prune_federation, plan, &counts->relationships, err));
+	}
+	plan_sort(plan);
+	return CODE_OK;
+}
+
+static const Pb__Entry *pending_entry(const struct plan_step *step)
+{
+	return step->state == STEP_PENDING ? object_message(PB__OBJECT_KIND__ENTRY, step->after) : NULL;
+}
+
+enum code apply_check_bundles(struct cli *cli, const char *own_td, struct plan *plan, struct err *err)
+{
+	struct plan_step *end = plan->steps + plan->n;
+	struct strings known = { 0 };
+	bool needed = false;
+
+	for (const struct plan_step *step = plan->steps; step < end; step++)
+		needed |= pending_entry(step) != NULL && pending_entry(step)->n_federates_with > 0;
+	if (!needed)
+		return CODE_OK;
+	TRY(read_bundle_names(cli, &known, err));
+	for (const struct plan_step *step = plan->steps; step < end; step++)
+		if (step->kind == PB__OBJECT_KIND__BUNDLE) {
+			known.items = arena_grow(cli->arena, known.items, known.n, sizeof *known.items);
+			known.items[known.n++] = step->name;
+		}
+	strings_sort(known.items, known.n);
+	for (struct plan_step *step = plan->steps; step < end; step++)
+		for (size_t i = 0; pending_entry(step) != NULL && i < step->after->entry->n_federates_with; i++) {
+			const char *td = step->after->entry->federates_with[i];
+
+			if (strcmp(td, own_td) != 0 && !strings_sorted_have(known.items, known.n, td))
+				plan_set_problem(
+					step, PB__WRITE_PROBLEM__CAUSE__NO_BUNDLE, td,
+					arena_printf(plan->arena, "it federates with '%s', which has no bundle", td));
+		}
+	return CODE_OK;
+}
