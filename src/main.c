@@ -421,10 +421,11 @@ static const struct command commands[] = {
 	  .description = "Prints a manual page. PAGE is `commands` for trefoil(1), `configuration` for "
 			 "trefoil.conf(5), or `markdown` for the command reference in Markdown.",
 	  .examples = "manual configuration | man -l -" },
-	{ "reload", "Applies new admin_ids and a new log level", &cmd_reload, .ours = true,
-	  .description = "Makes the service on this machine read its configuration file again, and prints what has "
-			 "changed. Only `admin_ids` and `log_level` take effect without a restart. Run it as root; "
-			 "`systemctl reload trefoil` runs this command.",
+	{ "reload", "Applies the settings that need no restart", &cmd_reload, .ours = true,
+	  .description =
+		  "Makes the service on this machine read its configuration file again, and prints what has "
+		  "changed. Only `admin_ids`, `log_level` and the `history` block take effect without a restart. "
+		  "Run it as root; `systemctl reload trefoil` runs this command.",
 	  .examples = "reload" },
 	{ "restart", "Restarts the service when the cluster can tolerate it", &cmd_restart, .ours = true,
 	  .description = "Validates the configuration, waits until all other members are up, and restarts the "
