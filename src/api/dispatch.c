@@ -83,7 +83,8 @@ static enum code prepare_read(struct call *call, bool *stale)
 	const struct availability *state = call->server->availability;
 	struct replica_view view;
 
-	if (!call->route->read || !(call->caller->as & (WHO_LOCAL | WHO_ADMIN)) || call_confirm(call, NULL) == CODE_OK)
+	if (!call->route->read || !(call->caller->as & (WHO_LOCAL | WHO_ADMIN | WHO_ROLE)) ||
+	    call_confirm(call, NULL) == CODE_OK)
 		return CODE_OK;
 	replica_view(call->server->replica, &view);
 	if (call->err->code == CODE_CANCELLED || (!availability_is_leaderless(state) && view.hears_leader))

@@ -21,6 +21,7 @@
 #include "proto/pb.h"
 #include "raft/link/link.h"
 #include "server/admin_ids.h"
+#include "store/role.h"
 
 #include <pthread.h>
 #include <stdio.h>
@@ -208,7 +209,7 @@ enum code deputy_sign(const struct server *server, struct span body, struct aren
 	return CODE_OK;
 }
 
-static enum code has_admin_entry(const struct server *server, const char *id, bool *admin, struct err *err)
+static enum code has_admin_entry_or_role(const struct server *server, const char *id, bool *admin, struct err *err)
 {
 	struct reader *reader;
 	struct view *view;
@@ -219,6 +220,8 @@ static enum code has_admin_entry(const struct server *server, const char *id, bo
 	rc = view_open(reader, &view, err);
 	if (rc == CODE_OK) {
 		rc = view_caller_rights(view, id, admin, &downstream, err);
+		if (rc == CODE_OK && !*admin)
+			rc = view_is_role_member(view, id, admin, err);
 		view_close(view);
 	}
 	reader_close(reader);
@@ -238,7 +241,7 @@ static void query_admin(void *ctx)
 {
 	struct admin_query *query = ctx;
 
-	query->code = has_admin_entry(query->server, query->id, &query->admin, query->err);
+	query->code = has_admin_entry_or_role(query->server, query->id, &query->admin, query->err);
 }
 
 /* Whether `member` is a signer whose `permissions` (CONFIG_SIGNER_*) are not among those of cluster { signer_permissions }. */

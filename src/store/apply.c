@@ -4,6 +4,7 @@
  * is a fault of ours or of the file, and ends this node while the others go on. */
 #include "store/history.h"
 #include "store/login.h"
+#include "store/role_inside.h"
 #include "store/state.h"
 
 #include <stdarg.h>
@@ -51,6 +52,8 @@ static applier *const appliers[] = {
 	[PB__COMMAND__KIND_LOGIN_CREATE] = apply_login_create,
 	[PB__COMMAND__KIND_LOGIN_REDEEM] = apply_login_redeem,
 	[PB__COMMAND__KIND_LOGIN_REVOKE] = apply_login_revoke,
+	[PB__COMMAND__KIND_ROLE_SET] = apply_role_set,
+	[PB__COMMAND__KIND_ROLE_DELETE] = apply_role_delete,
 	[PB__COMMAND__KIND_HISTORY_SET] = apply_history_set,
 	[PB__COMMAND__KIND_HISTORY_PRUNE] = apply_history_prune,
 };
@@ -153,7 +156,7 @@ static enum code check_login(struct apply *a, bool *allowed, struct err *err)
 	Pb__Login *login;
 
 	TRY(login_read(a->store->db, login_id_of_caller(a->command->caller) ?: "", a->arena, &login, err));
-	*allowed = login != NULL && login->revoked_at == 0;
+	*allowed = login != NULL && login->revoked_at == 0 && login->role[0] == '\0';
 	return *allowed
 		       ? CODE_OK
 		       : outcome_refuse(a, CODE_PERMISSION_DENIED, "the login of '%s' was revoked", a->command->caller);
@@ -169,6 +172,8 @@ static enum code check_right(struct apply *a, bool *allowed, struct err *err)
 		return CODE_OK;
 	if (a->command->right == PB__COMMAND__RIGHT__VALID_LOGIN)
 		return check_login(a, allowed, err);
+	if (a->command->right == PB__COMMAND__RIGHT__ROLE)
+		return roles_check_command(a, allowed, err);
 	TRY(rights_by_entry(a->store->db, a->command->caller, &admin, &downstream, err));
 	*allowed = (a->command->right == PB__COMMAND__RIGHT__ADMIN_ENTRY && admin) ||
 		   (a->command->right == PB__COMMAND__RIGHT__DOWNSTREAM_ENTRY && downstream);

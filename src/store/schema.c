@@ -96,7 +96,7 @@ static const char *const texts[SQL_COUNT] = {
 	[SQL_ENTRY_SIMILAR] = ENTRY_COLUMNS
 	"WHERE spiffe_id = ?1 AND similar = ?2 AND key BETWEEN ?3 << 32 AND (?3 << 32) + 4294967295",
 	[SQL_ENTRY_BY_SPIFFE_ID] = ENTRY_COLUMNS "WHERE spiffe_id = ?",
-	[SQL_ENTRY_SPIFFE_IDS_BETWEEN] = ENTRY_COLUMNS "WHERE spiffe_id >= ?1 AND spiffe_id < ?2",
+	[SQL_ENTRY_SPIFFE_IDS_BETWEEN] = "SELECT key FROM entry WHERE spiffe_id >= ?1 AND spiffe_id < ?2",
 	[SQL_ENTRY_RIGHTS] = "SELECT max(admin), max(downstream) FROM entry WHERE spiffe_id = ? AND admin + downstream",
 	[SQL_ENTRY_CHILDREN] = ENTRY_COLUMNS "WHERE key BETWEEN ?1 << 32 AND (?1 << 32) + 4294967295",
 	[SQL_ENTRY_CHILDREN_AFTER] =

@@ -2,6 +2,8 @@
 /* Readers, views, and reading entries. */
 #include "base/string_list.h"
 #include "store/reader.h"
+#include "store/role.h"
+#include "store/snapshot_token.h"
 #include "store/state.h"
 
 #include "base/gotext.h"
@@ -9,6 +11,8 @@
 
 #include <stdlib.h>
 #include <string.h>
+
+enum { SCOPE_KEYS_MAX = 10000 }; /* roles with more entries are served by a scan, which stops at the end of a page */
 
 enum code reader_open(const char *path, struct reader **out, struct err *err)
 {
@@ -265,13 +269,27 @@ static int compare_seqs(const void *left, const void *right)
 	return (a > b) - (a < b);
 }
 
+static enum code use_keys(struct view *view, struct source *out, struct err *err)
+{
+	int64_t *keys = (int64_t *)(void *)out->keys.data;
+	size_t n = out->keys.len / sizeof *keys, unique = 0;
+
+	if (n > 0)
+		qsort(keys, n, sizeof *keys, compare_seqs);
+	for (size_t i = 0; i < n; i++) /* the paths of roles may overlap */
+		if (unique == 0 || keys[i] != keys[unique - 1])
+			keys[unique++] = keys[i];
+	out->keys.len = unique * sizeof *keys;
+	out->by_key = true;
+	return query_open(view->db, SQL_ENTRY_ROW, &out->rows, err);
+}
+
 static enum code gather(struct view *view, enum sql sql, const char *text, uint64_t after, int64_t parent,
 			struct source *out, struct err *err)
 {
 	OWN_QUERY q = { 0 };
 	bool row;
 
-	out->by_key = true;
 	TRY(query_open(view->db, sql, &q, err));
 	query_text(&q, 1, text);
 	for (;;) {
@@ -284,9 +302,48 @@ static enum code gather(struct view *view, enum sql sql, const char *text, uint6
 		if ((uint32_t)key > after && (parent == 0 || key >> 32 == parent))
 			buf_append(&out->keys, &key, sizeof key);
 	}
-	if (out->keys.len > 0)
-		qsort(out->keys.data, out->keys.len / sizeof(int64_t), sizeof(int64_t), compare_seqs);
-	return query_open(view->db, SQL_ENTRY_ROW, &out->rows, err);
+	return use_keys(view, out, err);
+}
+
+/* Adds the keys of the entries at or below a role's path, until *seen exceeds SCOPE_KEYS_MAX. */
+static enum code gather_path(struct view *view, const char *td, const char *path, uint64_t after, size_t *seen,
+			     struct buf *keys, struct err *err)
+{
+	OWN_BUF first = { 0 }, behind = { 0 };
+	OWN_QUERY q = { 0 };
+	bool row;
+
+	buf_printf(&first, "spiffe://%s%s", td, path);
+	buf_append(&behind, first.data, first.len);
+	if (behind.data[behind.len - 1] == '/')
+		behind.data[behind.len - 1]++;
+	else
+		buf_put(&behind, 1);
+	TRY(query_first(view->db, SQL_ENTRY_SPIFFE_IDS_BETWEEN, CELLS(TEXT(buf_text(&first)), TEXT(buf_text(&behind))),
+			&q, &row, err));
+	while (row && ++*seen <= SCOPE_KEYS_MAX) {
+		int64_t key = column_int(&q, 0);
+
+		if ((uint32_t)key > after)
+			buf_append(keys, &key, sizeof key);
+		TRY(query_step(&q, &row, err));
+	}
+	return CODE_OK;
+}
+
+/* Leaves `out` without rows if the roles may read too many entries. */
+static enum code gather_scope(struct view *view, const struct roles *roles, uint64_t after, struct source *out,
+			      struct err *err)
+{
+	size_t seen = 0;
+
+	for (size_t i = 0; i < roles->n; i++) {
+		const Pb__Role *role = roles->items[i];
+
+		for (size_t k = 0; k < role->n_paths && (role_permissions(role) & PERMIT_ENTRIES_READ); k++)
+			TRY(gather_path(view, roles->td, role->paths[k], after, &seen, &out->keys, err));
+	}
+	return seen <= SCOPE_KEYS_MAX ? use_keys(view, out, err) : CODE_OK;
 }
 
 /* Picks what looks at the fewest rows. */
@@ -314,6 +371,10 @@ static enum code source_open(struct view *view, const struct matcher *m, uint64_
 	}
 	if (m->federates_with.n == 1) /* every behaviour asks for that one */
 		return gather(view, SQL_FEDERATES_KEYS, m->federates_with.items[0], after, 0, out, err);
+	if (!roles_see_all(filter->roles))
+		TRY(gather_scope(view, filter->roles, after, out, err));
+	if (out->by_key)
+		return CODE_OK;
 	TRY(query_open(view->db, SQL_ENTRY_ALL, &out->rows, err));
 	query_int(&out->rows, 1, (int64_t)after);
 	return CODE_OK;
@@ -336,11 +397,41 @@ static enum code source_next(struct source *source, bool *row, struct err *err)
 	return *row ? CODE_OK : err_set(err, CODE_DATA_LOSS, "a database index refers to an entry that does not exist");
 }
 
+/* Replaces *blob by what the filter's roles may see of it, which is empty if the entry is out of scope. *arena holds
+ * the result until the next call. */
+static enum code restrict_to_roles(struct view *view, const struct entry_filter *filter, struct span *blob,
+				   struct buf *texts, struct arena **arena, struct err *err)
+{
+	struct entry_row row;
+	struct span shown;
+
+	TRY(entry_row_fill(view, 0, *blob, texts, &row, err));
+	if (!roles_see(filter->roles, PERMIT_ENTRIES_READ, row.spiffe_id)) {
+		blob->len = 0;
+		return CODE_OK;
+	}
+	if (*arena == NULL || arena_used(*arena) > 0) {
+		arena_free(*arena);
+		*arena = arena_new();
+	}
+	TRY(snapshot_hide_token(view->db, *blob, *arena, &shown, err));
+	if (shown.data == blob->data)
+		return CODE_OK;
+	TRY(entry_row_fill(view, 0, shown, texts, &row, err));
+	*blob = shown;
+	/* An index has found the entry. If it did so by the token, a match would confirm a guess. */
+	if ((filter->parent_id != NULL && strcmp(filter->parent_id, row.parent_id) != 0) ||
+	    (filter->spiffe_id != NULL && strcmp(filter->spiffe_id, row.spiffe_id) != 0))
+		blob->len = 0;
+	return CODE_OK;
+}
+
 enum code view_entries(struct view *view, const struct entry_filter *filter, uint64_t after, size_t limit,
 		       entry_fn *each, void *ctx, struct err *err)
 {
 	static const struct entry_filter all;
 	OWN_STRUCT(arena) arena = arena_new();
+	OWN_STRUCT(arena) row_arena = NULL;
 	__attribute__((cleanup(source_done))) struct source source = { 0 };
 	OWN_BUF texts = { 0 };
 	struct matcher m;
@@ -357,6 +448,11 @@ enum code view_entries(struct view *view, const struct entry_filter *filter, uin
 		if (!row)
 			break;
 		blob = column_blob(&source.rows, 2);
+		if (m.filter->roles != NULL) {
+			TRY(restrict_to_roles(view, m.filter, &blob, &texts, &row_arena, err));
+			if (blob.len == 0)
+				continue;
+		}
 		if (!matches(&m, blob))
 			continue;
 		TRY(entry_row_fill(view, (uint64_t)column_int(&source.rows, 0), blob, &texts, &out, err));
@@ -375,8 +471,9 @@ static enum code count_one(const struct entry_row *row __attribute__((unused)), 
 
 static bool filters_nothing(const struct entry_filter *f)
 {
-	return f == NULL || (f->spiffe_id == NULL && f->parent_id == NULL && f->selectors == NULL &&
-			     f->federates_with == NULL && (f->hint == NULL || f->hint[0] == '\0') && !f->downstream);
+	return f == NULL ||
+	       (f->spiffe_id == NULL && f->parent_id == NULL && f->selectors == NULL && f->federates_with == NULL &&
+		(f->hint == NULL || f->hint[0] == '\0') && !f->downstream && roles_see_all(f->roles));
 }
 
 enum code view_entry_count(struct view *view, const struct entry_filter *filter, uint64_t *out, struct err *err)

@@ -17,6 +17,7 @@
  * it is open (it pins the task). What a query answers lives in the arena, spans of row callbacks only until the
  * callback returns. Not found is NOT_FOUND with SPIRE's text ("entry not found"); a failing SQLite is INTERNAL. */
 struct reader;
+struct roles;
 struct view;
 
 enum code reader_open(const char *path, struct reader **out, struct err *err);
@@ -43,6 +44,8 @@ struct entry_filter { /* all NULL/0: every entry. ANDed */
 	const Pb__FederatesWithMatch *federates_with; /* plain names */
 	const char *hint;                             /* NULL or "": any */
 	bool downstream;                              /* true: only those; false: any */
+	/* Only what these roles may read (store/role.h). Unused join tokens are hidden, also from the other filters. */
+	const struct roles *roles;
 };
 
 /* INTERNAL, with SPIRE's text: the filter has an unknown match behavior. */
@@ -89,12 +92,10 @@ struct agent_filter {                 /* -1: any */
 	const char *attestation_type; /* NULL or "": any */
 	const Pb__SelectorMatch *selectors;
 	int banned, can_reattest;
-	int64_t expires_before; /* 0: any */
+	int64_t expires_before;    /* 0: any */
+	const struct roles *roles; /* only what these roles may read; NULL: any */
 };
-#define AGENT_FILTER_ALL                                                                                               \
-	{                                                                                                              \
-		NULL, NULL, -1, -1, 0                                                                                  \
-	}
+#define AGENT_FILTER_ALL { NULL, NULL, -1, -1, 0, NULL }
 
 enum code view_agent(struct view *view, const char *id, struct arena *arena, struct agent_record *out, struct err *err);
 enum code view_agent_selectors(struct view *view, const char *id, struct arena *arena, Pb__Selector ***out, size_t *n,

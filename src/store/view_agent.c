@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Reading agents and join tokens. */
 #include "store/reader.h"
+#include "store/role.h"
 #include "store/state.h"
 
 #include <string.h>
@@ -50,6 +51,8 @@ static bool fits(const struct agent_filter *filter, const struct agent_record *a
 {
 	const char *type = filter->attestation_type;
 
+	if (!roles_see(filter->roles, PERMIT_AGENTS_READ, agent->id))
+		return false;
 	if (type != NULL && type[0] != '\0' && strcmp(type, agent->attestation_type) != 0)
 		return false;
 	if (filter->banned >= 0 && (filter->banned != 0) != (agent->serial[0] == '\0'))

@@ -18,6 +18,7 @@
 
 #include "api/auth/auth_late.h"
 #include "api/auth/auth_login.h"
+#include "api/auth/auth_role.h"
 #include "api/auth/replay.h"
 #include "api/auth/signers.h"
 #include "availability/availability.h"
@@ -41,7 +42,7 @@ enum answer {
 	NO,
 	NO_BY_STATE, /* it may be a yes in a newer state */
 	YES,
-	YES_IF_LED,  /* an admin's right by an entry */
+	YES_IF_LED,  /* an admin's right by an entry, or a role */
 	YES_ACTIVATE /* once the renewed serial is the current one */
 };
 
@@ -56,6 +57,7 @@ struct verdict {
 	bool by_signer;                  /* one has, but a signer */
 	bool tainted;                    /* it would have a right, if its CA were not tainted */
 	bool moved_on;                   /* by this node without a leader: not yet replayed */
+	bool has_role;                   /* but none with a permission for this call */
 	struct late late;                /* not active */
 };
 
@@ -63,6 +65,13 @@ static void admit(struct call *call, enum who as, const char *via)
 {
 	call->caller->as = as;
 	call->caller->via = via;
+	call->caller->roles = NULL;
+}
+
+static void admit_roles(struct call *call, const struct roles *roles, const char *via)
+{
+	admit(call, WHO_ROLE, via);
+	call->caller->roles = roles;
 }
 
 static enum code deny_agent(struct verdict *verdict, enum answer no, int reason, const char *line)
@@ -112,6 +121,27 @@ static enum who by_config(const struct call *call)
 	return (call->route->who & WHO_OPERATOR) && strings_have(&ids.cluster, call->caller->id) ? WHO_OPERATOR : 0;
 }
 
+/* A member's certificate must meet the same conditions as an administrator's. */
+static enum code check_membership(struct call *call, struct view *view, struct verdict *verdict)
+{
+	const struct roles *roles;
+
+	TRY(auth_roles_read(call, view, &roles));
+	if (roles == NULL)
+		return CODE_OK;
+	if (!roles_have(roles, call->route->permissions)) {
+		verdict->has_role = true;
+	} else if (signers_vouch(call->api, call->caller, WHO_ADMIN) == 0) {
+		verdict->stranger = true;
+	} else if (call->caller->tainted) {
+		verdict->tainted = true;
+	} else {
+		verdict->answer = YES_IF_LED;
+		admit_roles(call, roles, "membership");
+	}
+	return CODE_OK;
+}
+
 /* One look at the state, for a TCP caller with a certificate. Who is no agent needs one that a member has signed. */
 static enum code look(struct call *call, struct verdict *verdict)
 {
@@ -146,6 +176,10 @@ static enum code look(struct call *call, struct verdict *verdict)
 			return CODE_OK;
 		}
 	}
+	if (who & WHO_ADMIN)
+		TRY(check_membership(call, view, verdict));
+	if (verdict->answer == YES_IF_LED)
+		return CODE_OK;
 	if (word == SIGNERS_REFUTE)
 		return deny_agent(verdict, NO_BY_STATE, PB__PERMISSION_DENIED_DETAILS__REASON__AGENT_NOT_ACTIVE,
 				  "Agent SVID is not the one that was issued to this agent");
@@ -247,6 +281,11 @@ static const char *denial_cause(struct call *call, const struct verdict *verdict
 		return ": the CA that issued the caller's certificate is tainted; get a new certificate";
 	if (caller->id != NULL && call->route->who == WHO_LOCAL)
 		return ": only the server's socket accepts this call; run the command on a server";
+	if (verdict->has_role && (call->route->permissions & ~PERMIT_ANY_ROLE) != 0)
+		return arena_printf(call->arena, ": the caller has no role with the permission %s",
+				    permissions_text(call->route->permissions, call->arena));
+	if (verdict->has_role)
+		return ": no role allows this call";
 	if (caller->id != NULL && (call->route->who & (WHO_OPERATOR | WHO_ADMIN)) == WHO_OPERATOR)
 		return arena_printf(call->arena, ": %s is not in cluster { admin_ids } on %s", caller->id,
 				    config->cluster.enabled ? config->cluster.name : "this server");
@@ -307,12 +346,33 @@ static enum code by_state(struct call *call)
 		       call->caller->id);
 }
 
-/* A login has the rights of both admin_ids lists. */
+/* Like any login, this works without a leader: a change of a role is acknowledged like a revocation (V6). */
+static enum code by_login_role(struct call *call)
+{
+	OWN_STRUCT(view) view = NULL;
+	const struct roles *roles;
+	enum code rc = CODE_OK;
+
+	TRY(call_view(call, &view));
+	do {
+		TRY(auth_roles_read(call, view, &roles));
+		if (roles != NULL && roles_have(roles, call->route->permissions)) {
+			admit_roles(call, roles, "login");
+			return CODE_OK;
+		}
+	} while (call->route->permissions != 0 && call_look_again(call, &view, &rc));
+	return rc != CODE_OK ? rc : deny(call, &(struct verdict){ .has_role = true });
+}
+
+/* A login without a role has the rights of both admin_ids lists. */
 static enum code by_login(struct call *call)
 {
 	unsigned who = call->route->who;
+	bool has_role;
 
-	TRY(auth_login_check(call));
+	TRY(auth_login_check(call, &has_role));
+	if (has_role)
+		return by_login_role(call);
 	if (!(who & (WHO_ADMIN | WHO_OPERATOR)))
 		return deny(call, &(struct verdict){ 0 });
 	admit(call, (who & WHO_ADMIN) ? WHO_ADMIN : WHO_OPERATOR, "login");
@@ -397,7 +457,7 @@ enum code authorize(struct call *call)
 	call->authorized_ms = clock_mono_ms();
 	if (rc == CODE_OK)
 		rc = decide(call);
-	if (rc == CODE_OK && (call->caller->as & (WHO_ADMIN | WHO_OPERATOR | WHO_DOWNSTREAM)) != 0 &&
+	if (rc == CODE_OK && (call->caller->as & (WHO_ADMIN | WHO_OPERATOR | WHO_DOWNSTREAM | WHO_ROLE)) != 0 &&
 	    auth_is_over(call->server, call->caller->not_after_s))
 		rc = deny_expired(call);
 

@@ -42,7 +42,7 @@ bool auth_is_login(const struct caller *caller)
 	return caller->id != NULL && login_id_of_caller(caller->id) != NULL;
 }
 
-enum code auth_login_check(struct call *call)
+enum code auth_login_check(struct call *call, bool *has_role)
 {
 	OWN_STRUCT(view) view = NULL;
 	OWN_STRUCT(arena) arena = arena_new(); /* a stream is checked many times */
@@ -53,5 +53,6 @@ enum code auth_login_check(struct call *call)
 	TRY(view_login(view, login_id_of_caller(call->caller->id), arena, &login, call->err));
 	rc = login_check(login, auth_login_now_s(call->server), call->err);
 	call->hang_up |= rc != CODE_OK;
+	*has_role = rc != CODE_OK || login->role[0] != '\0';
 	return rc;
 }

@@ -13,8 +13,9 @@ enum code auth_login_identify(struct api_loop *api, const char *id, X509 *leaf, 
 
 bool auth_is_login(const struct caller *caller);
 
-/* UNAUTHENTICATED with the cause if the caller's login is no longer valid. No view may be open. */
-enum code auth_login_check(struct call *call);
+/* UNAUTHENTICATED with the cause if the caller's login is no longer valid. No view may be open. Sets *has_role
+ * unless the login has full rights. */
+enum code auth_login_check(struct call *call, bool *has_role);
 
 /* The time by which logins expire. After a clock jump it is the earlier of the two times (V13). */
 int64_t auth_login_now_s(const struct server *server);

@@ -14,6 +14,7 @@
 #include "grpc/metadata.h"
 #include "raft/replica.h"
 #include "server/server.h"
+#include "store/role.h"
 
 #include <assert.h>
 #include <inttypes.h>
@@ -99,7 +100,12 @@ static enum code stamp_command(struct call *call, Pb__Command *command)
 							 : PB__COMMAND__RIGHT__DOWNSTREAM_ENTRY;
 	if (caller->via != NULL && strcmp(caller->via, "login") == 0)
 		command->right = PB__COMMAND__RIGHT__VALID_LOGIN;
-	if (id == NULL || (caller->as & (WHO_ADMIN | WHO_LOCAL)) == 0)
+	if (caller->roles != NULL) {
+		command->right = PB__COMMAND__RIGHT__ROLE;
+		command->admin_ids = (const char **)caller->roles->admin_ids;
+		command->n_admin_ids = caller->roles->n_admin_ids;
+	}
+	if (id == NULL || (caller->as & (WHO_ADMIN | WHO_LOCAL | WHO_ROLE)) == 0)
 		return CODE_OK;
 	if (strlen(id) < REQUEST_ID_MIN || strlen(id) > REQUEST_ID_MAX)
 		return err_set(call->err, CODE_INVALID_ARGUMENT, "'" METADATA_REQUEST_ID "' must have %d to %d bytes",

@@ -24,11 +24,12 @@ enum who { /* classes of callers (spire-api.md 2.2) */
 	   WHO_DOWNSTREAM = 1 << 3,
 	   WHO_AGENT = 1 << 4,
 	   WHO_OPERATOR = 1 << 5, /* cluster { admin_ids }: only for the cluster commands */
+	   WHO_ROLE = 1 << 6,     /* never in a route's set, which has `permissions` for these callers */
 };
 
 struct caller {
 	enum who as;         /* the class that it is authorized as; WHO_ANY is "nobody" in the log */
-	const char *via;     /* "", "transport", "config", "entries", "datastore" */
+	const char *via;     /* "", "transport", "config", "entries", "datastore", "login", "membership" */
 	bool local;          /* on the UNIX socket */
 	const char *address; /* "127.0.0.1:41234"; "" if local */
 	const char *ip;      /* "127.0.0.1": the key of rate limits */
@@ -38,6 +39,7 @@ struct caller {
 	const struct auth_peer *peer; /* the certificate's chain (api/auth/auth.h); NULL: it is not checked again */
 	bool tainted;                 /* its authority is tainted, so it cannot be an administrator or an operator */
 	uint64_t record;              /* of an authorized agent: the `seq` of its struct agent_record */
+	const struct roles *roles;    /* with WHO_ROLE; NULL: the caller's rights are not restricted (store/role.h) */
 	int64_t uid, gid;             /* of a local caller */
 	const char *program;          /* the executable of a local caller, for the audit log; may be NULL */
 };
@@ -59,6 +61,7 @@ struct route {               /* one RPC: a row of the table in api/route.c */
 	const char *service; /* "spire.api.server.entry.v1.Entry" */
 	const char *method;  /* "GetEntry" */
 	unsigned who;        /* a set of enum who */
+	unsigned permissions; /* a role with any of these (enum permission) may call it; 0: no role may */
 	bool tcp;            /* reachable on the TCP listener */
 	bool read;           /* for an administrator, the read is linearizable */
 	bool audit;          /* a success has an audit record; a batch has one for each item instead */

@@ -7,6 +7,7 @@
 #include "base/rand.h"
 #include "grpc/metadata.h"
 #include "server/server.h"
+#include "store/role.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -74,6 +75,8 @@ static const char *class_name(enum who as)
 		return "agent";
 	case WHO_OPERATOR:
 		return "operator";
+	case WHO_ROLE:
+		return "role";
 	}
 	return NULL; /* not authorized (yet): the field is left out */
 }
@@ -89,6 +92,18 @@ static const char *request_id(struct call *call)
 	return call->request_id;
 }
 
+/* The names of the caller's roles that have a permission for the call. */
+static const char *role_names(struct call *call)
+{
+	const struct roles *roles = call->caller->roles;
+	OWN_BUF names = { 0 };
+
+	for (size_t i = 0; i < roles->n && names.len < VALUE_MAX; i++)
+		if (role_permissions(roles->items[i]) & call->route->permissions)
+			buf_printf(&names, "%s%s", names.len > 0 ? "," : "", roles->items[i]->name);
+	return arena_strdup(call->arena, buf_text(&names));
+}
+
 /* What every line of a call has. */
 static void add_common(struct pairs *pairs, struct call *call)
 {
@@ -97,6 +112,8 @@ static void add_common(struct pairs *pairs, struct call *call)
 
 	PAIR(pairs, KV("authorized_as", as));
 	PAIR(pairs, KV("authorized_via", as != NULL ? caller->via : NULL));
+	if (caller->as == WHO_ROLE)
+		PAIR(pairs, KV("caller_roles", role_names(call)));
 	if (!caller->local) {
 		PAIR(pairs, KV("caller_addr", caller->address));
 		PAIR(pairs, KV("caller_id", caller->id));

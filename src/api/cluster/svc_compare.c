@@ -17,12 +17,14 @@
 #include "proto/mask.h"
 #include "server/server.h"
 #include "store/object.h"
+#include "store/role.h"
 #include "store/store.h"
 
 #include <stdlib.h>
 #include <string.h>
 
 enum { SET_NAME_MAX = 255, WRITES_MAX = 1 << 16 };
+enum { WRITE_PERMISSIONS = PERMIT_ENTRIES_WRITE | PERMIT_FEDERATION_WRITE };
 
 /* --- checking the writes --- */
 
@@ -112,17 +114,54 @@ static enum code restore_tokens(struct call *call, Pb__ObjectWrite **writes, siz
 	return CODE_OK;
 }
 
-/* Sets problems[i] for each write that is invalid, and replaces that write by an empty one, which keeps the indexes. */
+/* A caller with a role sees a placeholder for an unused join token, so the digest that it expects is of that form. */
+static enum code translate_digest(struct call *call, struct view *view, Pb__ObjectWrite *write, struct arena *scratch)
+{
+	Pb__Entry *stored, *shown;
+	enum code rc;
+
+	if (write->kind != PB__OBJECT_KIND__ENTRY || write->expected.len == 0)
+		return CODE_OK;
+	rc = view_entry(view, write->name, scratch, &stored, call->err);
+	if (rc != CODE_OK)
+		return rc == CODE_NOT_FOUND ? CODE_OK : rc;
+	TRY(view_entry_for_roles(view, call->caller->roles, stored, scratch, &shown, call->err));
+	if (shown != stored &&
+	    object_digests_equal(write->expected, object_digest(object_value(write->kind, shown, scratch), scratch)))
+		write->expected = object_digest(object_value(write->kind, stored, scratch), call->arena);
+	return CODE_OK;
+}
+
+/* The applier decides again. This check comes before any comparison, which would reveal objects out of scope. */
+static enum code check_roles(struct call *call, Pb__ObjectWrite *write, size_t index, Pb__WriteProblem **problem)
+{
+	OWN_STRUCT(arena) scratch = arena_new();
+	OWN_STRUCT(view) view = NULL;
+	struct role_decision decision;
+
+	TRY(call_view(call, &view));
+	TRY(view_roles_decide_write(view, call->caller->roles, write, scratch, &decision, call->err));
+	if (decision.role != NULL)
+		return translate_digest(call, view, write, scratch);
+	*problem = problem_new(call, index, PB__WRITE_PROBLEM__CAUSE__DENIED, decision.refusal);
+	return CODE_OK;
+}
+
+/* Sets problems[i] for each write that is invalid or denied, and replaces that write by an empty one, which keeps the
+ * indexes. */
 static enum code prepare(struct call *call, Pb__CompareAndSet *command, Pb__WriteProblem **problems)
 {
-	TRY(restore_tokens(call, command->writes, command->n_writes));
+	if (call->caller->roles == NULL)
+		TRY(restore_tokens(call, command->writes, command->n_writes));
 	BATCH_FOR (i, command->n_writes) {
 		struct err why = { 0 };
 
-		if (convert(call, command->writes[i], &why) == CODE_OK)
-			continue;
-		problems[i] = problem_new(call, i, PB__WRITE_PROBLEM__CAUSE__INVALID, why.text);
-		command->writes[i] = pb_new(&pb__object_write__descriptor, call->arena);
+		if (convert(call, command->writes[i], &why) != CODE_OK)
+			problems[i] = problem_new(call, i, PB__WRITE_PROBLEM__CAUSE__INVALID, why.text);
+		else if (call->caller->roles != NULL)
+			TRY(check_roles(call, command->writes[i], i, &problems[i]));
+		if (problems[i] != NULL)
+			command->writes[i] = pb_new(&pb__object_write__descriptor, call->arena);
 	}
 	return CODE_OK;
 }
@@ -147,6 +186,8 @@ static const char *problem_text(struct call *call, const Pb__WriteProblem *probl
 	case PB__WRITE_PROBLEM__CAUSE__NO_BUNDLE:
 		return arena_printf(call->arena, "it federates with '%s', which has no bundle", problem->other);
 	case PB__WRITE_PROBLEM__CAUSE__BUNDLE_IN_USE:
+		if (problem->other[0] == '\0')
+			return "an entry federates with this trust domain";
 		return arena_printf(call->arena, "entry '%s' federates with this trust domain", problem->other);
 	default:
 		return "the request writes it twice, or its revision number is out of range";
@@ -162,6 +203,8 @@ static void merge_problems(struct call *call, const Pb__CompareAndSet *command, 
 
 		if (problem->index >= command->n_writes || own[problem->index] != NULL)
 			continue;
+		if (problem->cause == PB__WRITE_PROBLEM__CAUSE__BUNDLE_IN_USE && !roles_see_all(call->caller->roles))
+			problem->other = ""; /* the entry may be out of scope */
 		problem->text = problem_text(call, problem, command->writes[problem->index]);
 		own[problem->index] = problem;
 	}
@@ -241,8 +284,13 @@ static enum code check_request(struct call *call, const Pb__CompareAndSetRequest
 			       LIMIT_COMMAND, WRITES_MAX);
 	if (strlen(req->set) > SET_NAME_MAX)
 		return err_set(call->err, CODE_INVALID_ARGUMENT, "the set's name has more than %d bytes", SET_NAME_MAX);
+	if (req->dry_run || call->caller->roles != NULL)
+		TRY(call_confirm(call, NULL));
 	if (req->dry_run)
-		return call_confirm(call, NULL);
+		return CODE_OK;
+	if (call->caller->roles != NULL && !roles_have(call->caller->roles, WRITE_PERMISSIONS))
+		return err_set(call->err, CODE_PERMISSION_DENIED, "the caller has no role with the permission %s",
+			       permissions_text(WRITE_PERMISSIONS, call->arena));
 	for (size_t i = 0; i < req->n_writes; i++)
 		permissions |= req->writes[i]->kind == PB__OBJECT_KIND__ENTRY ? CONFIG_SIGNER_ENTRIES
 									      : CONFIG_SIGNER_FEDERATION;

@@ -9,6 +9,7 @@
 #include "base/clock.h"
 #include "base/cond.h"
 #include "server/server.h"
+#include "store/role.h"
 
 #include <string.h>
 
@@ -44,7 +45,7 @@ static enum code ask_all(const struct query *query, uint64_t from_key, struct ar
 	struct member_answer *answers = arena_zalloc(arena, query->n * sizeof *answers);
 
 	request.from_key = from_key;
-	request.only_connected = query->only_counts;
+	request.only_connected = query->only_counts && roles_see_all(query->call->caller->roles); /* omits the IDs */
 	for (size_t i = 0; i < query->n; i++) {
 		if (query->members[i].self) {
 			answers[i].at_ms = clock_wall_ms();
@@ -145,6 +146,8 @@ static enum code add_page(const struct query *query)
 		Pb__AgentContact merged = PB__AGENT_CONTACT__INIT;
 
 		merge_agent(query, &round, agent, &merged);
+		if (!roles_see(query->call->caller->roles, PERMIT_AGENTS_READ, merged.id))
+			continue;
 		query->out->connected += merged.connected;
 		if (!query->only_counts)
 			add_contact(query, &merged);

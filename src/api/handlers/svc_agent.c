@@ -2,6 +2,7 @@
 /* Agent, as admins see it: list, count, get, ban, delete, join tokens (spire-api.md 4.1). Attestation and renewal, the
  * agents' own calls, are in svc_attest.c. */
 #include "agent.pb-c.h"
+#include "api/auth/auth_role.h"
 #include "api/handlers/convert.h"
 #include "api/handlers/svc.h"
 #include "base/id.h"
@@ -55,6 +56,7 @@ static int64_t parse_expires_before(const char *text)
 static enum code parse_filter(struct call *call, const Pb__ListAgentsRequest__Filter *in, struct agent_filter *out, const char *what)
 {
 	*out = (struct agent_filter)AGENT_FILTER_ALL;
+	out->roles = call->caller->roles;
 	if (in == NULL)
 		return CODE_OK;
 	out->attestation_type = in->by_attestation_type;
@@ -169,6 +171,8 @@ static enum code agent_id(struct call *call, const Pb__SPIFFEID *from, struct sp
 /* NOT_FOUND stands alone, everything else gets SPIRE's prefix. */
 static enum code failed(struct call *call, enum code rc, const char *what)
 {
+	if (auth_role_refused(call, rc))
+		return err_wrap(call->err, rc, "%s", what);
 	return rc == CODE_OK || rc == CODE_NOT_FOUND || rc == CODE_UNAVAILABLE ? rc : err_wrap(call->err, CODE_INTERNAL, "%s", what);
 }
 
@@ -181,6 +185,8 @@ enum code agent_get(struct call *call, const void *request, void *reply)
 	Pb__Agent *agent;
 
 	TRY(agent_id(call, req->id, &id));
+	if (!roles_see(call->caller->roles, PERMIT_AGENTS_READ, id.text))
+		return err_set(call->err, CODE_NOT_FOUND, "agent not found");
 	TRY(call_view(call, &view));
 	TRY(failed(call, view_agent(view, id.text, call->arena, &record, call->err), "failed to fetch agent"));
 	agent = agent_to_proto(call->arena, &record, req->output_mask);
@@ -255,6 +261,10 @@ static enum code check_token_request(struct call *call, const Pb__CreateJoinToke
 
 	if (req->ttl < 1)
 		return err_set(call->err, CODE_INVALID_ARGUMENT, "ttl is required, you must provide one");
+	/* The token is part of the agent's ID, so a chosen one could take over another agent's ID and entries. */
+	if (req->token[0] != '\0' && call->caller->roles != NULL)
+		return err_set(call->err, CODE_PERMISSION_DENIED,
+			       "a caller with a role cannot choose the token; leave it empty to get a random one");
 	agent->text = NULL;
 	if (req->agent_id == NULL)
 		return CODE_OK;

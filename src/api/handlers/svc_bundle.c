@@ -15,6 +15,7 @@
 #include "proto/pb.h"
 #include "proto/pb_wire.h"
 #include "server/server.h"
+#include "store/role.h"
 
 #include <string.h>
 
@@ -28,15 +29,34 @@ static const int64_t KEY_MOST_S = 100LL * KEY_LONG_S;
 
 /* --- the own bundle --- */
 
+struct counting {
+	const struct roles *roles;
+	uint64_t n;
+};
+
+static enum code count_visible(uint64_t seq __attribute__((unused)), const char *td,
+			       struct span blob __attribute__((unused)), void *ctx,
+			       struct err *err __attribute__((unused)))
+{
+	struct counting *counting = ctx;
+	const struct roles *roles = counting->roles;
+
+	counting->n += strcmp(td, roles->td) == 0 || roles_see(roles, PERMIT_FEDERATION_READ, td);
+	return CODE_OK;
+}
+
 enum code bundle_count(struct call *call, const void *request __attribute__((unused)), void *reply)
 {
+	struct counting counting = { .roles = call->caller->roles };
 	OWN_STRUCT(view) view = NULL;
-	uint64_t count;
+	enum code rc;
 
 	TRY(call_view(call, &view));
-	if (view_bundle_count(view, &count, call->err) != CODE_OK)
+	rc = counting.roles == NULL ? view_bundle_count(view, &counting.n, call->err)
+				    : view_bundles(view, 0, 0, count_visible, &counting, call->err);
+	if (rc != CODE_OK)
 		return err_wrap(call->err, CODE_INTERNAL, "failed to count bundles");
-	((Pb__CountBundlesResponse *)reply)->count = (int32_t)count;
+	((Pb__CountBundlesResponse *)reply)->count = (int32_t)counting.n;
 	return CODE_OK;
 }
 
@@ -278,23 +298,27 @@ enum code bundle_get_federated(struct call *call, const void *request, void *rep
 	if (strcmp(td, call->server->td) == 0)
 		return err_set(call->err, CODE_INVALID_ARGUMENT,
 			       "getting a federated bundle for the server's own trust domain is not allowed");
+	if (!roles_see(call->caller->roles, PERMIT_FEDERATION_READ, td))
+		return err_set(call->err, CODE_NOT_FOUND, "bundle not found");
 	return reply_bundle(call, td, req->output_mask);
 }
 
 struct listing {
 	struct buf *out;
 	const char *own;
+	const struct roles *roles;
 	uint32_t set;
 	uint64_t last;
 };
 
-/* The own bundle takes part in the cut of pages, but is not shown. */
+/* The own bundle and those outside the caller's roles count toward a page's size, but are not shown. */
 static enum code list_one(uint64_t seq, const char *td, struct span blob, void *ctx, struct err *err)
 {
 	struct listing *listing = ctx;
 
 	listing->last = seq;
-	if (strcmp(td, listing->own) != 0 && !mask_embed(listing->out, 1, blob, listing->set))
+	if (strcmp(td, listing->own) != 0 && roles_see(listing->roles, PERMIT_FEDERATION_READ, td) &&
+	    !mask_embed(listing->out, 1, blob, listing->set))
 		return err_set(err, CODE_INTERNAL, "the stored bundle of '%s' is corrupt", td);
 	return CODE_OK;
 }
@@ -302,7 +326,9 @@ static enum code list_one(uint64_t seq, const char *td, struct span blob, void *
 enum code bundle_list_federated(struct call *call, const void *request, void *reply __attribute__((unused)))
 {
 	const Pb__ListFederatedBundlesRequest *req = request;
-	struct listing listing = { .own = call->server->td, .set = mask_of_bundle(req->output_mask) };
+	struct listing listing = { .own = call->server->td,
+				   .roles = call->caller->roles,
+				   .set = mask_of_bundle(req->output_mask) };
 	size_t limit = req->page_size > 0 ? (size_t)req->page_size : 0;
 	OWN_STRUCT(view) view = NULL;
 	uint64_t after = 0;

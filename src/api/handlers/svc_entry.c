@@ -12,6 +12,7 @@
 #include "proto/pb.h"
 #include "proto/pb_wire.h"
 #include "server/server.h"
+#include "store/role.h"
 #include "store/store.h"
 
 /* --- reading --- */
@@ -29,8 +30,10 @@ enum code entry_get(struct call *call, const void *request, void *reply)
 	CALL_AUDIT_ADD(call, KV("entry_id", req->id));
 	TRY(call_view(call, &view));
 	rc = view_entry(view, req->id, call->arena, &entry, call->err);
-	if (rc == CODE_NOT_FOUND)
-		return err_set(call->err, rc, "entry not found");
+	if (rc == CODE_OK)
+		rc = view_entry_for_roles(view, call->caller->roles, entry, call->arena, &entry, call->err);
+	if (rc == CODE_NOT_FOUND || (rc == CODE_OK && entry == NULL))
+		return err_set(call->err, CODE_NOT_FOUND, "entry not found");
 	if (rc != CODE_OK)
 		return err_wrap(call->err, CODE_INTERNAL, "failed to fetch entry");
 	mask_message(entry, mask_of_entry(req->output_mask));
@@ -101,13 +104,32 @@ enum code entry_list(struct call *call, const void *request, void *reply __attri
 
 /* --- writing --- */
 
+/* Runs a batch whose outcomes have entries. A replayed outcome may have one that is out of scope by now. */
+static enum code run_for_entries(struct call *call, struct batch_item *items, size_t n)
+{
+	TRY(batch_run(call, items, n));
+	BATCH_FOR (i, call->caller->roles != NULL ? n : 0) {
+		Pb__Outcome *outcome = items[i].outcome;
+		OWN_STRUCT(view) view = NULL;
+
+		if (outcome == NULL || outcome->entry == NULL)
+			continue;
+		TRY(call_view(call, &view));
+		TRY(view_entry_for_roles(view, call->caller->roles, outcome->entry, call->arena, &outcome->entry,
+					 call->err));
+	}
+	return CODE_OK;
+}
+
 /* The entry of an outcome as the client gets it. The store sorts a successful result unless it is a replay. */
 static Pb__Entry *answer(struct call *call, const Pb__Outcome *outcome, uint32_t set)
 {
-	Pb__Entry *out = outcome->code == CODE_OK && outcome->replayed
-				 ? entry_sorted(outcome->entry, call->arena)
-				 : arena_memdup(call->arena, outcome->entry, sizeof *out);
+	Pb__Entry *out;
 
+	if (outcome->entry == NULL)
+		return NULL;
+	out = outcome->code == CODE_OK && outcome->replayed ? entry_sorted(outcome->entry, call->arena)
+							    : arena_memdup(call->arena, outcome->entry, sizeof *out);
 	mask_message(out, set);
 	return out;
 }
@@ -174,7 +196,7 @@ enum code entry_batch_create(struct call *call, const void *request, void *reply
 	TRY(batch_new(call, req->n_entries, &items));
 	BATCH_FOR (i, req->n_entries)
 		create_prepare(call, req->entries[i], &items[i]);
-	TRY(batch_run(call, items, req->n_entries));
+	TRY(run_for_entries(call, items, req->n_entries));
 	out->results = arena_alloc(call->arena, req->n_entries * sizeof *out->results);
 	BATCH_FOR (i, req->n_entries) {
 		Pb__BatchCreateEntryResponse__Result *result =
@@ -217,7 +239,7 @@ enum code entry_batch_update(struct call *call, const void *request, void *reply
 	TRY(batch_new(call, req->n_entries, &items));
 	BATCH_FOR (i, req->n_entries)
 		update_prepare(call, req->entries[i], req->input_mask, input, &items[i]);
-	TRY(batch_run(call, items, req->n_entries));
+	TRY(run_for_entries(call, items, req->n_entries));
 	out->results = arena_alloc(call->arena, req->n_entries * sizeof *out->results);
 	BATCH_FOR (i, req->n_entries) {
 		Pb__BatchUpdateEntryResponse__Result *result =

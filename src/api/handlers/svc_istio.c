@@ -20,6 +20,7 @@
 #include "istio.pb-c.h"
 #include "server/admin_ids.h"
 #include "server/server.h"
+#include "store/role.h"
 
 #include <string.h>
 
@@ -72,7 +73,12 @@ static enum code add_entry(const struct entry_row *row, void *ctx, struct err *e
 static enum code judge(struct call *call, struct view *view, const char *id, int64_t *ttl_s)
 {
 	struct known known = { .view = view, .arena = call->arena };
+	bool has_role;
 
+	TRY(view_is_role_member(view, id, &has_role, call->err));
+	if (has_role)
+		return err_set(call->err, CODE_UNAUTHENTICATED,
+			       "'%s' is a member of a role on this server, so it is issued only through agents", id);
 	TRY(view_entries(view, &(struct entry_filter){ .spiffe_id = id }, 0, 0, add_entry, &known, call->err));
 	if (known.rights || admin_ids_have(call->server, id))
 		return err_set(

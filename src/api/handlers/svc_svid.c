@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* SVID: signing for workloads, by an agent that may (New...), by an admin (Mint...), for a server below us
  * (spire-api.md 4.3). Signing happens here, on the api loop: P-256 costs less than handing it over. */
+#include "api/auth/auth_role.h"
 #include "api/auth/may_sign.h"
 #include "api/handlers/batch.h"
 #include "api/handlers/convert.h"
@@ -178,6 +179,16 @@ static enum code workload_id(struct call *call, const Pb__SPIFFEID *from, struct
 	return err_wrap(call->err, rc, "invalid SPIFFE ID");
 }
 
+static enum code may_mint(struct call *call, const struct spiffe_id *id, const char *const *dns_names, size_t n)
+{
+	Pb__Entry identity = PB__ENTRY__INIT;
+
+	identity.spiffe_id = id_to_proto(call->arena, id->text);
+	identity.dns_names = (const char **)dns_names;
+	identity.n_dns_names = n;
+	return auth_role_require(call, &(struct role_request){ PERMIT_MINT, .after = &identity });
+}
+
 enum code svid_mint_jwt(struct call *call, const void *request, void *reply)
 {
 	const Pb__MintJWTSVIDRequest *req = request;
@@ -191,6 +202,7 @@ enum code svid_mint_jwt(struct call *call, const void *request, void *reply)
 	TRY(workload_id(call, req->id, &id));
 	if (req->n_audience == 0)
 		return err_set(call->err, CODE_INVALID_ARGUMENT, "at least one audience is required");
+	TRY(may_mint(call, &id, NULL, 0));
 	return sign_token(call, &id, req->audience, req->n_audience, req->ttl, false, &out->svid);
 }
 
@@ -259,6 +271,7 @@ enum code svid_mint_x509(struct call *call, const void *request, void *reply)
 	if (csr_verify(&csr, call->err) != CODE_OK)
 		return err_wrap(call->err, CODE_INVALID_ARGUMENT, "failed to verify CSR signature");
 	TRY(check_minted(call, &csr, &id));
+	TRY(may_mint(call, &id, csr.dns_names, csr.n_dns_names));
 	TRY(call_check_fail_closed(call, id.text, id.path, call->err));
 	TRY(call_keyring(call, &keyring));
 	to_sign.spiffe_id = id.text;
@@ -266,8 +279,11 @@ enum code svid_mint_x509(struct call *call, const void *request, void *reply)
 	to_sign.dns_names = csr.dns_names;
 	to_sign.n_dns_names = csr.n_dns_names;
 	to_sign.ttl_s = req->ttl > 0 ? req->ttl : call->server->config->default_x509_svid_ttl_s;
-	if (x509_filter_subject(csr.subject, call->arena, &to_sign.subject, call->err) != CODE_OK ||
-	    sign_x509(call->server, keyring, &to_sign, call_sign_until_ms(call), call->arena, &svid, call->err) != CODE_OK)
+	/* Some relying parties take a host, a user or a group from the subject, so a role gets the default subject. */
+	if ((call->caller->roles == NULL &&
+	     x509_filter_subject(csr.subject, call->arena, &to_sign.subject, call->err) != CODE_OK) ||
+	    sign_x509(call->server, keyring, &to_sign, call_sign_until_ms(call), call->arena, &svid, call->err) !=
+		    CODE_OK)
 		return call_sign_failed(call, "failed to sign X509-SVID");
 	out->svid = svid_to_proto(call, &svid, id.td, id.path);
 	CALL_AUDIT_ADD(call, KV("spiffe_id", id.text),

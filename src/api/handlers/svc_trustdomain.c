@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* TrustDomain: the federation relationships that are kept through the API (spire-api.md 4.5). Those of the
  * configuration are not among them. */
+#include "api/auth/auth_role.h"
 #include "api/handlers/batch.h"
 #include "api/handlers/convert.h"
 #include "api/handlers/naming_check.h"
@@ -33,6 +34,9 @@ static enum code list_one(uint64_t seq, const Pb__FederationRelationship *relati
 	Pb__ListFederationRelationshipsResponse *out = listing->out;
 	Pb__FederationRelationship *shown = arena_memdup(arena, relationship, sizeof *relationship);
 
+	listing->last = seq;
+	if (!roles_see(listing->call->caller->roles, PERMIT_FEDERATION_READ, relationship->trust_domain))
+		return CODE_OK;
 	if (out->n_federation_relationships == listing->cap) {
 		Pb__FederationRelationship **old = out->federation_relationships;
 
@@ -42,7 +46,6 @@ static enum code list_one(uint64_t seq, const Pb__FederationRelationship *relati
 			memcpy(out->federation_relationships, old,
 			       out->n_federation_relationships * sizeof(Pb__FederationRelationship *));
 	}
-	listing->last = seq;
 	mask_message(shown, listing->set);
 	out->federation_relationships[out->n_federation_relationships++] = shown;
 	return CODE_OK;
@@ -78,7 +81,9 @@ enum code td_get(struct call *call, const void *request, void *reply)
 	if (id_parse_td(req->trust_domain, call->arena, &td, call->err) != CODE_OK)
 		return err_wrap(call->err, CODE_INVALID_ARGUMENT, "failed to parse trust domain");
 	TRY(call_view(call, &view));
-	rc = view_relationship(view, td, call->arena, &relationship, call->err);
+	rc = roles_see(call->caller->roles, PERMIT_FEDERATION_READ, td)
+		     ? view_relationship(view, td, call->arena, &relationship, call->err)
+		     : CODE_NOT_FOUND;
 	if (rc == CODE_NOT_FOUND)
 		return err_set(call->err, rc, "federation relationship does not exist");
 	if (rc != CODE_OK)
@@ -111,7 +116,10 @@ static bool done(struct call *call, struct batch_item *item, const char *failed,
 	if (outcome == NULL)
 		return false;
 	if (outcome->code != CODE_OK) {
-		batch_fail_status(call, item, CODE_INTERNAL, failed, (enum code)outcome->code, outcome->message);
+		enum code code = (enum code)outcome->code;
+
+		batch_fail_status(call, item, auth_role_refused(call, code) ? code : CODE_INTERNAL, failed, code,
+				  outcome->message);
 		return false;
 	}
 	call->fields = item->fields;
@@ -296,6 +304,7 @@ enum code td_refresh(struct call *call, const void *request, void *reply __attri
 		return err_wrap(call->err, CODE_INVALID_ARGUMENT, "failed to parse trust domain");
 	call->fields = CALL_PAIRS(call, KV("trust_domain_id", td));
 	CALL_AUDIT_ADD(call, KV("trust_domain_id", td));
+	TRY(auth_role_require(call, &(struct role_request){ PERMIT_FEDERATION_WRITE, .name = td }));
 	rc = refresher_refresh(call->server->refresher, td, call->deadline_ms, call->err);
 	if (rc == CODE_OK) {
 		CALL_LOG(call, LOG_DEBUG, "Bundle refreshed");

@@ -1,0 +1,368 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Decides whether a caller's roles allow a request. This is the only place that does: the appliers, the signing of
+ * minted SVIDs, dry runs and `role check` all ask here. docs/design/roles.md gives the reason for each rule.
+ *
+ * A decision depends only on the request, the roles and the state. A refusal's text never names an object that the
+ * caller may not read, nor an unused join token. */
+#include "base/id.h"
+#include "store/object.h"
+#include "store/role_inside.h"
+#include "store/snapshot_token.h"
+
+#include <stdarg.h>
+#include <string.h>
+
+/* The test of one role against one request. */
+struct trial {
+	struct db *db;
+	const struct roles *roles;
+	const Pb__Role *role;
+	struct arena *arena;
+	const char *rule; /* the first rule that the request breaks; NULL: none */
+	bool in_scope;    /* the role has the object's name, so its refusal is the most useful one to report */
+};
+
+__attribute__((format(printf, 2, 3))) static enum code refuse(struct trial *t, const char *fmt, ...)
+{
+	va_list args;
+
+	va_start(args, fmt);
+	if (t->rule == NULL)
+		t->rule = arena_vprintf(t->arena, fmt, args);
+	va_end(args);
+	return CODE_OK;
+}
+
+/* NULL unless the ID is in the server's trust domain. */
+static const char *own_path(const struct trial *t, const Pb__SPIFFEID *id)
+{
+	return id != NULL && strcmp(id->trust_domain, t->roles->td) == 0 ? id->path : NULL;
+}
+
+static bool is_in_paths(const struct trial *t, const Pb__SPIFFEID *id)
+{
+	const char *path = own_path(t, id);
+
+	return path != NULL && !id_path_is_reserved(path) && paths_cover(t->role->paths, t->role->n_paths, path);
+}
+
+static enum code decode_entry(struct trial *t, struct span blob, Pb__Entry **out, struct err *err)
+{
+	*out = message_unpack(&pb__entry__descriptor, blob, t->arena);
+	return *out != NULL ? CODE_OK : err_set(err, CODE_DATA_LOSS, "an entry in '%s' is damaged", t->db->path);
+}
+
+/* --- what an SVID for an entry gives its holder --- */
+
+static enum code check_rights(struct trial *t, const char *id, struct err *err)
+{
+	bool admin, downstream, member;
+
+	for (size_t i = 0; i < t->roles->n_admin_ids; i++)
+		if (strcmp(t->roles->admin_ids[i], id) == 0)
+			return refuse(t, "%s is in admin_ids", id);
+	TRY(rights_by_entry(t->db, id, &admin, &downstream, err));
+	if (admin || downstream)
+		return refuse(t, "%s has %s entry", id, admin ? "an admin" : "a downstream");
+	TRY(role_member_exists(t->db, id, &member, err));
+	return member ? refuse(t, "%s is a member of a role", id) : CODE_OK;
+}
+
+static enum code check_identity(struct trial *t, const Pb__Entry *entry, struct err *err)
+{
+	const char *id = entry->spiffe_id != NULL ? spiffe_id_text(entry->spiffe_id, t->arena) : "a missing SPIFFE ID";
+
+	if (!is_in_paths(t, entry->spiffe_id))
+		return refuse(t, "%s is outside its paths", id);
+	t->in_scope = true;
+	if (entry->admin || entry->downstream)
+		return refuse(t, "only an administrator may write %s entry",
+			      entry->admin ? "an admin" : "a downstream");
+	for (size_t i = 0; i < entry->n_dns_names; i++)
+		if (!role_covers_dns_name(t->role, entry->dns_names[i]))
+			return refuse(t, "'%s' is not among its DNS names", entry->dns_names[i]);
+	for (size_t i = 0; i < entry->n_federates_with; i++)
+		if (!role_covers_trust_domain(t->role, entry->federates_with[i]))
+			return refuse(t, "'%s' is not among its trust domains", entry->federates_with[i]);
+	return check_rights(t, id, err);
+}
+
+/* The parents whose children remain to be checked, by number. Each occurs once, so a cycle ends. */
+struct descent {
+	int64_t *parents;
+	size_t n_parents, n_entries;
+};
+
+static enum code add_parent(struct trial *t, struct descent *d, const Pb__SPIFFEID *id, struct err *err)
+{
+	int64_t number;
+	bool named;
+
+	TRY(parent_number(t->db, spiffe_id_text(id, t->arena), &number, &named, err));
+	for (size_t i = 0; i < d->n_parents; i++)
+		if (d->parents[i] == number)
+			return CODE_OK;
+	if (number != 0) {
+		d->parents = arena_grow(t->arena, d->parents, d->n_parents, sizeof *d->parents);
+		d->parents[d->n_parents++] = number;
+	}
+	return CODE_OK;
+}
+
+static enum code check_children(struct trial *t, struct descent *d, int64_t parent, struct err *err)
+{
+	OWN_QUERY q = { 0 };
+	bool row;
+
+	TRY(query_first(t->db, SQL_ENTRY_CHILDREN, CELLS(INT(parent)), &q, &row, err));
+	while (row && ++d->n_entries <= LIMIT_ROLE_DESCENDANTS) {
+		Pb__Entry *child;
+
+		TRY(decode_entry(t, column_blob(&q, 2), &child, err));
+		TRY(check_identity(t, child, err));
+		if (t->rule != NULL)
+			break;
+		TRY(add_parent(t, d, child->spiffe_id, err));
+		TRY(query_step(&q, &row, err));
+	}
+	return CODE_OK;
+}
+
+/* An agent that is authorized for a SPIFFE ID is also authorized for all entries below it, at any depth. */
+static enum code check_identity_and_descendants(struct trial *t, const Pb__Entry *entry, struct err *err)
+{
+	struct trial below = *t;
+	struct descent d = { 0 };
+
+	TRY(check_identity(t, entry, err));
+	if (t->rule != NULL)
+		return CODE_OK;
+	TRY(add_parent(t, &d, entry->spiffe_id, err));
+	for (size_t i = 0; i < d.n_parents && below.rule == NULL; i++) /* grows while it runs */
+		TRY(check_children(&below, &d, d.parents[i], err));
+	if (below.rule != NULL)
+		return refuse(
+			t, "%s is a parent of an entry that the role may not write, directly or through other entries",
+			spiffe_id_text(entry->spiffe_id, t->arena));
+	if (d.n_entries > LIMIT_ROLE_DESCENDANTS)
+		return refuse(t, "%s has more than %d entries below it", spiffe_id_text(entry->spiffe_id, t->arena),
+			      LIMIT_ROLE_DESCENDANTS);
+	return CODE_OK;
+}
+
+/* --- entries --- */
+
+static enum code check_entry(struct trial *t, const Pb__Entry *entry, bool is_stored, struct err *err)
+{
+	const char *parent = own_path(t, entry->parent_id);
+
+	TRY(check_identity_and_descendants(t, entry, err));
+	if (entry->store_svid)
+		return refuse(t, "only an administrator may write an entry with store_svid");
+	if (parent != NULL && role_covers_parent(t->role, parent))
+		return CODE_OK;
+	if (parent != NULL && parent_is_server(spiffe_id_text(entry->parent_id, t->arena)))
+		return refuse(t, "a node alias needs %s itself among its parents", parent);
+	if (is_stored || entry->parent_id == NULL) /* a stored parent may contain an unused join token */
+		return refuse(t, "the entry's %sparent is not among its parents", is_stored ? "current " : "");
+	return refuse(t, "%s is not among its parents", spiffe_id_text(entry->parent_id, t->arena));
+}
+
+/* The agents of a new parent would receive the entry's selectors, and thus the token. */
+static enum code check_token_stays(struct trial *t, const Pb__Entry *before, const Pb__Entry *after, struct err *err)
+{
+	struct span blob, shown;
+
+	if (strcmp(own_path(t, before->parent_id), own_path(t, after->parent_id)) == 0)
+		return CODE_OK;
+	blob = message_pack_arena(before, t->arena);
+	TRY(snapshot_hide_token(t->db, blob, t->arena, &shown, err));
+	return shown.data == blob.data
+		       ? CODE_OK
+		       : refuse(t, "the entry contains an unused join token, so its parent cannot change");
+}
+
+static enum code check_entry_write(struct trial *t, const Pb__Entry *before, const Pb__Entry *after, struct err *err)
+{
+	if (before != NULL)
+		TRY(check_entry(t, before, true, err));
+	if (t->rule != NULL || after == NULL)
+		return CODE_OK;
+	TRY(check_entry(t, after, false, err));
+	if (snapshot_hides_token(message_pack_arena(after, t->arena)))
+		return refuse(t, "the entry contains the placeholder of a hidden join token");
+	return t->rule == NULL && before != NULL ? check_token_stays(t, before, after, err) : CODE_OK;
+}
+
+static enum code check_entry_read(struct trial *t, const Pb__Entry *entry)
+{
+	return is_in_paths(t, entry->spiffe_id) ? CODE_OK : refuse(t, "the SPIFFE ID is outside its paths");
+}
+
+/* --- agents --- */
+
+/* An eviction deletes the aliases of the agent's join token. */
+static enum code check_aliases(struct trial *t, const char *agent_id, struct err *err)
+{
+	Pb__Selector selector = PB__SELECTOR__INIT, *items[] = { &selector };
+	struct selector_set alias = { items, 1 };
+	OWN_QUERY q = { 0 };
+	int64_t parent;
+	bool named, row;
+
+	selector.type = "spiffe_id";
+	selector.value = agent_id;
+	TRY(parent_number(t->db, agent_id, &parent, &named, err));
+	TRY(query_first(t->db, SQL_ENTRY_CHILDREN, CELLS(INT(parent)), &q, &row, err));
+	while (row) {
+		struct span blob = column_blob(&q, 2);
+		struct entry_peek peek;
+
+		if (entry_peek(blob, &peek) && (peek.admin || peek.downstream) &&
+		    selectors_match(blob, ENTRY_SELECTORS, &alias, PB__SELECTOR_MATCH__MATCH_BEHAVIOR__MATCH_EXACT))
+			return refuse(t, "the eviction would delete an admin or downstream entry");
+		TRY(query_step(&q, &row, err));
+	}
+	return CODE_OK;
+}
+
+static enum code check_agent(struct trial *t, const struct role_request *request, struct err *err)
+{
+	const char *path = path_in_trust_domain(request->name, t->roles->td);
+
+	t->in_scope = path != NULL && paths_cover(t->role->agents, t->role->n_agents, path);
+	if (!t->in_scope)
+		return refuse(t, "the agent is outside its agent paths");
+	return request->cascades ? check_aliases(t, request->name, err) : CODE_OK;
+}
+
+/* --- federation --- */
+
+static enum code check_federated_entries(struct trial *t, const char *td, struct err *err)
+{
+	bool row, may_write = (role_permissions(t->role) & PERMIT_ENTRIES_WRITE) != 0;
+	OWN_QUERY q = { 0 };
+
+	TRY(query_first(t->db, SQL_FEDERATES_KEYS, CELLS(TEXT(td)), &q, &row, err));
+	while (row) {
+		OWN_STRUCT(arena) arena = arena_new();
+		struct trial each = { .db = t->db, .roles = t->roles, .role = t->role, .arena = arena };
+		Pb__Entry *entry;
+
+		TRY(entry_by_key(t->db, column_int(&q, 0), arena, &entry, err));
+		if (may_write && entry != NULL)
+			TRY(check_entry(&each, entry, true, err));
+		if (!may_write || each.rule != NULL)
+			return refuse(t, "an entry that the role may not write federates with '%s'", td);
+		TRY(query_step(&q, &row, err));
+	}
+	return CODE_OK;
+}
+
+static enum code check_federation(struct trial *t, const struct role_request *request, struct err *err)
+{
+	t->in_scope = role_covers_trust_domain(t->role, request->name);
+	if (!t->in_scope)
+		return refuse(t, "'%s' is not among its trust domains", request->name);
+	if (request->permission == PERMIT_FEDERATION_READ)
+		return CODE_OK;
+	for (size_t i = 0; i < t->roles->n_admin_ids; i++) /* its bundle authenticates that administrator */
+		if (path_in_trust_domain(t->roles->admin_ids[i], request->name) != NULL)
+			return refuse(t, "admin_ids has an ID of the trust domain '%s'", request->name);
+	return request->cascades ? check_federated_entries(t, request->name, err) : CODE_OK;
+}
+
+/* --- the decision --- */
+
+static enum code try_role(struct trial *t, const struct role_request *request, struct err *err)
+{
+	const Pb__Entry *entry = request->after != NULL ? request->after : request->before;
+	bool reads_all = (role_permissions(t->role) & PERMIT_READ) != 0;
+
+	switch (request->permission) {
+	case PERMIT_ENTRIES_READ:
+		return reads_all       ? CODE_OK
+		       : entry == NULL ? refuse(t, "the entry is missing")
+				       : check_entry_read(t, entry);
+	case PERMIT_ENTRIES_WRITE:
+		return check_entry_write(t, request->before, request->after, err);
+	case PERMIT_TOKENS:
+	case PERMIT_MINT:
+		return entry == NULL ? refuse(t, "the request needs a SPIFFE ID within its paths")
+				     : check_identity_and_descendants(t, entry, err);
+	case PERMIT_AGENTS_READ:
+	case PERMIT_AGENTS_WRITE:
+		return reads_all && request->permission == PERMIT_AGENTS_READ ? CODE_OK : check_agent(t, request, err);
+	case PERMIT_FEDERATION_READ:
+	case PERMIT_FEDERATION_WRITE:
+		return reads_all && request->permission == PERMIT_FEDERATION_READ ? CODE_OK
+										  : check_federation(t, request, err);
+	case PERMIT_CLUSTER_READ:
+	case PERMIT_READ:
+	case PERMIT_ANY_ROLE:
+		return CODE_OK;
+	}
+	return refuse(t, "the permission is unknown");
+}
+
+static bool is_hidden(const struct roles *roles, const struct role_request *request, struct arena *arena)
+{
+	if (request->permission == PERMIT_AGENTS_WRITE)
+		return !roles_see(roles, PERMIT_AGENTS_READ, request->name);
+	return request->permission == PERMIT_ENTRIES_WRITE && request->before != NULL &&
+	       request->before->spiffe_id != NULL &&
+	       !roles_see(roles, PERMIT_ENTRIES_READ, spiffe_id_text(request->before->spiffe_id, arena));
+}
+
+enum code roles_decide(struct db *db, const struct roles *roles, const struct role_request *request,
+		       struct arena *arena, struct role_decision *out, struct err *err)
+{
+	bool best_in_scope = false;
+
+	*out = (struct role_decision){ 0 };
+	if (!roles_have(roles, request->permission)) {
+		out->refusal = arena_printf(arena, "the caller has no role with the permission %s",
+					    permissions_text(request->permission, arena));
+		return CODE_OK;
+	}
+	if (is_hidden(roles, request, arena)) {
+		out->hidden = true;
+		out->refusal = request->permission == PERMIT_AGENTS_WRITE
+				       ? "the agent is outside the agent paths of the caller's roles"
+				       : "the entry with this ID is outside the paths of the caller's roles";
+		return CODE_OK;
+	}
+	for (size_t i = 0; i < roles->n && out->role == NULL; i++) {
+		OWN_STRUCT(arena) scratch = arena_new();
+		struct trial t = { .db = db, .roles = roles, .role = roles->items[i], .arena = scratch };
+
+		if (!(role_permissions(t.role) & request->permission))
+			continue;
+		TRY(try_role(&t, request, err));
+		if (t.rule == NULL) {
+			*out = (struct role_decision){ .role = t.role };
+		} else if (out->refusal == NULL || (t.in_scope && !best_in_scope)) {
+			out->refusal = arena_printf(arena, "denied by role '%s': %s", t.role->name, t.rule);
+			best_in_scope = t.in_scope;
+		}
+	}
+	return CODE_OK;
+}
+
+enum code roles_decide_write(struct db *db, const struct roles *roles, const Pb__ObjectWrite *write,
+			     struct arena *arena, struct role_decision *out, struct err *err)
+{
+	struct role_request request = { .permission = PERMIT_FEDERATION_WRITE, .name = write->name };
+	Pb__ObjectValue *current;
+
+	if (write->kind == PB__OBJECT_KIND__ENTRY) {
+		TRY(object_read(db, write->kind, write->name, arena, &current, err));
+		request = (struct role_request){ .permission = PERMIT_ENTRIES_WRITE,
+						 .before = object_message(write->kind, current),
+						 .after = object_message(write->kind, write->value) };
+	} else if (write->kind != PB__OBJECT_KIND__RELATIONSHIP && write->kind != PB__OBJECT_KIND__BUNDLE) {
+		*out = (struct role_decision){ .refusal = "no role may write this kind of object" };
+		return CODE_OK;
+	}
+	return roles_decide(db, roles, &request, arena, out, err);
+}
