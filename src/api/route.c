@@ -15,6 +15,7 @@
 #include "diagnostics.pb-c.h"
 #include "entry.pb-c.h"
 #include "health.pb-c.h"
+#include "history.pb-c.h"
 #include "istio.pb-c.h"
 #include "localauthority.pb-c.h"
 #include "logger.pb-c.h"
@@ -222,6 +223,10 @@ const struct route routes[] = {
 	      logins),
 	UNARY(CLUSTER, "CompareAndSet", ADMINS | ROLE(ENTRIES_READ) | ROLE(FEDERATION_READ), TCP, AUDIT_NOT,
 	      cluster_compare_and_set, compare_and_set_request, compare_and_set_result),
+	READ(CLUSTER, "HistoryChanges", ADMINS, TCP, AUDIT_NOT, cluster_history_changes, history_changes_request,
+	     history_changes),
+	READ(CLUSTER, "HistoryRecords", ADMINS, TCP, AUDIT_NOT, cluster_history_records, history_records_request,
+	     history_records),
 };
 /* clang-format on */
 

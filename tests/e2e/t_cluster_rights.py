@@ -12,7 +12,7 @@ ALLOWED = {
     EVERYBODY: "Led LoginHello LoginRedeem",
     "socket login admin operator": "Status BackupOverview ApiAddresses AgentContacts ChangeCounts ListAuthorities Wait "
                                    "Federation Pods",
-    "socket login admin": "BeginRotation RetireAuthorities CompareAndSet",
+    "socket login admin": "BeginRotation RetireAuthorities CompareAndSet HistoryChanges HistoryRecords",
     "socket login operator": "Diagnostics Token Remove Leave Promote Demote Replace PauseAutopilot Transfer Tasks "
                              "SnapshotSave SnapshotRestore SnapshotBackup RotateKey LoginList LoginRevoke",
     "socket": "LoginCreate",
