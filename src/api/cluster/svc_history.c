@@ -4,11 +4,19 @@
 #include "base/owner.h"
 #include "base/task.h"
 #include "server/history_settings.h"
+#include "store/role.h"
 #include "store/view_history.h"
 
-static struct history_visibility visibility_of(struct call *call __attribute__((unused)))
+static bool is_visible(void *ctx, const Pb__HistoryRecord *record, struct arena *arena)
 {
-	return (struct history_visibility){ 0 };
+	const struct caller *caller = ctx;
+
+	return roles_see_record(caller->roles, record, arena);
+}
+
+static struct history_visibility visibility_of(struct call *call)
+{
+	return (struct history_visibility){ call->caller->roles != NULL ? is_visible : NULL, call->caller };
 }
 
 static enum code check_filter(struct call *call, const Pb__HistoryFilter *filter)
