@@ -53,6 +53,7 @@ enum {
 /* Opens a row to the roles that have a permission. The handler must then keep to their scope (api/auth/auth_role.h). */
 enum { ROLE_SHIFT = 8 };
 #define ROLE(permission) (PERMIT_##permission << ROLE_SHIFT)
+#define ROLES_THAT_READ (ROLE(ENTRIES_READ) | ROLE(AGENTS_READ) | ROLE(FEDERATION_READ) | ROLE(CLUSTER_READ))
 
 /* clang-format off */
 #define ROW(service, method, who, tcp, read, audit, unary, stream, in, out)                                            \
@@ -223,10 +224,10 @@ const struct route routes[] = {
 	      logins),
 	UNARY(CLUSTER, "CompareAndSet", ADMINS | ROLE(ENTRIES_READ) | ROLE(FEDERATION_READ), TCP, AUDIT_NOT,
 	      cluster_compare_and_set, compare_and_set_request, compare_and_set_result),
-	READ(CLUSTER, "HistoryChanges", ADMINS, TCP, AUDIT_NOT, cluster_history_changes, history_changes_request,
-	     history_changes),
-	READ(CLUSTER, "HistoryRecords", ADMINS, TCP, AUDIT_NOT, cluster_history_records, history_records_request,
-	     history_records),
+	READ(CLUSTER, "HistoryChanges", ADMINS | ROLES_THAT_READ, TCP, AUDIT_NOT, cluster_history_changes,
+	     history_changes_request, history_changes),
+	READ(CLUSTER, "HistoryRecords", ADMINS | ROLES_THAT_READ, TCP, AUDIT_NOT, cluster_history_records,
+	     history_records_request, history_records),
 };
 /* clang-format on */
 

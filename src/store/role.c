@@ -5,6 +5,7 @@
 
 #include "base/id.h"
 #include "base/string_list.h"
+#include "store/codec.h"
 
 #include <string.h>
 #include <strings.h>
@@ -159,6 +160,30 @@ bool roles_see(const struct roles *roles, enum permission permission, const char
 bool roles_see_all(const struct roles *roles)
 {
 	return roles == NULL || roles_have(roles, PERMIT_READ);
+}
+
+static bool sees_value(const struct roles *roles, const Pb__ObjectValue *value, struct arena *arena)
+{
+	return value == NULL || (value->entry != NULL && value->entry->spiffe_id != NULL &&
+				 roles_see(roles, PERMIT_ENTRIES_READ, spiffe_id_text(value->entry->spiffe_id, arena)));
+}
+
+bool roles_see_record(const struct roles *roles, const Pb__HistoryRecord *record, struct arena *arena)
+{
+	switch (record->kind) {
+	case PB__OBJECT_KIND__ENTRY:
+		return (record->before != NULL || record->after != NULL) && sees_value(roles, record->before, arena) &&
+		       sees_value(roles, record->after, arena);
+	case PB__OBJECT_KIND__RELATIONSHIP:
+	case PB__OBJECT_KIND__BUNDLE:
+		return roles_see(roles, PERMIT_FEDERATION_READ, record->name);
+	case PB__OBJECT_KIND__AGENT:
+		return roles_see(roles, PERMIT_AGENTS_READ, record->name);
+	case PB__OBJECT_KIND__MEMBER:
+		return roles_have(roles, PERMIT_CLUSTER_READ);
+	default: /* roles and logins */
+		return false;
+	}
 }
 
 /* --- validation --- */

@@ -4,6 +4,8 @@
 
 #include "store/view.h"
 
+#include "history.pb-c.h"
+
 /* Roles: restricted admin rights (docs/design/roles.md). Whatever no role of the caller allows is denied. */
 
 enum {
@@ -72,6 +74,8 @@ bool roles_have(const struct roles *roles, unsigned permissions); /* any of them
  * caller whose rights are not restricted, and the result is then true. */
 bool roles_see(const struct roles *roles, enum permission permission, const char *name);
 bool roles_see_all(const struct roles *roles);
+/* For a record of the history. An entry must be readable both before and after the change. `roles` is not NULL. */
+bool roles_see_record(const struct roles *roles, const Pb__HistoryRecord *record, struct arena *arena);
 
 /* --- reading (view_role.c) --- */
 

@@ -12,6 +12,8 @@
 #include <stdarg.h>
 #include <string.h>
 
+#define REGISTRAR_IDS "registrar."
+
 /* The test of one role against one request. */
 struct trial {
 	struct db *db;
@@ -189,6 +191,8 @@ static enum code check_entry_write(struct trial *t, const Pb__Entry *before, con
 	if (t->rule != NULL || after == NULL)
 		return CODE_OK;
 	TRY(check_entry(t, after, false, err));
+	if (before == NULL && strncmp(after->id, REGISTRAR_IDS, strlen(REGISTRAR_IDS)) == 0)
+		return refuse(t, "entry IDs that begin with '" REGISTRAR_IDS "' belong to the built-in registrar");
 	if (snapshot_hides_token(message_pack_arena(after, t->arena)))
 		return refuse(t, "the entry contains the placeholder of a hidden join token");
 	return t->rule == NULL && before != NULL ? check_token_stays(t, before, after, err) : CODE_OK;
