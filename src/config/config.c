@@ -572,6 +572,8 @@ static enum code check_server(struct check *c, struct err *err)
 	TRY(check_bind(c, err));
 	TRY(absolute_path(c->arena, server->socket_path, &out->socket_path, err));
 	out->data_dir = server->data_dir;
+	if (server->initial_entries != NULL && server->initial_entries[0] != '\0')
+		out->initial_entries = server->initial_entries;
 	TRY(check_trust_domain(c, err));
 	out->ratelimit_attestation = server->ratelimit.attestation == TRI_TRUE;
 	out->ratelimit_signing = server->ratelimit.signing == TRI_TRUE;

@@ -141,6 +141,7 @@ struct config {
 	/* server */
 	const char *trust_domain;
 	const char *data_dir;
+	const char *initial_entries;  /* a file or a folder; NULL: none */
 	const char *path;             /* of the configuration file */
 	bool has_password;            /* that file contains a token or a password */
 	const struct hcl_value *tree; /* that file as it was parsed, for config/reload.h */

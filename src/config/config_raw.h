@@ -97,7 +97,7 @@ struct raw_tls {
 
 struct raw_server {
 	bool there;
-	const char *trust_domain, *data_dir, *bind_address, *socket_path, *plugin_dir;
+	const char *trust_domain, *data_dir, *bind_address, *socket_path, *plugin_dir, *initial_entries;
 	int64_t bind_port;
 	struct strings admin_ids;
 	const char *agent_ttl, *ca_ttl, *default_x509_svid_ttl, *default_jwt_svid_ttl;

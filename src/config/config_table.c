@@ -173,6 +173,9 @@ static const struct option server_options[] = {
 	OPT(STRING, raw_server, data_dir, "data_dir", NULL,
 	    "Directory for the state database, the Raft log and the node's identity. Required. Only one process can "
 	    "use it at a time"),
+	OPT(STRING, raw_server, initial_entries, "initial_entries", NULL,
+	    "File or folder with entries that are created once, as the set `initial`, by the node that creates the "
+	    "state. See docs/apply.md"),
 	OPT(STRING, raw_server, bind_address, "bind_address", "0.0.0.0",
 	    "IP address or DNS name on which the API listens for agents and remote administrators"),
 	OPT(INT, raw_server, bind_port, "bind_port", "8081", "TCP port of the API"),

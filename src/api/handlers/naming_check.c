@@ -33,7 +33,7 @@ static bool carries(const void *ctx, const char *type, const char *value)
 	return false;
 }
 
-enum code policy_entry(struct call *call, const Pb__Entry *entry, uint32_t set, struct err *err)
+const char *policy_finding(const struct config *config, const Pb__Entry *entry, uint32_t set, struct arena *arena)
 {
 	const struct naming_entry named = {
 		.path = mask_has(set, ENTRY_SPIFFE_ID) ? entry->spiffe_id->path : NULL,
@@ -44,7 +44,12 @@ enum code policy_entry(struct call *call, const Pb__Entry *entry, uint32_t set, 
 		.ctx = entry,
 	};
 
-	return judge(call, naming_check_entry(&call->server->config->naming, &named, call->arena), err);
+	return naming_check_entry(&config->naming, &named, arena);
+}
+
+enum code policy_entry(struct call *call, const Pb__Entry *entry, uint32_t set, struct err *err)
+{
+	return judge(call, policy_finding(call->server->config, entry, set, call->arena), err);
 }
 
 enum code policy_federation(struct call *call, const char *td, struct err *err)

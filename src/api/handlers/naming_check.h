@@ -11,4 +11,8 @@
 enum code policy_entry(struct call *call, const Pb__Entry *entry, uint32_t set, struct err *err);
 enum code policy_federation(struct call *call, const char *td, struct err *err);
 
+/* How the entry violates the conventions, or NULL. Logs nothing. */
+struct config;
+const char *policy_finding(const struct config *config, const Pb__Entry *entry, uint32_t set, struct arena *arena);
+
 #endif

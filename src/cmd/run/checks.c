@@ -9,6 +9,7 @@
 #include "ca/chain.h"
 #include "ca/key_manager.h"
 #include "cmd/run/backup_checks.h"
+#include "cmd/run/initial_entries.h"
 #include "config/istio.h"
 #include "config/kubernetes.h"
 #include "config/registrar.h"
@@ -267,6 +268,7 @@ static const struct preflight_step steps[] = {
 	{ checks_endpoint, .predicts = true },
 	{ check_data_dir, .predicts = true },
 	{ check_keys, .predicts = true },
+	{ initial_entries_check, .predicts = true },
 	{ check_socket, .predicts = true },
 	{ preflight_ports, .predicts = true },
 	{ check_single_pod },

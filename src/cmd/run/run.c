@@ -34,6 +34,7 @@
 #include "base/task.h"
 #include "base/text_file.h"
 #include "cmd/run/checks.h"
+#include "cmd/run/initial_entries.h"
 #include "cmd/run/reload.h"
 #include "cmd/run/restart_lock.h"
 #include "federation/endpoint.h"
@@ -112,6 +113,7 @@ struct run {
 	struct reloader *reloader;
 	struct control *control;
 	struct restart_lock restart_lock;
+	Pb__CompareAndSet *initial_entries; /* NULL unless they are due */
 	uv_signal_t signals[4];
 	size_t n_signals;
 	struct wait stop;      /* ended by SIGINT or SIGTERM */
@@ -195,6 +197,12 @@ static enum code open_state(struct run *run)
 	return rc;
 }
 
+/* A pod learns only later whether it bootstraps the cluster or joins it. */
+static bool may_create_state(const struct run *run)
+{
+	return !run->config.cluster.enabled || run->options.bootstrap || run->config.cluster.kubernetes != NULL;
+}
+
 static void warn_of_datastore(const struct config *config)
 {
 	if (config->datastore_path != NULL && access(config->datastore_path, F_OK) == 0 && !import_was_done(config->data_dir))
@@ -231,6 +239,7 @@ static enum code check(struct run *run)
 	/* This may move a removed member's files aside, so it comes before the keys are read. */
 	if (run->config.cluster.kubernetes != NULL)
 		TRY(pod_settle(run->config.data_dir, &run->err));
+	TRY(initial_entries_read(&run->config, may_create_state(run), run->arena, &run->initial_entries, &run->err));
 	TRY(run->config.key_manager->open(&run->config, run->config.key_manager->keys, &run->keys, &run->err));
 	if (run->config.bundle_endpoint.enabled)
 		TRY(endpoint_bind(&run->server, &run->endpoint, &run->err));
@@ -254,6 +263,7 @@ static enum code build(struct run *run)
 	TRY(node_open(run->config.data_dir, &run->node, &run->err));
 	server->node = node_id(run->node);
 	TRY(audit_chain_open(run->config.data_dir, run->config.audit_log_chain, &run->audit, &run->err));
+	TRY(initial_entries_mark(&run->config, run->initial_entries, &run->err));
 	TRY(open_state(run));
 	if (run->config.cluster.enabled)
 		TRY(availability_open(server, &server->availability, &run->err));
@@ -393,6 +403,7 @@ static enum code serve_until_stopped(struct run *run)
 	TRY(external_serve(server, &run->err));
 	TRY(pages_start(server, run->loop, &run->pages, &run->err)); /* first: who reaches the API reaches the pages, too */
 	TRY(history_settings_start(server, &run->err));
+	TRY(initial_entries_write(server, run->initial_entries, &run->err));
 	TRY(serve_start(run->serve, &run->err));
 	if (run->endpoint != NULL)
 		TRY(endpoint_start(run->endpoint, run->keys, &run->err));
