@@ -5,9 +5,11 @@
 
 #include "access.pb-c.h"
 #include "agent.pb-c.h"
+#include "api/cluster/svc_caller.h"
 #include "api/handlers/svc.h"
 #include "authorities.pb-c.h"
 #include "bundle.pb-c.h"
+#include "caller.pb-c.h"
 #include "changes.pb-c.h"
 #include "cluster.pb-c.h"
 #include "contacts.pb-c.h"
@@ -187,6 +189,8 @@ const struct route routes[] = {
 	      diagnostics),
 	UNARY(CLUSTER, "ChangeCounts", ONLOOKERS | ROLE(ANY_ROLE), TCP, AUDIT_NOT, cluster_change_counts,
 	      change_counts_request, change_counts),
+	UNARY(CLUSTER, "CallerRoles", ONLOOKERS | ROLE(ANY_ROLE), TCP, AUDIT_NOT, cluster_caller_roles,
+	      caller_roles_request, caller_roles),
 	UNARY(CLUSTER, "ListAuthorities", ONLOOKERS | ROLE(CLUSTER_READ), TCP, AUDIT_NOT, cluster_list_authorities,
 	      list_authorities_request, authorities),
 	UNARY(CLUSTER, "BeginRotation", ADMINS, TCP, AUDIT_CALL, cluster_begin_rotation, begin_rotation_request,

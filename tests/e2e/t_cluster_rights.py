@@ -11,7 +11,7 @@ EVERYBODY = "socket login admin operator workload anonymous"
 ALLOWED = {
     EVERYBODY: "Led LoginHello LoginRedeem",
     "socket login admin operator": "Status BackupOverview ApiAddresses AgentContacts ChangeCounts ListAuthorities Wait "
-                                   "Federation Pods",
+                                   "Federation Pods CallerRoles",
     "socket login admin": "BeginRotation RetireAuthorities CompareAndSet HistoryChanges HistoryRecords",
     "socket login operator": "Diagnostics Token Remove Leave Promote Demote Replace PauseAutopilot Transfer Tasks "
                              "SnapshotSave SnapshotRestore SnapshotBackup RotateKey LoginList LoginRevoke",
