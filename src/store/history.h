@@ -9,7 +9,17 @@
 /* Records what commands change, in the transaction that applies them. Private to the store. */
 
 /* The columns of the tables history_change and history_record. A value is an encoded message, or empty. */
-enum { CHANGE_NUMBER, CHANGE_OWNER, CHANGE_TOKEN, CHANGE_STAMP_MS, CHANGE_INCOMPLETE, CHANGE_AUTHOR, CHANGE_NOTE };
+enum {
+	CHANGE_NUMBER,
+	CHANGE_OWNER,
+	CHANGE_TOKEN,
+	CHANGE_STAMP_MS,
+	CHANGE_INCOMPLETE,
+	CHANGE_AUTHOR,
+	CHANGE_NOTE,
+	CHANGE_FIRST_RECORD,
+	CHANGE_COLUMNS,
+};
 enum { RECORD_NUMBER, RECORD_CHANGE, RECORD_STAMP_MS, RECORD_KIND, RECORD_ACTION, RECORD_NAME, RECORD_OLD, RECORD_NEW };
 
 /* Around each applier. Outside of these calls, and for commands that the history ignores, nothing is recorded. */

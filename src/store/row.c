@@ -34,9 +34,9 @@ static const struct {
 	[TABLE_ROLE] = { "role", 2, SQL_ROLE_PUT },
 	[TABLE_ROLE_MEMBER] = { "role_member", 2, SQL_ROLE_MEMBER_PUT },
 	[TABLE_HISTORY_STATE] = { "history_state", 2, SQL_HISTORY_STATE_PUT },
-	[TABLE_HISTORY_OWNER] = { "history_owner", 2, SQL_HISTORY_OWNER_PUT },
-	[TABLE_HISTORY_CHANGE] = { "history_change", 7, SQL_HISTORY_CHANGE_PUT },
-	[TABLE_HISTORY_RECORD] = { "history_record", 8, SQL_HISTORY_RECORD_PUT },
+	[TABLE_HISTORY_OWNER] = { "history_owner", 3, SQL_HISTORY_OWNER_PUT },
+	[TABLE_HISTORY_CHANGE] = { "history_change", 8, SQL_HISTORY_CHANGE_PUT },
+	[TABLE_HISTORY_RECORD] = { "history_record", 9, SQL_HISTORY_RECORD_PUT },
 };
 
 void digest_move(uint64_t sum[4], const uint8_t hash[32], bool add)
@@ -230,16 +230,11 @@ static enum code row_forget(struct store *store, enum table table, const struct 
 	return CODE_OK;
 }
 
-enum code row_drop(struct store *store, enum table table, const struct cell *key, bool *found, struct err *err)
+static enum code row_delete(struct store *store, enum table table, const struct cell *key, struct err *err)
 {
 	OWN_QUERY q = { 0 };
-	bool there, row;
+	bool row;
 
-	TRY(row_forget(store, table, key, &there, err));
-	if (found != NULL)
-		*found = there;
-	if (!there)
-		return CODE_OK;
 	if (fault_at("store.row"))
 		return err_set(err, CODE_INTERNAL, "cannot write '%s': fault injected", store->db->path);
 	TRY(query_first(store->db, tables[table].put + 2, key, &q, &row, err));
@@ -248,6 +243,25 @@ enum code row_drop(struct store *store, enum table table, const struct cell *key
 	if (tables[table].count != 0)
 		store->numbers[tables[table].count]--;
 	return CODE_OK;
+}
+
+enum code row_drop(struct store *store, enum table table, const struct cell *key, bool *found, struct err *err)
+{
+	bool there;
+
+	TRY(row_forget(store, table, key, &there, err));
+	if (found != NULL)
+		*found = there;
+	return there ? row_delete(store, table, key, err) : CODE_OK;
+}
+
+enum code row_drop_current(struct store *store, enum table table, struct query *q, struct err *err)
+{
+	struct cell key = INT(column_int(q, 0));
+
+	digest_row(store, table, q, store->digest, false);
+	query_done(q);
+	return row_delete(store, table, &key, err);
 }
 
 enum code row_replace(struct store *store, enum table table, const struct cell *cells, struct err *err)

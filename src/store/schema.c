@@ -31,16 +31,15 @@ const char *const schema_upgrades[FORMAT_NEWEST + 1] = {
 		"CREATE TABLE role_member(member TEXT NOT NULL, name TEXT NOT NULL, PRIMARY KEY(member, name))"
 		" WITHOUT ROWID;"
 		"CREATE TABLE history_state(one INTEGER PRIMARY KEY CHECK(one = 1), blob BLOB NOT NULL);"
-		"CREATE TABLE history_owner(owner INTEGER PRIMARY KEY, size INTEGER NOT NULL);"
+		"CREATE TABLE history_owner(owner INTEGER PRIMARY KEY, size INTEGER NOT NULL, oldest INTEGER NOT NULL);"
 		"CREATE TABLE history_change(number INTEGER PRIMARY KEY, owner INTEGER NOT NULL,"
 		" token INTEGER NOT NULL, stamp_ms INTEGER NOT NULL, incomplete INTEGER NOT NULL, author TEXT NOT NULL,"
-		" note TEXT NOT NULL);"
-		"CREATE INDEX history_change_owner ON history_change(owner);"
+		" note TEXT NOT NULL, first_record INTEGER NOT NULL);"
 		"CREATE INDEX history_change_token ON history_change(token, owner) WHERE token <> 0;"
 		"CREATE TABLE history_record(number INTEGER PRIMARY KEY, change INTEGER NOT NULL,"
 		" stamp_ms INTEGER NOT NULL, kind INTEGER NOT NULL, action INTEGER NOT NULL, name TEXT NOT NULL,"
-		" old_value BLOB NOT NULL, new_value BLOB NOT NULL);"
-		"CREATE INDEX history_record_change ON history_record(change);"
+		" old_value BLOB NOT NULL, new_value BLOB NOT NULL, later INTEGER NOT NULL);"
+		"CREATE INDEX history_record_change ON history_record(change) WHERE later;"
 		"CREATE INDEX history_record_deleted ON history_record(name) WHERE action = 2",
 };
 
@@ -49,6 +48,8 @@ const char *const schema_upgrades[FORMAT_NEWEST + 1] = {
 	[SQL_##NAME##_GET] = "SELECT * FROM " #name " WHERE " key,                                                     \
 	[SQL_##NAME##_DROP] = "DELETE FROM " #name " WHERE " key
 
+/* The records of a change but its first one. */
+#define LATER_RECORDS "SELECT * FROM history_record WHERE later AND change = ?1 AND number > ?2 ORDER BY number"
 #define ENTRY_COLUMNS "SELECT seq, key, blob FROM entry "
 #define AGENT_COLUMNS                                                                                                  \
 	"SELECT id, seq, attestation_type, version, serial, not_before, not_after, new_serial, new_not_before,"        \
@@ -74,9 +75,9 @@ static const char *const texts[SQL_COUNT] = {
 	TABLE(ROLE, role, "?,?", "name = ?"),
 	TABLE(ROLE_MEMBER, role_member, "?,?", "member = ? AND name = ?"),
 	TABLE(HISTORY_STATE, history_state, "?,?", "one = ?"),
-	TABLE(HISTORY_OWNER, history_owner, "?,?", "owner = ?"),
-	TABLE(HISTORY_CHANGE, history_change, "?,?,?,?,?,?,?", "number = ?"),
-	TABLE(HISTORY_RECORD, history_record, "?,?,?,?,?,?,?,?", "number = ?"),
+	TABLE(HISTORY_OWNER, history_owner, "?,?,?", "owner = ?"),
+	TABLE(HISTORY_CHANGE, history_change, "?,?,?,?,?,?,?,?", "number = ?"),
+	TABLE(HISTORY_RECORD, history_record, "?,?,?,?,?,?,?,?,?", "number = ?"),
 
 	[SQL_BEGIN] = "BEGIN IMMEDIATE",
 	[SQL_COMMIT] = "COMMIT",
@@ -143,11 +144,14 @@ static const char *const texts[SQL_COUNT] = {
 					"WHERE token = ? AND owner = ? AND token <> 0",
 	[SQL_HISTORY_CHANGES_BEFORE] = "SELECT * FROM history_change WHERE number < ? ORDER BY number DESC",
 	[SQL_HISTORY_OLDEST_CHANGE] = "SELECT * FROM history_change WHERE number > ? ORDER BY number LIMIT 1",
-	[SQL_HISTORY_OLDEST_OF_OWNER] = "SELECT * FROM history_change WHERE owner = ? ORDER BY number LIMIT 1",
-	[SQL_HISTORY_LARGEST_OWNER] = "SELECT owner, size FROM history_owner ORDER BY size DESC, owner LIMIT 1",
+	[SQL_HISTORY_OLDEST_OF_OWNER] =
+		"SELECT * FROM history_change WHERE number >= ? AND owner = ? ORDER BY number LIMIT 1",
+	[SQL_HISTORY_LARGEST_OWNER] = "SELECT * FROM history_owner ORDER BY size DESC, owner LIMIT 1",
 	[SQL_HISTORY_RECORDS_AFTER] = "SELECT * FROM history_record WHERE number > ? ORDER BY number",
 	[SQL_HISTORY_RECORDS_OF_CHANGE] =
-		"SELECT * FROM history_record WHERE change = ? AND number > ? ORDER BY number",
+		"SELECT * FROM history_record WHERE number > ?2 AND number = "
+		"(SELECT first_record FROM history_change WHERE number = ?1) UNION ALL " LATER_RECORDS,
+	[SQL_HISTORY_LATER_RECORDS] = LATER_RECORDS,
 	[SQL_HISTORY_DELETIONS_OF] = "SELECT * FROM history_record WHERE name = ? AND action = 2",
 
 	[SQL_REQUEST_EXPIRED] =

@@ -103,6 +103,8 @@ enum code store_raise_format(struct store *store, enum state_format format, stru
 enum code row_put(struct store *store, enum table table, const struct cell *cells, struct err *err);
 /* *found (may be NULL): whether there was one. */
 enum code row_drop(struct store *store, enum table table, const struct cell *key, bool *found, struct err *err);
+/* The row at which `q` is, if that has all its columns and the first is an integer key. `q` is done afterwards. */
+enum code row_drop_current(struct store *store, enum table table, struct query *q, struct err *err);
 /* Puts it in the place of the one with its key, if there is one. */
 enum code row_replace(struct store *store, enum table table, const struct cell *cells, struct err *err);
 /* The digest of what is in the file, counted afresh: what the kept one must be. */

@@ -2,6 +2,8 @@
 /* What the state records, and how it bounds the records. test_store_random.c checks the recorded values. */
 #include "lib/recorded.h"
 
+#include <stdlib.h>
+
 static void create(struct state *s, const char *id)
 {
 	CHECK_NUM(state_create(s, state_entry(s, id, "/host", arena_printf(s->arena, "/%s", id), "unix:uid:1"))->code,
@@ -60,7 +62,9 @@ static int64_t records_by(struct state *s, const char *by)
 
 static void check_counters(struct state *s)
 {
-	CHECK_NUM(recorded_number(s, "SELECT coalesce(sum(size), 0) FROM history_owner"), recorded_state(s)->size);
+	CHECK_NUM(recorded_number(s, "SELECT coalesce(sum((length(name) + length(old_value) + length(new_value)) / 1024"
+				     " + 1), 0) FROM history_record"),
+		  recorded_state(s)->size);
 	CHECK_NUM(recorded_number(s, "SELECT count(DISTINCT change) FROM history_record"),
 		  recorded_number(s, "SELECT count(*) FROM history_change"));
 	state_check_digest(s);
@@ -292,5 +296,35 @@ TEST(old_records_are_pruned_by_a_command)
 	create(&s, "next");
 	recorded_after(&s, 0, &records);
 	CHECK_NUM(records[0]->change, 5); /* numbers are not used again */
+	state_end(&s);
+}
+
+/* Only this member restarts. state_apply compares its digest with that of a member that keeps running. */
+TEST(a_restart_does_not_change_when_the_counters_are_saved)
+{
+	static const char *const authors[] = { "alice", "bob", "carol" };
+	Pb__HistoryPrune prune = PB__HISTORY_PRUNE__INIT;
+	unsigned seed = (unsigned)test_seed();
+	struct state s;
+
+	state_begin(&s);
+	recorded_start(&s, 300);
+	recorded_as(&s, "alice", 0);
+	for (int i = 0; i < 900; i++) {
+		s.now_ms += 10;
+		if (rand_r(&seed) % 40 == 0)
+			recorded_as(&s, authors[rand_r(&seed) % 3], (uint64_t)(rand_r(&seed) % 3));
+		if (rand_r(&seed) % 15 == 0)
+			state_reopen(&s);
+		prune.before_ms = s.now_ms - 4000;
+		if (rand_r(&seed) % 100 == 0)
+			state_do(&s, PB__COMMAND__KIND_HISTORY_PRUNE, &prune);
+		create(&s, arena_printf(s.arena, "e%d", i));
+		CHECK_NUM(last(&s), i + 1);
+	}
+	check_counters(&s);
+	prune.before_ms = INT64_MAX;
+	state_do(&s, PB__COMMAND__KIND_HISTORY_PRUNE, &prune);
+	state_check_empty(&s, "history_owner");
 	state_end(&s);
 }

@@ -1,0 +1,122 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Bounds the history by size and by age. A change loses its records in order, and its row with the last one. */
+#include "store/history_counters.h"
+
+enum {
+	PRUNE_AT_ONCE = 5000, /* beyond what a log entry has added, so that a lower limit does not stall the apply */
+	PRUNE_CHUNK = 256,    /* from one author, so that a full history does not look for the largest at each write */
+};
+
+/* `q` is at the change's row, and is done afterwards. */
+static enum code mark_incomplete(struct store *store, struct query *q, struct err *err)
+{
+	struct cell cells[CHANGE_COLUMNS];
+
+	for (int i = 0; i < CHANGE_COLUMNS; i++)
+		cells[i] = i == CHANGE_AUTHOR || i == CHANGE_NOTE ? TEXT(arena_strdup(store->arena, column_text(q, i)))
+								  : INT(column_int(q, i));
+	query_done(q);
+	cells[CHANGE_INCOMPLETE] = INT(true);
+	return row_replace(store, TABLE_HISTORY_CHANGE, cells, err);
+}
+
+/* Deletes the first records of the change at `change` that are older than `before_ms`, while *budget is positive. */
+static enum code prune_change(struct store *store, struct query *change, int64_t before_ms, int64_t *budget,
+			      struct err *err)
+{
+	int64_t number = column_int(change, CHANGE_NUMBER), record = 0;
+	bool incomplete = column_int(change, CHANGE_INCOMPLETE) != 0;
+	struct recorder *r = store->recorder;
+
+	TRY(counters_switch_owner(store, column_int(change, CHANGE_OWNER), err));
+	for (;;) {
+		OWN_QUERY q = { 0 };
+		int64_t size;
+		bool row;
+
+		if (record == 0 && !incomplete)
+			TRY(query_first(store->db, SQL_HISTORY_RECORD_GET,
+					CELLS(INT(column_int(change, CHANGE_FIRST_RECORD))), &q, &row, err));
+		else
+			TRY(query_first(store->db, SQL_HISTORY_LATER_RECORDS, CELLS(INT(number), INT(record)), &q, &row,
+					err));
+		if (!row)
+			return row_drop_current(store, TABLE_HISTORY_CHANGE, change, err);
+		if (*budget <= 0 || column_int(&q, RECORD_STAMP_MS) >= before_ms)
+			return record == 0 || incomplete ? CODE_OK : mark_incomplete(store, change, err);
+		record = column_int(&q, RECORD_NUMBER);
+		size = record_row_size(&q);
+		counters_note_gap(r, record, column_int(&q, RECORD_STAMP_MS));
+		counters_grow(r, -size);
+		*budget -= size;
+		TRY(row_drop_current(store, TABLE_HISTORY_RECORD, &q, err));
+	}
+}
+
+/* Deletes the oldest records of the author who has the most, `chunk` of them or all. An index of the changes by owner
+ * would slow down every write. So the owner's row says where the search for its oldest change begins. */
+static enum code prune_largest_share(struct store *store, int64_t chunk, struct err *err)
+{
+	int64_t owner, oldest, wanted = chunk;
+	OWN_QUERY largest = { 0 };
+	bool row;
+
+	TRY(counters_save_owner(store, err));
+	TRY(query_first(store->db, SQL_HISTORY_LARGEST_OWNER, NULL, &largest, &row, err));
+	owner = row ? column_int(&largest, OWNER_ID) : 0;
+	oldest = row ? column_int(&largest, OWNER_OLDEST) : 0;
+	query_done(&largest);
+	while (row && chunk > 0) {
+		OWN_QUERY change = { 0 };
+
+		TRY(query_first(store->db, SQL_HISTORY_OLDEST_OF_OWNER, CELLS(INT(oldest), INT(owner)), &change, &row,
+				err));
+		if (!row)
+			break;
+		oldest = column_int(&change, CHANGE_NUMBER);
+		TRY(prune_change(store, &change, INT64_MAX, &chunk, err));
+	}
+	if (chunk == wanted)
+		return err_set(err, CODE_DATA_LOSS, "the history in '%s' is damaged", store->db->path);
+	store->recorder->owner_oldest = oldest;
+	return counters_save_owner(store, err);
+}
+
+enum code history_enforce_size(struct store *store, struct err *err)
+{
+	struct recorder *r = store->recorder;
+	uint64_t chunk = r->state.max_records / 100 + 1, budget = r->added + PRUNE_AT_ONCE;
+
+	if (chunk > PRUNE_CHUNK)
+		chunk = PRUNE_CHUNK;
+	for (uint64_t spent = 0; r->state.size > r->state.max_records && spent < budget; spent += chunk)
+		TRY(prune_largest_share(store, (int64_t)chunk, err));
+	return CODE_OK;
+}
+
+enum code apply_history_prune(struct apply *a, struct err *err)
+{
+	int64_t before_ms = a->command->history_prune->before_ms, budget = PRUNE_AT_ONCE, number = 0;
+	struct store *store = a->store;
+
+	if (store->recorder->state.size > 0)
+		TRY(counters_save_owner(store, err));
+	while (budget > 0 && store->recorder->state.size > 0) {
+		OWN_QUERY change = { 0 };
+		int64_t stamp_ms;
+		bool row;
+
+		TRY(query_first(store->db, SQL_HISTORY_OLDEST_CHANGE, CELLS(INT(number)), &change, &row, err));
+		if (!row)
+			break;
+		number = column_int(&change, CHANGE_NUMBER);
+		stamp_ms = column_int(&change, CHANGE_STAMP_MS);
+		/* A change from the future was stamped by a wrong clock, and must not shield those after it. */
+		if (stamp_ms >= before_ms && stamp_ms <= store->now_ms)
+			break;
+		TRY(prune_change(store, &change, before_ms, &budget, err));
+	}
+	a->out->changed = budget < PRUNE_AT_ONCE;
+	a->out->count = budget <= 0 ? (uint32_t)(PRUNE_AT_ONCE - budget) : 0;
+	return CODE_OK;
+}
