@@ -4,14 +4,17 @@
 #include "base/clock.h"
 #include "base/log.h"
 #include "base/task.h"
+#include "server/prune.h"
 #include "store/store.h"
 #include "store/view_history.h"
 
 #include <stdlib.h>
+#include <string.h>
 
 #define SUBSYSTEM KV("subsystem_name", "history")
 
 enum { CHECK_EVERY_MS = 500, PROPOSE_MS = 10 * 1000, WARN_EVERY_MS = 5 * 60 * 1000 };
+enum { PRUNE_EVERY_MS = 5 * 60 * 1000, PRUNES_PER_KEEP = 10 };
 
 struct config_history history_settings_get(const struct server *server)
 {
@@ -28,13 +31,15 @@ void history_settings_set(struct server *server, struct config_history settings)
 const char *history_why_not_recording(struct server *server, bool was_started, struct arena *arena)
 {
 	struct replica_cluster cluster;
-	const char *older = NULL;
+	const char *older = NULL, *leader = NULL;
 
 	if (replica_cluster(server->replica, arena, &cluster, NULL) != CODE_OK)
 		cluster = (struct replica_cluster){ 0 }; /* a single server */
 	for (size_t i = 0; i < cluster.n; i++) {
 		const struct replica_member *member = &cluster.members[i];
 
+		if (member->leader)
+			leader = member->name;
 		if (!member->removed && (member->features & FEATURE_HISTORY) == 0)
 			older = arena_printf(arena, "%s%s'%s' (version %s)", older ?: "", older != NULL ? ", " : "",
 					     member->name, member->software);
@@ -43,21 +48,20 @@ const char *history_why_not_recording(struct server *server, bool was_started, s
 		return arena_printf(arena, "the recording starts when all members support it; upgrade %s", older);
 	if (history_settings_get(server).keep_s == 0)
 		return "the configuration has history { keep = \"0\" }";
-	if (cluster.n == 0)
+	if (cluster.n == 0 || (leader != NULL && strcmp(leader, cluster.name) == 0))
 		return "the recording is about to start";
-	if (cluster.leader == 0)
+	if (leader == NULL)
 		return "the leader starts the recording, and the cluster has no leader";
-	return was_started ? "the leader's configuration has history { keep = \"0\" }"
-			   : "the leader has not started the recording yet, or its configuration has history { keep = "
-			     "\"0\" }";
+	return arena_printf(arena, "the leader, '%s', has history { keep = \"0\" } in its configuration%s", leader,
+			    was_started ? "" : ", or is about to start the recording");
 }
 
 /* --- the leader's task --- */
 
-struct keeper {
+struct upkeep {
 	struct server *server;
 	struct reader *reader;
-	int64_t warned_ms;
+	int64_t warned_ms, pruned_ms;
 };
 
 static bool differs(const Pb__HistoryState *state, struct config_history wanted)
@@ -71,7 +75,7 @@ static bool differs(const Pb__HistoryState *state, struct config_history wanted)
 
 /* Admission control goes by the members' reports. Their rows must have the feature too, because the rows decide whether
  * a node of an older version may join or start (V12). */
-static enum code is_due(struct keeper *k, struct config_history wanted, struct arena *arena, bool *due, struct err *err)
+static enum code is_due(struct upkeep *u, struct config_history wanted, struct arena *arena, bool *due, struct err *err)
 {
 	OWN_STRUCT(view) view = NULL;
 	struct replica_cluster cluster;
@@ -79,10 +83,10 @@ static enum code is_due(struct keeper *k, struct config_history wanted, struct a
 	Pb__Member **rows;
 	size_t n;
 
-	TRY(view_open(k->reader, &view, err));
+	TRY(view_open(u->reader, &view, err));
 	TRY(view_history_state(view, arena, &state, err));
 	*due = differs(state, wanted);
-	if (!*due || replica_cluster(k->server->replica, arena, &cluster, NULL) != CODE_OK)
+	if (!*due || replica_cluster(u->server->replica, arena, &cluster, NULL) != CODE_OK)
 		return CODE_OK;
 	for (size_t i = 0; i < cluster.n; i++)
 		*due &= cluster.members[i].removed || (cluster.members[i].features & FEATURE_HISTORY) != 0;
@@ -92,23 +96,23 @@ static enum code is_due(struct keeper *k, struct config_history wanted, struct a
 	return CODE_OK;
 }
 
-static enum code store_settings(struct keeper *k, struct err *err)
+static enum code store_settings(struct upkeep *u, struct err *err)
 {
-	const struct config_history wanted = history_settings_get(k->server);
+	const struct config_history wanted = history_settings_get(u->server);
 	OWN_STRUCT(arena) arena = arena_new();
 	Pb__Command command = PB__COMMAND__INIT;
 	Pb__HistorySet set = PB__HISTORY_SET__INIT;
 	Pb__Outcome *outcome;
 	bool due;
 
-	TRY(is_due(k, wanted, arena, &due, err));
+	TRY(is_due(u, wanted, arena, &due, err));
 	if (!due)
 		return CODE_OK;
 	set.keep_s = wanted.keep_s;
 	set.max_records = wanted.max_records;
 	command.kind_case = PB__COMMAND__KIND_HISTORY_SET;
 	command.history_set = &set;
-	TRY(propose(k->server->replica, &command, clock_mono_ms() + PROPOSE_MS, arena, &outcome, err));
+	TRY(propose(u->server->replica, &command, clock_mono_ms() + PROPOSE_MS, arena, &outcome, err));
 	if (outcome->code != CODE_OK)
 		return err_set(err, (enum code)outcome->code, "%s", outcome->message);
 	if (wanted.keep_s == 0)
@@ -119,13 +123,34 @@ static enum code store_settings(struct keeper *k, struct err *err)
 	return CODE_OK;
 }
 
-static void try_to_store(struct keeper *k)
+static void try_to_store(struct upkeep *u)
 {
 	struct err err = { 0 };
-	enum code rc = store_settings(k, &err);
+	enum code rc = store_settings(u, &err);
 
-	if (rc != CODE_OK && rc != CODE_CANCELLED && log_is_due(&k->warned_ms, WARN_EVERY_MS))
+	if (rc != CODE_OK && rc != CODE_CANCELLED && log_is_due(&u->warned_ms, WARN_EVERY_MS))
 		log_warn("Failed to store the history settings; retrying", SUBSYSTEM, KV("error", err.text));
+}
+
+/* The stored `keep` counts, because it still applies after the recording has stopped. While no record has expired,
+ * nothing is proposed, so an idle cluster stays idle. */
+static bool has_expired_records(struct upkeep *u, int64_t *before_ms)
+{
+	int64_t now_ms = replica_now_ms(u->server->replica), waited_ms = clock_mono_ms() - u->pruned_ms, oldest_ms;
+	OWN_STRUCT(arena) arena = arena_new();
+	OWN_STRUCT(view) view = NULL;
+	Pb__HistoryState *state;
+
+	if (view_open(u->reader, &view, NULL) != CODE_OK || view_history_state(view, arena, &state, NULL) != CODE_OK ||
+	    state == NULL || state->size == 0)
+		return false;
+	if (waited_ms < PRUNE_EVERY_MS && waited_ms < state->keep_s * 1000 / PRUNES_PER_KEEP)
+		return false;
+	u->pruned_ms = clock_mono_ms();
+	*before_ms = now_ms - state->keep_s * 1000;
+	/* A first record from the future had a wrong clock, and says nothing about the age of the others. */
+	return view_history_oldest(view, &oldest_ms, NULL) == CODE_OK &&
+	       (oldest_ms < *before_ms || oldest_ms > now_ms + PRUNE_EVERY_MS);
 }
 
 static bool leads(const struct server *server)
@@ -149,25 +174,31 @@ static bool is_only_voter(const struct server *server)
 	return true;
 }
 
-static void keep_stored(void *arg)
+static void maintain(void *arg)
 {
-	struct keeper *k = arg;
+	struct upkeep *u = arg;
 
-	while (task_sleep(CHECK_EVERY_MS) == CODE_OK)
-		if (leads(k->server))
-			try_to_store(k);
-	reader_close(k->reader);
-	free(k);
+	while (task_sleep(CHECK_EVERY_MS) == CODE_OK) {
+		int64_t before_ms;
+
+		if (!leads(u->server))
+			continue;
+		try_to_store(u);
+		if (has_expired_records(u, &before_ms))
+			prune_history(u->server, before_ms);
+	}
+	reader_close(u->reader);
+	free(u);
 }
 
 enum code history_settings_start(struct server *server, struct err *err)
 {
-	struct keeper k = { .server = server };
+	struct upkeep u = { .server = server, .pruned_ms = clock_mono_ms() };
 
 	history_settings_set(server, server->config->history);
-	TRY(replica_reader(server->replica, &k.reader, err));
+	TRY(replica_reader(server->replica, &u.reader, err));
 	if (leads(server) || is_only_voter(server))
-		try_to_store(&k);
-	task_spawn(loop_self(), "store the history settings", keep_stored, xmemdup(&k, sizeof k));
+		try_to_store(&u);
+	task_spawn(loop_self(), "maintain the history", maintain, xmemdup(&u, sizeof u));
 	return CODE_OK;
 }

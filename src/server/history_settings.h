@@ -12,7 +12,8 @@ struct config_history history_settings_get(const struct server *server);
 void history_settings_set(struct server *server, struct config_history settings);
 
 /* From a task of the main loop, before the API serves. A node that leads, or is the only voter, stores its values
- * before this returns, so that its first write is recorded. A new task then keeps them stored whenever this node leads. */
+ * before this returns, so that its first write is recorded. Whenever this node leads, a new task then keeps them
+ * stored, and prunes the records that are older than `keep`. */
 enum code history_settings_start(struct server *server, struct err *err);
 
 /* The cause and the remedy, for HistoryStatus.reason. `was_started`: the state has a history. */

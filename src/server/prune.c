@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Timers that propose to prune entries, agents and the history, and one that watches their clock. The applier decides
- * what to prune by the time in the command. */
+/* Proposes to prune entries, agents and the history, and watches the clock that these proposals depend on. The applier
+ * decides what to prune by the time in the command. */
 #include "server/prune.h"
 
 #include "base/clock.h"
@@ -9,16 +9,13 @@
 #include "base/offload.h"
 #include "base/rand.h"
 #include "base/task.h"
-#include "server/history_settings.h"
-#include "store/view_history.h"
+#include "store/view.h"
 
 enum {
 	ENTRIES_EVERY_MS = 5 * 60 * 1000,
 	AGENTS_EVERY_MS = 60 * 60 * 1000,
 	AGENTS_JITTER_MS = 15 * 60 * 1000,
 	AGENTS_AT_ONCE = 1000,
-	HISTORY_EVERY_MS = 5 * 60 * 1000,
-	HISTORY_CHECKS_PER_KEEP = 10,
 	PROPOSE_MS = 30 * 1000,
 	WATCH_MS = 1000,
 };
@@ -31,7 +28,7 @@ static bool leads(const struct server *server)
 	return view.is_leader;
 }
 
-/* Returns whether the command has pruned something. `done` may be NULL. */
+/* Returns whether the outcome has a count. `done` may be NULL. */
 static bool prune(struct server *server, Pb__Command *command, const char *subsystem, const char *failed,
 		  const char *done)
 {
@@ -132,75 +129,16 @@ static void agents(void *arg)
 	}
 }
 
-struct history_age {
-	struct server *server;
-	int64_t keep_ms; /* 0: the recording has never started */
-	int64_t oldest_ms;
-};
-
-/* Blocks. */
-static enum code read_history_age(void *ctx, struct err *err)
+void prune_history(struct server *server, int64_t before_ms)
 {
-	OWN_STRUCT(arena) arena = arena_new();
-	struct history_age *age = ctx;
-	Pb__HistoryState *state = NULL;
-	struct reader *reader;
-	struct view *view;
-	enum code rc;
-
-	TRY(replica_reader(age->server->replica, &reader, err));
-	rc = view_open(reader, &view, err);
-	if (rc == CODE_OK) {
-		rc = view_history_state(view, arena, &state, err) ?: view_history_oldest(view, &age->oldest_ms, err);
-		view_close(view);
-	}
-	reader_close(reader);
-	age->keep_ms = state != NULL ? state->keep_s * 1000 : 0;
-	return rc;
-}
-
-/* Proposes nothing while no record has expired, so an idle or partly upgraded cluster writes nothing. Returns the
- * stored value of `keep`, which still applies after the recording has stopped. */
-static int64_t prune_history(struct server *server)
-{
-	struct history_age age = { .server = server };
 	Pb__HistoryPrune what = PB__HISTORY_PRUNE__INIT;
 	Pb__Command command = PB__COMMAND__INIT;
-	int64_t now_ms = replica_now_ms(server->replica);
-	struct err err = { 0 };
-	bool is_due;
 
-	if (!leads(server) || offload_call(read_history_age, &age, &err) != CODE_OK || age.keep_ms == 0)
-		return 0;
-	what.before_ms = now_ms - age.keep_ms;
+	what.before_ms = before_ms;
 	command.kind_case = PB__COMMAND__KIND_HISTORY_PRUNE;
 	command.history_prune = &what;
-	/* A first record from the future had a wrong clock, and says nothing about the age of the others. */
-	is_due = age.oldest_ms < what.before_ms || (age.oldest_ms != INT64_MAX && age.oldest_ms > now_ms + WATCH_MS);
-	while (is_due && prune(server, &command, "history", "Failed to prune the history", NULL))
+	while (prune(server, &command, "history", "Failed to prune the history", NULL))
 		continue;
-	return age.keep_ms;
-}
-
-static int64_t history_interval_ms(int64_t keep_ms)
-{
-	return keep_ms > 0 && keep_ms / HISTORY_CHECKS_PER_KEEP < HISTORY_EVERY_MS ? keep_ms / HISTORY_CHECKS_PER_KEEP
-										   : HISTORY_EVERY_MS;
-}
-
-static void history(void *arg)
-{
-	struct server *server = arg;
-	int64_t last_ms = clock_mono_ms(), stored_keep_ms = 0;
-
-	while (task_sleep(WATCH_MS) == CODE_OK) { /* a reload can shorten the interval */
-		int64_t keep_ms = history_settings_get(server).keep_s * 1000 ?: stored_keep_ms;
-
-		if (clock_mono_ms() - last_ms < history_interval_ms(keep_ms))
-			continue;
-		stored_keep_ms = prune_history(server);
-		last_ms = clock_mono_ms();
-	}
 }
 
 static void watch_clock(void *arg)
@@ -216,7 +154,6 @@ void prune_run(struct server *server, struct loop *loop)
 {
 	task_spawn(loop, "watch the clock", watch_clock, server);
 	task_spawn(loop, "prune entries", entries, server);
-	task_spawn(loop, "prune the history", history, server);
 	if (server->config->prune_attested_nodes_expired_for_s > 0)
 		task_spawn(loop, "prune agents", agents, server);
 }

@@ -4,8 +4,11 @@
 
 #include "server/server.h"
 
-/* Starts the tasks that prune (spire-operation.md 8.6): expired entries and old history records every 5 minutes, and,
- * if so configured, agents whose SVID expired long ago, once an hour. */
+/* Starts the tasks that prune (spire-operation.md 8.6): expired entries every 5 minutes, and, if so configured, agents
+ * whose SVID expired long ago, once an hour. */
 void prune_run(struct server *server, struct loop *loop);
+
+/* From a task. Deletes the history's older records, if this node leads and the time is not in doubt (V13). */
+void prune_history(struct server *server, int64_t before_ms);
 
 #endif

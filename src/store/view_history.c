@@ -417,7 +417,7 @@ static enum code step_changes(struct history_scan *s, struct err *err)
 			TRY(begin_change(s, err));
 	}
 	if (s->current != NULL)
-		s->current = keep_change(s, s->current); /* the scratch arena ends with the step */
+		s->current = keep_change(s, s->current); /* the scratch arena is freed after the step */
 	return CODE_OK;
 }
 

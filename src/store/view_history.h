@@ -16,7 +16,7 @@ enum code view_history_state(struct view *view, struct arena *arena, Pb__History
 enum code view_history_oldest(struct view *view, int64_t *stamp_ms, struct err *err);
 
 /* Whether the caller may see a record. The record has its values, with unused join tokens hidden, but no after_digest.
- * It lives in `arena` until the step ends. A change appears only with its visible records. */
+ * It lives in `arena` for the current step. A change appears only with its visible records. */
 typedef bool history_visible_fn(void *ctx, const Pb__HistoryRecord *record, struct arena *arena);
 
 struct history_visibility {
