@@ -67,8 +67,8 @@ groups:
         annotations:
           summary: "The number of registration entries changed by {{ $value }} in the last hour"
           remedy: >-
-            If the change was not intended, restore the entries from the last snapshot file with
-            `trefoil snapshot restore`. See docs/backup-restore.md.
+            Run `trefoil history -since 1h` to see who changed the entries. If the change was not intended, revert
+            it with `trefoil history undo`. See docs/history.md.
 
       # Fires when the registrar has had no response from a Kubernetes API server for 5 minutes. New pods get no
       # identity.

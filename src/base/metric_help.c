@@ -18,6 +18,11 @@ static const char table[] =
 	METRIC(NAME "_agents", gauge, "state=attested,banned", "Number of agents in the trust domain.")
 	METRIC(NAME "_agents_connected", gauge, "", "Number of agents that are connected to this node.")
 	METRIC(NAME "_entries", gauge, "", "Number of registration entries.")
+	METRIC(NAME "_history_recording", gauge, "", "1 if the change history records changes, otherwise 0.")
+	METRIC(NAME "_history_records", gauge, "",
+	       "Size of the change history in records. A record counts once for each started KiB.")
+	METRIC(NAME "_history_max_records", gauge, "",
+	       "Size at which the change history drops old records, or 0 if the recording has never started.")
 	METRIC(NAME "_svid_issue_seconds", histogram, "kind=x509,jwt,x509_ca",
 	       "Time to sign an SVID, including the round trip if another member signs it for this node.")
 	METRIC(NAME "_svid_rotation_failures_total", counter, "kind=x509,jwt,x509_ca,agent,server",

@@ -70,8 +70,8 @@ tests:
           - exp_annotations:
               summary: "The number of registration entries changed by 600 in the last hour"
               remedy: >-
-                If the change was not intended, restore the entries from the last snapshot file with
-                `trefoil snapshot restore`. See docs/backup-restore.md.
+                Run `trefoil history -since 1h` to see who changed the entries. If the change was not intended, revert
+                it with `trefoil history undo`. See docs/history.md.
 
   # Time starts at 0. The series are a 24-hour CA that is never rotated, an old CA, and a 90-day upstream CA.
   - name: CAs that are about to expire

@@ -13,6 +13,7 @@
 #include "ca/key_manager.h"
 #include "config/backup.h"
 #include "server/admin_ids.h"
+#include "server/history_settings.h"
 
 #include <openssl/crypto.h>
 #include <sched.h>
@@ -197,6 +198,7 @@ static void add_shared_settings(const struct server *server, struct arena *arena
 	static const char *const naming[] = { [NAMING_OFF] = "", [NAMING_WARN] = "warn", [NAMING_ENFORCE] = "enforce" };
 	const struct config *config = server->config;
 	const struct admin_ids admins = admin_ids_get(server);
+	const struct config_history history = history_settings_get(server);
 	const char *const rows[][2] = {
 		{ "server.admin_ids", set_text(arena, admins.server) },
 		{ "server.agent_ttl", duration(arena, config->agent_ttl_s * 1000) },
@@ -212,6 +214,8 @@ static void add_shared_settings(const struct server *server, struct arena *arena
 		{ "cluster.election_timeout", duration(arena, config->cluster.election_timeout_ms) },
 		{ "cluster.fail_closed", set_text(arena, config->cluster.fail_closed) },
 		{ "cluster.signer_permissions", signer_permissions(config, arena) },
+		{ "history.keep", duration(arena, history.keep_s * 1000) },
+		{ "history.max_records", arena_printf(arena, "%llu", (unsigned long long)history.max_records) },
 		{ "naming.mode", naming[config->naming.mode] },
 		{ "plugins.CredentialComposer", composers(config, arena) },
 		{ "plugins.NodeAttestor", set_text(arena, plugins_of_type(config, "NodeAttestor", arena)) },

@@ -15,6 +15,7 @@
 #include "plugin_host/external.h"
 #include "raft/capacity.h"
 #include "raft/health_text.h"
+#include "store/view_history.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -43,6 +44,19 @@ static void fill_counts(struct view *view)
 	}
 	gauge(NAME "_revision", (double)view_revision(view));
 	gauge(NAME "_agents_connected", (double)api_conn_agents());
+}
+
+static void fill_history(struct view *view, struct arena *arena)
+{
+	const Pb__HistoryState none = PB__HISTORY_STATE__INIT, *state;
+	Pb__HistoryState *stored;
+
+	if (view_history_state(view, arena, &stored, NULL) != CODE_OK)
+		return;
+	state = stored ?: &none;
+	gauge(NAME "_history_recording", state->recording);
+	gauge(NAME "_history_records", (double)state->size);
+	gauge(NAME "_history_max_records", (double)state->max_records);
 }
 
 /* --- consensus and members --- */
@@ -403,6 +417,7 @@ void gauges_fill(struct server *server, struct reader *reader, uint64_t *backup_
 	if (!has_no_cluster(server->availability))
 		fill_budget(server, view);
 	fill_counts(view);
+	fill_history(view, arena);
 	fill_authorities(server, view, arena);
 	fill_cluster_backups(server, view, arena);
 }
