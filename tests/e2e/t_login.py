@@ -310,7 +310,7 @@ def older_member(w):
     has("the refusal", new.cli("login", "token", code=None)[2], "member 'n1' (version 0.2.0)", "upgrade that member")
     has("the old server", c.nodes[0].cli("login", "token", code=None)[2], "does not support this command")
 
-    s = w.server("single", home="single-home").start()
+    s = w.server("single", home="single-home", top='history { keep = "0" }').start()
     s.stop()
     w.server("rolled-back", home="single-home", binary=old).start().stop()
     login_token(s.start())

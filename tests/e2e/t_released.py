@@ -6,6 +6,7 @@ from fleet import Balancer, Guard
 from lib import *
 from released import *
 from t_autopilot import digest
+import history_api
 import urllib.request
 import uuid
 
@@ -23,6 +24,23 @@ def digests_at_one_index(nodes):
     if len({index for index, _ in found.values()}) > 1:
         return None
     return {name: value.hex() for name, (_, value) in found.items()}
+
+
+def check_digests(nodes):
+    digests = until("all members have applied the same index", lambda: digests_at_one_index(nodes), 30)
+    check(len(set(digests.values())) == 1, lambda: "the states differ: %s" % digests)
+
+
+def check_history_waits(c):
+    """The history names exactly the older members, and nothing is recorded."""
+    upgraded = [node for node in c.nodes if node.argv[0] == SERVER]
+    older = [node.name for node in c.nodes if node not in upgraded]
+    for node in upgraded:
+        until("%s names %s" % (node.name, older),
+              lambda: re.findall(r"'(n\d)' \(version ", history_api.status(node)["reason"]) == older, 10)
+        same("the changes on " + node.name, history_api.changes(node), [])
+        check("history" not in node.log(), "%s logs about the history" % node.name)
+    check_digests(c.nodes)
 
 
 def refused_requests(nodes):
@@ -66,13 +84,12 @@ def refusals(w, release):
     one_cluster(c.nodes)
     for nodes in c.nodes, c.nodes[::-1]:  # each version proposes the first attempt once
         refused_requests(nodes)
-        digests = until("all members have applied the same index", lambda: digests_at_one_index(c.nodes), 30)
-        check(len(set(digests.values())) == 1, lambda: "the states differ: %s" % digests)
+        check_digests(c.nodes)
 
 
 @for_each_release(test, "released-update", limit=400, agent=True)
 def update(w, release):
-    """A cluster of the released version becomes one of this version, node by node, under writers and agents; one step of it is taken back."""
+    """A cluster of the released version becomes one of this version, node by node, under writers and agents; two steps are taken back."""
     c = Updated(w, peer_tool(release))
     n1, n2, n3 = c.nodes
     load, caller = long_load(c.nodes), Caller(w, c.nodes)
@@ -82,19 +99,24 @@ def update(w, release):
     guard = Guard(agent)
     guard.all_have(1)
     load.goes_on()
+    # What only this version knows is not used before the last node is upgraded, so the others can go back.
+    for node, binary in (n1, SERVER), (n2, SERVER), (n2, c.old):
+        c.runs(node, binary, load)
+        c.orders(load)
+        check_history_waits(c)
+    c.runs(n2, SERVER, load)
+    c.runs(n1, c.old, load)
+    check_history_waits(c)
     c.runs(n1, SERVER, load)
-    c.orders(load)
-    c.runs(n2, SERVER, load)
-    c.orders(load)
-    c.runs(n2, c.old, load)  # what only this version knows is not used before the last one has been updated
-    c.orders(load)
-    c.runs(n2, SERVER, load)
     c.runs(n3, SERVER, load)
+    until("the writes are recorded", lambda: history_api.changes(n3), 10)
     same("the versions", len({m["version"] for m in n1.status()["members"]}), 1)
     caller.stop()
     agents = "; " + guard.stop()
     want = load.stop()
     same_entries(c.settle(), want)
+    check_digests(c.nodes)
+    same("different histories", len({json.dumps(history_api.records(node)) for node in c.nodes}), 1)
     w.note = "%d writes acknowledged, slowest %.2f s; an agent of ours made %d calls and %d renewals%s" % (
         load.acknowledged, load.slowest, caller.calls, caller.renewals, agents)
 
