@@ -5,7 +5,7 @@
 #include "cmd/run/control.h"
 #include "server/server.h"
 
-/* Reloads both `admin_ids` lists and the log level. Everything here runs on the main loop. */
+/* Reloads both `admin_ids` lists, the log level and the history block. Everything here runs on the main loop. */
 struct reloader;
 
 /* From now on SIGHUP causes a reload. `flags` are those of the start, and still override the file. The result lives in
