@@ -205,7 +205,7 @@ static enum code set_template(struct x509pop *pop, const char *text, struct err 
 enum code x509pop_open(const struct x509pop_options *options, struct x509pop **out, struct err *err)
 {
 	OWN_STRUCT(x509pop) pop = xcalloc(1, sizeof *pop);
-	const char *prefix = options->spiffe_prefix == NULL ? "/spire-exchange" : options->spiffe_prefix;
+	const char *prefix = options->spiffe_prefix == NULL ? X509POP_DEFAULT_PREFIX : options->spiffe_prefix;
 	OWN_BUF whole = { 0 };
 
 	if (given(options->mode) && strcmp(options->mode, "external_pki") != 0 && strcmp(options->mode, "spiffe") != 0)

@@ -13,10 +13,12 @@
 /* Node attestor "x509pop" as pure functions (spire-api.md 7.3): JSON in, JSON out, no socket, no clock. Texts
  * and codes are SPIRE's, without the "nodeattestor(x509pop): " that the caller puts before every attestor's errors. */
 
+#define X509POP_DEFAULT_PREFIX "/spire-exchange"
+
 struct x509pop_options { /* plugin_data; what is NULL, 0 or false is not configured */
 	const char *trust_domain;
 	const char *mode;           /* "external_pki" (the default) or "spiffe" */
-	const char *spiffe_prefix;  /* mode "spiffe"; default "/spire-exchange" */
+	const char *spiffe_prefix;  /* mode "spiffe"; default X509POP_DEFAULT_PREFIX */
 	const char *ca_bundle_path; /* one of these two in mode "external_pki" */
 	const char *const *ca_bundle_paths;
 	size_t n_ca_bundle_paths;

@@ -179,6 +179,7 @@ struct config {
 	bool unique_id;             /* in workloads' X509-SVIDs (authority/compose_uniqueid.c) */
 	struct composer *composers; /* external CredentialComposers (authority/compose.h); NULL: none */
 	struct attestor *attestors; /* NodeAttestors but "join_token" (api/attest/attest.h); NULL: none */
+	const char *attesting_path; /* ends in "/": an SVID below it can attest as an agent (x509pop); NULL: none */
 	struct upstream *upstream;    /* the UpstreamAuthority (authority/upstream.h); NULL: none */
 	struct publish_place *places; /* where BundlePublishers and Notifiers put the bundle (publish/publish.h); NULL: nowhere */
 	const char *datastore_type, *datastore_connection; /* of DataStore "sql", for moving from SPIRE and back; NULL: none */

@@ -64,7 +64,9 @@ struct roles {
 	Pb__Role **items;
 	size_t n;
 	const char *td;
-	const char *const *admin_ids; /* both lists of the node that received the call */
+	/* The IDs that have rights by the configuration of the node that received the call: both admin_ids lists, and
+	 * a prefix that ends in "/" if the IDs below it can attest as agents. */
+	const char *const *admin_ids;
 	size_t n_admin_ids;
 };
 

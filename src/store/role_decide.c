@@ -60,9 +60,12 @@ static enum code check_rights(struct trial *t, const char *id, struct err *err)
 {
 	bool admin, downstream, member;
 
-	for (size_t i = 0; i < t->roles->n_admin_ids; i++)
+	for (size_t i = 0; i < t->roles->n_admin_ids; i++) {
 		if (strcmp(t->roles->admin_ids[i], id) == 0)
 			return refuse(t, "%s is in admin_ids", id);
+		if (paths_cover(&t->roles->admin_ids[i], 1, id))
+			return refuse(t, "%s can attest as an agent with the NodeAttestor x509pop", id);
+	}
 	TRY(rights_by_entry(t->db, id, &admin, &downstream, err));
 	if (admin || downstream)
 		return refuse(t, "%s has %s entry", id, admin ? "an admin" : "a downstream");

@@ -412,6 +412,8 @@ TEST(rule_2_no_identity_that_holds_rights)
 	set_role(h, (struct role_spec){ "viewers", ID("/a/viewer"), .allow = "read" });
 	check_identity_denied("/a/configured", "is in admin_ids");
 	check_identity_denied("/a/operator", "is in admin_ids");
+	h->config->attesting_path = "/a/exchange/";
+	check_identity_denied("/a/exchange/node", "can attest as an agent");
 	check_identity_denied("/a/boss", "has an admin entry");
 	check_identity_denied("/a/nested", "has a downstream entry");
 	check_identity_denied("/a/viewer", "is a member of a role");

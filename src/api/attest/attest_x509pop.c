@@ -6,6 +6,7 @@
 #include "ca/x509pop.h"
 
 #include <limits.h>
+#include <string.h>
 
 struct keys {
 	const char *mode, *spiffe_prefix, *ca_bundle_path, *agent_path_template;
@@ -103,6 +104,16 @@ static enum code attest(const struct attestor *attestor, struct call *call, stru
 	return CODE_OK;
 }
 
+static const char *attesting_path(const struct keys *keys, struct arena *arena)
+{
+	const char *prefix = keys->spiffe_prefix ?: X509POP_DEFAULT_PREFIX;
+	size_t len = strlen(prefix);
+
+	if (keys->mode == NULL || strcmp(keys->mode, "spiffe") != 0)
+		return NULL;
+	return arena_printf(arena, "%s%s", prefix, len > 0 && prefix[len - 1] == '/' ? "" : "/");
+}
+
 static enum code check(struct check *c, void *data, struct err *err)
 {
 	const struct keys *keys = data;
@@ -117,6 +128,7 @@ static enum code check(struct check *c, void *data, struct err *err)
 	for (size_t i = 0; i < keys->ca_bundle_paths.n; i++)
 		files[attestor.files.n++] = keys->ca_bundle_paths.items[i];
 	attestor.files.items = files;
+	c->out->attesting_path = attesting_path(keys, c->arena);
 	attest_add(c, &attestor);
 	return CODE_OK;
 }

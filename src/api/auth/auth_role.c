@@ -9,13 +9,17 @@
 struct roles *auth_roles_new(struct call *call)
 {
 	struct admin_ids ids = admin_ids_get(call->server);
-	const char **all = arena_alloc(call->arena, (ids.server.n + ids.cluster.n) * sizeof *all);
+	const char *attesting_path = call->server->config->attesting_path;
+	const char **all = arena_alloc(call->arena, (ids.server.n + ids.cluster.n + 1) * sizeof *all);
 	struct roles *roles = arena_zalloc(call->arena, sizeof *roles);
 
 	for (size_t i = 0; i < ids.server.n; i++)
 		all[roles->n_admin_ids++] = ids.server.items[i];
 	for (size_t i = 0; i < ids.cluster.n; i++)
 		all[roles->n_admin_ids++] = ids.cluster.items[i];
+	if (attesting_path != NULL)
+		all[roles->n_admin_ids++] =
+			arena_printf(call->arena, "spiffe://%s%s", call->server->td, attesting_path);
 	roles->admin_ids = all;
 	roles->td = call->server->td;
 	return roles;
