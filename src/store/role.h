@@ -108,7 +108,7 @@ struct role_request {
 struct role_decision {
 	const Pb__Role *role; /* that allows the request; NULL: it is refused */
 	const char *refusal;  /* names the role and the rule, and nothing that the roles may not read */
-	bool hidden;          /* the roles may not read the object either, so the caller is told that there is none */
+	bool hidden;          /* the roles may not read the object either, so the answer is NOT_FOUND */
 };
 
 /* One role must allow the whole request. Fails only if the state cannot be read. */

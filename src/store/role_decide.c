@@ -92,7 +92,7 @@ static enum code check_identity(struct trial *t, const Pb__Entry *entry, struct 
 	return check_rights(t, id, err);
 }
 
-/* The parents whose children remain to be checked, by number. Each occurs once, so a cycle ends. */
+/* The parents whose children remain to be checked, by number. Each occurs once, so the walk stops in a cycle. */
 struct descent {
 	int64_t *parents;
 	size_t n_parents, n_entries;
