@@ -1,7 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "cmd/input/entry_json.h"
 
+#include "base/json_writer.h"
 #include "proto/pb.h"
+#include "store/codec.h"
 
 struct selector_data {
 	const char *type, *value;
@@ -101,4 +103,35 @@ enum code entry_json_copy(const struct entry_data *data, struct arena *arena, Pb
 	out->revision_number = data->revision_number;
 	out->created_at = data->created_at;
 	return copy_attributes(data->attributes, out, arena, err);
+}
+
+#define WRITE_STRING(field, key) json_write(out, J_OPT(key, entry->field))
+#define WRITE_STRINGS(field, key)                                                                                      \
+	json_write(out, J_IF(entry->n_##field > 0, J_STRINGS(key, entry->field, entry->n_##field)))
+#define WRITE_BOOL(field, key) json_write(out, J_IF(entry->field, J_BOOL(key, true)))
+#define WRITE_INT32(field, key) json_write(out, J_IF(entry->field != 0, J_NUM(key, entry->field)))
+#define WRITE_INT64 WRITE_INT32
+#define WRITE(field, type, key, ...) WRITE_##type(field, key);
+
+static void write_attributes(struct buf *out, const Pb__Entry__AdditionalAttributes *attributes)
+{
+	json_write(out,
+		   J_OBJECT("additional_attributes",
+			    J_IF(attributes->disable_x509_svid_prefetch, J_BOOL("disable_x509_svid_prefetch", true)),
+			    J_IF(attributes->jwt_svid_include_jti, J_BOOL("jwt_svid_include_jti", true))));
+}
+
+void entry_json_write(struct buf *out, const Pb__Entry *entry, const char *name, struct arena *arena)
+{
+	json_write(out, J_BEGIN_OBJECT(NULL), J_STR("entry_id", name),
+		   J_STR("spiffe_id", spiffe_id_text(entry->spiffe_id, arena)),
+		   J_STR("parent_id", spiffe_id_text(entry->parent_id, arena)), J_BEGIN_ARRAY("selectors"));
+	for (size_t i = 0; i < entry->n_selectors; i++)
+		json_write_object(out, J_STR("type", entry->selectors[i]->type),
+				  J_STR("value", entry->selectors[i]->value));
+	json_write(out, J_END_ARRAY);
+	ENTRY_INPUT_FIELDS(WRITE)
+	if (entry->additional_attributes != NULL)
+		write_attributes(out, entry->additional_attributes);
+	json_write(out, J_END_OBJECT);
 }

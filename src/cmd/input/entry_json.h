@@ -28,4 +28,7 @@ extern const struct json_shape entry_shown_shape;  /* struct entry_data: an entr
 /* Copies all fields except the SPIFFE ID and the parent ID. */
 enum code entry_json_copy(const struct entry_data *data, struct arena *arena, Pb__Entry *out, struct err *err);
 
+/* Appends the entry as an item of a -data file, with `name` as its ID, and without the fields that have defaults. */
+void entry_json_write(struct buf *out, const Pb__Entry *entry, const char *name, struct arena *arena);
+
 #endif

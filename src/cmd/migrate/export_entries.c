@@ -1,0 +1,166 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* `export entries`: prints entries as a -data file, which `apply` reads. The output has one value on each line, a
+ * stable order and no defaults, so that it suits version control. It uses only SPIRE's API. */
+#include "base/gotext.h"
+#include "base/json_writer.h"
+#include "cli/cli.h"
+#include "cli/terminal.h"
+#include "cmd/commands.h"
+#include "cmd/input/entry_json.h"
+#include "cmd/input/entry_set.h"
+#include "store/codec.h"
+#include "store/store.h"
+
+#include "entry.pb-c.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+enum { PAGE = 500 };
+
+static const struct rpc list_rpc = { "/spire.api.server.entry.v1.Entry/ListEntries",
+				     &pb__list_entries_response__descriptor };
+
+struct export_options {
+	struct cli_flags cli;
+	const char *set, *path;
+	bool unmanaged;
+};
+
+static const char any_set[] = ""; /* by its address, it differs from an empty -set, such as an unset shell variable */
+
+static const struct flag export_flags[] = {
+	CLI_SOCKET_FLAG(struct export_options),
+	FLAG_STRING(struct export_options, set, "set", any_set, "Export only the entries of this set"),
+	FLAG_BOOL(struct export_options, unmanaged, "unmanaged", "Export only the entries that belong to no set"),
+	FLAG_STRING(struct export_options, path, "path", "",
+		    "Export only the entries whose SPIFFE ID has this path or a path below it"),
+	FLAG_END,
+};
+
+struct selection {
+	Pb__Entry **entries;
+	size_t n, generated;
+};
+
+/* /ns/a does not match /ns/ab. */
+static bool is_within(const char *path, const char *prefix)
+{
+	size_t len = strlen(prefix);
+
+	return len == 0 ||
+	       (strncmp(path, prefix, len) == 0 && (prefix[len - 1] == '/' || path[len] == '/' || path[len] == '\0'));
+}
+
+static void select_entry(const struct export_options *o, const Pb__Entry *entry, struct selection *out,
+			 struct arena *arena, struct arena *scratch)
+{
+	if (entry->spiffe_id == NULL || entry->parent_id == NULL || !is_within(entry->spiffe_id->path, o->path) ||
+	    (o->set != any_set && set_entry_name(o->set, entry->id) == NULL) ||
+	    (o->unmanaged && set_of_id(entry->id, scratch) != NULL))
+		return;
+	if (entry_is_generated(entry)) {
+		out->generated++;
+		return;
+	}
+	out->entries = arena_grow(arena, out->entries, out->n, sizeof *out->entries);
+	out->entries[out->n++] = message_copy(entry_normalized(entry, scratch), arena);
+}
+
+static enum code fetch_entries(struct cli *cli, const struct export_options *o, struct selection *out, struct err *err)
+{
+	Pb__ListEntriesRequest request = PB__LIST_ENTRIES_REQUEST__INIT;
+	size_t read = 0;
+
+	request.page_size = PAGE;
+	do {
+		OWN_STRUCT(arena) scratch = arena_new();
+		Pb__ListEntriesResponse *page;
+		enum code rc;
+
+		cli->replies = scratch;
+		rc = cli_call(cli, &list_rpc, &request, &page, err);
+		cli->replies = NULL;
+		if (rc != CODE_OK)
+			return err_wrap(err, rc, "cannot list the entries");
+		for (size_t i = 0; i < page->n_entries; i++)
+			select_entry(o, page->entries[i], out, cli->arena, scratch);
+		read += page->n_entries;
+		if (page->n_entries == PAGE)
+			terminal_progress("Reading the entries: %zu so far", read);
+		request.page_token = arena_strdup(cli->arena, page->next_page_token);
+	} while (request.page_token[0] != '\0');
+	return CODE_OK;
+}
+
+static int by_spiffe_id(const void *left, const void *right)
+{
+	const Pb__Entry *a = *(Pb__Entry *const *)left, *b = *(Pb__Entry *const *)right;
+	int order = strcmp(a->spiffe_id->path, b->spiffe_id->path);
+
+	return order != 0 ? order : strcmp(a->id, b->id);
+}
+
+/* With -set, names have no prefix, so that the file also fits a set of another name. */
+static const char *exported_name(const struct export_options *o, const char *id, struct arena *arena)
+{
+	const char *name = o->set != any_set ? set_entry_name(o->set, id) : id;
+
+	return set_of_id(name, arena) == NULL ? name : id;
+}
+
+static void print_entry_json(const struct export_options *o, Pb__Entry *entry, bool is_last)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	OWN_BUF compact = { 0 }, lines = { 0 };
+
+	selectors_sort(entry->selectors, entry->n_selectors);
+	entry_json_write(&compact, entry, exported_name(o, entry->id, arena), arena);
+	json_escape_for_terminal(&compact, 0);
+	json_indent(&lines, buf_span(&compact), "  ");
+	for (const char *line = buf_text(&lines), *end; *line != '\0'; line = end + (*end == '\n')) {
+		end = strchrnul(line, '\n');
+		printf("    %.*s%s\n", (int)(end - line), line, line[0] == '}' && !is_last ? "," : "");
+	}
+}
+
+static enum code check_options(const struct export_options *o, struct arena *arena, struct err *err)
+{
+	if (o->set != any_set && o->unmanaged)
+		return err_set(err, CODE_INVALID_ARGUMENT, "-set and -unmanaged cannot be combined");
+	if (o->path[0] != '\0' && o->path[0] != '/')
+		return err_set(err, CODE_INVALID_ARGUMENT,
+			       "invalid -path %s: give the path of a SPIFFE ID, such as /ns/payments",
+			       go_quoted(arena, o->path));
+	return o->set != any_set ? set_check_name(o->set, err) : CODE_OK;
+}
+
+static enum code export_entries(struct cli *cli, const void *options, struct err *err)
+{
+	const struct export_options *o = options;
+	struct selection found = { 0 };
+
+	TRY(check_options(o, cli->arena, err));
+	TRY(BUSY("Reading the entries", fetch_entries(cli, o, &found, err)));
+	if (found.n > 0)
+		qsort(found.entries, found.n, sizeof *found.entries, by_spiffe_id);
+	printf("{\n  %s: [%s", json_text(cli->arena, J_STR(NULL, entries_json_shape.fields->name)),
+	       found.n > 0 ? "\n" : "");
+	for (size_t i = 0; i < found.n; i++)
+		print_entry_json(o, found.entries[i], i + 1 == found.n);
+	printf("%s]\n}\n", found.n > 0 ? "  " : "");
+	if (fflush(stdout) != 0 || ferror(stdout))
+		return err_errno(err, CODE_INTERNAL, errno, "write", "standard output");
+	if (found.generated > 0)
+		terminal_say("Left out %zu %s that the registrar or a join token created", found.generated,
+			     cli_plural(found.generated, "entry", "entries"));
+	if (found.n == 0)
+		terminal_say("Warning: no entry matches, so the exported list is empty");
+	return CODE_OK;
+}
+
+const struct cli_command cmd_export_entries = { { "export entries", export_flags },
+						sizeof(struct export_options),
+						export_entries };
