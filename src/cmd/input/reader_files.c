@@ -163,7 +163,7 @@ static void read_folder(struct walk *walk, const char *path, const struct stat *
 	int n;
 
 	if (!is_first_visit(walk, info)) {
-		walk->found += depth == 0;
+		walk->found++;
 		return;
 	}
 	if (depth > FOLDER_DEPTH_MAX) {

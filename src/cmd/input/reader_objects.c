@@ -114,6 +114,10 @@ static void read_lists(struct reader *r, const struct entry_draft *draft)
 		if (dns_check(entry->dns_names[i], &err) != CODE_OK)
 			report_invalid(r, reader_item(draft->fields, keys->dns_names, i), "DNS name",
 				       entry->dns_names[i], err.text);
+		else if (strpbrk(entry->dns_names[i], " ,;") != NULL) /* SPIRE accepts these */
+			reader_warn(r, reader_item(draft->fields, keys->dns_names, i),
+				    "the DNS name %s has a space or a separator; give each name separately",
+				    go_quoted(r->scratch, entry->dns_names[i]));
 	strings_sort(sorted, entry->n_dns_names);
 	for (size_t i = 1; i < entry->n_dns_names; i++)
 		if (strcmp(sorted[i - 1], sorted[i]) == 0)
@@ -174,7 +178,7 @@ static void check_other_fields(struct reader *r, const struct entry_draft *draft
 		    entry_fields[field->id].check(draft->entry, &err) != CODE_OK)
 			reader_mistake(r, reader_member(draft->fields, field->name), "%s", err.text);
 	if (fault != NULL)
-		reader_mistake(r, draft->start, "%s", fault);
+		reader_mistake(r, draft->start, "%s", strrchr(fault, ':') + 2); /* without SPIRE's prefixes */
 }
 
 void reader_add_entry(struct reader *r, const struct entry_draft *draft)
