@@ -33,6 +33,7 @@ enum code membership_peek(const char *data_dir, struct arena *arena, struct memb
 	if (record.joined != JOINED_FULLY || term > 0) {
 		found.stage = record.joined != JOINED_FULLY ? MEMBERSHIP_JOINING : MEMBERSHIP_MEMBER;
 		found.cluster_id = arena_strndup(arena, record.cluster_id, sizeof record.cluster_id - 1);
+		found.is_first_member = record.id == FIRST_MEMBER;
 	}
 	*out = found;
 	return CODE_OK;

@@ -5,6 +5,8 @@
 #include "base/arena.h"
 #include "base/err.h"
 
+#include <stdbool.h>
+
 /* How far the node of a data directory has come. */
 enum membership_stage {
 	MEMBERSHIP_NONE,    /* no data; a rejected bootstrap or join may have left files */
@@ -15,6 +17,7 @@ enum membership_stage {
 struct membership {
 	enum membership_stage stage;
 	const char *cluster_id; /* "" without data */
+	bool is_first_member;   /* the node bootstrapped its cluster, and did not join it */
 };
 
 /* Changes and locks nothing, so a server may be using the directory. Blocks. Fails if the files cannot be read. */

@@ -36,6 +36,7 @@ struct member_record {
 	char cluster_id[40];
 	uint64_t joined; /* JOINED_* */
 };
+enum { FIRST_MEMBER = 1 }; /* the ID of the node that bootstraps */
 enum { JOINED_FULLY, JOINED_CATCHING_UP, JOINED_AS_SECOND_VOTER };
 extern const struct pair_kind member_record_kind;
 

@@ -35,7 +35,6 @@
 #include <sys/stat.h>
 
 enum {
-	FIRST_MEMBER = 1,
 	CATCH_UP_POLL_MS = 20,
 	VOTE_WAIT_MS = 5 * 1000, /* then a learner that has caught up serves without a vote */
 };

@@ -29,7 +29,7 @@
 #define SET "initial"
 #define SUBSYSTEM KV("subsystem_name", KEY)
 
-enum { FOUNDING_MEMBER = 1, PROPOSE_MS = 60 * 1000, WRITES_SIZE_MAX = LIMIT_COMMAND - 1024 };
+enum { PROPOSE_MS = 60 * 1000, WRITES_SIZE_MAX = LIMIT_COMMAND - 1024 };
 
 static const char *marker_path(const struct config *config, struct arena *arena)
 {
@@ -222,13 +222,13 @@ static enum code propose_writes(struct server *server, Pb__CompareAndSet *writes
 enum code initial_entries_write(struct server *server, Pb__CompareAndSet *writes, struct err *err)
 {
 	OWN_STRUCT(arena) arena = arena_new();
-	struct replica_view view;
+	struct membership membership;
 
 	if (writes == NULL)
 		return CODE_OK;
-	replica_view(server->replica, &view);
+	TRY(membership_peek(server->config->data_dir, arena, &membership, err));
 	fault_at("initial.before_write");
-	if (view.self == FOUNDING_MEMBER) /* a pod learns only after the marker whether it bootstraps or joins */
+	if (membership.is_first_member) /* a pod learns only after the marker whether it bootstraps or joins */
 		TRY(propose_writes(server, writes, arena, err));
 	fault_at("initial.after_write");
 	return remove_marker(server->config, arena, err);
