@@ -276,7 +276,7 @@ static enum code take_event(struct builder *b, const yaml_event_t *event)
 		} else if (event->type == YAML_SCALAR_EVENT) {
 			TRY(read_scalar(b, event, node));
 			set_anchor(b, event->data.scalar.anchor, node);
-		} /* else the stream has ended, and the root is null */
+		} /* else this is the end of the stream, and the root is null */
 		b->size += node->size;
 	}
 	if (b->size > b->size_max)

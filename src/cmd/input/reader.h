@@ -6,7 +6,7 @@
 #include "cmd/input/json_read.h"
 
 /* The state that the parts of desired_read share. Nothing here stops at a mistake: each part records it, skips the
- * object, and goes on. */
+ * object, and continues. */
 
 struct reader {
 	const struct desired_input *input;
