@@ -2,7 +2,7 @@
 /* A new epoch: see restore.h. Rows go through row_put and row_drop like any others, so the digest is kept. */
 #include "store/restore.h"
 
-#include "store/state.h"
+#include "store/role_inside.h"
 
 #include <string.h>
 
@@ -222,6 +222,8 @@ static enum code bring(struct store *store, enum snapshot_kind kind, void *messa
 		return entry_bring(store, message, err);
 	case SNAPSHOT_AGENT:
 		return bring_agent(store, message, r->report, err);
+	case SNAPSHOT_ROLE:
+		return role_put(store, message, err);
 	case SNAPSHOT_TOKEN:
 		return bring_token(store, message, err);
 	default:

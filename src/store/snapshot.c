@@ -77,11 +77,19 @@ static enum code put_message(struct writer *w, enum snapshot_kind kind, const vo
 	return put(w, kind, (struct span){ bytes.data, bytes.len }, err);
 }
 
+static void put_prefix(struct writer *w, uint32_t format)
+{
+	uint8_t prefix[PREFIX];
+
+	memcpy(prefix, magic, sizeof magic);
+	le_put32(prefix + 8, format);
+	buf_append(&w->out, prefix, sizeof prefix);
+}
+
 static enum code put_head(struct writer *w, const struct snapshot_taker *taker, struct arena *arena, const char **td,
 			  struct err *err)
 {
 	Pb__SnapshotHead head = PB__SNAPSHOT_HEAD__INIT;
-	uint8_t prefix[PREFIX];
 	OWN_QUERY meta = { 0 };
 	OWN_QUERY cluster = { 0 };
 	struct span digest;
@@ -106,9 +114,6 @@ static enum code put_head(struct writer *w, const struct snapshot_taker *taker, 
 	head.node_id = taker->node_id;
 	head.node = taker->node;
 	head.software = taker->software;
-	memcpy(prefix, magic, sizeof magic);
-	le_put32(prefix + 8, SNAPSHOT_FORMAT);
-	buf_append(&w->out, prefix, sizeof prefix);
 	return put_message(w, SNAPSHOT_HEAD, &head, err);
 }
 
@@ -229,6 +234,33 @@ static enum code put_agents(struct writer *w, struct err *err)
 	}
 }
 
+/* *row: there is a role, and `q` is at the first one. */
+static enum code open_roles(struct db *db, struct query *q, bool *row, struct err *err)
+{
+	TRY(table_exists(db, TABLE_ROLE, row, err));
+	return *row ? query_first(db, SQL_ROLE_ALL, NULL, q, row, err) : CODE_OK;
+}
+
+static enum code has_roles(struct db *db, bool *out, struct err *err)
+{
+	OWN_QUERY q = { 0 };
+
+	return open_roles(db, &q, out, err);
+}
+
+static enum code put_roles(struct writer *w, struct err *err)
+{
+	OWN_QUERY q = { 0 };
+	bool row;
+
+	TRY(open_roles(w->db, &q, &row, err));
+	for (; row; w->end.roles++) {
+		TRY(put(w, SNAPSHOT_ROLE, column_blob(&q, 0), err));
+		TRY(query_step(&q, &row, err));
+	}
+	return CODE_OK;
+}
+
 static enum code put_end(struct writer *w, struct err *err)
 {
 	uint8_t content[32], digest[SNAPSHOT_DIGEST];
@@ -255,10 +287,13 @@ static enum code put_all(struct writer *w, const char *state_path, const struct 
 	OWN_STRUCT(reader) reader = NULL;
 	OWN_STRUCT(view) view = NULL;
 	const char *td;
+	bool with_roles;
 
 	TRY(reader_open(state_path, &reader, err));
 	TRY(view_open(reader, &view, err)); /* from here on all is of one moment */
 	w->db = reader->db;
+	TRY(has_roles(w->db, &with_roles, err));
+	put_prefix(w, with_roles ? SNAPSHOT_FORMAT_ROLES : SNAPSHOT_FORMAT_FIRST);
 	TRY(put_head(w, taker, arena, &td, err));
 	TRY(put_members(w, err));
 	TRY(put_journals(w, err));
@@ -266,6 +301,7 @@ static enum code put_all(struct writer *w, const char *state_path, const struct 
 	TRY(put_blobs(w, SQL_RELATIONSHIP_ALL, SNAPSHOT_RELATIONSHIP, td, &w->end.relationships, err));
 	TRY(put_blobs(w, SQL_ENTRY_ALL, SNAPSHOT_ENTRY, td, &w->end.entries, err));
 	TRY(put_agents(w, err));
+	TRY(put_roles(w, err));
 	return put_end(w, err);
 }
 
@@ -298,6 +334,7 @@ enum code snapshot_take(const char *state_path, const char *to, const struct sna
 struct snapshot {
 	char *path;
 	int fd;
+	uint32_t format;
 	uint64_t len, at; /* of the file; of what has been taken from it */
 	struct hasher *hasher;
 	struct buf ahead; /* read, not consumed: from `used` on */
@@ -353,7 +390,8 @@ enum code snapshot_open(const char *path, struct snapshot **out, struct err *err
 	s->len = (uint64_t)len;
 	if (s->len < PREFIX + RECORD_HEAD + SNAPSHOT_DIGEST)
 		return damaged(s, "truncated", err);
-	if (le_get32(prefix + 8) != SNAPSHOT_FORMAT)
+	s->format = le_get32(prefix + 8);
+	if (s->format < SNAPSHOT_FORMAT_FIRST)
 		return damaged(s, "damaged", err);
 	hasher_begin(s->hasher);
 	hasher_add(s->hasher, prefix, PREFIX);
@@ -422,6 +460,12 @@ static enum code check_end(struct snapshot *s, struct err *err)
 	return CODE_OK;
 }
 
+static bool is_record_kind(const struct snapshot *s, enum snapshot_kind kind)
+{
+	return (kind >= SNAPSHOT_HEAD && kind <= SNAPSHOT_END) ||
+	       (kind == SNAPSHOT_ROLE && s->format >= SNAPSHOT_FORMAT_ROLES);
+}
+
 enum code snapshot_next(struct snapshot *s, enum snapshot_kind *kind, struct span *bytes, struct err *err)
 {
 	const uint8_t *head;
@@ -431,8 +475,7 @@ enum code snapshot_next(struct snapshot *s, enum snapshot_kind *kind, struct spa
 	head = s->ahead.data + s->used;
 	len = le_get32(head + 1);
 	*kind = (enum snapshot_kind)head[0];
-	if (head[0] < SNAPSHOT_HEAD || head[0] > SNAPSHOT_END || (*kind == SNAPSHOT_HEAD) == s->begun ||
-	    len > SNAPSHOT_RECORD_MAX)
+	if (!is_record_kind(s, *kind) || (*kind == SNAPSHOT_HEAD) == s->begun || len > SNAPSHOT_RECORD_MAX)
 		return damaged(s, "damaged", err);
 	TRY(fill(s, RECORD_HEAD + len, err));
 	hasher_add(s->hasher, s->ahead.data + s->used, RECORD_HEAD + len);
@@ -462,6 +505,7 @@ static const ProtobufCMessageDescriptor *type_of(enum snapshot_kind kind)
 		[SNAPSHOT_ENTRY] = &pb__entry__descriptor,
 		[SNAPSHOT_AGENT] = &pb__snapshot_agent__descriptor,
 		[SNAPSHOT_END] = &pb__snapshot_end__descriptor,
+		[SNAPSHOT_ROLE] = &pb__role__descriptor,
 	};
 
 	return types[kind];
@@ -487,6 +531,9 @@ static enum code count(struct verifying *v, enum snapshot_kind kind, struct span
 	case SNAPSHOT_AGENT:
 		v->counted.agents++;
 		return CODE_OK;
+	case SNAPSHOT_ROLE:
+		v->counted.roles++;
+		return CODE_OK;
 	case SNAPSHOT_BUNDLE:
 		summed = strcmp(((const Pb__Bundle *)message)->trust_domain, v->td) != 0;
 		v->counted.bundles += summed;
@@ -511,7 +558,8 @@ static enum code check_counts(const struct verifying *v, const Pb__SnapshotEnd *
 	if (end->entries != v->counted.entries || end->agents != v->counted.agents ||
 	    end->bundles != v->counted.bundles || end->relationships != v->counted.relationships ||
 	    end->members != v->counted.members || end->journals != v->counted.journals ||
-	    end->content.len != sizeof content || memcmp(end->content.data, content, sizeof content) != 0)
+	    end->roles != v->counted.roles || end->content.len != sizeof content ||
+	    memcmp(end->content.data, content, sizeof content) != 0)
 		return damaged(v->s, "damaged: the content does not match the totals in the last record", err);
 	return CODE_OK;
 }
@@ -566,14 +614,14 @@ enum code snapshot_verify(const char *path, const char *trust_domain, struct are
 
 /* --- for a running cluster --- */
 
-static enum code hides_tokens(const char *path, bool *out, struct err *err)
+static enum code needs_rewrite(const char *path, bool *out, struct err *err)
 {
 	OWN_STRUCT(snapshot) s = NULL;
 	enum snapshot_kind kind;
 	struct span bytes;
 
-	*out = false;
 	TRY(snapshot_open(path, &s, err));
+	*out = s->format != SNAPSHOT_FORMAT_FIRST;
 	do {
 		TRY(snapshot_next(s, &kind, &bytes, err));
 		*out |= kind == SNAPSHOT_ENTRY && snapshot_hides_token(bytes);
@@ -581,15 +629,12 @@ static enum code hides_tokens(const char *path, bool *out, struct err *err)
 	return CODE_OK;
 }
 
-/* The same records, but for the tokens; the sum follows from what is written. */
+/* The same records, except for the tokens and the roles; the sum follows from what is written. */
 static enum code rewrite(struct writer *w, struct snapshot *from, const struct known_tokens *known, const char *td,
 			 struct err *err)
 {
-	uint8_t prefix[PREFIX];
-
-	memcpy(prefix, magic, sizeof magic);
-	le_put32(prefix + 8, SNAPSHOT_FORMAT);
-	buf_append(&w->out, prefix, sizeof prefix);
+	put_prefix(w, SNAPSHOT_FORMAT_FIRST);
+	w->end.roles = 0;
 	for (;;) {
 		OWN_STRUCT(arena) arena = arena_new();
 		enum snapshot_kind kind;
@@ -599,6 +644,8 @@ static enum code rewrite(struct writer *w, struct snapshot *from, const struct k
 		TRY(snapshot_next(from, &kind, &bytes, err));
 		if (kind == SNAPSHOT_END)
 			return put_end(w, err);
+		if (kind == SNAPSHOT_ROLE)
+			continue;
 		if (kind == SNAPSHOT_ENTRY)
 			bytes = snapshot_show_token(known, bytes, arena);
 		TRY(put(w, kind, bytes, err));
@@ -609,8 +656,8 @@ static enum code rewrite(struct writer *w, struct snapshot *from, const struct k
 	}
 }
 
-static enum code show_tokens(const char *path, const char *to, const char *state_path, const struct snapshot_about *about,
-			     struct err *err)
+static enum code rewrite_file(const char *path, const char *to, const char *state_path,
+			      const struct snapshot_about *about, struct err *err)
 {
 	OWN_STRUCT(arena) arena = arena_new();
 	OWN_STRUCT(hasher) file = hasher_new();
@@ -636,17 +683,17 @@ static enum code show_tokens(const char *path, const char *to, const char *state
 	return rc;
 }
 
-enum code snapshot_show_tokens(const char *path, const char *state_path, struct arena *arena, struct snapshot_about *about,
-			       struct err *err)
+enum code snapshot_prepare_restore(const char *path, const char *state_path, struct arena *arena,
+				   struct snapshot_about *about, struct err *err)
 {
 	const char *to = arena_printf(arena, "%s.tmp", path);
 	bool needed;
 	enum code rc;
 
-	TRY(hides_tokens(path, &needed, err));
+	TRY(needs_rewrite(path, &needed, err));
 	if (!needed)
 		return CODE_OK;
-	rc = show_tokens(path, to, state_path, about, err);
+	rc = rewrite_file(path, to, state_path, about, err);
 	if (rc == CODE_OK)
 		rc = snapshot_verify(to, NULL, arena, about, err);
 	if (rc == CODE_OK && rename(to, path) != 0)

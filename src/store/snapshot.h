@@ -12,7 +12,7 @@
 #include <stdint.h>
 
 /* A snapshot: the state as of one moment in one file, for people to keep (availability.md V20). It holds entries,
- * agents, bundles, federation relationships, members and CA journals (certificates and public keys). It holds no
+ * agents, bundles, federation relationships, roles, members and CA journals (certificates and public keys). It holds no
  * private key, no unused join token (snapshot_token.h) or join secret, and no request ids: what is restored must not do
  * those twice.
  *
@@ -21,7 +21,9 @@
  *
  * The format has nothing of SQLite's, so that a file can be checked without being opened as a database. */
 
-enum { SNAPSHOT_FORMAT = 1, SNAPSHOT_DIGEST = 32, SNAPSHOT_RECORD_MAX = 64 << 20 };
+/* Only a file with roles has the second format, so that releases without roles can read all other files. */
+enum { SNAPSHOT_FORMAT_FIRST = 1, SNAPSHOT_FORMAT_ROLES, SNAPSHOT_FORMAT = SNAPSHOT_FORMAT_ROLES };
+enum { SNAPSHOT_DIGEST = 32, SNAPSHOT_RECORD_MAX = 64 << 20 };
 
 enum snapshot_kind {
 	SNAPSHOT_HEAD = 1,
@@ -33,6 +35,7 @@ enum snapshot_kind {
 	SNAPSHOT_AGENT,
 	SNAPSHOT_END,
 	SNAPSHOT_TOKEN, /* a spire.api.types.JoinToken: in no file, but among the records of an import */
+	SNAPSHOT_ROLE,
 };
 
 /* What a file says of itself. Messages live in the arena that was given. */
@@ -77,9 +80,10 @@ void *snapshot_message(enum snapshot_kind kind, struct span bytes, struct arena 
 enum code snapshot_verify(const char *path, const char *trust_domain, struct arena *arena, struct snapshot_about *out,
 			  struct err *err);
 
-/* For a restore into the running state at `state_path`: where the file (verified, `about`) has the digest of a join token
- * that this state knows, the token comes back. The file is written anew then, and `about` follows. Blocks. */
-enum code snapshot_show_tokens(const char *path, const char *state_path, struct arena *arena, struct snapshot_about *about,
-			       struct err *err);
+/* Prepares a verified file for a restore into the running state at `state_path`. The digest of a join token that this
+ * state knows is replaced by the token. Roles are removed: such a restore ignores them, and an older member could not
+ * read the file. If anything changes, the file is rewritten and `about` is updated. Blocks. */
+enum code snapshot_prepare_restore(const char *path, const char *state_path, struct arena *arena,
+				   struct snapshot_about *about, struct err *err);
 
 #endif

@@ -8,6 +8,8 @@
 #include "cli/client.h"
 #include "raft/offline.h"
 #include "store/codec.h"
+#include "store/role.h"
+#include "store/view_history.h"
 
 #include <string.h>
 #include <unistd.h>
@@ -109,6 +111,20 @@ static enum code put_rows(struct exporting *e, const char *node, struct err *err
 	return CODE_OK;
 }
 
+/* SPIRE has neither roles nor a history. */
+static enum code count_lost(struct exporting *e, struct err *err)
+{
+	Pb__Role **roles;
+	int64_t oldest_ms;
+	size_t n;
+
+	TRY(view_roles(e->view, e->arena, &roles, &n, err));
+	TRY(view_history_oldest(e->view, &oldest_ms, err));
+	e->out->lost_roles = n;
+	e->out->lost_history = oldest_ms != INT64_MAX;
+	return CODE_OK;
+}
+
 /* Their journals go along: a SPIRE server on such a host finds the keys there, and so has a CA that agents know. */
 static enum code put_other_members(struct exporting *e, const char *node, struct err *err)
 {
@@ -172,6 +188,7 @@ static enum code put_all(void *ctx, struct view *view, const char *node, struct 
 	TRY(put_other_members(e, node, err));
 	TRY(put_authorities(e, node, &keys, &changed, err));
 	TRY(put_rows(e, node, err));
+	TRY(count_lost(e, err));
 	TRY(spire_commit(e->to, err));
 	if (!changed && !keys.spires.encrypted)
 		return CODE_OK;

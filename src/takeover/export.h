@@ -10,6 +10,8 @@ struct export_report {
 	uint64_t lost_tokens;     /* the state has their digests alone */
 	uint64_t lost_attributes; /* entries that set a field for which schema 23 has no column */
 	uint32_t lost_fields;     /* the set of those fields (proto/mask.h) */
+	uint64_t lost_roles;
+	bool lost_history;
 	struct signers signers;
 	const char *place; /* of their keys */
 	bool decrypted;    /* an encryption key is configured, but `place` was written without encryption */

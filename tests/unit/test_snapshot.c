@@ -209,7 +209,7 @@ TEST(v20_what_is_no_snapshot_is_named)
 	bytes = read_all(&s, taken(&s, "newer", &about), &len);
 	bytes[8] = SNAPSHOT_FORMAT + 1;
 	CHECK_CODE(snapshot_verify(written(&s, bytes, len), NULL, s.arena, &about, &err), CODE_UNIMPLEMENTED);
-	CHECK(strstr(err.text, "has format 2, but this version supports formats up to 1: use a newer version") != NULL);
+	CHECK(strstr(err.text, "has format 3, but this version supports formats up to 2: use a newer version") != NULL);
 	state_end(&s);
 }
 

@@ -51,7 +51,7 @@ static const Pb__Restored *restore(struct world *w, bool all_members_upgraded)
 
 	CHECK_NUM(link(w->saved, path), 0);
 	CHECK_CODE(snapshot_verify(path, NULL, w->arena, &about, &err), CODE_OK);
-	CHECK_CODE(snapshot_show_tokens(path, w->s.path, w->arena, &about, &err), CODE_OK);
+	CHECK_CODE(snapshot_prepare_restore(path, w->s.path, w->arena, &about, &err), CODE_OK);
 	command.format = COMMAND_FORMAT;
 	command.kind_case = PB__COMMAND__KIND_RESTORE;
 	command.restore = &in;

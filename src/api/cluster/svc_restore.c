@@ -113,7 +113,7 @@ static void judge(void *ctx)
 
 	j->code = snapshot_verify(j->path, j->td, j->arena, &j->about, &j->err);
 	if (j->code == CODE_OK)
-		j->code = snapshot_show_tokens(j->path, j->state_path, j->arena, &j->about, &j->err);
+		j->code = snapshot_prepare_restore(j->path, j->state_path, j->arena, &j->about, &j->err);
 	fd = open(j->path, O_RDWR | O_CLOEXEC);
 	if (j->code == CODE_OK && (fd < 0 || fsync(fd) != 0))
 		j->code = err_errno(&j->err, CODE_INTERNAL, errno, "sync", j->path);

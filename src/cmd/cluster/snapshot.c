@@ -119,9 +119,9 @@ const char *snapshot_json(const struct snapshot_file *file, struct arena *arena)
 			 J_NUM("revision", head->revision), J_STR("taken_at", go_time_rfc3339(head->taken_at, time)),
 			 J_STR("node", head->node), J_STR("version", head->software), J_NUM("entries", end->entries),
 			 J_NUM("agents", end->agents), J_NUM("bundles", end->bundles),
-			 J_NUM("relationships", end->relationships), J_NUM("members", end->members),
-			 J_NUM("bytes", size_of(file)), J_STR("content", buf_text(&content)),
-			 J_STR("digest", snapshot_digest_hex(about, arena)));
+			 J_NUM("relationships", end->relationships), J_NUM("roles", end->roles),
+			 J_NUM("members", end->members), J_NUM("bytes", size_of(file)),
+			 J_STR("content", buf_text(&content)), J_STR("digest", snapshot_digest_hex(about, arena)));
 }
 
 void snapshot_print_summary(const struct snapshot_file *file, struct arena *arena, FILE *out)
@@ -143,6 +143,8 @@ void snapshot_print_summary(const struct snapshot_file *file, struct arena *aren
 	fprintf(out, "Agents           : %" PRIu64 "\n", end->agents);
 	fprintf(out, "Federated bundles: %" PRIu64 "\n", end->bundles);
 	fprintf(out, "Relationships    : %" PRIu64 "\n", end->relationships);
+	if (end->roles > 0)
+		fprintf(out, "Roles            : %" PRIu64 "\n", end->roles);
 	fprintf(out, "Digest           : sha256:%s\n", snapshot_digest_hex(about, arena));
 }
 

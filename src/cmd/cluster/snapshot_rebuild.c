@@ -359,10 +359,10 @@ static void print_made(const struct rebuild *r, const char *data_dir, const stru
 			     J_NUM("revision", made->revision), J_NUM("entries", report->entries),
 			     J_NUM("agents", report->agents), J_NUM("agents_marked", report->marked),
 			     J_NUM("bundles", made->snapshot.end->bundles),
-			     J_NUM("relationships", report->relationships), J_NUM("members_removed", report->members),
-			     J_STR("digest", digest), J_STR("file", r->file->name),
-			     J_RAW(NULL, assessment_json(&r->assessment)), J_STR("keys_path", keys_path(r)),
-			     J_BOOL("new_ca", r->new_ca));
+			     J_NUM("relationships", report->relationships), J_NUM("roles", made->snapshot.end->roles),
+			     J_NUM("members_removed", report->members), J_STR("digest", digest),
+			     J_STR("file", r->file->name), J_RAW(NULL, assessment_json(&r->assessment)),
+			     J_STR("keys_path", keys_path(r)), J_BOOL("new_ca", r->new_ca));
 		return;
 	}
 	printf("Restored         : %s, cluster %s, epoch %" PRIu64 ", revision %" PRIu64 "\n", data_dir,
@@ -374,6 +374,8 @@ static void print_made(const struct rebuild *r, const char *data_dir, const stru
 	       report->agents, report->marked);
 	printf("Federated bundles: %" PRIu64 "\n", made->snapshot.end->bundles);
 	printf("Relationships    : %" PRIu64 "\n", report->relationships);
+	if (made->snapshot.end->roles > 0)
+		printf("Roles            : %" PRIu64 "\n", made->snapshot.end->roles);
 	printf("Removed          : %" PRIu64 " former members\n", report->members);
 	printf("Older            : the data is from %s; later changes are lost\n",
 	       go_time_rfc3339(made->snapshot.head->taken_at, time));

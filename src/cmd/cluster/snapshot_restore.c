@@ -193,6 +193,10 @@ static enum code restore_online(struct cli *cli, const void *options, const stru
 		return rc;
 	if (rc != CODE_OK) /* a script's restore needs no room for a second snapshot */
 		terminal_say("Warning: cannot list the records that the restore changes or deletes: %s", err->text);
+	if (file->about.end->roles > 0)
+		terminal_say(
+			"Note: a running cluster keeps its own roles. Only an offline restore uses the roles in the "
+			"snapshot.");
 	if (o->missing_only)
 		TRY(restore_plan_keep_missing(plan, err));
 	if (o->dry_run)

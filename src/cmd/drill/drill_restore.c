@@ -275,7 +275,7 @@ static enum code check_state(struct drill *drill, const char *data, struct err *
 	TRY(snapshot_take(arena_printf(drill->cli->arena, "%s/state.db", data),
 			  arena_printf(drill->cli->arena, "%s/made", drill->dir), &taker, NULL, NULL, drill->cli->arena,
 			  &made, err));
-	if (made.end->content.len != want->content.len ||
+	if (made.end->roles != want->roles || made.end->content.len != want->content.len ||
 	    memcmp(made.end->content.data, want->content.data, want->content.len) != 0)
 		return err_set(err, CODE_DATA_LOSS,
 			       "the digest of the restored state does not match the snapshot file");

@@ -121,6 +121,11 @@ static void print_report(FILE *out, const struct job *job, const char *where)
 	if (r->lost_attributes > 0)
 		move_print(out, "Lost", "%s settings of %" PRIu64 " %s", buf_text(&lost), r->lost_attributes,
 			   cli_plural(r->lost_attributes, "entry", "entries"));
+	if (r->lost_roles > 0)
+		move_print(out, "Lost", "%" PRIu64 " %s; SPIRE has no roles, and denies the calls of their members",
+			   r->lost_roles, cli_plural(r->lost_roles, "role", "roles"));
+	if (r->lost_history)
+		move_print(out, "Lost", "the history of changes, which SPIRE does not have");
 	if (config->cluster.enabled || config->naming.mode != NAMING_OFF || config->registrar != NULL || config->istio != NULL)
 		move_print(out, "Configuration", "remove these blocks, which SPIRE does not support:%s%s%s%s",
 			   config->cluster.enabled ? " cluster {}" : "",
@@ -136,7 +141,8 @@ static void print_report_json(FILE *out, const struct export_report *r, struct a
 	print_object(out, J_NUM("revision", r->revision), J_NUM("entries", r->entries), J_NUM("agents", r->agents),
 		     J_NUM("bundles", r->bundles), J_NUM("relationships", r->relationships),
 		     J_NUM("join_tokens", r->tokens), J_NUM("lost_join_tokens", r->lost_tokens),
-		     J_NUM("lost_attributes", r->lost_attributes),
+		     J_NUM("lost_attributes", r->lost_attributes), J_NUM("lost_roles", r->lost_roles),
+		     J_BOOL("lost_history", r->lost_history),
 		     J_RAW("signs_with", move_signers_json(&r->signers, arena)));
 }
 
