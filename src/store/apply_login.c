@@ -1,9 +1,9 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Logins: created with a token, redeemed once, and then valid until they expire or are revoked. After that, a login
  * stays in the table for a while, so that its owner can be told why. Each command can be repeated without effect. */
+#include "store/history.h"
 #include "store/login.h"
-#include "store/object.h"
-#include "store/state.h"
+#include "store/role_inside.h"
 
 #include "base/fault.h"
 
@@ -58,31 +58,26 @@ static enum code make_room(struct apply *a, bool *has_room, struct err *err)
 	return row_drop(a->store, TABLE_LOGIN, CELLS(TEXT(first->id)), NULL, err);
 }
 
-static enum code role_exists(struct apply *a, const char *name, bool *exists, struct err *err)
+static enum code record(struct apply *a, const Pb__Login *login, Pb__HistoryAction action, struct err *err)
 {
-	Pb__ObjectValue *role = NULL;
-
-	TRY(table_exists(a->store->db, TABLE_ROLE, exists, err));
-	if (*exists)
-		TRY(object_read(a->store->db, PB__OBJECT_KIND__ROLE, name, a->arena, &role, err));
-	*exists = role != NULL;
-	return CODE_OK;
+	return history_event(a->store, PB__OBJECT_KIND__LOGIN, action,
+			     arena_printf(a->arena, "%s/%s", login->name, login->id), err);
 }
 
 enum code apply_login_create(struct apply *a, struct err *err)
 {
 	const Pb__LoginCreate *in = a->command->login_create;
 	Pb__Login login = PB__LOGIN__INIT, *known;
-	bool has_room, has_role = true;
+	Pb__Role *role;
+	bool has_room;
 
 	TRY(login_read(a->store->db, in->id, a->arena, &known, err));
 	if (known != NULL && !same_bytes(known->token_public_key, in->token_public_key))
 		return outcome_refuse(a, CODE_ALREADY_EXISTS, "another login has the ID '%s'; try again", in->id);
 	if (known != NULL)
 		return CODE_OK;
-	if (in->role[0] != '\0')
-		TRY(role_exists(a, in->role, &has_role, err));
-	if (!has_role)
+	TRY(role_read(a->store->db, in->role, a->arena, &role, err));
+	if (in->role[0] != '\0' && role == NULL)
 		return outcome_refuse(a, CODE_NOT_FOUND, "there is no role '%s'; `" NAME " role show` lists the roles",
 				      in->role);
 	TRY(make_room(a, &has_room, err));
@@ -97,6 +92,7 @@ enum code apply_login_create(struct apply *a, struct err *err)
 	login.lifetime_s = in->lifetime_s;
 	login.token_public_key = in->token_public_key;
 	login.token_proof_key = in->token_proof_key;
+	TRY(record(a, &login, PB__HISTORY_ACTION__CREATED, err));
 	return put(a, &login, err);
 }
 
@@ -124,6 +120,8 @@ static enum code revoke_login(struct apply *a, Pb__Login *login, const char *by,
 {
 	if (login->revoked_at != 0)
 		return CODE_OK;
+	if (!login_has_ended(login, now_s(a)))
+		TRY(record(a, login, PB__HISTORY_ACTION__DELETED, err));
 	login->revoked_at = now_s(a);
 	login->revoked_by = by;
 	return put(a, login, err);

@@ -9,6 +9,7 @@
 #include "ca/login_keys.h"
 #include "server/server.h"
 #include "store/login.h"
+#include "store/role.h"
 #include "store/store.h"
 
 #include <inttypes.h>
@@ -84,8 +85,10 @@ enum code login_create(struct call *call, const void *request, void *reply)
 		return err_set(call->err, CODE_INVALID_ARGUMENT, "the ID or the keys of the login are malformed");
 	TRY(check_time(call, "the lifetime of a login", in->lifetime_s, LIMIT_LOGIN_DAYS));
 	TRY(check_time(call, "the lifetime of a login token", in->token_ttl_s, LIMIT_LOGIN_TOKEN_DAYS));
-	if (in->role[0] != '\0')
+	if (in->role[0] != '\0') {
+		TRY(role_check_name(in->role, call->err));
 		TRY(call_require_features(call, FEATURE_HISTORY, "roles"));
+	}
 	create->id = in->id;
 	create->role = in->role;
 	create->name = in->name;
@@ -248,6 +251,10 @@ enum code login_revoke(struct call *call, const void *request, void *reply)
 	CALL_AUDIT_ADD(call, KV("login", in->all ? "*" : in->which));
 	if (in->all ? in->which[0] != '\0' : !login_is_name(in->which))
 		return err_set(call->err, CODE_INVALID_ARGUMENT, "expected the name or the ID of a login");
+	/* The applier would refuse too, but a read-only login must not be able to fill the log. */
+	if (caller->roles != NULL && strcmp(in->which, login_id_of_caller(caller->id) ?: "*") != 0)
+		return err_set(call->err, CODE_PERMISSION_DENIED,
+			       "a login with a role can revoke only itself, with `" NAME " logout`");
 	revoke->which = in->which;
 	revoke->by = caller->local ? arena_printf(call->arena, "uid %" PRId64 " on a server", caller->uid) : caller->id;
 	TRY(call_propose(call, command, &outcome));

@@ -151,6 +151,7 @@ static enum code run_logout(struct cli *cli, const void *options, struct err *er
 }
 
 static const struct flag logout_flags[] = {
+	CLI_NOTE_FLAG(struct context_options),
 	CLI_OUTPUT_FLAG(struct context_options),
 	FLAG_BOOL(struct context_options, force, "force", "Only delete the context, without contacting the cluster"),
 	FLAG_DURATION(struct context_options, cli.timeout_ns, "timeout", CLI_TIMEOUT_NS,

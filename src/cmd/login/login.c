@@ -217,8 +217,11 @@ static enum code store(struct cli *cli, struct login *login, const char *name, s
 	TRY(context_write(&login->context, err));
 	TRY(context_set_current(name, err));
 	TRY(context_delete(unfinished, err));
-	if (replaces)
-		revoke_replaced(cli, &login->context, replaced.login_id);
+	if (!replaces)
+		return CODE_OK;
+	replaced.addresses = login->context.addresses;
+	/* A login with a role can revoke only itself. */
+	revoke_replaced(cli, login->context.role[0] == '\0' ? &login->context : &replaced, replaced.login_id);
 	return CODE_OK;
 }
 

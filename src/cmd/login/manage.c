@@ -143,7 +143,7 @@ static enum code run_token(struct cli *cli, const void *options, struct err *err
 }
 
 static const struct flag token_flags[] = {
-	CLI_FLAGS(struct token_options),
+	CLI_CHANGE_FLAGS(struct token_options),
 	FLAG_STRING(struct token_options, name, "name", "",
 		    "Who the login is for, as shown in lists and in the audit log (default: your user name)"),
 	FLAG_VALUE(struct token_options, lifetime_s, "lifetime", set_lifetime,
@@ -269,7 +269,7 @@ static enum code run_revoke(struct cli *cli, const void *options, struct err *er
 }
 
 static const struct flag revoke_flags[] = {
-	CLI_FLAGS(struct all_options),
+	CLI_CHANGE_FLAGS(struct all_options),
 	FLAG_BOOL(struct all_options, all, "all", "Revoke all logins and unused tokens, including your own"),
 	FLAG_END,
 };
