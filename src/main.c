@@ -411,8 +411,9 @@ static const struct command commands[] = {
 	  .examples = "login revoke alice" },
 	{ "login token", "Creates a token that logs an administrator in", &cmd_login_token, .ours = true,
 	  .description = "Creates a login token, and prints the command that uses it. Run it on a voter or on a "
-			 "single server. The token works once, and gives full admin rights.",
+			 "single server. The token works once, and gives full admin rights unless you pass -role.",
 	  .examples = "login token -name alice\n"
+		      "login token -name bob -role viewers\n"
 		      "login token -name ci -lifetime 8h -address spire.example.org:443" },
 	{ "logout", "Revokes your login and deletes its context", &cmd_logout, .ours = true,
 	  .description = "Revokes the login of the current context, or of the given one, and deletes the context.",
@@ -431,6 +432,28 @@ static const struct command commands[] = {
 	  .description = "Validates the configuration, waits until all other members are up, and restarts the "
 			 "service on this machine. The command returns when the node is back in the cluster.",
 	  .examples = "restart" },
+	{ "role check", "Says whether a role allows a request", &cmd_role_check, .ours = true,
+	  .description = "Makes the decision that the server would make for a member or a role, and names the rule. "
+			 "The command changes nothing, and exits with 1 if the request would be denied.",
+	  .examples = "role check -member spiffe://example.org/ci -allow mint -spiffeID spiffe://example.org/ns/a/web\n"
+		      "role check -name viewers -allow cluster:read" },
+	{ "role delete", "Deletes a role and revokes its logins", &cmd_role_delete, .ours = true,
+	  .description = "Deletes a role, and revokes the logins and unused login tokens that have it. The command "
+			 "returns when every reachable member refuses the role. You cannot undo it.",
+	  .examples = "role delete -name payments" },
+	{ "role set", "Creates or replaces a role", &cmd_role_set, .ours = true,
+	  .description = "Creates a role, or replaces all values of an existing role, and prints what has changed. "
+			 "Whatever the role does not list is denied. The command returns when every reachable member "
+			 "enforces the role.",
+	  .examples = "# Read-only access\n"
+		      "role set -name viewers -member spiffe://example.org/dashboard -allow read\n"
+		      "# The entries of one team\n"
+		      "role set -name payments -member spiffe://example.org/ci/payments -allow entries:write -path "
+		      "/ns/payments/ -parent /spire/agent/k8s_psat/prod/" },
+	{ "role show", "Lists the roles", &cmd_role_show, .ours = true,
+	  .description = "Lists the roles with their members, permissions, scopes and logins.",
+	  .examples = "role show -output table\n"
+		      "role show -member spiffe://example.org/ci/payments" },
 	{ "run", "Runs the server", .run = cmd_run, .flags = &run_flags,
 	  .description = "Runs the server in the foreground until it receives SIGTERM or SIGINT. Flags override the "
 			 "configuration file. On its first start, a cluster node needs either -bootstrap or a "
@@ -552,6 +575,7 @@ static const struct term groups[] = {
 	{ "localauthority jwt", "Rotates and revokes JWT keys" },
 	{ "localauthority x509", "Rotates and revokes CAs" },
 	{ "logger", "Changes the log level and verifies audit logs" },
+	{ "role", "Manages read-only and scoped admin roles" },
 	{ "snapshot", "Backs up and restores the state" },
 	{ "token", "Creates join tokens for agents" },
 	{ "upstreamauthority", "Creates, renews and revokes upstream CAs" },
@@ -566,8 +590,8 @@ static const struct term exit_codes[] = {
 	  "the commands that SPIRE also has exit with 1 after a timeout, even though the change may have been "
 	  "applied." },
 	{ "2",
-	  "Outcome unknown: `apply`, `history undo`, a `cluster` command, `login revoke` or `snapshot restore` may "
-	  "or may not have made its change. The message says what to do." },
+	  "Outcome unknown: `apply`, `history undo`, a `cluster` command, `login revoke`, `role set`, `role delete` "
+	  "or `snapshot restore` may or may not have made its change. The message says what to do." },
 	{ "3", "With `diff`: there are differences. With `status -check` or `cluster status -check`: the health is "
 	       "degraded. With `doctor -check`: there is a warning, or a check could not be made." },
 	{ "4", "With `status -check` or `cluster status -check`: the cluster has no quorum. With `doctor -check`: a "

@@ -22,6 +22,7 @@
 #include "localauthority.pb-c.h"
 #include "logger.pb-c.h"
 #include "news.pb-c.h"
+#include "roles.pb-c.h"
 #include "store/role.h"
 #include "svid.pb-c.h"
 #include "trustdomain.pb-c.h"
@@ -220,6 +221,10 @@ const struct route routes[] = {
 	      snapshot_backed_up),
 	UNARY(CLUSTER, "RotateKey", OPERATORS, TCP, AUDIT_CALL, cluster_rotate_key, cluster_rotate_key_request, cluster_key_rotated),
 	UNARY(CLUSTER, "Tasks", OPERATORS, TCP, AUDIT_NOT, cluster_tasks, cluster_tasks_request, cluster_tasks),
+	UNARY(CLUSTER, "RoleSet", ADMINS, TCP, AUDIT_CALL, cluster_role_set, role_set_request, role),
+	UNARY(CLUSTER, "RoleDelete", ADMINS, TCP, AUDIT_CALL, cluster_role_delete, role_delete_request, empty),
+	READ(CLUSTER, "RoleList", ADMINS, TCP, AUDIT_CALL, cluster_role_list, role_list_request, role_list),
+	READ(CLUSTER, "RoleCheck", ADMINS, TCP, AUDIT_CALL, cluster_role_check, role_check_request, role_check_result),
 	UNARY(CLUSTER, "LoginCreate", LOCAL, TCP, AUDIT_CALL, login_create, login_create_request, login_summary),
 	UNARY(CLUSTER, "LoginHello", ANYONE, TCP, AUDIT_NOT, login_hello_answer, login_hello_request, login_hello),
 	UNARY(CLUSTER, "LoginRedeem", ANYONE, TCP, AUDIT_CALL, login_redeem, login_redeem_request, login_summary),

@@ -34,6 +34,7 @@ extern const struct cli_command cmd_x509_activate, cmd_x509_prepare, cmd_x509_re
 extern const struct cli_command cmd_context_list, cmd_context_use, cmd_logout;
 extern const struct cli_command cmd_login, cmd_login_list, cmd_login_revoke, cmd_login_token;
 extern const struct cli_command cmd_logger_get, cmd_logger_reset, cmd_logger_set, cmd_logger_verify;
+extern const struct cli_command cmd_role_check, cmd_role_delete, cmd_role_set, cmd_role_show;
 extern const struct cli_command cmd_snapshot_inspect, cmd_snapshot_restore, cmd_snapshot_save;
 extern const struct cli_command cmd_snapshot_keygen;
 extern const struct cli_command cmd_snapshot_list;

@@ -71,7 +71,8 @@ const struct unsupported_key unsupported_keys[] = {
 
 	/* Authorization and attestation */
 	SERVER(REFUSE, NODE, "experimental.auth_opa_policy_engine", "Custom OPA authorization policy for the API",
-	       "only the built-in authorization policy would apply to API calls; remove the block"),
+	       "only the built-in authorization policy would apply to API calls; remove the block, and use roles "
+	       "to limit callers (docs/roles.md)"),
 	SERVER_PLUGIN("NodeAttestor.x509pop", REFUSE_IF_NEW, STRING, "group_path_template",
 		      "Template of an agent's group (proposed for SPIRE 1.16)", NO_GROUPS),
 	SERVER_PLUGIN("NodeAttestor.x509pop", REFUSE_IF_NEW, STRINGS, "groups",

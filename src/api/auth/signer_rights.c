@@ -43,6 +43,8 @@ static const struct {
 	{ ".Cluster", "LoginCreate", MEMBERS },
 	{ ".Cluster", "LoginRedeem", MEMBERS },
 	{ ".Cluster", "LoginRevoke", MEMBERS },
+	{ ".Cluster", "RoleSet", MEMBERS },
+	{ ".Cluster", "RoleDelete", MEMBERS },
 };
 
 static bool ends_with(const char *text, const char *end)

@@ -9,6 +9,7 @@
 #include "api/handlers/entry_check.h"
 #include "api/handlers/naming_check.h"
 #include "api/handlers/relationship_check.h"
+#include "api/handlers/role_warning.h"
 #include "api/handlers/svc.h"
 #include "base/id.h"
 #include "base/limits.h"
@@ -325,5 +326,6 @@ enum code cluster_compare_and_set(struct call *call, const void *request, void *
 	if (req->dry_run)
 		return CODE_OK;
 	audit(call, &command, out);
+	role_warn_writes(call, command.writes, out->written > 0 ? command.n_writes : 0);
 	return out->written > 0 ? call_await_members(call) : CODE_OK;
 }

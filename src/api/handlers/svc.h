@@ -71,6 +71,9 @@ unary_handler cluster_history_changes, cluster_history_records;
 /* svc_login.c */
 unary_handler login_create, login_hello_answer, login_redeem, login_list, login_revoke;
 
+/* svc_role.c */
+unary_handler cluster_role_set, cluster_role_delete, cluster_role_list, cluster_role_check;
+
 /* svc_tasks.c */
 unary_handler cluster_tasks;
 

@@ -6,6 +6,7 @@
 #include "api/handlers/entry_audit.h"
 #include "api/handlers/entry_check.h"
 #include "api/handlers/naming_check.h"
+#include "api/handlers/role_warning.h"
 #include "api/handlers/svc.h"
 #include "base/rand.h"
 #include "proto/entry_fields.h"
@@ -108,6 +109,7 @@ enum code entry_list(struct call *call, const void *request, void *reply __attri
 static enum code run_for_entries(struct call *call, struct batch_item *items, size_t n)
 {
 	TRY(batch_run(call, items, n));
+	role_warn_batch(call, items, n);
 	BATCH_FOR (i, call->caller->roles != NULL ? n : 0) {
 		Pb__Outcome *outcome = items[i].outcome;
 		OWN_STRUCT(view) view = NULL;

@@ -1,0 +1,354 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* `role set`, `role show`, `role delete` and `role check`. The server validates a role; this file only adds suggestions
+ * for common mistakes. */
+#include "store/role.h"
+#include "base/gotext.h"
+#include "base/id.h"
+#include "base/string_list.h"
+#include "cli/guess.h"
+#include "cli/terminal.h"
+#include "cmd/admin/role_print.h"
+#include "cmd/commands.h"
+
+#include <string.h>
+
+#define METHOD(name) "/" NAME ".cluster.v1.Cluster/Role" name
+
+enum { EXIT_OUTCOME_UNKNOWN = 2 };
+
+static const struct rpc set_rpc = { METHOD("Set"), &pb__role__descriptor };
+static const struct rpc delete_rpc = { METHOD("Delete"), &pb__empty__descriptor };
+static const struct rpc list_rpc = { METHOD("List"), &pb__role_list__descriptor };
+static const struct rpc check_rpc = { METHOD("Check"), &pb__role_check_result__descriptor };
+
+static enum code call(struct cli *cli, const struct rpc *rpc, const void *request, void *reply, struct err *err)
+{
+	enum code rc = cli_call(cli, rpc, request, reply, err);
+
+	if (rc == CODE_UNIMPLEMENTED)
+		return err_set(err, rc, "the server does not support roles; upgrade it to version " VERSION);
+	return rc == CODE_OK ? rc : err_set(err, rc, "%s", cli_reason(err));
+}
+
+static enum code call_to_change(struct cli *cli, const struct rpc *rpc, const void *request, void *reply,
+				struct err *err)
+{
+	enum code rc = call(cli, rpc, request, reply, err);
+
+	if (rc == CODE_OK || !cli->lost)
+		return rc;
+	cli->exit_code = EXIT_OUTCOME_UNKNOWN;
+	return err_wrap(err, rc, "the role may or may not have been changed; run the command again");
+}
+
+static enum code find_role(struct cli *cli, const char *name, const Pb__ListedRole **out, struct err *err)
+{
+	Pb__RoleListRequest request = PB__ROLE_LIST_REQUEST__INIT;
+	const Pb__RoleList *list;
+
+	request.name = name;
+	TRY(call(cli, &list_rpc, &request, &list, err));
+	if (list->n_roles != 1 || list->roles[0]->role == NULL)
+		return err_set(err, CODE_INTERNAL, "the server's response does not contain the role");
+	*out = list->roles[0];
+	return CODE_OK;
+}
+
+/* --- flags --- */
+
+/* The name is -name or the only word. Any other word is an error, because the flags after it would be ignored. */
+static enum code read_name(const struct cli *cli, const char *flag, bool required, const char **out, struct err *err)
+{
+	int words = flag[0] == '\0' ? 1 : 0;
+
+	if (cli->rest.argc > words)
+		return err_set(err, CODE_INVALID_ARGUMENT,
+			       "unexpected argument %s; to give several values, repeat the flag",
+			       go_quoted(cli->arena, cli->rest.argv[cli->rest.argc > 1 && words == 1]));
+	*out = cli->rest.argc == 1 ? cli->rest.argv[0] : flag;
+	if ((*out)[0] == '\0')
+		return required ? err_set(err, CODE_INVALID_ARGUMENT, "-name is required") : CODE_OK;
+	return role_check_name(*out, err);
+}
+
+static enum code check_permission(const char *name, struct arena *arena, struct err *err)
+{
+	struct guess guess = { .typed = name };
+
+	if (permission_by_name(name) != 0)
+		return CODE_OK;
+	for (size_t i = 0; i < n_permissions; i++)
+		guess_offer(&guess, permission_table[i].name);
+	if (guess.best[0] != '\0')
+		return err_set(err, CODE_INVALID_ARGUMENT, "-allow: unknown permission %s; did you mean '%s'?",
+			       go_quoted(arena, name), guess.best);
+	return err_set(err, CODE_INVALID_ARGUMENT, "-allow: unknown permission %s; use %s", go_quoted(arena, name),
+		       permissions_text(~0u, arena));
+}
+
+/* Each value may be a comma-separated list. */
+static enum code read_permissions(struct strings values, struct arena *arena, struct strings *out, struct err *err)
+{
+	*out = (struct strings){ 0 };
+	for (size_t i = 0; i < values.n; i++) {
+		for (char *rest = arena_strdup(arena, values.items[i]); rest != NULL;) {
+			const char *name = strsep(&rest, ",");
+
+			TRY(check_permission(name, arena, err));
+			out->items = arena_grow(arena, out->items, out->n, sizeof *out->items);
+			out->items[out->n++] = name;
+		}
+	}
+	return CODE_OK;
+}
+
+static enum code check_paths(const char *flag, struct strings paths, struct arena *arena, struct err *err)
+{
+	for (size_t i = 0; i < paths.n; i++) {
+		const char *text = paths.items[i], *after_scheme = strstr(text, "://");
+
+		if (after_scheme != NULL)
+			return err_set(err, CODE_INVALID_ARGUMENT, "%s takes a path, not a SPIFFE ID; use %s %s", flag,
+				       flag, printable(strchr(after_scheme + 3, '/') ?: "/"));
+		if (text[0] != '/' && text[0] != '\0')
+			return err_set(err, CODE_INVALID_ARGUMENT, "%s: a path begins with '/'; did you mean %s?", flag,
+				       go_quoted(arena, arena_printf(arena, "/%s", text)));
+	}
+	return CODE_OK;
+}
+
+static enum code check_member(const char *member, struct arena *arena, struct err *err)
+{
+	if (strncmp(member, "spiffe://", strlen("spiffe://")) == 0)
+		return CODE_OK;
+	return err_set(err, CODE_INVALID_ARGUMENT,
+		       "-member takes a whole SPIFFE ID, such as spiffe://example.org/ci, not %s; a person gets a role "
+		       "with `" NAME " login token -role`",
+		       go_quoted(arena, member));
+}
+
+/* --- role set --- */
+
+struct set_options {
+	struct cli_flags cli;
+	const char *name;
+	struct strings members, permissions, paths, parents, dns_names, federates_with, agents;
+};
+
+#define SET_LIST(role, list, values) ((role)->list = (values).items, (role)->n_##list = (values).n)
+
+static enum code read_role(const struct cli *cli, const struct set_options *o, Pb__Role *role, struct err *err)
+{
+	struct strings permissions;
+
+	TRY(read_name(cli, o->name, true, &role->name, err));
+	TRY(read_permissions(o->permissions, cli->arena, &permissions, err));
+	TRY(check_paths("-path", o->paths, cli->arena, err));
+	TRY(check_paths("-parent", o->parents, cli->arena, err));
+	TRY(check_paths("-agent", o->agents, cli->arena, err));
+	for (size_t i = 0; i < o->members.n; i++)
+		TRY(check_member(o->members.items[i], cli->arena, err));
+	for (size_t i = 0; i < o->federates_with.n; i++) /* `entry create` also accepts spiffe://NAME */
+		if (id_parse_td(o->federates_with.items[i], cli->arena, &o->federates_with.items[i], err) != CODE_OK)
+			return err_wrap(err, CODE_INVALID_ARGUMENT, "-federatesWith %s",
+					go_quoted(cli->arena, o->federates_with.items[i]));
+	SET_LIST(role, members, o->members);
+	SET_LIST(role, permissions, permissions);
+	SET_LIST(role, paths, o->paths);
+	SET_LIST(role, parents, o->parents);
+	SET_LIST(role, dns_names, o->dns_names);
+	SET_LIST(role, federates_with, o->federates_with);
+	SET_LIST(role, agents, o->agents);
+	return CODE_OK;
+}
+
+static void print_notes(const Pb__Role *before, const Pb__Role *role)
+{
+	for (size_t i = 0; i < role->n_paths; i++) {
+		const char *path = role->paths[i];
+
+		if (path[0] == '\0' || path[strlen(path) - 1] == '/' ||
+		    (before != NULL && paths_cover(before->paths, before->n_paths, path)))
+			continue;
+		terminal_say("Note: the path %s covers one SPIFFE ID. To cover the IDs below a path, end it with '/'.",
+			     printable(path));
+		break;
+	}
+	if (before == NULL && role->n_members == 0)
+		terminal_say("Note: the role has no members. To give it to a person, run `" NAME
+			     " login token -role %s` on a server.",
+			     printable(role->name));
+}
+
+/* The old role is read by a separate call, because the retry of a write could no longer see it. */
+static enum code run_set(struct cli *cli, const void *options, struct err *err)
+{
+	Pb__RoleSetRequest request = PB__ROLE_SET_REQUEST__INIT;
+	Pb__Role role = PB__ROLE__INIT;
+	const Pb__Role *before, *stored;
+	const Pb__ListedRole *listed;
+	enum code rc;
+
+	TRY(read_role(cli, options, &role, err));
+	rc = find_role(cli, role.name, &listed, err);
+	if (rc != CODE_OK && rc != CODE_NOT_FOUND)
+		return rc;
+	before = rc == CODE_OK ? listed->role : NULL;
+	request.role = &role;
+	TRY(call_to_change(cli, &set_rpc, &request, &stored, err));
+	role_print_change(cli, before, stored);
+	if (!cli_json(cli))
+		print_notes(before, stored);
+	return CODE_OK;
+}
+
+static const struct flag set_flags[] = {
+	CLI_CHANGE_FLAGS(struct set_options),
+	FLAG_STRING(struct set_options, name, "name", "", "Name of the role"),
+	FLAG_STRINGS(struct set_options, members, "member", "SPIFFE ID that has the role. Can be repeated"),
+	FLAG_STRINGS(struct set_options, permissions, "allow",
+		     "Permission: read, entries:read, entries:write, agents:read, agents:write, tokens, mint, "
+		     "federation:read, federation:write or cluster:read. Can be repeated"),
+	FLAG_STRINGS(struct set_options, paths, "path",
+		     "Path of the SPIFFE IDs for entries, tokens and mint. A final / means all IDs below the path. Can "
+		     "be repeated"),
+	FLAG_STRINGS(struct set_options, parents, "parent",
+		     "Path of the parent IDs that the role's entries may have, written like -path. Can be repeated"),
+	FLAG_STRINGS(struct set_options, dns_names, "dns",
+		     "DNS name, or *.SUFFIX, that the role's entries and SVIDs may have. Can be repeated"),
+	FLAG_STRINGS(struct set_options, federates_with, "federatesWith",
+		     "Trust domain for the federation permissions, and with which the role's entries may federate. Can "
+		     "be repeated"),
+	FLAG_STRINGS(struct set_options, agents, "agent",
+		     "Path of the agent IDs for the agents permissions, written like -path. Can be repeated"),
+	FLAG_END,
+};
+
+const struct cli_command cmd_role_set = {
+	{ "role set", set_flags, "[NAME]" }, sizeof(struct set_options), run_set, .words = true
+};
+
+/* --- role show and role delete --- */
+
+struct name_options {
+	struct cli_flags cli;
+	const char *name, *member;
+};
+
+static enum code run_show(struct cli *cli, const void *options, struct err *err)
+{
+	const struct name_options *o = options;
+	Pb__RoleListRequest request = PB__ROLE_LIST_REQUEST__INIT;
+	Pb__ListedRole **roles = NULL;
+	const Pb__RoleList *page;
+	size_t n = 0;
+
+	TRY(read_name(cli, o->name, false, &request.name, err));
+	if (o->member[0] != '\0')
+		TRY(check_member(o->member, cli->arena, err));
+	request.member = o->member;
+	do {
+		TRY(call(cli, &list_rpc, &request, &page, err));
+		for (size_t i = 0; i < page->n_roles; i++) {
+			if (page->roles[i]->role == NULL)
+				continue;
+			roles = arena_grow(cli->arena, roles, n, sizeof *roles);
+			roles[n++] = page->roles[i];
+		}
+		request.after = page->next;
+	} while (page->next[0] != '\0');
+	role_print_list(cli, roles, n);
+	return CODE_OK;
+}
+
+static const struct flag show_flags[] = {
+	CLI_TABLE_FLAGS(struct name_options),
+	FLAG_STRING(struct name_options, name, "name", "", "Show only the role with this name"),
+	FLAG_STRING(struct name_options, member, "member", "", "Show only the roles of this SPIFFE ID"),
+	FLAG_END,
+};
+
+const struct cli_command cmd_role_show = {
+	{ "role show", show_flags, "[NAME]" }, sizeof(struct name_options), run_show, .words = true
+};
+
+static enum code run_delete(struct cli *cli, const void *options, struct err *err)
+{
+	const struct name_options *o = options;
+	Pb__RoleDeleteRequest request = PB__ROLE_DELETE_REQUEST__INIT;
+	const Pb__ListedRole *listed;
+	const void *reply;
+
+	TRY(read_name(cli, o->name, true, &request.name, err));
+	TRY(find_role(cli, request.name, &listed, err));
+	TRY(call_to_change(cli, &delete_rpc, &request, &reply, err));
+	role_print_deleted(cli, listed);
+	return CODE_OK;
+}
+
+static const struct flag delete_flags[] = {
+	CLI_CHANGE_FLAGS(struct name_options),
+	FLAG_STRING(struct name_options, name, "name", "", "Name of the role"),
+	FLAG_END,
+};
+
+const struct cli_command cmd_role_delete = {
+	{ "role delete", delete_flags, "[NAME]" }, sizeof(struct name_options), run_delete, .words = true
+};
+
+/* --- role check --- */
+
+struct check_options {
+	struct cli_flags cli;
+	const char *name, *member, *spiffe_id, *parent_id;
+	struct strings permissions, dns_names, federates_with;
+	bool admin, downstream;
+};
+
+static enum code run_check(struct cli *cli, const void *options, struct err *err)
+{
+	const struct check_options *o = options;
+	Pb__RoleCheckRequest request = PB__ROLE_CHECK_REQUEST__INIT;
+	const Pb__RoleCheckResult *result;
+	struct strings permissions;
+
+	TRY(read_name(cli, o->name, false, &request.name, err));
+	if ((request.name[0] == '\0') == (o->member[0] == '\0'))
+		return err_set(err, CODE_INVALID_ARGUMENT, "pass either -member or -name");
+	if (o->member[0] != '\0')
+		TRY(check_member(o->member, cli->arena, err));
+	TRY(read_permissions(o->permissions, cli->arena, &permissions, err));
+	if (permissions.n != 1)
+		return err_set(err, CODE_INVALID_ARGUMENT, "pass exactly one permission with -allow");
+	request.member = o->member;
+	request.permission = permissions.items[0];
+	request.spiffe_id = o->spiffe_id;
+	request.parent_id = o->parent_id;
+	request.admin = o->admin;
+	request.downstream = o->downstream;
+	SET_LIST(&request, dns_names, o->dns_names);
+	SET_LIST(&request, federates_with, o->federates_with);
+	TRY(call(cli, &check_rpc, &request, &result, err));
+	role_print_check(cli, &request, result);
+	return result->allowed ? CODE_OK : err_set(err, CODE_ABORTED, "the request would be denied");
+}
+
+static const struct flag check_flags[] = {
+	CLI_FLAGS(struct check_options),
+	FLAG_STRING(struct check_options, member, "member", "", "SPIFFE ID of the caller"),
+	FLAG_STRING(struct check_options, name, "name", "", "Check this role instead of a member, as for a login"),
+	FLAG_STRINGS(struct check_options, permissions, "allow", "Permission to check, such as entries:write"),
+	FLAG_STRING(struct check_options, spiffe_id, "spiffeID", "",
+		    "SPIFFE ID of the entry, the agent, the minted SVID or the join token's alias"),
+	FLAG_STRING(struct check_options, parent_id, "parentID", "", "Parent ID of the entry"),
+	FLAG_STRINGS(struct check_options, dns_names, "dns", "DNS name of the entry or the SVID. Can be repeated"),
+	FLAG_STRINGS(struct check_options, federates_with, "federatesWith",
+		     "Trust domain with which the entry federates, or for a federation permission. Can be repeated"),
+	FLAG_BOOL(struct check_options, admin, "admin", "The entry is an admin entry"),
+	FLAG_BOOL(struct check_options, downstream, "downstream", "The entry is a downstream entry"),
+	FLAG_END,
+};
+
+const struct cli_command cmd_role_check = {
+	{ "role check", check_flags, "[NAME]" }, sizeof(struct check_options), run_check, .words = true
+};
