@@ -13,7 +13,9 @@
 #include <inttypes.h>
 #include <string.h>
 
-enum { DEFAULT_LIMIT = 30, POLL_MS = 500 };
+#define HEADERS "CHANGE", "TIME", "BY", "WHAT", "NOTE"
+
+enum { COLUMNS = 5, DEFAULT_LIMIT = 30, POLL_MS = 500 };
 enum { FOLLOW_CALL_MS = 5000 }; /* replaces the default -timeout, so that a hung server does not delay the output */
 
 struct options {
@@ -30,20 +32,30 @@ static void warn_unless_recording(const Pb__HistoryStatus *status)
 		terminal_say("Warning: changes are not being recorded: %s", printable(status->reason));
 }
 
+struct line {
+	const char *cells[COLUMNS];
+};
+
+static struct line line_of(const Pb__HistoryChange *change, bool has_grown, struct arena *arena)
+{
+	return (struct line){ { arena_printf(arena, "%" PRIu64, change->number),
+				history_time_local(change->time_ms, arena), change->by,
+				arena_printf(arena, "%s%s", history_change_text(change, arena),
+					     has_grown ? " in all" : ""),
+				change->note[0] != '\0' ? change->note : "-" } };
+}
+
 /* --- the list --- */
 
 static void print_table(const Pb__HistoryChanges *list, struct arena *arena)
 {
-	OWN_STRUCT(text_table) table = TABLE_NEW("CHANGE", "TIME", "BY", "WHAT", "NOTE");
+	OWN_STRUCT(text_table) table = TABLE_NEW(HEADERS);
 
 	for (size_t i = 0; i < list->n_changes; i++) {
-		const Pb__HistoryChange *change = list->changes[i];
+		struct line line = line_of(list->changes[i], false, arena);
 
-		table_cellf(table, "%" PRIu64, change->number);
-		table_cell(table, history_time_local(change->time_ms, arena));
-		table_cell(table, change->by);
-		table_cell(table, history_change_text(change, arena));
-		table_cell(table, change->note);
+		for (size_t column = 0; column < COLUMNS; column++)
+			table_cell(table, line.cells[column]);
 	}
 	table_print(table, stdout);
 }
@@ -93,37 +105,46 @@ struct follower {
 	uint64_t first_record;             /* of -since, or 0 */
 	uint64_t last_record, last_change; /* that a poll has covered */
 	int64_t polled_at_ms;
-	int widths[4]; /* of all columns but the last; they only grow, because earlier lines cannot move */
+	int widths[COLUMNS - 1]; /* cli/table.h needs all rows in advance */
 	bool recording;
 };
 
-static void print_cells(struct follower *f, const char *const cells[5])
+static void widen(struct follower *f, struct line line)
 {
-	for (size_t i = 0; i < 4; i++) {
-		const char *text = printable(cells[i]);
+	for (size_t i = 0; i < COLUMNS - 1; i++) {
+		int width = (int)strlen(printable(line.cells[i]));
 
-		if ((int)strlen(text) > f->widths[i])
-			f->widths[i] = (int)strlen(text);
-		printf("%-*s  ", f->widths[i], text);
+		f->widths[i] = width > f->widths[i] ? width : f->widths[i];
 	}
-	puts(cells[4][0] != '\0' ? printable(cells[4]) : "-");
+}
+
+static void print_cells(struct follower *f, struct line line)
+{
+	widen(f, line);
+	for (size_t i = 0; i < COLUMNS - 1; i++)
+		printf("%-*s  ", f->widths[i], printable(line.cells[i]));
+	puts(printable(line.cells[COLUMNS - 1]));
+}
+
+static void print_header(struct follower *f, const Pb__HistoryChanges *first, struct arena *arena)
+{
+	f->widths[1] = (int)strlen(history_time_local(first->status->now_ms, arena));
+	for (size_t i = 0; i < first->n_changes; i++)
+		widen(f, line_of(first->changes[i], false, arena));
+	print_cells(f, (struct line){ { HEADERS } });
 }
 
 static void print_line(struct cli *cli, struct follower *f, const Pb__HistoryChange *change, bool has_grown,
 		       struct arena *arena)
 {
-	const char *what = history_change_text(change, arena);
 	OWN_BUF members = { 0 };
 
-	if (cli_json(cli)) {
-		history_change_json(&members, change, arena);
-		print_object(stdout, J_FROM(&members));
+	if (!cli_json(cli)) {
+		print_cells(f, line_of(change, has_grown, arena));
 		return;
 	}
-	print_cells(f,
-		    (const char *const[]){ arena_printf(arena, "%" PRIu64, change->number),
-					   history_time_local(change->time_ms, arena), change->by,
-					   has_grown ? arena_printf(arena, "%s in all", what) : what, change->note });
+	history_change_json(&members, change, arena);
+	print_object(stdout, J_FROM(&members));
 }
 
 /* Prints the changes oldest first, and moves the cursor behind them. */
@@ -165,7 +186,7 @@ static enum code add_earlier_records(struct cli *cli, const struct follower *f, 
 	return CODE_OK;
 }
 
-static enum code fetch_news(struct cli *cli, struct follower *f, Pb__HistoryChanges **out, struct err *err)
+static enum code fetch_new_changes(struct cli *cli, struct follower *f, Pb__HistoryChanges **out, struct err *err)
 {
 	Pb__HistoryChangesRequest request = PB__HISTORY_CHANGES_REQUEST__INIT;
 	const Pb__HistoryStatus *status;
@@ -177,7 +198,7 @@ static enum code fetch_news(struct cli *cli, struct follower *f, Pb__HistoryChan
 	if (status->last_record < f->last_record && status->complete_from_ms > f->polled_at_ms) {
 		terminal_say("Note: the cluster was rebuilt, and its history starts again");
 		f->first_record = f->last_record = f->last_change = 0;
-		return fetch_news(cli, f, out, err);
+		return fetch_new_changes(cli, f, out, err);
 	}
 	for (size_t i = 0; i < (*out)->n_changes; i++)
 		if ((*out)->changes[i]->number <= f->last_change)
@@ -188,25 +209,24 @@ static enum code fetch_news(struct cli *cli, struct follower *f, Pb__HistoryChan
 static enum code follow(struct cli *cli, const Pb__HistoryChangesRequest *request, const Pb__HistoryChanges *first,
 			struct err *err)
 {
-	struct follower f = { *request->filter, request->after_record, .widths = { 6, 0, 24, 24 }, .recording = true };
+	struct follower f = { *request->filter, request->after_record, .widths = { 0, 0, 12, 24 }, .recording = true };
 	struct reach *reach;
 	bool is_failing = false;
 
 	TRY(cli_reach(cli, &reach, err));
 	if (cli->flags->timeout_ns == CLI_TIMEOUT_NS)
 		reach_set_timeout(reach, FOLLOW_CALL_MS);
-	f.widths[1] = (int)strlen(history_time_local(first->status->now_ms, cli->arena));
 	if (!cli_json(cli))
-		print_cells(&f, (const char *const[]){ "CHANGE", "TIME", "BY", "WHAT", "NOTE" });
+		print_header(&f, first, cli->arena);
 	TRY(advance(cli, &f, first, cli->arena, err));
 	for (;;) {
 		OWN_STRUCT(arena) arena = arena_new();
-		Pb__HistoryChanges *news;
+		Pb__HistoryChanges *changes;
 		enum code rc;
 
 		interrupt_sleep(POLL_MS);
 		cli->replies = arena;
-		rc = fetch_news(cli, &f, &news, err);
+		rc = fetch_new_changes(cli, &f, &changes, err);
 		cli->replies = NULL;
 		if (rc == CODE_PERMISSION_DENIED || rc == CODE_UNAUTHENTICATED)
 			return rc;
@@ -218,7 +238,7 @@ static enum code follow(struct cli *cli, const Pb__HistoryChangesRequest *reques
 		if (is_failing)
 			client_close(TAKE(cli->client));
 		else
-			TRY(advance(cli, &f, news, arena, err));
+			TRY(advance(cli, &f, changes, arena, err));
 	}
 }
 
