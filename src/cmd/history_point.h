@@ -28,7 +28,7 @@ struct history_position {
 	uint64_t anchor; /* the adjacent record of that change; a pause of the recording lies before or after it */
 };
 
-/* A change number always includes that change: a period starts before the change, and ends after it. */
+/* A change number always includes that change: a period's start is before the change, and its end after it. */
 enum history_edge { PERIOD_START, PERIOD_END };
 
 /* A duration counts back from the cluster's time. Refuses a time in the future, and a change that does not exist. */
