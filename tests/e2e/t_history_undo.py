@@ -212,10 +212,37 @@ def leaves_out(w):
     s.cli("agent", "evict", "-spiffeID", agent)
     has("the eviction", s.cli("history", "show", latest(s)), "! evicted agent " + agent, "- entry ")
     fails(s, ["history", "undo", latest(s)], "Cannot be undone: evicted agent", "whose agent is not attested")
+    Laptop(w).login(s)
     delete(s, "web")
     result = undo(s, "-since", str(changes(s, "-spiffeID", agent)[0]["change"]))
     same("a period with events", ({event["kind"] for event in result["irreversible"]}, result["written"]),
-         ({"agent"}, 1))
+         ({"agent", "login"}, 1))
     same("events in JSON", json.loads(s.cli("history", "show", str(changes(s, "-spiffeID", agent)[-1]["change"]),
                                             "-output", "json"))["events"],
          [{"kind": "agent", "action": "banned", "name": agent}])
+
+
+@test("undo-with-a-role")
+def with_a_role(w):
+    s = recording(w.server().start())
+    s.cli("role", "set", "-name", "team", "-allow", "entries:write", "-path", "/a/", "-parent", "/node")
+    role_set = latest(s)
+    s.cli("role", "set", "-name", "viewers", "-allow", "read")
+    team, viewer = Laptop(w, "team").login(s, "-role", "team"), Laptop(w, "viewer").login(s, "-role", "viewers")
+    create(s, "own", path="a/own")
+    create(s, "admin", "-admin", path="a/admin")
+    create(s, "foreign", path="ab/foreign")
+    hidden, number = latest(s), delete(s, "own", "admin", "foreign")
+
+    same("what the team sees", changes(team)[0]["what"], "deleted 2 entries")
+    same("the team's earlier entries", sorted(entries(team, "-at", changes(team)[0]["time"])), ["admin", "own"])
+    fails(team, ["history", "undo", hidden], "is not in the history")
+    fails(viewer, ["history", "undo", number], "role")
+    fails(team, ["history", "undo", number], "entry admin: ", "1 object has a conflict")
+    same("after the refusals", entries(s), {})
+    undo(team, number, "-skipConflicts")
+    same("after the team's undo", sorted(entries(s)), ["own"])
+    same("the rest", undo(s, number)["written"], 2)
+
+    has("a role's values", s.cli("history", "show", role_set), "+ role team", "paths: [/a/]")
+    fails(s, ["history", "undo", role_set], "Cannot be undone: created role team", "trefoil role delete")
