@@ -239,6 +239,12 @@ static const struct command commands[] = {
 			 "through its parents to an agent, and reports the first check that fails. It exits with 1 "
 			 "if the SPIFFE ID is not issued.",
 	  .examples = "explain -spiffeID spiffe://example.org/web -selector unix:uid:1000" },
+	{ "export entries", "Prints entries as a file that apply reads", &cmd_export_entries, .ours = true,
+	  .description = "Prints registration entries as JSON, in a stable order, for `trefoil apply`. It leaves out "
+			 "the entries of the built-in registrar and the aliases of join tokens.",
+	  .examples = "export entries -set payments > payments.json\n"
+		      "# To start from entries that were created by hand\n"
+		      "export entries -unmanaged -path /ns/payments > payments.json" },
 	{ "export spire", "Exports a stopped node's state as a SPIRE datastore", &cmd_export_spire, .ours = true,
 	  .description = "Exports a node's state as a SPIRE datastore, to roll back a migration. Run it on the node, "
 			 "with its server stopped. The SQL that -sql prints replaces all rows in SPIRE's database.",
@@ -567,7 +573,7 @@ static const struct term groups[] = {
 	{ "debug", "Shows diagnostic information about a server" },
 	{ "drill", "Tests a failover or a restore" },
 	{ "entry", "Manages registration entries" },
-	{ "export", "Rolls back a migration from SPIRE" },
+	{ "export", "Exports entries, or the state for a rollback to SPIRE" },
 	{ "federation", "Manages federation relationships" },
 	{ "import", "Migrates from SPIRE" },
 	{ "jwt", "Mints JWT-SVIDs" },

@@ -27,7 +27,7 @@ extern const struct cli_command cmd_federation_create, cmd_federation_delete, cm
 	cmd_federation_refresh, cmd_federation_show, cmd_federation_update;
 extern const struct cli_command cmd_healthcheck;
 extern const struct cli_command cmd_history, cmd_history_diff, cmd_history_show, cmd_history_undo;
-extern const struct cli_command cmd_import_spire, cmd_export_spire;
+extern const struct cli_command cmd_import_spire, cmd_export_spire, cmd_export_entries;
 extern const struct cli_command cmd_jwt_mint;
 extern const struct cli_command cmd_jwt_activate, cmd_jwt_prepare, cmd_jwt_revoke, cmd_jwt_show, cmd_jwt_taint;
 extern const struct cli_command cmd_x509_activate, cmd_x509_prepare, cmd_x509_revoke, cmd_x509_show, cmd_x509_taint;

@@ -225,6 +225,7 @@ TEST(each_mistake_has_its_file_and_line)
 		{ STATIC("a") STATIC("b"),
 		  "a.yaml:10: the key \"kind\" is repeated; it first occurs in line 2 (is a --- missing?)" },
 		{ STATIC("a") "---\n[\n", "invalid YAML" },
+		{ STATIC("a") "\thint: a\n", "indent with spaces, not with tabs" },
 		{ STATIC("a") "  hint: 12\n", "a.yaml:9: hint must be a string, but is a number; put it in quotes" },
 		{ STATIC("a") "  x509SVIDTTL: 3600\n", "a.yaml:9: x509SVIDTTL must be a duration" },
 		{ STATIC("a") "  x509SVIDTTL: 1d\n", "a.yaml:9: x509SVIDTTL must be a duration" },

@@ -88,16 +88,33 @@ static void check_yaml_end(struct reader *r)
 		    "the last line has no line break, so the file may be cut off; if it is complete, add a line break");
 }
 
+/* Appends the cause of a syntax error if an editor does not show it. */
+static void explain_yaml_line(struct reader *r, size_t line, struct buf *cause)
+{
+	const char *at = (const char *)r->text.data;
+
+	for (; line > 1 && strchr(at, '\n') != NULL; line--)
+		at = strchr(at, '\n') + 1;
+	if (at[strspn(at, " ")] == '\t')
+		buf_puts(cause, "indent with spaces, not with tabs");
+	else
+		text_explain_first(arena_strndup(r->scratch, at, strcspn(at, "\n")), cause);
+}
+
 static void read_yaml(struct reader *r)
 {
 	struct desired_place place = { r->file, 0 };
+	OWN_BUF cause = { 0 };
 	struct err err;
 
 	if (yaml_each_document((const char *)r->text.data, r->text.len, read_yaml_document, r, &place.line, &err) ==
-	    CODE_OK)
+	    CODE_OK) {
 		check_yaml_end(r);
-	else
-		reader_note(r, &r->out->mistakes, place, "invalid YAML: %s", err.text);
+		return;
+	}
+	explain_yaml_line(r, place.line, &cause);
+	reader_note(r, &r->out->mistakes, place, "invalid YAML: %s%s%s", err.text, cause.len > 0 ? "; " : "",
+		    buf_text(&cause));
 }
 
 static void read_file(struct reader *r, const char *path)
