@@ -8,8 +8,10 @@
 #include "cmd/changes/batch_write.h"
 #include "cmd/commands.h"
 #include "cmd/input/entry_set.h"
+#include "store/role.h"
 
 #include "bundle.pb-c.h"
+#include "caller.pb-c.h"
 #include "cluster.pb-c.h"
 
 enum {
@@ -20,6 +22,7 @@ enum {
 };
 
 static const struct rpc bundle_rpc = { "/spire.api.server.bundle.v1.Bundle/GetBundle", &pb__bundle__descriptor };
+static const struct rpc roles_rpc = { "/" NAME ".cluster.v1.Cluster/CallerRoles", &pb__caller_roles__descriptor };
 static const struct rpc status_rpc = { "/" NAME ".cluster.v1.Cluster/Status", &pb__cluster_status__descriptor };
 
 struct apply_options {
@@ -36,7 +39,7 @@ struct job {
 	const struct apply_options *o;
 	bool writes; /* apply, not diff */
 	const char *td;
-	enum { SERVER_ATOMIC, SERVER_BATCHES, SERVER_READ_ONLY } server;
+	enum { SERVER_ATOMIC, SERVER_BATCHES } server;
 	struct desired desired;
 	struct plan plan;
 	struct apply_counts counts;
@@ -110,10 +113,6 @@ static enum code probe_server(struct job *job, struct apply_rules *rules, struct
 	enum code rc = plan_begin(job->cli, &job->plan, err);
 	Pb__ClusterStatus *status;
 
-	if (rc == CODE_PERMISSION_DENIED && !job->writes) {
-		job->server = SERVER_READ_ONLY;
-		return CODE_OK;
-	}
 	if (rc != CODE_UNIMPLEMENTED)
 		return rc;
 	job->server = SERVER_BATCHES;
@@ -151,7 +150,7 @@ static enum code make_plan(struct job *job, struct err *err)
 	TRY(BUSY("Comparing with the server", apply_plan(cli, &job->desired, &rules, &job->plan, &job->counts, err)));
 	if (job->server == SERVER_ATOMIC)
 		TRY(plan_check(cli, &job->plan, err));
-	else if (job->server == SERVER_BATCHES)
+	else
 		TRY(apply_check_bundles(cli, job->td, &job->plan, err));
 	add_remedies(job);
 	return CODE_OK;
@@ -205,6 +204,27 @@ static void print_json_plan(const struct job *job, enum code rc, const struct er
 	plan_print_json(stdout, &job->plan, &members);
 }
 
+/* Every step of a caller who may only read is denied. That says nothing about the files, so diff ignores it. */
+static enum code ignore_denials_of_reader(struct job *job, struct err *err)
+{
+	const Pb__CallerRolesRequest request = PB__CALLER_ROLES_REQUEST__INIT;
+	const Pb__CallerRoles *own;
+
+	if (job->server != SERVER_ATOMIC || plan_count(&job->plan, STEP_PROBLEM) == 0)
+		return CODE_OK;
+	TRY(cli_call(job->cli, &roles_rpc, &request, &own, err));
+	if (own->n_roles == 0 ||
+	    roles_have(&(struct roles){ own->roles, own->n_roles }, PERMIT_ENTRIES_WRITE | PERMIT_FEDERATION_WRITE))
+		return CODE_OK;
+	for (struct plan_step *step = job->plan.steps; step < job->plan.steps + job->plan.n; step++)
+		if (step->state == STEP_PROBLEM && step->cause == PB__WRITE_PROBLEM__CAUSE__DENIED) {
+			step->state = STEP_PENDING;
+			step->problem = NULL;
+		}
+	terminal_say("Warning: you may only read, so the server has checked the plan only in part");
+	return CODE_OK;
+}
+
 static enum code run_diff(struct cli *cli, const void *options, struct err *err)
 {
 	struct job job = { cli, options, false };
@@ -213,6 +233,7 @@ static enum code run_diff(struct cli *cli, const void *options, struct err *err)
 	enum code rc;
 
 	TRY(make_plan(&job, err));
+	TRY(ignore_denials_of_reader(&job, err));
 	unchanged = plan->unchanged + plan_count(plan, STEP_UNCHANGED);
 	steps = plan_count(plan, STEP_PENDING) + plan_count(plan, STEP_PROBLEM);
 	if (!cli_json(cli)) {
@@ -225,8 +246,6 @@ static enum code run_diff(struct cli *cli, const void *options, struct err *err)
 		print_json_plan(&job, rc, err);
 	if (rc != CODE_OK || steps == 0)
 		return rc;
-	if (job.server == SERVER_READ_ONLY)
-		terminal_say("Warning: the server has not checked this plan, because you may only read");
 	cli->exit_code = EXIT_DIFFERS;
 	return err_set(err, CODE_FAILED_PRECONDITION, "%s", ""); /* without a text, it only sets the exit code */
 }
@@ -254,7 +273,7 @@ static enum code write_in_batches(struct job *job, const char *why, struct err *
 
 static enum code write_plan(struct job *job, struct err *err)
 {
-	static const char older_member[] = "a member of the cluster runs an older version";
+	static const char older_member[] = "a member runs an older version (see `" NAME " status`)";
 	enum code rc;
 
 	if (plan_count(&job->plan, STEP_PENDING) == 0)
@@ -263,11 +282,10 @@ static enum code write_plan(struct job *job, struct err *err)
 		return write_in_batches(job, "the server does not support atomic changes", err);
 	TRY(confirm(job, err));
 	rc = plan_write(job->cli, &job->plan, err);
-	/* Only a real write tells that a member is too old. After a failover, that member may answer itself. */
+	/* Only a real write shows that a member is too old. After a failover, that member may answer itself. */
 	if ((rc != CODE_FAILED_PRECONDITION && rc != CODE_UNIMPLEMENTED) || job->cli->exit_code != 0 ||
 	    plan_count(&job->plan, STEP_WRITTEN) > 0)
 		return rc;
-	terminal_say("Warning: %s", cli_reason(err));
 	TRY(refuse_adopt(job, older_member, err));
 	return write_in_batches(job, older_member, err);
 }
@@ -297,14 +315,14 @@ static enum code run_apply(struct cli *cli, const void *options, struct err *err
 		struct apply_options, paths, "f",                                                                      \
 		"File or folder with entries and federation relationships, or - for standard input (repeatable)"),     \
 		FLAG_STRING(struct apply_options, set, "set", "",                                                      \
-			    "Name of the set that owns the entries. Their IDs begin with set.NAME."),                  \
+			    "Name of the set that owns the entries. Their IDs have the form set.SET.NAME"),            \
 		FLAG_BOOL(struct apply_options, rules.prune, "prune",                                                  \
 			  "Delete the entries of the set that are not in the files"),                                  \
 		FLAG_BOOL(struct apply_options, rules.prune_federation, "pruneFederation",                             \
 			  "Delete all federation relationships that are not in the files"),                            \
 		FLAG_INT(struct apply_options, allow_delete, "allowDelete", 0,                                         \
-			 "Allow pruning to delete up to this many objects. Required for more than 10 that are also "   \
-			 "more than a fifth, and if the files have none"),                                             \
+			 "Allow pruning to delete up to this many objects. Required to delete more than 10 that are "  \
+			 "also more than a fifth, or if the files are empty"),                                         \
 		FLAG_BOOL(struct apply_options, rules.adopt, "adopt",                                                  \
 			  "Replace an entry that has the same SPIFFE ID, parent and selectors under another ID")
 

@@ -149,8 +149,8 @@ static enum code read_entries(struct cli *cli, struct comparison *c, struct err 
 	return CODE_OK;
 }
 
-/* SPIRE has no call that tells its version. If no stored entry has attributes, the server probably drops them, and a
- * write for them alone would be repeated on every run. */
+/* SPIRE has no call that reports its version. If no stored entry has attributes, the server probably drops them, and
+ * a write for them alone would be repeated on every run. */
 static void ignore_dropped_attributes(struct comparison *c)
 {
 	size_t n = 0;

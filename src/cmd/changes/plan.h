@@ -25,7 +25,7 @@ enum step_state {
 	STEP_PENDING,
 	STEP_UNCHANGED, /* the object already has the new content */
 	STEP_PROBLEM,   /* it prevents the whole plan */
-	STEP_SKIPPED,   /* it has a problem, and the plan goes on without it */
+	STEP_SKIPPED,   /* it has a problem, and the plan continues without it */
 	STEP_WRITTEN,
 };
 
@@ -105,7 +105,7 @@ enum code plan_skip_problems(struct cli *cli, struct plan *plan, struct err *err
 void plan_print_skipped(const struct plan *plan);
 
 /* Writes the pending steps: in one request if they fit, else in parts. After a failure, the error says how much was
- * written, and cli->exit_code is 2 if the outcome of a request is unknown. Ctrl-C ends it after the current request.
+ * written, and cli->exit_code is 2 if the outcome of a request is unknown. Ctrl-C stops it after that request.
  * ABORTED: an object or the set has changed since the plan was made. FAILED_PRECONDITION: a member needs an upgrade. */
 enum code plan_write(struct cli *cli, struct plan *plan, struct err *err);
 

@@ -172,12 +172,12 @@ enum code plan_confirm(const struct plan *plan, bool yes, struct err *err)
 {
 	const char *parts = "";
 
+	fflush(stdout); /* a log must have the plan even if the command is killed while it writes */
 	if (!plan_asks(plan, yes))
 		return CODE_OK;
 	if (plan->parts > 1)
 		parts = arena_printf(plan->arena, " It is written in %zu parts, and only each part is atomic.",
 				     plan->parts);
-	fflush(stdout);
 	return terminal_confirm(stderr, arena_printf(plan->arena, "Plan: %s.%s", plan_summary(plan), parts), err);
 }
 

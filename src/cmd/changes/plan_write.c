@@ -206,7 +206,9 @@ static enum code note_problem(const struct check *c, struct part part, const Pb_
 	const struct ordered_step *at = &part.steps[problem->index];
 	const struct plan_step *other = earlier_step(c, PB__OBJECT_KIND__ENTRY, problem->other, part.steps);
 
-	if (other != NULL && problem->cause == PB__WRITE_PROBLEM__CAUSE__BUNDLE_IN_USE)
+	/* A caller with a role is not told which entry uses the bundle. */
+	if (problem->cause == PB__WRITE_PROBLEM__CAUSE__BUNDLE_IN_USE &&
+	    (other != NULL || (problem->other[0] == '\0' && part.steps > c->order.steps)))
 		return check_stored_users(c, at, err);
 	if (other != NULL && problem->cause == PB__WRITE_PROBLEM__CAUSE__SIMILAR && at->step->after != NULL &&
 	    (other->after == NULL || !entries_are_similar(other->after->entry, at->step->after->entry)))
@@ -333,6 +335,8 @@ enum code plan_stopped(struct cli *cli, const struct plan *plan, size_t unknown,
 			"same command again to write what is missing",
 			reason, written, all, unknown);
 	}
+	if (written == 0 && rc == CODE_FAILED_PRECONDITION) /* the server says that nothing was changed */
+		return rc;
 	if (written == 0)
 		return err_set(err, rc, "%s; nothing was changed", reason);
 	return err_set(err, rc, "%s\n%zu of %zu steps were written. Run the same command again to write the rest",
