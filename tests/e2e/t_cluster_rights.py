@@ -12,7 +12,8 @@ ALLOWED = {
     EVERYBODY: "Led LoginHello LoginRedeem",
     "socket login admin operator": "Status BackupOverview ApiAddresses AgentContacts ChangeCounts ListAuthorities Wait "
                                    "Federation Pods CallerRoles",
-    "socket login admin": "BeginRotation RetireAuthorities CompareAndSet HistoryChanges HistoryRecords",
+    "socket login admin": "BeginRotation RetireAuthorities CompareAndSet HistoryChanges HistoryRecords RoleSet "
+                          "RoleDelete RoleList RoleCheck",
     "socket login operator": "Diagnostics Token Remove Leave Promote Demote Replace PauseAutopilot Transfer Tasks "
                              "SnapshotSave SnapshotRestore SnapshotBackup RotateKey LoginList LoginRevoke",
     "socket": "LoginCreate",

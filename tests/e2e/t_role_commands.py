@@ -240,11 +240,11 @@ def role_removal(w):
 @test("role-signer")
 def role_signer(w):
     """No signer permission opens the changes of roles."""
-    c = Cluster(w, 1, cluster='signer_permissions = ["entries", "agents", "federation", "authorities"]')
+    c = Cluster(w, 2, cluster='signer_permissions = ["entries", "agents", "federation", "authorities"]')
     signer = c.add("-join", c.nodes[0].token("-signer"))
     set_role(c.nodes[0], "a", "-allow", "read")
     for command in (("set", "a", "-allow", "cluster:read"), ("delete", "a")):
-        has("role " + command[0], refusal(signer, "role", *command), "is a signer", "voter ('n1'")
+        has("role " + command[0], refusal(signer, "role", *command), "is a signer", "to a voter")
     same("the role", shown(signer)[0]["permissions"], ["read"])
 
 
@@ -256,7 +256,7 @@ def snapshot_format(path):
 @test("role-snapshots")
 def role_snapshots(w):
     """An offline restore and a recovery keep the roles, and a restore into a running cluster leaves them alone."""
-    node = Cluster(w, 1).nodes[0]
+    node, lost = Cluster(w, 2).nodes
     plain, with_roles = w.dir + "/plain.snap", w.dir + "/roles.snap"
     set_role(node, "gone", "-allow", "read")
     node.cli("role", "delete", "gone")
@@ -276,13 +276,13 @@ def role_snapshots(w):
     same("the roles after the restore of a file with roles", names(node), ["a"])
     has("the restored entry", ci.cli("entry", "count"), "1 registration entry")
 
-    node.stop()
+    lost.kill()
+    node.kill()
     tool(SERVER, "cluster", "recover", "-dataDir", node.data, "-yes")
     same("the roles after a recovery", names(node.start()), ["a"])
     node.stop()
-    status, out, err = run([SERVER, "export", "spire", "-config", node.conf, "-to", w.dir + "/spire.db",
-                            "-without-keys"])
-    has("export spire", out + err, "1 role; SPIRE has no roles", "the history of changes")
+    report = tool(SERVER, "export", "spire", "-config", node.conf, "-to", w.dir + "/spire.db", "-without-keys")
+    has("export spire", report, "1 role; SPIRE has no roles", "the history of changes")
 
     rebuilt = Node(w, "rebuilt")
     has("an offline restore", tool(SERVER, "snapshot", "restore", with_roles, "-dataDir", rebuilt.data),

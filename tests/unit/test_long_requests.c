@@ -129,11 +129,14 @@ static void *make_request(const struct row *row, size_t n, struct arena *arena)
 	{ method, "filter.by_selectors.selectors", SELECTOR, "" },                                                     \
 		{ method, "filter.by_federates_with.trust_domains", "=td#", "" }
 #define WRITTEN_ENTRY "writes.name=e0 " ENTRY("writes.value.entry", "e0")
-#define ROLE_ROWS(method, at)                                                                                          \
-	{ method, at ".members", "=spiffe://example.org/m#", "" }, { method, at ".permissions", "=read", "" },         \
-		{ method, at ".paths", "=/p#", "" }, { method, at ".parents", "=/p#", "" },                            \
-		{ method, at ".dns_names", "=host#", "" }, { method, at ".federates_with", "=td#", "" },               \
-		{ method, at ".agents", "=/a#", "" }
+#define ROLE_ROWS(method, at, code)                                                                                    \
+	{ method, at ".members", "=spiffe://example.org/m#", "", code },                                               \
+		{ method, at ".permissions", "=read", "", code }, { method, at ".paths", "=/p#", "", code },           \
+		{ method, at ".parents", "=/p#", "", code }, { method, at ".dns_names", "=host#", "", code },          \
+		{ method, at ".federates_with", "=td#", "", code },                                                    \
+	{                                                                                                              \
+		method, at ".agents", "=/a#", "", code                                                                 \
+	}
 
 static const struct row rows[] = {
 	{ "SVID.NewJWTSVID", "audience", "=a", "entry_id=web" },
@@ -168,7 +171,11 @@ static const struct row rows[] = {
 		    "writes.kind=%2 writes.name=td writes.value.bundle.trust_domain=td"),
 	BUNDLE_ROWS("Cluster.CompareAndSet", "writes.value.relationship.trust_domain_bundle",
 		    "writes.kind=%1 writes.name=td0 " RELATIONSHIP("writes.value.relationship")),
-	ROLE_ROWS("Cluster.CompareAndSet", "writes.value.role"),
+	ROLE_ROWS("Cluster.CompareAndSet", "writes.value.role", CODE_OK),
+	/* A role's lists have a limit, so an invalid request shows the cost of a long one. */
+	ROLE_ROWS("Cluster.RoleSet", "role", CODE_INVALID_ARGUMENT),
+	{ "Cluster.RoleCheck", "dns_names", "=host#", "name=a permission=mint", CODE_INVALID_ARGUMENT },
+	{ "Cluster.RoleCheck", "federates_with", "=td#", "name=a permission=mint", CODE_INVALID_ARGUMENT },
 	{ "Cluster.RetireAuthorities", "ids", "=a#", "" },
 	/* The harness has no istio {} block, so this row covers the decoder only. */
 	{ "IstioCertificateService.CreateCertificate", "metadata.fields", ".key=k#", "", CODE_UNIMPLEMENTED },
