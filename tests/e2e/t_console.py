@@ -12,7 +12,8 @@ from lib import SERVER, check, create_entry, has, run, same, test, until
 from logins import Laptop
 from t_status import connect_agent
 
-API = "status", "connected", "authorities", "federation", "entries", "agents", "explain"
+API = "status", "connected", "authorities", "federation", "entries", "agents", "explain", "history", "changes", \
+    "change", "entry-history"
 
 
 def listeners(port):

@@ -179,6 +179,7 @@ enum code print_agent_table(struct cli *cli, Pb__Agent *const *agents, size_t n,
 	table = TABLE_NEW("NAME", "STATE", "ADDRESS", "NODE", ">LAST CONTACT", "ATTESTATION", "EXPIRES", "SPIFFE ID");
 	struct rows rows = { arena_alloc(cli->arena, n * sizeof *rows.items), n };
 	const Pb__AgentContacts *contacts;
+	enum code rc;
 
 	for (size_t i = 0; i < n; i++) {
 		const Pb__SPIFFEID *id = agents[i]->id;
@@ -189,7 +190,11 @@ enum code print_agent_table(struct cli *cli, Pb__Agent *const *agents, size_t n,
 				      name_from_selectors(agents[i]), agents[i] };
 	}
 	qsort(rows.items, n, sizeof *rows.items, by_id);
-	if (find_aliases(cli, &rows, err) != CODE_OK)
+	rc = find_aliases(cli, &rows, err);
+	if (rc == CODE_PERMISSION_DENIED)
+		terminal_say("Warning: the agents' names are unknown, because they are stored in entries: %s",
+			     cli_reason(err));
+	else if (rc != CODE_OK)
 		return err_wrap(err, err->code, "cannot fetch the agents' aliases");
 	qsort(rows.items, n, sizeof *rows.items, by_name);
 	contacts = n > 0 ? fetch_contacts(cli) : NULL;

@@ -5,6 +5,7 @@
 #include "cli/terminal.h"
 #include "cmd/admin/explain_chain.h"
 #include "cmd/commands.h"
+#include "cmd/history_client.h"
 
 #include <stdio.h>
 
@@ -20,7 +21,7 @@ static void print_chain(const struct explain_chain *chain, struct arena *arena)
 	for (size_t i = 0; i < chain->n_steps; i++) {
 		const struct explain_step *step = &chain->steps[i];
 
-		printf("%3zu. %-6s  %s\n", i + 1, step->link == LINK_BROKEN ? "BROKEN" : explain_link_name(step->link),
+		printf("%3zu. %-7s %s\n", i + 1, step->link == LINK_BROKEN ? "BROKEN" : explain_link_name(step->link),
 		       printable(explain_step_text(step, arena)));
 	}
 	printf("\n");
@@ -47,6 +48,18 @@ static void put_refresh(struct buf *out, const struct explain_step *step)
 	json_write(out, J_END_OBJECT);
 }
 
+static void put_cause(struct buf *out, const struct explain_cause *cause)
+{
+	if (cause == NULL)
+		return;
+	json_write(out, J_BEGIN_OBJECT("cause"), J_NUM("change", cause->change->number));
+	put_time(out, "time", cause->record->time_ms);
+	json_write(out, J_STR("by", cause->change->by), J_STR("note", cause->change->note),
+		   J_STR("action", history_action_name(cause->record->kind, cause->record->action)),
+		   J_STR("kind", history_kind_name(cause->record->kind, 1)), J_STR("name", cause->record->name),
+		   J_END_OBJECT);
+}
+
 static void put_chain(struct buf *out, const struct explain_chain *chain, struct arena *arena)
 {
 	OWN_BUF steps = { 0 };
@@ -56,9 +69,10 @@ static void put_chain(struct buf *out, const struct explain_chain *chain, struct
 			   J_STR("text", explain_step_text(step, arena)));
 		if (step->refresh != NULL)
 			put_refresh(&steps, step);
+		put_cause(&steps, step->cause);
 		json_write(&steps, J_END_OBJECT);
 	}
-	json_write_object(out, J_STR("entry_id", chain->entry_id), J_BOOL("issued", !explain_is_broken(chain)),
+	json_write_object(out, J_STR("entry_id", chain->entry_id), J_BOOL("issued", explain_verdict(chain) == LINK_OK),
 			  J_ARRAY("steps", J_FROM(&steps)));
 }
 
@@ -103,13 +117,16 @@ static bool has_entries(const struct explanation *result)
 
 static void print_json(struct cli *cli, const struct explanation *result)
 {
-	OWN_BUF entries = { 0 }, pods = { 0 };
+	OWN_BUF entries = { 0 }, more = { 0 };
 
 	for (size_t i = 0; has_entries(result) && i < result->n_chains; i++)
 		put_chain(&entries, &result->chains[i], cli->arena);
-	put_pods(result->pods, &pods);
+	if (!has_entries(result))
+		put_cause(&more, result->chains[0].steps[0].cause);
+	put_pods(result->pods, &more);
 	print_object(stdout, J_STR("spiffe_id", result->spiffe_id), J_BOOL("issued", result->issued),
-		     J_ARRAY("entries", J_FROM(&entries)), J_FROM(&pods));
+		     J_IF(result->unknown, J_BOOL("unknown", true)), J_ARRAY("entries", J_FROM(&entries)),
+		     J_FROM(&more));
 }
 
 static void print_pretty(struct cli *cli, const struct explain_question *question, const struct explanation *result)
@@ -125,6 +142,18 @@ static void print_pretty(struct cli *cli, const struct explain_question *questio
 			     "`selectors` field of its `No identity issued` error.");
 }
 
+static const struct explain_step *first_unknown(const struct explanation *result)
+{
+	const struct explain_chain *chain = result->chains;
+	const struct explain_step *step;
+
+	while (explain_verdict(chain) != LINK_UNKNOWN)
+		chain++;
+	for (step = chain->steps; step->link != LINK_UNKNOWN;)
+		step++;
+	return step;
+}
+
 static enum code run_explain(struct cli *cli, const void *options, struct err *err)
 {
 	const struct explain_question *question = &((const struct explain_options *)options)->question;
@@ -133,13 +162,16 @@ static enum code run_explain(struct cli *cli, const void *options, struct err *e
 
 	if (question->spiffe_id[0] == '\0')
 		return err_set(err, CODE_INVALID_ARGUMENT, "a SPIFFE ID is required: -spiffeID");
-	TRY(explain(cli, question, &result, err));
+	TRY(BUSY(CLI_WAITING, explain(cli, question, &result, err)));
 	if (cli_json(cli))
 		print_json(cli, &result);
 	else
 		print_pretty(cli, question, &result);
 	if (result.issued)
 		return CODE_OK;
+	if (result.unknown)
+		return err_set(err, CODE_PERMISSION_DENIED, "cannot tell whether %s is issued: %s", result.spiffe_id,
+			       printable(first_unknown(&result)->finding));
 	if (has_entries(&result) && !cli_json(cli))
 		return err_set(err, CODE_NOT_FOUND, "%s is not issued: see the %s marked BROKEN", result.spiffe_id,
 			       cli_plural(result.n_chains, "step", "steps"));

@@ -1,28 +1,29 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Uses only calls that any admin may make. Each entry with the SPIFFE ID has a chain of its own, which goes up parent
- * by parent to an attested agent, and then checks the other conditions. A chain stops at its first broken link. */
+/* Each entry with the SPIFFE ID has a chain of its own, which goes up parent by parent to an attested agent, and then
+ * checks the other conditions. A chain stops at its first broken link. A role filters the server's answers, so a missing
+ * entry or agent breaks a chain only if the caller's roles would show it. */
 #include "cmd/admin/explain_chain.h"
 
 #include "base/clock.h"
+#include "base/gotext.h"
 #include "base/gotime.h"
+#include "cli/terminal.h"
+#include "cmd/admin/explain_history.h"
+#include "cmd/admin/explain_lookup.h"
 #include "cmd/admin/explain_selectors.h"
+#include "cmd/caller_roles.h"
 #include "cmd/input/convert.h"
 
-#include "agent.pb-c.h"
 #include "bundle.pb-c.h"
-#include "entry.pb-c.h"
 
 #include <ctype.h>
 #include <inttypes.h>
 #include <string.h>
 
-enum { STEPS_MAX = 64, PARENTS_MAX = 16, CLIMBS_MAX = 2000, PAGE = 200, NAMED_MAX = 3 };
+enum { STEPS_MAX = 64, PARENTS_MAX = 16, CLIMBS_MAX = 2000, NAMED_MAX = 3, PROGRESS_STEP = 200 };
 
 #define SPIRE "/spire.api.server."
-static const struct rpc entries_rpc = { SPIRE "entry.v1.Entry/ListEntries", &pb__list_entries_response__descriptor },
-			agents_rpc = { SPIRE "agent.v1.Agent/ListAgents", &pb__list_agents_response__descriptor },
-			agent_rpc = { SPIRE "agent.v1.Agent/GetAgent", &pb__agent__descriptor },
-			bundle_rpc = { SPIRE "bundle.v1.Bundle/GetFederatedBundle", &pb__bundle__descriptor },
+static const struct rpc bundle_rpc = { SPIRE "bundle.v1.Bundle/GetFederatedBundle", &pb__bundle__descriptor },
 			own_bundle_rpc = { SPIRE "bundle.v1.Bundle/GetBundle", &pb__bundle__descriptor },
 			federation_rpc = { "/" NAME ".cluster.v1.Cluster/Federation",
 					   &pb__cluster_federation__descriptor },
@@ -32,6 +33,8 @@ static const struct rpc entries_rpc = { SPIRE "entry.v1.Entry/ListEntries", &pb_
 
 struct chain {
 	struct cli *cli;
+	struct lookups *lookups;
+	const struct roles *roles; /* the caller's; NULL: an administrator */
 	const char *td;            /* the server's */
 	const Pb__SPIFFEID *agent; /* the agent in question; NULL: any agent */
 	Pb__Selector **selectors;  /* of the workload */
@@ -62,9 +65,22 @@ static void add(struct chain *chain, enum explain_link link, const char *finding
 /* Sets the remedy of the last step. */
 #define ADVISE(chain, ...) ((chain)->steps[(chain)->n - 1].remedy = arena_printf((chain)->cli->arena, __VA_ARGS__))
 
+static enum explain_link last_link(const struct chain *chain)
+{
+	return chain->n > 0 ? chain->steps[chain->n - 1].link : LINK_OK;
+}
+
 static bool is_broken(const struct chain *chain)
 {
-	return chain->n > 0 && chain->steps[chain->n - 1].link == LINK_BROKEN;
+	return last_link(chain) == LINK_BROKEN;
+}
+
+/* Marks the last step for explain_history.h. */
+#define MARK(chain, kind) ((chain)->steps[(chain)->n - 1].absence = (kind))
+
+static void say_hidden(struct chain *chain, const char *what)
+{
+	SAY(chain, LINK_UNKNOWN, "%s cannot see %s", caller_roles_text(chain->roles, chain->cli->arena), what);
 }
 
 /* --- texts and comparisons --- */
@@ -120,52 +136,41 @@ static const char *lacking(const struct chain *chain, Pb__Selector *const *wante
 
 /* --- lookups --- */
 
-static enum code find_entries(const struct chain *chain, const Pb__SPIFFEID *id, Pb__ListEntriesResponse **out,
+static bool sees(const struct chain *chain, enum permission permission, const Pb__SPIFFEID *id)
+{
+	return chain->roles == NULL || roles_see(chain->roles, permission, id_text(chain, id));
+}
+
+static bool sees_all_agents(const struct chain *chain)
+{
+	return sees(chain, PERMIT_AGENTS_READ, &(Pb__SPIFFEID){ .trust_domain = chain->td, .path = "/spire/agent/" });
+}
+
+static enum code find_entries(const struct chain *chain, const Pb__SPIFFEID *id, const Pb__ListEntriesResponse **out,
 			      struct err *err)
 {
-	Pb__ListEntriesRequest request = PB__LIST_ENTRIES_REQUEST__INIT;
-	Pb__ListEntriesRequest__Filter filter = PB__LIST_ENTRIES_REQUEST__FILTER__INIT;
-	static Pb__ListEntriesResponse none = PB__LIST_ENTRIES_RESPONSE__INIT;
-	Pb__SPIFFEID by = *id;
+	static const Pb__ListEntriesResponse none = PB__LIST_ENTRIES_RESPONSE__INIT;
 
 	*out = &none;
-	if (!may_have_entries(chain, id)) /* the server would reject the filter */
+	/* The server would reject the filter, or the call. */
+	if (!may_have_entries(chain, id) || !sees(chain, PERMIT_ENTRIES_READ, id))
 		return CODE_OK;
-	filter.by_spiffe_id = &by;
-	request.filter = &filter;
-	request.page_size = PAGE;
-	return cli_call(chain->cli, &entries_rpc, &request, out, err);
+	return lookup_entries(chain->lookups, id, out, err);
 }
 
-/* NULL: there is none. */
-static enum code find_agent(const struct chain *chain, const Pb__SPIFFEID *id, Pb__Agent **out, struct err *err)
+/* NULL: there is none, or the caller cannot see it. */
+static enum code find_agent(const struct chain *chain, const Pb__SPIFFEID *id, const Pb__Agent **out, struct err *err)
 {
-	Pb__GetAgentRequest request = PB__GET_AGENT_REQUEST__INIT;
-	Pb__SPIFFEID asked = *id;
-	enum code rc;
-
 	*out = NULL;
-	if (!is_agent(id))
+	if (!is_agent(id) || !sees(chain, PERMIT_AGENTS_READ, id))
 		return CODE_OK;
-	request.id = &asked;
-	rc = cli_call(chain->cli, &agent_rpc, &request, out, err);
-	return rc == CODE_NOT_FOUND ? CODE_OK : rc;
+	return lookup_agent(chain->lookups, id, out, err);
 }
 
-static enum code find_matching(const struct chain *chain, const Pb__Entry *alias, Pb__ListAgentsResponse **out,
-			       struct err *err)
+/* SPIRE and earlier releases lack some calls, and a role can lack the permission. */
+static bool is_unavailable(enum code rc)
 {
-	Pb__ListAgentsRequest request = PB__LIST_AGENTS_REQUEST__INIT;
-	Pb__ListAgentsRequest__Filter filter = PB__LIST_AGENTS_REQUEST__FILTER__INIT;
-	Pb__SelectorMatch match = PB__SELECTOR_MATCH__INIT;
-
-	match.match = PB__SELECTOR_MATCH__MATCH_BEHAVIOR__MATCH_SUPERSET;
-	match.selectors = alias->selectors;
-	match.n_selectors = alias->n_selectors;
-	filter.by_selector_match = &match;
-	request.filter = &filter;
-	request.page_size = PAGE;
-	return cli_call(chain->cli, &agents_rpc, &request, out, err);
+	return rc == CODE_UNIMPLEMENTED || rc == CODE_PERMISSION_DENIED;
 }
 
 /* --- links --- */
@@ -182,6 +187,7 @@ static void check_agent(struct chain *chain, const Pb__Agent *agent)
 		    id_text(chain, chain->agent));
 	} else if (agent->banned) {
 		SAY(chain, LINK_BROKEN, "agent %s is banned", id);
+		MARK(chain, ABSENCE_BANNED);
 		ADVISE(chain, "run `" NAME " agent evict -spiffeID %s` so that it can attest again%s", id,
 		       strcmp(agent->attestation_type, "join_token") == 0
 			       ? " with a new join token, generated with the same -spiffeID as before"
@@ -201,7 +207,13 @@ static void miss_agent(struct chain *chain, const Pb__SPIFFEID *agent)
 	static const char by_token[] = "/spire/agent/join_token/";
 
 	check_part(chain, EXPLAIN_AGENT, id_text(chain, agent), NULL);
+	if (!sees(chain, PERMIT_AGENTS_READ, agent)) {
+		say_hidden(chain,
+			   arena_printf(chain->cli->arena, "whether agent %s is attested", id_text(chain, agent)));
+		return;
+	}
 	SAY(chain, LINK_BROKEN, "agent %s is not attested", id_text(chain, agent));
+	MARK(chain, ABSENCE_MISSING);
 	if (strncmp(agent->path, by_token, strlen(by_token)) == 0)
 		ADVISE(chain,
 		       "Run the enroll command that was printed with its token, or start the agent with `" NAME
@@ -212,25 +224,13 @@ static void miss_agent(struct chain *chain, const Pb__SPIFFEID *agent)
 		ADVISE(chain, "Check the agent's log for the reason; `" NAME " agent list` shows the attested agents");
 }
 
-/* Banned and expired agents count only if no other agent matches. */
-static void drop_absent(Pb__ListAgentsResponse *matching)
-{
-	size_t n = 0;
-
-	for (size_t i = 0; i < matching->n_agents; i++)
-		if (!matching->agents[i]->banned && matching->agents[i]->x509svid_expires_at > clock_wall_s())
-			matching->agents[n++] = matching->agents[i];
-	if (matching->n_agents > 0 && (n > 0 || matching->next_page_token[0] == '\0'))
-		matching->n_agents = n > 0 ? n : 1;
-}
-
 /* An entry whose parent is the server applies to all agents that have its selectors. */
 static enum code climb_to_nodes(struct chain *chain, const Pb__Entry *alias, struct err *err)
 {
 	const char *wanted = selectors_text(chain, alias->selectors, alias->n_selectors);
-	Pb__ListAgentsResponse *matching;
+	Pb__ListAgentsResponse matching = PB__LIST_AGENTS_RESPONSE__INIT;
+	const Pb__Agent *agent;
 	OWN_BUF names = { 0 };
-	Pb__Agent *agent;
 
 	check_part(chain, EXPLAIN_ALIAS, id_text(chain, alias->spiffe_id), alias);
 	SAY(chain, LINK_OK, "node entry %s assigns %s to agents with the selectors %s", alias->id,
@@ -253,21 +253,23 @@ static enum code climb_to_nodes(struct chain *chain, const Pb__Entry *alias, str
 			check_agent(chain, agent);
 		return CODE_OK;
 	}
-	TRY(find_matching(chain, alias, &matching, err));
-	drop_absent(matching);
+	if (caller_may(chain->roles, PERMIT_AGENTS_READ))
+		TRY(lookup_matching_agents(chain->lookups, alias, &matching, err));
 	check_part(chain, EXPLAIN_AGENT, "", NULL);
-	if (matching->n_agents == 0) {
+	if (matching.n_agents == 0 && !sees_all_agents(chain)) {
+		say_hidden(chain, arena_printf(chain->cli->arena, "any agent with the selectors %s", wanted));
+	} else if (matching.n_agents == 0) {
 		SAY(chain, LINK_BROKEN, "no agent has the selectors %s", wanted);
 		ADVISE(chain, "`" NAME " agent show -spiffeID ID` shows an agent's selectors");
-	} else if (matching->n_agents == 1) {
-		check_agent(chain, matching->agents[0]);
+	} else if (matching.n_agents == 1) {
+		check_agent(chain, matching.agents[0]);
 	} else {
-		for (size_t i = 0; i < matching->n_agents && i < NAMED_MAX; i++)
-			buf_printf(&names, "%s%s", i > 0 ? ", " : "", id_text(chain, matching->agents[i]->id));
+		for (size_t i = 0; i < matching.n_agents && i < NAMED_MAX; i++)
+			buf_printf(&names, "%s%s", i > 0 ? ", " : "", id_text(chain, matching.agents[i]->id));
 		chain->next.is_attested = true;
-		SAY(chain, LINK_OK, "%zu%s agents have these selectors: %s%s", matching->n_agents,
-		    matching->next_page_token[0] != '\0' ? " or more" : "", buf_text(&names),
-		    matching->n_agents > NAMED_MAX ? ", ..." : "");
+		SAY(chain, LINK_OK, "%zu%s agents have these selectors: %s%s", matching.n_agents,
+		    matching.next_page_token[0] != '\0' ? " or more" : "", buf_text(&names),
+		    matching.n_agents > NAMED_MAX ? ", ..." : "");
 	}
 	return CODE_OK;
 }
@@ -280,15 +282,49 @@ static bool is_circular(const struct chain *chain, const Pb__SPIFFEID *parent, i
 	return false;
 }
 
-/* Goes up to one parent. Several entries may have its ID. The first unbroken chain counts, or else the last chain. */
+static enum code climb(struct chain *chain, const Pb__SPIFFEID *parent, int depth, struct err *err);
+
+static enum code climb_by(struct chain *chain, const Pb__Entry *entry, int depth, struct err *err)
+{
+	const char *id = id_text(chain, entry->spiffe_id);
+
+	if (strcmp(entry->parent_id->path, "/spire/server") == 0)
+		return climb_to_nodes(chain, entry, err);
+	check_part(chain, EXPLAIN_PARENT, id, entry);
+	SAY(chain, LINK_OK, "entry %s has the SPIFFE ID %s and the parent ID %s", entry->id, id,
+	    id_text(chain, entry->parent_id));
+	return climb(chain, entry->parent_id, depth + 1, err);
+}
+
+static struct explain_chain *copy_steps(const struct chain *chain, size_t from)
+{
+	struct explain_chain copy = { .n_steps = chain->n - from };
+
+	copy.steps = arena_memdup(chain->cli->arena, chain->steps + from, copy.n_steps * sizeof *copy.steps);
+	return arena_memdup(chain->cli->arena, &copy, sizeof copy);
+}
+
+static void replace_steps(struct chain *chain, size_t from, const struct explain_chain *copy)
+{
+	chain->n = from;
+	for (size_t i = 0; i < copy->n_steps; i++) {
+		chain->next = copy->steps[i];
+		add(chain, copy->steps[i].link, copy->steps[i].finding);
+	}
+}
+
+/* Goes up to one parent. Several entries may have its ID. The first unbroken chain counts, or else an unknown one, or
+ * else the last chain. */
 static enum code climb(struct chain *chain, const Pb__SPIFFEID *parent, int depth, struct err *err)
 {
+	const struct explain_chain *unknown = NULL;
 	const char *id = id_text(chain, parent);
+	const Pb__ListEntriesResponse *above;
 	size_t from = chain->n;
-	Pb__ListEntriesResponse *above;
-	Pb__Agent *agent;
+	const Pb__Agent *agent;
 
-	if (++chain->n_climbs > CLIMBS_MAX) /* the alternatives multiply with each level */
+	/* The alternatives multiply with each level. One visit of each entry is always allowed. */
+	if (++chain->n_climbs > CLIMBS_MAX + chain->lookups->n_entries)
 		return err_set(err, CODE_RESOURCE_EXHAUSTED,
 			       "the entry has more than %d chains of parents; explain one of its parent IDs instead",
 			       CLIMBS_MAX);
@@ -307,8 +343,13 @@ static enum code climb(struct chain *chain, const Pb__SPIFFEID *parent, int dept
 		SAY(chain, LINK_BROKEN, "the parent chain at %s is circular or has more than 16 levels", id);
 		return CODE_OK;
 	}
+	if (may_have_entries(chain, parent) && !sees(chain, PERMIT_ENTRIES_READ, parent)) {
+		say_hidden(chain, arena_printf(chain->cli->arena, "the entries of the parent ID %s", id));
+		return CODE_OK;
+	}
 	if (above->n_entries == 0) {
 		SAY(chain, LINK_BROKEN, "the parent ID %s is not the SPIFFE ID of any agent or entry", id);
+		MARK(chain, ABSENCE_MISSING);
 		ADVISE(chain, "If it is spelled correctly, assign it to a group of agents with `" NAME
 			      " entry create -node -spiffeID ID -selector ...` or to one agent with `" NAME
 			      " agent token -spiffeID ID`, or use an agent's own SPIFFE ID as the parent ID");
@@ -316,20 +357,30 @@ static enum code climb(struct chain *chain, const Pb__SPIFFEID *parent, int dept
 	}
 	chain->parents[depth] = parent;
 	for (size_t i = 0; i < above->n_entries; i++) {
-		const Pb__Entry *entry = above->entries[i];
-
 		chain->n = from;
-		if (strcmp(entry->parent_id->path, "/spire/server") == 0) {
-			TRY(climb_to_nodes(chain, entry, err));
-		} else {
-			check_part(chain, EXPLAIN_PARENT, id, entry);
-			SAY(chain, LINK_OK, "entry %s has the SPIFFE ID %s and the parent ID %s", entry->id, id,
-			    id_text(chain, entry->parent_id));
-			TRY(climb(chain, entry->parent_id, depth + 1, err));
-		}
-		if (!is_broken(chain))
+		TRY(climb_by(chain, above->entries[i], depth, err));
+		if (last_link(chain) == LINK_OK)
 			return CODE_OK;
+		if (last_link(chain) == LINK_UNKNOWN && unknown == NULL)
+			unknown = copy_steps(chain, from);
 	}
+	if (unknown != NULL)
+		replace_steps(chain, from, unknown);
+	return CODE_OK;
+}
+
+/* Entries with the same parent have the same steps above them. */
+static enum code climb_once(struct chain *chain, const Pb__SPIFFEID *parent, struct err *err)
+{
+	void **known = lookup_slot(chain->lookups, id_text(chain, parent));
+	size_t from = chain->n;
+
+	if (*known != NULL) {
+		replace_steps(chain, from, *known);
+		return CODE_OK;
+	}
+	TRY(climb(chain, parent, 0, err));
+	*known = copy_steps(chain, from);
 	return CODE_OK;
 }
 
@@ -388,8 +439,8 @@ static enum code look_at_refresh(struct chain *chain, const char *td, struct err
 	enum code rc;
 
 	request.trust_domain = td;
-	rc = cli_call(chain->cli, &federation_rpc, &request, &looks, err);
-	if (rc == CODE_UNIMPLEMENTED || (rc == CODE_OK && !looks->related))
+	rc = lookup_call(chain->lookups, &federation_rpc, &request, &looks, err);
+	if (is_unavailable(rc) || (rc == CODE_OK && !looks->related))
 		return CODE_OK;
 	TRY(rc);
 	buf_printf(&text, "the bundle of %s ", td);
@@ -417,8 +468,13 @@ static enum code look_at_federation(struct chain *chain, const Pb__Entry *entry,
 		enum code rc;
 
 		request.trust_domain = td;
-		rc = cli_call(chain->cli, &bundle_rpc, &request, &bundle, err);
 		check_part(chain, EXPLAIN_BUNDLE, td, NULL);
+		if (!roles_see(chain->roles, PERMIT_FEDERATION_READ, td)) {
+			SAY(chain, LINK_NOTE, "%s cannot see the bundle of %s",
+			    caller_roles_text(chain->roles, chain->cli->arena), td);
+			continue;
+		}
+		rc = lookup_call(chain->lookups, &bundle_rpc, &request, &bundle, err);
 		if (rc == CODE_NOT_FOUND) {
 			SAY(chain, LINK_NOTE,
 			    "the bundle of %s is missing, so the workload cannot verify that trust domain", td);
@@ -444,8 +500,8 @@ static enum code look_at_signer(struct chain *chain, const Pb__Entry *entry, str
 	enum code rc;
 
 	request.path = entry->spiffe_id->path;
-	rc = cli_call(chain->cli, &status_rpc, &request, &status, err);
-	if (rc == CODE_UNIMPLEMENTED || rc == CODE_FAILED_PRECONDITION)
+	rc = lookup_call(chain->lookups, &status_rpc, &request, &status, err);
+	if (is_unavailable(rc) || rc == CODE_FAILED_PRECONDITION)
 		return CODE_OK;
 	if (rc != CODE_OK)
 		return rc;
@@ -475,7 +531,7 @@ static void look_at_plugins(struct chain *chain)
 	Pb__ClusterTasks *tasks;
 	struct err ignored;
 
-	if (cli_call(chain->cli, &tasks_rpc, &request, &tasks, &ignored) != CODE_OK)
+	if (lookup_call(chain->lookups, &tasks_rpc, &request, &tasks, &ignored) != CODE_OK)
 		return;
 	check_part(chain, EXPLAIN_SERVER, tasks->node, NULL);
 	for (size_t i = 0; i < tasks->n_plugins; i++)
@@ -521,7 +577,7 @@ static enum code follow(struct chain *chain, const Pb__Entry *entry, struct err 
 	if (strcmp(entry->parent_id->path, "/spire/server") == 0)
 		TRY(climb_to_nodes(chain, entry, err));
 	else
-		TRY(climb(chain, entry->parent_id, 0, err));
+		TRY(climb_once(chain, entry->parent_id, err));
 	if (is_broken(chain))
 		return CODE_OK;
 	check_part(chain, EXPLAIN_WORKLOAD, "", NULL);
@@ -542,8 +598,9 @@ static enum code follow(struct chain *chain, const Pb__Entry *entry, struct err 
 		SAY(chain, LINK_NOTE,
 		    "the entry has -storeSVID: the agent passes the SVID to an SVIDStore plugin, not to workloads");
 	TRY(look_at_federation(chain, entry, err));
-	look_at_plugins(chain);
-	return look_at_signer(chain, entry, err);
+	if (chain->roles == NULL)
+		look_at_plugins(chain);
+	return caller_may(chain->roles, PERMIT_CLUSTER_READ) ? look_at_signer(chain, entry, err) : CODE_OK;
 }
 
 /* --- the question --- */
@@ -578,7 +635,7 @@ static enum code learn_td(struct chain *chain, struct err *err)
 	Pb__GetBundleRequest request = PB__GET_BUNDLE_REQUEST__INIT;
 	Pb__Bundle *bundle;
 
-	TRY(cli_call(chain->cli, &own_bundle_rpc, &request, &bundle, err));
+	TRY(lookup_call(chain->lookups, &own_bundle_rpc, &request, &bundle, err));
 	chain->td = bundle->trust_domain;
 	return CODE_OK;
 }
@@ -586,8 +643,8 @@ static enum code learn_td(struct chain *chain, struct err *err)
 /* Resolves the alias that an agent got from its token. */
 static enum code resolve_agent(struct chain *chain, struct err *err)
 {
-	Pb__ListEntriesResponse *named;
-	Pb__Agent *agent = NULL;
+	const Pb__ListEntriesResponse *named;
+	const Pb__Agent *agent = NULL;
 
 	if (chain->agent == NULL)
 		return CODE_OK;
@@ -611,8 +668,11 @@ static enum code follow_without_entry(struct chain *chain, const Pb__SPIFFEID *i
 	} else if (!may_have_entries(chain, id)) {
 		SAY(chain, LINK_BROKEN,
 		    "a workload's SPIFFE ID must have a path, and the path must not be under /spire");
+	} else if (!sees(chain, PERMIT_ENTRIES_READ, id)) {
+		say_hidden(chain, "the entries of this SPIFFE ID");
 	} else {
 		SAY(chain, LINK_BROKEN, "no entry has this SPIFFE ID");
+		MARK(chain, ABSENCE_MISSING);
 		ADVISE(chain, "create one with `" NAME " entry create -spiffeID %s -parentID ID -selector TYPE:VALUE`",
 		       id_text(chain, id));
 	}
@@ -621,21 +681,25 @@ static enum code follow_without_entry(struct chain *chain, const Pb__SPIFFEID *i
 
 static void keep_chain(const struct chain *chain, const char *entry_id, struct explanation *out)
 {
-	struct explain_step *steps = arena_memdup(chain->cli->arena, chain->steps, chain->n * sizeof *steps);
+	struct explain_chain *kept = &out->chains[out->n_chains++];
 
-	out->chains[out->n_chains++] = (struct explain_chain){ entry_id, steps, chain->n };
-	out->issued = out->issued || !is_broken(chain);
+	*kept = *copy_steps(chain, 0);
+	kept->entry_id = entry_id;
+	out->issued = out->issued || explain_verdict(kept) == LINK_OK;
+	out->unknown = !out->issued && (out->unknown || explain_verdict(kept) == LINK_UNKNOWN);
 }
 
 enum code explain(struct cli *cli, const struct explain_question *question, struct explanation *out, struct err *err)
 {
-	struct chain chain = { .cli = cli, .steps = arena_alloc(cli->arena, STEPS_MAX * sizeof *chain.steps) };
+	__attribute__((cleanup(lookups_done))) struct lookups lookups = { cli };
+	struct chain chain = { cli, &lookups, .steps = arena_alloc(cli->arena, STEPS_MAX * sizeof *chain.steps) };
+	const Pb__ListEntriesResponse *found;
 	struct explanation result = { 0 };
-	Pb__ListEntriesResponse *found;
 	Pb__SPIFFEID *id;
 
 	TRY(read_question(&chain, question, &id, err));
 	TRY(learn_td(&chain, err));
+	TRY(caller_roles_fetch(cli, &chain.roles, err));
 	TRY(resolve_agent(&chain, err));
 	TRY(find_entries(&chain, id, &found, err));
 	result.spiffe_id = id_text(&chain, id);
@@ -645,28 +709,54 @@ enum code explain(struct cli *cli, const struct explain_question *question, stru
 		keep_chain(&chain, NULL, &result);
 	}
 	for (size_t i = 0; i < found->n_entries; i++) {
+		if (i % PROGRESS_STEP == PROGRESS_STEP - 1 && cli->call == NULL)
+			terminal_progress("Checking entry %zu of %zu", i + 1, found->n_entries);
 		TRY(follow(&chain, found->entries[i], err));
 		keep_chain(&chain, found->entries[i]->id, &result);
 	}
-	result.pods = find_pods(cli, id);
+	if (caller_may(chain.roles, PERMIT_CLUSTER_READ))
+		result.pods = find_pods(cli, id);
+	explain_add_causes(&lookups, &result);
 	*out = result;
 	return CODE_OK;
 }
 
-bool explain_is_broken(const struct explain_chain *chain)
+enum explain_link explain_verdict(const struct explain_chain *chain)
 {
-	return chain->steps[chain->n_steps - 1].link == LINK_BROKEN;
+	if (chain->steps[chain->n_steps - 1].link == LINK_BROKEN)
+		return LINK_BROKEN;
+	for (size_t i = 0; i < chain->n_steps; i++)
+		if (chain->steps[i].link == LINK_UNKNOWN)
+			return LINK_UNKNOWN;
+	return LINK_OK;
 }
 
 const char *explain_link_name(enum explain_link link)
 {
-	return link == LINK_OK ? "ok" : link == LINK_NOTE ? "note" : "broken";
+	static const char *const names[] = {
+		[LINK_OK] = "ok", [LINK_NOTE] = "note", [LINK_BROKEN] = "broken", [LINK_UNKNOWN] = "unknown"
+	};
+
+	return names[link];
+}
+
+static const char *cause_text(const struct explain_cause *cause, struct arena *arena)
+{
+	const char *note = cause->change->note;
+	char time[GO_TIME_MAX];
+
+	return arena_printf(arena, "%s at %s by %s (change %" PRIu64 "%s%s)", cause->event,
+			    go_time_utc(cause->record->time_ms / 1000, time), cause->change->by, cause->change->number,
+			    note[0] != '\0' ? ", note " : "", note[0] != '\0' ? go_quoted(arena, note) : "");
 }
 
 const char *explain_step_text(const struct explain_step *step, struct arena *arena)
 {
+	const char *text = step->finding;
+
+	if (step->cause != NULL)
+		text = arena_printf(arena, "%s: %s", text, cause_text(step->cause, arena));
 	if (step->remedy == NULL)
-		return step->finding;
-	return arena_printf(arena, "%s%s %s", step->finding, isupper((unsigned char)step->remedy[0]) ? "." : ";",
-			    step->remedy);
+		return text;
+	return arena_printf(arena, "%s%s %s", text, isupper((unsigned char)step->remedy[0]) ? "." : ";", step->remedy);
 }

@@ -5,10 +5,12 @@
 #include "cli/cli.h"
 
 #include "cluster.pb-c.h"
+#include "history.pb-c.h"
 
 /* Finds out why an identity is or is not issued, for `explain` and the console. Prints nothing. */
 
-enum explain_link { LINK_OK, LINK_NOTE, LINK_BROKEN };
+/* LINK_UNKNOWN: the caller's roles hide what the step needs. */
+enum explain_link { LINK_OK, LINK_NOTE, LINK_BROKEN, LINK_UNKNOWN };
 
 /* What a step checks. */
 enum explain_part {
@@ -21,6 +23,14 @@ enum explain_part {
 	EXPLAIN_SERVER,
 };
 
+/* The recorded change that has broken a step. */
+struct explain_cause {
+	const char *event; /* "entry ID was deleted" */
+	const Pb__HistoryRecord *record;
+	const Pb__HistoryChange *change;
+	const char *remedy; /* NULL: the step keeps its own */
+};
+
 struct explain_step {
 	enum explain_link link;
 	enum explain_part part;
@@ -30,6 +40,8 @@ struct explain_step {
 	const char *finding;
 	const char *remedy;                   /* NULL: none */
 	const Pb__ClusterFederation *refresh; /* of the bundle of `subject`, in the step that is about its refreshes */
+	enum { ABSENCE_NONE, ABSENCE_MISSING, ABSENCE_BANNED } absence; /* of the subject, in a broken step */
+	const struct explain_cause *cause;                              /* of that absence; NULL: unknown */
 };
 
 /* From an entry up through its parents to an agent, and then the other conditions. A broken step is the last. */
@@ -48,6 +60,7 @@ struct explain_question {
 struct explanation {
 	const char *spiffe_id;
 	bool issued;
+	bool unknown;                 /* it may be issued, by a chain with an unknown step */
 	struct explain_chain *chains; /* one for each entry, and at least one */
 	size_t n_chains;
 	const Pb__ClusterPods *pods; /* that request the SPIFFE ID and are refused; NULL: none is known */
@@ -56,8 +69,9 @@ struct explanation {
 /* The result is in cli->arena. */
 enum code explain(struct cli *cli, const struct explain_question *question, struct explanation *out, struct err *err);
 
-bool explain_is_broken(const struct explain_chain *chain);
-const char *explain_link_name(enum explain_link link);                               /* "ok", "note", "broken" */
-const char *explain_step_text(const struct explain_step *step, struct arena *arena); /* the finding and the remedy */
+enum explain_link explain_verdict(const struct explain_chain *chain); /* LINK_OK, LINK_BROKEN or LINK_UNKNOWN */
+const char *explain_link_name(enum explain_link link);                /* "ok", "note", "broken", "unknown" */
+/* The finding, its cause and the remedy. */
+const char *explain_step_text(const struct explain_step *step, struct arena *arena);
 
 #endif

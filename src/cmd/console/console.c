@@ -32,6 +32,7 @@ static void start_feeds(struct console *console)
 	console->entries = feed_start(&entries_source, console->servers);
 	console->agents = feed_start(&agents_source, console->servers);
 	console->contacts = feed_start(&contacts_source, console->servers);
+	console->history = feed_start(&history_source, console->servers);
 }
 
 static enum code run(struct cli *cli, const void *given, struct err *err)
@@ -41,6 +42,7 @@ static enum code run(struct cli *cli, const void *given, struct err *err)
 	const struct http_options http = { .share = SHARE_ADMIN, .handler = console_handle, .ctx = &console };
 	uint8_t token[TOKEN_BYTES];
 	struct status_report report;
+	const struct roles *roles;
 	struct listener *listener;
 	struct loop *loop;
 	const char *url;
@@ -48,7 +50,9 @@ static enum code run(struct cli *cli, const void *given, struct err *err)
 	if (options->port < 0 || options->port > UINT16_MAX)
 		return err_set(err, CODE_INVALID_ARGUMENT, "-port must be between 0 and 65535");
 	/* Wrong flags or credentials fail here, with the messages of any other command. */
-	TRY(status_report_collect(cli, &report, err));
+	TRY(caller_roles_fetch(cli, &roles, err));
+	if (roles == NULL)
+		TRY(status_report_collect(cli, &report, err));
 	client_close(TAKE(cli->client));
 	loop = loop_new("console");
 	loop_disable_heartbeat(loop);
@@ -59,6 +63,7 @@ static enum code run(struct cli *cli, const void *given, struct err *err)
 	rand_bytes(token, sizeof token);
 	console.token = arena_hex(cli->arena, token, sizeof token);
 	console.servers = servers_new(cli);
+	servers_set_roles(console.servers, roles);
 	start_feeds(&console);
 	http_serve(loop, listener, &http);
 
@@ -70,7 +75,7 @@ static enum code run(struct cli *cli, const void *given, struct err *err)
 		puts(url);
 	fflush(stdout);
 	terminal_say("Open this URL to see the console of %s. Press Ctrl-C to stop.",
-		     printable(report.status->trust_domain));
+		     printable(roles != NULL ? roles->td : report.status->trust_domain));
 	loop_run(loop);
 	return CODE_OK;
 }

@@ -7,7 +7,7 @@
 #include "cmd/console/listing.h"
 #include "cmd/console/queries.h"
 
-enum { TIMEOUT_MS = 8000, SELECTORS_MAX = 64 };
+enum { TIMEOUT_MS = 8000, SELECTORS_MAX = 64, CHAINS_SHOWN = 50 };
 
 struct attested {
 	const struct explanation *explanation;
@@ -54,6 +54,12 @@ static void put_chain(struct buf *out, const struct explain_chain *chain, const 
 		put_text(out, "subject", step->subject, attested);
 		put_text(out, "finding", step->finding, attested);
 		put_text(out, "remedy", step->remedy, attested);
+		if (step->cause != NULL)
+			json_write(out, J_OBJECT("cause", J_STR("event", step->cause->event),
+						 J_NUM("time_ms", step->cause->record->time_ms),
+						 J_NUM("change", step->cause->change->number),
+						 J_STR("by", step->cause->change->by),
+						 J_STR("note", step->cause->change->note)));
 		json_write(out, J_END_OBJECT);
 	}
 	json_write(out, J_END_ARRAY);
@@ -61,11 +67,16 @@ static void put_chain(struct buf *out, const struct explain_chain *chain, const 
 
 static void put_explanation(struct buf *out, const struct attested *attested)
 {
+	static const enum explain_link order[] = { LINK_OK, LINK_UNKNOWN, LINK_BROKEN };
 	const struct explanation *result = attested->explanation;
 	OWN_BUF chains = { 0 }, pods = { 0 };
+	size_t shown = 0;
 
-	for (size_t i = 0; i < result->n_chains; i++)
-		put_chain(&chains, &result->chains[i], attested);
+	/* The chains that decide the verdict come first. */
+	for (size_t k = 0; k < sizeof order / sizeof order[0]; k++)
+		for (size_t i = 0; i < result->n_chains; i++)
+			if (explain_verdict(&result->chains[i]) == order[k] && shown++ < CHAINS_SHOWN)
+				put_chain(&chains, &result->chains[i], attested);
 	for (size_t i = 0; result->pods != NULL && i < result->pods->n_pods; i++) {
 		const Pb__ClusterPod *pod = result->pods->pods[i];
 
@@ -73,19 +84,20 @@ static void put_explanation(struct buf *out, const struct attested *attested)
 				  J_STR("pod", pod->name), J_STR("reason", pod->reason), J_STR("remedy", pod->remedy));
 	}
 	json_write_object(out, J_OBJECT("data", J_STR("spiffe_id", result->spiffe_id), J_BOOL("issued", result->issued),
+					J_BOOL("unknown", result->unknown), J_NUM("total", result->n_chains),
 					J_ARRAY("chains", J_FROM(&chains)), J_ARRAY("pods", J_FROM(&pods))));
 }
 
 static void read_question(const char *query, struct arena *arena, struct explain_question *out)
 {
-	const char *id = url_query_value(query, "id", 0, arena), *agent = url_query_value(query, "agent", 0, arena);
 	struct strings selectors = { arena_alloc(arena, SELECTORS_MAX * sizeof *selectors.items) };
 	const char *selector;
 
 	while (selectors.n < SELECTORS_MAX &&
 	       (selector = url_query_value(query, "selector", selectors.n, arena)) != NULL)
 		selectors.items[selectors.n++] = selector;
-	*out = (struct explain_question){ id != NULL ? id : "", agent != NULL ? agent : "", selectors };
+	*out = (struct explain_question){ query_parameter(query, "id", arena), query_parameter(query, "agent", arena),
+					  selectors };
 }
 
 void query_explain(const struct console *console, const char *query, struct buf *out)

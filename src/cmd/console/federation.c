@@ -93,14 +93,17 @@ static int by_name(const void *a, const void *b)
 	return strcmp(((const struct federated_domain *)a)->name, ((const struct federated_domain *)b)->name);
 }
 
-static enum code put_domain(struct buf *out, struct cli *cli, const struct federated_domain *domain, struct err *err)
+static enum code put_domain(struct buf *out, struct session *session, const struct federated_domain *domain,
+			    struct err *err)
 {
 	Pb__ClusterFederationRequest request = PB__CLUSTER_FEDERATION_REQUEST__INIT;
 	const Pb__ClusterFederation *refresh = NULL;
+	struct err denial = { 0 };
+	bool allowed = servers_check_permission(session->servers, PERMIT_CLUSTER_READ, &denial) == CODE_OK;
 	enum code rc;
 
 	request.trust_domain = domain->name;
-	rc = domain->url != NULL ? cli_call(cli, &refresh_rpc, &request, &refresh, err) : CODE_OK;
+	rc = domain->url != NULL && allowed ? cli_call(&session->cli, &refresh_rpc, &request, &refresh, err) : CODE_OK;
 	if (rc != CODE_OK && rc != CODE_UNIMPLEMENTED)
 		return rc;
 	json_write(out, J_BEGIN_OBJECT(NULL), J_STR("trust_domain", domain->name), J_OPT("url", domain->url),
@@ -130,10 +133,11 @@ static enum code fetch_federation(struct session *session, const struct feed_cop
 	if (all->n > 0)
 		qsort(all->domains, all->n, sizeof *all->domains, by_name);
 	for (size_t i = 0; i < all->n; i++)
-		TRY(put_domain(&domains, &session->cli, &all->domains[i], err));
+		TRY(put_domain(&domains, session, &all->domains[i], err));
 	all->json = json_text(next->arena, J_ARRAY(NULL, J_FROM(&domains)));
 	next->data = all;
 	return CODE_OK;
 }
 
-const struct feed_source federation_source = { fetch_federation, INTERVAL_MS, TIMEOUT_MS, REST };
+const struct feed_source federation_source = { fetch_federation, INTERVAL_MS, TIMEOUT_MS, REST,
+					       PERMIT_FEDERATION_READ };

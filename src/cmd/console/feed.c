@@ -43,18 +43,28 @@ static void await_turn(struct feed *feed, int64_t due_ms)
 static enum code refresh(struct feed *feed)
 {
 	struct feed_copy *next = xcalloc(1, sizeof *next), *unused = next;
+	const struct feed_copy *last = NULL;
 	struct err failure = { 0 };
+	bool allowed;
 	enum code rc;
 
 	atomic_init(&next->references, 1);
 	feed->session.cli.arena = next->arena = arena_new();
-	rc = feed->source->fetch(&feed->session, feed->copy, next, &failure);
+	next->roles_version = servers_roles_version(feed->session.servers);
+	if (feed->copy != NULL && feed->copy->roles_version == next->roles_version)
+		last = feed->copy;
+	rc = servers_check_permission(feed->session.servers, feed->source->permissions, &failure);
+	allowed = rc == CODE_OK;
+	if (allowed)
+		rc = feed->source->fetch(&feed->session, last, next, &failure);
 
 	pthread_mutex_lock(&feed->lock);
 	if (rc == CODE_OK && next->data != NULL) {
 		unused = feed->copy;
 		feed->copy = next;
 	}
+	if (!allowed)
+		release(TAKE(feed->copy));
 	if (rc == CODE_OK)
 		feed->current_ms = clock_boot_ms();
 	feed->failure = failure;
@@ -62,7 +72,7 @@ static enum code refresh(struct feed *feed)
 	feed->busy_since_ms = 0;
 	pthread_mutex_unlock(&feed->lock);
 	release(unused);
-	return rc;
+	return allowed ? rc : CODE_OK; /* no server was called, so the feed needs no long pause */
 }
 
 static int64_t pause_ms(const struct feed_source *source, enum code rc, int64_t work_ms)

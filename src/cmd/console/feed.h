@@ -17,15 +17,17 @@ struct feed_copy {
 	const void *data;
 	uint64_t change_count; /* of Cluster.ChangeCounts before `data` was listed */
 	int64_t listed_ms;
+	uint64_t roles_version; /* of the caller, whose roles have filtered `data` */
 };
 
 struct feed_source {
 	/* Fills `next`, whose arena is also the session's. If `last` is still current, it leaves next->data NULL.
-	 * `last` is NULL at first. */
+	 * `last` is NULL at first, and after the caller's roles have changed. */
 	enum code (*fetch)(struct session *session, const struct feed_copy *last, struct feed_copy *next,
 			   struct err *err);
 	int64_t interval_ms, timeout_ms;
 	int64_t rest; /* after a fetch, pause for this multiple of its work_ms, which limits the server's load */
+	unsigned permissions; /* a role needs one of them; 0: none */
 };
 
 struct feed *feed_start(const struct feed_source *source, struct servers *servers);

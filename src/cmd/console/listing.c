@@ -224,8 +224,8 @@ static enum code fetch_agents(struct session *session, const struct feed_copy *l
 	return fetch_listing(session, SOURCE_AGENTS, fetch_agent_page, last, next, err);
 }
 
-const struct feed_source entries_source = { fetch_entries, INTERVAL_MS, TIMEOUT_MS, REST };
-const struct feed_source agents_source = { fetch_agents, INTERVAL_MS, TIMEOUT_MS, REST };
+const struct feed_source entries_source = { fetch_entries, INTERVAL_MS, TIMEOUT_MS, REST, PERMIT_ENTRIES_READ };
+const struct feed_source agents_source = { fetch_agents, INTERVAL_MS, TIMEOUT_MS, REST, PERMIT_AGENTS_READ };
 
 /* --- lookups --- */
 

@@ -13,9 +13,11 @@
 	X(dom, "js", SCRIPT)                                                                                           \
 	X(explain, "js", SCRIPT)                                                                                       \
 	X(format, "js", SCRIPT)                                                                                        \
+	X(history, "js", SCRIPT)                                                                                       \
 	X(main, "js", SCRIPT)                                                                                          \
 	X(overview, "js", SCRIPT)                                                                                      \
-	X(records, "js", SCRIPT)
+	X(records, "js", SCRIPT)                                                                                       \
+	X(roles, "js", SCRIPT)
 
 /* The assembler reads each file, relative to the directory in which make runs. */
 #define EMBED(name, extension, type)                                                                                   \

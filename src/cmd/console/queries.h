@@ -2,12 +2,14 @@
 #ifndef CMD_CONSOLE_QUERIES_H
 #define CMD_CONSOLE_QUERIES_H
 
+#include "base/url.h"
 #include "cmd/console/feed.h"
 
 struct console {
 	const char *token;
 	struct servers *servers;
 	struct feed *status, *better_server, *connected, *authorities, *federation, *entries, *agents, *contacts;
+	struct feed *history;
 };
 
 /* The requests that take time, and therefore run on worker threads. Each appends a JSON object. `query` is the query of
@@ -18,5 +20,19 @@ typedef void query_fn(const struct console *console, const char *query, struct b
 query_fn query_entries, query_agents;
 /* Parameters: id, agent, and selector (repeatable). */
 query_fn query_explain;
+/* Parameters: q (a SPIFFE ID, a path or an object's name), by, period (seconds), filter, and cursor. */
+query_fn query_changes;
+/* A change with a page of its records. Parameters: number, q, and cursor. */
+query_fn query_change;
+/* The newest records of an entry. Parameter: id. */
+query_fn query_entry_history;
+
+/* Empty if the query lacks the parameter. */
+static inline const char *query_parameter(const char *query, const char *name, struct arena *arena)
+{
+	const char *value = url_query_value(query, name, 0, arena);
+
+	return value != NULL ? value : "";
+}
 
 #endif

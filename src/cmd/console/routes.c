@@ -53,7 +53,7 @@ struct job {
 	struct http_answer answer;
 };
 
-/* Each work function has its own threads, so explanations that wait for a server do not delay searches. */
+/* Each work function has its own threads, so requests that wait for a server do not delay searches. */
 static void search(struct offload_job *offload)
 {
 	struct job *job = (struct job *)offload;
@@ -61,11 +61,11 @@ static void search(struct offload_job *offload)
 	job->run(job->console, job->query, &job->answer.body);
 }
 
-static void explain_identity(struct offload_job *offload)
+static void call_server(struct offload_job *offload)
 {
 	struct job *job = (struct job *)offload;
 
-	query_explain(job->console, job->query, &job->answer.body);
+	job->run(job->console, job->query, &job->answer.body);
 }
 
 static void finish(struct offload_job *offload)
@@ -129,7 +129,15 @@ static void answer_api(const struct console *console, const char *name, const st
 	} else if (strcmp(name, "agents") == 0) {
 		defer(console, request, search, query_agents);
 	} else if (strcmp(name, "explain") == 0) {
-		defer(console, request, explain_identity, NULL);
+		defer(console, request, call_server, query_explain);
+	} else if (strcmp(name, "history") == 0) {
+		answer_feed(console, console->history, answer);
+	} else if (strcmp(name, "changes") == 0) {
+		defer(console, request, call_server, query_changes);
+	} else if (strcmp(name, "change") == 0) {
+		defer(console, request, call_server, query_change);
+	} else if (strcmp(name, "entry-history") == 0) {
+		defer(console, request, call_server, query_entry_history);
 	} else {
 		refuse(answer, 404, "Not found.");
 	}

@@ -2,7 +2,6 @@
 /* Searches the listings, and returns one page of the matches. */
 #include "base/clock.h"
 #include "base/json_writer.h"
-#include "base/url.h"
 #include "cmd/agent_contacts.h"
 #include "cmd/console/join_tokens.h"
 #include "cmd/console/listing.h"
@@ -19,19 +18,13 @@ struct search {
 	size_t offset;
 };
 
-static const char *parameter(const char *query, const char *name, struct arena *arena)
-{
-	const char *value = url_query_value(query, name, 0, arena);
-
-	return value != NULL ? value : "";
-}
-
 static void read_search(const char *query, struct arena *arena, struct search *out)
 {
-	char *text = arena_strdup(arena, parameter(query, "q", arena)), *rest = NULL;
+	char *text = arena_strdup(arena, query_parameter(query, "q", arena)), *rest = NULL;
 
-	*out = (struct search){ .filter = parameter(query, "filter", arena), .id = parameter(query, "id", arena) };
-	out->offset = strtoul(parameter(query, "offset", arena), NULL, 10);
+	*out = (struct search){ .filter = query_parameter(query, "filter", arena),
+				.id = query_parameter(query, "id", arena) };
+	out->offset = strtoul(query_parameter(query, "offset", arena), NULL, 10);
 	for (char *word = strtok_r(text, " \t", &rest); word != NULL && out->n_words < WORDS_MAX;
 	     word = strtok_r(NULL, " \t", &rest))
 		out->words[out->n_words++] = word;

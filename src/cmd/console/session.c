@@ -6,6 +6,7 @@
 #include "cli/context.h"
 #include "cli/reach.h"
 #include "grpc/metadata.h"
+#include "proto/pb.h"
 
 #include <pthread.h>
 #include <stdatomic.h>
@@ -24,6 +25,9 @@ struct servers {
 	struct arena *arena;
 	const char *addresses[ADDRESSES_MAX];
 	size_t n, chosen;
+	struct buf roles, roles_text; /* `roles` is encoded, and empty for an administrator */
+	unsigned permissions;
+	uint64_t roles_version;
 };
 
 /* --- servers --- */
@@ -111,6 +115,54 @@ size_t servers_count(struct servers *servers)
 	return n;
 }
 
+void servers_set_roles(struct servers *servers, const struct roles *roles)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	OWN_BUF encoded = { 0 };
+	unsigned permissions = 0;
+
+	for (size_t i = 0; roles != NULL && i < roles->n; i++) {
+		pb_encode(roles->items[i], &encoded);
+		permissions |= role_permissions(roles->items[i]);
+	}
+	pthread_mutex_lock(&servers->lock);
+	if (encoded.len != servers->roles.len ||
+	    (encoded.len > 0 && memcmp(encoded.data, servers->roles.data, encoded.len) != 0)) {
+		servers->roles.len = servers->roles_text.len = 0;
+		if (roles != NULL) {
+			buf_append(&servers->roles, encoded.data, encoded.len);
+			buf_printf(&servers->roles_text, "%s %s", caller_roles_text(roles, arena),
+				   cli_plural(roles->n, "lacks", "lack"));
+		}
+		servers->permissions = permissions;
+		servers->roles_version++;
+	}
+	pthread_mutex_unlock(&servers->lock);
+}
+
+enum code servers_check_permission(struct servers *servers, unsigned permissions, struct err *err)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	enum code rc = CODE_OK;
+
+	pthread_mutex_lock(&servers->lock);
+	if (permissions != 0 && servers->roles.len > 0 && (servers->permissions & permissions) == 0)
+		rc = err_set(err, CODE_PERMISSION_DENIED, "%s the permission %s", buf_text(&servers->roles_text),
+			     permissions_text(permissions, arena));
+	pthread_mutex_unlock(&servers->lock);
+	return rc;
+}
+
+uint64_t servers_roles_version(struct servers *servers)
+{
+	uint64_t version;
+
+	pthread_mutex_lock(&servers->lock);
+	version = servers->roles_version;
+	pthread_mutex_unlock(&servers->lock);
+	return version;
+}
+
 static const char *chosen_address(struct servers *servers)
 {
 	const char *address;
@@ -173,14 +225,22 @@ static enum code attempt(struct session *session, const char *address, const str
 	return rc;
 }
 
+static bool is_declined(const struct session *session, const char *method)
+{
+	for (size_t i = 0; i < DECLINED_MAX; i++)
+		if (session->declined[i] != NULL && strcmp(session->declined[i], method) == 0)
+			return true;
+	return false;
+}
+
 static enum code call(struct cli *cli, const struct rpc *rpc, const void *request, void *reply, struct err *err)
 {
 	struct session *session = (struct session *)cli;
 	const char *first = chosen_address(session->servers), *second;
 	enum code rc;
 
-	if (session->declined != NULL && strcmp(strrchr(rpc->method, '/') + 1, session->declined) == 0)
-		return err_set(err, CODE_CANCELLED, "this session does not call %s", session->declined);
+	if (is_declined(session, strrchr(rpc->method, '/') + 1))
+		return err_set(err, CODE_CANCELLED, "this session does not call %s", rpc->method);
 	if (session->only_address != NULL)
 		return attempt(session, session->only_address, rpc, request, reply, err);
 	rc = attempt(session, first, rpc, request, reply, err);

@@ -4,6 +4,7 @@
 
 #include "cli/cli.h"
 #include "cluster.pb-c.h"
+#include "cmd/caller_roles.h"
 
 /* The console's connections. Each thread has its own session, and all sessions call the same server. Only a request for
  * the status leads to another server, so a slow listing never moves the live view. */
@@ -20,13 +21,21 @@ void servers_set_quorum(struct servers *servers, bool has_quorum); /* of the cho
 const char *servers_alternative(struct servers *servers, size_t index);
 size_t servers_count(struct servers *servers); /* 0: the console uses the socket */
 
+/* Copies the caller's roles. The console then avoids the calls that a server would deny, and log each time. */
+void servers_set_roles(struct servers *servers, const struct roles *roles);
+/* PERMISSION_DENIED, with a text for the page, unless the roles have one of the permissions. 0 needs none. */
+enum code servers_check_permission(struct servers *servers, unsigned permissions, struct err *err);
+uint64_t servers_roles_version(struct servers *servers); /* changes whenever the roles do */
+
+enum { DECLINED_MAX = 2 };
+
 struct session {
 	struct cli cli; /* for cli_call; the owner sets its arena */
 	struct servers *servers;
 	int64_t timeout_ms;
 	int64_t work_ms;          /* the sum of the calls' durations, without long waits */
 	const char *only_address; /* NULL: calls go to the chosen server */
-	const char *declined;     /* a method whose calls fail immediately; NULL: none */
+	const char *declined[DECLINED_MAX]; /* methods whose calls fail immediately, or NULL */
 	const char *address;      /* of `client`; NULL: the socket */
 	struct arena *arena;      /* of `reach` */
 	struct reach *reach;

@@ -35,14 +35,33 @@ enum code source_check_changes(struct session *session, enum source_part part, c
 
 /* --- the status --- */
 
+struct overview {
+	const struct roles *roles;
+	struct status_report report; /* without a status if the roles deny it */
+	struct err denial;
+};
+
+static enum code ask_server(struct session *session, struct overview *out, struct err *err)
+{
+	*out = (struct overview){ 0 };
+	TRY(caller_roles_fetch(&session->cli, &out->roles, err));
+	servers_set_roles(session->servers, out->roles);
+	/* The first call waits for a hung member, so it has its own feed. No role allows the second. */
+	session->declined[0] = "AgentContacts";
+	session->declined[1] = out->roles != NULL ? "Tasks" : NULL;
+	if (servers_check_permission(session->servers, PERMIT_CLUSTER_READ, &out->denial) != CODE_OK)
+		return CODE_OK;
+	return status_report_collect(&session->cli, &out->report, err);
+}
+
 /* Stays with the first server that answers. */
-static enum code collect_status(struct session *session, struct status_report *out, struct err *err)
+static enum code collect_status(struct session *session, struct overview *out, struct err *err)
 {
 	size_t n = servers_count(session->servers), attempts = n > 0 ? n : 1;
 	struct err refusal = { 0 };
 
 	for (size_t i = 0; i < attempts; i++) {
-		enum code rc = status_report_collect(&session->cli, out, err);
+		enum code rc = ask_server(session, out, err);
 
 		if (rc == CODE_OK)
 			return CODE_OK;
@@ -55,18 +74,41 @@ static enum code collect_status(struct session *session, struct status_report *o
 	return err->code;
 }
 
+static void put_roles(struct buf *out, const struct roles *roles)
+{
+	json_write(out, J_BOOL("scoped", !roles_see_all(roles)), J_BEGIN_ARRAY("roles"));
+	for (size_t i = 0; roles != NULL && i < roles->n; i++) {
+		const Pb__Role *role = roles->items[i];
+
+		json_write_object(out, J_STR("name", role->name),
+				  J_STRINGS("permissions", role->permissions, role->n_permissions),
+				  J_STRINGS("paths", role->paths, role->n_paths),
+				  J_STRINGS("parents", role->parents, role->n_parents),
+				  J_STRINGS("dns_names", role->dns_names, role->n_dns_names),
+				  J_STRINGS("federates_with", role->federates_with, role->n_federates_with),
+				  J_STRINGS("agents", role->agents, role->n_agents));
+	}
+	json_write(out, J_END_ARRAY);
+}
+
 static enum code fetch_status(struct session *session, const struct feed_copy *last __attribute__((unused)),
 			      struct feed_copy *next, struct err *err)
 {
-	struct status_report report;
+	struct overview overview;
 	OWN_BUF json = { 0 };
 
-	/* That call waits for a hung member, so it has its own feed. */
-	session->declined = "AgentContacts";
-	TRY(collect_status(session, &report, err));
-	servers_learn(session->servers, report.status);
-	servers_set_quorum(session->servers, report.status->quorum);
-	status_report_put_json(&json, &report);
+	TRY(collect_status(session, &overview, err));
+	if (overview.report.status != NULL) {
+		servers_learn(session->servers, overview.report.status);
+		servers_set_quorum(session->servers, overview.report.status->quorum);
+		status_report_put_json(&json, &overview.report);
+	} else {
+		json_write_object(&json, J_STR("trust_domain", overview.roles->td),
+				  J_STR("denied", overview.denial.text));
+	}
+	json.len--; /* reopens the object */
+	put_roles(&json, overview.roles);
+	json_write(&json, J_END_OBJECT);
 	next->data = arena_strdup(next->arena, buf_text(&json));
 	return CODE_OK;
 }
@@ -79,7 +121,7 @@ static enum code find_better_server(struct session *session, const struct feed_c
 				    struct feed_copy *next __attribute__((unused)),
 				    struct err *err __attribute__((unused)))
 {
-	session->declined = "AgentContacts";
+	session->declined[0] = "AgentContacts";
 	for (size_t i = 0; (session->only_address = servers_alternative(session->servers, i)) != NULL; i++) {
 		struct status_report report;
 		struct err ignored = { 0 };
@@ -91,7 +133,7 @@ static enum code find_better_server(struct session *session, const struct feed_c
 	return CODE_OK;
 }
 
-const struct feed_source better_server_source = { find_better_server, 2000, LIVE_TIMEOUT_MS, 0 };
+const struct feed_source better_server_source = { find_better_server, 2000, LIVE_TIMEOUT_MS, 0, PERMIT_CLUSTER_READ };
 
 /* --- the others --- */
 
@@ -106,7 +148,7 @@ static enum code fetch_connected(struct session *session, const struct feed_copy
 	return CODE_OK;
 }
 
-const struct feed_source connected_source = { fetch_connected, 2000, TIMEOUT_MS, 2 };
+const struct feed_source connected_source = { fetch_connected, 2000, TIMEOUT_MS, 2, PERMIT_AGENTS_READ };
 
 static enum code fetch_contacts(struct session *session, const struct feed_copy *last __attribute__((unused)),
 				struct feed_copy *next, struct err *err)
@@ -118,7 +160,7 @@ static enum code fetch_contacts(struct session *session, const struct feed_copy 
 	return CODE_OK;
 }
 
-const struct feed_source contacts_source = { fetch_contacts, 2000, TIMEOUT_MS, 5 };
+const struct feed_source contacts_source = { fetch_contacts, 2000, TIMEOUT_MS, 5, PERMIT_AGENTS_READ };
 
 static enum code fetch_authorities(struct session *session, const struct feed_copy *last __attribute__((unused)),
 				   struct feed_copy *next, struct err *err)
@@ -132,4 +174,4 @@ static enum code fetch_authorities(struct session *session, const struct feed_co
 	return CODE_OK;
 }
 
-const struct feed_source authorities_source = { fetch_authorities, 2000, TIMEOUT_MS, 2 };
+const struct feed_source authorities_source = { fetch_authorities, 2000, TIMEOUT_MS, 2, PERMIT_CLUSTER_READ };

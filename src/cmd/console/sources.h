@@ -5,7 +5,7 @@
 #include "cmd/console/feed.h"
 
 /* What the feeds fetch. The data of these sources is JSON text. */
-extern const struct feed_source status_source, connected_source, authorities_source;
+extern const struct feed_source status_source, connected_source, authorities_source, history_source;
 /* Has no data. While it is read, it moves the console away from a server without a quorum. */
 extern const struct feed_source better_server_source;
 /* The data is a Pb__AgentContacts. */

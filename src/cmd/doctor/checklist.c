@@ -58,7 +58,7 @@ static void check_reports(struct assessment *a)
 	static const char *const remedies[][2] = {
 		{ "unsupported", "Upgrade it, because its version cannot report its settings." },
 		{ "asked_old", "Run the command on a member that has been upgraded." },
-		{ "denied", "Run the command on a voter, or with a login." },
+		{ "denied", "Run the command on a voter, or with a login that has no role." },
 	};
 
 	for (size_t i = 0; i < a->evidence->n_members; i++) {

@@ -76,10 +76,17 @@ export const tag = (tone, text) => h(`span.tag.${tone}`, text);
 export const quiet = (...children) => h("span.quiet", children);
 // One line, which is cut if it is too long. The tooltip has the whole text.
 export const clipped = text => h("span.clipped", {title: text}, text);
+export const chips = texts => texts.map(text => h("code.chip", text));
 export const empty = (...children) => h("p.empty", children);
 
 export function card(title, aside, ...children) {
   return h("section.card", h("div.card-head", h("h2", title), h("span.aside", aside)), children);
+}
+
+// A list of [name, value]. Omits the facts that have no value.
+export function facts(pairs) {
+  const present = pairs.filter(([, value]) => value && value.length !== 0);
+  return h("dl", present.map(([name, value]) => [h("dt", name), h("dd", value)]));
 }
 
 // A column is [heading, function of the row, optional class]. `noteOf` gives a text for the full width below a row.
@@ -98,9 +105,14 @@ export function prose(text) {
   return sentence.split("`").map((part, i) => i % 2 === 1 ? h("code", part) : part);
 }
 
+export function failure({code, error}) {
+  return empty(code === "PermissionDenied" ? `Not shown: ${error}.` : `Cannot load this data: ${error}`);
+}
+
 // Shows a feed's data, with a note if it is outdated.
 export function whenLoaded(reading, render) {
-  if (!reading?.data) return empty(reading?.error ? `Cannot load this data: ${reading.error}` : "Loading…");
+  if (reading?.code === "PermissionDenied") return failure(reading);
+  if (!reading?.data) return reading?.error ? failure(reading) : empty("Loading…");
   const age = Math.round(reading.age_ms / 1000);
   const cause = reading.error ? `: ${reading.error}` : age > OUTDATED_S && ". Updating…";
   return [cause && h("p.note.outdated", `This data is ${age} s old${cause}`), render(reading.data)];

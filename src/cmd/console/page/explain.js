@@ -1,17 +1,22 @@
 // SPDX-License-Identifier: Apache-2.0
 // Why an identity is or is not issued, drawn as a chain from each of its entries to the server.
 import {get} from "./api.js";
-import {card, empty, h, href, link, prose} from "./dom.js";
-import {spiffeId} from "./format.js";
+import {card, empty, failure, h, href, link, prose} from "./dom.js";
+import {number, relative, spiffeId} from "./format.js";
 
 const PARTS = {entry: "Entry", parent: "Parent", alias: "Node alias", agent: "Agent", workload: "Workload",
   bundle: "Bundle", server: "Server"};
-const LINKS = {ok: ["good", "✓"], note: ["warn", "!"], broken: ["bad", "✕"]};
+const LINKS = {ok: ["good", "✓"], note: ["warn", "!"], broken: ["bad", "✕"], unknown: ["quiet", "?"]};
 
 function subject(step) {
   const text = spiffeId(step.subject);
   if (step.entry_id) return link("entry", {id: step.entry_id}, text);
   return step.part === "agent" && step.link === "ok" && step.subject ? link("agent", {id: step.subject}, text) : text;
+}
+
+function cause({event, time_ms, by, change, note}, subject) {
+  return h("p", event[0].toUpperCase() + event.slice(1), " ", relative(time_ms / 1000), " by ", h("span.author", by),
+    " in change ", link("change", {number: change, q: subject}, `#${change}`), note && [": ", h("span.words", note)]);
 }
 
 // The heading of the link already names the entry or the agent.
@@ -20,7 +25,7 @@ function finding(step) {
     [`agent ${step.subject} `, "the agent "]];
   const [long, short] = names.find(([name]) => step.finding.startsWith(name)) ?? ["", ""];
   return [h(`p.finding.${LINKS[step.link][0]}`, prose(short + step.finding.slice(long.length))),
-    step.remedy && h("p.fix", prose(step.remedy))];
+    step.cause && cause(step.cause, step.subject), step.remedy && h("p.fix", prose(step.remedy))];
 }
 
 // Consecutive steps about the same thing form one link.
@@ -45,11 +50,13 @@ function explanation(result, hasSelectors) {
   const {chains} = result;
   const caveat = result.issued && !hasSelectors && chains[0][0].entry_id &&
     "Only workloads with all of the entry's selectors get it.";
+  const [tone, verdict] = result.issued ? ["good", "Issued"] : result.unknown ? ["warn", "Unknown"] : ["bad", "Not issued"];
   return [
-    h(`section.verdict.${result.issued ? "good" : "bad"}`, h("div.headline",
-      h("h1", result.issued ? "Issued" : "Not issued"), spiffeId(result.spiffe_id), caveat && h("p.quiet", caveat))),
-    chains.map((steps, i) => card(chains.length > 1 ? `Chain ${i + 1} of ${chains.length}` : "Chain", "",
+    h(`section.verdict.${tone}`, h("div.headline",
+      h("h1", verdict), spiffeId(result.spiffe_id), caveat && h("p.quiet", caveat))),
+    chains.map((steps, i) => card(result.total > 1 ? `Chain ${i + 1} of ${number(result.total)}` : "Chain", "",
       h("ol.chain", groupSteps(steps).map(chainLink)))),
+    result.total > chains.length && h("p.note", prose("`trefoil explain` prints all chains.")),
     result.pods.length > 0 && card("Pods that request this SPIFFE ID and are refused", "", result.pods.map(pod =>
       h("p.note", h("strong", `${pod.namespace}/${pod.pod}`), ` in cluster ${pod.cluster}: ${pod.reason}. `,
         prose(pod.remedy)))),
@@ -92,6 +99,7 @@ export function explainView({parameters, signal, redraw}) {
   function render() {
     if (!parameters.get("id")) return empty("Enter a SPIFFE ID to see why it is or is not issued.");
     if (answer === null) return empty("Checking…");
+    if (answer.code === "PermissionDenied") return failure(answer);
     if (!answer.data) return empty(`Cannot explain this identity: ${answer.error ?? "the console did not answer"}`);
     return explanation(answer.data, parameters.has("selector"));
   }

@@ -31,6 +31,8 @@ export function relative(time) {
   return h("time", {title: utc(seconds)}, ahead >= 1 ? `in ${duration(ahead)}` : `${duration(ahead)} ago`);
 }
 
+export const moment = seconds => seconds > 0 && [utc(seconds), quiet(" (", relative(seconds), ")")];
+
 export function bytes(n) {
   const units = ["B", "KiB", "MiB", "GiB", "TiB"];
   const power = Math.min(units.length - 1, Math.floor(Math.log2(Math.max(n, 1)) / 10));

@@ -8,8 +8,10 @@ import {authoritiesView} from "./authorities.js";
 import {clipped, h, prose, state, update} from "./dom.js";
 import {explainView} from "./explain.js";
 import {duration} from "./format.js";
+import {changeView, historyView} from "./history.js";
 import {overviewView, recordStatus} from "./overview.js";
 import {agentView, agentsView, entriesView, entryView} from "./records.js";
+import {roleBadge, roleView} from "./roles.js";
 
 // Each view with the tab that it belongs to.
 const VIEWS = new Map([
@@ -19,7 +21,10 @@ const VIEWS = new Map([
   ["entry", [entryView, "entries"]],
   ["agents", [agentsView, "agents"]],
   ["agent", [agentView, "agents"]],
+  ["history", [historyView, "history"]],
+  ["change", [changeView, "history"]],
   ["explain", [explainView, "explain"]],
+  ["role", [roleView, "role"]],
 ]);
 const SLOW_MS = 3000, REQUEST_TIMEOUT_MS = 10000;
 
@@ -57,6 +62,7 @@ function redraw() {
   document.body.classList.toggle("stale", problem !== null);
   document.title = [view.title, status?.trust_domain, "Trefoil"].filter(Boolean).join(" · ");
   update(element("domain"), status && clipped(status.trust_domain));
+  update(element("role"), status && roleBadge(status));
   update(element("live"), problem ? state("bad", problem.label)
     : current ? state("good", clipped(status.node ? `Live from ${status.node}` : "Live"))
       : state("quiet", "Connecting"));

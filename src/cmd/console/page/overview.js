@@ -2,8 +2,9 @@
 // The first view: the verdict, the problems, the members, the CAs, the backups and federation.
 import {poll} from "./api.js";
 import {timeline} from "./authorities.js";
-import {card, clipped, empty, h, href, link, prose, quiet, state, table, tag, whenLoaded} from "./dom.js";
+import {card, clipped, empty, failure, h, href, link, prose, quiet, state, table, tag, whenLoaded} from "./dom.js";
 import {bytes, count, duration, number, relative} from "./format.js";
+import {roleCards} from "./roles.js";
 
 const SAMPLES = 40, ELECTIONS_SHOWN = 3, LAGGING_MS = 2000, GAP_MS = 15000;
 const MEMBER_TONES = {up: "good", lagging: "warn", unhealthy: "warn", unreachable: "bad"};
@@ -150,6 +151,7 @@ function backups(status, connected) {
 function refreshState(domain) {
   if (domain.error) return state("bad", "failing");
   if (!domain.url) return state("quiet", "static bundle");
+  if (domain.refreshed_ms === undefined) return state("quiet", "unknown");
   return domain.refreshed_ms ? state("good", "ok") : state("quiet", "not refreshed yet");
 }
 
@@ -179,7 +181,11 @@ export function overviewView({signal, redraw}) {
       redraw();
     });
   }
-  const render = status => !status ? empty("Loading…") : [
+  const render = status => !status ? empty("Loading…") : status.denied ? [
+    card("Health, members and authorities", "", failure({code: "PermissionDenied", error: status.denied})),
+    roleCards(status),
+    federation(readings.federation),
+  ] : [
     verdict(status),
     tiles(status, readings.connected),
     status.members && members(status),

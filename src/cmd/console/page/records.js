@@ -1,13 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 // Entries and agents: the searchable lists, and the details of one record. The command does the searching and paging.
 import {poll} from "./api.js";
-import {card, empty, h, href, link, prose, quiet, state, table, tag, whenLoaded} from "./dom.js";
-import {count, duration, number, relative, spiffeId, spiffePath, utc} from "./format.js";
+import {card, chips, empty, facts, h, href, link, prose, quiet, state, table, tag, whenLoaded} from "./dom.js";
+import {count, duration, moment, number, relative, spiffeId, spiffePath} from "./format.js";
+import {entryHistory} from "./history.js";
 
 const TYPING_PAUSE_MS = 120, SELECTORS_SHOWN = 3;
 const AGENT_TONES = {connected: "good", disconnected: "warn", expired: "bad", banned: "bad", unknown: "quiet"};
-
-const chips = texts => texts.map(text => h("code.chip", text));
 
 function someSelectors({selectors}) {
   const more = selectors.length - SELECTORS_SHOWN;
@@ -68,9 +67,13 @@ function pager(kind, search, page) {
     step("Next", end, end < page.matches));
 }
 
-function results(kind, search, page) {
+const withinRoles = status => status?.scoped ? " that your roles allow you to see" : "";
+
+function results(kind, search, page, status) {
   const total = count(page.total, kind.one, kind.name);
-  if (page.total === 0) return card(kind.title, "", empty(prose(kind.none)));
+  if (page.total === 0) {
+    return card(kind.title, "", empty(status?.scoped ? `There is no ${kind.one}${withinRoles(status)}.` : prose(kind.none)));
+  }
   if (page.rows.length === 0) {
     return card(total, "", empty(page.matches === 0 ? `No ${kind.one} matches this search.`
       : link(kind.name, {...search, offset: 0}, "This page is past the end. Go to the first page.")));
@@ -115,7 +118,7 @@ function listView(kind, {parameters, signal, redraw}) {
   return {
     title: kind.title,
     controls: h("div.controls", input, select),
-    render: () => whenLoaded(reading, page => results(kind, search, page)),
+    render: status => whenLoaded(reading, page => results(kind, search, page, status)),
   };
 }
 
@@ -124,13 +127,6 @@ export const agentsView = context => listView(AGENTS, context);
 
 // --- details ---
 
-// Omits the facts that have no value.
-function facts(pairs) {
-  const present = pairs.filter(([, value]) => value && value.length !== 0);
-  return h("dl", present.map(([name, value]) => [h("dt", name), h("dd", value)]));
-}
-
-const moment = seconds => seconds > 0 && [utc(seconds), quiet(" (", relative(seconds), ")")];
 const lifetime = seconds => seconds > 0 ? duration(seconds) : quiet("the server's default");
 
 function entryDetails(entry) {
@@ -155,7 +151,8 @@ function entryDetails(entry) {
 
 function agentDetails(agent) {
   return card(spiffeId(agent.name ?? agent.id),
-    [link("explain", {id: agent.id}, "Explain"), link("entries", {q: agent.name ?? agent.id}, "Related entries")],
+    [link("explain", {id: agent.id}, "Explain"), link("entries", {q: agent.name ?? agent.id}, "Related entries"),
+      link("history", {q: agent.id}, "History")],
     facts([
       ["State", agentState(agent)],
       ["SPIFFE ID", spiffeId(agent.id)],
@@ -178,10 +175,12 @@ function detailView(kind, details, {parameters, signal, redraw}) {
     reading = received;
     redraw();
   });
-  const render = () => [
+  const history = kind === ENTRIES && id && entryHistory(id, signal, redraw);
+  const render = status => [
     h("p.back", link(kind.name, {}, `← All ${kind.name}`)),
     whenLoaded(reading, page => id && page.rows.length > 0 ? details(page.rows[0])
-      : empty(`There is no ${kind.one} with the ID "${id ?? ""}".`)),
+      : empty(`There is no ${kind.one} with the ID "${id ?? ""}"${withinRoles(status)}.`)),
+    history && history(),
   ];
   return {title: kind.title, render};
 }

@@ -1,0 +1,22 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef CMD_CALLER_ROLES_H
+#define CMD_CALLER_ROLES_H
+
+#include "cli/cli.h"
+#include "store/role.h"
+
+/* The roles of the command's own credentials. The server filters its answers by them, so a command needs the roles to
+ * tell a hidden object from a missing one. NULL stands for a caller without restrictions. */
+
+/* *out is in cli->arena. It is NULL also at SPIRE and at earlier releases, which have no roles. */
+enum code caller_roles_fetch(struct cli *cli, const struct roles **out, struct err *err);
+
+static inline bool caller_may(const struct roles *roles, unsigned permissions)
+{
+	return roles == NULL || roles_have(roles, permissions);
+}
+
+/* "the role 'a'", or "the roles 'a', 'b'". Not for NULL. */
+const char *caller_roles_text(const struct roles *roles, struct arena *arena);
+
+#endif

@@ -1,0 +1,235 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The history for the page. It can be large, so the console keeps no copy: a feed has only the status, and the page
+ * requests one page of changes or records whenever that status changes. The server hides unused join tokens. */
+#include "base/json_writer.h"
+#include "cmd/changes/field_diff.h"
+#include "cmd/console/queries.h"
+#include "cmd/console/sources.h"
+#include "cmd/history_client.h"
+#include "store/codec.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+enum { PAGE_ROWS = 50, ENTRY_ROWS = 10, INTERVAL_MS = 1000, TIMEOUT_MS = 8000, REST = 5 };
+
+/* --- the status --- */
+
+static enum code fetch_status(struct session *session, const struct feed_copy *last __attribute__((unused)),
+			      struct feed_copy *next, struct err *err)
+{
+	const Pb__HistoryStatus *status;
+
+	TRY(history_fetch_status(&session->cli, &status, err));
+	next->data = json_object_text(
+		next->arena, J_BOOL("recording", status->recording), J_STR("reason", status->reason),
+		J_NUM("keep_s", status->keep_s), J_NUM("max_records", status->max_records), J_NUM("size", status->size),
+		J_NUM("last_record", status->last_record), J_NUM("complete_from_ms", status->complete_from_ms));
+	return CODE_OK;
+}
+
+const struct feed_source history_source = { fetch_status, INTERVAL_MS, TIMEOUT_MS, REST,
+					    PERMIT_ENTRIES_READ | PERMIT_AGENTS_READ | PERMIT_FEDERATION_READ |
+						    PERMIT_CLUSTER_READ };
+
+/* --- JSON --- */
+
+static bool can_undo(const Pb__HistoryChange *change)
+{
+	for (size_t i = 0; i < change->n_counts && !change->incomplete; i++)
+		if (history_can_undo(change->counts[i]->kind))
+			return true;
+	return false;
+}
+
+static uint64_t count_records(const Pb__HistoryChange *change)
+{
+	uint64_t n = 0;
+
+	for (size_t i = 0; i < change->n_counts; i++)
+		n += change->counts[i]->count;
+	return n;
+}
+
+static void put_change(struct buf *out, const char *key, const Pb__HistoryChange *change)
+{
+	json_write(out, J_BEGIN_OBJECT(key), J_NUM("number", change->number), J_NUM("time_ms", change->time_ms),
+		   J_STR("by", change->by), J_STR("note", change->note), J_BOOL("incomplete", change->incomplete),
+		   J_BOOL("can_undo", can_undo(change)), J_OPT("name", change->name), J_BEGIN_ARRAY("counts"));
+	for (size_t i = 0; i < change->n_counts; i++) {
+		const Pb__HistoryCount *count = change->counts[i];
+
+		json_write_object(out, J_STR("action", history_action_name(count->kind, count->action)),
+				  J_NUM("count", count->count),
+				  J_STR("kind", history_kind_name(count->kind, count->count)));
+	}
+	json_write(out, J_END_ARRAY, J_END_OBJECT);
+}
+
+static void put_record(struct buf *out, const Pb__HistoryRecords *page, const Pb__HistoryRecord *record,
+		       struct arena *arena)
+{
+	const Pb__ObjectValue *value = record->after != NULL ? record->after : record->before;
+	struct field_diff *fields;
+	size_t n = value != NULL ? field_diffs(record->kind, record->before, record->after, arena, &fields) : 0;
+
+	json_write(out, J_BEGIN_OBJECT(NULL), J_STR("kind", history_kind_name(record->kind, 1)),
+		   J_STR("action", history_action_name(record->kind, record->action)), J_STR("name", record->name),
+		   J_NUM("time_ms", record->time_ms));
+	if (value != NULL && value->entry != NULL && value->entry->spiffe_id != NULL)
+		json_write(out, J_STR("spiffe_id", spiffe_id_text(value->entry->spiffe_id, arena)));
+	put_change(out, "change", history_change_of(page, record));
+	json_write(out, J_BEGIN_ARRAY("fields"));
+	for (size_t i = 0; i < n; i++)
+		json_write_object(out, J_STR("name", fields[i].name),
+				  J_IF(record->before != NULL, J_STR("before", fields[i].before)),
+				  J_IF(record->after != NULL, J_STR("after", fields[i].after)));
+	json_write(out, J_END_ARRAY, J_END_OBJECT);
+}
+
+/* --- queries --- */
+
+static uint64_t number_parameter(const char *query, const char *name, struct arena *arena)
+{
+	return strtoull(query_parameter(query, name, arena), NULL, 10);
+}
+
+/* One search field takes a SPIFFE ID, a path, or the name of an object. */
+static void read_search(const char *query, Pb__HistoryFilter *filter, struct arena *arena)
+{
+	static const char scheme[] = "spiffe://";
+	const char *text = query_parameter(query, "q", arena);
+	const char *path = strncmp(text, scheme, strlen(scheme)) == 0 ? strchrnul(text + strlen(scheme), '/') : NULL;
+
+	if (text[0] == '/')
+		filter->path = text;
+	else if (path == NULL)
+		filter->name = text;
+	else if (path[0] == '\0') /* a trust domain, which names its bundle and its relationship */
+		filter->name = text + strlen(scheme);
+	else if (path[strlen(path) - 1] == '/')
+		filter->path = path;
+	else
+		filter->spiffe_id = text;
+}
+
+static enum code list_changes(struct cli *cli, const char *query, struct buf *out, struct err *err)
+{
+	Pb__HistoryChangesRequest request = PB__HISTORY_CHANGES_REQUEST__INIT;
+	uint64_t period_s = number_parameter(query, "period", cli->arena);
+	Pb__HistoryFilter filter = PB__HISTORY_FILTER__INIT;
+	const Pb__HistoryStatus *status;
+	Pb__HistoryChanges *page;
+
+	read_search(query, &filter, cli->arena);
+	filter.caller = query_parameter(query, "by", cli->arena);
+	filter.only_deletions = strcmp(query_parameter(query, "filter", cli->arena), "deletions") == 0;
+	if (period_s != 0) { /* by the cluster's clock */
+		TRY(history_fetch_status(cli, &status, err));
+		if (period_s < (uint64_t)status->now_ms / 1000)
+			filter.since_ms = status->now_ms - (int64_t)period_s * 1000;
+	}
+	request.filter = &filter;
+	request.before = number_parameter(query, "cursor", cli->arena);
+	request.limit = PAGE_ROWS + 1; /* the last one only shows that there is a next page */
+	TRY(history_fetch_changes(cli, &request, &page, err));
+	json_write(out, J_NUM("next", page->n_changes > PAGE_ROWS ? page->changes[PAGE_ROWS - 1]->number : 0),
+		   J_BEGIN_ARRAY("rows"));
+	for (size_t i = 0; i < page->n_changes && i < PAGE_ROWS; i++)
+		put_change(out, NULL, page->changes[i]);
+	json_write(out, J_END_ARRAY);
+	return CODE_OK;
+}
+
+static enum code list_records(struct cli *cli, const char *query, struct buf *out, struct err *err)
+{
+	Pb__HistoryRecordsRequest request = PB__HISTORY_RECORDS_REQUEST__INIT;
+	Pb__HistoryFilter filter = PB__HISTORY_FILTER__INIT;
+	const Pb__HistoryChange *change;
+	Pb__HistoryRecords *page;
+
+	filter.change = number_parameter(query, "number", cli->arena);
+	if (filter.change == 0)
+		return err_set(err, CODE_INVALID_ARGUMENT, "the address has no valid change number");
+	TRY(history_fetch_change(cli, filter.change, &change, err));
+	read_search(query, &filter, cli->arena);
+	request.filter = &filter;
+	request.after = number_parameter(query, "cursor", cli->arena);
+	request.limit = PAGE_ROWS + 1;
+	TRY(history_fetch_records(cli, &request, &page, err));
+	put_change(out, "change", change);
+	json_write(out, J_NUM("total", count_records(change)),
+		   J_NUM("next", page->n_records > PAGE_ROWS ? page->records[PAGE_ROWS - 1]->number : 0),
+		   J_BEGIN_ARRAY("rows"));
+	for (size_t i = 0; i < page->n_records && i < PAGE_ROWS; i++)
+		put_record(out, page, page->records[i], cli->arena);
+	json_write(out, J_END_ARRAY);
+	return CODE_OK;
+}
+
+/* The server lists records oldest first, so the newest changes tell where to begin. */
+static enum code list_entry_records(struct cli *cli, const char *query, struct buf *out, struct err *err)
+{
+	Pb__HistoryChangesRequest newest = PB__HISTORY_CHANGES_REQUEST__INIT;
+	Pb__HistoryRecordsRequest request = PB__HISTORY_RECORDS_REQUEST__INIT;
+	Pb__HistoryFilter filter = PB__HISTORY_FILTER__INIT;
+	Pb__HistoryChanges *changes;
+	Pb__HistoryRecords *page;
+	size_t n = 0;
+
+	filter.name = query_parameter(query, "id", cli->arena);
+	if (filter.name[0] == '\0')
+		return err_set(err, CODE_INVALID_ARGUMENT, "the address has no entry ID");
+	newest.filter = request.filter = &filter;
+	newest.limit = ENTRY_ROWS + 1;
+	TRY(history_fetch_changes(cli, &newest, &changes, err));
+	request.after = INT64_MAX;
+	for (size_t i = 0; i < changes->n_changes; i++)
+		if (changes->changes[i]->first_record <= request.after)
+			request.after = changes->changes[i]->first_record - 1;
+	TRY(history_fetch_records(cli, &request, &page, err));
+	json_write(out, J_BOOL("more", page->n_records > ENTRY_ROWS), J_BEGIN_ARRAY("rows"));
+	for (size_t i = page->n_records; i > 0 && n < ENTRY_ROWS; i--) {
+		if (page->records[i - 1]->kind != PB__OBJECT_KIND__ENTRY) /* another object can have the same name */
+			continue;
+		put_record(out, page, page->records[i - 1], cli->arena);
+		n++;
+	}
+	json_write(out, J_END_ARRAY);
+	return CODE_OK;
+}
+
+typedef enum code list_fn(struct cli *cli, const char *query, struct buf *out, struct err *err);
+
+static void answer(const struct console *console, list_fn *list, const char *query, struct buf *out)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	OWN_BUF members = { 0 };
+	struct session session;
+	struct err err = { 0 };
+	enum code rc;
+
+	session_init(&session, console->servers, TIMEOUT_MS);
+	session.cli.arena = arena;
+	rc = list(&session.cli, query, &members, &err);
+	session_disconnect(&session);
+	if (rc == CODE_OK)
+		json_write_object(out, J_OBJECT("data", J_FROM(&members)));
+	else
+		json_write_object(out, J_STR("code", code_name((int)rc)), J_STR("error", err.text));
+}
+
+void query_changes(const struct console *console, const char *query, struct buf *out)
+{
+	answer(console, list_changes, query, out);
+}
+
+void query_change(const struct console *console, const char *query, struct buf *out)
+{
+	answer(console, list_records, query, out);
+}
+
+void query_entry_history(const struct console *console, const char *query, struct buf *out)
+{
+	answer(console, list_entry_records, query, out);
+}
