@@ -279,7 +279,7 @@ figures: all
 
 # Faults of all kinds on a real cluster under load, and a judgement of its answers; one hour: make jepsen SECONDS=3600. More: jepsen/run -h
 jepsen: all
-	jepsen/run -mix -seconds $$(($(SECONDS) / 12 + 1)) $(if $(SEED),-seed $(SEED))
+	jepsen/run -mix -seconds $$(($(SECONDS) / 13 + 1)) $(if $(SEED),-seed $(SEED))
 # Bad days of a cluster with stock agents at it (SPIRE_AGENT, or tests/peer/stock): some 15 minutes
 days: all
 	jepsen/days

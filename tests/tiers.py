@@ -31,7 +31,7 @@ def build(mode, targets="all"):
 
 RELEASE, ASAN, TSAN = build("release"), build("asan", "all test-programs"), build("tsan", "all unit-programs")
 PEERS = "spire plugins ghostunnel pebble pilot-agent load trust envoy moto py-spiffe consul kube kubectl openssl " \
-        "kube-controllers vault promtool prometheus 0.1.0 0.2.0"
+        "kube-controllers controller-manager vault promtool prometheus 0.1.0 0.2.0"
 GET_PEERS = Step("peers", 'for name in %s; do if why=$(tests/peer/tool $name 2>&1); then echo "ok $name"; '
                           'else echo "skip $name: $(tail -n 1 <<< "$why")"; fi; done' % PEERS)
 WITH_RELEASE, WITH_ASAN, WITH_PEERS = (RELEASE.name,), (ASAN.name,), (RELEASE.name, GET_PEERS.name)
@@ -103,6 +103,8 @@ INTEROP = [
          WITH_PEERS + WITH_ASAN),
     Step("jepsen-checkers", "go test -C jepsen ./...", "more", single=True),
     Step("jepsen", "jepsen/run -sample 10 -seconds 6 -seed $SEED", "more", WITH_PEERS),
+    Step("jepsen-apply", "jepsen/run -workload apply -mix -nemesis kill-leader,partition-leader,pause -seconds 6 "
+         "-seed $SEED -out build/jepsen/apply", "more", WITH_RELEASE),
     Step("jepsen-gray", "jepsen/run gray -untimed -j 6 %s" % GRAY, "more", WITH_RELEASE),
     planted(PLANTED, "more"),
 ]

@@ -19,6 +19,9 @@ func (c *Cluster) Set(settings ...string) error {
 		text := string(bytes)
 		for i := 0; i < len(settings); i += 3 {
 			block := settings[i] + " {"
+			if !strings.Contains(text, block) {
+				text += block + " }\n"
+			}
 			text = strings.Replace(text, block, fmt.Sprintf("%s %s = %q", block, settings[i+1], settings[i+2]), 1)
 		}
 		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {

@@ -32,6 +32,7 @@ type Op struct {
 	Begin   time.Duration `json:"begin_ns"` // since the start of the test
 	End     time.Duration `json:"end_ns"`
 	Error   string        `json:"error,omitempty"`
+	Detail  any           `json:"detail,omitempty"` // for a checker that needs more than Value
 }
 
 // History of a test. Its methods may be called from any goroutine.

@@ -64,6 +64,7 @@ var Kinds = map[string]func() Workload{
 	"token":    func() Workload { return &token{} },
 	"ban":      func() Workload { return &ban{} },
 	"append":   func() Workload { return &appends{} },
+	"apply":    func() Workload { return &applies{} },
 	"authz":    func() Workload { return &authz{} },
 	"issue":    func() Workload { return &issue{} },
 	"bundle":   func() Workload { return &bundles{} },
