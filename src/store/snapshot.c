@@ -687,7 +687,7 @@ enum code snapshot_prepare_restore(const char *path, const char *state_path, str
 				   struct snapshot_about *about, struct err *err)
 {
 	const char *to = arena_printf(arena, "%s.tmp", path);
-	bool needed;
+	bool needed = false;
 	enum code rc;
 
 	TRY(needs_rewrite(path, &needed, err));
