@@ -365,8 +365,8 @@ static enum code write_part(struct cli *cli, struct plan *plan, struct part part
 		rc = err_set(err, CODE_ABORTED, "the server's state has changed since this plan was made");
 		return plan_stopped(cli, plan, 0, rc, err);
 	}
-	for (size_t i = 0; i < part.n; i++)
-		part.steps[i].step->state = STEP_WRITTEN;
+	for (size_t i = 0; i < part.n; i++) /* a concurrent command may have made the same writes */
+		part.steps[i].step->state = result->written > 0 ? STEP_WRITTEN : STEP_UNCHANGED;
 	plan->change = result->change != 0 ? result->change : plan->change;
 	plan->revision = result->revision;
 	return CODE_OK;
