@@ -29,14 +29,23 @@ static uint64_t change_token(const struct apply *a)
 	return a->command->author != NULL ? a->command->author->change : 0;
 }
 
+static bool is_later_write_of_another(const struct apply *a, struct span note)
+{
+	return note.len == 16 && le_get64(note.data) > a->command->compare_and_set->planned_at &&
+	       (change_token(a) == 0 || le_get64(note.data + 8) != change_token(a));
+}
+
+/* A set without a note of its own may have been noted under the overflow key. */
 static enum code set_has_changed(struct apply *a, bool *out, struct err *err)
 {
-	struct span last = { 0 };
+	struct span own, shared;
 
-	if (set_name(a).len > 0)
-		TRY(request_note_get(a->store, SET_WRITES, set_name(a), &last, err));
-	*out = last.len == 16 && le_get64(last.data) > a->command->compare_and_set->planned_at &&
-	       (change_token(a) == 0 || le_get64(last.data + 8) != change_token(a));
+	*out = false;
+	if (set_name(a).len == 0)
+		return CODE_OK;
+	TRY(request_note_get(a->store, SET_WRITES, set_name(a), &own, err));
+	TRY(request_note_get(a->store, SET_WRITES, REQUEST_NOTE_OVERFLOW, &shared, err));
+	*out = is_later_write_of_another(a, own.len > 0 ? own : shared);
 	return CODE_OK;
 }
 

@@ -210,6 +210,13 @@ enum code request_remember(struct apply *a, struct err *err)
 enum code request_note_put(struct store *store, const char *kind, struct span key, struct span value, int64_t until_ms,
 			   struct err *err)
 {
+	struct span earlier;
+	int64_t n;
+
+	TRY(count_get(store, kind, &n, err));
+	TRY(request_note_get(store, kind, key, &earlier, err));
+	if (n >= REQUESTS_CALLER && earlier.len == 0) /* or the notes would leave no room for request IDs */
+		key = REQUEST_NOTE_OVERFLOW;
 	return request_put(store, kind, key, 0, key, until_ms - REQUEST_TTL_MS, value, err);
 }
 

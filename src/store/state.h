@@ -226,7 +226,9 @@ enum code relationship_drop(struct store *store, const char *td, bool *found, st
 /* Request ids (request.c). *known: answered from memory, `out` is set. */
 enum code request_recall(struct apply *a, bool *known, struct err *err);
 enum code request_remember(struct apply *a, struct err *err);
-/* A short-lived value in the same table. `kind` must be no possible caller. *value is empty from until_ms on. */
+/* A short-lived value in the same table. `kind` must be no possible caller. *value is empty from until_ms on.
+ * If a kind has too many keys, the value of a new key is stored under REQUEST_NOTE_OVERFLOW instead. */
+#define REQUEST_NOTE_OVERFLOW ((struct span){ (const uint8_t *)"", 1 })
 enum code request_note_put(struct store *store, const char *kind, struct span key, struct span value, int64_t until_ms,
 			   struct err *err);
 enum code request_note_get(struct store *store, const char *kind, struct span key, struct span *value, struct err *err);

@@ -2,6 +2,7 @@
 /* CompareAndSet: all writes or none, checked against the state as it will be. */
 #include "lib/recorded.h"
 #include "proto/pb.h"
+#include "store/state.h"
 
 #define ENTRY PB__OBJECT_KIND__ENTRY
 #define BUNDLE PB__OBJECT_KIND__BUNDLE
@@ -244,5 +245,27 @@ TEST(of_two_plans_for_one_set_only_the_first_is_written)
 	CHECK_NUM(in_set(&s, "team", store_applied(s.store), WRITES(drop(&s, "c")))->written, 1);
 	recorded_as(&s, "ci", 1);
 	CHECK(in_set(&s, "team", planned_at, WRITES(drop(&s, "a")))->set_changed);
+	state_end(&s);
+}
+
+TEST(many_sets_leave_room_for_request_ids_and_stay_exclusive)
+{
+	enum { NOTES_MAX = 10000 };
+	uint64_t planned_at;
+	struct state s;
+
+	state_begin(&s);
+	recorded_as(&s, "ci", 1);
+	for (int i = 0; i < NOTES_MAX + 50; i++) {
+		Pb__ObjectWrite *write = i % 2 == 0 ? put(&s, web(&s, "a", "unix:uid:1")) : drop(&s, "a");
+
+		CHECK_NUM(in_set(&s, arena_printf(s.arena, "s%d", i), 0, WRITES(write))->written, 1);
+	}
+	CHECK_NUM(s.store->numbers[N_REQUESTS], NOTES_MAX + 1);
+	planned_at = store_applied(s.store);
+	CHECK_NUM(in_set(&s, "late", planned_at, WRITES(put(&s, web(&s, "b", "unix:uid:2"))))->written, 1);
+	recorded_as(&s, "ci", 2);
+	CHECK(in_set(&s, "late", planned_at, WRITES(put(&s, web(&s, "c", "unix:uid:3"))))->set_changed);
+	CHECK_NUM(in_set(&s, "s1", planned_at, WRITES(put(&s, web(&s, "c", "unix:uid:3"))))->written, 1);
 	state_end(&s);
 }
