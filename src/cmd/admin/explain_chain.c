@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Each entry with the SPIFFE ID has a chain of its own, which goes up parent by parent to an attested agent, and then
- * checks the other conditions. A chain stops at its first broken link. A role filters the server's answers, so a missing
- * entry or agent breaks a chain only if the caller's roles would show it. */
+ * checks the other conditions. A chain stops at its first broken link. A role filters the server's answers, so a
+ * missing entry or agent breaks a chain only if the caller's roles would show it. */
 #include "cmd/admin/explain_chain.h"
 
 #include "base/clock.h"
