@@ -49,8 +49,8 @@ static void tell_what_is_in_vain(const struct json *doc, const struct json_list 
 	size_t i = 0;
 
 	entry_note_document(&notes, doc, &relationships_json_shape);
-	for (const struct json *item = list != NULL && list->kind == JSON_ARRAY ? list->first : NULL; item != NULL && i < read->n;
-	     item = item->next, i++)
+	for (const struct json *item = list != NULL && list->kind == JSON_ARRAY ? list->first : NULL;
+	     item != NULL && i < read->n; item = item->next, i++)
 		if (read->items[i] != NULL)
 			entry_note(&notes, item, &relationship_json_shape, i + 1,
 				   ((const struct relationship_data *)read->items[i])->trust_domain, arena);
