@@ -103,7 +103,8 @@ func (p *applies) Prepare(c *cluster.Cluster) error {
 	for _, cli := range []cluster.CLI{
 		{Args: append([]string{"entry", "create", "-admin", "-spiffeID", admin, "-parentID", idText("/node"),
 			"-selector", "unix:uid:0"}, local...)},
-		{Args: append([]string{"x509", "mint", "-spiffeID", admin, "-ttl", "6h", "-write", p.svidDir()}, local...)},
+		{Args: append([]string{"x509", "mint", "-spiffeID", admin, "-ttl", "6h", "-write", p.svidDir()},
+			local...)},
 		{Args: append([]string{"apply", "-f", "-", "-set", "padding"}, p.remoteFlags(0)...),
 			Input: fileText("padding", filler)},
 	} {
@@ -196,7 +197,8 @@ func (v invocation) command() (cli cluster.CLI, op history.Op) {
 	number := fmt.Sprint(v.Undoes)
 	switch {
 	case v.Undoes == 0:
-		cli = cluster.CLI{Args: []string{"apply", "-f", "-", "-set", v.Set, "-prune"}, Input: fileText(v.Set, v.File)}
+		cli = cluster.CLI{Args: []string{"apply", "-f", "-", "-set", v.Set, "-prune"},
+			Input: fileText(v.Set, v.File)}
 		return cli, history.Op{Kind: "apply", Value: v.File.String()}
 	case v.Since:
 		cli.Args = []string{"history", "undo", "-since", number, "-path", setPath(v.Set) + "/"}

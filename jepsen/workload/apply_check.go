@@ -123,8 +123,8 @@ func (c *applyChecker) replay(records []record) {
 			}
 			change := t.changes[len(t.changes)-1]
 			if r.before != change.state[name] {
-				c.report("record %d of %s says that %s was %v, but it was %v", r.number, r.note, name, r.before,
-					change.state[name])
+				c.report("record %d of %s says that %s was %v, but it was %v", r.number, r.note, name,
+					r.before, change.state[name])
 			}
 			if _, twice := change.records[name]; twice {
 				c.report("%s wrote %s twice", r.note, name)
@@ -144,7 +144,8 @@ func (c *applyChecker) openChange(t *timeline, set string, r record) {
 	what, _ := op.Detail.(invocation)
 	switch {
 	case what.Set != set:
-		c.report("change %d with the note %q wrote to the set %s, but no such command ran", r.change, r.note, set)
+		c.report("change %d with the note %q wrote to the set %s, but no such command ran", r.change, r.note,
+			set)
 	case t.byNote[r.note] != 0:
 		c.report("%s took effect twice, the second time at record %d", r.note, r.number)
 	case r.change <= last.number:
@@ -177,8 +178,10 @@ func (c *applyChecker) checkVersions(records []record) {
 		k := key{r.object, r.after.revision, r.after.created}
 		top, existed := highest[r.object]
 		switch {
-		case r.before.exists() && (r.after.revision <= r.before.revision || r.after.created != r.before.created):
-			c.report("%s updated %s from %v to %v, which is no later version", r.note, r.object, r.before, r.after)
+		case r.before.exists() &&
+			(r.after.revision <= r.before.revision || r.after.created != r.before.created):
+			c.report("%s updated %s from %v to %v, which is no later version", r.note, r.object, r.before,
+				r.after)
 		case c.commands[r.note].Kind == "undo" && existed && r.after.revision <= top:
 			c.report("%s restored %s as %v, but it has had revision %d", r.note, r.object, r.after, top)
 		case used[k] != "" && used[k] != r.after.hint:
@@ -249,7 +252,8 @@ func (c *applyChecker) checkCommand(t *timeline, op history.Op, what invocation)
 			what.Change, number)
 		return
 	case index != 0 && index <= first:
-		c.report("%s %s took effect before %s, which was visible earlier", op.Kind, op.Key, t.changes[first].note)
+		c.report("%s %s took effect before %s, which was visible earlier", op.Kind, op.Key,
+			t.changes[first].note)
 		return
 	case what.Undoes != 0 && t.byNumber[what.Undoes] == 0:
 		return // the command that reported this change has its own anomaly
@@ -296,14 +300,17 @@ func (c *applyChecker) checkWrites(t *timeline, index int, op history.Op, what i
 		}
 		switch {
 		case !concerned || r.after.hint != want || r.before.hint == want:
-			c.report("%s %s changed %s from %v to %v, which it should not", op.Kind, op.Key, name, r.before, r.after)
-		case op.Kind == "undo" && !what.Since && r.before.hint != old.after.hint:
-			c.report("undo %s overwrote %s, which was %v, and not as %s left it", op.Key, name, r.before, undone.note)
-		case op.Kind == "undo" && !what.Since && !r.before.exists() && r.after.created != old.before.created:
-			c.report("undo %s restored %s as %v, with another creation time than %v", op.Key, name, r.after, old.before)
-		case len(what.Steps) > 0 && !slices.ContainsFunc(what.Steps, isPrinted):
-			c.report("%s %s changed %s from %v to %v, which its plan does not show", op.Kind, op.Key, name, r.before,
+			c.report("%s %s changed %s from %v to %v, which it should not", op.Kind, op.Key, name, r.before,
 				r.after)
+		case op.Kind == "undo" && !what.Since && r.before.hint != old.after.hint:
+			c.report("undo %s overwrote %s, which was %v, and not as %s left it", op.Key, name, r.before,
+				undone.note)
+		case op.Kind == "undo" && !what.Since && !r.before.exists() && r.after.created != old.before.created:
+			c.report("undo %s restored %s as %v, with another creation time than %v", op.Key, name, r.after,
+				old.before)
+		case len(what.Steps) > 0 && !slices.ContainsFunc(what.Steps, isPrinted):
+			c.report("%s %s changed %s from %v to %v, which its plan does not show", op.Kind, op.Key, name,
+				r.before, r.after)
 		}
 	}
 }
@@ -329,8 +336,9 @@ func (c *applyChecker) checkUnwritten(t *timeline, index, first, last int, op hi
 			return hint == goal[name] || what.Skips && hint != undone.records[name].after.hint
 		}
 		if _, wrote := t.changes[index].records[name]; !wrote && !t.ever(first, last, name, isSettled) {
-			c.report("%s %s is incomplete: it wanted %s=%s, but left %v from the state after %s", op.Kind, op.Key, name,
-				cmp.Or(goal[name], "absent"), t.changes[last].state[name], cmp.Or(t.changes[last].note, "the start"))
+			c.report("%s %s is incomplete: it wanted %s=%s, but left %v from the state after %s", op.Kind,
+				op.Key, name, cmp.Or(goal[name], "absent"),
+				t.changes[last].state[name], cmp.Or(t.changes[last].note, "the start"))
 		}
 	}
 }

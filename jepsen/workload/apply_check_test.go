@@ -60,7 +60,8 @@ func (s *scenario) write(name, writes string) uint64 {
 }
 
 func (s *scenario) apply(name, file, writes string, steps ...planStep) *history.Op {
-	return s.add("apply", name, invocation{Set: "a", File: parseHints(file), Change: s.write(name, writes), Steps: steps})
+	return s.add("apply", name, invocation{Set: "a", File: parseHints(file), Change: s.write(name, writes),
+		Steps: steps})
 }
 
 func (s *scenario) undo(name string, what invocation, writes string) *history.Op {
@@ -93,7 +94,8 @@ func checkScenario(t *testing.T, name, want string, build func(s *scenario)) {
 	s.apply("first", "e0=x e1=x e2=x", "e0=x e1=x e2=x")
 	s.apply("second", "e0=y e1=y", "e0=y e1=y e2=")
 	build(s)
-	speaks(t, name, checkApplies(s.records, map[string]string{"a": s.states[len(s.states)-1].String()}, s.ops), want)
+	speaks(t, name, checkApplies(s.records, map[string]string{"a": s.states[len(s.states)-1].String()}, s.ops),
+		want)
 }
 
 var (
@@ -133,9 +135,11 @@ func TestApplyCheckerAcceptsCorrectHistories(t *testing.T) {
 			s.read(2)
 			s.read(3)
 		},
-		"a killed command has no effect": func(s *scenario) { s.apply("killed", "e0=z", "").Outcome = history.Unknown },
-		"a read during an apply":         func(s *scenario) { overlap(s.read(1)) },
-		"a read without a leader":        func(s *scenario) { s.read(0).Kind = "stale read" },
+		"a killed command has no effect": func(s *scenario) {
+			s.apply("killed", "e0=z", "").Outcome = history.Unknown
+		},
+		"a read during an apply":  func(s *scenario) { overlap(s.read(1)) },
+		"a read without a leader": func(s *scenario) { s.read(0).Kind = "stale read" },
 		"a version repeats after the clock has jumped back": func(s *scenario) {
 			s.apply("third", "e0=y e1=y e2=z", "e2=z")
 			s.rewrite(version{"z", 3, 100})
@@ -199,7 +203,9 @@ func TestApplyCheckerRejectsWrongHistories(t *testing.T) {
 		},
 
 		// Exit codes.
-		"but made change 3": func(s *scenario) { s.apply("third", "e0=z e1=y", "e0=z").Outcome = history.Failed },
+		"but made change 3": func(s *scenario) {
+			s.apply("third", "e0=z e1=y", "e0=z").Outcome = history.Failed
+		},
 		"reported change 3, but the history has change 0": func(s *scenario) {
 			s.add("apply", "lost", invocation{Set: "a", File: hints{"e0": "z"}, Change: 3})
 		},
@@ -233,7 +239,8 @@ func TestApplyCheckerRejectsWrongHistories(t *testing.T) {
 			s.apply("third", "e0=z e1=y", "e0=z", planStep{"e0", "written", "x", "z"})
 		},
 		"reported that it wrote e3": func(s *scenario) {
-			s.apply("third", "e0=z e1=y", "e0=z", planStep{"e0", "written", "y", "z"}, planStep{"e3", "written", "", "z"})
+			s.apply("third", "e0=z e1=y", "e0=z", planStep{"e0", "written", "y", "z"},
+				planStep{"e3", "written", "", "z"})
 		},
 
 		// Undos.
@@ -247,7 +254,9 @@ func TestApplyCheckerRejectsWrongHistories(t *testing.T) {
 			s.apply("third", "e0=z e1=y", "e0=z")
 			overlap(s.undo("one", ofSecond, undoSecond))
 		},
-		"undo a/rest is incomplete": func(s *scenario) { s.undo("rest", invocation{Undoes: 2, Skips: true}, "e1=x e2=x") },
+		"undo a/rest is incomplete": func(s *scenario) {
+			s.undo("rest", invocation{Undoes: 2, Skips: true}, "e1=x e2=x")
+		},
 		"a conflict on e0, but there was none": func(s *scenario) {
 			s.undo("refused", invocation{Undoes: 2, Steps: conflictOn0}, "").Outcome = history.Failed
 		},
@@ -271,7 +280,8 @@ func TestExitCodesGiveOutcomes(t *testing.T) {
 		{cluster.Exit{Code: 127}, history.Unknown, true},
 		{cluster.Exit{}, history.Unknown, true},
 	} {
-		if a, err := new(invocation).readExit(interrupted, c.exit); a.outcome != c.want || (err != nil) != c.isWrong {
+		a, err := new(invocation).readExit(interrupted, c.exit)
+		if a.outcome != c.want || (err != nil) != c.isWrong {
 			t.Errorf("%+v gives %s and the error %v", c.exit, a.outcome, err)
 		}
 	}

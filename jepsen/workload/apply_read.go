@@ -63,7 +63,9 @@ func (c *client) setState(set string) (setState, answer) {
 	ctx, cancel := within("")
 	defer cancel()
 	var trailer metadata.MD
-	request := &entryv1.ListEntriesRequest{Filter: &entryv1.ListEntriesRequest_Filter{ByParentId: idOf(setPath(set))}}
+	request := &entryv1.ListEntriesRequest{
+		Filter: &entryv1.ListEntriesRequest_Filter{ByParentId: idOf(setPath(set))},
+	}
 	reply, err := c.entry.ListEntries(ctx, request, grpc.Trailer(&trailer))
 	state := setState{}
 	for _, entry := range reply.GetEntries() {
@@ -124,14 +126,16 @@ func (c *client) records() (map[string]record, error) {
 		}
 		for _, m := range page.all(1) {
 			var old, new types.Entry
-			err := errors.Join(proto.Unmarshal(m.part(7).part(1), &old), proto.Unmarshal(m.part(8).part(1), &new))
+			err := errors.Join(proto.Unmarshal(m.part(7).part(1), &old),
+				proto.Unmarshal(m.part(8).part(1), &new))
 			if err != nil {
 				return nil, fmt.Errorf("record %d at %s: %w", m.number(1), c.node.Name, err)
 			}
 			change := changes[m.number(2)]
 			found[fmt.Sprint("record ", m.number(1))] = record{
 				number: m.number(1), change: m.number(2), timeMs: int64(m.number(3)), object: m.text(6),
-				by: change.text(3), note: change.text(4), before: versionOf(&old), after: versionOf(&new),
+				by: change.text(3), note: change.text(4), before: versionOf(&old),
+				after: versionOf(&new),
 			}
 		}
 		if after = page.number(3); after == 0 {
