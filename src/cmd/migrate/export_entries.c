@@ -32,7 +32,7 @@ struct export_options {
 static const char any_set[] = ""; /* by its address, it differs from an empty -set, such as an unset shell variable */
 
 static const struct flag export_flags[] = {
-	CLI_SOCKET_FLAG(struct export_options),
+	CLI_FLAGS(struct export_options), /* the output is always JSON, but scripts pass -output to every command */
 	FLAG_STRING(struct export_options, set, "set", any_set, "Export only the entries of this set"),
 	FLAG_BOOL(struct export_options, unmanaged, "unmanaged", "Export only the entries that belong to no set"),
 	FLAG_STRING(struct export_options, path, "path", "",
