@@ -38,7 +38,7 @@ def page():
 def commands():
     """(program, command, description, examples) for every row of the tables. Only the manual pages have them all."""
     text = "".join(tool(program, "manual", "commands") for program in PROGRAMS.values())
-    for escape, plain in ("\\&", ""), ("\\-", "-"), ("\\e", "\\"), ("\\fB", ""), ("\\fR", ""):
+    for escape, plain in ("\\&", ""), ("\\-", "-"), ("\\(aq", "'"), ("\\e", "\\"), ("\\fB", ""), ("\\fR", ""):
         text = text.replace(escape, plain)
     return [re.match(r"(?s)(\S+) ([a-z][\w -]*?)(?: [-A-Z\[][^\n]*)?\n([^\n]*)\n.*?\.EX\n(.*?)\.EE", part).groups()
             for part in text.split("\n.SS ")[1:]]
@@ -122,7 +122,7 @@ def help_layout(w):
     short, full = (help_of("trefoil", "cluster", "remove", flag) for flag in ("-h", "-help-all"))
     check(short.startswith("Removes a member"), short)
     has("-h", short, "\nUsage: trefoil cluster remove NAME [flags]\n", "\n  trefoil cluster remove n3 -revoke\n")
-    same("its flags", re.findall(r"(?m)^  (-\w+)", short), ["-output", "-renewIn", "-revoke"])
+    same("its flags", re.findall(r"(?m)^  (-\w+)", short), ["-note", "-output", "-renewIn", "-revoke"])
     has("its last line", short.splitlines()[-1], "-socketPath", "-help-all")
     has("-help-all", full, "\n  -revoke\n", "\n  -workloadSocket string\n", "/run/trefoil/api.sock")
     check("-help-all" not in help_of("trefoil", "snapshot", "inspect", "-h"), "it calls no server")
