@@ -114,8 +114,9 @@ const pick = (parameters, ...names) => Object.fromEntries(names.map(name => [nam
 // --- the changes ---
 
 function retention(status) {
-  return status.recording && h("p.note", `Complete since ${utc(status.complete_from_ms / 1000)}. Records are kept for ` +
-    `${duration(status.keep_s)}, and use ${number(status.size)} of ${count(status.max_records, "place")}.`);
+  return status.recording && h("p.note", `The history is complete since ${utc(status.complete_from_ms / 1000)}. ` +
+    `It keeps records for ${duration(status.keep_s)}, and has ${number(status.size)} of at most ` +
+    `${count(status.max_records, "record")}.`);
 }
 
 function changeList(search, page, status) {
