@@ -14,13 +14,15 @@ static enum code check(struct cli *cli, const struct health_options *o, const st
 	Pb__HealthCheckRequest request = PB__HEALTH_CHECK_REQUEST__INIT;
 	const ProtobufCEnumValue *name;
 	Pb__HealthCheckResponse *reply;
+	enum code rc;
 
 	if (o->verbose && !cli_json(cli))
 		printf("Checking %s health...\n", subject->name);
-	if (subject->call(cli, &check_rpc, &request, &reply, err) != CODE_OK) {
+	rc = subject->call(cli, &check_rpc, &request, &reply, err);
+	if (rc != CODE_OK) {
 		if (o->verbose)
 			fprintf(stderr, "Failed to check health: %s\n", err->text);
-		return err_set(err, CODE_UNAVAILABLE, "unable to determine health");
+		return err_set(err, rc == CODE_UNIMPLEMENTED ? rc : CODE_UNAVAILABLE, "unable to determine health");
 	}
 	name = protobuf_c_enum_descriptor_get_value(&pb__health_check_response__serving_status__descriptor,
 						    (int)reply->status);

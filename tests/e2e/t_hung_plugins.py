@@ -13,6 +13,7 @@ import urllib.request
 from cluster import Cluster
 from crowd import NO_LIMITS
 from lib import PATIENCE, TD, check, claims, create_entry, free_port, has, same, test, until
+from logins import Laptop
 from t_agent_plugins import BY_PLUGIN, our_agent
 from t_plugins import Plugin, attest
 from workloads import Caller, ask, names, served
@@ -199,6 +200,7 @@ def single(w):
     until("it is not ready", lambda: page(port, "/ready")[0] == 500, 20)
     has("/ready", page(port, "/ready")[1], "CredentialComposer has not responded", "no other member can sign")
     same("healthcheck", s.cli("healthcheck", code=None)[0], 1)
+    has("a remote status", Laptop(w).login(s).cli("status"), ": degraded", "CredentialComposer has not responded")
     s.wait_log(HUNG, 20)
     same("/ready after a restart that has not helped", page(port, "/ready")[0], 500)
     plugin.go_wrong(None)

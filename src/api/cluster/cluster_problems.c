@@ -51,6 +51,18 @@ void cluster_add_problem(struct arena *arena, Pb__ClusterStatus *status, const s
 	insert_problem(arena, status, problem, at);
 }
 
+void cluster_add_unhealthy_server(struct arena *arena, Pb__ClusterStatus *status, const char *reason)
+{
+	const struct cluster_problem problem = {
+		.code = "out_of_service",
+		.text = arena_printf(arena, "the server is unhealthy: %s", reason),
+		.remedy = "Check the server's log. The /ready endpoint of health_checks shows which check fails.",
+		.degrades = true,
+	};
+
+	cluster_add_problem(arena, status, &problem);
+}
+
 Pb__NodeCa *cluster_add_ca(struct arena *arena, Pb__ClusterStatus *status, const char *node)
 {
 	Pb__NodeCa *ca = pb_new(&pb__node_ca__descriptor, arena);

@@ -17,6 +17,8 @@ struct cluster_problem { /* see ClusterProblem in cluster.proto */
 };
 /* Problems that degrade the cluster are kept before mere advice. */
 void cluster_add_problem(struct arena *arena, Pb__ClusterStatus *status, const struct cluster_problem *problem);
+/* The problem of a single server that cannot serve. */
+void cluster_add_unhealthy_server(struct arena *arena, Pb__ClusterStatus *status, const char *reason);
 
 /* Adds the problems that the other fields of `status` show, and sets the verdict. The CLI
  * calls this for a server of release 0.2.0, which sends neither problems nor a verdict. */

@@ -9,6 +9,7 @@
 #include "api/cluster/cluster_upstream.h"
 #include "api/cluster/strays.h"
 #include "api/handlers/svc.h"
+#include "authority/sign.h"
 #include "availability/availability.h"
 #include "backup/overview.h"
 #include "base/clock.h"
@@ -252,7 +253,11 @@ static enum code add_totals(struct call *call, struct view *view, Pb__ClusterSta
 static enum code describe_single(struct call *call, Pb__ClusterStatus *out)
 {
 	OWN_STRUCT(view) view = NULL;
+	struct err why = { 0 };
 
+	/* Health.Check has the same conditions, but a remote caller cannot use it. */
+	if (sign_check_begun(call->server, &why) != CODE_OK || sign_check_plugins(call->server, &why) != CODE_OK)
+		cluster_add_unhealthy_server(call->arena, out, why.text);
 	out->trust_domain = call->server->td;
 	TRY(call_view(call, &view));
 	TRY(add_totals(call, view, out));

@@ -53,10 +53,15 @@ static enum code describe_older_single(struct cli *cli, Pb__ClusterStatus **out,
 {
 	Pb__ClusterStatus *status = pb_new(&pb__cluster_status__descriptor, arena_of(cli));
 	Pb__GetBundleRequest get_bundle = PB__GET_BUNDLE_REQUEST__INIT;
+	struct err why = { 0 };
 	Pb__Bundle *bundle;
+	enum code health;
 
 	TRY(cli_call(cli, &bundle_rpc, &get_bundle, &bundle, err));
 	TRY(count_records(cli, status, err));
+	health = health_check_server(cli, &why);
+	if (health != CODE_OK && health != CODE_UNIMPLEMENTED)
+		cluster_add_unhealthy_server(arena_of(cli), status, why.text);
 	status->trust_domain = bundle->trust_domain;
 	*out = status;
 	return CODE_OK;
@@ -135,20 +140,7 @@ static void assess_backups(struct cli *cli, Pb__ClusterStatus *status)
 
 static void assess_single(struct cli *cli, Pb__ClusterStatus *status)
 {
-	struct err why = { 0 };
-
 	status->quorum = true;
-	if (health_check_server(cli, &why) != CODE_OK) {
-		struct cluster_problem problem = {
-			.code = "out_of_service",
-			.text = arena_printf(arena_of(cli), "the server is unhealthy: %s", why.text),
-			.remedy =
-				"Check the server's log. The /ready endpoint of health_checks shows which check fails.",
-			.degrades = true,
-		};
-
-		cluster_add_problem(arena_of(cli), status, &problem);
-	}
 	assess_backups(cli, status);
 	assess_reported(cli, status);
 	cluster_conclude(arena_of(cli), status);
