@@ -3,11 +3,11 @@
 import json
 import re
 
-from lib import TD, answer, check, create_entry, has, same, test
+import history
+from lib import TD, answer, check, create_entry, has, same, test, until
 from logins import Laptop
 from roles import role_caller
 from t_explain import explain
-from t_note import await_recording
 
 ID = "spiffe://example.org"
 
@@ -23,7 +23,7 @@ def undo(server, text):
 
 @test("explain-history")
 def causes(w):
-    s = await_recording(w.server().start())
+    s = history.recording(w.server().start())
     agent = agent_with_alias(w, s, "/host")
     s.cli("entry", "create", "-node", "-entryID", "group", "-spiffeID", ID + "/group", "-selector", "join_token:none")
     web = "-entryID", "web", "-parentID", ID + "/host", "-selector", "unix:uid:1", "-spiffeID"
@@ -65,8 +65,52 @@ def causes(w):
     s.cli("agent", "evict", "-spiffeID", agent)
     text = explain(s, "/direct")[0][0][1]
     has("evicted", text, "is not attested: the agent was evicted at ", "Its join token is used up")
+    has("an evicted agent's alias", explain(s, "/web")[0][0][1], "the agent with this alias was evicted at ")
+    has("a node entry", explain(s, "/member")[1], "history -deleted -path /spire/agent/")
+    has("the evictions", s.cli("history", "-deleted", "-path", "/spire/agent/"), "evicted agent " + agent)
     for text in text, explain(s, "/web")[0][0][1]:
         check("history undo" not in text and "-joinToken" not in text, "a remedy that cannot work: " + text)
+
+
+@test("explain-remedies")
+def remedies(w):
+    """Each command that explain suggests does what explain says."""
+    s = history.recording(w.server(top="history { max_records = 1000 }",
+                                   env={"TREFOIL_SET": "prune.entries_ms=200"}).start())
+    history.create(s, "moved")
+    history.update(s, "moved", path="elsewhere")
+    history.update(s, "moved", "-hint", "later", path="elsewhere")
+    undo(s, explain(s, "/moved")[1])
+    same("a later change", history.entries(s)["moved"]["spiffe_id"]["path"], "/moved")
+
+    s.cli("bundle", "set", "-id", "spiffe://other.test", stdin=s.cli("bundle", "show"))
+    history.create(s, "federated", "-federatesWith", "spiffe://other.test")
+    s.cli("bundle", "delete", "-id", "spiffe://other.test", "-mode", "delete")
+    undo(s, explain(s, "/federated")[1])
+
+    for name in "first", "second", "third":
+        history.create(s, name, path="shared")
+    history.delete(s, "first")
+    history.delete(s, "second", "third", "moved")
+    text = explain(s, "/shared")[1]
+    has("several entries", text, "2 entries with this SPIFFE ID were deleted at ", "lists earlier deletions")
+    undo(s, text)
+    same("the entries", sorted(history.entries(s)), ["federated", "second", "third"])
+
+    history.create(s, "set.shop.web", path="owned")
+    history.delete(s, "set.shop.web")
+    has("an entry of a set", explain(s, "/owned")[1], "correct the files of the set 'shop'")
+
+    history.create(s, "expired", "-entryExpiry", "1")
+    until("the entry is deleted", lambda: "expired" not in history.entries(s), 30)
+    history.delete(s, *history.create_many(s, 1100))
+    text = explain(s, "/expired")[1]
+    has("expired", text, "entry expired had expired", "by the cluster", "with a later expiry")
+    pruned = explain(s, "/e/1099")[1]
+    has("pruned", pruned, "entry e1099 was deleted at ", "some of its records were pruned")
+    for text, value in (text, "unix:user:expired"), (pruned, "sa:service-1099"):
+        check("history undo" not in text, "a remedy that cannot work: " + text)
+        has("the values", s.cli(*re.search(r"`trefoil (history show .*?)`", text)[1].split()), value)
 
 
 @test("explain-without-recording")
@@ -97,7 +141,7 @@ def many_entries(w):
 @test("explain-with-roles")
 def with_roles(w):
     """What a role hides is unknown, and not missing."""
-    s = await_recording(w.server().start())
+    s = history.recording(w.server().start())
     agent_with_alias(w, s, "/host")
     s.cli("bundle", "set", "-id", "spiffe://other.test", stdin=s.cli("bundle", "show"))
     create_entry(s, "team/web", ID + "/host", "unix:uid:1", more=["-federatesWith", "spiffe://other.test"])

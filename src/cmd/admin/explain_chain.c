@@ -13,6 +13,8 @@
 #include "cmd/admin/explain_selectors.h"
 #include "cmd/caller_roles.h"
 #include "cmd/input/convert.h"
+#include "cmd/input/entry_set.h"
+#include "store/codec.h"
 
 #include "bundle.pb-c.h"
 
@@ -87,7 +89,7 @@ static void say_hidden(struct chain *chain, const char *what)
 
 static const char *id_text(const struct chain *chain, const Pb__SPIFFEID *id)
 {
-	return arena_printf(chain->cli->arena, "spiffe://%s%s", id->trust_domain, id->path);
+	return spiffe_id_text(id, chain->cli->arena);
 }
 
 static bool same_id(const Pb__SPIFFEID *a, const Pb__SPIFFEID *b)
@@ -204,8 +206,6 @@ static void check_agent(struct chain *chain, const Pb__Agent *agent)
 
 static void miss_agent(struct chain *chain, const Pb__SPIFFEID *agent)
 {
-	static const char by_token[] = "/spire/agent/join_token/";
-
 	check_part(chain, EXPLAIN_AGENT, id_text(chain, agent), NULL);
 	if (!sees(chain, PERMIT_AGENTS_READ, agent)) {
 		say_hidden(chain,
@@ -214,12 +214,12 @@ static void miss_agent(struct chain *chain, const Pb__SPIFFEID *agent)
 	}
 	SAY(chain, LINK_BROKEN, "agent %s is not attested", id_text(chain, agent));
 	MARK(chain, ABSENCE_MISSING);
-	if (strncmp(agent->path, by_token, strlen(by_token)) == 0)
+	if (strncmp(agent->path, JOIN_TOKEN_PATH, strlen(JOIN_TOKEN_PATH)) == 0)
 		ADVISE(chain,
 		       "Run the enroll command that was printed with its token, or start the agent with `" NAME
 		       "-agent run -joinToken %s`. If that token is used, expired or from another server, create a new "
 		       "one with `" NAME " agent token -name NAME`",
-		       agent->path + strlen(by_token));
+		       agent->path + strlen(JOIN_TOKEN_PATH));
 	else
 		ADVISE(chain, "Check the agent's log for the reason; `" NAME " agent list` shows the attested agents");
 }
@@ -260,6 +260,7 @@ static enum code climb_to_nodes(struct chain *chain, const Pb__Entry *alias, str
 		say_hidden(chain, arena_printf(chain->cli->arena, "any agent with the selectors %s", wanted));
 	} else if (matching.n_agents == 0) {
 		SAY(chain, LINK_BROKEN, "no agent has the selectors %s", wanted);
+		MARK(chain, ABSENCE_UNMATCHED);
 		ADVISE(chain, "`" NAME " agent show -spiffeID ID` shows an agent's selectors");
 	} else if (matching.n_agents == 1) {
 		check_agent(chain, matching.agents[0]);

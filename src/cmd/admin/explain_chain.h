@@ -40,8 +40,9 @@ struct explain_step {
 	const char *finding;
 	const char *remedy;                   /* NULL: none */
 	const Pb__ClusterFederation *refresh; /* of the bundle of `subject`, in the step that is about its refreshes */
-	enum { ABSENCE_NONE, ABSENCE_MISSING, ABSENCE_BANNED } absence; /* of the subject, in a broken step */
-	const struct explain_cause *cause;                              /* of that absence; NULL: unknown */
+	/* Of the subject, in a broken step. UNMATCHED: no agent has the selectors of a node entry. */
+	enum { ABSENCE_NONE, ABSENCE_MISSING, ABSENCE_BANNED, ABSENCE_UNMATCHED } absence;
+	const struct explain_cause *cause; /* of that absence; NULL: unknown */
 };
 
 /* From an entry up through its parents to an agent, and then the other conditions. A broken step is the last. */

@@ -1,14 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
+/* A remedy must be a command that works, so it follows the rules of cmd/changes/undo_plan.c. */
 #include "cmd/admin/explain_history.h"
 
 #include "base/clock.h"
 #include "cmd/history_client.h"
+#include "cmd/input/entry_set.h"
 #include "store/codec.h"
 
 #include <inttypes.h>
 #include <string.h>
 
-#define JOIN_TOKEN_PATH "/spire/agent/join_token/"
+#define AGENT_PATH "/spire/agent/"
 
 /* The server scans its history for each subject. */
 enum { SUBJECTS_MAX = 8 };
@@ -20,106 +22,236 @@ static const Pb__Entry *entry_of(const Pb__ObjectValue *value)
 	return value != NULL ? value->entry : NULL;
 }
 
-/* NULL: there is none. */
-static const Pb__HistoryRecord *find_last_record(struct cli *cli, const char *spiffe_id)
+static bool is_eviction(const Pb__HistoryRecord *record)
 {
-	Pb__HistoryChangesRequest changes_request = PB__HISTORY_CHANGES_REQUEST__INIT;
-	Pb__HistoryRecordsRequest request = PB__HISTORY_RECORDS_REQUEST__INIT;
-	Pb__HistoryFilter filter = PB__HISTORY_FILTER__INIT;
+	return record->kind == PB__OBJECT_KIND__AGENT && record->action == PB__HISTORY_ACTION__DELETED;
+}
+
+static uint64_t count_deletions(const Pb__HistoryChange *change, Pb__ObjectKind kind)
+{
+	for (size_t i = 0; i < change->n_counts; i++)
+		if (change->counts[i]->kind == kind && change->counts[i]->action == PB__HISTORY_ACTION__DELETED)
+			return change->counts[i]->count;
+	return 0;
+}
+
+/* --- reading the history. After a failure, the explanation only lacks the cause. --- */
+
+/* NULL: no change matches. Without the recording, an old change need not be the cause. */
+static const Pb__HistoryChanges *find_changes(struct cli *cli, Pb__HistoryFilter *filter, uint32_t limit)
+{
+	Pb__HistoryChangesRequest request = PB__HISTORY_CHANGES_REQUEST__INIT;
 	struct err ignored = { 0 };
-	Pb__HistoryChanges *changes;
-	Pb__HistoryRecords *records;
-	uint64_t last = 0;
+	Pb__HistoryChanges *found;
 
-	filter.spiffe_id = spiffe_id;
-	changes_request.filter = request.filter = &filter;
-	changes_request.limit = CHANGES_COMPARED;
-	/* Without the recording, an old record need not be the cause. */
-	if (history_fetch_changes(cli, &changes_request, &changes, &ignored) != CODE_OK || !changes->status->recording)
+	request.filter = filter;
+	request.limit = limit;
+	if (history_fetch_changes(cli, &request, &found, &ignored) != CODE_OK)
 		return NULL;
-	for (size_t i = 0; i < changes->n_changes; i++)
-		if (changes->changes[i]->last_record > last)
-			last = changes->changes[i]->last_record;
-	request.after = last - 1;
+	return found->status->recording && found->n_changes > 0 ? found : NULL;
+}
+
+/* NULL: there is none. */
+static const Pb__HistoryRecord *find_record_after(struct cli *cli, Pb__HistoryFilter *filter, uint64_t after)
+{
+	Pb__HistoryRecordsRequest request = PB__HISTORY_RECORDS_REQUEST__INIT;
+	struct err ignored = { 0 };
+	Pb__HistoryRecords *found;
+
+	request.filter = filter;
+	request.after = after;
 	request.limit = 1;
-	if (last == 0 || history_fetch_records(cli, &request, &records, &ignored) != CODE_OK || records->n_records == 0)
+	if (history_fetch_records(cli, &request, &found, &ignored) != CODE_OK || found->n_records == 0)
 		return NULL;
-	return records->records[0];
+	return found->records[0];
 }
 
-/* NULL: the record does not explain why the subject is missing or banned. */
-static const char *event_text(const Pb__HistoryRecord *record, const char *subject, struct arena *arena)
-{
-	const Pb__Entry *before = entry_of(record->before), *after = entry_of(record->after);
+/* --- the event --- */
 
-	if (record->kind == PB__OBJECT_KIND__AGENT && record->action == PB__HISTORY_ACTION__BANNED)
-		return "the ban was set";
-	if (record->kind == PB__OBJECT_KIND__AGENT)
-		return record->action == PB__HISTORY_ACTION__DELETED ? "the agent was evicted" : NULL;
-	if (before == NULL)
-		return NULL;
-	if (after == NULL && before->expires_at != 0 && before->expires_at <= record->time_ms / 1000)
-		return arena_printf(arena, "entry %s had expired, and was deleted", record->name);
-	if (after == NULL)
-		return arena_printf(arena, "entry %s was deleted", record->name);
-	if (strcmp(spiffe_id_text(after->spiffe_id, arena), subject) == 0)
-		return NULL;
-	return arena_printf(arena, "entry %s was changed to the SPIFFE ID %s", record->name,
-			    spiffe_id_text(after->spiffe_id, arena));
-}
+struct finding {
+	struct lookups *lookups;
+	const char *subject;
+	const Pb__HistoryRecord *record; /* the subject's last one */
+	const Pb__HistoryChange *change; /* of that record, with all its counts */
+	const Pb__Entry *entry;          /* as it was before that record; NULL: the subject is an agent */
+	uint64_t n_deleted;              /* the subject's entries that this change has deleted */
+	bool has_other_deletions;        /* of the subject's entries, in other changes */
+	bool is_orphaned_alias;          /* of a join token whose agent is not attested */
+};
 
-/* An undo restores the alias of a join token only if its agent is still attested. */
-static bool is_orphaned_alias(struct lookups *lookups, const Pb__Entry *entry)
+static bool find_last_change(struct finding *f)
 {
+	Pb__HistoryFilter filter = PB__HISTORY_FILTER__INIT;
+	struct cli *cli = f->lookups->cli;
+	const Pb__HistoryChanges *found;
+	const Pb__HistoryChange *last;
 	struct err ignored = { 0 };
 	const Pb__Agent *agent;
 
-	return entry->parent_id != NULL && strstr(entry->parent_id->path, JOIN_TOKEN_PATH) != NULL &&
-	       entry->n_selectors == 1 && strcmp(entry->selectors[0]->type, "spiffe_id") == 0 &&
-	       lookup_agent(lookups, entry->parent_id, &agent, &ignored) == CODE_OK && agent == NULL;
+	filter.spiffe_id = f->subject;
+	found = find_changes(cli, &filter, CHANGES_COMPARED);
+	if (found == NULL)
+		return false;
+	last = found->changes[0];
+	for (size_t i = 1; i < found->n_changes; i++)
+		if (found->changes[i]->last_record > last->last_record)
+			last = found->changes[i];
+	f->record = find_record_after(cli, &filter, last->last_record - 1);
+	if (f->record == NULL || history_fetch_change(cli, f->record->change, &f->change, &ignored) != CODE_OK)
+		return false;
+	f->entry = entry_of(f->record->before);
+	f->n_deleted = count_deletions(last, PB__OBJECT_KIND__ENTRY);
+	for (size_t i = 0; i < found->n_changes; i++)
+		f->has_other_deletions |= count_deletions(found->changes[i], PB__OBJECT_KIND__ENTRY) > 0 &&
+					  found->changes[i] != last &&
+					  strcmp(found->changes[i]->name, f->record->name) != 0;
+	f->is_orphaned_alias = f->entry != NULL && entry_is_token_alias(f->entry) &&
+			       lookup_agent(f->lookups, f->entry->parent_id, &agent, &ignored) == CODE_OK &&
+			       agent == NULL;
+	return true;
 }
 
-/* NULL: the step's own remedy is the best. */
-static const char *remedy_text(struct lookups *lookups, const struct explain_cause *cause, const char *subject)
+static bool has_expired(const Pb__Entry *entry, int64_t now_s)
 {
-	const Pb__Entry *before = entry_of(cause->record->before);
-	const Pb__HistoryChange *change = cause->change;
-	struct arena *arena = lookups->cli->arena;
-
-	if (before == NULL && cause->record->action == PB__HISTORY_ACTION__DELETED &&
-	    strstr(subject, JOIN_TOKEN_PATH) != NULL)
-		return "Its join token is used up. Create a new one with `" NAME " agent token -name NAME`, and enroll "
-		       "the agent again";
-	if (before == NULL || change->incomplete || (before->expires_at != 0 && before->expires_at <= clock_wall_s()))
-		return NULL;
-	if (is_orphaned_alias(lookups, before))
-		return arena_printf(arena,
-				    "It was the alias of an agent that is not attested. Create a new token with `" NAME
-				    " agent token -spiffeID %s`, and enroll the agent again",
-				    subject);
-	if (change->n_counts == 1 && change->counts[0]->count == 1)
-		return arena_printf(arena, "To restore the entry, run `" NAME " history undo %" PRIu64 "`",
-				    change->number);
-	return arena_printf(arena,
-			    "To restore the entry, run `" NAME " history undo %" PRIu64
-			    " -entryID %s`. Omit -entryID to "
-			    "undo the whole change, which %s",
-			    change->number, cause->record->name, history_change_text(change, arena));
+	return entry->expires_at != 0 && entry->expires_at <= now_s;
 }
 
+/* NULL: the record does not explain why the subject is missing or banned. */
+static const char *event_text(const struct finding *f, struct arena *arena)
+{
+	const Pb__Entry *after = entry_of(f->record->after);
+	const char *name = f->record->name;
+
+	if (f->record->action == PB__HISTORY_ACTION__BANNED)
+		return "the ban was set";
+	if (is_eviction(f->record))
+		return "the agent was evicted";
+	if (f->entry == NULL)
+		return NULL;
+	if (after != NULL && strcmp(spiffe_id_text(after->spiffe_id, arena), f->subject) == 0)
+		return NULL;
+	if (after != NULL)
+		return arena_printf(arena, "entry %s was changed to the SPIFFE ID %s", name,
+				    spiffe_id_text(after->spiffe_id, arena));
+	if (has_expired(f->entry, f->record->time_ms / 1000))
+		return arena_printf(arena, "entry %s had expired, and was deleted", name);
+	if (f->is_orphaned_alias && count_deletions(f->change, PB__OBJECT_KIND__AGENT) > 0)
+		return "the agent with this alias was evicted";
+	if (f->n_deleted > 1)
+		return arena_printf(arena, "%" PRIu64 " entries with this SPIFFE ID were deleted", f->n_deleted);
+	return arena_printf(arena, "entry %s was deleted", name);
+}
+
+/* --- the remedy --- */
+
+static const char *eviction_remedy(const char *agent)
+{
+	if (strstr(agent, JOIN_TOKEN_PATH) == NULL)
+		return "An eviction cannot be undone. The agent must attest again: check that it is running, and read "
+		       "its log";
+	return "Its join token is used up. Create a new one with `" NAME " agent token -name NAME`, and enroll the "
+	       "agent again. The agent then has a new ID, so change the parent ID of its entries";
+}
+
+static bool was_written_later(const struct finding *f)
+{
+	Pb__HistoryFilter filter = PB__HISTORY_FILTER__INIT;
+
+	filter.name = f->record->name;
+	return find_record_after(f->lookups->cli, &filter, f->record->number) != NULL;
+}
+
+static void put_undo(struct buf *out, const struct finding *f)
+{
+	const Pb__HistoryChange *change = f->change;
+	const char *whole = history_change_text(change, f->lookups->cli->arena);
+	bool has_only_subject = change->n_counts == 1 && change->counts[0]->count <= (f->n_deleted ?: 1);
+
+	if (was_written_later(f)) {
+		buf_printf(out,
+			   "The entry was changed again later. To undo all of these changes, run `" NAME
+			   " history undo -since %" PRIu64 " -entryID %s`",
+			   change->number, f->record->name);
+		return;
+	}
+	buf_printf(out, "To restore the %s, run `" NAME " history undo %" PRIu64,
+		   f->n_deleted > 1 ? "entries" : "entry", change->number);
+	if (has_only_subject)
+		buf_puts(out, "`");
+	else if (f->entry->n_federates_with > 0 && count_deletions(change, PB__OBJECT_KIND__BUNDLE) > 0)
+		buf_printf(out, "`. The entry needs its bundles, so this undoes the whole change, which %s", whole);
+	else
+		buf_printf(out, " -spiffeID %s`. Omit -spiffeID to undo the whole change, which %s", f->subject, whole);
+}
+
+static void put_entry_remedy(struct buf *out, const struct finding *f)
+{
+	const char *set = set_of_id(f->record->name, f->lookups->cli->arena);
+	bool is_expired = has_expired(f->entry, clock_wall_s());
+
+	if (f->is_orphaned_alias) {
+		buf_printf(out,
+			   "The alias cannot be restored, because its agent is not attested. Create a new token with "
+			   "`" NAME " agent token -spiffeID %s`, and enroll the agent again",
+			   f->subject);
+		return;
+	}
+	if (is_expired || f->change->incomplete)
+		buf_printf(out,
+			   "%s. Create the entry again%s: `" NAME " history show %" PRIu64
+			   " -entryID %s` prints its values",
+			   is_expired ? "An undo cannot restore an expired entry"
+				      : "The change cannot be undone, because some of its records were pruned",
+			   is_expired ? " with a later expiry" : "", f->change->number, f->record->name);
+	else
+		put_undo(out, f);
+	if (set != NULL)
+		buf_printf(out, ". Also correct the files of the set '%s', or `" NAME " apply` repeats the change",
+			   set);
+	if (f->has_other_deletions)
+		buf_printf(out, ". `" NAME " history -deleted -spiffeID %s` lists earlier deletions", f->subject);
+}
+
+/* NULL: the history shows no cause. */
 static const struct explain_cause *find_cause(struct lookups *lookups, const char *subject)
 {
-	struct cli *cli = lookups->cli;
-	struct explain_cause cause = { .record = find_last_record(cli, subject) };
-	struct err ignored = { 0 };
+	struct arena *arena = lookups->cli->arena;
+	struct finding f = { lookups, subject };
+	struct explain_cause cause;
+	OWN_BUF remedy = { 0 };
 
-	if (cause.record == NULL)
+	if (!find_last_change(&f))
 		return NULL;
-	cause.event = event_text(cause.record, subject, cli->arena);
-	if (cause.event == NULL || history_fetch_change(cli, cause.record->change, &cause.change, &ignored) != CODE_OK)
+	cause = (struct explain_cause){ event_text(&f, arena), f.record, f.change };
+	if (cause.event == NULL)
 		return NULL;
-	cause.remedy = remedy_text(lookups, &cause, subject);
-	return arena_memdup(cli->arena, &cause, sizeof cause);
+	if (f.entry != NULL) {
+		put_entry_remedy(&remedy, &f);
+		cause.remedy = arena_strdup(arena, buf_text(&remedy));
+	} else if (is_eviction(f.record)) {
+		cause.remedy = eviction_remedy(subject);
+	}
+	return arena_memdup(arena, &cause, sizeof cause);
+}
+
+/* --- the chains --- */
+
+/* The history has no selectors of agents, so an eviction is only a possible cause. */
+static void mention_evictions(struct lookups *lookups, struct explain_step *step)
+{
+	void **evictions = lookup_slot(lookups, "evictions");
+	Pb__HistoryFilter filter = PB__HISTORY_FILTER__INIT;
+	static char none;
+
+	filter.path = AGENT_PATH;
+	filter.only_deletions = true;
+	if (*evictions == NULL)
+		*evictions = (void *)find_changes(lookups->cli, &filter, 1) ?: &none;
+	if (*evictions != &none)
+		step->remedy = arena_printf(lookups->cli->arena,
+					    "%s, and `" NAME " history -deleted -path " AGENT_PATH
+					    "` lists the evicted agents",
+					    step->remedy);
 }
 
 void explain_add_causes(struct lookups *lookups, struct explanation *explanation)
@@ -132,7 +264,9 @@ void explain_add_causes(struct lookups *lookups, struct explanation *explanation
 		struct explain_step *step = &explanation->chains[i].steps[explanation->chains[i].n_steps - 1];
 		size_t at = 0;
 
-		if (step->absence == ABSENCE_NONE)
+		if (step->absence == ABSENCE_UNMATCHED)
+			mention_evictions(lookups, step);
+		if (step->absence != ABSENCE_MISSING && step->absence != ABSENCE_BANNED)
 			continue;
 		while (at < n && strcmp(subjects[at], step->subject) != 0)
 			at++;

@@ -6,14 +6,13 @@
 #include "cmd/history_client.h"
 #include "cmd/history_net.h"
 #include "cmd/history_point.h"
+#include "cmd/input/entry_set.h"
 #include "store/codec.h"
 
 #include "agent.pb-c.h"
 
 #include <inttypes.h>
 #include <string.h>
-
-#define TOKEN_AGENT "/spire/agent/join_token/"
 
 enum { AGENT_PAGE = 1000 };
 
@@ -33,15 +32,9 @@ struct undo {
 
 /* --- what is left out --- */
 
-/* The entry that a join token brings with it, and that an eviction deletes (store/apply_agent.c). */
-static bool is_token_alias(const Pb__ObjectValue *value, struct arena *arena)
+static bool is_token_alias(const Pb__ObjectValue *value)
 {
-	const Pb__Entry *entry = value != NULL ? value->entry : NULL;
-
-	return entry != NULL && entry->parent_id != NULL && entry->n_selectors == 1 &&
-	       strncmp(entry->parent_id->path, TOKEN_AGENT, strlen(TOKEN_AGENT)) == 0 &&
-	       strcmp(entry->selectors[0]->type, "spiffe_id") == 0 &&
-	       strcmp(entry->selectors[0]->value, spiffe_id_text(entry->parent_id, arena)) == 0;
+	return value != NULL && value->entry != NULL && entry_is_token_alias(value->entry);
 }
 
 static enum code fetch_token_agents(struct undo *u, struct err *err)
@@ -113,7 +106,7 @@ static enum code add_step(struct undo *u, const struct object_history *object, s
 		step.problem =
 			arena_printf(arena, "it expired at %s",
 				     history_time_local(entry->expires_at > 0 ? entry->expires_at * 1000 : 0, arena));
-	else if (is_token_alias(step.after != NULL ? step.after : step.before, arena))
+	else if (is_token_alias(step.after != NULL ? step.after : step.before))
 		TRY(why_skip_alias(u, &step, &step.problem, err));
 	step.state = step.problem != NULL ? STEP_SKIPPED : STEP_PENDING;
 	plan_add(u->plan, step);

@@ -3,13 +3,12 @@
 #define CMD_CONSOLE_JOIN_TOKENS_H
 
 #include "base/buf.h"
+#include "cmd/input/entry_set.h"
 
 #include <stdbool.h>
 
 /* An agent's ID contains its join token, and entries can name that ID before the agent has used the token. The console
  * is shown on shared screens, so it hides such a token. */
-
-#define JOIN_TOKEN_PATH "/spire/agent/join_token/"
 
 /* Whether the agent with this path has attested. */
 typedef bool join_token_used_fn(const void *ctx, const char *agent_path);

@@ -49,12 +49,12 @@ const char *set_of_id(const char *id, struct arena *arena)
 	return arena_strndup(arena, set, len);
 }
 
-static bool is_token_alias(const Pb__Entry *entry)
+bool entry_is_token_alias(const Pb__Entry *entry)
 {
 	const Pb__SPIFFEID *parent = entry->parent_id;
 	const char *path;
 
-	if (parent == NULL || after(parent->path, "/spire/agent/join_token/") == NULL || entry->n_selectors != 1 ||
+	if (parent == NULL || after(parent->path, JOIN_TOKEN_PATH) == NULL || entry->n_selectors != 1 ||
 	    strcmp(entry->selectors[0]->type, "spiffe_id") != 0)
 		return false;
 	path = after(after(entry->selectors[0]->value, "spiffe://"), parent->trust_domain);
@@ -64,5 +64,5 @@ static bool is_token_alias(const Pb__Entry *entry)
 bool entry_is_generated(const Pb__Entry *entry)
 {
 	return after(entry->id, "registrar.") != NULL ||
-	       (after(entry->id, SET_PREFIX) == NULL && is_token_alias(entry));
+	       (after(entry->id, SET_PREFIX) == NULL && entry_is_token_alias(entry));
 }

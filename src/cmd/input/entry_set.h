@@ -23,6 +23,11 @@ const char *set_entry_name(const char *set, const char *id);
 /* The set that owns the ID, or NULL. */
 const char *set_of_id(const char *id, struct arena *arena);
 
+/* The ID of an agent with a join token has this path, followed by the token. */
+#define JOIN_TOKEN_PATH "/spire/agent/join_token/"
+
+/* Whether this is the entry that a join token brings with it, and that an eviction deletes (store/apply_agent.c). */
+bool entry_is_token_alias(const Pb__Entry *entry);
 /* Whether the server made the entry: the built-in registrar for a pod, or `token generate` as an alias. */
 bool entry_is_generated(const Pb__Entry *entry);
 
