@@ -95,7 +95,7 @@ def released(w):
                                 (new, "No backups are scheduled")):
             console = Console(w, "-socketPath", server.sock, name="console-" + server.name)
             browser.open(console.url)
-            browser.shows("Entries\n1", "Agents\n1", "No trust domain is federated", "active", backups)
+            browser.shows("Entries\n1", "Agents\n1", "No trust domain is federated", "active CA", backups)
             same("wrong counts", [text for text in ("0 active", "0 connected") if text in browser.text()], [])
             browser.click("Authorities")
             browser.shows("JWT keys", "signs now")
@@ -105,6 +105,8 @@ def released(w):
             browser.shows("1 entry")
             browser.click("Explain")
             browser.shows("Issued")
+            browser.click("History")
+            browser.shows("Changes are not recorded" if server is new else "This server has no history")
             same("errors of the page", browser.errors, [])
 
     checks = doctor(single)

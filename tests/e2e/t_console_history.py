@@ -5,12 +5,12 @@ import json
 import crowd
 from browser import Browser
 from console import Console
+from history import recording
 from lib import check, create_entry, has, same, test, until
 from logins import Laptop
 from roles import role_caller, set_role
 from t_console_page import MARKUP
 from t_explain_history import agent_with_alias
-from t_note import await_recording
 
 ID = "spiffe://example.org"
 WEB = "-entryID", "web", "-spiffeID", ID + "/shop/web", "-parentID", ID + "/host", "-selector", "unix:uid:1"
@@ -37,7 +37,7 @@ def delete_many(w, server, n):
 
 @test("console-history")
 def history(w):
-    server = await_recording(w.server(server="audit_log_enabled = true").start())
+    server = recording(w.server(server="audit_log_enabled = true").start())
     console = Console(w, "-socketPath", server.sock)
     same("no changes", console.data("changes"), {"next": 0, "rows": []})
     link = server.link()
@@ -54,6 +54,8 @@ def history(w):
     same("the pages of changes", [change["number"] for change in changes], list(range(61, 0, -1)))
     same("the deletion", (changes[1]["counts"], changes[1]["note"], changes[1]["can_undo"]),
          ([{"action": "deleted", "count": 150, "kind": "entries"}], "cleanup", True))
+    same("the SPIFFE IDs of single entries", [change.get("spiffe_id") for change in changes[:16]],
+         [ID + "/host", None, None] + [ID + "/shop/web"] * 13)
     for query, n in (({"q": "web"}, 13), ({"q": ID + "/shop/web"}, 13), ({"q": "/shop/"}, 13), ({"q": "/shop"}, 0),
                      ({"q": ID + "/shop/"}, 13), ({"filter": "deletions"}, 1), ({"by": changes[0]["by"]}, 61),
                      ({"by": "nobody"}, 0), ({"period": 3600}, 61), ({"period": 2 ** 70}, 61)):
@@ -78,7 +80,7 @@ def history(w):
 
 @test("console-roles")
 def roles(w):
-    server = await_recording(w.server().start())
+    server = recording(w.server().start())
     agent_with_alias(w, server, "/host")
     server.cli("entry", "create", *WEB)
     create_entry(server, "secret", ID + "/host", "unix:uid:2")
@@ -121,9 +123,9 @@ def commands(w):
     server = w.server().start()
     agent = agent_with_alias(w, server, "/host")
     viewer = role_caller(w, server, "viewers", "-allow", "read")
-    has("status", viewer.cli("status"), "healthy")
-    has("agent list", viewer.cli("agent", "list", "-output", "table"), "\nhost ")
-    has("doctor", viewer.cli("doctor"), "Administrator")
+    has("status", viewer.cli("status"), ": healthy")
+    has("agent list", viewer.cli("agent", "list", "-output", "table"), "\n/host ")
+    has("doctor", viewer.cli("doctor"), "with a login that has no role")
 
     agents = role_caller(w, server, "agents", "-allow", "agents:read", "-agent", "/spire/agent/")
     code, out, err = agents.cli("agent", "list", "-output", "table", code=None)
@@ -136,12 +138,12 @@ def commands(w):
     for words in ("create", *WEB), ("update", *WEB, "-jwtSVIDIncludeJTI"), ("show",), ("show", "-output", "table"):
         code, out, err = team.cli("entry", *words, code=None)
         same("entry " + words[0], (code, "/shop/web" in out, err), (0, True, ""))
-    has("status", role_caller(w, server, "monitor", "-allow", "cluster:read").cli("status"), "healthy")
+    has("status", role_caller(w, server, "monitor", "-allow", "cluster:read").cli("status"), ": healthy")
 
 
 @test("console-page-history", limit=240, needs="chromium")
 def page(w):
-    server = await_recording(w.server().start())
+    server = recording(w.server().start())
     console = Console(w, "-socketPath", server.sock)
     with Browser(w) as browser:
         browser.open(console.url)
@@ -150,7 +152,7 @@ def page(w):
         browser.shows("No change has been recorded yet")
         server.cli("entry", "create", *WEB)
         server.cli("entry", "update", *WEB, "-hint", MARKUP, "-note", NOTE)
-        browser.shows("created entry web", "updated entry web", NOTE)
+        browser.shows("created entry /shop/web", "updated entry /shop/web", NOTE)
         browser.click("#2")
         browser.shows("Change 2", "trefoil history undo 2", "hint", "onerror", NOTE)
         browser.click("Copy")
@@ -168,8 +170,14 @@ def page(w):
         browser.shows("deleted 120 entries")
         browser.type("q", "/shop/")
         browser.click("Filter")
-        browser.shows("Matching changes", "deleted entry web")
+        browser.shows("Matching changes", "deleted entry /shop/web")
         check("120" not in browser.text("tbody .what"), "the filter is ignored")
+        browser.evaluate("document.querySelector('[name=period]').focus()")
+        browser.call("Input.dispatchKeyEvent", type="keyDown", key="ArrowDown", windowsVirtualKeyCode=40)
+        until("the keyboard selects a period", lambda: browser.evaluate(
+            "document.querySelector('[name=period]').value === '3600' && "
+            "document.querySelector('main a[href*=change]') !== null && location.hash.includes('period')"), 30)
+        same("the focus", browser.evaluate("document.activeElement.name"), "period")
         browser.click("Clear filters")
         browser.click("#5")
         for step, n in (None, 50), ("Next", 50), ("Next", 20), ("Previous", 50):
@@ -185,11 +193,13 @@ def page(w):
         browser.shows("role team", "lacks the permission 'cluster:read'", "/shop/", "Live")
         same("the banner", browser.text("#banner"), "")
         for tab, text in (("Agents", "lacks the permission 'agents:read'"), ("Entries", "your roles allow you to see"),
-                          ("History", "deleted entry web")):
+                          ("History", "deleted entry /shop/web")):
             browser.click(tab)
             browser.shows(text)
+        browser.click("#3")
+        browser.shows("an administrator must run this command")
 
-        silent = w.server("silent", top='history { keep = "0" }').start()
+        silent = w.server("silent", home="silent", top='history { keep = "0" }').start()
         browser.open(Console(w, "-socketPath", silent.sock, name="silent-console").url)
         browser.click("History")
         browser.shows("Changes are not recorded", 'keep = "0"')

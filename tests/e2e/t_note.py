@@ -4,7 +4,8 @@ import json
 import os
 
 from cluster import Cluster
-from lib import SERVER, check, create_entry, has, run, same, test, until
+from history import recording
+from lib import SERVER, check, create_entry, has, run, same, test
 from logins import Laptop
 from t_help import commands
 
@@ -13,11 +14,6 @@ WITH_NOTE = """agent ban, agent evict, agent purge, agent token, apply, bundle d
 cluster leave, cluster promote, cluster remove, cluster replace, entry create, entry delete, entry update,
 federation create, federation delete, federation update, history undo, login revoke, login token, logout, role delete,
 role set, snapshot restore, token generate"""
-
-
-def await_recording(caller):
-    until("the recording starts", lambda: json.loads(caller.cli("history", "-output", "json"))["recording"], 30)
-    return caller
 
 
 def changes(server):
@@ -44,7 +40,7 @@ def flag(w):
 @test("note-recorded")
 def recorded(w):
     """Each command is one change with its note."""
-    server = await_recording(w.server().start())
+    server = recording(w.server().start())
     notes = []
 
     def change(*words, **more):
@@ -80,7 +76,7 @@ def recorded(w):
 def one_change(w):
     """A command with several calls is one change, also if its first server is down."""
     cluster = Cluster(w)
-    laptop = Laptop(w).login(await_recording(cluster.leader()))
+    laptop = Laptop(w).login(recording(cluster.leader()))
     first = laptop.context()["addresses"][0]
     next(node for node in cluster.nodes if "%s:%d" % (node.host, node.port) == first).kill()
     entries = [{"spiffe_id": "spiffe://example.org/w%d" % i, "parent_id": HOST,

@@ -7,7 +7,7 @@
 #include "cmd/console/listing.h"
 #include "cmd/console/queries.h"
 
-enum { TIMEOUT_MS = 8000, SELECTORS_MAX = 64, CHAINS_SHOWN = 50 };
+enum { SELECTORS_MAX = 64, CHAINS_SHOWN = 50 };
 
 struct attested {
 	const struct explanation *explanation;
@@ -83,9 +83,9 @@ static void put_explanation(struct buf *out, const struct attested *attested)
 		json_write_object(&pods, J_STR("cluster", pod->cluster), J_STR("namespace", pod->namespace_),
 				  J_STR("pod", pod->name), J_STR("reason", pod->reason), J_STR("remedy", pod->remedy));
 	}
-	json_write_object(out, J_OBJECT("data", J_STR("spiffe_id", result->spiffe_id), J_BOOL("issued", result->issued),
-					J_BOOL("unknown", result->unknown), J_NUM("total", result->n_chains),
-					J_ARRAY("chains", J_FROM(&chains)), J_ARRAY("pods", J_FROM(&pods))));
+	json_write(out, J_STR("spiffe_id", result->spiffe_id), J_BOOL("issued", result->issued),
+		   J_BOOL("unknown", result->unknown), J_NUM("total", result->n_chains),
+		   J_ARRAY("chains", J_FROM(&chains)), J_ARRAY("pods", J_FROM(&pods)));
 }
 
 static void read_question(const char *query, struct arena *arena, struct explain_question *out)
@@ -100,25 +100,16 @@ static void read_question(const char *query, struct arena *arena, struct explain
 					  selectors };
 }
 
-void query_explain(const struct console *console, const char *query, struct buf *out)
+enum code query_explain(const struct console *console, struct cli *cli, const char *query, struct buf *out,
+			struct err *err)
 {
-	OWN_STRUCT(arena) arena = arena_new();
 	struct explain_question question;
 	OWN_READING agents = { 0 };
 	struct explanation result;
-	struct session session;
-	struct err err = { 0 };
-	enum code rc;
 
-	read_question(query, arena, &question);
-	session_init(&session, console->servers, TIMEOUT_MS);
-	session.cli.arena = arena;
-	rc = explain(&session.cli, &question, &result, &err);
-	session_disconnect(&session);
-	if (rc != CODE_OK) {
-		json_write_object(out, J_STR("code", code_name((int)rc)), J_STR("error", err.text));
-		return;
-	}
+	read_question(query, cli->arena, &question);
+	TRY(explain(cli, &question, &result, err));
 	feed_read(console->agents, &agents);
 	put_explanation(out, &(struct attested){ &result, feed_data(&agents) });
+	return CODE_OK;
 }

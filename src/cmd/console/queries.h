@@ -18,14 +18,19 @@ typedef void query_fn(const struct console *console, const char *query, struct b
 
 /* Parameters: q (words that must all occur), filter, offset, and id (only the record with this ID). */
 query_fn query_entries, query_agents;
+
+/* The requests that call a server. Each appends the members of a JSON object. */
+typedef enum code server_query_fn(const struct console *console, struct cli *cli, const char *query, struct buf *out,
+				  struct err *err);
+
 /* Parameters: id, agent, and selector (repeatable). */
-query_fn query_explain;
+server_query_fn query_explain;
 /* Parameters: q (a SPIFFE ID, a path or an object's name), by, period (seconds), filter, and cursor. */
-query_fn query_changes;
+server_query_fn query_changes;
 /* A change with a page of its records. Parameters: number, q, and cursor. */
-query_fn query_change;
+server_query_fn query_change;
 /* The newest records of an entry. Parameter: id. */
-query_fn query_entry_history;
+server_query_fn query_entry_history;
 
 /* Empty if the query lacks the parameter. */
 static inline const char *query_parameter(const char *query, const char *name, struct arena *arena)

@@ -25,6 +25,8 @@
 	"Cross-Origin-Resource-Policy: same-origin\r\n"                                                                \
 	"Cache-Control: no-store\r\n"
 
+enum { CALL_TIMEOUT_MS = 8000 };
+
 /* --- answers from a feed --- */
 
 static void answer_feed(const struct console *console, struct feed *feed, struct http_answer *answer)
@@ -47,7 +49,8 @@ static void answer_feed(const struct console *console, struct feed *feed, struct
 struct job {
 	struct offload_job offload;
 	const struct console *console;
-	query_fn *run;
+	query_fn *search; /* one of these two is set */
+	server_query_fn *call;
 	char *query;
 	struct http_deferred *deferred;
 	struct http_answer answer;
@@ -58,14 +61,26 @@ static void search(struct offload_job *offload)
 {
 	struct job *job = (struct job *)offload;
 
-	job->run(job->console, job->query, &job->answer.body);
+	job->search(job->console, job->query, &job->answer.body);
 }
 
 static void call_server(struct offload_job *offload)
 {
 	struct job *job = (struct job *)offload;
+	OWN_STRUCT(arena) arena = arena_new();
+	OWN_BUF members = { 0 };
+	struct session session;
+	struct err err = { 0 };
+	enum code rc;
 
-	job->run(job->console, job->query, &job->answer.body);
+	session_init(&session, job->console->servers, CALL_TIMEOUT_MS);
+	session.cli.arena = arena;
+	rc = job->call(job->console, &session.cli, job->query, &members, &err);
+	session_disconnect(&session);
+	if (rc == CODE_OK)
+		json_write_object(&job->answer.body, J_OBJECT("data", J_FROM(&members)));
+	else
+		json_write_object(&job->answer.body, J_STR("code", code_name((int)rc)), J_STR("error", err.text));
 }
 
 static void finish(struct offload_job *offload)
@@ -77,16 +92,16 @@ static void finish(struct offload_job *offload)
 	free(job);
 }
 
-static void defer(const struct console *console, const struct http_request *request, offload_fn *work, query_fn *run)
+static void defer(const struct console *console, const struct http_request *request, struct job what)
 {
 	struct job *job = xcalloc(1, sizeof *job);
 
+	*job = what;
 	job->console = console;
-	job->run = run;
 	job->query = xstrdup(request->query);
 	job->deferred = http_defer(request);
 	job->answer = (struct http_answer){ .status = 200, .content_type = JSON, .headers = HEADERS };
-	offload_start(&job->offload, work, finish);
+	offload_start(&job->offload, job->call != NULL ? call_server : search, finish);
 }
 
 /* --- requests --- */
@@ -125,19 +140,19 @@ static void answer_api(const struct console *console, const char *name, const st
 	} else if (strcmp(name, "federation") == 0) {
 		answer_feed(console, console->federation, answer);
 	} else if (strcmp(name, "entries") == 0) {
-		defer(console, request, search, query_entries);
+		defer(console, request, (struct job){ .search = query_entries });
 	} else if (strcmp(name, "agents") == 0) {
-		defer(console, request, search, query_agents);
+		defer(console, request, (struct job){ .search = query_agents });
 	} else if (strcmp(name, "explain") == 0) {
-		defer(console, request, call_server, query_explain);
+		defer(console, request, (struct job){ .call = query_explain });
 	} else if (strcmp(name, "history") == 0) {
 		answer_feed(console, console->history, answer);
 	} else if (strcmp(name, "changes") == 0) {
-		defer(console, request, call_server, query_changes);
+		defer(console, request, (struct job){ .call = query_changes });
 	} else if (strcmp(name, "change") == 0) {
-		defer(console, request, call_server, query_change);
+		defer(console, request, (struct job){ .call = query_change });
 	} else if (strcmp(name, "entry-history") == 0) {
-		defer(console, request, call_server, query_entry_history);
+		defer(console, request, (struct job){ .call = query_entry_history });
 	} else {
 		refuse(answer, 404, "Not found.");
 	}

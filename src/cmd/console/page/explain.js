@@ -16,7 +16,7 @@ function subject(step) {
 
 function cause({event, time_ms, by, change, note}, subject) {
   return h("p", event[0].toUpperCase() + event.slice(1), " ", relative(time_ms / 1000), " by ", h("span.author", by),
-    " in change ", link("change", {number: change, q: subject}, `#${change}`), note && [": ", h("span.words", note)]);
+    " in change ", link("change", {number: change, q: subject}, `#${change}`), note && [": ", h("bdi.words", note)]);
 }
 
 // The heading of the link already names the entry or the agent.

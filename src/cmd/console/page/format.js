@@ -48,4 +48,4 @@ export function spiffeId(id) {
   return h("span.id", quiet(domain), path);
 }
 
-export const spiffePath = id => h("span.id", {title: id}, splitId(id)[1] || id);
+export const spiffePath = (id, title = id) => h("span.id", {title}, splitId(id)[1] || id);

@@ -7,7 +7,7 @@ import {count, duration, moment, number, relative, spiffeId, spiffePath, utc} fr
 const REST = 10, RETRY_MS = 3000, PERIOD_REFRESH_MS = 60000, COPIED_MS = 2000;
 const TONES = {created: "good", added: "good", updated: "info"};
 const PERIODS = {3600: "Last hour", 86400: "Last 24 hours", 604800: "Last 7 days"};
-const SEARCH_HINT = "Exact SPIFFE ID, /path/, entry ID or name";
+const SEARCH_HINT = "SPIFFE ID, /path/, entry ID or name";
 
 // Requests one page, and again whenever the history changes. The returned object has the latest `status` and `page`.
 function follow(name, parameters, signal, redraw) {
@@ -45,7 +45,10 @@ function whenFollowed({status, page}, render) {
     return empty("This server has no history, because it is SPIRE or an earlier release of Trefoil.");
   }
   if (!problem) return page ? render(page.data, status.data) : empty("Loading…");
-  if (problem.code === "NotFound") return empty(prose(problem.error));
+  if (problem.code === "NotFound") {
+    return [notRecording(status.data),
+      empty("This change is not in the history. It was pruned, your roles hide it, or the number is wrong.")];
+  }
   if (!page?.data || problem.code === "PermissionDenied") return failure(problem);
   return [h("p.note.outdated", `This data may be outdated: ${problem.error}`), render(page.data, status.data)];
 }
@@ -55,13 +58,14 @@ function whenFollowed({status, page}, render) {
 const actionTag = action => tag(TONES[action] ?? "bad", action);
 const author = change => h("span.author", link("history", {by: change.by}, change.by));
 // A note is a user's text, so it never goes through prose().
-const noteText = change => change.note && h("span.words", change.note);
+const noteText = change => change.note && h("bdi.words", change.note);
 const changeLink = (change, q) => link("change", {number: change.number, q}, `#${change.number}`);
 
 function summary(change) {
   const isOne = change.name && change.counts.length === 1 && change.counts[0].count === 1;
+  const name = () => change.spiffe_id ? spiffePath(change.spiffe_id, `Entry ID ${change.name}`) : spiffePath(change.name);
   return [change.counts.map(({action, count: n, kind}) => h("span.what", actionTag(action), " ",
-    isOne ? [kind, " ", spiffePath(change.name)] : `${number(n)} ${kind}`)),
+    isOne ? [kind, " ", name()] : `${number(n)} ${kind}`)),
   change.incomplete && tag("warn", "incomplete")];
 }
 
@@ -128,8 +132,9 @@ function changeList(search, page, status) {
     ["What", summary, "text"],
     ["Note", noteText, "text"],
   ];
-  const none = isFiltered ? "No change matches these filters." : search.cursor ? "There are no older changes."
-    : status.recording ? "No change has been recorded yet." : "The history is empty.";
+  const none = isFiltered ? "No change matches these filters. The text fields need exact values."
+    : search.cursor ? "There are no older changes."
+      : status.recording ? "No change has been recorded yet." : "The history is empty.";
   return [notRecording(status), card(isFiltered ? "Matching changes" : "Changes",
     [isFiltered && link("history", {}, "Clear filters"),
       pager("history", search, page.next, ["Newest", "Newer", "Older"])],
@@ -165,12 +170,16 @@ document.addEventListener("click", async ({target}) => {
   }
 });
 
-function undo(change) {
+const mayWrite = ({roles}) => roles.length === 0 ||
+  roles.some(role => role.permissions.some(name => ["entries:write", "federation:write"].includes(name)));
+
+function undo(change, caller) {
   if (change.incomplete) return quiet("Some records of this change were pruned, so it cannot be undone.");
   if (!change.can_undo) return quiet("Only changes of entries, relationships and bundles can be undone.");
   return [h("span.command", h("code", `trefoil history undo ${change.number}`),
     h("button.copy", {type: "button"}, performance.now() - copiedAt < COPIED_MS ? "Copied" : "Copy")),
-  quiet("Use the console's connection flags. The command shows its plan, and asks for confirmation.")];
+  h("p.quiet", caller && !mayWrite(caller) ? "Your roles cannot change entries, so an administrator must run this command."
+    : "The command shows its plan, and asks for confirmation. Add any connection flags that you gave the console.")];
 }
 
 function record(row) {
@@ -179,14 +188,14 @@ function record(row) {
     row.spiffe_id && row.action === "updated" && [" ", spiffeId(row.spiffe_id)]), fieldRows(row));
 }
 
-function changeDetails(search, {change, rows, next, total}) {
+function changeDetails(search, {change, rows, next, total}, caller) {
   return [
     card(`Change ${change.number}`, "", facts([
       ["Time", moment(change.time_ms / 1000)],
       ["By", author(change)],
       ["What", summary(change)],
       ["Note", noteText(change)],
-      ["Undo", undo(change)],
+      ["Undo", undo(change, caller)],
     ])),
     card(search.q ? "Matching records" : count(total, "record"),
       [search.q && link("change", {number: search.number}, `Show all ${number(total)}`),
@@ -202,7 +211,7 @@ export function changeView({parameters, signal, redraw}) {
     title: `Change ${search.number ?? ""}`,
     controls: h("div", h("p.back", link("history", {}, "← All changes")),
       filterForm("change", {number: search.number}, textField("q", SEARCH_HINT, search.q))),
-    render: () => whenFollowed(latest, page => changeDetails(search, page)),
+    render: status => whenFollowed(latest, page => changeDetails(search, page, status)),
   };
 }
 

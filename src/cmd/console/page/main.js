@@ -29,7 +29,7 @@ const VIEWS = new Map([
 const SLOW_MS = 3000, REQUEST_TIMEOUT_MS = 10000;
 
 const element = id => document.getElementById(id);
-let view, leaveView = new AbortController();
+let view, openedBy, leaveView = new AbortController();
 let reading = {}, status = null, statusTime = 0;
 
 // Returns {label, text} if the page does not show current data.
@@ -74,6 +74,9 @@ function navigate() {
   takeToken();
   const [, name = "", query = ""] = /^#\/([^?]*)\??(.*)$/s.exec(location.hash) ?? [];
   const [open, tab] = VIEWS.get(name) ?? VIEWS.get("");
+  // A form that submits is replaced, and its field must keep the focus for those who use the keyboard.
+  const field = open === openedBy && document.activeElement.name;
+  openedBy = open;
   leaveView.abort();
   leaveView = new AbortController();
   view = open({parameters: new URLSearchParams(query), signal: leaveView.signal, redraw});
@@ -82,7 +85,8 @@ function navigate() {
   }
   element("controls").replaceChildren(view.controls ?? "");
   element("view").replaceChildren();
-  element("controls").querySelector("input")?.focus();
+  const fields = [...element("controls").querySelectorAll("[name]")];
+  (fields.find(({name}) => name === field) ?? fields[0])?.focus();
   scrollTo(0, 0);
   redraw();
 }

@@ -70,16 +70,22 @@ function connectedAgents({connected, silent}) {
 // Release 0.2.0 lacks the call for connections. It also does not report the backups of newer members.
 const isOlder = connected => connected?.code === "Unimplemented";
 
-function tiles(status, connected) {
+// SPIRE and a single server of an earlier release report their CAs only as authorities.
+function caExpiries(status, authorities) {
+  const cas = status.cas ?? authorities?.data?.authorities.filter(({kind, state}) => kind === "x509" && state === "active");
+  return cas?.map(ca => ca.expires_at).filter(Boolean).sort();
+}
+
+function tiles(status, {connected, authorities}) {
   const known = n => n === undefined ? "–" : number(n);
-  const expiries = (status.cas ?? []).map(ca => ca.expires_at).filter(Boolean).sort();
+  const expiries = caExpiries(status, authorities);
   const contacts = connected?.error ? null : connected?.data;
   const backup = status.newest_backup;
   return h("div.tiles",
     status.members && tile("Leader", clipped(status.leader || "None"), `term ${number(status.term)}`),
     tile("Entries", known(status.entries), status.members && `revision ${number(status.revision)}`, "entries"),
     tile("Agents", known(status.agents), contacts && connectedAgents(contacts), "agents"),
-    tile("Next CA expiry", relative(expiries[0]), status.cas && count(expiries.length, "active CA"), "authorities"),
+    tile("Next CA expiry", relative(expiries?.[0]), expiries && count(expiries.length, "active CA"), "authorities"),
     !isOlder(connected) && tile("Newest backup", backup ? relative(backup.taken_at) : "None",
       backup ? `verified, ${bytes(backup.size_bytes)}` : status.backups ? "none is verified yet" : "not configured"));
 }
@@ -187,7 +193,7 @@ export function overviewView({signal, redraw}) {
     federation(readings.federation),
   ] : [
     verdict(status),
-    tiles(status, readings.connected),
+    tiles(status, readings),
     status.members && members(status),
     cas(readings.authorities),
     h("div.columns", backups(status, readings.connected), federation(readings.federation)),
