@@ -63,7 +63,8 @@ const changeLink = (change, q) => link("change", {number: change.number, q}, `#$
 
 function summary(change) {
   const isOne = change.name && change.counts.length === 1 && change.counts[0].count === 1;
-  const name = () => change.spiffe_id ? spiffePath(change.spiffe_id, `Entry ID ${change.name}`) : spiffePath(change.name);
+  const name = () => change.spiffe_id ? spiffePath(change.spiffe_id, `Entry ID ${change.name}`)
+    : spiffePath(change.name);
   return [change.counts.map(({action, count: n, kind}) => h("span.what", actionTag(action), " ",
     isOne ? [kind, " ", name()] : `${number(n)} ${kind}`)),
   change.incomplete && tag("warn", "incomplete")];
@@ -178,7 +179,8 @@ function undo(change, caller) {
   if (!change.can_undo) return quiet("Only changes of entries, relationships and bundles can be undone.");
   return [h("span.command", h("code", `trefoil history undo ${change.number}`),
     h("button.copy", {type: "button"}, performance.now() - copiedAt < COPIED_MS ? "Copied" : "Copy")),
-  h("p.quiet", caller && !mayWrite(caller) ? "Your roles cannot change entries, so an administrator must run this command."
+  h("p.quiet", caller && !mayWrite(caller)
+    ? "Your roles cannot change entries, so an administrator must run this command."
     : "The command shows its plan, and asks for confirmation. Add any connection flags that you gave the console.")];
 }
 

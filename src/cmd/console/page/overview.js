@@ -72,7 +72,8 @@ const isOlder = connected => connected?.code === "Unimplemented";
 
 // SPIRE and a single server of an earlier release report their CAs only as authorities.
 function caExpiries(status, authorities) {
-  const cas = status.cas ?? authorities?.data?.authorities.filter(({kind, state}) => kind === "x509" && state === "active");
+  const cas = status.cas ??
+    authorities?.data?.authorities.filter(({kind, state}) => kind === "x509" && state === "active");
   return cas?.map(ca => ca.expires_at).filter(Boolean).sort();
 }
 
