@@ -4,6 +4,7 @@
 #include "api/dispatch.h"
 
 #include "api/auth/auth.h"
+#include "api/auth/auth_role.h"
 #include "api/auth/signer_rights.h"
 #include "api/conn.h"
 #include "availability/availability.h"
@@ -74,7 +75,9 @@ static enum code await_revision(struct call *call)
 	if (give_up_ms > call->deadline_ms - 1000)
 		give_up_ms = call->deadline_ms - 1000;
 	rc = replica_await(call->server->replica, want, give_up_ms, call->err);
-	return rc == CODE_CANCELLED ? err_set(call->err, rc, "context canceled") : rc;
+	if (rc != CODE_OK)
+		return rc == CODE_CANCELLED ? err_set(call->err, rc, "context canceled") : rc;
+	return auth_again(call); /* the caller may have lost its right during the wait */
 }
 
 /* Reads of administrators are linearizable. Without a leader they use the local replica, and report its staleness. */
@@ -121,6 +124,8 @@ static enum code run(struct call *call, const void *request)
 	if (route->unary == NULL)
 		return err_set(call->err, CODE_UNIMPLEMENTED, "method %s not implemented", route->method);
 	TRY(prepare_read(call, &stale));
+	if (route->read)
+		TRY(auth_role_again(call));
 	TRY(await_room(call));
 	reply = pb_new(route->reply, call->arena);
 	rc = route->unary(call, request, reply);

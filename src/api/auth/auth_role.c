@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "api/auth/auth_role.h"
 
+#include "api/auth/auth.h"
 #include "api/auth/auth_login.h"
 #include "base/id.h"
 #include "server/admin_ids.h"
@@ -38,6 +39,11 @@ enum code auth_roles_read(struct call *call, struct view *view, const struct rol
 		return err_wrap(call->err, CODE_INTERNAL, "cannot read the caller's roles");
 	*out = roles->n > 0 ? roles : NULL;
 	return CODE_OK;
+}
+
+enum code auth_role_again(struct call *call)
+{
+	return call->caller->roles != NULL ? authorize(call) : CODE_OK;
 }
 
 enum code auth_role_require(struct call *call, const struct role_request *request)

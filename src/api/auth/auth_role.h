@@ -17,6 +17,9 @@ struct roles *auth_roles_new(struct call *call);
 /* The roles of the caller's ID, whether or not its certificate qualifies. *out is NULL if there are none. */
 enum code auth_roles_read(struct call *call, struct view *view, const struct roles **out);
 
+/* Authorizes a caller with a role again, after a wait in which this node may have applied a change of its roles.
+ * Otherwise the call would read a newer state with older rights. No view may be open. */
+enum code auth_role_again(struct call *call);
 /* PERMISSION_DENIED unless the caller is unrestricted or one of its roles allows the request. The decision rests on a
  * linearizable read. No view may be open. */
 enum code auth_role_require(struct call *call, const struct role_request *request);

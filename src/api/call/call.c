@@ -15,6 +15,7 @@
 #include "raft/replica.h"
 #include "server/server.h"
 #include "store/role.h"
+#include "store/store.h"
 
 #include <assert.h>
 #include <inttypes.h>
@@ -86,6 +87,20 @@ static enum code keep_request(struct call *call, Pb__Command *command)
 	return CODE_OK;
 }
 
+/* Requests of two methods can have the same bytes, and a handler cannot use another method's outcome. Released versions
+ * hash only the bytes, and a retry may reach such a member. So the method counts only where none can be involved. */
+static uint8_t *digest_request(struct call *call, const Pb__Command *command)
+{
+	uint8_t *digest = SHA256(call->request.data, call->request.len, arena_alloc(call->arena, SHA256_DIGEST_LENGTH));
+	OWN_BUF both = { 0 };
+
+	if (call->caller->roles == NULL && command_feature(command->kind_case) != FEATURE_HISTORY)
+		return digest;
+	buf_append(&both, digest, SHA256_DIGEST_LENGTH);
+	buf_append(&both, call->route->path, strlen(call->route->path));
+	return SHA256(both.data, both.len, digest);
+}
+
 /* Adds the caller, its right, and the request ID that makes a retry idempotent (availability.md V14). */
 static enum code stamp_command(struct call *call, Pb__Command *command)
 {
@@ -112,8 +127,7 @@ static enum code stamp_command(struct call *call, Pb__Command *command)
 			       REQUEST_ID_MIN, REQUEST_ID_MAX);
 	command->request_id = (ProtobufCBinaryData){ strlen(id), (uint8_t *)id };
 	if (call->request_digest == NULL)
-		call->request_digest =
-			SHA256(call->request.data, call->request.len, arena_alloc(call->arena, SHA256_DIGEST_LENGTH));
+		call->request_digest = digest_request(call, command);
 	command->request_digest = (ProtobufCBinaryData){ SHA256_DIGEST_LENGTH, call->request_digest };
 	return keep_request(call, command);
 }
