@@ -102,20 +102,33 @@ bool object_digests_equal(ProtobufCBinaryData a, ProtobufCBinaryData b)
 	return a.len == b.len && (a.len == 0 || memcmp(a.data, b.data, a.len) == 0);
 }
 
-enum code view_restore_token(struct view *view, Pb__ObjectWrite *write, struct arena *arena, struct err *err)
+enum code view_recorded_entry(struct view *view, const Pb__ObjectWrite *write, struct arena *arena,
+			      Pb__ObjectValue **out, struct err *err)
 {
-	const Pb__Entry *entry = object_message(PB__OBJECT_KIND__ENTRY, write->value);
 	OWN_QUERY q = { 0 };
 	bool row;
 
-	if (write->record == 0 || entry == NULL || !snapshot_hides_token(message_pack_arena(entry, arena)))
-		return CODE_OK;
+	*out = NULL;
 	TRY(table_exists(view->db, TABLE_HISTORY_RECORD, &row, err));
 	if (row)
 		TRY(query_first(view->db, SQL_HISTORY_RECORD_GET, CELLS(INT(write->record)), &q, &row, err));
 	if (!row || column_int(&q, RECORD_KIND) != PB__OBJECT_KIND__ENTRY ||
-	    strcmp(column_text(&q, RECORD_NAME), write->name) != 0 || column_blob(&q, RECORD_OLD).len == 0)
+	    strcmp(column_text(&q, RECORD_NAME), write->name) != 0)
+		return CODE_OK;
+	return object_unpack(PB__OBJECT_KIND__ENTRY, column_blob(&q, RECORD_OLD), arena, out, err);
+}
+
+enum code view_restore_token(struct view *view, Pb__ObjectWrite *write, struct arena *arena, struct err *err)
+{
+	const Pb__Entry *entry = object_message(PB__OBJECT_KIND__ENTRY, write->value);
+	Pb__ObjectValue *recorded;
+
+	if (write->record == 0 || entry == NULL || !snapshot_hides_token(message_pack_arena(entry, arena)))
+		return CODE_OK;
+	TRY(view_recorded_entry(view, write, arena, &recorded, err));
+	if (recorded == NULL)
 		return err_set(err, CODE_FAILED_PRECONDITION,
 			       "entry '%s' names a join token, and the history no longer has its record", write->name);
-	return object_unpack(PB__OBJECT_KIND__ENTRY, column_blob(&q, RECORD_OLD), arena, &write->value, err);
+	write->value = recorded;
+	return CODE_OK;
 }

@@ -30,6 +30,9 @@ enum code object_read(struct db *db, Pb__ObjectKind kind, const char *name, stru
 /* Whether the entry has a selector or a DNS name twice, which SPIRE's indexes refuse. */
 bool entry_has_duplicates(const Pb__Entry *entry, struct arena *arena);
 
+/* The entry as it was before the write's record. *out is NULL if the history has no such value of that entry. */
+enum code view_recorded_entry(struct view *view, const Pb__ObjectWrite *write, struct arena *arena,
+			      Pb__ObjectValue **out, struct err *err);
 /* If the write restores an entry in which the history has hidden a join token, its value becomes the recorded one. */
 enum code view_restore_token(struct view *view, Pb__ObjectWrite *write, struct arena *arena, struct err *err);
 

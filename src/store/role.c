@@ -164,16 +164,29 @@ bool roles_see_all(const struct roles *roles)
 
 static bool sees_value(const struct roles *roles, const Pb__ObjectValue *value, struct arena *arena)
 {
-	return value == NULL || (value->entry != NULL && value->entry->spiffe_id != NULL &&
-				 roles_see(roles, PERMIT_ENTRIES_READ, spiffe_id_text(value->entry->spiffe_id, arena)));
+	return value != NULL && value->entry != NULL && value->entry->spiffe_id != NULL &&
+	       roles_see(roles, PERMIT_ENTRIES_READ, spiffe_id_text(value->entry->spiffe_id, arena));
 }
 
-bool roles_see_record(const struct roles *roles, const Pb__HistoryRecord *record, struct arena *arena)
+/* Clients compute earlier states from the records, so each change to the caller's list of entries needs one. */
+static bool restrict_entry_record(const struct roles *roles, Pb__HistoryRecord *record, struct arena *arena)
+{
+	if (!sees_value(roles, record->before, arena)) {
+		record->before = NULL;
+		record->action = PB__HISTORY_ACTION__CREATED;
+	}
+	if (!sees_value(roles, record->after, arena)) {
+		record->after = NULL;
+		record->action = PB__HISTORY_ACTION__DELETED;
+	}
+	return record->before != NULL || record->after != NULL;
+}
+
+bool roles_restrict_record(const struct roles *roles, Pb__HistoryRecord *record, struct arena *arena)
 {
 	switch (record->kind) {
 	case PB__OBJECT_KIND__ENTRY:
-		return (record->before != NULL || record->after != NULL) && sees_value(roles, record->before, arena) &&
-		       sees_value(roles, record->after, arena);
+		return restrict_entry_record(roles, record, arena);
 	case PB__OBJECT_KIND__RELATIONSHIP:
 	case PB__OBJECT_KIND__BUNDLE:
 		return roles_see(roles, PERMIT_FEDERATION_READ, record->name);
@@ -194,6 +207,8 @@ static enum code check_member(const char *value, const char *td, struct arena *a
 {
 	struct spiffe_id id;
 
+	if (strchr(value, '*') != NULL || (value[0] != '\0' && value[strlen(value) - 1] == '/'))
+		return err_set(err, CODE_INVALID_ARGUMENT, "a member is one exact SPIFFE ID; list each member");
 	TRY(id_parse(value, arena, &id, err));
 	if (strcmp(id.td, td) != 0)
 		return err_set(err, CODE_INVALID_ARGUMENT, "a member must be in the trust domain '%s'", td);
@@ -228,7 +243,8 @@ static enum code check_workload_path(const char *value, const char *td, struct a
 	TRY(check_any_path(value, td, arena, err));
 	return !id_path_is_reserved(value)
 		       ? CODE_OK
-		       : err_set(err, CODE_INVALID_ARGUMENT, "paths below /spire/ are reserved for agents and servers");
+		       : err_set(err, CODE_INVALID_ARGUMENT,
+				 "paths below /spire/ are reserved for agents and servers; use -agent or -parent");
 }
 
 static enum code check_agent_path(const char *value, const char *td, struct arena *arena, struct err *err)
@@ -261,6 +277,8 @@ static enum code check_trust_domain(const char *value, const char *td, struct ar
 #define LIST(member) offsetof(Pb__Role, n_##member), offsetof(Pb__Role, member)
 enum {
 	PATH_USERS = PERMIT_ENTRIES_READ | PERMIT_ENTRIES_WRITE | PERMIT_TOKENS | PERMIT_MINT,
+	/* They write an identity, so its descendants must be within their DNS names and trust domains. */
+	IDENTITY_WRITERS = PERMIT_ENTRIES_WRITE | PERMIT_TOKENS | PERMIT_MINT,
 	AGENT_USERS = PERMIT_AGENTS_READ | PERMIT_AGENTS_WRITE,
 	FEDERATION_USERS = PERMIT_FEDERATION_READ | PERMIT_FEDERATION_WRITE,
 };
@@ -276,9 +294,9 @@ static const struct role_list {
 	{ "permission", "-allow", LIST(permissions), check_permission, 0, 0 },
 	{ "path", "-path", LIST(paths), check_workload_path, PATH_USERS, PATH_USERS },
 	{ "parent", "-parent", LIST(parents), check_any_path, PERMIT_ENTRIES_WRITE, PERMIT_ENTRIES_WRITE },
-	{ "DNS name", "-dns", LIST(dns_names), check_dns_name, 0, PERMIT_ENTRIES_WRITE | PERMIT_MINT },
+	{ "DNS name", "-dns", LIST(dns_names), check_dns_name, 0, IDENTITY_WRITERS },
 	{ "trust domain", "-federatesWith", LIST(federates_with), check_trust_domain, FEDERATION_USERS,
-	  FEDERATION_USERS | PERMIT_ENTRIES_WRITE },
+	  FEDERATION_USERS | IDENTITY_WRITERS },
 	{ "agent path", "-agent", LIST(agents), check_agent_path, AGENT_USERS, AGENT_USERS },
 };
 
@@ -289,6 +307,14 @@ static size_t list_items(const Pb__Role *role, const struct role_list *list, con
 	memcpy(&n, (const char *)role + list->count_at, sizeof n);
 	memcpy(items, (const char *)role + list->items_at, sizeof *items);
 	return n;
+}
+
+static enum code check_value(const struct role_list *list, const char *value, const char *td, struct arena *arena,
+			     struct err *err)
+{
+	if (strchr(value, ',') != NULL)
+		return err_set(err, CODE_INVALID_ARGUMENT, "to give several values, repeat %s", list->flag);
+	return list->check(value, td, arena, err);
 }
 
 /* A list that no permission uses is refused, because its author believes that it restricts the role. */
@@ -304,7 +330,7 @@ static enum code check_list(const Pb__Role *role, const struct role_list *list, 
 			       "the role has %zu values for %s, and the limit is %d; split it into several roles", n,
 			       list->flag, LIMIT_ROLE_VALUES);
 	for (size_t i = 0; i < n; i++)
-		if (list->check(items[i], td, arena, err) != CODE_OK)
+		if (check_value(list, items[i], td, arena, err) != CODE_OK)
 			return err_wrap(err, CODE_INVALID_ARGUMENT, "invalid %s '%.200s'", list->noun, items[i]);
 	for (size_t i = 0; i < role->n_permissions; i++)
 		named |= permission_by_name(role->permissions[i]);
@@ -315,6 +341,11 @@ static enum code check_list(const Pb__Role *role, const struct role_list *list, 
 		return err_set(err, CODE_INVALID_ARGUMENT,
 			       "%s does not restrict any permission of this role; it applies only to %s", list->flag,
 			       permissions_text(list->used_by, arena));
+	if (n > 0 && list->used_by != 0 && (named & PERMIT_READ) && !(named & list->used_by & ~ALL_READS))
+		return err_set(err, CODE_INVALID_ARGUMENT,
+			       "%s does not restrict any permission of this role, because 'read' already covers "
+			       "everything; remove 'read' to limit the role",
+			       list->flag);
 	return CODE_OK;
 }
 

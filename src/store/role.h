@@ -76,8 +76,9 @@ bool roles_have(const struct roles *roles, unsigned permissions); /* any of them
  * caller whose rights are not restricted, and the result is then true. */
 bool roles_see(const struct roles *roles, enum permission permission, const char *name);
 bool roles_see_all(const struct roles *roles);
-/* For a record of the history. An entry must be readable both before and after the change. `roles` is not NULL. */
-bool roles_see_record(const struct roles *roles, const Pb__HistoryRecord *record, struct arena *arena);
+/* Whether the roles may see a record of the history. If an entry has entered or left their scope, the record becomes
+ * its creation or deletion, without the other value. `roles` is not NULL. */
+bool roles_restrict_record(const struct roles *roles, Pb__HistoryRecord *record, struct arena *arena);
 
 /* --- reading (view_role.c) --- */
 

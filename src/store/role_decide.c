@@ -3,7 +3,7 @@
  * minted SVIDs, dry runs and `role check` all ask here. docs/design/roles.md gives the reason for each rule.
  *
  * A decision depends only on the request, the roles and the state. A refusal's text never names an object that the
- * caller may not read, nor an unused join token. */
+ * caller may not read, nor an unused join token. Appliers decide here, so a change of a rule needs a feature bit. */
 #include "base/id.h"
 #include "store/object.h"
 #include "store/role_inside.h"
@@ -197,7 +197,8 @@ static enum code check_entry_write(struct trial *t, const Pb__Entry *before, con
 	if (before == NULL && strncmp(after->id, REGISTRAR_IDS, strlen(REGISTRAR_IDS)) == 0)
 		return refuse(t, "entry IDs that begin with '" REGISTRAR_IDS "' belong to the built-in registrar");
 	if (snapshot_hides_token(message_pack_arena(after, t->arena)))
-		return refuse(t, "the entry contains the placeholder of a hidden join token");
+		return refuse(
+			t, "the entry has the placeholder of an unused join token ('sha256-'); use the token itself");
 	return t->rule == NULL && before != NULL ? check_token_stays(t, before, after, err) : CODE_OK;
 }
 

@@ -127,6 +127,11 @@ static bool subject_matches(struct history_scan *s, const Pb__HistoryRecord *rec
 	       id_matches(s->filter, agent.text, agent.path);
 }
 
+static bool action_matches(const Pb__HistoryFilter *filter, const Pb__HistoryRecord *record)
+{
+	return !filter->only_deletions || record->action == PB__HISTORY_ACTION__DELETED;
+}
+
 /* Fills `record`, whose pointers are valid until the query steps. Decodes the values only if the decision needs them.
  * The caller checks the filter's change and caller. */
 static enum code match_record(struct history_scan *s, const struct query *q, Pb__HistoryRecord *record, bool *matches,
@@ -143,15 +148,15 @@ static enum code match_record(struct history_scan *s, const struct query *q, Pb_
 	record->kind = (Pb__ObjectKind)column_int(q, RECORD_KIND);
 	record->action = (Pb__HistoryAction)column_int(q, RECORD_ACTION);
 	if (record->time_ms < filter->since_ms || (filter->until_ms != 0 && record->time_ms >= filter->until_ms) ||
-	    (filter->only_deletions && record->action != PB__HISTORY_ACTION__DELETED))
+	    (s->visibility.allows == NULL && !action_matches(filter, record)))
 		return CODE_OK;
 	TRY(snapshot_hide_token_in(s->db, column_text(q, RECORD_NAME), s->scratch, &record->name, err));
 	if (filter->name[0] != '\0' && strcmp(filter->name, record->name) != 0)
 		return CODE_OK;
 	if (by_subject || s->visibility.allows != NULL)
 		TRY(read_values(s, q, s->scratch, record, err));
-	*matches = (!by_subject || subject_matches(s, record)) &&
-		   (s->visibility.allows == NULL || s->visibility.allows(s->visibility.ctx, record, s->scratch));
+	*matches = (s->visibility.allows == NULL || s->visibility.allows(s->visibility.ctx, record, s->scratch)) &&
+		   action_matches(filter, record) && (!by_subject || subject_matches(s, record));
 	return CODE_OK;
 }
 
@@ -246,6 +251,10 @@ static enum code add_record(struct history_scan *s, const struct query *q, const
 	record->name = arena_strdup(s->arena, found->name);
 	TRY(read_values(s, q, s->arena, record, err));
 	TRY(object_unpack(record->kind, column_blob(q, RECORD_NEW), s->scratch, &real, err));
+	if (s->visibility.allows != NULL && found->before == NULL)
+		record->before = NULL;
+	if (s->visibility.allows != NULL && found->after == NULL)
+		record->after = real = NULL;
 	record->after_digest = object_digest(real, s->scratch);
 	record->after_digest.data =
 		arena_memdup(s->arena, record->after_digest.data ?: (const uint8_t *)"", record->after_digest.len);

@@ -16,8 +16,9 @@ enum code view_history_state(struct view *view, struct arena *arena, Pb__History
 enum code view_history_oldest(struct view *view, int64_t *stamp_ms, struct err *err);
 
 /* Whether the caller may see a record. The record has its values, with unused join tokens hidden, but no after_digest.
- * It lives in `arena` for the current step. A change appears only with its visible records. */
-typedef bool history_visible_fn(void *ctx, const Pb__HistoryRecord *record, struct arena *arena);
+ * It lives in `arena` for the current step. The function may remove a value and change the action, and the filter sees
+ * the result. A change appears only with its visible records. */
+typedef bool history_visible_fn(void *ctx, Pb__HistoryRecord *record, struct arena *arena);
 
 struct history_visibility {
 	history_visible_fn *allows; /* NULL: the caller sees all records */

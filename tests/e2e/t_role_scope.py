@@ -5,9 +5,11 @@ import os
 import time
 
 from cluster import Cluster
+from kube import Crowded
 from lib import TD, answer, check, has, same, test, until
 from logins import Laptop
 from roles import role_caller, set_role
+from t_istio import REFUSED, ask
 
 HOST = "/spire/agent/x/host"
 
@@ -67,27 +69,76 @@ def reader(w):
     create(node, ["/web"])
     changes = json.loads(node.cli("history", "-output", "json"))["changes"]
     web_change, change = (str(c["change"]) for c in changes[:2])
+    node.cli("entry", "create", "-entryID", "set.s.db", "-spiffeID", alias + "/db", "-selector", "unix:uid:1",
+             "-parentID", "spiffe://%s/spire/agent/join_token/%s" % (TD, token))
     before = node.call("Entry.ListEntries")
+    exported = w.write("exported.json", laptop.cli("export", "entries", "-set", "s"))
+    edited = w.write("edited.json", laptop.cli("export", "entries", "-set", "s").replace("uid:1", "uid:2"))
     has("the administrator's view", node.cli("entry", "show"), token)
 
     for command in ("status", "entry show", "entry count", "entry show -entryID " + entry_id, "agent list",
                     "bundle list", "federation list", "ca list", "history", "history show " + change,
-                    "localauthority x509 show"):
+                    "localauthority x509 show", "export entries", "history -output json",
+                    "history diff -from " + change, "history diff -output json -from " + change,
+                    "entry show -at " + change, "diff -set s -f " + exported, "diff -set s -f " + edited):
         status, out, err = laptop.cli(*command.split(), code=None)
-        check(status == 0, "%s: exit status %d\n%s%s" % (command, status, out, err))
+        check(status == (3 if edited in command else 0), "%s: exit status %d\n%s%s" % (command, status, out, err))
         check(token not in out + err, command + " shows the token")
     has("the reader's view", laptop.cli("entry", "show"), alias, "join_token/sha256-")
     for command in ("entry delete -entryID " + entry_id, "token generate -spiffeID " + alias,
                     "x509 mint -spiffeID " + alias, "role set -name viewers -allow read", "login list",
-                    "snapshot save " + os.path.join(w.dir, "state"), "history undo -yes " + web_change):
+                    "snapshot save " + os.path.join(w.dir, "state"), "history undo -yes " + web_change,
+                    "apply -yes -set s -f " + edited):
         status, out, err = laptop.cli(*command.split(), code=None)
         check(status == 1 and "role" in out + err, "%s: exit status %d\n%s%s" % (command, status, out, err))
         check(token not in out + err, command + " shows the token")
+    has("the reader's export", laptop.cli("export", "entries", code=None)[2], "1 entry has the hash of a join token")
+    has("an administrator applies it", node.cli("apply", "-yes", "-set", "s", "-f", exported, code=None)[2],
+        "hash of a join token", "nothing was changed")
     same("the entries", node.call("Entry.ListEntries"), before)
     has("the audit log", node.log(), "authorized_as=role authorized_via=login", "caller_roles=viewers")
 
     w.attest(node, "agent", token)
     has("a used token", laptop.cli("entry", "show"), token)
+
+
+@test("roles-moved-entry")
+def moved_entry(w):
+    """An entry that an administrator moves between two teams is deleted for one, and created for the other."""
+    node = w.server().start()
+    old, new = writer(w, node, "a"), writer(w, node, "b")
+    flags = ("-entryID", "web", "-parentID", "spiffe://" + TD + HOST, "-selector", "unix:uid:1", "-spiffeID")
+    old.cli("entry", "create", *flags, "spiffe://%s/a/web" % TD)
+    create(node, ["/a/db", "/b/db"])  # a change that both teams can name
+    created = json.loads(node.cli("history", "-output", "json"))["changes"][0]["change"]
+    node.cli("entry", "update", *flags, "spiffe://%s/b/web" % TD)
+    past, move = str(created), str(created + 1)
+    has("the old team's past", old.cli("entry", "show", "-at", past), "/a/web")
+    has("the new team's past", new.cli("entry", "show", "-at", past), "Found 1 entry", "/b/db")
+    has("the old team's diff", old.cli("history", "diff", "-from", move), "0 created, 0 changed, 1 deleted")
+    has("the new team's diff", new.cli("history", "diff", "-from", move), "1 created, 0 changed, 0 deleted")
+    for caller, secret in (old, "/b/web"), (new, "/a/web"):
+        check(secret not in caller.cli("history", "show", move, "-output", "json"), "the history shows " + secret)
+    has("the old team's undo", old.error("history", "undo", "-yes", move), "outside the paths")
+
+    new.cli("entry", "delete", "-entryID", "web")
+    new.cli("history", "undo", "-yes", str(created + 2))
+    has("the new team's undo", node.cli("entry", "show"), "/b/web", "Revision         : 2")
+
+
+@test("roles-istio")
+def istio(w):
+    """A service account's token is not enough to get the SVID of a role's member."""
+    kube = Crowded(w, "kube")
+    kube.open.set()
+    node = w.server(top='istio { dns_names = ["a"] clusters = { "Kubernetes" = { namespaces = ["spire"] '
+                        'kube_config_file = "%s" } } }' % kube.config).start()
+    same("without a role", ask(w, node, "token")[1], 0)
+    set_role(node, "viewers", "-allow", "read", "-member", "spiffe://%s/ns/spire/sa/spire-agent" % TD)
+    same("with a role", ask(w, node, "token")[1:], REFUSED)
+    has("the log", node.log(), "is a member of a role")
+    node.cli("role", "delete", "viewers")
+    same("after the deletion", ask(w, node, "token")[1], 0)
 
 
 @test("roles-reconciler")
@@ -119,6 +170,8 @@ def certificates(w):
     same("minting at a signer", code, 14)
     has("the refusal", text, "is a signer")
     signer.call("Entry.CountEntries", who=caller.identity)
+    has("a write at a signer", writer(w, voter, "a").at(signer).error("entry", "delete", "-entryID", "x"),
+        "is a signer")
 
     create(voter, ["/callers/all"])
     agent, agent_id = w.attest(voter, "agent")

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Cluster.CompareAndSet. Each write passes the same checks as in SPIRE's batch calls. The comparison itself is in the
  * store (store/compare.h), so that it is part of the write. */
+#include "api/auth/auth_role.h"
 #include "api/auth/signer_rights.h"
 #include "api/call/features.h"
 #include "api/handlers/batch.h"
@@ -17,8 +18,10 @@
 #include "bundle/bundle_conv.h"
 #include "proto/mask.h"
 #include "server/server.h"
+#include "store/codec.h"
 #include "store/object.h"
 #include "store/role.h"
+#include "store/snapshot_token.h"
 #include "store/store.h"
 
 #include <stdlib.h>
@@ -133,6 +136,27 @@ static enum code translate_digest(struct call *call, struct view *view, Pb__Obje
 	return CODE_OK;
 }
 
+/* An undo keeps an entry's creation time, and continues its revision numbers. A caller with a role must not choose
+ * them: agents prefer the older of two entries with one hint, and too high a number would block a later undo. */
+static enum code verify_undo(struct call *call, struct view *view, Pb__ObjectWrite *write, struct arena *scratch)
+{
+	Pb__Entry *entry = write->value != NULL ? write->value->entry : NULL, *shown;
+	Pb__ObjectValue *recorded;
+
+	if (write->record == 0 || entry == NULL)
+		return CODE_OK;
+	TRY(view_recorded_entry(view, write, scratch, &recorded, call->err));
+	TRY(view_entry_for_roles(view, call->caller->roles, recorded != NULL ? recorded->entry : NULL, scratch, &shown,
+				 call->err));
+	if (shown == NULL) {
+		write->record = 0;
+		return CODE_OK;
+	}
+	entry->created_at = shown->created_at;
+	entry->revision_number = shown->revision_number;
+	return CODE_OK;
+}
+
 /* The applier decides again. This check comes before any comparison, which would reveal objects out of scope. */
 static enum code check_roles(struct call *call, Pb__ObjectWrite *write, size_t index, Pb__WriteProblem **problem)
 {
@@ -142,10 +166,33 @@ static enum code check_roles(struct call *call, Pb__ObjectWrite *write, size_t i
 
 	TRY(call_view(call, &view));
 	TRY(view_roles_decide_write(view, call->caller->roles, write, scratch, &decision, call->err));
-	if (decision.role != NULL)
-		return translate_digest(call, view, write, scratch);
-	*problem = problem_new(call, index, PB__WRITE_PROBLEM__CAUSE__DENIED, decision.refusal);
-	return CODE_OK;
+	if (decision.role == NULL) {
+		*problem = problem_new(call, index, PB__WRITE_PROBLEM__CAUSE__DENIED, decision.refusal);
+		return CODE_OK;
+	}
+	TRY(verify_undo(call, view, write, scratch));
+	return translate_digest(call, view, write, scratch);
+}
+
+/* A file that a role has exported has placeholders. In place of its token, one would cut the entry off its agent. */
+static enum code check_placeholder(struct call *call, const Pb__ObjectWrite *write, size_t index,
+				   Pb__WriteProblem **problem)
+{
+	const Pb__Entry *entry = object_message(PB__OBJECT_KIND__ENTRY, write->value);
+	OWN_STRUCT(arena) scratch = arena_new();
+	OWN_STRUCT(view) view = NULL;
+	Pb__Entry *stored;
+	enum code rc;
+
+	if (entry == NULL || write->record != 0 || !snapshot_hides_token(message_pack_arena(entry, scratch)))
+		return CODE_OK;
+	TRY(call_view(call, &view));
+	rc = view_entry(view, write->name, scratch, &stored, call->err);
+	if (rc == CODE_OK && !snapshot_hides_token(message_pack_arena(stored, scratch)))
+		*problem = problem_new(call, index, PB__WRITE_PROBLEM__CAUSE__INVALID,
+				       "it has the hash of a join token ('sha256-') in place of the token; export the "
+				       "entry again as an administrator");
+	return rc == CODE_NOT_FOUND ? CODE_OK : rc;
 }
 
 /* Sets problems[i] for each write that is invalid or denied, and replaces that write by an empty one, which keeps the
@@ -161,6 +208,8 @@ static enum code prepare(struct call *call, Pb__CompareAndSet *command, Pb__Writ
 			problems[i] = problem_new(call, i, PB__WRITE_PROBLEM__CAUSE__INVALID, why.text);
 		else if (call->caller->roles != NULL)
 			TRY(check_roles(call, command->writes[i], i, &problems[i]));
+		else
+			TRY(check_placeholder(call, command->writes[i], i, &problems[i]));
 		if (problems[i] != NULL)
 			command->writes[i] = pb_new(&pb__object_write__descriptor, call->arena);
 	}
@@ -287,6 +336,7 @@ static enum code check_request(struct call *call, const Pb__CompareAndSetRequest
 		return err_set(call->err, CODE_INVALID_ARGUMENT, "the set's name has more than %d bytes", SET_NAME_MAX);
 	if (req->dry_run || call->caller->roles != NULL)
 		TRY(call_confirm(call, NULL));
+	TRY(auth_role_again(call));
 	if (req->dry_run)
 		return CODE_OK;
 	if (call->caller->roles != NULL && !roles_have(call->caller->roles, WRITE_PERMISSIONS))

@@ -7,11 +7,11 @@
 #include "store/role.h"
 #include "store/view_history.h"
 
-static bool is_visible(void *ctx, const Pb__HistoryRecord *record, struct arena *arena)
+static bool is_visible(void *ctx, Pb__HistoryRecord *record, struct arena *arena)
 {
 	const struct caller *caller = ctx;
 
-	return roles_see_record(caller->roles, record, arena);
+	return roles_restrict_record(caller->roles, record, arena);
 }
 
 static struct history_visibility visibility_of(struct call *call)

@@ -9,6 +9,7 @@
 #include "cmd/input/entry_json.h"
 #include "cmd/input/entry_set.h"
 #include "store/codec.h"
+#include "store/snapshot_token.h"
 #include "store/store.h"
 
 #include "entry.pb-c.h"
@@ -126,6 +127,22 @@ static void print_entry_json(const struct export_options *o, Pb__Entry *entry, b
 	}
 }
 
+/* A caller with a role gets the hash of an unused join token. */
+static void warn_of_placeholders(Pb__Entry *const *entries, size_t n)
+{
+	size_t hidden = 0;
+
+	for (size_t i = 0; i < n; i++) {
+		OWN_STRUCT(arena) arena = arena_new();
+
+		hidden += snapshot_hides_token(message_pack_arena(entries[i], arena));
+	}
+	if (hidden > 0)
+		terminal_say("Warning: %zu %s the hash of a join token ('sha256-'), which matches no agent. Only an "
+			     "administrator can export an unused token",
+			     hidden, cli_plural(hidden, "entry has", "entries have"));
+}
+
 static enum code check_options(const struct export_options *o, struct arena *arena, struct err *err)
 {
 	if (o->set != any_set && o->unmanaged)
@@ -156,6 +173,7 @@ static enum code export_entries(struct cli *cli, const void *options, struct err
 	if (found.generated > 0)
 		terminal_say("Left out %zu %s that the registrar or a join token created", found.generated,
 			     cli_plural(found.generated, "entry", "entries"));
+	warn_of_placeholders(found.entries, found.n);
 	if (found.n == 0)
 		terminal_say("Warning: no entry matches, so the exported list is empty");
 	return CODE_OK;
