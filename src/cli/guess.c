@@ -13,6 +13,8 @@ enum { LEAST_PREFIX = 3, TYPOS_MAX = 2 };
 static const char *const synonyms[][7] = {
 	{ "show", "list", "ls", "get", "status" },
 	{ "create", "add", "new", "generate" },
+	{ "set", "create", "add", "new" },
+	{ "set", "update", "edit" },
 	{ "delete", "remove", "rm", "evict" },
 	{ "token", "join" },
 	{ "save", "backup" },

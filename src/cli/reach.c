@@ -305,7 +305,7 @@ const char *reach_advice(const struct reach *reach, struct arena *arena)
 		return arena_printf(
 			arena,
 			"%s is not an administrator on %s. Add it to admin_ids in the server block of every "
-			"node and reload the nodes, or use `" NAME " login`",
+			"node and reload the nodes, give it a role with `" NAME " role set`, or use `" NAME " login`",
 			printable(reach->credentials.spiffe_id), reach->servers[reach->at]);
 	if (!reach->failed)
 		return NULL;

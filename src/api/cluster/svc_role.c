@@ -147,9 +147,12 @@ enum code cluster_role_list(struct call *call, const void *request, void *reply)
 	struct roles roles = { 0 };
 	Pb__RoleList *out = reply;
 	Pb__Login **logins;
+	enum code rc;
 
 	TRY(call_view(call, &view));
-	TRY(read_roles(call, view, in->member, in->name, &roles));
+	rc = read_roles(call, view, in->member, in->name, &roles);
+	call->logged |= rc == CODE_NOT_FOUND; /* not a failure: `role set` looks up each new role */
+	TRY(rc);
 	TRY(read_logins_with_roles(call, view, &logins, &n_logins));
 	out->roles = arena_alloc(call->arena, roles.n * sizeof *out->roles);
 	for (size_t i = 0; i < roles.n; i++) {

@@ -63,7 +63,7 @@ static enum code read_name(const struct cli *cli, const char *flag, bool require
 
 	if (cli->rest.argc > words)
 		return err_set(err, CODE_INVALID_ARGUMENT,
-			       "unexpected argument %s; to give several values, repeat the flag",
+			       "unexpected argument %s; name one role, and repeat a flag to give several values",
 			       go_quoted(cli->arena, cli->rest.argv[cli->rest.argc > 1 && words == 1]));
 	*out = cli->rest.argc == 1 ? cli->rest.argv[0] : flag;
 	if ((*out)[0] == '\0')
@@ -162,18 +162,29 @@ static enum code read_role(const struct cli *cli, const struct set_options *o, P
 	return CODE_OK;
 }
 
+/* A forgotten final '/' leaves a valid role that allows almost nothing. */
+static void note_exact_path(const char *flag, const char *const *paths, size_t n, const char *const *known,
+			    size_t n_known)
+{
+	for (size_t i = 0; i < n; i++) {
+		const char *path = paths[i];
+
+		if (path[0] == '\0' || path[strlen(path) - 1] == '/' || strcmp(path, "/spire/server") == 0 ||
+		    paths_cover(known, n_known, path))
+			continue;
+		terminal_say("Note: %s %s covers one SPIFFE ID. To cover the IDs below a path, end it with '/'.", flag,
+			     printable(path));
+		return;
+	}
+}
+
 static void print_notes(const Pb__Role *before, const Pb__Role *role)
 {
-	for (size_t i = 0; i < role->n_paths; i++) {
-		const char *path = role->paths[i];
+	const Pb__Role none = PB__ROLE__INIT, *old = before ?: &none;
 
-		if (path[0] == '\0' || path[strlen(path) - 1] == '/' ||
-		    (before != NULL && paths_cover(before->paths, before->n_paths, path)))
-			continue;
-		terminal_say("Note: the path %s covers one SPIFFE ID. To cover the IDs below a path, end it with '/'.",
-			     printable(path));
-		break;
-	}
+	note_exact_path("-path", role->paths, role->n_paths, old->paths, old->n_paths);
+	note_exact_path("-parent", role->parents, role->n_parents, old->parents, old->n_parents);
+	note_exact_path("-agent", role->agents, role->n_agents, old->agents, old->n_agents);
 	if (before == NULL && role->n_members == 0)
 		terminal_say("Note: the role has no members. To give it to a person, run `" NAME
 			     " login token -role %s` on a server.",
