@@ -22,8 +22,8 @@ def set_role(node, name, *flags):
 class RoleCaller(Laptop):
     """Has an X509-SVID for spiffe://TD/callers/NAME, and calls one node over TCP."""
 
-    def __init__(self, world, node, name):
-        super().__init__(world, "caller-" + name)
+    def __init__(self, world, node, name, folder=None):
+        super().__init__(world, folder or "caller-" + name)
         self.id = "spiffe://%s/callers/%s" % (TD, name)
         os.mkdir(self.home)
         node.cli("x509", "mint", "-spiffeID", self.id, "-write", self.home)

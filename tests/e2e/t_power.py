@@ -303,11 +303,13 @@ def asks(w):
     n1 = c.nodes[0]
     edge = c.add("-join", n1.token("-signer"))
     who, agent_id = w.attest(n1, "agent")
-    entry = {name: create_entry(n1, name, agent_id, OWN_UID, more=more) for name, more in (("web", ()), ("adm", ("-admin",)), ("op", ()))}
+    entry = {name: create_entry(n1, name, agent_id, OWN_UID, more=("-admin",) if name == "adm" else ())
+             for name in ("web", "adm", "op", "member")}
+    n1.cli("role", "set", "viewers", "-allow", "read", "-member", "spiffe://example.org/member")
     c.settle()
     csr, _ = w.csr("k")
     # One batch, with the denied items first: they must not use up the time of the item after them.
-    batch = [{"entry_id": entry[name], "csr": csr} for name in ("adm", "op", "web")]
+    batch = [{"entry_id": entry[name], "csr": csr} for name in ("adm", "op", "member", "web")]
     *denied, signed = edge.call("SVID.BatchNewX509SVID", {"params": batch}, who)["results"]
     check("svid" in signed, "the workload gets no SVID: %s" % signed["status"])
     for result in denied:

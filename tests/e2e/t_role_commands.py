@@ -7,7 +7,8 @@ import threading
 from cluster import Cluster, Node
 from lib import SERVER, TD, check, has, peer_tool, run, same, test, tool, until
 from logins import Laptop, login_token
-from roles import role_caller, set_role
+from roles import RoleCaller, role_caller, set_role
+from t_released import check_digests
 
 ID = "spiffe://" + TD
 HOST = ID + "/hosts/a"
@@ -68,6 +69,9 @@ def commands(w):
     same("an update", (change["result"], change["added"]["permissions"], change["added"]["paths"],
                        change["removed"]["members"]), ("updated", ["entries:read", "mint"], [], [ID + "/ci"]))
     has("an exact path", warnings(s, "role", "set", "c", "-allow", "mint", "-path", "/c"), "covers one SPIFFE ID")
+    has("an exact agent", warnings(s, "role", "set", "c", "-allow", "agents:read", "-agent", "/spire/agent/x"),
+        "-agent /spire/agent/x covers one SPIFFE ID")
+    has("another verb", refusal(s, "role", "create"), "Did you mean `trefoil role set`")
     set_role(s, "b", "-allow", "read", "-member", ID + "/ci", "-note", "for the dashboard")
     same("one role on each page", names(s), ["a", "b", "c"])
     same("a member's roles", names(s, "-member", ID + "/ci"), ["b"])
@@ -76,6 +80,7 @@ def commands(w):
          ["a", "entries:read,mint", "/a/", "0", "0"])
     has("a deletion", s.cli("role", "delete", "b"), "Deleted the role 'b'", "- Member ")
     has("the audit log", s.log(), "method=RoleSet", "permissions=\"entries:read,mint\"", "method=RoleDelete")
+    check("level=error msg=\"There is no role" not in s.log(), "the creation of a role logs an error")
     has("the history", s.cli("history"), "for the dashboard")
     s.kill()
     same("the roles after a crash", names(s.start()), ["a", "c"])
@@ -239,13 +244,21 @@ def role_removal(w):
 
 @test("role-signer")
 def role_signer(w):
-    """No signer permission opens the changes of roles."""
+    """No signer permission opens the changes of roles, or widens a role."""
     c = Cluster(w, 2, cluster='signer_permissions = ["entries", "agents", "federation", "authorities"]')
     signer = c.add("-join", c.nodes[0].token("-signer"))
     set_role(c.nodes[0], "a", "-allow", "read")
     for command in (("set", "a", "-allow", "cluster:read"), ("delete", "a")):
         has("role " + command[0], refusal(signer, "role", *command), "is a signer", "to a voter")
     same("the role", shown(signer)[0]["permissions"], ["read"])
+    ci = role_caller(w, c.nodes[0], "team", *WRITER).at(signer)
+    c.nodes[0].cli(*entry("/b/web"), "-entryID", "theirs")
+    ci.cli(*entry("/a/web"))
+    has("an entry out of scope", "".join(ci.cli(*entry("/b/db"), code=None)[1:]), "outside its paths")
+    has("another team's entry", ci.error("entry", "delete", "-entryID", "theirs"), "entry not found")
+    has("the count", ci.cli("entry", "count"), "1 registration entry")
+    c.nodes[0].cli("role", "delete", "team")
+    has("a deleted role", ci.error("entry", "count"), "give it a role")
 
 
 def snapshot_format(path):
@@ -280,6 +293,8 @@ def role_snapshots(w):
     node.kill()
     tool(SERVER, "cluster", "recover", "-dataDir", node.data, "-yes")
     same("the roles after a recovery", names(node.start()), ["a"])
+    ci.cli(*entry("/a/recovered"))
+    has("the scope after a recovery", "".join(ci.cli(*entry("/b/db"), code=None)[1:]), "outside its paths")
     node.stop()
     report = tool(SERVER, "export", "spire", "-config", node.conf, "-to", w.dir + "/spire.db", "-without-keys")
     has("export spire", report, "1 role; SPIRE has no roles", "the history of changes")
@@ -289,6 +304,9 @@ def role_snapshots(w):
         "Roles            : 2")
     same("the restored roles", shown(rebuilt.start()), saved)
     same("the restored members", names(rebuilt, "-member", ci.id), ["a"])
+    ci = RoleCaller(w, rebuilt, "a", folder="rebuilt-a")
+    ci.cli(*entry("/a/rebuilt"))
+    has("the restored scope", "".join(ci.cli(*entry("/b/db"), code=None)[1:]), "outside its paths")
 
 
 @test("role-older-member", needs="0.2.0", limit=180)
@@ -320,3 +338,12 @@ def older_member(w):
     new.stop()
     new.argv[0] = old
     check("/restored" in new.start().cli("entry", "show"), "the downgraded member has lost an entry")
+    new.cli(*entry("/downgraded"))
+    check_digests(c.settle())
+
+    for node in c.nodes:
+        node.stop()
+        node.argv[0] = SERVER
+        node.start()
+    until("roles can be set", lambda: new.cli("role", "set", "b", "-allow", "read", code=None)[0] == 0, 20)
+    same("the roles after the upgrade", names(c.nodes[0]), ["b"])
