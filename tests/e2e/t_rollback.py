@@ -93,6 +93,7 @@ def outlasts_restart(w):
     until("the two followers are connected", lambda: "Peer is connected" in restored.log(mark), 30)
     leader.start()
     until("the follower has caught up", lambda: "has caught up after the rollback" in restored.log(mark), 30)
+    until("the follower listens", restored.listens, 30)
     check(paths <= set(entries(restored)), "entries are missing")
     restored.stop()
     mark = restored.mark()
