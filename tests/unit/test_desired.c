@@ -226,6 +226,13 @@ TEST(each_mistake_has_its_file_and_line)
 		  "a.yaml:10: the key \"kind\" is repeated; it first occurs in line 2 (is a --- missing?)" },
 		{ STATIC("a") "---\n[\n", "invalid YAML" },
 		{ STATIC("a") "\thint: a\n", "indent with spaces, not with tabs" },
+		{ STATIC("a") "  hint: {{ .Values.hint }}\n", "the file seems to be a template" },
+		{ "{'entries': [{{ .entries }}]}", "the file seems to be a template" },
+		{ STATIC("a") "<<<<<<< HEAD\n  hint: a\n=======\n", "an unresolved merge conflict" },
+		{ "{'entries': [\n<<<<<<< HEAD\n", "an unresolved merge conflict" },
+		{ "kind:\xc2\xa0"
+		  "ClusterStaticEntry\n",
+		  "U+00A0 is a non-breaking space" },
 		{ STATIC("a") "  hint: 12\n", "a.yaml:9: hint must be a string, but is a number; put it in quotes" },
 		{ STATIC("a") "  x509SVIDTTL: 3600\n", "a.yaml:9: x509SVIDTTL must be a duration" },
 		{ STATIC("a") "  x509SVIDTTL: 1d\n", "a.yaml:9: x509SVIDTTL must be a duration" },
@@ -399,7 +406,8 @@ TEST(aliases_cannot_multiply_the_work)
 
 TEST(a_file_that_is_cut_off_is_not_pruned_against)
 {
-	static const char json[] = LIST(ITEM("a") ",\n" ITEM("b")), yaml[] = STATIC("a") "  hint: abc\n";
+	static const char json[] = LIST(ITEM("a") ",\n" ITEM("b"));
+	static const char yaml[] = STATIC("a") "  hint: 'abc'\n  # a comment\n  admin: true\n";
 
 	begin();
 	input.prune = true;
@@ -409,14 +417,30 @@ TEST(a_file_that_is_cut_off_is_not_pruned_against)
 	}
 	unlink("in/a.json");
 	for (size_t len = 0; len < strlen(yaml); len++) {
-		if (len >= strlen(STATIC("a")) - 1 && len <= strlen(STATIC("a") "  "))
-			continue; /* this is a complete entry */
+		if (len >= strlen(STATIC("a")) && yaml[len - 1] == '\n')
+			continue; /* this is a complete file */
 		put("in/a.yaml", arena_strndup(arena, yaml, len));
 		check_refused("in/a.yaml");
 	}
 	input.prune = false;
 	CHECK_STR(read_names(), "a ");
-	check_has(&got.warnings, "a.yaml:9: the last line has no line break");
+	check_has(&got.warnings, "a.yaml:11: the last line has no line break");
+}
+
+TEST(values_that_match_no_workload_draw_warnings)
+{
+	begin();
+	put("in/a.yaml", STATIC("a") "  hint: a - b\n");
+	CHECK_STR(read_names(), "a ");
+	CHECK_STR(joined(&got.warnings), "");
+	put("in/a.yaml", HEAD("ClusterStaticEntry", "a") "  spiffeID: spiffe://example.org/a\n"
+							 "  parentID: spiffe://example.org/node\n"
+							 "  selectors:\n  - k8s:ns:${NS}\n  - k8s:sa:<no value>\n"
+							 "  - unix:uid:1\n   - unix:gid:1\n");
+	CHECK_STR(read_names(), "a ");
+	check_has(&got.warnings, "a.yaml:9: selectors has the value \"k8s:ns:${NS}\"; variables and templates are not");
+	check_has(&got.warnings, "a.yaml:10: selectors has the value");
+	check_has(&got.warnings, "a.yaml:11: \"unix:uid:1 - unix:gid:1\" is one item of selectors");
 }
 
 TEST(a_folder_is_read_completely)

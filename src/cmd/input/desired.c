@@ -16,17 +16,42 @@
 #include <stdlib.h>
 #include <string.h>
 
+#define CONFLICT_MARKER "<<<<<<< "
+
 enum { SCRATCH_MAX = 1 << 20 };
 
 /* --- files --- */
 
+/* Appends a likely cause of an error in this line, which the parser's message does not name. */
+static void explain_line(struct reader *r, size_t line, struct buf *cause)
+{
+	const char *text = (const char *)r->text.data, *at = text;
+
+	for (; line > 1 && strchr(at, '\n') != NULL; line--)
+		at = strchr(at, '\n') + 1;
+	at = arena_strndup(r->scratch, at, strcspn(at, "\n"));
+	if (strncmp(text, CONFLICT_MARKER, strlen(CONFLICT_MARKER)) == 0 || strstr(text, "\n" CONFLICT_MARKER) != NULL)
+		buf_puts(cause, "the file has an unresolved merge conflict (<<<<<<<)");
+	else if (strstr(at, "{{") != NULL)
+		buf_puts(cause, "the file seems to be a template; render it first, as with `helm template`");
+	else if (r->is_yaml && at[strspn(at, " ")] == '\t')
+		buf_puts(cause, "indent with spaces, not with tabs");
+	else if (r->is_yaml)
+		text_explain_first(at, cause);
+}
+
 static void read_document(struct reader *r, const struct json *document)
 {
-	if (!reader_kube_document(r, document) && !reader_spire_document(r, document))
-		reader_mistake(
-			r, document,
-			"unknown format: expected {\"entries\": [...]}, {\"federationRelationships\": [...]}, or "
-			"a resource of the kind ClusterStaticEntry or ClusterFederatedTrustDomain");
+	OWN_BUF cause = { 0 };
+
+	if (reader_kube_document(r, document) || reader_spire_document(r, document))
+		return;
+	if (r->out->mistakes.n < DESIRED_MESSAGES_MAX) /* each explanation scans the file */
+		explain_line(r, reader_place(r, document).line, &cause);
+	reader_mistake(r, document,
+		       "unknown format: expected {\"entries\": [...]}, {\"federationRelationships\": [...]}, or a "
+		       "resource of the kind ClusterStaticEntry or ClusterFederatedTrustDomain%s%s",
+		       cause.len > 0 ? "; " : "", buf_text(&cause));
 }
 
 static void renew_scratch(struct reader *r)
@@ -53,7 +78,7 @@ static void read_json(struct reader *r)
 	size_t offset = 0, line;
 	const struct json_items items = { "entries", &r->scratch, read_json_entry, r, &offset };
 	const struct json *document;
-	OWN_BUF cause = { 0 };
+	OWN_BUF cause = { 0 }, origin = { 0 };
 	struct err err;
 
 	if (json_walk(&source, &items, arena, &document, &err) == CODE_OK) {
@@ -61,8 +86,9 @@ static void read_json(struct reader *r)
 		return;
 	}
 	line = json_file_explain(r->text, offset, &err, &cause);
+	explain_line(r, line, &origin);
 	reader_note(r, &r->out->mistakes, (struct desired_place){ r->file, line }, "invalid JSON: %s%s%s", err.text,
-		    cause.len > 0 ? "; " : "", buf_text(&cause));
+		    origin.len + cause.len > 0 ? "; " : "", buf_text(origin.len > 0 ? &origin : &cause));
 }
 
 static void read_yaml_document(void *ctx, const struct json *document)
@@ -72,33 +98,20 @@ static void read_yaml_document(void *ctx, const struct json *document)
 	renew_scratch(ctx);
 }
 
-/* YAML has no closing bracket, so a value that is cut off is still valid. The only sign is a missing line break. */
+/* YAML has no closing bracket, so a file that is cut off is often still valid. The only sign is a missing line break,
+ * even if the last line is a comment or has a complete value: more lines may have followed. */
 static void check_yaml_end(struct reader *r)
 {
 	const char *text = (const char *)r->text.data, *end = text + r->text.len;
 	const char *line_break = memrchr(text, '\n', r->text.len), *last = line_break != NULL ? line_break + 1 : text;
 	struct desired_place place = { r->file, 1 };
 
-	last += strspn(last, " \t");
-	if (last == end || last[0] == '#' || strchr("\"']}", end[-1]) != NULL || strcmp(last, "...") == 0)
+	if (last == end)
 		return;
 	for (const char *at = text; at < end; at++)
 		place.line += *at == '\n';
 	reader_note(r, r->input->prune ? &r->out->mistakes : &r->out->warnings, place,
 		    "the last line has no line break, so the file may be cut off; if it is complete, add a line break");
-}
-
-/* Appends the cause of a syntax error if an editor does not show it. */
-static void explain_yaml_line(struct reader *r, size_t line, struct buf *cause)
-{
-	const char *at = (const char *)r->text.data;
-
-	for (; line > 1 && strchr(at, '\n') != NULL; line--)
-		at = strchr(at, '\n') + 1;
-	if (at[strspn(at, " ")] == '\t')
-		buf_puts(cause, "indent with spaces, not with tabs");
-	else
-		text_explain_first(arena_strndup(r->scratch, at, strcspn(at, "\n")), cause);
 }
 
 static void read_yaml(struct reader *r)
@@ -112,7 +125,7 @@ static void read_yaml(struct reader *r)
 		check_yaml_end(r);
 		return;
 	}
-	explain_yaml_line(r, place.line, &cause);
+	explain_line(r, place.line, &cause);
 	reader_note(r, &r->out->mistakes, place, "invalid YAML: %s%s%s", err.text, cause.len > 0 ? "; " : "",
 		    buf_text(&cause));
 }

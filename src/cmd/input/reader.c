@@ -108,6 +108,22 @@ static bool is_utf8(struct reader *r, const struct json *value)
 	return r->is_utf8 || strstr(value->text, "\xef\xbf\xbd") == NULL;
 }
 
+/* These values are valid, but their entry would match no workload. */
+static void warn_about_string(struct reader *r, const struct json *value, const char *key)
+{
+	static const char *const placeholders[] = { "${", "{{", "<no value>" };
+
+	for (size_t i = 0; i < sizeof placeholders / sizeof placeholders[0]; i++)
+		if (strstr(value->text, placeholders[i]) != NULL) {
+			reader_warn(r, value, "%s has the value %s; variables and templates are not expanded", key,
+				    go_quoted(r->scratch, value->text));
+			return;
+		}
+	if (r->is_yaml && value->name == NULL && strstr(value->text, " - ") != NULL)
+		reader_warn(r, value, "%s is one item of %s; if you meant several, indent them equally",
+			    go_quoted(r->scratch, value->text), key);
+}
+
 static void read_string(struct reader *r, const struct json *value, const char *prefix, const char *key,
 			const char **out)
 {
@@ -120,6 +136,8 @@ static void read_string(struct reader *r, const struct json *value, const char *
 		reader_mistake(r, value, "%s is not valid UTF-8; save the file as UTF-8", key);
 	else
 		*out = value->text;
+	if (*out == value->text)
+		warn_about_string(r, value, key);
 }
 
 /* The JSON output of the commands has 64-bit numbers in quotes. */
