@@ -196,6 +196,24 @@ def federation(w):
         "127.0.0.1:1")
 
 
+@test("apply-cannot-print")
+def cannot_print(w):
+    """Exit code 1 alone would suggest that nothing was written."""
+    s = w.server().start()
+    path = entries_file(w, "a.json", many(2))
+
+    def fails(redirection, *args):
+        status, _, err = run(["sh", "-c", 'exec "$@" ' + redirection, "sh", SERVER, *args, "-socketPath", s.sock])
+        same("the exit status", status, 1)
+        return err
+    for redirection in ">/dev/full", ">&-":
+        has("apply", fails(redirection, "apply", "-f", path, "-set", "a"), "cannot print", "nothing was changed")
+    same("the entries", stored(s), {})
+    has("apply", fails(">/dev/full", "apply", "-f", path, "-set", "a", "-output", "json"), "the whole plan was written")
+    has("undo", fails(">/dev/full", "history", "undo", "1"), "cannot print", "nothing was changed")
+    same("the entries", sorted(stored(s)), ids("a", many(2)))
+
+
 @test("apply-asks")
 def asks(w):
     """On a terminal, apply shows the plan and asks. A plan that is outdated by then changes nothing."""

@@ -252,7 +252,7 @@ static enum code run_diff(struct cli *cli, const void *options, struct err *err)
 
 static enum code confirm(const struct job *job, struct err *err)
 {
-	TRY(plan_confirm(&job->plan, job->o->yes, err));
+	TRY(plan_confirm(job->cli, &job->plan, job->o->yes, err));
 	if (clock_boot_ms() - job->planned_ms >= fault_number("plan.max_age_ms", PLAN_AGE_MAX_MS))
 		return err_set(err, CODE_ABORTED,
 			       "the plan is older than %d minutes; nothing was changed. Run the command again",
@@ -298,8 +298,6 @@ static enum code run_apply(struct cli *cli, const void *options, struct err *err
 	TRY(make_plan(&job, err));
 	if (!cli_json(cli))
 		plan_print(stdout, &job.plan);
-	if (plan_asks(&job.plan, job.o->yes) && (cli_json(cli) || terminal_width(stdout) == 0))
-		plan_print(stderr, &job.plan); /* nobody should confirm a plan that went elsewhere */
 	rc = refuse(&job, err);
 	if (rc == CODE_OK)
 		rc = write_plan(&job, err);
@@ -307,7 +305,7 @@ static enum code run_apply(struct cli *cli, const void *options, struct err *err
 		print_json_plan(&job, rc, err);
 	else if (rc == CODE_OK)
 		plan_print_result(stdout, &job.plan);
-	return rc;
+	return rc == CODE_OK ? plan_flush_result(&job.plan, err) : rc;
 }
 
 #define PLAN_FLAGS                                                                                                     \

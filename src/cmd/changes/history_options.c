@@ -3,7 +3,10 @@
 
 #include "base/gotext.h"
 #include "base/id.h"
+#include "cli/terminal.h"
 #include "cmd/history_client.h"
+
+#include <string.h>
 
 enum code history_selection_filter(const struct history_selection *selection, struct arena *arena,
 				   Pb__HistoryFilter *out, struct err *err)
@@ -20,6 +23,15 @@ enum code history_selection_filter(const struct history_selection *selection, st
 	out->spiffe_id = selection->spiffe_id;
 	out->name = selection->entry_id;
 	return CODE_OK;
+}
+
+void history_explain_path(const Pb__HistoryFilter *filter)
+{
+	size_t len = strlen(filter->path);
+
+	if (len > 0 && filter->path[len - 1] != '/')
+		terminal_say("Note: -path %s matches only that exact path. For the paths below it, add a final slash",
+			     printable(filter->path));
 }
 
 enum code history_change_argument(const struct cli *cli, uint64_t *out, struct err *err)

@@ -24,6 +24,9 @@ struct history_selection {
 enum code history_selection_filter(const struct history_selection *selection, struct arena *arena,
 				   Pb__HistoryFilter *out, struct err *err);
 
+/* For an empty result: says so if the filter's path lacks the final slash that includes the paths below. */
+void history_explain_path(const Pb__HistoryFilter *filter);
+
 /* The command's only word, which must be the number of a change. */
 enum code history_change_argument(const struct cli *cli, uint64_t *out, struct err *err);
 

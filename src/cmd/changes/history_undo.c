@@ -233,7 +233,7 @@ static enum code execute(struct cli *cli, const struct options *o, struct plan *
 			     printable(status->reason));
 	if (o->dry_run)
 		return CODE_OK;
-	TRY(plan_confirm(plan, o->yes, err));
+	TRY(plan_confirm(cli, plan, o->yes, err));
 	return plan_write(cli, plan, err);
 }
 
@@ -266,8 +266,10 @@ static enum code run(struct cli *cli, const void *options, struct err *err)
 		TRY(history_change_argument(cli, &filter.change, err));
 	set_default_note(cli, o, filter.change);
 	TRY(BUSY(CLI_WAITING, fetch(cli, o, &filter, &change, &records, err)));
-	if (records->n_records == 0)
+	if (records->n_records == 0) {
+		history_explain_path(&filter);
 		return err_set(err, CODE_NOT_FOUND, "no change matches; `" NAME " history` lists the changes");
+	}
 	TRY(BUSY("Checking the plan", undo_plan(cli, records, &plan, err)));
 	if (o->skip_conflicts)
 		TRY(plan_skip_problems(cli, &plan, err));
@@ -276,11 +278,12 @@ static enum code run(struct cli *cli, const void *options, struct err *err)
 		plan_print(stdout, &plan);
 	}
 	rc = execute(cli, o, &plan, report_irreversible(records, &members, cli->arena), records->status, err);
+	json_write(&members, J_IF(rc != CODE_OK, J_STR("error", err->text)));
 	if (cli_json(cli))
 		plan_print_json(stdout, &plan, &members);
 	else if (rc == CODE_OK)
 		print_result(&plan);
-	return rc;
+	return rc == CODE_OK ? plan_flush_result(&plan, err) : rc;
 }
 
 static const struct flag flags[] = {

@@ -13,9 +13,10 @@
  *   TRY(plan_check(cli, &plan, err));
  *   plan_print(stdout, &plan);
  *   TRY(plan_refuse_problems(&plan, err));
- *   TRY(plan_confirm(&plan, yes, err));
+ *   TRY(plan_confirm(cli, &plan, yes, err));
  *   TRY(plan_write(cli, &plan, err));
  *   plan_print_result(stdout, &plan);
+ *   return plan_flush_result(&plan, err);
  *
  * plan.c builds a plan, plan_print.c prints it, and plan_write.c talks to the server. */
 
@@ -87,10 +88,11 @@ void plan_print_json(FILE *out, const struct plan *plan, struct buf *members);
 
 /* Lists the steps with a problem on standard error. FAILED_PRECONDITION if there is one. */
 enum code plan_refuse_problems(const struct plan *plan, struct err *err);
-/* Whether plan_confirm asks: standard input is a terminal, `yes` is false, and a step is pending. */
-bool plan_asks(const struct plan *plan, bool yes);
-/* If so, prints the summary on standard error and asks for a "yes". CANCELLED for any other answer. */
-enum code plan_confirm(const struct plan *plan, bool yes, struct err *err);
+/* Fails if the plan could not be printed. Then asks for a "yes" on standard error, if standard input is a terminal and
+ * `yes` is false. CANCELLED for any other answer. */
+enum code plan_confirm(const struct cli *cli, const struct plan *plan, bool yes, struct err *err);
+/* After the result of a successful plan_write: if it could not be printed, the error says that the plan was written. */
+enum code plan_flush_result(const struct plan *plan, struct err *err);
 
 /* --- the server --- */
 

@@ -8,6 +8,7 @@
 #include "store/codec.h"
 #include "store/object.h"
 
+#include <errno.h>
 #include <inttypes.h>
 #include <string.h>
 #include <unistd.h>
@@ -163,22 +164,38 @@ void plan_print_skipped(const struct plan *plan)
 	list_problems(plan, STEP_SKIPPED, "Skipped: ");
 }
 
-bool plan_asks(const struct plan *plan, bool yes)
+static bool asks(const struct plan *plan, bool yes)
 {
 	return !yes && isatty(STDIN_FILENO) && plan_count(plan, STEP_PENDING) > 0;
 }
 
-enum code plan_confirm(const struct plan *plan, bool yes, struct err *err)
+static bool flush_output(void)
+{
+	return fflush(stdout) == 0 && !ferror(stdout);
+}
+
+enum code plan_confirm(const struct cli *cli, const struct plan *plan, bool yes, struct err *err)
 {
 	const char *parts = "";
 
-	fflush(stdout); /* a log must have the plan even if the command is killed while it writes */
-	if (!plan_asks(plan, yes))
+	if (!flush_output()) /* a log must have the plan even if the command is killed while it writes */
+		return err_set(err, CODE_INTERNAL, "cannot print the plan: %s; nothing was changed", strerror(errno));
+	if (!asks(plan, yes))
 		return CODE_OK;
+	if (cli_json(cli) || terminal_width(stdout) == 0)
+		plan_print(stderr, plan); /* nobody should confirm a plan that went elsewhere */
 	if (plan->parts > 1)
 		parts = arena_printf(plan->arena, " It is written in %zu parts, and only each part is atomic.",
 				     plan->parts);
 	return terminal_confirm(stderr, arena_printf(plan->arena, "Plan: %s.%s", plan_summary(plan), parts), err);
+}
+
+enum code plan_flush_result(const struct plan *plan, struct err *err)
+{
+	if (plan_count(plan, STEP_WRITTEN) == 0 || flush_output())
+		return CODE_OK;
+	return err_set(err, CODE_INTERNAL, "the whole plan was written, but the result cannot be printed: %s",
+		       strerror(errno));
 }
 
 /* --- JSON --- */
