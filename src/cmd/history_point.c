@@ -4,8 +4,10 @@
 #include "base/clock.h"
 #include "base/gotext.h"
 #include "base/gotime.h"
+#include "cli/terminal.h"
 #include "cmd/history_client.h"
 
+#include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
 #include <time.h>
@@ -13,6 +15,7 @@
 #define DIGITS "0123456789"
 
 enum { DAY_MS = 24 * 3600 * 1000, DATE_LEN = sizeof "2026-12-25" - 1 };
+enum { CLOCK_TOLERANCE_MS = 60 * 1000 }; /* a timestamp may be this far ahead of the cluster's time (V13) */
 
 /* --- parsing --- */
 
@@ -125,6 +128,27 @@ enum code history_point_resolve(struct cli *cli, const struct history_point *poi
 	return CODE_OK;
 }
 
+static bool is_in_future(int64_t time_ms, const Pb__HistoryStatus *status)
+{
+	return time_ms - status->now_ms > CLOCK_TOLERANCE_MS;
+}
+
+/* Such a change matches every period that reaches to the present, however long ago it was made. */
+static void warn_about_future_changes(const Pb__HistoryRecords *records, struct arena *arena)
+{
+	for (size_t i = records->n_changes; i-- > 0;) {
+		const Pb__HistoryChange *change = records->changes[i];
+
+		if (!is_in_future(change->time_ms, records->status))
+			continue;
+		terminal_say("Warning: change %" PRIu64
+			     " is dated %s, because the cluster's clock was ahead. It counts as "
+			     "recent, but may be older. To be exact, pass the number of a change instead of a time",
+			     change->number, history_time_local(change->time_ms, arena));
+		return;
+	}
+}
+
 enum code history_check_complete(const Pb__HistoryStatus *status, struct history_position position, struct arena *arena,
 				 struct err *err)
 {
@@ -134,6 +158,12 @@ enum code history_check_complete(const Pb__HistoryStatus *status, struct history
 	if (position.time_ms != 0 ? position.time_ms >= status->complete_from_ms
 				  : position.anchor >= status->complete_from_record)
 		return CODE_OK;
+	if (position.time_ms != 0 && is_in_future(status->complete_from_ms, status))
+		return err_set(
+			err, CODE_FAILED_PRECONDITION,
+			"the history counts as complete only from %s, because the cluster's clock was ahead; pass "
+			"the number of a change instead of a time",
+			history_time_exact(status->complete_from_ms, arena));
 	return err_set(err, CODE_FAILED_PRECONDITION,
 		       "the history does not have all changes since that time; the earliest complete time is %s",
 		       history_time_exact(status->complete_from_ms, arena));
@@ -150,6 +180,8 @@ enum code history_fetch_since(struct cli *cli, struct history_position position,
 	request.filter = &since;
 	request.after = position.record;
 	TRY(history_fetch_records(cli, &request, out, err));
+	if (position.time_ms != 0)
+		warn_about_future_changes(*out, cli->arena);
 	return history_check_complete((*out)->status, position, cli->arena, err);
 }
 

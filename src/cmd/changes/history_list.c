@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* `history`: lists the changes, or follows them. Advice goes to standard error, so that pipes get only the table. */
+#include "base/clock.h"
 #include "base/gotext.h"
 #include "cli/client.h"
 #include "cli/interrupt.h"
@@ -16,6 +17,7 @@
 #define HEADERS "CHANGE", "TIME", "BY", "WHAT", "NOTE"
 
 enum { COLUMNS = 5, DEFAULT_LIMIT = 30, POLL_MS = 500 };
+enum { POLL_GAP_MS = 2000 };    /* after a longer pause, the cluster may have been rebuilt */
 enum { FOLLOW_CALL_MS = 5000 }; /* replaces the default -timeout, so that a hung server does not delay the output */
 
 struct options {
@@ -104,7 +106,8 @@ struct follower {
 	Pb__HistoryFilter filter;
 	uint64_t first_record;             /* of -since, or 0 */
 	uint64_t last_record, last_change; /* that a poll has covered */
-	int64_t polled_at_ms;
+	uint64_t verified_record;          /* up to here, the server has no record that find_reused has not seen */
+	int64_t newest_ms;                 /* no printed change is newer */
 	int widths[COLUMNS - 1]; /* cli/table.h needs all rows in advance */
 	bool recording;
 };
@@ -157,10 +160,12 @@ static enum code advance(struct cli *cli, struct follower *f, const Pb__HistoryC
 		print_line(cli, f, list->changes[i], list->changes[i]->number <= printed, arena);
 		if (list->changes[i]->number > f->last_change)
 			f->last_change = list->changes[i]->number;
+		if (list->changes[i]->time_ms > f->newest_ms)
+			f->newest_ms = list->changes[i]->time_ms;
 	}
 	if (list->status->last_record > f->last_record) /* after a failover, the node may be behind */
 		f->last_record = list->status->last_record;
-	f->polled_at_ms = list->status->now_ms;
+	f->verified_record = list->status->last_record;
 	if (f->recording)
 		warn_unless_recording(list->status);
 	f->recording = list->status->recording;
@@ -186,19 +191,46 @@ static enum code add_earlier_records(struct cli *cli, const struct follower *f, 
 	return CODE_OK;
 }
 
-static enum code fetch_new_changes(struct cli *cli, struct follower *f, Pb__HistoryChanges **out, struct err *err)
+/* A cluster that was rebuilt from a backup, or recovered from a node that was behind, uses numbers again. Such a
+ * change lies before the cursor, but is newer than all printed changes. *out is the oldest one, or NULL. */
+static enum code find_reused(struct cli *cli, const struct follower *f, const Pb__HistoryChange **out, struct err *err)
 {
 	Pb__HistoryChangesRequest request = PB__HISTORY_CHANGES_REQUEST__INIT;
-	const Pb__HistoryStatus *status;
+	Pb__HistoryFilter filter = f->filter;
+	Pb__HistoryChanges *newer;
+
+	filter.since_ms = f->newest_ms + 1;
+	request.filter = &filter;
+	request.after_record = f->verified_record;
+	TRY(history_fetch_changes(cli, &request, &newer, err));
+	for (size_t i = 0; i < newer->n_changes; i++)
+		if (newer->changes[i]->time_ms > f->newest_ms && newer->changes[i]->first_record <= f->last_record)
+			*out = newer->changes[i];
+	return CODE_OK;
+}
+
+/* `polled_ms` is the time of the previous poll, or 0 if that poll failed. */
+static enum code fetch_new_changes(struct cli *cli, struct follower *f, int64_t polled_ms, Pb__HistoryChanges **out,
+				   struct err *err)
+{
+	Pb__HistoryChangesRequest request = PB__HISTORY_CHANGES_REQUEST__INIT;
+	const Pb__HistoryChange *reused = NULL;
 
 	request.filter = &f->filter;
 	request.after_record = f->last_record;
 	TRY(history_fetch_changes(cli, &request, out, err));
-	status = (*out)->status;
-	if (status->last_record < f->last_record && status->complete_from_ms > f->polled_at_ms) {
-		terminal_say("Note: the cluster was rebuilt, and its history starts again");
-		f->first_record = f->last_record = f->last_change = 0;
-		return fetch_new_changes(cli, f, out, err);
+	if (clock_boot_ms() - polled_ms > POLL_GAP_MS || (*out)->status->last_record < f->verified_record)
+		f->verified_record = 0;
+	if (f->verified_record < f->last_record)
+		TRY(find_reused(cli, f, &reused, err));
+	if (reused != NULL) {
+		terminal_say("Note: the cluster was rebuilt or recovered, so the numbers from %" PRIu64
+			     " on are used again",
+			     reused->number);
+		f->first_record = 0;
+		f->last_change = reused->number - 1;
+		request.after_record = f->last_record = reused->first_record - 1;
+		TRY(history_fetch_changes(cli, &request, out, err));
 	}
 	for (size_t i = 0; i < (*out)->n_changes; i++)
 		if ((*out)->changes[i]->number <= f->last_change)
@@ -209,7 +241,9 @@ static enum code fetch_new_changes(struct cli *cli, struct follower *f, Pb__Hist
 static enum code follow(struct cli *cli, const Pb__HistoryChangesRequest *request, const Pb__HistoryChanges *first,
 			struct err *err)
 {
-	struct follower f = { *request->filter, request->after_record, .widths = { 0, 0, 12, 24 }, .recording = true };
+	struct follower f = { *request->filter, request->after_record, .newest_ms = first->status->now_ms,
+			      .widths = { 0, 0, 12, 24 }, .recording = true };
+	int64_t polled_ms = clock_boot_ms();
 	struct reach *reach;
 	bool is_failing = false;
 
@@ -226,7 +260,8 @@ static enum code follow(struct cli *cli, const Pb__HistoryChangesRequest *reques
 
 		interrupt_sleep(POLL_MS);
 		cli->replies = arena;
-		rc = fetch_new_changes(cli, &f, &changes, err);
+		rc = fetch_new_changes(cli, &f, is_failing ? 0 : polled_ms, &changes, err);
+		polled_ms = clock_boot_ms();
 		cli->replies = NULL;
 		if (rc == CODE_PERMISSION_DENIED || rc == CODE_UNAUTHENTICATED)
 			return rc;
@@ -256,7 +291,8 @@ static enum code run(struct cli *cli, const void *options, struct err *err)
 
 	if (cli->rest.argc > 0)
 		return err_set(err, CODE_INVALID_ARGUMENT,
-			       "unexpected argument %s; the subcommands are show, diff and undo",
+			       "unexpected argument %s; the subcommands are show, diff and undo, and come before the "
+			       "flags, as in `" NAME " history show CHANGE [flags]`",
 			       go_quoted(cli->arena, cli->rest.argv[0]));
 	if (o->limit < 0 || o->limit >= UINT32_MAX)
 		return err_set(err, CODE_INVALID_ARGUMENT, "-limit must be a number of changes, or 0 for all");
@@ -277,6 +313,8 @@ static enum code run(struct cli *cli, const void *options, struct err *err)
 	if (o->follow)
 		return follow(cli, &request, list, err);
 	print_list(cli, list, more);
+	if (list->n_changes == 0)
+		history_explain_path(&filter);
 	return CODE_OK;
 }
 
