@@ -13,6 +13,7 @@ from spire import filled
 from t_autopilot import autopilot, join, wait_roles
 from t_clocks import DAY, set_clock
 from t_differs import refilled, spoil
+from t_takeover import knows_its_agents
 
 
 def follow(server, *flags):
@@ -32,9 +33,10 @@ def is_equal_on(nodes):
 
 @test("history-after-import", limit=240, agent=True, cli=True)
 def after_import(w):
-    """The import is no change, but what it brought can be deleted and restored."""
+    """The import is no change, but what it brought can be deleted and restored. A set survives `export spire`."""
     s = filled(w)
     s.move()
+    knows_its_agents(s)
     same("the changes", changes(s), [])
     fails(s, ["entry", "show", "-at", "1h"], "the earliest complete time is")
     before = without_revisions(entries(s))
@@ -46,6 +48,9 @@ def after_import(w):
     s.cli("diff", "-f", exported, "-set", "a")
     undo(s, latest(s))
     same("the entries after an undone adoption", without_revisions(entries(s)), before)
+    undo(s, latest(s))
+    s.move_back()
+    s.cli("diff", "-f", exported, "-set", "a", "-prune")
 
 
 def with_clock(w, offset, top=""):

@@ -325,7 +325,7 @@ enum code plan_stopped(struct cli *cli, const struct plan *plan, size_t unknown,
 {
 	size_t written = plan_count(plan, STEP_WRITTEN);
 	size_t all = written + plan_count(plan, STEP_PENDING) + plan_count(plan, STEP_PROBLEM);
-	const char *reason = arena_strdup(plan->arena, err->text);
+	const char *reason = arena_strdup(plan->arena, cli_reason(err));
 
 	if (unknown > 0) {
 		cli->exit_code = EXIT_UNKNOWN_OUTCOME;
@@ -335,10 +335,10 @@ enum code plan_stopped(struct cli *cli, const struct plan *plan, size_t unknown,
 			"same command again to write what is missing",
 			reason, written, all, unknown);
 	}
-	if (written == 0 && rc == CODE_FAILED_PRECONDITION) /* the server says that nothing was changed */
-		return rc;
-	if (written == 0)
+	if (written == 0 && (rc == CODE_ABORTED || rc == CODE_CANCELLED))
 		return err_set(err, rc, "%s; nothing was changed", reason);
+	if (written == 0) /* the server's text may already end in such a phrase */
+		return err_set(err, rc, "no step was written: %s", reason);
 	return err_set(err, rc, "%s\n%zu of %zu steps were written. Run the same command again to write the rest",
 		       reason, written, all);
 }
