@@ -239,7 +239,7 @@ def with_a_role(w):
     same("what the team sees", changes(team)[0]["what"], "deleted 2 entries")
     same("the team's earlier entries", sorted(entries(team, "-at", changes(team)[0]["time"])), ["admin", "own"])
     fails(team, ["history", "undo", hidden], "is not in the history")
-    fails(viewer, ["history", "undo", number], "role")
+    fails(viewer, ["history", "undo", number], "role", "ask an administrator")
     fails(team, ["history", "undo", number], "entry admin: ", "1 object has a conflict")
     same("after the refusals", entries(s), {})
     undo(team, number, "-skipConflicts")

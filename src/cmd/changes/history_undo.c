@@ -201,6 +201,21 @@ static void print_heading(const Pb__HistoryChange *change, const Pb__HistoryReco
 	printf("made by %s at %s:\n", printable(first->by), history_time_local(first->time_ms, arena));
 }
 
+static const char *remedy_for(const struct plan *plan)
+{
+	const char *remedy = "";
+
+	for (const struct plan_step *step = plan->steps; step < plan->steps + plan->n; step++) {
+		if (step->state != STEP_PROBLEM)
+			continue;
+		if (step->cause == PB__WRITE_PROBLEM__CAUSE__DENIED)
+			return ": ask an administrator, or use a role that may write these objects";
+		if (step->cause == PB__WRITE_PROBLEM__CAUSE__CHANGED)
+			remedy = ", for example by undoing the later change";
+	}
+	return remedy;
+}
+
 static enum code refuse_conflicts(const struct plan *plan, struct err *err)
 {
 	size_t n = plan_count(plan, STEP_PROBLEM), others = plan_count(plan, STEP_PENDING);
@@ -210,7 +225,7 @@ static enum code refuse_conflicts(const struct plan *plan, struct err *err)
 	return err_set(err, CODE_FAILED_PRECONDITION, "%zu %s; nothing was changed. Resolve %s first%s", n,
 		       cli_plural(n, "object has a conflict", "objects have conflicts"),
 		       cli_plural(n, "the conflict", "the conflicts"),
-		       others == 0 ? ", for example by undoing the later change"
+		       others == 0 ? remedy_for(plan)
 				   : arena_printf(plan->arena, ", or pass -skipConflicts to undo the other %zu %s",
 						  others, cli_plural(others, "object", "objects")));
 }
