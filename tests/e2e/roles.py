@@ -11,7 +11,8 @@ For a login with a role: set_role(node, "viewers", "-allow", "read"), and Laptop
 import copy
 import os
 
-from lib import TD
+from cluster import Node
+from lib import TD, until
 from logins import Laptop
 
 
@@ -29,6 +30,18 @@ class RoleCaller(Laptop):
         node.cli("x509", "mint", "-spiffeID", self.id, "-write", self.home)
         self.identity = (self.home + "/svid.pem", self.home + "/key.pem")
         self.env.update(TREFOIL_SVID=self.home, TREFOIL_SERVERS="%s:%d" % (node.host, node.port))
+        if isinstance(node, Node):
+            self.trust_all_members(node)
+
+    def trust_all_members(self, node):
+        """Renews bundle.pem. A new member publishes its CA after it joins, and uses the CA a second later."""
+        members = len(node.status()["members"])
+
+        def complete_bundle():
+            bundle = node.cli("bundle", "show")
+            return bundle.count("BEGIN CERTIFICATE") >= members and bundle
+        with open(self.home + "/bundle.pem", "w", encoding="ascii") as file:
+            file.write(until("the bundle has a CA of each member", complete_bundle, 30))
 
     def at(self, *nodes):
         """The same caller, with other servers."""

@@ -101,6 +101,8 @@ def raft_snapshot(w):
         n1.call("Agent.CreateJoinToken", {"ttl": 600 + i})
     late = c.join()
     late.wait_log(TAKEN, 20)
+    for caller in (ci, gone):
+        caller.trust_all_members(n1)
     check_enforces(late, ci, "joined")
     late.call("Entry.CountEntries", who=bob)
 
