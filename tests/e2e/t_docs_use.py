@@ -20,7 +20,7 @@ def add(host, sample, block, path=CONF):
 
 
 def is_valid(host, sample, block):
-    host.type("cp deploy/server.conf /root/other.conf")
+    host.type("sed s,/var/lib/trefoil,/root/other, deploy/server.conf > /root/other.conf")
     add(host, sample, block, "/root/other.conf")
     host.type("trefoil validate -config /root/other.conf", "file is valid")
 
