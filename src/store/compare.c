@@ -87,8 +87,9 @@ static bool is_valid(const Pb__ObjectWrite *write, const char *own_td, struct ar
 		return false;
 	if (value->entry != NULL)
 		return is_valid_entry(write, arena);
-	return strcmp(value->bundle != NULL ? value->bundle->trust_domain : value->relationship->trust_domain,
-		      write->name) == 0;
+	if (value->bundle != NULL)
+		return strcmp(value->bundle->trust_domain, write->name) == 0;
+	return value->relationship != NULL && strcmp(value->relationship->trust_domain, write->name) == 0;
 }
 
 static enum code compare_content(struct comparison *c, struct compared_write *w, struct err *err)

@@ -57,14 +57,14 @@ struct route_metrics {
 	struct metric_site calls, rate_limits;
 };
 
-struct route {               /* one RPC: a row of the table in api/route.c */
-	const char *service; /* "spire.api.server.entry.v1.Entry" */
-	const char *method;  /* "GetEntry" */
-	unsigned who;        /* a set of enum who */
+struct route {                /* one RPC: a row of the table in api/route.c */
+	const char *service;  /* "spire.api.server.entry.v1.Entry" */
+	const char *method;   /* "GetEntry" */
+	unsigned who;         /* a set of enum who */
 	unsigned permissions; /* a role with any of these (enum permission) may call it; 0: no role may */
-	bool tcp;            /* reachable on the TCP listener */
-	bool read;           /* for an administrator, the read is linearizable */
-	bool audit;          /* a success has an audit record; a batch has one for each item instead */
+	bool tcp;             /* reachable on the TCP listener */
+	bool read;            /* for an administrator, the read is linearizable */
+	bool audit;           /* a success has an audit record; a batch has one for each item instead */
 	unary_handler *unary;
 	stream_handler *stream; /* both NULL: authorized callers get UNIMPLEMENTED */
 	const ProtobufCMessageDescriptor *request, *reply;

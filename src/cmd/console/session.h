@@ -33,11 +33,11 @@ struct session {
 	struct cli cli; /* for cli_call; the owner sets its arena */
 	struct servers *servers;
 	int64_t timeout_ms;
-	int64_t work_ms;          /* the sum of the calls' durations, without long waits */
-	const char *only_address; /* NULL: calls go to the chosen server */
+	int64_t work_ms;                    /* the sum of the calls' durations, without long waits */
+	const char *only_address;           /* NULL: calls go to the chosen server */
 	const char *declined[DECLINED_MAX]; /* methods whose calls fail immediately, or NULL */
-	const char *address;      /* of `client`; NULL: the socket */
-	struct arena *arena;      /* of `reach` */
+	const char *address;                /* of `client`; NULL: the socket */
+	struct arena *arena;                /* of `reach` */
 	struct reach *reach;
 	struct client *client;
 };
