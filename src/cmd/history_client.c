@@ -6,6 +6,7 @@
 
 #include <inttypes.h>
 #include <stdlib.h>
+#include <string.h>
 
 #define SERVICE "/" NAME ".cluster.v1.Cluster/"
 
@@ -204,6 +205,29 @@ const char *history_action_name(Pb__ObjectKind kind, Pb__HistoryAction action)
 	}
 }
 
+bool history_has_expired(const Pb__ObjectValue *value, const Pb__HistoryStatus *status)
+{
+	const Pb__Entry *entry = value != NULL ? value->entry : NULL;
+
+	return entry != NULL && entry->expires_at != 0 && entry->expires_at <= status->now_ms / 1000;
+}
+
+bool history_all_expired(const Pb__HistoryRecords *records)
+{
+	for (size_t i = 0; i < records->n_records; i++)
+		if (!history_has_expired(records->records[i]->before, records->status))
+			return false;
+	return records->n_records > 0;
+}
+
+/* Most entry IDs are UUIDs, so the path of the SPIFFE ID says more. */
+static const char *short_name(const Pb__HistoryChange *change)
+{
+	const char *authority = strstr(change->spiffe_id, "://");
+
+	return (authority != NULL ? strchr(authority + strlen("://"), '/') : NULL) ?: change->name;
+}
+
 const char *history_change_text(const Pb__HistoryChange *change, struct arena *arena)
 {
 	OWN_BUF text = { 0 };
@@ -214,7 +238,7 @@ const char *history_change_text(const Pb__HistoryChange *change, struct arena *a
 
 		buf_printf(&text, "%s%s ", i > 0 ? ", " : "", history_action_name(count->kind, count->action));
 		if (change->n_counts == 1 && count->count == 1 && change->name[0] != '\0')
-			buf_printf(&text, "%s %s", kind, change->name);
+			buf_printf(&text, "%s %s", kind, short_name(change));
 		else
 			buf_printf(&text, "%" PRIu64 " %s", count->count, kind);
 	}

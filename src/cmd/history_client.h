@@ -25,10 +25,14 @@ enum code history_fetch_whole_change(struct cli *cli, const Pb__HistoryFilter *f
 				     Pb__HistoryRecords **records, struct err *err);
 enum code history_fetch_status(struct cli *cli, const Pb__HistoryStatus **out, struct err *err);
 
-/* "deleted 412 entries, deleted 1 bundle", or "updated entry ID" for a single object. The text is not escaped. */
+/* "deleted 412 entries, deleted 1 bundle", or "updated entry /PATH" for one object. The text is not escaped. */
 const char *history_change_text(const Pb__HistoryChange *change, struct arena *arena);
 const char *history_kind_name(Pb__ObjectKind kind, size_t n);                   /* "entry" if n is 1, or "entries" */
 const char *history_action_name(Pb__ObjectKind kind, Pb__HistoryAction action); /* "deleted", "evicted" */
+
+/* An undo does not restore an entry that has expired. `value` may be NULL. */
+bool history_has_expired(const Pb__ObjectValue *value, const Pb__HistoryStatus *status);
+bool history_all_expired(const Pb__HistoryRecords *records); /* their earlier values */
 
 /* The history only lists the changes of other kinds. */
 static inline bool history_can_undo(Pb__ObjectKind kind)

@@ -63,6 +63,15 @@ enum code view_history_oldest(struct view *view, int64_t *stamp_ms, struct err *
 
 /* --- one record --- */
 
+const char *record_spiffe_id(const Pb__HistoryRecord *record, struct arena *arena)
+{
+	const Pb__ObjectValue *value = record->after != NULL ? record->after : record->before;
+
+	if (value == NULL || value->entry == NULL || value->entry->spiffe_id == NULL)
+		return NULL;
+	return spiffe_id_text(value->entry->spiffe_id, arena);
+}
+
 static bool may_continue(const struct history_scan *s)
 {
 	return !s->done && s->work < s->step_end;
@@ -132,8 +141,8 @@ static bool action_matches(const Pb__HistoryFilter *filter, const Pb__HistoryRec
 	return !filter->only_deletions || record->action == PB__HISTORY_ACTION__DELETED;
 }
 
-/* Fills `record`, whose pointers are valid until the query steps. Decodes the values only if the decision needs them.
- * The caller checks the filter's change and caller. */
+/* Fills `record`, whose pointers are valid until the query steps. Decodes the values only if the decision needs them,
+ * or for the first record of a listed change. The caller checks the filter's change and caller. */
 static enum code match_record(struct history_scan *s, const struct query *q, Pb__HistoryRecord *record, bool *matches,
 			      struct err *err)
 {
@@ -153,7 +162,7 @@ static enum code match_record(struct history_scan *s, const struct query *q, Pb_
 	TRY(snapshot_hide_token_in(s->db, column_text(q, RECORD_NAME), s->scratch, &record->name, err));
 	if (filter->name[0] != '\0' && strcmp(filter->name, record->name) != 0)
 		return CODE_OK;
-	if (by_subject || s->visibility.allows != NULL)
+	if (by_subject || s->visibility.allows != NULL || (s->current != NULL && s->current->first_record == 0))
 		TRY(read_values(s, q, s->scratch, record, err));
 	*matches = (s->visibility.allows == NULL || s->visibility.allows(s->visibility.ctx, record, s->scratch)) &&
 		   action_matches(filter, record) && (!by_subject || subject_matches(s, record));
@@ -201,6 +210,7 @@ static Pb__HistoryChange *keep_change(struct history_scan *s, const Pb__HistoryC
 	copy->by = arena_strdup(s->arena, change->by);
 	copy->note = arena_strdup(s->arena, change->note);
 	copy->name = arena_strdup(s->arena, change->name);
+	copy->spiffe_id = arena_strdup(s->arena, change->spiffe_id);
 	copy->counts = NULL;
 	for (size_t i = 0; i < change->n_counts; i++) {
 		copy->counts = arena_grow(s->arena, copy->counts, i, sizeof *copy->counts);
@@ -305,6 +315,7 @@ static void count_record(Pb__HistoryChange *change, const Pb__HistoryRecord *rec
 {
 	size_t i = 0;
 
+	change->spiffe_id = change->first_record == 0 ? record_spiffe_id(record, arena) ?: "" : "";
 	if (change->first_record == 0) {
 		change->first_record = record->number;
 		change->name = arena_strdup(arena, record->name);

@@ -15,6 +15,9 @@ enum code view_history_state(struct view *view, struct arena *arena, Pb__History
 /* The time of the oldest record; INT64_MAX if there is none. */
 enum code view_history_oldest(struct view *view, int64_t *stamp_ms, struct err *err);
 
+/* The SPIFFE ID of a record's entry after the write, or before its deletion. NULL: the record is not about an entry. */
+const char *record_spiffe_id(const Pb__HistoryRecord *record, struct arena *arena);
+
 /* Whether the caller may see a record. The record has its values, with unused join tokens hidden, but no after_digest.
  * It lives in `arena` for the current step. The function may remove a value and change the action, and the filter sees
  * the result. A change appears only with its visible records. */

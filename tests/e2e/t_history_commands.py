@@ -31,7 +31,7 @@ def lists_changes(w):
     rows = [re.split(r"  +", line) for line in table.splitlines()]
     same("the header", rows[0], ["CHANGE", "TIME", "BY", "WHAT", "NOTE"])
     same("the newest change", rows[1][3:], ["deleted 2 entries", "-"])
-    same("the oldest change", rows[-1][3:], ["created entry web", "ticket 7"])
+    same("the oldest change", rows[-1][3:], ["created entry /web", "ticket 7"])
     has("the advice", advice, "trefoil history undo CHANGE")
     by = changes(s)[1]["by"]
     for flags, want in ((["-limit", "2"], [deleted, updated]), (["-since", str(updated)], [deleted, updated]),
@@ -117,7 +117,9 @@ def missing_records(w):
     for args in (["entry", "show", "-at", own], ["history", "diff", "-from", own],
                  ["history", "diff", "-from", str(cut["change"])], ["history", "undo", "-since", own]):
         fails(s, args, "the earliest complete time is")
-    undo(s, "-since", own, "-caller", changes(s)[1]["by"])
+    status, _, err = s.cli("history", "undo", "-since", own, "-caller", changes(s)[1]["by"], code=None)
+    same("the undo of one caller, with " + err, status, 0)
+    has("its warning", err, "some records of this period were pruned")
     same("another caller's entry", without_revisions(entries(s, "-entryID", "web")), without_revisions(before))
 
     def restart(old, new):
@@ -143,7 +145,7 @@ def follow(w):
     create(c.nodes[0], "first")
     followers = [laptop.spawn("follow", "history", "-follow", "-path", "/e/"),
                  Process(w, "json", [SERVER, "history", "-follow", "-output", "json", "-socketPath", c.nodes[0].sock])]
-    followers[1].spawn().wait_log("created entry first", 20)
+    followers[1].spawn().wait_log("created entry /first", 20)
     followers[0].wait_log("CHANGE", 20)
     port = int(laptop.context()["addresses"][0].split(":")[1])
     survivor = next(node for node in c.nodes[1:] if node.port != port)
@@ -156,7 +158,7 @@ def follow(w):
         link.close()
     grow(0)
     for follower in followers:
-        follower.wait_log("created entry e0", 20)
+        follower.wait_log("created entry /e/0", 20)
     for node in {c.nodes[0], next(node for node in c.nodes if node.port == port)}:
         node.kill()
         if node is c.nodes[0]:

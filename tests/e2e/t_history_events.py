@@ -66,7 +66,7 @@ def clock_jumps(w):
     create(s, "a")
     until("pruning is skipped", lambda: any(
         "Skipped pruning" in line and "subsystem_name=history" in line for line in s.log().splitlines()), 20)
-    same("the changes", [change["what"] for change in changes(s)], ["created entry a"])
+    same("the changes", [change["what"] for change in changes(s)], ["created entry /a"])
     set_clock(w, "server", 0)
     has("a period", s.cli("history", "diff", "-from", "1ms", code=None)[2], "change 1 is dated", "clock was ahead")
     same("the undo", undo(s, "1")["written"], 1)
@@ -88,7 +88,7 @@ def follow_after_rebuild(w):
     create(s, "old")
     s.cli("snapshot", "save", path)
     follower = follow(s)
-    follower.wait_log("created entry old", 20)
+    follower.wait_log("created entry /old", 20)
     s.stop()
     follower.wait_log("trying again", 20)
     follower.freeze()
@@ -99,9 +99,9 @@ def follow_after_rebuild(w):
     create(s.start(), "first")
     create(s, "second")
     follower.child.send_signal(signal.SIGCONT)
-    follower.wait_log("created entry second", 20)
+    follower.wait_log("created entry /second", 20)
     same("the lines", followed(follower),
-         [(1, "created entry old"), (1, "created entry first"), (2, "created entry second")])
+         [(1, "created entry /old"), (1, "created entry /first"), (2, "created entry /second")])
     has("the note", follower.log(), "the numbers from 1 on are used again")
 
 

@@ -185,7 +185,8 @@ def leaves_out(w):
     create(s, "brief", "-entryExpiry", str(int(time.time()) + 1))
     until("the entry expires", lambda: not entries(s), 20)
     same("the expiry", [changes(s)[0][key] for key in ("by", "what", "note")],
-         ["the cluster", "deleted entry brief", "expired"])
+         ["the cluster", "deleted entry /brief", "expired"])
+    has("the advice", s.cli("history", "show", latest(s), code=None)[2], "does not restore an entry that has expired")
     fails(s, ["history", "undo", latest(s)], "Skipped: entry brief: it expired at", "none of this can be undone")
 
     create(s, "web")

@@ -108,7 +108,7 @@ struct follower {
 	uint64_t last_record, last_change; /* that a poll has covered */
 	uint64_t verified_record;          /* up to here, the server has no record that find_reused has not seen */
 	int64_t newest_ms;                 /* no printed change is newer */
-	int widths[COLUMNS - 1]; /* cli/table.h needs all rows in advance */
+	int widths[COLUMNS - 1];           /* cli/table.h needs all rows in advance */
 	bool recording;
 };
 

@@ -50,7 +50,8 @@ void history_change_json(struct buf *out, const Pb__HistoryChange *change, struc
 {
 	json_write(out, J_NUM("change", change->number), J_STR("time", history_time_exact(change->time_ms, arena)),
 		   J_STR("by", change->by), J_STR("what", history_change_text(change, arena)),
-		   J_STR("note", change->note), J_BOOL("incomplete", change->incomplete), J_BEGIN_ARRAY("counts"));
+		   J_STR("note", change->note), J_BOOL("incomplete", change->incomplete), J_OPT("name", change->name),
+		   J_OPT("spiffe_id", change->spiffe_id), J_BEGIN_ARRAY("counts"));
 	for (size_t i = 0; i < change->n_counts; i++) {
 		const Pb__HistoryCount *count = change->counts[i];
 

@@ -102,6 +102,8 @@ static void print_change(const Pb__HistoryChange *change, const Pb__HistoryRecor
 	print_steps(plan);
 	if (change->incomplete)
 		terminal_say("\nWarning: the oldest records of this change were pruned, so it cannot be undone");
+	else if (history_all_expired(records))
+		terminal_say("\nAn undo does not restore an entry that has expired. Create the entry again instead.");
 	else if (can_undo)
 		terminal_say("\nTo undo this change, run `" NAME " history undo %" PRIu64 "`.", change->number);
 }

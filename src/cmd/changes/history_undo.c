@@ -32,7 +32,8 @@ static enum code refuse_incomplete(uint64_t number, struct err *err)
 		       number, number);
 }
 
-/* Each caller's records are pruned oldest first. So a caller's later changes exist if one of its changes does. */
+/* A caller's commands are pruned oldest first, and so are its direct API calls. So if one of its changes exists, the
+ * later ones of the same sort do. */
 static enum code starts_with_own_change(struct cli *cli, const struct options *o, bool *out, struct err *err)
 {
 	const Pb__HistoryChange *change;
@@ -51,12 +52,16 @@ static enum code fetch_period(struct cli *cli, const struct options *o, const Pb
 	Pb__HistoryRecordsRequest request = PB__HISTORY_RECORDS_REQUEST__INIT;
 	struct history_position since;
 	const Pb__HistoryStatus *status;
+	struct err incomplete;
 	bool is_own;
 
 	TRY(history_fetch_status(cli, &status, err));
 	TRY(history_point_resolve(cli, &o->since, PERIOD_START, status, &since, err));
 	TRY(starts_with_own_change(cli, o, &is_own, err));
 	if (is_own) {
+		if (history_check_complete(status, since, cli->arena, &incomplete) != CODE_OK)
+			terminal_say("Warning: some records of this period were pruned. If this caller used both the "
+				     "CLI and the API, the plan may lack changes of one of them");
 		request.filter = (Pb__HistoryFilter *)filter;
 		request.after = since.record;
 		return history_fetch_records(cli, &request, out, err);

@@ -23,7 +23,7 @@ struct undo {
 	struct cli *cli;
 	struct plan *plan;
 	struct object_histories objects;
-	int64_t now_s;
+	const Pb__HistoryStatus *status;
 
 	const char **agents; /* the sorted paths of the join token agents; read for the first alias */
 	size_t n_agents;
@@ -102,7 +102,7 @@ static enum code add_step(struct undo *u, const struct object_history *object, s
 
 	if (step.after != NULL)
 		step.record = object->first->number;
-	if (entry != NULL && entry->expires_at != 0 && entry->expires_at <= u->now_s)
+	if (entry != NULL && history_has_expired(step.after, u->status))
 		step.problem =
 			arena_printf(arena, "it expired at %s",
 				     history_time_local(entry->expires_at > 0 ? entry->expires_at * 1000 : 0, arena));
@@ -200,7 +200,7 @@ static enum code explain_conflicts(struct undo *u, struct err *err)
 
 enum code undo_plan(struct cli *cli, const Pb__HistoryRecords *records, struct plan *plan, struct err *err)
 {
-	struct undo u = { cli, plan, history_by_object(records, plan->arena), records->status->now_ms / 1000 };
+	struct undo u = { cli, plan, history_by_object(records, plan->arena), records->status };
 
 	for (const struct object_history *object = u.objects.items; object < u.objects.items + u.objects.n; object++) {
 		if (!history_can_undo(object->kind))

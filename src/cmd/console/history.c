@@ -6,7 +6,7 @@
 #include "cmd/console/queries.h"
 #include "cmd/console/sources.h"
 #include "cmd/history_client.h"
-#include "store/codec.h"
+#include "store/view_history.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -51,22 +51,12 @@ static uint64_t count_records(const Pb__HistoryChange *change)
 	return n;
 }
 
-/* NULL: the record is not about an entry. */
-static const char *record_spiffe_id(const Pb__HistoryRecord *record, struct arena *arena)
-{
-	const Pb__ObjectValue *value = record->after != NULL ? record->after : record->before;
-
-	if (value == NULL || value->entry == NULL || value->entry->spiffe_id == NULL)
-		return NULL;
-	return spiffe_id_text(value->entry->spiffe_id, arena);
-}
-
-static void put_change(struct buf *out, const char *key, const Pb__HistoryChange *change, const char *spiffe_id)
+static void put_change(struct buf *out, const char *key, const Pb__HistoryChange *change)
 {
 	json_write(out, J_BEGIN_OBJECT(key), J_NUM("number", change->number), J_NUM("time_ms", change->time_ms),
 		   J_STR("by", change->by), J_STR("note", change->note), J_BOOL("incomplete", change->incomplete),
-		   J_BOOL("can_undo", can_undo(change)), J_OPT("name", change->name), J_OPT("spiffe_id", spiffe_id),
-		   J_BEGIN_ARRAY("counts"));
+		   J_BOOL("can_undo", can_undo(change)), J_OPT("name", change->name),
+		   J_OPT("spiffe_id", change->spiffe_id), J_BEGIN_ARRAY("counts"));
 	for (size_t i = 0; i < change->n_counts; i++) {
 		const Pb__HistoryCount *count = change->counts[i];
 
@@ -86,7 +76,7 @@ static void put_record(struct buf *out, const Pb__HistoryRecords *page, const Pb
 	json_write(out, J_BEGIN_OBJECT(NULL), J_STR("kind", history_kind_name(record->kind, 1)),
 		   J_STR("action", history_action_name(record->kind, record->action)), J_STR("name", record->name),
 		   J_NUM("time_ms", record->time_ms), J_OPT("spiffe_id", record_spiffe_id(record, arena)));
-	put_change(out, "change", history_change_of(page, record), NULL);
+	put_change(out, "change", history_change_of(page, record));
 	json_write(out, J_BEGIN_ARRAY("fields"));
 	for (size_t i = 0; i < n; i++)
 		json_write_object(out, J_STR("name", fields[i].name),
@@ -121,44 +111,6 @@ static void read_search(const char *query, Pb__HistoryFilter *filter, struct are
 		filter->spiffe_id = text;
 }
 
-static bool is_about_one_entry(const Pb__HistoryChange *change)
-{
-	return count_records(change) == 1 && change->counts[0]->kind == PB__OBJECT_KIND__ENTRY;
-}
-
-static const Pb__HistoryRecord *find_record(const Pb__HistoryRecords *records, uint64_t number)
-{
-	for (size_t i = 0; records != NULL && i < records->n_records; i++)
-		if (records->records[i]->number == number)
-			return records->records[i];
-	return NULL;
-}
-
-/* Most entry IDs are UUIDs, so the list shows the SPIFFE ID of a change's only entry. One call covers a run of small
- * changes. Its limit keeps the server from scanning past the newest of them. */
-static enum code find_spiffe_ids(struct cli *cli, Pb__HistoryFilter *filter, Pb__HistoryChange *const *changes,
-				 size_t n, const char **spiffe_ids, struct err *err)
-{
-	Pb__HistoryRecordsRequest request = PB__HISTORY_RECORDS_REQUEST__INIT;
-	Pb__HistoryRecords *records = NULL;
-
-	request.filter = filter;
-	for (size_t i = n; i-- > 0;) {
-		const Pb__HistoryRecord *record;
-
-		if (!is_about_one_entry(changes[i]))
-			continue;
-		if (find_record(records, changes[i]->first_record) == NULL) {
-			request.after = changes[i]->first_record - 1;
-			request.limit = (uint32_t)i + 1;
-			TRY(history_fetch_records(cli, &request, &records, err));
-		}
-		record = find_record(records, changes[i]->first_record);
-		spiffe_ids[i] = record != NULL ? record_spiffe_id(record, cli->arena) : NULL;
-	}
-	return CODE_OK;
-}
-
 enum code query_changes(const struct console *console __attribute__((unused)), struct cli *cli, const char *query,
 			struct buf *out, struct err *err)
 {
@@ -166,7 +118,6 @@ enum code query_changes(const struct console *console __attribute__((unused)), s
 	uint64_t period_s = number_parameter(query, "period", cli->arena);
 	Pb__HistoryFilter filter = PB__HISTORY_FILTER__INIT;
 	const Pb__HistoryStatus *status;
-	const char *spiffe_ids[PAGE_ROWS] = { 0 };
 	Pb__HistoryChanges *page;
 	size_t n;
 
@@ -183,11 +134,10 @@ enum code query_changes(const struct console *console __attribute__((unused)), s
 	request.limit = PAGE_ROWS + 1; /* the last one only shows that there is a next page */
 	TRY(history_fetch_changes(cli, &request, &page, err));
 	n = page->n_changes < PAGE_ROWS ? page->n_changes : PAGE_ROWS;
-	TRY(find_spiffe_ids(cli, &filter, page->changes, n, spiffe_ids, err));
 	json_write(out, J_NUM("next", page->n_changes > PAGE_ROWS ? page->changes[PAGE_ROWS - 1]->number : 0),
 		   J_BEGIN_ARRAY("rows"));
 	for (size_t i = 0; i < n; i++)
-		put_change(out, NULL, page->changes[i], spiffe_ids[i]);
+		put_change(out, NULL, page->changes[i]);
 	json_write(out, J_END_ARRAY);
 	return CODE_OK;
 }
@@ -209,8 +159,9 @@ enum code query_change(const struct console *console __attribute__((unused)), st
 	request.after = number_parameter(query, "cursor", cli->arena);
 	request.limit = PAGE_ROWS + 1;
 	TRY(history_fetch_records(cli, &request, &page, err));
-	put_change(out, "change", change, NULL);
+	put_change(out, "change", change);
 	json_write(out, J_NUM("total", count_records(change)),
+		   J_BOOL("expired", page->n_records == count_records(change) && history_all_expired(page)),
 		   J_NUM("next", page->n_records > PAGE_ROWS ? page->records[PAGE_ROWS - 1]->number : 0),
 		   J_BEGIN_ARRAY("rows"));
 	for (size_t i = 0; i < page->n_records && i < PAGE_ROWS; i++)

@@ -174,9 +174,10 @@ document.addEventListener("click", async ({target}) => {
 const mayWrite = ({roles}) => roles.length === 0 ||
   roles.some(role => role.permissions.some(name => ["entries:write", "federation:write"].includes(name)));
 
-function undo(change, caller) {
+function undo(change, expired, caller) {
   if (change.incomplete) return quiet("Some records of this change were pruned, so it cannot be undone.");
   if (!change.can_undo) return quiet("Only changes of entries, relationships and bundles can be undone.");
+  if (expired) return quiet("An undo does not restore an entry that has expired.");
   return [h("span.command", h("code", `trefoil history undo ${change.number}`),
     h("button.copy", {type: "button"}, performance.now() - copiedAt < COPIED_MS ? "Copied" : "Copy")),
   h("p.quiet", caller && !mayWrite(caller)
@@ -190,14 +191,14 @@ function record(row) {
     row.spiffe_id && row.action === "updated" && [" ", spiffeId(row.spiffe_id)]), fieldRows(row));
 }
 
-function changeDetails(search, {change, rows, next, total}, caller) {
+function changeDetails(search, {change, rows, next, total, expired}, caller) {
   return [
     card(`Change ${change.number}`, "", facts([
       ["Time", moment(change.time_ms / 1000)],
       ["By", author(change)],
       ["What", summary(change)],
       ["Note", noteText(change)],
-      ["Undo", undo(change, caller)],
+      ["Undo", undo(change, expired, caller)],
     ])),
     card(search.q ? "Matching records" : count(total, "record"),
       [search.q && link("change", {number: search.number}, `Show all ${number(total)}`),
