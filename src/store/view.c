@@ -68,6 +68,11 @@ enum code view_open(struct reader *reader, struct view **out, struct err *err)
 	return CODE_OK;
 }
 
+bool reader_has_view(const struct reader *reader)
+{
+	return reader->open;
+}
+
 void view_close(struct view *view)
 {
 	if (view == NULL)

@@ -24,6 +24,7 @@ enum code reader_open(const char *path, struct reader **out, struct err *err);
 void reader_close(struct reader *reader);
 enum code view_open(struct reader *reader, struct view **out, struct err *err);
 void view_close(struct view *view);
+bool reader_has_view(const struct reader *reader);
 OWNABLE_STRUCT(view, view_close)
 
 uint64_t view_revision(struct view *view); /* the applied index */

@@ -122,7 +122,7 @@ static enum who by_config(const struct call *call)
 }
 
 /* A member's certificate must meet the same conditions as an administrator's. */
-static enum code check_membership(struct call *call, struct view *view, struct verdict *verdict)
+static enum code check_membership(struct call *call, struct view *view, unsigned vouched, struct verdict *verdict)
 {
 	const struct roles *roles;
 
@@ -131,7 +131,7 @@ static enum code check_membership(struct call *call, struct view *view, struct v
 		return CODE_OK;
 	if (!roles_have(roles, call->route->permissions)) {
 		verdict->has_role = true;
-	} else if (signers_vouch(call->api, call->caller, WHO_ADMIN) == 0) {
+	} else if ((vouched & WHO_ADMIN) == 0) {
 		verdict->stranger = true;
 	} else if (call->caller->tainted) {
 		verdict->tainted = true;
@@ -177,7 +177,7 @@ static enum code look(struct call *call, struct verdict *verdict)
 		}
 	}
 	if (who & WHO_ADMIN)
-		TRY(check_membership(call, view, verdict));
+		TRY(check_membership(call, view, vouched, verdict));
 	if (verdict->answer == YES_IF_LED)
 		return CODE_OK;
 	if (word == SIGNERS_REFUTE)

@@ -149,6 +149,8 @@ unsigned signers_vouch(struct api_loop *api, const struct caller *caller, unsign
 
 	if (caller->peer == NULL || !auth_is_of(caller->id, api->server->td))
 		return rights;
+	if (reader_has_view(api->reader)) /* a caller's mistake: fail always, not only when the cache has expired */
+		return 0;
 	if (signers->looked_ms != 0 && now_ms - signers->looked_ms < LOOK_MS &&
 	    (vouches(api->server, signers, caller->peer) & rights) == rights)
 		return rights;
