@@ -144,8 +144,9 @@ struct replica_cluster {
 const char *replica_role(const struct replica_member *member); /* "leader", "follower", "learner", "removed", ... */
 /* Strings live in the arena. */
 enum code replica_cluster(struct replica *replica, struct arena *arena, struct replica_cluster *out, struct err *err);
+bool replica_is_signer(struct replica *replica); /* cheap enough for each call, unlike replica_cluster */
 
-/* The same, and every member that is connected has been asked how it is. From a task; waits half a second at most. */
+/* Like replica_cluster, and every member that is connected has been asked how it is. From a task; waits half a second at most. */
 enum code replica_survey(struct replica *replica, int64_t deadline_ms, struct arena *arena, struct replica_cluster *out,
 			 struct err *err);
 

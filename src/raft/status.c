@@ -162,6 +162,19 @@ const char *replica_role(const struct replica_member *member)
 	return member->candidate ? "candidate" : "follower";
 }
 
+bool replica_is_signer(struct replica *r)
+{
+	bool is_signer = false;
+
+	if (r->cluster == NULL)
+		return false;
+	pthread_mutex_lock(&r->lock);
+	for (size_t i = 0; i < r->members->n; i++)
+		is_signer |= r->members->rows[i]->id == r->id && r->members->rows[i]->signer;
+	pthread_mutex_unlock(&r->lock);
+	return is_signer;
+}
+
 enum code replica_cluster(struct replica *r, struct arena *arena, struct replica_cluster *out, struct err *err)
 {
 	int64_t now_ms = clock_mono_ms();

@@ -88,24 +88,18 @@ enum code signer_may(struct call *call, unsigned permission)
 
 	if (permission == 0 || server->config == NULL || (permission & server->config->cluster.signer_permissions) != 0)
 		return CODE_OK;
-	if (!server->config->cluster.enabled ||
-	    replica_cluster(server->replica, call->arena, &cluster, NULL) != CODE_OK)
+	if (!server->config->cluster.enabled || !replica_is_signer(server->replica))
 		return CODE_OK;
-	for (size_t i = 0; i < cluster.n; i++) {
-		if (!cluster.members[i].self || !cluster.members[i].signer)
-			continue;
-		voter = voter_of(&cluster);
-		/* who comes over TCP may have several addresses, and asks the next one */
-		return err_set(call->err, call->caller->local ? CODE_PERMISSION_DENIED : CODE_UNAVAILABLE,
-			       "'%s' is a signer and has restricted admin rights; send this request to a voter ('%s' "
-			       "at %s)%s%s%s",
-			       cluster.name, voter == NULL ? "?" : voter->name,
-			       voter == NULL ? "?" : voter->api_address,
-			       permission == MEMBERS ? "" : ", or set cluster { signer_permissions = [\"",
-			       permission == MEMBERS ? "" : word(permission),
-			       permission == MEMBERS ? "" : "\"] } on all nodes");
-	}
-	return CODE_OK;
+	TRY(replica_cluster(server->replica, call->arena, &cluster, call->err));
+	voter = voter_of(&cluster);
+	/* A caller over TCP may have several addresses, and tries the next one. */
+	return err_set(call->err, call->caller->local ? CODE_PERMISSION_DENIED : CODE_UNAVAILABLE,
+		       "'%s' is a signer and has restricted admin rights; send this request to a voter ('%s' "
+		       "at %s)%s%s%s",
+		       cluster.name, voter == NULL ? "?" : voter->name, voter == NULL ? "?" : voter->api_address,
+		       permission == MEMBERS ? "" : ", or set cluster { signer_permissions = [\"",
+		       permission == MEMBERS ? "" : word(permission),
+		       permission == MEMBERS ? "" : "\"] } on all nodes");
 }
 
 enum code signer_may_call(struct call *call)
