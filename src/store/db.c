@@ -4,6 +4,7 @@
 #include "store/db.h"
 
 #include "base/log.h"
+#include "store/wal_writes.h"
 
 #include <assert.h>
 #include <malloc.h>
@@ -59,6 +60,8 @@ __attribute__((constructor)) static void configure(void)
 		rc = sqlite3_config(SQLITE_CONFIG_MEMSTATUS, 0);
 	if (rc == SQLITE_OK)
 		rc = sqlite3_initialize();
+	if (rc == SQLITE_OK)
+		rc = wal_writes_register();
 	assert(rc == SQLITE_OK);
 }
 
@@ -142,7 +145,8 @@ enum code db_open(const char *path, enum db_mode mode, struct db **out, struct e
 		flags = SQLITE_OPEN_NOMUTEX | SQLITE_OPEN_READONLY | SQLITE_OPEN_URI;
 		put_uri(&uri, path);
 	}
-	if (sqlite3_open_v2(mode == DB_LOOK ? buf_text(&uri) : path, &db->handle, flags, NULL) != SQLITE_OK)
+	if (sqlite3_open_v2(mode == DB_LOOK ? buf_text(&uri) : path, &db->handle, flags,
+			    mode == DB_WRITER ? WAL_WRITES_VFS : NULL) != SQLITE_OK)
 		return err_sqlite(db, "open", err);
 	TRY(set_up(db, mode, err));
 	*out = TAKE(db);
