@@ -101,7 +101,7 @@ func checkApplies(records []record, final map[string]string, ops []history.Op) [
 
 func byEnd(a, b history.Op) int { return cmp.Compare(a.End, b.End) }
 
-// --- the history by itself ---
+// --- the history alone ---
 
 // owner returns the set and the name of a record's entry. The timeline is nil for other objects, such as members.
 func (c *applyChecker) owner(r record) (t *timeline, set, name string) {
@@ -208,7 +208,7 @@ func (t *timeline) observe(op history.Op, index int) {
 	}
 }
 
-// ever tells whether the entry's hint passes the test in one of the states from `first` to `last`.
+// ever reports whether the entry's hint passes the test in one of the states from `first` to `last`.
 func (t *timeline) ever(first, last int, name string, test func(hint string) bool) bool {
 	for i := first; i <= last; i++ {
 		if test(t.changes[i].state[name].hint) {

@@ -152,7 +152,7 @@ func TestApplyCheckerAcceptsCorrectHistories(t *testing.T) {
 
 func TestApplyCheckerRejectsWrongHistories(t *testing.T) {
 	for want, build := range map[string]func(s *scenario){
-		// The history by itself.
+		// The history alone.
 		"has no record between 5 and 7": func(s *scenario) { s.records[5].number++ },
 		"but it was x@1/100":            func(s *scenario) { s.records[3].before.revision = 7 },
 		"replaying the history gives":   func(s *scenario) { s.records = s.records[:5] },

@@ -12,7 +12,7 @@ enum code bundle_get(struct db *db, const char *td, struct arena *arena, Pb__Bun
 	return query_message(db, SQL_BUNDLE_GET, TEXT(td), &pb__bundle__descriptor, "the bundle of", arena, out, err);
 }
 
-/* `new` is NULL for a deletion. The own bundle changes with each rotation, and is not recorded. */
+/* `new` is NULL for a deletion. The local bundle changes with each rotation, and is not recorded. */
 static enum code record_bundle(struct store *store, const char *td, const Pb__Bundle *new, struct err *err)
 {
 	Pb__Bundle *old;

@@ -58,7 +58,7 @@ static const Pb__ObjectWrite *find_write(const struct comparison *c, Pb__ObjectK
 	return found != NULL ? (*found)->write : NULL;
 }
 
-/* --- each write by itself --- */
+/* --- checks of a single write --- */
 
 static bool is_valid_entry(const Pb__ObjectWrite *write, struct arena *arena)
 {

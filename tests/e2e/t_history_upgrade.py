@@ -32,7 +32,7 @@ def is_refused(server, *phrases, flags=()):
 
 @for_each_release(test, "history-single-downgrade")
 def single_downgrade(w, release):
-    """keep = "0" keeps the way back open. Otherwise the release refuses the state, and a snapshot leads back."""
+    """keep = "0" allows a rollback. Otherwise the release refuses the state, and a rollback needs a snapshot."""
     old, path = peer_tool(release), w.dir + "/state.snap"
     s = w.server(binary=old).start()
     create(s, "/old")

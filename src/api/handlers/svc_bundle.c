@@ -311,7 +311,7 @@ struct listing {
 	uint64_t last;
 };
 
-/* The own bundle and those outside the caller's roles count toward a page's size, but are not shown. */
+/* The local bundle and those outside the caller's roles count toward a page's size, but are not shown. */
 static enum code list_one(uint64_t seq, const char *td, struct span blob, void *ctx, struct err *err)
 {
 	struct listing *listing = ctx;
