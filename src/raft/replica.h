@@ -146,7 +146,7 @@ const char *replica_role(const struct replica_member *member); /* "leader", "fol
 enum code replica_cluster(struct replica *replica, struct arena *arena, struct replica_cluster *out, struct err *err);
 bool replica_is_signer(struct replica *replica); /* cheap enough for each call, unlike replica_cluster */
 
-/* Like replica_cluster, and every member that is connected has been asked how it is. From a task; waits half a second at most. */
+/* Like replica_cluster, but first asks each connected member for its status. In a task; waits at most 500 ms. */
 enum code replica_survey(struct replica *replica, int64_t deadline_ms, struct arena *arena, struct replica_cluster *out,
 			 struct err *err);
 
