@@ -164,13 +164,14 @@ const char *replica_role(const struct replica_member *member)
 
 bool replica_is_signer(struct replica *r)
 {
-	bool is_signer = false;
+	const Pb__Member *self;
+	bool is_signer;
 
 	if (r->cluster == NULL)
 		return false;
 	pthread_mutex_lock(&r->lock);
-	for (size_t i = 0; i < r->members->n; i++)
-		is_signer |= r->members->rows[i]->id == r->id && r->members->rows[i]->signer;
+	self = member_table_get(r, r->id);
+	is_signer = self != NULL && self->signer;
 	pthread_mutex_unlock(&r->lock);
 	return is_signer;
 }
