@@ -244,29 +244,32 @@ TEST(sleep_zero_lets_all_others_have_their_turn)
 }
 
 struct sleeper {
-	int64_t ms;
+	int64_t deadline_ms;
 	const char *name;
+	struct wait never;
 };
 
 static void sleep_then_note(void *arg)
 {
 	struct sleeper *s = arg;
 
-	CHECK_NUM(task_sleep(s->ms), CODE_OK);
+	CHECK_NUM(task_wait(&s->never, s->deadline_ms), CODE_DEADLINE_EXCEEDED);
 	note(s->name);
 }
 
 TEST(sleepers_wake_in_the_order_of_their_deadlines)
 {
-	struct sleeper s[] = { { 30, "d" }, { 10, "b" }, { 20, "c" }, { 5, "a" }, { 40, "e" } };
-	int64_t before = clock_mono_ms();
+	int64_t base = clock_mono_ms() + 1000; /* all tasks are waiting by then, even on a busy machine */
+	struct sleeper s[] = {
+		{ base + 30, "d" }, { base + 10, "b" }, { base + 20, "c" }, { base + 5, "a" }, { base + 40, "e" },
+	};
 
 	begin();
 	for (size_t i = 0; i < 5; i++)
 		task_spawn(loop, "sleeper", sleep_then_note, &s[i]);
 	end();
 	CHECK_STR(trace, "abcde");
-	CHECK(clock_mono_ms() - before >= 40);
+	CHECK(clock_mono_ms() >= base + 40);
 }
 
 /* The real loop blocks until a deadline and does not spin or oversleep: this is what the timer is for. */
