@@ -31,7 +31,7 @@ def build(mode, targets="all"):
 
 RELEASE, ASAN, TSAN = build("release"), build("asan", "all test-programs"), build("tsan", "all unit-programs")
 PEERS = "spire plugins ghostunnel pebble pilot-agent load trust envoy moto py-spiffe consul kube kubectl openssl " \
-        "kube-controllers controller-manager vault promtool prometheus 0.1.0 0.2.0"
+        "kube-controllers controller-manager vault promtool prometheus helm helm3 0.1.0 0.2.0"
 GET_PEERS = Step("peers", 'for name in %s; do if why=$(tests/peer/tool $name 2>&1); then echo "ok $name"; '
                           'else echo "skip $name: $(tail -n 1 <<< "$why")"; fi; done' % PEERS)
 WITH_RELEASE, WITH_ASAN, WITH_PEERS = (RELEASE.name,), (ASAN.name,), (RELEASE.name, GET_PEERS.name)
