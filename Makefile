@@ -2,7 +2,7 @@
 # make                 build/release/trefoil, and trefoil-agent beside it
 # make check           runs tests/run; tests/README.md describes the tests
 # make agent           the agent alone, which needs fewer libraries (docs/install.md)
-# make install DESTDIR= PREFIX=/usr/local
+# make install DESTDIR= PREFIX=/usr/local, and make uninstall with the same variables
 # V=1 shows the commands. What the build needs: deploy/deps installs it.
 
 NAME    := trefoil
@@ -95,7 +95,7 @@ AGENT_LIBS_dynamic = $(shell pkg-config --libs $(AGENT_PKGS)) -lunistring
 UV_STATIC = $(shell pkg-config --exists libuv-static && echo libuv-static || echo libuv)
 AGENT_LIBS_static = $(call static,$(shell pkg-config --static --libs $(AGENT_PKGS:libuv=$(UV_STATIC))) -lunistring)
 
-.PHONY: all check unit tsan e2e golden suites lint install layers format clean
+.PHONY: all check unit tsan e2e golden suites lint install uninstall layers format clean
 all: $(B)/$(NAME) $(AGENT_PROGRAM)
 agent: $(AGENT_PROGRAM)
 .PHONY: agent
@@ -129,10 +129,19 @@ $(B)/libshared.a $(B)/libagent.a $(B)/libtested.a:
 	@rm -f $@
 	$(Q)ar rcsT $@ $^
 
-# The flags of last time: when they are others, all is compiled anew.
+# `sudo make install` builds as the user who owns the build, so that root leaves no files in that user's clone.
+ifeq ($(MAKECMDGOALS),install)
+AS_OWNER := $(shell set -- $$(stat -c '%u %g' $(firstword $(wildcard $(B)) .)); \
+	as="setpriv --reuid=$$1 --regid=$$2 --clear-groups env -u HOME -u TMPDIR"; \
+	[ "$$(id -u)" = 0 ] && [ $$1 != 0 ] && $$as test -w "$$PWD" 2> /dev/null && echo $$as)
+endif
+
+# The flags of the last build. If they have changed, everything is compiled again.
 FLAGS   := $(B)/flags
+ifneq ($(if $(AS_OWNER),,$(filter-out uninstall,$(or $(MAKECMDGOALS),all))),)
 ifneq ($(strip $(file < $(FLAGS))),$(strip $(CFLAGS)))
 $(shell mkdir -p $(B))$(file > $(FLAGS),$(CFLAGS))
+endif
 endif
 
 $(B)/%.o: src/%.c $(FLAGS) | gen
@@ -288,38 +297,16 @@ days: all
 layers:
 	$(Q)tests/layers
 
-# What a machine needs of it, in the folders where systemd, man and the shells look.
-SHARE   := $(DESTDIR)$(PREFIX)/share
-DOC     := $(SHARE)/doc/$(NAME)
-# Installed with the same relative paths, so that the links between the pages work.
-MANUAL  := $(wildcard *.md docs/*.md docs/design/*.md docs/images/*.svg docs/images/*.png)
-install: all
-	install -D -m 755 -t $(DESTDIR)$(PREFIX)/bin $(B)/$(NAME) $(AGENT_PROGRAM)
-# An existing spire-server or spire-agent is kept, so that a rollback remains possible.
-	test -e $(DESTDIR)$(PREFIX)/bin/spire-server || ln -sf $(NAME) $(DESTDIR)$(PREFIX)/bin/spire-server
-	test -e $(DESTDIR)$(PREFIX)/bin/spire-agent || ln -sf $(NAME)-agent $(DESTDIR)$(PREFIX)/bin/spire-agent
-	install -d $(SHARE)/man/man1 $(SHARE)/man/man5 $(SHARE)/$(NAME) $(DOC)/LICENSES
-	install -d $(DESTDIR)$(PREFIX)/lib/systemd/system
-	umask 022 && $(B)/$(NAME) manual commands > $(SHARE)/man/man1/$(NAME).1
-	umask 022 && $(B)/$(NAME) manual configuration > $(SHARE)/man/man5/$(NAME).conf.5
-	ln -sf $(NAME).1 $(SHARE)/man/man1/spire-server.1
-	umask 022 && $(AGENT_PROGRAM) manual commands > $(SHARE)/man/man1/$(NAME)-agent.1
-	ln -sf $(NAME)-agent.1 $(SHARE)/man/man1/spire-agent.1
-	install -D -m 644 deploy/completion/trefoil.bash $(SHARE)/bash-completion/completions/$(NAME)
-	ln -sf $(NAME) $(SHARE)/bash-completion/completions/spire-server
-# A copy, not a link, because the agent is packaged separately.
-	install -m 644 deploy/completion/trefoil.bash $(SHARE)/bash-completion/completions/$(NAME)-agent
-	ln -sf $(NAME)-agent $(SHARE)/bash-completion/completions/spire-agent
-	install -D -m 644 deploy/completion/_trefoil $(SHARE)/zsh/site-functions/_trefoil
-	umask 022 && sed 's,/usr/local/,$(PREFIX)/,' deploy/trefoil.service > $(DESTDIR)$(PREFIX)/lib/systemd/system/$(NAME).service
-	umask 022 && sed 's,/usr/local/,$(PREFIX)/,' deploy/trefoil-agent.service > $(DESTDIR)$(PREFIX)/lib/systemd/system/$(NAME)-agent.service
-	install -m 644 deploy/trefoil-reload.path deploy/trefoil-reload.service $(DESTDIR)$(PREFIX)/lib/systemd/system
-	install -m 644 deploy/agent.conf deploy/server.conf deploy/cluster.conf deploy/alerts.yml \
-		deploy/dashboard.json $(SHARE)/$(NAME)
-	install -m 644 deploy/entries.jq deploy/relationships.jq $(SHARE)/$(NAME)
-	install -m 755 deploy/plugins deploy/restart $(SHARE)/$(NAME)
-	install -m 644 LICENSES/* $(DOC)/LICENSES
-	for file in LICENSE $(MANUAL); do install -D -m 644 $$file $(DOC)/$$file || exit 1; done
+# deploy/stage defines the layout, and deploy/install is the script that the release archives also have.
+install uninstall: export PREFIX := $(or $(PREFIX),/)
+install uninstall: export DESTDIR := $(DESTDIR)
+install: $(if $(AS_OWNER),,all)
+	$(if $(AS_OWNER),$(Q)$(AS_OWNER) $(MAKE) --no-print-directory all)
+	$(Q)tree=$$(mktemp -d) && trap 'rm -rf "$$tree"' EXIT && trap 'exit 130' INT TERM && \
+		deploy/stage $(B)/$(NAME) $(AGENT_PROGRAM) "$$tree/trefoil" && sh "$$tree/trefoil/install"
+
+uninstall:
+	$(Q)deploy/install --uninstall
 
 # Debian packages in build/deb, by Debian's own tools (deploy/deps --packages installs them): deploy/debian says what is in them.
 # PLUGINS=FOLDER: with one of SPIRE's plugins, which deploy/plugins -o FOLDER has built.
