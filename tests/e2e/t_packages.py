@@ -183,7 +183,7 @@ def packages(w):
     with open(path, "w") as f:
         f.write(re.sub("Version: .*", "Version: 99", text))
     # The program says it is another version: what a cluster sees of it.
-    version = re.search("Version: (.*)", text)[1].encode()
+    version = re.search("Version: ([^+]*)", text)[1].encode()
     with open(w.dir + "/later/usr/bin/trefoil", "r+b") as f:
         program = f.read()
         check(version + b"\0" in program, "the version is a text in the program")
