@@ -168,7 +168,7 @@ enum code unit_require(const struct unit *unit, const char *alternative, struct 
 	TRY(unit_state(unit, &state, err));
 	if (!state.installed)
 		return err_set(err, CODE_FAILED_PRECONDITION,
-			       "the unit %s is not installed; install the package or run `make install`%s", unit->name,
+			       "the unit %s is not installed; install Trefoil as in docs/install.md%s", unit->name,
 			       otherwise);
 	if (state.masked)
 		return err_set(err, CODE_FAILED_PRECONDITION, "the unit %s is masked; run `systemctl unmask %s`%s",
