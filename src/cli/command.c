@@ -8,6 +8,7 @@
 #include "cli/hand_over.h"
 #include "cli/help.h"
 #include "cli/print.h"
+#include "cli/version.h"
 
 #include <assert.h>
 #include <stdio.h>
@@ -325,7 +326,7 @@ int command_main(const struct program *program, int argc, char **argv)
 		return complete_line(commands, getenv("COMP_LINE"), getenv("COMP_POINT"));
 	read_line(&line, argc, argv);
 	if (line.version) {
-		fprintf(stderr, "%s\n", VERSION);
+		version_print(line.spire);
 		return 0;
 	}
 	if (line.words[0] == '\0') {
