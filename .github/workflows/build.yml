@@ -1,0 +1,138 @@
+# Runs the test tiers and `make dist` for each change. For a tag, it also drafts the release. See CONTRIBUTING.md.
+name: Build
+
+on:
+  push:
+    branches: [main]
+    tags: ['v[0-9]*']
+  pull_request:
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+concurrency:
+  group: ${{ github.workflow }}-${{ github.ref }}
+  cancel-in-progress: ${{ github.event_name == 'pull_request' }}
+
+defaults:
+  run:
+    shell: bash
+
+jobs:
+  test:
+    name: ${{ matrix.command }} on ${{ matrix.image }}, ${{ matrix.runner }}
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 150
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          - { runner: ubuntu-24.04, image: 'debian:12', command: .ci/run }
+          - { runner: ubuntu-24.04, image: 'debian:12', command: tests/run release }
+          - { runner: ubuntu-24.04, image: 'debian:13', command: tests/run }
+          - { runner: ubuntu-24.04-arm, image: 'debian:13', command: tests/run }
+    container:
+      image: ${{ matrix.image }}
+      # The tests create namespaces and cgroups, boot systemd, and keep their files in memory.
+      options: --privileged --init --shm-size 8g
+    steps:
+      # Without git, the checkout would have no history, from which the tests build the earlier releases.
+      - run: apt-get update && apt-get install -y --no-install-recommends git ca-certificates bzip2 zstd
+      - uses: actions/checkout@v5
+        with: { fetch-depth: 0, persist-credentials: false }
+      - run: git config --system safe.directory '*'
+      - if: matrix.command != 'tests/run'
+        uses: actions/setup-go@v6
+        with: { go-version: '1.26', check-latest: true, cache: false }
+      - if: matrix.command != 'tests/run'
+        uses: mamba-org/setup-micromamba@v2
+        with: { init-shell: none, micromamba-binary-path: /usr/local/bin/micromamba }
+      - uses: actions/cache@v4
+        with:
+          path: ~/.cache
+          key: ${{ matrix.runner }}-${{ matrix.image }}-${{ matrix.command }}-${{ github.sha }}
+          restore-keys: ${{ matrix.runner }}-${{ matrix.image }}-${{ matrix.command }}-
+      - run: ${{ matrix.command }}
+      - if: failure()
+        uses: actions/upload-artifact@v4
+        with:
+          name: test-logs-${{ strategy.job-index }}
+          path: build/tests
+
+  # This job uses no cache, so that nothing from another run can get into a release.
+  dist:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    container: debian:12
+    steps:
+      - run: apt-get update && apt-get install -y --no-install-recommends git ca-certificates
+      - uses: actions/checkout@v5
+        with: { persist-credentials: false }
+      - run: git config --system safe.directory '*'
+      - if: github.ref_type == 'tag'
+        run: deploy/dist/release-notes "$GITHUB_REF_NAME" > /dev/null
+      - run: deploy/deps --dist && make dist
+      - uses: actions/upload-artifact@v4
+        with: { name: dist, path: build/dist, if-no-files-found: error }
+
+  packages:
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 30
+    strategy:
+      matrix:
+        runner: [ubuntu-24.04, ubuntu-24.04-arm]
+        debian: [12, 13]
+    container: debian:${{ matrix.debian }}
+    steps:
+      - run: apt-get update && apt-get install -y --no-install-recommends git ca-certificates
+      - uses: actions/checkout@v5
+        with: { persist-credentials: false }
+      - run: git config --system safe.directory '*'
+      - run: deploy/deps --packages && make -j"$(nproc)" deb
+      - uses: actions/upload-artifact@v4
+        with:
+          name: packages-${{ matrix.debian }}-${{ matrix.runner }}
+          path: build/deb/*.deb
+          if-no-files-found: error
+
+  # Installs the archive in each distribution's own image, and runs the demo.
+  distributions:
+    needs: dist
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 15
+    strategy:
+      fail-fast: false
+      matrix:
+        runner: [ubuntu-24.04, ubuntu-24.04-arm]
+        image: ['almalinux:9', 'amazonlinux:2023', 'ubuntu:22.04', 'ubuntu:24.04', 'debian:12', 'debian:13']
+    steps:
+      - uses: actions/download-artifact@v5
+        with: { name: dist }
+      - run: mkdir archive && tar -C archive --strip-components=1 -xf trefoil-*-linux-"$(dpkg --print-architecture)".tar.gz
+      - run: docker run --rm --init -v "$PWD/archive:/archive:ro" "$IMAGE" sh -c '/archive/install && /usr/local/share/trefoil/demo'
+        env:
+          IMAGE: ${{ matrix.image }}
+
+  draft:
+    if: github.ref_type == 'tag'
+    needs: [test, dist, packages, distributions]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    permissions:
+      contents: write
+      id-token: write
+      attestations: write
+    steps:
+      - uses: actions/checkout@v5
+        with: { persist-credentials: false }
+      - uses: actions/download-artifact@v5
+        with: { pattern: '{dist,packages-*}', merge-multiple: true, path: files }
+      - run: cd files && sha256sum --check SHA256SUMS && sha256sum -- *.deb >> SHA256SUMS
+      - uses: actions/attest-build-provenance@v3
+        with: { subject-checksums: files/SHA256SUMS }
+      - run: |
+          deploy/dist/release-notes "$GITHUB_REF_NAME" > notes.md
+          gh release create "$GITHUB_REF_NAME" --draft --verify-tag --notes-file notes.md files/*
+        env:
+          GH_TOKEN: ${{ github.token }}
