@@ -2,6 +2,7 @@
 # make                 build/release/trefoil, and trefoil-agent beside it
 # make check           runs tests/run; tests/README.md describes the tests
 # make agent           the agent alone, which needs fewer libraries (docs/install.md)
+# make dist            archives for amd64 and arm64, the image and the chart (deploy/dist/README.md)
 # make install DESTDIR= PREFIX=/usr/local, and make uninstall with the same variables
 # V=1 shows the commands. What the build needs: deploy/deps installs it.
 
@@ -35,8 +36,16 @@ CFLAGS  += -DNAME='"$(NAME)"' -DVERSION='"$(VERSION)"' -D_GNU_SOURCE $(PKG_CFLAG
 GLIBC   := -lc -ldl -lm -lpthread -lrt
 archive  = $(notdir $(wildcard $(shell $(CC) -print-file-name=$(1:-l%=lib%.a))))
 static   = $(foreach f,$(1),$(or $(if $(filter-out $(GLIBC),$(filter -l%,$(f))),$(addprefix -l:,$(call archive,$(f)))),$(f)))
+# Before libuv 1.45 the archive is libuv_a.a, and only the package libuv-static names it.
+UV_STATIC = $(shell pkg-config --exists libuv-static && echo libuv-static || echo libuv)
+static_libs = $(call static,$(shell pkg-config --static --libs $(1:libuv=$(UV_STATIC))) -lunistring)
+ifdef PORTABLE # set by deploy/dist/programs, whose sysroot has a static archive of each library
+LDFLAGS += -Wl,--gc-sections,--as-needed
+LDLIBS  += $(call static_libs,$(PKGS)) -pthread -lm
+else
 # src/net/libcurl.c loads libcurl on first use. libunistring is static because its soname differs between Debian releases.
 LDLIBS  += $(filter-out -lcurl,$(PKG_LIBS)) $(call static,-lunistring) -pthread -lm
+endif
 # libraft is static because the server depends on the memory ownership of one release.
 LIBRAFT := $(shell pkg-config --silence-errors --variable=libdir raft)/libraft.a
 LDLIBS  += $(LIBRAFT)
@@ -91,9 +100,7 @@ UNITS   := $(patsubst tests/unit/%.c,$(B)/tests/%,$(wildcard tests/unit/test_*.c
 AGENT_LINK ?= $(if $(filter release,$(MODE)),static,dynamic)
 AGENT_PROGRAM := $(B)/$(if $(filter release-dynamic,$(MODE)-$(AGENT_LINK)),dynamic/)$(NAME)-agent
 AGENT_LIBS_dynamic = $(shell pkg-config --libs $(AGENT_PKGS)) -lunistring
-# Before libuv 1.45 the archive is libuv_a.a, and only the package libuv-static names it.
-UV_STATIC = $(shell pkg-config --exists libuv-static && echo libuv-static || echo libuv)
-AGENT_LIBS_static = $(call static,$(shell pkg-config --static --libs $(AGENT_PKGS:libuv=$(UV_STATIC))) -lunistring)
+AGENT_LIBS_static = $(call static_libs,$(AGENT_PKGS))
 
 .PHONY: all check unit tsan e2e golden suites lint install uninstall layers format clean
 all: $(B)/$(NAME) $(AGENT_PROGRAM)
@@ -314,17 +321,22 @@ deb: all
 	$(Q)deploy/deb $(VERSION) $(PLUGINS)
 .PHONY: deb
 
-# A container image as one archive, made without a container engine: deploy/image says what is in it. TAG=NAME:TAG names it; PLUGINS=FOLDER: with SPIRE's plugins.
+# The files of a release, in build/dist. ARCHS=amd64 builds one architecture. INPUTS=FILE takes the libraries of an
+# earlier release. deploy/dist/README.md describes the steps.
+dist:
+	$(Q)deploy/dist/release $(ARCHS)
+
+# The container image alone, for ARCHS or this machine. TAG=NAME:TAG names it. PLUGINS=DIRECTORY adds SPIRE's plugins.
 IMAGE   := build/$(NAME)-$(VERSION)-image.tar
-image: all
-	$(Q)deploy/image $(if $(PLUGINS),-p $(PLUGINS)) $(if $(TAG),-t $(TAG)) $(B)/$(NAME) $(AGENT_PROGRAM) $(IMAGE)
-.PHONY: image
+image:
+	$(Q)deploy/dist/image $(if $(PLUGINS),-p $(PLUGINS)) $(if $(TAG),-t $(TAG)) $(IMAGE) $(ARCHS)
+.PHONY: dist image
 
 # Formats the lines that you have changed.
 format:
 	$(Q)tests/format -fix
 
 clean:
-	rm -rf build/release build/asan build/tsan build/libfuzzer build/gen
+	rm -rf build/release build/asan build/tsan build/libfuzzer build/gen build/portable
 
 -include $(OBJ:.o=.d) $(AGENT:.o=.d) $(B)/main.d $(LIBTEST:.o=.d) $(SIMOBJ:.o=.d) $(UNITS:=.d) $(wildcard $(B)/fuzz/*.d)

@@ -6,6 +6,7 @@
   interop  the tests with foreign programs or root; it first lists what it will download
   tsan     the unit tests and some clusters under ThreadSanitizer
   lint     the linters
+  release  the builds on each supported platform, a second `make dist`, and the unit tests for arm64
   soak     a random seed, long fuzzing, all faults and all planted bugs: many hours
 
   -v       prints each test's result, not only progress and failures

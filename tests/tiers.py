@@ -60,6 +60,12 @@ PLANTED = "ack-before-commit preallocated-page log-tail-unchecked token-check-th
 # Liveness cases for a busy machine: a hung disk, a blocked log, a cut link, a hung plugin, a rollback and a clone.
 GRAY = "sync-hangs/leader log-blocked/leader link-cut/leader plugin-hangs/follower restored/follower cloned/follower"
 
+# End-to-end tests that also run with the programs of `make dist`, because they exercise the built-in libraries.
+PORTABLE = "backup-s3 federation-hostile pkcs11-agent agent-x509pop cluster-leader-killed"
+WITH_PORTABLE = "SERVER=build/portable/amd64/trefoil"
+# Debian's ccache has a link for each compiler.
+DIST = Step("dist", "PATH=/usr/lib/ccache:$PATH make dist", single=True)
+
 
 def planted(names, lane):
     return Step("planted", "jepsen/canary %s | sed -u 's/^found /ok /'" % names, lane, WITH_RELEASE + WITH_ASAN)
@@ -91,7 +97,8 @@ INTEROP = [
     RELEASE,
     ASAN,
     GET_PEERS,
-    Step("e2e-interop", "%s -interop -j %d" % (E2E, 4 * CORES), "e2e", WITH_PEERS),
+    DIST,
+    Step("e2e-interop", "%s -interop -j %d" % (E2E, 4 * CORES), "e2e", WITH_PEERS + (DIST.name,)),
     Step("suites", SUITES, "suites", WITH_PEERS),
     Step("suites-our-agent", "%s -agent %s %s" % (SUITES, AGENT, AGENT_SUITES), "suites", WITH_PEERS),
     Step("suites-stock-server", "%s -agent %s -server stock join-token" % (SUITES, AGENT), "suites", WITH_PEERS),
@@ -101,6 +108,8 @@ INTEROP = [
     Step("golden-cluster", "%s %s -cluster 3 %s" % (STOCK_AGENT, GOLDEN, SERVER), "more", WITH_PEERS),
     Step("e2e-asan", "SERVER=build/asan/trefoil %s -j %d %s" % (E2E, CORES, UNDER_ASAN), "more",
          WITH_PEERS + WITH_ASAN),
+    Step("e2e-portable", "%s %s -j %d %s" % (WITH_PORTABLE, E2E, CORES, PORTABLE), "more", WITH_PEERS + (DIST.name,)),
+    Step("platforms", "tests/platforms/run 'archive-*'", "more", (DIST.name,)),
     Step("jepsen-checkers", "go test -C jepsen ./...", "more", single=True),
     Step("jepsen", "jepsen/run -sample 10 -seconds 6 -seed $SEED", "more", WITH_PEERS),
     Step("jepsen-apply", "jepsen/run -workload apply -mix -nemesis kill-leader,partition-leader,pause -seconds 6 "
@@ -116,6 +125,13 @@ TSAN_STEPS = [
     GET_PEERS,
     Step("e2e-tsan", "SERVER=build/tsan/trefoil %s -j %d %s" % (E2E, CORES, UNDER_TSAN),
          after=(TSAN.name, GET_PEERS.name)),
+]
+
+# Checks that compile Trefoil several more times. Run them before a release.
+RELEASE_STEPS = [
+    DIST,
+    Step("e2e-portable-all", "%s %s -own -j %d" % (WITH_PORTABLE, E2E, 6 * CORES), after=(DIST.name,)),
+    Step("platforms-all", "tests/platforms/run", after=(DIST.name,)),
 ]
 
 SOAK = [
@@ -141,5 +157,6 @@ TIERS = {
     "interop": Tier("--interop", INTEROP, PEERS),
     "tsan": Tier("--interop", TSAN_STEPS, PEERS),
     "lint": Tier("--interop", [ASAN, Step("lint", "nice -n 19 tests/lint", "more", WITH_ASAN)]),
+    "release": Tier("--interop", RELEASE_STEPS),
     "soak": Tier("--interop", SOAK, PEERS),
 }

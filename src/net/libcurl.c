@@ -12,6 +12,26 @@
 #include <stdarg.h>
 #include <stdlib.h>
 
+#ifdef CURL_STATICLIB
+
+/* The portable build contains libcurl, because the system's libcurl would use another OpenSSL than this program. */
+static void initialize(void)
+{
+	if (curl_global_init(CURL_GLOBAL_DEFAULT) != CURLE_OK)
+		out_of_memory(0);
+}
+
+enum code libcurl_load(struct err *err)
+{
+	static pthread_once_t once = PTHREAD_ONCE_INIT;
+
+	(void)err;
+	pthread_once(&once, initialize);
+	return CODE_OK;
+}
+
+#else
+
 static void *library;
 
 enum code libcurl_load(struct err *err)
@@ -96,3 +116,5 @@ CURLcode(curl_easy_getinfo)(CURL *easy, CURLINFO info, ...)
 	va_end(args);
 	return rc;
 }
+
+#endif

@@ -1,0 +1,32 @@
+# SPDX-License-Identifier: Apache-2.0
+"""The files that `make dist` has built."""
+import os
+import re
+
+from lib import ROOT, Skip, check, run
+
+DIST = ROOT + "/build/dist"
+ARCHS = "amd64", "arm64"
+with open(ROOT + "/Makefile") as makefile:
+    VERSION = re.search(r"(?m)^VERSION *:= *(.*)", makefile.read())[1]
+
+
+def released(name):
+    """The path of trefoil-VERSION followed by the name."""
+    path = "%s/trefoil-%s%s" % (DIST, VERSION, name)
+    if not os.path.exists(path):
+        raise Skip("needs the files of `make dist`")
+    return path
+
+
+def build(*argv, env=None):
+    """Like tool(), for a command that computes for a long time beside other tests."""
+    status, out, err = run(list(argv), seconds=300, env=env)
+    check(status == 0, lambda: "%s: exit status %d\n%s%s" % (" ".join(argv), status, out, err))
+    return out
+
+
+def unpack_archive(w, arch="amd64"):
+    """Returns the archive's directory."""
+    build("tar", "-C", w.dir, "-xf", released("-linux-%s.tar.gz" % arch))
+    return "%s/trefoil-%s-linux-%s" % (w.dir, VERSION, arch)
