@@ -97,7 +97,7 @@ def check_supervision(host):
 
 
 def check_reload(host, page):
-    """The server runs as a dynamic user, which cannot read the original file."""
+    """The server runs as its own user, which cannot read the original file."""
     def edit(script):
         host.type("editor /etc/trefoil/server.conf", edit=script)
 
@@ -155,7 +155,11 @@ def single_server(room, page, audit):
 
     page.type(host, "Take a core dump")
     has("the limits", " ".join(process_file(host, "limits").split()), "Max core file size unlimited")
-    page.type(host, "Use an HTTP proxy")
+    page.type(host, "Listen on port 443")
+    host.type("editor /etc/trefoil/server.conf",
+              edit=r"s|^server \{|& federation { bundle_endpoint { port = 443 } }|")
+    page.type(host, "Use an HTTP proxy")  # restarts the server
+    host.type("curl -ksS https://127.0.0.1:443", '"keys"')
     has("the environment", process_file(host, "environ"), "HTTPS_PROXY=http://proxy.example.org:3128")
 
     has("another user", host.run("setpriv --reuid 1000 trefoil status", code=1),
