@@ -49,7 +49,8 @@ def backup(room, page):
     agent = first_agent(room, n1)
     page.type(n1, SCHEDULE, 0)
     add_block(room, n1, page.samples[SCHEDULE][0])
-    n1.type("systemctl restart trefoil")
+    # As after an installation in another prefix.
+    n1.type("systemctl stop trefoil; userdel trefoil; rmdir /var/backups/trefoil; systemctl start trefoil")
     has("a backup without step 2", n1.type("trefoil snapshot backup", fails=True), "read-only file system")
     page.type(n1, SCHEDULE, 1, 2)
     until("the first backup", lambda: ".tar.age" in n1.run("find /var/backups/trefoil"), 60)

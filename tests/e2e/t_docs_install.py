@@ -59,6 +59,8 @@ def install(room, page):
 
     page.type(host, PACKAGES, 1, 2)
     page.type(host, SINGLE, 2)
+    has("beside the packages", host.type("make install", fails=True), "the Debian package trefoil is installed")
+    host.run("test ! -e /usr/local/share/trefoil")
     page.type(host, "Remove the packages", 0)
     host.run("ls /etc/trefoil/server.conf /var/lib/trefoil/keys.json")
     page.type(host, "Remove the packages", 1)
@@ -66,15 +68,19 @@ def install(room, page):
 
     host = room.boot(1)
     host.run("rm /usr/local/bin/spire-agent")
-    files = "find /usr/local/bin /usr/local/lib/systemd /usr/local/share ! -type d 2> /dev/null | sort"
+    files = "find /usr/local/bin /usr/local/lib/sys* /usr/local/share ! -type d 2> /dev/null | sort"
     before = host.run(files)
     page.type(host, "Install from source")
     is_not_started(host)
     page.type(host, SINGLE, edit="s/example.org/prod.example.org/")
+    host.type("PATH=/usr/sbin:/usr/bin make install", "/usr/local/bin/trefoil restart")  # the PATH of sudo on RHEL
     host.type("trefoil status", "prod.example.org")
     page.type(host, "Build the container image")
     host.run("ls %s/build/trefoil-*-image.tar" % ROOT)
-    page.type(host, "Remove an installation from source")
+    host.type("useradd -G trefoil alice; runuser -u alice trefoil entry count", "0 registration entries")
+    same("the backup directory", host.run("stat -c '%U %a' /var/backups/trefoil"), "trefoil 700\n")
+    page.type(host, "Remove an installation from an archive or from source")
+    same("the server's processes", host.run("ps -o pid= -C trefoil", code=None), "")
     same("the files in /usr/local", host.run(files), before)
     host.run("ls /etc/trefoil/server.conf /var/lib/private/trefoil/keys.json")
 

@@ -13,6 +13,7 @@ from t_packages import needs_packages, packages
 SOCKET = " -socketPath /run/trefoil/api.sock"
 BEFORE, DOWNGRADE = "Before you start", "While a member still runs the old version"
 FROM_0_1 = "Upgrade from 0.1.0"  # in CHANGELOG.md
+FROM_SOURCE = "From an archive or from source"
 UNIT_OF_0_1 = "/etc/systemd/system/trefoil.service"
 
 
@@ -53,11 +54,11 @@ def old_cluster(room, release):
 
 
 def upgrade_from_source(page, host, release):
-    page.type(host, "From source", 0)
+    page.type(host, FROM_SOURCE, 0)
     if release == "0.1.0":
         host.type("cp %s /root/before-upgrade/" % UNIT_OF_0_1)
         Page("CHANGELOG.md").type(host, FROM_0_1, 1)
-    page.type(host, "From source", 1)
+    page.type(host, FROM_SOURCE, 1)
     host.type("systemctl show -P Type trefoil; systemctl is-enabled trefoil", "notify enabled")
 
 
