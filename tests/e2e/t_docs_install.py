@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """The pages that install Trefoil and set up an agent."""
-from lib import ROOT, STOCK_AGENT, has, same, until
+from lib import STOCK_AGENT, has, same, until
 from page_enroll import enroll_by_page
 from page_setups import fetches, service
 from pages import Page, types
@@ -75,8 +75,6 @@ def install(room, page):
     page.type(host, SINGLE, edit="s/example.org/prod.example.org/")
     host.type("PATH=/usr/sbin:/usr/bin make install", "/usr/local/bin/trefoil restart")  # the PATH of sudo on RHEL
     host.type("trefoil status", "prod.example.org")
-    page.type(host, "Build the container image")
-    host.run("ls %s/build/trefoil-*-image.tar" % ROOT)
     host.type("useradd -G trefoil alice; runuser -u alice trefoil entry count", "0 registration entries")
     same("the backup directory", host.run("stat -c '%U %a' /var/backups/trefoil"), "trefoil 700\n")
     page.type(host, "Remove an installation from an archive or from source")

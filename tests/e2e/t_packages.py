@@ -1,134 +1,13 @@
 # SPDX-License-Identifier: Apache-2.0
-"""What users install: the container image, the Debian packages, what `make install` leaves. Each does the main job, away from the sources."""
-import fcntl, glob, hashlib, tarfile
+"""What users install: the Debian packages, and what `make install` leaves. Each does the main job, away from the sources."""
+import fcntl, glob
 
+from dist import build
 from machine import *
-
-NOBODY = 1000  # the image's user
-
-# A server as the usual Helm chart runs it: a read-only root, its volumes, arguments behind the entry point. The runtime's part is done by hand.
-CONTAINER = r"""
-cd "$ROOT"
-mkdir -p proc dev
-mount --bind . . && cd "$ROOT"
-mount --rbind /proc proc && mount --rbind /dev dev
-mount -t tmpfs none tmp && chmod 1777 tmp && mkdir -p tmp/spire-server/private
-for v in config:run/spire/config data:run/spire/data socket:tmp/spire-server/private; do mount --bind "$VOLUMES/${v%%:*}" "${v#*:}"; done
-cp /etc/hosts "$VOLUMES/hosts" && echo "127.0.0.1 only-in-hosts.example.org" >> "$VOLUMES/hosts"
-touch etc/hosts && mount --bind "$VOLUMES/hosts" etc/hosts
-mount -o remount,ro,bind .
-exec env -i "$IMAGE_PATH" /usr/sbin/chroot --userspec=1000:1000 . "$@"
-"""
-
-
-def build(*argv):
-    """As tool(), for what needs the processor, and has to share it with other tests."""
-    status, out, err = run(list(argv), seconds=200)
-    check(status == 0, lambda: "%s: exit status %d\n%s%s" % (" ".join(argv), status, out, err))
-    return out
 
 
 def agent_conf(**values):
     return AGENT % {**dict(td=TD, address="127.0.0.1", port=8081, attestor="join_token", attestor_data="", agent="", plugins="", top=""), **values}
-
-
-def unpack(archive, folder):
-    """An image as runtimes read it -> its configuration, its files in `folder`. Each digest is checked."""
-    blobs = {}
-    with tarfile.open(archive) as t:
-        for m in t.getmembers():
-            if m.isfile():
-                blobs[m.name] = t.extractfile(m).read()
-
-    def blob(descriptor):
-        kind, digest = descriptor["digest"].split(":")
-        data = blobs["blobs/%s/%s" % (kind, digest)]
-        same("digest and size", (hashlib.sha256(data).hexdigest(), len(data)), (digest, descriptor["size"]))
-        return data
-    (index,) = json.loads(blobs["index.json"])["manifests"]
-    manifest = json.loads(blob(index))
-    (docker,) = json.loads(blobs["manifest.json"])
-    same("its names", [index["annotations"]["io.containerd.image.name"]], ["docker.io/library/" + name for name in docker["RepoTags"]])
-    same("the layers that docker load reads", docker["Layers"], ["blobs/" + layer["digest"].replace(":", "/") for layer in manifest["layers"]])
-    os.mkdir(folder)
-    for layer in manifest["layers"]:
-        path = folder + ".layer"
-        with open(path, "wb") as f:
-            f.write(blob(layer))
-        tool("tar", "-xzpf", path, "-C", folder, "--numeric-owner")
-        os.unlink(path)
-    return json.loads(blob(manifest["config"]))
-
-
-@test("packages-image", limit=300, agent=True)
-def image(w):
-    """The image runs where there is no engine: user 1000, a read-only root, the chart's volumes; its agent attests and workloads get SVIDs."""
-    if os.getuid() != 0 or SANITIZED:
-        raise Skip("needs root, and no sanitizer")
-    archive, again = w.dir + "/image.tar", w.dir + "/again.tar"
-    other = subprocess.Popen(["sh", "-c", "umask 077; exec %s/deploy/image %s %s %s" % (ROOT, SERVER, OUR_AGENT, again)], stdout=subprocess.DEVNULL)
-    w.children.append(other)
-    has("what it says", build(ROOT + "/deploy/image", SERVER, OUR_AGENT, archive), archive + ": trefoil:", "sha256:")
-    root = w.dir + "/root"
-    config = unpack(archive, root)["config"]
-    same("the entry point", (config["Entrypoint"], config["User"], config["WorkingDir"]), (["/opt/spire/bin/spire-server", "run"], "1000:1000", "/opt/spire"))
-    programs = [os.path.join(base, f) for base, _, files in os.walk(root) for f in files if os.access(os.path.join(base, f), os.X_OK) and ".so" not in f]
-    same("programs in it", sorted(p[len(root):] for p in programs), ["/opt/spire/bin/" + name for name in ("spire-agent", "spire-server", "trefoil", "trefoil-agent")])
-    for package in "libssl3*", "libnghttp2-14", "libprotobuf-c1", "libunistring*", "libuv1*", "zlib1g":
-        check(glob.glob("%s/usr/share/doc/%s/copyright" % (root, package)), "the notice of %s, which is within the agent" % package)
-    for folder in "opt/spire", "run/spire/data", "var/lib/trefoil", "tmp/spire-server/private":
-        same("the owner of " + folder, os.stat("%s/%s" % (root, folder)).st_uid, NOBODY)
-
-    above = w.server(name="above", home="above", server='  federation { bundle_endpoint { address = "127.0.0.1" port = %d } }' % free_port()).start()
-    url = re.search("port = (\\d+) }", open(above.conf).read())[1]
-    s = w.server(home="socket")
-    text = {"server": {"trust_domain": TD, "data_dir": "/run/spire/data", "bind_address": "127.0.0.1", "bind_port": str(s.port), "log_level": "DEBUG",
-                       "jwt_issuer": "$ISSUER", "federation": {"federates_with": {"other.org": {
-                           "bundle_endpoint_url": "https://only-in-hosts.example.org:%s" % url, "bundle_endpoint_profile": [{"https_web": {}}]}}}},
-            "plugins": {"KeyManager": [{"disk": {"plugin_data": {"keys_path": "/run/spire/data/keys.json"}}}], "NodeAttestor": [{"join_token": {"plugin_data": {}}}]}}
-    for volume in "config", "data", "socket":
-        os.makedirs("%s/%s" % (w.dir, volume), exist_ok=True)
-        os.chown("%s/%s" % (w.dir, volume), NOBODY, NOBODY)
-    w.write("config/server.conf", json.dumps(text))
-    os.chmod(w.dir, 0o755)
-    s.argv = ["unshare", "-m", "sh", "-e", "-c", CONTAINER, "sh"] + config["Entrypoint"] + ["-expandEnv", "-config", "/run/spire/config/server.conf"]
-    s.env = {"ROOT": root, "VOLUMES": w.dir, "IMAGE_PATH": config["Env"][0]}
-    s.start()
-    with open("/proc/%d/status" % s.pid) as f:
-        has("its user", f.read(), "Uid:\t1000\t1000\t1000\t1000")
-    same("its files", os.stat(w.dir + "/data/state.db").st_uid, NOBODY)
-    # libcurl is there, /etc/hosts counts, and strangers are told from the roots that the image has.
-    s.wait_log("x509: unable to get local issuer certificate", 20)
-
-    inside = ["nsenter", "-t", str(s.pid), "-m", "--root", "--wd"]
-    same("healthcheck in it", run(inside + ["-S", "1000", "-G", "1000", "/opt/spire/bin/spire-server", "healthcheck"]), (0, "Server is healthy.\n", ""))
-    token = json.loads(s.cli("token", "generate", "-spiffeID", "spiffe://example.org/node", "-output", "json"))["value"]
-    create_entry(s, "web", "spiffe://example.org/node", OWN_UID)
-    a = w.agent(s, binary=OUR_AGENT)
-    w.write("config/agent.conf", agent_conf(dir="/tmp/agent", sock="/run/spire/data/agent.sock", address="only-in-hosts.example.org", port=s.port))
-    a.argv = inside + ["/opt/spire/bin/spire-agent", "run", "-config", "/run/spire/config/agent.conf"]
-    a.sock, a.env = w.dir + "/data/agent.sock", {"RUNTIME_DIRECTORY": "/tmp"}
-    a.start(token).wait_x509("web")
-    same("it ends when asked to", s.stop(), 0)
-
-    until("the second build exits", lambda: other.poll() is not None, 200)
-    same("the second build", other.returncode, 0)
-    with open(archive, "rb") as one, open(again, "rb") as two:
-        check(one.read() == two.read(), "the same program gives the same image")
-    if shutil.which("skopeo"):
-        for transport in "oci-archive", "docker-archive":
-            same(transport, json.loads(tool("skopeo", "inspect", "--config", "%s:%s" % (transport, archive)))["config"]["User"], "1000:1000")
-
-
-@test("packages-image-refused", limit=30)
-def image_refused(w):
-    for args, text in ((["-t", "Trefoil:1"],
-                        "invalid image name 'Trefoil:1': expected NAME:TAG, with NAME in lower case"),
-                       (["-p", w.dir],
-                        "no plugins found in %s; build them with deploy/plugins -o %s" % (w.dir, w.dir))):
-        status, out, err = run([ROOT + "/deploy/image"] + args + [SERVER, OUR_AGENT, w.dir + "/image.tar"])
-        same(" ".join(args), (status, out, err), (1, "", "image: %s\n" % text))
-    same("what it has left", os.listdir(w.dir), [])
 
 
 @test("packages-installed", limit=120, agent=True)

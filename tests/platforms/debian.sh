@@ -71,3 +71,27 @@ for release in 12 13; do
 	check "source-debian-$release" debian_source "$release"
 	check "deb-debian-$release" debian_packages "$release"
 done
+
+# After an upgrade of the system, Debian 13 has the packages for Debian 12. Their units move from /lib to /usr/lib.
+debian_upgrade_inside() {
+	set -eux
+	apt-get update -q
+	for release in 12 13; do
+		apt-get install -qy --no-install-recommends /in/debian-$release/trefoil{,-agent}_*.deb
+		for name in trefoil trefoil-agent; do
+			dpkg-query -W -f '${Version}' $name | grep "+deb$release$"
+			$name --version
+			[ -f /usr/lib/systemd/system/$name.service ]
+		done
+	done
+}
+
+debian_upgrade() {
+	needs_bare_debian
+	once debian-build-12 debian_build 12
+	once debian-build-13 debian_build 13
+	"$ROOT/tests/bare-debian" -no-sources -in "$SHARED/debian-12" -in "$SHARED/debian-13" 13 \
+		"$(declare -f debian_upgrade_inside); debian_upgrade_inside"
+}
+
+check deb-upgrade-12-to-13 debian_upgrade
