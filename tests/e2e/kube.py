@@ -39,6 +39,13 @@ class Kube:
     def stop(self):
         self.process.kill()
 
+    def start_controllers(self):
+        """Starts the real StatefulSet controller and the garbage collector. Returns their process."""
+        return Process(self.world, "controller", [
+            peer_tool("kube-controllers"), "--kubeconfig=" + self.config("controller", self.admin),
+            "--controllers=statefulset,garbagecollector", "--use-service-account-credentials", "--leader-elect=false",
+            "--secure-port=0"]).spawn()
+
     def connection(self):
         """Reuses a recent connection to the running process, because a handshake costs more than most requests."""
         with self.lock:

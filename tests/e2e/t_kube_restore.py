@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""Backups in Kubernetes and the restore after all volumes are lost, as docs/kubernetes.md describes them."""
+"""Backups in Kubernetes and the restore after all volumes are lost, as docs/kubernetes-backup.md describes them."""
 import glob
 import json
 import os
@@ -14,8 +14,8 @@ from s3_mock import KEY, QUIET, REGION, SECRET, S3Mock
 from t_chart import CHART, rendered
 from t_kubernetes import overlay, start_agent
 
-PAGE = PageText("docs/kubernetes.md")
-TURN_ON, RESTORE = "Turn on backups", "Restore after all volumes are lost"
+PAGE = PageText("docs/kubernetes-backup.md")
+RESTORE = "Restore after all volumes are lost"
 CREDENTIALS = {"AWS_ACCESS_KEY_ID": KEY, "AWS_SECRET_ACCESS_KEY": SECRET, "AWS_EC2_METADATA_DISABLED": "true"}
 
 
@@ -72,7 +72,7 @@ def kustomization(site):
     directory = overlay(site.world)
     with open(directory + "/kustomization.yaml") as f:
         content = yaml.safe_load(f)
-    added = yaml.safe_load(PAGE.samples[TURN_ON][0].replace("age1...", site.recipient).replace(
+    added = yaml.safe_load(PAGE.samples["With the manifests"][0].replace("age1...", site.recipient).replace(
         "us-east-1", "%s\n        BACKUP_ENDPOINT: %s" % (REGION, site.s3.url)))
     content["patches"] += added["patches"]
     content["components"] = added["components"] + ["trefoil/deploy/kubernetes/backup-volume"]
@@ -196,7 +196,7 @@ def chart_restored(w):
     with Machine(w) as machine:
         site = Site(machine, "spire", "spire-server")
         chart = shutil.copytree(CHART, w.dir + "/chart")
-        block = PAGE.samples[TURN_ON][1].replace("age1...", site.recipient).replace(
+        block = PAGE.samples["With SPIRE's chart"][0].replace("age1...", site.recipient).replace(
             '"us-east-1"', '"%s", "endpoint": "%s"' % (REGION, site.s3.url))
         with open(chart + "/members.yaml") as f:
             members = f.read()

@@ -59,16 +59,17 @@ def applied(w):
         same("%s: %s%s" % (conf, out, err), status, 0)
 
 
-def shown(heading):
-    """The first sample under a heading of docs/kubernetes.md."""
-    return PageText("docs/kubernetes.md").samples[heading][0]
+def shown(heading, page="docs/kubernetes.md"):
+    """The first sample under a heading of the page."""
+    return PageText(page).samples[heading][0]
 
 
 def overlay(w):
     """The overlay of the page, next to a clone, with another namespace. -> its directory"""
     os.makedirs(w.dir + "/own/trefoil")
     shutil.copytree(ROOT + "/deploy", w.dir + "/own/trefoil/deploy")
-    text = shown("Install with the manifests").replace("\nnamespace: spire\n", "\nnamespace: identity\n")
+    text = shown("Install with the manifests", "docs/kubernetes-manifests.md")
+    text = text.replace("\nnamespace: spire\n", "\nnamespace: identity\n")
     return os.path.dirname(w.write("own/kustomization.yaml", text.replace("VERSION", VERSION)))
 
 

@@ -9,7 +9,7 @@ import time
 
 from cluster import Node, entries, one_cluster
 from kube import CORE, Kube
-from lib import ROOT, TD, Process, check, create_entry, free_port, has, peer_tool, same, test, tool, until
+from lib import ROOT, TD, check, create_entry, free_port, has, peer_tool, same, test, tool, until
 from t_kubernetes import MANIFESTS, SET
 from t_pod_stop import DELAYS, HEALTH, OWNER, is_ready
 
@@ -79,10 +79,7 @@ class Installation:
         self.kube.call("POST", CORE + "nodes", {"metadata": {"name": "node-1"}})
         self.kube.kubectl("apply", "--validate=strict", "-k", MANIFESTS)
         self.kube.call("PATCH", SET, {"spec": {"minReadySeconds": 1}})
-        self.controller = Process(w, "controller", [
-            peer_tool("kube-controllers"), "--kubeconfig=" + self.kube.config("controller", self.kube.admin),
-            "--controllers=statefulset,garbagecollector", "--use-service-account-credentials", "--leader-elect=false",
-            "--secure-port=0"]).spawn()
+        self.controller = self.kube.start_controllers()
         self.kubelet = Kubelet(w, self.kube)
 
     def wait(self, what, condition):
