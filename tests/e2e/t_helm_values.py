@@ -1,0 +1,187 @@
+# SPDX-License-Identifier: Apache-2.0
+"""What Trefoil's Helm chart renders, and which values it rejects."""
+import base64
+import json
+import os
+import re
+from pathlib import Path
+
+from helm import CHART, RECIPIENT, VERSIONS, Helm, objects
+from lib import OUR_AGENT, ROOT, SERVER, TD, VERSION, Server, check, has, peer_tool, run, same, test, tool
+from page_text import PageText
+
+MONITORING = ["--api-versions=monitoring.coreos.com/v1/" + kind for kind in ("PodMonitor", "PrometheusRule")]
+TEXT = 'a "b" \\ $HOME ${X} $$ {{ .Values }} #: é\n\t\x7f\x85}'
+
+
+def load(path):
+    import yaml  # only the interop tier installs it, but every tier imports this file
+    return yaml.safe_load(Path(path).read_text())
+
+
+def configuration(w, rendered, program="server"):
+    """Writes the files of a program's ConfigMap. Returns the arguments and the environment that its pod would have."""
+    for name, text in rendered["ConfigMap", "trefoil-config" if program == "server" else "spire-agent"]["data"].items():
+        w.write("pod/config/" + name, text.replace("/run/spire/", w.dir + "/pod/"))
+    env = {**rendered["ConfigMap", "trefoil-settings"]["data"], "POD_NAME": "trefoil-0", "POD_NAMESPACE": "identity"}
+    return ["-expandEnv", "-config", "%s/pod/config/%s.conf" % (w.dir, program)], env
+
+
+def validate(w, rendered):
+    for program, binary, name in ("server", SERVER, "trefoil-config"), ("agent", OUR_AGENT, "spire-agent"):
+        if ("ConfigMap", name) in rendered:
+            words, env = configuration(w, rendered, program)
+            status, out, err = run([binary, "validate", *words], env={**env, "VAULT_TOKEN": "t"})
+            check(status == 0 and not re.search("unknown|ignored", out + err, re.I),
+                  lambda: "%s%s\n%s" % (out, err, Path(words[-1]).read_text()))
+
+
+@test("helm-generated", needs="helm helm3")
+def generated(w):
+    """The generated files, the versions and the reference of the values agree with the chart."""
+    status, out, err = run([ROOT + "/deploy/helm/generate", "-check"], env={**os.environ, "HELM": peer_tool("helm")})
+    same(out + err, status, 0)
+    chart = load(CHART + "/Chart.yaml")
+    same("the chart's versions", (chart["version"], chart["appVersion"]), (VERSION, VERSION))
+    for program in VERSIONS:
+        Helm(w, program).run("lint", "--strict", CHART, "--set=trustDomain=" + TD)
+
+    schema = json.loads(Path(CHART, "values.schema.json").read_text())
+
+    def defaults(node, values, prefix=""):
+        for name, child in node["properties"].items():
+            if child.get("$ref", "").endswith("/service"):
+                child = schema["definitions"]["service"]
+            if "properties" in child:
+                yield from defaults(child, values[name], prefix + name + ".")
+            elif name != "global":
+                yield prefix + name, values[name]
+
+    import yaml
+    actual = dict(defaults(schema, load(CHART + "/values.yaml")))
+    tables = Path(ROOT, "docs/helm.md").read_text().split("\n## Values\n")[1]
+    rows = re.findall(r"^\| (`.*?`) \|([^|]*)\|", tables, re.M)
+    shown = {name: default.strip() for names, default in rows for name in re.findall("`(.*?)`", names)}
+    same("values that only the page or only the schema has", set(shown) ^ set(actual), set())
+    for name, default in shown.items():
+        if default != "see `values.yaml`":
+            same("the default of " + name, yaml.safe_load(default.strip("`")) if default else None,
+                 None if actual[name] in ("", [], {}) else actual[name])
+
+
+@test("helm-bad-values", needs="helm")
+def bad_values(w):
+    helm = Helm(w)
+    recipients = "backup.recipients={%s}" % RECIPIENT
+    for settings, *phrases in (
+            ("trustDomain=", "trustDomain is required"),
+            ("trustDomain=spiffe://Example.org", "/trustDomain"),
+            ("trustdomain=example.org", "'trustdomain' not allowed"),
+            ("server.storage.class=fast", "'class' not allowed"),
+            ("server.replicas=4", "must be one of 0, 1, 3, 5, 7"),
+            ("server.replicas=11", "must be one of"),
+            ("server.storage.size=2GB", "/server/storage/size"),
+            ("image.repository=trefoil:1.0", "/image/repository"),
+            ("backup.volume.enabled=true", "backups need a recipient"),
+            ("backup.recipients={age1short}", "/backup/recipients/0"),
+            (recipients, "backups need a destination"),
+            (recipients + " backup.s3.bucket=b", "backup.s3.region"),
+            ("server.enabled=false", "set agent.externalServer.address"),
+            ("server.enabled=false agent.enabled=false", "enable at least one"),
+            ("agent.externalServer.address=a", "only for a release without servers"),
+            ("commonLabels.app=trefoil", "by the label app"),
+            ("agent.metricsPort=9982", "are the same"),
+            ("server.config.server.ca_tll=1h", 'unknown key "ca_tll" in the block server', "ca_ttl"),
+            ("agent.config.log_level=DEBUG", "/agent/config/log_level"),
+            ("server.config.plugins.NodeAttestor.join_token=yes", "write {} for no settings"),
+            ("server.config.server.trust_domain=a", "the chart manages server.trust_domain"),
+            ("server.extraEnv[0].name=TRUST_DOMAIN", "the chart sets the variable"),
+            ("server.extraVolumes[0].name=data", "already in use"),
+            ("agent.extraVolumeMounts[0].name=v,agent.extraVolumeMounts[0].mountPath=/v", 'no volume "v"'),
+            ("--kube-version=1.28.0", ">=1.29")):
+        helm.refuses("template", "--kube-version=1.34.0 " + settings, *phrases)
+
+
+@test("helm-variants", needs="helm helm3 plugins")
+def variants(w):
+    """The examples of the manual give valid configurations, and each Kubernetes version gets its objects."""
+    import yaml
+    helm = Helm(w)
+    tool(SERVER, "upstreamauthority", "init", "-trustDomain", TD, w.dir + "/pki")
+    os.makedirs(w.dir + "/pod/config")
+    os.rename(w.dir + "/pki/node", w.dir + "/pod/upstream")
+    examples = [text for samples in PageText("docs/helm.md").samples.values() for text in samples]
+    examples.append(PageText("docs/kubernetes-backup.md").samples["With Helm"][0])
+    examples.append(PageText("docs/kubernetes.md").samples["Install with Helm"][0])
+    for text in examples:
+        settings = ["server.config.server.plugin_dir=" + str(Path(peer_tool("plugins")).parents[1])] * ("vault" in text)
+        validate(w, objects(helm.template(*settings, values=yaml.safe_load(text.replace("age1...", RECIPIENT)))))
+
+    for version, has_policy, has_proxy in (("1.29.3", False, True), ("v1.32.1-eks-1", True, True),
+                                           ("1.33.0", True, False)):
+        rendered = objects(helm.template("--kube-version=" + version))
+        same("the policy and nodes/proxy on " + version,
+             (("ValidatingAdmissionPolicy", "trefoil-rollout.identity") in rendered,
+              ("ClusterRole", "trefoil-spire-agent-proxy.identity") in rendered), (has_policy, has_proxy))
+    same("the output of Helm 3", objects(Helm(w, "helm3").template("--kube-version=1.33.0")), rendered)
+
+    def templates(rendered):
+        return [rendered[key]["spec"]["template"] for key in (("StatefulSet", "trefoil"), ("DaemonSet", "spire-agent"))]
+    for setting, restarts in (("server.config.server.ca_ttl=48h", [True, False]),
+                              ("agent.config.agent.log_level=DEBUG", [False, True])):
+        changed = templates(objects(helm.template(setting)))
+        same("the pods that restart for " + setting, [a != b for a, b in zip(changed, templates(rendered))], restarts)
+
+
+@test("helm-text", needs="helm")
+def text(w):
+    """A server reads the user's text unchanged, although it expands environment variables."""
+    os.makedirs(w.dir + "/pod/config")
+    entry = {"spiffe_id": "spiffe://%s/a" % TD, "parent_id": "spiffe://%s/b" % TD, "hint": '$HOME "a"',
+             "selectors": [{"type": "unix", "value": "uid:1"}]}
+    rendered = objects(Helm(w, namespace="123").template(values={
+        "commonAnnotations": {"note": TEXT[:-3]}, "initialEntries": json.dumps({"entries": [entry]}),
+        "server": {"config": {"server": {"jwt_issuer": TEXT, "ca_subject": {"common_name": {"fromEnv": "NAME"}},
+                                         "ratelimit": {"attestation": False}}}}}))
+    metadata = rendered["StatefulSet", "trefoil"]["metadata"]
+    same("the metadata", (metadata["namespace"], metadata["annotations"]["note"]), ("123", TEXT[:-3]))
+    words, env = configuration(w, rendered)
+    # The rendered settings, in a single server on a free port.
+    block = re.match(r"server \{\n(.*?)\n\}\n", Path(words[-1]).read_text(), re.S)[1]
+    has("a false value", block, "attestation = false")
+    server = Server(w, server=re.sub(r"(?m)^  (bind_\w+|data_dir|log_level|trust_domain) .*", "", block),
+                    env={**env, "NAME": "from the environment"})
+    server.argv.append("-expandEnv")
+    server.start()
+    token = server.cli("jwt", "mint", "-spiffeID", "spiffe://%s/a" % TD, "-audience", "a")
+    same("the issuer", json.loads(base64.urlsafe_b64decode(token.split(".")[1] + "=="))["iss"], TEXT)
+    has("the entries", server.cli("entry", "show"), entry["hint"])
+    subject = run(["openssl", "x509", "-noout", "-subject"], server.cli("bundle", "show"))[1]
+    has("the CA", subject, "from the environment")
+
+
+@test("helm-monitoring", needs="helm promtool")
+def monitoring(w):
+    """The alerts are valid and fire for the release's namespace, and the dashboard is the one in deploy."""
+    rendered = objects(Helm(w).template(*MONITORING, "agent.metricsPort=9989"))
+    same("the dashboard", json.loads(rendered["ConfigMap", "trefoil-dashboard"]["data"]["trefoil.json"]),
+         json.loads(Path(ROOT, "deploy/dashboard.json").read_text()))
+    for kind, name in ("StatefulSet", "trefoil"), ("DaemonSet", "spire-agent"):
+        monitor, pod = rendered["PodMonitor", name]["spec"], rendered[kind, name]["spec"]["template"]
+        check(monitor["selector"]["matchLabels"].items() <= pod["metadata"]["labels"].items(), "no pod is selected")
+        check(monitor["podMetricsEndpoints"][0]["port"] in [p["name"] for p in pod["spec"]["containers"][0]["ports"]],
+              "the pod lacks the port")
+
+    rules = rendered["PrometheusRule", "trefoil"]["spec"]
+    same("metrics of other namespaces", re.findall(r'trefoil_\w+\b(?!\{namespace="identity")', str(rules)), [])
+    cases = load(ROOT + "/tests/e2e/alerts.yml")
+    cases["rule_files"] = [w.write("rules.yml", json.dumps(rules))]
+    del cases["tests"][2:]  # The test "alerts" runs all cases, which takes long.
+    for case in cases["tests"]:
+        for series in case.get("input_series", []):
+            name, _, labels = series["series"].partition("{")
+            series["series"] = '%s{namespace="identity", %s' % (name, labels or "}")
+        for alerts in case.get("alert_rule_test", []):
+            for alert in alerts.get("exp_alerts") or []:
+                alert["exp_labels"] = {**(alert.get("exp_labels") or {}), "namespace": "identity"}
+    tool(peer_tool("promtool"), "test", "rules", w.write("cases.yml", json.dumps(cases)))
