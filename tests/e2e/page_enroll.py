@@ -2,6 +2,7 @@
 """Types "Set up an agent" of docs/agent.md, and then follows the enrolled service through its later days."""
 import re
 
+from dist import unpack_archive
 from lib import has, same, until
 
 TOKEN, ENROLL, CHECK = "1. Create an enrollment token", "2. Enroll the agent", "3. Check the agent"
@@ -13,9 +14,8 @@ def new_token(server):
 
 
 def enroll_by_page(room, page, server):
-    """The packages must have been built."""
     host = room.boot(7)
-    host.type("cp build/deb/trefoil-agent_*.deb .")
+    host.type(unpack_archive(room.world) + "/install --agent")
     token = page.type(server, TOKEN).split()[1]
     page.type(host, ENROLL)
     page.type(server, CHECK, 0)

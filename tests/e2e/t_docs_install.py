@@ -1,7 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
 """The pages that install Trefoil and set up an agent."""
+from dist import released
 from lib import STOCK_AGENT, has, same, until
-from page_enroll import enroll_by_page
+from page_enroll import FETCH, enroll_by_page, new_token
 from page_setups import fetches, service
 from pages import Page, types
 from t_packages import agent_package, needs_packages, packages
@@ -42,9 +43,30 @@ def start_agent(page, server, host):
     page.type(host, CHECK, 1)
 
 
-@types("docs-install", "docs/install.md", limit=600)
+def cluster_from_archives(room, page):
+    """Three nodes, an agent and a workload's SVID under systemd, with nothing but the archive."""
+    nodes = n1, n2, n3 = [room.boot(n) for n in (1, 2, 3)]
+    for host in nodes:
+        host.type("rm /usr/local/bin/spire-agent; cp %s build/dist/SHA256SUMS ." % released("-linux-amd64.tar.gz"))
+        page.type(host, "Install from an archive")
+        host.type("rm -r trefoil-*-linux-amd64")
+        is_not_started(host)
+    n1.type("trefoil init -trustDomain example.org")
+    for host in n2, n3:
+        host.type("trefoil join " + n1.run("trefoil cluster token").split()[1])
+    n3.type("trefoil-agent enroll " + new_token(n2))
+    n1.type("trefoil entry create -parentID spiffe://example.org/host/web1 -spiffeID spiffe://example.org/web "
+            "-selector unix:uid:0")
+    n3.type(FETCH, "spiffe://example.org/web")
+    n1.type("trefoil cluster wait -members 3 -leader")
+    for host in nodes:
+        host.off()
+
+
+@types("docs-install", "docs/install.md", limit=700)
 def install(room, page):
     build_packages(room)
+    cluster_from_archives(room, page)
     agent_page = Page(BY_HAND)
 
     host = room.boot(1)
