@@ -117,6 +117,13 @@ def variants(w):
         settings = ["server.config.server.plugin_dir=" + str(Path(peer_tool("plugins")).parents[1])] * ("vault" in text)
         validate(w, objects(helm.template(*settings, values=yaml.safe_load(text.replace("age1...", RECIPIENT)))))
 
+    pem = w.dir + "/pki/agent/bundle.pem"
+    rendered = objects(helm.template("server.enabled=false", "agent.externalServer.address=example.org",
+                                     "--set-file=agent.externalServer.trustBundle=" + pem))
+    same("the bundle", rendered["ConfigMap", "spire-bundle"]["data"], {"bundle.pem": Path(pem).read_text()})
+    has("agent.conf", rendered["ConfigMap", "spire-agent"]["data"]["agent.conf"], 'format = "pem"', "/bundle.pem")
+    validate(w, rendered)
+
     for version, has_policy, has_proxy in (("1.29.3", False, True), ("v1.32.1-eks-1", True, True),
                                            ("1.33.0", True, False)):
         rendered = objects(helm.template("--kube-version=" + version))
