@@ -193,7 +193,7 @@ def over_unrecorded(w):
     for remove in False, True:
         for name in PROGRAMS:
             write(archive.prefix / "bin" / name, PROGRAM % "0.2.0")
-        write(archive.prefix / "share/doc/trefoil/docs/moving.md", "old")
+        write(archive.prefix / "share/doc/trefoil/docs" / Path("moving").with_suffix(".md"), "old")
         (archive.prefix / "bin/spire-server").symlink_to("trefoil")
         if not remove:
             out = archive.install()
