@@ -187,15 +187,21 @@ static __attribute__((no_sanitize_address)) void begin(void)
 
 /* --- the contract of stack.h --- */
 
-static size_t page_size(void)
+static size_t guard_size(void)
 {
+#ifdef __aarch64__
+	/* Here -fstack-clash-protection assumes a guard of 64 KiB, so a large frame could skip a single page. This is
+	 * also the largest page size. */
+	return 64 << 10;
+#else
 	return (size_t)sysconf(_SC_PAGESIZE); /* no system call: glibc has it from the kernel's start vector */
+#endif
 }
 
 struct stack *stack_new(size_t room, void **top)
 {
 	const int flags = MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE | MAP_STACK;
-	size_t guard = page_size(), size = guard + STACK_SIZE;
+	size_t guard = guard_size(), size = guard + STACK_SIZE;
 	char *map = mmap(NULL, size, PROT_READ | PROT_WRITE, flags, -1, 0);
 	struct stack *stack;
 	uintptr_t at;
@@ -227,7 +233,7 @@ void stack_prepare(struct stack *stack, void (*run)(void))
 void stack_free(struct stack *stack)
 {
 	forget(stack);
-	munmap(stack->map, page_size() + STACK_SIZE);
+	munmap(stack->map, guard_size() + STACK_SIZE);
 }
 
 void stack_home(struct stack *home)
