@@ -61,6 +61,31 @@ uint32_t crc32c(uint32_t crc, const void *data, size_t len)
 		return crc32c_instruction(crc, data, len);
 	return crc32c_table(crc, data, len);
 }
+#elif defined(__AARCH64EL__) && !defined(__clang__) /* clang 14 has the intrinsics only with -march */
+#include <arm_acle.h>
+#include <sys/auxv.h>
+
+__attribute__((target("+crc"))) static uint32_t crc32c_instruction(uint32_t crc, const void *data, size_t len)
+{
+	const uint8_t *at = data;
+	uint64_t word;
+
+	crc = ~crc;
+	for (; len >= 8; at += 8, len -= 8) {
+		memcpy(&word, at, 8);
+		crc = __crc32cd(crc, word);
+	}
+	for (; len > 0; at++, len--)
+		crc = __crc32cb(crc, *at);
+	return ~crc;
+}
+
+uint32_t crc32c(uint32_t crc, const void *data, size_t len)
+{
+	if (getauxval(AT_HWCAP) & HWCAP_CRC32) /* optional in ARMv8.0 */
+		return crc32c_instruction(crc, data, len);
+	return crc32c_table(crc, data, len);
+}
 #else
 uint32_t crc32c(uint32_t crc, const void *data, size_t len)
 {
