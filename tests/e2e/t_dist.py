@@ -16,8 +16,8 @@ from t_tls_config import connects
 PROGRAMS = "trefoil", "trefoil-agent"
 # Symbols that show which libraries a program contains, by the library's name in the SBOM.
 SYMBOLS = {"openssl": "SSL_new", "nghttp2": "nghttp2_session_del", "protobuf-c": "protobuf_c_message_pack",
-           "libunistring": "u8_normalize|u32_normalize", "libuv1": "uv_run", "libzstd": "ZSTD_compress",
-           "zlib": "inflate", "raft": "raft_step", "sqlite3": "sqlite3_step", "libyaml": "yaml_parser_load",
+           "libunistring": "uc_is_general_category_withtable", "libuv1": "uv_run", "libzstd": "ZSTD_compress",
+           "zlib": "inflate", "raft": "raft_step", "sqlite3": "sqlite3_step", "libyaml": "yaml_parser_parse",
            "curl": "curl_easy_init"}
 
 
