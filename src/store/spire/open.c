@@ -121,15 +121,25 @@ static enum code open_file(struct spire *spire, struct err *err)
 	return db_exec(&spire->db, "PRAGMA trusted_schema = OFF; PRAGMA temp_store = MEMORY; BEGIN", err);
 }
 
+static enum code report_damage(const struct spire *spire, const char *report, struct err *err)
+{
+	OWN_BUF line = { 0 };
+
+	for (; *report != '\0'; report++)
+		buf_put(&line, *report == '\n' ? ' ' : (uint8_t)*report);
+	return spire_damaged(spire, buf_text(&line), "", err);
+}
+
 static enum code check_pages(struct spire *spire, struct err *err)
 {
 	OWN_QUERY q = { 0 };
 	bool row;
 
+	/* Not the function pragma_integrity_check(1): SQLite 3.46 takes its argument for the name of a table. */
 	if (db_exec(&spire->db, "PRAGMA cache_size = -32768", err) == CODE_OK &&
-	    spire_query_once(spire, "SELECT replace(integrity_check, char(10), ' ') FROM pragma_integrity_check(1)", &q, err) == CODE_OK &&
+	    spire_query_once(spire, "PRAGMA integrity_check(1)", &q, err) == CODE_OK &&
 	    query_step(&q, &row, err) == CODE_OK)
-		return strcmp(column_text(&q, 0), "ok") == 0 ? CODE_OK : spire_damaged(spire, column_text(&q, 0), "", err);
+		return strcmp(column_text(&q, 0), "ok") == 0 ? CODE_OK : report_damage(spire, column_text(&q, 0), err);
 	switch (sqlite3_errcode(spire->db.handle)) {
 	case SQLITE_NOTADB:
 		return err_set(err, CODE_INVALID_ARGUMENT,
