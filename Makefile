@@ -192,14 +192,16 @@ STATIC_UNITS := $(if $(filter release,$(MODE)),$(UNITS),\
 # Tests named test_agent_* link the agent. Its plugin_table comes first, so the linker omits the server's.
 WITH_AGENT := $(B)/agent/plugins.o $(B)/libagent.a
 AGENT_UNITS := $(filter $(B)/tests/test_agent_%,$(UNITS))
-# test_entry_feature defines its own entry_fields.
-STATIC_UNITS := $(sort $(STATIC_UNITS) $(AGENT_UNITS) $(B)/tests/test_entry_feature)
+# test_entry_feature defines its own entry_fields, and test_rsa observes the calls of an OpenSSL function.
+STATIC_UNITS := $(sort $(STATIC_UNITS) $(AGENT_UNITS) $(B)/tests/test_entry_feature $(B)/tests/test_rsa)
+$(B)/tests/test_rsa: private WRAP += -Wl,--wrap=EVP_PKEY_generate
 $(AGENT_UNITS): $(WITH_AGENT)
 $(STATIC_UNITS): $(B)/libtested.a
 $(filter-out $(STATIC_UNITS),$(UNITS)): $(B)/libtested.so
+# `tests/unit/run -arm64` sets TESTLDFLAGS.
 $(UNITS): %: %.o
 	@echo "  LD $@"
-	$(Q)$(CC) $(LDFLAGS) $(WRAP) -Wl,-rpath,'$$ORIGIN/..' -o $@ $^ $(LDLIBS) -lcmocka
+	$(Q)$(CC) $(LDFLAGS) $(TESTLDFLAGS) $(WRAP) -Wl,-rpath,'$$ORIGIN/..' -o $@ $^ $(LDLIBS) -lcmocka
 
 # make bench/NAME: tests/bench/NAME.c, which uses what lies below the API.
 bench/%: $(B)/bench/%

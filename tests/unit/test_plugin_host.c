@@ -10,6 +10,7 @@
 
 #include <errno.h>
 #include <glob.h>
+#include <limits.h>
 #include <openssl/sha.h>
 #include <pthread.h>
 #include <signal.h>
@@ -173,7 +174,11 @@ static const char *checksum_of(const char *path)
 
 PLUGIN_TEST(the_checksum_is_verified_before_every_start)
 {
-	declare_script(FORMAT("exec /proc/%d/exe -plugin %s " SERVICE, (int)getpid(), dir));
+	char program[PATH_MAX];
+
+	/* Under an emulator, /proc/PID/exe would lead the script to the emulator. */
+	CHECK(realpath("/proc/self/exe", program) != NULL);
+	declare_script(FORMAT("exec '%s' -plugin %s " SERVICE, program, dir));
 	declared.checksum = checksum_of(declared.cmd);
 	CHECK_CODE(open_plugin(), CODE_OK);
 	write_text("plugin.sh", FORMAT("#!/bin/sh\n: > %s\n", path_of("executed")));

@@ -5,7 +5,6 @@
 #include "ca/new_pair.h"
 #include "lib/test.h"
 
-#include <dlfcn.h>
 #include <openssl/core_names.h>
 #include <semaphore.h>
 
@@ -22,11 +21,12 @@ static struct {
 	EVP_PKEY *key;
 } run;
 
-/* Takes the place of OpenSSL's function in this program, and calls it. */
-int EVP_PKEY_generate(EVP_PKEY_CTX *ctx, EVP_PKEY **key)
-{
-	int (*generate)(EVP_PKEY_CTX *, EVP_PKEY **) = dlsym(RTLD_NEXT, "EVP_PKEY_generate");
+/* The Makefile links this program with --wrap, which also works with a static OpenSSL. */
+int __real_EVP_PKEY_generate(EVP_PKEY_CTX *ctx, EVP_PKEY **key);
+int __wrap_EVP_PKEY_generate(EVP_PKEY_CTX *ctx, EVP_PKEY **key);
 
+int __wrap_EVP_PKEY_generate(EVP_PKEY_CTX *ctx, EVP_PKEY **key)
+{
 	run.calls++;
 	run.on_loop = loop_self() != NULL;
 	if (run.cancels && !run.on_loop) {
@@ -34,7 +34,7 @@ int EVP_PKEY_generate(EVP_PKEY_CTX *ctx, EVP_PKEY **key)
 		sem_wait(&run.task_ended);
 		sem_post(&run.task_ended);
 	}
-	return run.result = generate(ctx, key);
+	return run.result = __real_EVP_PKEY_generate(ctx, key);
 }
 
 static void make_key(void *arg __attribute__((unused)))

@@ -8,6 +8,7 @@
 #include "proto/pb.h"
 #include "raft/log/vote.h"
 
+#include <fcntl.h>
 #include <stdatomic.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
@@ -38,7 +39,7 @@ int fsync(int fd)
 int rename(const char *from, const char *to)
 {
 	renamed = true;
-	return (int)syscall(SYS_rename, from, to);
+	return renameat(AT_FDCWD, from, AT_FDCWD, to);
 }
 
 /* Zeros are the room that is made ahead. */
