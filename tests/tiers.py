@@ -30,8 +30,9 @@ def build(mode, targets="all"):
 
 
 RELEASE, ASAN, TSAN = build("release"), build("asan", "all test-programs"), build("tsan", "all unit-programs")
+PLATFORM_PEERS = "qemu glibc-2.28-amd64 glibc-2.34-amd64 glibc-2.34-arm64"
 PEERS = "spire plugins ghostunnel pebble pilot-agent load trust envoy moto py-spiffe consul kube kubectl openssl " \
-        "kube-controllers controller-manager vault promtool prometheus helm helm3 0.1.0 0.2.0"
+        "kube-controllers controller-manager vault promtool prometheus helm helm3 0.1.0 0.2.0 " + PLATFORM_PEERS
 GET_PEERS = Step("peers", 'for name in %s; do if why=$(tests/peer/tool $name 2>&1); then echo "ok $name"; '
                           'else echo "skip $name: $(tail -n 1 <<< "$why")"; fi; done' % PEERS)
 WITH_RELEASE, WITH_ASAN, WITH_PEERS = (RELEASE.name,), (ASAN.name,), (RELEASE.name, GET_PEERS.name)
@@ -109,7 +110,7 @@ INTEROP = [
     Step("e2e-asan", "SERVER=build/asan/trefoil %s -j %d %s" % (E2E, CORES, UNDER_ASAN), "more",
          WITH_PEERS + WITH_ASAN),
     Step("e2e-portable", "%s %s -j %d %s" % (WITH_PORTABLE, E2E, CORES, PORTABLE), "more", WITH_PEERS + (DIST.name,)),
-    Step("platforms", "tests/platforms/run 'archive-*'", "more", (DIST.name,)),
+    Step("platforms", "tests/platforms/run 'archive-*' 'glibc-*' arm64-image", "more", (DIST.name,)),
     Step("jepsen-checkers", "go test -C jepsen ./...", "more", single=True),
     Step("jepsen", "jepsen/run -sample 10 -seconds 6 -seed $SEED", "more", WITH_PEERS),
     Step("jepsen-apply", "jepsen/run -workload apply -mix -nemesis kill-leader,partition-leader,pause -seconds 6 "
@@ -157,6 +158,6 @@ TIERS = {
     "interop": Tier("--interop", INTEROP, PEERS),
     "tsan": Tier("--interop", TSAN_STEPS, PEERS),
     "lint": Tier("--interop", [ASAN, Step("lint", "nice -n 19 tests/lint", "more", WITH_ASAN)]),
-    "release": Tier("--interop", RELEASE_STEPS),
+    "release": Tier("--interop", RELEASE_STEPS, PLATFORM_PEERS),
     "soak": Tier("--interop", SOAK, PEERS),
 }
