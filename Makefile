@@ -99,7 +99,7 @@ UNITS   := $(patsubst tests/unit/%.c,$(B)/tests/%,$(wildcard tests/unit/test_*.c
 # so that the machine's updates of OpenSSL reach it; that program is in build/release/dynamic.
 AGENT_LINK ?= $(if $(filter release,$(MODE)),static,dynamic)
 AGENT_PROGRAM := $(B)/$(if $(filter release-dynamic,$(MODE)-$(AGENT_LINK)),dynamic/)$(NAME)-agent
-AGENT_LIBS_dynamic = $(shell pkg-config --libs $(AGENT_PKGS)) -lunistring
+AGENT_LIBS_dynamic = $(shell pkg-config --libs $(AGENT_PKGS)) $(call static,-lunistring)
 AGENT_LIBS_static = $(call static_libs,$(AGENT_PKGS))
 
 .PHONY: all check unit tsan e2e golden suites lint install uninstall layers format clean
