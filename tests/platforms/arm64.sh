@@ -16,7 +16,7 @@ image_inside() {
 		[ $SECONDS -lt 300 ]
 		sleep 0.5
 	done
-	"${user[@]}" /opt/spire/bin/spire-server x509 mint -spiffeID spiffe://example.org/job | grep -c 'BEGIN CERTIFICATE'
+	"${user[@]}" /opt/spire/bin/spire-server x509 mint -spiffeID spiffe://example.org/job | grep CERTIFICATE
 	kill $server
 	wait $server
 	trap - EXIT
@@ -79,8 +79,7 @@ arm64_released_data() {
 arm64_unit() {
 	[ -e "$ROOT/build/portable/inputs.txt" ] || skip "needs the files of make dist"
 	needs_isolation arm64
-	PATH=/usr/lib/ccache:$PATH "$ROOT/tests/unit/run" -arm64 -v > results || true
-	cat results
+	PATH=/usr/lib/ccache:$PATH "$ROOT/tests/unit/run" -arm64 -v | tee results || true
 	echo "$(grep -c '^ok ' results) passed, $(grep -c '^skip ' results) skipped"
 	grep -q '^ok ' results && ! grep '^FAIL ' results
 }

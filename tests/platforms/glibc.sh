@@ -69,7 +69,7 @@ demo_on_glibc() { # ARCH
 # The shell is this machine's, but the script asks the old system's own getconf.
 old_glibc_refused() {
 	glibc_root 2.28 amd64
-	! isolated amd64/trefoil --version || fail "the server starts on glibc 2.28, so the install script could accept it"
+	! isolated amd64/trefoil --version || fail "the server starts on glibc 2.28, so the minimum could be lower"
 	! isolated env PATH="$WORK/amd64:$PATH" archive-amd64/install --prefix "$WORK/prefix" > output 2>&1 ||
 		fail "the install script accepts glibc 2.28"
 	diff - output <<< "install: this system has glibc 2.28, but Trefoil needs glibc 2.34 or later;\
