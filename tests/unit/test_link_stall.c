@@ -5,7 +5,6 @@
 #include "base/fault.h"
 
 #include <arpa/inet.h>
-#include <linux/filter.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
 #include <string.h>
@@ -24,9 +23,8 @@ static struct link_status status_of(const struct node *from, const struct node *
 /* Drops all packets of the connections that now exist to that port. TCP's own timeouts are turned off. */
 static void black_hole(int port)
 {
-	struct sock_filter drop = BPF_STMT(BPF_RET | BPF_K, 0);
-	const struct sock_fprog program = { 1, &drop };
-	const int off = 0;
+	/* No packet has this TTL. A socket filter would need CAP_NET_ADMIN on new kernels. */
+	const int ttl = 255, off = 0;
 
 	for (int fd = 3; fd < 512; fd++) {
 		struct sockaddr_in here = { 0 }, there = { 0 };
@@ -36,7 +34,7 @@ static void black_hole(int port)
 		    getpeername(fd, (struct sockaddr *)&there, &n_there) != 0 ||
 		    (ntohs(here.sin_port) != port && ntohs(there.sin_port) != port))
 			continue;
-		CHECK(setsockopt(fd, SOL_SOCKET, SO_ATTACH_FILTER, &program, sizeof program) == 0);
+		CHECK(setsockopt(fd, IPPROTO_IP, IP_MINTTL, &ttl, sizeof ttl) == 0);
 		CHECK(setsockopt(fd, IPPROTO_TCP, TCP_USER_TIMEOUT, &off, sizeof off) == 0);
 		CHECK(setsockopt(fd, SOL_SOCKET, SO_KEEPALIVE, &off, sizeof off) == 0);
 	}
