@@ -384,9 +384,7 @@ static void set_way(struct transfer *t)
 static void set_request(struct transfer *t)
 {
 	const struct fetch_request *request = t->request;
-	const struct fetch_signature *sign = request->signature;
 	bool typed = false;
-	char text[512];
 
 	for (size_t i = 0; i < request->n_headers; i++) {
 		typed = typed || strncasecmp(request->headers[i], "Content-Type:", 13) == 0;
@@ -404,20 +402,6 @@ static void set_request(struct transfer *t)
 	}
 	if (t->headers != NULL)
 		curl_easy_setopt(t->easy, CURLOPT_HTTPHEADER, t->headers);
-	if (sign == NULL)
-		return;
-	snprintf(text, sizeof text, "aws:amz:%s:%s", sign->region, sign->service);
-	curl_easy_setopt(t->easy, CURLOPT_AWS_SIGV4, text);
-	curl_easy_setopt(t->easy, CURLOPT_USERNAME, sign->access_key_id);
-	curl_easy_setopt(t->easy, CURLOPT_PASSWORD, sign->secret_access_key);
-}
-
-static bool has_dot_segment(const char *url)
-{
-	for (const char *at = url; (at = strstr(at, "/.")) != NULL; at++)
-		if (strchr("/?#", at[at[2] == '.' ? 3 : 2]) != NULL) /* strchr also finds the final NUL */
-			return true;
-	return false;
 }
 
 static void set_options(struct transfer *t, const char *url)
@@ -426,9 +410,7 @@ static void set_options(struct transfer *t, const char *url)
 	int64_t left = t->end_ms - clock_mono_ms();
 
 	curl_easy_setopt(easy, CURLOPT_URL, url);
-	/* libcurl 8.14 refuses to sign a request that has this option. A signed request keeps it only if libcurl would
-	 * otherwise remove "." or ".." from the path: a refusal is better than a write to another object. */
-	curl_easy_setopt(easy, CURLOPT_PATH_AS_IS, (long)(t->request->signature == NULL || has_dot_segment(url)));
+	curl_easy_setopt(easy, CURLOPT_PATH_AS_IS, 1L);
 	curl_easy_setopt(easy, CURLOPT_PRIVATE, t);
 	curl_easy_setopt(easy, CURLOPT_PROTOCOLS_STR, t->request->plain ? "https,http" : "https");
 	curl_easy_setopt(easy, CURLOPT_DISALLOW_USERNAME_IN_URL, 1L);
@@ -627,7 +609,6 @@ static struct fetch_request for_another(const struct fetch_request *request, str
 
 	other.headers = NULL;
 	other.n_headers = 0;
-	other.signature = NULL;
 	if (request->tls != NULL) {
 		*tls = (struct fetch_tls){ .roots = request->tls->roots };
 		other.tls = tls;

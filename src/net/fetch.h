@@ -20,12 +20,6 @@ void fetcher_free(struct fetcher *fetcher);     /* after its loop; NULL is fine 
 /* May the holder of this chain answer? `leaf` is in `chain` too. */
 typedef enum code fetch_verify_fn(void *ctx, X509 *leaf, STACK_OF(X509) * chain, struct err *err);
 
-/* AWS Signature Version 4 (AWS General Reference, "Signing AWS API requests"). A body needs a Content-Type then:
- * libcurl signs a header that it leaves out. */
-struct fetch_signature {
-	const char *region, *service, *access_key_id, *secret_access_key;
-};
-
 /* PEM; empty: the system's roots, no certificate of ours. */
 struct fetch_tls {
 	struct span roots, cert, key;
@@ -39,7 +33,6 @@ struct fetch_request {
 	struct span body;           /* of a method other than GET; must stay */
 	const char *const *headers; /* "Name: value" */
 	size_t n_headers;
-	const struct fetch_signature *signature; /* NULL: not signed */
 	bool plain;  /* http:// will do, too: an address that the operator chose, or the machine's own metadata */
 	bool direct; /* never by a proxy */
 	const char *proxy; /* a URL as libcurl takes it, for any host; NULL: the environment decides */
@@ -47,7 +40,7 @@ struct fetch_request {
 	 * at again then. It stays open. Not where tls->dial is given: such a connection could lead elsewhere. */
 	bool keep;
 	/* Redirects lead to other hosts too, by the same rules of who may answer there: `verify`, or the system's roots
-	 * and the new URL's host. They get no `headers`, no signature and no certificate of ours. */
+	 * and the new URL's host. They get no `headers` and no certificate of ours. */
 	bool anywhere;
 	const struct fetch_tls *tls; /* NULL: nothing of it */
 	/* NULL: the chain must lead to one of the system's roots, and the certificate must name the URL's host. */

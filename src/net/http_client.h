@@ -8,8 +8,8 @@
 
 /* The agent's HTTP/1.1 client (RFC 9112): a task sends one GET on a new connection.
  *
- * The server's client, fetch.h, uses libcurl for other methods, connection reuse, AWS signatures and all kinds of
- * proxies. The agent runs on every machine, and is linked statically to save memory. libcurl would load some 30 shared
+ * The server's client, fetch.h, uses libcurl for other methods, connection reuse and all kinds of proxies.
+ * The agent runs on every machine, and is linked statically to save memory. libcurl would load some 30 shared
  * libraries into it, including a second copy of OpenSSL. The two clients share the head parser and its limits, gzip,
  * dialing, the choice of a proxy, and root certificates. tests/unit/test_http_clients.c runs the same cases on both. */
 

@@ -2,10 +2,12 @@
 /* Nothing is kept between two calls; answers are small, and what they hold goes nowhere but to AWS. */
 #include "publish/aws.h"
 
+#include "base/clock.h"
 #include "base/gojson.h"
 #include "base/host_name.h"
 #include "base/text_file.h"
 #include "base/url.h"
+#include "publish/aws_signature.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -239,19 +241,10 @@ enum code aws_fetch(struct fetcher *fetcher, const struct aws_credentials *fixed
 		    const char *service, const struct fetch_request *request, struct fetch_answer *out, struct err *err)
 {
 	OWN_STRUCT(arena) arena = arena_new();
-	const char **headers = arena_alloc(arena, (request->n_headers + 1) * sizeof *headers);
 	struct fetch_request signed_one = *request;
-	struct fetch_signature signature = { .region = region, .service = service };
 	struct aws_credentials who;
 
 	TRY(aws_credentials(fetcher, fixed, region, arena, &who, err));
-	signature.access_key_id = who.access_key_id;
-	signature.secret_access_key = who.secret_access_key;
-	for (size_t i = 0; i < request->n_headers; i++)
-		headers[i] = request->headers[i];
-	if (who.session_token != NULL)
-		headers[signed_one.n_headers++] = arena_printf(arena, "x-amz-security-token: %s", who.session_token);
-	signed_one.headers = headers;
-	signed_one.signature = &signature;
+	TRY(aws_sign(&signed_one, &who, region, service, clock_wall_s(), arena, err));
 	return fetch(fetcher, &signed_one, out, err);
 }

@@ -28,8 +28,8 @@ struct aws_credentials {
 enum code aws_credentials(struct fetcher *fetcher, const struct aws_credentials *fixed, const char *region,
 			  struct arena *arena, struct aws_credentials *out, struct err *err);
 
-/* A request to one of AWS's services, signed by these credentials, else by those that are found. It needs a
- * Content-Type. Otherwise as `fetch`. */
+/* A request to one of AWS's services, signed by these credentials, else by those that are found. Otherwise
+ * as `fetch`. */
 enum code aws_fetch(struct fetcher *fetcher, const struct aws_credentials *fixed, const char *region,
 		    const char *service, const struct fetch_request *request, struct fetch_answer *out,
 		    struct err *err);

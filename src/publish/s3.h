@@ -25,8 +25,7 @@ OWNABLE_STRUCT(s3_client, s3_client_free)
 struct s3_request {
 	const char *method; /* NULL: GET */
 	const char *key;
-	/* NULL, or the canonical form: escaped, sorted by name, and with "=" after each name. libcurl before 8.3 signs
-	 * the query as it is given. */
+	/* NULL, or the canonical form: escaped, sorted by name, and with "=" after each name. */
 	const char *query;
 	const char *header; /* NULL, or one more "Name: value" */
 	struct span body;

@@ -103,14 +103,14 @@ def publish_s3(w):
 
 @test("publish-s3-dots")
 def publish_s3_dots(w):
-    """A key with a "." or ".." segment is written as it is, or libcurl refuses it. It never names another object."""
+    """A key with a "." or ".." segment is written as it is, and never names another object."""
     store = Store(w)
     w.server(plugins=block(store, STATIC, 'object_key = ".well-known/..b" format = "pem"'), env=QUIET).start()
     published(store, "/spire-bundles/.well-known/..b")
     for name, key in ("up", "a/../b"), ("end", "a/."):
         store, plugin = Store(w), 'object_key = "%s" format = "pem"' % key
-        server = w.server(name, home=name, plugins=block(store, STATIC, plugin), env=QUIET).start()
-        until("an upload or a refusal", lambda: store.objects or "path-as-is" in server.log(), 60)
+        w.server(name, home=name, plugins=block(store, STATIC, plugin), env=QUIET).start()
+        published(store, "/spire-bundles/" + key)
         same("other objects", set(store.objects) - {"/spire-bundles/" + key}, set())
 
 
