@@ -307,7 +307,9 @@ layers:
 	$(Q)tests/layers
 
 # deploy/stage defines the layout, and deploy/install is the script that the release archives also have.
-install uninstall: export PREFIX := $(or $(PREFIX),/)
+# The units need an absolute path.
+PREFIX_BASE = $(if $(filter-out /% ~%,$(firstword $(PREFIX))),$(if $(DESTDIR),,$(CURDIR))/)
+install uninstall: override export PREFIX := $(or $(PREFIX_BASE)$(PREFIX),/)
 install uninstall: export DESTDIR := $(DESTDIR)
 install: $(if $(AS_OWNER),,all)
 	$(if $(AS_OWNER),$(Q)$(AS_OWNER) $(MAKE) --no-print-directory all)
