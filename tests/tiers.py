@@ -62,7 +62,8 @@ PLANTED = "ack-before-commit preallocated-page log-tail-unchecked token-check-th
 GRAY = "sync-hangs/leader log-blocked/leader link-cut/leader plugin-hangs/follower restored/follower cloned/follower"
 
 # End-to-end tests that also run with the programs of `make dist`, because they exercise the built-in libraries.
-PORTABLE = "backup-s3 federation-hostile pkcs11-agent agent-x509pop cluster-leader-killed"
+PORTABLE = "backup-s3 backup-s3-failures backup-s3-moto publish-s3-dots federation-hostile pkcs11-agent " \
+           "preflight-migration agent-x509pop cluster-leader-killed"
 WITH_PORTABLE = "SERVER=build/portable/amd64/trefoil"
 # Debian's ccache has a link for each compiler.
 DIST = Step("dist", "PATH=/usr/lib/ccache:$PATH make dist", single=True)

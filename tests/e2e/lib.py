@@ -157,7 +157,7 @@ class Process:
     def spawn(self, *more):
         env = dict(os.environ, **self.env)
         argv = ["setpriv", "--pdeathsig", "KILL", "--"] + allowing_faults(self.argv, env) + list(more)
-        if GUARD_LOOPS and self.argv[0] in (SERVER, OUR_AGENT):
+        if GUARD_LOOPS and self.argv[0] in (SERVER, OUR_AGENT) and loopguard.can_guard(self.argv[0]):
             env = loopguard.preloaded(env)
         with open(self.path, "ab") as log:
             self.child = subprocess.Popen(argv, cwd=self.world.dir,

@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Preloads loopguard.c into servers and agents, and finds its reports in their logs (docs/design/event-loops.md)."""
+import functools
 import os
 import re
 import shutil
@@ -20,6 +21,13 @@ def library():
                         SOURCE], check=True)
         os.rename(new, LIBRARY)
     return LIBRARY
+
+
+@functools.cache
+def can_guard(program):
+    """The guard recognizes SQLite's permitted calls by their address, which fails if the program contains SQLite."""
+    with open(program, "rb") as f:
+        return b"SQLITE_TMPDIR" not in f.read()
 
 
 def preloaded(env):

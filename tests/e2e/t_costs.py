@@ -56,7 +56,7 @@ def _(w):
     got = {"%s, %s" % (name, unit): n for name, once in operations(w, s.start()).items() for unit, n in cost(counts, once).items()}
     del got["handshake and a call, bytes"]  # TLS takes a buffer for each read, and how many those are is chance
     check(any(got.values()), "nothing was counted")
-    library = re.match(r"\w+ \d+\.\d+", tool("openssl", "version"))[0]
+    library = re.match(r"\w+ \d+\.\d+", tool(SERVER, "--version"))[0]
     with open(RECORDED) as f:
         recorded = json.load(f)
     if os.environ.get("RECORD") == "1":
