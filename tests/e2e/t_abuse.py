@@ -149,7 +149,7 @@ def large_messages(w):
             p.open(11, "Bundle.GetBundle")
             p.send_message(11, message(b""))
             same("a call after that", p.status(11)[0], 0)
-    for secure in BOTH:
+    for secure in BOTH * 6:  # the heap of each thread first grows by a few freed messages, which it then reuses
         round_(secure)
     with Watch(s, 0, mib=12):
         for _ in range(3):

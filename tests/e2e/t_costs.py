@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """What the server's work costs, counted and not timed, and a fleet that comes back. Times are measured by tests/peer/bench."""
-import json, statistics, struct
+import json, ssl, statistics, struct
 
 import h2
 from cluster import Cluster, entries
@@ -56,7 +56,9 @@ def _(w):
     got = {"%s, %s" % (name, unit): n for name, once in operations(w, s.start()).items() for unit, n in cost(counts, once).items()}
     del got["handshake and a call, bytes"]  # TLS takes a buffer for each read, and how many those are is chance
     check(any(got.values()), "nothing was counted")
-    library = re.match(r"\w+ \d+\.\d+", tool(SERVER, "--version"))[0]
+    library, client = (re.match(r"\w+ \d+\.\d+", text)[0] for text in (tool(SERVER, "--version"), ssl.OPENSSL_VERSION))
+    if client != library:  # the client's offer changes the handshake
+        library += ", client " + client
     with open(RECORDED) as f:
         recorded = json.load(f)
     if os.environ.get("RECORD") == "1":
