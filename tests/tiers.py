@@ -63,7 +63,7 @@ GRAY = "sync-hangs/leader log-blocked/leader link-cut/leader plugin-hangs/follow
 
 # End-to-end tests that also run with the programs of `make dist`, because they exercise the built-in libraries.
 PORTABLE = "backup-s3 backup-s3-failures backup-s3-moto publish-s3-dots federation-hostile pkcs11-agent " \
-           "preflight-migration agent-x509pop cluster-leader-killed"
+           "takeover-01-sqlite agent-x509pop cluster-leader-killed"
 WITH_PORTABLE = "SERVER=build/portable/amd64/trefoil"
 # Debian's ccache has a link for each compiler.
 DIST = Step("dist", "PATH=/usr/lib/ccache:$PATH make dist", single=True)

@@ -149,7 +149,7 @@ def federation_hostile(w):
                        ("loop", "stopped after 10 redirects"),
                        ("plain", "refusing to follow a redirect"), ("elsewhere", "refusing to follow a redirect"),
                        ("file", "refusing to follow a redirect"), ("headers", "larger than 1048576 bytes"),
-                       ("cut", "transfer closed|unexpected eof"), ("chunks", "chunked-encoding"),
+                       ("cut", "transfer closed|unexpected eof"), ("chunks", "chunked-encoding|chunk hex"),
                        ("packed", "larger than 1048576 bytes"), ("noise", "HTTP/0.9")):
         mark = s.mark()
         relate(s, td, "%s/%s" % (bad.base, way))
