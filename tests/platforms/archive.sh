@@ -61,5 +61,14 @@ dist_reproducible() {
 	fail "the second build differs; if the SBOMs name different build tools, update this machine's packages"
 }
 
+# Releases are built on Debian 12. This check covers the newer compiler, and the packages of a plain deploy/deps.
+image_built_on_debian_13() {
+	needs_bare_debian
+	"$ROOT/tests/bare-debian" 13 'set -eux; deploy/deps; make image
+		tar -xOf build/trefoil-*-image.tar index.json | grep "library/trefoil:"
+		deploy/demo -server build/portable/amd64/trefoil cluster'
+}
+
 for release in 12 13; do check "archive-debian-$release" archive_on_debian "$release"; done
 check dist-reproducible dist_reproducible
+check dist-on-debian-13 image_built_on_debian_13
