@@ -219,6 +219,16 @@ static bool is_blocking(int fd)
 /* Loops may read the state, so SQLite's calls of pread do not count: see "Exceptions" in the design page. */
 #define BY_PROGRAM is_in_program(__builtin_return_address(0))
 
+static bool is_in_sqlite(const void *address)
+{
+	Dl_info found;
+
+	return dladdr(address, &found) != 0 && strstr(found.dli_fname, "libsqlite3") != NULL;
+}
+
+/* SQLite's readers sleep where other code would wait for a mutex. The design page lists this exception too. */
+#define BY_SQLITE is_in_sqlite(__builtin_return_address(0))
+
 #define GUARD(type, name, parameters, arguments, condition, detail) \
 	type name parameters; \
 	type name parameters \
@@ -283,8 +293,8 @@ ALWAYS(int, getgrgid_r, (gid_t id, struct group *group, char *room, size_t len, 
 
 GUARD(int, poll, (struct pollfd *fds, nfds_t n, int ms), (fds, n, ms), ms != 0, "")
 ALWAYS(unsigned, sleep, (unsigned s), (s))
-ALWAYS(int, usleep, (useconds_t us), (us))
-ALWAYS(int, nanosleep, (const struct timespec *time, struct timespec *left), (time, left))
+GUARD(int, usleep, (useconds_t us), (us), !BY_SQLITE, "")
+GUARD(int, nanosleep, (const struct timespec *time, struct timespec *left), (time, left), !BY_SQLITE, "")
 GUARD(pid_t, waitpid, (pid_t pid, int *status, int options), (pid, status, options), (options & WNOHANG) == 0, "")
 ALWAYS(int, pthread_join, (pthread_t thread, void **result), (thread, result))
 GUARD(int, pthread_cond_wait, (pthread_cond_t *cond, pthread_mutex_t *mutex), (cond, mutex), is_loop, "")
