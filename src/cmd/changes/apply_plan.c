@@ -7,6 +7,7 @@
 #include "base/gotime.h"
 #include "base/string_list.h"
 #include "cli/client.h"
+#include "cli/listing.h"
 #include "cli/terminal.h"
 #include "cmd/changes/plan_order.h"
 #include "cmd/input/entry_set.h"
@@ -115,7 +116,8 @@ static void compare_stored(struct comparison *c, const Pb__Entry *entry, struct 
 	if (wanted != NULL) {
 		struct match *match = &c->matches[wanted - c->desired->entries];
 
-		match->exists = true;
+		c->count->stored -= match->exists; /* it was on an earlier page too */
+		*match = (struct match){ .exists = true };
 		if (!same_content(PB__OBJECT_KIND__ENTRY, entry, wanted->entry, scratch))
 			match->differing = message_copy(entry, arena);
 		return;
@@ -126,6 +128,11 @@ static void compare_stored(struct comparison *c, const Pb__Entry *entry, struct 
 	extra.entry = message_copy(entry, arena);
 	c->extras = arena_grow(arena, c->extras, c->n_extras, sizeof *c->extras);
 	c->extras[c->n_extras++] = extra;
+}
+
+static const char *extra_id(const void *extra)
+{
+	return ((const struct extra_entry *)extra)->entry->id;
 }
 
 static enum code read_entries(struct cli *cli, struct comparison *c, struct err *err)
@@ -146,6 +153,7 @@ static enum code read_entries(struct cli *cli, struct comparison *c, struct err 
 			terminal_progress("Comparing with the server: %zu entries read", read);
 		request.page_token = arena_strdup(cli->arena, page->next_page_token);
 	} while (request.page_token[0] != '\0');
+	c->n_extras = listing_drop_repeats(c->extras, c->n_extras, sizeof *c->extras, extra_id);
 	return CODE_OK;
 }
 
@@ -309,6 +317,11 @@ const struct desired_relationship *apply_find_relationship(const struct desired 
 		       by_trust_domain);
 }
 
+static const char *relationship_name(const void *item)
+{
+	return (*(Pb__FederationRelationship *const *)item)->trust_domain;
+}
+
 /* The API does not list the relationships of the configuration file, so they are never touched. */
 static enum code plan_relationships(struct cli *cli, const struct desired *desired, bool prune, struct plan *plan,
 				    struct prune_count *count, struct err *err)
@@ -318,6 +331,8 @@ static enum code plan_relationships(struct cli *cli, const struct desired *desir
 	Pb__FederationRelationshipMask mask = PB__FEDERATION_RELATIONSHIP_MASK__INIT;
 	const void **stored = arena_zalloc(plan->arena, desired->n_relationships * sizeof *stored);
 	Pb__ListFederationRelationshipsResponse *page;
+	Pb__FederationRelationship **listed = NULL;
+	size_t n = 0;
 
 	mask.bundle_endpoint_url = mask.bundle_endpoint_profile = true;
 	request.output_mask = &mask;
@@ -326,19 +341,22 @@ static enum code plan_relationships(struct cli *cli, const struct desired *desir
 		TRY(confirmed_read(cli, &relationships_rpc, "federation relationships", &request, &page, plan->arena,
 				   err));
 		for (size_t i = 0; i < page->n_federation_relationships; i++) {
-			const Pb__FederationRelationship *one = page->federation_relationships[i];
-			const struct desired_relationship *wanted = apply_find_relationship(desired, one->trust_domain);
-
-			count->stored++;
-			if (wanted != NULL) {
-				stored[wanted - desired->relationships] = one;
-			} else if (prune) {
-				plan_add(plan, step_of(kind, one->trust_domain, one, NULL, plan->arena));
-				count->pruned++;
-			}
+			listed = arena_grow(plan->arena, listed, n, sizeof *listed);
+			listed[n++] = page->federation_relationships[i];
 		}
 		request.page_token = page->next_page_token;
 	} while (request.page_token[0] != '\0');
+	n = count->stored = listing_drop_repeats(listed, n, sizeof *listed, relationship_name);
+	for (size_t i = 0; i < n; i++) {
+		const struct desired_relationship *wanted = apply_find_relationship(desired, listed[i]->trust_domain);
+
+		if (wanted != NULL) {
+			stored[wanted - desired->relationships] = listed[i];
+		} else if (prune) {
+			plan_add(plan, step_of(kind, listed[i]->trust_domain, listed[i], NULL, plan->arena));
+			count->pruned++;
+		}
+	}
 	for (size_t i = 0; i < desired->n_relationships; i++) {
 		const Pb__FederationRelationship *wanted = desired->relationships[i].relationship;
 		struct plan_step step = step_of(kind, wanted->trust_domain, stored[i], wanted, plan->arena);

@@ -4,6 +4,7 @@
 #include "base/gotext.h"
 #include "base/json_writer.h"
 #include "cli/cli.h"
+#include "cli/listing.h"
 #include "cli/terminal.h"
 #include "cmd/commands.h"
 #include "cmd/input/entry_json.h"
@@ -70,6 +71,11 @@ static void select_entry(const struct export_options *o, const Pb__Entry *entry,
 	out->entries[out->n++] = message_copy(entry_normalized(entry, scratch), arena);
 }
 
+static const char *entry_id(const void *item)
+{
+	return (*(Pb__Entry *const *)item)->id;
+}
+
 static enum code fetch_entries(struct cli *cli, const struct export_options *o, struct selection *out, struct err *err)
 {
 	Pb__ListEntriesRequest request = PB__LIST_ENTRIES_REQUEST__INIT;
@@ -93,6 +99,7 @@ static enum code fetch_entries(struct cli *cli, const struct export_options *o, 
 			terminal_progress("Reading the entries: %zu so far", read);
 		request.page_token = arena_strdup(cli->arena, page->next_page_token);
 	} while (request.page_token[0] != '\0');
+	out->n = listing_drop_repeats(out->entries, out->n, sizeof *out->entries, entry_id);
 	return CODE_OK;
 }
 
