@@ -45,6 +45,8 @@ def start_agent(page, server, host):
 
 def cluster_from_archives(room, page):
     """Three nodes, an agent and a workload's SVID under systemd, with nothing but the archive."""
+    # The room joins both streams in one pipe. A terminal shows all lines, and so does a second pipe.
+    room.fill["trefoil --version"] = "trefoil --version | cat"
     nodes = n1, n2, n3 = [room.boot(n) for n in (1, 2, 3)]
     for host in nodes:
         host.type("rm /usr/local/bin/spire-agent; cp %s build/dist/SHA256SUMS ." % released("-linux-amd64.tar.gz"))

@@ -134,7 +134,7 @@ def multi_site(room, page):
     nested, retire = "Set up a nested cluster", "Retire a nested cluster"
     east = new_node(room, 5, QUICK + 's/(known_members = ).*/\\1["10.0.0.5:8082"]/')
     page.type(n1, nested, 0, 1)
-    east.type("useradd --system trefoil; trefoil-agent enroll TOKEN")
+    east.type("trefoil-agent enroll TOKEN")
     add_to_block(east, "plugins", page.samples[nested][0])
     init(east)
     page.type(east, nested, 2)
