@@ -177,7 +177,7 @@ class Days:
 @test("days-kills", limit=180, agent=True, needs="root")
 def kills(w):
     """The leader is killed, twice, and comes back."""
-    days = Days(w)
+    days = Days(w, ttl=60 if SANITIZED else 30)  # on a busy machine, a sanitized server needs seconds for one batch
     days.kills(2, 6, down=3)
     days.guard.renewed(1, 60)
     days.finish()
