@@ -346,7 +346,9 @@ static enum code plan_relationships(struct cli *cli, const struct desired *desir
 		}
 		request.page_token = page->next_page_token;
 	} while (request.page_token[0] != '\0');
-	n = count->stored = listing_drop_repeats(listed, n, sizeof *listed, relationship_name);
+	if (listed != NULL)
+		n = listing_drop_repeats(listed, n, sizeof *listed, relationship_name);
+	count->stored = n;
 	for (size_t i = 0; i < n; i++) {
 		const struct desired_relationship *wanted = apply_find_relationship(desired, listed[i]->trust_domain);
 

@@ -99,7 +99,8 @@ static enum code fetch_entries(struct cli *cli, const struct export_options *o, 
 			terminal_progress("Reading the entries: %zu so far", read);
 		request.page_token = arena_strdup(cli->arena, page->next_page_token);
 	} while (request.page_token[0] != '\0');
-	out->n = listing_drop_repeats(out->entries, out->n, sizeof *out->entries, entry_id);
+	if (out->entries != NULL)
+		out->n = listing_drop_repeats(out->entries, out->n, sizeof *out->entries, entry_id);
 	return CODE_OK;
 }
 
