@@ -28,11 +28,19 @@ triplet() { # ARCH: prints the prefix of its compiler
 	esac
 }
 
+# Prints the first mirror that this machine's apt uses for Debian 12 or 13, or for their security updates.
+own_mirror() { # SUFFIX
+	# shellcheck disable=SC2016 # apt expands these
+	apt-get indextargets --no-release-info --format '$(RELEASE) $(REPO_URI)' 2> /dev/null |
+		awk -v suite="^(bookworm|trixie)$1\$" '$1 ~ suite && !found++ { sub(/\/$/, "", $2); print $2 }' || true
+}
+
 mirror() { # debian | debian-security
-	case $1 in
-	debian) echo "${DEBIAN_MIRROR:-http://deb.debian.org/debian}" ;;
-	*) echo "${DEBIAN_SECURITY_MIRROR:-http://deb.debian.org/debian-security}" ;;
-	esac
+	local main=${DEBIAN_MIRROR:-$(own_mirror '')} security=${DEBIAN_SECURITY_MIRROR:-$(own_mirror -security)}
+	[ -n "$main" ] ||
+		die "apt has no source for bookworm or trixie; set DEBIAN_MIRROR to the URL of a Debian mirror"
+	# A minimal system has no source for security updates. Debian's own mirror has them under this name.
+	if [ "$1" = debian ]; then echo "$main"; else echo "${security:-$main-security}"; fi
 }
 
 need() { # COMMAND...

@@ -40,7 +40,7 @@ struct fetch_request {
 	 * at again then. It stays open. Not where tls->dial is given: such a connection could lead elsewhere. */
 	bool keep;
 	/* Redirects lead to other hosts too, by the same rules of who may answer there: `verify`, or the system's roots
-	 * and the new URL's host. They get no `headers` and no certificate of ours. */
+	 * and the new URL's host. They get no `headers` and no client certificate. */
 	bool anywhere;
 	const struct fetch_tls *tls; /* NULL: nothing of it */
 	/* NULL: the chain must lead to one of the system's roots, and the certificate must name the URL's host. */
