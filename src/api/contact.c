@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* A CA rotation relies on the bundle that each agent is said to have, so this file errs on the side of an older one.
  *
- * - Only GetBundle delivers the local bundle. News.Await only asks an agent to call it, also on each new connection.
+ * - Only GetBundle and News.Sync deliver the local bundle. News.Await only asks an agent to call one of them.
  * - Anyone may call GetBundle. It counts only on a connection with the current SVID of an attested agent.
  * - A response can be lost, or the agent can be frozen. So a bundle counts as received only when the response has left,
  *   and the agent sends something on the same connection at least CONFIRM_MS later: its next poll, or a PING.
@@ -43,16 +43,26 @@ static void check_unconfirmed(void *arg __attribute__((unused)))
 	is_checking = false;
 }
 
+uint64_t bundle_sequence_of(struct span bundle)
+{
+	struct pb_wire_field field;
+	uint64_t sequence = 0;
+
+	while (bundle.len > 0 && pb_wire_next(&bundle, &field))
+		if (field.number == FIELD_SEQUENCE)
+			sequence = field.varint;
+	return sequence;
+}
+
 /* Returns 0 if the request's mask has removed the sequence number or a kind of authority. */
 static uint64_t sequence_of(const struct call *call)
 {
 	OWN_STRUCT(arena) arena = NULL;
-	struct span reply = buf_span(&call->reply);
-	struct pb_wire_field field;
 	Pb__GetBundleRequest *request;
-	uint64_t sequence = 0;
 	struct err ignored;
 
+	if (call->bundle_sequence != 0)
+		return call->bundle_sequence;
 	if (call->request.len > 0) { /* agents send no mask */
 		arena = arena_new();
 		if (pb_parse(call->route->request, call->request, arena, (void **)&request, &ignored) != CODE_OK)
@@ -61,10 +71,7 @@ static uint64_t sequence_of(const struct call *call)
 		    !(request->output_mask->x509_authorities && request->output_mask->jwt_authorities))
 			return 0;
 	}
-	while (reply.len > 0 && pb_wire_next(&reply, &field))
-		if (field.number == FIELD_SEQUENCE)
-			sequence = field.varint;
-	return sequence;
+	return bundle_sequence_of(buf_span(&call->reply));
 }
 
 static void note_bundle(struct conn_contact *conn, const struct call *call, int64_t now_ms)
@@ -104,7 +111,8 @@ static bool has_current_svid(struct call *call)
 
 void conn_contact_note_call(struct conn_contact *conn, struct call *call, enum code rc)
 {
-	bool sends_bundle = rc == CODE_OK && call->route->unary == bundle_get_own && !task_cancelled();
+	bool has_bundle = call->route->unary == bundle_get_own || call->bundle_sequence != 0;
+	bool sends_bundle = rc == CODE_OK && has_bundle && !task_cancelled();
 	int64_t now_ms;
 
 	if (call->conn->grpc.h2 == NULL || (call->caller->as != WHO_AGENT && !sends_bundle))

@@ -17,4 +17,6 @@ struct conn_contact {            /* starts as zeros */
 void conn_contact_note_call(struct conn_contact *conn, struct call *call, enum code rc); /* after the handler */
 void conn_contact_close(struct conn_contact *conn);
 
+uint64_t bundle_sequence_of(struct span bundle); /* of an encoded Bundle */
+
 #endif

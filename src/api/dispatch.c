@@ -16,6 +16,7 @@
 #include "grpc/metadata.h"
 #include "server/server.h"
 
+#include <assert.h>
 #include <inttypes.h>
 #include <stdlib.h>
 
@@ -139,6 +140,14 @@ static enum code run(struct call *call, const void *request)
 	return CODE_OK;
 }
 
+static void log_outcome(struct call *call, enum code rc)
+{
+	/* SPIRE does not log calls of unimplemented methods. */
+	if (rc != CODE_OK && !call->logged && (call->route->stream != NULL || call->route->unary != NULL))
+		call_log_err(call, call->err);
+	call_audit(call, rc);
+}
+
 static enum code authorize_and_run(struct call *call, const void *request)
 {
 	enum code rc;
@@ -148,10 +157,7 @@ static enum code authorize_and_run(struct call *call, const void *request)
 	rc = signer_may_call(call);
 	if (rc == CODE_OK)
 		rc = run(call, request);
-	/* SPIRE does not log calls of unimplemented methods. */
-	if (rc != CODE_OK && !call->logged && (call->route->stream != NULL || call->route->unary != NULL))
-		call_log_err(call, call->err);
-	call_audit(call, rc);
+	log_outcome(call, rc);
 	return rc;
 }
 
@@ -177,6 +183,15 @@ static void count_denied(int number)
 	metric_add(metric_get(METRIC_COUNTER, NAME "_denied_total", METRIC_LABELS({ "reason", label })), 1);
 }
 
+static void count_outcome(const struct call *call, enum code rc, int64_t begin_us)
+{
+	const struct route *route = call->route;
+
+	if (rc == CODE_PERMISSION_DENIED || rc == CODE_UNAUTHENTICATED)
+		count_denied(call->err->reason);
+	metric_call_at(&route->metrics->calls, route_metric(route), rc, (double)(clock_mono_us() - begin_us) / 1000);
+}
+
 enum code dispatch_call(struct call *call)
 {
 	const struct route *route = call->route;
@@ -193,11 +208,45 @@ enum code dispatch_call(struct call *call)
 	}
 	rc = authorize_and_run(call, request);
 	call_audit_await(call);
-	if (rc == CODE_PERMISSION_DENIED || rc == CODE_UNAUTHENTICATED)
-		count_denied(call->err->reason);
 	if (rc != CODE_OK && call->err->reason == REASON_IN_DOUBT)
 		call_trailer(call, TRAILER_OUTCOME, "unknown");
-	metric_call_at(&route->metrics->calls, route_metric(route), rc, (double)(clock_mono_us() - begin_us) / 1000);
+	count_outcome(call, rc, begin_us);
+	return rc;
+}
+
+enum code dispatch_part(struct call *call, const struct route *route, unary_handler *handler, const void *request,
+			void *reply, struct buf *raw_reply)
+{
+	const struct route *whole = call->route;
+	const struct log_pair *fields = call->fields;
+	struct log_pair *audit = call->audit;
+	size_t n_audit = call->n_audit;
+	struct buf whole_reply = call->reply;
+	bool has_raw_reply = call->has_raw_reply;
+	int64_t begin_us = clock_mono_us();
+	enum code rc;
+
+	assert(call->caller->as == WHO_AGENT && (route->who & (WHO_AGENT | WHO_ANY)) != 0);
+	call->route = route;
+	call->audit = NULL;
+	call->n_audit = 0;
+	call->reply = (struct buf){ 0 };
+	call->logged = false;
+	rc = signer_may_call(call);
+	if (rc == CODE_OK)
+		rc = handler(call, request, reply);
+	log_outcome(call, rc);
+	count_outcome(call, rc, begin_us);
+	assert(raw_reply != NULL || call->reply.data == NULL);
+	if (raw_reply != NULL)
+		*raw_reply = call->reply;
+	call->route = whole;
+	call->fields = fields;
+	call->audit = audit;
+	call->n_audit = n_audit;
+	call->reply = whole_reply;
+	call->has_raw_reply = has_raw_reply;
+	call->logged = rc != CODE_OK;
 	return rc;
 }
 

@@ -11,4 +11,10 @@ extern const struct grpc_call_hooks dispatch_hooks;
  * writes the log line, the audit record and the metrics. Returns the call's status, whose text is in call->err. */
 enum code dispatch_call(struct call *call);
 
+/* Runs a part of an authorized agent's call as if it were a call of `route`, with that route's rate limits, log lines,
+ * audit records and metrics. The route must be open to agents. A handler that encodes its reply itself writes it to
+ * `raw_reply`; for any other handler, that is NULL. A failure is already in the log. */
+enum code dispatch_part(struct call *call, const struct route *route, unary_handler *handler, const void *request,
+			void *reply, struct buf *raw_reply);
+
 #endif

@@ -7,6 +7,7 @@
 #include "agent.pb-c.h"
 #include "api/cluster/svc_caller.h"
 #include "api/handlers/svc.h"
+#include "api/svc_sync.h"
 #include "authorities.pb-c.h"
 #include "bundle.pb-c.h"
 #include "caller.pb-c.h"
@@ -26,6 +27,8 @@
 #include "store/role.h"
 #include "svid.pb-c.h"
 #include "trustdomain.pb-c.h"
+
+#include <assert.h>
 
 #define AGENT "spire.api.server.agent.v1.Agent"
 #define BUNDLE "spire.api.server.bundle.v1.Bundle"
@@ -177,6 +180,7 @@ const struct route routes[] = {
 	UNARY(ISTIO, "CreateCertificate", ANYONE, TCP, AUDIT_CALL, istio_create_certificate, istio_certificate_request, istio_certificate_response),
 
 	UNARY(NEWS, "Await", AGENTS, TCP, AUDIT_NOT, news_await, news, news),
+	UNARY(NEWS, "Sync", AGENTS, TCP, AUDIT_CALL, news_sync, agent_sync_request, agent_sync_response),
 
 	UNARY(CLUSTER, "Status", ONLOOKERS | ROLE(CLUSTER_READ), TCP, AUDIT_NOT, cluster_status, cluster_status_request,
 	      cluster_status),
@@ -241,3 +245,13 @@ const struct route routes[] = {
 /* clang-format on */
 
 const size_t n_routes = sizeof routes / sizeof routes[0];
+
+const struct route *route_of(unary_handler *handler)
+{
+	size_t i = 0;
+
+	while (i < n_routes && routes[i].unary != handler)
+		i++;
+	assert(i < n_routes);
+	return &routes[i];
+}

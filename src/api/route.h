@@ -8,4 +8,6 @@
 extern const struct route routes[];
 extern const size_t n_routes;
 
+const struct route *route_of(unary_handler *handler); /* which must have a row */
+
 #endif

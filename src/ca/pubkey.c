@@ -419,17 +419,33 @@ static const struct algorithm *find_algorithm(struct span der)
 	return NULL;
 }
 
+static enum code check_rsa_size(const EVP_PKEY *pkey, struct err *err)
+{
+	int bits = EVP_PKEY_get_bits(pkey);
+
+	if (bits >= 1024)
+		return CODE_OK;
+	return err_set(err, CODE_INVALID_ARGUMENT,
+		       "crypto/rsa: %d-bit keys are insecure (see https://go.dev/pkg/crypto/rsa#hdr-Minimum_key_size)",
+		       bits);
+}
+
+enum code pubkey_check_size(const struct pubkey *key, struct err *err)
+{
+	OWN(EVP_PKEY) pkey = NULL;
+
+	if (key->kind != PUBKEY_RSA)
+		return CODE_OK;
+	TRY(pkey_of(key->der, &pkey, err));
+	return check_rsa_size(pkey, err);
+}
+
 static enum code verify_rsa(EVP_PKEY *pkey, const struct algorithm *algorithm, int salt, const uint8_t *digest,
 			    size_t digest_len, struct span signature, struct err *err)
 {
 	OWN(EVP_PKEY_CTX) ctx = EVP_PKEY_CTX_new(pkey, NULL);
-	int bits = EVP_PKEY_get_bits(pkey);
 
-	if (bits < 1024)
-		return err_set(
-			err, CODE_INVALID_ARGUMENT,
-			"crypto/rsa: %d-bit keys are insecure (see https://go.dev/pkg/crypto/rsa#hdr-Minimum_key_size)",
-			bits);
+	TRY(check_rsa_size(pkey, err));
 	if (ctx == NULL || EVP_PKEY_verify_init(ctx) <= 0 ||
 	    EVP_PKEY_CTX_set_rsa_padding(ctx, algorithm->pss ? RSA_PKCS1_PSS_PADDING : RSA_PKCS1_PADDING) <= 0 ||
 	    EVP_PKEY_CTX_set_signature_md(ctx, digest_md(algorithm->digest)) <= 0 ||

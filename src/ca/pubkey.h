@@ -24,6 +24,9 @@ struct pubkey {
 /* `der` holds one SubjectPublicKeyInfo and nothing behind it. A point must lie on its curve. INVALID_ARGUMENT. */
 enum code pubkey_parse(struct span der, struct arena *arena, struct pubkey *out, struct err *err);
 
+/* Rejects an RSA key that is too short, as pubkey_verify does. For a key that comes without a signature. */
+enum code pubkey_check_size(const struct pubkey *key, struct err *err);
+
 /* The BIT STRING content of a SubjectPublicKeyInfo that is known to be well-formed. */
 struct span pubkey_bits_of(struct span der);
 

@@ -111,6 +111,7 @@ struct call { /* times are by clock_mono_ms */
 	bool unconfirmed;        /* call_confirm failed, and does not try again */
 	bool hang_up;            /* drain the connection after this call, because its certificate's CA is revoked */
 	bool logged;             /* the failure in `err` is already in the log */
+	uint64_t bundle_sequence; /* of the local bundle that the reply of News.Sync delivers or confirms; 0: none */
 	struct header *metadata, *trailers;
 	const struct log_pair *fields; /* added to the call's log lines; a batch changes them for each item */
 	struct log_pair *audit;        /* fields of the call's audit record */

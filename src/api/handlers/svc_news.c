@@ -144,9 +144,8 @@ static enum code refresh(struct call *call, struct news_watch *watch)
 	return subscribe(call, watch, &topics);
 }
 
-static void set_reply(struct call *call, struct news_watch *watch)
+static Pb__News describe(struct news_watch *watch)
 {
-	struct buf *bytes = call_reply_raw(call);
 	size_t interval_ms = atomic_load(&n_all_watches) * 1000 / PINGS_PER_S;
 	size_t least_ms = (size_t)fault_number("news.ping_ms", PING_LEAST_MS);
 	Pb__News reply = PB__NEWS__INIT;
@@ -154,6 +153,14 @@ static void set_reply(struct call *call, struct news_watch *watch)
 	reply.ping_interval_ms = (uint32_t)(interval_ms > least_ms ? interval_ms : least_ms);
 	reply.mark = (ProtobufCBinaryData){ sizeof watch->mark, watch->mark };
 	reply.history_id = watch->history_id;
+	return reply;
+}
+
+static void set_reply(struct call *call, struct news_watch *watch)
+{
+	struct buf *bytes = call_reply_raw(call);
+	Pb__News reply = describe(watch);
+
 	bytes->len = 0;
 	pb_encode(&reply, bytes);
 }
@@ -267,11 +274,37 @@ static int64_t wait_until_ms(const struct call *call)
 	return now_ms + (most_ms < wait_ms ? most_ms : wait_ms);
 }
 
+/* Gives the connection a watch whose mark is fresh. */
+static enum code update_watch(struct call *call)
+{
+	struct call_conn *conn = call->conn;
+	struct news *news = news_of(call->api);
+
+	if (conn->watch == NULL && !begin_watch(news, conn))
+		return refuse(call, "too many connections are watching for changes");
+	take_in(news);
+	if (!conn->watch->fresh)
+		tell(conn->watch); /* a parked call must not miss the change that the new mark hides */
+	return conn->watch->fresh ? CODE_OK : refresh(call, conn->watch);
+}
+
+Pb__News *news_describe(struct call *call)
+{
+	Pb__News news;
+
+	if (call->conn == NULL || call->conn->grpc.h2 == NULL || update_watch(call) != CODE_OK) {
+		call->logged = false;
+		return NULL;
+	}
+	news = describe(call->conn->watch);
+	news.mark.data = arena_memdup(call->arena, news.mark.data, news.mark.len);
+	return arena_memdup(call->arena, &news, sizeof news);
+}
+
 enum code news_await(struct call *call, const void *request, void *reply __attribute__((unused)))
 {
 	const Pb__News *req = request;
 	struct call_conn *conn = call->conn;
-	struct news *news = news_of(call->api);
 
 	if (call->request.len > REQUEST_MAX)
 		return err_set(call->err, CODE_INVALID_ARGUMENT,
@@ -280,11 +313,7 @@ enum code news_await(struct call *call, const void *request, void *reply __attri
 			       call->request.len, REQUEST_MAX);
 	if (conn->parked != NULL)
 		return refuse(call, "another call is already watching for changes on this connection");
-	if (conn->watch == NULL && !begin_watch(news, conn))
-		return refuse(call, "too many connections are watching for changes");
-	take_in(news);
-	if (!conn->watch->fresh)
-		TRY(refresh(call, conn->watch));
+	TRY(update_watch(call));
 	set_reply(call, conn->watch);
 	if (req->mark.len == MARK_LEN && memcmp(req->mark.data, conn->watch->mark, MARK_LEN) == 0)
 		call_park(call, wait_until_ms(call));

@@ -24,24 +24,45 @@ static const char *sha256_hex(struct call *call, ProtobufCBinaryData bytes)
 
 /* --- BatchNewX509SVID --- */
 
+/* Validates what the agent has sent for one item, and returns its SubjectPublicKeyInfo. */
+typedef enum code key_reader(struct span sent, struct arena *arena, struct span *spki, struct err *err);
+
+static enum code key_of_csr(struct span sent, struct arena *arena, struct span *spki, struct err *err)
+{
+	struct csr csr;
+
+	if (csr_parse(sent.data, sent.len, arena, &csr, err) != CODE_OK)
+		return err_wrap(err, CODE_INVALID_ARGUMENT, "malformed CSR");
+	if (csr_verify(&csr, err) != CODE_OK)
+		return err_wrap(err, CODE_INVALID_ARGUMENT, "invalid CSR signature");
+	*spki = csr.spki;
+	return CODE_OK;
+}
+
+/* docs/security-model.md says why an agent need not prove that it has the private key. */
+static enum code bare_key(struct span sent, struct arena *arena, struct span *spki, struct err *err)
+{
+	struct pubkey key;
+
+	if (pubkey_parse(sent, arena, &key, err) != CODE_OK || pubkey_check_size(&key, err) != CODE_OK)
+		return err_wrap(err, CODE_INVALID_ARGUMENT, "invalid public key");
+	*spki = key.der;
+	return CODE_OK;
+}
+
 /* The signing of one item; the texts are those of its Status. */
 static enum code sign_entry(struct call *call, struct keyring *keyring, const Pb__NewX509SVIDParams *params,
-			    const Pb__Entry *entry, Pb__X509SVID **out, struct err *err)
+			    key_reader *read_key, const Pb__Entry *entry, Pb__X509SVID **out, struct err *err)
 {
 	struct spiffe_id id;
 	struct x509_request request = { .now_s = call_now_s(call), .unique_id = call->server->config->unique_id };
 	struct signed_x509 svid;
-	struct csr csr;
 
-	if (csr_parse(params->csr.data, params->csr.len, call->arena, &csr, err) != CODE_OK)
-		return err_wrap(err, CODE_INVALID_ARGUMENT, "malformed CSR");
-	if (csr_verify(&csr, err) != CODE_OK)
-		return err_wrap(err, CODE_INVALID_ARGUMENT, "invalid CSR signature");
+	TRY(read_key(pb_span(params->csr), call->arena, &request.spki, err));
 	if (id_from_parts(entry->spiffe_id->trust_domain, entry->spiffe_id->path, call->arena, &id, err) != CODE_OK)
 		return err_wrap(err, CODE_INTERNAL, "entry has malformed SPIFFE ID");
 	TRY(call_check_fail_closed(call, id.text, id.path, err));
 	request.spiffe_id = id.text;
-	request.spki = csr.spki;
 	request.dns_names = entry->dns_names;
 	request.n_dns_names = entry->n_dns_names;
 	request.ttl_s = entry->x509_svid_ttl > 0 ? entry->x509_svid_ttl : call->server->config->default_x509_svid_ttl_s;
@@ -66,7 +87,8 @@ static enum code authorized_entry(struct call *call, struct view **view, const c
 }
 
 static enum code new_x509(struct call *call, struct view **view, struct keyring *keyring,
-			  const Pb__NewX509SVIDParams *params, Pb__X509SVID **out, struct err *err)
+			  const Pb__NewX509SVIDParams *params, key_reader *read_key, Pb__X509SVID **out,
+			  struct err *err)
 {
 	Pb__Entry *entry;
 
@@ -77,7 +99,7 @@ static enum code new_x509(struct call *call, struct view **view, struct keyring 
 	TRY(authorized_entry(call, view, params->entry_id, &entry));
 	if (sign_waits(keyring, AUTHORITY_X509) || call->server->config->composers != NULL)
 		view_close(TAKE(*view));
-	return sign_entry(call, keyring, params, entry, out, err);
+	return sign_entry(call, keyring, params, read_key, entry, out, err);
 }
 
 static void audit_new_x509(struct call *call, const Pb__NewX509SVIDParams *params, enum code rc,
@@ -99,10 +121,9 @@ static void log_refused(struct call *call, const Pb__NewX509SVIDParams *params)
 	call->fields = NULL;
 }
 
-enum code svid_new_x509(struct call *call, const void *request, void *reply)
+static enum code sign_batch(struct call *call, const Pb__BatchNewX509SVIDRequest *req, key_reader *read_key,
+			    Pb__BatchNewX509SVIDResponse *out)
 {
-	const Pb__BatchNewX509SVIDRequest *req = request;
-	Pb__BatchNewX509SVIDResponse *out = reply;
 	OWN_STRUCT(keyring) keyring = NULL;
 	OWN_STRUCT(view) view = NULL;
 
@@ -116,7 +137,7 @@ enum code svid_new_x509(struct call *call, const void *request, void *reply)
 	for (size_t i = 0; i < req->n_params; i++) {
 		Pb__BatchNewX509SVIDResponse__Result *result =
 			pb_new(&pb__batch_new_x509_svidresponse__result__descriptor, call->arena);
-		enum code rc = new_x509(call, &view, keyring, req->params[i], &result->svid, call->err);
+		enum code rc = new_x509(call, &view, keyring, req->params[i], read_key, &result->svid, call->err);
 
 		if (rc == CODE_OK)
 			call->err->text[0] = '\0';
@@ -133,6 +154,16 @@ enum code svid_new_x509(struct call *call, const void *request, void *reply)
 			return err_set(call->err, CODE_CANCELLED, "context canceled");
 	}
 	return CODE_OK;
+}
+
+enum code svid_new_x509(struct call *call, const void *request, void *reply)
+{
+	return sign_batch(call, request, key_of_csr, reply);
+}
+
+enum code svid_new_x509_for_keys(struct call *call, const void *request, void *reply)
+{
+	return sign_batch(call, request, bare_key, reply);
 }
 
 /* --- JWT --- */

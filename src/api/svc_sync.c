@@ -1,0 +1,320 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* News.Sync: renews an agent's SVID, sends the entries and bundles that the agent lacks, and signs its X509-SVIDs
+ * (spire-api.md 4.8). The handlers of SPIRE's RPCs do the work, through dispatch_part.
+ *
+ * The server keeps no state for it. The agent names what it holds by hashes of the content, so the result is right at
+ * any node, also after a restore.
+ *
+ * The order of the parts matters:
+ * 1. The renewal changes the agent's record, which would make an earlier mark stale.
+ * 2. The mark is taken before the state is read, so a change is either in the response or makes the mark stale.
+ * 3. Signing comes last, so that no SVID is older than the entry that arrives with it. */
+#include "api/svc_sync.h"
+
+#include "api/contact.h"
+#include "api/dispatch.h"
+#include "api/handlers/convert.h"
+#include "api/handlers/news.h"
+#include "api/handlers/svc.h"
+#include "api/handlers/sync_answer.h"
+#include "api/route.h"
+#include "base/fault.h"
+#include "base/limits.h"
+#include "base/task.h"
+#include "bundle.pb-c.h"
+#include "ca/crypto.h"
+#include "ca/der.h"
+#include "news.pb-c.h"
+#include "proto/entry_fields.h"
+#include "proto/pb_wire.h"
+#include "server/server.h"
+
+#include <search.h>
+#include <stdlib.h>
+#include <string.h>
+
+enum { HASH_LEN = 16 };
+enum { RESPONSE_ITEMS = 1 };                                /* a field of AgentSyncResponse */
+enum item_field { ITEM_HASH = 1, ITEM_ENTRY, ITEM_BUNDLE }; /* the fields of its Item */
+
+/* The comparison of what the agent holds with what it should hold. */
+struct diff {
+	struct call *call;
+	const Pb__AgentSyncRequest *request;
+	const uint8_t **held; /* sorted pointers into the request's hashes */
+	bool *is_current;     /* by position in the request */
+	size_t n_held;
+	struct buf hashes; /* of everything that the agent should hold */
+	struct buf items;  /* encoded fields of the response */
+	size_t items_max;
+	bool more;
+	void *domain_tree;  /* the federated trust domains of the entries, for tsearch */
+	struct buf domains; /* the same, as an array of strings in the arena */
+	struct buf scratch;
+};
+
+static void keep_key(void *key __attribute__((unused)))
+{
+}
+
+static void diff_done(struct diff *diff)
+{
+	tdestroy(diff->domain_tree, keep_key);
+	buf_done(&diff->hashes);
+	buf_done(&diff->items);
+	buf_done(&diff->domains);
+	buf_done(&diff->scratch);
+}
+
+/* --- hashes --- */
+
+static int compare_hashes(const void *a, const void *b)
+{
+	return memcmp(*(const uint8_t *const *)a, *(const uint8_t *const *)b, HASH_LEN);
+}
+
+static enum code index_held(struct diff *diff)
+{
+	const ProtobufCBinaryData *hashes = &diff->request->hashes;
+	struct call *call = diff->call;
+
+	diff->n_held = hashes->len / HASH_LEN;
+	TRY(call_hold(call, diff->n_held * (sizeof *diff->held + sizeof *diff->is_current)));
+	diff->held = arena_alloc(call->arena, diff->n_held * sizeof *diff->held);
+	diff->is_current = arena_zalloc(call->arena, diff->n_held * sizeof *diff->is_current);
+	for (size_t i = 0; i < diff->n_held; i++)
+		diff->held[i] = hashes->data + i * HASH_LEN;
+	if (diff->n_held > 0)
+		qsort(diff->held, diff->n_held, sizeof *diff->held, compare_hashes);
+	return CODE_OK;
+}
+
+static bool confirm_held(struct diff *diff, const uint8_t *hash)
+{
+	const uint8_t **found = NULL;
+
+	if (diff->n_held > 0)
+		found = bsearch(&hash, diff->held, diff->n_held, sizeof *diff->held, compare_hashes);
+	if (found != NULL)
+		diff->is_current[(*found - diff->request->hashes.data) / HASH_LEN] = true;
+	return found != NULL;
+}
+
+/* A response has at least one item, however large, so that each call makes progress. */
+static void add_item(struct diff *diff, enum item_field field, struct span content)
+{
+	uint8_t hash[EVP_MAX_MD_SIZE];
+
+	digest_of(DIGEST_SHA256, content.data, content.len, hash);
+	hash[0] ^= field; /* an entry never has the hash of a bundle */
+	buf_append(&diff->hashes, hash, HASH_LEN);
+	if (diff->request->digest.len > 0 || confirm_held(diff, hash))
+		return;
+	diff->more |= diff->items.len > 0 && diff->items.len + content.len > diff->items_max;
+	if (diff->more)
+		return;
+	diff->scratch.len = 0;
+	pb_wire_put_bytes(&diff->scratch, ITEM_HASH, hash, HASH_LEN);
+	pb_wire_put_bytes(&diff->scratch, field, content.data, content.len);
+	pb_wire_put_bytes(&diff->items, RESPONSE_ITEMS, diff->scratch.data, diff->scratch.len);
+}
+
+/* --- entries --- */
+
+static int compare_names(const void *a, const void *b)
+{
+	return strcmp(a, b);
+}
+
+static void note_domain(struct diff *diff, struct span name)
+{
+	const char *copy;
+
+	diff->scratch.len = 0;
+	buf_append(&diff->scratch, name.data, name.len);
+	if (tfind(buf_text(&diff->scratch), &diff->domain_tree, compare_names) != NULL ||
+	    strcmp(buf_text(&diff->scratch), diff->call->server->td) == 0)
+		return;
+	copy = arena_strdup(diff->call->arena, buf_text(&diff->scratch));
+	if (tsearch(copy, &diff->domain_tree, compare_names) == NULL)
+		out_of_memory(0);
+	buf_append(&diff->domains, &copy, sizeof copy);
+}
+
+static enum code add_entry(struct span blob, void *ctx, struct err *err)
+{
+	struct pb_wire_field field;
+
+	for (struct span rest = blob; rest.len > 0;) {
+		if (!pb_wire_next(&rest, &field))
+			return sync_damaged(err);
+		if (field.number == ENTRY_FEDERATES_WITH)
+			note_domain(ctx, field.bytes);
+	}
+	add_item(ctx, ITEM_ENTRY, blob);
+	return CODE_OK;
+}
+
+static enum code add_entries(struct diff *diff)
+{
+	struct call *call = diff->call;
+	OWN_STRUCT(view) view = NULL;
+
+	TRY(call_view(call, &view));
+	if (view_authorized_blobs(view, call->caller->id, call_agent_now_s(call), add_entry, diff, call->err) !=
+	    CODE_OK)
+		return err_wrap(call->err, CODE_INTERNAL, "failed to fetch entries");
+	return CODE_OK;
+}
+
+/* --- bundles --- */
+
+static enum code add_own_bundle(struct diff *diff, struct buf *bundle)
+{
+	const Pb__GetBundleRequest request = PB__GET_BUNDLE_REQUEST__INIT;
+
+	TRY(dispatch_part(diff->call, route_of(bundle_get_own), bundle_get_own, &request, NULL, bundle));
+	add_item(diff, ITEM_BUNDLE, buf_span(bundle));
+	return CODE_OK;
+}
+
+static enum code add_federated_bundle(struct diff *diff, const char *name)
+{
+	Pb__GetFederatedBundleRequest request = PB__GET_FEDERATED_BUNDLE_REQUEST__INIT;
+	OWN_BUF bundle = { 0 };
+	enum code rc;
+
+	request.trust_domain = name;
+	rc = dispatch_part(diff->call, route_of(bundle_get_federated), bundle_get_federated, &request, NULL, &bundle);
+	if (rc == CODE_OK)
+		add_item(diff, ITEM_BUNDLE, buf_span(&bundle));
+	return rc == CODE_NOT_FOUND ? CODE_OK : rc;
+}
+
+/* --- the state --- */
+
+static void conclude(struct diff *diff, Pb__AgentSyncResponse *out)
+{
+	struct arena *arena = diff->call->arena;
+	const ProtobufCBinaryData *given = &diff->request->digest;
+	uint8_t *digest = arena_alloc(arena, EVP_MAX_MD_SIZE);
+
+	digest_of(DIGEST_SHA256, diff->hashes.data, diff->hashes.len, digest);
+	out->more = diff->more || (given->len > 0 && !span_is(pb_span(*given), digest, HASH_LEN));
+	if (!out->more)
+		out->digest = (ProtobufCBinaryData){ HASH_LEN, digest };
+	for (size_t i = 0; i < diff->n_held; i++) {
+		if (diff->is_current[i])
+			continue;
+		out->outdated = arena_grow(arena, out->outdated, out->n_outdated, sizeof *out->outdated);
+		out->outdated[out->n_outdated++] = (uint32_t)i;
+	}
+}
+
+/* The local bundle comes first, so that a taint or a revocation is in the first response of a large sync. */
+static enum code compare_state(struct diff *diff, Pb__AgentSyncResponse *out)
+{
+	struct call *call = diff->call;
+	OWN_BUF own = { 0 };
+
+	TRY(index_held(diff));
+	out->news = news_describe(call);
+	TRY(add_own_bundle(diff, &own));
+	TRY(add_entries(diff));
+	for (size_t i = 0; i < diff->domains.len / sizeof(char *); i++) {
+		task_yield_slice();
+		TRY(add_federated_bundle(diff, ((const char **)diff->domains.data)[i]));
+	}
+	conclude(diff, out);
+	if (diff->request->digest.len == 0 || !out->more)
+		call->bundle_sequence = bundle_sequence_of(buf_span(&own));
+	TRY(call_hold(call, diff->items.len));
+	buf_append(call_reply_raw(call), diff->items.data, diff->items.len);
+	return CODE_OK;
+}
+
+static enum code add_state(struct call *call, const Pb__AgentSyncRequest *request, Pb__AgentSyncResponse *out)
+{
+	struct diff diff = { .call = call,
+			     .request = request,
+			     .items_max = (size_t)fault_number("sync.response_bytes", LIMIT_SYNC_RESPONSE) };
+	enum code rc = compare_state(&diff, out);
+
+	diff_done(&diff);
+	return rc;
+}
+
+/* --- SVIDs --- */
+
+/* A failure here must not keep a deletion or a revocation from the agent, so it goes into the response. */
+static Pb__Status *status_of_part(struct call *call, enum code rc)
+{
+	Pb__Status *status = rc == CODE_OK ? NULL : status_new(call->arena, rc, call->err);
+
+	call->logged = false;
+	*call->err = (struct err){ 0 };
+	return status;
+}
+
+static void renew(struct call *call, const Pb__RenewAgentRequest *request, Pb__AgentSyncResponse *out)
+{
+	Pb__RenewAgentResponse *reply = pb_new(&pb__renew_agent_response__descriptor, call->arena);
+	enum code rc = dispatch_part(call, route_of(agent_renew), agent_renew, request, reply, NULL);
+
+	out->renewal = rc == CODE_OK ? reply : NULL;
+	out->renewal_status = status_of_part(call, rc);
+}
+
+static void sign(struct call *call, const Pb__AgentSyncRequest *request, Pb__AgentSyncResponse *out)
+{
+	Pb__BatchNewX509SVIDResponse *reply = pb_new(&pb__batch_new_x509_svidresponse__descriptor, call->arena);
+	Pb__BatchNewX509SVIDRequest batch = PB__BATCH_NEW_X509_SVIDREQUEST__INIT;
+	enum code rc;
+
+	batch.params = arena_alloc(call->arena, request->n_keys * sizeof *batch.params);
+	for (; batch.n_params < request->n_keys; batch.n_params++) {
+		Pb__NewX509SVIDParams *params = pb_new(&pb__new_x509_svidparams__descriptor, call->arena);
+
+		params->entry_id = request->keys[batch.n_params]->entry_id;
+		params->csr = request->keys[batch.n_params]->public_key;
+		batch.params[batch.n_params] = params;
+	}
+	rc = dispatch_part(call, route_of(svid_new_x509), svid_new_x509_for_keys, &batch, reply, NULL);
+	out->svids = rc == CODE_OK ? reply : NULL;
+	out->svids_status = status_of_part(call, rc);
+}
+
+/* --- the call --- */
+
+static enum code check_request(const Pb__AgentSyncRequest *request, struct err *err)
+{
+	if (request->hashes.len % HASH_LEN != 0)
+		return err_set(err, CODE_INVALID_ARGUMENT, "the length of the hashes must be a multiple of %d bytes",
+			       HASH_LEN);
+	if (request->hashes.len > 0 && request->digest.len > 0)
+		return err_set(err, CODE_INVALID_ARGUMENT, "the request has both hashes and a digest; send only one");
+	if (request->hashes.len / HASH_LEN > LIMIT_SYNC_HASHES)
+		return err_set(err, CODE_INVALID_ARGUMENT,
+			       "the request has more than %d hashes; use SyncAuthorizedEntries", LIMIT_SYNC_HASHES);
+	if (request->n_keys > LIMIT_SYNC_KEYS)
+		return err_set(err, CODE_INVALID_ARGUMENT,
+			       "the request has more than %d keys; send them in several calls", LIMIT_SYNC_KEYS);
+	return CODE_OK;
+}
+
+enum code news_sync(struct call *call, const void *request, void *reply)
+{
+	const Pb__AgentSyncRequest *req = request;
+
+	TRY(check_request(req, call->err));
+	if (req->renewal != NULL)
+		renew(call, req->renewal, reply);
+	if (!req->sign_only && !task_cancelled())
+		TRY(add_state(call, req, reply));
+	if (req->n_keys > 0 && !task_cancelled())
+		sign(call, req, reply);
+	if (task_cancelled())
+		return err_set(call->err, CODE_CANCELLED, "context canceled");
+	pb_encode(reply, call_reply_raw(call)); /* after the items */
+	return CODE_OK;
+}

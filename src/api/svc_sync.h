@@ -1,0 +1,10 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef API_SVC_SYNC_H
+#define API_SVC_SYNC_H
+
+#include "api/call/call.h"
+
+/* News.Sync. It dispatches to other handlers, so it is in a higher layer than they are. */
+unary_handler news_sync;
+
+#endif
