@@ -142,6 +142,7 @@ static const struct row rows[] = {
 	{ "SVID.NewJWTSVID", "audience", "=a", "entry_id=web" },
 	{ "SVID.MintJWTSVID", "audience", "=a", ID("id", "/web") },
 	{ "SVID.BatchNewX509SVID", "params", ".entry_id=web .csr=CSR", "" },
+	{ "News.Sync", "keys", ".entry_id=web .public_key=KEY", "" },
 	{ "Agent.CountAgents", "filter.by_selector_match.selectors", SELECTOR, "" },
 	{ "Agent.ListAgents", "filter.by_selector_match.selectors", SELECTOR, "" },
 	FILTER_ROWS("Entry.CountEntries"),
