@@ -15,6 +15,7 @@
 #include "api/route.h"
 #include "base/clock.h"
 #include "server/admin_ids.h"
+#include "store/read_cache.h"
 
 #include <pthread.h>
 #include <stdlib.h>
@@ -355,6 +356,7 @@ static void on_release(struct grpc_conn *grpc)
 
 	news_unwatch(conn->watch);
 	sync_answer_unref(conn->synced);
+	agent_cache_free(conn->agent_cache);
 	quota_close(grpc->account);
 	free((char *)conn->caller.id);
 	free((char *)conn->caller.program);

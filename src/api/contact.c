@@ -9,6 +9,7 @@
  * A call costs one atomic store. The lock of the table is taken only for the first call of a connection. */
 #include "api/contact.h"
 
+#include "api/call/cached.h"
 #include "api/cluster/contact_table.h"
 #include "api/handlers/svc.h"
 #include "base/clock.h"
@@ -104,8 +105,7 @@ static bool has_current_svid(struct call *call)
 	OWN_STRUCT(view) view = NULL;
 	struct agent_record agent;
 
-	return call_view(call, &view) == CODE_OK &&
-	       view_agent(view, call->caller->id, call->arena, &agent, NULL) == CODE_OK && agent.serial[0] != '\0' &&
+	return call_agent_record(call, &view, &agent, NULL) == CODE_OK && agent.serial[0] != '\0' &&
 	       (strcmp(agent.serial, call->caller->serial) == 0 || strcmp(agent.new_serial, call->caller->serial) == 0);
 }
 

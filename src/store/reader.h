@@ -17,15 +17,16 @@ struct view {
 	struct reader *reader;
 	struct db *db;
 	struct query meta;
+	uint64_t moment;     /* topics_now, from before the transaction began */
 	struct arena *arena; /* for what a view keeps; made at the first use */
 	struct start *start; /* view_authorized.c: where the walk of the last agent begins */
-	struct buf *topics;  /* there, too: gets what a walk depends on; NULL: nobody asks */
 };
 
 struct reader {
 	struct db *db;
 	struct view view;
 	bool open;
+	struct reader_cache *cache; /* read_cache.c; NULL until its first use */
 
 	/* One that follows the seat of the state (current_file.c); else seat is NULL. */
 	struct seat *seat;
@@ -41,6 +42,14 @@ void reader_end(struct reader *reader);
 void reader_unfollow(struct reader *reader); /* no view is open, none will be */
 
 struct arena *view_arena(struct view *view);
+
+void reader_cache_free(struct reader_cache *cache); /* NULL is fine */
+
+/* The steps of view_authorized_entry after entry_by_id. If the entry is authorized, so is every entry of its parent
+ * until one of the topics is published that this adds to `topics` (may be NULL). */
+struct entry_at;
+enum code view_authorize(struct view *view, const char *agent_id, const char *entry_id, const struct entry_at *at,
+			 int64_t now_s, struct buf *topics, struct arena *arena, Pb__Entry **out, struct err *err);
 
 /* Fills the row that a callback gets; its texts live in `texts`. */
 enum code entry_row_fill(struct view *view, uint64_t seq, struct span blob, struct buf *texts, struct entry_row *out,

@@ -7,11 +7,21 @@
 #include <pthread.h>
 #include <string.h>
 
-enum { RING = 1 << 15, SLOTS = 16381 };
+/* Topics that share a slot invalidate each other's caches, so there are several slots for each agent of a large fleet.
+ * Only the pages that have been written take memory. */
+enum { RING = 1 << 15, SLOTS = 262139 };
 
+/* The lock protects the ring and orders the writers. Each call reads `published` and `touched`, without the lock. */
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
-static uint64_t ring[RING], published;
-static uint64_t touched[SLOTS]; /* when a topic of this slot was published last; UINT64_MAX: one is announced */
+static uint64_t ring[RING];
+static _Atomic uint64_t published;
+static _Atomic uint64_t touched[1 + SLOTS]; /* when a topic of the slot was last published; UINT64_MAX: announced */
+
+/* All caches depend on TOPIC_ALL, so no other topic shares its slot. */
+static _Atomic uint64_t *slot_of(uint64_t topic)
+{
+	return &touched[topic == TOPIC_ALL ? 0 : 1 + topic % SLOTS];
+}
 
 uint64_t topic_of(const char *text)
 {
@@ -41,7 +51,7 @@ void topics_announce(const struct buf *topics)
 {
 	pthread_mutex_lock(&lock);
 	for (size_t i = 0; i < topics_count(topics); i++)
-		touched[topics_at(topics, i) % SLOTS] = UINT64_MAX;
+		*slot_of(topics_at(topics, i)) = UINT64_MAX;
 	pthread_mutex_unlock(&lock);
 }
 
@@ -50,7 +60,7 @@ void topics_publish(struct buf *topics)
 	pthread_mutex_lock(&lock);
 	for (size_t i = 0; i < topics_count(topics); i++) {
 		ring[published++ % RING] = topics_at(topics, i);
-		touched[topics_at(topics, i) % SLOTS] = published;
+		*slot_of(topics_at(topics, i)) = published;
 	}
 	pthread_mutex_unlock(&lock);
 	buf_done(topics);
@@ -70,21 +80,18 @@ void topics_since(uint64_t *cursor, struct buf *out)
 
 uint64_t topics_now(void)
 {
-	uint64_t now;
+	return published;
+}
 
-	pthread_mutex_lock(&lock);
-	now = published;
-	pthread_mutex_unlock(&lock);
-	return now;
+bool topic_untouched(uint64_t topic, uint64_t moment)
+{
+	return *slot_of(topic) <= moment;
 }
 
 bool topics_untouched(const struct buf *topics, uint64_t moment)
 {
-	bool untouched = true;
-
-	pthread_mutex_lock(&lock);
-	for (size_t i = 0; untouched && i < topics_count(topics); i++)
-		untouched = touched[topics_at(topics, i) % SLOTS] <= moment;
-	pthread_mutex_unlock(&lock);
-	return untouched;
+	for (size_t i = 0; i < topics_count(topics); i++)
+		if (!topic_untouched(topics_at(topics, i), moment))
+			return false;
+	return true;
 }

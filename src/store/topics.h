@@ -30,6 +30,7 @@ void topics_since(uint64_t *cursor, struct buf *out);
 
 /* For who keeps what a view has shown: the moment is taken before the view is opened. Untouched: no view can have shown anything else since. */
 uint64_t topics_now(void);
+bool topic_untouched(uint64_t topic, uint64_t moment);
 bool topics_untouched(const struct buf *topics, uint64_t moment);
 
 #endif

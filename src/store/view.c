@@ -5,6 +5,7 @@
 #include "store/role.h"
 #include "store/snapshot_token.h"
 #include "store/state.h"
+#include "store/topics.h"
 
 #include "base/gotext.h"
 #include "base/task.h"
@@ -32,6 +33,7 @@ void reader_close(struct reader *reader)
 	if (reader == NULL)
 		return;
 	reader_unfollow(reader);
+	reader_cache_free(reader->cache);
 	db_close(reader->db);
 	free(reader);
 }
@@ -49,12 +51,13 @@ static enum code begin_transaction(struct view *view, struct err *err)
 enum code view_open(struct reader *reader, struct view **out, struct err *err)
 {
 	struct view *view = &reader->view;
+	uint64_t moment = topics_now(); /* before the file is chosen, because a restore replaces it */
 	enum code rc;
 
 	if (reader->open)
 		return err_set(err, CODE_INTERNAL, "a read transaction on '%s' is already open", reader->db->path);
 	TRY(reader_begin(reader, err));
-	*view = (struct view){ .reader = reader, .db = reader->db };
+	*view = (struct view){ .reader = reader, .db = reader->db, .moment = moment };
 	rc = begin_transaction(view, err);
 	if (rc != CODE_OK) {
 		query_done(&view->meta);

@@ -67,30 +67,38 @@ struct start {
 	const char *agent_id;
 	int64_t now_s;
 	struct numbers parents;
+	struct numbers topics; /* of the changes after which the parents may be others */
 };
 
-static void depends_on(struct view *view, const char *text)
+static void add_topics(struct buf *out, const struct numbers *topics)
 {
-	if (view->topics != NULL)
-		topics_add(view->topics, topic_of(text));
+	for (size_t i = 0; out != NULL && i < topics->n; i++)
+		topics_add(out, (uint64_t)topics->items[i]);
 }
 
-static enum code parent_of_id(struct view *view, const char *id, int64_t *out, struct err *err)
+static void depends_on(struct start *start, const char *text)
 {
+	numbers_add(&start->topics, (int64_t)topic_of(text));
+}
+
+static enum code add_parent(struct view *view, const char *id, struct start *start, struct err *err)
+{
+	int64_t parent;
 	bool named;
 
-	depends_on(view, id);
-	return parent_number(view->db, id, out, &named, err);
+	depends_on(start, id);
+	TRY(parent_number(view->db, id, &parent, &named, err));
+	numbers_add(&start->parents, parent);
+	return CODE_OK;
 }
 
 static enum code add_aliases_of(struct view *view, const char *selector, const struct selector_set *has,
-				struct numbers *parents, struct err *err)
+				struct start *start, struct err *err)
 {
 	OWN_QUERY q = { 0 };
 	bool row;
-	int64_t parent;
 
-	depends_on(view, selector);
+	depends_on(start, selector);
 	TRY(query_open(view->db, SQL_ALIAS_BY_SELECTOR, &q, err));
 	query_text(&q, 1, selector);
 	for (;;) {
@@ -100,12 +108,11 @@ static enum code add_aliases_of(struct view *view, const char *selector, const s
 		if (!selectors_match(column_blob(&q, 2), ENTRY_SELECTORS, has,
 				     PB__SELECTOR_MATCH__MATCH_BEHAVIOR__MATCH_SUBSET))
 			continue;
-		TRY(parent_of_id(view, column_text(&q, 1), &parent, err));
-		numbers_add(parents, parent);
+		TRY(add_parent(view, column_text(&q, 1), start, err));
 	}
 }
 
-static enum code add_aliases(struct view *view, uint64_t agent, struct arena *arena, struct numbers *parents,
+static enum code add_aliases(struct view *view, uint64_t agent, struct arena *arena, struct start *start,
 			     struct err *err)
 {
 	OWN_QUERY q = { 0 };
@@ -121,7 +128,7 @@ static enum code add_aliases(struct view *view, uint64_t agent, struct arena *ar
 		return err_set(err, CODE_DATA_LOSS, "selectors of an agent in '%s' are damaged", view->db->path);
 	has.n = selectors_set(list->selectors, list->n_selectors, arena, &has.items);
 	for (size_t i = 0; i < has.n; i++)
-		TRY(add_aliases_of(view, selector_text(has.items[i], arena), &has, parents, err));
+		TRY(add_aliases_of(view, selector_text(has.items[i], arena), &has, start, err));
 	return CODE_OK;
 }
 
@@ -130,7 +137,6 @@ static enum code start_find(struct view *view, const char *agent_id, int64_t now
 	struct arena *arena = view_arena(view);
 	struct start *start = view->start;
 	OWN_QUERY q = { 0 };
-	int64_t own;
 	bool known;
 
 	*out = start;
@@ -139,12 +145,11 @@ static enum code start_find(struct view *view, const char *agent_id, int64_t now
 	start = arena_zalloc(arena, sizeof *start);
 	start->agent_id = arena_strdup(arena, agent_id);
 	start->now_s = now_s;
-	start->parents.arena = arena;
-	TRY(parent_of_id(view, agent_id, &own, err));
-	numbers_add(&start->parents, own);
+	start->parents.arena = start->topics.arena = arena;
+	TRY(add_parent(view, agent_id, start, err));
 	TRY(query_first(view->db, SQL_AGENT_GET, CELLS(TEXT(agent_id)), &q, &known, err));
 	if (known && column_int(&q, 6) > now_s)
-		TRY(add_aliases(view, (uint64_t)column_int(&q, 1), arena, &start->parents, err));
+		TRY(add_aliases(view, (uint64_t)column_int(&q, 1), arena, start, err));
 	*out = view->start = start;
 	return CODE_OK;
 }
@@ -204,7 +209,7 @@ static enum code walk_children(struct view *view, int64_t parent, bool deeper, s
 }
 
 static enum code walk(struct view *view, const char *agent_id, int64_t now_s, const struct visitor *visitor,
-		      struct err *err)
+		      struct buf *topics, struct err *err)
 {
 	struct start *start;
 	struct numbers parents = { .arena = view_arena(view) };
@@ -215,30 +220,24 @@ static enum code walk(struct view *view, const char *agent_id, int64_t now_s, co
 	for (size_t i = 0; i < start->parents.n; i++)
 		numbers_add(&parents, start->parents.items[i]);
 	for (size_t i = 0; i < parents.n; i++) { /* grows while it runs */
-		if (view->topics != NULL)
-			topics_add(view->topics, (uint64_t)parents.items[i]);
 		if (visitor != NULL || deeper)
 			TRY(walk_children(view, parents.items[i], deeper, &parents, visitor, err));
 	}
+	add_topics(topics, &start->topics);
+	add_topics(topics, &parents);
 	return CODE_OK;
 }
 
 enum code view_authorized_blobs(struct view *view, const char *agent_id, int64_t now_s, blob_fn *each, void *ctx,
 				struct err *err)
 {
-	return walk(view, agent_id, now_s, &(struct visitor){ .blob = each, .ctx = ctx }, err);
+	return walk(view, agent_id, now_s, &(struct visitor){ .blob = each, .ctx = ctx }, NULL, err);
 }
 
 enum code view_authorized_topics(struct view *view, const char *agent_id, int64_t now_s, struct buf *out, struct err *err)
 {
-	enum code rc;
-
 	topics_add(out, TOPIC_ALL);
-	view->start = NULL; /* the way to it counts, too */
-	view->topics = out;
-	rc = walk(view, agent_id, now_s, NULL, err);
-	view->topics = NULL;
-	return rc;
+	return walk(view, agent_id, now_s, NULL, out, err);
 }
 
 /* The parents of the entries (no aliases) that have the SPIFFE ID of parent `number`. */
@@ -265,7 +264,8 @@ static enum code add_above(struct view *view, int64_t number, struct numbers *se
 	}
 }
 
-static enum code reaches(struct view *view, const struct numbers *start, int64_t parent, bool *out, struct err *err)
+static enum code reaches(struct view *view, const struct numbers *start, int64_t parent, struct buf *topics, bool *out,
+			 struct err *err)
 {
 	struct numbers seen = { .arena = view_arena(view) };
 
@@ -278,6 +278,33 @@ static enum code reaches(struct view *view, const struct numbers *start, int64_t
 		if (!*out)
 			TRY(add_above(view, seen.items[i], &seen, err));
 	}
+	add_topics(topics, &seen); /* each entry on the way up is a child of one of these */
+	return CODE_OK;
+}
+
+static enum code is_below_agent(struct view *view, const char *agent_id, int64_t now_s, int64_t parent,
+				struct buf *topics, bool *out, struct err *err)
+{
+	struct start *start;
+
+	TRY(start_find(view, agent_id, now_s, &start, err));
+	add_topics(topics, &start->topics);
+	return reaches(view, &start->parents, parent, topics, out, err);
+}
+
+enum code view_authorize(struct view *view, const char *agent_id, const char *entry_id, const struct entry_at *at,
+			 int64_t now_s, struct buf *topics, struct arena *arena, Pb__Entry **out, struct err *err)
+{
+	Pb__Entry *entry = at->found ? message_unpack(&pb__entry__descriptor, at->blob, arena) : NULL;
+	bool yes = false;
+
+	if (at->found && entry == NULL)
+		return err_set(err, CODE_DATA_LOSS, "entry '%s' in '%s' is damaged", entry_id, view->db->path);
+	if (at->found && !parent_is_server(spiffe_id_text(entry->parent_id, arena)))
+		TRY(is_below_agent(view, agent_id, now_s, at->key >> 32, topics, &yes, err));
+	if (!yes)
+		return err_set(err, CODE_NOT_FOUND, "entry not found or not authorized");
+	*out = entry;
 	return CODE_OK;
 }
 
@@ -285,21 +312,7 @@ enum code view_authorized_entry(struct view *view, const char *agent_id, const c
 				struct arena *arena, Pb__Entry **out, struct err *err)
 {
 	struct entry_at at;
-	struct start *start;
-	Pb__Entry *entry = NULL;
-	bool yes = false;
 
 	TRY(entry_by_id(view->db, entry_id, arena, &at, err));
-	if (at.found) {
-		entry = message_unpack(&pb__entry__descriptor, at.blob, arena);
-		if (entry == NULL)
-			return err_set(err, CODE_DATA_LOSS, "entry '%s' in '%s' is damaged", entry_id, view->db->path);
-		TRY(start_find(view, agent_id, now_s, &start, err));
-		if (!parent_is_server(spiffe_id_text(entry->parent_id, arena)))
-			TRY(reaches(view, &start->parents, at.key >> 32, &yes, err));
-	}
-	if (!yes)
-		return err_set(err, CODE_NOT_FOUND, "entry not found or not authorized");
-	*out = entry;
-	return CODE_OK;
+	return view_authorize(view, agent_id, entry_id, &at, now_s, NULL, arena, out, err);
 }

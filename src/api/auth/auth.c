@@ -21,6 +21,7 @@
 #include "api/auth/auth_role.h"
 #include "api/auth/replay.h"
 #include "api/auth/signers.h"
+#include "api/call/cached.h"
 #include "availability/availability.h"
 #include "availability/renewals.h"
 #include "base/clock.h"
@@ -83,7 +84,7 @@ static enum code deny_agent(struct verdict *verdict, enum answer no, int reason,
 }
 
 /* spire-api.md 2.4. */
-static enum code check_agent(struct call *call, struct view *view, struct verdict *verdict)
+static enum code check_agent(struct call *call, struct view **view, struct verdict *verdict)
 {
 	const struct caller *caller = call->caller;
 	struct agent_record agent;
@@ -91,7 +92,7 @@ static enum code check_agent(struct call *call, struct view *view, struct verdic
 
 	if (auth_is_over(call->server, caller->not_after_s))
 		return deny_agent(verdict, NO, PB__PERMISSION_DENIED_DETAILS__REASON__AGENT_EXPIRED, "Agent SVID is expired");
-	rc = view_agent(view, caller->id, call->arena, &agent, call->err);
+	rc = call_agent_record(call, view, &agent, call->err);
 	if (rc == CODE_NOT_FOUND)
 		return deny_agent(verdict, NO_BY_STATE, PB__PERMISSION_DENIED_DETAILS__REASON__AGENT_NOT_ATTESTED, "Agent is not attested");
 	if (rc != CODE_OK)
@@ -108,7 +109,9 @@ static enum code check_agent(struct call *call, struct view *view, struct verdic
 	deny_agent(verdict, NO_BY_STATE, PB__PERMISSION_DENIED_DETAILS__REASON__AGENT_NOT_ACTIVE, "Agent SVID is not active");
 	verdict->serial = agent.serial;
 	verdict->new_serial = agent.new_serial[0] == '\0' ? NULL : agent.new_serial;
-	return auth_late(call, view, &verdict->record, &verdict->late);
+	if (*view == NULL)
+		TRY(call_view(call, view));
+	return auth_late(call, *view, &verdict->record, &verdict->late);
 }
 
 /* Which of the route's classes the configuration gives the caller; 0: none. */
@@ -160,10 +163,10 @@ static enum code look(struct call *call, struct verdict *verdict)
 	}
 	verdict->tainted = configured != 0 && call->caller->tainted;
 	verdict->answer = verdict->stranger ? NO_BY_STATE : NO;
-	TRY(call_view(call, &view));
 	if (who & (WHO_ADMIN | WHO_DOWNSTREAM)) {
 		bool admin, downstream;
 
+		TRY(call_view(call, &view));
 		if (view_caller_rights(view, call->caller->id, &admin, &downstream, call->err) != CODE_OK)
 			return err_wrap(call->err, CODE_INTERNAL, "failed to fetch caller entries");
 		verdict->stranger |= ((admin ? WHO_ADMIN : 0) & who & ~vouched) != 0 || ((downstream ? WHO_DOWNSTREAM : 0) & who & ~vouched) != 0;
@@ -184,7 +187,7 @@ static enum code look(struct call *call, struct verdict *verdict)
 		return deny_agent(verdict, NO_BY_STATE, PB__PERMISSION_DENIED_DETAILS__REASON__AGENT_NOT_ACTIVE,
 				  "Agent SVID is not the one that was issued to this agent");
 	if (who & WHO_AGENT)
-		TRY(check_agent(call, view, verdict));
+		TRY(check_agent(call, &view, verdict));
 	if (word == SIGNERS_DOUBT && (verdict->answer == YES || verdict->answer == YES_ACTIVATE))
 		return err_set(call->err, CODE_UNAVAILABLE,
 			       "the agent's SVID was issued by a signer and has the serial number of another SVID; "
@@ -408,8 +411,8 @@ static bool is_on_record(struct call *call)
 	OWN_STRUCT(view) view = NULL;
 	struct agent_record agent;
 
-	return caller->peer->bound && (call->route->who & (WHO_AGENT | WHO_ANY)) && call_view(call, &view) == CODE_OK &&
-	       view_agent(view, caller->id, call->arena, &agent, NULL) == CODE_OK && agent.serial[0] != '\0' &&
+	return caller->peer->bound && (call->route->who & (WHO_AGENT | WHO_ANY)) &&
+	       call_agent_record(call, &view, &agent, NULL) == CODE_OK && agent.serial[0] != '\0' &&
 	       (strcmp(agent.serial, caller->serial) == 0 || strcmp(agent.new_serial, caller->serial) == 0);
 }
 
@@ -475,11 +478,8 @@ static bool has_its_record(struct call *call)
 {
 	OWN_STRUCT(view) view = NULL;
 	struct agent_record agent;
-	enum code rc;
+	enum code rc = call_agent_record(call, &view, &agent, NULL);
 
-	if (call_view(call, &view) != CODE_OK)
-		return true;
-	rc = view_agent(view, call->caller->id, call->arena, &agent, NULL);
 	return rc == CODE_OK ? agent.serial[0] != '\0' && agent.seq == call->caller->record : rc != CODE_NOT_FOUND;
 }
 

@@ -4,6 +4,7 @@
 #include "agent.pb-c.h"
 #include "api/attest/attest.h"
 #include "api/auth/replay.h"
+#include "api/call/cached.h"
 #include "api/handlers/convert.h"
 #include "api/handlers/svc.h"
 #include "authority/sign_stall.h"
@@ -304,9 +305,8 @@ static enum code check_renewal(struct call *call, const Pb__RenewAgentRequest *r
 	OWN_STRUCT(view) view = NULL;
 	enum code rc;
 
-	TRY(call_view(call, &view));
 	do {
-		rc = view_agent(view, call->caller->id, call->arena, record, call->err);
+		rc = call_agent_record(call, &view, record, call->err);
 		if (rc == CODE_OK && record->can_reattest) { /* before the CSR is looked at */
 			rc = err_set(call->err, CODE_PERMISSION_DENIED, "agent must reattest instead of renew");
 			call->err->reason = PB__PERMISSION_DENIED_DETAILS__REASON__AGENT_MUST_REATTEST;
@@ -404,9 +404,8 @@ static bool has_version(struct call *call, const char *version)
 	OWN_STRUCT(view) view = NULL;
 	struct agent_record record;
 
-	return call_view(call, &view) == CODE_OK &&
-	       view_agent(view, call->caller->id, call->arena, &record, NULL) == CODE_OK &&
-	       record.agent_version != NULL && strcmp(record.agent_version, version) == 0;
+	return call_agent_record(call, &view, &record, NULL) == CODE_OK && record.agent_version != NULL &&
+	       strcmp(record.agent_version, version) == 0;
 }
 
 /* From SPIRE 1.14 on; 1.13.3 denies it to everybody. */

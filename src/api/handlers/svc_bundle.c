@@ -15,6 +15,7 @@
 #include "proto/pb.h"
 #include "proto/pb_wire.h"
 #include "server/server.h"
+#include "store/read_cache.h"
 #include "store/role.h"
 
 #include <string.h>
@@ -74,6 +75,16 @@ static bool is_gone(struct call *call, struct view *view, const char *td, struct
 	       emptied_is_told(td, version, clock_mono_ms());
 }
 
+/* Every agent polls for the local bundle, so that bundle is cached. */
+static enum code read_bundle(struct call *call, struct view **view, const char *td, struct span *out)
+{
+	if (strcmp(td, call->server->td) == 0)
+		return cached_bundle_blob(call->api->reader, view, td, call->arena, out, call->err);
+	if (*view == NULL)
+		TRY(call_view(call, view));
+	return view_bundle_blob(*view, td, call->arena, out, call->err);
+}
+
 /* The row's own bytes, masked, as the answer. */
 static enum code reply_bundle(struct call *call, const char *td, const Pb__BundleMask *mask)
 {
@@ -81,11 +92,10 @@ static enum code reply_bundle(struct call *call, const char *td, const Pb__Bundl
 	OWN_STRUCT(view) view = NULL;
 	struct span blob;
 
-	TRY(call_view(call, &view));
 	do
-		rc = view_bundle_blob(view, td, call->arena, &blob, call->err);
+		rc = read_bundle(call, &view, td, &blob);
 	while (rc == CODE_NOT_FOUND && call_look_again(call, &view, &unconfirmed));
-	if (rc == CODE_OK && is_gone(call, view, td, blob))
+	if (rc == CODE_OK && view != NULL && is_gone(call, view, td, blob))
 		rc = CODE_NOT_FOUND;
 	if (rc == CODE_NOT_FOUND) /* also if nobody can confirm it: an agent passes over it, and its sync goes on */
 		return err_set(call->err, rc, "bundle not found");

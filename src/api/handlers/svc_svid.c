@@ -3,6 +3,7 @@
  * (spire-api.md 4.3). Signing happens here, on the api loop: P-256 costs less than handing it over. */
 #include "api/auth/auth_role.h"
 #include "api/auth/may_sign.h"
+#include "api/call/cached.h"
 #include "api/handlers/batch.h"
 #include "api/handlers/convert.h"
 #include "api/handlers/svc.h"
@@ -78,10 +79,8 @@ static enum code authorized_entry(struct call *call, struct view **view, const c
 {
 	enum code rc;
 
-	if (*view == NULL)
-		TRY(call_view(call, view));
 	do
-		rc = view_authorized_entry(*view, call->caller->id, id, call_agent_now_s(call), call->arena, out, call->err);
+		rc = call_authorized_entry(call, view, id, out);
 	while (rc == CODE_NOT_FOUND && call_look_again(call, view, &rc));
 	return rc;
 }
@@ -132,7 +131,6 @@ static enum code sign_batch(struct call *call, const Pb__BatchNewX509SVIDRequest
 	TRY(call_limit(call, LIMITER_CSR, (unsigned)req->n_params,
 		       "rejecting request due to certificate signing rate limiting"));
 	TRY(call_keyring(call, &keyring));
-	TRY(call_view(call, &view));
 	out->results = arena_alloc(call->arena, req->n_params * sizeof *out->results);
 	for (size_t i = 0; i < req->n_params; i++) {
 		Pb__BatchNewX509SVIDResponse__Result *result =
@@ -249,7 +247,6 @@ enum code svid_new_jwt(struct call *call, const void *request, void *reply)
 		       KV("audience", strings_join(call->arena, req->audience, req->n_audience, ",")));
 	TRY(call_limit(call, LIMITER_JSR, 1, "rejecting request due to JWT signing request rate limiting"));
 	TRY(sign_check_jwt(call->server, call->err));
-	TRY(call_view(call, &view));
 	TRY(authorized_entry(call, &view, req->entry_id, &entry));
 	view_close(TAKE(view));
 	TRY(workload_id(call, entry->spiffe_id, &id));

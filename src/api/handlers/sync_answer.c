@@ -10,8 +10,6 @@
 #include <pthread.h>
 #include <stdlib.h>
 
-enum { WORTH_KEEPING = 16 }; /* entries */
-
 enum code sync_damaged(struct err *err)
 {
 	return err_set(err, CODE_INTERNAL, "an entry in the state database is corrupt");
@@ -78,7 +76,7 @@ static enum code fill(struct call *call, struct view *view, bool may_keep, struc
 		answer->pages[0] = entries;
 		entries = (struct buf){ 0 };
 	}
-	if (!may_keep || making.n < WORTH_KEEPING)
+	if (!may_keep)
 		return CODE_OK;
 	return view_authorized_topics(view, call->caller->id, call_agent_now_s(call), &answer->topics, call->err);
 }
@@ -101,14 +99,24 @@ static bool is_worth_keeping(const struct call_conn *conn)
 	return conn->watch == NULL && account_used(conn->grpc.account, RESOURCE_CONNECTIONS) <= LIMIT_NEWS_CALLER;
 }
 
+/* Returns the size that remains. */
+static size_t shrink(struct buf *buf)
+{
+	if (buf->len > 0 && buf->len < buf->cap) {
+		buf->data = xrealloc(buf->data, buf->len);
+		buf->cap = buf->len;
+	}
+	return buf->cap;
+}
+
 static void keep(struct call_conn *conn, struct sync_answer *answer)
 {
 	static pthread_once_t once = PTHREAD_ONCE_INIT;
-	size_t bytes = answer->topics.cap;
+	size_t bytes = sizeof *answer + shrink(&answer->topics);
 
 	pthread_once(&once, set_kept_max);
 	for (size_t i = 0; i < answer->n_pages; i++)
-		bytes += answer->pages[i].cap;
+		bytes += sizeof answer->pages[i] + shrink(&answer->pages[i]);
 	if (atomic_fetch_add(&kept_bytes, bytes) + bytes > kept_max) {
 		atomic_fetch_sub(&kept_bytes, bytes);
 		return;

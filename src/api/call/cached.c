@@ -1,0 +1,24 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* A connection has one client certificate, so its cache is always about the same SPIFFE ID. */
+#include "api/call/cached.h"
+
+#include "server/server.h"
+#include "store/read_cache.h"
+
+static struct agent_cache **cache_of(struct call *call)
+{
+	return call->conn != NULL ? &call->conn->agent_cache : NULL;
+}
+
+enum code call_agent_record(struct call *call, struct view **view, struct agent_record *out, struct err *err)
+{
+	if (call->caller->id == NULL)
+		return err_set(err, CODE_NOT_FOUND, "agent not found");
+	return cached_agent(call->api->reader, view, cache_of(call), call->caller->id, call->arena, out, err);
+}
+
+enum code call_authorized_entry(struct call *call, struct view **view, const char *id, Pb__Entry **out)
+{
+	return cached_authorized_entry(call->api->reader, view, cache_of(call), call->caller->id, id,
+				       call_agent_now_s(call), call->arena, out, call->err);
+}

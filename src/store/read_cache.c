@@ -1,0 +1,283 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Each cached value has the moment of the view that read it. The applier announces a topic before it commits, so a
+ * value becomes invalid before any view can show the change.
+ *
+ *   Value                          Kept by       Depends on TOPIC_ALL and on
+ *   an agent's record              a connection  the agent's ID
+ *   the parents an agent may use   a connection  its record, its aliases, and the entries on the way to those parents
+ *   an entry and its parent        a reader      that parent
+ *   the trust domain's bundle      a reader      nothing else
+ *
+ * Entries are shared by all connections of a reader, because many agents use the entries of one node alias. */
+#include "store/read_cache.h"
+
+#include "store/reader.h"
+#include "store/state.h"
+#include "store/topics.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+enum {
+	ENTRY_SLOTS = 4096,     /* of a reader; an entry replaces the one that has its slot */
+	ENTRY_BYTES_MAX = 1024, /* a larger entry is not cached */
+	PARENTS_MAX = 8,        /* of a connection; one more replaces all of them */
+	TOPICS_MAX = 64,        /* of those parents */
+};
+
+struct cached_record {
+	uint64_t moment, topic;
+	struct agent_record record; /* its strings are in `texts`, except for the ID */
+	size_t texts_len;
+	char texts[];
+};
+
+struct cached_parents {
+	uint64_t moment;
+	uint32_t numbers[PARENTS_MAX];
+	size_t n_numbers, n_topics;
+	uint64_t topics[];
+};
+
+struct agent_cache {
+	struct cached_record *record;
+	struct cached_parents *parents;
+};
+
+struct cached_entry {
+	uint64_t moment;
+	int64_t key;
+	size_t blob_len;
+	uint8_t bytes[]; /* the blob, and then the ID */
+};
+
+struct reader_cache {
+	uint64_t bundle_moment;
+	struct buf bundle; /* empty: not cached */
+	struct cached_entry *entries[ENTRY_SLOTS];
+};
+
+void agent_cache_free(struct agent_cache *cache)
+{
+	if (cache == NULL)
+		return;
+	free(cache->record);
+	free(cache->parents);
+	free(cache);
+}
+
+void reader_cache_free(struct reader_cache *cache)
+{
+	if (cache == NULL)
+		return;
+	for (size_t i = 0; i < ENTRY_SLOTS; i++)
+		free(cache->entries[i]);
+	buf_done(&cache->bundle);
+	free(cache);
+}
+
+static struct agent_cache *agent_cache_of(struct agent_cache **cache)
+{
+	if (*cache == NULL)
+		*cache = xcalloc(1, sizeof **cache);
+	return *cache;
+}
+
+static struct reader_cache *reader_cache_of(struct reader *reader)
+{
+	if (reader->cache == NULL)
+		reader->cache = xcalloc(1, sizeof *reader->cache);
+	return reader->cache;
+}
+
+static enum code ensure_view(struct reader *reader, struct view **view, struct err *err)
+{
+	return *view != NULL ? CODE_OK : view_open(reader, view, err);
+}
+
+static bool is_current(uint64_t topic, uint64_t moment)
+{
+	return topic_untouched(TOPIC_ALL, moment) && topic_untouched(topic, moment);
+}
+
+/* --- an agent's record --- */
+
+/* Points the strings of the record, except for the ID, to consecutive strings in `texts`. */
+static void link_texts(struct agent_record *record, const char *texts)
+{
+	record->serial = texts;
+	record->new_serial = strchr(record->serial, '\0') + 1;
+	record->attestation_type = strchr(record->new_serial, '\0') + 1;
+	record->agent_version = strchr(record->attestation_type, '\0') + 1;
+}
+
+static void keep_record(struct agent_cache *cache, const struct agent_record *record, uint64_t moment)
+{
+	const char *texts[] = { record->serial, record->new_serial, record->attestation_type, record->agent_version };
+	size_t len = 0;
+	char *at;
+
+	for (size_t i = 0; i < sizeof texts / sizeof *texts; i++)
+		len += strlen(texts[i]) + 1;
+	cache->record = xrealloc(cache->record, sizeof *cache->record + len);
+	*cache->record = (struct cached_record){ moment, topic_of(record->id), *record, len };
+	at = cache->record->texts;
+	for (size_t i = 0; i < sizeof texts / sizeof *texts; i++)
+		at = stpcpy(at, texts[i]) + 1;
+}
+
+enum code cached_agent(struct reader *reader, struct view **view, struct agent_cache **cache, const char *id,
+		       struct arena *arena, struct agent_record *out, struct err *err)
+{
+	const struct cached_record *kept = cache != NULL && *cache != NULL ? (*cache)->record : NULL;
+
+	if (kept != NULL && is_current(kept->topic, kept->moment)) {
+		*out = kept->record;
+		out->id = id;
+		link_texts(out, arena_memdup(arena, kept->texts, kept->texts_len));
+		return CODE_OK;
+	}
+	TRY(ensure_view(reader, view, err));
+	TRY(view_agent(*view, id, arena, out, err));
+	if (cache != NULL)
+		keep_record(agent_cache_of(cache), out, (*view)->moment);
+	return CODE_OK;
+}
+
+/* --- the parents whose entries an agent may have --- */
+
+static bool parents_are_current(const struct cached_parents *parents)
+{
+	if (parents == NULL)
+		return false;
+	for (size_t i = 0; i < parents->n_topics; i++)
+		if (!topic_untouched(parents->topics[i], parents->moment))
+			return false;
+	return topic_untouched(TOPIC_ALL, parents->moment);
+}
+
+/* Call this after the entry was read. The parent was then authorized at the time of that read, too. */
+static bool has_parent(const struct agent_cache *cache, const struct entry_at *at)
+{
+	for (size_t i = 0; cache->parents != NULL && i < cache->parents->n_numbers; i++)
+		if (cache->parents->numbers[i] == at->key >> 32)
+			return parents_are_current(cache->parents);
+	return false;
+}
+
+static void add_topic(struct cached_parents *parents, uint64_t topic)
+{
+	for (size_t i = 0; i < parents->n_topics; i++)
+		if (parents->topics[i] == topic)
+			return;
+	parents->topics[parents->n_topics++] = topic;
+}
+
+/* Parents that are still current were also authorized at `moment`, so one moment serves for all of them. */
+static void keep_parent(struct agent_cache *cache, const struct entry_at *at, const struct buf *topics, uint64_t moment)
+{
+	struct cached_parents *parents = cache->parents;
+	size_t n = topics_count(topics);
+	bool extends;
+
+	if (n > TOPICS_MAX)
+		return;
+	extends =
+		parents_are_current(parents) && parents->n_numbers < PARENTS_MAX && parents->n_topics + n <= TOPICS_MAX;
+	parents =
+		xrealloc(parents, sizeof *parents + ((extends ? parents->n_topics : 0) + n) * sizeof *parents->topics);
+	if (!extends)
+		parents->n_numbers = parents->n_topics = 0;
+	parents->moment = moment;
+	parents->numbers[parents->n_numbers++] = (uint32_t)(at->key >> 32);
+	for (size_t i = 0; i < n; i++)
+		add_topic(parents, topics_at(topics, i));
+	cache->parents = parents;
+}
+
+/* --- entries --- */
+
+static bool find_entry(const struct cached_entry *kept, const char *id, struct entry_at *out)
+{
+	if (kept == NULL || strcmp((const char *)kept->bytes + kept->blob_len, id) != 0 ||
+	    !is_current((uint64_t)kept->key >> 32, kept->moment))
+		return false;
+	*out = (struct entry_at){ .found = true, .key = kept->key, .blob = { kept->bytes, kept->blob_len } };
+	return true;
+}
+
+static void keep_entry(struct cached_entry **slot, const char *id, const struct entry_at *at, uint64_t moment)
+{
+	size_t id_size = strlen(id) + 1;
+
+	if (at->blob.len + id_size > ENTRY_BYTES_MAX)
+		return;
+	*slot = xrealloc(*slot, sizeof **slot + at->blob.len + id_size);
+	**slot = (struct cached_entry){ moment, at->key, at->blob.len };
+	memcpy(mempcpy((*slot)->bytes, at->blob.data, at->blob.len), id, id_size);
+}
+
+/* Returns NULL if the caches cannot authorize the entry, or if it is damaged. */
+static Pb__Entry *decode_if_authorized(const struct agent_cache *cache, const struct entry_at *at, struct arena *arena)
+{
+	return at->found && has_parent(cache, at) ? message_unpack(&pb__entry__descriptor, at->blob, arena) : NULL;
+}
+
+static enum code read_entry(struct view *view, struct agent_cache *cache, struct cached_entry **slot,
+			    const char *agent_id, const char *entry_id, struct arena *arena, Pb__Entry **out,
+			    struct err *err)
+{
+	OWN_BUF topics = { 0 };
+	struct entry_at at;
+	Pb__Entry *entry;
+
+	TRY(entry_by_id(view->db, entry_id, arena, &at, err));
+	entry = decode_if_authorized(cache, &at, arena);
+	if (entry == NULL) {
+		TRY(view_authorize(view, agent_id, entry_id, &at, 0, &topics, arena, &entry, err));
+		keep_parent(cache, &at, &topics, view->moment);
+	}
+	keep_entry(slot, entry_id, &at, view->moment);
+	*out = entry;
+	return CODE_OK;
+}
+
+enum code cached_authorized_entry(struct reader *reader, struct view **view, struct agent_cache **cache,
+				  const char *agent_id, const char *entry_id, int64_t now_s, struct arena *arena,
+				  Pb__Entry **out, struct err *err)
+{
+	struct cached_entry **slot = &reader_cache_of(reader)->entries[topic_of(entry_id) % ENTRY_SLOTS];
+	bool may_cache = cache != NULL && now_s == 0;
+	Pb__Entry *entry = NULL;
+	struct entry_at at;
+
+	if (may_cache && find_entry(*slot, entry_id, &at))
+		entry = decode_if_authorized(agent_cache_of(cache), &at, arena);
+	if (entry != NULL) {
+		*out = entry;
+		return CODE_OK;
+	}
+	TRY(ensure_view(reader, view, err));
+	if (!may_cache)
+		return view_authorized_entry(*view, agent_id, entry_id, now_s, arena, out, err);
+	return read_entry(*view, agent_cache_of(cache), slot, agent_id, entry_id, arena, out, err);
+}
+
+/* --- the bundle --- */
+
+enum code cached_bundle_blob(struct reader *reader, struct view **view, const char *td, struct arena *arena,
+			     struct span *out, struct err *err)
+{
+	struct reader_cache *cache = reader_cache_of(reader);
+
+	if (cache->bundle.len > 0 && topic_untouched(TOPIC_ALL, cache->bundle_moment)) {
+		*out = buf_span(&cache->bundle);
+		return CODE_OK;
+	}
+	TRY(ensure_view(reader, view, err));
+	TRY(view_bundle_blob(*view, td, arena, out, err));
+	buf_done(&cache->bundle);
+	buf_append(&cache->bundle, out->data, out->len);
+	cache->bundle_moment = (*view)->moment;
+	return CODE_OK;
+}
