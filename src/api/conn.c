@@ -8,12 +8,15 @@
 #include "api/conn.h"
 
 #include "api/auth/auth.h"
+#include "api/conn_age.h"
 #include "api/contact.h"
 #include "api/dispatch.h"
 #include "api/handlers/news.h"
 #include "api/handlers/sync_answer.h"
 #include "api/route.h"
 #include "base/clock.h"
+#include "base/fault.h"
+#include "base/rand.h"
 #include "server/admin_ids.h"
 #include "store/read_cache.h"
 
@@ -23,12 +26,12 @@
 #include <unistd.h>
 
 enum {
-	MAX_AGE_MS = 3 * 60 * 1000,
 	STOP_PING_MS = 2000,
-	CANDIDATES = 64,     /* connections that are considered for one eviction */
-	QUIET_MS = 1000,     /* longer than a pause in the handshake of a distant client */
-	IDLE_MS = 30 * 1000, /* of a connection with a certificate */
-	MANY = 16,           /* connections of one identity: with more, even an active one can be evicted */
+	CANDIDATES = 64,           /* connections that are considered for one eviction */
+	QUIET_MS = 1000,           /* longer than a pause in the handshake of a distant client */
+	IDLE_MS = 30 * 1000,       /* of a connection with a certificate */
+	MANY = 16,                 /* connections of one identity: with more, even an active one can be evicted */
+	SILENT_MS = 3 * 60 * 1000, /* an agent that is alive sends a call or a PING more often */
 	SLACK = 64 << 10,
 	ANONYMOUS_SLACK = 4 << 10,
 	LARGE = 16 << 10, /* a connection that holds less is never evicted for its memory */
@@ -319,6 +322,25 @@ static bool is_memory_tight(const struct grpc_conn *grpc)
 	return quota_is_tight(grpc->account);
 }
 
+static bool may_stay(struct grpc_conn *grpc)
+{
+	const struct api_conn *conn = (struct api_conn *)grpc;
+	struct replica *replica = conn->shared.api->server->replica;
+
+	if (conn->contact.contact == NULL || conn->shared.caller.not_after_s <= clock_wall_s() ||
+	    h2_heard_ms(grpc->h2) <= clock_mono_ms() - fault_number("conn.silent_ms", SILENT_MS))
+		return false;
+	return rand_unit() >= conn_age_share_to_replace((int64_t)api_conn_agents(), replica_mean_agents(replica));
+}
+
+static void count_agent(const struct api_conn *conn, int change)
+{
+	if (!conn->is_agent)
+		return;
+	atomic_fetch_add_explicit(&agents, (size_t)change, memory_order_relaxed);
+	replica_add_agents(conn->shared.api->server->replica, change);
+}
+
 static void on_opened(struct grpc_conn *grpc)
 {
 	struct api_conn *conn = (struct api_conn *)grpc;
@@ -334,7 +356,7 @@ static void on_opened(struct grpc_conn *grpc)
 	if (quota_has_excess_connections(grpc->account))
 		evict_sibling(conn);
 	conn->is_agent = strstr(id, "/spire/agent/") != NULL;
-	atomic_fetch_add_explicit(&agents, conn->is_agent, memory_order_relaxed);
+	count_agent(conn, 1);
 }
 
 static void on_closed(struct grpc_conn *grpc, const struct err *why)
@@ -346,7 +368,7 @@ static void on_closed(struct grpc_conn *grpc, const struct err *why)
 			  KV("caller_addr", conn->shared.caller.local ? NULL : conn->address), KV("error", why->text));
 	unlist(conn);
 	conn_contact_close(&conn->contact);
-	atomic_fetch_sub_explicit(&agents, conn->is_agent, memory_order_relaxed);
+	count_agent(conn, -1);
 	atomic_fetch_sub_explicit(&conn->shared.api->n_conns, 1, memory_order_relaxed);
 }
 
@@ -368,9 +390,9 @@ static struct grpc_server tcp_server, local_server; /* shared by all loops */
 
 static void register_routes(void)
 {
-	tcp_server =
-		(struct grpc_server){ &dispatch_hooks,
-				      { check_quota, on_charged, on_opened, on_closed, on_release, is_memory_tight } };
+	tcp_server = (struct grpc_server){ &dispatch_hooks,
+					   { check_quota, on_charged, on_opened, on_closed, on_release, is_memory_tight,
+					     .may_stay = may_stay } };
 	local_server = tcp_server;
 	for (const struct route *route = routes; route < routes + n_routes; route++) {
 		enum grpc_type type = route->stream != NULL ? GRPC_BIDI_STREAM : GRPC_UNARY;
@@ -405,7 +427,7 @@ void api_conn_accept(struct api_loop *api, const struct api_socket *socket)
 	conn->shared.caller.address = conn->address;
 	conn->shared.caller.ip = conn->ip;
 	if (options.tcp) {
-		options.max_age_ms = MAX_AGE_MS;
+		options.max_age_ms = conn_age_period_ms();
 		ip_port_ip(from, conn->ip);
 		ip_port_text(from, conn->address);
 		enter_quota(conn, QUOTA_ANONYMOUS, api_conn_network(from, name));

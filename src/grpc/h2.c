@@ -42,6 +42,11 @@ static int64_t min64(int64_t a, int64_t b)
 	return a < b ? a : b;
 }
 
+static void begin_age(struct h2 *h2, int64_t now_ms)
+{
+	h2->age_ms = now_ms + (int64_t)((double)h2->max_age_ms * (0.9 + 0.2 * rand_unit()));
+}
+
 static void set_timer(struct h2 *h2)
 {
 	int64_t at = min64(min64(h2->settings_by_ms, h2->age_ms), min64(h2->drain_ms, h2->finish_ms));
@@ -433,6 +438,8 @@ static void conn_tick(void *ctx)
 		give_up(h2, false, &err);
 		return;
 	}
+	if (h2->age_ms <= now && h2->events->may_stay != NULL && h2->events->may_stay(h2->ctx))
+		begin_age(h2, now);
 	if (h2->age_ms <= now)
 		h2_drain(h2, DRAIN_PING_MS, h2->leave_ms);
 	if (h2->drain_ms <= now) {
@@ -497,8 +504,9 @@ enum code h2_open(struct conn_pool *pool, const struct h2_options *options, stru
 	h2->tokens = BUCKET;
 	h2->tokens_ms = h2->heard_ms = now;
 	h2->ping_ms = h2->drain_ms = h2->finish_ms = h2->age_ms = h2->wake_ms = h2->ack_ms = INT64_MAX;
-	if (options->max_age_ms > 0)
-		h2->age_ms = now + (int64_t)((double)options->max_age_ms * (0.9 + 0.2 * rand_unit()));
+	h2->max_age_ms = options->max_age_ms;
+	if (h2->max_age_ms > 0)
+		begin_age(h2, now);
 	h2->conn = options->conn;
 	if (h2->conn != NULL)
 		conn_hand_over(h2->conn, &events, h2);

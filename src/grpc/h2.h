@@ -29,6 +29,7 @@ struct h2_events { /* to whom `ctx` (the connection's) and `user` (a stream's) b
 	void (*woken)(void *ctx); /* see h2_wake */
 	void (*drains)(void *ctx); /* a GOAWAY is on its way: by h2_drain, or for the connection's age */
 	bool (*may_read)(void *ctx); /* optional; see conn_events */
+	bool (*may_stay)(void *ctx); /* optional; true gives a connection that has reached max_age_ms as long again */
 };
 
 enum { H2_SLAB = 20 << 10 }; /* nghttp2's session and its buffer for a frame of 16 KiB, in whole pages */

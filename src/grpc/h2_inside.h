@@ -34,6 +34,7 @@ struct h2 {
 	size_t backlog;
 	double tokens;
 	int64_t tokens_ms;
+	int64_t max_age_ms; /* of the options */
 	/* clock_mono_ms; INT64_MAX: does not apply */
 	int64_t leave_ms; /* for calls in flight once its age is over */
 	int64_t settings_by_ms, age_ms, heard_ms, ping_ms, drain_ms, finish_ms, wake_ms, ack_ms;

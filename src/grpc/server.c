@@ -679,6 +679,13 @@ static bool on_may_read(void *ctx)
 	return conn->server->conn.may_read == NULL || conn->server->conn.may_read(conn);
 }
 
+static bool on_may_stay(void *ctx)
+{
+	struct grpc_conn *conn = ctx;
+
+	return conn->server->conn.may_stay != NULL && conn->server->conn.may_stay(conn);
+}
+
 void grpc_accept(const struct grpc_server *server, struct grpc_conn *conn, struct conn_pool *pool,
 		 struct h2_options options)
 {
@@ -694,6 +701,7 @@ void grpc_accept(const struct grpc_server *server, struct grpc_conn *conn, struc
 		.woken = on_woken,
 		.drains = on_drains,
 		.may_read = on_may_read,
+		.may_stay = on_may_stay,
 	};
 	struct err err;
 

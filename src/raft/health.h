@@ -69,6 +69,7 @@ struct health_report {
 	int64_t cpu_delay_ms;                              /* how late a quarter of its timers fire */
 	int64_t confirmed_ms;                              /* since a leader confirmed that its state is current */
 	int64_t handed_over_ms;                            /* since it gave up leadership for being slow */
+	int64_t agents;                                    /* its connections of agents; -1: it does not say */
 	bool recovering;                                   /* it lost log entries, and must not vote yet */
 	bool log_stalled;                                  /* the reader or the disk of its log output blocks */
 	char log_failure[HEALTH_REASON_MAX];               /* why its log output fails; empty if it works */

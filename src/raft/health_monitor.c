@@ -29,6 +29,8 @@ struct logged {
 };
 
 struct health_monitor {
+	_Atomic int64_t agents;
+
 	/* under the replica's lock */
 	struct commit_times commits;
 	struct samples cpu_delay;
@@ -64,6 +66,29 @@ void replica_set_service(struct replica *r, const char *out_of_service, int64_t 
 	snprintf(r->monitor->out_of_service, HEALTH_REASON_MAX, "%s", out_of_service == NULL ? "" : out_of_service);
 	r->monitor->confirmed_at_ms = confirmed_at_ms;
 	pthread_mutex_unlock(&r->lock);
+}
+
+void replica_add_agents(struct replica *r, int change)
+{
+	atomic_fetch_add_explicit(&r->monitor->agents, change, memory_order_relaxed);
+}
+
+int64_t replica_mean_agents(struct replica *r)
+{
+	const struct health *health = &r->monitor->health;
+	int64_t sum = 0, n = 0;
+
+	pthread_mutex_lock(&r->lock);
+	for (unsigned i = 0; i < health->n; i++) {
+		const struct health_report *report = &health->members[i].report;
+
+		if (health->verdicts[i].healthy && report->out_of_service[0] == '\0' && report->agents >= 0) {
+			sum += report->agents;
+			n++;
+		}
+	}
+	pthread_mutex_unlock(&r->lock);
+	return n > 0 ? sum / n : -1;
 }
 
 static int64_t age_ms(int64_t at_ms, int64_t now_ms, int64_t otherwise_ms)
@@ -125,6 +150,7 @@ static void measure(const struct replica *r, int64_t now_ms, struct health_repor
 		.cpu_delay_ms = samples_upper_quartile_ms(&monitor->cpu_delay),
 		.confirmed_ms = age_ms(monitor->confirmed_at_ms, now_ms, HEALTH_NEVER_MS),
 		.handed_over_ms = age_ms(monitor->handed_over_at_ms, now_ms, HEALTH_NEVER_MS),
+		.agents = atomic_load_explicit(&monitor->agents, memory_order_relaxed),
 		.recovering = status_core(r)->recovering,
 		.log_stalled = log_is_stalled(),
 	};
@@ -156,6 +182,7 @@ Pb__MemberHealth *health_monitor_report(struct replica *r, struct arena *arena)
 	out->cpu_delay_ms = (uint32_t)report.cpu_delay_ms;
 	out->confirmed_ms = (uint32_t)report.confirmed_ms;
 	out->handed_over_ms = (uint32_t)report.handed_over_ms;
+	out->agents = (uint32_t)report.agents;
 	out->recovering = report.recovering;
 	out->log_stalled = report.log_stalled;
 	out->log_failure = arena_strdup(arena, report.log_failure);
@@ -195,7 +222,8 @@ void health_report_decode(const Pb__AboutAnswer *answer, struct health_report *o
 	if (from == NULL) { /* release 0.2.0 or older */
 		*out = (struct health_report){ .stored = answer->applied,
 					       .confirmed_ms = HEALTH_NEVER_MS,
-					       .handed_over_ms = HEALTH_NEVER_MS };
+					       .handed_over_ms = HEALTH_NEVER_MS,
+					       .agents = -1 };
 		copy_printable(out->out_of_service, answer->holds_ports ? "" : "its API port is closed");
 		return;
 	}
@@ -208,6 +236,7 @@ void health_report_decode(const Pb__AboutAnswer *answer, struct health_report *o
 		.cpu_delay_ms = from->cpu_delay_ms,
 		.confirmed_ms = from->confirmed_ms,
 		.handed_over_ms = from->handed_over_ms,
+		.agents = from->agents,
 		.recovering = from->recovering,
 		.log_stalled = from->log_stalled,
 	};

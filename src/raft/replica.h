@@ -198,6 +198,9 @@ void replica_set_ports(struct replica *replica, bool holds);
 /* `out_of_service`: why it does not serve agents, or NULL. `confirmed_at_ms`: when a leader last confirmed that its
  * state was current (clock_mono_ms; 0: never). */
 void replica_set_service(struct replica *replica, const char *out_of_service, int64_t confirmed_at_ms);
+void replica_add_agents(struct replica *replica, int change); /* connections of agents have been opened or closed */
+/* The mean number of those connections at the healthy members that serve agents; -1 if no such member reports it. */
+int64_t replica_mean_agents(struct replica *replica);
 int64_t replica_others_confirmed_ms(struct replica *replica); /* the latest such time of another member */
 bool replica_is_stalled(struct replica *replica);             /* health_should_withdraw, for this node */
 void replica_set_journal(struct replica *replica, bool pending);

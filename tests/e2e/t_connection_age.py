@@ -1,0 +1,87 @@
+# SPDX-License-Identifier: Apache-2.0
+"""In a large fleet, the server replaces an agent's connection only to even out the load."""
+import h2
+from cluster import Cluster
+from lib import TD, check, same, test, until
+from t_rights import DENIED, code
+
+LIST = "Entry.GetAuthorizedEntries"
+LARGE_FLEET = "conn.age_ms=500,conn.always_replaced=0"
+
+
+class Connection(h2.Peer):
+    def __init__(self, server, who):
+        super().__init__(server, secure=True, identity=who)
+        self.last = -1
+        self.call()
+
+    def call(self):
+        """Returns the status, or None after a GOAWAY."""
+        self.last += 2
+        try:
+            self.open(self.last, LIST)
+            self.send_message(self.last, h2.message(b""))
+            status = self.status(self.last)[0]
+        except OSError:
+            check(self.goaway is not None, "the connection was closed without a GOAWAY")
+        return status if self.goaway is None else None
+
+
+def await_goaway(connection):
+    while connection.goaway is None:
+        connection.read()
+    connection.close()
+
+
+def let_periods_pass(server, who=None):
+    """Other clients' connections still end with their age, so three of them in a row take at least two periods."""
+    for _ in range(3):
+        await_goaway(h2.Peer(server, secure=True, identity=who))
+
+
+@test("connection-age-kept")
+def kept(w):
+    """Only an active agent keeps its connection. A ban and an eviction act on that connection at once."""
+    s = w.server(server="ratelimit { attestation = false }", env={"TREFOIL_SET": LARGE_FLEET}).start()
+    agents = [w.attest(s, name) for name in ("banned", "evicted")]
+    banned, evicted = connections = [Connection(s, who) for who, _ in agents]
+    let_periods_pass(s, w.mint(s, "workload", "spiffe://%s/workload" % TD))
+    same("calls on old connections", [connection.call() for connection in connections], [0, 0])
+    s.cli("agent", "ban", "-spiffeID", agents[0][1])
+    same("the call after a ban", banned.call(), DENIED)
+    s.cli("agent", "evict", "-spiffeID", agents[1][1])
+    same("the call after an eviction", evicted.call(), DENIED)
+
+
+@test("connection-age-ends")
+def ends(w):
+    """The server closes a connection if the fleet is small, the agent is silent, or its SVID has expired."""
+    cases = (("small", "", "conn.age_ms=500"), ("silent", "", LARGE_FLEET + ",conn.silent_ms=0"),
+             ("expired", 'agent_ttl = "3s"', LARGE_FLEET))
+    connections = []
+    for name, settings, limits in cases:
+        s = w.server(name, settings, home=name, env={"TREFOIL_SET": limits}).start()
+        connections.append(Connection(s, w.attest(s, name)[0]))
+    for connection in connections:
+        await_goaway(connection)
+
+
+@test("connection-age-balance")
+def balance(w):
+    """Agents that go to the other node after each GOAWAY end up evenly spread, and then stay."""
+    nodes = Cluster(w, n=2, env={"TREFOIL_SET": LARGE_FLEET}).nodes
+    who, _ = w.attest(nodes[0], "agent")
+    until("the second node answers agents", lambda: code(nodes[1], LIST, who) == 0, 30)
+    places = {Connection(nodes[0], who): 0 for _ in range(8)}
+
+    def is_settled():
+        let_periods_pass(nodes[0])
+        leaving = [connection for connection in places if connection.call() is None]
+        for i, connection in enumerate(leaving):
+            connection.close()
+            place = places.pop(connection)
+            # The test reconnects in rounds. If all changed sides in one round, the imbalance would only be mirrored.
+            place = place if i % 2 else 1 - place
+            places[Connection(nodes[place], who)] = place
+        return not leaving and sum(places.values()) == 4
+    until("each node has half of the connections", is_settled, 60)
