@@ -6,7 +6,7 @@
  *
  * A loop lets in a few connections by TCP each time it goes round, and the others queue. When a whole fleet comes at once, those
  * that are in are so served between the handshakes, and handshakes end one by one instead of all too late.
- * A connection whose address has no other one waiting has a separate queue, so a flood delays only its own address. */
+ * api/handshake_queue.c decides the order. */
 #include "api/serve.h"
 
 #include "api/auth/auth.h"
@@ -14,10 +14,10 @@
 #include "api/cluster/diagnostics.h"
 #include "api/conn.h"
 #include "api/handlers/news.h"
+#include "api/handshake_queue.h"
 #include "base/clock.h"
 #include "base/limits.h"
 #include "base/log.h"
-#include "base/sum.h"
 #include "base/task.h"
 #include "grpc/h2.h"
 #include "net/conn.h"
@@ -34,19 +34,7 @@
 #include <unistd.h>
 
 enum { LOOPS_MAX = 64, LOCAL_LOOPS_MAX = 8, STOP_POLL_MS = 10, PROXY_MS = 5000, PROXIED_MAX = 256 /* of a loop */, ANONYMOUS_MIN = 64 /* of a loop */, CLOSED_AT_ONCE = 4 };
-enum {
-	LET_IN_A_ROUND = 8,
-	QUEUED_WHEN_FULL = 16,
-	QUEUED_MS = LIMIT_HANDSHAKE_MS / 2 /* however busy the loop is: clients give up */
-};
-
-enum { SOURCES = 256, CROWDED_MS = 100 };
-enum queue { FIRST, FURTHER, QUEUES };
-
-struct source { /* the addresses with the same hash */
-	unsigned n_queued;
-	int64_t crowded_until_ms; /* as in struct api_loop */
-};
+enum { LET_IN_A_ROUND = 8, QUEUED_WHEN_FULL = 16 };
 
 /* One api loop and what its handshakes show. */
 struct serving {
@@ -58,8 +46,7 @@ struct serving {
 	atomic_bool shrinking; /* and `shrink` */
 	atomic_bool told;    /* to drain: the connections that came before are counted */
 	unsigned n_proxied;  /* connections of balancers that have not said whom they are from */
-	struct link queues[QUEUES]; /* of handovers */
-	struct source sources[SOURCES];
+	struct handshake_queue queue; /* of handovers */
 	uv_idle_t door;      /* active while there are any */
 };
 
@@ -83,11 +70,8 @@ struct serve {
 /* A descriptor on its way. */
 struct handover {
 	struct message message;
-	struct link link;
-	int64_t came_ms;
 	struct serving *to;
-	struct source *source;
-	struct api_socket socket;
+	struct waiting_socket waiting;
 	bool full; /* there are as many connections as there may be: another one has to make room */
 };
 
@@ -95,11 +79,11 @@ struct handover {
 
 static void let_in(const struct handover *handover)
 {
-	if (handover->full && !api_conn_evict_one(&handover->to->api, &handover->socket.from)) {
+	if (handover->full && !api_conn_evict_one(&handover->to->api, &handover->waiting.socket.from)) {
 		quota_refused(QUOTA_KNOWN, QUOTA_CONNECTIONS, "");
-		close(handover->socket.fd);
+		close(handover->waiting.socket.fd);
 	} else {
-		api_conn_accept(&handover->to->api, &handover->socket);
+		api_conn_accept(&handover->to->api, &handover->waiting.socket);
 	}
 }
 
@@ -117,12 +101,12 @@ static void let_in_proxied(void *arg)
 	struct handover *handover = arg;
 	struct err err = { 0 };
 
-	if (proxy_protocol_read(handover->socket.fd, clock_mono_ms() + PROXY_MS, &handover->socket.from, &err) ==
-	    CODE_OK) {
+	if (proxy_protocol_read(handover->waiting.socket.fd, clock_mono_ms() + PROXY_MS, &handover->waiting.socket.from,
+				&err) == CODE_OK) {
 		let_in(handover);
 	} else {
 		log_debug("Connection closed", KV("subsystem_name", "endpoints"), KV("error", err.text));
-		close(handover->socket.fd);
+		close(handover->waiting.socket.fd);
 	}
 	handover->to->n_proxied--;
 	free(handover);
@@ -132,7 +116,7 @@ static void take_over(struct handover *handover)
 {
 	struct api_loop *api = &handover->to->api;
 
-	if (handover->to->tls == NULL || !is_proxy(api->server->config, &handover->socket.from)) {
+	if (handover->to->tls == NULL || !is_proxy(api->server->config, &handover->waiting.socket.from)) {
 		let_in(handover);
 	} else if (handover->to->n_proxied < PROXIED_MAX &&
 		   task_spawn(api->loop, "proxy-header", let_in_proxied, handover) != NULL) {
@@ -140,7 +124,7 @@ static void take_over(struct handover *handover)
 		return;
 	} else {
 		quota_refused(QUOTA_ANONYMOUS, QUOTA_CONNECTIONS, "a load balancer");
-		close(handover->socket.fd);
+		close(handover->waiting.socket.fd);
 	}
 	free(handover);
 }
@@ -151,37 +135,32 @@ static void extend(int64_t *until_ms, int64_t to_ms)
 		*until_ms = to_ms;
 }
 
-/* Takes `at_least` connections and all that are overdue. Returns how many of `at_least` the queue did not have. */
-static size_t take_from(struct serving *serving, enum queue queue, size_t at_least)
+static struct handover *dequeued(struct waiting_socket *waiting)
 {
-	int64_t now = clock_mono_ms();
+	struct handover *handover = LIST_ITEM(waiting, struct handover, waiting);
 
-	LIST_FOR_SAFE (item, &serving->queues[queue]) {
-		struct handover *handover = LIST_ITEM(item, struct handover, link);
-		int64_t waited_ms = now - handover->came_ms;
-
-		if (at_least == 0 && waited_ms < QUEUED_MS)
-			break;
-		at_least -= at_least > 0;
-		extend(&serving->api.crowded_until_ms, now + waited_ms);
-		extend(&handover->source->crowded_until_ms, now + waited_ms);
-		if (queue == FIRST)
-			extend(&serving->api.first_crowded_until_ms, now + waited_ms);
-		handover->source->n_queued--;
-		list_remove(item);
-		atomic_fetch_sub_explicit(&serving->api.n_queued, 1, memory_order_relaxed);
-		take_over(handover);
-	}
-	return at_least;
+	atomic_fetch_sub_explicit(&handover->to->api.n_queued, 1, memory_order_relaxed);
+	return handover;
 }
 
-/* Each queue gets half, and what the other one does not need. */
-static void take_queued(struct serving *serving, size_t at_least)
+static void drop(struct waiting_socket *waiting)
 {
-	size_t left = take_from(serving, FIRST, at_least / 2);
+	close(waiting->socket.fd);
+	free(dequeued(waiting));
+}
 
-	take_from(serving, FIRST, take_from(serving, FURTHER, at_least / 2 + left));
-	if (list_empty(&serving->queues[FIRST]) && list_empty(&serving->queues[FURTHER]))
+static void take_queued(struct serving *serving, size_t n)
+{
+	struct handshake_queue *queue = &serving->queue;
+	int64_t now = clock_mono_ms();
+	struct waiting_socket *waiting;
+
+	handshake_queue_sweep(queue, now, drop);
+	extend(&serving->api.crowded_until_ms, now + handshake_queue_delay_ms(queue, false, now));
+	extend(&serving->api.first_crowded_until_ms, now + handshake_queue_delay_ms(queue, true, now));
+	while (n-- > 0 && (waiting = handshake_queue_next(queue, now)) != NULL)
+		take_over(dequeued(waiting));
+	if (handshake_queue_is_empty(queue))
 		uv_idle_stop(&serving->door);
 }
 
@@ -190,29 +169,16 @@ static void on_round(uv_idle_t *door)
 	take_queued(door->data, LET_IN_A_ROUND);
 }
 
-static struct source *source_of(struct serving *serving, const struct ip_port *from)
-{
-	char name[IP_PORT_TEXT];
-
-	api_conn_network(from, name);
-	return &serving->sources[sum_add(0, name, strlen(name)) % SOURCES];
-}
-
 static void deliver_handover(struct message *message)
 {
 	struct handover *handover = (struct handover *)message;
 	struct serving *serving = handover->to;
-	struct source *source;
 
 	if (serving->tls == NULL) {
 		take_over(handover);
 		return;
 	}
-	handover->came_ms = clock_mono_ms();
-	source = handover->source = source_of(serving, &handover->socket.from);
-	handover->socket.is_first =
-		source->n_queued++ == 0 && source->crowded_until_ms < handover->came_ms + CROWDED_MS;
-	list_push(&serving->queues[handover->socket.is_first ? FIRST : FURTHER], &handover->link);
+	handshake_queue_add(&serving->queue, &handover->waiting, clock_mono_ms());
 	if (handover->full) /* descriptors are short, and only who is in can give way */
 		take_queued(serving, SIZE_MAX);
 	else
@@ -255,13 +221,13 @@ static void hand_over(struct serve *serve, int fd, enum network network)
 
 	handover->message.deliver = deliver_handover;
 	handover->to = &hands->first[hands->next++ % hands->n];
-	handover->socket = (struct api_socket){ .fd = fd, .tls = handover->to->tls };
+	handover->waiting.socket = (struct api_socket){ .fd = fd, .tls = handover->to->tls };
 	handover->full = network == TCP && is_full(serve);
 	if (network == TCP) {
-		ip_port_there(fd, &handover->socket.from);
+		ip_port_there(fd, &handover->waiting.socket.from);
 		atomic_fetch_add_explicit(&handover->to->api.n_queued, 1, memory_order_relaxed);
 	} else {
-		handover->socket.slot = conn_share_add(SHARE_ADMIN, fd);
+		handover->waiting.socket.slot = conn_share_add(SHARE_ADMIN, fd);
 	}
 	loop_post(handover->to->api.loop, &handover->message);
 }
@@ -352,8 +318,7 @@ static enum code open_loop(struct serving *serving, struct server *server, enum 
 	for (enum quota_kind kind = 0; kind < QUOTA_KINDS; kind++)
 		list_init(&serving->api.quiet[kind]);
 	serving->api.loop = loop_new(name);
-	list_init(&serving->queues[FIRST]);
-	list_init(&serving->queues[FURTHER]);
+	handshake_queue_init(&serving->queue);
 	uv_idle_init(loop_uv(serving->api.loop), &serving->door);
 	serving->door.data = serving;
 	serving->api.pool = conn_pool_new(serving->api.loop);

@@ -39,7 +39,11 @@ enum code member_probe(const struct server *server, const Pb__Bundle *bundle, co
 {
 	const struct svid_trust trust = { .id = server->server_id, .bundle = bundle };
 	const struct channel_options options = {
-		.addresses = &address, .n_addresses = 1, .server = &trust, .connect_timeout_ms = timeout_ms
+		.addresses = &address,
+		.n_addresses = 1,
+		.server = &trust,
+		.connect_timeout_ms = timeout_ms,
+		.is_interactive = true,
 	};
 	const Pb__ClusterLedRequest request = PB__CLUSTER_LED_REQUEST__INIT;
 	struct channel_call call = { .path = "/" NAME ".cluster.v1.Cluster/Led" };

@@ -98,6 +98,7 @@ enum code client_open(const struct client_options *options, struct client **out,
 		.addresses = &options->tcp,
 		.n_addresses = path == NULL,
 		.server = &client->server,
+		.is_interactive = true,
 		.connect_timeout_ms = options->connect_timeout_ms > 0 ? options->connect_timeout_ms : CONNECT_MS,
 		.window = WINDOW,
 	};

@@ -404,6 +404,7 @@ enum code channel_new(const struct channel_options *options, struct channel **ou
 	const char **addresses = arena_alloc(arena, options->n_addresses * sizeof *addresses);
 	struct channel_options *own = &channel->options;
 	const struct tls_options tls = { .client = true,
+					 .is_interactive = options->is_interactive,
 					 .only_pq = options->only_pq,
 					 .identity = get_identity,
 					 .ctx = channel,

@@ -27,7 +27,15 @@
 #include <sys/un.h>
 #include <unistd.h>
 
-enum { BACKLOG = 1024, ACCEPTS_A_TURN = 64, PAUSE_MS = 100, ROOM_MS = 10, BEHIND_MS = 1, WARN_AGAIN_MS = 60 * 1000, PORT_TRIES = 20 };
+enum {
+	BACKLOG = 4096,
+	ACCEPTS_A_TURN = 64,
+	PAUSE_MS = 100,
+	ROOM_MS = 10,
+	BEHIND_MS = 1,
+	WARN_AGAIN_MS = 60 * 1000,
+	PORT_TRIES = 20
+};
 
 /* One of its sockets: a name may have several addresses. */
 struct socket {

@@ -216,6 +216,16 @@ enum code tls_check_pq(struct err *err)
 		OpenSSL_version(OPENSSL_VERSION_STRING));
 }
 
+static void offer_protocols(const struct tls_context *context)
+{
+	OWN_BUF list = { 0 };
+
+	buf_append(&list, context->alpn, 1u + context->alpn[0]);
+	if (context->options.is_interactive)
+		buf_printf(&list, "%c%s", (int)strlen(TLS_INTERACTIVE), TLS_INTERACTIVE);
+	SSL_CTX_set_alpn_protos(context->ssl, buf_span(&list).data, (unsigned)list.len);
+}
+
 static enum code set_up(struct tls_context *context, struct err *err)
 {
 	SSL_CTX *ssl = context->ssl;
@@ -234,7 +244,7 @@ static enum code set_up(struct tls_context *context, struct err *err)
 	if (context->options.policy != NULL)
 		TRY(tls_policy_apply(ssl, context->options.policy, context->options.only_pq, err));
 	if (context->options.client)
-		SSL_CTX_set_alpn_protos(ssl, context->alpn, 1u + context->alpn[0]);
+		offer_protocols(context);
 	else
 		SSL_CTX_set_alpn_select_cb(ssl, on_alpn, context);
 	if (context->options.acme != NULL)

@@ -20,8 +20,12 @@ enum tls_alpn { TLS_ALPN_H2, TLS_ALPN_HTTP11 };
  * Anything but OK: alert bad_certificate. Whether the peer holds the leaf's key is checked by TLS itself. */
 typedef enum code tls_verify_fn(void *peer, X509 *leaf, STACK_OF(X509) * chain, struct err *err);
 
+/* A second ALPN name, which no server selects. It shows an overloaded server that somebody waits for this handshake. */
+#define TLS_INTERACTIVE NAME "-interactive"
+
 struct tls_options {
 	bool client;
+	bool is_interactive; /* a client: also offers TLS_INTERACTIVE */
 	enum tls_alpn alpn; /* the one protocol that is offered */
 	/* NULL, or the name of the one protocol in its place, up to 30 characters: both ends must speak it. */
 	const char *protocol;

@@ -1,0 +1,57 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef API_HANDSHAKE_QUEUE_H
+#define API_HANDSHAKE_QUEUE_H
+
+#include "api/conn.h"
+#include "base/list.h"
+
+/* The accepted TCP connections of one API loop that wait for their TLS handshake. Times are by clock_mono_ms. */
+
+enum handshake_lane {
+	LANE_INTERACTIVE, /* the ClientHello says that a person or a member is waiting */
+	LANE_FIRST,       /* no other connection from the address was waiting */
+	LANE_FURTHER,
+	HANDSHAKE_LANES,
+};
+
+enum { HANDSHAKE_SOURCES = 256 };
+
+struct handshake_source { /* the addresses with the same hash */
+	unsigned n_waiting, n_interactive;
+	int64_t crowded_until_ms;
+};
+
+struct waiting_socket {
+	struct api_socket socket;
+
+	/* Private. */
+	struct link link, unchecked;
+	int64_t came_ms;
+	struct handshake_source *source;
+	bool is_interactive;
+};
+
+struct handshake_queue { /* private */
+	struct link unsorted, lanes[HANDSHAKE_LANES];
+	struct link unchecked; /* the sockets of all lanes, in the order of their next check */
+	unsigned turn;
+	struct handshake_source sources[HANDSHAKE_SOURCES];
+};
+
+void handshake_queue_init(struct handshake_queue *queue);
+bool handshake_queue_is_empty(const struct handshake_queue *queue);
+
+/* The queue owns no memory and no descriptor. Sets socket.is_first. */
+void handshake_queue_add(struct handshake_queue *queue, struct waiting_socket *waiting, int64_t now_ms);
+
+/* Removes and returns the socket whose turn it is, or NULL. */
+struct waiting_socket *handshake_queue_next(struct handshake_queue *queue, int64_t now_ms);
+
+/* Checks some of the sockets. Removes those whose clients have left or have waited too long, and passes each of them
+ * to `drop`. Call it regularly while the queue is not empty. */
+void handshake_queue_sweep(struct handshake_queue *queue, int64_t now_ms, void (*drop)(struct waiting_socket *));
+
+/* How long the oldest socket has waited; 0 if there is none. `only_first`: among the sockets with is_first. */
+int64_t handshake_queue_delay_ms(const struct handshake_queue *queue, bool only_first, int64_t now_ms);
+
+#endif

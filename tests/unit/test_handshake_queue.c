@@ -1,0 +1,124 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The order in which an overloaded API loop starts its handshakes. */
+#include "api/handshake_queue.h"
+#include "lib/test.h"
+
+#include <string.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
+enum { CLIENTS = 100, FLOOD = 1, OTHER = 2 };
+
+static struct handshake_queue queue;
+static struct client {
+	struct waiting_socket waiting;
+	int fd;
+	bool was_dropped;
+} clients[CLIENTS];
+static int n_clients;
+
+static void reset(void)
+{
+	while (n_clients > 0) {
+		n_clients--;
+		close(clients[n_clients].fd);
+		close(clients[n_clients].waiting.socket.fd);
+	}
+	handshake_queue_init(&queue);
+}
+
+static int arrive(uint8_t address, const char *hello, int64_t now_ms)
+{
+	struct client *client = &clients[n_clients];
+	int fds[2];
+
+	CHECK_NUM(socketpair(AF_UNIX, SOCK_STREAM, 0, fds), 0);
+	CHECK_NUM(write(fds[1], hello, strlen(hello)), strlen(hello));
+	*client = (struct client){ .waiting.socket = { .fd = fds[0], .from.ip = { address } }, .fd = fds[1] };
+	handshake_queue_add(&queue, &client->waiting, now_ms);
+	return n_clients++;
+}
+
+static int next(int64_t now_ms)
+{
+	struct waiting_socket *waiting = handshake_queue_next(&queue, now_ms);
+
+	return waiting != NULL ? (int)((struct client *)waiting - clients) : -1;
+}
+
+static int turns_until(int client, int64_t now_ms)
+{
+	int turns = 1;
+
+	for (int taken; (taken = next(now_ms)) != client; turns++)
+		CHECK(taken >= 0);
+	return turns;
+}
+
+static void drop(struct waiting_socket *waiting)
+{
+	((struct client *)waiting)->was_dropped = true;
+}
+
+TEST(a_short_queue_keeps_the_order_of_arrival)
+{
+	reset();
+	for (int i = 0; i < 10; i++)
+		arrive(FLOOD, "hello", 1000);
+	for (int i = 0; i < 10; i++)
+		CHECK_NUM(next(i < 5 ? 1000 : 1500), i);
+	CHECK_NUM(next(1500), -1);
+	CHECK(handshake_queue_is_empty(&queue));
+}
+
+TEST(a_queue_that_is_far_behind_serves_the_newest_first)
+{
+	reset();
+	for (int i = 0; i < 10; i++)
+		arrive(FLOOD, "hello", 1000 + 100 * i);
+	CHECK_NUM(next(1950), 0);
+	CHECK_NUM(handshake_queue_delay_ms(&queue, false, 3000), 1900);
+	CHECK_NUM(handshake_queue_delay_ms(&queue, true, 3000), 0);
+	for (int i = 9; i > 0; i--)
+		CHECK_NUM(next(3000), i);
+}
+
+TEST(another_address_and_an_administrator_pass_a_flood)
+{
+	int other, administrator;
+
+	reset();
+	for (int i = 0; i < 50; i++)
+		arrive(FLOOD, "hello", 1000);
+	other = arrive(OTHER, "hello", 1000);
+	assert_in_range(turns_until(other, 1100), 1, 4);
+	administrator = arrive(FLOOD, "hello with " TLS_INTERACTIVE, 1100);
+	for (int i = 0; i < 40; i++)
+		arrive(FLOOD, "hello", 1100);
+	assert_in_range(turns_until(administrator, 5000), 1, 2);
+}
+
+TEST(a_flood_that_claims_to_be_interactive_gains_only_a_few_turns)
+{
+	reset();
+	for (int i = 0; i < 90; i++)
+		arrive(FLOOD, TLS_INTERACTIVE, 1000);
+	assert_in_range(turns_until(arrive(OTHER, TLS_INTERACTIVE, 1000), 1100), 1, 10);
+}
+
+TEST(clients_that_have_left_or_waited_too_long_are_dropped)
+{
+	reset();
+	for (int i = 0; i < CLIENTS; i++)
+		arrive(FLOOD, "hello", 1000);
+	for (int i = 0; i < CLIENTS; i += 2)
+		shutdown(clients[i].fd, SHUT_WR);
+	for (int sweep = 0; sweep < 2; sweep++)
+		handshake_queue_sweep(&queue, 2000, drop);
+	for (int i = 0; i < CLIENTS; i++)
+		CHECK_NUM(clients[i].was_dropped, i % 2 == 0);
+	CHECK_NUM(next(2000), CLIENTS - 1);
+	handshake_queue_sweep(&queue, 31000, drop);
+	CHECK(clients[1].was_dropped);
+	CHECK(handshake_queue_is_empty(&queue));
+}
