@@ -22,12 +22,12 @@ enum {
 	LIMIT_AGENT_CONNECTIONS = 1024, /* of one agent */
 	LIMIT_BATCH_ITEMS = 1 << 17,    /* of a batch RPC; a full message of the usual entry IDs has fewer */
 	LIMIT_CALLER_PART = 16,         /* who has less than this part of the memory for requests is not refused any */
-	LIMIT_NEWS = 20000,             /* connections on which agents wait for news; they take no task */
+	LIMIT_NEWS = LIMIT_CONNECTIONS, /* connections on which agents wait for news; they take no task */
 	LIMIT_SYNC_HASHES = 1 << 17,    /* entries and bundles that a request of News.Sync names */
 	LIMIT_SYNC_KEYS = 500,          /* X509-SVIDs in one such request: the burst of the signing rate limit */
 	LIMIT_SYNC_RESPONSE = 1 << 20,  /* bytes of entries and bundles in its response, unless there is only one */
 	LIMIT_NEWS_CALLER = 4,          /* of one agent */
-	LIMIT_NEWS_TOPICS = 1000000,    /* parents, aliases and selectors of all of them: 32 bytes each */
+	LIMIT_NEWS_TOPICS = 4000000,    /* parents, aliases and selectors of all of them: 32 bytes each */
 	LIMIT_SYNCS_KEPT =
 		64 << 20, /* bytes of answers that are kept for agents that poll; the others' are made each time */
 	LIMIT_SYNCS_KEPT_PART = 32, /* and no more than this part of the memory that the process may use */

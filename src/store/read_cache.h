@@ -24,7 +24,8 @@ enum code cached_authorized_entry(struct reader *reader, struct view **view, str
 				  const char *agent_id, const char *entry_id, int64_t now_s, struct arena *arena,
 				  Pb__Entry **out, struct err *err);
 
-/* Like view_bundle_blob. A reader caches one bundle, so always pass the same `td`. *out is valid until the next call. */
+/* Like view_bundle_blob. A reader caches one bundle, so always pass the same `td`.
+ * *out is valid until the next call. */
 enum code cached_bundle_blob(struct reader *reader, struct view **view, const char *td, struct arena *arena,
 			     struct span *out, struct err *err);
 

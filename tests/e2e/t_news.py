@@ -112,6 +112,22 @@ def limits(w):
     same("the exit status", s.exit_code(), 0)
 
 
+@test("news-many-agents")
+def many_agents(w):
+    """News that concerns more agents than are notified at once reaches all of them. A large fleet may wait longer."""
+    s = w.server(server="ratelimit { attestation = false }",
+                 env={"TREFOIL_SET": "news.wait_ms=1000,news.wait_each_ms=3600000,news.few=2"}).start()
+    agents = [w.attest(s, "a%d" % i) for i in range(12)]
+    waiters = [Waiter(s, who) for who, _ in agents]
+    short = waiters.pop()
+    streams = [waiter.begin(AWAIT, wire.encode("News", {"mark": waiter.mark, "max_wait_ms": 3600000}))
+               for waiter in waiters]
+    for _ in range(2):
+        check(not short.is_news(short.ask()), "news for a call without max_wait_ms")
+    s.call("LocalAuthority.PrepareX509Authority")
+    same("news of the bundle", [waiter.is_news(stream) for waiter, stream in zip(waiters, streams)], [True] * 11)
+
+
 @test("news-cluster", limit=180)
 def cluster(w):
     """A change at one node is news at the others, at a signer, too; no node believes another one's mark; it takes no leader."""

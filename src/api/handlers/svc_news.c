@@ -1,14 +1,17 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* News.Await: an agent hears that a sync would show it something new (spire-api.md 4.8).
  *
- * A connection that has asked has a watch: a random mark, and the topics (store/topics.h) on which the agent's sync depended when
- * the mark was made. A change with one of them makes the mark stale, whether a call waits or not. Topics are looked up and changes
- * are taken in on the same loop, so each change is either in the view or still to be taken in.
+ * A connection that has called has a watch: a random mark, and the topics (store/topics.h) on which the agent's sync
+ * depended when the mark was made. A change with one of them makes the mark stale, whether a call waits or not. One
+ * loop looks up the topics and reads the changes, so each change is either in the view or still unread.
  *
- * A mark counts on its connection alone. A checksum of what the agent has would count everywhere, but miss an entry that came
- * before the agent's sync and went after it, and a sync at a node that was behind.
+ * A mark is valid only on its connection. A checksum of what the agent has would be valid everywhere, but would miss an
+ * entry that was created before the agent's sync and deleted after it, and a sync at a node that was behind.
  *
- * A call that waits has no task (call_park). One task of the loop answers them, in turns with other work. */
+ * A call that waits has no task (call_park). One task of the loop answers them, in turns with other work.
+ *
+ * Each answer brings more work: a sync, and after a taint a handshake and new SVIDs. So news for many agents is given
+ * out only as fast as the loop gets that work done, and news for a few agents passes it. */
 #include "api/handlers/news.h"
 #include "api/handlers/svc.h"
 #include "base/clock.h"
@@ -30,6 +33,10 @@ enum {
 	MARK_LEN = 16,
 	REQUEST_MAX = 256, /* it is kept while the call waits */
 	WAIT_MS = 30 * 1000,
+	WAITS_PER_S = 100,       /* of all agents that accept a longer wait */
+	RECONNECTS_PER_S = 2000, /* of this node's agents, if they all lose their connections */
+	FEW = 64,                /* agents that one topic concerns */
+	BULK_IN_A_TURN = 8,
 	LOOK_MS = 25, /* between two looks at what has changed */
 	TURN_MS = 2,  /* of answering, before others have their turn */
 	SHELVES = 16381,
@@ -48,16 +55,18 @@ struct news_watch {
 	uint8_t mark[MARK_LEN];
 	uint64_t history_id;
 	bool fresh;      /* nothing has happened since the mark was made */
-	struct link due; /* of news->due */
+	struct link due; /* of news->due or news->bulk */
 	struct interest *interests;
 	size_t n_interests;
 };
 
 struct news {
+	struct api_loop *api;
 	struct task *task; /* while there are watches */
 	size_t n_watches;
 	uint64_t cursor;
 	struct link due; /* watches that have become stale: a call may wait there */
+	struct link bulk; /* the same, because of a topic that concerns many */
 	struct link shelves[SHELVES];
 };
 
@@ -153,6 +162,7 @@ static Pb__News describe(struct news_watch *watch)
 	reply.ping_interval_ms = (uint32_t)(interval_ms > least_ms ? interval_ms : least_ms);
 	reply.mark = (ProtobufCBinaryData){ sizeof watch->mark, watch->mark };
 	reply.history_id = watch->history_id;
+	reply.reconnect_spread_ms = (uint32_t)(atomic_load(&n_all_watches) * 1000 / RECONNECTS_PER_S);
 	return reply;
 }
 
@@ -169,15 +179,22 @@ static void set_reply(struct call *call, struct news_watch *watch)
 
 static void make_stale(struct news *news, uint64_t topic)
 {
+	long few = fault_number("news.few", FEW);
+
 	LIST_FOR_SAFE (item, &news->shelves[topic % SHELVES]) {
 		struct interest *interest = LIST_ITEM(item, struct interest, link);
+		struct news_watch *watch = interest->watch;
 
 		if (interest->topic != topic)
 			continue;
 		list_remove(item); /* more changes of the kind cost nothing */
-		if (interest->watch->fresh)
-			list_push(&news->due, &interest->watch->due);
-		interest->watch->fresh = false;
+		if (few-- > 0) {
+			list_remove(&watch->due);
+			list_push(&news->due, &watch->due);
+		} else if (watch->fresh) {
+			list_push(&news->bulk, &watch->due);
+		}
+		watch->fresh = false;
 	}
 }
 
@@ -202,17 +219,32 @@ static void tell(struct news_watch *watch)
 	call_unpark(watch->conn);
 }
 
+static int64_t pause_ms(const struct news *news)
+{
+	return !list_empty(&news->due) ? 0 : !list_empty(&news->bulk) ? 1 : LOOK_MS;
+}
+
+/* Never stops altogether, because a flood of connections must not hold back a revocation. */
+static void tell_bulk(struct news *news)
+{
+	bool is_behind = atomic_load_explicit(&news->api->n_queued, memory_order_relaxed) > BULK_IN_A_TURN;
+
+	for (int n = is_behind ? 1 : BULK_IN_A_TURN; n > 0 && !list_empty(&news->bulk); n--)
+		tell(LIST_ITEM(news->bulk.next, struct news_watch, due));
+}
+
 static void run(void *arg)
 {
 	struct news *news = arg;
 
-	while (task_sleep(list_empty(&news->due) ? LOOK_MS : 0) == CODE_OK && news->n_watches > 0) {
+	while (task_sleep(pause_ms(news)) == CODE_OK && news->n_watches > 0) {
 		int64_t until_ms;
 
 		take_in(news);
 		until_ms = clock_mono_ms() + TURN_MS;
 		while (!list_empty(&news->due) && clock_mono_ms() < until_ms)
 			tell(LIST_ITEM(news->due.next, struct news_watch, due));
+		tell_bulk(news);
 	}
 	news->task = NULL;
 }
@@ -223,7 +255,9 @@ static struct news *news_of(struct api_loop *api)
 {
 	if (api->news == NULL) {
 		api->news = xcalloc(1, sizeof *api->news);
+		api->news->api = api;
 		list_init(&api->news->due);
+		list_init(&api->news->bulk);
 		for (size_t i = 0; i < SHELVES; i++)
 			list_init(&api->news->shelves[i]);
 	}
@@ -262,11 +296,25 @@ void news_unwatch(struct news_watch *watch)
 
 /* --- the call --- */
 
+/* The wait grows with the fleet. Its random part keeps agents that came together from calling again together. */
+static int64_t choose_wait_ms(const Pb__News *request)
+{
+	int64_t least_ms = fault_number("news.wait_ms", WAIT_MS);
+	int64_t wait_ms = (int64_t)atomic_load(&n_all_watches) * fault_number("news.wait_each_ms", 1000 / WAITS_PER_S);
+
+	if (request->max_wait_ms == 0)
+		return least_ms;
+	if (wait_ms > request->max_wait_ms)
+		wait_ms = request->max_wait_ms;
+	if (wait_ms <= least_ms)
+		return least_ms < request->max_wait_ms ? least_ms : request->max_wait_ms;
+	return wait_ms - (int64_t)((double)(wait_ms - least_ms) / 2 * rand_unit());
+}
+
 /* A caller with less time than that gets its answer, too. The wait ends when the caller's certificate expires. */
-static int64_t wait_until_ms(const struct call *call)
+static int64_t wait_until_ms(const struct call *call, int64_t wait_ms)
 {
 	int64_t now_ms = clock_mono_ms(), most_ms = (call->deadline_ms - now_ms) / 10 * 9;
-	int64_t wait_ms = fault_number("news.wait_ms", WAIT_MS);
 	int64_t valid_s = call->caller->not_after_s - call_now_s(call);
 
 	if (valid_s < wait_ms / 1000)
@@ -316,6 +364,6 @@ enum code news_await(struct call *call, const void *request, void *reply __attri
 	TRY(update_watch(call));
 	set_reply(call, conn->watch);
 	if (req->mark.len == MARK_LEN && memcmp(req->mark.data, conn->watch->mark, MARK_LEN) == 0)
-		call_park(call, wait_until_ms(call));
+		call_park(call, wait_until_ms(call, choose_wait_ms(req)));
 	return CODE_OK;
 }
