@@ -1,0 +1,200 @@
+# SPDX-License-Identifier: Apache-2.0
+"""A cluster with a fleet of simulated agents that stay connected (`load simulate`), and what can happen to it."""
+import collections
+import concurrent.futures
+import contextlib
+import json
+import math
+import os
+import resource
+import subprocess
+import sys
+import threading
+import time
+import uuid
+
+import lib
+from cluster import Cluster
+from crowd import NO_LIMITS, at, load, p99, program
+from lib import TD, check, until
+from logins import Laptop
+
+ENTRIES = 10  # of each agent
+HALF_LIFE_S = 1800
+LONGEST_S = 1800  # of one phase
+
+
+def cpu_seconds(process):
+    return time.clock_gettime((~process.pid << 3) | 2)  # as clock_getcpuclockid(3) makes it
+
+
+class Administrator:
+    """Runs everyday commands in turn, and records how long each takes."""
+
+    def __init__(self, cli, pause_s):
+        self.cli, self.pause_s, self.stop = cli, pause_s, threading.Event()
+        self.seconds, self.failures = collections.defaultdict(list), []
+
+    def timed(self, name, *flags):
+        began = time.monotonic()
+        status, out, err = self.cli(*name.split(), *flags, code=None)
+        self.seconds[name].append(time.monotonic() - began)
+        if status != 0 and (name != "status" or not out):  # `status` also fails to report a problem
+            self.failures.append("%s: %s" % (name, err.strip()))
+        self.stop.wait(self.pause_s)
+
+    def work(self, agent_id):
+        while not self.seconds or not self.stop.is_set():
+            entry = uuid.uuid4().hex
+            self.timed("entry create", "-entryID", entry, "-spiffeID", "spiffe://%s/%s" % (TD, entry),
+                       "-parentID", "spiffe://%s/admin" % TD, "-selector", "unix:uid:1")
+            self.timed("entry show", "-parentID", agent_id)
+            self.timed("entry count")
+            self.timed("entry delete", "-entryID", entry)
+            self.timed("agent show", "-spiffeID", agent_id)
+            self.timed("agent count")
+            self.timed("status")
+
+    def longest(self):
+        return max((max(seconds), name) for name, seconds in self.seconds.items())
+
+
+class LargeFleet:
+    """Three voters, and `agents` agents with ten entries each.
+
+    A process needs a file descriptor for each connection. If the hard limit does not let three nodes hold all agents,
+    signers take the rest: they store and serve the same state, but do not vote."""
+
+    def __init__(self, world, agents, pause_s=0.25, **cluster):
+        per_process = resource.getrlimit(resource.RLIMIT_NOFILE)[1] * 3 // 4
+        self.world, self.n, self.pause_s, self.simulators = world, agents, pause_s, []
+        self.cluster = Cluster(world, log="WARN", metrics=True, **cluster)
+        self.nodes = self.cluster.nodes
+        load("attest", *at(*self.nodes), "-n", agents, "-c", 48)
+        load("seed", *at(*self.nodes), "-parents", agents, "-n", agents * ENTRIES, "-batch", 500, "-c", 4)
+        while len(self.nodes) * per_process < agents:
+            self.cluster.add("-join", self.nodes[0].token("-signer"))
+        self.laptop = Laptop(world).login(self.nodes[0])
+        first = self.nodes[0].call("Agent.ListAgents", {"page_size": 1})["agents"][0]
+        self.agent_id = "spiffe://%s%s" % (TD, first["id"]["path"])
+        for node in self.nodes:
+            with open(node.conf) as f:
+                world.write(node.conf, f.read().replace(NO_LIMITS, ""))
+            node.argv = ["nice", *node.argv]  # real agents do not wait for the servers' cores
+        self.cluster.settle()
+        self.restart()
+        each = math.ceil(agents / math.ceil(agents / per_process))
+        for first in range(0, agents, each):
+            self.add_simulator(first, each)
+
+    def add_simulator(self, first, count):
+        argv = [program(), "simulate", *at(*self.nodes), "-agent", str(first), "-agentcount", str(count),
+                "-every", "20ms", "-d", "4h"]
+        self.simulators.append(subprocess.Popen(argv, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True))
+        self.world.children.append(self.simulators[-1])
+
+    def tell(self, command, simulators=None):
+        """Sends a command to the simulators, and returns their lines."""
+        simulators = simulators or self.simulators
+        for simulator in simulators:
+            print(command, file=simulator.stdin, flush=True)
+        lines = [simulator.stdout.readline() for simulator in simulators]
+        check(all(lines), "a simulator has exited")
+        return [json.loads(line) for line in lines]
+
+    def totals(self):
+        """The sums of the simulators' counters, and the servers' CPU time."""
+        totals = collections.Counter(cpu_s=sum(map(cpu_seconds, self.cluster.up())), seconds=time.monotonic())
+        for line in self.tell("report"):
+            totals.update({"failed: " + text: n for text, n in line.pop("failures").items()})
+            totals.update({key: value for key, value in line.items() if key != "cmd"})
+        return totals
+
+    def await_agents(self, what, share=1.0, signed=0):
+        """Until that share of the agents is connected and has nothing to do, and that many SVIDs were signed."""
+        def is_done():
+            totals = self.totals()
+            if os.environ.get("VERBOSE") and time.monotonic() > shown[0] + 5:
+                shown[0] = time.monotonic()
+                print(what, {key: round(value) for key, value in totals.items()}, file=sys.stderr, flush=True)
+            return totals["settled"] >= share * self.n and totals["signed"] >= signed
+        shown = [0]
+        until(what, is_done, LONGEST_S / lib.PATIENCE)
+
+    @contextlib.contextmanager
+    def phase(self, administered=True):
+        """Yields a dict. Afterwards it has what the counters have gained, and the administrators' longest waits."""
+        admins = {"local": Administrator(self.nodes[1].cli, self.pause_s),
+                  "login": Administrator(self.laptop.cli, self.pause_s)} if administered else {}
+        before, result = self.totals(), {}
+        with concurrent.futures.ThreadPoolExecutor(2) as pool:
+            running = [pool.submit(admin.work, self.agent_id) for admin in admins.values()]
+            try:
+                yield result
+                after = self.totals()
+            finally:
+                for admin in admins.values():
+                    admin.stop.set()
+            for future in running:
+                future.result()
+        result.update({key: after[key] - before[key] for key in after if key != "settled"})
+        result["admin_failures"] = [text for admin in admins.values() for text in admin.failures]
+        for name, admin in admins.items():
+            result[name + "_s"], result[name + "_command"] = admin.longest()
+
+    def restart(self, while_down=lambda: None):
+        for node in self.nodes:
+            node.kill()
+        while_down()
+        for node in self.nodes:
+            node.spawn()
+        until("all nodes listen", lambda: all(node.listens() for node in self.nodes), 60)
+
+    # --- the phases ---
+
+    def start(self, within_s=0):
+        self.cluster.leader(60)
+        with self.phase() as result:
+            self.tell("start %d" % within_s)
+            self.await_agents("the agents start", signed=self.n * ENTRIES)
+        return result
+
+    def rest(self, seconds, renewing):
+        """renewing: SVIDs become due at the rate of a fleet that has run for hours."""
+        if renewing:
+            self.tell("renew %d" % HALF_LIFE_S)
+            time.sleep(1)  # the simulators wake all their agents
+        with self.phase(administered=False) as result:
+            time.sleep(seconds)  # the measurement
+        return result
+
+    def change_entries(self, n):
+        """The milliseconds from the start of a create until the agent has the entry, and until it has the SVID."""
+        with self.phase() as result:
+            lines = [self.tell("probe %d" % math.ceil(n / len(self.simulators)), [one])[0] for one in self.simulators]
+        for key in "delivered", "signed":
+            times = sorted(ms for line in lines for ms in line[key + "_ms"])
+            result.update({key + "_p50_ms": times[len(times) // 2], key + "_p99_ms": p99(times)})
+        return result
+
+    def return_after_outage(self):
+        """All nodes are killed. When they are back, every SVID of every agent is due."""
+        signed = self.totals()["signed"]
+        self.restart(lambda: self.tell("renew 0"))
+        with self.phase() as result:
+            began = time.monotonic()
+            self.await_agents("half of the agents return", 0.5, signed + self.n * (ENTRIES + 1) // 2)
+            result["half_s"] = time.monotonic() - began
+            self.await_agents("all agents return", signed=signed + self.n * (ENTRIES + 1))
+        return result
+
+    def rotate_cas(self):
+        """The command waits for the agents, but not for workloads."""
+        signed = self.totals()["signed"]
+        with self.phase() as result:
+            status, out, err = lib.run([lib.SERVER, "ca", "rotate", "-socketPath", self.nodes[0].sock, "-kind", "x509",
+                                        "-bundleWait", "0s", "-svidWait", "0s", "-yes"], seconds=LONGEST_S)
+            check(status == 0, "ca rotate: " + out + err)
+            result["output"] = out + err
+            self.await_agents("the agents see the revocation", signed=signed + self.n * (ENTRIES + 1))
+        return result

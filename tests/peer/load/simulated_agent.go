@@ -1,0 +1,424 @@
+package main
+
+// One simulated trefoil-agent. It makes the real agent's calls in the same order, and gives up on a server after the
+// same timeouts (src/agent/sync, src/grpc/channel.c). It saves only work that no server can notice: all agents share
+// one key, and each bundle and server certificate is parsed and verified once.
+
+import (
+	"bytes"
+	"crypto/tls"
+	"errors"
+	"math/rand/v2"
+	"net"
+	"os"
+	"slices"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	quickConnect   = 2 * time.Second
+	slowDial       = 3 * time.Second
+	slowHandshake  = 5 * time.Second
+	maxHandshake   = 20 * time.Second
+	leastAllowance = 2 * time.Second
+	firstPause     = 250 * time.Millisecond
+	longestPause   = 5 * time.Second
+	longestWait    = 5 * time.Minute
+	keysInACall    = 64
+)
+
+var errNoSVID = errors.New("the server returned no usable SVID")
+
+type lifetime struct {
+	issuer          string // the key ID of the CA; empty: there is no SVID yet
+	renewAt, expiry time.Time
+}
+
+// An item is an entry with its SVID, or a bundle.
+type item struct {
+	hash, entryID string
+	lifetime
+}
+
+type simulatedAgent struct {
+	*simulation
+	*agent
+	source net.IP
+	own    lifetime
+	items  []*item
+	trust  *trust
+	plan   *plan // the last one that it has followed
+
+	conn           *lightConn
+	waiting        atomic.Pointer[lightConn] // `conn`, for the goroutine that wakes the agent
+	server         int
+	connectsSlowly bool
+	allowance      time.Duration
+	switchAt       time.Time // when it starts to use its renewed SVID; zero: it already does
+	news           news
+	await          *lightCall
+	nextPing       time.Time
+	mustSync       bool
+	isSettled      bool
+	probe          atomic.Pointer[probe]
+}
+
+func randomPart(d time.Duration) time.Duration { return time.Duration(rand.Float64() * float64(d)) }
+
+func (a *simulatedAgent) run() {
+	for pause := time.Duration(0); ; {
+		err := a.serve()
+		wasSynced := !a.mustSync
+		a.settle(false)
+		a.disconnect()
+		if errors.Is(err, errGoAway) {
+			a.server++
+			continue
+		}
+		if err == nil {
+			continue
+		}
+		a.failed(err)
+		a.server++
+		if pause = min(max(2*pause, firstPause), max(longestPause, a.news.reconnectSpread)); wasSynced {
+			pause = 0
+			time.Sleep(randomPart(a.news.reconnectSpread))
+		}
+		time.Sleep(pause/2 + randomPart(pause))
+	}
+}
+
+// serve uses one connection. It returns nil when the agent wants a new one for its renewed SVID.
+func (a *simulatedAgent) serve() error {
+	a.mustSync = true
+	if err := a.connect(); err != nil {
+		return err
+	}
+	a.followPlan()
+	if err := a.sync(a.dueItems(), !time.Now().Before(a.own.renewAt)); err != nil {
+		return err
+	}
+	for {
+		a.followPlan()
+		now, due := time.Now(), a.dueItems()
+		var err error
+		switch {
+		case a.conn.draining:
+			return errGoAway
+		case !now.Before(a.own.renewAt):
+			return a.renew()
+		case a.mustSync:
+			err = a.sync(nil, false)
+		case len(due) > 0:
+			err = a.sync(due, false)
+		case !a.switchAt.IsZero() && !now.Before(a.switchAt):
+			return nil
+		default:
+			a.settle(true)
+			err = a.idle()
+		}
+		if err != nil {
+			return err
+		}
+	}
+}
+
+func (a *simulatedAgent) settle(isSettled bool) {
+	if isSettled && !a.isSettled {
+		a.settled.Add(1)
+	} else if !isSettled && a.isSettled {
+		a.settled.Add(-1)
+	}
+	a.isSettled = isSettled
+}
+
+// --- connections ---
+
+func (a *simulatedAgent) connect() (err error) {
+	refused := make([]bool, len(addrs))
+	for _, quickly := range []bool{true, false} {
+		for i := range addrs {
+			server := (a.server + i) % len(addrs)
+			if refused[server] || quickly && a.connectsSlowly {
+				continue
+			}
+			began := time.Now()
+			if err = a.dial(addrs[server], quickly); err == nil {
+				a.server, a.switchAt = server, time.Time{}
+				a.connectsSlowly = time.Since(began) >= quickConnect
+				a.handshakes.Add(1)
+				return nil
+			}
+			if refused[server] = time.Since(began) < quickConnect*3/4; !refused[server] {
+				a.abandoned.Add(1)
+			}
+		}
+	}
+	return err
+}
+
+func (a *simulatedAgent) dial(address string, quickly bool) error {
+	dialer, handshake := net.Dialer{Timeout: slowDial, KeepAlive: -1}, max(slowHandshake, 2*a.news.reconnectSpread)
+	if quickly {
+		dialer.Timeout, handshake = quickConnect, quickConnect
+	}
+	dialer.LocalAddr, dialer.Control = &net.TCPAddr{IP: a.source}, choosePortLate
+	tcp, err := dialer.Dial("tcp", address)
+	if err != nil {
+		return err
+	}
+	conn := newLightConn(tls.Client(tcp, &tls.Config{
+		NextProtos: []string{"h2"}, Certificates: []tls.Certificate{a.cert},
+		CurvePreferences:   []tls.CurveID{tls.X25519},
+		InsecureSkipVerify: true, VerifyPeerCertificate: a.trust.verifyServer}))
+	conn.SetDeadline(time.Now().Add(min(handshake, maxHandshake)))
+	for err == nil && !conn.ready {
+		err = conn.step()
+	}
+	if err != nil {
+		tcp.Close()
+		return err
+	}
+	conn.SetDeadline(time.Time{})
+	a.conn = conn
+	a.waiting.Store(conn)
+	return nil
+}
+
+func (a *simulatedAgent) disconnect() {
+	if a.conn != nil {
+		a.waiting.Store(nil)
+		a.conn.Close()
+		a.conn, a.await = nil, nil
+	}
+}
+
+// call fails if the server stays silent for longer than the agent allows. A renewal gets the whole timeout.
+func (a *simulatedAgent) call(path string, request []byte, isRenewal bool) ([]byte, error) {
+	began, call := time.Now(), a.conn.begin(path, request)
+	deadline := began.Add(a.allowance)
+	if isRenewal {
+		deadline = began.Add(callTimeout)
+	}
+	for !call.done {
+		a.conn.SetReadDeadline(deadline)
+		err := a.conn.step()
+		if errors.Is(err, os.ErrDeadlineExceeded) && time.Now().Before(deadline) {
+			continue // woken for a new plan
+		}
+		if errors.Is(err, os.ErrDeadlineExceeded) {
+			a.allowance = min(2*a.allowance, callTimeout)
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	a.allowance = min(max(2*time.Since(began), a.allowance/2, leastAllowance), callTimeout)
+	return call.message()
+}
+
+// idle keeps a call of Await open, and returns after one event.
+func (a *simulatedAgent) idle() error {
+	if a.await != nil && a.await.done {
+		message, err := a.await.message()
+		a.await = nil
+		if err == nil {
+			latest := parseNews(message)
+			a.mustSync, a.news = latest.mark != a.news.mark, latest
+		}
+		return err
+	}
+	now := time.Now()
+	if a.await == nil {
+		a.await, a.nextPing = a.conn.begin(awaitPath, awaitRequest(a.news.mark)), now.Add(a.news.pingEvery)
+	}
+	if a.conn.pingedAt.IsZero() && !now.Before(a.nextPing) {
+		a.conn.ping()
+		a.nextPing = now.Add(a.news.pingEvery)
+	}
+	pingDeadline := a.nextPing
+	if !a.conn.pingedAt.IsZero() {
+		pingDeadline = a.conn.pingedAt.Add(a.allowance*7/10 + 100*time.Millisecond)
+	}
+	a.conn.SetReadDeadline(a.nextEvent(pingDeadline))
+	if a.plan != a.currentPlan.Load() {
+		return nil
+	}
+	err := a.conn.step()
+	if !errors.Is(err, os.ErrDeadlineExceeded) {
+		return err
+	}
+	if !a.conn.pingedAt.IsZero() && !time.Now().Before(pingDeadline) {
+		a.allowance = min(2*a.allowance, callTimeout)
+		return errors.New("the server did not answer a PING")
+	}
+	return nil
+}
+
+func (a *simulatedAgent) nextEvent(next time.Time) time.Time {
+	sooner := func(at time.Time) {
+		if !at.IsZero() && at.Before(next) {
+			next = at
+		}
+	}
+	sooner(a.own.renewAt)
+	sooner(a.switchAt)
+	for _, it := range a.items {
+		sooner(it.renewAt)
+	}
+	return next
+}
+
+// --- SVIDs ---
+
+func (a *simulatedAgent) lifetimes() []*lifetime {
+	out := []*lifetime{&a.own}
+	for _, it := range a.items {
+		if it.issuer != "" {
+			out = append(out, &it.lifetime)
+		}
+	}
+	return out
+}
+
+func (a *simulatedAgent) followPlan() {
+	if latest := a.currentPlan.Load(); latest != a.plan {
+		a.plan = latest
+		for _, svid := range a.lifetimes() {
+			svid.renewAt = latest.madeAt.Add(randomPart(latest.renewWithin))
+		}
+	}
+}
+
+func (a *simulatedAgent) dueItems() (due []*item) {
+	now := time.Now()
+	for _, it := range a.items {
+		if it.entryID != "" && !now.Before(it.renewAt) && len(due) < keysInACall {
+			due = append(due, it)
+		}
+	}
+	return due
+}
+
+// accept replaces an SVID. It returns the new chain, or nil if the message has none that the bundle knows.
+func (a *simulatedAgent) accept(svid *lifetime, message []byte) [][]byte {
+	chain, expiry := parseSVID(message)
+	if len(chain) == 0 {
+		return nil
+	}
+	issuer, now := a.trust.issuerOf(chain[len(chain)-1]), time.Now()
+	if issuer == "" {
+		return nil
+	}
+	if svid.issuer != "" && now.After(svid.expiry) {
+		a.expired.Add(1)
+	}
+	life := expiry.Sub(now)
+	*svid = lifetime{issuer, now.Add(life*45/100 + randomPart(life/10)), expiry}
+	if a.trust.tainted[issuer] {
+		svid.renewAt = now.Add(longestPause)
+	}
+	a.signed.Add(1)
+	return chain
+}
+
+func (a *simulatedAgent) acceptOwn(response []byte) error {
+	chain := a.accept(&a.own, bytes.Clone(fieldAt(response, 1)))
+	if chain == nil {
+		return errNoSVID
+	}
+	a.cert = tls.Certificate{Certificate: chain, PrivateKey: a.key}
+	return nil
+}
+
+func (a *simulatedAgent) renew() error {
+	a.settle(false)
+	response, err := a.call(renewPath, renewRequest(a.csr), true)
+	if err != nil {
+		return err
+	}
+	return a.acceptOwn(response)
+}
+
+func (a *simulatedAgent) setBundle(latest *trust) {
+	a.trust = latest
+	for _, svid := range a.lifetimes() {
+		isTainted, isKnown := latest.tainted[svid.issuer]
+		if !isKnown {
+			a.revoked.Add(1)
+		}
+		if isTainted || !isKnown {
+			svid.renewAt = time.Now()
+		}
+	}
+}
+
+// --- the call Sync ---
+
+func (a *simulatedAgent) syncRequest(due []*item, renews bool) (request []byte) {
+	if a.mustSync {
+		var hashes []byte
+		for _, it := range a.items {
+			hashes = append(hashes, it.hash...)
+		}
+		request = withBytes(request, 1, hashes)
+	} else {
+		request = withNumber(request, 3, 1)
+	}
+	for _, it := range due {
+		request = withBytes(request, 4, withBytes(withBytes(nil, 1, []byte(it.entryID)), 2, a.publicKey))
+	}
+	if renews {
+		request = withBytes(request, 5, renewRequest(a.csr))
+	}
+	return request
+}
+
+func (a *simulatedAgent) takeItems(response *syncResponse) {
+	position := uint64(0)
+	a.items = slices.DeleteFunc(a.items, func(*item) bool {
+		position++
+		return response.outdated[position-1]
+	})
+	for _, message := range response.items {
+		it := &item{hash: string(fieldAt(message, 1)), entryID: string(fieldAt(message, 2, 1))}
+		if a.items = append(a.items, it); it.entryID == "" {
+			a.setBundle(a.trustOf(it.hash, fieldAt(message, 3)))
+		} else if p := a.probe.Load(); p != nil && p.entryID == it.entryID {
+			p.deliveredAt = time.Now()
+		}
+	}
+}
+
+func (a *simulatedAgent) sync(due []*item, renews bool) error {
+	a.settle(false)
+	message, err := a.call(syncPath, a.syncRequest(due, renews), renews)
+	if err != nil {
+		return err
+	}
+	response := parseSyncResponse(message)
+	if a.mustSync {
+		a.takeItems(&response)
+		a.mustSync, a.news = response.more, parseNews(response.news)
+		if response.news == nil && !response.more {
+			return errors.New("the server does not let the agent watch for changes")
+		}
+	}
+	if renews {
+		left := time.Until(a.own.expiry)
+		if err := a.acceptOwn(response.renewal); err != nil {
+			return err
+		}
+		a.switchAt = time.Now().Add(randomPart(min(longestWait, left/4)))
+	}
+	for i, it := range due {
+		if i >= len(response.results) || a.accept(&it.lifetime, fieldAt(response.results[i], 2)) == nil {
+			return errNoSVID
+		}
+		if p := a.probe.Load(); p != nil && p.entryID == it.entryID && a.probe.CompareAndSwap(p, nil) {
+			p.signedAt <- time.Now()
+		}
+	}
+	return nil
+}
