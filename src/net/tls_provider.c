@@ -5,16 +5,21 @@
 #include "net/tls_provider.h"
 
 #include "base/arena.h"
+#include "base/buf.h"
+#include "net/tls_decoder.h"
 
 #include <openssl/core.h>
 #include <openssl/core_dispatch.h>
 #include <openssl/core_names.h>
 #include <openssl/crypto.h>
+#include <openssl/kdf.h>
+#include <openssl/objects.h>
 #include <openssl/provider.h>
 
 #include <pthread.h>
 #include <stdbool.h>
 #include <string.h>
+#include <sys/single_threaded.h>
 
 enum { OPERATIONS = 32 }; /* OSSL_OP_* are below it */
 
@@ -80,6 +85,15 @@ static void keep(int operation)
 			kept[operation][at++] = all[i];
 }
 
+/* NULL: the default provider has no such algorithm. */
+static OSSL_ALGORITHM *find_kept(int operation, const char *name)
+{
+	for (OSSL_ALGORITHM *it = kept[operation]; it != NULL && it->algorithm_names != NULL; it++)
+		if (is_named(it, name))
+			return it;
+	return NULL;
+}
+
 /* --- the provider --- */
 
 static const OSSL_ALGORITHM *query(void *provider, int operation, int *no_cache)
@@ -102,11 +116,44 @@ static int init(const OSSL_CORE_HANDLE *handle, const OSSL_DISPATCH *in, const O
 		{ OSSL_FUNC_PROVIDER_GET_CAPABILITIES, (void (*)(void))capabilities },
 		{ 0, NULL },
 	};
+	OSSL_ALGORITHM *keymgmt = find_kept(OSSL_OP_KEYMGMT, "EC"), *decoder = find_kept(OSSL_OP_DECODER, "EC");
 
-	(void)handle, (void)in;
+	(void)handle;
 	*out = functions;
 	*provider = OSSL_PROVIDER_get0_provider_ctx(whole);
+	if (keymgmt != NULL && decoder != NULL)
+		tls_decoder_install(in, *provider, keymgmt, decoder);
 	return 1;
+}
+
+/* --- the context --- */
+
+static void note_name(const OBJ_NAME *name, void *names)
+{
+	buf_append(names, name, sizeof *name);
+}
+
+/* On its first fetch, a context copies the names of all legacy ciphers and digests into its own table. OpenSSL 3.0
+ * scans that table ten times in each handshake. TLS needs only the provider's names, so the legacy names are hidden
+ * during the first fetch. They are global, which makes this safe only while the process has one thread. */
+static void omit_legacy_names(OSSL_LIB_CTX *made)
+{
+	OWN_BUF hidden = { 0 };
+	const OBJ_NAME *names;
+	size_t n;
+
+	if (!__libc_single_threaded || OPENSSL_version_major() > 3 || OPENSSL_version_minor() >= 5)
+		return;
+	OPENSSL_init_crypto(OPENSSL_INIT_ADD_ALL_CIPHERS | OPENSSL_INIT_ADD_ALL_DIGESTS, NULL);
+	OBJ_NAME_do_all(OBJ_NAME_TYPE_CIPHER_METH, note_name, &hidden);
+	OBJ_NAME_do_all(OBJ_NAME_TYPE_MD_METH, note_name, &hidden);
+	names = (const OBJ_NAME *)hidden.data;
+	n = hidden.len / sizeof *names;
+	for (size_t i = 0; i < n; i++)
+		OBJ_NAME_remove(names[i].name, names[i].type);
+	EVP_KDF_free(EVP_KDF_fetch(made, "HKDF", NULL)); /* a digest or a cipher would look up its legacy name */
+	for (size_t i = 0; i < n; i++)
+		OBJ_NAME_add(names[i].name, names[i].type | names[i].alias, names[i].data);
 }
 
 static void set_up(void)
@@ -124,10 +171,12 @@ static void set_up(void)
 	}
 	for (int operation = 1; operation < OPERATIONS; operation++)
 		keep(operation);
-	if (OSSL_PROVIDER_add_builtin(made, "lean", init) == 1 && OSSL_PROVIDER_load(made, "lean") != NULL)
-		context = made;
-	else
+	if (OSSL_PROVIDER_add_builtin(made, "lean", init) != 1 || OSSL_PROVIDER_load(made, "lean") == NULL) {
 		OSSL_LIB_CTX_free(made);
+		return;
+	}
+	omit_legacy_names(made);
+	context = made;
 }
 
 OSSL_LIB_CTX *lean_context(void)

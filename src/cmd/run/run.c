@@ -43,6 +43,7 @@
 #include "kube_bootstrap/pod.h"
 #include "net/statsd.h"
 #include "net/tls.h"
+#include "net/tls_provider.h"
 #include "plugin_host/external.h"
 #include "publish/publish.h"
 #include "raft/node.h"
@@ -515,6 +516,7 @@ static int run_configured(struct run *run)
 	bool backups_ended;
 	int status;
 
+	lean_context(); /* before the first thread starts */
 	end_by_signals();
 	log_recent_start();
 	log_queue_start((size_t)fault_number("log.queue", LOG_QUEUE_BYTES));
