@@ -265,7 +265,7 @@ static void renew(struct call *call, const Pb__RenewAgentRequest *request, Pb__A
 	out->renewal_status = status_of_part(call, rc);
 }
 
-static void sign(struct call *call, const Pb__AgentSyncRequest *request, Pb__AgentSyncResponse *out)
+static enum code sign(struct call *call, const Pb__AgentSyncRequest *request, Pb__AgentSyncResponse *out)
 {
 	Pb__BatchNewX509SVIDResponse *reply = pb_new(&pb__batch_new_x509_svidresponse__descriptor, call->arena);
 	Pb__BatchNewX509SVIDRequest batch = PB__BATCH_NEW_X509_SVIDREQUEST__INIT;
@@ -281,7 +281,10 @@ static void sign(struct call *call, const Pb__AgentSyncRequest *request, Pb__Age
 	}
 	rc = dispatch_part(call, route_of(svid_new_x509), svid_new_x509_for_keys, &batch, reply, NULL);
 	out->svids = rc == CODE_OK ? reply : NULL;
+	if (request->sign_only)
+		return rc;
 	out->svids_status = status_of_part(call, rc);
+	return CODE_OK;
 }
 
 /* --- the call --- */
@@ -312,7 +315,7 @@ enum code news_sync(struct call *call, const void *request, void *reply)
 	if (!req->sign_only && !task_cancelled())
 		TRY(add_state(call, req, reply));
 	if (req->n_keys > 0 && !task_cancelled())
-		sign(call, req, reply);
+		TRY(sign(call, req, reply));
 	if (task_cancelled())
 		return err_set(call->err, CODE_CANCELLED, "context canceled");
 	pb_encode(reply, call_reply_raw(call)); /* after the items */
