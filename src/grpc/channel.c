@@ -29,6 +29,7 @@
  * that time out then get a long one: a fleet that reconnects at once must wait for its handshakes, and giving up early
  * would make that worse. */
 enum { QUICK_MS = 2000, DIAL_MS = 3000, HANDSHAKE_MS = 15 * 1000, HANDSHAKE_AMONG_MANY_MS = 5000 };
+enum { LONGEST_HANDSHAKE_MS = 20 * 1000 };
 enum { WINDOW = 1 << 20, MAX_STREAMS = 1 << 29 };
 
 #define DIAL_FAILED "transport: Error while dialing"
@@ -51,6 +52,7 @@ struct channel {
 	struct condition changed;
 	unsigned first; /* the endpoint to try first, modulo their number */
 	size_t n_endpoints;
+	int64_t handshake_ms;  /* see channel_set_handshake_timeout */
 	bool connects_slowly;  /* the last connection took long, so the next one skips the short attempts */
 	bool identity_changed; /* during the handshake of `pending` */
 	bool freed;            /* the connector releases the channel */
@@ -235,6 +237,8 @@ static void connect_endpoint(struct channel *channel, struct endpoint *endpoint,
 	int fd;
 	enum code rc = dial(channel, endpoint->address, dial_ms, &fd);
 
+	if (!quickly && handshake_ms < channel->handshake_ms)
+		handshake_ms = channel->handshake_ms;
 	if (rc != CODE_OK)
 		connection_error(channel, DIAL_FAILED);
 	else if (task_cancelled())
@@ -375,6 +379,11 @@ void channel_disconnect(struct channel *channel, enum channel_disconnect how)
 	channel->generation++;
 	channel->first += how == CHANNEL_FAILOVER;
 	err_set(&channel->error, CODE_UNAVAILABLE, "the connection is draining");
+}
+
+void channel_set_handshake_timeout(struct channel *channel, int64_t timeout_ms)
+{
+	channel->handshake_ms = timeout_ms < LONGEST_HANDSHAKE_MS ? timeout_ms : LONGEST_HANDSHAKE_MS;
 }
 
 static struct identity *get_identity(void *ctx)

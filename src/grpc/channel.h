@@ -55,6 +55,10 @@ enum code channel_new(const struct channel_options *options, struct channel **ou
 void channel_free(struct channel *channel);
 OWNABLE_STRUCT(channel, channel_free)
 
+/* Without a connect timeout: lets each handshake after the short attempts take at least this long, up to 20 s. For a
+ * client that is one of very many, because their repeated attempts would only add to the servers' load. */
+void channel_set_handshake_timeout(struct channel *channel, int64_t timeout_ms);
+
 /* Sets the client certificate, and takes a reference. Open streams finish on their connection; later streams get a new
  * one. */
 void channel_set_identity(struct channel *channel, struct identity *identity);
