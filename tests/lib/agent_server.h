@@ -38,6 +38,7 @@ static struct {
 	int64_t skew_s;           /* its clock is ahead by this much when it signs */
 	const char *token;        /* the valid join token */
 	grpc_stub_handler *await; /* answers the long poll; NULL: it is unimplemented */
+	grpc_stub_handler *sync;  /* answers News.Sync; likewise */
 } server;
 
 static inline Pb__Entry *add_entry(const char *id)
@@ -62,20 +63,28 @@ static inline void *parse(const ProtobufCMessageDescriptor *type, struct span by
 	return message;
 }
 
-static inline Pb__X509SVID *sign_csr(ProtobufCBinaryData csr, const char *spiffe_id, int64_t ttl_s)
+static inline Pb__X509SVID *sign_public_key(EVP_PKEY *key, const char *spiffe_id, int64_t ttl_s)
 {
-	X509_REQ *request = d2i_X509_REQ(NULL, (const uint8_t **)&csr.data, (long)csr.len);
 	Pb__X509SVID *svid = pb_new(&pb__x509_svid__descriptor, arena);
 	OWN(X509) cert = NULL;
 
-	CHECK(request != NULL && X509_REQ_verify(request, X509_REQ_get0_pubkey(request)) == 1);
 	now_s += server.skew_s;
-	cert = new_svid(server.ca, spiffe_id, X509_REQ_get0_pubkey(request), ttl_s);
+	cert = new_svid(server.ca, spiffe_id, key, ttl_s);
 	now_s -= server.skew_s;
-	X509_REQ_free(request);
 	svid->cert_chain = arena_alloc(arena, sizeof *svid->cert_chain);
 	svid->cert_chain[svid->n_cert_chain++] = pb_bytes(der_of(cert));
 	svid->expires_at = now_s + server.skew_s + ttl_s;
+	return svid;
+}
+
+static inline Pb__X509SVID *sign_csr(ProtobufCBinaryData csr, const char *spiffe_id, int64_t ttl_s)
+{
+	X509_REQ *request = d2i_X509_REQ(NULL, (const uint8_t **)&csr.data, (long)csr.len);
+	Pb__X509SVID *svid;
+
+	CHECK(request != NULL && X509_REQ_verify(request, X509_REQ_get0_pubkey(request)) == 1);
+	svid = sign_public_key(X509_REQ_get0_pubkey(request), spiffe_id, ttl_s);
+	X509_REQ_free(request);
 	return svid;
 }
 
@@ -186,6 +195,8 @@ static inline void handle(struct grpc_stub_call *call, struct span request)
 		new_jwt_svid(call, parse(&pb__new_jwtsvidrequest__descriptor, request));
 	else if (strcmp(call->method, "Await") == 0 && server.await != NULL)
 		server.await(call, request);
+	else if (strcmp(call->method, "Sync") == 0 && server.sync != NULL)
+		server.sync(call, request);
 	else
 		grpc_stub_finish(call, &(struct err){ CODE_UNIMPLEMENTED });
 }

@@ -10,6 +10,8 @@
 /* All that the agent serves from: entries, their SVIDs, bundles. Nothing here waits. Records and bundles come and go in the task of
  * agent/sync alone: no other one holds them over a wait. */
 
+enum { SYNC_HASH_LEN = 16 };
+
 struct svid { /* an X509-SVID */
 	uint64_t number; /* no other one has it */
 	int64_t not_after_s, renew_at_s;
@@ -24,6 +26,7 @@ struct record { /* an entry */
 	const char *filed;                      /* the selector under which it is found */
 	struct svid *svid;                      /* NULL: none. It may have ended: record_svid */
 	int64_t revision, created_at;
+	uint8_t hash[SYNC_HASH_LEN]; /* see agent/sync/delta.c; zeros: none */
 	int64_t refused_ms; /* when the server last refused its SVID; 0: it has not */
 	uint32_t rank;      /* in the round `used`; see agent_use_svid */
 	uint32_t used;      /* the last round in which a caller wanted its SVID */
@@ -49,6 +52,7 @@ struct bundle {
 	struct span *tainted;       /* key ids of roots */
 	size_t n_tainted;
 	uint64_t x509_sum, jwt_sum;
+	uint8_t hash[SYNC_HASH_LEN]; /* as in a record */
 	/* Whether recent issuers of X509-SVIDs lead to one of the roots (agent/sync/validity.c). */
 	struct {
 		uint64_t sum;

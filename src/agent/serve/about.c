@@ -62,7 +62,7 @@ static enum code get_info(struct rpc_call *call, const void *request __attribute
 	out.svids_count = out.x509_svids = (int32_t)(agent->cache->n_svids - agent->cache->n_stored);
 	out.stored_svids = (int32_t)agent->cache->n_stored;
 	out.jwt_svids = (int32_t)agent->cache->n_jwts;
-	out.last_sync_success = agent->synced_at_s;
+	out.last_sync_success = agent_synced_at_s(agent);
 	return rpc_send(call, &out, err);
 }
 

@@ -110,7 +110,7 @@ static void describe(const struct agent *agent, Pb__AgentReportDetails *out, str
 		out->agent_id = agent->own.spiffe_id;
 		out->svid_expires_at = agent->own.not_after_s;
 	}
-	out->last_sync_at = agent->synced_at_s;
+	out->last_sync_at = agent_synced_at_s(agent);
 	out->watching = agent->is_told && !agent->is_failing;
 	out->last_error = agent->last_error.text;
 	out->last_error_at = agent->last_error_at_s;

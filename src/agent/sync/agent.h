@@ -52,8 +52,18 @@ struct agent {
 	struct condition progress; /* a sync has ended, well or not; or the cache has changed */
 	uint32_t syncs_begun, syncs_ended;
 	int64_t sync_due_ms, asked_ms, synced_at_s;
-	uint64_t synced_connection; /* the channel's generation + 1 in the last entry sync; 0: that sync failed */
-	uint64_t n_requested;       /* entries that were requested by ID */
+	/* Connections, by uplink_connection; 0: none. */
+	uint64_t synced_connection;   /* of the last entry sync, if that used SPIRE's calls and succeeded */
+	uint64_t delta_connection;    /* of the last complete sync, if that used News.Sync */
+	uint64_t fallback_connection; /* its server has no News.Sync, or cannot serve this agent with it */
+	struct buf digest;            /* from News.Sync, while the cache has exactly what it stands for */
+	struct buf mark;              /* for the long poll */
+	int64_t reconnect_spread_ms;  /* as the server has asked */
+	int64_t switch_due_ms;        /* when to reconnect with a renewed SVID; 0: the SVID is in use */
+	bool has_news;                /* the long poll has reported a change since the last News.Sync */
+	bool renews_alone;            /* a sync has failed to renew the agent's SVID, so RenewAgent does it */
+	bool signs_alone;             /* a server has failed the last sync, so the next one carries no keys */
+	uint64_t n_requested;         /* entries that were requested by ID, or received from News.Sync */
 	bool omits_svid_fields;     /* a response with the DNS names and TTLs was too large */
 	int64_t sign_due_s;
 	int64_t last_wall_s;       /* to notice a step of the clock */
@@ -89,6 +99,8 @@ enum code agent_check_trust_bundle(const struct config *config, struct err *err)
 
 /* Somebody has no identity: the server is asked, once a second at most, and its answer waited for, for a moment. */
 void agent_ask_server(struct agent *agent);
+/* When a server last confirmed the entries, also by answering a PING during the long poll; 0: never. */
+int64_t agent_synced_at_s(const struct agent *agent);
 /* UNAVAILABLE: no server has told the entries yet. Waits for the first try. */
 enum code agent_check_known(struct agent *agent, struct err *err);
 /* UNAVAILABLE: the agent has nothing to serve, with the reason. An agent without entries is ready. Does not wait. */

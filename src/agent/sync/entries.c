@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Makes the cached entries equal to the server's. An entry that arrives in full is compared field by field, and an
- * entry that the server does not list is removed.
+/* Makes the cached entries equal to the server's, with SPIRE's calls. An entry that arrives in full is compared field
+ * by field, and an entry that the server does not list is removed.
  *
  * Above PAGE entries the server lists only versions (ID, revision, creation second), and the agent requests the entries
  * that it needs. With SPIRE, an entry can change and keep its version. So the agent also requests:
@@ -8,7 +8,7 @@
  * - All entries, in its first sync on a connection and after a failed sync. The server may have been restored from a
  *   backup, and the cache may come from an agent version that stored fewer fields. Servers replace a connection every
  *   3 minutes, which also bounds the life of any error that the next two rules miss. If a Trefoil cluster shows that
- *   its history continues, the agent skips this for up to an hour (hand_over in sync.c).
+ *   its history continues, the agent skips this for up to an hour (hand_over in news.c).
  * - A new entry, until it has settled. It can be deleted and created again within its creation second.
  * - One witness for each federated trust domain. Dissociation removes a trust domain from all entries at once, so one
  *   unchanged entry shows that none has lost it. */
@@ -36,7 +36,7 @@ struct syncing {
 	struct buf wanted, witnesses; /* texts.h: entry IDs */
 	struct buf witnessed;         /* texts.h: the trust domains of the witnesses */
 	size_t n_witnesses, n_unchanged;
-	uint64_t added, updated, removed;
+	struct entry_counts counts;
 };
 
 /* --- full entries --- */
@@ -54,27 +54,35 @@ static void confirm(struct syncing *s, struct record *record)
 		record->unsettled_since_s = SETTLED;
 }
 
-static void take_entry(struct syncing *s, const Pb__Entry *entry)
+struct record *store_entry(struct agent *agent, const Pb__Entry *entry, struct entry_counts *counts)
 {
-	struct record *record = cache_find(s->agent->cache, entry->id);
+	struct record *record = cache_find(agent->cache, entry->id);
 	bool is_new = record == NULL;
 
-	if (!is_new && record_equals(record, entry)) {
-		confirm(s, record);
-		s->n_unchanged++;
-		return;
-	}
-	record = cache_put(s->agent->cache, entry);
+	if (!is_new && record_equals(record, entry))
+		return record;
+	record = cache_put(agent->cache, entry);
 	if (record == NULL) {
 		log_warn("Received malformed entry from SPIRE server; are the server and agent versions compatible?",
 			 MANAGER, KV("entry_id", entry->id));
-		return;
+		return NULL;
 	}
-	confirm(s, record);
-	s->added += is_new;
-	s->updated += !is_new;
+	counts->added += is_new;
+	counts->updated += !is_new;
 	log_debug(is_new ? "Entry created" : "Entry updated", CACHE_MANAGER, KV("entry", record->id),
 		  KV("spiffe_id", record->spiffe_id));
+	return record;
+}
+
+static void take_entry(struct syncing *s, const Pb__Entry *entry)
+{
+	uint64_t before = s->counts.added + s->counts.updated;
+	struct record *record = store_entry(s->agent, entry, &s->counts);
+
+	if (record == NULL)
+		return;
+	confirm(s, record);
+	s->n_unchanged += s->counts.added + s->counts.updated == before;
 }
 
 /* --- versions --- */
@@ -167,7 +175,7 @@ static enum code fetch_changed(struct syncing *s, Pb__EntryMask *mask, struct er
 	uint64_t connection;
 
 	TRY(uplink_open(s->agent->uplink, &sync, &stream, err));
-	connection = channel_generation(uplink_channel(s->agent->uplink)) + 1;
+	connection = uplink_connection(s->agent->uplink);
 	s->stream = stream;
 	s->wants_all = s->agent->synced_connection != connection;
 	s->agent->synced_connection = 0;
@@ -201,29 +209,31 @@ static enum code fetch_all(struct syncing *s, Pb__EntryMask *mask, struct err *e
 
 /* --- one sync --- */
 
-static void remove_unlisted(struct syncing *s)
+static void count(const struct entry_counts *counts, uint64_t removed)
 {
-	struct cache *cache = s->agent->cache;
+	metric_add(metric_get(METRIC_COUNTER, "lru_cache_entry_add", NULL), counts->added);
+	metric_add(metric_get(METRIC_COUNTER, "lru_cache_entry_update", NULL), counts->updated);
+	metric_add(metric_get(METRIC_COUNTER, "lru_cache_entry_remove", NULL), removed);
+	metric_set(metric_get(METRIC_GAUGE, "sync_entries_missing", NULL), (double)counts->added);
+	metric_set(metric_get(METRIC_GAUGE, "sync_entries_stale", NULL), (double)counts->updated);
+	metric_set(metric_get(METRIC_GAUGE, "sync_entries_dropped", NULL), (double)removed);
+}
+
+void remove_unseen_entries(struct agent *agent, const struct entry_counts *counts)
+{
+	struct cache *cache = agent->cache;
+	uint64_t removed = 0;
 	size_t bucket;
 
 	for (struct record *record = cache_next(cache, &bucket, NULL), *next; record != NULL; record = next) {
 		next = cache_next(cache, &bucket, record);
-		if (record->seen == s->agent->syncs_begun)
+		if (record->seen == agent->syncs_begun)
 			continue;
 		log_debug("Entry removed", CACHE_MANAGER, KV("entry", record->id), KV("spiffe_id", record->spiffe_id));
 		cache_remove(cache, record);
-		s->removed++;
+		removed++;
 	}
-}
-
-static void count(const struct syncing *s)
-{
-	metric_add(metric_get(METRIC_COUNTER, "lru_cache_entry_add", NULL), s->added);
-	metric_add(metric_get(METRIC_COUNTER, "lru_cache_entry_update", NULL), s->updated);
-	metric_add(metric_get(METRIC_COUNTER, "lru_cache_entry_remove", NULL), s->removed);
-	metric_set(metric_get(METRIC_GAUGE, "sync_entries_missing", NULL), (double)s->added);
-	metric_set(metric_get(METRIC_GAUGE, "sync_entries_stale", NULL), (double)s->updated);
-	metric_set(metric_get(METRIC_GAUGE, "sync_entries_dropped", NULL), (double)s->removed);
+	count(counts, removed);
 }
 
 static enum code sync_fields(struct agent *agent, bool omit_svid_fields, struct err *err)
@@ -244,8 +254,7 @@ static enum code sync_fields(struct agent *agent, bool omit_svid_fields, struct 
 	buf_done(&s.witnesses);
 	buf_done(&s.witnessed);
 	TRY(rc);
-	remove_unlisted(&s);
-	count(&s);
+	remove_unseen_entries(agent, &s.counts);
 	return CODE_OK;
 }
 

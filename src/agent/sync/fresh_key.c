@@ -2,12 +2,26 @@
 /* Key pairs and certificate signing requests for the SVIDs that the agent requests. */
 #include "agent/sync/fresh_key.h"
 
+#include "ca/der.h"
 #include "ca/new_pair.h"
 #include "ca/x509.h"
 
 enum code request_for_pair(EVP_PKEY *pair, struct buf *csr, struct err *err)
 {
 	return x509_write_csr(pair, NULL, &(struct x509_attributes){ .subject = x509_default_subject }, csr, err);
+}
+
+/* OpenSSL's encoder would cost more than the key pair. */
+static enum code find_public_key(struct span csr, struct span *out, struct err *err)
+{
+	struct der_item request, info, field;
+
+	TRY(der_next(&csr, &request, err));
+	TRY(der_next(&request.content, &info, err));
+	for (int i = 0; i < 3; i++) /* version, subject, subjectPKInfo */
+		TRY(der_next(&info.content, &field, err));
+	*out = field.whole;
+	return CODE_OK;
 }
 
 enum code fresh_key_make(enum key_type type, struct fresh_key **out, struct err *err)
@@ -18,6 +32,7 @@ enum code fresh_key_make(enum key_type type, struct fresh_key **out, struct err 
 	TRY(type == KEY_EC_P256 ? key_generate(type, &pair, err) : new_pair(type, &pair, err));
 	TRY(key_private_der(pair, &key->key, err));
 	TRY(request_for_pair(pair, &key->csr, err));
+	TRY(find_public_key(buf_span(&key->csr), &key->public_key, err));
 	*out = TAKE(key);
 	return CODE_OK;
 }

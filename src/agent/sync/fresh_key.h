@@ -8,6 +8,7 @@
 struct fresh_key {
 	struct fresh_key *next;
 	struct buf key, csr; /* DER; PKCS #8 */
+	struct span public_key; /* the SubjectPublicKeyInfo in `csr` */
 };
 
 enum code fresh_key_make(enum key_type type, struct fresh_key **out, struct err *err); /* RSA is waited for */

@@ -3,6 +3,7 @@
 #define AGENT_SYNC_INSIDE_H
 
 #include "agent/sync/agent.h"
+#include "news.pb-c.h"
 
 #define MANAGER KV("subsystem_name", "manager")
 #define CACHE_MANAGER KV("subsystem_name", "cache_manager")
@@ -33,23 +34,60 @@ enum code trust_pinned_roots(struct agent *agent, const struct enrollment_token 
 enum code own_svid_set(struct agent *agent, const struct span *chain, size_t n, bool can_reattest, struct err *err);
 enum code own_svid_attest(struct agent *agent, struct err *err);
 enum code own_svid_renew(struct agent *agent, struct err *err);
+/* A renewal as part of a sync. The connection keeps the previous SVID until agent->switch_due_ms. */
+enum code own_svid_request(struct agent *agent, struct arena *arena, Pb__RenewAgentRequest **out, struct err *err);
+enum code own_svid_take_later(struct agent *agent, const Pb__RenewAgentResponse *response, struct arena *arena,
+			      struct err *err);
+/* Reconnects if the connection still has the previous SVID, and otherwise returns false. */
+bool own_svid_switch(struct agent *agent);
 void own_svid_forget(struct agent *agent); /* and all that it has got by it */
 
 /* entries.c */
 /* Makes the cached entries equal to the server's. After a failure no entry has been removed. */
 enum code sync_entries(struct agent *agent, struct err *err);
+struct entry_counts {
+	uint64_t added, updated;
+};
+/* Returns the cached record, which stays as it is if it equals the entry. NULL: the entry is malformed. */
+struct record *store_entry(struct agent *agent, const Pb__Entry *entry, struct entry_counts *counts);
+/* Completes a sync: removes the records whose `seen` is another sync's, and updates the metrics. */
+void remove_unseen_entries(struct agent *agent, const struct entry_counts *counts);
+
+/* delta.c */
+struct extras { /* what a sync does besides */
+	bool renews, signs;
+	bool has_renewed;
+};
+bool server_may_have_delta(const struct agent *agent);
+bool is_delta_current(const struct agent *agent); /* News.Sync has completed a sync on this connection */
+/* For both, UNIMPLEMENTED means that the caller must use SPIRE's calls instead. */
+enum code sync_delta(struct agent *agent, struct extras *extras, struct err *err);
+enum code call_delta(struct agent *agent, const Pb__AgentSyncRequest *request, struct arena *arena,
+		     Pb__AgentSyncResponse **out, struct err *err);
 
 /* sync.c */
 /* Replaces the cached bundle of the agent's trust domain, and revalidates the SVIDs if it has changed. */
 enum code sync_own_bundle(struct agent *agent, struct uplink *uplink, struct err *err);
 enum code fetch_own_bundle(struct uplink *uplink, struct arena *arena, Pb__Bundle **out, struct err *err);
-enum code sync_once(struct agent *agent, struct err *err);
-void await_news(void *agent); /* a task */
+enum code store_own_bundle(struct agent *agent, Pb__Bundle *bundle, struct err *err); /* the same, without the call */
+void log_missing_bundles(const struct agent *agent);
+enum code sync_once(struct agent *agent, struct extras *extras, struct err *err);
+
+/* news.c */
+void await_news(void *agent);                              /* a task */
+void take_mark(struct agent *agent, const Pb__News *news); /* of a complete News.Sync; NULL: it had none */
+/* The time over which the fleet spreads its reconnects, limited by the remaining life of the agent's SVID. */
+int64_t reconnect_spread_ms(const struct agent *agent);
 
 /* sign.c */
 int64_t renewal_time_s(const struct agent *agent, int64_t from_s, int64_t not_after_s);
 void tidy_svids(struct agent *agent); /* those that have ended go, and those beyond the cache's size */
 enum code sign_some(struct agent *agent, struct err *err);
+/* Signing as part of a sync. The caller frees *keys. sign_some requests what is left, or has failed. */
+enum code add_due_keys(struct agent *agent, struct arena *arena, Pb__AgentSyncRequest *request, struct fresh_key **keys,
+		       struct err *err);
+void take_due_svids(struct agent *agent, const Pb__AgentSyncRequest *request, const Pb__AgentSyncResponse *response,
+		    const struct fresh_key *keys);
 
 /* validity.c */
 bool is_tainted(const struct agent *agent, struct span chain);

@@ -17,6 +17,7 @@ enum {
 	LONGEST_PAUSE_MS = 5000,
 	LOOK_MS = 5000, /* at the clock, which may jump */
 	TOLD_SYNC_MS = 5 * 60 * 1000,
+	DELTA_SYNC_MS = 60 * 60 * 1000, /* bounds the harm of a notification that a server has failed to send */
 	ASK_EVERY_MS = 1000,
 	FILE_WAIT_MS = 60 * 1000, /* like SPIRE's agent, and less than systemd's start timeout */
 	MANY_CHANGES = 200,
@@ -57,6 +58,8 @@ void agent_close(struct agent *agent)
 	uplink_free(agent->stranger);
 	fresh_keys_free(agent->spare_keys);
 	key_table_done(&agent->keys);
+	buf_done(&agent->digest);
+	buf_done(&agent->mark);
 	arena_free(agent->own.arena);
 	arena_free(agent->trusted_arena);
 	if (agent->cache != NULL)
@@ -74,11 +77,15 @@ static int64_t about(int64_t ms)
 	return clock_mono_ms() + (int64_t)((double)ms * (0.9 + 0.2 * rand_unit()));
 }
 
-static void back_off(struct backoff *backoff, enum code rc)
+/* Agents that have failed together must not retry together. In a large fleet, the pauses grow longer. */
+static void back_off(const struct agent *agent, struct backoff *backoff, enum code rc)
 {
+	int64_t spread_ms = reconnect_spread_ms(agent);
+	int64_t longest_ms = spread_ms > LONGEST_PAUSE_MS ? spread_ms : LONGEST_PAUSE_MS;
+
 	backoff->pause_ms = rc == CODE_OK ? 0 : backoff->pause_ms == 0 ? FIRST_PAUSE_MS : 2 * backoff->pause_ms;
-	backoff->pause_ms = backoff->pause_ms < LONGEST_PAUSE_MS ? backoff->pause_ms : LONGEST_PAUSE_MS;
-	backoff->until_ms = about(backoff->pause_ms);
+	backoff->pause_ms = backoff->pause_ms < longest_ms ? backoff->pause_ms : longest_ms;
+	backoff->until_ms = clock_mono_ms() + (int64_t)((double)backoff->pause_ms * (0.5 + 0.6 * rand_unit()));
 }
 
 /* --- for other tasks --- */
@@ -170,6 +177,10 @@ static enum code judge(struct agent *agent, enum code rc, const char *line, stru
 		log_error(line, MANAGER, KV("error", err->text));
 		return CODE_OK;
 	}
+	if (own_svid_switch(agent)) { /* the denial is about the previous SVID */
+		sync_soon(agent);
+		return CODE_OK;
+	}
 	if (err->reason == PB__PERMISSION_DENIED_DETAILS__REASON__AGENT_BANNED)
 		return give_up(agent, "Agent is banned: removing SVID and shutting down", err);
 	if (!agent->own.can_reattest)
@@ -226,15 +237,44 @@ static enum code attest(struct agent *agent, struct err *err)
 	return CODE_OK;
 }
 
+static void note_renewal(const struct agent *agent, enum code rc, int64_t began_ms)
+{
+	count_call(agent, "agent_svid_rotate", rc, began_ms);
+	if (rc == CODE_OK)
+		log_info("Successfully rotated agent SVID", MANAGER, KV("spiffe_id", agent->own.spiffe_id));
+}
+
 static enum code renew(struct agent *agent, struct err *err)
 {
 	int64_t began_ms = clock_mono_ms();
 	enum code rc = own_svid_renew(agent, err);
 
-	count_call(agent, "agent_svid_rotate", rc, began_ms);
-	if (rc == CODE_OK)
-		log_info("Successfully rotated agent SVID", MANAGER, KV("spiffe_id", agent->own.spiffe_id));
+	note_renewal(agent, rc, began_ms);
 	return rc;
+}
+
+static void pause_after_new_svid(struct agent *agent)
+{
+	bool is_due = agent->own.renew_at_s <= clock_wall_s();
+
+	agent->own_backoff = (struct backoff){ .until_ms = about(is_due ? LONGEST_PAUSE_MS / 2 : FIRST_PAUSE_MS) };
+}
+
+/* An agent that returns to a server renews in its first sync. A forced rotation cannot wait for that sync. */
+static bool renews_in_sync(const struct agent *agent)
+{
+	const struct node_svid *own = &agent->own;
+
+	return own->renew_at_s != 0 && clock_wall_s() >= own->renew_at_s && !has_ended(agent) && !own->can_reattest &&
+	       !agent->must_attest && !agent->renews_alone && agent->switch_due_ms == 0 &&
+	       agent->synced_connection == 0 && server_may_have_delta(agent) && !is_delta_current(agent);
+}
+
+static enum code use_renewed_svid(struct agent *agent, struct err *err __attribute__((unused)))
+{
+	if (agent->switch_due_ms != 0 && clock_mono_ms() >= agent->switch_due_ms && own_svid_switch(agent))
+		sync_soon(agent); /* the server activates the SVID at its first use */
+	return CODE_OK;
 }
 
 static enum code keep_own(struct agent *agent, struct err *err)
@@ -244,10 +284,15 @@ static enum code keep_own(struct agent *agent, struct err *err)
 
 	if ((!must && clock_wall_s() < agent->own.renew_at_s) || clock_mono_ms() < agent->own_backoff.until_ms)
 		return CODE_OK;
+	if (renews_in_sync(agent)) {
+		agent->sync_due_ms = 0;
+		return CODE_OK;
+	}
+	own_svid_switch(agent); /* a renewal with the previous SVID would invalidate the stored one */
 	rc = attests ? attest(agent, err) : renew(agent, err);
-	back_off(&agent->own_backoff, rc);
+	back_off(agent, &agent->own_backoff, rc);
 	if (rc == CODE_OK) {
-		agent->own_backoff.until_ms = about(agent->own.renew_at_s <= clock_wall_s() ? LONGEST_PAUSE_MS / 2 : FIRST_PAUSE_MS);
+		pause_after_new_svid(agent);
 		agent->sync_backoff = (struct backoff){ 0 };
 		sync_soon(agent); /* its first use tells the server that it has arrived */
 	}
@@ -277,37 +322,82 @@ static bool may_call(const struct agent *agent, const struct backoff *backoff)
 }
 
 /* A sync that has lost its server is repeated at once, before any waiting caller sees a failure. */
-static enum code sync_with_retry(struct agent *agent, struct err *err)
+static enum code sync_with_retry(struct agent *agent, struct extras *extras, struct err *err)
 {
 	uint64_t generation = channel_generation(uplink_channel(agent->uplink));
-	enum code rc = sync_once(agent, err);
+	enum code rc = sync_once(agent, extras, err);
 
 	if (rc != CODE_UNAVAILABLE || channel_generation(uplink_channel(agent->uplink)) == generation ||
 	    agent->is_failing)
 		return rc;
 	agent->syncs_begun++; /* entries that only the first attempt has seen do not count */
-	return sync_once(agent, err);
+	return sync_once(agent, extras, err);
+}
+
+/* A server stops sending an empty federated bundle after a minute, and reports no change for that. */
+static bool holds_empty_bundle(const struct agent *agent)
+{
+	for (const struct bundle *bundle = agent->cache->bundles; bundle != NULL; bundle = bundle->next)
+		if (bundle->message->n_x509_authorities + bundle->message->n_jwt_authorities == 0)
+			return true;
+	return false;
+}
+
+static int64_t next_sync_ms(const struct agent *agent)
+{
+	if (!agent->is_told)
+		return about(agent->config->agent->sync_interval_ms);
+	return about(agent->delta_connection == 0 || holds_empty_bundle(agent) ? TOLD_SYNC_MS : DELTA_SYNC_MS);
+}
+
+/* The first sync on a connection also renews and signs what is due, which saves round trips. */
+static struct extras choose_extras(const struct agent *agent)
+{
+	return (struct extras){
+		.renews = renews_in_sync(agent) && clock_mono_ms() >= agent->own_backoff.until_ms,
+		.signs = agent->cache->is_known && agent->has_cached_bundle && !agent->signs_alone &&
+			 !is_delta_current(agent) && clock_wall_s() >= agent->sign_due_s,
+	};
+}
+
+static void note_renewal_in_sync(struct agent *agent, const struct extras *extras, enum code rc, int64_t began_ms,
+				 const struct err *err)
+{
+	if (extras->has_renewed) {
+		note_renewal(agent, CODE_OK, began_ms);
+		pause_after_new_svid(agent);
+		if (agent->switch_due_ms == 0)
+			sync_soon(agent);
+	} else if (extras->renews && rc != CODE_OK && !task_cancelled()) { /* no server was reached */
+		note_renewal(agent, rc, began_ms);
+		log_error("Could not rotate agent SVID", MANAGER, KV("error", err->text));
+	}
 }
 
 static enum code keep_in_sync(struct agent *agent, struct err *err)
 {
 	int64_t began_ms = clock_mono_ms();
 	uint64_t before = agent->cache->changes;
+	struct extras extras;
 	enum code rc;
 
 	if (began_ms < agent->sync_due_ms || !may_call(agent, &agent->sync_backoff))
 		return CODE_OK;
-	agent->sync_due_ms = about(agent->is_told ? TOLD_SYNC_MS : agent->config->agent->sync_interval_ms);
+	agent->sync_due_ms = INT64_MAX; /* another task may ask for the next sync meanwhile */
+	extras = choose_extras(agent);
 	agent->syncs_begun++;
 	rc = agent->has_cached_bundle ? CODE_OK : bootstrap(agent, err);
 	if (rc == CODE_OK)
-		rc = sync_with_retry(agent, err);
+		rc = sync_with_retry(agent, &extras, err);
+	if (agent->sync_due_ms == INT64_MAX)
+		agent->sync_due_ms = next_sync_ms(agent);
+	note_renewal_in_sync(agent, &extras, rc, began_ms, err);
 	if (rc != CODE_OK && err->reason == REASON_REJECTED && agent->has_cached_bundle)
 		recheck_own_svid(agent);
 	agent->syncs_ended = agent->syncs_begun;
 	condition_wake(&agent->progress);
 	count_call(agent, "manager_sync_fetch_entries_updates", rc, began_ms);
-	back_off(&agent->sync_backoff, rc);
+	back_off(agent, &agent->sync_backoff, rc);
 	if (rc != CODE_OK)
 		agent->sync_due_ms = 0;
 	else
@@ -331,7 +421,7 @@ static enum code keep_signed(struct agent *agent, struct err *err)
 	if (clock_wall_s() < agent->sign_due_s || !may_sign(agent) || !may_call(agent, &agent->sign_backoff))
 		return CODE_OK;
 	rc = sign_some(agent, err);
-	back_off(&agent->sign_backoff, rc);
+	back_off(agent, &agent->sign_backoff, rc);
 	agent->is_failing = rc != CODE_OK;
 	return judge(agent, rc, "SVID sync failed", err);
 }
@@ -356,7 +446,12 @@ static int64_t next_moment(const struct agent *agent)
 	int64_t next_ms = agent->is_failing ? moment_of(clock_wall_s() + 1) : clock_mono_ms() + LOOK_MS; /* SVIDs end then */
 
 	next_ms = sooner(next_ms, kept_purge_due_ms(agent->cache), &(struct backoff){ 0 });
-	next_ms = sooner(next_ms, must ? 0 : moment_of(agent->own.renew_at_s), &agent->own_backoff);
+	if (agent->switch_due_ms != 0)
+		next_ms = sooner(next_ms, agent->switch_due_ms, &(struct backoff){ 0 });
+	if (renews_in_sync(agent))
+		next_ms = sooner(next_ms, agent->own_backoff.until_ms, &agent->sync_backoff);
+	else
+		next_ms = sooner(next_ms, must ? 0 : moment_of(agent->own.renew_at_s), &agent->own_backoff);
 	if (!must)
 		next_ms = sooner(next_ms, agent->sync_due_ms, &agent->sync_backoff);
 	return may_sign(agent) ? sooner(next_ms, moment_of(agent->sign_due_s), &agent->sign_backoff) : next_ms;
@@ -387,7 +482,8 @@ static void log_readiness(struct agent *agent)
 
 static enum code take_turn(struct agent *agent, struct err *err)
 {
-	static enum code (*const steps[])(struct agent *, struct err *) = { tidy, keep_own, keep_in_sync, keep_signed };
+	static enum code (*const steps[])(struct agent *, struct err *) = { tidy, use_renewed_svid, keep_own,
+									    keep_in_sync, keep_signed };
 
 	for (size_t i = 0; i < sizeof steps / sizeof steps[0] && !task_cancelled(); i++) {
 		uint64_t changes = agent->cache->changes;

@@ -6,6 +6,7 @@
 #include "agent/cache/kept.h"
 #include "base/clock.h"
 #include "base/id.h"
+#include "base/rand.h"
 #include "base/reason.h"
 #include "base/sum.h"
 #include "base/task.h"
@@ -15,8 +16,9 @@
 #include <openssl/err.h>
 
 enum { REREAD_MS = 250, REREADS = 12 };
+enum { SWITCH_WITHIN_MS = 5 * 60 * 1000 };
 
-enum code own_svid_set(struct agent *agent, const struct span *chain, size_t n, bool can_reattest, struct err *err)
+static enum code set_svid(struct agent *agent, const struct span *chain, size_t n, bool can_reattest, struct err *err)
 {
 	OWN_STRUCT(arena) arena = arena_new();
 	OWN_STRUCT(identity) identity = NULL;
@@ -45,11 +47,27 @@ enum code own_svid_set(struct agent *agent, const struct span *chain, size_t n, 
 	own.arena = TAKE(arena);
 	arena_free(agent->own.arena);
 	agent->own = own;
-	channel_set_identity(uplink_channel(agent->uplink), identity);
+	agent->renews_alone = false;
+	uplink_set_next_identity(agent->uplink, identity);
 	return CODE_OK;
 }
 
-static enum code take_svid(struct agent *agent, const Pb__X509SVID *svid, bool can_reattest, struct arena *arena, struct err *err)
+bool own_svid_switch(struct agent *agent)
+{
+	agent->switch_due_ms = 0;
+	return uplink_switch_identity(agent->uplink);
+}
+
+enum code own_svid_set(struct agent *agent, const struct span *chain, size_t n, bool can_reattest, struct err *err)
+{
+	TRY(set_svid(agent, chain, n, can_reattest, err));
+	own_svid_switch(agent);
+	return CODE_OK;
+}
+
+/* With `switch_due_ms` other than 0, the current connection stays in use until then. */
+static enum code take_svid(struct agent *agent, const Pb__X509SVID *svid, bool can_reattest, int64_t switch_due_ms,
+			   struct arena *arena, struct err *err)
 {
 	size_t n = svid == NULL ? 0 : svid->n_cert_chain;
 	struct span *chain = arena_alloc(arena, n * sizeof *chain);
@@ -58,7 +76,10 @@ static enum code take_svid(struct agent *agent, const Pb__X509SVID *svid, bool c
 		return err_set(err, CODE_INTERNAL, "the server's response contains no SVID");
 	for (size_t i = 0; i < n; i++)
 		chain[i] = pb_span(svid->cert_chain[i]);
-	TRY(own_svid_set(agent, chain, n, can_reattest, err));
+	TRY(set_svid(agent, chain, n, can_reattest, err));
+	agent->switch_due_ms = switch_due_ms;
+	if (switch_due_ms == 0)
+		own_svid_switch(agent);
 	for (size_t i = 0; i < n; i++)
 		if (is_tainted(agent, chain[i])) /* a server below has not moved on yet */
 			agent->own.renew_at_s = 0;
@@ -198,7 +219,7 @@ enum code own_svid_attest(struct agent *agent, struct err *err)
 
 	if (a.result != NULL) {
 		agent->has_cached_bundle = true;
-		rc = take_svid(agent, a.result->svid, a.result->reattestable, arena, err);
+		rc = take_svid(agent, a.result->svid, a.result->reattestable, 0, arena, err);
 		uplink_finish(a.stream);
 	} else if (rc == CODE_OK) {
 		rc = err_set(err, CODE_INTERNAL, "the server sent a challenge that NodeAttestor \"%s\" cannot answer",
@@ -216,18 +237,36 @@ enum code own_svid_attest(struct agent *agent, struct err *err)
 
 /* --- renewing, and the end --- */
 
+enum code own_svid_request(struct agent *agent, struct arena *arena, Pb__RenewAgentRequest **out, struct err *err)
+{
+	*out = pb_new(&pb__renew_agent_request__descriptor, arena);
+	return new_request(agent, arena, &(*out)->params, err);
+}
+
+/* A fleet that returns together would otherwise make its second handshakes while others wait for their first. */
+enum code own_svid_take_later(struct agent *agent, const Pb__RenewAgentResponse *response, struct arena *arena,
+			      struct err *err)
+{
+	int64_t within_ms = (agent->own.not_after_s - clock_wall_s()) * 1000 / 4;
+	bool is_urgent = agent->own.renew_at_s == 0 || within_ms <= 0;
+
+	within_ms = within_ms < SWITCH_WITHIN_MS ? within_ms : SWITCH_WITHIN_MS;
+	return take_svid(agent, response->svid, false,
+			 is_urgent ? 0 : clock_mono_ms() + 1 + (int64_t)((double)within_ms * rand_unit()), arena, err);
+}
+
 enum code own_svid_renew(struct agent *agent, struct err *err)
 {
 	static const struct method renew = { API "agent.v1.Agent/RenewAgent", &pb__renew_agent_response__descriptor,
 					     SIGN_TIMEOUT_MS, CALL_RENEWAL };
-	Pb__RenewAgentRequest request = PB__RENEW_AGENT_REQUEST__INIT;
 	OWN_STRUCT(arena) arena = arena_new();
+	Pb__RenewAgentRequest *request;
 	Pb__RenewAgentResponse *answer;
 
-	TRY(new_request(agent, arena, &request.params, err));
-	if (uplink_call(agent->uplink, &renew, &request, arena, &answer, err) != CODE_OK)
+	TRY(own_svid_request(agent, arena, &request, err));
+	if (uplink_call(agent->uplink, &renew, request, arena, &answer, err) != CODE_OK)
 		return err_wrap(err, err->code, "failed to renew agent");
-	return take_svid(agent, answer->svid, false, arena, err);
+	return take_svid(agent, answer->svid, false, 0, arena, err);
 }
 
 void own_svid_forget(struct agent *agent)

@@ -9,6 +9,7 @@
 #include "svid.pb-c.h"
 
 enum { BATCH_MIN = 4, BATCH_MAX = 64, AGAIN_S = 5, HOUR_S = 3600 };
+enum { WITH_SYNC_MAX = 16 }; /* a slow signer must not delay the entries for long */
 enum urgency { AWAITED, DUE, AHEAD, NOT_NOW };
 
 /* At half of its life, give or take a tenth of that, so that what was signed together is not renewed together. */
@@ -113,7 +114,7 @@ static void add_by_rank(struct batch *batch, struct record *record, size_t max)
 }
 
 /* -> when the next one is due, if there is none now. */
-static int64_t choose(struct agent *agent, size_t awaited_max, struct batch *out)
+static int64_t choose(struct agent *agent, size_t awaited_max, size_t others_max, struct batch *out)
 {
 	const struct cache *cache = agent->cache;
 	size_t max = agent->config->agent->x509_cache_max, held = cache->n_svids - cache->n_stored, bucket;
@@ -130,7 +131,7 @@ static int64_t choose(struct agent *agent, size_t awaited_max, struct batch *out
 		}
 		if (urgency == AWAITED)
 			add_by_rank(out, record, awaited_max);
-		else if (urgency == first && out->n < agent->batch && (urgency != AHEAD || held + out->n < max))
+		else if (urgency == first && out->n < others_max && (urgency != AHEAD || held + out->n < max))
 			out->records[out->n++] = record;
 	}
 	return next_s;
@@ -189,57 +190,133 @@ static void say_signing(const struct record *record)
 		log_info("Renewing X509-SVID", MANAGER, KV("entry_id", record->id), KV("spiffe_id", record->spiffe_id), KV_TIME("expires_at", record->svid->not_after_s));
 }
 
-static enum code sign(struct agent *agent, const struct batch *batch, struct err *err)
+/* Moves a spare key for each record to *keys, and adds its public half to the request. */
+static enum code add_keys(struct agent *agent, const struct batch *batch, struct arena *arena,
+			  Pb__AgentSyncRequest *request, struct fresh_key **keys, struct err *err)
+{
+	struct fresh_key **at = keys;
+
+	TRY(keep_spare(agent, batch->n, err));
+	*keys = agent->spare_keys;
+	request->keys = arena_alloc(arena, batch->n * sizeof *request->keys);
+	for (size_t i = 0; i < batch->n; i++, at = &(*at)->next) {
+		request->keys[i] = pb_new(&pb__agent_sync_request__key__descriptor, arena);
+		request->keys[i]->entry_id = arena_strdup(arena, batch->records[i]->id);
+		request->keys[i]->public_key = pb_bytes((*at)->public_key);
+	}
+	request->n_keys = batch->n;
+	agent->spare_keys = TAKE(*at);
+	return CODE_OK;
+}
+
+static enum code sign_csrs(struct agent *agent, const struct batch *batch, const struct fresh_key *key,
+			   struct arena *arena, Pb__BatchNewX509SVIDResponse **out, struct err *err)
 {
 	static const struct method method = { API "svid.v1.SVID/BatchNewX509SVID",
 					      &pb__batch_new_x509_svidresponse__descriptor, SIGN_TIMEOUT_MS,
 					      CALL_REPEATABLE };
 	Pb__BatchNewX509SVIDRequest request = PB__BATCH_NEW_X509_SVIDREQUEST__INIT;
-	OWN_STRUCT(arena) arena = arena_new();
-	OWN_STRUCT(fresh_key) keys = NULL;
 	Pb__NewX509SVIDParams *params[BATCH_MAX];
-	Pb__BatchNewX509SVIDResponse *answer;
-	struct fresh_key **at = &keys;
 
-	TRY(uplink_connect(agent->uplink, err)); /* else the keys would be made in vain */
-	TRY(keep_spare(agent, batch->n, err));
-	keys = agent->spare_keys;
-	for (size_t i = 0; i < batch->n; i++, at = &(*at)->next) {
-		say_signing(batch->records[i]);
+	for (size_t i = 0; i < batch->n; i++, key = key->next) {
 		params[i] = pb_new(&pb__new_x509_svidparams__descriptor, arena);
 		params[i]->entry_id = batch->records[i]->id;
-		params[i]->csr = pb_bytes(buf_span(&(*at)->csr));
+		params[i]->csr = pb_bytes(buf_span(&key->csr));
 	}
-	agent->spare_keys = TAKE(*at);
 	request.params = params;
 	request.n_params = batch->n;
-	TRY(uplink_call(agent->uplink, &method, &request, arena, &answer, err));
-	if (answer->n_results != batch->n)
+	return uplink_call(agent->uplink, &method, &request, arena, out, err);
+}
+
+static enum code sign(struct agent *agent, const struct batch *batch, struct err *err)
+{
+	Pb__AgentSyncRequest request = PB__AGENT_SYNC_REQUEST__INIT;
+	OWN_STRUCT(arena) arena = arena_new();
+	OWN_STRUCT(fresh_key) keys = NULL;
+	Pb__BatchNewX509SVIDResponse *answer = NULL;
+	Pb__AgentSyncResponse *response;
+	const struct fresh_key *key;
+	enum code rc = CODE_UNIMPLEMENTED;
+
+	TRY(uplink_connect(agent->uplink, err)); /* else the keys would be made in vain */
+	TRY(add_keys(agent, batch, arena, &request, &keys, err));
+	for (size_t i = 0; i < batch->n; i++)
+		say_signing(batch->records[i]);
+	request.sign_only = true;
+	if (agent->delta_connection != 0 && server_may_have_delta(agent))
+		rc = call_delta(agent, &request, arena, &response, err);
+	if (rc == CODE_OK)
+		answer = response->svids;
+	else if (rc == CODE_UNIMPLEMENTED)
+		rc = sign_csrs(agent, batch, keys, arena, &answer, err);
+	TRY(rc);
+	if (answer == NULL || answer->n_results != batch->n)
 		return err_set(err, CODE_INTERNAL, "the server returned %zu results for %zu requests",
-			       answer->n_results, batch->n);
-	at = &keys;
-	for (size_t i = 0; i < batch->n; i++, at = &(*at)->next)
-		take_result(agent, batch->records[i], answer->results[i], *at);
+			       answer == NULL ? 0 : answer->n_results, batch->n);
+	key = keys;
+	for (size_t i = 0; i < batch->n; i++, key = key->next)
+		take_result(agent, batch->records[i], answer->results[i], key);
 	return CODE_OK;
+}
+
+static bool has_quick_keys(const struct agent *agent)
+{
+	return strcmp(agent->config->agent->workload_key_type, "ec-p256") == 0;
+}
+
+static void count_expiring(const struct agent *agent, const struct batch *batch)
+{
+	if (agent->config->metrics_enabled && batch->records[0]->svid != NULL)
+		metric_observe(metric_get(METRIC_SUMMARY, "cache_manager_expiring_svids", NULL), (double)batch->n);
 }
 
 enum code sign_some(struct agent *agent, struct err *err)
 {
-	bool is_quick = strcmp(agent->config->agent->workload_key_type, "ec-p256") == 0;
+	bool is_quick = has_quick_keys(agent);
 	int64_t began_ms = clock_mono_ms(), next_s;
 	struct batch batch;
 	enum code rc;
 
 	agent->batch = agent->batch == 0 || !is_quick ? BATCH_MIN : agent->batch < BATCH_MAX ? 2 * agent->batch : BATCH_MAX;
-	next_s = choose(agent, is_quick ? BATCH_MAX : BATCH_MIN, &batch);
+	next_s = choose(agent, is_quick ? BATCH_MAX : BATCH_MIN, agent->batch, &batch);
 	if (batch.n == 0) {
 		agent->batch = 0;
 		agent->sign_due_s = next_s;
 		return keep_spare(agent, BATCH_MIN, err);
 	}
-	if (agent->config->metrics_enabled && batch.records[0]->svid != NULL)
-		metric_observe(metric_get(METRIC_SUMMARY, "cache_manager_expiring_svids", NULL), (double)batch.n);
+	count_expiring(agent, &batch);
 	rc = sign(agent, &batch, err);
 	count_call(agent, "manager_sync_fetch_svids_updates", rc, began_ms);
 	return rc == CODE_OK ? CODE_OK : err_wrap(err, rc, "failed to batch new X509 SVID(s)");
+}
+
+/* --- as part of a sync --- */
+
+enum code add_due_keys(struct agent *agent, struct arena *arena, Pb__AgentSyncRequest *request, struct fresh_key **keys,
+		       struct err *err)
+{
+	struct batch batch;
+
+	if (!has_quick_keys(agent))
+		return CODE_OK;
+	choose(agent, WITH_SYNC_MAX, WITH_SYNC_MAX, &batch);
+	if (batch.n == 0)
+		return CODE_OK;
+	count_expiring(agent, &batch);
+	return add_keys(agent, &batch, arena, request, keys, err);
+}
+
+void take_due_svids(struct agent *agent, const Pb__AgentSyncRequest *request, const Pb__AgentSyncResponse *response,
+		    const struct fresh_key *keys)
+{
+	if (response->svids == NULL || response->svids->n_results != request->n_keys)
+		return;
+	for (size_t i = 0; i < request->n_keys; i++, keys = keys->next) {
+		struct record *record = cache_find(agent->cache, request->keys[i]->entry_id);
+
+		if (record == NULL) /* the same response has removed it */
+			continue;
+		say_signing(record);
+		take_result(agent, record, response->svids->results[i], keys);
+	}
 }

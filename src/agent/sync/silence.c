@@ -158,6 +158,7 @@ static enum verdict check_long_poll(struct uplink_stream *stream, int64_t now_ms
 
 	if (ping_ms == 0) {
 		stream->suspected_ms = 0;
+		stream->uplink->long_poll_heard_ms = later(stream->uplink->long_poll_heard_ms, stream->pinged_ms);
 		*next_ms = later(stream->waiting_since_ms, stream->pinged_ms) + interval_ms;
 		if (now_ms < *next_ms)
 			return KEEP_WAITING;
@@ -227,4 +228,14 @@ void silence_expect(struct uplink_stream *stream)
 void uplink_set_ping_interval(struct uplink *uplink, int64_t interval_ms)
 {
 	uplink->ping_interval_ms = interval_ms;
+}
+
+int64_t uplink_ping_interval_ms(const struct uplink *uplink)
+{
+	return uplink->ping_interval_ms;
+}
+
+int64_t uplink_long_poll_heard_ms(const struct uplink *uplink)
+{
+	return uplink->long_poll_heard_ms;
 }

@@ -1,18 +1,22 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* One sync makes the cached entries (entries.c) and bundles equal to the server's. A long poll says when to sync. */
+/* One sync makes the cached entries and bundles equal to the server's: with News.Sync (delta.c) if the server has it,
+ * and otherwise with SPIRE's calls for entries (entries.c) and bundles. */
 #include "agent/sync/inside.h"
 
 #include "base/clock.h"
 #include "base/task.h"
 #include "bundle.pb-c.h"
 #include "ca/der.h"
-#include "news.pb-c.h"
 #include "proto/pb.h"
 
-enum { NEWS_TIMEOUT_MS = 45 * 1000, NEWS_PAUSE_MS = 100, NEWS_AGAIN_MS = 2000, NEWS_UNKNOWN_MS = 5 * 60 * 1000 };
-enum { HANDOVERS_MAX = 20 }; /* connections in about an hour */
-
 /* --- bundles --- */
+
+static enum code check_own_bundle(const Pb__Bundle *bundle, struct err *err)
+{
+	if (bundle->n_x509_authorities == 0)
+		return err_set(err, CODE_INTERNAL, "the server's bundle has no X.509 authority");
+	return CODE_OK;
+}
 
 enum code fetch_own_bundle(struct uplink *uplink, struct arena *arena, Pb__Bundle **out, struct err *err)
 {
@@ -22,7 +26,7 @@ enum code fetch_own_bundle(struct uplink *uplink, struct arena *arena, Pb__Bundl
 
 	if (uplink_call(uplink, &get, &request, arena, out, err) != CODE_OK)
 		return err_wrap(err, err->code, "failed to fetch bundle");
-	return (*out)->n_x509_authorities > 0 ? CODE_OK : err_set(err, CODE_INTERNAL, "the server's bundle has no X.509 authority");
+	return check_own_bundle(*out, err);
 }
 
 static bool same_roots(const Pb__Bundle *a, const Pb__Bundle *b)
@@ -34,12 +38,9 @@ static bool same_roots(const Pb__Bundle *a, const Pb__Bundle *b)
 	return same;
 }
 
-enum code sync_own_bundle(struct agent *agent, struct uplink *uplink, struct err *err)
+enum code store_own_bundle(struct agent *agent, Pb__Bundle *bundle, struct err *err)
 {
-	OWN_STRUCT(arena) arena = arena_new();
-	Pb__Bundle *bundle;
-
-	TRY(fetch_own_bundle(uplink, arena, &bundle, err));
+	TRY(check_own_bundle(bundle, err));
 	bundle->trust_domain = agent->config->trust_domain;
 	if (!same_roots(agent->trusted, bundle) || !agent->has_cached_bundle) {
 		trust_bundle(agent, bundle);
@@ -49,8 +50,23 @@ enum code sync_own_bundle(struct agent *agent, struct uplink *uplink, struct err
 	if (cache_put_bundle(agent->cache, bundle)) {
 		log_debug("Bundle updated", CACHE_MANAGER, KV("trust_domain_id", cache_bundle(agent->cache, bundle->trust_domain)->id));
 		revalidate_svids(agent);
+		agent->digest.len = 0;
 	}
 	return CODE_OK;
+}
+
+enum code sync_own_bundle(struct agent *agent, struct uplink *uplink, struct err *err)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	Pb__Bundle *bundle;
+
+	TRY(fetch_own_bundle(uplink, arena, &bundle, err));
+	return store_own_bundle(agent, bundle, err);
+}
+
+static void log_missing(const char *name)
+{
+	log_warn("Federated bundle not found", MANAGER, KV("federated_bundle", name));
 }
 
 static enum code sync_federated(struct agent *agent, const char *name, struct err *err)
@@ -65,7 +81,7 @@ static enum code sync_federated(struct agent *agent, const char *name, struct er
 	request.trust_domain = name;
 	rc = uplink_call(agent->uplink, &get, &request, arena, &bundle, err);
 	if (rc == CODE_NOT_FOUND) {
-		log_warn("Federated bundle not found", MANAGER, KV("federated_bundle", name));
+		log_missing(name);
 		cache_remove_bundle(agent->cache, name);
 		return CODE_OK;
 	}
@@ -88,6 +104,16 @@ static const char *list_federated(const struct agent *agent, struct buf *domains
 	return buf_text(domains);
 }
 
+void log_missing_bundles(const struct agent *agent)
+{
+	OWN_BUF list = { 0 };
+	const char *domains = list_federated(agent, &list);
+
+	TEXTS_FOR (name, domains)
+		if (cache_bundle(agent->cache, name) == NULL)
+			log_missing(name);
+}
+
 static enum code sync_bundles(struct agent *agent, struct err *err)
 {
 	OWN_BUF list = { 0 };
@@ -108,92 +134,36 @@ static enum code sync_bundles(struct agent *agent, struct err *err)
 
 /* --- both --- */
 
-enum code sync_once(struct agent *agent, struct err *err)
+static enum code entries_failed(enum code rc, struct err *err)
 {
-	enum code rc = sync_entries(agent, err);
+	if (!task_cancelled())
+		log_error("Failed to fetch authorized entries", MANAGER, KV("error", err->text));
+	return err_wrap(err, rc, "failed to fetch authorized entries");
+}
 
-	if (rc != CODE_OK) {
-		if (!task_cancelled())
-			log_error("Failed to fetch authorized entries", MANAGER, KV("error", err->text));
-		return err_wrap(err, rc, "failed to fetch authorized entries");
+static enum code sync_with_spire_calls(struct agent *agent, struct err *err)
+{
+	enum code rc;
+
+	agent->delta_connection = agent->digest.len = 0;
+	rc = sync_entries(agent, err);
+	return rc == CODE_OK ? sync_bundles(agent, err) : entries_failed(rc, err);
+}
+
+enum code sync_once(struct agent *agent, struct extras *extras, struct err *err)
+{
+	enum code rc = uplink_connect(agent->uplink, err); /* else keys would be made in vain */
+
+	if (rc == CODE_OK) {
+		agent->renews_alone |= extras->renews; /* until the agent has its next SVID */
+		rc = server_may_have_delta(agent) ? sync_delta(agent, extras, err) : CODE_UNIMPLEMENTED;
+		agent->signs_alone = rc != CODE_OK;
 	}
-	TRY(sync_bundles(agent, err));
+	if (rc == CODE_UNIMPLEMENTED)
+		TRY(sync_with_spire_calls(agent, err));
+	else if (rc != CODE_OK)
+		return entries_failed(rc, err);
 	agent->cache->is_known = true;
 	agent->synced_at_s = clock_wall_s();
 	return CODE_OK;
-}
-
-/* --- a server of ours says when --- */
-
-/* What the last response of the long poll has shown. */
-struct heard {
-	uint64_t connection, history_id; /* 0: unknown */
-	unsigned n_handovers;
-};
-
-/* Servers replace a connection every 3 minutes. If the new connection leads to the same history, the versions of the
- * cached entries are still meaningful, so the next sync need not request all entries (entries.c). */
-static void hand_over(struct agent *agent, struct heard *last, uint64_t connection, uint64_t history_id)
-{
-	if (connection != last->connection) {
-		bool continues = history_id != 0 && history_id == last->history_id &&
-				 agent->synced_connection == last->connection && last->n_handovers < HANDOVERS_MAX;
-
-		last->n_handovers = continues ? last->n_handovers + 1 : 0;
-		if (continues)
-			agent->synced_connection = connection;
-	}
-	last->connection = connection;
-	last->history_id = history_id;
-}
-
-static enum code hear_news(struct agent *agent, struct buf *mark, struct heard *last)
-{
-	static const struct method await = { "/" NAME ".agent.v1.News/Await", &pb__news__descriptor, NEWS_TIMEOUT_MS,
-					     CALL_LONG_POLL };
-	OWN_STRUCT(arena) arena = arena_new();
-	uint64_t generation = channel_generation(uplink_channel(agent->uplink));
-	Pb__News request = PB__NEWS__INIT, *news;
-	struct err err;
-
-	request.mark = pb_bytes(buf_span(mark));
-	TRY(uplink_call(agent->uplink, &await, &request, arena, &news, &err));
-	uplink_set_ping_interval(agent->uplink, news->ping_interval_ms);
-	if (channel_generation(uplink_channel(agent->uplink)) == generation) /* else either server may have answered */
-		hand_over(agent, last, generation + 1, news->history_id);
-	if (mark->len == 0 || !span_is(pb_span(news->mark), mark->data, mark->len))
-		sync_soon(agent);
-	else if (!agent->is_failing)
-		agent->synced_at_s = clock_wall_s();
-	mark->len = 0;
-	buf_append(mark, news->mark.data, news->mark.len);
-	return CODE_OK;
-}
-
-void await_news(void *arg)
-{
-	struct agent *agent = arg;
-	struct heard last = { 0 };
-	OWN_BUF mark = { 0 };
-
-	for (int64_t pause_ms = 0; task_sleep(pause_ms) == CODE_OK;) {
-		enum code rc;
-
-		while (agent->is_failing || !agent->cache->is_known) /* the syncs find out when a server is back */
-			if (condition_wait(&agent->progress, INT64_MAX) != CODE_OK)
-				return;
-		rc = hear_news(agent, &mark, &last);
-		if (rc != CODE_OK && agent->is_told)
-			sync_soon(agent);
-		if (rc != CODE_OK) {
-			last = (struct heard){ 0 };
-			mark.len = 0; /* so the next one is answered at once */
-			uplink_set_ping_interval(agent->uplink, 0);
-		}
-		if (rc == CODE_OK || agent->is_told)
-			pause_ms = NEWS_PAUSE_MS;
-		else
-			pause_ms = rc == CODE_UNIMPLEMENTED || rc == CODE_RESOURCE_EXHAUSTED ? NEWS_UNKNOWN_MS : NEWS_AGAIN_MS;
-		agent->is_told = rc == CODE_OK;
-	}
 }

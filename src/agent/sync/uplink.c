@@ -46,6 +46,7 @@ void uplink_free(struct uplink *uplink)
 	if (uplink == NULL)
 		return;
 	channel_free(uplink->channel);
+	identity_unref(uplink->next_identity);
 	arena_free(uplink->arena);
 	free(uplink);
 }
@@ -61,10 +62,46 @@ struct channel *uplink_channel(const struct uplink *uplink)
 	return uplink->channel;
 }
 
+uint64_t uplink_connection(const struct uplink *uplink)
+{
+	return channel_generation(uplink->channel) + 1;
+}
+
+/* A long poll would keep an abandoned connection open for minutes, and leave the next connection without one. */
+static void end_long_polls(struct uplink *uplink)
+{
+	LIST_FOR_SAFE (item, &uplink->streams) {
+		struct uplink_stream *stream = LIST_ITEM(item, struct uplink_stream, link);
+
+		if (stream->method->kind == CALL_LONG_POLL && !on_current_connection(stream))
+			channel_stream_cancel(stream->call, CODE_UNAVAILABLE, "the connection has been replaced");
+	}
+}
+
+void uplink_set_next_identity(struct uplink *uplink, struct identity *identity)
+{
+	identity_unref(uplink->next_identity);
+	uplink->next_identity = identity_ref(identity);
+}
+
+bool uplink_switch_identity(struct uplink *uplink)
+{
+	OWN_STRUCT(identity) identity = TAKE(uplink->next_identity);
+
+	if (identity == NULL)
+		return false;
+	channel_set_identity(uplink->channel, identity);
+	end_long_polls(uplink);
+	return true;
+}
+
 enum code uplink_connect(struct uplink *uplink, struct err *err)
 {
-	enum code rc = channel_connect(uplink->channel, err);
+	enum code rc;
 
+	if (channel_address(uplink->channel) == NULL)
+		uplink_switch_identity(uplink);
+	rc = channel_connect(uplink->channel, err);
 	if (rc == CODE_CANCELLED || rc == CODE_DEADLINE_EXCEEDED)
 		return err_set(err, CODE_UNAVAILABLE, "no server has responded yet");
 	return rpc_error(rc, err);
@@ -81,6 +118,7 @@ static void avoid_server(const struct uplink_stream *stream)
 		return;
 	uplink->failovers_paid_ms = paid_ms + FAILOVER_EVERY_MS;
 	channel_disconnect(uplink->channel, CHANNEL_FAILOVER);
+	end_long_polls(uplink);
 }
 
 /* --- streams --- */
@@ -183,6 +221,25 @@ void uplink_finish(struct uplink_stream *stream)
 	receive(stream, &pb__empty__descriptor, arena, &ignored, NULL);
 }
 
+static enum code exchange(struct uplink_stream *stream, const void *request, struct arena *arena, void *reply,
+			  struct err *err)
+{
+	uplink_send(stream, request);
+	channel_stream_close_send(stream->call);
+	TRY(uplink_recv(stream, stream->method->reply, arena, reply, err));
+	uplink_finish(stream);
+	return CODE_OK;
+}
+
+enum code uplink_call_once(struct uplink *uplink, const struct method *method, const void *request, struct arena *arena,
+			   void *reply, struct err *err)
+{
+	OWN_STRUCT(uplink_stream) stream = NULL;
+
+	TRY(uplink_open(uplink, method, &stream, err));
+	return exchange(stream, request, arena, reply, err);
+}
+
 enum code uplink_call(struct uplink *uplink, const struct method *method, const void *request, struct arena *arena,
 		      void *reply, struct err *err)
 {
@@ -194,11 +251,7 @@ enum code uplink_call(struct uplink *uplink, const struct method *method, const 
 		if (attempt >= 2 && attempt >= channel_n_endpoints(uplink->channel))
 			break;
 		TRY(uplink_open(uplink, method, &stream, err));
-		uplink_send(stream, request);
-		channel_stream_close_send(stream->call);
-		rc = uplink_recv(stream, method->reply, arena, reply, err);
-		if (rc == CODE_OK)
-			uplink_finish(stream);
+		rc = exchange(stream, request, arena, reply, err);
 	}
 	return rc;
 }

@@ -17,11 +17,21 @@ void uplink_free(struct uplink *uplink); /* after the loop has stopped; NULL is 
 void uplink_set_bundle(struct uplink *uplink, const Pb__Bundle *bundle);
 struct channel *uplink_channel(const struct uplink *uplink);
 
+uint64_t uplink_connection(const struct uplink *uplink); /* identifies the current connection, or the next; never 0 */
+
+/* Sets the client certificate of the next connection, and takes a reference. The current connection stays in use until
+ * uplink_switch_identity, which returns false if no certificate was waiting. */
+void uplink_set_next_identity(struct uplink *uplink, struct identity *identity);
+bool uplink_switch_identity(struct uplink *uplink);
+
 /* UNAVAILABLE; with REASON_UNVERIFIED if a server has answered whose CA is not trusted. */
 enum code uplink_connect(struct uplink *uplink, struct err *err);
 
 /* How often the server permits a PING during a long poll; 0: never. */
 void uplink_set_ping_interval(struct uplink *uplink, int64_t interval_ms);
+int64_t uplink_ping_interval_ms(const struct uplink *uplink);
+/* The time of the last PING that was answered during a long poll; 0: none. */
+int64_t uplink_long_poll_heard_ms(const struct uplink *uplink);
 
 /* When a call is given up before its timeout. */
 enum call_kind {
@@ -47,6 +57,8 @@ enum { SIGN_TIMEOUT_MS = 30 * 1000 }; /* servers delay requests that exceed thei
  * which receives a message in the arena. */
 enum code uplink_call(struct uplink *uplink, const struct method *method, const void *request, struct arena *arena,
 		      void *reply, struct err *err);
+enum code uplink_call_once(struct uplink *uplink, const struct method *method, const void *request, struct arena *arena,
+			   void *reply, struct err *err); /* not repeated */
 
 /* A streaming call, which is not repeated. */
 struct uplink_stream;

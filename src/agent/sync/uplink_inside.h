@@ -9,12 +9,13 @@ struct uplink {
 	struct arena *arena;
 	struct svid_trust server;
 	struct channel *channel;
+	struct identity *next_identity; /* NULL: the channel has the latest one */
 	int64_t failovers_paid_ms; /* the rate limit after UNAVAILABLE: all failovers so far are paid off by then */
 	struct link streams;
 
 	/* silence.c */
 	struct allowance *allowances;
-	int64_t ping_interval_ms;
+	int64_t ping_interval_ms, long_poll_heard_ms;
 	bool is_watching;
 	int64_t next_check_ms;
 	struct condition check_now;

@@ -259,6 +259,8 @@ void revalidate_svids(struct agent *agent)
 		return;
 	if (own->n_tainted > 0)
 		log_tainted_roots(own);
+	if (own->n_tainted > 0 && agent->switch_due_ms != 0) /* the connection's SVID may be tainted */
+		agent->switch_due_ms = clock_mono_ms();
 	revalidate_own(agent, own);
 	revalidate_x509(agent, own);
 	revalidate_jwts(agent);
