@@ -103,6 +103,8 @@ static const char *const texts[SQL_COUNT] = {
 	[SQL_ENTRY_CHILDREN_AFTER] =
 		ENTRY_COLUMNS "WHERE key > (?1 << 32) + ?2 AND key <= (?1 << 32) + 4294967295 ORDER BY key",
 	[SQL_ENTRY_ALL] = ENTRY_COLUMNS "WHERE seq > ? ORDER BY seq",
+	[SQL_ENTRY_TABLE] = ENTRY_COLUMNS "WHERE +seq > ?",
+	[SQL_ENTRY_DOWNSTREAM_KEYS] = "SELECT key FROM entry WHERE admin + downstream AND downstream",
 	[SQL_ENTRY_ROW] = ENTRY_COLUMNS "WHERE key = ?",
 	[SQL_ENTRY_KEYS_BY_SPIFFE_ID] = "SELECT key FROM entry WHERE spiffe_id = ?",
 	[SQL_ENTRY_EXPIRED] =
@@ -117,10 +119,10 @@ static const char *const texts[SQL_COUNT] = {
 	[SQL_FEDERATES_NEXT] = "SELECT key FROM federates WHERE td = ?1 AND key > ?2 ORDER BY key LIMIT 1",
 
 	[SQL_AGENT_ALL] = AGENT_COLUMNS "WHERE seq > ? ORDER BY seq",
-	/* Few agents are banned, so a scan of the table is faster than a lookup for each row of the index. */
+	/* For both, a scan of the table is faster than a lookup for each row of an index. */
 	[SQL_AGENT_BANNED] = AGENT_COLUMNS "WHERE serial = '' AND +seq > ? ORDER BY +seq",
-	[SQL_AGENT_REATTESTABLE] =
-		"SELECT count(*), coalesce(min(not_after), 0) FROM agent WHERE not_after > ? AND serial <> '' AND can_reattest & 1",
+	[SQL_AGENT_REATTESTABLE] = "SELECT count(*), coalesce(min(+not_after), 0) FROM agent "
+				   "WHERE can_reattest & 1 AND +not_after > ? AND serial <> ''",
 	[SQL_TOKEN_COUNT] = "SELECT count(*) FROM token WHERE expires_at > ?",
 	[SQL_AGENT_EXPIRED] = "SELECT id FROM agent WHERE not_after < ?1 AND serial <> '' AND (can_reattest & 1 OR ?2) "
 			      "ORDER BY not_after, id LIMIT ?3",

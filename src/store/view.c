@@ -14,6 +14,9 @@
 #include <string.h>
 
 enum { SCOPE_KEYS_MAX = 10000 }; /* roles with more entries are served by a scan, which stops at the end of a page */
+/* A row that is read in order of creation costs about ten rows that are read in the order of the table. So a search
+ * turns to the table after it has rejected this part of all entries. */
+enum { REJECTED_PART = 32 };
 
 enum code reader_open(const char *path, struct reader **out, struct err *err)
 {
@@ -262,6 +265,7 @@ struct source {
 	bool by_key;
 	struct buf keys;
 	size_t next;
+	uint64_t rejected; /* rows that the filter did not match */
 };
 
 static void source_done(struct source *source)
@@ -299,7 +303,8 @@ static enum code gather(struct view *view, enum sql sql, const char *text, uint6
 	bool row;
 
 	TRY(query_open(view->db, sql, &q, err));
-	query_text(&q, 1, text);
+	if (text != NULL)
+		query_text(&q, 1, text);
 	for (;;) {
 		int64_t key;
 
@@ -379,6 +384,8 @@ static enum code source_open(struct view *view, const struct matcher *m, uint64_
 	}
 	if (m->federates_with.n == 1) /* every behaviour asks for that one */
 		return gather(view, SQL_FEDERATES_KEYS, m->federates_with.items[0], after, 0, out, err);
+	if (filter->downstream)
+		return gather(view, SQL_ENTRY_DOWNSTREAM_KEYS, NULL, after, 0, out, err);
 	if (!roles_see_all(filter->roles))
 		TRY(gather_scope(view, filter->roles, after, out, err));
 	if (out->by_key)
@@ -386,6 +393,30 @@ static enum code source_open(struct view *view, const struct matcher *m, uint64_
 	TRY(query_open(view->db, SQL_ENTRY_ALL, &out->rows, err));
 	query_int(&out->rows, 1, (int64_t)after);
 	return CODE_OK;
+}
+
+/* Notes that the filter does not match the current row. If that happens often, replaces the rest of the source by the
+ * keys of the later rows that match. A caller with roles matches on hidden join tokens, which the table lacks. */
+static enum code source_reject(struct view *view, const struct matcher *m, struct source *source, struct err *err)
+{
+	int64_t seq = column_int(&source->rows, 0);
+	OWN_QUERY q = { 0 };
+	bool row;
+
+	if (source->by_key || m->filter->parent_id != NULL || m->filter->roles != NULL ||
+	    ++source->rejected <= (uint64_t)column_int(&view->meta, 1) / REJECTED_PART)
+		return CODE_OK;
+	query_done(&source->rows);
+	source->keys.len = 0;
+	TRY(query_first(view->db, SQL_ENTRY_TABLE, CELLS(INT(seq)), &q, &row, err));
+	while (row) {
+		int64_t key = column_int(&q, 1);
+
+		if (matches(m, column_blob(&q, 2)))
+			buf_append(&source->keys, &key, sizeof key);
+		TRY(query_step(&q, &row, err));
+	}
+	return use_keys(view, source, err);
 }
 
 static enum code source_next(struct source *source, bool *row, struct err *err)
@@ -461,8 +492,10 @@ enum code view_entries(struct view *view, const struct entry_filter *filter, uin
 			if (blob.len == 0)
 				continue;
 		}
-		if (!matches(&m, blob))
+		if (!matches(&m, blob)) {
+			TRY(source_reject(view, &m, &source, err));
 			continue;
+		}
 		TRY(entry_row_fill(view, (uint64_t)column_int(&source.rows, 0), blob, &texts, &out, err));
 		TRY(each(&out, ctx, err));
 		n++;

@@ -120,11 +120,17 @@ static enum code count_one(const struct agent_record *agent __attribute__((unuse
 	return CODE_OK;
 }
 
+static bool filters_nothing(const struct agent_filter *f)
+{
+	return f == NULL || ((f->attestation_type == NULL || f->attestation_type[0] == '\0') && f->selectors == NULL &&
+			     f->banned < 0 && f->can_reattest < 0 && f->expires_before == 0 && roles_see_all(f->roles));
+}
+
 enum code view_agent_count(struct view *view, const struct agent_filter *filter, uint64_t *out, struct err *err)
 {
 	uint64_t n = 0;
 
-	if (filter == NULL)
+	if (filters_nothing(filter))
 		n = (uint64_t)column_int(&view->meta, 2);
 	else
 		TRY(view_agents(view, filter, 0, 0, count_one, &n, err));

@@ -152,10 +152,10 @@ class LargeFleet:
 
     # --- the phases ---
 
-    def start(self, within_s=0):
+    def start(self):
         self.cluster.leader(60)
         with self.phase() as result:
-            self.tell("start %d" % within_s)
+            self.tell("start")
             self.await_agents("the agents start", signed=self.n * ENTRIES)
         return result
 

@@ -140,11 +140,13 @@ func newSimulation() (*simulation, error) {
 	return s, err
 }
 
-// start starts the agents one after the other, within a period.
-func (s *simulation) start(within time.Duration) {
-	began := time.Now()
+// start starts the agents as fast as the servers take them, a few at a time.
+func (s *simulation) start() {
+	const busyAgents = 16
 	for i, a := range s.agents {
-		time.Sleep(time.Until(began.Add(within * time.Duration(i) / time.Duration(len(s.agents)))))
+		for int64(i)-s.settled.Load() >= busyAgents {
+			time.Sleep(5 * time.Millisecond)
+		}
 		go a.run()
 	}
 }
@@ -221,7 +223,7 @@ func simulate() error {
 		r := newRow(command)
 		switch command {
 		case "start":
-			go s.start(time.Duration(n) * time.Second)
+			go s.start()
 		case "renew":
 			s.renew(time.Duration(n) * time.Second)
 		case "probe":

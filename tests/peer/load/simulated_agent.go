@@ -140,7 +140,7 @@ func (a *simulatedAgent) connect() (err error) {
 	for _, quickly := range []bool{true, false} {
 		for i := range addrs {
 			server := (a.server + i) % len(addrs)
-			if refused[server] || quickly && a.connectsSlowly {
+			if refused[server] || quickly && (a.connectsSlowly || a.handshakeTimeout() > slowHandshake) {
 				continue
 			}
 			began := time.Now()
@@ -158,8 +158,12 @@ func (a *simulatedAgent) connect() (err error) {
 	return err
 }
 
+func (a *simulatedAgent) handshakeTimeout() time.Duration {
+	return min(max(slowHandshake, 4*a.news.reconnectSpread), maxHandshake)
+}
+
 func (a *simulatedAgent) dial(address string, quickly bool) error {
-	dialer, handshake := net.Dialer{Timeout: slowDial, KeepAlive: -1}, max(slowHandshake, 2*a.news.reconnectSpread)
+	dialer, handshake := net.Dialer{Timeout: slowDial, KeepAlive: -1}, a.handshakeTimeout()
 	if quickly {
 		dialer.Timeout, handshake = quickConnect, quickConnect
 	}
@@ -172,7 +176,7 @@ func (a *simulatedAgent) dial(address string, quickly bool) error {
 		NextProtos: []string{"h2"}, Certificates: []tls.Certificate{a.cert},
 		CurvePreferences:   []tls.CurveID{tls.X25519},
 		InsecureSkipVerify: true, VerifyPeerCertificate: a.trust.verifyServer}))
-	conn.SetDeadline(time.Now().Add(min(handshake, maxHandshake)))
+	conn.SetDeadline(time.Now().Add(handshake))
 	for err == nil && !conn.ready {
 		err = conn.step()
 	}
