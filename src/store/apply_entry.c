@@ -90,19 +90,40 @@ static enum code note_above(struct store *store, const char *id, struct err *err
 	}
 }
 
-static enum code parent_take(struct store *store, const char *id, int64_t *out, struct err *err)
+/* What an entry is searched by. One command derives it once, for its checks and for its rows. */
+struct entry_keys {
+	const char *spiffe_id, *parent_id;
+	int64_t parent; /* its number; 0: it has none yet */
+	struct selector_set selectors;
+	int64_t similar;
+};
+
+static enum code keys_of(struct db *db, struct hasher *hasher, const Pb__Entry *entry, struct arena *arena,
+			 struct entry_keys *out, struct err *err)
 {
 	bool named;
 
-	TRY(parent_number(store->db, id, out, &named, err));
-	if (*out != 0)
+	out->spiffe_id = spiffe_id_text(entry->spiffe_id, arena);
+	out->parent_id = spiffe_id_text(entry->parent_id, arena);
+	out->selectors.n = selectors_set(entry->selectors, entry->n_selectors, arena, &out->selectors.items);
+	out->similar = similar_hash(hasher, out->selectors.items, out->selectors.n);
+	return parent_number(db, out->parent_id, &out->parent, &named, err);
+}
+
+/* Gives the parent a number if it has none. */
+static enum code parent_take(struct store *store, struct entry_keys *keys, struct err *err)
+{
+	const char *id = keys->parent_id;
+	bool named;
+
+	if (keys->parent != 0)
 		return CODE_OK;
 	TRY(is_named(store, id, &named, err));
 	topics_add(&store->topics, topic_of(id));
 	if (named)
 		TRY(note_above(store, id, err));
-	*out = (int64_t)++store->numbers[SEQ_PARENT];
-	return row_put(store, TABLE_PARENT, CELLS(INT(*out), TEXT(id), INT(named)), err);
+	keys->parent = (int64_t)++store->numbers[SEQ_PARENT];
+	return row_put(store, TABLE_PARENT, CELLS(INT(keys->parent), TEXT(id), INT(named)), err);
 }
 
 static enum code parent_release(struct store *store, int64_t n, struct err *err)
@@ -170,25 +191,21 @@ static int64_t key_of(int64_t parent, uint64_t seq)
 	return (int64_t)((uint64_t)parent << 32 | seq);
 }
 
-/* The rows of an entry under parent number `parent`, which is there. */
-static enum code rows_put(struct store *store, int64_t parent, uint64_t seq, const Pb__Entry *entry, struct err *err)
+/* The rows of an entry whose parent has a number. `blob` is the encoded entry. */
+static enum code rows_put(struct store *store, const struct entry_keys *keys, uint64_t seq, const Pb__Entry *entry,
+			  struct span blob, struct err *err)
 {
-	const char *spiffe_id = spiffe_id_text(entry->spiffe_id, store->arena);
-	struct span blob = message_pack_arena(entry, store->arena);
-	Pb__Selector **set;
-	size_t n = selectors_set(entry->selectors, entry->n_selectors, store->arena, &set);
-	int64_t key = key_of(parent, seq);
+	int64_t key = key_of(keys->parent, seq);
 
 	TRY(row_put(store, TABLE_ENTRY,
-		    CELLS(INT(key), INT(seq), TEXT(entry->id), TEXT(spiffe_id),
-			  INT(similar_hash(store->hasher, set, n)), INT(entry->admin), INT(entry->downstream),
-			  INT(entry->expires_at), BLOB(blob)),
+		    CELLS(INT(key), INT(seq), TEXT(entry->id), TEXT(keys->spiffe_id), INT(keys->similar),
+			  INT(entry->admin), INT(entry->downstream), INT(entry->expires_at), BLOB(blob)),
 		    err));
 	for (size_t i = 0; i < entry->n_federates_with; i++)
 		TRY(row_put(store, TABLE_FEDERATES, CELLS(TEXT(entry->federates_with[i]), INT(key)), err));
-	if (parent_is_server(spiffe_id_text(entry->parent_id, store->arena)))
+	if (parent_is_server(keys->parent_id))
 		return alias_file(store, key, entry, err);
-	return parent_name(store, spiffe_id, true, err);
+	return parent_name(store, keys->spiffe_id, true, err);
 }
 
 static enum code rows_drop(struct store *store, int64_t key, const Pb__Entry *entry, struct err *err)
@@ -202,18 +219,21 @@ static enum code rows_drop(struct store *store, int64_t key, const Pb__Entry *en
 	return alias ? CODE_OK : parent_name(store, spiffe_id_text(entry->spiffe_id, store->arena), false, err);
 }
 
-static enum code entry_put(struct store *store, uint64_t seq, const Pb__Entry *entry, struct err *err)
+static enum code entry_put(struct store *store, struct entry_keys *keys, const Pb__Entry *entry, struct err *err)
 {
-	int64_t parent;
+	struct span blob = message_pack_arena(entry, store->arena);
 
-	TRY(history_record(store, PB__OBJECT_KIND__ENTRY, entry->id, NULL, entry, err));
-	TRY(parent_take(store, spiffe_id_text(entry->parent_id, store->arena), &parent, err));
-	return rows_put(store, parent, seq, entry, err);
+	TRY(history_record_encoded(store, PB__OBJECT_KIND__ENTRY, entry->id, (struct span){ 0 }, blob, err));
+	TRY(parent_take(store, keys, err));
+	return rows_put(store, keys, ++store->numbers[SEQ_ENTRY], entry, blob, err);
 }
 
 enum code entry_bring(struct store *store, const Pb__Entry *entry, struct err *err)
 {
-	return entry_put(store, ++store->numbers[SEQ_ENTRY], entry, err);
+	struct entry_keys keys;
+
+	TRY(keys_of(store->db, store->hasher, entry, store->arena, &keys, err));
+	return entry_put(store, &keys, entry, err);
 }
 
 enum code entry_drop(struct store *store, int64_t key, const Pb__Entry *entry, struct err *err)
@@ -227,13 +247,14 @@ enum code entry_drop(struct store *store, int64_t key, const Pb__Entry *entry, s
 /* A parent that both entries have keeps its number. */
 enum code entry_replace(struct store *store, int64_t key, const Pb__Entry *old, const Pb__Entry *new, struct err *err)
 {
-	int64_t parent;
+	struct entry_keys keys;
 
 	TRY(history_record(store, PB__OBJECT_KIND__ENTRY, new->id, old, new, err));
-	TRY(parent_take(store, spiffe_id_text(new->parent_id, store->arena), &parent, err));
+	TRY(keys_of(store->db, store->hasher, new, store->arena, &keys, err));
+	TRY(parent_take(store, &keys, err));
 	TRY(rows_drop(store, key, old, err));
-	TRY(rows_put(store, parent, (uint32_t)key, new, err));
-	return parent == key >> 32 ? CODE_OK : parent_release(store, key >> 32, err);
+	TRY(rows_put(store, &keys, (uint32_t)key, new, message_pack_arena(new, store->arena), err));
+	return keys.parent == key >> 32 ? CODE_OK : parent_release(store, key >> 32, err);
 }
 
 static enum code entry_read(struct query *q, struct arena *arena, struct entry_at *out, struct err *err)
@@ -268,29 +289,32 @@ enum code entry_by_key(struct db *db, int64_t key, struct arena *arena, Pb__Entr
 }
 
 /* The hash of the selectors finds the candidates, and the sets decide. */
-enum code entries_similar(struct db *db, struct hasher *hasher, const Pb__Entry *entry, struct arena *arena,
-			  bool (*each)(void *ctx, const struct entry_at *at), void *ctx, struct err *err)
+static enum code find_similar(struct db *db, const struct entry_keys *keys, struct arena *arena,
+			      bool (*each)(void *ctx, const struct entry_at *at), void *ctx, struct err *err)
 {
-	struct selector_set set;
+	const struct selector_set *set = &keys->selectors;
 	struct entry_at at;
-	int64_t parent;
-	bool named;
 	OWN_QUERY q = { 0 };
 
-	TRY(parent_number(db, spiffe_id_text(entry->parent_id, arena), &parent, &named, err));
-	if (parent == 0)
+	if (keys->parent == 0)
 		return CODE_OK;
-	set.n = selectors_set(entry->selectors, entry->n_selectors, arena, &set.items);
 	TRY(query_open(db, SQL_ENTRY_SIMILAR, &q, err));
-	query_text(&q, 1, spiffe_id_text(entry->spiffe_id, arena));
-	query_int(&q, 2, similar_hash(hasher, set.items, set.n));
-	query_int(&q, 3, parent);
+	query_bind(&q, CELLS(TEXT(keys->spiffe_id), INT(keys->similar), INT(keys->parent)));
 	do
 		TRY(entry_read(&q, arena, &at, err));
 	while (at.found &&
-	       !(selectors_match(at.blob, ENTRY_SELECTORS, &set, PB__SELECTOR_MATCH__MATCH_BEHAVIOR__MATCH_EXACT) &&
+	       !(selectors_match(at.blob, ENTRY_SELECTORS, set, PB__SELECTOR_MATCH__MATCH_BEHAVIOR__MATCH_EXACT) &&
 		 each(ctx, &at)));
 	return CODE_OK;
+}
+
+enum code entries_similar(struct db *db, struct hasher *hasher, const Pb__Entry *entry, struct arena *arena,
+			  bool (*each)(void *ctx, const struct entry_at *at), void *ctx, struct err *err)
+{
+	struct entry_keys keys;
+
+	TRY(keys_of(db, hasher, entry, arena, &keys, err));
+	return find_similar(db, &keys, arena, each, ctx, err);
 }
 
 static bool take_first(void *out, const struct entry_at *at)
@@ -448,11 +472,13 @@ enum code entry_create(struct apply *a, const Pb__Entry *given, struct err *err)
 	Pb__Entry *entry = entry_normalized(given, a->arena);
 	const char *fault = entry_check_create(entry);
 	struct entry_at other = { 0 };
+	struct entry_keys keys;
 	bool ok;
 
 	if (fault != NULL)
 		return outcome_refuse(a, CODE_INVALID_ARGUMENT, "%s", fault);
-	TRY(entries_similar(store->db, store->hasher, entry, store->arena, take_first, &other, err));
+	TRY(keys_of(store->db, store->hasher, entry, store->arena, &keys, err));
+	TRY(find_similar(store->db, &keys, store->arena, take_first, &other, err));
 	if (other.found) {
 		TRY(entry_decode(store->db, other.blob, a->arena, &a->out->entry, err));
 		return outcome_refuse(a, CODE_ALREADY_EXISTS, "similar entry already exists");
@@ -470,7 +496,7 @@ enum code entry_create(struct apply *a, const Pb__Entry *given, struct err *err)
 		return outcome_refuse(a, CODE_RESOURCE_EXHAUSTED, "no numbers are left for entries");
 	TRY(entry_first_revision(store, entry, &entry->revision_number, err));
 	entry->created_at = entry_creation_s(store);
-	TRY(entry_put(store, ++store->numbers[SEQ_ENTRY], entry, err));
+	TRY(entry_put(store, &keys, entry, err));
 	a->out->entry = entry_sorted(entry, a->arena);
 	a->out->changed = true;
 	return CODE_OK;

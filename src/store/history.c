@@ -120,21 +120,27 @@ static struct span encoded(const void *message, struct arena *arena)
 	return message != NULL ? message_pack_arena(message, arena) : (struct span){ 0 };
 }
 
-enum code history_record(struct store *store, Pb__ObjectKind kind, const char *name, const void *before,
-			 const void *after, struct err *err)
+enum code history_record_encoded(struct store *store, Pb__ObjectKind kind, const char *name, struct span before,
+				 struct span after, struct err *err)
 {
-	Pb__HistoryAction action = before == NULL  ? PB__HISTORY_ACTION__CREATED
-				   : after == NULL ? PB__HISTORY_ACTION__DELETED
-						   : PB__HISTORY_ACTION__UPDATED;
-	struct span old, new;
+	Pb__HistoryAction action = before.data == NULL  ? PB__HISTORY_ACTION__CREATED
+				   : after.data == NULL ? PB__HISTORY_ACTION__DELETED
+							: PB__HISTORY_ACTION__UPDATED;
 
 	if (!history_is_recording(store))
 		return CODE_OK;
-	old = encoded(before, store->arena);
-	new = encoded(after, store->arena);
-	if (old.len == new.len && (old.len == 0 || memcmp(old.data, new.data, old.len) == 0))
+	if (before.len == after.len && (before.len == 0 || memcmp(before.data, after.data, before.len) == 0))
 		return CODE_OK;
-	return append(store, kind, action, name, old, new, err);
+	return append(store, kind, action, name, before, after, err);
+}
+
+enum code history_record(struct store *store, Pb__ObjectKind kind, const char *name, const void *before,
+			 const void *after, struct err *err)
+{
+	if (!history_is_recording(store))
+		return CODE_OK;
+	return history_record_encoded(store, kind, name, encoded(before, store->arena), encoded(after, store->arena),
+				      err);
 }
 
 enum code history_event(struct store *store, Pb__ObjectKind kind, Pb__HistoryAction action, const char *name,

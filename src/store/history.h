@@ -33,6 +33,9 @@ bool history_is_recording(const struct store *store); /* the current command */
 /* `before` and `after` are messages of the kind, or NULL if the object does not exist then. */
 enum code history_record(struct store *store, Pb__ObjectKind kind, const char *name, const void *before,
 			 const void *after, struct err *err);
+/* The same for values that are already encoded. The value of an object that does not exist has no data. */
+enum code history_record_encoded(struct store *store, Pb__ObjectKind kind, const char *name, struct span before,
+				 struct span after, struct err *err);
 /* For the kinds that have no value. */
 enum code history_event(struct store *store, Pb__ObjectKind kind, Pb__HistoryAction action, const char *name,
 			struct err *err);
