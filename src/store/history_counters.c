@@ -11,7 +11,7 @@
 
 enum {
 	RECORD_UNIT = 1024, /* bytes that count as one record */
-	TAIL_MAX = 64,
+	TAIL_MAX = 512,
 };
 
 int64_t record_size(const char *name, size_t before, size_t after)

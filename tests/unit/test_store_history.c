@@ -328,3 +328,25 @@ TEST(a_restart_does_not_change_when_the_counters_are_saved)
 	state_check_empty(&s, "history_owner");
 	state_end(&s);
 }
+
+TEST(counters_of_one_busy_author_are_saved_rarely_and_survive_restarts)
+{
+	const char *const saved = "SELECT coalesce(sum(size), 0) FROM history_owner";
+	int64_t before = 0, saves = 0;
+	struct state s;
+
+	state_begin(&s);
+	recorded_start(&s, 10000);
+	recorded_as(&s, "alice", 0);
+	for (int i = 0; i < 1100; i++) {
+		if (i % 97 == 0)
+			state_reopen(&s);
+		create(&s, arena_printf(s.arena, "e%d", i));
+		saves += recorded_number(&s, saved) != before;
+		before = recorded_number(&s, saved);
+	}
+	CHECK_NUM(saves, 2);
+	CHECK_NUM(last(&s), 1100);
+	check_counters(&s);
+	state_end(&s);
+}
