@@ -163,6 +163,38 @@ TEST(what_may_be_in_memory_only_is_written_again)
 	wal_close(wal);
 }
 
+/* The 0xff bytes stand for the old contents of a reused segment. */
+TEST(padding_ends_at_the_block_and_keeps_earlier_records)
+{
+	enum { BLOCK = 4096 };
+	static uint8_t bytes[SEGMENT];
+	char *dir = dir_of("padding"), segment[300];
+	struct model want = { .first = 1 }, got;
+	struct wal *wal = opened(dir, NULL);
+	int fd;
+
+	snprintf(segment, sizeof segment, "%s/%016x.seg", dir, 1);
+	fd = open(segment, O_RDWR);
+	memset(bytes, 0xff, sizeof bytes);
+	CHECK_NUM(pwrite(fd, bytes, SEGMENT - SEGMENT_HEAD, SEGMENT_HEAD), SEGMENT - SEGMENT_HEAD);
+	for (uint64_t index = 1; index <= 30; index++) {
+		size_t end = SEGMENT;
+
+		append(wal, index, 1, 1);
+		model_append(&want, index, 1, 1);
+		check_reads(wal, 1, &want);
+		CHECK_NUM(pread(fd, bytes, SEGMENT, 0), SEGMENT);
+		while (bytes[end - 1] == 0xff)
+			end--;
+		CHECK(end < SEGMENT && end % BLOCK == 0);
+	}
+	close(fd);
+	wal_close(wal);
+	wal = opened(dir, &got);
+	check_model(&got, &want);
+	wal_close(wal);
+}
+
 TEST(a_truncation_drops_the_end_for_good)
 {
 	char *dir = dir_of("truncated");

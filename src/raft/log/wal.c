@@ -24,10 +24,12 @@
 #include <signal.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 #include <time.h>
 #include <unistd.h>
 
 enum {
+	BLOCK = 4096,          /* divides the size of a segment */
 	FLUSH_BYTES = 4 << 20, /* staged at most */
 	KEEP_BYTES = 1 << 20,  /* of the staging buffer, between turns */
 	IDLE_MS = 200,         /* until a mark is written */
@@ -35,6 +37,16 @@ enum {
 };
 
 /* --- a turn --- */
+
+/* Pads a block that no earlier write has reached. Otherwise the kernel would first read the block from the disk. */
+static void pad_to_block(struct buf *staged, size_t offset)
+{
+	static const uint8_t zeros[BLOCK];
+	size_t end = offset + staged->len;
+
+	if (roundup(end, BLOCK) > roundup(offset, BLOCK))
+		buf_append(staged, zeros, roundup(end, BLOCK) - end);
+}
 
 static void flush(struct wal *wal)
 {
@@ -51,7 +63,8 @@ static void flush(struct wal *wal)
 		errno = EIO;
 		wal_failed(newest->path, "write");
 	}
-	if (!file_pwrite(newest->fd, wal->staged->data, len, newest->end))
+	pad_to_block(wal->staged, newest->end);
+	if (!file_pwrite(newest->fd, wal->staged->data, wal->staged->len, newest->end))
 		wal_failed(newest->path, "write");
 	newest->end += (uint32_t)len;
 	wal->staged->len = 0;

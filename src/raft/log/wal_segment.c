@@ -279,6 +279,8 @@ bool wal_roll(struct wal *wal, uint64_t first, uint64_t before_term, bool reset)
 		return false;
 	}
 	write_header(&header, fd, path);
+	/* The page cache holds a spare in large folios, and each small write and sync would process a whole folio. */
+	(void)posix_fadvise(fd, 0, 0, POSIX_FADV_DONTNEED);
 	wal_head_write(wal, reset || newest == NULL ? header.number : wal->segments[0]->number, header.number);
 	wal_segments_add(wal, wal_segment_new(fd, path, &header));
 	wal->spares--;
