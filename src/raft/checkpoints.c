@@ -12,11 +12,12 @@
 #include "raft/restore.h"
 
 enum {
-	CHECKPOINT_STEP = 128, /* frames (512 KiB); small, because a sync of the Raft log may wait for a checkpoint's */
-	WAL_LONG = 16384,      /* frames at which the apply thread is paused */
-	LAST_FRAMES = 512,     /* fewer frames are not worth another concurrent round */
-	CATCH_UP_ROUNDS = 4,   /* the most concurrent rounds, because the WAL grows meanwhile */
-	TRAILING = 50000,      /* entries that stay in the log for lagging followers (consensus.md "The log") */
+	SYNC_STEP = 128,        /* frames (512 KiB); small, because a sync of the Raft log may wait for the WAL's */
+	CHECKPOINT_STEP = 1024, /* frames; a page that changed many times within them is copied once */
+	WAL_LONG = 16384,       /* frames at which the apply thread is paused */
+	LAST_FRAMES = 512,      /* fewer frames are not worth another concurrent round */
+	CATCH_UP_ROUNDS = 4,    /* the most concurrent rounds, because the WAL grows meanwhile */
+	TRAILING = 50000,       /* entries that stay in the log for lagging followers (consensus.md "The log") */
 };
 
 struct checkpoints {
@@ -25,8 +26,8 @@ struct checkpoints {
 	struct raft_signal compact;
 
 	/* under the lock */
-	bool due, running, stopping;
-	uint32_t frames; /* of the WAL at the last request */
+	bool due, sync_due, running, stopping;
+	uint32_t frames, sync_frames; /* of the WAL at the last request of a checkpoint, and of a sync or checkpoint */
 	struct position durable;
 };
 
@@ -60,13 +61,19 @@ void checkpoints_note(struct replica *r, uint32_t frames)
 {
 	struct checkpoints *c = r->checkpoints;
 
+	if (frames < r->status.wal_frames)
+		c->frames = c->sync_frames = 0; /* the WAL was reset */
 	r->status.wal_frames = frames;
-	if (frames < c->frames)
-		c->frames = 0; /* the WAL was reset */
-	if (frames < c->frames + (uint32_t)fault_number("state.checkpoint", CHECKPOINT_STEP) || c->due)
+	if (c->due)
 		return;
-	c->frames = frames;
-	checkpoints_request(r);
+	if (frames >= c->frames + (uint32_t)fault_number("state.checkpoint", CHECKPOINT_STEP)) {
+		c->frames = c->sync_frames = frames;
+		checkpoints_request(r);
+	} else if (frames >= c->sync_frames + SYNC_STEP) {
+		c->sync_frames = frames;
+		c->sync_due = true;
+		pthread_cond_broadcast(&r->changed);
+	}
 }
 
 /* On the Raft loop. */
@@ -132,6 +139,25 @@ static void catch_up_with_writer(struct replica *r)
 	}
 }
 
+static void sync_wal(struct replica *r)
+{
+	struct err err = { 0 };
+
+	pthread_mutex_unlock(&r->lock);
+	if (checkpointer_sync_wal(r->checkpoints->connection, &err) != CODE_OK)
+		replica_fail("Cannot write the state database; exiting", &err);
+	pthread_mutex_lock(&r->lock);
+}
+
+static void run_checkpoint(struct replica *r)
+{
+	checkpoint(r, false);
+	catch_up_with_writer(r);
+	if (r->status.wal_frames >= WAL_LONG)
+		checkpoint(r, true);
+	r->checkpoints->due = false;
+}
+
 static void *checkpoint_main(void *replica)
 {
 	struct replica *r = replica;
@@ -140,16 +166,17 @@ static void *checkpoint_main(void *replica)
 	pthread_setname_np(pthread_self(), "checkpoint");
 	pthread_mutex_lock(&r->lock);
 	while (!c->stopping) {
-		if (!c->due || pipeline_install_is_pending(r)) {
+		if (!(c->due || c->sync_due) || pipeline_install_is_pending(r)) {
 			pthread_cond_wait(&r->changed, &r->lock);
 			continue;
 		}
 		c->running = true;
-		checkpoint(r, false);
-		catch_up_with_writer(r);
-		if (r->status.wal_frames >= WAL_LONG)
-			checkpoint(r, true);
-		c->due = c->running = false;
+		c->sync_due = false;
+		if (c->due)
+			run_checkpoint(r);
+		else
+			sync_wal(r);
+		c->running = false;
 		pipeline_wake(r);
 	}
 	pthread_mutex_unlock(&r->lock);

@@ -37,16 +37,27 @@ enum code checkpointer_run(struct checkpointer *checkpointer, bool exclusive, ui
 	return CODE_OK;
 }
 
-enum code checkpointer_sync(struct checkpointer *checkpointer, struct err *err)
+/* `pointer` is the file control that returns the file. */
+static enum code sync_file(struct checkpointer *checkpointer, int pointer, struct err *err)
 {
 	sqlite3_file *file = NULL; /* SQLite's own: closing another descriptor of the file would drop its locks */
-	int rc = sqlite3_file_control(checkpointer->db->handle, NULL, SQLITE_FCNTL_FILE_POINTER, (void *)&file);
+	int rc = sqlite3_file_control(checkpointer->db->handle, NULL, pointer, (void *)&file);
 
-	if (rc == SQLITE_OK)
+	if (rc == SQLITE_OK && file->pMethods != NULL) /* a database in another journal mode has no open WAL */
 		rc = file->pMethods->xSync(file, SQLITE_SYNC_NORMAL);
 	if (rc != SQLITE_OK)
 		return err_set(err, CODE_INTERNAL, "cannot checkpoint '%s': %s (%d)", checkpointer->db->path, sqlite3_errstr(rc), rc);
 	return CODE_OK;
+}
+
+enum code checkpointer_sync(struct checkpointer *checkpointer, struct err *err)
+{
+	return sync_file(checkpointer, SQLITE_FCNTL_FILE_POINTER, err);
+}
+
+enum code checkpointer_sync_wal(struct checkpointer *checkpointer, struct err *err)
+{
+	return sync_file(checkpointer, SQLITE_FCNTL_JOURNAL_POINTER, err);
 }
 
 void checkpointer_close(struct checkpointer *checkpointer)

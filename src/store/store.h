@@ -126,6 +126,7 @@ enum code checkpointer_open(const char *path, struct checkpointer **out, struct 
 enum code checkpointer_run(struct checkpointer *checkpointer, bool exclusive, uint32_t *left, struct err *err);
 /* What has been moved goes to the disk. SQLite leaves that to the checkpoint that no write has overtaken: under load, the exclusive one. */
 enum code checkpointer_sync(struct checkpointer *checkpointer, struct err *err);
+enum code checkpointer_sync_wal(struct checkpointer *checkpointer, struct err *err); /* copies no frames */
 void checkpointer_close(struct checkpointer *checkpointer);
 
 /* SHA-256 of a join token: what the state keeps of it. */

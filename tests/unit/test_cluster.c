@@ -275,7 +275,7 @@ TEST(V11_a_member_that_lags_takes_a_copy_under_those_who_read)
 		CHECK(clock_mono_ms() < end_ms);
 	end_trio(&trio);
 	fault_number_set("log.trailing", 50000);
-	fault_number_set("state.checkpoint", 128);
+	fault_number_set("state.checkpoint", 1024);
 }
 
 /* V17: one of the known members serves the trust domain, one does not answer, one is this node itself. */

@@ -569,9 +569,14 @@ static uint64_t index_of_file(struct fixture *f, struct arena *arena)
 }
 
 static atomic_bool slow_disk;
+static atomic_int checkpoint_syncs;
 
 int fdatasync(int fd)
 {
+	char thread[16] = "";
+
+	pthread_getname_np(pthread_self(), thread, sizeof thread);
+	checkpoint_syncs += strcmp(thread, "checkpoint") == 0;
 	if (atomic_load(&slow_disk))
 		usleep(1000);
 	return (int)syscall(SYS_fdatasync, fd);
@@ -580,7 +585,7 @@ int fdatasync(int fd)
 /* Writes go on while a checkpoint is made. */
 TEST(v11_the_log_is_cut_no_further_than_the_state_is_on_the_disk)
 {
-	enum { ROUNDS = 40, USUAL = 128 };
+	enum { ROUNDS = 40 };
 	struct fixture f;
 	int made = 0;
 
@@ -599,7 +604,22 @@ TEST(v11_the_log_is_cut_no_further_than_the_state_is_on_the_disk)
 	CHECK(durable_index(f.replica) > 0);
 	replica_stop(f.replica);
 	atomic_store(&slow_disk, false);
-	fault_number_set("state.checkpoint", USUAL);
+	fault_number_set("state.checkpoint", CHECKPOINT_STEP);
+}
+
+TEST(v11_the_wal_is_synced_between_checkpoints)
+{
+	struct fixture f;
+
+	fault_number_set("state.checkpoint", WAL_LONG);
+	begin(&f);
+	for (int made = 0, before = checkpoint_syncs; checkpoint_syncs < before + 2; made++) {
+		CHECK(made < 1000);
+		propose_one(&f, made);
+	}
+	CHECK_NUM(durable_index(f.replica), 0);
+	replica_stop(f.replica);
+	fault_number_set("state.checkpoint", CHECKPOINT_STEP);
 }
 
 /* --- gathering --- */
