@@ -11,6 +11,7 @@
 #include "raft/batches.h"
 
 #include "base/cond.h"
+#include "base/fault.h"
 #include "base/rand.h"
 #include "base/reason.h"
 #include "proto/pb.h"
@@ -22,10 +23,14 @@
 
 #include <assert.h>
 #include <stdlib.h>
+#include <sys/param.h>
 
 enum {
 	BATCHES_IN_FLIGHT = 2,
 	GATHER_MS = 5,
+	BUSY_CALLERS = 16, /* fewer concurrent callers never wait for each other */
+	BUSY_GATHER_MS = 10,
+	BUSY_PAUSE_MS = 3,
 	RETRY_MS = 20,
 	/* Further writes wait until a majority has stored one of these entries, and then share an entry. The leader's
 	 * own disk need not be part of that majority. */
@@ -75,6 +80,10 @@ struct batches {
 	size_t proposals_bytes;
 	struct link own; /* struct batch, by sequence */
 	uint64_t last_sequence;
+	struct {
+		size_t answered, arrived;  /* proposals; `arrived` counts from the first answer */
+		int64_t first_ms, last_ms; /* the first answer, and the latest answer or arrival */
+	} round;                           /* since the last batch was packed */
 
 	/* Raft loop */
 	struct link forwarded, submissions;
@@ -122,6 +131,7 @@ static void proposal_delivered(struct message *message)
 static void finish_command(struct replica *r, struct proposal *proposal)
 {
 	proposal->done = ++proposal->ended == proposal->n;
+	r->batches->round.answered += proposal->done;
 	if (proposal->done && proposal->home != NULL) {
 		proposal->message.deliver = proposal_delivered;
 		loop_post(proposal->home, &proposal->message);
@@ -178,6 +188,9 @@ void batches_applied(struct replica *r, const struct store_parcel *applied)
 		return;
 	}
 	assert(applied->n == batch->n);
+	r->batches->round.last_ms = clock_mono_ms();
+	if (r->batches->round.answered == 0)
+		r->batches->round.first_ms = r->batches->round.last_ms;
 	for (size_t i = 0; i < batch->n; i++) {
 		struct piece *piece = batch->commands[i].piece;
 		struct buf *out = &batch->commands[i].owner->outcomes;
@@ -238,18 +251,25 @@ static void pack_batch(struct replica *r)
 		b->proposals_bytes -= proposal->commands.len;
 		proposal_unref(proposal); /* the queue's reference */
 	}
+	b->round.answered = b->round.arrived = 0;
 	batch->sequence = ++b->last_sequence;
 	encode(r, batch);
 	batch->created_ms = clock_mono_ms();
 	list_push(&b->own, &batch->link);
 }
 
-/* Each batch costs every member a sync and a transaction. While enough batches are in flight, proposals therefore wait
- * until one of them finishes, or until the returned time. */
+/* Each batch costs every member a sync and a transaction. Proposals therefore wait, at most until the returned time:
+ *
+ * - After many callers were answered, until as many have proposed again or the arrivals pause. Otherwise the first of
+ *   them would get a batch of its own, and busy callers would split into ever smaller groups.
+ * - While enough batches are in flight, until one of them finishes. */
 static int64_t gather_until_ms(const struct batches *b)
 {
 	unsigned n = 0;
 
+	if (b->round.answered >= BUSY_CALLERS && b->round.arrived < b->round.answered)
+		return MIN(b->round.first_ms + fault_number("batch.gather", BUSY_GATHER_MS),
+			   b->round.last_ms + fault_number("batch.pause", BUSY_PAUSE_MS));
 	LIST_FOR (item, &b->own)
 		if (++n == BATCHES_IN_FLIGHT)
 			return LIST_ITEM(b->own.prev, struct batch, link)->created_ms + GATHER_MS;
@@ -297,7 +317,7 @@ enum code batches_enqueue(struct replica *r, struct proposal *proposal, struct e
 {
 	struct batches *b = r->batches;
 	enum code rc = CODE_OK;
-	bool first = false;
+	bool wake = false;
 
 	pthread_mutex_lock(&r->lock);
 	if (r->closing) {
@@ -306,12 +326,16 @@ enum code batches_enqueue(struct replica *r, struct proposal *proposal, struct e
 		rc = err_set(err, CODE_UNAVAILABLE, "too many changes are queued (%zu bytes): nothing was changed",
 			     b->proposals_bytes);
 	} else {
-		first = list_empty(&b->proposals); /* otherwise the Raft loop already knows of the queue */
+		wake = list_empty(&b->proposals); /* otherwise the Raft loop already knows of the queue */
+		if (b->round.answered > 0) {
+			wake |= ++b->round.arrived == b->round.answered;
+			b->round.last_ms = clock_mono_ms();
+		}
 		list_push(&b->proposals, &proposal_ref(proposal)->link);
 		b->proposals_bytes += proposal->commands.len;
 	}
 	pthread_mutex_unlock(&r->lock);
-	if (first)
+	if (wake)
 		raft_loop_signal(r, &b->wake, raft_loop_tick);
 	return rc;
 }

@@ -19,11 +19,14 @@
 #include <assert.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 
 enum {
 	GROUP_ENTRIES = 64,
-	GROUP_BYTES = 32 << 10, /* limits how long the first entry of a transaction waits for the last */
+	GROUP_BYTES = 32 << 10,            /* limits how long the first entry of a transaction waits for the last */
+	GROUP_BYTES_UNAWAITED = 256 << 10, /* if no caller on this node waits for any of them */
 	REST_MS = 5,
+	REST_MAX_MS = 40,
 };
 
 /* A task that waits until an index is applied. */
@@ -44,6 +47,7 @@ struct pipeline {
 	struct link waiters;
 	struct message *install_done; /* not NULL: the snapshot at install_index is pending */
 	uint64_t install_index, stalled_at;
+	uint64_t commands_at_rest; /* status.commands when the last rest began */
 	unsigned holds;
 	bool applying; /* the apply thread is using the store */
 	bool resting, stopping;
@@ -350,14 +354,15 @@ struct group {
 };
 
 /* Under the lock. */
-static void group_take(const struct pipeline *p, struct group *g)
+static void group_take(const struct replica *r, struct group *g)
 {
-	size_t bytes = 0;
+	const struct pipeline *p = r->pipeline;
+	size_t bytes = 0, limit = is_awaited(r) ? GROUP_BYTES : GROUP_BYTES_UNAWAITED;
 
 	for (g->n = 0; g->n < p->queue_n && g->n < GROUP_ENTRIES; g->n++) {
 		g->entries[g->n] = *queue_slot(p, g->n);
 		bytes += g->entries[g->n]->len;
-		if (g->n > 0 && bytes > GROUP_BYTES)
+		if (g->n > 0 && bytes > limit)
 			return;
 	}
 }
@@ -413,7 +418,7 @@ static void apply_next(struct replica *r)
 	struct arena *arena;
 	struct group g = { 0 };
 
-	group_take(p, &g);
+	group_take(r, &g);
 	pthread_mutex_unlock(&r->lock);
 	arena = arena_new();
 	if (!group_apply(r, &g, arena))
@@ -427,11 +432,14 @@ static void apply_next(struct replica *r)
 }
 
 /* A transaction writes a page of each table that it touches, whether for one row or for fifty. So after a transaction,
- * entries may accumulate briefly, unless a caller on this node waits for them. */
+ * entries may accumulate briefly, unless a caller on this node waits for them. A rest lasts a millisecond for each
+ * command since the previous rest, so it stays long only above 1,000 commands per second. */
 static void rest(struct replica *r)
 {
-	int64_t until_ms = cond_in(fault_number("state.rest", REST_MS));
+	uint64_t commands = r->status.commands - r->pipeline->commands_at_rest;
+	int64_t until_ms = cond_in(fault_number("state.rest", (long)MIN(MAX(commands, REST_MS), REST_MAX_MS)));
 
+	r->pipeline->commands_at_rest = r->status.commands;
 	r->pipeline->resting = true;
 	while (!(is_awaited(r) && !is_idle(r)) && cond_wait_until(&r->pipeline->work, &r->lock, until_ms) == 0)
 		;

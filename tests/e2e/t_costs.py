@@ -109,8 +109,12 @@ def _(w):
         create(at.link())
         leader.status()  # long enough for the entry to be in the queue before its reader comes
         same("what an admin reads there", len(entries(slow)), n)
-    _, agent = w.attest(leader, "agent")
+    who, agent = w.attest(leader, "agent")
+    entries(slow)  # the follower applies the attestation
+    link = slow.link(who)
+    answer(link.call("Entry.GetAuthorizedEntries", [{}]), "GetAuthorizedEntries")
     leader.cli("agent", "ban", "-spiffeID", agent)
+    same("the banned agent's call there (PERMISSION_DENIED)", link.call("Entry.GetAuthorizedEntries", [{}])[1], 7)
     create(leader.link())
     slow.stop()
     same("its exit", slow.child.returncode, 0)

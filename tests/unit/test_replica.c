@@ -696,6 +696,48 @@ TEST(v11_entries_that_queue_share_a_transaction_and_keep_their_digests)
 	replica_stop(f.replica);
 }
 
+/* One transaction answers `answered` callers. Then `returning` callers propose. Returns the number of their entries. */
+static uint64_t entries_after_a_round(int answered, int returning, long gather_ms, long pause_ms)
+{
+	struct proposer proposers[32];
+	struct replica_status before, after;
+	struct fixture f;
+
+	fault_number_set("batch.gather", gather_ms);
+	fault_number_set("batch.pause", pause_ms);
+	begin(&f);
+	propose_one(&f, 100);
+	while (has_queued(f.replica, 1))
+		usleep(200);
+	hold_applying(f.replica, true);
+	for (int i = 0; i < answered + returning; i++)
+		proposers[i] = (struct proposer){ .f = &f, .n = i };
+	for (int i = 0; i < answered; i++)
+		for (proposers[i].thread = xthread(propose_beside, &proposers[i]); !has_queued(f.replica, i + 1u);)
+			usleep(200);
+	hold_applying(f.replica, false);
+	for (int i = 0; i < answered; i++)
+		pthread_join(proposers[i].thread, NULL);
+	replica_status(f.replica, &before);
+	for (int i = answered; i < answered + returning; i++, usleep(2000))
+		proposers[i].thread = xthread(propose_beside, &proposers[i]);
+	for (int i = answered; i < answered + returning; i++)
+		pthread_join(proposers[i].thread, NULL);
+	replica_status(f.replica, &after);
+	replica_stop(f.replica);
+	return after.applied - before.applied;
+}
+
+TEST(v11_busy_callers_share_a_batch_and_a_lone_caller_is_not_held)
+{
+	enum { HOUR_MS = 3600000 };
+
+	CHECK_NUM(entries_after_a_round(16, 16, HOUR_MS, HOUR_MS), 1);
+	CHECK_NUM(entries_after_a_round(15, 1, HOUR_MS, HOUR_MS), 1); /* too few to wait for */
+	CHECK_NUM(entries_after_a_round(16, 1, HOUR_MS, 50), 1);      /* either limit is enough */
+	CHECK_NUM(entries_after_a_round(16, 1, 50, HOUR_MS), 1);
+}
+
 struct late {
 	uv_prepare_t prepare;
 	struct message begin, last;
