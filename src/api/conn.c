@@ -105,7 +105,7 @@ enum code api_conn_verify_client(void *peer, X509 *leaf, STACK_OF(X509) * chain,
 	struct admin_ids admins = admin_ids_get(api->server);
 	OWN_STRUCT(arena) arena = arena_new();
 
-	TRY(auth_verify_client(api, &admins.server, leaf, chain, arena, &conn->auth, err));
+	TRY(auth_verify_client(api, &admins.server, leaf, chain, &conn->shared.agent_cache, arena, &conn->auth, err));
 	caller->id = conn->auth.id = xstrdup(conn->auth.id);
 	caller->serial = conn->auth.serial;
 	caller->not_before_s = conn->auth.not_before_s;
@@ -379,6 +379,7 @@ static void on_release(struct grpc_conn *grpc)
 	news_unwatch(conn->watch);
 	sync_answer_unref(conn->synced);
 	agent_cache_free(conn->agent_cache);
+	auth_peer_done(&((struct api_conn *)grpc)->auth);
 	quota_close(grpc->account);
 	free((char *)conn->caller.id);
 	free((char *)conn->caller.program);

@@ -4,6 +4,8 @@
 
 #include "api/auth/signers.h"
 #include "base/clock.h"
+#include "ca/chain.h"
+#include "ca/crypto.h"
 #include "ca/x509.h"
 #include "entry.pb-c.h"
 #include "lib/harness.h"
@@ -29,7 +31,7 @@ static int64_t begun_s(void)
 	return s;
 }
 
-static Pb__Outcome *attest(struct harness *h, const char *serial)
+static Pb__Outcome *attest_until(struct harness *h, const char *serial, int64_t not_after_s)
 {
 	Pb__Command command = PB__COMMAND__INIT;
 	Pb__AgentAttest what = PB__AGENT_ATTEST__INIT;
@@ -37,7 +39,7 @@ static Pb__Outcome *attest(struct harness *h, const char *serial)
 
 	svid.serial = serial;
 	svid.not_before = begun_s() - 10;
-	svid.not_after = clock_wall_s() + 3600;
+	svid.not_after = not_after_s;
 	what.id = AGENT;
 	what.attestation_type = "test";
 	what.svid = &svid;
@@ -46,7 +48,12 @@ static Pb__Outcome *attest(struct harness *h, const char *serial)
 	return harness_propose(h, &command);
 }
 
-static void renew(struct harness *h, const char *presented, const char *serial)
+static Pb__Outcome *attest(struct harness *h, const char *serial)
+{
+	return attest_until(h, serial, clock_wall_s() + 3600);
+}
+
+static void renew_until(struct harness *h, const char *presented, const char *serial, int64_t not_after_s)
 {
 	Pb__Command command = PB__COMMAND__INIT;
 	Pb__AgentRenew what = PB__AGENT_RENEW__INIT;
@@ -54,13 +61,18 @@ static void renew(struct harness *h, const char *presented, const char *serial)
 
 	svid.serial = serial;
 	svid.not_before = begun_s();
-	svid.not_after = clock_wall_s() + 7200;
+	svid.not_after = not_after_s;
 	what.id = AGENT;
 	what.presented = presented;
 	what.svid = &svid;
 	command.kind_case = PB__COMMAND__KIND_AGENT_RENEW;
 	command.agent_renew = &what;
 	CHECK_NUM(harness_propose(h, &command)->code, CODE_OK);
+}
+
+static void renew(struct harness *h, const char *presented, const char *serial)
+{
+	renew_until(h, presented, serial, clock_wall_s() + 7200);
 }
 
 static void ban(struct harness *h)
@@ -507,7 +519,8 @@ static enum code verify_on_loop(struct call *call, void *ctx)
 {
 	struct handshake *shake = ctx;
 
-	return auth_verify_client(call->api, &call->server->config->admin_ids, shake->leaf, shake->chain, call->arena, &shake->peer, call->err);
+	return auth_verify_client(call->api, &call->server->config->admin_ids, shake->leaf, shake->chain, NULL,
+				  call->arena, &shake->peer, call->err);
 }
 
 static enum code verify(struct harness *h, X509 *leaf, X509 *between, struct auth_peer *peer, struct err *err)
@@ -741,5 +754,221 @@ TEST(a_bundle_with_rubbish_still_counts)
 	OPENSSL_free(der);
 	done(&leaf);
 	done(&root);
+	harness_close(h);
+}
+
+/* --- agents whose record authenticates their key --- */
+
+#define AGENT_CALL "Entry.GetAuthorizedEntries"
+
+struct agent_svid {
+	X509 *cert;
+	char serial[SERIAL_TEXT_MAX];
+	int64_t not_after_s;
+};
+
+/* A server with a CA of its own, whose ID is in *authority. */
+static struct harness *open_with_ca(const char **authority)
+{
+	struct harness *h = harness_open();
+	uint8_t key[AUTH_KEY_LEN];
+
+	*authority = has_signed(h, key);
+	return h;
+}
+
+/* An SVID from the server's CA, for a new key. */
+static struct agent_svid issue(struct harness *h, int64_t now_s)
+{
+	OWN_STRUCT(keyring) keyring = keyring_current(h->server->keyring);
+	OWN(EVP_PKEY) key = EVP_EC_gen("P-256");
+	struct x509_request request = { .spiffe_id = AGENT, .ttl_s = 3600, .now_s = now_s };
+	struct err err = { 0 };
+	struct agent_svid out;
+	struct x509_svid svid;
+	uint8_t *spki = NULL;
+
+	request.spki.len = (size_t)i2d_PUBKEY(key, &spki);
+	request.spki.data = spki;
+	CHECK_CODE(x509_issue(keyring->x509, &request, h->arena, &svid, &err), CODE_OK);
+	CHECK_CODE(cert_parse(svid.cert, &out.cert, &err), CODE_OK);
+	memcpy(out.serial, svid.serial, sizeof out.serial);
+	out.not_after_s = svid.not_after_s;
+	OPENSSL_free(spki);
+	return out;
+}
+
+/* What the holder of the SVID's key can make without the CA: the same certificate with another signature. */
+static X509 *forge(X509 *cert, long seconds_from_now)
+{
+	OWN(EVP_PKEY) key = EVP_EC_gen("P-256");
+	X509 *forged = X509_dup(cert);
+
+	if (seconds_from_now != 0)
+		X509_gmtime_adj(X509_getm_notAfter(forged), seconds_from_now);
+	CHECK(X509_sign(forged, key, EVP_sha256()) > 0);
+	return forged;
+}
+
+/* The caller of a new connection. The peer must outlive it. */
+static struct caller connect_with(struct harness *h, X509 *cert, struct auth_peer *peer)
+{
+	struct err err = { 0 };
+	struct caller caller;
+
+	CHECK_CODE(verify(h, cert, NULL, peer, &err), CODE_OK);
+	caller = harness_client(AGENT, peer->serial);
+	caller.not_before_s = peer->not_before_s;
+	caller.not_after_s = peer->not_after_s;
+	caller.peer = peer;
+	return caller;
+}
+
+static void revoke_ca(struct harness *h, const char *authority_id)
+{
+	Pb__Command command = PB__COMMAND__INIT;
+	Pb__AuthorityRevoke what = PB__AUTHORITY_REVOKE__INIT;
+	struct issuer next = make(&root_recipe, NULL);
+
+	set_bundle(h, "example.org", &next.cert, 1, false);
+	done(&next);
+	taint(h, authority_id);
+	what.trust_domain = "example.org";
+	what.x509_subject_key_id = authority_id;
+	command.kind_case = PB__COMMAND__KIND_AUTHORITY_REVOKE;
+	command.authority_revoke = &what;
+	CHECK_NUM(harness_propose(h, &command)->code, CODE_OK);
+}
+
+TEST(the_calls_of_an_agent_on_record_need_no_chain_and_a_ban_acts_at_once)
+{
+	const char *authority;
+	struct harness *h = open_with_ca(&authority);
+	struct agent_svid svid = issue(h, clock_wall_s());
+	struct err err = { 0 };
+	struct auth_peer peer;
+	struct caller agent;
+
+	connect_with(h, svid.cert, &peer);
+	CHECK(peer.deferred == NULL && peer.n_signers == 1); /* it has no record yet */
+	CHECK_NUM(attest_until(h, svid.serial, svid.not_after_s)->code, CODE_OK);
+	agent = connect_with(h, svid.cert, &peer);
+	CHECK_CODE(call(h, agent, AGENT_CALL, &err), CODE_OK);
+	CHECK_CODE(call(h, agent, "Bundle.GetBundle", &err), CODE_OK);
+	CHECK(peer.deferred != NULL && peer.n_signers == 0);
+	ban(h);
+	denied(h, agent, AGENT_CALL, ENTRY "GetAuthorizedEntries", PB__PERMISSION_DENIED_DETAILS__REASON__AGENT_BANNED);
+	CHECK(peer.deferred == NULL && peer.n_signers == 1);
+	X509_free(svid.cert);
+	harness_close(h);
+}
+
+TEST(a_record_authenticates_only_its_own_key_and_only_until_a_ban)
+{
+	const char *authority;
+	struct harness *h = open_with_ca(&authority);
+	struct agent_svid svid = issue(h, clock_wall_s());
+	OWN(EVP_PKEY) other = EVP_EC_gen("P-256");
+	X509 *own_key = forge(svid.cert, 0), *other_key = X509_dup(svid.cert);
+	struct err err = { 0 };
+	struct auth_peer peer;
+
+	CHECK(X509_set_pubkey(other_key, other) == 1 && X509_sign(other_key, other, EVP_sha256()) > 0);
+	CHECK_NUM(attest_until(h, svid.serial, svid.not_after_s)->code, CODE_OK);
+	CHECK_CODE(verify(h, other_key, NULL, NULL, &err), CODE_UNAUTHENTICATED);
+	CHECK_CODE(call(h, connect_with(h, own_key, &peer), AGENT_CALL, &err), CODE_OK);
+	auth_peer_done(&peer);
+	ban(h);
+	CHECK_CODE(verify(h, own_key, NULL, NULL, &err), CODE_UNAUTHENTICATED);
+	X509_free(own_key), X509_free(other_key), X509_free(svid.cert);
+	harness_close(h);
+}
+
+TEST(an_agent_on_record_needs_its_chain_for_admin_rights)
+{
+	const char *authority;
+	struct harness *h = open_with_ca(&authority);
+	struct agent_svid svid = issue(h, clock_wall_s());
+	X509 *forged = forge(svid.cert, 0);
+	struct auth_peer peer, waiting;
+	struct err err = { 0 };
+	struct caller later;
+
+	h->config->admin_ids = (struct strings){ (const char *[]){ AGENT }, 1 };
+	CHECK_NUM(attest_until(h, svid.serial, svid.not_after_s)->code, CODE_OK);
+	CHECK_CODE(call(h, connect_with(h, svid.cert, &peer), "Entry.CountEntries", &err), CODE_OK);
+	CHECK_CODE(call(h, connect_with(h, forged, &peer), "Entry.CountEntries", &err), CODE_UNAUTHENTICATED);
+	later = connect_with(h, svid.cert, &waiting);
+	taint(h, authority);
+	CHECK_CODE(call(h, later, "Entry.CountEntries", &err), CODE_PERMISSION_DENIED);
+	CHECK(strstr(err.text, "is tainted") != NULL);
+	X509_free(forged), X509_free(svid.cert);
+	harness_close(h);
+}
+
+TEST(a_revoked_ca_ends_a_connection_once_the_record_has_another_svid)
+{
+	const char *authority;
+	struct harness *h = open_with_ca(&authority);
+	struct agent_svid svid = issue(h, clock_wall_s());
+	struct err err = { 0 };
+	struct auth_peer peer;
+	struct caller agent;
+
+	CHECK_NUM(attest_until(h, svid.serial, svid.not_after_s)->code, CODE_OK);
+	agent = connect_with(h, svid.cert, &peer);
+	revoke_ca(h, authority);
+	CHECK_CODE(call(h, agent, AGENT_CALL, &err), CODE_OK); /* it must be able to renew */
+	renew(h, svid.serial, "2");
+	CHECK_CODE(call(h, harness_client(AGENT, "2"), AGENT_CALL, &err), CODE_OK);
+	CHECK_CODE(call(h, agent, AGENT_CALL, &err), CODE_UNAUTHENTICATED);
+	CHECK_CODE(verify(h, svid.cert, NULL, NULL, &err), CODE_UNAUTHENTICATED);
+	X509_free(svid.cert);
+	harness_close(h);
+}
+
+TEST(an_agent_on_record_expires_when_its_record_says)
+{
+	const char *authority;
+	struct harness *h = open_with_ca(&authority);
+	struct agent_svid svid = issue(h, clock_wall_s());
+	X509 *longer = forge(svid.cert, 1000000);
+	struct err err = { 0 };
+	struct auth_peer peer;
+	struct caller agent;
+
+	CHECK_NUM(attest_until(h, svid.serial, svid.not_after_s)->code, CODE_OK);
+	CHECK_NUM(connect_with(h, longer, &peer).not_after_s, svid.not_after_s);
+	agent = connect_with(h, svid.cert, &peer);
+	agent.not_after_s = clock_wall_s() - 1;
+	denied(h, agent, AGENT_CALL, ENTRY "GetAuthorizedEntries",
+	       PB__PERMISSION_DENIED_DETAILS__REASON__AGENT_EXPIRED);
+	auth_peer_done(&peer);
+	X509_free(longer);
+	longer = forge(svid.cert, -5);
+	CHECK_NUM(attest_until(h, svid.serial, cert_time(X509_get0_notAfter(longer)))->code, CODE_OK);
+	CHECK_CODE(verify(h, longer, NULL, NULL, &err), CODE_UNAUTHENTICATED);
+	X509_free(longer), X509_free(svid.cert);
+	harness_close(h);
+}
+
+/* The adoption of an SVID needs to know which CA signed it. */
+TEST(v4_an_overtaken_svid_is_adopted_on_a_connection_that_its_record_authenticated)
+{
+	const char *authority;
+	struct harness *h = open_with_ca(&authority);
+	struct agent_svid svid = issue(h, begun_s() + 10);
+	struct err err = { 0 };
+	struct auth_peer peer;
+	struct caller agent;
+
+	join(h);
+	CHECK_NUM(attest(h, "1")->code, CODE_OK);
+	renew_until(h, "1", svid.serial, svid.not_after_s);
+	agent = connect_with(h, svid.cert, &peer);
+	CHECK(peer.deferred != NULL);
+	renew(h, "1", "late");
+	CHECK_CODE(call(h, agent, AGENT_CALL, &err), CODE_OK);
+	X509_free(svid.cert);
 	harness_close(h);
 }

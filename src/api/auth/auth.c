@@ -317,6 +317,23 @@ static enum code activate_if_led(struct call *call, const struct verdict *verdic
 	return CODE_OK;
 }
 
+static bool has_deferred_chain(const struct caller *caller)
+{
+	return caller->peer != NULL && caller->peer->deferred != NULL;
+}
+
+static enum code check_authority(struct call *call);
+
+/* The record may have changed since check_standing relied on it. A denial then depends on the caller's chain. */
+static enum code look_or_verify(struct call *call, struct verdict *verdict)
+{
+	TRY(look(call, verdict));
+	if (verdict->answer != NO_BY_STATE || !has_deferred_chain(call->caller))
+		return CODE_OK;
+	TRY(check_authority(call));
+	return look(call, verdict);
+}
+
 static enum code by_state(struct call *call)
 {
 	const char *elsewhere = NULL; /* as of before the no was confirmed: what was replayed before is seen by then */
@@ -325,7 +342,7 @@ static enum code by_state(struct call *call)
 	for (unsigned n = 0; n < LOOKS; n++) {
 		bool again = false;
 
-		TRY(look(call, &verdict));
+		TRY(look_or_verify(call, &verdict));
 		if (verdict.answer == YES_IF_LED && availability_is_leaderless(call->server->availability))
 			return availability_no_leader(call->server, call->err);
 		if (verdict.answer == YES_ACTIVATE)
@@ -419,12 +436,12 @@ static bool is_on_record(struct call *call)
 /* The authority of the caller's certificate may have been tainted or revoked since the handshake. A tainted one is kept
  * for those that come to get another certificate: agents, servers below us. Their connection is kept, too: an agent that
  * does not know our new authority yet would end at the next handshake. */
-static enum code check_standing(struct call *call)
+static enum code check_authority(struct call *call)
 {
 	struct caller *caller = call->caller;
 
-	if (caller->local || caller->id == NULL || caller->peer == NULL || auth_is_login(caller))
-		return CODE_OK;
+	if (has_deferred_chain(caller))
+		TRY(auth_verify_deferred(call->api, caller->peer, call->err));
 	switch (auth_standing(call->api, caller->id, caller->peer->anchor)) {
 	case AUTH_GOOD:
 		caller->tainted = false;
@@ -443,6 +460,18 @@ static enum code check_standing(struct call *call)
 		return CODE_OK;
 	return err_set(call->err, CODE_UNAUTHENTICATED,
 		       "the CA that issued the caller's certificate is no longer trusted");
+}
+
+static enum code check_standing(struct call *call)
+{
+	const struct caller *caller = call->caller;
+	bool needs_only_record = call->route->who == WHO_AGENT || (call->route->who & WHO_ANY);
+
+	if (caller->local || caller->id == NULL || caller->peer == NULL || auth_is_login(caller))
+		return CODE_OK;
+	if (has_deferred_chain(caller) && needs_only_record && is_on_record(call))
+		return CODE_OK; /* check_authority would allow this call, whatever the chain is */
+	return check_authority(call);
 }
 
 /* The GOAWAY makes the client connect again, with the certificate that it has by then. */

@@ -21,7 +21,7 @@ bool auth_is_over(const struct server *server, int64_t end_s);
 
 enum { AUTH_ANCHOR_LEN = 32, AUTH_KEY_LEN = 32 };
 
-struct auth_peer {                    /* of a verified client certificate */
+struct auth_peer {                    /* of an accepted client certificate */
 	const char *id;               /* its SPIFFE ID or "login:NAME/ID", in the arena given */
 	char serial[SERIAL_TEXT_MAX]; /* decimal */
 	int64_t not_before_s, not_after_s;
@@ -34,7 +34,12 @@ struct auth_peer {                    /* of a verified client certificate */
 	uint8_t anchor[AUTH_ANCHOR_LEN]; /* SHA-256 of the authority that its chain leads to; zeros: none that is trusted */
 	bool tainted;                    /* that one is tainted */
 	bool bound; /* its serial number is good for its own key alone (ca/serial.h): nobody else can have one of that number */
+	/* Not NULL: the agent's record authenticated the key, and this chain is not verified yet. Until
+	 * auth_verify_deferred has run, the peer has no signers and no anchor. */
+	STACK_OF(X509) * deferred;
+	int64_t handshake_s;
 };
+void auth_peer_done(struct auth_peer *peer); /* frees the deferred chain */
 
 /* Parsed authorities of the trust domains whose members have shown themselves on this loop. */
 struct trust_cache;
@@ -47,9 +52,14 @@ struct signers *trust_signers(struct trust_cache *cache); /* api/auth/signers.h 
  * Anything but OK: alert bad_certificate, close; the text is for a log line at DEBUG. Whether the client holds the key
  * is the TLS library's to check. Meant for SSL_CTX_set_cert_verify_callback: X509_STORE_CTX_get0_cert,
  * X509_STORE_CTX_get0_untrusted (which holds the leaf too: `chain` may be that stack as it is; every occurrence of the
- * leaf is passed over). */
+ * leaf is passed over). `cache` is the connection's (store/read_cache.h), or NULL. End *out with auth_peer_done. */
 enum code auth_verify_client(struct api_loop *api, const struct strings *others, X509 *leaf, STACK_OF(X509) * chain,
-			     struct arena *arena, struct auth_peer *out, struct err *err);
+			     struct agent_cache **cache, struct arena *arena, struct auth_peer *out, struct err *err);
+
+/* Verifies peer->deferred against the current bundle, as of the time of the handshake. If the chain is invalid, the
+ * peer keeps an anchor of zeros, like an agent whose CA is revoked. Fails only if the bundle cannot be read. No view
+ * may be open. */
+enum code auth_verify_deferred(struct api_loop *api, struct auth_peer *peer, struct err *err);
 
 /* What the authority of a client that has shown itself is now; a change is seen within half a second. On the loop's
  * thread, without waiting, no view open. */

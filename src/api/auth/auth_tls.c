@@ -2,7 +2,11 @@
 /* A client's certificate at the handshake (spire-api.md section 3). The authorities that it must lead to are
  * those of its trust domain's bundle, tainted ones too, parsed once a change: the cache below compares versions at each
  * handshake. It holds the own trust domain and those of `admin_ids`: others are refused before it is asked, so it does
- * not grow. */
+ * not grow.
+ *
+ * An agent's record names a serial number that is bound to one key (ca/serial.h). The holder of that key has the
+ * agent's rights whatever its chain says, because an agent must be able to renew after its CA is revoked. So the
+ * handshake of such an agent skips the chain. auth.c verifies the chain before the first decision that needs it. */
 #include "api/auth/auth.h"
 
 #include "api/auth/auth_login.h"
@@ -16,6 +20,7 @@
 #include "ca/login_keys.h"
 #include "ca/serial.h"
 #include "server/server.h"
+#include "store/read_cache.h"
 
 #include <openssl/err.h>
 #include <openssl/x509v3.h>
@@ -333,7 +338,7 @@ bool auth_is_over(const struct server *server, int64_t end_s)
 static enum code check_at_last(struct api_loop *api, const struct trust *trust, X509 *leaf, STACK_OF(X509) * chain,
 			       struct auth_peer *peer, struct err *err)
 {
-	int64_t now_s = clock_wall_s(), others_s[2];
+	int64_t now_s = peer->handshake_s, others_s[2];
 	enum code rc = check_chain(api->trust->verify, trust, leaf, chain, now_s, peer, err);
 
 	if (rc == CODE_OK)
@@ -347,32 +352,69 @@ static enum code check_at_last(struct api_loop *api, const struct trust *trust, 
 	return rc;
 }
 
-/* An agent whose authority has been revoked: the SVID on its record was given to this very key, whatever else that
- * authority has signed. It must be let in to get another one. The record says how long it is good, too. */
-static bool is_on_record(struct api_loop *api, const struct spiffe_id *id, struct arena *arena, struct auth_peer *peer)
+/* Does the agent's record name an SVID for the peer's key? *end_s: when that SVID expires, by the record. */
+static bool is_on_record(struct api_loop *api, const struct spiffe_id *id, struct agent_cache **cache,
+			 struct arena *arena, const struct auth_peer *peer, int64_t *end_s)
 {
 	OWN_STRUCT(view) view = NULL;
 	struct agent_record agent;
 	bool renewed;
 
-	if (!peer->bound || strcmp(id->td, api->server->td) != 0 || view_open(api->reader, &view, NULL) != CODE_OK ||
-	    view_agent(view, id->text, arena, &agent, NULL) != CODE_OK)
+	if (!peer->bound || strcmp(id->td, api->server->td) != 0 ||
+	    cached_agent(api->reader, &view, cache, id->text, arena, &agent, NULL) != CODE_OK)
 		return false;
 	renewed = strcmp(agent.new_serial, peer->serial) == 0;
 	if (agent.serial[0] == '\0' || (!renewed && strcmp(agent.serial, peer->serial) != 0))
 		return false;
-	memset(peer->anchor, 0, sizeof peer->anchor);
-	peer->n_signers = 0;
-	peer->not_after_s = renewed ? agent.new_not_after : agent.not_after;
-	return !auth_is_over(api->server, peer->not_after_s);
+	*end_s = renewed ? agent.new_not_after : agent.not_after;
+	return !auth_is_over(api->server, *end_s);
+}
+
+/* After a failure, the peer has no signers and no anchor. */
+static enum code check_peer(struct api_loop *api, const struct trust *trust, X509 *leaf, STACK_OF(X509) * chain,
+			    struct auth_peer *peer, struct err *err)
+{
+	enum code rc = check_at_last(api, trust, leaf, chain, peer, err);
+
+	if (rc != CODE_OK) {
+		memset(peer->anchor, 0, sizeof peer->anchor);
+		peer->n_signers = 0;
+	}
+	for (size_t i = 0; i < trust->n_each; i++)
+		peer->tainted |= trust->anchors[i].tainted &&
+				 memcmp(trust->anchors[i].sha256, peer->anchor, AUTH_ANCHOR_LEN) == 0;
+	return rc;
+}
+
+static enum code identify(struct api_loop *api, const struct spiffe_id *id, X509 *leaf, STACK_OF(X509) * chain,
+			  struct agent_cache **cache, struct arena *arena, struct auth_peer *peer, struct err *err)
+{
+	int64_t end_s = 0;
+	bool on_record = is_on_record(api, id, cache, arena, peer, &end_s);
+	struct trust *trust;
+	enum code rc;
+
+	/* The serial number does not cover notAfter, so the record has to confirm it. */
+	if (on_record && end_s == peer->not_after_s && sk_X509_value(chain, 0) == leaf) {
+		peer->deferred = X509_chain_up_ref(chain);
+		if (peer->deferred == NULL)
+			out_of_memory(0);
+		return CODE_OK;
+	}
+	TRY(leaf_check(leaf, err));
+	TRY(current_trust(api, id->td, arena, &trust, err));
+	rc = check_peer(api, trust, leaf, chain, peer, err);
+	if (rc == CODE_OK || !on_record)
+		return rc;
+	peer->not_after_s = end_s;
+	return CODE_OK;
 }
 
 enum code auth_verify_client(struct api_loop *api, const struct strings *others, X509 *leaf, STACK_OF(X509) * chain,
-			     struct arena *arena, struct auth_peer *out, struct err *err)
+			     struct agent_cache **cache, struct arena *arena, struct auth_peer *out, struct err *err)
 {
-	struct auth_peer peer = { 0 };
+	struct auth_peer peer = { .handshake_s = clock_wall_s() };
 	struct spiffe_id id;
-	struct trust *trust;
 	enum code rc;
 
 	if (sk_X509_num(chain) > LIMIT_CHAIN)
@@ -384,18 +426,29 @@ enum code auth_verify_client(struct api_loop *api, const struct strings *others,
 
 		return login != NULL ? auth_login_identify(api, login, leaf, arena, out, err) : rc;
 	}
-	TRY(leaf_check(leaf, err));
 	if (!is_welcome(api->server, others, &id))
 		return err_set(err, CODE_UNAUTHENTICATED, "unexpected ID \"%s\"", id.text);
 	TRY(read_leaf(leaf, &peer, err));
-	TRY(current_trust(api, id.td, arena, &trust, err));
-	rc = check_at_last(api, trust, leaf, chain, &peer, err);
-	if (rc != CODE_OK && !is_on_record(api, &id, arena, &peer))
-		return rc;
-	for (size_t i = 0; i < trust->n_each; i++)
-		peer.tainted |= trust->anchors[i].tainted &&
-				memcmp(trust->anchors[i].sha256, peer.anchor, AUTH_ANCHOR_LEN) == 0;
+	TRY(identify(api, &id, leaf, chain, cache, arena, &peer, err));
 	peer.id = id.text;
 	*out = peer;
 	return CODE_OK;
+}
+
+enum code auth_verify_deferred(struct api_loop *api, struct auth_peer *peer, struct err *err)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	X509 *leaf = sk_X509_value(peer->deferred, 0);
+	struct trust *trust;
+
+	TRY(current_trust(api, api->server->td, arena, &trust, err));
+	if (leaf_check(leaf, NULL) == CODE_OK)
+		check_peer(api, trust, leaf, peer->deferred, peer, NULL);
+	auth_peer_done(peer);
+	return CODE_OK;
+}
+
+void auth_peer_done(struct auth_peer *peer)
+{
+	sk_X509_pop_free(TAKE(peer->deferred), X509_free);
 }

@@ -36,7 +36,7 @@ struct caller {
 	const char *id;      /* SPIFFE ID of the client certificate; NULL without one */
 	const char *serial;  /* of that certificate, in decimal */
 	int64_t not_before_s, not_after_s;
-	const struct auth_peer *peer; /* the certificate's chain (api/auth/auth.h); NULL: it is not checked again */
+	struct auth_peer *peer;       /* the certificate's chain (api/auth/auth.h); NULL: it is not checked again */
 	bool tainted;                 /* its authority is tainted, so it cannot be an administrator or an operator */
 	uint64_t record;              /* of an authorized agent: the `seq` of its struct agent_record */
 	const struct roles *roles;    /* with WHO_ROLE; NULL: the caller's rights are not restricted (store/role.h) */

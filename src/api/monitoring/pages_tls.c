@@ -26,7 +26,8 @@ static enum code check_reader(void *peer, X509 *leaf, STACK_OF(X509) * chain, st
 	OWN_STRUCT(arena) arena = arena_new();
 	struct auth_peer who;
 
-	TRY(auth_verify_client(&tls->api, ids, leaf, chain, arena, &who, err));
+	TRY(auth_verify_client(&tls->api, ids, leaf, chain, NULL, arena, &who, err));
+	auth_peer_done(&who);
 	if (!strings_have(ids, who.id))
 		return err_set(err, CODE_PERMISSION_DENIED, "unexpected ID \"%s\"", who.id);
 	return CODE_OK;
