@@ -14,6 +14,7 @@
 #include "base/arena.h"
 #include "base/host_name.h"
 #include "base/reason.h"
+#include "ca/key.h"
 #include "net/tls_policy.h"
 #include "net/tls_provider.h"
 
@@ -296,6 +297,7 @@ void tls_context_free(struct tls_context *context)
 static enum code renew_identity(struct tls_context *context, struct err *err)
 {
 	OWN_STRUCT(identity) identity = NULL;
+	OWN(EVP_PKEY) key = NULL;
 
 	if (context->options.identity != NULL)
 		identity = context->options.identity(context->options.ctx);
@@ -305,8 +307,8 @@ static enum code renew_identity(struct tls_context *context, struct err *err)
 		return CODE_OK;
 	if (identity == NULL) /* a client that had one: there is no way to take it out again */
 		return err_set(err, CODE_INTERNAL, "the TLS client certificate is no longer available");
-	if (SSL_CTX_use_cert_and_key(context->ssl, identity_leaf(identity), identity_key(identity),
-				     identity_rest(identity), 1) != 1)
+	key = lean_key(identity_key(identity));
+	if (SSL_CTX_use_cert_and_key(context->ssl, identity_leaf(identity), key, identity_rest(identity), 1) != 1)
 		return tls_err(err, CODE_INTERNAL, "cannot use the TLS certificate and key");
 	if (context->identity != NULL &&
 	    EVP_PKEY_get_base_id(identity_key(context->identity)) != EVP_PKEY_get_base_id(identity_key(identity)))
@@ -429,6 +431,16 @@ static void answer_plain(struct tls *tls)
 			 "HTTP/1.0 400 Bad Request\r\n\r\nClient sent an HTTP request to an HTTPS server.\n");
 }
 
+/* OpenSSL keeps the peer's key share until the session is freed, and a post-quantum share takes 6 KiB. Without
+ * renegotiation, nothing reads the share again. Its reference cannot be dropped, but a new type empties the key. */
+static void free_key_share(struct tls *tls)
+{
+	OWN(EVP_PKEY) share = NULL;
+
+	if (SSL_get_peer_tmp_key(tls->ssl, &share) == 1)
+		EVP_PKEY_set_type(share, EVP_PKEY_X25519);
+}
+
 enum tls_result tls_handshake(struct tls *tls, struct err *err)
 {
 	int answer;
@@ -437,9 +449,12 @@ enum tls_result tls_handshake(struct tls *tls, struct err *err)
 	tls->err = err;
 	answer = SSL_do_handshake(tls->ssl);
 	tls->err = NULL;
-	if (answer != 1)
+	if (answer != 1) {
 		answer_plain(tls);
-	return answer == 1 ? TLS_OK : outcome(tls, answer, "TLS handshake failed", err);
+		return outcome(tls, answer, "TLS handshake failed", err);
+	}
+	free_key_share(tls);
+	return TLS_OK;
 }
 
 enum tls_result tls_read(struct tls *tls, void *out, size_t cap, size_t *n, struct err *err)

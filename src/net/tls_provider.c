@@ -6,12 +6,15 @@
 
 #include "base/arena.h"
 #include "base/buf.h"
+#include "base/own.h"
 #include "net/tls_decoder.h"
 
 #include <openssl/core.h>
 #include <openssl/core_dispatch.h>
 #include <openssl/core_names.h>
 #include <openssl/crypto.h>
+#include <openssl/err.h>
+#include <openssl/evp.h>
 #include <openssl/kdf.h>
 #include <openssl/objects.h>
 #include <openssl/provider.h>
@@ -20,6 +23,8 @@
 #include <stdbool.h>
 #include <string.h>
 #include <sys/single_threaded.h>
+
+OWNABLE(EVP_PKEY_CTX, EVP_PKEY_CTX_free)
 
 enum { OPERATIONS = 32 }; /* OSSL_OP_* are below it */
 
@@ -183,4 +188,25 @@ OSSL_LIB_CTX *lean_context(void)
 {
 	pthread_once(&once, set_up);
 	return context;
+}
+
+static int import_ec_key(const OSSL_PARAM params[], void *out)
+{
+	OWN(EVP_PKEY_CTX) ctx = EVP_PKEY_CTX_new_from_name(context, "EC", NULL);
+
+	return ctx != NULL && EVP_PKEY_fromdata_init(ctx) == 1 &&
+	       EVP_PKEY_fromdata(ctx, out, EVP_PKEY_KEYPAIR, (OSSL_PARAM *)params) == 1;
+}
+
+EVP_PKEY *lean_key(EVP_PKEY *key)
+{
+	EVP_PKEY *copy = NULL;
+
+	/* Only the default provider is sure to export the private part. RSA signatures are too slow to gain. */
+	if (lean_context() != NULL && EVP_PKEY_get0_provider(key) == whole && EVP_PKEY_is_a(key, "EC") &&
+	    EVP_PKEY_export(key, EVP_PKEY_KEYPAIR, import_ec_key, &copy) == 1)
+		return copy;
+	ERR_clear_error();
+	EVP_PKEY_up_ref(key);
+	return key;
 }

@@ -10,4 +10,8 @@
  * for the process. The context is faster if the first call comes before the process starts a thread. */
 OSSL_LIB_CTX *lean_context(void);
 
+/* Returns a copy of a private key in that context, where each signature is cheaper to set up. If the key cannot be
+ * copied, returns a new reference to it. The caller frees the result. */
+EVP_PKEY *lean_key(EVP_PKEY *key);
+
 #endif

@@ -378,6 +378,34 @@ static enum tls_result meet(struct end *server, int version, const unsigned char
 	return result;
 }
 
+/* The server has freed the client's key share by then. */
+TEST(a_key_update_after_the_handshake_works)
+{
+	struct end server = { .identity = identity("/CN=server", NULL) };
+	SSL_CTX *context = SSL_CTX_new(TLS_client_method());
+	BIO *to_it, *from_it;
+	SSL *ssl = other_client(context, &to_it, &from_it);
+	char *bytes, got[8];
+	struct err err;
+	size_t n;
+
+	open_context(&server, false, true);
+	begin(&server);
+	CHECK_NUM(shake_other(ssl, to_it, from_it, &server), TLS_OK);
+	CHECK(SSL_key_update(ssl, SSL_KEY_UPDATE_REQUESTED) == 1 && SSL_write(ssl, "ping", 4) == 4);
+	n = (size_t)BIO_get_mem_data(from_it, &bytes);
+	tls_input(server.tls, bytes, n);
+	CHECK_NUM(tls_read(server.tls, got, sizeof got, &n, &err), TLS_OK);
+	CHECK_BYTES(got, "ping", 4);
+	CHECK_CODE(tls_write(server.tls, "pong", 4, &err), CODE_OK);
+	BIO_write(to_it, server.wire.data, (int)server.wire.len);
+	CHECK_NUM(SSL_read(ssl, got, sizeof got), 4);
+	CHECK_BYTES(got, "pong", 4);
+	SSL_free(ssl);
+	SSL_CTX_free(context);
+	done(&server);
+}
+
 TEST(versions_and_protocols)
 {
 	struct end server = { .identity = identity("/CN=server", NULL) };

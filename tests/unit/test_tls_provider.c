@@ -7,6 +7,9 @@
 
 #include <openssl/core_names.h>
 #include <openssl/err.h>
+#include <openssl/provider.h>
+
+OWNABLE(EVP_PKEY_CTX, EVP_PKEY_CTX_free)
 
 static struct buf encode(EVP_PKEY *key)
 {
@@ -103,4 +106,23 @@ TEST(explicit_curve_parameters_are_refused)
 	by_default = decode(&der, NULL);
 	CHECK(by_default != NULL);
 	CHECK(decode(&der, lean_context()) == NULL);
+}
+
+TEST(a_private_ec_key_is_copied_into_the_context)
+{
+	OWN(EVP_PKEY) key = pki_key("P-256");
+	OWN(EVP_PKEY) copy = lean_key(key);
+	OWN(EVP_PKEY_CTX) check = EVP_PKEY_CTX_new_from_pkey(lean_context(), copy, NULL);
+
+	CHECK_STR(OSSL_PROVIDER_get0_name(EVP_PKEY_get0_provider(copy)), "lean");
+	CHECK_NUM(EVP_PKEY_eq(copy, key), 1);
+	CHECK_NUM(EVP_PKEY_pairwise_check(check), 1);
+}
+
+TEST(a_key_of_another_type_is_not_copied)
+{
+	OWN(EVP_PKEY) key = EVP_PKEY_Q_keygen(NULL, NULL, "ED25519");
+	OWN(EVP_PKEY) same = lean_key(key);
+
+	CHECK(same == key);
 }
