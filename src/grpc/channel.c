@@ -319,7 +319,8 @@ static void run_connector(void *arg)
 
 	err_set(&channel->error, CODE_UNAVAILABLE, "grpc: the client connection is closing"); /* if cancelled */
 	list_endpoints(channel, arena, &endpoints);
-	if (channel->options.connect_timeout_ms == 0 && !channel->connects_slowly)
+	if (channel->options.connect_timeout_ms == 0 && !channel->connects_slowly &&
+	    channel->handshake_ms <= HANDSHAKE_AMONG_MANY_MS)
 		connect_any(channel, (struct endpoint *)(void *)endpoints.data, true, &unverified);
 	connect_any(channel, (struct endpoint *)(void *)endpoints.data, false, &unverified);
 	if (unverified.code != CODE_OK) /* this explains more than a refused connection to the next endpoint */

@@ -413,7 +413,7 @@ DELTA_TEST(a_large_fleet_waits_longer_for_a_handshake)
 	struct test_task *connecting;
 	int64_t began_ms;
 
-	news.spread_ms = 9500;
+	news.spread_ms = 4500;
 	start("");
 	serve_peers = NULL; /* the kernel still accepts connections */
 	channel_disconnect(uplink_channel(agent.uplink), CHANNEL_RECONNECT);
@@ -421,7 +421,17 @@ DELTA_TEST(a_large_fleet_waits_longer_for_a_handshake)
 	connecting = start_task(connect_agent, NULL);
 	AWAIT(ends_while_time_passes(connecting));
 	CHECK_CODE(connecting->code, CODE_UNAVAILABLE);
-	CHECK(mono_ms - began_ms >= 2000 + 2 * 9500); /* simulated time: the short attempt, and the long one */
+	CHECK(mono_ms - began_ms >= 18000 && mono_ms - began_ms < 20000); /* simulated time; no short attempt of 2 s */
+}
+
+DELTA_TEST(the_spread_of_a_large_fleet_survives_a_restart)
+{
+	news.spread_ms = 4500;
+	start_and_miss_renewals();
+	end_outage();
+	server.is_down = true;
+	start("");
+	CHECK_NUM(agent.reconnect_spread_ms, 4500);
 }
 
 /* --- the return --- */

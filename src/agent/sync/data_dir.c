@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The agent's data directory. The file agent-data.json holds the agent's own SVID and the cached trust bundle, with
  * each certificate as PEM in base64. The format is SPIRE Agent's, so either agent can start from the other's directory.
+ * In a large fleet it also has reconnect_spread_ms, which SPIRE Agent ignores.
  * The file is always replaced atomically. */
 #include "agent/sync/inside.h"
 
@@ -22,6 +23,8 @@
 
 #define DATA_FILE "%s/" AGENT_DATA_FILE
 
+enum { STORED_SPREAD_MIN_MS = 1000 }; /* a smaller spread changes nothing after a restart */
+
 static void put_cert(struct buf *out, struct span der)
 {
 	OWN_BUF pem = { 0 };
@@ -38,7 +41,10 @@ static void put_data(const struct agent *agent, struct buf *text, struct buf *pa
 	json_write(text, J_END_ARRAY, J_BEGIN_ARRAY("bundle"));
 	for (size_t i = 0; agent->has_cached_bundle && i < agent->trusted->n_x509_authorities; i++)
 		put_cert(text, pb_span(agent->trusted->x509_authorities[i]->asn1));
-	json_write(text, J_END_ARRAY, J_BOOL("reattestable", agent->own.can_reattest), J_END_OBJECT);
+	json_write(text, J_END_ARRAY, J_BOOL("reattestable", agent->own.can_reattest),
+		   J_IF(agent->reconnect_spread_ms >= STORED_SPREAD_MIN_MS,
+			J_NUM("reconnect_spread_ms", agent->reconnect_spread_ms)),
+		   J_END_OBJECT);
 	buf_printf(path, DATA_FILE, agent->config->data_dir);
 }
 
@@ -79,15 +85,20 @@ struct stored_data {
 	struct span *bundle, *svid;
 	size_t n_bundle, n_svid;
 	bool reattestable;
+	uint32_t reconnect_spread_ms;
 };
 
 static enum code parse_data(struct span text, struct arena *arena, struct stored_data *out, struct err *err)
 {
-	const struct json *data, *reattestable;
+	const struct json *data, *reattestable, *spread;
+	uint64_t spread_ms;
 
 	TRY(json_parse((const char *)text.data, text.len, arena, &data, err));
 	reattestable = json_get(data, "reattestable");
 	out->reattestable = reattestable != NULL && reattestable->truth;
+	spread = json_get(data, "reconnect_spread_ms");
+	if (spread != NULL && spread->kind == JSON_NUMBER && json_uint64(spread, &spread_ms) && spread_ms <= UINT32_MAX)
+		out->reconnect_spread_ms = (uint32_t)spread_ms;
 	TRY(read_certs(json_get(data, "bundle"), arena, &out->bundle, &out->n_bundle, err));
 	return read_certs(json_get(data, "svid"), arena, &out->svid, &out->n_svid, err);
 }
@@ -146,6 +157,7 @@ static void restore(struct agent *agent, const struct stored_data *stored, struc
 		bundle.x509_authorities[i]->asn1 = pb_bytes(stored->bundle[i]);
 	}
 	agent->has_cached_bundle = n > 0;
+	set_reconnect_spread(agent, stored->reconnect_spread_ms);
 	if (n > 0)
 		trust_bundle(agent, &bundle);
 	if (stored->n_svid > 0 &&

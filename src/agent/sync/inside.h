@@ -76,6 +76,7 @@ enum code sync_once(struct agent *agent, struct extras *extras, struct err *err)
 /* news.c */
 void await_news(void *agent);                              /* a task */
 void take_mark(struct agent *agent, const Pb__News *news); /* of a complete News.Sync; NULL: it had none */
+void set_reconnect_spread(struct agent *agent, uint32_t spread_ms);
 /* The time over which the fleet spreads its reconnects, limited by the remaining life of the agent's SVID. */
 int64_t reconnect_spread_ms(const struct agent *agent);
 

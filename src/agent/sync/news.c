@@ -11,18 +11,23 @@
 
 enum { NEWS_PAUSE_MS = 100, NEWS_AGAIN_MS = 2000, NEWS_UNKNOWN_MS = 5 * 60 * 1000 };
 enum { ANSWER_MS = 15 * 1000, PINGS_IN_A_WAIT = 10 };
-enum { SPREAD_MAX_MS = 30 * 1000 };
+enum { SPREAD_MAX_MS = 30 * 1000, SPREADS_IN_A_HANDSHAKE = 4 };
 enum { HANDOVERS_MAX = 20 }; /* connections in about an hour */
 
 /* --- what the server has said --- */
 
+/* The whole fleet may be ahead in a server's handshake queue, and a new attempt would only add to the load. */
+void set_reconnect_spread(struct agent *agent, uint32_t spread_ms)
+{
+	agent->reconnect_spread_ms = spread_ms;
+	channel_set_handshake_timeout(uplink_channel(agent->uplink), SPREADS_IN_A_HANDSHAKE * (int64_t)spread_ms);
+	channel_set_handshake_timeout(uplink_channel(agent->stranger), SPREADS_IN_A_HANDSHAKE * (int64_t)spread_ms);
+}
+
 static void take_news(struct agent *agent, const Pb__News *news)
 {
 	uplink_set_ping_interval(agent->uplink, news->ping_interval_ms);
-	agent->reconnect_spread_ms = news->reconnect_spread_ms;
-	/* The whole fleet may be ahead in a server's handshake queue, and a new attempt would begin at its end. */
-	channel_set_handshake_timeout(uplink_channel(agent->uplink), 2 * agent->reconnect_spread_ms);
-	channel_set_handshake_timeout(uplink_channel(agent->stranger), 2 * agent->reconnect_spread_ms);
+	set_reconnect_spread(agent, news->reconnect_spread_ms);
 	agent->mark.len = 0;
 	buf_append(&agent->mark, news->mark.data, news->mark.len);
 }
