@@ -50,7 +50,8 @@ static void add_state(const Pb__AgentSyncRequest *request, Pb__AgentSyncResponse
 		item->bundle = i == 0 ? server.bundle : NULL;
 		item->entry = i == 0 ? NULL : server.entries[i - 1];
 		item->hash = i == 0 ? hash_of(item->bundle) : hash_of(item->entry);
-		while (at < n_held && memcmp(request->hashes.data + at * SYNC_HASH_LEN, item->hash.data, SYNC_HASH_LEN))
+		while (at < n_held &&
+		       memcmp(request->hashes.data + at * SYNC_HASH_LEN, item->hash.data, SYNC_HASH_LEN) != 0)
 			at++;
 		is_current[at] = true;
 		response->more |= at == n_held && response->n_items == news.page;
