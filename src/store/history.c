@@ -129,7 +129,8 @@ enum code history_record_encoded(struct store *store, Pb__ObjectKind kind, const
 
 	if (!history_is_recording(store))
 		return CODE_OK;
-	if (before.len == after.len && (before.len == 0 || memcmp(before.data, after.data, before.len) == 0))
+	if (before.len == after.len &&
+	    (action != PB__HISTORY_ACTION__UPDATED || memcmp(before.data, after.data, before.len) == 0))
 		return CODE_OK;
 	return append(store, kind, action, name, before, after, err);
 }
