@@ -410,10 +410,8 @@ static enum code source_reject(struct view *view, const struct matcher *m, struc
 	source->keys.len = 0;
 	TRY(query_first(view->db, SQL_ENTRY_TABLE, CELLS(INT(seq)), &q, &row, err));
 	while (row) {
-		int64_t key = column_int(&q, 1);
-
 		if (matches(m, column_blob(&q, 2)))
-			buf_append(&source->keys, &key, sizeof key);
+			buf_append(&source->keys, &(int64_t){ column_int(&q, 1) }, sizeof(int64_t));
 		TRY(query_step(&q, &row, err));
 	}
 	return use_keys(view, source, err);

@@ -177,6 +177,14 @@ class LargeFleet:
             result.update({key + "_p50_ms": times[len(times) // 2], key + "_p99_ms": p99(times)})
         return result
 
+    def search(self):
+        """The seconds of the commands that read every entry or every agent."""
+        admin = Administrator(self.nodes[1].cli, 0)
+        admin.timed("entry show", "-selector", "unix:uid:0")
+        admin.timed("agent list")
+        lib.same("failed commands", admin.failures, [])
+        return {name: seconds for name, (seconds,) in admin.seconds.items()}
+
     def return_after_outage(self):
         """All nodes are killed. When they are back, every SVID of every agent is due."""
         signed = self.totals()["signed"]

@@ -25,8 +25,9 @@ def memory(fleet, empty_mib):
 def one_round(fleet, empty_mib):
     """The rotation at the end renews all SVIDs, so nothing is due during the next round's first rest."""
     phases = {"idle": fleet.rest(REST_S, renewing=False), "renewing": fleet.rest(REST_S, renewing=True),
-              "change": fleet.change_entries(CHANGES), "return": fleet.return_after_outage(),
-              "rotation": fleet.rotate_cas(), "memory": memory(fleet, empty_mib)}
+              "change": fleet.change_entries(CHANGES), "search": fleet.search(),
+              "return": fleet.return_after_outage(), "rotation": fleet.rotate_cas(),
+              "memory": memory(fleet, empty_mib)}
     if os.environ.get("VERBOSE"):
         print(phases, file=sys.stderr, flush=True)
     for name in ADMINISTERED:
@@ -61,6 +62,8 @@ def measure(world, agents, rounds, show):
     show_key("from a create to the agent, median, ms", "change", "delivered_p50_ms")
     show_key("its p99, ms", "change", "delivered_p99_ms", 100)
     show_key("until the agent has the SVID, p99, ms", "change", "signed_p99_ms")
+    show_key("entry show -selector, which reads every entry, s", "search", "entry show", 1)
+    show_key("agent list of all agents, s", "search", "agent list")
     show_key("all nodes restart and all SVIDs are due: half of the agents are done, s", "return", "half_s")
     for phase, what in ("return", "all agents are done, s"), ("rotation", "ca rotate, until all agents are done, s"):
         show_key(what, phase, "seconds")

@@ -74,8 +74,15 @@ func parseNews(message []byte) (out news) {
 	return out
 }
 
-func awaitRequest(mark string) []byte {
-	return withNumber(withBytes(nil, 1, []byte(mark)), 4, uint64(longestWait.Milliseconds()))
+// awaitRequest accepts the shortest of the agent's waits that has room for ten PINGs.
+func awaitRequest(last news) []byte {
+	wait := 5 * time.Minute
+	for _, shorter := range []time.Duration{2 * time.Minute, time.Minute, 30 * time.Second} {
+		if shorter >= 10*last.pingEvery {
+			wait = shorter
+		}
+	}
+	return withNumber(withBytes(nil, 1, []byte(last.mark)), 4, uint64(wait.Milliseconds()))
 }
 
 func renewRequest(csr []byte) []byte {

@@ -24,7 +24,7 @@ const (
 	leastAllowance = 2 * time.Second
 	firstPause     = 250 * time.Millisecond
 	longestPause   = 5 * time.Second
-	longestWait    = 5 * time.Minute
+	switchWithin   = 5 * time.Minute
 	keysInACall    = 64
 )
 
@@ -85,7 +85,7 @@ func (a *simulatedAgent) run() {
 			pause = 0
 			time.Sleep(randomPart(a.news.reconnectSpread))
 		}
-		time.Sleep(pause/2 + randomPart(pause))
+		time.Sleep(pause/2 + randomPart(pause*6/10))
 	}
 }
 
@@ -235,7 +235,7 @@ func (a *simulatedAgent) idle() error {
 	}
 	now := time.Now()
 	if a.await == nil {
-		a.await, a.nextPing = a.conn.begin(awaitPath, awaitRequest(a.news.mark)), now.Add(a.news.pingEvery)
+		a.await, a.nextPing = a.conn.begin(awaitPath, awaitRequest(a.news)), now.Add(a.news.pingEvery)
 	}
 	if a.conn.pingedAt.IsZero() && !now.Before(a.nextPing) {
 		a.conn.ping()
@@ -414,7 +414,7 @@ func (a *simulatedAgent) sync(due []*item, renews bool) error {
 		if err := a.acceptOwn(response.renewal); err != nil {
 			return err
 		}
-		a.switchAt = time.Now().Add(randomPart(min(longestWait, left/4)))
+		a.switchAt = time.Now().Add(randomPart(min(switchWithin, left/4)))
 	}
 	for i, it := range due {
 		if i >= len(response.results) || a.accept(&it.lifetime, fieldAt(response.results[i], 2)) == nil {
