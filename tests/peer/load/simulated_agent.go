@@ -25,7 +25,7 @@ const (
 	firstPause     = 250 * time.Millisecond
 	longestPause   = 5 * time.Second
 	switchWithin   = 5 * time.Minute
-	keysInACall    = 64
+	keysInACall    = 16
 )
 
 var errNoSVID = errors.New("the server returned no usable SVID")
