@@ -104,7 +104,7 @@ func (a *returningAgent) asTrefoilAgent(isDue bool) (chain [][]byte, err error) 
 	if wanted != 0 || response.more {
 		return nil, errNoSVID
 	}
-	conn.begin(awaitPath, awaitRequest(parseNews(response.news).mark))
+	conn.begin(awaitPath, awaitRequest(parseNews(response.news)))
 	for conn.ping(); err == nil && !conn.pingedAt.IsZero(); { // the answer shows that the server has the call
 		err = conn.step()
 	}
