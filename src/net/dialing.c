@@ -209,6 +209,18 @@ static void wake_waiter(void *ctx, int fd, int number, const char *why)
 	wait_done(&waiter->wait);
 }
 
+/* Keepalive probes find a dead host or network in about 20 s. Unlike a PING, a probe does not wake the server. */
+static void set_options(int fd)
+{
+	enum { KEEP_IDLE_S = 15, KEEP_INTERVAL_S = 2, KEEP_COUNT = 3 };
+
+	setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &(int){ 1 }, sizeof(int));
+	setsockopt(fd, IPPROTO_TCP, TCP_KEEPIDLE, &(int){ KEEP_IDLE_S }, sizeof(int));
+	setsockopt(fd, IPPROTO_TCP, TCP_KEEPINTVL, &(int){ KEEP_INTERVAL_S }, sizeof(int));
+	setsockopt(fd, IPPROTO_TCP, TCP_KEEPCNT, &(int){ KEEP_COUNT }, sizeof(int));
+	setsockopt(fd, SOL_SOCKET, SO_KEEPALIVE, &(int){ 1 }, sizeof(int));
+}
+
 enum code dialing_connect(const char *address, int64_t timeout_ms, int *fd, struct err *err)
 {
 	struct waiter waiter = { .address = address, .err = err };
@@ -223,7 +235,7 @@ enum code dialing_connect(const char *address, int64_t timeout_ms, int *fd, stru
 		return err_set(err, rc, "the request was canceled");
 	}
 	TRY(waiter.rc);
-	setsockopt(waiter.fd, IPPROTO_TCP, TCP_NODELAY, &(int){ 1 }, sizeof(int));
+	set_options(waiter.fd);
 	*fd = waiter.fd;
 	return CODE_OK;
 }

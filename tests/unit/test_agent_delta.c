@@ -252,7 +252,7 @@ DELTA_TEST(a_change_without_a_notification_arrives_after_about_an_hour)
 
 DELTA_TEST(only_a_large_fleet_accepts_long_waits)
 {
-	static const uint32_t cases[][2] = { { 0, 30 }, { 3000, 30 }, { 3001, 60 }, { 10000, 120 }, { 33000, 300 } };
+	static const uint32_t cases[][2] = { { 0, 30 }, { 7500, 30 }, { 7501, 60 }, { 25000, 120 }, { 83000, 300 } };
 
 	start("");
 	for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {

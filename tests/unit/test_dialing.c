@@ -1,11 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* `localhost` is two addresses without anybody being asked: what one of them does, the other has to make good. */
 #include "base/clock.h"
+#include "lib/fake_grpc.h"
 #include "lib/test.h"
 #include "net/dialing.h"
 
 #include <errno.h>
 #include <netinet/in.h>
+#include <netinet/tcp.h>
 #include <poll.h>
 #include <sys/socket.h>
 #include <unistd.h>
@@ -93,6 +95,26 @@ TEST(the_next_address_is_tried_when_one_refuses)
 		close(f.fd);
 		close(listener);
 	}
+}
+
+static void dial_in_a_task(void *port)
+{
+	struct err err = { 0 };
+	int fd, is_on = 0, idle_s = 0;
+
+	CHECK_CODE(dialing_connect(localhost(*(int *)port), TIME_MS, &fd, &err), CODE_OK);
+	CHECK_NUM(getsockopt(fd, SOL_SOCKET, SO_KEEPALIVE, &is_on, &(socklen_t){ sizeof is_on }), 0);
+	CHECK_NUM(getsockopt(fd, IPPROTO_TCP, TCP_KEEPIDLE, &idle_s, &(socklen_t){ sizeof idle_s }), 0);
+	CHECK(is_on && idle_s == 15);
+	close(fd);
+}
+
+TEST(an_idle_connection_is_probed)
+{
+	int listener, port = listen_at(AF_INET, 0, 8, &listener);
+
+	run_in_task(dial_in_a_task, &port);
+	close(listener);
 }
 
 TEST(an_address_that_swallows_packets_is_not_waited_for)

@@ -28,6 +28,7 @@
 #include <pthread.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 
 enum {
 	MARK_LEN = 16,
@@ -40,8 +41,9 @@ enum {
 	LOOK_MS = 25, /* between two looks at what has changed */
 	TURN_MS = 2,  /* of answering, before others have their turn */
 	SHELVES = 16381,
-	PINGS_PER_S = 1000,   /* of all waiting agents; also bounds the reconnects after a pause of this server */
-	PING_LEAST_MS = 1400, /* an agent then notices a silent server within 3 s */
+	PINGS_PER_S = 400,         /* of all waiting agents; also bounds the reconnects after a pause of this server */
+	PING_LEAST_MS = 1400,      /* an agent then notices a silent server within 3 s */
+	PING_MOST_MS = 120 * 1000, /* api/conn.c takes a longer silence for a dead agent */
 };
 
 struct interest {
@@ -153,16 +155,24 @@ static enum code refresh(struct call *call, struct news_watch *watch)
 	return subscribe(call, watch, &topics);
 }
 
+/* The number of agents to which this node adapts its intervals. A benchmark can pretend that it has more. */
+static int64_t fleet_size(void)
+{
+	int64_t n = (int64_t)atomic_load(&n_all_watches), least = fault_number("news.least_agents", 0);
+
+	return n > least ? n : least;
+}
+
 static Pb__News describe(struct news_watch *watch)
 {
-	size_t interval_ms = atomic_load(&n_all_watches) * 1000 / PINGS_PER_S;
-	size_t least_ms = (size_t)fault_number("news.ping_ms", PING_LEAST_MS);
+	int64_t interval_ms = fleet_size() * 1000 / PINGS_PER_S;
+	int64_t least_ms = fault_number("news.ping_ms", PING_LEAST_MS);
 	Pb__News reply = PB__NEWS__INIT;
 
-	reply.ping_interval_ms = (uint32_t)(interval_ms > least_ms ? interval_ms : least_ms);
+	reply.ping_interval_ms = (uint32_t)MAX(MIN(interval_ms, PING_MOST_MS), least_ms);
 	reply.mark = (ProtobufCBinaryData){ sizeof watch->mark, watch->mark };
 	reply.history_id = watch->history_id;
-	reply.reconnect_spread_ms = (uint32_t)(atomic_load(&n_all_watches) * 1000 / RECONNECTS_PER_S);
+	reply.reconnect_spread_ms = (uint32_t)(fleet_size() * 1000 / RECONNECTS_PER_S);
 	return reply;
 }
 
@@ -300,7 +310,7 @@ void news_unwatch(struct news_watch *watch)
 static int64_t choose_wait_ms(const Pb__News *request)
 {
 	int64_t least_ms = fault_number("news.wait_ms", WAIT_MS);
-	int64_t wait_ms = (int64_t)atomic_load(&n_all_watches) * fault_number("news.wait_each_ms", 1000 / WAITS_PER_S);
+	int64_t wait_ms = fleet_size() * fault_number("news.wait_each_ms", 1000 / WAITS_PER_S);
 
 	if (request->max_wait_ms == 0)
 		return least_ms;
