@@ -24,7 +24,7 @@ enum {
 	LONGEST_WAIT_MS = 30000, /* both kinds of agent give up after 20 s */
 	CROWDED_MS = 100,
 	INTERACTIVE_MAX = 4, /* of one source */
-	CHECKS = 64,         /* in one sweep */
+	CHECKS = 256,        /* in one sweep */
 };
 
 void handshake_queue_init(struct handshake_queue *queue)

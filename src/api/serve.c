@@ -34,7 +34,7 @@
 #include <unistd.h>
 
 enum { LOOPS_MAX = 64, LOCAL_LOOPS_MAX = 8, STOP_POLL_MS = 10, PROXY_MS = 5000, PROXIED_MAX = 256 /* of a loop */, ANONYMOUS_MIN = 64 /* of a loop */, CLOSED_AT_ONCE = 4 };
-enum { LET_IN_A_ROUND = 8, QUEUED_WHEN_FULL = 16 };
+enum { LET_IN_A_ROUND = 4, QUEUED_WHEN_FULL = 16, SWEEP_MS = 50 };
 
 /* One api loop and what its handshakes show. */
 struct serving {
@@ -47,6 +47,7 @@ struct serving {
 	atomic_bool told;    /* to drain: the connections that came before are counted */
 	unsigned n_proxied;  /* connections of balancers that have not said whom they are from */
 	struct handshake_queue queue; /* of handovers */
+	int64_t swept_ms;
 	uv_idle_t door;      /* active while there are any */
 };
 
@@ -155,7 +156,10 @@ static void take_queued(struct serving *serving, size_t n)
 	int64_t now = clock_mono_ms();
 	struct waiting_socket *waiting;
 
-	handshake_queue_sweep(queue, now, drop);
+	if (now - serving->swept_ms >= SWEEP_MS) {
+		serving->swept_ms = now;
+		handshake_queue_sweep(queue, now, drop);
+	}
 	extend(&serving->api.crowded_until_ms, now + handshake_queue_delay_ms(queue, false, now));
 	extend(&serving->api.first_crowded_until_ms, now + handshake_queue_delay_ms(queue, true, now));
 	while (n-- > 0 && (waiting = handshake_queue_next(queue, now)) != NULL)
@@ -180,7 +184,7 @@ static void deliver_handover(struct message *message)
 	}
 	handshake_queue_add(&serving->queue, &handover->waiting, clock_mono_ms());
 	if (handover->full) /* descriptors are short, and only who is in can give way */
-		take_queued(serving, SIZE_MAX);
+		take_queued(serving, QUEUED_WHEN_FULL);
 	else
 		uv_idle_start(&serving->door, on_round);
 }

@@ -234,11 +234,13 @@ static void connect_endpoint(struct channel *channel, struct endpoint *endpoint,
 	int64_t total_ms = options->connect_timeout_ms, began_ms = clock_mono_ms();
 	int64_t dial_ms = total_ms > 0 ? total_ms : quickly ? QUICK_MS : DIAL_MS;
 	int64_t handshake_ms = quickly ? QUICK_MS : channel->n_endpoints > 1 ? HANDSHAKE_AMONG_MANY_MS : HANDSHAKE_MS;
+	enum code rc;
 	int fd;
-	enum code rc = dial(channel, endpoint->address, dial_ms, &fd);
 
-	if (!quickly && handshake_ms < channel->handshake_ms)
-		handshake_ms = channel->handshake_ms;
+	/* An overloaded server also drops SYNs, and TCP repeats them more gently than new attempts would. */
+	if (!quickly && total_ms == 0 && handshake_ms < channel->handshake_ms)
+		dial_ms = handshake_ms = channel->handshake_ms;
+	rc = dial(channel, endpoint->address, dial_ms, &fd);
 	if (rc != CODE_OK)
 		connection_error(channel, DIAL_FAILED);
 	else if (task_cancelled())
