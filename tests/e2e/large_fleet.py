@@ -21,6 +21,7 @@ from logins import Laptop
 
 ENTRIES = 10  # of each agent
 HALF_LIFE_S = 1800
+ALWAYS_REPLACED = 900  # as in src/api/conn_age.c
 LONGEST_S = 1800  # of one phase
 
 
@@ -63,16 +64,19 @@ class LargeFleet:
     """Three voters, and `agents` agents with ten entries each.
 
     A process needs a file descriptor for each connection. If the hard limit does not let three nodes hold all agents,
-    signers take the rest: they store and serve the same state, but do not vote."""
+    signers take the rest: they store and serve the same state, but do not vote. Each member then chooses its
+    intervals as if it held a third of the agents, so the agents behave as they would with three nodes."""
 
-    def __init__(self, world, agents, pause_s=0.25, **cluster):
+    def __init__(self, world, agents, pause_s=0.25):
         per_process = resource.getrlimit(resource.RLIMIT_NOFILE)[1] * 3 // 4
+        members = max(3, math.ceil(agents / per_process))
+        limits = "news.least_agents=%d,conn.always_replaced=%d" % (agents // 3, ALWAYS_REPLACED * 3 // members)
         self.world, self.n, self.pause_s, self.simulators = world, agents, pause_s, []
-        self.cluster = Cluster(world, log="WARN", metrics=True, **cluster)
+        self.cluster = Cluster(world, log="WARN", metrics=True, env={"TREFOIL_SET": limits})
         self.nodes = self.cluster.nodes
         load("attest", *at(*self.nodes), "-n", agents, "-c", 48)
         load("seed", *at(*self.nodes), "-parents", agents, "-n", agents * ENTRIES, "-batch", 500, "-c", 4)
-        while len(self.nodes) * per_process < agents:
+        while len(self.nodes) < members:
             self.cluster.add("-join", self.nodes[0].token("-signer"))
         self.laptop = Laptop(world).login(self.nodes[0])
         first = self.nodes[0].call("Agent.ListAgents", {"page_size": 1})["agents"][0]
@@ -80,7 +84,7 @@ class LargeFleet:
         for node in self.nodes:
             with open(node.conf) as f:
                 world.write(node.conf, f.read().replace(NO_LIMITS, ""))
-            node.argv = ["nice", *node.argv]  # real agents do not wait for the servers' cores
+            node.argv = ["nice", "-n", "5", *node.argv]  # real agents do not wait for the servers' cores
         self.cluster.settle()
         self.restart()
         each = math.ceil(agents / math.ceil(agents / per_process))

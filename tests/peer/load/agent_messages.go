@@ -74,11 +74,11 @@ func parseNews(message []byte) (out news) {
 	return out
 }
 
-// awaitRequest accepts the shortest of the agent's waits that has room for ten PINGs.
+// awaitRequest accepts the shortest of the agent's waits that has room for four PINGs.
 func awaitRequest(last news) []byte {
 	wait := 5 * time.Minute
 	for _, shorter := range []time.Duration{2 * time.Minute, time.Minute, 30 * time.Second} {
-		if shorter >= 10*last.pingEvery {
+		if shorter >= 4*last.pingEvery {
 			wait = shorter
 		}
 	}

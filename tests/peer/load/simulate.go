@@ -14,6 +14,7 @@ import (
 	"net"
 	"os"
 	"regexp"
+	"runtime/debug"
 	"strconv"
 	"strings"
 	"sync"
@@ -216,6 +217,7 @@ func (s *simulation) report(r *row) {
 
 func simulate() error {
 	time.AfterFunc(*length, func() { check(errors.New("the time of -d is over")) })
+	debug.SetGCPercent(200)
 	s, err := newSimulation()
 	for lines := bufio.NewScanner(os.Stdin); err == nil && lines.Scan(); {
 		command, argument, _ := strings.Cut(lines.Text(), " ")

@@ -28,6 +28,8 @@ const (
 	keysInACall    = 16
 )
 
+var keepAlive = net.KeepAliveConfig{Enable: true, Idle: 15 * time.Second, Interval: 2 * time.Second, Count: 3}
+
 var errNoSVID = errors.New("the server returned no usable SVID")
 
 type lifetime struct {
@@ -55,7 +57,8 @@ type simulatedAgent struct {
 	server         int
 	connectsSlowly bool
 	allowance      time.Duration
-	switchAt       time.Time // when it starts to use its renewed SVID; zero: it already does
+	pause          time.Duration // between attempts
+	switchAt       time.Time     // when it starts to use its renewed SVID; zero: it already does
 	news           news
 	await          *lightCall
 	nextPing       time.Time
@@ -67,26 +70,27 @@ type simulatedAgent struct {
 func randomPart(d time.Duration) time.Duration { return time.Duration(rand.Float64() * float64(d)) }
 
 func (a *simulatedAgent) run() {
-	for pause := time.Duration(0); ; {
+	for {
 		err := a.serve()
 		wasSynced := !a.mustSync
 		a.settle(false)
 		a.disconnect()
 		if errors.Is(err, errGoAway) {
 			a.server++
-			continue
+		} else if err != nil {
+			a.backOff(err, wasSynced)
 		}
-		if err == nil {
-			continue
-		}
-		a.failed(err)
-		a.server++
-		if pause = min(max(2*pause, firstPause), max(longestPause, a.news.reconnectSpread)); wasSynced {
-			pause = 0
-			time.Sleep(randomPart(a.news.reconnectSpread))
-		}
-		time.Sleep(pause/2 + randomPart(pause*6/10))
 	}
+}
+
+func (a *simulatedAgent) backOff(err error, wasSynced bool) {
+	a.failed(err)
+	a.server++
+	if a.pause = min(max(2*a.pause, firstPause), max(longestPause, a.news.reconnectSpread)); wasSynced {
+		a.pause = 0
+		time.Sleep(randomPart(a.news.reconnectSpread))
+	}
+	time.Sleep(a.pause/2 + randomPart(a.pause*6/10))
 }
 
 // serve uses one connection. It returns nil when the agent wants a new one for its renewed SVID.
@@ -135,8 +139,35 @@ func (a *simulatedAgent) settle(isSettled bool) {
 
 // --- connections ---
 
-func (a *simulatedAgent) connect() (err error) {
-	refused := make([]bool, len(addrs))
+// searchingConn sends the ClientHello to one server after the other, until one responds. A new ClientHello for each
+// attempt would make the simulator the bottleneck while the servers are overloaded.
+type searchingConn struct {
+	net.Conn // nil until the first Write returns
+	agent    *simulatedAgent
+	unread   []byte
+}
+
+func (c *searchingConn) Write(data []byte) (int, error) {
+	if c.Conn != nil {
+		return c.Conn.Write(data)
+	}
+	for err := c.tryAll(data); err != nil; err = c.tryAll(data) {
+		c.agent.backOff(err, false)
+	}
+	return len(data), nil
+}
+
+func (c *searchingConn) Read(into []byte) (int, error) {
+	if len(c.unread) == 0 {
+		return c.Conn.Read(into)
+	}
+	n := copy(into, c.unread)
+	c.unread = c.unread[n:]
+	return n, nil
+}
+
+func (c *searchingConn) tryAll(hello []byte) (err error) {
+	a, refused := c.agent, make([]bool, len(addrs))
 	for _, quickly := range []bool{true, false} {
 		for i := range addrs {
 			server := (a.server + i) % len(addrs)
@@ -144,10 +175,8 @@ func (a *simulatedAgent) connect() (err error) {
 				continue
 			}
 			began := time.Now()
-			if err = a.dial(addrs[server], quickly); err == nil {
-				a.server, a.switchAt = server, time.Time{}
-				a.connectsSlowly = time.Since(began) >= quickConnect
-				a.handshakes.Add(1)
+			if err = c.try(addrs[server], hello, quickly); err == nil {
+				a.server, a.connectsSlowly = server, time.Since(began) >= quickConnect
 				return nil
 			}
 			if refused[server] = time.Since(began) < quickConnect*3/4; !refused[server] {
@@ -158,25 +187,42 @@ func (a *simulatedAgent) connect() (err error) {
 	return err
 }
 
-func (a *simulatedAgent) handshakeTimeout() time.Duration {
-	return min(max(slowHandshake, 4*a.news.reconnectSpread), maxHandshake)
-}
-
-func (a *simulatedAgent) dial(address string, quickly bool) error {
-	dialer, handshake := net.Dialer{Timeout: slowDial, KeepAlive: -1}, a.handshakeTimeout()
+func (c *searchingConn) try(address string, hello []byte, quickly bool) error {
+	dialer, handshake := net.Dialer{Timeout: slowDial, KeepAliveConfig: keepAlive}, c.agent.handshakeTimeout()
 	if quickly {
 		dialer.Timeout, handshake = quickConnect, quickConnect
+	} else if handshake > slowHandshake {
+		dialer.Timeout = handshake
 	}
-	dialer.LocalAddr, dialer.Control = &net.TCPAddr{IP: a.source}, choosePortLate
+	dialer.LocalAddr, dialer.Control = &net.TCPAddr{IP: c.agent.source}, choosePortLate
 	tcp, err := dialer.Dial("tcp", address)
 	if err != nil {
 		return err
 	}
-	conn := newLightConn(tls.Client(tcp, &tls.Config{
+	first := make([]byte, 1)
+	tcp.SetDeadline(time.Now().Add(handshake))
+	if _, err = tcp.Write(hello); err == nil {
+		_, err = tcp.Read(first)
+	}
+	if err != nil {
+		tcp.Close()
+		return err
+	}
+	c.Conn, c.unread = tcp, first
+	return nil
+}
+
+func (a *simulatedAgent) handshakeTimeout() time.Duration {
+	return min(max(slowHandshake, 4*a.news.reconnectSpread), maxHandshake)
+}
+
+func (a *simulatedAgent) connect() error {
+	tcp := &searchingConn{agent: a}
+	secure := tls.Client(tcp, &tls.Config{
 		NextProtos: []string{"h2"}, Certificates: []tls.Certificate{a.cert},
 		CurvePreferences:   []tls.CurveID{tls.X25519},
-		InsecureSkipVerify: true, VerifyPeerCertificate: a.trust.verifyServer}))
-	conn.SetDeadline(time.Now().Add(handshake))
+		InsecureSkipVerify: true, VerifyPeerCertificate: a.trust.verifyServer})
+	conn, err := newLightConn(secure), secure.Handshake()
 	for err == nil && !conn.ready {
 		err = conn.step()
 	}
@@ -185,8 +231,9 @@ func (a *simulatedAgent) dial(address string, quickly bool) error {
 		return err
 	}
 	conn.SetDeadline(time.Time{})
-	a.conn = conn
+	a.conn, a.switchAt = conn, time.Time{}
 	a.waiting.Store(conn)
+	a.handshakes.Add(1)
 	return nil
 }
 
