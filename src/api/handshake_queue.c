@@ -18,10 +18,10 @@
 #include <sys/socket.h>
 
 enum {
-	SORT_MS = 20,            /* by then the ClientHello has arrived */
-	HELLO_BYTES = 4096,      /* with a PROXY header and a post-quantum key */
-	BEHIND_MS = 1000,        /* half of the time that trefoil-agent gives its first attempt */
-	LONGEST_WAIT_MS = 30000, /* both kinds of agent give up after 20 s */
+	SORT_MS = 20,             /* by then the ClientHello has arrived */
+	HELLO_BYTES = 4096,       /* with a PROXY header and a post-quantum key */
+	BEHIND_MS = 1000,         /* half of the time that trefoil-agent gives its first attempt */
+	LONGEST_WAIT_MS = 120000, /* no agent waits longer */
 	CROWDED_MS = 100,
 	INTERACTIVE_MAX = 4, /* of one source */
 	CHECKS = 256,        /* in one sweep */

@@ -23,13 +23,14 @@
 #include <netdb.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 #include <unistd.h>
 
 /* Without a connect timeout, each endpoint first gets one short attempt, so that a silent server costs little. Those
  * that time out then get a long one: a fleet that reconnects at once must wait for its handshakes, and giving up early
  * would make that worse. */
 enum { QUICK_MS = 2000, DIAL_MS = 3000, HANDSHAKE_MS = 15 * 1000, HANDSHAKE_AMONG_MANY_MS = 5000 };
-enum { LONGEST_HANDSHAKE_MS = 20 * 1000 };
+enum { FIRST_PATIENCE_MS = 10 * 1000, LONGEST_HANDSHAKE_MS = 120 * 1000 }; /* see channel_set_handshake_timeout */
 enum { WINDOW = 1 << 20, MAX_STREAMS = 1 << 29 };
 
 #define DIAL_FAILED "transport: Error while dialing"
@@ -53,6 +54,7 @@ struct channel {
 	unsigned first; /* the endpoint to try first, modulo their number */
 	size_t n_endpoints;
 	int64_t handshake_ms;  /* see channel_set_handshake_timeout */
+	int64_t timed_out_ms;  /* the sum of the attempts that have failed since the last connection */
 	bool connects_slowly;  /* the last connection took long, so the next one skips the short attempts */
 	bool identity_changed; /* during the handshake of `pending` */
 	bool freed;            /* the connector releases the channel */
@@ -234,12 +236,13 @@ static void connect_endpoint(struct channel *channel, struct endpoint *endpoint,
 	int64_t total_ms = options->connect_timeout_ms, began_ms = clock_mono_ms();
 	int64_t dial_ms = total_ms > 0 ? total_ms : quickly ? QUICK_MS : DIAL_MS;
 	int64_t handshake_ms = quickly ? QUICK_MS : channel->n_endpoints > 1 ? HANDSHAKE_AMONG_MANY_MS : HANDSHAKE_MS;
+	int64_t patience_ms = MIN(channel->handshake_ms, FIRST_PATIENCE_MS + channel->timed_out_ms);
 	enum code rc;
 	int fd;
 
 	/* An overloaded server also drops SYNs, and TCP repeats them more gently than new attempts would. */
-	if (!quickly && total_ms == 0 && handshake_ms < channel->handshake_ms)
-		dial_ms = handshake_ms = channel->handshake_ms;
+	if (!quickly && total_ms == 0 && handshake_ms < patience_ms)
+		dial_ms = handshake_ms = patience_ms;
 	rc = dial(channel, endpoint->address, dial_ms, &fd);
 	if (rc != CODE_OK)
 		connection_error(channel, DIAL_FAILED);
@@ -247,6 +250,7 @@ static void connect_endpoint(struct channel *channel, struct endpoint *endpoint,
 		close(fd);
 	else
 		handshake(channel, endpoint, fd, total_ms > 0 ? began_ms + total_ms : clock_mono_ms() + handshake_ms);
+	channel->timed_out_ms = channel->current != NULL ? 0 : channel->timed_out_ms + clock_mono_ms() - began_ms;
 	if (channel->current != NULL) {
 		channel->connects_slowly = clock_mono_ms() - began_ms >= QUICK_MS;
 		snprintf(channel->address, sizeof channel->address, "%s", endpoint->address);

@@ -55,8 +55,9 @@ enum code channel_new(const struct channel_options *options, struct channel **ou
 void channel_free(struct channel *channel);
 OWNABLE_STRUCT(channel, channel_free)
 
-/* Without a connect timeout: lets each dial and handshake take at least this long, up to 20 s. Above 5 s, the channel
- * also skips its short attempts. For one of very many clients, whose abandoned attempts would overload the servers. */
+/* For one of very many clients without a connect timeout, whose abandoned attempts would overload the servers. A dial
+ * and a handshake may then take 10 s, and twice as long after each timeout, up to `timeout_ms` or two minutes. Above
+ * 5 s, the channel also skips its short attempts. */
 void channel_set_handshake_timeout(struct channel *channel, int64_t timeout_ms);
 
 /* Sets the client certificate, and takes a reference. Open streams finish on their connection; later streams get a new

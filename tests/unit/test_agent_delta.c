@@ -411,18 +411,21 @@ static bool ends_while_time_passes(const struct test_task *task)
 
 DELTA_TEST(a_large_fleet_waits_longer_for_a_handshake)
 {
-	struct test_task *connecting;
-	int64_t began_ms;
+	/* Simulated time. A single address always gets 15 s, and there is no short attempt of 2 s. */
+	static const int64_t waits_ms[] = { 15000, 25000, 36000, 36000 };
 
-	news.spread_ms = 4500;
+	news.spread_ms = 9000;
 	start("");
 	serve_peers = NULL; /* the kernel still accepts connections */
 	channel_disconnect(uplink_channel(agent.uplink), CHANNEL_RECONNECT);
-	began_ms = mono_ms;
-	connecting = start_task(connect_agent, NULL);
-	AWAIT(ends_while_time_passes(connecting));
-	CHECK_CODE(connecting->code, CODE_UNAVAILABLE);
-	CHECK(mono_ms - began_ms >= 18000 && mono_ms - began_ms < 20000); /* simulated time; no short attempt of 2 s */
+	for (size_t i = 0; i < sizeof waits_ms / sizeof waits_ms[0]; i++) {
+		int64_t began_ms = mono_ms;
+		struct test_task *connecting = start_task(connect_agent, NULL);
+
+		AWAIT(ends_while_time_passes(connecting));
+		CHECK_CODE(connecting->code, CODE_UNAVAILABLE);
+		CHECK(mono_ms - began_ms >= waits_ms[i] - 1000 && mono_ms - began_ms < waits_ms[i] + 2000);
+	}
 }
 
 DELTA_TEST(the_spread_of_a_large_fleet_survives_a_restart)

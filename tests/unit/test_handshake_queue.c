@@ -118,7 +118,7 @@ TEST(clients_that_have_left_or_waited_too_long_are_dropped)
 	for (int i = 0; i < CLIENTS; i++)
 		CHECK_NUM(clients[i].was_dropped, i % 2 == 0);
 	CHECK_NUM(next(2000), CLIENTS - 1);
-	handshake_queue_sweep(&queue, 31000, drop);
+	handshake_queue_sweep(&queue, 121000, drop);
 	CHECK(clients[1].was_dropped);
 	CHECK(handshake_queue_is_empty(&queue));
 }

@@ -20,7 +20,8 @@ const (
 	quickConnect   = 2 * time.Second
 	slowDial       = 3 * time.Second
 	slowHandshake  = 5 * time.Second
-	maxHandshake   = 20 * time.Second
+	firstPatience  = 10 * time.Second
+	maxHandshake   = 2 * time.Minute
 	leastAllowance = 2 * time.Second
 	firstPause     = 250 * time.Millisecond
 	longestPause   = 5 * time.Second
@@ -58,6 +59,7 @@ type simulatedAgent struct {
 	connectsSlowly bool
 	allowance      time.Duration
 	pause          time.Duration // between attempts
+	timedOut       time.Duration // the sum of the attempts that have failed since the last connection
 	switchAt       time.Time     // when it starts to use its renewed SVID; zero: it already does
 	news           news
 	await          *lightCall
@@ -176,9 +178,10 @@ func (c *searchingConn) tryAll(hello []byte) (err error) {
 			}
 			began := time.Now()
 			if err = c.try(addrs[server], hello, quickly); err == nil {
-				a.server, a.connectsSlowly = server, time.Since(began) >= quickConnect
+				a.server, a.connectsSlowly, a.timedOut = server, time.Since(began) >= quickConnect, 0
 				return nil
 			}
+			a.timedOut += time.Since(began)
 			if refused[server] = time.Since(began) < quickConnect*3/4; !refused[server] {
 				a.abandoned.Add(1)
 			}
@@ -213,7 +216,7 @@ func (c *searchingConn) try(address string, hello []byte, quickly bool) error {
 }
 
 func (a *simulatedAgent) handshakeTimeout() time.Duration {
-	return min(max(slowHandshake, 4*a.news.reconnectSpread), maxHandshake)
+	return max(slowHandshake, min(4*a.news.reconnectSpread, maxHandshake, firstPatience+a.timedOut))
 }
 
 func (a *simulatedAgent) connect() error {
