@@ -121,19 +121,20 @@ void contact_disconnect(struct contact *contact)
 	pthread_mutex_unlock(&lock);
 }
 
-static void add_record(Pb__MemberContacts *page, const struct record *record, bool only_connected, int64_t now_ms,
-		       struct arena *arena)
+static void add_key(Pb__MemberContacts *page, const struct record *record, struct arena *arena)
+{
+	page->connected_keys = arena_grow(arena, page->connected_keys, page->n_connected_keys, sizeof record->key);
+	page->connected_keys[page->n_connected_keys++] = record->key;
+}
+
+static void add_record(Pb__MemberContacts *page, const struct record *record, int64_t now_ms, struct arena *arena)
 {
 	Pb__MemberContact *out;
 
-	if (only_connected && record->n_connections == 0)
-		return;
 	page->contacts = arena_grow(arena, page->contacts, page->n_contacts, sizeof *page->contacts);
 	out = page->contacts[page->n_contacts++] = pb_new(&pb__member_contact__descriptor, arena);
 	out->key = record->key;
 	out->connected = record->n_connections > 0;
-	if (only_connected)
-		return;
 	out->id = arena_strdup(arena, record->id);
 	out->address = arena_strdup(arena, record->address);
 	out->call_age_ms = now_ms - record->contact.call_ms;
@@ -157,7 +158,10 @@ Pb__MemberContacts *contact_page(const Pb__MemberContactsRequest *request, struc
 				break;
 			}
 			left -= request->only_connected ? KEY_BYTES : ROW_BYTES + (int64_t)strlen(record->id);
-			add_record(page, record, request->only_connected, now_ms, arena);
+			if (!request->only_connected)
+				add_record(page, record, now_ms, arena);
+			else if (record->n_connections > 0)
+				add_key(page, record, arena);
 		}
 	pthread_mutex_unlock(&lock);
 	return page;

@@ -24,7 +24,7 @@ struct round {
 	struct answer {
 		const Pb__MemberContacts *page; /* NULL: the member is silent */
 		int64_t at_ms;                  /* clock_wall_ms */
-		size_t next;                    /* the first contact of the page that is not merged yet */
+		size_t next, n_counted;         /* the first contact that is not merged yet, and the first such key */
 	} *answers;
 };
 
@@ -114,6 +114,31 @@ static void merge_agent(const struct query *query, struct round *round, const Pb
 		out->bundle_sequence = last_sent;
 }
 
+static const uint64_t *peek_key(const struct answer *answer)
+{
+	const Pb__MemberContacts *page = answer->page;
+
+	return page != NULL && answer->n_counted < page->n_connected_keys ? &page->connected_keys[answer->n_counted]
+									  : NULL;
+}
+
+/* Counts the different keys below `end_key` (0: all). An agent can be connected to several members. */
+static uint64_t count_keys(struct round *round, uint64_t end_key)
+{
+	for (uint64_t n = 0;; n++) {
+		const uint64_t *first = NULL, *key;
+
+		for (size_t i = 0; i < round->n; i++)
+			if ((key = peek_key(&round->answers[i])) != NULL && (first == NULL || *key < *first))
+				first = key;
+		if (first == NULL || (end_key != 0 && *first >= end_key))
+			return n;
+		for (size_t i = 0; i < round->n; i++)
+			if ((key = peek_key(&round->answers[i])) != NULL && *key == *first)
+				round->answers[i].n_counted++;
+	}
+}
+
 static void add_contact(const struct query *query, const Pb__AgentContact *contact)
 {
 	struct arena *arena = query->call->arena;
@@ -142,6 +167,7 @@ static enum code add_page(const struct query *query)
 		if (page != NULL && page->next_key > from_key && (end_key == 0 || page->next_key < end_key))
 			end_key = page->next_key;
 	}
+	query->out->connected += count_keys(&round, end_key);
 	while ((agent = first_unmerged(&round)) != NULL && (end_key == 0 || agent->key < end_key)) {
 		Pb__AgentContact merged = PB__AGENT_CONTACT__INIT;
 
