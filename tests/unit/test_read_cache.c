@@ -9,6 +9,8 @@
 
 #define AGENT "spiffe://example.org/spire/agent/a"
 
+static struct err err;
+
 /* The number of reads that needed no transaction. */
 struct hits {
 	unsigned records, entries, bundles;
@@ -22,7 +24,7 @@ static void check_record(struct reader *reader, struct view *fresh, struct agent
 	struct agent_record got, want;
 	enum code rc = view_agent(fresh, id, arena, &want, NULL);
 
-	CHECK_CODE(cached_agent(reader, &view, cache, id, arena, &got, NULL), rc);
+	CHECK_CODE(cached_agent(reader, &view, cache, id, arena, &got, &err), rc);
 	hits->records += view == NULL;
 	if (rc != CODE_OK)
 		return;
@@ -43,7 +45,7 @@ static void check_entry(struct reader *reader, struct view *fresh, struct agent_
 	Pb__Entry *got, *want;
 	enum code rc = view_authorized_entry(fresh, agent_id, entry_id, now_s, arena, &want, NULL);
 
-	CHECK_CODE(cached_authorized_entry(reader, &view, cache, agent_id, entry_id, now_s, arena, &got, NULL), rc);
+	CHECK_CODE(cached_authorized_entry(reader, &view, cache, agent_id, entry_id, now_s, arena, &got, &err), rc);
 	hits->entries += view == NULL;
 	if (rc == CODE_OK)
 		model_check_same(got, want);
@@ -56,7 +58,7 @@ static void check_bundle(struct reader *reader, struct view *fresh, const char *
 	struct span got, want;
 	enum code rc = view_bundle_blob(fresh, td, arena, &want, NULL);
 
-	CHECK_CODE(cached_bundle_blob(reader, &view, td, arena, &got, NULL), rc);
+	CHECK_CODE(cached_bundle_blob(reader, &view, td, arena, &got, &err), rc);
 	hits->bundles += view == NULL;
 	if (rc == CODE_OK)
 		CHECK(got.len == want.len && memcmp(got.data, want.data, got.len) == 0);
@@ -74,7 +76,7 @@ static void run(uint64_t seed, int steps, struct hits *hits)
 	state_begin(&m->s);
 	m->s.now_ms = INT64_C(1000) * 10000;
 	m->arena = m->s.arena;
-	CHECK_CODE(reader_open(m->s.path, &reader, NULL), CODE_OK);
+	CHECK_CODE(reader_open(m->s.path, &reader, &err), CODE_OK);
 	for (int i = 0; i < steps; i++) {
 		size_t n_ids = m->n_entries;
 
@@ -127,7 +129,7 @@ TEST(only_related_changes_invalidate_an_entry)
 	state_begin(&s);
 	state_add_agent(&s, AGENT);
 	state_create(&s, state_entry(&s, "own", "/spire/agent/a", "/own", "unix:uid:1"));
-	CHECK_CODE(reader_open(s.path, &reader, NULL), CODE_OK);
+	CHECK_CODE(reader_open(s.path, &reader, &err), CODE_OK);
 	CHECK(!is_hit(&s, reader, &cache, "own"));
 	state_add_agent(&s, "spiffe://example.org/spire/agent/b");
 	state_create(&s, state_entry(&s, "other", "/spire/agent/b", "/other", "unix:uid:1"));
@@ -167,7 +169,7 @@ TEST(what_exceeds_the_caches_is_read_from_a_view)
 		state_create(&s, state_entry(&s, path + 1, parent, path, "unix:uid:1"));
 		parent = path;
 	}
-	CHECK_CODE(reader_open(s.path, &reader, NULL), CODE_OK);
+	CHECK_CODE(reader_open(s.path, &reader, &err), CODE_OK);
 	for (int i = 0; i < 80; i++)
 		CHECK(!is_hit(&s, reader, &cache, arena_printf(s.arena, "%d", i)));
 	CHECK(!is_hit(&s, reader, &cache, "79"));
