@@ -6,7 +6,7 @@ import socket
 import threading
 import urllib.request
 
-from lib import STOCK_SERVER, SERVER, OUR_AGENT, TD, check, free_port, has, run, same, test, until
+from lib import STOCK_SERVER, SERVER, OUR_AGENT, TD, answer, check, free_port, has, run, same, test, until
 from workloads import API, ask, create, entry, field, joined, served
 
 HOST = socket.gethostname()
@@ -171,6 +171,8 @@ def like_stock(w):
         check(isinstance(ask(a, API + "FetchJWTSVID", field(1, "audience")), bytes), "a JWT-SVID")
         run([OUR_AGENT, "healthcheck", "-socketPath", a.sock])
         s.cli("federation", "list")
+        if agent:  # trefoil-agent calls News.Sync instead
+            answer(s.link(w.attest(s, "other")[0]).call("Entry.SyncAuthorizedEntries", [{}]))
         collectors.append(c)
     ours, stock = collectors
     stock.wait("spire_agent.uptime_in_ms.%s.%s|g" % (TD.replace(".", "_"), HOST))
