@@ -5,7 +5,7 @@ A pod has a network of its own with a new address each time, a root file system 
 modes, its user and no capabilities; its probes are asked as they say, and it is started again when it ends. All of it is in a network that the
 test makes and that goes with it (needs root).
 """
-import base64, copy, ctypes, json, os, shutil, threading, time, urllib.request
+import base64, contextlib, copy, ctypes, json, os, shutil, threading, time, urllib.request
 
 import lib
 from fleet import Balancer
@@ -37,6 +37,7 @@ class Pod(Server):
         self.name, self.address = self.meta["name"], HERE
         self.where = CORE + "namespaces/%s/pods/%s" % (self.meta["namespace"], self.name)
         self.ready = self.ends = False
+        self.failed_probe = None  # the latest one
         self.starts, self.problems, self.lock = 0, [], threading.Lock()
         if beside:
             self.pause, self.address = beside.pause, beside.address
@@ -183,7 +184,10 @@ class Pod(Server):
             url = "http://%s:%d%s" % (self.address, port, about["httpGet"]["path"])
             with urllib.request.urlopen(url, timeout=about["timeoutSeconds"] * lib.PATIENCE) as answer:
                 return answer.status < 400
-        except OSError:
+        except OSError as error:
+            self.failed_probe = "%s: %s" % (kind, error)
+            with contextlib.suppress(AttributeError, OSError):  # only an HTTP error has a body
+                self.failed_probe += " " + error.read().decode()
             return False
 
     def is_ready(self, yes):

@@ -27,6 +27,7 @@ class Servers:
     def __init__(self, machine):
         self.machine, self.kube, self.pods, self.errors = machine, machine.kube, {}, []
         self.terminating, self.fewest_ready, self.stopped = set(), None, False
+        self.unready = {}  # at the moment of fewest_ready: True for a pod that terminates, or the failed probe
         machine.authority(SPACE)
         self.kube.start_controllers()
         self.in_background(self.loop)
@@ -43,8 +44,9 @@ class Servers:
         while not self.stopped:
             for pod in self.kube.call("GET", PODS + "?labelSelector=app%3Dtrefoil")["items"]:
                 self.sync(pod)
-            if self.fewest_ready is not None:
-                self.fewest_ready = min(self.fewest_ready, len(self.ready()))
+            if self.fewest_ready is not None and len(self.ready()) < self.fewest_ready:
+                self.fewest_ready = len(self.ready())
+                self.unready = {name: pod.ends or pod.failed_probe for name, pod in self.pods.items() if not pod.ready}
             time.sleep(0.5)
 
     def sync(self, pod):
@@ -115,7 +117,7 @@ def change_configuration(helm, servers):
     helm.refuses("upgrade", "", "another operation")
     helm.run("rollback", "trefoil")
     servers.settle(3)
-    same("the fewest ready pods during both rollouts", servers.fewest_ready, 2)
+    same("the fewest ready pods during both rollouts (%s)" % servers.unready, servers.fewest_ready, 2)
     servers.kube.call("GET", CORE + "namespaces/%s/persistentvolumeclaims/trefoil-backups" % SPACE)
 
 
