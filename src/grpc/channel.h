@@ -32,9 +32,9 @@ struct channel_options {
 
 	/* Required for TCP. Borrowed, and read in each handshake, so its owner may change it at any time. */
 	const struct svid_trust *server;
-	bool only_pq;   /* requires a post-quantum key exchange */
+	bool only_pq;        /* requires a post-quantum key exchange */
 	bool is_interactive; /* see TLS_INTERACTIVE */
-	bool plaintext; /* TCP without TLS and without `server`; only for a loopback address */
+	bool plaintext;      /* TCP without TLS and without `server`; only for a loopback address */
 
 	/* For each address, up to the server's SETTINGS. 0: first 2 s for each address, and then a longer time. */
 	int64_t connect_timeout_ms;

@@ -64,7 +64,7 @@ struct agent {
 	bool renews_alone;            /* a sync has failed to renew the agent's SVID, so RenewAgent does it */
 	bool signs_alone;             /* a server has failed the last sync, so the next one carries no keys */
 	uint64_t n_requested;         /* entries that were requested by ID, or received from News.Sync */
-	bool omits_svid_fields;     /* a response with the DNS names and TTLs was too large */
+	bool omits_svid_fields;       /* a response with the DNS names and TTLs was too large */
 	int64_t sign_due_s;
 	int64_t last_wall_s;       /* to notice a step of the clock */
 	int64_t bundle_refetch_ms; /* before then, an SVID of an unknown CA causes no request for the bundle */

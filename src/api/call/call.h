@@ -36,12 +36,12 @@ struct caller {
 	const char *id;      /* SPIFFE ID of the client certificate; NULL without one */
 	const char *serial;  /* of that certificate, in decimal */
 	int64_t not_before_s, not_after_s;
-	struct auth_peer *peer;       /* the certificate's chain (api/auth/auth.h); NULL: it is not checked again */
-	bool tainted;                 /* its authority is tainted, so it cannot be an administrator or an operator */
-	uint64_t record;              /* of an authorized agent: the `seq` of its struct agent_record */
-	const struct roles *roles;    /* with WHO_ROLE; NULL: the caller's rights are not restricted (store/role.h) */
-	int64_t uid, gid;             /* of a local caller */
-	const char *program;          /* the executable of a local caller, for the audit log; may be NULL */
+	struct auth_peer *peer;    /* the certificate's chain (api/auth/auth.h); NULL: it is not checked again */
+	bool tainted;              /* its authority is tainted, so it cannot be an administrator or an operator */
+	uint64_t record;           /* of an authorized agent: the `seq` of its struct agent_record */
+	const struct roles *roles; /* with WHO_ROLE; NULL: the caller's rights are not restricted (store/role.h) */
+	int64_t uid, gid;          /* of a local caller */
+	const char *program;       /* the executable of a local caller, for the audit log; may be NULL */
 };
 
 struct api_loop;
@@ -99,20 +99,20 @@ struct call { /* times are by clock_mono_ms */
 	struct arena *arena;
 	struct caller *caller;
 	struct err err[1];
-	const char *request_id;  /* a UUID for the log; "" until its first use */
-	uint32_t items;          /* commands proposed so far, which numbers the next one (V14) */
-	int64_t deadline_ms;     /* INT64_MAX: none */
-	int64_t authorized_ms;   /* when the caller was last authorized */
-	int64_t sign_until_ms;   /* see call_sign_until_ms; 0 until then */
-	struct span request;     /* of a unary call, encoded */
-	uint8_t *request_digest; /* its SHA-256; NULL until a command needs it */
-	size_t decoded;          /* the memory of the last decoded request, charged by call_hold */
-	struct buf reply;        /* of a unary call, encoded */
-	bool has_raw_reply;      /* set by call_reply_raw */
-	bool confirmed;          /* call_confirm succeeded, so reads are linearizable */
-	bool unconfirmed;        /* call_confirm failed, and does not try again */
-	bool hang_up;            /* drain the connection after this call, because its certificate's CA is revoked */
-	bool logged;             /* the failure in `err` is already in the log */
+	const char *request_id;   /* a UUID for the log; "" until its first use */
+	uint32_t items;           /* commands proposed so far, which numbers the next one (V14) */
+	int64_t deadline_ms;      /* INT64_MAX: none */
+	int64_t authorized_ms;    /* when the caller was last authorized */
+	int64_t sign_until_ms;    /* see call_sign_until_ms; 0 until then */
+	struct span request;      /* of a unary call, encoded */
+	uint8_t *request_digest;  /* its SHA-256; NULL until a command needs it */
+	size_t decoded;           /* the memory of the last decoded request, charged by call_hold */
+	struct buf reply;         /* of a unary call, encoded */
+	bool has_raw_reply;       /* set by call_reply_raw */
+	bool confirmed;           /* call_confirm succeeded, so reads are linearizable */
+	bool unconfirmed;         /* call_confirm failed, and does not try again */
+	bool hang_up;             /* drain the connection after this call, because its certificate's CA is revoked */
+	bool logged;              /* the failure in `err` is already in the log */
 	uint64_t bundle_sequence; /* of the local bundle that the reply of News.Sync delivers or confirms; 0: none */
 	struct header *metadata, *trailers;
 	const struct log_pair *fields; /* added to the call's log lines; a batch changes them for each item */
