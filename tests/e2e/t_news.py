@@ -6,6 +6,7 @@ import h2, wire
 from cluster import *
 from lib import *
 from t_rights import DENIED, code, renew
+from t_shares import NO_RATE_LIMITS, start
 
 AWAIT, INVALID, EXHAUSTED = "News.Await", 3, 8
 ENDLESS = {"TREFOIL_SET": "news.wait_ms=3600000"}  # a call that is answered was woken, and has not just timed out
@@ -126,6 +127,39 @@ def many_agents(w):
         check(not short.is_news(short.ask()), "news for a call without max_wait_ms")
     s.call("LocalAuthority.PrepareX509Authority")
     same("news of the bundle", [waiter.is_news(stream) for waiter, stream in zip(waiters, streams)], [True] * 11)
+
+
+def await_bundle_news(w, expected_ms):
+    """Six agents wait at one API loop, which notifies one at once and then one at a time. The bundle changes."""
+    limits = "news.wait_ms=3600000,news.few=1,news.expected=1,news.expected_ms=%d" % expected_ms
+    s = start(w, 1, server=NO_RATE_LIMITS, env={"TREFOIL_SET": limits})
+    waiters = [Waiter(s, w.attest(s, "a%d" % i)[0]) for i in range(6)]
+    streams = [waiter.wait() for waiter in waiters]
+    s.call("LocalAuthority.PrepareX509Authority")
+    return list(zip(waiters, streams))
+
+
+@test("news-paced")
+def paced(w):
+    """News for many agents reaches the next agent when the previous one calls again or disconnects."""
+    waiting = await_bundle_news(w, 3600000)
+    check(waiting[0][0].is_news(waiting[0][1]), "no news for the first agent")
+    for i in range(1, len(waiting)):
+        waiter, stream = waiting[i]
+        check(waiter.is_news(stream), "no news for agent %d" % i)
+        for later, its_stream in waiting[i + 1:]:
+            later.status(later.begin("Entry.GetAuthorizedEntries"))
+            check(its_stream not in later.ended, "news for a later agent before agent %d has called" % i)
+        if i % 2:
+            waiter.ask()
+        else:
+            waiter.close()
+
+
+@test("news-silent-agents")
+def silent_agents(w):
+    """Agents that never call again do not keep the news from the others."""
+    same("news of the bundle", [waiter.is_news(stream) for waiter, stream in await_bundle_news(w, 100)], [True] * 6)
 
 
 @test("news-cluster", limit=180)

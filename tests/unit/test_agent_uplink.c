@@ -188,6 +188,23 @@ UPLINK_TEST(a_long_poll_pings_and_leaves_when_the_pings_go_unanswered, 2)
 	CHECK_NUM(other->calls, 1);
 }
 
+static void make_pings_rare(void *arg __attribute__((unused)))
+{
+	task_sleep(300); /* the first PING is sent before this ends */
+	uplink_set_ping_interval(uplink, 80000);
+}
+
+UPLINK_TEST(a_rare_ping_gets_more_time_for_its_answer, 2)
+{
+	uplink_set_ping_interval(uplink, 50);
+	current->mode = FAKE_DEAD;
+	task_spawn(loop_self(), "rare", make_pings_rare, NULL);
+	task_limit(clock_mono_ms() + 3000); /* outlasts the allowance of 2 s */
+	CHECK_CODE(call(&long_poll), CODE_DEADLINE_EXCEEDED);
+	task_limit(INT64_MAX);
+	CHECK_NUM(generation(), 0);
+}
+
 UPLINK_TEST(servers_are_verified_with_the_current_bundle, 2)
 {
 	static const Pb__Bundle empty = PB__BUNDLE__INIT;

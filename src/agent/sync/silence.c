@@ -22,6 +22,7 @@
 
 enum { ALLOWANCE_MS = 2000, CHECK_MS = 100 };
 enum { IDLE_PING_PERCENT = 70 }; /* of the allowance, for the answer to a long poll's PING */
+enum { INTERVAL_PART = 8 };
 
 /* How long the servers may take for a method, learned from their answers. */
 struct allowance {
@@ -150,10 +151,12 @@ static enum verdict check_call(struct uplink_stream *stream, int64_t now_ms, int
 	return KEEP_WAITING;
 }
 
+/* If PINGs are rare, a short wait for the answer hardly speeds up detection. It would only make idle agents add their
+ * handshakes to the load of busy servers. */
 static enum verdict check_long_poll(struct uplink_stream *stream, int64_t now_ms, int64_t *next_ms)
 {
-	int64_t limit_ms = allowance_of(stream)->ms * IDLE_PING_PERCENT / 100;
 	int64_t interval_ms = stream->uplink->ping_interval_ms;
+	int64_t limit_ms = later(allowance_of(stream)->ms * IDLE_PING_PERCENT / 100, interval_ms / INTERVAL_PART);
 	int64_t ping_ms = channel_stream_activity(stream->call).ping_ms;
 
 	if (ping_ms == 0) {

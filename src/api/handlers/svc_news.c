@@ -38,10 +38,12 @@ enum {
 	RECONNECTS_PER_S = 2000, /* of this node's agents, if they all lose their connections */
 	FEW = 64,                /* agents that one topic concerns */
 	BULK_IN_A_TURN = 8,
-	LOOK_MS = 25, /* between two looks at what has changed */
-	TURN_MS = 2,  /* of answering, before others have their turn */
+	EXPECTED_MAX = 32, /* agents of one loop that were told of a change for many, and have not called since */
+	EXPECTED_MS = 500, /* after which such an agent no longer delays the others */
+	LOOK_MS = 25,      /* between two looks at what has changed */
+	TURN_MS = 2,       /* of answering, before others have their turn */
 	SHELVES = 16381,
-	PINGS_PER_S = 400,         /* of all waiting agents; also bounds the reconnects after a pause of this server */
+	PINGS_PER_S = 300,         /* of all waiting agents; also bounds the reconnects after a pause of this server */
 	PING_LEAST_MS = 1400,      /* an agent then notices a silent server within 3 s */
 	PING_MOST_MS = 120 * 1000, /* api/conn.c takes a longer silence for a dead agent */
 };
@@ -58,6 +60,8 @@ struct news_watch {
 	uint64_t history_id;
 	bool fresh;      /* nothing has happened since the mark was made */
 	struct link due; /* of news->due or news->bulk */
+	struct link expected; /* of news->expected */
+	int64_t told_ms;
 	struct interest *interests;
 	size_t n_interests;
 };
@@ -68,7 +72,9 @@ struct news {
 	size_t n_watches;
 	uint64_t cursor;
 	struct link due; /* watches that have become stale: a call may wait there */
-	struct link bulk; /* the same, because of a topic that concerns many */
+	struct link bulk;     /* the same, because of a topic that concerns many */
+	struct link expected; /* see EXPECTED_MAX; the oldest first */
+	size_t n_expected;
 	struct link shelves[SHELVES];
 };
 
@@ -234,13 +240,44 @@ static int64_t pause_ms(const struct news *news)
 	return !list_empty(&news->due) ? 0 : !list_empty(&news->bulk) ? 1 : LOOK_MS;
 }
 
-/* Never stops altogether, because a flood of connections must not hold back a revocation. */
+static void stop_expecting(struct news_watch *watch)
+{
+	if (!list_empty(&watch->expected))
+		watch->conn->api->news->n_expected--;
+	list_remove(&watch->expected);
+}
+
+static bool may_tell_another(struct news *news)
+{
+	struct news_watch *oldest;
+
+	if (news->n_expected < (size_t)fault_number("news.expected", EXPECTED_MAX))
+		return true;
+	oldest = LIST_ITEM(news->expected.next, struct news_watch, expected);
+	if (clock_mono_ms() - oldest->told_ms < fault_number("news.expected_ms", EXPECTED_MS))
+		return false;
+	stop_expecting(oldest);
+	return true;
+}
+
+/* Each agent that is told calls again. If those calls queued for seconds, the agents would fail over, and their
+ * handshakes would overload the other nodes. So only a few such calls are outstanding at a time.
+ *
+ * Never stops altogether, because silent agents or a flood of connections must not hold back a revocation. */
 static void tell_bulk(struct news *news)
 {
 	bool is_behind = atomic_load_explicit(&news->api->n_queued, memory_order_relaxed) > BULK_IN_A_TURN;
 
-	for (int n = is_behind ? 1 : BULK_IN_A_TURN; n > 0 && !list_empty(&news->bulk); n--)
-		tell(LIST_ITEM(news->bulk.next, struct news_watch, due));
+	for (int n = is_behind ? 1 : BULK_IN_A_TURN; n > 0 && !list_empty(&news->bulk) && may_tell_another(news); n--) {
+		struct news_watch *watch = LIST_ITEM(news->bulk.next, struct news_watch, due);
+
+		if (watch->conn->parked != NULL) { /* its call of Await has ended any earlier expectation */
+			list_push(&news->expected, &watch->expected);
+			news->n_expected++;
+			watch->told_ms = clock_mono_ms();
+		}
+		tell(watch);
+	}
 }
 
 static void run(void *arg)
@@ -268,6 +305,7 @@ static struct news *news_of(struct api_loop *api)
 		api->news->api = api;
 		list_init(&api->news->due);
 		list_init(&api->news->bulk);
+		list_init(&api->news->expected);
 		for (size_t i = 0; i < SHELVES; i++)
 			list_init(&api->news->shelves[i]);
 	}
@@ -288,6 +326,7 @@ static bool begin_watch(struct news *news, struct call_conn *conn)
 	conn->watch = xcalloc(1, sizeof *conn->watch);
 	conn->watch->conn = conn;
 	list_init(&conn->watch->due);
+	list_init(&conn->watch->expected);
 	news->n_watches++;
 	atomic_fetch_add(&n_all_watches, 1);
 	return true;
@@ -298,6 +337,7 @@ void news_unwatch(struct news_watch *watch)
 	if (watch == NULL)
 		return;
 	forget(watch);
+	stop_expecting(watch);
 	account_charge(watch->conn->grpc.account, RESOURCE_WATCHES, -1);
 	watch->conn->api->news->n_watches--;
 	atomic_fetch_sub(&n_all_watches, 1);
@@ -340,6 +380,7 @@ static enum code update_watch(struct call *call)
 
 	if (conn->watch == NULL && !begin_watch(news, conn))
 		return refuse(call, "too many connections are watching for changes");
+	stop_expecting(conn->watch);
 	take_in(news);
 	if (!conn->watch->fresh)
 		tell(conn->watch); /* a parked call must not miss the change that the new mark hides */

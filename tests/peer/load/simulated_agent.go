@@ -293,7 +293,7 @@ func (a *simulatedAgent) idle() error {
 	}
 	pingDeadline := a.nextPing
 	if !a.conn.pingedAt.IsZero() {
-		pingDeadline = a.conn.pingedAt.Add(a.allowance*7/10 + 100*time.Millisecond)
+		pingDeadline = a.conn.pingedAt.Add(max(a.allowance*7/10, a.news.pingEvery/8) + 100*time.Millisecond)
 	}
 	a.conn.SetReadDeadline(a.nextEvent(pingDeadline))
 	if a.plan != a.currentPlan.Load() {
