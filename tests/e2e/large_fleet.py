@@ -22,6 +22,7 @@ from logins import Laptop
 ENTRIES = 10  # of each agent
 HALF_LIFE_S = 1800
 ALWAYS_REPLACED = 900  # as in src/api/conn_age.c
+GAP_MS = 20  # as in src/api/handlers/news_pace.c
 LONGEST_S = 1800  # of one phase
 
 
@@ -71,6 +72,7 @@ class LargeFleet:
         per_process = resource.getrlimit(resource.RLIMIT_NOFILE)[1] * 3 // 4
         members = max(3, math.ceil(agents / per_process))
         limits = "news.least_agents=%d,conn.always_replaced=%d" % (agents // 3, ALWAYS_REPLACED * 3 // members)
+        limits += ",news.gap_ms=%d" % (GAP_MS * 2 * members)  # the members and the agents share the cores
         self.world, self.n, self.pause_s, self.simulators = world, agents, pause_s, []
         self.cluster = Cluster(world, log="WARN", metrics=True, env={"TREFOIL_SET": limits})
         self.nodes = self.cluster.nodes

@@ -129,9 +129,9 @@ def many_agents(w):
     same("news of the bundle", [waiter.is_news(stream) for waiter, stream in zip(waiters, streams)], [True] * 11)
 
 
-def await_bundle_news(w, expected_ms):
+def await_bundle_news(w, limits):
     """Six agents wait at one API loop, which notifies one at once and then one at a time. The bundle changes."""
-    limits = "news.wait_ms=3600000,news.few=1,news.expected=1,news.expected_ms=%d" % expected_ms
+    limits += ",news.wait_ms=3600000,news.few=1,news.expected=1"
     s = start(w, 1, server=NO_RATE_LIMITS, env={"TREFOIL_SET": limits})
     waiters = [Waiter(s, w.attest(s, "a%d" % i)[0]) for i in range(6)]
     streams = [waiter.wait() for waiter in waiters]
@@ -142,7 +142,7 @@ def await_bundle_news(w, expected_ms):
 @test("news-paced")
 def paced(w):
     """News for many agents reaches the next agent when the previous one calls again or disconnects."""
-    waiting = await_bundle_news(w, 3600000)
+    waiting = await_bundle_news(w, "news.expected_ms=3600000")
     check(waiting[0][0].is_news(waiting[0][1]), "no news for the first agent")
     for i in range(1, len(waiting)):
         waiter, stream = waiting[i]
@@ -159,7 +159,8 @@ def paced(w):
 @test("news-silent-agents")
 def silent_agents(w):
     """Agents that never call again do not keep the news from the others."""
-    same("news of the bundle", [waiter.is_news(stream) for waiter, stream in await_bundle_news(w, 100)], [True] * 6)
+    waiting = await_bundle_news(w, "news.expected_ms=100")
+    same("news of the bundle", [waiter.is_news(stream) for waiter, stream in waiting], [True] * 6)
 
 
 @test("news-cluster", limit=180)

@@ -6,6 +6,7 @@
 #include "api/auth/replay.h"
 #include "api/call/cached.h"
 #include "api/handlers/convert.h"
+#include "api/handlers/news.h"
 #include "api/handlers/svc.h"
 #include "authority/sign_stall.h"
 #include "availability/availability.h"
@@ -370,6 +371,7 @@ enum code agent_renew(struct call *call, const void *request, void *reply)
 	if (alone)
 		TRY(check_due(call));
 	TRY(check_renewal(call, req, &record));
+	news_note_renewal(call);
 	if (!alone)
 		TRY(replay_await(call, &record));
 	CALL_AUDIT_ADD(call, KV("csr", audit_sha256(call->arena, req->params->csr.data, req->params->csr.len)));

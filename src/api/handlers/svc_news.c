@@ -10,9 +10,9 @@
  *
  * A call that waits has no task (call_park). One task of the loop answers them, in turns with other work.
  *
- * Each answer brings more work: a sync, and after a taint a handshake and new SVIDs. So news for many agents is given
- * out only as fast as the loop gets that work done, and news for a few agents passes it. */
+ * News for many agents is paced (news_pace.h), and news for a few agents passes it. */
 #include "api/handlers/news.h"
+#include "api/handlers/news_pace.h"
 #include "api/handlers/svc.h"
 #include "base/clock.h"
 #include "base/fault.h"
@@ -38,10 +38,8 @@ enum {
 	RECONNECTS_PER_S = 2000, /* of this node's agents, if they all lose their connections */
 	FEW = 64,                /* agents that one topic concerns */
 	BULK_IN_A_TURN = 8,
-	EXPECTED_MAX = 32, /* agents of one loop that were told of a change for many, and have not called since */
-	EXPECTED_MS = 500, /* after which such an agent no longer delays the others */
-	LOOK_MS = 25,      /* between two looks at what has changed */
-	TURN_MS = 2,       /* of answering, before others have their turn */
+	LOOK_MS = 25, /* between two looks at what has changed */
+	TURN_MS = 2,  /* of answering, before others have their turn */
 	SHELVES = 16381,
 	PINGS_PER_S = 300,         /* of all waiting agents; also bounds the reconnects after a pause of this server */
 	PING_LEAST_MS = 1400,      /* an agent then notices a silent server within 3 s */
@@ -60,8 +58,7 @@ struct news_watch {
 	uint64_t history_id;
 	bool fresh;      /* nothing has happened since the mark was made */
 	struct link due; /* of news->due or news->bulk */
-	struct link expected; /* of news->expected */
-	int64_t told_ms;
+	struct pace_agent pace;
 	struct interest *interests;
 	size_t n_interests;
 };
@@ -72,9 +69,8 @@ struct news {
 	size_t n_watches;
 	uint64_t cursor;
 	struct link due; /* watches that have become stale: a call may wait there */
-	struct link bulk;     /* the same, because of a topic that concerns many */
-	struct link expected; /* see EXPECTED_MAX; the oldest first */
-	size_t n_expected;
+	struct link bulk; /* the same, because of a topic that concerns many */
+	struct pace pace;
 	struct link shelves[SHELVES];
 };
 
@@ -208,6 +204,8 @@ static void make_stale(struct news *news, uint64_t topic)
 			list_remove(&watch->due);
 			list_push(&news->due, &watch->due);
 		} else if (watch->fresh) {
+			if (list_empty(&news->bulk))
+				pace_begin(&news->pace);
 			list_push(&news->bulk, &watch->due);
 		}
 		watch->fresh = false;
@@ -240,42 +238,17 @@ static int64_t pause_ms(const struct news *news)
 	return !list_empty(&news->due) ? 0 : !list_empty(&news->bulk) ? 1 : LOOK_MS;
 }
 
-static void stop_expecting(struct news_watch *watch)
-{
-	if (!list_empty(&watch->expected))
-		watch->conn->api->news->n_expected--;
-	list_remove(&watch->expected);
-}
-
-static bool may_tell_another(struct news *news)
-{
-	struct news_watch *oldest;
-
-	if (news->n_expected < (size_t)fault_number("news.expected", EXPECTED_MAX))
-		return true;
-	oldest = LIST_ITEM(news->expected.next, struct news_watch, expected);
-	if (clock_mono_ms() - oldest->told_ms < fault_number("news.expected_ms", EXPECTED_MS))
-		return false;
-	stop_expecting(oldest);
-	return true;
-}
-
-/* Each agent that is told calls again. If those calls queued for seconds, the agents would fail over, and their
- * handshakes would overload the other nodes. So only a few such calls are outstanding at a time.
- *
- * Never stops altogether, because silent agents or a flood of connections must not hold back a revocation. */
 static void tell_bulk(struct news *news)
 {
 	bool is_behind = atomic_load_explicit(&news->api->n_queued, memory_order_relaxed) > BULK_IN_A_TURN;
+	int64_t now_ms = clock_mono_ms();
+	int n = is_behind ? 1 : BULK_IN_A_TURN; /* never 0: a flood of connections must not hold back a revocation */
 
-	for (int n = is_behind ? 1 : BULK_IN_A_TURN; n > 0 && !list_empty(&news->bulk) && may_tell_another(news); n--) {
+	while (n-- > 0 && !list_empty(&news->bulk) && pace_permits(&news->pace, now_ms)) {
 		struct news_watch *watch = LIST_ITEM(news->bulk.next, struct news_watch, due);
 
-		if (watch->conn->parked != NULL) { /* its call of Await has ended any earlier expectation */
-			list_push(&news->expected, &watch->expected);
-			news->n_expected++;
-			watch->told_ms = clock_mono_ms();
-		}
+		if (watch->conn->parked != NULL)
+			pace_note_told(&news->pace, &watch->pace, now_ms);
 		tell(watch);
 	}
 }
@@ -305,7 +278,7 @@ static struct news *news_of(struct api_loop *api)
 		api->news->api = api;
 		list_init(&api->news->due);
 		list_init(&api->news->bulk);
-		list_init(&api->news->expected);
+		pace_init(&api->news->pace);
 		for (size_t i = 0; i < SHELVES; i++)
 			list_init(&api->news->shelves[i]);
 	}
@@ -326,7 +299,7 @@ static bool begin_watch(struct news *news, struct call_conn *conn)
 	conn->watch = xcalloc(1, sizeof *conn->watch);
 	conn->watch->conn = conn;
 	list_init(&conn->watch->due);
-	list_init(&conn->watch->expected);
+	pace_add(&conn->watch->pace);
 	news->n_watches++;
 	atomic_fetch_add(&n_all_watches, 1);
 	return true;
@@ -337,11 +310,17 @@ void news_unwatch(struct news_watch *watch)
 	if (watch == NULL)
 		return;
 	forget(watch);
-	stop_expecting(watch);
+	pace_remove(&watch->conn->api->news->pace, &watch->pace);
 	account_charge(watch->conn->grpc.account, RESOURCE_WATCHES, -1);
 	watch->conn->api->news->n_watches--;
 	atomic_fetch_sub(&n_all_watches, 1);
 	free(watch);
+}
+
+void news_note_renewal(struct call *call)
+{
+	if (call->conn != NULL && call->conn->watch != NULL && !list_empty(&call->api->news->bulk))
+		pace_note_leaving(&call->conn->watch->pace);
 }
 
 /* --- the call --- */
@@ -380,7 +359,7 @@ static enum code update_watch(struct call *call)
 
 	if (conn->watch == NULL && !begin_watch(news, conn))
 		return refuse(call, "too many connections are watching for changes");
-	stop_expecting(conn->watch);
+	pace_note_call(&news->pace, &conn->watch->pace);
 	take_in(news);
 	if (!conn->watch->fresh)
 		tell(conn->watch); /* a parked call must not miss the change that the new mark hides */
