@@ -188,6 +188,21 @@ UPLINK_TEST(a_long_poll_pings_and_leaves_when_the_pings_go_unanswered, 2)
 	CHECK_NUM(other->calls, 1);
 }
 
+UPLINK_TEST(in_a_large_fleet_a_silent_server_is_left_early_only_if_a_workload_waits, 2)
+{
+	uplink_set_patience(uplink, 3600 * 1000);
+	current->mode = FAKE_DEAD;
+	task_limit(clock_mono_ms() + 3000); /* outlasts the allowance of 2 s */
+	CHECK_CODE(call(&repeatable), CODE_DEADLINE_EXCEEDED);
+	task_limit(INT64_MAX);
+	CHECK_NUM(generation(), 0);
+	uplink_hurry(uplink);
+	task_limit(clock_mono_ms() + 30000); /* shorter than the timeout of the call */
+	CHECK_CODE(call(&repeatable), CODE_OK);
+	task_limit(INT64_MAX);
+	CHECK_NUM(other->calls, 1);
+}
+
 static void make_pings_rare(void *arg __attribute__((unused)))
 {
 	task_sleep(300); /* the first PING is sent before this ends */

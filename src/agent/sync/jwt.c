@@ -51,6 +51,7 @@ static enum code ask(struct agent *agent, const char *entry_id, const struct str
 	request.entry_id = entry_id;
 	request.audience = audiences->items;
 	request.n_audience = audiences->n;
+	uplink_hurry(agent->uplink);
 	rc = uplink_call(agent->uplink, &method, &request, arena, &answer, err);
 	if (rc == CODE_PERMISSION_DENIED && err->reason > 0) { /* the agent's SVID is just being replaced; or a sync finds out what else */
 		sync_soon(agent);

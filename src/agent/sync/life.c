@@ -100,6 +100,7 @@ void await_sync(struct agent *agent, uint32_t number, int64_t within_ms)
 {
 	int64_t deadline_ms = clock_mono_ms() + within_ms;
 
+	uplink_hurry(agent->uplink);
 	while (agent->syncs_ended < number && condition_wait(&agent->progress, deadline_ms) == CODE_OK)
 		continue;
 }

@@ -20,6 +20,7 @@ enum { HANDOVERS_MAX = 20 }; /* connections in about an hour */
 void set_reconnect_spread(struct agent *agent, uint32_t spread_ms)
 {
 	agent->reconnect_spread_ms = spread_ms;
+	uplink_set_patience(agent->uplink, spread_ms);
 	channel_set_handshake_timeout(uplink_channel(agent->uplink), SPREADS_IN_A_HANDSHAKE * (int64_t)spread_ms);
 	channel_set_handshake_timeout(uplink_channel(agent->stranger), SPREADS_IN_A_HANDSHAKE * (int64_t)spread_ms);
 }

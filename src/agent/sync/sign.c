@@ -37,6 +37,7 @@ const struct svid *agent_use_svid(struct agent *agent, struct record *record, si
 	record->used = agent->cache->round;
 	if (svid == NULL && record->refused_ms == 0) {
 		*coming |= !agent->is_failing;
+		uplink_hurry(agent->uplink);
 		agent->sign_due_s = 0;
 		condition_wake(&agent->work);
 	}

@@ -10,6 +10,9 @@
  * The allowance adapts like a retransmission timeout. It doubles each time the agent leaves, and then follows the
  * delays of the answers. So the agent stops moving when all servers, or its own link, are slow.
  *
+ * In a large fleet, the allowance is longer unless a workload waits. Otherwise a short stall of the servers would make
+ * thousands of agents reconnect, and their handshakes would keep the cluster overloaded.
+ *
  * One call stays open after its caller has given up, so callers with short deadlines count, too.
  *
  * While only the long poll is open, the agent sends PINGs as often as the server permits. The server chooses the
@@ -123,11 +126,18 @@ static void leave(struct uplink_stream *cause, bool dead)
 
 enum verdict { KEEP_WAITING, SERVER_IS_DEAD, CALLS_HANG };
 
+static int64_t current_allowance_ms(const struct uplink_stream *stream, int64_t now_ms)
+{
+	const struct uplink *uplink = stream->uplink;
+
+	return later(allowance_of(stream)->ms, now_ms < uplink->hurry_until_ms ? 0 : uplink->patience_ms);
+}
+
 static enum verdict check_call(struct uplink_stream *stream, int64_t now_ms, int64_t *next_ms)
 {
 	struct channel_activity activity = channel_stream_activity(stream->call);
 	int64_t quiet_ms = now_ms - later(stream->waiting_since_ms, activity.connection_ms);
-	int64_t half_ms = allowance_of(stream)->ms / 2;
+	int64_t half_ms = current_allowance_ms(stream, now_ms) / 2;
 
 	*next_ms = now_ms + CHECK_MS;
 	stream->longest_quiet_ms = later(stream->longest_quiet_ms, quiet_ms);
@@ -226,6 +236,16 @@ void silence_expect(struct uplink_stream *stream)
 		uplink->is_watching = task_spawn(loop_self(), "watch the server", watch, uplink) != NULL;
 	else if (uplink->next_check_ms > clock_mono_ms() + CHECK_MS)
 		condition_wake(&uplink->check_now);
+}
+
+void uplink_set_patience(struct uplink *uplink, int64_t ms)
+{
+	uplink->patience_ms = ms;
+}
+
+void uplink_hurry(struct uplink *uplink)
+{
+	uplink->hurry_until_ms = clock_mono_ms() + CALL_TIMEOUT_MS;
 }
 
 void uplink_set_ping_interval(struct uplink *uplink, int64_t interval_ms)

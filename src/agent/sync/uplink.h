@@ -27,6 +27,10 @@ bool uplink_switch_identity(struct uplink *uplink);
 /* UNAVAILABLE; with REASON_UNVERIFIED if a server has answered whose CA is not trusted. */
 enum code uplink_connect(struct uplink *uplink, struct err *err);
 
+/* For how long a server may at least be silent before the agent leaves it, unless the agent is in a hurry. */
+void uplink_set_patience(struct uplink *uplink, int64_t ms);
+void uplink_hurry(struct uplink *uplink); /* a workload waits for the open calls, or for the next ones */
+
 /* How often the server permits a PING during a long poll; 0: never. */
 void uplink_set_ping_interval(struct uplink *uplink, int64_t interval_ms);
 int64_t uplink_ping_interval_ms(const struct uplink *uplink);

@@ -16,6 +16,7 @@ struct uplink {
 	/* silence.c */
 	struct allowance *allowances;
 	int64_t ping_interval_ms, long_poll_heard_ms;
+	int64_t patience_ms, hurry_until_ms;
 	bool is_watching;
 	int64_t next_check_ms;
 	struct condition check_now;

@@ -26,6 +26,7 @@ const (
 	firstPause     = 250 * time.Millisecond
 	longestPause   = 5 * time.Second
 	switchWithin   = 5 * time.Minute
+	syncTimeout    = 10 * time.Second
 	keysInACall    = 16
 )
 
@@ -248,13 +249,14 @@ func (a *simulatedAgent) disconnect() {
 	}
 }
 
-// call fails if the server stays silent for longer than the agent allows. A renewal gets the whole timeout.
-func (a *simulatedAgent) call(path string, request []byte, isRenewal bool) ([]byte, error) {
+// call fails if the server stays silent for longer than the agent allows. No workload waits for it.
+func (a *simulatedAgent) call(path string, request []byte, signs bool) ([]byte, error) {
 	began, call := time.Now(), a.conn.begin(path, request)
-	deadline := began.Add(a.allowance)
-	if isRenewal {
-		deadline = began.Add(callTimeout)
+	timeout := syncTimeout
+	if signs {
+		timeout = callTimeout
 	}
+	deadline := began.Add(min(max(a.allowance, a.news.reconnectSpread), timeout))
 	for !call.done {
 		a.conn.SetReadDeadline(deadline)
 		err := a.conn.step()
@@ -447,7 +449,7 @@ func (a *simulatedAgent) takeItems(response *syncResponse) {
 
 func (a *simulatedAgent) sync(due []*item, renews bool) error {
 	a.settle(false)
-	message, err := a.call(syncPath, a.syncRequest(due, renews), renews)
+	message, err := a.call(syncPath, a.syncRequest(due, renews), renews || len(due) > 0)
 	if err != nil {
 		return err
 	}
