@@ -156,6 +156,21 @@ def paced(w):
             waiter.close()
 
 
+@test("news-keeps-order")
+def keeps_order(w):
+    """An agent whose wait has expired does not pass the others, unless a change concerns that agent alone."""
+    s = start(w, 1, server=NO_RATE_LIMITS,
+              env={"TREFOIL_SET": "news.wait_ms=3600000,news.few=1,news.expected=1,news.expected_ms=3600000"})
+    agents = [w.attest(s, "a%d" % i) for i in range(3)]
+    waiters = [Waiter(s, who) for who, _ in agents]
+    streams = [waiter.wait() for waiter in waiters[:2]]
+    s.call("LocalAuthority.PrepareX509Authority")
+    same("news of the bundle", [waiter.is_news(stream) for waiter, stream in zip(waiters, streams)], [True] * 2)
+    last = waiters[2]
+    check(not last.is_news(last.ask(grpc_timeout="2S")), "news before the agent's turn")
+    last.hears("its own entry", lambda: create_entry(s, "own", agents[2][1], "t:a"))
+
+
 @test("news-silent-agents")
 def silent_agents(w):
     """Agents that never call again do not keep the news from the others."""

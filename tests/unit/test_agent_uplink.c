@@ -205,7 +205,7 @@ UPLINK_TEST(in_a_large_fleet_a_silent_server_is_left_early_only_if_a_workload_wa
 
 static void make_pings_rare(void *arg __attribute__((unused)))
 {
-	task_sleep(300); /* the first PING is sent before this ends */
+	task_sleep(300); /* the first PING is sent during this sleep */
 	uplink_set_ping_interval(uplink, 80000);
 }
 

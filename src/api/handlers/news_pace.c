@@ -9,7 +9,7 @@ enum {
 	EXPECTED_MAX = 32, /* of one loop */
 	EXPECTED_MS = 500, /* after which a silent agent no longer counts */
 	AWAY_MAX = 64,     /* of all loops, because an agent can return to any of them */
-	GAP_MS = 20,       /* the longest wait for agents that are away; a core serves several agents in this time */
+	GAP_MS = 20,       /* the longest wait for reconnects; a core serves several agents in this time */
 };
 
 static atomic_long n_staying;

@@ -8,12 +8,12 @@
 
 /* Decides how fast an API loop announces a change that concerns many agents (svc_news.c).
  *
- * Each agent that is told syncs. After a taint, it also renews its SVID and reconnects. If that work queued for
+ * Each notified agent syncs. After a taint, it also renews its SVID and reconnects. If that work queued for
  * seconds, the agents would fail over, and their handshakes would keep the cluster overloaded. So the loop waits while
  * too many agents have yet to sync, or have yet to reconnect. It never waits for long, because agents that do not
  * return must not hold back a revocation. */
 struct pace {
-	struct link expected; /* agents that were told and have not called since, the oldest first */
+	struct link expected; /* agents that were notified and have not called since, the oldest first */
 	long n_expected;
 	long n_staying_before; /* on all loops, when the announcement began */
 	int64_t told_ms;

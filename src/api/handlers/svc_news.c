@@ -58,6 +58,7 @@ struct news_watch {
 	uint64_t history_id;
 	bool fresh;      /* nothing has happened since the mark was made */
 	struct link due; /* of news->due or news->bulk */
+	bool is_in_bulk; /* which of the two, if it is in one */
 	struct pace_agent pace;
 	struct interest *interests;
 	size_t n_interests;
@@ -191,7 +192,8 @@ static void set_reply(struct call *call, struct news_watch *watch)
 
 static void make_stale(struct news *news, uint64_t topic)
 {
-	long few = fault_number("news.few", FEW);
+	bool joins_bulk = topic == TOPIC_ALL && !list_empty(&news->bulk); /* such as the taints of several CAs */
+	long few = joins_bulk ? 0 : fault_number("news.few", FEW);
 
 	LIST_FOR_SAFE (item, &news->shelves[topic % SHELVES]) {
 		struct interest *interest = LIST_ITEM(item, struct interest, link);
@@ -203,10 +205,12 @@ static void make_stale(struct news *news, uint64_t topic)
 		if (few-- > 0) {
 			list_remove(&watch->due);
 			list_push(&news->due, &watch->due);
+			watch->is_in_bulk = false;
 		} else if (watch->fresh) {
 			if (list_empty(&news->bulk))
 				pace_begin(&news->pace);
 			list_push(&news->bulk, &watch->due);
+			watch->is_in_bulk = true;
 		}
 		watch->fresh = false;
 	}
@@ -351,6 +355,17 @@ static int64_t wait_until_ms(const struct call *call, int64_t wait_ms)
 	return now_ms + (most_ms < wait_ms ? most_ms : wait_ms);
 }
 
+static bool has_mark(const struct news_watch *watch, const Pb__News *request)
+{
+	return request->mark.len == MARK_LEN && memcmp(request->mark.data, watch->mark, MARK_LEN) == 0;
+}
+
+/* An agent whose wait expires keeps its place. Otherwise such agents would get the news without being paced. */
+static bool awaits_its_turn(const struct news_watch *watch, const Pb__News *request)
+{
+	return watch != NULL && watch->is_in_bulk && !list_empty(&watch->due) && has_mark(watch, request);
+}
+
 /* Gives the connection a watch whose mark is fresh. */
 static enum code update_watch(struct call *call)
 {
@@ -391,9 +406,10 @@ enum code news_await(struct call *call, const void *request, void *reply __attri
 			       call->request.len, REQUEST_MAX);
 	if (conn->parked != NULL)
 		return refuse(call, "another call is already watching for changes on this connection");
-	TRY(update_watch(call));
+	if (!awaits_its_turn(conn->watch, req))
+		TRY(update_watch(call));
 	set_reply(call, conn->watch);
-	if (req->mark.len == MARK_LEN && memcmp(req->mark.data, conn->watch->mark, MARK_LEN) == 0)
+	if (has_mark(conn->watch, req))
 		call_park(call, wait_until_ms(call, choose_wait_ms(req)));
 	return CODE_OK;
 }
