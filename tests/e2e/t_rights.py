@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """Who keeps which rights: agents whose record or authority went away under them, admins whose certificate nobody of the cluster has signed."""
-import base64, json, shutil, struct, subprocess, time
+import base64, json, shutil, signal, struct, subprocess, time
 
 import h2, wire
 from cluster import *
@@ -84,6 +84,31 @@ def revoke_at_once(server, old):
     status, _, said = server.cli("localauthority", "x509", "revoke", "-authorityID", old, code=None)
     same("revoked", status, 0)
     return said
+
+
+@test("rights-late-renewal", limit=120)
+def late_renewal(w):
+    """A frozen node gets a renewal, and signs it only after the agent has renewed at another node."""
+    def await_next_second():
+        second = int(time.time())
+        until("the next SVID has a later notBefore", lambda: int(time.time()) > second, 5)
+    c = Cluster(w)
+    leader, slow = c.leader(), c.follower()
+    first, _ = w.attest(leader, "agent")
+    until("the follower knows the agent", lambda: code(slow, ENTRIES, first) == 0, 30)
+    peer, (csr, key) = h2.Peer(slow, secure=True, identity=first), w.csr("late")
+    _, request_type, response_type = wire.METHODS["Agent.RenewAgent"]
+    await_next_second()
+    slow.freeze()
+    peer.open(1, "Agent.RenewAgent")
+    peer.send_message(1, h2.message(wire.encode(request_type, {"params": {"csr": csr}})))
+    received = renew(w, leader, "received", first)
+    await_next_second()
+    slow.child.send_signal(signal.SIGCONT)
+    same("the late renewal", peer.status(1), (0, ""))
+    late = w.save_chain("late", wire.decode(response_type, peer.bodies[1][5:])["svid"]["cert_chain"]), key
+    until("the SVID that the agent has received is accepted", lambda: code(leader, ENTRIES, received) == 0, 10)
+    same("the other SVIDs", [code(leader, ENTRIES, who) for who in (first, late)], [DENIED] * 2)
 
 
 @test("rights-revoked-at-once", limit=120)

@@ -250,7 +250,7 @@ static enum code adopt(struct call *call, const struct verdict *verdict, bool *a
 		CALL_LOG(call, LOG_INFO, "Agent presented an SVID that is newer than its record; updated the record",
 			 KV("svid_serial_num", call->caller->serial),
 			 KV("reason", verdict->late.went_back   ? "the data directory was restored from an older copy"
-				      : verdict->late.overtaken ? "an earlier renewal was committed after this one"
+				      : verdict->late.overtaken ? "an abandoned renewal was committed later"
 				      : verdict->late.lost_ca   ? "the upstream CA issued its CA after the backup"
 								: NULL));
 	return CODE_OK;

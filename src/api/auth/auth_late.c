@@ -131,8 +131,8 @@ enum code auth_late(struct call *call, struct view *view, const struct agent_rec
 	if (whose_is.member != NULL && !whose_is.member->removed && !has_no_cluster(call->server->availability) &&
 	    is_cut_off(call->server, whose_is.member->id, call->arena))
 		out->elsewhere = whose_is.member->name;
-	out->overtaken = record->new_serial[0] != '\0' && caller->not_before_s >= latest_s && whose_is.member != NULL &&
-			 !whose_is.member->removed && out->elsewhere == NULL;
+	out->overtaken = record->new_serial[0] != '\0' && whose_is.member != NULL && !whose_is.member->removed &&
+			 out->elsewhere == NULL;
 	out->possible = out->adopt || out->went_back || out->overtaken || out->elsewhere != NULL;
 	return CODE_OK;
 }

@@ -14,8 +14,8 @@ struct late {
 	bool adopt;            /* the record was brought back from a copy: it may take the SVID over, once */
 	bool lost_ca;          /* with `adopt`: its CA is in no journal (auth_upstream.h) */
 	bool went_back;        /* this server alone gives out SVIDs, and notes them first: its disk is an older copy */
-	bool overtaken;        /* the record waits for the use of another renewal, which is no later: the command of that one
-				  came after this one's. Nobody has heard its answer */
+	bool overtaken;        /* an unused renewal has replaced it in the record: a slow node can sign and commit a
+				  request after the agent has given it up and has renewed at another node */
 };
 enum code auth_late(struct call *call, struct view *view, const struct agent_record *record, struct late *out);
 
