@@ -17,6 +17,7 @@ HOSTS = ["127.0.0.%d" % n for n in (2, 3, 4)]
 SILENT = "Server connection is unresponsive; reconnecting"
 NO_CALLS = "Server is connected but not responding to calls; reconnecting"
 NO_IDLE_PINGS = {"TREFOIL_SET": "news.ping_ms=3600000"}  # as at a server with a very large fleet
+LARGE_FLEET = {"TREFOIL_SET": "news.least_agents=200000"}
 AUDIENCES = itertools.count()
 
 
@@ -107,6 +108,50 @@ def while_idle(w):
         s.cli("entry", "delete", "-entryID", "b")
         same("the next message", names(stream.message()), ["a"])
     has("the log", a.log(), SILENT)
+
+
+def stalled_in_large_fleet(w, *entries, **more):
+    """An agent that has synced, and that no workload has called. In this fleet, its calls wait for their timeouts,
+    which log nothing, unless a workload waits."""
+    s = w.server(env=LARGE_FLEET).start()
+    create(s, *entries)
+    proxy = Proxy(s)
+    a = agent_behind(w, s, proxy, **more)
+    a.wait_log("Creating X509-SVID", 30)
+    proxy.stall()
+    return a
+
+
+@test("agent-large-fleet-stays")
+def large_fleet_stays(w):
+    """The renewal of an SVID gets no response, but no workload waits for it."""
+    a = stalled_in_large_fleet(w, entry("brief", x509_svid_ttl=4))
+    overdue = time.monotonic() + 7
+    until("the agent of a small fleet would have left", lambda: time.monotonic() > overdue, 20)
+    check(SILENT not in a.log(), "the agent has left the server")
+
+
+@test("agent-large-fleet-jwt")
+def large_fleet_jwt(w):
+    a = stalled_in_large_fleet(w, entry("a"))
+    check(fetch(a), "a JWT-SVID is served")
+    has("the log", a.log(), SILENT)
+
+
+@test("agent-large-fleet-uncached")
+def large_fleet_uncached(w):
+    """A workload needs an X509-SVID that is not in the cache."""
+    a = stalled_in_large_fleet(w, entry("x"), entry("y"), entry("z"), agent="x509_svid_cache_max_size = 2")
+    served(a, "x", "y", "z")
+    has("the log", a.log(), SILENT)
+
+
+@test("agent-large-fleet-unknown")
+def large_fleet_unknown(w):
+    """A workload without an entry waits for a sync."""
+    a = stalled_in_large_fleet(w)
+    check(not fetch(a), "a workload without an entry is served")
+    a.wait_log(SILENT, 30)
 
 
 def agent_of_cluster(w):

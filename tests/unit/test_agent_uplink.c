@@ -203,6 +203,22 @@ UPLINK_TEST(in_a_large_fleet_a_silent_server_is_left_early_only_if_a_workload_wa
 	CHECK_NUM(other->calls, 1);
 }
 
+UPLINK_TEST(an_urgent_call_does_not_shorten_the_wait_of_later_calls, 2)
+{
+	static const struct method urgent = { "/a.B/Repeatable", TYPE, 60000, CALL_URGENT };
+
+	uplink_set_patience(uplink, 3600 * 1000);
+	current->mode = FAKE_DEAD;
+	task_limit(clock_mono_ms() + 30000); /* shorter than the timeout of the call */
+	CHECK_CODE(call(&urgent), CODE_OK);
+	CHECK_NUM(generation(), 1);
+	other->mode = FAKE_DEAD;
+	task_limit(clock_mono_ms() + 3000); /* outlasts the allowance of 2 s */
+	CHECK_CODE(call(&repeatable), CODE_DEADLINE_EXCEEDED);
+	task_limit(INT64_MAX);
+	CHECK_NUM(generation(), 1);
+}
+
 static void make_pings_rare(void *arg __attribute__((unused)))
 {
 	task_sleep(300); /* the first PING is sent during this sleep */

@@ -42,7 +42,7 @@ static Pb__JWTSVID *copy_of(const struct jwt *jwt, struct arena *arena)
 static enum code ask(struct agent *agent, const char *entry_id, const struct strings *audiences, struct arena *arena, Pb__JWTSVID **out, struct err *err)
 {
 	static const struct method method = { API "svid.v1.SVID/NewJWTSVID", &pb__new_jwtsvidresponse__descriptor,
-					      CALL_TIMEOUT_MS, CALL_REPEATABLE };
+					      CALL_TIMEOUT_MS, CALL_URGENT };
 	Pb__NewJWTSVIDRequest request = PB__NEW_JWTSVIDREQUEST__INIT;
 	Pb__NewJWTSVIDResponse *answer;
 	const struct record *record;
@@ -51,7 +51,6 @@ static enum code ask(struct agent *agent, const char *entry_id, const struct str
 	request.entry_id = entry_id;
 	request.audience = audiences->items;
 	request.n_audience = audiences->n;
-	uplink_hurry(agent->uplink);
 	rc = uplink_call(agent->uplink, &method, &request, arena, &answer, err);
 	if (rc == CODE_PERMISSION_DENIED && err->reason > 0) { /* the agent's SVID is just being replaced; or a sync finds out what else */
 		sync_soon(agent);

@@ -25,7 +25,7 @@
 
 enum { ALLOWANCE_MS = 2000, CHECK_MS = 100 };
 enum { IDLE_PING_PERCENT = 70 }; /* of the allowance, for the answer to a long poll's PING */
-enum { INTERVAL_PART = 8 };
+enum { PING_ANSWERS_IN_AN_INTERVAL = 8 }; /* a rare PING may take that part of the interval */
 
 /* How long the servers may take for a method, learned from their answers. */
 struct allowance {
@@ -71,6 +71,11 @@ void silence_learn(const struct uplink_stream *stream)
 
 /* --- the verdict --- */
 
+static bool is_repeatable(const struct uplink_stream *stream)
+{
+	return stream->method->kind == CALL_REPEATABLE || stream->method->kind == CALL_URGENT;
+}
+
 static bool is_watched(const struct uplink_stream *stream)
 {
 	enum call_kind kind = stream->method->kind;
@@ -82,7 +87,7 @@ static bool is_watched(const struct uplink_stream *stream)
 
 bool silence_keeps(const struct uplink_stream *stream)
 {
-	if (!is_watched(stream) || stream->method->kind != CALL_REPEATABLE)
+	if (!is_watched(stream) || !is_repeatable(stream))
 		return false;
 	LIST_FOR (item, &stream->uplink->streams) {
 		const struct uplink_stream *other = LIST_ITEM(item, struct uplink_stream, link);
@@ -129,8 +134,9 @@ enum verdict { KEEP_WAITING, SERVER_IS_DEAD, CALLS_HANG };
 static int64_t current_allowance_ms(const struct uplink_stream *stream, int64_t now_ms)
 {
 	const struct uplink *uplink = stream->uplink;
+	bool workload_waits = stream->method->kind == CALL_URGENT || now_ms < uplink->hurry_until_ms;
 
-	return later(allowance_of(stream)->ms, now_ms < uplink->hurry_until_ms ? 0 : uplink->patience_ms);
+	return later(allowance_of(stream)->ms, workload_waits ? 0 : uplink->patience_ms);
 }
 
 static enum verdict check_call(struct uplink_stream *stream, int64_t now_ms, int64_t *next_ms)
@@ -156,7 +162,7 @@ static enum verdict check_call(struct uplink_stream *stream, int64_t now_ms, int
 		return KEEP_WAITING;
 	if (activity.ping_ms != 0 && now_ms - activity.ping_ms >= half_ms)
 		return SERVER_IS_DEAD;
-	if (channel_n_endpoints(stream->uplink->channel) > 1 && stream->method->kind == CALL_REPEATABLE)
+	if (channel_n_endpoints(stream->uplink->channel) > 1 && is_repeatable(stream))
 		return CALLS_HANG;
 	return KEEP_WAITING;
 }
@@ -166,7 +172,8 @@ static enum verdict check_call(struct uplink_stream *stream, int64_t now_ms, int
 static enum verdict check_long_poll(struct uplink_stream *stream, int64_t now_ms, int64_t *next_ms)
 {
 	int64_t interval_ms = stream->uplink->ping_interval_ms;
-	int64_t limit_ms = later(allowance_of(stream)->ms * IDLE_PING_PERCENT / 100, interval_ms / INTERVAL_PART);
+	int64_t limit_ms =
+		later(allowance_of(stream)->ms * IDLE_PING_PERCENT / 100, interval_ms / PING_ANSWERS_IN_AN_INTERVAL);
 	int64_t ping_ms = channel_stream_activity(stream->call).ping_ms;
 
 	if (ping_ms == 0) {
