@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """News.Await: agents wait for a change in place of polling. Aliases, selectors and pruning: tests/unit/test_topics.c."""
-import base64, struct
+import base64, contextlib, struct
 
 import h2, wire
 from cluster import *
@@ -166,9 +166,29 @@ def keeps_order(w):
     streams = [waiter.wait() for waiter in waiters[:2]]
     s.call("LocalAuthority.PrepareX509Authority")
     same("news of the bundle", [waiter.is_news(stream) for waiter, stream in zip(waiters, streams)], [True] * 2)
+    s.call("LocalAuthority.PrepareJWTAuthority")
+    check(not waiters[0].is_news(waiters[0].ask(grpc_timeout="2S")), "a second change has passed the first")
     last = waiters[2]
     check(not last.is_news(last.ask(grpc_timeout="2S")), "news before the agent's turn")
     last.hears("its own entry", lambda: create_entry(s, "own", agents[2][1], "t:a"))
+
+
+@test("news-awaits-reconnects")
+def awaits_reconnects(w):
+    """An agent that renews its SVID during an announcement holds back the next agent until it has reconnected."""
+    s = start(w, 1, server=NO_RATE_LIMITS, env={"TREFOIL_SET": "news.wait_ms=3600000,news.few=1,news.expected=1,"
+                                                "news.expected_ms=3600000,news.away=1,news.gap_ms=3600000"})
+    agents = [w.attest(s, "a%d" % i)[0] for i in range(3)]
+    unpaced, first, second = (Waiter(s, who) for who in agents)
+    second_stream = second.wait()
+    first.hears("the bundle", lambda: s.call("LocalAuthority.PrepareX509Authority"))
+    renewal = wire.encode(wire.METHODS["Agent.RenewAgent"][1], {"params": {"csr": w.csr("new")[0]}})
+    same("the renewal", first.status(first.begin("Agent.RenewAgent", renewal)), (0, ""))
+    until("the first agent has no more news", lambda: not first.is_news(first.ask(grpc_timeout="2S")), 20)
+    second.status(second.begin("Entry.GetAuthorizedEntries"))
+    check(second_stream not in second.ended, "news before the first agent has reconnected")
+    with contextlib.closing(unpaced), contextlib.closing(Waiter(s, agents[1])):
+        check(second.is_news(second_stream), "no news after the first agent has reconnected")
 
 
 @test("news-silent-agents")
