@@ -333,6 +333,11 @@ static bool may_stay(struct grpc_conn *grpc)
 	return rand_unit() >= conn_age_share_to_replace((int64_t)api_conn_agents(), replica_mean_agents(replica));
 }
 
+static void on_heard(struct grpc_conn *grpc)
+{
+	conn_contact_note_data(&((struct api_conn *)grpc)->contact, grpc->h2);
+}
+
 static void count_agent(const struct api_conn *conn, int change)
 {
 	if (!conn->is_agent)
@@ -393,7 +398,7 @@ static void register_routes(void)
 {
 	tcp_server = (struct grpc_server){ &dispatch_hooks,
 					   { check_quota, on_charged, on_opened, on_closed, on_release, is_memory_tight,
-					     .may_stay = may_stay } };
+					     .may_stay = may_stay, .heard = on_heard } };
 	local_server = tcp_server;
 	for (const struct route *route = routes; route < routes + n_routes; route++) {
 		enum grpc_type type = route->stream != NULL ? GRPC_BIDI_STREAM : GRPC_UNARY;

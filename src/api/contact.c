@@ -4,7 +4,8 @@
  * - Only GetBundle and News.Sync deliver the local bundle. News.Await only asks an agent to call one of them.
  * - Anyone may call GetBundle. It counts only on a connection with the current SVID of an attested agent.
  * - A response can be lost, or the agent can be frozen. So a bundle counts as received only when the response has left,
- *   and the agent sends something on the same connection at least CONFIRM_MS later: its next poll, or a PING.
+ *   and the agent sends something on the same connection at least CONFIRM_MS later. The server asks for that with a
+ *   PING, because an agent of a large fleet is otherwise silent for minutes.
  *
  * A call costs one atomic store. The lock of the table is taken only for the first call of a connection. */
 #include "api/contact.h"
@@ -21,28 +22,8 @@
 
 #include <string.h>
 
-enum { CONFIRM_MS = 1000, CHECK_MS = 250 };
+enum { CONFIRM_MS = 1000 };
 enum { FIELD_SEQUENCE = 5 }; /* of message Bundle */
-
-/* Of this thread's loop. */
-static _Thread_local struct link unconfirmed;
-static _Thread_local bool is_checking;
-
-static void check_unconfirmed(void *arg __attribute__((unused)))
-{
-	int64_t confirm_ms = fault_number("contacts.confirm_ms", CONFIRM_MS);
-
-	while (!list_empty(&unconfirmed) && task_sleep(CHECK_MS) == CODE_OK)
-		LIST_FOR_SAFE (item, &unconfirmed) {
-			struct conn_contact *conn = LIST_ITEM(item, struct conn_contact, unconfirmed);
-
-			if (h2_heard_ms(conn->grpc->h2) < conn->sent_ms + confirm_ms || h2_backlog(conn->grpc->h2) > 0)
-				continue;
-			conn->contact->received_sequence = conn->sequence;
-			list_remove(item);
-		}
-	is_checking = false;
-}
 
 uint64_t bundle_sequence_of(struct span bundle)
 {
@@ -84,19 +65,20 @@ static void note_bundle(struct conn_contact *conn, const struct call *call, int6
 	conn->contact->sent_sequence = sequence;
 	conn->contact->sent_ms = now_ms;
 	if (sequence == conn->contact->received_sequence) {
-		list_remove(&conn->unconfirmed);
+		conn->unconfirmed = 0;
+	} else if (sequence != conn->unconfirmed) {
+		conn->unconfirmed = sequence;
+		conn->confirm_ms = now_ms + fault_number("contacts.confirm_ms", CONFIRM_MS);
+		h2_probe(call->conn->grpc.h2, conn->confirm_ms);
+	}
+}
+
+void conn_contact_note_data(struct conn_contact *conn, const struct h2 *h2)
+{
+	if (conn->unconfirmed == 0 || h2_backlog(h2) > 0 || h2_heard_ms(h2) < conn->confirm_ms)
 		return;
-	}
-	if (unconfirmed.next == NULL)
-		list_init(&unconfirmed);
-	if (list_empty(&conn->unconfirmed) || sequence != conn->sequence) {
-		conn->sequence = sequence;
-		conn->sent_ms = now_ms;
-		list_remove(&conn->unconfirmed);
-		list_push(&unconfirmed, &conn->unconfirmed);
-	}
-	if (!is_checking)
-		is_checking = task_spawn(call->api->loop, "confirm bundles", check_unconfirmed, NULL) != NULL;
+	conn->contact->received_sequence = conn->unconfirmed;
+	conn->unconfirmed = 0;
 }
 
 /* An agent that spreads its calls over several nodes may send only GetBundle on a connection. */
@@ -121,8 +103,6 @@ void conn_contact_note_call(struct conn_contact *conn, struct call *call, enum c
 		if (call->caller->as != WHO_AGENT && !has_current_svid(call))
 			return;
 		conn->contact = contact_connect(call->caller->id, call->caller->ip);
-		conn->grpc = &call->conn->grpc;
-		list_init(&conn->unconfirmed);
 	}
 	now_ms = clock_mono_ms();
 	atomic_store_explicit(&conn->contact->call_ms, now_ms, memory_order_relaxed);
@@ -134,6 +114,6 @@ void conn_contact_close(struct conn_contact *conn)
 {
 	if (conn->contact == NULL)
 		return;
-	list_remove(&conn->unconfirmed);
+	conn->unconfirmed = 0;
 	contact_disconnect(TAKE(conn->contact));
 }

@@ -52,7 +52,7 @@ static void set_timer(struct h2 *h2)
 	int64_t at = min64(min64(h2->settings_by_ms, h2->age_ms), min64(h2->drain_ms, h2->finish_ms));
 	int64_t now = clock_mono_ms();
 
-	at = min64(at, min64(h2->wake_ms, h2->ack_ms));
+	at = min64(at, min64(min64(h2->wake_ms, h2->ack_ms), h2->probe_ms));
 	at = min64(at, h2->ping_ms != INT64_MAX ? h2->ping_ms + KEEPALIVE_WAIT_MS : h2->heard_ms + KEEPALIVE_MS);
 	conn_timer(h2->conn, at > now ? at - now : 0);
 }
@@ -373,6 +373,8 @@ static void conn_data(void *ctx, const uint8_t *data, size_t len)
 
 	h2->pinged = false;
 	h2->heard_ms = clock_mono_ms();
+	if (h2->events->heard != NULL)
+		h2->events->heard(h2->ctx);
 	h2->reading = true;
 	taken = nghttp2_session_mem_recv(h2->session, data, len);
 	h2->reading = false;
@@ -451,6 +453,10 @@ static void conn_tick(void *ctx)
 		h2->ping_ms = now;
 		nghttp2_submit_ping(h2->session, NGHTTP2_FLAG_NONE, alive_ping);
 	}
+	if (h2->probe_ms <= now) {
+		h2->probe_ms = INT64_MAX;
+		nghttp2_submit_ping(h2->session, NGHTTP2_FLAG_NONE, alive_ping);
+	}
 	conn_want_write(h2->conn);
 	set_timer(h2);
 }
@@ -504,6 +510,7 @@ enum code h2_open(struct conn_pool *pool, const struct h2_options *options, stru
 	h2->tokens = BUCKET;
 	h2->tokens_ms = h2->heard_ms = now;
 	h2->ping_ms = h2->drain_ms = h2->finish_ms = h2->age_ms = h2->wake_ms = h2->ack_ms = INT64_MAX;
+	h2->probe_ms = INT64_MAX;
 	h2->max_age_ms = options->max_age_ms;
 	if (h2->max_age_ms > 0)
 		begin_age(h2, now);
@@ -573,6 +580,12 @@ void h2_allow(struct h2 *h2, uint32_t streams, size_t headers, int64_t leave_ms)
 void h2_wake(struct h2 *h2, int64_t at_ms)
 {
 	h2->wake_ms = at_ms;
+	set_timer(h2);
+}
+
+void h2_probe(struct h2 *h2, int64_t at_ms)
+{
+	h2->probe_ms = at_ms;
 	set_timer(h2);
 }
 

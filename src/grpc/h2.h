@@ -30,6 +30,7 @@ struct h2_events { /* to whom `ctx` (the connection's) and `user` (a stream's) b
 	void (*drains)(void *ctx); /* a GOAWAY is on its way: by h2_drain, or for the connection's age */
 	bool (*may_read)(void *ctx); /* optional; see conn_events */
 	bool (*may_stay)(void *ctx); /* optional; true gives a connection that has reached max_age_ms as long again */
+	void (*heard)(void *ctx);    /* optional; the client has sent data, which is processed next */
 };
 
 enum { H2_SLAB = 20 << 10 }; /* nghttp2's session and its buffer for a frame of 16 KiB, in whole pages */
@@ -63,6 +64,8 @@ void h2_allow(struct h2 *h2, uint32_t streams, size_t headers, int64_t leave_ms)
 /* `woken` is called once at that moment (clock_mono_ms), unless it is set anew before. */
 void h2_wake(struct h2 *h2, int64_t at_ms);
 
+/* Sends one PING at that time, so that a running client is heard. A missing acknowledgment has no consequence. */
+void h2_probe(struct h2 *h2, int64_t at_ms);
 int64_t h2_heard_ms(const struct h2 *h2); /* when it last sent anything (clock_mono_ms) */
 bool h2_has_input(const struct h2 *h2); /* the client has sent what we have not read yet */
 

@@ -37,7 +37,7 @@ struct h2 {
 	int64_t max_age_ms; /* of the options */
 	/* clock_mono_ms; INT64_MAX: does not apply */
 	int64_t leave_ms; /* for calls in flight once its age is over */
-	int64_t settings_by_ms, age_ms, heard_ms, ping_ms, drain_ms, finish_ms, wake_ms, ack_ms;
+	int64_t settings_by_ms, age_ms, heard_ms, ping_ms, drain_ms, finish_ms, wake_ms, ack_ms, probe_ms;
 	bool reading, pinged; /* in conn_data; by what that reads */
 	bool sent_since_ping, drains, dead;
 };

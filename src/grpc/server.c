@@ -686,6 +686,14 @@ static bool on_may_stay(void *ctx)
 	return conn->server->conn.may_stay != NULL && conn->server->conn.may_stay(conn);
 }
 
+static void on_heard(void *ctx)
+{
+	struct grpc_conn *conn = ctx;
+
+	if (conn->server->conn.heard != NULL)
+		conn->server->conn.heard(conn);
+}
+
 void grpc_accept(const struct grpc_server *server, struct grpc_conn *conn, struct conn_pool *pool,
 		 struct h2_options options)
 {
@@ -702,6 +710,7 @@ void grpc_accept(const struct grpc_server *server, struct grpc_conn *conn, struc
 		.drains = on_drains,
 		.may_read = on_may_read,
 		.may_stay = on_may_stay,
+		.heard = on_heard,
 	};
 	struct err err;
 

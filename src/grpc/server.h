@@ -99,6 +99,7 @@ struct grpc_conn_hooks { /* all are optional */
 	bool (*is_memory_tight)(const struct grpc_conn *conn); /* true lowers backlog_max to LIMIT_OUTBOX */
 	bool (*may_read)(struct grpc_conn *conn);              /* false postpones a read until the next poll */
 	bool (*may_stay)(struct grpc_conn *conn);              /* see h2_events */
+	void (*heard)(struct grpc_conn *conn);                 /* see h2_events */
 };
 
 struct grpc_server { /* read-only once it has connections, so loops can share it */

@@ -94,8 +94,8 @@ def bundle(w):
 
 @test("contacts-own-agent")
 def own_agent(w):
-    """trefoil-agent does not poll: it fetches the bundle once, and then only sends PINGs."""
-    server = w.server().start()
+    """trefoil-agent does not poll: it fetches the bundle once, and in a large fleet it is then silent."""
+    server = w.server(env={"TREFOIL_SET": "news.ping_ms=3600000,news.wait_ms=3600000"}).start()
     agent = w.agent(server, binary=OUR_AGENT).start(server.call("Agent.CreateJoinToken", {"ttl": 600})["value"])
     agent_id = agent.id(server)
     wanted = change_bundle(server)
