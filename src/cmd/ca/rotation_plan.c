@@ -11,6 +11,8 @@
 enum {
 	AGENT_SYNC_S = 10, /* an agent syncs every 5 s, and its next call confirms what it has received */
 	NO_AGENTS_S = 3,
+	SYNCS_PER_S = 2000,   /* of agents; the servers pace a large fleet (api/handlers/news_pace.h) */
+	RENEWALS_PER_S = 200, /* of agents, each with its workloads */
 	LINES_MAX = 10,
 };
 
@@ -98,10 +100,16 @@ static void add_wait(struct lines *steps, int64_t seconds, const char *what)
 	steps->seconds += seconds;
 }
 
+static int64_t fleet_seconds(const struct rotation_plan *plan, size_t agents_per_s)
+{
+	return AGENT_SYNC_S + (int64_t)(plan->agents.n / agents_per_s);
+}
+
 static void add_bundle_wait(struct lines *steps, const struct rotation_plan *plan, int64_t issued_s)
 {
 	struct rotation_timer timer = rotation_bundle_timer(plan->policy, steps->arena);
-	int64_t agents_s = plan->agents.n > 0 ? AGENT_SYNC_S + plan->policy->bundle_wait_s : 0, timer_s;
+	int64_t agents_s = plan->agents.n > 0 ? fleet_seconds(plan, SYNCS_PER_S) + plan->policy->bundle_wait_s : 0;
+	int64_t timer_s;
 
 	if (timer.seconds == 0 && plan->agents.n > 0 && rotation_has_older_members(plan->all) &&
 	    !plan->policy->emergency)
@@ -115,7 +123,8 @@ static void add_bundle_wait(struct lines *steps, const struct rotation_plan *pla
 static void add_svid_wait(struct lines *steps, const struct rotation_plan *plan)
 {
 	struct rotation_timer timer = rotation_certificate_timer(plan->policy);
-	int64_t agents_s = plan->agents.n > 0 ? AGENT_SYNC_S + plan->policy->svid_wait_s : NO_AGENTS_S;
+	int64_t agents_s =
+		plan->agents.n > 0 ? fleet_seconds(plan, RENEWALS_PER_S) + plan->policy->svid_wait_s : NO_AGENTS_S;
 	const char *who = plan->agents.n > 0 ? "agents and workloads" : "the servers";
 
 	add_wait(steps, MAX(agents_s, timer.seconds),

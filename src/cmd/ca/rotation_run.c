@@ -30,6 +30,7 @@ struct announcement { /* the last line about a wait */
 	enum rotation_reason reason;
 	int64_t at_ms;
 	bool advised;
+	size_t n_agents;
 };
 
 struct run {
@@ -60,11 +61,11 @@ static void say(const struct run *run, const char *label, const char *text)
 	terminal_say("[%2d:%02d] %-6s %s", seconds / 60, seconds % 60, label, text);
 }
 
-static const char *advice(enum rotation_reason reason, bool repeated)
+static const char *advice(enum rotation_reason reason, bool is_stuck)
 {
 	if (reason == WAIT_MEMBERS)
 		return "Start the member, or remove it with `" NAME " cluster remove`";
-	if (reason == WAIT_AGENTS && repeated)
+	if (reason == WAIT_AGENTS && is_stuck)
 		return "Start these agents, evict them with `" NAME " agent evict`, or run again with -agentWait. "
 		       "`" NAME " agent list -output table` shows their names";
 	return NULL;
@@ -74,7 +75,8 @@ static void announce(struct run *run, struct announcement *last, const char *lab
 {
 	struct arena *arena = run->cli->replies;
 	bool repeated = last->reason == wait->reason;
-	const char *remedy = advice(wait->reason, repeated), *left = "";
+	bool advised = repeated && last->advised;
+	const char *remedy = advice(wait->reason, repeated && wait->n_agents >= last->n_agents), *left = "";
 
 	if (repeated && clock_mono_ms() - last->at_ms < fault_number("rotation.repeat_ms", REPEAT_MS))
 		return;
@@ -85,9 +87,9 @@ static void announce(struct run *run, struct announcement *last, const char *lab
 	say(run, label,
 	    arena_printf(arena, "Waiting%s for %s%s%s", left, wait->what, wait->names != NULL ? ": " : "",
 			 wait->names != NULL ? wait->names : ""));
-	if (remedy != NULL && !(repeated && last->advised))
+	if (remedy != NULL && !advised)
 		say(run, label, remedy);
-	*last = (struct announcement){ wait->reason, clock_mono_ms(), remedy != NULL };
+	*last = (struct announcement){ wait->reason, clock_mono_ms(), advised || remedy != NULL, wait->n_agents };
 }
 
 static void add_status(struct round *round, bool jwt, const struct rotation_wait *wait, struct arena *arena)

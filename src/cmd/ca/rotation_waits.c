@@ -232,6 +232,7 @@ static struct rotation_wait check_agents(const struct rotation_policy *policy, s
 			     renews ? "replace tainted SVIDs" : "receive the new trust bundle"),
 		MAX(MIN(until_s, limit_s) - all->now, 0),
 		name_list_text(&late, arena),
+		.n_agents = late.n,
 	};
 }
 

@@ -64,6 +64,7 @@ struct rotation_wait {
 	int64_t left_s;      /* 0: unknown. For agents, an upper bound */
 	const char *names;   /* the agents or members that hold it up; NULL: none */
 	const char *skipped; /* agents for which it has just stopped waiting; NULL: none */
+	size_t n_agents;     /* that hold it up */
 };
 
 /* Starts the waits again if the step has a new action or a new target. `arena` must live as long as `progress`. */
