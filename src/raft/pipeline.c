@@ -26,6 +26,7 @@ enum {
 	GROUP_BYTES = 32 << 10,            /* limits how long the first entry of a transaction waits for the last */
 	GROUP_BYTES_UNAWAITED = 256 << 10, /* if no caller on this node waits for any of them */
 	REST_MS = 5,
+	REST_PER_COMMAND_MS = 4,
 	REST_MAX_MS = 40,
 };
 
@@ -432,12 +433,12 @@ static void apply_next(struct replica *r)
 }
 
 /* A transaction writes a page of each table that it touches, whether for one row or for fifty. So after a transaction,
- * entries may accumulate briefly, unless a caller on this node waits for them. A rest lasts a millisecond for each
- * command since the previous rest, so it stays long only above 1,000 commands per second. */
+ * entries may accumulate briefly, unless a caller on this node waits for them. A rest grows with the number of commands
+ * since the previous rest, so it stays long only above 250 commands per second. One busy client exceeds that. */
 static void rest(struct replica *r)
 {
-	uint64_t commands = r->status.commands - r->pipeline->commands_at_rest;
-	int64_t until_ms = cond_in(fault_number("state.rest", (long)MIN(MAX(commands, REST_MS), REST_MAX_MS)));
+	uint64_t ms = (r->status.commands - r->pipeline->commands_at_rest) * REST_PER_COMMAND_MS;
+	int64_t until_ms = cond_in(fault_number("state.rest", (long)MIN(MAX(ms, REST_MS), REST_MAX_MS)));
 
 	r->pipeline->commands_at_rest = r->status.commands;
 	r->pipeline->resting = true;
