@@ -22,7 +22,7 @@ from logins import Laptop
 ENTRIES = 10  # of each agent
 HALF_LIFE_S = 1800
 ALWAYS_REPLACED = 900  # as in src/api/conn_age.c
-GAP_MS = 20  # as in src/api/handlers/news_pace.c
+GAP_MS, EXPECTED_MAX, AWAY_MAX = 20, 32, 64  # as in src/api/handlers/news_pace.c
 LONGEST_S = 1800  # of one phase
 
 
@@ -72,7 +72,9 @@ class LargeFleet:
         per_process = resource.getrlimit(resource.RLIMIT_NOFILE)[1] * 3 // 4
         members = max(3, math.ceil(agents / per_process))
         limits = "news.least_agents=%d,conn.always_replaced=%d" % (agents // 3, ALWAYS_REPLACED * 3 // members)
-        limits += ",news.gap_ms=%d" % (GAP_MS * 2 * members)  # the members and the agents share the cores
+        # The pacing assumes that a member has its own cores. Here, all members and agents share them.
+        limits += ",news.gap_ms=%d,news.expected=%d,news.away=%d" % (GAP_MS * 2 * members, EXPECTED_MAX // members,
+                                                                     AWAY_MAX // members)
         self.world, self.n, self.pause_s, self.simulators = world, agents, pause_s, []
         self.cluster = Cluster(world, log="WARN", metrics=True, env={"TREFOIL_SET": limits})
         self.nodes = self.cluster.nodes
@@ -116,14 +118,18 @@ class LargeFleet:
             totals.update({key: value for key, value in line.items() if key != "cmd"})
         return totals
 
-    def await_agents(self, what, share=1.0, signed=0):
-        """Until that share of the agents is connected and has nothing to do, and that many SVIDs were signed."""
+    def denials(self):
+        """A real agent would have deleted its identity."""
+        return sum(n for key, n in self.totals().items() if "PermissionDenied" in key)
+
+    def await_agents(self, what, **least):
+        """Until the simulators' counters have reached these values."""
         def is_done():
             totals = self.totals()
             if os.environ.get("VERBOSE") and time.monotonic() > shown[0] + 5:
                 shown[0] = time.monotonic()
                 print(what, {key: round(value) for key, value in totals.items()}, file=sys.stderr, flush=True)
-            return totals["settled"] >= share * self.n and totals["signed"] >= signed
+            return all(totals[key] >= value for key, value in least.items())
         shown = [0]
         until(what, is_done, LONGEST_S / lib.PATIENCE)
 
@@ -143,7 +149,7 @@ class LargeFleet:
                     admin.stop.set()
             for future in running:
                 future.result()
-        result.update({key: after[key] - before[key] for key in after if key != "settled"})
+        result.update({key: after[key] - before[key] for key in after if key not in ("settled", "caught_up")})
         result["admin_failures"] = [text for admin in admins.values() for text in admin.failures]
         for name, admin in admins.items():
             result[name + "_s"], result[name + "_command"] = admin.longest()
@@ -162,7 +168,7 @@ class LargeFleet:
         self.cluster.leader(60)
         with self.phase() as result:
             self.tell("start")
-            self.await_agents("the agents start", signed=self.n * ENTRIES)
+            self.await_agents("the agents start", settled=self.n, signed=self.n * ENTRIES)
         return result
 
     def rest(self, seconds, renewing):
@@ -193,13 +199,13 @@ class LargeFleet:
 
     def return_after_outage(self):
         """All nodes are killed. When they are back, every SVID of every agent is due."""
-        signed = self.totals()["signed"]
         self.restart(lambda: self.tell("renew 0"))
         with self.phase() as result:
             began = time.monotonic()
-            self.await_agents("half of the agents return", 0.5, signed + self.n * (ENTRIES + 1) // 2)
+            self.await_agents("half of the agents return", caught_up=self.n // 2)
             result["half_s"] = time.monotonic() - began
-            self.await_agents("all agents return", signed=signed + self.n * (ENTRIES + 1))
+            self.await_agents("all agents return", caught_up=self.n)
+        self.await_agents("all agents are connected", settled=self.n)  # each reconnects to use its new SVID
         return result
 
     def rotate_cas(self):
@@ -210,5 +216,5 @@ class LargeFleet:
                                         "-bundleWait", "0s", "-svidWait", "0s", "-yes"], seconds=LONGEST_S)
             check(status == 0, "ca rotate: " + out + err)
             result["output"] = out + err
-            self.await_agents("the agents see the revocation", signed=signed + self.n * (ENTRIES + 1))
+            self.await_agents("the agents see the revocation", settled=self.n, signed=signed + self.n * (ENTRIES + 1))
         return result

@@ -14,4 +14,7 @@ def large_fleet(w):
     same("failed admin commands", [text for phase in phases for text in phase["admin_failures"]], [])
     totals = fleet.totals()
     same("SVIDs that expired or were revoked while in use", (totals["expired"], totals["revoked"]), (0, 0))
+    same("denied calls", fleet.denials(), 0)
+    before_rotation = totals["signed"] - phases[-1]["signed"]
+    check(before_rotation >= AGENTS * (2 * ENTRIES + 1), "the return did not replace every SVID")
     check(phases[-1]["signed"] >= AGENTS * (ENTRIES + 1), "the rotation did not replace every SVID")

@@ -98,3 +98,4 @@ def measure(world, agents, rounds, show):
     show("the same with a third of all agents, MiB", report.on_three_nodes(peak_mib, report.empty_mib), 3072)
     totals = fleet.totals()
     show("SVIDs that expired or were revoked while in use", totals["expired"] + totals["revoked"], 0)
+    show("calls of agents that were denied", fleet.denials(), 0)

@@ -66,6 +66,7 @@ func (t *trust) issuerOf(cert []byte) string {
 type plan struct {
 	madeAt      time.Time
 	renewWithin time.Duration
+	caughtUp    atomic.Int64 // the agents that have been settled at least once with this plan
 }
 
 // A probe is a new entry on its way to an agent.
@@ -153,7 +154,7 @@ func (s *simulation) start() {
 }
 
 func (s *simulation) renew(within time.Duration) {
-	s.currentPlan.Store(&plan{time.Now(), within})
+	s.currentPlan.Store(&plan{madeAt: time.Now(), renewWithin: within})
 	for _, a := range s.agents {
 		if conn := a.waiting.Load(); conn != nil {
 			conn.SetReadDeadline(time.Now())
@@ -204,6 +205,9 @@ func (s *simulation) probe(n int, r *row) error {
 
 func (s *simulation) report(r *row) {
 	r.add("settled", s.settled.Load())
+	if latest := s.currentPlan.Load(); latest != nil {
+		r.add("caught_up", latest.caughtUp.Load())
+	}
 	r.add("handshakes", s.handshakes.Load())
 	r.add("abandoned", s.abandoned.Load())
 	r.add("signed", s.signed.Load())

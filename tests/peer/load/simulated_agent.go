@@ -53,6 +53,7 @@ type simulatedAgent struct {
 	items  []*item
 	trust  *trust
 	plan   *plan // the last one that it has followed
+	met    *plan // the last one with which it has been settled
 
 	conn           *lightConn
 	waiting        atomic.Pointer[lightConn] // `conn`, for the goroutine that wakes the agent
@@ -138,6 +139,10 @@ func (a *simulatedAgent) settle(isSettled bool) {
 		a.settled.Add(-1)
 	}
 	a.isSettled = isSettled
+	if isSettled && a.met != a.plan {
+		a.met = a.plan
+		a.plan.caughtUp.Add(1)
+	}
 }
 
 // --- connections ---
