@@ -85,7 +85,24 @@ TEST(agents_that_never_return_only_slow_the_announcement)
 	tell(NOW_MS, renew_and_leave);
 	CHECK_NUM(tell(NOW_MS + 19, renew_and_leave), 0);
 	CHECK_NUM(tell(NOW_MS + 20, renew_and_leave), 1);
-	CHECK_NUM(tell(NOW_MS + 40, reconnect_at_once), AGENTS - 65);
+	CHECK_NUM(tell(NOW_MS + 40, reconnect_at_once), 5);
+	CHECK_NUM(tell(NOW_MS + 60, reconnect_at_once), 5);
+}
+
+TEST(a_stall_does_not_raise_the_limit_for_good)
+{
+	int64_t now_ms = NOW_MS;
+	int n_returned = 0;
+
+	begin();
+	for (int gaps = 0; gaps <= 50; gaps++, now_ms += 20)
+		tell(now_ms, renew_and_leave);
+	CHECK_NUM(n_told, 64 + 50);
+	while (n_returned < 500) {
+		pace_add(&agents[n_returned++]);
+		tell(now_ms - 20, renew_and_leave);
+	}
+	CHECK_NUM(n_told - n_returned, 64);
 }
 
 TEST(a_new_announcement_forgets_the_agents_that_are_away)

@@ -16,6 +16,8 @@ struct pace {
 	struct link expected; /* agents that were notified and have not called since, the oldest first */
 	long n_expected;
 	long n_staying_before; /* on all loops, when the announcement began */
+	long n_forgiven;       /* of the missing agents, those that no longer count */
+	long n_prompt;
 	int64_t told_ms;
 };
 
