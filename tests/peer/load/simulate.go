@@ -132,11 +132,12 @@ func newSimulation() (*simulation, error) {
 	for i, self := range agents {
 		n, leaf := *first+i, self.cert.Leaf
 		self.cert.Leaf = nil
-		halfLife := leaf.NotAfter.Add(-leaf.NotAfter.Sub(leaf.NotBefore) / 2)
+		// All agents have attested within minutes. At half-life, they would all renew during some phase.
+		renewAt := leaf.NotAfter.Add(-leaf.NotAfter.Sub(leaf.NotBefore) / 10)
 		s.agents = append(s.agents, &simulatedAgent{
 			simulation: s, agent: self, trust: bootstrap, server: n, allowance: leastAllowance,
 			source: net.IPv4(127, byte(16+n>>16), byte(n>>8), byte(n)), // each agent has its own address
-			own:    lifetime{bootstrap.issuerOf(leaf.Raw), halfLife, leaf.NotAfter}})
+			own:    lifetime{bootstrap.issuerOf(leaf.Raw), renewAt, leaf.NotAfter}})
 	}
 	s.publicKey, err = x509.MarshalPKIXPublicKey(&s.key.PublicKey)
 	return s, err
