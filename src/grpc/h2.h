@@ -64,7 +64,7 @@ void h2_allow(struct h2 *h2, uint32_t streams, size_t headers, int64_t leave_ms)
 /* `woken` is called once at that moment (clock_mono_ms), unless it is set anew before. */
 void h2_wake(struct h2 *h2, int64_t at_ms);
 
-/* Sends one PING at that time, so that a running client is heard. A missing acknowledgment has no consequence. */
+/* Sends one PING at that time, so that a running client sends data. A missing acknowledgment has no consequence. */
 void h2_probe(struct h2 *h2, int64_t at_ms);
 int64_t h2_heard_ms(const struct h2 *h2); /* when it last sent anything (clock_mono_ms) */
 bool h2_has_input(const struct h2 *h2); /* the client has sent what we have not read yet */

@@ -229,7 +229,7 @@ TEST(v4_a_record_that_was_brought_back_adopts_a_later_svid_of_a_member_once)
 	harness_close(h);
 }
 
-/* Nobody heard the answer to the first renewal, and its command comes after the second one's. */
+/* The agent has given up one renewal and has made another. The first one is signed and committed last. */
 TEST(v4_a_renewal_that_comes_late_does_not_end_the_one_that_was_answered)
 {
 	struct harness *h = harness_open();
