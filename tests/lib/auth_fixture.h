@@ -137,18 +137,6 @@ static inline void join(struct harness *h)
 		CHECK_NUM(harness_propose(h, &commands[i])->code, CODE_OK);
 }
 
-static inline void taint(struct harness *h, const char *authority_id)
-{
-	Pb__Command command = PB__COMMAND__INIT;
-	Pb__AuthorityTaint what = PB__AUTHORITY_TAINT__INIT;
-
-	what.trust_domain = "example.org";
-	what.x509_subject_key_id = authority_id;
-	command.kind_case = PB__COMMAND__KIND_AUTHORITY_TAINT;
-	command.authority_taint = &what;
-	CHECK_NUM(harness_propose(h, &command)->code, CODE_OK);
-}
-
 static uint8_t anchor[AUTH_ANCHOR_LEN]; /* the hash of the CA certificate in the bundle */
 
 /* Gives this server a CA, in its journal and in the bundle. Returns the CA's ID. */
@@ -164,5 +152,4 @@ static inline const char *has_signed(struct harness *h, uint8_t key[AUTH_KEY_LEN
 	return arena_strdup(h->arena, keyring->x509->id);
 }
 
-/* Its records are as old as its disk: what it has signed since is good, what a record knows to be over is not. */
 #endif

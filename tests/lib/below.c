@@ -106,18 +106,6 @@ const char *below_signer(struct below *b)
 	return arena_strdup(b->above->h->arena, keyring->x509->id);
 }
 
-void below_taint(struct below *b, const char *subject_key_id)
-{
-	Pb__AuthorityTaint taint = PB__AUTHORITY_TAINT__INIT;
-	Pb__Command command = PB__COMMAND__INIT;
-
-	taint.trust_domain = "example.org";
-	taint.x509_subject_key_id = subject_key_id;
-	command.kind_case = PB__COMMAND__KIND_AUTHORITY_TAINT;
-	command.authority_taint = &taint;
-	CHECK_NUM(harness_propose(b->above->h, &command)->code, CODE_OK);
-}
-
 void below_revoke(struct below *b, const char *subject_key_id)
 {
 	Pb__AuthorityRevoke revoke = PB__AUTHORITY_REVOKE__INIT;

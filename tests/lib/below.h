@@ -28,7 +28,6 @@ void below_give(struct below *b, Pb__WorkloadX509SVID *svid);
 
 /* On the server above: who signs; taint and revocation of an authority. */
 const char *below_signer(struct below *b);
-void below_taint(struct below *b, const char *subject_key_id);
 void below_revoke(struct below *b, const char *subject_key_id);
 
 #endif

@@ -351,6 +351,18 @@ Pb__Outcome *harness_propose(struct harness *h, Pb__Command *command)
 	return out;
 }
 
+void harness_taint(struct harness *h, const char *subject_key_id)
+{
+	Pb__AuthorityTaint taint = PB__AUTHORITY_TAINT__INIT;
+	Pb__Command command = PB__COMMAND__INIT;
+
+	taint.trust_domain = "example.org";
+	taint.x509_subject_key_id = subject_key_id;
+	command.kind_case = PB__COMMAND__KIND_AUTHORITY_TAINT;
+	command.authority_taint = &taint;
+	CHECK_NUM(harness_propose(h, &command)->code, CODE_OK);
+}
+
 void harness_authorities(struct harness *h)
 {
 	OWN(EVP_PKEY) ca_key = NULL;

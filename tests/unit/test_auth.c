@@ -424,7 +424,7 @@ static void revoke_ca(struct harness *h, const char *authority_id)
 
 	set_bundle(h, "example.org", &next.cert, 1, false);
 	done(&next);
-	taint(h, authority_id);
+	harness_taint(h, authority_id);
 	what.trust_domain = "example.org";
 	what.x509_subject_key_id = authority_id;
 	command.kind_case = PB__COMMAND__KIND_AUTHORITY_REVOKE;
@@ -491,7 +491,7 @@ TEST(an_agent_on_record_needs_its_chain_for_admin_rights)
 	CHECK_CODE(call(h, connect_with(h, svid.cert, &peer), "Entry.CountEntries", &err), CODE_OK);
 	CHECK_CODE(call(h, connect_with(h, forged, &peer), "Entry.CountEntries", &err), CODE_UNAUTHENTICATED);
 	later = connect_with(h, svid.cert, &waiting);
-	taint(h, authority);
+	harness_taint(h, authority);
 	CHECK_CODE(call(h, later, "Entry.CountEntries", &err), CODE_PERMISSION_DENIED);
 	CHECK(strstr(err.text, "is tainted") != NULL);
 	X509_free(forged), X509_free(svid.cert);

@@ -179,6 +179,7 @@ static void not_active(struct harness *h, struct caller who)
 	       PB__PERMISSION_DENIED_DETAILS__REASON__AGENT_NOT_ACTIVE);
 }
 
+/* Its records are as old as its disk: what it has signed since is good, what a record knows to be over is not. */
 TEST(a_server_alone_believes_what_it_has_signed_after_the_record)
 {
 	struct harness *h = harness_open();
@@ -195,7 +196,7 @@ TEST(a_server_alone_believes_what_it_has_signed_after_the_record)
 	CHECK_CODE(call(h, signed_by(h, id, "4", 60), "Entry.GetAuthorizedEntries", &err), CODE_OK);
 	not_active(h, signed_by(h, id, "1", 0));
 	not_active(h, signed_by(h, id, "3", 10));
-	taint(h, name);
+	harness_taint(h, name);
 	not_active(h, signed_by(h, id, "5", 120));
 	ban(h);
 	denied(h, signed_by(h, id, "6", 180), "Entry.GetAuthorizedEntries", ENTRY "GetAuthorizedEntries",
@@ -224,7 +225,7 @@ TEST(v4_a_record_that_was_brought_back_adopts_a_later_svid_of_a_member_once)
 	not_active(h, signed_by(h, id, "1", 0));
 	not_active(h, signed_by(h, id, "3", 120)); /* once */
 	CHECK_CODE(agents_bring_back(h->server->replica->store, &n, &err), CODE_OK);
-	taint(h, name);
+	harness_taint(h, name);
 	not_active(h, signed_by(h, id, "3", 120));
 	harness_close(h);
 }
@@ -247,5 +248,20 @@ TEST(v4_a_renewal_that_comes_late_does_not_end_the_one_that_was_answered)
 	not_active(h, signed_by(h, id, "late", 10));
 	not_active(h, signed_by(h, id, "1", 0));
 	not_active(h, signed_by(h, id, "3", 20)); /* none waits for its first use */
+	harness_close(h);
+}
+
+/* Otherwise, the thief of a CA's key could take over any agent that has just renewed. */
+TEST(v4_an_overtaken_svid_of_a_tainted_ca_is_not_adopted)
+{
+	struct harness *h = harness_open();
+	uint8_t id[AUTH_KEY_LEN];
+	const char *authority = has_signed(h, id);
+
+	join(h);
+	CHECK_NUM(attest(h, "1")->code, CODE_OK);
+	renew(h, "1", "late");
+	harness_taint(h, authority);
+	not_active(h, signed_by(h, id, "2", 9));
 	harness_close(h);
 }

@@ -180,7 +180,7 @@ TEST(a_tainted_authority_above_is_left)
 		UNTIL(node_bundle(&w.node)->n_x509_authorities == 2);
 		if (points[p] != NULL)
 			fault_arm(points[p], 1);
-		below_taint(&w.b, old);
+		harness_taint(w.b.above->h, old);
 		UNTIL(root_of(&w, node_bundle(&w.node), old)->tainted);
 		CHECK(points[p] == NULL || fault_fired());
 		fault_disarm();
@@ -205,7 +205,7 @@ TEST(an_authority_that_is_gone_above_is_left)
 	node_run(&w.node);
 	new = change_above(&w);
 	UNTIL(node_bundle(&w.node)->n_x509_authorities == 2);
-	below_taint(&w.b, old);
+	harness_taint(w.b.above->h, old);
 	below_revoke(&w.b, old);
 	UNTIL(root_of(&w, node_bundle(&w.node), old) == NULL);
 	CHECK(hangs_on(&w, new));
@@ -222,7 +222,7 @@ TEST(an_authority_that_went_while_we_were_away_is_left)
 	old = below_signer(&w.b);
 	node_end(&w.node);
 	new = change_above(&w);
-	below_taint(&w.b, old);
+	harness_taint(w.b.above->h, old);
 	below_revoke(&w.b, old);
 	CHECK_CODE(node_start(&w.node), CODE_OK); /* from the journal */
 	CHECK(hangs_on(&w, old));
