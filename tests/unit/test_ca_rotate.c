@@ -1,10 +1,17 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The decisions of `ca rotate`: the next step, and whether that step is safe. */
 #include "base/fault.h"
+#include "base/file.h"
 #include "cmd/ca/authorities.h"
 #include "cmd/ca/rotation_run.h"
 #include "lib/test.h"
 #include "proto/pb.h"
+
+#include "agent.pb-c.h"
+
+#include <fcntl.h>
+#include <stdlib.h>
+#include <unistd.h>
 
 enum { NOW = 1000000, N_NODES = 2 };
 
@@ -175,6 +182,33 @@ TEST(an_agent_counts_until_its_svid_expires)
 	CHECK(rotation_agent_counts(&(struct rotation_agent){ .expires_at_s = NOW, .connected = true }, NOW));
 }
 
+static const char *estimate_for(struct rotation *r, size_t n_agents)
+{
+	struct rotation_agents agents = { arena_alloc(r->arena, n_agents * sizeof *agents.items), n_agents };
+	const char *estimate;
+	char *text;
+	size_t len;
+	FILE *out = open_memstream(&text, &len);
+
+	for (size_t i = 0; i < n_agents; i++)
+		agents.items[i] = (struct rotation_agent){ .connected = true };
+	rotation_print_plan(&(struct rotation_plan){ &r->policy, r->all, agents, { true, false } }, out, r->arena);
+	fclose(out);
+	estimate = arena_strdup(r->arena, strstr(text, "Estimated time: "));
+	free(text);
+	return estimate;
+}
+
+TEST(the_estimate_grows_with_the_fleet)
+{
+	struct rotation r = two_nodes();
+
+	add_prepared(&r, "n1");
+	CHECK_STR(estimate_for(&r, 100), "Estimated time: 20s\n");
+	CHECK_STR(estimate_for(&r, 100000), "Estimated time: 9m30s\n");
+	arena_free(r.arena);
+}
+
 /* --- the loop --- */
 
 enum { REFUSALS = 10 };
@@ -184,13 +218,32 @@ static struct {
 	struct rotation rotation;
 	bool prepares_again; /* the other client replaces the prepared CA before each activation */
 	unsigned refusals;
+	const size_t *n_late; /* the agents that lack the new bundle in each round, until 0 */
 } fake;
+
+static Pb__ListAgentsResponse *late_agents(struct arena *arena)
+{
+	Pb__ListAgentsResponse *page = pb_new(&pb__list_agents_response__descriptor, arena);
+	Pb__Agent *agent = pb_new(&pb__agent__descriptor, arena);
+
+	agent->id = pb_new(&pb__spiffeid__descriptor, arena);
+	agent->x509svid_expires_at = NOW + 3600;
+	page->n_agents = *fake.n_late > 0 ? *fake.n_late++ : 0;
+	page->agents = arena_alloc(arena, page->n_agents * sizeof *page->agents);
+	for (size_t i = 0; i < page->n_agents; i++)
+		page->agents[i] = agent;
+	return page;
+}
 
 static enum code call_fake(struct cli *cli __attribute__((unused)), const struct rpc *rpc,
 			   const void *request __attribute__((unused)), void *reply, struct err *err)
 {
 	struct rotation *r = &fake.rotation;
 
+	if (strstr(rpc->method, "/ListAgents") != NULL && fake.n_late != NULL) {
+		*(void **)reply = late_agents(r->arena);
+		return CODE_OK;
+	}
 	if (strstr(rpc->method, "/Activate") == NULL) {
 		*(void **)reply = rpc == &authorities_rpc ? (void *)r->all : pb_new(rpc->reply, r->arena);
 		return CODE_OK;
@@ -227,4 +280,38 @@ TEST(only_repeated_failures_of_the_same_step_end_the_command)
 	CHECK_CODE(carry_out(true, &err), CODE_OK);
 	CHECK_CODE(carry_out(false, &err), CODE_INVALID_ARGUMENT);
 	CHECK_NUM(fake.refusals, 3);
+}
+
+/* Returns how often the command advises evicting agents. */
+static int count_advice(const size_t *n_late)
+{
+	struct arena *arena = arena_new();
+	const char *path = arena_printf(arena, "%s/progress", test_dir()), *text;
+	int saved = dup(STDERR_FILENO), fd = open(path, O_WRONLY | O_CREAT | O_TRUNC, 0600), n = 0;
+	struct err err = { 0 };
+	struct span bytes;
+	enum code rc;
+
+	fault_number_set("rotation.repeat_ms", 0);
+	fake.n_late = n_late;
+	dup2(fd, STDERR_FILENO);
+	rc = carry_out(true, &err);
+	dup2(saved, STDERR_FILENO);
+	close(saved);
+	close(fd);
+	fake.n_late = NULL;
+	CHECK_CODE(rc, CODE_OK);
+	CHECK_CODE(file_read(path, arena, &bytes, &err), CODE_OK);
+	text = arena_printf(arena, "%.*s", (int)bytes.len, (const char *)bytes.data);
+	CHECK(strstr(text, "for 2 of 2 agents") != NULL);
+	for (; (text = strstr(text, "evict them")) != NULL; text++)
+		n++;
+	arena_free(arena);
+	return n;
+}
+
+TEST(eviction_is_advised_once_and_only_when_the_agents_make_no_progress)
+{
+	CHECK_NUM(count_advice((const size_t[]){ 4, 3, 2, 1, 0 }), 0);
+	CHECK_NUM(count_advice((const size_t[]){ 3, 2, 2, 1, 1, 0 }), 1);
 }
