@@ -10,7 +10,7 @@ enum {
 	EXPECTED_MS = 500, /* after which a silent agent no longer counts */
 	AWAY_MAX = 64,     /* of all loops, because an agent can return to any of them */
 	GAP_MS = 20,       /* the longest wait for reconnects; a core serves several agents in this time */
-	REPAY_EVERY = 4,   /* notifications that did not have to wait that long */
+	DECAY_EVERY = 4,   /* prompt notifications, after which n_moved falls by one */
 };
 
 static atomic_long n_staying;
@@ -37,15 +37,15 @@ void pace_remove(struct pace *pace, struct pace_agent *agent)
 void pace_begin(struct pace *pace)
 {
 	pace->n_staying_before = n_staying;
-	pace->n_forgiven = pace->n_prompt = 0;
+	pace->n_moved = pace->n_prompt = 0;
 }
 
 /* An agent that was taken for moved may only have been slow. Without this, each delay would raise the limit for good,
  * and the queue of handshakes would keep growing. */
 static void note_prompt_turn(struct pace *pace)
 {
-	if (pace->n_forgiven > 0 && ++pace->n_prompt % REPAY_EVERY == 0)
-		pace->n_forgiven--;
+	if (pace->n_moved > 0 && ++pace->n_prompt % DECAY_EVERY == 0)
+		pace->n_moved--;
 }
 
 bool pace_permits(struct pace *pace, int64_t now_ms)
@@ -57,13 +57,13 @@ bool pace_permits(struct pace *pace, int64_t now_ms)
 			return false;
 		pace_note_call(pace, oldest);
 	}
-	if (pace->n_staying_before - n_staying - pace->n_forgiven < fault_number("news.away", AWAY_MAX)) {
+	if (pace->n_staying_before - n_staying - pace->n_moved < fault_number("news.away", AWAY_MAX)) {
 		note_prompt_turn(pace);
 		return true;
 	}
 	if (now_ms - pace->told_ms < fault_number("news.gap_ms", GAP_MS))
 		return false;
-	pace->n_forgiven++; /* an agent may have moved to another node */
+	pace->n_moved++; /* an agent may have moved to another node */
 	return true;
 }
 

@@ -16,8 +16,8 @@ struct pace {
 	struct link expected; /* agents that were notified and have not called since, the oldest first */
 	long n_expected;
 	long n_staying_before; /* on all loops, when the announcement began */
-	long n_forgiven;       /* of the missing agents, those that no longer count */
-	long n_prompt;
+	long n_moved;          /* of the missing agents, those that are assumed to be at other nodes */
+	long n_prompt;         /* notifications that were permitted without a wait, while n_moved was above 0 */
 	int64_t told_ms;
 };
 
