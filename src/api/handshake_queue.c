@@ -13,32 +13,47 @@
 
 #include "base/sum.h"
 
-#include <poll.h>
+#include <errno.h>
 #include <string.h>
+#include <sys/epoll.h>
 #include <sys/socket.h>
+#include <unistd.h>
 
 enum {
-	SORT_MS = 20,             /* by then the ClientHello has arrived */
+	SORT_MS = 20,             /* by then the ClientHello has usually arrived */
 	HELLO_BYTES = 4096,       /* with a PROXY header and a post-quantum key */
 	BEHIND_MS = 1000,         /* half of the time that trefoil-agent gives its first attempt */
 	LONGEST_WAIT_MS = 120000, /* no agent waits longer */
 	CROWDED_MS = 100,
 	INTERACTIVE_MAX = 4, /* of one source */
-	CHECKS = 256,        /* in one sweep */
+	EVENTS = 256,        /* in one call of epoll_wait */
+	WAITS = 16,          /* such calls in one sweep */
 };
 
-void handshake_queue_init(struct handshake_queue *queue)
+enum code handshake_queue_init(struct handshake_queue *queue, struct err *err)
 {
-	*queue = (struct handshake_queue){ 0 };
+	*queue = (struct handshake_queue){ .watcher = epoll_create1(EPOLL_CLOEXEC) };
 	list_init(&queue->unsorted);
-	list_init(&queue->unchecked);
 	for (size_t i = 0; i < HANDSHAKE_LANES; i++)
 		list_init(&queue->lanes[i]);
+	if (queue->watcher < 0)
+		return err_errno(err, CODE_RESOURCE_EXHAUSTED, errno, "cannot start an API thread (check `ulimit -Hn`)",
+				 NULL);
+	return CODE_OK;
+}
+
+void handshake_queue_done(struct handshake_queue *queue)
+{
+	if (queue->watcher >= 0)
+		close(queue->watcher);
 }
 
 bool handshake_queue_is_empty(const struct handshake_queue *queue)
 {
-	return list_empty(&queue->unsorted) && list_empty(&queue->unchecked);
+	for (size_t i = 0; i < HANDSHAKE_LANES; i++)
+		if (!list_empty(&queue->lanes[i]))
+			return false;
+	return list_empty(&queue->unsorted);
 }
 
 static struct waiting_socket *socket_at(struct link *link)
@@ -68,12 +83,11 @@ void handshake_queue_add(struct handshake_queue *queue, struct waiting_socket *w
 	source = waiting->source = &queue->sources[sum_add(0, name, strlen(name)) % HANDSHAKE_SOURCES];
 	waiting->socket.is_first = source->n_waiting++ == 0 && source->crowded_until_ms < now_ms + CROWDED_MS;
 	waiting->came_ms = now_ms;
-	waiting->is_interactive = false;
-	list_init(&waiting->unchecked);
+	waiting->is_interactive = waiting->is_watched = false;
 	list_push(&queue->unsorted, &waiting->link);
 }
 
-static struct waiting_socket *take(struct waiting_socket *waiting, int64_t now_ms)
+static struct waiting_socket *take(struct handshake_queue *queue, struct waiting_socket *waiting, int64_t now_ms)
 {
 	struct handshake_source *source = waiting->source;
 	int64_t until_ms = now_ms + (now_ms - waiting->came_ms);
@@ -83,7 +97,8 @@ static struct waiting_socket *take(struct waiting_socket *waiting, int64_t now_m
 	source->n_waiting--;
 	source->n_interactive -= waiting->is_interactive;
 	list_remove(&waiting->link);
-	list_remove(&waiting->unchecked);
+	if (waiting->is_watched)
+		epoll_ctl(queue->watcher, EPOLL_CTL_DEL, waiting->socket.fd, NULL);
 	return waiting;
 }
 
@@ -95,20 +110,32 @@ static bool claims_to_be_interactive(int fd)
 	return len > 0 && memmem(hello, (size_t)len, TLS_INTERACTIVE, strlen(TLS_INTERACTIVE)) != NULL;
 }
 
+static void move(struct handshake_queue *queue, struct waiting_socket *waiting, enum handshake_lane lane)
+{
+	list_remove(&waiting->link);
+	list_push(&queue->lanes[lane], &waiting->link);
+}
+
+static void promote_if_interactive(struct handshake_queue *queue, struct waiting_socket *waiting)
+{
+	if (waiting->is_interactive || waiting->source->n_interactive >= INTERACTIVE_MAX ||
+	    !claims_to_be_interactive(waiting->socket.fd))
+		return;
+	waiting->is_interactive = true;
+	waiting->source->n_interactive++;
+	move(queue, waiting, LANE_INTERACTIVE);
+}
+
+/* The watcher reports each arrival of data once. If it has no room, the socket only misses the sweeps. */
 static void sort(struct handshake_queue *queue, int64_t now_ms)
 {
 	while (delay_ms(&queue->unsorted, now_ms) >= SORT_MS) {
 		struct waiting_socket *waiting = socket_at(queue->unsorted.next);
-		enum handshake_lane lane = waiting->socket.is_first ? LANE_FIRST : LANE_FURTHER;
+		struct epoll_event event = { EPOLLIN | EPOLLRDHUP | EPOLLET, { .ptr = waiting } };
 
-		if (waiting->source->n_interactive < INTERACTIVE_MAX && claims_to_be_interactive(waiting->socket.fd)) {
-			waiting->is_interactive = true;
-			waiting->source->n_interactive++;
-			lane = LANE_INTERACTIVE;
-		}
-		list_remove(&waiting->link);
-		list_push(&queue->lanes[lane], &waiting->link);
-		list_push(&queue->unchecked, &waiting->unchecked);
+		move(queue, waiting, waiting->socket.is_first ? LANE_FIRST : LANE_FURTHER);
+		waiting->is_watched = epoll_ctl(queue->watcher, EPOLL_CTL_ADD, waiting->socket.fd, &event) == 0;
+		promote_if_interactive(queue, waiting);
 	}
 }
 
@@ -119,29 +146,36 @@ struct waiting_socket *handshake_queue_next(struct handshake_queue *queue, int64
 		struct link *lane = &queue->lanes[queue->turn++ % HANDSHAKE_LANES];
 
 		if (!list_empty(lane))
-			return take(socket_at(delay_ms(lane, now_ms) < BEHIND_MS ? lane->next : lane->prev), now_ms);
+			return take(queue, socket_at(delay_ms(lane, now_ms) < BEHIND_MS ? lane->next : lane->prev),
+				    now_ms);
 	}
-	return list_empty(&queue->unsorted) ? NULL : take(socket_at(queue->unsorted.next), now_ms);
+	return list_empty(&queue->unsorted) ? NULL : take(queue, socket_at(queue->unsorted.next), now_ms);
 }
 
 void handshake_queue_sweep(struct handshake_queue *queue, int64_t now_ms, void (*drop)(struct waiting_socket *))
 {
-	struct waiting_socket *checked[CHECKS];
-	struct pollfd polls[CHECKS];
-	size_t n = 0;
+	struct epoll_event events[EVENTS];
+	int n = EVENTS;
 
 	sort(queue, now_ms);
-	for (; n < CHECKS && !list_empty(&queue->unchecked); n++) {
-		checked[n] = LIST_ITEM(queue->unchecked.next, struct waiting_socket, unchecked);
-		polls[n] = (struct pollfd){ .fd = checked[n]->socket.fd, .events = POLLRDHUP };
-		list_remove(&checked[n]->unchecked);
+	for (int calls = 0; calls < WAITS && n == EVENTS; calls++) {
+		n = epoll_wait(queue->watcher, events, EVENTS, 0);
+		for (int i = 0; i < n; i++) {
+			if (events[i].events & ~(uint32_t)EPOLLIN)
+				drop(take(queue, events[i].data.ptr, now_ms));
+			else
+				promote_if_interactive(queue, events[i].data.ptr);
+		}
 	}
-	if (n > 0)
-		poll(polls, n, 0); /* after a failure, no socket has an event */
-	for (size_t i = 0; i < n; i++) {
-		if (polls[i].revents != 0 || now_ms - checked[i]->came_ms >= LONGEST_WAIT_MS)
-			drop(take(checked[i], now_ms));
-		else
-			list_push(&queue->unchecked, &checked[i]->unchecked);
-	}
+	for (size_t i = 0; i < HANDSHAKE_LANES; i++)
+		while (delay_ms(&queue->lanes[i], now_ms) >= LONGEST_WAIT_MS)
+			drop(take(queue, socket_at(queue->lanes[i].next), now_ms));
+}
+
+struct waiting_socket *handshake_queue_shed(struct handshake_queue *queue, int64_t now_ms)
+{
+	for (enum handshake_lane lane = LANE_FURTHER; lane != LANE_INTERACTIVE; lane--)
+		if (delay_ms(&queue->lanes[lane], now_ms) >= BEHIND_MS)
+			return take(queue, socket_at(queue->lanes[lane].next), now_ms);
+	return NULL;
 }

@@ -25,31 +25,35 @@ struct waiting_socket {
 	struct api_socket socket;
 
 	/* Private. */
-	struct link link, unchecked;
+	struct link link;
 	int64_t came_ms;
 	struct handshake_source *source;
-	bool is_interactive;
+	bool is_interactive, is_watched;
 };
 
 struct handshake_queue { /* private */
 	struct link unsorted, lanes[HANDSHAKE_LANES];
-	struct link unchecked; /* the sockets of all lanes, in the order of their next check */
+	int watcher; /* an epoll instance with the sockets of all lanes */
 	unsigned turn;
 	struct handshake_source sources[HANDSHAKE_SOURCES];
 };
 
-void handshake_queue_init(struct handshake_queue *queue);
+enum code handshake_queue_init(struct handshake_queue *queue, struct err *err);
+void handshake_queue_done(struct handshake_queue *queue); /* also after a failure of handshake_queue_init */
 bool handshake_queue_is_empty(const struct handshake_queue *queue);
 
-/* The queue owns no memory and no descriptor. Sets socket.is_first. */
+/* The caller still owns the socket and its memory. Sets socket.is_first. */
 void handshake_queue_add(struct handshake_queue *queue, struct waiting_socket *waiting, int64_t now_ms);
 
 /* Removes and returns the socket whose turn it is, or NULL. */
 struct waiting_socket *handshake_queue_next(struct handshake_queue *queue, int64_t now_ms);
 
-/* Checks some of the sockets. Removes those whose clients have left or have waited too long, and passes each of them
- * to `drop`. Call it regularly while the queue is not empty. */
+/* Removes the sockets whose clients have left or have waited too long, and passes each of them to `drop`. Call it
+ * regularly while the queue is not empty. */
 void handshake_queue_sweep(struct handshake_queue *queue, int64_t now_ms, void (*drop)(struct waiting_socket *));
+
+/* Removes and returns the socket that would be served last, if its lane is far behind; otherwise NULL. */
+struct waiting_socket *handshake_queue_shed(struct handshake_queue *queue, int64_t now_ms);
 
 /* How long the oldest socket has waited; 0 if there is none. `only_first`: among the sockets with is_first. */
 int64_t handshake_queue_delay_ms(const struct handshake_queue *queue, bool only_first, int64_t now_ms);

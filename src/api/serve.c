@@ -16,6 +16,7 @@
 #include "api/handlers/news.h"
 #include "api/handshake_queue.h"
 #include "base/clock.h"
+#include "base/fault.h"
 #include "base/limits.h"
 #include "base/log.h"
 #include "base/task.h"
@@ -34,11 +35,12 @@
 #include <unistd.h>
 
 enum { LOOPS_MAX = 64, LOCAL_LOOPS_MAX = 8, STOP_POLL_MS = 10, PROXY_MS = 5000, PROXIED_MAX = 256 /* of a loop */, ANONYMOUS_MIN = 64 /* of a loop */, CLOSED_AT_ONCE = 4 };
-enum { LET_IN_A_ROUND = 4, QUEUED_WHEN_FULL = 16, SWEEP_MS = 50 };
+enum { LET_IN_A_ROUND = 4, QUEUED_WHEN_FULL = 16, SWEEP_MS = 50, RESERVE_PART = 16 };
 
 /* One api loop and what its handshakes show. */
 struct serving {
 	struct api_loop api;
+	const struct serve *serve;
 	struct tls_context *tls; /* NULL: of the UNIX socket */
 	struct shown shown;
 	struct message drain, abort, leave, shrink;
@@ -150,6 +152,44 @@ static void drop(struct waiting_socket *waiting)
 	free(dequeued(waiting));
 }
 
+static size_t count(atomic_size_t *connections)
+{
+	return atomic_load_explicit(connections, memory_order_relaxed);
+}
+
+static size_t count_queued(const struct serve *serve)
+{
+	size_t n = 0;
+
+	for (size_t i = 0; i < serve->n_loops; i++)
+		n += count(&serve->loops[i].api.n_queued);
+	return n;
+}
+
+static size_t count_sockets(const struct serve *serve)
+{
+	size_t n = count_queued(serve);
+
+	for (size_t i = 0; i < serve->hands[TCP].n; i++)
+		n += count(&serve->loops[i].api.n_conns);
+	return n;
+}
+
+/* Waiting sockets must not take the last descriptors. New clients would then wait in the kernel's backlog, which is
+ * served in order of arrival, and an administrator would wait behind the whole fleet. */
+static void keep_reserve(struct serving *serving, int64_t now)
+{
+	size_t max = conn_share_max(SHARE_API);
+	struct waiting_socket *waiting;
+	char name[IP_PORT_TEXT];
+
+	while (count_sockets(serving->serve) > max - max / RESERVE_PART &&
+	       (waiting = handshake_queue_shed(&serving->queue, now)) != NULL) {
+		quota_refused(QUOTA_ANONYMOUS, QUOTA_CONNECTIONS, api_conn_network(&waiting->socket.from, name));
+		drop(waiting);
+	}
+}
+
 static void take_queued(struct serving *serving, size_t n)
 {
 	struct handshake_queue *queue = &serving->queue;
@@ -159,6 +199,7 @@ static void take_queued(struct serving *serving, size_t n)
 	if (now - serving->swept_ms >= SWEEP_MS) {
 		serving->swept_ms = now;
 		handshake_queue_sweep(queue, now, drop);
+		keep_reserve(serving, now);
 	}
 	extend(&serving->api.crowded_until_ms, now + handshake_queue_delay_ms(queue, false, now));
 	extend(&serving->api.first_crowded_until_ms, now + handshake_queue_delay_ms(queue, true, now));
@@ -170,7 +211,7 @@ static void take_queued(struct serving *serving, size_t n)
 
 static void on_round(uv_idle_t *door)
 {
-	take_queued(door->data, LET_IN_A_ROUND);
+	take_queued(door->data, (size_t)fault_number("serve.handshakes_in_a_round", LET_IN_A_ROUND));
 }
 
 static void deliver_handover(struct message *message)
@@ -189,27 +230,9 @@ static void deliver_handover(struct message *message)
 		uv_idle_start(&serving->door, on_round);
 }
 
-static size_t count(atomic_size_t *connections)
-{
-	return atomic_load_explicit(connections, memory_order_relaxed);
-}
-
-static size_t count_queued(const struct serve *serve)
-{
-	size_t n = 0;
-
-	for (size_t i = 0; i < serve->n_loops; i++)
-		n += count(&serve->loops[i].api.n_queued);
-	return n;
-}
-
 static bool is_full(const struct serve *serve)
 {
-	size_t n = count_queued(serve);
-
-	for (size_t i = 0; i < serve->hands[TCP].n; i++)
-		n += count(&serve->loops[i].api.n_conns);
-	return n >= conn_share_max(SHARE_API);
+	return count_sockets(serve) >= conn_share_max(SHARE_API);
 }
 
 /* Room is made on the loops: who accepts faster than they do that takes the descriptors that are kept for all else. */
@@ -322,12 +345,12 @@ static enum code open_loop(struct serving *serving, struct server *server, enum 
 	for (enum quota_kind kind = 0; kind < QUOTA_KINDS; kind++)
 		list_init(&serving->api.quiet[kind]);
 	serving->api.loop = loop_new(name);
-	handshake_queue_init(&serving->queue);
 	uv_idle_init(loop_uv(serving->api.loop), &serving->door);
 	serving->door.data = serving;
 	serving->api.pool = conn_pool_new(serving->api.loop);
 	serving->api.slab = slab_new(H2_SLAB);
 	serving->api.trust = trust_cache_new();
+	TRY(handshake_queue_init(&serving->queue, err));
 	TRY(replica_reader(server->replica, &serving->api.reader, err));
 	return network == TCP ? tls_context_new(&tls, &serving->tls, err) : CODE_OK;
 }
@@ -335,6 +358,7 @@ static enum code open_loop(struct serving *serving, struct server *server, enum 
 static void free_loop(struct serving *serving)
 {
 	loop_free(serving->api.loop); /* the last calls end here */
+	handshake_queue_done(&serving->queue);
 	fetcher_free(serving->api.fetcher);
 	tls_context_free(serving->tls);
 	conn_pool_free(serving->api.pool);
@@ -433,6 +457,7 @@ static enum code open_loops(struct serve *serve, struct err *err)
 
 		for (size_t i = 0; i < hands->n; i++) {
 			serve->n_loops++;
+			hands->first[i].serve = serve;
 			hands->first[i].api.anonymous_max = anonymous > ANONYMOUS_MIN ? anonymous : ANONYMOUS_MIN;
 			TRY(open_loop(&hands->first[i], serve->server, network, i, err));
 		}

@@ -19,7 +19,7 @@ import time
 import h2
 import wire
 from cluster import Cluster
-from lib import OWN_UID, SANITIZED, TD, answer, check, create_entry, free_port, has, many_files, same, test, until
+from lib import OWN_UID, SANITIZED, TD, answer, check, create_entry, free_port, has, many_files, same, test, tool, until
 from t_plugins import Plugin
 
 PORTS = """health_checks { listener_enabled = true bind_address = "127.0.0.1" bind_port = "%d" }
@@ -335,6 +335,28 @@ def handshakes(w):
         answered.register(sock, select.POLLIN)
     check(len(answered.poll(0)) < len(flood), "the other address had to wait for all handshakes")
     other.gets_svid("1,000 handshakes")
+
+
+def backlog(port):
+    """The number of connections that wait for accept(2)."""
+    return int(tool("ss", "-Hltn", "sport", "=", ":%d" % port).split()[1])
+
+
+@test("shares-handshake-reserve", 240)
+def handshake_reserve(w):
+    """Connections that wait for a handshake do not keep later ones in the kernel's backlog, which has no priorities."""
+    many_files()
+    s = start(w, 1, "--nofile=1024", env={"TREFOIL_SET": "serve.handshakes_in_a_round=0"})
+    s.freeze()
+    flood, other = [dial(s.port, GREEDY) for _ in range(2000)], dial(s.port)
+    closed = select.poll()
+    for sock in flood + [other]:
+        closed.register(sock, select.POLLRDHUP)
+    os.kill(s.pid, signal.SIGCONT)
+    until("the server has accepted all connections", lambda: backlog(s.port) == 0, 60)
+    gone = {fd for fd, _ in closed.poll(0)}
+    check(flood[1].fileno() in gone, "the oldest connection of the flood is still open")
+    check(other.fileno() not in gone, "the connection from another address was closed")
 
 
 def revision(s):

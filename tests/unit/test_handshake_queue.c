@@ -7,9 +7,9 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-enum { CLIENTS = 100, FLOOD = 1, OTHER = 2 };
+enum { CLIENTS = 400, FLOOD = 1, OTHER = 2 };
 
-static struct handshake_queue queue;
+static struct handshake_queue queue = { .watcher = -1 };
 static struct client {
 	struct waiting_socket waiting;
 	int fd;
@@ -19,12 +19,15 @@ static int n_clients;
 
 static void reset(void)
 {
+	struct err err = { 0 };
+
 	while (n_clients > 0) {
 		n_clients--;
 		close(clients[n_clients].fd);
 		close(clients[n_clients].waiting.socket.fd);
 	}
-	handshake_queue_init(&queue);
+	handshake_queue_done(&queue);
+	CHECK_CODE(handshake_queue_init(&queue, &err), CODE_OK);
 }
 
 static int arrive(uint8_t address, const char *hello, int64_t now_ms)
@@ -113,12 +116,55 @@ TEST(clients_that_have_left_or_waited_too_long_are_dropped)
 		arrive(FLOOD, "hello", 1000);
 	for (int i = 0; i < CLIENTS; i += 2)
 		shutdown(clients[i].fd, SHUT_WR);
-	for (int sweep = 0; sweep < 2; sweep++)
-		handshake_queue_sweep(&queue, 2000, drop);
+	handshake_queue_sweep(&queue, 2000, drop);
 	for (int i = 0; i < CLIENTS; i++)
 		CHECK_NUM(clients[i].was_dropped, i % 2 == 0);
 	CHECK_NUM(next(2000), CLIENTS - 1);
 	handshake_queue_sweep(&queue, 121000, drop);
 	CHECK(clients[1].was_dropped);
 	CHECK(handshake_queue_is_empty(&queue));
+}
+
+TEST(an_administrator_whose_hello_comes_late_passes_a_flood)
+{
+	int administrator;
+
+	reset();
+	for (int i = 0; i < 10; i++)
+		arrive(FLOOD, "hello", 1000);
+	administrator = arrive(FLOOD, "PROXY header", 1000);
+	for (int i = 0; i < 40; i++)
+		arrive(FLOOD, "hello", 1000);
+	handshake_queue_sweep(&queue, 1100, drop);
+	CHECK(write(clients[administrator].fd, TLS_INTERACTIVE, strlen(TLS_INTERACTIVE)) > 0);
+	handshake_queue_sweep(&queue, 1200, drop);
+	assert_in_range(turns_until(administrator, 5000), 1, 2);
+}
+
+TEST(a_socket_that_has_had_its_turn_is_not_dropped)
+{
+	reset();
+	arrive(FLOOD, "hello", 1000);
+	CHECK_NUM(next(1100), 0);
+	shutdown(clients[0].fd, SHUT_WR);
+	handshake_queue_sweep(&queue, 1200, drop);
+	CHECK(!clients[0].was_dropped);
+}
+
+TEST(a_flood_is_shed_first_and_an_administrator_never)
+{
+	int other, administrator;
+
+	reset();
+	other = arrive(OTHER, "hello", 1000);
+	administrator = arrive(FLOOD, TLS_INTERACTIVE, 1000);
+	arrive(FLOOD, "hello", 1000);
+	arrive(FLOOD, "hello", 1000);
+	handshake_queue_sweep(&queue, 1100, drop);
+	CHECK(handshake_queue_shed(&queue, 1999) == NULL);
+	CHECK(handshake_queue_shed(&queue, 2000) == &clients[2].waiting);
+	CHECK(handshake_queue_shed(&queue, 2000) == &clients[3].waiting);
+	CHECK(handshake_queue_shed(&queue, 2000) == &clients[other].waiting);
+	CHECK(handshake_queue_shed(&queue, 2000) == NULL);
+	CHECK_NUM(next(2000), administrator);
 }
