@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* A fair queue with adaptive LIFO. A whole fleet that reconnects can bring more handshakes than its clients will wait
  * for. In order of arrival, the server would then work only for clients that are about to give up, and nobody would get
- * in. So a lane that is far behind serves its newest socket first, and a socket whose client has left costs no
- * handshake.
+ * in. So while clients are giving up, a lane that is behind serves its newest socket first, and a socket whose client
+ * has left costs no handshake. Until then the order of arrival is better, because it lets no client time out.
  *
  *   add --> unsorted --(SORT_MS)--> one of the lanes --> next
  *               +------(the lanes are empty)-------------^
@@ -23,6 +23,7 @@ enum {
 	SORT_MS = 20,             /* by then the ClientHello has usually arrived */
 	HELLO_BYTES = 4096,       /* with a PROXY header and a post-quantum key */
 	BEHIND_MS = 1000,         /* half of the time that trefoil-agent gives its first attempt */
+	OVERLOADED_MS = 5000,     /* after a client has given up */
 	LONGEST_WAIT_MS = 120000, /* no agent waits longer */
 	CROWDED_MS = 100,
 	INTERACTIVE_MAX = 4, /* of one source */
@@ -144,12 +145,21 @@ struct waiting_socket *handshake_queue_next(struct handshake_queue *queue, int64
 	sort(queue, now_ms);
 	for (size_t i = 0; i < HANDSHAKE_LANES; i++) {
 		struct link *lane = &queue->lanes[queue->turn++ % HANDSHAKE_LANES];
+		bool newest_first = now_ms < queue->overloaded_until_ms && delay_ms(lane, now_ms) >= BEHIND_MS;
 
 		if (!list_empty(lane))
-			return take(queue, socket_at(delay_ms(lane, now_ms) < BEHIND_MS ? lane->next : lane->prev),
-				    now_ms);
+			return take(queue, socket_at(newest_first ? lane->prev : lane->next), now_ms);
 	}
 	return list_empty(&queue->unsorted) ? NULL : take(queue, socket_at(queue->unsorted.next), now_ms);
+}
+
+/* A client that leaves at once, such as the health check of a load balancer, is no sign of overload. */
+static struct waiting_socket *take_unserved(struct handshake_queue *queue, struct waiting_socket *waiting,
+					    int64_t now_ms)
+{
+	if (now_ms - waiting->came_ms >= BEHIND_MS)
+		queue->overloaded_until_ms = now_ms + OVERLOADED_MS;
+	return take(queue, waiting, now_ms);
 }
 
 void handshake_queue_sweep(struct handshake_queue *queue, int64_t now_ms, void (*drop)(struct waiting_socket *))
@@ -162,20 +172,20 @@ void handshake_queue_sweep(struct handshake_queue *queue, int64_t now_ms, void (
 		n = epoll_wait(queue->watcher, events, EVENTS, 0);
 		for (int i = 0; i < n; i++) {
 			if (events[i].events & ~(uint32_t)EPOLLIN)
-				drop(take(queue, events[i].data.ptr, now_ms));
+				drop(take_unserved(queue, events[i].data.ptr, now_ms));
 			else
 				promote_if_interactive(queue, events[i].data.ptr);
 		}
 	}
 	for (size_t i = 0; i < HANDSHAKE_LANES; i++)
 		while (delay_ms(&queue->lanes[i], now_ms) >= LONGEST_WAIT_MS)
-			drop(take(queue, socket_at(queue->lanes[i].next), now_ms));
+			drop(take_unserved(queue, socket_at(queue->lanes[i].next), now_ms));
 }
 
 struct waiting_socket *handshake_queue_shed(struct handshake_queue *queue, int64_t now_ms)
 {
 	for (enum handshake_lane lane = LANE_FURTHER; lane != LANE_INTERACTIVE; lane--)
 		if (delay_ms(&queue->lanes[lane], now_ms) >= BEHIND_MS)
-			return take(queue, socket_at(queue->lanes[lane].next), now_ms);
+			return take_unserved(queue, socket_at(queue->lanes[lane].next), now_ms);
 	return NULL;
 }

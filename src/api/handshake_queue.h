@@ -35,6 +35,7 @@ struct handshake_queue { /* private */
 	struct link unsorted, lanes[HANDSHAKE_LANES];
 	int watcher; /* an epoll instance with the sockets of all lanes */
 	unsigned turn;
+	int64_t overloaded_until_ms; /* until then, a lane that is behind serves its newest socket first */
 	struct handshake_source sources[HANDSHAKE_SOURCES];
 };
 
@@ -52,7 +53,7 @@ struct waiting_socket *handshake_queue_next(struct handshake_queue *queue, int64
  * regularly while the queue is not empty. */
 void handshake_queue_sweep(struct handshake_queue *queue, int64_t now_ms, void (*drop)(struct waiting_socket *));
 
-/* Removes and returns the socket that would be served last, if its lane is far behind; otherwise NULL. */
+/* Removes and returns the oldest socket of a lane that is behind, or NULL. It spares interactive clients. */
 struct waiting_socket *handshake_queue_shed(struct handshake_queue *queue, int64_t now_ms);
 
 /* How long the oldest socket has waited; 0 if there is none. `only_first`: among the sockets with is_first. */

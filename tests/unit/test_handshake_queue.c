@@ -74,16 +74,27 @@ TEST(a_short_queue_keeps_the_order_of_arrival)
 	CHECK(handshake_queue_is_empty(&queue));
 }
 
-TEST(a_queue_that_is_far_behind_serves_the_newest_first)
+static void leave(int client, int64_t now_ms)
+{
+	shutdown(clients[client].fd, SHUT_WR);
+	handshake_queue_sweep(&queue, now_ms, drop);
+	CHECK(clients[client].was_dropped);
+}
+
+TEST(a_queue_that_is_behind_serves_the_newest_first_only_while_clients_give_up)
 {
 	reset();
 	for (int i = 0; i < 10; i++)
 		arrive(FLOOD, "hello", 1000 + 100 * i);
+	leave(arrive(FLOOD, "health check", 1900), 1950);
 	CHECK_NUM(next(1950), 0);
 	CHECK_NUM(handshake_queue_delay_ms(&queue, false, 3000), 1900);
 	CHECK_NUM(handshake_queue_delay_ms(&queue, true, 3000), 0);
-	for (int i = 9; i > 0; i--)
-		CHECK_NUM(next(3000), i);
+	CHECK_NUM(next(3000), 1);
+	leave(2, 3000);
+	CHECK_NUM(next(3000), 9);
+	CHECK_NUM(next(7999), 8);
+	CHECK_NUM(next(8000), 3);
 }
 
 TEST(another_address_and_an_administrator_pass_a_flood)
