@@ -57,7 +57,7 @@ const struct route *harness_route(const char *method); /* of "Entry.GetEntry" */
 
 /* A command for the state, carried out when it returns. Ends the test if the trip fails; a refusal is an outcome. */
 Pb__Outcome *harness_propose(struct harness *h, Pb__Command *command);
-void harness_taint(struct harness *h, const char *subject_key_id); /* of a CA in the own bundle */
+void harness_taint(struct harness *h, const char *subject_key_id); /* of a CA in the local bundle */
 
 /* Runs `run(call, ctx)` as a task with a call of this caller that has no route: for functions below the handlers. */
 enum code harness_run(struct harness *h, struct caller who, enum code (*run)(struct call *call, void *ctx), void *ctx,
