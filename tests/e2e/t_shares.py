@@ -19,13 +19,14 @@ import time
 import h2
 import wire
 from cluster import Cluster
-from lib import OWN_UID, SANITIZED, TD, answer, check, create_entry, free_port, has, many_files, same, test, tool, until
+from lib import OWN_UID, SANITIZED, TD, answer, check, create_entry, free_port, has, many_files, same, test, until
 from t_plugins import Plugin
 
 PORTS = """health_checks { listener_enabled = true bind_address = "127.0.0.1" bind_port = "%d" }
 telemetry { Prometheus { host = "127.0.0.1" port = %d } }"""
 ENDPOINT = 'federation { bundle_endpoint { address = "127.0.0.1" port = %d profile "https_spiffe" {} } }'
 GREEDY = "127.0.0.2"
+TCP_LISTEN = "0A"
 INVALID, DENIED, EXHAUSTED, UNAUTHENTICATED = 3, 7, 8, 16
 NO_RATE_LIMITS = "ratelimit { attestation = false signing = false }"
 
@@ -339,7 +340,10 @@ def handshakes(w):
 
 def backlog(port):
     """The number of connections that wait for accept(2)."""
-    return int(tool("ss", "-Hltn", "sport", "=", ":%d" % port).split()[1])
+    with open("/proc/net/tcp") as f:
+        sockets = [line.split() for line in f]
+    return next(int(queues.split(":")[1], 16) for _, local, _, state, queues, *_ in sockets
+                if state == TCP_LISTEN and local.endswith(":%04X" % port))
 
 
 @test("shares-handshake-reserve", 240)
@@ -352,6 +356,7 @@ def handshake_reserve(w):
     closed = select.poll()
     for sock in flood + [other]:
         closed.register(sock, select.POLLRDHUP)
+    check(backlog(s.port) > len(flood), "the kernel has not queued all connections")
     os.kill(s.pid, signal.SIGCONT)
     until("the server has accepted all connections", lambda: backlog(s.port) == 0, 60)
     gone = {fd for fd, _ in closed.poll(0)}
