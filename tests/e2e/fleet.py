@@ -1,8 +1,9 @@
 # SPDX-License-Identifier: Apache-2.0
 """Around a cluster: a TCP balancer, cuts between its nodes, and agents whose SVIDs are watched at every moment."""
-import calendar, contextlib, os, re, socket, threading, time
+import calendar, re, socket, threading, time
 
 import lib
+import tcp_table
 from lib import Process, check, free_port, until
 
 
@@ -87,19 +88,9 @@ class Cuts:
 
     def owner(self, client):
         """The node at the other end of this connection, by /proc."""
-        ends = ["%s:%04X" % ("".join("%02X" % int(b) for b in reversed(host.split("."))), port) for host, port in (client.getpeername(), client.getsockname())]
-        with open("/proc/net/tcp") as f:
-            inode = next((line.split()[9] for line in f if line.split()[1:3] == ends), None)
-        for node in self.nodes:
-            folder = "/proc/%d/fd" % node.pid if node.alive() else ""
-            try:
-                for name in os.listdir(folder) if folder else []:
-                    with contextlib.suppress(FileNotFoundError):  # closed since the listing
-                        if os.readlink("%s/%s" % (folder, name)) == "socket:[%s]" % inode:
-                            return node
-            except OSError:
-                continue
-        return None
+        ends = client.getpeername(), client.getsockname()
+        inode = next((row.inode for row in tcp_table.rows() if (row.local, row.remote) == ends), None)
+        return next((node for node in self.nodes if node.alive() and inode in tcp_table.inodes(node.pid)), None)
 
     def is_open(self, kind, a, b):
         return not {(kind, a.name, b.name), (kind, b.name, a.name)} & self.cut

@@ -1,7 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
 """Our agent outlives its server, and itself."""
-import contextlib, glob, socket, struct
+import glob
 
+import tcp_table
 from cluster import Cluster
 from t_rights import Clock
 from workloads import *
@@ -121,15 +122,9 @@ def attests_again(w):
 
 def connected_address(pid, port):
     """The IPv4 address to which a process has an established TCP connection on that port."""
-    descriptors = set()
-    for path in glob.glob("/proc/%d/fd/*" % pid):
-        with contextlib.suppress(FileNotFoundError):
-            descriptors.add(os.readlink(path))
-    with open("/proc/%d/net/tcp" % pid) as f:
-        for _, _, remote, state, *rest in map(str.split, f):
-            if remote.endswith(":%04X" % port) and state == "01" and "socket:[%s]" % rest[5] in descriptors:
-                return socket.inet_ntoa(struct.pack("=I", int(remote[:8], 16)))
-    return None
+    own = tcp_table.inodes(pid)
+    return next((row.remote[0] for row in tcp_table.rows()
+                 if row.remote[1] == port and row.state == tcp_table.ESTABLISHED and row.inode in own), None)
 
 
 @test("agent-servers", limit=200)

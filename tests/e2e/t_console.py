@@ -6,6 +6,7 @@ import re
 import signal
 
 import crowd
+import tcp_table
 from cluster import Cluster
 from console import Console
 from lib import SERVER, check, create_entry, has, run, same, test, until
@@ -16,18 +17,11 @@ API = "status", "connected", "authorities", "federation", "entries", "agents", "
     "change", "entry-history"
 
 
-def listeners(port):
-    """The local addresses that listen on the port, as /proc writes them."""
-    with open("/proc/net/tcp") as table:
-        rows = [line.split() for line in table]
-    return [row[1].split(":")[0] for row in rows if row[1].endswith(":%04X" % port) and row[3] == "0A"]
-
-
 @test("console-guards")
 def guards(w):
     server = w.server().start()
     console = Console(w, "-socketPath", server.sock)
-    same("it listens on loopback only", listeners(console.port), ["0100007F"])
+    same("it listens on loopback only", [row.local[0] for row in tcp_table.listeners(console.port)], ["127.0.0.1"])
 
     wrong = console.token[:-1] + ("0" if console.token[-1] != "0" else "1")
     for name in API:
