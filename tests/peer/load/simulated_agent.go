@@ -11,6 +11,7 @@ import (
 	"math/rand/v2"
 	"net"
 	"os"
+	"runtime"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -147,6 +148,16 @@ func (a *simulatedAgent) settle(isSettled bool) {
 
 // --- connections ---
 
+var turnstile = make(chan struct{}, 4)
+
+// awaitTurn lets agents whose server has responded go first. Otherwise they would queue for seconds behind thousands
+// that want to connect, and then all answer at once. A real agent does not wait for the CPU time of other agents.
+func awaitTurn() {
+	turnstile <- struct{}{}
+	runtime.Gosched()
+	<-turnstile
+}
+
 // searchingConn sends the ClientHello to one server after the other, until one responds. A new ClientHello for each
 // attempt would make the simulator the bottleneck while the servers are overloaded.
 type searchingConn struct {
@@ -182,6 +193,7 @@ func (c *searchingConn) tryAll(hello []byte) (err error) {
 			if refused[server] || quickly && (a.connectsSlowly || a.handshakeTimeout() > slowHandshake) {
 				continue
 			}
+			awaitTurn()
 			began := time.Now()
 			if err = c.try(addrs[server], hello, quickly); err == nil {
 				a.server, a.connectsSlowly, a.timedOut = server, time.Since(began) >= quickConnect, 0
@@ -226,6 +238,7 @@ func (a *simulatedAgent) handshakeTimeout() time.Duration {
 }
 
 func (a *simulatedAgent) connect() error {
+	awaitTurn()
 	tcp := &searchingConn{agent: a}
 	secure := tls.Client(tcp, &tls.Config{
 		NextProtos: []string{"h2"}, Certificates: []tls.Certificate{a.cert},
