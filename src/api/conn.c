@@ -434,6 +434,7 @@ void api_conn_accept(struct api_loop *api, const struct api_socket *socket)
 	conn->shared.caller.ip = conn->ip;
 	if (options.tcp) {
 		options.max_age_ms = conn_age_period_ms();
+		conn->shared.accepted_ms = clock_mono_ms();
 		ip_port_ip(from, conn->ip);
 		ip_port_text(from, conn->address);
 		enter_quota(conn, QUOTA_ANONYMOUS, api_conn_network(from, name));

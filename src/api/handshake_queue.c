@@ -27,8 +27,6 @@ enum {
 	LONGEST_WAIT_MS = 120000, /* no agent waits longer */
 	CROWDED_MS = 100,
 	INTERACTIVE_MAX = 4, /* of one source */
-	EVENTS = 256,        /* in one call of epoll_wait */
-	WAITS = 16,          /* such calls in one sweep */
 };
 
 enum code handshake_queue_init(struct handshake_queue *queue, struct err *err)
@@ -140,9 +138,13 @@ static void sort(struct handshake_queue *queue, int64_t now_ms)
 	}
 }
 
-struct waiting_socket *handshake_queue_next(struct handshake_queue *queue, int64_t now_ms)
+struct waiting_socket *handshake_queue_next(struct handshake_queue *queue, bool only_interactive, int64_t now_ms)
 {
+	struct link *interactive = &queue->lanes[LANE_INTERACTIVE];
+
 	sort(queue, now_ms);
+	if (only_interactive)
+		return list_empty(interactive) ? NULL : take(queue, socket_at(interactive->next), now_ms);
 	for (size_t i = 0; i < HANDSHAKE_LANES; i++) {
 		struct link *lane = &queue->lanes[queue->turn++ % HANDSHAKE_LANES];
 		bool newest_first = now_ms < queue->overloaded_until_ms && delay_ms(lane, now_ms) >= BEHIND_MS;
@@ -162,30 +164,29 @@ static struct waiting_socket *take_unserved(struct handshake_queue *queue, struc
 	return take(queue, waiting, now_ms);
 }
 
-void handshake_queue_sweep(struct handshake_queue *queue, int64_t now_ms, void (*drop)(struct waiting_socket *))
+bool handshake_queue_sweep(struct handshake_queue *queue, int64_t now_ms, void (*drop)(struct waiting_socket *))
 {
-	struct epoll_event events[EVENTS];
-	int n = EVENTS;
+	struct epoll_event events[HANDSHAKE_DROPS_MAX];
+	int n;
 
 	sort(queue, now_ms);
-	for (int calls = 0; calls < WAITS && n == EVENTS; calls++) {
-		n = epoll_wait(queue->watcher, events, EVENTS, 0);
-		for (int i = 0; i < n; i++) {
-			if (events[i].events & ~(uint32_t)EPOLLIN)
-				drop(take_unserved(queue, events[i].data.ptr, now_ms));
-			else
-				promote_if_interactive(queue, events[i].data.ptr);
-		}
+	n = epoll_wait(queue->watcher, events, HANDSHAKE_DROPS_MAX, 0);
+	for (int i = 0; i < n; i++) {
+		if (events[i].events & ~(uint32_t)EPOLLIN)
+			drop(take_unserved(queue, events[i].data.ptr, now_ms));
+		else
+			promote_if_interactive(queue, events[i].data.ptr);
 	}
 	for (size_t i = 0; i < HANDSHAKE_LANES; i++)
 		while (delay_ms(&queue->lanes[i], now_ms) >= LONGEST_WAIT_MS)
 			drop(take_unserved(queue, socket_at(queue->lanes[i].next), now_ms));
+	return n < HANDSHAKE_DROPS_MAX;
 }
 
-struct waiting_socket *handshake_queue_shed(struct handshake_queue *queue, int64_t now_ms)
+struct waiting_socket *handshake_queue_shed(struct handshake_queue *queue, bool even_if_new, int64_t now_ms)
 {
 	for (enum handshake_lane lane = LANE_FURTHER; lane != LANE_INTERACTIVE; lane--)
-		if (delay_ms(&queue->lanes[lane], now_ms) >= BEHIND_MS)
+		if (delay_ms(&queue->lanes[lane], now_ms) >= (even_if_new ? SORT_MS : BEHIND_MS))
 			return take_unserved(queue, socket_at(queue->lanes[lane].next), now_ms);
 	return NULL;
 }

@@ -15,6 +15,7 @@ enum handshake_lane {
 };
 
 enum { HANDSHAKE_SOURCES = 256 };
+enum { HANDSHAKE_DROPS_MAX = 256 }; /* at a time: each step of a client's call waits for a whole round of the loop */
 
 struct handshake_source { /* the addresses with the same hash */
 	unsigned n_waiting, n_interactive;
@@ -46,15 +47,16 @@ bool handshake_queue_is_empty(const struct handshake_queue *queue);
 /* The caller still owns the socket and its memory. Sets socket.is_first. */
 void handshake_queue_add(struct handshake_queue *queue, struct waiting_socket *waiting, int64_t now_ms);
 
-/* Removes and returns the socket whose turn it is, or NULL. */
-struct waiting_socket *handshake_queue_next(struct handshake_queue *queue, int64_t now_ms);
+/* Removes and returns the socket whose turn it is, or NULL. `only_interactive`: the other lanes have to wait. */
+struct waiting_socket *handshake_queue_next(struct handshake_queue *queue, bool only_interactive, int64_t now_ms);
 
 /* Removes the sockets whose clients have left or have waited too long, and passes each of them to `drop`. Call it
- * regularly while the queue is not empty. */
-void handshake_queue_sweep(struct handshake_queue *queue, int64_t now_ms, void (*drop)(struct waiting_socket *));
+ * regularly while the queue is not empty, and again in the next round if it returns false. */
+bool handshake_queue_sweep(struct handshake_queue *queue, int64_t now_ms, void (*drop)(struct waiting_socket *));
 
-/* Removes and returns the oldest socket of a lane that is behind, or NULL. It spares interactive clients. */
-struct waiting_socket *handshake_queue_shed(struct handshake_queue *queue, int64_t now_ms);
+/* Removes and returns the oldest socket of a lane that is behind, or of any lane with `even_if_new`. Returns NULL if
+ * there is none. It spares interactive clients. */
+struct waiting_socket *handshake_queue_shed(struct handshake_queue *queue, bool even_if_new, int64_t now_ms);
 
 /* How long the oldest socket has waited; 0 if there is none. `only_first`: among the sockets with is_first. */
 int64_t handshake_queue_delay_ms(const struct handshake_queue *queue, bool only_first, int64_t now_ms);

@@ -6,10 +6,11 @@
  *
  * A loop lets in a few connections by TCP each time it goes round, and the others queue. When a whole fleet comes at once, those
  * that are in are so served between the handshakes, and handshakes end one by one instead of all too late.
- * api/handshake_queue.c decides the order. */
+ * api/handshake_queue.c decides the order, and api/call/first_writes.h when to pause. */
 #include "api/serve.h"
 
 #include "api/auth/auth.h"
+#include "api/call/first_writes.h"
 #include "api/cluster/contact_table.h"
 #include "api/cluster/diagnostics.h"
 #include "api/conn.h"
@@ -35,7 +36,14 @@
 #include <unistd.h>
 
 enum { LOOPS_MAX = 64, LOCAL_LOOPS_MAX = 8, STOP_POLL_MS = 10, PROXY_MS = 5000, PROXIED_MAX = 256 /* of a loop */, ANONYMOUS_MIN = 64 /* of a loop */, CLOSED_AT_ONCE = 4 };
-enum { LET_IN_A_ROUND = 4, QUEUED_WHEN_FULL = 16, SWEEP_MS = 50, RESERVE_PART = 16 };
+enum {
+	LET_IN_A_ROUND = 4,
+	LET_IN_AT_DRAIN = 128,
+	QUEUED_WHEN_FULL = 16,
+	SWEEP_MS = 50,
+	PAUSE_MS = 5,
+	RESERVE_PART = 16
+};
 
 /* One api loop and what its handshakes show. */
 struct serving {
@@ -51,6 +59,7 @@ struct serving {
 	struct handshake_queue queue; /* of handovers */
 	int64_t swept_ms;
 	uv_idle_t door;      /* active while there are any */
+	uv_timer_t pause;    /* active instead of `door` while writes are behind */
 };
 
 enum network { TCP, LOCAL };
@@ -75,18 +84,54 @@ struct handover {
 	struct message message;
 	struct serving *to;
 	struct waiting_socket waiting;
-	bool full; /* there are as many connections as there may be: another one has to make room */
 };
 
 /* --- accepting: on main, then on the api loop --- */
 
+static size_t count(atomic_size_t *connections)
+{
+	return atomic_load_explicit(connections, memory_order_relaxed);
+}
+
+static size_t count_queued(const struct serve *serve)
+{
+	size_t n = 0;
+
+	for (size_t i = 0; i < serve->n_loops; i++)
+		n += count(&serve->loops[i].api.n_queued);
+	return n;
+}
+
+static size_t count_established(const struct serve *serve)
+{
+	size_t n = 0;
+
+	for (size_t i = 0; i < serve->hands[TCP].n; i++)
+		n += count(&serve->loops[i].api.n_conns);
+	return n;
+}
+
+static size_t count_sockets(const struct serve *serve)
+{
+	return count_established(serve) + count_queued(serve);
+}
+
+static bool is_full(const struct serve *serve)
+{
+	return count_sockets(serve) >= conn_share_max(SHARE_API);
+}
+
+/* Waiting sockets are no reason for an eviction, because keep_reserve closes those at less cost. */
 static void let_in(const struct handover *handover)
 {
-	if (handover->full && !api_conn_evict_one(&handover->to->api, &handover->waiting.socket.from)) {
+	struct serving *serving = handover->to;
+
+	if (serving->tls != NULL && count_established(serving->serve) >= conn_share_max(SHARE_API) &&
+	    !api_conn_evict_one(&serving->api, &handover->waiting.socket.from)) {
 		quota_refused(QUOTA_KNOWN, QUOTA_CONNECTIONS, "");
 		close(handover->waiting.socket.fd);
 	} else {
-		api_conn_accept(&handover->to->api, &handover->waiting.socket);
+		api_conn_accept(&serving->api, &handover->waiting.socket);
 	}
 }
 
@@ -152,66 +197,79 @@ static void drop(struct waiting_socket *waiting)
 	free(dequeued(waiting));
 }
 
-static size_t count(atomic_size_t *connections)
-{
-	return atomic_load_explicit(connections, memory_order_relaxed);
-}
-
-static size_t count_queued(const struct serve *serve)
-{
-	size_t n = 0;
-
-	for (size_t i = 0; i < serve->n_loops; i++)
-		n += count(&serve->loops[i].api.n_queued);
-	return n;
-}
-
-static size_t count_sockets(const struct serve *serve)
-{
-	size_t n = count_queued(serve);
-
-	for (size_t i = 0; i < serve->hands[TCP].n; i++)
-		n += count(&serve->loops[i].api.n_conns);
-	return n;
-}
-
 /* Waiting sockets must not take the last descriptors. New clients would then wait in the kernel's backlog, which is
- * served in order of arrival, and an administrator would wait behind the whole fleet. */
-static void keep_reserve(struct serving *serving, int64_t now)
+ * served in order of arrival, and an administrator would wait behind the whole fleet. If established connections hold
+ * the descriptors instead, the queue stays short (is_behind), and let_in evicts one of them.
+ * Returns false if it must continue in the next round. */
+static bool keep_reserve(struct serving *serving, int64_t now)
 {
-	size_t max = conn_share_max(SHARE_API);
-	struct waiting_socket *waiting;
+	const struct serve *serve = serving->serve;
+	size_t max = conn_share_max(SHARE_API), reserve = max / RESERVE_PART;
+	bool was_full = is_full(serve);
 	char name[IP_PORT_TEXT];
 
-	while (count_sockets(serving->serve) > max - max / RESERVE_PART &&
-	       (waiting = handshake_queue_shed(&serving->queue, now)) != NULL) {
+	for (int n = 0; count_sockets(serve) > max - reserve; n++) {
+		bool even_if_new = was_full && count_queued(serve) > reserve + QUEUED_WHEN_FULL;
+		struct waiting_socket *waiting;
+
+		if (n == HANDSHAKE_DROPS_MAX)
+			return false;
+		waiting = handshake_queue_shed(&serving->queue, even_if_new, now);
+		if (waiting == NULL)
+			break;
 		quota_refused(QUOTA_ANONYMOUS, QUOTA_CONNECTIONS, api_conn_network(&waiting->socket.from, name));
 		drop(waiting);
 	}
+	return true;
 }
 
-static void take_queued(struct serving *serving, size_t n)
+static void take_queued(struct serving *serving, size_t n, bool only_interactive)
 {
 	struct handshake_queue *queue = &serving->queue;
 	int64_t now = clock_mono_ms();
 	struct waiting_socket *waiting;
 
-	if (now - serving->swept_ms >= SWEEP_MS) {
+	if (now - serving->swept_ms >= SWEEP_MS && handshake_queue_sweep(queue, now, drop) &&
+	    keep_reserve(serving, now))
 		serving->swept_ms = now;
-		handshake_queue_sweep(queue, now, drop);
-		keep_reserve(serving, now);
-	}
 	extend(&serving->api.crowded_until_ms, now + handshake_queue_delay_ms(queue, false, now));
 	extend(&serving->api.first_crowded_until_ms, now + handshake_queue_delay_ms(queue, true, now));
-	while (n-- > 0 && (waiting = handshake_queue_next(queue, now)) != NULL)
+	while (n-- > 0 && (waiting = handshake_queue_next(queue, only_interactive, now)) != NULL)
 		take_over(dequeued(waiting));
-	if (handshake_queue_is_empty(queue))
-		uv_idle_stop(&serving->door);
 }
+
+/* Before a drain. A few clients still get their handshake and a GOAWAY, as if they had come a moment earlier. The rest
+ * of a long queue is served sooner by another node, and its handshakes would overload a node that is already sick. */
+static void empty_queue(struct serving *serving)
+{
+	struct waiting_socket *waiting;
+
+	take_queued(serving, LET_IN_AT_DRAIN, false);
+	while ((waiting = handshake_queue_next(&serving->queue, false, clock_mono_ms())) != NULL)
+		drop(waiting);
+}
+
+static void on_pause_over(uv_timer_t *pause);
 
 static void on_round(uv_idle_t *door)
 {
-	take_queued(door->data, (size_t)fault_number("serve.handshakes_in_a_round", LET_IN_A_ROUND));
+	struct serving *serving = door->data;
+	bool must_pause = first_writes_are_behind(serving->api.first_writes, clock_mono_ms());
+	bool is_empty;
+
+	take_queued(serving, (size_t)fault_number("serve.handshakes_in_a_round", LET_IN_A_ROUND), must_pause);
+	is_empty = handshake_queue_is_empty(&serving->queue);
+	if (is_empty || must_pause)
+		uv_idle_stop(door);
+	if (!is_empty && must_pause)
+		uv_timer_start(&serving->pause, on_pause_over, PAUSE_MS, 0);
+}
+
+static void on_pause_over(uv_timer_t *pause)
+{
+	struct serving *serving = pause->data;
+
+	uv_idle_start(&serving->door, on_round);
 }
 
 static void deliver_handover(struct message *message)
@@ -224,18 +282,10 @@ static void deliver_handover(struct message *message)
 		return;
 	}
 	handshake_queue_add(&serving->queue, &handover->waiting, clock_mono_ms());
-	if (handover->full) /* descriptors are short, and only who is in can give way */
-		take_queued(serving, QUEUED_WHEN_FULL);
-	else
-		uv_idle_start(&serving->door, on_round);
+	uv_idle_start(&serving->door, on_round);
 }
 
-static bool is_full(const struct serve *serve)
-{
-	return count_sockets(serve) >= conn_share_max(SHARE_API);
-}
-
-/* Room is made on the loops: who accepts faster than they do that takes the descriptors that are kept for all else. */
+/* Only the API loops can free descriptors. Until they have, the listener must not take those of other listeners. */
 static bool is_behind(void *ctx)
 {
 	return count_queued(ctx) >= QUEUED_WHEN_FULL && is_full(ctx);
@@ -249,7 +299,6 @@ static void hand_over(struct serve *serve, int fd, enum network network)
 	handover->message.deliver = deliver_handover;
 	handover->to = &hands->first[hands->next++ % hands->n];
 	handover->waiting.socket = (struct api_socket){ .fd = fd, .tls = handover->to->tls };
-	handover->full = network == TCP && is_full(serve);
 	if (network == TCP) {
 		ip_port_there(fd, &handover->waiting.socket.from);
 		atomic_fetch_add_explicit(&handover->to->api.n_queued, 1, memory_order_relaxed);
@@ -302,7 +351,7 @@ static void deliver_drain(struct message *message)
 {
 	struct serving *serving = LIST_ITEM(message, struct serving, drain);
 
-	take_queued(serving, SIZE_MAX);
+	empty_queue(serving);
 	api_conn_drain_all(&serving->api, INT64_MAX);
 	atomic_store(&serving->told, true);
 }
@@ -312,7 +361,7 @@ static void deliver_leave(struct message *message)
 	struct serving *serving = LIST_ITEM(message, struct serving, leave);
 
 	atomic_store(&serving->leaving, false); /* before it is done: what comes later is told by the next one */
-	take_queued(serving, SIZE_MAX);
+	empty_queue(serving);
 	api_conn_drain_all(&serving->api, LIMIT_STOP_MS);
 }
 
@@ -346,7 +395,9 @@ static enum code open_loop(struct serving *serving, struct server *server, enum 
 		list_init(&serving->api.quiet[kind]);
 	serving->api.loop = loop_new(name);
 	uv_idle_init(loop_uv(serving->api.loop), &serving->door);
-	serving->door.data = serving;
+	uv_timer_init(loop_uv(serving->api.loop), &serving->pause);
+	serving->door.data = serving->pause.data = serving;
+	serving->api.first_writes = first_writes_new();
 	serving->api.pool = conn_pool_new(serving->api.loop);
 	serving->api.slab = slab_new(H2_SLAB);
 	serving->api.trust = trust_cache_new();
@@ -364,6 +415,7 @@ static void free_loop(struct serving *serving)
 	conn_pool_free(serving->api.pool);
 	slab_free(serving->api.slab);
 	news_free(serving->api.news);
+	first_writes_free(serving->api.first_writes);
 	reader_close(serving->api.reader);
 	trust_cache_free(serving->api.trust);
 	shown_done(&serving->shown);

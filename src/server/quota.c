@@ -47,7 +47,7 @@ static const struct {
 static const struct {
 	const char *label, *msg;
 } limits[QUOTA_LIMITS] = {
-	[QUOTA_CONNECTIONS] = { "connections", "Too many connections; closing idle connections" },
+	[QUOTA_CONNECTIONS] = { "connections", "Too many connections; closing idle or waiting connections" },
 	[QUOTA_CALLS] = { "calls", "Too many calls in flight; rejecting new calls" },
 	[QUOTA_MEMORY] = { "memory", "Queued requests use too much memory; rejecting the largest requests" },
 	[QUOTA_SILENCE] = { "silence", "Aborting calls that sent no request message in time" },

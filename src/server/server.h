@@ -58,7 +58,8 @@ struct api_loop {
 	struct slab *slab;         /* net/slab.h: buffers of HTTP/2 sessions */
 	struct fetcher *fetcher;   /* net/fetch.h: made by the first who needs it (api/attest/attest.h); NULL: nobody did */
 	struct news *news;         /* api/handlers/news.h; NULL: no agent has asked for any */
-	atomic_size_t n_conns;     /* any thread may read it */
+	struct first_writes *first_writes; /* api/call/first_writes.h */
+	atomic_size_t n_conns;             /* any thread may read it */
 	atomic_size_t n_queued;       /* accepted, and waiting to be let in (serve.c) */
 	int64_t crowded_until_ms;     /* who has waited there is given as long again for what he has come for */
 	int64_t first_crowded_until_ms;    /* the same, counting only addresses that had no other connection waiting */

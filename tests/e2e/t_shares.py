@@ -17,16 +17,18 @@ import struct
 import time
 
 import h2
+import tcp_table
 import wire
 from cluster import Cluster
 from lib import OWN_UID, SANITIZED, TD, answer, check, create_entry, free_port, has, many_files, same, test, until
+from logins import Laptop
+from t_health import Disks
 from t_plugins import Plugin
 
 PORTS = """health_checks { listener_enabled = true bind_address = "127.0.0.1" bind_port = "%d" }
 telemetry { Prometheus { host = "127.0.0.1" port = %d } }"""
 ENDPOINT = 'federation { bundle_endpoint { address = "127.0.0.1" port = %d profile "https_spiffe" {} } }'
 GREEDY = "127.0.0.2"
-TCP_LISTEN = "0A"
 INVALID, DENIED, EXHAUSTED, UNAUTHENTICATED = 3, 7, 8, 16
 NO_RATE_LIMITS = "ratelimit { attestation = false signing = false }"
 
@@ -314,16 +316,20 @@ def cpu(w):
         await_no_tasks(s, method.split(".")[1])
 
 
+def client_hello():
+    output = ssl.MemoryBIO()
+    with contextlib.suppress(ssl.SSLWantReadError):
+        wire.tls_context(None).wrap_bio(ssl.MemoryBIO(), output).do_handshake()
+    return output.read()
+
+
 @test("shares-handshakes", 240)
 def handshakes(w):
     """A connection from another address passes the connections with which one address has filled the queue."""
     many_files()
     s = start(w, 1)
     other = Agent(w, s, "other")
-    output = ssl.MemoryBIO()
-    with contextlib.suppress(ssl.SSLWantReadError):
-        wire.tls_context(None).wrap_bio(ssl.MemoryBIO(), output).do_handshake()
-    hello = output.read()
+    hello = client_hello()
     s.freeze()
     flood = [dial(s.port, GREEDY) for _ in range(1000)]
     last = dial(s.port)
@@ -340,10 +346,7 @@ def handshakes(w):
 
 def backlog(port):
     """The number of connections that wait for accept(2)."""
-    with open("/proc/net/tcp") as f:
-        sockets = [line.split() for line in f]
-    return next(int(queues.split(":")[1], 16) for _, local, _, state, queues, *_ in sockets
-                if state == TCP_LISTEN and local.endswith(":%04X" % port))
+    return tcp_table.listeners(port)[0].unread
 
 
 @test("shares-handshake-reserve", 240)
@@ -362,6 +365,79 @@ def handshake_reserve(w):
     gone = {fd for fd, _ in closed.poll(0)}
     check(flood[1].fileno() in gone, "the oldest connection of the flood is still open")
     check(other.fileno() not in gone, "the connection from another address was closed")
+
+
+@test("shares-handshake-drain", 240)
+def handshake_drain(w):
+    """A node that stops serving closes most of a long queue without a handshake."""
+    many_files()
+    s = start(w, 1, env={"TREFOIL_SET": "serve.handshakes_in_a_round=0"})
+    hello, flood = client_hello(), [dial(s.port) for _ in range(600)]
+    for sock in flood:
+        sock.sendall(hello)
+    until("the server has accepted all connections", lambda: backlog(s.port) == 0, 60)
+    os.kill(s.pid, signal.SIGTERM)
+    answered = 0
+    for sock in flood:
+        with sock, contextlib.suppress(ConnectionResetError):
+            answered += len(sock.recv(1))
+    check(0 < answered <= 128, "the server started %d handshakes" % answered)
+    same("exit status", s.exit_code(30), 0)
+
+
+def hang_renewals(w, limits):
+    """Starts a server whose disk hangs while the renewals of two new connections wait."""
+    disks = Disks(w)
+    s = start(w, 1, env={**disks.env("server"), "TREFOIL_SET": "first_writes.many=2," + limits})
+    agent = Agent(w, s, "agent")
+    login = Laptop(w).login(s)
+    renewal = {"params": {"csr": w.csr("renewal")[0]}}
+    disks.order(s, "h")
+    s.clients = [Client(s, agent.identity) for _ in range(2)]
+    for client in s.clients:
+        client.burst("Agent.RenewAgent", renewal, 1)
+    until("both renewals are late", lambda: len(re.findall(r"RenewAgent +\d{3,} ms", s.cli("debug", "tasks"))) == 2, 20)
+    return s, agent, login, disks
+
+
+@test("shares-handshake-pause", 240)
+def handshake_pause(w):
+    """While the writes of new connections are behind, only the CLI gets a handshake."""
+    s, agent, login, disks = hang_renewals(w, "first_writes.stopped_ms=600000")
+    waiting = dial(s.port)
+    waiting.sendall(client_hello())
+    has("the later connection of the CLI", login.cli("debug", "tasks"), "RenewAgent")
+    check(not select.select([waiting], [], [], 0)[0], "the server started a handshake during the pause")
+    disks.order(s, "0")
+    check(waiting.recv(1), "the server closed the waiting connection")
+    agent.gets_svid("after the pause")
+
+
+@test("shares-handshake-hung-writes", 240)
+def handshake_hung_writes(w):
+    """Writes that have stopped do not keep new connections from a signature."""
+    s, agent, _, disks = hang_renewals(w, "first_writes.stopped_ms=1000")
+    agent.gets_svid("while the disk hangs")
+    same("waiting renewals", s.cli("debug", "tasks").count("RenewAgent"), 2)
+    disks.order(s, "0")
+
+
+@test("shares-peer-port", 240)
+def peer_port(w):
+    """A member reconnects through a backlog of silent connections to the peer port, and the cluster writes again."""
+    many_files()
+    c = Cluster(w)
+    flooded, returning, down = c.nodes
+    returning.kill()
+    down.kill()
+    flooded.freeze()
+    flood = [dial(flooded.peer_port, GREEDY) for _ in range(2000)]
+    check(backlog(flooded.peer_port) >= len(flood), "the kernel has not queued all connections")
+    returning.spawn()
+    until("the member waits behind the flood", lambda: backlog(flooded.peer_port) > len(flood), 30)
+    os.kill(flooded.pid, signal.SIGCONT)
+    until("the cluster writes", lambda: returning.cli("token", "generate", code=None)[0] == 0, 60)
+    check(len(tcp_table.inodes(flooded.pid)) < 200, "the node keeps the flood's connections")
 
 
 def revision(s):

@@ -44,7 +44,7 @@ static int arrive(uint8_t address, const char *hello, int64_t now_ms)
 
 static int next(int64_t now_ms)
 {
-	struct waiting_socket *waiting = handshake_queue_next(&queue, now_ms);
+	struct waiting_socket *waiting = handshake_queue_next(&queue, false, now_ms);
 
 	return waiting != NULL ? (int)((struct client *)waiting - clients) : -1;
 }
@@ -112,6 +112,19 @@ TEST(another_address_and_an_administrator_pass_a_flood)
 	assert_in_range(turns_until(administrator, 5000), 1, 2);
 }
 
+TEST(only_an_administrator_passes_a_pause)
+{
+	int administrator;
+
+	reset();
+	arrive(FLOOD, "hello", 1000);
+	administrator = arrive(FLOOD, TLS_INTERACTIVE, 1000);
+	arrive(OTHER, "hello", 1100);
+	CHECK(handshake_queue_next(&queue, true, 1100) == &clients[administrator].waiting);
+	CHECK(handshake_queue_next(&queue, true, 1100) == NULL);
+	CHECK_NUM(next(1100), 0);
+}
+
 TEST(a_flood_that_claims_to_be_interactive_gains_only_a_few_turns)
 {
 	reset();
@@ -127,7 +140,8 @@ TEST(clients_that_have_left_or_waited_too_long_are_dropped)
 		arrive(FLOOD, "hello", 1000);
 	for (int i = 0; i < CLIENTS; i += 2)
 		shutdown(clients[i].fd, SHUT_WR);
-	handshake_queue_sweep(&queue, 2000, drop);
+	while (!handshake_queue_sweep(&queue, 2000, drop))
+		;
 	for (int i = 0; i < CLIENTS; i++)
 		CHECK_NUM(clients[i].was_dropped, i % 2 == 0);
 	CHECK_NUM(next(2000), CLIENTS - 1);
@@ -162,6 +176,17 @@ TEST(a_socket_that_has_had_its_turn_is_not_dropped)
 	CHECK(!clients[0].was_dropped);
 }
 
+TEST(a_sweep_drops_a_limited_number_of_sockets)
+{
+	reset();
+	for (int i = 0; i <= HANDSHAKE_DROPS_MAX; i++)
+		shutdown(clients[arrive(FLOOD, "hello", 1000)].fd, SHUT_WR);
+	CHECK(!handshake_queue_sweep(&queue, 1100, drop));
+	CHECK(!handshake_queue_is_empty(&queue));
+	CHECK(handshake_queue_sweep(&queue, 1100, drop));
+	CHECK(handshake_queue_is_empty(&queue));
+}
+
 TEST(a_flood_is_shed_first_and_an_administrator_never)
 {
 	int other, administrator;
@@ -172,10 +197,10 @@ TEST(a_flood_is_shed_first_and_an_administrator_never)
 	arrive(FLOOD, "hello", 1000);
 	arrive(FLOOD, "hello", 1000);
 	handshake_queue_sweep(&queue, 1100, drop);
-	CHECK(handshake_queue_shed(&queue, 1999) == NULL);
-	CHECK(handshake_queue_shed(&queue, 2000) == &clients[2].waiting);
-	CHECK(handshake_queue_shed(&queue, 2000) == &clients[3].waiting);
-	CHECK(handshake_queue_shed(&queue, 2000) == &clients[other].waiting);
-	CHECK(handshake_queue_shed(&queue, 2000) == NULL);
+	CHECK(handshake_queue_shed(&queue, false, 1999) == NULL);
+	CHECK(handshake_queue_shed(&queue, true, 1100) == &clients[2].waiting);
+	CHECK(handshake_queue_shed(&queue, false, 2000) == &clients[3].waiting);
+	CHECK(handshake_queue_shed(&queue, false, 2000) == &clients[other].waiting);
+	CHECK(handshake_queue_shed(&queue, false, 2000) == NULL);
 	CHECK_NUM(next(2000), administrator);
 }

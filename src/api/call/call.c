@@ -4,6 +4,7 @@
 #include "api/call/call.h"
 
 #include "api/call/author.h"
+#include "api/call/first_writes.h"
 #include "api/call/limit.h"
 #include "availability/availability.h"
 #include "base/clock.h"
@@ -236,6 +237,20 @@ enum code call_may_propose(struct call *call)
 								      : CODE_OK;
 }
 
+static enum code propose_counted(struct call *call, Pb__Command **commands, size_t n, Pb__Outcome **outs)
+{
+	struct first_writes *writes = call->conn != NULL ? call->api->first_writes : NULL;
+	struct first_write write;
+	enum code rc;
+
+	if (writes != NULL)
+		first_writes_begin(writes, &write, &call->conn->accepted_ms, clock_mono_ms());
+	rc = propose_all(call->server->replica, commands, n, call->deadline_ms, call->arena, outs, call->err);
+	if (writes != NULL)
+		first_writes_end(writes, &write, rc == CODE_OK, clock_mono_ms());
+	return rc;
+}
+
 static enum code propose_now(struct call *call, Pb__Command **commands, size_t n, Pb__Outcome **outs)
 {
 	enum code rc;
@@ -243,7 +258,7 @@ static enum code propose_now(struct call *call, Pb__Command **commands, size_t n
 	for (size_t i = 0; i < n; i++) /* after the wait for a turn, because a stamp expires */
 		TRY(stamp_command(call, commands[i]));
 	TRY(call_may_propose(call));
-	rc = propose_all(call->server->replica, commands, n, call->deadline_ms, call->arena, outs, call->err);
+	rc = propose_counted(call, commands, n, outs);
 	if (rc != CODE_OK && call->err->reason == REASON_NO_LEADER && !has_no_cluster(call->server->availability))
 		return availability_no_leader(call->server, call->err); /* explains why there is none */
 	for (size_t i = 0; rc == CODE_OK && i < n; i++)

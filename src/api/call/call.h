@@ -83,6 +83,7 @@ struct call_conn { /* what the calls of one connection share */
 	struct news_watch *watch;   /* api/handlers/news.h; may be NULL */
 	struct sync_answer *synced; /* api/handlers/sync_answer.h; may be NULL */
 	bool is_first;              /* see struct api_socket */
+	int64_t accepted_ms;        /* of a TCP connection, until its first write; see first_writes.h */
 
 	struct agent_cache *agent_cache; /* api/call/cached.h; may be NULL */
 };
