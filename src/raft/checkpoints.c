@@ -15,8 +15,8 @@ enum {
 	SYNC_STEP = 128,        /* frames (512 KiB); small, because a sync of the Raft log may wait for the WAL's */
 	CHECKPOINT_STEP = 1024, /* frames; a page that changed many times within them is copied once */
 	WAL_LONG = 16384,       /* frames at which the apply thread is paused */
-	LAST_FRAMES = 512,      /* fewer frames are not worth another concurrent round */
-	CATCH_UP_ROUNDS = 4,    /* the most concurrent rounds, because the WAL grows meanwhile */
+	LAST_FRAMES = 64,       /* fewer frames are not worth another concurrent round */
+	CATCH_UP_ROUNDS = 6,    /* the most concurrent rounds, because the WAL grows meanwhile */
 	TRAILING = 50000,       /* entries that stay in the log for lagging followers (consensus.md "The log") */
 };
 

@@ -3,9 +3,14 @@
 #include "store/db.h"
 #include "store/store.h"
 
+#include "base/clock.h"
 #include "base/fault.h"
+#include "store/checkpoint_writes.h"
 
 #include <stdlib.h>
+
+/* The extra syncs must not multiply the time of a large checkpoint, or of one on a slow disk. */
+enum { STEPS_MS = 100 };
 
 struct checkpointer {
 	struct db *db;
@@ -27,6 +32,7 @@ enum code checkpointer_run(struct checkpointer *checkpointer, bool exclusive, ui
 
 	if (fault_at("store.checkpoint"))
 		return err_set(err, CODE_INTERNAL, "cannot checkpoint '%s': fault injected", checkpointer->db->path);
+	checkpoint_writes_step_until(checkpointer->db->handle, exclusive ? INT64_MIN : clock_mono_ms() + STEPS_MS);
 	rc = sqlite3_wal_checkpoint_v2(checkpointer->db->handle, NULL,
 				       exclusive ? SQLITE_CHECKPOINT_FULL : SQLITE_CHECKPOINT_PASSIVE, &frames, &moved);
 	if (rc != SQLITE_OK && (rc & 0xff) != SQLITE_BUSY)

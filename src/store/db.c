@@ -4,6 +4,7 @@
 #include "store/db.h"
 
 #include "base/log.h"
+#include "store/checkpoint_writes.h"
 #include "store/wal_writes.h"
 
 #include <assert.h>
@@ -62,6 +63,8 @@ __attribute__((constructor)) static void configure(void)
 		rc = sqlite3_initialize();
 	if (rc == SQLITE_OK)
 		rc = wal_writes_register();
+	if (rc == SQLITE_OK)
+		rc = checkpoint_writes_register();
 	assert(rc == SQLITE_OK);
 }
 
@@ -124,6 +127,13 @@ static enum code set_up(struct db *db, enum db_mode mode, struct err *err)
 	return CODE_OK;
 }
 
+static const char *vfs_for(enum db_mode mode)
+{
+	if (mode == DB_WRITER)
+		return WAL_WRITES_VFS;
+	return mode == DB_CHECKPOINTER ? CHECKPOINT_WRITES_VFS : NULL;
+}
+
 /* Every byte of the path escaped: some mean something in a URI. */
 static void put_uri(struct buf *out, const char *path)
 {
@@ -145,8 +155,7 @@ enum code db_open(const char *path, enum db_mode mode, struct db **out, struct e
 		flags = SQLITE_OPEN_NOMUTEX | SQLITE_OPEN_READONLY | SQLITE_OPEN_URI;
 		put_uri(&uri, path);
 	}
-	if (sqlite3_open_v2(mode == DB_LOOK ? buf_text(&uri) : path, &db->handle, flags,
-			    mode == DB_WRITER ? WAL_WRITES_VFS : NULL) != SQLITE_OK)
+	if (sqlite3_open_v2(mode == DB_LOOK ? buf_text(&uri) : path, &db->handle, flags, vfs_for(mode)) != SQLITE_OK)
 		return err_sqlite(db, "open", err);
 	TRY(set_up(db, mode, err));
 	*out = TAKE(db);

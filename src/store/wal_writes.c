@@ -8,8 +8,8 @@
 #include "store/wal_writes.h"
 
 #include "base/buf.h"
+#include "store/file_wrapper.h"
 
-#include <sqlite3.h>
 #include <stdbool.h>
 #include <string.h>
 
@@ -20,21 +20,11 @@ enum {
 };
 
 struct wal_file {
-	sqlite3_file base;
+	struct wrapped_file wrapped;
 	struct buf pending;
 	sqlite3_int64 offset; /* of `pending` in the file */
 	bool page_is_next;    /* `pending` ends with the header of a frame that commits nothing */
-	sqlite3_file real[];  /* the default VFS's file, which is larger than this type */
 };
-
-static sqlite3_vfs *default_vfs;
-
-static sqlite3_file *real_of(sqlite3_file *file)
-{
-	return ((struct wal_file *)file)->real;
-}
-
-#define REAL(file, method, ...) real_of(file)->pMethods->method(real_of(file), ##__VA_ARGS__)
 
 static int flush(sqlite3_file *file)
 {
@@ -94,73 +84,18 @@ static int wal_file_close(sqlite3_file *file)
 	return REAL(file, xClose);
 }
 
-static int wal_file_lock(sqlite3_file *file, int level)
-{
-	return REAL(file, xLock, level);
-}
-
-static int wal_file_unlock(sqlite3_file *file, int level)
-{
-	return REAL(file, xUnlock, level);
-}
-
-static int wal_file_check_lock(sqlite3_file *file, int *out)
-{
-	return REAL(file, xCheckReservedLock, out);
-}
-
-static int wal_file_control(sqlite3_file *file, int operation, void *argument)
-{
-	return REAL(file, xFileControl, operation, argument);
-}
-
-static int wal_file_sector_size(sqlite3_file *file)
-{
-	return REAL(file, xSectorSize);
-}
-
-static int wal_file_device(sqlite3_file *file)
-{
-	return REAL(file, xDeviceCharacteristics);
-}
-
-static int open_file(sqlite3_vfs *vfs __attribute__((unused)), const char *name, sqlite3_file *file, int flags,
-		     int *out_flags)
-{
-	static const sqlite3_io_methods methods = {
-		.iVersion = 1,
-		.xClose = wal_file_close,
-		.xRead = wal_file_read,
-		.xWrite = wal_file_write,
-		.xTruncate = wal_file_truncate,
-		.xSync = wal_file_sync,
-		.xFileSize = wal_file_size,
-		.xLock = wal_file_lock,
-		.xUnlock = wal_file_unlock,
-		.xCheckReservedLock = wal_file_check_lock,
-		.xFileControl = wal_file_control,
-		.xSectorSize = wal_file_sector_size,
-		.xDeviceCharacteristics = wal_file_device,
-	};
-	int rc;
-
-	if ((flags & SQLITE_OPEN_WAL) == 0)
-		return default_vfs->xOpen(default_vfs, name, file, flags, out_flags);
-	memset(file, 0, sizeof(struct wal_file) + sizeof(sqlite3_file));
-	rc = default_vfs->xOpen(default_vfs, name, real_of(file), flags, out_flags);
-	if (real_of(file)->pMethods != NULL) /* SQLite then closes the file, even after an error */
-		file->pMethods = &methods;
-	return rc;
-}
-
 int wal_writes_register(void)
 {
-	static sqlite3_vfs vfs;
+	static struct file_wrapper wrapper = {
+		.kind = SQLITE_OPEN_WAL,
+		.file_size = sizeof(struct wal_file),
+		.methods = { .xClose = wal_file_close,
+			     .xRead = wal_file_read,
+			     .xWrite = wal_file_write,
+			     .xTruncate = wal_file_truncate,
+			     .xSync = wal_file_sync,
+			     .xFileSize = wal_file_size },
+	};
 
-	default_vfs = sqlite3_vfs_find(NULL);
-	vfs = *default_vfs;
-	vfs.zName = WAL_WRITES_VFS;
-	vfs.szOsFile += (int)sizeof(struct wal_file);
-	vfs.xOpen = open_file;
-	return sqlite3_vfs_register(&vfs, false);
+	return file_wrapper_register(&wrapper, WAL_WRITES_VFS);
 }
