@@ -89,7 +89,7 @@ class Cuts:
     def owner(self, client):
         """The node at the other end of this connection, by /proc."""
         ends = client.getpeername(), client.getsockname()
-        inode = next((row.inode for row in tcp_table.rows() if (row.local, row.remote) == ends), None)
+        inode = next((row.inode for row in tcp_table.rows(ends[0][1]) if (row.local, row.remote) == ends), None)
         return next((node for node in self.nodes if node.alive() and inode in tcp_table.inodes(node.pid)), None)
 
     def is_open(self, kind, a, b):

@@ -123,7 +123,7 @@ def attests_again(w):
 def connected_address(pid, port):
     """The IPv4 address to which a process has an established TCP connection on that port."""
     own = tcp_table.inodes(pid)
-    return next((row.remote[0] for row in tcp_table.rows()
+    return next((row.remote[0] for row in tcp_table.rows(port)
                  if row.remote[1] == port and row.state == tcp_table.ESTABLISHED and row.inode in own), None)
 
 

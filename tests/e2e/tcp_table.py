@@ -17,14 +17,16 @@ def address(text):
     return socket.inet_ntoa(struct.pack("=I", int(host, 16))), int(port, 16)
 
 
-def rows():
+def rows(port):
+    """The sockets with this port at either end. After a flood, parsing all rows would stall a test's other threads."""
+    text = ":%04X " % port
     with open("/proc/net/tcp") as table:
-        lines = [line.split() for line in table][1:]
+        lines = [line.split() for line in table if text in line]
     return [Row(address(f[1]), address(f[2]), int(f[3], 16), int(f[4].split(":")[1], 16), int(f[9])) for f in lines]
 
 
 def listeners(port):
-    return [row for row in rows() if row.state == LISTEN and row.local[1] == port]
+    return [row for row in rows(port) if row.state == LISTEN and row.local[1] == port]
 
 
 def inodes(pid):
