@@ -381,6 +381,34 @@ TEST(a_large_entry_is_kept)
 	wal_close(wal);
 }
 
+/* The recovery reads all segments but the newest through a window of 256 KiB. */
+TEST(entries_of_any_size_are_recovered_from_older_segments)
+{
+	static const size_t sizes[] = { 1, 100 << 10, 255 << 10, 256 << 10, 7, 1 << 20, 30 << 10, WAL_ENTRY_MAX };
+	struct wal_options options = options_of(dir_of("sizes"));
+	struct wal_status status;
+	struct wal *wal;
+	uint64_t last = 0;
+
+	options.segment_bytes = 0;
+	CHECK_CODE(wal_open(&options, NULL, &wal, &err), CODE_OK);
+	do {
+		struct written *written = written_new(++last, 1, 1);
+
+		entry_unref(written->entries[0]);
+		written->entries[0] = entry_new(last, 1, 1, NULL, sizes[last % 8]);
+		memset(written->entries[0]->data, 'x', sizes[last % 8]);
+		wal_write(wal, &written->write);
+		written_wait(written);
+		wal_status(wal, &status);
+	} while (status.segments < 3);
+	wal_close(wal);
+	CHECK_CODE(wal_open(&options, NULL, &wal, &err), CODE_OK);
+	wal_status(wal, &status);
+	CHECK_NUM(status.last, last);
+	wal_close(wal);
+}
+
 TEST(segments_below_the_cut_go_and_are_used_again)
 {
 	char *dir = dir_of("cut");

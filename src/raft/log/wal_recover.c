@@ -32,7 +32,8 @@ struct recovery {
 	size_t begin;                   /* the segment with the last reset: nothing before counts */
 	uint32_t stored;                /* the newest segment was on disk up to here, as its records say */
 	uint32_t stale_end;             /* the newest segment's bytes up to here may hold what must not come back */
-	struct buf bytes;               /* a segment's file */
+	struct buf bytes;               /* a part of a segment's file; of the newest segment, the whole file */
+	uint32_t bytes_from;            /* the offset of that part */
 	struct buf spares;              /* uint64_t numbers of other segment files */
 	bool any;                       /* segment file */
 };
@@ -244,6 +245,44 @@ static enum code judge_tail(struct recovery *r, const struct segment *segment, s
 	return CODE_OK;
 }
 
+static enum code load(struct recovery *r, const struct segment *segment, uint32_t from, size_t len, struct err *err)
+{
+	r->bytes.len = 0;
+	buf_reserve(&r->bytes, len);
+	errno = EIO; /* for a short read: read_header has checked the size */
+	if (file_pread(segment->fd, r->bytes.data, len, from) != (ssize_t)len)
+		return err_errno(err, CODE_DATA_LOSS, errno, "read", segment->path);
+	r->bytes.len = len;
+	r->bytes_from = from;
+	return CODE_OK;
+}
+
+static bool decode_next(const struct recovery *r, const struct segment *segment, struct record *record)
+{
+	size_t at = segment->end - r->bytes_from;
+
+	return at < r->bytes.len &&
+	       wal_record_decode(segment->chain, segment->end, r->bytes.data + at, r->bytes.len - at, record);
+}
+
+/* Decodes the record at segment->end. If the loaded bytes do not contain it, this loads more, up to the rest of the
+ * segment. A small window stays in the processor's cache, which shortens the start of a node with a long log. */
+static enum code next_record(struct recovery *r, const struct segment *segment, struct record *record, bool *found,
+			     struct err *err)
+{
+	enum { WINDOW = 256 << 10 };
+	size_t rest = segment->size - segment->end;
+	bool has_rest = r->bytes_from + r->bytes.len >= segment->size;
+
+	*found = decode_next(r, segment, record);
+	for (size_t len = WINDOW; !*found && !has_rest; len *= 4) {
+		has_rest = len >= rest;
+		TRY(load(r, segment, segment->end, has_rest ? rest : len, err));
+		*found = decode_next(r, segment, record);
+	}
+	return CODE_OK;
+}
+
 static enum code scan(struct recovery *r, size_t i, struct err *err)
 {
 	struct wal *wal = r->wal;
@@ -251,16 +290,13 @@ static enum code scan(struct recovery *r, size_t i, struct err *err)
 	bool newest = i + 1 == wal->n_segments;
 	size_t size = segment->size, end = newest ? size : r->headers[i + 1].prev_end;
 	struct record record = { 0 };
-	ssize_t got;
+	bool found;
 
-	r->bytes.len = 0;
-	buf_reserve(&r->bytes, size);
-	got = file_pread(segment->fd, r->bytes.data, size, 0);
-	if (got < 0)
-		return err_errno(err, CODE_DATA_LOSS, errno, "read", segment->path);
-	r->bytes.len = (size_t)got;
-	while (segment->end < end && wal_record_decode(segment->chain, segment->end, r->bytes.data + segment->end,
-						       r->bytes.len - segment->end, &record)) {
+	TRY(load(r, segment, 0, newest ? size : SEGMENT_HEADER, err)); /* the check of the tail needs the whole file */
+	while (segment->end < end) {
+		TRY(next_record(r, segment, &record, &found, err));
+		if (!found)
+			break;
 		TRY(take_record(wal, segment, segment->end, &record, err));
 		if (newest && record.synced > r->stored)
 			r->stored = record.synced;
