@@ -13,6 +13,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -52,6 +53,30 @@ ssize_t file_pread(int fd, void *out, size_t len, uint64_t at)
 		got += (size_t)n;
 	}
 	return (ssize_t)got;
+}
+
+/* Waits for the previous step, and starts the next one. */
+static bool write_back(int fd)
+{
+	if (sync_file_range(fd, 0, 0, SYNC_FILE_RANGE_WAIT_BEFORE | SYNC_FILE_RANGE_WRITE) == 0)
+		return true;
+	return errno == ENOSYS || errno == EPERM || errno == EINVAL || errno == ESPIPE; /* a sandbox may not offer it */
+}
+
+bool file_pwrite_paced(int fd, const void *data, size_t len, uint64_t at)
+{
+	const uint8_t *from = data;
+
+	while (len > 0) {
+		size_t left_of_step = FILE_SYNC_STEP - at % FILE_SYNC_STEP, n = MIN(len, left_of_step);
+
+		if (!file_pwrite(fd, from, n, at) || (n == left_of_step && !write_back(fd)))
+			return false;
+		from += n;
+		at += n;
+		len -= n;
+	}
+	return true;
 }
 
 bool file_read_fd(int fd, size_t max, struct buf *out)

@@ -16,6 +16,13 @@
  * In a task, file_replace and the file_read functions run on a worker thread while the task waits, so no view may be
  * open. All other functions block the calling thread. */
 
+/* The most bytes to send to the disk at once beside the Raft log, because the log's next sync waits for them. */
+enum { FILE_SYNC_STEP = 256 << 10 };
+
+/* As file_pwrite, for the next part of a large file. It sends the file to the disk in steps, so that little is left for
+ * the final sync. A later sync may not report a failure again. */
+bool file_pwrite_paced(int fd, const void *data, size_t len, uint64_t at);
+
 bool file_pwrite(int fd, const void *data, size_t len, uint64_t at); /* all of it */
 ssize_t file_pread(int fd, void *out, size_t len, uint64_t at);      /* up to the end of the file; -1: failed */
 bool file_read_fd(int fd, size_t max, struct buf *out); /* appends until the end of the file, or until out->len > max */

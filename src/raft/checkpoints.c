@@ -7,17 +7,18 @@
 #include "raft/checkpoints.h"
 
 #include "base/fault.h"
+#include "base/file.h"
 #include "raft/pipeline.h"
 #include "raft/raft_loop.h"
 #include "raft/restore.h"
 
 enum {
-	SYNC_STEP = 128,        /* frames (512 KiB); small, because a sync of the Raft log may wait for the WAL's */
-	CHECKPOINT_STEP = 1024, /* frames; a page that changed many times within them is copied once */
-	WAL_LONG = 16384,       /* frames at which the apply thread is paused */
-	LAST_FRAMES = 64,       /* fewer frames are not worth another concurrent round */
-	CATCH_UP_ROUNDS = 6,    /* the most concurrent rounds, because the WAL grows meanwhile */
-	TRAILING = 50000,       /* entries that stay in the log for lagging followers (consensus.md "The log") */
+	SYNC_STEP = 2 * FILE_SYNC_STEP / 4096, /* frames; twice the step, because the WAL is written sequentially */
+	CHECKPOINT_STEP = 1024,                /* frames; a page that changed many times within them is copied once */
+	WAL_LONG = 16384,                      /* frames at which the apply thread is paused */
+	LAST_FRAMES = 64,                      /* fewer frames are not worth another concurrent round */
+	CATCH_UP_ROUNDS = 6,                   /* the most concurrent rounds, because the WAL grows meanwhile */
+	TRAILING = 50000, /* entries that stay in the log for lagging followers (consensus.md "The log") */
 };
 
 struct checkpoints {

@@ -4,9 +4,10 @@
 #include "store/checkpoint_writes.h"
 
 #include "base/clock.h"
+#include "base/file.h"
 #include "store/file_wrapper.h"
 
-enum { SYNC_STEP = 512 << 10 };
+#include <assert.h>
 
 struct database_file {
 	struct wrapped_file wrapped;
@@ -26,7 +27,7 @@ static int database_write(sqlite3_file *file, const void *data, int len, sqlite3
 	int rc = REAL(file, xWrite, data, len, offset);
 
 	database->unsynced += len;
-	if (rc != SQLITE_OK || database->unsynced < SYNC_STEP || clock_mono_ms() >= database->steps_until_ms)
+	if (rc != SQLITE_OK || database->unsynced < FILE_SYNC_STEP || clock_mono_ms() >= database->steps_until_ms)
 		return rc;
 	return database_sync(file, SQLITE_SYNC_NORMAL);
 }
@@ -35,8 +36,10 @@ void checkpoint_writes_step_until(sqlite3 *handle, int64_t until_ms)
 {
 	struct database_file *database = NULL;
 
-	if (sqlite3_file_control(handle, NULL, SQLITE_FCNTL_FILE_POINTER, (void *)&database) == SQLITE_OK)
-		database->steps_until_ms = until_ms;
+	if (sqlite3_file_control(handle, NULL, SQLITE_FCNTL_FILE_POINTER, (void *)&database) != SQLITE_OK)
+		return;
+	assert(database->wrapped.base.pMethods->xWrite == database_write);
+	database->steps_until_ms = until_ms;
 }
 
 int checkpoint_writes_register(void)

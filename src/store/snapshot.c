@@ -46,7 +46,7 @@ static enum code flush(struct writer *w, struct err *err)
 {
 	hasher_add(w->file, w->out.data, w->out.len);
 	errno = ENOSPC;
-	if (fault_at("snapshot.write") || !file_pwrite(w->fd, w->out.data, w->out.len, w->at))
+	if (fault_at("snapshot.write") || !file_pwrite_paced(w->fd, w->out.data, w->out.len, w->at))
 		return err_errno(err, errno == ENOSPC || errno == EDQUOT ? CODE_RESOURCE_EXHAUSTED : CODE_INTERNAL,
 				 errno, "write", w->path);
 	w->at += w->out.len;

@@ -40,7 +40,7 @@ static void append_piece(void *ctx)
 {
 	struct upload *file = ctx;
 
-	file->error = file_pwrite(file->fd, file->piece.data, file->piece.len, file->at) ? 0 : errno;
+	file->error = file_pwrite_paced(file->fd, file->piece.data, file->piece.len, file->at) ? 0 : errno;
 }
 
 static enum code write_piece(struct call *call, struct upload *file, const Pb__SnapshotPiece *piece, uint64_t length)

@@ -13,6 +13,7 @@
 #include "raft/link/link_inside.h"
 
 #include "base/clock.h"
+#include "base/file.h"
 #include "base/file_later.h"
 #include "base/offload.h"
 #include "link.pb-c.h"
@@ -373,21 +374,12 @@ static bool has_file(struct copy_in *copy)
 static void write_pending(struct offload_job *job)
 {
 	struct copy_in *copy = LIST_ITEM(job, struct copy_in, job);
-	size_t at = 0;
 
 	if (!has_file(copy))
 		return;
-	while (at < copy->writing.len) {
-		ssize_t n =
-			pwrite(copy->fd, copy->writing.data + at, copy->writing.len - at, (off_t)(copy->written + at));
-
-		if (n < 0 && errno == EINTR)
-			continue;
-		if (n < 0) {
-			copy->error = errno;
-			return;
-		}
-		at += (size_t)n;
+	if (!file_pwrite_paced(copy->fd, copy->writing.data, copy->writing.len, copy->written)) {
+		copy->error = errno;
+		return;
 	}
 	EVP_DigestUpdate(copy->hash, copy->writing.data, copy->writing.len);
 }

@@ -19,9 +19,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 #include <unistd.h>
-
-enum { STEP = 512 << 10 }; /* bytes of a spare that are written at a time: what a write may have to wait for */
 
 struct head_body { /* little-endian */
 	uint64_t oldest, newest, log_id;
@@ -220,7 +219,7 @@ static bool finish_spare(struct wal *wal, const char *temporary)
 
 bool wal_spare_step(struct wal *wal)
 {
-	static const uint8_t zeros[STEP];
+	static const uint8_t zeros[FILE_SYNC_STEP];
 	OWN_STRUCT(arena) arena = arena_new();
 	const char *path = arena_printf(arena, "%s/spare.tmp", wal->dir);
 	size_t len;
@@ -229,9 +228,9 @@ bool wal_spare_step(struct wal *wal)
 		return wal->spares < wal->spares_wanted && begin_spare(wal, path);
 	if (wal->made == wal->segment_bytes)
 		return finish_spare(wal, path);
-	len = wal->segment_bytes - wal->made < STEP ? wal->segment_bytes - wal->made : STEP;
+	len = MIN(wal->segment_bytes - wal->made, sizeof zeros);
 	errno = EIO;
-	if (fault_at("wal.segment") || !file_pwrite(wal->making_fd, zeros, len, wal->made))
+	if (fault_at("wal.segment") || !file_pwrite_paced(wal->making_fd, zeros, len, wal->made))
 		return give_up_spare(wal, path, "write");
 	wal->made += len;
 	return true;
