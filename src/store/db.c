@@ -5,6 +5,7 @@
 
 #include "base/log.h"
 #include "store/checkpoint_writes.h"
+#include "store/page_cache.h"
 #include "store/wal_writes.h"
 
 #include <assert.h>
@@ -20,6 +21,9 @@ enum {
 	BUSY_WAIT_MS = 30000,   /* the writer waits for an exclusive checkpoint: milliseconds, unless the disk hangs */
 	CHECKPOINT_WAIT_MS = 5, /* an exclusive checkpoint waits for readers, and keeps the writer waiting meanwhile */
 };
+
+/* 96 MiB. Under load, the WAL is reset somewhat above 64 MiB, and truncating it each time would delay a write. */
+#define WAL_KEPT_BYTES "100663296"
 
 static void *mem_alloc(int size)
 {
@@ -59,6 +63,8 @@ __attribute__((constructor)) static void configure(void)
 
 	if (rc == SQLITE_OK)
 		rc = sqlite3_config(SQLITE_CONFIG_MEMSTATUS, 0);
+	if (rc == SQLITE_OK)
+		rc = page_cache_register();
 	if (rc == SQLITE_OK)
 		rc = sqlite3_initialize();
 	if (rc == SQLITE_OK)
@@ -117,10 +123,12 @@ static enum code set_up(struct db *db, enum db_mode mode, struct err *err)
 	sqlite3_extended_result_codes(db->handle, 1);
 	sqlite3_busy_handler(db->handle, wait_busy, &limits_ms[mode == DB_CHECKPOINTER]);
 	snprintf(text, sizeof text,
-		 "PRAGMA cache_size = -%d; PRAGMA temp_store = MEMORY; PRAGMA trusted_schema = OFF; PRAGMA secure_delete = OFF%s",
+		 "PRAGMA cache_size = -%d; PRAGMA temp_store = MEMORY; PRAGMA trusted_schema = OFF;"
+		 "PRAGMA secure_delete = OFF%s",
 		 mode == DB_WRITER ? WRITER_CACHE_KIB : READER_CACHE_KIB,
-		 mode == DB_READER || mode == DB_LOOK ? "; PRAGMA query_only = ON"
-						      : "; PRAGMA synchronous = NORMAL; PRAGMA journal_size_limit = 67108864");
+		 mode == DB_READER || mode == DB_LOOK
+			 ? "; PRAGMA query_only = ON"
+			 : "; PRAGMA synchronous = NORMAL; PRAGMA journal_size_limit = " WAL_KEPT_BYTES);
 	TRY(db_exec(db, text, err));
 	if (sqlite3_wal_autocheckpoint(db->handle, 0) != SQLITE_OK)
 		return err_sqlite(db, "set up", err);
