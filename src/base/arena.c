@@ -154,6 +154,17 @@ void arena_free(struct arena *arena)
 	}
 }
 
+void arena_absorb(struct arena *arena, struct arena *other)
+{
+	struct chunk *last = other->current;
+
+	while (last->next != NULL)
+		last = last->next;
+	last->next = arena->current->next;
+	arena->current->next = other->current;
+	arena->used += other->used;
+}
+
 /* A chunk for this piece alone; the current one stays current. */
 static void *alloc_alone(struct arena *arena, size_t size)
 {

@@ -14,6 +14,8 @@ struct arena;
 
 struct arena *arena_new(void);
 void arena_free(struct arena *arena); /* NULL is fine */
+/* Everything in `other` stays valid until `arena` is freed. `other` must not be used or freed afterwards. */
+void arena_absorb(struct arena *arena, struct arena *other);
 
 /* Uninitialised, aligned to 16, never NULL; size 0 gives a unique pointer. */
 void *arena_alloc(struct arena *arena, size_t size);

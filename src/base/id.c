@@ -6,8 +6,26 @@
 #include <string.h>
 
 static const char scheme[] = "spiffe://";
-static const char td_chars[] = "abcdefghijklmnopqrstuvwxyz0123456789-._";
-static const char path_chars[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-._";
+
+/* These two replace strspn, which builds a table at each call: every request has several IDs with short segments. */
+static bool is_td_char(char c)
+{
+	return (c >= 'a' && c <= 'z') || (c >= '0' && c <= '9') || c == '-' || c == '.' || c == '_';
+}
+
+static size_t valid_length(const char *text, bool allow_uppercase)
+{
+	size_t len = 0;
+
+	while (is_td_char(text[len]) || (allow_uppercase && text[len] >= 'A' && text[len] <= 'Z'))
+		len++;
+	return len;
+}
+
+size_t id_segment_length(const char *text)
+{
+	return valid_length(text, true);
+}
 
 static enum code bad(const char *text, struct err *err)
 {
@@ -16,7 +34,7 @@ static enum code bad(const char *text, struct err *err)
 
 static enum code check_td(const char *td, size_t len, struct err *err)
 {
-	if (strspn(td, td_chars) < len)
+	if (valid_length(td, false) < len)
 		return bad("trust domain characters are limited to lowercase letters, numbers, dots, dashes, and underscores",
 			   err);
 	if (len == 0)
@@ -37,7 +55,7 @@ static enum code check_path(const char *path, struct err *err)
 		return bad("path must have a leading slash", err);
 	for (;;) {
 		const char *segment = path + 1;
-		size_t len = strspn(segment, path_chars);
+		size_t len = id_segment_length(segment);
 
 		path = segment + len;
 		if (*path != '/' && *path != '\0')
@@ -85,6 +103,14 @@ enum code id_parse_td(const char *text, struct arena *arena, const char **td, st
 	return CODE_OK;
 }
 
+const char *id_join(const char *td, const char *path, struct arena *arena)
+{
+	char *text = arena_alloc(arena, sizeof scheme + strlen(td) + strlen(path));
+
+	stpcpy(stpcpy(stpcpy(text, scheme), td), path); /* printf would show in the profile of a bulk load */
+	return text;
+}
+
 enum code id_from_parts(const char *td, const char *path, struct arena *arena, struct spiffe_id *out, struct err *err)
 {
 	const char *name;
@@ -92,7 +118,7 @@ enum code id_from_parts(const char *td, const char *path, struct arena *arena, s
 	TRY(id_parse_td(td, arena, &name, err));
 	TRY(check_path(path, err));
 	out->td = name;
-	out->text = arena_printf(arena, "%s%s%s", scheme, name, path);
+	out->text = id_join(name, path, arena);
 	out->path = out->text + strlen(scheme) + strlen(name);
 	return CODE_OK;
 }
@@ -149,7 +175,7 @@ enum code id_check_segment(const char *segment, struct err *err)
 		return bad("path cannot contain empty segments", err);
 	if (is_dots(segment, len))
 		return bad("path cannot contain dot segments", err);
-	if (strspn(segment, path_chars) < len)
+	if (id_segment_length(segment) < len)
 		return bad("path segment characters are limited to letters, numbers, dots, dashes, and underscores",
 			   err);
 	return CODE_OK;

@@ -21,6 +21,8 @@ enum code id_parse(const char *text, struct arena *arena, struct spiffe_id *out,
 /* From the two fields of spire.api.types.SPIFFEID; `td` may be a whole SPIFFE ID, its trust domain is taken then. */
 enum code id_from_parts(const char *td, const char *path, struct arena *arena, struct spiffe_id *out, struct err *err);
 
+const char *id_join(const char *td, const char *path, struct arena *arena); /* validates nothing */
+
 /* A trust domain name or a SPIFFE ID (if it has ":/"): answers the name. */
 enum code id_parse_td(const char *text, struct arena *arena, const char **td, struct err *err);
 
@@ -35,6 +37,7 @@ bool id_path_is_reserved(const char *path); /* /spire or below /spire/ */
 
 /* One path segment: letters, digits, '-', '.', '_', not "." or "..". */
 enum code id_check_segment(const char *segment, struct err *err);
+size_t id_segment_length(const char *text); /* the number of such characters at its start */
 
 /* DNS names of entries and of minted SVIDs (5.8). */
 enum code dns_check(const char *name, struct err *err);

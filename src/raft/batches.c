@@ -18,6 +18,7 @@
 #include "raft/clocks.h"
 #include "raft/forwarding.h"
 #include "raft/raft_loop.h"
+#include "store/codec.h"
 
 #include "batch.pb-c.h"
 
@@ -192,13 +193,10 @@ void batches_applied(struct replica *r, const struct store_parcel *applied)
 	if (r->batches->round.answered == 0)
 		r->batches->round.first_ms = r->batches->round.last_ms;
 	for (size_t i = 0; i < batch->n; i++) {
-		struct piece *piece = batch->commands[i].piece;
-		struct buf *out = &batch->commands[i].owner->outcomes;
+		struct proposal *owner = batch->commands[i].owner;
 
-		piece->out_at = out->len;
-		pb_encode(applied->items[i].outcome, out);
-		piece->out_len = out->len - piece->out_at;
-		finish_command(r, batch->commands[i].owner);
+		batch->commands[i].piece->outcome = message_copy(applied->items[i].outcome, owner->outcomes);
+		finish_command(r, owner);
 	}
 	finish_batch(batch);
 	if (!list_empty(&r->batches->proposals))

@@ -12,9 +12,9 @@
 /* Commands on their way to the log and back: refcounted, because who waits for the outcome may give up before it is
  * there. One reference is the waiter's, one is the replica's (and then that of the message to the waiter's loop). */
 struct piece {
-	size_t item;            /* its place in the caller's array */
-	size_t at, len;         /* the encoded command in `commands` */
-	size_t out_at, out_len; /* the encoded outcome in `outcomes` */
+	size_t item;          /* its place in the caller's array */
+	size_t at, len;       /* the encoded command in `commands` */
+	Pb__Outcome *outcome; /* in `outcomes` */
 };
 
 struct proposal {
@@ -25,7 +25,8 @@ struct proposal {
 	_Atomic int refs;
 	struct link link; /* in the replica's queue until the last command is taken */
 	struct err failed; /* code not OK: it came to nothing, or nobody knows */
-	struct buf commands, outcomes;
+	struct buf commands;
+	struct arena *outcomes; /* under the replica's lock until `done`; then the waiter takes it */
 	struct piece *pieces;
 	size_t n, taken, ended;
 	bool alone; /* its one command shares no log entry */

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Proposing: encode, hand over, wait, decode. Runs on the caller's thread; the replica's thread sees encoded commands
+/* Proposing: encode, hand over, wait. Runs on the caller's thread; the replica's thread sees encoded commands
  * only. */
 #include "proto/pb.h"
 #include "raft/proposal.h"
@@ -21,6 +21,7 @@ struct proposal *proposal_new(struct loop *home, size_t n)
 	atomic_init(&proposal->refs, 1);
 	list_init(&proposal->link);
 	proposal->pieces = xcalloc(n, sizeof *proposal->pieces);
+	proposal->outcomes = arena_new();
 	return proposal;
 }
 
@@ -35,7 +36,7 @@ void proposal_unref(struct proposal *proposal)
 	if (proposal == NULL || atomic_fetch_sub_explicit(&proposal->refs, 1, memory_order_acq_rel) != 1)
 		return;
 	buf_done(&proposal->commands);
-	buf_done(&proposal->outcomes);
+	arena_free(proposal->outcomes);
 	free(proposal->pieces);
 	free(proposal);
 }
@@ -69,7 +70,8 @@ static enum code add(struct replica *replica, struct proposal *proposal, const P
 		return CODE_OK;
 	}
 	proposal->alone |= framed.kind_case == PB__COMMAND__KIND_RESTORE;
-	pb_encode(&framed, &proposal->commands);
+	buf_reserve(&proposal->commands, len); /* pb_encode would compute the size again */
+	proposal->commands.len += protobuf_c_message_pack(&framed.base, proposal->commands.data + at);
 	*piece = (struct piece){ .item = item, .at = at, .len = len };
 	proposal->n++;
 	return CODE_OK;
@@ -88,19 +90,13 @@ static enum code give_up(struct replica *replica, struct proposal *proposal, enu
 			   why);
 }
 
-static enum code collect(const struct proposal *proposal, struct arena *arena, Pb__Outcome **outs, struct err *err)
+static enum code collect(struct proposal *proposal, struct arena *arena, Pb__Outcome **outs, struct err *err)
 {
 	if (proposal->failed.code != CODE_OK)
 		return err_because(err, proposal->failed.code, proposal->failed.reason, "%s", proposal->failed.text);
-	for (size_t i = 0; i < proposal->n; i++) {
-		const struct piece *piece = &proposal->pieces[i];
-		struct span bytes = { proposal->outcomes.data + piece->out_at, piece->out_len };
-		Pb__Outcome *out = message_unpack(&pb__outcome__descriptor, bytes, arena);
-
-		if (out == NULL)
-			return err_set(err, CODE_INTERNAL, "cannot decode the result of a change");
-		outs[piece->item] = out;
-	}
+	for (size_t i = 0; i < proposal->n; i++)
+		outs[proposal->pieces[i].item] = proposal->pieces[i].outcome;
+	arena_absorb(arena, TAKE(proposal->outcomes));
 	return CODE_OK;
 }
 

@@ -318,12 +318,12 @@ static enum code token_entries(struct apply *a, const char *parent, struct buf *
 	Pb__Selector selector = PB__SELECTOR__INIT, *items[] = { &selector };
 	struct selector_set set = { items, 1 };
 	int64_t n;
-	bool named, row;
+	bool row;
 	OWN_QUERY q = { 0 };
 
 	selector.type = "spiffe_id";
 	selector.value = parent;
-	TRY(parent_number(a->store->db, parent, &n, &named, err));
+	TRY(parent_number(a->store->db, parent, &n, err));
 	if (n == 0)
 		return CODE_OK;
 	TRY(query_open(a->store->db, SQL_ENTRY_CHILDREN, &q, err));

@@ -6,6 +6,7 @@
 #include "store/object.h"
 #include "store/state.h"
 
+#include "base/id.h"
 #include "base/string_list.h"
 
 #include <string.h>
@@ -55,14 +56,13 @@ enum code rights_by_entry(struct db *db, const char *spiffe_id, bool *admin, boo
 	return CODE_OK;
 }
 
-enum code parent_number(struct db *db, const char *id, int64_t *out, bool *named, struct err *err)
+enum code parent_number(struct db *db, const char *id, int64_t *out, struct err *err)
 {
 	OWN_QUERY q = { 0 };
 	bool row;
 
-	TRY(query_first(db, SQL_PARENT_BY_ID, CELLS(TEXT(id)), &q, &row, err));
+	TRY(query_first(db, SQL_PARENT_NUMBER, CELLS(TEXT(id)), &q, &row, err));
 	*out = row ? column_int(&q, 0) : 0;
-	*named = row && column_int(&q, 1) != 0;
 	return CODE_OK;
 }
 
@@ -101,13 +101,11 @@ struct entry_keys {
 static enum code keys_of(struct db *db, struct hasher *hasher, const Pb__Entry *entry, struct arena *arena,
 			 struct entry_keys *out, struct err *err)
 {
-	bool named;
-
 	out->spiffe_id = spiffe_id_text(entry->spiffe_id, arena);
 	out->parent_id = spiffe_id_text(entry->parent_id, arena);
 	out->selectors.n = selectors_set(entry->selectors, entry->n_selectors, arena, &out->selectors.items);
 	out->similar = similar_hash(hasher, out->selectors.items, out->selectors.n);
-	return parent_number(db, out->parent_id, &out->parent, &named, err);
+	return parent_number(db, out->parent_id, &out->parent, err);
 }
 
 /* Gives the parent a number if it has none. */
@@ -138,11 +136,17 @@ static enum code parent_release(struct store *store, int64_t n, struct err *err)
 /* An entry with this SPIFFE ID has come or gone. */
 static enum code parent_name(struct store *store, const char *spiffe_id, bool came, struct err *err)
 {
+	OWN_QUERY q = { 0 };
+	bool row, was, is = true;
 	int64_t n;
-	bool was, is = true;
 
-	TRY(parent_number(store->db, spiffe_id, &n, &was, err));
-	if (n == 0 || was == came)
+	TRY(query_first(store->db, SQL_PARENT_BY_ID, CELLS(TEXT(spiffe_id)), &q, &row, err));
+	if (!row)
+		return CODE_OK;
+	n = column_int(&q, 0);
+	was = column_int(&q, 1) != 0;
+	query_done(&q);
+	if (was == came)
 		return CODE_OK;
 	if (!came)
 		TRY(is_named(store, spiffe_id, &is, err));
@@ -368,7 +372,7 @@ static bool one_type(const Pb__Entry *entry)
 
 static bool id_characters(const char *id)
 {
-	return id[strspn(id, "-._0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz")] == '\0';
+	return id[id_segment_length(id)] == '\0';
 }
 
 /* NULL: nothing against it. The edge has checked the form; what it cannot have missed is checked all the same. */

@@ -3,7 +3,9 @@
  * them. */
 #include "store/codec.h"
 
+#include "base/id.h"
 #include "base/log.h"
+#include "proto/pb.h"
 #include "proto/pb_wire.h"
 
 #include <openssl/evp.h>
@@ -19,6 +21,13 @@ static void free_in_arena(void *arena __attribute__((unused)), void *held __attr
 {
 }
 
+/* The field belongs to a oneof, which holds another field or none. */
+static bool is_other_choice(const ProtobufCMessage *message, const ProtobufCFieldDescriptor *field)
+{
+	return (field->flags & PROTOBUF_C_FIELD_FLAG_ONEOF) &&
+	       *(const uint32_t *)((const char *)message + field->quantifier_offset) != field->id;
+}
+
 /* Our messages nest by their descriptors, which have no cycle: the depth is that of the schema. */
 static void drop_unknown(ProtobufCMessage *message)
 {
@@ -30,9 +39,7 @@ static void drop_unknown(ProtobufCMessage *message)
 		const ProtobufCFieldDescriptor *field = &type->fields[i];
 		size_t n;
 
-		if (field->type != PROTOBUF_C_TYPE_MESSAGE ||
-		    ((field->flags & PROTOBUF_C_FIELD_FLAG_ONEOF) &&
-		     *(uint32_t *)((char *)message + field->quantifier_offset) != field->id))
+		if (field->type != PROTOBUF_C_TYPE_MESSAGE || is_other_choice(message, field))
 			continue;
 		for (ProtobufCMessage **item = field_items(message, field, &n); n > 0; n--)
 			drop_unknown(*item++);
@@ -58,10 +65,44 @@ struct span message_pack_arena(const void *message, struct arena *arena)
 	return (struct span){ bytes, size };
 }
 
+/* Replaces what one value of the field points to with a copy. */
+static void copy_target(const ProtobufCFieldDescriptor *field, void *value, struct arena *arena)
+{
+	ProtobufCBinaryData *bytes = value;
+	const void **pointer = value;
+
+	if (field->type == PROTOBUF_C_TYPE_BYTES)
+		bytes->data = bytes->len > 0 ? arena_memdup(arena, bytes->data, bytes->len) : NULL;
+	else if (field->type == PROTOBUF_C_TYPE_MESSAGE && *pointer != NULL)
+		*pointer = message_copy(*pointer, arena);
+	else if (field->type == PROTOBUF_C_TYPE_STRING && *pointer != field->default_value)
+		*pointer = *pointer != NULL ? arena_strdup(arena, *pointer) : field->default_value;
+}
+
+static void copy_list(void *message, const ProtobufCFieldDescriptor *field, struct arena *arena)
+{
+	size_t n = *field_count(message, field), size = pb_size_of(field->type);
+	char **items = field_value(message, field);
+
+	*items = n > 0 ? arena_memdup(arena, *items, n * size) : NULL;
+	for (size_t i = 0; i < n; i++)
+		copy_target(field, *items + i * size, arena);
+}
+
 void *message_copy(const void *message, struct arena *arena)
 {
-	return message_unpack(((const ProtobufCMessage *)message)->descriptor, message_pack_arena(message, arena),
-			      arena);
+	const ProtobufCMessageDescriptor *type = ((const ProtobufCMessage *)message)->descriptor;
+	ProtobufCMessage *copy = arena_memdup(arena, message, type->sizeof_message);
+
+	copy->n_unknown_fields = 0;
+	copy->unknown_fields = NULL;
+	for (const ProtobufCFieldDescriptor *field = type->fields; field < type->fields + type->n_fields; field++) {
+		if (field->label == PROTOBUF_C_LABEL_REPEATED)
+			copy_list(copy, field, arena);
+		else if (!is_other_choice(copy, field))
+			copy_target(field, field_value(copy, field), arena);
+	}
+	return copy;
 }
 
 /* --- reading without decoding --- */
@@ -248,14 +289,7 @@ bool strings_match(struct span message, uint32_t field, const struct string_set 
 
 const char *spiffe_id_text(const Pb__SPIFFEID *id, struct arena *arena)
 {
-	static const char scheme[] = "spiffe://";
-	char *text;
-
-	if (id == NULL)
-		return "";
-	text = arena_alloc(arena, sizeof scheme + strlen(id->trust_domain) + strlen(id->path));
-	stpcpy(stpcpy(stpcpy(text, scheme), id->trust_domain), id->path); /* five times for each new entry: printf shows in a profile */
-	return text;
+	return id != NULL ? id_join(id->trust_domain, id->path, arena) : "";
 }
 
 struct hasher {

@@ -18,13 +18,18 @@
 
 static int64_t owner_of(struct store *store, const Pb__Author *author)
 {
+	const Pb__Author *previous = store->recorder->previous_author;
 	uint8_t hash[32];
 
+	if (previous != NULL && previous->named == author->named && strcmp(previous->by, author->by) == 0)
+		return store->recorder->previous_owner;
 	hasher_begin(store->hasher);
 	hasher_add(store->hasher, author->named ? "n" : "-", 1);
 	hasher_add(store->hasher, author->by, strlen(author->by));
 	hasher_end(store->hasher, hash);
-	return (int64_t)le_get64(hash);
+	store->recorder->previous_author = author;
+	store->recorder->previous_owner = (int64_t)le_get64(hash);
+	return store->recorder->previous_owner;
 }
 
 static const Pb__Author *author_of(const Pb__Command *command)
@@ -74,23 +79,37 @@ uint64_t history_change_number(const struct store *store)
 	return store->recorder->change;
 }
 
+/* Sets r->change if the current owner has a change with this token. */
+static enum code find_change(struct store *store, uint64_t token, struct err *err)
+{
+	struct recorder *r = store->recorder;
+	OWN_QUERY q = { 0 };
+	bool found;
+
+	if (r->continued.change == 0 || r->continued.token != token || r->continued.owner != r->owner) {
+		TRY(query_first(store->db, SQL_HISTORY_CHANGE_BY_TOKEN, CELLS(INT(token), INT(r->owner)), &q, &found,
+				err));
+		r->continued.owner = r->owner;
+		r->continued.token = token;
+		r->continued.change = found ? (uint64_t)column_int(&q, 0) : 0;
+	}
+	r->change = r->continued.change;
+	return CODE_OK;
+}
+
 /* Continues the change that the author names, or begins one. */
 static enum code open_change(struct store *store, bool *is_new, struct err *err)
 {
 	struct recorder *r = store->recorder;
 	const Pb__Author *author = r->author;
-	OWN_QUERY q = { 0 };
-	bool found = false;
 
 	TRY(counters_switch_owner(store, owner_of(store, author), err));
 	if (author->change != 0)
-		TRY(query_first(store->db, SQL_HISTORY_CHANGE_BY_TOKEN, CELLS(INT(author->change), INT(r->owner)), &q,
-				&found, err));
-	r->change = found ? (uint64_t)column_int(&q, 0) : ++r->state.last_change;
-	query_done(&q);
-	*is_new = !found;
-	if (found)
+		TRY(find_change(store, author->change, err));
+	*is_new = r->change == 0;
+	if (!*is_new)
 		return CODE_OK;
+	r->change = ++r->state.last_change;
 	return row_put(store, TABLE_HISTORY_CHANGE,
 		       CELLS(INT(r->change), INT(r->owner), INT(author->change), INT(store->now_ms), INT(false),
 			     TEXT(author->by), TEXT(author->note), INT(r->state.last_record + 1)),
@@ -176,6 +195,7 @@ enum code history_end_step(struct store *store, struct err *err)
 	TRY(counters_load(store, err));
 	TRY(history_enforce_size(store, err));
 	store->recorder->added = 0;
+	store->recorder->previous_author = NULL;
 	return counters_save(store, err);
 }
 

@@ -16,6 +16,17 @@ struct recorder {
 	int64_t owner, owner_growth;
 	int64_t owner_oldest; /* 0: unchanged */
 
+	/* The last author of this log entry so far, and its hash. */
+	const Pb__Author *previous_author; /* NULL: none */
+	int64_t previous_owner;
+
+	/* The latest change with a token, which saves a lookup for each further command of a batch. */
+	struct {
+		int64_t owner;
+		uint64_t token;
+		uint64_t change; /* 0: none, or its row may be gone */
+	} continued;
+
 	/* The current command. */
 	const Pb__Author *author; /* NULL: it is not recorded */
 	uint64_t change;          /* 0 until its first record */

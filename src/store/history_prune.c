@@ -4,7 +4,7 @@
 
 enum {
 	PRUNE_AT_ONCE = 5000, /* beyond what a log entry has added, so that a lower limit does not stall the apply */
-	PRUNE_CHUNK = 256,    /* from one author, so that a full history does not look for the largest at each write */
+	PRUNE_CHUNK = 128,    /* from one author, so that a full history does not look for the largest at each write */
 };
 
 /* `q` is at the change's row, and is done afterwards. */
@@ -20,37 +20,62 @@ static enum code mark_incomplete(struct store *store, struct query *q, struct er
 	return row_replace(store, TABLE_HISTORY_CHANGE, cells, err);
 }
 
+static bool is_due(const struct query *record, int64_t before_ms, int64_t budget)
+{
+	return budget > 0 && column_int(record, RECORD_STAMP_MS) < before_ms;
+}
+
+static void count_pruned(struct recorder *r, const struct query *record, int64_t *budget)
+{
+	int64_t size = record_row_size(record);
+
+	counters_note_gap(r, column_int(record, RECORD_NUMBER), column_int(record, RECORD_STAMP_MS));
+	counters_grow(r, -size);
+	*budget -= size;
+}
+
+/* One statement deletes them all, which takes half the time of a statement for each. *left: some records remain. */
+static enum code prune_later_records(struct store *store, int64_t change, int64_t before_ms, int64_t *budget,
+				     bool *left, struct err *err)
+{
+	OWN_QUERY q = { 0 };
+	int64_t n = 0, last = 0;
+
+	TRY(query_first(store->db, SQL_HISTORY_LATER_RECORDS, CELLS(INT(change), INT(0)), &q, left, err));
+	for (; *left && is_due(&q, before_ms, *budget); n++) {
+		last = column_int(&q, RECORD_NUMBER);
+		count_pruned(store->recorder, &q, budget);
+		row_leave_digest(store, TABLE_HISTORY_RECORD, &q);
+		TRY(query_step(&q, left, err));
+	}
+	query_done(&q);
+	if (n == 0)
+		return CODE_OK;
+	return rows_delete(store, SQL_HISTORY_LATER_RECORDS_DROP, CELLS(INT(change), INT(last)), n, err);
+}
+
 /* Deletes the first records of the change at `change` that are older than `before_ms`, while *budget is positive. */
 static enum code prune_change(struct store *store, struct query *change, int64_t before_ms, int64_t *budget,
 			      struct err *err)
 {
-	int64_t number = column_int(change, CHANGE_NUMBER), record = 0;
-	bool incomplete = column_int(change, CHANGE_INCOMPLETE) != 0;
-	struct recorder *r = store->recorder;
+	bool incomplete = column_int(change, CHANGE_INCOMPLETE) != 0, row = false, left;
+	OWN_QUERY first = { 0 };
 
 	TRY(counters_switch_owner(store, column_int(change, CHANGE_OWNER), err));
-	for (;;) {
-		OWN_QUERY q = { 0 };
-		int64_t size;
-		bool row;
-
-		if (record == 0 && !incomplete)
-			TRY(query_first(store->db, SQL_HISTORY_RECORD_GET,
-					CELLS(INT(column_int(change, CHANGE_FIRST_RECORD))), &q, &row, err));
-		else
-			TRY(query_first(store->db, SQL_HISTORY_LATER_RECORDS, CELLS(INT(number), INT(record)), &q, &row,
-					err));
-		if (!row)
-			return row_drop_current(store, TABLE_HISTORY_CHANGE, change, err);
-		if (*budget <= 0 || column_int(&q, RECORD_STAMP_MS) >= before_ms)
-			return record == 0 || incomplete ? CODE_OK : mark_incomplete(store, change, err);
-		record = column_int(&q, RECORD_NUMBER);
-		size = record_row_size(&q);
-		counters_note_gap(r, record, column_int(&q, RECORD_STAMP_MS));
-		counters_grow(r, -size);
-		*budget -= size;
-		TRY(row_drop_current(store, TABLE_HISTORY_RECORD, &q, err));
+	if (!incomplete)
+		TRY(query_first(store->db, SQL_HISTORY_RECORD_GET, CELLS(INT(column_int(change, CHANGE_FIRST_RECORD))),
+				&first, &row, err));
+	if (row && !is_due(&first, before_ms, *budget))
+		return CODE_OK;
+	if (row) {
+		count_pruned(store->recorder, &first, budget);
+		TRY(row_drop_current(store, TABLE_HISTORY_RECORD, &first, err));
 	}
+	TRY(prune_later_records(store, column_int(change, CHANGE_NUMBER), before_ms, budget, &left, err));
+	if (left)
+		return incomplete ? CODE_OK : mark_incomplete(store, change, err);
+	store->recorder->continued.change = 0;
+	return row_drop_current(store, TABLE_HISTORY_CHANGE, change, err);
 }
 
 /* Deletes the oldest records of the author who has the most, `chunk` of them or all. An index of the changes by owner

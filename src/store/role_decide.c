@@ -101,9 +101,8 @@ struct descent {
 static enum code add_parent(struct trial *t, struct descent *d, const Pb__SPIFFEID *id, struct err *err)
 {
 	int64_t number;
-	bool named;
 
-	TRY(parent_number(t->db, spiffe_id_text(id, t->arena), &number, &named, err));
+	TRY(parent_number(t->db, spiffe_id_text(id, t->arena), &number, err));
 	for (size_t i = 0; i < d->n_parents; i++)
 		if (d->parents[i] == number)
 			return CODE_OK;
@@ -216,11 +215,11 @@ static enum code check_aliases(struct trial *t, const char *agent_id, struct err
 	struct selector_set alias = { items, 1 };
 	OWN_QUERY q = { 0 };
 	int64_t parent;
-	bool named, row;
+	bool row;
 
 	selector.type = "spiffe_id";
 	selector.value = agent_id;
-	TRY(parent_number(t->db, agent_id, &parent, &named, err));
+	TRY(parent_number(t->db, agent_id, &parent, err));
 	TRY(query_first(t->db, SQL_ENTRY_CHILDREN, CELLS(INT(parent)), &q, &row, err));
 	while (row) {
 		struct span blob = column_blob(&q, 2);

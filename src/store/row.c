@@ -203,14 +203,19 @@ static void note_part(struct store *store, enum table table)
 		store->changed_parts |= 1u << PART_TRUST;
 }
 
-enum code row_put(struct store *store, enum table table, const struct cell *cells, struct err *err)
+static enum code write_rows(struct store *store, enum sql sql, const struct cell *cells, struct err *err)
 {
 	OWN_QUERY q = { 0 };
 	bool row;
 
 	if (fault_at("store.row"))
 		return err_set(err, CODE_INTERNAL, "cannot write '%s': fault injected", store->db->path);
-	TRY(query_first(store->db, tables[table].put, cells, &q, &row, err));
+	return query_first(store->db, sql, cells, &q, &row, err);
+}
+
+enum code row_put(struct store *store, enum table table, const struct cell *cells, struct err *err)
+{
+	TRY(write_rows(store, tables[table].put, cells, err));
 	digest_cells(store, table, cells);
 	note_topic(store, table, cells);
 	note_part(store, table);
@@ -232,12 +237,7 @@ static enum code row_forget(struct store *store, enum table table, const struct 
 
 static enum code row_delete(struct store *store, enum table table, const struct cell *key, struct err *err)
 {
-	OWN_QUERY q = { 0 };
-	bool row;
-
-	if (fault_at("store.row"))
-		return err_set(err, CODE_INTERNAL, "cannot write '%s': fault injected", store->db->path);
-	TRY(query_first(store->db, tables[table].put + 2, key, &q, &row, err));
+	TRY(write_rows(store, tables[table].put + 2, key, err));
 	note_topic(store, table, key);
 	note_part(store, table);
 	if (tables[table].count != 0)
@@ -255,11 +255,24 @@ enum code row_drop(struct store *store, enum table table, const struct cell *key
 	return there ? row_delete(store, table, key, err) : CODE_OK;
 }
 
+void row_leave_digest(struct store *store, enum table table, const struct query *q)
+{
+	digest_row(store, table, q, store->digest, false);
+}
+
+enum code rows_delete(struct store *store, enum sql sql, const struct cell *cells, int64_t n, struct err *err)
+{
+	TRY(write_rows(store, sql, cells, err));
+	if (sqlite3_changes(store->db->handle) != n)
+		return err_set(err, CODE_DATA_LOSS, "an index in '%s' is damaged", store->db->path);
+	return CODE_OK;
+}
+
 enum code row_drop_current(struct store *store, enum table table, struct query *q, struct err *err)
 {
 	struct cell key = INT(column_int(q, 0));
 
-	digest_row(store, table, q, store->digest, false);
+	row_leave_digest(store, table, q);
 	query_done(q);
 	return row_delete(store, table, &key, err);
 }

@@ -89,6 +89,7 @@ static const char *const texts[SQL_COUNT] = {
 	[SQL_VIEW] = "SELECT applied, n_entries, n_agents, n_bundles FROM meta WHERE one = 1",
 
 	[SQL_PARENT_BY_ID] = "SELECT n, named FROM parent WHERE id = ?",
+	[SQL_PARENT_NUMBER] = "SELECT n FROM parent WHERE id = ?", /* reads only the index */
 	[SQL_PARENT_NAMED] = "SELECT n FROM parent INDEXED BY parent_named WHERE id = ? AND named",
 	[SQL_PARENT_ANY_NAMED] = "SELECT 1 FROM parent WHERE named LIMIT 1",
 	[SQL_PARENT_HAS_CHILD] = "SELECT 1 FROM entry WHERE key BETWEEN ?1 << 32 AND (?1 << 32) + 4294967295 LIMIT 1",
@@ -154,6 +155,7 @@ static const char *const texts[SQL_COUNT] = {
 		"SELECT * FROM history_record WHERE number > ?2 AND number = "
 		"(SELECT first_record FROM history_change WHERE number = ?1) UNION ALL " LATER_RECORDS,
 	[SQL_HISTORY_LATER_RECORDS] = LATER_RECORDS,
+	[SQL_HISTORY_LATER_RECORDS_DROP] = "DELETE FROM history_record WHERE later AND change = ? AND number <= ?",
 	[SQL_HISTORY_DELETIONS_OF] = "SELECT * FROM history_record WHERE name = ? AND action = 2",
 
 	[SQL_REQUEST_EXPIRED] =

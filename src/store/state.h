@@ -105,6 +105,10 @@ enum code row_put(struct store *store, enum table table, const struct cell *cell
 enum code row_drop(struct store *store, enum table table, const struct cell *key, bool *found, struct err *err);
 /* The row at which `q` is, if that has all its columns and the first is an integer key. `q` is done afterwards. */
 enum code row_drop_current(struct store *store, enum table table, struct query *q, struct err *err);
+/* To delete many rows of a history table with one statement: call row_leave_digest while `q` is at each of them, and
+ * then rows_delete, whose statement must delete exactly those `n` rows. */
+void row_leave_digest(struct store *store, enum table table, const struct query *q);
+enum code rows_delete(struct store *store, enum sql sql, const struct cell *cells, int64_t n, struct err *err);
 /* Puts it in the place of the one with its key, if there is one. */
 enum code row_replace(struct store *store, enum table table, const struct cell *cells, struct err *err);
 /* The digest of what is in the file, counted afresh: what the kept one must be. */
@@ -173,7 +177,7 @@ enum code entry_dissociate(struct store *store, int64_t key, const char *td, str
 enum code entry_drop_by_key(struct store *store, int64_t key, struct err *err);
 enum code entry_by_key(struct db *db, int64_t key, struct arena *arena, Pb__Entry **out,
 		       struct err *err);                                                            /* NULL: none */
-enum code parent_number(struct db *db, const char *id, int64_t *out, bool *named, struct err *err); /* 0: none */
+enum code parent_number(struct db *db, const char *id, int64_t *out, struct err *err);              /* 0: none */
 bool parent_is_server(const char *parent_id);
 int64_t similar_hash(struct hasher *hasher, Pb__Selector *const *set, size_t n);
 const char *selector_text(const Pb__Selector *selector, struct arena *arena); /* "type:value", as filed in `alias` */

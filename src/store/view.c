@@ -365,10 +365,9 @@ static enum code source_open(struct view *view, const struct matcher *m, uint64_
 {
 	const struct entry_filter *filter = m->filter;
 	int64_t parent = 0;
-	bool named;
 
 	if (filter->parent_id != NULL) {
-		TRY(parent_number(view->db, filter->parent_id, &parent, &named, err));
+		TRY(parent_number(view->db, filter->parent_id, &parent, err));
 		if (parent == 0) {
 			out->by_key = true; /* of no keys */
 			return CODE_OK;

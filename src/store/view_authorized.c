@@ -84,10 +84,9 @@ static void depends_on(struct start *start, const char *text)
 static enum code add_parent(struct view *view, const char *id, struct start *start, struct err *err)
 {
 	int64_t parent;
-	bool named;
 
 	depends_on(start, id);
-	TRY(parent_number(view->db, id, &parent, &named, err));
+	TRY(parent_number(view->db, id, &parent, err));
 	numbers_add(&start->parents, parent);
 	return CODE_OK;
 }

@@ -136,6 +136,26 @@ TEST(an_arena_may_end_on_another_thread)
 	}
 }
 
+TEST(an_absorbed_arena_lives_as_long_as_its_new_owner)
+{
+	static const size_t sizes[] = { 1, 3000, 3000, 1 << 20, 9000 };
+	struct arena *arena = arena_new(), *other = arena_new();
+	char *pieces[5];
+	size_t used = 0;
+
+	for (int i = 0; i < 5; i++) {
+		pieces[i] = memset(arena_alloc(i == 0 ? arena : other, sizes[i]), 'a' + i, sizes[i]);
+		used += sizes[i];
+	}
+	arena_absorb(arena, other);
+	CHECK_NUM(arena_used(arena), used);
+	for (int i = 0; i < 100; i++)
+		arena_zalloc(arena, 3000);
+	for (int i = 0; i < 5; i++)
+		CHECK(pieces[i][0] == 'a' + i && pieces[i][sizes[i] - 1] == 'a' + i);
+	arena_free(arena); /* the leak checker sees a lost chunk */
+}
+
 TEST(out_of_memory_ends_the_process)
 {
 	int status;

@@ -132,6 +132,40 @@ TEST(unknown_fields_go_at_every_depth)
 	state_end(&s);
 }
 
+/* The sanitizer reports a copy that still points into the original. */
+static void check_copy(const void *message, struct arena *arena)
+{
+	struct span want = message_pack_arena(message, arena), got;
+	struct arena *source = arena_new();
+	void *copy = message_copy(message_unpack(((const ProtobufCMessage *)message)->descriptor, want, source), arena);
+
+	arena_free(source);
+	got = message_pack_arena(copy, arena);
+	CHECK(got.len == want.len && memcmp(got.data, want.data, want.len) == 0);
+}
+
+TEST(a_copy_is_equal_and_shares_nothing)
+{
+	Pb__EntryCreate create = PB__ENTRY_CREATE__INIT;
+	Pb__Command command = PB__COMMAND__INIT;
+	const char *names[] = { "a.example", "" };
+	struct state s;
+
+	state_begin(&s);
+	check_copy(&command, s.arena); /* its oneof holds nothing */
+	create.entry = state_entry(&s, "id", "/p", "/a", "t:1");
+	create.entry->dns_names = names;
+	create.entry->n_dns_names = 2;
+	create.entry->expires_at = INT64_MAX;
+	command.kind_case = PB__COMMAND__KIND_ENTRY_CREATE;
+	command.entry_create = &create;
+	command.request_id = (ProtobufCBinaryData){ 3, (uint8_t *)"a\0b" };
+	check_copy(&command, s.arena);
+	create.entry->hint = NULL; /* the encoder accepts that as an empty string */
+	CHECK_STR(((Pb__Entry *)message_copy(create.entry, s.arena))->hint, "");
+	state_end(&s);
+}
+
 TEST(spiffe_id_is_written)
 {
 	struct state s;

@@ -128,6 +128,26 @@ TEST(commands_with_one_author_and_token_are_one_change)
 	state_end(&s);
 }
 
+TEST(a_token_starts_a_new_change_after_its_change_was_pruned)
+{
+	Pb__HistoryPrune prune = PB__HISTORY_PRUNE__INIT;
+	Pb__HistoryRecord **records;
+	struct state s;
+
+	state_begin(&s);
+	recorded_start(&s, 100);
+	recorded_as(&s, "alice", 7);
+	create_many(&s, "old", 3);
+	prune.before_ms = INT64_MAX;
+	CHECK(state_do(&s, PB__COMMAND__KIND_HISTORY_PRUNE, &prune)->changed);
+	create_many(&s, "new", 3);
+	CHECK_NUM(recorded_after(&s, 0, &records), 3);
+	for (size_t i = 0; i < 3; i++)
+		CHECK_NUM(records[i]->change, 2);
+	check_counters(&s);
+	state_end(&s);
+}
+
 TEST(the_servers_own_writes_and_refused_or_replayed_ones_are_not_recorded)
 {
 	Pb__EntryCreate in = PB__ENTRY_CREATE__INIT;
