@@ -178,7 +178,7 @@ bool handshake_queue_sweep(struct handshake_queue *queue, int64_t now_ms, void (
 			promote_if_interactive(queue, events[i].data.ptr);
 	}
 	for (size_t i = 0; i < HANDSHAKE_LANES; i++)
-		while (delay_ms(&queue->lanes[i], now_ms) >= LONGEST_WAIT_MS)
+		for (; n < HANDSHAKE_DROPS_MAX && delay_ms(&queue->lanes[i], now_ms) >= LONGEST_WAIT_MS; n++)
 			drop(take_unserved(queue, socket_at(queue->lanes[i].next), now_ms));
 	return n < HANDSHAKE_DROPS_MAX;
 }

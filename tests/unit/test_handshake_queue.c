@@ -145,7 +145,8 @@ TEST(clients_that_have_left_or_waited_too_long_are_dropped)
 	for (int i = 0; i < CLIENTS; i++)
 		CHECK_NUM(clients[i].was_dropped, i % 2 == 0);
 	CHECK_NUM(next(2000), CLIENTS - 1);
-	handshake_queue_sweep(&queue, 121000, drop);
+	while (!handshake_queue_sweep(&queue, 121000, drop))
+		;
 	CHECK(clients[1].was_dropped);
 	CHECK(handshake_queue_is_empty(&queue));
 }
@@ -184,6 +185,17 @@ TEST(a_sweep_drops_a_limited_number_of_sockets)
 	CHECK(!handshake_queue_sweep(&queue, 1100, drop));
 	CHECK(!handshake_queue_is_empty(&queue));
 	CHECK(handshake_queue_sweep(&queue, 1100, drop));
+	CHECK(handshake_queue_is_empty(&queue));
+}
+
+TEST(that_limit_also_holds_for_sockets_that_have_waited_too_long)
+{
+	reset();
+	for (int i = 0; i <= HANDSHAKE_DROPS_MAX; i++)
+		arrive(FLOOD, "", 1000); /* data would count against the limit, too */
+	CHECK(!handshake_queue_sweep(&queue, 121000, drop));
+	CHECK(!handshake_queue_is_empty(&queue));
+	CHECK(handshake_queue_sweep(&queue, 121000, drop));
 	CHECK(handshake_queue_is_empty(&queue));
 }
 
