@@ -7,24 +7,25 @@
 
 static const char scheme[] = "spiffe://";
 
-/* These two replace strspn, which builds a table at each call: every request has several IDs with short segments. */
-static bool is_td_char(char c)
-{
-	return (c >= 'a' && c <= 'z') || (c >= '0' && c <= '9') || c == '-' || c == '.' || c == '_';
-}
+enum { IN_PATH = 1, IN_TD = 2, IN_BOTH = IN_PATH | IN_TD };
 
-static size_t valid_length(const char *text, bool allow_uppercase)
+/* Faster than strspn, which builds such a table at each call: every request has several IDs with short segments. */
+static size_t valid_length(const char *text, int where)
 {
+	static const unsigned char allowed[256] = {
+		['a' ... 'z'] = IN_BOTH, ['0' ... '9'] = IN_BOTH, ['-'] = IN_BOTH,
+		['.'] = IN_BOTH,         ['_'] = IN_BOTH,         ['A' ... 'Z'] = IN_PATH,
+	};
 	size_t len = 0;
 
-	while (is_td_char(text[len]) || (allow_uppercase && text[len] >= 'A' && text[len] <= 'Z'))
+	while (allowed[(unsigned char)text[len]] & where)
 		len++;
 	return len;
 }
 
 size_t id_segment_length(const char *text)
 {
-	return valid_length(text, true);
+	return valid_length(text, IN_PATH);
 }
 
 static enum code bad(const char *text, struct err *err)
@@ -34,7 +35,7 @@ static enum code bad(const char *text, struct err *err)
 
 static enum code check_td(const char *td, size_t len, struct err *err)
 {
-	if (valid_length(td, false) < len)
+	if (valid_length(td, IN_TD) < len)
 		return bad("trust domain characters are limited to lowercase letters, numbers, dots, dashes, and underscores",
 			   err);
 	if (len == 0)

@@ -96,16 +96,31 @@ struct entry_keys {
 	int64_t parent; /* its number; 0: it has none yet */
 	struct selector_set selectors;
 	int64_t similar;
+	/* Whether these exist, before the command changes anything: */
+	bool has_same_id;   /* an entry with this entry's ID */
+	bool has_candidate; /* an entry with this SPIFFE ID and `similar` */
+	bool has_children;  /* a parent with this SPIFFE ID */
 };
 
+/* One statement asks for everything, because starting a statement costs as much as a lookup. */
 static enum code keys_of(struct db *db, struct hasher *hasher, const Pb__Entry *entry, struct arena *arena,
 			 struct entry_keys *out, struct err *err)
 {
+	OWN_QUERY q = { 0 };
+	bool row;
+
 	out->spiffe_id = spiffe_id_text(entry->spiffe_id, arena);
 	out->parent_id = spiffe_id_text(entry->parent_id, arena);
 	out->selectors.n = selectors_set(entry->selectors, entry->n_selectors, arena, &out->selectors.items);
 	out->similar = similar_hash(hasher, out->selectors.items, out->selectors.n);
-	return parent_number(db, out->parent_id, &out->parent, err);
+	TRY(query_first(db, SQL_ENTRY_NEIGHBORS,
+			CELLS(TEXT(out->parent_id), TEXT(entry->id), TEXT(out->spiffe_id), INT(out->similar)), &q, &row,
+			err));
+	out->parent = column_int(&q, 0);
+	out->has_same_id = column_int(&q, 1) != 0;
+	out->has_candidate = column_int(&q, 2) != 0;
+	out->has_children = column_int(&q, 3) != 0;
+	return CODE_OK;
 }
 
 /* Gives the parent a number if it has none. */
@@ -209,6 +224,8 @@ static enum code rows_put(struct store *store, const struct entry_keys *keys, ui
 		TRY(row_put(store, TABLE_FEDERATES, CELLS(TEXT(entry->federates_with[i]), INT(key)), err));
 	if (parent_is_server(keys->parent_id))
 		return alias_file(store, key, entry, err);
+	if (!keys->has_children && strcmp(keys->spiffe_id, keys->parent_id) != 0) /* parent_take may have added it */
+		return CODE_OK;
 	return parent_name(store, keys->spiffe_id, true, err);
 }
 
@@ -300,7 +317,7 @@ static enum code find_similar(struct db *db, const struct entry_keys *keys, stru
 	struct entry_at at;
 	OWN_QUERY q = { 0 };
 
-	if (keys->parent == 0)
+	if (keys->parent == 0 || !keys->has_candidate)
 		return CODE_OK;
 	TRY(query_open(db, SQL_ENTRY_SIMILAR, &q, err));
 	query_bind(&q, CELLS(TEXT(keys->spiffe_id), INT(keys->similar), INT(keys->parent)));
@@ -487,8 +504,7 @@ enum code entry_create(struct apply *a, const Pb__Entry *given, struct err *err)
 		TRY(entry_decode(store->db, other.blob, a->arena, &a->out->entry, err));
 		return outcome_refuse(a, CODE_ALREADY_EXISTS, "similar entry already exists");
 	}
-	TRY(entry_by_id(store->db, entry->id, a->arena, &other, err));
-	if (other.found)
+	if (keys.has_same_id)
 		return outcome_refuse(a, CODE_ALREADY_EXISTS,
 				      "datastore-sql: UNIQUE constraint failed: registered_entries.entry_id");
 	TRY(check_bundles(a, entry, &ok, err));

@@ -95,6 +95,10 @@ static const char *const texts[SQL_COUNT] = {
 	[SQL_PARENT_HAS_CHILD] = "SELECT 1 FROM entry WHERE key BETWEEN ?1 << 32 AND (?1 << 32) + 4294967295 LIMIT 1",
 	[SQL_ENTRY_BY_ID] = ENTRY_COLUMNS "WHERE id = ?",
 	[SQL_ENTRY_IDS_BETWEEN] = "SELECT id FROM entry WHERE id >= ?1 AND id < ?2",
+	[SQL_ENTRY_NEIGHBORS] =
+		"SELECT (SELECT n FROM parent WHERE id = ?1), EXISTS(SELECT 1 FROM entry WHERE id = ?2),"
+		" EXISTS(SELECT 1 FROM entry WHERE spiffe_id = ?3 AND similar = ?4),"
+		" EXISTS(SELECT 1 FROM parent WHERE id = ?3)",
 	[SQL_ENTRY_SIMILAR] = ENTRY_COLUMNS
 	"WHERE spiffe_id = ?1 AND similar = ?2 AND key BETWEEN ?3 << 32 AND (?3 << 32) + 4294967295",
 	[SQL_ENTRY_BY_SPIFFE_ID] = ENTRY_COLUMNS "WHERE spiffe_id = ?",

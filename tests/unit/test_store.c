@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The file, entries. Request ids and rights: test_store_request.c. */
+#include "lib/recorded.h"
 #include "lib/state.h"
 #include "proto/pb.h"
 #include "store/codec.h"
@@ -300,6 +301,8 @@ TEST(statements_find_their_rows_by_an_index)
 		while (sqlite3_step(plan) == SQLITE_ROW) {
 			const char *step = (const char *)sqlite3_column_text(plan, 3);
 
+			if (strcmp(step, "SCAN CONSTANT ROW") == 0) /* a SELECT without FROM */
+				continue;
 			if ((strncmp(step, "SCAN", 4) == 0 || strstr(step, "TEMP B-TREE") != NULL) && !may_scan)
 				fail_msg("%s: %s", sql_text((enum sql)i), step);
 		}
@@ -629,6 +632,26 @@ TEST(update_keeps_the_number_of_its_parent)
 	CHECK_CODE(parent_number(db, "spiffe://example.org/p", &again, &err), CODE_OK);
 	CHECK_NUM(again, 0); /* gone with it */
 	db_close(db);
+	state_end(&s);
+}
+
+/* The column is part of the digest, so all versions must agree on it. */
+TEST(a_parent_is_named_whenever_an_entry_has_its_id)
+{
+	const char *count_named = "SELECT count(*) FROM parent WHERE named";
+	struct state s;
+
+	state_begin(&s);
+	state_create(&s, state_entry(&s, "child", "/p", "/a", "t:1"));
+	CHECK_NUM(recorded_number(&s, count_named), 0);
+	state_create(&s, state_entry(&s, "after-its-child", "/root", "/p", "t:1"));
+	CHECK_NUM(recorded_number(&s, count_named), 1);
+	state_create(&s, state_entry(&s, "own-parent", "/q", "/q", "t:1"));
+	CHECK_NUM(recorded_number(&s, count_named), 2);
+	update(&s, state_entry(&s, "own-parent", "/r", "/r", "t:1"), NULL);
+	CHECK_NUM(recorded_number(&s, count_named), 2);
+	update(&s, state_entry(&s, "after-its-child", "/root", "/p", "t:2"), NULL);
+	CHECK_NUM(recorded_number(&s, count_named), 2);
 	state_end(&s);
 }
 
