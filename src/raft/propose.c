@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Proposing: encode, hand over, wait. Runs on the caller's thread; the replica's thread sees encoded commands
  * only. */
-#include "proto/pb.h"
 #include "raft/proposal.h"
 
 #include "base/reason.h"
