@@ -6,15 +6,16 @@ from cluster import *
 from lib import *
 
 HOME = os.path.join(ROOT, "tests", "released")
-RELEASES = {"0.1.0": "0bd362a", "0.2.0": "b9c9b0e"}  # version: commit
+RELEASES = {"0.1.0": "0bd362a", "0.2.0": "b9c9b0e", "0.3.0": "90cc74f9"}  # version: commit
+BEFORE_HISTORY = ("0.1.0", "0.2.0")  # these also lack atomic changes, roles and logins
 DENIED = {7: "denied", 16: "unauthenticated"}
 
 
-def for_each_release(register, name, *args, runs_it=True, **more):
+def for_each_release(register, name, *args, runs_it=True, releases=RELEASES, **more):
     """Registers the test NAME-VERSION for each release. The function gets the version as the argument `release`.
     register: `test` or a decorator like it. runs_it: the test needs the release's server."""
     def mark(function):
-        for release in RELEASES:
+        for release in releases:
             bound = functools.update_wrapper(functools.partial(function, release=release), function)
             register("%s-%s" % (name, release), *args, needs=release if runs_it else "", **more)(bound)
     return mark

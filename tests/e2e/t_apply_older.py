@@ -6,7 +6,7 @@ from apply_files import (ID, PARTNER, apply, bundle_of, converges, entries_file,
                          relationship, static_entry, stored)
 from cluster import Cluster
 from lib import SERVER, STOCK_SERVER, Process, check, create_entry, peer_tool, same, test, until
-from released import for_each_release
+from released import BEFORE_HISTORY, for_each_release
 
 NOT_ATOMIC = "this apply is not atomic"
 
@@ -41,7 +41,7 @@ def at_spire(w):
     works_with_batches(w, w.server(binary=STOCK_SERVER).start(60))
 
 
-@for_each_release(test, "apply-at")
+@for_each_release(test, "apply-at", releases=BEFORE_HISTORY)
 def at_release(w, release):
     s = w.server(binary=peer_tool(release)).start()
     works_with_batches(w, s)

@@ -6,7 +6,7 @@ import shutil
 from cluster import Cluster, Node, entries
 from history_api import changes, counts, create, status
 from lib import SERVER, has, peer_tool, same, test, tool, until
-from released import for_each_release
+from released import BEFORE_HISTORY, for_each_release
 from t_released import check_digests
 
 OFF = 'history { keep = "0" }'
@@ -30,7 +30,7 @@ def is_refused(server, *phrases, flags=()):
     has("the cause", server.log(since), *phrases)
 
 
-@for_each_release(test, "history-single-downgrade")
+@for_each_release(test, "history-single-downgrade", releases=BEFORE_HISTORY)
 def single_downgrade(w, release):
     """keep = "0" allows a rollback. Otherwise the release refuses the state, and a rollback needs a snapshot."""
     old, path = peer_tool(release), w.dir + "/state.snap"

@@ -31,8 +31,12 @@ def check_digests(nodes):
     check(len(set(digests.values())) == 1, lambda: "the states differ: %s" % digests)
 
 
-def check_history_waits(c):
-    """The history names exactly the older members, and nothing is recorded."""
+def check_mixed_history(c, release):
+    """All members record the same history. If the release has none, the history names the older members and waits."""
+    if release not in BEFORE_HISTORY:
+        check_digests(c.nodes)
+        until("the writes are recorded", lambda: all(history_api.changes(node) for node in c.nodes), 10)
+        return
     upgraded = [node for node in c.nodes if node.argv[0] == SERVER]
     older = [node.name for node in c.nodes if node not in upgraded]
     for node in upgraded:
@@ -103,10 +107,10 @@ def update(w, release):
     for node, binary in (n1, SERVER), (n2, SERVER), (n2, c.old):
         c.runs(node, binary, load)
         c.orders(load)
-        check_history_waits(c)
+        check_mixed_history(c, release)
     c.runs(n2, SERVER, load)
     c.runs(n1, c.old, load)
-    check_history_waits(c)
+    check_mixed_history(c, release)
     c.runs(n1, SERVER, load)
     c.runs(n3, SERVER, load)
     until("the writes are recorded", lambda: history_api.changes(n3), 10)
