@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 # make                 build/release/trefoil, and trefoil-agent beside it
 # make check           runs tests/run; tests/README.md describes the tests
+# make compile_commands.json, for clangd and other editor tools
 # make agent           the agent alone, which needs fewer libraries (docs/install.md)
 # make dist            archives for amd64 and arm64, the image and the chart (deploy/dist/README.md)
 # make install DESTDIR= PREFIX=/usr/local, and make uninstall with the same variables
@@ -25,11 +26,13 @@ PKGS    := libuv openssl sqlite3 libnghttp2 libprotobuf-c libcurl yaml-0.1 zlib
 AGENT_PKGS := libuv openssl libnghttp2 libprotobuf-c zlib
 # pkg-config prints nothing if one package is missing, and `make agent` must work without the server's libraries.
 override PKGS := $(shell pkg-config --exists $(PKGS) && echo $(PKGS) || echo $(AGENT_PKGS))
-CFLAGS  += -std=gnu11 -iquote src -iquote $(GEN) -MMD -MP -fstack-protector-strong -fstack-clash-protection -pthread
-CFLAGS  += -Wall -Wextra -Wshadow -Wstrict-prototypes -Wmissing-prototypes -Wvla -Wno-missing-field-initializers -Werror
+LANGUAGE_FLAGS := -std=gnu11 -iquote src -iquote $(GEN)
+WARNINGS := -Wall -Wextra -Wshadow -Wstrict-prototypes -Wmissing-prototypes -Wvla -Wno-missing-field-initializers
+CFLAGS  += $(LANGUAGE_FLAGS) -MMD -MP -fstack-protector-strong -fstack-clash-protection -pthread $(WARNINGS) -Werror
 PKG_CFLAGS := $(shell pkg-config --cflags $(PKGS))
 PKG_LIBS   := $(shell pkg-config --libs $(PKGS))
-CFLAGS  += -DNAME='"$(NAME)"' -DVERSION='"$(VERSION)"' -D_GNU_SOURCE $(PKG_CFLAGS)
+DEFINES := -DNAME='"$(NAME)"' -DVERSION='"$(VERSION)"' -D_GNU_SOURCE $(PKG_CFLAGS)
+CFLAGS  += $(DEFINES)
 
 # $(call static,FLAGS) replaces each -lNAME by its static archive. A library stays shared if the system has no archive
 # of it, or if it is a part of glibc.
@@ -163,12 +166,17 @@ $(B)/cmd/console/page_files.o: $(wildcard src/cmd/console/page/*)
 # Only the PKCS #11 header of p11-kit is used. The server loads the HSM's own library at run time.
 $(B)/authority/pkcs11_%.o: private CFLAGS += $(shell pkg-config --cflags p11-kit-1)
 
-$(B)/gen/%.o: $(GEN)/%.c $(FLAGS)
+$(B)/gen/%.o: $(GEN)/%.c $(FLAGS) | gen
 	@mkdir -p $(@D)
 	$(Q)$(CC) $(CFLAGS) -w -c -o $@ $<
 
 # The tests themselves run once or twice: to make them fast takes longer than they do.
-TESTFLAGS := $(if $(filter release,$(MODE)),,-O0) -iquote tests
+TESTFLAGS := -O0 -iquote tests
+ifeq ($(MODE),release)
+# Debug information would take most of the time to link the tests. Use MODE=asan with a debugger.
+TESTFLAGS += -g0 -U_FORTIFY_SOURCE -Wno-frame-larger-than
+TESTLDFLAGS := $(FAST_LD) -Wl,-S
+endif
 $(B)/tests/lib/%.o: tests/lib/%.c $(FLAGS) | gen
 	@mkdir -p $(@D)
 	$(Q)$(CC) $(CFLAGS) $(TESTFLAGS) -c -o $@ $<
@@ -198,7 +206,6 @@ $(B)/tests/test_rsa: private WRAP += -Wl,--wrap=EVP_PKEY_generate
 $(AGENT_UNITS): $(WITH_AGENT)
 $(STATIC_UNITS): $(B)/libtested.a
 $(filter-out $(STATIC_UNITS),$(UNITS)): $(B)/libtested.so
-# `tests/unit/run -arm64` sets TESTLDFLAGS.
 $(UNITS): %: %.o
 	@echo "  LD $@"
 	$(Q)$(CC) $(LDFLAGS) $(TESTLDFLAGS) $(WRAP) -Wl,-rpath,'$$ORIGIN/..' -o $@ $^ $(LDLIBS) -lcmocka
@@ -262,18 +269,34 @@ $(FUZZERS): $(B)/fuzz/%: $(B)/fuzz/fuzz_%.o
 	$(Q)$(CC) $(LDFLAGS) -o $@ $(filter %.o,$^) $(filter %.a,$^) $(LDLIBS) $(FUZZLIBS_$*)
 
 .PHONY: gen
-gen: $(GENC) $(GEN)/report.css.h
+gen: $(GENC) $(GENC:.c=.h) $(GEN)/report.css.h
 # The look of reports, as a C string.
 $(GEN)/report.css.h: src/cmd/drill/report.css
 	@mkdir -p $(GEN)
 	$(Q)sed 's/[\\"]/\\&/g; s/.*/"&\\n"/' $< > $@
 # protobuf-c 1.5.1 deprecates its protoc-c wrapper. protoc runs the same generator as a plugin.
 PROTOC   = $(if $(shell command -v protoc),protoc,protoc-c)
-# The headers are named too: else what includes them is judged before they are made anew, and keeps the old structs.
-$(GENC) $(GENC:.c=.h) &: $(PROTOS)
-	@echo "  PROTOC"
+# A subdirectory comes before its parent, so that protoc names each file without a directory.
+PROTO_DIRS := $(shell printf '%s\n' $(dir $(PROTOS)) | LC_ALL=C sort -ru)
+vpath %.proto $(PROTO_DIRS)
+# The .d file lists the imported schemas. Its wildcard keeps a deleted schema from stopping the build.
+$(GEN)/%.pb-c.c $(GEN)/%.pb-c.h: %.proto
+	@echo "  PROTOC $<"
 	@mkdir -p $(GEN)
-	$(Q)$(PROTOC) --proto_path=src/proto --proto_path=src/store/spire --proto_path=src/store --proto_path=src/raft/consensus --proto_path=src/raft/link --proto_path=src/agent/cache --proto_path=src/agent/serve --proto_path=/usr/include --c_out=$(GEN) $(PROTOS)
+	$(Q)$(PROTOC) $(PROTO_DIRS:%/=--proto_path=%) --proto_path=/usr/include --c_out=$(GEN) \
+		--dependency_out=$(GEN)/$*.imports $<
+	$(Q)echo "$(GEN)/$*.pb-c.c $(GEN)/$*.pb-c.h: \$$(wildcard $$(grep -o '[^ ]*\.proto' $(GEN)/$*.imports | xargs))" \
+		> $(GEN)/$*.proto.d
+
+# Editors and clang-tidy need the language, the search paths and the warnings, but not the flags of a mode.
+EDITOR_FLAGS = $(LANGUAGE_FLAGS) -iquote tests $(WARNINGS) $(DEFINES) $(shell pkg-config --cflags p11-kit-1)
+json_text = $(subst ",\",$(subst \,\\,$(1)))
+compile_commands.json: gen
+	$(Q)find src tests -name '*.c' | sort | while read -r file; do \
+		printf '{%s -c %s", "file": "%s"},\n' "$$COMMON" "$$file" "$$file"; \
+	done | sed '1s/^/[/; $$s/,$$/]/' > $@
+compile_commands.json: private export COMMON = \
+	"directory": "$(call json_text,$(CURDIR))", "command": "cc $(call json_text,$(EDITOR_FLAGS))
 
 unit-programs: $(UNITS)
 test-programs: $(UNITS) $(B)/tests/simulator
@@ -344,3 +367,4 @@ clean:
 	rm -rf build/release build/asan build/tsan build/libfuzzer build/gen build/portable
 
 -include $(OBJ:.o=.d) $(AGENT:.o=.d) $(B)/main.d $(LIBTEST:.o=.d) $(SIMOBJ:.o=.d) $(UNITS:=.d) $(wildcard $(B)/fuzz/*.d)
+-include $(wildcard $(GEN)/*.proto.d)
