@@ -29,10 +29,13 @@ def at(*servers):
 
 class Link(wire.Connection):
     """By TCP, with each call in one piece: it does not wait for Nagle, and the server reads it in the same way each time."""
-    unsent = b""
 
     def __init__(self, server, who):
         super().__init__((server.host, server.port), who, timeout=120)
+
+    def dial(self, *target):
+        self.unsent = b""
+        super().dial(*target)
 
     def frame(self, *parts):
         self.unsent += h2.frame(*parts)

@@ -57,6 +57,7 @@ class Peer:
 
     def send_message(self, stream, raw, end=True):
         """A message, as the windows of the server allow."""
+        raw = memoryview(raw)  # slices of it are not copies
         while raw or end:
             room = min(self.window, self.windows.get(stream, self.initial), 16384, len(raw))
             if raw and room <= 0:
