@@ -11,7 +11,7 @@ HERE = os.path.dirname(os.path.abspath(__file__))
 ROOT = os.path.dirname(os.path.dirname(HERE))
 sys.path.insert(0, os.path.join(ROOT, "tests", "golden"))
 sys.dont_write_bytecode = True
-import loopguard, wire
+import loopguard, preloads, wire
 from wire import free_port
 
 TD = "example.org"
@@ -43,13 +43,14 @@ class Skip(Exception):
     pass
 
 
-def test(name, limit=120, agent=False, cli=False, needs="", slow=False):
+def test(name, limit=120, agent=False, cli=False, needs="", slow=False, soak=False):
     """Registers a test that may take `limit` seconds.
 
     agent, cli: the test needs the stock agent, or the stock server and its CLI.
     needs: words for what else the test needs beyond our programs and openssl: "root", or other programs.
     A test that needs any of these belongs to the interop tier. Any other test may not skip itself.
     slow: the test needs several seconds of CPU, and belongs to the slow tier instead of the default one.
+    soak: the test belongs to the soak tier, whatever it needs. It is a long form, or repeats what cheaper tests show.
     """
     words = needs.split() + ["spire"] * (agent or cli)
 
@@ -61,7 +62,7 @@ def test(name, limit=120, agent=False, cli=False, needs="", slow=False):
                 raise Skip("needs root")
             function(world)
         run.__module__ = function.__module__
-        TESTS.append(Test(name, run, limit, "interop" if words else "slow" if slow else "own"))
+        TESTS.append(Test(name, run, limit, "soak" if soak else "interop" if words else "slow" if slow else "own"))
         return run
     return mark
 
@@ -464,10 +465,9 @@ class World:
         """NAME.c of this folder -> a library for LD_PRELOAD."""
         if SANITIZED:
             raise Skip("no preload into a sanitizer's build")
-        library, compiler = "%s/%s.so" % (self.dir, name), shutil.which("gcc") or shutil.which("cc")
-        if not compiler:
-            raise Skip("no compiler for %s.c" % name)
-        tool(compiler, "-shared", "-fPIC", "-O1", "-Wall", "-Werror", "-o", library, "%s/%s.c" % (HERE, name))
+        library = "%s/%s.so" % (self.dir, name)  # a process of another user may be unable to read the clone
+        if not os.path.exists(library):
+            shutil.copy(preloads.library(name), library)
         return library
 
     def pop_authority(self):

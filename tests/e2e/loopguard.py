@@ -1,26 +1,13 @@
 # SPDX-License-Identifier: Apache-2.0
 """Preloads loopguard.c into servers and agents, and finds its reports in their logs (docs/design/event-loops.md)."""
 import functools
-import os
 import re
 import shutil
 import subprocess
 
-HERE = os.path.dirname(os.path.abspath(__file__))
-SOURCE = HERE + "/loopguard.c"
-LIBRARY = os.path.normpath(HERE + "/../../build/loopguard.so")
+import preloads
+
 REPORT = re.compile(r"LOOP BLOCKED: (.*) of (\S+) at((?: 0x[0-9a-f]+)*)$", re.M)
-
-
-def library():
-    """Builds the library once. Tests that run in parallel may each build it, so the file is replaced atomically."""
-    if not os.path.exists(LIBRARY) or os.path.getmtime(LIBRARY) < os.path.getmtime(SOURCE):
-        os.makedirs(os.path.dirname(LIBRARY), exist_ok=True)
-        new = "%s.%d" % (LIBRARY, os.getpid())
-        subprocess.run(["cc", "-shared", "-fPIC", "-O1", "-ftls-model=initial-exec", "-Wall", "-Werror", "-o", new,
-                        SOURCE], check=True)
-        os.rename(new, LIBRARY)
-    return LIBRARY
 
 
 @functools.cache
@@ -32,7 +19,7 @@ def can_guard(program):
 
 def preloaded(env):
     """The environment with the guard before any other preloaded library."""
-    return dict(env, LD_PRELOAD=" ".join([library()] + env.get("LD_PRELOAD", "").split()))
+    return dict(env, LD_PRELOAD=" ".join([preloads.library("loopguard")] + env.get("LD_PRELOAD", "").split()))
 
 
 def backtrace(program, addresses):

@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 """What the server's work costs, counted and not timed, and a fleet that comes back. Times are measured by tests/peer/bench."""
-import json, ssl, statistics, struct
+import json, ssl, struct
 
 import h2
 from cluster import Cluster, entries
@@ -38,16 +38,16 @@ def operations(w, s):
 
 
 def cost(path, operation):
-    """Medians: what the server does now and then by its clock, or only at first, does not count."""
+    """The cheapest of many times: what the server does at first, or by its clock on a slow machine, does not count."""
     marks = []
     for _ in range(TIMES + 1):
         operation()
         with open(path, "rb") as f:
             marks.append(struct.unpack("QQ", f.read()))
-    return {unit: statistics.median(b[i] - a[i] for a, b in zip(marks, marks[1:])) for i, unit in enumerate(("allocations", "bytes"))}
+    return {unit: min(b[i] - a[i] for a, b in zip(marks, marks[1:])) for i, unit in enumerate(("allocations", "bytes"))}
 
 
-@test("costs-allocations", limit=300)
+@test("costs-allocations", limit=300, soak=True)
 def _(w):
     """RECORD=1 writes the numbers down anew. Most are OpenSSL's, so each of its releases has its own."""
     counts = w.write("counts", bytes(16), "wb")
@@ -64,9 +64,8 @@ def _(w):
     if os.environ.get("RECORD") == "1":
         recorded[library] = got
         w.write(RECORDED, json.dumps(recorded, indent=2) + "\n")
-    if library not in recorded:  # only on systems other than Debian 12 and 13, where tests/run should pass too
-        w.note = "not compared, because nothing is recorded for %s: run this test with RECORD=1" % library
-        return
+    if library not in recorded:
+        raise Skip("nothing is recorded for %s: run this test with RECORD=1" % library)
     was = recorded[library]
     worse = ["%s: %d, was %s" % (what, n, was.get(what)) for what, n in got.items() if n > WORSE * was.get(what, 0)]
     check(not worse, "more than a tenth dearer; if that is meant: RECORD=1 tests/e2e/run costs-allocations\n" + "\n".join(worse))

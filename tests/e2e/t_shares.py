@@ -176,7 +176,12 @@ def descriptors(w):
     partner, held = dial(endpoint, alpn="http/1.1"), []
     for name, (n, connect) in floods.items():
         same("the partner's connection before " + name, get(partner, "/"), "HTTP/1.1 200 OK")
-        held += [connect() for _ in range(n)]  # all earlier floods stay open
+        asked = time.monotonic()
+        for _ in range(n):
+            held.append(connect())  # all earlier floods stay open
+            if time.monotonic() > asked + 20:  # on a busy machine, a flood can outlast the idle timeout of a minute
+                same("the partner's connection during " + name, get(partner, "/"), "HTTP/1.1 200 OK")
+                asked = time.monotonic()
         other.gets_svid(name)
         has(name, s.cli("token", "generate"), "Token: ")
         for port, alpn, path in (health, None, "/ready"), (metrics, None, "/metrics"), (endpoint, "http/1.1", "/"):
