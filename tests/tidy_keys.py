@@ -3,6 +3,8 @@
 
 KEY is a checksum of $SETTINGS, the file and the project's headers that it includes. The folder $CLEAN has a file for
 each accepted key. Asking the compiler for the headers would take half a minute, because it also reads the system's.
+
+$CHANGED lists the files that differ from the last release. A file that uses none of them was accepted then.
 """
 import functools
 import hashlib
@@ -12,7 +14,9 @@ import re
 import sys
 
 INCLUDE = re.compile(rb'^\s*#\s*include\s*"([^"]+)"', re.M)
-FOLDERS = "src", "tests", "build/gen"  # as -iquote in tests/lint
+FOLDERS = "src", "tests", "build/gen"  # as -iquote in compile_commands.json
+CHANGED = {re.sub(r".*/(\w+)\.proto$", r"build/gen/\1.pb-c.h", path) for path in os.environ["CHANGED"].split()}
+NEW_RULES = any(path.endswith(".clang-tidy") for path in CHANGED)
 
 
 @functools.cache
@@ -34,6 +38,7 @@ def collect(path, texts):
 
 
 for source in sys.stdin.read().split():
-    key = hashlib.sha256(os.environb[b"SETTINGS"] + b"\n" + b"".join(collect(source, {}).values())).hexdigest()
-    if not os.path.exists(os.path.join(os.environ["CLEAN"], key)):
+    inputs = collect(source, {})
+    key = hashlib.sha256(os.environb[b"SETTINGS"] + b"\n" + b"".join(inputs.values())).hexdigest()
+    if (NEW_RULES or CHANGED & inputs.keys()) and not os.path.exists(os.path.join(os.environ["CLEAN"], key)):
         print(source, key)
