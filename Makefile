@@ -1,6 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 # make                 build/release/trefoil, and trefoil-agent beside it
 # make check           runs tests/run; tests/README.md describes the tests
+# make coverage        runs the tests, and reports which code they reach
 # make compile_commands.json, for clangd and other editor tools
 # make agent           the agent alone, which needs fewer libraries (docs/install.md)
 # make dist            archives for amd64 and arm64, the image and the chart (deploy/dist/README.md)
@@ -16,9 +17,9 @@ GEN     := build/gen
 Q       := $(if $(V),,@)
 # Searching the built-in rules for each header would take most of the time of a small build.
 MAKEFLAGS += --no-builtin-rules
-# The mode of `make fuzz`. Only clang has libFuzzer.
+# Only clang has libFuzzer, and coverage counters that survive a kill -9.
 CLANG   ?= clang
-ifeq ($(MODE),libfuzzer)
+ifneq ($(filter libfuzzer coverage,$(MODE)),)
 override CC := $(CLANG)
 endif
 
@@ -86,8 +87,13 @@ else ifeq ($(MODE),libfuzzer)
 CFLAGS  += -O1 -gline-tables-only -w -fsanitize=fuzzer-no-link,address,undefined -fno-sanitize=pointer-overflow
 CFLAGS  += -fno-sanitize-recover=undefined -fno-omit-frame-pointer
 LDFLAGS += -fsanitize=fuzzer,address,undefined $(FAST_LD)
+else ifeq ($(MODE),coverage)
+# With %c, the counters are a mapped file, which all processes of one program share. See tests/coverage.
+PROFILE := -fprofile-instr-generate=$(CURDIR)/$(B)/profiles/other/%c%m.profraw
+CFLAGS  += -O1 -w $(SHARED) $(PROFILE) -fcoverage-mapping -fprofile-update=atomic -mllvm -runtime-counter-relocation
+LDFLAGS += $(PROFILE) $(FAST_LD)
 else
-$(error MODE must be release, asan, tsan or libfuzzer, not '$(MODE)')
+$(error MODE must be release, asan, tsan, libfuzzer or coverage, not '$(MODE)')
 endif
 
 PROTOS  := $(wildcard src/proto/*.proto src/store/*.proto src/store/*/*.proto src/raft/*/*.proto src/agent/*/*.proto)
@@ -309,6 +315,11 @@ unit: $(if $(UNIT),$(B)/tests/test_$(UNIT),$(UNITS))
 check:
 	$(Q)tests/run
 
+coverage:
+	$(Q)rm -rf build/coverage/profiles
+	$(Q)tests/run coverage; status=$$?; tests/coverage && exit $$status
+.PHONY: coverage
+
 # Steps and tiers of tests/run.
 e2e golden suites tsan lint:
 	$(Q)tests/run $@
@@ -364,7 +375,7 @@ format:
 	$(Q)tests/format -fix
 
 clean:
-	rm -rf build/release build/asan build/tsan build/libfuzzer build/gen build/portable
+	rm -rf build/release build/asan build/tsan build/libfuzzer build/coverage build/gen build/portable
 
 -include $(OBJ:.o=.d) $(AGENT:.o=.d) $(B)/main.d $(LIBTEST:.o=.d) $(SIMOBJ:.o=.d) $(UNITS:=.d) $(wildcard $(B)/fuzz/*.d)
 -include $(wildcard $(GEN)/*.proto.d)

@@ -7,6 +7,7 @@
   tsan     the unit tests and some clusters under ThreadSanitizer
   lint     the linters
   release  the builds on each supported platform, a second `make dist`, and the unit tests for arm64
+  coverage the project's own tests with coverage counters; `make coverage` also prints the report
   soak     a random seed, long fuzzing, all faults and all planted bugs: many hours
 
   -v       prints each test's result, not only progress and failures

@@ -30,6 +30,7 @@ def build(mode, targets="all"):
 
 
 RELEASE, ASAN, TSAN = build("release"), build("asan", "all test-programs"), build("tsan", "all unit-programs")
+RELEASE_TESTS = build("release", "test-programs")._replace(name="build-tests", after=(RELEASE.name,))
 PLATFORM_PEERS = "qemu glibc-2.28-amd64 glibc-2.34-amd64 glibc-2.34-arm64"
 PEERS = "spire plugins ghostunnel pebble pilot-agent load trust envoy moto py-spiffe consul kube kubectl openssl " \
         "kube-controllers controller-manager vault promtool prometheus helm helm3 0.1.0 0.2.0 0.3.0 " + \
@@ -37,6 +38,7 @@ PEERS = "spire plugins ghostunnel pebble pilot-agent load trust envoy moto py-sp
 GET_PEERS = Step("peers", 'for name in %s; do if why=$(tests/peer/tool $name 2>&1); then echo "ok $name"; '
                           'else echo "skip $name: $(tail -n 1 <<< "$why")"; fi; done' % PEERS)
 WITH_RELEASE, WITH_ASAN, WITH_PEERS = (RELEASE.name,), (ASAN.name,), (RELEASE.name, GET_PEERS.name)
+WITH_TESTS = (RELEASE.name, RELEASE_TESTS.name)
 
 # Go programs need less CPU if they seldom collect garbage, and have no idle threads that look for work.
 LEAN_GO = "GOGC=400 GOMEMLIMIT=1GiB GOMAXPROCS=1"
@@ -81,15 +83,17 @@ OWN = [
     RELEASE,
     Step("e2e", "%s -own -j %d" % (E2E, 6 * CORES), "e2e", WITH_RELEASE),
     Step("golden", "%s %s %s" % (OUR_AGENT, GOLDEN, SERVER), "golden", WITH_RELEASE),
-    ASAN,
-    Step("unit", "tests/unit/run -v", after=WITH_ASAN),
-    Step("sim", "build/asan/tests/simulator -s $SEED -n 4", "golden", WITH_ASAN, single=True),
+    RELEASE_TESTS,
+    Step("unit", "tests/unit/run -v -release", after=WITH_TESTS),
+    Step("sim", "build/release/tests/simulator -s $SEED -n 4", "golden", WITH_TESTS, single=True),
     Step("sim-servers", "tests/sim/servers/run -t 0 -first $SEED", after=WITH_RELEASE),
 ]
 
 SLOW = [
     RELEASE,
     ASAN,
+    Step("unit-asan", "tests/unit/run -v", after=WITH_ASAN),
+    Step("sim-asan", "build/asan/tests/simulator -s $SEED -n 1", after=WITH_ASAN, single=True),
     Step("e2e-slow", "%s -slow -j %d" % (E2E, 4 * CORES), "e2e", WITH_RELEASE),
     # After the interop tier, this lane uses the CPU that the last tests of e2e-interop leave idle.
     Step("fuzz", "tests/fuzz/run -n 1000 -seed $SEED", "more", WITH_ASAN),
@@ -154,6 +158,26 @@ SOAK = [
     Step("jepsen-calm-soak", "jepsen/run calm", after=WITH_RELEASE),
 ]
 
+COVERED = build("coverage", "all test-programs")
+
+
+def covered(name, command, lane="cpu", after=(), single=False):
+    """A step on the build with coverage counters, which go into the step's own folder."""
+    name = "coverage-" + name
+    settings = "export SERVER=$PWD/build/coverage/trefoil LLVM_PROFILE_FILE=$PWD/build/coverage/profiles/%s/%s" % (
+        name, "%c%m.profraw")
+    return Step(name, "%s; %s" % (settings, command), lane, (COVERED.name, *after), single)
+
+
+COVERAGE = [
+    COVERED,
+    covered("e2e", "%s -own -slow -j %d" % (E2E, 6 * CORES), "e2e"),
+    covered("golden", "SPIRE_AGENT=$PWD/build/coverage/spire-agent %s $SERVER" % GOLDEN, "golden"),
+    covered("unit", "tests/unit/run -v -coverage"),
+    covered("sim", "build/coverage/tests/simulator -s $SEED -n 4", single=True),
+    covered("sim-servers", "tests/sim/servers/run -t 0 -first $SEED"),
+]
+
 TIERS = {
     "own": Tier("--tests", OWN),
     "slow": Tier("--tests", SLOW),
@@ -162,4 +186,5 @@ TIERS = {
     "lint": Tier("--interop", [ASAN, Step("lint", "nice -n 19 tests/lint", "more", WITH_ASAN)]),
     "release": Tier("--interop", RELEASE_STEPS, PLATFORM_PEERS),
     "soak": Tier("--interop", SOAK, PEERS),
+    "coverage": Tier("--coverage", COVERAGE),
 }
