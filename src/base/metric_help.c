@@ -180,6 +180,8 @@ static const char table[] =
 	       "Unix time at which a server last confirmed the agent's entries, or 0 if none has yet.")
 	METRIC(NAME "_agent_svid_expiry_timestamp_seconds", gauge, "",
 	       "Unix time at which the agent's own SVID expires.")
+	METRIC(NAME "_agent_disk_failing", gauge, "",
+	       "1 while the agent cannot store its keys, SVID or trust bundle, otherwise 0.")
 	METRIC("bootstraped", gauge, "", "1 if the agent has received a trust bundle from a server, otherwise 0.")
 	METRIC("bootstrap_attempts", gauge, "mode=bootstrap,rebootstrap",
 	       "Number of attempts to bootstrap since the agent started or began to bootstrap again.")

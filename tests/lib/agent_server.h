@@ -244,6 +244,8 @@ static inline enum code live(void *arg __attribute__((unused)))
 
 static inline bool is_idle(void)
 {
+	if (agent.persist.since_ms != 0 && agent_check_disk(&agent, NULL) == CODE_OK)
+		return false;
 	return life->task == NULL ||
 	       (!list_empty(&agent.work.waiters) && tasks_next_deadline(loop_tasks(loop)) > mono_ms);
 }

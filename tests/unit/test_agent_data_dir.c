@@ -2,7 +2,6 @@
 /* The agent's data directory, its two KeyManagers and its bootstrap bundle. The files in agent_data were written
  * by the named releases after an attestation to a temporary server, so their keys protect nothing. */
 #include "agent/sync/inside.h"
-#include "base/fault.h"
 #include "base/pem_text.h"
 #include "bundle/jwks.h"
 #include "bundle/pem.h"
@@ -167,25 +166,10 @@ AGENT_TEST(a_restart_during_a_renewal_keeps_the_current_svid)
 		struct span svid = obtain_svid(ca, false);
 
 		next_key();
+		CHECK_CODE(data_dir_store(&agent, &err), CODE_OK);
 		CHECK_CODE(start_with_disk_keys(), CODE_OK);
 		CHECK(agent.own.n_chain > 0 && same_bytes(agent.own.chain[0], svid));
 	}
-}
-
-AGENT_TEST(a_key_that_cannot_be_stored_prevents_only_the_first_attestation)
-{
-	EVP_PKEY *key;
-
-	CHECK_CODE(start_with_disk_keys(), CODE_OK);
-	fault_arm("keys.rename", 1);
-	CHECK_ERROR(svid_key_next(&agent, &key, &err), CODE_INVALID_ARGUMENT,
-		    "failed to store the agent's private key");
-	obtain_svid(new_ca("one"), false);
-	CHECK_HAS(read_text(KEYS_FILE), "agent-svid-A");
-
-	fault_arm("keys.rename", 1);
-	CHECK_CODE(svid_key_next(&agent, &key, &err), CODE_OK);
-	CHECK(logged("Failed to store the agent's private key"));
 }
 
 AGENT_TEST(a_corrupt_key_file_is_an_error)

@@ -453,6 +453,18 @@ DELTA_TEST(a_returning_agent_renews_syncs_and_signs_in_one_call)
 	CHECK_NUM(news.n_calls, 2);
 }
 
+DELTA_TEST(a_renewal_in_a_sync_is_discarded_if_it_cannot_be_stored)
+{
+	start_and_miss_renewals();
+	CHECK_NUM(mkdir(path_of("data/agent-data.json.tmp"), 0700), 0);
+	end_outage();
+	pass(301);
+	CHECK(uses_own_svid() && agent.own.not_after_s == START_S + HOUR_S && !agent.is_failing);
+	CHECK_NUM(rmdir(path_of("data/agent-data.json.tmp")), 0);
+	pass(1);
+	AWAIT(uses_own_svid() && agent.own.not_after_s == now_s + HOUR_S);
+}
+
 DELTA_TEST(parts_that_fail_in_a_sync_are_repeated_alone)
 {
 	start_and_miss_renewals();

@@ -71,6 +71,7 @@ static void refresh_gauges(void *ctx)
 	gauge("lru_cache_svid_map_size", (int64_t)(cache->n_svids - cache->n_stored));
 	gauge(NAME "_agent_last_sync_timestamp_seconds", agent_synced_at_s(agent));
 	gauge(NAME "_agent_svid_expiry_timestamp_seconds", agent->own.not_after_s);
+	gauge(NAME "_agent_disk_failing", agent_check_disk(agent, NULL) != CODE_OK);
 	external_fill_gauges();
 	count_open(&agent->sockets->public);
 	count_open(&agent->sockets->admin);

@@ -41,16 +41,19 @@ static bool may_see_details(const struct local_caller *caller)
 static const char *verdict(const struct agent *agent, struct arena *arena, const char **problem)
 {
 	struct err why = { 0 };
+	const char *disk = agent_check_disk(agent, &why) != CODE_OK ? arena_strdup(arena, why.text) : NULL;
 
 	if (agent->own.arena == NULL) {
-		*problem = "the agent has not attested yet";
+		*problem = disk != NULL ? disk : "the agent has not attested yet";
 		return "unhealthy";
 	}
 	if (agent_check_ready(agent, &why) != CODE_OK) {
 		*problem = arena_strdup(arena, why.text);
 		return "unhealthy";
 	}
-	if (agent->is_failing)
+	if (disk != NULL)
+		*problem = disk;
+	else if (agent->is_failing)
 		*problem = "the agent cannot sync with a server, and serves workloads from its cache";
 	else if (agent->own_backoff.pause_ms > 0)
 		*problem = "the agent cannot renew its own SVID";

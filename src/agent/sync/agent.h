@@ -28,6 +28,18 @@ struct backoff {
 	int64_t until_ms, pause_ms;
 };
 
+/* The writes of keys.json and agent-data.json (persist.c). All zero while the files are current. */
+struct persist {
+	int64_t since_ms; /* since when a write is pending */
+	struct task *task;
+	const struct node_svid *svid; /* to be stored in place of the agent's current SVID, or NULL */
+	struct err error;             /* of the last attempt that failed */
+	const char *failure;          /* the message that is still to be logged if the write fails */
+	bool has_logged;
+	bool has_changed; /* since the running attempt began */
+	bool is_outdated; /* the agent uses a newer SVID than the stored one */
+};
+
 struct agent {
 	const struct config *config;
 	struct conn_pool *pool;
@@ -38,6 +50,7 @@ struct agent {
 
 	struct node_svid own;
 	struct key_table keys;
+	struct persist persist;
 	const Pb__Bundle *trusted; /* servers are known by its roots; NULL: insecure_bootstrap */
 	struct arena *trusted_arena;
 	bool has_cached_bundle;
@@ -105,6 +118,8 @@ int64_t agent_synced_at_s(const struct agent *agent);
 enum code agent_check_known(struct agent *agent, struct err *err);
 /* UNAVAILABLE: the agent has nothing to serve, with the reason. An agent without entries is ready. Does not wait. */
 enum code agent_check_ready(const struct agent *agent, struct err *err);
+/* UNAVAILABLE: a write of the agent's keys, SVID or bundle fails or hangs, with the cause. Does not wait. */
+enum code agent_check_disk(const struct agent *agent, struct err *err);
 /* Its SVID is in use from now on; NULL: there is none. *coming is set if it is worth waiting for. Missing SVIDs are
  * signed by their lowest rank. Each caller numbers the SVIDs that it needs, so callers take turns. */
 const struct svid *agent_use_svid(struct agent *agent, struct record *record, size_t rank, bool *coming);

@@ -6,12 +6,14 @@
 #include "agent/sync/inside.h"
 
 #include "agent/sync/one_shot.h"
+#include "base/clock.h"
 #include "base/file.h"
 #include "base/file_access.h"
 #include "base/file_later.h"
 #include "base/gojson.h"
 #include "base/json_writer.h"
 #include "base/limits.h"
+#include "base/offload.h"
 #include "base/pem_text.h"
 #include "bundle/pem.h"
 #include "ca/x509.h"
@@ -19,6 +21,7 @@
 
 #include <errno.h>
 #include <openssl/err.h>
+#include <string.h>
 #include <unistd.h>
 
 #define DATA_FILE "%s/" AGENT_DATA_FILE
@@ -33,35 +36,65 @@ static void put_cert(struct buf *out, struct span der)
 	json_write(out, J_BASE64(NULL, pem.data, pem.len));
 }
 
-static void put_data(const struct agent *agent, struct buf *text, struct buf *path)
+static void put_data(const struct agent *agent, const struct node_svid *svid, struct buf *text)
 {
 	json_write(text, J_BEGIN_OBJECT(NULL), J_BEGIN_ARRAY("svid"));
-	for (size_t i = 0; i < agent->own.n_chain; i++)
-		put_cert(text, agent->own.chain[i]);
+	for (size_t i = 0; i < svid->n_chain; i++)
+		put_cert(text, svid->chain[i]);
 	json_write(text, J_END_ARRAY, J_BEGIN_ARRAY("bundle"));
 	for (size_t i = 0; agent->has_cached_bundle && i < agent->trusted->n_x509_authorities; i++)
 		put_cert(text, pb_span(agent->trusted->x509_authorities[i]->asn1));
-	json_write(text, J_END_ARRAY, J_BOOL("reattestable", agent->own.can_reattest),
+	json_write(text, J_END_ARRAY, J_BOOL("reattestable", svid->can_reattest),
 		   J_IF(agent->reconnect_spread_ms >= STORED_SPREAD_MIN_MS,
 			J_NUM("reconnect_spread_ms", agent->reconnect_spread_ms)),
 		   J_END_OBJECT);
-	buf_printf(path, DATA_FILE, agent->config->data_dir);
+}
+
+static enum code make_directories(void *ctx, struct err *err)
+{
+	const struct config *config = ctx;
+	const char *keys = config->agent->keys_path;
+	OWN_BUF directory = { 0 };
+
+	TRY(file_make_folders(config->data_dir, 0755, err));
+	if (keys != NULL)
+		buf_append(&directory, keys, (size_t)(strrchr(keys, '/') - keys));
+	return file_make_folders(buf_text(&directory), 0755, err);
+}
+
+/* A probe spares the stored SVID, whose key may only be missing because the KeyManager's directory is wrong. */
+static enum code write_files(const struct agent *agent, bool is_probe, struct err *err)
+{
+	const char *keys = agent->config->agent->keys_path;
+	OWN_BUF text = { 0 }, path = { 0 };
+	const struct node_svid *svid;
+
+	TRY(offload_call(make_directories, (void *)agent->config, err));
+	svid = agent->persist.svid != NULL ? agent->persist.svid : &agent->own;
+	put_data(agent, svid, &text);
+	if (keys != NULL && (svid->n_chain > 0 || is_probe))
+		TRY(key_file_write(keys, &agent->keys, err));
+	buf_printf(&path, DATA_FILE "%s", agent->config->data_dir, is_probe ? ".tmp" : "");
+	TRY(file_replace(buf_text(&path), buf_span(&text), "agent", err));
+	if (is_probe)
+		file_remove_later(buf_text(&path));
+	return CODE_OK;
 }
 
 enum code data_dir_store(const struct agent *agent, struct err *err)
 {
-	OWN_BUF text = { 0 }, path = { 0 };
-
-	put_data(agent, &text, &path);
-	return file_replace(buf_text(&path), buf_span(&text), "agent", err);
+	return write_files(agent, false, err);
 }
 
-void data_dir_store_later(const struct agent *agent, const char *failure)
+enum code data_dir_probe(struct agent *agent, struct err *err)
 {
-	OWN_BUF text = { 0 }, path = { 0 };
+	enum code rc;
 
-	put_data(agent, &text, &path);
-	file_replace_later(buf_text(&path), buf_span(&text), "agent", LOG_ERROR, failure);
+	agent->persist.since_ms = clock_mono_ms(); /* so that the status shows a hung disk */
+	rc = write_files(agent, true, err);
+	agent->persist.since_ms = 0;
+	return rc == CODE_OK ? rc
+			     : err_wrap(err, CODE_INVALID_ARGUMENT, "failed to store the agent's private key and SVID");
 }
 
 static enum code read_certs(const struct json *list, struct arena *arena, struct span **out, size_t *n, struct err *err)
@@ -172,7 +205,7 @@ enum code data_dir_load(struct agent *agent, struct err *err)
 	const char *dir = agent->config->data_dir;
 	struct stored_data stored;
 
-	TRY(file_make_folders(dir, 0755, err));
+	TRY(make_directories((void *)agent->config, err));
 	if (access(dir, W_OK) != 0)
 		return file_access_error(err, CODE_INVALID_ARGUMENT, errno, "write to data_dir", dir);
 	TRY(svid_key_load(agent, err));

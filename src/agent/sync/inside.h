@@ -13,13 +13,22 @@
 /* Creates the directory, and restores the keys, the SVID and the bundle. An SVID without a key is ignored. DATA_LOSS:
  * the file is corrupt. */
 enum code data_dir_load(struct agent *agent, struct err *err);
+/* Makes one attempt to write the keys, the SVID and the bundle, and creates missing directories. Waits for the disk. */
 enum code data_dir_store(const struct agent *agent, struct err *err);
-void data_dir_store_later(const struct agent *agent, const char *failure); /* does not wait; logs `failure` */
+/* Before a first attestation. INVALID_ARGUMENT: the agent could not store the result. */
+enum code data_dir_probe(struct agent *agent, struct err *err);
+
+/* persist.c */
+void persist_later(struct agent *agent, const char *failure); /* does not wait; logs `failure` once, and retries */
+/* Stores agent->own, or a renewed SVID that is to replace it. Waits for a few seconds at most, and then retries in the
+ * background. UNAVAILABLE: the caller must discard the renewed SVID. */
+enum code persist_svid(struct agent *agent, const struct node_svid *svid, struct err *err);
+void persist_watch(struct agent *agent);           /* logs a write that fails or hangs */
+int64_t own_svid_due_s(const struct agent *agent); /* own.renew_at_s, or later while the disk fails */
 
 /* svid_key.c */
 enum code svid_key_load(struct agent *agent, struct err *err); /* fills agent->keys */
-/* Returns the key for the agent's next SVID, which agent->keys owns. Returns the same key until an SVID uses it. A
- * failure to store the key is an error only if the agent has no SVID yet. */
+/* Returns the key for the agent's next SVID, which agent->keys owns. Returns the same key until an SVID uses it. */
 enum code svid_key_next(struct agent *agent, EVP_PKEY **out, struct err *err);
 
 /* bootstrap.c */

@@ -266,8 +266,8 @@ static bool renews_in_sync(const struct agent *agent)
 {
 	const struct node_svid *own = &agent->own;
 
-	return own->renew_at_s != 0 && clock_wall_s() >= own->renew_at_s && !has_ended(agent) && !own->can_reattest &&
-	       !agent->must_attest && !agent->renews_alone && agent->switch_due_ms == 0 &&
+	return own->renew_at_s != 0 && clock_wall_s() >= own_svid_due_s(agent) && !has_ended(agent) &&
+	       !own->can_reattest && !agent->must_attest && !agent->renews_alone && agent->switch_due_ms == 0 &&
 	       agent->synced_connection == 0 && server_may_have_delta(agent) && !is_delta_current(agent);
 }
 
@@ -283,7 +283,7 @@ static enum code keep_own(struct agent *agent, struct err *err)
 	bool must = agent->must_attest || has_ended(agent), attests = must || agent->own.can_reattest;
 	enum code rc;
 
-	if ((!must && clock_wall_s() < agent->own.renew_at_s) || clock_mono_ms() < agent->own_backoff.until_ms)
+	if ((!must && clock_wall_s() < own_svid_due_s(agent)) || clock_mono_ms() < agent->own_backoff.until_ms)
 		return CODE_OK;
 	if (renews_in_sync(agent)) {
 		agent->sync_due_ms = 0;
@@ -452,7 +452,7 @@ static int64_t next_moment(const struct agent *agent)
 	if (renews_in_sync(agent))
 		next_ms = sooner(next_ms, agent->own_backoff.until_ms, &agent->sync_backoff);
 	else
-		next_ms = sooner(next_ms, must ? 0 : moment_of(agent->own.renew_at_s), &agent->own_backoff);
+		next_ms = sooner(next_ms, must ? 0 : moment_of(own_svid_due_s(agent)), &agent->own_backoff);
 	if (!must)
 		next_ms = sooner(next_ms, agent->sync_due_ms, &agent->sync_backoff);
 	return may_sign(agent) ? sooner(next_ms, moment_of(agent->sign_due_s), &agent->sign_backoff) : next_ms;
@@ -461,6 +461,7 @@ static int64_t next_moment(const struct agent *agent)
 static enum code tidy(struct agent *agent, struct err *err __attribute__((unused)))
 {
 	watch_clock(agent);
+	persist_watch(agent);
 	tidy_svids(agent);
 	if (clock_mono_ms() >= kept_purge_due_ms(agent->cache))
 		kept_flush(agent->cache);

@@ -32,7 +32,11 @@ static enum code attest(struct agent *agent, struct err *err)
 {
 	TRY(bootstrap(agent, err));
 	TRY(own_svid_attest(agent, err));
-	return data_dir_store(agent, err); /* own_svid_attest only logs a failure to store the SVID */
+	while (agent->persist.since_ms != 0 && may_wait_for_file(agent)) /* the token is spent */
+		TRY(condition_wait(&agent->progress, INT64_MAX));
+	if (agent_check_disk(agent, err) != CODE_OK)
+		return err_wrap(err, CODE_FAILED_PRECONDITION, "the token is used up, so you need a new one");
+	return CODE_OK;
 }
 
 static void run_attempt(void *arg)
@@ -69,6 +73,8 @@ static enum code run_once(const struct config *config, struct attempt *attempt, 
 				 .pool = conn_pool_new(loop),
 				 .cache = cache_new(0),
 				 .attestor = node_attestor_of(config) };
+	condition_init(&agent->work);
+	condition_init(&agent->progress);
 	rc = open_and_run(attempt, loop, err);
 	conn_pool_abort(agent->pool);
 	loop_free(loop);

@@ -12,7 +12,8 @@
 enum code agent_verify_servers(const struct config *config, const struct enrollment_token *token, int64_t timeout_ms,
 			       struct err *err);
 
-/* Attests with the configured join token, and stores the key, the SVID and the trust bundle as a running agent does. */
+/* Attests with the configured join token, and stores the key, the SVID and the trust bundle as a running agent does.
+ * Once the token is spent, a failed write is repeated for a minute. */
 enum code agent_attest_once(const struct config *config, struct err *err);
 
 bool agent_error_is_final(const struct err *err);

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The agent's own SVID. A new one is stored before it is used: from its first use on the server refuses the one before. */
+/* The agent's own SVID. A renewed SVID is stored before its first use, which makes the server refuse the previous SVID.
+ * An attestation invalidates the previous SVID at once, so its result is used first. */
 #include "agent/sync/inside.h"
 
 #include "agent.pb-c.h"
@@ -18,7 +19,10 @@
 enum { REREAD_MS = 250, REREADS = 12 };
 enum { SWITCH_WITHIN_MS = 5 * 60 * 1000 };
 
-static enum code set_svid(struct agent *agent, const struct span *chain, size_t n, bool can_reattest, struct err *err)
+enum origin { LOADED, ATTESTED, RENEWED };
+
+static enum code set_svid(struct agent *agent, const struct span *chain, size_t n, bool can_reattest,
+			  enum origin origin, struct err *err)
 {
 	OWN_STRUCT(arena) arena = arena_new();
 	OWN_STRUCT(identity) identity = NULL;
@@ -30,10 +34,8 @@ static enum code set_svid(struct agent *agent, const struct span *chain, size_t 
 	TRY(id_parse(facts.uri != NULL ? facts.uri : "", arena, &id, err));
 	TRY(id_check_member(&id, agent->config->trust_domain, err));
 	for (size_t i = 0; i < agent->keys.n && identity == NULL; i++)
-		if (identity_new(agent->keys.entries[i].key, chain, n, &identity, NULL) == CODE_OK) {
+		if (identity_new(agent->keys.entries[i].key, chain, n, &identity, NULL) == CODE_OK)
 			own.key_id = arena_strdup(arena, agent->keys.entries[i].id);
-			agent->keys.entries[i].known = false; /* it is spent */
-		}
 	ERR_clear_error();
 	if (identity == NULL)
 		return err_set(err, CODE_INTERNAL, "the KeyManager has no private key for the agent's SVID");
@@ -44,6 +46,9 @@ static enum code set_svid(struct agent *agent, const struct span *chain, size_t 
 	own.chain = arena_alloc(arena, n * sizeof *own.chain);
 	for (size_t i = 0; i < n; i++)
 		own.chain[i] = (struct span){ arena_memdup(arena, chain[i].data, chain[i].len), chain[i].len };
+	if (origin == RENEWED)
+		TRY(persist_svid(agent, &own, err));
+	key_table_find(&agent->keys, own.key_id)->known = false; /* it is spent */
 	own.arena = TAKE(arena);
 	arena_free(agent->own.arena);
 	agent->own = own;
@@ -60,14 +65,14 @@ bool own_svid_switch(struct agent *agent)
 
 enum code own_svid_set(struct agent *agent, const struct span *chain, size_t n, bool can_reattest, struct err *err)
 {
-	TRY(set_svid(agent, chain, n, can_reattest, err));
+	TRY(set_svid(agent, chain, n, can_reattest, LOADED, err));
 	own_svid_switch(agent);
 	return CODE_OK;
 }
 
 /* With `switch_due_ms` other than 0, the current connection stays in use until then. */
-static enum code take_svid(struct agent *agent, const Pb__X509SVID *svid, bool can_reattest, int64_t switch_due_ms,
-			   struct arena *arena, struct err *err)
+static enum code take_svid(struct agent *agent, const Pb__X509SVID *svid, bool can_reattest, enum origin origin,
+			   int64_t switch_due_ms, struct arena *arena, struct err *err)
 {
 	size_t n = svid == NULL ? 0 : svid->n_cert_chain;
 	struct span *chain = arena_alloc(arena, n * sizeof *chain);
@@ -76,17 +81,14 @@ static enum code take_svid(struct agent *agent, const Pb__X509SVID *svid, bool c
 		return err_set(err, CODE_INTERNAL, "the server's response contains no SVID");
 	for (size_t i = 0; i < n; i++)
 		chain[i] = pb_span(svid->cert_chain[i]);
-	TRY(set_svid(agent, chain, n, can_reattest, err));
+	TRY(set_svid(agent, chain, n, can_reattest, origin, err));
 	agent->switch_due_ms = switch_due_ms;
 	if (switch_due_ms == 0)
 		own_svid_switch(agent);
 	for (size_t i = 0; i < n; i++)
 		if (is_tainted(agent, chain[i])) /* a server below has not moved on yet */
 			agent->own.renew_at_s = 0;
-	kept_set_owner(agent->cache, chain[0]);
-	if (data_dir_store(agent, err) != CODE_OK)
-		log_error("Could not store SVID", MANAGER, KV("error", err->text));
-	return CODE_OK;
+	return origin == ATTESTED ? persist_svid(agent, &agent->own, err) : CODE_OK;
 }
 
 static enum code new_request(struct agent *agent, struct arena *arena, Pb__AgentX509SVIDParams **out, struct err *err)
@@ -95,6 +97,8 @@ static enum code new_request(struct agent *agent, struct arena *arena, Pb__Agent
 	EVP_PKEY *pair;
 
 	TRY(svid_key_next(agent, &pair, err));
+	if (agent->own.arena == NULL && agent->config->agent->keys_path != NULL)
+		TRY(data_dir_probe(agent, err)); /* do not spend a join token on an SVID that a restart would lose */
 	TRY(request_for_pair(pair, &csr, err));
 	*out = pb_new(&pb__agent_x509_svidparams__descriptor, arena);
 	(*out)->csr = (ProtobufCBinaryData){ csr.len, arena_memdup(arena, csr.data, csr.len) };
@@ -219,7 +223,7 @@ enum code own_svid_attest(struct agent *agent, struct err *err)
 
 	if (a.result != NULL) {
 		agent->has_cached_bundle = true;
-		rc = take_svid(agent, a.result->svid, a.result->reattestable, 0, arena, err);
+		rc = take_svid(agent, a.result->svid, a.result->reattestable, ATTESTED, 0, arena, err);
 		uplink_finish(a.stream);
 	} else if (rc == CODE_OK) {
 		rc = err_set(err, CODE_INTERNAL, "the server sent a challenge that NodeAttestor \"%s\" cannot answer",
@@ -251,7 +255,7 @@ enum code own_svid_take_later(struct agent *agent, const Pb__RenewAgentResponse 
 	bool is_urgent = agent->own.renew_at_s == 0 || within_ms <= 0;
 
 	within_ms = within_ms < SWITCH_WITHIN_MS ? within_ms : SWITCH_WITHIN_MS;
-	return take_svid(agent, response->svid, false,
+	return take_svid(agent, response->svid, false, RENEWED,
 			 is_urgent ? 0 : clock_mono_ms() + 1 + (int64_t)((double)within_ms * rand_unit()), arena, err);
 }
 
@@ -266,17 +270,14 @@ enum code own_svid_renew(struct agent *agent, struct err *err)
 	TRY(own_svid_request(agent, arena, &request, err));
 	if (uplink_call(agent->uplink, &renew, request, arena, &answer, err) != CODE_OK)
 		return err_wrap(err, err->code, "failed to renew agent");
-	return take_svid(agent, answer->svid, false, 0, arena, err);
+	return take_svid(agent, answer->svid, false, RENEWED, 0, arena, err);
 }
 
 void own_svid_forget(struct agent *agent)
 {
-	struct err err;
-
 	kept_delete(agent->cache);
 	cache_clear(agent->cache);
 	arena_free(agent->own.arena);
 	agent->own = (struct node_svid){ 0 };
-	if (data_dir_store(agent, &err) != CODE_OK)
-		log_error("Failed to remove SVID", MANAGER, KV("error", err.text));
+	persist_later(agent, "Failed to remove SVID");
 }

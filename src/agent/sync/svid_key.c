@@ -2,12 +2,11 @@
 /* The private keys of the agent's own SVID, in two alternating slots as in SPIRE Agent. The KeyManager (keys_disk.c or
  * keys_memory.c) decides whether they are stored.
  *
- * A new key never replaces the key of the current SVID, and it is stored before a server sees it. So the stored SVID
+ * A new key never replaces the key of the current SVID, and it is stored before its own SVID. So the stored SVID
  * has its key, whenever the process exits. In the key table, `known` marks a key that no SVID uses yet. */
 #include "agent/sync/inside.h"
 
 #include "agent/sync/one_shot.h"
-#include "base/file.h"
 
 #include <string.h>
 
@@ -17,13 +16,8 @@
 enum code svid_key_load(struct agent *agent, struct err *err)
 {
 	const char *path = agent->config->agent->keys_path;
-	OWN_BUF directory = { 0 };
 
-	if (path == NULL)
-		return CODE_OK;
-	buf_append(&directory, path, (size_t)(strrchr(path, '/') - path));
-	TRY(file_make_folders(buf_text(&directory), 0755, err));
-	return key_file_read(path, &agent->keys, err);
+	return path != NULL ? key_file_read(path, &agent->keys, err) : CODE_OK;
 }
 
 enum code agent_check_key_file(const char *path, struct err *err)
@@ -42,7 +36,6 @@ enum code svid_key_next(struct agent *agent, EVP_PKEY **out, struct err *err)
 {
 	const char *slot = agent->own.key_id != NULL && strcmp(agent->own.key_id, SLOT_A) == 0 ? SLOT_B : SLOT_A;
 	const struct key_entry *unused = key_table_find(&agent->keys, slot);
-	const char *path = agent->config->agent->keys_path;
 	OWN(EVP_PKEY) key = NULL;
 
 	if (unused != NULL && unused->known) { /* left by a failed attempt */
@@ -50,14 +43,7 @@ enum code svid_key_next(struct agent *agent, EVP_PKEY **out, struct err *err)
 		return CODE_OK;
 	}
 	TRY(key_generate(KEY_EC_P256, &key, err));
-	key_table_put(&agent->keys, slot, key, false);
-	if (path != NULL && key_file_write(path, &agent->keys, err) != CODE_OK) {
-		if (agent->own.arena == NULL) /* do not spend a join token on a key that a restart would lose */
-			return err_wrap(err, CODE_INVALID_ARGUMENT, "failed to store the agent's private key");
-		log_error("Failed to store the agent's private key; the agent must attest again after a restart",
-			  MANAGER, KV("error", err->text));
-	}
-	key_table_find(&agent->keys, slot)->known = true;
+	key_table_put(&agent->keys, slot, key, true);
 	*out = key;
 	return CODE_OK;
 }

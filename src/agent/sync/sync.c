@@ -45,7 +45,7 @@ enum code store_own_bundle(struct agent *agent, Pb__Bundle *bundle, struct err *
 	if (!same_roots(agent->trusted, bundle) || !agent->has_cached_bundle) {
 		trust_bundle(agent, bundle);
 		agent->has_cached_bundle = true;
-		data_dir_store_later(agent, "Could not store bundle");
+		persist_later(agent, "Could not store bundle");
 	}
 	if (cache_put_bundle(agent->cache, bundle)) {
 		log_debug("Bundle updated", CACHE_MANAGER, KV("trust_domain_id", cache_bundle(agent->cache, bundle->trust_domain)->id));
