@@ -10,6 +10,7 @@
 #include <time.h>
 
 #define TIME_FORMAT "%Y%m%dT%H%M%SZ"
+#define MARKER ".epoch-"
 
 enum {
 	TIME_LEN = sizeof "20261225T180000Z" - 1,
@@ -39,6 +40,7 @@ struct catalog_entry catalog_entry_for(const Pb__SnapshotHead *head, bool encryp
 		.taken_at = head->taken_at,
 		.revision = head->revision,
 		.encrypted = encrypted,
+		.epoch = head->epoch,
 	};
 
 	entry.key = format_key(head->trust_domain, &entry, arena);
@@ -83,6 +85,54 @@ bool catalog_parse_key(const char *key, const char *trust_domain, struct arena *
 	return true;
 }
 
+/* --- histories --- */
+
+static const char *format_marker(const struct catalog_entry *entry, struct arena *arena)
+{
+	return arena_printf(arena, "%s" MARKER "%" PRIu64 "-%08" PRIx32, entry->key, entry->epoch, entry->branch);
+}
+
+bool catalog_parse_marker(const char *key, const char *trust_domain, struct arena *arena, struct catalog_entry *out)
+{
+	const char *suffix = strrchr(key, '.');
+	struct catalog_entry entry;
+	char *end;
+
+	if (suffix == NULL || strncmp(suffix, MARKER, strlen(MARKER)) != 0 ||
+	    !catalog_parse_key(arena_strndup(arena, key, (size_t)(suffix - key)), trust_domain, arena, &entry))
+		return false;
+	entry.epoch = strtoull(suffix + strlen(MARKER), &end, 10);
+	entry.branch = *end == '-' ? (uint32_t)strtoul(end + 1, NULL, 16) : 0;
+	entry.marker = format_marker(&entry, arena);
+	if (strcmp(entry.marker, key) != 0)
+		return false;
+	*out = entry;
+	return true;
+}
+
+enum code catalog_mark(struct storage *storage, const struct catalog_entry *entry, struct err *err)
+{
+	static const char text[] =
+		"The name of this file records the epoch of a backup. Keep the two files together.\n";
+	OWN_STRUCT(arena) arena = arena_new();
+	OWN_STRUCT(upload) upload = NULL;
+
+	TRY(upload_begin(storage, format_marker(entry, arena), &upload, err));
+	TRY(upload_write(upload, (struct span){ (const uint8_t *)text, strlen(text) }, err));
+	return upload_commit(upload, err);
+}
+
+enum catalog_history catalog_history_of(const struct catalog_entry *entry, const struct catalog_entry *reference)
+{
+	if (entry->epoch <= 1 && reference->epoch <= 1)
+		return HISTORY_SAME;
+	if (entry->epoch < reference->epoch)
+		return HISTORY_OLDER;
+	return entry->epoch == reference->epoch && entry->branch == reference->branch ? HISTORY_SAME : HISTORY_RIVAL;
+}
+
+/* --- listing --- */
+
 static int compare_age(const void *left, const void *right)
 {
 	const struct catalog_entry *a = left, *b = right;
@@ -94,11 +144,25 @@ static int compare_age(const void *left, const void *right)
 	return strcmp(a->key, b->key);
 }
 
+static void add_marker(struct catalog *catalog, const struct catalog_entry *marked, struct arena *arena)
+{
+	struct catalog_entry *entry = bsearch(marked, catalog->entries, catalog->n, sizeof *entry, compare_age);
+	uint64_t len = entry != NULL ? entry->len : 0;
+
+	if (entry == NULL) {
+		catalog->orphans = arena_grow(arena, catalog->orphans, catalog->n_orphans, sizeof *entry);
+		entry = &catalog->orphans[catalog->n_orphans++];
+	}
+	*entry = *marked;
+	entry->len = len;
+}
+
 enum code catalog_list(struct storage *storage, const char *trust_domain, const char *cluster_id, struct arena *arena,
 		       struct catalog *out, struct err *err)
 {
 	OWN_STRUCT(arena) scratch = arena_new();
 	const char *folder = arena_printf(scratch, "%s/", trust_domain);
+	struct catalog_entry marked;
 	struct stored_file *files;
 	size_t n;
 
@@ -114,7 +178,18 @@ enum code catalog_list(struct storage *storage, const char *trust_domain, const 
 		    catalog_parse_key(files[i].key, trust_domain, arena, &out->entries[out->n]))
 			out->entries[out->n++].len = files[i].len;
 	qsort(out->entries, out->n, sizeof *out->entries, compare_age);
+	for (size_t i = 0; i < n; i++)
+		if (catalog_parse_marker(files[i].key, trust_domain, arena, &marked))
+			add_marker(out, &marked, arena);
 	return CODE_OK;
+}
+
+bool catalog_has(const struct catalog *catalog, const char *key)
+{
+	for (size_t i = 0; i < catalog->n; i++)
+		if (strcmp(catalog->entries[i].key, key) == 0)
+			return true;
+	return false;
 }
 
 /* --- the latest backup --- */
@@ -157,28 +232,70 @@ static enum code check_one_cluster(const struct catalog *catalog, struct arena *
 		       "the backups belong to several clusters: %s; choose one with -cluster ID", buf_text(&text));
 }
 
+/* The latest backup in the history of `newest`, which is that history's last entry. */
+static const struct catalog_entry *latest_of_history(const struct catalog *catalog, const struct catalog_entry *newest,
+						     int64_t now_s, struct arena *arena)
+{
+	const struct catalog_entry *best = newest;
+	struct strings nodes = { 0 };
+	int64_t oldest_s;
+
+	for (size_t i = 0; i < catalog->n && !catalog_is_future(&catalog->entries[i], now_s); i++)
+		if (catalog_history_of(&catalog->entries[i], newest) == HISTORY_SAME)
+			best = &catalog->entries[i];
+	oldest_s = best->taken_at - SAME_ROUND_S;
+	/* A node's older file never wins: it has a higher revision only if a restore has since discarded that state. */
+	for (size_t i = (size_t)(best - catalog->entries) + 1; i-- > 0 && catalog->entries[i].taken_at >= oldest_s;) {
+		const struct catalog_entry *entry = &catalog->entries[i];
+
+		if (catalog_history_of(entry, newest) == HISTORY_SAME && add_name(&nodes, entry->node, arena) &&
+		    entry->revision > best->revision)
+			best = entry;
+	}
+	return best;
+}
+
+/* Whether `entry` may have the current state although it is not known to be in the history of `best`. A backup without
+ * a marker can be from a discarded member, but also from a present member that runs release 0.3.0. */
+static bool competes(const struct catalog_entry *entry, const struct catalog_entry *best, int64_t now_s)
+{
+	enum catalog_history history = catalog_history_of(entry, best);
+
+	return history == HISTORY_RIVAL ||
+	       (history == HISTORY_OLDER && entry->epoch == 0 && entry->taken_at > best->taken_at &&
+		entry->revision > best->revision && !catalog_is_future(entry, now_s));
+}
+
+const char *catalog_describe(const struct catalog_entry *entry, struct arena *arena)
+{
+	const char *name = strrchr(entry->key, '/');
+
+	return arena_printf(arena, "%s (%s)", name != NULL ? name + 1 : entry->key,
+			    entry->epoch == 0 ? "epoch not recorded"
+					      : arena_printf(arena, "epoch %" PRIu64, entry->epoch));
+}
+
 enum code catalog_latest(const struct catalog *catalog, int64_t now_s, const struct catalog_entry **out,
 			 struct err *err)
 {
 	OWN_STRUCT(arena) arena = arena_new();
-	const struct catalog_entry *best;
-	struct strings nodes = { 0 };
-	size_t n = catalog->n;
-	int64_t oldest_s;
+	const struct catalog_entry *best = catalog->entries;
 
-	if (n == 0)
+	if (catalog->n == 0)
 		return err_set(err, CODE_NOT_FOUND, "there is no backup");
 	TRY(check_one_cluster(catalog, arena, err));
-	while (n > 0 && catalog_is_future(&catalog->entries[n - 1], now_s))
-		n--;
-	if (n == 0)
-		n = catalog->n;
-	best = &catalog->entries[n - 1];
-	oldest_s = best->taken_at - SAME_ROUND_S;
-	/* A node's older file never wins: it has a higher revision only if a restore has since discarded that state. */
-	for (size_t i = n; i-- > 0 && catalog->entries[i].taken_at >= oldest_s;)
-		if (add_name(&nodes, catalog->entries[i].node, arena) && catalog->entries[i].revision > best->revision)
+	for (size_t i = 1; i < catalog->n; i++)
+		if (catalog_history_of(&catalog->entries[i], best) != HISTORY_OLDER)
 			best = &catalog->entries[i];
+	best = latest_of_history(catalog, best, now_s, arena);
+	for (size_t i = catalog->n; i-- > 0;)
+		if (competes(&catalog->entries[i], best, now_s))
+			return err_set(
+				err, CODE_FAILED_PRECONDITION,
+				"the backups may belong to two histories of the cluster, which end with %s and %s; "
+				"in place of `latest`, pass the location of the later one, unless you have discarded "
+				"its node (`" NAME " snapshot list` shows the locations)",
+				catalog_describe(best, arena), catalog_describe(&catalog->entries[i], arena));
 	*out = best;
 	return CODE_OK;
 }

@@ -263,11 +263,14 @@ static enum code back_up(struct worker *w, const char *reason, uint64_t authorit
 	TRY(await_unused_second(w, err));
 	TRY(capture_take(&capture, w->server, w->keys, err));
 	entry = catalog_entry_for(capture.about.head, w->block->recipients.n > 0, arena);
+	entry.branch = capture.branch;
 	w->named_at_s = entry.taken_at;
 	if (w->block->directory != NULL && !w->timing.has_attempted)
 		prune(w, &capture, &entry, false); /* a crash may have left a file that fills the disk */
 	enter_destination(w);
-	rc = capture_store(&capture, w->storage, entry.key, &record.sum, err);
+	rc = entry.epoch > 1 ? catalog_mark(w->storage, &entry, err) : CODE_OK;
+	if (rc == CODE_OK)
+		rc = capture_store(&capture, w->storage, entry.key, &record.sum, err);
 	leave_destination(w);
 	TRY(rc);
 	capture_done(&capture);

@@ -4,11 +4,13 @@
 
 #include "base/fault.h"
 #include "base/io_source.h"
+#include "base/sum.h"
 #include "base/task.h"
 
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
+#include <string.h>
 #include <sys/statvfs.h>
 #include <unistd.h>
 
@@ -104,6 +106,20 @@ static struct strings member_names(const struct snapshot_authorities *authoritie
 	return names;
 }
 
+/* Only a recovery or a restore marks members as lost, and each survivor marks the others. */
+static uint32_t branch_of(const struct snapshot_authorities *authorities)
+{
+	uint64_t sum = 0;
+
+	for (size_t i = 0; i < authorities->n_members; i++) {
+		const char *node_id = authorities->members[i]->node_id;
+
+		if (authorities->members[i]->lost)
+			sum = sum_add(sum, node_id, strlen(node_id));
+	}
+	return (uint32_t)sum;
+}
+
 enum code capture_take(struct capture *c, const struct server *server, struct key_manager *keys, struct err *err)
 {
 	bool copies_keys = c->block->include_keys && keys->ops->copy_keys != NULL;
@@ -115,6 +131,7 @@ enum code capture_take(struct capture *c, const struct server *server, struct ke
 		TRY(take_snapshot(c, server, &authorities, err));
 		c->validity = validity_of(&authorities, server->node);
 		c->members = member_names(&authorities, c->arena);
+		c->branch = branch_of(&authorities);
 		if (!copies_keys)
 			return CODE_OK;
 		keys->ops->copy_keys(keys, &c->keys);

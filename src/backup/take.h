@@ -20,6 +20,7 @@ struct capture {
 	struct snapshot_about about;
 	struct validity validity;
 	struct strings members; /* their names */
+	uint32_t branch;        /* backup/catalog.h */
 	bool has_keys;
 	struct key_table keys;
 };

@@ -13,7 +13,8 @@ static void check_key(const char *key, struct arena *arena)
 	struct catalog_entry entry;
 	const char *folder;
 
-	if (!catalog_parse_key(key, "example.org", arena, &entry))
+	if (!catalog_parse_key(key, "example.org", arena, &entry) &&
+	    !catalog_parse_marker(key, "example.org", arena, &entry))
 		return;
 	folder = arena_printf(arena, "example.org/%s/", entry.cluster_id);
 	if (strncmp(key, folder, strlen(folder)) != 0 || strchr(key + strlen(folder), '/') != NULL ||

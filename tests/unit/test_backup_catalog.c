@@ -4,6 +4,8 @@
 
 #include "lib/test.h"
 
+#include <string.h>
+
 #define TD "example.org"
 
 enum { HOUR = 3600, FILES_MAX = 16 };
@@ -93,6 +95,8 @@ struct file {
 	bool chosen;
 	uint64_t revision;
 	const char *cluster_id; /* NULL: "c" */
+	uint64_t epoch;
+	uint32_t branch;
 };
 
 static struct catalog catalog_of(const struct file *files, struct arena *arena)
@@ -100,10 +104,13 @@ static struct catalog catalog_of(const struct file *files, struct arena *arena)
 	struct catalog catalog = { arena_alloc(arena, FILES_MAX * sizeof *catalog.entries) };
 
 	for (const struct file *file = files; file->node != NULL; file++, catalog.n++)
-		catalog.entries[catalog.n] =
-			(struct catalog_entry){ arena_printf(arena, "file %zu", catalog.n),
-						file->cluster_id != NULL ? file->cluster_id : "c", file->node,
-						noon + (int64_t)file->hours * HOUR, file->revision };
+		catalog.entries[catalog.n] = (struct catalog_entry){ arena_printf(arena, "file %zu", catalog.n),
+								     file->cluster_id != NULL ? file->cluster_id : "c",
+								     file->node,
+								     noon + (int64_t)file->hours * HOUR,
+								     file->revision,
+								     .epoch = file->epoch,
+								     .branch = file->branch };
 	return catalog;
 }
 
@@ -119,6 +126,22 @@ TEST(latest_is_the_newest_state)
 		{ "a restore has discarded revision 9", { { "n1", -1, false, 9 }, { "n1", 0, true, 5 } } },
 		{ "a file from the future", { { "n1", -5, true, 5 }, { "n1", 1, false, 9 } } },
 		{ "only files from the future", { { "n1", 5, false, 5 }, { "n1", 9, true, 6 } } },
+		{ "a recovery", { { "n2", -1, false, 67 }, { "n1", 0, true, 30, .epoch = 2 } } },
+		{ "a discarded member returns",
+		  { { "n1", -9, true, 30, .epoch = 2 }, { "n2", 0, false, 67, .epoch = 1 } } },
+		{ "it has the name of a new member",
+		  { { "n2", -1, true, 31, .epoch = 2 },
+		    { "n1", 0, false, 30, .epoch = 2 },
+		    { "n2", 0, false, 67, .epoch = 1 } } },
+		{ "an unknown epoch with no newer state",
+		  { { "n1", -1, true, 30, .epoch = 2 }, { "n2", 0, false, 30 } } },
+		{ "two recoveries",
+		  { { "n1", -2, false, 50, .epoch = 2, .branch = 1 },
+		    { "n3", -1, true, 30, .epoch = 3 },
+		    { "n2", 0, false, 67, .epoch = 2, .branch = 2 } } },
+		{ "the new epoch is in the future", { { "n2", -1, false, 67 }, { "n1", 5, true, 30, .epoch = 2 } } },
+		{ "the new epoch's backups were moved away",
+		  { { "n2", -2, false, 5, .epoch = 1 }, { "n2", 0, true, 6 } } },
 	};
 	OWN_STRUCT(arena) arena = arena_new();
 	struct err err = { 0 };
@@ -150,6 +173,48 @@ TEST(latest_needs_exactly_one_cluster)
 			    "(newest backup 2026-12-25T10:00:00Z); choose one with -cluster ID");
 	catalog.n = 0;
 	CHECK_CODE(catalog_latest(&catalog, noon, &latest, &err), CODE_NOT_FOUND);
+}
+
+TEST(latest_does_not_guess_between_two_histories)
+{
+	static const struct file cases[][FILES_MAX] = {
+		{ { "n1", -9, false, 30, .epoch = 2, .branch = 1 }, { "n2", 0, false, 67, .epoch = 2, .branch = 2 } },
+		{ { "n1", -1, false, 30, .epoch = 2 }, { "n2", 0, false, 67 } },
+	};
+	OWN_STRUCT(arena) arena = arena_new();
+
+	for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
+		struct catalog catalog = catalog_of(cases[i], arena);
+		const struct catalog_entry *latest;
+		struct err err = { 0 };
+
+		CHECK_CODE(catalog_latest(&catalog, noon, &latest, &err), CODE_FAILED_PRECONDITION);
+		CHECK(strstr(err.text, "two histories") && strstr(err.text, "file 0") && strstr(err.text, "file 1"));
+	}
+}
+
+TEST(a_marker_names_the_epoch_and_the_branch)
+{
+	static const char *const wrong[] = { "",
+					     ".epoch-",
+					     ".epoch-2",
+					     ".epoch-2-",
+					     ".epoch-02-0000abcd",
+					     ".epoch--2-0000abcd",
+					     ".epoch-2-abcd",
+					     ".epoch-2-10000abcd",
+					     ".epoch-2-0000abcd.part" };
+	const char *key = TD "/c/20261225T120000Z-n1-r1.tar.age";
+	OWN_STRUCT(arena) arena = arena_new();
+	struct catalog_entry entry;
+
+	CHECK(catalog_parse_marker(arena_printf(arena, "%s.epoch-12-0000abcd", key), TD, arena, &entry));
+	CHECK_STR(entry.key, key);
+	CHECK_NUM(entry.epoch, 12);
+	CHECK_NUM(entry.branch, 0xabcd);
+	for (size_t i = 0; i < sizeof wrong / sizeof wrong[0]; i++)
+		if (catalog_parse_marker(arena_printf(arena, "%s%s", key, wrong[i]), TD, arena, &entry))
+			fail_msg("\"%s\" counts as a marker", wrong[i]);
 }
 
 #define KEPT false
@@ -204,6 +269,32 @@ TEST(retention_keeps_by_count)
 		  { { "gone", -9000, .cluster_id = "d" }, { "n1", -9000, .cluster_id = "d" }, { "n1", 0 } } },
 		{ "former members", 1, 2, { { "n1-r2", -49, DELETED }, { "n1-r2", -48 }, { "n1", 0 } } },
 		{ "former members get a day", 1, 0, { { "gone", -25, DELETED }, { "gone", -24 }, { "n1", 0 } } },
+		{ "a discarded member with this name does not fill the count",
+		  2,
+		  0,
+		  { { "n1", -3, DELETED },
+		    { "n1", -2, KEPT, .epoch = 2 },
+		    { "n1", -1, DELETED, .epoch = 1 },
+		    { "n1", 0, .epoch = 2 } } },
+		{ "nor does it fill a day",
+		  1,
+		  2,
+		  { { "n1", -25, KEPT, .epoch = 2 }, { "n1", -24, DELETED }, { "n1", 0, .epoch = 2 } } },
+		{ "older epochs fill what is left",
+		  2,
+		  0,
+		  { { "n1", -2, DELETED }, { "n1", -1 }, { "n1", 0, .epoch = 2 } } },
+		{ "this node was discarded",
+		  1,
+		  0,
+		  { { "new", -99, KEPT, .epoch = 2 },
+		    { "n1", -2, KEPT, .epoch = 2 },
+		    { "n1", -1, DELETED },
+		    { "n1", 0, .epoch = 1 } } },
+		{ "another recovery",
+		  1,
+		  0,
+		  { { "new", -99, KEPT, .epoch = 2, .branch = 1 }, { "n1", 0, .epoch = 2 } } },
 		{ "keep all", INT64_MAX, 0, { { "gone", -9000 }, { "n1", -9000 }, { "n1", 0 } } },
 		{ "an unsteady clock", 1, 0, { { "gone", -9000 }, { "n1", -9000 }, { "n1", 0 } }, true },
 	};

@@ -93,6 +93,19 @@ const char *backup_source_location(const struct backup_source *source)
 	return storage_location(source->block, folder, source->arena);
 }
 
+void backup_source_warn_skipped(const struct catalog *catalog, const struct catalog_entry *latest, struct arena *arena)
+{
+	for (const struct catalog_entry *entry = &catalog->entries[catalog->n - 1]; entry > latest; entry--) {
+		if (entry->taken_at == latest->taken_at || catalog_is_future(entry, clock_wall_s()))
+			continue;
+		terminal_say("Warning: `latest` is %s, and not the later backup %s, which has %s",
+			     catalog_describe(latest, arena), catalog_describe(entry, arena),
+			     entry->epoch != 0 && entry->epoch < latest->epoch ? "an older epoch"
+									       : "no higher revision");
+		return;
+	}
+}
+
 enum code backup_source_latest(const struct backup_source *source, const struct catalog_entry **out, struct err *err)
 {
 	const struct catalog *catalog = &source->catalog;
@@ -109,12 +122,13 @@ enum code backup_source_latest(const struct backup_source *source, const struct 
 	for (size_t i = 0; i < catalog->n; i++)
 		future += catalog_is_future(&catalog->entries[i], now_s);
 	go_time_rfc3339(catalog->entries[catalog->n - 1].taken_at, time);
-	if (future == catalog->n)
-		terminal_say("Warning: all backups are dated in the future, up to %s; check this machine's clock",
-			     time);
+	if (catalog_is_future(*out, now_s))
+		terminal_say("Warning: all backups%s are dated in the future, up to %s; check this machine's clock",
+			     future < catalog->n ? " of the newest epoch" : "", time);
 	else if (future > 0)
 		terminal_say(
 			"Warning: `latest` ignores %zu %s dated in the future, up to %s; check this machine's clock",
 			future, cli_plural(future, "backup", "backups"), time);
+	backup_source_warn_skipped(catalog, *out, source->arena);
 	return CODE_OK;
 }

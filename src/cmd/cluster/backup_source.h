@@ -44,7 +44,10 @@ typedef enum code backup_source_fn(const struct backup_source *source, void *ctx
 enum code backup_source_run(const struct backup_source_flags *flags, const struct config *config, struct arena *arena,
 			    backup_source_fn *fn, void *ctx, struct err *err);
 
-/* catalog_latest, with the location in its errors. It warns on standard error of backups dated in the future. */
+/* Warns on standard error if the catalog has a backup that was taken after `latest`, which is one of its entries. */
+void backup_source_warn_skipped(const struct catalog *catalog, const struct catalog_entry *latest, struct arena *arena);
+
+/* catalog_latest, with the location in its errors. It warns on standard error of later backups that it ignores. */
 enum code backup_source_latest(const struct backup_source *source, const struct catalog_entry **out, struct err *err);
 
 /* The folder that was listed, for people. */

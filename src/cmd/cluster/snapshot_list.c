@@ -18,7 +18,7 @@ struct list_options {
 /* The backups of one cluster. */
 struct group {
 	struct catalog catalog;
-	const struct catalog_entry *latest;
+	const struct catalog_entry *latest; /* NULL: there are two histories */
 };
 
 /* The group whose newest backup is the most recent comes last, next to the prompt. */
@@ -27,6 +27,7 @@ static size_t group_by_cluster(const struct backup_source *source, struct group 
 	const struct catalog *all = &source->catalog;
 	struct group *groups = NULL;
 	struct strings seen = { 0 };
+	struct err why;
 
 	for (size_t i = all->n; i-- > 0;) {
 		const char *id = all->entries[i].cluster_id;
@@ -43,7 +44,10 @@ static size_t group_by_cluster(const struct backup_source *source, struct group 
 			own->entries = arena_grow(source->arena, own->entries, own->n, sizeof *own->entries);
 			own->entries[own->n++] = all->entries[k];
 		}
-		catalog_latest(own, clock_wall_s(), &groups[seen.n].latest, NULL);
+		if (catalog_latest(own, clock_wall_s(), &groups[seen.n].latest, &why) != CODE_OK)
+			terminal_say("Warning: %s", why.text);
+		else if (groups[seen.n].latest->epoch > 1)
+			backup_source_warn_skipped(own, groups[seen.n].latest, source->arena);
 		seen.items[seen.n++] = id;
 	}
 	for (size_t i = 0; i < seen.n / 2; i++) {
@@ -78,7 +82,7 @@ static void print_group(const struct backup_source *source, const struct group *
 	for (size_t i = 0; i < catalog->n; i++)
 		if ((int)strlen(catalog->entries[i].node) > node_width)
 			node_width = (int)strlen(catalog->entries[i].node);
-	printf("Cluster %s: %zu %s\n", group->latest->cluster_id, catalog->n,
+	printf("Cluster %s: %zu %s\n", catalog->entries[0].cluster_id, catalog->n,
 	       cli_plural(catalog->n, "backup", "backups"));
 	printf("%-20s  %-*s  %10s  %10s  %s\n", "TIME", node_width, "NODE", "REVISION", "SIZE", "LOCATION");
 	for (size_t i = 0; i < catalog->n; i++) {
@@ -87,6 +91,10 @@ static void print_group(const struct backup_source *source, const struct group *
 		printf("%-20s  %-*s  %10" PRIu64 "  %10s  %s\n", go_time_rfc3339(entry->taken_at, time), node_width,
 		       entry->node, entry->revision, size_text(entry->len, source->arena),
 		       printable(storage_location(source->block, entry->key, source->arena)));
+	}
+	if (group->latest == NULL) {
+		puts("Latest: unknown, because the backups may belong to two histories");
+		return;
 	}
 	printf("Latest: %s on %s, revision %" PRIu64 "\n", go_time_rfc3339(group->latest->taken_at, time),
 	       group->latest->node, group->latest->revision);
@@ -101,6 +109,7 @@ static void put_group(struct buf *out, const struct backup_source *source, const
 
 		json_write_object(out, J_STR("cluster_id", entry->cluster_id),
 				  J_STR("taken_at", go_time_rfc3339(entry->taken_at, time)), J_STR("node", entry->node),
+				  J_IF(entry->epoch != 0, J_NUM("epoch", entry->epoch)),
 				  J_NUM("revision", entry->revision), J_NUM("bytes", entry->len),
 				  J_BOOL("encrypted", entry->encrypted), J_BOOL("latest", entry == group->latest),
 				  J_STR("location", storage_location(source->block, entry->key, source->arena)));
