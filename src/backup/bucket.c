@@ -56,6 +56,18 @@ const char *bucket_location(const struct config_backup_s3 *config, const char *k
 	return arena_printf(arena, "s3://%s/%s%s", config->bucket, config->prefix, key);
 }
 
+bool bucket_is_in_endpoint(const struct config_backup_s3 *config)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	const char *subdomain = arena_printf(arena, "%s.s3", config->bucket);
+	struct url url;
+
+	if (config->endpoint == NULL || url_parse(config->endpoint, arena, &url, NULL) != CODE_OK)
+		return false;
+	return strstr(arena_printf(arena, "%s/", url.path), arena_printf(arena, "/%s/", config->bucket)) != NULL ||
+	       strncmp(url.host, subdomain, strlen(subdomain)) == 0;
+}
+
 void bucket_set_hurry(struct bucket *bucket, bool hurry)
 {
 	bucket->hurry = hurry;
@@ -183,6 +195,8 @@ static const char *remedy_for(const char *code, const char *action, struct arena
 		{ "InvalidAccessKeyId", " (check the access key ID)" },
 		{ "SignatureDoesNotMatch", " (check the secret access key and s3.region)" },
 		{ "RequestTimeTooSkewed", " (correct this machine's clock)" },
+		{ "NotImplemented", " (check that s3.endpoint is an S3 service)" },
+		{ "MethodNotAllowed", " (check that s3.endpoint is an S3 service)" },
 	};
 
 	if (strcmp(code, "AccessDenied") == 0)
@@ -365,7 +379,7 @@ static const char *prefix_parameter(const struct bucket *bucket, const char *key
 			    escaped(arena_printf(arena, "%s%s", bucket->config->prefix, key), arena));
 }
 
-enum code bucket_list(struct bucket *bucket, const char *folder, struct file_list *out, struct err *err)
+static enum code list_pages(struct bucket *bucket, const char *folder, struct file_list *out, struct err *err)
 {
 	struct operation op = { "list", folder, "s3:ListBucket", .on_bucket = true };
 	const char *token = NULL;
@@ -388,6 +402,19 @@ enum code bucket_list(struct bucket *bucket, const char *folder, struct file_lis
 			break;
 	}
 	return bad_response(bucket, &op, "last page", err);
+}
+
+/* If the endpoint has the bucket's name, the service takes a listing for a request for an object, and does not find it.
+ * All other requests succeed, with the bucket's name as a prefix. */
+enum code bucket_list(struct bucket *bucket, const char *folder, struct file_list *out, struct err *err)
+{
+	enum code rc = list_pages(bucket, folder, out, err);
+
+	if (rc == CODE_DEADLINE_EXCEEDED)
+		return err_set(err, rc, "%s; check the service, and any proxy in front of it", err->text);
+	if (rc == CODE_NOT_FOUND || (rc != CODE_OK && bucket_is_in_endpoint(bucket->config)))
+		return err_set(err, rc, "%s; " BUCKET_ENDPOINT_ADVICE, err->text);
+	return rc;
 }
 
 /* --- multipart uploads --- */

@@ -17,6 +17,10 @@ struct bucket *bucket_new(const struct config_backup_s3 *config, struct fetcher 
 void bucket_free(struct bucket *bucket);
 const char *bucket_location(const struct config_backup_s3 *config, const char *key, struct arena *arena);
 
+/* Whether the endpoint's path or host has the bucket's name, as in the URLs that some providers show for a bucket. */
+bool bucket_is_in_endpoint(const struct config_backup_s3 *config);
+#define BUCKET_ENDPOINT_ADVICE "set s3.endpoint to the URL of the service, without the bucket's name"
+
 /* While this is set, a request has one attempt and a short timeout. It is for the cleanup after a failure. */
 void bucket_set_hurry(struct bucket *bucket, bool hurry);
 

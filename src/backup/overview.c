@@ -40,6 +40,7 @@ static void add_own_blocks(struct server *server, const char *node, struct arena
 		block->upstream = own[i].upstream;
 		block->failures = own[i].failures;
 		block->problem = own[i].problem;
+		block->warning = own[i].warning;
 		if (!backup_report_sanitize(block, arena))
 			continue;
 		out->blocks = arena_grow(arena, out->blocks, out->n_blocks, sizeof(void *));

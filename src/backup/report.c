@@ -15,15 +15,23 @@ static int64_t clamp_seconds(int64_t s)
 	return s < 0 ? 0 : s > TIME_MAX_S ? TIME_MAX_S : s;
 }
 
-bool backup_report_sanitize(Pb__BackupState *block, struct arena *arena)
+static const char *sanitize_text(const char *text, struct arena *arena)
 {
-	char *problem = arena_strndup(arena, block->problem, strnlen(block->problem, BACKUP_TEXT_MAX - 1));
-	size_t name_len = strlen(block->name);
+	char *copy = arena_strndup(arena, text, strnlen(text, BACKUP_TEXT_MAX - 1));
 
-	for (char *c = problem; *c != '\0'; c++)
+	for (char *c = copy; *c != '\0'; c++)
 		if (*c < ' ' || *c > '~')
 			*c = '?';
-	block->problem = problem;
+	return copy;
+}
+
+bool backup_report_sanitize(Pb__BackupState *block, struct arena *arena)
+{
+	size_t name_len = strlen(block->name);
+
+	block->problem = sanitize_text(block->problem, arena);
+	/* A report has space for one text in each block. */
+	block->warning = block->problem[0] == '\0' ? sanitize_text(block->warning, arena) : "";
 	block->interval_s = clamp_seconds(block->interval_s);
 	block->started_at = clamp_seconds(block->started_at);
 	block->taken_at = clamp_seconds(block->taken_at);

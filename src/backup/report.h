@@ -13,7 +13,7 @@
 
 enum { BACKUP_REPORT_BLOCKS_MAX = 16 };
 
-/* Makes a block safe to print and to calculate with: its problem becomes short printable ASCII, and its times become
+/* Makes a block safe to print and to calculate with: its texts become short printable ASCII, and its times become
  * representable. False: the name is not one that a configuration allows, so the block must not be used. */
 bool backup_report_sanitize(Pb__BackupState *block, struct arena *arena);
 

@@ -59,7 +59,7 @@ struct worker {
 	pthread_cond_t changed;
 	struct backup_record record; /* only the worker changes it */
 	uint64_t failures;
-	char problem[BACKUP_TEXT_MAX];
+	char problem[BACKUP_TEXT_MAX], warning[BACKUP_TEXT_MAX];
 	int64_t entered_ms; /* when in_destination became true */
 	bool in_destination, stalled, abandoned, finished;
 };
@@ -84,6 +84,13 @@ static void set_problem(struct worker *w, const char *text, bool failed)
 	err_shorten(w->problem, sizeof w->problem, text);
 	w->failures += failed && !w->stalled; /* a stall has been counted already */
 	w->stalled = false;
+	pthread_mutex_unlock(&w->lock);
+}
+
+static void set_warning(struct worker *w, const char *text)
+{
+	pthread_mutex_lock(&w->lock);
+	err_shorten(w->warning, sizeof w->warning, text);
 	pthread_mutex_unlock(&w->lock);
 }
 
@@ -128,6 +135,7 @@ static void status_of(struct worker *w, struct backup_status *out)
 				       .failures = w->failures };
 	err_shorten(out->location, sizeof out->location, storage_location(w->block, record->key, arena));
 	memcpy(out->problem, w->problem, sizeof out->problem);
+	memcpy(out->warning, w->warning, sizeof out->warning);
 	pthread_mutex_unlock(&w->lock);
 	if (stalled)
 		log_error("Backup is stalled", ABOUT(w), KV("error", out->problem));
@@ -180,11 +188,8 @@ static void confirm_record(struct worker *w)
 	w->doubts_destination = rc != CODE_OK || (directory != NULL && access(directory, W_OK | X_OK) != 0);
 	leave_destination(w);
 	set_problem(w, "", false);
-	if (rc != CODE_OK)
+	if (rc != CODE_OK || catalog_has(&catalog, w->record.key))
 		return;
-	for (size_t i = 0; i < catalog.n; i++)
-		if (strcmp(catalog.entries[i].key, w->record.key) == 0)
-			return;
 	log_warn("The newest backup of this node is no longer in its destination; taking a new one", ABOUT(w),
 		 KV("location", storage_location(w->block, w->record.key, arena)));
 	set_record(w, &(struct backup_record){ w->record.settings });
@@ -202,18 +207,17 @@ static bool clock_is_steady(const struct worker *w, struct err *err)
 }
 
 /* With `verified` false, this only removes what interrupted attempts have left. */
-static void prune(struct worker *w, const struct capture *capture, const struct catalog_entry *entry, bool verified)
+static enum code prune(struct worker *w, const struct capture *capture, const struct catalog_entry *entry,
+		       bool verified, struct err *err)
 {
 	struct retention retention = { w->server->td, entry, w->block->keep, w->block->keep_daily, capture->members };
-	struct err err = { 0 };
 	enum code rc;
 
 	retention.clock_is_steady = verified && w->record.clock_was_steady;
 	enter_destination(w);
-	rc = catalog_prune(w->storage, &retention, &err);
+	rc = catalog_prune(w->storage, &retention, err);
 	leave_destination(w);
-	if (verified && rc != CODE_OK && !task_cancelled())
-		log_warn("Failed to delete old backups", ABOUT(w), KV("error", err.text));
+	return rc;
 }
 
 /* --- one backup --- */
@@ -256,6 +260,7 @@ static enum code back_up(struct worker *w, const char *reason, uint64_t authorit
 	OWN_STRUCT(arena) arena = arena_new();
 	OWN_CAPTURE capture = { w->server->config, w->block, &w->cancelled, arena };
 	struct backup_record record = { w->record.settings, authorities };
+	const char *warning = "";
 	int64_t begin_ms = clock_mono_ms();
 	struct catalog_entry entry;
 	enum code rc;
@@ -266,11 +271,9 @@ static enum code back_up(struct worker *w, const char *reason, uint64_t authorit
 	entry.branch = capture.branch;
 	w->named_at_s = entry.taken_at;
 	if (w->block->directory != NULL && !w->timing.has_attempted)
-		prune(w, &capture, &entry, false); /* a crash may have left a file that fills the disk */
+		prune(w, &capture, &entry, false, err); /* a crash may have left a file that fills the disk */
 	enter_destination(w);
-	rc = entry.epoch > 1 ? catalog_mark(w->storage, &entry, err) : CODE_OK;
-	if (rc == CODE_OK)
-		rc = capture_store(&capture, w->storage, entry.key, &record.sum, err);
+	rc = capture_store(&capture, w->storage, &entry, &record.sum, &warning, err);
 	leave_destination(w);
 	TRY(rc);
 	capture_done(&capture);
@@ -283,7 +286,19 @@ static enum code back_up(struct worker *w, const char *reason, uint64_t authorit
 	remember(w, &record, reason, begin_ms);
 	if (!record.clock_was_steady)
 		log_info("Keeping all old backups until the next backup", ABOUT(w), KV("reason", err->text));
-	prune(w, &capture, &entry, true);
+	if (warning[0] != '\0')
+		log_warn("The destination has backups of another history of this cluster", ABOUT(w),
+			 KV("error", warning));
+	if (prune(w, &capture, &entry, true, err) != CODE_OK && !task_cancelled()) {
+		log_warn("Failed to delete old backups", ABOUT(w), KV("error", err->text));
+		if (warning[0] == '\0')
+			warning =
+				arena_printf(arena,
+					     "old files were not deleted: %s; allow the deletion, or set keep = 0 and "
+					     "delete them yourself",
+					     err->text);
+	}
+	set_warning(w, warning);
 	set_problem(w, "", false);
 	return CODE_OK;
 }

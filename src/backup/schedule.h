@@ -26,6 +26,7 @@ struct backup_status {
 	bool has_keys, upstream;
 	uint64_t failures;             /* since the start */
 	char problem[BACKUP_TEXT_MAX]; /* why the last attempt failed, was skipped or hangs; "": it succeeded */
+	char warning[BACKUP_TEXT_MAX]; /* what needs attention although the newest backup is verified, or "" */
 };
 
 /* *out is NULL if there is no backup block, and the other functions accept that. `keys` must outlive the result. */

@@ -61,8 +61,13 @@ static enum code failed(int number, const char *what, const char *path, struct e
 /* The usual advice is chown, which would lock the server out if an operator followed it to run a command. */
 static enum code open_failed(int number, const char *path, bool for_writing, struct err *err)
 {
-	if (number != EACCES || for_writing)
-		return failed(number, "open", path, err);
+	if (number != EACCES || for_writing) {
+		failed(number, "open", path, err);
+		return err_set(err, err->code, "%s%s", err->text,
+			       number == EACCES
+				       ? "; the server's user must be able to both list and write this directory"
+				       : "");
+	}
 	return err_set(err, CODE_PERMISSION_DENIED,
 		       "open %s: permission denied; backups are readable only by the server's user and by root", path);
 }

@@ -14,7 +14,7 @@
 #include <sys/statvfs.h>
 #include <unistd.h>
 
-enum { RESERVE_MIB = 1024, MATCH_ATTEMPTS = 3, MATCH_PAUSE_MS = 500 };
+enum { RESERVE_MIB = 1024, MATCH_ATTEMPTS = 3, MATCH_PAUSE_MS = 500, LIST_ATTEMPTS = 4, LIST_PAUSE_MS = 1000 };
 
 enum code backup_recipients(const struct config_backup *block, struct arena *arena, struct age_recipients *out,
 			    struct err *err)
@@ -166,8 +166,8 @@ static enum code write_guarded(void *ctx, struct span bytes, struct err *err)
 	return upload_write(to->upload, bytes, err);
 }
 
-enum code capture_store(const struct capture *c, struct storage *storage, const char *key, struct archive_sum *sum,
-			struct err *err)
+static enum code write_archive(const struct capture *c, struct storage *storage, const char *key,
+			       struct archive_sum *sum, struct err *err)
 {
 	struct io_file snapshot = { c->fd, "the temporary snapshot file" };
 	const struct archive_content content = { io_from_file(&snapshot), &c->about, c->has_keys ? &c->keys : NULL,
@@ -181,4 +181,48 @@ enum code capture_store(const struct capture *c, struct storage *storage, const 
 	to.upload = upload;
 	TRY(archive_write(&content, recipients, (struct io_writer){ write_guarded, &to }, sum, err));
 	return upload_commit(upload, err);
+}
+
+/* Every restore from the destination begins with a listing. Some services list a new object only after a delay. */
+static enum code await_listing(const struct capture *c, struct storage *storage, const struct catalog_entry *entry,
+			       struct catalog *out, struct err *err)
+{
+	for (unsigned attempt = 1;; attempt++) {
+		TRY(catalog_list(storage, c->config->trust_domain, entry->cluster_id, c->arena, out, err));
+		if (catalog_has(out, entry->key))
+			return CODE_OK;
+		if (attempt == LIST_ATTEMPTS ||
+		    task_sleep(fault_number("backup.list_pause_ms", LIST_PAUSE_MS)) != CODE_OK)
+			return err_set(
+				err, CODE_FAILED_PRECONDITION, "the listing of %s lacks the file; check %s",
+				storage_location(c->block, "", c->arena),
+				c->block->s3 != NULL
+					? "that s3.endpoint has no bucket name, and that no proxy caches listings"
+					: "the file system, and that no other program moves the backups");
+	}
+}
+
+enum code capture_store(const struct capture *c, struct storage *storage, const struct catalog_entry *entry,
+			struct archive_sum *sum, const char **warning, struct err *err)
+{
+	struct catalog catalog;
+
+	if (entry->epoch > 1)
+		TRY(catalog_mark(storage, entry, err));
+	TRY(write_archive(c, storage, entry->key, sum, err));
+	if (await_listing(c, storage, entry, &catalog, err) != CODE_OK)
+		return err_wrap(err, err->code, "%s was written and is kept, but a restore cannot find it",
+				strrchr(entry->key, '/') + 1);
+	for (size_t i = catalog.n; i-- > 0;) {
+		if (catalog_history_of(&catalog.entries[i], entry) != HISTORY_RIVAL)
+			continue;
+		*warning = arena_printf(
+			c->arena,
+			"`latest` does not choose this node's backups, because %s is from a recovery without "
+			"this node; stop the cluster that you have discarded, and move its backups elsewhere",
+			catalog_describe(&catalog.entries[i], c->arena));
+		/* Without a marker, `latest` could not rule out that this backup is from the newer epoch. */
+		return entry->epoch == 1 ? catalog_mark(storage, entry, err) : CODE_OK;
+	}
+	return CODE_OK;
 }

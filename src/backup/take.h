@@ -30,9 +30,10 @@ void capture_done(struct capture *capture);
 /* Takes a verified snapshot, and copies the keys if the block includes them. The keys match the snapshot. */
 enum code capture_take(struct capture *capture, const struct server *server, struct key_manager *keys, struct err *err);
 
-/* Writes the backup file under `key`, and verifies it. */
-enum code capture_store(const struct capture *capture, struct storage *storage, const char *key,
-			struct archive_sum *sum, struct err *err);
+/* Writes the backup file and its marker, verifies the file, and checks that a listing shows it. If only that check
+ * fails, the file stays. Sets *warning if the destination has a rival history, so that `latest` ignores this one. */
+enum code capture_store(const struct capture *capture, struct storage *storage, const struct catalog_entry *entry,
+			struct archive_sum *sum, const char **warning, struct err *err);
 
 /* The block's recipients, in the arena. Errors name the block. */
 enum code backup_recipients(const struct config_backup *block, struct arena *arena, struct age_recipients *out,

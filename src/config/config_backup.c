@@ -32,7 +32,8 @@ static const struct option s3_options[] = {
 	OPT(STRING, raw_backup_s3, keys.bucket, "bucket", NULL, "Name of the bucket. Required"),
 	OPT(STRING, raw_backup_s3, keys.prefix, "prefix", NULL, "Folder in the bucket, such as `prod/`"),
 	OPT(STRING, raw_backup_s3, keys.endpoint, "endpoint", NULL,
-	    "URL of an S3-compatible service to use instead of AWS"),
+	    "URL of an S3-compatible service to use instead of AWS, without the bucket's name. Requests use path-style "
+	    "addresses"),
 	OPT(STRING, raw_backup_s3, keys.access_key_id, "access_key_id", NULL,
 	    "AWS access key ID. Default: the credentials from the environment or the instance metadata"),
 	OPT(STRING, raw_backup_s3, keys.secret_access_key, "secret_access_key", NULL,

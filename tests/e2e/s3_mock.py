@@ -183,6 +183,8 @@ class S3Mock:
             return error(400, "InvalidDigest")
         query = parse_query(query)
         kind = next((name for name in ("list-type", "uploads", "uploadId") if name in query), "")
+        if kind == "list-type" and key:  # only a bucket can be listed
+            kind = ""
         request = Request(OPERATIONS[http.command, kind], key, query)
         self.requests.append(request)
         faulty = self.when(request)

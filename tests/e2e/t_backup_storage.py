@@ -8,7 +8,7 @@ import time
 
 from cluster import Node
 from lib import PATIENCE, SERVER, TD, Process, answer, check, free_port, has, run, same, test, tool, until
-from s3_mock import QUIET, SECRET, STATIC, S3Mock
+from s3_mock import QUIET, SECRET, STATIC, S3Mock, error
 from t_clocks import DAY, set_clock
 from t_durable import small_disks
 from t_metrics import scrape
@@ -32,6 +32,7 @@ def start(w, destination, more="", env=QUIET, **limits):
     port = free_port()
     telemetry = 'telemetry { Prometheus { host = "127.0.0.1" port = %d } }' % port
     server = w.server(top=block(w, destination, more) + telemetry, env=env).start()
+    server.failing = lambda: scrape(port)["trefoil_backup_failing", 'name="b"']
     server.failures = lambda: scrape(port)["trefoil_backup_failures_total", 'name="b"']
     server.wait_log("Backup verified", 60)
     return server
@@ -154,9 +155,9 @@ def backup_s3_failures(w):
         (dict(other_bytes=True, refuse_delete=True), "differs from what was written", False),
         (dict(drop=True, when=only("PutPart", "Abort")), "cannot write s3://", False),
     ]
-    for count, (faults, error, is_clean) in enumerate(cases, 1):
+    for count, (faults, message, is_clean) in enumerate(cases, 1):
         vars(s3).update(faults)
-        backup_fails(server, error)
+        backup_fails(server, message)
         s3.heal()
         same("the list after %s" % faults, listed(server), before)
         same("failures", server.failures(), count)
@@ -261,7 +262,10 @@ def backup_s3_locked(w):
     s3.refuse_delete = True
     server = start(w, s3.block(), "keep = 1 keep_daily = 0")
     folder = s3.keys()[0].rpartition("/")[0] + "/"
-    back_up(server)
+    status, _, err = server.cli("snapshot", "backup", code=None)
+    same("exit status", status, 0)
+    for text in err, *(server.cli(command, code=None)[1] for command in ("status", "doctor")):
+        has("the warning", " ".join(text.split()), "old files were not deleted", "s3:DeleteObject", "keep = 0")
     same("the list", listed(server), ["s3://backups/" + key for key in s3.backups()])
     same("backups and failures", (len(s3.backups()), server.failures()), (2, 0))
     has("the log", server.log(), "Failed to delete old backups", "needs the permission s3:DeleteObject")
@@ -276,6 +280,58 @@ def backup_s3_locked(w):
     back_up(server)
     same("what remains", ["s3://backups/" + key for key in s3.keys()], listed(server))
     check(len(s3.keys()) == 2 and locked in s3.keys(), "the locked and the newest backup remain: %s" % s3.keys())
+    s3.heal()
+    back_up(server)
+    check("not deleted" not in server.cli("status"), "the warning remains after a successful deletion")
+
+
+@test("backup-s3-unlisted")
+def backup_s3_unlisted(w):
+    """A backup that a listing does not show is kept, and is reported as failed with the cause."""
+    s3 = S3Mock()
+    server = start(w, s3.block(), "keep = 1 keep_daily = 0", list_pause_ms=1, s3_timeout_ms=1000 + 500 * PATIENCE)
+    back_up(server)  # returns after the retention
+
+    def is_reported(*phrases):
+        before = set(s3.backups())
+        phrases += "a restore cannot find it",
+        backup_fails(server, *phrases)
+        check(before < set(s3.backups()), "the new backup and the old ones are kept")
+        for command in "status", "doctor":
+            has(command, " ".join(server.cli(command, code=None)[1].split()), *phrases)
+        same("trefoil_backup_failing", server.failing(), 1)
+
+    def responds(*response):
+        return dict(on_list=lambda *_: response)
+    empty = responds(200, "<ListBucketResult></ListBucketResult>", {})
+    for faults, *phrases in [(dict(status=403), "needs the permission s3:ListBucket"),
+                             (empty, "lacks the file", "s3.endpoint"),
+                             (responds(200, "<html>Welcome</html>", {}), "not a list of objects", "s3.endpoint"),
+                             (responds(*error(501, "NotImplemented")), "s3.endpoint"),
+                             (dict(hang=True), "timed out", "check the service")]:
+        vars(s3).update(faults, when=lambda request: request.operation == "List")
+        is_reported(*phrases)
+        s3.heal()
+        vars(s3).pop("on_list", None)
+
+    vars(s3).update(empty)
+    lists = s3.count("List")
+    s3.when = lambda request: s3.count("List") > lists + 1 and vars(s3).pop("on_list", None)
+    back_up(server)
+    same("after a listing that was only late", (server.failing(), len(s3.backups())), (0, 1))
+
+    server.stop()
+    config = pathlib.Path(server.conf)
+    good = config.read_text()
+    for endpoint, warns in [("https://backups.s3.example.org", True), ("https://backups", False),
+                            (s3.url + "/old-backups", False), (s3.url + "/backups/", True),
+                            (s3.url + "/backups", True)]:
+        config.write_text(good.replace(s3.url, endpoint))
+        status, out, err = run([SERVER, "validate", "-config", server.conf])
+        same("validate with " + endpoint, (status, "without the bucket's name" in out + err), (0, warns))
+    mark = server.mark()
+    server.start().wait_log("Backup failed", 30, mark)
+    is_reported("NoSuchKey", "set s3.endpoint to")
 
 
 @test("backup-retention")
@@ -389,8 +445,8 @@ Latest: 2020-03-01T10:00:00Z on n1-r2, revision 90
              "none": (s3.block("c", credentials=""), "no AWS credentials found")}
     config = w.server(top="".join(block(w, destination, name=name) for name, (destination, _) in wrong.items())).conf
     has("several blocks", show(status=1), "choose one with -name: region, bucket, secret, none")
-    for name, (_, error) in wrong.items():
-        has(name, show("-name", name, status=1), "cannot list s3://", error)
+    for name, (_, message) in wrong.items():
+        has(name, show("-name", name, status=1), "cannot list s3://", message)
 
 
 POLICY = json.dumps({"Version": "2012-10-17", "Statement": [{"Effect": "Allow", "Resource": "*", "Action": [

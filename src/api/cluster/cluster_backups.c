@@ -20,13 +20,16 @@ static const char *backup_command(struct arena *arena, const char *name, const c
 
 static void check_block(struct arena *arena, Pb__ClusterStatus *status, const Pb__BackupState *block)
 {
-	struct cluster_problem problem = { .code = "backup_failing" };
+	bool failing = block->problem[0] != '\0';
+	struct cluster_problem problem = { .code = failing ? "backup_failing" : "backup_warning" };
 
-	if (block->problem[0] == '\0' || block->unreachable) /* an unreachable member has a problem of its own */
+	/* An unreachable member has a problem of its own. */
+	if ((!failing && block->warning[0] == '\0') || block->unreachable)
 		return;
 	problem.member = block->node[0] != '\0' ? block->node : NULL;
-	problem.text = arena_printf(arena, "backup \"%s\"%s%s is failing: %s", block->name,
-				    problem.member != NULL ? " on " : "", block->node, block->problem);
+	problem.text = arena_printf(arena, "backup \"%s\"%s%s %s%s", block->name, problem.member != NULL ? " on " : "",
+				    block->node, failing ? "is failing: " : "succeeded, but ",
+				    failing ? block->problem : block->warning);
 	problem.remedy =
 		arena_printf(arena, "Fix the cause, then run %s.", backup_command(arena, block->name, block->node));
 	cluster_add_problem(arena, status, &problem);

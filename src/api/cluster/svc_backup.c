@@ -41,6 +41,7 @@ static Pb__BackupResult *finish(struct call *call, const struct config_backup *b
 	result->has_keys = status->has_keys;
 	result->upstream = status->upstream;
 	result->usable_until = status->usable_until_s;
+	result->warning = status->warning;
 	return result;
 }
 

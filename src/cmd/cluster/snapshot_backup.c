@@ -26,6 +26,7 @@ static void print_json(const Pb__SnapshotBackedUp *reply, struct arena *arena)
 		const Pb__BackupResult *r = reply->results[i];
 
 		json_write_object(&results, J_STR("name", r->name), J_OPT("error", r->error),
+				  J_OPT("warning", r->warning),
 				  J_IF(r->error[0] == '\0', J_STR("location", r->location),
 				       J_STR("taken_at", go_time_rfc3339(r->taken_at, taken_at)),
 				       J_NUM("revision", r->revision), J_NUM("bytes", r->length),
@@ -82,6 +83,9 @@ static enum code run_backup(struct cli *cli, const void *options, struct err *er
 				putchar('\n');
 			print_result(reply, r, cli->arena);
 		}
+		if (r->warning[0] != '\0')
+			terminal_say("Warning: backup \"%s\" succeeded, but %s", printable(r->name),
+				     printable(r->warning));
 	}
 	return failures.len == 0 ? CODE_OK : err_set(err, CODE_INTERNAL, "%s", buf_text(&failures));
 }

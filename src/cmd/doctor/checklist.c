@@ -375,7 +375,7 @@ const struct checklist_item checklist[] = {
 	{ "agent-bootstrap", "No agent uses insecure_bootstrap", "agent.md" },
 
 	{ "backups", "Backups are scheduled, recent and usable", "backup-restore.md#schedule-backups",
-	  "backup_failing backup_old backup_unusable", .check_member = check_backups },
+	  "backup_failing backup_warning backup_old backup_unusable", .check_member = check_backups },
 	{ "backup-location", "Backups are not only on the data disk", "backup-restore.md#schedule-backups",
 	  .check_member = check_backup_location },
 	{ "backup-storage", "Backups are off the cluster's machines", "backup-restore.md#schedule-backups" },

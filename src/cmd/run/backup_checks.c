@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "cmd/run/backup_checks.h"
 
+#include "backup/bucket.h"
 #include "backup/take.h"
 #include "base/fault.h"
 #include "base/gotext.h"
@@ -111,6 +112,10 @@ enum code checks_backups(struct preflight *preflight, struct err *err)
 		TRY(backup_recipients(block, preflight->arena, &recipients, err));
 		if (block->directory != NULL)
 			check_directory(preflight, block);
+		else if (bucket_is_in_endpoint(block->s3))
+			warn(preflight, block,
+			     "The S3 endpoint contains the bucket's name, so a restore may not find the backups",
+			     BUCKET_ENDPOINT_ADVICE);
 		check_usefulness(preflight, block);
 	}
 	return CODE_OK;
