@@ -59,7 +59,7 @@ takes    = $(shell $(CC) $(1) -Werror -O2 -include stdio.h -x c -fsyntax-only /d
 # Branches alone: base/stack.c switches stacks and knows nothing of shadow ones, which `full`, the default of some, would promise.
 HARDEN  := $(call takes,-fcf-protection=branch) $(or $(call takes,-D_FORTIFY_SOURCE=3),-D_FORTIFY_SOURCE=2)
 # The default linker would need two minutes of CPU for the test programs.
-FAST_LD := $(firstword $(foreach ld,mold gold,$(if $(shell command -v ld.$(ld)),$(call takes,-fuse-ld=$(ld)))))
+FAST_LD := $(firstword $(foreach ld,mold gold,$(if $(shell command -v ld.$(ld)),$(call takes,-fuse-ld=$(ld) -w))))
 # Make already runs a linker on each core.
 FAST_LD := $(if $(FAST_LD),$(FAST_LD) -Xlinker --no-threads)
 # The agent takes of each file only what it uses.
