@@ -75,7 +75,9 @@ static bool snapshot_may_continue(void *ctx)
 static enum code take_snapshot(struct capture *c, const struct server *server, struct snapshot_authorities *authorities,
 			       struct err *err)
 {
-	const struct snapshot_taker taker = { .software = VERSION, .taken_at = replica_now_ms(server->replica) / 1000 };
+	const struct snapshot_taker taker = { .software = VERSION,
+					      .taken_at = replica_now_ms(server->replica) / 1000,
+					      .config = server->config };
 	struct snapshot_guard guard = { c };
 	struct snapshot_about about;
 	const char *path;

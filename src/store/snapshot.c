@@ -7,8 +7,10 @@
 #include "base/file.h"
 #include "base/little_endian.h"
 #include "base/text_hint.h"
+#include "config/config.h"
 #include "proto/pb.h"
 #include "store/reader.h"
+#include "store/snapshot_partners.h"
 #include "store/snapshot_sum.h"
 #include "store/snapshot_token.h"
 #include "store/state.h"
@@ -114,6 +116,11 @@ static enum code put_head(struct writer *w, const struct snapshot_taker *taker, 
 	head.node_id = taker->node_id;
 	head.node = taker->node;
 	head.software = taker->software;
+	head.keeps_fetched_bundles = true;
+	head.n_federates_with = taker->config != NULL ? taker->config->n_federates_with : 0;
+	head.federates_with = arena_alloc(arena, head.n_federates_with * sizeof *head.federates_with);
+	for (size_t i = 0; i < head.n_federates_with; i++)
+		head.federates_with[i] = taker->config->federates_with[i].trust_domain;
 	return put_message(w, SNAPSHOT_HEAD, &head, err);
 }
 
@@ -614,7 +621,39 @@ enum code snapshot_verify(const char *path, const char *trust_domain, struct are
 
 /* --- for a running cluster --- */
 
-static enum code needs_rewrite(const char *path, bool *out, struct err *err)
+static enum code note_bundle(uint64_t seq __attribute__((unused)), const char *td, struct span blob, void *ctx,
+			     struct err *err __attribute__((unused)))
+{
+	struct partners *partners = ctx;
+
+	blob.data = arena_memdup(partners->arena, blob.data, blob.len);
+	partners_get(partners, td)->bundle[PARTNER_NOW] = blob;
+	return CODE_OK;
+}
+
+static enum code note_relationship(uint64_t seq __attribute__((unused)), const Pb__FederationRelationship *relationship,
+				   void *partners, struct err *err __attribute__((unused)))
+{
+	partners_get(partners, relationship->trust_domain)->related[PARTNER_NOW] = true;
+	return CODE_OK;
+}
+
+static enum code read_partners(struct partners *partners, const char *state_path, const struct config *config,
+			       struct err *err)
+{
+	OWN_STRUCT(reader) reader = NULL;
+	OWN_STRUCT(view) view = NULL;
+
+	for (size_t i = 0; i < config->n_federates_with; i++)
+		partners_get(partners, config->federates_with[i].trust_domain)->configured[PARTNER_NOW] = true;
+	TRY(reader_open(state_path, &reader, err));
+	TRY(view_open(reader, &view, err));
+	TRY(view_bundles(view, 0, 0, note_bundle, partners, err));
+	partners_get(partners, config->trust_domain)->bundle[PARTNER_NOW].len = 0; /* the local bundle */
+	return view_relationships(view, 0, 0, partners->arena, note_relationship, partners, err);
+}
+
+static enum code needs_rewrite(const char *path, const struct partners *partners, bool *out, struct err *err)
 {
 	OWN_STRUCT(snapshot) s = NULL;
 	enum snapshot_kind kind;
@@ -622,6 +661,8 @@ static enum code needs_rewrite(const char *path, bool *out, struct err *err)
 
 	TRY(snapshot_open(path, &s, err));
 	*out = s->format != SNAPSHOT_FORMAT_FIRST;
+	for (size_t i = 0; i < partners->n; i++)
+		*out |= partners_keep_bundle(partners, partners->items[i].trust_domain);
 	do {
 		TRY(snapshot_next(s, &kind, &bytes, err));
 		*out |= kind == SNAPSHOT_ENTRY && snapshot_hides_token(bytes);
@@ -629,10 +670,26 @@ static enum code needs_rewrite(const char *path, bool *out, struct err *err)
 	return CODE_OK;
 }
 
-/* The same records, except for the tokens and the roles; the sum follows from what is written. */
-static enum code rewrite(struct writer *w, struct snapshot *from, const struct known_tokens *known, const char *td,
-			 struct err *err)
+static enum code put_kept_bundles(struct writer *w, const struct partners *partners, struct err *err)
 {
+	for (size_t i = 0; i < partners->n; i++) {
+		const struct partner *p = &partners->items[i];
+
+		if (!partners_keep_bundle(partners, p->trust_domain))
+			continue;
+		TRY(put(w, SNAPSHOT_BUNDLE, p->bundle[PARTNER_NOW], err));
+		TRY(snapshot_sum(w->rows, w->sum, SNAPSHOT_BUNDLE, p->bundle[PARTNER_NOW], w->path, err));
+		w->end.bundles += p->bundle[PARTNER_IN_FILE].len == 0;
+	}
+	return CODE_OK;
+}
+
+/* The same records, except for the tokens, the roles and the kept bundles; the sum follows from what is written. */
+static enum code rewrite(struct writer *w, struct snapshot *from, const struct known_tokens *known,
+			 const struct partners *partners, const char *td, struct err *err)
+{
+	bool past_bundles = false;
+
 	put_prefix(w, SNAPSHOT_FORMAT_FIRST);
 	w->end.roles = 0;
 	for (;;) {
@@ -642,21 +699,24 @@ static enum code rewrite(struct writer *w, struct snapshot *from, const struct k
 		const Pb__Bundle *bundle;
 
 		TRY(snapshot_next(from, &kind, &bytes, err));
+		if (kind > SNAPSHOT_BUNDLE && !past_bundles)
+			TRY(put_kept_bundles(w, partners, err));
+		past_bundles |= kind > SNAPSHOT_BUNDLE;
 		if (kind == SNAPSHOT_END)
 			return put_end(w, err);
-		if (kind == SNAPSHOT_ROLE)
+		bundle = kind == SNAPSHOT_BUNDLE ? snapshot_message(kind, bytes, arena) : NULL;
+		if (kind == SNAPSHOT_ROLE || (bundle != NULL && partners_keep_bundle(partners, bundle->trust_domain)))
 			continue;
 		if (kind == SNAPSHOT_ENTRY)
 			bytes = snapshot_show_token(known, bytes, arena);
 		TRY(put(w, kind, bytes, err));
-		bundle = kind == SNAPSHOT_BUNDLE ? snapshot_message(kind, bytes, arena) : NULL;
 		if (kind == SNAPSHOT_ENTRY || kind == SNAPSHOT_RELATIONSHIP ||
 		    (bundle != NULL && strcmp(bundle->trust_domain, td) != 0))
 			TRY(snapshot_sum(w->rows, w->sum, kind, bytes, w->path, err));
 	}
 }
 
-static enum code rewrite_file(const char *path, const char *to, const char *state_path,
+static enum code rewrite_file(const char *path, const char *to, const char *state_path, const struct partners *partners,
 			      const struct snapshot_about *about, struct err *err)
 {
 	OWN_STRUCT(arena) arena = arena_new();
@@ -677,23 +737,26 @@ static enum code rewrite_file(const char *path, const char *to, const char *stat
 	w.fd = open(to, O_RDWR | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
 	if (w.fd < 0)
 		return err_errno(err, CODE_INTERNAL, errno, "open", to);
-	rc = rewrite(&w, from, known, about->head->trust_domain, err);
+	rc = rewrite(&w, from, known, partners, about->head->trust_domain, err);
 	close(w.fd);
 	buf_done(&w.out);
 	return rc;
 }
 
-enum code snapshot_prepare_restore(const char *path, const char *state_path, struct arena *arena,
-				   struct snapshot_about *about, struct err *err)
+enum code snapshot_prepare_restore(const char *path, const char *state_path, const struct config *config,
+				   struct arena *arena, struct snapshot_about *about, struct err *err)
 {
 	const char *to = arena_printf(arena, "%s.tmp", path);
+	struct partners partners = { arena };
 	bool needed = false;
 	enum code rc;
 
-	TRY(needs_rewrite(path, &needed, err));
+	TRY(read_partners(&partners, state_path, config, err));
+	TRY(partners_read(&partners, PARTNER_IN_FILE, path, err));
+	TRY(needs_rewrite(path, &partners, &needed, err));
 	if (!needed)
 		return CODE_OK;
-	rc = rewrite_file(path, to, state_path, about, err);
+	rc = rewrite_file(path, to, state_path, &partners, about, err);
 	if (rc == CODE_OK)
 		rc = snapshot_verify(to, NULL, arena, about, err);
 	if (rc == CODE_OK && rename(to, path) != 0)

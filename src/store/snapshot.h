@@ -46,9 +46,12 @@ struct snapshot_about {
 	uint8_t digest[SNAPSHOT_DIGEST]; /* its last bytes */
 };
 
+struct config;
+
 struct snapshot_taker { /* who takes it */
 	const char *node_id, *node, *software;
 	int64_t taken_at;
+	const struct config *config; /* for its federates_with; may be NULL */
 };
 
 /* Writes the state at `state_path` as of one moment (one read transaction; readers and the writer go on) into `to`,
@@ -82,8 +85,9 @@ enum code snapshot_verify(const char *path, const char *trust_domain, struct are
 
 /* Prepares a verified file for a restore into the running state at `state_path`. The digest of a join token that this
  * state knows is replaced by the token. Roles are removed: such a restore ignores them, and an older member could not
- * read the file. If anything changes, the file is rewritten and `about` is updated. Blocks. */
-enum code snapshot_prepare_restore(const char *path, const char *state_path, struct arena *arena,
-				   struct snapshot_about *about, struct err *err);
+ * read the file. The bundles that the restore keeps (snapshot_partners.h) are copied into the file, so members of all
+ * versions keep them. If anything changes, the file is rewritten and `about` is updated. Blocks. */
+enum code snapshot_prepare_restore(const char *path, const char *state_path, const struct config *config,
+				   struct arena *arena, struct snapshot_about *about, struct err *err);
 
 #endif

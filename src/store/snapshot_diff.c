@@ -24,6 +24,7 @@ struct snapshot_diff {
 	const char *trust_domain;
 	struct known_tokens *tokens;
 	struct side current, wanted;
+	struct partners partners;
 };
 
 struct record {
@@ -60,12 +61,14 @@ static enum code decode(const struct side *side, struct record record, void **me
 /* NULL: a restore ignores the record. */
 static const char *name_of(const struct snapshot_diff *diff, enum snapshot_kind kind, const void *message)
 {
+	const char *td = kind == SNAPSHOT_BUNDLE ? ((const Pb__Bundle *)message)->trust_domain : NULL;
+
 	if (kind == SNAPSHOT_ENTRY)
 		return ((const Pb__Entry *)message)->id;
 	if (kind == SNAPSHOT_RELATIONSHIP)
 		return ((const Pb__FederationRelationship *)message)->trust_domain;
-	if (kind == SNAPSHOT_BUNDLE && strcmp(((const Pb__Bundle *)message)->trust_domain, diff->trust_domain) != 0)
-		return ((const Pb__Bundle *)message)->trust_domain;
+	if (td != NULL && strcmp(td, diff->trust_domain) != 0 && !partners_keep_bundle(&diff->partners, td))
+		return td;
 	return NULL;
 }
 
@@ -286,11 +289,13 @@ enum code snapshot_diff(const struct snapshot_diff_input *input, struct arena *a
 			struct err *err)
 {
 	struct snapshot_diff diff = {
-		input->trust_domain, known_tokens_new(arena), { input->current }, { input->wanted }
+		input->trust_domain, known_tokens_new(arena), { input->current }, { input->wanted }, { arena }
 	};
 	OWN_STRUCT(hasher) hasher = hasher_new();
 	__attribute__((cleanup(comparison_done))) struct comparison c = { input, &diff, hasher };
 
+	TRY(partners_read(&diff.partners, PARTNER_NOW, input->current, err));
+	TRY(partners_read(&diff.partners, PARTNER_IN_FILE, input->wanted, err));
 	TRY(each_record(input->current, index_current, &c, err));
 	if (c.rows.len > 0)
 		qsort(c.rows.data, c.rows.len / sizeof(struct row), sizeof(struct row), digest_compare);
@@ -360,6 +365,11 @@ enum code snapshot_diff_each(const struct snapshot_diff *diff, snapshot_change_f
 	if (!has_verdict(&diff->current, DELETE))
 		return CODE_OK;
 	return each_record(diff->current.path, list_record, &(struct listing){ diff, &diff->current, visit, ctx }, err);
+}
+
+const struct partners *snapshot_diff_partners(const struct snapshot_diff *diff)
+{
+	return &diff->partners;
 }
 
 void snapshot_diff_remove(struct snapshot_diff *diff, const struct snapshot_change *change)

@@ -2,7 +2,7 @@
 #ifndef STORE_SNAPSHOT_DIFF_H
 #define STORE_SNAPSHOT_DIFF_H
 
-#include "store/snapshot.h"
+#include "store/snapshot_partners.h"
 
 /* Predicts what a restore into a running cluster does (apply_restore.c), from a snapshot of the cluster's current
  * state. The comparison needs less than 100 bytes of memory for each entry, and the result needs one byte. The changes
@@ -42,6 +42,8 @@ enum code snapshot_diff(const struct snapshot_diff_input *input, struct arena *a
  * call. Stops at the first error. */
 typedef enum code snapshot_change_fn(void *ctx, const struct snapshot_change *change, struct err *err);
 enum code snapshot_diff_each(const struct snapshot_diff *diff, snapshot_change_fn *visit, void *ctx, struct err *err);
+
+const struct partners *snapshot_diff_partners(const struct snapshot_diff *diff);
 
 /* Removes a change from the result. It may be called from `visit`. */
 void snapshot_diff_remove(struct snapshot_diff *diff, const struct snapshot_change *change);

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The preview of a restore equals its result. A history is a list of steps such as "create a", and "save" marks the
  * snapshot. After a history, the preview is compared with what the applier reports and with the rows that it writes. */
+#include "config/config.h"
 #include "lib/state.h"
 #include "store/snapshot_diff.h"
 #include "store/state.h"
@@ -17,6 +18,8 @@ struct world {
 	struct arena *arena;
 	const char *saved; /* the last snapshot */
 	int n_files;
+	struct config config;
+	struct config_federates_with configured;
 };
 
 static void world_begin(struct world *w)
@@ -24,13 +27,17 @@ static void world_begin(struct world *w)
 	*w = (struct world){ 0 };
 	state_begin(&w->s);
 	w->arena = w->s.arena;
+	w->config.trust_domain = "example.org";
+	w->config.federates_with = &w->configured;
 }
 
 static const char *take_snapshot(struct world *w, struct snapshot_about *about)
 {
 	const char *path = arena_printf(w->arena, "%s-%d.snap", w->s.path, w->n_files++);
+	struct snapshot_taker taker = state_taker;
 
-	CHECK_CODE(snapshot_take(w->s.path, path, &state_taker, NULL, NULL, w->arena, about, &err), CODE_OK);
+	taker.config = &w->config;
+	CHECK_CODE(snapshot_take(w->s.path, path, &taker, NULL, NULL, w->arena, about, &err), CODE_OK);
 	return path;
 }
 
@@ -51,7 +58,7 @@ static const Pb__Restored *restore(struct world *w, bool all_members_upgraded)
 
 	CHECK_NUM(link(w->saved, path), 0);
 	CHECK_CODE(snapshot_verify(path, NULL, w->arena, &about, &err), CODE_OK);
-	CHECK_CODE(snapshot_prepare_restore(path, w->s.path, w->arena, &about, &err), CODE_OK);
+	CHECK_CODE(snapshot_prepare_restore(path, w->s.path, &w->config, w->arena, &about, &err), CODE_OK);
 	command.format = COMMAND_FORMAT;
 	command.kind_case = PB__COMMAND__KIND_RESTORE;
 	command.restore = &in;
@@ -156,6 +163,13 @@ static void token_step(struct world *w, const char *verb, const char *token)
 	}
 }
 
+/* Makes `td` the only federates_with block; "-": there is none. */
+static void configure(struct world *w, const char *td)
+{
+	w->configured.trust_domain = td;
+	w->config.n_federates_with = strcmp(td, "-") != 0;
+}
+
 /* "VERB NAME VALUE"; the value defaults to the name. */
 static void run_step(struct world *w, const char *text)
 {
@@ -170,6 +184,8 @@ static void run_step(struct world *w, const char *text)
 		restore(w, true);
 	else if (strcmp(verb, "wait") == 0)
 		w->s.now_ms += 1000;
+	else if (strcmp(verb, "configure") == 0)
+		configure(w, name);
 	else if (!entry_step(w, verb, name, value) && !federation_step(w, verb, name, value))
 		token_step(w, verb, name);
 }
@@ -326,6 +342,18 @@ TEST(the_preview_equals_the_result)
 		{ "bundle x, relate x, save, unbundle x, unrelate x, bundle x, relate x", "" },
 		{ "relate x, relate y, save, unrelate x, unrelate y, relate y 2, relate z", " +x/r ~y/r -z/r", true },
 		{ "bundle x, create a, federate a x, save, unbundle x", " +x ~a", true },
+		/* A bundle that may have been fetched stays, unless the file has neither it nor its relationship. */
+		{ "bundle x, relate x, bundle y, save, bundle x 2, bundle y 2", " ~y", true },
+		{ "bundle x, relate x, save, bundle x 2, unrelate x", " +x/r" },
+		{ "bundle x, save, relate x, bundle x 2", " -x/r", true },
+		{ "relate x, save, bundle x", "" },
+		{ "bundle x, save, configure x, bundle x 2", "" },
+		{ "bundle x, configure x, save, bundle x 2, configure -", "" },
+		{ "configure x, save, bundle x", "" },
+		{ "configure x, save, bundle x, configure -", " -x", true },
+		{ "save, relate x, bundle x", " -x -x/r", true },
+		{ "bundle x, relate x, save, unbundle x", " +x" },
+		{ "bundle example.org, configure example.org, save, bundle example.org 2", "" },
 		{ "token t, child a t, save", "" },
 		{ "token t, child a t, save, attest t", "" },
 		{ "token t, child a t, child b t, save, delete a", " +a" },
@@ -421,7 +449,7 @@ static void run_random_steps(struct world *w, unsigned *seed, int n)
 		{ "rename", "abcd", "12" }, { "reorder", "abcd", "-" },  { "federate", "abcd", "xy" },
 		{ "bundle", "xy", "12" },   { "unbundle", "xy", "-" },   { "relate", "xy", "12" },
 		{ "unrelate", "xy", "-" },  { "token", "tu", "-" },      { "attest", "t", "-" },
-		{ "wait", "-", "-" },
+		{ "wait", "-", "-" },       { "configure", "xy-", "-" },
 	};
 
 	while (n-- > 0) {

@@ -101,6 +101,7 @@ static enum code take_in(struct call *call, const char *path)
 struct judging {
 	struct arena *arena;
 	const char *path, *td, *state_path;
+	const struct config *config;
 	struct snapshot_about about;
 	enum code code;
 	struct err err;
@@ -113,7 +114,7 @@ static void judge(void *ctx)
 
 	j->code = snapshot_verify(j->path, j->td, j->arena, &j->about, &j->err);
 	if (j->code == CODE_OK)
-		j->code = snapshot_prepare_restore(j->path, j->state_path, j->arena, &j->about, &j->err);
+		j->code = snapshot_prepare_restore(j->path, j->state_path, j->config, j->arena, &j->about, &j->err);
 	fd = open(j->path, O_RDWR | O_CLOEXEC);
 	if (j->code == CODE_OK && (fd < 0 || fsync(fd) != 0))
 		j->code = err_errno(&j->err, CODE_INTERNAL, errno, "sync", j->path);
@@ -137,6 +138,7 @@ static enum code judge_file(struct call *call, const char *path, uint8_t digest[
 	j->arena = arena_new();
 	j->path = arena_strdup(j->arena, path);
 	j->td = arena_strdup(j->arena, call->server->td);
+	j->config = call->server->config;
 	j->state_path = replica_state_path(call->server->replica, j->arena);
 	if (offload(judge, judging_free, j) != CODE_OK)
 		return err_set(call->err, CODE_UNAVAILABLE, "this node is stopping; nothing was changed");
@@ -190,15 +192,46 @@ static enum code carry_out(struct call *call, uint8_t digest[SNAPSHOT_DIGEST], P
 	return call_await_members(call);
 }
 
+struct bundle_list {
+	const char *own_td;
+	struct buf *bytes;
+};
+
+static enum code list_bundle(uint64_t seq __attribute__((unused)), const char *td, struct span blob, void *ctx,
+			     struct err *err __attribute__((unused)))
+{
+	const struct bundle_list *list = ctx;
+
+	if (strcmp(td, list->own_td) != 0)
+		buf_append(list->bytes, blob.data, blob.len);
+	return CODE_OK;
+}
+
+static enum code read_federated_bundles(struct call *call, struct buf *out)
+{
+	OWN_STRUCT(view) view = NULL;
+
+	TRY(call_view(call, &view));
+	return view_bundles(view, 0, 0, list_bundle, &(struct bundle_list){ call->server->td, out }, call->err);
+}
+
 static enum code restore(struct call *call, const char *path)
 {
 	Pb__SnapshotRestored out = PB__SNAPSHOT_RESTORED__INIT;
 	uint8_t digest[SNAPSHOT_DIGEST];
+	OWN_BUF before = { 0 }, after = { 0 };
 
 	TRY(take_in(call, path));
+	TRY(read_federated_bundles(call, &before));
 	TRY(judge_file(call, path, digest));
 	TRY(replica_stage(call->server->replica, path, digest, call->deadline_ms, call->arena, &out.missing,
 			  call->err));
+	/* The file has copies of the kept bundles. Staging can take minutes, and this replica may have been behind. */
+	TRY(call_confirm(call, NULL));
+	TRY(read_federated_bundles(call, &after));
+	if (before.len != after.len || (after.len > 0 && memcmp(before.data, after.data, after.len) != 0))
+		return err_set(call->err, CODE_ABORTED,
+			       "a federated bundle changed during the restore; nothing was restored, so try again");
 	TRY(carry_out(call, digest, &out));
 	return call_send(call, &out);
 }
