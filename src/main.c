@@ -497,7 +497,8 @@ static const struct command commands[] = {
 	{ "snapshot restore", "Restores a backup or snapshot file into a running or new cluster", &cmd_snapshot_restore,
 	  .ours = true,
 	  .description = "Replaces the entries, federation relationships and federated bundles of a running cluster "
-			 "with those in FILE; run it on a voter, and it asks for confirmation only on a terminal. With "
+			 "with those in FILE, but keeps the bundles that the server fetches, and restores no keys or "
+			 "agents. Run it on a voter. It asks for confirmation only on a terminal. With "
 			 "-config, it instead rebuilds a lost cluster offline, with the whole state and the keys, and "
 			 "FILE may be `latest` or a location from `snapshot list`. With only -dataDir, it restores the "
 			 "state offline without the keys.",

@@ -37,6 +37,7 @@ struct reach {
 	const char *socket;
 	bool searched, failed; /* nobody has named the socket; the last try to connect to it has failed */
 	bool hung;             /* in that try, the server accepted the connection and did not answer */
+	bool restores;         /* see reach_advise_restore */
 	size_t n, at;
 	int64_t timeout_ms;
 	char request_keep[24]; /* for how many seconds a write may be sent again */
@@ -299,6 +300,15 @@ const char *reach_socket(const struct reach *reach)
 	return reach->socket;
 }
 
+#define OFFLINE_RESTORE                                                                                                \
+	"If all servers are lost, do not create a new cluster. Restore a backup offline, with its keys and agents: "   \
+	"`" NAME " snapshot restore FILE -identity KEY -config SERVER_CONF` (see docs/disaster-recovery.md)"
+
+void reach_advise_restore(struct reach *reach)
+{
+	reach->restores = true;
+}
+
 const char *reach_advice(const struct reach *reach, struct arena *arena)
 {
 	if (reach->denied)
@@ -321,11 +331,15 @@ const char *reach_advice(const struct reach *reach, struct arena *arena)
 			reach->socket);
 	if (reach->unused != NULL)
 		return arena_printf(arena, "This command does not use %s. Run the command on a node", reach->unused);
+	if (reach->restores)
+		return "No server is listening on this machine's socket. Without -config, this command restores only "
+		       "entries and federation into a running cluster.\n" OFFLINE_RESTORE ".\n"
+		       "If the cluster still exists, start the server, or use -socketPath, -server or a login";
 	if (!reach->searched)
 		return NULL;
 	return "No server is listening at " CLI_SOCKET_PATH " or " CLI_SERVICE_SOCKET
 	       ".\nStart the server, or specify its socket (-socketPath or " CLI_OWN_SOCKET_VARIABLE
-	       ") or its address (-server or " CLI_SERVERS_VARIABLE ").\n"
+	       ") or its address (-server or " CLI_SERVERS_VARIABLE ").\n" OFFLINE_RESTORE ".\n"
 	       "To set up a server on this machine, run `" NAME " init` or `" NAME " join TOKEN`.\n"
 	       "For a cluster on other machines, run `" NAME " login token` on one of its nodes, "
 	       "and then `" NAME " login TOKEN` here";

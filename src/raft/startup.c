@@ -117,7 +117,8 @@ static enum code check_intent(const struct startup *s, bool is_new, struct err *
 				   "node with -bootstrap (systemd: TREFOIL_FLAGS in /etc/" NAME "/first-start); to "
 				   "join a cluster, get a token from `" NAME " cluster token` on any member, and run "
 				   "`" NAME " join TOKEN` or start the node with -join TOKEN (systemd: /etc/" NAME
-				   "/join)");
+				   "/join); if all servers are lost, restore a backup with `" NAME
+				   " snapshot restore FILE -config SERVER_CONF`");
 	return CODE_OK;
 }
 

@@ -317,7 +317,8 @@ def validity(w):
     lines = ["File SHA-256     : " + inspected["sha256"], "Keys             : not included\n",
              "Usable until     : %s (restores without bootstrapping agents again" % inspected["usable_until"]]
     has("save", saved, *lines)
-    has("a restore into the running server", s.cli("snapshot", "restore", snapshot), *lines)
+    has("a restore into the running server", s.cli("snapshot", "restore", snapshot), lines[0],
+        "Usable until     : %s (applies only to an offline restore)" % inspected["usable_until"])
     for words in (["snapshot", "inspect"], ["drill", "restore"], ["snapshot", "restore", "-dataDir", w.dir + "/plain"]):
         out, err = trefoil(*words, snapshot)
         has(words[1], out, *lines)

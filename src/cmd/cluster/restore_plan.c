@@ -4,7 +4,6 @@
 
 #include "cli/print.h"
 #include "cli/terminal.h"
-#include "cmd/cluster/snapshot.h"
 
 #include "bundle.pb-c.h"
 #include "entry.pb-c.h"
@@ -77,11 +76,33 @@ static const Pb__Entry *stored_entry(void *ctx, const char *id, struct arena *ar
 	return rc == CODE_OK ? entry : NULL;
 }
 
-enum code restore_plan(struct cli *cli, const char *path, const struct snapshot_about *about,
-		       struct snapshot_diff **out, struct err *err)
+static bool has_node(const struct snapshot_authorities *state, const char *node_id)
+{
+	for (size_t i = 0; i < state->n_members; i++)
+		if (strcmp(state->members[i]->node_id, node_id) == 0)
+			return true;
+	return strcmp(state->head->node_id, node_id) == 0;
+}
+
+/* A recovery keeps the cluster ID. An offline restore changes it, but raises the epoch and remembers the former
+ * members. A single server has no cluster ID. */
+static bool descends_from(const struct snapshot_authorities *now, const struct snapshot_authorities *file)
+{
+	bool single = file->head->cluster_id[0] == '\0', shares_node = has_node(now, file->head->node_id);
+
+	if (!single && strcmp(file->head->cluster_id, now->head->cluster_id) == 0)
+		return true;
+	for (size_t i = 0; i < file->n_members; i++)
+		shares_node |= has_node(now, file->members[i]->node_id);
+	return shares_node && (single || file->head->epoch < now->head->epoch);
+}
+
+enum code restore_plan(struct cli *cli, const struct snapshot_file *file, struct snapshot_diff **out,
+		       bool *other_cluster, struct err *err)
 {
 	struct entry_lookup lookup = { cli };
-	struct snapshot_diff_input input = { NULL, path, about->head->trust_domain, stored_entry, &lookup };
+	struct snapshot_diff_input input = { NULL, file->path, file->about.head->trust_domain, stored_entry, &lookup };
+	struct snapshot_authorities now;
 	struct snapshot_about current;
 
 	TRY(await_recent_writes(cli, err));
@@ -90,6 +111,8 @@ enum code restore_plan(struct cli *cli, const char *path, const struct snapshot_
 		return err_set(err, CODE_FAILED_PRECONDITION,
 			       "the snapshot belongs to trust domain '%s', but this cluster serves '%s'",
 			       printable(input.trust_domain), printable(current.head->trust_domain));
+	TRY(validity_read(input.current, cli->arena, &now, err));
+	*other_cluster = !descends_from(&now, &file->authorities);
 	return snapshot_diff(&input, cli->arena, out, err);
 }
 
@@ -190,7 +213,7 @@ static enum code print_element(void *ctx, const struct snapshot_change *change, 
 	return CODE_OK;
 }
 
-static enum code print_lists(FILE *out, const struct snapshot_diff *plan, struct err *err)
+static enum code print_lists(FILE *out, const struct snapshot_diff *plan, bool other_cluster, struct err *err)
 {
 	struct json_printer p = { out };
 	enum code rc = CODE_OK;
@@ -201,16 +224,64 @@ static enum code print_lists(FILE *out, const struct snapshot_diff *plan, struct
 		rc = snapshot_diff_each(plan, print_element, &p, err);
 		json_write(&p.text, J_END_ARRAY);
 	}
-	json_write(&p.text, J_END_OBJECT);
+	json_write(&p.text, J_IF(other_cluster, J_BOOL("other_cluster", true)), J_END_OBJECT);
 	if (rc == CODE_OK)
 		fprintf(out, "%s\n", buf_text(&p.text));
 	buf_done(&p.text);
 	return rc;
 }
 
-enum code restore_plan_print(FILE *out, const struct snapshot_diff *plan, bool json, struct err *err)
+enum code restore_plan_print(FILE *out, const struct snapshot_diff *plan, bool json, bool other_cluster,
+			     struct err *err)
 {
-	return json ? print_lists(out, plan, err) : print_text(out, plan, err);
+	return json ? print_lists(out, plan, other_cluster, err) : print_text(out, plan, err);
+}
+
+/* --- warnings --- */
+
+/* The remedy is not `federation refresh`: with https_spiffe, the outdated keys would verify the endpoint. */
+#define BUNDLE_SET "`" NAME " bundle set -id TRUST_DOMAIN -path FILE`"
+
+bool restore_warn_bundles(const struct partners *partners, bool missing_only)
+{
+	OWN_BUF kept = { 0 }, outdated = { 0 };
+
+	for (size_t i = 0; i < partners->n; i++) {
+		const struct partner *p = &partners->items[i];
+		struct span now = p->bundle[PARTNER_NOW], saved = p->bundle[PARTNER_IN_FILE];
+		bool differs = now.len != saved.len || (now.len > 0 && memcmp(now.data, saved.data, now.len) != 0);
+		bool stays = now.len > 0 && (missing_only || partners_keep_bundle(partners, p->trust_domain));
+		/* The server has not refreshed the bundle since the relationship was deleted. */
+		bool resumes = p->related[PARTNER_IN_FILE] && !p->related[PARTNER_NOW] && !p->configured[PARTNER_NOW];
+
+		if (differs && stays && !missing_only)
+			buf_printf(&kept, "%s%s", kept.len > 0 ? ", " : "", printable(p->trust_domain));
+		if ((differs && !stays && saved.len > 0) || (resumes && now.len > 0))
+			buf_printf(&outdated, "%s%s", outdated.len > 0 ? ", " : "", printable(p->trust_domain));
+	}
+	if (kept.len > 0)
+		terminal_say("Note: the restore keeps these federated bundles, because the server may have fetched "
+			     "them since the snapshot: %s. To replace one, use " BUNDLE_SET ".",
+			     buf_text(&kept));
+	if (outdated.len > 0)
+		terminal_say("Warning: after the restore, these federated bundles may be outdated and contain revoked "
+			     "keys: %s. After the restore, get a current bundle from each of these trust domains, and "
+			     "store it with " BUNDLE_SET,
+			     buf_text(&outdated));
+	return outdated.len > 0;
+}
+
+void restore_warn_other_cluster(const struct snapshot_file *file)
+{
+	const char *id = file->about.head->cluster_id;
+
+	terminal_say("Warning: this snapshot is from another %s%s. A restore into a running cluster copies only "
+		     "entries, federation relationships and federated bundles. It does not restore keys, CAs or "
+		     "agents, so the snapshot's agents get no access to this cluster.\n"
+		     "To recover a lost cluster with its keys and agents, restore offline instead, on a machine where "
+		     "no server runs: `" NAME " snapshot restore FILE -config SERVER_CONF`. See \"Restore from a "
+		     "backup\" in docs/disaster-recovery.md",
+		     id[0] != '\0' ? "cluster, " : "server", printable(id));
 }
 
 /* --- creating the missing records --- */

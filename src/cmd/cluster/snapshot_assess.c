@@ -73,7 +73,7 @@ static bool keeps_keys(const char *key_manager)
 enum code assessment_make(const struct snapshot_file *file, const char *as, struct arena *arena, struct assessment *out,
 			  struct err *err)
 {
-	struct assessment a = { .file = file, .arena = arena };
+	struct assessment a = { .file = file, .arena = arena, .keys = KEYS_NOT_INCLUDED };
 
 	list_candidates(&a, as);
 	if (a.n_candidates == 0)
@@ -289,9 +289,22 @@ void assessment_print(const struct assessment *a, FILE *out)
 			a->validity.upstream ? " (the upstream root CA)" : "");
 }
 
+void assessment_print_online(const struct assessment *a, FILE *out)
+{
+	fprintf(out, "File SHA-256     : %s\n", sum_text(a));
+	fprintf(out, "Keys             : not restored (a running cluster keeps its own keys, CAs and agents)\n");
+	if (a->keys == KEYS_NOT_RESTORED || a->ca == CA_NONE)
+		return;
+	fprintf(out, "Usable until     : %s (applies only to an offline restore)\n",
+		time_text(a, a->validity.usable_until_s));
+	fprintf(out, "CA expiry        : %s (applies only to an offline restore)\n",
+		time_text(a, a->validity.expires_s));
+}
+
 const char *assessment_json(const struct assessment *a)
 {
-	static const char *const keys[] = { [KEYS_NOT_INCLUDED] = "not_included",
+	static const char *const keys[] = { [KEYS_NOT_RESTORED] = "not_restored",
+					    [KEYS_NOT_INCLUDED] = "not_included",
 					    [KEYS_IN_KEY_MANAGER] = "key_manager",
 					    [KEYS_MISMATCH] = "mismatch",
 					    [KEYS_MATCH] = "match" };

@@ -11,7 +11,8 @@ struct restore_node {
 	const char *id, *name;
 };
 
-enum keys_state { KEYS_NOT_INCLUDED, KEYS_IN_KEY_MANAGER, KEYS_MISMATCH, KEYS_MATCH };
+/* KEYS_NOT_RESTORED: the file is another cluster's, and is restored into a running cluster. */
+enum keys_state { KEYS_NOT_RESTORED, KEYS_NOT_INCLUDED, KEYS_IN_KEY_MANAGER, KEYS_MISMATCH, KEYS_MATCH };
 
 enum ca_state {
 	CA_NONE,     /* the node has no CA in the snapshot */
@@ -69,5 +70,7 @@ void assessment_warn(const struct assessment *assessment);
 /* The `Key : value` lines, and the same as members of a JSON object, for J_RAW. */
 void assessment_print(const struct assessment *assessment, FILE *out);
 const char *assessment_json(const struct assessment *assessment);
+/* The lines after a restore into a running cluster. With KEYS_NOT_RESTORED, they omit the times of the file's CAs. */
+void assessment_print_online(const struct assessment *assessment, FILE *out);
 
 #endif

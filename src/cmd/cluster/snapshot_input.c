@@ -98,7 +98,7 @@ static enum code open_error(const char *name, int number, struct err *err)
 	if (number == ENOENT && needs_config(name))
 		return err_set(err, CODE_NOT_FOUND,
 			       "\"%s\" requires -config with the server's configuration file, whose backup block says "
-			       "where the backups are",
+			       "where the backups are; to rebuild a lost cluster, see docs/disaster-recovery.md",
 			       name);
 	return err_errno(err, number == ENOENT ? CODE_NOT_FOUND : CODE_INVALID_ARGUMENT, number, "open", name);
 }

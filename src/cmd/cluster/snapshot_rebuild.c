@@ -13,6 +13,7 @@
 #include "ca/key_cipher.h"
 #include "cli/input.h"
 #include "cli/terminal.h"
+#include "cmd/cluster/restore_plan.h"
 #include "kube_bootstrap/pod.h"
 #include "preflight/paths.h"
 #include "raft/node.h"
@@ -412,6 +413,7 @@ enum code snapshot_rebuild(struct cli *cli, const struct rebuild_options *option
 {
 	struct rebuild r = { cli, options, file, file->config };
 	const char *data_dir = r.config != NULL ? r.config->data_dir : options->data_dir;
+	struct partners partners = { cli->arena };
 	struct offline_restored made;
 
 	TRY(assessment_make(file, options->as, cli->arena, &r.assessment, err));
@@ -419,6 +421,10 @@ enum code snapshot_rebuild(struct cli *cli, const struct rebuild_options *option
 	if (r.config != NULL) {
 		umask(umask(0) | 0027); /* as the server does */
 		TRY(check_with_config(&r, err));
+	}
+	TRY(partners_read(&partners, PARTNER_IN_FILE, file->path, err));
+	restore_warn_bundles(&partners, false);
+	if (r.config != NULL) {
 		if (options->dry_run)
 			return dry_run(&r, err);
 		TRY(BUSY("Preparing the restore", pod_reserve_for_restore(r.config, err)));

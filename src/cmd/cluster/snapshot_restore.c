@@ -35,7 +35,7 @@ struct restore_options {
 
 #define RESTORE "/" NAME ".cluster.v1.Cluster/SnapshotRestore"
 
-enum { PIECE = 256 << 10, EXIT_UNKNOWN_OUTCOME = 2 };
+enum { PIECE = 256 << 10, EXIT_UNKNOWN_OUTCOME = 2, ATTEMPTS = 3 };
 
 /* *all: the whole file has left this process: from then on it may happen. */
 static enum code send_file(struct client *client, int fd, const char *path, uint64_t len, bool *all, struct err *err)
@@ -89,8 +89,11 @@ static enum code restore_at_any(struct cli *cli, int fd, const char *path, uint6
 				struct err *err)
 {
 	struct upload upload = { cli, fd, path, len, NULL };
+	enum code rc = CODE_ABORTED; /* a federated bundle changed, and nothing was restored */
 
-	TRY(cli_attempt(cli, &(struct reach_call){ RESTORE, attempt_upload, &upload, .transfer = true }, err));
+	for (int i = 0; i < ATTEMPTS && rc == CODE_ABORTED && !cli->lost; i++)
+		rc = cli_attempt(cli, &(struct reach_call){ RESTORE, attempt_upload, &upload, .transfer = true }, err);
+	TRY(rc);
 	*out = upload.reply;
 	return CODE_OK;
 }
@@ -120,7 +123,8 @@ static void print_restored(const struct cli *cli, const Pb__SnapshotRestored *r,
 			     J_STR("without_file", r->missing),
 			     J_RAW("bundle_changes", changes_json(r->bundle_changes, cli->arena)),
 			     J_RAW("relationship_changes", changes_json(r->relationship_changes, cli->arena)),
-			     J_RAW(NULL, assessment_json(assessment)));
+			     J_RAW(NULL, assessment_json(assessment)), J_BOOL("keys_restored", false),
+			     J_IF(assessment->keys == KEYS_NOT_RESTORED, J_BOOL("other_cluster", true)));
 		return;
 	}
 	printf("Restored         : revision %" PRIu64 "\n", r->revision);
@@ -134,11 +138,10 @@ static void print_restored(const struct cli *cli, const Pb__SnapshotRestored *r,
 		printf("Without the file : %s (did not receive the snapshot file, and will catch up from a Raft "
 		       "snapshot)\n",
 		       r->missing);
-	/* Without warnings, because the cluster keeps its own CAs. */
-	assessment_print(assessment, stdout);
+	assessment_print_online(assessment, stdout);
 }
 
-static enum code restore_whole(struct cli *cli, const struct snapshot_file *file, struct err *err)
+static enum code restore_whole(struct cli *cli, const struct snapshot_file *file, bool other_cluster, struct err *err)
 {
 	Pb__SnapshotRestored *restored = NULL;
 	const char *path = file->path;
@@ -147,6 +150,8 @@ static enum code restore_whole(struct cli *cli, const struct snapshot_file *file
 	int fd;
 
 	TRY(assessment_make(file, "", cli->arena, &assessment, err));
+	if (other_cluster)
+		assessment.keys = KEYS_NOT_RESTORED;
 	fd = open(path, O_RDONLY | O_CLOEXEC);
 	if (fd < 0)
 		return err_errno(err, CODE_INVALID_ARGUMENT, errno, "open", path);
@@ -163,7 +168,7 @@ static enum code restore_whole(struct cli *cli, const struct snapshot_file *file
 	return CODE_OK;
 }
 
-static enum code restore_missing(struct cli *cli, struct snapshot_diff *plan, struct err *err)
+static enum code restore_missing(struct cli *cli, struct snapshot_diff *plan, bool other_cluster, struct err *err)
 {
 	size_t refused;
 	enum code rc = BUSY("Creating missing records", restore_plan_create(cli, plan, &refused, err));
@@ -173,48 +178,70 @@ static enum code restore_missing(struct cli *cli, struct snapshot_diff *plan, st
 		return err_set(err, rc,
 			       "%s\nSome records may already have been created. You can safely run the command again",
 			       err->text);
-	TRY(restore_plan_print(stdout, plan, cli_json(cli), err));
+	TRY(restore_plan_print(stdout, plan, cli_json(cli), other_cluster, err));
 	return refused == 0
 		       ? CODE_OK
 		       : err_set(err, CODE_ABORTED,
 				 "%zu of the missing records could not be created; all others were created", refused);
 }
 
+/* Returns whether the operator should confirm a warning. */
+static bool warn(const struct restore_options *o, const struct snapshot_file *file, const struct snapshot_diff *plan,
+		 bool other_cluster)
+{
+	bool outdated = restore_warn_bundles(snapshot_diff_partners(plan), o->missing_only);
+
+	if (other_cluster)
+		restore_warn_other_cluster(file);
+	return outdated || other_cluster;
+}
+
 static enum code restore_online(struct cli *cli, const void *options, const struct snapshot_file *file, struct err *err)
 {
 	const struct restore_options *o = options;
 	bool asks = !o->yes && isatty(STDIN_FILENO) && isatty(STDERR_FILENO);
+	bool other_cluster = false, loses, warned;
 	struct snapshot_diff *plan = NULL;
+	struct reach *reach;
 	enum code rc;
 
-	rc = BUSY("Comparing the snapshot with the current state",
-		  restore_plan(cli, file->path, &file->about, &plan, err));
+	TRY(cli_reach(cli, &reach, err));
+	reach_advise_restore(reach);
+	rc = BUSY("Comparing the snapshot with the current state", restore_plan(cli, file, &plan, &other_cluster, err));
 	if (rc != CODE_OK && (asks || o->dry_run || o->missing_only || rc == CODE_UNAVAILABLE))
 		return rc;
 	if (rc != CODE_OK) /* a script's restore needs no room for a second snapshot */
-		terminal_say("Warning: cannot list the records that the restore changes or deletes: %s", err->text);
+		terminal_say("Warning: cannot list the records that the restore changes or deletes, or check that the "
+			     "snapshot is from this cluster: %s",
+			     err->text);
 	if (file->about.end->roles > 0)
 		terminal_say(
 			"Note: a running cluster keeps its own roles. Only an offline restore uses the roles in the "
 			"snapshot.");
+	if (plan == NULL)
+		return restore_whole(cli, file, other_cluster, err);
 	if (o->missing_only)
 		TRY(restore_plan_keep_missing(plan, err));
+	loses = snapshot_diff_loses(plan);
 	if (o->dry_run)
-		return restore_plan_print(stdout, plan, cli_json(cli), err);
+		TRY(restore_plan_print(stdout, plan, cli_json(cli), other_cluster, err));
+	else if (loses)
+		TRY(restore_plan_print(stderr, plan, false, other_cluster, err));
+	warned = warn(o, file, plan, other_cluster); /* after the list, which can be long */
+	if (o->dry_run)
+		return CODE_OK;
 	if (o->missing_only)
-		return restore_missing(cli, plan, err);
-	if (plan != NULL && snapshot_diff_loses(plan)) {
-		TRY(restore_plan_print(stderr, plan, false, err));
-		if (asks)
-			TRY(terminal_confirm(stderr,
-					     "The restore discards all changes made since the snapshot. To keep them, "
-					     "use -missing-only.",
-					     err));
-		else if (!o->yes)
-			terminal_say("Warning: restoring without confirmation, because there is no terminal; pass -yes "
-				     "to confirm, or -dry-run to see only the changes");
-	}
-	return restore_whole(cli, file, err);
+		return restore_missing(cli, plan, other_cluster, err);
+	if (asks && (loses || warned))
+		TRY(terminal_confirm(stderr,
+				     loses ? "The restore makes the changes listed above. To only create the missing "
+					     "records, use -missing-only."
+					   : "The restore creates the records that this cluster lacks.",
+				     err));
+	else if (loses && !o->yes)
+		terminal_say("Warning: restoring without confirmation, because there is no terminal; pass -yes to "
+			     "confirm, or -dry-run to see only the changes");
+	return restore_whole(cli, file, other_cluster, err);
 }
 
 /* --- the command --- */
