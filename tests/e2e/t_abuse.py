@@ -130,7 +130,7 @@ def unknown_methods(w):
                     stream += 2
 
 
-@test("abuse-large-messages")
+@test("abuse-large-messages", slow=True)
 def large_messages(w):
     s = started(w)
 
@@ -244,7 +244,7 @@ def slow_readers(w):
             p.close()
 
 
-@test("abuse-floods")
+@test("abuse-floods", slow=True)
 def floods(w):
     """Frames that cost the sender little. The connection may end; the server may not grow without bound, and serves others meanwhile."""
     s = started(w)

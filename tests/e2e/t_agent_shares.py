@@ -391,7 +391,7 @@ def share_buffers(w):
 
 # --- connections ---
 
-@test("agent-share-connections")
+@test("agent-share-connections", slow=True)
 def share_connections(w):
     """Processes fill both sockets with idle connections, or streams. Another one of the same user still gets in."""
     many_files()
@@ -428,7 +428,7 @@ print(flush=True), sys.stdin.read()"""
 
 # --- the log ---
 
-@test("agent-share-log")
+@test("agent-share-log", slow=True)
 def share_log(w):
     """Each line that a caller can cause is cut and rate limited, also if the caller reconnects."""
     w.admin_folder = tempfile.TemporaryDirectory(prefix="e2e-")

@@ -50,7 +50,7 @@ def returns(w):
     served(a, *workloads)
 
 
-@test("agent-sync-large", limit=240)
+@test("agent-sync-large", limit=240, slow=True)
 def large(w):
     """An agent with 12,000 entries follows changes, also one that it missed while the server was down."""
     s = w.server(server=AUDITED).start()

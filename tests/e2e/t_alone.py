@@ -22,7 +22,7 @@ def cluster_of_three(w, **more):
     return c
 
 
-@test("alone-cut-off", limit=180)
+@test("alone-cut-off", limit=180, slow=True)
 def cut_off(w):
     """V3: only the peer links of a node are cut. It can reach members that hear a leader, so it closes its port; healed, it opens it again. A node
     whose others are dead stays open and signs."""

@@ -221,7 +221,7 @@ def needs_candidate(w):
     same("swaps", swaps(c), 0)
 
 
-@test("autopilot-stays-calm", limit=240)
+@test("autopilot-stays-calm", limit=240, slow=True)
 def stays_calm(w):
     """Restarts and clock jumps cause no swap. The simulator's autopilot-calm has the flapping link."""
     shim = w.preload("faultclock")
@@ -265,7 +265,7 @@ def pause(w):
     until("the pause expires", lambda: not problems(n4, "autopilot_paused"), 20)
 
 
-@test("autopilot-commands")
+@test("autopilot-commands", slow=True)
 def commands(w):
     """cluster replace, and what the other commands do with a spare."""
     c = Cluster(w, 1, cluster=autopilot("0"), env=IMPATIENT)
@@ -408,7 +408,7 @@ def recover_spare(w):
     same("role changes", swaps(c), 0)
 
 
-@test("autopilot-drill", limit=240)
+@test("autopilot-drill", limit=240, slow=True)
 def drill(w):
     """The drill measures the repair and restores the roles. A drill that is killed leaves no frozen server."""
     c = Cluster(w, cluster=autopilot("3s"))

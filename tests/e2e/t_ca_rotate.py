@@ -308,7 +308,7 @@ def rotate_with_login(world, kill_after, defaults=False):
     return seconds
 
 
-@test("ca-rotate-login-failover", limit=240)
+@test("ca-rotate-login-failover", limit=240, slow=True)
 def login_failover(world):
     """A login rotates all keys while the leader is killed and restarted. The login and the workload keep working."""
     rotate_with_login(world, "Prepared CA")

@@ -57,7 +57,7 @@ def leader_killed(w):
         load.acknowledged, ", ".join("%.2f" % s for s in stalls), load.slowest, sum(load.failures.values()))
 
 
-@test("cluster-members", limit=240)
+@test("cluster-members", limit=240, slow=True)
 def members(w):
     """Under load a fourth node joins, a member is removed, leadership moves, and all are restarted one by one."""
     c = Cluster(w)

@@ -53,7 +53,7 @@ def back(c, load, victim, mark):
     load.targets = list(c.nodes)
 
 
-@test("copy-while-serving", limit=240)
+@test("copy-while-serving", limit=240, slow=True)
 def while_serving(w):
     """A node that was frozen for longer than the log reaches installs a Raft snapshot without a restart."""
     c = Cluster(w, env=SOON, steady=True, metrics=True)

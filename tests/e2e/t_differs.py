@@ -53,7 +53,7 @@ def agree(c):
     check(all(n.alive() for n in nodes), "a node has ended")
 
 
-@test("v15-minority", limit=180)
+@test("v15-minority", limit=180, slow=True)
 def minority(w):
     """One of three has another state: it finds that out, hands leadership on, stops, and is refilled by its next start. Also one that follows."""
     c = Cluster(w, steady=True, metrics=True)

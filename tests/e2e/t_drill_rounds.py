@@ -49,7 +49,7 @@ def await_unreachable(observer, *nodes):
           lambda: all(observer.member(n.name)["state"] == "unreachable" for n in nodes), 60)
 
 
-@test("drill-every-voter", limit=240)
+@test("drill-every-voter", limit=240, slow=True)
 def every_voter(w):
     """In a new cluster, in which only the first node has an active CA, each voter leads in turn."""
     cluster = three_voters(w, spread="1h")
@@ -77,7 +77,7 @@ def every_voter(w):
     has("notes", " ".join(result["notes"]), "Only n1 was killed", "n1 had the only active CA")
 
 
-@test("drill-voter-fails", limit=240)
+@test("drill-voter-fails", limit=240, slow=True)
 def voter_fails(w):
     """A voter that goes down fails the drill with its name. The next drill skips that voter, and says so."""
     cluster = Cluster(w, 5, steady=True)
@@ -116,7 +116,7 @@ def voter_fails(w):
     has("the warning", err, "skips the voters that are not up: " + victim.name)
 
 
-@test("drill-quorum-lost", limit=240)
+@test("drill-quorum-lost", limit=240, slow=True)
 def quorum_lost(w):
     """The result names the lost voters and blames no other. The warnings say how to delete the test data."""
     cluster = three_voters(w)

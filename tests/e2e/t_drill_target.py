@@ -54,7 +54,7 @@ def never_had_agents(*nodes):
         check("Agent attestation request completed" not in node.log(), "the drill began on " + node.name)
 
 
-@test("drill-other-cluster")
+@test("drill-other-cluster", slow=True)
 def other_cluster(w):
     """No kind of drill starts if a socket or an address belongs to another cluster, or to a restored copy."""
     cluster, other = three_voters(w), Cluster(w, 1, names="other%d").nodes[0]
@@ -86,7 +86,7 @@ def other_cluster(w):
     check(all(n.alive() for n in [other, copy] + cluster.nodes), "a server has exited")
 
 
-@test("drill-local-member")
+@test("drill-local-member", slow=True)
 def local_member(w):
     """The drill names the process that it kills, and refuses a member that it cannot use."""
     cluster = three_voters(w)

@@ -21,7 +21,7 @@ def federation_spiffe(w):
     same("sequence numbers never fall", int(two.of("one.test")["sequence_number"]), one.own()["spiffe_sequence"])
 
 
-@test("federation-web", limit=200)
+@test("federation-web", limit=200, slow=True)
 def federation_web(w):
     roots = {"SSL_CERT_FILE": authority(w)}
     pair = web_pair(w, "one-web")

@@ -97,7 +97,7 @@ def leader_disk_hangs(w):
     leader_disk(w, "h", "disk_stalled", survives=0)
 
 
-@test("health-leader-disk-slow")
+@test("health-leader-disk-slow", slow=True)
 def leader_disk_slow(w):
     leader_disk(w, "s 300", "slow_disk", survives=1)
 

@@ -77,7 +77,7 @@ def summary(found):
     return found[0]["change"], tally, found[0]["number"], found[-1]["number"], names.pop() if len(names) == 1 else ""
 
 
-@test("history-filters")
+@test("history-filters", slow=True)
 def filters(w):
     """Random filters over interleaved changes, in tiny steps and pages, agree with a plain filter of all records."""
     s = w.server(server='admin_ids = ["%s"]' % ADMIN,
@@ -213,7 +213,7 @@ def bounded(w):
     until("a lower limit applies", lambda: status(s)["size"] <= 100, 10)
 
 
-@test("history-cluster")
+@test("history-cluster", slow=True)
 def cluster(w):
     """All nodes give one answer: after a retry at another node, a crash, and a Raft snapshot. It needs no leader."""
     c = Cluster(w, 1, env=SOON, metrics=True)

@@ -33,7 +33,7 @@ def bootstrapping(w, s, url, ca, **env):
     return a
 
 
-@test("hosts-both-clients")
+@test("hosts-both-clients", slow=True)
 def both_clients(w):
     """The server fetches a federated bundle and the agent its bootstrap bundle, with the same result for each row."""
     ca = authority(w)

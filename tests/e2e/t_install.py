@@ -257,7 +257,7 @@ def at_file(name, action):
         name, name, action)
 
 
-@test("install-interrupted")
+@test("install-interrupted", slow=True)
 def interrupted(w):
     old, new = Archive(w), Archive(w, "2.0.0")
     new.install()

@@ -104,7 +104,7 @@ def silent_calls(w):
     back(s, rss, descriptors)
 
 
-@test("limits-half-messages", 200)
+@test("limits-half-messages", 200, slow=True)
 def half_messages(w):
     """Messages without their last byte, from many connections: the memory for all of them has an end, and who takes the most has to go."""
     # The unfinished calls must not time out before they have used up the memory.
@@ -129,7 +129,7 @@ def half_messages(w):
     back(s, rss, descriptors)
 
 
-@test("limits-header-lists", 200)
+@test("limits-header-lists", 200, slow=True)
 def header_lists(w):
     """Headers that cost a byte on the wire and kilobytes here: the same memory counts them."""
     s = started(w)

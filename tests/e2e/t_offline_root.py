@@ -190,7 +190,7 @@ def init_refused(w):
     succeed("init", new, *named)
 
 
-@test("root-renew")
+@test("root-renew", slow=True)
 def renew(w):
     """Roots from `init` and from OpenSSL, with and without a passphrase, and roots that cannot work."""
     passphrase, names = w.write("passphrase", "correct horse\n"), iter(range(100))

@@ -221,7 +221,7 @@ def paths_and_ports(w):
     ])
 
 
-@test("preflight-kubeconfigs")
+@test("preflight-kubeconfigs", slow=True)
 def kubeconfigs(w):
     def attestor(path, **more):
         return dict(plugins=psat(path, **more), agent=PSAT_AGENT)
@@ -265,7 +265,7 @@ def kubeconfigs(w):
     ])
 
 
-@test("preflight-api-server")
+@test("preflight-api-server", slow=True)
 def api_server(w):
     """An import tries the credentials of each cluster that has agents. Only a definite rejection stops it."""
     spire, api = Spire(w), Tokens(w)

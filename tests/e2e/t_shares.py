@@ -133,7 +133,7 @@ def get(sock, target):
     return status
 
 
-@test("shares-descriptors", 240)
+@test("shares-descriptors", 240, slow=True)
 def descriptors(w):
     """With 256 descriptors, forgotten connections to any listener leave all listeners and the data directory usable."""
     many_files()
@@ -205,7 +205,7 @@ def await_no_tasks(s, method):
     until("the calls of %s are canceled" % method, lambda: method not in s.cli("debug", "tasks"), 20)
 
 
-@test("shares-memory", 300)
+@test("shares-memory", 300, slow=True)
 def memory(w):
     """With 300 MiB to spare, the server outlives an agent that reads nothing or sends requests that decode large."""
     s = start(w, 2)
@@ -296,7 +296,7 @@ def large_sync(w):
             same("entries", exchange({"ids": ids[at:at + 500]}, "entries"), sorted(ids[at:at + 500]))
 
 
-@test("shares-cpu", 300)
+@test("shares-cpu", 300, slow=True)
 def cpu(w):
     """On a single loop, an agent is served long before the queued work of another client is done."""
     admin_id = "spiffe://%s/admin" % TD
@@ -452,7 +452,7 @@ def revision(s):
     return next(int(value) for name, value in link.headers.items() if "revision" in name)
 
 
-@test("shares-writes", 240)
+@test("shares-writes", 240, slow=True)
 def writes(w):
     """Calls that change nothing cause no write, and a single write passes the rest of a large batch."""
     s = start(w, 2, server=NO_RATE_LIMITS)

@@ -161,7 +161,7 @@ def tokens(w):
     same("entries", s.cli("entry", "count"), "1 registration entry\n")
 
 
-@test("steady-rsa")
+@test("steady-rsa", slow=True)
 def rsa(w):
     """The server generates RSA keys on worker threads: key_generate asserts that it does not run on an event loop."""
     s = w.server(server='  ca_key_type = "rsa-2048"').start(seconds=90)

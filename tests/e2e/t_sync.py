@@ -106,7 +106,7 @@ def changes(w):
     same("another digest", sorted(s.call(SYNC, {"digest": digest}, who)), ["more", "news"])
 
 
-@test("sync-large", limit=180)
+@test("sync-large", limit=180, slow=True)
 def large(w):
     """Entries that exceed the size of a message arrive in several responses, each of them once."""
     s = w.server().start()
