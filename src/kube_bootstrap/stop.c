@@ -14,6 +14,7 @@
 #include "base/log.h"
 #include "base/rand.h"
 #include "base/task.h"
+#include "raft/health_text.h"
 #include "raft/node.h"
 #include "store/author.h"
 
@@ -38,7 +39,7 @@ struct stop {
 	unsigned n_terminating;
 	int64_t next_ask_ms, logged_ms;
 	const char *logged_reason;
-	struct err obstacle; /* why the last attempt to leave failed */
+	struct err obstacle; /* why this node cannot leave */
 };
 
 /* --- the facts --- */
@@ -72,10 +73,15 @@ static enum departure departure(const struct stop *stop, const struct replica_cl
 	return reported;
 }
 
-static void describe(const struct stop *stop, const struct replica_cluster *cluster, struct stop_cluster *out)
+/* Also notes a voter that cannot replicate as the obstacle. */
+static void describe(struct stop *stop, const struct replica_cluster *cluster, struct arena *arena,
+		     struct stop_cluster *out)
 {
 	const struct config_cluster *config = &stop->pod->config->cluster;
+	unsigned unusable = 0;
+	uint64_t self = 0;
 
+	stop->obstacle.text[0] = '\0';
 	*out = (struct stop_cluster){ .changing = !departure_voters_are_final(stop->replica),
 				      .set_known = stop->set.state != STATEFULSET_UNKNOWN,
 				      .set_stopped = stop->set.state == STATEFULSET_STOPPED };
@@ -98,7 +104,18 @@ static void describe(const struct stop *stop, const struct replica_cluster *clus
 			.surplus = config->kubernetes->remove_after_s > 0 && statefulset_excludes(&stop->set, ordinal),
 			.departure = departure(stop, cluster, member),
 		};
+		if (member->self)
+			self = member->id;
+		if (member->health_index < 0 || !member->voter ||
+		    (out->members[out->n - 1].replicates && out->members[out->n - 1].departure != DEPARTURE_EXITING))
+			continue;
+		unusable |= 1u << member->health_index;
+		if (!cluster->health->verdicts[member->health_index].replicates)
+			err_set(&stop->obstacle, CODE_FAILED_PRECONDITION, "%s",
+				health_unusable_text(cluster->health, (unsigned)member->health_index, member->name,
+						     arena));
 	}
+	out->may_leave = health_has_quorum_without(cluster->health, self, &unusable);
 }
 
 static enum code decide(struct stop *stop, struct arena *arena, struct replica_cluster *cluster,
@@ -108,7 +125,7 @@ static enum code decide(struct stop *stop, struct arena *arena, struct replica_c
 	struct err ignored = { 0 };
 
 	TRY(replica_survey(stop->replica, INT64_MAX, arena, cluster, &ignored));
-	describe(stop, cluster, &facts);
+	describe(stop, cluster, arena, &facts);
 	*out = stop_decide(&facts);
 	return CODE_OK;
 }
@@ -166,7 +183,7 @@ static void log_wait(struct stop *stop, struct stop_decision decision)
 	if (log_is_due(&stop->logged_ms, LOG_EVERY_MS))
 		log_warn("Delaying the shutdown to protect the quorum", KV("subsystem_name", "raft"),
 			 KV("reason", decision.reason),
-			 KV("error", decision.step == STOP_LEAVE ? stop->obstacle.text : NULL),
+			 KV("error", stop->obstacle.text[0] != '\0' ? stop->obstacle.text : NULL),
 			 KV_NUM("seconds", left_ms / 1000));
 }
 

@@ -42,7 +42,7 @@ static struct stop_decision decide_surplus(const struct stop_cluster *cluster, c
 	if (t->leaving_first > 0)
 		return (struct stop_decision){ STOP_WAIT, "pods with higher ordinals leave the cluster first" };
 	/* The leader would count exiting members as reachable. They must be removed first, with this node's vote. */
-	if (t->staying <= (t->voters - 1) / 2)
+	if (!cluster->may_leave)
 		return (struct stop_decision){ STOP_WAIT, "the other voters would have no quorum" };
 	return (struct stop_decision){ STOP_LEAVE, "the StatefulSet was scaled down" };
 }

@@ -20,6 +20,7 @@ struct stop_cluster {
 	struct stop_member members[CONF_MAX]; /* including this node */
 	unsigned n;
 	bool changing;    /* a change of the voters is not complete */
+	bool may_leave;   /* health_has_quorum_without this node and the members that are exiting */
 	bool set_known;   /* the StatefulSet could be read */
 	bool set_stopped; /* the StatefulSet is deleted, or scaled to zero */
 };

@@ -63,6 +63,8 @@ static void observe(struct replica *r)
 
 void autopilot_describe(struct replica *r, struct policy_cluster *out)
 {
+	OWN_STRUCT(arena) arena = arena_new();
+	const struct health *health = health_monitor_now(r, arena);
 	struct core_status status;
 	char differs[512];
 
@@ -85,6 +87,7 @@ void autopilot_describe(struct replica *r, struct policy_cluster *out)
 			.votes = conf_is_voter(&status.conf, row->id),
 			.leader = row->id == r->id,
 			.replicates = row->id == r->id || replica_member_health(r, row->id).replicates,
+			.quorum_without = health_has_quorum_without(health, row->id, &(unsigned){ 0 }),
 			.timers = r->autopilot->term == r->role.term ? record->timers : (struct member_timers){ 0 },
 		};
 	}

@@ -106,17 +106,6 @@ const struct policy_member *policy_candidate(const struct policy_cluster *cluste
 	return best;
 }
 
-bool policy_quorum_without(const struct policy_cluster *cluster, const struct policy_member *out)
-{
-	unsigned voters = 0, live = 0;
-
-	EACH_MEMBER(member, cluster) {
-		voters += member != out && member->votes;
-		live += member != out && member->votes && member->replicates;
-	}
-	return voters >= 2 && live > voters / 2;
-}
-
 bool policy_swap_in_progress(const struct policy_cluster *cluster)
 {
 	EACH_MEMBER(member, cluster)
@@ -150,14 +139,14 @@ static const struct policy_member *successor_of(const struct policy_cluster *clu
 	return NULL;
 }
 
-/* Another voter has failed, and R11 refuses the demotion of `old` for as long as that lasts. */
+/* Another voter has failed, and the demotion of `old` is refused for as long as that lasts. */
 static bool demotion_is_stuck(const struct policy_cluster *cluster, const struct policy_member *old)
 {
 	if (count_voters(cluster) < VOTERS_MIN)
 		return true;
 	EACH_MEMBER(member, cluster)
 		if (member != old && member->votes && member->timers.failed_ms >= SUCCESSOR_FAILED_MS)
-			return !policy_quorum_without(cluster, old);
+			return !old->quorum_without;
 	return false;
 }
 
@@ -193,7 +182,7 @@ static struct policy_decision replace_failed(const struct policy_cluster *cluste
 		    (worst == NULL || member->timers.failed_ms > worst->timers.failed_ms))
 			worst = member;
 	if (cluster->settings.replace_after_ms == 0 || worst == NULL ||
-	    worst->timers.failed_ms < cluster->settings.replace_after_ms || !policy_quorum_without(cluster, worst))
+	    worst->timers.failed_ms < cluster->settings.replace_after_ms || !worst->quorum_without)
 		return nothing;
 	candidate = policy_candidate(cluster, worst, true);
 	return candidate == NULL ? nothing : decision(POLICY_REPLACE, worst, candidate);

@@ -30,6 +30,7 @@ struct policy_member {
 	bool signer, spare; /* by the table of members */
 	bool votes;         /* by the Raft configuration */
 	bool leader, replicates;
+	bool quorum_without; /* health_has_quorum_without */
 	struct member_timers timers;
 };
 
@@ -60,9 +61,6 @@ struct policy_decision policy_decide(const struct policy_cluster *cluster);
  * been healthy for stable_for qualify; else every member that replicates. */
 const struct policy_member *policy_candidate(const struct policy_cluster *cluster, const struct policy_member *out,
 					     bool stable);
-
-/* Whether the voters other than `out` are at least two, and a majority of them replicates. */
-bool policy_quorum_without(const struct policy_cluster *cluster, const struct policy_member *out);
 
 bool policy_swap_in_progress(const struct policy_cluster *cluster);
 

@@ -287,15 +287,15 @@ static void assess_loss(struct health *health, unsigned a, unsigned b)
 
 /* --- fault tolerance --- */
 
-/* Can one of the voters in the bit set `alive` reach a majority of all voters, and so lead them? */
-static bool can_elect(const struct health *health, unsigned alive)
+/* Can one of the voters in the bit set `alive` reach a majority of `voters`, and so lead them? */
+static bool can_elect(const struct health *health, unsigned alive, unsigned voters)
 {
 	for (unsigned leader = 0; leader < health->n; leader++) {
 		unsigned votes = 0;
 
 		for (unsigned i = 0; i < health->n && (alive >> leader & 1) != 0; i++)
 			votes += (alive >> i & 1) != 0 && health->links[leader][i].silent_ms < health_stall_ms(health);
-		if (votes > health->voters / 2)
+		if (votes > voters / 2)
 			return true;
 	}
 	return false;
@@ -312,10 +312,26 @@ static unsigned count_survives(const struct health *health)
 	for (unsigned failed = 0; failed <= usable; failed++) {
 		unsigned n = (unsigned)__builtin_popcount(failed);
 
-		if ((failed & ~usable) == 0 && n < fewest_fatal && !can_elect(health, usable & ~failed))
+		if ((failed & ~usable) == 0 && n < fewest_fatal && !can_elect(health, usable & ~failed, health->voters))
 			fewest_fatal = n;
 	}
 	return fewest_fatal > 0 ? fewest_fatal - 1 : 0;
+}
+
+bool health_has_quorum_without(const struct health *health, uint64_t member, unsigned *unusable)
+{
+	unsigned others = 0, usable = 0, voters = health->voters;
+
+	for (unsigned i = 0; i < health->n; i++) {
+		if (health->members[i].id == member)
+			voters -= health->members[i].voter;
+		else if (health->members[i].voter)
+			others |= 1u << i;
+		usable |= (unsigned)health->verdicts[i].replicates << i;
+	}
+	usable &= others & ~*unusable;
+	*unusable = others & ~usable;
+	return voters >= 2 && can_elect(health, usable, voters); /* R10 */
 }
 
 void health_assess(struct health *health)

@@ -147,6 +147,10 @@ static inline bool health_is_minor(enum health_problem problem)
 
 int health_index(const struct health *health, uint64_t member); /* -1: not a member */
 bool health_has_problems(const struct health *health);
+/* The check for every change that takes a vote away: can the voters other than `member` elect a leader and commit?
+ * *unusable is a bit set of places in `members`. The caller sets the members that it has its own reason not to count.
+ * On return, the set has the other voters that did not count. */
+bool health_has_quorum_without(const struct health *health, uint64_t member, unsigned *unusable);
 /* Should the member stop serving agents, because its disk has stalled and another member can serve them? */
 bool health_should_withdraw(const struct health *health, unsigned i);
 

@@ -13,7 +13,6 @@
 #include "raft/status.h"
 
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
 enum {
@@ -314,18 +313,23 @@ void health_monitor_assess(struct replica *r, struct health *out)
 	health_assess(out);
 }
 
-struct member_health replica_member_health(struct replica *r, uint64_t member)
+const struct health *health_monitor_now(struct replica *r, struct arena *arena)
 {
-	struct health *health = xmalloc(sizeof *health);
-	struct member_health verdict = { .problem = HEALTH_UNREACHABLE };
+	struct health *health = arena_alloc(arena, sizeof *health);
 
 	pthread_mutex_lock(&r->lock);
 	health_monitor_assess(r, health);
 	pthread_mutex_unlock(&r->lock);
-	if (health_index(health, member) >= 0)
-		verdict = health->verdicts[health_index(health, member)];
-	free(health);
-	return verdict;
+	return health;
+}
+
+struct member_health replica_member_health(struct replica *r, uint64_t member)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	const struct health *health = health_monitor_now(r, arena);
+	int i = health_index(health, member);
+
+	return i >= 0 ? health->verdicts[i] : (struct member_health){ .problem = HEALTH_UNREACHABLE };
 }
 
 bool health_monitor_was_healthy(const struct replica *r, uint64_t member)

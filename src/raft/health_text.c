@@ -94,6 +94,13 @@ const char *health_member_text(const struct health *health, unsigned i, const ch
 	return text;
 }
 
+const char *health_unusable_text(const struct health *health, unsigned i, const char *name, struct arena *arena)
+{
+	if (health->verdicts[i].problem == HEALTH_OK || health->verdicts[i].replicates)
+		return arena_printf(arena, "%s has not confirmed that it can write its Raft log", name);
+	return health_member_text(health, i, name, arena);
+}
+
 const char *health_link_text(const struct link_health *link, const char *name, const char *other_name,
 			     struct arena *arena)
 {

@@ -12,6 +12,8 @@ const char *health_code(enum health_problem problem);
 
 /* "n2 has a stalled disk: a write has been waiting for 4.2 s". `i` is the member's place in `health`. */
 const char *health_member_text(const struct health *health, unsigned i, const char *name, struct arena *arena);
+/* The same for a voter that health_has_quorum_without did not count, although it may have no known problem. */
+const char *health_unusable_text(const struct health *health, unsigned i, const char *name, struct arena *arena);
 const char *health_link_text(const struct link_health *link, const char *name, const char *other_name,
 			     struct arena *arena);
 /* `name` is the member that the remedy may suggest to remove. Pass NULL without quorum, which a removal needs. */

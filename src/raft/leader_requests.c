@@ -72,6 +72,10 @@ static enum code send_to_leader(struct replica *r, void *args, struct err *err)
 	Pb__NameRequest message = PB__NAME_REQUEST__INIT;
 	struct span response;
 
+	if (r->role.leader != r->id && (request->method == METHOD_REMOVE || request->method == METHOD_DEMOTE))
+		TRY(member_changes_check_for_leader(r, request->name,
+						    request->method == METHOD_REMOVE ? "remove" : "demote",
+						    request->deadline_ms, err));
 	if (r->role.leader == 0)
 		return err_because(err, CODE_UNAVAILABLE, REASON_NO_LEADER, "no leader");
 	message.name = request->name;

@@ -6,8 +6,11 @@
 #include "base/cond.h"
 #include "base/fault.h"
 #include "raft/autopilot_inside.h"
+#include "raft/health_monitor.h"
+#include "raft/health_text.h"
 #include "raft/member_table.h"
 #include "raft/peers.h"
+#include "raft/status.h"
 
 #include <string.h>
 
@@ -38,9 +41,97 @@ static int64_t wait_until_ms(int64_t deadline_ms)
 	return clock_sooner(deadline_ms - REPLY_MS, WAIT_MS);
 }
 
+/* The members that have not stored the probe's entry, as a bit set. An old entry proves nothing, and is replaced. */
+static unsigned lacking_probe(struct replica *r, const struct health *health, struct quorum_probe *probe)
+{
+	unsigned stored = 0;
+
+	if (probe->index == 0 || clock_mono_ms() - probe->appended_ms > 2 * health_stall_ms(health)) {
+		raft_loop_tick(r);
+		*probe = (struct quorum_probe){ core_append_noop(r->core), clock_mono_ms() };
+	}
+	for (unsigned i = 0; i < health->n && probe->index != 0; i++)
+		stored |= (unsigned)(core_match(r->core, health->members[i].id) >= probe->index) << i;
+	return ~stored;
+}
+
+/* A command does not wait for a member that has been down or stalled for long. */
+static bool may_recover(const struct replica *r, const struct health *health, unsigned i)
+{
+	const struct member_health *verdict = &health->verdicts[i];
+
+	if (health->members[i].connected && verdict->measured_ms > PATIENCE_MS)
+		return verdict->problem != HEALTH_UNREACHABLE && verdict->problem != HEALTH_DISK_STALLED;
+	return peers_may_return(r, health->members[i].id);
+}
+
+enum code member_changes_check_quorum(struct replica *r, const Pb__Member *member, const char *verb,
+				      struct quorum_probe *probe, bool *may_pass, struct err *err)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	const char *causes = "";
+	const struct health *health;
+	unsigned unusable = 0;
+	bool has_quorum;
+
+	status_invalidate(r); /* the voters may have just changed */
+	status_publish(r);
+	health = health_monitor_now(r, arena);
+	has_quorum = health_has_quorum_without(health, member->id, &unusable);
+	if (probe != NULL) {
+		unusable = has_quorum ? lacking_probe(r, health, probe) : 0;
+		probe->pending = has_quorum;
+		has_quorum = health_has_quorum_without(health, member->id, &unusable);
+	}
+	if (has_quorum)
+		return CODE_OK;
+	*may_pass = unusable == 0;
+	for (unsigned i = 0; i < health->n; i++) {
+		const char *name = member_table_name(r, health->members[i].id);
+
+		if ((unusable >> i & 1) == 0)
+			continue;
+		causes = arena_printf(arena, "%s%s; ", causes, health_unusable_text(health, i, name, arena));
+		*may_pass |= may_recover(r, health, i);
+	}
+	return err_set(err, CODE_FAILED_PRECONDITION, "cannot %s '%s': the other voters would have no quorum: %s%s",
+		       verb, member->name, causes,
+		       unusable != 0 ? "repair or replace the failed voters first" : "see `cluster status`");
+}
+
+/* Sleeps before the next check, or returns false if the command has waited long enough. */
+static bool keep_waiting(int64_t until_ms, enum code *rc, struct err *err)
+{
+	if (clock_mono_ms() >= until_ms)
+		return false;
+	if (task_sleep(POLL_MS) == CODE_OK)
+		return true;
+	*rc = err_set(err, CODE_CANCELLED, "this node is stopping: nothing was changed");
+	return false;
+}
+
+enum code member_changes_check_for_leader(struct replica *r, const char *name, const char *verb, int64_t deadline_ms,
+					  struct err *err)
+{
+	int64_t until_ms = member_changes_patience_ms(deadline_ms);
+	bool may_pass = false;
+	enum code rc;
+
+	do {
+		const Pb__Member *leader = member_table_get(r, r->role.leader), *member = member_table_find(r, name);
+		const struct conf *conf = &status_core(r)->conf;
+
+		if (leader == NULL || strcmp(leader->software, VERSION) == 0 || member == NULL ||
+		    !conf_is_voter(conf, member->id) || conf_voters(conf) <= 2)
+			return CODE_OK;
+		rc = member_changes_check_quorum(r, member, verb, NULL, &may_pass, err);
+	} while (rc != CODE_OK && may_pass && keep_waiting(until_ms, &rc, err));
+	return rc;
+}
+
 /* *may_pass: the error may go away soon, so the command waits. */
-typedef enum code precondition(struct replica *r, const Pb__Member *member, const char *verb, bool *may_pass,
-			       struct err *err);
+typedef enum code precondition(struct replica *r, const Pb__Member *member, const char *verb,
+			       struct quorum_probe *probe, bool *may_pass, struct err *err);
 
 static unsigned meant_to_vote(const struct replica *r)
 {
@@ -66,11 +157,11 @@ static unsigned losing_votes(const struct replica *r, const struct conf *conf, c
 
 /* `verb`: "remove" or "demote". A removed member is disconnected before it loses its vote, so two changes that each
  * pass this check could together take the quorum. They run one after the other. */
-static enum code check_quorum(struct replica *r, const Pb__Member *member, const char *verb, bool *may_pass,
-			      struct err *err)
+static enum code check_may_lose_vote(struct replica *r, const Pb__Member *member, const char *verb,
+				     struct quorum_probe *probe, bool *may_pass, struct err *err)
 {
 	struct core_status status;
-	unsigned voters, up = member->id != r->id, silent = 0;
+	unsigned voters;
 
 	core_status(r->core, &status);
 	voters = conf_voters(&status.conf);
@@ -90,28 +181,12 @@ static enum code check_quorum(struct replica *r, const Pb__Member *member, const
 				    : "cannot %s '%s': a cluster with two voters cannot shrink to one; add a third "
 				      "voter first",
 			verb, member->name);
-	for (unsigned i = 0; i < status.n_peers; i++) {
-		uint64_t id = status.peers[i].id;
-
-		if (id == member->id || !conf_is_voter(&status.conf, id))
-			continue;
-		if (peers_is_up(r, id, NULL))
-			up++;
-		else
-			silent += peers_may_return(r, id);
-	}
-	*may_pass = member->id != r->id && up + silent >= (voters - 1) / 2 + 1;
-	if (up < (voters - 1) / 2 + 1)
-		return err_set(err, CODE_FAILED_PRECONDITION,
-			       "cannot %s '%s': only %u of the %u remaining voters are reachable, which is not a "
-			       "quorum; bring the unreachable voters back first",
-			       verb, member->name, up, voters - 1);
-	return CODE_OK;
+	return member_changes_check_quorum(r, member, verb, probe, may_pass, err);
 }
 
 /* A member must catch up with the log before it can vote. */
-static enum code check_reached(struct replica *r, const Pb__Member *member, const char *verb, bool *may_pass,
-			       struct err *err)
+static enum code check_reached(struct replica *r, const Pb__Member *member, const char *verb,
+			       struct quorum_probe *probe __attribute__((unused)), bool *may_pass, struct err *err)
 {
 	*may_pass = peers_may_return(r, member->id);
 	if (member->id != r->id && !peers_is_up(r, member->id, NULL))
@@ -124,22 +199,20 @@ static enum code check_reached(struct replica *r, const Pb__Member *member, cons
 static enum code await(struct replica *r, const char *name, precondition *check, const char *verb, int64_t deadline_ms,
 		       const Pb__Member **out, struct err *err)
 {
-	int64_t until_ms = member_changes_patience_ms(deadline_ms);
+	int64_t until_ms = member_changes_patience_ms(deadline_ms), last_ms = wait_until_ms(deadline_ms);
+	struct quorum_probe probe = { 0 };
+	bool may_pass;
+	enum code rc;
 
-	for (;;) {
-		bool may_pass = false;
-		enum code rc;
-
+	do {
+		may_pass = probe.pending = false;
 		TRY(check_leads(r, err));
 		*out = member_table_find(r, name);
 		if (*out == NULL)
 			return err_set(err, CODE_NOT_FOUND, "no member is named '%s'", name);
-		rc = check(r, *out, verb, &may_pass, err);
-		if (rc == CODE_OK || !may_pass || clock_mono_ms() >= until_ms)
-			return rc;
-		if (task_sleep(POLL_MS) != CODE_OK)
-			return err_set(err, CODE_CANCELLED, "this node is stopping: nothing was changed");
-	}
+		rc = check(r, *out, verb, &probe, &may_pass, err);
+	} while (rc != CODE_OK && may_pass && keep_waiting(probe.pending ? last_ms : until_ms, &rc, err));
+	return rc;
 }
 
 /* --- removal, promotion and demotion --- */
@@ -185,7 +258,7 @@ enum code member_changes_remove(struct replica *r, const char *name, const Pb__A
 	bool takes_vote;
 	enum code rc;
 
-	TRY(await(r, name, check_quorum, "remove", deadline_ms, &member, err));
+	TRY(await(r, name, check_may_lose_vote, "remove", deadline_ms, &member, err));
 	if (member->id == r->id)
 		return err_set(err, CODE_FAILED_PRECONDITION,
 			       "'%s' is the leader: transfer leadership first (`cluster transfer`)", name);
@@ -248,8 +321,8 @@ enum code member_changes_set_role(struct replica *r, const char *name, bool sign
 		return err_set(err, CODE_NOT_FOUND, "no member is named '%s'", name);
 	if (member->signer == signer && !member->spare && has_role(r, member->id, signer))
 		return CODE_OK; /* asked again: the first answer may have been lost */
-	TRY(await(r, name, signer ? check_quorum : check_reached, signer ? "demote" : "promote", deadline_ms, &member,
-		  err));
+	TRY(await(r, name, signer ? check_may_lose_vote : check_reached, signer ? "demote" : "promote", deadline_ms,
+		  &member, err));
 	if (signer && member->id == r->id)
 		return err_set(err, CODE_FAILED_PRECONDITION,
 			       "'%s' is the leader: transfer leadership first (`cluster transfer`)", name);
@@ -309,7 +382,7 @@ static enum code check_successor(const struct policy_member *successor, const ch
 }
 
 static enum code choose_swap(struct replica *r, const Pb__Member *row, const char *wanted, struct policy_decision *out,
-			     bool *may_pass, struct err *err)
+			     struct quorum_probe *probe, bool *may_pass, struct err *err)
 {
 	const struct policy_member *old, *successor;
 	struct policy_cluster cluster;
@@ -328,11 +401,6 @@ static enum code choose_swap(struct replica *r, const Pb__Member *row, const cha
 		return err_set(err, CODE_FAILED_PRECONDITION,
 			       "no spare is ready to replace '%s'; add one with a token from `cluster token -spare`",
 			       row->name);
-	if (old->leader) {
-		*may_pass = false;
-		return err_set(err, CODE_UNAVAILABLE,
-			       "'%s' is the leader: transfer leadership first (`cluster transfer`)", row->name);
-	}
 	if (policy_swap_in_progress(&cluster) || r->autopilot->planning)
 		return err_set(err, CODE_FAILED_PRECONDITION, "another swap is in progress; see `cluster status`");
 	if (meant_to_vote(r) <= 2) {
@@ -342,10 +410,11 @@ static enum code choose_swap(struct replica *r, const Pb__Member *row, const cha
 			"cannot replace '%s': a swap needs three voters; promote a spare with `cluster promote` first",
 			row->name);
 	}
-	if (!policy_quorum_without(&cluster, old))
-		return err_set(err, CODE_FAILED_PRECONDITION,
-			       "cannot replace '%s': the other voters would have no quorum during the swap; "
-			       "start or replace the failed voters first", row->name);
+	TRY(member_changes_check_quorum(r, row, "replace", probe, may_pass, err));
+	*may_pass = false;
+	if (old->leader)
+		return err_set(err, CODE_UNAVAILABLE,
+			       "'%s' is the leader: transfer leadership first (`cluster transfer`)", row->name);
 	*out = (struct policy_decision){ POLICY_REPLACE, old->id, successor->id };
 	return CODE_OK;
 }
@@ -354,13 +423,15 @@ static enum code choose_swap(struct replica *r, const Pb__Member *row, const cha
 static enum code begin_swap(struct replica *r, const char *name, const char *wanted, const Pb__Author *author,
 			    int64_t deadline_ms, struct policy_decision *swap, struct err *err)
 {
-	int64_t until_ms = member_changes_patience_ms(deadline_ms);
+	int64_t until_ms = member_changes_patience_ms(deadline_ms), last_ms = wait_until_ms(deadline_ms);
+	struct quorum_probe probe = { 0 };
+	bool may_pass;
+	enum code rc;
 
-	for (;;) {
+	do {
 		const Pb__Member *old = member_table_find(r, name), *successor;
-		bool may_pass = false;
-		enum code rc;
 
+		may_pass = probe.pending = false;
 		TRY(check_leads(r, err));
 		TRY(autopilot_check_active(r, err));
 		if (old == NULL)
@@ -370,14 +441,11 @@ static enum code begin_swap(struct replica *r, const char *name, const char *wan
 			*swap = (struct policy_decision){ POLICY_REPLACE, old->id, successor->id };
 			return CODE_OK;
 		}
-		rc = choose_swap(r, old, wanted, swap, &may_pass, err);
+		rc = choose_swap(r, old, wanted, swap, &probe, &may_pass, err);
 		if (rc == CODE_OK)
 			return autopilot_plan(r, *swap, "cluster replace", author, err);
-		if (!may_pass || clock_mono_ms() >= until_ms)
-			return rc;
-		if (task_sleep(POLL_MS) != CODE_OK)
-			return err_set(err, CODE_CANCELLED, "this node is stopping: nothing was changed");
-	}
+	} while (may_pass && keep_waiting(probe.pending ? last_ms : until_ms, &rc, err));
+	return rc;
 }
 
 enum code member_changes_replace(struct replica *r, const char *name, const char *successor, const Pb__Author *author,

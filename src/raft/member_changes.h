@@ -14,6 +14,24 @@ enum code member_changes_set_role(struct replica *replica, const char *name, boo
 enum code member_changes_replace(struct replica *replica, const char *name, const char *successor,
 				 const Pb__Author *author, int64_t deadline_ms, struct buf *chosen, struct err *err);
 
+/* The health model needs seconds to notice a frozen member, and cannot notice a hung disk before the next write. So the
+ * leader appends a no-op entry, and counts only the voters that store it. Each change begins with all zeros. */
+struct quorum_probe {
+	uint64_t index;
+	int64_t appended_ms;
+	bool pending; /* the health model has no objection, but too few voters have stored the entry */
+};
+
+/* Fails unless the voters other than `member` have a quorum, and names those that do not count. Does not wait: while
+ * *may_pass is true, repeat the call with the same probe. `probe` is NULL on a follower. */
+enum code member_changes_check_quorum(struct replica *replica, const Pb__Member *member, const char *verb,
+				      struct quorum_probe *probe, bool *may_pass, struct err *err);
+
+/* In a task of a follower, before it forwards a removal or a demotion. A leader of release 0.3.0 or older counts every
+ * connected voter, so this node checks the quorum if the leader runs another release. */
+enum code member_changes_check_for_leader(struct replica *replica, const char *name, const char *verb,
+					  int64_t deadline_ms, struct err *err);
+
 /* Until when a command waits for its preconditions, such as a connection to a member that is restarting. */
 int64_t member_changes_patience_ms(int64_t deadline_ms);
 

@@ -6,6 +6,7 @@
 
 #include "raft/health_monitor.h"
 #include "raft/leader_transfer.h"
+#include "raft/member_changes.h"
 #include "raft/member_table.h"
 #include "raft/peers.h"
 #include "raft/raft_call.h"
@@ -25,7 +26,8 @@ enum {
 struct reconciler {
 	uint64_t second_member; /* the member that it has last failed to add as the second voter */
 	int64_t warning_ms;
-	int64_t hand_over_ms; /* the last attempt to give up leadership together with the vote */
+	int64_t hand_over_ms;      /* the last attempt to give up leadership together with the vote */
+	struct quorum_probe probe; /* for the next demotion */
 };
 
 /* Writes wait while the second voter is added, so an attempt begins only if the member is connected. */
@@ -202,6 +204,16 @@ static bool may_demote(struct replica *r, const struct conf *conf, const Pb__Mem
 	return false;
 }
 
+/* A voter may have failed since the table was changed. An operator's removal may also count on a spare's vote. */
+static bool demote(struct replica *r, struct reconciler *state, const Pb__Member *member)
+{
+	if ((member->spare && r->taking_vote) ||
+	    member_changes_check_quorum(r, member, "demote", &state->probe, &(bool){ false }, NULL) != CODE_OK)
+		return false;
+	state->probe.index = 0;
+	return change(r, CORE_DEMOTE, member);
+}
+
 /* This node has become the leader after the table took its vote. Only another leader can demote it. */
 static void hand_over(struct replica *r, struct reconciler *state)
 {
@@ -238,7 +250,7 @@ static bool reconcile_member(struct replica *r, struct reconciler *state, const 
 		return conf_voters(conf) == 1 ? grow(r, state, member->id) : change(r, CORE_ADD, member);
 	if (member_should_vote(member))
 		return !votes && promote(r, conf, member);
-	return votes && may_demote(r, conf, member) && change(r, CORE_DEMOTE, member);
+	return votes && may_demote(r, conf, member) && demote(r, state, member);
 }
 
 /* One step towards the table. True: something was done, so look again at once. A member that cannot be changed does

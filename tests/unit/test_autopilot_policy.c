@@ -45,9 +45,24 @@ static struct policy_cluster planned_swap(void)
 	return cluster;
 }
 
+static struct policy_decision decide(struct policy_cluster *cluster)
+{
+	static struct health health;
+
+	health = (struct health){ .n = (unsigned)cluster->n };
+	for (size_t i = 0; i < cluster->n; i++) {
+		health.members[i] = (struct health_member){ .id = i + 1, .voter = cluster->members[i].votes };
+		health.verdicts[i].replicates = cluster->members[i].replicates;
+		health.voters += cluster->members[i].votes;
+	}
+	for (size_t i = 0; i < cluster->n; i++)
+		cluster->members[i].quorum_without = health_has_quorum_without(&health, i + 1, &(unsigned){ 0 });
+	return policy_decide(cluster);
+}
+
 #define CHECK_DECISION(cluster, action_, out_, in_)                                                                    \
 	do {                                                                                                           \
-		struct policy_decision decided = policy_decide(cluster);                                               \
+		struct policy_decision decided = decide(cluster);                                                      \
 		CHECK_NUM(decided.action, action_);                                                                    \
 		CHECK_NUM(decided.out, out_);                                                                          \
 		CHECK_NUM(decided.in, in_);                                                                            \

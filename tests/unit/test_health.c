@@ -508,3 +508,50 @@ TEST(the_oldest_unfinished_operation_counts)
 	progress_end_untimed(&second);
 	CHECK_NUM(progress_oldest_ms(PROGRESS_SIGNATURE), 0);
 }
+
+/* One letter for each voter: healthy (.), frozen (F), with a hung disk (H), or not counted by the caller (?). */
+TEST(a_vote_may_be_taken_only_if_the_other_voters_have_a_quorum)
+{
+	static const struct {
+		const char *voters;
+		unsigned without;
+		bool has_quorum;
+	} cases[] = {
+		{ "...", 2, true },   { "...", 0, true },   { "..", 1, false },    { ".F.", 2, false },
+		{ ".H.", 2, false },  { ".?.", 2, false },  { ".F.", 0, false },   { "H..", 2, false },
+		{ ".F.", 1, true },   { ".H.", 1, true },   { ".?.", 1, true },    { "H..", 0, true },
+		{ ".F..", 3, true },  { ".F...", 4, true }, { ".FH..", 4, false }, { ".F?..", 0, false },
+		{ ".FH..", 1, true },
+	};
+
+	for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
+		unsigned n = (unsigned)strlen(cases[i].voters), unusable = 0, unwell = 0;
+
+		begin(n, 1);
+		for (unsigned k = 0; k < n; k++) {
+			char letter = cases[i].voters[k];
+
+			for (unsigned other = 0; letter == 'F' && other < n; other++)
+				if (other != k)
+					cut_link(k, other, 5 * S);
+			health.members[k].report.disk_wait_ms = letter == 'H' ? 5 * S : 0;
+			unusable |= (unsigned)(letter == '?') << k;
+			unwell |= (unsigned)(letter != '.' && k != cases[i].without) << k;
+		}
+		for (unsigned k = 0; k < n; k++)
+			health.members[k].silent_ms = cases[i].voters[k] == 'F' ? 5 * S : 0;
+		health_assess(&health);
+		if (health_has_quorum_without(&health, cases[i].without + 1, &unusable) != cases[i].has_quorum ||
+		    unusable != unwell)
+			fail_msg("%s without %u: unusable %x", cases[i].voters, cases[i].without, unusable);
+	}
+}
+
+TEST(the_leader_keeps_its_vote_if_the_others_cannot_reach_each_other)
+{
+	begin(3, 1);
+	cut_link(1, 2, 5 * S);
+	health_assess(&health);
+	CHECK(!health_has_quorum_without(&health, 1, &(unsigned){ 0 }));
+	CHECK(health_has_quorum_without(&health, 2, &(unsigned){ 0 }));
+}

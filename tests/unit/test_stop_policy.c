@@ -7,6 +7,23 @@
 
 enum { UNKNOWN = -1 };
 
+static bool may_leave(const struct stop_cluster *cluster)
+{
+	static struct health health;
+	uint64_t self = 0;
+
+	health = (struct health){ .n = cluster->n };
+	for (unsigned i = 0; i < cluster->n; i++) {
+		const struct stop_member *member = &cluster->members[i];
+
+		health.members[i] = (struct health_member){ .id = i + 1, .voter = member->voter };
+		health.verdicts[i].replicates = member->replicates && member->departure != DEPARTURE_EXITING;
+		health.voters += member->voter;
+		self = member->self ? i + 1 : self;
+	}
+	return health_has_quorum_without(&health, self, &(unsigned){ 0 });
+}
+
 /* One letter for each ordinal. Voters: R runs, H holds, X exits, B is behind, D is down, * is this node.
  * Others: J joins, S is a spare, + is this node without a vote, and a space is no member. */
 static struct stop_cluster cluster_of(const char *members, int first, int replicas)
@@ -32,6 +49,7 @@ static struct stop_cluster cluster_of(const char *members, int first, int replic
 						: DEPARTURE_NONE,
 		};
 	}
+	cluster.may_leave = may_leave(&cluster);
 	return cluster;
 }
 

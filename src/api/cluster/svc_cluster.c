@@ -337,29 +337,23 @@ static const struct replica_member *find_member(const struct replica_cluster *cl
 	return NULL;
 }
 
-static bool has_candidate(const struct replica_cluster *cluster, const char *wanted)
-{
-	for (size_t i = 0; i < cluster->n; i++) {
-		const struct replica_member *member = &cluster->members[i];
-
-		if (!member->removed && !member->signer && !member->voter &&
-		    (wanted[0] == '\0' || strcmp(member->name, wanted) == 0))
-			return true;
-	}
-	return false;
-}
-
-/* A leader hands over first, unless the request is going to be refused anyway. */
+/* The leader refuses its own replacement only after all other checks, and then transfers leadership. */
 static enum code replace_once(struct call *call, const Pb__ClusterReplaceRequest *in, const char **successor)
 {
 	Pb__ClusterTransferred ignored = PB__CLUSTER_TRANSFERRED__INIT;
 	struct replica_cluster cluster;
 	Pb__Author *author;
+	enum code rc;
 
 	TRY(author_of(call, "cluster replace", &author));
+	rc = autopilot_replace(call->server->replica, in->name, in->successor, author, cluster_deadline_ms(call),
+			       call->arena, successor, call->err);
+	if (rc != CODE_UNAVAILABLE)
+		return rc;
 	TRY(replica_cluster(call->server->replica, call->arena, &cluster, call->err));
-	if (strcmp(cluster_leader_name(&cluster), in->name) == 0 && has_candidate(&cluster, in->successor))
-		TRY(transfer(call, "", &ignored));
+	if (strcmp(cluster_leader_name(&cluster), in->name) != 0)
+		return rc;
+	TRY(transfer(call, "", &ignored));
 	return autopilot_replace(call->server->replica, in->name, in->successor, author, cluster_deadline_ms(call),
 				 call->arena, successor, call->err);
 }
@@ -423,10 +417,8 @@ static bool grows(const struct replica_cluster *cluster)
 	return false;
 }
 
-/* A leader transfers leadership first. */
 enum code cluster_leave(struct call *call, const void *request __attribute__((unused)), void *reply)
 {
-	Pb__ClusterTransferred ignored = PB__CLUSTER_TRANSFERRED__INIT;
 	int64_t end_ms = clock_mono_ms() + BARRIER_MS;
 	struct replica_view view;
 	struct replica_cluster cluster;
@@ -437,17 +429,13 @@ enum code cluster_leave(struct call *call, const void *request __attribute__((un
 		TRY(replica_cluster(call->server->replica, call->arena, &cluster, call->err));
 	}
 	replica_view(call->server->replica, &view);
-	if (view.is_leader) {
-		if (cluster.voters <= 2)
-			return err_set(call->err, CODE_FAILED_PRECONDITION,
-				       cluster.voters == 1
-					       ? "'%s' cannot leave: it is the only voter; to shut down "
-						 "the cluster, stop this node"
-					       : "'%s' cannot leave: a cluster with two voters cannot shrink "
-						 "to one; add a third member first",
-				       cluster.name);
-		TRY(transfer(call, "", &ignored));
-	}
+	if (view.is_leader && cluster.voters <= 2)
+		return err_set(call->err, CODE_FAILED_PRECONDITION,
+			       cluster.voters == 1 ? "'%s' cannot leave: it is the only voter; to shut down "
+						     "the cluster, stop this node"
+						   : "'%s' cannot leave: a cluster with two voters cannot shrink "
+						     "to one; add a third member first",
+			       cluster.name);
 	return remove_self(call, &cluster, end_ms, reply);
 }
 

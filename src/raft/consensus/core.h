@@ -200,6 +200,9 @@ struct core_change {
 };
 /* Refuses what would endanger the cluster, by name and remedy; on CODE_OK `done` follows. */
 enum code core_change(struct core *core, struct core_change *change, struct err *err);
+/* Appends a no-op entry, and returns its index. Returns 0 if this node cannot append now. */
+uint64_t core_append_noop(struct core *core);
+uint64_t core_match(const struct core *core, uint64_t id); /* on the leader: the last index on that member's disk */
 
 /* Hands leadership over: to `id`, 0: to the voter that has most. OK: begun; core_io.role tells the success, `done`
  * both ends. Submissions are refused meanwhile: three election timeouts at most. */

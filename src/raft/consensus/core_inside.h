@@ -118,7 +118,6 @@ bool core_is_leader(const struct core *core);
 bool core_ready(const struct core *core);
 uint64_t core_commit(const struct core *core);
 const struct conf *core_newest_conf(const struct core *core);
-uint64_t core_match(const struct core *core, uint64_t id);
 void core_raft_conf(const struct conf *conf, struct raft_configuration *out);
 struct core_peer *core_peer_get(struct core *core, uint64_t id); /* NULL: no other member */
 void core_peers_sync(struct core *core);

@@ -151,18 +151,15 @@ static enum code submit_change(struct core *core, struct err *err)
 	return CODE_OK;
 }
 
-/* The library looks at the progress only when the peer's log grows: an idle cluster gets an entry for it to grow by. */
-static void nudge(struct core *core, uint64_t id)
+static uint64_t submit_noop(struct core *core)
 {
 	static const uint8_t zeros[8];
-	struct entry *entry;
+	uint64_t index = mirror_last(core->mirror) + 1;
+	struct entry *entry = entry_new(index, raft_current_term(&core->raft), ENTRY_BARRIER, zeros, sizeof(zeros));
+	int rv = core_submit_entries(core, &entry, 1);
 
-	if (core_match(core, id) < mirror_last(core->mirror))
-		return;
-	entry = entry_new(mirror_last(core->mirror) + 1, raft_current_term(&core->raft), ENTRY_BARRIER, zeros,
-			  sizeof(zeros));
-	core_submit_entries(core, &entry, 1);
 	entry_unref(entry);
+	return rv == 0 ? index : 0;
 }
 
 static void begin_catch_up(struct core *core)
@@ -173,8 +170,9 @@ static void begin_catch_up(struct core *core)
 	core->member.state = MEMBER_CATCHING_UP;
 	event.catch_up.server_id = id;
 	core_step(core, &event, NULL, 0);
-	if (core->member.state == MEMBER_CATCHING_UP)
-		nudge(core, id);
+	/* The library checks the progress only when the peer's log grows, so an idle cluster needs a new entry. */
+	if (core->member.state == MEMBER_CATCHING_UP && core_match(core, id) >= mirror_last(core->mirror))
+		submit_noop(core);
 }
 
 static void check_catch_up(struct core *core)
@@ -306,6 +304,14 @@ enum code core_change(struct core *core, struct core_change *change, struct err 
 	}
 	core_settle(core);
 	return CODE_OK;
+}
+
+uint64_t core_append_noop(struct core *core)
+{
+	uint64_t index = check_ready(core, NULL) == CODE_OK ? submit_noop(core) : 0;
+
+	core_settle(core);
+	return index;
 }
 
 static uint64_t best_voter(struct core *core)
