@@ -19,6 +19,7 @@
 #include "raft/forwarding.h"
 #include "raft/raft_loop.h"
 #include "store/codec.h"
+#include "store/outcome.h"
 
 #include "batch.pb-c.h"
 
@@ -195,7 +196,9 @@ void batches_applied(struct replica *r, const struct store_parcel *applied)
 	for (size_t i = 0; i < batch->n; i++) {
 		struct proposal *owner = batch->commands[i].owner;
 
-		batch->commands[i].piece->outcome = message_copy(applied->items[i].outcome, owner->outcomes);
+		batch->commands[i].piece->outcome =
+			outcome_copy(applied->items[i].outcome, applied->items[i].command,
+				     owner->held + arena_used(owner->outcomes), owner->outcomes);
 		finish_command(r, owner);
 	}
 	finish_batch(batch);

@@ -27,6 +27,7 @@ struct proposal {
 	struct err failed; /* code not OK: it came to nothing, or nobody knows */
 	struct buf commands;
 	struct arena *outcomes; /* under the replica's lock until `done`; then the waiter takes it */
+	size_t held;            /* the waiter's memory, which includes the outcomes of its earlier proposals */
 	struct piece *pieces;
 	size_t n, taken, ended;
 	bool alone; /* its one command shares no log entry */

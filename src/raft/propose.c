@@ -113,6 +113,7 @@ enum code propose_all(struct replica *replica, Pb__Command *const *commands, siz
 		TRY(add(replica, proposal, commands[i], i, arena, &outs[i], err));
 	if (proposal->n == 0)
 		return CODE_OK;
+	proposal->held = arena_used(arena);
 	TRY(batches_enqueue(replica, proposal, err));
 	rc = in_task ? task_wait(&proposal->wait, deadline_ms) : batches_wait_blocking(replica, proposal, deadline_ms);
 	if (rc != CODE_OK)

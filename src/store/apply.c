@@ -4,6 +4,7 @@
  * is a fault of ours or of the file, and ends this node while the others go on. */
 #include "store/history.h"
 #include "store/login.h"
+#include "store/outcome.h"
 #include "store/role_inside.h"
 #include "store/state.h"
 
@@ -231,18 +232,23 @@ static const char *reword(const char *message, struct arena *arena)
 enum code apply_command(struct store *store, const Pb__Command *command, struct arena *arena, Pb__Outcome **out,
 			struct err *err)
 {
-	struct apply a = { .store = store, .command = command, .arena = arena };
+	OWN_STRUCT(arena) scratch = arena_new(); /* only the outcome outlives the command */
+	Pb__Outcome outcome = PB__OUTCOME__INIT;
+	struct apply a = { .store = store, .command = command, .out = &outcome, .arena = scratch };
+	struct arena *outer = store->arena;
+	enum code rc;
 
 	TRY(command_check(command, err));
-	a.out = arena_alloc(arena, sizeof *a.out);
-	*a.out = (Pb__Outcome)PB__OUTCOME__INIT;
 	a.out->revision = store->index;
 	store->unique_versions = command->unique_versions;
 	TRY(history_begin_command(store, command, err));
-	TRY(run(&a, err));
+	store->arena = scratch;
+	rc = run(&a, err);
+	store->arena = outer;
+	TRY(rc);
 	history_end_command(store);
 	if (a.out->code != CODE_OK)
-		a.out->message = reword(a.out->message, arena);
-	*out = a.out;
+		a.out->message = reword(a.out->message, scratch);
+	*out = outcome_copy(a.out, command, arena_used(arena), arena);
 	return CODE_OK;
 }

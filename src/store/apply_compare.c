@@ -77,43 +77,53 @@ static enum code raise_restored_revision(struct store *store, const Pb__Entry *r
 	return CODE_OK;
 }
 
-static enum code write_entry(struct apply *a, const struct compared_write *w, struct err *err)
+static enum code write_entry(struct store *store, const Pb__ObjectWrite *write, struct err *err)
 {
-	const Pb__Entry *old = object_message(PB__OBJECT_KIND__ENTRY, w->current);
-	const Pb__Entry *given = object_message(PB__OBJECT_KIND__ENTRY, w->write->value);
-	bool is_undo = w->write->record != 0;
-	struct entry_at at = { 0 };
-	Pb__Entry *new;
+	const Pb__Entry *given = object_message(PB__OBJECT_KIND__ENTRY, write->value);
+	bool is_undo = write->record != 0;
+	Pb__Entry *old = NULL, *new;
+	struct entry_at at;
 
-	if (old != NULL)
-		TRY(entry_by_id(a->store->db, old->id, a->arena, &at, err));
+	TRY(entry_by_id(store->db, write->name, store->arena, &at, err));
+	if (at.found)
+		TRY(entry_by_key(store->db, at.key, store->arena, &old, err));
 	if (given == NULL)
-		return entry_drop(a->store, at.key, old, err);
-	new = entry_normalized(given, a->arena);
+		return old != NULL ? entry_drop(store, at.key, old, err) : CODE_OK;
+	new = entry_normalized(given, store->arena);
 	if (old != NULL) {
 		new->revision_number = old->revision_number + 1;
 		new->created_at = old->created_at;
 	} else {
-		TRY(entry_first_revision(a->store, new, &new->revision_number, err));
-		new->created_at = is_undo ? given->created_at : entry_creation_s(a->store);
+		TRY(entry_first_revision(store, new, &new->revision_number, err));
+		new->created_at = is_undo ? given->created_at : entry_creation_s(store);
 	}
 	if (is_undo)
-		TRY(raise_restored_revision(a->store, given, new, err));
-	return old != NULL ? entry_replace(a->store, at.key, old, new, err) : entry_bring(a->store, new, err);
+		TRY(raise_restored_revision(store, given, new, err));
+	return old != NULL ? entry_replace(store, at.key, old, new, err) : entry_bring(store, new, err);
 }
 
-static enum code write_object(struct apply *a, const struct compared_write *w, struct err *err)
+static enum code write_value(struct store *store, const Pb__ObjectWrite *write, struct err *err)
 {
-	const Pb__ObjectWrite *write = w->write;
-
 	if (write->kind == PB__OBJECT_KIND__ENTRY)
-		return write_entry(a, w, err);
+		return write_entry(store, write, err);
 	if (write->kind == PB__OBJECT_KIND__BUNDLE)
 		return write->value == NULL
-			       ? bundle_drop(a->store, write->name, err)
-			       : bundle_put(a->store, bundle_untainted(write->value->bundle, a->arena), err);
-	return write->value == NULL ? relationship_drop(a->store, write->name, NULL, err)
-				    : relationship_put(a->store, write->value->relationship, err);
+			       ? bundle_drop(store, write->name, err)
+			       : bundle_put(store, bundle_untainted(write->value->bundle, store->arena), err);
+	return write->value == NULL ? relationship_drop(store, write->name, NULL, err)
+				    : relationship_put(store, write->value->relationship, err);
+}
+
+/* Each write decodes the object that it replaces, so each has its own arena. */
+static enum code write_object(struct apply *a, const struct compared_write *w, struct err *err)
+{
+	OWN_STRUCT(arena) scratch = arena_new();
+	enum code rc;
+
+	a->store->arena = scratch;
+	rc = write_value(a->store, w->write, err);
+	a->store->arena = a->arena;
+	return rc;
 }
 
 enum code apply_compare_and_set(struct apply *a, struct err *err)

@@ -278,13 +278,14 @@ enum code entry_replace(struct store *store, int64_t key, const Pb__Entry *old, 
 	return keys.parent == key >> 32 ? CODE_OK : parent_release(store, key >> 32, err);
 }
 
+/* Without an arena, the blob is valid until the query steps. */
 static enum code entry_read(struct query *q, struct arena *arena, struct entry_at *out, struct err *err)
 {
 	*out = (struct entry_at){ 0 };
 	TRY(query_step(q, &out->found, err));
 	if (out->found) {
 		out->key = column_int(q, 1);
-		out->blob = column_blob_copy(q, 2, arena);
+		out->blob = arena != NULL ? column_blob_copy(q, 2, arena) : column_blob(q, 2);
 	}
 	return CODE_OK;
 }
@@ -310,7 +311,7 @@ enum code entry_by_key(struct db *db, int64_t key, struct arena *arena, Pb__Entr
 }
 
 /* The hash of the selectors finds the candidates, and the sets decide. */
-static enum code find_similar(struct db *db, const struct entry_keys *keys, struct arena *arena,
+static enum code find_similar(struct db *db, const struct entry_keys *keys,
 			      bool (*each)(void *ctx, const struct entry_at *at), void *ctx, struct err *err)
 {
 	const struct selector_set *set = &keys->selectors;
@@ -322,7 +323,7 @@ static enum code find_similar(struct db *db, const struct entry_keys *keys, stru
 	TRY(query_open(db, SQL_ENTRY_SIMILAR, &q, err));
 	query_bind(&q, CELLS(TEXT(keys->spiffe_id), INT(keys->similar), INT(keys->parent)));
 	do
-		TRY(entry_read(&q, arena, &at, err));
+		TRY(entry_read(&q, NULL, &at, err));
 	while (at.found &&
 	       !(selectors_match(at.blob, ENTRY_SELECTORS, set, PB__SELECTOR_MATCH__MATCH_BEHAVIOR__MATCH_EXACT) &&
 		 each(ctx, &at)));
@@ -335,12 +336,12 @@ enum code entries_similar(struct db *db, struct hasher *hasher, const Pb__Entry 
 	struct entry_keys keys;
 
 	TRY(keys_of(db, hasher, entry, arena, &keys, err));
-	return find_similar(db, &keys, arena, each, ctx, err);
+	return find_similar(db, &keys, each, ctx, err);
 }
 
-static bool take_first(void *out, const struct entry_at *at)
+static bool take_first(void *key, const struct entry_at *at)
 {
-	*(struct entry_at *)out = *at;
+	*(int64_t *)key = at->key;
 	return true;
 }
 
@@ -492,16 +493,16 @@ enum code entry_create(struct apply *a, const Pb__Entry *given, struct err *err)
 	struct store *store = a->store;
 	Pb__Entry *entry = entry_normalized(given, a->arena);
 	const char *fault = entry_check_create(entry);
-	struct entry_at other = { 0 };
 	struct entry_keys keys;
+	int64_t similar = 0;
 	bool ok;
 
 	if (fault != NULL)
 		return outcome_refuse(a, CODE_INVALID_ARGUMENT, "%s", fault);
 	TRY(keys_of(store->db, store->hasher, entry, store->arena, &keys, err));
-	TRY(find_similar(store->db, &keys, store->arena, take_first, &other, err));
-	if (other.found) {
-		TRY(entry_decode(store->db, other.blob, a->arena, &a->out->entry, err));
+	TRY(find_similar(store->db, &keys, take_first, &similar, err));
+	if (similar != 0) {
+		TRY(entry_by_key(store->db, similar, a->arena, &a->out->entry, err));
 		return outcome_refuse(a, CODE_ALREADY_EXISTS, "similar entry already exists");
 	}
 	if (keys.has_same_id)

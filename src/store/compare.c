@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Each rule is checked against the state as it will be after all writes. So their order does not matter: an entry can
- * replace a similar one, and a bundle can come or go together with its entries. */
+ * replace a similar one, and a bundle can come or go together with its entries. Stored objects can be much larger
+ * than the command, so only one is decoded at a time. */
 #include "store/compare.h"
 
 #include "base/string_list.h"
@@ -92,13 +93,32 @@ static bool is_valid(const Pb__ObjectWrite *write, const char *own_td, struct ar
 	return value->relationship != NULL && strcmp(value->relationship->trust_domain, write->name) == 0;
 }
 
+static ProtobufCBinaryData identity_digest(const Pb__Entry *entry, struct arena *arena)
+{
+	OWN_STRUCT(arena) scratch = arena_new();
+	Pb__Entry part = PB__ENTRY__INIT;
+	ProtobufCBinaryData digest;
+
+	part.spiffe_id = entry->spiffe_id;
+	part.parent_id = entry->parent_id;
+	part.selectors = entry->selectors;
+	part.n_selectors = entry->n_selectors;
+	digest = object_digest(object_value(PB__OBJECT_KIND__ENTRY, &part, scratch), scratch);
+	digest.data = arena_memdup(arena, digest.data, digest.len);
+	return digest;
+}
+
 static enum code compare_content(struct comparison *c, struct compared_write *w, struct err *err)
 {
+	OWN_STRUCT(arena) scratch = arena_new();
 	ProtobufCBinaryData current;
+	Pb__ObjectValue *stored;
 
-	TRY(object_read(c->db, w->write->kind, w->write->name, c->arena, &w->current, err));
-	current = object_digest(w->current, c->arena);
-	w->unchanged = object_digests_equal(current, object_digest(w->write->value, c->arena));
+	TRY(object_read(c->db, w->write->kind, w->write->name, scratch, &stored, err));
+	if (stored != NULL && stored->entry != NULL && w->write->value != NULL)
+		w->identity = identity_digest(stored->entry, c->arena);
+	current = object_digest(stored, scratch);
+	w->unchanged = object_digests_equal(current, object_digest(w->write->value, scratch));
 	if (!w->unchanged && !object_digests_equal(current, w->write->expected))
 		fail(c, w, PB__WRITE_PROBLEM__CAUSE__CHANGED, "");
 	return CODE_OK;
@@ -132,11 +152,12 @@ static enum code check_bundle_unused(struct comparison *c, struct compared_write
 
 	TRY(query_first(c->db, SQL_FEDERATES_NEXT, CELLS(TEXT(w->write->name), INT(0)), &q, &row, err));
 	while (row && w->problem == NULL) {
+		OWN_STRUCT(arena) scratch = arena_new();
 		int64_t key = column_int(&q, 0);
 		Pb__Entry *entry;
 
 		query_done(&q);
-		TRY(entry_by_key(c->db, key, c->arena, &entry, err));
+		TRY(entry_by_key(c->db, key, scratch, &entry, err));
 		if (entry != NULL && find_write(c, PB__OBJECT_KIND__ENTRY, entry->id) == NULL)
 			fail(c, w, PB__WRITE_PROBLEM__CAUSE__BUNDLE_IN_USE, entry->id);
 		TRY(query_first(c->db, SQL_FEDERATES_NEXT, CELLS(TEXT(w->write->name), INT(key)), &q, &row, err));
@@ -151,17 +172,6 @@ struct identity { /* of a written entry: its SPIFFE ID, parent and selectors */
 	bool is_new; /* SPIRE lets an update make two entries similar, and such a pair may stay as it is */
 	struct compared_write *w;
 };
-
-static ProtobufCBinaryData identity_digest(const Pb__Entry *entry, struct arena *arena)
-{
-	Pb__Entry part = PB__ENTRY__INIT;
-
-	part.spiffe_id = entry->spiffe_id;
-	part.parent_id = entry->parent_id;
-	part.selectors = entry->selectors;
-	part.n_selectors = entry->n_selectors;
-	return object_digest(object_value(PB__OBJECT_KIND__ENTRY, &part, arena), arena);
-}
 
 static int order_identities(const void *left, const void *right)
 {
@@ -180,12 +190,12 @@ static bool fail_unless_written(void *ctx, const struct entry_at *at)
 {
 	const struct search *search = ctx;
 	struct entry_peek other = { 0 };
-	const char *id;
+	OWN_BUF id = { 0 };
 
 	entry_peek(at->blob, &other);
-	id = arena_strndup(search->c->arena, (const char *)other.id.data, other.id.len);
-	if (find_write(search->c, PB__OBJECT_KIND__ENTRY, id) == NULL)
-		fail(search->c, search->w, PB__WRITE_PROBLEM__CAUSE__SIMILAR, id);
+	buf_append(&id, other.id.data, other.id.len);
+	if (find_write(search->c, PB__OBJECT_KIND__ENTRY, buf_text(&id)) == NULL)
+		fail(search->c, search->w, PB__WRITE_PROBLEM__CAUSE__SIMILAR, buf_text(&id));
 	return search->w->problem != NULL;
 }
 
@@ -202,9 +212,7 @@ static enum code check_entries(struct comparison *c, struct err *err)
 			continue;
 		n++;
 		*identity = (struct identity){ identity_digest(entry, c->arena), true, w };
-		if (w->current != NULL)
-			identity->is_new =
-				!object_digests_equal(identity->digest, identity_digest(w->current->entry, c->arena));
+		identity->is_new = !object_digests_equal(identity->digest, w->identity);
 		if (identity->is_new)
 			TRY(entries_similar(c->db, c->hasher, entry, c->arena, fail_unless_written,
 					    &(struct search){ c, w }, err));

@@ -9,9 +9,9 @@
 
 struct compared_write {
 	const Pb__ObjectWrite *write;
-	Pb__ObjectValue *current;  /* NULL: the object does not exist */
-	bool unchanged;            /* it already has the new content */
-	Pb__WriteProblem *problem; /* NULL: none */
+	ProtobufCBinaryData identity; /* a digest of the stored entry's SPIFFE ID, parent and selectors; or empty */
+	bool unchanged;               /* it already has the new content */
+	Pb__WriteProblem *problem;    /* NULL: none */
 };
 
 /* *out has one element for each write, in the arena. */

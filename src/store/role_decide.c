@@ -96,6 +96,8 @@ static enum code check_identity(struct trial *t, const Pb__Entry *entry, struct 
 struct descent {
 	int64_t *parents;
 	size_t n_parents, n_entries;
+	struct arena *arena; /* of `parents` */
+	bool refused;        /* the role may not write one of the entries */
 };
 
 static enum code add_parent(struct trial *t, struct descent *d, const Pb__SPIFFEID *id, struct err *err)
@@ -107,26 +109,29 @@ static enum code add_parent(struct trial *t, struct descent *d, const Pb__SPIFFE
 		if (d->parents[i] == number)
 			return CODE_OK;
 	if (number != 0) {
-		d->parents = arena_grow(t->arena, d->parents, d->n_parents, sizeof *d->parents);
+		d->parents = arena_grow(d->arena, d->parents, d->n_parents, sizeof *d->parents);
 		d->parents[d->n_parents++] = number;
 	}
 	return CODE_OK;
 }
 
-static enum code check_children(struct trial *t, struct descent *d, int64_t parent, struct err *err)
+static enum code check_children(const struct trial *t, struct descent *d, int64_t parent, struct err *err)
 {
 	OWN_QUERY q = { 0 };
 	bool row;
 
 	TRY(query_first(t->db, SQL_ENTRY_CHILDREN, CELLS(INT(parent)), &q, &row, err));
 	while (row && ++d->n_entries <= LIMIT_ROLE_DESCENDANTS) {
+		OWN_STRUCT(arena) arena = arena_new(); /* one decoded entry can take 10 MiB */
+		struct trial each = { .db = t->db, .roles = t->roles, .role = t->role, .arena = arena };
 		Pb__Entry *child;
 
-		TRY(decode_entry(t, column_blob(&q, 2), &child, err));
-		TRY(check_identity(t, child, err));
-		if (t->rule != NULL)
+		TRY(decode_entry(&each, column_blob(&q, 2), &child, err));
+		TRY(check_identity(&each, child, err));
+		d->refused = each.rule != NULL;
+		if (d->refused)
 			break;
-		TRY(add_parent(t, d, child->spiffe_id, err));
+		TRY(add_parent(&each, d, child->spiffe_id, err));
 		TRY(query_step(&q, &row, err));
 	}
 	return CODE_OK;
@@ -135,16 +140,15 @@ static enum code check_children(struct trial *t, struct descent *d, int64_t pare
 /* An agent that is authorized for a SPIFFE ID is also authorized for all entries below it, at any depth. */
 static enum code check_identity_and_descendants(struct trial *t, const Pb__Entry *entry, struct err *err)
 {
-	struct trial below = *t;
-	struct descent d = { 0 };
+	struct descent d = { .arena = t->arena };
 
 	TRY(check_identity(t, entry, err));
 	if (t->rule != NULL)
 		return CODE_OK;
 	TRY(add_parent(t, &d, entry->spiffe_id, err));
-	for (size_t i = 0; i < d.n_parents && below.rule == NULL; i++) /* grows while it runs */
-		TRY(check_children(&below, &d, d.parents[i], err));
-	if (below.rule != NULL)
+	for (size_t i = 0; i < d.n_parents && !d.refused; i++) /* grows while it runs */
+		TRY(check_children(t, &d, d.parents[i], err));
+	if (d.refused)
 		return refuse(
 			t, "%s is a parent of an entry that the role may not write, directly or through other entries",
 			spiffe_id_text(entry->spiffe_id, t->arena));

@@ -127,7 +127,7 @@ enum code view_relationship(struct view *view, const char *td, struct arena *are
 typedef enum code relationship_fn(uint64_t seq, const Pb__FederationRelationship *relationship, void *ctx,
 				  struct err *err);
 enum code view_relationships(struct view *view, uint64_t after, size_t limit, struct arena *arena,
-			     relationship_fn *each, void *ctx, struct err *err);
+			     relationship_fn *each, void *ctx, struct err *err); /* NULL arena: valid only in `each` */
 
 /* The cluster: its id ("" before it was founded) and epoch, its members, past ones too. */
 enum code view_cluster(struct view *view, struct arena *arena, const char **id, uint64_t *epoch, struct err *err);

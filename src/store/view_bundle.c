@@ -93,12 +93,13 @@ enum code view_relationships(struct view *view, uint64_t after, size_t limit, st
 	TRY(query_open(view->db, SQL_RELATIONSHIP_ALL, &q, err));
 	query_int(&q, 1, (int64_t)(after < INT64_MAX ? after : INT64_MAX));
 	for (size_t n = 0; limit == 0 || n < limit; n++) {
+		OWN_STRUCT(arena) scratch = arena == NULL ? arena_new() : NULL;
 		Pb__FederationRelationship *relationship;
 
 		TRY(query_step(&q, &row, err));
 		if (!row)
 			break;
-		TRY(decode(view, column_text(&q, 1), column_blob(&q, 2), arena, &relationship, err));
+		TRY(decode(view, column_text(&q, 1), column_blob(&q, 2), arena ?: scratch, &relationship, err));
 		TRY(each((uint64_t)column_int(&q, 0), relationship, ctx, err));
 	}
 	return CODE_OK;

@@ -256,15 +256,16 @@ static enum code add_record(struct history_scan *s, const struct query *q, const
 {
 	Pb__HistoryRecord *record = arena_memdup(s->arena, found, sizeof *found);
 	Pb__HistoryRecords *out = s->records;
-	Pb__ObjectValue *real;
+	Pb__ObjectValue *real = NULL;
 
 	record->name = arena_strdup(s->arena, found->name);
-	TRY(read_values(s, q, s->arena, record, err));
-	TRY(object_unpack(record->kind, column_blob(q, RECORD_NEW), s->scratch, &real, err));
-	if (s->visibility.allows != NULL && found->before == NULL)
-		record->before = NULL;
-	if (s->visibility.allows != NULL && found->after == NULL)
-		record->after = real = NULL;
+	/* A hidden value does not count toward the size of the page, so it must not be kept. */
+	if (s->visibility.allows == NULL || found->before != NULL)
+		TRY(read_value(s, record->kind, column_blob(q, RECORD_OLD), s->arena, &record->before, err));
+	if (s->visibility.allows == NULL || found->after != NULL) {
+		TRY(read_value(s, record->kind, column_blob(q, RECORD_NEW), s->arena, &record->after, err));
+		TRY(object_unpack(record->kind, column_blob(q, RECORD_NEW), s->scratch, &real, err));
+	}
 	record->after_digest = object_digest(real, s->scratch);
 	record->after_digest.data =
 		arena_memdup(s->arena, record->after_digest.data ?: (const uint8_t *)"", record->after_digest.len);

@@ -111,10 +111,20 @@ static Pb__WriteProblem *problem_new(struct call *call, size_t index, Pb__WriteP
 static enum code restore_tokens(struct call *call, Pb__ObjectWrite **writes, size_t n)
 {
 	OWN_STRUCT(view) view = NULL;
+	size_t bytes = 0;
 
 	TRY(call_view(call, &view));
-	for (size_t i = 0; i < n; i++)
+	for (size_t i = 0; i < n; i++) {
+		const Pb__ObjectValue *sent = writes[i]->value;
+
 		TRY(view_restore_token(view, writes[i], call->arena, call->err));
+		if (writes[i]->value != sent) /* the record can be much larger than the value that was sent */
+			bytes += protobuf_c_message_get_packed_size(&writes[i]->value->base);
+		if (bytes > LIMIT_COMMAND)
+			return err_set(call->err, CODE_RESOURCE_EXHAUSTED,
+				       "the entries to restore have more than %d bytes; send the writes in parts",
+				       LIMIT_COMMAND);
+	}
 	return CODE_OK;
 }
 

@@ -1,10 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "api/handlers/batch.h"
 
+#include "base/fault.h"
 #include "base/gotext.h"
 #include "base/limits.h"
+#include "base/task.h"
 #include "proto/pb.h"
 #include "server/quota.h"
+#include "store/outcome.h"
 
 enum { ITEM_COST = 1 << 10 }; /* the command, the result and the texts of an item, even of an empty one */
 
@@ -61,6 +64,22 @@ enum code batch_run(struct call *call, struct batch_item *items, size_t n)
 	for (size_t i = 0; i < n; i++)
 		if (items[i].command != NULL)
 			items[i].outcome = outcomes[n_commands++];
+	return CODE_OK;
+}
+
+enum code batch_complete(struct call *call, struct batch_item *items, size_t n, uint32_t set)
+{
+	size_t limit = arena_used(call->arena) + (size_t)fault_number("batch.results_max", LIMIT_DECODED);
+
+	BATCH_FOR (i, n) {
+		OWN_STRUCT(view) view = NULL;
+
+		if (items[i].outcome == NULL || !outcome_is_abridged(items[i].outcome) ||
+		    arena_used(call->arena) > limit)
+			continue;
+		TRY(call_view(call, &view));
+		TRY(view_complete_outcome(view, items[i].outcome, set, call->arena, call->err));
+	}
 	return CODE_OK;
 }
 

@@ -33,6 +33,10 @@ void batch_fail_status(struct call *call, struct batch_item *item, enum code cod
 /* Carries out what has a command. Not OK is the whole call's failure: nothing is known of the items. */
 enum code batch_run(struct call *call, struct batch_item *items, size_t n);
 
+/* Call this before using the objects of the outcomes. Reads those that the store has abridged (store/outcome.h), with
+ * the fields in `set`. Once they take LIMIT_DECODED, the remaining objects have only their names. */
+enum code batch_complete(struct call *call, struct batch_item *items, size_t n, uint32_t set);
+
 /* If the state refused the item: as a failure with `msg`, `not_found` instead of it for NOT_FOUND. */
 void batch_refused(struct call *call, struct batch_item *item, const char *msg, const char *not_found);
 

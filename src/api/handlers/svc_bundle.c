@@ -451,6 +451,7 @@ static enum code write_all(struct call *call, const struct write *write, Pb__Bun
 			(*items)[i].command = write_command(call, write, bundle);
 	}
 	TRY(batch_run(call, *items, n));
+	TRY(batch_complete(call, *items, n, mask_of_bundle(output)));
 	BATCH_FOR (i, n) {
 		(*out)[i] = write_finish(call, write, &(*items)[i], mask_of_bundle(output));
 		if (call_audits(call))

@@ -106,9 +106,13 @@ enum code entry_list(struct call *call, const void *request, void *reply __attri
 /* --- writing --- */
 
 /* Runs a batch whose outcomes have entries. A replayed outcome may have one that is out of scope by now. */
-static enum code run_for_entries(struct call *call, struct batch_item *items, size_t n)
+static enum code run_for_entries(struct call *call, struct batch_item *items, size_t n, uint32_t set)
 {
+	Pb__EntryMask checked = PB__ENTRY_MASK__INIT; /* by the roles and by the warning */
+
+	checked.spiffe_id = checked.parent_id = checked.admin = checked.downstream = true;
 	TRY(batch_run(call, items, n));
+	TRY(batch_complete(call, items, n, set | mask_of_entry(&checked)));
 	role_warn_batch(call, items, n);
 	BATCH_FOR (i, call->caller->roles != NULL ? n : 0) {
 		Pb__Outcome *outcome = items[i].outcome;
@@ -198,7 +202,7 @@ enum code entry_batch_create(struct call *call, const void *request, void *reply
 	TRY(batch_new(call, req->n_entries, &items));
 	BATCH_FOR (i, req->n_entries)
 		create_prepare(call, req->entries[i], &items[i]);
-	TRY(run_for_entries(call, items, req->n_entries));
+	TRY(run_for_entries(call, items, req->n_entries, mask_of_entry(req->output_mask)));
 	out->results = arena_alloc(call->arena, req->n_entries * sizeof *out->results);
 	BATCH_FOR (i, req->n_entries) {
 		Pb__BatchCreateEntryResponse__Result *result =
@@ -241,7 +245,7 @@ enum code entry_batch_update(struct call *call, const void *request, void *reply
 	TRY(batch_new(call, req->n_entries, &items));
 	BATCH_FOR (i, req->n_entries)
 		update_prepare(call, req->entries[i], req->input_mask, input, &items[i]);
-	TRY(run_for_entries(call, items, req->n_entries));
+	TRY(run_for_entries(call, items, req->n_entries, output));
 	out->results = arena_alloc(call->arena, req->n_entries * sizeof *out->results);
 	BATCH_FOR (i, req->n_entries) {
 		Pb__BatchUpdateEntryResponse__Result *result =

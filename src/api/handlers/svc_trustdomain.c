@@ -12,6 +12,7 @@
 #include "proto/mask.h"
 #include "proto/pb.h"
 #include "server/server.h"
+#include "store/codec.h"
 #include "trustdomain.pb-c.h"
 
 #include <string.h>
@@ -32,7 +33,7 @@ static enum code list_one(uint64_t seq, const Pb__FederationRelationship *relati
 	struct listing *listing = ctx;
 	struct arena *arena = listing->call->arena;
 	Pb__ListFederationRelationshipsResponse *out = listing->out;
-	Pb__FederationRelationship *shown = arena_memdup(arena, relationship, sizeof *relationship);
+	Pb__FederationRelationship shown = *relationship;
 
 	listing->last = seq;
 	if (!roles_see(listing->call->caller->roles, PERMIT_FEDERATION_READ, relationship->trust_domain))
@@ -46,8 +47,8 @@ static enum code list_one(uint64_t seq, const Pb__FederationRelationship *relati
 			memcpy(out->federation_relationships, old,
 			       out->n_federation_relationships * sizeof(Pb__FederationRelationship *));
 	}
-	mask_message(shown, listing->set);
-	out->federation_relationships[out->n_federation_relationships++] = shown;
+	mask_message(&shown, listing->set);
+	out->federation_relationships[out->n_federation_relationships++] = message_copy(&shown, arena);
 	return CODE_OK;
 }
 
@@ -62,7 +63,7 @@ enum code td_list(struct call *call, const void *request, void *reply)
 	if (limit > 0 && page_token_parse(req->page_token, &after, call->err) != CODE_OK)
 		return call_bad_token(call, "failed to list federation relationships", req->page_token);
 	TRY(call_view(call, &view));
-	if (view_relationships(view, after, limit, call->arena, list_one, &listing, call->err) != CODE_OK)
+	if (view_relationships(view, after, limit, NULL, list_one, &listing, call->err) != CODE_OK)
 		return err_wrap(call->err, CODE_INTERNAL, "failed to list federation relationships");
 	if (limit > 0 && listing.last > 0)
 		listing.out->next_page_token = arena_printf(call->arena, "%llu", (unsigned long long)listing.last);
@@ -219,6 +220,7 @@ enum code td_update(struct call *call, const void *request, void *reply)
 		update_prepare(call, req->federation_relationships[i], req->input_mask, &items[i]);
 	TRY(batch_run(call, items, n));
 	refresher_changed(call->server->refresher);
+	TRY(batch_complete(call, items, n, mask_of_relationship(req->output_mask)));
 	out->results = arena_alloc(call->arena, n * sizeof *out->results);
 	BATCH_FOR (i, n) {
 		out->results[i] =
