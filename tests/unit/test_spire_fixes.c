@@ -29,14 +29,6 @@ static EVP_PKEY *huge_key(int bits)
 	return key;
 }
 
-static double cpu_ms(void)
-{
-	struct timespec now;
-
-	clock_gettime(CLOCK_THREAD_CPUTIME_ID, &now);
-	return (double)now.tv_sec * 1e3 + (double)now.tv_nsec / 1e6;
-}
-
 /* A certificate of this common name, whatever is in it, for the key of `w`. */
 static X509 *named(struct world *w, const char *name)
 {
@@ -84,31 +76,34 @@ TEST(spire_cve_2021_27099_a_name_in_a_path_stays_where_it_is)
 	world_done(&w);
 }
 
+static X509 *forged(const struct world *w, EVP_PKEY *key)
+{
+	return pki_cert(&(struct pki_cert){ .subject = "/CN=x",
+					    .key = key,
+					    .issuer = w->ca,
+					    .issuer_key = w->leaf_key,
+					    .key_usage = "critical,digitalSignature" });
+}
+
 /* 1.13.4, 1.14.2: chains that cost the server more than the agent. */
 TEST(spire_1_14_2_x509pop_looks_at_sizes_before_it_verifies)
 {
 	struct world w = world_new("P-256", NULL);
 	OWN(EVP_PKEY) huge = huge_key(16384);
-	OWN(X509)
-	leaf = pki_cert(&(struct pki_cert){ .subject = "/CN=x",
-					    .key = huge,
-					    .issuer = w.ca,
-					    .issuer_key = w.ca_key,
-					    .key_usage = "critical,digitalSignature" });
-	X509 *chains[][2] = { { leaf, w.ca }, { w.leaf, leaf } };
+	/* Both signatures are wrong, so a verification before the check of the sizes would give another error. */
+	OWN(X509) large = forged(&w, huge);
+	OWN(X509) small = forged(&w, w.leaf_key);
+	X509 *chains[][2] = { { large, w.ca }, { small, large } };
 	struct x509pop_attempt *attempt;
 	struct span challenge;
 	struct err err = { 0 };
 
 	world_open(&w, (struct x509pop_options){ 0 });
 	for (size_t i = 0; i < 2; i++) {
-		double began = cpu_ms();
-
-		for (int n = 0; n < 20; n++)
-			CHECK_CODE(begin(&w, chains[i], 2, &attempt, &challenge, &err), CODE_INVALID_ARGUMENT);
+		CHECK_CODE(begin(&w, chains[i], 2, &attempt, &challenge, &err), CODE_INVALID_ARGUMENT);
 		CHECK(strstr(err.text, "key size too large") != NULL);
-		CHECK(cpu_ms() - began < 20 * 20); /* parsing, under a sanitizer too; one verification alone is more */
 	}
+	CHECK_CODE(begin(&w, &small, 1, &attempt, &challenge, &err), CODE_PERMISSION_DENIED);
 	world_done(&w);
 }
 
