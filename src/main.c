@@ -496,12 +496,11 @@ static const struct command commands[] = {
 		      "snapshot list -config /etc/trefoil/server.conf -name offsite -output json" },
 	{ "snapshot restore", "Restores a backup or snapshot file into a running or new cluster", &cmd_snapshot_restore,
 	  .ours = true,
-	  .description = "Replaces the entries, federation relationships and federated bundles of a running cluster "
-			 "with those in FILE, but keeps the bundles that the server fetches, and restores no keys or "
-			 "agents. Run it on a voter. It asks for confirmation only on a terminal. With "
-			 "-config, it instead rebuilds a lost cluster offline, with the whole state and the keys, and "
-			 "FILE may be `latest` or a location from `snapshot list`. With only -dataDir, it restores the "
-			 "state offline without the keys.",
+	  .description = "On a voter of a running cluster, replaces the entries, the federation relationships and the "
+			 "bundles that the server does not fetch with those in FILE; this restores no keys or agents, "
+			 "and asks for confirmation only on a terminal. With -config, it instead rebuilds a lost "
+			 "cluster offline, with the whole state and the keys, and FILE may be `latest` or a location "
+			 "from `snapshot list`. With only -dataDir, it restores the state offline without the keys.",
 	  .examples = "# Rebuild a lost cluster from the newest backup\n"
 		      "snapshot restore latest -identity backup.key -config /etc/trefoil/server.conf\n"
 		      "# Show what would change in the running cluster\n"
