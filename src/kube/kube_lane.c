@@ -2,6 +2,7 @@
 #include "kube/kube_lane.h"
 
 #include "base/cond.h"
+#include "base/fault.h"
 
 enum {
 	AT_A_TIME = 32,
@@ -25,7 +26,8 @@ enum code kube_lane_enter(struct kube_lane *lane, struct fetcher *fetcher, struc
 	struct kube *kube;
 	enum code rc;
 
-	*out = (struct kube_asking){ .fetcher = fetcher, .arena = arena, .deadline_ms = clock_sooner(deadline_ms, ASK_MS) };
+	deadline_ms = clock_sooner(deadline_ms, fault_number("kube.ask_ms", ASK_MS));
+	*out = (struct kube_asking){ .fetcher = fetcher, .arena = arena, .deadline_ms = deadline_ms };
 	if ((rc = turns_take(&lane->turns, out->deadline_ms)) != CODE_OK)
 		return err_set(err, rc, "timed out waiting for earlier requests to the Kubernetes API server");
 	if (kube_find(lane->config_file, arena, &kube, err) != CODE_OK) {

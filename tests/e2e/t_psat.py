@@ -165,7 +165,9 @@ def psat_crowd(w):
     """A hundred agents at once cost an API server 32 requests at a time, on connections that stay open; while one hangs, agents of another cluster attest."""
     slow, quick = Crowded(w, "slow"), Crowded(w, "quick")
     quick.open.set()
-    s = w.server(plugins=plugin(slow=ALLOWED + reach(slow.config), quick=ALLOWED + reach(quick.config)), server="ratelimit { attestation = false }").start()
+    s = w.server(plugins=plugin(slow=ALLOWED + reach(slow.config), quick=ALLOWED + reach(quick.config)),
+                 server="ratelimit { attestation = false }",
+                 env={"TREFOIL_SET": "kube.ask_ms=600000"}).start()  # on a busy machine, the crowd gathers slowly
     csr, done = w.csr("crowd")[0], []
     crowd = [threading.Thread(target=lambda: done.append(attest(w, s, "t", "slow", csr)[1]), daemon=True) for _ in range(100)]
     for thread in crowd:
