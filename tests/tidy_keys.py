@@ -4,7 +4,8 @@
 KEY is a checksum of $SETTINGS, the file and the project's headers that it includes. The folder $CLEAN has a file for
 each accepted key. Asking the compiler for the headers would take half a minute, because it also reads the system's.
 
-$CHANGED lists the files that differ from the last release. A file that uses none of them was accepted then.
+$CHANGED lists the files that differ from the last release, which clang-tidy has accepted. Only those are checked, and
+a changed header through one file that includes it. A change to the rules selects all files.
 """
 import functools
 import hashlib
@@ -15,7 +16,7 @@ import sys
 
 INCLUDE = re.compile(rb'^\s*#\s*include\s*"([^"]+)"', re.M)
 FOLDERS = "src", "tests", "build/gen"  # as -iquote in compile_commands.json
-CHANGED = {re.sub(r".*/(\w+)\.proto$", r"build/gen/\1.pb-c.h", path) for path in os.environ["CHANGED"].split()}
+CHANGED = set(os.environ["CHANGED"].split())
 NEW_RULES = any(path.endswith(".clang-tidy") for path in CHANGED)
 
 
@@ -37,8 +38,12 @@ def collect(path, texts):
     return texts
 
 
-for source in sys.stdin.read().split():
+unchecked = set(CHANGED)
+for source in sorted(sys.stdin.read().split(), key=lambda path: path not in CHANGED):
     inputs = collect(source, {})
+    if not NEW_RULES and unchecked.isdisjoint(inputs):
+        continue
+    unchecked -= inputs.keys()
     key = hashlib.sha256(os.environb[b"SETTINGS"] + b"\n" + b"".join(inputs.values())).hexdigest()
-    if (NEW_RULES or CHANGED & inputs.keys()) and not os.path.exists(os.path.join(os.environ["CLEAN"], key)):
+    if not os.path.exists(os.path.join(os.environ["CLEAN"], key)):
         print(source, key)
