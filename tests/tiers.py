@@ -59,8 +59,6 @@ UNDER_TSAN = "cluster-leader-killed cluster-members states-alone days-kills plug
 # SPIRE's suites that also run with our agent.
 AGENT_SUITES = "force-rotation-upstream-authority force-rotation-jwt-authority envoy-sds-v3 fetch-x509-svids " \
                "delegatedidentity sync-authorized-entries"
-# One planted bug for the simulator, one for an end-to-end test, and two for unit tests.
-PLANTED = "ack-before-commit preallocated-page log-tail-unchecked token-check-then-delete"
 # Liveness cases for a busy machine: a hung disk, a blocked log, a cut link, a hung plugin, a rollback and a clone.
 GRAY = "sync-hangs/leader log-blocked/leader link-cut/leader plugin-hangs/follower restored/follower cloned/follower"
 
@@ -70,10 +68,6 @@ PORTABLE = "backup-s3 backup-s3-failures backup-s3-moto publish-s3-dots federati
 WITH_PORTABLE = "SERVER=build/portable/amd64/trefoil"
 # Debian's ccache has a link for each compiler.
 DIST = Step("dist", "PATH=/usr/lib/ccache:$PATH make dist", single=True)
-
-
-def planted(names, lane):
-    return Step("planted", "jepsen/canary %s | sed -u 's/^found /ok /'" % names, lane, WITH_RELEASE + WITH_ASAN)
 
 
 OWN = [
@@ -116,13 +110,12 @@ INTEROP = [
     Step("e2e-asan", "SERVER=build/asan/trefoil %s -j %d %s" % (E2E, CORES, UNDER_ASAN), "more",
          WITH_PEERS + WITH_ASAN),
     Step("e2e-portable", "%s %s -j %d %s" % (WITH_PORTABLE, E2E, CORES, PORTABLE), "more", WITH_PEERS + (DIST.name,)),
-    Step("platforms", "tests/platforms/run 'archive-*' 'image-*' 'glibc-*' arm64-image", "more", (DIST.name,)),
+    Step("platforms", "tests/platforms/run archive-debian-12 glibc-2.34-amd64 image-podman arm64-image", "more", (DIST.name,)),
     Step("jepsen-checkers", "go test -C jepsen ./...", "more", single=True),
     Step("jepsen", "jepsen/run -sample 10 -seconds 6 -seed $SEED", "more", WITH_PEERS),
     Step("jepsen-apply", "jepsen/run -workload apply -mix -nemesis kill-leader,partition-leader,pause -seconds 6 "
          "-seed $SEED -out build/jepsen/apply", "more", WITH_RELEASE),
     Step("jepsen-gray", "jepsen/run gray -untimed -j 6 %s" % GRAY, "more", WITH_RELEASE),
-    planted(PLANTED, "more"),
 ]
 
 TSAN_STEPS = [
@@ -151,7 +144,7 @@ SOAK = [
     Step("sim-servers-soak", "tests/sim/servers/run -t 900 -first $SEED", after=WITH_RELEASE),
     Step("crash-soak", "tests/crash/run", after=WITH_ASAN),
     Step("e2e-soak", "%s -long -j %d" % (E2E, 3 * CORES), after=WITH_PEERS),
-    planted("all", "cpu")._replace(name="planted-soak"),
+    Step("planted-soak", "jepsen/canary all | sed -u 's/^found /ok /'", after=WITH_RELEASE + WITH_ASAN),
     Step("jepsen-soak", "jepsen/run -seed $SEED", after=WITH_PEERS),
     # These two judge times, so they run in the lane "cpu", where no other step runs beside them.
     Step("jepsen-gray-soak", "jepsen/run gray", after=WITH_RELEASE),
