@@ -304,7 +304,7 @@ class Server(Process):
 
     def call(self, method, request=None, who=None):
         """One call on a new connection -> its answer; an error fails the test."""
-        link = self.link(who)
+        link = self.link(who, timeout=40 * PATIENCE)
         try:
             return answer(link.call(method, [request or {}]), method)
         finally:
