@@ -110,7 +110,8 @@ INTEROP = [
     Step("e2e-asan", "SERVER=build/asan/trefoil %s -j %d %s" % (E2E, CORES, UNDER_ASAN), "more",
          WITH_PEERS + WITH_ASAN),
     Step("e2e-portable", "%s %s -j %d %s" % (WITH_PORTABLE, E2E, CORES, PORTABLE), "more", WITH_PEERS + (DIST.name,)),
-    Step("platforms", "tests/platforms/run archive-debian-12 glibc-2.34-amd64 image-podman arm64-image", "more", (DIST.name,)),
+    Step("platforms", "tests/platforms/run archive-debian-12 glibc-2.34-amd64 image-podman arm64-image", "more",
+         (DIST.name,)),
     Step("jepsen-checkers", "go test -C jepsen ./...", "more", single=True),
     Step("jepsen", "jepsen/run -sample 10 -seconds 6 -seed $SEED", "more", WITH_PEERS),
     Step("jepsen-apply", "jepsen/run -workload apply -mix -nemesis kill-leader,partition-leader,pause -seconds 6 "
