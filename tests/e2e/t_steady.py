@@ -4,6 +4,7 @@ import shutil
 
 from cluster import *
 from lib import *
+from t_clocks import set_clock
 from t_states import page
 
 HOUR, YEAR = 3600, 365 * 86400
@@ -15,11 +16,6 @@ def wrong_clocks(w):
     """-> what makes the environment of a process, whose clock set_clock moves, of its name."""
     shim = w.preload("faultclock")
     return lambda name, ahead=0: {"LD_PRELOAD": shim, "FAULTCLOCK": w.write("clock-" + name, "%-15d" % ahead)}
-
-
-def set_clock(w, name, seconds):
-    with open(w.dir + "/clock-" + name, "r+") as f:
-        f.write("%-15d" % seconds)
 
 
 def jump(s, seconds):
