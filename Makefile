@@ -91,7 +91,7 @@ else ifeq ($(MODE),coverage)
 # With %c, the counters are a mapped file, which all processes of one program share. See tests/coverage.
 PROFILE := -fprofile-instr-generate=$(CURDIR)/$(B)/profiles/other/%c%m.profraw
 CFLAGS  += -O1 -w $(SHARED) $(PROFILE) -fcoverage-mapping -fprofile-update=atomic -mllvm -runtime-counter-relocation
-LDFLAGS += $(PROFILE) -pie -Wl,-z,relro,-z,now
+LDFLAGS += $(PROFILE)
 # Not for the programs: mold drops the weak imports through which the tests guard the event loops.
 TESTLDFLAGS := $(FAST_LD)
 else

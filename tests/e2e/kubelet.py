@@ -142,6 +142,15 @@ class Pod(Server):
             env[item["name"]] = item["value"] if "value" in item else self.field(item["valueFrom"]["fieldRef"]["fieldPath"])
         return env
 
+    def keep_profiles(self, user):
+        """Lets a program with coverage counters write them from inside the pod. Returns shell lines."""
+        if "LLVM_PROFILE_FILE" not in os.environ:
+            return []
+        folder, pattern = os.path.split(os.environ["LLVM_PROFILE_FILE"])
+        self.env["LLVM_PROFILE_FILE"] = "/profiles/" + pattern
+        return ["install -d -o {0} {1}/pods-{0} {2}/profiles; mount --bind {1}/pods-{0} {2}/profiles".format(
+            user, folder, self.root)]
+
     # --- its process ---
     def run(self):
         """A root file system that has the machine's programs, and nothing of its other files."""
@@ -156,6 +165,8 @@ class Pod(Server):
         for path, place, read_only in self.mounts:
             make = "mkdir -p" if os.path.isdir(path) else "touch"
             lines.append("{4} {0}{1}; mount --bind {2} {0}{1}{3}".format(root, place, path, "; mount -o remount,bind,ro %s%s" % (root, place) if read_only else "", make))
+        self.env = self.environment()
+        lines += self.keep_profiles(context.get("runAsUser", 0))
         if own.get("readOnlyRootFilesystem"):
             lines.append("mount -o remount,bind,ro " + root)
         user = ["--reuid=%d" % context["runAsUser"], "--regid=%d" % context["runAsGroup"], "--groups=%d" % context.get("fsGroup", context["runAsGroup"])] if "runAsUser" in context else []
@@ -166,7 +177,6 @@ class Pod(Server):
         lines.append('exec /usr/sbin/chroot %s setpriv %s --pdeathsig=KILL -- "$@"' % (root, " ".join(user)))
         self.argv = (["nsenter", "-t", str(self.pause.pid), "-n", "--"] if self.pause else []) + [
             "unshare", "-m", "-u", "--", "sh", "-c", "\n".join(lines), "sh"] + self.container.get("command", entry) + self.container["args"]
-        self.env = self.environment()
         self.spawn()
         self.starts += 1
 

@@ -202,6 +202,11 @@ def binary(w):
     if SANITIZED:
         raise Skip("the sanitizers have flags of their own")
     head, parts, links = tool("readelf", "-hW", SERVER), tool("readelf", "-lW", SERVER), tool("readelf", "-dW", SERVER)
+    listed = open(ROOT + "/THIRD-PARTY.md").read()
+    for name in re.findall(r"NEEDED.*\[(lib[a-z]+)", links):
+        has("THIRD-PARTY.md", listed, name)
+    if "LLVM_PROFILE_FILE" in os.environ:  # the build for coverage is not hardened
+        return
     has("PIE", head, "DYN")
     has("RELRO", parts, "GNU_RELRO")
     check(not re.search(r"GNU_STACK.*E ", parts) and "GNU_STACK" in parts, "the stack is executable")
@@ -216,9 +221,6 @@ def binary(w):
         # Only at the start of a string: with a clone in /trefoil, "/run/trefoil" must not match.
         folder = rb"\0%s(\0|/src/|/build/)" % re.escape(ROOT.encode())
         check(not re.search(folder, f.read()), "the folder of the sources is in the binary")
-    listed = open(ROOT + "/THIRD-PARTY.md").read()
-    for name in re.findall(r"NEEDED.*\[(lib[a-z]+)", links):
-        has("THIRD-PARTY.md", listed, name)
 
 
 @test("files-unit")
