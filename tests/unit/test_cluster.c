@@ -339,6 +339,71 @@ TEST(the_leader_goes_comes_back_and_leads_again)
 	end_trio(&trio);
 }
 
+static void await_no_leader(struct server *node)
+{
+	for (int64_t end_ms = clock_mono_ms() + WAIT_MS;; usleep(10000)) {
+		struct replica_view view;
+
+		replica_view(node->replica, &view);
+		if (!view.hears_leader && !view.is_leader)
+			return;
+		CHECK(clock_mono_ms() < end_ms);
+	}
+}
+
+static atomic_bool raft_loop_frozen;
+
+static void freeze(struct message *message __attribute__((unused)))
+{
+	while (atomic_load(&raft_loop_frozen))
+		usleep(10000);
+}
+
+static void *run_in_thread(void *errand)
+{
+	run(errand);
+	return NULL;
+}
+
+TEST(a_change_that_the_next_leader_overwrites_is_applied_once)
+{
+	struct message frozen = { .deliver = freeze };
+	struct errand change = { .fn = make_entry, .n = 1 };
+	struct server *former, *others[2];
+	struct trio trio;
+	pthread_t thread;
+	int leader;
+
+	make_trio(&trio);
+	leader = await_leader(&trio);
+	former = &trio.nodes[leader];
+	for (int i = 0; i < 2; i++) {
+		others[i] = &trio.nodes[(leader + 1 + i) % NODES];
+		stop(others[i]);
+	}
+	/* The leader appends the change to its own log, and then steps down for lack of a quorum. */
+	change.replica = former->replica;
+	CHECK_NUM(pthread_create(&thread, NULL, run_in_thread, &change), 0);
+	await_no_leader(former);
+
+	atomic_store(&raft_loop_frozen, true);
+	loop_post(former->replica->loop, &frozen);
+	for (int i = 0; i < 2; i++)
+		start(others[i]);
+	for (int i = 0; i < 2; i++)
+		started(others[i]);
+	run(&(struct errand){ .replica = others[0]->replica, .fn = make_entry, .n = 2 });
+	CHECK_NUM(count(others[0]), 2);
+
+	atomic_store(&raft_loop_frozen, false);
+	CHECK_NUM(pthread_join(thread, NULL), 0);
+	for (int i = 0; i < NODES; i++) {
+		run(&(struct errand){ .replica = trio.nodes[i].replica, .fn = barrier });
+		CHECK_NUM(count(&trio.nodes[i]), 3);
+	}
+	end_trio(&trio);
+}
+
 static void rotate(struct errand *errand)
 {
 	struct replica_peer_key key = { 0 };
@@ -433,14 +498,7 @@ TEST(v7_a_change_that_nobody_took_was_not_made)
 	make_trio(&trio);
 	stop(&trio.nodes[1]);
 	stop(&trio.nodes[2]);
-	for (int64_t end_ms = clock_mono_ms() + WAIT_MS;; usleep(10000)) {
-		struct replica_view view;
-
-		replica_view(trio.nodes[0].replica, &view);
-		if (!view.hears_leader && !view.is_leader)
-			break;
-		CHECK(clock_mono_ms() < end_ms);
-	}
+	await_no_leader(&trio.nodes[0]);
 	CHECK_NUM(pthread_create(&thread, NULL, run_crowd, trio.nodes[0].replica), 0);
 	for (int64_t end_ms = clock_mono_ms() + WAIT_MS; atomic_load(&crowd.given_up) < BOTH; usleep(10000))
 		CHECK(clock_mono_ms() < end_ms);

@@ -149,6 +149,45 @@ TEST(an_address_may_change)
 	stop_all();
 }
 
+TEST(a_reported_address_is_dialed_unless_the_member_was_removed)
+{
+	struct node *a = node(1), *b = node(2), *c = node(3);
+	struct link_member rows[3] = { row_of(a), row_of(b), row_of(c) };
+
+	link_set_members(b->links, rows, 2);
+	rows[1].address = rows[2].address = "127.0.0.1:1";
+	rows[2].removed = true;
+	link_set_members(a->links, rows, 3);
+	link_moved(a->links, c->id, c->address);
+	link_moved(a->links, b->id, b->address);
+	UNTIL(is_up(a, b));
+	CHECK_NUM(a->ups, 1);
+	CHECK_NUM(c->refusals, 0); /* c does not know a, and would have refused it */
+	stop_all();
+}
+
+/* Each turn of the loops advances the connection, so the removal meets it while it dials, and in each handshake. */
+TEST(a_member_can_be_removed_while_its_connection_opens)
+{
+	bool was_up = false;
+
+	for (int turns = 0; !was_up; turns += 1 + turns / 8) {
+		struct node *a = node(1), *b = node(2);
+		struct link_member rows[2] = { row_of(a), row_of(b) };
+
+		acquaint(2);
+		for (int i = 0; i < turns; i++)
+			turn_all();
+		was_up = is_up(a, b);
+		rows[1].removed = true;
+		link_set_members(a->links, rows, 2);
+		UNTIL(b->refusals > 0);
+		CHECK_NUM(b->reason, LINK_REFUSED_REMOVED);
+		CHECK(!is_up(a, b));
+		stop_all();
+	}
+}
+
 /* --- who is let in --- */
 
 enum { EITHER = -1 }; /* side may be the first to notice */

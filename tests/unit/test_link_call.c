@@ -304,6 +304,34 @@ TEST(a_joiner_has_one_request_and_nothing_else)
 	stop_all();
 }
 
+TEST(a_cancelled_join_ends_without_an_answer)
+{
+	struct node *a = node(1), *c = node(3);
+	const char *address = a->address;
+	struct link_self self = self_of(c);
+	struct joiner j = { .node = c, .arena = arena_new() };
+	struct task *task;
+
+	j.stranger = (struct link_stranger){
+		.addresses = &address,
+		.n_addresses = 1,
+		.pins = peer_key_pin(a->key),
+		.n_pins = 1,
+		.self = &self,
+		.method = M_NEVER,
+		.body = says,
+		.deadline_ms = INT64_MAX,
+	};
+	task = task_spawn(c->loop, "join", join_in_task, &j);
+	UNTIL(a->joined_by_stranger);
+	CHECK(!j.done);
+	task_cancel(task);
+	UNTIL(j.done);
+	CHECK_NUM(j.code, CODE_CANCELLED);
+	arena_free(j.arena);
+	stop_all();
+}
+
 TEST(what_a_stranger_sends_is_bounded)
 {
 	struct node *a = node(1), *c = node(3);

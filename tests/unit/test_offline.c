@@ -182,6 +182,44 @@ TEST(v20_a_restored_directory_starts_as_a_cluster_of_one)
 	state_end(&s);
 }
 
+TEST(a_member_that_a_recovery_has_lost_stays_lost_in_a_restore)
+{
+	struct restore_place place = { .cluster_id = "c1", .epoch = 2, .term = 9, .member = 2 };
+	struct restore_report report;
+	struct record_source source;
+	struct snapshot_about about;
+	struct state s, restored;
+	Pb__Member **members;
+	const char *file;
+	size_t n;
+
+	state_begin(&s);
+	fill(&s);
+	place.index = store_applied(s.store) + 1;
+	place.conf = (struct span){ (const uint8_t *)"one", 3 };
+	CHECK_CODE(store_recover(s.store, &place, &report, &err), CODE_OK);
+	state_reopen(&s);
+	file = state_path(&s, "recovered.snap");
+	CHECK_CODE(snapshot_take(s.path, file, &state_taker, NULL, NULL, s.arena, &about, &err), CODE_OK);
+
+	state_begin(&restored);
+	source = snapshot_records(file);
+	place.index++;
+	place.epoch++;
+	place.member = 4;
+	CHECK_CODE(store_restore(restored.store, &source, &place, "41111111-2222-4333-8444-555555555555", "n4", &report,
+				 &err),
+		   CODE_OK);
+	CHECK_NUM(report.members, 1);
+	state_reopen(&restored);
+	CHECK_CODE(view_members(state_view(&restored), restored.arena, &members, &n, &err), CODE_OK);
+	CHECK_NUM(n, 4);
+	for (size_t i = 0; i < n; i++)
+		CHECK_NUM(members[i]->lost, members[i]->id != 4);
+	state_end(&restored);
+	state_end(&s);
+}
+
 TEST(v20_restore_refuses_by_name)
 {
 	struct offline_restored made;
