@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "lib/link_nodes.h"
 
+#include <arpa/inet.h>
+
 static struct err err;
 
 /* --- links --- */
@@ -166,7 +168,36 @@ TEST(a_reported_address_is_dialed_unless_the_member_was_removed)
 	stop_all();
 }
 
-/* Each turn of the loops advances the connection, so the removal meets it while it dials, and in each handshake. */
+TEST(a_member_can_be_removed_while_its_host_does_not_answer)
+{
+	struct node *a = node(1), *b = node(2);
+	struct link_member rows[2] = { row_of(a), row_of(b) };
+	struct sockaddr_in at = { .sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK) };
+	int listener = socket(AF_INET, SOCK_STREAM, 0), filler = socket(AF_INET, SOCK_STREAM, 0);
+	socklen_t size = sizeof at;
+	struct link_status status;
+	char address[32];
+
+	/* The kernel ignores further connections to a listener whose backlog is full. */
+	CHECK(bind(listener, (struct sockaddr *)&at, size) == 0 && listen(listener, 0) == 0);
+	CHECK(getsockname(listener, (struct sockaddr *)&at, &size) == 0);
+	CHECK(connect(filler, (struct sockaddr *)&at, size) == 0);
+	snprintf(address, sizeof address, "127.0.0.1:%d", ntohs(at.sin_port));
+	rows[1].address = address;
+	link_set_members(a->links, rows, 2);
+	turn_all();
+	rows[1].removed = true;
+	link_set_members(a->links, rows, 2);
+	turn_all();
+	CHECK(link_status(a->links, 2, &status));
+	CHECK(strstr(status.why, "'n2' was removed") != NULL);
+	CHECK_NUM(a->ups + a->downs, 0);
+	close(filler);
+	close(listener);
+	stop_all();
+}
+
+/* Each turn of the loops advances the connection, so the removal meets each step of the handshakes. */
 TEST(a_member_can_be_removed_while_its_connection_opens)
 {
 	bool was_up = false;
