@@ -148,7 +148,7 @@ class Sites(Side, Cluster):
 def authority(w, name="web-ca"):
     key, out = "%s/%s.key" % (w.dir, name), "%s/%s.pem" % (w.dir, name)
     tool("openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-days", "2", "-subj", "/CN=" + name, "-keyout", key,
-         "-out", out)
+         "-out", out, "-addext", "keyUsage=critical,keyCertSign")  # Python 3.13 refuses a CA without it
     return out
 
 
