@@ -514,6 +514,7 @@ TEST(a_revoked_ca_ends_a_connection_once_the_record_has_another_svid)
 	renew(h, svid.serial, "2");
 	CHECK_CODE(call(h, harness_client(AGENT, "2"), AGENT_CALL, &err), CODE_OK);
 	CHECK_CODE(call(h, agent, AGENT_CALL, &err), CODE_UNAUTHENTICATED);
+	CHECK_CODE(call(h, agent, "Bundle.GetBundle", &err), CODE_OK); /* it needs no certificate */
 	CHECK_CODE(verify(h, svid.cert, NULL, NULL, &err), CODE_UNAUTHENTICATED);
 	X509_free(svid.cert);
 	harness_close(h);

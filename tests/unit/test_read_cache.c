@@ -180,3 +180,26 @@ TEST(what_exceeds_the_caches_is_read_from_a_view)
 	reader_close(reader);
 	state_end(&s);
 }
+
+TEST(entries_that_share_a_slot_are_not_confused)
+{
+	enum { MANY = 600 }; /* dozens of them share one of the cache's 4,096 slots */
+	struct agent_cache *cache = NULL;
+	struct reader *reader;
+	struct state s;
+	int hits = 0;
+
+	state_begin(&s);
+	for (int i = 0; i < MANY; i++) {
+		const char *path = arena_printf(s.arena, "/entry-%d", i * 7919);
+
+		state_create(&s, state_entry(&s, path + 1, "/spire/agent/a", path, "unix:uid:1"));
+	}
+	CHECK_CODE(reader_open(s.path, &reader, &err), CODE_OK);
+	for (int i = 0; i < 2 * MANY; i++)
+		hits += is_hit(&s, reader, &cache, arena_printf(s.arena, "entry-%d", i % MANY * 7919));
+	CHECK(hits > MANY / 2 && hits < MANY);
+	agent_cache_free(cache);
+	reader_close(reader);
+	state_end(&s);
+}
