@@ -89,6 +89,8 @@ class Kube:
 
     def kubectl(self, *words, code=0, stdin=None):
         """kubectl as the admin -> its standard output. code: the exit status it must have (None: any; then (status, stdout, stderr))."""
+        if words[0] == "apply":  # to change an object, kubectl would otherwise parse OpenAPI schemas for seconds
+            words += ("--openapi-patch=false",)
         done = run([peer_tool("kubectl"), "--kubeconfig=" + self.config("admin", self.admin),
                     "--cache-dir=%s/kubectl" % self.world.dir, *words], stdin=stdin)
         if code is None:

@@ -1,14 +1,16 @@
 # SPDX-License-Identifier: Apache-2.0
 """What the tests of several manual pages begin with: a server, a cluster, and a stock agent."""
+import os
 import re
 
-from lib import STOCK_AGENT, until
+from lib import ROOT, STOCK_AGENT, tool, until
 from pages import Page
 
 GUIDE, BY_HAND = "docs/cluster.md", "docs/cluster-by-hand.md"
 INIT, JOIN, VERIFY = "2. Create the cluster", "3. Join the other nodes", "4. Check the cluster"
 CONFIGURE, BOOTSTRAP, FINISH = "1. Configure each node", "2. Bootstrap the first node", "4. Finish"  # by hand
 WEB = "spiffe://example.org/web"
+PROGRAMS = "trefoil", "trefoil-agent"
 AGENT_CONF = """agent {
   trust_domain = "example.org"  server_address = "spire.example.org"  server_port = "8081"
   trust_bundle_path = "bundle.pem"  data_dir = "/var/lib/spire-agent"
@@ -22,8 +24,17 @@ plugins {
 
 
 def installed(host):
-    """With the paths of the Debian packages, which take much longer to install."""
-    host.type("make install PREFIX=/usr; mkdir -p /etc/trefoil; systemctl daemon-reload")
+    """Installs with the paths of the Debian packages, which would take much longer to install.
+
+    This is `make install` without debug information, whose copies and checksums would take a second on each machine.
+    """
+    tree = host.world.dir + "/staged"
+    if not os.path.exists(tree):
+        programs = ["%s/stripped-%s" % (host.world.dir, name) for name in PROGRAMS]
+        for name, copy in zip(PROGRAMS, programs):
+            tool("strip", "--strip-debug", "-o", copy, "%s/build/release/%s" % (ROOT, name))
+        tool(ROOT + "/deploy/stage", *programs, tree)
+    host.type("PREFIX=/usr sh %s/install; mkdir -p /etc/trefoil; systemctl daemon-reload" % tree)
     return host
 
 
