@@ -4,11 +4,11 @@
   own      the default: the project's own tests, without root, Go or foreign programs
   slow     the project's own tests that need the most CPU, fuzz samples and failing disk writes
   interop  the tests with foreign programs or root; it first lists what it will download
-  tsan     the unit tests and some clusters under ThreadSanitizer
+  tsan     the unit tests about threads, and some clusters, under ThreadSanitizer
   lint     the linters
   release  the builds on each supported platform, a second `make dist`, and the unit tests for arm64
   coverage the project's own tests with coverage counters; `make coverage` also prints the report
-  soak     a random seed, long fuzzing, all faults and all planted bugs: many hours
+  soak     a random seed, the long tests, long fuzzing, all faults and all planted bugs: many hours
 
   -v       prints each test's result, not only progress and failures
   -strict  counts a skipped test as failed; always on for own and slow, and with CI=true
@@ -210,7 +210,8 @@ def main(words):
     os.makedirs(LOGS, exist_ok=True)
     for number in signal.SIGINT, signal.SIGTERM, signal.SIGHUP:
         signal.signal(number, lambda number, _: sys.exit(128 + number))
-    run = Run(steps, environment(env["SEED"]), "-v" in flags)  # again, because deps may have installed ccache
+    env = environment(env["SEED"])  # again, because deps may have installed ccache
+    run = Run(steps, dict(env, DIST_ARCHS="" if "release" in tiers else "amd64"), "-v" in flags)
     run.run()
     run.say("finished")
     print("".join("  %s\n" % line for line in run.problems), end="")

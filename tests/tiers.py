@@ -29,12 +29,11 @@ def build(mode, targets="all"):
     return Step("build-" + mode, "make -j%d MODE=%s %s" % (CORES, mode, targets), single=True)
 
 
-RELEASE, ASAN, TSAN = build("release"), build("asan", "all test-programs"), build("tsan", "all unit-programs")
+RELEASE, ASAN, TSAN = build("release"), build("asan", "all test-programs"), build("tsan")
 RELEASE_TESTS = build("release", "test-programs")._replace(name="build-tests", after=(RELEASE.name,))
 PLATFORM_PEERS = "qemu glibc-2.28-amd64 glibc-2.34-amd64 glibc-2.34-arm64"
 PEERS = "spire plugins ghostunnel pebble pilot-agent load trust envoy moto py-spiffe consul kube kubectl openssl " \
-        "kube-controllers controller-manager vault promtool prometheus helm helm3 0.1.0 0.2.0 0.3.0 " + \
-        PLATFORM_PEERS
+        "kube-controllers controller-manager vault promtool prometheus helm helm3 0.1.0 0.2.0 0.3.0 glibc-2.34-amd64"
 GET_PEERS = Step("peers", 'for name in %s; do if why=$(tests/peer/tool $name 2>&1); then echo "ok $name"; '
                           'else echo "skip $name: $(tail -n 1 <<< "$why")"; fi; done' % PEERS)
 WITH_RELEASE, WITH_ASAN, WITH_PEERS = (RELEASE.name,), (ASAN.name,), (RELEASE.name, GET_PEERS.name)
@@ -55,7 +54,8 @@ MORE_WITH_STOCK = "recover-quorum-lost restore-new-cluster"
 # End-to-end tests that run a second time on a build with a sanitizer: hostile input, and threads that hand work over.
 UNDER_ASAN = "abuse config kill9-writers agent-join-token agent-x509pop agent-as-stock agent-told agent-caller-dies " \
              "kill-and-go-on federation-hostile federation-endpoint-abuse trust-go-spiffe-reads samedomain-broken-into"
-UNDER_TSAN = "cluster-leader-killed cluster-members states-alone days-kills plugin-killed"
+UNDER_TSAN = "states-alone days-kills plugin-killed"
+LONG_UNDER_TSAN = "cluster-leader-killed cluster-members"
 # SPIRE's suites that also run with our agent.
 AGENT_SUITES = "force-rotation-upstream-authority force-rotation-jwt-authority envoy-sds-v3 fetch-x509-svids " \
                "delegatedidentity sync-authorized-entries"
@@ -66,8 +66,8 @@ GRAY = "sync-hangs/leader log-blocked/leader link-cut/leader plugin-hangs/follow
 PORTABLE = "backup-s3 backup-s3-failures backup-s3-moto publish-s3-dots federation-hostile pkcs11-agent " \
            "takeover-01-sqlite agent-x509pop cluster-leader-killed"
 WITH_PORTABLE = "SERVER=build/portable/amd64/trefoil"
-# Debian's ccache has a link for each compiler.
-DIST = Step("dist", "PATH=/usr/lib/ccache:$PATH make dist", single=True)
+# Debian's ccache has a link for each compiler. Only the release tier builds for arm64 too.
+DIST = Step("dist", "PATH=/usr/lib/ccache:$PATH make dist ARCHS=$DIST_ARCHS", single=True)
 
 
 OWN = [
@@ -106,12 +106,10 @@ INTEROP = [
     Step("e2e-stock", "%s -j %d %s" % (E2E, CORES, MORE_WITH_STOCK), "more", WITH_PEERS),
     Step("golden-stock-agent", "%s %s %s agent-purge agent-stock agent-workload nested" % (STOCK_AGENT, GOLDEN, SERVER),
          "more", WITH_PEERS),
-    Step("golden-cluster", "%s %s -cluster 3 %s" % (STOCK_AGENT, GOLDEN, SERVER), "more", WITH_PEERS),
     Step("e2e-asan", "SERVER=build/asan/trefoil %s -j %d %s" % (E2E, CORES, UNDER_ASAN), "more",
          WITH_PEERS + WITH_ASAN),
     Step("e2e-portable", "%s %s -j %d %s" % (WITH_PORTABLE, E2E, CORES, PORTABLE), "more", WITH_PEERS + (DIST.name,)),
-    Step("platforms", "tests/platforms/run archive-debian-12 glibc-2.34-amd64 image-podman arm64-image", "more",
-         (DIST.name,)),
+    Step("platforms", "tests/platforms/run archive-debian-12 glibc-2.34-amd64 image-podman", "more", (DIST.name,)),
     Step("jepsen-checkers", "go test -C jepsen ./...", "more", single=True),
     Step("jepsen", "jepsen/run -sample 10 -seconds 6 -seed $SEED", "more", WITH_PEERS),
     Step("jepsen-apply", "jepsen/run -workload apply -mix -nemesis kill-leader,partition-leader,pause -seconds 6 "
@@ -130,15 +128,21 @@ TSAN_STEPS = [
 
 # Checks that compile Trefoil several more times. Run them before a release.
 RELEASE_STEPS = [
+    RELEASE,
     DIST,
     Step("e2e-portable-all", "%s %s -own -j %d" % (WITH_PORTABLE, E2E, 6 * CORES), after=(DIST.name,)),
+    Step("e2e-dist-all", "%s dist-files dist-sbom image-contents" % E2E, after=(RELEASE.name, DIST.name)),
     Step("platforms-all", "tests/platforms/run", after=(DIST.name,)),
 ]
 
 SOAK = [
     RELEASE,
     ASAN,
+    TSAN,
     GET_PEERS,
+    Step("unit-tsan-soak", "tests/unit/run -tsan -all", after=(TSAN.name,)),
+    Step("e2e-tsan-soak", "SERVER=build/tsan/trefoil %s -j %d %s" % (E2E, CORES, LONG_UNDER_TSAN), after=(TSAN.name,)),
+    Step("golden-cluster", "%s %s -cluster 3 %s" % (STOCK_AGENT, GOLDEN, SERVER), after=WITH_PEERS),
     Step("unit-soak", "tests/unit/run config hcl store_random topics", after=WITH_ASAN),
     Step("fuzz-soak", "tests/fuzz/run -n 1000000 -seed $SEED", after=WITH_ASAN),
     Step("sim-soak", "build/asan/tests/simulator -s $SEED -n 2000", after=WITH_ASAN, single=True),

@@ -162,7 +162,7 @@ def write_transcript(name, room):
         f.write("\n".join(room.transcript))
 
 
-def types(name, *paths, limit=400, needs=""):
+def types(name, *paths, limit=400, needs="", soak=False):
     """Registers a test that gets a Room and these Pages, and must type all of their console blocks."""
     TYPED.update(paths)
 
@@ -182,5 +182,5 @@ def types(name, *paths, limit=400, needs=""):
                 same("blocks of %s that the test has not typed" % page.path, page.left(), [])
             world.note = "%d blocks" % sum(len(page.typed) for page in pages)
         typing.__module__ = function.__module__
-        return test(name, limit=limit, agent=True, cli=True, needs="root systemd " + needs)(typing)
+        return test(name, limit=limit, agent=True, cli=True, needs="root systemd " + needs, soak=soak)(typing)
     return mark

@@ -11,13 +11,15 @@ BEFORE_HISTORY = ("0.1.0", "0.2.0")  # these also lack atomic changes, roles and
 DENIED = {7: "denied", 16: "unauthenticated"}
 
 
-def for_each_release(register, name, *args, runs_it=True, releases=RELEASES, **more):
+def for_each_release(register, name, *args, runs_it=True, releases=RELEASES, older_in_soak=False, **more):
     """Registers the test NAME-VERSION for each release. The function gets the version as the argument `release`.
-    register: `test` or a decorator like it. runs_it: the test needs the release's server."""
+    register: `test` or a decorator like it. runs_it: the test needs the release's server.
+    older_in_soak: CI runs the test only with the last release."""
     def mark(function):
         for release in releases:
             bound = functools.update_wrapper(functools.partial(function, release=release), function)
-            register("%s-%s" % (name, release), *args, needs=release if runs_it else "", **more)(bound)
+            soak = older_in_soak and release != list(RELEASES)[-1]
+            register("%s-%s" % (name, release), *args, needs=release if runs_it else "", soak=soak, **more)(bound)
     return mark
 
 

@@ -123,7 +123,7 @@ def py_spiffe(w):
         same(kind, tool(python, "-c", PY_SPIFFE, a.sock).split(), ["spiffe://%s/a" % TD] * 3 + ["1"])
 
 
-@test("agent-full-machine", limit=400, needs="root")
+@test("agent-full-machine", limit=400, needs="root", soak=True)
 def full_machine(w):
     """10,000 entries, 1,000 workloads: each gets its own SVID, and hears of a new root."""
     many_files()

@@ -134,7 +134,7 @@ def edited(w, node, name, old, new):
     return w.write(name, changed)
 
 
-@test("restore-latest-agents", limit=400, agent=True)
+@test("restore-latest-agents", limit=400, agent=True, soak=True)
 def latest_agents(w):
     """All nodes are lost after a scheduled rotation. One command restores, and both agents renew without a token."""
     identity, recipient = keygen(w)

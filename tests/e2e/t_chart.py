@@ -77,7 +77,7 @@ plugins {
     tool("chown", "-R", "1000:1000", folder)
 
 
-@test("chart-three", cli=True, limit=400)
+@test("chart-three", cli=True, limit=400, soak=True)
 def three(w):
     """What our post-renderer makes of the chart is one cluster of three, also where SPIRE's server ran before; none of the ports that it opens is another container's."""
     path = os.path.dirname(peer_tool("kubectl")) + ":" + os.environ["PATH"]
@@ -113,7 +113,7 @@ def stock_release(datastore):
     return rendered().replace("dbname=spire", datastore + "?").replace("postgres", "sqlite3")
 
 
-@test("takeover-chart", cli=True, limit=500)
+@test("takeover-chart", cli=True, limit=500, soak=True)
 def takeover(w):
     """The steps of docs/migrate-from-spire.md, "From Kubernetes"."""
     with Machine(w) as machine:

@@ -137,7 +137,7 @@ def roots_at(n):
         return None
 
 
-@test("copy-federated", limit=240, slow=True)
+@test("copy-federated", limit=240, soak=True)
 def federated(w):
     """Its bundle endpoint and its refresh of another trust domain's bundle go on with the copy."""
     site = Site(w, "one").start()

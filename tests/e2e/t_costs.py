@@ -132,7 +132,7 @@ def _(w):
     answer(link.call("Agent.RenewAgent", [{"params": {"csr": csr}}], soon), "RenewAgent")
 
 
-@test("costs-fleet-comes-back", limit=300, needs="load")
+@test("costs-fleet-comes-back", limit=300, needs="load", soak=True)
 def _(w):
     """From one address, with the default rate limits, and with more SVIDs than those let through at once. Admins write meanwhile."""
     fleet = Fleet(w, 150, 15)

@@ -183,7 +183,7 @@ def kills(w):
     days.finish()
 
 
-@test("days-members", limit=240, agent=True, needs="root")
+@test("days-members", limit=240, agent=True, needs="root", soak=True)
 def members(w):
     """A fourth node joins, the leader leaves; then all are restarted one by one."""
     days = Days(w)
@@ -192,7 +192,7 @@ def members(w):
     days.finish()
 
 
-@test("days-cut", limit=300, agent=True, needs="root")
+@test("days-cut", limit=300, agent=True, needs="root", soak=True)
 def cut(w):
     """A node is cut off from the others, not from the agents: in whole, then but for the others' APIs."""
     days = Days(w, ttl=ALONE_TTL, rate=20)
@@ -201,7 +201,7 @@ def cut(w):
     days.finish()
 
 
-@test("days-no-quorum", limit=240, agent=True, needs="root")
+@test("days-no-quorum", limit=240, agent=True, needs="root", soak=True)
 def no_quorum(w):
     """Two of three nodes are dead for longer than an agent's SVID lives."""
     days = Days(w, ttl=ALONE_TTL, rate=20)

@@ -135,7 +135,7 @@ def rotate(site, own, other, envoy):
     step("revoke", "-authorityID", old)
 
 
-@test("envoy-federation", limit=240, agent=True)
+@test("envoy-federation", limit=240, agent=True, soak=True)
 def envoy_federation(w):
     """Rotations of both authorities under load, a stock agent on one side and ours on the other: no request fails. A side whose entry no longer federates refuses the other."""
     peer_tool("envoy")

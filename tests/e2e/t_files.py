@@ -47,7 +47,7 @@ def after_first_part(w, command):
     return child, child.stdout.read(1)
 
 
-@test("files-many-entries", limit=240, slow=True)
+@test("files-many-entries", limit=240, soak=True)
 def many_entries(w):
     """More than one message holds; a kill in the middle, and again."""
     s = w.server().start()

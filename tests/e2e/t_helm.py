@@ -121,7 +121,7 @@ def change_configuration(helm, servers):
     servers.kube.call("GET", CORE + "namespaces/%s/persistentvolumeclaims/trefoil-backups" % SPACE)
 
 
-@test("helm-lifecycle", needs="root kube kube-controllers helm", limit=1500)
+@test("helm-lifecycle", needs="root kube kube-controllers helm", limit=1500, soak=True)
 def lifecycle(w):
     """Install, test, upgrade, roll back, scale from 3 to 5 to 3, uninstall and install again, with real servers."""
     if not cgroups():

@@ -120,7 +120,7 @@ def istio(w):
     same("it comes again", mesh.ask(s, token)[1], 0)
 
 
-@test("istio-cluster", limit=240, needs="kube")
+@test("istio-cluster", limit=240, needs="kube", soak=True)
 def istio_cluster(w):
     """Workloads trust each other, whichever of three members has signed for them; one that is left alone goes on."""
     mesh = Mesh(w)

@@ -160,7 +160,7 @@ def restore_after_accident(site, nodes, apply, cluster):
     check(start_all(nodes) not in (cluster, empty), "the restored cluster has an old ID")
 
 
-@test("kubernetes-restored", agent=True, needs="root kube", limit=900)
+@test("kubernetes-restored", agent=True, needs="root kube", limit=900, soak=True)
 def restored(w):
     """All volumes are lost twice. The entries come back, and the agent continues with its trust bundle."""
     with Machine(w, "spire-server.identity.svc") as machine:

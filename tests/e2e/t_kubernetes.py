@@ -131,7 +131,7 @@ def three(w):
             until("and again", lambda: "spiffe://prod.example.com/ns/production/sa/web" in fetch(), 60, (lambda: agent.starts > 2, agent.log))
 
 
-@test("kubernetes-operated", agent=True, limit=900)
+@test("kubernetes-operated", agent=True, limit=900, soak=True)
 def operated(w):
     """What operators do with a StatefulSet, under writers and with an agent: scaled up and down, rolled out with another version, a machine drained,
     a volume lost, all pods gone at once, its ConfigMap deleted, scaled to none."""

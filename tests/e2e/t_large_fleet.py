@@ -6,7 +6,7 @@ from lib import check, same, test
 AGENTS = 300
 
 
-@test("large-fleet", needs="load", limit=300)
+@test("large-fleet", needs="load", limit=300, soak=True)
 def large_fleet(w):
     """Every agent gets its changes, returns after all nodes were killed, and follows a CA rotation."""
     fleet = LargeFleet(w, AGENTS)

@@ -268,13 +268,13 @@ def take_precedence():
     os.nice(-10)
 
 
-@test("limits-siege", 600, agent=True, needs="root")
+@test("limits-siege", 600, agent=True, needs="root", soak=True)
 def siege(w):
     take_precedence()
     besieged(w, w.server(server='  agent_ttl = "20s"').start(), lambda: None)
 
 
-@test("limits-siege-leader", 600, agent=True, needs="root")
+@test("limits-siege-leader", 600, agent=True, needs="root", soak=True)
 def siege_leader(w):
     """The same against the leader of three, while others write through all of them."""
     take_precedence()

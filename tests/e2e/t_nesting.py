@@ -141,12 +141,12 @@ def ours(w):
     life(w, OURS, OURS, OURS)
 
 
-@test("nesting-ours-between", limit=400, agent=True, cli=True)
+@test("nesting-ours-between", limit=400, agent=True, cli=True, soak=True)
 def between(w):
     life(w, STOCK, OURS, STOCK)
 
 
-@test("nesting-ours-around", limit=400, agent=True, cli=True)
+@test("nesting-ours-around", limit=400, agent=True, cli=True, soak=True)
 def around(w):
     life(w, OURS, STOCK, OURS)
 
@@ -254,7 +254,7 @@ class Talk:
         w.note = "%(asked)d requests, none failed; SVIDs: %(ours)d below, %(theirs)d at the root" % count
 
 
-@test("nesting-under-load", limit=400, agent=True)
+@test("nesting-under-load", limit=400, agent=True, soak=True)
 def under_load(w):
     """The authorities of each level are replaced, from the lowest to the root's, whose old one is tainted and revoked: no request fails."""
     levels = tree(w, OURS, OURS, OURS, workload=None)

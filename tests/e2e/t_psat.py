@@ -201,7 +201,7 @@ def psat_crowd(w):
     same("the server stops all the same", s.stop(), 0)
 
 
-@test("psat-chart", agent=True, limit=240)
+@test("psat-chart", agent=True, limit=240, soak=True)
 def psat_chart(w):
     """The server's file in the form of SPIRE's Helm chart (JSON, clusters in a list), in a pod with its own account."""
     kube = Kube(w)

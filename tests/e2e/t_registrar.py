@@ -209,7 +209,7 @@ def is_right(s, pods, cluster="demo"):
     return want == have
 
 
-@test("registrar-quick", limit=240, needs="kube")
+@test("registrar-quick", limit=240, needs="kube", soak=True)
 def quick(w):
     """From a pod's scheduling at a real API server to its entry, a hundred times (-v shows how long it took); and 10,000 pods of a small one."""
     kube, took, after = Kube(w), [], []

@@ -58,7 +58,7 @@ def none_failed(load, asking, answering):
     check(count["failed"] == 0 and count["ours"] > 1 and count["theirs"] > 1, "requests: %s, %s" % (count, failed[:3]))
 
 
-@test("samedomain-signers", limit=240, agent=True)
+@test("samedomain-signers", limit=240, agent=True, soak=True)
 def signers(w):
     """Three voters in one place and two signers in the other: agents there know the signers alone, and go on when the voters are out of reach."""
     c = Cluster(w, cluster=PERMITTED)

@@ -115,7 +115,7 @@ class Installation:
         self.write(0)
 
 
-@test("statefulset-controller", needs="kube kubectl kube-controllers", limit=900)
+@test("statefulset-controller", needs="kube kubectl kube-controllers", limit=900, soak=True)
 def controller(w):
     """Rollouts with pods down, a bad image, a deleted pod, 7 to 3 to 1 to 3, and the StatefulSet's deletion."""
     s = Installation(w)

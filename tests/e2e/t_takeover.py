@@ -6,8 +6,8 @@ from t_person import Terminal
 COUNTS = {"entries": 8, "agents": 4, "banned": 1, "expired": 0, "renewed": 1, "bundles": 3, "relationships": 3, "join_tokens": 2}
 
 
-def takes_over(number, limit=240):
-    return test("takeover-" + number, limit, agent=True, cli=True)
+def takes_over(number, limit=240, soak=False):
+    return test("takeover-" + number, limit, agent=True, cli=True, soak=soak)
 
 
 def counts(s, *flags, **more):
@@ -254,7 +254,7 @@ MANY = """CREATE TEMP TABLE n AS WITH RECURSIVE n(i) AS (VALUES(1) UNION ALL SEL
     INSERT INTO node_resolver_map_entries(spiffe_id, type, value) SELECT spiffe_id, 'x509pop', column1 || id FROM attested_node_entries, (VALUES('a:'), ('b:'), ('c:'))"""
 
 
-@takes_over("15-many", 400)
+@takes_over("15-many", 400, soak=True)
 def many(w):
     s, notes = Host(w).start(60), []
     s.stop()

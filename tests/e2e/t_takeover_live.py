@@ -14,7 +14,7 @@ def ends(agent, *phrases):
     has("why it has ended", agent.log(mark), *phrases)
 
 
-@takes_over("03-agents-start")
+@takes_over("03-agents-start", soak=True)
 def agents_start(w):
     """Those that were down meanwhile."""
     s = Host(w, ttl=SHORT).start(60)
@@ -67,7 +67,7 @@ def there_and_back(w):
     w.note = "%d fetches, none failed" % sum(served.fetches for served in both)
 
 
-@takes_over("05-killed-in-renewals")
+@takes_over("05-killed-in-renewals", soak=True)
 def killed_in_renewals(w):
     """Agents that renew without a pause, so that the kill meets each step of it; and a stock one."""
     s = Host(w).start(60)
@@ -93,7 +93,7 @@ def killed_in_renewals(w):
     served.goes_on(s)
 
 
-@takes_over("06-early-dump", 400)
+@takes_over("06-early-dump", 400, soak=True)
 def early_dump(w):
     """The later SVIDs are signed by the server whose keys move, and by another one."""
     db = Postgres(w)
@@ -233,7 +233,7 @@ class MovingSite(Moves, Site):
     pass
 
 
-@takes_over("11-federation", 400)
+@takes_over("11-federation", 400, soak=True)
 def federation(w):
     roots = {"SSL_CERT_FILE": authority(w)}
     for profile in "https_spiffe", "https_web":

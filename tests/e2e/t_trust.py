@@ -116,7 +116,7 @@ def rotations(*pairs, ask=False):
         side.knows(other, 40)
 
 
-@test("trust-two-clusters", limit=240, slow=True)
+@test("trust-two-clusters", limit=240, soak=True)
 def two_clusters(w):
     """Two clusters of three from nothing, each in another profile: they follow each other, also after each of their leaders was killed."""
     env = {"SSL_CERT_FILE": authority(w), **POLL_SOON}
@@ -156,7 +156,7 @@ def killed_in_a_refresh(w):
     same("times that it was asked for", document.hits, ["/half"] * 2)
 
 
-@test("trust-cluster-and-stock", limit=300, cli=True)
+@test("trust-cluster-and-stock", limit=300, cli=True, soak=True)
 def cluster_and_stock(w):
     """A cluster of three, and a stock server as the other side: each reads the other's endpoint in both profiles, and goes on when the leader is killed."""
     env = {"SSL_CERT_FILE": authority(w), **POLL_SOON}

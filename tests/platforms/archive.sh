@@ -9,12 +9,6 @@ dist_archive() { # ARCH: sets the variable `archive`
 # Runs in the bare system, which has no network.
 archive_inside() {
 	set -eux
-	tar -xf /in/trefoil-*-arm64.tar.gz
-	if sh trefoil-*-arm64/install 2> error; then exit 1; fi
-	[ "$(grep -c . error)" = 1 ]
-	grep 'linux-amd64.tar.gz' error
-	[ -z "$(find /usr/local -type f)" ]
-
 	tar -xf /in/trefoil-*-amd64.tar.gz
 	(cd trefoil-*-amd64 && ./install)
 	rm -r /in trefoil-*
@@ -24,14 +18,20 @@ archive_inside() {
 	[ -z "$(find /usr/local -name '*trefoil*' -o -name 'spire-*')" ]
 }
 
-archive_on_debian() { # RELEASE
-	local archive files=()
+refused_inside() {
+	set -eux
+	tar -xf /in/trefoil-*-arm64.tar.gz
+	if sh trefoil-*-arm64/install 2> error; then exit 1; fi
+	[ "$(grep -c . error)" = 1 ]
+	grep 'linux-amd64.tar.gz' error
+	[ -z "$(find /usr/local -type f)" ]
+}
+
+archive_on_debian() { # RELEASE ARCH FUNCTION
+	local archive
 	needs_bare_debian
-	for arch in amd64 arm64; do
-		dist_archive $arch
-		files+=(-in "$archive")
-	done
-	"$ROOT/tests/bare-debian" -no-sources -offline "${files[@]}" "$1" "$(declare -f archive_inside); archive_inside"
+	dist_archive "$2"
+	"$ROOT/tests/bare-debian" -no-sources -offline -in "$archive" "$1" "$(declare -f "$3"); $3"
 }
 
 # Runs in a bare system, so the user, the paths, the caches, the time and the installed packages are all different.
@@ -69,6 +69,7 @@ image_built_on_debian_13() {
 		deploy/demo -server build/portable/amd64/trefoil cluster'
 }
 
-for release in 12 13; do check "archive-debian-$release" archive_on_debian "$release"; done
+for release in 12 13; do check "archive-debian-$release" archive_on_debian "$release" amd64 archive_inside; done
+check archive-arm64-refused archive_on_debian 12 arm64 refused_inside
 check dist-reproducible dist_reproducible
 check dist-on-debian-13 image_built_on_debian_13
