@@ -293,6 +293,11 @@ class Server(Process):
         check(done[0] == code, lambda: "%s: exit status %d, want %d\n%s%s" % (" ".join(argv), done[0], code, done[1], done[2]))
         return done[1]
 
+    def active_authority(self, kind="x509"):
+        """Waits, because a node that has just joined activates its CA and its JWT key later, and one at a time."""
+        return until("%s has an active %s authority" % (self.name, kind),
+                     lambda: json.loads(self.cli("localauthority", kind, "show", "-output", "json")).get("active"), 30)
+
     def stock_cli(self, *args, **more):
         return self.cli(*args, binary=STOCK_SERVER, **more)
 

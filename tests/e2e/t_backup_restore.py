@@ -64,12 +64,6 @@ def backups(w):
     return sorted(glob.glob("%s/backups/%s/*/*.tar.age" % (w.dir, TD)))
 
 
-def authority(node, kind="x509"):
-    """A node that has just joined has no active authority for a moment."""
-    return until("an active authority",
-                 lambda: json.loads(node.cli("localauthority", kind, "show", "-output", "json")).get("active"), 30)
-
-
 def rotate(node, activate=True):
     prepared = json.loads(node.cli("localauthority", "x509", "prepare", "-output", "json"))["prepared_authority"]
     if activate:
@@ -141,7 +135,7 @@ def latest_agents(w):
     c = Cluster(w, server='ca_ttl = "120s" agent_ttl = "60s" default_x509_svid_ttl = "20s"', top=block(w, recipient),
                 env={"TREFOIL_SET": "rotate.check_ms=500"})
     n1 = c.nodes[0]
-    first = authority(n1)
+    first = n1.active_authority()
     host = "spiffe://%s/host" % TD
     agents = [w.agent(n1, name, binary=binary).start(n1.cli("token", "generate", "-spiffeID", host).split()[1])
               for name, binary in (("stock", None), ("ours", OUR_AGENT))]
@@ -155,7 +149,7 @@ def latest_agents(w):
         return [int(agent["x509svid_expires_at"]) for agent in listed]
     n1.wait_log("X509 CA activated", 120, n1.mark())
     until("both agents have an SVID from the second CA", lambda: min(expiries()) > int(first["expires_at"]), 60)
-    second, wanted, latest_expiry = authority(n1), sorted(entries(n1)), max(expiries())
+    second, wanted, latest_expiry = n1.active_authority(), sorted(entries(n1)), max(expiries())
     check(second["authority_id"] != first["authority_id"], "the CA was not rotated")
     lose(*c.nodes)
 
@@ -179,7 +173,7 @@ def other_node(w):
     n1, n2, n3 = c.nodes
     agent, _ = w.attest(n1, "agent")
     create_entry(n1, "web", "spiffe://%s/host" % TD, OWN_UID)
-    ids = {n.name: authority(n)["authority_id"] for n in c.nodes}
+    ids = {n.name: n.active_authority()["authority_id"] for n in c.nodes}
     c.settle()
     n2.cli("snapshot", "backup")
     snapshot, _ = two_files(w, n2, "n2")
@@ -192,7 +186,7 @@ def other_node(w):
     out, _ = trefoil("snapshot", "restore", "latest", "-identity", identity, "-config", n1.conf)
     has("the report", out, "From             : %s\n" % backups(w)[-1], "Join the other nodes")
     n1.start()
-    same("the CA", authority(n1)["authority_id"], ids["n2"])
+    same("the CA", n1.active_authority()["authority_id"], ids["n2"])
     n1.call("Entry.GetAuthorizedEntries", {}, agent)
     n2.start("-join", n1.token())
     same("members", sorted(m["name"] for m in n2.status()["members"] if m["state"] != "removed"), ["n1", "n2"])
@@ -206,7 +200,7 @@ def other_node(w):
     shutil.copy(keys_of_n1, n1.data + "/keys.json")
     has("the report", trefoil("snapshot", "restore", snapshot, "-config", n1.conf)[0],
         'kept by KeyManager "disk"; of member n1')
-    same("the CA", authority(n1.start())["authority_id"], ids["n1"])
+    same("the CA", n1.start().active_authority()["authority_id"], ids["n1"])
 
 
 @test("restore-stock-tools", needs="age 0.2.0")
@@ -218,7 +212,7 @@ def stock_tools(w):
     s = w.server(top=block(w, recipient)).start()
     create_entry(s, "web", "spiffe://%s/host" % TD, OWN_UID)
     s.cli("snapshot", "backup")
-    wanted = authority(s)["authority_id"]
+    wanted = s.active_authority()["authority_id"]
     lose(s)
     opened = w.dir + "/opened"
     os.mkdir(opened)
@@ -226,7 +220,7 @@ def stock_tools(w):
     old = w.server("old", home="old", binary=previous)
     tool(previous, "snapshot", "restore", opened + "/state.snap", "-dataDir", old.data)
     shutil.copy(opened + "/keys.json", old.data)
-    same("the CA of the previous release", authority(old.start())["authority_id"], wanted)
+    same("the CA of the previous release", old.start().active_authority()["authority_id"], wanted)
     same("its entries", list(entries(old)), ["/web"])
 
     for name, script in (("tar", "tar -c state.snap keys.json | age -r $0"), ("gzip", "tar -cz . | age -r $0"),
@@ -238,7 +232,7 @@ def stock_tools(w):
         tool("age", "-r", recipient, "-o", "%s/%s.age" % (opened, name), os.path.join(opened, name))
     trefoil("snapshot", "restore", opened + "/state.snap.age", "-keys", opened + "/keys.json.age", "-identity",
             identity, "-config", s.conf)
-    same("the CA", authority(s.start())["authority_id"], wanted)
+    same("the CA", s.start().active_authority()["authority_id"], wanted)
 
 
 @test("restore-old-keys")
@@ -251,7 +245,7 @@ def old_keys(w):
     s.cli("localauthority", "x509", "activate", "-authorityID",
           json.loads(s.cli("localauthority", "x509", "show", "-output", "json"))["prepared"]["authority_id"])
     snapshot, keys = two_files(w, s, "second")
-    second = authority(s)["authority_id"]
+    second = s.active_authority()["authority_id"]
     rotate(s, activate=False)
     _, newer = two_files(w, s, "third")
     lose(s)
@@ -271,11 +265,11 @@ def old_keys(w):
     same("the drill", (drilled["keys"], drilled["x509_svid_verified"], drilled["jwt_svid_verified"]),
          ("match", True, True))
     trefoil(*restore, "-keys", newer, prepared)
-    same("the CA with newer keys", authority(s.start())["authority_id"], second)
+    same("the CA with newer keys", s.start().active_authority()["authority_id"], second)
     lose(s)
     out, err = trefoil(*restore, "-keys", old, "-newCA", snapshot)
     has("-newCA", out + err, "Warning: the keys do not match", "Give each agent that cannot reconnect a new")
-    check(authority(s.start())["authority_id"] != second, "the server signs without the key")
+    check(s.start().active_authority()["authority_id"] != second, "the server signs without the key")
 
 
 @test("restore-expired")
@@ -307,7 +301,7 @@ def validity(w):
     """All commands print the same times. A backup that is past `usable_until` draws a warning, and still works."""
     s = w.server().start()
     snapshot, keys = two_files(w, s, "new")
-    ca = authority(s)
+    ca = s.active_authority()
     saved = s.cli("snapshot", "save", snapshot)
     inspected = report("snapshot", "inspect", snapshot)
     same("the report", [inspected[key] for key in ("keys", "validity", "upstream", "sha256")],
@@ -385,7 +379,7 @@ def external_keys(w):
     """A KeyManager that keeps its keys is asked for them."""
     s = w.server()
     edited(w, s, "server.conf", DISK, Plugin(w, "KeyManager", "kms").block)
-    wanted = authority(s.start())["authority_id"]
+    wanted = s.start().active_authority()["authority_id"]
     s.cli("snapshot", "save", w.dir + "/state.snap")
     s.stop()
     lose(s)
@@ -396,14 +390,14 @@ def external_keys(w):
     refused(["snapshot", "restore", backup, "-config", empty], 'the keys were kept by KeyManager "kms", but')
     has("the report", trefoil("snapshot", "restore", backup, "-config", s.conf)[0], "Keys             : match",
         'kept by KeyManager "kms"')
-    same("the CA", authority(s.start())["authority_id"], wanted)
+    same("the CA", s.start().active_authority()["authority_id"], wanted)
 
 
 @test("restore-keys-killed")
 def killed(w):
     """After kill -9, no server starts on the directory, there is no state without keys, and the command can repeat."""
     s = w.server().start()
-    wanted = authority(s)["authority_id"]
+    wanted = s.active_authority()["authority_id"]
     backup = pack(w, "backup.tar", *two_files(w, s, "new"))
     lose(s)
     restore = ["snapshot", "restore", backup, "-config", s.conf]
@@ -415,7 +409,7 @@ def killed(w):
         has("its error", s.log()[-2000:], "did not finish")
     trefoil(*restore)
     same("the key files", glob.glob(s.data + "/keys*"), [s.data + "/keys.json"])
-    same("the CA", authority(s.start())["authority_id"], wanted)
+    same("the CA", s.start().active_authority()["authority_id"], wanted)
 
 
 @test("restore-sources")
@@ -425,7 +419,7 @@ def sources(w):
     s3, env = S3Mock(), dict(os.environ, **QUIET)
     s = w.server(top=block(w, recipient) + block(w, recipient, name="offsite", destination=s3.block("prod/")),
                  env=QUIET).start()
-    wanted = authority(s)["authority_id"]
+    wanted = s.active_authority()["authority_id"]
     entry = create_entry(s, "web", "spiffe://%s/host" % TD, OWN_UID)
     for name in "local", "offsite":
         s.cli("snapshot", "backup", "-name", name)
@@ -474,7 +468,7 @@ def sources(w):
     trefoil("snapshot", "restore", url, "-identity", "/dev/stdin", "-config", incomplete, stdin=read(identity),
             env=dict(env, TMPDIR="/no-such-directory"))
     same("the mode of the keys", oct(os.stat(w.dir + "/private/data/keys.json").st_mode & 0o777), "0o600")
-    same("the CA", authority(s.start())["authority_id"], wanted)
+    same("the CA", s.start().active_authority()["authority_id"], wanted)
 
 
 @test("restore-no-clear-keys")
@@ -482,7 +476,7 @@ def no_clear_keys(w):
     """No private key reaches a file unencrypted, in a drill or with an encrypting KeyManager."""
     key_file, _ = keygen(w, "keys.key")
     s = w.server().start()
-    wanted = authority(s)["authority_id"]
+    wanted = s.active_authority()["authority_id"]
     snapshot, keys = two_files(w, s, "new")
     backup, secrets = pack(w, "backup.tar", snapshot, keys), json.loads(read(keys))["keys"].values()
     lose(s)
@@ -507,7 +501,7 @@ def no_clear_keys(w):
     trefoil("snapshot", "restore", backup, "-config", s.conf)
     check_no_secret(s.data)
     encrypted = shutil.copy(s.data + "/keys.json", w.dir + "/encrypted.json")
-    same("the CA", authority(s.start())["authority_id"], wanted)
+    same("the CA", s.start().active_authority()["authority_id"], wanted)
     refused(["snapshot", "inspect", snapshot, "-keys", encrypted], "is encrypted")
     same("an encrypted copy", report("snapshot", "inspect", snapshot, "-keys", encrypted, "-config", s.conf)["keys"],
          "match")
@@ -532,7 +526,7 @@ def read_only_root(w):
 def full_disk(w):
     """Wherever the disk fills up, the error says so, and the same command succeeds when there is space."""
     s = w.server().start()
-    wanted = authority(s)["authority_id"]
+    wanted = s.active_authority()["authority_id"]
     backup = pack(w, "backup.tar", *two_files(w, s, "new"))
     lose(s)
     os.mkdir(s.data)
@@ -546,7 +540,7 @@ def full_disk(w):
         check(re.search("no space left|disk is full", err, re.I), err)
     tool("mount", "-o", "remount,size=256m", s.data)
     trefoil(*restore)
-    same("the CA", authority(s.start())["authority_id"], wanted)
+    same("the CA", s.start().active_authority()["authority_id"], wanted)
 
 
 @test("restore-unprivileged", needs="root")

@@ -18,7 +18,7 @@ def keys(path):
 
 
 def authority(server):
-    return json.loads(server.cli("localauthority", "x509", "show", "-output", "json"))["active"]["authority_id"]
+    return server.active_authority()["authority_id"]
 
 
 def beside(path):

@@ -9,7 +9,7 @@ import re
 import shutil
 import signal
 
-from lib import SERVER, STOCK_SERVER, check, has, peer_tool, run, same, test, tool, tree, until
+from lib import SERVER, STOCK_SERVER, check, has, peer_tool, run, same, test, tool, tree
 from spire import MEMORY, Host, Served
 from t_durable import small_disks
 
@@ -39,9 +39,7 @@ def with_key(s, path, more=""):
 
 
 def authorities(s):
-    def active(kind):  # a node that has just joined has none for a moment
-        return json.loads(s.cli("localauthority", kind, "show", "-output", "json")).get("active")
-    return [until("an active authority", lambda: active(kind), 30)["authority_id"] for kind in ("x509", "jwt")]
+    return [s.active_authority(kind)["authority_id"] for kind in ("x509", "jwt")]
 
 
 def after_start(s):

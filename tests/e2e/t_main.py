@@ -127,6 +127,8 @@ def kill_and_go_on(w):
         same("the bundle after a kill", s.cli("bundle", "show", "-output", "json"), bundle)
         same("the agents after a kill", s.cli("agent", "list", "-output", "json"), agents)
         a.wait_x509(*ids)
+        # The agent may have synced before the kill, and still be waiting to connect again.
+        until("the agent reaches the server", lambda: a.api("fetch", "jwt", "-audience", "round%d" % n)[0] == 0, 30)
         has("claims", json.dumps(claims(a.jwt("x", ids[-1]))), "spiffe://example.org/" + ids[-1])
     check(a.alive(), "the agent lives")
     # An agent that was away meanwhile comes back with its old SVID.

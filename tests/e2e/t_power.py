@@ -234,7 +234,7 @@ def removed(w):
     lost = {}
     for node in (first, second):
         until("%s has authorities" % node.name, lambda: n1.member(node.name)["x509_authority"], 40)
-        lost[node.name] = [json.loads(node.cli("localauthority", kind, "show", "-output", "json"))["active"]["authority_id"] for kind in ("x509", "jwt")]
+        lost[node.name] = [node.active_authority(kind)["authority_id"] for kind in ("x509", "jwt")]
     status, out, err = n1.cli("cluster", "remove", first.name, code=None)
     same("exit status", status, 0)
     x509, jwt = lost[first.name]

@@ -254,7 +254,7 @@ def server_below(w):
 
 def authority_of(w, node):
     """The X.509 authority that a node signs with -> (certificate file, key file)"""
-    active = node.call("LocalAuthority.GetX509AuthorityState")["active"]["authority_id"]
+    active = node.active_authority()["authority_id"]
     keys = json.load(open(os.path.join(node.data, "keys.json")))["keys"]
     for der in (c["asn1"] for c in node.call("Bundle.GetBundle", {"output_mask": {"x509_authorities": True}})["x509_authorities"]):
         cert = w.save_chain("ca", [der])

@@ -98,7 +98,7 @@ def broken_into(w):
     signer = c.add("-join", c.leader().token("-signer"))
     n1, n2, n3 = c.nodes[:3]
     until("the signer has an authority of its own", lambda: active(signer), 40)
-    lost = {kind: json.loads(signer.cli("localauthority", kind, "show", "-output", "json"))["active"]["authority_id"] for kind in ("x509", "jwt")}
+    lost = {kind: signer.active_authority(kind)["authority_id"] for kind in ("x509", "jwt")}
     door = Balancer([signer])
     place = Place(w, signer, "there", door.port)
     place.workload(signer, "w")

@@ -305,8 +305,7 @@ def bans(w):
     leader = c.leader()
     stopped = next(n for n in c.nodes if n is not leader)
     asked = next(n for n in c.nodes if n not in (leader, stopped))
-    old = until("it has an authority of its own", lambda: answer(asked.link().call("LocalAuthority.GetX509AuthorityState", [{}])).get("active"), 20)
-    old = old["authority_id"]
+    old = asked.active_authority()["authority_id"]
     prepared = answer(asked.link().call("LocalAuthority.PrepareX509Authority", [{}]))["prepared_authority"]["authority_id"]
     answer(asked.link().call("LocalAuthority.ActivateX509Authority", [{"authority_id": prepared}]))
     stopped.freeze()  # until all of these calls have returned, so none of them can have waited for it
