@@ -320,7 +320,7 @@ TEST(a_cancelled_join_ends_without_an_answer)
 		.self = &self,
 		.method = M_NEVER,
 		.body = says,
-		.deadline_ms = INT64_MAX,
+		.deadline_ms = clock_mono_ms() + 3600 * 1000,
 	};
 	task = task_spawn(c->loop, "join", join_in_task, &j);
 	UNTIL(a->joined_by_stranger);
