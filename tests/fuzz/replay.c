@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Runs a target of this folder without clang's fuzzer: on every sample, on about INPUTS prefixes of the samples,
- * and on INPUTS mutated samples. The same SEED makes the same inputs. An input that crashes the target, or takes a
- * second of CPU time, is written to the file FAILED.
+/* Runs a target of this folder without clang's fuzzer: on every sample, on each of its beginnings, and on INPUTS
+ * mutated samples. The same SEED makes the same inputs. An input that crashes the target, or takes a second of CPU time,
+ * is written to the file FAILED.
  *
  * fuzz_NAME INPUTS SEED FAILED SAMPLE... */
 #include <fcntl.h>
@@ -129,16 +129,10 @@ static void change(struct input *input)
 	}
 }
 
-static size_t count_prefixes(const struct input *sample)
-{
-	return sample->len < 2000 ? sample->len : 2000;
-}
-
 int main(int argc, char **argv)
 {
 	struct input input = { malloc(LONGEST), 0 };
 	long inputs = argc > 4 ? strtol(argv[1], NULL, 10) : 0;
-	size_t prefixes = 0;
 
 	if (argc < 5) {
 		fprintf(stderr, "usage: %s INPUTS SEED FAILED SAMPLE...\n", argv[0]);
@@ -150,13 +144,10 @@ int main(int argc, char **argv)
 	__sanitizer_set_death_callback(leave_input);
 	for (int i = 4; i < argc; i++)
 		read_sample(argv[i]);
-	for (size_t i = 0; i < n_samples; i++)
-		prefixes += count_prefixes(&samples[i]);
 	for (size_t i = 0; i < n_samples; i++) {
 		run(samples[i].data, samples[i].len);
-		for (size_t len = 0; len < count_prefixes(&samples[i]); len++)
-			if (below(prefixes) < (size_t)inputs)
-				run(samples[i].data, len);
+		for (size_t len = 0; len < samples[i].len && len < 2000; len++)
+			run(samples[i].data, len);
 	}
 	for (long i = 0; i < inputs; i++) {
 		const struct input *sample = &samples[below(n_samples)];
