@@ -52,10 +52,13 @@ SUITES = "nice -n -10 tests/peer/suites -j %d" % (2 * CORES)
 # Tests of the default tier that also use stock SPIRE when it is there.
 MORE_WITH_STOCK = "recover-quorum-lost restore-new-cluster"
 # End-to-end tests that run a second time on a build with a sanitizer: hostile input, and threads that hand work over.
-UNDER_ASAN = "abuse config kill9-writers agent-join-token agent-x509pop agent-as-stock agent-told agent-caller-dies " \
-             "kill-and-go-on federation-hostile federation-endpoint-abuse trust-go-spiffe-reads samedomain-broken-into"
-UNDER_TSAN = "states-alone days-kills plugin-killed"
-LONG_UNDER_TSAN = "cluster-leader-killed cluster-members"
+UNDER_ASAN = "abuse config-hostile config-broken-state kill9-writers agent-join-token agent-x509pop agent-as-stock " \
+             "agent-told agent-caller-dies federation-hostile federation-endpoint-abuse trust-go-spiffe-reads " \
+             "samedomain-broken-into"
+UNDER_TSAN = "days-kills plugin-killed"
+# The soak tier adds these.
+MORE_UNDER_ASAN = "config kill-and-go-on"
+MORE_UNDER_TSAN = "cluster-leader-killed cluster-members states-alone"
 # SPIRE's suites that also run with our agent.
 AGENT_SUITES = "force-rotation-upstream-authority force-rotation-jwt-authority envoy-sds-v3 fetch-x509-svids " \
                "delegatedidentity sync-authorized-entries"
@@ -141,7 +144,10 @@ SOAK = [
     TSAN,
     GET_PEERS,
     Step("unit-tsan-soak", "tests/unit/run -tsan -all", after=(TSAN.name,)),
-    Step("e2e-tsan-soak", "SERVER=build/tsan/trefoil %s -j %d %s" % (E2E, CORES, LONG_UNDER_TSAN), after=(TSAN.name,)),
+    Step("e2e-tsan-soak", "SERVER=build/tsan/trefoil %s -j %d %s" % (E2E, CORES, MORE_UNDER_TSAN),
+         after=(TSAN.name, GET_PEERS.name)),
+    Step("e2e-asan-soak", "SERVER=build/asan/trefoil %s -j %d %s" % (E2E, CORES, MORE_UNDER_ASAN),
+         after=WITH_PEERS + WITH_ASAN),
     Step("golden-cluster", "%s %s -cluster 3 %s" % (STOCK_AGENT, GOLDEN, SERVER), after=WITH_PEERS),
     Step("unit-soak", "tests/unit/run config hcl store_random topics", after=WITH_ASAN),
     Step("fuzz-soak", "tests/fuzz/run -n 1000000 -seed $SEED", after=WITH_ASAN),

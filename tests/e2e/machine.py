@@ -37,6 +37,8 @@ mkdir -p "./$SHARE"
 mount --bind "$SHARE" "./$SHARE"
 rm -rf etc/systemd/system/*.wants/* etc/machine-id var/log/journal
 rm -f var/lib/man-db/auto-update                # an index that nobody reads
+rm -rf var/lib/apt/lists/*_*                    # apt would parse them for seconds, and has no network anyway
+rm -f lib/systemd/system-generators/*           # each daemon-reload would run them all, and no test needs one
 rm -f usr/sbin/policy-rc.d                      # images of containers have it, so that no package starts anything; this is a machine
 tr -d - < /proc/sys/kernel/random/uuid > etc/machine-id
 echo "$NAME" > etc/hostname

@@ -5,7 +5,7 @@ import shlex
 import threading
 import time
 
-from cluster import entries, one_cluster
+from cluster import LONG, entries, one_cluster
 from helm import RECIPIENT, VERSIONS, Helm
 from kube import CORE, Kube
 from kubelet import NODES, SETS, Machine, Pod
@@ -230,7 +230,8 @@ def checks(w):
     for plural in "podmonitors", "prometheusrules":
         kube.call("GET", "/apis/monitoring.coreos.com/v1/namespaces/helm3/%s/trefoil" % plural)
     check_refused_upgrades(first, kube, common)
-    check_refused_upgrades(second, kube, common + apart)
+    if LONG:
+        check_refused_upgrades(second, kube, common + apart)
 
     strict = Helm(w, kube=kube, namespace="strict")
     kube.call("POST", CORE + "namespaces",
@@ -251,7 +252,7 @@ def page_commands(path, heading):
     return [shlex.split(command.text) for block in blocks for command in commands(block)]
 
 
-@test("helm-adopts-manifests", needs="kube kubectl helm", limit=300)
+@test("helm-adopts-manifests", needs="kube kubectl helm", limit=300, soak=True)
 def adopts(w):
     """An installation of release 0.2.0 accepts today's manifests. Helm then takes it over, as the page describes."""
     import yaml

@@ -207,7 +207,7 @@ class PilotAgent(Process):
         return until("pilot-agent has a certificate", lambda: serial() not in (but, "", False) and serial(), seconds, (lambda: not self.alive(), self.log))
 
 
-@test("istio-pilot-agent", agent=True, limit=300)
+@test("istio-pilot-agent", agent=True, limit=300, soak=True)
 def istio_pilot_agent(w):
     """Istio's own agent gets its certificates of this server by the recipe, also after that was killed; where it finds an agent's socket it leaves them
     to that one."""

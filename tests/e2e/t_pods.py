@@ -31,7 +31,7 @@ def begin_anew(pods):
     pods.kube.call("PATCH", CORE + "namespaces/spire/configmaps/trefoil", {"data": None})
 
 
-@test("pods-first-lost", limit=900, needs="kube")
+@test("pods-first-lost", limit=900, needs="kube", soak=True)
 def first_lost(w):
     """All start at once, and at a random moment the first one's data is deleted, or any one is killed: there is one cluster, and never a second one.
     ROUNDS=100 in the environment: for so many, with a line each."""

@@ -127,7 +127,7 @@ def psat_refused(w):
     until("the agent attests by itself", lambda: os.path.exists(b.sock), 40, (lambda: not b.alive(), b.log))
 
 
-@test("psat-away", agent=True, limit=240)
+@test("psat-away", agent=True, limit=240, soak=True)
 def psat_away(w):
     """The API server is away for twice as long as an agent's SVID lasts: the agent goes on, and nobody whom the server does not know comes in."""
     kube = Kube(w)

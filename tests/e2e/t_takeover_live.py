@@ -53,7 +53,7 @@ def jwts(w):
         agent.api("validate", "jwt", "-audience", "a", "-svid", token, code=0)
 
 
-@takes_over("05-there-and-back", 600)
+@takes_over("05-there-and-back", 600, soak=True)
 def there_and_back(w):
     s = Host(w, ttl=SHORT).start(60)
     both = [Served(w, s, "token").fetch_on(), Served(w, s, "pop", pop=True).fetch_on()]
@@ -249,7 +249,7 @@ def federation(w):
         until("the other side has our new root", lambda: theirs.refresh(ours.td) and theirs.roots(ours.td) == ours.own_roots(), 30)
 
 
-@takes_over("demo", 400)
+@takes_over("demo", 400, soak=True)
 def demo(w):
     status, out, err = run([ROOT + "/deploy/demo", "-server", SERVER, "takeover"], seconds=300)
     same(out + err, status, 0)
