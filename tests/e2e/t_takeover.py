@@ -104,7 +104,7 @@ def from_sqlite_dump(w):
     s.tells(content)
 
 
-@takes_over("02-postgres", soak=True)
+@takes_over("02-postgres")
 def from_postgres(w):
     from_dumps(w, Postgres(w), "pg_dump --data-only --column-inserts -h 127.0.0.1 -p %d -U spire spire >")
 
