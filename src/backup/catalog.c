@@ -275,18 +275,6 @@ const char *catalog_describe(const struct catalog_entry *entry, struct arena *ar
 					      : arena_printf(arena, "epoch %" PRIu64, entry->epoch));
 }
 
-static enum code refuse_two_histories(const struct catalog_entry *a, const struct catalog_entry *b, struct arena *arena,
-				      struct err *err)
-{
-	const struct catalog_entry *later = a->taken_at > b->taken_at ? a : b, *earlier = later == a ? b : a;
-
-	return err_set(err, CODE_FAILED_PRECONDITION,
-		       "the backups may belong to two histories of the cluster; in place of `latest`, pass the "
-		       "location of %s if node %s then belonged to the cluster that you kept, and otherwise that of "
-		       "%s (`" NAME " snapshot list` shows the locations)",
-		       catalog_describe(later, arena), later->node, catalog_describe(earlier, arena));
-}
-
 enum code catalog_latest(const struct catalog *catalog, int64_t now_s, const struct catalog_entry **out,
 			 struct err *err)
 {
@@ -302,7 +290,12 @@ enum code catalog_latest(const struct catalog *catalog, int64_t now_s, const str
 	best = latest_of_history(catalog, best, now_s, arena);
 	for (size_t i = catalog->n; i-- > 0;)
 		if (competes(&catalog->entries[i], best, now_s))
-			return refuse_two_histories(best, &catalog->entries[i], arena, err);
+			return err_set(
+				err, CODE_FAILED_PRECONDITION,
+				"the backups may belong to two histories of the cluster, which end with %s and %s; "
+				"in place of `latest`, pass the location of the newest backup whose node then "
+				"belonged to the cluster that you kept (`" NAME " snapshot list` shows the locations)",
+				catalog_describe(best, arena), catalog_describe(&catalog->entries[i], arena));
 	*out = best;
 	return CODE_OK;
 }

@@ -189,8 +189,8 @@ TEST(latest_does_not_guess_between_two_histories)
 		struct err err = { 0 };
 
 		CHECK_CODE(catalog_latest(&catalog, noon, &latest, &err), CODE_FAILED_PRECONDITION);
-		CHECK(strstr(err.text, "two histories") && strstr(err.text, "the location of file 1 ("));
-		CHECK(strstr(err.text, "if node n2 then belonged") && strstr(err.text, "otherwise that of file 0 ("));
+		CHECK(strstr(err.text, "two histories") && strstr(err.text, "file 0") && strstr(err.text, "file 1"));
+		CHECK(strstr(err.text, "newest backup whose node then belonged to the cluster that you kept") != NULL);
 	}
 }
 
