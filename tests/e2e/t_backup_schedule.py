@@ -77,7 +77,7 @@ def schedule(w):
         s.wait_log("Backup verified", 10, mark)
         same("after " + command[0], reasons(s, mark), ["authorities changed"])
         return json.loads(out)
-    old = s.active_authority()["authority_id"]
+    old = json.loads(s.cli("localauthority", "x509", "show", "-output", "json"))["active"]["authority_id"]
     new = causes_backup("prepare")["prepared_authority"]["authority_id"]
     causes_backup("activate", "-authorityID", new)
     causes_backup("taint", "-authorityID", old)

@@ -18,7 +18,7 @@ def keys(path):
 
 
 def authority(server):
-    return server.active_authority()["authority_id"]
+    return json.loads(server.cli("localauthority", "x509", "show", "-output", "json"))["active"]["authority_id"]
 
 
 def beside(path):

@@ -120,7 +120,7 @@ def kill_and_go_on(w):
     ids = ["one"]
     # Not in the rounds below: a stock agent serves nothing to a workload while one of its entries has no SVID.
     s.kill()
-    a.wait_x509("one")
+    check("spiffe://example.org/one" in a.x509(), "the agent serves its workloads while the server is down")
     s.start()
     for n in range(3):
         ids.append("round%d" % n)

@@ -39,7 +39,7 @@ class Level:
         return {k["key_id"] for k in self.bundle()["jwt_authorities"]}
 
     def active(self, kind="x509"):
-        return self.server.active_authority(kind)
+        return json.loads(self.server.cli("localauthority", kind, "show", "-output", "json"))["active"]
 
     def authority(self, kind, verb, *args):
         out = json.loads(self.server.cli("localauthority", kind, verb, *args, "-output", "json"))

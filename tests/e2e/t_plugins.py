@@ -330,7 +330,7 @@ def keeps_the_keys(w):
     config, plugins = spires(w, w.dir + "/keys.json")
     port = free_port()
     s = w.server(port=port, config=config % dict(port=port, dir=w.dir, data=w.dir + "/data", server="", plugins=plugins, top="")).start()
-    show = s.active_authority()
+    show = json.loads(s.cli("localauthority", "x509", "show", "-output", "json"))["active"]
     check(show["upstream_authority_subject_key_id"], "the CA is signed from above")
     process = lambda: [p for p in json.loads(s.cli("debug", "tasks", "-output", "json"))["plugins"] if p["type"] == "KeyManager"][0]
     done = []
@@ -354,7 +354,7 @@ def keeps_the_keys(w):
     s.start()
     with open(w.dir + "/keys.json", encoding="utf-8") as f:
         check(all(id.startswith("trefoil-") for id in json.load(f)["keys"]), "a SPIRE server's keys would have kept their names")
-    same("the CA after a restart", s.active_authority(), show)
+    same("the CA after a restart", json.loads(s.cli("localauthority", "x509", "show", "-output", "json"))["active"], show)
 
 
 @test("plugin-found-by-name", limit=60, needs="plugins")

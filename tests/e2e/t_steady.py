@@ -41,7 +41,7 @@ def minted_is_good(w, s, name):
 
 
 def authority(s, kind="x509"):
-    return s.active_authority(kind)["authority_id"]
+    return json.loads(s.cli("localauthority", kind, "show", "-output", "json"))["active"]["authority_id"]
 
 
 @test("steady-ahead-at-start")

@@ -245,7 +245,7 @@ def tainted(w):
     create_entry(s, "other", "spiffe://example.org/x", OWN_UID, more=["-admin"])
     for admin in (link, other):
         answer(admin.call("Entry.CountEntries", [{}]), "before")
-    old = s.active_authority()["authority_id"]
+    old = json.loads(s.cli("localauthority", "x509", "show", "-output", "json"))["active"]["authority_id"]
     new = json.loads(s.cli("localauthority", "x509", "prepare", "-output", "json"))["prepared_authority"]["authority_id"]
     s.cli("localauthority", "x509", "activate", "-authorityID", new)
     answer(link.call("Entry.CountEntries", [{}]), "not tainted yet")
