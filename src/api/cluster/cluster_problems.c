@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "api/cluster/cluster_problems.h"
 
+#include "api/cluster/strays.h"
 #include "base/clock.h"
-#include "base/gotime.h"
 #include "base/sort.h"
 #include "proto/pb.h"
 #include "raft/health_text.h"
@@ -207,28 +207,6 @@ static bool has_mixed_versions(const Pb__ClusterStatus *status)
 	return false;
 }
 
-struct cluster_problem cluster_stray_problem(struct arena *arena, const Pb__StrayAuthority *stray)
-{
-	bool x509 = strcmp(stray->kind, "x509") == 0, upstream = stray->upstream_authority_id[0] != '\0';
-	const char *command = upstream ? "upstreamauthority" : x509 ? "localauthority x509" : "localauthority jwt";
-	const char *flag = upstream ? "-subjectKeyID" : "-authorityID";
-	const char *id = upstream ? stray->upstream_authority_id : stray->authority_id;
-	const char *taint = stray->tainted ? "" : arena_printf(arena, NAME " %s taint %s %s\n", command, flag, id);
-	char end[GO_TIME_MAX];
-
-	return (struct cluster_problem){
-		.code = ORPHANED_AUTHORITY,
-		.member = stray->node,
-		.text = arena_printf(arena,
-				     "former member %s can still sign until %s with its orphaned %s authority %s%s",
-				     stray->node, go_time_rfc3339(stray->expires_at, end), x509 ? "X.509" : "JWT",
-				     stray->authority_id,
-				     upstream ? ", which chains to the upstream CA that all members share" : ""),
-		.remedy = arena_printf(arena, "%s" NAME " %s revoke %s %s     # one minute after the taint", taint,
-				       command, flag, id),
-	};
-}
-
 /* This problem comes first, because a small screen shows only the first problems. */
 static void add_no_quorum(const struct findings *findings)
 {
@@ -267,11 +245,7 @@ void cluster_conclude(struct arena *arena, Pb__ClusterStatus *status)
 	if (has_mixed_versions(status))
 		add(&findings, ADVICE, "mixed_versions", "Finish the upgrade (docs/upgrade.md).",
 		    "the members run different versions");
-	for (size_t i = 0; i < status->n_stray_authorities; i++) {
-		struct cluster_problem problem = cluster_stray_problem(arena, status->stray_authorities[i]);
-
-		cluster_add_problem(arena, status, &problem);
-	}
+	strays_add_problems(arena, status);
 	if (!status->quorum)
 		status->health = "no quorum";
 	else

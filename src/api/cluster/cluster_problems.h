@@ -26,7 +26,4 @@ void cluster_conclude(struct arena *arena, Pb__ClusterStatus *status);
 
 Pb__NodeCa *cluster_add_ca(struct arena *arena, Pb__ClusterStatus *status, const char *node); /* an empty one */
 
-#define ORPHANED_AUTHORITY "orphaned_authority" /* the code of this problem */
-struct cluster_problem cluster_stray_problem(struct arena *arena, const Pb__StrayAuthority *stray);
-
 #endif

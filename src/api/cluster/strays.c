@@ -4,6 +4,7 @@
 #include "api/cluster/strays.h"
 
 #include "authority/upstream_chain.h"
+#include "base/gotime.h"
 #include "ca/x509.h"
 #include "server/server.h"
 
@@ -122,4 +123,35 @@ enum code strays_list(struct call *call, const char *name, Pb__StrayAuthority **
 	*out = s.found;
 	*n = s.n;
 	return CODE_OK;
+}
+
+struct cluster_problem cluster_stray_problem(struct arena *arena, const Pb__StrayAuthority *stray)
+{
+	bool x509 = strcmp(stray->kind, "x509") == 0, upstream = stray->upstream_authority_id[0] != '\0';
+	const char *command = upstream ? "upstreamauthority" : x509 ? "localauthority x509" : "localauthority jwt";
+	const char *flag = upstream ? "-subjectKeyID" : "-authorityID";
+	const char *id = upstream ? stray->upstream_authority_id : stray->authority_id;
+	const char *taint = stray->tainted ? "" : arena_printf(arena, NAME " %s taint %s %s\n", command, flag, id);
+	char end[GO_TIME_MAX];
+
+	return (struct cluster_problem){
+		.code = ORPHANED_AUTHORITY,
+		.member = stray->node,
+		.text = arena_printf(arena,
+				     "former member %s can still sign until %s with its orphaned %s authority %s%s",
+				     stray->node, go_time_rfc3339(stray->expires_at, end), x509 ? "X.509" : "JWT",
+				     stray->authority_id,
+				     upstream ? ", which chains to the upstream CA that all members share" : ""),
+		.remedy = arena_printf(arena, "%s" NAME " %s revoke %s %s     # one minute after the taint", taint,
+				       command, flag, id),
+	};
+}
+
+void strays_add_problems(struct arena *arena, Pb__ClusterStatus *status)
+{
+	for (size_t i = 0; i < status->n_stray_authorities; i++) {
+		struct cluster_problem problem = cluster_stray_problem(arena, status->stray_authorities[i]);
+
+		cluster_add_problem(arena, status, &problem);
+	}
 }

@@ -3,7 +3,7 @@
  * warnings and backups below the table of members. A terminal gets colors, wrapped lines, and no lines that say 0. */
 #include "cmd/cluster/cluster_print.h"
 
-#include "api/cluster/cluster_problems.h"
+#include "api/cluster/strays.h"
 #include "backup/summary.h"
 #include "base/gotime.h"
 #include "cli/help.h"
