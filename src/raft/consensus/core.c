@@ -395,10 +395,8 @@ __attribute__((constructor)) static void set_heap(void)
 
 static void init_raft(struct core *core, const struct core_options *options)
 {
-	memset(&core->raft, 0, sizeof(core->raft));
-	if (raft_init(&core->raft, NULL, NULL, options->id, "self") != 0)
+	if (!libraft_init(&core->raft, options->id))
 		out_of_memory(0);
-	core->raft.tracer = NULL;
 	raft_seed(&core->raft, (unsigned)rand_u64());
 	raft_set_election_timeout(&core->raft, core->election);
 	raft_set_heartbeat_timeout(&core->raft, core->heartbeat);
@@ -521,7 +519,7 @@ static void step_leader_timeout(struct core *core)
 
 	if (since_ms < core->leads_since_ms)
 		since_ms = core->leads_since_ms;
-	core->raft.election_timer_start = (raft_time)since_ms;
+	libraft_count_contacts_since(&core->raft, (raft_time)since_ms);
 	core_step(core, &event, NULL, 0);
 }
 

@@ -9,14 +9,11 @@
 #include "base/list.h"
 #include "raft/consensus/core.h"
 #include "raft/consensus/election.h"
+#include "raft/consensus/libraft_probe.h"
 #include "raft/consensus/member.h"
 #include "raft/consensus/promise.h"
 #include "raft/consensus/reads.h"
 #include "raft/consensus/rollback.h"
-
-/* This code depends on the memory ownership of one libraft release (libraft_probe.h). Before make compiles the server,
- * src/raft/check-libraft refuses any other. */
-#include <raft.h>
 
 /* A write that is under way. */
 struct core_write {

@@ -62,7 +62,7 @@ static void step_piece(struct core *core, uint64_t from, const struct peer_messa
  * change that it still thinks pending is committed by the rule of one at a time, which it has to be told before. */
 static void settle_earlier_change(struct core *core, const struct entry *change, uint64_t prev, uint64_t prev_term)
 {
-	uint64_t pending = core->raft.configuration_uncommitted_index;
+	uint64_t pending = libraft_pending_change(&core->raft);
 	struct raft_event event = { .type = RAFT_CONFIGURATION };
 	const struct mirror_conf *conf;
 

@@ -197,15 +197,11 @@ static void tally(struct core *core)
 			granted >= majority || core->campaign.leader_died);
 }
 
-/* The library has no call for this. It campaigns when its timer has run out. */
 static void campaign(struct core *core)
 {
 	struct raft_event event = { .type = RAFT_TIMEOUT };
 
-	if (raft_state(&core->raft) == RAFT_FOLLOWER)
-		core->raft.follower_state.randomized_election_timeout = 0;
-	else
-		core->raft.candidate_state.randomized_election_timeout = 0;
+	libraft_expire_election_timer(&core->raft);
 	core->elections++;
 	core->campaign.leader = 0;
 	core->campaign.leader_died = false;

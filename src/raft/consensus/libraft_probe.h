@@ -2,16 +2,64 @@
 #ifndef RAFT_CONSENSUS_LIBRAFT_PROBE_H
 #define RAFT_CONSENSUS_LIBRAFT_PROBE_H
 
-/* Finds out who owns the memory that is passed to raft_step(). The core relies on two rules of the libraft release:
- *
- *   - The library takes over a configuration. The caller must not free it.
- *   - The library returns the caller's own entry array in the update. That array may be on the stack.
- *
- * Upstream's main branch copies both and reports the same version, so the server would leak memory on each write.
- * This header is not part of the server. src/raft/check-libraft and tests/unit/test_libraft.c use it. */
+/* Everything that depends on the internals of one libraft release. No other file touches a field of `struct raft`
+ * (`tests/lint confined`). Before make compiles the server, src/raft/check-libraft runs the probe at the end. */
 #include <raft.h>
 #include <stdbool.h>
 
+static inline bool libraft_init(struct raft *raft, raft_id id)
+{
+	*raft = (struct raft){ 0 };
+	if (raft_init(raft, NULL, NULL, id, "self") != 0)
+		return false;
+	raft->tracer = NULL;
+	return true;
+}
+
+/* The index of the configuration that the library believes to be uncommitted; 0: none. */
+static inline raft_index libraft_pending_change(const struct raft *raft)
+{
+	return raft->configuration_uncommitted_index;
+}
+
+/* A leader's next RAFT_TIMEOUT counts the answers since this time. */
+static inline void libraft_count_contacts_since(struct raft *raft, raft_time since)
+{
+	raft->election_timer_start = since;
+}
+
+/* A follower or candidate then campaigns at its next RAFT_TIMEOUT. */
+static inline void libraft_expire_election_timer(struct raft *raft)
+{
+	if (raft_state(raft) == RAFT_FOLLOWER)
+		raft->follower_state.randomized_election_timeout = 0;
+	else
+		raft->candidate_state.randomized_election_timeout = 0;
+}
+
+/* Makes a leader forget what member `id` has acknowledged, and probe it at `next`. The library never lowers a match
+ * index itself. Returns false if its record of the member, which raft.h does not declare, has another layout. */
+static inline bool libraft_reset_progress(struct raft *raft, raft_id id, raft_index next)
+{
+	struct {
+		unsigned short state, catch_up, features, capacity;
+		raft_index next_index, match_index, rest[4];
+	} *progress = (void *)raft->leader_state.progress;
+	raft_index match;
+
+	for (unsigned i = 0; raft->configuration.servers[i].id != id; i++)
+		progress++;
+	if (raft_match_index(raft, id, &match) != 0 || progress->match_index != match || progress->next_index <= match)
+		return false;
+	progress->state = 0; /* probing */
+	progress->match_index = 0;
+	progress->next_index = next;
+	return true;
+}
+
+/* Who owns the memory that is passed to raft_step()? The core relies on two rules: the library takes over a
+ * configuration, and it returns the caller's own entry array in the update. Upstream's main branch copies both and
+ * reports the same version, so the server would leak memory on each write. */
 struct libraft_ownership {
 	bool takes_configuration;
 	bool returns_entry_array;
@@ -27,11 +75,10 @@ static inline struct libraft_ownership libraft_probe(void)
 	struct raft_event start = { .type = RAFT_START };
 	struct raft_event receive = { .type = RAFT_RECEIVE, .receive = { &message } };
 	struct raft_update update;
-	struct raft raft = { 0 };
+	struct raft raft;
 
-	if (raft_init(&raft, NULL, NULL, 1, "follower") != 0)
+	if (!libraft_init(&raft, 1))
 		return found;
-	raft.tracer = NULL;
 	raft_configuration_init(&snapshot.configuration);
 	raft_configuration_add(&snapshot.configuration, 1, "follower", RAFT_VOTER);
 	raft_configuration_add(&snapshot.configuration, 2, "leader", RAFT_VOTER);

@@ -230,19 +230,8 @@ void rollback_receive(struct core *core, uint64_t from, const struct peer_messag
 
 /* -- the leader of a follower that was rolled back -- */
 
-/* The library never lowers a match index, and has no call for it. This is the start of its private record of a
- * follower, in the one release that the build accepts. */
-struct library_progress {
-	unsigned short state, catch_up, features, capacity;
-	raft_index next_index, match_index;
-	uint64_t rest[4];
-};
-
-enum { LIBRARY_PROBING = 0 };
-
 void rollback_rejected(struct core *core, uint64_t from, uint64_t rejected, uint64_t last_index)
 {
-	struct library_progress *progress = (struct library_progress *)core->raft.leader_state.progress;
 	struct core_peer *peer = core_peer_get(core, from);
 	uint64_t match = core_match(core, from);
 
@@ -251,13 +240,8 @@ void rollback_rejected(struct core *core, uint64_t from, uint64_t rejected, uint
 		peer->share_due = true;
 	if (last_index >= match || rejected > mirror_last(core->mirror) || !core_rule(core, 24))
 		return;
-	for (unsigned i = 0; core->raft.configuration.servers[i].id != from; i++)
-		progress++;
-	if (progress->match_index != match || progress->next_index <= match)
+	if (!libraft_reset_progress(&core->raft, from, rejected + 1)) /* so that the library acts on this rejection */
 		core_fatal(core, "the Raft library stores a follower's progress in an unknown format");
-	progress->state = LIBRARY_PROBING;
-	progress->match_index = 0;
-	progress->next_index = rejected + 1; /* so that the library acts on this rejection */
 	log_warn("Resending log entries that a member acknowledged and then lost; its data directory was probably "
 		 "restored from an older copy",
 		 KV("subsystem_name", "raft"), KV_NUM("member", (int64_t)from),
