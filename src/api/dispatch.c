@@ -208,6 +208,8 @@ enum code dispatch_call(struct call *call)
 	}
 	rc = authorize_and_run(call, request);
 	call_audit_await(call);
+	if (rc != CODE_OK)
+		call_trailer(call, TRAILER_REASON, arena_printf(call->arena, "%d", reason_shared(call->err->reason)));
 	if (rc != CODE_OK && call->err->reason == REASON_IN_DOUBT)
 		call_trailer(call, TRAILER_OUTCOME, "unknown");
 	count_outcome(call, rc, begin_us);

@@ -14,6 +14,7 @@
 #include "base/list.h"
 #include "base/log.h"
 #include "base/offload.h"
+#include "base/reason.h"
 #include "base/task.h"
 #include "ca/name.h"
 #include "federation/federation.h"
@@ -506,7 +507,8 @@ enum code deputy_ask(struct server *server, const char *node, enum authority_kin
 	rc = replica_ask(server->replica, id, REPLICA_AUTHORITY, buf_span(&body), clock_sooner(deadline_ms, ASK_MS),
 			 arena, &bytes, err);
 	if (rc == CODE_DEADLINE_EXCEEDED && op != AUTHORITY_STATE)
-		return err_set(err, rc, "member '%s' did not answer in time; " AUTHORITY_OUTCOME_UNKNOWN, node);
+		return err_because(err, rc, REASON_IN_DOUBT,
+				   "member '%s' did not answer in time; " AUTHORITY_OUTCOME_UNKNOWN, node);
 	TRY(rc);
 	TRY(pb_parse(&pb__authority_answer__descriptor, bytes, arena, (void **)&answer, err));
 	TRY(replica_await(server->replica, answer->revision, clock_sooner(deadline_ms, ASK_MS),

@@ -11,6 +11,7 @@
 #include "base/gojson.h"
 
 #include "base/gotext.h"
+#include "base/reason.h"
 
 #include <string.h>
 
@@ -66,11 +67,11 @@ static size_t offset_of(const struct scan *s)
 
 static enum code unexpected_end(struct scan *s)
 {
-	return err_set(s->err, CODE_INVALID_ARGUMENT, "unexpected end of JSON input");
+	return err_because(s->err, CODE_INVALID_ARGUMENT, REASON_JSON_TRUNCATED, "unexpected end of JSON input");
 }
 
 /* `invalid character 'x' <context>`: the byte as Go quotes it, a byte above 0x7F as the Latin-1 character. */
-static enum code invalid(struct scan *s, uint8_t c, const char *context)
+static enum code invalid(struct scan *s, uint8_t c, int reason, const char *context)
 {
 	OWN_BUF byte = { 0 };
 	OWN_BUF quoted = { 0 };
@@ -84,7 +85,8 @@ static enum code invalid(struct scan *s, uint8_t c, const char *context)
 		go_quote_bytes(&quoted, (const char *)byte.data, byte.len);
 		quoted.data[0] = quoted.data[quoted.len - 1] = '\'';
 	}
-	return err_set(s->err, CODE_INVALID_ARGUMENT, "invalid character %s %s", buf_text(&quoted), context);
+	return err_because(s->err, CODE_INVALID_ARGUMENT, reason, "invalid character %s %s", buf_text(&quoted),
+			   context);
 }
 
 /* More of the source behind what is left of the window. */
@@ -139,7 +141,7 @@ static bool is_digit(uint8_t c)
 static enum code digits(struct scan *s, const char *context)
 {
 	if (!is_digit(peek(s)))
-		return invalid(s, peek(s), context);
+		return invalid(s, peek(s), 0, context);
 	while (is_digit(peek(s)))
 		s->at++;
 	return CODE_OK;
@@ -181,7 +183,7 @@ static enum code scan_literal(struct scan *s, const char *word, enum json_kind k
 		if (peek(s) == (uint8_t)*want)
 			continue;
 		buf_printf(&context, "in literal %s (expecting '%c')", word, *want);
-		return invalid(s, peek(s), buf_text(&context));
+		return invalid(s, peek(s), 0, buf_text(&context));
 	}
 	return CODE_OK;
 }
@@ -192,7 +194,7 @@ static enum code scan_hex(struct scan *s, uint32_t *rune)
 	*rune = 0;
 	for (int i = 0; i < 4; i++, s->at++) {
 		if (s->at == s->end || hex_digit(*s->at) < 0)
-			return invalid(s, peek(s), "in \\u hexadecimal character escape");
+			return invalid(s, peek(s), REASON_JSON_ESCAPE, "in \\u hexadecimal character escape");
 		*rune = *rune << 4 | (uint32_t)hex_digit(*s->at);
 	}
 	return CODE_OK;
@@ -211,7 +213,7 @@ static enum code scan_escape(struct scan *s, struct buf *out)
 		return CODE_OK;
 	}
 	if (peek(s) != 'u')
-		return invalid(s, peek(s), "in string escape code");
+		return invalid(s, peek(s), REASON_JSON_ESCAPE, "in string escape code");
 	s->at++;
 	TRY(scan_hex(s, &rune));
 	if (rune >= 0xD800 && rune < 0xDC00 && s->end - s->at >= 2 && s->at[0] == '\\' && s->at[1] == 'u') {
@@ -261,7 +263,7 @@ static enum code scan_string(struct scan *s, const char **text, uint32_t *len)
 		if (*s->at == '"')
 			break;
 		if (*s->at < 0x20)
-			return invalid(s, *s->at, "in string literal");
+			return invalid(s, *s->at, REASON_JSON_STRING, "in string literal");
 		if (*s->at == '\\') {
 			s->at++;
 			TRY(scan_escape(s, &out));
@@ -330,13 +332,13 @@ static enum code scan_name(struct scan *s)
 	if (s->at == s->end)
 		return unexpected_end(s);
 	if (*s->at != '"')
-		return invalid(s, *s->at, "looking for beginning of object key string");
+		return invalid(s, *s->at, REASON_JSON_KEY, "looking for beginning of object key string");
 	TRY(scan_string(s, &s->name, &s->name_len));
 	skip_space(s);
 	if (s->at == s->end)
 		return unexpected_end(s);
 	if (*s->at != ':')
-		return invalid(s, *s->at, "after object key");
+		return invalid(s, *s->at, 0, "after object key");
 	s->at++;
 	return CODE_OK;
 }
@@ -350,9 +352,9 @@ static enum code scan_value(struct scan *s)
 	if (s->at == s->end)
 		return unexpected_end(s);
 	if (strchr("{[\"-0123456789tfn", *s->at) == NULL || *s->at == 0)
-		return invalid(s, *s->at, "looking for beginning of value");
+		return invalid(s, *s->at, 0, "looking for beginning of value");
 	if ((*s->at == '{' || *s->at == '[') && s->depth == JSON_DEPTH)
-		return invalid(s, *s->at, "exceeded max depth");
+		return invalid(s, *s->at, 0, "exceeded max depth");
 	value = new_value(s);
 	switch (*s->at) {
 	case '{':
@@ -424,7 +426,8 @@ static enum code after_value(struct scan *s, bool *more)
 			return CODE_OK;
 		}
 		if (*s->at != ',')
-			return invalid(s, *s->at, object ? "after object key:value pair" : "after array element");
+			return invalid(s, *s->at, REASON_JSON_COMMA,
+				       object ? "after object key:value pair" : "after array element");
 		s->at++;
 		*more = true;
 		return CODE_OK;
@@ -444,7 +447,7 @@ static enum code scan_whole(struct scan *s)
 	}
 	skip_space(s);
 	if (s->at < s->end)
-		return invalid(s, *s->at, "after top-level value");
+		return invalid(s, *s->at, REASON_JSON_TRAILING, "after top-level value");
 	return CODE_OK;
 }
 

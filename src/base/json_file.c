@@ -3,6 +3,7 @@
 #include "base/json_file.h"
 
 #include "base/io_source.h"
+#include "base/reason.h"
 #include "base/text_hint.h"
 
 #include <string.h>
@@ -59,8 +60,7 @@ static const char *format_of(const struct place *p)
 	return p->head_len == 0 ? "empty" : text_foreign_format((struct span){ (const uint8_t *)p->head, p->head_len });
 }
 
-/* Go's text says what the parser expected. */
-static void explain(const struct place *p, const char *go_text, struct buf *out)
+static void explain(const struct place *p, int reason, struct buf *out)
 {
 	const char *format = format_of(p);
 	char c = p->here[0];
@@ -71,20 +71,19 @@ static void explain(const struct place *p, const char *go_text, struct buf *out)
 		buf_puts(out, "the file is truncated, or a bracket or a quote is not closed");
 	else if (text_explain_char((struct span){ (const uint8_t *)p->here, p->here_len }, out))
 		return;
-	else if (strstr(go_text, "in string literal") != NULL)
+	else if (reason == REASON_JSON_STRING)
 		buf_puts(out, "close the string, or write a line end as \\n and a tab as \\t");
-	else if (strstr(go_text, "escape") != NULL)
+	else if (reason == REASON_JSON_ESCAPE)
 		buf_puts(out, "write a backslash as \\\\");
 	else if (c == '#' || (c == '/' && (p->here[1] == '/' || p->here[1] == '*')))
 		buf_puts(out, "JSON has no comments; remove the comment");
 	else if ((c == ']' || c == '}') && p->previous == ',')
 		buf_printf(out, "remove the trailing comma in line %zu", p->previous_line);
-	else if (strstr(go_text, "after top-level value") != NULL)
+	else if (reason == REASON_JSON_TRAILING)
 		buf_puts(out, "the file must contain one JSON document and nothing else");
-	else if (c == '\'' || (c != ',' && strstr(go_text, "object key string") != NULL))
+	else if (c == '\'' || (c != ',' && reason == REASON_JSON_KEY))
 		buf_puts(out, "keys and strings need double quotes");
-	else if ((c == '"' || c == '{') &&
-		 (strstr(go_text, "value pair") != NULL || strstr(go_text, "element") != NULL))
+	else if ((c == '"' || c == '{') && reason == REASON_JSON_COMMA)
 		buf_printf(out, "a comma is missing in line %zu", p->previous_line);
 }
 
@@ -99,7 +98,7 @@ enum code json_file_syntax_error(struct io_reader text, const char *name, size_t
 	struct place place = find_place(text, offset);
 	OWN_BUF cause = { 0 };
 
-	explain(&place, err->text, &cause);
+	explain(&place, err->reason, &cause);
 	return add_place(&place, name, &cause, err);
 }
 
@@ -107,7 +106,7 @@ size_t json_file_explain(struct span text, size_t offset, const struct err *err,
 {
 	struct place place = find_place(io_from_span(&text), offset);
 
-	explain(&place, err->text, cause);
+	explain(&place, err->reason, cause);
 	return place.line;
 }
 

@@ -4,21 +4,53 @@
 
 #include "base/err.h"
 
-/* err->reason beside those that a denied agent is told (PermissionDeniedDetails.Reason, above 0): why something went wrong, where a caller
- * does something about it. Nobody reads the text for that. err_wrap keeps the reason. */
+/* err->reason says why something failed, so that no caller has to read the text. err_wrap keeps it. Values above 0 are
+ * those that a denied agent is told (PermissionDeniedDetails.Reason). */
 enum {
-	REASON_IN_DOUBT = -1,        /* the outcome is unknown: it may have been done, or may yet be */
-	REASON_NO_LEADER = -2,       /* and nothing was changed */
-	REASON_NO_TOKEN = -3,        /* a start that wants a join token */
-	REASON_UNVERIFIED = -4,      /* a certificate that leads to no authority known here */
-	REASON_RETIRED = -5,         /* a data directory that the other members have refused for good */
-	REASON_NO_CLUSTER = -6,      /* a single server: so commands find out that it is one */
-	REASON_NOT_BUILT = -7,       /* a configuration has been read whole, and asks for what this version refuses */
-	REASON_REJECTED = -8,        /* the TLS peer has rejected our certificate */
-	REASON_TOO_LARGE = -9,       /* a received gRPC message exceeds the size limit */
-	REASON_CALLER_QUOTA = -10,   /* a caller of the agent uses more than its share */
-	REASON_WRONG_PROTOCOL = -11, /* the TLS server does not speak our application protocol */
+	/* These numbers are part of the protocol (docs/design/peers.md, "Error reasons"). Never change or reuse one. */
+	REASON_IN_DOUBT = -1,    /* the outcome is unknown: it may have been done, or may yet be */
+	REASON_NO_LEADER = -2,   /* and nothing was changed */
+	REASON_UNREACHABLE = -3, /* the node has no connection to the member that it had to ask */
+
+	/* The others never leave the process, and no peer can set them. */
+	REASON_NO_TOKEN = -1000, /* a start that wants a join token */
+	REASON_UNVERIFIED,       /* a certificate that leads to no authority known here */
+	REASON_RETIRED,          /* a data directory that the other members have refused for good */
+	REASON_NO_CLUSTER,       /* a single server: so commands find out that it is one */
+	REASON_NOT_BUILT,        /* a configuration has been read whole, and asks for what this version refuses */
+	REASON_REJECTED,         /* the TLS peer has rejected our certificate */
+	REASON_TOO_LARGE,        /* a received gRPC message exceeds the size limit */
+	REASON_CALLER_QUOTA,     /* a caller of the agent uses more than its share */
+	REASON_WRONG_PROTOCOL,   /* the TLS server does not speak our application protocol */
+	REASON_NO_HANDSHAKE,     /* the server accepted the connection, and did not answer in time */
+	REASON_NO_BUNDLE,        /* for the trust domain of a JWT */
+	REASON_FILE_ACCESS,      /* a file cannot be read or written */
+	REASON_JSON_TRUNCATED,
+	REASON_JSON_STRING, /* a control character in a string */
+	REASON_JSON_ESCAPE,
+	REASON_JSON_KEY,      /* a key was expected */
+	REASON_JSON_COMMA,    /* a comma or a closing bracket was expected */
+	REASON_JSON_TRAILING, /* text follows the document */
+
+	/* The table in foreign_text.c defines these. */
+	REASON_NOT_ALLOWED,
+	REASON_TOKEN_USED,
+	REASON_TOKEN_EXPIRED,
+	REASON_WAITS_TO_STOP,
+	REASON_STOPPING,
+	REASON_NAME_TAKEN,
+	REASON_ADDRESS_TAKEN,
+	REASON_PORT_TAKEN,
+	REASON_NOT_CONTACTED,
+	REASON_FUTURE_VERSION,
+	REASON_DUMP_FAILED,
 };
+
+/* Returns `reason` if it is part of the protocol, and otherwise 0. Both the sender and the receiver apply this. */
+static inline int reason_shared(long reason)
+{
+	return reason < 0 && reason >= REASON_UNREACHABLE ? (int)reason : 0;
+}
 
 static inline void err_reason(struct err *err, int reason)
 {

@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "base/string_list.h"
 
+#include "base/buf.h"
+
 #include <stdlib.h>
 #include <string.h>
 
@@ -43,4 +45,13 @@ size_t strings_sort_unique(const char **items, size_t n)
 bool strings_sorted_have(const char *const *sorted, size_t n, const char *text)
 {
 	return n > 0 && bsearch(&text, sorted, n, sizeof *sorted, compare_strings) != NULL;
+}
+
+char *string_replace(struct arena *arena, const char *text, const char *old, const char *new)
+{
+	OWN_BUF made = { 0 };
+
+	for (const char *hit; old[0] != '\0' && (hit = strstr(text, old)) != NULL; text = hit + strlen(old))
+		buf_printf(&made, "%.*s%s", (int)(hit - text), text, new);
+	return arena_printf(arena, "%s%s", buf_text(&made), text);
 }

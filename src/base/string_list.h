@@ -13,6 +13,9 @@
  * `text = arena_printf(arena, "%s,%s", text, item)` in a loop: the arena would keep every prefix. */
 char *strings_join(struct arena *arena, const char *const *items, size_t n, const char *separator);
 
+/* A copy of `text` with `new` for each occurrence of `old`. An empty `old` occurs nowhere. */
+char *string_replace(struct arena *arena, const char *text, const char *old, const char *new);
+
 void strings_sort(const char **items, size_t n);
 /* Sorts the items and removes duplicates. Returns the new count. */
 size_t strings_sort_unique(const char **items, size_t n);

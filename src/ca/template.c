@@ -144,17 +144,7 @@ static const char *run_trim_suffix(const struct result *args, struct arena *aren
 
 static const char *run_replace(const struct result *args, struct arena *arena)
 {
-	const char *old = text_of(&args[0]), *new = text_of(&args[1]), *text = text_of(&args[2]);
-	OWN_BUF made = { 0 };
-
-	if (old[0] == '\0')
-		return text;
-	for (const char *hit; (hit = strstr(text, old)) != NULL; text = hit + strlen(old)) {
-		buf_append(&made, text, (size_t)(hit - text));
-		buf_puts(&made, new);
-	}
-	buf_puts(&made, text);
-	return arena_strdup(arena, buf_text(&made));
+	return string_replace(arena, text_of(&args[2]), text_of(&args[0]), text_of(&args[1]));
 }
 
 static const char *run_trunc(const struct result *args, struct arena *arena)

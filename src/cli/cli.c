@@ -2,6 +2,7 @@
 /* The frame of the commands that talk to a server: flags, the connection, files, how errors look. */
 #include "cli/cli.h"
 
+#include "base/foreign_text.h"
 #include "base/gotext.h"
 #include "base/limits.h"
 #include "base/log.h"
@@ -248,7 +249,7 @@ static enum code attempt(struct client *client, struct reach_call *call, struct 
 	if (rc != CODE_OK && reach_was_lost(cli->client))
 		cli->lost = true;
 	/* Once there is such an answer for each server, more attempts would only wait for a member that is down. */
-	if (rc == CODE_UNAVAILABLE && cli->node != NULL && strstr(err->text, "' is unreachable") != NULL)
+	if (rc == CODE_UNAVAILABLE && cli->node != NULL && err->reason == REASON_UNREACHABLE)
 		call->final = reach_server(cli->reach, ++unary->unreachable) == NULL;
 	if (rc == CODE_OK) {
 		warn_stale(cli);
@@ -296,10 +297,7 @@ enum code cli_call(struct cli *cli, const struct rpc *rpc, const void *request, 
 
 const char *cli_reason(const struct err *err)
 {
-	static const char before[] = " desc = ";
-	const char *at = strstr(err->text, before);
-
-	return at != NULL ? at + strlen(before) : err->text;
+	return foreign_rpc_message(err->text);
 }
 
 bool cli_json(const struct cli *cli)

@@ -5,6 +5,7 @@
 #include "base/arena.h"
 #include "base/buf.h"
 #include "base/err.h"
+#include "base/reason.h"
 #include "cli/flags.h"
 #include "cli/print.h"
 
@@ -176,7 +177,8 @@ struct rpc {
 enum code cli_call(struct cli *cli, const struct rpc *rpc, const void *request, void *reply, struct err *err);
 static inline enum code cli_refusal(enum code rc, struct err *err) /* makes that text of a client's error */
 {
-	return err_set(err, rc, "rpc error: code = %s desc = %s", code_name((int)rc), printable(err->text));
+	return err_because(err, rc, err->reason, "rpc error: code = %s desc = %s", code_name((int)rc),
+			   printable(err->text));
 }
 const char *cli_reason(const struct err *err); /* of such a refusal: "agent not found" */
 

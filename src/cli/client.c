@@ -4,6 +4,8 @@
 #include "cli/client.h"
 
 #include "base/clock.h"
+#include "base/foreign_text.h"
+#include "grpc/metadata.h"
 
 #include <assert.h>
 #include <errno.h>
@@ -123,12 +125,6 @@ enum code client_open(const struct client_options *options, struct client **out,
 	return CODE_OK;
 }
 
-/* As in grpc-go, every failure to connect has the code UNAVAILABLE, so only the text names the cause. */
-bool client_open_timed_out(const struct err *err)
-{
-	return strstr(err->text, "context deadline exceeded") != NULL;
-}
-
 void client_close(struct client *client)
 {
 	if (client == NULL)
@@ -218,9 +214,14 @@ static enum code recv_task(struct channel *channel __attribute__((unused)), void
 static enum code run_step(client_task_fn *task, struct step step, struct err *err)
 {
 	enum code rc = client_run(step.client, task, &step, err);
+	const char *number = client_trailer(step.client, TRAILER_REASON);
 
 	if (rc != CODE_OK)
 		client_stream_end(step.client);
+	/* Not in the channel, because the reason of a plugin or an upstream server is not about this cluster. */
+	if (rc != CODE_OK && err != NULL && err->reason == 0)
+		err->reason = number != NULL ? reason_shared(strtol(number, NULL, 10))
+					     : foreign_reason(FOREIGN_OLD_ERROR, err->text);
 	return rc;
 }
 

@@ -25,8 +25,7 @@ struct client_options {
 
 /* Connects, and copies what it needs of `options`. If the connection is lost, the next call connects again. */
 enum code client_open(const struct client_options *options, struct client **out, struct err *err);
-bool client_open_timed_out(const struct err *err); /* of client_open: the server did not answer in time */
-void client_close(struct client *client);          /* NULL is fine */
+void client_close(struct client *client); /* NULL is fine */
 OWNABLE_STRUCT(client, client_close)
 
 /* Sets metadata for all later calls, or with `value` NULL removes it. The name is lowercase. Both are copied. */

@@ -2,6 +2,7 @@
 #include "cli/reach.h"
 
 #include "base/clock.h"
+#include "base/foreign_text.h"
 #include "base/gotext.h"
 #include "base/rand.h"
 #include "base/token_text.h"
@@ -416,7 +417,7 @@ static enum code open_client(struct reach *reach, int64_t wait_ms, struct client
 		wait_ms = wait_ms > ATTEMPT_MIN_MS ? wait_ms : ATTEMPT_MIN_MS;
 		rc = reach_connect(reach, NULL, wait_ms < SOCKET_CONNECT_MS ? wait_ms : SOCKET_CONNECT_MS, out, err);
 		reach->failed = rc != CODE_OK;
-		reach->hung = reach->failed && client_open_timed_out(err);
+		reach->hung = reach->failed && err->reason == REASON_NO_HANDSHAKE;
 		return rc;
 	}
 	TRY(credentials_connect(&reach->credentials, reach->servers[reach->at],
@@ -469,9 +470,8 @@ static enum code attempt(struct reach *reach, struct client **client, struct rea
 	client_timeout(*client, timeout_ms);
 	rc = call->attempt(*client, call, err);
 	/* SPIRE's text for a denial names no cause, and must stay as it is. */
-	reach->denied =
-		rc == CODE_PERMISSION_DENIED && reach->credentials.spiffe_id != NULL &&
-		strcmp(err->text, arena_printf(reach->arena, "authorization denied for method %s", call->method)) == 0;
+	reach->denied = rc == CODE_PERMISSION_DENIED && reach->credentials.spiffe_id != NULL &&
+			foreign_reason(FOREIGN_SPIRE, err->text) == REASON_NOT_ALLOWED;
 	return rc;
 }
 

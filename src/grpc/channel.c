@@ -225,8 +225,10 @@ static void handshake(struct channel *channel, const struct endpoint *endpoint, 
 	list_push(&channel->transports, &channel->pending->link);
 	while (rc == CODE_OK && channel->pending != NULL && channel->pending->state != TRANSPORT_READY)
 		rc = context_error(condition_wait(&channel->changed, deadline_ms), &channel->error);
-	if (channel->pending != NULL && rc != CODE_OK)
+	if (channel->pending != NULL && rc != CODE_OK) {
 		transport_close(channel->pending, false, channel->error.text);
+		channel->error.reason = rc == CODE_DEADLINE_EXCEEDED ? REASON_NO_HANDSHAKE : 0;
+	}
 	channel->current = TAKE(channel->pending);
 }
 

@@ -334,6 +334,7 @@ enum code frame_parse_status(const struct header *headers, struct arena *arena, 
 	const char *http = header_find(headers, ":status");
 	unsigned long code;
 	char *after;
+	int reason;
 
 	if (number == NULL && http != NULL && strcmp(http, "200") != 0)
 		return http_status(http, err);
@@ -345,7 +346,7 @@ enum code frame_parse_status(const struct header *headers, struct arena *arena, 
 	if (code == 0)
 		return CODE_OK;
 	err_set(err, (enum code)code, "%s", message != NULL ? frame_percent_decode(message, arena) : "");
-	if (err != NULL)
-		err->reason = reason_of(headers, arena);
+	reason = reason_of(headers, arena);
+	err_reason(err, reason > 0 ? reason : 0); /* a peer must not choose one of base/reason.h */
 	return (enum code)code;
 }

@@ -17,6 +17,7 @@
 #define TRAILER_PENDING NAME "-pending"
 #define TRAILER_NAMING NAME "-naming"
 #define TRAILER_WARNING NAME "-warning"
+#define TRAILER_REASON NAME "-reason"   /* of an error: reason_shared, in decimal */
 #define TRAILER_OUTCOME NAME "-outcome" /* "unknown": what has failed may have been done, or may yet be */
 
 #endif

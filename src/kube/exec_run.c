@@ -233,23 +233,23 @@ static enum code run_process(const struct exec_plugin *plugin, struct run *run, 
 	const char *name = plugin->argv[0];
 	struct process *process;
 	char how[32];
+	int status;
 
 	if (process_start(&options, &process, err) != CODE_OK)
 		return err_wrap(err, CODE_UNAVAILABLE, "exec");
 	if (task_wait(&run->ended, deadline_ms) != CODE_OK || run->overflowed)
 		process_kill(process);
-	process_end(process, deadline_ms, how);
+	status = process_end(process, deadline_ms, how);
 	if (run->overflowed)
 		return err_set(err, CODE_UNAVAILABLE, "exec: executable %s printed more than %d MiB and was killed",
 			       name, OUTPUT_MAX >> 20);
-	if (strcmp(how, "exit status 0") == 0)
+	if (status == 0)
 		return CODE_OK;
 	if (clock_mono_ms() >= deadline_ms)
 		return err_set(err, CODE_UNAVAILABLE, "exec: executable %s did not finish within %lld s and was killed",
 			       name, (long long)limit_ms / 1000);
-	if (strncmp(how, "exit status ", strlen("exit status ")) == 0)
-		return err_set(err, CODE_UNAVAILABLE, "exec: executable %s failed with exit code %s", name,
-			       how + strlen("exit status "));
+	if (status > 0)
+		return err_set(err, CODE_UNAVAILABLE, "exec: executable %s failed with exit code %d", name, status);
 	return err_set(err, CODE_UNAVAILABLE, "exec: executable %s failed with %s", name, how);
 }
 

@@ -5,6 +5,7 @@
 
 #include "base/clock.h"
 #include "base/fault.h"
+#include "base/foreign_text.h"
 #include "base/url.h"
 
 #include <stdlib.h>
@@ -43,9 +44,9 @@ void kube_follow_done(struct kube_follow *f)
 }
 
 /* A version is too old after a compaction, and too large after etcd was restored from a backup. */
-static bool is_version_lost(int64_t status, const char *message)
+static bool is_version_lost(int64_t status, int reason)
 {
-	return status == GONE || (status >= 500 && strstr(message, "Too large resource version") != NULL);
+	return status == GONE || (status >= 500 && reason == REASON_FUTURE_VERSION);
 }
 
 /* A version means nothing to another cluster. */
@@ -91,7 +92,8 @@ static enum code get_page(struct kube_follow *f, const struct kube *kube, size_t
 	}
 	request.path = buf_text(&path);
 	rc = kube_ask(f->fetcher, kube, &request, arena, out, &status, err);
-	if (rc != CODE_OK && (is_version_lost(status, err->text) || (status == BAD_REQUEST && kube_list_continues(f))))
+	if (rc != CODE_OK &&
+	    (is_version_lost(status, err->reason) || (status == BAD_REQUEST && kube_list_continues(f))))
 		return err_wrap(err, CODE_ABORTED, "cannot fetch the next page of the list");
 	TRY(rc);
 	return check_page(*out, err);
@@ -157,11 +159,13 @@ static enum code take_error(struct kube_follow *f, const struct json *status, st
 {
 	int64_t retry_after_s = number_of(json_get(status, "details"), "retryAfterSeconds");
 	const char *message = json_text_of(status, "message");
+	int reason = foreign_reason(FOREIGN_KUBERNETES, message);
 
 	if (retry_after_s > 0 && retry_after_s < INT32_MAX)
 		f->retry_after_ms = retry_after_s * 1000;
-	return err_set(err, is_version_lost(number_of(status, "code"), message) ? CODE_ABORTED : CODE_UNAVAILABLE,
-		       "%.512s", message[0] == '\0' ? "the watch failed with an unspecified error" : message);
+	return err_because(err, is_version_lost(number_of(status, "code"), reason) ? CODE_ABORTED : CODE_UNAVAILABLE,
+			   reason, "%.512s",
+			   message[0] == '\0' ? "the watch failed with an unspecified error" : message);
 }
 
 static enum code take_event(struct kube_follow *f, struct span line, struct err *err)
@@ -225,7 +229,7 @@ enum code kube_watch(struct kube_follow *f, struct err *err)
 	url_escape(&path, buf_text(&f->version), "");
 	request.path = buf_text(&path);
 	rc = kube_open(f->fetcher, kube, &request, arena, &stream, &status, err);
-	if (rc != CODE_OK && is_version_lost(status, err->text))
+	if (rc != CODE_OK && is_version_lost(status, err->reason))
 		return err_wrap(err, CODE_ABORTED, "cannot resume the watch");
 	TRY(rc);
 	for (;;) {

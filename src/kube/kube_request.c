@@ -12,6 +12,7 @@
 
 #include "base/clock.h"
 #include "base/cond.h"
+#include "base/foreign_text.h"
 #include "base/rand.h"
 #include "base/task.h"
 
@@ -65,7 +66,8 @@ static enum code refused(const struct kube_request *request, struct fetch_answer
 	if (json_parse(text, answer->body.len, arena, &status, NULL) == CODE_OK)
 		message = kube_text(status, "message");
 	if (message != NULL)
-		return err_set(err, CODE_INTERNAL, "%.*s", SHOWN_MAX, message);
+		return err_because(err, CODE_INTERNAL, foreign_reason(FOREIGN_KUBERNETES, message), "%.*s", SHOWN_MAX,
+				   message);
 	return err_set(err, CODE_INTERNAL, "the server responded with the status code %d%s%.*s", answer->status,
 		       request->secret || text[0] == '\0' ? "" : ": ", request->secret ? 0 : SHOWN_MAX, text);
 }

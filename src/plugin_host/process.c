@@ -347,7 +347,7 @@ static bool has_ended(struct process *process, int64_t deadline_ms, int *status)
 	}
 }
 
-void process_end(struct process *process, int64_t deadline_ms, char how[32])
+int process_end(struct process *process, int64_t deadline_ms, char how[32])
 {
 	int status = 0;
 	bool ended = has_ended(process, deadline_ms, &status);
@@ -367,6 +367,7 @@ void process_end(struct process *process, int64_t deadline_ms, char how[32])
 	output_drain(process->out);
 	output_drain(process->err);
 	free(process);
+	return ended && WIFEXITED(status) ? WEXITSTATUS(status) : -1;
 }
 
 /* --- the checksum --- */

@@ -40,8 +40,8 @@ bool process_is_stopped(const struct process *process); /* by SIGSTOP or a simil
 int64_t process_cpu_ms(const struct process *process);  /* 0: unknown */
 void process_kill(struct process *process);
 /* In a task: waits until the process exits, and kills it at the deadline. Then delivers the remaining output, and frees
- * the process. `how` receives a text such as "exit status 1" or "signal 9". */
-void process_end(struct process *process, int64_t deadline_ms, char how[32]);
+ * the process. Returns the exit status, or -1. `how` receives a text such as "exit status 1" or "signal 9". */
+int process_end(struct process *process, int64_t deadline_ms, char how[32]);
 
 /* Compares the file's SHA-256, from a task and beside the loop: it may be large. Texts are SPIRE's. */
 enum code process_check_sum(const char *path, const char *hex, struct err *err);

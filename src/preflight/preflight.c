@@ -2,6 +2,8 @@
 /* A check must never reject a configuration that works. What this process cannot know is therefore a warning. */
 #include "preflight/preflight.h"
 
+#include "base/foreign_text.h"
+
 #include <errno.h>
 #include <fnmatch.h>
 #include <stdlib.h>
@@ -100,13 +102,8 @@ static bool ends_with_hidden_path(struct preflight *preflight, const char *text,
 
 enum code preflight_excuse(struct preflight *preflight, enum code rc, const struct err *err)
 {
-	static const char *const causes[] = { ": no such file or directory", ": permission denied" };
-
-	for (size_t i = 0; rc != CODE_OK && i < sizeof causes / sizeof causes[0]; i++) {
-		const char *end = strcasestr(err->text, causes[i]);
-
-		if (end != NULL && ends_with_hidden_path(preflight, err->text, end))
-			return CODE_OK;
-	}
+	for (const char *end = err->text; rc != CODE_OK && (end = strchr(end, ':')) != NULL; end++)
+		if (foreign_reason(FOREIGN_ERRNO, end) == REASON_FILE_ACCESS)
+			return ends_with_hidden_path(preflight, err->text, end) ? CODE_OK : rc;
 	return rc;
 }

@@ -9,6 +9,7 @@
 #include "base/fault.h"
 #include "base/metric.h"
 #include "base/rand.h"
+#include "base/reason.h"
 #include "kube/kube_follow.h"
 #include "registrar/wish.h"
 
@@ -115,7 +116,7 @@ static int64_t note_failure(struct following *f, const struct err *err)
 	if (f->failures > 1 && log_is_due(&f->said_ms, SAY_MS))
 		log_warn("Registrar cannot list or watch a Kubernetes cluster; keeping its entries unchanged",
 			 KV("cluster", f->watch->cluster->name), KV("kind", f->kind->name), KV("error", err->text),
-			 KV("remedy", strstr(err->text, " is forbidden") == NULL
+			 KV("remedy", err->reason != REASON_NOT_ALLOWED
 					      ? NULL
 					      : "kubectl apply -f deploy/kubernetes/registrar.yaml"));
 	pause_ms = pause_ms < AGAIN_MAX_MS ? pause_ms : AGAIN_MAX_MS;

@@ -2,6 +2,7 @@
 /* One command on one state has one outcome, on every node: no time, chance, socket or configuration here. A refusal is
  * an outcome and leaves no trace, so an applier looks at everything before it writes anything; what SQLite then refuses
  * is a fault of ours or of the file, and ends this node while the others go on. */
+#include "base/foreign_text.h"
 #include "store/history.h"
 #include "store/login.h"
 #include "store/outcome.h"
@@ -205,30 +206,6 @@ static enum code run(struct apply *a, struct err *err)
 	return CODE_OK;
 }
 
-/* Released versions store these phrases (see outcome_refuse), so they are reworded only after the outcome is stored or
- * replayed. */
-static const struct {
-	const char *stored, *shown;
-} rewordings[] = {
-	{ "no numbers are left for entries", "the internal sequence numbers for entries are exhausted" },
-	{ "a join token needs a SHA-256 of 32 bytes, not of ", "the hash of a join token must have 32 bytes, not " },
-	{ "a restore names its snapshot by a digest of ", "a restore needs a snapshot digest of " },
-	{ "the snapshot is of trust domain ", "the snapshot belongs to trust domain " },
-	{ "', this cluster of '", "', but this cluster's trust domain is '" },
-};
-
-static const char *reword(const char *message, struct arena *arena)
-{
-	for (size_t i = 0; i < sizeof rewordings / sizeof rewordings[0]; i++) {
-		const char *at = strstr(message, rewordings[i].stored);
-
-		if (at != NULL)
-			message = arena_printf(arena, "%.*s%s%s", (int)(at - message), message, rewordings[i].shown,
-					       at + strlen(rewordings[i].stored));
-	}
-	return message;
-}
-
 enum code apply_command(struct store *store, const Pb__Command *command, struct arena *arena, Pb__Outcome **out,
 			struct err *err)
 {
@@ -248,7 +225,7 @@ enum code apply_command(struct store *store, const Pb__Command *command, struct 
 	TRY(rc);
 	history_end_command(store);
 	if (a.out->code != CODE_OK)
-		a.out->message = reword(a.out->message, scratch);
+		a.out->message = foreign_reword_stored(a.out->message, scratch);
 	*out = outcome_copy(a.out, command, arena_used(arena), arena);
 	return CODE_OK;
 }

@@ -134,7 +134,7 @@ bool command_kind_known(Pb__Command__KindCase kind);
 
 /* A refusal; answers CODE_OK, so that an applier ends with `return outcome_refuse(...)`.
  * Never change a released text of a command that can carry a request ID: the text is stored in the replicated state, so
- * members of two versions would diverge. Add it to `rewordings` in apply.c instead. test_store_texts.c pins them. */
+ * members of two versions would diverge. Reword it in base/foreign_text.c instead. test_store_texts.c pins them. */
 enum code outcome_refuse(struct apply *a, enum code code, const char *fmt, ...) __attribute__((format(printf, 3, 4)));
 enum code outcome_refuse_reason(struct apply *a, Pb__PermissionDeniedDetails__Reason reason, const char *text);
 

@@ -269,6 +269,50 @@ TEST(answers_that_are_none)
 	served();
 }
 
+static const struct {
+	const char *name, *value, *text;
+	int reason;
+} reasons[] = {
+	{ NAME "-reason", "-2", "no", REASON_NO_LEADER },
+	{ NAME "-reason", "-3", "no", REASON_UNREACHABLE },
+	{ NAME "-reason", "0", "'n2' is unreachable", 0 },
+	{ NAME "-reason", "-998", "a reason that is not part of the protocol", 0 },
+	{ NAME "-reason", "4", "the reason of a denied agent", 0 },
+	{ NAME "-reason", "4294967295", "-1 in 32 bits", 0 },
+	{ NAME "-reason", "x", "no", 0 },
+	{ "x-release", "0.3.0", "'n2' is unreachable", REASON_UNREACHABLE },
+	/* A google.rpc.Status whose PermissionDeniedDetails has the reason -1. */
+	{ "grpc-status-details-bin", "GjcKKC9zcGlyZS5hcGkudHlwZXMuUGVybWlzc2lvbkRlbmllZERldGFpbHMSCwj///////////8B",
+	  "no", 0 },
+};
+
+static void answer_with_reasons(void)
+{
+	struct rawh2 *wire = rawh2_accept(listening);
+
+	for (size_t i = 0; i < sizeof reasons / sizeof reasons[0]; i++) {
+		take_request(wire);
+		RESPOND(wire, END_STREAM, ":status", "200", "grpc-status", "14", "grpc-message", reasons[i].text,
+			reasons[i].name, reasons[i].value);
+	}
+	CHECK(rawh2_closed(wire));
+	rawh2_close(wire);
+}
+
+TEST(a_server_sets_only_the_reasons_of_the_protocol)
+{
+	struct client *client;
+
+	serve_with(answer_with_reasons);
+	client = dial();
+	for (size_t i = 0; i < sizeof reasons / sizeof reasons[0]; i++) {
+		CHECK_CODE(call(client), CODE_UNAVAILABLE);
+		CHECK_NUM(err.reason, reasons[i].reason);
+	}
+	client_close(client);
+	served();
+}
+
 static void no_http2(void)
 {
 	char bytes[64];
@@ -340,6 +384,7 @@ TEST(a_server_that_does_not_begin)
 	serve_with(accept_and_sleep);
 	CHECK_CODE(client_open(&options, &client, &err), CODE_UNAVAILABLE);
 	CHECK_STR(err.text, "connection error: desc = \"error reading server preface: context deadline exceeded\"");
+	CHECK_NUM(err.reason, REASON_NO_HANDSHAKE);
 	served();
 }
 

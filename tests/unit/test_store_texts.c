@@ -2,7 +2,7 @@
 /* Pins every refusal text that is stored with a request ID. DO NOT adapt this file to a reworded text.
  *
  * The stored outcome is part of the state digest. If two versions word one refusal differently, their states diverge
- * during a rolling upgrade and a member exits. To show users other words, add them to `rewordings` in store/apply.c.
+ * during a rolling upgrade and a member exits. To show users other words, reword the text in base/foreign_text.c.
  *
  * Only the admin API attaches request IDs (sign_command in api/call/call.c), so this file covers the commands that it
  * proposes. */

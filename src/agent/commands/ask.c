@@ -64,7 +64,7 @@ static const char *usual_socket(void)
 /* `is_early`: the command has also tried the socket that an agent opens before it has attested. */
 static void note_advice(const char *path, bool is_early, const struct err *err)
 {
-	if (client_open_timed_out(err))
+	if (err->reason == REASON_NO_HANDSHAKE)
 		snprintf(discovery.advice, sizeof discovery.advice,
 			 "The agent at %s does not answer. Check whether its process is stopped or hung",
 			 printable(path));

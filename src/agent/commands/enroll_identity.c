@@ -12,9 +12,9 @@
 #include "base/clock.h"
 #include "base/file.h"
 #include "base/file_access.h"
+#include "base/foreign_text.h"
 #include "base/limits.h"
 #include "base/path.h"
-#include "base/reason.h"
 #include "base/string_list.h"
 #include "cli/interrupt.h"
 #include "setup/waiter.h"
@@ -93,19 +93,6 @@ static const char *address_list(const struct enrollment *e)
 	return strings_join(e->setup.arena, addresses->items, addresses->n, ", ");
 }
 
-/* The channel words a failure to connect as gRPC does: `connection error: desc = "transport: ...: CAUSE"`. */
-static const char *plain_cause(const char *error, struct arena *arena)
-{
-	static const char begin[] = "connection error: desc = \"", dialing[] = "transport: Error while dialing: ";
-	const char *wrapper = strstr(error, begin), *cause, *end = strrchr(error, '"');
-
-	if (wrapper == NULL || strncmp(wrapper + strlen(begin), dialing, strlen(dialing)) != 0)
-		return printable(error);
-	cause = wrapper + strlen(begin) + strlen(dialing);
-	return printable(arena_printf(arena, "%.*s%.*s", (int)(wrapper - error), error,
-				      (int)(end > cause ? (size_t)(end - cause) : strlen(cause)), cause));
-}
-
 /* --- verifying the servers --- */
 
 static enum code await_verified_server(const struct enrollment *e, struct err *err)
@@ -121,7 +108,7 @@ static enum code await_verified_server(const struct enrollment *e, struct err *e
 				       "no server has a valid certificate from a CA that the token pins; check this "
 				       "machine's clock, or " ENROLL_NEW_TOKEN ": %s",
 				       printable(why.text));
-		TRY(waiter_pause(&waiter, plain_cause(why.text, e->setup.arena), err));
+		TRY(waiter_pause(&waiter, printable(foreign_dial_message(why.text, e->setup.arena)), err));
 	}
 	return CODE_OK;
 }
@@ -144,13 +131,13 @@ static enum code verify_servers(const struct enrollment *e, struct err *err)
 /* --- attesting --- */
 
 /* The servers use SPIRE's texts, which have no remedy. */
-static const char *remedy_for(const struct enrollment *e, const char *error)
+static const char *remedy_for(const struct enrollment *e, int reason)
 {
-	if (strstr(error, "has already been used") != NULL)
+	if (reason == REASON_TOKEN_USED)
 		return "; a token works only once, so " ENROLL_NEW_TOKEN;
-	if (strstr(error, "join token expired") != NULL)
+	if (reason == REASON_TOKEN_EXPIRED)
 		return "; " ENROLL_NEW_TOKEN;
-	if (strstr(error, e->staging) != NULL)
+	if (reason == REASON_FILE_ACCESS)
 		return arena_printf(e->setup.arena, "; check the file system of %s", e->config.data_dir);
 	return "";
 }
@@ -170,8 +157,8 @@ static enum code attest(const struct enrollment *e, struct err *err)
 	while (agent_attest_once(&config, &why) != CODE_OK) {
 		if (agent_error_is_final(&why))
 			return err_set(err, why.code, "the agent could not attest: %s%s", printable(why.text),
-				       remedy_for(e, why.text));
-		TRY(waiter_pause(&waiter, plain_cause(why.text, e->setup.arena), err));
+				       remedy_for(e, why.reason));
+		TRY(waiter_pause(&waiter, printable(foreign_dial_message(why.text, e->setup.arena)), err));
 	}
 	return CODE_OK;
 }

@@ -4,6 +4,7 @@
 #include "base/clock.h"
 #include "base/gotext.h"
 #include "base/id.h"
+#include "base/reason.h"
 #include "bundle/jws.h"
 #include "net/tls_provider.h"
 #include "proto/struct_json.h"
@@ -53,7 +54,8 @@ static enum code check_signature(const struct identities *ids, const char *td, c
 		if (strcmp(ids->bundles[i]->message->trust_domain, td) == 0)
 			bundle = ids->bundles[i]->message;
 	if (bundle == NULL)
-		return BAD("no keys found for trust domain \"%s\"", td);
+		return err_because(err, CODE_INVALID_ARGUMENT, REASON_NO_BUNDLE,
+				   "no keys found for trust domain \"%s\"", td);
 	key = bundle_jwt_key(bundle, jws->kid);
 	if (key == NULL)
 		return BAD("public key %s not found in trust domain \"%s\"", go_quoted(arena, jws->kid), td);

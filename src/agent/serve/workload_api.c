@@ -3,9 +3,9 @@
 #include "agent/serve/validate_jwt.h"
 
 #include "base/id.h"
+#include "base/reason.h"
 #include "proto/pb.h"
 
-#define NO_KEYS "no keys found for trust domain" /* SPIRE's text, from validate_jwt */
 enum { TOKEN_MAX = 128 << 10 };                  /* its parsed claims can take 50 times as much memory */
 
 static enum code attest(struct rpc_call *call, const void *request __attribute__((unused)), struct arena *arena, struct err *err)
@@ -112,7 +112,7 @@ static enum code validate(struct rpc_call *call, const void *message, struct are
 	identities_of(call->agent, call->attestation->selectors, 0, arena, &ids);
 	if (validate_jwt(call->agent->config, &ids, request, arena, &out, err) == CODE_OK)
 		return rpc_send(call, &out, err);
-	if (strncmp(err->text, NO_KEYS, strlen(NO_KEYS)) == 0) /* a missing entry may federate with that trust domain */
+	if (err->reason == REASON_NO_BUNDLE) /* a missing entry may federate with that trust domain */
 		TRY(attestation_check_complete(call->attestation, err));
 	RPC_LOG(LOG_WARN, call, "Failed to validate JWT", KV("error", err->text));
 	return CODE_INVALID_ARGUMENT;

@@ -15,6 +15,7 @@
 #include "base/limits.h"
 #include "base/offload.h"
 #include "base/pem_text.h"
+#include "base/reason.h"
 #include "bundle/pem.h"
 #include "ca/x509.h"
 #include "proto/pb.h"
@@ -93,8 +94,10 @@ enum code data_dir_probe(struct agent *agent, struct err *err)
 	agent->persist.since_ms = clock_mono_ms(); /* so that the status shows a hung disk */
 	rc = write_files(agent, true, err);
 	agent->persist.since_ms = 0;
-	return rc == CODE_OK ? rc
-			     : err_wrap(err, CODE_INVALID_ARGUMENT, "failed to store the agent's private key and SVID");
+	if (rc == CODE_OK)
+		return rc;
+	err_reason(err, REASON_FILE_ACCESS);
+	return err_wrap(err, CODE_INVALID_ARGUMENT, "failed to store the agent's private key and SVID");
 }
 
 static enum code read_certs(const struct json *list, struct arena *arena, struct span **out, size_t *n, struct err *err)

@@ -6,6 +6,7 @@
 
 #include "agent/cache/kept.h"
 #include "base/clock.h"
+#include "base/reason.h"
 #include "base/task.h"
 
 enum { RETRY_MS = 1000, HUNG_MS = 5000 };
@@ -16,8 +17,9 @@ enum code agent_check_disk(const struct agent *agent, struct err *err)
 
 	if (p->since_ms == 0 || (p->error.code == CODE_OK && clock_mono_ms() < p->since_ms + HUNG_MS))
 		return CODE_OK;
-	return err_set(err, CODE_UNAVAILABLE, "the agent cannot store its identity: %s",
-		       p->error.code != CODE_OK ? p->error.text : "the disk of data_dir or keys.json does not respond");
+	return err_because(err, CODE_UNAVAILABLE, REASON_FILE_ACCESS, "the agent cannot store its identity: %s",
+			   p->error.code != CODE_OK ? p->error.text
+						    : "the disk of data_dir or keys.json does not respond");
 }
 
 static void write_until_stored(void *arg)

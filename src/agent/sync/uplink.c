@@ -4,8 +4,8 @@
 #include "agent/sync/uplink_inside.h"
 
 #include "base/clock.h"
+#include "base/foreign_text.h"
 #include "base/id.h"
-#include "base/reason.h"
 #include "config/agent.h"
 
 #include <stdlib.h>
@@ -17,7 +17,8 @@ static enum code rpc_error(enum code rc, struct err *err)
 {
 	if (rc == CODE_OK || err == NULL)
 		return rc;
-	return err_because(err, rc, err->reason, "rpc error: code = %s desc = %s", code_name((int)rc), err->text);
+	return err_because(err, rc, err->reason ?: foreign_reason(FOREIGN_SPIRE, err->text),
+			   "rpc error: code = %s desc = %s", code_name((int)rc), err->text);
 }
 
 /* --- the channel --- */

@@ -77,9 +77,7 @@ static enum code call_change(struct cli *cli, const struct action *action, const
 	if (!unknown || flags_are_spires())
 		return rc;
 	return err_set(err, rc, "%s%s. Check with `" NAME " ca list`", arena_strdup(cli->arena, err->text),
-		       strstr(err->text, "outcome unknown") == NULL
-			       ? "; the operation may still complete (outcome unknown)"
-			       : "");
+		       err->reason != REASON_IN_DOUBT ? "; the operation may still complete (outcome unknown)" : "");
 }
 
 static enum code call_action(struct cli *cli, const struct action *action, const char *id, ProtobufCMessage **reply,

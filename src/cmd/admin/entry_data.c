@@ -4,6 +4,7 @@
 #include "cmd/admin/entry_data.h"
 
 #include "base/json_file.h"
+#include "base/reason.h"
 #include "cli/flags.h"
 #include "cli/input.h"
 #include "cmd/admin/entry_notes.h"
@@ -192,7 +193,7 @@ static struct io_reader read_again(struct entry_file *file)
 
 static enum code syntax_error(struct walk *walk, struct err *err)
 {
-	bool empty = walk->syntax_offset == 0 && strstr(err->text, "unexpected end") != NULL;
+	bool empty = walk->syntax_offset == 0 && err->reason == REASON_JSON_TRUNCATED;
 
 	if (walk->syntax_offset == SIZE_MAX || (empty && flags_are_spires())) /* a read error, or a recorded text */
 		return err->code;

@@ -5,6 +5,7 @@
 
 #include "base/file.h"
 #include "base/memory.h"
+#include "base/string_list.h"
 #include "base/text_file.h"
 #include "ca/key_cipher.h"
 #include "cli/input.h"
@@ -239,14 +240,11 @@ enum code snapshot_with_input(struct cli *cli, const struct snapshot_input *inpu
 {
 	struct snapshot_file file = { .name = cli->rest.argv[0], .config = input->config };
 	enum code rc = open_input(cli, input, &file, err);
-	const char *shown;
 
 	if (rc == CODE_OK)
 		rc = work(cli, options, &file, err);
 	archive_done(&file.archive);
-	shown = rc != CODE_OK && file.path != NULL && file.path != file.name ? strstr(err->text, file.path) : NULL;
-	if (shown == NULL)
+	if (rc == CODE_OK || file.path == NULL || file.path == file.name)
 		return rc;
-	return err_set(err, rc, "%.*s%s%s", (int)(shown - err->text), err->text, input_name(file.name),
-		       shown + strlen(file.path));
+	return err_set(err, rc, "%s", string_replace(cli->arena, err->text, file.path, input_name(file.name)));
 }

@@ -2,11 +2,11 @@
 #include "cmd/setup/node_start.h"
 
 #include "base/file.h"
+#include "base/foreign_text.h"
 #include "cli/interrupt.h"
 #include "cli/terminal.h"
 #include "cmd/setup/first_start.h"
 #include "cmd/setup/restart_turn.h"
-#include "raft/join_status.h"
 #include "raft/node.h"
 #include "setup/waiter.h"
 
@@ -18,15 +18,6 @@ enum {
 };
 
 static const struct rpc status_rpc = { "/" NAME ".cluster.v1.Cluster/Status", &pb__cluster_status__descriptor };
-
-/* The server's messages name keys of the configuration. In a generated file, flags set those keys. */
-static const struct {
-	const char *message, *remedy;
-} remedies[] = {
-	{ "a member named", "To use another name, run this command again with -name NAME" },
-	{ "is already running at", "To use another address, run this command again with -address ADDRESS" },
-	{ "address already in use", "To use other ports, see -serverPort, -peerPort and -healthPort" },
-};
 
 /* --- the running node --- */
 
@@ -93,7 +84,7 @@ static enum membership_stage current_stage(const struct node_plan *plan)
 
 static bool is_unreached(const struct unit_state *state)
 {
-	return strncmp(state->status, JOIN_STATUS_UNREACHED, strlen(JOIN_STATUS_UNREACHED)) == 0;
+	return foreign_reason(FOREIGN_SERVICE, state->status) == REASON_NOT_CONTACTED;
 }
 
 /* --- starting --- */
@@ -269,11 +260,16 @@ static void add_line(struct err *err, const char *line)
 static void clean_up_failure(struct node_plan *plan, const struct unit_state *before, struct err *err)
 {
 	bool exited = err->code == CODE_ABORTED, has_data = current_stage(plan) != MEMBERSHIP_NONE;
+	int reason = exited && plan->origin != CONFIG_OPERATOR ? foreign_reason(FOREIGN_SERVICE, err->text) : 0;
 	struct err ignored = { 0 };
 
-	for (size_t i = 0; plan->origin != CONFIG_OPERATOR && i < sizeof remedies / sizeof remedies[0]; i++)
-		if (exited && strstr(err->text, remedies[i].message) != NULL)
-			add_line(err, remedies[i].remedy);
+	/* The server's messages name keys of the configuration. In a generated file, flags set those keys. */
+	if (reason == REASON_NAME_TAKEN)
+		add_line(err, "To use another name, run this command again with -name NAME");
+	if (reason == REASON_ADDRESS_TAKEN)
+		add_line(err, "To use another address, run this command again with -address ADDRESS");
+	if (reason == REASON_PORT_TAKEN)
+		add_line(err, "To use other ports, see -serverPort, -peerPort and -healthPort");
 	if (exited && has_data && before->active && plan->text != NULL && plan->old_text != NULL &&
 	    setup_write(&plan->setup, &(struct setup_file){ plan->path, plan->old_text, 0640 }, &(bool){ false },
 			&ignored) == CODE_OK) {

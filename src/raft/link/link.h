@@ -199,6 +199,7 @@ struct link_answer {
 	enum code code;   /* UNAVAILABLE or DEADLINE_EXCEEDED unless ANSWERED */
 	struct span body; /* until done returns, or in the caller's arena */
 	const char *text; /* not ANSWERED, or code not OK: why */
+	int reason;       /* as err->reason */
 };
 
 /* From a task of any loop: waits for the answer until `deadline_ms` (clock_mono_ms). *answer lives in the arena. What
@@ -218,7 +219,7 @@ void link_call(struct links *links, uint64_t member, uint8_t method, struct span
 	       struct link_call *call);
 void link_call_forget(struct link_call *call); /* `done` will not be called; the request may take effect all the same */
 
-/* From any thread. `request` is gone afterwards. OK: `body`; else err's text goes with the code. */
+/* From any thread. `request` is gone afterwards. OK: `body`; else err's text and reason go with the code. */
 void link_answer(struct link_request *request, enum code code, struct span body, const struct err *err);
 
 /* --- without membership --- */

@@ -10,9 +10,9 @@
 #include "raft/link/link_inside.h"
 
 #include "base/clock.h"
+#include "base/foreign_text.h"
 #include "base/letter.h"
 #include "base/limits.h"
-#include "base/reason.h"
 #include "base/task.h"
 
 #include <assert.h>
@@ -29,6 +29,9 @@ enum {
 	JOINERS_MAX = 16,	      /* at a time: whoever reaches the port may be one */
 	JOIN_REQUEST_MAX = 16 << 10,  /* a secret and the words of a node about itself */
 };
+
+/* In a request's ID, which all releases echo unread. Without it, only REASON_IN_DOUBT may add to an error's text. */
+#define ID_WANTS_REASON (UINT64_C(1) << 63)
 
 /* --- asking --- */
 
@@ -65,13 +68,14 @@ static void tell(struct asking *asking, const struct link_answer *answer)
 }
 
 /* It has not left, or nobody knows. To be told by the flush. */
-static void fail(struct links *links, struct asking *asking, enum code code, const char *why)
+static void fail(struct links *links, struct asking *asking, enum code code, int reason, const char *why)
 {
 	size_t len;
 
 	asking->outcome = asking->outgoing != NULL ? LINK_NOT_SENT : LINK_UNKNOWN;
 	asking->outgoing = NULL;
 	asking->code = code;
+	asking->reason = asking->outcome == LINK_UNKNOWN ? REASON_IN_DOUBT : reason;
 	strcpy(asking->why, asking->outcome == LINK_UNKNOWN ? "outcome unknown: " : "");
 	len = strlen(asking->why);
 	err_shorten(asking->why + len, sizeof asking->why - len, why);
@@ -85,7 +89,7 @@ void wire_call_tell_failed(struct links *links)
 	while (!list_empty(&links->failed)) {
 		struct asking *asking = LIST_ITEM(links->failed.next, struct asking, link);
 		char why[sizeof asking->why];
-		const struct link_answer answer = { .outcome = asking->outcome, .code = asking->code, .text = why };
+		const struct link_answer answer = { asking->outcome, asking->code, { 0 }, why, asking->reason };
 
 		memcpy(why, asking->why, sizeof why);
 		tell(asking, &answer);
@@ -100,7 +104,7 @@ void wire_call_fail_all(struct wire *wire, const char *why)
 		wire->peer != NULL ? wire->peer->name : "the member", why);
 	for (size_t i = 0; i < WIRE_BUCKETS; i++)
 		while (!list_empty(&wire->calls[i]))
-			fail(wire->links, LIST_ITEM(wire->calls[i].next, struct asking, link), err.code, err.text);
+			fail(wire->links, LIST_ITEM(wire->calls[i].next, struct asking, link), err.code, 0, err.text);
 	while (!list_empty(&wire->outgoings)) {
 		struct outgoing *outgoing = LIST_ITEM(wire->outgoings.next, struct outgoing, link);
 
@@ -122,7 +126,7 @@ void wire_call_expire(struct wire *wire, int64_t now_ms)
 				outgoing->asking = NULL;
 			if (outgoing != NULL && outgoing->begun)
 				asking->outgoing = NULL; /* the rest must follow: it will be whole there yet */
-			fail(wire->links, asking, CODE_DEADLINE_EXCEEDED, "timed out waiting for a response");
+			fail(wire->links, asking, CODE_DEADLINE_EXCEEDED, 0, "timed out waiting for a response");
 			if (outgoing != NULL && !outgoing->begun)
 				wire_outgoing_free(wire, outgoing);
 		}
@@ -133,7 +137,7 @@ static struct asking *asking_new(struct links *links, int64_t deadline_ms, struc
 	struct asking *asking = xcalloc(1, sizeof *asking);
 
 	list_init(&asking->link);
-	asking->id = ++links->next_id;
+	asking->id = ++links->next_id | ID_WANTS_REASON;
 	asking->deadline_ms = deadline_ms;
 	asking->call = call;
 	call->inside = asking;
@@ -157,13 +161,13 @@ void wire_ask(struct wire *wire, uint8_t method, struct span body, int64_t deadl
 	wire_add(wire, outgoing);
 }
 
-static void refuse_call(struct links *links, struct link_call *call, enum code code, const char *why)
+static void refuse_call(struct links *links, struct link_call *call, enum code code, int reason, const char *why)
 {
 	struct asking *asking = asking_new(links, INT64_MAX, call);
 	struct outgoing none = { 0 };
 
 	asking->outgoing = &none; /* nothing of it has left */
-	fail(links, asking, code, why);
+	fail(links, asking, code, reason, why);
 }
 
 void link_call(struct links *links, uint64_t member, uint8_t method, struct span body, int64_t deadline_ms,
@@ -173,16 +177,16 @@ void link_call(struct links *links, uint64_t member, uint8_t method, struct span
 	char why[LINK_WHY_MAX + LINK_NAME_MAX + 32];
 
 	if (links->closed)
-		refuse_call(links, call, CODE_UNAVAILABLE, "this node is stopping");
+		refuse_call(links, call, CODE_UNAVAILABLE, 0, "this node is stopping");
 	else if (peer == NULL || peer->removed)
-		refuse_call(links, call, CODE_UNAVAILABLE, "the peer is not a member");
+		refuse_call(links, call, CODE_UNAVAILABLE, 0, "the peer is not a member");
 	else if (peer->out == NULL || peer->out->state != WIRE_UP) {
 		snprintf(why, sizeof why, "'%s' is unreachable: %s", peer->name,
 			 peer->why[0] != '\0' ? peer->why : "not connected yet");
-		refuse_call(links, call, CODE_UNAVAILABLE, why);
+		refuse_call(links, call, CODE_UNAVAILABLE, REASON_UNREACHABLE, why);
 	} else if (peer->out->outgoing_bytes > PARCEL_BYTES_MAX) {
 		snprintf(why, sizeof why, "the send queue for '%s' is full", peer->name);
-		refuse_call(links, call, CODE_RESOURCE_EXHAUSTED, why);
+		refuse_call(links, call, CODE_RESOURCE_EXHAUSTED, 0, why);
 	} else
 		wire_ask(peer->out, method, body, deadline_ms, call);
 }
@@ -240,9 +244,13 @@ void link_answer(struct link_request *request, enum code code, struct span body,
 	struct incoming *incoming = (struct incoming *)((char *)request - offsetof(struct incoming, pub));
 
 	incoming->code = code;
-	if (code != CODE_OK && err != NULL)
-		buf_append(&incoming->answer, err->text, strlen(err->text) + (err->reason == REASON_IN_DOUBT)); /* then its NUL goes along */
-	else if (code == CODE_OK && body.len > LINK_BODY_MAX) {
+	if (code != CODE_OK && err != NULL) {
+		const uint8_t tail[] = { 0, (uint8_t)-reason_shared(err->reason) };
+
+		buf_puts(&incoming->answer, err->text);
+		buf_append(&incoming->answer, tail,
+			   incoming->id & ID_WANTS_REASON ? 2 : err->reason == REASON_IN_DOUBT);
+	} else if (code == CODE_OK && body.len > LINK_BODY_MAX) {
 		incoming->code = CODE_RESOURCE_EXHAUSTED;
 		buf_puts(&incoming->answer, "the response is too large");
 	} else if (code == CODE_OK)
@@ -336,15 +344,27 @@ static void take_request(struct wire *wire)
 	reply(wire, wire->whole.id, CODE_RESOURCE_EXHAUSTED, &why);
 }
 
+/* REASON_UNREACHABLE is dropped: passed on to a client, it would be about the peer that has just answered. */
+static int reason_of(const char *text, size_t len)
+{
+	size_t end = strlen(text);
+	int reason = len == end       ? foreign_reason(FOREIGN_OLD_ERROR, text)
+		     : len == end + 1 ? REASON_IN_DOUBT
+				      : reason_shared(-(uint8_t)text[end + 1]);
+
+	return reason == REASON_UNREACHABLE ? 0 : reason;
+}
+
 static void take_reply(struct wire *wire)
 {
 	struct link *list = bucket(wire, wire->whole.id);
 	OWN_BUF body = wire->whole.body;
+	const char *text = wire->whole.tag != CODE_OK ? buf_text(&body) : NULL; /* this can move body.data */
 
 	wire->whole.body = (struct buf){ 0 };
 	LIST_FOR (item, list) {
 		struct asking *asking = LIST_ITEM(item, struct asking, link);
-		struct link_answer answer = { LINK_ANSWERED, wire->whole.tag, { body.data, body.len }, NULL };
+		struct link_answer answer = { LINK_ANSWERED, wire->whole.tag, { body.data, body.len }, text };
 
 		if (asking->id != wire->whole.id)
 			continue;
@@ -352,8 +372,7 @@ static void take_reply(struct wire *wire)
 			wire_refuse(wire, LINK_REFUSED_PROTOCOL, "received a response before the request was sent");
 			return;
 		}
-		if (answer.code != CODE_OK)
-			answer.text = buf_text(&body);
+		answer.reason = text != NULL ? reason_of(text, body.len) : 0;
 		tell(asking, &answer);
 		return;
 	}
@@ -467,7 +486,7 @@ static enum code ask_outcome(struct ask *ask, enum code waited, struct arena *ar
 			     struct err *err)
 {
 	if (waited != CODE_OK) {
-		*answer = (struct link_answer){ .outcome = LINK_UNKNOWN, .code = waited };
+		*answer = (struct link_answer){ .outcome = LINK_UNKNOWN, .code = waited, .reason = REASON_IN_DOUBT };
 		answer->text = waited == CODE_CANCELLED ? "outcome unknown: the call was canceled"
 							: "outcome unknown: timed out waiting for a response";
 		return err_because(err, waited, REASON_IN_DOUBT, "%s", answer->text);
@@ -477,8 +496,7 @@ static enum code ask_outcome(struct ask *ask, enum code waited, struct arena *ar
 	answer->text = ask->text.len > 0 ? arena_strdup(arena, buf_text(&ask->text)) : NULL;
 	if (answer->outcome == LINK_ANSWERED && answer->code == CODE_OK)
 		return CODE_OK;
-	return err_because(err, answer->code, answer->outcome == LINK_UNKNOWN || ask->text.len < ask->body.len ? REASON_IN_DOUBT : 0, "%s",
-			   answer->text != NULL ? answer->text : "");
+	return err_because(err, answer->code, answer->reason, "%s", answer->text != NULL ? answer->text : "");
 }
 
 enum code link_ask(struct links *links, uint64_t member, uint8_t method, struct span body, int64_t deadline_ms,

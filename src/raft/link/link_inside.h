@@ -91,6 +91,7 @@ struct asking {           /* a request that waits for its answer */
 	struct outgoing *outgoing;  /* NULL: it has left whole */
 	enum link_outcome outcome;
 	enum code code;
+	int reason;
 	char why[LINK_WHY_MAX];
 };
 

@@ -2,6 +2,7 @@
 /* A dump fills a temporary database. None of its text reaches SQLite as SQL: the values of INSERT and COPY are bound to
  * our own statements. Other statements that the dump tools write are skipped. A statement that they never write is
  * refused, because it could have changed the rows. */
+#include "base/foreign_text.h"
 #include "store/spire/dump_schema.h"
 #include "store/spire/dump_value.h"
 
@@ -448,14 +449,6 @@ static bool is_diagnostic(const char *line)
 	return false;
 }
 
-/* mysqldump reports an error for tablespaces if its user lacks the PROCESS privilege, and writes a complete dump. */
-static bool reports_failure(const char *line)
-{
-	return (strcasestr(line, ": error") != NULL || strstr(line, ": Got error") != NULL ||
-		strstr(line, ": Couldn't ") != NULL) &&
-	       strstr(line, "dump tablespaces") == NULL;
-}
-
 static enum code refuse_line(struct dump *d, struct err *err)
 {
 	d->s.kind = TOKEN_WORD;
@@ -469,7 +462,7 @@ static enum code skip_noise(struct dump *d, char line[SCAN_LINE_MAX], bool whole
 {
 	bool diagnostic = is_diagnostic(line), outside = d->statements == 0 || scan_is_complete(&d->s);
 
-	if (diagnostic && reports_failure(line))
+	if (diagnostic && foreign_reason(FOREIGN_DUMP_TOOL, line) == REASON_DUMP_FAILED)
 		return scan_refuse(&d->s, err, "the dump tool failed with \"%.300s\": create a new dump", line);
 	if (!diagnostic) {
 		if (!outside || !whole || line[0] == '\0' || d->noise_lines == NOISE_LINES_MAX ||

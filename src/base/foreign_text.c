@@ -1,0 +1,75 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#include "base/foreign_text.h"
+
+#include "base/string_list.h"
+
+#include <fnmatch.h>
+#include <string.h>
+
+/* The first row that matches decides. */
+static const struct {
+	enum foreign_source source;
+	int reason;
+	const char *pattern;
+} known[] = {
+	{ FOREIGN_SPIRE, 0, "authorization denied for method *: *" }, /* Trefoil has added the cause */
+	{ FOREIGN_SPIRE, REASON_NOT_ALLOWED, "authorization denied for method *" },
+	{ FOREIGN_SPIRE, REASON_TOKEN_USED, "*has already been used*" },
+	{ FOREIGN_SPIRE, REASON_TOKEN_EXPIRED, "*join token expired*" },
+	{ FOREIGN_OLD_ERROR, REASON_IN_DOUBT, "*outcome unknown*" },
+	{ FOREIGN_OLD_ERROR, REASON_UNREACHABLE, "*' is unreachable*" },
+	{ FOREIGN_OLD_REPORT, REASON_WAITS_TO_STOP, "it will stop when the quorum is safe" },
+	{ FOREIGN_OLD_REPORT, REASON_STOPPING, "it is stopping" },
+	{ FOREIGN_SERVICE, REASON_NAME_TAKEN, "*a member named*" },
+	{ FOREIGN_SERVICE, REASON_ADDRESS_TAKEN, "*is already running at*" },
+	{ FOREIGN_SERVICE, REASON_PORT_TAKEN, "*address already in use*" },
+	{ FOREIGN_SERVICE, REASON_NOT_CONTACTED, "No member has connected to this node*" },
+	{ FOREIGN_KUBERNETES, REASON_NOT_ALLOWED, "* is forbidden*" },
+	{ FOREIGN_KUBERNETES, REASON_FUTURE_VERSION, "*Too large resource version*" },
+	{ FOREIGN_DUMP_TOOL, 0, "*dump tablespaces*" }, /* without the PROCESS privilege; the dump is complete */
+	{ FOREIGN_DUMP_TOOL, REASON_DUMP_FAILED, "*: error*" },
+	{ FOREIGN_DUMP_TOOL, REASON_DUMP_FAILED, "*: Got error*" },
+	{ FOREIGN_DUMP_TOOL, REASON_DUMP_FAILED, "*: Couldn't *" },
+	{ FOREIGN_ERRNO, REASON_FILE_ACCESS, ": no such file or directory*" },
+	{ FOREIGN_ERRNO, REASON_FILE_ACCESS, ": permission denied*" },
+};
+
+int foreign_reason(enum foreign_source source, const char *text)
+{
+	for (size_t i = 0; i < sizeof known / sizeof known[0]; i++)
+		if (known[i].source == source && fnmatch(known[i].pattern, text, FNM_CASEFOLD) == 0)
+			return known[i].reason;
+	return 0;
+}
+
+const char *foreign_rpc_message(const char *text)
+{
+	const char *at = strstr(text, " desc = ");
+
+	return at != NULL ? at + strlen(" desc = ") : text;
+}
+
+const char *foreign_dial_message(const char *text, struct arena *arena)
+{
+	char *plain = string_replace(arena, text, "connection error: desc = \"transport: Error while dialing: ", "");
+
+	if (strlen(plain) < strlen(text) && strrchr(plain, '"') != NULL)
+		*strrchr(plain, '"') = '\0';
+	return plain;
+}
+
+const char *foreign_reword_stored(const char *text, struct arena *arena)
+{
+	static const char *const rewordings[][2] = {
+		{ "no numbers are left for entries", "the internal sequence numbers for entries are exhausted" },
+		{ "a join token needs a SHA-256 of 32 bytes, not of ",
+		  "the hash of a join token must have 32 bytes, not " },
+		{ "a restore names its snapshot by a digest of ", "a restore needs a snapshot digest of " },
+		{ "the snapshot is of trust domain ", "the snapshot belongs to trust domain " },
+		{ "', this cluster of '", "', but this cluster's trust domain is '" },
+	};
+
+	for (size_t i = 0; i < sizeof rewordings / sizeof rewordings[0]; i++)
+		text = string_replace(arena, text, rewordings[i][0], rewordings[i][1]);
+	return text;
+}

@@ -1,0 +1,29 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef BASE_FOREIGN_TEXT_H
+#define BASE_FOREIGN_TEXT_H
+
+#include "base/arena.h"
+#include "base/reason.h"
+
+/* The only module that reads the wording of messages (`tests/lint confined`). It is for texts that come without a
+ * reason and that this version cannot change. Ask it where such a text is received, and test the reason elsewhere. */
+enum foreign_source {
+	FOREIGN_SPIRE,      /* a status with SPIRE's text, from SPIRE or Trefoil */
+	FOREIGN_OLD_ERROR,  /* an error from a server or member of release 0.3.0 or earlier */
+	FOREIGN_OLD_REPORT, /* out_of_service in the health report of such a member */
+	FOREIGN_SERVICE,    /* a server's last log line or Status line, from systemd */
+	FOREIGN_KUBERNETES, /* the message of a Status object */
+	FOREIGN_DUMP_TOOL,  /* a diagnostic of pg_dump or mysqldump */
+	FOREIGN_ERRNO,      /* what follows a path in an error, which a library or a plugin may have worded */
+};
+
+int foreign_reason(enum foreign_source source, const char *text); /* 0: none */
+
+/* These remove grpc-go's wrappers `rpc error: code = C desc = TEXT` and `connection error: desc = "...: TEXT"`. */
+const char *foreign_rpc_message(const char *text);
+const char *foreign_dial_message(const char *text, struct arena *arena);
+
+/* Today's wording of a refusal whose text is replicated state (store/README.md). */
+const char *foreign_reword_stored(const char *text, struct arena *arena);
+
+#endif
