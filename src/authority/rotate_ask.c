@@ -7,6 +7,7 @@
 #include "base/clock.h"
 #include "base/letter.h"
 #include "base/log.h"
+#include "base/reason.h"
 #include "ca/x509.h"
 
 #include <stdlib.h>
@@ -392,8 +393,9 @@ enum code rotation_ask(struct rotation *r, enum authority_kind kind, enum author
 		if (rc != CODE_OK)
 			*err = request->err;
 	} else {
-		err_set(err, rc, "timed out waiting for the authority operation%s",
-			op == AUTHORITY_STATE ? "" : "; " AUTHORITY_OUTCOME_UNKNOWN);
+		err_because(err, rc, op == AUTHORITY_STATE ? 0 : REASON_IN_DOUBT,
+			    "timed out waiting for the authority operation%s",
+			    op == AUTHORITY_STATE ? "" : "; " AUTHORITY_OUTCOME_UNKNOWN);
 	}
 	letter_unref(&request->letter);
 	return rc;
