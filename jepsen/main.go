@@ -4,6 +4,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -36,6 +37,9 @@ type options struct {
 func usage() {
 	fmt.Fprintf(os.Stderr, "usage: jepsen/run [FLAG...]\n\nReal nodes, each with a network of its own, under load and faults. One line a test; exit status 1 if one failed.\n"+
 		"Histories, logs, results.json and report.html stay in -out.\n\n  workloads: %s\n  faults:    %s\n\n", strings.Join(known(workload.Kinds), " "), strings.Join(known(nemesis.Kinds), " "))
+	fmt.Fprintf(os.Stderr, "These workloads run only if you name them, and have their own faults:\n\n"+
+		"  workloads: %s\n  faults:    %s\n\n",
+		strings.Join(known(workload.Operators), " "), strings.Join(known(nemesis.AimedKinds), " "))
 	flag.PrintDefaults()
 	fmt.Fprint(os.Stderr, "\nLiveness tests (`jepsen/run COMMAND -h` lists their flags and cases):\n\n")
 	for _, name := range known(livenessCommands) {
@@ -202,12 +206,21 @@ type choice struct {
 	sample        int
 }
 
-func (c choice) plan(seed uint64) ([]planned, error) {
-	loads, err := choose("workload", c.loads, workload.Kinds)
-	if err != nil {
-		return nil, err
+// names returns the chosen workloads and faults. The first workload determines which others and which faults exist.
+func (c choice) names() (loads, faults []string, err error) {
+	var unknownFault error
+	if first, _, _ := strings.Cut(c.loads, ","); workload.Operators[first] != nil {
+		loads, err = choose("workload", c.loads, workload.Operators)
+		faults, unknownFault = choose("nemesis", c.faults, nemesis.AimedKinds)
+	} else {
+		loads, err = choose("workload", c.loads, workload.Kinds)
+		faults, unknownFault = choose("nemesis", c.faults, nemesis.Kinds)
 	}
-	faults, err := choose("nemesis", c.faults, nemesis.Kinds)
+	return loads, faults, cmp.Or(err, unknownFault)
+}
+
+func (c choice) plan(seed uint64) ([]planned, error) {
+	loads, faults, err := c.names()
 	if err != nil {
 		return nil, err
 	}

@@ -47,12 +47,13 @@ func test(ctx context.Context, o options, p planned, seed uint64) (report.Test, 
 
 // put puts a cluster through it, and has what was asked for and what is wrong.
 func put(ctx context.Context, o options, p planned, t *report.Test) (ops []history.Op, wrong []string, err error) {
-	load := workload.Kinds[p.load]()
+	load := workload.Named(p.load)
 	server, err := workload.First(load, o.server, t.Seed)
 	if err != nil {
 		return nil, nil, err
 	}
-	needs := cluster.Options{ShortLog: t.Seed%2 == 0}
+	operator, operates := load.(workload.Operator)
+	needs := cluster.Options{ShortLog: t.Seed%2 == 0, Upstream: operates && t.Seed%4 >= 2}
 	for _, name := range p.faults {
 		more := nemesis.GrayNamed(name).Needs
 		needs.Names, needs.Plugin = needs.Names || more.Names, needs.Plugin || more.Plugin
@@ -76,6 +77,9 @@ func put(ctx context.Context, o options, p planned, t *report.Test) (ops []histo
 	}()
 	worked := workload.Run(load, c, h, o.workers, t.Seed, over)
 	hindered := <-troubled
+	if operates && ctx.Err() == nil {
+		hindered = errors.Join(hindered, operator.Settle())
+	}
 	t.Length, t.Leaderships = h.Now(), leaders.stop()
 	if ctx.Err() != nil {
 		return nil, nil, errStopped
@@ -117,17 +121,26 @@ func trouble(ctx context.Context, o options, c *cluster.Cluster, load workload.W
 		time.Sleep(time.Duration(500+dice.IntN(1000)) * time.Millisecond)
 		hold := o.hold/4 + time.Duration(dice.Int64N(int64(o.hold*3/4)+1))
 		c.Hands.Lock()
-		fault := history.Fault{Kind: kinds[dice.IntN(len(kinds))], Begin: h.Now()}
-		var err error
-		fault.What, fault.Seen, err = nemesis.Kinds[fault.Kind](c, dice, hold)
+		fault, err := strike(c, load, h, kinds[dice.IntN(len(kinds))], dice, hold)
 		c.Hands.Unlock()
-		fault.End = h.Now()
 		faults = append(faults, fault)
 		if err != nil {
 			return faults, fmt.Errorf("%s: %w", fault.What, err)
 		}
 	}
 	return faults, nil
+}
+
+// strike injects one fault, and returns when the fault is over.
+func strike(c *cluster.Cluster, load workload.Workload, h *history.History, kind string, dice *rand.Rand,
+	hold time.Duration) (fault history.Fault, err error) {
+	if operator, is := load.(workload.Operator); is {
+		return operator.Round(h, kind, dice, hold)
+	}
+	fault = history.Fault{Kind: kind, Begin: h.Now()}
+	fault.What, fault.Seen, err = nemesis.Kinds[kind](c, dice, hold)
+	fault.End = h.Now()
+	return fault, err
 }
 
 // floors: a test in which little happened shows nothing.

@@ -117,6 +117,11 @@ INTEROP = [
     Step("jepsen", "jepsen/run -sample 10 -seconds 6 -seed $SEED", "more", WITH_PEERS),
     Step("jepsen-apply", "jepsen/run -workload apply -mix -nemesis kill-leader,partition-leader,pause -seconds 6 "
          "-seed $SEED -out build/jepsen/apply", "more", WITH_RELEASE),
+    # With these seeds, release 0.3.0 allows a restart that costs the quorum, and prints advice that is unsafe.
+    Step("jepsen-operator", "jepsen/run -workload operator -mix -nemesis link-cut,disk-frozen,lost -seconds 25 "
+         "-workers 4 -seed 13 -out build/jepsen/operator", "more", WITH_RELEASE),
+    Step("jepsen-remedies", "jepsen/run -workload remedies -mix -nemesis lost,sync-hangs,peer-port -seconds 15 "
+         "-workers 4 -seed 2 -out build/jepsen/remedies", "more", WITH_RELEASE),
     Step("jepsen-gray", "jepsen/run gray -untimed -j 6 %s" % GRAY, "more", WITH_RELEASE),
 ]
 
@@ -157,6 +162,9 @@ SOAK = [
     Step("e2e-soak", "%s -long -j %d" % (E2E, 3 * CORES), after=WITH_PEERS),
     Step("planted-soak", "jepsen/canary all | sed -u 's/^found /ok /'", after=WITH_RELEASE + WITH_ASAN),
     Step("jepsen-soak", "jepsen/run -seed $SEED", after=WITH_PEERS),
+    *(Step("jepsen-operators-%d-soak" % n, "jepsen/run -workload operator,remedies -mix -nodes %d -seconds 600 "
+           "-workers 4 -seed $((SEED + %d)) -out build/jepsen/operators-%d" % (n, n, n), after=WITH_RELEASE)
+      for n in (3, 4, 5)),
     # These two judge times, so they run in the lane "cpu", where no other step runs beside them.
     Step("jepsen-gray-soak", "jepsen/run gray", after=WITH_RELEASE),
     Step("jepsen-calm-soak", "jepsen/run calm", after=WITH_RELEASE),

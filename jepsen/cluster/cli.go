@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"strings"
+	"sync"
 	"syscall"
 	"time"
 )
@@ -21,6 +22,7 @@ type CLI struct {
 
 	Signal      os.Signal // if set, the command gets this signal after SignalAfter
 	SignalAfter time.Duration
+	InterruptIf func() bool // if set, it is polled, and the command gets SIGINT when it returns true
 }
 
 // Exit is the result of a CLI.
@@ -49,6 +51,9 @@ func (c *Cluster) Run(cli CLI) (Exit, error) {
 	if cli.Signal != nil {
 		defer time.AfterFunc(cli.SignalAfter, func() { process.Process.Signal(cli.Signal) }).Stop()
 	}
+	if cli.InterruptIf != nil {
+		defer interruptIf(process.Process, cli.InterruptIf)()
+	}
 	if err := process.Wait(); process.ProcessState == nil {
 		return Exit{}, err
 	}
@@ -58,4 +63,27 @@ func (c *Cluster) Run(cli CLI) (Exit, error) {
 		exit.Signal = status.Signal()
 	}
 	return exit, nil
+}
+
+// interruptIf polls in the background. The returned function stops the polling, and waits for its last call.
+func interruptIf(process *os.Process, is func() bool) (stop func()) {
+	exited := make(chan struct{})
+	var polling sync.WaitGroup
+	polling.Go(func() {
+		for {
+			select {
+			case <-exited:
+				return
+			case <-time.After(500 * time.Millisecond):
+				if is() {
+					process.Signal(os.Interrupt)
+					return
+				}
+			}
+		}
+	})
+	return func() {
+		close(exited)
+		polling.Wait()
+	}
 }

@@ -41,23 +41,49 @@ type Options struct {
 	ShortLog bool // a node that was down for a moment needs a snapshot
 	Names    bool // the nodes advertise DNS names, which a resolver of the harness answers
 	Plugin   bool // the KeyManager is an external plugin
+	Upstream bool // the nodes share an upstream CA
 	Etcd     bool // the program is etcd
 }
 
 // Status is what `cluster status -output json` says.
 type Status struct {
-	Leader   string `json:"leader"`
-	Revision uint64 `json:"revision"`
-	Voters   int    `json:"voters"`
-	Quorum   bool   `json:"quorum"`
-	Members  []struct {
-		Name  string `json:"name"`
-		Role  string `json:"role"`
-		State string `json:"state"`
-	} `json:"members"`
-	Waiting []struct {
+	Node     string    `json:"node"`
+	Leader   string    `json:"leader"`
+	Term     uint64    `json:"term"`
+	Revision uint64    `json:"revision"`
+	Voters   int       `json:"voters"`
+	Quorum   bool      `json:"quorum"`
+	Members  []Member  `json:"members"`
+	Problems []Problem `json:"problems"`
+	Orphans  []Orphan  `json:"stray_authorities"`
+	Waiting  []struct {
 		ID string `json:"authority_id"`
 	} `json:"waiting_authorities"`
+}
+
+// Member is a row of the status.
+type Member struct {
+	Name  string `json:"name"`
+	Role  string `json:"role"`
+	State string `json:"state"`
+	Asked string `json:"asked,omitempty"` // its answer to a node that has no leader
+}
+
+// Problem is a warning of the status.
+type Problem struct {
+	Code     string   `json:"code"`
+	Members  []string `json:"members"`
+	Text     string   `json:"text"`
+	Remedy   string   `json:"remedy"`
+	Degrades bool     `json:"degrades"`
+}
+
+// Orphan is a CA or a JWT key of a removed member.
+type Orphan struct {
+	Node     string `json:"node"`
+	ID       string `json:"authority_id"`
+	Upstream string `json:"upstream_authority_id"` // set if only the upstream CA can be revoked
+	Tainted  bool   `json:"tainted"`
 }
 
 // Waits tells whether agents cannot know that authority yet.
@@ -85,6 +111,11 @@ func Start(server, dir string, n int, options Options) (*Cluster, error) {
 	c := &Cluster{options: options, spaces: newSpaces()}
 	if err := installTools(dir); err != nil {
 		return nil, err
+	}
+	if options.Upstream {
+		if err := writeRoot(dir); err != nil {
+			return nil, err
+		}
 	}
 	for i := range n {
 		name := fmt.Sprintf("n%d", i+1)
@@ -166,12 +197,16 @@ func (n *Node) configure() error {
 		keyManager = fmt.Sprintf(`KeyManager "test" { plugin_cmd = %q plugin_args = ["keymanager", %q, %q] }`,
 			harness, n.disk(), n.switchOf("plugin"))
 	}
+	plugins := keyManager
+	if n.cluster.options.Upstream {
+		plugins += fmt.Sprintf(upstreamConfig, n.tools)
+	}
 	advertise := ""
 	if n.cluster.options.Names {
 		advertise = fmt.Sprintf(`advertise = "%[1]s:%[2]s" api_advertise = "%[1]s:%[3]s" `,
 			n.advertised(), peerPort, apiPort)
 	}
-	text := fmt.Appendf(nil, config, n.dir, n.Host, n.Name, keyManager, advertise)
+	text := fmt.Appendf(nil, config, n.dir, n.Host, n.Name, plugins, advertise)
 	return os.WriteFile(n.dir+"/server.conf", text, 0o600)
 }
 

@@ -53,6 +53,10 @@ func (n *Node) join(other *Node, flags ...string) error {
 	if err != nil {
 		return err
 	}
+	return n.startWithToken(token)
+}
+
+func (n *Node) startWithToken(token string) error {
 	return n.Start("-join", strings.TrimSpace(strings.TrimPrefix(token, "Token: ")))
 }
 

@@ -164,6 +164,14 @@ func (n *Node) Crashed() bool {
 	}
 }
 
+// Runs reports whether the node has a process that has not exited. A frozen process counts.
+func (n *Node) Runs() bool {
+	n.lock.Lock()
+	started := n.process != nil
+	n.lock.Unlock()
+	return started && !n.Crashed()
+}
+
 // Ends waits until the process has ended by itself, and takes notice of it.
 func (n *Node) Ends(within time.Duration) bool {
 	if await(n.Name+" ends", within, n.Crashed) != nil {
@@ -183,6 +191,16 @@ func (n *Node) signal(s syscall.Signal) {
 
 func (n *Node) Pause()  { n.signal(syscall.SIGSTOP) }
 func (n *Node) Resume() { n.signal(syscall.SIGCONT) }
+
+// Freeze is like Pause, but returns only when all threads have stopped.
+func (n *Node) Freeze() error {
+	n.lock.Lock()
+	defer n.lock.Unlock()
+	if n.process == nil {
+		return fmt.Errorf("%s does not run", n.Name)
+	}
+	return n.freeze()
+}
 
 // Command runs one of the product's commands at this node.
 func (n *Node) Command(args ...string) (string, error) {

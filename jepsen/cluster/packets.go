@@ -73,6 +73,11 @@ func (n *Node) DropLarger(bytes int, from ...*Node) (Undo, error) {
 	return n.filter(fmt.Sprintf("%s-m length --length %d:65535 -j DROP", sentBy(from), bytes+1))
 }
 
+// BlockPeerPort drops the packets that the given nodes send to this node's peer port. Its API port stays reachable.
+func (n *Node) BlockPeerPort(from ...*Node) (Undo, error) {
+	return n.filter(sentBy(from) + "-p tcp --dport " + peerPort + " -j DROP")
+}
+
 // ResetLinks resets the node's present TCP connections with the given nodes once, and counts them.
 func (n *Node) ResetLinks(with ...*Node) (int, error) {
 	count := 0

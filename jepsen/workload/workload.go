@@ -73,6 +73,17 @@ var Kinds = map[string]func() Workload{
 	"member":   func() Workload { return &member{} },
 }
 
+// Operators are the workloads that implement Operator. They have their own faults, so "all" does not include them.
+var Operators = map[string]func() Workload{"operator": newOperator, "remedies": newRemedies}
+
+// Named returns a new workload of Kinds or of Operators.
+func Named(name string) Workload {
+	if create, found := Operators[name]; found {
+		return create()
+	}
+	return Kinds[name]()
+}
+
 const (
 	refusal     = 5 * time.Millisecond
 	settling    = 10 * time.Second
