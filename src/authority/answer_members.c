@@ -81,11 +81,6 @@ static enum code check_id(const struct server *server, const char *text, struct 
 	return CODE_OK;
 }
 
-static struct span span_of(ProtobufCBinaryData bytes)
-{
-	return (struct span){ bytes.data, bytes.len };
-}
-
 static enum code read_x509(const struct server *server, const Pb__SignRequest__X509 *in, struct arena *arena,
 			   struct x509_request *out, struct err *err)
 {
@@ -94,8 +89,8 @@ static enum code read_x509(const struct server *server, const Pb__SignRequest__X
 	*out = (struct x509_request){
 		.kind = in->kind[0] == '\0' ? NULL : in->kind,
 		.spiffe_id = in->spiffe_id,
-		.spki = span_of(in->spki),
-		.subject = span_of(in->subject),
+		.spki = pb_span(in->spki),
+		.subject = pb_span(in->subject),
 		.dns_names = in->dns_names,
 		.n_dns_names = in->n_dns_names,
 		.ttl_s = in->ttl_s,
@@ -136,7 +131,7 @@ static enum code sign_any_x509(const struct server *server, const struct keyring
 		TRY(x509_issue(keyring->x509, &request, arena, &svid, err));
 	} else {
 		struct x509_composing composing = compose_x509(server->config);
-		struct span spki = span_of(in->downstream->spki);
+		struct span spki = pb_span(in->downstream->spki);
 
 		TRY(check_ttl(in->downstream->ttl_s, err));
 		TRY(key_check_pkix(spki, err));

@@ -360,11 +360,6 @@ static enum code take_x509(const Pb__SignAnswer *answer, struct arena *arena, st
 	return CODE_OK;
 }
 
-static ProtobufCBinaryData bytes_of(struct span span)
-{
-	return (ProtobufCBinaryData){ span.len, (uint8_t *)span.data };
-}
-
 static enum code x509_here(const struct work *work, const struct keyring *keyring, struct arena *arena, struct err *err)
 {
 	struct signed_x509 *out = work->out;
@@ -386,8 +381,8 @@ static enum code issue_x509(struct server *server, struct keyring *keyring, cons
 
 	x509.kind = request->kind == NULL ? "" : request->kind;
 	x509.spiffe_id = request->spiffe_id;
-	x509.spki = bytes_of(request->spki);
-	x509.subject = bytes_of(request->subject);
+	x509.spki = pb_bytes(request->spki);
+	x509.subject = pb_bytes(request->subject);
 	x509.dns_names = (const char **)request->dns_names;
 	x509.n_dns_names = request->n_dns_names;
 	x509.ttl_s = request->ttl_s;
@@ -430,7 +425,7 @@ static enum code issue_downstream(struct server *server, struct keyring *keyring
 	struct work work = { AUTHORITY_X509, downstream_here, server, &downstream, out, PB__SIGN_REQUEST__INIT };
 	Pb__SignAnswer *answer;
 
-	downstream.spki = bytes_of(spki);
+	downstream.spki = pb_bytes(spki);
 	downstream.ttl_s = ttl_s;
 	work.ask.what_case = PB__SIGN_REQUEST__WHAT_DOWNSTREAM;
 	work.ask.downstream = &downstream;

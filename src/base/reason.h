@@ -5,7 +5,7 @@
 #include "base/err.h"
 
 /* err->reason says why something failed, so that no caller has to read the text. err_wrap keeps it. Values above 0 are
- * those that a denied agent is told (PermissionDeniedDetails.Reason). */
+ * sent to a denied agent (PermissionDeniedDetails.Reason). */
 enum {
 	/* These numbers are part of the protocol (docs/design/peers.md, "Error reasons"). Never change or reuse one. */
 	REASON_IN_DOUBT = -1,    /* the outcome is unknown: it may have been done, or may yet be */

@@ -7,10 +7,12 @@
 #include "base/id.h"
 #include "base/json_file.h"
 #include "base/log.h"
+#include "base/span_text.h"
 #include "base/text_file.h"
 #include "bundle/consul.h"
 #include "ca/leaf.h"
 #include "ca/svid.h"
+#include "proto/pb.h"
 #include "raft/replica.h"
 
 #include <inttypes.h>
@@ -105,21 +107,17 @@ static enum code get_document(const struct poll *poll, struct svid_trust *trust,
 
 /* --- judging --- */
 
-static bool same_bytes(ProtobufCBinaryData a, ProtobufCBinaryData b)
-{
-	return a.len == b.len && (a.len == 0 || memcmp(a.data, b.data, a.len) == 0);
-}
-
 static bool same_bundle(const Pb__Bundle *a, const Pb__Bundle *b)
 {
 	if (a->n_x509_authorities != b->n_x509_authorities || a->n_jwt_authorities != b->n_jwt_authorities ||
 	    a->refresh_hint != b->refresh_hint || a->sequence_number != b->sequence_number)
 		return false;
 	for (size_t i = 0; i < a->n_x509_authorities; i++)
-		if (!same_bytes(a->x509_authorities[i]->asn1, b->x509_authorities[i]->asn1))
+		if (!span_equal(pb_span(a->x509_authorities[i]->asn1), pb_span(b->x509_authorities[i]->asn1)))
 			return false;
 	for (size_t i = 0; i < a->n_jwt_authorities; i++)
-		if (!same_bytes(a->jwt_authorities[i]->public_key, b->jwt_authorities[i]->public_key) ||
+		if (!span_equal(pb_span(a->jwt_authorities[i]->public_key),
+				pb_span(b->jwt_authorities[i]->public_key)) ||
 		    strcmp(a->jwt_authorities[i]->key_id, b->jwt_authorities[i]->key_id) != 0 ||
 		    a->jwt_authorities[i]->expires_at != b->jwt_authorities[i]->expires_at)
 			return false;

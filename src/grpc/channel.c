@@ -16,6 +16,7 @@
 #include "base/offload.h"
 #include "base/rand.h"
 #include "base/reason.h"
+#include "base/span_text.h"
 #include "net/dialing.h"
 #include "net/lookup.h"
 
@@ -410,11 +411,6 @@ void channel_set_identity(struct channel *channel, struct identity *identity)
 	channel_disconnect(channel, CHANNEL_RECONNECT);
 }
 
-static const char *copy_string(struct arena *arena, const char *text)
-{
-	return text != NULL ? arena_strdup(arena, text) : NULL;
-}
-
 enum code channel_new(const struct channel_options *options, struct channel **out, struct err *err)
 {
 	OWN_STRUCT(channel) channel = xcalloc(1, sizeof *channel);
@@ -432,9 +428,9 @@ enum code channel_new(const struct channel_options *options, struct channel **ou
 	for (size_t i = 0; i < options->n_addresses; i++)
 		addresses[i] = arena_strdup(arena, options->addresses[i]);
 	own->addresses = addresses;
-	own->unix_path = copy_string(arena, options->unix_path);
+	own->unix_path = text_copy(arena, options->unix_path);
 	own->unix_name = options->unix_name != NULL ? arena_strdup(arena, options->unix_name) : own->unix_path;
-	own->authority = copy_string(arena, options->authority);
+	own->authority = text_copy(arena, options->authority);
 	own->window = options->window > 0 ? options->window : WINDOW;
 	own->max_streams = options->max_streams > 0 ? options->max_streams : MAX_STREAMS;
 	channel->first = options->round_robin ? (unsigned)rand_u64() : 0;

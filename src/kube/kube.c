@@ -4,6 +4,7 @@
 
 #include "base/file.h"
 #include "base/offload.h"
+#include "base/span_text.h"
 #include "base/text_file.h"
 #include "base/url.h"
 #include "kube/kube_pem.h"
@@ -64,22 +65,17 @@ static void load_work(void *ctx)
 						  : kubeconfig_load(kube->kubeconfig, load->arena, kube, &load->err);
 }
 
-static const char *copy_text(const char *text, struct arena *arena)
-{
-	return text != NULL ? arena_strdup(arena, text) : NULL;
-}
-
 static struct kube *copy_kube(const struct kube *from, struct arena *arena)
 {
 	struct kube *kube = arena_memdup(arena, from, sizeof *from);
 
-	kube->kubeconfig = copy_text(from->kubeconfig, arena);
-	kube->server = copy_text(from->server, arena);
-	kube->proxy = copy_text(from->proxy, arena);
-	kube->authorization = copy_text(from->authorization, arena);
+	kube->kubeconfig = text_copy(arena, from->kubeconfig);
+	kube->server = text_copy(arena, from->server);
+	kube->proxy = text_copy(arena, from->proxy);
+	kube->authorization = text_copy(arena, from->authorization);
 	kube->headers = arena_alloc(arena, from->n_headers * sizeof *kube->headers);
 	for (size_t i = 0; i < from->n_headers; i++)
-		kube->headers[i] = copy_text(from->headers[i], arena);
+		kube->headers[i] = text_copy(arena, from->headers[i]);
 	kube->tls = kube_tls_copy(&from->tls, arena);
 	kube->exec = from->exec != NULL ? exec_plugin_copy(from->exec, arena) : NULL;
 	return kube;

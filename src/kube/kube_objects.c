@@ -27,13 +27,6 @@ bool kube_has_judged(const struct kube_asking *asking)
 	return (asking->status >= 200 && asking->status <= 299) || asking->status == 404;
 }
 
-static const char *text_or_empty(const struct json *object, const char *name)
-{
-	const char *text = kube_text(object, name);
-
-	return text == NULL ? "" : text;
-}
-
 /* --- TokenReview --- */
 
 static void write_review(const char *token, const char *const *audiences, size_t n, struct buf *out)
@@ -161,7 +154,7 @@ static const char *controller_of(const struct json *pod)
 
 	for (const struct json *at = owners == NULL ? NULL : owners->first; at != NULL; at = at->next)
 		if ((is_controller = json_get(at, "controller")) != NULL && is_controller->truth)
-			return text_or_empty(at, "uid");
+			return json_text_of(at, "uid");
 	return "";
 }
 
@@ -174,12 +167,12 @@ enum code kube_get_pod(struct kube_asking *asking, const char *namespace, const 
 
 	if ((rc = ask(asking, &request, &pod, err)) != CODE_OK)
 		return err_wrap(err, rc, "unable to query pods API");
-	*out = (struct kube_pod){ .uid = text_or_empty(json_get(pod, "metadata"), "uid"),
-				  .node_name = text_or_empty(json_get(pod, "spec"), "nodeName"),
-				  .host_ip = text_or_empty(json_get(pod, "status"), "hostIP"),
+	*out = (struct kube_pod){ .uid = json_text_of(json_get(pod, "metadata"), "uid"),
+				  .node_name = json_text_of(json_get(pod, "spec"), "nodeName"),
+				  .host_ip = json_text_of(json_get(pod, "status"), "hostIP"),
 				  .owner_uid = controller_of(pod),
 				  .object = pod,
-				  .phase = text_or_empty(json_get(pod, "status"), "phase"),
+				  .phase = json_text_of(json_get(pod, "status"), "phase"),
 				  .labels = json_get(json_get(pod, "metadata"), "labels") };
 	return CODE_OK;
 }
@@ -198,7 +191,7 @@ enum code kube_get_node(struct kube_asking *asking, const char *name, struct kub
 	request.path = buf_text(&path);
 	if ((rc = ask(asking, &request, &node, err)) != CODE_OK)
 		return err_wrap(err, rc, "unable to query nodes API");
-	*out = (struct kube_node){ .uid = text_or_empty(json_get(node, "metadata"), "uid"),
+	*out = (struct kube_node){ .uid = json_text_of(json_get(node, "metadata"), "uid"),
 				   .labels = json_get(json_get(node, "metadata"), "labels") };
 	return CODE_OK;
 }

@@ -14,6 +14,7 @@
 #include "base/cond.h"
 #include "base/foreign_text.h"
 #include "base/rand.h"
+#include "base/span_text.h"
 #include "base/task.h"
 
 #include <string.h>
@@ -219,16 +220,11 @@ static enum code attempt(struct exchange *x, struct err *err)
 
 /* --- repetition --- */
 
-static bool same_bytes(struct span a, struct span b)
-{
-	return a.len == b.len && (a.len == 0 || memcmp(a.data, b.data, a.len) == 0);
-}
-
 static bool same_credentials(const struct kube *a, const struct kube *b)
 {
 	return strcmp(a->authorization != NULL ? a->authorization : "",
 		      b->authorization != NULL ? b->authorization : "") == 0 &&
-	       same_bytes(a->tls.cert, b->tls.cert);
+	       span_equal(a->tls.cert, b->tls.cert);
 }
 
 /* Returns true if the next attempt will have other credentials. */

@@ -18,27 +18,20 @@ struct node {
 	unsigned seen;
 };
 
-static const char *text_or_empty(const struct json *object, const char *name)
-{
-	const char *text = kube_text(object, name);
-
-	return text == NULL ? "" : text;
-}
-
 bool pod_read(const struct json *object, struct pod_said *out)
 {
 	const struct json *metadata = json_get(object, "metadata"), *spec = json_get(object, "spec"),
 			  *annotations = json_get(metadata, "annotations");
-	const char *phase = text_or_empty(json_get(object, "status"), "phase");
+	const char *phase = json_text_of(json_get(object, "status"), "phase");
 
-	*out = (struct pod_said){ .uid = text_or_empty(metadata, "uid"),
-				  .namespace = text_or_empty(metadata, "namespace"),
-				  .name = text_or_empty(metadata, "name"),
-				  .account = text_or_empty(spec, "serviceAccountName"),
-				  .node = text_or_empty(spec, "nodeName"),
-				  .id = text_or_empty(annotations, POD_ANNOTATION),
-				  .federates = text_or_empty(annotations, FEDERATES_ANNOTATION),
-				  .mirror = text_or_empty(annotations, MIRROR_ANNOTATION) };
+	*out = (struct pod_said){ .uid = json_text_of(metadata, "uid"),
+				  .namespace = json_text_of(metadata, "namespace"),
+				  .name = json_text_of(metadata, "name"),
+				  .account = json_text_of(spec, "serviceAccountName"),
+				  .node = json_text_of(spec, "nodeName"),
+				  .id = json_text_of(annotations, POD_ANNOTATION),
+				  .federates = json_text_of(annotations, FEDERATES_ANNOTATION),
+				  .mirror = json_text_of(annotations, MIRROR_ANNOTATION) };
 	return out->id[0] != '\0' && strcmp(phase, "Succeeded") != 0 && strcmp(phase, "Failed") != 0;
 }
 

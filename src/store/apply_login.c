@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Logins: created with a token, redeemed once, and then valid until they expire or are revoked. After that, a login
  * stays in the table for a while, so that its owner can be told why. Each command can be repeated without effect. */
+#include "base/span_text.h"
+#include "proto/pb.h"
 #include "store/history.h"
 #include "store/login.h"
 #include "store/role_inside.h"
@@ -14,11 +16,6 @@ enum { ENDED_KEPT_S = 30 * 24 * 3600 };
 static int64_t now_s(const struct apply *a)
 {
 	return a->store->now_ms / 1000;
-}
-
-static bool same_bytes(ProtobufCBinaryData a, ProtobufCBinaryData b)
-{
-	return a.len == b.len && (a.len == 0 || memcmp(a.data, b.data, a.len) == 0);
 }
 
 static enum code put(struct apply *a, const Pb__Login *login, struct err *err)
@@ -72,7 +69,7 @@ enum code apply_login_create(struct apply *a, struct err *err)
 	bool has_room;
 
 	TRY(login_read(a->store->db, in->id, a->arena, &known, err));
-	if (known != NULL && !same_bytes(known->token_public_key, in->token_public_key))
+	if (known != NULL && !span_equal(pb_span(known->token_public_key), pb_span(in->token_public_key)))
 		return outcome_refuse(a, CODE_ALREADY_EXISTS, "another login has the ID '%s'; try again", in->id);
 	if (known != NULL)
 		return CODE_OK;

@@ -4,6 +4,7 @@
  * that of the file and of the rows, so the outcome is the same on every member.
  *
  * An entry that differs gets a revision above both, so that no agent takes what it has cached for it. */
+#include "base/span_text.h"
 #include "base/string_list.h"
 #include "proto/pb.h"
 #include "store/snapshot_sum.h"
@@ -145,9 +146,7 @@ static enum code drop_by_td(struct restoring *r, enum sql sql, enum table table,
 /* snapshot_diff.c predicts this comparison. */
 static bool same(enum snapshot_kind kind, struct span stored, struct span wanted, struct arena *arena)
 {
-	struct span a = snapshot_content(kind, stored, arena), b = snapshot_content(kind, wanted, arena);
-
-	return a.len == b.len && (a.len == 0 || memcmp(a.data, b.data, a.len) == 0);
+	return span_equal(snapshot_content(kind, stored, arena), snapshot_content(kind, wanted, arena));
 }
 
 static void count_written(struct restoring *r, Pb__RestoredChanges *changes, bool existed)

@@ -12,6 +12,7 @@
  * request on the same stream. They are all looked up one by one. */
 #include "api/handlers/svc.h"
 #include "api/handlers/sync_answer.h"
+#include "base/string_list.h"
 #include "base/task.h"
 #include "entry.pb-c.h"
 #include "proto/mask.h"
@@ -173,11 +174,6 @@ static enum code know_all(struct sync *sync)
 	return CODE_OK;
 }
 
-static int compare_ids(const void *a, const void *b)
-{
-	return strcmp(*(const char *const *)a, *(const char *const *)b);
-}
-
 struct pages {
 	struct buf page;
 	size_t n;
@@ -242,7 +238,7 @@ static enum code answer_ids(struct sync *sync, struct pages *pages, const char *
 
 	if (n > SYNC_LOOKUPS)
 		TRY(know_all(sync));
-	qsort(sorted, n, sizeof *sorted, compare_ids);
+	strings_sort(sorted, n);
 	for (size_t i = 0; i < n; i++)
 		if (i == 0 || strcmp(sorted[i], sorted[i - 1]) != 0)
 			TRY(add_by_id(sync, pages, sorted[i]));

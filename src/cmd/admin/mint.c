@@ -16,6 +16,7 @@
 
 #include "base/path.h"
 #include "bundle.pb-c.h"
+#include "proto/pb.h"
 #include "svid.pb-c.h"
 
 #include <openssl/crypto.h>
@@ -76,21 +77,16 @@ static void minted_done(struct minted *minted)
 	secret_done(&minted->key);
 }
 
-static struct span span_of(const ProtobufCBinaryData *bytes)
-{
-	return (struct span){ bytes->data, bytes->len };
-}
-
 static void put_chain(struct buf *out, const Pb__X509SVID *svid)
 {
 	for (size_t i = 0; i < svid->n_cert_chain; i++)
-		pem_write(out, "CERTIFICATE", span_of(&svid->cert_chain[i]));
+		pem_write(out, "CERTIFICATE", pb_span(svid->cert_chain[i]));
 }
 
 static void put_roots(struct buf *out, const Pb__Bundle *bundle)
 {
 	for (size_t i = 0; i < bundle->n_x509_authorities; i++)
-		pem_write(out, "CERTIFICATE", span_of(&bundle->x509_authorities[i]->asn1));
+		pem_write(out, "CERTIFICATE", pb_span(bundle->x509_authorities[i]->asn1));
 }
 
 static enum code write_one(struct arena *arena, const char *dir, const char *name, const struct buf *data,

@@ -13,6 +13,7 @@
 #include "base/foreign_text.h"
 #include "base/letter.h"
 #include "base/limits.h"
+#include "base/span_text.h"
 #include "base/task.h"
 
 #include <assert.h>
@@ -259,22 +260,17 @@ void link_answer(struct link_request *request, enum code code, struct span body,
 	loop_post(incoming->links->loop, &incoming->back);
 }
 
-static const char *keep(struct arena *arena, const char *text)
-{
-	return text != NULL ? arena_strdup(arena, text) : NULL;
-}
-
 struct link_peer wire_words(const struct link_peer *words, struct arena *arena)
 {
 	struct link_peer copy = *words;
 
-	copy.cluster_id = keep(arena, words->cluster_id);
-	copy.trust_domain = keep(arena, words->trust_domain);
-	copy.node_id = keep(arena, words->node_id);
-	copy.name = keep(arena, words->name);
-	copy.address = keep(arena, words->address);
-	copy.api_address = keep(arena, words->api_address);
-	copy.software = keep(arena, words->software);
+	copy.cluster_id = text_copy(arena, words->cluster_id);
+	copy.trust_domain = text_copy(arena, words->trust_domain);
+	copy.node_id = text_copy(arena, words->node_id);
+	copy.name = text_copy(arena, words->name);
+	copy.address = text_copy(arena, words->address);
+	copy.api_address = text_copy(arena, words->api_address);
+	copy.software = text_copy(arena, words->software);
 	return copy;
 }
 
