@@ -112,7 +112,7 @@ enum code rotate_check_root_unused(struct rotation *r, const char *root_id, bool
 			return err_set(
 				err, CODE_FAILED_PRECONDITION,
 				"the active CA of member '%s' still chains to this root; prepare and activate a CA "
-				"below the new root on that member, or remove the member",
+				"below the new root on that member. If the member is down, see `" NAME " status`",
 				members[i]->name);
 	}
 	return CODE_OK;

@@ -182,7 +182,7 @@ def broken_member(world):
     before, stuck = ids(healthy), ids(healthy, node=broken.name)
     broken.plugin.go_wrong("fail GenerateKey")
     has("the failure", Rotation(world, healthy).fails(), "cannot prepare the CA on n2: ",
-        "if n2 keeps failing, repair it, or stop it", "The rotation is not finished")
+        "The rotation is not finished")
     same("active authorities", ids(healthy, state="active", tainted=False), before)
 
     broken.stop()

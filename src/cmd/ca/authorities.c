@@ -151,6 +151,23 @@ enum code authorities_collect(struct cli *cli, const Pb__Authorities **out, stru
 	return rc == CODE_UNIMPLEMENTED ? collect_slots(cli, out, err) : rc;
 }
 
+size_t authorities_member_problems(struct cli *cli, const char ***lines)
+{
+	const Pb__ClusterStatusRequest request = PB__CLUSTER_STATUS_REQUEST__INIT;
+	const Pb__ClusterStatus *status;
+	struct err ignored = { 0 };
+	size_t n = 0;
+
+	if (cli_call(cli, &status_rpc, &request, &status, &ignored) != CODE_OK)
+		return 0;
+	*lines = arena_alloc(cli->replies, (status->n_problems + 1) * sizeof **lines);
+	for (size_t i = 0; i < status->n_problems; i++)
+		if (status->problems[i]->degrades)
+			(*lines)[n++] = arena_printf(cli->replies, "%s. %s", printable(status->problems[i]->text),
+						     printable(status->problems[i]->remedy));
+	return n;
+}
+
 const char *authority_kind_name(const Pb__Authority *authority)
 {
 	return authority->jwt ? "jwt" : "x509";

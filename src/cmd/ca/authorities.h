@@ -13,6 +13,11 @@
  * that is set, and otherwise in cli->arena. */
 enum code authorities_collect(struct cli *cli, const Pb__Authorities **out, struct err *err);
 
+/* What `status` reports about unhealthy members and a lost quorum: a line for each problem, with its remedy. Only the
+ * server knows which change of membership is safe, so `ca rotate` has no such advice of its own. Returns the number of
+ * lines, which is 0 if the server does not answer. The lines live in cli->replies. */
+size_t authorities_member_problems(struct cli *cli, const char ***lines);
+
 extern const struct rpc authorities_rpc; /* Cluster.ListAuthorities */
 
 const char *authority_kind_name(const Pb__Authority *authority);  /* "x509" or "jwt" */

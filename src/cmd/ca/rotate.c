@@ -9,6 +9,7 @@
 #include "base/gotext.h"
 #include "cli/reach.h"
 #include "cli/terminal.h"
+#include "cmd/ca/authorities.h"
 #include "cmd/ca/rotation_run.h"
 #include "cmd/commands.h"
 
@@ -141,6 +142,7 @@ static enum code run(struct cli *cli, const void *options, struct err *err)
 	TRY(leave_out_disabled_jwt(&plan, err));
 	begin = plan_beginning(o, &plan, all);
 	TRY(check_credentials(cli, &plan, err));
+	plan.n_problems = authorities_member_problems(cli, &plan.problems);
 	TRY(rotation_agents_fetch(cli, all->now, &plan.agents, err));
 	if (plan.kinds[true] && !o->emergency)
 		TRY(rotation_longest_jwt_ttl(cli, &policy.jwt_ttl_s, err));

@@ -13,7 +13,8 @@ enum {
 	NO_AGENTS_S = 3,
 	SYNCS_PER_S = 2000,   /* of agents; the servers pace a large fleet (api/handlers/news_pace.h) */
 	RENEWALS_PER_S = 200, /* of agents, each with its workloads */
-	LINES_MAX = 10,
+	PROBLEMS_MAX = 20,
+	LINES_MAX = 10 + PROBLEMS_MAX,
 };
 
 const char *rotation_duration(int64_t seconds, struct arena *arena)
@@ -218,8 +219,10 @@ static void warn_of_delays(struct lines *warnings, const struct rotation_plan *p
 		until_s = MAX(until_s, plan->agents.items[i].expires_at_s);
 	}
 	if (down.n > 0)
-		ADD_LINE(warnings, "the rotation cannot finish until you start or remove %s",
+		ADD_LINE(warnings, "the rotation cannot finish without an answer from %s",
 			 name_list_text(&down, warnings->arena));
+	for (size_t i = 0; i < MIN(plan->n_problems, PROBLEMS_MAX); i++)
+		ADD_LINE(warnings, "%s", plan->problems[i]);
 	if (offline.n > 0 && plan->policy->agent_wait_s == 0)
 		ADD_LINE(warnings, "the rotation waits up to %s longer for %zu %s not connected: %s",
 			 rotation_duration(until_s - plan->all->now, warnings->arena), offline.n,

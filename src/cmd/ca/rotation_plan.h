@@ -10,6 +10,8 @@ struct rotation_plan {
 	struct rotation_policy *policy;
 	const Pb__Authorities *all; /* before the rotation, with `replace` set on all that it covers */
 	struct rotation_agents agents;
+	const char **problems; /* from authorities_member_problems */
+	size_t n_problems;
 	bool kinds[2];     /* indexed by `jwt` */
 	bool resumes;      /* it continues an unfinished rotation */
 	bool jwt_disabled; /* so the JWT keys are left out */

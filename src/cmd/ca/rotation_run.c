@@ -40,6 +40,7 @@ struct run {
 	struct rotation_progress progress[2];
 	struct announcement waits[2], retry;
 	const char *skipped;
+	bool is_held_up;        /* this round has announced a wait that an unhealthy member can cause */
 	struct buf failed_step; /* the step that `failures` counts */
 	unsigned failures, restarts;
 };
@@ -61,14 +62,14 @@ static void say(const struct run *run, const char *label, const char *text)
 	terminal_say("[%2d:%02d] %-6s %s", seconds / 60, seconds % 60, label, text);
 }
 
-static const char *advice(enum rotation_reason reason, bool is_stuck)
+/* The member at which a step fails may only be waiting for another one, so the status decides who is at fault. */
+static void say_member_problems(struct run *run)
 {
-	if (reason == WAIT_MEMBERS)
-		return "Start the member, or remove it with `" NAME " cluster remove`";
-	if (reason == WAIT_AGENTS && is_stuck)
-		return "Start these agents, evict them with `" NAME " agent evict`, or run again with -agentWait. "
-		       "`" NAME " agent list -output table` shows their names";
-	return NULL;
+	const char **lines;
+
+	for (size_t i = 0, n = interrupted() ? 0 : authorities_member_problems(run->cli, &lines); i < n; i++)
+		say(run, "", lines[i]);
+	run->is_held_up = false;
 }
 
 static void announce(struct run *run, struct announcement *last, const char *label, const struct rotation_wait *wait)
@@ -76,7 +77,8 @@ static void announce(struct run *run, struct announcement *last, const char *lab
 	struct arena *arena = run->cli->replies;
 	bool repeated = last->reason == wait->reason;
 	bool advised = repeated && last->advised;
-	const char *remedy = advice(wait->reason, repeated && wait->n_agents >= last->n_agents), *left = "";
+	bool agents_stuck = wait->reason == WAIT_AGENTS && repeated && wait->n_agents >= last->n_agents;
+	const char *left = "";
 
 	if (repeated && clock_mono_ms() - last->at_ms < fault_number("rotation.repeat_ms", REPEAT_MS))
 		return;
@@ -87,9 +89,12 @@ static void announce(struct run *run, struct announcement *last, const char *lab
 	say(run, label,
 	    arena_printf(arena, "Waiting%s for %s%s%s", left, wait->what, wait->names != NULL ? ": " : "",
 			 wait->names != NULL ? wait->names : ""));
-	if (remedy != NULL && !advised)
-		say(run, label, remedy);
-	*last = (struct announcement){ wait->reason, clock_mono_ms(), advised || remedy != NULL, wait->n_agents };
+	if (agents_stuck && !advised)
+		say(run, label,
+		    "Start these agents, evict them with `" NAME " agent evict`, or run again with -agentWait. "
+		    "`" NAME " agent list -output table` shows their names");
+	run->is_held_up |= agents_stuck || wait->reason == WAIT_MEMBERS || wait->reason == WAIT_RETRY;
+	*last = (struct announcement){ wait->reason, clock_mono_ms(), advised || agents_stuck, wait->n_agents };
 }
 
 static void add_status(struct round *round, bool jwt, const struct rotation_wait *wait, struct arena *arena)
@@ -215,15 +220,9 @@ static enum code take_step(struct run *run, struct round *round, const struct ro
 		const Pb__Authority *a = step->targets[i];
 		enum code rc = retires ? retire(run, step, err) : act_on_node(run, step->action, a, err);
 
-		if (rc == CODE_OK)
-			continue;
-		if (round->failed_step[0] == '\0')
+		if (rc != CODE_OK && round->failed_step[0] == '\0')
 			round->failed_step = arena_printf(run->cli->replies, "%d %s", (int)step->action, a->id);
-		if (retires || a->node[0] == '\0')
-			return rc;
-		return err_set(err, rc,
-			       "%s; if %s keeps failing, repair it, or stop it so that the other nodes can finish",
-			       err->text, printable(a->node));
+		TRY(rc);
 	}
 	return CODE_OK;
 }
@@ -365,6 +364,8 @@ static enum code run_rounds(struct run *run, const Pb__BeginRotationRequest *beg
 		} else {
 			TRY(handle_failure(run, &round, rc, err));
 		}
+		if (run->is_held_up)
+			say_member_problems(run);
 		/* With many agents a round is expensive, so the pause grows with it. */
 		if (rc != CODE_OK || !round.acted)
 			interrupt_sleep(MAX(fault_number("rotation.pause_ms", PAUSE_MS),
@@ -391,6 +392,8 @@ enum code rotation_carry_out(struct cli *cli, const struct rotation_plan *plan, 
 	if (rc == CODE_OK)
 		rotation_print_result(plan, after, (clock_mono_ms() - run.began_ms) / 1000, run.skipped, cli_json(cli),
 				      cli->arena);
+	else
+		say_member_problems(&run);
 	arena_free(cli->replies);
 	buf_done(&run.failed_step);
 	cli->replies = former;
