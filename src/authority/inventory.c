@@ -49,7 +49,8 @@ static enum code add_owner(struct inventory *inv, struct view *view, const char 
 	return CODE_OK;
 }
 
-/* Present members come first, because a node that has joined again also has a row as a removed member. */
+/* Present members come first, because a node that has joined again also has a row as a removed member. Of the removed
+ * members, the newest comes first, so that an authority belongs to the last member that had its key. */
 static enum code read_owners(struct inventory *inv, const struct server *server, struct view *view, struct err *err)
 {
 	bool is_member = inv->config->cluster.enabled;
@@ -60,11 +61,14 @@ static enum code read_owners(struct inventory *inv, const struct server *server,
 	inv->owners = arena_alloc(inv->arena, (n + 2) * sizeof *inv->owners);
 	if (!is_member)
 		TRY(add_owner(inv, view, server->node, (struct journal_owner){ "", .present = true }, err));
-	for (int present = 1; present >= 0; present--)
-		for (size_t i = 0; i < n; i++)
-			if ((is_member && !members[i]->removed) == present)
-				TRY(add_owner(inv, view, members[i]->node_id,
-					      (struct journal_owner){ members[i]->name, .present = present }, err));
+	for (size_t i = 0; i < 2 * n; i++) {
+		bool present = i < n;
+		const Pb__Member *member = members[present ? i : 2 * n - 1 - i];
+
+		if ((is_member && !member->removed) == present)
+			TRY(add_owner(inv, view, member->node_id,
+				      (struct journal_owner){ member->name, .present = present }, err));
+	}
 	return add_owner(inv, view, JOURNAL_OF_SPIRE, (struct journal_owner){ "" }, err);
 }
 

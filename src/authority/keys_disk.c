@@ -70,9 +70,7 @@ static bool is_ours(const struct key_table *table, const char *node, const struc
 	return true;
 }
 
-#define REPLACE                                                                                                        \
-	"if anyone else may have accessed the keys, rotate the authorities with "                                      \
-	"`localauthority x509|jwt prepare`, `activate`, `taint` and `revoke`"
+#define REPLACE "if anyone else may have accessed the keys, rotate the authorities with `" NAME " ca rotate`"
 
 /* Whoever may write it may have put his own keys there: refused, as with the peer key. One that everybody may read, as
  * a copy that was put back often is, is closed. The group's rights stay: a volume of Kubernetes with fsGroup gives them

@@ -144,13 +144,21 @@ static enum code op_activate(struct rotation *r, struct slots *slots, const stru
 	return CODE_OK;
 }
 
+static bool is_stray(struct rotation *r, const struct request *request)
+{
+	struct authority_state stray;
+	struct err ignored = { 0 };
+
+	return rotate_find_stray(r, request->kind, request->authority_id, &stray, "", &ignored) == CODE_OK;
+}
+
 /* Of ours the old one alone; and what a removed member has left behind: *stray. */
 static enum code op_taint(struct rotation *r, struct slots *slots, const struct request *request,
 			  struct authority_state *stray, struct err *err)
 {
 	struct slot *next = slots_next(slots);
 
-	if (slots->kind == AUTHORITY_X509 && rotate_is_below(r))
+	if (slots->kind == AUTHORITY_X509 && rotate_is_below(r) && !is_stray(r, request))
 		return err_set(err, CODE_FAILED_PRECONDITION,
 			       "local authority can't be tainted if there is an upstream authority");
 	if (request->authority_id[0] == '\0')
@@ -193,7 +201,7 @@ static enum code op_revoke(struct rotation *r, struct slots *slots, const struct
 	struct slot *next = slots_next(slots);
 	enum code rc = CODE_OK;
 
-	if (slots->kind == AUTHORITY_X509 && rotate_is_below(r))
+	if (slots->kind == AUTHORITY_X509 && rotate_is_below(r) && !is_stray(r, request))
 		return err_set(err, CODE_FAILED_PRECONDITION,
 			       "local authority can't be revoked if there is an upstream authority");
 	if (request->authority_id[0] == '\0')
@@ -302,11 +310,8 @@ static enum code op_above(struct rotation *r, const struct request *request, str
 /* Tainting or revoking the authority of a removed member needs no active authority on this node. */
 static bool needs_active_authority(struct rotation *r, const struct request *request)
 {
-	struct authority_state stray;
-	struct err ignored = { 0 };
-
 	if (request->op == AUTHORITY_TAINT || request->op == AUTHORITY_REVOKE)
-		return rotate_find_stray(r, request->kind, request->authority_id, &stray, "", &ignored) != CODE_OK;
+		return !is_stray(r, request);
 	return request->op != AUTHORITY_STATE && request->op != AUTHORITY_ACTIVATE;
 }
 

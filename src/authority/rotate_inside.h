@@ -99,8 +99,8 @@ void rotate_judge(struct rotation *r); /* on the leader: says of each member's a
 
 /* --- orphaned_authorities.c --- */
 
-/* What is known of an authority in our bundle that no present member holds. Else INVALID_ARGUMENT with the text
- * `refusal`, and whose it is, if it is another member's. */
+/* Finds an authority of the trust bundle that no present member holds or signs below. With an upstream CA, the only
+ * such CAs are the self-signed CAs of removed members. Otherwise returns INVALID_ARGUMENT with the text `refusal`. */
 enum code rotate_find_stray(struct rotation *r, enum authority_kind kind, const char *id, struct authority_state *out,
 			    const char *refusal, struct err *err);
 

@@ -238,10 +238,10 @@ def removed(w):
     status, out, err = n1.cli("cluster", "remove", first.name, code=None)
     same("exit status", status, 0)
     x509, jwt = lost[first.name]
-    has("the warning", err, "former member %s can still sign" % first.name,
+    has("the note", err, "Note: former member %s left 2 orphaned authorities" % first.name)
+    has("status", n1.cli("cluster", "status", "-all"), "former member %s can still sign" % first.name,
         "localauthority x509 taint -authorityID " + x509, "localauthority x509 revoke -authorityID " + x509,
         "localauthority jwt taint -authorityID " + jwt, "localauthority jwt revoke -authorityID " + jwt)
-    has("status", n1.cli("cluster", "status", "-all"), x509, jwt)
     same("status -output json", sorted(a["authority_id"] for a in n1.status()["stray_authorities"]), sorted(lost[first.name]))
     has("show -cluster", n1.cli("localauthority", "x509", "show", "-cluster"), x509)
 

@@ -107,7 +107,7 @@ def cluster(w):
     n1.cli("cluster", "remove", "n3")
     text = n1.cli("status")
     check(re.search(r"(?m)^n3 +- +removed ", text) and text.count("orphaned") == 1, text)
-    same("orphaned authorities with -all", n1.cli("status", "-all").count("orphaned"), 2)
+    same("orphaned authorities with -all", n1.cli("status", "-all").count("with its orphaned"), 2)
     os.rename(w.dir + "/n3", w.dir + "/n3.old")
     new = Node(w, "n3", spread="1h").start("-join", n1.token())
     until("n1 lists the new n3", lambda: n1.cli("status", "-all").count("\nn3 ") == 2, 30)

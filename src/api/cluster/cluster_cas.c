@@ -4,6 +4,7 @@
 
 #include "api/cluster/cluster_problems.h"
 #include "authority/inventory.h"
+#include "authority/upstream.h"
 #include "base/gotime.h"
 
 #include <string.h>
@@ -35,24 +36,31 @@ static void add_node(struct arena *arena, const Pb__Authorities *all, const char
 	}
 }
 
-/* An orphaned authority has a warning of its own. */
 static bool awaits_revocation(const Pb__Authority *authority, int64_t now_s)
 {
+	bool is_retired =
+		authority->state == PB__AUTHORITY__STATE__OLD || authority->state == PB__AUTHORITY__STATE__ORPHANED;
+
 	return authority->tainted && (authority->expires_at == 0 || authority->expires_at > now_s) &&
-	       (authority->state == PB__AUTHORITY__STATE__UPSTREAM ||
-		(authority->state == PB__AUTHORITY__STATE__OLD && authority->revocable));
+	       (authority->state == PB__AUTHORITY__STATE__UPSTREAM || (is_retired && authority->revocable));
+}
+
+const char *cluster_ca_remedy(const Pb__ClusterStatus *status, const char *remedy)
+{
+	return status->quorum || status->n_members == 0 ? remedy : "Restore the quorum first.";
 }
 
 /* A prepared or an old authority alone is no sign of a manual rotation: the automatic rotation has them, too. */
-static void check_rotation(struct arena *arena, const Pb__Authorities *all, Pb__ClusterStatus *status)
+static void check_rotation(struct arena *arena, const Pb__Authorities *all, bool is_nested, Pb__ClusterStatus *status)
 {
 	struct cluster_problem problem = { .code = "rotation_unfinished" };
-	size_t remaining = 0, tainted = 0;
+	size_t remaining = 0, tainted = 0, revocable = 0;
 	char began[GO_TIME_MAX];
 
 	for (size_t i = 0; i < all->n_authorities; i++) {
 		remaining += all->authorities[i]->replace;
 		tainted += awaits_revocation(all->authorities[i], all->now);
+		revocable += awaits_revocation(all->authorities[i], all->now) && all->authorities[i]->revocable;
 	}
 	if (all->rotation_began_at != 0) {
 		problem.text = arena_printf(
@@ -63,16 +71,21 @@ static void check_rotation(struct arena *arena, const Pb__Authorities *all, Pb__
 	} else if (tainted > 0) {
 		problem.text = arena_printf(arena, "a CA rotation is not finished: %zu tainted %s still trusted",
 					    tainted, tainted == 1 ? "authority is" : "authorities are");
-		problem.remedy = "Find the tainted authorities with `" NAME " ca list`, and revoke them when workloads "
-				 "have new SVIDs (docs/ca-rotation.md).";
+		/* Members may still sign below a tainted root, so its revocation is left to the procedure. */
+		problem.remedy = revocable > 0 ? "Finish your manual rotation or revocation, or run `" NAME
+						 " ca rotate` (docs/ca-rotation.md)."
+				 : is_nested ? "Finish the rotation on the upstream server."
+					     : "Finish the rotation of the upstream CA (docs/upstream-ca.md).";
 	} else {
 		return;
 	}
+	problem.remedy = cluster_ca_remedy(status, problem.remedy);
 	cluster_add_problem(arena, status, &problem);
 }
 
 enum code cluster_add_cas(struct call *call, struct view *view, Pb__ClusterStatus *status)
 {
+	const struct upstream *upstream = call->server->config->upstream;
 	Pb__Authorities all = PB__AUTHORITIES__INIT;
 
 	TRY(inventory_read(call->server, view, call->arena, &all, call->err));
@@ -81,6 +94,6 @@ enum code cluster_add_cas(struct call *call, struct view *view, Pb__ClusterStatu
 	for (size_t i = 0; i < status->n_members; i++)
 		if (strcmp(status->members[i]->state, "removed") != 0)
 			add_node(call->arena, &all, status->members[i]->name, status);
-	check_rotation(call->arena, &all, status);
+	check_rotation(call->arena, &all, upstream != NULL && upstream->is_server, status);
 	return CODE_OK;
 }

@@ -3,14 +3,21 @@
 #define API_CLUSTER_STRAYS_H
 
 #include "api/call/call.h"
-#include "api/cluster/cluster_problems.h"
+#include "cluster.pb-c.h"
 
-/* Authorities of members that were removed, as long as what they sign is believed: by the bundle, or by an authority above that is in
- * it. `name`: of that member alone; NULL: of all. */
+/* The authorities of removed members that are still trusted. `name` selects one member, and NULL selects all. */
 enum code strays_list(struct call *call, const char *name, Pb__StrayAuthority ***out, size_t *n);
 
-#define ORPHANED_AUTHORITY "orphaned_authority" /* the code of this problem */
-struct cluster_problem cluster_stray_problem(struct arena *arena, const Pb__StrayAuthority *stray);
+/* Whether this cluster can revoke the authority, without a change to its upstream CA or server. */
+static inline bool stray_is_revocable(const Pb__StrayAuthority *stray)
+{
+	return stray->upstream_authority_id[0] == '\0' && !stray->published_upstream;
+}
+
+#define ORPHANED_AUTHORITY "orphaned_authority" /* the code of the note */
+/* One note for all of these authorities; `n` is at least 1. */
+Pb__ClusterProblem *strays_note(struct arena *arena, Pb__StrayAuthority *const *strays, size_t n);
+/* Adds that note. It replaces the warnings of release 0.3.0, which can advise revoking a root that is in use. */
 void strays_add_problems(struct arena *arena, Pb__ClusterStatus *status);
 
 #endif

@@ -105,7 +105,7 @@ static enum code show_done(struct cli *cli, const struct action *action, const P
 		return err_set(err, CODE_INTERNAL, "server response missing the authority");
 	show_authority(authority, is_x509(action));
 	if (is_x509(action) && does(action, "taint"))
-		advise_of_old(cli, authority->authority_id);
+		advise_of_old(cli, authority->authority_id, true);
 	return CODE_OK;
 }
 
@@ -216,8 +216,10 @@ static void show_slots(struct cli *cli, const struct slots *slots, bool x509)
 	show_slot("Prepared", "prepared", kind, slots->prepared, x509);
 	printf("\n");
 	show_slot("Old", "old", kind, slots->old, x509);
-	if (x509 && slots->old != NULL)
-		advise_of_old(cli, slots->old->authority_id);
+	if (x509 && slots->old != NULL && slots->active != NULL)
+		advise_of_old(cli, slots->old->authority_id,
+			      slots->old->upstream_authority_subject_key_id[0] == '\0' &&
+				      slots->active->upstream_authority_subject_key_id[0] == '\0');
 }
 
 /* --- on all members --- */
@@ -361,7 +363,7 @@ static enum code show_everywhere(struct cli *cli, bool x509, struct err *err)
 		advise_of_waiting(cli, x509, true);
 	for (size_t i = 0; i < status->n_stray_authorities && !cli_json(cli); i++)
 		if (strcmp(status->stray_authorities[i]->kind, x509 ? "x509" : "jwt") == 0)
-			cluster_print_stray(stdout, status->stray_authorities[i]);
+			cluster_print_stray(stdout, status->stray_authorities[i], status->quorum);
 	return failed == 0 ? CODE_OK
 			   : err_set(err, CODE_UNAVAILABLE, "cannot get the authorities from %u of the nodes", failed);
 }

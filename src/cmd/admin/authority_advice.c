@@ -93,7 +93,7 @@ static enum code who_hangs_on(struct cli *cli, const char *authority_id, const c
 	return CODE_OK;
 }
 
-void advise_of_old(struct cli *cli, const char *authority_id)
+void advise_of_old(struct cli *cli, const char *authority_id, bool revocable)
 {
 	struct err ignored;
 	const char *who;
@@ -101,13 +101,16 @@ void advise_of_old(struct cli *cli, const char *authority_id)
 	if (flags_are_spires() || who_hangs_on(cli, authority_id, &who, &ignored) != CODE_OK)
 		return;
 	if (who != NULL)
-		terminal_say("Note: %s. Agents renew their SVIDs once the authority is tainted. Revoke it when `" NAME
-			     " localauthority x509 show` reports no such agents",
-			     who);
+		terminal_say("Note: %s%s", who,
+			     revocable
+				     ? ". Agents renew their SVIDs once the authority is tainted. Revoke it when `" NAME
+				       " localauthority x509 show` reports no such agents"
+				     : "");
 	else
-		terminal_say("Note: no agent has an SVID signed by authority %s. You can safely revoke the authority "
-			     "one minute after tainting it, when workloads also have new SVIDs",
-			     authority_id);
+		terminal_say("Note: no agent has an SVID signed by authority %s%s", authority_id,
+			     revocable ? ". You can safely revoke the authority one minute after tainting it, when "
+					 "workloads also have new SVIDs"
+				       : "");
 }
 
 enum code advise_against_revoking(struct cli *cli, const char *authority_id, struct err *err)

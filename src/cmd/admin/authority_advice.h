@@ -12,8 +12,8 @@ void advise_of_waiting(struct cli *cli, bool x509, bool all);
 /* Before an authority is activated: a warning, if that time has not come. */
 void advise_against_activating(struct cli *cli, const char *authority_id);
 
-/* How many agents still have an SVID of an old X.509 authority. */
-void advise_of_old(struct cli *cli, const char *authority_id);
+/* How many agents still have an SVID of an old X.509 authority. If it is `revocable`, also when to revoke it. */
+void advise_of_old(struct cli *cli, const char *authority_id, bool revocable);
 /* Before it is revoked: a warning, if any has. UNAVAILABLE: nor will the server do anything else now. */
 enum code advise_against_revoking(struct cli *cli, const char *authority_id, struct err *err);
 

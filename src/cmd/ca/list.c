@@ -59,8 +59,6 @@ static void add_row(struct text_table *table, const Pb__Authorities *all, const 
 	table_cell(table, authority_state_name(a));
 	if (a->state == PB__AUTHORITY__STATE__ACTIVE)
 		table_style(table, expired ? STYLE_BAD : STYLE_GOOD);
-	else if (a->state == PB__AUTHORITY__STATE__ORPHANED && !expired)
-		table_style(table, STYLE_WARNING);
 	table_cell(table, a->id);
 	table_cell(table, a->expires_at != 0 ? go_time_rfc3339(a->expires_at, when) : "");
 	table_cell(table, buf_text(&notes));

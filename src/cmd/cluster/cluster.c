@@ -1,11 +1,13 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* `cluster ...`: what an operator asks of the cluster and orders it (peers.md "Commands"). The exit code
  * tells a refusal (1: nothing changed) from what may have happened (2). */
+#include "api/cluster/strays.h"
 #include "base/clock.h"
 #include "cli/interrupt.h"
 #include "cli/print.h"
 #include "cli/reach.h"
 #include "cli/terminal.h"
+#include "cmd/ca/authorities.h"
 #include "cmd/cluster/cluster_print.h"
 #include "cmd/commands.h"
 
@@ -136,6 +138,20 @@ static enum code one_name(const struct cli *cli, const char *verb, bool optional
 	return CODE_OK;
 }
 
+/* A rotation, another client, or an attempt whose reply was lost may have taken the step already. */
+static bool is_step_done(struct cli *cli, const char *id, bool revoke)
+{
+	const Pb__Authorities *all;
+	struct err ignored = { 0 };
+
+	if (authorities_collect(cli, &all, &ignored) != CODE_OK)
+		return false;
+	for (size_t i = 0; i < all->n_authorities; i++)
+		if (strcmp(all->authorities[i]->id, id) == 0)
+			return (!revoke && all->authorities[i]->tainted) || all->authorities[i]->expires_at <= all->now;
+	return true;
+}
+
 /* One of the four calls by which an authority is ended. */
 static enum code end_authority(struct cli *cli, const Pb__StrayAuthority *stray, bool revoke, struct err *err)
 {
@@ -154,30 +170,43 @@ static enum code end_authority(struct cli *cli, const Pb__StrayAuthority *stray,
 
 	taint_x509.authority_id = taint_jwt.authority_id = revoke_x509.authority_id = revoke_jwt.authority_id = stray->authority_id;
 	rc = cli_call(cli, &rpcs[revoke][x509], requests[revoke][x509], &reply, err);
-	/* A retry at another server finds the taint of an attempt whose answer was lost. The text is SPIRE's. */
-	if (rc == CODE_OK || (!revoke && strstr(err->text, "is already tainted") != NULL))
+	/* After a refusal, the server's state is current. After a timeout, it may be stale. */
+	if (rc == CODE_OK ||
+	    (rc != CODE_UNAVAILABLE && rc != CODE_DEADLINE_EXCEEDED && is_step_done(cli, stray->authority_id, revoke)))
 		return CODE_OK;
-	return err_wrap(err, rc, "could not %s %s authority %s (run the same command again to finish)",
-			revoke ? "revoke" : "taint", x509 ? "X.509" : "JWT", stray->authority_id);
+	/* Release 0.3.0 refuses to taint any CA if it has an upstream CA. */
+	return err_wrap(err, rc, "could not %s %s authority %s (run the same command %s to finish)",
+			revoke ? "revoke" : "taint", x509 ? "X.509" : "JWT", stray->authority_id,
+			rc == CODE_FAILED_PRECONDITION ? "on an upgraded member" : "again");
+}
+
+/* Takes the step for each authority, whatever becomes of the others. Drops those that fail from the list, and sets
+ * `err` to the last failure. */
+static void end_each(struct cli *cli, Pb__StrayAuthority **strays, size_t *n, bool revoke, struct err *err)
+{
+	struct err why = { 0 };
+	size_t n_done = 0;
+
+	for (size_t i = 0; i < *n; i++)
+		if ((!revoke && strays[i]->tainted) || end_authority(cli, strays[i], revoke, &why) == CODE_OK)
+			strays[n_done++] = strays[i];
+		else
+			*err = why;
+	*n = n_done;
 }
 
 /* Whoever has an SVID of theirs gets another one in between. */
 static enum code end_authorities(struct cli *cli, const Pb__ClusterRemoved *removed, int64_t renew_ns, struct err *err)
 {
-	unsigned n = 0;
+	Pb__StrayAuthority **ended = arena_alloc(cli->arena, (removed->n_authorities + 1) * sizeof *ended);
+	Pb__StrayAuthority **kept = arena_alloc(cli->arena, (removed->n_authorities + 1) * sizeof *kept);
+	size_t n = 0, n_kept = 0;
 
+	for (size_t i = 0; i < removed->n_authorities; i++)
+		*(stray_is_revocable(removed->authorities[i]) ? &ended[n++] : &kept[n_kept++]) =
+			removed->authorities[i];
 	interrupt_defer();
-	for (size_t i = 0; i < removed->n_authorities; i++) {
-		const Pb__StrayAuthority *stray = removed->authorities[i];
-
-		if (stray->upstream_authority_id[0] != '\0') {
-			cluster_print_stray(stderr, stray); /* all members hang on it: nothing to do unasked */
-			continue;
-		}
-		if (!stray->tainted)
-			TRY(end_authority(cli, stray, false, err));
-		n++;
-	}
+	end_each(cli, ended, &n, false, err);
 	terminal_busy(arena_printf(cli->arena, "Waiting %" PRId64 " s for agents to renew their SVIDs",
 				   renew_ns / GO_SECOND));
 	interrupt_sleep(n > 0 ? renew_ns / 1000000 : 0);
@@ -187,12 +216,12 @@ static enum code end_authorities(struct cli *cli, const Pb__ClusterRemoved *remo
 			       "interrupted: the authorities of %s are tainted but not yet revoked; run the same "
 			       "command again to finish",
 			       removed->name);
-	for (size_t i = 0; i < removed->n_authorities; i++)
-		if (removed->authorities[i]->upstream_authority_id[0] == '\0')
-			TRY(end_authority(cli, removed->authorities[i], true, err));
+	end_each(cli, ended, &n, true, err);
 	if (!cli_json(cli))
-		printf("Revoked %u %s of %s\n", n, cli_plural(n, "authority", "authorities"), removed->name);
-	return CODE_OK;
+		printf("Revoked %zu %s of %s\n", n, cli_plural(n, "authority", "authorities"), removed->name);
+	fflush(stdout);
+	cluster_print_strays_note(stderr, kept, n_kept);
+	return n + n_kept == removed->n_authorities ? CODE_OK : err->code;
 }
 
 static void advise_removed_self(const struct cli *cli, const Pb__ClusterRemoved *removed)
@@ -231,8 +260,7 @@ static enum code run_remove(struct cli *cli, const void *options, struct err *er
 		return end_authorities(cli, removed, o->renew_ns, err);
 	if (removed->is_self)
 		advise_removed_self(cli, removed);
-	for (size_t i = 0; i < removed->n_authorities; i++)
-		cluster_print_stray(stderr, removed->authorities[i]);
+	cluster_print_strays_note(stderr, removed->authorities, removed->n_authorities);
 	return CODE_OK;
 }
 

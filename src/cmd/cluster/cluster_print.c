@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The status as text. Scripts read it from a pipe, so a pipe gets every released key, on one line each, and nothing but
- * warnings and backups below the table of members. A terminal gets colors, wrapped lines, and no lines that say 0. */
+ * messages and backups below the table of members. A terminal gets colors, wrapped lines, and no lines that say 0. */
 #include "cmd/cluster/cluster_print.h"
 
 #include "api/cluster/strays.h"
@@ -238,71 +238,63 @@ void cluster_print_member(FILE *out, const Pb__ClusterMember *member, bool json)
 
 /* --- the problems --- */
 
-static void print_problem(FILE *out, const char *text, const char *remedy, bool degrades)
+static void print_remedy(FILE *out, const char *remedy, struct arena *arena)
 {
-	OWN_STRUCT(arena) arena = arena_new();
 	char *rest = arena_strdup(arena, remedy), *line;
 
-	print_labeled(out, "Warning: ", degrades ? STYLE_BAD : STYLE_WARNING, text, STYLE_PLAIN);
 	for (const char *label = "  Remedy: "; (line = strsep(&rest, "\n")) != NULL && line[0] != '\0';
 	     label = "          ")
 		print_labeled(out, label, STYLE_PLAIN, line, STYLE_PLAIN);
 }
 
-void cluster_print_stray(FILE *out, const Pb__StrayAuthority *stray)
+void cluster_print_strays_note(FILE *out, Pb__StrayAuthority *const *strays, size_t n)
 {
 	OWN_STRUCT(arena) arena = arena_new();
-	struct cluster_problem problem = cluster_stray_problem(arena, stray);
+	const Pb__ClusterProblem *note = n > 0 ? strays_note(arena, strays, n) : NULL;
 
-	print_problem(out, problem.text, problem.remedy, false);
+	if (note != NULL)
+		print_labeled(out, "Note: ", STYLE_PLAIN, arena_printf(arena, "%s. %s", note->text, note->remedy),
+			      STYLE_PLAIN);
 }
 
-static bool is_first_of_its_node(const Pb__ClusterStatus *status, size_t at)
+void cluster_print_stray(FILE *out, const Pb__StrayAuthority *stray, bool has_quorum)
 {
-	for (size_t i = 0; i < at; i++)
-		if (strcmp(status->stray_authorities[i]->node, status->stray_authorities[at]->node) == 0)
-			return false;
-	return true;
-}
+	OWN_STRUCT(arena) arena = arena_new();
+	const char *id = stray->authority_id, *kind = stray->kind;
+	const char *taint = arena_printf(arena, NAME " localauthority %s taint -authorityID %s\n", kind, id);
+	const char *revoke = arena_printf(
+		arena, NAME " localauthority %s revoke -authorityID %s     # one minute after the taint", kind, id);
+	char when[GO_TIME_MAX];
 
-/* One warning for all orphaned authorities. A restore leaves up to four for each former member. */
-static void print_strays_summary(const struct page *page)
-{
-	const Pb__ClusterStatus *status = page->status;
-	char time[GO_TIME_MAX];
-	OWN_BUF names = { 0 };
-	int64_t last_s = 0;
-	size_t n_names = 0;
-
-	for (size_t i = 0; i < status->n_stray_authorities; i++) {
-		const Pb__StrayAuthority *stray = status->stray_authorities[i];
-
-		if (is_first_of_its_node(status, i))
-			buf_printf(&names, "%s%s", n_names++ == 0 ? "" : ", ", stray->node);
-		if (stray->expires_at > last_s)
-			last_s = stray->expires_at;
-	}
-	print_problem(page->out,
-		      arena_printf(page->arena, "former %s %s can still sign until %s with %zu orphaned authorities",
-				   n_names == 1 ? "member" : "members", buf_text(&names), go_time_rfc3339(last_s, time),
-				   status->n_stray_authorities),
-		      "If someone else may have the old disks, revoke the authorities. `" NAME
-		      " status -all` prints the commands.",
-		      false);
+	print_labeled(out, "Note: ", STYLE_PLAIN,
+		      arena_printf(arena,
+				   "former member %s can still sign until %s with its orphaned %s authority %s%s",
+				   stray->node, go_time_rfc3339(stray->expires_at, when),
+				   strcmp(kind, "x509") == 0 ? "X.509" : "JWT", id,
+				   stray_is_revocable(stray)   ? ""
+				   : stray->published_upstream ? ", which the upstream server publishes"
+							       : ", which chains to an upstream CA"),
+		      STYLE_PLAIN);
+	if (has_quorum && stray_is_revocable(stray))
+		print_remedy(out, arena_printf(arena, "%s%s", stray->tainted ? "" : taint, revoke), arena);
 }
 
 static void print_problems(const struct page *page)
 {
-	bool sums_up_strays = page->detail != STATUS_ALL && page->status->n_stray_authorities > 1;
+	const Pb__ClusterStatus *status = page->status;
 
-	for (size_t i = 0; i < page->status->n_problems; i++) {
-		const Pb__ClusterProblem *problem = page->status->problems[i];
+	for (size_t i = 0; i < status->n_problems; i++) {
+		const Pb__ClusterProblem *problem = status->problems[i];
 
-		if (!sums_up_strays || strcmp(problem->code, ORPHANED_AUTHORITY) != 0)
-			print_problem(page->out, problem->text, problem->remedy, problem->degrades);
+		if (strcmp(problem->code, ORPHANED_AUTHORITY) == 0)
+			continue;
+		print_labeled(page->out, "Warning: ", problem->degrades ? STYLE_BAD : STYLE_WARNING, problem->text,
+			      STYLE_PLAIN);
+		print_remedy(page->out, problem->remedy, page->arena);
 	}
-	if (sums_up_strays)
-		print_strays_summary(page);
+	cluster_print_strays_note(page->out, status->stray_authorities, status->n_stray_authorities);
+	for (size_t i = 0; i < status->n_stray_authorities && page->detail == STATUS_ALL; i++)
+		cluster_print_stray(page->out, status->stray_authorities[i], status->quorum);
 }
 
 void cluster_print_status(FILE *out, const struct status_report *report, enum status_detail detail)

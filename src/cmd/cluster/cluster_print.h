@@ -16,7 +16,9 @@ enum status_detail {
 /* The status for people: the verdict, the figures, the members, and each problem with its remedy. */
 void cluster_print_status(FILE *out, const struct status_report *report, enum status_detail detail);
 
-void cluster_print_stray(FILE *out, const Pb__StrayAuthority *stray); /* a warning with its remedy */
+void cluster_print_strays_note(FILE *out, Pb__StrayAuthority *const *strays, size_t n); /* one line, unless n is 0 */
+/* One orphaned authority, with the commands that revoke it if the server would accept them. */
+void cluster_print_stray(FILE *out, const Pb__StrayAuthority *stray, bool has_quorum);
 void cluster_print_member(FILE *out, const Pb__ClusterMember *member, bool json);
 
 /* status_json.c */

@@ -5,6 +5,7 @@
 
 #include "api/cluster/cluster_backups.h"
 #include "api/cluster/cluster_problems.h"
+#include "api/cluster/strays.h"
 #include "base/clock.h"
 #include "cli/health.h"
 #include "cmd/agent_contacts.h"
@@ -174,6 +175,7 @@ static enum code collect(struct cli *cli, bool allow_single, struct status_repor
 		assess_single(cli, status);
 	else if (status->health[0] == '\0')
 		cluster_conclude(arena_of(cli), status);
+	strays_add_problems(arena_of(cli), status);
 	*out = (struct status_report){ status, contacts, clock_wall_s() };
 	return CODE_OK;
 }

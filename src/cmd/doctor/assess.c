@@ -2,6 +2,8 @@
 /* Runs the checks of checklist.c, groups equal findings of several members, and applies -skip. */
 #include "cmd/doctor/checklist.h"
 
+#include "api/cluster/strays.h"
+
 #include <string.h>
 
 bool checklist_is_manual(const struct checklist_item *item)
@@ -85,6 +87,8 @@ static void add_problem(struct assessment *assessment, const Pb__ClusterProblem 
 					  problem->text, problem->remedy, .skipped = is_skipped(assessment, NULL) };
 	struct doctor_finding *added;
 
+	if (strcmp(problem->code, ORPHANED_AUTHORITY) == 0)
+		finding.result = RESULT_OK;
 	for (size_t i = 0; i < problem->n_members; i++)
 		finding.skipped |= is_skipped(assessment, problem->members[i]);
 	added = find_or_add(assessment, &finding);

@@ -208,8 +208,14 @@ static void check_first_start(struct assessment *a, const Pb__NodeFacts *facts)
 
 static void check_upstream(struct assessment *a, const Pb__NodeFacts *facts)
 {
+	const char *remedy = "Create an upstream CA with `" NAME " upstreamauthority init`.";
+
+	for (size_t i = 0; i < a->evidence->n_members; i++)
+		if (a->evidence->members[i]->facts != NULL &&
+		    a->evidence->members[i]->facts->upstream_authority[0] != '\0')
+			remedy = "Configure the upstream CA that the other members use, and switch to it.";
 	if (facts->upstream_authority[0] == '\0')
-		WARN(a, "Create an upstream CA with `" NAME " upstreamauthority init`.",
+		WARN(a, remedy,
 		     "there is no upstream CA, so a copy of the trust bundle, or a backup, is outdated within %s",
 		     duration(a, facts->ca_ttl_s));
 }

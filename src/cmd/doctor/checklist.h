@@ -19,7 +19,7 @@ struct evidence {
 };
 
 struct doctor_finding {
-	enum result result;
+	enum result result; /* RESULT_OK: it is only a note */
 	const char *code; /* of the problem in the status; "": the check found it itself */
 	const char *text, *remedy;
 	struct strings members; /* none: it concerns the cluster, or a single server */

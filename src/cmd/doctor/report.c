@@ -14,7 +14,7 @@ static const struct {
 	const char *name, *label, *one, *many, *verdict;
 	enum terminal_style style;
 } results[RESULTS] = {
-	[RESULT_OK] = { "ok", "OK", "passed", "passed", "all checks passed", STYLE_GOOD },
+	[RESULT_OK] = { "ok", "NOTE", "passed", "passed", "all checks passed", STYLE_GOOD },
 	[RESULT_SKIPPED] = { "skipped", "SKIPPED", "skipped", "skipped", NULL, STYLE_PLAIN },
 	[RESULT_UNKNOWN] = { "unknown", "UNKNOWN", "could not be checked", "could not be checked", "incomplete",
 			     STYLE_WARNING },
@@ -164,10 +164,10 @@ void doctor_print(FILE *out, const struct assessment *all, bool lists_all)
 	if (n_manual > 0)
 		fprintf(out, "Manual checks: %zu, which no program can make%s\n", n_manual,
 			lists_all ? "" : "; -all lists them");
-	for (enum result result = RESULT_FAILURE; result > RESULT_SKIPPED; result--)
+	for (int result = RESULT_FAILURE; result >= RESULT_OK; result--)
 		for (size_t i = 0; i < n_checklist; i++)
 			for (size_t k = 0; k < all[i].n_findings; k++)
-				if (all[i].findings[k].result == result && !all[i].findings[k].skipped)
+				if ((int)all[i].findings[k].result == result && !all[i].findings[k].skipped)
 					print_finding(out, &all[i], &all[i].findings[k]);
 	if (doctor_verdict(all) != RESULT_OK)
 		fputs("\nThe package installs the manual in /usr/share/doc/" NAME ".\n", out);

@@ -392,7 +392,8 @@ void node_print_outcome(const struct node_plan *plan, const Pb__ClusterStatus *s
 		}
 		printf("Voters       : %u (survives %u)\n", (unsigned)status->voters, (unsigned)status->survives);
 		for (size_t i = 0; i < status->n_problems; i++)
-			if (strcmp(status->problems[i]->code, "two_voters") != 0) /* the next step covers it */
+			if (strcmp(status->problems[i]->code, "two_voters") != 0 && /* the next step covers it */
+			    strcmp(status->problems[i]->code, "orphaned_authority") != 0)
 				printf("Warning: %s\n", printable(status->problems[i]->text));
 	}
 }

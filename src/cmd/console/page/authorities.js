@@ -4,7 +4,7 @@ import {poll} from "./api.js";
 import {card, empty, h, prose, quiet, state, tag, whenLoaded} from "./dom.js";
 import {relative, utc} from "./format.js";
 
-const TONES = {active: "good", prepared: "info", old: "quiet", orphaned: "warn", upstream: "quiet", foreign: "quiet"};
+const TONES = {active: "good", prepared: "info", old: "quiet", orphaned: "quiet", upstream: "quiet", foreign: "quiet"};
 const MEANINGS = {
   active: "signs now",
   prepared: "signs next",
