@@ -339,7 +339,7 @@ def revoke_stock_agent(w):
 
 @test("root-removed-member")
 def removed_member(w):
-    """A removed member has a CA from the intermediate CA. The remedy names the root, and RootEnds stays silent.
+    """A removed member has a CA from the intermediate CA. The status names the root, and RootEnds stays silent.
     A taint of the root needs a new CA on each current member, and a revocation needs that CA to be active."""
     pki = Pki(w)
     cluster = Cluster(w, plugins=pki.plugin, metrics=True, steady=True)
@@ -347,7 +347,8 @@ def removed_member(w):
         member["x509_authority"] for member in cluster.nodes[0].status()["members"]), 30)
     first, second = cluster.leader(), cluster.follower()
     first.cli("cluster", "remove", second.name)
-    has("status", first.cli("status", "-all"), "upstreamauthority taint -subjectKeyID " + pki.root_id)
+    same("the root", {a["upstream_authority_id"] for a in first.status()["stray_authorities"] if a["kind"] == "x509"},
+         {pki.root_id})
     series = r'trefoil_x509_authority_not_after_seconds(?=[^}]*node="%s")(?=[^}]*state="%s")'
     same("series of the removed member",
          [len(first.gauges(series % (second.name, state))) for state in ("active", "upstream", "old")], [0, 0, 1])
