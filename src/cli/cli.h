@@ -175,6 +175,16 @@ struct rpc {
  * id over all attempts, so it is done once. `reply` points at a pointer to the reply's type; the reply lives in the
  * arena (or in `replies`). The text of a refusal is grpc-go's: `rpc error: code = NotFound desc = agent not found`. */
 enum code cli_call(struct cli *cli, const struct rpc *rpc, const void *request, void *reply, struct err *err);
+static inline enum code cli_call_in(struct cli *cli, struct arena *replies, const struct rpc *rpc, const void *request,
+				    void *reply, struct err *err)
+{
+	enum code rc;
+
+	cli->replies = replies;
+	rc = cli_call(cli, rpc, request, reply, err);
+	cli->replies = NULL;
+	return rc;
+}
 static inline enum code cli_refusal(enum code rc, struct err *err) /* makes that text of a client's error */
 {
 	return err_because(err, rc, err->reason, "rpc error: code = %s desc = %s", code_name((int)rc),

@@ -2,6 +2,7 @@
 /* agent list, count, show, ban, evict. agent_purge.c has the rest. */
 #include "base/gotime.h"
 #include "cli/cli.h"
+#include "cli/listing.h"
 #include "cli/print.h"
 #include "cmd/admin/print_records.h"
 #include "cmd/admin/record_tables.h"
@@ -89,31 +90,23 @@ static enum code make_filter(const struct filter_options *o, struct arena *arena
 static enum code run_list(struct cli *cli, const void *options, struct err *err)
 {
 	Pb__ListAgentsRequest request = PB__LIST_AGENTS_REQUEST__INIT;
-	Pb__ListAgentsResponse all = PB__LIST_AGENTS_RESPONSE__INIT, *page;
+	Pb__ListAgentsResponse *all;
 	Pb__ListAgentsRequest__Filter filter;
 
 	TRY(make_filter(options, cli->arena, &filter, err));
 	request.filter = &filter;
-	request.page_size = PAGE;
-	do {
-		TRY(cli_call(cli, &list_rpc, &request, &page, err));
-		for (size_t i = 0; i < page->n_agents; i++) {
-			all.agents = arena_grow(cli->arena, all.agents, all.n_agents, sizeof *all.agents);
-			all.agents[all.n_agents++] = page->agents[i];
-		}
-		request.page_token = page->next_page_token;
-	} while (request.page_token[0] != '\0');
+	TRY(listing_read(cli, &list_rpc, &request, PAGE, &all, err));
 	if (cli_json(cli))
-		return cli_print_json(&all, err);
+		return cli_print_json(all, err);
 	if (cli_table(cli))
-		return print_agent_table(cli, all.agents, all.n_agents, err);
-	if (all.n_agents == 0) {
+		return print_agent_table(cli, all->agents, all->n_agents, err);
+	if (all->n_agents == 0) {
 		printf("No attested agents found\n");
 		return CODE_OK;
 	}
-	printf("Found %zu attested %s:\n\n", all.n_agents, cli_plural(all.n_agents, "agent", "agents"));
-	for (size_t i = 0; i < all.n_agents; i++)
-		print_agent(stdout, all.agents[i]);
+	printf("Found %zu attested %s:\n\n", all->n_agents, cli_plural(all->n_agents, "agent", "agents"));
+	for (size_t i = 0; i < all->n_agents; i++)
+		print_agent(stdout, all->agents[i]);
 	return CODE_OK;
 }
 

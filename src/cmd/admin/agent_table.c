@@ -90,12 +90,8 @@ static enum code search_aliases(struct cli *cli, const struct rows *rows, Pb__SP
 	do {
 		OWN_STRUCT(arena) arena = arena_new();
 		Pb__ListEntriesResponse *page;
-		enum code rc;
 
-		cli->replies = arena;
-		rc = cli_call(cli, &list_rpc, &request, &page, err);
-		cli->replies = NULL;
-		TRY(rc);
+		TRY(cli_call_in(cli, arena, &list_rpc, &request, &page, err));
 		for (size_t i = 0; i < page->n_entries; i++)
 			note_alias(rows, page->entries[i], cli->arena);
 		request.page_token = arena_strdup(cli->arena, page->next_page_token);

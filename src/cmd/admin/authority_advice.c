@@ -4,6 +4,7 @@
 #include "base/clock.h"
 #include "base/gotime.h"
 #include "ca/serial.h"
+#include "cli/listing.h"
 #include "cli/print.h"
 #include "cli/terminal.h"
 
@@ -66,27 +67,23 @@ static enum code who_hangs_on(struct cli *cli, const char *authority_id, const c
 	Pb__ListAgentsRequest request = PB__LIST_AGENTS_REQUEST__INIT;
 	Pb__AgentMask mask = PB__AGENT_MASK__INIT;
 	int64_t now_s = clock_wall_s(), until_s = 0;
-	Pb__ListAgentsResponse *page;
+	Pb__ListAgentsResponse *all;
 	char when[GO_TIME_MAX];
 	unsigned n = 0;
 
 	mask.x509svid_serial_number = mask.x509svid_expires_at = mask.banned = true;
 	request.output_mask = &mask;
-	request.page_size = PAGE;
-	do {
-		TRY(cli_call(cli, &agents_rpc, &request, &page, err));
-		for (size_t i = 0; i < page->n_agents; i++) {
-			const Pb__Agent *agent = page->agents[i];
+	TRY(listing_read(cli, &agents_rpc, &request, PAGE, &all, err));
+	for (size_t i = 0; i < all->n_agents; i++) {
+		const Pb__Agent *agent = all->agents[i];
 
-			if (agent->banned || agent->x509svid_expires_at <= now_s ||
-			    !serial_is_by(agent->x509svid_serial_number, authority_id))
-				continue;
-			n++;
-			if (agent->x509svid_expires_at > until_s)
-				until_s = agent->x509svid_expires_at;
-		}
-		request.page_token = page->next_page_token;
-	} while (request.page_token[0] != '\0');
+		if (agent->banned || agent->x509svid_expires_at <= now_s ||
+		    !serial_is_by(agent->x509svid_serial_number, authority_id))
+			continue;
+		n++;
+		if (agent->x509svid_expires_at > until_s)
+			until_s = agent->x509svid_expires_at;
+	}
 	*out = n == 0 ? NULL
 		      : arena_printf(cli->arena, "%u %s an SVID signed by authority %s (the last one expires at %s)", n,
 				     cli_plural(n, "agent still has", "agents still have"), authority_id, go_time_utc(until_s, when));

@@ -196,9 +196,7 @@ static enum code call_part(struct writing *w, const struct rpc *rpc, const struc
 	terminal_busy(CLI_WAITING);
 	if (!alone)
 		terminal_progress("%zu of %zu entries", part->before, w->total);
-	w->cli->replies = part->arena;
-	rc = cli_call(w->cli, rpc, request, reply, err);
-	w->cli->replies = NULL;
+	rc = cli_call_in(w->cli, part->arena, rpc, request, reply, err);
 	terminal_idle();
 	if (rc == CODE_OK || alone)
 		return rc;

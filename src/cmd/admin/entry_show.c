@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* entry show, entry count: the same filter. */
 #include "cli/cli.h"
+#include "cli/listing.h"
 #include "cli/print.h"
 #include "cli/terminal.h"
 #include "cmd/admin/entry_past.h"
@@ -154,22 +155,15 @@ static enum code fetch_all(struct cli *cli, const struct filter_options *o, Pb__
 {
 	Pb__ListEntriesRequest request = PB__LIST_ENTRIES_REQUEST__INIT;
 	Pb__ListEntriesRequest__Filter filter;
-	Pb__ListEntriesResponse *page;
+	Pb__ListEntriesResponse *listed;
+	enum code rc;
 
 	TRY(make_filter(o, cli->arena, &filter, err));
 	request.filter = &filter;
-	request.page_size = PAGE;
-	do {
-		enum code rc = cli_call(cli, &list_rpc, &request, &page, err);
-
-		if (rc != CODE_OK)
-			return err_wrap(err, rc, "error fetching entries");
-		for (size_t i = 0; i < page->n_entries; i++) {
-			all->entries = arena_grow(cli->arena, all->entries, all->n_entries, sizeof *all->entries);
-			all->entries[all->n_entries++] = page->entries[i];
-		}
-		request.page_token = page->next_page_token;
-	} while (request.page_token[0] != '\0');
+	rc = listing_read(cli, &list_rpc, &request, PAGE, &listed, err);
+	if (rc != CODE_OK)
+		return err_wrap(err, rc, "error fetching entries");
+	*all = *listed;
 	return CODE_OK;
 }
 

@@ -4,6 +4,7 @@
 #include "cmd/admin/federation_data.h"
 #include "cmd/admin/print_records.h"
 #include "cmd/admin/record_tables.h"
+#include "cmd/batch_message.h"
 #include "cmd/commands.h"
 
 #include "base/gotext.h"
@@ -30,82 +31,61 @@ struct write_options {
 	const char *data;
 };
 
-/* What is shown of one result. */
-struct outcome {
-	const Pb__Status *status;
-	const Pb__FederationRelationship *made, *asked;
-};
-
-static enum code show_outcomes(const struct outcome *outcomes, size_t n, const char *verb, struct err *err)
+/* The results of Create and Update have the same fields: a status, and the relationship as it was stored. */
+static enum code show_results(const ProtobufCMessage *reply, Pb__FederationRelationship **asked, size_t n_asked,
+			      const char *verb, struct err *err)
 {
+	size_t n;
+	ProtobufCMessage **results = field_items(reply, &reply->descriptor->fields[0], &n);
 	bool failed = false;
 
 	for (size_t i = 0; i < n; i++) {
-		if (outcomes[i].status == NULL || outcomes[i].status->code != CODE_OK || outcomes[i].made == NULL)
+		Pb__FederationRelationship **stored = field_value(results[i], &results[i]->descriptor->fields[1]);
+
+		if (batch_status(reply, i) == NULL || batch_status(reply, i)->code != CODE_OK || *stored == NULL)
 			continue;
 		printf("\n");
-		print_relationship(stdout, outcomes[i].made);
+		print_relationship(stdout, *stored);
 	}
 	for (size_t i = 0; i < n; i++) {
-		if (outcomes[i].status == NULL || outcomes[i].status->code == CODE_OK)
+		if (batch_status(reply, i) == NULL || batch_status(reply, i)->code == CODE_OK)
 			continue;
 		failed = true;
 		printf("\n");
-		print_failure(outcomes[i].status, ":", "Failed to %s the following federation relationship", verb);
-		if (outcomes[i].asked != NULL)
-			print_relationship(stderr, outcomes[i].asked);
+		print_failure(batch_status(reply, i), ":", "Failed to %s the following federation relationship", verb);
+		if (i < n_asked)
+			print_relationship(stderr, asked[i]);
 	}
 	if (failed)
 		return err_set(err, CODE_UNKNOWN, "failed to %s one or more federation relationships", verb);
 	return CODE_OK;
 }
 
-static enum code run_create(struct cli *cli, const void *options, struct err *err)
+static enum code write_relationships(struct cli *cli, const struct write_options *o, const struct rpc *rpc,
+				     const ProtobufCMessageDescriptor *request, const char *verb, struct err *err)
 {
-	const struct write_options *o = options;
-	Pb__BatchCreateFederationRelationshipRequest request = PB__BATCH_CREATE_FEDERATION_RELATIONSHIP_REQUEST__INIT;
-	Pb__BatchCreateFederationRelationshipResponse *reply;
-	struct outcome *outcomes;
+	Pb__FederationRelationship **items;
+	ProtobufCMessage *reply;
 	enum code rc;
+	size_t n;
 
-	TRY(relationships_read(&o->relationship, o->data, cli->arena, &request.federation_relationships,
-			       &request.n_federation_relationships, err));
-	rc = cli_call(cli, &create_rpc, &request, &reply, err);
+	TRY(relationships_read(&o->relationship, o->data, cli->arena, &items, &n, err));
+	rc = cli_call(cli, rpc, batch_request(request, (const void **)items, n, cli->arena), &reply, err);
 	if (rc != CODE_OK)
 		return err_wrap(err, rc, "request failed");
-	if (cli_json(cli))
-		return cli_print_json(reply, err);
-	outcomes = arena_alloc(cli->arena, reply->n_results * sizeof *outcomes);
-	for (size_t i = 0; i < reply->n_results; i++)
-		outcomes[i] =
-			(struct outcome){ reply->results[i]->status, reply->results[i]->federation_relationship,
-					  i < request.n_federation_relationships ? request.federation_relationships[i]
-										 : NULL };
-	return show_outcomes(outcomes, reply->n_results, "create", err);
+	return cli_json(cli) ? cli_print_json(reply, err) : show_results(reply, items, n, verb, err);
+}
+
+static enum code run_create(struct cli *cli, const void *options, struct err *err)
+{
+	return write_relationships(cli, options, &create_rpc,
+				   &pb__batch_create_federation_relationship_request__descriptor, "create", err);
 }
 
 static enum code run_update(struct cli *cli, const void *options, struct err *err)
 {
-	const struct write_options *o = options;
-	Pb__BatchUpdateFederationRelationshipRequest request = PB__BATCH_UPDATE_FEDERATION_RELATIONSHIP_REQUEST__INIT;
-	Pb__BatchUpdateFederationRelationshipResponse *reply;
-	struct outcome *outcomes;
-	enum code rc;
-
-	TRY(relationships_read(&o->relationship, o->data, cli->arena, &request.federation_relationships,
-			       &request.n_federation_relationships, err));
-	rc = cli_call(cli, &update_rpc, &request, &reply, err);
-	if (rc != CODE_OK)
-		return err_wrap(err, rc, "request failed");
-	if (cli_json(cli))
-		return cli_print_json(reply, err);
-	outcomes = arena_alloc(cli->arena, reply->n_results * sizeof *outcomes);
-	for (size_t i = 0; i < reply->n_results; i++)
-		outcomes[i] =
-			(struct outcome){ reply->results[i]->status, reply->results[i]->federation_relationship,
-					  i < request.n_federation_relationships ? request.federation_relationships[i]
-										 : NULL };
-	return show_outcomes(outcomes, reply->n_results, "update", err);
+	return write_relationships(cli, options, &update_rpc,
+				   &pb__batch_update_federation_relationship_request__descriptor, "update", err);
 }
 
 static enum code run_list(struct cli *cli, const void *options __attribute__((unused)), struct err *err)

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "cmd/ca/rotation_agents.h"
 
+#include "cli/listing.h"
 #include "cmd/agent_contacts.h"
 
 #include "agent.pb-c.h"
@@ -40,19 +41,15 @@ enum code rotation_agents_fetch(struct cli *cli, int64_t now_s, struct rotation_
 	Pb__AgentMask mask = PB__AGENT_MASK__INIT;
 	struct rotation_agents agents = { 0 };
 	Pb__AgentContacts *contacts;
-	Pb__ListAgentsResponse *page;
+	Pb__ListAgentsResponse *all;
 
 	TRY(agent_contacts_fetch(cli, &contacts, err));
 	mask.x509svid_serial_number = mask.x509svid_expires_at = mask.banned = true;
 	request.output_mask = &mask;
-	request.page_size = PAGE;
-	do {
-		TRY(cli_call(cli, &agents_rpc, &request, &page, err));
-		for (size_t i = 0; i < page->n_agents; i++)
-			if (page->agents[i]->id != NULL)
-				add(&agents, page->agents[i], contacts, now_s, cli->replies);
-		request.page_token = page->next_page_token;
-	} while (request.page_token[0] != '\0');
+	TRY(listing_read(cli, &agents_rpc, &request, PAGE, &all, err));
+	for (size_t i = 0; i < all->n_agents; i++)
+		if (all->agents[i]->id != NULL)
+			add(&agents, all->agents[i], contacts, now_s, cli->replies);
 	*out = agents;
 	return CODE_OK;
 }
@@ -61,19 +58,15 @@ enum code rotation_longest_jwt_ttl(struct cli *cli, int64_t *out_s, struct err *
 {
 	Pb__ListEntriesRequest request = PB__LIST_ENTRIES_REQUEST__INIT;
 	Pb__EntryMask mask = PB__ENTRY_MASK__INIT;
-	Pb__ListEntriesResponse *page;
+	Pb__ListEntriesResponse *all;
 	int64_t longest_s = 0;
 
 	mask.jwt_svid_ttl = true;
 	request.output_mask = &mask;
-	request.page_size = PAGE;
-	do {
-		TRY(cli_call(cli, &entries_rpc, &request, &page, err));
-		for (size_t i = 0; i < page->n_entries; i++)
-			if (page->entries[i]->jwt_svid_ttl > longest_s)
-				longest_s = page->entries[i]->jwt_svid_ttl;
-		request.page_token = page->next_page_token;
-	} while (request.page_token[0] != '\0');
+	TRY(listing_read(cli, &entries_rpc, &request, PAGE, &all, err));
+	for (size_t i = 0; i < all->n_entries; i++)
+		if (all->entries[i]->jwt_svid_ttl > longest_s)
+			longest_s = all->entries[i]->jwt_svid_ttl;
 	*out_s = longest_s;
 	return CODE_OK;
 }

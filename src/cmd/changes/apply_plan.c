@@ -37,9 +37,7 @@ static enum code confirmed_read(struct cli *cli, const struct rpc *rpc, const ch
 	enum code rc;
 
 	cli->said_stale = true; /* the error below replaces the warning */
-	cli->replies = arena;
-	rc = cli_call(cli, rpc, request, reply, err);
-	cli->replies = NULL;
+	rc = cli_call_in(cli, arena, rpc, request, reply, err);
 	if (rc != CODE_OK)
 		return err_wrap(err, rc, "cannot list the %s", what);
 	if (client_trailer(cli->client, TRAILER_STALE) != NULL)

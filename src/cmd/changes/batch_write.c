@@ -1,13 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Each batch request has its items in field 1, and each response has results that begin with a status. So one function
- * makes all calls. */
 #include "cmd/changes/batch_write.h"
 
 #include "cli/interrupt.h"
 #include "cli/terminal.h"
+#include "cmd/batch_message.h"
 #include "cmd/changes/plan_order.h"
 #include "cmd/changes/plan_write.h"
-#include "proto/field.h"
 #include "proto/pb.h"
 #include "store/object.h"
 
@@ -52,14 +50,11 @@ static const struct batch_call calls[] = {
 
 static void *request_of(const struct batch_call *call, struct plan_step **steps, size_t n, struct arena *arena)
 {
-	const ProtobufCFieldDescriptor *field = &call->request->fields[0];
 	const void **items = arena_alloc(arena, n * sizeof *items);
-	void *request = pb_new(call->request, arena);
+	void *request = batch_request(call->request, items, n, arena);
 
 	for (size_t i = 0; i < n; i++)
 		items[i] = call->action == PLAN_DELETE ? steps[i]->name : object_message(call->kind, steps[i]->after);
-	*(const void ***)field_value(request, field) = items;
-	*field_count(request, field) = n;
 	if (call->kind == PB__OBJECT_KIND__RELATIONSHIP && call->action == PLAN_CHANGE) {
 		Pb__FederationRelationshipMask *mask = pb_new(&pb__federation_relationship_mask__descriptor, arena);
 
@@ -67,14 +62,6 @@ static void *request_of(const struct batch_call *call, struct plan_step **steps,
 		((Pb__BatchUpdateFederationRelationshipRequest *)request)->input_mask = mask;
 	}
 	return request;
-}
-
-static const Pb__Status *status_at(const ProtobufCMessage *reply, size_t i)
-{
-	size_t n;
-	ProtobufCMessage **results = field_items(reply, &reply->descriptor->fields[0], &n);
-
-	return i < n ? *(Pb__Status **)field_value(results[i], &results[i]->descriptor->fields[0]) : NULL;
 }
 
 static enum code send_batch(struct cli *cli, struct plan *plan, const struct batch_call *call, struct plan_step **steps,
@@ -85,13 +72,11 @@ static enum code send_batch(struct cli *cli, struct plan *plan, const struct bat
 	ProtobufCMessage *reply;
 	enum code rc;
 
-	cli->replies = arena;
-	rc = cli_call(cli, &call->rpc, request_of(call, steps, n, arena), &reply, err);
-	cli->replies = NULL;
+	rc = cli_call_in(cli, arena, &call->rpc, request_of(call, steps, n, arena), &reply, err);
 	if (rc != CODE_OK)
 		return plan_stopped(cli, plan, plan_outcome_unknown(cli, rc) ? n : 0, rc, err);
 	for (size_t i = 0; i < n; i++) {
-		const Pb__Status *status = status_at(reply, i);
+		const Pb__Status *status = batch_status(reply, i);
 
 		if (status != NULL &&
 		    (status->code == CODE_OK || (status->code == CODE_NOT_FOUND && call->action == PLAN_DELETE))) {

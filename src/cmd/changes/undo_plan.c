@@ -3,6 +3,7 @@
 #include "cmd/changes/undo_plan.h"
 
 #include "base/string_list.h"
+#include "cli/listing.h"
 #include "cmd/history_client.h"
 #include "cmd/history_net.h"
 #include "cmd/history_point.h"
@@ -42,25 +43,20 @@ static enum code fetch_token_agents(struct undo *u, struct err *err)
 	Pb__ListAgentsRequest request = PB__LIST_AGENTS_REQUEST__INIT;
 	Pb__ListAgentsRequest__Filter filter = PB__LIST_AGENTS_REQUEST__FILTER__INIT;
 	Pb__AgentMask only_id = PB__AGENT_MASK__INIT;
-	Pb__ListAgentsResponse *page;
+	Pb__ListAgentsResponse *all;
+	enum code rc;
 
 	u->has_agents = true;
 	filter.by_attestation_type = "join_token";
 	request.filter = &filter;
 	request.output_mask = &only_id;
-	request.page_size = AGENT_PAGE;
-	do {
-		enum code rc = cli_call(u->cli, &agents_rpc, &request, &page, err);
-
-		u->agents_denied = rc == CODE_PERMISSION_DENIED;
-		if (rc != CODE_OK)
-			return u->agents_denied ? CODE_OK : err_wrap(err, rc, "cannot list the agents");
-		for (size_t i = 0; i < page->n_agents; i++) {
-			u->agents = arena_grow(u->plan->arena, u->agents, u->n_agents, sizeof *u->agents);
-			u->agents[u->n_agents++] = page->agents[i]->id != NULL ? page->agents[i]->id->path : "";
-		}
-		request.page_token = page->next_page_token;
-	} while (request.page_token[0] != '\0');
+	rc = listing_read(u->cli, &agents_rpc, &request, AGENT_PAGE, &all, err);
+	u->agents_denied = rc == CODE_PERMISSION_DENIED;
+	if (rc != CODE_OK)
+		return u->agents_denied ? CODE_OK : err_wrap(err, rc, "cannot list the agents");
+	u->agents = arena_alloc(u->plan->arena, all->n_agents * sizeof *u->agents);
+	for (size_t i = 0; i < all->n_agents; i++)
+		u->agents[u->n_agents++] = all->agents[i]->id != NULL ? all->agents[i]->id->path : "";
 	strings_sort(u->agents, u->n_agents);
 	return CODE_OK;
 }

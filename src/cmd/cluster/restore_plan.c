@@ -4,6 +4,7 @@
 
 #include "cli/print.h"
 #include "cli/terminal.h"
+#include "cmd/batch_message.h"
 
 #include "bundle.pb-c.h"
 #include "entry.pb-c.h"
@@ -16,12 +17,23 @@ enum { BATCH = 200, BATCH_BYTES = 1 << 20 };
 #define SPIRE "/spire.api.server."
 static const struct rpc count_rpc = { SPIRE "bundle.v1.Bundle/CountBundles", &pb__count_bundles_response__descriptor };
 static const struct rpc get_entry_rpc = { SPIRE "entry.v1.Entry/GetEntry", &pb__entry__descriptor };
-static const struct rpc entries_rpc = { SPIRE "entry.v1.Entry/BatchCreateEntry",
-					&pb__batch_create_entry_response__descriptor };
-static const struct rpc bundles_rpc = { SPIRE "bundle.v1.Bundle/BatchCreateFederatedBundle",
-					&pb__batch_create_federated_bundle_response__descriptor };
-static const struct rpc relationships_rpc = { SPIRE "trustdomain.v1.TrustDomain/BatchCreateFederationRelationship",
-					      &pb__batch_create_federation_relationship_response__descriptor };
+
+#define CREATE(method, name)                                                                                           \
+	{                                                                                                              \
+		&pb__batch_create_##name##_request__descriptor,                                                        \
+		{                                                                                                      \
+			SPIRE method, &pb__batch_create_##name##_response__descriptor                                  \
+		}                                                                                                      \
+	}
+static const struct creation {
+	const ProtobufCMessageDescriptor *request;
+	struct rpc rpc;
+} creations[] = {
+	[SNAPSHOT_ENTRY] = CREATE("entry.v1.Entry/BatchCreateEntry", entry),
+	[SNAPSHOT_BUNDLE] = CREATE("bundle.v1.Bundle/BatchCreateFederatedBundle", federated_bundle),
+	[SNAPSHOT_RELATIONSHIP] =
+		CREATE("trustdomain.v1.TrustDomain/BatchCreateFederationRelationship", federation_relationship),
+};
 
 static const char *const actions[] = { "create", "change", "delete" };
 static const char *const kinds[] = {
@@ -33,11 +45,8 @@ static const char *const kinds[] = {
 static enum code call_in(struct cli *cli, struct arena *arena, const struct rpc *rpc, const void *request, void *reply,
 			 struct err *err)
 {
-	enum code rc;
+	enum code rc = cli_call_in(cli, arena, rpc, request, reply, err);
 
-	cli->replies = arena;
-	rc = cli_call(cli, rpc, request, reply, err);
-	cli->replies = NULL;
 	cli->lost = false; /* the caller tracks this for the restore itself */
 	return rc;
 }
@@ -294,7 +303,6 @@ struct batch {
 	struct arena *arena; /* holds the changes, the request and the reply */
 	size_t n, bytes;
 	struct snapshot_change *changes;
-	const Pb__Status **statuses;
 };
 
 static void batch_begin(struct batch *b)
@@ -302,66 +310,19 @@ static void batch_begin(struct batch *b)
 	b->arena = arena_new();
 	b->n = b->bytes = 0;
 	b->changes = arena_alloc(b->arena, BATCH * sizeof *b->changes);
-	b->statuses = arena_zalloc(b->arena, BATCH * sizeof(void *));
-}
-
-static void *message_at(const struct batch *b, size_t i)
-{
-	return snapshot_message(b->changes[i].kind, b->changes[i].bytes, b->arena);
-}
-
-static enum code create_bundle(struct batch *b, struct err *err)
-{
-	Pb__BatchCreateFederatedBundleRequest request = PB__BATCH_CREATE_FEDERATED_BUNDLE_REQUEST__INIT;
-	Pb__Bundle *bundle = message_at(b, 0);
-	Pb__BatchCreateFederatedBundleResponse *reply;
-
-	request.bundle = &bundle;
-	request.n_bundle = 1;
-	TRY(call_in(b->cli, b->arena, &bundles_rpc, &request, &reply, err));
-	b->statuses[0] = reply->n_results > 0 ? reply->results[0]->status : NULL;
-	return CODE_OK;
-}
-
-static enum code create_relationship(struct batch *b, struct err *err)
-{
-	Pb__BatchCreateFederationRelationshipRequest request = PB__BATCH_CREATE_FEDERATION_RELATIONSHIP_REQUEST__INIT;
-	Pb__FederationRelationship *relationship = message_at(b, 0);
-	Pb__BatchCreateFederationRelationshipResponse *reply;
-
-	request.federation_relationships = &relationship;
-	request.n_federation_relationships = 1;
-	TRY(call_in(b->cli, b->arena, &relationships_rpc, &request, &reply, err));
-	b->statuses[0] = reply->n_results > 0 ? reply->results[0]->status : NULL;
-	return CODE_OK;
-}
-
-static enum code create_entries(struct batch *b, struct err *err)
-{
-	Pb__BatchCreateEntryRequest request = PB__BATCH_CREATE_ENTRY_REQUEST__INIT;
-	Pb__BatchCreateEntryResponse *reply;
-	Pb__Entry *entries[BATCH];
-
-	for (size_t i = 0; i < b->n; i++)
-		entries[i] = message_at(b, i);
-	request.entries = entries;
-	request.n_entries = b->n;
-	TRY(call_in(b->cli, b->arena, &entries_rpc, &request, &reply, err));
-	for (size_t i = 0; i < reply->n_results && i < b->n; i++)
-		b->statuses[i] = reply->results[i]->status;
-	return CODE_OK;
 }
 
 static enum code batch_send(struct batch *b, struct err *err)
 {
-	if (b->changes[0].kind == SNAPSHOT_BUNDLE)
-		TRY(create_bundle(b, err));
-	else if (b->changes[0].kind == SNAPSHOT_RELATIONSHIP)
-		TRY(create_relationship(b, err));
-	else
-		TRY(create_entries(b, err));
+	const struct creation *call = &creations[b->changes[0].kind];
+	const void **items = arena_alloc(b->arena, b->n * sizeof *items);
+	ProtobufCMessage *reply;
+
+	for (size_t i = 0; i < b->n; i++)
+		items[i] = snapshot_message(b->changes[i].kind, b->changes[i].bytes, b->arena);
+	TRY(call_in(b->cli, b->arena, &call->rpc, batch_request(call->request, items, b->n, b->arena), &reply, err));
 	for (size_t i = 0; i < b->n; i++) {
-		const Pb__Status *status = b->statuses[i];
+		const Pb__Status *status = batch_status(reply, i);
 
 		if (status != NULL && status->code == CODE_OK)
 			continue;

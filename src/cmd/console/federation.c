@@ -2,6 +2,7 @@
 /* The feed of the federated trust domains. Listings are audited, so only the state of the refreshes is fetched each
  * time. */
 #include "base/json_writer.h"
+#include "cli/listing.h"
 #include "cmd/console/sources.h"
 
 #include "bundle.pb-c.h"
@@ -37,42 +38,33 @@ static struct federated_domain *find_or_add(struct federation *all, const char *
 	return &all->domains[all->n++];
 }
 
-static enum code list_relationships(struct cli *cli, struct federation *all, struct err *err)
+static enum code list_relationships(struct cli *cli, struct federation *found, struct err *err)
 {
 	Pb__ListFederationRelationshipsRequest request = PB__LIST_FEDERATION_RELATIONSHIPS_REQUEST__INIT;
-	Pb__ListFederationRelationshipsResponse *page;
+	Pb__ListFederationRelationshipsResponse *all;
 
-	request.page_size = PAGE_SIZE;
-	do {
-		TRY(cli_call(cli, &relationships_rpc, &request, &page, err));
-		for (size_t i = 0; i < page->n_federation_relationships; i++) {
-			const Pb__FederationRelationship *relationship = page->federation_relationships[i];
+	TRY(listing_read(cli, &relationships_rpc, &request, PAGE_SIZE, &all, err));
+	for (size_t i = 0; i < all->n_federation_relationships; i++) {
+		const Pb__FederationRelationship *relationship = all->federation_relationships[i];
 
-			find_or_add(all, relationship->trust_domain, cli->arena)->url =
-				relationship->bundle_endpoint_url;
-		}
-		request.page_token = page->next_page_token;
-	} while (request.page_token[0] != '\0');
+		find_or_add(found, relationship->trust_domain, cli->arena)->url = relationship->bundle_endpoint_url;
+	}
 	return CODE_OK;
 }
 
-static enum code list_bundles(struct cli *cli, struct federation *all, struct err *err)
+static enum code list_bundles(struct cli *cli, struct federation *found, struct err *err)
 {
 	Pb__ListFederatedBundlesRequest request = PB__LIST_FEDERATED_BUNDLES_REQUEST__INIT;
-	Pb__ListFederatedBundlesResponse *page;
+	Pb__ListFederatedBundlesResponse *all;
 
-	request.page_size = PAGE_SIZE;
-	do {
-		TRY(cli_call(cli, &bundles_rpc, &request, &page, err));
-		for (size_t i = 0; i < page->n_bundles; i++) {
-			struct federated_domain *domain = find_or_add(all, page->bundles[i]->trust_domain, cli->arena);
+	TRY(listing_read(cli, &bundles_rpc, &request, PAGE_SIZE, &all, err));
+	for (size_t i = 0; i < all->n_bundles; i++) {
+		struct federated_domain *domain = find_or_add(found, all->bundles[i]->trust_domain, cli->arena);
 
-			domain->has_bundle = true;
-			domain->n_x509 = page->bundles[i]->n_x509_authorities;
-			domain->n_jwt = page->bundles[i]->n_jwt_authorities;
-		}
-		request.page_token = page->next_page_token;
-	} while (request.page_token[0] != '\0');
+		domain->has_bundle = true;
+		domain->n_x509 = all->bundles[i]->n_x509_authorities;
+		domain->n_jwt = all->bundles[i]->n_jwt_authorities;
+	}
 	return CODE_OK;
 }
 

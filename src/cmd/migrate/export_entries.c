@@ -85,11 +85,8 @@ static enum code fetch_entries(struct cli *cli, const struct export_options *o, 
 	do {
 		OWN_STRUCT(arena) scratch = arena_new();
 		Pb__ListEntriesResponse *page;
-		enum code rc;
+		enum code rc = cli_call_in(cli, scratch, &list_rpc, &request, &page, err);
 
-		cli->replies = scratch;
-		rc = cli_call(cli, &list_rpc, &request, &page, err);
-		cli->replies = NULL;
 		if (rc != CODE_OK)
 			return err_wrap(err, rc, "cannot list the entries");
 		for (size_t i = 0; i < page->n_entries; i++)
