@@ -123,7 +123,7 @@ agent: $(AGENT_PROGRAM)
 ifneq ($(filter-out agent gen,$(or $(MAKECMDGOALS),all)),)
 gen: $(GEN)/libraft-checked-$(or $(firstword $(shell cksum $(LIBRAFT) 2> /dev/null)),none)
 endif
-$(GEN)/libraft-checked-%: src/raft/check-libraft src/raft/consensus/libraft_probe.h
+$(GEN)/libraft-checked-%: src/raft/check-libraft src/raft/consensus/libraft_private.h
 	$(Q)CC='$(CC)' $<
 	@mkdir -p $(@D) && touch $@
 
@@ -195,7 +195,7 @@ $(B)/tests/%.o: tests/unit/%.c $(FLAGS) | gen
 	$(Q)$(CC) $(CFLAGS) $(TESTFLAGS) -c -o $@ $<
 
 # Questions about other members go through tests/lib/members.c.
-WRAP    := -Wl,--wrap=replica_census,--wrap=replica_await_all
+WRAP    := -Wl,--wrap=replica_members,--wrap=replica_await_all
 # Debian's archives cannot be part of a shared library, so each test program supplies them.
 $(B)/libtested.so: $(OBJ) $(LIBTEST)
 	@echo "  LD $@"

@@ -244,13 +244,10 @@ static void query_admin(void *ctx)
 static bool signer_lacks(const struct server *server, uint64_t member, unsigned permissions)
 {
 	OWN_STRUCT(arena) arena = arena_new();
-	struct replica_facts *facts;
-	size_t n = replica_census(server->replica, arena, &facts);
+	const struct replica_member *known = replica_member(server->replica, member, arena);
 
-	for (size_t i = 0; i < n; i++)
-		if (facts[i].id == member)
-			return facts[i].signer && (permissions & ~server->config->cluster.signer_permissions) != 0;
-	return true; /* an unknown or removed member has no permissions */
+	/* An unknown or removed member has no permissions. */
+	return known == NULL || (known->signer && (permissions & ~server->config->cluster.signer_permissions) != 0);
 }
 
 /* What a signer signs itself gives nobody an admin's rights (api/auth/signers.h), so we sign none of that for it. */
@@ -455,8 +452,8 @@ void deputy_free(struct deputy *deputy)
 static enum code member_named(struct server *server, const char *name, struct arena *arena, uint64_t *id, bool *self,
 			      struct err *err)
 {
-	struct replica_facts *members;
-	size_t n = replica_census(server->replica, arena, &members);
+	struct replica_member *members;
+	size_t n = replica_members(server->replica, arena, &members);
 
 	for (size_t i = 0; i < n; i++)
 		if (strcmp(members[i].name, name) == 0) {

@@ -103,12 +103,12 @@ static void judge_journal(struct judgement *j, const char *node, const Pb__Journ
 static void count_members(struct judgement *j, struct arena *arena)
 {
 	int64_t now_ms = clock_mono_ms();
-	struct replica_facts *facts;
-	size_t n = replica_census(j->r->server->replica, arena, &facts);
+	struct replica_member *facts;
+	size_t n = replica_members(j->r->server->replica, arena, &facts);
 
 	j->members = arena_alloc(arena, n * sizeof *j->members);
 	for (; j->n_members < n; j->n_members++) {
-		const struct replica_facts *member = &facts[j->n_members];
+		const struct replica_member *member = &facts[j->n_members];
 		int64_t heard_ms = member->heard_ms > 0 ? member->heard_ms : j->r->server->started_ms;
 
 		j->members[j->n_members] = (struct ripe_member){ now_ms - heard_ms, member->applied };

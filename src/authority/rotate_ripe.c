@@ -76,11 +76,11 @@ static void look_at_others(struct rotation *r, enum authority_kind kind, const s
 {
 	OWN_STRUCT(arena) arena = arena_new();
 	int64_t now_ms = clock_mono_ms();
-	struct replica_facts *members;
+	struct replica_member *members;
 	uint64_t self = 0;
 
 	*out = (struct others){ .all_said = true };
-	out->members = replica_census(r->server->replica, arena, &members);
+	out->members = replica_members(r->server->replica, arena, &members);
 	for (size_t i = 0; i < out->members; i++)
 		if (members[i].self)
 			self = members[i].id;

@@ -83,12 +83,12 @@ bool sign_needs_plugin(const struct server *server, const struct keyring *keyrin
 
 /* --- the others --- */
 
-static const struct replica_signing *signing_of(const struct replica_facts *member, enum authority_kind kind)
+static const struct replica_signing *signing_of(const struct replica_member *member, enum authority_kind kind)
 {
 	return kind == AUTHORITY_X509 ? &member->x509 : &member->jwt;
 }
 
-bool sign_reaches(const struct replica_facts *member, enum authority_kind kind, int64_t now_ms)
+bool sign_reaches(const struct replica_member *member, enum authority_kind kind, int64_t now_ms)
 {
 	return !member->self && signing_of(member, kind)->signs && member->heard_ms > 0 &&
 	       now_ms - member->heard_ms < SIGN_REACH_MS;
@@ -118,14 +118,14 @@ bool sign_is_ready(const struct server *server)
 	enum authority_kind last = server->config->disable_jwt_svids ? AUTHORITY_X509 : AUTHORITY_JWT;
 	OWN_STRUCT(keyring) keyring = keyring_current(server->keyring);
 	OWN_STRUCT(arena) arena = arena_new();
-	struct replica_facts *members = NULL;
+	struct replica_member *members = NULL;
 	size_t n = 0;
 
 	if (keyring == NULL || keyring->server_key == NULL || keyring->server_not_after_s <= replica_now_ms(server->replica) / 1000 ||
 	    sign_check_begun(server, NULL) != CODE_OK || sign_check_plugins(server, NULL) != CODE_OK)
 		return false;
 	if (!sign_may_use(server, keyring, AUTHORITY_X509) || !sign_may_use(server, keyring, last))
-		n = replica_census(server->replica, arena, &members);
+		n = replica_members(server->replica, arena, &members);
 	for (enum authority_kind kind = AUTHORITY_X509; kind <= last; kind++) {
 		bool can = sign_may_use(server, keyring, kind);
 
@@ -140,8 +140,8 @@ bool sign_is_ready(const struct server *server)
 bool sign_by_others(const struct server *server, enum authority_kind kind)
 {
 	OWN_STRUCT(arena) arena = arena_new();
-	struct replica_facts *members;
-	size_t n = has_no_cluster(server->availability) ? 0 : replica_census(server->replica, arena, &members);
+	struct replica_member *members;
+	size_t n = has_no_cluster(server->availability) ? 0 : replica_members(server->replica, arena, &members);
 
 	for (size_t i = 0; i < n; i++)
 		if (sign_reaches(&members[i], kind, clock_mono_ms()))
@@ -150,13 +150,13 @@ bool sign_by_others(const struct server *server, enum authority_kind kind)
 }
 
 /* The members that may sign, the one that did last first. */
-static size_t signers(struct server *server, enum authority_kind kind, struct arena *arena, struct replica_facts **out)
+static size_t signers(struct server *server, enum authority_kind kind, struct arena *arena, struct replica_member **out)
 {
 	uint64_t last = atomic_load_explicit(&server->last_signer, memory_order_relaxed);
-	size_t all = replica_census(server->replica, arena, out), n = 0;
+	size_t all = replica_members(server->replica, arena, out), n = 0;
 
 	for (size_t i = 0; i < all; i++) {
-		struct replica_facts member = (*out)[i];
+		struct replica_member member = (*out)[i];
 
 		if (!member.up || !sign_reaches(&member, kind, clock_mono_ms()))
 			continue;
@@ -193,8 +193,8 @@ static enum code check_composers(const struct server *server, const Pb__SignAnsw
 	return CODE_OK;
 }
 
-static enum code ask_one(struct server *server, const struct replica_facts *member, struct span body, int64_t latest_ms,
-			 struct arena *arena, Pb__SignAnswer **out, struct err *err)
+static enum code ask_one(struct server *server, const struct replica_member *member, struct span body,
+			 int64_t latest_ms, struct arena *arena, Pb__SignAnswer **out, struct err *err)
 {
 	struct span answer;
 
@@ -217,7 +217,7 @@ static enum code ask_members(struct server *server, enum authority_kind kind, co
 
 	pb_encode(request, &body);
 	do {
-		struct replica_facts *members;
+		struct replica_member *members;
 		size_t n = signers(server, kind, arena, &members);
 
 		why.len = 0;

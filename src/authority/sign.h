@@ -54,7 +54,7 @@ bool sign_by_others(const struct server *server, enum authority_kind kind);
 
 /* May a member sign, as far as its last words go, or may it be starting: it has been heard of within 5 s. */
 enum { SIGN_REACH_MS = 5000 };
-struct replica_facts;
-bool sign_reaches(const struct replica_facts *member, enum authority_kind kind, int64_t now_ms);
+struct replica_member;
+bool sign_reaches(const struct replica_member *member, enum authority_kind kind, int64_t now_ms);
 
 #endif

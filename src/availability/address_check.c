@@ -105,17 +105,12 @@ static struct address_check_member *add_watch(struct address_check *check, const
 
 static bool is_open(const struct server *server, uint64_t member, struct arena *arena)
 {
-	struct replica_facts *facts;
-	size_t n = replica_census(server->replica, arena, &facts);
+	const struct replica_member *known = replica_member(server->replica, member, arena);
 	struct replica_view view;
 
 	replica_view(server->replica, &view);
-	if (!view.hears_leader || atomic_load(&server->stopping))
-		return false;
-	for (size_t i = 0; i < n; i++)
-		if (facts[i].id == member)
-			return facts[i].up && facts[i].holds_ports && clock_mono_ms() - facts[i].heard_ms < FRESH_MS;
-	return false;
+	return view.hears_leader && !atomic_load(&server->stopping) && known != NULL && known->up &&
+	       known->holds_ports && clock_mono_ms() - known->heard_ms < FRESH_MS;
 }
 
 static void probe(struct address_check *check, struct address_check_member *watch, const char *cluster_id,

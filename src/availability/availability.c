@@ -102,7 +102,7 @@ static void become(struct availability_machine *m, enum node_state state, const 
 /* V3: a leader has confirmed another member since this node last heard one, and not long ago. */
 static bool is_cut_off(const struct availability_machine *m, const struct availability_facts *facts)
 {
-	return facts->others_led_ms > m->heard_ms + CUT_OFF_MS && facts->mono_ms - facts->others_led_ms < PATIENCE_MS;
+	return m->others_led && facts->others_led_ms > m->heard_ms + CUT_OFF_MS;
 }
 
 static void judge(struct availability_machine *m, const struct availability_facts *facts)
@@ -159,6 +159,7 @@ void availability_machine_step(struct availability_machine *m, const struct avai
 	m->stepped_ms = facts->mono_ms;
 	m->begun = true;
 	m->leaderless = facts->mono_ms - m->heard_ms >= PATIENCE_MS;
+	m->others_led = facts->others_led_ms > m->heard_ms && facts->mono_ms - facts->others_led_ms < PATIENCE_MS;
 	note_staleness(m, facts, was_paused);
 	judge(m, facts);
 	wanted = m->state != NODE_OUT;
@@ -460,6 +461,11 @@ bool availability_is_led(const struct availability *self, int64_t *ago_ms)
 	return machine.state == NODE_LED && *ago_ms != INT64_MAX;
 }
 
+bool availability_others_are_led(const struct availability *self)
+{
+	return self != NULL && machine_of(self).others_led;
+}
+
 const char *availability_asked(const struct availability *self, uint64_t member, struct arena *arena)
 {
 	return self == NULL || self->leader_poll == NULL ? NULL : leader_poll_result(self->leader_poll, member, arena);
@@ -532,10 +538,9 @@ bool availability_may_say_yes(const struct availability *self)
 	       !availability_machine_is_stale(&machine, boot_ms, wall_ms);
 }
 
-static bool is_reachable_voter(const struct replica_cluster *cluster, const struct replica_member *member)
+static bool is_reachable_voter(const struct replica_member *member)
 {
-	return member->voter && member->health_index >= 0 && member->up &&
-	       cluster->health->verdicts[member->health_index].problem != HEALTH_UNREACHABLE;
+	return member->voter && member->up && member->state != STATE_UNREACHABLE;
 }
 
 /* The reasons share the room in one error text, so that a long one cannot push out the others. */
@@ -548,10 +553,10 @@ static void describe_members(const struct replica_cluster *cluster, int64_t up, 
 	for (size_t i = 0; i < cluster->n; i++) {
 		const struct replica_member *member = &cluster->members[i];
 
-		if (member->self || member->removed || !member->voter || is_reachable_voter(cluster, member))
+		if (member->self || member->removed || !member->voter || is_reachable_voter(member))
 			continue;
 		buf_printf(out, "%s%s: ", separator, member->name);
-		err_shorten(why, sizeof why / (cluster->voters - (size_t)up), member->why == NULL ? "" : member->why);
+		err_shorten(why, sizeof why / (cluster->voters - (size_t)up), member->why);
 		if (why[0] != '\0')
 			buf_puts(out, why);
 		else if (member->last_contact_ms >= 0)
@@ -574,7 +579,7 @@ enum code availability_no_leader(const struct server *server, struct err *err)
 	if (replica_cluster(server->replica, arena, &cluster, NULL) != CODE_OK)
 		return err_set(err, CODE_UNAVAILABLE, "no leader");
 	for (size_t i = 0; i < cluster.n; i++)
-		up += is_reachable_voter(&cluster, &cluster.members[i]);
+		up += is_reachable_voter(&cluster.members[i]);
 	describe_members(&cluster, up, &text);
 	return err_set(err, CODE_UNAVAILABLE, "%s", buf_text(&text));
 }

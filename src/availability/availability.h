@@ -51,6 +51,7 @@ struct availability_machine {
 	int64_t closed_ms;         /* when the port was last closed; -1: never */
 	bool begun;
 	bool leaderless; /* no leader for 10 s: not worth waiting for */
+	bool others_led; /* another member has had contact with a leader since this node lost it */
 };
 
 void availability_machine_init(struct availability_machine *machine, int64_t max_staleness_ms, int64_t fresh_wall_ms);
@@ -87,6 +88,7 @@ const char *availability_asked(const struct availability *self, uint64_t member,
 /* Why this node cannot reach the API address of another member that is up and holds its port; NULL: nothing is known against it. */
 const char *availability_unreachable(const struct availability *self, uint64_t member, struct arena *arena);
 
+bool availability_others_are_led(const struct availability *self); /* see availability_machine.others_led */
 enum node_state availability_now(const struct availability *self);
 bool availability_serves(const struct availability *self); /* Led or Alone, and its API port is open */
 bool availability_is_leaderless(const struct availability *self);    /* no leader for 10 s: calls that need one do not wait */

@@ -13,7 +13,6 @@ enum { STARTING_LOOK_MS = 20, LOOK_MS = 1000, PATIENCE_MS = 10 * 1000 };
 
 static const char *describe(const struct server *server, struct arena *arena)
 {
-	const char *role = "learner";
 	struct replica_cluster cluster;
 	struct err why = { 0 };
 
@@ -25,10 +24,8 @@ static const char *describe(const struct server *server, struct arena *arena)
 		return arena_printf(arena,
 				    "Serving %s without a leader for up to %" PRId64 " s more; writes are unavailable",
 				    server->td, availability_budget_left_s(server->availability));
-	for (size_t i = 0; i < cluster.n; i++)
-		if (cluster.members[i].self)
-			role = replica_role(&cluster.members[i]);
-	return arena_printf(arena, "Serving %s as %s; voters: %u", server->td, role, (unsigned)cluster.voters);
+	return arena_printf(arena, "Serving %s as %s; voters: %u", server->td, cluster_role_names[cluster.self->role],
+			    cluster.voters);
 }
 
 static void keep_informed(void *arg)

@@ -72,20 +72,14 @@ void backup_overview_publish(struct server *server, struct loop *loop)
 		task_spawn(loop, "report backups", update_reports, server);
 }
 
-static bool is_unreachable(const struct replica_cluster *cluster, const struct replica_member *member)
-{
-	return !member->up || member->health_index < 0 ||
-	       cluster->health->verdicts[member->health_index].problem == HEALTH_UNREACHABLE;
-}
-
-static void add_member_blocks(struct server *server, const struct replica_cluster *cluster,
-			      const struct replica_member *member, struct arena *arena, Pb__BackupOverview *out)
+static void add_member_blocks(struct server *server, const struct replica_member *member, struct arena *arena,
+			      Pb__BackupOverview *out)
 {
 	size_t first = out->n_blocks;
 
 	if (backup_report_decode(backup_reports_get(server->replica, member->id, arena), member->name, arena, out)) {
 		for (size_t i = first; i < out->n_blocks; i++)
-			out->blocks[i]->unreachable = is_unreachable(cluster, member);
+			out->blocks[i]->unreachable = !member->up || member->state == STATE_UNREACHABLE;
 	} else if ((member->features & FEATURE_THIRD) != 0) { /* an older version cannot have a backup block */
 		out->unreported = arena_grow(arena, out->unreported, out->n_unreported, sizeof(void *));
 		out->unreported[out->n_unreported++] = member->name;
@@ -100,6 +94,6 @@ Pb__BackupOverview *backup_overview_collect(struct server *server, const struct 
 	add_own_blocks(server, cluster == NULL ? "" : cluster->name, arena, overview);
 	for (size_t i = 0; cluster != NULL && i < cluster->n; i++)
 		if (!cluster->members[i].self && !cluster->members[i].removed)
-			add_member_blocks(server, cluster, &cluster->members[i], arena, overview);
+			add_member_blocks(server, &cluster->members[i], arena, overview);
 	return overview;
 }

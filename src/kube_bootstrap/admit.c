@@ -10,7 +10,6 @@
 #include "base/task.h"
 #include "base/text_file.h"
 #include "raft/link/link.h"
-#include "store/author.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -100,8 +99,7 @@ static enum code make_room(struct pod *pod, const struct link_request *request, 
 		if (member->up || member->self)
 			return err_set(err, CODE_UNAVAILABLE, "the previous member named '%s' is still running at %s",
 				       member->name, member->address);
-		TRY(replica_remove(replica, member->name, AUTHOR_CLUSTER("the pod restarted without its data"),
-				   clock_mono_ms() + REMOVE_MS, err));
+		TRY(pod_remove_member(pod, member->name, "the pod restarted without its data", REMOVE_MS, err));
 		log_warn("A pod restarted without its data and is rejoining as a new member",
 			 KV("subsystem_name", "raft"), KV("member", member->name));
 	}

@@ -69,4 +69,7 @@ void pod_admit(void *pod, struct link_request *request); /* admit.c: a replica_r
 
 enum code settle_mark(const char *data_dir, struct err *err); /* the next pod_settle judges what this directory is worth */
 
+/* scale_down.c. In a task; `reason` is for the history. */
+enum code pod_remove_member(struct pod *pod, const char *name, const char *reason, int64_t timeout_ms, struct err *err);
+
 #endif

@@ -4,12 +4,19 @@
 
 #include "base/clock.h"
 #include "base/log.h"
-#include "raft/departure.h"
+#include "raft/leader_requests.h"
 #include "store/author.h"
 
 #include <string.h>
 
 enum { ASK_MS = 5 * 1000, REMOVE_MS = 15 * 1000, WARN_EVERY_MS = 60 * 1000 };
+
+enum code pod_remove_member(struct pod *pod, const char *name, const char *reason, int64_t timeout_ms, struct err *err)
+{
+	struct cluster_request request = { REQUEST_REMOVE, name, .author = AUTHOR_CLUSTER(reason) };
+
+	return replica_request(atomic_load(&pod->replica), &request, clock_mono_ms() + timeout_ms, err);
+}
 
 /* The member's record, or else a free one; NULL if there is neither. */
 static struct missing_pod *find_record(struct pod *pod, uint64_t member)
@@ -69,8 +76,7 @@ void scale_down_remove_members(struct pod *pod, const struct replica_cluster *cl
 
 		if (!is_gone(pod, member, set, missing_ms))
 			continue;
-		rc = replica_remove(atomic_load(&pod->replica), member->name,
-				    AUTHOR_CLUSTER("the pod no longer exists"), clock_mono_ms() + REMOVE_MS, &err);
+		rc = pod_remove_member(pod, member->name, "the pod no longer exists", REMOVE_MS, &err);
 		if (rc == CODE_OK)
 			log_info("Removed a member whose pod no longer exists", KV("subsystem_name", "raft"),
 				 KV("member", member->name));
@@ -133,8 +139,7 @@ bool scale_down_left_alone(struct pod *pod, const struct replica_cluster *cluste
 	struct statefulset set = { STATEFULSET_UNKNOWN };
 	enum pod_state own;
 
-	if (partner == NULL || has_third_pod(cluster, roll, partner->name) ||
-	    !departure_voters_are_final(atomic_load(&pod->replica)))
+	if (partner == NULL || has_third_pod(cluster, roll, partner->name) || cluster->membership->changing)
 		return false;
 	if (!partner->up)
 		statefulset_read(pod, clock_mono_ms() + ASK_MS, &set);

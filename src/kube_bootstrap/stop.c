@@ -1,10 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* A terminating pod protects the quorum. The StatefulSet controller ignores the PodDisruptionBudget, and it deletes all
- * surplus pods of a scale-down at once. A task on the pod's loop follows stop_policy.h until this node may exit.
- *
- * Pods that stop together must not count on each other's votes. So a pod first announces its exit, then asks the other
- * members again, and retracts the announcement if the exit has become unsafe. Of two pods that do this at the same
- * time, at least one sees the other's announcement. */
+ * surplus pods of a scale-down at once. A task on the pod's loop follows stop_policy.h until this node may exit. */
 #include "kube_bootstrap/scale_down.h"
 #include "kube_bootstrap/stop_policy.h"
 
@@ -14,17 +10,15 @@
 #include "base/log.h"
 #include "base/rand.h"
 #include "base/task.h"
-#include "raft/health_text.h"
+#include "raft/departure.h"
+#include "raft/leader_requests.h"
 #include "raft/node.h"
-#include "store/author.h"
-
-#include <string.h>
 
 enum {
 	ROUND_MS = 250,        /* plus up to as much again at random, so that two pods do not retract in step */
 	ASK_EVERY_MS = 1000,   /* the API server */
 	ASK_MS = 2000,         /* for all of those requests together */
-	CHANGE_MS = 5 * 1000,  /* for a leadership transfer or a removal */
+	CHANGE_MS = 5 * 1000,  /* for a request to the leader */
 	MISSING_MS = 5 * 1000, /* a StatefulSet replaces a pod that it still wants much sooner */
 	EXIT_MS = 5 * 1000,    /* of the grace period, reserved for the rest of the shutdown */
 	AWAIT_MS = 50,
@@ -54,112 +48,71 @@ static void ask_api_server(struct stop *stop, const struct replica_cluster *clus
 	for (size_t i = 0; i < cluster->n && stop->n_terminating < CONF_MAX && clock_mono_ms() < deadline_ms; i++) {
 		const struct replica_member *member = &cluster->members[i];
 
-		if (!member->self && !member->removed && member->up &&
-		    departure_of(cluster, member) == DEPARTURE_NONE &&
+		if (!member->self && !member->removed && member->up && member->departure == DEPARTURE_NONE &&
 		    statefulset_pod_state(stop->pod, member->name, deadline_ms) == POD_TERMINATING)
 			stop->terminating[stop->n_terminating++] = member->id;
 	}
 	stop->next_ask_ms = clock_mono_ms() + ASK_EVERY_MS;
 }
 
-static enum departure departure(const struct stop *stop, const struct replica_cluster *cluster,
-				const struct replica_member *member)
-{
-	enum departure reported = departure_of(cluster, member);
-
-	for (unsigned i = 0; reported == DEPARTURE_NONE && i < stop->n_terminating; i++)
-		if (stop->terminating[i] == member->id)
-			return DEPARTURE_EXITING;
-	return reported;
-}
-
-/* Also notes a voter that cannot replicate as the obstacle. */
-static void describe(struct stop *stop, const struct replica_cluster *cluster, struct arena *arena,
-		     struct stop_cluster *out)
+static struct stop_decision decide(struct stop *stop, const struct replica_cluster *cluster)
 {
 	const struct config_cluster *config = &stop->pod->config->cluster;
-	unsigned unusable = 0;
-	uint64_t self = 0;
-
-	stop->obstacle.text[0] = '\0';
-	*out = (struct stop_cluster){ .changing = !departure_voters_are_final(stop->replica),
+	int64_t own_ordinal = statefulset_ordinal(config->name, config->name);
+	struct stop_cluster facts = { .membership = cluster->membership,
+				      .self = membership_find(cluster->membership, cluster->self->id),
 				      .set_known = stop->set.state != STATEFULSET_UNKNOWN,
 				      .set_stopped = stop->set.state == STATEFULSET_STOPPED };
-	for (size_t i = 0; i < cluster->n && out->n < CONF_MAX; i++) {
-		const struct replica_member *member = &cluster->members[i];
+
+	for (const struct replica_member *member = cluster->members; member < cluster->members + cluster->n; member++) {
 		int64_t ordinal = statefulset_ordinal(config->name, member->name);
+		struct member_state *state;
 
-		out->changing |= member->removed && member->voter;
-		if (member->removed)
+		if (member->health_index < 0)
 			continue;
-		out->members[out->n++] = (struct stop_member){
-			.ordinal = ordinal,
-			.self = member->self,
-			.voter = member->voter,
-			.joining = !member->voter && !member->signer && !member->spare,
-			.up = member->up,
-			/* An old report could lack an announcement. */
-			.replicates = member->answered && member->health_index >= 0 &&
-				      cluster->health->verdicts[member->health_index].replicates,
-			.surplus = config->kubernetes->remove_after_s > 0 && statefulset_excludes(&stop->set, ordinal),
-			.departure = departure(stop, cluster, member),
-		};
-		if (member->self)
-			self = member->id;
-		if (member->health_index < 0 || !member->voter ||
-		    (out->members[out->n - 1].replicates && out->members[out->n - 1].departure != DEPARTURE_EXITING))
-			continue;
-		unusable |= 1u << member->health_index;
-		if (!cluster->health->verdicts[member->health_index].replicates)
-			err_set(&stop->obstacle, CODE_FAILED_PRECONDITION, "%s",
-				health_unusable_text(cluster->health, (unsigned)member->health_index, member->name,
-						     arena));
+		state = &cluster->membership->members[member->health_index];
+		for (unsigned i = 0; member->departure == DEPARTURE_NONE && i < stop->n_terminating; i++)
+			state->stopping |= stop->terminating[i] == member->id;
+		if (state->stopping || member->departure != DEPARTURE_NONE)
+			facts.terminating |= 1u << member->health_index;
+		if (config->kubernetes->remove_after_s > 0 && statefulset_excludes(&stop->set, ordinal))
+			facts.surplus |= 1u << member->health_index;
+		if (ordinal > own_ordinal)
+			facts.higher |= 1u << member->health_index;
 	}
-	out->may_leave = health_has_quorum_without(cluster->health, self, &unusable);
-}
-
-static enum code decide(struct stop *stop, struct arena *arena, struct replica_cluster *cluster,
-			struct stop_decision *out)
-{
-	struct stop_cluster facts;
-	struct err ignored = { 0 };
-
-	TRY(replica_survey(stop->replica, INT64_MAX, arena, cluster, &ignored));
-	describe(stop, cluster, arena, &facts);
-	*out = stop_decide(&facts);
-	return CODE_OK;
+	stop->obstacle.text[0] = '\0';
+	return stop_decide(&facts, &stop->obstacle);
 }
 
 /* --- leaving the cluster --- */
 
-/* The voter that answers and is the last to leave; NULL if there is none. */
+/* The voter that can lead and is the last to leave; NULL if there is none. */
 static const char *successor(const struct stop *stop, const struct replica_cluster *cluster)
 {
-	const struct replica_member *best = NULL;
+	const char *best = NULL;
 	int64_t best_rank = INT64_MAX;
 
-	for (size_t i = 0; i < cluster->n; i++) {
-		const struct replica_member *member = &cluster->members[i];
+	EACH_MEMBER (member, cluster->membership) {
 		int64_t ordinal = statefulset_ordinal(cluster->name, member->name);
 		int64_t rank = ordinal + (statefulset_excludes(&stop->set, ordinal) ? INT32_MAX : 0);
 
-		if (!member->self && !member->removed && member->voter && member->answered && rank < best_rank) {
-			best = member;
+		if (member->id != cluster->self->id && rank < best_rank &&
+		    membership_accepts(cluster->membership,
+				       (struct membership_request){ REQUEST_TRANSFER, member->id })) {
+			best = member->name;
 			best_rank = rank;
 		}
 	}
-	return best == NULL ? NULL : best->name;
+	return best;
 }
 
 static enum code leave(struct stop *stop, const struct replica_cluster *cluster, struct err *err)
 {
-	struct replica_view view;
+	struct cluster_request transfer = { REQUEST_TRANSFER, successor(stop, cluster) };
 
-	replica_view(stop->replica, &view);
-	if (view.is_leader)
-		TRY(replica_transfer(stop->replica, successor(stop, cluster), clock_mono_ms() + CHANGE_MS, err));
-	return replica_remove(stop->replica, cluster->name, AUTHOR_CLUSTER("the StatefulSet was scaled down"),
-			      clock_mono_ms() + CHANGE_MS, err);
+	if (cluster->self->leader)
+		TRY(replica_request(stop->replica, &transfer, clock_mono_ms() + CHANGE_MS, err));
+	return pod_remove_member(stop->pod, cluster->name, "the StatefulSet was scaled down", CHANGE_MS, err);
 }
 
 /* After a later scale-up, the pod then joins at its first start, without being rejected first. */
@@ -198,17 +151,17 @@ static bool run_round(struct stop *stop)
 	if (clock_mono_ms() >= stop->next_ask_ms &&
 	    replica_cluster(stop->replica, arena, &cluster, &ignored) == CODE_OK)
 		ask_api_server(stop, &cluster);
-	if (clock_mono_ms() < stop->pod->drain_end_ms || decide(stop, arena, &cluster, &decision) != CODE_OK)
+	if (clock_mono_ms() < stop->pod->drain_end_ms ||
+	    replica_survey(stop->replica, INT64_MAX, arena, &cluster, &ignored) != CODE_OK)
 		return false;
-	if (decision.step == STOP_EXIT) {
+	decision = decide(stop, &cluster);
+	if (decision.step == STOP_ASK &&
+	    departure_request(stop->replica, true, EXIT_MS, clock_mono_ms() + CHANGE_MS, &stop->obstacle) != CODE_OK)
+		decision = (struct stop_decision){ STOP_WAIT, "the leader has not confirmed that this node may stop" };
+	if (decision.step == STOP_EXIT || decision.step == STOP_ASK) {
 		departure_announce(stop->replica, DEPARTURE_EXITING);
-		if (decide(stop, arena, &cluster, &decision) != CODE_OK)
-			return false;
-		if (decision.step == STOP_EXIT) {
-			log_info("This pod can stop", KV("subsystem_name", "raft"), KV("reason", decision.reason));
-			return true;
-		}
-		departure_announce(stop->replica, DEPARTURE_HOLDING);
+		log_info("This pod can stop", KV("subsystem_name", "raft"), KV("reason", decision.reason));
+		return true;
 	}
 	if (decision.step == STOP_LEAVE &&
 	    (leave(stop, &cluster, &stop->obstacle) == CODE_OK || replica_is_removed(stop->replica))) {
@@ -252,7 +205,6 @@ void pod_begin_stop(struct pod *pod, int64_t drain_end_ms)
 {
 	if (pod == NULL)
 		return;
-	departure_announce(atomic_load(&pod->replica), DEPARTURE_HOLDING);
 	pod->drain_end_ms = drain_end_ms;
 	pod->stop_began_ms = clock_mono_ms();
 	pod->stop.deliver = spawn;

@@ -1,92 +1,81 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "kube_bootstrap/stop_policy.h"
 
-struct tally {
-	const struct stop_member *self;
-	unsigned voters, quorum;
-	unsigned up; /* voters that answer, including this node */
-
-	/* of the other members */
-	unsigned running;       /* answer and are not stopping */
-	unsigned joining;       /* answer and will get a vote */
-	unsigned staying;       /* voters that can form a quorum after this node's exit */
-	unsigned wanted;        /* voters that are not surplus */
-	unsigned leaving;       /* surplus voters that answer and are stopping */
-	unsigned leaving_first; /* those of them with a higher ordinal */
+/* Sets of members. */
+struct sets {
+	unsigned self, connected, voters, joining;
+	unsigned leaving; /* the other voters that are connected, surplus and terminating */
 };
 
-static void count_other(struct tally *t, const struct stop_member *member)
+static struct stop_decision ask(const struct stop_cluster *cluster, enum request_kind kind,
+				struct stop_decision if_accepted, struct err *obstacle)
 {
-	bool leaves = member->voter && member->up && member->surplus && member->departure != DEPARTURE_NONE;
+	struct membership_request request = { kind, cluster->self->id, .accepts_outage = true };
+	struct membership_step step = membership_decide(cluster->membership, request);
 
-	t->running += member->up && member->departure == DEPARTURE_NONE;
-	t->joining += member->up && member->joining && !member->surplus;
-	t->staying += member->voter && member->up && member->replicates && member->departure != DEPARTURE_EXITING;
-	t->wanted += member->voter && !member->surplus;
-	t->leaving += leaves;
-	t->leaving_first += leaves && member->ordinal > t->self->ordinal;
+	if (step.kind == STEP_DONE || step_is_action(step))
+		return if_accepted;
+	membership_error(cluster->membership, request, step, obstacle);
+	return (struct stop_decision){ STOP_WAIT, step.cause == CAUSE_CHANGING
+							  ? "a membership change is in progress"
+							  : "the other voters would have no quorum" };
 }
 
-static struct stop_decision decide_surplus(const struct stop_cluster *cluster, const struct tally *t)
+static struct stop_decision decide_surplus(const struct stop_cluster *cluster, const struct sets *sets,
+					   struct err *obstacle)
 {
-	if (!t->self->voter)
-		return t->up < t->quorum ? (struct stop_decision){ STOP_EXIT, "this node is not a voter" }
-					 : (struct stop_decision){ STOP_LEAVE, "the StatefulSet was scaled down" };
-	if (cluster->changing)
+	const struct stop_decision leave = { STOP_LEAVE, "the StatefulSet was scaled down" };
+
+	if (cluster->self->seat != SEAT_VOTER)
+		return membership_is_majority(cluster->membership, sets->connected)
+			       ? leave
+			       : (struct stop_decision){ STOP_EXIT, "this node is not a voter" };
+	if (cluster->membership->changing)
 		return (struct stop_decision){ STOP_WAIT, "a membership change is in progress" };
 	/* Raft cannot shrink two voters to one (R10). The other voter recovers the cluster instead (scale_down.c). */
-	if (t->voters <= 2)
-		return t->wanted > 0 && t->joining == 0
+	if (__builtin_popcount(sets->voters) <= 2)
+		return (sets->voters & ~cluster->surplus) != 0 && (sets->joining & ~cluster->surplus) == 0
 			       ? (struct stop_decision){ STOP_EXIT, "the other voter will continue alone" }
 			       : (struct stop_decision){ STOP_WAIT, "the remaining pods are not voters yet" };
-	if (t->leaving_first > 0)
+	if ((sets->leaving & cluster->higher) != 0)
 		return (struct stop_decision){ STOP_WAIT, "pods with higher ordinals leave the cluster first" };
-	/* The leader would count exiting members as reachable. They must be removed first, with this node's vote. */
-	if (!cluster->may_leave)
-		return (struct stop_decision){ STOP_WAIT, "the other voters would have no quorum" };
-	return (struct stop_decision){ STOP_LEAVE, "the StatefulSet was scaled down" };
+	return ask(cluster, REQUEST_REMOVE, leave, obstacle);
 }
 
-static struct stop_decision decide_voter(const struct stop_cluster *cluster, const struct tally *t)
+struct stop_decision stop_decide(const struct stop_cluster *cluster, struct err *obstacle)
 {
-	if (t->up < t->quorum && !cluster->changing)
-		return (struct stop_decision){ STOP_EXIT, "the cluster already has no quorum" };
-	/* The votes of these members cannot be counted on, and their removal may need this node's vote. */
-	if (cluster->changing || t->leaving > 0)
-		return (struct stop_decision){ STOP_WAIT, "a membership change is in progress" };
-	if (t->staying >= t->quorum)
-		return (struct stop_decision){ STOP_EXIT, "the other voters have a quorum" };
-	if (t->voters <= 2 && t->joining == 0)
-		return (struct stop_decision){ STOP_EXIT, "fewer than three voters cannot tolerate a restart" };
-	return (struct stop_decision){ STOP_WAIT, "the other voters would have no quorum" };
-}
+	const struct membership_state *state = cluster->membership;
+	struct sets sets = { 0 };
 
-struct stop_decision stop_decide(const struct stop_cluster *cluster)
-{
-	struct tally t = { 0 };
-
-	for (unsigned i = 0; i < cluster->n; i++) {
-		const struct stop_member *member = &cluster->members[i];
-
-		if (member->self)
-			t.self = member;
-		t.voters += member->voter;
-		t.up += member->voter && member->up;
-	}
-	if (t.self == NULL)
+	if (cluster->self == NULL)
 		return (struct stop_decision){ STOP_EXIT, "this node is not a member" };
-	t.quorum = t.voters / 2 + 1;
-	for (unsigned i = 0; i < cluster->n; i++)
-		if (!cluster->members[i].self)
-			count_other(&t, &cluster->members[i]);
+	EACH_MEMBER (member, state) {
+		unsigned bit = member_bit(state, member),
+			 connected = member->condition != CONDITION_UNREACHABLE ? bit : 0;
+
+		sets.connected |= connected;
+		sets.voters |= member->seat == SEAT_VOTER ? bit : 0;
+		sets.joining |= member->role == ROLE_VOTER && member->seat != SEAT_VOTER ? connected : 0;
+	}
+	sets.self = member_bit(state, cluster->self);
+	sets.leaving = sets.voters & sets.connected & cluster->surplus & cluster->terminating & ~sets.self;
 
 	if (cluster->set_stopped)
 		return (struct stop_decision){ STOP_EXIT, "the StatefulSet is deleted or scaled to zero" };
-	if (!cluster->set_known && t.running == 0)
+	if (!cluster->set_known && (sets.connected & ~cluster->terminating & ~sets.self) == 0)
 		return (struct stop_decision){ STOP_EXIT, "all reachable members are stopping" };
-	if (t.self->surplus)
-		return decide_surplus(cluster, &t);
-	if (!t.self->voter)
+	if ((cluster->surplus & sets.self) != 0)
+		return decide_surplus(cluster, &sets, obstacle);
+	if (cluster->self->seat != SEAT_VOTER)
 		return (struct stop_decision){ STOP_EXIT, "this node is not a voter" };
-	return decide_voter(cluster, &t);
+	if (!membership_is_majority(state, sets.connected) && !state->changing)
+		return (struct stop_decision){ STOP_EXIT, "the cluster already has no quorum" };
+	/* The votes of these members cannot be counted on, and their removal may need this node's vote. */
+	if (sets.leaving != 0)
+		return (struct stop_decision){ STOP_WAIT, "a membership change is in progress" };
+	return ask(cluster, REQUEST_STOP,
+		   (struct stop_decision){ STOP_ASK, __builtin_popcount(sets.voters) > 2
+							     ? "the other voters have a quorum"
+							     : "fewer than three voters cannot tolerate a restart" },
+		   obstacle);
 }

@@ -2,34 +2,35 @@
 #ifndef KUBE_BOOTSTRAP_STOP_POLICY_H
 #define KUBE_BOOTSTRAP_STOP_POLICY_H
 
-#include "raft/departure.h"
+#include "raft/membership/membership.h"
 
-/* Decides what a terminating pod does next (docs/design/peers.md "Stopping a pod"). This module is pure. */
-
-struct stop_member {
-	int64_t ordinal;
-	bool self, voter;
-	bool joining;    /* it is meant to vote, but has not been promoted yet */
-	bool up;         /* it answers */
-	bool replicates; /* it follows the leader and stores the log */
-	bool surplus;    /* a scale-down excludes it, and it may be removed */
-	enum departure departure;
-};
+/* Decides what a terminating pod does next (docs/design/peers.md "Stopping a pod"). This module is pure. It orders the
+ * pods, and leaves all questions of the quorum to membership_decide. */
 
 struct stop_cluster {
-	struct stop_member members[CONF_MAX]; /* including this node */
-	unsigned n;
-	bool changing;    /* a change of the voters is not complete */
-	bool may_leave;   /* health_has_quorum_without this node and the members that are exiting */
+	const struct membership_state *membership;
+	const struct member_state *self; /* NULL: this node is not a member */
+
+	/* sets of members */
+	unsigned terminating;
+	unsigned surplus; /* a scale-down excludes them, and they may be removed */
+	unsigned higher;  /* their ordinals are higher than this pod's */
+
 	bool set_known;   /* the StatefulSet could be read */
 	bool set_stopped; /* the StatefulSet is deleted, or scaled to zero */
 };
 
 struct stop_decision {
-	enum { STOP_EXIT, STOP_WAIT, STOP_LEAVE } step; /* STOP_LEAVE: remove this node from the cluster */
-	const char *reason;                             /* a constant, for the log */
+	enum {
+		STOP_EXIT,
+		STOP_ASK, /* exit if the leader agrees */
+		STOP_WAIT,
+		STOP_LEAVE, /* remove this node from the cluster */
+	} step;
+	const char *reason; /* a constant, for the log */
 };
 
-struct stop_decision stop_decide(const struct stop_cluster *cluster);
+/* Sets `obstacle` if membership_decide is the reason to wait. */
+struct stop_decision stop_decide(const struct stop_cluster *cluster, struct err *obstacle);
 
 #endif

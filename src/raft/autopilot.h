@@ -4,41 +4,30 @@
 
 #include "raft/replica.h"
 
+#include "peer.pb-c.h"
+
 /* The autopilot lets a cluster repair itself: the leader gives the vote of a failed voter to a spare or to a waiting
- * learner (docs/cluster.md). It is inactive until every member's row announces FEATURE_THIRD, because an older member
+ * learner (docs/autopilot.md). It is inactive until every member's row announces FEATURE_THIRD, because an older member
  * would drop the role `spare` and promote that member. */
 
-struct autopilot_member {
-	uint64_t id;
-	const char *name, *zone, *software;
-	bool too_old; /* it keeps the autopilot inactive */
-	bool votes, waits; /* waits: it is meant to vote and has no vote yet */
-	bool replicates;
-	const char *refusal; /* why the leader has not promoted it; "": no reason is known */
-	bool has_settings;
-	struct config_autopilot settings;
-};
-
-struct autopilot_status {
-	bool active;
-	int64_t paused_until_ms;          /* Unix time; 0: not paused */
-	struct config_autopilot settings; /* the leader's if they are known, else this node's */
-	const char *settings_of;          /* the name of that member */
-	struct autopilot_member *members; /* without removed members */
-	size_t n;
-};
-/* As this node sees it, from any thread. Needs a cluster {} block. */
-void autopilot_status(struct replica *replica, struct arena *arena, struct autopilot_status *out);
-
-/* Gives the vote of `name` to `successor` ("": the best candidate), and waits for the end of the swap. *chosen is the
- * successor's name. The leader cannot be replaced. From a task, on any member. */
-enum code autopilot_replace(struct replica *replica, const char *name, const char *successor, const Pb__Author *author,
-			    int64_t deadline_ms, struct arena *arena, const char **chosen, struct err *err);
-
+/* From any thread: */
+int64_t autopilot_paused_until_ms(struct replica *replica);            /* Unix time; 0: not paused */
+enum code autopilot_require(struct replica *replica, struct err *err); /* fails without a cluster, or if inactive */
+/* The zone that the platform reports for this node; a configured zone takes precedence. */
+void autopilot_set_zone(struct replica *replica, const char *zone);
 /* No new automatic change begins until then (Unix time); 0 resumes. From a task, on any member. */
 enum code autopilot_pause(struct replica *replica, int64_t until_ms, int64_t deadline_ms, struct err *err);
 
-/* The zone that the platform reports for this node; a configured zone takes precedence. From any thread. */
-void autopilot_set_zone(struct replica *replica, const char *zone);
+/* On the Raft loop: */
+struct member_report;
+bool autopilot_is_active(const struct replica *replica);
+unsigned autopilot_max_voters(const struct replica *replica); /* the leader's setting; 0: no limit */
+Pb__AutopilotReport *autopilot_report(struct replica *replica, struct arena *arena);
+void autopilot_take_report(struct member_report *member, const Pb__AutopilotReport *report); /* under the lock */
+void autopilot_take_refusals(struct replica *replica, const Pb__AutopilotReport *report);    /* from the leader */
+void autopilot_set_refusal(struct replica *replica, uint64_t id, const char *reason);
+/* Adds the zones that differ from the member table, and returns whether the plan should be proposed. The table keeps
+ * the zones, so that every leader knows the zone of a member that is down. */
+bool autopilot_plan_zones(struct replica *replica, struct arena *arena, Pb__MemberPlan *plan);
 
 #endif

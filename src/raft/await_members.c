@@ -30,7 +30,7 @@ enum code await_members_handle(struct replica *r, struct peer_rpc *rpc, struct e
 	replica_await(r, in->index, clock_sooner(rpc->request->deadline_ms - AGAIN_MS, HOLD_MS), NULL);
 	pthread_mutex_lock(&r->lock);
 	answer.applied = r->status.applied;
-	answer.holds_ports = member_reports_holds_ports(r);
+	answer.holds_ports = member_reports_own(r)->holds_ports;
 	pthread_mutex_unlock(&r->lock);
 	pb_encode(&answer, &rpc->response);
 	return CODE_OK;
@@ -153,7 +153,7 @@ enum code replica_await_all(struct replica *r, uint64_t index, int64_t deadline_
 {
 	OWN_STRUCT(arena) scratch = arena_new();
 	OWN_BUF names = { 0 };
-	struct replica_facts *facts;
+	struct replica_member *facts;
 	struct poll *poll;
 	enum code rc;
 
@@ -165,7 +165,7 @@ enum code replica_await_all(struct replica *r, uint64_t index, int64_t deadline_
 	if (rc == CODE_CANCELLED)
 		return err_set(err, rc, "the call was canceled");
 	if (rc != CODE_OK) /* the Raft loop is too busy, so all other members count as pending */
-		for (size_t i = 0, n = replica_census(r, scratch, &facts); i < n; i++)
+		for (size_t i = 0, n = replica_members(r, scratch, &facts); i < n; i++)
 			if (!facts[i].self)
 				buf_printf(&names, "%s%s", names.len > 0 ? "," : "", facts[i].name);
 	for (unsigned i = 0; i < poll->n; i++)

@@ -47,6 +47,7 @@ struct batch {
 	uint64_t sequence;
 	struct buf bytes; /* an encoded Parcel */
 	bool alone;       /* it needs a log entry of its own */
+	uint64_t term;    /* see struct proposal */
 	struct batch_command {
 		struct proposal *owner; /* one reference for each command */
 		struct piece *piece;
@@ -242,6 +243,7 @@ static void pack_batch(struct replica *r)
 		if (batch->n > 0 && (batch->alone || proposal->alone || bytes + piece->len > LIMIT_BATCH_BYTES))
 			break;
 		batch->alone = proposal->alone;
+		batch->term = proposal->term;
 		if (batch->n == cap)
 			batch->commands = xrealloc(batch->commands, (cap = 2 * cap + 8) * sizeof *batch->commands);
 		batch->commands[batch->n++] = (struct batch_command){ proposal_ref(proposal), piece };
@@ -583,6 +585,12 @@ void batches_flush(struct replica *r)
 	if (!list_empty(&r->batches->proposals) && gather_until_ms(r->batches) <= clock_mono_ms())
 		while (!list_empty(&r->batches->proposals))
 			pack_batch(r);
+	LIST_FOR_SAFE (item, &r->batches->own) {
+		struct batch *batch = LIST_ITEM(item, struct batch, link);
+
+		if (batch->term != 0 && (batch->term != r->role.term || r->role.role != CORE_LEADER))
+			fail_batch(r, batch, batch->attempts > 0 ? REASON_IN_DOUBT : 0, "the leader has changed");
+	}
 	pthread_mutex_unlock(&r->lock);
 	if (r->role.role == CORE_LEADER && r->role.ready)
 		submit_batches(r);

@@ -1,45 +1,64 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* The state travels as the report's reason for being out of service, so `status` shows it too. */
+/* A node announces its exit before it asks the leader, and the leader gets new reports before it answers. Of two nodes
+ * that ask at the same time, at least one is therefore refused. This also holds across a change of the leader. */
 #include "raft/departure.h"
 
-#include "raft/status.h"
-
-#include <string.h>
-
-/* Other members compare these texts, so they are part of the peer protocol. */
-static const char *const reasons[] = {
-	[DEPARTURE_HOLDING] = "it will stop when the quorum is safe",
-	[DEPARTURE_EXITING] = "it is stopping",
-};
+#include "base/foreign_text.h"
+#include "raft/leader_requests.h"
+#include "raft/replica_inside.h"
 
 void departure_announce(struct replica *r, enum departure state)
 {
 	atomic_store(&r->departure, (int)state);
 }
 
-enum departure departure_of(const struct replica_cluster *cluster, const struct replica_member *member)
+enum code departure_request(struct replica *r, bool accepts_outage, int64_t reserve_ms, int64_t deadline_ms,
+			    struct err *err)
 {
-	const char *reason;
+	struct cluster_request request = { REQUEST_STOP, .accepts_outage = accepts_outage };
+	int64_t before_ms = atomic_load(&r->stop_reserved_ms), until_ms;
+	enum code rc;
 
-	if (member->health_index < 0)
-		return DEPARTURE_NONE;
-	reason = cluster->health->members[member->health_index].report.out_of_service;
-	if (strcmp(reason, reasons[DEPARTURE_HOLDING]) == 0)
-		return DEPARTURE_HOLDING;
-	return strcmp(reason, reasons[DEPARTURE_EXITING]) == 0 ? DEPARTURE_EXITING : DEPARTURE_NONE;
+	TRY(replica_check_cluster(r, err));
+	request.name = r->cluster->name;
+	if (reserve_ms == 0)
+		return replica_request(r, &request, deadline_ms, err);
+	if (deadline_ms > before_ms)
+		atomic_store(&r->stop_reserved_ms, deadline_ms);
+	rc = replica_request(r, &request, deadline_ms, err);
+	until_ms = rc == CODE_OK ? clock_mono_ms() + reserve_ms : 0;
+	atomic_store(&r->stop_reserved_ms, until_ms > before_ms ? until_ms : before_ms);
+	return rc;
 }
 
+void departure_cancel(struct replica *r)
+{
+	atomic_store(&r->stop_reserved_ms, 0);
+}
+
+enum departure departure_now(const struct replica *r)
+{
+	return clock_mono_ms() < atomic_load(&r->stop_reserved_ms) ? DEPARTURE_EXITING
+								   : (enum departure)atomic_load(&r->departure);
+}
+
+/* Members of release 0.3.0 compare these texts. */
 const char *departure_reason(const struct replica *r)
 {
-	return reasons[atomic_load(&r->departure)];
+	if (atomic_load(&r->departure) == DEPARTURE_NONE)
+		return NULL;
+	return departure_now(r) == DEPARTURE_HOLDING ? "it will stop when the quorum is safe" : "it is stopping";
 }
 
-bool departure_voters_are_final(struct replica *r)
+enum departure departure_decode(const Pb__AboutAnswer *report)
 {
-	bool committed;
+	uint32_t state = report->health->departure;
+	int reason;
 
-	pthread_mutex_lock(&r->lock);
-	committed = status_core(r)->conf_committed;
-	pthread_mutex_unlock(&r->lock);
-	return committed;
+	if (report->guards_quorum)
+		return state < DEPARTURE_EXITING ? (enum departure)state : DEPARTURE_EXITING;
+	reason = foreign_reason(FOREIGN_OLD_REPORT, report->health->out_of_service);
+	if (reason == REASON_WAITS_TO_STOP)
+		return DEPARTURE_HOLDING;
+	return reason == REASON_STOPPING ? DEPARTURE_EXITING : DEPARTURE_NONE;
 }

@@ -4,25 +4,23 @@
 
 #include "raft/replica.h"
 
-/* Members that stop at the same time tell each other whether they still count toward the quorum. All functions are
- * thread-safe. */
-enum departure {
-	DEPARTURE_NONE,
-	DEPARTURE_HOLDING, /* it is stopping, but keeps voting until it announces DEPARTURE_EXITING */
-	DEPARTURE_EXITING,
-};
+#include "peer.pb-c.h"
+
+/* How a node stops without costing the quorum (docs/design/membership.md). All functions are thread-safe. */
 
 /* Every later health report of this node contains the state. After any announcement, this node's removal from the
- * cluster is not a fatal error: the caller must watch replica_is_removed, and stop the process. */
+ * cluster is not a fatal error: the caller must watch replica_is_removed, or stop the process anyway. */
 void departure_announce(struct replica *replica, enum departure state);
 
-/* The state in the member's last report. Release 0.2.0 always reports DEPARTURE_NONE. */
-enum departure departure_of(const struct replica_cluster *cluster, const struct replica_member *member);
+/* In a task: succeeds if this node may stop now, and otherwise names the cause. After a success, the node counts as
+ * exiting for `reserve_ms`, so that no other stop or removal relies on its vote. */
+enum code departure_request(struct replica *replica, bool accepts_outage, int64_t reserve_ms, int64_t deadline_ms,
+			    struct err *err);
+void departure_cancel(struct replica *replica); /* ends the reservation */
 
-/* This node's state as the reason for which it is out of service; NULL for DEPARTURE_NONE. */
+enum departure departure_now(const struct replica *replica); /* including a reservation */
+/* An announced state as the reason for which this node is out of service; NULL without an announcement. */
 const char *departure_reason(const struct replica *replica);
-
-/* Does this node know that its newest Raft configuration is committed? */
-bool departure_voters_are_final(struct replica *replica);
+enum departure departure_decode(const Pb__AboutAnswer *report); /* `report->health` must be set */
 
 #endif

@@ -230,10 +230,12 @@ static void assess_silent(struct health *health, unsigned i)
 		diagnose(&health->verdicts[i], true, witness->problem, witness->measured_ms);
 }
 
+/* A member that cannot write its state rejects members that have joined since. */
 static bool explains_bad_links(enum health_problem problem)
 {
 	return problem == HEALTH_UNREACHABLE || problem == HEALTH_SLOW_CPU || problem == HEALTH_SLOW_NETWORK ||
-	       problem == HEALTH_NOT_FOLLOWING || problem == HEALTH_LAGGING;
+	       problem == HEALTH_NOT_FOLLOWING || problem == HEALTH_LAGGING || problem == HEALTH_DISK_STALLED ||
+	       problem == HEALTH_APPLY_STALLED;
 }
 
 /* If only one end of a bad link suffers, the other end is not named. */
@@ -285,53 +287,15 @@ static void assess_loss(struct health *health, unsigned a, unsigned b)
 	}
 }
 
-/* --- fault tolerance --- */
+/* --- the assessment --- */
 
-/* Can one of the voters in the bit set `alive` reach a majority of `voters`, and so lead them? */
-static bool can_elect(const struct health *health, unsigned alive, unsigned voters)
+unsigned health_cut_from(const struct health *health, unsigned i)
 {
-	for (unsigned leader = 0; leader < health->n; leader++) {
-		unsigned votes = 0;
+	unsigned set = 0;
 
-		for (unsigned i = 0; i < health->n && (alive >> leader & 1) != 0; i++)
-			votes += (alive >> i & 1) != 0 && health->links[leader][i].silent_ms < health_stall_ms(health);
-		if (votes > voters / 2)
-			return true;
-	}
-	return false;
-}
-
-/* Tries every set of failures. There are at most 512. */
-static unsigned count_survives(const struct health *health)
-{
-	unsigned usable = 0, fewest_fatal = CONF_MAX;
-
-	for (unsigned i = 0; i < health->n; i++)
-		if (health->members[i].voter && health->verdicts[i].replicates)
-			usable |= 1u << i;
-	for (unsigned failed = 0; failed <= usable; failed++) {
-		unsigned n = (unsigned)__builtin_popcount(failed);
-
-		if ((failed & ~usable) == 0 && n < fewest_fatal && !can_elect(health, usable & ~failed, health->voters))
-			fewest_fatal = n;
-	}
-	return fewest_fatal > 0 ? fewest_fatal - 1 : 0;
-}
-
-bool health_has_quorum_without(const struct health *health, uint64_t member, unsigned *unusable)
-{
-	unsigned others = 0, usable = 0, voters = health->voters;
-
-	for (unsigned i = 0; i < health->n; i++) {
-		if (health->members[i].id == member)
-			voters -= health->members[i].voter;
-		else if (health->members[i].voter)
-			others |= 1u << i;
-		usable |= (unsigned)health->verdicts[i].replicates << i;
-	}
-	usable &= others & ~*unusable;
-	*unusable = others & ~usable;
-	return voters >= 2 && can_elect(health, usable, voters); /* R10 */
+	for (unsigned other = 0; other < health->n; other++)
+		set |= (unsigned)(health->links[i][other].silent_ms >= health_stall_ms(health)) << other;
+	return set;
 }
 
 void health_assess(struct health *health)
@@ -364,7 +328,6 @@ void health_assess(struct health *health)
 		for (unsigned b = 0; b < health->n; b++)
 			assess_loss(health, a, b);
 	clear_explained_links(health);
-	health->survives = count_survives(health);
 }
 
 void slowness_update(struct slowness *slowness, const struct member_health *suspicion, int64_t now_ms)

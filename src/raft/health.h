@@ -61,6 +61,14 @@ struct health_link {
 	struct health_loss loss; /* of the packets that this member sent */
 };
 
+/* Members that stop at the same time tell each other whether they still count toward the quorum. The numbers go on the
+ * wire. */
+enum departure {
+	DEPARTURE_NONE,
+	DEPARTURE_HOLDING, /* it is stopping, but keeps voting until it announces DEPARTURE_EXITING */
+	DEPARTURE_EXITING,
+};
+
 /* What a member says about itself. A member of release 0.2.0 fills in only `stored` and `out_of_service`. */
 struct health_report {
 	uint64_t stored;                                   /* the last log index on its disk */
@@ -74,6 +82,7 @@ struct health_report {
 	bool log_stalled;                                  /* the reader or the disk of its log output blocks */
 	char log_failure[HEALTH_REASON_MAX];               /* why its log output fails; empty if it works */
 	char out_of_service[HEALTH_REASON_MAX];            /* why it does not serve agents; empty if it does */
+	enum departure departure;
 	struct health_link links[CONF_MAX];
 	unsigned n_links;
 };
@@ -129,7 +138,6 @@ struct health {
 	struct member_health verdicts[CONF_MAX];
 	struct member_health suspicions[CONF_MAX];    /* the slowness that the reports show at this moment */
 	struct link_health links[CONF_MAX][CONF_MAX]; /* symmetric */
-	unsigned survives; /* how many more voters can fail, whichever they are, before the quorum is lost */
 };
 
 void health_assess(struct health *health);
@@ -147,10 +155,7 @@ static inline bool health_is_minor(enum health_problem problem)
 
 int health_index(const struct health *health, uint64_t member); /* -1: not a member */
 bool health_has_problems(const struct health *health);
-/* The check for every change that takes a vote away: can the voters other than `member` elect a leader and commit?
- * *unusable is a bit set of places in `members`. The caller sets the members that it has its own reason not to count.
- * On return, the set has the other voters that did not count. */
-bool health_has_quorum_without(const struct health *health, uint64_t member, unsigned *unusable);
+unsigned health_cut_from(const struct health *health, unsigned i); /* a bit set of the members that it cannot reach */
 /* Should the member stop serving agents, because its disk has stalled and another member can serve them? */
 bool health_should_withdraw(const struct health *health, unsigned i);
 

@@ -151,6 +151,7 @@ static void measure(const struct replica *r, int64_t now_ms, struct health_repor
 		.handed_over_ms = age_ms(monitor->handed_over_at_ms, now_ms, HEALTH_NEVER_MS),
 		.agents = atomic_load_explicit(&monitor->agents, memory_order_relaxed),
 		.recovering = status_core(r)->recovering,
+		.departure = departure_now(r),
 		.log_stalled = log_is_stalled(),
 	};
 	log_is_failing(out->log_failure);
@@ -183,6 +184,7 @@ Pb__MemberHealth *health_monitor_report(struct replica *r, struct arena *arena)
 	out->handed_over_ms = (uint32_t)report.handed_over_ms;
 	out->agents = (uint32_t)report.agents;
 	out->recovering = report.recovering;
+	out->departure = report.departure;
 	out->log_stalled = report.log_stalled;
 	out->log_failure = arena_strdup(arena, report.log_failure);
 	out->out_of_service = arena_strdup(arena, report.out_of_service);
@@ -237,6 +239,7 @@ void health_report_decode(const Pb__AboutAnswer *answer, struct health_report *o
 		.handed_over_ms = from->handed_over_ms,
 		.agents = from->agents,
 		.recovering = from->recovering,
+		.departure = departure_decode(answer),
 		.log_stalled = from->log_stalled,
 	};
 	copy_printable(out->out_of_service, from->out_of_service);
@@ -313,25 +316,6 @@ void health_monitor_assess(struct replica *r, struct health *out)
 	health_assess(out);
 }
 
-const struct health *health_monitor_now(struct replica *r, struct arena *arena)
-{
-	struct health *health = arena_alloc(arena, sizeof *health);
-
-	pthread_mutex_lock(&r->lock);
-	health_monitor_assess(r, health);
-	pthread_mutex_unlock(&r->lock);
-	return health;
-}
-
-struct member_health replica_member_health(struct replica *r, uint64_t member)
-{
-	OWN_STRUCT(arena) arena = arena_new();
-	const struct health *health = health_monitor_now(r, arena);
-	int i = health_index(health, member);
-
-	return i >= 0 ? health->verdicts[i] : (struct member_health){ .problem = HEALTH_UNREACHABLE };
-}
-
 bool health_monitor_was_healthy(const struct replica *r, uint64_t member)
 {
 	int i = health_index(&r->monitor->health, member);
@@ -370,7 +354,7 @@ int64_t replica_others_confirmed_ms(struct replica *r)
 /* --- the log --- */
 
 /* Each node logs its own problems, and the leader logs those of all members. Being out of service has its own line. */
-static void log_changes(const struct replica *r, unsigned i, int64_t now_ms)
+static void log_changes(struct replica *r, unsigned i, int64_t now_ms)
 {
 	const struct health *health = &r->monitor->health;
 	const struct health_member *member = &health->members[i];
@@ -392,10 +376,11 @@ static void log_changes(const struct replica *r, unsigned i, int64_t now_ms)
 		log_info("Member is healthy again", KV("subsystem_name", "raft"), KV("member", name));
 	} else if (member->self || r->role.role == CORE_LEADER) {
 		OWN_STRUCT(arena) arena = arena_new();
+		struct replica_cluster cluster = status_current(r, arena);
 
 		log_warn("Member is unhealthy", KV("subsystem_name", "raft"), KV("member", name),
 			 KV("problem", health_code(problem)), KV("reason", health_member_text(health, i, name, arena)),
-			 KV("remedy", health_remedy(problem, name, arena)));
+			 KV("remedy", health_member_remedy(&cluster, replica_member_named(&cluster, name), arena)));
 	} else {
 		return;
 	}
@@ -492,4 +477,5 @@ void health_monitor_tick(struct replica *r, int64_t late_ms)
 	for (unsigned i = 0; i < monitor->health.n; i++)
 		log_changes(r, i, now_ms);
 	hand_over_if_sick(r, now_ms);
+	member_table_notify(r);
 }

@@ -19,10 +19,6 @@ void health_monitor_tick(struct replica *replica, int64_t late_ms);
 /* Under the replica's lock: the current assessment of all members that are not removed. */
 void health_monitor_assess(struct replica *replica, struct health *out);
 
-/* From any thread, not under the lock: the same in an arena, and for one member. */
-const struct health *health_monitor_now(struct replica *replica, struct arena *arena);
-struct member_health replica_member_health(struct replica *replica, uint64_t member);
-
 /* This node's report for another member, and that member's answer as a report. */
 Pb__MemberHealth *health_monitor_report(struct replica *replica, struct arena *arena);
 void health_report_decode(const Pb__AboutAnswer *answer, struct health_report *out);

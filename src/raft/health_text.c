@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "raft/health_text.h"
 
+#include "raft/membership/membership.h"
+
 #include <inttypes.h>
 
 static const struct {
@@ -8,50 +10,43 @@ static const struct {
 	const char *text;   /* follows the member's name */
 	bool has_duration;  /* the measured duration follows the text */
 	const char *remedy; /* for a member */
-	bool may_be_lost;   /* the remedy adds how to remove the member */
 } problems[HEALTH_PROBLEMS] = {
-	[HEALTH_OK] = { "ok", "is healthy", false, "", false },
+	[HEALTH_OK] = { "ok", "is healthy", false, "" },
 	[HEALTH_UNREACHABLE] = { "unreachable", "has not answered for", true,
-				 "Check that its process runs and that its peer port can be reached.", true },
+				 "Check that its process runs and that its peer port can be reached." },
 	[HEALTH_DISK_STALLED] = { "disk_stalled", "has a stalled disk: a write has been waiting for", true,
-				  "Check the volume of its data_dir and its kernel log.", true },
+				  "Check the volume of its data_dir and its kernel log." },
 	[HEALTH_APPLY_STALLED] = { "apply_stalled", "has not been able to write its state database for", true,
-				   "Check the volume of its data_dir. A large restore also causes this for a while.",
-				   false },
+				   "Check the volume of its data_dir. A large restore also causes this for a while." },
 	[HEALTH_SIGNING_STALLED] = { "signing_stalled", "has been waiting for a signing plugin for", true,
-				     "Check its KeyManager and CredentialComposer plugins, and the services they call.",
-				     false },
+				     "Check its KeyManager and CredentialComposer plugins, and their services." },
 	[HEALTH_RECOVERING] = { "rolled_back", "has lost log entries, and does not vote until it has caught up", false,
-				"It catches up automatically. Do not restore a data_dir from a volume snapshot.",
-				false },
+				"It catches up automatically. Do not restore a data_dir from a volume snapshot." },
 	[HEALTH_SLOW_DISK] = { "slow_disk", "has a much slower disk than the other members: a sync takes", true,
-			       "Check the load and the I/O limits of the volume of its data_dir.", false },
+			       "Check the load and the I/O limits of the volume of its data_dir." },
 	[HEALTH_SLOW_CPU] = { "slow_cpu", "gets too little CPU time: its timers are late by", true,
-			      "Raise its CPU limit, or check its machine for overload and swapping.", false },
+			      "Raise its CPU limit, or check its machine for overload and swapping." },
 	[HEALTH_SLOW_NETWORK] = { "slow_network", "has a slow or lossy network: a round trip takes up to", true,
 				  "Check its network for loss and delay. "
-				  "If the distance is intended, raise election_timeout on all members.",
-				  false },
+				  "If the distance is intended, raise election_timeout on all members." },
 	[HEALTH_NOT_FOLLOWING] = { "not_following", "has not followed the leader for", true,
-				   "Check the network between it and the leader, including the MTU.", false },
+				   "Check the network between it and the leader, including the MTU." },
 	[HEALTH_LAGGING] = { "lagging", "lags behind the leader by", true,
-			     "Wait for it to catch up. If the lag grows, check its disk and its network.", false },
+			     "Wait for it to catch up. If the lag grows, check its disk and its network." },
 	[HEALTH_OUT_OF_SERVICE] = { "out_of_service", "does not serve agents", false,
-				    "If it has just started, wait. Otherwise see docs/troubleshooting.md.", false },
+				    "If it has just started, wait. Otherwise see docs/troubleshooting.md." },
 	[HEALTH_LOG_STALLED] = { "log_stalled", "cannot write its log output, and may drop log lines", false,
-				 "Check the program that reads its output, or the volume of its log_file.", false },
+				 "Check the program that reads its output, or the volume of its log_file." },
 	[HEALTH_LOG_FAILING] = { "log_failing", "cannot write its log", false,
-				 "Check the free space and permissions of its log_file, or its output pipe.", false },
+				 "Check the free space and permissions of its log_file, or its output pipe." },
 	[HEALTH_PACKET_LOSS] = { "packet_loss", "has a lossy network", false,
-				 "Check its network interface, its switch port and its traffic limits.", false },
+				 "Check its network interface, its switch port and its traffic limits." },
 	[HEALTH_LINK_DOWN] = { "link_down", "", false,
-			       "Check the routes, the firewalls and the MTU between their peer ports.", false },
+			       "Check the routes, the firewalls and the MTU between their peer ports." },
 	[HEALTH_LINK_SLOW] = { "link_slow", "", false,
 			       "Check the network between them for loss and delay. "
-			       "If the distance is intended, raise election_timeout on all members.",
-			       false },
-	[HEALTH_LINK_LOSSY] = { "link_lossy", "", false, "Check the network between them for errors and congestion.",
-				false },
+			       "If the distance is intended, raise election_timeout on all members." },
+	[HEALTH_LINK_LOSSY] = { "link_lossy", "", false, "Check the network between them for errors and congestion." },
 };
 
 const char *health_code(enum health_problem problem)
@@ -94,13 +89,6 @@ const char *health_member_text(const struct health *health, unsigned i, const ch
 	return text;
 }
 
-const char *health_unusable_text(const struct health *health, unsigned i, const char *name, struct arena *arena)
-{
-	if (health->verdicts[i].problem == HEALTH_OK || health->verdicts[i].replicates)
-		return arena_printf(arena, "%s has not confirmed that it can write its Raft log", name);
-	return health_member_text(health, i, name, arena);
-}
-
 const char *health_link_text(const struct link_health *link, const char *name, const char *other_name,
 			     struct arena *arena)
 {
@@ -113,10 +101,18 @@ const char *health_link_text(const struct link_health *link, const char *name, c
 			    other_name, duration_text(link->rtt_ms, arena));
 }
 
-const char *health_remedy(enum health_problem problem, const char *name, struct arena *arena)
+const char *health_remedy(enum health_problem problem)
 {
-	if (!problems[problem].may_be_lost || name == NULL)
-		return problems[problem].remedy;
-	return arena_printf(arena, "%s If it is permanently lost, run `" NAME " cluster remove %s -revoke`.",
-			    problems[problem].remedy, name);
+	return problems[problem].remedy;
+}
+
+const char *health_member_remedy(const struct replica_cluster *cluster, const struct replica_member *member,
+				 struct arena *arena)
+{
+	enum health_problem problem = cluster->health->verdicts[member->health_index].problem;
+
+	if (problem != HEALTH_UNREACHABLE && problem != HEALTH_DISK_STALLED)
+		return health_remedy(problem);
+	return membership_advise_removal(cluster->membership, member->id, cluster->self->id, health_remedy(problem),
+					 arena);
 }

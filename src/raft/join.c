@@ -7,9 +7,8 @@
 #include "base/reason.h"
 #include "base/string_list.h"
 #include "proto/pb.h"
-#include "raft/autopilot_inside.h"
+#include "raft/autopilot.h"
 #include "raft/clocks.h"
-#include "raft/health_monitor.h"
 #include "raft/learned_members.h"
 #include "raft/link/join_token.h"
 #include "raft/member_table.h"
@@ -143,16 +142,13 @@ static enum code check_address(struct replica *r, const Pb__Member *joining, str
 /* Adds the members that could make room to the refusal of a full cluster. */
 static enum code name_silent_members(struct replica *r, enum code rc, struct arena *arena, struct err *err)
 {
-	const char **silent = arena_alloc(arena, (r->members->n + 1) * sizeof *silent);
-	size_t present = 0, n = 0;
+	struct replica_member *members;
+	size_t present = replica_members(r, arena, &members), n = 0;
+	const char **silent = arena_alloc(arena, present * sizeof *silent);
 
-	for (size_t i = 0; i < r->members->n; i++) {
-		if (r->members->rows[i]->removed)
-			continue;
-		present++;
-		if (replica_member_health(r, r->members->rows[i]->id).silent_ms >= SILENT_MS)
-			silent[n++] = r->members->rows[i]->name;
-	}
+	for (size_t i = 0; i < present; i++)
+		if (clock_mono_ms() - (members[i].heard_ms != 0 ? members[i].heard_ms : r->began_ms) >= SILENT_MS)
+			silent[n++] = members[i].name;
 	if (rc != CODE_FAILED_PRECONDITION || present < CONF_MAX || n == 0 || err == NULL)
 		return rc;
 	return err_set(err, rc, "%s; these members are not responding: %s", arena_strdup(arena, err->text),
@@ -190,7 +186,7 @@ enum code join_handle(struct replica *r, struct peer_rpc *rpc, struct err *err)
 	in->member->pins = &pin;
 	redeem.hash = (ProtobufCBinaryData){ sizeof hash, hash };
 	redeem.member = in->member;
-	redeem.max_voters = autopilot_is_active(r) ? autopilot_leader_settings(r).voters : 0;
+	redeem.max_voters = autopilot_max_voters(r);
 	command.kind_case = PB__COMMAND__KIND_JOIN_REDEEM;
 	command.join_redeem = &redeem;
 	command.author = (Pb__Author *)AUTHOR_CLUSTER("joined with a cluster token");

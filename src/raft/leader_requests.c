@@ -1,148 +1,175 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Routes an operator's cluster commands to the leader. Any member accepts a command. It runs the command if it is the
- * leader, and otherwise forwards the command as a peer RPC. */
+/* Routes membership requests to the leader's task (member_task.h). Any member accepts a request, and forwards it as a
+ * peer RPC if necessary. */
 #include "raft/leader_requests.h"
 
+#include "base/cond.h"
 #include "base/reason.h"
-#include "raft/autopilot_inside.h"
-#include "raft/leader_transfer.h"
-#include "raft/member_changes.h"
+#include "raft/autopilot.h"
+#include "raft/member_reports.h"
 #include "raft/member_table.h"
+#include "raft/member_task.h"
 #include "raft/raft_call.h"
-#include "store/codec.h"
+#include "raft/status.h"
 
 #include <stdio.h>
 #include <string.h>
 
-/* On the leader. */
-static enum code execute(struct replica *r, enum peer_method method, const Pb__NameRequest *in, int64_t deadline_ms,
-			 struct buf *response, struct err *err)
-{
-	switch (method) {
-	case METHOD_REPLACE:
-		return member_changes_replace(r, in->name, in->successor, in->author, deadline_ms, response, err);
-	case METHOD_REMOVE:
-		return member_changes_remove(r, in->name, in->author, deadline_ms, err);
-	case METHOD_PROMOTE:
-	case METHOD_DEMOTE:
-		return member_changes_set_role(r, in->name, method == METHOD_DEMOTE, in->author, deadline_ms, err);
-	case METHOD_STEP_DOWN:
-		raft_loop_tick(r);
-		return core_step_down(r->core, err);
-	default:
-		return leader_transfer(r, in->name, deadline_ms, err);
-	}
-}
+enum {
+	AUTHOR_MAX = 2560,    /* room for a SPIFFE ID of 2048 bytes and a note */
+	RETRY_MS = 10 * 1000, /* for a leader to be elected */
+	CATCH_UP_MS = 2000,
+	LAST_TRY_MS = 500, /* a later attempt would replace the leader's reason with "deadline passed" */
+};
 
-/* A signer may only remove itself. */
+static const enum peer_method methods[] = {
+	[REQUEST_REMOVE] = METHOD_REMOVE,     [REQUEST_PROMOTE] = METHOD_PROMOTE,
+	[REQUEST_DEMOTE] = METHOD_DEMOTE,     [REQUEST_REPLACE] = METHOD_REPLACE,
+	[REQUEST_TRANSFER] = METHOD_TRANSFER, [REQUEST_STEP_DOWN] = METHOD_STEP_DOWN,
+	[REQUEST_STOP] = METHOD_MAY_STOP,
+};
+
+/* A signer may only remove or stop itself. */
 enum code leader_requests_handle(struct replica *r, struct peer_rpc *rpc, struct err *err)
 {
 	const Pb__Member *from = member_table_get(r, rpc->request->from);
 	const Pb__NameRequest *in = rpc->in;
+	enum request_kind kind = 0;
 
-	if (r->core == NULL)
-		return err_set(err, CODE_UNAVAILABLE, "this node has not started");
+	while (methods[kind] != rpc->request->method)
+		kind++;
 	if (from != NULL && from->signer &&
-	    (rpc->request->method != METHOD_REMOVE || strcmp(in->name, from->name) != 0))
+	    ((kind != REQUEST_REMOVE && kind != REQUEST_STOP) || strcmp(in->name, from->name) != 0))
 		return err_set(err, CODE_PERMISSION_DENIED,
 			       "'%s' is a signer and cannot manage the cluster's members: run the command on a voter, "
 			       "such as '%s' at %s",
 			       from->name, r->cluster->name, r->cluster->api_advertise);
-	return execute(r, rpc->request->method, in, rpc->request->deadline_ms, &rpc->response, err);
+	return member_task_run(r, kind, in, rpc->request->deadline_ms, &rpc->response, err);
 }
 
-/* --- from a task of any loop --- */
-
-enum { AUTHOR_MAX = 2560 }; /* room for a SPIFFE ID of 2048 bytes and a note */
-
-struct leader_request {
-	enum peer_method method;
-	int64_t deadline_ms;
-	char name[LINK_NAME_MAX + 1];
-	char successor[LINK_NAME_MAX + 1]; /* METHOD_REPLACE: as requested, then as the leader has chosen */
-	uint8_t author[AUTHOR_MAX];        /* encoded, because the request can outlive its caller */
+/* A copy of struct cluster_request, because the request can outlive its caller. */
+struct routed_request {
+	enum request_kind kind;
+	int64_t deadline_ms, patience_ms;
+	char name[LINK_NAME_MAX + 1], successor[LINK_NAME_MAX + 1], chosen[LINK_NAME_MAX + 1];
+	uint8_t author[AUTHOR_MAX];
 	size_t author_len;
+	bool accepts_outage, is_current;
 };
 
-static enum code send_to_leader(struct replica *r, void *args, struct err *err)
+/* True if this node's view now has all committed changes. */
+static bool catch_up(struct replica *r, int64_t deadline_ms)
 {
-	struct leader_request *request = args;
+	bool is_current = replica_barrier(r, deadline_ms, NULL) == CODE_OK;
+
+	member_table_reload(r);
+	status_invalidate(r);
+	status_publish(r);
+	return is_current;
+}
+
+/* Decides from this node's view, for lack of a leader that does. A leader of release 0.3.0 or older counts every
+ * connected voter, and does not hand over before its own removal. *again: repeat the attempt after the next event. */
+static enum code decide_here(struct replica *r, const struct routed_request *routed, const Pb__NameRequest *in,
+			     struct arena *arena, bool *again, struct err *err)
+{
+	struct membership_request request = { routed->kind };
+	Pb__NameRequest successor = PB__NAME_REQUEST__INIT;
+	struct replica_cluster cluster;
+	struct membership_step step;
+	struct span ignored;
+
+	if (request.kind != REQUEST_STOP)
+		catch_up(r, clock_sooner(routed->deadline_ms - LAST_TRY_MS, CATCH_UP_MS));
+	TRY(replica_survey(r, routed->deadline_ms, arena, &cluster, err));
+	TRY(member_task_resolve(r, in, &request, err));
+	step = membership_decide(cluster.membership, request);
+	if (step.kind == STEP_TRANSFER && request.kind != REQUEST_TRANSFER) {
+		successor.name = step.member->name;
+		TRY(peer_rpc_ask(r, cluster.leader, METHOD_TRANSFER, &successor, routed->deadline_ms, arena, &ignored,
+				 err));
+		return err_set(err, CODE_UNAVAILABLE, "the leader has changed");
+	}
+	if (step.kind == STEP_PENDING || step_is_action(step))
+		return CODE_OK;
+	*again = step.kind == STEP_PROBE || (step.kind == STEP_WAIT && clock_mono_ms() < routed->patience_ms);
+	return membership_error(cluster.membership, request, step, err);
+}
+
+static enum code attempt(struct replica *r, struct routed_request *routed, bool *again, struct err *err)
+{
+	const struct member_report *leader = member_reports_get(r, r->role.leader);
 	OWN_STRUCT(arena) arena = arena_new();
+	Pb__NameRequest in = PB__NAME_REQUEST__INIT;
 	OWN_BUF chosen = { 0 };
-	Pb__NameRequest message = PB__NAME_REQUEST__INIT;
 	struct span response;
 
-	if (r->role.leader != r->id && (request->method == METHOD_REMOVE || request->method == METHOD_DEMOTE))
-		TRY(member_changes_check_for_leader(r, request->name,
-						    request->method == METHOD_REMOVE ? "remove" : "demote",
-						    request->deadline_ms, err));
-	if (r->role.leader == 0)
+	in.name = routed->name;
+	in.successor = routed->successor;
+	in.accepts_outage = routed->accepts_outage;
+	if (routed->author_len > 0)
+		in.author = message_unpack(&pb__author__descriptor, (struct span){ routed->author, routed->author_len },
+					   arena);
+	if (r->role.leader == 0 && routed->kind != REQUEST_STOP)
 		return err_because(err, CODE_UNAVAILABLE, REASON_NO_LEADER, "no leader");
-	message.name = request->name;
-	message.successor = request->successor;
-	if (request->author_len > 0)
-		message.author = message_unpack(&pb__author__descriptor,
-						(struct span){ request->author, request->author_len }, arena);
-	if (r->role.leader == r->id) {
-		TRY(execute(r, request->method, &message, request->deadline_ms, &chosen, err));
+	if (r->role.leader != r->id && (leader == NULL || !leader->guards_quorum)) {
+		TRY(decide_here(r, routed, &in, arena, again, err));
+		if (routed->kind == REQUEST_STOP)
+			return CODE_OK;
+	}
+	if (r->role.leader == r->id || r->role.leader == 0 || r->links == NULL) {
+		TRY(member_task_run(r, routed->kind, &in, routed->deadline_ms, &chosen, err));
 	} else {
-		TRY(peer_rpc_ask(r, r->role.leader, request->method, &message, request->deadline_ms, arena, &response,
+		TRY(peer_rpc_ask(r, r->role.leader, methods[routed->kind], &in, routed->deadline_ms, arena, &response,
 				 err));
 		buf_append(&chosen, response.data, response.len);
 	}
-	snprintf(request->successor, sizeof request->successor, "%s", buf_text(&chosen));
+	snprintf(routed->chosen, sizeof routed->chosen, "%s", buf_text(&chosen));
 	return CODE_OK;
 }
 
-static enum code submit(struct replica *r, struct leader_request *request, const char *name, const Pb__Author *author,
-			struct err *err)
+static enum code route(struct replica *r, void *args, struct err *err)
 {
-	TRY(replica_check_cluster(r, err));
-	snprintf(request->name, sizeof request->name, "%s", name);
-	if (author != NULL && protobuf_c_message_get_packed_size(&author->base) > sizeof request->author)
+	struct routed_request *routed = args;
+	bool leaves = routed->kind == REQUEST_REMOVE && strcmp(routed->name, r->cluster->name) == 0;
+	int64_t last_ms = routed->deadline_ms - LAST_TRY_MS, retry_ms = 0;
+	enum code rc;
+	bool again;
+
+	do {
+		again = false;
+		rc = attempt(r, routed, &again, err);
+		if (rc == CODE_UNAVAILABLE && retry_ms == 0)
+			retry_ms = clock_mono_ms() + RETRY_MS;
+		again |= rc == CODE_UNAVAILABLE && clock_mono_ms() < retry_ms;
+		again = again && member_table_await_change(r, last_ms) == CODE_OK;
+		/* The other members can reject this node before their response arrives. */
+		if (leaves && replica_is_removed(r))
+			return CODE_OK;
+	} while (again);
+	if (routed->kind > REQUEST_REPLACE || leaves || (rc != CODE_OK && rc != CODE_NOT_FOUND))
+		return rc;
+	routed->is_current = catch_up(r, last_ms);
+	return rc;
+}
+
+enum code replica_request(struct replica *r, struct cluster_request *request, int64_t deadline_ms, struct err *err)
+{
+	struct routed_request routed = { request->kind, deadline_ms, member_task_patience_ms(deadline_ms) };
+	const Pb__Author *author = request->author;
+	enum code rc;
+
+	/* An older leader would not understand a replacement. */
+	TRY(request->kind == REQUEST_REPLACE ? autopilot_require(r, err) : replica_check_cluster(r, err));
+	if (author != NULL && protobuf_c_message_get_packed_size(&author->base) > sizeof routed.author)
 		return err_set(err, CODE_INVALID_ARGUMENT, "the caller's SPIFFE ID is too long: nothing was changed");
 	if (author != NULL)
-		request->author_len = protobuf_c_message_pack(&author->base, request->author);
-	return raft_call_task(r, "run a cluster operation", send_to_leader, request, sizeof *request,
-			      request->deadline_ms, err);
-}
-
-enum code autopilot_replace(struct replica *r, const char *name, const char *successor, const Pb__Author *author,
-			    int64_t deadline_ms, struct arena *arena, const char **chosen, struct err *err)
-{
-	struct leader_request request = { METHOD_REPLACE, deadline_ms };
-
-	TRY(autopilot_require(r, err)); /* an older leader would not understand the request */
-	snprintf(request.successor, sizeof request.successor, "%s", successor);
-	TRY(submit(r, &request, name, author, err));
-	*chosen = arena_strdup(arena, request.successor);
-	return CODE_OK;
-}
-
-enum code replica_remove(struct replica *r, const char *name, const Pb__Author *author, int64_t deadline_ms,
-			 struct err *err)
-{
-	return submit(r, &(struct leader_request){ METHOD_REMOVE, deadline_ms }, name, author, err);
-}
-
-enum code replica_promote(struct replica *r, const char *name, const Pb__Author *author, int64_t deadline_ms,
-			  struct err *err)
-{
-	return submit(r, &(struct leader_request){ METHOD_PROMOTE, deadline_ms }, name, author, err);
-}
-
-enum code replica_demote(struct replica *r, const char *name, const Pb__Author *author, int64_t deadline_ms,
-			 struct err *err)
-{
-	return submit(r, &(struct leader_request){ METHOD_DEMOTE, deadline_ms }, name, author, err);
-}
-
-enum code replica_step_down(struct replica *r, int64_t deadline_ms, struct err *err)
-{
-	return submit(r, &(struct leader_request){ METHOD_STEP_DOWN, deadline_ms }, "", NULL, err);
-}
-
-enum code replica_transfer(struct replica *r, const char *name, int64_t deadline_ms, struct err *err)
-{
-	return submit(r, &(struct leader_request){ METHOD_TRANSFER, deadline_ms }, name == NULL ? "" : name, NULL, err);
+		routed.author_len = protobuf_c_message_pack(&author->base, routed.author);
+	snprintf(routed.name, sizeof routed.name, "%s", request->name != NULL ? request->name : "");
+	snprintf(routed.successor, sizeof routed.successor, "%s", request->successor != NULL ? request->successor : "");
+	routed.accepts_outage = request->accepts_outage;
+	rc = raft_call_task(r, "run a cluster operation", route, &routed, sizeof routed, deadline_ms, err);
+	snprintf(request->chosen, sizeof request->chosen, "%s", routed.chosen);
+	request->is_current = routed.is_current;
+	return rc;
 }

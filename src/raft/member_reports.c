@@ -5,7 +5,7 @@
 
 #include "base/rand.h"
 #include "proto/pb.h"
-#include "raft/autopilot_inside.h"
+#include "raft/autopilot.h"
 #include "raft/backup_reports.h"
 #include "raft/capacity.h"
 #include "raft/clocks.h"
@@ -16,6 +16,7 @@
 #include "raft/rebuild.h"
 #include "raft/status.h"
 
+#include <stdio.h>
 #include <string.h>
 
 enum {
@@ -29,14 +30,24 @@ enum {
 struct member_reports {
 	struct member_report others[REPORTS_MAX + 1]; /* the last slot absorbs writes when all others are in use */
 	size_t n;
+	uint64_t requests;
 
 	struct digest_mark digests[JUDGE_HISTORY]; /* of this node, by index modulo the size */
-	struct replica_facts self;                 /* only the fields that the replica_set_ functions write */
+	struct member_report self;
 };
 
 void member_reports_init(struct replica *r)
 {
 	r->reports = arena_zalloc(r->arena, sizeof *r->reports);
+	if (r->cluster != NULL && r->cluster->zone != NULL)
+		snprintf(r->reports->self.zone, sizeof r->reports->self.zone, "%s", r->cluster->zone);
+}
+
+void member_reports_close(struct replica *r)
+{
+	buf_done(&r->reports->self.backups);
+	for (size_t i = 0; i <= REPORTS_MAX; i++)
+		buf_done(&r->reports->others[i].backups);
 }
 
 /* --- this node's report --- */
@@ -59,9 +70,9 @@ void member_reports_clear_digests(struct replica *r)
 	memset(r->reports->digests, 0, sizeof r->reports->digests);
 }
 
-bool member_reports_holds_ports(const struct replica *r)
+struct member_report *member_reports_own(const struct replica *r)
 {
-	return r->reports->self.holds_ports;
+	return &r->reports->self;
 }
 
 static Pb__Signing *encode_signing(const struct replica_signing *from, Pb__Signing *out)
@@ -85,6 +96,7 @@ enum code member_reports_handle(struct replica *r, struct peer_rpc *rpc, struct 
 	out.clock_ms = clock_wall_ms();
 	out.disk_free_mb = capacity_free_mb(r);
 	out.software = VERSION;
+	out.guards_quorum = true;
 	out.features = store_features();
 	out.election_timeout_ms = r->cluster->election_timeout_ms;
 	out.health = health_monitor_report(r, rpc->arena);
@@ -136,8 +148,19 @@ static struct member_report *slot_of(struct replica *r, uint64_t member)
 		if (row == NULL || row->removed)
 			i = k;
 	}
+	buf_done(&all->others[i].backups);
 	all->others[i] = (struct member_report){ .id = member };
 	return &all->others[i];
+}
+
+struct member_report *member_reports_slot(struct replica *r, uint64_t member)
+{
+	struct member_report *report;
+
+	pthread_mutex_lock(&r->lock);
+	report = member == r->id ? &r->reports->self : slot_of(r, member);
+	pthread_mutex_unlock(&r->lock);
+	return report;
 }
 
 void member_reports_mark_dead(struct replica *r, uint64_t member)
@@ -189,6 +212,13 @@ static void take_health(const struct replica *r, struct member_report *report, c
 	health_report_decode(body, &report->health);
 }
 
+static void set_backups(struct member_report *report, struct span bytes)
+{
+	report->backups.len = 0;
+	if (bytes.len > 0)
+		buf_append(&report->backups, bytes.data, bytes.len);
+}
+
 static void take_report(struct replica *r, uint64_t member, int64_t asked_ms, const Pb__AboutAnswer *body)
 {
 	int64_t now_ms = clock_mono_ms(), way_ms = (now_ms - asked_ms) / 2;
@@ -205,6 +235,7 @@ static void take_report(struct replica *r, uint64_t member, int64_t asked_ms, co
 	report->applied = body->applied;
 	report->commit = body->commit;
 	report->term = body->term;
+	report->guards_quorum = body->guards_quorum;
 	report->features = body->features;
 	report->disk_free_mb = body->disk_free_mb;
 	report->clock_ahead_ms = body->clock_ms - (clock_wall_ms() - way_ms);
@@ -215,6 +246,11 @@ static void take_report(struct replica *r, uint64_t member, int64_t asked_ms, co
 	report->x509 = decode_signing(body->x509);
 	report->jwt = decode_signing(body->jwt);
 	take_marks(report, body);
+	autopilot_take_report(report, body->autopilot);
+	/* A member that is starting has no backup report yet, and its last one still holds. A downgraded member has no
+	 * health report either, and takes no backups. */
+	if ((body->backups.len > 0 || body->health == NULL) && body->backups.len <= BACKUP_REPORT_MAX)
+		set_backups(report, pb_span(body->backups));
 	pthread_mutex_unlock(&r->lock);
 	/* A member with a shorter timeout campaigns while the others still have a leader. */
 	if (timeout_changed && body->election_timeout_ms != 0 &&
@@ -233,11 +269,8 @@ void member_reports_receive(struct replica *r, const struct peer_call *call, con
 	if (body == NULL)
 		return;
 	take_report(r, call->member, call->sent_ms, body);
-	autopilot_take_report(r, call->member, body->autopilot);
-	/* A member that is starting has no backup report yet, and its last one still holds. A downgraded member has no
-	 * health report either, and takes no backups. */
-	if (body->backups.len > 0 || body->health == NULL)
-		backup_reports_receive(r, call->member, pb_span(body->backups));
+	if (body->autopilot != NULL && call->member == r->role.leader)
+		autopilot_take_refusals(r, body->autopilot);
 	learned_members_request(r, call->member, body->leader);
 	clocks_update(r);
 	rebuild_compare(r);
@@ -252,15 +285,20 @@ static void poll_answered(struct replica *r, const struct peer_call *call, const
 	pthread_mutex_lock(&r->lock);
 	if (answer->outcome == LINK_ANSWERED || rtt_ms >= ANSWER_MS)
 		samples_add(&slot_of(r, call->member)->rtt, rtt_ms);
+	if (answer->outcome == LINK_ANSWERED && answer->code == CODE_OK)
+		slot_of(r, call->member)->sequence = call->sequence;
 	pthread_mutex_unlock(&r->lock);
+	member_table_notify(r);
 }
 
-void member_reports_request(struct replica *r, uint64_t member)
+uint64_t member_reports_request(struct replica *r, uint64_t member)
 {
+	uint64_t sequence = ++r->reports->requests;
 	int64_t now_ms = clock_mono_ms();
 
 	peer_rpc_start(r, member, METHOD_ABOUT, (struct span){ 0 }, now_ms + ANSWER_MS,
-		       (struct peer_call){ .done = poll_answered, .sent_ms = now_ms });
+		       (struct peer_call){ .done = poll_answered, .sequence = sequence, .sent_ms = now_ms });
+	return sequence;
 }
 
 /* Larger faults cause retransmissions too, and those must not be blamed on a link after the fault has healed. So the
@@ -307,70 +345,25 @@ void member_reports_start(struct replica *r)
 
 /* --- from any thread --- */
 
-static void fill_self(struct replica *r, struct replica_facts *out)
+void backup_reports_set_own(struct replica *r, struct span report)
 {
-	*out = r->reports->self;
-	out->id = r->id;
-	out->self = out->up = true;
-	out->heard_ms = clock_mono_ms();
-	out->applied = r->status.applied;
-	out->commit = status_core(r)->commit;
-	out->term = status_core(r)->now.term;
-	out->features = store_features();
+	pthread_mutex_lock(&r->lock);
+	set_backups(&r->reports->self, report);
+	pthread_mutex_unlock(&r->lock);
 }
 
-static void fill_other(struct replica *r, uint64_t member, struct replica_facts *out)
+struct span backup_reports_get(struct replica *r, uint64_t member, struct arena *arena)
 {
-	const struct member_report *report = member_reports_get(r, member);
-
-	out->id = member;
-	out->up = status_link_is_up(r, member);
-	if (report == NULL)
-		return;
-	out->has_reported = report->connected;
-	out->dead = report->dead && !out->up;
-	out->heard_ms = report->heard_ms;
-	out->applied = report->applied;
-	out->commit = report->commit;
-	out->term = report->term;
-	out->features = report->features;
-	out->clock_ahead_ms = report->clock_ahead_ms;
-	out->uncertain_ms = report->uncertain_ms;
-	out->holds_ports = report->holds_ports;
-	out->journal_pending = report->journal_pending;
-	out->x509 = report->x509;
-	out->jwt = report->jwt;
-}
-
-size_t replica_census(struct replica *r, struct arena *arena, struct replica_facts **out)
-{
-	size_t n = 0;
+	const struct member_report *report;
+	struct span copy = { 0 };
 
 	pthread_mutex_lock(&r->lock);
-	*out = arena_zalloc(arena, (r->members->n + 1) * sizeof **out);
-	for (size_t i = 0; i < r->members->n; i++) {
-		const Pb__Member *member = r->members->rows[i];
-		struct replica_facts *facts = &(*out)[n];
-
-		if (member->removed)
-			continue;
-		if (member->id == r->id)
-			fill_self(r, facts);
-		else
-			fill_other(r, member->id, facts);
-		facts->name = arena_strdup(arena, member->name);
-		facts->voter = conf_is_voter(&status_core(r)->conf, member->id);
-		facts->signer = member->signer;
-		n++;
-	}
-	if (n == 0) { /* without a cluster, or before the first member has written its row */
-		fill_self(r, *out);
-		(*out)->name = "";
-		(*out)->voter = true;
-		n = 1;
-	}
+	report = member == r->id ? &r->reports->self : member_reports_get(r, member);
+	if (report != NULL && report->backups.len > 0)
+		copy = (struct span){ arena_memdup(arena, report->backups.data, report->backups.len),
+				      report->backups.len };
 	pthread_mutex_unlock(&r->lock);
-	return n;
+	return copy;
 }
 
 void replica_set_ports(struct replica *r, bool holds)

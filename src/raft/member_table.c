@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* The in-memory copy of the member table: the rows of the replicated state, plus the learned members that the state
- * does not have yet. The Raft configuration follows this table (reconcile.c). */
+ * does not have yet. The Raft configuration follows this table (member_task.c). */
 #include "raft/member_table.h"
 
 #include "raft/admission.h"
@@ -14,6 +14,7 @@ enum { PROPOSE_MS = 30 * 1000 };
 void member_table_init(struct replica *r)
 {
 	r->members = arena_zalloc(r->arena, sizeof *r->members);
+	condition_init(&r->members->changed);
 }
 
 void member_table_close(struct replica *r)
@@ -101,16 +102,12 @@ void member_table_reload_soon(struct replica *r)
 
 void member_table_notify(struct replica *r)
 {
-	if (!r->members->changed.done)
-		wait_done(&r->members->changed);
+	condition_wake(&r->members->changed);
 }
 
 enum code member_table_await_change(struct replica *r, int64_t deadline_ms)
 {
-	enum code rc = task_wait(&r->members->changed, deadline_ms);
-
-	r->members->changed.done = false;
-	return rc;
+	return condition_wait(&r->members->changed, deadline_ms);
 }
 
 enum code member_table_propose(struct replica *r, const Pb__Command *command, int64_t deadline_ms, uint64_t *id,

@@ -2,6 +2,7 @@
 #ifndef RAFT_MEMBER_TABLE_H
 #define RAFT_MEMBER_TABLE_H
 
+#include "base/condition.h"
 #include "raft/raft_loop.h"
 
 /* Only member_table.c writes this struct. Other modules read `rows` and `n`, and call the lookups, on the Raft loop or
@@ -12,7 +13,7 @@ struct member_table {
 
 	struct arena *arena; /* holds the rows */
 	struct raft_signal reload;
-	struct wait changed; /* Raft loop */
+	struct condition changed; /* Raft loop */
 };
 
 void member_table_init(struct replica *replica);
@@ -28,9 +29,10 @@ void member_table_reload_soon(struct replica *replica); /* from any thread */
 /* Replaces the rows, and takes over their arena. */
 void member_table_set(struct replica *replica, struct arena *arena, Pb__Member **rows, size_t n);
 
-/* For one task, the reconciler: waits for a reload or for member_table_notify. Returns as task_wait does. */
+/* In a task of the Raft loop: waits for the next change of the table, the Raft role, the configuration or a member's
+ * health, which is assessed four times a second. Returns as task_wait does. */
 enum code member_table_await_change(struct replica *replica, int64_t deadline_ms);
-void member_table_notify(struct replica *replica); /* the Raft role or configuration has changed */
+void member_table_notify(struct replica *replica);
 
 /* In a task of any loop: proposes a membership command, and returns its refusal as an error. A deadline of 0 selects a
  * default. `id` may be NULL; otherwise it receives the ID of the row that was written. */

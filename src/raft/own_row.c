@@ -111,8 +111,8 @@ static enum code begin_writing(struct replica *r, int64_t deadline_ms, struct er
 /* The members that have not applied `index`, as in "n3,n4". NULL: none. */
 static const char *behind(struct replica *r, uint64_t index, struct arena *arena)
 {
-	struct replica_facts *facts;
-	size_t n = replica_census(r, arena, &facts), n_names = 0;
+	struct replica_member *facts;
+	size_t n = replica_members(r, arena, &facts), n_names = 0;
 	const char **names = arena_alloc(arena, n * sizeof *names);
 
 	for (size_t i = 0; i < n; i++)
@@ -255,15 +255,13 @@ static enum code former_is_gone(struct replica *r, int64_t deadline_ms, struct e
 		OWN_STRUCT(arena) arena = arena_new();
 		const char *names;
 
-		if (clock_mono_ms() < deadline_ms) {
-			TRY(task_sleep(POLL_MS));
+		if (member_table_await_change(r, deadline_ms) == CODE_OK)
 			continue;
-		}
 		names = behind(r, view.applied, arena);
 		return err_set(err, CODE_FAILED_PRECONDITION,
 			       "the previous key rotation is not complete (waiting for %s to apply the new key): "
-			       "nothing was changed; bring each listed member back or remove it (`cluster remove`), "
-			       "or pass -force to stop accepting the previous key now",
+			       "nothing was changed; follow the remedy that `" NAME " status` shows for each listed "
+			       "member, or pass -force to stop accepting the previous key now",
 			       names == NULL ? "this node" : names);
 	}
 	return CODE_OK;
@@ -288,8 +286,8 @@ static enum code rotate(struct replica *r, void *args, struct err *err)
 	begin_retiring(r);
 	replica_view(r, &view);
 	end_ms = clock_sooner(end_ms, RETIRE_MS);
-	while (has_former(r) && clock_mono_ms() < end_ms)
-		TRY(task_sleep(POLL_MS));
+	while (has_former(r) && member_table_await_change(r, end_ms) == CODE_OK)
+		;
 	if (has_former(r)) {
 		OWN_STRUCT(arena) arena = arena_new();
 		const char *names = behind(r, view.applied, arena);

@@ -20,7 +20,8 @@ enum peer_method {
 	METHOD_STATE,
 	METHOD_STEP_DOWN,
 	METHOD_MEMBERS = 17,
-	METHOD_REPLACE = 30
+	METHOD_REPLACE = 30,
+	METHOD_MAY_STOP,
 };
 
 /* An incoming RPC. peer_dispatch.c sends `response`, or the error, when the handler returns. */

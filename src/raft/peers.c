@@ -59,13 +59,10 @@ bool peers_is_up(const struct replica *r, uint64_t member, struct link_status *o
 	return link.up;
 }
 
-bool peers_may_return(const struct replica *r, uint64_t member)
+bool peers_may_return(const struct link_status *link)
 {
-	struct link_status link;
-
-	if (member == r->id || peers_is_up(r, member, &link))
-		return true;
-	return link.member != 0 && clock_mono_ms() - link.down_since_ms < fault_number("member.return_ms", RETURN_MS);
+	return link->up || (link->member != 0 &&
+			    clock_mono_ms() - link->down_since_ms < fault_number("member.return_ms", RETURN_MS));
 }
 
 bool peers_reach_this_node(const struct replica *r)
@@ -163,6 +160,7 @@ static void on_down(void *ctx, uint64_t member, enum link_down how __attribute__
 	*features_of(r->peers, member) = 0; /* the member's next process may be an earlier release */
 	status_invalidate(r);
 	member_reports_mark_disconnected(r, member);
+	member_table_notify(r);
 	notify_core(r, core_link_changed, member);
 }
 
@@ -203,6 +201,7 @@ static void on_refused(void *ctx, uint64_t member, bool by_us, enum link_refusal
 		node_retire_later(r->peers->node_dir, text);
 	if (status_mark_removed(r) && departure_reason(r) == NULL)
 		raft_loop_spawn(r, "removed", exit_removed, xstrdup(text));
+	member_table_notify(r);
 }
 
 static enum code on_raft_message(void *ctx, uint64_t from, const uint8_t *data, size_t len, struct err *err)

@@ -19,8 +19,8 @@ void peers_set_members(struct replica *replica);
 
 /* Whether this node's connection to the member is open. `out` may be NULL; it is zeroed if there is no link. */
 bool peers_is_up(const struct replica *replica, uint64_t member, struct link_status *out);
-/* Whether waiting for the member makes sense: it is this node, is connected, or was connected moments ago. */
-bool peers_may_return(const struct replica *replica, uint64_t member);
+/* Whether waiting for the member makes sense: it is connected, or was connected moments ago. */
+bool peers_may_return(const struct link_status *link);
 bool peers_reach_this_node(const struct replica *replica); /* at least one member has a connection to this node */
 /* For a joining node that waits: warns if no member has connected, which points to a wrong address or a firewall. */
 void peers_warn_if_unreached(struct replica *replica);

@@ -30,7 +30,8 @@ struct proposal {
 	size_t held;            /* the waiter's memory, which includes the outcomes of its earlier proposals */
 	struct piece *pieces;
 	size_t n, taken, ended;
-	bool alone; /* its one command shares no log entry */
+	bool alone;    /* its one command shares no log entry */
+	uint64_t term; /* if not 0, only this node may append the command, as the leader of this term */
 };
 
 struct proposal *proposal_new(struct loop *home, size_t n);

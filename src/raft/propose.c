@@ -68,7 +68,11 @@ static enum code add(struct replica *replica, struct proposal *proposal, const P
 		*out = too_large(len, arena);
 		return CODE_OK;
 	}
-	proposal->alone |= framed.kind_case == PB__COMMAND__KIND_RESTORE;
+	/* The leader's task has decided this from its own view, which another leader does not share. */
+	if (loop_self() == replica->loop &&
+	    (framed.kind_case == PB__COMMAND__KIND_MEMBER_REMOVE || framed.kind_case == PB__COMMAND__KIND_MEMBER_ROLE))
+		proposal->term = replica->role.term;
+	proposal->alone |= framed.kind_case == PB__COMMAND__KIND_RESTORE || proposal->term != 0;
 	buf_reserve(&proposal->commands, len); /* pb_encode would compute the size again */
 	proposal->commands.len += protobuf_c_message_pack(&framed.base, proposal->commands.data + at);
 	*piece = (struct piece){ .item = item, .at = at, .len = len };

@@ -9,6 +9,7 @@
 #include "base/fault.h"
 #include "raft/batches.h"
 #include "raft/capacity.h"
+#include "raft/member_task.h"
 #include "raft/peers.h"
 #include "raft/status.h"
 
@@ -167,6 +168,7 @@ static void on_before_poll(uv_prepare_t *prepare)
 	batches_flush(r);
 	core_flush(r->core);
 	batches_expire(r);
+	member_task_check_probe(r);
 	status_publish(r);
 	now_ms = clock_mono_ms();
 	deadline_ms = batches_deadline(r);

@@ -11,9 +11,9 @@
 #include "base/file.h"
 #include "base/offload.h"
 #include "raft/disk_writes.h"
-#include "raft/leader_transfer.h"
 #include "raft/member_reports.h"
 #include "raft/member_table.h"
+#include "raft/member_task.h"
 #include "raft/snapshot_install.h"
 #include "raft/snapshot_send.h"
 #include "raft/status.h"
@@ -103,12 +103,9 @@ static void exit_diverged(void *replica)
 {
 	struct replica *r = replica;
 	uint64_t index = r->rebuild->diverged_at;
-	struct err err = { 0 };
 
 	offload_wait(write_mark, r);
-	if (r->core != NULL && r->role.role == CORE_LEADER && leader_transfer(r, "", 0, &err) != CODE_OK)
-		log_warn("Failed to transfer leadership before exiting", KV("subsystem_name", "raft"),
-			 KV("error", err.text));
+	member_task_hand_over(r);
 	log_fatal(
 		"This node's state has diverged from the majority; exiting to fetch a Raft snapshot at the next start",
 		KV("subsystem_name", "raft"), KV_NUM("index", (int64_t)index));
@@ -164,8 +161,8 @@ bool replica_differs(struct replica *r, char text[512])
 
 		snprintf(text, 512,
 			 "the states of '%s' and '%s' differ at revision %" PRIu64
-			 " and no majority agrees: writes are blocked until you remove a member with the wrong state "
-			 "(`cluster remove`) or add another member (`cluster token`)",
+			 " and no majority agrees: writes are blocked until a majority does; `" NAME
+			 " status` shows the remedy",
 			 r->cluster->name, other == NULL ? "?" : other->name, r->rebuild->index);
 	}
 	pthread_mutex_unlock(&r->lock);

@@ -5,8 +5,6 @@
 
 #include "base/cond.h"
 #include "base/reason.h"
-#include "raft/autopilot_inside.h"
-#include "raft/backup_reports.h"
 #include "raft/batches.h"
 #include "raft/capacity.h"
 #include "raft/checkpoints.h"
@@ -14,11 +12,11 @@
 #include "raft/disk_writes.h"
 #include "raft/forwarding.h"
 #include "raft/health_monitor.h"
-#include "raft/leader_transfer.h"
 #include "raft/learned_members.h"
 #include "raft/log_reads.h"
 #include "raft/member_reports.h"
 #include "raft/member_table.h"
+#include "raft/member_task.h"
 #include "raft/own_row.h"
 #include "raft/peer_dispatch.h"
 #include "raft/peers.h"
@@ -187,8 +185,6 @@ struct replica *replica_new(const struct replica_options *options)
 		r->seat = seat_new(options->state_path);
 	pthread_mutex_init(&r->lock, NULL);
 	cond_init(&r->changed);
-	autopilot_init(r);
-	backup_reports_init(r);
 	batches_init(r);
 	capacity_init(r);
 	checkpoints_init(r);
@@ -198,6 +194,7 @@ struct replica *replica_new(const struct replica_options *options)
 	learned_members_init(r);
 	member_reports_init(r);
 	member_table_init(r);
+	member_task_init(r);
 	own_row_init(r);
 	peer_dispatch_init(r);
 	peers_init(r, options);
@@ -219,7 +216,7 @@ void replica_free(struct replica *r)
 	vote_close(r->vote);
 	wal_close(r->wal);  /* completes the pending writes */
 	loop_free(r->loop); /* delivers the last messages, which still use the modules */
-	backup_reports_close(r);
+	member_reports_close(r);
 	batches_close(r);
 	reader_close(r->reader);
 	pipeline_close(r);
@@ -246,7 +243,7 @@ void replica_stop(struct replica *r)
 		cond_wait_until(&r->changed, &r->lock, cond_in(DRAIN_POLL_MS));
 	pthread_mutex_unlock(&r->lock);
 	if (r->cluster != NULL)
-		raft_loop_run_blocking(r, "transfer leadership", leader_transfer_before_stop, r, deadline_ms);
+		raft_loop_run_blocking(r, "transfer leadership", member_task_hand_over, r, deadline_ms);
 	raft_loop_stop(r);
 	pipeline_stop(r);
 	batches_fail_all(r, "the server has stopped");

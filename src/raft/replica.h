@@ -7,6 +7,7 @@
 #include "base/err.h"
 #include "command.pb-c.h"
 #include "config/config.h"
+#include "raft/cluster_states.h"
 #include "raft/health.h"
 #include "raft/link/peer_key.h"
 #include "store/snapshot.h"
@@ -102,7 +103,6 @@ enum { REMOVED_MS = 2000 };
 struct replica_view {
 	bool alone;        /* no cluster {} block */
 	bool hears_leader; /* or is it */
-	bool candidate;    /* asks for votes */
 	bool is_leader, ready; /* ready: leader, and an entry of its term is committed */
 	bool removed;      /* another member said that this one is none any more: the process ends within REMOVED_MS */
 	bool installing;   /* a copy of the state is on its way here, or takes the state's place */
@@ -112,72 +112,82 @@ struct replica_view {
 void replica_view(struct replica *replica, struct replica_view *out); /* cheap: for each call, each probe */
 bool replica_is_removed(const struct replica *replica); /* replica_view.removed, without taking a lock */
 
-struct replica_member {
-	uint64_t id, match; /* match: leader only, durable there */
-	const char *name, *address, *api_address, *software;
-	bool spare;       /* not meant to vote at present; `voter` is still set until its demotion */
-	const char *zone; /* "": none */
-	bool self, leader, candidate, voter, signer, removed, up; /* candidate: is known of this node alone */
-	int64_t last_contact_ms; /* since the last word; -1: never */
-	uint64_t features;       /* which commands it knows (V12) */
-	const char *why;         /* it is not up: "connection refused"; may be empty */
-	const struct pin *pins;
-	size_t n_pins;
-	const char *node_id;
-
-	int health_index; /* its place in replica_cluster.health; -1 for a removed member */
-
-	/* from its last report */
-	bool answered; /* the report is an answer to this replica_survey */
-	uint64_t applied, disk_free_mb;
-	int64_t clock_ahead_ms; /* of this node's clock; the error is at most half a round trip */
-};
-struct replica_cluster {
-	const char *cluster_id, *name; /* name: this node's */
-	uint64_t epoch, term, leader, applied, commit, changing;
-	unsigned voters, survives; /* survives: as in `health` */
-	const struct health *health;
-	bool quorum;
-	struct replica_member *members;
-	size_t n;
-};
-const char *replica_role(const struct replica_member *member); /* "leader", "follower", "learner", "removed", ... */
-/* Strings live in the arena. */
-enum code replica_cluster(struct replica *replica, struct arena *arena, struct replica_cluster *out, struct err *err);
-bool replica_is_signer(struct replica *replica); /* cheap enough for each call, unlike replica_cluster */
-
-/* Like replica_cluster, but first asks each connected member for its status. In a task; waits at most 500 ms. */
-enum code replica_survey(struct replica *replica, int64_t deadline_ms, struct arena *arena, struct replica_cluster *out,
-			 struct err *err);
-
-/* --- what every member says of itself, asked for four times a second: from any thread --- */
-
 struct replica_signing { /* of the authorities of a kind (V8) */
 	bool settled;    /* the member has set them up since it started */
 	bool signs;      /* it has one that may be used, with its key */
 	int64_t waits_s; /* one that may not be used yet is published, and was issued then; Unix seconds, 0: none */
 };
 
-struct replica_facts {
+/* The view of the cluster, from which status, metrics, remedies and membership decisions are all derived. */
+struct replica_member {
+	/* from the member table and the Raft configuration */
 	uint64_t id;
-	const char *name;
-	bool self, voter, signer;
-	bool up;          /* connected now */
-	bool has_reported; /* on its current connection */
-	bool dead;        /* its process has ended: it holds no port */
-	int64_t heard_ms; /* clock_mono_ms of its last answer; 0: none since this node started. This node itself: now */
+	const char *name, *node_id, *address, *api_address, *software;
+	const char *zone; /* "": none */
+	const struct pin *pins;
+	size_t n_pins;
+	bool self, leader, voter, signer, removed;
+	bool spare; /* not meant to vote at present; `voter` is still set until its demotion */
+	enum cluster_role role;
 
-	/* as of then */
-	uint64_t applied, commit, term;
-	uint64_t features;       /* which commands it knows (V12) */
-	int64_t clock_ahead_ms;  /* of this node's clock... */
-	int64_t uncertain_ms;    /* ...by so much at most wrong: half of the way there and back */
-	bool holds_ports;        /* clients reach it */
-	bool journal_pending;    /* it has renewals to replay (V4) */
+	/* from the health model */
+	enum cluster_state state;
+	bool slow;        /* it is up, but much slower than the others */
+	int health_index; /* its place in `health` and in `membership`; -1 for a removed member */
+
+	/* from this node's connection */
+	bool up;                 /* it is connected */
+	bool dead;               /* its process has exited, so it holds no port */
+	const char *why;         /* it is not connected: "connection refused"; may be empty */
+	int64_t last_contact_ms; /* since its last bytes; -1: never */
+	uint64_t match;          /* on the leader: the last index on its disk */
+
+	/* from its last report, which is requested four times a second */
+	int64_t heard_ms;  /* clock_mono_ms; 0: none since this node started. For this node: now. */
+	bool has_reported; /* on its current connection */
+	bool answered;     /* the report is an answer to this replica_survey */
+	uint64_t applied, disk_free_mb;
+	uint64_t features;      /* which commands it knows (V12) */
+	int64_t clock_ahead_ms; /* of this node's clock; the error is at most half a round trip */
+	bool holds_ports;       /* clients reach it */
+	bool journal_pending;   /* it has renewals to replay (V4) */
 	struct replica_signing x509, jwt;
+	enum departure departure;
+	const struct config_autopilot *autopilot; /* its settings; NULL: unknown */
+	bool lacks_autopilot;                     /* its release has none, which keeps the autopilot inactive */
+	const char *refusal;                      /* why the leader has not promoted it; "": no reason is known */
 };
-/* All members that are not removed, this node among them; a server without a cluster {} block is alone. -> how many. */
-size_t replica_census(struct replica *replica, struct arena *arena, struct replica_facts **out);
+struct replica_cluster {
+	const char *cluster_id, *name; /* name: this node's */
+	const char *leader_name;       /* "" without a leader */
+	uint64_t epoch, term, leader, applied, commit;
+	bool quorum;                    /* there is a leader, and no stalled disk keeps it from committing */
+	unsigned voters, survives;      /* membership_survives, or 0 without a quorum */
+	struct replica_member *members; /* including removed members */
+	size_t n;
+	const struct replica_member *self; /* never NULL, but not in `members` before this node has a row */
+	const struct health *health;
+	struct membership_state *membership; /* the input of membership_decide */
+};
+/* Everything lives in the arena. FAILED_PRECONDITION: a single server. */
+enum code replica_cluster(struct replica *replica, struct arena *arena, struct replica_cluster *out, struct err *err);
+/* Like replica_cluster, but first asks each connected member for its status. In a task; waits at most 500 ms. */
+enum code replica_survey(struct replica *replica, int64_t deadline_ms, struct arena *arena, struct replica_cluster *out,
+			 struct err *err);
+/* Only the members that are not removed, and their number. A single server is its own only member. */
+size_t replica_members(struct replica *replica, struct arena *arena, struct replica_member **out);
+/* NULL: unknown or removed. */
+const struct replica_member *replica_member_named(const struct replica_cluster *cluster, const char *name);
+static inline const struct replica_member *replica_member(struct replica *replica, uint64_t id, struct arena *arena)
+{
+	struct replica_member *members;
+
+	for (size_t i = 0, n = replica_members(replica, arena, &members); i < n; i++)
+		if (members[i].id == id)
+			return &members[i];
+	return NULL;
+}
+bool replica_is_signer(struct replica *replica); /* cheap enough for each call, unlike replica_cluster */
 
 /* Now, for what others are to believe: this node's clock or the median of the voters', whichever is behind; a clock that is far
  * behind is outvoted (V13). Unix time. From any thread; NULL: this node's clock. */
@@ -244,24 +254,6 @@ void replica_serve(struct replica *replica, enum replica_rpc rpc, replica_rpc_fn
 enum join_role { JOIN_AS_VOTER, JOIN_AS_SIGNER, JOIN_AS_SPARE };
 enum code replica_token(struct replica *replica, int64_t ttl_s, uint32_t uses, enum join_role role, int64_t deadline_ms,
 			struct arena *arena, const char **text, struct err *err);
-
-/* Removes a member, a dead one too; refuses what would lose the quorum, by name and remedy. From a task, on any member.
- * The history shows `author` for this change and for the following two. */
-enum code replica_remove(struct replica *replica, const char *name, const Pb__Author *author, int64_t deadline_ms,
-			 struct err *err);
-
-/* A signer becomes a voter, a voter a signer (which gets the log, serves and signs, and has no vote); what is so already is fine.
- * Refused by name and remedy: fewer than two voters would be left, or no quorum of them; the leader; one that cannot be reached
- * to be promoted. From a task, on any member. */
-enum code replica_promote(struct replica *replica, const char *name, const Pb__Author *author, int64_t deadline_ms,
-			  struct err *err);
-enum code replica_demote(struct replica *replica, const char *name, const Pb__Author *author, int64_t deadline_ms,
-			 struct err *err);
-
-/* Hands leadership to that voter (NULL: to the one that is furthest), waits for it. From a task, on any member. */
-enum code replica_transfer(struct replica *replica, const char *name, int64_t deadline_ms, struct err *err);
-/* The leader gives up leadership, and names nobody: an election follows, which it may win. From a task, on any member. */
-enum code replica_step_down(struct replica *replica, int64_t deadline_ms, struct err *err);
 
 /* A new peer key for this node (V19): made, signed by the one before, committed. The one before counts until every member has
  * applied the new one (`force`: no longer from now on). A second rotation waits for that, then is refused by name and remedy.

@@ -62,10 +62,10 @@ struct replica {
 	struct vote *vote;
 	struct links *links;   /* NULL: a single server, or the node is stopping */
 	struct reader *reader; /* opened by the first member_table_reload */
-	bool taking_vote;      /* a removal or a demotion is in progress (member_changes.c) */
 
 	/* any thread */
-	atomic_int departure; /* enum departure */
+	atomic_int departure;             /* enum departure */
+	_Atomic int64_t stop_reserved_ms; /* this node counts as exiting until then (departure.c) */
 
 	/* apply thread, or the caller of pipeline_hold */
 	struct store *store;
@@ -78,8 +78,6 @@ struct replica {
 	struct position position;     /* the state's applied index, term and configuration */
 
 	/* modules */
-	struct autopilot *autopilot;
-	struct backup_reports *backup_reports;
 	struct batches *batches;
 	struct capacity *capacity;
 	struct checkpoints *checkpoints;
@@ -89,6 +87,7 @@ struct replica {
 	struct learned_members *learned;
 	struct member_reports *reports;
 	struct member_table *members;
+	struct member_task *member_task;
 	struct own_row *own_row;
 	struct peer_dispatch *dispatch;
 	struct peers *peers;

@@ -266,7 +266,7 @@ static bool is_reached(struct replica *r, struct staging *staging, uint64_t id, 
 	int64_t until_ms = clock_mono_ms() + LINK_MS;
 
 	while (!peers_is_up(r, id, link))
-		if (id != r->role.leader || !peers_may_return(r, id) || clock_mono_ms() >= until_ms ||
+		if (id != r->role.leader || !peers_may_return(link) || clock_mono_ms() >= until_ms ||
 		    raft_call_is_abandoned(staging) || task_sleep(AGAIN_MS / 10) != CODE_OK)
 			return false;
 	return true;

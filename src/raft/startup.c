@@ -10,7 +10,6 @@
 #include "base/rand.h"
 #include "base/reason.h"
 #include "base/systemd.h"
-#include "raft/autopilot_inside.h"
 #include "raft/bootstrap_check.h"
 #include "raft/capacity.h"
 #include "raft/clocks.h"
@@ -21,11 +20,13 @@
 #include "raft/link/join_token.h"
 #include "raft/member_reports.h"
 #include "raft/member_table.h"
+#include "raft/member_task.h"
 #include "raft/own_row.h"
 #include "raft/peers.h"
 #include "raft/pipeline.h"
 #include "raft/rebuild.h"
 #include "raft/second_voter.h"
+#include "raft/status.h"
 
 #include <assert.h>
 #include <errno.h>
@@ -264,8 +265,7 @@ static enum code start_core(struct startup *s, struct err *err)
 		return CODE_OK;
 	member_table_reload(r);
 	peers_set_members(r);
-	reconcile_start(r);
-	autopilot_start(r);
+	member_task_start(r);
 	own_row_register(r);
 	bootstrap_check_start_discovery(r);
 	member_reports_start(r);
@@ -304,9 +304,10 @@ static enum code bootstrap(struct startup *s, struct err *err)
  * because stable_for counts from when this node serves. */
 static bool vote_is_blocked(struct replica *r)
 {
-	const struct autopilot_record *record = autopilot_record(r, r->id);
+	OWN_STRUCT(arena) arena = arena_new();
+	struct replica_cluster cluster = status_current(r, arena);
 
-	return record != NULL && record->refusal[0] != '\0' && autopilot_failed_voter(r) != NULL;
+	return cluster.self->refusal[0] != '\0' && membership_failed_voters(cluster.membership) != 0;
 }
 
 /* A new member serves once it has applied all committed entries. If it is meant to vote, it first waits a few seconds

@@ -2,14 +2,9 @@
 /* Publishes the replica's status. The Raft loop copies it from the core and the links, and any thread reads it. */
 #include "raft/status.h"
 
-#include "raft/admission.h"
-#include "raft/health_monitor.h"
-#include "raft/member_reports.h"
 #include "raft/member_table.h"
 #include "raft/peers.h"
 #include "raft/snapshot_install.h"
-
-#include <string.h>
 
 enum { PUBLISH_MS = 20 };
 
@@ -17,7 +12,8 @@ struct status {
 	/* written on the Raft loop under the lock */
 	struct replica_view view;
 	struct core_status core;
-	struct link_status links[CONF_MAX]; /* in the order of core.peers */
+	struct link_status links[CONF_MAX];
+	unsigned n_links;
 
 	int64_t next_ms; /* Raft loop: when the copy becomes old */
 	atomic_bool removed;
@@ -47,7 +43,6 @@ void status_publish(struct replica *r)
 	core_status(r->core, &core);
 	view.hears_leader = core.now.leader != 0;
 	view.is_leader = core.now.role == CORE_LEADER;
-	view.candidate = core.now.role == CORE_CANDIDATE;
 	view.ready = core.now.ready;
 	view.installing = snapshot_install_is_busy(r);
 	view.term = core.now.term;
@@ -60,8 +55,10 @@ void status_publish(struct replica *r)
 	pthread_mutex_lock(&r->lock);
 	s->core = core;
 	s->view = view;
-	for (unsigned i = 0; i < core.n_peers; i++)
-		peers_is_up(r, core.peers[i].id, &s->links[i]);
+	s->n_links = 0;
+	for (size_t i = 0; i < r->members->n && s->n_links < CONF_MAX; i++)
+		if (!r->members->rows[i]->removed && r->members->rows[i]->id != r->id)
+			peers_is_up(r, r->members->rows[i]->id, &s->links[s->n_links++]);
 	pthread_mutex_unlock(&r->lock);
 }
 
@@ -70,12 +67,12 @@ const struct core_status *status_core(const struct replica *r)
 	return &r->published->core;
 }
 
-bool status_link_is_up(const struct replica *r, uint64_t member)
+struct link_status status_link(const struct replica *r, uint64_t member)
 {
-	for (unsigned i = 0; i < r->published->core.n_peers; i++)
-		if (r->published->core.peers[i].id == member)
-			return r->published->links[i].up;
-	return false;
+	for (unsigned i = 0; i < r->published->n_links; i++)
+		if (r->published->links[i].member == member)
+			return r->published->links[i];
+	return (struct link_status){ 0 };
 }
 
 bool status_mark_removed(struct replica *r)
@@ -104,64 +101,6 @@ void replica_view(struct replica *r, struct replica_view *out)
 	pthread_mutex_unlock(&r->lock);
 }
 
-static void copy_member(struct replica *r, const Pb__Member *from, int64_t now_ms, struct arena *arena, struct replica_member *to)
-{
-	struct pin *pins = arena_zalloc(arena, (from->n_pins + 1) * sizeof *pins);
-	const struct member_report *report = member_reports_get(r, from->id);
-
-	to->id = from->id;
-	to->name = arena_strdup(arena, from->name);
-	to->address = arena_strdup(arena, from->address);
-	to->api_address = arena_strdup(arena, from->api_address);
-	to->software = arena_strdup(arena, from->software);
-	to->node_id = arena_strdup(arena, from->node_id);
-	to->self = from->id == r->id;
-	to->leader = from->id == status_core(r)->now.leader;
-	to->candidate = to->self && r->published->view.candidate;
-	to->voter = conf_is_voter(&status_core(r)->conf, from->id);
-	to->signer = from->signer;
-	to->spare = from->spare;
-	to->zone = arena_strdup(arena, from->zone);
-	to->features = admission_features(r, from);
-	to->removed = from->removed;
-	to->up = to->self;
-	to->last_contact_ms = to->self ? 0 : -1;
-	to->match = to->self ? r->status.applied : 0;
-	if (report != NULL && !from->removed) {
-		to->applied = report->applied;
-		to->disk_free_mb = report->connected ? report->disk_free_mb : 0;
-		to->clock_ahead_ms = report->connected ? report->clock_ahead_ms : 0;
-	}
-	for (size_t i = 0; i < from->n_pins; i++)
-		if (from->pins[i].len == PIN_LEN)
-			memcpy(pins[to->n_pins++].bytes, from->pins[i].data, PIN_LEN);
-	to->pins = pins;
-	for (unsigned i = 0; i < status_core(r)->n_peers; i++) {
-		const struct link_status *link = &r->published->links[i];
-
-		if (status_core(r)->peers[i].id != from->id)
-			continue;
-		to->match = status_core(r)->peers[i].match;
-		to->up = link->up;
-		to->why = arena_strdup(arena, link->why);
-		if (link->last_heard_ms > 0)
-			to->last_contact_ms = now_ms - link->last_heard_ms;
-	}
-}
-
-const char *replica_role(const struct replica_member *member)
-{
-	if (member->removed)
-		return "removed";
-	if (member->leader)
-		return "leader";
-	if (member->signer)
-		return "signer";
-	if (!member->voter)
-		return member->spare ? "spare" : "learner";
-	return member->candidate ? "candidate" : "follower";
-}
-
 bool replica_is_signer(struct replica *r)
 {
 	const Pb__Member *self;
@@ -174,35 +113,4 @@ bool replica_is_signer(struct replica *r)
 	is_signer = self != NULL && self->signer;
 	pthread_mutex_unlock(&r->lock);
 	return is_signer;
-}
-
-enum code replica_cluster(struct replica *r, struct arena *arena, struct replica_cluster *out, struct err *err)
-{
-	int64_t now_ms = clock_mono_ms();
-	struct health *health;
-
-	TRY(replica_check_cluster(r, err));
-	*out = (struct replica_cluster){ .name = r->cluster->name };
-	out->health = health = arena_alloc(arena, sizeof *health);
-	pthread_mutex_lock(&r->lock);
-	health_monitor_assess(r, health);
-	out->survives = health->survives;
-	out->cluster_id = arena_strdup(arena, r->record.cluster_id);
-	out->epoch = r->record.epoch;
-	out->term = status_core(r)->now.term;
-	out->leader = status_core(r)->now.leader;
-	out->applied = r->status.applied;
-	out->commit = status_core(r)->commit;
-	out->changing = status_core(r)->changing;
-	out->voters = conf_voters(&status_core(r)->conf);
-	out->quorum = out->leader != 0;
-	out->members = arena_zalloc(arena, (r->members->n + 1) * sizeof *out->members);
-	for (size_t i = 0; i < r->members->n; i++) {
-		struct replica_member *member = &out->members[out->n++];
-
-		copy_member(r, r->members->rows[i], now_ms, arena, member);
-		member->health_index = health_index(health, member->id);
-	}
-	pthread_mutex_unlock(&r->lock);
-	return CODE_OK;
 }

@@ -7,6 +7,7 @@
 #include "raft/capacity.h"
 #include "raft/member_reports.h"
 #include "raft/member_table.h"
+#include "raft/membership/membership.h"
 #include "raft/peers.h"
 #include "raft/raft_call.h"
 
@@ -61,10 +62,10 @@ enum code replica_survey(struct replica *r, int64_t deadline_ms, struct arena *a
 		member->answered = member->self;
 		for (unsigned k = 0; k < survey.n_answered; k++)
 			member->answered |= survey.answered[k] == member->id;
-		if (member->self) {
-			member->applied = out->applied;
+		if (member->health_index >= 0)
+			out->membership->members[member->health_index].unconfirmed = !member->answered;
+		if (member->self)
 			member->disk_free_mb = capacity_free_mb(r);
-		}
 	}
 	return CODE_OK;
 }

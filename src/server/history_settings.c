@@ -30,17 +30,15 @@ void history_settings_set(struct server *server, struct config_history settings)
 
 const char *history_why_not_recording(struct server *server, bool was_started, struct arena *arena)
 {
-	struct replica_cluster cluster;
 	const char *older = NULL, *leader = NULL;
+	struct replica_member *members;
 
-	if (replica_cluster(server->replica, arena, &cluster, NULL) != CODE_OK)
-		cluster = (struct replica_cluster){ 0 }; /* a single server */
-	for (size_t i = 0; i < cluster.n; i++) {
-		const struct replica_member *member = &cluster.members[i];
+	for (size_t i = 0, n = replica_members(server->replica, arena, &members); i < n; i++) {
+		const struct replica_member *member = &members[i];
 
 		if (member->leader)
 			leader = member->name;
-		if (!member->removed && (member->features & FEATURE_HISTORY) == 0)
+		if ((member->features & FEATURE_HISTORY) == 0)
 			older = arena_printf(arena, "%s%s'%s' (version %s)", older ?: "", older != NULL ? ", " : "",
 					     member->name, member->software);
 	}
@@ -48,7 +46,7 @@ const char *history_why_not_recording(struct server *server, bool was_started, s
 		return arena_printf(arena, "the recording starts when all members support it; upgrade %s", older);
 	if (history_settings_get(server).keep_s == 0)
 		return "the configuration has history { keep = \"0\" }";
-	if (cluster.n == 0 || (leader != NULL && strcmp(leader, cluster.name) == 0))
+	if (!server->config->cluster.enabled || (leader != NULL && strcmp(leader, server->config->cluster.name) == 0))
 		return "the recording is about to start";
 	if (leader == NULL)
 		return "the leader starts the recording, and the cluster has no leader";
@@ -165,8 +163,8 @@ static bool leads(const struct server *server)
 static bool is_only_voter(const struct server *server)
 {
 	OWN_STRUCT(arena) arena = arena_new();
-	struct replica_facts *members;
-	size_t n = replica_census(server->replica, arena, &members);
+	struct replica_member *members;
+	size_t n = replica_members(server->replica, arena, &members);
 
 	for (size_t i = 0; i < n; i++)
 		if (members[i].voter != members[i].self)

@@ -100,8 +100,11 @@ def restart_lock(w):
     waits_for(n1, n3)
     same("a stopping node", ask(n3, LOCK), (UNAVAILABLE, "this node is already stopping"))
     n3.kill()
+    until("the quorum needs n1", lambda: "would have no quorum: n3 " in ask(n1, LOCK)[1], 20)
+    n3.start()
     takes_lock(n1)
 
+    n3.kill()
     n3.env = {}
     n3.start()
     until("n1 falls back to name order", lambda: ask(n1, LOCK)[0] == UNIMPLEMENTED, 20)

@@ -16,10 +16,12 @@ PLANTED = [
     ("cli/g.c", "strcmp(err->text, last->failure.text)", False),
     ("cli/h.c", '/* strstr(err->text, "no leader") */ strstr(url, "://")', False),
     ("base/foreign_text.c", 'strstr(err->text, "no leader")', False),
+    ("cmd/ca/a.c", '"run `cluster remove %s`"', True),
+    ("raft/membership/text.c", '"run `cluster remove %s`"', False),
     ("raft/consensus/a.c", "core->raft.commit_index", True),
     ("raft/consensus/b.c", "struct raft *library = &core->raft; library->state", True),
     ("raft/consensus/c.c", "#include <raft.h>\nraft_state(&core->raft)", False),
-    ("raft/consensus/libraft_probe.h", "raft->tracer", False),
+    ("raft/consensus/libraft_private.h", "raft->tracer", False),
 ]
 
 

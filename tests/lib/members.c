@@ -11,17 +11,17 @@ void members_use(struct members *members)
 	made_up = members;
 }
 
-size_t __real_replica_census(struct replica *replica, struct arena *arena, struct replica_facts **out);
-size_t __wrap_replica_census(struct replica *replica, struct arena *arena, struct replica_facts **out);
+size_t __real_replica_members(struct replica *replica, struct arena *arena, struct replica_member **out);
+size_t __wrap_replica_members(struct replica *replica, struct arena *arena, struct replica_member **out);
 enum code __real_replica_await_all(struct replica *replica, uint64_t index, int64_t deadline_ms, struct arena *arena,
 				   const char **pending, struct err *err);
 enum code __wrap_replica_await_all(struct replica *replica, uint64_t index, int64_t deadline_ms, struct arena *arena,
 				   const char **pending, struct err *err);
 
-size_t __wrap_replica_census(struct replica *replica, struct arena *arena, struct replica_facts **out)
+size_t __wrap_replica_members(struct replica *replica, struct arena *arena, struct replica_member **out)
 {
 	if (made_up == NULL)
-		return __real_replica_census(replica, arena, out);
+		return __real_replica_members(replica, arena, out);
 	*out = arena_memdup(arena, made_up->facts, sizeof made_up->facts);
 	return made_up->n;
 }

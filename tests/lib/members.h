@@ -4,10 +4,10 @@
 
 #include "raft/replica.h"
 
-/* Members that a test makes up, for what stands above a replica of its own: while they are here, replica_census tells of
- * them, and replica_await_all has `pending` in vain. */
+/* Members that a test makes up, for what stands above a replica of its own: while they are here, replica_members
+ * lists them, and replica_await_all reports `pending`. */
 struct members {
-	struct replica_facts facts[3];
+	struct replica_member facts[3];
 	size_t n;
 	const char *pending; /* "n2,n3"; NULL: all have it */
 	enum code code;      /* what waiting for them ends with */

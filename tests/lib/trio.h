@@ -12,6 +12,7 @@
 #include "base/task.h"
 #include "lib/free_port.h"
 #include "raft/clocks.h"
+#include "raft/leader_requests.h"
 #include "raft/node.h"
 #include "raft/pipeline.h"
 #include "store/view.h"
@@ -176,7 +177,8 @@ static inline void barrier(struct errand *errand)
 
 static inline void transfer(struct errand *errand)
 {
-	errand->code = replica_transfer(errand->replica, errand->name, clock_mono_ms() + WAIT_MS, &errand->err);
+	errand->code = replica_request(errand->replica, &(struct cluster_request){ REQUEST_TRANSFER, errand->name },
+				       clock_mono_ms() + WAIT_MS, &errand->err);
 }
 
 static inline uint64_t count(struct server *node)

@@ -430,7 +430,7 @@ static void transfer(struct node *nobody, void *arg, uint64_t number)
 	if (leader == NULL || leader->transferring || healed)
 		return;
 	node_begin_turn(leader);
-	transfers[leader->id] = (struct core_transfer){ .done = transfer_done };
+	transfers[leader->id] = (struct core_transfer){ node_best_successor(leader), transfer_done };
 	leader->transferring = core_transfer(leader->core, &transfers[leader->id], &err) == CODE_OK;
 	node_turn(leader);
 }

@@ -171,7 +171,7 @@ static void hand_over(struct node *node)
 	static struct core_transfer transfer;
 	struct err err = { 0 };
 
-	transfer = (struct core_transfer){ .done = handed_over };
+	transfer = (struct core_transfer){ node_best_successor(node), handed_over };
 	node_begin_turn(node);
 	if (core_transfer(node->core, &transfer, &err) != CODE_OK)
 		violation("%s: the transfer is refused: %s", fault_name, err.text);

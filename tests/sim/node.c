@@ -403,6 +403,19 @@ static void timer(struct node *node, void *arg, uint64_t at)
 		node->timer_at = 0;
 }
 
+uint64_t node_best_successor(const struct node *leader)
+{
+	const struct core_peer_status *best = NULL;
+	struct core_status status;
+
+	core_status(leader->core, &status);
+	for (const struct core_peer_status *peer = status.peers; peer < status.peers + status.n_peers; peer++)
+		if (conf_is_voter(&status.conf, peer->id) && peer->last_contact_ms >= 0 &&
+		    now - peer->last_contact_ms <= 300 && (best == NULL || peer->match > best->match))
+			best = peer;
+	return best == NULL ? 0 : best->id;
+}
+
 void node_begin_turn(struct node *node)
 {
 	if (now > node->last_turn || node->last_turn == 0)

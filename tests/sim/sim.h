@@ -116,6 +116,7 @@ void node_free(struct node *node);
 void node_log_cut(struct node *node, uint64_t keep); /* drops what is below */
 void node_turn(struct node *node);                   /* what a turn of its loop ends with */
 void node_begin_turn(struct node *node);
+uint64_t node_best_successor(const struct node *leader); /* the responsive voter with the longest log; 0: none */
 struct node_image *node_save(const struct node *node);            /* a volume snapshot */
 void node_restore(struct node *node, struct node_image *image); /* of a node that is down; frees the image */
 bool disk_has(const struct node *node, uint64_t index, uint64_t term);

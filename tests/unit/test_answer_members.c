@@ -155,9 +155,9 @@ TEST(v8_jwts_and_downstream_cas_are_signed_too)
 TEST(a_member_that_is_not_in_the_census_has_no_permissions)
 {
 	struct harness *h = harness_open();
-	struct replica_facts *members;
+	struct replica_member *members;
 
-	CHECK_NUM(replica_census(h->server->replica, h->arena, &members), 1);
+	CHECK_NUM(replica_members(h->server->replica, h->arena, &members), 1);
 	CHECK(!signer_lacks(h->server, members[0].id, CONFIG_SIGNER_AUTHORITIES));
 	CHECK(signer_lacks(h->server, members[0].id + 1, CONFIG_SIGNER_AUTHORITIES));
 	CHECK(signer_lacks(h->server, members[0].id + 1, CONFIG_SIGNER_ENTRIES));

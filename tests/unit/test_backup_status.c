@@ -60,7 +60,7 @@ static Pb__ClusterStatus *status_of(struct arena *arena, Pb__BackupOverview *ove
 	}
 	status->backups = overview;
 	cluster_add_backup_problems(arena, status);
-	cluster_conclude(arena, status);
+	cluster_conclude(arena, status, false);
 	CHECK_STR(status->health, "healthy");
 	return status;
 }

@@ -49,7 +49,7 @@ static char *printed(void (*print)(FILE *, const struct status_report *), const 
 	size_t len;
 	FILE *out = open_memstream(&text, &len);
 
-	cluster_conclude(arena, &concluded);
+	cluster_conclude(arena, &concluded, false);
 	print(out, &(struct status_report){ &concluded, .now_s = clock_wall_s() });
 	fclose(out);
 	return text;

@@ -42,8 +42,8 @@ static void await_census(struct server *node, size_t heard)
 {
 	for (int64_t end_ms = clock_mono_ms() + WAIT_MS;; usleep(20000)) {
 		OWN_STRUCT(arena) arena = arena_new();
-		struct replica_facts *facts;
-		size_t n = replica_census(node->replica, arena, &facts), good = 0;
+		struct replica_member *facts;
+		size_t n = replica_members(node->replica, arena, &facts), good = 0;
 
 		CHECK_NUM(n, NODES);
 		for (size_t i = 0; i < n; i++)

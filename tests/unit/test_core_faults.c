@@ -194,7 +194,7 @@ TEST(a_campaign_that_hangs_in_the_disk_disturbs_nobody)
 
 TEST(a_leader_commits_and_hands_over_without_its_disk)
 {
-	static struct core_transfer order;
+	static struct core_transfer order = { .id = 2 };
 	struct peer_message in;
 
 	lead_three();

@@ -5,6 +5,7 @@
 #include "raft/health_samples.h"
 #include "raft/health_text.h"
 #include "raft/leadership.h"
+#include "raft/membership/membership.h"
 
 #include <string.h>
 
@@ -60,6 +61,20 @@ static void watch(int64_t ms)
 	health_assess(&health);
 }
 
+static unsigned survives(void)
+{
+	static struct membership_state state;
+
+	state.n = health.n;
+	for (unsigned i = 0; i < health.n; i++)
+		state.members[i] = (struct member_state){
+			.seat = health.members[i].voter ? SEAT_VOTER : SEAT_NONVOTER,
+			.condition = health.verdicts[i].replicates ? CONDITION_HEALTHY : CONDITION_STALLED,
+			.cut_from = health_cut_from(&health, i),
+		};
+	return membership_survives(&state);
+}
+
 /* The lasting problems as "2:disk_stalled 0-1:link_down", followed by `survives`. */
 static const char *assessed(void)
 {
@@ -75,7 +90,7 @@ static const char *assessed(void)
 				at += sprintf(text + at, "%u-%u:%s ", a, b, health_code(health.links[a][b].problem));
 	}
 	CHECK_NUM(health_has_problems(&health), at > 0);
-	sprintf(text + at, "survives %u", health.survives);
+	sprintf(text + at, "survives %u", survives());
 	return text;
 }
 
@@ -164,7 +179,7 @@ TEST(the_cause_is_named_rather_than_its_symptoms)
 	CHECK_STR(health_member_text(&health, 1, "n2", arena),
 		  "n2 has a stalled disk: a write has been waiting for 4.2 s, and it does not serve agents");
 	for (int problem = HEALTH_OK + 1; problem < HEALTH_PROBLEMS; problem++)
-		CHECK(health_remedy(problem, "n2", arena)[0] != '\0');
+		CHECK(health_remedy(problem)[0] != '\0');
 }
 
 TEST(a_longer_election_timeout_raises_the_limits)
@@ -507,51 +522,4 @@ TEST(the_oldest_unfinished_operation_counts)
 	CHECK_NUM(progress_typical_ms(PROGRESS_SIGNATURE), 0); /* one slow operation is not typical */
 	progress_end_untimed(&second);
 	CHECK_NUM(progress_oldest_ms(PROGRESS_SIGNATURE), 0);
-}
-
-/* One letter for each voter: healthy (.), frozen (F), with a hung disk (H), or not counted by the caller (?). */
-TEST(a_vote_may_be_taken_only_if_the_other_voters_have_a_quorum)
-{
-	static const struct {
-		const char *voters;
-		unsigned without;
-		bool has_quorum;
-	} cases[] = {
-		{ "...", 2, true },   { "...", 0, true },   { "..", 1, false },    { ".F.", 2, false },
-		{ ".H.", 2, false },  { ".?.", 2, false },  { ".F.", 0, false },   { "H..", 2, false },
-		{ ".F.", 1, true },   { ".H.", 1, true },   { ".?.", 1, true },    { "H..", 0, true },
-		{ ".F..", 3, true },  { ".F...", 4, true }, { ".FH..", 4, false }, { ".F?..", 0, false },
-		{ ".FH..", 1, true },
-	};
-
-	for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
-		unsigned n = (unsigned)strlen(cases[i].voters), unusable = 0, unwell = 0;
-
-		begin(n, 1);
-		for (unsigned k = 0; k < n; k++) {
-			char letter = cases[i].voters[k];
-
-			for (unsigned other = 0; letter == 'F' && other < n; other++)
-				if (other != k)
-					cut_link(k, other, 5 * S);
-			health.members[k].report.disk_wait_ms = letter == 'H' ? 5 * S : 0;
-			unusable |= (unsigned)(letter == '?') << k;
-			unwell |= (unsigned)(letter != '.' && k != cases[i].without) << k;
-		}
-		for (unsigned k = 0; k < n; k++)
-			health.members[k].silent_ms = cases[i].voters[k] == 'F' ? 5 * S : 0;
-		health_assess(&health);
-		if (health_has_quorum_without(&health, cases[i].without + 1, &unusable) != cases[i].has_quorum ||
-		    unusable != unwell)
-			fail_msg("%s without %u: unusable %x", cases[i].voters, cases[i].without, unusable);
-	}
-}
-
-TEST(the_leader_keeps_its_vote_if_the_others_cannot_reach_each_other)
-{
-	begin(3, 1);
-	cut_link(1, 2, 5 * S);
-	health_assess(&health);
-	CHECK(!health_has_quorum_without(&health, 1, &(unsigned){ 0 }));
-	CHECK(health_has_quorum_without(&health, 2, &(unsigned){ 0 }));
 }

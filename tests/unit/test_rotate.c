@@ -409,11 +409,11 @@ TEST(the_servers_own_svid_leaves_a_tainted_authority)
 /* --- when one may be used --- */
 
 /* A member that answers, and has an authority of its own that agents know. */
-static struct replica_facts member(uint64_t id, bool self)
+static struct replica_member member(uint64_t id, bool self)
 {
 	struct replica_signing signs = { .settled = true, .signs = true };
 
-	return (struct replica_facts){
+	return (struct replica_member){
 		.id = id,
 		.name = "n",
 		.self = self,

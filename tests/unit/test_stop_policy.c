@@ -3,54 +3,39 @@
 #include "kube_bootstrap/statefulset.h"
 #include "kube_bootstrap/stop_policy.h"
 
+#include "lib/membership.h"
 #include "lib/test.h"
 
 enum { UNKNOWN = -1 };
 
-static bool may_leave(const struct stop_cluster *cluster)
-{
-	static struct health health;
-	uint64_t self = 0;
-
-	health = (struct health){ .n = cluster->n };
-	for (unsigned i = 0; i < cluster->n; i++) {
-		const struct stop_member *member = &cluster->members[i];
-
-		health.members[i] = (struct health_member){ .id = i + 1, .voter = member->voter };
-		health.verdicts[i].replicates = member->replicates && member->departure != DEPARTURE_EXITING;
-		health.voters += member->voter;
-		self = member->self ? i + 1 : self;
-	}
-	return health_has_quorum_without(&health, self, &(unsigned){ 0 });
-}
-
 /* One letter for each ordinal. Voters: R runs, H holds, X exits, B is behind, D is down, * is this node.
  * Others: J joins, S is a spare, + is this node without a vote, and a space is no member. */
-static struct stop_cluster cluster_of(const char *members, int first, int replicas)
+static struct stop_decision decide(const char *members, int first, int replicas, bool changing)
 {
 	const struct statefulset set = { replicas > 0 ? STATEFULSET_RUNNING : STATEFULSET_UNKNOWN, first, replicas };
-	struct stop_cluster cluster = { .set_known = replicas != UNKNOWN, .set_stopped = replicas == 0 };
+	struct membership_state *state = cluster_of("VVVVVVV", NULL);
+	struct stop_cluster cluster = { state, .set_known = replicas != UNKNOWN, .set_stopped = replicas == 0 };
 
+	state->n = 0;
+	state->changing = changing;
 	for (int i = 0; members[i] != '\0'; i++) {
+		struct member_state *member = &state->members[state->n];
+		unsigned bit = 1u << state->n;
 		char c = members[i];
 
 		if (c == ' ')
 			continue;
-		cluster.members[cluster.n++] = (struct stop_member){
-			.ordinal = i,
-			.self = c == '*' || c == '+',
-			.voter = strchr("RHXBD*", c) != NULL,
-			.joining = c == 'J',
-			.up = c != 'D',
-			.replicates = c != 'D' && c != 'B',
-			.surplus = statefulset_excludes(&set, i),
-			.departure = c == 'H'   ? DEPARTURE_HOLDING
-				     : c == 'X' ? DEPARTURE_EXITING
-						: DEPARTURE_NONE,
-		};
+		state->n++;
+		member->role = c == 'S' || c == '+' ? ROLE_SPARE : ROLE_VOTER;
+		member->seat = strchr("RHXBD*", c) != NULL ? SEAT_VOTER : SEAT_NONVOTER;
+		member->condition = c == 'D' ? CONDITION_UNREACHABLE : c == 'B' ? CONDITION_STALLED : CONDITION_HEALTHY;
+		member->stopping = c == 'X';
+		cluster.terminating |= c == 'H' || c == 'X' ? bit : 0;
+		cluster.surplus |= statefulset_excludes(&set, i) ? bit : 0;
+		cluster.higher |= cluster.self != NULL ? bit : 0;
+		cluster.self = c == '*' || c == '+' ? member : cluster.self;
 	}
-	cluster.may_leave = may_leave(&cluster);
-	return cluster;
+	return stop_decide(&cluster, NULL);
 }
 
 TEST(a_terminating_pod_exits_waits_or_leaves)
@@ -61,23 +46,23 @@ TEST(a_terminating_pod_exits_waits_or_leaves)
 		unsigned step;
 	} cases[] = {
 		/* a rollout, an eviction, or `kubectl delete pod` */
-		{ "RR*", 0, 3, STOP_EXIT },
+		{ "RR*", 0, 3, STOP_ASK },
 		{ "DR*", 0, 3, STOP_WAIT },
 		{ "BR*", 0, 3, STOP_WAIT },
 		{ "BB*", 0, 3, STOP_WAIT }, /* an election */
 		{ "RX*", 0, 3, STOP_WAIT },
-		{ "RH*", 0, 3, STOP_EXIT },
-		{ "HH*", 0, 3, STOP_EXIT },
+		{ "RH*", 0, 3, STOP_ASK },
+		{ "HH*", 0, 3, STOP_ASK },
 		{ "HX*", 0, 3, STOP_WAIT },
 		{ "DD*", 0, 3, STOP_EXIT },
 		{ "DR*S", 0, 4, STOP_WAIT },
 		{ "DRR+", 0, 4, STOP_EXIT },
-		{ "DRRR*", 0, 5, STOP_EXIT },
+		{ "DRRR*", 0, 5, STOP_ASK },
 		{ "DDRR*", 0, 5, STOP_WAIT },
 		{ "DRR*", 0, 4, STOP_WAIT },
 		{ "JR*", 0, 3, STOP_WAIT }, /* a pod has lost its volume */
-		{ "R*", 0, 2, STOP_EXIT },
-		{ "*", 0, 1, STOP_EXIT },
+		{ "R*", 0, 2, STOP_ASK },
+		{ "*", 0, 1, STOP_ASK },
 		/* the whole cluster stops */
 		{ "DR*", 0, 0, STOP_EXIT },
 		{ "HX*", 0, UNKNOWN, STOP_EXIT },
@@ -104,8 +89,7 @@ TEST(a_terminating_pod_exits_waits_or_leaves)
 	};
 
 	for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
-		struct stop_cluster cluster = cluster_of(cases[i].members, cases[i].first, cases[i].replicas);
-		struct stop_decision decision = stop_decide(&cluster);
+		struct stop_decision decision = decide(cases[i].members, cases[i].first, cases[i].replicas, false);
 
 		if (decision.step != cases[i].step)
 			fail_msg("%s of %d replicas: %s", cases[i].members, cases[i].replicas, decision.reason);
@@ -114,12 +98,8 @@ TEST(a_terminating_pod_exits_waits_or_leaves)
 
 TEST(voters_wait_for_a_configuration_change)
 {
-	for (int replicas = 3; replicas <= 4; replicas++) {
-		struct stop_cluster cluster = cluster_of("RRR*", 0, replicas);
-
-		cluster.changing = true;
-		CHECK_NUM(stop_decide(&cluster).step, STOP_WAIT);
-	}
+	for (int replicas = 3; replicas <= 4; replicas++)
+		CHECK_NUM(decide("RRR*", 0, replicas, true).step, STOP_WAIT);
 }
 
 TEST(only_pods_of_the_same_statefulset_have_ordinals)

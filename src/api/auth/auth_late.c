@@ -18,18 +18,12 @@ enum { SILENT_MS = 4000 };
 
 static bool is_cut_off(const struct server *server, uint64_t member, struct arena *arena)
 {
-	struct replica_facts *facts;
-	size_t n = replica_census(server->replica, arena, &facts);
+	const struct replica_member *known = replica_member(server->replica, member, arena);
 
-	for (size_t i = 0; i < n; i++) {
-		if (facts[i].id != member)
-			continue;
-		if (facts[i].self)
-			return renewals_pending(server->renewals);
-		return facts[i].journal_pending || facts[i].heard_ms == 0 ||
-		       clock_mono_ms() - facts[i].heard_ms > SILENT_MS;
-	}
-	return true; /* not known yet */
+	if (known != NULL && known->self)
+		return renewals_pending(server->renewals);
+	return known == NULL || known->journal_pending || known->heard_ms == 0 ||
+	       clock_mono_ms() - known->heard_ms > SILENT_MS;
 }
 
 /* *out: the node's authority that has signed the caller's certificate; NULL: none. */

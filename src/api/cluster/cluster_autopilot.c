@@ -7,6 +7,7 @@
 #include "base/gotext.h"
 #include "base/gotime.h"
 #include "raft/autopilot.h"
+#include "raft/membership/membership.h"
 #include "server/server.h"
 
 #include <string.h>
@@ -16,77 +17,54 @@ static const char *duration(struct call *call, int64_t ms)
 	return go_format_duration(ms * (GO_SECOND / 1000), arena_alloc(call->arena, GO_DURATION_MAX));
 }
 
-static const struct autopilot_member *failed_voter(const struct autopilot_status *autopilot)
+static void add_waiting_learner(struct call *call, const struct replica_cluster *cluster, Pb__ClusterStatus *status,
+				const struct replica_member *learner)
 {
-	for (size_t i = 0; i < autopilot->n; i++)
-		if (autopilot->members[i].votes && !autopilot->members[i].replicates)
-			return &autopilot->members[i];
-	return NULL;
-}
-
-/* 0: failed voters are not replaced at present. */
-static int64_t replace_after_ms(const struct autopilot_status *autopilot)
-{
-	return autopilot->active && autopilot->paused_until_ms == 0 ? autopilot->settings.replace_after_ms : 0;
-}
-
-static const char *failed_voter_remedy(struct call *call, const struct autopilot_status *autopilot, const char *voter)
-{
-	const char *remedy = arena_printf(
-		call->arena, "Start %s. If it is permanently lost, run `" NAME " cluster remove %s -revoke`.", voter,
-		voter);
-
-	if (replace_after_ms(autopilot) == 0)
-		return remedy;
-	return arena_printf(call->arena, "The autopilot replaces %s after %s.\n%s", voter,
-			    duration(call, autopilot->settings.replace_after_ms), remedy);
-}
-
-static void add_waiting_learner(struct call *call, Pb__ClusterStatus *status, const struct autopilot_status *autopilot,
-				const struct autopilot_member *learner)
-{
-	const struct autopilot_member *voter = learner->replicates ? failed_voter(autopilot) : NULL;
+	const struct membership_state *state = cluster->membership;
+	const struct member_state *culprit = &state->members[learner->health_index];
+	unsigned failed = member_replicates(culprit) ? membership_failed_voters(state) : 0;
 	struct cluster_problem problem = { .code = "learner_waiting", .member = learner->name };
+	const char *cause = learner->refusal, *remedy;
 
-	if (voter != NULL) {
-		problem.other_member = voter->name;
-		problem.text = arena_printf(call->arena,
-					    "%s is waiting to become a voter: %s is unreachable or cannot replicate",
-					    learner->name, voter->name);
-		problem.remedy = failed_voter_remedy(call, autopilot, voter->name);
-	} else if (learner->refusal[0] != '\0') {
-		problem.text = arena_printf(call->arena, "%s is waiting to become a voter: %s", learner->name,
-					    learner->refusal);
-		problem.remedy =
-			arena_printf(call->arena,
-				     "Check the log, disk and network of %s. If it is permanently lost, run `" NAME
-				     " cluster remove %s`.",
-				     learner->name, learner->name);
-	} else {
+	if (failed != 0) {
+		culprit = &state->members[__builtin_ctz(failed)];
+		problem.other_member = culprit->name;
+		cause = arena_printf(call->arena, "%s is unreachable or cannot replicate", culprit->name);
+	} else if (cause[0] == '\0') {
 		return; /* it has only just joined */
 	}
+	remedy = arena_printf(call->arena, "Check the process, log, disk and network of %s.", culprit->name);
+	if (!member_replicates(culprit))
+		remedy = membership_advise_removal(state, culprit->id, cluster->self->id, remedy, call->arena);
+	if (failed != 0 && status->replace_after_s != 0)
+		remedy = arena_printf(call->arena, "The autopilot replaces %s after %s.\n%s", culprit->name,
+				      duration(call, status->replace_after_s * 1000), remedy);
+	problem.text = arena_printf(call->arena, "%s is waiting to become a voter: %s", learner->name, cause);
+	problem.remedy = remedy;
 	cluster_add_problem(call->arena, status, &problem);
 }
 
-static void add_zone_majority(struct call *call, Pb__ClusterStatus *status, const struct autopilot_status *autopilot)
+static void add_zone_majority(struct call *call, const struct replica_cluster *cluster, Pb__ClusterStatus *status)
 {
-	for (size_t i = 0; i < autopilot->n; i++) {
-		const char *zone = autopilot->members[i].zone;
-		unsigned voters = 0, in_zone = 0;
+	for (size_t i = 0; i < cluster->n; i++) {
+		const char *zone = cluster->members[i].zone;
+		unsigned in_zone = 0;
 
-		for (size_t k = 0; k < autopilot->n; k++) {
-			voters += autopilot->members[k].votes;
-			in_zone += autopilot->members[k].votes && strcmp(autopilot->members[k].zone, zone) == 0;
-		}
-		if (zone[0] == '\0' || voters < 3 || in_zone <= voters / 2)
+		for (size_t k = 0; k < cluster->n; k++)
+			in_zone += cluster->members[k].voter && strcmp(cluster->members[k].zone, zone) == 0;
+		if (zone[0] == '\0' || cluster->voters < 3 || in_zone <= cluster->voters / 2)
 			continue;
-		cluster_add_problem(call->arena, status, &(struct cluster_problem){
-			.code = "zone_majority",
-			.text = arena_printf(call->arena,
-					     "zone %s holds %u of %u voters, "
-					     "so the cluster loses its quorum if that zone fails",
-					     zone, in_zone, voters),
-			.remedy = "Use at least three zones: add a member with `" NAME " cluster token -spare`." });
+		cluster_add_problem(
+			call->arena, status,
+			&(struct cluster_problem){
+				.code = "zone_majority",
+				.text = arena_printf(call->arena,
+						     "zone %s holds %u of %u voters, "
+						     "so the cluster loses its quorum if that zone fails",
+						     zone, in_zone, cluster->voters),
+				.remedy = cluster_write_remedy(call->arena, status,
+							       "Use at least three zones: add a member with `" NAME
+							       " cluster token -spare`.") });
 		return;
 	}
 }
@@ -112,23 +90,25 @@ static const char *difference(struct call *call, const struct config_autopilot *
 	return NULL;
 }
 
-static void add_settings(struct call *call, Pb__ClusterStatus *status, const struct autopilot_status *autopilot,
-			 const struct autopilot_member *member)
+static void add_settings(struct call *call, Pb__ClusterStatus *status, const struct replica_member *reference,
+			 const struct replica_member *member)
 {
-	const char *what = difference(call, &member->settings, &autopilot->settings);
+	const char *what = difference(call, member->autopilot, reference->autopilot);
 
 	if (what == NULL)
 		return;
-	cluster_add_problem(call->arena, status, &(struct cluster_problem){
-		.code = "autopilot_settings_differ",
-		.member = member->name,
-		.other_member = autopilot->settings_of,
-		.text = arena_printf(call->arena, "the autopilot settings of %s differ from those of %s: %s",
-				     member->name, autopilot->settings_of, what),
-		.remedy = "The leader's settings apply. Use the same autopilot {} block on every member." });
+	cluster_add_problem(
+		call->arena, status,
+		&(struct cluster_problem){
+			.code = "autopilot_settings_differ",
+			.member = member->name,
+			.other_member = reference->name,
+			.text = arena_printf(call->arena, "the autopilot settings of %s differ from those of %s: %s",
+					     member->name, reference->name, what),
+			.remedy = "The leader's settings apply. Use the same autopilot {} block on every member." });
 }
 
-static void add_inactive(struct call *call, Pb__ClusterStatus *status, const struct autopilot_member *member)
+static void add_inactive(struct call *call, Pb__ClusterStatus *status, const struct replica_member *member)
 {
 	cluster_add_problem(call->arena, status, &(struct cluster_problem){
 		.code = "autopilot_inactive",
@@ -144,30 +124,39 @@ static void add_paused(struct call *call, Pb__ClusterStatus *status, int64_t unt
 {
 	char until[GO_TIME_MAX];
 
-	cluster_add_problem(call->arena, status, &(struct cluster_problem){
-		.code = "autopilot_paused",
-		.text = arena_printf(call->arena, "the autopilot is paused until %s, so failed voters are not replaced",
-				     go_time_rfc3339(until_ms / 1000, until)),
-		.remedy = "When the planned work is done, run `" NAME " cluster autopilot resume`." });
+	cluster_add_problem(
+		call->arena, status,
+		&(struct cluster_problem){
+			.code = "autopilot_paused",
+			.text = arena_printf(call->arena,
+					     "the autopilot is paused until %s, so failed voters are not replaced",
+					     go_time_rfc3339(until_ms / 1000, until)),
+			.remedy = cluster_write_remedy(call->arena, status,
+						       "When the planned work is done, run `" NAME
+						       " cluster autopilot resume`.") });
 }
 
-void cluster_add_autopilot_problems(struct call *call, Pb__ClusterStatus *status)
+void cluster_add_autopilot_problems(struct call *call, const struct replica_cluster *cluster, Pb__ClusterStatus *status)
 {
-	struct autopilot_status autopilot;
+	const struct replica_member *leader = replica_member_named(cluster, cluster->leader_name);
+	const struct replica_member *reference = leader != NULL && leader->autopilot != NULL ? leader : cluster->self;
+	int64_t paused_until_ms = autopilot_paused_until_ms(call->server->replica);
+	bool replaces = paused_until_ms == 0;
 
-	autopilot_status(call->server->replica, call->arena, &autopilot);
-	status->replace_after_s = replace_after_ms(&autopilot) / 1000;
-	for (size_t i = 0; i < autopilot.n; i++) {
-		const struct autopilot_member *member = &autopilot.members[i];
-
-		if (member->waits && status->leader[0] != '\0')
-			add_waiting_learner(call, status, &autopilot, member);
-		if (member->too_old)
+	for (size_t i = 0; i < cluster->n; i++)
+		replaces &= !cluster->members[i].lacks_autopilot;
+	status->replace_after_s = replaces ? reference->autopilot->replace_after_ms / 1000 : 0;
+	for (const struct replica_member *member = cluster->members; member < cluster->members + cluster->n; member++) {
+		if (member->health_index < 0)
+			continue;
+		if (member->role == CLUSTER_LEARNER && leader != NULL)
+			add_waiting_learner(call, cluster, status, member);
+		if (member->lacks_autopilot)
 			add_inactive(call, status, member);
-		if (member->has_settings)
-			add_settings(call, status, &autopilot, member);
+		if (member->autopilot != NULL)
+			add_settings(call, status, reference, member);
 	}
-	add_zone_majority(call, status, &autopilot);
-	if (autopilot.paused_until_ms != 0)
-		add_paused(call, status, autopilot.paused_until_ms);
+	add_zone_majority(call, cluster, status);
+	if (paused_until_ms != 0)
+		add_paused(call, status, paused_until_ms);
 }

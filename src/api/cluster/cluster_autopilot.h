@@ -4,8 +4,10 @@
 
 #include "api/call/call.h"
 #include "cluster.pb-c.h"
+#include "raft/replica.h"
 
 /* Adds the problems about learners, zones and the autopilot to the status of a cluster. */
-void cluster_add_autopilot_problems(struct call *call, Pb__ClusterStatus *status);
+void cluster_add_autopilot_problems(struct call *call, const struct replica_cluster *cluster,
+				    Pb__ClusterStatus *status);
 
 #endif

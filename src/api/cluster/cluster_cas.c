@@ -92,7 +92,7 @@ enum code cluster_add_cas(struct call *call, struct view *view, Pb__ClusterStatu
 	if (!call->server->config->cluster.enabled)
 		add_node(call->arena, &all, "", status);
 	for (size_t i = 0; i < status->n_members; i++)
-		if (strcmp(status->members[i]->state, "removed") != 0)
+		if (member_state_of(status->members[i]) != STATE_REMOVED)
 			add_node(call->arena, &all, status->members[i]->name, status);
 	check_rotation(call->arena, &all, upstream != NULL && upstream->is_server, status);
 	return CODE_OK;

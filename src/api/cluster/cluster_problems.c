@@ -93,14 +93,9 @@ __attribute__((format(printf, 5, 6))) static void add(const struct findings *fin
 	cluster_add_problem(findings->arena, findings->status, &problem);
 }
 
-static bool has_state(const Pb__ClusterMember *member, const char *state)
-{
-	return strcmp(member->state, state) == 0;
-}
-
 static bool is_reachable(const Pb__ClusterMember *member)
 {
-	return !has_state(member, "removed") && !has_state(member, "unreachable");
+	return member_state_of(member) != STATE_REMOVED && member_state_of(member) != STATE_UNREACHABLE;
 }
 
 static bool is_named(const Pb__ClusterStatus *status, const char *name)
@@ -112,22 +107,25 @@ static bool is_named(const Pb__ClusterStatus *status, const char *name)
 	return false;
 }
 
-/* The health model has named the member already, unless its connection is closed or the server is too old. */
+const char *cluster_unreachable_text(struct arena *arena, const Pb__ClusterMember *member)
+{
+	return arena_printf(arena, "%s cannot be reached at %s%s%s", member->name, member->peer_address,
+			    member->why[0] != '\0' ? ": " : "", member->why);
+}
+
+/* The health model has named the member already, unless the server is too old to have one. */
 static void check_state(const struct findings *findings)
 {
 	const Pb__ClusterMember *member = findings->member;
-	const char *removable = findings->status->quorum ? member->name : NULL;
 
 	if (is_named(findings->status, member->name))
 		return;
-	if (has_state(member, "unreachable"))
-		add(findings, DEGRADES, health_code(HEALTH_UNREACHABLE),
-		    health_remedy(HEALTH_UNREACHABLE, removable, findings->arena), "%s cannot be reached at %s%s%s",
-		    member->name, member->peer_address, member->why[0] != '\0' ? ": " : "", member->why);
-	else if (has_state(member, "lagging"))
-		add(findings, DEGRADES, health_code(HEALTH_LAGGING),
-		    health_remedy(HEALTH_LAGGING, removable, findings->arena), "%s lags by %" PRIu64 " changes",
-		    member->name, member->lag);
+	if (member_state_of(member) == STATE_UNREACHABLE)
+		add(findings, DEGRADES, health_code(HEALTH_UNREACHABLE), health_remedy(HEALTH_UNREACHABLE), "%s",
+		    cluster_unreachable_text(findings->arena, member));
+	else if (member_state_of(member) == STATE_LAGGING)
+		add(findings, DEGRADES, health_code(HEALTH_LAGGING), health_remedy(HEALTH_LAGGING),
+		    "%s lags by %" PRIu64 " changes", member->name, member->lag);
 }
 
 static void check_ca(const struct findings *findings)
@@ -164,9 +162,7 @@ static void check_member(const struct findings *findings)
 
 	check_state(findings);
 	if (member->former_peer_key[0] != '\0')
-		add(findings, ADVICE, "former_peer_key",
-		    findings->status->quorum ? "Start the members that are down, or remove them."
-					     : "Start the members that are down.",
+		add(findings, ADVICE, "former_peer_key", "Repair the members that are down or lagging.",
 		    "the previous peer key of %s stays valid until every member has applied the new key", member->name);
 	if (member->asked[0] != '\0')
 		add(findings, ADVICE, "asked_for_leader",
@@ -198,13 +194,31 @@ static bool has_mixed_versions(const Pb__ClusterStatus *status)
 	const char *version = NULL;
 
 	for (size_t i = 0; i < status->n_members; i++) {
-		if (has_state(status->members[i], "removed"))
+		if (member_state_of(status->members[i]) == STATE_REMOVED)
 			continue;
 		if (version != NULL && strcmp(version, status->members[i]->version) != 0)
 			return true;
 		version = status->members[i]->version;
 	}
 	return false;
+}
+
+/* A recovery cannot be undone, and beside a working majority it creates a second cluster. No node can rule out such a
+ * majority among the members that it cannot reach. */
+static const char *no_quorum_remedy(const Pb__ClusterStatus *status)
+{
+	unsigned answering = 0;
+
+	for (size_t i = 0; i < status->n_members; i++)
+		answering += status->members[i]->voter && is_reachable(status->members[i]);
+	if (status->cut_off)
+		return "This node is cut off from a cluster that has a leader. Check its network, its advertise "
+		       "address and the MTU. Do not recover it: that would create a second cluster.";
+	if (answering > status->voters / 2)
+		return "A majority of the voters answers, so no recovery is needed. Repair their problems and the "
+		       "network between them, or wait for the election to end.";
+	return "Start the voters that are down. If they are running, repair the network between them and this node. "
+	       "Only if they are permanently lost, run `" NAME " cluster recover` (docs/disaster-recovery.md).";
 }
 
 /* This problem comes first, because a small screen shows only the first problems. */
@@ -216,38 +230,54 @@ static void add_no_quorum(const struct findings *findings)
 		.text = arena_printf(findings->arena,
 				     "no quorum: writes are unavailable; this node can sign for another %" PRId64 " s",
 				     status->signing_budget_s),
-		.remedy = "Start the voters that are down. If they are permanently lost, run `" NAME
-			  " cluster recover` (docs/disaster-recovery.md).",
+		.remedy = no_quorum_remedy(status),
 		.degrades = true,
 	};
 
 	insert_problem(findings->arena, status, &problem, 0);
 }
 
-void cluster_conclude(struct arena *arena, Pb__ClusterStatus *status)
+const char *cluster_write_remedy(struct arena *arena, const Pb__ClusterStatus *status, const char *remedy)
 {
+	if (!status->quorum)
+		return "Restore the quorum first.";
+	for (size_t i = 0; i < status->n_members; i++)
+		if (member_role_of(status->members[i]) == CLUSTER_SIGNER &&
+		    strcmp(status->members[i]->name, status->node) == 0)
+			return arena_printf(arena, "%s This node is a signer, so do that on a voter.", remedy);
+	return remedy;
+}
+
+void cluster_conclude(struct arena *arena, Pb__ClusterStatus *status, bool may_remove_voter)
+{
+	const char *divergence_remedy =
+		may_remove_voter ? "Remove the member whose state is wrong, or add a member to break the tie."
+				 : "Add a member to break the tie: run `" NAME " cluster token`.";
 	struct findings findings = { arena, status, NULL };
 
 	if (!status->quorum)
 		add_no_quorum(&findings);
 	if (status->differs[0] != '\0')
-		add(&findings, DEGRADES, "state_differs",
-		    "Remove the member whose state is wrong, or add a member to break the tie.", "%s", status->differs);
+		add(&findings, DEGRADES, "state_differs", cluster_write_remedy(arena, status, divergence_remedy), "%s",
+		    status->differs);
 	for (size_t i = 0; i < status->n_members; i++) {
 		findings.member = status->members[i];
-		if (!has_state(findings.member, "removed"))
+		if (member_state_of(findings.member) != STATE_REMOVED)
 			check_member(&findings);
 	}
 	findings.member = NULL;
 	if (status->voters == 2)
-		add(&findings, ADVICE, "two_voters", "Add a third member: run `" NAME " cluster token`.",
+		add(&findings, ADVICE, "two_voters",
+		    cluster_write_remedy(arena, status, "Add a third member: run `" NAME " cluster token`."),
 		    "a cluster of two voters cannot survive a failure");
 	if (has_mixed_versions(status))
 		add(&findings, ADVICE, "mixed_versions", "Finish the upgrade (docs/upgrade.md).",
 		    "the members run different versions");
 	strays_add_problems(arena, status);
 	if (!status->quorum)
-		status->health = "no quorum";
+		status->health_number = CLUSTER_NO_QUORUM;
 	else
-		status->health = status->n_problems > 0 && status->problems[0]->degrades ? "degraded" : "healthy";
+		status->health_number =
+			status->n_problems > 0 && status->problems[0]->degrades ? CLUSTER_DEGRADED : CLUSTER_HEALTHY;
+	status->health = cluster_health_names[status->health_number];
 }

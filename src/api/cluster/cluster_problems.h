@@ -2,8 +2,8 @@
 #ifndef API_CLUSTER_CLUSTER_PROBLEMS_H
 #define API_CLUSTER_CLUSTER_PROBLEMS_H
 
+#include "api/cluster/cluster_decode.h"
 #include "base/arena.h"
-#include "cluster.pb-c.h"
 
 #include <stdbool.h>
 
@@ -21,8 +21,13 @@ void cluster_add_problem(struct arena *arena, Pb__ClusterStatus *status, const s
 void cluster_add_unhealthy_server(struct arena *arena, Pb__ClusterStatus *status, const char *reason);
 
 /* Adds the problems that the other fields of `status` show, and sets the verdict. The CLI
- * calls this for a server of release 0.2.0, which sends neither problems nor a verdict. */
-void cluster_conclude(struct arena *arena, Pb__ClusterStatus *status);
+ * calls this for a server of release 0.2.0, which sends neither problems nor a verdict. `may_remove_voter`: the leader
+ * would accept the removal of any one voter. */
+void cluster_conclude(struct arena *arena, Pb__ClusterStatus *status, bool may_remove_voter);
+
+/* For a remedy that is a write: returns the remedy only if the cluster has a quorum, and says where to run it. */
+const char *cluster_write_remedy(struct arena *arena, const Pb__ClusterStatus *status, const char *remedy);
+const char *cluster_unreachable_text(struct arena *arena, const Pb__ClusterMember *member);
 
 Pb__NodeCa *cluster_add_ca(struct arena *arena, Pb__ClusterStatus *status, const char *node); /* an empty one */
 

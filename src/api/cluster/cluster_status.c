@@ -14,9 +14,8 @@
 #include "backup/overview.h"
 #include "base/clock.h"
 #include "raft/health_text.h"
+#include "raft/membership/membership.h"
 #include "server/server.h"
-
-#include <string.h>
 
 enum {
 	CALL_MS = 30 * 1000, /* the deadline of a call that has none */
@@ -33,21 +32,6 @@ int64_t cluster_deadline_ms(const struct call *call)
 enum code cluster_survey(struct call *call, struct replica_cluster *out)
 {
 	return replica_survey(call->server->replica, cluster_deadline_ms(call), call->arena, out, call->err);
-}
-
-static const struct replica_member *member_of(const struct replica_cluster *cluster, uint64_t id)
-{
-	for (size_t i = 0; i < cluster->n; i++)
-		if (cluster->members[i].id == id)
-			return &cluster->members[i];
-	return NULL;
-}
-
-const char *cluster_leader_name(const struct replica_cluster *cluster)
-{
-	const struct replica_member *leader = cluster->leader == 0 ? NULL : member_of(cluster, cluster->leader);
-
-	return leader == NULL ? "" : leader->name;
 }
 
 static void add_waiting(struct call *call, Pb__ClusterStatus *status, const char *node, bool x509, const char *id,
@@ -106,41 +90,21 @@ const char *cluster_pin_text(struct call *call, const struct pin *pin)
 	return pin_hex(pin, arena_alloc(call->arena, PIN_HEX));
 }
 
-static void describe_health(const struct health *health, int i, Pb__ClusterMember *out)
+static void describe_health(const struct health *health, const struct replica_member *member, Pb__ClusterMember *out)
 {
-	const struct member_health *verdict = &health->verdicts[i];
-	const struct health_report *report = &health->members[i].report;
+	const struct member_health *verdict = &health->verdicts[member->health_index];
+	const struct health_report *report = &health->members[member->health_index].report;
 
 	out->healthy = verdict->healthy;
 	out->lag_ms = verdict->lag_ms;
-	if (out->last_contact_ms >= 0) /* a broken link can still pass some bytes, so only an answer counts */
-		out->last_contact_ms = verdict->silent_ms;
-	if (verdict->problem == HEALTH_UNREACHABLE || (verdict->problem == HEALTH_OK && !verdict->healthy)) {
-		out->state = "unreachable";
+	/* A broken link can still pass some bytes, so only an answer counts. */
+	out->last_contact_ms = member->heard_ms != 0 ? verdict->silent_ms : -1;
+	if (member->state == STATE_UNREACHABLE)
 		return;
-	}
-	/* Programs wait for "up", and a member that is far away on purpose is slow for good. */
-	out->slow = health_is_slowness(verdict->problem) && verdict->replicates && report->out_of_service[0] == '\0';
-	if (verdict->healthy || out->slow)
-		out->state = "up";
-	else
-		out->state = verdict->problem == HEALTH_LAGGING ? "lagging" : "unhealthy";
 	out->disk_wait_ms = report->disk_wait_ms;
 	out->apply_wait_ms = report->apply_wait_ms;
 	out->sign_wait_ms = report->sign_wait_ms;
 	out->out_of_service = report->out_of_service;
-}
-
-/* A member whose peer port is blocked can still call this node. */
-static bool has_ever_answered(struct call *call, uint64_t id)
-{
-	struct replica_facts *members;
-	size_t n = replica_census(call->server->replica, call->arena, &members);
-
-	for (size_t i = 0; i < n; i++)
-		if (members[i].id == id)
-			return members[i].heard_ms != 0;
-	return false;
 }
 
 Pb__ClusterMember *cluster_describe_member(struct call *call, const struct replica_cluster *cluster,
@@ -151,24 +115,25 @@ Pb__ClusterMember *cluster_describe_member(struct call *call, const struct repli
 
 	out->id = from->id;
 	out->name = from->name;
-	out->role = replica_role(from);
+	out->role = cluster_role_names[out->role_number = from->role];
+	out->state = cluster_state_names[out->state_number = from->state];
+	out->slow = from->slow;
 	out->voter = from->voter;
 	out->zone = from->zone;
 	out->peer_address = from->address;
 	out->api_address = from->api_address;
 	out->version = from->software;
-	out->last_contact_ms = from->removed || has_ever_answered(call, from->id) ? from->last_contact_ms : -1;
+	out->last_contact_ms = from->last_contact_ms;
 	out->applied = from->answered || from->applied > from->match ? from->applied : from->match;
-	if (!from->up && !from->removed && from->why != NULL)
+	if (!from->up && !from->removed)
 		out->why = from->why;
 	out->lag = !from->removed && newest > out->applied ? newest - out->applied : 0;
 	out->disk_free_mb = from->disk_free_mb;
 	out->peer_key = from->n_pins > 0 ? cluster_pin_text(call, &from->pins[0]) : "";
 	out->former_peer_key = from->n_pins > 1 ? cluster_pin_text(call, &from->pins[1]) : "";
 	out->clock_ahead_ms = from->clock_ahead_ms;
-	out->state = "removed";
 	if (from->health_index >= 0)
-		describe_health(cluster->health, from->health_index, out);
+		describe_health(cluster->health, from, out);
 	return out;
 }
 
@@ -188,55 +153,49 @@ static const char *differs(struct call *call)
 	return replica_differs(call->server->replica, text) ? arena_strdup(call->arena, text) : "";
 }
 
-unsigned cluster_survives_without_self(struct call *call, const struct replica_cluster *cluster)
+static bool may_remove_any(const struct membership_state *state)
 {
-	struct health *health = arena_alloc(call->arena, sizeof *health);
-
-	*health = *cluster->health;
-	for (unsigned i = 0; i < health->n; i++) {
-		if (!health->members[i].self || !health->members[i].voter)
-			continue;
-		health->members[i].voter = false;
-		health->voters--;
-	}
-	health_assess(health);
-	return health->survives;
+	EACH_MEMBER (member, state)
+		if (!membership_accepts(state, (struct membership_request){ REQUEST_REMOVE, member->id }))
+			return false;
+	return true;
 }
 
 static void add_health_problem(struct arena *arena, Pb__ClusterStatus *status, enum health_problem problem,
 			       struct cluster_problem about)
 {
 	about.code = health_code(problem);
-	about.remedy = health_remedy(problem, status->quorum ? about.member : NULL, arena);
 	about.degrades = true;
 	cluster_add_problem(arena, status, &about);
 }
 
-/* cluster_conclude describes a closed connection better than the health model can: it has the address and the error. */
 static void add_health_problems(struct arena *arena, const struct replica_cluster *cluster, Pb__ClusterStatus *status)
 {
+	const struct member_state *members = cluster->membership->members;
 	const struct health *health = cluster->health;
 
-	for (unsigned i = 0; i < health->n; i++) {
-		const struct replica_member *member = member_of(cluster, health->members[i].id);
-		enum health_problem problem = health->verdicts[i].problem;
+	for (size_t i = 0; i < cluster->n; i++) {
+		const struct replica_member *member = &cluster->members[i];
 		struct cluster_problem about = { .member = member->name };
+		enum health_problem problem;
 
-		if (problem == HEALTH_OK || (problem == HEALTH_UNREACHABLE && !member->up))
+		if (member->health_index < 0 || (problem = health->verdicts[member->health_index].problem) == HEALTH_OK)
 			continue;
-		about.text = health_member_text(health, i, member->name, arena);
+		about.text = problem == HEALTH_UNREACHABLE && !member->up
+				     ? cluster_unreachable_text(arena, status->members[i])
+				     : members[member->health_index].problem;
+		about.remedy = health_member_remedy(cluster, member, arena);
 		add_health_problem(arena, status, problem, about);
 	}
 	for (unsigned a = 0; a < health->n; a++) {
 		for (unsigned b = a + 1; b < health->n; b++) {
 			const struct link_health *link = &health->links[a][b];
-			struct cluster_problem about = { 0 };
+			struct cluster_problem about = { .member = members[a].name, .other_member = members[b].name };
 
 			if (link->problem == HEALTH_OK)
 				continue;
-			about.member = member_of(cluster, health->members[a].id)->name;
-			about.other_member = member_of(cluster, health->members[b].id)->name;
 			about.text = health_link_text(link, about.member, about.other_member, arena);
+			about.remedy = health_remedy(link->problem);
 			add_health_problem(arena, status, link->problem, about);
 		}
 	}
@@ -281,7 +240,7 @@ enum code cluster_status(struct call *call, const void *request, void *reply)
 	out->trust_domain = call->server->td;
 	out->epoch = cluster.epoch;
 	out->node = cluster.name;
-	out->leader = cluster_leader_name(&cluster);
+	out->leader = cluster.leader_name;
 	out->term = cluster.term;
 	out->quorum = cluster.quorum;
 	out->voters = cluster.voters;
@@ -289,6 +248,7 @@ enum code cluster_status(struct call *call, const void *request, void *reply)
 	out->revision = cluster.applied;
 	out->signing_budget_s = budget_s(call, &now);
 	out->differs = differs(call);
+	out->cut_off = cluster.leader == 0 && availability_others_are_led(call->server->availability);
 	out->path_closed = in->path[0] != '\0' && call_check_fail_closed(call, "", in->path, NULL) != CODE_OK;
 	out->members = arena_alloc(call->arena, (cluster.n + 1) * sizeof *out->members);
 	TRY(call_view(call, &view));
@@ -302,7 +262,7 @@ enum code cluster_status(struct call *call, const void *request, void *reply)
 
 		member->holds_back = !cluster.members[i].removed && cluster.members[i].features != known; /* V12 */
 		TRY(add_authorities(call, view, &cluster.members[i], out, member));
-		if (!cluster.quorum &&
+		if (cluster.leader == 0 &&
 		    (asked = availability_asked(call->server->availability, member->id, call->arena)) != NULL)
 			member->asked = asked;
 		if (cluster.members[i].up &&
@@ -315,11 +275,11 @@ enum code cluster_status(struct call *call, const void *request, void *reply)
 	view_close(TAKE(view));
 	TRY(strays_list(call, NULL, &out->stray_authorities, &out->n_stray_authorities));
 	add_health_problems(call->arena, &cluster, out);
-	cluster_add_autopilot_problems(call, out);
+	cluster_add_autopilot_problems(call, &cluster, out);
 	out->backups = backup_overview_collect(call->server, &cluster, call->arena);
 	cluster_add_backup_problems(call->arena, out);
 	TRY(cluster_add_upstream_problems(call, out));
-	cluster_conclude(call->arena, out);
+	cluster_conclude(call->arena, out, may_remove_any(cluster.membership));
 	return CODE_OK;
 }
 

@@ -11,12 +11,8 @@
 
 int64_t cluster_deadline_ms(const struct call *call);
 enum code cluster_survey(struct call *call, struct replica_cluster *out); /* asks every connected member */
-const char *cluster_leader_name(const struct replica_cluster *cluster);   /* "" without a leader */
 const char *cluster_pin_text(struct call *call, const struct pin *pin);
 Pb__ClusterMember *cluster_describe_member(struct call *call, const struct replica_cluster *cluster,
 					   const struct replica_member *from);
-
-/* What `survives` would be if this node left the cluster. */
-unsigned cluster_survives_without_self(struct call *call, const struct replica_cluster *cluster);
 
 #endif

@@ -43,7 +43,7 @@ static enum code find_downstream(struct call *call, Pb__Authorities *out)
 	return view_entries(view, &filter, 0, 1, found_entry, &out->has_downstream, call->err);
 }
 
-static Pb__AuthorityNode *report_of(struct call *call, const struct replica_facts *member,
+static Pb__AuthorityNode *report_of(struct call *call, const struct replica_member *member,
 				    const struct member_answer *answer)
 {
 	Pb__AuthorityNode *node;
@@ -67,8 +67,8 @@ static enum code add_reports(struct call *call, Pb__Authorities *out)
 	Pb__AuthorityRequest message = PB__AUTHORITY_REQUEST__INIT;
 	const struct member_request request = { REPLICA_AUTHORITY, &message, &pb__authority_node__descriptor,
 						.deadline_ms = clock_sooner(call->deadline_ms, ASK_MS) };
-	struct replica_facts *members;
-	size_t n = replica_census(call->server->replica, call->arena, &members);
+	struct replica_member *members;
+	size_t n = replica_members(call->server->replica, call->arena, &members);
 	struct member_answer *answers = arena_zalloc(call->arena, (n + 1) * sizeof *answers);
 
 	message.op = DEPUTY_OP_REPORT;

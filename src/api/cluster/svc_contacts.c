@@ -30,7 +30,7 @@ struct round {
 
 struct query {
 	struct call *call;
-	struct replica_facts *members;
+	struct replica_member *members;
 	bool *silent; /* for each member */
 	size_t n;
 	bool only_counts;
@@ -182,7 +182,7 @@ static enum code add_page(const struct query *query)
 	return CODE_OK;
 }
 
-static bool is_skipped(const Pb__AgentContactsRequest *request, const struct replica_facts *member)
+static bool is_skipped(const Pb__AgentContactsRequest *request, const struct replica_member *member)
 {
 	for (size_t i = 0; i < request->n_skip; i++)
 		if (strcmp(request->skip[i], member->name) == 0)
@@ -196,7 +196,7 @@ enum code cluster_agent_contacts(struct call *call, const void *request, void *r
 	struct query query = { call, .only_counts = in->only_counts, .out = reply };
 	Pb__AgentContacts *out = reply;
 
-	query.n = replica_census(call->server->replica, call->arena, &query.members);
+	query.n = replica_members(call->server->replica, call->arena, &query.members);
 	query.silent = arena_alloc(call->arena, query.n * sizeof *query.silent);
 	for (size_t i = 0; i < query.n; i++)
 		query.silent[i] = is_skipped(in, &query.members[i]);

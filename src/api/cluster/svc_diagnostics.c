@@ -42,22 +42,12 @@ static void finish(struct link_request *request, enum code rc, struct span body,
 	pthread_mutex_unlock(&service.lock);
 }
 
-static bool is_trusted(struct call *call, uint64_t member)
-{
-	struct replica_facts *members;
-	size_t n = replica_census(call->server->replica, call->arena, &members);
-
-	for (size_t i = 0; i < n; i++)
-		if (members[i].id == member)
-			return !members[i].signer;
-	return false;
-}
-
 static enum code answer(struct call *call, const struct link_request *request, struct buf *out)
 {
+	const struct replica_member *from = replica_member(call->server->replica, request->from, call->arena);
 	Pb__DiagnosticsRequest *in;
 
-	if (!is_trusted(call, request->from))
+	if (from == NULL || from->signer)
 		return err_set(call->err, CODE_PERMISSION_DENIED, "members do not report to a signer");
 	TRY(pb_parse(&pb__diagnostics_request__descriptor, request->body, call->arena, (void **)&in, call->err));
 	pb_encode(diagnostics_report(call, in->files), out);
@@ -152,7 +142,7 @@ static Pb__MemberDiagnostics *report_of(struct call *call, const struct member_a
 	return report;
 }
 
-static bool is_wanted(const Pb__DiagnosticsRequest *in, const struct replica_facts *member)
+static bool is_wanted(const Pb__DiagnosticsRequest *in, const struct replica_member *member)
 {
 	return !in->files || (in->member[0] == '\0' ? member->self : strcmp(in->member, member->name) == 0);
 }
@@ -164,8 +154,8 @@ enum code cluster_diagnostics(struct call *call, const void *request, void *repl
 	const struct member_request question = { REPLICA_DIAGNOSTICS, in, &pb__member_diagnostics__descriptor,
 						 .reply_max = in->files ? 0 : FACTS_MAX,
 						 .deadline_ms = clock_sooner(call->deadline_ms - REPLY_MS, wait_ms) };
-	struct replica_facts *members;
-	size_t n = replica_census(call->server->replica, call->arena, &members);
+	struct replica_member *members;
+	size_t n = replica_members(call->server->replica, call->arena, &members);
 	struct member_answer *answers = arena_alloc(call->arena, n * sizeof *answers);
 	Pb__Diagnostics *out = reply;
 

@@ -1,18 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Cluster.Federation: any node that is asked tells what all of them have seen. It asks the others one after the other;
- * only those that are connected, so it is soon done. */
+/* Cluster.Federation: any node that is asked tells what all of them have seen. */
 #include "federation/federation.h"
 
+#include "api/cluster/ask_members.h"
 #include "api/handlers/svc.h"
 #include "base/clock.h"
-#include "base/cond.h"
 #include "base/id.h"
 #include "federation/refresh.h"
 #include "proto/pb.h"
 
-#include <string.h>
-
-enum { ONE_MS = 1000, ALL_MS = 3000 };
+enum { ASK_MS = 1000 };
 
 static void tell(const struct server *server, const char *td, struct arena *arena, Pb__ClusterFederation *out)
 {
@@ -72,46 +69,29 @@ void federation_settle(Pb__ClusterFederation *all)
 	}
 }
 
-static enum code ask(struct call *call, const struct replica_facts *member, struct span body, int64_t latest_ms,
-		     Pb__ClusterFederation **out)
-{
-	struct err unread = { 0 };
-	struct span answer;
-
-	TRY(replica_ask(call->server->replica, member->id, REPLICA_FEDERATION, body, clock_sooner(latest_ms, ONE_MS), call->arena, &answer,
-			&unread));
-	return pb_parse(&pb__cluster_federation__descriptor, answer, call->arena, (void **)out, &unread);
-}
-
 enum code cluster_federation(struct call *call, const void *request, void *reply)
 {
 	Pb__ClusterFederationRequest in = PB__CLUSTER_FEDERATION_REQUEST__INIT;
-	Pb__ClusterFederation own = PB__CLUSTER_FEDERATION__INIT, *out = reply, *word;
-	int64_t latest_ms = clock_mono_ms() + ALL_MS;
-	struct replica_facts *members;
-	OWN_BUF body = { 0 };
-	size_t n;
+	const struct member_request question = { REPLICA_FEDERATION, &in, &pb__cluster_federation__descriptor,
+						 .deadline_ms = clock_mono_ms() + ASK_MS };
+	Pb__ClusterFederation own = PB__CLUSTER_FEDERATION__INIT, *out = reply;
+	struct replica_member *members;
+	size_t n = replica_members(call->server->replica, call->arena, &members);
+	struct member_answer *answers = arena_zalloc(call->arena, n * sizeof *answers);
 
 	if (id_parse_td(((const Pb__ClusterFederationRequest *)request)->trust_domain, call->arena, &in.trust_domain,
 			call->err) != CODE_OK)
 		return err_wrap(call->err, CODE_INVALID_ARGUMENT, "failed to parse trust domain");
-	pb_encode(&in, &body);
 	tell(call->server, in.trust_domain, call->arena, &own);
 	federation_add(out, &own);
-	n = replica_census(call->server->replica, call->arena, &members);
+	for (size_t i = 0; i < n; i++)
+		answers[i].member = members[i].up && !members[i].self ? members[i].id : 0;
+	TRY(ask_members(call, &question, answers, n, call->arena));
 	out->silent = arena_alloc(call->arena, n * sizeof *out->silent);
 	for (size_t i = 0; i < n; i++) {
-		enum code rc = CODE_UNAVAILABLE;
-
-		if (members[i].self)
-			continue;
-		if (members[i].up)
-			rc = ask(call, &members[i], (struct span){ body.data, body.len }, latest_ms, &word);
-		if (rc == CODE_CANCELLED)
-			return err_set(call->err, rc, "context canceled");
-		if (rc == CODE_OK)
-			federation_add(out, word);
-		else
+		if (answers[i].reply != NULL)
+			federation_add(out, answers[i].reply);
+		else if (!members[i].self)
 			out->silent[out->n_silent++] = members[i].name;
 	}
 	federation_settle(out);

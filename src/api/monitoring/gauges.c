@@ -100,7 +100,8 @@ static void fill_member(const struct replica_cluster *cluster, const struct repl
 	fill_problem(health, member);
 	if (member->self) {
 		metric_set(metric_get(METRIC_GAUGE, NAME "_member_info",
-				      METRIC_LABELS({ "member", member->name }, { "role", replica_role(member) })),
+				      METRIC_LABELS({ "member", member->name },
+						    { "role", cluster_role_names[member->role] })),
 			   1);
 		set_seconds(NAME "_disk_wait_seconds", NULL, report->disk_wait_ms);
 		set_seconds(NAME "_apply_wait_seconds", NULL, report->apply_wait_ms);
@@ -116,8 +117,7 @@ static void fill_member(const struct replica_cluster *cluster, const struct repl
 /* Members come and go, and so do their series. */
 static void fill_members(struct server *server, struct arena *arena)
 {
-	static const char *const roles[] = { "leader", "follower", "candidate", "learner", "signer", "spare" };
-	unsigned counts[sizeof roles / sizeof roles[0]] = { 0 };
+	unsigned counts[CLUSTER_REMOVED + 1] = { 0 };
 	struct replica_cluster cluster;
 
 	if (replica_cluster(server->replica, arena, &cluster, NULL) != CODE_OK)
@@ -125,12 +125,11 @@ static void fill_members(struct server *server, struct arena *arena)
 	gauge(NAME "_cluster_survives", cluster.survives);
 	gauge(NAME "_epoch", (double)cluster.epoch);
 	for (size_t i = 0; i < cluster.n; i++)
-		for (size_t r = 0; r < sizeof roles / sizeof roles[0]; r++)
-			counts[r] +=
-				!cluster.members[i].removed && strcmp(replica_role(&cluster.members[i]), roles[r]) == 0;
-	for (size_t r = 0; r < sizeof roles / sizeof roles[0]; r++)
-		metric_set(metric_get(METRIC_GAUGE, NAME "_cluster_members", METRIC_LABELS({ "role", roles[r] })),
-			   counts[r]);
+		counts[cluster.members[i].role]++;
+	for (enum cluster_role role = CLUSTER_LEADER; role < CLUSTER_REMOVED; role++)
+		metric_set(metric_get(METRIC_GAUGE, NAME "_cluster_members",
+				      METRIC_LABELS({ "role", cluster_role_names[role] })),
+			   counts[role]);
 	metric_forget(NAME "_raft_peer_lag");
 	metric_forget(NAME "_raft_peer_last_contact_seconds");
 	metric_forget(NAME "_raft_peer_lag_seconds");

@@ -90,22 +90,14 @@ static enum code check_rotation(struct pages *pages, struct err *err)
 static void put_raft(struct pages *pages, struct buf *out)
 {
 	OWN_STRUCT(arena) arena = arena_new();
-	const char *role = "", *leader = "";
 	struct replica_cluster cluster;
 	uint64_t lag;
 
 	if (replica_cluster(pages->server->replica, arena, &cluster, NULL) != CODE_OK)
 		return;
 	lag = cluster.commit > cluster.applied ? cluster.commit - cluster.applied : 0;
-	for (size_t i = 0; i < cluster.n; i++) {
-		const struct replica_member *member = &cluster.members[i];
-
-		if (member->leader)
-			leader = member->name;
-		if (member->self)
-			role = replica_role(member);
-	}
-	json_write(out, J_OBJECT(NAME ".raft", J_STR("role", role), J_STR("leader", leader), J_NUM("lag", lag)));
+	json_write(out, J_OBJECT(NAME ".raft", J_STR("role", cluster_role_names[cluster.self->role]),
+				 J_STR("leader", cluster.leader_name), J_NUM("lag", lag)));
 }
 
 /* Only when it is so: the body is SPIRE's else. */

@@ -2,6 +2,7 @@
 /* localauthority x509|jwt and upstreamauthority: a row a command. The replies of one kind differ in the name of their
  * one field alone, so they are read by their descriptors. With -cluster each member is named in turn, by metadata of
  * the call: the one that is asked has it done there. */
+#include "api/cluster/cluster_decode.h"
 #include "base/gotime.h"
 #include "cli/cli.h"
 #include "cli/interrupt.h"
@@ -298,7 +299,7 @@ static enum code run_everywhere(struct cli *cli, const struct action *action, co
 		struct told told = { .node = status->members[i]->name };
 		struct err why = { 0 };
 
-		if (strcmp(status->members[i]->state, "removed") == 0)
+		if (member_state_of(status->members[i]) == STATE_REMOVED)
 			continue;
 		cli->node = told.node;
 		if (act_on(cli, action, id, &told, &why) != CODE_OK)
@@ -339,7 +340,7 @@ static enum code show_everywhere(struct cli *cli, bool x509, struct err *err)
 		struct slots slots;
 		ProtobufCMessage *reply;
 
-		if (strcmp(status->members[i]->state, "removed") == 0)
+		if (member_state_of(status->members[i]) == STATE_REMOVED)
 			continue;
 		cli->node = told.node;
 		if (get_slots(cli, x509, &reply, &slots, &why) == CODE_OK)

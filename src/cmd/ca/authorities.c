@@ -2,6 +2,7 @@
 /* Collects the authorities, with a fallback for servers that lack Cluster.ListAuthorities. */
 #include "cmd/ca/authorities.h"
 
+#include "api/cluster/cluster_decode.h"
 #include "base/clock.h"
 #include "proto/pb.h"
 
@@ -125,9 +126,9 @@ static enum code collect_slots(struct cli *cli, const Pb__Authorities **out, str
 	for (size_t i = 0; i < f.status->n_members; i++) {
 		const Pb__ClusterMember *member = f.status->members[i];
 
-		if (strcmp(member->state, "removed") != 0)
+		if (member_state_of(member) != STATE_REMOVED)
 			add_node(&f, member->name,
-				 strcmp(member->state, "unreachable") == 0 ? "it is unreachable" : "");
+				 member_state_of(member) == STATE_UNREACHABLE ? "it is unreachable" : "");
 	}
 	if (f.out->n_nodes == 0)
 		add_node(&f, "", "");

@@ -3,6 +3,7 @@
  * The rows begin with the block's name, so a script that looks for a member's row still finds only one. */
 #include "cmd/cluster/backup_print.h"
 
+#include "api/cluster/cluster_decode.h"
 #include "backup/summary.h"
 #include "base/gotime.h"
 #include "cli/print.h"
@@ -109,7 +110,7 @@ void backup_print_table(FILE *out, const Pb__ClusterStatus *status)
 	if (status->n_members == 0)
 		print_node(out, status->backups, status->node);
 	for (size_t i = 0; i < status->n_members; i++)
-		if (strcmp(status->members[i]->state, "removed") != 0)
+		if (member_state_of(status->members[i]) != STATE_REMOVED)
 			print_node(out, status->backups, status->members[i]->name);
 }
 

@@ -155,21 +155,19 @@ static bool is_step_done(struct cli *cli, const char *id, bool revoke)
 /* One of the four calls by which an authority is ended. */
 static enum code end_authority(struct cli *cli, const Pb__StrayAuthority *stray, bool revoke, struct err *err)
 {
-	Pb__TaintX509AuthorityRequest taint_x509 = PB__TAINT_X509_AUTHORITY_REQUEST__INIT;
-	Pb__TaintJWTAuthorityRequest taint_jwt = PB__TAINT_JWTAUTHORITY_REQUEST__INIT;
-	Pb__RevokeX509AuthorityRequest revoke_x509 = PB__REVOKE_X509_AUTHORITY_REQUEST__INIT;
-	Pb__RevokeJWTAuthorityRequest revoke_jwt = PB__REVOKE_JWTAUTHORITY_REQUEST__INIT;
 	static const struct rpc rpcs[2][2] = {
-		{ AUTHORITY_RPC("TaintJWTAuthority", taint_jwtauthority), AUTHORITY_RPC("TaintX509Authority", taint_x509_authority) },
-		{ AUTHORITY_RPC("RevokeJWTAuthority", revoke_jwtauthority), AUTHORITY_RPC("RevokeX509Authority", revoke_x509_authority) },
+		{ AUTHORITY_RPC("TaintJWTAuthority", taint_jwtauthority),
+		  AUTHORITY_RPC("TaintX509Authority", taint_x509_authority) },
+		{ AUTHORITY_RPC("RevokeJWTAuthority", revoke_jwtauthority),
+		  AUTHORITY_RPC("RevokeX509Authority", revoke_x509_authority) },
 	};
-	const void *const requests[2][2] = { { &taint_jwt, &taint_x509 }, { &revoke_jwt, &revoke_x509 } };
+	Pb__TaintX509AuthorityRequest request = PB__TAINT_X509_AUTHORITY_REQUEST__INIT; /* all four encode alike */
 	bool x509 = strcmp(stray->kind, "x509") == 0;
 	enum code rc;
 	void *reply;
 
-	taint_x509.authority_id = taint_jwt.authority_id = revoke_x509.authority_id = revoke_jwt.authority_id = stray->authority_id;
-	rc = cli_call(cli, &rpcs[revoke][x509], requests[revoke][x509], &reply, err);
+	request.authority_id = stray->authority_id;
+	rc = cli_call(cli, &rpcs[revoke][x509], &request, &reply, err);
 	/* After a refusal, the server's state is current. After a timeout, it may be stale. */
 	if (rc == CODE_OK ||
 	    (rc != CODE_UNAVAILABLE && rc != CODE_DEADLINE_EXCEEDED && is_step_done(cli, stray->authority_id, revoke)))
@@ -471,25 +469,34 @@ enum { WAIT_ASK_MS = 2000, WAIT_PAUSE_MS = 100, WAIT_LAST_MS = 1000 };
 struct wait_options {
 	struct cli_flags cli;
 	int64_t revision, members;
-	bool all, leader;
+	bool all, leader, may_stop;
 };
 
-/* For a person the server is asked for a while at a time: each answer says what is missing, and is a line in its log. A server that is
- * not there yet is waited for, too. */
+/* On a terminal, the command uses short calls, because each failure says what is missing. It also waits for a server
+ * that has not started yet. */
 static enum code wait_until(struct cli *cli, const Pb__ClusterWaitRequest *request, int64_t end_ms, struct err *err)
 {
-	bool moves = request->all && request->revision == 0; /* each call would wait for a later revision */
+	bool one_call = request->all && request->revision == 0; /* each call would wait for a later revision */
 	Pb__ClusterWaited *reached;
 	struct reach *reach;
 
 	TRY(cli_reach(cli, &reach, err));
+	if (request->may_stop && reach_by_tcp(reach))
+		return err_set(err, CODE_INVALID_ARGUMENT,
+			       "-may-stop asks about the node on this machine; use its socket, with -context local");
+	one_call |= reach_by_tcp(reach) || terminal_width(stderr) == 0;
 	for (int64_t ask_ms = WAIT_ASK_MS;; ask_ms += cli->sent ? WAIT_ASK_MS : 0) {
 		int64_t left_ms = end_ms - clock_mono_ms();
 		enum code rc;
 
-		reach_set_timeout(reach, moves || reach_by_tcp(reach) || terminal_width(stderr) == 0 || left_ms < 2 * ask_ms ? left_ms : ask_ms);
+		reach_set_timeout(reach, one_call || left_ms < 2 * ask_ms ? left_ms : ask_ms);
 		rc = cli_call(cli, &wait_rpc, request, &reached, err);
-		if ((rc != CODE_UNAVAILABLE && rc != CODE_DEADLINE_EXCEEDED) || clock_mono_ms() + WAIT_LAST_MS >= end_ms)
+		if (rc == CODE_OK && request->may_stop && !reached->may_stop)
+			return err_set(err, CODE_UNIMPLEMENTED,
+				       "the server is too old for -may-stop; use `" NAME " restart`, or `" NAME
+				       " status -check`");
+		if ((rc != CODE_UNAVAILABLE && rc != CODE_DEADLINE_EXCEEDED) ||
+		    clock_mono_ms() + WAIT_LAST_MS >= end_ms)
 			return rc;
 		terminal_progress("Waiting: %s", cli->sent ? cli_reason(err) : "cannot connect to the server");
 		client_close(TAKE(cli->client));
@@ -505,13 +512,14 @@ static enum code run_wait(struct cli *cli, const void *options, struct err *err)
 	if (o->revision < 0 || o->members < 0 || o->members > UINT16_MAX)
 		return err_set(err, CODE_INVALID_ARGUMENT,
 			       "-revision and -members must not be negative, and -members must be at most 65535");
-	if (o->revision == 0 && o->members == 0 && !o->all && !o->leader)
+	if (o->revision == 0 && o->members == 0 && !o->all && !o->leader && !o->may_stop)
 		return err_set(err, CODE_INVALID_ARGUMENT,
-			       "specify what to wait for: -revision, -all, -members or -leader");
+			       "specify what to wait for: -revision, -all, -members, -leader or -may-stop");
 	request.revision = (uint64_t)o->revision;
 	request.members = (uint32_t)o->members;
 	request.all = o->all;
 	request.leader = o->leader;
+	request.may_stop = o->may_stop;
 	TRY(BUSY("Waiting", wait_until(cli, &request, clock_mono_ms() + o->cli.timeout_ns / 1000000, err)));
 	if (cli_json(cli))
 		print_document(stdout, J_OBJECT(NULL));
@@ -526,6 +534,8 @@ static const struct flag wait_flags[] = {
 	FLAG_INT(struct wait_options, members, "members", 0,
 		 "Wait until this many members are up (voters, spares and signers, but not learners)"),
 	FLAG_BOOL(struct wait_options, leader, "leader", "Wait until the cluster has a leader"),
+	FLAG_BOOL(struct wait_options, may_stop, "may-stop",
+		  "Wait until the other voters have confirmed that they keep a quorum if the node stops"),
 	FLAG_END,
 };
 const struct cli_command cmd_cluster_wait = { { "cluster wait", wait_flags }, sizeof(struct wait_options), run_wait };

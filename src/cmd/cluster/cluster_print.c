@@ -3,6 +3,7 @@
  * messages and backups below the table of members. A terminal gets colors, wrapped lines, and no lines that say 0. */
 #include "cmd/cluster/cluster_print.h"
 
+#include "api/cluster/cluster_decode.h"
 #include "api/cluster/strays.h"
 #include "backup/summary.h"
 #include "base/gotime.h"
@@ -71,17 +72,17 @@ static const char *time_until(const struct page *page, int64_t unix_s)
 
 static bool is_present(const Pb__ClusterMember *member)
 {
-	return strcmp(member->state, "removed") != 0;
+	return member_state_of(member) != STATE_REMOVED;
 }
 
 /* --- the figures --- */
 
 static void print_verdict(const struct page *page)
 {
-	const char *health = page->status->health;
 	enum terminal_style unhealthy = page->status->quorum ? STYLE_WARNING : STYLE_BAD;
 
-	field(page, "Health", strcmp(health, "healthy") == 0 ? STYLE_GOOD : unhealthy, "%s", health);
+	field(page, "Health", cluster_health_of(page->status) == CLUSTER_HEALTHY ? STYLE_GOOD : unhealthy, "%s",
+	      page->status->health);
 }
 
 /* Agents that renew by re-attesting need a leader, whatever the signing budget of this node. */
@@ -106,7 +107,7 @@ static void print_cluster(const struct page *page)
 	size_t spares = 0;
 
 	for (size_t i = 0; i < status->n_members; i++)
-		spares += strcmp(status->members[i]->role, "spare") == 0;
+		spares += member_role_of(status->members[i]) == CLUSTER_SPARE;
 	if (is_full) {
 		field(page, "Cluster", STYLE_PLAIN, "%s (epoch %" PRIu64 ")", status->cluster_id, status->epoch);
 		field(page, "Trust domain", STYLE_PLAIN, "%s", status->trust_domain);

@@ -1,12 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "cmd/cluster/member_rows.h"
 
+#include "api/cluster/cluster_decode.h"
 #include "base/arena.h"
 #include "cli/print.h"
 #include "cli/table.h"
 
 #include <inttypes.h>
-#include <string.h>
 
 enum column { MEMBER, ROLE, STATE, PEER_ADDRESS, API_ADDRESS, APPLIED, LAG, CONTACT, SOFTWARE, ZONE, COLUMNS };
 
@@ -21,13 +21,13 @@ struct row {
 	enum terminal_style state_style;
 };
 
-static enum terminal_style style_of(const char *state)
+static enum terminal_style style_of(const Pb__ClusterMember *member)
 {
-	if (strcmp(state, "up") == 0)
-		return STYLE_GOOD;
-	if (strcmp(state, "removed") == 0)
-		return STYLE_PLAIN;
-	return strcmp(state, "slow") == 0 || strcmp(state, "lagging") == 0 ? STYLE_WARNING : STYLE_BAD;
+	enum cluster_state state = member_state_of(member);
+
+	if (member->slow || state == STATE_LAGGING)
+		return STYLE_WARNING;
+	return state == STATE_UP ? STYLE_GOOD : state == STATE_REMOVED ? STYLE_PLAIN : STYLE_BAD;
 }
 
 static struct row row_of(const Pb__ClusterMember *member, struct arena *arena)
@@ -47,9 +47,9 @@ static struct row row_of(const Pb__ClusterMember *member, struct arena *arena)
 		[ZONE] = member->zone[0] != '\0' ? member->zone : "-",
 	} };
 
-	if (strcmp(member->state, "removed") == 0)
+	if (member_state_of(member) == STATE_REMOVED)
 		row.cells[ROLE] = row.cells[APPLIED] = row.cells[LAG] = row.cells[CONTACT] = "-";
-	row.state_style = style_of(row.cells[STATE]);
+	row.state_style = style_of(member);
 	return row;
 }
 
@@ -119,7 +119,7 @@ void member_rows_print(FILE *out, const Pb__ClusterMember *const *members, size_
 
 	for (size_t i = 0; i < n; i++) {
 		rows[i] = row_of(members[i], arena);
-		with_zones |= members[i]->zone[0] != '\0' && strcmp(members[i]->state, "removed") != 0;
+		with_zones |= members[i]->zone[0] != '\0' && member_state_of(members[i]) != STATE_REMOVED;
 	}
 	if (terminal_width(out) > 0)
 		print_for_terminal(out, rows, n, with_zones);

@@ -1,9 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* `status` and `cluster status`: the verdict, and each problem with its remedy. `status` needs no cluster. */
+#include "api/cluster/cluster_decode.h"
 #include "cmd/cluster/status_watch.h"
 #include "cmd/commands.h"
-
-#include <string.h>
 
 enum { EXIT_DEGRADED = 3, EXIT_NO_QUORUM = 4 }; /* 1 and 2 mean that the command itself failed */
 enum { MILLISECOND = 1000000, INTERVAL_MIN_MS = 100, INTERVAL_NS = 2000 * MILLISECOND };
@@ -43,7 +42,7 @@ static enum code show(struct cli *cli, const struct status_options *options, sta
 	} else {
 		cluster_print_status(stdout, &report, detail);
 	}
-	if (!options->check || strcmp(report.status->health, "healthy") == 0)
+	if (!options->check || cluster_health_of(report.status) == CLUSTER_HEALTHY)
 		return CODE_OK;
 	cli->exit_code = report.status->quorum ? EXIT_DEGRADED : EXIT_NO_QUORUM;
 	return err_set(err, CODE_ABORTED, "health check failed: %s", printable(report.status->health));

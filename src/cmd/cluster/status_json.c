@@ -5,8 +5,6 @@
 #include "cmd/cluster/cluster_print.h"
 #include "cmd/cluster/status_report.h"
 
-#include <string.h>
-
 static const char *time_or_empty(int64_t unix_s, char text[GO_TIME_MAX])
 {
 	return unix_s == 0 ? "" : go_time_rfc3339(unix_s, text);
@@ -24,7 +22,7 @@ static void put_member(struct buf *out, const Pb__ClusterMember *m)
 		J_STR("x509_ca_expires_at", time_or_empty(m->x509_ca_expires_at, time)),
 		J_NUM("disk_free_mb", m->disk_free_mb), J_STR("peer_key", m->peer_key),
 		J_STR("former_peer_key", m->former_peer_key), J_NUM("clock_ahead_ms", m->clock_ahead_ms),
-		J_BOOL("healthy", strcmp(m->state, "up") == 0 && !m->slow), J_NUM("lag_ms", m->lag_ms),
+		J_BOOL("healthy", member_state_of(m) == STATE_UP && !m->slow), J_NUM("lag_ms", m->lag_ms),
 		J_NUM("disk_wait_ms", m->disk_wait_ms), J_NUM("apply_wait_ms", m->apply_wait_ms),
 		J_NUM("sign_wait_ms", m->sign_wait_ms), J_OPT("out_of_service", m->out_of_service),
 		J_OPT("zone", m->zone), J_OPT("why", m->why), J_OPT("asked", m->asked),

@@ -91,7 +91,7 @@ static void complete_older_member(struct cli *cli, Pb__ClusterStatus *status)
 	struct err ignored = { 0 };
 
 	for (size_t i = 0; i < status->n_members && !has_cas; i++)
-		if (strcmp(status->members[i]->state, "removed") != 0)
+		if (member_state_of(status->members[i]) != STATE_REMOVED)
 			derive_ca(arena_of(cli), status, status->members[i]);
 	if (status->quorum)
 		count_records(cli, status, &ignored);
@@ -122,7 +122,7 @@ static void assess_reported(struct cli *cli, Pb__ClusterStatus *status)
 	problem.code = health_code(kind);
 	problem.text = arena_printf(arena_of(cli), "the server cannot write its log: %s",
 				    tasks->log_stalled ? "the write is blocked" : tasks->log_failure);
-	problem.remedy = health_remedy(kind, "", arena_of(cli));
+	problem.remedy = health_remedy(kind);
 	cluster_add_problem(arena_of(cli), status, &problem);
 }
 
@@ -144,7 +144,7 @@ static void assess_single(struct cli *cli, Pb__ClusterStatus *status)
 	status->quorum = true;
 	assess_backups(cli, status);
 	assess_reported(cli, status);
-	cluster_conclude(arena_of(cli), status);
+	cluster_conclude(arena_of(cli), status, false);
 }
 
 /* --- all servers --- */
@@ -174,7 +174,7 @@ static enum code collect(struct cli *cli, bool allow_single, struct status_repor
 	if (status_is_single(status))
 		assess_single(cli, status);
 	else if (status->health[0] == '\0')
-		cluster_conclude(arena_of(cli), status);
+		cluster_conclude(arena_of(cli), status, false);
 	strays_add_problems(arena_of(cli), status);
 	*out = (struct status_report){ status, contacts, clock_wall_s() };
 	return CODE_OK;

@@ -2,8 +2,8 @@
 #ifndef CMD_CLUSTER_STATUS_REPORT_H
 #define CMD_CLUSTER_STATUS_REPORT_H
 
+#include "api/cluster/cluster_decode.h"
 #include "cli/cli.h"
-#include "cluster.pb-c.h"
 #include "contacts.pb-c.h"
 
 /* What `status` reports. The functions print nothing, and call servers only through cli_call. */

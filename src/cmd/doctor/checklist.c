@@ -4,6 +4,7 @@
  * A failure endangers identities or keys now. A warning is a risk that an operator may accept. */
 #include "cmd/doctor/checklist.h"
 
+#include "api/cluster/cluster_decode.h"
 #include "base/gotext.h"
 #include "base/limits.h"
 #include "base/string_list.h"
@@ -27,7 +28,7 @@ static const char *duration(struct assessment *a, int64_t seconds)
 
 static bool is_present(const Pb__ClusterMember *member)
 {
-	return strcmp(member->state, "removed") != 0;
+	return member_state_of(member) != STATE_REMOVED;
 }
 
 /* With `name` NULL: whether any member is a signer. */
@@ -36,7 +37,7 @@ static bool is_signer(const struct assessment *a, const char *name)
 	const Pb__ClusterStatus *status = a->evidence->status;
 
 	for (size_t i = 0; i < status->n_members; i++)
-		if (is_present(status->members[i]) && strcmp(status->members[i]->role, "signer") == 0 &&
+		if (is_present(status->members[i]) && member_role_of(status->members[i]) == CLUSTER_SIGNER &&
 		    (name == NULL || strcmp(status->members[i]->name, name) == 0))
 			return true;
 	return false;

@@ -106,7 +106,7 @@ static enum code collect(struct cli *cli, struct evidence *out, struct err *err)
 	out->is_older = rc == CODE_UNIMPLEMENTED;
 	reason = arena_strdup(cli->arena, cli_reason(&why));
 	for (size_t i = 0; i < out->status->n_members; i++)
-		if (strcmp(out->status->members[i]->state, "removed") != 0)
+		if (member_state_of(out->status->members[i]) != STATE_REMOVED)
 			add_silent_member(out, out->status->members[i]->name, rc, reason, cli->arena);
 	if (out->n_members == 0)
 		add_silent_member(out, "", rc, reason, cli->arena);

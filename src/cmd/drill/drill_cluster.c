@@ -77,7 +77,7 @@ enum code drill_status_of(struct drill *drill, size_t at, Pb__ClusterStatus **ou
 const Pb__ClusterMember *drill_find_member(const Pb__ClusterStatus *status, const char *name)
 {
 	for (size_t i = 0; i < status->n_members; i++)
-		if (strcmp(status->members[i]->name, name) == 0 && strcmp(status->members[i]->state, "removed") != 0)
+		if (strcmp(status->members[i]->name, name) == 0 && member_state_of(status->members[i]) != STATE_REMOVED)
 			return status->members[i];
 	return NULL;
 }
@@ -186,7 +186,7 @@ static enum code add_listed_targets(struct drill *drill, struct reach *reach, st
 /* A signer rejects the test writes. */
 static bool can_take_load(const Pb__ClusterMember *member)
 {
-	return strcmp(member->state, "up") == 0 && strcmp(member->role, "signer") != 0;
+	return member_state_of(member) == STATE_UP && member_role_of(member) != CLUSTER_SIGNER;
 }
 
 /* This machine may reach the cluster only through a load balancer. The drill then uses the context's addresses. */
@@ -283,13 +283,13 @@ void drill_list_nodes(struct drill *drill)
 		const Pb__ClusterMember *member = drill->cluster->members[i];
 		const struct drill_target *target = target_named(drill, member->name);
 
-		if (strcmp(member->state, "removed") == 0 || (!member->voter && target == NULL))
+		if (member_state_of(member) == STATE_REMOVED || (!member->voter && target == NULL))
 			continue;
 		report->nodes[report->n_nodes++] = (struct drill_node){
 			.name = member->name,
 			.address = target != NULL ? target->address : NULL,
 			.voter = member->voter,
-			.absent = member->voter && strcmp(member->state, "up") != 0,
+			.absent = member->voter && member_state_of(member) != STATE_UP,
 		};
 	}
 	note_absent(report);

@@ -4,6 +4,7 @@
 
 /* Shared by the files that run `drill failover`. */
 
+#include "api/cluster/cluster_decode.h"
 #include "cli/cli.h"
 #include "cmd/drill/drill.h"
 
@@ -57,6 +58,7 @@ enum code drill_local_pid(const struct drill *drill, pid_t *out, struct err *err
 enum code drill_local_status(struct drill *drill, Pb__ClusterStatus **out, struct err *err);
 /* Finds the process that gets the signal, and checks that the drill may signal it. */
 enum code drill_find_local_server(struct drill *drill, pid_t *pid, Pb__ClusterStatus **status, struct err *err);
+enum code drill_await_permission(struct drill *drill, struct err *err);   /* to stop the local server */
 enum code drill_check_local_server(struct drill *drill, struct err *err); /* once, before the drill changes anything */
 enum code drill_await_restart(struct drill *drill, struct err *err);
 

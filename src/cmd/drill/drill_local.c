@@ -21,19 +21,22 @@ bool drill_needs_local_server(const struct drill *drill)
 	return drill->report.kind != DRILL_TRANSFER && drill->report.kind != DRILL_STEP_DOWN;
 }
 
-enum code drill_local_status(struct drill *drill, Pb__ClusterStatus **out, struct err *err)
+static enum code call_local(struct drill *drill, const char *method, const void *request,
+			    const ProtobufCMessageDescriptor *type, void **out, struct err *err)
 {
 	const struct client_options options = { .unix_path = drill->socket };
-	Pb__ClusterStatusRequest request = PB__CLUSTER_STATUS_REQUEST__INIT;
 	OWN_STRUCT(client) client = NULL;
-	void *answer = NULL;
 
 	TRY(client_open(&options, &client, err));
 	client_timeout(client, CALL_MS);
-	TRY(client_call(client, SERVICE "Status", &request, &pb__cluster_status__descriptor, drill->arena, &answer,
-			err));
-	*out = answer;
-	return CODE_OK;
+	return client_call(client, method, request, type, drill->arena, out, err);
+}
+
+enum code drill_local_status(struct drill *drill, Pb__ClusterStatus **out, struct err *err)
+{
+	Pb__ClusterStatusRequest request = PB__CLUSTER_STATUS_REQUEST__INIT;
+
+	return call_local(drill, SERVICE "Status", &request, &pb__cluster_status__descriptor, (void **)out, err);
 }
 
 /* Returns 0 or an errno value. */
@@ -112,6 +115,18 @@ enum code drill_find_local_server(struct drill *drill, pid_t *pid, Pb__ClusterSt
 	return CODE_OK;
 }
 
+/* A server of release 0.3.0 or older ignores may_stop, and drill_find_cluster has checked its `survives`. */
+enum code drill_await_permission(struct drill *drill, struct err *err)
+{
+	Pb__ClusterWaitRequest request = PB__CLUSTER_WAIT_REQUEST__INIT;
+	void *answer;
+
+	request.may_stop = true;
+	if (call_local(drill, SERVICE "Wait", &request, &pb__cluster_waited__descriptor, &answer, err) != CODE_OK)
+		return err_wrap(err, CODE_FAILED_PRECONDITION, "the drill did not signal %s", drill->local);
+	return CODE_OK;
+}
+
 /* If no other member has an active CA, returns the earliest time at which one will. Otherwise returns 0. */
 static int64_t sole_signer_until_s(const Pb__ClusterStatus *status)
 {
@@ -120,7 +135,7 @@ static int64_t sole_signer_until_s(const Pb__ClusterStatus *status)
 	for (size_t i = 0; i < status->n_members; i++) {
 		const Pb__ClusterMember *member = status->members[i];
 
-		if (strcmp(member->name, status->node) != 0 && strcmp(member->state, "removed") != 0 &&
+		if (strcmp(member->name, status->node) != 0 && member_state_of(member) != STATE_REMOVED &&
 		    member->x509_authority[0] != '\0')
 			return 0;
 	}
@@ -207,7 +222,7 @@ enum code drill_await_restart(struct drill *drill, struct err *err)
 		    drill_local_status(drill, &status, err) != CODE_OK || status->leader[0] == '\0')
 			continue;
 		self = drill_find_member(status, drill->local);
-		if (self != NULL && strcmp(self->state, "up") == 0) {
+		if (self != NULL && member_state_of(self) == STATE_UP) {
 			drill_period_end(&drill->report, NULL, DRILL_DOWN, drill_now_ms(drill));
 			return CODE_OK;
 		}

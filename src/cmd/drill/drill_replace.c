@@ -18,7 +18,8 @@ enum code drill_check_spare(const Pb__ClusterStatus *status, struct err *err)
 			       "the autopilot is off, paused or inactive, so it would not replace the voter; "
 			       "see `" NAME " cluster status` and cluster { autopilot { replace_after } }");
 	for (size_t i = 0; i < status->n_members; i++)
-		if (strcmp(status->members[i]->role, "spare") == 0 && strcmp(status->members[i]->state, "up") == 0)
+		if (member_role_of(status->members[i]) == CLUSTER_SPARE &&
+		    member_state_of(status->members[i]) == STATE_UP)
 			return CODE_OK;
 	return err_set(err, CODE_FAILED_PRECONDITION,
 		       "-kind replace needs a running spare; "
@@ -99,6 +100,7 @@ enum code drill_freeze_local(struct drill *drill, struct drill_round *round, str
 
 	TRY(drill_find_local_server(drill, &pid, &before, err));
 	TRY(drill_check_spare(before, err));
+	TRY(drill_await_permission(drill, err));
 	drill_see_leader(drill, before->leader);
 	round->replaced = before->node;
 	terminal_say("Freezing process %d (member %s at %s) for about %" PRId64 " s", (int)pid, before->node,
@@ -139,6 +141,7 @@ enum code drill_give_vote_back(struct drill *drill, const struct drill_round *ro
 		drill_sleep_ms(POLL_MS * 5);
 	}
 	return err_set(err, CODE_UNAVAILABLE,
-		       "%s did not become a voter again within %d s; run `" NAME " cluster replace %s %s`",
+		       "%s did not become a voter again within %d s; once `" NAME " status` is healthy, run `" NAME
+		       " cluster replace %s %s`",
 		       round->replaced, RESTART_MS / 1000, round->successor, round->replaced);
 }

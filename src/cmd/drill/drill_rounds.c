@@ -48,7 +48,7 @@ static void note_outages(struct drill *drill, const Pb__ClusterStatus *status)
 
 		if (member == NULL || (drill->local != NULL && strcmp(node->name, drill->local) == 0))
 			continue;
-		if (strcmp(member->state, "unreachable") != 0)
+		if (member_state_of(member) != STATE_UNREACHABLE)
 			drill_period_end(report, node->name, DRILL_UNREACHABLE, now_ms);
 		else if (member->last_contact_ms >= 0)
 			drill_period_begin(report, node->name, DRILL_UNREACHABLE, now_ms - member->last_contact_ms);
@@ -192,7 +192,7 @@ static enum code await_voter(struct drill *drill, const char *name, struct err *
 		member = drill_find_member(status, name);
 		if (member == NULL || !member->voter)
 			return err_set(err, CODE_FAILED_PRECONDITION, "it is no longer a voter");
-		if (strcmp(member->state, "up") == 0)
+		if (member_state_of(member) == STATE_UP)
 			return CODE_OK;
 		if (interrupted())
 			return err_set(err, CODE_CANCELLED, "interrupted");
@@ -318,6 +318,7 @@ static enum code fail_by_signal(struct drill *drill, struct drill_round *round, 
 	Pb__ClusterStatus *status;
 
 	TRY(make_leader(drill, drill->local, err));
+	TRY(drill_await_permission(drill, err));
 	TRY(drill_find_local_server(drill, &drill->signaled, &status, err));
 	drill_see_leader(drill, status->leader);
 	terminal_say("Sending %s to process %d (member %s at %s)", kills ? "SIGKILL" : "SIGTERM", (int)drill->signaled,
@@ -357,8 +358,8 @@ enum code drill_run_round(struct drill *drill, struct err *err)
 	TRY(failures[report->kind](drill, round, err));
 	rc = blame(drill, round->to, await_writes(drill, &round->stalled_ms, err), err);
 	if (rc != CODE_OK && round->successor != NULL)
-		terminal_say("Warning: %s has the vote of %s; to restore the roles, run `" NAME
-			     " cluster replace %s %s`",
+		terminal_say("Warning: %s has the vote of %s; to restore the roles once `" NAME
+			     " status` is healthy, run `" NAME " cluster replace %s %s`",
 			     round->successor, round->replaced, round->successor, round->replaced);
 	TRY(rc);
 	report->n++;

@@ -22,7 +22,7 @@
 /* SPIRE is down during an import, so the time for all clusters together is limited too. */
 enum { TRIAL_MS = 10 * 1000, ALL_TRIALS_MS = 30 * 1000 };
 
-struct cluster_state {
+struct kube_state {
 	const char *problem; /* NULL if the cluster is usable */
 	bool tried;
 	int64_t trial_ms; /* how long the trial took */
@@ -32,7 +32,7 @@ struct attestor_check {
 	struct preflight *preflight;
 	bool has_psat;
 	const struct psat_cluster *clusters;
-	struct cluster_state *states;
+	struct kube_state *states;
 	size_t n_clusters;
 
 	const char *ca_files; /* of x509pop, for messages; NULL if its CAs are unknown */
@@ -143,7 +143,7 @@ static enum code try_access(const struct attestor_check *check, const struct psa
 
 static void try_cluster(const struct attestor_check *check, size_t i, const Pb__SnapshotAgent *agent)
 {
-	struct cluster_state *state = &check->states[i];
+	struct kube_state *state = &check->states[i];
 	int64_t began_ms = clock_mono_ms();
 	struct err why = { 0 };
 	enum code rc = try_access(check, &check->clusters[i], agent, &why);
@@ -162,7 +162,7 @@ static const char *cluster_problem(const struct attestor_check *check, size_t i,
 {
 	const char *namespace = selector_value(agent, "agent_ns:"), *account = selector_value(agent, "agent_sa:");
 	const struct psat_cluster *cluster = &check->clusters[i];
-	const struct cluster_state *state = &check->states[i];
+	const struct kube_state *state = &check->states[i];
 
 	if (state->problem == NULL && !state->tried)
 		try_cluster(check, i, agent);

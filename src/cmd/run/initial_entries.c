@@ -17,7 +17,7 @@
 #include "config/naming.h"
 #include "proto/mask.h"
 #include "proto/pb.h"
-#include "raft/membership.h"
+#include "raft/membership_peek.h"
 #include "store/author.h"
 #include "store/object.h"
 

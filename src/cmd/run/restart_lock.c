@@ -1,10 +1,12 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Mutual exclusion by flags, which needs no leader: a node raises its flag, and then asks each other member for its
- * flag. Of two nodes that do this at once, at least one sees the other's flag, and lowers its own. */
+/* The lock is the reservation of raft/departure.h, which protects the quorum. A node that has it then asks each other
+ * member for its own, so that only one member restarts at a time even if the quorum would allow more. Of two nodes that
+ * do this at once, at least one sees the other's reservation, and cancels its own. */
 #include "cmd/run/restart_lock.h"
 
 #include "base/clock.h"
 #include "base/fault.h"
+#include "raft/departure.h"
 #include "raft/link/link.h"
 
 enum { LEASE_MS = 60 * 1000, ASK_MS = 3000 };
@@ -12,7 +14,7 @@ enum { LEASE_MS = 60 * 1000, ASK_MS = 3000 };
 static void answer_member(void *ctx, struct link_request *request)
 {
 	const struct restart_lock *lock = ctx;
-	uint8_t restarting = lock->server->stopping || clock_mono_ms() < lock->until_ms;
+	uint8_t restarting = departure_now(lock->server->replica) != DEPARTURE_NONE;
 	struct err err = { 0 };
 
 	if (!lock->available)
@@ -57,18 +59,18 @@ static enum code ask_members(struct replica *replica, struct err *err)
 
 enum code restart_lock_take(struct restart_lock *lock, struct err *err)
 {
-	enum code rc;
+	struct replica *replica = lock->server->replica;
+	struct err refusal = { 0 };
+	enum code allowed, rc;
 
 	if (lock->server->stopping)
 		return err_set(err, CODE_UNAVAILABLE, "this node is already stopping");
-	lock->until_ms = clock_mono_ms() + fault_number("restart.lease_ms", LEASE_MS);
-	rc = ask_members(lock->server->replica, err);
+	allowed = departure_request(replica, true, fault_number("restart.lease_ms", LEASE_MS), clock_mono_ms() + ASK_MS,
+				    &refusal);
+	rc = ask_members(replica, err); /* a member that is restarting is the better explanation for a refusal */
+	if (allowed != CODE_OK && rc != CODE_UNAVAILABLE)
+		rc = err_set(err, CODE_UNAVAILABLE, "%s", refusal.text);
 	if (rc != CODE_OK)
-		restart_lock_release(lock);
+		departure_cancel(replica);
 	return rc;
-}
-
-void restart_lock_release(struct restart_lock *lock)
-{
-	lock->until_ms = 0;
 }

@@ -8,16 +8,14 @@
  * it covers the time until the other members see this node as down. */
 struct restart_lock {
 	struct server *server;
-	bool available;           /* this node's `restart` can take the lock */
-	_Atomic int64_t until_ms; /* this node wants or holds the lock until then */
+	bool available; /* this node's `restart` can take the lock */
 };
 
 /* From now on the node answers the other members. `lock` must outlive the replica. */
 void restart_lock_serve(struct restart_lock *lock, struct server *server, bool available);
 
-/* In a task. Takes the lock for a minute; a node that is stopping keeps it. Members that are down are not asked.
- * UNAVAILABLE: try again. UNIMPLEMENTED: a member restarts without the lock. */
+/* In a task. Takes the lock for a minute, or until departure_cancel; a node that is stopping keeps it. Members that are
+ * down are not asked. UNAVAILABLE: try again. UNIMPLEMENTED: a member restarts without the lock. */
 enum code restart_lock_take(struct restart_lock *lock, struct err *err);
-void restart_lock_release(struct restart_lock *lock);
 
 #endif

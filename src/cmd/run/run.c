@@ -46,6 +46,8 @@
 #include "net/tls_provider.h"
 #include "plugin_host/external.h"
 #include "publish/publish.h"
+#include "raft/departure.h"
+#include "raft/leader_requests.h"
 #include "raft/node.h"
 #include "registrar/registrar.h"
 #include "server/admin_ids.h"
@@ -319,21 +321,13 @@ static void listen_for_signals(struct run *run)
 /* Once, when this node first answers. */
 static void say_ready(struct run *run)
 {
-	const char *role = "learner", *leader = "";
 	struct replica_cluster cluster;
 
 	if (run->said_ready || replica_cluster(run->server.replica, run->arena, &cluster, NULL) != CODE_OK)
 		return;
 	run->said_ready = true;
-	for (size_t i = 0; i < cluster.n; i++) {
-		const struct replica_member *member = &cluster.members[i];
-
-		if (member->leader)
-			leader = member->name;
-		if (member->self)
-			role = replica_role(member);
-	}
-	log_info("Cluster ready", KV("subsystem_name", "raft"), KV("name", cluster.name), KV("role", role), KV("leader", leader));
+	log_info("Cluster ready", KV("subsystem_name", "raft"), KV("name", cluster.name),
+		 KV("role", cluster_role_names[cluster.self->role]), KV("leader", cluster.leader_name));
 }
 
 /* A node that may not answer holds no port (availability.md V1). */
@@ -365,6 +359,7 @@ static void leave(struct run *run)
 
 	if (!cluster->enabled)
 		return;
+	departure_announce(run->server.replica, run->pod != NULL ? DEPARTURE_HOLDING : DEPARTURE_EXITING);
 	pod_begin_stop(run->pod, end_ms);
 	atomic_store(&run->server.stopping, true);
 	log_info("Draining before shutdown: reporting not ready but still serving requests",
@@ -374,7 +369,8 @@ static void leave(struct run *run)
 			return;
 	pod_await_stop(run->pod, &run->hurry);
 	replica_view(run->server.replica, &view);
-	if (view.is_leader && replica_transfer(run->server.replica, NULL, clock_mono_ms() + TRANSFER_MS, &err) != CODE_OK)
+	if (view.is_leader && replica_request(run->server.replica, &(struct cluster_request){ REQUEST_TRANSFER },
+					      clock_mono_ms() + TRANSFER_MS, &err) != CODE_OK)
 		log_info("Failed to transfer leadership before shutdown", KV("subsystem_name", "raft"),
 			 KV("reason", err.text));
 }
@@ -389,7 +385,7 @@ static enum code handle_control(void *ctx, const struct control_request *request
 	case CONTROL_LOCK:
 		return restart_lock_take(&run->restart_lock, err);
 	case CONTROL_UNLOCK:
-		restart_lock_release(&run->restart_lock);
+		departure_cancel(run->server.replica);
 		return CODE_OK;
 	}
 	return err_set(err, CODE_UNIMPLEMENTED, "the running server does not support this request");

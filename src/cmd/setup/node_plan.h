@@ -4,7 +4,7 @@
 
 #include "cli/cli.h"
 #include "cmd/setup/node_address.h"
-#include "raft/membership.h"
+#include "raft/membership_peek.h"
 #include "setup/config_text.h"
 #include "setup/unit.h"
 

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "cmd/setup/node_start.h"
 
+#include "api/cluster/cluster_decode.h"
 #include "base/file.h"
 #include "base/foreign_text.h"
 #include "cli/interrupt.h"
@@ -60,7 +61,7 @@ static const Pb__ClusterMember *own_row(const Pb__ClusterStatus *status)
 {
 	for (size_t i = 0; i < status->n_members; i++)
 		if (strcmp(status->members[i]->name, status->node) == 0 &&
-		    strcmp(status->members[i]->state, "removed") != 0)
+		    member_state_of(status->members[i]) != STATE_REMOVED)
 			return status->members[i];
 	return NULL;
 }
@@ -229,7 +230,7 @@ static enum code await_role(struct node_plan *plan, Pb__ClusterStatus **out, str
 			if (rc == CODE_FAILED_PRECONDITION)
 				return err_set(err, rc, "the server still runs without its cluster block; restart it");
 			if (rc == CODE_OK && own_row(*out) != NULL &&
-			    (was_member || strcmp(node_role(*out), "learner") != 0))
+			    (was_member || (own_row(*out) != NULL && member_role_of(own_row(*out)) != CLUSTER_LEARNER)))
 				return CODE_OK;
 			progress = rc == CODE_OK ? arena_printf(plan->setup.arena, "it has no vote yet. %s",
 								first_problem(*out))
@@ -245,7 +246,7 @@ static void await_health(const struct node_plan *plan, Pb__ClusterStatus **statu
 	WAITER(waiter, "the cluster to become healthy", SETTLE_MS);
 	struct err ignored = { 0 };
 
-	while (strcmp((*status)->health, "healthy") != 0 && (*status)->health[0] != '\0' &&
+	while (cluster_health_of(*status) != CLUSTER_HEALTHY && (*status)->health[0] != '\0' &&
 	       waiter_pause(&waiter, first_problem(*status), &ignored) == CODE_OK)
 		get_status(plan, status, &ignored);
 }
@@ -386,7 +387,8 @@ void node_print_outcome(const struct node_plan *plan, const Pb__ClusterStatus *s
 	} else {
 		if (status->health[0] != '\0') { /* a server of release 0.2.0 has no verdict */
 			printf("Health       : ");
-			terminal_print(stdout, strcmp(status->health, "healthy") == 0 ? STYLE_GOOD : STYLE_WARNING,
+			terminal_print(stdout,
+				       cluster_health_of(status) == CLUSTER_HEALTHY ? STYLE_GOOD : STYLE_WARNING,
 				       printable(status->health));
 			printf("\n");
 		}

@@ -3,6 +3,7 @@
  * order instead, with the same pauses as the script of release 0.2.0. */
 #include "cmd/setup/restart_turn.h"
 
+#include "api/cluster/cluster_decode.h"
 #include "base/clock.h"
 #include "base/rand.h"
 #include "cli/cli.h"
@@ -65,7 +66,7 @@ static enum code fetch_status(const struct restart_turn *turn, pid_t pid, struct
 
 static bool is_up(const Pb__ClusterMember *member)
 {
-	return strcmp(member->state, "up") == 0;
+	return member_state_of(member) == STATE_UP;
 }
 
 static void summarize(struct snapshot *now, struct arena *arena)
@@ -75,7 +76,7 @@ static void summarize(struct snapshot *now, struct arena *arena)
 	for (size_t i = 0; i < now->status->n_members; i++) {
 		const Pb__ClusterMember *member = now->status->members[i];
 
-		if (strcmp(member->state, "removed") == 0)
+		if (member_state_of(member) == STATE_REMOVED)
 			continue;
 		if (strcmp(member->name, now->status->node) == 0)
 			now->self = member;
@@ -171,7 +172,7 @@ enum code restart_check_members(const Pb__ClusterStatus *status, int64_t unchang
 	for (size_t i = 0; i < status->n_members; i++) {
 		const Pb__ClusterMember *member = status->members[i];
 
-		if (strcmp(member->state, "removed") == 0)
+		if (member_state_of(member) == STATE_REMOVED)
 			continue;
 		/* This node's own state is no obstacle, because the restart may be meant to repair it. */
 		if (strcmp(member->name, status->node) == 0) {

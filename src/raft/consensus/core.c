@@ -690,7 +690,6 @@ void core_status(const struct core *core, struct core_status *out)
 	out->snapshot = mirror_snapshot_index(core->mirror);
 	out->installing = core->installing;
 	out->frozen = core->frozen;
-	out->changing = core->member.state != MEMBER_IDLE;
 	out->transferring = core->member.transfer != NULL;
 	out->recovering = core->rollback.recovering;
 	out->elections = core->elections;

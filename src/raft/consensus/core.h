@@ -204,8 +204,8 @@ enum code core_change(struct core *core, struct core_change *change, struct err 
 uint64_t core_append_noop(struct core *core);
 uint64_t core_match(const struct core *core, uint64_t id); /* on the leader: the last index on that member's disk */
 
-/* Hands leadership over: to `id`, 0: to the voter that has most. OK: begun; core_io.role tells the success, `done`
- * both ends. Submissions are refused meanwhile: three election timeouts at most. */
+/* Transfers leadership to the voter `id`. After OK, `done` reports the result. Submissions are refused meanwhile, for
+ * three election timeouts at most. */
 struct core_transfer {
 	uint64_t id;
 	void (*done)(struct core_transfer *transfer, enum code code, const char *why);
@@ -243,7 +243,7 @@ struct core_status {
 	uint64_t last, durable, commit, handed; /* handed: to core_io.apply */
 	uint64_t first;                         /* lowest index that the log holds */
 	uint64_t snapshot;
-	bool installing, frozen, changing, transferring;
+	bool installing, frozen, transferring;
 	bool recovering;    /* it was rolled back, and does not vote until it has caught up (R24) */
 	uint64_t elections; /* that this node has begun */
 	uint64_t conf_index;

@@ -9,7 +9,7 @@
 #include "base/list.h"
 #include "raft/consensus/core.h"
 #include "raft/consensus/election.h"
-#include "raft/consensus/libraft_probe.h"
+#include "raft/consensus/libraft_private.h"
 #include "raft/consensus/member.h"
 #include "raft/consensus/promise.h"
 #include "raft/consensus/reads.h"

@@ -7,7 +7,6 @@
 #include <assert.h>
 #include <inttypes.h>
 #include <stdio.h>
-#include <string.h>
 
 enum { TRANSFER_TRIES = 3 };
 
@@ -121,7 +120,7 @@ static enum code next_conf(struct core *core, const struct core_change *change, 
 		return err_set(
 			err, CODE_FAILED_PRECONDITION,
 			"only one voter would remain, which is unsafe because other members may have conflicting log "
-			"entries: add a member first, or run `cluster recover` on the remaining node");
+			"entries: add a member first");
 	return check_majority(core, next, err);
 }
 
@@ -314,25 +313,6 @@ uint64_t core_append_noop(struct core *core)
 	return index;
 }
 
-static uint64_t best_voter(struct core *core)
-{
-	const struct conf *conf = core_newest_conf(core);
-	uint64_t best = 0, most = 0;
-
-	for (unsigned i = 0; i < conf->n; i++) {
-		const struct core_peer *peer = core_peer_get(core, conf->servers[i].id);
-
-		if (conf->servers[i].role != CONF_VOTER || peer == NULL || peer->contact_ms < 0 ||
-		    core->now - peer->contact_ms > (int64_t)core->election)
-			continue;
-		if (best == 0 || core_match(core, peer->id) > most) {
-			best = peer->id;
-			most = core_match(core, peer->id);
-		}
-	}
-	return best;
-}
-
 enum code core_transfer(struct core *core, struct core_transfer *transfer, struct err *err)
 {
 	uint64_t id = transfer->id;
@@ -342,10 +322,6 @@ enum code core_transfer(struct core *core, struct core_transfer *transfer, struc
 		return err_set(err, CODE_UNAVAILABLE, "this node is not the leader");
 	if (core->member.transfer != NULL || core->frozen)
 		return err_set(err, CODE_UNAVAILABLE, "a leadership transfer is already in progress");
-	if (id == 0)
-		id = best_voter(core);
-	if (id == 0)
-		return err_set(err, CODE_FAILED_PRECONDITION, "no other voter is reachable");
 	if (id == core->id)
 		return err_set(err, CODE_FAILED_PRECONDITION, "member %" PRIu64 " is already the leader", id);
 	if (!conf_is_voter(core_newest_conf(core), id))
@@ -354,7 +330,6 @@ enum code core_transfer(struct core *core, struct core_transfer *transfer, struc
 	rv = order_transfer(core, id);
 	if (rv != 0)
 		return err_set(err, CODE_UNAVAILABLE, "cannot transfer leadership: %s", raft_strerror(rv));
-	transfer->id = id;
 	core->member.transfer = transfer;
 	core->member.transfer_ms = core->now;
 	core_settle(core);

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#ifndef RAFT_MEMBERSHIP_H
-#define RAFT_MEMBERSHIP_H
+#ifndef RAFT_MEMBERSHIP_PEEK_H
+#define RAFT_MEMBERSHIP_PEEK_H
 
 #include "base/arena.h"
 #include "base/err.h"

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-#ifndef RAFT_CONSENSUS_LIBRAFT_PROBE_H
-#define RAFT_CONSENSUS_LIBRAFT_PROBE_H
+#ifndef RAFT_CONSENSUS_LIBRAFT_PRIVATE_H
+#define RAFT_CONSENSUS_LIBRAFT_PRIVATE_H
 
 /* Everything that depends on the internals of one libraft release. No other file touches a field of `struct raft`
  * (`tests/lint confined`). Before make compiles the server, src/raft/check-libraft runs the probe at the end. */

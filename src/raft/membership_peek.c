@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Follows the order in which startup.c writes: the vote record is the last file of a new node, a join is recorded in
  * the member record, and a node has a term before it has a log entry. */
-#include "raft/membership.h"
+#include "raft/membership_peek.h"
 
 #include "base/file_access.h"
 #include "raft/log/record_file.h"

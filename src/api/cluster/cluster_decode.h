@@ -1,0 +1,25 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef API_CLUSTER_CLUSTER_DECODE_H
+#define API_CLUSTER_CLUSTER_DECODE_H
+
+#include "cluster.pb-c.h"
+#include "raft/cluster_states.h"
+
+/* The states in a ClusterStatus from a server of any release. Its strings are only for printing. */
+
+static inline enum cluster_state member_state_of(const Pb__ClusterMember *member)
+{
+	return (enum cluster_state)cluster_decode_state(member->state_number, member->state, cluster_state_names);
+}
+
+static inline enum cluster_role member_role_of(const Pb__ClusterMember *member)
+{
+	return (enum cluster_role)cluster_decode_state(member->role_number, member->role, cluster_role_names);
+}
+
+static inline enum cluster_health cluster_health_of(const Pb__ClusterStatus *status)
+{
+	return (enum cluster_health)cluster_decode_state(status->health_number, status->health, cluster_health_names);
+}
+
+#endif
