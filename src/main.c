@@ -162,8 +162,7 @@ static const struct command commands[] = {
 	  .description = "Waits until all the given conditions hold, and fails when -timeout (30 seconds by default) "
 			 "expires. The command also waits for a server that has not started yet.",
 	  .examples = "cluster wait -members 3 -leader -timeout 2m\n"
-		      "# Stop this node only if the others keep a quorum\n"
-		      "cluster wait -may-stop && systemctl stop trefoil" },
+		      "cluster wait -may-stop" },
 	COMMAND_COMPLETE,
 	{ "console", "Serves a read-only web page about the cluster", &cmd_console, .ours = true,
 	  .description = "Serves a read-only web page on a loopback address until you press Ctrl-C. The page shows "

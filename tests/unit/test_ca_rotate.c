@@ -192,7 +192,7 @@ static const char *estimate_for(struct rotation *r, size_t n_agents)
 
 	for (size_t i = 0; i < n_agents; i++)
 		agents.items[i] = (struct rotation_agent){ .connected = true };
-	rotation_print_plan(&(struct rotation_plan){ &r->policy, r->all, agents, { true, false } }, out, r->arena);
+	rotation_print_plan(&(struct rotation_plan){ &r->policy, r->all, agents, .kinds = { true } }, out, r->arena);
 	fclose(out);
 	estimate = arena_strdup(r->arena, strstr(text, "Estimated time: "));
 	free(text);
