@@ -16,18 +16,15 @@ enum code departure_request(struct replica *r, bool accepts_outage, int64_t rese
 			    struct err *err)
 {
 	struct cluster_request request = { REQUEST_STOP, .accepts_outage = accepts_outage };
-	int64_t before_ms = atomic_load(&r->stop_reserved_ms), until_ms;
 	enum code rc;
 
 	TRY(replica_check_cluster(r, err));
 	request.name = r->cluster->name;
-	if (reserve_ms == 0)
-		return replica_request(r, &request, deadline_ms, err);
-	if (deadline_ms > before_ms)
-		atomic_store(&r->stop_reserved_ms, deadline_ms);
+	atomic_fetch_add(&r->stop_requests, reserve_ms > 0);
 	rc = replica_request(r, &request, deadline_ms, err);
-	until_ms = rc == CODE_OK ? clock_mono_ms() + reserve_ms : 0;
-	atomic_store(&r->stop_reserved_ms, until_ms > before_ms ? until_ms : before_ms);
+	if (rc == CODE_OK && clock_mono_ms() + reserve_ms > atomic_load(&r->stop_reserved_ms))
+		atomic_store(&r->stop_reserved_ms, clock_mono_ms() + reserve_ms);
+	atomic_fetch_sub(&r->stop_requests, reserve_ms > 0);
 	return rc;
 }
 
@@ -38,8 +35,9 @@ void departure_cancel(struct replica *r)
 
 enum departure departure_now(const struct replica *r)
 {
-	return clock_mono_ms() < atomic_load(&r->stop_reserved_ms) ? DEPARTURE_EXITING
-								   : (enum departure)atomic_load(&r->departure);
+	if (atomic_load(&r->stop_requests) > 0 || clock_mono_ms() < atomic_load(&r->stop_reserved_ms))
+		return DEPARTURE_EXITING;
+	return (enum departure)atomic_load(&r->departure);
 }
 
 /* Members of release 0.3.0 compare these texts. */

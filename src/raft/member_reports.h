@@ -38,7 +38,7 @@ struct member_report {
 
 	struct member_progress { /* the leader's task uses this without the lock, and resets it in each term */
 		struct member_timers timers;
-		int64_t retry_ms; /* no action on the member before then, because of `error` */
+		int64_t retry_ms, pause_ms; /* no action on the member before retry_ms, because of `error` */
 		char error[REFUSAL_MAX];
 		int64_t refused_since_ms, warning_ms; /* 0: its promotion has not been refused */
 		unsigned logged;                      /* the set of failed voters that the log has named, plus 1 */

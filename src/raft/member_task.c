@@ -203,21 +203,19 @@ static struct membership_step advance(struct replica *r, const struct membership
 	return step;
 }
 
-/* After a failure, the leader's own requests leave the member alone for a while, and for longer after a slow one. */
+/* After a failure, the next action on that member waits. The pause grows with each failure, and with a slow one. */
 static enum code perform(struct replica *r, const struct membership_state *state, struct membership_step step,
 			 const Pb__Author *author, struct err *err)
 {
 	int64_t began_ms = clock_mono_ms();
 	enum code rc = member_actions_perform(r, state, step, author, err);
-	int64_t pause_ms = 5 * (clock_mono_ms() - began_ms);
+	struct member_progress *progress = &member_reports_slot(r, step.member ? step.member->id : r->id)->progress;
+	int64_t pause_ms = MAX(2 * progress->pause_ms, 5 * (clock_mono_ms() - began_ms));
 
 	r->member_task->probe.index = 0;
-	if (rc != CODE_OK && step.member != NULL) {
-		struct member_progress *progress = &member_reports_slot(r, step.member->id)->progress;
-
-		progress->retry_ms = clock_mono_ms() + MIN(MAX(pause_ms, RETRY_MIN_MS), RETRY_MAX_MS);
-		err_shorten(progress->error, REFUSAL_MAX, err->text);
-	}
+	progress->pause_ms = rc == CODE_OK ? 0 : MIN(MAX(pause_ms, RETRY_MIN_MS), RETRY_MAX_MS);
+	progress->retry_ms = clock_mono_ms() + progress->pause_ms;
+	err_shorten(progress->error, REFUSAL_MAX, err->text);
 	return rc;
 }
 
@@ -226,8 +224,8 @@ static void perform_for(struct replica *r, const struct membership_state *state,
 {
 	struct member_task *task = r->member_task;
 	bool moves_leader = job->request.kind == REQUEST_TRANSFER || job->request.kind == REQUEST_STEP_DOWN;
-	/* These follow a change of the table, and membership_decide delays their next attempt. */
-	bool is_retried = step.kind == STEP_GROW || step.kind == STEP_ADD || step.kind == STEP_GIVE_VOTE;
+	bool is_retried =
+		step.kind <= STEP_GIVE_VOTE; /* these follow a change of the table, so they are not given up */
 	struct err err = { 0 };
 	enum code rc;
 

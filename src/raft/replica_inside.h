@@ -64,8 +64,8 @@ struct replica {
 	struct reader *reader; /* opened by the first member_table_reload */
 
 	/* any thread */
-	atomic_int departure;             /* enum departure */
-	_Atomic int64_t stop_reserved_ms; /* this node counts as exiting until then (departure.c) */
+	atomic_int departure, stop_requests; /* departure.c: the announced state, and the requests in progress */
+	_Atomic int64_t stop_reserved_ms;    /* this node counts as exiting until then */
 
 	/* apply thread, or the caller of pipeline_hold */
 	struct store *store;

@@ -47,8 +47,8 @@ static void await_census(struct server *node, size_t heard)
 
 		CHECK_NUM(n, NODES);
 		for (size_t i = 0; i < n; i++)
-			good += facts[i].heard_ms > 0 && facts[i].holds_ports && facts[i].features == store_features() &&
-				facts[i].applied > 0 && facts[i].up &&
+			good += facts[i].heard_ms > 0 && facts[i].holds_ports &&
+				facts[i].features == store_features() && facts[i].applied > 0 && facts[i].up &&
 				llabs(facts[i].clock_ahead_ms) < 1000; /* a report that takes longer is dropped */
 		if (good == heard)
 			return;

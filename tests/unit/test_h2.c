@@ -61,8 +61,8 @@ TEST(a_call)
 	rawh2_request(wire, 1, 0, ENTRY "GetEntry", NULL);
 	rawh2_message(wire, 1, END_STREAM, "\x0a\x01x", 3);
 	CHECK(rawh2_finish(wire, 1, &frame, NULL));
-	CHECK_STR(frame.headers,
-		  ":status: 200\ncontent-type: application/grpc\ngrpc-status: 5\ngrpc-message: entry not found\n");
+	CHECK_STR(frame.headers, ":status: 200\ncontent-type: application/grpc\ngrpc-status: 5\n"
+				 "grpc-message: entry not found\ntrefoil-reason: 0\n");
 	rawh2_request(wire, 3, 0, ENTRY "CountEntries", NULL);
 	rawh2_message(wire, 3, 0, "", 0);
 	rawh2_frame(wire, DATA, END_STREAM, 3, NULL, 0); /* the end on its own */

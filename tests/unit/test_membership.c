@@ -135,6 +135,7 @@ TEST(an_action_that_has_failed_does_not_hold_up_the_other_members)
 
 	cluster->members[3].error = "it does not catch up";
 	CHECK_NUM(membership_decide(cluster, (struct membership_request){ REQUEST_MAINTAIN }).member->id, 5);
+	cluster->members[3].unconfirmed = cluster->members[2].unconfirmed = true; /* no probe is due either */
 	CHECK_CODE(membership_error(cluster, promotion, membership_decide(cluster, promotion), &err), CODE_UNAVAILABLE);
 	CHECK_STR(err.text, "the request to promote 'n4' is accepted, but not complete yet: it does not catch up");
 }

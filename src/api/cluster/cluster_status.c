@@ -29,11 +29,6 @@ int64_t cluster_deadline_ms(const struct call *call)
 	return call->deadline_ms == INT64_MAX ? latest_ms : call->deadline_ms - REPLY_MS;
 }
 
-enum code cluster_survey(struct call *call, struct replica_cluster *out)
-{
-	return replica_survey(call->server->replica, cluster_deadline_ms(call), call->arena, out, call->err);
-}
-
 static void add_waiting(struct call *call, Pb__ClusterStatus *status, const char *node, bool x509, const char *id,
 			int64_t known_ms)
 {
@@ -234,7 +229,7 @@ enum code cluster_status(struct call *call, const void *request, void *reply)
 
 	if (in->allow_single && !call->server->config->cluster.enabled)
 		return describe_single(call, out);
-	TRY(cluster_survey(call, &cluster));
+	TRY(replica_survey(call->server->replica, cluster_deadline_ms(call), call->arena, &cluster, call->err));
 	replica_view(call->server->replica, &now);
 	out->cluster_id = cluster.cluster_id;
 	out->trust_domain = call->server->td;

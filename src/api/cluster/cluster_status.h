@@ -10,7 +10,6 @@
 /* What the handlers of the Cluster service share. */
 
 int64_t cluster_deadline_ms(const struct call *call);
-enum code cluster_survey(struct call *call, struct replica_cluster *out); /* asks every connected member */
 const char *cluster_pin_text(struct call *call, const struct pin *pin);
 Pb__ClusterMember *cluster_describe_member(struct call *call, const struct replica_cluster *cluster,
 					   const struct replica_member *from);

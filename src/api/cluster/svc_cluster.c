@@ -150,7 +150,7 @@ static enum code change_role(struct call *call, struct cluster_request *request,
 
 	TRY(change_members(call, request, command, &cluster));
 	CALL_AUDIT_ADD(call, KV("member", request->name));
-	TRY(cluster_survey(call, &cluster));
+	TRY(replica_survey(call->server->replica, cluster_deadline_ms(call), call->arena, &cluster, call->err));
 	member = replica_member_named(&cluster, request->name);
 	if (member == NULL)
 		return err_set(call->err, CODE_NOT_FOUND, "no member is named '%s'", request->name);

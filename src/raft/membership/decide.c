@@ -134,11 +134,11 @@ static struct membership_step next_seat(const struct membership_state *state, co
 	return take_vote(state, member, STEP(STEP_TAKE_VOTE, CAUSE_NONE, member));
 }
 
-/* An action that keeps failing must not hold up the other members. */
-static struct membership_step unless_retrying(struct membership_step step)
+/* An action that keeps failing must not hold up the other members, nor fill the log with probes. */
+static struct membership_step unless_retrying(const struct member_state *member, struct membership_step step)
 {
-	if (step_is_action(step) && step.member->error != NULL)
-		return STEP(STEP_PENDING, CAUSE_RETRYING, step.member);
+	if ((step_is_action(step) || step.kind == STEP_PROBE) && member != NULL && member->error != NULL)
+		return STEP(STEP_PENDING, CAUSE_RETRYING, member);
 	return step;
 }
 
@@ -146,7 +146,7 @@ static struct membership_step unless_retrying(struct membership_step step)
 static struct membership_step align(const struct membership_state *state, const struct member_state *member,
 				    bool by_operator)
 {
-	struct membership_step step = unless_retrying(next_seat(state, member, by_operator));
+	struct membership_step step = unless_retrying(member, next_seat(state, member, by_operator));
 
 	if (step.kind == STEP_REFUSE || step.kind == STEP_WAIT)
 		step.kind = STEP_PENDING;
@@ -164,7 +164,8 @@ static struct membership_step maintain(const struct membership_state *state)
 		if (step.kind != STEP_DONE && idle.kind != STEP_PROBE)
 			idle = step;
 	}
-	step = unless_retrying(autopilot_decide(state));
+	step = autopilot_decide(state);
+	step = unless_retrying(step.member, step);
 	return step_is_action(step) || step.kind == STEP_PROBE ? step : idle;
 }
 

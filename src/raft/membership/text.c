@@ -112,7 +112,7 @@ enum code membership_error(const struct membership_state *state, struct membersh
 	const char *what = request.kind == REQUEST_TRANSFER || request.kind == REQUEST_STEP_DOWN ? "transfer leadership"
 												 : "change the members";
 
-	if (member != NULL)
+	if (member != NULL && verbs[request.kind] != NULL)
 		what = arena_printf(arena, "%s '%s'", verbs[request.kind], member->name);
 	if (step.kind == STEP_DONE)
 		return CODE_OK;
