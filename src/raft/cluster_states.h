@@ -2,7 +2,7 @@
 #ifndef RAFT_CLUSTER_STATES_H
 #define RAFT_CLUSTER_STATES_H
 
-/* The states that status reports. The numbers go on the wire, and 0 stands for a state that this version does not know.
+/* The states that status reports. The numbers are part of the API, and 0 stands for an unknown state.
  * The names are released, in JSON and in metrics. */
 
 enum cluster_role {

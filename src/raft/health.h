@@ -61,8 +61,8 @@ struct health_link {
 	struct health_loss loss; /* of the packets that this member sent */
 };
 
-/* Members that stop at the same time tell each other whether they still count toward the quorum. The numbers go on the
- * wire. */
+/* Members that stop at the same time tell each other whether they still count toward the quorum. The numbers are part
+ * of the peer protocol. */
 enum departure {
 	DEPARTURE_NONE,
 	DEPARTURE_HOLDING, /* it is stopping, but keeps voting until it announces DEPARTURE_EXITING */

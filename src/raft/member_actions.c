@@ -75,15 +75,15 @@ static enum code write_table(struct replica *r, Pb__Command *command, struct err
 	return CODE_OK;
 }
 
-static enum code write_plan(struct replica *r, Pb__Command *command, Pb__MemberPlan *plan, struct err *err)
+static enum code write_plan(struct replica *r, Pb__Command command, Pb__MemberPlan *plan, struct err *err)
 {
 	plan->term = r->role.term;
-	command->kind_case = PB__COMMAND__KIND_MEMBER_PLAN;
-	command->member_plan = plan;
-	return write_table(r, command, err);
+	command.kind_case = PB__COMMAND__KIND_MEMBER_PLAN;
+	command.member_plan = plan;
+	return write_table(r, &command, err);
 }
 
-static enum code reassign(struct replica *r, Pb__Command *command, struct membership_step step, const char *reason,
+static enum code reassign(struct replica *r, Pb__Command command, struct membership_step step, const char *reason,
 			  struct err *err)
 {
 	Pb__MemberPlan plan = PB__MEMBER_PLAN__INIT;
@@ -98,14 +98,14 @@ static enum code reassign(struct replica *r, Pb__Command *command, struct member
 	return CODE_OK;
 }
 
-static enum code mark_removed(struct replica *r, Pb__Command *command, struct membership_step step, struct err *err)
+static enum code mark_removed(struct replica *r, Pb__Command command, struct membership_step step, struct err *err)
 {
 	Pb__MemberRemove remove = PB__MEMBER_REMOVE__INIT;
 
 	remove.id = step.member->id;
-	command->kind_case = PB__COMMAND__KIND_MEMBER_REMOVE;
-	command->member_remove = &remove;
-	TRY(write_table(r, command, err));
+	command.kind_case = PB__COMMAND__KIND_MEMBER_REMOVE;
+	command.member_remove = &remove;
+	TRY(write_table(r, &command, err));
 	if (step.cause == CAUSE_SILENT)
 		log_warn("Autopilot removed an unresponsive member; its authorities stay valid until you revoke them",
 			 KV("subsystem_name", "raft"), KV("member", step.member->name));
@@ -123,9 +123,9 @@ static enum code change_role(struct replica *r, const struct membership_state *s
 
 	command.author = (Pb__Author *)(step.cause == CAUSE_NONE ? author : autopilot);
 	if (step.kind == STEP_PLAN)
-		return reassign(r, &command, step, reason, err);
+		return reassign(r, command, step, reason, err);
 	if (step.kind == STEP_MARK_REMOVED)
-		return mark_removed(r, &command, step, err);
+		return mark_removed(r, command, step, err);
 	role.id = step.member->id;
 	role.signer = step.kind == STEP_MARK_SIGNER;
 	command.kind_case = PB__COMMAND__KIND_MEMBER_ROLE;
@@ -165,7 +165,7 @@ bool member_actions_record_zones(struct replica *r, const struct membership_stat
 	Pb__Command command = PB__COMMAND__INIT;
 
 	return membership_is_majority(state, ~membership_failed_voters(state)) &&
-	       autopilot_plan_zones(r, arena, &plan) && write_plan(r, &command, &plan, NULL) == CODE_OK;
+	       autopilot_plan_zones(r, arena, &plan) && write_plan(r, command, &plan, NULL) == CODE_OK;
 }
 
 /* --- learners that wait --- */

@@ -109,7 +109,7 @@ def stops_take_turns(w):
 
 @test("operator-cut-off-node", limit=240)
 def cut_off(w):
-    """A node that has heard of a leader warns against a recovery. A removal that it began is not applied later."""
+    """A node that knows of a leader warns against a recovery. A removal that it began is not applied later."""
     cuts = Cuts()
     c = Cluster(w, gate=cuts.gate, cluster=autopilot("0"), env=IMPATIENT)
     spare = join(c, "-spare")
@@ -129,7 +129,7 @@ def cut_off(w):
 
     for node in others:
         node.kill()
-    until("a lone survivor is told of the recovery", lambda: "`trefoil cluster recover`" in remedies(isolated), 30)
+    until("a lone survivor advises the recovery", lambda: "`trefoil cluster recover`" in remedies(isolated), 30)
 
 
 @test("operator-leader-dies-in-a-removal", limit=240)

@@ -216,7 +216,7 @@ enum code cluster_transfer(struct call *call, const void *request, void *reply)
 		rc = replica_request(call->server->replica, &transfer, cluster_deadline_ms(call), call->err);
 		if (rc != CODE_UNKNOWN)
 			TRY(explained(call, rc));
-		do /* after a step-down, the old leader may be heard of for a moment */
+		do /* after a step-down, this node may still follow the old leader for a moment */
 			TRY(confirmed(call, &cluster));
 		while (cluster.term <= out->term && clock_mono_ms() < end_ms);
 		has_moved = transfer.name[0] == '\0' || strcmp(cluster.leader_name, transfer.name) == 0;

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* Cluster.Federation: any node that is asked tells what all of them have seen. */
+/* Cluster.Federation: any member reports the fetches of all members. */
 #include "federation/federation.h"
 
 #include "api/cluster/ask_members.h"
