@@ -86,11 +86,12 @@ OWN = [
     Step("sim-servers", "tests/sim/servers/run -t 0 -first $SEED", after=WITH_RELEASE),
 ]
 
+EXPLORER = "build/release/tests/test_membership_explore"
 SLOW = [
     RELEASE,
     ASAN,
     Step("unit-asan", "tests/unit/run -v", after=WITH_ASAN),
-    Step("membership", "MEMBERS=5 tests/unit/run -v -release membership_explore", after=WITH_RELEASE, single=True),
+    Step("membership", "make -s %s && MEMBERS=5 %s" % (EXPLORER, EXPLORER), after=WITH_RELEASE, single=True),
     Step("sim-asan", "build/asan/tests/simulator -s $SEED -n 1", after=WITH_ASAN, single=True),
     Step("e2e-slow", "%s -slow -j %d" % (E2E, 4 * CORES), "e2e", WITH_RELEASE),
     # After the interop tier, this lane uses the CPU that the last tests of e2e-interop leave idle.

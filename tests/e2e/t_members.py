@@ -211,7 +211,7 @@ def rotate_key(w):
     status, _, err = n1.cli("cluster", "rotate-key", "-timeout", "3s", code=None)
     same("a second rotation", status, 1)
     has("a second rotation", err, "the previous key rotation is not complete", "waiting for n3 to apply the new key",
-        "cluster remove", "-force", "nothing was changed")
+        "trefoil status", "-force", "nothing was changed")
     load.move_to([n2])
     n1.kill()
     n1.start()
