@@ -164,7 +164,7 @@ def partial_revocation(w):
     lost = lost_member(w, v1, "n3")
     v1.cli("cluster", "remove", "n3")
     v1.cli("localauthority", "x509", "taint", "-authorityID", lost["x509"])
-    has("the remedy", problem(v1, "rotation_unfinished")["remedy"], "`trefoil ca rotate`")
+    has("the remedy", problem(v1, "rotation_unfinished")["remedy"], "`trefoil status -all`")
     v2.kill()
     until("the quorum is lost", lambda: not v1.status()["quorum"], 30)
     same("the remedy", problem(v1, "rotation_unfinished")["remedy"], "Restore the quorum first.")

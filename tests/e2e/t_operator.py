@@ -62,8 +62,8 @@ def hung_disks(w):
     """The sick node itself may stop. With two hung disks there is no quorum, and no remedy changes the cluster."""
     c, disks, unwell = unwell_follower(w, lambda disks, node: disks.order(node, "h"), "has a stalled disk")
     unwell.cli("cluster", "wait", "-may-stop")
-    spare = join(c, "-spare")
     leader = c.leader()
+    spare = c.add("-join", leader.token("-spare"))
     until("only the disk is blamed", lambda: [p["code"] for p in spare.status()["problems"] if p["degrades"] and
                                               p["code"].startswith("link")] == [], 20)
 
@@ -173,3 +173,20 @@ def older_members(w, release):
     until("the leader is removed", lambda: new.cli("cluster", "remove", leader.name, code=None)[0] == 0, 60)
     same("waiting learners", problems(new, "learner_waiting"), [])
     check_writes(new, "removed")
+
+
+@test("operator-finishes-a-revocation", limit=240)
+def finishes_revocation(w):
+    """An interrupted `remove -revoke` leaves a tainted JWT key. The remedy of `status` must revoke it."""
+    c = Cluster(w)
+    leader, removed = c.leader(), c.follower()
+    until("it has authorities", lambda: leader.member(removed.name)["x509_authority"], 20)
+    removed.kill()
+    leader.cli("cluster", "remove", removed.name)
+    key = next(a["authority_id"] for a in leader.status()["stray_authorities"] if a["kind"] == "jwt")
+    leader.cli("localauthority", "jwt", "taint", "-authorityID", key)
+    has("the remedy", wait_problem(leader, "rotation_unfinished")["remedy"], "`trefoil status -all`")
+    revoke = "localauthority jwt revoke -authorityID " + key
+    has("the commands", leader.cli("status", "-all"), revoke)
+    leader.cli(*revoke.split())
+    same("what remains", problems(leader, "rotation_unfinished"), [])

@@ -45,22 +45,20 @@ static bool awaits_revocation(const Pb__Authority *authority, int64_t now_s)
 	       (authority->state == PB__AUTHORITY__STATE__UPSTREAM || (is_retired && authority->revocable));
 }
 
-const char *cluster_ca_remedy(const Pb__ClusterStatus *status, const char *remedy)
-{
-	return status->quorum || status->n_members == 0 ? remedy : "Restore the quorum first.";
-}
-
 /* A prepared or an old authority alone is no sign of a manual rotation: the automatic rotation has them, too. */
 static void check_rotation(struct arena *arena, const Pb__Authorities *all, bool is_nested, Pb__ClusterStatus *status)
 {
 	struct cluster_problem problem = { .code = "rotation_unfinished" };
-	size_t remaining = 0, tainted = 0, revocable = 0;
+	size_t remaining = 0, tainted = 0, old = 0, orphaned = 0;
 	char began[GO_TIME_MAX];
 
 	for (size_t i = 0; i < all->n_authorities; i++) {
 		remaining += all->authorities[i]->replace;
-		tainted += awaits_revocation(all->authorities[i], all->now);
-		revocable += awaits_revocation(all->authorities[i], all->now) && all->authorities[i]->revocable;
+		if (!awaits_revocation(all->authorities[i], all->now))
+			continue;
+		tainted++;
+		old += all->authorities[i]->state == PB__AUTHORITY__STATE__OLD;
+		orphaned += all->authorities[i]->state == PB__AUTHORITY__STATE__ORPHANED;
 	}
 	if (all->rotation_began_at != 0) {
 		problem.text = arena_printf(
@@ -72,14 +70,15 @@ static void check_rotation(struct arena *arena, const Pb__Authorities *all, bool
 		problem.text = arena_printf(arena, "a CA rotation is not finished: %zu tainted %s still trusted",
 					    tainted, tainted == 1 ? "authority is" : "authorities are");
 		/* Members may still sign below a tainted root, so its revocation is left to the procedure. */
-		problem.remedy = revocable > 0 ? "Finish your manual rotation or revocation, or run `" NAME
-						 " ca rotate` (docs/ca-rotation.md)."
+		problem.remedy = orphaned > 0 ? "Finish the revocation; `" NAME " status -all` shows the commands."
+				 : old > 0    ? "Finish your manual rotation, or run `" NAME
+					     " ca rotate` (docs/ca-rotation.md)."
 				 : is_nested ? "Finish the rotation on the upstream server."
 					     : "Finish the rotation of the upstream CA (docs/upstream-ca.md).";
 	} else {
 		return;
 	}
-	problem.remedy = cluster_ca_remedy(status, problem.remedy);
+	problem.remedy = cluster_write_remedy(arena, status, problem.remedy);
 	cluster_add_problem(arena, status, &problem);
 }
 

@@ -7,7 +7,5 @@
 
 /* Adds the CA of each of status->members, or of a single server, and advice about a rotation that is half done. */
 enum code cluster_add_cas(struct call *call, struct view *view, Pb__ClusterStatus *status);
-/* For a remedy that changes authorities: returns `remedy` only if the cluster can commit a change. */
-const char *cluster_ca_remedy(const Pb__ClusterStatus *status, const char *remedy);
 
 #endif

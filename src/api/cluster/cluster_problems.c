@@ -239,7 +239,7 @@ static void add_no_quorum(const struct findings *findings)
 
 const char *cluster_write_remedy(struct arena *arena, const Pb__ClusterStatus *status, const char *remedy)
 {
-	if (!status->quorum)
+	if (!status->quorum && status->n_members > 0) /* a single server has no members */
 		return "Restore the quorum first.";
 	for (size_t i = 0; i < status->n_members; i++)
 		if (member_role_of(status->members[i]) == CLUSTER_SIGNER &&

@@ -1,7 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "api/cluster/cluster_upstream.h"
 
-#include "api/cluster/cluster_cas.h"
 #include "api/cluster/cluster_problems.h"
 #include "authority/upstream_chain.h"
 #include "availability/availability.h"
@@ -30,7 +29,7 @@ static enum code check_node(struct call *call, struct view *view, const Pb__Bund
 				    expiry.is_root ? "root" : "intermediate", name != NULL ? name : "this server",
 				    expiry.facts.not_after_s > now_s ? "expires" : "expired",
 				    go_time_rfc3339(expiry.facts.not_after_s, when), expiry.facts.subject_key_id);
-	problem.remedy = cluster_ca_remedy(status, upstream_expiry_remedy(&expiry));
+	problem.remedy = cluster_write_remedy(call->arena, status, upstream_expiry_remedy(&expiry));
 	problem.degrades = expiry.is_urgent;
 	cluster_add_problem(call->arena, status, &problem);
 	return CODE_OK;
