@@ -2,9 +2,8 @@
 #ifndef RAFT_DEPARTURE_H
 #define RAFT_DEPARTURE_H
 
-#include "raft/replica.h"
-
 #include "peer.pb-c.h"
+#include "raft/replica.h"
 
 /* How a node stops without costing the quorum (docs/design/membership.md). All functions are thread-safe. */
 

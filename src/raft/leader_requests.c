@@ -18,8 +18,8 @@
 enum {
 	AUTHOR_MAX = 2560,    /* room for a SPIFFE ID of 2048 bytes and a note */
 	RETRY_MS = 10 * 1000, /* for a leader to be elected */
-	CATCH_UP_MS = 2000,
-	LAST_TRY_MS = 500, /* a later attempt would replace the leader's reason with "deadline passed" */
+	SETTLE_MS = 2000,     /* for this node to catch up, or for an election */
+	LAST_TRY_MS = 500,    /* a later attempt would replace the leader's reason with "deadline passed" */
 };
 
 static const enum peer_method methods[] = {
@@ -80,7 +80,7 @@ static enum code decide_here(struct replica *r, const struct routed_request *rou
 	struct span ignored;
 
 	if (request.kind != REQUEST_STOP)
-		catch_up(r, clock_sooner(routed->deadline_ms - LAST_TRY_MS, CATCH_UP_MS));
+		catch_up(r, clock_sooner(routed->deadline_ms - LAST_TRY_MS, SETTLE_MS));
 	TRY(replica_survey(r, routed->deadline_ms, arena, &cluster, err));
 	TRY(member_task_resolve(r, in, &request, err));
 	step = membership_decide(cluster.membership, request);
@@ -102,6 +102,7 @@ static enum code attempt(struct replica *r, struct routed_request *routed, bool 
 	OWN_STRUCT(arena) arena = arena_new();
 	Pb__NameRequest in = PB__NAME_REQUEST__INIT;
 	OWN_BUF chosen = { 0 };
+	struct replica_view view;
 	struct span response;
 
 	in.name = routed->name;
@@ -110,7 +111,8 @@ static enum code attempt(struct replica *r, struct routed_request *routed, bool 
 	if (routed->author_len > 0)
 		in.author = message_unpack(&pb__author__descriptor, (struct span){ routed->author, routed->author_len },
 					   arena);
-	if (r->role.leader == 0 && routed->kind != REQUEST_STOP)
+	replica_view(r, &view); /* during an election, the next leader's probe is worth waiting for */
+	if (r->role.leader == 0 && (routed->kind != REQUEST_STOP || clock_mono_ms() - view.leader_heard_ms < SETTLE_MS))
 		return err_because(err, CODE_UNAVAILABLE, REASON_NO_LEADER, "no leader");
 	if (r->role.leader != r->id && (leader == NULL || !leader->guards_quorum)) {
 		TRY(decide_here(r, routed, &in, arena, again, err));

@@ -70,8 +70,6 @@ static bool leads(const struct replica *r)
 	return r->core != NULL && r->role.role == CORE_LEADER;
 }
 
-/* --- the probe --- */
-
 static void start_probe(struct replica *r, const struct replica_cluster *cluster)
 {
 	struct probe *probe = &r->member_task->probe;
@@ -98,6 +96,22 @@ static bool has_confirmed(const struct replica *r, uint64_t id)
 	       (id == r->id || (report != NULL && report->sequence >= probe->sequence));
 }
 
+/* The probe itself proves the leader's links. A member of release 0.2.0 reports none, so its links count. */
+static unsigned unconfirmed_links(const struct replica *r, const struct health *health, uint64_t id)
+{
+	const struct member_report *report = member_reports_get(r, id);
+	unsigned set = 0;
+
+	for (unsigned i = 0; report != NULL && i < report->health.n_links; i++) {
+		int other = health_index(health, report->health.links[i].member);
+
+		if (other >= 0 && !health->members[other].self &&
+		    report->heard_ms - report->health.links[i].silent_ms < r->member_task->probe.began_ms)
+			set |= 1u << other;
+	}
+	return set;
+}
+
 void member_task_check_probe(struct replica *r)
 {
 	struct probe *probe = &r->member_task->probe;
@@ -109,8 +123,6 @@ void member_task_check_probe(struct replica *r)
 		member_table_notify(r);
 	probe->n_stored = n;
 }
-
-/* --- the state --- */
 
 /* A new leader's table can be behind its log, and what an earlier term has observed does not count. */
 static enum code begin_term(struct replica *r)
@@ -148,13 +160,12 @@ static struct replica_cluster observe(struct replica *r, struct arena *arena)
 				      now_ms - r->member_task->observed_ms);
 		member->timers = progress->timers;
 		member->unconfirmed = !has_confirmed(r, member->id);
+		member->unconfirmed_links = unconfirmed_links(r, cluster.health, member->id);
 		member->error = now_ms < progress->retry_ms ? progress->error : NULL;
 	}
 	r->member_task->observed_ms = now_ms;
 	return cluster;
 }
-
-/* --- requests --- */
 
 static enum code resolve_name(const struct replica *r, const char *name, uint64_t *id, struct err *err)
 {
@@ -294,8 +305,6 @@ void member_task_start(struct replica *r)
 {
 	raft_loop_spawn(r, "maintain the members", run, r);
 }
-
-/* --- callers --- */
 
 int64_t member_task_patience_ms(int64_t deadline_ms)
 {

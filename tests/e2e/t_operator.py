@@ -132,6 +132,19 @@ def cut_off(w):
     until("a lone survivor advises the recovery", lambda: "`trefoil cluster recover`" in remedies(isolated), 30)
 
 
+@test("operator-followers-cut-apart", limit=240)
+def followers_cut_apart(w):
+    """The leader may not stop if the followers cannot reach each other, also before any report says so."""
+    cuts = Cuts()
+    c = Cluster(w, gate=cuts.gate, steady=True)
+    await_healthy(c.nodes)
+    leader = c.leader()
+    cuts.between(*[n for n in c.nodes if n is not leader])
+    wait_fails(leader, "-may-stop", "they cannot reach each other")
+    cuts.heal()
+    leader.cli("cluster", "wait", "-may-stop", "-timeout", "2m")
+
+
 @test("operator-leader-dies-in-a-removal", limit=240)
 def leader_dies(w):
     """With one of four voters down, a voter that was rejected before it lost its vote would have cost the quorum."""

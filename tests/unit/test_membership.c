@@ -115,6 +115,17 @@ TEST(each_request_gets_its_step_and_a_refusal_names_its_cause)
 	}
 }
 
+TEST(the_leader_may_stop_only_after_the_others_have_reached_each_other)
+{
+	struct membership_state *cluster = cluster_of("VVV", NULL);
+
+	cluster->members[1].unconfirmed_links = 1 << 2;
+	cluster->members[2].unconfirmed_links = 1 << 1;
+	CHECK_NUM(membership_decide(cluster, (struct membership_request){ REQUEST_STOP, 1 }).kind, STEP_PROBE);
+	CHECK_NUM(membership_decide(cluster, (struct membership_request){ REQUEST_REMOVE, 1 }).kind, STEP_PROBE);
+	CHECK_NUM(membership_decide(cluster, (struct membership_request){ REQUEST_STOP, 2 }).kind, STEP_DONE);
+}
+
 TEST(nothing_is_decided_without_a_leader_or_during_a_change)
 {
 	struct membership_state *cluster = cluster_of("VVV", NULL);

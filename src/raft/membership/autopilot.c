@@ -114,8 +114,6 @@ bool autopilot_holds_promotion(const struct membership_state *state)
 	       membership_failed_voters(state) != 0;
 }
 
-/* --- a swap that has begun --- */
-
 /* Another voter has failed, and `old` cannot lose its vote for as long as that lasts. */
 static bool demotion_is_stuck(const struct membership_state *state, const struct member_state *old)
 {

@@ -44,7 +44,8 @@ struct member_state {
 	bool may_recover;    /* it has no problem, or one that is recent enough to wait for */
 
 	/* Only the leader's task knows these. */
-	bool unconfirmed;  /* it has not answered the probe */
+	bool unconfirmed;           /* it has not answered the probe */
+	unsigned unconfirmed_links; /* the set of members that it has not reached since the probe began */
 	const char *error; /* why the last action on it failed, until that action is due again; otherwise NULL */
 	struct member_timers timers;
 };

@@ -17,8 +17,6 @@ struct membership_step quorum_guard(const struct membership_state *state, unsign
 /* The same for the voters that remain if `member` loses its vote. */
 struct membership_step quorum_guard_without(const struct membership_state *state, const struct member_state *member,
 					    struct membership_step step);
-/* Can the member reach a majority of the voters, counting only those in the set `alive`? */
-bool quorum_can_lead(const struct member_state *member, unsigned alive, unsigned voters);
 
 /* autopilot.c */
 struct membership_step autopilot_decide(const struct membership_state *state); /* STEP_DONE: nothing to do */

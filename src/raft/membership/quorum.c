@@ -45,16 +45,14 @@ bool membership_is_majority(const struct membership_state *state, unsigned set)
 	return count(set & quorum_voters(state)) > quorum_count_voters(state) / 2;
 }
 
-bool quorum_can_lead(const struct member_state *member, unsigned alive, unsigned voters)
+static bool is_quorum(const struct membership_state *state, unsigned alive, unsigned voters, bool confirmed_links)
 {
-	return count(alive & voters & ~member->cut_from) > count(voters) / 2;
-}
+	EACH_MEMBER (member, state) {
+		unsigned cut = member->cut_from | (confirmed_links ? member->unconfirmed_links : 0);
 
-static bool is_quorum(const struct membership_state *state, unsigned alive, unsigned voters)
-{
-	EACH_MEMBER (member, state)
-		if ((alive & member_bit(state, member)) != 0 && quorum_can_lead(member, alive, voters))
+		if ((alive & member_bit(state, member)) != 0 && count(alive & voters & ~cut) > count(voters) / 2)
 			return true;
+	}
 	return false;
 }
 
@@ -65,7 +63,7 @@ unsigned membership_survives(const struct membership_state *state)
 	unsigned fewest_fatal = count(working);
 
 	for (unsigned alive = working; alive != 0; alive = (alive - 1) & working)
-		if (count(working & ~alive) < fewest_fatal && !is_quorum(state, alive, voters))
+		if (count(working & ~alive) < fewest_fatal && !is_quorum(state, alive, voters, false))
 			fewest_fatal = count(working & ~alive);
 	return fewest_fatal > 0 ? fewest_fatal - 1 : 0;
 }
@@ -81,9 +79,9 @@ struct membership_step quorum_guard(const struct membership_state *state, unsign
 		if (member->may_recover)
 			hopeful |= counted & member_bit(state, member);
 	}
-	if (is_quorum(state, confirmed, voters))
+	if (is_quorum(state, confirmed, voters, true))
 		return step;
-	if (is_quorum(state, working, voters))
+	if (is_quorum(state, working, voters, false))
 		return STEP(STEP_PROBE, CAUSE_QUORUM, .blamed = counted & ~confirmed);
 	return STEP(count(hopeful) > count(voters) / 2 ? STEP_WAIT : STEP_REFUSE, CAUSE_QUORUM,
 		    .blamed = counted & ~working);
