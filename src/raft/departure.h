@@ -15,7 +15,7 @@ void departure_announce(struct replica *replica, enum departure state);
  * exiting for `reserve_ms`, so that no other stop or removal relies on its vote. */
 enum code departure_request(struct replica *replica, bool accepts_outage, int64_t reserve_ms, int64_t deadline_ms,
 			    struct err *err);
-void departure_cancel(struct replica *replica); /* ends the reservation */
+void departure_cancel(struct replica *replica); /* releases the reservation */
 
 enum departure departure_now(const struct replica *replica); /* including a reservation */
 /* An announced state as the reason for which this node is out of service; NULL without an announcement. */

@@ -67,7 +67,7 @@ static enum code transfer(struct replica *r, const struct member_state *to, stru
 
 /* --- the member table --- */
 
-/* Has no deadline, because the next decision must know the outcome. A change of the leader ends the wait. */
+/* Has no deadline, because the next decision must know the outcome. A change of the leader aborts the wait. */
 static enum code write_table(struct replica *r, Pb__Command *command, struct err *err)
 {
 	TRY(member_table_propose(r, command, INT64_MAX, NULL, err));

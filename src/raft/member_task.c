@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* In each pass, the task takes a new view of the cluster, and asks for the next step of each request. The first action
- * ends the pass. Without an action, the task sleeps until the next event.
+ * completes the pass. Without an action, the task sleeps until the next event.
  *
  * - One action runs at a time, and the member table is current before each decision.
  * - A request that has acted goes first in the next pass, so nothing comes between its actions.

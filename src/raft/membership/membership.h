@@ -184,7 +184,7 @@ bool membership_accepts(const struct membership_state *state, struct membership_
 
 /* --- texts --- */
 
-/* The error of a request that ends at this step, which is no action. CODE_OK for STEP_DONE. */
+/* The error to report if this step is the last of the request. CODE_OK for STEP_DONE. */
 enum code membership_error(const struct membership_state *state, struct membership_request request,
 			   struct membership_step step, struct err *err);
 /* The step's cause as a clause, such as "it is unreachable". */
