@@ -5,6 +5,7 @@
 #include "base/gotext.h"
 #include "base/host_name.h"
 #include "cli/reach.h"
+#include "cli/terminal.h"
 #include "net/own_address.h"
 
 #include <string.h>
@@ -50,6 +51,9 @@ static enum code find_single_server(struct cli *cli, int port, struct token_addr
 		return CODE_OK;
 	}
 	TRY(own_addresses(cli->arena, &own, &n, err));
+	if (n > 0 && own[0].is_transient)
+		terminal_say("Warning: the token has the temporary address %s; pass a permanent one with -address",
+			     own[0].ip);
 	add(out, address_join(cli->arena, n > 0 ? own[0].ip : "127.0.0.1", port));
 	return CODE_OK;
 }

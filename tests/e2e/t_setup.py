@@ -21,14 +21,24 @@ class Site:
         self.ports = {flag: free_port() for flag in ("-serverPort", "-peerPort", "-healthPort", "-metricsPort")}
         self.flags = ["-name", name, "-dataDir", self.data, "-socketPath", self.sock, "-bindAddress", "127.0.0.1"]
         self.flags += [str(word) for pair in self.ports.items() for word in pair]
+        self.prefix = []  # of each command line
         self.peer = "127.0.0.1:%d" % self.ports["-peerPort"]
 
     def command(self, command, *words, code=0, env=None, flags=True):
         """-> standard output, or standard error if the command must fail"""
-        argv = [SERVER, command, "-no-start", "-config", str(self.conf), *(self.flags if flags else []), *words]
-        status, out, err = run(argv, env=env)
-        same("exit status of %s\n%s%s" % (command, out, err), status, code)
-        return err if code else out
+        return self.run(command, "-no-start", "-config", str(self.conf), *(self.flags if flags else []), *words,
+                        code=code, env=env)
+
+    def run(self, *words, code=0, env=None, stdin=None):
+        status, self.stdout, self.stderr = run([*self.prefix, SERVER, *words], env=env, stdin=stdin)
+        same("exit status of %s\n%s%s" % (words[0], self.stdout, self.stderr), status, code)
+        return self.stderr if code else self.stdout
+
+    def ask(self, *words, **more):
+        return self.run(*words, "-socketPath", self.sock, **more)
+
+    def reset(self, *words, **more):
+        return self.run("reset", "-config", str(self.conf), *words, **more)
 
     def init(self, *words, **more):
         return self.command("init", "-trustDomain", "example.org", "-address", "127.0.0.1", *words, **more)
@@ -39,7 +49,7 @@ class Site:
     def spawn(self, printed):
         """Runs the command that `init` or `join` has printed."""
         (line,) = [line for line in printed.splitlines() if line.startswith("    trefoil run ")]
-        self.server = Process(self.world, self.name, [SERVER] + shlex.split(line)[1:]).spawn()
+        self.server = Process(self.world, self.name, [*self.prefix, SERVER] + shlex.split(line)[1:]).spawn()
         self.world.servers.append(self.server)
         return self.server
 
@@ -68,8 +78,10 @@ def three_nodes(w):
     (token,) = [line.split()[2] for line in said.splitlines() if line.startswith("    trefoil join ")]
     same("the configuration", (n1.conf.stat().st_ino, written.st_mode & 0o777), (written.st_ino, 0o640))
 
+    has("join on the first node", n1.join(token), "only one voter")
+
     printed = n2.join(token)
-    has("join", printed, "%s (from the route to %s)" % (n2.peer, n1.peer))
+    has("join", printed, "%s (from the bind address)" % n2.peer)
     same("the mode of the token file", n2.token_file.stat().st_mode & 0o777, 0o600)
     check(token not in printed + n2.conf.read_text(), "the token is in the output or in the configuration")
     has("known_members", n2.conf.read_text(), '["%s", "%s"]' % (n1.peer, n2.peer))
@@ -84,7 +96,8 @@ def three_nodes(w):
     check(n1.new_token() != token, "init printed the used token again")
 
     other = first_node(w, "other")
-    has("a token of another cluster", n2.join(other.new_token(), code=1), "already has the data of cluster", n2.data)
+    has("a token of another cluster", n2.join(other.new_token(), code=1), "already has the data of cluster", n2.data,
+        "trefoil reset -config")
     has("another name", n2.join(token, "-name", "x", code=1), 'already a member as "n2"')
     has("another trust domain", n1.init("-trustDomain", "other.org", code=1), 'names trust domain "example.org"')
 

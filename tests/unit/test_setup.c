@@ -5,6 +5,7 @@
 #include "cmd/setup/node_config.h"
 #include "config/hcl.h"
 #include "lib/test.h"
+#include "net/own_address.h"
 #include "setup/config_text.h"
 #include "setup/waiter.h"
 
@@ -192,6 +193,34 @@ TEST(an_address_is_an_ip_address_or_a_name)
 	CHECK_STR(address.host, "n1.example.org.");
 	for (size_t i = 0; i < sizeof wrong / sizeof wrong[0]; i++)
 		CHECK_CODE(node_address_given(wrong[i], arena, &address, &err), CODE_INVALID_ARGUMENT);
+}
+
+TEST(only_a_specific_bind_address_is_advertised)
+{
+	static const char *const wildcards[] = { "", "0.0.0.0", "::", "[::]", "0:0::0" };
+	OWN_STRUCT(arena) arena = arena_new();
+	struct node_address address;
+
+	for (size_t i = 0; i < sizeof wildcards / sizeof wildcards[0]; i++)
+		CHECK(!node_address_bound(wildcards[i], arena, &address));
+	CHECK(node_address_bound("[::1]", arena, &address));
+	CHECK_STR(address.host, "::1");
+}
+
+TEST(a_transient_address_yields_to_a_lasting_one_of_its_network)
+{
+	static const struct own_address all[] = {
+		{ "10.0.0.1", "eth0" },
+		{ "fd00::1", "eth0" },
+		{ "2001:db8:1:2::1", "eth0" },
+		{ "2001:db8:1:2:aaaa::2", "eth1" },
+		{ "2001:db8:1:2:aaaa::1", "eth0", true },
+		{ "10.0.1.1", "eth1", true },
+	};
+	static const size_t expected[] = { 0, 1, 2, 3, 2, 5 };
+
+	for (size_t i = 0; i < 6; i++)
+		CHECK_STR(own_address_lasting(all, 6, &all[i])->ip, all[expected[i]].ip);
 }
 
 /* Fails if deploy/cluster.conf loses a line that node_config.c fills in. */

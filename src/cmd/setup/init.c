@@ -53,11 +53,32 @@ static void print_join_command(const struct init_options *options, const struct 
 		       plan->path);
 }
 
+/* *answer stays NULL if the command has repaired a member that cannot create a token, such as one without quorum. */
+static enum code create_token(const struct init_options *options, const struct node_plan *plan,
+			      const Pb__ClusterStatus *status, Pb__ClusterTokenAnswer **answer, struct err *err)
+{
+	bool is_repair =
+		plan->membership.stage == MEMBERSHIP_MEMBER &&
+		(plan->text != NULL || options->node.address[0] != '\0' || options->node.bind_address[0] != '\0');
+	Pb__ClusterTokenRequest request = PB__CLUSTER_TOKEN_REQUEST__INIT;
+
+	request.ttl_s = options->ttl_ns / GO_SECOND;
+	request.uses = (uint32_t)options->uses;
+	if (is_repair && !status->quorum)
+		err_set(err, CODE_UNAVAILABLE, "it has no quorum yet; `" NAME " status` shows the remedy");
+	else if (node_call(plan, &token_rpc, &request, answer, err) == CODE_OK)
+		return CODE_OK;
+	if (!is_repair)
+		return err_wrap(err, err->code, "the node is running, but cannot create a cluster token");
+	setup_say(&plan->setup, "\nThe node runs at %s. It has created no cluster token: %s",
+		  printable(plan->config.cluster.advertise), printable(err->text));
+	return CODE_OK;
+}
+
 static enum code run_init(struct cli *cli, const void *arg, struct err *err)
 {
 	const struct init_options *options = arg;
 	struct node_plan *plan = arena_zalloc(cli->arena, sizeof *plan);
-	Pb__ClusterTokenRequest request = PB__CLUSTER_TOKEN_REQUEST__INIT;
 	Pb__ClusterTokenAnswer *answer = NULL;
 	const char *command = NULL;
 	Pb__ClusterStatus *status;
@@ -77,13 +98,10 @@ static enum code run_init(struct cli *cli, const void *arg, struct err *err)
 		       printable(status->cluster_id));
 	if (!cli_json(cli))
 		node_print_outcome(plan, status);
-	if (status != NULL) {
-		request.ttl_s = options->ttl_ns / GO_SECOND;
-		request.uses = (uint32_t)options->uses;
-		if (node_call(plan, &token_rpc, &request, &answer, err) != CODE_OK)
-			return err_wrap(err, err->code, "the node is running, but cannot create a cluster token");
+	if (status != NULL)
+		TRY(create_token(options, plan, status, &answer, err));
+	if (answer != NULL)
 		command = arena_printf(cli->arena, NAME " join %s", setup_shell_word(cli->arena, answer->token));
-	}
 	if (cli_json(cli)) {
 		node_put_outcome(&json, plan, status);
 		if (answer != NULL)

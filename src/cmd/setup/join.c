@@ -8,6 +8,8 @@ static void print_next_step(const Pb__ClusterStatus *status)
 {
 	if (status->n_problems > 0 && status->problems[0]->degrades)
 		printf("\nRun `" NAME " status` to see the remedies.\n");
+	else if (status->voters < 2)
+		printf("\nThe cluster has only one voter. Next, join two other machines.\n");
 	else if (status->voters < 3)
 		printf("\nNext, join a third node. Two voters cannot survive a failure.\n");
 	else

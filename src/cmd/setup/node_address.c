@@ -15,20 +15,35 @@
 
 enum { DIAL_MS = 3000 };
 
-/* Behind NAT an address is right although no interface has it, so this is only advice. */
-static const char *advise_if_foreign(const char *ip, struct arena *arena)
+/* Behind NAT an address is right although no interface has it, so the warnings are only advice. */
+static struct node_address describe_ip(const char *ip, bool may_replace, struct arena *arena)
 {
+	struct node_address out = { arena_strdup(arena, ip), .is_local = true };
+	const struct own_address *found = NULL;
 	struct own_address *own;
 	struct err ignored;
 	size_t n;
 
 	if (host_is_loopback(address_join(arena, ip, 1)) || own_addresses(arena, &own, &n, &ignored) != CODE_OK)
-		return NULL;
-	for (size_t i = 0; i < n; i++)
+		return out;
+	for (size_t i = 0; i < n && found == NULL; i++)
 		if (strcmp(own[i].ip, ip) == 0)
-			return NULL;
-	return arena_printf(
-		arena, "Warning: no interface of this machine has the address %s. That is right only behind NAT.", ip);
+			found = may_replace ? own_address_lasting(own, n, &own[i]) : &own[i];
+	if (found == NULL) {
+		out.is_local = false;
+		out.advice = arena_printf(
+			arena,
+			"Warning: no interface of this machine has the address %s. That is right only behind NAT.", ip);
+		return out;
+	}
+	out.host = found->ip;
+	if (found->is_transient)
+		out.advice = arena_printf(arena,
+					  "Warning: %s is a temporary, deprecated or tentative address. The cluster "
+					  "loses this node when the address expires.\nGive the machine a permanent "
+					  "address, and run this command again with -address.",
+					  found->ip);
+	return out;
 }
 
 enum code node_address_given(const char *text, struct arena *arena, struct node_address *out, struct err *err)
@@ -42,8 +57,7 @@ enum code node_address_given(const char *text, struct arena *arena, struct node_
 	struct in6_addr binary;
 
 	if (inet_pton(family, host, &binary) == 1) {
-		host = arena_strdup(arena, inet_ntop(family, &binary, ip, sizeof ip));
-		*out = (struct node_address){ host, NULL, advise_if_foreign(host, arena) };
+		*out = describe_ip(inet_ntop(family, &binary, ip, sizeof ip), false, arena);
 		return CODE_OK;
 	}
 	/* "10.0.0.300" is a valid DNS name, but surely a mistake. */
@@ -57,6 +71,19 @@ enum code node_address_given(const char *text, struct arena *arena, struct node_
 	return CODE_OK;
 }
 
+bool node_address_bound(const char *text, struct arena *arena, struct node_address *out)
+{
+	struct node_address found;
+	struct err ignored;
+
+	if (text[0] == '\0' || node_address_given(text, arena, &found, &ignored) != CODE_OK ||
+	    strcmp(found.host, "0.0.0.0") == 0 || strcmp(found.host, "::") == 0)
+		return false;
+	*out = found;
+	out->source = "the bind address";
+	return true;
+}
+
 enum code node_address_guess(struct arena *arena, struct node_address *out, struct err *err)
 {
 	OWN_BUF others = { 0 };
@@ -68,9 +95,11 @@ enum code node_address_guess(struct arena *arena, struct node_address *out, stru
 		return err_set(err, CODE_FAILED_PRECONDITION,
 			       "this machine has no network address; configure its network, or pass -address");
 	for (size_t i = 1; i < n; i++)
-		buf_printf(&others, "%s%s (%s)", i > 1 ? ", " : "", own[i].ip, own[i].interface);
-	*out = (struct node_address){ own[0].ip, arena_printf(arena, "interface %s", own[0].interface) };
-	if (n > 1)
+		if (!own[i].is_transient)
+			buf_printf(&others, "%s%s (%s)", others.len > 0 ? ", " : "", own[i].ip, own[i].interface);
+	*out = describe_ip(own[0].ip, false, arena);
+	out->source = arena_printf(arena, "interface %s", own[0].interface);
+	if (out->advice == NULL && others.len > 0)
 		out->advice =
 			arena_printf(arena,
 				     "This machine also has %s.\nIf the other machines must use one of those, run "
@@ -126,7 +155,9 @@ enum code node_address_toward(const struct join_token *token, struct arena *aren
 			"cannot connect to any member of the cluster (%s); check that a member is running at such "
 			"an address, and that its firewall lets this machine connect to that port",
 			failures);
-	*out = (struct node_address){ arena_strdup(arena, probe.local_ip),
-				      arena_printf(arena, "the route to %s", probe.member) };
+	*out = describe_ip(probe.local_ip, true, arena);
+	out->source = arena_printf(arena, "the route to %s", probe.member);
+	if (!out->is_local) /* the list omits link-local addresses */
+		out->advice = NULL;
 	return CODE_OK;
 }

@@ -25,11 +25,10 @@
 #include <unistd.h>
 
 #define TOKEN_CREDENTIAL "/run/credentials/" NAME ".service/join"
-#define EMPTY_IT "see \"Empty a data directory\" in docs/disaster-recovery.md"
 
 static const struct node_values defaults = {
 	.bind_address = "0.0.0.0",
-	.data_dir = "/var/lib/" NAME,
+	.data_dir = NODE_DATA_DIR,
 	.socket_path = CLI_SERVICE_SOCKET,
 	.server_port = 8081,
 	.peer_port = 8082,
@@ -39,7 +38,7 @@ static const struct node_values defaults = {
 
 /* --- the flags --- */
 
-static const char *absolute(struct arena *arena, const char *path)
+const char *node_absolute_path(struct arena *arena, const char *path)
 {
 	char *directory = path[0] == '/' ? NULL : getcwd(NULL, 0);
 	const char *whole = directory != NULL ? path_join(arena, directory, path) : path_join(arena, path, NULL);
@@ -102,22 +101,38 @@ static enum code set_members(struct overlay *overlay, const char *given, struct 
 	return CODE_OK;
 }
 
+/* Nothing may be advertised where the node does not listen, so each of the two addresses follows the other. */
+static enum code set_addresses(struct node_plan *plan, struct overlay *overlay, struct err *err)
+{
+	const struct node_options *options = plan->options;
+	struct node_values *values = &overlay->values;
+	bool is_generated = plan->origin != CONFIG_OPERATOR;
+	bool was_bound = values->host != NULL && strcmp(values->host, values->bind_address) == 0;
+
+	if (options->address[0] != '\0') {
+		TRY(node_address_given(options->address, plan->setup.arena, &plan->address, err));
+		set_text(overlay, &values->host, "-address", plan->address.host);
+		if (is_generated && was_bound && plan->address.is_local)
+			values->bind_address = values->host;
+	} else if (is_generated && node_address_bound(options->bind_address, plan->setup.arena, &plan->address)) {
+		set_text(overlay, &values->host, "-bindAddress", plan->address.host);
+	}
+	set_text(overlay, &values->bind_address, "-bindAddress", options->bind_address);
+	return CODE_OK;
+}
+
 static enum code apply_flags(struct node_plan *plan, struct overlay *overlay, struct err *err)
 {
 	const struct node_options *options = plan->options;
 	struct node_values *values = &overlay->values;
 	struct arena *arena = plan->setup.arena;
 
-	if (options->address[0] != '\0') {
-		TRY(node_address_given(options->address, arena, &plan->address, err));
-		set_text(overlay, &values->host, "-address", plan->address.host);
-	}
+	TRY(set_addresses(plan, overlay, err));
 	set_text(overlay, &values->name, "-name", options->name);
-	set_text(overlay, &values->bind_address, "-bindAddress", options->bind_address);
 	if (options->data_dir[0] != '\0')
-		set_text(overlay, &values->data_dir, "-dataDir", absolute(arena, options->data_dir));
+		set_text(overlay, &values->data_dir, "-dataDir", node_absolute_path(arena, options->data_dir));
 	if (options->socket_path[0] != '\0')
-		set_text(overlay, &values->socket_path, "-socketPath", absolute(arena, options->socket_path));
+		set_text(overlay, &values->socket_path, "-socketPath", node_absolute_path(arena, options->socket_path));
 	TRY(set_port(overlay, &values->server_port, "-serverPort", options->server_port, err));
 	TRY(set_port(overlay, &values->peer_port, "-peerPort", options->peer_port, err));
 	TRY(set_port(overlay, &values->health_port, "-healthPort", options->health_port, err));
@@ -161,6 +176,17 @@ static enum code load_existing(struct node_plan *plan, struct config_notes *note
 	return membership_peek(plan->config.data_dir, plan->setup.arena, &plan->membership, err);
 }
 
+const char *node_reset_command(const struct node_plan *plan)
+{
+	struct arena *arena = plan->setup.arena;
+
+	if (plan->origin == CONFIG_ABSENT && plan->options->data_dir[0] != '\0')
+		return arena_printf(arena, NAME " reset -dataDir %s", setup_shell_word(arena, plan->options->data_dir));
+	if (plan->origin == CONFIG_ABSENT || strcmp(plan->path, NODE_CONFIG) == 0)
+		return NAME " reset";
+	return arena_printf(arena, NAME " reset -config %s", setup_shell_word(arena, plan->path));
+}
+
 /* The data must belong to the cluster that the command asks for. */
 static enum code check_data(const struct node_plan *plan, const char *data_dir, struct err *err)
 {
@@ -168,15 +194,15 @@ static enum code check_data(const struct node_plan *plan, const char *data_dir, 
 
 	if (plan->token == NULL && found->stage == MEMBERSHIP_JOINING)
 		return err_set(err, CODE_FAILED_PRECONDITION,
-			       "this node is joining cluster %s; run `" NAME " join` again to finish, or empty %s to "
-			       "create a new cluster (" EMPTY_IT ")",
-			       found->cluster_id, data_dir);
+			       "this node is joining cluster %s; run `" NAME " join` again to finish; to create a new "
+			       "cluster, first set the data in %s aside with `%s`",
+			       found->cluster_id, data_dir, node_reset_command(plan));
 	if (plan->token != NULL && found->stage != MEMBERSHIP_NONE &&
 	    strcmp(found->cluster_id, plan->token->cluster_id) != 0)
 		return err_set(err, CODE_FAILED_PRECONDITION,
 			       "this node already has the data of cluster %s, but the token is for cluster %s; to "
-			       "discard the data and join, first empty %s (" EMPTY_IT ")",
-			       found->cluster_id, plan->token->cluster_id, data_dir);
+			       "join, first set the data in %s aside with `%s`",
+			       found->cluster_id, plan->token->cluster_id, data_dir, node_reset_command(plan));
 	return CODE_OK;
 }
 
@@ -197,9 +223,10 @@ static enum code check_trust_domain(struct node_plan *plan, struct err *err)
 	if (has_data)
 		return err_set(err, CODE_FAILED_PRECONDITION,
 			       "this machine already has the data of a server, and %s names trust domain \"%s\", not "
-			       "\"%s\"; a server cannot change its trust domain; to discard the data, first empty %s "
-			       "(" EMPTY_IT ")",
-			       plan->path, existing, plan->trust_domain, plan->config.data_dir);
+			       "\"%s\"; a server cannot change its trust domain; to begin again, first set the "
+			       "data in %s aside with `%s`",
+			       plan->path, existing, plan->trust_domain, plan->config.data_dir,
+			       node_reset_command(plan));
 	if (plan->origin == CONFIG_OPERATOR)
 		return err_set(
 			err, CODE_FAILED_PRECONDITION,
@@ -294,6 +321,8 @@ static enum code explain_missing_block(struct node_plan *plan, struct node_value
 {
 	struct arena *arena = plan->setup.arena;
 
+	if (values.host == NULL && node_address_bound(values.bind_address, arena, &plan->address))
+		values.host = plan->address.host;
 	TRY(choose_name_and_host(plan, &values, err));
 	return err_set(err, CODE_FAILED_PRECONDITION,
 		       "%s has your own settings, and no cluster block; %sadd this block and run the command again:\n\n"
@@ -369,9 +398,8 @@ static enum code check_not_emptied(const struct node_plan *plan, const struct un
 		return CODE_OK;
 	return err_set(err, CODE_FAILED_PRECONDITION,
 		       "this machine was a member of a cluster, but %s has no data; if the cluster still has other "
-		       "members, see docs/replace-node.md; to create a new cluster, run `systemctl disable --now " NAME
-		       "` first",
-		       plan->config.data_dir);
+		       "members, see docs/replace-node.md; to create a new cluster, run `%s` first",
+		       plan->config.data_dir, node_reset_command(plan));
 }
 
 static enum code run_preflight(struct node_plan *plan, struct config_notes *notes, struct err *err)
@@ -411,7 +439,7 @@ enum code node_plan_make(struct node_plan *plan, struct cli *cli, struct err *er
 
 	plan->setup = (struct setup){ cli->arena, cli_json(cli) ? stderr : stdout, plan->options->dry_run };
 	plan->unit = (struct unit){ &plan->setup, NAME ".service" };
-	plan->path = absolute(cli->arena, plan->options->config);
+	plan->path = node_absolute_path(cli->arena, plan->options->config);
 	TRY(check_machine(plan, err));
 	TRY(setup_lock(&plan->setup, plan->path, err));
 	TRY(load_existing(plan, &notes, err));

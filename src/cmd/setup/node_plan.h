@@ -12,6 +12,7 @@
  * derived from the files on the machine, so a second run continues where the first one stopped. */
 
 #define NODE_CONFIG "/etc/" NAME "/server.conf"
+#define NODE_DATA_DIR "/var/lib/" NAME
 #define NODE_FIRST_START "/etc/" NAME "/first-start"
 #define NODE_TOKEN_FILE "/etc/" NAME "/join"
 
@@ -33,7 +34,7 @@ struct node_options {
 		FLAG_STRING(struct node_options, address, "address", "",                                               \
 			    "IP address or DNS name at which other machines reach this node (default: detected)"),     \
 		FLAG_STRING(struct node_options, bind_address, "bindAddress", "",                                      \
-			    "Address on which all four ports listen (default: all addresses)"),                        \
+			    "Address on which all four ports listen, and the default of -address (default: all)"),     \
 		FLAG_STRING(struct node_options, known_members, "knownMembers", "",                                    \
 			    "Comma-separated HOST:PORT peer addresses of other nodes, to add to known_members"),       \
 		FLAG_INT(struct node_options, server_port, "serverPort", 0, "Port of the API (default: 8081)"),        \
@@ -75,5 +76,8 @@ struct node_plan {
 
 /* Changes nothing, except that it creates and locks the configuration's directory. */
 enum code node_plan_make(struct node_plan *plan, struct cli *cli, struct err *err);
+
+const char *node_absolute_path(struct arena *arena, const char *path);
+const char *node_reset_command(const struct node_plan *plan); /* with the flags that lead to this node */
 
 #endif

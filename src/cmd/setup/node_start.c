@@ -163,10 +163,12 @@ static enum code launch(struct node_plan *plan, const char *token, const struct 
 {
 	bool restart = (state->pid != 0 || state->busy) && needs_restart(plan, state);
 	bool starts = restart || state->pid == 0;
+	bool is_first =
+		token == NULL && (plan->membership.stage == MEMBERSHIP_NONE || plan->membership.is_first_member);
 
 	/* A leftover -bootstrap would make a joining node create a second cluster. For a node with data it has no
 	 * effect, except that it completes a bootstrap that was interrupted. */
-	TRY(first_start_set_bootstrap(&plan->setup, NODE_FIRST_START, token == NULL && starts, err));
+	TRY(first_start_set_bootstrap(&plan->setup, NODE_FIRST_START, is_first && starts, err));
 	if (token != NULL && plan->membership.stage != MEMBERSHIP_MEMBER)
 		TRY(write_token(plan, NODE_TOKEN_FILE, token, err));
 	else
