@@ -112,7 +112,7 @@ static const struct command commands[] = {
 	  .examples = "cluster demote n3" },
 	{ "cluster leave", "Removes this node from the cluster", &cmd_cluster_leave, .ours = true,
 	  .description = "Removes the node that you call from the cluster; run it on that node. The node can join "
-			 "again only with an empty data directory. Its CA stays valid until it expires or you run "
+			 "again only after `trefoil reset`. Its CA stays valid until it expires or you run "
 			 "`trefoil cluster remove NAME -revoke` on a remaining member.",
 	  .examples = "cluster leave" },
 	{ "cluster promote", "Makes a signer or a spare a voter", &cmd_cluster_promote, .ours = true,
@@ -130,7 +130,7 @@ static const struct command commands[] = {
 		      "cluster recover -dataDir /var/lib/trefoil" },
 	{ "cluster remove", "Removes a member, whether it is running or not", &cmd_cluster_remove, .ours = true,
 	  .description = "Removes a member from the cluster, after a leadership transfer if it leads; run it on a "
-			 "healthy voter. The removed node can join again only with an empty data directory. Its CA and "
+			 "healthy voter. The removed node can join again only after `trefoil reset`. Its CA and "
 			 "JWT key stay valid until they expire, unless you pass -revoke, which cannot be undone.",
 	  .examples = "# Remove a lost node and revoke its CA and JWT key\n"
 		      "cluster remove n3 -revoke" },
@@ -435,6 +435,11 @@ static const struct command commands[] = {
 		  "changed. Only `admin_ids`, `log_level` and the `history` block take effect without a restart. "
 		  "Run it as root; `systemctl reload trefoil` runs this command.",
 	  .examples = "reload" },
+	{ "reset", "Stops the node on this machine and sets its data aside", &cmd_reset, .ours = true,
+	  .description = "Stops and disables the service, and moves its data and a generated configuration into a "
+			 "subdirectory of the data directory, so that you can run `init` or `join` again. It asks "
+			 "first, and deletes nothing. A member of a larger cluster must leave that cluster first.",
+	  .examples = "reset" },
 	{ "restart", "Restarts the service when the cluster can tolerate it", &cmd_restart, .ours = true,
 	  .description = "Validates the configuration, waits until all other members are up, and restarts the "
 			 "service on this machine. The command returns when the node is back in the cluster.",

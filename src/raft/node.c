@@ -138,10 +138,19 @@ void node_retire_later(const char *node_dir, const char *why)
 			   "Failed to mark the data directory as rejected");
 }
 
+static enum code check_reset(const char *data_dir, struct arena *arena, struct err *err)
+{
+	if (access(arena_printf(arena, "%s/" NODE_RESET_UNFINISHED, data_dir), F_OK) != 0)
+		return CODE_OK;
+	return err_set(err, CODE_FAILED_PRECONDITION, "a reset of \"%s\" did not finish: run `" NAME " reset` again",
+		       data_dir);
+}
+
 enum code node_check(const char *data_dir, struct err *err)
 {
 	OWN_STRUCT(arena) arena = arena_new();
 
+	TRY(check_reset(data_dir, arena, err));
 	TRY(check_retired(arena_printf(arena, "%s/node/" RETIRED, data_dir), err));
 	if (access(arena_printf(arena, "%s/node/" UNFINISHED, data_dir), F_OK) == 0)
 		return err_set(err, CODE_FAILED_PRECONDITION,
@@ -157,6 +166,7 @@ enum code node_open(const char *data_dir, struct node **out, struct err *err)
 	const char *dir = arena_printf(arena, "%s/node", data_dir);
 
 	node->lock_fd = -1;
+	TRY(check_reset(data_dir, arena, err)); /* a new node/ would be in its way */
 	TRY(file_make_folders(data_dir, 0755, err));
 	TRY(owner_check(data_dir, err));
 	TRY(file_make_folders(dir, 0700, err));
@@ -268,6 +278,7 @@ enum code node_check_empty(const char *data_dir, struct err *err)
 	OWN_STRUCT(arena) arena = arena_new();
 	const char *name;
 
+	TRY(check_reset(data_dir, arena, err));
 	TRY(node_look_for_data(data_dir, arena, &name, err));
 	if (name == NULL || has_never_started(data_dir, arena))
 		return CODE_OK;

@@ -12,10 +12,14 @@
  * "Configuration"). */
 struct node;
 
+/* `reset` moves the data into this subdirectory, and then renames it. While it exists, no server starts. */
+#define NODE_RESET_PREFIX "reset-"
+#define NODE_RESET_UNFINISHED NODE_RESET_PREFIX "unfinished"
+
 /* Makes data_dir (0755 less the umask) and node/ (0700) where they are missing, takes the lock, makes or reads the id.
  * FAILED_PRECONDITION: another process holds the directory, by name and pid. */
 enum code node_open(const char *data_dir, struct node **out, struct err *err);
-/* Fails like node_open if the directory is retired or a restore into it did not finish. Changes nothing. */
+/* Fails like node_open if the directory is retired, or a restore or a reset did not finish. Changes nothing. */
 enum code node_check(const char *data_dir, struct err *err);
 /* For a restore: the directory may hold no server's data (FAILED_PRECONDITION, by name), but what an earlier node_make without a
  * node_made left is removed. `id` becomes the node's; one of another form: a new one. Until node_made, node_open refuses it. */

@@ -36,6 +36,16 @@ enum code offline_recover(const char *data_dir, struct arena *arena, struct rest
  * member. It can be killed at any moment and done again. *path: where it is now. */
 enum code offline_set_aside(const char *data_dir, struct arena *arena, const char **path, struct err *err);
 
+/* For `reset`: moves the data into a subdirectory that only this user can open, and deletes nothing. No server starts
+ * until offline_reset_end, and after a crash both functions can run again. */
+struct offline_reset {
+	const char *data_dir;
+	const char *keep; /* the name of a file or subdirectory that stays; may be NULL */
+	const char *path; /* of the subdirectory; both functions set it */
+};
+enum code offline_reset_begin(struct offline_reset *reset, struct arena *arena, struct err *err);
+enum code offline_reset_end(struct offline_reset *reset, struct arena *arena, struct err *err);
+
 /* Creates a cluster of one node from a snapshot. The directory must have no server's data, except for the remains of an
  * interrupted restore. */
 struct offline_request {
