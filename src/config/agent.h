@@ -3,6 +3,7 @@
 #define CONFIG_AGENT_H
 
 #include "config/config.h"
+#include "config/enrollment_token.h"
 
 #define CONFIG_AGENT_SOCKET "/tmp/spire-agent/public/api.sock" /* unless something says else */
 
@@ -28,6 +29,7 @@ struct config_agent {
 	struct strings servers; /* names or IP addresses, without brackets */
 	int server_port;        /* of the first one */
 	struct strings addresses;      /* the same servers as HOST:PORT */
+	enum follow_members follow;
 	const char *admin_socket_path; /* NULL: none */
 	const char *join_token, *join_token_file; /* either may hold an enrollment token */
 	bool join_token_is_pipe;                  /* so it can be read only once */

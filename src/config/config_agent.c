@@ -2,13 +2,13 @@
 /* agent {}: its keys, and SPIRE's checks of them in SPIRE's words. */
 #include "config/agent.h"
 
+#include "base/file.h"
 #include "base/gotext.h"
 #include "base/host_name.h"
 #include "base/id.h"
 #include "base/text_file.h"
 #include "base/url.h"
 #include "config/config_raw.h"
-#include "config/enrollment_token.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -41,7 +41,7 @@ struct raw_agent {
 	const char *log_file, *log_format, *log_level, *key_type, *availability_target;
 	int64_t server_port, x509_max, jwt_max;
 	int default_port; /* from an enrollment token */
-	enum tri insecure, retry, unauthenticated, no_workload_api, no_sds;
+	enum tri insecure, retry, unauthenticated, no_workload_api, no_sds, follow_members;
 	struct strings foreign_claims, delegates, log_selectors;
 	const char *bundle_workload_api;
 	struct raw_tls tls;
@@ -109,6 +109,9 @@ static const struct option agent_options[] = {
 	OPT(INT, raw_agent, server_port, "server_port", NULL,
 	    "API port of the servers, usually 8081. If the servers have different ports, omit this key and write each "
 	    "address as HOST:PORT"),
+	OPT(BOOL, raw_agent, follow_members, "follow_members", NULL,
+	    "Learn the API addresses of the cluster's members, and connect to them too. Default: false, unless "
+	    "`enroll` wrote the file and `server_address` has the API address of a member. See docs/agent.md"),
 	OPT(STRING, raw_agent, join_token, "join_token", NULL,
 	    "Enrollment token from `" NAME " agent token`, or join token from `" NAME " token generate`, for the first "
 	    "attestation. If set, the agent uses it instead of the configured NodeAttestor"),
@@ -329,6 +332,21 @@ static enum code add_server(struct check *c, const struct raw_agent *raw, const 
 	return CODE_OK;
 }
 
+/* The `enroll` of release 0.3.0 wrote no follow_members. The first line of its files survives an operator's edits. */
+static enum follow_members choose_follow(const struct check *c, enum tri key)
+{
+	static const char stamp[] = "# Written by `" NAME "-agent enroll`";
+	struct span text;
+	struct stat st;
+
+	if (key == TRI_TRUE || key == TRI_FALSE)
+		return key == TRI_TRUE ? FOLLOW_ALWAYS : FOLLOW_NEVER;
+	if (stat(c->out->path, &st) != 0 || !S_ISREG(st.st_mode) ||
+	    file_read(c->out->path, c->arena, &text, NULL) != CODE_OK)
+		return FOLLOW_NEVER;
+	return strncmp((const char *)text.data, stamp, strlen(stamp)) == 0 ? FOLLOW_IF_DIRECT : FOLLOW_NEVER;
+}
+
 static enum code check_servers(struct check *c, const struct raw_agent *raw, struct err *err)
 {
 	struct config_agent *out = c->out->agent;
@@ -350,6 +368,7 @@ static enum code check_servers(struct check *c, const struct raw_agent *raw, str
 	if (raw->join_token_file != NULL && access(raw->join_token_file, R_OK) != 0)
 		NOTE(c, LOG_WARN, "Cannot read join_token_file; the agent needs it unless it has already attested",
 		     KV("path", raw->join_token_file));
+	out->follow = choose_follow(c, raw->follow_members);
 	out->join_token = raw->join_token;
 	out->join_token_file = raw->join_token_file;
 	return CODE_OK;

@@ -9,7 +9,8 @@
  *   1 byte    number of addresses, and then a string for each
  *   1 byte    number of pins, and then 16 bytes for each: the beginning of the SHA-256 of a root certificate
  *
- * A string is one byte for its length, followed by its characters. */
+ * A string is one byte for its length, followed by its characters. The last pin is one of `follow_pins`, except in a
+ * token of release 0.3.0. That release rejects further fields, but ignores a pin that matches no root. */
 #include "config/enrollment_token.h"
 
 #include "base/gotext.h"
@@ -23,6 +24,10 @@ enum { TIME_LEN = 5, UUID_LEN = 16, UUID_TEXT_LEN = 36, STRING_MAX = 255 };
 #define LATEST_TIME INT64_C(253402300799) /* the end of the year 9999 */
 #define ALPHANUMERIC "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789"
 #define INVALID(...) err_set(err, CODE_INVALID_ARGUMENT, __VA_ARGS__)
+
+static const struct enrollment_pin follow_pins[] = {
+	[FOLLOW_NEVER] = { "fixed_addresses" }, [FOLLOW_ALWAYS] = { "follow_members" }
+};
 
 struct enrollment_pin enrollment_pin_of(struct span root_der)
 {
@@ -46,7 +51,7 @@ bool enrollment_token_pins(const struct enrollment_token *token, struct span roo
 
 /* --- validation, for both directions --- */
 
-static bool is_address(const char *text)
+bool enrollment_is_address(const char *text)
 {
 	bool bracketed = text[0] == '[';
 	size_t len = strspn(text + bracketed, bracketed ? ALPHANUMERIC ".:%" : ALPHANUMERIC "._-");
@@ -84,9 +89,9 @@ static enum code validate(const struct enrollment_token *token, struct arena *ar
 	if (token->n_addresses < 1 || token->n_addresses > ENROLLMENT_ADDRESSES_MAX)
 		return INVALID("expected 1 to %d addresses", ENROLLMENT_ADDRESSES_MAX);
 	for (size_t i = 0; i < token->n_addresses; i++)
-		if (!is_address(token->addresses[i]))
+		if (!enrollment_is_address(token->addresses[i]))
 			return INVALID("the address %s is not HOST:PORT", go_quoted(arena, token->addresses[i]));
-	if (token->n_pins < 1 || token->n_pins > ENROLLMENT_PINS_MAX)
+	if (token->n_pins < 1 || token->n_pins > ENROLLMENT_PINS_MAX + (size_t)(token->follow == FOLLOW_IF_DIRECT))
 		return INVALID("expected 1 to %d pins", ENROLLMENT_PINS_MAX);
 	return CODE_OK;
 }
@@ -121,8 +126,10 @@ enum code enrollment_token_encode(const struct enrollment_token *token, struct a
 	buf_put(&payload, (uint8_t)token->n_addresses);
 	for (size_t i = 0; i < token->n_addresses; i++)
 		put_string(&payload, token->addresses[i]);
-	buf_put(&payload, (uint8_t)token->n_pins);
+	buf_put(&payload, (uint8_t)(token->n_pins + (token->follow != FOLLOW_IF_DIRECT)));
 	buf_append(&payload, token->pins, token->n_pins * sizeof *token->pins);
+	if (token->follow != FOLLOW_IF_DIRECT)
+		buf_append(&payload, &follow_pins[token->follow], sizeof *follow_pins);
 	token_encode(TOKEN_AGENT, buf_span(&payload), &text);
 	if (text.len > TOKEN_TEXT_MAX)
 		return INVALID("the token would have more than %d characters; use fewer addresses", TOKEN_TEXT_MAX);
@@ -167,6 +174,17 @@ static const char *take_uuid(struct reader *reader)
 	return arena_printf(reader->arena, "%.8s-%.4s-%.4s-%.4s-%s", hex, hex + 8, hex + 12, hex + 16, hex + 20);
 }
 
+static enum follow_members take_follow_pin(struct enrollment_token *token)
+{
+	for (enum follow_members follow = FOLLOW_NEVER; token->n_pins > 0 && follow <= FOLLOW_ALWAYS; follow++) {
+		if (memcmp(&token->pins[token->n_pins - 1], &follow_pins[follow], sizeof *follow_pins) == 0) {
+			token->n_pins--;
+			return follow;
+		}
+	}
+	return FOLLOW_IF_DIRECT;
+}
+
 enum code enrollment_token_decode(const char *text, struct arena *arena, struct enrollment_token *out, struct err *err)
 {
 	struct reader reader = { .arena = arena };
@@ -186,6 +204,7 @@ enum code enrollment_token_decode(const char *text, struct arena *arena, struct 
 		addresses[i] = take_string(&reader);
 	token.n_pins = *take(&reader, 1);
 	token.pins = (const struct enrollment_pin *)take(&reader, token.n_pins * sizeof *token.pins);
+	token.follow = take_follow_pin(&token);
 	if (reader.has_failed || reader.rest.len > 0 || validate(&token, arena, &ignored) != CODE_OK)
 		return token_malformed(TOKEN_AGENT, "has invalid contents", err);
 	*out = token;

@@ -11,10 +11,17 @@
  * The token pins each root CA separately. A hash of the whole trust bundle would stop matching whenever a node prepares
  * a CA. */
 
-enum { ENROLLMENT_ADDRESSES_MAX = 16, ENROLLMENT_PINS_MAX = 128, ENROLLMENT_PIN_LEN = 16 };
+enum { ENROLLMENT_ADDRESSES_MAX = 16, ENROLLMENT_PINS_MAX = 127, ENROLLMENT_PIN_LEN = 16 };
 
 struct enrollment_pin {
 	uint8_t bytes[ENROLLMENT_PIN_LEN];
+};
+
+/* Whether an agent adds the members' addresses to the configured ones. */
+enum follow_members {
+	FOLLOW_NEVER,
+	FOLLOW_ALWAYS,
+	FOLLOW_IF_DIRECT, /* only if a configured address is a member's own, and so not that of a load balancer */
 };
 
 struct enrollment_token {
@@ -26,7 +33,10 @@ struct enrollment_token {
 	size_t n_addresses;
 	const struct enrollment_pin *pins;
 	size_t n_pins;
+	enum follow_members follow; /* FOLLOW_IF_DIRECT: the token is from release 0.3.0, which does not say */
 };
+
+bool enrollment_is_address(const char *text); /* HOST:PORT, with only the characters of names and IP addresses */
 
 struct enrollment_pin enrollment_pin_of(struct span root_der);
 bool enrollment_token_pins(const struct enrollment_token *token, struct span root_der);

@@ -39,6 +39,8 @@ enum { WINDOW = 1 << 20, MAX_STREAMS = 1 << 29 };
 struct channel {
 	struct arena *arena; /* of the strings in `options` */
 	struct channel_options options;
+	struct arena *address_arena; /* of options.addresses */
+	size_t n_preferred;
 	struct conn_pool *own_pool;
 	struct tls_context *tls;
 	struct identity *identity;
@@ -46,7 +48,7 @@ struct channel {
 	struct link transports;
 	struct transport *current; /* takes new streams */
 	struct transport *pending; /* the connector waits for it */
-	char address[DIALING_ADDRESS_MAX];
+	char address[DIALING_ADDRESS_MAX], target[DIALING_ADDRESS_MAX];
 	uint64_t generation;
 	struct link queue; /* streams that wait for a connection */
 
@@ -68,6 +70,15 @@ struct endpoint {
 	bool has_failed;     /* for another reason than a timeout */
 };
 
+/* The preferred addresses, or the others. */
+struct tier {
+	const char **targets;
+	size_t n_targets;
+	bool is_resolved;
+	struct endpoint *endpoints;
+	size_t n;
+};
+
 /* Wraps `error` as grpc-go does. */
 static void connection_error(struct channel *channel, const char *stage)
 {
@@ -83,6 +94,7 @@ static void connection_error(struct channel *channel, const char *stage)
 
 struct query {
 	char host[DIALING_HOST_MAX], port[DIALING_PORT_MAX];
+	int64_t timeout_ms;
 	struct addresses *found;
 	int status;
 };
@@ -92,7 +104,7 @@ static void query_run(void *ctx)
 	struct query *query = ctx;
 
 	lookup_remember(query->host);
-	query->status = lookup_wait(query->host, DIAL_MS, &query->found);
+	query->status = lookup_wait(query->host, query->timeout_ms, &query->found);
 }
 
 static void query_free(void *ctx)
@@ -101,10 +113,18 @@ static void query_free(void *ctx)
 	free(ctx);
 }
 
-static void add_resolved(struct channel *channel, const char *target, struct arena *arena, struct buf *endpoints)
+static void add_endpoint(struct tier *tier, const char *address, const char *target, struct arena *arena)
+{
+	tier->endpoints = arena_grow(arena, tier->endpoints, tier->n, sizeof *tier->endpoints);
+	tier->endpoints[tier->n++] = (struct endpoint){ address, target };
+}
+
+static void add_resolved(struct channel *channel, const char *target, int64_t timeout_ms, struct arena *arena,
+			 struct tier *tier)
 {
 	struct query *query = xcalloc(1, sizeof *query);
 
+	query->timeout_ms = timeout_ms;
 	dialing_split(target, query->host, query->port);
 	if (!resolve_at_once(query->host, "0", &query->found, &query->status) &&
 	    offload(query_run, query_free, query) != CODE_OK)
@@ -116,12 +136,11 @@ static void add_resolved(struct channel *channel, const char *target, struct are
 	}
 	for (size_t i = 0; query->status == 0 && i < query->found->n; i++) {
 		const struct address *at = &query->found->list[i];
-		struct endpoint endpoint = { .target = target };
 		char ip[64] = "";
 
 		getnameinfo((const struct sockaddr *)&at->at, at->len, ip, sizeof ip, NULL, 0, NI_NUMERICHOST);
-		endpoint.address = arena_printf(arena, strchr(ip, ':') != NULL ? "[%s]:%s" : "%s:%s", ip, query->port);
-		buf_append(endpoints, &endpoint, sizeof endpoint);
+		add_endpoint(tier, arena_printf(arena, strchr(ip, ':') != NULL ? "[%s]:%s" : "%s:%s", ip, query->port),
+			     target, arena);
 	}
 	query_free(query);
 }
@@ -131,23 +150,23 @@ static int by_address(const void *a, const void *b)
 	return strcmp(((const struct endpoint *)a)->address, ((const struct endpoint *)b)->address);
 }
 
-static void list_endpoints(struct channel *channel, struct arena *arena, struct buf *endpoints)
+/* A name whose lookup hangs must not delay the other addresses. Its late answer is remembered for the next attempt. */
+static void list_endpoints(struct channel *channel, struct tier *tier, struct arena *arena)
 {
-	const struct channel_options *options = &channel->options;
+	bool resolves = channel->options.round_robin;
 
-	if (options->unix_path != NULL)
-		buf_append(endpoints, &(struct endpoint){ options->unix_path, "localhost" }, sizeof(struct endpoint));
-	for (size_t i = 0; i < options->n_addresses; i++) {
-		const struct endpoint endpoint = { options->addresses[i], options->addresses[i] };
-
-		if (options->round_robin)
-			add_resolved(channel, endpoint.target, arena, endpoints);
-		else
-			buf_append(endpoints, &endpoint, sizeof endpoint);
+	tier->is_resolved = true;
+	for (size_t i = 0; i < tier->n_targets; i++) {
+		if (!resolves)
+			add_endpoint(tier, tier->targets[i], tier->targets[i], arena);
+		else if (tier->n_targets > 1)
+			add_resolved(channel, tier->targets[i], LOOKUP_GRACE_MS, arena, tier);
 	}
-	channel->n_endpoints = endpoints->len / sizeof(struct endpoint);
-	if (options->round_robin && channel->n_endpoints > 1) /* DNS returns them in any order */
-		qsort(endpoints->data, channel->n_endpoints, sizeof(struct endpoint), by_address);
+	if (tier->n == 0)
+		for (size_t i = 0; i < tier->n_targets; i++)
+			add_resolved(channel, tier->targets[i], DIAL_MS, arena, tier);
+	if (resolves && tier->n > 1) /* DNS returns them in any order */
+		qsort(tier->endpoints, tier->n, sizeof *tier->endpoints, by_address);
 }
 
 /* --- one endpoint --- */
@@ -257,6 +276,7 @@ static void connect_endpoint(struct channel *channel, struct endpoint *endpoint,
 	if (channel->current != NULL) {
 		channel->connects_slowly = clock_mono_ms() - began_ms >= QUICK_MS;
 		snprintf(channel->address, sizeof channel->address, "%s", endpoint->address);
+		snprintf(channel->target, sizeof channel->target, "%s", endpoint->target);
 		return;
 	}
 	endpoint->has_failed = clock_mono_ms() - began_ms < QUICK_MS * 3 / 4;
@@ -267,10 +287,10 @@ static void connect_endpoint(struct channel *channel, struct endpoint *endpoint,
 
 /* --- all endpoints --- */
 
-static void connect_any(struct channel *channel, struct endpoint *endpoints, bool quickly, struct err *unverified)
+static void connect_any(struct channel *channel, struct tier *tier, bool quickly, struct err *unverified)
 {
-	for (size_t i = 0; i < channel->n_endpoints && channel->current == NULL && !task_cancelled(); i++) {
-		struct endpoint *endpoint = &endpoints[(channel->first + i) % channel->n_endpoints];
+	for (size_t i = 0; i < tier->n && channel->current == NULL && !task_cancelled(); i++) {
+		struct endpoint *endpoint = &tier->endpoints[(channel->first + i) % tier->n];
 
 		if (endpoint->has_failed)
 			continue;
@@ -315,23 +335,43 @@ static void release(struct channel *channel)
 {
 	tls_context_free(channel->tls);
 	identity_unref(channel->identity);
+	arena_free(channel->address_arena);
 	arena_free(channel->arena);
 	free(channel);
+}
+
+static const char **copy_addresses(const char *const *addresses, size_t n, struct arena *arena)
+{
+	const char **copy = arena_alloc(arena, (n + 1) * sizeof *copy);
+
+	for (size_t i = 0; i < n; i++)
+		copy[i] = arena_strdup(arena, addresses[i]);
+	return copy;
 }
 
 static void run_connector(void *arg)
 {
 	struct channel *channel = arg;
 	OWN_STRUCT(arena) arena = arena_new();
-	OWN_BUF endpoints = { 0 };
+	const char **targets = copy_addresses(channel->options.addresses, channel->options.n_addresses, arena);
+	struct tier tiers[] = { { targets, channel->n_preferred },
+				{ targets + channel->n_preferred,
+				  channel->options.n_addresses - channel->n_preferred } };
+	bool tries_quickly = channel->options.connect_timeout_ms == 0 && !channel->connects_slowly &&
+			     channel->handshake_ms <= HANDSHAKE_AMONG_MANY_MS;
 	struct err unverified = { 0 };
 
 	err_set(&channel->error, CODE_UNAVAILABLE, "grpc: the client connection is closing"); /* if cancelled */
-	list_endpoints(channel, arena, &endpoints);
-	if (channel->options.connect_timeout_ms == 0 && !channel->connects_slowly &&
-	    channel->handshake_ms <= HANDSHAKE_AMONG_MANY_MS)
-		connect_any(channel, (struct endpoint *)(void *)endpoints.data, true, &unverified);
-	connect_any(channel, (struct endpoint *)(void *)endpoints.data, false, &unverified);
+	if (channel->options.unix_path != NULL)
+		add_endpoint(&tiers[0], channel->options.unix_path, "localhost", arena);
+	for (int quickly = tries_quickly; quickly >= 0; quickly--) {
+		for (size_t i = 0; i < 2 && channel->current == NULL && !task_cancelled(); i++) {
+			if (!tiers[i].is_resolved)
+				list_endpoints(channel, &tiers[i], arena);
+			channel->n_endpoints = tiers[0].n + tiers[1].n;
+			connect_any(channel, &tiers[i], quickly, &unverified);
+		}
+	}
 	if (unverified.code != CODE_OK) /* this explains more than a refused connection to the next endpoint */
 		channel->error = unverified;
 	channel->connector = NULL;
@@ -396,6 +436,16 @@ void channel_set_handshake_timeout(struct channel *channel, int64_t timeout_ms)
 	channel->handshake_ms = timeout_ms < LONGEST_HANDSHAKE_MS ? timeout_ms : LONGEST_HANDSHAKE_MS;
 }
 
+void channel_set_addresses(struct channel *channel, const char *const *addresses, size_t n, size_t n_preferred)
+{
+	OWN_STRUCT(arena) previous = channel->address_arena;
+
+	channel->address_arena = arena_new();
+	channel->options.addresses = copy_addresses(addresses, n, channel->address_arena);
+	channel->options.n_addresses = n;
+	channel->n_preferred = n_preferred;
+}
+
 static struct identity *get_identity(void *ctx)
 {
 	const struct channel *channel = ctx;
@@ -415,7 +465,6 @@ enum code channel_new(const struct channel_options *options, struct channel **ou
 {
 	OWN_STRUCT(channel) channel = xcalloc(1, sizeof *channel);
 	struct arena *arena = channel->arena = arena_new();
-	const char **addresses = arena_alloc(arena, options->n_addresses * sizeof *addresses);
 	struct channel_options *own = &channel->options;
 	const struct tls_options tls = { .client = true,
 					 .is_interactive = options->is_interactive,
@@ -425,9 +474,7 @@ enum code channel_new(const struct channel_options *options, struct channel **ou
 					 .verify = svid_verify_peer };
 
 	*own = *options;
-	for (size_t i = 0; i < options->n_addresses; i++)
-		addresses[i] = arena_strdup(arena, options->addresses[i]);
-	own->addresses = addresses;
+	channel_set_addresses(channel, options->addresses, options->n_addresses, options->n_addresses);
 	own->unix_path = text_copy(arena, options->unix_path);
 	own->unix_name = options->unix_name != NULL ? arena_strdup(arena, options->unix_name) : own->unix_path;
 	own->authority = text_copy(arena, options->authority);
@@ -470,6 +517,11 @@ uint64_t channel_generation(const struct channel *channel)
 const char *channel_address(const struct channel *channel)
 {
 	return channel->current != NULL ? channel->address : NULL;
+}
+
+const char *channel_target(const struct channel *channel)
+{
+	return channel->current != NULL ? channel->target : NULL;
 }
 
 size_t channel_n_endpoints(const struct channel *channel)

@@ -60,6 +60,10 @@ OWNABLE_STRUCT(channel, channel_free)
  * 5 s, the channel also skips its short attempts. */
 void channel_set_handshake_timeout(struct channel *channel, int64_t timeout_ms);
 
+/* Replaces the addresses for later connections, and copies them. Those after the first `n_preferred` are resolved and
+ * dialed only if no preferred address answers. */
+void channel_set_addresses(struct channel *channel, const char *const *addresses, size_t n, size_t n_preferred);
+
 /* Sets the client certificate, and takes a reference. Open streams finish on their connection; later streams get a new
  * one. */
 void channel_set_identity(struct channel *channel, struct identity *identity);
@@ -80,6 +84,7 @@ void channel_disconnect(struct channel *channel, enum channel_disconnect how);
 /* Identifies the current connection, or the next if there is none. It grows when a connection is lost or given up. */
 uint64_t channel_generation(const struct channel *channel);
 const char *channel_address(const struct channel *channel); /* of the current connection; NULL: there is none */
+const char *channel_target(const struct channel *channel);  /* the same address before its name was resolved */
 size_t channel_n_endpoints(const struct channel *channel);  /* how many servers the last attempt could choose from */
 
 #endif

@@ -10,6 +10,7 @@
 #define METADATA_NODE NAME "-node"
 #define METADATA_CHANGE NAME "-change" /* a caller's calls with the same value are one change in the history */
 #define METADATA_NOTE NAME "-note"     /* for the history: UTF-8, percent-encoded */
+#define METADATA_SERVERS NAME "-servers" /* from an agent: all addresses that it can dial, separated by commas */
 
 #define TRAILER_NODE NAME "-node"
 #define TRAILER_REVISION NAME "-revision" /* of the state that the answer knows of, at the least; of a change, its own */

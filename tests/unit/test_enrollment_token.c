@@ -30,6 +30,7 @@ static void check_round_trip(const struct enrollment_token *token, struct arena 
 	CHECK_STR(decoded.alias_path, token->alias_path);
 	CHECK_NUM(decoded.n_addresses, token->n_addresses);
 	CHECK_NUM(decoded.n_pins, token->n_pins);
+	CHECK_NUM(decoded.follow, token->follow);
 }
 
 static void check_rejected(struct enrollment_token token, const char *cause, struct arena *arena)
@@ -49,6 +50,18 @@ TEST(an_enrollment_token_expires_in_the_same_second_as_on_the_servers)
 	CHECK(strstr(err.text, "expired at 2027-01-15T08:00:00Z") != NULL);
 }
 
+TEST(an_enrollment_token_says_whether_its_addresses_are_fixed)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	struct enrollment_token token = token_with("n1:8081");
+
+	for (token.follow = FOLLOW_NEVER; token.follow <= FOLLOW_IF_DIRECT; token.follow++)
+		check_round_trip(&token, arena);
+	token.follow = FOLLOW_IF_DIRECT;
+	token.n_pins = ENROLLMENT_PINS_MAX + 1; /* the limit of release 0.3.0 */
+	check_round_trip(&token, arena);
+}
+
 TEST(an_enrollment_token_has_limits)
 {
 	OWN_STRUCT(arena) arena = arena_new();
@@ -63,7 +76,7 @@ TEST(an_enrollment_token_has_limits)
 	check_rejected(token, "1 to 16 addresses", arena);
 	token = largest;
 	token.n_pins++;
-	check_rejected(token, "1 to 128 pins", arena);
+	check_rejected(token, "1 to 127 pins", arena);
 	token = largest;
 	token.alias_path = arena_printf(arena, "/%s", letters(255, arena));
 	check_rejected(token, "at most 255 characters", arena);

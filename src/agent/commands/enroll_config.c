@@ -107,6 +107,8 @@ static void put_servers(struct buf *out, const struct enrollment_token *token, s
 	buf_printf(out, "  server_address  = %s\n", config_quote(arena, buf_text(&list)));
 	if (one_port)
 		buf_printf(out, "  server_port     = \"%d\"\n", atoi(host_port(token->addresses[0])));
+	if (token->follow != FOLLOW_IF_DIRECT)
+		buf_printf(out, "  follow_members  = %s\n", token->follow == FOLLOW_ALWAYS ? "true" : "false");
 }
 
 static const char *generate(const struct enrollment *e)
@@ -115,15 +117,15 @@ static const char *generate(const struct enrollment *e)
 	const char *data_dir = config_quote(arena, e->config.data_dir);
 	OWN_BUF text = { 0 };
 
-	buf_printf(&text,
-		   "# docs/agent-config.md describes every key. After a change, restart the agent.\n"
-		   "\n"
-		   "agent {\n"
-		   "  trust_domain    = %s\n"
-		   "\n"
-		   "  # The agent fails over between these servers. Update the list when you replace a server, or use\n"
-		   "  # a DNS name that resolves to all of them.\n",
-		   config_quote(arena, e->token.trust_domain));
+	buf_printf(
+		&text,
+		"# docs/agent-config.md describes every key. After a change, restart the agent.\n"
+		"\n"
+		"agent {\n"
+		"  trust_domain    = %s\n"
+		"\n"
+		"  # The agent fails over between these servers. With follow_members, it also learns of new members.\n",
+		config_quote(arena, e->token.trust_domain));
 	put_servers(&text, &e->token, arena);
 	buf_printf(
 		&text,

@@ -251,6 +251,7 @@ enum code enroll_install_identity(const struct enrollment *e, struct err *err)
 	const char *data_dir = e->config.data_dir;
 
 	if (!e->setup.dry_run) {
+		unlink(path_join(e->setup.arena, data_dir, AGENT_MEMBERS_FILE)); /* they may be another cluster's */
 		TRY(install_file(e, "keys.json", e->config.agent->keys_path, err));
 		TRY(install_file(e, AGENT_DATA_FILE, path_join(e->setup.arena, data_dir, AGENT_DATA_FILE), err));
 	}

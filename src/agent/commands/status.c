@@ -5,6 +5,7 @@
 #include "agent/serve/sockets.h"
 #include "base/clock.h"
 #include "base/gotime.h"
+#include "base/string_list.h"
 #include "cli/terminal.h"
 
 #include "agent_status.pb-c.h"
@@ -63,6 +64,13 @@ static void print_details(const Pb__AgentReportDetails *d, struct arena *arena)
 	if (d->svid_expires_at != 0)
 		print_line("Agent SVID expires", moment(d->svid_expires_at, arena));
 	print_line("Server", d->server[0] != '\0' ? d->server : "not connected");
+	if (d->n_known_servers > 0) {
+		print_line("Known servers", strings_join(arena, d->known_servers, d->n_known_servers, ", "));
+		print_line("Servers learned", moment(d->learned_at, arena));
+	} else if (d->follows_members) {
+		print_line("Known servers",
+			   "none learned; only the voters and spares of a cluster send their addresses");
+	}
 	for (size_t i = 0; i < d->n_configured_servers; i++)
 		print_line("Configured server", d->configured_servers[i]);
 	print_line("Last sync", arena_printf(arena, "%s%s", moment(d->last_sync_at, arena),
@@ -109,6 +117,9 @@ static void print_as_json(const Pb__AgentReport *status, struct arena *arena)
 			   J_STRINGS("configured_servers", d->configured_servers, d->n_configured_servers),
 			   J_STR("last_sync_at", timestamp(d->last_sync_at, arena)), J_BOOL("watching", d->watching),
 			   J_STR("trust_domain", d->trust_domain));
+		json_write(&details, J_BOOL("follows_members", d->follows_members),
+			   J_STRINGS("known_servers", d->known_servers, d->n_known_servers),
+			   J_STR("servers_learned_at", timestamp(d->learned_at, arena)));
 		json_write(&details,
 			   J_OBJECT("bundle", J_NUM("x509_authorities", d->x509_authorities),
 				    J_NUM("jwt_authorities", d->jwt_authorities),

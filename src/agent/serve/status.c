@@ -72,6 +72,10 @@ static void describe_servers(const struct agent *agent, Pb__AgentReportDetails *
 	out->server = current != NULL ? current : "";
 	out->n_configured_servers = addresses->n;
 	out->configured_servers = addresses->items;
+	out->follows_members = agent->config->agent->follow == FOLLOW_ALWAYS || agent->members.addresses.n > 0;
+	out->n_known_servers = agent->members.addresses.n;
+	out->known_servers = agent->members.addresses.items;
+	out->learned_at = agent->members.learned_at_s;
 }
 
 static void describe_bundle(const Pb__Bundle *bundle, Pb__AgentReportDetails *out, struct arena *arena)

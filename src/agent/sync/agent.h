@@ -40,6 +40,17 @@ struct persist {
 	bool is_outdated; /* the agent uses a newer SVID than the stored one */
 };
 
+/* The members' API addresses that the agent has learned (members.c). */
+struct members {
+	struct arena *arena;
+	struct strings addresses; /* sorted */
+	uint64_t history_id, revision;
+	int64_t learned_at_s;
+	bool prefers_configured; /* the agent reaches a member at a configured address that the members do not list */
+	uint64_t warned_sum;     /* of the last list that had unusable addresses */
+	bool is_unsaved, is_saving, has_logged_failure;
+};
+
 struct agent {
 	const struct config *config;
 	struct conn_pool *pool;
@@ -47,6 +58,8 @@ struct agent {
 	struct node_attestor attestor;
 	struct uplink *uplink, *stranger; /* with its SVID; without, for attestations */
 	int64_t started_ms;
+	struct members members;
+	int64_t leader_search_ms; /* the agent does not look for a server with a leader before then */
 
 	struct node_svid own;
 	struct key_table keys;

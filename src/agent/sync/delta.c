@@ -197,6 +197,8 @@ static enum code exchange(struct agent *agent, struct extras *extras, struct pro
 		TRY(add_due_keys(agent, arena, &request, &keys, err));
 	extras->renews = extras->signs = false; /* only the first call carries them */
 	TRY(call_delta(agent, &request, arena, &response, err));
+	if (request.renewal == NULL && leader_search_is_due(agent, response->news))
+		TRY(leader_search(agent, err)); /* first, so that stale state does not replace newer state */
 	agent->digest.len = 0;
 	rc = take_changes(agent, response, &held, progress, err);
 	if (rc == CODE_OK && !response->more)

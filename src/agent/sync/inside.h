@@ -89,6 +89,20 @@ void set_reconnect_spread(struct agent *agent, uint32_t spread_ms);
 /* The time over which the fleet spreads its reconnects, limited by the remaining life of the agent's SVID. */
 int64_t reconnect_spread_ms(const struct agent *agent);
 
+/* members.c */
+void members_load(struct agent *agent); /* before the loop runs */
+/* `target` and `address` are those of the connection (grpc/channel.h), and NULL if it is gone. */
+void members_learn(struct agent *agent, const Pb__News *news, const char *target, const char *address);
+/* The learned and the configured addresses, in the order of preference. A copy, so it survives a wait. */
+struct strings members_dial_list(const struct agent *agent, struct arena *arena);
+/* Gives that list to the uplinks. `first`, unless it is NULL, is preferred to all others until the next call. */
+void members_apply(struct agent *agent, const char *first);
+
+/* leader_search.c */
+bool leader_search_is_due(const struct agent *agent, const Pb__News *news);
+/* Waits. UNAVAILABLE: another server has a leader, and the next connection goes there. */
+enum code leader_search(struct agent *agent, struct err *err);
+
 /* sign.c */
 int64_t renewal_time_s(const struct agent *agent, int64_t from_s, int64_t not_after_s);
 void tidy_svids(struct agent *agent); /* those that have ended go, and those beyond the cache's size */

@@ -37,6 +37,7 @@ enum code agent_open(struct agent *agent, struct err *err)
 	TRY(uplink_new(agent->config, agent->pool, &agent->uplink, err));
 	TRY(uplink_new(agent->config, agent->pool, &agent->stranger, err));
 	TRY(data_dir_load(agent, err));
+	members_load(agent);
 	if (agent->config->agent->keys_path != NULL)
 		kept_open(agent->cache, agent->config->data_dir, agent->own.n_chain > 0 ? agent->own.chain[0] : (struct span){ 0 });
 	revalidate_svids(agent);
@@ -60,6 +61,7 @@ void agent_close(struct agent *agent)
 	key_table_done(&agent->keys);
 	buf_done(&agent->digest);
 	buf_done(&agent->mark);
+	arena_free(agent->members.arena);
 	arena_free(agent->own.arena);
 	arena_free(agent->trusted_arena);
 	if (agent->cache != NULL)

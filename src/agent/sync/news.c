@@ -27,10 +27,16 @@ void set_reconnect_spread(struct agent *agent, uint32_t spread_ms)
 
 static void take_news(struct agent *agent, const Pb__News *news)
 {
+	const struct channel *channel = uplink_channel(agent->uplink);
+
 	uplink_set_ping_interval(agent->uplink, news->ping_interval_ms);
 	set_reconnect_spread(agent, news->reconnect_spread_ms);
 	agent->mark.len = 0;
 	buf_append(&agent->mark, news->mark.data, news->mark.len);
+	members_learn(agent, news, channel_target(channel), channel_address(channel));
+	members_apply(agent, NULL);
+	if (!news->leaderless) /* the next connection may lead back to a leaderless server */
+		agent->leader_search_ms = 0;
 }
 
 void take_mark(struct agent *agent, const Pb__News *news)
@@ -134,6 +140,8 @@ static enum code hear_news(struct agent *agent, struct heard *last)
 	agent->is_told = true;
 	if (sent.len == 0 || !span_is(pb_span(news->mark), sent.data, sent.len)) {
 		agent->has_news = agent->delta_connection == connection;
+		sync_soon(agent);
+	} else if (leader_search_is_due(agent, news)) {
 		sync_soon(agent);
 	} else if (!agent->is_failing) {
 		agent->synced_at_s = clock_wall_s();

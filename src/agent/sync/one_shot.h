@@ -24,6 +24,7 @@ struct stored_identity {
 };
 
 #define AGENT_DATA_FILE "agent-data.json" /* in data_dir */
+#define AGENT_MEMBERS_FILE "members.json"
 
 /* What an agent with these files would start with. Changes nothing. */
 struct stored_identity agent_stored_identity(const char *data_dir, const char *keys_path, struct arena *arena);

@@ -6,11 +6,13 @@
 #include "base/clock.h"
 #include "base/foreign_text.h"
 #include "base/id.h"
+#include "cluster.pb-c.h"
 #include "config/agent.h"
+#include "grpc/metadata.h"
 
 #include <stdlib.h>
 
-enum { ATTEMPTS_MAX = 5 };
+enum { ATTEMPTS_MAX = 5, PROBE_MS = 1000, SERVERS_TEXT_MAX = 1024 };
 enum { FAILOVER_EVERY_MS = 5000 }; /* after a burst, when servers keep answering UNAVAILABLE */
 
 static enum code rpc_error(enum code rc, struct err *err)
@@ -37,6 +39,7 @@ enum code uplink_new(const struct config *config, struct conn_pool *pool, struct
 	uplink->server.id = id_of_server(config->trust_domain, arena);
 	uplink->server.id_hint = arena_printf(arena, "expected a server of trust_domain %s", config->trust_domain);
 	uplink->server.insecure = true;
+	uplink->options = options;
 	condition_init(&uplink->check_now);
 	list_init(&uplink->streams);
 	return channel_new(&options, &uplink->channel, err);
@@ -48,6 +51,7 @@ void uplink_free(struct uplink *uplink)
 		return;
 	channel_free(uplink->channel);
 	identity_unref(uplink->next_identity);
+	buf_done(&uplink->servers);
 	arena_free(uplink->arena);
 	free(uplink);
 }
@@ -56,6 +60,34 @@ void uplink_set_bundle(struct uplink *uplink, const Pb__Bundle *bundle)
 {
 	uplink->server.bundle = bundle;
 	uplink->server.insecure = bundle == NULL;
+}
+
+void uplink_set_addresses(struct uplink *uplink, struct strings addresses, size_t n_preferred)
+{
+	channel_set_addresses(uplink->channel, addresses.items, addresses.n, n_preferred);
+	uplink->servers.len = 0;
+	for (size_t i = 0; i < addresses.n && uplink->servers.len < SERVERS_TEXT_MAX; i++)
+		buf_printf(&uplink->servers, "%s%s", i > 0 ? "," : "", addresses.items[i]);
+}
+
+bool uplink_probe_leader(const struct uplink *uplink, const char *address)
+{
+	const Pb__ClusterLedRequest request = PB__CLUSTER_LED_REQUEST__INIT;
+	struct channel_call call = { .path = "/" NAME ".cluster.v1.Cluster/Led" };
+	struct channel_options options = uplink->options;
+	OWN_STRUCT(arena) arena = arena_new();
+	OWN_STRUCT(channel) channel = NULL;
+	Pb__ClusterLed *answer;
+	struct err err;
+
+	options.addresses = &address;
+	options.n_addresses = 1;
+	options.connect_timeout_ms = PROBE_MS;
+	if (channel_new(&options, &channel, &err) != CODE_OK || channel_connect(channel, &err) != CODE_OK)
+		return false;
+	call.deadline_ms = clock_mono_ms() + PROBE_MS;
+	return channel_unary(channel, &call, &request, &pb__cluster_led__descriptor, arena, &answer, &err) == CODE_OK &&
+	       answer->led;
 }
 
 struct channel *uplink_channel(const struct uplink *uplink)
@@ -77,6 +109,12 @@ static void end_long_polls(struct uplink *uplink)
 		if (stream->method->kind == CALL_LONG_POLL && !on_current_connection(stream))
 			channel_stream_cancel(stream->call, CODE_UNAVAILABLE, "the connection has been replaced");
 	}
+}
+
+void uplink_leave(struct uplink *uplink)
+{
+	channel_disconnect(uplink->channel, CHANNEL_FAILOVER);
+	end_long_polls(uplink);
 }
 
 void uplink_set_next_identity(struct uplink *uplink, struct identity *identity)
@@ -118,8 +156,7 @@ static void avoid_server(const struct uplink_stream *stream)
 	if (!on_current_connection(stream) || paid_ms - now_ms > (burst - 1) * FAILOVER_EVERY_MS)
 		return;
 	uplink->failovers_paid_ms = paid_ms + FAILOVER_EVERY_MS;
-	channel_disconnect(uplink->channel, CHANNEL_FAILOVER);
-	end_long_polls(uplink);
+	uplink_leave(uplink);
 }
 
 /* --- streams --- */
@@ -145,13 +182,18 @@ static void on_response(void *ctx)
 
 enum code uplink_open(struct uplink *uplink, const struct method *method, struct uplink_stream **out, struct err *err)
 {
+	struct channel_call call = { .path = method->path };
+	struct header servers = { .name = METADATA_SERVERS };
 	struct uplink_stream *stream;
 
 	TRY(uplink_connect(uplink, err));
+	servers.value = buf_text(&uplink->servers);
+	if (method->kind == CALL_LONG_POLL)
+		call.metadata = &servers;
 	stream = *out = xcalloc(1, sizeof *stream);
 	stream->uplink = uplink;
 	stream->method = method;
-	stream->call = channel_stream_open(uplink->channel, &(struct channel_call){ .path = method->path });
+	stream->call = channel_stream_open(uplink->channel, &call);
 	stream->generation = channel_generation(uplink->channel);
 	channel_stream_notify(stream->call, on_response, stream);
 	list_push(&uplink->streams, &stream->link);

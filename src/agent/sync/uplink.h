@@ -15,6 +15,11 @@ void uplink_free(struct uplink *uplink); /* after the loop has stopped; NULL is 
 
 /* Borrows the bundle that verifies servers. With NULL, as at first, a server needs only the right SPIFFE ID. */
 void uplink_set_bundle(struct uplink *uplink, const Pb__Bundle *bundle);
+/* See channel_set_addresses. Long polls report the addresses, so that `cluster remove` can warn about this agent. */
+void uplink_set_addresses(struct uplink *uplink, struct strings addresses, size_t n_preferred);
+/* Asks the server at `address`, on a connection of its own, whether it has contact with a leader. Waits. */
+bool uplink_probe_leader(const struct uplink *uplink, const char *address);
+void uplink_leave(struct uplink *uplink); /* moves to the next address; open calls finish, except long polls */
 struct channel *uplink_channel(const struct uplink *uplink);
 
 uint64_t uplink_connection(const struct uplink *uplink); /* identifies the current connection, or the next; never 0 */

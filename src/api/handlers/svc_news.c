@@ -10,10 +10,13 @@
  *
  * A call that waits has no task (call_park). One task of the loop answers them, in turns with other work.
  *
+ * Each answer also lists the members, and says whether this node is leaderless. A change of either is news for all.
+ *
  * News for many agents is paced (news_pace.h), and news for a few agents passes it. */
 #include "api/handlers/news.h"
 #include "api/handlers/news_pace.h"
 #include "api/handlers/svc.h"
+#include "availability/availability.h"
 #include "base/clock.h"
 #include "base/fault.h"
 #include "base/limits.h"
@@ -38,8 +41,9 @@ enum {
 	RECONNECTS_PER_S = 2000, /* of this node's agents, if they all lose their connections */
 	FEW = 64,                /* agents that one topic concerns */
 	BULK_IN_A_TURN = 8,
-	LOOK_MS = 25, /* between two looks at what has changed */
-	TURN_MS = 2,  /* of answering, before others have their turn */
+	MEMBERS_MS = 200, /* between two reads of the members */
+	LOOK_MS = 25,     /* between two looks at what has changed */
+	TURN_MS = 2,      /* of answering, before others have their turn */
 	SHELVES = 16381,
 	PINGS_PER_S = 300,         /* of all waiting agents; also bounds the reconnects after a pause of this server */
 	PING_LEAST_MS = 1400,      /* an agent then notices a silent server within 3 s */
@@ -64,11 +68,21 @@ struct news_watch {
 	size_t n_interests;
 };
 
+/* What this node last knew of the cluster. */
+struct cluster_facts {
+	struct arena *arena;
+	struct strings members;
+	uint64_t revision, sum;
+	bool leaderless;
+	int64_t due_ms;
+};
+
 struct news {
 	struct api_loop *api;
 	struct task *task; /* while there are watches */
 	size_t n_watches;
 	uint64_t cursor;
+	struct cluster_facts cluster;
 	struct link due; /* watches that have become stale: a call may wait there */
 	struct link bulk; /* the same, because of a topic that concerns many */
 	struct pace pace;
@@ -170,8 +184,13 @@ static Pb__News describe(struct news_watch *watch)
 {
 	int64_t interval_ms = fleet_size() * 1000 / PINGS_PER_S;
 	int64_t least_ms = fault_number("news.ping_ms", PING_LEAST_MS);
+	const struct cluster_facts *cluster = &watch->conn->api->news->cluster;
 	Pb__News reply = PB__NEWS__INIT;
 
+	reply.members = cluster->members.items;
+	reply.n_members = cluster->members.n;
+	reply.revision = cluster->revision;
+	reply.leaderless = cluster->leaderless;
 	reply.ping_interval_ms = (uint32_t)MAX(MIN(interval_ms, PING_MOST_MS), least_ms);
 	reply.mark = (ProtobufCBinaryData){ sizeof watch->mark, watch->mark };
 	reply.history_id = watch->history_id;
@@ -216,10 +235,38 @@ static void make_stale(struct news *news, uint64_t topic)
 	}
 }
 
+/* Signers belong to other sites and are trusted less, so they are not listed, and list nobody. */
+static void read_cluster(const struct server *server, struct cluster_facts *out)
+{
+	struct replica_cluster cluster;
+
+	*out = (struct cluster_facts){ arena_new(), .due_ms = clock_mono_ms() + MEMBERS_MS };
+	out->sum = out->leaderless = availability_now(server->availability) == NODE_ALONE;
+	if (replica_cluster(server->replica, out->arena, &cluster, NULL) != CODE_OK || cluster.self->signer ||
+	    cluster.self->removed)
+		return;
+	out->revision = cluster.applied;
+	out->members.items = arena_alloc(out->arena, cluster.n * sizeof *out->members.items);
+	for (const struct replica_member *member = cluster.members; member < cluster.members + cluster.n; member++) {
+		if (member->removed || member->signer || member->api_address[0] == '\0')
+			continue;
+		out->members.items[out->members.n++] = member->api_address;
+		out->sum = sum_add(out->sum, member->api_address, strlen(member->api_address) + 1);
+	}
+}
+
 static void take_in(struct news *news)
 {
 	OWN_BUF topics = { 0 };
 
+	if (news->api->server->config->cluster.enabled && clock_mono_ms() >= news->cluster.due_ms) {
+		uint64_t before = news->cluster.sum;
+
+		arena_free(news->cluster.arena);
+		read_cluster(news->api->server, &news->cluster);
+		if (news->cluster.sum != before)
+			make_stale(news, TOPIC_ALL);
+	}
 	topics_since(&news->cursor, &topics);
 	for (size_t i = 0; i < topics_count(&topics); i++)
 		make_stale(news, topics_at(&topics, i));
@@ -291,6 +338,8 @@ static struct news *news_of(struct api_loop *api)
 
 void news_free(struct news *news)
 {
+	if (news != NULL)
+		arena_free(news->cluster.arena);
 	free(news);
 }
 
@@ -391,6 +440,9 @@ Pb__News *news_describe(struct call *call)
 	}
 	news = describe(call->conn->watch);
 	news.mark.data = arena_memdup(call->arena, news.mark.data, news.mark.len);
+	news.members = arena_memdup(call->arena, news.members, news.n_members * sizeof *news.members);
+	for (size_t i = 0; i < news.n_members; i++)
+		news.members[i] = arena_strdup(call->arena, news.members[i]);
 	return arena_memdup(call->arena, &news, sizeof news);
 }
 

@@ -178,6 +178,7 @@ static enum code run(struct cli *cli, const void *options, struct err *err)
 	token.trust_domain = addresses.trust_domain;
 	token.addresses = addresses.items;
 	token.n_addresses = addresses.n;
+	token.follow = o->address[0] != '\0' ? FOLLOW_NEVER : FOLLOW_ALWAYS;
 	TRY(choose_alias(o, cli->arena, &token, err));
 	TRY(pin_roots(cli, &token, &horizon, err));
 	TRY(enrollment_token_encode(&token, cli->arena, &text, err));

@@ -51,8 +51,8 @@ server:
   "backup.s3": [region, bucket, prefix, endpoint, access_key_id, secret_access_key]
 agent:
   "": [agent, plugins, telemetry, health_checks]
-  "agent": [trust_domain, data_dir, socket_path, admin_socket_path, server_address, server_port, join_token,
-    join_token_file, plugin_dir, trust_bundle_path, trust_bundle_url, trust_bundle_unix_socket,
+  "agent": [trust_domain, data_dir, socket_path, admin_socket_path, server_address, server_port, follow_members,
+    join_token, join_token_file, plugin_dir, trust_bundle_path, trust_bundle_url, trust_bundle_unix_socket,
     trust_bundle_spiffe_workload_api, trust_bundle_format, insecure_bootstrap, retry_bootstrap, rebootstrap_mode,
     rebootstrap_delay, log_file, log_file_rotation, log_format, log_level, workload_x509_svid_key_type,
     availability_target, x509_svid_cache_max_size, jwt_svid_cache_max_size, allow_unauthenticated_verifiers,
