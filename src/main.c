@@ -474,6 +474,26 @@ static const struct command commands[] = {
 		      "run -config /etc/trefoil/server.conf\n"
 		      "# The first node of a new cluster\n"
 		      "run -config /etc/trefoil/server.conf -bootstrap" },
+	{ "settings import", "Shares the settings of a configuration file with the cluster", &cmd_settings_import,
+	  .ours = true,
+	  .description = "Makes the shareable settings in a server's configuration file shared settings, so that new "
+			 "nodes get them. Lists those that cannot be shared. No file is changed.",
+	  .examples = "settings import -dry-run" },
+	{ "settings set", "Changes shared settings on all members", &cmd_settings_set, .ours = true,
+	  .description = "Checks the new settings on every member, stores them, and waits until all members use them. "
+			 "If necessary, the members restart one at a time. A setting in a hand-written configuration "
+			 "file has the last word.",
+	  .examples = "settings set server.ca_ttl=48h server.agent_ttl=8h\n"
+		      "# A list\n"
+		      "settings set cluster.admin_ids=spiffe://example.org/ops,spiffe://example.org/ci" },
+	{ "settings show", "Shows the shared settings", &cmd_settings_show, .ours = true,
+	  .description = "Shows the shared settings, and the members that do not use them.",
+	  .examples = "settings show" },
+	{ "settings unset", "Removes shared settings from all members", &cmd_settings_unset, .ours = true,
+	  .description = "Removes shared keys, or blocks with all their keys, in the same way as `trefoil settings "
+			 "set`.",
+	  .examples = "settings unset server.ca_ttl\n"
+		      "settings unset backup.local" },
 	{ "snapshot backup", "Takes a backup now", &cmd_snapshot_backup, .ours = true,
 	  .description = "Has the node take a backup for each `backup` block of its configuration, and waits until the "
 			 "files are verified. The node needs no quorum for this.",
@@ -520,6 +540,12 @@ static const struct command commands[] = {
 	  .examples = "snapshot save /backup/state.snap\n"
 		      "# Encrypt the file for a key from `snapshot keygen`\n"
 		      "snapshot save /backup/state.tar.age -recipient age1..." },
+	{ "snapshot schedule", "Turns on backups for all members", &cmd_snapshot_schedule, .ours = true,
+	  .description = "Adds a backup block to the shared settings, or replaces the block with that name. "
+			 "DESTINATION is a directory on each node, or s3://BUCKET/PREFIX. Every member first checks "
+			 "that it can write there.",
+	  .examples = "snapshot schedule /var/backups/trefoil -identity backup.key\n"
+		      "snapshot schedule s3://example-backups/trefoil -region us-east-1 -identity backup.key" },
 	{ "status", "Shows the health of the server and its cluster", &cmd_status, .ours = true,
 	  .description = "Shows the health of the server, and lists each problem with its remedy. On a cluster "
 			 "member, this is the same as `trefoil cluster status`.",
@@ -556,6 +582,11 @@ static const struct command commands[] = {
 			 "to it. First activate CAs that chain to the new root, and give the old root's ID even if "
 			 "the nodes use an intermediate CA. This cannot be undone.",
 	  .examples = "upstreamauthority taint -subjectKeyID 8b5c3e1f0a7d4c6e9f2b1a0d3c5e7f9a1b2c4d6e" },
+	{ "upstreamauthority use", "Makes all members use an offline root CA", &cmd_upstreamauthority_use, .ours = true,
+	  .description = "Makes the files in DIR on each node the upstream CA, as a shared setting. Copy the node "
+			 "files of `trefoil upstreamauthority init` there first. Then run `trefoil ca rotate -kind "
+			 "x509`.",
+	  .examples = "upstreamauthority use /etc/trefoil/upstream" },
 	{ "validate", "Checks a server's configuration file", .run = cmd_validate, .flags = &validate_flags,
 	  .description = "Checks a configuration file without starting the server, and lists the keys that have no "
 			 "effect. Run it on the server's machine and as the server's user, because it also checks "
@@ -588,6 +619,7 @@ static const struct term groups[] = {
 	{ "localauthority x509", "Rotates and revokes CAs" },
 	{ "logger", "Changes the log level and verifies audit logs" },
 	{ "role", "Manages read-only and scoped admin roles" },
+	{ "settings", "Manages the settings that all members share" },
 	{ "snapshot", "Backs up and restores the state" },
 	{ "token", "Creates join tokens for agents" },
 	{ "upstreamauthority", "Creates, renews and revokes upstream CAs" },
@@ -603,7 +635,8 @@ static const struct term exit_codes[] = {
 	  "applied." },
 	{ "2",
 	  "Outcome unknown: `apply`, `history undo`, a `cluster` command, `login revoke`, `role set`, `role delete` "
-	  "or `snapshot restore` may or may not have made its change. The message says what to do." },
+	  "or `snapshot restore` may or may not have made its change. After a change of the shared settings: not all "
+	  "members have applied it. The message says what to do." },
 	{ "3", "With `diff`: there are differences. With `status -check` or `cluster status -check`: the health is "
 	       "degraded. With `doctor -check`: there is a warning, or a check could not be made." },
 	{ "4", "With `status -check` or `cluster status -check`: the cluster has no quorum. With `doctor -check`: a "
@@ -628,6 +661,7 @@ static const struct term environment[] = {
 	{ "TREFOIL_JOIN_TOKEN",
 	  "Cluster token for the first `run` of a new node. It overrides join_token_file, and -join overrides it." },
 	{ "TREFOIL_FLAGS", "Additional flags for `run`. The systemd unit reads this variable; the program does not." },
+	{ "TREFOIL_HANDOVER", "Set by the server when it checks or applies shared settings. Do not set it." },
 	{ "CREDENTIALS_DIRECTORY",
 	  "Directory of the systemd credentials that the configuration names. systemd sets it for the service." },
 	{ "TMPDIR", "Directory for the sockets of external plugins, for temporary copies of snapshots, and for the "

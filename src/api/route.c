@@ -24,6 +24,7 @@
 #include "logger.pb-c.h"
 #include "news.pb-c.h"
 #include "roles.pb-c.h"
+#include "settings.pb-c.h"
 #include "store/role.h"
 #include "svid.pb-c.h"
 #include "trustdomain.pb-c.h"
@@ -225,6 +226,9 @@ const struct route routes[] = {
 	      snapshot_backed_up),
 	UNARY(CLUSTER, "RotateKey", OPERATORS, TCP, AUDIT_CALL, cluster_rotate_key, cluster_rotate_key_request, cluster_key_rotated),
 	UNARY(CLUSTER, "Tasks", OPERATORS, TCP, AUDIT_NOT, cluster_tasks, cluster_tasks_request, cluster_tasks),
+	READ(CLUSTER, "Settings", OPERATORS, TCP, AUDIT_NOT, cluster_settings, settings_request, settings),
+	UNARY(CLUSTER, "SettingsChange", OPERATORS, TCP, AUDIT_CALL, cluster_settings_change, settings_change_request,
+	      settings_changed),
 	UNARY(CLUSTER, "RoleSet", ADMINS, TCP, AUDIT_CALL, cluster_role_set, role_set_request, role),
 	UNARY(CLUSTER, "RoleDelete", ADMINS, TCP, AUDIT_CALL, cluster_role_delete, role_delete_request, empty),
 	READ(CLUSTER, "RoleList", ADMINS, TCP, AUDIT_CALL, cluster_role_list, role_list_request, role_list),

@@ -12,7 +12,7 @@
 #include "api/auth/auth.h"
 #include "api/call/first_writes.h"
 #include "api/cluster/contact_table.h"
-#include "api/cluster/diagnostics.h"
+#include "api/cluster/member_calls.h"
 #include "api/conn.h"
 #include "api/handlers/news.h"
 #include "api/handshake_queue.h"
@@ -526,7 +526,7 @@ enum code serve_start(struct serve *serve, struct err *err)
 	for (size_t i = 0; i < serve->n_loops; i++)
 		loop_start(serve->loops[i].api.loop);
 	serve->started = true;
-	diagnostics_serve(&serve->hands[LOCAL].first->api);
+	member_calls_serve(&serve->hands[LOCAL].first->api);
 	if (serve->server->config->cluster.enabled)
 		replica_serve(serve->server->replica, REPLICA_CONTACTS, contact_answer_member, NULL);
 	if (serve->tcp != NULL)
@@ -620,7 +620,7 @@ void serve_stop(struct serve *serve)
 	listener_close(TAKE(serve->tcp));
 	listener_close(TAKE(serve->local));
 	drain(serve);
-	diagnostics_unserve();
+	member_calls_unserve();
 	end_loops(serve);
 	say(serve, "Server APIs have stopped");
 	serve_free(serve);

@@ -62,6 +62,12 @@ void hangup_catch(void)
 	sigaction(SIGHUP, &action, NULL);
 }
 
+void hangup_before_exec(void)
+{
+	if (hangup.terminal < 0)
+		signal(SIGHUP, SIG_IGN);
+}
+
 static void wake(uv_async_t *async __attribute__((unused)))
 {
 	wait_done(&hangup.wait);

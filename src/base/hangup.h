@@ -12,6 +12,9 @@
 /* Call it first. SIGHUP no longer terminates the process, and a request is kept until hangup_serve runs. */
 void hangup_catch(void);
 
+/* Lets the next program of this process keep the effect of nohup, and survive a request before its hangup_catch. */
+void hangup_before_exec(void);
+
 /* In a task, until it is cancelled: calls `reload`, which may wait, after each request. Requests that arrive meanwhile
  * cause one more call. */
 void hangup_serve(void (*reload)(void *ctx), void *ctx);

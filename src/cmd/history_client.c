@@ -177,6 +177,7 @@ static const struct {
 	[PB__OBJECT_KIND__ROLE] = { "role", "roles", "created", "deleted" },
 	[PB__OBJECT_KIND__MEMBER] = { "member", "members", "added", "removed" },
 	[PB__OBJECT_KIND__LOGIN] = { "login", "logins", "created", "revoked" },
+	[PB__OBJECT_KIND__SETTING] = { "setting", "settings", "added", "removed" },
 };
 
 static bool is_known(Pb__ObjectKind kind)

@@ -9,7 +9,9 @@
 #include "base/resolve.h"
 #include "base/string_list.h"
 #include "config/config_raw.h"
+#include "config/generated.h"
 #include "config/password.h"
+#include "config/settings_inside.h"
 
 #include <arpa/inet.h>
 #include <netdb.h>
@@ -84,6 +86,8 @@ static enum code parse_source(const struct io_reader *source, const char *path, 
 		return err_wrap(err, rc, "unable to decode configuration at %s", go_quoted(c->arena, path));
 	c->out->path = path;
 	c->out->tree = tree;
+	c->out->text = arena_strndup(c->arena, (const char *)text.data, text.len);
+	c->out->is_generated = config_is_stamped((struct span){ (const uint8_t *)c->out->text, text.len }, c->arena);
 	c->out->has_password = !expand_env && config_has_password(tree);
 	return CODE_OK;
 }
@@ -623,6 +627,7 @@ enum code config_load(const struct config_flags *flags, struct arena *arena, str
 	TRY(parse_source(flags->source, flags->config[0] != '\0' ? flags->config : "conf/server/server.conf",
 			 flags->expand_env, &section_root, &c, raw, err));
 	apply_flags(flags, &raw->server);
+	TRY(settings_add_to_config(&c, flags->settings, raw, err));
 	apply_initial(&section_root, raw);
 	TRY(check_server(&c, err));
 	TRY(check_health(&c, err));

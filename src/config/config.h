@@ -145,6 +145,11 @@ struct config {
 	const char *path;             /* of the configuration file */
 	bool has_password;            /* that file contains a token or a password */
 	const struct hcl_value *tree; /* that file as it was parsed, for config/reload.h */
+	const char *text;             /* that file, with its variables expanded */
+	bool is_generated;            /* `init` or `join` wrote that file, and nobody has edited it */
+	const char *settings;         /* the shared settings (config/settings.h); "": none */
+	const struct hcl_value *shared_tree; /* those of them that apply */
+	struct strings overridden;           /* the shared keys and blocks for which the file has another value */
 	const char *bind_address; /* without brackets */
 	int bind_port;
 	const char *socket_path; /* absolute */
@@ -229,6 +234,7 @@ struct config_flags {
 	bool log_source_location;
 	bool joins; /* no flag of both: a token to join a cluster with was given */
 	const struct io_reader *source; /* no flag: the content of `config`; NULL: that path is opened */
+	const char *settings; /* no flag: the shared settings; NULL: those in the data directory, if they can be read */
 };
 
 /* What is worth a line in the log once it is open: the order is SPIRE's. `log_write(note.level, note.msg, note.pairs)`.

@@ -34,6 +34,12 @@ static bool is_password(const char *key, const char *text)
 	return (is_named(key, "connection_string") || is_named(key, "url")) && address_has_password(text);
 }
 
+bool config_text_has_secret(const char *text)
+{
+	return strcasestr(text, "AGE-SECRET-KEY-") != NULL || strstr(text, "PRIVATE KEY-----") != NULL ||
+	       (strstr(text, "://") != NULL && address_has_password(text));
+}
+
 /* The parser limits the depth. */
 bool config_has_password(const struct hcl_value *value)
 {

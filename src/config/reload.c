@@ -6,20 +6,16 @@
 #include "base/json_writer.h"
 #include "base/log_recent.h"
 #include "base/redact.h"
-#include "config/hcl.h"
+#include "config/hcl_flatten.h"
 
 #include <errno.h>
 #include <fcntl.h>
-#include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 #include <strings.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
 #define SUBSYSTEM KV("subsystem_name", "reconfigurer")
-
-enum { KEY_MAX = 200 }; /* longer keys are cut off, so that memory stays linear in the size of the file */
 
 enum code config_reload_open(const char *path, int *fd, struct err *err)
 {
@@ -39,64 +35,6 @@ enum code config_reload_open(const char *path, int *fd, struct err *err)
 
 /* --- comparing --- */
 
-struct setting {
-	const char *key, *value;
-	size_t position;
-};
-
-struct settings {
-	struct arena *arena;
-	struct setting *items;
-	size_t n;
-};
-
-static void add_setting(struct settings *list, const char *key, const char *value)
-{
-	list->items = arena_grow(list->arena, list->items, list->n, sizeof *list->items);
-	list->items[list->n] = (struct setting){ key, value, list->n };
-	list->n++;
-}
-
-static const char *key_of(const char *parent, const struct hcl_item *item, struct arena *arena)
-{
-	char key[KEY_MAX];
-	size_t len = (size_t)snprintf(key, sizeof key, "%s", parent);
-
-	for (size_t i = 0; i < item->n_keys && len < sizeof key; i++)
-		len += (size_t)snprintf(key + len, sizeof key - len, "%s%s", len > 0 ? "." : "", item->keys[i].text);
-	return arena_strdup(arena, key);
-}
-
-/* An empty block counts, because it can enable a plugin. The parser limits the depth. */
-static void flatten(struct settings *list, const char *key, const struct hcl_value *value)
-{
-	if (value->kind != HCL_LIST && value->kind != HCL_OBJECT)
-		add_setting(list, key, value->text);
-	else if (value->first == NULL && value->items == NULL)
-		add_setting(list, key, "{}");
-	for (const struct hcl_value *element = value->first; element != NULL; element = element->next)
-		flatten(list, key, element);
-	for (const struct hcl_item *item = value->items; item != NULL; item = item->next)
-		flatten(list, key_of(key, item, list->arena), item->value);
-}
-
-static int by_key(const void *a, const void *b)
-{
-	const struct setting *left = a, *right = b;
-	int order = strcmp(left->key, right->key);
-
-	return order != 0 ? order : (left->position > right->position) - (left->position < right->position);
-}
-
-static struct settings sorted_settings(const struct hcl_value *root, struct arena *arena)
-{
-	struct settings list = { .arena = arena };
-
-	flatten(&list, "", root);
-	qsort(list.items, list.n, sizeof *list.items, by_key);
-	return list;
-}
-
 static bool is_listed(const char *key, const char *const *keys)
 {
 	while (*keys != NULL && strcasecmp(*keys, key) != 0)
@@ -107,13 +45,13 @@ static bool is_listed(const char *key, const char *const *keys)
 struct strings config_changed_keys(const struct hcl_value *before, const struct hcl_value *after,
 				   const char *const *reloadable, struct arena *arena)
 {
-	const struct settings old = sorted_settings(before, arena), new = sorted_settings(after, arena);
+	const struct hcl_leaves old = hcl_flatten(before, arena), new = hcl_flatten(after, arena);
 	struct strings changed = { arena_alloc(arena, (old.n + new.n) * sizeof *changed.items), 0 };
 
 	for (size_t i = 0, k = 0; i < old.n || k < new.n;) {
 		int order = i == old.n ? 1 : k == new.n ? -1 : strcmp(old.items[i].key, new.items[k].key);
 		const char *key = order <= 0 ? old.items[i].key : new.items[k].key;
-		bool differs = order != 0 || strcmp(old.items[i].value, new.items[k].value) != 0;
+		bool differs = order != 0 || strcmp(old.items[i].text, new.items[k].text) != 0;
 
 		if (differs && !is_listed(key, reloadable) &&
 		    (changed.n == 0 || strcmp(changed.items[changed.n - 1], key) != 0))

@@ -6,8 +6,7 @@
 #include "base/err.h"
 #include "base/ip_port.h"
 
-/* Finds the IP address at which other machines can probably reach this one. Nothing is sent. These functions block, so
- * they are for commands. */
+/* Finds the IP address at which other machines can probably reach this one. Nothing is sent. These functions block. */
 
 struct own_address {
 	char ip[IP_PORT_TEXT];

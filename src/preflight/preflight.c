@@ -73,7 +73,8 @@ bool preflight_is_hidden(struct preflight *preflight, const char *path)
 {
 	const char *why;
 
-	if (preflight->mode == PREFLIGHT_RUN || path == NULL || access(path, R_OK) == 0)
+	if (preflight->mode == PREFLIGHT_RUN || preflight->mode == PREFLIGHT_SERVICE || path == NULL ||
+	    access(path, R_OK) == 0)
 		return false;
 	if (errno == EACCES)
 		why = "the current user cannot read it";

@@ -10,6 +10,7 @@
 enum preflight_mode {
 	PREFLIGHT_RUN,      /* this process is about to start */
 	PREFLIGHT_VALIDATE, /* the program may be running, as another user and with other mounts */
+	PREFLIGHT_SERVICE,  /* like VALIDATE, but this is a child of the running program, and sees the same files */
 	PREFLIGHT_CHECK,    /* like VALIDATE, but an import will fill data_dir before the start */
 	PREFLIGHT_IMPORT,   /* like CHECK, and the old server has stopped */
 };
@@ -48,7 +49,7 @@ void preflight_warn(struct preflight *preflight, enum preflight_impact impact, c
 
 /* Whether the program may be able to read a file that this process cannot: the current user has no permission, or
  * the file is a systemd credential or a pod's secret, and this process runs outside that unit or pod. Warns if so.
- * Always false for `run`, and for NULL. */
+ * Always false for `run` and its children, and for NULL. */
 bool preflight_is_hidden(struct preflight *preflight, const char *path);
 
 /* Returns `rc`, or OK if the error reports a hidden file as "PATH: no such file or directory" or "PATH: permission

@@ -3,10 +3,12 @@
 #include "publish/aws.h"
 
 #include "base/clock.h"
+#include "base/file.h"
 #include "base/gojson.h"
 #include "base/host_name.h"
 #include "base/text_file.h"
 #include "base/url.h"
+#include "config/settings.h"
 #include "publish/aws_signature.h"
 
 #include <stdlib.h>
@@ -209,6 +211,37 @@ static enum code by_instance(struct fetcher *fetcher, struct arena *arena, struc
 	return read_document(text, whom, arena, out, err);
 }
 
+/* The value of a line NAME=VALUE, as systemd reads the common forms; NULL: there is none. */
+static const char *assigned(const char *text, const char *name, struct arena *arena)
+{
+	char *rest = arena_strdup(arena, text);
+	const char *value = NULL;
+
+	for (char *line = strsep(&rest, "\n"); line != NULL; line = strsep(&rest, "\n")) {
+		const char *key = strsep(&line, "=");
+
+		key += strspn(key, " \t");
+		if (line == NULL || strcspn(key, " \t") != strlen(name) || strncmp(key, name, strlen(name)) != 0)
+			continue;
+		line += strspn(line, " \t\"'");
+		value = arena_strndup(arena, line, strcspn(line, " \t\r\"'"));
+	}
+	return value == NULL || value[0] == '\0' ? NULL : value;
+}
+
+/* systemd reads this file only when the service starts, and only for the service. */
+static bool by_service_file(struct arena *arena, struct aws_credentials *out)
+{
+	struct span file;
+
+	if (file_read(SETTINGS_ENVIRONMENT, arena, &file, NULL) != CODE_OK)
+		return false;
+	*out = (struct aws_credentials){ assigned((const char *)file.data, "AWS_ACCESS_KEY_ID", arena),
+					 assigned((const char *)file.data, "AWS_SECRET_ACCESS_KEY", arena),
+					 assigned((const char *)file.data, "AWS_SESSION_TOKEN", arena) };
+	return out->access_key_id != NULL && out->secret_access_key != NULL;
+}
+
 enum code aws_credentials(struct fetcher *fetcher, const struct aws_credentials *fixed, const char *region,
 			  struct arena *arena, struct aws_credentials *out, struct err *err)
 {
@@ -227,6 +260,8 @@ enum code aws_credentials(struct fetcher *fetcher, const struct aws_credentials 
 	if (setting("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI") != NULL ||
 	    setting("AWS_CONTAINER_CREDENTIALS_FULL_URI") != NULL)
 		return by_container(fetcher, arena, out, err);
+	if (by_service_file(arena, out))
+		return CODE_OK;
 	if (disabled != NULL && strcmp(disabled, "true") == 0)
 		return err_set(err, CODE_UNAVAILABLE,
 			       "no AWS credentials found in the configuration or the environment");

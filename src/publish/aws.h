@@ -14,7 +14,8 @@
  *   3. a role by a web identity: AWS_ROLE_ARN, AWS_WEB_IDENTITY_TOKEN_FILE, AWS_ROLE_SESSION_NAME (STS; Kubernetes's
  * IRSA)
  *   4. the container: AWS_CONTAINER_CREDENTIALS_RELATIVE_URI or _FULL_URI, AWS_CONTAINER_AUTHORIZATION_TOKEN or _FILE
- *   5. the instance: its metadata service, version 2 (AWS_EC2_METADATA_DISABLED, AWS_EC2_METADATA_SERVICE_ENDPOINT)
+ *   5. the variables of 2 in /etc/trefoil/server.env
+ *   6. the instance: its metadata service, version 2 (AWS_EC2_METADATA_DISABLED, AWS_EC2_METADATA_SERVICE_ENDPOINT)
  *
  * Where the environment names 3 or 4, what goes wrong there is an error; the next one is not tried. Files of profiles
  * (~/.aws) are not read. */

@@ -13,7 +13,9 @@
 #include "raft/link/join_token.h"
 #include "raft/member_table.h"
 #include "raft/peers.h"
+#include "raft/settings_reports.h"
 #include "store/author.h"
+#include "store/shared_settings.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -155,6 +157,25 @@ static enum code name_silent_members(struct replica *r, enum code rc, struct are
 		       strings_join(arena, silent, n, ", "));
 }
 
+static enum code make_offer(struct replica *r, const uint8_t hash[32], struct peer_rpc *rpc, struct err *err)
+{
+	Pb__ClusterJoinAnswer answer = PB__CLUSTER_JOIN_ANSWER__INIT;
+	Pb__JoinOffer offer = PB__JOIN_OFFER__INIT;
+	OWN_STRUCT(view) view = NULL;
+	Pb__Join *join;
+
+	TRY(view_open(r->reader, &view, err));
+	TRY(view_join(view, (struct span){ hash, 32 }, rpc->arena, &join, err));
+	TRY(view_shared_settings(view, rpc->arena, &offer.settings, err));
+	offer.settings = offer.settings ?: "";
+	offer.member = r->cluster->name;
+	offer.report = pb_bytes(settings_reports_get(r, r->id, rpc->arena));
+	offer.signer = join != NULL && join->signer;
+	answer.offer = &offer;
+	pb_encode(&answer, &rpc->response);
+	return CODE_OK;
+}
+
 enum code join_handle(struct replica *r, struct peer_rpc *rpc, struct err *err)
 {
 	struct arena *arena = rpc->arena;
@@ -181,6 +202,8 @@ enum code join_handle(struct replica *r, struct peer_rpc *rpc, struct err *err)
 	join_token_hash(in->secret.data, hash);
 	TRY(check_secret(r, hash, &joining->pin, err));
 	TRY(check_address(r, in->member, arena, err));
+	if (in->wants_offer)
+		return make_offer(r, hash, rpc, err);
 	pin = (ProtobufCBinaryData){ PIN_LEN, (uint8_t *)joining->pin.bytes };
 	in->member->n_pins = 1; /* the key from the TLS handshake replaces any key in the request */
 	in->member->pins = &pin;
@@ -251,7 +274,22 @@ static enum code knock(struct replica *r, bool attended, const struct join_token
 	}
 }
 
-enum code join_cluster(struct replica *r, const char *text, bool attended, struct err *err)
+/* *admitted: the member is too old to make an offer. */
+static enum code consider_offer(const struct replica_options *options, struct span body, struct arena *arena,
+				bool *admitted, struct err *err)
+{
+	const Pb__ClusterJoinAnswer *answer = message_unpack(&pb__cluster_join_answer__descriptor, body, arena);
+	const Pb__JoinOffer *offer = answer != NULL ? answer->offer : NULL;
+
+	*admitted = offer == NULL;
+	if (*admitted)
+		return CODE_OK;
+	return options->accept_offer(
+		options->ctx,
+		&(struct join_offer){ offer->member, offer->settings, pb_span(offer->report), offer->signer }, err);
+}
+
+enum code join_cluster(struct replica *r, const struct replica_options *options, struct err *err)
 {
 	OWN_STRUCT(arena) arena = arena_new();
 	struct join_token token;
@@ -260,23 +298,27 @@ enum code join_cluster(struct replica *r, const char *text, bool attended, struc
 	Pb__ClusterJoinRequest request = PB__CLUSTER_JOIN_REQUEST__INIT;
 	Pb__Member member;
 	ProtobufCBinaryData pin;
-	OWN_BUF body = { 0 };
 	struct link_answer answer;
+	bool admitted = false;
 
-	TRY(join_token_decode(text, arena, &token, err));
+	TRY(join_token_decode(options->join_token, arena, &token, err));
 	TRY(join_token_check(&token, r->trust_domain, 0, err)); /* the members' clocks decide the expiry */
 	peers_describe_self(r, &member, &pin);
 	member.id = 0;
 	request.secret = (ProtobufCBinaryData){ sizeof token.secret, token.secret };
 	request.member = &member;
-	request.clock_ms = clock_wall_ms();
-	pb_encode(&request, &body);
 	stranger.addresses = token.addresses;
 	stranger.n_addresses = token.n_addresses;
 	stranger.pins = token.pins;
 	stranger.n_pins = token.n_pins;
-	stranger.body = (struct span){ body.data, body.len };
-	TRY(knock(r, attended, &token, &stranger, arena, &answer, err));
+	for (request.wants_offer = options->accept_offer != NULL; !admitted; request.wants_offer = false) {
+		request.clock_ms = clock_wall_ms();
+		stranger.body = message_pack_arena(&request, arena);
+		TRY(knock(r, options->attended, &token, &stranger, arena, &answer, err));
+		admitted = !request.wants_offer;
+		if (!admitted)
+			TRY(consider_offer(options, answer.body, arena, &admitted, err));
+	}
 	TRY(take_answer(r, answer.body, err));
 	peers_set_members(r);
 	log_info("Joined the cluster", KV("subsystem_name", "raft"), KV("cluster_id", r->record.cluster_id),

@@ -5,8 +5,8 @@
 #include "raft/peer_rpc.h"
 
 /* In a task of a new node, before its core starts: redeems the cluster token, and fills in the replica's ID, member
- * record and member table. `attended` is replica_options.attended. */
-enum code join_cluster(struct replica *replica, const char *token, bool attended, struct err *err);
+ * record and member table. */
+enum code join_cluster(struct replica *replica, const struct replica_options *options, struct err *err);
 enum code join_handle(struct replica *replica, struct peer_rpc *rpc, struct err *err); /* in a task: METHOD_JOIN */
 
 #endif

@@ -14,6 +14,7 @@
 #include "raft/member_table.h"
 #include "raft/peers.h"
 #include "raft/rebuild.h"
+#include "raft/settings_reports.h"
 #include "raft/status.h"
 
 #include <stdio.h>
@@ -43,11 +44,17 @@ void member_reports_init(struct replica *r)
 		snprintf(r->reports->self.zone, sizeof r->reports->self.zone, "%s", r->cluster->zone);
 }
 
+static void free_parts(struct member_report *report)
+{
+	buf_done(&report->backups);
+	buf_done(&report->settings);
+}
+
 void member_reports_close(struct replica *r)
 {
-	buf_done(&r->reports->self.backups);
+	free_parts(&r->reports->self);
 	for (size_t i = 0; i <= REPORTS_MAX; i++)
-		buf_done(&r->reports->others[i].backups);
+		free_parts(&r->reports->others[i]);
 }
 
 /* --- this node's report --- */
@@ -102,6 +109,7 @@ enum code member_reports_handle(struct replica *r, struct peer_rpc *rpc, struct 
 	out.health = health_monitor_report(r, rpc->arena);
 	out.autopilot = autopilot_report(r, rpc->arena);
 	out.backups = pb_bytes(backup_reports_get(r, r->id, rpc->arena));
+	out.settings = pb_bytes(settings_reports_get(r, r->id, rpc->arena));
 	pthread_mutex_lock(&r->lock);
 	out.applied = r->status.applied;
 	out.n_digests = judge_marks(r->reports->digests, r->status.applied, marks);
@@ -148,7 +156,7 @@ static struct member_report *slot_of(struct replica *r, uint64_t member)
 		if (row == NULL || row->removed)
 			i = k;
 	}
-	buf_done(&all->others[i].backups);
+	free_parts(&all->others[i]);
 	all->others[i] = (struct member_report){ .id = member };
 	return &all->others[i];
 }
@@ -212,11 +220,11 @@ static void take_health(const struct replica *r, struct member_report *report, c
 	health_report_decode(body, &report->health);
 }
 
-static void set_backups(struct member_report *report, struct span bytes)
+static void set_part(struct buf *part, struct span bytes)
 {
-	report->backups.len = 0;
+	part->len = 0;
 	if (bytes.len > 0)
-		buf_append(&report->backups, bytes.data, bytes.len);
+		buf_append(part, bytes.data, bytes.len);
 }
 
 static void take_report(struct replica *r, uint64_t member, int64_t asked_ms, const Pb__AboutAnswer *body)
@@ -250,7 +258,9 @@ static void take_report(struct replica *r, uint64_t member, int64_t asked_ms, co
 	/* A member that is starting has no backup report yet, and its last one still holds. A downgraded member has no
 	 * health report either, and takes no backups. */
 	if ((body->backups.len > 0 || body->health == NULL) && body->backups.len <= BACKUP_REPORT_MAX)
-		set_backups(report, pb_span(body->backups));
+		set_part(&report->backups, pb_span(body->backups));
+	if (body->settings.len > 0 && body->settings.len <= SETTINGS_REPORT_MAX)
+		set_part(&report->settings, pb_span(body->settings));
 	pthread_mutex_unlock(&r->lock);
 	/* A member with a shorter timeout campaigns while the others still have a leader. */
 	if (timeout_changed && body->election_timeout_ms != 0 &&
@@ -348,22 +358,41 @@ void member_reports_start(struct replica *r)
 void backup_reports_set_own(struct replica *r, struct span report)
 {
 	pthread_mutex_lock(&r->lock);
-	set_backups(&r->reports->self, report);
+	set_part(&r->reports->self.backups, report);
 	pthread_mutex_unlock(&r->lock);
 }
 
-struct span backup_reports_get(struct replica *r, uint64_t member, struct arena *arena)
+void settings_reports_set_own(struct replica *r, struct span report)
+{
+	pthread_mutex_lock(&r->lock);
+	set_part(&r->reports->self.settings, report);
+	pthread_mutex_unlock(&r->lock);
+}
+
+static struct span copy_part(struct replica *r, uint64_t member, bool of_backups, struct arena *arena)
 {
 	const struct member_report *report;
+	const struct buf *part = NULL;
 	struct span copy = { 0 };
 
 	pthread_mutex_lock(&r->lock);
 	report = member == r->id ? &r->reports->self : member_reports_get(r, member);
-	if (report != NULL && report->backups.len > 0)
-		copy = (struct span){ arena_memdup(arena, report->backups.data, report->backups.len),
-				      report->backups.len };
+	if (report != NULL)
+		part = of_backups ? &report->backups : &report->settings;
+	if (part != NULL && part->len > 0)
+		copy = (struct span){ arena_memdup(arena, part->data, part->len), part->len };
 	pthread_mutex_unlock(&r->lock);
 	return copy;
+}
+
+struct span backup_reports_get(struct replica *r, uint64_t member, struct arena *arena)
+{
+	return copy_part(r, member, true, arena);
+}
+
+struct span settings_reports_get(struct replica *r, uint64_t member, struct arena *arena)
+{
+	return copy_part(r, member, false, arena);
 }
 
 void replica_set_ports(struct replica *r, bool holds)

@@ -115,6 +115,7 @@ static const struct method {
 	[REPLICA_CONTACTS] = { .take = call_service },
 	[REPLICA_DIAGNOSTICS] = { .take = call_service },
 	[REPLICA_RESTART] = { .take = call_service },
+	[REPLICA_SETTINGS] = { .take = call_service },
 	[REPLICA_ADMIT] = { .take = call_service, .open = true },
 };
 

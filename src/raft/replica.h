@@ -22,6 +22,14 @@
  * the state. A server without a cluster {} block is a cluster of one voter on the same code. */
 struct replica;
 
+/* What a member tells a joining node before it admits the node. */
+struct join_offer {
+	const char *member;
+	const char *settings; /* the shared settings (config/settings.h) */
+	struct span report;   /* the member's, as in raft/settings_reports.h */
+	bool signer;          /* the token is for a signer */
+};
+
 /* The data directory's lock (raft/node.h) is held by the caller: two writers of one file would be worse than none. */
 struct replica_options {
 	const char *state_path; /* a file of its own, for tests; else NULL and: */
@@ -36,6 +44,9 @@ struct replica_options {
 	const char *cluster_id; /* of the cluster that it founds, if somebody has judged that it may; NULL: its own affair */
 	bool attended; /* whoever starts this node gets it a new token or an empty directory by himself: a join gives up soon, a directory that is refused is marked */
 	_Atomic uint64_t *joining; /* the cluster's epoch while the start waits to be taken in, then 0; NULL: nobody looks */
+	/* Optional. Runs in a task of the Raft loop. After an error, the node is no member and its token is unused. */
+	enum code (*accept_offer)(void *ctx, const struct join_offer *offer, struct err *err);
+	void *ctx;
 };
 
 /* Recovers log, vote and state, or makes them; returns when the core runs. DATA_LOSS and the like, by the name of the
@@ -237,6 +248,7 @@ enum replica_rpc {
 	REPLICA_CONTACTS = 20,    /* the agents that have called the member: api/cluster/svc_contacts.c */
 	REPLICA_DIAGNOSTICS = 21, /* the facts and files for `doctor`: api/cluster/svc_diagnostics.c */
 	REPLICA_RESTART = 22,     /* whether the member is about to restart: cmd/run/restart_lock.c */
+	REPLICA_SETTINGS = 23,    /* checks proposed shared settings: api/cluster/svc_settings.c */
 	REPLICA_RPC_END
 };
 

@@ -360,7 +360,7 @@ static enum code join(struct startup *s, struct err *err)
 
 	systemd_say("", "Joining the cluster");
 	if (!has_data(s) && s->join_token[0] != '\0')
-		rc = join_cluster(r, s->join_token, s->options->attended, err);
+		rc = join_cluster(r, s->options, err);
 	if (rc == CODE_OK)
 		write_record(s);
 	else if (was_admitted(s)) /* the earlier process has used the token */

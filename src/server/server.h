@@ -21,6 +21,7 @@ struct refresher;
 struct renewals;
 struct registrar;
 struct rotation;
+struct settings_checker;
 struct availability;
 
 struct server {
@@ -37,6 +38,7 @@ struct server {
 	struct registrar *registrar;  /* registrar/registrar.h: entries for pods; NULL: no registrar {} block */
 	struct istio *istio;          /* api/attest/istio.h: whom the proxies of a mesh are asked about; NULL: they get nothing */
 	struct backups *backups;      /* backup/schedule.h; NULL: no backup block */
+	const struct settings_checker *settings_checker; /* server/settings_report.h; NULL in tests */
 	struct limiters *limiters;           /* api/call/limit.h: the token buckets */
 	int64_t started_ms;                  /* clock_mono_ms */
 	_Atomic(enum log_level) launch_level; /* the configured level, which a reload can change */

@@ -3,16 +3,11 @@
 #include "setup/config_text.h"
 
 #include "base/file.h"
-#include "base/sum.h"
-#include "base/utf8.h"
 #include "config/hcl.h"
 
 #include <errno.h>
-#include <inttypes.h>
 #include <string.h>
 #include <sys/stat.h>
-
-#define STAMP_START "# Written by `"
 
 /* The settings of deploy/server.conf and deploy/agent.conf. When a sample's settings change, add a row and keep the old
  * one: a package update does not replace the file in /etc. test_setup.c checks this. */
@@ -33,51 +28,6 @@ static const char *const samples[] = {
 	"KeyManager \"disk\" { plugin_data { directory = \"/var/lib/trefoil-agent\" } } "
 	"WorkloadAttestor \"unix\" { plugin_data {} } }",
 };
-
-const char *config_quote(struct arena *arena, const char *value)
-{
-	OWN_BUF text = { 0 };
-	size_t left = strlen(value);
-
-	while (left > 0) {
-		uint32_t rune;
-		size_t size = utf8_next(value, left, &rune);
-
-		/* HCL does not unescape anything after "${". */
-		if (size == 0 || rune < ' ' || rune == 0x7F || rune == '$') {
-			buf_printf(&text, "\\x%02x", (unsigned char)*value);
-			size = 1;
-		} else {
-			if (rune == '"' || rune == '\\')
-				buf_put(&text, '\\');
-			buf_append(&text, value, size);
-		}
-		value += size;
-		left -= size;
-	}
-	return arena_printf(arena, "\"%s\"", buf_text(&text));
-}
-
-static const char *stamp_end(struct arena *arena, const char *body)
-{
-	return arena_printf(arena, " Checksum as written: %016" PRIx64 "\n", sum_add(0, body, strlen(body)));
-}
-
-const char *config_stamp(struct arena *arena, const char *command, const char *body)
-{
-	return arena_printf(arena, STAMP_START "%s`. You can edit this file.%s%s", command, stamp_end(arena, body),
-			    body);
-}
-
-static bool is_stamped(struct span file, struct arena *arena)
-{
-	const char *text = (const char *)file.data, *body = strchr(text, '\n'), *end;
-
-	if (strlen(text) != file.len || body == NULL || strncmp(text, STAMP_START, strlen(STAMP_START)) != 0)
-		return false;
-	end = stamp_end(arena, ++body);
-	return (size_t)(body - text) > strlen(end) && strncmp(body - strlen(end), end, strlen(end)) == 0;
-}
 
 /* The depth of the recursion is that of the sample, which has no lists. */
 static bool same_value(const struct hcl_value *sample, const struct hcl_value *other)
@@ -130,7 +80,7 @@ enum code config_origin_of(const char *path, struct arena *arena, enum config_or
 	TRY(file_read(path, arena, &file, err));
 	if (file.len == 0)
 		*out = CONFIG_ABSENT;
-	else if (is_stamped(file, arena))
+	else if (config_is_stamped(file, arena))
 		*out = CONFIG_GENERATED;
 	else
 		*out = is_sample(file, arena) ? CONFIG_SAMPLE : CONFIG_OPERATOR;

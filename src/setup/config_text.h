@@ -4,14 +4,9 @@
 
 #include "base/arena.h"
 #include "base/err.h"
+#include "config/generated.h"
 
-/* The text of the configuration files that setup commands write, and who wrote an existing file. */
-
-/* Returns an HCL string, with its quotes, that parses as exactly `value`, also with -expandEnv. */
-const char *config_quote(struct arena *arena, const char *value);
-
-/* Returns `body` behind a comment that names `command` ("trefoil init") and has a checksum of `body`. */
-const char *config_stamp(struct arena *arena, const char *command, const char *body);
+/* Who wrote an existing configuration file. */
 
 enum config_origin {
 	CONFIG_ABSENT,    /* missing or empty */

@@ -25,7 +25,7 @@ enum {
 };
 
 /* The child gets its own process group, so that Ctrl-C does not cut a step short. Returns an errno. */
-static int spawn(const char *const *argv, int output, pid_t *pid)
+static int spawn(const struct child *child, int output, pid_t *pid)
 {
 	posix_spawn_file_actions_t actions;
 	posix_spawnattr_t attributes;
@@ -34,10 +34,14 @@ static int spawn(const char *const *argv, int output, pid_t *pid)
 	posix_spawn_file_actions_init(&actions);
 	posix_spawn_file_actions_adddup2(&actions, output, STDOUT_FILENO);
 	posix_spawn_file_actions_adddup2(&actions, output, STDERR_FILENO);
-	posix_spawn_file_actions_addopen(&actions, STDIN_FILENO, "/dev/null", O_RDONLY, 0);
+	if (child->input > 0)
+		posix_spawn_file_actions_adddup2(&actions, child->input, STDIN_FILENO);
+	else
+		posix_spawn_file_actions_addopen(&actions, STDIN_FILENO, "/dev/null", O_RDONLY, 0);
 	posix_spawnattr_init(&attributes);
 	posix_spawnattr_setflags(&attributes, POSIX_SPAWN_SETPGROUP);
-	why = posix_spawnp(pid, argv[0], &actions, &attributes, (char *const *)argv, environ);
+	why = posix_spawnp(pid, child->program ?: child->argv[0], &actions, &attributes, (char *const *)child->argv,
+			   child->environment != NULL ? (char *const *)child->environment : environ);
 	posix_spawnattr_destroy(&attributes);
 	posix_spawn_file_actions_destroy(&actions);
 	return why;
@@ -63,8 +67,9 @@ static bool read_output(int fd, struct buf *out)
 	return false;
 }
 
-static enum code run(const char *const *argv, struct arena *arena, const char **out, int *status, struct err *err)
+enum code unit_run_child(const struct child *child, struct arena *arena, const char **out, int *status, struct err *err)
 {
+	const char *const *argv = child->argv;
 	OWN_BUF output = { 0 };
 	int ends[2], why;
 	bool finished;
@@ -72,7 +77,7 @@ static enum code run(const char *const *argv, struct arena *arena, const char **
 
 	if (pipe2(ends, O_CLOEXEC) != 0)
 		return err_errno(err, CODE_INTERNAL, errno, "run", argv[0]);
-	why = spawn(argv, ends[1], &pid);
+	why = spawn(child, ends[1], &pid);
 	close(ends[1]);
 	finished = why == 0 && read_output(ends[0], &output);
 	close(ends[0]);
@@ -98,7 +103,7 @@ static enum code run(const char *const *argv, struct arena *arena, const char **
 
 enum code unit_command(const char *const *argv, struct arena *arena, const char **out, struct err *err)
 {
-	return run(argv, arena, out, &(int){ 0 }, err);
+	return unit_run_child(&(struct child){ argv }, arena, out, &(int){ 0 }, err);
 }
 
 bool unit_policy_denies(const struct unit *unit, const char *verb)
@@ -107,7 +112,7 @@ bool unit_policy_denies(const struct unit *unit, const char *verb)
 	struct err ignored;
 	int status = 0;
 
-	run(argv, unit->setup->arena, &output, &status, &ignored);
+	unit_run_child(&(struct child){ argv }, unit->setup->arena, &output, &status, &ignored);
 	return WIFEXITED(status) && WEXITSTATUS(status) == POLICY_DENIES;
 }
 

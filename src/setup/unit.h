@@ -31,6 +31,16 @@ struct unit_state {
  * characters, also if the program exits with an error (UNAVAILABLE). DEADLINE_EXCEEDED at the time limit. */
 enum code unit_command(const char *const *argv, struct arena *arena, const char **out, struct err *err);
 
+/* The same with more control. *status is that of waitpid. */
+struct child {
+	const char *const *argv;
+	const char *program;            /* NULL: argv[0] */
+	const char *const *environment; /* NULL: that of this process */
+	int input;                      /* a descriptor; 0: no input */
+};
+enum code unit_run_child(const struct child *child, struct arena *arena, const char **out, int *status,
+			 struct err *err);
+
 bool unit_has_systemd(void);
 
 /* FAILED_PRECONDITION if systemd is not running, or if the unit is missing or masked. `alternative` completes the

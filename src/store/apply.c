@@ -58,6 +58,7 @@ static applier *const appliers[] = {
 	[PB__COMMAND__KIND_ROLE_DELETE] = apply_role_delete,
 	[PB__COMMAND__KIND_HISTORY_SET] = apply_history_set,
 	[PB__COMMAND__KIND_HISTORY_PRUNE] = apply_history_prune,
+	[PB__COMMAND__KIND_SETTINGS_SET] = apply_settings_set,
 };
 
 bool command_kind_known(Pb__Command__KindCase kind)
@@ -88,7 +89,8 @@ static uint64_t written_features(const Pb__CompareAndSet *command)
 
 uint64_t store_features(void)
 {
-	return FEATURE_FIRST | FEATURE_SECOND | FEATURE_THIRD | FEATURE_LOGINS | FEATURE_HISTORY | field_features(NULL);
+	return FEATURE_FIRST | FEATURE_SECOND | FEATURE_THIRD | FEATURE_LOGINS | FEATURE_HISTORY | FEATURE_SETTINGS |
+	       field_features(NULL);
 }
 
 /* The kinds of the first version by their numbers. A later release gives its kinds, and a format that it writes, a bit of their own. */
@@ -111,6 +113,8 @@ uint64_t command_feature(Pb__Command__KindCase kind)
 	if (kind == PB__COMMAND__KIND_COMPARE_AND_SET ||
 	    (kind >= PB__COMMAND__KIND_ROLE_SET && kind <= PB__COMMAND__KIND_HISTORY_PRUNE))
 		return FEATURE_HISTORY;
+	if (kind == PB__COMMAND__KIND_SETTINGS_SET)
+		return FEATURE_SETTINGS;
 	return kind == PB__COMMAND__KIND_MEMBER_PLAN ? FEATURE_THIRD : FEATURE_SECOND;
 }
 

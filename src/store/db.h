@@ -88,6 +88,9 @@ enum sql {
 	SQL_HISTORY_RECORD_PUT,
 	SQL_HISTORY_RECORD_GET,
 	SQL_HISTORY_RECORD_DROP,
+	SQL_SETTINGS_PUT,
+	SQL_SETTINGS_GET,
+	SQL_SETTINGS_DROP,
 	SQL_TABLES_END, /* what follows belongs to no single table's rows */
 
 	SQL_BEGIN = SQL_TABLES_END,
@@ -205,7 +208,7 @@ extern const char schema_text[]; /* of FORMAT_FIRST */
 
 /* The formats of the state file. A file gets a later format only with the first command that needs it, so that an
  * upgrade can be rolled back until then. schema_upgrades[F] turns format F - 1 into F. */
-enum state_format { FORMAT_FIRST = 1, FORMAT_LOGINS, FORMAT_HISTORY, FORMAT_NEWEST = FORMAT_HISTORY };
+enum state_format { FORMAT_FIRST = 1, FORMAT_LOGINS, FORMAT_HISTORY, FORMAT_SETTINGS, FORMAT_NEWEST = FORMAT_SETTINGS };
 extern const char *const schema_upgrades[FORMAT_NEWEST + 1];
 
 #endif

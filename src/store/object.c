@@ -20,6 +20,7 @@ static const struct {
 					    offsetof(Pb__ObjectValue, relationship), SQL_RELATIONSHIP_GET },
 	[PB__OBJECT_KIND__BUNDLE] = { &pb__bundle__descriptor, offsetof(Pb__ObjectValue, bundle), SQL_BUNDLE_GET },
 	[PB__OBJECT_KIND__ROLE] = { &pb__role__descriptor, offsetof(Pb__ObjectValue, role), SQL_ROLE_GET },
+	[PB__OBJECT_KIND__SETTING] = { &pb__setting__descriptor, offsetof(Pb__ObjectValue, setting) },
 };
 
 static bool has_value(Pb__ObjectKind kind)
@@ -62,7 +63,7 @@ enum code object_read(struct db *db, Pb__ObjectKind kind, const char *name, stru
 {
 	void *message = NULL;
 
-	if (has_value(kind))
+	if (has_value(kind) && kind != PB__OBJECT_KIND__SETTING) /* only the history has single settings */
 		TRY(query_message(db, kinds[kind].get, TEXT(name), kinds[kind].type, "the object", arena, &message,
 				  err));
 	*out = object_value(kind, message, arena);

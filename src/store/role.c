@@ -194,7 +194,7 @@ bool roles_restrict_record(const struct roles *roles, Pb__HistoryRecord *record,
 		return roles_see(roles, PERMIT_AGENTS_READ, record->name);
 	case PB__OBJECT_KIND__MEMBER:
 		return roles_have(roles, PERMIT_CLUSTER_READ);
-	default: /* roles and logins */
+	default: /* roles, logins and settings */
 		return false;
 	}
 }

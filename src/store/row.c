@@ -37,6 +37,7 @@ static const struct {
 	[TABLE_HISTORY_OWNER] = { "history_owner", 3, SQL_HISTORY_OWNER_PUT },
 	[TABLE_HISTORY_CHANGE] = { "history_change", 8, SQL_HISTORY_CHANGE_PUT },
 	[TABLE_HISTORY_RECORD] = { "history_record", 9, SQL_HISTORY_RECORD_PUT },
+	[TABLE_SETTINGS] = { "settings", 2, SQL_SETTINGS_PUT },
 };
 
 void digest_move(uint64_t sum[4], const uint8_t hash[32], bool add)

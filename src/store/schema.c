@@ -41,6 +41,7 @@ const char *const schema_upgrades[FORMAT_NEWEST + 1] = {
 		" old_value BLOB NOT NULL, new_value BLOB NOT NULL, later INTEGER NOT NULL);"
 		"CREATE INDEX history_record_change ON history_record(change) WHERE later;"
 		"CREATE INDEX history_record_deleted ON history_record(name) WHERE action = 2",
+	[FORMAT_SETTINGS] = "CREATE TABLE settings(one INTEGER PRIMARY KEY CHECK(one = 1), text TEXT NOT NULL)",
 };
 
 #define TABLE(NAME, name, values, key)                                                                                 \
@@ -78,6 +79,7 @@ static const char *const texts[SQL_COUNT] = {
 	TABLE(HISTORY_OWNER, history_owner, "?,?,?", "owner = ?"),
 	TABLE(HISTORY_CHANGE, history_change, "?,?,?,?,?,?,?,?", "number = ?"),
 	TABLE(HISTORY_RECORD, history_record, "?,?,?,?,?,?,?,?,?", "number = ?"),
+	TABLE(SETTINGS, settings, "?,?", "one = ?"),
 
 	[SQL_BEGIN] = "BEGIN IMMEDIATE",
 	[SQL_COMMIT] = "COMMIT",

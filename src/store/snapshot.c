@@ -7,9 +7,10 @@
 #include "base/file.h"
 #include "base/little_endian.h"
 #include "base/text_hint.h"
-#include "config/config.h"
+#include "config/settings.h"
 #include "proto/pb.h"
 #include "store/reader.h"
+#include "store/shared_settings.h"
 #include "store/snapshot_partners.h"
 #include "store/snapshot_sum.h"
 #include "store/snapshot_token.h"
@@ -88,6 +89,25 @@ static void put_prefix(struct writer *w, uint32_t format)
 	buf_append(&w->out, prefix, sizeof prefix);
 }
 
+static enum code add_settings(struct db *db, const struct config *config, struct arena *arena, Pb__SnapshotHead *head,
+			      struct err *err)
+{
+	struct settings settings = { arena };
+	struct strings unshared;
+
+	TRY(shared_settings_read(db, arena, &head->shared_settings, err));
+	head->shared_settings = head->shared_settings ?: "";
+	head->node_settings = head->shared_settings;
+	head->has_settings = true;
+	if (config == NULL || config->tree == NULL || settings_parse(&settings, head->shared_settings, NULL) != CODE_OK)
+		return CODE_OK;
+	unshared = settings_import(&settings, config);
+	head->node_settings = settings_text(&settings);
+	head->unshared = unshared.items;
+	head->n_unshared = unshared.n;
+	return CODE_OK;
+}
+
 static enum code put_head(struct writer *w, const struct snapshot_taker *taker, struct arena *arena, const char **td,
 			  struct err *err)
 {
@@ -121,6 +141,7 @@ static enum code put_head(struct writer *w, const struct snapshot_taker *taker, 
 	head.federates_with = arena_alloc(arena, head.n_federates_with * sizeof *head.federates_with);
 	for (size_t i = 0; i < head.n_federates_with; i++)
 		head.federates_with[i] = taker->config->federates_with[i].trust_domain;
+	TRY(add_settings(w->db, taker->config, arena, &head, err));
 	return put_message(w, SNAPSHOT_HEAD, &head, err);
 }
 

@@ -65,12 +65,13 @@ enum table {
 	TABLE_JOIN,
 	TABLE_ORIGIN,
 	TABLE_LOGIN, /* from FORMAT_LOGINS on */
-	TABLE_ROLE,  /* this one and the rest: from FORMAT_HISTORY on */
+	TABLE_ROLE,  /* this one and those of the history: from FORMAT_HISTORY on */
 	TABLE_ROLE_MEMBER,
 	TABLE_HISTORY_STATE,
 	TABLE_HISTORY_OWNER,
 	TABLE_HISTORY_CHANGE,
 	TABLE_HISTORY_RECORD,
+	TABLE_SETTINGS, /* from FORMAT_SETTINGS on */
 	TABLE_COUNT,
 };
 
@@ -148,6 +149,7 @@ applier apply_restore;
 applier apply_compare_and_set;
 applier apply_history_set, apply_history_prune;
 applier apply_role_set, apply_role_delete;
+applier apply_settings_set;
 applier apply_member_plan;
 applier apply_login_create, apply_login_redeem, apply_login_revoke;
 applier apply_cluster_found, apply_member_put, apply_member_remove, apply_member_role, apply_join_create,

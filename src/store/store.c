@@ -398,6 +398,7 @@ static bool changes_trust(const struct store_step *step)
 			case PB__COMMAND__KIND_LOGIN_REVOKE:
 			case PB__COMMAND__KIND_ROLE_SET:
 			case PB__COMMAND__KIND_ROLE_DELETE:
+			case PB__COMMAND__KIND_SETTINGS_SET:
 				return true;
 			default:
 				break;

@@ -85,6 +85,7 @@ enum {
 	FEATURE_THIRD = 1 << 2,
 	FEATURE_LOGINS = 1 << 3,
 	FEATURE_HISTORY = 1 << 4, /* also CompareAndSet and roles */
+	FEATURE_SETTINGS = 1 << 5,
 };
 uint64_t store_features(void);
 uint64_t command_feature(Pb__Command__KindCase kind);

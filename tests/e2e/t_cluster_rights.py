@@ -15,7 +15,8 @@ ALLOWED = {
     "socket login admin": "BeginRotation RetireAuthorities CompareAndSet HistoryChanges HistoryRecords RoleSet "
                           "RoleDelete RoleList RoleCheck",
     "socket login operator": "Diagnostics Token Remove Leave Promote Demote Replace PauseAutopilot Transfer Tasks "
-                             "SnapshotSave SnapshotRestore SnapshotBackup RotateKey LoginList LoginRevoke",
+                             "SnapshotSave SnapshotRestore SnapshotBackup RotateKey LoginList LoginRevoke Settings "
+                             "SettingsChange",
     "socket": "LoginCreate",
 }
 

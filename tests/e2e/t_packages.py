@@ -124,7 +124,7 @@ def deb(w):
 
         m.run("dpkg -r trefoil")
         same("removed", m.run("systemctl is-active trefoil; ls /etc/trefoil; ls /var/lib/trefoil/state.db /usr/bin/spire-server 2> /dev/null", code=None),
-             "inactive\nserver.conf\n/var/lib/trefoil/state.db\n")
+             "inactive\nserver.conf\nupstream\n/var/lib/trefoil/state.db\n")
         m.run("dpkg -P trefoil")
         same("purged", m.run("ls -d /etc/trefoil /var/lib/trefoil /var/lib/private/trefoil 2> /dev/null", code=None), "")
         m.run("test -s " + backup)

@@ -41,7 +41,7 @@ static const struct {
 	      "RevokeX509Authority TaintX509UpstreamAuthority RevokeX509UpstreamAuthority GetInfo GetLogger "
 	      "SetLogLevel ResetLogLevel Check Watch List Diagnostics BeginRotation RetireAuthorities Token Remove "
 	      "Leave Promote Demote Replace PauseAutopilot Transfer SnapshotSave SnapshotRestore SnapshotBackup "
-	      "RotateKey Tasks LoginCreate LoginList RoleSet RoleDelete RoleList RoleCheck" },
+	      "RotateKey Tasks LoginCreate LoginList RoleSet RoleDelete RoleList RoleCheck Settings SettingsChange" },
 };
 
 static bool has_word(struct arena *arena, const char *words, const char *word)

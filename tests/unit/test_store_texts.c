@@ -232,6 +232,19 @@ TEST(federation_relationships)
 	state_end(&s);
 }
 
+TEST(settings)
+{
+	Pb__SettingsSet set = PB__SETTINGS_SET__INIT;
+	struct state s;
+
+	state_begin(&s);
+	set.text = "\"a\" = \"1\"\n";
+	set.expected = "\"a\" = \"2\"\n";
+	check_stored(&s, KIND(SETTINGS_SET), &set,
+		     "another command has changed the shared settings; run this command again");
+	state_end(&s);
+}
+
 TEST(restore)
 {
 	Pb__Restore restore = PB__RESTORE__INIT;

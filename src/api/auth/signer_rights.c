@@ -40,6 +40,7 @@ static const struct {
 	{ ".Cluster", "PauseAutopilot", MEMBERS },
 	{ ".Cluster", "Transfer", MEMBERS },
 	{ ".Cluster", "SnapshotRestore", MEMBERS },
+	{ ".Cluster", "SettingsChange", MEMBERS },
 	{ ".Cluster", "LoginCreate", MEMBERS },
 	{ ".Cluster", "LoginRedeem", MEMBERS },
 	{ ".Cluster", "LoginRevoke", MEMBERS },

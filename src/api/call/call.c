@@ -95,7 +95,7 @@ static uint8_t *digest_request(struct call *call, const Pb__Command *command)
 	uint8_t *digest = SHA256(call->request.data, call->request.len, arena_alloc(call->arena, SHA256_DIGEST_LENGTH));
 	OWN_BUF both = { 0 };
 
-	if (call->caller->roles == NULL && command_feature(command->kind_case) != FEATURE_HISTORY)
+	if (call->caller->roles == NULL && command_feature(command->kind_case) < FEATURE_HISTORY)
 		return digest;
 	buf_append(&both, digest, SHA256_DIGEST_LENGTH);
 	buf_append(&both, call->route->path, strlen(call->route->path));

@@ -51,6 +51,11 @@ void cluster_add_problem(struct arena *arena, Pb__ClusterStatus *status, const s
 	insert_problem(arena, status, problem, at);
 }
 
+void cluster_add_root_cause(struct arena *arena, Pb__ClusterStatus *status, const struct cluster_problem *problem)
+{
+	insert_problem(arena, status, problem, 0);
+}
+
 void cluster_add_unhealthy_server(struct arena *arena, Pb__ClusterStatus *status, const char *reason)
 {
 	const struct cluster_problem problem = {

@@ -17,6 +17,8 @@ struct cluster_problem { /* see ClusterProblem in cluster.proto */
 };
 /* Problems that degrade the cluster are kept before mere advice. */
 void cluster_add_problem(struct arena *arena, Pb__ClusterStatus *status, const struct cluster_problem *problem);
+/* For a problem that explains the others, and so comes first. */
+void cluster_add_root_cause(struct arena *arena, Pb__ClusterStatus *status, const struct cluster_problem *problem);
 /* The problem of a single server that cannot serve. */
 void cluster_add_unhealthy_server(struct arena *arena, Pb__ClusterStatus *status, const char *reason);
 

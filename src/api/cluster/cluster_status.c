@@ -3,9 +3,11 @@
 #include "api/cluster/cluster_status.h"
 
 #include "api/auth/may_sign.h"
+#include "api/cluster/cluster_address.h"
 #include "api/cluster/cluster_autopilot.h"
 #include "api/cluster/cluster_backups.h"
 #include "api/cluster/cluster_cas.h"
+#include "api/cluster/cluster_settings.h"
 #include "api/cluster/cluster_upstream.h"
 #include "api/cluster/strays.h"
 #include "api/handlers/svc.h"
@@ -215,7 +217,9 @@ static enum code describe_single(struct call *call, Pb__ClusterStatus *out)
 	out->trust_domain = call->server->td;
 	TRY(call_view(call, &view));
 	TRY(add_totals(call, view, out));
-	return cluster_add_cas(call, view, out);
+	TRY(cluster_add_cas(call, view, out));
+	view_close(TAKE(view));
+	return cluster_add_settings_problems(call, out);
 }
 
 enum code cluster_status(struct call *call, const void *request, void *reply)
@@ -271,10 +275,13 @@ enum code cluster_status(struct call *call, const void *request, void *reply)
 	TRY(strays_list(call, NULL, &out->stray_authorities, &out->n_stray_authorities));
 	add_health_problems(call->arena, &cluster, out);
 	cluster_add_autopilot_problems(call, &cluster, out);
+	TRY(cluster_add_settings_problems(call, out));
 	out->backups = backup_overview_collect(call->server, &cluster, call->arena);
 	cluster_add_backup_problems(call->arena, out);
 	TRY(cluster_add_upstream_problems(call, out));
 	cluster_conclude(call->arena, out, may_remove_any(cluster.membership));
+	if (cluster.leader == 0)
+		cluster_add_lost_address(call, out);
 	return CODE_OK;
 }
 

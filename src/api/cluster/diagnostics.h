@@ -7,10 +7,6 @@
 /* Connects Cluster.Diagnostics to the parts of the server that are above it. Like the log and the metrics on which it
  * reports, its state belongs to the process. */
 
-/* From now on, `api` answers the requests of other members. Call diagnostics_unserve before that loop stops. */
-void diagnostics_serve(struct api_loop *api);
-void diagnostics_unserve(void);
-
 /* On the main loop. `refresh` updates the gauges there, before a support bundle gets the metrics. NULL: no longer. */
 void diagnostics_set_gauges(void (*refresh)(void *ctx), void *ctx);
 void diagnostics_note_scrape(void); /* a client has read the Prometheus page */

@@ -75,6 +75,9 @@ unary_handler login_create, login_hello_answer, login_redeem, login_list, login_
 /* svc_role.c */
 unary_handler cluster_role_set, cluster_role_delete, cluster_role_list, cluster_role_check;
 
+/* svc_settings.c */
+unary_handler cluster_settings, cluster_settings_change;
+
 /* svc_tasks.c */
 unary_handler cluster_tasks;
 

@@ -12,11 +12,13 @@
 #include "cmd/admin/offline_root.h"
 #include "cmd/admin/root_key.h"
 #include "cmd/commands.h"
+#include "config/settings.h"
+#include "setup/setup.h"
 
 #include <stdlib.h>
 #include <string.h>
 
-#define INSTALLED "/etc/" NAME "/upstream"
+#define INSTALLED SETTINGS_UPSTREAM_DIR
 #define CONFIG_BLOCK                                                                                                   \
 	"UpstreamAuthority \"disk\" {\n"                                                                               \
 	"  plugin_data {\n"                                                                                            \
@@ -66,6 +68,7 @@ struct layout {
 /* The root comes first, so that a crash cannot leave an intermediate CA whose root key is lost. */
 static struct layout layout_of(const struct creation *c)
 {
+	/* A copy of ca.key keeps its mode, and gets the service's group from the directory on the node. */
 	const struct new_file root_cert = { "root.crt", 0644, buf_span(&c->root_cert) };
 	const struct new_directory offline = { "offline",
 					       0700,
@@ -75,7 +78,7 @@ static struct layout layout_of(const struct creation *c)
 					    0700,
 					    { root_cert,
 					      { "ca.crt", 0644, buf_span(&c->ca_cert) },
-					      { "ca.key", 0600, buf_span(&c->ca_key) } } };
+					      { "ca.key", 0640, buf_span(&c->ca_key) } } };
 
 	return c->is_init ? (struct layout){ { offline, agent, node }, 3 } : (struct layout){ { node }, 1 };
 }
@@ -200,16 +203,18 @@ static void print_result(const struct cli *cli, const struct creation *c)
 	if (c->is_init)
 		printf("For each agent   : %s\n", printable(path_of(cli, c, "agent/bundle.pem")));
 	printf("\nNext steps (docs/upstream-ca.md):\n"
-	       "1. Install the node files in " INSTALLED " on each node. Only the server may read ca.key.\n"
-	       "2. Make sure that the plugins block of each node contains:\n\n" CONFIG_BLOCK "\n");
+	       "1. Copy the node files to each node:\n\n    scp %s/* root@NODE:" INSTALLED "/\n\n",
+	       printable(setup_shell_word(cli->arena, path_of(cli, c, "node"))));
 	if (c->is_init)
-		printf("3. Give agents bundle.pem as their bootstrap bundle (trust_bundle_path).\n"
-		       "4. Move the offline directory to offline storage, and keep a second copy. Never put it on a "
+		printf("2. For a new cluster, pass `-upstream " INSTALLED "` to `" NAME " init`.\n"
+		       "   For a running one, run `" NAME " upstreamauthority use " INSTALLED "`.\n"
+		       "3. Move the offline directory to offline storage, and keep a second copy. Never put it on a "
 		       "node.\n"
-		       "5. Before the intermediate CA expires, run `" NAME " upstreamauthority renew`.\n");
+		       "4. Before the intermediate CA expires, run `" NAME " upstreamauthority renew`.\n");
 	else
-		printf("3. Run `" NAME " localauthority x509 prepare`, with -cluster in a cluster. Running nodes need "
-		       "no restart, and agents need no change.\n");
+		printf("2. If the nodes already use this root, run `" NAME
+		       " localauthority x509 prepare`, with -cluster\n"
+		       "   in a cluster. Otherwise run `" NAME " upstreamauthority use " INSTALLED "`.\n");
 }
 
 /* --- commands --- */

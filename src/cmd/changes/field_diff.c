@@ -111,6 +111,8 @@ static const char *list_text(struct texts texts, struct arena *arena)
 static const char *field_text(const ProtobufCMessage *message, const ProtobufCFieldDescriptor *field,
 			      struct arena *arena)
 {
+	if (message->descriptor == &pb__setting__descriptor) /* its value has quotes already */
+		return arena_strdup(arena, printable(*(const char *const *)field_value(message, field)));
 	if (field->label == PROTOBUF_C_LABEL_REPEATED)
 		return list_text(list_texts(message, field, arena), arena);
 	if ((field->flags & PROTOBUF_C_FIELD_FLAG_ONEOF) != 0 &&

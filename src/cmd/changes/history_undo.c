@@ -142,6 +142,9 @@ static const char *advice_for(Pb__ObjectKind kind, Pb__HistoryAction action)
 	case PB__OBJECT_KIND__LOGIN:
 		return deleted ? "Create a new login with `" NAME " login token`."
 			       : "Revoke the login with `" NAME " login revoke`.";
+	case PB__OBJECT_KIND__SETTING:
+		return created ? "Remove the setting with `" NAME " settings unset`."
+			       : "`" NAME " history show` has the earlier value. Set it with `" NAME " settings set`.";
 	default:
 		return "Upgrade this program, which does not know this kind of object.";
 	}

@@ -34,7 +34,7 @@ const char *plan_kind_name(Pb__ObjectKind kind)
 		[PB__OBJECT_KIND__ENTRY] = "entry",   [PB__OBJECT_KIND__RELATIONSHIP] = "relationship",
 		[PB__OBJECT_KIND__BUNDLE] = "bundle", [PB__OBJECT_KIND__AGENT] = "agent",
 		[PB__OBJECT_KIND__ROLE] = "role",     [PB__OBJECT_KIND__MEMBER] = "member",
-		[PB__OBJECT_KIND__LOGIN] = "login",
+		[PB__OBJECT_KIND__LOGIN] = "login",   [PB__OBJECT_KIND__SETTING] = "setting",
 	};
 
 	return (size_t)kind < sizeof names / sizeof names[0] ? names[kind] : "object";

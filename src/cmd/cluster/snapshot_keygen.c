@@ -1,6 +1,8 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* `snapshot keygen`: creates a key pair for encrypted backups or an encrypted key file. An existing file is never
  * replaced, because it may be the only key that decrypts them. */
+#include "cmd/cluster/snapshot_keygen.h"
+
 #include "base/file.h"
 #include "base/io_source.h"
 #include "base/secret.h"
@@ -23,7 +25,7 @@ static enum code write_all(struct io_file file, struct span text, struct err *er
 	return out.write(out.ctx, text, err);
 }
 
-static enum code write_new_file(const char *path, struct span text, struct err *err)
+enum code snapshot_write_key(const char *path, struct span text, struct err *err)
 {
 	int fd = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
 	enum code rc;
@@ -71,7 +73,7 @@ static enum code run_keygen(struct cli *cli, const void *options __attribute__((
 	to_stdout = strcmp(path, "-") == 0;
 	TRY(age_identities_generate(&identities, err));
 	age_identity_format(identities.items, &text);
-	TRY(to_stdout ? write_to_stdout(buf_span(&text), err) : write_new_file(path, buf_span(&text), err));
+	TRY(to_stdout ? write_to_stdout(buf_span(&text), err) : snapshot_write_key(path, buf_span(&text), err));
 	age_recipient_text(&identities.items->recipient, recipient);
 	if (cli_json(cli))
 		print_object(to_stdout ? stderr : stdout, J_STR("file", path), J_STR("recipient", recipient));

@@ -73,6 +73,8 @@ static bool has_word(const char *words, const char *word)
 
 static bool claims(const struct checklist_item *item, const char *code)
 {
+	if (strcmp(code, "settings_differ") == 0) /* the checks of the members find the same, with the values */
+		return false;
 	if (!has_word(item->problems, "*"))
 		return has_word(item->problems, code);
 	for (size_t i = 0; i < n_checklist; i++)

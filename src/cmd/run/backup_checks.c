@@ -7,7 +7,10 @@
 #include "base/gotext.h"
 #include "base/loop.h"
 #include "base/path.h"
+#include "base/task.h"
+#include "config/settings.h"
 #include "preflight/paths.h"
+#include "publish/aws.h"
 
 #include <string.h>
 #include <time.h>
@@ -44,17 +47,19 @@ static void *run_probe(void *arg)
 {
 	struct probe *probe = arg;
 
-	probe->code = preflight_directory(&probe->preflight, "directory", probe->directory, &probe->why);
+	probe->code = (probe->preflight.mode == PREFLIGHT_SERVICE ? preflight_own_directory : preflight_directory)(
+		&probe->preflight, "directory", probe->directory, &probe->why);
 	return NULL;
 }
 
 /* A hung network share must not block `validate`, which each rolling restart runs first. */
-static void check_writable(struct preflight *preflight, const struct config_backup *block)
+static enum code check_writable(const struct preflight *preflight, const struct config_backup *block, struct err *err)
 {
 	struct arena *arena = arena_new();
 	struct probe *probe = arena_zalloc(arena, sizeof *probe);
 	struct timespec deadline;
 	pthread_t thread;
+	enum code rc;
 
 	probe->preflight = (struct preflight){ preflight->mode, .arena = arena };
 	probe->directory = arena_strdup(arena, block->directory);
@@ -63,21 +68,25 @@ static void check_writable(struct preflight *preflight, const struct config_back
 	thread = xthread(run_probe, probe);
 	if (pthread_timedjoin_np(thread, NULL, &deadline) != 0) {
 		pthread_detach(thread);
-		warn(preflight, block, "Backups will fail, because their directory does not respond", block->directory);
-		return;
+		return err_set(err, CODE_DEADLINE_EXCEEDED, "%s", block->directory);
 	}
-	if (probe->code != CODE_OK)
-		warn(preflight, block, "Backups will fail, because their directory is not writable", probe->why.text);
+	rc = probe->code == CODE_OK ? CODE_OK : err_set(err, CODE_FAILED_PRECONDITION, "%s", probe->why.text);
 	arena_free(arena);
+	return rc;
 }
 
 static void check_directory(struct preflight *preflight, const struct config_backup *block)
 {
+	struct err why = { 0 };
+
 	if (is_inside(block->directory, preflight->config->data_dir, preflight->arena))
 		warn(preflight, block, "The backup directory is inside data_dir, and would be lost with it",
 		     "use another disk, or S3");
-	if (preflight->mode != PREFLIGHT_RUN)
-		check_writable(preflight, block);
+	if (preflight->mode != PREFLIGHT_RUN && check_writable(preflight, block, &why) != CODE_OK)
+		warn(preflight, block,
+		     why.code == CODE_DEADLINE_EXCEEDED ? "Backups will fail, because their directory does not respond"
+							: "Backups will fail, because their directory is not writable",
+		     why.text);
 }
 
 /* With an upstream CA, a restore needs neither recent CAs nor their keys. */
@@ -119,4 +128,75 @@ enum code checks_backups(struct preflight *preflight, struct err *err)
 		check_usefulness(preflight, block);
 	}
 	return CODE_OK;
+}
+
+/* --- for new shared settings --- */
+
+struct bucket_probe {
+	const struct config_backup_s3 *s3;
+	const char *folder; /* NULL: only look for credentials */
+	struct fetcher *fetcher;
+	struct arena *arena;
+	enum code code;
+	struct err *err;
+};
+
+/* Backups work in a bucket that refuses deletions, so the small object may stay. No listing shows it. */
+static enum code try_bucket(struct bucket *bucket, const struct bucket_probe *probe, struct err *err)
+{
+	const char *key = arena_printf(probe->arena, "%scheck", probe->folder);
+
+	bucket_set_hurry(bucket, true);
+	TRY(bucket_list(bucket, key, &(struct file_list){ .arena = probe->arena }, err));
+	TRY(bucket_put(bucket, key, (struct span){ (const uint8_t *)"\n", 1 }, err));
+	bucket_delete(bucket, key, &(struct err){ 0 });
+	return CODE_OK;
+}
+
+static void probe_bucket(void *arg)
+{
+	struct bucket_probe *probe = arg;
+	struct aws_credentials found;
+	struct bucket *bucket;
+
+	if (probe->s3->access_key_id == NULL &&
+	    aws_credentials(probe->fetcher, NULL, probe->s3->region, probe->arena, &found, probe->err) != CODE_OK) {
+		probe->code =
+			err_set(probe->err, CODE_FAILED_PRECONDITION,
+				"%s; copy " SETTINGS_ENVIRONMENT " with the AWS credentials to this node, and let "
+				"the group " NAME " read it",
+				arena_strdup(probe->arena, probe->err->text));
+		return;
+	}
+	if (probe->folder == NULL)
+		return;
+	bucket = bucket_new(probe->s3, probe->fetcher);
+	probe->code = try_bucket(bucket, probe, probe->err);
+	bucket_free(bucket);
+}
+
+enum code checks_backup_destination(struct preflight *preflight, const struct config_backup *block, bool must_work,
+				    struct err *err)
+{
+	struct bucket_probe probe = { block->s3, .arena = preflight->arena, .err = err };
+	struct loop *loop;
+
+	if (block->directory != NULL && (!must_work || check_writable(preflight, block, err) == CODE_OK))
+		return CODE_OK;
+	if (block->directory != NULL && err->code == CODE_DEADLINE_EXCEEDED)
+		return err_set(err, CODE_UNAVAILABLE, "the directory %s does not respond", block->directory);
+	if (block->directory != NULL)
+		return err_set(err, err->code, "%s; " NAME ".service can write only below /var/backups/" NAME,
+			       arena_strdup(preflight->arena, err->text));
+	if (must_work)
+		probe.folder = arena_printf(preflight->arena, "%s/", preflight->config->trust_domain);
+	loop = loop_new_private("probe");
+	if (loop == NULL)
+		return err_set(err, CODE_UNAVAILABLE, "cannot create an event loop");
+	probe.fetcher = fetcher_new(loop);
+	if (!loop_run_task(loop, probe_bucket, &probe))
+		probe.code = err_set(err, CODE_UNAVAILABLE, "cannot start a task");
+	loop_free(loop);
+	fetcher_free(probe.fetcher);
+	return probe.code;
 }

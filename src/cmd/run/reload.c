@@ -23,6 +23,7 @@
 #include "server/history_settings.h"
 
 #include <inttypes.h>
+#include <pthread.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -48,11 +49,14 @@ struct reloader {
 	bool busy;                /* one reload at a time, so that an older file cannot overtake a newer one */
 	uint64_t n_begun;
 	struct condition changed;
+	pthread_mutex_t lock;  /* for other threads that read the next two */
+	char *file, *settings; /* the texts that were last loaded */
 };
 
 struct reload {
 	const struct reloader *reloader;
 	const struct control_request *request; /* NULL: the server opens its own file */
+	const char *settings;                  /* not NULL: these with the last file, instead of a new file */
 	struct arena *arena;
 	struct config config;
 	struct config_notes notes, plugin_notes;
@@ -61,20 +65,21 @@ struct reload {
 
 /* --- on a worker thread --- */
 
-static enum code parse(struct reload *reload, struct io_file file, struct err *err)
+static enum code parse(struct reload *reload, const char *path, struct io_reader source, struct err *err)
 {
 	const struct config *running = reload->reloader->server->config;
-	const struct io_reader source = io_from_file(&file);
 	struct config_flags flags = reload->reloader->flags;
 
-	flags.config = file.name;
+	flags.config = path;
 	flags.source = &source;
+	flags.expand_env &= reload->settings == NULL;
+	flags.settings = reload->settings ?: reload->reloader->settings;
 	TRY(config_load(&flags, reload->arena, &reload->config, &reload->notes, err));
 	TRY(config_plugins(&reload->config, reload->arena, &reload->plugin_notes, err));
 	if (strcmp(reload->config.trust_domain, running->trust_domain) != 0)
 		return err_set(err, CODE_INVALID_ARGUMENT,
 			       "trust_domain is '%s' in %s, but this server's trust domain is '%s' and cannot change",
-			       reload->config.trust_domain, file.name, running->trust_domain);
+			       reload->config.trust_domain, path, running->trust_domain);
 	reload->pending = config_changed_keys(running->tree, reload->config.tree, reloadable, reload->arena);
 	return CODE_OK;
 }
@@ -84,14 +89,17 @@ static enum code load(void *arg, struct err *err)
 	struct reload *reload = arg;
 	const struct control_request *request = reload->request;
 	struct io_file file = { .name = reload->reloader->server->config->path };
+	struct span last = { (const uint8_t *)reload->reloader->file, strlen(reload->reloader->file) };
 	enum code rc;
 
+	if (reload->settings != NULL)
+		return parse(reload, file.name, io_from_span(&last), err);
 	if (request != NULL && request->fd < 0)
 		return err_set(err, CODE_UNAVAILABLE, "%s", request->text);
 	if (request != NULL)
-		return parse(reload, (struct io_file){ request->fd, request->text }, err);
+		return parse(reload, request->text, io_from_file(&(struct io_file){ request->fd, request->text }), err);
 	TRY(config_reload_open(file.name, &file.fd, err));
-	rc = parse(reload, file, err);
+	rc = parse(reload, file.name, io_from_file(&file), err);
 	close(file.fd);
 	return rc;
 }
@@ -199,33 +207,78 @@ static void name_unknown_keys(const struct config_notes *notes, struct arena *ar
 				err_set(err, err->code, "%s: %s", arena_strdup(arena, err->text), pair->text);
 }
 
-static enum code reload_now(struct reloader *reloader, const struct control_request *request, struct buf *report,
-			    struct err *err)
+static void keep_texts(struct reloader *reloader, const struct config *config)
 {
-	OWN_STRUCT(arena) arena = arena_new();
-	struct reload *reload = arena_zalloc(arena, sizeof *reload);
+	pthread_mutex_lock(&reloader->lock);
+	free(reloader->file);
+	free(reloader->settings);
+	reloader->file = xstrdup(config->text);
+	reloader->settings = xstrdup(config->settings);
+	pthread_mutex_unlock(&reloader->lock);
+}
+
+static enum code perform(struct reloader *reloader, struct reload *reload, struct buf *report, struct err *err)
+{
 	enum code rc;
 
 	while (reloader->busy)
 		if (condition_wait(&reloader->changed, INT64_MAX) != CODE_OK)
 			return err_set(err, CODE_UNAVAILABLE, "the server is stopping");
 	reloader->busy = true;
-	reloader->n_begun++;
+	reloader->n_begun += reload->settings == NULL;
 	reload->reloader = reloader;
-	reload->request = request;
-	reload->arena = arena;
 	rc = offload_call(load, reload, err);
 	config_notes_log(&reload->notes);
 	config_notes_log(&reload->plugin_notes);
 	if (rc == CODE_OK) {
 		apply(reloader->server, reload, report);
+		keep_texts(reloader, &reload->config);
 	} else {
-		name_unknown_keys(&reload->notes, arena, err);
+		name_unknown_keys(&reload->notes, reload->arena, err);
 		config_reload_log_failure(err);
 	}
 	reloader->busy = false;
 	condition_wake(&reloader->changed);
 	return rc;
+}
+
+static enum code reload_now(struct reloader *reloader, const struct control_request *request, struct buf *report,
+			    struct err *err)
+{
+	OWN_STRUCT(arena) arena = arena_new();
+	struct reload *reload = arena_zalloc(arena, sizeof *reload);
+
+	reload->request = request;
+	reload->arena = arena;
+	return perform(reloader, reload, report, err);
+}
+
+struct strings reloader_restart_keys(const struct config *before, const struct config *after, struct arena *arena)
+{
+	return config_changed_keys(before->shared_tree, after->shared_tree, reloadable, arena);
+}
+
+enum code reloader_use_settings(struct reloader *reloader, const char *settings, struct arena *arena,
+				const struct config **out, struct err *err)
+{
+	struct reload *reload = arena_zalloc(arena, sizeof *reload);
+	OWN_BUF report = { 0 };
+
+	reload->settings = settings;
+	reload->arena = arena;
+	*out = &reload->config;
+	return perform(reloader, reload, &report, err);
+}
+
+struct handover reloader_texts(struct reloader *reloader, struct arena *arena)
+{
+	struct handover texts;
+
+	pthread_mutex_lock(&reloader->lock);
+	texts = (struct handover){ .file = arena_strdup(arena, reloader->file),
+				   .old_settings = arena_strdup(arena, reloader->settings) };
+	pthread_mutex_unlock(&reloader->lock);
+	return texts;
 }
 
 enum code reloader_handle(struct reloader *reloader, const struct control_request *request, struct buf *report,
@@ -284,7 +337,7 @@ static bool is_credential(const char *path)
 	       path[strlen(directory)] == '/';
 }
 
-struct reloader *reloader_start(struct server *server, const struct config_flags *flags, struct arena *arena)
+struct reloader *reloader_new(struct server *server, const struct config_flags *flags, struct arena *arena)
 {
 	struct reloader *reloader = arena_zalloc(arena, sizeof *reloader);
 
@@ -293,6 +346,21 @@ struct reloader *reloader_start(struct server *server, const struct config_flags
 	reloader->is_credential = is_credential(server->config->path);
 	reloader->request_path = control_runtime_path("reload.request", arena);
 	condition_init(&reloader->changed);
-	task_spawn(loop_self(), "reload on SIGHUP", serve_hangups, reloader);
+	pthread_mutex_init(&reloader->lock, NULL);
+	keep_texts(reloader, server->config);
 	return reloader;
+}
+
+void reloader_start(struct reloader *reloader)
+{
+	task_spawn(loop_self(), "reload on SIGHUP", serve_hangups, reloader);
+}
+
+void reloader_free(struct reloader *reloader)
+{
+	if (reloader == NULL)
+		return;
+	free(reloader->file);
+	free(reloader->settings);
+	pthread_mutex_destroy(&reloader->lock);
 }

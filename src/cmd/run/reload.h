@@ -3,17 +3,29 @@
 #define CMD_RUN_RELOAD_H
 
 #include "cmd/run/control.h"
+#include "cmd/run/handover.h"
 #include "server/server.h"
 
-/* Reloads both `admin_ids` lists, the log level and the history block. Everything here runs on the main loop. */
+/* Reloads both `admin_ids` lists, the log level and the history block. Unless a function says otherwise, it runs
+ * on the main loop. */
 struct reloader;
 
-/* From now on SIGHUP causes a reload. `flags` are those of the start, and still override the file. The result lives in
- * `arena`, and its task ends with the loop. */
-struct reloader *reloader_start(struct server *server, const struct config_flags *flags, struct arena *arena);
+/* `flags` are those of the start, and still override the file. The result lives in `arena`. */
+struct reloader *reloader_new(struct server *server, const struct config_flags *flags, struct arena *arena);
+void reloader_start(struct reloader *reloader); /* from now on, until the loop ends, SIGHUP causes a reload */
+void reloader_free(struct reloader *reloader);  /* NULL is fine */
 
 /* In a task: handles CONTROL_RELOAD, and describes the changes in `report`. After an error, nothing has changed. */
 enum code reloader_handle(struct reloader *reloader, const struct control_request *request, struct buf *report,
 			  struct err *err);
+
+/* In a task: reloads the last file with other shared settings. *out is the result, in `arena`. */
+enum code reloader_use_settings(struct reloader *reloader, const char *settings, struct arena *arena,
+				const struct config **out, struct err *err);
+/* The shared settings that differ, and that a reload cannot apply. */
+struct strings reloader_restart_keys(const struct config *before, const struct config *after, struct arena *arena);
+
+/* From any thread: sets `file` and `old_settings` to the texts that were last loaded. */
+struct handover reloader_texts(struct reloader *reloader, struct arena *arena);
 
 #endif

@@ -37,6 +37,8 @@
 #include "cmd/run/initial_entries.h"
 #include "cmd/run/reload.h"
 #include "cmd/run/restart_lock.h"
+#include "cmd/run/settings_check.h"
+#include "cmd/run/settings_task.h"
 #include "federation/endpoint.h"
 #include "federation/refresh.h"
 #include "kube/kube.h"
@@ -114,12 +116,16 @@ struct run {
 	struct deputy *deputy;
 	struct pod *pod;
 	struct reloader *reloader;
+	struct handover handover; /* from the previous program of this process; `file` is NULL without one */
+	struct settings_task *settings;
+	bool serves;       /* the start is complete */
+	bool was_signaled; /* by SIGINT or SIGTERM, so the process must exit */
 	struct control *control;
 	struct restart_lock restart_lock;
 	Pb__CompareAndSet *initial_entries; /* NULL unless they are due */
 	uv_signal_t signals[4];
 	size_t n_signals;
-	struct wait stop;      /* ended by SIGINT or SIGTERM */
+	struct wait stop;      /* ended by SIGINT or SIGTERM, or for a restart with new settings */
 	bool hurry;            /* it came again */
 	int64_t port_warned_ms;
 	bool said_ready;
@@ -182,6 +188,8 @@ static enum code open_state(struct run *run)
 		.node_id = server->node,
 		.cluster = &run->config.cluster,
 		.bootstrap = run->options.bootstrap,
+		.accept_offer = settings_task_accept_offer,
+		.ctx = run->settings,
 	};
 	enum code rc;
 
@@ -262,6 +270,8 @@ static enum code build(struct run *run)
 	server->keyring = keyring_slot_new();
 	server->istio = istio_open(&run->config);
 	run->loop = loop_new("main");
+	run->reloader = reloader_new(server, &run->options.config, run->arena);
+	run->settings = settings_task_new(server, run->reloader, &run->handover, &run->stop, run->arena);
 	TRY(check(run));
 	TRY(node_open(run->config.data_dir, &run->node, &run->err));
 	server->node = node_id(run->node);
@@ -296,10 +306,10 @@ static void heard(uv_signal_t *handle, int number)
 		break;
 	default:
 		hangup_log_stop();
+		run->hurry = run->was_signaled;
+		run->was_signaled = true;
 		if (!run->stop.done)
 			wait_done(&run->stop);
-		else
-			run->hurry = true;
 		if (run->starting != NULL)
 			task_cancel(run->starting);
 	}
@@ -400,6 +410,7 @@ static enum code serve_until_stopped(struct run *run)
 	TRY(external_serve(server, &run->err));
 	TRY(pages_start(server, run->loop, &run->pages, &run->err)); /* first: who reaches the API reaches the pages, too */
 	TRY(history_settings_start(server, &run->err));
+	TRY(settings_task_prepare(run->settings, &run->err));
 	TRY(initial_entries_write(server, run->initial_entries, &run->err));
 	TRY(serve_start(run->serve, &run->err));
 	if (run->endpoint != NULL)
@@ -415,7 +426,9 @@ static enum code serve_until_stopped(struct run *run)
 		replay_run(server, run->loop);
 	}
 	backups_start(server->backups);
-	run->reloader = reloader_start(server, &run->options.config, run->arena);
+	run->serves = true;
+	reloader_start(run->reloader);
+	settings_task_start(run->settings);
 	run->control = control_open(handle_control, run, run->arena);
 	restart_lock_serve(&run->restart_lock, server, run->control != NULL);
 	supervisor_run(server, run->loop);
@@ -435,7 +448,7 @@ static void live(void *arg)
 	if (run->code == CODE_OK)
 		run->code = serve_until_stopped(run);
 	run->starting = NULL;
-	if (run->code != CODE_OK && run->stop.done)
+	if (run->code != CODE_OK && run->was_signaled)
 		run->code = CODE_OK; /* it was told to stop before it had started */
 	atomic_store(&run->server.stopping, true);
 	availability_stop(run->server.availability);
@@ -479,6 +492,15 @@ static void take_down(struct run *run)
 	audit_chain_close(run->audit);
 	node_close(run->node);
 	admin_ids_free(server);
+}
+
+/* Returns only if the process must exit. */
+static void restart_if_due(struct run *run)
+{
+	const struct handover *next = settings_task_handover(run->settings, run->serves ? NULL : &run->err);
+
+	if (next != NULL && !run->was_signaled)
+		run->code = handover_restart(next, &run->err);
 }
 
 static int finish(struct run *run, enum code rc)
@@ -526,6 +548,9 @@ static int run_configured(struct run *run)
 	loop_run(run->loop);
 	backups_ended = backups_close(run->server.backups);
 	take_down(run);
+	restart_if_due(run);
+	settings_task_free(run->settings);
+	reloader_free(run->reloader);
 	status = finish(run, run->code);
 	if (backups_ended)
 		return status;
@@ -533,11 +558,12 @@ static int run_configured(struct run *run)
 	_exit(status);
 }
 
-static enum code load(struct run *run, const struct config_flags *flags)
+static enum code load(struct run *run)
 {
 	struct config_notes notes = { 0 };
 	struct err ignored = { 0 };
-	enum code rc = config_load(flags, run->arena, &run->config, &notes, &run->err);
+	enum code rc = handover_load(&run->handover, run->handover.settings, &run->options.config, run->arena,
+				     &run->config, &notes, &run->err);
 
 	if (rc == CODE_OK)
 		TRY(log_open(&run->config.log, &run->err));
@@ -552,9 +578,11 @@ int cmd_run(int argc, char **argv)
 {
 	OWN_STRUCT(arena) arena = arena_new();
 	struct run *run = arena_zalloc(arena, sizeof *run);
-	enum code rc = flags_read(&run_flags, &run->options, arena, argc, argv, NULL, &run->err);
+	enum code rc;
 
 	run->arena = arena;
+	run->handover = handover_receive(argc, argv, arena);
+	rc = flags_read(&run_flags, &run->options, arena, argc, argv, NULL, &run->err);
 	if (rc == CODE_CANCELLED) {
 		flags_usage(&run_flags, stderr);
 		if (flags_are_spires())
@@ -570,9 +598,11 @@ int cmd_run(int argc, char **argv)
 		return 1;
 	}
 	run->options.config.joins = run->options.join[0] != '\0' || getenv(JOIN_TOKEN_VARIABLE) != NULL;
+	if (run->handover.purpose != HANDOVER_START)
+		return settings_check_main(&run->handover, &run->options.config, arena);
 	hangup_catch();
 	systemd_open();
-	if (load(run, &run->options.config) != CODE_OK) {
+	if (load(run) != CODE_OK) {
 		systemd_say("", run->err.text);
 		fprintf(stderr, "%s\n", run->err.text);
 		return 1;

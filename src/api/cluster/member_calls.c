@@ -1,0 +1,118 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* Members do not answer a signer. A signer runs at a less trusted site. It has the replicated state, but not the other
+ * members' logs and configurations, and it must not learn which of them is weakly protected. */
+#include "api/cluster/member_calls.h"
+
+#include "base/task.h"
+#include "diagnostics.pb-c.h"
+#include "proto/pb.h"
+#include "raft/link/link.h"
+#include "server/server.h"
+#include "settings.pb-c.h"
+
+#include <pthread.h>
+
+enum { PEER_REQUESTS_MAX = 8 };
+
+static const struct method {
+	member_call *answer;
+	const ProtobufCMessageDescriptor *request;
+} methods[] = {
+	[REPLICA_DIAGNOSTICS] = { diagnostics_answer, &pb__diagnostics_request__descriptor },
+	[REPLICA_SETTINGS] = { settings_answer, &pb__settings_check_request__descriptor },
+};
+
+static struct {
+	pthread_mutex_t lock;
+	struct api_loop *api; /* NULL: requests are refused */
+	unsigned in_progress;
+} service = { .lock = PTHREAD_MUTEX_INITIALIZER };
+
+static void finish(struct link_request *request, enum code rc, struct span body, const struct err *err)
+{
+	link_answer(request, rc, body, err);
+	pthread_mutex_lock(&service.lock);
+	service.in_progress--;
+	pthread_mutex_unlock(&service.lock);
+}
+
+static enum code answer(struct call *call, const struct link_request *request, struct buf *out)
+{
+	const struct replica_member *from = replica_member(call->server->replica, request->from, call->arena);
+	const struct method *method = &methods[request->method];
+	void *in;
+
+	if (from == NULL || from->signer)
+		return err_set(call->err, CODE_PERMISSION_DENIED, "members do not report to a signer");
+	TRY(pb_parse(method->request, request->body, call->arena, &in, call->err));
+	return method->answer(call, in, out);
+}
+
+static void run_request(void *arg)
+{
+	struct link_request *request = arg;
+	struct api_loop *api = request->owner;
+	OWN_STRUCT(arena) arena = arena_new();
+	struct caller member = { .as = WHO_OPERATOR, .via = "", .address = "" };
+	struct call call = { api->server,      api,
+			     .arena = arena,   .caller = &member,
+			     .request_id = "", .deadline_ms = request->deadline_ms };
+	OWN_BUF out = { 0 };
+	enum code rc = answer(&call, request, &out);
+
+	finish(request, rc, rc == CODE_OK ? buf_span(&out) : (struct span){ 0 }, call.err);
+}
+
+static void deliver(struct message *message)
+{
+	struct link_request *request = LIST_ITEM(message, struct link_request, message);
+	struct err err = { 0 };
+
+	if (task_spawn(loop_self(), "answer a member", run_request, request) == NULL)
+		finish(request, err_set(&err, CODE_RESOURCE_EXHAUSTED, "the member has too many tasks"),
+		       (struct span){ 0 }, &err);
+}
+
+/* On the Raft loop. */
+static void take_request(void *ctx __attribute__((unused)), struct link_request *request)
+{
+	struct err err = { 0 };
+	enum code rc = CODE_OK;
+
+	pthread_mutex_lock(&service.lock);
+	if (service.api == NULL) {
+		rc = err_set(&err, CODE_UNAVAILABLE, "the member is shutting down");
+	} else if (service.in_progress >= PEER_REQUESTS_MAX) {
+		rc = err_set(&err, CODE_RESOURCE_EXHAUSTED, "the member is busy with earlier requests");
+	} else {
+		service.in_progress++;
+		request->owner = service.api;
+		request->message.deliver = deliver;
+		loop_post(service.api->loop, &request->message); /* under the lock, so before the loop stops */
+	}
+	pthread_mutex_unlock(&service.lock);
+	if (rc != CODE_OK)
+		link_answer(request, rc, (struct span){ 0 }, &err);
+}
+
+static void set_loop(struct api_loop *api)
+{
+	pthread_mutex_lock(&service.lock);
+	service.api = api;
+	pthread_mutex_unlock(&service.lock);
+}
+
+void member_calls_serve(struct api_loop *api)
+{
+	if (!api->server->config->cluster.enabled)
+		return;
+	set_loop(api);
+	for (size_t rpc = 0; rpc < sizeof methods / sizeof *methods; rpc++)
+		if (methods[rpc].answer != NULL)
+			replica_serve(api->server->replica, (enum replica_rpc)rpc, take_request, NULL);
+}
+
+void member_calls_unserve(void)
+{
+	set_loop(NULL);
+}

@@ -1,0 +1,40 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef CMD_RUN_HANDOVER_H
+#define CMD_RUN_HANDOVER_H
+
+#include "config/config.h"
+
+/* Runs the server's own program again, with the same arguments and environment: as a child that checks new shared
+ * settings, or in place of this process, to apply them. That needs no supervisor.
+ *
+ * The new program gets the text of the configuration that this one has last loaded, and does not read the file. The
+ * file may have unchecked edits, and under systemd it is a copy that lacks what a reload has changed since the start. */
+
+enum handover_purpose {
+	HANDOVER_START,
+	HANDOVER_CHECK,    /* only check that the node can run with the settings */
+	HANDOVER_PROPOSAL, /* like HANDOVER_CHECK, before an administrator's change: new backup blocks must work too */
+};
+
+struct handover {
+	enum handover_purpose purpose;
+	const char *file;         /* the text of the configuration file; NULL: nothing was handed over */
+	const char *settings;     /* to use */
+	const char *old_settings; /* to fall back to if the start fails; NULL: exit instead */
+	const char *failure;      /* the error of a start with other settings, from which this is the fallback */
+};
+
+/* Call it first, with the arguments of `run`. Remembers them and the environment, before anything changes them. */
+struct handover handover_receive(int argc, char **argv, struct arena *arena);
+
+/* config_load, with these settings and with the handed-over file if there is one. */
+enum code handover_load(const struct handover *handover, const char *settings, const struct config_flags *flags,
+			struct arena *arena, struct config *out, struct config_notes *notes, struct err *err);
+
+/* Runs the child, and returns its output. INVALID_ARGUMENT: the child has failed, and the error is its output. Blocks. */
+enum code handover_to_child(const struct handover *handover, struct arena *arena, const char **out, struct err *err);
+
+/* Replaces this process, and returns only after an error. */
+enum code handover_restart(const struct handover *handover, struct err *err);
+
+#endif

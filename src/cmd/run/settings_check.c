@@ -1,0 +1,191 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* After a success, the child prints a line with the upstream roots, and then a line for each warning. */
+#include "cmd/run/settings_check.h"
+
+#include "authority/upstream.h"
+#include "base/fault.h"
+#include "base/memory.h"
+#include "base/offload.h"
+#include "base/string_list.h"
+#include "ca/chain.h"
+#include "ca/key_manager.h"
+#include "ca/x509.h"
+#include "cmd/run/backup_checks.h"
+#include "cmd/run/checks.h"
+#include "cmd/run/reload.h"
+#include "config/settings.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <libgen.h>
+#include <signal.h>
+#include <stdio.h>
+#include <string.h>
+#include <unistd.h>
+
+enum { CHECK_S = 20 };
+
+const char *settings_upstream_roots(const struct config *config, struct arena *arena)
+{
+	OWN_CERTS roots = { 0 };
+	const char **ids;
+
+	if (config->upstream == NULL || config->upstream->roots_file == NULL ||
+	    certs_load(config->upstream->roots_file, &roots, &(struct err){ 0 }) != CODE_OK)
+		return "";
+	ids = arena_alloc(arena, roots.n * sizeof *ids);
+	for (size_t i = 0; i < roots.n; i++) {
+		struct x509_facts facts = { 0 };
+
+		x509_read(cert_der(roots.list[i], arena), arena, &facts, NULL);
+		ids[i] = arena_strdup(arena, facts.subject_key_id);
+	}
+	return strings_join(arena, ids, strings_sort_unique(ids, roots.n), ", ");
+}
+
+/* --- the child --- */
+
+struct comparison {
+	bool is_proposal;
+	struct config old, new;
+	struct config_notes old_notes, notes;
+	struct preflight preflight;
+};
+
+/* The plugin's own error does not say what to do on a new machine. */
+static enum code check_upstream_files(const struct config *config, struct arena *arena, struct err *err)
+{
+	const char *directory = NULL;
+	OWN_BUF missing = { 0 };
+
+	for (size_t i = 0; config->upstream != NULL && i < config->upstream->files.n; i++) {
+		const char *path = config->upstream->files.items[i];
+		int why = path == NULL || access(path, R_OK) == 0 ? 0 : errno;
+
+		if (why == 0)
+			continue;
+		directory = dirname(arena_strdup(arena, path));
+		if (why == EACCES)
+			return err_set(err, CODE_INVALID_ARGUMENT,
+				       "the server cannot read %s; on the node, run `chgrp -R " NAME " %s` and "
+				       "`chmod -R g+rX %s`",
+				       path, directory, directory);
+		buf_printf(&missing, "%s%s", missing.len > 0 ? ", " : "", path);
+	}
+	if (directory == NULL)
+		return CODE_OK;
+	return err_set(err, CODE_INVALID_ARGUMENT,
+		       "the upstream CA needs %s; copy the files from another node, or from the directory `node` that "
+		       "`" NAME " upstreamauthority init` wrote",
+		       buf_text(&missing));
+}
+
+/* An outage of a destination must block neither a join nor an unrelated change. */
+static enum code check_backups(struct comparison *c, struct err *err)
+{
+	struct arena *arena = c->preflight.arena;
+	const struct settings shared = settings_split(c->new.settings, arena);
+	struct settings changed = { arena };
+	struct setting_change *changes;
+
+	changed.n = settings_compare(c->old.settings, c->new.settings, arena, &changes);
+	changed.items = arena_zalloc(arena, changed.n * sizeof *changed.items);
+	for (size_t i = 0; i < changed.n; i++)
+		changed.items[i].key = changes[i].key;
+	for (const struct config_backup *block = c->new.backups; block < c->new.backups + c->new.n_backups; block++) {
+		const char *key = arena_printf(arena, "backup.%s", block->name);
+
+		if (settings_have(&shared, key) &&
+		    checks_backup_destination(&c->preflight, block, c->is_proposal && settings_have(&changed, key),
+					      err) != CODE_OK)
+			return err_wrap(err, CODE_INVALID_ARGUMENT, "backup \"%s\"", block->name);
+	}
+	return CODE_OK;
+}
+
+static enum code check(struct comparison *c, const struct handover *handover, const struct config_flags *flags,
+		       struct err *err)
+{
+	struct arena *arena = c->preflight.arena;
+	const struct key_manager_plugin *keys;
+
+	TRY(handover_load(handover, handover->old_settings, flags, arena, &c->old, &c->old_notes, err));
+	TRY(handover_load(handover, handover->settings, flags, arena, &c->new, &c->notes, err));
+	TRY(config_plugins(&c->new, arena, &(struct config_notes){ 0 }, err));
+	keys = c->new.key_manager;
+	if (c->is_proposal && !keys->external && strcmp(keys->name, "memory") == 0 &&
+	    reloader_restart_keys(&c->old, &c->new, arena).n > 0)
+		return err_set(err, CODE_INVALID_ARGUMENT,
+			       "the change needs a restart, in which KeyManager \"memory\" would lose its keys; use "
+			       "KeyManager \"disk\"");
+	TRY(check_upstream_files(&c->new, arena, err));
+	TRY(check_backups(c, err));
+	return checks_run(&c->preflight, NULL, err);
+}
+
+static bool has_note(const struct config_notes *notes, const char *msg)
+{
+	for (size_t i = 0; i < notes->n; i++)
+		if (strcmp(notes->items[i].msg, msg) == 0)
+			return true;
+	return false;
+}
+
+int settings_check_main(const struct handover *handover, const struct config_flags *flags, struct arena *arena)
+{
+	struct comparison *c = arena_zalloc(arena, sizeof *c);
+	int result = fcntl(STDOUT_FILENO, F_DUPFD_CLOEXEC, 0), null = open("/dev/null", O_RDWR | O_CLOEXEC);
+	struct err err = { 0 };
+	sigset_t none;
+
+	for (int fd = STDIN_FILENO; fd <= STDERR_FILENO; fd++) /* for the log and for plugins */
+		dup2(null, fd);
+	sigemptyset(&none);
+	sigprocmask(SIG_SETMASK, &none, NULL); /* a worker thread of the server has started this process */
+	alarm((unsigned)fault_number("settings.check_s", CHECK_S));
+	memory_protect_secrets(false);
+	c->is_proposal = handover->purpose == HANDOVER_PROPOSAL;
+	c->preflight = (struct preflight){ PREFLIGHT_SERVICE, &c->new, arena };
+	if (check(c, handover, flags, &err) != CODE_OK) {
+		dprintf(result, "%s\n", err.text);
+		return 1;
+	}
+	dprintf(result, "%s\n", settings_upstream_roots(&c->new, arena));
+	for (size_t i = 0; i < c->notes.n; i++)
+		if (!has_note(&c->old_notes, c->notes.items[i].msg))
+			dprintf(result, "%s\n", c->notes.items[i].msg);
+	for (const struct preflight_warning *warning = c->preflight.warnings; warning != NULL; warning = warning->next)
+		dprintf(result, "%s\n", warning->text);
+	return 0;
+}
+
+/* --- the server --- */
+
+struct job {
+	const struct handover *handover;
+	struct arena *arena;
+	const char *output;
+};
+
+static enum code run_child(void *arg, struct err *err)
+{
+	struct job *job = arg;
+
+	return handover_to_child(job->handover, job->arena, &job->output, err);
+}
+
+enum code settings_check(const struct handover *handover, struct arena *arena, Pb__SettingsChecked *out,
+			 struct err *err)
+{
+	struct job job = { handover, arena };
+	char *rest;
+
+	TRY(offload_call(run_child, &job, err));
+	rest = arena_strdup(arena, job.output);
+	out->upstream_roots = strsep(&rest, "\n");
+	while (rest != NULL) {
+		out->warnings = arena_grow(arena, out->warnings, out->n_warnings, sizeof *out->warnings);
+		out->warnings[out->n_warnings++] = strsep(&rest, "\n");
+	}
+	return CODE_OK;
+}
