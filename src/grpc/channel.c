@@ -369,6 +369,11 @@ static void run_connector(void *arg)
 			if (!tiers[i].is_resolved)
 				list_endpoints(channel, &tiers[i], arena);
 			channel->n_endpoints = tiers[0].n + tiers[1].n;
+			if (i == 1 && tries_quickly && !quickly && tiers[i].n > 1) {
+				/* Only one long attempt, because a preferred address may be back by now. */
+				tiers[i].endpoints += rand_u64() % tiers[i].n;
+				tiers[i].n = 1;
+			}
 			connect_any(channel, &tiers[i], quickly, &unverified);
 		}
 	}

@@ -111,7 +111,7 @@ def new_history(w):
 
     for node in cluster.up():
         node.kill()
-    restored = Node(w, "restored", port=fourth.port, server=NO_LIMIT)
+    restored = Node(w, "restored", port=second.port, server=NO_LIMIT)  # configured, but no longer a member
     os.makedirs(restored.data)
     os.link(first.data + "/keys.json", restored.data + "/keys.json")
     status, out, err = run([first.argv[0], "snapshot", "restore", snapshot, "-dataDir", restored.data])
