@@ -30,7 +30,9 @@ struct reach {
 	struct arena *arena;
 	struct credentials credentials;
 	struct context context;           /* if the credentials are a login */
-	bool learns;                      /* the members' addresses are added to `servers`, and stored in the context */
+	bool learns;                      /* `servers` are those of the context, and the members' addresses are added */
+	bool updates_context;             /* with the address that has answered, and those of the members */
+	bool unanswered;                  /* the last call has reached no server */
 	bool warned;                      /* that the login expires soon */
 	bool denied;                      /* the last call was denied to an SVID */
 	const char *unused;               /* the context or variable that a command for this node has ignored */
@@ -132,6 +134,7 @@ static enum code use_context(struct reach *reach, const char *name, struct err *
 {
 	TRY(context_read(name, reach->arena, &reach->context, err));
 	reach->learns = reach->n == 0;
+	reach->updates_context = reach->learns || !reach->context.fixed_addresses;
 	if (reach->learns)
 		use_servers(reach, reach->context.addresses);
 	return credentials_of_context(&reach->context, reach->arena, &reach->credentials, err);
@@ -318,6 +321,16 @@ const char *reach_advice(const struct reach *reach, struct arena *arena)
 			"%s is not an administrator on %s. Add it to admin_ids in the server block of every "
 			"node and reload the nodes, give it a role with `" NAME " role set`, or use `" NAME " login`",
 			printable(reach->credentials.spiffe_id), reach->servers[reach->at]);
+	if (reach->unanswered && reach->learns)
+		return arena_printf(
+			arena,
+			"No server answers at any address of the context '%s'. If the servers have "
+			"moved, %s",
+			printable(reach->context.name),
+			reach->context.fixed_addresses
+				? "log in again with a token from `" NAME " login token`"
+				: "run one command with -server HOST:PORT of a current member, which updates "
+				  "the context");
 	if (!reach->failed)
 		return NULL;
 	if (reach->hung)
@@ -387,7 +400,8 @@ static void learn_addresses(struct reach *reach, const Pb__LoginFacts *facts, st
 		same = same && strcmp(wanted.items[i], stored->items[i]) == 0;
 		add_once(&servers, SERVERS_MAX, wanted.items[i], reach->arena);
 	}
-	reach->n = servers.n;
+	if (reach->learns)
+		reach->n = servers.n;
 	if (!same && wanted.n > 0)
 		context_update_addresses(&reach->context, wanted);
 }
@@ -422,7 +436,7 @@ static enum code open_client(struct reach *reach, int64_t wait_ms, struct client
 	}
 	TRY(credentials_connect(&reach->credentials, reach->servers[reach->at],
 				wait_ms < CONNECT_MS ? wait_ms : CONNECT_MS, arena, &facts, out, err));
-	if (facts != NULL && reach->learns)
+	if (facts != NULL && reach->updates_context)
 		learn_addresses(reach, facts, arena);
 	if (facts != NULL)
 		warn_of_expiry(reach, facts);
@@ -475,27 +489,49 @@ static enum code attempt(struct reach *reach, struct client **client, struct rea
 	return rc;
 }
 
-/* The servers that do not accept the credentials. Another server may, for example if an address has a new owner. */
-struct refusals {
-	size_t in_a_row;
-	struct err last;
+/* Of the failed attempts of a call, the one that got furthest explains the most. */
+struct failures {
+	enum progress { NOT_CONNECTED, REFUSED, NOT_ANSWERED, ANSWERED } progress;
+	struct err best;
+	bool any_was_lost, best_was_lost;
 };
 
-static enum code give_up(const struct refusals *refusals, enum code rc, struct err *err)
+static void note_failure(struct failures *failures, const struct client *client, enum code rc, const struct err *err)
 {
-	if (refusals->last.code == CODE_OK || rc == CODE_DEADLINE_EXCEEDED)
-		return rc;
-	*err = refusals->last;
-	return err->code;
+	enum progress progress = rc == CODE_PERMISSION_DENIED ? REFUSED : NOT_CONNECTED;
+	bool was_lost = client != NULL && reach_was_lost(client);
+
+	if (client != NULL)
+		progress = rc == CODE_UNAVAILABLE && client_trailer(client, "grpc-status") != NULL ? ANSWERED
+												   : NOT_ANSWERED;
+	failures->any_was_lost |= was_lost;
+	if (progress < failures->progress)
+		return;
+	failures->progress = progress;
+	failures->best = *err;
+	failures->best.code = rc;
+	failures->best_was_lost = was_lost;
+}
+
+static enum code give_up(struct reach *reach, const struct failures *failures, bool is_write, struct err *err)
+{
+	reach->unanswered = failures->progress == NOT_CONNECTED;
+	*err = failures->best;
+	if (is_write && failures->any_was_lost && !failures->best_was_lost)
+		err_set(err, failures->best.code, "%s (the outcome of another attempt is unknown)",
+			failures->best.text);
+	return failures->best.code;
 }
 
 enum code reach_call(struct reach *reach, struct client **client, struct reach_call *call, struct err *err)
 {
 	int64_t began_ms = clock_mono_ms(), end_ms = began_ms + reach->timeout_ms, backoff_ms = PAUSE_MS;
 	bool has_id = reach->n > 0 && !is_read(call->method), quiet = call->transfer;
-	struct refusals refusals = { 0 };
+	struct failures failures = { 0 };
+	size_t refusals = 0; /* in a row; another server may accept the credentials, if an address has a new owner */
 	char request_id[37];
 
+	reach->unanswered = false;
 	if (has_id)
 		rand_uuid4(request_id);
 	for (size_t attempts = 1;; attempts++) {
@@ -504,23 +540,20 @@ enum code reach_call(struct reach *reach, struct client **client, struct reach_c
 		bool retryable = refused || rc == CODE_UNAVAILABLE || (rc == CODE_DEADLINE_EXCEEDED && !call->transfer);
 		int64_t pause_ms;
 
-		refusals.in_a_row = refused ? refusals.in_a_row + 1 : 0;
-		if (!retryable || call->final || reach->n == 0 || refusals.in_a_row >= reach->n)
+		refusals = refused ? refusals + 1 : 0;
+		if (!retryable || call->final || reach->n == 0 || refusals >= reach->n)
 			return rc;
-		if (refused)
-			refusals.last = *err;
-		else if (*client != NULL) /* this server accepts the credentials, so its error is the better one */
-			refusals.last.code = CODE_OK;
+		note_failure(&failures, *client, rc, err);
 		client_close(TAKE(*client));
 		if (!quiet && clock_mono_ms() - began_ms > NOTICE_MS) {
 			terminal_say("No server has answered yet; retrying until -timeout expires: %s",
-				     printable(refusals.last.code != CODE_OK ? refusals.last.text : err->text));
+				     printable(failures.best.text));
 			quiet = true;
 		}
 		reach->at = (reach->at + 1) % reach->n;
 		pause_ms = attempts % reach->n == 0 ? backoff_ms : 0;
 		if (clock_mono_ms() + pause_ms >= end_ms)
-			return give_up(&refusals, rc, err);
+			return give_up(reach, &failures, has_id, err);
 		if (pause_ms == 0)
 			continue;
 		nanosleep(&(struct timespec){ pause_ms / 1000, pause_ms % 1000 * 1000000 }, NULL);

@@ -35,7 +35,7 @@ const struct context *reach_context(const struct reach *reach);        /* NULL u
  * that connection has failed with UNAVAILABLE, close it and connect again, because the CAs may have changed. */
 enum code reach_connect(const struct reach *reach, const char *address, int64_t timeout_ms, struct client **out,
 			struct err *err);
-/* What to do after a failure to connect to the socket, or after a denial that names no cause. Otherwise NULL. */
+/* What to do after a failure to reach the socket or a context, or a denial that names no cause. Otherwise NULL. */
 const char *reach_advice(const struct reach *reach, struct arena *arena);
 void reach_advise_restore(struct reach *reach); /* if no server runs, the advice is an offline restore, not a setup */
 void reach_set_timeout(struct reach *reach, int64_t ms); /* of reads from now on, in place of -timeout */

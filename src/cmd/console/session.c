@@ -57,18 +57,20 @@ struct servers *servers_new(struct cli *cli)
 	return servers;
 }
 
-void servers_learn(struct servers *servers, const Pb__ClusterStatus *status)
+static void add_address(struct servers *servers, const char *address)
 {
 	pthread_mutex_lock(&servers->lock);
-	for (size_t i = 0; servers->learns && i < status->n_members && servers->n < ADDRESSES_MAX; i++) {
-		const struct strings known = { servers->addresses, servers->n };
-		const Pb__ClusterMember *member = status->members[i];
-
-		if (member->voter && token_is_address(member->api_address) &&
-		    !strings_have(&known, member->api_address))
-			servers->addresses[servers->n++] = arena_strdup(servers->arena, member->api_address);
-	}
+	if (servers->learns && servers->n < ADDRESSES_MAX && token_is_address(address) &&
+	    !strings_have(&(struct strings){ servers->addresses, servers->n }, address))
+		servers->addresses[servers->n++] = arena_strdup(servers->arena, address);
 	pthread_mutex_unlock(&servers->lock);
+}
+
+void servers_learn(struct servers *servers, const Pb__ClusterStatus *status)
+{
+	for (size_t i = 0; i < status->n_members; i++)
+		if (status->members[i]->voter)
+			add_address(servers, status->members[i]->api_address);
 }
 
 void servers_choose_next(struct servers *servers)
@@ -182,7 +184,8 @@ void session_disconnect(struct session *session)
 	arena_free(TAKE(session->arena));
 }
 
-/* Each connection reads the credentials again, so the console follows a renewed SVID or a new login. */
+/* Each connection reads the credentials again, so the console follows a renewed SVID, a new login, and the addresses
+ * that other commands have stored in the context. */
 static enum code open_connection(struct session *session, const char *address, struct err *err)
 {
 	enum code rc;
@@ -194,6 +197,8 @@ static enum code open_connection(struct session *session, const char *address, s
 	if (rc != CODE_OK && session->servers->has_login) /* `logout` has deleted the context */
 		rc = err->code = CODE_UNAUTHENTICATED;
 	TRY(rc);
+	for (size_t i = 0; reach_server(session->reach, i) != NULL; i++)
+		add_address(session->servers, reach_server(session->reach, i));
 	return reach_connect(session->reach, address, CONNECT_MS, &session->client, err);
 }
 
