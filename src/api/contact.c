@@ -7,7 +7,8 @@
  *   and the agent sends something on the same connection at least CONFIRM_MS later. The server asks for that with a
  *   PING, because an agent of a large fleet is otherwise silent for minutes.
  *
- * A call costs one atomic store. The lock of the table is taken only for the first call of a connection. */
+ * A call costs one atomic store. The lock of the table is taken only for the first call of a connection, and
+ * for a long poll. */
 #include "api/contact.h"
 
 #include "api/call/cached.h"
@@ -17,6 +18,7 @@
 #include "base/fault.h"
 #include "base/task.h"
 #include "bundle.pb-c.h"
+#include "grpc/metadata.h"
 #include "proto/pb_wire.h"
 #include "server/server.h"
 
@@ -103,7 +105,10 @@ void conn_contact_note_call(struct conn_contact *conn, struct call *call, enum c
 		if (call->caller->as != WHO_AGENT && !has_current_svid(call))
 			return;
 		conn->contact = contact_connect(call->caller->id, call->caller->ip);
+		contact_set_servers(conn->contact, call_metadata(call, ":authority"), false);
 	}
+	if (call->route->unary == news_await)
+		contact_set_servers(conn->contact, call_metadata(call, METADATA_SERVERS), true);
 	now_ms = clock_mono_ms();
 	atomic_store_explicit(&conn->contact->call_ms, now_ms, memory_order_relaxed);
 	if (sends_bundle)

@@ -11,6 +11,7 @@
 
 #include "api/auth/auth.h"
 #include "api/call/first_writes.h"
+#include "api/cluster/agent_census.h"
 #include "api/cluster/contact_table.h"
 #include "api/cluster/member_calls.h"
 #include "api/conn.h"
@@ -523,6 +524,7 @@ enum code serve_start(struct serve *serve, struct err *err)
 	TRY(listener_unix(serve->main, serve->server->config->socket_path, &serve->local, err));
 	serve->local_address = xstrdup(listener_address(serve->local));
 	TRY(open_loops(serve, err));
+	agent_census_start(&serve->hands[LOCAL].first->api);
 	for (size_t i = 0; i < serve->n_loops; i++)
 		loop_start(serve->loops[i].api.loop);
 	serve->started = true;

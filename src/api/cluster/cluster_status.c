@@ -3,6 +3,7 @@
 #include "api/cluster/cluster_status.h"
 
 #include "api/auth/may_sign.h"
+#include "api/cluster/agent_census.h"
 #include "api/cluster/cluster_address.h"
 #include "api/cluster/cluster_autopilot.h"
 #include "api/cluster/cluster_backups.h"
@@ -202,6 +203,7 @@ static void add_health_problems(struct arena *arena, const struct replica_cluste
 static enum code add_totals(struct call *call, struct view *view, Pb__ClusterStatus *out)
 {
 	out->totals = pb_new(&pb__state_totals__descriptor, call->arena);
+	agent_census_report(agent_census_last(), call->arena, out);
 	TRY(view_entry_count(view, NULL, &out->totals->entries, call->err));
 	return view_agent_count(view, NULL, &out->totals->agents, call->err);
 }

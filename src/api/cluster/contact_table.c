@@ -1,10 +1,11 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* A hash table of agents that is also sorted by the hash, so that all members list their agents in the same order.
  *
- * The lock is taken when a connection opens or closes, and for one page at a time. A record with a connection is never
- * freed. The other records are dropped after a week, or oldest first when the table is full. */
+ * The lock is taken when a connection opens or closes, for a long poll, and for one page at a time. A record with a
+ * connection is never freed. The other records are dropped after a week, or oldest first when the table is full. */
 #include "api/cluster/contact_table.h"
 
+#include "api/cluster/agent_census.h"
 #include "base/clock.h"
 #include "base/fault.h"
 #include "base/ip_port.h"
@@ -19,10 +20,11 @@
 
 enum {
 	BUCKET_BITS = 14,
-	TABLE_BYTES = 48 << 20, /* 200,000 agents with IDs of 100 bytes */
+	TABLE_BYTES = 64 << 20, /* 200,000 agents with IDs of 100 bytes, and as much for their servers */
+	SERVERS_BYTES = 1300,
 	KEEP_MS = 7 * 24 * 3600 * 1000,
 	PAGE_BYTES = 256 << 10,
-	ROW_BYTES = 192, /* of an encoded contact, without its ID */
+	ROW_BYTES = 192, /* of an encoded contact, without its ID and its servers */
 	KEY_BYTES = 32,  /* what a record counts as with only_connected; this limits the time under the lock */
 };
 
@@ -32,6 +34,7 @@ struct record {
 	struct link idle;    /* in `disconnected`, if it has no connection */
 	uint64_t key;
 	unsigned n_connections;
+	char *servers; /* NULL: unknown */
 	char address[IP_PORT_TEXT];
 	char id[];
 };
@@ -42,7 +45,7 @@ static struct link disconnected = { &disconnected, &disconnected }; /* the oldes
 static size_t table_bytes;
 
 /* This function is part of the peer protocol. The multiplication spreads the last bytes of the ID to the top bits. */
-static uint64_t key_of(const char *id)
+uint64_t contact_key(const char *id)
 {
 	return sum_add(0, id, strlen(id)) * UINT64_C(0x9e3779b97f4a7c15);
 }
@@ -50,6 +53,11 @@ static uint64_t key_of(const char *id)
 static size_t bucket_of(uint64_t key)
 {
 	return key >> (64 - BUCKET_BITS);
+}
+
+static size_t servers_size(const struct record *record)
+{
+	return record->servers != NULL ? strlen(record->servers) : 0;
 }
 
 static size_t record_size(const char *id)
@@ -79,7 +87,8 @@ static void drop_old_records(int64_t now_ms)
 			return;
 		*find(oldest->key, oldest->id) = oldest->next;
 		list_remove(&oldest->idle);
-		table_bytes -= record_size(oldest->id);
+		table_bytes -= record_size(oldest->id) + servers_size(oldest);
+		free(oldest->servers);
 		free(oldest);
 	}
 }
@@ -87,7 +96,7 @@ static void drop_old_records(int64_t now_ms)
 struct contact *contact_connect(const char *id, const char *ip)
 {
 	int64_t now_ms = clock_mono_ms();
-	uint64_t key = key_of(id);
+	uint64_t key = contact_key(id);
 	struct record **at, *record;
 
 	pthread_mutex_lock(&lock);
@@ -109,6 +118,30 @@ struct contact *contact_connect(const char *id, const char *ip)
 	drop_old_records(now_ms);
 	pthread_mutex_unlock(&lock);
 	return &record->contact;
+}
+
+static bool is_plain_text(const char *text)
+{
+	size_t len = 0;
+
+	while (text[len] > ' ' && text[len] < 0x7f)
+		len++;
+	return text[len] == '\0' && len <= SERVERS_BYTES;
+}
+
+void contact_set_servers(struct contact *contact, const char *servers, bool is_complete)
+{
+	struct record *record = LIST_ITEM(contact, struct record, contact);
+
+	if (servers == NULL || !is_plain_text(servers))
+		return;
+	pthread_mutex_lock(&lock);
+	if (is_complete || record->servers == NULL || strstr(record->servers, servers) == NULL) {
+		table_bytes += strlen(servers) - servers_size(record);
+		free(record->servers);
+		record->servers = xstrdup(servers);
+	}
+	pthread_mutex_unlock(&lock);
 }
 
 void contact_disconnect(struct contact *contact)
@@ -137,6 +170,7 @@ static void add_record(Pb__MemberContacts *page, const struct record *record, in
 	out->connected = record->n_connections > 0;
 	out->id = arena_strdup(arena, record->id);
 	out->address = arena_strdup(arena, record->address);
+	out->servers = arena_strdup(arena, record->servers ?: "");
 	out->call_age_ms = now_ms - record->contact.call_ms;
 	out->received_sequence = record->contact.received_sequence;
 	out->sent_sequence = record->contact.sent_sequence;
@@ -157,13 +191,16 @@ Pb__MemberContacts *contact_page(const Pb__MemberContactsRequest *request, struc
 				page->next_key = record->key;
 				break;
 			}
-			left -= request->only_connected ? KEY_BYTES : ROW_BYTES + (int64_t)strlen(record->id);
+			left -= request->only_connected
+					? KEY_BYTES
+					: ROW_BYTES + (int64_t)(strlen(record->id) + 2 * servers_size(record));
 			if (!request->only_connected)
 				add_record(page, record, now_ms, arena);
 			else if (record->n_connections > 0)
 				add_key(page, record, arena);
 		}
 	pthread_mutex_unlock(&lock);
+	page->cluster_began_at = agent_census_merge_start(0);
 	return page;
 }
 

@@ -19,6 +19,11 @@ struct contact {
 /* Registers a connection of an agent, as of a call now. The contact is valid until the matching contact_disconnect. */
 struct contact *contact_connect(const char *id, const char *ip);
 void contact_disconnect(struct contact *contact);
+/* Records the agent's addresses of servers, separated by commas: all that it knows, or else one that it has dialed.
+ * Ignores NULL, and a text that is too long or not printable. */
+void contact_set_servers(struct contact *contact, const char *servers, bool is_complete);
+
+uint64_t contact_key(const char *id); /* equal on all members */
 
 /* One page, in the arena. Its size is limited, so that the pages of nine members fit into one gRPC message. */
 Pb__MemberContacts *contact_page(const Pb__MemberContactsRequest *request, struct arena *arena);

@@ -3,6 +3,7 @@
  *
  * Every member lists its contacts in the order of their keys. A merged page stops at the lowest key that any member's
  * page omits, so it has everything that the members know about each of its agents. */
+#include "api/cluster/agent_census.h"
 #include "api/cluster/ask_members.h"
 #include "api/cluster/contact_table.h"
 #include "api/handlers/svc.h"
@@ -15,6 +16,7 @@
 
 enum {
 	ASK_MS = 1500,
+	SERVERS_MAX = 64,  /* of one agent */
 	UNHEARD_MS = 2000, /* members report four times a second, so such a member is not worth a wait */
 };
 
@@ -35,6 +37,7 @@ struct query {
 	size_t n;
 	bool only_counts;
 	Pb__AgentContacts *out;
+	struct buf *keys; /* receives the keys that are counted; may be NULL */
 };
 
 static enum code ask_all(const struct query *query, uint64_t from_key, struct arena *arena, struct round *out)
@@ -81,7 +84,19 @@ static const Pb__MemberContact *first_unmerged(const struct round *round)
 	return first;
 }
 
-/* Merges what the members know about one agent. The strings of *out are borrowed. */
+static void add_servers(Pb__AgentContact *out, const char *list, struct arena *arena)
+{
+	char *rest = arena_strdup(arena, list);
+
+	for (const char *address; out->n_servers < SERVERS_MAX && (address = strtok_r(rest, ",", &rest)) != NULL;) {
+		if (strings_have(&(struct strings){ out->servers, out->n_servers }, address))
+			continue;
+		out->servers = arena_grow(arena, out->servers, out->n_servers, sizeof *out->servers);
+		out->servers[out->n_servers++] = address;
+	}
+}
+
+/* Merges what the members know about one agent. The ID and the address of *out are borrowed. */
 static void merge_agent(const struct query *query, struct round *round, const Pb__MemberContact *agent,
 			Pb__AgentContact *out)
 {
@@ -97,6 +112,8 @@ static void merge_agent(const struct query *query, struct round *round, const Pb
 			continue;
 		answer->next++;
 		out->connected = out->connected || seen->connected;
+		if (!query->only_counts)
+			add_servers(out, seen->servers, query->call->arena);
 		if (answer->at_ms - seen->call_age_ms > out->last_call_ms) {
 			out->last_call_ms = answer->at_ms - seen->call_age_ms;
 			out->node = query->members[i].name;
@@ -123,7 +140,7 @@ static const uint64_t *peek_key(const struct answer *answer)
 }
 
 /* Counts the different keys below `end_key` (0: all). An agent can be connected to several members. */
-static uint64_t count_keys(struct round *round, uint64_t end_key)
+static uint64_t count_keys(struct round *round, uint64_t end_key, struct buf *keys)
 {
 	for (uint64_t n = 0;; n++) {
 		const uint64_t *first = NULL, *key;
@@ -133,6 +150,8 @@ static uint64_t count_keys(struct round *round, uint64_t end_key)
 				first = key;
 		if (first == NULL || (end_key != 0 && *first >= end_key))
 			return n;
+		if (keys != NULL)
+			buf_append(keys, first, sizeof *first);
 		for (size_t i = 0; i < round->n; i++)
 			if ((key = peek_key(&round->answers[i])) != NULL && *key == *first)
 				round->answers[i].n_counted++;
@@ -164,10 +183,12 @@ static enum code add_page(const struct query *query)
 		const Pb__MemberContacts *page = round.answers[i].page;
 
 		query->silent[i] = page == NULL;
+		if (page != NULL)
+			agent_census_merge_start(page->cluster_began_at);
 		if (page != NULL && page->next_key > from_key && (end_key == 0 || page->next_key < end_key))
 			end_key = page->next_key;
 	}
-	query->out->connected += count_keys(&round, end_key);
+	query->out->connected += count_keys(&round, end_key, query->keys);
 	while ((agent = first_unmerged(&round)) != NULL && (end_key == 0 || agent->key < end_key)) {
 		Pb__AgentContact merged = PB__AGENT_CONTACT__INIT;
 
@@ -190,11 +211,11 @@ static bool is_skipped(const Pb__AgentContactsRequest *request, const struct rep
 	return !member->up || (member->heard_ms != 0 && clock_mono_ms() - member->heard_ms > UNHEARD_MS);
 }
 
-enum code cluster_agent_contacts(struct call *call, const void *request, void *reply)
+/* `keys` may be NULL. Otherwise each member that is up must answer. */
+static enum code collect(struct call *call, const Pb__AgentContactsRequest *in, Pb__AgentContacts *out,
+			 struct buf *keys)
 {
-	const Pb__AgentContactsRequest *in = request;
-	struct query query = { call, .only_counts = in->only_counts, .out = reply };
-	Pb__AgentContacts *out = reply;
+	struct query query = { call, .only_counts = in->only_counts, .out = out, .keys = keys };
 
 	query.n = replica_members(call->server->replica, call->arena, &query.members);
 	query.silent = arena_alloc(call->arena, query.n * sizeof *query.silent);
@@ -206,8 +227,26 @@ enum code cluster_agent_contacts(struct call *call, const void *request, void *r
 	while (in->only_counts && out->next_page != 0);
 	out->now_ms = clock_wall_ms();
 	out->silent = arena_alloc(call->arena, query.n * sizeof *out->silent);
-	for (size_t i = 0; i < query.n; i++)
+	for (size_t i = 0; i < query.n; i++) {
+		if (query.silent[i] && keys != NULL && !is_skipped(in, &query.members[i]))
+			return err_set(call->err, CODE_UNAVAILABLE, "%s did not report its agents",
+				       query.members[i].name);
 		if (query.silent[i])
 			out->silent[out->n_silent++] = query.members[i].name;
+	}
 	return CODE_OK;
+}
+
+enum code cluster_agent_contacts(struct call *call, const void *request, void *reply)
+{
+	return collect(call, request, reply, NULL);
+}
+
+enum code contacts_connected_keys(struct call *call, struct buf *keys)
+{
+	Pb__AgentContactsRequest request = PB__AGENT_CONTACTS_REQUEST__INIT;
+	Pb__AgentContacts counts = PB__AGENT_CONTACTS__INIT;
+
+	request.only_counts = true;
+	return collect(call, &request, &counts, keys);
 }

@@ -25,9 +25,12 @@ static void add(struct rotation_agents *agents, const Pb__Agent *agent, const Pb
 {
 	const char *id = arena_printf(arena, "spiffe://%s%s", agent->id->trust_domain, agent->id->path);
 	const Pb__AgentContact *contact = agent_contacts_find(contacts, id);
-	const struct rotation_agent item = { id, agent->x509svid_serial_number, agent->x509svid_expires_at,
+	const struct rotation_agent item = { id,
+					     agent->x509svid_serial_number,
+					     agent->x509svid_expires_at,
 					     contact != NULL ? contact->bundle_sequence : 0,
-					     contact != NULL && contact->connected };
+					     contact != NULL && contact->connected,
+					     contact };
 
 	if (agent->banned || !rotation_agent_counts(&item, now_s))
 		return;

@@ -3,6 +3,7 @@
 #define CMD_CA_ROTATION_AGENTS_H
 
 #include "cli/cli.h"
+#include "contacts.pb-c.h"
 
 /* What a rotation needs to know about agents and entries. Results live in cli->replies. */
 
@@ -11,6 +12,7 @@ struct rotation_agent {
 	int64_t expires_at_s;     /* of its SVID */
 	uint64_t bundle_sequence; /* of the trust bundle that it has; 0: unknown */
 	bool connected;
+	const Pb__AgentContact *contact; /* NULL: it has not called any member that answers */
 };
 
 struct rotation_agents {

@@ -9,6 +9,7 @@
 #include "cli/terminal.h"
 #include "cmd/ca/authorities.h"
 #include "cmd/cluster/cluster_print.h"
+#include "cmd/cluster/cluster_stranded.h"
 #include "cmd/commands.h"
 
 #include "base/gotext.h"
@@ -112,7 +113,7 @@ const struct cli_command cmd_cluster_token = { { "cluster token", token_flags },
 
 struct remove_options {
 	struct cli_flags cli;
-	bool revoke;
+	bool revoke, yes;
 	int64_t renew_ns;
 };
 
@@ -250,6 +251,7 @@ static enum code run_remove(struct cli *cli, const void *options, struct err *er
 	Pb__ClusterRemoved *removed;
 
 	TRY(one_name(cli, "remove", false, &request.name, err));
+	TRY(stranded_agents_warn(cli, request.name, o->yes, err));
 	TRY(change(cli, &remove_rpc, &request, &removed, err));
 	print_removed(cli, removed);
 	if (o->revoke && removed->is_self)
@@ -262,11 +264,12 @@ static enum code run_remove(struct cli *cli, const void *options, struct err *er
 	return CODE_OK;
 }
 
-static enum code run_leave(struct cli *cli, const void *options __attribute__((unused)), struct err *err)
+static enum code run_leave(struct cli *cli, const void *options, struct err *err)
 {
 	Pb__ClusterLeaveRequest request = PB__CLUSTER_LEAVE_REQUEST__INIT;
 	Pb__ClusterRemoved *removed;
 
+	TRY(stranded_agents_warn(cli, NULL, ((const struct remove_options *)options)->yes, err));
 	TRY(change(cli, &leave_rpc, &request, &removed, err));
 	print_removed(cli, removed);
 	advise_removed_self(cli, removed);
@@ -275,8 +278,11 @@ static enum code run_leave(struct cli *cli, const void *options __attribute__((u
 
 static const struct flag name_flags[] = { CLI_FLAGS(struct remove_options), FLAG_END };
 static const struct flag member_flags[] = { CLI_CHANGE_FLAGS(struct remove_options), FLAG_END };
+#define YES_FLAG FLAG_BOOL(struct remove_options, yes, "yes", "Do not ask for confirmation if agents may be cut off")
+static const struct flag leave_flags[] = { CLI_CHANGE_FLAGS(struct remove_options), YES_FLAG, FLAG_END };
 static const struct flag remove_flags[] = {
 	CLI_CHANGE_FLAGS(struct remove_options),
+	YES_FLAG,
 	FLAG_BOOL(struct remove_options, revoke, "revoke", "Also taint and revoke the member's CAs and JWT keys"),
 	FLAG_DURATION(struct remove_options, renew_ns, "renewIn", 30 * GO_SECOND,
 		      "With -revoke: how long to wait between tainting and revoking, so that agents can renew"),
@@ -286,7 +292,7 @@ const struct cli_command cmd_cluster_remove = {
 	{ "cluster remove", remove_flags, "NAME" }, sizeof(struct remove_options), run_remove, .words = true
 };
 const struct cli_command cmd_cluster_leave = {
-	{ "cluster leave", member_flags }, sizeof(struct remove_options), run_leave, .scope = SCOPE_NODE
+	{ "cluster leave", leave_flags }, sizeof(struct remove_options), run_leave, .scope = SCOPE_NODE
 };
 
 /* --- promote, demote --- */

@@ -141,6 +141,9 @@ static void print_totals(const struct page *page)
 		field(page, "Entries", STYLE_PLAIN, "%" PRIu64, totals->entries);
 		field(page, "Agents", STYLE_PLAIN, "%" PRIu64, totals->agents);
 	}
+	if (totals != NULL && totals->agents_awaited > 0)
+		field(page, "Agents returned", STYLE_WARNING, "%" PRIu64 " of %" PRIu64 " since the restore",
+		      totals->agents_returned, totals->agents_returned + totals->agents_awaited);
 	if (contacts == NULL) {
 		field(page, "Agents connected", STYLE_PLAIN, "unknown: this node did not report its agents");
 		return;

@@ -56,6 +56,9 @@ static void put_totals(struct buf *out, const struct status_report *report)
 
 	if (totals != NULL)
 		json_write(out, J_NUM("entries", totals->entries), J_NUM("agents", totals->agents));
+	if (totals != NULL && totals->agents_awaited > 0)
+		json_write(out, J_NUM("agents_returned", totals->agents_returned),
+			   J_NUM("agents_awaited", totals->agents_awaited));
 	if (contacts != NULL)
 		json_write(out, J_NUM("agents_connected", contacts->connected),
 			   J_IF(contacts->n_silent > 0,

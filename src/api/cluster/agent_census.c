@@ -1,0 +1,233 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* An agent is missing only if every census of the last minute has found it absent. So agents that move between members
+ * raise no alarm, and neither does a restart of this node, which begins without a census. */
+#include "api/cluster/agent_census.h"
+
+#include "api/cluster/cluster_problems.h"
+#include "api/cluster/contact_table.h"
+#include "availability/availability.h"
+#include "base/clock.h"
+#include "base/fault.h"
+#include "base/offload.h"
+#include "base/task.h"
+#include "server/server.h"
+
+#include <inttypes.h>
+#include <pthread.h>
+#include <stdlib.h>
+#include <sys/param.h>
+#include <sys/stat.h>
+
+enum {
+	PERIOD_MS = 2000,
+	NO_LEADER_MS = 200,
+	MISSING_MS = 60 * 1000,
+	AGENTS_PER_PERIOD_MS = 4, /* a larger fleet is counted less often */
+	MISSING_MS_PER_AGENT = 2, /* and needs longer to reconnect */
+	RECORDS_IN_A_TURN = 500,
+};
+
+struct absence {
+	uint64_t key; /* the first field, for compare_keys */
+	int64_t since_ms, not_after_s;
+	bool is_restored;
+};
+
+struct scan {
+	struct buf connected, absent; /* of keys, and of struct absence */
+	uint64_t n_connected, last_seq;
+	int64_t now_s;
+	int64_t backup_s;       /* the backup is not older than the newest SVID in a restored record */
+	bool is_recent_restore; /* an agent may still have a valid SVID that its restored record does not show */
+};
+
+static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
+static struct agent_census last;
+static int64_t cluster_began_s;
+
+int64_t agent_census_merge_start(int64_t began_s)
+{
+	pthread_mutex_lock(&lock);
+	if (began_s > 0 && (cluster_began_s == 0 || began_s < cluster_began_s))
+		cluster_began_s = began_s;
+	began_s = cluster_began_s;
+	pthread_mutex_unlock(&lock);
+	return began_s;
+}
+
+/* --- one census --- */
+
+static int compare_keys(const void *a, const void *b)
+{
+	const uint64_t *left = a, *right = b;
+
+	return (*left > *right) - (*left < *right);
+}
+
+static const void *find(const struct buf *sorted, size_t size, uint64_t key)
+{
+	return sorted->len > 0 ? bsearch(&key, sorted->data, sorted->len / size, size, compare_keys) : NULL;
+}
+
+static enum code add_record(const struct agent_record *agent, void *ctx, struct err *err __attribute__((unused)))
+{
+	const struct absence absence = { contact_key(agent->id), clock_mono_ms(), agent->not_after,
+					 agent->brought_back };
+	struct scan *scan = ctx;
+
+	scan->last_seq = agent->seq;
+	if (agent->serial[0] == '\0') /* banned */
+		return CODE_OK;
+	if (agent->brought_back)
+		scan->backup_s = MAX(scan->backup_s, agent->not_before);
+	if (find(&scan->connected, sizeof absence.key, absence.key) != NULL)
+		scan->n_connected++;
+	else if (agent->not_after > scan->now_s || (agent->brought_back && scan->is_recent_restore))
+		buf_append(&scan->absent, &absence, sizeof absence);
+	return CODE_OK;
+}
+
+static enum code read_records(struct call *call, struct scan *scan)
+{
+	uint64_t after;
+
+	do {
+		OWN_STRUCT(view) view = NULL;
+
+		after = scan->last_seq;
+		TRY(task_sleep(0));
+		TRY(call_view(call, &view));
+		TRY(view_agents(view, NULL, after, RECORDS_IN_A_TURN, add_record, scan, call->err));
+	} while (scan->last_seq != after);
+	return CODE_OK;
+}
+
+/* Sorts the absences, and gives them the times of the previous census. */
+static struct agent_census count(struct scan *scan, const struct buf *previous)
+{
+	struct agent_census census = { .expected = scan->n_connected, .returned = scan->n_connected };
+	struct absence *all = (struct absence *)(void *)scan->absent.data;
+	size_t n = scan->absent.len / sizeof *all;
+	int64_t missing_ms =
+		fault_number("agents.missing_ms", MISSING_MS) + (int64_t)(scan->n_connected + n) * MISSING_MS_PER_AGENT;
+
+	if (n > 0)
+		qsort(all, n, sizeof *all, compare_keys);
+	for (size_t i = 0; i < n; i++) {
+		const struct absence *before = find(previous, sizeof *all, all[i].key);
+		bool is_valid = all[i].not_after_s > scan->now_s;
+
+		if (before != NULL)
+			all[i].since_ms = before->since_ms;
+		census.expected += is_valid;
+		census.missing += is_valid && clock_mono_ms() - all[i].since_ms >= missing_ms;
+		census.returned += !all[i].is_restored;
+		census.awaited += all[i].is_restored && all[i].not_after_s > scan->backup_s;
+	}
+	return census;
+}
+
+static bool has_agents(struct call *call)
+{
+	OWN_STRUCT(view) view = NULL;
+	uint64_t n;
+
+	return call_view(call, &view) == CODE_OK && view_agent_count(view, NULL, &n, call->err) == CODE_OK && n > 0;
+}
+
+/* `scan` has the previous census. If a member does not answer, that census stays. */
+static void take_census(struct call *call, bool has_leader, struct scan *scan)
+{
+	struct scan next = { .now_s = call_now_s(call), .backup_s = scan->backup_s };
+	struct agent_census census;
+	enum code rc = CODE_OK;
+
+	if (has_leader && has_agents(call)) {
+		rc = contacts_connected_keys(call, &next.connected);
+		next.is_recent_restore = next.now_s - agent_census_merge_start(0) < call->server->config->agent_ttl_s;
+		if (rc == CODE_OK)
+			rc = read_records(call, &next);
+	}
+	buf_done(&next.connected);
+	if (rc != CODE_OK) {
+		buf_done(&next.absent);
+		return;
+	}
+	census = count(&next, &scan->absent);
+	buf_done(&scan->absent);
+	*scan = next;
+	pthread_mutex_lock(&lock);
+	last = census;
+	pthread_mutex_unlock(&lock);
+}
+
+/* --- the task --- */
+
+static void note_own_start(void *ctx)
+{
+	const struct server *server = ctx;
+	OWN_BUF path = { 0 };
+	struct stat st;
+
+	buf_printf(&path, "%s/node/id", server->config->data_dir);
+	if (stat(buf_text(&path), &st) == 0)
+		agent_census_merge_start(st.st_mtime);
+}
+
+static void run(void *arg)
+{
+	struct api_loop *api = arg;
+	struct scan scan = { 0 };
+	int64_t pause_ms;
+
+	offload_wait(note_own_start, api->server);
+	do {
+		OWN_STRUCT(arena) arena = arena_new();
+		struct caller caller = { 0 };
+		struct call call = { api->server, api, .arena = arena, .caller = &caller, .deadline_ms = INT64_MAX };
+		bool has_leader = availability_now(api->server->availability) == NODE_LED;
+
+		take_census(&call, has_leader, &scan);
+		pause_ms = has_leader ? fault_number("agents.census_ms", PERIOD_MS) : NO_LEADER_MS;
+		pause_ms +=
+			(int64_t)(scan.n_connected + scan.absent.len / sizeof(struct absence)) / AGENTS_PER_PERIOD_MS;
+	} while (task_sleep(pause_ms) == CODE_OK);
+	buf_done(&scan.absent);
+}
+
+void agent_census_start(struct api_loop *api)
+{
+	task_spawn(api->loop, "count the agents", run, api);
+}
+
+/* --- the result --- */
+
+struct agent_census agent_census_last(void)
+{
+	struct agent_census census;
+
+	pthread_mutex_lock(&lock);
+	census = last;
+	pthread_mutex_unlock(&lock);
+	return census;
+}
+
+/* Machines are switched off and scaled down all the time, so only the loss of almost all agents degrades a cluster. */
+void agent_census_report(struct agent_census census, struct arena *arena, Pb__ClusterStatus *status)
+{
+	struct cluster_problem problem = {
+		.code = "agents_missing",
+		.remedy = "`" NAME " agent list -output table` shows the agents. On their machines, run `" NAME
+			  "-agent status`, and check that server_address leads to a current member.",
+		.degrades = census.missing > 0 && 10 * census.missing >= 9 * census.expected,
+	};
+
+	status->totals->agents_awaited = census.awaited;
+	status->totals->agents_returned = census.awaited > 0 ? census.returned : 0;
+	if (!problem.degrades && (census.missing < 2 || 10 * census.missing < census.expected))
+		return;
+	problem.text =
+		arena_printf(arena, "%" PRIu64 " of %" PRIu64 " agents %s had no connection for a minute or more",
+			     census.missing, census.expected, census.missing == 1 ? "has" : "have");
+	cluster_add_problem(arena, status, &problem);
+}

@@ -1,0 +1,30 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+#ifndef API_CLUSTER_AGENT_CENSUS_H
+#define API_CLUSTER_AGENT_CENSUS_H
+
+#include "api/call/call.h"
+#include "cluster.pb-c.h"
+
+/* Compares the agents' records with the connections of all members. A task does that in the background, so that
+ * Cluster.Status neither scans the records nor waits for a member. */
+
+struct agent_census {
+	uint64_t expected;          /* agents that are not banned, and are connected or have a valid SVID */
+	uint64_t missing;           /* of those, the ones that have had no connection for a minute or more */
+	uint64_t returned, awaited; /* after a restore or a recovery */
+};
+
+void agent_census_start(struct api_loop *api); /* before the loop runs */
+struct agent_census agent_census_last(void);   /* thread-safe; zeros while this node has no leader */
+/* Adds the problem of missing agents to the status, and the restored agents to its totals. */
+void agent_census_report(struct agent_census census, struct arena *arena, Pb__ClusterStatus *status);
+
+/* The time of a restore is not stored. The creation of the oldest data directory stands for it, and members pass that
+ * time on to each other. Returns the earliest of all times so far, in Unix seconds; 0 means unknown. Thread-safe. */
+int64_t agent_census_merge_start(int64_t began_s);
+
+/* svc_contacts.c: appends the contact_key of each connected agent, in ascending order. Waits for the members.
+ * UNAVAILABLE: a member that is up has not answered. */
+enum code contacts_connected_keys(struct call *call, struct buf *keys);
+
+#endif

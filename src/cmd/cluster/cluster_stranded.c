@@ -1,0 +1,125 @@
+/* SPDX-License-Identifier: Apache-2.0 */
+/* The members know an agent's addresses only from its calls, and only in memory (api/cluster/contact_table.h). An
+ * address that no member has ever had is taken for a DNS name or a load balancer, which outlasts the removal. */
+#include "cmd/cluster/cluster_stranded.h"
+
+#include "api/cluster/cluster_decode.h"
+#include "base/clock.h"
+#include "base/host_name.h"
+#include "cli/terminal.h"
+#include "cmd/ca/rotation_agents.h"
+
+#include <string.h>
+#include <unistd.h>
+
+enum { NAMED_MAX = 5 };
+
+static const struct rpc status_rpc = { "/" NAME ".cluster.v1.Cluster/Status", &pb__cluster_status__descriptor };
+
+struct agent_group {
+	size_t n;
+	const struct rotation_agent *named[NAMED_MAX];
+};
+
+static bool works_afterward(const char *address, const Pb__ClusterMember *leaving, const Pb__ClusterStatus *status)
+{
+	bool is_of_member = false;
+
+	for (size_t i = 0; i < status->n_members; i++) {
+		const Pb__ClusterMember *member = status->members[i];
+
+		if (!host_same_address(address, member->api_address))
+			continue;
+		if (member != leaving && member_state_of(member) != STATE_REMOVED)
+			return true;
+		is_of_member = true;
+	}
+	return !is_of_member;
+}
+
+bool agent_depends_on(const Pb__AgentContact *agent, const Pb__ClusterMember *leaving, const Pb__ClusterStatus *status)
+{
+	bool knows_leaving = false;
+
+	for (size_t i = 0; i < agent->n_servers; i++) {
+		if (works_afterward(agent->servers[i], leaving, status))
+			return false;
+		knows_leaving |= host_same_address(agent->servers[i], leaving->api_address);
+	}
+	return knows_leaving;
+}
+
+static void add(struct agent_group *group, const struct rotation_agent *agent)
+{
+	if (group->n < NAMED_MAX)
+		group->named[group->n] = agent;
+	group->n++;
+}
+
+static void print_group(const struct agent_group *group, const char *text)
+{
+	if (group->n == 0)
+		return;
+	terminal_say("Warning: %zu %s %s:", group->n, cli_plural(group->n, "agent", "agents"), printable(text));
+	for (size_t i = 0; i < group->n && i < NAMED_MAX; i++) {
+		const Pb__AgentContact *contact = group->named[i]->contact;
+
+		terminal_say("  %s%s%s", printable(group->named[i]->id), contact != NULL ? " at " : "",
+			     contact != NULL ? printable(contact->address) : "");
+	}
+	if (group->n > NAMED_MAX)
+		terminal_say("  and %zu more", group->n - NAMED_MAX);
+}
+
+/* Returns whether it has warned. */
+static bool warn(struct cli *cli, const Pb__ClusterStatus *status, const Pb__ClusterMember *leaving)
+{
+	struct agent_group stranded = { 0 }, unknown = { 0 };
+	struct rotation_agents agents;
+	struct err why = { 0 };
+
+	cli->replies = cli->replies ?: cli->arena;
+	if (rotation_agents_fetch(cli, clock_wall_s(), &agents, &why) != CODE_OK) {
+		terminal_say("Note: cannot check whether agents depend on %s: %s", printable(leaving->name),
+			     printable(cli_reason(&why)));
+		return false;
+	}
+	for (size_t i = 0; i < agents.n; i++) {
+		if (agents.items[i].contact == NULL)
+			add(&unknown, &agents.items[i]);
+		else if (agent_depends_on(agents.items[i].contact, leaving, status))
+			add(&stranded, &agents.items[i]);
+	}
+	if (stranded.n + unknown.n == 0)
+		return false;
+	print_group(&stranded,
+		    arena_printf(cli->arena, "will be cut off, because %s (%s) is the last member that %s known to use",
+				 leaving->name, leaving->api_address, cli_plural(stranded.n, "it is", "they are")));
+	print_group(&unknown, arena_printf(cli->arena,
+					   "may depend on %s, because no member that answers has seen %s "
+					   "since that member started",
+					   leaving->name, cli_plural(unknown.n, "it", "them")));
+	terminal_say("On each of these machines, put a remaining member or a DNS name into server_address, and restart "
+		     "the agent.\nAn agent with follow_members only needs to connect once before the removal.");
+	return true;
+}
+
+enum code stranded_agents_warn(struct cli *cli, const char *name, bool yes, struct err *err)
+{
+	const Pb__ClusterStatusRequest request = PB__CLUSTER_STATUS_REQUEST__INIT;
+	const Pb__ClusterStatus *status;
+	enum code rc = cli_call(cli, &status_rpc, &request, &status, err);
+
+	if (rc != CODE_OK) /* the removal has the better error, but would wait for a dead server again */
+		return cli->sent ? CODE_OK : rc;
+	if (!status->quorum || status->totals == NULL || status->totals->agents == 0)
+		return CODE_OK;
+	for (size_t i = 0; i < status->n_members; i++) {
+		const Pb__ClusterMember *member = status->members[i];
+
+		if (member_state_of(member) != STATE_REMOVED && strcmp(member->name, name ?: status->node) == 0 &&
+		    warn(cli, status, member) && !yes && isatty(STDIN_FILENO) && isatty(STDERR_FILENO))
+			return terminal_confirm(stderr, "The removal cannot be undone.", err);
+	}
+	return CODE_OK;
+}

@@ -1,0 +1,166 @@
+# SPDX-License-Identifier: Apache-2.0
+"""`status` notices agents that disappear, and a removal warns about the agents that it would cut off."""
+import json
+import os
+import pty
+import shutil
+import subprocess
+import time
+
+import wire
+from cluster import Cluster, Node
+from console import Console
+from fleet import Balancer
+from lib import PATIENCE, SERVER, answer, check, has, run, same, test, until
+from t_agent_members import address, enrolled, knows
+from t_enroll import NO_LIMIT
+
+QUICK = {"TREFOIL_SET": "agents.census_ms=100,agents.missing_ms=300"}
+
+
+def status(server):
+    return json.loads(server.cli("status", "-output", "json"))
+
+
+def await_missing(server, text, degrades):
+    """text: the beginning of the problem's text, or None for no such problem."""
+    def reported():
+        problems = [p for p in status(server)["problems"] if p["code"] == "agents_missing"]
+        return any(p["text"].startswith(text) and p["degrades"] == degrades for p in problems) if text else not problems
+    until("the status reports %r" % text, reported, 30)
+
+
+def connect(server, who):
+    """A connection with SPIRE's calls only."""
+    link = server.link(who)
+    answer(link.call("Entry.GetAuthorizedEntries", [{}]))
+    return link
+
+
+@test("agents-missing")
+def missing(w):
+    """The agents are connected to another member than the one that reports."""
+    first, second = Cluster(w, 2, server=NO_LIMIT, env=QUICK).nodes
+    agents = [w.attest(first, "agent%d" % i) for i in range(4)]
+    await_missing(first, "4 of 4 agents", True)
+    same("the exit code", first.cli("status", "-check", code=None)[0], 3)
+    has("the findings", first.cli("doctor", code=None)[1], "4 of 4 agents")
+    Console(w, "-socketPath", first.sock).data("status", lambda data: "4 of 4 agents" in json.dumps(data["problems"]))
+    links = [connect(second, who) for who, _ in agents[:2]]
+    await_missing(first, "2 of 4 agents", False)
+    first.cli("agent", "ban", "-spiffeID", agents[3][1])
+    await_missing(first, None, False)
+    for link in links:
+        link.close()
+    await_missing(first, "3 of 3 agents", True)
+
+
+@test("agents-missing-until-expired")
+def until_expired(w):
+    server = w.server(server='agent_ttl = "10s"', env=QUICK).start()
+    w.attest(server, "agent")
+    await_missing(server, "1 of 1 agents", True)
+    until("the agent has expired", lambda: "expired" in server.cli("agent", "list", "-output", "table"), 30)
+    await_missing(server, None, False)
+    same("the health", status(server)["health"], "healthy")
+
+
+def restored(w, old):
+    """A new cluster from a snapshot of `old`."""
+    old.cli("snapshot", "save", w.dir + "/snapshot")
+    check("agents_awaited" not in status(old), "agents are awaited without a restore")
+    old.kill()
+    new = Node(w, "new", server=NO_LIMIT, env={"TREFOIL_SET": "agents.census_ms=100"})
+    os.makedirs(new.data)
+    shutil.copy(old.data + "/keys.json", new.data)
+    same("the restore", run([SERVER, "snapshot", "restore", w.dir + "/snapshot", "-dataDir", new.data])[0], 0)
+    return new.start()
+
+
+@test("agents-awaited-until-expired")
+def awaited(w):
+    """The record has expired, but the agent may have renewed its SVID after the snapshot was taken."""
+    old = Node(w, "old", server='agent_ttl = "2s"').start("-bootstrap")
+    w.attest(old, "agent")
+    until("the record has expired", lambda: "expired" in old.cli("agent", "list", "-output", "table"), 30)
+    new = restored(w, old)
+    until("the agent is awaited", lambda: status(new).get("agents_awaited") == 1, 30)
+    w.attest(new, "other")  # its absence shows that a census has been taken
+    new.stop()
+    os.utime(new.data + "/node/id", (0, time.time() - 2 * 3600))
+    new.env = QUICK
+    await_missing(new.start(), "1 of 1 agents", True)
+    check("agents_awaited" not in status(new), "the agent is still awaited after agent_ttl")
+
+
+@test("agents-returned")
+def returned(w):
+    """An agent that connects with the SVID of its restored record has returned, too."""
+    old = Node(w, "old", server=NO_LIMIT).start("-bootstrap")
+    agents = [w.attest(old, "agent%d" % i)[0] for i in range(2)]
+    new = restored(w, old)
+    links = []
+    for n, who in enumerate(agents):
+        until("%d agents have returned" % n, lambda: status(new).get("agents_returned") == n, 30)
+        has("the status", new.cli("status"), "Agents returned  : %d of 2" % n, "healthy")
+        links.append(connect(new, who))
+    until("no agent is awaited", lambda: "agents_awaited" not in status(new), 30)
+
+
+class Dialing(wire.Connection):
+    """Sends the server's address as :authority, as SPIRE's agent does."""
+
+    def __init__(self, server, who):
+        self.authority = address(server).encode()
+        super().__init__((server.host, server.port), who)
+
+    def frame(self, kind, flags, stream, payload):
+        literal = bytes([len(self.authority)]) + self.authority
+        super().frame(kind, flags, stream, payload.replace(b"\tlocalhost", literal))
+
+
+def on_terminal(node, reply, *words):
+    """Returns the exit code and the standard error."""
+    master, slave = pty.openpty()
+    child = subprocess.Popen([SERVER, *words, "-socketPath", node.sock], stdin=slave, stderr=slave,
+                             stdout=subprocess.DEVNULL)
+    os.write(master, reply)
+    code = child.wait(30 * PATIENCE)
+    os.write(slave, b"\n")
+    text = os.read(master, 65536).decode()
+    os.close(master)
+    os.close(slave)
+    return code, text
+
+
+@test("removal-warns", slow=True)
+def removal_warns(w):
+    cluster = Cluster(w, 1, server=NO_LIMIT)
+    first = cluster.nodes[0]
+    offline, following = enrolled(w, first, "offline"), enrolled(w, first, "following")
+    offline.agent.stop()
+    second, third, fourth, fifth = (cluster.join() for _ in range(4))
+    fifth.cli("cluster", "wait", "-members", "5")
+    knows(following, cluster.nodes)
+    enrolled(w, first, "fixed", "-address", address(first))
+    enrolled(w, first, "two", "-address", "%s,%s" % (address(first), address(third)))
+    enrolled(w, first, "balanced", "-address", address(Balancer([first, third])))
+    who, stock_id = w.attest(second, "stock")
+    link = Dialing(second, who)
+    answer(link.call("Entry.GetAuthorizedEntries", [{}]))
+
+    code, text = on_terminal(first, b"no\n", "cluster", "leave")
+    same("the exit code", code, 1)
+    has("the question", text, "2 agents will be cut off", address(first), "server_address", "nothing was changed")
+    code, text = on_terminal(third, b"no\n", "cluster", "remove", second.name)
+    has("the question", text, "1 agent will be cut off", stock_id + " at 127.0.0.1")
+    code, text = on_terminal(fifth, b"", "cluster", "leave")
+    same("the removal of a member that no agent needs", (code, "agent" in text), (0, False))
+
+    second.kill()
+    code, _, text = third.cli("cluster", "remove", second.name, code=None)
+    same("the exit code without a terminal", code, 0)
+    has("the warning about a dead member", text, "1 agent may depend on n2", stock_id)
+    code, text = on_terminal(fourth, b"", "cluster", "remove", first.name, "-yes")
+    same("the exit code with -yes", code, 0)
+    has("the warning", text, "2 agents will be cut off")
