@@ -449,6 +449,8 @@ void channel_set_addresses(struct channel *channel, const char *const *addresses
 	channel->options.addresses = copy_addresses(addresses, n, channel->address_arena);
 	channel->options.n_addresses = n;
 	channel->n_preferred = n_preferred;
+	if (channel->current != NULL) /* a failover has the new addresses to choose from */
+		channel->n_endpoints = MAX(channel->n_endpoints, n_preferred);
 }
 
 static struct identity *get_identity(void *ctx)
