@@ -4,39 +4,34 @@ import json
 
 from lib import ROOT, check, has, same, until
 from page_setups import WEB, first_agent, is_served, three
-from pages import types
+from pages import Page, types
 from s3_mock import KEY, REGION, SECRET
 
 QUICK = 's/# (drain += )"5s"/\\1"1s"/'
 SCHEDULE, S3, CONF = "Schedule backups", "Back up to S3", "/etc/trefoil/server.conf"
-RECIPIENT = "age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p"
 MOCK = """import sys, threading
 sys.path.insert(0, "%s/tests/e2e")
 from s3_mock import S3Mock
-open("/root/s3-url", "w").write(S3Mock("example-backups").url)
+open("/root/s3-url", "w").write(S3Mock("example-backups", "10.0.0.1").url)
 threading.Event().wait()
 """ % ROOT
-
-
-def add_block(room, host, block):
-    host.write("/root/block", block.replace(RECIPIENT, room.fill[RECIPIENT]))
-    host.run("cat /root/block >> " + CONF)
 
 
 def take_backup(host, name):
     return json.loads(host.run("trefoil snapshot backup -output json -name " + name))["backups"][0]["location"]
 
 
-def back_up_to_s3(room, page, host):
-    """The service reads the credentials from its environment file. The S3 service runs on the same machine."""
+def back_up_to_s3(room, page, nodes):
+    """The running services read the credentials from a file. The S3 service runs on the first machine."""
+    host = nodes[0]
     host.write("/root/s3.py", MOCK)
     host.run("systemd-run python3 /root/s3.py")
     url = until("the S3 service runs", lambda: host.run("cat /root/s3-url 2> /dev/null", code=None), 30)
     room.fill.update({"AKIAIOSFODNN7EXAMPLE": KEY, "wJalrXUtnFEMI/K7MDENG/bPxRfiCYEXAMPLEKEY": SECRET})
-    page.type(host, S3)
-    host.run("echo AWS_EC2_METADATA_DISABLED=true >> /etc/trefoil/server.env")
-    add_block(room, host, page.samples[S3][1].replace('"us-east-1"', '"%s" endpoint = "%s"' % (REGION, url)))
-    host.type("systemctl restart trefoil; export $(cat /etc/trefoil/server.env)")
+    room.fill["us-east-1"] = "%s -endpoint %s" % (REGION, url)
+    for node in nodes:
+        page.type(node, S3, 0)
+    page.type(host, S3, 1)
     location = take_backup(host, "offsite")
     has("the location", location, "s3://example-backups/trefoil/example.org/")
     host.type("trefoil snapshot inspect latest -name offsite -identity backup.key -config " + CONF, "Keys : match")
@@ -45,14 +40,15 @@ def back_up_to_s3(room, page, host):
 
 @types("docs-backup", "docs/backup-restore.md", needs="age", limit=600)
 def backup(room, page):
-    n1, n2, _ = three(room, QUICK)
+    nodes = n1, n2, _ = three(room, QUICK)
     agent = first_agent(room, n1)
-    page.type(n1, SCHEDULE, 0)
-    add_block(room, n1, page.samples[SCHEDULE][0])
     # As after an installation in another prefix.
     n1.type("systemctl stop trefoil; userdel trefoil; rmdir /var/backups/trefoil; systemctl start trefoil")
-    has("a backup without step 2", n1.type("trefoil snapshot backup", fails=True), "read-only file system")
-    page.type(n1, SCHEDULE, 1, 2)
+    has("without the directory", n2.type("trefoil snapshot schedule /var/backups/trefoil -identity key", fails=True),
+        "nothing was changed, because n1 cannot", "cannot write to /var/backups/trefoil")
+    Page("docs/install.md").type(n1, "The install script")
+    n1.type("trefoil restart")
+    page.type(n1, SCHEDULE)
     until("the first backup", lambda: ".tar.age" in n1.run("find /var/backups/trefoil"), 60)
     same("the owner of the backups and the data", n1.run("stat -Lc %u /var/backups/trefoil/* /var/lib/trefoil"),
          n1.run("id -u trefoil") * 2)
@@ -74,4 +70,4 @@ def backup(room, page):
     is_served(agent, n1, "unasked")
     n1.type("trefoil snapshot restore FILE -identity backup.key < /dev/null", "1 deleted")
     n1.type("age -d -i backup.key FILE | tar -xO state.snap | trefoil snapshot restore - -missing-only", "create 0")
-    back_up_to_s3(room, page, n1)
+    back_up_to_s3(room, page, nodes)

@@ -77,6 +77,7 @@ def install(room, page):
     host.type("cp build/deb/*.deb .")
     page.type(host, PACKAGES, 1, 2)
     is_not_started(host)
+    page.type(host, "The install script")
     page.type(host, SINGLE, 1, 2)
     start_agent(agent_page, host, host)
     agent_package(host, "example.org")  # purges both packages

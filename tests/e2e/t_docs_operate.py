@@ -1,7 +1,7 @@
 # SPDX-License-Identifier: Apache-2.0
 """The pages about daily operation: membership, administration, and the service."""
 from lib import check, has, same, until
-from page_setups import VERIFY, fetches, first_agent, is_served, new_node, service, three
+from page_setups import VERIFY, fetches, first_agent, installed, is_served, new_node, service, three
 from pages import Page, types
 
 ADD, REMOVE = "Add a node", "Remove a node"
@@ -36,10 +36,12 @@ def members(room, membership, replace, autopilot):
     n1.type("trefoil status", "Voters : 3 (survives 1)")
 
     membership.type(n1, ADD, 0)
-    n4 = join(membership, room, 4)
+    n4 = installed(room.boot(4))
+    n4.run("hostname n4")
+    membership.type(n4, ADD, 1)
     membership.type(n1, ADD, 2)
     n4.type("ip addr add 10.0.0.14/24 dev eth0")
-    membership.type(n4, "Change the address of a node", edit="/# NODE/s/10.0.0.4/10.0.0.14/")
+    membership.type(n4, "Change the address of a node")
     n1.type("trefoil status", "up 10.0.0.14:8082 10.0.0.14:8081")
     membership.type(n4, REMOVE, 0)
     membership.type(n1, REMOVE, 1)
@@ -55,6 +57,19 @@ def members(room, membership, replace, autopilot):
     n2.type("trefoil cluster leave; systemctl disable --now trefoil", "Removed n2")
     n1.type("trefoil status", "Voters : 3 (survives 1) Spares : 0")
     is_served(agent, n4, "later")
+
+
+@types("docs-settings", "docs/settings.md")
+def settings(room, page):
+    """The restart keeps the process, and keeps what a reload has changed since systemd copied the file."""
+    n1, n2, _ = three(room, '/^  agent_ttl/d; s/# (drain += )"5s"/\\1"1s"/')
+    n1.type("editor /etc/trefoil/server.conf; trefoil reload", "server.admin_ids: added", edit="0,/# admin_ids/s/# (admin)/\\1/")
+    pid = unit(n1, "MainPID")
+    page.type(n2, "Change a setting")
+    same("the process and its restarts", (unit(n1, "MainPID"), unit(n1, "NRestarts")), (pid, "0"))
+    n1.type("trefoil reload", "Nothing has changed")
+    page.type(n1, "Hand-written configuration files")
+    n2.type("trefoil settings show", 'server.admin_ids = ["spiffe://example.org/admin"]')
 
 
 @types("docs-administration", "docs/access-control.md", "docs/using-the-cli.md", limit=600)

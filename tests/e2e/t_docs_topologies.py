@@ -7,8 +7,8 @@ from page_setups import first_agent, init, installed, is_served, new_node, three
 from pages import types
 
 QUICK = 's/# (drain += )"5s"/\\1"1s"/; s/# (authority_spread = )"10m"/\\1"2s"/; '
-CREATE, INSTALL, CONFIGURE = "1. Create the upstream CA", "2. Install the files on each node", "3. Configure each node"
-SWITCH, CHECK, ROTATE = "Switch a running cluster", "5. Check the result", "Rotate the upstream CA"
+CREATE, NEW = "1. Create the upstream CA", "In a new cluster"
+SWITCH, CHECK, ROTATE = "Switch a running cluster", "4. Check the result", "Rotate the upstream CA"
 RENEW, OWN = "Renew the intermediate CA", "Use your own CA"
 
 
@@ -18,8 +18,9 @@ def add_to_block(host, block, text):
 
 
 def hand_out(workstation, host, directory):
-    workstation.type("rm -rf node; cp -a %s/node node" % directory)
-    workstation.carry("node", host)
+    """As scp does it: the copies keep their modes, but not their owners."""
+    workstation.carry(directory + "/node", host)
+    host.type("cp %s/node/* /etc/trefoil/upstream/; rm -r %s" % (directory, directory))
 
 
 def await_active_cas(host):
@@ -34,16 +35,14 @@ def chains_to(agent, root):
 
 
 def new_cluster(room, page, workstation):
-    nodes = [new_node(room, n, QUICK) for n in (1, 2, 3)]
+    nodes = [installed(room.boot(n)) for n in (1, 2, 3)]
     page.type(workstation, CREATE)
     for host in nodes:
         hand_out(workstation, host, "pki")
-        page.type(host, INSTALL)
-        add_to_block(host, "plugins", page.samples[CONFIGURE][0])
-        page.type(host, CONFIGURE)
-    init(nodes[0])
+    join = re.search(r"trefoil join \S+", page.type(nodes[0], NEW))[0]
+    nodes[0].type("trefoil settings set cluster.authority_spread=2s")
     for host in nodes[1:]:
-        host.type("trefoil join join1...", "has joined")
+        host.type(join, "has joined")
     await_active_cas(nodes[0])
     for host in nodes:
         page.type(host, CHECK)
@@ -57,8 +56,7 @@ def renew_intermediate(page, workstation, nodes):
     renewed = re.search(r"Intermediate CA *: (\w+)", page.type(workstation, RENEW, 0))[1]
     for host in nodes:
         hand_out(workstation, host, "renewed")
-        page.type(host, RENEW, 1)
-    same("members with the new intermediate CA", page.type(nodes[0], RENEW, 2).count(renewed), 3)
+    same("members with the new intermediate CA", page.type(nodes[0], RENEW, 1).count(renewed), 3)
     same("the trust bundle", nodes[0].type("trefoil bundle show"), workstation.type("cat pki/agent/bundle.pem"))
 
 
@@ -68,13 +66,12 @@ def rotate_root(page, workstation, nodes, agent):
     page.type(workstation, ROTATE, 1)
     for host in nodes:
         hand_out(workstation, host, "new-pki")
-        page.type(host, ROTATE, 2)
-    page.type(n1, ROTATE, 3)
+    page.type(n1, ROTATE, 2)
     is_served(agent, n1, "prepared")  # the agent has synced, which the 10 minutes of the page ensure
-    page.type(n1, ROTATE, 4, 5)
+    page.type(n1, ROTATE, 3, 4)
     until("the agent has renewed", lambda: n1.type("trefoil localauthority x509 show -cluster").count(
         "no agent has an SVID") == 3, 90)
-    page.type(n1, ROTATE, 6, 7)
+    page.type(n1, ROTATE, 5, 6)
     same("the trust bundle", n1.type("trefoil bundle show"), workstation.type("cat new-pki/agent/bundle.pem"))
     is_served(agent, n1, "rotated")
     agent.write("/root/root.crt", workstation.type("cat new-pki/agent/bundle.pem"))
@@ -89,10 +86,6 @@ def switch_to_own_root(room, page, workstation):
                      "-addext keyUsage=critical,keyCertSign,cRLSign -keyout root.key -out root.crt")
     page.type(workstation, OWN)
     hand_out(workstation, n1, "own-pki")
-    page.type(n1, INSTALL)
-    add_to_block(n1, "plugins", page.samples[CONFIGURE][0])
-    page.type(n1, CONFIGURE)
-    n1.type("/usr/share/trefoil/restart")
     room.fill["ca rotate"] = "ca rotate -bundleWait 1s -svidWait 1s"
     page.type(n1, SWITCH)
     same("the trust bundle", n1.type("trefoil bundle show"), workstation.type("cat root.crt"))

@@ -148,7 +148,9 @@ static void check_setting(struct assessment *a, const Pb__NodeSetting *own)
 		}
 	}
 	if (strcmp(usual, own->value) != 0)
-		WARN(a, "Use the same value on all nodes, and restart the nodes that you change.",
+		WARN(a,
+		     "Delete the setting from the nodes' files, restart them, and share it with `" NAME
+		     " settings set`.",
 		     "%s is %s, but %s on %s", own->key, setting_text(own->value), setting_text(usual), on);
 }
 
@@ -214,7 +216,8 @@ static void check_upstream(struct assessment *a, const Pb__NodeFacts *facts)
 	for (size_t i = 0; i < a->evidence->n_members; i++)
 		if (a->evidence->members[i]->facts != NULL &&
 		    a->evidence->members[i]->facts->upstream_authority[0] != '\0')
-			remedy = "Configure the upstream CA that the other members use, and switch to it.";
+			remedy =
+				"Give this node the other members' upstream CA (docs/settings.md), and rotate the CAs.";
 	if (facts->upstream_authority[0] == '\0')
 		WARN(a, remedy,
 		     "there is no upstream CA, so a copy of the trust bundle, or a backup, is outdated within %s",
@@ -280,9 +283,11 @@ static void check_signer_permissions(struct assessment *a, const Pb__NodeFacts *
 static void check_audit_log(struct assessment *a, const Pb__NodeFacts *facts)
 {
 	if (!facts->audit_log)
-		WARN(a, "Set audit_log_enabled and audit_log_chain to true.", "the audit log is off");
+		WARN(a, "Run `" NAME " settings set server.audit_log_enabled=true server.audit_log_chain=true`.",
+		     "the audit log is off");
 	else if (!facts->audit_log_chain)
-		WARN(a, "Set audit_log_chain to true.", "changes to the audit log cannot be detected");
+		WARN(a, "Run `" NAME " settings set server.audit_log_chain=true`.",
+		     "changes to the audit log cannot be detected");
 }
 
 static void check_debug_flags(struct assessment *a, const Pb__NodeFacts *facts)
@@ -307,14 +312,14 @@ static void check_plugin_checksums(struct assessment *a, const Pb__NodeFacts *fa
 static void check_backups(struct assessment *a, const Pb__NodeFacts *facts)
 {
 	if (facts->n_backups == 0 && !is_signer(a, a->member))
-		WARN(a, "Add a backup block to the configuration.", "no backups are scheduled");
+		WARN(a, "Turn them on with `" NAME " snapshot schedule`.", "no backups are scheduled");
 }
 
 static void check_backup_location(struct assessment *a, const Pb__NodeFacts *facts)
 {
 	if (facts->n_backups > 0 && disk_facts(a, facts) != NULL &&
 	    facts->disk->n_backups_on_data_disk >= facts->n_backups)
-		WARN(a, "Add a backup block that writes to S3, or to a mount of another machine.",
+		WARN(a, "Schedule backups to S3, or to a mount of another machine.",
 		     "all backups are on the same file system as data_dir");
 }
 

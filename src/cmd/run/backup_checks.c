@@ -186,8 +186,10 @@ enum code checks_backup_destination(struct preflight *preflight, const struct co
 	if (block->directory != NULL && err->code == CODE_DEADLINE_EXCEEDED)
 		return err_set(err, CODE_UNAVAILABLE, "the directory %s does not respond", block->directory);
 	if (block->directory != NULL)
-		return err_set(err, err->code, "%s; " NAME ".service can write only below /var/backups/" NAME,
-			       arena_strdup(preflight->arena, err->text));
+		return err_set(err, err->code,
+			       "the server cannot write to %s; the directory must belong to the server's user. " NAME
+			       ".service can write only to /var/backups/" NAME ", if that existed when it started",
+			       block->directory);
 	if (must_work)
 		probe.folder = arena_printf(preflight->arena, "%s/", preflight->config->trust_domain);
 	loop = loop_new_private("probe");

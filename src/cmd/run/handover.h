@@ -8,7 +8,7 @@
  * settings, or in place of this process, to apply them. That needs no supervisor.
  *
  * The new program gets the text of the configuration that this one has last loaded, and does not read the file. The
- * file may have unchecked edits, and under systemd it is a copy that lacks what a reload has changed since the start. */
+ * file may have unchecked edits, and under systemd it is a copy that lacks the changes of a reload. */
 
 enum handover_purpose {
 	HANDOVER_START,
@@ -31,7 +31,7 @@ struct handover handover_receive(int argc, char **argv, struct arena *arena);
 enum code handover_load(const struct handover *handover, const char *settings, const struct config_flags *flags,
 			struct arena *arena, struct config *out, struct config_notes *notes, struct err *err);
 
-/* Runs the child, and returns its output. INVALID_ARGUMENT: the child has failed, and the error is its output. Blocks. */
+/* Runs the child, and returns its output. Blocks. INVALID_ARGUMENT: the child has failed with that error. */
 enum code handover_to_child(const struct handover *handover, struct arena *arena, const char **out, struct err *err);
 
 /* Replaces this process, and returns only after an error. */
