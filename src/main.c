@@ -5,6 +5,8 @@
 #include "cmd/commands.h"
 #include "cmd/run/run_flags.h"
 
+#include <string.h>
+
 static const struct command commands[] = {
 	{ "agent api", "Calls the Workload API of the local agent", .of_agent = true, .ours = true,
 	  .description = "Fetches or validates SVIDs through the Workload API of the agent on this machine. The same "
@@ -312,10 +314,13 @@ static const struct command commands[] = {
 		      "import spire -config /opt/spire/conf/server/server.conf -check\n"
 		      "# Import from a PostgreSQL or MySQL dump\n"
 		      "import spire -config /opt/spire/conf/server/server.conf -dump spire.sql" },
-	{ "init", "Creates a cluster on this machine", &cmd_init, .ours = true,
+	{ "init", "Creates or restores a cluster on this machine", &cmd_init, .ours = true,
 	  .description = "Writes the configuration, starts the service as the first node of a new cluster, and "
-			 "prints the command that joins the other nodes. Run it as root. It is safe to run it again.",
+			 "prints the command that joins the other nodes. With -restore, the cluster gets the state, "
+			 "the keys and the settings of a backup. Run it as root; it is safe to run it again.",
 	  .examples = "init -trustDomain example.org\n"
+		      "# After the loss of all nodes\n"
+		      "init -restore /var/backups/trefoil -identity backup.key\n"
 		      "# Show the configuration and the steps\n"
 		      "init -trustDomain example.org -dry-run" },
 	{ "join", "Joins this machine to a cluster", &cmd_join, .ours = true,
@@ -502,10 +507,10 @@ static const struct command commands[] = {
 	{ "snapshot inspect", "Verifies a backup or snapshot file and summarizes it", &cmd_snapshot_inspect,
 	  .ours = true,
 	  .description = "Verifies FILE, summarizes its contents, and shows whether its keys match and until when it "
-			 "restores without bootstrapping agents again. With -config, FILE may also be `latest` or a "
-			 "location from `snapshot list`. The command needs no running server.",
+			 "restores without bootstrapping agents again. On a node or with -config, FILE may also be "
+			 "`latest` or a location from `snapshot list`. The command needs no running server.",
 	  .examples = "snapshot inspect /backup/state.snap\n"
-		      "snapshot inspect latest -identity backup.key -config /etc/trefoil/server.conf" },
+		      "snapshot inspect latest -identity backup.key" },
 	{ "snapshot keygen", "Creates a key pair that encrypts backups or a server's key file", &cmd_snapshot_keygen,
 	  .ours = true,
 	  .description =
@@ -518,16 +523,17 @@ static const struct command commands[] = {
 	  .description =
 		  "Lists the verified backups at the destination of a `backup` block, grouped by cluster ID, and "
 		  "marks the one that `latest` means. The command needs no running server and no private key.",
-	  .examples = "snapshot list -config /etc/trefoil/server.conf\n"
+	  .examples = "snapshot list\n"
 		      "snapshot list -config /etc/trefoil/server.conf -name offsite -output json" },
 	{ "snapshot restore", "Restores a backup or snapshot file into a running or new cluster", &cmd_snapshot_restore,
 	  .ours = true,
-	  .description = "On a voter of a running cluster, replaces the entries, the federation relationships and the "
-			 "bundles that the server does not fetch with those in FILE; this restores no keys or agents, "
-			 "and asks for confirmation only on a terminal. With -config, it instead rebuilds a lost "
-			 "cluster offline, with the whole state and the keys, and FILE may be `latest` or a location "
-			 "from `snapshot list`. With only -dataDir, it restores the state offline without the keys.",
-	  .examples = "# Rebuild a lost cluster from the newest backup\n"
+	  .description =
+		  "On a voter of a running cluster, replaces the entries, the federation relationships and the "
+		  "bundles that the server does not fetch with those in FILE; this restores no keys or agents, "
+		  "and asks for confirmation only on a terminal. With -config, it instead restores the whole "
+		  "state and the keys offline, as `trefoil init -restore` does, and FILE may be `latest` or a "
+		  "location from `snapshot list`. With only -dataDir, it restores the state offline without the keys.",
+	  .examples = "# Restore a server that has its own configuration\n"
 		      "snapshot restore latest -identity backup.key -config /etc/trefoil/server.conf\n"
 		      "# Show what would change in the running cluster\n"
 		      "snapshot restore /backup/state.snap -dry-run\n"
@@ -676,6 +682,7 @@ static const struct term environment[] = {
 	{ "PATH", "Directories in which the `exec` command of a kubeconfig is looked up." },
 	{ "AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_SESSION_TOKEN",
 	  "Static credentials for the built-in AWS plugins." },
+	{ "AWS_REGION", "Default for `init -region`." },
 	{ "AWS_WEB_IDENTITY_TOKEN_FILE, AWS_ROLE_ARN, AWS_ROLE_SESSION_NAME, AWS_ENDPOINT_URL_STS",
 	  "Web identity credentials for the built-in AWS plugins, as in the AWS SDKs." },
 	{ "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI, AWS_CONTAINER_CREDENTIALS_FULL_URI, "
@@ -725,5 +732,13 @@ static const struct program program = {
 
 int main(int argc, char **argv)
 {
+	/* The nearest command by spelling would be `restart`. */
+	if (argc > 1 && strcmp(argv[1], "restore") == 0 && !command_is_spire(argv[0])) {
+		fputs("Unknown command: restore\n"
+		      "After the loss of all nodes, run `" NAME " init -restore BACKUP -identity KEY`.\n"
+		      "To restore entries into a running cluster, run `" NAME " snapshot restore FILE`.\n",
+		      stderr);
+		return 127;
+	}
 	return command_main(&program, argc, argv);
 }

@@ -3,6 +3,7 @@
 #include "backup/catalog.h"
 
 #include "base/gotime.h"
+#include "base/string_list.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
@@ -207,6 +208,43 @@ static bool add_name(struct strings *set, const char *name, struct arena *arena)
 	set->items = arena_grow(arena, set->items, set->n, sizeof *set->items);
 	set->items[set->n++] = name;
 	return true;
+}
+
+enum code catalog_trust_domains(struct storage *storage, struct arena *arena, struct strings *out, struct err *err)
+{
+	OWN_STRUCT(arena) scratch = arena_new();
+	struct catalog_entry entry;
+	struct stored_file *files;
+	size_t n;
+
+	TRY(storage_list(storage, "", scratch, &files, &n, err));
+	*out = (struct strings){ 0 };
+	for (size_t i = 0; i < n; i++) {
+		const char *name = arena_strndup(scratch, files[i].key, strcspn(files[i].key, "/"));
+
+		if (!strings_have(out, name) && catalog_parse_key(files[i].key, name, scratch, &entry))
+			add_name(out, arena_strdup(arena, name), arena);
+	}
+	if (out->n > 1)
+		strings_sort(out->items, out->n);
+	return CODE_OK;
+}
+
+void catalog_keep_successor(struct catalog *catalog)
+{
+	const struct catalog_entry *all = catalog->entries;
+	size_t first = catalog->n;
+	uint64_t epoch = UINT64_MAX; /* with which the last cluster began */
+
+	for (; first > 0 && strcmp(all[first - 1].cluster_id, all[catalog->n - 1].cluster_id) == 0; first--)
+		if (all[first - 1].epoch != 0 && all[first - 1].epoch < epoch)
+			epoch = all[first - 1].epoch;
+	for (size_t i = 0; i < first; i++)
+		if (epoch == UINT64_MAX || all[i].epoch >= epoch ||
+		    strcmp(all[i].cluster_id, all[first].cluster_id) == 0)
+			return;
+	catalog->entries += first;
+	catalog->n -= first;
 }
 
 static enum code check_one_cluster(const struct catalog *catalog, struct arena *arena, struct err *err)

@@ -53,6 +53,13 @@ enum catalog_history catalog_history_of(const struct catalog_entry *entry, const
 enum code catalog_list(struct storage *storage, const char *trust_domain, const char *cluster_id, struct arena *arena,
 		       struct catalog *out, struct err *err);
 
+/* The trust domains that have backups, sorted. */
+enum code catalog_trust_domains(struct storage *storage, struct arena *arena, struct strings *out, struct err *err);
+
+/* If one cluster was evidently restored from the others, removes their entries: all of its backups are later than
+ * theirs, and it has a higher epoch. */
+void catalog_keep_successor(struct catalog *catalog);
+
 bool catalog_has(const struct catalog *catalog, const char *key);
 
 /* Chooses the backup that `latest` means. NOT_FOUND: there is none. FAILED_PRECONDITION: the catalog has several

@@ -55,7 +55,7 @@ struct stored_file {
 	uint64_t len;
 };
 
-/* Lists the files in `folder`, which ends with a slash, down to the depth of a backup's key:
+/* Lists the files in `folder`, which is empty or ends with a slash, down to the depth of a backup's key:
  * TRUST_DOMAIN/CLUSTER_ID/NAME. A missing folder is empty, but a missing directory or bucket is an error. */
 enum code storage_list(struct storage *storage, const char *folder, struct arena *arena, struct stored_file **out,
 		       size_t *n, struct err *err);

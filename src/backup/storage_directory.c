@@ -295,9 +295,9 @@ static void end_download(struct download *download)
 /* --- listing and deleting --- */
 
 /* Other folders, such as lost+found, are often unreadable. */
-static bool may_be_cluster_id(const char *name)
+static bool may_have_backups(const char *parent, const char *name)
 {
-	return name[strspn(name, STORAGE_NAME_CHARACTERS)] == '\0';
+	return name[strspn(name, parent[0] == '\0' ? STORAGE_NAME_CHARACTERS "._" : STORAGE_NAME_CHARACTERS)] == '\0';
 }
 
 /* Adds the regular files in `folder` to `files`, and its subfolders to `folders` unless that is NULL. */
@@ -335,7 +335,7 @@ static enum code read_folder(struct storage *storage, const char *folder, struct
 		buf_printf(&key, "%s%s%s", folder, entry->d_name, S_ISDIR(st.st_mode) ? "/" : "");
 		if (S_ISREG(st.st_mode))
 			TRY(file_list_add(files, buf_text(&key), (uint64_t)st.st_size, err));
-		else if (S_ISDIR(st.st_mode) && folders != NULL && may_be_cluster_id(entry->d_name))
+		else if (S_ISDIR(st.st_mode) && folders != NULL && may_have_backups(folder, entry->d_name))
 			TRY(file_list_add(folders, buf_text(&key), 0, err));
 	}
 }
@@ -343,12 +343,14 @@ static enum code read_folder(struct storage *storage, const char *folder, struct
 static enum code list(struct storage *storage, const char *folder, struct file_list *out, struct err *err)
 {
 	struct file_list folders = { out->arena };
-	/* A foreign subfolder that this user cannot read must not stop the retention in a cluster's folder. */
-	bool descend = strchr(folder, '/') == strrchr(folder, '/');
 
-	TRY(read_folder(storage, folder, out, descend ? &folders : NULL, err));
-	for (size_t i = 0; i < folders.n; i++)
-		TRY(read_folder(storage, folders.files[i].key, out, NULL, err));
+	TRY(file_list_add(&folders, folder, 0, err));
+	for (size_t i = 0; i < folders.n; i++) {
+		const char *key = folders.files[i].key;
+
+		/* A foreign subfolder that this user cannot read must not stop the retention in a cluster's folder. */
+		TRY(read_folder(storage, key, out, strchr(key, '/') == strrchr(key, '/') ? &folders : NULL, err));
+	}
 	return CODE_OK;
 }
 

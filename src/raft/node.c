@@ -154,7 +154,8 @@ enum code node_check(const char *data_dir, struct err *err)
 	TRY(check_retired(arena_printf(arena, "%s/node/" RETIRED, data_dir), err));
 	if (access(arena_printf(arena, "%s/node/" UNFINISHED, data_dir), F_OK) == 0)
 		return err_set(err, CODE_FAILED_PRECONDITION,
-			       "a restore into \"%s\" did not finish: run `snapshot restore` or `import spire` again",
+			       "a restore into \"%s\" did not finish: run `init -restore`, `snapshot restore` or "
+			       "`import spire` again",
 			       data_dir);
 	return CODE_OK;
 }
@@ -282,9 +283,11 @@ enum code node_check_empty(const char *data_dir, struct err *err)
 	TRY(node_look_for_data(data_dir, arena, &name, err));
 	if (name == NULL || has_never_started(data_dir, arena))
 		return CODE_OK;
-	return err_set(err, CODE_FAILED_PRECONDITION,
-		       "\"%s\" already contains server data (%s): specify an empty directory, or empty this one",
-		       data_dir, name);
+	return err_set(
+		err, CODE_FAILED_PRECONDITION,
+		"\"%s\" already contains server data (%s): specify an empty directory, or set that data aside with "
+		"`" NAME " reset`",
+		data_dir, name);
 }
 
 bool node_is_locked(const char *data_dir)

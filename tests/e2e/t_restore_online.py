@@ -111,7 +111,7 @@ def check_origin(server, path, other):
         same("other_cluster, with %s" % flags, json.loads(out).get("other_cluster", False), other is not None)
         same("the warning in " + err, OTHER in err, other is not None)
         if other:
-            has("the warning", err, OTHER + other, "does not restore keys, CAs or agents", "-config")
+            has("the warning", err, OTHER + other, "does not restore keys, CAs or agents", "init -restore")
     same("keys in JSON", json.loads(out)["keys"], "not_restored" if other else "not_included")
     out = restore(server, path, "-yes")[0]
     has("the result", out, "Keys             : not restored")

@@ -182,5 +182,5 @@ def existing_configuration(w):
     has("before the restart", site.command("init", flags=False, code=1), "restart it")
     site.server.stop()
     site.start(site.command("init", flags=False))
-    has("after the restart", site.command("init", flags=False), "trefoil join join1.", "carries no settings")
+    has("after the restart", site.command("init", flags=False), "trefoil join join1.", "settings import")
     same("the trust bundle", tool(SERVER, "bundle", "show", "-socketPath", site.sock), bundle)

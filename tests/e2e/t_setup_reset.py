@@ -26,7 +26,7 @@ def last_node(w):
     n2.server.kill()
     has("a dry run", n2.reset("-dry-run"), "Entries        : 1", "no other node has these", "Nothing was changed")
     has("no terminal", n2.reset(code=1), "pass -yes")
-    has("a stray word", n2.reset("now", "-dry-run", code=1), "unexpected argument")
+    has("an extra word", n2.reset("now", "-dry-run", code=1), "unexpected argument")
 
     before, conf = set(os.listdir(n2.data)), n2.conf.read_text()
     for fault in "set_aside.move:2:kill", "set_aside.move:2:kill", "set_aside.end:1:kill":
@@ -63,7 +63,6 @@ def member(w):
     for flags in [], ["-force"]:
         has("a member", n3.reset("-yes", *flags, code=1), "running cluster with n1, n2", "trefoil cluster leave")
     n3.ask("cluster", "leave")
-    n3.server.exit_code()
     has("a member that has left", n3.reset("-yes"), "this node was removed")
     same("the files", os.listdir(n3.dir).count("server.conf"), 0)
 

@@ -166,6 +166,44 @@ def single_server(w):
         is_tidy(n1, "inactive", "enabled")
 
 
+@test("setup-systemd-restore", limit=400, needs=NEEDS)
+def restore(w):
+    """A cluster with an offline root is lost, and is restored on a machine where `init` was a mistake."""
+    with machines(w, 1, 2) as (n1, n2):
+        n1.run("cd /root; trefoil upstreamauthority init pki -trustDomain example.org; trefoil snapshot keygen key")
+        init = "trefoil init -trustDomain example.org -upstream "
+        has("files that only root can read", n1.run(init + "/root/pki/node", code=1), "trefoil.service exited",
+            "/root/pki/node", "is stopped")
+        install = "install -d -g trefoil -m 750 /etc/trefoil/upstream; " \
+                  "install -g trefoil -m 640 %s/* /etc/trefoil/upstream"
+        n1.run(install % "/root/pki/node")
+        join = join_command(n1.run(init + "/etc/trefoil/upstream -serverPort 9081"))
+        has("a join without the files", n2.run(join, code=1), "/etc/trefoil/upstream/ca.", "is stopped")
+        n1.run("""echo 'backup "local" { recipients = ["'$(grep -o 'age1.*' /root/key)'"]
+                  directory = "/var/backups/trefoil" }' >> /etc/trefoil/server.conf; systemctl restart trefoil""")
+        n1.run("trefoil snapshot backup; cp -r /var/backups/trefoil /root/key /root/pki/node " + w.dir)
+        bundle = n1.run("trefoil bundle show")
+        n1.off()
+
+        n2.run("trefoil init -trustDomain other.org; rmdir /var/backups/trefoil; cp -r %s/trefoil /var/backups" % w.dir)
+        restore = "trefoil init -restore /var/backups/trefoil -identity %s/key" % w.dir
+        has("other data", n2.run(restore, code=1), "`trefoil reset`")
+        has("reset", n2.run("trefoil reset -yes"), "Other members  : none", "The files are now in")
+        same("the service", unit(n2), ["inactive", "disabled"])
+        has("no upstream CA", n2.run(restore, code=1), "/etc/trefoil/upstream/ca.", "is missing")
+        n2.run("! test -e /etc/trefoil/server.conf; ip addr add 10.0.0.1/24 dev eth0")
+        n2.run(install % (w.dir + "/node"))
+        killed_at(n2, restore, "[ -e /var/lib/trefoil/raft/vote ]")
+        said = n2.run(restore)
+        has("the restore", said, "API address  : 10.0.0.1:9081", "trefoil join join1.")
+        check("Warning" not in said, said)
+        same("the cluster", (n2.run("trefoil bundle show"), unit(n2)), (bundle, ["active", "enabled"]))
+        n2.run("trefoil snapshot backup")
+        same("the clusters with backups", n2.run("trefoil snapshot list").count("Cluster "), 2)
+        has("inspect", n2.run("trefoil snapshot inspect latest -identity %s/key" % w.dir, code=1), "several clusters")
+        n2.run("! setpriv --reuid trefoil ls /var/lib/trefoil/reset-*/")
+
+
 def drop_in(machine, *lines):
     machine.run("mkdir -p /etc/systemd/system/trefoil.service.d; cd /etc/systemd/system/trefoil.service.d;"
                 "printf '%%s\\n' '[Service]' '%s' > test.conf; systemctl daemon-reload" % "' '".join(lines))

@@ -157,6 +157,34 @@ TEST(latest_is_the_newest_state)
 	}
 }
 
+TEST(a_restored_cluster_hides_its_predecessors_if_that_is_unambiguous)
+{
+	static const struct {
+		size_t left;
+		struct file files[FILES_MAX];
+	} cases[] = {
+		{ 1,
+		  { { "n1", -2, .cluster_id = "a" },
+		    { "n1", -1, .cluster_id = "b", .epoch = 2 },
+		    { "n1", .epoch = 3 } } },
+		{ 2, { { "n1", -2, .cluster_id = "a" }, { "n1", -1, .epoch = 2 }, { "n2", .epoch = 3 } } },
+		/* An unrelated cluster, two restores of one backup, and a trial beside the running cluster */
+		{ 2, { { "n1", -1, .cluster_id = "a" }, { "n1" } } },
+		{ 2, { { "n1", -1, .cluster_id = "a", .epoch = 2 }, { "n1", .epoch = 2 } } },
+		{ 2, { { "n1", -1, .cluster_id = "a", .epoch = 2 }, { "n1" } } },
+		{ 3, { { "n1", -2, .epoch = 2 }, { "n1", -1, .cluster_id = "a" }, { "n1", .epoch = 3 } } },
+		{ 0 },
+	};
+	OWN_STRUCT(arena) arena = arena_new();
+
+	for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
+		struct catalog catalog = catalog_of(cases[i].files, arena);
+
+		catalog_keep_successor(&catalog);
+		CHECK_NUM(catalog.n, cases[i].left);
+	}
+}
+
 TEST(latest_needs_exactly_one_cluster)
 {
 	static const struct file files[] = { { "n1", -3, .cluster_id = "old" },

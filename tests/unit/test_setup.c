@@ -3,6 +3,7 @@
 #include "cmd/setup/first_start.h"
 #include "cmd/setup/node_address.h"
 #include "cmd/setup/node_config.h"
+#include "cmd/setup/node_restore.h"
 #include "config/hcl.h"
 #include "lib/test.h"
 #include "net/own_address.h"
@@ -223,6 +224,23 @@ TEST(a_transient_address_yields_to_a_lasting_one_of_its_network)
 		CHECK_STR(own_address_lasting(all, 6, &all[i])->ip, all[expected[i]].ip);
 }
 
+TEST(the_deadline_is_the_expiry_of_an_online_agent_that_needs_a_token)
+{
+	Pb__AgentSvid svid = { .serial = "1", .not_before = 1000, .not_after = 2000 };
+	Pb__SnapshotAgent agent = { .svid = &svid };
+
+	CHECK_NUM(node_restore_agent_deadline(&agent, 1550), 2000);
+	CHECK_NUM(node_restore_agent_deadline(&agent, 1900), RESTORE_NO_DEADLINE);
+	CHECK_NUM(node_restore_agent_deadline(&agent, 2100), RESTORE_NO_DEADLINE);
+	agent.renewed = &(Pb__AgentSvid){ .serial = "2", .not_before = 1500, .not_after = 2500 };
+	CHECK_NUM(node_restore_agent_deadline(&agent, 1550), 2500);
+	agent.can_reattest = true;
+	CHECK_NUM(node_restore_agent_deadline(&agent, 1550), RESTORE_NO_DEADLINE);
+	agent.can_reattest = false;
+	svid.serial = ""; /* banned */
+	CHECK_NUM(node_restore_agent_deadline(&agent, 1550), RESTORE_NO_DEADLINE);
+}
+
 /* Fails if deploy/cluster.conf loses a line that node_config.c fills in. */
 TEST(every_value_reaches_the_configuration)
 {
@@ -246,7 +264,7 @@ TEST(every_value_reaches_the_configuration)
 	struct node_values loaded;
 	struct config config;
 
-	CHECK_CODE(node_config_parse(text, "server.conf", arena, &config, &notes, &err), CODE_OK);
+	CHECK_CODE(node_config_parse(text, "server.conf", "", arena, &config, &notes, &err), CODE_OK);
 	CHECK_NUM(notes.n, 0);
 	loaded = node_config_values(&config, arena);
 	CHECK_STR(loaded.trust_domain, values.trust_domain);

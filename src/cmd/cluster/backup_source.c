@@ -4,13 +4,23 @@
 #include "base/clock.h"
 #include "base/gotime.h"
 #include "base/log.h"
+#include "base/string_list.h"
 #include "cli/terminal.h"
 #include "preflight/preflight.h"
 
 #include <errno.h>
 #include <stdlib.h>
+#include <unistd.h>
 
 #define CREDENTIALS "CREDENTIALS_DIRECTORY"
+
+void backup_source_find_config(struct backup_source_flags *flags)
+{
+	static const char path[] = "/etc/" NAME "/server.conf";
+
+	if (flags->config[0] == '\0' && (access(path, F_OK) == 0 || errno != ENOENT))
+		flags->config = path;
+}
 
 enum code backup_source_load(const struct backup_source_flags *flags, struct arena *arena, struct config *out,
 			     struct err *err)
@@ -28,6 +38,7 @@ enum code backup_source_load(const struct backup_source_flags *flags, struct are
 	log_to_standard_error();
 	log_set_level(LOG_ERROR);
 	all.data_dir = flags->data_dir != NULL ? flags->data_dir : "";
+	all.settings = flags->settings;
 	all.joins = true; /* the trust domain exists already, so the rules for a new one do not apply */
 	all.bind_address = all.socket_path = all.trust_domain = "";
 	all.log_file = all.log_format = all.log_level = "";
@@ -46,31 +57,58 @@ struct job {
 	backup_source_fn *fn;
 	void *ctx;
 	struct err *err;
+	bool has_no_config;
 	enum code rc;
 };
+
+static enum code choose_trust_domain(struct backup_source *source, struct err *err)
+{
+	const char *location = storage_location(source->block, "", source->arena);
+	struct strings found;
+
+	TRY(catalog_trust_domains(source->storage, source->arena, &found, err));
+	if (found.n == 0)
+		return err_set(err, CODE_NOT_FOUND,
+			       "there is no backup in %s; pass a backup file, or the destination that has the folders "
+			       "TRUST_DOMAIN/CLUSTER_ID",
+			       location);
+	if (found.n == 1 && source->trust_domain[0] == '\0')
+		source->trust_domain = found.items[0];
+	if (strings_have(&found, source->trust_domain))
+		return CODE_OK;
+	return err_set(err, CODE_INVALID_ARGUMENT, "the backups in %s belong to %s; choose one with -trustDomain",
+		       location, printable(strings_join(source->arena, found.items, found.n, ", ")));
+}
+
+static enum code list(struct job *job)
+{
+	struct backup_source *source = &job->source;
+
+	if (job->has_no_config)
+		TRY(choose_trust_domain(source, job->err));
+	TRY(catalog_list(source->storage, source->trust_domain, source->cluster_id, source->arena, &source->catalog,
+			 job->err));
+	if (job->has_no_config)
+		catalog_keep_successor(&source->catalog);
+	return CODE_OK;
+}
 
 static void run_job(void *arg)
 {
 	struct job *job = arg;
-	struct backup_source *source = &job->source;
 
-	job->rc = BUSY("Listing the backups",
-		       catalog_list(source->storage, source->config->trust_domain, source->cluster_id, source->arena,
-				    &source->catalog, job->err));
+	job->rc = BUSY("Listing the backups", list(job));
 	if (job->rc == CODE_OK)
-		job->rc = job->fn(source, job->ctx, job->err);
+		job->rc = job->fn(&job->source, job->ctx, job->err);
 }
 
-enum code backup_source_run(const struct backup_source_flags *flags, const struct config *config, struct arena *arena,
-			    backup_source_fn *fn, void *ctx, struct err *err)
+static enum code run_in_loop(struct job job, const char *cluster_id, struct err *err)
 {
-	struct job job = { .source = { .config = config, .arena = arena }, fn, ctx, err };
 	struct fetcher *fetcher;
 	struct loop *loop;
 
-	if (flags->cluster[0] != '\0')
-		job.source.cluster_id = flags->cluster;
-	TRY(config_backup_find(config, flags->name, &job.source.block, err));
+	if (cluster_id[0] != '\0')
+		job.source.cluster_id = cluster_id;
 	loop = loop_new_private("backups");
 	if (loop == NULL)
 		return err_errno(err, CODE_UNAVAILABLE, errno, "cannot create an event loop", NULL);
@@ -84,9 +122,28 @@ enum code backup_source_run(const struct backup_source_flags *flags, const struc
 	return job.rc;
 }
 
+enum code backup_source_run(const struct backup_source_flags *flags, const struct config *config, struct arena *arena,
+			    backup_source_fn *fn, void *ctx, struct err *err)
+{
+	struct job job = { { config->trust_domain, .arena = arena }, fn, ctx, err };
+
+	TRY(config_backup_find(config, flags->name, &job.source.block, err));
+	return run_in_loop(job, flags->cluster, err);
+}
+
+enum code backup_source_run_at(const struct backup_destination *destination, struct arena *arena, backup_source_fn *fn,
+			       void *ctx, struct err *err)
+{
+	const struct job job = {
+		{ destination->trust_domain, &destination->block, .arena = arena }, fn, ctx, err, .has_no_config = true
+	};
+
+	return run_in_loop(job, destination->cluster_id, err);
+}
+
 const char *backup_source_location(const struct backup_source *source)
 {
-	const char *folder = arena_printf(source->arena, "%s/", source->config->trust_domain);
+	const char *folder = arena_printf(source->arena, "%s/", source->trust_domain);
 
 	if (source->cluster_id != NULL)
 		folder = arena_printf(source->arena, "%s%s/", folder, source->cluster_id);

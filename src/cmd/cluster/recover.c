@@ -121,7 +121,7 @@ static void print_recovered(const struct cli *cli, const struct offline_about *b
 	       " may present one SVID that is newer than the recovered state)\n",
 	       report->agents, report->marked);
 	printf("Withdrawn        : %" PRIu64 " join tokens, and all cluster tokens\n", report->tokens);
-	printf("Removed          : %" PRIu64 " members; empty their data directories before they rejoin\n",
+	printf("Removed          : %" PRIu64 " members; run `" NAME " reset -force` on each before it rejoins\n",
 	       report->members);
 	printf("May be lost      : what other members committed after revision %" PRIu64 "\n", before->last);
 	printf("Now start the server, then add nodes with `" NAME " cluster token`\n");

@@ -288,7 +288,7 @@ void restore_warn_other_cluster(const struct snapshot_file *file)
 		     "entries, federation relationships and federated bundles. It does not restore keys, CAs or "
 		     "agents, so the snapshot's agents get no access to this cluster.\n"
 		     "To recover a lost cluster with its keys and agents, restore offline instead, on a machine where "
-		     "no server runs: `" NAME " snapshot restore FILE -config SERVER_CONF`. See \"Restore from a "
+		     "no server runs: `" NAME " init -restore BACKUP -identity KEY`. See \"Restore from a "
 		     "backup\" in docs/disaster-recovery.md",
 		     id[0] != '\0' ? "cluster, " : "server", printable(id));
 }

@@ -179,8 +179,11 @@ static enum code inspect(struct cli *cli, const void *options __attribute__((unu
 
 static enum code run_inspect(struct cli *cli, const void *options, struct err *err)
 {
-	struct snapshot_input input = { "snapshot inspect", &((const struct inspect_options *)options)->input };
+	struct snapshot_input_flags flags = ((const struct inspect_options *)options)->input;
+	struct snapshot_input input = { "snapshot inspect", &flags };
 
+	if (cli->rest.argc == 1 && snapshot_input_needs_config(cli->rest.argv[0]))
+		backup_source_find_config(&flags.source);
 	TRY(snapshot_input_configure(cli, &input, err));
 	return snapshot_with_input(cli, &input, inspect, options, err);
 }

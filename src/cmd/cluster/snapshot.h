@@ -19,6 +19,7 @@ struct snapshot_file {
 	struct snapshot_authorities authorities;
 	struct archive archive;      /* the sum and the keys of the user's file */
 	const struct config *config; /* of -config, or NULL */
+	struct strings recipients;   /* the public keys of -identity */
 };
 
 /* The file `path` is made from what a node sends: whole, verified and synced before it gets its name. */

@@ -16,8 +16,6 @@
 #include <string.h>
 #include <unistd.h>
 
-#define LATEST "latest"
-
 /* --- the command line and the configuration --- */
 
 static bool is_standard_input(const char *name)
@@ -30,13 +28,13 @@ static bool has_prefix(const char *text, const char *prefix)
 	return strncmp(text, prefix, strlen(prefix)) == 0;
 }
 
-static bool needs_config(const char *name)
+bool snapshot_input_needs_config(const char *name)
 {
-	return strcmp(name, LATEST) == 0 || has_prefix(name, "s3://");
+	return strcmp(name, SNAPSHOT_LATEST) == 0 || has_prefix(name, "s3://");
 }
 
-static enum code load_config(const struct backup_source_flags *flags, struct arena *arena, struct config *config,
-			     struct err *err)
+enum code snapshot_input_load_config(const struct backup_source_flags *flags, struct arena *arena,
+				     struct config *config, struct err *err)
 {
 	struct config_notes notes;
 	size_t n = 0;
@@ -62,18 +60,19 @@ enum code snapshot_input_configure(struct cli *cli, struct snapshot_input *input
 	if (cli->rest.argc != 1)
 		return err_set(err, CODE_INVALID_ARGUMENT,
 			       "expected exactly one snapshot file; usage: " NAME " %s FILE", input->command);
-	name = cli->rest.argv[0];
+	name = input->name = cli->rest.argv[0];
 	if (is_standard_input(name) + is_standard_input(flags->identity) + is_standard_input(flags->keys) > 1)
 		return err_set(err, CODE_INVALID_ARGUMENT,
 			       "only one of the backup, -identity and -keys can be read from standard input");
-	if (!needs_config(name) && (source->name[0] != '\0' || source->cluster[0] != '\0'))
+	if (!snapshot_input_needs_config(name) && (source->name[0] != '\0' || source->cluster[0] != '\0'))
 		return err_set(err, CODE_INVALID_ARGUMENT,
-			       "-name and -cluster choose among the backups for `" LATEST "`, but \"%s\" names a file",
+			       "-name and -cluster choose among the backups for `" SNAPSHOT_LATEST
+			       "`, but \"%s\" names a file",
 			       name);
 	if (source->config[0] == '\0')
 		return CODE_OK;
 	input->config = arena_zalloc(cli->arena, sizeof *input->config);
-	return load_config(source, cli->arena, input->config, err);
+	return snapshot_input_load_config(source, cli->arena, input->config, err);
 }
 
 /* --- the snapshot --- */
@@ -96,10 +95,11 @@ static enum code unpack(const struct unpacking *u, struct io_reader in, struct e
 
 static enum code open_error(const char *name, int number, struct err *err)
 {
-	if (number == ENOENT && needs_config(name))
+	if (number == ENOENT && snapshot_input_needs_config(name))
 		return err_set(err, CODE_NOT_FOUND,
 			       "\"%s\" requires -config with the server's configuration file, whose backup block says "
-			       "where the backups are; to rebuild a lost cluster, see docs/disaster-recovery.md",
+			       "where the backups are; to rebuild a lost cluster, run `" NAME
+			       " init -restore DESTINATION -identity KEY`",
 			       name);
 	return err_errno(err, number == ENOENT ? CODE_NOT_FOUND : CODE_INVALID_ARGUMENT, number, "open", name);
 }
@@ -129,7 +129,7 @@ static enum code open_file(const struct unpacking *u, struct err *err)
 static enum code find_entry(const struct backup_source *source, const char *name, const struct catalog_entry **out,
 			    struct err *err)
 {
-	if (strcmp(name, LATEST) == 0)
+	if (strcmp(name, SNAPSHOT_LATEST) == 0)
 		return backup_source_latest(source, out, err);
 	for (size_t i = 0; i < source->catalog.n; i++) {
 		*out = &source->catalog.entries[i];
@@ -228,8 +228,16 @@ static enum code open_input(struct cli *cli, const struct snapshot_input *input,
 		memory_protect_secrets(false);
 	if (flags->identity[0] != '\0' && load_identities(flags->identity, &identities, err) != CODE_OK)
 		return err_wrap(err, CODE_INVALID_ARGUMENT, "-identity");
-	TRY(input->config != NULL && needs_config(file->name) ? open_stored(&unpacking, err)
-							      : open_file(&unpacking, err));
+	file->recipients = (struct strings){ arena_alloc(cli->arena, identities.n * sizeof(char *)), identities.n };
+	for (size_t i = 0; i < identities.n; i++)
+		file->recipients.items[i] =
+			age_recipient_text(&identities.items[i].recipient, arena_alloc(cli->arena, AGE_KEY_TEXT));
+	if (input->destination != NULL)
+		TRY(backup_source_run_at(input->destination, cli->arena, download_entry, &unpacking, err));
+	else if (input->config != NULL && snapshot_input_needs_config(file->name))
+		TRY(open_stored(&unpacking, err));
+	else
+		TRY(open_file(&unpacking, err));
 	if (flags->keys[0] != '\0' && read_keys(input, &identities, &file->archive, err) != CODE_OK)
 		return err_wrap(err, CODE_INVALID_ARGUMENT, "-keys");
 	return snapshot_check(cli, file, err);
@@ -238,7 +246,7 @@ static enum code open_input(struct cli *cli, const struct snapshot_input *input,
 enum code snapshot_with_input(struct cli *cli, const struct snapshot_input *input, snapshot_work *work,
 			      const void *options, struct err *err)
 {
-	struct snapshot_file file = { .name = cli->rest.argv[0], .config = input->config };
+	struct snapshot_file file = { .name = input->name, .config = input->config };
 	enum code rc = open_input(cli, input, &file, err);
 
 	if (rc == CODE_OK)

@@ -26,11 +26,19 @@ struct snapshot_input {
 	const struct snapshot_input_flags *flags;
 	const char *near;      /* see snapshot_open_unnamed */
 	struct config *config; /* set by snapshot_input_configure; NULL without -config */
+	const char *name;      /* of the input; also set by snapshot_input_configure */
+	const struct backup_destination *destination; /* has the backup `name`; NULL: `config` says where it is */
 };
+
+#define SNAPSHOT_LATEST "latest"
+bool snapshot_input_needs_config(const char *name); /* it names a backup at a destination */
 
 /* Checks the command line, and loads the file of -config. Of its plugins, only the KeyManager and the UpstreamAuthority
  * are loaded, because the others may name files that this machine lacks. */
 enum code snapshot_input_configure(struct cli *cli, struct snapshot_input *input, struct err *err);
+
+enum code snapshot_input_load_config(const struct backup_source_flags *flags, struct arena *arena, struct config *out,
+				     struct err *err);
 
 /* After snapshot_input_configure: verifies the input, and runs `work` on it. The keys are those of -keys, or else those
  * of the backup. Errors show the user's name for the file in place of a temporary path. */

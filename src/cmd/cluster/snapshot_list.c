@@ -146,11 +146,12 @@ static enum code print_list(const struct backup_source *source, void *cli, struc
 
 static enum code run_list(struct cli *cli, const void *options, struct err *err)
 {
-	const struct backup_source_flags *flags = &((const struct list_options *)options)->source;
+	struct backup_source_flags flags = ((const struct list_options *)options)->source;
 	struct config *config = arena_alloc(cli->arena, sizeof *config);
 
-	TRY(backup_source_load(flags, cli->arena, config, err));
-	return backup_source_run(flags, config, cli->arena, print_list, cli, err);
+	backup_source_find_config(&flags);
+	TRY(backup_source_load(&flags, cli->arena, config, err));
+	return backup_source_run(&flags, config, cli->arena, print_list, cli, err);
 }
 
 static const struct flag list_flags[] = {

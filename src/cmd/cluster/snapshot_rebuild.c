@@ -14,14 +14,19 @@
 #include "cli/input.h"
 #include "cli/terminal.h"
 #include "cmd/cluster/restore_plan.h"
+#include "config/backup.h"
+#include "config/settings.h"
 #include "kube_bootstrap/pod.h"
 #include "preflight/paths.h"
 #include "raft/node.h"
 #include "raft/offline.h"
 
+#include <errno.h>
+#include <fcntl.h>
 #include <inttypes.h>
 #include <libgen.h>
 #include <limits.h>
+#include <pwd.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -36,6 +41,8 @@ struct rebuild {
 	struct missing_keys missing; /* of the assessment's node */
 	bool writes_keys;
 	bool new_ca; /* -newCA has overridden a refusal */
+	const char *data_dir;
+	struct offline_restored made;
 };
 
 /* --- directories --- */
@@ -66,7 +73,7 @@ enum code snapshot_rebuild_check_target(const struct config *config, struct err 
 	if (node_is_locked(config->data_dir))
 		return err_set(err, CODE_FAILED_PRECONDITION,
 			       "a running server uses the data directory \"%s\"; to restore entries into the running "
-			       "cluster, pass -online; to replace the cluster, stop the server and empty the directory",
+			       "cluster, pass -online; to replace the cluster, first run `" NAME " reset`",
 			       config->data_dir);
 	TRY(node_check_empty(config->data_dir, err));
 	return preflight_own_directory(&preflight, "data_dir", real_directory(config->data_dir, arena), err);
@@ -278,33 +285,77 @@ enum code snapshot_restore_keys(const struct config *config, const struct assess
 	return plugin->restore(config, plugin->keys, &keys, err);
 }
 
-static enum code write_keys(void *ctx, struct err *err)
+/* An empty text removes what an earlier attempt has left. */
+static enum code write_file(const struct rebuild *r, const char *name, const char *text, struct err *err)
+{
+	const char *path = arena_printf(r->cli->arena, "%s/%s", r->data_dir, name);
+
+	if (text != NULL && text[0] != '\0')
+		return file_replace(path, (struct span){ (const uint8_t *)text, strlen(text) }, NULL, err);
+	return unlink(path) == 0 || errno == ENOENT ? CODE_OK : err_errno(err, CODE_INTERNAL, errno, "remove", path);
+}
+
+static enum code write_before_state(void *ctx, struct err *err)
 {
 	const struct rebuild *r = ctx;
-	enum code rc = r->writes_keys ? snapshot_restore_keys(r->config, &r->assessment, err) : CODE_OK;
+	enum code rc;
 
+	TRY(write_file(r, SETTINGS_FILE, r->options->settings, err));
+	TRY(write_file(r, REBUILD_RECORD, r->options->record, err));
+	rc = r->writes_keys ? snapshot_restore_keys(r->config, &r->assessment, err) : CODE_OK;
 	/* Otherwise the server would refuse to start without the keys that this restore has declared unnecessary. */
 	if (rc == CODE_OK && r->config != NULL && (r->options->new_ca || r->assessment.validity.upstream))
 		rc = missing_keys_abandon(&r->missing, r->config->data_dir, err);
 	return rc == CODE_OK ? CODE_OK : err_wrap(err, rc, "cannot store the keys");
 }
 
-static enum code write_all(struct rebuild *r, const char *data_dir, struct offline_restored *made, struct err *err)
+static void give_directory(const char *path, int flags, const struct passwd *user)
 {
-	const char *target = real_directory(data_dir, r->cli->arena);
+	int fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC | flags);
+
+	if (fd >= 0 && fchown(fd, user->pw_uid, user->pw_gid) != 0)
+		terminal_say("Warning: cannot give %s to the user " NAME ", so backups may fail: %s", path,
+			     strerror(errno));
+	if (fd >= 0)
+		close(fd);
+}
+
+/* Backups that were copied back belong to root. The new cluster needs only the two directories above its own. Other
+ * paths are left alone, because they may come from the backup's settings. */
+static void give_backup_directory(const struct config *config, struct arena *arena)
+{
+	const struct passwd *user = geteuid() == 0 ? getpwnam(NAME) : NULL;
+
+	for (size_t i = 0; user != NULL && config->trust_domain[0] != '.' && i < config->n_backups; i++) {
+		if (config->backups[i].directory == NULL ||
+		    strcmp(config->backups[i].directory, SERVICE_BACKUP_DIR) != 0)
+			continue;
+		mkdir(SERVICE_BACKUP_DIR, 0700);
+		give_directory(SERVICE_BACKUP_DIR, 0, user);
+		give_directory(arena_printf(arena, SERVICE_BACKUP_DIR "/%s", config->trust_domain), O_NOFOLLOW, user);
+	}
+}
+
+enum code snapshot_rebuild_write(struct rebuild *r, struct err *err)
+{
+	const char *target = real_directory(r->data_dir, r->cli->arena);
 	const struct offline_request request = {
-		.data_dir = data_dir,
+		.data_dir = r->data_dir,
 		.snapshot = r->file->path,
 		.verified = &r->file->about,
 		.as = assessment_as(&r->assessment),
 		.name = r->config != NULL && r->config->cluster.enabled ? r->config->cluster.name : NULL,
-		.before_state = write_keys,
+		.before_state = write_before_state,
 		.ctx = r,
 	};
 
-	if (target != data_dir)
+	if (r->config != NULL) {
+		TRY(BUSY("Preparing the restore", pod_reserve_for_restore(r->config, err)));
+		give_backup_directory(r->config, r->cli->arena);
+	}
+	if (target != r->data_dir)
 		TRY(file_make_folders(target, 0700, err));
-	return offline_restore(&request, r->cli->arena, made, err);
+	return BUSY("Restoring", offline_restore(&request, r->cli->arena, &r->made, err));
 }
 
 /* --- printing --- */
@@ -326,8 +377,8 @@ static void print_next_steps(const struct rebuild *r)
 
 	printf("\nNext steps:\n");
 	if (config == NULL && r->file->archive.has_keys)
-		printf("  %u. The keys were not restored. Empty the data directory, and repeat this command with "
-		       "-config.\n",
+		printf("  %u. The keys were not restored. Run `" NAME " reset -dataDir DIRECTORY`, and repeat this "
+		       "command with -config.\n",
 		       ++step);
 	else if (config == NULL && !r->assessment.validity.upstream)
 		printf("  %u. If you have a backup of the keys, put it where the KeyManager expects it.\n", ++step);
@@ -408,32 +459,44 @@ static enum code dry_run(const struct rebuild *r, struct err *err)
 	return rc;
 }
 
-enum code snapshot_rebuild(struct cli *cli, const struct rebuild_options *options, const struct snapshot_file *file,
-			   struct err *err)
+enum code snapshot_rebuild_check(struct cli *cli, const struct rebuild_options *options,
+				 const struct snapshot_file *file, struct rebuild **out, struct err *err)
 {
-	struct rebuild r = { cli, options, file, file->config };
-	const char *data_dir = r.config != NULL ? r.config->data_dir : options->data_dir;
+	struct rebuild *r = arena_alloc(cli->arena, sizeof *r);
 	struct partners partners = { cli->arena };
-	struct offline_restored made;
 
-	TRY(assessment_make(file, options->as, cli->arena, &r.assessment, err));
-	r.assessment.skips_keys = r.config == NULL;
-	if (r.config != NULL) {
+	*r = (struct rebuild){ cli, options, file, file->config };
+	r->data_dir = r->config != NULL ? r->config->data_dir : options->data_dir;
+	TRY(assessment_make(file, options->as, cli->arena, &r->assessment, err));
+	r->assessment.skips_keys = r->config == NULL;
+	if (r->config != NULL) {
 		umask(umask(0) | 0027); /* as the server does */
-		TRY(check_with_config(&r, err));
+		TRY(check_with_config(r, err));
 	}
 	TRY(partners_read(&partners, PARTNER_IN_FILE, file->path, err));
 	restore_warn_bundles(&partners, false);
-	if (r.config != NULL) {
-		if (options->dry_run)
-			return dry_run(&r, err);
-		TRY(BUSY("Preparing the restore", pod_reserve_for_restore(r.config, err)));
-	}
-	TRY(BUSY("Restoring", write_all(&r, data_dir, &made, err)));
-	print_made(&r, data_dir, &made);
-	if (r.config == NULL)
-		assessment_warn(&r.assessment);
-	if (r.config == NULL && file->archive.has_keys)
+	*out = r;
+	return CODE_OK;
+}
+
+bool snapshot_rebuild_has_new_ca(const struct rebuild *r)
+{
+	return r->new_ca;
+}
+
+enum code snapshot_rebuild(struct cli *cli, const struct rebuild_options *options, const struct snapshot_file *file,
+			   struct err *err)
+{
+	struct rebuild *r;
+
+	TRY(snapshot_rebuild_check(cli, options, file, &r, err));
+	if (r->config != NULL && options->dry_run)
+		return dry_run(r, err);
+	TRY(snapshot_rebuild_write(r, err));
+	print_made(r, r->data_dir, &r->made);
+	if (r->config == NULL)
+		assessment_warn(&r->assessment);
+	if (r->config == NULL && file->archive.has_keys)
 		terminal_say(
 			"Warning: the keys were not restored, because only -config says where they belong. A server "
 			"that starts without its keys creates a new CA");

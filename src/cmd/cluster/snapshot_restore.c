@@ -15,6 +15,7 @@
 #include "cli/print.h"
 #include "cli/terminal.h"
 #include "cmd/cluster/restore_plan.h"
+#include "config/settings.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -250,10 +251,21 @@ static enum code restore_offline(struct cli *cli, const void *options, const str
 				 struct err *err)
 {
 	const struct restore_options *o = options;
-	const struct rebuild_options rebuild = { o->input.source.data_dir, o->as, o->dry_run, o->new_ca };
+	struct rebuild_options rebuild = { o->input.source.data_dir, o->as, o->dry_run, o->new_ca };
+	struct backup_source_flags flags = o->input.source;
+	struct snapshot_file configured = *file;
+	struct settings settings = { cli->arena };
+	struct config config;
 
 	log_set_level(LOG_ERROR); /* standard output is the report's */
-	return snapshot_rebuild(cli, &rebuild, file, err);
+	if (settings_parse(&settings, file->about.head->shared_settings, err) != CODE_OK)
+		return err_wrap(err, CODE_INVALID_ARGUMENT, "cannot use the backup's shared settings");
+	rebuild.settings = flags.settings = settings_text(&settings);
+	if (file->config != NULL && strcmp(file->config->settings, flags.settings) != 0) {
+		TRY(snapshot_input_load_config(&flags, cli->arena, &config, err));
+		configured.config = &config;
+	}
+	return snapshot_rebuild(cli, &rebuild, &configured, err);
 }
 
 static enum code check_flags(const struct restore_options *o, bool offline, struct err *err)
@@ -284,7 +296,7 @@ static enum code check_flags(const struct restore_options *o, bool offline, stru
 	if (!offline && o->input.keys[0] != '\0')
 		return err_set(err, rc,
 			       "-keys applies only to an offline restore, because a running cluster keeps its own "
-			       "keys; pass -config to rebuild a lost cluster");
+			       "keys; to rebuild a lost cluster, use `" NAME " init -restore`");
 	return CODE_OK;
 }
 

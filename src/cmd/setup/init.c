@@ -1,9 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
-/* `init`: makes this machine the first node of a cluster, and prints the command that joins the others. On a machine
- * that is already a member, it only prints a new command. */
+/* `init`: makes this machine the first node of a cluster, and prints the command that joins the others. The cluster
+ * is new, or restored from a backup. On a machine that is already a member, it only prints a new command. */
 #include "base/gotext.h"
 #include "base/id.h"
 #include "cmd/commands.h"
+#include "cmd/setup/node_restore.h"
 #include "cmd/setup/node_start.h"
 
 #include <inttypes.h>
@@ -13,19 +14,26 @@ static const struct rpc token_rpc = { "/" NAME ".cluster.v1.Cluster/Token", &pb_
 
 struct init_options {
 	struct node_options node;
-	const char *trust_domain;
+	struct restore_flags restore;
+	const char *trust_domain, *upstream;
 	int64_t uses, ttl_ns;
 };
 
 static enum code check_options(const struct init_options *options, struct arena *arena, const char **trust_domain,
 			       struct err *err)
 {
+	const struct restore_flags *restore = &options->restore;
 	const char *name;
 
 	if (options->ttl_ns < GO_SECOND)
 		return err_set(err, CODE_INVALID_ARGUMENT, "-ttl must be at least 1s");
 	if (options->uses < 1 || options->uses > UINT16_MAX)
 		return err_set(err, CODE_INVALID_ARGUMENT, "-uses must be between 1 and %d", UINT16_MAX);
+	if (restore->source[0] == '\0' &&
+	    (restore->identity[0] != '\0' || restore->keys[0] != '\0' || restore->new_ca ||
+	     restore->cluster[0] != '\0' || restore->region[0] != '\0' || restore->endpoint[0] != '\0'))
+		return err_set(err, CODE_INVALID_ARGUMENT,
+			       "-identity, -keys, -newCA, -cluster, -region and -endpoint require -restore");
 	if (options->trust_domain[0] == '\0')
 		return CODE_OK;
 	if (id_parse_td(options->trust_domain, arena, &name, err) != CODE_OK)
@@ -48,8 +56,8 @@ static void print_join_command(const struct init_options *options, const struct 
 	       cli_plural((size_t)options->uses, "node", "nodes"), count, seconds % 60 == 0 ? "minute" : "second",
 	       count == 1 ? "" : "s");
 	if (plan->origin == CONFIG_OPERATOR)
-		printf("The token carries no settings. First give each node your settings from\n%s, with its own name "
-		       "and addresses.\n",
+		printf("A new node gets the cluster's shared settings. To add those of %s,\nrun `" NAME
+		       " settings import` first.\n",
 		       plan->path);
 }
 
@@ -75,12 +83,20 @@ static enum code create_token(const struct init_options *options, const struct n
 	return CODE_OK;
 }
 
+static const char *describe_place(const struct node_plan *plan)
+{
+	if (plan->membership.stage != MEMBERSHIP_NONE)
+		return "a member of";
+	return plan->restores ? "the first node of the restored" : "the first node of the new";
+}
+
 static enum code run_init(struct cli *cli, const void *arg, struct err *err)
 {
 	const struct init_options *options = arg;
 	struct node_plan *plan = arena_zalloc(cli->arena, sizeof *plan);
 	Pb__ClusterTokenAnswer *answer = NULL;
 	const char *command = NULL;
+	struct node_restored restored = { 0 };
 	Pb__ClusterStatus *status;
 	OWN_BUF json = { 0 };
 
@@ -90,20 +106,32 @@ static enum code run_init(struct cli *cli, const void *arg, struct err *err)
 	plan->options = &options->node;
 	plan->command = NAME " init";
 	TRY(check_options(options, cli->arena, &plan->trust_domain, err));
-	TRY(node_plan_make(plan, cli, err));
+	plan->restores = options->restore.source[0] != '\0';
+	if (options->upstream[0] != '\0')
+		plan->upstream = node_absolute_path(cli->arena, options->upstream);
+	TRY(node_plan_examine(plan, cli, err));
+	if (plan->restores)
+		TRY(node_restore(plan, cli, &options->restore, &restored, err));
+	if (!plan->restores) { /* also after a restore that an earlier run has finished */
+		TRY(node_plan_make(plan, err));
+		TRY(node_write_config(plan, err));
+	}
 	TRY(node_start_service(plan, NULL, &status, err));
 	if (status != NULL && !cli_json(cli))
-		printf("\n%s %s cluster %s.\n", printable(status->node),
-		       plan->membership.stage == MEMBERSHIP_NONE ? "is the first node of the new" : "is a member of",
+		printf("\n%s is %s cluster %s.\n", printable(status->node), describe_place(plan),
 		       printable(status->cluster_id));
 	if (!cli_json(cli))
 		node_print_outcome(plan, status);
+	if (!cli_json(cli) && restored.file != NULL)
+		node_restore_print(&restored);
 	if (status != NULL)
 		TRY(create_token(options, plan, status, &answer, err));
 	if (answer != NULL)
 		command = arena_printf(cli->arena, NAME " join %s", setup_shell_word(cli->arena, answer->token));
 	if (cli_json(cli)) {
 		node_put_outcome(&json, plan, status);
+		if (restored.file != NULL)
+			node_restore_put(&json, &restored);
 		if (answer != NULL)
 			json_write(&json, J_STR("token", answer->token), J_NUM("expires_at", answer->expires_at),
 				   J_STR("join_command", command));
@@ -118,7 +146,26 @@ static const struct flag init_flags[] = {
 	NODE_FLAGS,
 	FLAG_STRING(struct init_options, trust_domain, "trustDomain", "",
 		    "Trust domain of the new cluster, such as example.org. You cannot change it later. Required, "
-		    "unless the configuration already has it"),
+		    "unless the configuration or a backup has it"),
+	FLAG_STRING(struct init_options, upstream, "upstream", "",
+		    "Directory with this node's files from `upstreamauthority init`, such as /etc/" NAME "/upstream"),
+	FLAG_STRING(struct init_options, restore.source, "restore", "",
+		    "Restore a lost cluster from this backup file, or from the latest backup in this directory or at "
+		    "s3://BUCKET/PREFIX"),
+	FLAG_STRING(struct init_options, restore.identity, "identity", "",
+		    "With -restore: file with the age private key of the backup; - reads it from standard input"),
+	FLAG_STRING(struct init_options, restore.keys, "keys", "",
+		    "With -restore: the keys.json that belongs to a snapshot file"),
+	FLAG_STRING(struct init_options, restore.cluster, "cluster", "",
+		    "With -restore: use only the backups of the cluster with this ID"),
+	FLAG_STRING(struct init_options, restore.region, "region", "",
+		    "With -restore: region of the S3 bucket (default: $AWS_REGION)"),
+	FLAG_STRING(struct init_options, restore.endpoint, "endpoint", "",
+		    "With -restore: URL of an S3-compatible service"),
+	FLAG_BOOL(
+		struct init_options, restore.new_ca, "newCA",
+		"With -restore: continue even if the keys are missing, do not match or have expired. Every agent then "
+		"needs a new bootstrap bundle"),
 	FLAG_INT(struct init_options, uses, "uses", 2, "Number of nodes that can join with the printed token"),
 	FLAG_DURATION(struct init_options, ttl_ns, "ttl", 600 * GO_SECOND, "How long the printed token is valid"),
 	FLAG_END,

@@ -30,7 +30,9 @@ static enum code run_join(struct cli *cli, const void *options, struct err *err)
 	plan->command = NAME " join";
 	plan->trust_domain = token.trust_domain;
 	plan->token = &token;
-	TRY(node_plan_make(plan, cli, err));
+	TRY(node_plan_examine(plan, cli, err));
+	TRY(node_plan_make(plan, err));
+	TRY(node_write_config(plan, err));
 	TRY(node_start_service(plan, text, &status, err));
 	if (cli_json(cli)) {
 		node_put_outcome(&json, plan, status);

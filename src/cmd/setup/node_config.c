@@ -134,10 +134,10 @@ struct node_values node_config_values(const struct config *config, struct arena 
 	};
 }
 
-enum code node_config_parse(const char *text, const char *path, struct arena *arena, struct config *out,
-			    struct config_notes *notes, struct err *err)
+enum code node_config_parse(const char *text, const char *path, const char *settings, struct arena *arena,
+			    struct config *out, struct config_notes *notes, struct err *err)
 {
-	struct config_flags flags = { "", false, "", "", "", "", "", "", "" };
+	struct config_flags flags = { "", false, "", "", "", "", "", "", "", .settings = settings };
 	int fd = memfd_create("server.conf", MFD_CLOEXEC);
 	enum code rc;
 

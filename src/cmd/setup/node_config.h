@@ -20,9 +20,9 @@ const char *node_config_text(const struct node_values *values, struct arena *are
 /* The inverse, for a file that was written from node_config_text. */
 struct node_values node_config_values(const struct config *config, struct arena *arena);
 
-/* Loads `text` as config_load would load it from a file at `path`. */
-enum code node_config_parse(const char *text, const char *path, struct arena *arena, struct config *out,
-			    struct config_notes *notes, struct err *err);
+/* Loads `text` as config_load would load it from a file at `path`. `settings` is as in struct config_flags. */
+enum code node_config_parse(const char *text, const char *path, const char *settings, struct arena *arena,
+			    struct config *out, struct config_notes *notes, struct err *err);
 
 /* A valid node name from the first label of a host name: "Web_01.example.org" gives "web-01". NULL if the label has no
  * letter or digit, or is "localhost". */

@@ -7,6 +7,7 @@
  *   the operator's own         kept; a flag with another value is an error */
 #include "cmd/setup/node_plan.h"
 
+#include "authority/upstream.h"
 #include "base/clock.h"
 #include "base/gotext.h"
 #include "base/path.h"
@@ -14,17 +15,20 @@
 #include "cli/terminal.h"
 #include "cmd/run/checks.h"
 #include "cmd/setup/node_config.h"
+#include "config/settings.h"
 #include "net/own_address.h"
 #include "preflight/ports.h"
 #include "raft/clocks.h"
 #include "raft/node.h"
 
+#include <errno.h>
 #include <limits.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
-#define TOKEN_CREDENTIAL "/run/credentials/" NAME ".service/join"
+#define CREDENTIALS "/run/credentials/" /* only the service sees its files there */
+#define TOKEN_CREDENTIAL CREDENTIALS NAME ".service/join"
 
 static const struct node_values defaults = {
 	.bind_address = "0.0.0.0",
@@ -161,19 +165,32 @@ static enum code check_machine(struct node_plan *plan, struct err *err)
 	return unit_require(&plan->unit, "pass -no-start to only write the configuration", err);
 }
 
-static enum code load_existing(struct node_plan *plan, struct config_notes *notes, struct err *err)
+static enum code load_existing(struct node_plan *plan, const char *settings, struct config_notes *notes,
+			       struct err *err)
 {
-	const struct config_flags flags = { plan->path, false, "", "", "", "", "", "", "" };
+	const struct config_flags flags = { plan->path, false, "", "", "", "", "", "", "", .settings = settings };
 
-	TRY(config_origin_of(plan->path, plan->setup.arena, &plan->origin, err));
-	if (plan->origin == CONFIG_ABSENT)
+	if (plan->origin == CONFIG_ABSENT ||
+	    config_load(&flags, plan->setup.arena, &plan->config, notes, err) == CODE_OK)
 		return CODE_OK;
-	if (config_load(&flags, plan->setup.arena, &plan->config, notes, err) != CODE_OK) {
-		config_notes_log(notes);
-		return err_set(err, CODE_INVALID_ARGUMENT, "cannot use %s: %s; correct the file, or move it away",
-			       plan->path, err->text);
-	}
-	return membership_peek(plan->config.data_dir, plan->setup.arena, &plan->membership, err);
+	config_notes_log(notes);
+	return err_set(err, CODE_INVALID_ARGUMENT, "cannot use %s: %s; correct the file, or move it away", plan->path,
+		       err->text);
+}
+
+/* What an interrupted restore has left is no data for the next restore. */
+static enum code find_data(struct node_plan *plan, const char *data_dir, struct err *err)
+{
+	plan->membership = (struct membership){ MEMBERSHIP_NONE, "" };
+	if (data_dir == NULL || (plan->restores && node_check_empty(data_dir, &(struct err){ 0 }) == CODE_OK))
+		return CODE_OK;
+	return membership_peek(data_dir, plan->setup.arena, &plan->membership, err);
+}
+
+/* A node with data has its own shared settings. */
+static const char *settings_of(const struct node_plan *plan)
+{
+	return plan->membership.stage == MEMBERSHIP_NONE ? plan->settings : NULL;
 }
 
 const char *node_reset_command(const struct node_plan *plan)
@@ -299,7 +316,7 @@ static enum code generate(struct node_plan *plan, struct node_values values, str
 	if (plan->membership.stage != MEMBERSHIP_NONE && strcmp(values.data_dir, plan->config.data_dir) != 0)
 		return err_set(err, CODE_FAILED_PRECONDITION, "this node's data is in %s; omit -dataDir",
 			       plan->config.data_dir);
-	TRY(membership_peek(values.data_dir, arena, &plan->membership, err));
+	TRY(find_data(plan, values.data_dir, err));
 	TRY(check_data(plan, values.data_dir, err));
 	if (plan->origin == CONFIG_ABSENT && plan->membership.stage != MEMBERSHIP_NONE && !plan->options->no_start)
 		return err_set(
@@ -314,7 +331,7 @@ static enum code generate(struct node_plan *plan, struct node_values values, str
 		add_member(&values.known_members, plan->token->addresses[i], arena);
 	add_member(&values.known_members, address_join(arena, values.host, values.peer_port), arena);
 	plan->text = config_stamp(arena, plan->command, node_config_text(&values, arena));
-	return node_config_parse(plan->text, plan->path, arena, &plan->config, notes, err);
+	return node_config_parse(plan->text, plan->path, settings_of(plan), arena, &plan->config, notes, err);
 }
 
 static enum code explain_missing_block(struct node_plan *plan, struct node_values values, struct err *err)
@@ -392,9 +409,9 @@ static enum code decide(struct node_plan *plan, struct config_notes *notes, stru
  * attempt that failed leaves the unit disabled, or the flag in place. */
 static enum code check_not_emptied(const struct node_plan *plan, const struct unit_state *state, struct err *err)
 {
-	if (plan->token != NULL || plan->origin != CONFIG_GENERATED || plan->membership.stage != MEMBERSHIP_NONE ||
-	    plan->changes_trust_domain || plan->config.cluster.known_members.n > 1 || !state->enabled ||
-	    access(NODE_FIRST_START, F_OK) == 0)
+	if (plan->token != NULL || plan->restores || plan->origin != CONFIG_GENERATED ||
+	    plan->membership.stage != MEMBERSHIP_NONE || plan->changes_trust_domain ||
+	    plan->config.cluster.known_members.n > 1 || !state->enabled || access(NODE_FIRST_START, F_OK) == 0)
 		return CODE_OK;
 	return err_set(err, CODE_FAILED_PRECONDITION,
 		       "this machine was a member of a cluster, but %s has no data; if the cluster still has other "
@@ -402,9 +419,47 @@ static enum code check_not_emptied(const struct node_plan *plan, const struct un
 		       plan->config.data_dir, node_reset_command(plan));
 }
 
+static enum code check_upstream_flag(const struct node_plan *plan, struct err *err)
+{
+	const char *used = plan->config.upstream != NULL ? plan->config.upstream->cert_file : NULL;
+	struct arena *arena = plan->setup.arena;
+
+	if (plan->upstream == NULL || (used != NULL && strcmp(used, path_join(arena, plan->upstream, "ca.crt")) == 0))
+		return CODE_OK;
+	if (plan->membership.stage == MEMBERSHIP_NONE)
+		return err_set(err, CODE_FAILED_PRECONDITION,
+			       "%s has your own UpstreamAuthority; remove that block, or omit -upstream", plan->path);
+	return err_set(err, CODE_FAILED_PRECONDITION,
+		       "this node already has data; to change the upstream CA of its cluster, run `" NAME
+		       " upstreamauthority use %s`",
+		       setup_shell_word(arena, plan->upstream));
+}
+
+/* The preflight would not say where a missing file comes from. */
+static enum code check_upstream_files(const struct node_plan *plan, struct err *err)
+{
+	const struct upstream *upstream = plan->config.upstream;
+
+	if (upstream == NULL || plan->membership.stage != MEMBERSHIP_NONE || plan->settings[0] == '\0')
+		return CODE_OK;
+	for (size_t i = 0; i < upstream->files.n; i++) {
+		const char *path = upstream->files.items[i];
+
+		if (path != NULL && strncmp(path, CREDENTIALS, strlen(CREDENTIALS)) != 0 && access(path, F_OK) != 0 &&
+		    errno == ENOENT)
+			return err_set(err, CODE_NOT_FOUND,
+				       "the upstream CA's file %s is missing; copy a node's files from `" NAME
+				       " upstreamauthority init` or `renew` there, or name their directory with "
+				       "-upstream",
+				       printable(path));
+	}
+	return CODE_OK;
+}
+
 static enum code run_preflight(struct node_plan *plan, struct config_notes *notes, struct err *err)
 {
-	struct preflight preflight = { PREFLIGHT_VALIDATE, &plan->config, plan->setup.arena };
+	struct preflight preflight = { plan->restores ? PREFLIGHT_CHECK : PREFLIGHT_VALIDATE, &plan->config,
+				       plan->setup.arena };
 	struct unit_state state = { 0 };
 	enum code rc;
 
@@ -413,6 +468,8 @@ static enum code run_preflight(struct node_plan *plan, struct config_notes *note
 	config_notes_log(notes);
 	if (rc != CODE_OK) /* as in `validate`: the other checks need the settings in a hidden plugin_data_file */
 		return preflight_excuse(&preflight, rc, err);
+	TRY(check_upstream_flag(plan, err));
+	TRY(check_upstream_files(plan, err));
 	TRY(checks_run(&preflight, NULL, err));
 	if (!plan->options->no_start)
 		TRY(unit_state(&plan->unit, &state, err));
@@ -433,16 +490,30 @@ static enum code run_preflight(struct node_plan *plan, struct config_notes *note
 		       plan->config.data_dir);
 }
 
-enum code node_plan_make(struct node_plan *plan, struct cli *cli, struct err *err)
+enum code node_plan_examine(struct node_plan *plan, struct cli *cli, struct err *err)
 {
-	struct config_notes notes = { 0 };
-
 	plan->setup = (struct setup){ cli->arena, cli_json(cli) ? stderr : stdout, plan->options->dry_run };
 	plan->unit = (struct unit){ &plan->setup, NAME ".service" };
 	plan->path = node_absolute_path(cli->arena, plan->options->config);
 	TRY(check_machine(plan, err));
 	TRY(setup_lock(&plan->setup, plan->path, err));
-	TRY(load_existing(plan, &notes, err));
+	TRY(config_origin_of(plan->path, cli->arena, &plan->origin, err));
+	TRY(load_existing(plan, "", &(struct config_notes){ 0 }, err));
+	return find_data(plan, plan->config.data_dir, err);
+}
+
+enum code node_plan_make(struct node_plan *plan, struct err *err)
+{
+	struct settings settings = { plan->setup.arena };
+	struct config_notes notes = { 0 };
+
+	if (plan->settings != NULL && settings_parse(&settings, plan->settings, err) != CODE_OK)
+		return err_wrap(err, CODE_INVALID_ARGUMENT, "cannot use the backup's settings");
+	if (plan->upstream != NULL)
+		TRY(settings_use_upstream(&settings, plan->upstream, err));
+	plan->settings = settings_text(&settings);
+	if (plan->origin == CONFIG_OPERATOR || plan->membership.stage != MEMBERSHIP_NONE)
+		TRY(load_existing(plan, settings_of(plan), &notes, err));
 	TRY(check_data(plan, plan->config.data_dir, err));
 	TRY(check_trust_domain(plan, err));
 	TRY(decide(plan, &notes, err));

@@ -60,6 +60,9 @@ struct node_plan {
 	const char *command;            /* "trefoil init" */
 	const char *trust_domain;       /* NULL: that of the existing configuration */
 	const struct join_token *token; /* NULL for `init` */
+	const char *upstream;           /* the absolute directory of an upstream CA's files, or NULL */
+	const char *settings;           /* the shared settings of a node without data; NULL: none */
+	bool restores;                  /* a restore fills the data directory before the first start */
 
 	struct setup setup;
 	struct unit unit;
@@ -74,8 +77,10 @@ struct node_plan {
 	struct node_address address;  /* how the address was chosen */
 };
 
-/* Changes nothing, except that it creates and locks the configuration's directory. */
-enum code node_plan_make(struct node_plan *plan, struct cli *cli, struct err *err);
+/* Call these in turn. They change nothing, except that the first one creates and locks the configuration's directory.
+ * It needs only `options` and `command`, and finds the existing configuration and data. */
+enum code node_plan_examine(struct node_plan *plan, struct cli *cli, struct err *err);
+enum code node_plan_make(struct node_plan *plan, struct err *err);
 
 const char *node_absolute_path(struct arena *arena, const char *path);
 const char *node_reset_command(const struct node_plan *plan); /* with the flags that lead to this node */

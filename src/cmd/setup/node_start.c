@@ -8,6 +8,7 @@
 #include "cli/terminal.h"
 #include "cmd/setup/first_start.h"
 #include "cmd/setup/restart_turn.h"
+#include "config/settings.h"
 #include "raft/node.h"
 #include "setup/waiter.h"
 
@@ -90,6 +91,11 @@ static bool is_unreached(const struct unit_state *state)
 
 /* --- starting --- */
 
+static bool bootstraps(const struct node_plan *plan)
+{
+	return plan->token == NULL && !plan->restores && plan->membership.stage == MEMBERSHIP_NONE;
+}
+
 static void print_plan(const struct node_plan *plan)
 {
 	const struct setup *setup = &plan->setup;
@@ -163,8 +169,7 @@ static enum code launch(struct node_plan *plan, const char *token, const struct 
 {
 	bool restart = (state->pid != 0 || state->busy) && needs_restart(plan, state);
 	bool starts = restart || state->pid == 0;
-	bool is_first =
-		token == NULL && (plan->membership.stage == MEMBERSHIP_NONE || plan->membership.is_first_member);
+	bool is_first = bootstraps(plan) || (token == NULL && plan->membership.is_first_member);
 
 	/* A leftover -bootstrap would make a joining node create a second cluster. For a node with data it has no
 	 * effect, except that it completes a bootstrap that was interrupted. */
@@ -332,12 +337,25 @@ static enum code follow_server(struct node_plan *plan, const char *token, Pb__Cl
 	return token_file != NULL ? setup_remove(&plan->setup, token_file, err) : CODE_OK;
 }
 
-enum code node_start_service(struct node_plan *plan, const char *token, Pb__ClusterStatus **status, struct err *err)
+/* Nothing may be left from an earlier attempt, but a server that is joining writes this file itself. */
+static enum code write_settings(const struct node_plan *plan, struct err *err)
+{
+	const char *data_dir = plan->config.data_dir, *path = settings_path(data_dir, plan->setup.arena);
+
+	if (plan->membership.stage != MEMBERSHIP_NONE || (plan->token != NULL && node_is_locked(data_dir)))
+		return CODE_OK;
+	if (plan->settings[0] == '\0')
+		return setup_remove(&plan->setup, path, err);
+	if (!plan->setup.dry_run)
+		TRY(file_make_folders(data_dir, 0750, err));
+	return setup_write(&plan->setup, &(struct setup_file){ path, plan->settings, 0600 }, NULL, err);
+}
+
+enum code node_write_config(struct node_plan *plan, struct err *err)
 {
 	bool changed = false;
 	struct span old;
 
-	*status = NULL;
 	print_plan(plan);
 	if (plan->text != NULL)
 		TRY(await_turn(plan, err));
@@ -347,6 +365,12 @@ enum code node_start_service(struct node_plan *plan, const char *token, Pb__Clus
 		TRY(setup_write(&plan->setup, &(struct setup_file){ plan->path, plan->text, 0640 }, &changed, err));
 	if (!changed)
 		plan->text = NULL;
+	return write_settings(plan, err);
+}
+
+enum code node_start_service(struct node_plan *plan, const char *token, Pb__ClusterStatus **status, struct err *err)
+{
+	*status = NULL;
 	TRY(plan->options->no_start ? follow_server(plan, token, status, err) : start_unit(plan, token, status, err));
 	if (*status != NULL)
 		await_health(plan, status);
@@ -357,10 +381,8 @@ enum code node_start_service(struct node_plan *plan, const char *token, Pb__Clus
 
 static const char *run_command(const struct node_plan *plan)
 {
-	bool bootstraps = plan->token == NULL && plan->membership.stage == MEMBERSHIP_NONE;
-
 	return arena_printf(plan->setup.arena, NAME " run -config %s%s",
-			    setup_shell_word(plan->setup.arena, plan->path), bootstraps ? " -bootstrap" : "");
+			    setup_shell_word(plan->setup.arena, plan->path), bootstraps(plan) ? " -bootstrap" : "");
 }
 
 static void print_how_to_start(const struct node_plan *plan)
@@ -375,9 +397,8 @@ static void print_how_to_start(const struct node_plan *plan)
 		printf("While it runs, repeat `%s` to wait for the node and to remove the token file.\n",
 		       plan->command);
 	else
-		printf("Omit -bootstrap on later starts. While the server runs, repeat `%s`\nto get the command "
-		       "that joins the other nodes.\n",
-		       plan->command);
+		printf("%sWhile the server runs, repeat `%s`\nto get the command that joins the other nodes.\n",
+		       bootstraps(plan) ? "Omit -bootstrap on later starts. " : "", plan->command);
 }
 
 void node_print_outcome(const struct node_plan *plan, const Pb__ClusterStatus *status)

@@ -11,6 +11,9 @@
  * Whether it succeeds or fails, it removes -bootstrap and the token again. After a failure, a node without data is
  * stopped and disabled. A node that a cluster has admitted keeps running, because the cluster may need its vote. */
 
+/* Prints the plan, and writes the configuration and the shared settings. Call it before node_start_service. */
+enum code node_write_config(struct node_plan *plan, struct err *err);
+
 /* `token` is the text of plan->token, or NULL. *status is NULL if no server runs, under -dry-run or -no-start. */
 enum code node_start_service(struct node_plan *plan, const char *token, Pb__ClusterStatus **status, struct err *err);
 

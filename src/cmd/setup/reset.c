@@ -22,6 +22,8 @@
 enum { EXAMINE_MS = 5 * 1000 };
 
 static const struct rpc status_rpc = { "/" NAME ".cluster.v1.Cluster/Status", &pb__cluster_status__descriptor };
+static const struct rpc count_rpc = { "/spire.api.server.entry.v1.Entry/CountEntries",
+				      &pb__count_entries_response__descriptor };
 
 struct reset_options {
 	struct cli_flags cli;
@@ -55,6 +57,8 @@ static void add_member(struct contents *found, const char *name, bool is_self)
 static enum code ask_server(const struct node_plan *node, struct contents *found, struct err *err)
 {
 	Pb__ClusterStatusRequest request = PB__CLUSTER_STATUS_REQUEST__INIT;
+	const Pb__CountEntriesRequest count = PB__COUNT_ENTRIES_REQUEST__INIT;
+	Pb__CountEntriesResponse *counted;
 	Pb__ClusterStatus *status;
 
 	request.allow_single = true;
@@ -66,7 +70,9 @@ static enum code ask_server(const struct node_plan *node, struct contents *found
 		if (member_state_of(status->members[i]) != STATE_REMOVED)
 			add_member(found, status->members[i]->name,
 				   strcmp(status->members[i]->name, status->node) == 0);
-	found->has_quorum = status->quorum;
+	/* A member that has just been removed still reports a quorum, but refuses ordinary calls. */
+	found->has_quorum =
+		status->quorum && node_call(node, &count_rpc, &count, &counted, &(struct err){ 0 }) == CODE_OK;
 	found->entries = status->totals->entries;
 	found->agents = status->totals->agents;
 	return CODE_OK;
@@ -88,19 +94,24 @@ static enum code read_state(void *contents, struct view *view, const char *node_
 	return CODE_OK;
 }
 
-/* The server of a removed member exits and restarts in a loop, so neither source may be available at first. */
+/* The server of a removed member goes out of service, exits, and may restart in a loop. It has not applied its own
+ * removal, which only its Raft log shows. */
 static enum code read_members(const struct node_plan *node, struct contents *found, struct err *err)
 {
 	WAITER(waiter, "the server to answer", EXAMINE_MS);
 	const char *data_dir = node->config.data_dir;
 
 	for (;;) {
-		bool was_locked = node_is_locked(data_dir);
-		enum code rc =
-			was_locked ? ask_server(node, found, err) : offline_read(data_dir, read_state, found, err);
+		bool was_locked = node_is_locked(data_dir), is_final;
+		enum code rc;
 
-		if (rc == CODE_OK || (!was_locked && !node_is_locked(data_dir)) ||
-		    waiter_pause(&waiter, NULL, &(struct err){ 0 }) != CODE_OK)
+		*found = (struct contents){ found->arena, .has_data = true };
+		rc = was_locked ? ask_server(node, found, err) : offline_read(data_dir, read_state, found, err);
+		if (was_locked)
+			is_final = rc == CODE_OK && (found->has_quorum || found->others == NULL);
+		else
+			is_final = rc == CODE_OK || !node_is_locked(data_dir);
+		if (is_final || waiter_pause(&waiter, NULL, &(struct err){ 0 }) != CODE_OK)
 			return rc;
 	}
 }
@@ -258,7 +269,8 @@ static enum code find_node(struct node_plan *node, const struct reset_options *o
 				  : err_set(err, CODE_NOT_FOUND, "%s does not exist; there is nothing to reset",
 					    node->path);
 	TRY(setup_lock(&node->setup, node->path, err));
-	if (backup_source_load(&(struct backup_source_flags){ node->path }, arena, &node->config, err) != CODE_OK)
+	if (backup_source_load(&(struct backup_source_flags){ node->path, .settings = "" }, arena, &node->config,
+			       err) != CODE_OK)
 		return err_set(err, CODE_INVALID_ARGUMENT, "cannot use %s: %s; correct the file, or pass -dataDir",
 			       node->path, err->text);
 	return CODE_OK;
