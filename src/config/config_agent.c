@@ -2,7 +2,6 @@
 /* agent {}: its keys, and SPIRE's checks of them in SPIRE's words. */
 #include "config/agent.h"
 
-#include "base/file.h"
 #include "base/gotext.h"
 #include "base/host_name.h"
 #include "base/id.h"
@@ -336,15 +335,10 @@ static enum code add_server(struct check *c, const struct raw_agent *raw, const 
 static enum follow_members choose_follow(const struct check *c, enum tri key)
 {
 	static const char stamp[] = "# Written by `" NAME "-agent enroll`";
-	struct span text;
-	struct stat st;
 
 	if (key == TRI_TRUE || key == TRI_FALSE)
 		return key == TRI_TRUE ? FOLLOW_ALWAYS : FOLLOW_NEVER;
-	if (stat(c->out->path, &st) != 0 || !S_ISREG(st.st_mode) ||
-	    file_read(c->out->path, c->arena, &text, NULL) != CODE_OK)
-		return FOLLOW_NEVER;
-	return strncmp((const char *)text.data, stamp, strlen(stamp)) == 0 ? FOLLOW_IF_DIRECT : FOLLOW_NEVER;
+	return strncmp(c->out->text, stamp, strlen(stamp)) == 0 ? FOLLOW_IF_DIRECT : FOLLOW_NEVER;
 }
 
 static enum code check_servers(struct check *c, const struct raw_agent *raw, struct err *err)
