@@ -119,7 +119,7 @@ static enum code check_intent(const struct startup *s, bool is_new, struct err *
 				   "join a cluster, get a token from `" NAME " cluster token` on any member, and run "
 				   "`" NAME " join TOKEN` or start the node with -join TOKEN (systemd: /etc/" NAME
 				   "/join); if all servers are lost, restore a backup with `" NAME
-				   " snapshot restore FILE -config SERVER_CONF`");
+				   " init -restore BACKUP -identity KEY`");
 	return CODE_OK;
 }
 

@@ -12,8 +12,8 @@
 
 #include <stdatomic.h>
 
-/* What all loops of a server share. Filled by cmd/run/run.c in order; nothing in it changes while loops run but what says
- * so. */
+/* What all loops of a server share. Filled by cmd/run/run.c in order; nothing in it changes while loops run but
+ * what says so. */
 struct admin_ids_version;
 struct backups;
 struct istio;
@@ -33,10 +33,10 @@ struct server {
 	struct keyring_slot *keyring; /* what signs now */
 	struct rotation *rotation;    /* authority/rotate.h: prepares, activates, prunes */
 	struct availability *availability; /* availability/availability.h: may it answer; NULL: no cluster {} block */
-	struct renewals *renewals;    /* availability/renewals.h: given out to agents without a leader; NULL: no cluster {} block */
-	struct refresher *refresher;  /* federation/refresh.h: fetches the bundles of other trust domains; NULL in tests */
+	struct renewals *renewals;    /* availability/renewals.h: SVIDs renewed without a leader; NULL: no cluster {} */
+	struct refresher *refresher;  /* federation/refresh.h: fetches other trust domains' bundles; NULL in tests */
 	struct registrar *registrar;  /* registrar/registrar.h: entries for pods; NULL: no registrar {} block */
-	struct istio *istio;          /* api/attest/istio.h: whom the proxies of a mesh are asked about; NULL: they get nothing */
+	struct istio *istio;          /* api/attest/istio.h: authenticates the proxies of a mesh; NULL: off */
 	struct backups *backups;      /* backup/schedule.h; NULL: no backup block */
 	const struct settings_checker *settings_checker; /* server/settings_report.h; NULL in tests */
 	struct limiters *limiters;           /* api/call/limit.h: the token buckets */
@@ -58,15 +58,15 @@ struct api_loop {
 	struct trust_cache *trust; /* api/auth/auth.c: parsed bundles */
 	struct conn_pool *pool;    /* net/conn.h */
 	struct slab *slab;         /* net/slab.h: buffers of HTTP/2 sessions */
-	struct fetcher *fetcher;   /* net/fetch.h: made by the first who needs it (api/attest/attest.h); NULL: nobody did */
+	struct fetcher *fetcher;   /* net/fetch.h: created on first use (api/attest/attest.h), or NULL */
 	struct news *news;         /* api/handlers/news.h; NULL: no agent has asked for any */
 	struct first_writes *first_writes; /* api/call/first_writes.h */
 	atomic_size_t n_conns;             /* any thread may read it */
 	atomic_size_t n_queued;       /* accepted, and waiting to be let in (serve.c) */
-	int64_t crowded_until_ms;     /* who has waited there is given as long again for what he has come for */
+	int64_t crowded_until_ms;     /* a connection that has waited there gets as long again for its calls */
 	int64_t first_crowded_until_ms;    /* the same, counting only addresses that had no other connection waiting */
 	struct link quiet[QUOTA_KINDS];    /* all connections, the least recently active first (api/conn.c) */
-	size_t n_anonymous, anonymous_max; /* over TCP without a certificate, or not yet with one; this loop's part of all */
+	size_t n_anonymous, anonymous_max; /* TCP connections without a certificate so far, and this loop's limit */
 	struct message relief;             /* callers take too much memory (api/conn.c) */
 	bool relief_posted;
 };

@@ -59,7 +59,7 @@ def examples(text):
 def check_parses(name, *words):
     """The real parser reads the example and then fails at an unknown flag, so the command never runs."""
     text = help_of(name, *words, "-help-all")
-    usage = re.search(r"(?m)^Usage: \S+ ([a-z0-9 -]+?)((?: \[?[A-Z.]+\]?)*) \[flags\]$", text)
+    usage = re.search(r"(?m)^Usage: \S+ ([a-z0-9 -]+?)((?: \[?[A-Z.=]+\]?)*) \[flags\]$", text)
     command, arguments = usage[1].split(), usage[2].split()
     same("the command of the example", list(words[:len(command)]), command)
     given = list(itertools.takewhile(lambda word: word[0] != "-", words[len(command):]))
@@ -122,7 +122,7 @@ def help_layout(w):
     short, full = (help_of("trefoil", "cluster", "remove", flag) for flag in ("-h", "-help-all"))
     check(short.startswith("Removes a member"), short)
     has("-h", short, "\nUsage: trefoil cluster remove NAME [flags]\n", "\n  trefoil cluster remove n3 -revoke\n")
-    same("its flags", re.findall(r"(?m)^  (-\w+)", short), ["-note", "-output", "-renewIn", "-revoke"])
+    same("its flags", re.findall(r"(?m)^  (-\w+)", short), ["-note", "-output", "-renewIn", "-revoke", "-yes"])
     has("its last line", short.splitlines()[-1], "-socketPath", "-help-all")
     has("-help-all", full, "\n  -revoke\n", "\n  -workloadSocket string\n", "/run/trefoil/api.sock")
     check("-help-all" not in help_of("trefoil", "snapshot", "inspect", "-h"), "it calls no server")

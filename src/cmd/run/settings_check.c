@@ -52,9 +52,10 @@ struct comparison {
 	struct preflight preflight;
 };
 
-/* The plugin's own error does not say what to do on a new machine. */
-static enum code check_upstream_files(const struct config *config, struct arena *arena, struct err *err)
+enum code settings_check_upstream(const struct preflight *preflight, struct err *err)
 {
+	const struct config *config = preflight->config;
+	bool is_service = preflight->mode == PREFLIGHT_SERVICE;
 	const char *directory = NULL;
 	OWN_BUF missing = { 0 };
 
@@ -62,9 +63,9 @@ static enum code check_upstream_files(const struct config *config, struct arena 
 		const char *path = config->upstream->files.items[i];
 		int why = path == NULL || access(path, R_OK) == 0 ? 0 : errno;
 
-		if (why == 0)
-			continue;
-		directory = dirname(arena_strdup(arena, path));
+		if (why == 0 || (!is_service && (why != ENOENT || strstr(path, "/run/credentials/") == path)))
+			continue; /* only the service sees its credentials, and knows its own permissions */
+		directory = dirname(arena_strdup(preflight->arena, path));
 		if (why == EACCES)
 			return err_set(err, CODE_INVALID_ARGUMENT,
 				       "the server cannot read %s; on the node, run `chgrp -R " NAME " %s` and "
@@ -76,7 +77,7 @@ static enum code check_upstream_files(const struct config *config, struct arena 
 		return CODE_OK;
 	return err_set(err, CODE_INVALID_ARGUMENT,
 		       "the upstream CA needs %s; copy the files from another node, or from the directory `node` that "
-		       "`" NAME " upstreamauthority init` wrote",
+		       "`" NAME " upstreamauthority init` or `renew` wrote",
 		       buf_text(&missing));
 }
 
@@ -118,7 +119,7 @@ static enum code check(struct comparison *c, const struct handover *handover, co
 		return err_set(err, CODE_INVALID_ARGUMENT,
 			       "the change needs a restart, in which KeyManager \"memory\" would lose its keys; use "
 			       "KeyManager \"disk\"");
-	TRY(check_upstream_files(&c->new, arena, err));
+	TRY(settings_check_upstream(&c->preflight, err));
 	TRY(check_backups(c, err));
 	return checks_run(&c->preflight, NULL, err);
 }

@@ -14,6 +14,7 @@
 #include "base/token_text.h"
 #include "cli/terminal.h"
 #include "cmd/run/checks.h"
+#include "cmd/run/settings_check.h"
 #include "cmd/setup/node_config.h"
 #include "config/settings.h"
 #include "net/own_address.h"
@@ -27,8 +28,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#define CREDENTIALS "/run/credentials/" /* only the service sees its files there */
-#define TOKEN_CREDENTIAL CREDENTIALS NAME ".service/join"
+#define TOKEN_CREDENTIAL "/run/credentials/" NAME ".service/join"
 
 static const struct node_values defaults = {
 	.bind_address = "0.0.0.0",
@@ -435,27 +435,6 @@ static enum code check_upstream_flag(const struct node_plan *plan, struct err *e
 		       setup_shell_word(arena, plan->upstream));
 }
 
-/* The preflight would not say where a missing file comes from. */
-static enum code check_upstream_files(const struct node_plan *plan, struct err *err)
-{
-	const struct upstream *upstream = plan->config.upstream;
-
-	if (upstream == NULL || plan->membership.stage != MEMBERSHIP_NONE || plan->settings[0] == '\0')
-		return CODE_OK;
-	for (size_t i = 0; i < upstream->files.n; i++) {
-		const char *path = upstream->files.items[i];
-
-		if (path != NULL && strncmp(path, CREDENTIALS, strlen(CREDENTIALS)) != 0 && access(path, F_OK) != 0 &&
-		    errno == ENOENT)
-			return err_set(err, CODE_NOT_FOUND,
-				       "the upstream CA's file %s is missing; copy a node's files from `" NAME
-				       " upstreamauthority init` or `renew` there, or name their directory with "
-				       "-upstream",
-				       printable(path));
-	}
-	return CODE_OK;
-}
-
 static enum code run_preflight(struct node_plan *plan, struct config_notes *notes, struct err *err)
 {
 	struct preflight preflight = { plan->restores ? PREFLIGHT_CHECK : PREFLIGHT_VALIDATE, &plan->config,
@@ -469,7 +448,8 @@ static enum code run_preflight(struct node_plan *plan, struct config_notes *note
 	if (rc != CODE_OK) /* as in `validate`: the other checks need the settings in a hidden plugin_data_file */
 		return preflight_excuse(&preflight, rc, err);
 	TRY(check_upstream_flag(plan, err));
-	TRY(check_upstream_files(plan, err));
+	if (plan->membership.stage == MEMBERSHIP_NONE && plan->settings[0] != '\0')
+		TRY(settings_check_upstream(&preflight, err));
 	TRY(checks_run(&preflight, NULL, err));
 	if (!plan->options->no_start)
 		TRY(unit_state(&plan->unit, &state, err));

@@ -177,7 +177,7 @@ static enum code derive_settings(const struct restore *r, const struct snapshot_
 	struct settings settings = { r->arena };
 
 	if (source->s3 != NULL)
-		backup = (struct backup_setting){ "s3", storage_location(source, "", r->arena), source->s3->region,
+		backup = (struct backup_setting){ "offsite", storage_location(source, "", r->arena), source->s3->region,
 						  r->flags->endpoint, file->recipients };
 	else if (r->plan->for_unit && (source->directory == NULL || !service_can_write(r->plan, source->directory)))
 		backup.destination = SERVICE_BACKUP_DIR;
@@ -270,7 +270,7 @@ static void warn_of_settings(const struct restore *r, const Pb__SnapshotHead *he
 		if (block->s3 != NULL && block->s3->access_key_id == NULL && r->has_aws_keys)
 			terminal_say(
 				"Warning: the service does not get this shell's AWS keys. For its backups, put them "
-				"into " SETTINGS_ENVIRONMENT ", and run `" NAME " restart`");
+				"into " SETTINGS_ENVIRONMENT " on every node (docs/backup-restore.md)");
 	}
 }
 
