@@ -133,7 +133,7 @@ def from_s3(w):
 def upstream(w):
     """The first CA is under the offline root, and every kind of restore keeps that root."""
     pki, n1, identity = Pki(w), Site(w, "n1"), keygen(w)[0]
-    has("no files", n1.init("-upstream", w.dir, code=1), "is missing")
+    has("no files", n1.init("-upstream", w.dir, code=1), "the upstream CA needs")
     is_untouched(n1)
     n1.init("-upstream", pki.installed)
     n1.init()
@@ -153,12 +153,12 @@ def upstream(w):
 
     new = empty_machine(w, "new")
     shutil.rmtree(pki.installed)
-    has("lost files", restore(new, snapshot, code=1), pki.installed, "is missing", "-upstream")
+    has("lost files", restore(new, snapshot, code=1), pki.installed, "the upstream CA needs", "-upstream")
     old = w.dir + "/backups/example.org/c/20261225T180000Z-n1-r1.tar"
     os.makedirs(os.path.dirname(old))
     os.rename(without_settings(w, snapshot), old)
     flags = [w.dir + "/backups", "-identity", identity]
-    has("release 0.3.0", restore(new, *flags, code=1), "/etc/trefoil/upstream/", "is missing")
+    has("release 0.3.0", restore(new, *flags, code=1), "/etc/trefoil/upstream/", "the upstream CA needs")
     is_untouched(new)
     new.start(restore(new, *flags, "-upstream", pki.dir + "/node"))
     same("the restored trust bundle", new.ask("bundle", "show"), root)

@@ -77,8 +77,8 @@ enum code settings_check_upstream(const struct preflight *preflight, struct err 
 		return CODE_OK;
 	return err_set(err, CODE_INVALID_ARGUMENT,
 		       "the upstream CA needs %s; copy the files from another node, or from the directory `node` that "
-		       "`" NAME " upstreamauthority init` or `renew` wrote",
-		       buf_text(&missing));
+		       "`" NAME " upstreamauthority init` or `renew` wrote%s",
+		       buf_text(&missing), is_service ? "" : ", or name their directory with -upstream");
 }
 
 /* An outage of a destination must block neither a join nor an unrelated change. */
