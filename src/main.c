@@ -490,7 +490,7 @@ static const struct command commands[] = {
 			 "file has the last word.",
 	  .examples = "settings set server.ca_ttl=48h server.agent_ttl=8h\n"
 		      "# A list\n"
-		      "settings set cluster.admin_ids=spiffe://example.org/ops,spiffe://example.org/ci" },
+		      "settings set server.ca_subject.organization=Example,Operations" },
 	{ "settings show", "Shows the shared settings", &cmd_settings_show, .ours = true,
 	  .description = "Shows the shared settings, and the members that do not use them.",
 	  .examples = "settings show" },
@@ -682,7 +682,7 @@ static const struct term environment[] = {
 	{ "PATH", "Directories in which the `exec` command of a kubeconfig is looked up." },
 	{ "AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_SESSION_TOKEN",
 	  "Static credentials for the built-in AWS plugins." },
-	{ "AWS_REGION", "Default for `init -region`." },
+	{ "AWS_REGION", "Default for -region of `init -restore` and `snapshot schedule`." },
 	{ "AWS_WEB_IDENTITY_TOKEN_FILE, AWS_ROLE_ARN, AWS_ROLE_SESSION_NAME, AWS_ENDPOINT_URL_STS",
 	  "Web identity credentials for the built-in AWS plugins, as in the AWS SDKs." },
 	{ "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI, AWS_CONTAINER_CREDENTIALS_FULL_URI, "

@@ -146,7 +146,7 @@ struct config {
 	bool has_password;            /* that file contains a token or a password */
 	const struct hcl_value *tree; /* that file as it was parsed, for config/reload.h */
 	const char *text;             /* that file, with its variables expanded */
-	bool is_generated;            /* `init` or `join` wrote that file, and nobody has edited it */
+	bool is_generated;            /* `init` or `join` wrote that file, and it is unchanged */
 	const char *settings;         /* the shared settings (config/settings.h); "": none */
 	const struct hcl_value *shared_tree; /* those of them that apply */
 	struct strings overridden;           /* the shared keys and blocks for which the file has another value */

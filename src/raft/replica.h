@@ -22,7 +22,7 @@
  * the state. A server without a cluster {} block is a cluster of one voter on the same code. */
 struct replica;
 
-/* What a member tells a joining node before it admits the node. */
+/* What a member sends to a joining node before it admits the node. */
 struct join_offer {
 	const char *member;
 	const char *settings; /* the shared settings (config/settings.h) */

@@ -112,7 +112,7 @@ def root_in_use(w):
     n2 = Node(w, "n2").start("-join", v1.token("-spare"))
     for node in v2, n2:
         node.active_authority()
-    has("doctor", v1.cli("doctor"), "Configure the upstream CA that the other members use")
+    has("doctor", v1.cli("doctor"), "Give this node the other members' upstream CA")
     for node, refusal in (v1, "if there is an upstream authority"), (n2, "is the upstream CA of member 'v1'"):
         has("a taint of the root", node.cli("localauthority", "x509", "taint", "-authorityID", pki.root_id,
                                             code=None)[2], refusal)

@@ -13,7 +13,8 @@ HOST = "spiffe://example.org/host"
 WITH_NOTE = """agent ban, agent evict, agent purge, agent token, apply, bundle delete, bundle set, cluster demote,
 cluster leave, cluster promote, cluster remove, cluster replace, entry create, entry delete, entry update,
 federation create, federation delete, federation update, history undo, login revoke, login token, logout, role delete,
-role set, snapshot restore, token generate"""
+role set, settings import, settings set, settings unset, snapshot restore, snapshot schedule, token generate,
+upstreamauthority use"""
 
 
 def changes(server):

@@ -118,7 +118,7 @@ def new_token(server):
 
 @test("root-init")
 def init(w):
-    """The layout, the modes, the certificates, and the printed block, with which a server starts."""
+    """The layout, the modes, and the certificates, with which a server starts."""
     directory = w.dir + "/new/pki"
     umask = os.umask(0)
     status, out, err = command("init", "-trustDomain", TD, directory)
@@ -126,14 +126,16 @@ def init(w):
     same("exit status and warnings", (status, err), (0, ""))
     same("files", {name: stat.S_IMODE(int(mode, 8)) for name, (mode, _) in tree(directory).items()}, {
         "offline": 0o700, "offline/root.crt": 0o644, "offline/root.key": 0o600, "agent": 0o755,
-        "agent/bundle.pem": 0o644, "node": 0o700, "node/ca.crt": 0o644, "node/ca.key": 0o600, "node/root.crt": 0o644})
+        "agent/bundle.pem": 0o644, "node": 0o700, "node/ca.crt": 0o644, "node/ca.key": 0o640, "node/root.crt": 0o644})
     root, intermediate = directory + "/offline/root.crt", directory + "/node/ca.crt"
     for cert in root, intermediate:
         verify(root, cert)
         text = tool("openssl", "x509", "-noout", "-text", "-in", cert)
         has(cert, text, "URI:spiffe://%s\n" % TD, "Key Usage: critical", "Certificate Sign", "CA:TRUE\n", "prime256v1")
-    block = re.search(r"(?ms)^UpstreamAuthority.*?^}", out)[0].replace("/etc/trefoil/upstream", directory + "/node")
-    server = w.server(plugins=block).start()
+    has("the next steps", out, "-upstream /etc/trefoil/upstream", "upstreamauthority use /etc/trefoil/upstream")
+    block = """UpstreamAuthority "disk" { plugin_data {
+        cert_file_path = "%s/ca.crt" key_file_path = "%s/ca.key" bundle_file_path = "%s/root.crt" } }"""
+    server = w.server(plugins=block % ((directory + "/node",) * 3)).start()
     same("the trust bundle", server.cli("bundle", "show"), read(directory + "/agent/bundle.pem"))
     svid, _ = w.mint(server, "web", "spiffe://%s/web" % TD)
     verify(root, svid, svid)

@@ -157,5 +157,5 @@ def without_server(w):
     for flags in [], ["-dry-run"], ["-missing-only"]:
         status, _, err = server.cli("snapshot", "restore", path, *flags, code=None)
         same("exit status", status, 1)
-        has("the advice", err, "Restore a backup offline", "-config")
-        check("trefoil init" not in err, err)
+        has("the advice", err, "do not create a new cluster", "-config", "trefoil init -restore")
+        check("-trustDomain" not in err, err)

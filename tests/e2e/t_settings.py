@@ -219,7 +219,7 @@ def edited_files(w):
 
 @test("settings-failed-start")
 def failed_start(w):
-    """A member that cannot start with the new settings returns to the old ones, and tries again when it is told to."""
+    """A member that cannot start with the new settings returns to the old ones, and tries again on request."""
     server = Server(w).start()
     with socket.create_server(("127.0.0.1", 0)) as taken:
         port = taken.getsockname()[1]

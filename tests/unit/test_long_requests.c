@@ -143,6 +143,7 @@ static const struct row rows[] = {
 	{ "SVID.MintJWTSVID", "audience", "=a", ID("id", "/web") },
 	{ "SVID.BatchNewX509SVID", "params", ".entry_id=web .csr=CSR", "" },
 	{ "News.Sync", "keys", ".entry_id=web .public_key=KEY", "" },
+	{ "News.Await", "members", "=host#", "", CODE_INVALID_ARGUMENT }, /* only answers have the field */
 	{ "Agent.CountAgents", "filter.by_selector_match.selectors", SELECTOR, "" },
 	{ "Agent.ListAgents", "filter.by_selector_match.selectors", SELECTOR, "" },
 	FILTER_ROWS("Entry.CountEntries"),
@@ -177,6 +178,8 @@ static const struct row rows[] = {
 	ROLE_ROWS("Cluster.RoleSet", "role", CODE_INVALID_ARGUMENT),
 	{ "Cluster.RoleCheck", "dns_names", "=host#", "name=a permission=mint", CODE_INVALID_ARGUMENT },
 	{ "Cluster.RoleCheck", "federates_with", "=td#", "name=a permission=mint", CODE_INVALID_ARGUMENT },
+	{ "Cluster.SettingsChange", "set", ".key=backup.b# .value={}", "" },
+	{ "Cluster.SettingsChange", "unset", "=backup.b#", "" },
 	{ "Cluster.RetireAuthorities", "ids", "=a#", "" },
 	/* The harness has no istio {} block, so this row covers the decoder only. */
 	{ "IstioCertificateService.CreateCertificate", "metadata.fields", ".key=k#", "", CODE_UNIMPLEMENTED },

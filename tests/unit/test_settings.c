@@ -119,7 +119,7 @@ static void note_option(const struct config_option *option, void *list)
 			buf_printf(list, "%s ", key);
 }
 
-/* A new key in a shareable block becomes shareable by itself. */
+/* A new key in a shareable block becomes shareable automatically. */
 TEST(no_shareable_key_looks_like_a_secret_or_a_program)
 {
 	OWN_BUF found = { 0 };

@@ -157,7 +157,7 @@ TEST(newer_format_and_other_trust_domain_are_refused)
 	run_sql(s.path, "PRAGMA user_version = 9");
 	CHECK_CODE(store_open(s.path, "example.org", &store, &err), CODE_FAILED_PRECONDITION);
 	snprintf(want, sizeof want,
-		 "state database '%s' has format 9, but this version supports formats up to 3: run a newer version",
+		 "state database '%s' has format 9, but this version supports formats up to 4: run a newer version",
 		 s.path);
 	CHECK_STR(err.text, want);
 }

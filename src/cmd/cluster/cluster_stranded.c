@@ -71,7 +71,7 @@ static void print_group(const struct agent_group *group, const char *text)
 		terminal_say("  and %zu more", group->n - NAMED_MAX);
 }
 
-/* Returns whether it has warned. */
+/* Returns whether an agent will be cut off. A doubt is no reason to ask, because any offline agent raises one. */
 static bool warn(struct cli *cli, const Pb__ClusterStatus *status, const Pb__ClusterMember *leaving)
 {
 	struct agent_group stranded = { 0 }, unknown = { 0 };
@@ -101,7 +101,7 @@ static bool warn(struct cli *cli, const Pb__ClusterStatus *status, const Pb__Clu
 					   leaving->name, cli_plural(unknown.n, "it", "them")));
 	terminal_say("On each of these machines, put a remaining member or a DNS name into server_address, and restart "
 		     "the agent.\nAn agent with follow_members only needs to connect once before the removal.");
-	return true;
+	return stranded.n > 0;
 }
 
 enum code stranded_agents_warn(struct cli *cli, const char *name, bool yes, struct err *err)

@@ -12,7 +12,7 @@ struct reloader;
 
 /* `flags` are those of the start, and still override the file. The result lives in `arena`. */
 struct reloader *reloader_new(struct server *server, const struct config_flags *flags, struct arena *arena);
-void reloader_start(struct reloader *reloader); /* from now on, until the loop ends, SIGHUP causes a reload */
+void reloader_start(struct reloader *reloader); /* from now on, until the loop exits, SIGHUP causes a reload */
 void reloader_free(struct reloader *reloader);  /* NULL is fine */
 
 /* In a task: handles CONTROL_RELOAD, and describes the changes in `report`. After an error, nothing has changed. */

@@ -261,7 +261,7 @@ static enum code load(struct settings_task *task, const char *text, struct err *
 	return CODE_OK;
 }
 
-/* Members restart in the order of their IDs, so that at most one is away even if the quorum allows more. */
+/* Members restart in the order of their IDs, so that at most one is down even if the quorum allows more. */
 static enum code await_turn(struct settings_task *task, const char *stored, struct arena *arena, struct err *err)
 {
 	struct replica_member *members;
