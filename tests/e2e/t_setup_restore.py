@@ -8,7 +8,8 @@ import pathlib
 import shutil
 import struct
 
-from lib import OUR_AGENT, Process, check, has, same, test, until
+from cluster import Node
+from lib import OUR_AGENT, Process, check, has, peer_tool, same, test, until
 from s3_mock import KEY, QUIET, REGION, SECRET, S3Mock
 from t_backup_restore import aged, block, keygen, seconds
 from t_offline_root import Pki
@@ -164,3 +165,24 @@ def upstream(w):
     same("the restored trust bundle", new.ask("bundle", "show"), root)
     new.ask("snapshot", "backup")
     check(glob.glob(w.dir + "/backups/example.org/*/*.tar.age"), "backups are off")
+
+
+@test("init-restore-released", needs="0.3.0")
+def from_release(w):
+    """A backup that release 0.3.0 has taken restores with its keys, and backups continue for the same key."""
+    identity, recipient = keygen(w)
+    old = Node(w, "old", binary=peer_tool("0.3.0"), top=block(w, recipient)).start("-bootstrap")
+    old.cli("entry", "create", "-parentID", "spiffe://example.org/host", "-spiffeID", "spiffe://example.org/web",
+            "-selector", "unix:uid:1")
+    old.cli("snapshot", "backup")
+    bundle = old.cli("bundle", "show")
+    old.kill()
+
+    new = empty_machine(w, "new")
+    printed = restore(new, w.dir + "/backups", "-identity", identity)
+    has("the warning", new.stderr, "from a release that stored no settings")
+    new.start(printed)
+    has("the entries", new.ask("entry", "show"), "spiffe://example.org/web")
+    has("the trust bundle", new.ask("bundle", "show"), bundle)
+    has("the settings", new.ask("settings", "show"), recipient, w.dir + "/backups")
+    has("a new backup", new.ask("snapshot", "backup"), "verified")
