@@ -190,7 +190,7 @@ def restore(w):
         has("other data", n2.run(restore, code=1), "`trefoil reset`")
         has("reset", n2.run("trefoil reset -yes"), "Other members  : none", "The files are now in")
         same("the service", unit(n2), ["inactive", "disabled"])
-        has("no upstream CA", n2.run(restore, code=1), "/etc/trefoil/upstream/ca.", "is missing")
+        has("no upstream CA", n2.run(restore, code=1), "/etc/trefoil/upstream/ca.", "the upstream CA needs")
         n2.run("! test -e /etc/trefoil/server.conf; ip addr add 10.0.0.1/24 dev eth0")
         n2.run(install % (w.dir + "/node"))
         killed_at(n2, restore, "[ -e /var/lib/trefoil/raft/vote ]")
