@@ -63,7 +63,8 @@ def members(room, membership, replace, autopilot):
 def settings(room, page):
     """The restart keeps the process, and keeps what a reload has changed since systemd copied the file."""
     n1, n2, _ = three(room, '/^  agent_ttl/d; s/# (drain += )"5s"/\\1"1s"/')
-    n1.type("editor /etc/trefoil/server.conf; trefoil reload", "server.admin_ids: added", edit="0,/# admin_ids/s/# (admin)/\\1/")
+    n1.type("editor /etc/trefoil/server.conf; trefoil reload", "server.admin_ids: added",
+            edit="0,/# admin_ids/s/# (admin)/\\1/")
     pid = unit(n1, "MainPID")
     page.type(n2, "Change a setting")
     same("the process and its restarts", (unit(n1, "MainPID"), unit(n1, "NRestarts")), (pid, "0"))

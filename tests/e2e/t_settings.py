@@ -83,7 +83,8 @@ def change(w):
     """One command changes all members. A new member gets the settings before it joins."""
     cluster = Cluster(w)
     n1, n2, n3 = cluster.nodes
-    has("a dry run", n2.cli("settings", "set", "server.ca_ttl=48h", "-dry-run"), '+ server.ca_ttl = "48h"', "Nothing was")
+    has("a dry run", n2.cli("settings", "set", "server.ca_ttl=48h", "-dry-run"), '+ server.ca_ttl = "48h"',
+        "Nothing was")
     same("after the dry run", stored(n1), {})
 
     admins = "spiffe://%s/a,spiffe://%s/b" % (TD, TD)

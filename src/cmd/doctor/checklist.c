@@ -283,8 +283,7 @@ static void check_signer_permissions(struct assessment *a, const Pb__NodeFacts *
 static void check_audit_log(struct assessment *a, const Pb__NodeFacts *facts)
 {
 	if (!facts->audit_log)
-		WARN(a, "Run `" NAME " settings set server.audit_log_enabled=true`.",
-		     "the audit log is off");
+		WARN(a, "Run `" NAME " settings set server.audit_log_enabled=true`.", "the audit log is off");
 	else if (!facts->audit_log_chain)
 		WARN(a, "Run `" NAME " settings set server.audit_log_chain=true`.",
 		     "changes to the audit log cannot be detected");
