@@ -131,7 +131,7 @@ TEST(no_shareable_key_looks_like_a_secret_or_a_program)
 TEST(every_kind_of_block_is_loaded)
 {
 	const char *text = SETTINGS(
-		PARTNER ".bundle_endpoint_url=https://other/", PARTNER ".bundle_endpoint_profile.https_web={}",
+		(PARTNER ".bundle_endpoint_url=https://other/"), (PARTNER ".bundle_endpoint_profile.https_web={}"),
 		"backup.a.directory=/b", "backup.a.recipients=age1", "backup.a.keep=3", "cluster.autopilot.voters=5",
 		"plugins.CredentialComposer.uniqueid={}", "server.disable_jwt_svids=true",
 		"registrar.kubernetes.clusters.prod={}", "registrar.kubernetes.allow.pay=/pay/", "naming={}");

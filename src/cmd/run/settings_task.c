@@ -143,7 +143,8 @@ static enum code check_same_upstream(const struct config *config, const struct j
 			"node the same plugin (docs/settings.md)",
 			offer->member, theirs->upstream, offer->member);
 	roots = settings_upstream_roots(config, arena);
-	if (roots[0] != '\0' && theirs->upstream_roots[0] != '\0' && strcmp(roots, theirs->upstream_roots) != 0)
+	if (config->upstream != NULL && roots[0] != '\0' && theirs->upstream_roots[0] != '\0' &&
+	    strcmp(roots, theirs->upstream_roots) != 0)
 		return err_set(err, CODE_INVALID_ARGUMENT,
 			       "%s has the root %s, but the upstream CA of %s has the root %s; copy the files from %s",
 			       config->upstream->roots_file, roots, offer->member, theirs->upstream_roots,
