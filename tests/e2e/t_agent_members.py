@@ -55,14 +55,14 @@ def replace(cluster, old):
 def move(w):
     """All servers move. Without the key, the file is like one of release 0.3.0."""
     cluster = Cluster(w, server=NO_LIMIT)
-    old, balancer = list(cluster.nodes), Balancer(cluster.nodes)
+    old, load_balancer = list(cluster.nodes), Balancer(cluster.nodes)
     following = [enrolled(w, old[0], "new"), enrolled(w, old[0], "older", key="")]
-    fixed = [enrolled(w, old[0], "balanced", "-address", address(balancer)),
-             enrolled(w, old[0], "older-balanced", "-address", address(balancer), key="")]
+    fixed = [enrolled(w, old[0], "balanced", "-address", address(load_balancer)),
+             enrolled(w, old[0], "older-balanced", "-address", address(load_balancer), key="")]
     has("the file", following[0].conf.read_text(), "follow_members  = true")
     has("the file", fixed[0].conf.read_text(), "follow_members  = false")
     for node in old:
-        balancer.servers.append(replace(cluster, node))
+        load_balancer.servers.append(replace(cluster, node))
     Node(w, "foreign", td="other.org", port=old[0].port).start("-bootstrap")
     create_entry(cluster.nodes[0], "web", WEB1, OWN_UID)
     for host in following + fixed:
