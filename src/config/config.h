@@ -72,6 +72,9 @@ struct config_federates_with {
 	enum config_endpoint_profile profile;
 	const char *endpoint_spiffe_id; /* of ENDPOINT_HTTPS_SPIFFE */
 	bool follow_redirects;          /* to other hosts, too */
+
+	const char *bootstrap_bundle_path; /* NULL: none */
+	bool bootstrap_bundle_is_pem;      /* else a SPIFFE bundle */
 };
 
 /* cluster {} (peers.md "Configuration"). */
@@ -167,6 +170,7 @@ struct config {
 	bool prune_tofu_nodes;
 	bool ratelimit_attestation, ratelimit_signing; /* both true unless the file says no */
 	bool audit_log_enabled, audit_log_chain; /* the second one only with the first */
+	bool audit_log_exclude_agent_sync;
 	struct log_options log;
 	struct config_tls tls;
 
