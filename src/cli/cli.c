@@ -230,9 +230,7 @@ static void warn_other(struct cli *cli)
 
 struct unary {
 	struct cli *cli;
-	const struct rpc *rpc;
-	const void *request;
-	void *reply;
+	struct rpc rpc;
 	size_t unreachable; /* answers which said that cli->node cannot be reached */
 };
 
@@ -244,8 +242,7 @@ static enum code attempt(struct client *client, struct reach_call *call, struct 
 
 	client_metadata(client, METADATA_NODE, cli->node);
 	cli->sent = true;
-	rc = client_call(client, call->method, unary->request, unary->rpc->reply,
-			 cli->replies != NULL ? cli->replies : cli->arena, &unary->reply, err);
+	rc = client_rpc(client, unary->rpc, cli_replies(cli), err);
 	if (rc != CODE_OK && reach_was_lost(cli->client))
 		cli->lost = true;
 	/* Once there is such an answer for each server, more attempts would only wait for a member that is down. */
@@ -277,22 +274,19 @@ static bool is_about_access(const struct cli *cli, enum code rc)
 	       (rc == CODE_UNAUTHENTICATED && reach_context(cli->reach) != NULL);
 }
 
-enum code cli_call(struct cli *cli, const struct rpc *rpc, const void *request, void *reply, struct err *err)
+enum code cli_call(struct cli *cli, struct rpc rpc, struct err *err)
 {
-	struct unary unary = { cli, rpc, request, NULL };
-	struct reach_call call = { rpc->method, attempt, &unary };
+	struct unary unary = { cli, rpc };
+	struct reach_call call = { rpc.method, attempt, &unary };
 	enum code rc;
 
 	if (cli->call != NULL)
-		return cli->call(cli, rpc, request, reply, err);
+		return cli->call(cli, rpc, err);
 	cli->sent = cli->lost = false;
 	rc = BUSY(CLI_WAITING, cli_attempt(cli, &call, err));
 	if (rc != CODE_OK && is_about_access(cli, rc))
 		return err_set(err, rc, "%s", printable(err->text));
-	if (rc != CODE_OK)
-		return cli_refusal(rc, err);
-	memcpy(reply, &unary.reply, sizeof unary.reply);
-	return CODE_OK;
+	return rc == CODE_OK ? rc : cli_refusal(rc, err);
 }
 
 const char *cli_reason(const struct err *err)

@@ -8,6 +8,7 @@
 #include "base/reason.h"
 #include "cli/flags.h"
 #include "cli/print.h"
+#include "cli/rpc.h"
 
 #include <protobuf-c/protobuf-c.h>
 #include <stdbool.h>
@@ -130,7 +131,6 @@ flag_set_fn cli_set_output, cli_set_table_output, cli_set_note;
 
 struct client;
 struct reach; /* cli/reach.h */
-struct rpc;
 
 struct cli {
 	struct arena *arena; /* of the whole command */
@@ -145,7 +145,7 @@ struct cli {
 	bool said_stale;       /* the warning about it is out */
 	const char *said_pending; /* those whom the last such warning named */
 	/* If set, cli_call only calls this function: for a command that has its own connections, and must not print. */
-	enum code (*call)(struct cli *cli, const struct rpc *rpc, const void *request, void *reply, struct err *err);
+	enum code (*call)(struct cli *cli, struct rpc rpc, struct err *err);
 };
 
 struct cli_command {
@@ -166,23 +166,23 @@ enum code cli_reach(struct cli *cli, struct reach **out, struct err *err);
 struct reach_call;
 enum code cli_attempt(struct cli *cli, struct reach_call *call, struct err *err); /* reach_call with its client */
 
-struct rpc {
-	const char *method; /* "/package.Service/Method" */
-	const ProtobufCMessageDescriptor *reply;
-};
+static inline struct arena *cli_replies(const struct cli *cli)
+{
+	return cli->replies != NULL ? cli->replies : cli->arena;
+}
 
 /* One call; with -server, servers that are unavailable are passed over until -timeout ends, and a write has one request
- * id over all attempts, so it is done once. `reply` points at a pointer to the reply's type; the reply lives in the
- * arena (or in `replies`). The text of a refusal is grpc-go's: `rpc error: code = NotFound desc = agent not found`. */
-enum code cli_call(struct cli *cli, const struct rpc *rpc, const void *request, void *reply, struct err *err);
-static inline enum code cli_call_in(struct cli *cli, struct arena *replies, const struct rpc *rpc, const void *request,
-				    void *reply, struct err *err)
+ * id over all attempts, so it is done once. The reply lives in cli_replies. The text of a refusal is
+ * grpc-go's: `rpc error: code = NotFound desc = agent not found`. */
+enum code cli_call(struct cli *cli, struct rpc rpc, struct err *err);
+static inline enum code cli_call_in(struct cli *cli, struct arena *replies, struct rpc rpc, struct err *err)
 {
+	struct arena *former = cli->replies;
 	enum code rc;
 
 	cli->replies = replies;
-	rc = cli_call(cli, rpc, request, reply, err);
-	cli->replies = NULL;
+	rc = cli_call(cli, rpc, err);
+	cli->replies = former;
 	return rc;
 }
 static inline enum code cli_refusal(enum code rc, struct err *err) /* makes that text of a client's error */

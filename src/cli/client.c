@@ -236,6 +236,15 @@ enum code client_call(struct client *client, const char *method, const void *req
 	return run_step(start_task, (struct step){ client, method, request, reply, arena, out }, err);
 }
 
+enum code client_rpc(struct client *client, struct rpc rpc, struct arena *arena, struct err *err)
+{
+	void *reply;
+
+	TRY(client_call(client, rpc.method, rpc.request, rpc.reply_type, arena, &reply, err));
+	rpc_set_reply(rpc, reply);
+	return CODE_OK;
+}
+
 enum code client_stream(struct client *client, const char *method, struct err *err)
 {
 	return client_call(client, method, NULL, NULL, NULL, NULL, err);

@@ -2,6 +2,7 @@
 #ifndef CLI_CLIENT_H
 #define CLI_CLIENT_H
 
+#include "cli/rpc.h"
 #include "grpc/channel_stream.h"
 
 /* A blocking facade over a gRPC channel, for commands. A client has one server and makes one call at a time. Any thread
@@ -36,6 +37,7 @@ void client_timeout(struct client *client, int64_t ms);
 /* A unary call of "/package.Service/Method". *out is a message of type `reply` in the arena. */
 enum code client_call(struct client *client, const char *method, const void *request,
 		      const ProtobufCMessageDescriptor *reply, struct arena *arena, void **out, struct err *err);
+enum code client_rpc(struct client *client, struct rpc rpc, struct arena *arena, struct err *err); /* the same, typed */
 
 /* A streaming call. After an error, or after client_recv has returned NULL, only client_stream_end may follow. */
 enum code client_stream(struct client *client, const char *method, struct err *err);

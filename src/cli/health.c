@@ -7,8 +7,6 @@
 
 #include <stdio.h>
 
-static const struct rpc check_rpc = { "/grpc.health.v1.Health/Check", &pb__health_check_response__descriptor };
-
 static enum code check(struct cli *cli, const struct health_options *o, const struct health_subject *subject, struct err *err)
 {
 	Pb__HealthCheckRequest request = PB__HEALTH_CHECK_REQUEST__INIT;
@@ -18,7 +16,7 @@ static enum code check(struct cli *cli, const struct health_options *o, const st
 
 	if (o->verbose && !cli_json(cli))
 		printf("Checking %s health...\n", subject->name);
-	rc = subject->call(cli, &check_rpc, &request, &reply, err);
+	rc = subject->call(cli, RPC(Check, &request, &reply), err);
 	if (rc != CODE_OK) {
 		if (o->verbose)
 			fprintf(stderr, "Failed to check health: %s\n", err->text);

@@ -19,7 +19,7 @@ struct health_options {
 
 struct health_subject {
 	const char *name, *capital; /* "server", "Server" */
-	enum code (*call)(struct cli *cli, const struct rpc *rpc, const void *request, void *reply, struct err *err);
+	enum code (*call)(struct cli *cli, struct rpc rpc, struct err *err);
 };
 extern const struct health_subject health_server;
 

@@ -21,8 +21,7 @@ static enum code ask(const struct client_options *options, const Pb__LoginHelloR
 
 	TRY(client_open(&unverified, &client, err));
 	client_timeout(client, options->connect_timeout_ms);
-	return client_call(client, LOGIN_METHOD("Hello"), request, &pb__login_hello__descriptor, arena, (void **)out,
-			   err);
+	return client_rpc(client, RPC(LoginHello, request, out), arena, err);
 }
 
 /* The cluster forgets a login some time after it has expired. */

@@ -10,8 +10,6 @@
  * trust bundle on an unverified connection, and the server proves the answer with the login's proof key. The client
  * then connects again, and verifies the server's SVID with that bundle. */
 
-#define LOGIN_METHOD(name) "/" NAME ".cluster.v1.Cluster/Login" name
-
 /* Asks the server at options->tcp, and sets the roots in `options`, which live in the arena. `token_key` is the proof
  * key of the login's token, or NULL to use that of the login.
  *

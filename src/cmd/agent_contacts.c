@@ -1,13 +1,10 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "cmd/agent_contacts.h"
 
-#include "proto/pb.h"
+#include "cli/listing.h"
 
 #include <stdlib.h>
 #include <string.h>
-
-static const struct rpc contacts_rpc = { "/" NAME ".cluster.v1.Cluster/AgentContacts",
-					 &pb__agent_contacts__descriptor };
 
 static int by_id(const void *a, const void *b)
 {
@@ -26,44 +23,35 @@ static void add_silent(Pb__AgentContacts *all, const char *name, struct arena *a
 	all->silent[all->n_silent++] = name;
 }
 
-enum code agent_contacts_fetch_with(agent_contacts_fn *fetch, void *ctx, struct arena *arena, Pb__AgentContacts **out,
-				    struct err *err)
+/* Adds up the pages in list->ctx. Later pages do not wait for a silent member again. */
+static enum code fetch_page(struct list_reader *list, struct arena *arena, struct err *err)
 {
-	Pb__AgentContactsRequest request = PB__AGENT_CONTACTS_REQUEST__INIT;
-	Pb__AgentContacts *all = pb_new(&pb__agent_contacts__descriptor, arena), *page;
+	Pb__AgentContactsRequest request = *(const Pb__AgentContactsRequest *)list->rpc.request;
+	Pb__AgentContacts *sum = list->ctx, **page = list->rpc.reply;
 
-	do {
-		TRY(fetch(ctx, &contacts_rpc, &request, &page, err));
-		if (page->next_page != 0 && page->next_page <= request.page)
-			return err_set(err, CODE_INTERNAL,
-				       "the server returned the pages of agent contacts out of order");
-		for (size_t i = 0; i < page->n_contacts; i++) {
-			all->contacts = arena_grow(arena, all->contacts, all->n_contacts, sizeof *all->contacts);
-			all->contacts[all->n_contacts++] = page->contacts[i];
-		}
-		for (size_t i = 0; i < page->n_silent; i++)
-			add_silent(all, page->silent[i], arena);
-		all->now_ms = page->now_ms;
-		all->connected += page->connected;
-		request.page = page->next_page;
-		request.skip = all->silent;
-		request.n_skip = all->n_silent;
-	} while (request.page != 0);
-	if (all->n_contacts > 0)
-		qsort(all->contacts, all->n_contacts, sizeof *all->contacts, by_id);
-	*out = all;
+	request.skip = sum->silent;
+	request.n_skip = sum->n_silent;
+	TRY(cli_call_in(list->cli, arena, RPC(AgentContacts, &request, page), err));
+	for (size_t i = 0; i < (*page)->n_silent; i++)
+		add_silent(sum, (*page)->silent[i], arena);
+	sum->connected += (*page)->connected;
 	return CODE_OK;
-}
-
-static enum code call(void *cli, const struct rpc *rpc, const Pb__AgentContactsRequest *request,
-		      Pb__AgentContacts **out, struct err *err)
-{
-	return cli_call(cli, rpc, request, out, err);
 }
 
 enum code agent_contacts_fetch(struct cli *cli, Pb__AgentContacts **out, struct err *err)
 {
-	return agent_contacts_fetch_with(call, cli, cli->replies != NULL ? cli->replies : cli->arena, out, err);
+	Pb__AgentContactsRequest request = PB__AGENT_CONTACTS_REQUEST__INIT;
+	Pb__AgentContacts sum = PB__AGENT_CONTACTS__INIT, *all;
+	struct list_reader list = { cli, RPC(AgentContacts, &request, &all), NULL, fetch_page, &sum };
+
+	TRY(listing_collect(&list, err));
+	all->silent = sum.silent;
+	all->n_silent = sum.n_silent;
+	all->connected = sum.connected;
+	if (all->n_contacts > 0)
+		qsort(all->contacts, all->n_contacts, sizeof *all->contacts, by_id);
+	*out = all;
+	return CODE_OK;
 }
 
 const Pb__AgentContact *agent_contacts_find(const Pb__AgentContacts *contacts, const char *id)
@@ -82,5 +70,5 @@ enum code agent_contacts_count(struct cli *cli, Pb__AgentContacts **out, struct 
 	Pb__AgentContactsRequest request = PB__AGENT_CONTACTS_REQUEST__INIT;
 
 	request.only_counts = true;
-	return cli_call(cli, &contacts_rpc, &request, out, err);
+	return cli_call(cli, RPC(AgentContacts, &request, out), err);
 }

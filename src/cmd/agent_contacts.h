@@ -14,11 +14,6 @@
 
 /* All pages as one message, with the contacts sorted by ID. */
 enum code agent_contacts_fetch(struct cli *cli, Pb__AgentContacts **out, struct err *err);
-/* The same through any connection: `fetch` makes one call with the request, and `arena` gets the result. */
-typedef enum code agent_contacts_fn(void *ctx, const struct rpc *rpc, const Pb__AgentContactsRequest *request,
-				    Pb__AgentContacts **out, struct err *err);
-enum code agent_contacts_fetch_with(agent_contacts_fn *fetch, void *ctx, struct arena *arena, Pb__AgentContacts **out,
-				    struct err *err);
 /* Searches such a message. NULL: no contact, or `contacts` is NULL. */
 const Pb__AgentContact *agent_contacts_find(const Pb__AgentContacts *contacts, const char *id);
 

@@ -5,10 +5,9 @@
 
 enum code caller_roles_fetch(struct cli *cli, const struct roles **out, struct err *err)
 {
-	static const struct rpc rpc = { "/" NAME ".cluster.v1.Cluster/CallerRoles", &pb__caller_roles__descriptor };
 	const Pb__CallerRolesRequest request = PB__CALLER_ROLES_REQUEST__INIT;
 	const Pb__CallerRoles *reply;
-	enum code rc = cli_call(cli, &rpc, &request, &reply, err);
+	enum code rc = cli_call(cli, RPC(CallerRoles, &request, &reply), err);
 	struct roles roles;
 
 	*out = NULL;

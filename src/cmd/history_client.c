@@ -1,26 +1,15 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "cmd/history_client.h"
 
-#include "cli/terminal.h"
-#include "proto/pb.h"
+#include "cli/listing.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
 
-#define SERVICE "/" NAME ".cluster.v1.Cluster/"
-
-static const struct rpc changes_rpc = { SERVICE "HistoryChanges", &pb__history_changes__descriptor };
-static const struct rpc records_rpc = { SERVICE "HistoryRecords", &pb__history_records__descriptor };
-
-static struct arena *result_arena(const struct cli *cli)
+static enum code call(struct list_reader *list, struct arena *arena, struct err *err)
 {
-	return cli->replies != NULL ? cli->replies : cli->arena;
-}
-
-static enum code call(struct cli *cli, const struct rpc *rpc, const void *request, void *reply, struct err *err)
-{
-	enum code rc = cli_call(cli, rpc, request, reply, err);
+	enum code rc = cli_call_in(list->cli, arena, list->rpc, err);
 
 	if (rc == CODE_UNIMPLEMENTED)
 		return err_set(err, rc,
@@ -29,35 +18,31 @@ static enum code call(struct cli *cli, const struct rpc *rpc, const void *reques
 	return rc == CODE_OK ? rc : err_set(err, rc, "cannot read the history: %s", cli_reason(err));
 }
 
-static enum code check_page(const Pb__HistoryStatus *status, bool advances, struct err *err)
+static enum code check_page(const Pb__HistoryStatus *status, struct err *err)
 {
-	if (status == NULL || !advances)
+	if (status == NULL)
 		return err_set(err, CODE_INTERNAL, "the server returned an invalid page of the history");
 	return CODE_OK;
 }
 
-static void add_change(Pb__HistoryChange ***changes, size_t *n, Pb__HistoryChange *change, struct arena *arena)
+/* Keeps the first status in list->ctx: later pages cannot contain the changes that were made since. */
+static enum code fetch_changes(struct list_reader *list, struct arena *arena, struct err *err)
 {
-	*changes = arena_grow(arena, *changes, *n, sizeof **changes);
-	(*changes)[(*n)++] = change;
+	Pb__HistoryChanges **page = list->rpc.reply;
+
+	TRY(call(list, arena, err));
+	(*page)->status = list->ctx = list->ctx ?: (*page)->status;
+	return check_page((*page)->status, err);
 }
 
 enum code history_fetch_changes(struct cli *cli, const Pb__HistoryChangesRequest *request, Pb__HistoryChanges **out,
 				struct err *err)
 {
-	Pb__HistoryChanges *all = pb_new(&pb__history_changes__descriptor, result_arena(cli)), *page;
 	Pb__HistoryChangesRequest next = *request;
+	Pb__HistoryChanges *all;
+	struct list_reader list = { cli, RPC(HistoryChanges, &next, &all), NULL, fetch_changes };
 
-	do {
-		TRY(call(cli, &changes_rpc, &next, &page, err));
-		TRY(check_page(page->status, next.before == 0 || page->next < next.before, err));
-		for (size_t i = 0; i < page->n_changes; i++)
-			add_change(&all->changes, &all->n_changes, page->changes[i], result_arena(cli));
-		if (all->status == NULL) /* later pages cannot contain the changes that were made since the first */
-			all->status = page->status;
-		next.before = all->next = page->next;
-		next.limit = request->limit > all->n_changes ? request->limit - (uint32_t)all->n_changes : 0;
-	} while (all->next != 0 && (request->limit == 0 || next.limit > 0));
+	TRY(listing_collect(&list, err));
 	*out = all;
 	return CODE_OK;
 }
@@ -85,28 +70,29 @@ static void merge_changes(Pb__HistoryRecords *all)
 	all->n_changes = n;
 }
 
+/* Collects the changes of all pages in list->ctx. */
+static enum code fetch_records(struct list_reader *list, struct arena *arena, struct err *err)
+{
+	Pb__HistoryRecords *sum = list->ctx, **page = list->rpc.reply;
+
+	TRY(call(list, arena, err));
+	for (size_t i = 0; i < (*page)->n_changes; i++) {
+		sum->changes = arena_grow(arena, sum->changes, sum->n_changes, sizeof *sum->changes);
+		sum->changes[sum->n_changes++] = (*page)->changes[i];
+	}
+	return check_page((*page)->status, err);
+}
+
 enum code history_fetch_records(struct cli *cli, const Pb__HistoryRecordsRequest *request, Pb__HistoryRecords **out,
 				struct err *err)
 {
-	struct arena *arena = result_arena(cli);
-	Pb__HistoryRecords *all = pb_new(&pb__history_records__descriptor, arena), *page;
+	Pb__HistoryRecords sum = PB__HISTORY_RECORDS__INIT, *all;
 	Pb__HistoryRecordsRequest next = *request;
+	struct list_reader list = { cli, RPC(HistoryRecords, &next, &all), "Reading the history", fetch_records, &sum };
 
-	do {
-		TRY(call(cli, &records_rpc, &next, &page, err));
-		TRY(check_page(page->status, page->next == 0 || page->next > next.after, err));
-		for (size_t i = 0; i < page->n_records; i++) {
-			all->records = arena_grow(arena, all->records, all->n_records, sizeof *all->records);
-			all->records[all->n_records++] = page->records[i];
-		}
-		for (size_t i = 0; i < page->n_changes; i++)
-			add_change(&all->changes, &all->n_changes, page->changes[i], arena);
-		all->status = page->status;
-		next.after = all->next = page->next;
-		next.limit = request->limit > all->n_records ? request->limit - (uint32_t)all->n_records : 0;
-		if (all->next != 0 && cli->call == NULL)
-			terminal_progress("Reading the history: %zu records", all->n_records);
-	} while (all->next != 0 && (request->limit == 0 || next.limit > 0));
+	TRY(listing_collect(&list, err));
+	all->changes = sum.changes;
+	all->n_changes = sum.n_changes;
 	merge_changes(all);
 	*out = all;
 	return CODE_OK;

@@ -10,8 +10,6 @@
 
 #include <string.h>
 
-static const struct rpc addresses_rpc = { "/" NAME ".cluster.v1.Cluster/ApiAddresses", &pb__api_addresses__descriptor };
-
 static void add(struct token_addresses *out, const char *address)
 {
 	if (out->n < TOKEN_ADDRESSES_MAX)
@@ -63,7 +61,7 @@ enum code token_addresses(struct cli *cli, enum token_kind kind, const char *giv
 {
 	const Pb__ApiAddressesRequest request = PB__API_ADDRESSES_REQUEST__INIT;
 	const Pb__ApiAddresses *reply;
-	enum code rc = cli_call(cli, &addresses_rpc, &request, &reply, err);
+	enum code rc = cli_call(cli, RPC(ApiAddresses, &request, &reply), err);
 
 	if (rc == CODE_UNIMPLEMENTED)
 		return err_set(err, rc, "the server does not support this command; upgrade it to version " VERSION);

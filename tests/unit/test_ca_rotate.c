@@ -235,17 +235,17 @@ static Pb__ListAgentsResponse *late_agents(struct arena *arena)
 	return page;
 }
 
-static enum code call_fake(struct cli *cli __attribute__((unused)), const struct rpc *rpc,
-			   const void *request __attribute__((unused)), void *reply, struct err *err)
+static enum code call_fake(struct cli *cli __attribute__((unused)), struct rpc rpc, struct err *err)
 {
 	struct rotation *r = &fake.rotation;
 
-	if (strstr(rpc->method, "/ListAgents") != NULL && fake.n_late != NULL) {
-		*(void **)reply = late_agents(r->arena);
+	if (strstr(rpc.method, "/ListAgents") != NULL && fake.n_late != NULL) {
+		rpc_set_reply(rpc, late_agents(r->arena));
 		return CODE_OK;
 	}
-	if (strstr(rpc->method, "/Activate") == NULL) {
-		*(void **)reply = rpc == &authorities_rpc ? (void *)r->all : pb_new(rpc->reply, r->arena);
+	if (strstr(rpc.method, "/Activate") == NULL) {
+		rpc_set_reply(rpc, rpc.reply_type == r->all->base.descriptor ? (void *)r->all
+									     : pb_new(rpc.reply_type, r->arena));
 		return CODE_OK;
 	}
 	if (fake.prepares_again)

@@ -119,8 +119,7 @@ static enum code connect_to_agent(struct cli *cli, const char *fallback, int64_t
 
 /* --- calls --- */
 
-static enum code begin(struct cli *cli, const char *fallback, const struct rpc *rpc, const void *request,
-		       struct err *err)
+static enum code begin(struct cli *cli, const char *fallback, struct rpc rpc, struct err *err)
 {
 	int64_t ms = cli->flags->timeout_ns > 0 ? (cli->flags->timeout_ns - 1) / 1000000 + 1 : 0;
 
@@ -128,38 +127,37 @@ static enum code begin(struct cli *cli, const char *fallback, const struct rpc *
 	TRY(connect_to_agent(cli, fallback, ms, err));
 	client_timeout(cli->client, ms);
 	client_metadata(cli->client, "workload.spiffe.io", "true");
-	TRY(client_stream(cli->client, rpc->method, err));
+	TRY(client_stream(cli->client, rpc.method, err));
 	cli->sent = true;
-	TRY(client_send(cli->client, request, err));
+	TRY(client_send(cli->client, rpc.request, err));
 	return client_send_end(cli->client, err);
 }
 
-enum code ask_next(struct cli *cli, const struct rpc *rpc, void *reply, struct err *err)
+enum code ask_next(struct cli *cli, struct rpc rpc, struct err *err)
 {
 	void *message;
-	enum code rc = client_recv(cli->client, rpc->reply, cli->replies != NULL ? cli->replies : cli->arena, &message, err);
+	enum code rc = client_recv(cli->client, rpc.reply_type, cli_replies(cli), &message, err);
 
 	if (rc != CODE_OK)
 		return cli_refusal(rc, err);
 	if (message == NULL)
 		return err_set(err, CODE_UNAVAILABLE, "EOF");
-	memcpy(reply, &message, sizeof message);
+	rpc_set_reply(rpc, message);
 	return CODE_OK;
 }
 
-enum code ask_or_fall_back(struct cli *cli, const char *fallback, const struct rpc *rpc, const void *request,
-			   void *reply, struct err *err)
+enum code ask_or_fall_back(struct cli *cli, const char *fallback, struct rpc rpc, struct err *err)
 {
 	enum code rc;
 
 	terminal_busy("Waiting for the agent");
-	rc = begin(cli, fallback, rpc, request, err);
-	return terminal_idle_after(rc == CODE_OK ? ask_next(cli, rpc, reply, err) : cli_refusal(rc, err));
+	rc = begin(cli, fallback, rpc, err);
+	return terminal_idle_after(rc == CODE_OK ? ask_next(cli, rpc, err) : cli_refusal(rc, err));
 }
 
-enum code ask(struct cli *cli, const struct rpc *rpc, const void *request, void *reply, struct err *err)
+enum code ask(struct cli *cli, struct rpc rpc, struct err *err)
 {
-	return ask_or_fall_back(cli, NULL, rpc, request, reply, err);
+	return ask_or_fall_back(cli, NULL, rpc, err);
 }
 
 static int by_key(const void *a, const void *b)

@@ -26,12 +26,11 @@ extern const char ask_default_socket[];
 			      "Time limit for each call; 0 means no limit")
 
 /* The first answer, on a new connection. */
-enum code ask(struct cli *cli, const struct rpc *rpc, const void *request, void *reply, struct err *err);
+enum code ask(struct cli *cli, struct rpc rpc, struct err *err);
 /* The same. If the service's Workload API socket is not open, the call goes to `fallback`. */
-enum code ask_or_fall_back(struct cli *cli, const char *fallback, const struct rpc *rpc, const void *request,
-			   void *reply, struct err *err);
+enum code ask_or_fall_back(struct cli *cli, const char *fallback, struct rpc rpc, struct err *err);
 /* The next one of that call. Its end is an error, too. */
-enum code ask_next(struct cli *cli, const struct rpc *rpc, void *reply, struct err *err);
+enum code ask_next(struct cli *cli, struct rpc rpc, struct err *err);
 
 /* After an error has been printed: if the last connection attempt failed, prints the remedy, once. */
 void ask_print_advice(void);

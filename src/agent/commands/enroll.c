@@ -40,8 +40,7 @@ static enum code check_health(const char *socket_path, struct err *err)
 
 	TRY(client_open(&options, &client, err));
 	client_timeout(client, CHECK_MS);
-	TRY(client_call(client, "/grpc.health.v1.Health/Check", &request, &pb__health_check_response__descriptor, arena,
-			(void **)&reply, err));
+	TRY(client_rpc(client, RPC(Check, &request, &reply), arena, err));
 	if (reply->status != PB__HEALTH_CHECK_RESPONSE__SERVING_STATUS__SERVING)
 		return err_set(err, CODE_UNAVAILABLE, "the agent is not ready; see `journalctl -u " NAME "-agent`");
 	return CODE_OK;

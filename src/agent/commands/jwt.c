@@ -10,10 +10,6 @@
 
 enum { CLAIMS_MAX = 64 << 10 }; /* pb_parse follows any depth: this bounds it */
 
-static const struct rpc bundles_rpc = { "/SpiffeWorkloadAPI/FetchJWTBundles", &pb__workload_jwt_bundles__descriptor };
-static const struct rpc fetch_rpc = { "/SpiffeWorkloadAPI/FetchJWTSVID", &pb__workload_jwt_response__descriptor };
-static const struct rpc validate_rpc = { "/SpiffeWorkloadAPI/ValidateJWTSVID", &pb__workload_validate_response__descriptor };
-
 struct fetch_options {
 	struct cli_flags cli;
 	struct strings audience;
@@ -60,14 +56,14 @@ static enum code fetch(struct cli *cli, const void *options, struct err *err)
 
 	if (o->audience.n == 0)
 		return err_set(err, CODE_INVALID_ARGUMENT, "audience must be specified");
-	rc = ask(cli, &bundles_rpc, &nothing, &bundles, err);
+	rc = ask(cli, RPC(FetchJWTBundles, &nothing, &bundles), err);
 	if (rc != CODE_OK)
 		return cli->sent ? rc : err_wrap(err, rc, "failed to receive JWT bundles");
 	sort_bundles(bundles->bundles, bundles->n_bundles);
 	request.audience = o->audience.items;
 	request.n_audience = o->audience.n;
 	request.spiffe_id = o->spiffe_id;
-	TRY(ask(cli, &fetch_rpc, &request, &tokens, err));
+	TRY(ask(cli, RPC(FetchJWTSVID, &request, &tokens), err));
 	if (!cli_json(cli)) {
 		print_tokens(tokens, bundles, cli->arena);
 		return CODE_OK;
@@ -121,7 +117,7 @@ static enum code validate(struct cli *cli, const void *options, struct err *err)
 		return err_set(err, CODE_INVALID_ARGUMENT, "%s must be specified", o->audience[0] == '\0' ? "audience" : "svid");
 	request.audience = o->audience;
 	request.svid = o->svid;
-	rc = ask(cli, &validate_rpc, &request, &reply, err);
+	rc = ask(cli, RPC(ValidateJWTSVID, &request, &reply), err);
 	if (rc == CODE_INVALID_ARGUMENT)
 		return err_set(err, rc, "SVID is not valid: %s", cli_reason(err));
 	if (rc != CODE_OK)

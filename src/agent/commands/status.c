@@ -16,8 +16,6 @@
 
 enum { EXIT_DEGRADED = 3, EXIT_UNHEALTHY = 4 }; /* as for `trefoil status -check` */
 
-static const struct rpc status_rpc = { "/" NAME ".agent.v1.Agent/Status", &pb__agent_report__descriptor };
-
 struct status_options {
 	struct cli_flags cli;
 };
@@ -138,8 +136,8 @@ static enum code show_status(struct cli *cli, const void *options __attribute__(
 {
 	Pb__Empty request = PB__EMPTY__INIT;
 	Pb__AgentReport *status;
-	enum code rc = ask_or_fall_back(cli, ASK_SERVICE_DIRECTORY "/" AGENT_STATUS_SOCKET, &status_rpc, &request,
-					&status, err);
+	enum code rc = ask_or_fall_back(cli, ASK_SERVICE_DIRECTORY "/" AGENT_STATUS_SOCKET,
+					RPC_AGENT_STATUS(&request, &status), err);
 
 	if (rc == CODE_UNIMPLEMENTED)
 		return err_set(err, rc,

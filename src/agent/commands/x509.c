@@ -18,7 +18,6 @@
 
 enum { PAUSE_MAX_S = 30 };
 
-static const struct rpc fetch_rpc = { "/SpiffeWorkloadAPI/FetchX509SVID", &pb__workload_x509_svidresponse__descriptor };
 static const Pb__WorkloadX509SVIDRequest request = PB__WORKLOAD_X509_SVIDREQUEST__INIT;
 
 struct options {
@@ -131,7 +130,7 @@ static enum code fetch(struct cli *cli, const void *options, struct err *err)
 	int64_t begin_us = clock_mono_us(), took_us;
 	Pb__WorkloadX509SVIDResponse *reply;
 
-	TRY(ask(cli, &fetch_rpc, &request, &reply, err));
+	TRY(ask(cli, RPC(FetchX509SVID, &request, &reply), err));
 	took_us = clock_mono_us() - begin_us;
 	sort_bundles(reply->federated_bundles, reply->n_federated_bundles);
 	if (cli_json(cli))
@@ -163,7 +162,8 @@ static enum code print_update(struct cli *cli, bool anew, int64_t *last_us, stru
 	int64_t before_us = *last_us;
 
 	cli->replies = arena;
-	TRY(anew ? ask(cli, &fetch_rpc, &request, &reply, err) : ask_next(cli, &fetch_rpc, &reply, err));
+	TRY(anew ? ask(cli, RPC(FetchX509SVID, &request, &reply), err)
+		 : ask_next(cli, RPC(FetchX509SVID, &request, &reply), err));
 	*last_us = clock_mono_us();
 	workload_wipe(reply);
 	sort_bundles(reply->federated_bundles, reply->n_federated_bundles);

@@ -16,16 +16,6 @@
 #include <stdio.h>
 #include <string.h>
 
-#define SERVICE "/spire.api.server.agent.v1.Agent/"
-
-enum { PAGE = 1000 };
-
-static const struct rpc list_rpc = { SERVICE "ListAgents", &pb__list_agents_response__descriptor };
-static const struct rpc count_rpc = { SERVICE "CountAgents", &pb__count_agents_response__descriptor };
-static const struct rpc get_rpc = { SERVICE "GetAgent", &pb__agent__descriptor };
-static const struct rpc ban_rpc = { SERVICE "BanAgent", &pb__empty__descriptor };
-static const struct rpc delete_rpc = { SERVICE "DeleteAgent", &pb__empty__descriptor };
-
 enum yes_no { EITHER, NO, YES };
 
 struct filter_options {
@@ -95,7 +85,7 @@ static enum code run_list(struct cli *cli, const void *options, struct err *err)
 
 	TRY(make_filter(options, cli->arena, &filter, err));
 	request.filter = &filter;
-	TRY(listing_read(cli, &list_rpc, &request, PAGE, &all, err));
+	TRY(listing_read(cli, RPC(ListAgents, &request, &all), err));
 	if (cli_json(cli))
 		return cli_print_json(all, err);
 	if (cli_table(cli))
@@ -120,7 +110,7 @@ static enum code run_count(struct cli *cli, const void *options, struct err *err
 	TRY(make_filter(options, cli->arena, &same, err));
 	mask_merge(&filter, &same, (uint32_t)MASK_ALL);
 	request.filter = &filter;
-	TRY(cli_call(cli, &count_rpc, &request, &reply, err));
+	TRY(cli_call(cli, RPC(CountAgents, &request, &reply), err));
 	if (cli_json(cli))
 		return cli_print_json(reply, err);
 	printf("%d attested %s\n", reply->count, reply->count == 1 ? "agent" : "agents");
@@ -145,7 +135,7 @@ static enum code run_show(struct cli *cli, const void *options, struct err *err)
 	Pb__Agent *agent;
 
 	TRY(get_id(options, cli->arena, &request.id, err));
-	TRY(cli_call(cli, &get_rpc, &request, &agent, err));
+	TRY(cli_call(cli, RPC(GetAgent, &request, &agent), err));
 	if (cli_json(cli))
 		return cli_print_json(agent, err);
 	printf("Found an attested agent given its SPIFFE ID\n\n");
@@ -170,7 +160,7 @@ static enum code run_ban(struct cli *cli, const void *options, struct err *err)
 	Pb__Empty *reply;
 
 	TRY(get_id(options, cli->arena, &request.id, err));
-	TRY(cli_call(cli, &ban_rpc, &request, &reply, err));
+	TRY(cli_call(cli, RPC(BanAgent, &request, &reply), err));
 	return finish(cli, reply, "Agent banned successfully", err);
 }
 
@@ -180,7 +170,7 @@ static enum code run_evict(struct cli *cli, const void *options, struct err *err
 	Pb__Empty *reply;
 
 	TRY(get_id(options, cli->arena, &request.id, err));
-	TRY(cli_call(cli, &delete_rpc, &request, &reply, err));
+	TRY(cli_call(cli, RPC(DeleteAgent, &request, &reply), err));
 	return finish(cli, reply, "Agent evicted successfully", err);
 }
 

@@ -4,6 +4,7 @@
 #include "base/clock.h"
 #include "base/gotext.h"
 #include "cli/cli.h"
+#include "cli/listing.h"
 #include "cli/print.h"
 #include "cmd/commands.h"
 #include "cmd/input/convert.h"
@@ -11,11 +12,6 @@
 #include "agent.pb-c.h"
 
 #include <stdio.h>
-
-#define SERVICE "/spire.api.server.agent.v1.Agent/"
-
-static const struct rpc list_rpc = { SERVICE "ListAgents", &pb__list_agents_response__descriptor };
-static const struct rpc delete_rpc = { SERVICE "DeleteAgent", &pb__empty__descriptor };
 
 struct purge_options {
 	struct cli_flags cli;
@@ -40,7 +36,7 @@ static enum code list(struct cli *cli, Pb__ListAgentsResponse **out, struct err 
 	mask.x509svid_expires_at = true;
 	request.filter = &filter;
 	request.output_mask = &mask;
-	rc = cli_call(cli, &list_rpc, &request, out, err);
+	rc = listing_read(cli, RPC(ListAgents, &request, out), err);
 	return rc == CODE_OK ? rc : err_wrap(err, rc, "failed to list agents");
 }
 
@@ -67,7 +63,7 @@ static struct expired purge_one(struct cli *cli, Pb__Agent *agent, bool dry_run)
 	if (dry_run)
 		return out;
 	request.id = agent->id;
-	out.deleted = cli_call(cli, &delete_rpc, &request, &reply, &err) == CODE_OK;
+	out.deleted = cli_call(cli, RPC(DeleteAgent, &request, &reply), &err) == CODE_OK;
 	if (!out.deleted)
 		out.error = arena_strdup(cli->arena, err.text);
 	return out;

@@ -3,6 +3,7 @@
 #include "backup/summary.h"
 #include "base/clock.h"
 #include "base/gotime.h"
+#include "cli/listing.h"
 #include "cli/table.h"
 #include "cmd/admin/record_tables.h"
 #include "cmd/agent_contacts.h"
@@ -12,13 +13,9 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define ENTRY_SERVICE "/spire.api.server.entry.v1.Entry/"
 #define HOST_PREFIX "/host/" /* of `agent token -name` */
 
-enum { PAGE = 500, LOOKUP_COST = 200 }; /* a call for one agent takes about as long as listing so many entries */
-
-static const struct rpc list_rpc = { ENTRY_SERVICE "ListEntries", &pb__list_entries_response__descriptor };
-static const struct rpc count_rpc = { ENTRY_SERVICE "CountEntries", &pb__count_entries_response__descriptor };
+enum { LOOKUP_COST = 200 }; /* a call for one agent takes about as long as listing so many entries */
 
 struct row {
 	const char *id, *name; /* "": it has no name */
@@ -81,22 +78,16 @@ static enum code search_aliases(struct cli *cli, const struct rows *rows, Pb__SP
 	Pb__ListEntriesRequest__Filter filter = PB__LIST_ENTRIES_REQUEST__FILTER__INIT;
 	Pb__ListEntriesRequest request = PB__LIST_ENTRIES_REQUEST__INIT;
 	Pb__EntryMask mask = PB__ENTRY_MASK__INIT;
+	Pb__ListEntriesResponse *page;
+	struct list_reader list = { cli, RPC(ListEntries, &request, &page) };
 
 	mask.spiffe_id = mask.selectors = true;
 	filter.by_parent_id = parent;
 	request.filter = &filter;
 	request.output_mask = &mask;
-	request.page_size = PAGE;
-	do {
-		OWN_STRUCT(arena) arena = arena_new();
-		Pb__ListEntriesResponse *page;
-
-		TRY(cli_call_in(cli, arena, &list_rpc, &request, &page, err));
-		for (size_t i = 0; i < page->n_entries; i++)
-			note_alias(rows, page->entries[i], cli->arena);
-		request.page_token = arena_strdup(cli->arena, page->next_page_token);
-	} while (request.page_token[0] != '\0');
-	return CODE_OK;
+	while (listing_next(&list, err))
+		note_alias(rows, page->entries[list.index], cli->arena);
+	return listing_end(&list);
 }
 
 /* Looks up each agent, or scans all entries, whichever is cheaper. */
@@ -110,7 +101,7 @@ static enum code find_aliases(struct cli *cli, const struct rows *rows, struct e
 		n += has_token(&rows->items[i]);
 	if (n == 0)
 		return CODE_OK;
-	TRY(cli_call(cli, &count_rpc, &request, &entries, err));
+	TRY(cli_call(cli, RPC(CountEntries, &request, &entries), err));
 	if (n * LOOKUP_COST > (size_t)entries->count)
 		return search_aliases(cli, rows, NULL, err);
 	for (size_t i = 0; i < rows->n; i++)

@@ -20,10 +20,6 @@
 
 #include <stdio.h>
 
-#define SPIRE "/spire.api.server."
-static const struct rpc create_rpc = { SPIRE "agent.v1.Agent/CreateJoinToken", &pb__join_token__descriptor };
-static const struct rpc bundle_rpc = { SPIRE "bundle.v1.Bundle/GetBundle", &pb__bundle__descriptor };
-
 enum { DEFAULT_TTL_S = 600, WEEK_S = 7 * 24 * 3600 };
 
 struct options {
@@ -82,7 +78,7 @@ static enum code pin_roots(struct cli *cli, struct enrollment_token *token, stru
 	struct enrollment_pin *pins = arena_alloc(cli->arena, ENROLLMENT_PINS_MAX * sizeof *pins);
 	const Pb__Bundle *bundle;
 
-	TRY(cli_call(cli, &bundle_rpc, &request, &bundle, err));
+	TRY(cli_call(cli, RPC(GetBundle, &request, &bundle), err));
 	token->pins = pins;
 	/* The newest roots come last. They are the ones to keep if there are too many. */
 	for (size_t i = bundle->n_x509_authorities; i-- > 0 && token->n_pins < ENROLLMENT_PINS_MAX;) {
@@ -186,7 +182,7 @@ static enum code run(struct cli *cli, const void *options, struct err *err)
 	if (token.alias_path[0] != '\0')
 		TRY(convert_id(arena_printf(cli->arena, "spiffe://%s%s", token.trust_domain, token.alias_path),
 			       cli->arena, &request.agent_id, err));
-	TRY(cli_call(cli, &create_rpc, &request, &created, err));
+	TRY(cli_call(cli, RPC(CreateJoinToken, &request, &created), err));
 	token.expires_at = created->expires_at;
 	TRY(enrollment_token_encode(&token, cli->arena, &text, err));
 	print_token(cli, &token, text);

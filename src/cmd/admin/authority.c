@@ -21,8 +21,6 @@
 #include <string.h>
 #include <strings.h>
 
-#define SERVICE "/spire.api.server.localauthority.v1.LocalAuthority/"
-
 struct authority_options {
 	struct cli_flags cli;
 	const char *id; /* -authorityID, -subjectKeyID */
@@ -72,7 +70,7 @@ static bool is_x509(const struct action *action)
 static enum code call_change(struct cli *cli, const struct action *action, const ProtobufCMessage *request,
 			     ProtobufCMessage **reply, struct err *err)
 {
-	enum code rc = cli_call(cli, &action->rpc, request, reply, err);
+	enum code rc = cli_call(cli, rpc_with(action->rpc, request, reply), err);
 	bool unknown = cli->sent && (rc == CODE_DEADLINE_EXCEEDED || (rc == CODE_UNAVAILABLE && cli->lost));
 
 	if (!unknown || flags_are_spires())
@@ -139,16 +137,12 @@ struct slots {
 
 static enum code get_slots(struct cli *cli, bool x509, ProtobufCMessage **reply, struct slots *out, struct err *err)
 {
-	static const struct rpc x509_rpc = { SERVICE "GetX509AuthorityState",
-					     &pb__get_x509_authority_state_response__descriptor },
-				jwt_rpc = { SERVICE "GetJWTAuthorityState",
-					    &pb__get_jwtauthority_state_response__descriptor };
 	Pb__GetX509AuthorityStateRequest x509_request = PB__GET_X509_AUTHORITY_STATE_REQUEST__INIT;
 	Pb__GetJWTAuthorityStateRequest jwt_request = PB__GET_JWTAUTHORITY_STATE_REQUEST__INIT;
 
 	if (x509) {
 		const Pb__GetX509AuthorityStateResponse *got;
-		enum code rc = cli_call(cli, &x509_rpc, &x509_request, &got, err);
+		enum code rc = cli_call(cli, RPC(GetX509AuthorityState, &x509_request, &got), err);
 
 		if (rc != CODE_OK)
 			return err_wrap(err, rc, "could not get X.509 authorities");
@@ -157,7 +151,7 @@ static enum code get_slots(struct cli *cli, bool x509, ProtobufCMessage **reply,
 	} else {
 		const Pb__GetJWTAuthorityStateResponse *got;
 
-		TRY(cli_call(cli, &jwt_rpc, &jwt_request, &got, err));
+		TRY(cli_call(cli, RPC(GetJWTAuthorityState, &jwt_request, &got), err));
 		*out = (struct slots){ got->active, got->prepared, got->old };
 		*reply = (ProtobufCMessage *)got;
 	}
@@ -234,10 +228,9 @@ struct told {
 
 static enum code members(struct cli *cli, Pb__ClusterStatus **out, struct err *err)
 {
-	static const struct rpc rpc = { "/" NAME ".cluster.v1.Cluster/Status", &pb__cluster_status__descriptor };
 	Pb__ClusterStatusRequest request = PB__CLUSTER_STATUS_REQUEST__INIT;
 
-	return cli_call(cli, &rpc, &request, out, err);
+	return cli_call(cli, RPC(Status, &request, out), err);
 }
 
 /* The authority that the action is about: by its slot, and by `id`, if one is given. */
@@ -432,10 +425,7 @@ static const struct flag upstream_id[] = {
 #define ACTION(name, words, runner, flags, kind, verb, done, method, message)                                          \
 	static enum code run_##name(struct cli *cli, const void *options, struct err *err)                             \
 	{                                                                                                              \
-		static const struct action action = { kind,                                                            \
-						      verb,                                                            \
-						      done,                                                            \
-						      { SERVICE method, &pb__##message##_response__descriptor },       \
+		static const struct action action = { kind, verb, done, RPC_METHOD(method),                            \
 						      &pb__##message##_request__descriptor };                          \
                                                                                                                        \
 		return runner(cli, &action, options, err);                                                             \
@@ -451,14 +441,14 @@ static const struct flag upstream_id[] = {
 	       #verb, done, method, message)
 
 SHOW(x509_show, "localauthority x509 show", run_x509_show);
-X509(prepare, "Prepared", "PrepareX509Authority", prepare_x509_authority, no_id);
-X509(activate, "Activated", "ActivateX509Authority", activate_x509_authority, local_id);
-X509(taint, "Tainted", "TaintX509Authority", taint_x509_authority, local_id);
-X509(revoke, "Revoked", "RevokeX509Authority", revoke_x509_authority, local_id);
+X509(prepare, "Prepared", PrepareX509Authority, prepare_x509_authority, no_id);
+X509(activate, "Activated", ActivateX509Authority, activate_x509_authority, local_id);
+X509(taint, "Tainted", TaintX509Authority, taint_x509_authority, local_id);
+X509(revoke, "Revoked", RevokeX509Authority, revoke_x509_authority, local_id);
 SHOW(jwt_show, "localauthority jwt show", run_jwt_show);
-JWT(prepare, "Prepared", "PrepareJWTAuthority", prepare_jwtauthority, no_id);
-JWT(activate, "Activated", "ActivateJWTAuthority", activate_jwtauthority, local_id);
-JWT(taint, "Tainted", "TaintJWTAuthority", taint_jwtauthority, local_id);
-JWT(revoke, "Revoked", "RevokeJWTAuthority", revoke_jwtauthority, local_id);
-UPSTREAM(taint, "Tainted", "TaintX509UpstreamAuthority", taint_x509_upstream_authority);
-UPSTREAM(revoke, "Revoked", "RevokeX509UpstreamAuthority", revoke_x509_upstream_authority);
+JWT(prepare, "Prepared", PrepareJWTAuthority, prepare_jwtauthority, no_id);
+JWT(activate, "Activated", ActivateJWTAuthority, activate_jwtauthority, local_id);
+JWT(taint, "Tainted", TaintJWTAuthority, taint_jwtauthority, local_id);
+JWT(revoke, "Revoked", RevokeJWTAuthority, revoke_jwtauthority, local_id);
+UPSTREAM(taint, "Tainted", TaintX509UpstreamAuthority, taint_x509_upstream_authority);
+UPSTREAM(revoke, "Revoked", RevokeX509UpstreamAuthority, revoke_x509_upstream_authority);

@@ -13,11 +13,6 @@
 
 #include <string.h>
 
-enum { PAGE = 1000 };
-
-static const struct rpc agents_rpc = { "/spire.api.server.agent.v1.Agent/ListAgents", &pb__list_agents_response__descriptor },
-			status_rpc = { "/" NAME ".cluster.v1.Cluster/Status", &pb__cluster_status__descriptor };
-
 /* --- who cannot know it yet --- */
 
 static const Pb__ClusterStatus *ask_status(struct cli *cli)
@@ -27,7 +22,8 @@ static const Pb__ClusterStatus *ask_status(struct cli *cli)
 	Pb__ClusterStatus *status;
 	struct err ignored;
 
-	return flags_are_spires() || cli_call(cli, &status_rpc, &request, &status, &ignored) != CODE_OK ? &none : status;
+	return flags_are_spires() || cli_call(cli, RPC(Status, &request, &status), &ignored) != CODE_OK ? &none
+													: status;
 }
 
 void advise_of_waiting(struct cli *cli, bool x509, bool all)
@@ -73,7 +69,7 @@ static enum code who_hangs_on(struct cli *cli, const char *authority_id, const c
 
 	mask.x509svid_serial_number = mask.x509svid_expires_at = mask.banned = true;
 	request.output_mask = &mask;
-	TRY(listing_read(cli, &agents_rpc, &request, PAGE, &all, err));
+	TRY(listing_read(cli, RPC(ListAgents, &request, &all), err));
 	for (size_t i = 0; i < all->n_agents; i++) {
 		const Pb__Agent *agent = all->agents[i];
 

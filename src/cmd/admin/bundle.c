@@ -4,6 +4,7 @@
 #include "bundle/pem.h"
 #include "cli/cli.h"
 #include "cli/input.h"
+#include "cli/listing.h"
 #include "cmd/commands.h"
 #include "cmd/input/convert.h"
 
@@ -16,18 +17,7 @@
 #include <string.h>
 #include <strings.h>
 
-#define SERVICE "/spire.api.server.bundle.v1.Bundle/"
-
 OWNABLE(X509, X509_free)
-
-static const struct rpc get_rpc = { SERVICE "GetBundle", &pb__bundle__descriptor };
-static const struct rpc count_rpc = { SERVICE "CountBundles", &pb__count_bundles_response__descriptor };
-static const struct rpc list_rpc = { SERVICE "ListFederatedBundles", &pb__list_federated_bundles_response__descriptor };
-static const struct rpc get_federated_rpc = { SERVICE "GetFederatedBundle", &pb__bundle__descriptor };
-static const struct rpc set_rpc = { SERVICE "BatchSetFederatedBundle",
-				    &pb__batch_set_federated_bundle_response__descriptor };
-static const struct rpc delete_rpc = { SERVICE "BatchDeleteFederatedBundle",
-				       &pb__batch_delete_federated_bundle_response__descriptor };
 
 struct bundle_options {
 	struct cli_flags cli;
@@ -95,7 +85,7 @@ static enum code run_show(struct cli *cli, const void *options, struct err *err)
 	enum bundle_format format;
 	Pb__Bundle *bundle;
 
-	TRY(cli_call(cli, &get_rpc, &request, &bundle, err));
+	TRY(cli_call(cli, RPC(GetBundle, &request, &bundle), err));
 	if (cli_json(cli))
 		return cli_print_json(bundle, err);
 	TRY(parse_format(o->format, cli->arena, &format, err));
@@ -107,7 +97,7 @@ static enum code run_count(struct cli *cli, const void *options __attribute__((u
 	Pb__CountBundlesRequest request = PB__COUNT_BUNDLES_REQUEST__INIT;
 	Pb__CountBundlesResponse *reply;
 
-	TRY(cli_call(cli, &count_rpc, &request, &reply, err));
+	TRY(cli_call(cli, RPC(CountBundles, &request, &reply), err));
 	if (cli_json(cli))
 		return cli_print_json(reply, err);
 	printf("%d %s\n", reply->count, reply->count == 1 ? "bundle" : "bundles");
@@ -121,7 +111,7 @@ static enum code list_one(struct cli *cli, const struct bundle_options *o, struc
 	Pb__Bundle *bundle;
 
 	request.trust_domain = o->id;
-	TRY(cli_call(cli, &get_federated_rpc, &request, &bundle, err));
+	TRY(cli_call(cli, RPC(GetFederatedBundle, &request, &bundle), err));
 	if (cli_json(cli))
 		return cli_print_json(bundle, err);
 	TRY(parse_format(o->format, cli->arena, &format, err));
@@ -138,7 +128,7 @@ static enum code run_list(struct cli *cli, const void *options, struct err *err)
 
 	if (o->id[0] != '\0')
 		return list_one(cli, o, err);
-	TRY(cli_call(cli, &list_rpc, &request, &reply, err));
+	TRY(listing_read(cli, RPC(ListFederatedBundles, &request, &reply), err));
 	if (cli_json(cli))
 		return cli_print_json(reply, err);
 	for (size_t i = 0; i < reply->n_bundles; i++) {
@@ -180,7 +170,7 @@ static enum code run_set(struct cli *cli, const void *options, struct err *err)
 	TRY(read_bundle(o, cli->arena, &bundle, err));
 	request.bundle = &bundle;
 	request.n_bundle = 1;
-	rc = cli_call(cli, &set_rpc, &request, &reply, err);
+	rc = cli_call(cli, RPC(BatchSetFederatedBundle, &request, &reply), err);
 	if (rc != CODE_OK)
 		return err_wrap(err, rc, "failed to set federated bundle");
 	if (cli_json(cli))
@@ -222,7 +212,7 @@ static enum code run_delete(struct cli *cli, const void *options, struct err *er
 	TRY(parse_mode(o->mode, cli->arena, &request.mode, err));
 	request.trust_domains = ids;
 	request.n_trust_domains = 1;
-	rc = cli_call(cli, &delete_rpc, &request, &reply, err);
+	rc = cli_call(cli, RPC(BatchDeleteFederatedBundle, &request, &reply), err);
 	if (rc != CODE_OK)
 		return err_wrap(err, rc, "failed to delete federated bundle");
 	if (cli_json(cli))

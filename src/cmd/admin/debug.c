@@ -13,8 +13,6 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-static const struct rpc tasks_rpc = { "/" NAME ".cluster.v1.Cluster/Tasks", &pb__cluster_tasks__descriptor };
-
 struct tasks_options {
 	struct cli_flags cli;
 };
@@ -81,7 +79,7 @@ static enum code run_tasks(struct cli *cli, const void *options __attribute__((u
 	Pb__ClusterTasksRequest request = PB__CLUSTER_TASKS_REQUEST__INIT;
 	Pb__ClusterTasks *tasks;
 
-	TRY(cli_call(cli, &tasks_rpc, &request, &tasks, err));
+	TRY(cli_call(cli, RPC(Tasks, &request, &tasks), err));
 	if (cli_json(cli))
 		print_json(tasks);
 	else
@@ -93,8 +91,6 @@ static const struct flag tasks_flags[] = { CLI_FLAGS(struct tasks_options), FLAG
 const struct cli_command cmd_debug_tasks = { { "debug tasks", tasks_flags }, sizeof(struct tasks_options), run_tasks };
 
 /* --- getinfo --- */
-
-static const struct rpc info_rpc = { "/spire.api.server.debug.v1.Debug/GetInfo", &pb__get_info_response__descriptor };
 
 struct info_options {
 	struct cli_flags cli;
@@ -127,7 +123,7 @@ static enum code run_getinfo(struct cli *cli, const void *options __attribute__(
 	Pb__GetInfoRequest request = PB__GET_INFO_REQUEST__INIT;
 	Pb__GetInfoResponse *info;
 
-	TRY(cli_call(cli, &info_rpc, &request, &info, err));
+	TRY(cli_call(cli, RPC(GetInfo, &request, &info), err));
 	if (cli_json(cli))
 		return cli_print_json(info, err);
 	print_info(info);

@@ -15,13 +15,6 @@
 
 #include <stdio.h>
 
-#define SERVICE "/spire.api.server.entry.v1.Entry/"
-
-static const struct rpc create_rpc = { SERVICE "BatchCreateEntry", &pb__batch_create_entry_response__descriptor };
-static const struct rpc get_rpc = { SERVICE "GetEntry", &pb__entry__descriptor };
-static const struct rpc update_rpc = { SERVICE "BatchUpdateEntry", &pb__batch_update_entry_response__descriptor };
-static const struct rpc delete_rpc = { SERVICE "BatchDeleteEntry", &pb__batch_delete_entry_response__descriptor };
-
 struct write_options {
 	struct cli_flags cli;
 	const char *data, *entry_id, *parent_id, *spiffe_id;
@@ -133,7 +126,7 @@ static enum code keep_attributes(struct cli *cli, Pb__Entry *entry, struct err *
 	if (given == NULL || (given->disable_x509_svid_prefetch && given->jwt_svid_include_jti))
 		return CODE_OK;
 	request.id = entry->id;
-	TRY(cli_call(cli, &get_rpc, &request, &now, err));
+	TRY(cli_call(cli, RPC(GetEntry, &request, &now), err));
 	if (now->additional_attributes != NULL) {
 		given->disable_x509_svid_prefetch |= now->additional_attributes->disable_x509_svid_prefetch;
 		given->jwt_svid_include_jti |= now->additional_attributes->jwt_svid_include_jti;
@@ -187,8 +180,7 @@ static const char *name_in(const struct entry_part *part, size_t i)
 
 /* One call. If it fails among others, the text says which entries it was about, and that nothing stands in the way of a
  * second try. */
-static enum code call_part(struct writing *w, const struct rpc *rpc, const struct entry_part *part, const void *request,
-			   void *reply, struct err *err)
+static enum code call_part(struct writing *w, const struct entry_part *part, struct rpc rpc, struct err *err)
 {
 	bool alone = w->total == part->n;
 	enum code rc;
@@ -196,7 +188,7 @@ static enum code call_part(struct writing *w, const struct rpc *rpc, const struc
 	terminal_busy(CLI_WAITING);
 	if (!alone)
 		terminal_progress("%zu of %zu entries", part->before, w->total);
-	rc = cli_call_in(w->cli, part->arena, rpc, request, reply, err);
+	rc = cli_call_in(w->cli, part->arena, rpc, err);
 	terminal_idle();
 	if (rc == CODE_OK || alone)
 		return rc;
@@ -261,7 +253,7 @@ static enum code create_part(void *ctx, const struct entry_part *part, struct er
 
 	request.entries = part->entries;
 	request.n_entries = part->n;
-	TRY(call_part(w, &create_rpc, part, &request, &reply, err));
+	TRY(call_part(w, part, RPC(BatchCreateEntry, &request, &reply), err));
 	for (size_t i = 0; i < reply->n_results; i++)
 		take_result(w, part, i, &reply->results[i]->status, &reply->results[i]->entry);
 	if (cli_json(w->cli))
@@ -277,7 +269,7 @@ static enum code update_part(void *ctx, const struct entry_part *part, struct er
 
 	request.entries = part->entries;
 	request.n_entries = part->n;
-	TRY(call_part(w, &update_rpc, part, &request, &reply, err));
+	TRY(call_part(w, part, RPC(BatchUpdateEntry, &request, &reply), err));
 	for (size_t i = 0; i < reply->n_results; i++)
 		take_result(w, part, i, &reply->results[i]->status, &reply->results[i]->entry);
 	if (cli_json(w->cli))
@@ -347,7 +339,7 @@ static enum code delete_part(void *ctx, const struct entry_part *part, struct er
 
 	request.ids = part->ids;
 	request.n_ids = part->n;
-	TRY(call_part(w, &delete_rpc, part, &request, &reply, err));
+	TRY(call_part(w, part, RPC(BatchDeleteEntry, &request, &reply), err));
 	if (cli_json(w->cli)) {
 		put_results(w, reply->results, reply->n_results);
 		return CODE_OK;

@@ -19,14 +19,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define SERVICE "/spire.api.server.entry.v1.Entry/"
-
-enum { PAGE = 500 };
-
-static const struct rpc list_rpc = { SERVICE "ListEntries", &pb__list_entries_response__descriptor };
-static const struct rpc get_rpc = { SERVICE "GetEntry", &pb__entry__descriptor };
-static const struct rpc count_rpc = { SERVICE "CountEntries", &pb__count_entries_response__descriptor };
-
 struct filter_options {
 	struct cli_flags cli;
 	const char *entry_id; /* of show */
@@ -160,7 +152,7 @@ static enum code fetch_all(struct cli *cli, const struct filter_options *o, Pb__
 
 	TRY(make_filter(o, cli->arena, &filter, err));
 	request.filter = &filter;
-	rc = listing_read(cli, &list_rpc, &request, PAGE, &listed, err);
+	rc = listing_read(cli, RPC(ListEntries, &request, &listed), err);
 	if (rc != CODE_OK)
 		return err_wrap(err, rc, "error fetching entries");
 	*all = *listed;
@@ -174,7 +166,7 @@ static enum code fetch_one(struct cli *cli, const char *id, Pb__ListEntriesRespo
 	enum code rc;
 
 	request.id = id;
-	rc = cli_call(cli, &get_rpc, &request, &entry, err);
+	rc = cli_call(cli, RPC(GetEntry, &request, &entry), err);
 	if (rc != CODE_OK)
 		return err_wrap(err, rc, "error fetching entry ID %s", id);
 	all->entries = arena_memdup(cli->arena, &entry, sizeof entry);
@@ -240,7 +232,7 @@ static enum code run_count(struct cli *cli, const void *options, struct err *err
 	TRY(make_filter(options, cli->arena, &same, err));
 	mask_merge(&filter, &same, (uint32_t)MASK_ALL);
 	request.filter = &filter;
-	TRY(cli_call(cli, &count_rpc, &request, &reply, err));
+	TRY(cli_call(cli, RPC(CountEntries, &request, &reply), err));
 	if (cli_json(cli))
 		return cli_print_json(reply, err);
 	printf("%d registration %s\n", reply->count, reply->count == 1 ? "entry" : "entries");

@@ -24,15 +24,6 @@
 
 enum { STEPS_MAX = 64, PARENTS_MAX = 16, CLIMBS_MAX = 2000, NAMED_MAX = 3, PROGRESS_STEP = 200 };
 
-#define SPIRE "/spire.api.server."
-static const struct rpc bundle_rpc = { SPIRE "bundle.v1.Bundle/GetFederatedBundle", &pb__bundle__descriptor },
-			own_bundle_rpc = { SPIRE "bundle.v1.Bundle/GetBundle", &pb__bundle__descriptor },
-			federation_rpc = { "/" NAME ".cluster.v1.Cluster/Federation",
-					   &pb__cluster_federation__descriptor },
-			status_rpc = { "/" NAME ".cluster.v1.Cluster/Status", &pb__cluster_status__descriptor },
-			pods_rpc = { "/" NAME ".cluster.v1.Cluster/Pods", &pb__cluster_pods__descriptor },
-			tasks_rpc = { "/" NAME ".cluster.v1.Cluster/Tasks", &pb__cluster_tasks__descriptor };
-
 struct chain {
 	struct cli *cli;
 	struct lookups *lookups;
@@ -440,7 +431,7 @@ static enum code look_at_refresh(struct chain *chain, const char *td, struct err
 	enum code rc;
 
 	request.trust_domain = td;
-	rc = lookup_call(chain->lookups, &federation_rpc, &request, &looks, err);
+	rc = lookup_call(chain->lookups, RPC(Federation, &request, &looks), err);
 	if (is_unavailable(rc) || (rc == CODE_OK && !looks->related))
 		return CODE_OK;
 	TRY(rc);
@@ -475,7 +466,7 @@ static enum code look_at_federation(struct chain *chain, const Pb__Entry *entry,
 			    caller_roles_text(chain->roles, chain->cli->arena), td);
 			continue;
 		}
-		rc = lookup_call(chain->lookups, &bundle_rpc, &request, &bundle, err);
+		rc = lookup_call(chain->lookups, RPC(GetFederatedBundle, &request, &bundle), err);
 		if (rc == CODE_NOT_FOUND) {
 			SAY(chain, LINK_NOTE,
 			    "the bundle of %s is missing, so the workload cannot verify that trust domain", td);
@@ -501,7 +492,7 @@ static enum code look_at_signer(struct chain *chain, const Pb__Entry *entry, str
 	enum code rc;
 
 	request.path = entry->spiffe_id->path;
-	rc = lookup_call(chain->lookups, &status_rpc, &request, &status, err);
+	rc = lookup_call(chain->lookups, RPC(Status, &request, &status), err);
 	if (is_unavailable(rc) || rc == CODE_FAILED_PRECONDITION)
 		return CODE_OK;
 	if (rc != CODE_OK)
@@ -532,7 +523,7 @@ static void look_at_plugins(struct chain *chain)
 	Pb__ClusterTasks *tasks;
 	struct err ignored;
 
-	if (lookup_call(chain->lookups, &tasks_rpc, &request, &tasks, &ignored) != CODE_OK)
+	if (lookup_call(chain->lookups, RPC(Tasks, &request, &tasks), &ignored) != CODE_OK)
 		return;
 	check_part(chain, EXPLAIN_SERVER, tasks->node, NULL);
 	for (size_t i = 0; i < tasks->n_plugins; i++)
@@ -614,7 +605,7 @@ static const Pb__ClusterPods *find_pods(struct cli *cli, const Pb__SPIFFEID *id)
 	struct err ignored;
 
 	request.path = id->path;
-	return cli_call(cli, &pods_rpc, &request, &pods, &ignored) == CODE_OK && pods->n_pods > 0 ? pods : NULL;
+	return cli_call(cli, RPC(Pods, &request, &pods), &ignored) == CODE_OK && pods->n_pods > 0 ? pods : NULL;
 }
 
 static enum code read_question(struct chain *chain, const struct explain_question *question, Pb__SPIFFEID **id,
@@ -636,7 +627,7 @@ static enum code learn_td(struct chain *chain, struct err *err)
 	Pb__GetBundleRequest request = PB__GET_BUNDLE_REQUEST__INIT;
 	Pb__Bundle *bundle;
 
-	TRY(lookup_call(chain->lookups, &own_bundle_rpc, &request, &bundle, err));
+	TRY(lookup_call(chain->lookups, RPC(GetBundle, &request, &bundle), err));
 	chain->td = bundle->trust_domain;
 	return CODE_OK;
 }

@@ -2,17 +2,13 @@
 #include "cmd/admin/explain_lookup.h"
 
 #include "base/clock.h"
+#include "cli/listing.h"
 #include "proto/pb.h"
 
 #include <search.h>
 #include <string.h>
 
-enum { PAGE = 200 };
-
-#define SPIRE "/spire.api.server."
-static const struct rpc entries_rpc = { SPIRE "entry.v1.Entry/ListEntries", &pb__list_entries_response__descriptor },
-			agents_rpc = { SPIRE "agent.v1.Agent/ListAgents", &pb__list_agents_response__descriptor },
-			agent_rpc = { SPIRE "agent.v1.Agent/GetAgent", &pb__agent__descriptor };
+enum { AGENTS_MAX = 200 };
 
 /* --- the cache --- */
 
@@ -54,15 +50,15 @@ struct answer {
 	const char *error;
 };
 
-enum code lookup_call(struct lookups *lookups, const struct rpc *rpc, const void *request, void *reply, struct err *err)
+enum code lookup_call(struct lookups *lookups, struct rpc rpc, struct err *err)
 {
 	struct arena *arena = lookups->cli->arena;
 	OWN_BUF encoded = { 0 }, key = { 0 };
 	struct answer *answer;
 	void **slot;
 
-	pb_encode(request, &encoded);
-	buf_printf(&key, "%s ", rpc->method);
+	pb_encode(rpc.request, &encoded);
+	buf_printf(&key, "%s ", rpc.method);
 	buf_hex(&key, encoded.data, encoded.len);
 	slot = lookup_slot(lookups, buf_text(&key));
 	answer = *slot;
@@ -70,24 +66,30 @@ enum code lookup_call(struct lookups *lookups, const struct rpc *rpc, const void
 		struct err why = { 0 };
 
 		*slot = answer = arena_zalloc(arena, sizeof *answer);
-		answer->rc = cli_call(lookups->cli, rpc, request, &answer->reply, &why);
+		answer->rc = cli_call(lookups->cli, rpc_with(rpc, rpc.request, &answer->reply), &why);
 		answer->error = arena_strdup(arena, why.text);
 	}
 	if (answer->rc != CODE_OK)
 		return err_set(err, answer->rc, "%s", answer->error);
-	memcpy(reply, &answer->reply, sizeof answer->reply);
+	rpc_set_reply(rpc, answer->reply);
 	return CODE_OK;
 }
 
 /* --- entries and agents --- */
+
+/* The page stays in the cache, so its items outlive the reader. */
+static enum code fetch_cached(struct list_reader *list, struct arena *arena __attribute__((unused)), struct err *err)
+{
+	return lookup_call(list->ctx, list->rpc, err);
+}
 
 enum code lookup_entries(struct lookups *lookups, const Pb__SPIFFEID *id, const Pb__ListEntriesResponse **out,
 			 struct err *err)
 {
 	Pb__ListEntriesRequest__Filter filter = PB__LIST_ENTRIES_REQUEST__FILTER__INIT;
 	Pb__ListEntriesRequest request = PB__LIST_ENTRIES_REQUEST__INIT;
-	struct arena *arena = lookups->cli->arena;
-	Pb__ListEntriesResponse *all, *page;
+	Pb__ListEntriesResponse *all;
+	struct list_reader list = { lookups->cli, RPC(ListEntries, &request, &all), NULL, fetch_cached, lookups };
 	Pb__SPIFFEID by = *id;
 	OWN_BUF key = { 0 };
 	void **slot;
@@ -98,18 +100,9 @@ enum code lookup_entries(struct lookups *lookups, const Pb__SPIFFEID *id, const 
 		*out = *slot;
 		return CODE_OK;
 	}
-	all = pb_new(&pb__list_entries_response__descriptor, arena);
 	filter.by_spiffe_id = &by;
 	request.filter = &filter;
-	request.page_size = PAGE;
-	do {
-		TRY(lookup_call(lookups, &entries_rpc, &request, &page, err));
-		for (size_t i = 0; i < page->n_entries; i++) {
-			all->entries = arena_grow(arena, all->entries, all->n_entries, sizeof *all->entries);
-			all->entries[all->n_entries++] = page->entries[i];
-		}
-		request.page_token = page->next_page_token;
-	} while (request.page_token[0] != '\0');
+	TRY(listing_collect(&list, err));
 	lookups->n_entries += all->n_entries;
 	*out = *slot = all;
 	return CODE_OK;
@@ -123,7 +116,7 @@ enum code lookup_agent(struct lookups *lookups, const Pb__SPIFFEID *id, const Pb
 
 	*out = NULL;
 	request.id = &asked;
-	rc = lookup_call(lookups, &agent_rpc, &request, out, err);
+	rc = lookup_call(lookups, RPC(GetAgent, &request, out), err);
 	return rc == CODE_NOT_FOUND ? CODE_OK : rc;
 }
 
@@ -134,6 +127,7 @@ enum code lookup_matching_agents(struct lookups *lookups, const Pb__Entry *alias
 	Pb__ListAgentsResponse found = PB__LIST_AGENTS_RESPONSE__INIT, *page;
 	Pb__ListAgentsRequest request = PB__LIST_AGENTS_REQUEST__INIT;
 	Pb__SelectorMatch match = PB__SELECTOR_MATCH__INIT;
+	struct list_reader list = { lookups->cli, RPC(ListAgents, &request, &page), NULL, fetch_cached, lookups };
 	Pb__Agent **absent = NULL;
 
 	match.match = PB__SELECTOR_MATCH__MATCH_BEHAVIOR__MATCH_SUPERSET;
@@ -141,18 +135,19 @@ enum code lookup_matching_agents(struct lookups *lookups, const Pb__Entry *alias
 	match.n_selectors = alias->n_selectors;
 	filter.by_selector_match = &match;
 	request.filter = &filter;
-	request.page_size = PAGE;
-	do {
-		TRY(lookup_call(lookups, &agents_rpc, &request, &page, err));
-		found.agents = arena_alloc(lookups->cli->arena, page->n_agents * sizeof *found.agents);
-		for (size_t i = 0; i < page->n_agents; i++) {
-			if (!page->agents[i]->banned && page->agents[i]->x509svid_expires_at > clock_wall_s())
-				found.agents[found.n_agents++] = page->agents[i];
-			else if (absent == NULL)
-				absent = &page->agents[i];
-		}
-		request.page_token = found.next_page_token = page->next_page_token;
-	} while (found.n_agents == 0 && request.page_token[0] != '\0');
+	request.page_size = AGENTS_MAX;
+	while (list.n_kept < AGENTS_MAX && listing_next(&list, err)) {
+		Pb__Agent **agent = &page->agents[list.index];
+
+		if (!(*agent)->banned && (*agent)->x509svid_expires_at > clock_wall_s())
+			listing_keep(&list, *agent);
+		else if (absent == NULL)
+			absent = agent;
+	}
+	TRY(listing_end(&list));
+	found.agents = (Pb__Agent **)list.kept;
+	found.n_agents = list.n_kept;
+	found.next_page_token = request.page_token;
 	if (found.n_agents == 0 && absent != NULL) {
 		found.agents = absent;
 		found.n_agents = 1;

@@ -21,8 +21,7 @@ void lookups_done(struct lookups *lookups);
 void **lookup_slot(struct lookups *lookups, const char *key);
 
 /* cli_call, once for each request. A failure is cached too. */
-enum code lookup_call(struct lookups *lookups, const struct rpc *rpc, const void *request, void *reply,
-		      struct err *err);
+enum code lookup_call(struct lookups *lookups, struct rpc rpc, struct err *err);
 
 /* All entries with the SPIFFE ID. */
 enum code lookup_entries(struct lookups *lookups, const Pb__SPIFFEID *id, const Pb__ListEntriesResponse **out,

@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "cli/cli.h"
+#include "cli/listing.h"
 #include "cli/print.h"
 #include "cmd/admin/federation_data.h"
 #include "cmd/admin/print_records.h"
@@ -11,19 +12,6 @@
 #include "trustdomain.pb-c.h"
 
 #include <stdio.h>
-
-#define SERVICE "/spire.api.server.trustdomain.v1.TrustDomain/"
-
-static const struct rpc list_rpc = { SERVICE "ListFederationRelationships",
-				     &pb__list_federation_relationships_response__descriptor };
-static const struct rpc get_rpc = { SERVICE "GetFederationRelationship", &pb__federation_relationship__descriptor };
-static const struct rpc create_rpc = { SERVICE "BatchCreateFederationRelationship",
-				       &pb__batch_create_federation_relationship_response__descriptor };
-static const struct rpc update_rpc = { SERVICE "BatchUpdateFederationRelationship",
-				       &pb__batch_update_federation_relationship_response__descriptor };
-static const struct rpc delete_rpc = { SERVICE "BatchDeleteFederationRelationship",
-				       &pb__batch_delete_federation_relationship_response__descriptor };
-static const struct rpc refresh_rpc = { SERVICE "RefreshBundle", &pb__empty__descriptor };
 
 struct write_options {
 	struct cli_flags cli;
@@ -61,7 +49,7 @@ static enum code show_results(const ProtobufCMessage *reply, Pb__FederationRelat
 	return CODE_OK;
 }
 
-static enum code write_relationships(struct cli *cli, const struct write_options *o, const struct rpc *rpc,
+static enum code write_relationships(struct cli *cli, const struct write_options *o, struct rpc rpc,
 				     const ProtobufCMessageDescriptor *request, const char *verb, struct err *err)
 {
 	Pb__FederationRelationship **items;
@@ -70,7 +58,7 @@ static enum code write_relationships(struct cli *cli, const struct write_options
 	size_t n;
 
 	TRY(relationships_read(&o->relationship, o->data, cli->arena, &items, &n, err));
-	rc = cli_call(cli, rpc, batch_request(request, (const void **)items, n, cli->arena), &reply, err);
+	rc = cli_call(cli, rpc_with(rpc, batch_request(request, (const void **)items, n, cli->arena), &reply), err);
 	if (rc != CODE_OK)
 		return err_wrap(err, rc, "request failed");
 	return cli_json(cli) ? cli_print_json(reply, err) : show_results(reply, items, n, verb, err);
@@ -78,13 +66,13 @@ static enum code write_relationships(struct cli *cli, const struct write_options
 
 static enum code run_create(struct cli *cli, const void *options, struct err *err)
 {
-	return write_relationships(cli, options, &create_rpc,
+	return write_relationships(cli, options, (struct rpc)RPC_METHOD(BatchCreateFederationRelationship),
 				   &pb__batch_create_federation_relationship_request__descriptor, "create", err);
 }
 
 static enum code run_update(struct cli *cli, const void *options, struct err *err)
 {
-	return write_relationships(cli, options, &update_rpc,
+	return write_relationships(cli, options, (struct rpc)RPC_METHOD(BatchUpdateFederationRelationship),
 				   &pb__batch_update_federation_relationship_request__descriptor, "update", err);
 }
 
@@ -92,7 +80,7 @@ static enum code run_list(struct cli *cli, const void *options __attribute__((un
 {
 	Pb__ListFederationRelationshipsRequest request = PB__LIST_FEDERATION_RELATIONSHIPS_REQUEST__INIT;
 	Pb__ListFederationRelationshipsResponse *reply;
-	enum code rc = cli_call(cli, &list_rpc, &request, &reply, err);
+	enum code rc = listing_read(cli, RPC(ListFederationRelationships, &request, &reply), err);
 	size_t n;
 
 	if (rc != CODE_OK)
@@ -127,7 +115,7 @@ static enum code run_show(struct cli *cli, const void *options, struct err *err)
 	if (o->trust_domain[0] == '\0')
 		return err_set(err, CODE_INVALID_ARGUMENT, "a trust domain name is required");
 	request.trust_domain = o->trust_domain;
-	rc = cli_call(cli, &get_rpc, &request, &relationship, err);
+	rc = cli_call(cli, RPC(GetFederationRelationship, &request, &relationship), err);
 	if (rc != CODE_OK)
 		return err_wrap(err, rc, "error showing federation relationship");
 	if (cli_json(cli))
@@ -149,7 +137,7 @@ static enum code run_delete(struct cli *cli, const void *options, struct err *er
 		return err_set(err, CODE_INVALID_ARGUMENT, "id is required");
 	request.trust_domains = names;
 	request.n_trust_domains = 1;
-	rc = cli_call(cli, &delete_rpc, &request, &reply, err);
+	rc = cli_call(cli, RPC(BatchDeleteFederationRelationship, &request, &reply), err);
 	if (rc != CODE_OK)
 		return err_wrap(err, rc, "failed to delete federation relationship");
 	if (cli_json(cli))
@@ -176,7 +164,7 @@ static enum code run_refresh(struct cli *cli, const void *options, struct err *e
 	if (o->trust_domain[0] == '\0')
 		return err_set(err, CODE_INVALID_ARGUMENT, "id is required");
 	request.trust_domain = o->trust_domain;
-	rc = cli_call(cli, &refresh_rpc, &request, &reply, err);
+	rc = cli_call(cli, RPC(RefreshBundle, &request, &reply), err);
 	if (rc == CODE_NOT_FOUND)
 		return err_set(err, rc, "there is no federation relationship with trust domain %s",
 			       go_quoted(cli->arena, o->trust_domain));

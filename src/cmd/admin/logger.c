@@ -8,12 +8,6 @@
 #include <stdio.h>
 #include <strings.h>
 
-#define SERVICE "/spire.api.server.logger.v1.Logger/"
-
-static const struct rpc get_rpc = { SERVICE "GetLogger", &pb__logger__descriptor };
-static const struct rpc set_rpc = { SERVICE "SetLogLevel", &pb__logger__descriptor };
-static const struct rpc reset_rpc = { SERVICE "ResetLogLevel", &pb__logger__descriptor };
-
 struct logger_options {
 	struct cli_flags cli;
 	const char *level; /* of set */
@@ -56,7 +50,7 @@ static enum code run_get(struct cli *cli, const void *options __attribute__((unu
 {
 	Pb__GetLoggerRequest request = PB__GET_LOGGER_REQUEST__INIT;
 	Pb__Logger *logger;
-	enum code rc = cli_call(cli, &get_rpc, &request, &logger, err);
+	enum code rc = cli_call(cli, RPC(GetLogger, &request, &logger), err);
 
 	return rc == CODE_OK ? finish(cli, logger, err) : err_wrap(err, rc, "error fetching logger");
 }
@@ -65,7 +59,7 @@ static enum code run_reset(struct cli *cli, const void *options __attribute__((u
 {
 	Pb__ResetLogLevelRequest request = PB__RESET_LOG_LEVEL_REQUEST__INIT;
 	Pb__Logger *logger;
-	enum code rc = cli_call(cli, &reset_rpc, &request, &logger, err);
+	enum code rc = cli_call(cli, RPC(ResetLogLevel, &request, &logger), err);
 
 	return rc == CODE_OK ? finish(cli, logger, err) : err_wrap(err, rc, "failed to reset logger");
 }
@@ -86,7 +80,7 @@ static enum code run_set(struct cli *cli, const void *options, struct err *err)
 	if (request.new_level == PB__LOG_LEVEL__UNSPECIFIED)
 		return err_set(err, CODE_INVALID_ARGUMENT, "the value %s is not a valid setting",
 			       go_quoted(cli->arena, o->level));
-	rc = cli_call(cli, &set_rpc, &request, &logger, err);
+	rc = cli_call(cli, RPC(SetLogLevel, &request, &logger), err);
 	return rc == CODE_OK ? finish(cli, logger, err) : err_wrap(err, rc, "failed to set log level");
 }
 

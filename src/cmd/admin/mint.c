@@ -23,12 +23,6 @@
 #include <stdio.h>
 #include <string.h>
 
-static const struct rpc x509_rpc = { "/spire.api.server.svid.v1.SVID/MintX509SVID",
-				     &pb__mint_x509_svidresponse__descriptor };
-static const struct rpc jwt_rpc = { "/spire.api.server.svid.v1.SVID/MintJWTSVID",
-				    &pb__mint_jwtsvidresponse__descriptor };
-static const struct rpc bundle_rpc = { "/spire.api.server.bundle.v1.Bundle/GetBundle", &pb__bundle__descriptor };
-
 struct mint_options {
 	struct cli_flags cli;
 	const char *spiffe_id, *write;
@@ -156,12 +150,12 @@ static enum code mint_x509(struct cli *cli, const struct mint_options *o, struct
 		return err_wrap(err, CODE_INTERNAL, "unable to generate CSR");
 	request.csr.data = csr.data;
 	request.csr.len = csr.len;
-	rc = cli_call(cli, &x509_rpc, &request, &reply, err);
+	rc = cli_call(cli, RPC(MintX509SVID, &request, &reply), err);
 	if (rc != CODE_OK)
 		return err_wrap(err, rc, "unable to mint SVID");
 	if (reply->svid == NULL || reply->svid->n_cert_chain == 0)
 		return err_set(err, CODE_INTERNAL, "server response missing SVID chain");
-	rc = cli_call(cli, &bundle_rpc, &get_bundle, &minted->bundle, err);
+	rc = cli_call(cli, RPC(GetBundle, &get_bundle, &minted->bundle), err);
 	if (rc != CODE_OK)
 		return err_wrap(err, rc, "unable to get bundle");
 	if (minted->bundle->n_x509_authorities == 0)
@@ -238,7 +232,7 @@ static enum code run_jwt(struct cli *cli, const void *options, struct err *err)
 	TRY(convert_ttl(o, &request.ttl, err));
 	request.audience = o->audience.items;
 	request.n_audience = o->audience.n;
-	rc = cli_call(cli, &jwt_rpc, &request, &reply, err);
+	rc = cli_call(cli, RPC(MintJWTSVID, &request, &reply), err);
 	if (rc != CODE_OK)
 		return err_wrap(err, rc, "unable to mint SVID");
 	if (reply->svid == NULL || reply->svid->token[0] == '\0')

@@ -6,34 +6,30 @@
 #include "base/id.h"
 #include "base/string_list.h"
 #include "cli/guess.h"
+#include "cli/listing.h"
 #include "cli/terminal.h"
 #include "cmd/admin/role_print.h"
 #include "cmd/commands.h"
 
 #include <string.h>
 
-#define METHOD(name) "/" NAME ".cluster.v1.Cluster/Role" name
-
 enum { EXIT_OUTCOME_UNKNOWN = 2 };
 
-static const struct rpc set_rpc = { METHOD("Set"), &pb__role__descriptor };
-static const struct rpc delete_rpc = { METHOD("Delete"), &pb__empty__descriptor };
-static const struct rpc list_rpc = { METHOD("List"), &pb__role_list__descriptor };
-static const struct rpc check_rpc = { METHOD("Check"), &pb__role_check_result__descriptor };
-
-static enum code call(struct cli *cli, const struct rpc *rpc, const void *request, void *reply, struct err *err)
+static enum code explain_error(enum code rc, struct err *err)
 {
-	enum code rc = cli_call(cli, rpc, request, reply, err);
-
 	if (rc == CODE_UNIMPLEMENTED)
 		return err_set(err, rc, "the server does not support roles; upgrade it to version " VERSION);
 	return rc == CODE_OK ? rc : err_set(err, rc, "%s", cli_reason(err));
 }
 
-static enum code call_to_change(struct cli *cli, const struct rpc *rpc, const void *request, void *reply,
-				struct err *err)
+static enum code call(struct cli *cli, struct rpc rpc, struct err *err)
 {
-	enum code rc = call(cli, rpc, request, reply, err);
+	return explain_error(cli_call(cli, rpc, err), err);
+}
+
+static enum code call_to_change(struct cli *cli, struct rpc rpc, struct err *err)
+{
+	enum code rc = call(cli, rpc, err);
 
 	if (rc == CODE_OK || !cli->lost)
 		return rc;
@@ -47,7 +43,7 @@ static enum code find_role(struct cli *cli, const char *name, const Pb__ListedRo
 	const Pb__RoleList *list;
 
 	request.name = name;
-	TRY(call(cli, &list_rpc, &request, &list, err));
+	TRY(call(cli, RPC(RoleList, &request, &list), err));
 	if (list->n_roles != 1 || list->roles[0]->role == NULL)
 		return err_set(err, CODE_INTERNAL, "the server's response does not contain the role");
 	*out = list->roles[0];
@@ -206,7 +202,7 @@ static enum code run_set(struct cli *cli, const void *options, struct err *err)
 		return rc;
 	before = rc == CODE_OK ? listed->role : NULL;
 	request.role = &role;
-	TRY(call_to_change(cli, &set_rpc, &request, &stored, err));
+	TRY(call_to_change(cli, RPC(RoleSet, &request, &stored), err));
 	role_print_change(cli, before, stored);
 	if (!cli_json(cli))
 		print_notes(before, stored);
@@ -250,25 +246,18 @@ static enum code run_show(struct cli *cli, const void *options, struct err *err)
 {
 	const struct name_options *o = options;
 	Pb__RoleListRequest request = PB__ROLE_LIST_REQUEST__INIT;
-	Pb__ListedRole **roles = NULL;
-	const Pb__RoleList *page;
+	const Pb__RoleList *all;
 	size_t n = 0;
 
 	TRY(read_name(cli, o->name, false, &request.name, err));
 	if (o->member[0] != '\0')
 		TRY(check_member(o->member, cli->arena, err));
 	request.member = o->member;
-	do {
-		TRY(call(cli, &list_rpc, &request, &page, err));
-		for (size_t i = 0; i < page->n_roles; i++) {
-			if (page->roles[i]->role == NULL)
-				continue;
-			roles = arena_grow(cli->arena, roles, n, sizeof *roles);
-			roles[n++] = page->roles[i];
-		}
-		request.after = page->next;
-	} while (page->next[0] != '\0');
-	role_print_list(cli, roles, n);
+	TRY(explain_error(listing_read(cli, RPC(RoleList, &request, &all), err), err));
+	for (size_t i = 0; i < all->n_roles; i++)
+		if (all->roles[i]->role != NULL)
+			all->roles[n++] = all->roles[i];
+	role_print_list(cli, all->roles, n);
 	return CODE_OK;
 }
 
@@ -288,11 +277,10 @@ static enum code run_delete(struct cli *cli, const void *options, struct err *er
 	const struct name_options *o = options;
 	Pb__RoleDeleteRequest request = PB__ROLE_DELETE_REQUEST__INIT;
 	const Pb__ListedRole *listed;
-	const void *reply;
 
 	TRY(read_name(cli, o->name, true, &request.name, err));
 	TRY(find_role(cli, request.name, &listed, err));
-	TRY(call_to_change(cli, &delete_rpc, &request, &reply, err));
+	TRY(call_to_change(cli, RPC(RoleDelete, &request, NULL), err));
 	role_print_deleted(cli, listed);
 	return CODE_OK;
 }
@@ -339,7 +327,7 @@ static enum code run_check(struct cli *cli, const void *options, struct err *err
 	request.downstream = o->downstream;
 	SET_LIST(&request, dns_names, o->dns_names);
 	SET_LIST(&request, federates_with, o->federates_with);
-	TRY(call(cli, &check_rpc, &request, &result, err));
+	TRY(call(cli, RPC(RoleCheck, &request, &result), err));
 	role_print_check(cli, &request, result);
 	return result->allowed ? CODE_OK : err_set(err, CODE_ABORTED, "the request would be denied");
 }

@@ -10,9 +10,6 @@
 
 #include <stdio.h>
 
-static const struct rpc create_rpc = { "/spire.api.server.agent.v1.Agent/CreateJoinToken",
-				       &pb__join_token__descriptor };
-
 struct token_options {
 	struct cli_flags cli;
 	int64_t ttl;
@@ -36,7 +33,7 @@ static enum code run_generate(struct cli *cli, const void *options, struct err *
 		TRY(convert_id(o->spiffe_id, cli->arena, &request.agent_id, err));
 	if (cli_int32(o->ttl, &request.ttl, err) != CODE_OK)
 		return err_wrap(err, CODE_INVALID_ARGUMENT, "invalid value for TTL");
-	TRY(cli_call(cli, &create_rpc, &request, &token, err));
+	TRY(cli_call(cli, RPC(CreateJoinToken, &request, &token), err));
 	if (cli_json(cli))
 		return cli_print_json(token, err);
 	printf("Token: %s\n", token->value);

@@ -11,17 +11,6 @@
 
 #include <string.h>
 
-#define CLUSTER "/" NAME ".cluster.v1.Cluster/"
-#define LOCAL_AUTHORITY "/spire.api.server.localauthority.v1.LocalAuthority/"
-
-const struct rpc authorities_rpc = { CLUSTER "ListAuthorities", &pb__authorities__descriptor };
-
-static const struct rpc status_rpc = { CLUSTER "Status", &pb__cluster_status__descriptor };
-static const struct rpc x509_rpc = { LOCAL_AUTHORITY "GetX509AuthorityState",
-				     &pb__get_x509_authority_state_response__descriptor };
-static const struct rpc jwt_rpc = { LOCAL_AUTHORITY "GetJWTAuthorityState",
-				    &pb__get_jwtauthority_state_response__descriptor };
-
 /* --- release 0.2.0 --- */
 
 struct fallback {
@@ -74,8 +63,8 @@ static void ask_node(struct fallback *f, Pb__AuthorityNode *node, bool jwt)
 	enum code rc;
 
 	f->cli->node = node->name[0] != '\0' ? node->name : NULL;
-	rc = jwt ? cli_call(f->cli, &jwt_rpc, &jwt_request, &keys, &why)
-		 : cli_call(f->cli, &x509_rpc, &x509_request, &cas, &why);
+	rc = jwt ? cli_call(f->cli, RPC(GetJWTAuthorityState, &jwt_request, &keys), &why)
+		 : cli_call(f->cli, RPC(GetX509AuthorityState, &x509_request, &cas), &why);
 	f->cli->node = former;
 	if (rc == CODE_OK && jwt)
 		ADD_SLOTS(f, node->name, true, keys);
@@ -113,8 +102,8 @@ static enum code collect_slots(struct cli *cli, const Pb__Authorities **out, str
 {
 	static const Pb__ClusterStatus single_server = PB__CLUSTER_STATUS__INIT;
 	const Pb__ClusterStatusRequest request = PB__CLUSTER_STATUS_REQUEST__INIT;
-	struct fallback f = { cli, cli->replies != NULL ? cli->replies : cli->arena, &single_server };
-	enum code rc = cli_call(cli, &status_rpc, &request, &f.status, err);
+	struct fallback f = { cli, cli_replies(cli), &single_server };
+	enum code rc = cli_call(cli, RPC(Status, &request, &f.status), err);
 
 	if (rc != CODE_OK && rc != CODE_FAILED_PRECONDITION && rc != CODE_UNIMPLEMENTED)
 		return rc;
@@ -147,7 +136,7 @@ static enum code collect_slots(struct cli *cli, const Pb__Authorities **out, str
 enum code authorities_collect(struct cli *cli, const Pb__Authorities **out, struct err *err)
 {
 	const Pb__ListAuthoritiesRequest request = PB__LIST_AUTHORITIES_REQUEST__INIT;
-	enum code rc = cli_call(cli, &authorities_rpc, &request, out, err);
+	enum code rc = cli_call(cli, RPC(ListAuthorities, &request, out), err);
 
 	return rc == CODE_UNIMPLEMENTED ? collect_slots(cli, out, err) : rc;
 }
@@ -159,7 +148,7 @@ size_t authorities_member_problems(struct cli *cli, const char ***lines)
 	struct err ignored = { 0 };
 	size_t n = 0;
 
-	if (cli_call(cli, &status_rpc, &request, &status, &ignored) != CODE_OK)
+	if (cli_call(cli, RPC(Status, &request, &status), &ignored) != CODE_OK)
 		return 0;
 	*lines = arena_alloc(cli->replies, (status->n_problems + 1) * sizeof **lines);
 	for (size_t i = 0; i < status->n_problems; i++)

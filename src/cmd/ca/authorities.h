@@ -18,8 +18,6 @@ enum code authorities_collect(struct cli *cli, const Pb__Authorities **out, stru
  * lines, which is 0 if the server does not answer. The lines live in cli->replies. */
 size_t authorities_member_problems(struct cli *cli, const char ***lines);
 
-extern const struct rpc authorities_rpc; /* Cluster.ListAuthorities */
-
 const char *authority_kind_name(const Pb__Authority *authority);  /* "x509" or "jwt" */
 const char *authority_state_name(const Pb__Authority *authority); /* "active", "prepared", "old", "orphaned", ... */
 

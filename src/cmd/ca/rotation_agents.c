@@ -7,13 +7,6 @@
 #include "agent.pb-c.h"
 #include "entry.pb-c.h"
 
-enum { PAGE = 1000 };
-
-static const struct rpc agents_rpc = { "/spire.api.server.agent.v1.Agent/ListAgents",
-				       &pb__list_agents_response__descriptor };
-static const struct rpc entries_rpc = { "/spire.api.server.entry.v1.Entry/ListEntries",
-					&pb__list_entries_response__descriptor };
-
 bool rotation_agent_counts(const struct rotation_agent *agent, int64_t now_s)
 {
 	/* After a restore or a time without a leader, the record of a connected agent can show an earlier SVID. */
@@ -49,7 +42,7 @@ enum code rotation_agents_fetch(struct cli *cli, int64_t now_s, struct rotation_
 	TRY(agent_contacts_fetch(cli, &contacts, err));
 	mask.x509svid_serial_number = mask.x509svid_expires_at = mask.banned = true;
 	request.output_mask = &mask;
-	TRY(listing_read(cli, &agents_rpc, &request, PAGE, &all, err));
+	TRY(listing_read(cli, RPC(ListAgents, &request, &all), err));
 	for (size_t i = 0; i < all->n_agents; i++)
 		if (all->agents[i]->id != NULL)
 			add(&agents, all->agents[i], contacts, now_s, cli->replies);
@@ -66,7 +59,7 @@ enum code rotation_longest_jwt_ttl(struct cli *cli, int64_t *out_s, struct err *
 
 	mask.jwt_svid_ttl = true;
 	request.output_mask = &mask;
-	TRY(listing_read(cli, &entries_rpc, &request, PAGE, &all, err));
+	TRY(listing_read(cli, RPC(ListEntries, &request, &all), err));
 	for (size_t i = 0; i < all->n_entries; i++)
 		if (all->entries[i]->jwt_svid_ttl > longest_s)
 			longest_s = all->entries[i]->jwt_svid_ttl;

@@ -15,9 +15,6 @@
 #include <string.h>
 #include <sys/param.h>
 
-#define CLUSTER "/" NAME ".cluster.v1.Cluster/"
-#define LOCAL_AUTHORITY "/spire.api.server.localauthority.v1.LocalAuthority/"
-
 enum {
 	PAUSE_MS = 1000,
 	PAUSE_MAX_MS = 10 * 1000,
@@ -123,46 +120,37 @@ enum code rotation_list(struct cli *cli, bool find_downstream, Pb__Authorities *
 
 	request.linearizable = true;
 	request.find_downstream = find_downstream;
-	return explain_unimplemented(cli_call(cli, &authorities_rpc, &request, out, err), err);
+	return explain_unimplemented(cli_call(cli, RPC(ListAuthorities, &request, out), err), err);
 }
 
 static enum code call_begin(struct cli *cli, const Pb__BeginRotationRequest *request, struct err *err)
 {
-	static const struct rpc rpc = { CLUSTER "BeginRotation", &pb__rotation_begun__descriptor };
 	Pb__RotationBegun *reply;
 
-	return cli_call(cli, &rpc, request, &reply, err);
+	return cli_call(cli, RPC(BeginRotation, request, &reply), err);
 }
 
 static enum code call_prepare(struct cli *cli, bool jwt, const Pb__AuthorityState **out, struct err *err)
 {
-	static const struct rpc x509_rpc = { LOCAL_AUTHORITY "PrepareX509Authority",
-					     &pb__prepare_x509_authority_response__descriptor };
-	static const struct rpc jwt_rpc = { LOCAL_AUTHORITY "PrepareJWTAuthority",
-					    &pb__prepare_jwtauthority_response__descriptor };
 	const Pb__PrepareX509AuthorityRequest x509_request = PB__PREPARE_X509_AUTHORITY_REQUEST__INIT;
 	const Pb__PrepareJWTAuthorityRequest jwt_request = PB__PREPARE_JWTAUTHORITY_REQUEST__INIT;
 	Pb__PrepareX509AuthorityResponse *ca;
 	Pb__PrepareJWTAuthorityResponse *key;
 
-	TRY(jwt ? cli_call(cli, &jwt_rpc, &jwt_request, &key, err) : cli_call(cli, &x509_rpc, &x509_request, &ca, err));
+	TRY(jwt ? cli_call(cli, RPC(PrepareJWTAuthority, &jwt_request, &key), err)
+		: cli_call(cli, RPC(PrepareX509Authority, &x509_request, &ca), err));
 	*out = jwt ? key->prepared_authority : ca->prepared_authority;
 	return *out != NULL ? CODE_OK : err_set(err, CODE_INTERNAL, "server response missing the authority");
 }
 
 static enum code call_activate(struct cli *cli, const Pb__Authority *a, struct err *err)
 {
-	static const struct rpc x509_rpc = { LOCAL_AUTHORITY "ActivateX509Authority",
-					     &pb__activate_x509_authority_response__descriptor };
-	static const struct rpc jwt_rpc = { LOCAL_AUTHORITY "ActivateJWTAuthority",
-					    &pb__activate_jwtauthority_response__descriptor };
 	Pb__ActivateX509AuthorityRequest x509_request = PB__ACTIVATE_X509_AUTHORITY_REQUEST__INIT;
 	Pb__ActivateJWTAuthorityRequest jwt_request = PB__ACTIVATE_JWTAUTHORITY_REQUEST__INIT;
-	void *reply;
 
 	x509_request.authority_id = jwt_request.authority_id = a->id;
-	return a->jwt ? cli_call(cli, &jwt_rpc, &jwt_request, &reply, err)
-		      : cli_call(cli, &x509_rpc, &x509_request, &reply, err);
+	return a->jwt ? cli_call(cli, RPC(ActivateJWTAuthority, &jwt_request, NULL), err)
+		      : cli_call(cli, RPC(ActivateX509Authority, &x509_request, NULL), err);
 }
 
 /* --- steps --- */
@@ -190,7 +178,6 @@ static enum code act_on_node(struct run *run, enum rotation_action action, const
 
 static enum code retire(struct run *run, const struct rotation_step *step, struct err *err)
 {
-	static const struct rpc rpc = { CLUSTER "RetireAuthorities", &pb__authorities_retired__descriptor };
 	Pb__RetireAuthoritiesRequest request = PB__RETIRE_AUTHORITIES_REQUEST__INIT;
 	struct arena *arena = run->cli->replies;
 	bool jwt = step->targets[0]->jwt;
@@ -202,7 +189,7 @@ static enum code retire(struct run *run, const struct rotation_step *step, struc
 	request.ids = arena_alloc(arena, n * sizeof *request.ids);
 	for (size_t i = 0; i < n; i++)
 		request.ids[request.n_ids++] = step->targets[i]->id;
-	rc = cli_call(run->cli, &rpc, &request, &reply, err);
+	rc = cli_call(run->cli, RPC(RetireAuthorities, &request, &reply), err);
 	if (rc != CODE_OK)
 		return err_set(err, rc, "cannot %s %s: %s", request.revoke ? "revoke" : "taint",
 			       rotation_count(n, jwt, arena), arena_strdup(arena, cli_reason(err)));

@@ -21,10 +21,6 @@ enum {
 	PLAN_AGE_MAX_MS = 30 * 60 * 1000, /* the cluster remembers the last write to a set for an hour */
 };
 
-static const struct rpc bundle_rpc = { "/spire.api.server.bundle.v1.Bundle/GetBundle", &pb__bundle__descriptor };
-static const struct rpc roles_rpc = { "/" NAME ".cluster.v1.Cluster/CallerRoles", &pb__caller_roles__descriptor };
-static const struct rpc status_rpc = { "/" NAME ".cluster.v1.Cluster/Status", &pb__cluster_status__descriptor };
-
 struct apply_options {
 	struct cli_flags cli;
 	struct strings paths;
@@ -76,7 +72,7 @@ static enum code read_trust_domain(struct job *job, struct err *err)
 	Pb__Bundle *bundle;
 
 	request.output_mask = &only_name;
-	TRY(cli_call(job->cli, &bundle_rpc, &request, &bundle, err));
+	TRY(cli_call(job->cli, RPC(GetBundle, &request, &bundle), err));
 	job->td = bundle->trust_domain;
 	return CODE_OK;
 }
@@ -116,7 +112,7 @@ static enum code probe_server(struct job *job, struct apply_rules *rules, struct
 	if (rc != CODE_UNIMPLEMENTED)
 		return rc;
 	job->server = SERVER_BATCHES;
-	rules->is_spire = cli_call(job->cli, &status_rpc, &request, &status, err) == CODE_UNIMPLEMENTED;
+	rules->is_spire = cli_call(job->cli, RPC(Status, &request, &status), err) == CODE_UNIMPLEMENTED;
 	return refuse_adopt(job, "this server does not support them", err);
 }
 
@@ -212,7 +208,7 @@ static enum code ignore_denials_of_reader(struct job *job, struct err *err)
 
 	if (job->server != SERVER_ATOMIC || plan_count(&job->plan, STEP_PROBLEM) == 0)
 		return CODE_OK;
-	TRY(cli_call(job->cli, &roles_rpc, &request, &own, err));
+	TRY(cli_call(job->cli, RPC(CallerRoles, &request, &own), err));
 	if (own->n_roles == 0 ||
 	    roles_have(&(struct roles){ own->roles, own->n_roles }, PERMIT_ENTRIES_WRITE | PERMIT_FEDERATION_WRITE))
 		return CODE_OK;

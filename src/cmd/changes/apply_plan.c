@@ -22,22 +22,15 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { PAGE = 500 };
-
-#define SPIRE "/spire.api.server."
-static const struct rpc entries_rpc = { SPIRE "entry.v1.Entry/ListEntries", &pb__list_entries_response__descriptor };
-static const struct rpc bundles_rpc = { SPIRE "bundle.v1.Bundle/ListFederatedBundles",
-					&pb__list_federated_bundles_response__descriptor };
-static const struct rpc relationships_rpc = { SPIRE "trustdomain.v1.TrustDomain/ListFederationRelationships",
-					      &pb__list_federation_relationships_response__descriptor };
-
-static enum code confirmed_read(struct cli *cli, const struct rpc *rpc, const char *what, const void *request,
-				void *reply, struct arena *arena, struct err *err)
+/* list->ctx is the name of the objects. */
+static enum code confirmed_read(struct list_reader *list, struct arena *arena, struct err *err)
 {
+	const char *what = list->ctx;
+	struct cli *cli = list->cli;
 	enum code rc;
 
 	cli->said_stale = true; /* the error below replaces the warning */
-	rc = cli_call_in(cli, arena, rpc, request, reply, err);
+	rc = cli_call_in(cli, arena, list->rpc, err);
 	if (rc != CODE_OK)
 		return err_wrap(err, rc, "cannot list the %s", what);
 	if (client_trailer(cli->client, TRAILER_STALE) != NULL)
@@ -87,7 +80,7 @@ struct comparison {
 	struct prune_count *count;
 	struct match *matches;        /* one for each desired entry */
 	struct similar_index similar; /* of the desired entries; built on first use */
-	struct extra_entry *extras;   /* only those that are pruned or similar */
+	struct extra_entry **extras;  /* only those that are pruned or similar */
 	size_t n_extras;
 	bool saw_attributes;
 };
@@ -102,7 +95,7 @@ static const struct desired_entry *similar_in_files(struct comparison *c, const 
 	return similar_find(&c->similar, entry, 0);
 }
 
-static void compare_stored(struct comparison *c, const Pb__Entry *entry, struct arena *scratch)
+static void compare_stored(struct comparison *c, const Pb__Entry *entry, struct list_reader *list)
 {
 	bool owned = set_entry_name(c->plan->set, entry->id) != NULL;
 	const struct desired_entry *wanted = owned ? desired_find(c->desired, entry->id) : NULL;
@@ -116,7 +109,7 @@ static void compare_stored(struct comparison *c, const Pb__Entry *entry, struct 
 
 		c->count->stored -= match->exists; /* it was on an earlier page too */
 		*match = (struct match){ .exists = true };
-		if (!same_content(PB__OBJECT_KIND__ENTRY, entry, wanted->entry, scratch))
+		if (!same_content(PB__OBJECT_KIND__ENTRY, entry, wanted->entry, list->scratch))
 			match->differing = message_copy(entry, arena);
 		return;
 	}
@@ -124,34 +117,21 @@ static void compare_stored(struct comparison *c, const Pb__Entry *entry, struct 
 	if (!extra.pruned && extra.similar == NULL)
 		return;
 	extra.entry = message_copy(entry, arena);
-	c->extras = arena_grow(arena, c->extras, c->n_extras, sizeof *c->extras);
-	c->extras[c->n_extras++] = extra;
-}
-
-static const char *extra_id(const void *extra)
-{
-	return ((const struct extra_entry *)extra)->entry->id;
+	listing_keep(list, arena_memdup(arena, &extra, sizeof extra));
 }
 
 static enum code read_entries(struct cli *cli, struct comparison *c, struct err *err)
 {
 	Pb__ListEntriesRequest request = PB__LIST_ENTRIES_REQUEST__INIT;
-	size_t read = 0;
+	Pb__ListEntriesResponse *page;
+	struct list_reader list = { cli, RPC(ListEntries, &request, &page), "Comparing with the server", confirmed_read,
+				    "entries" };
 
-	request.page_size = PAGE;
-	do {
-		OWN_STRUCT(arena) scratch = arena_new();
-		Pb__ListEntriesResponse *page;
-
-		TRY(confirmed_read(cli, &entries_rpc, "entries", &request, &page, scratch, err));
-		for (size_t i = 0; i < page->n_entries; i++)
-			compare_stored(c, page->entries[i], scratch);
-		read += page->n_entries;
-		if (page->n_entries == PAGE)
-			terminal_progress("Comparing with the server: %zu entries read", read);
-		request.page_token = arena_strdup(cli->arena, page->next_page_token);
-	} while (request.page_token[0] != '\0');
-	c->n_extras = listing_drop_repeats(c->extras, c->n_extras, sizeof *c->extras, extra_id);
+	while (listing_next(&list, err))
+		compare_stored(c, page->entries[list.index], &list);
+	TRY(listing_end(&list));
+	c->extras = (struct extra_entry **)list.kept;
+	c->n_extras = list.n_kept;
 	return CODE_OK;
 }
 
@@ -210,7 +190,8 @@ static bool takes_new_place(const struct comparison *c, const struct desired_ent
 /* Adds the deletions, and sets conflicts[i] to an entry that is in the way of the desired entry i. */
 static void plan_extra_entries(struct comparison *c, int64_t now_s, const Pb__Entry **conflicts)
 {
-	for (const struct extra_entry *s = c->extras; s < c->extras + c->n_extras; s++) {
+	for (size_t i = 0; i < c->n_extras; i++) {
+		const struct extra_entry *s = c->extras[i];
 		bool in_the_way = s->similar != NULL && takes_new_place(c, s->similar, now_s);
 
 		if (s->pruned || (in_the_way && c->rules->adopt))
@@ -261,18 +242,16 @@ static enum code read_bundle_names(struct cli *cli, struct strings *out, struct 
 {
 	Pb__ListFederatedBundlesRequest request = PB__LIST_FEDERATED_BUNDLES_REQUEST__INIT;
 	Pb__BundleMask only_name = PB__BUNDLE_MASK__INIT;
-	Pb__ListFederatedBundlesResponse *page;
+	Pb__ListFederatedBundlesResponse *all;
+	struct list_reader list = { cli, RPC(ListFederatedBundles, &request, &all), NULL, confirmed_read,
+				    "federated bundles" };
 
 	request.output_mask = &only_name;
-	request.page_size = PAGE;
-	do {
-		TRY(confirmed_read(cli, &bundles_rpc, "federated bundles", &request, &page, cli->arena, err));
-		for (size_t i = 0; i < page->n_bundles; i++) {
-			out->items = arena_grow(cli->arena, out->items, out->n, sizeof *out->items);
-			out->items[out->n++] = page->bundles[i]->trust_domain;
-		}
-		request.page_token = page->next_page_token;
-	} while (request.page_token[0] != '\0');
+	TRY(listing_collect(&list, err));
+	for (size_t i = 0; i < all->n_bundles; i++) {
+		out->items = arena_grow(cli->arena, out->items, out->n, sizeof *out->items);
+		out->items[out->n++] = all->bundles[i]->trust_domain;
+	}
 	strings_sort(out->items, out->n);
 	return CODE_OK;
 }
@@ -315,11 +294,6 @@ const struct desired_relationship *apply_find_relationship(const struct desired 
 		       by_trust_domain);
 }
 
-static const char *relationship_name(const void *item)
-{
-	return (*(Pb__FederationRelationship *const *)item)->trust_domain;
-}
-
 /* The API does not list the relationships of the configuration file, so they are never touched. */
 static enum code plan_relationships(struct cli *cli, const struct desired *desired, bool prune, struct plan *plan,
 				    struct prune_count *count, struct err *err)
@@ -328,26 +302,17 @@ static enum code plan_relationships(struct cli *cli, const struct desired *desir
 	Pb__ListFederationRelationshipsRequest request = PB__LIST_FEDERATION_RELATIONSHIPS_REQUEST__INIT;
 	Pb__FederationRelationshipMask mask = PB__FEDERATION_RELATIONSHIP_MASK__INIT;
 	const void **stored = arena_zalloc(plan->arena, desired->n_relationships * sizeof *stored);
-	Pb__ListFederationRelationshipsResponse *page;
-	Pb__FederationRelationship **listed = NULL;
-	size_t n = 0;
+	Pb__ListFederationRelationshipsResponse *all;
+	struct list_reader list = { cli, RPC(ListFederationRelationships, &request, &all), NULL, confirmed_read,
+				    "federation relationships" };
+	Pb__FederationRelationship **listed;
 
 	mask.bundle_endpoint_url = mask.bundle_endpoint_profile = true;
 	request.output_mask = &mask;
-	request.page_size = PAGE;
-	do {
-		TRY(confirmed_read(cli, &relationships_rpc, "federation relationships", &request, &page, plan->arena,
-				   err));
-		for (size_t i = 0; i < page->n_federation_relationships; i++) {
-			listed = arena_grow(plan->arena, listed, n, sizeof *listed);
-			listed[n++] = page->federation_relationships[i];
-		}
-		request.page_token = page->next_page_token;
-	} while (request.page_token[0] != '\0');
-	if (listed != NULL)
-		n = listing_drop_repeats(listed, n, sizeof *listed, relationship_name);
-	count->stored = n;
-	for (size_t i = 0; i < n; i++) {
+	TRY(listing_collect(&list, err));
+	listed = all->federation_relationships;
+	count->stored = all->n_federation_relationships;
+	for (size_t i = 0; i < count->stored; i++) {
 		const struct desired_relationship *wanted = apply_find_relationship(desired, listed[i]->trust_domain);
 
 		if (wanted != NULL) {

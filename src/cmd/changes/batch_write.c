@@ -23,29 +23,19 @@ struct batch_call {
 	struct rpc rpc;
 };
 
-#define CALL(kind, action, makes_room, service, method, name)                                                          \
-	{                                                                                                              \
-		PB__OBJECT_KIND__##kind, action, makes_room, &pb__batch_##name##_request__descriptor,                  \
-		{                                                                                                      \
-			"/spire.api.server." service "/Batch" method, &pb__batch_##name##_response__descriptor         \
-		}                                                                                                      \
-	}
-#define ENTRY_SERVICE "entry.v1.Entry"
-#define DOMAIN_SERVICE "trustdomain.v1.TrustDomain"
+#define CALL(kind, action, makes_room, method, name)                                                                   \
+	{ PB__OBJECT_KIND__##kind, action, makes_room, &pb__batch_##name##_request__descriptor, RPC_METHOD(method) }
 
 /* In the order of writing. A plan of `apply` never changes or deletes a bundle. */
 static const struct batch_call calls[] = {
-	CALL(BUNDLE, PLAN_CREATE, false, "bundle.v1.Bundle", "CreateFederatedBundle", create_federated_bundle),
-	CALL(RELATIONSHIP, PLAN_CREATE, false, DOMAIN_SERVICE, "CreateFederationRelationship",
-	     create_federation_relationship),
-	CALL(RELATIONSHIP, PLAN_CHANGE, false, DOMAIN_SERVICE, "UpdateFederationRelationship",
-	     update_federation_relationship),
-	CALL(ENTRY, PLAN_DELETE, true, ENTRY_SERVICE, "DeleteEntry", delete_entry),
-	CALL(ENTRY, PLAN_CHANGE, false, ENTRY_SERVICE, "UpdateEntry", update_entry),
-	CALL(ENTRY, PLAN_CREATE, false, ENTRY_SERVICE, "CreateEntry", create_entry),
-	CALL(ENTRY, PLAN_DELETE, false, ENTRY_SERVICE, "DeleteEntry", delete_entry),
-	CALL(RELATIONSHIP, PLAN_DELETE, false, DOMAIN_SERVICE, "DeleteFederationRelationship",
-	     delete_federation_relationship),
+	CALL(BUNDLE, PLAN_CREATE, false, BatchCreateFederatedBundle, create_federated_bundle),
+	CALL(RELATIONSHIP, PLAN_CREATE, false, BatchCreateFederationRelationship, create_federation_relationship),
+	CALL(RELATIONSHIP, PLAN_CHANGE, false, BatchUpdateFederationRelationship, update_federation_relationship),
+	CALL(ENTRY, PLAN_DELETE, true, BatchDeleteEntry, delete_entry),
+	CALL(ENTRY, PLAN_CHANGE, false, BatchUpdateEntry, update_entry),
+	CALL(ENTRY, PLAN_CREATE, false, BatchCreateEntry, create_entry),
+	CALL(ENTRY, PLAN_DELETE, false, BatchDeleteEntry, delete_entry),
+	CALL(RELATIONSHIP, PLAN_DELETE, false, BatchDeleteFederationRelationship, delete_federation_relationship),
 };
 
 static void *request_of(const struct batch_call *call, struct plan_step **steps, size_t n, struct arena *arena)
@@ -72,7 +62,7 @@ static enum code send_batch(struct cli *cli, struct plan *plan, const struct bat
 	ProtobufCMessage *reply;
 	enum code rc;
 
-	rc = cli_call_in(cli, arena, &call->rpc, request_of(call, steps, n, arena), &reply, err);
+	rc = cli_call_in(cli, arena, rpc_with(call->rpc, request_of(call, steps, n, arena), &reply), err);
 	if (rc != CODE_OK)
 		return plan_stopped(cli, plan, plan_outcome_unknown(cli, rc) ? n : 0, rc, err);
 	for (size_t i = 0; i < n; i++) {

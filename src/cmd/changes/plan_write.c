@@ -6,6 +6,7 @@
 #include "base/limits.h"
 #include "base/string_list.h"
 #include "cli/interrupt.h"
+#include "cli/listing.h"
 #include "cli/terminal.h"
 #include "cmd/changes/plan_order.h"
 #include "proto/pb.h"
@@ -23,11 +24,6 @@ enum {
 	PAGE = 500,
 	EXIT_UNKNOWN_OUTCOME = 2,
 };
-
-static const struct rpc compare_rpc = { "/" NAME ".cluster.v1.Cluster/CompareAndSet",
-					&pb__compare_and_set_result__descriptor };
-static const struct rpc list_rpc = { "/spire.api.server.entry.v1.Entry/ListEntries",
-				     &pb__list_entries_response__descriptor };
 
 static Pb__ObjectWrite write_of(const struct plan_step *step)
 {
@@ -91,7 +87,7 @@ enum code plan_begin(struct cli *cli, struct plan *plan, struct err *err)
 	Pb__CompareAndSetResult *result;
 
 	request.dry_run = true;
-	TRY(cli_call(cli, &compare_rpc, &request, &result, err));
+	TRY(cli_call(cli, RPC(CompareAndSet, &request, &result), err));
 	plan->planned_at = result->revision;
 	return CODE_OK;
 }
@@ -176,6 +172,7 @@ static enum code check_stored_users(const struct check *c, const struct ordered_
 	Pb__FederatesWithMatch match = PB__FEDERATES_WITH_MATCH__INIT;
 	Pb__EntryMask only_id = PB__ENTRY_MASK__INIT;
 	Pb__ListEntriesResponse *page;
+	struct list_reader list = { c->cli, RPC(ListEntries, &request, &page) };
 
 	match.match = PB__FEDERATES_WITH_MATCH__MATCH_BEHAVIOR__MATCH_ANY;
 	match.trust_domains = &at->step->name;
@@ -184,14 +181,10 @@ static enum code check_stored_users(const struct check *c, const struct ordered_
 	request.filter = &filter;
 	request.output_mask = &only_id;
 	request.page_size = PAGE;
-	do {
-		TRY(cli_call(c->cli, &list_rpc, &request, &page, err));
-		for (size_t i = 0; i < page->n_entries && at->step->state == STEP_PENDING; i++)
-			if (earlier_step(c, PB__OBJECT_KIND__ENTRY, page->entries[i]->id, at) == NULL)
-				bundle_in_use(c, at->step, page->entries[i]->id);
-		request.page_token = page->next_page_token;
-	} while (request.page_token[0] != '\0' && at->step->state == STEP_PENDING);
-	return CODE_OK;
+	while (at->step->state == STEP_PENDING && listing_next(&list, err))
+		if (earlier_step(c, PB__OBJECT_KIND__ENTRY, page->entries[list.index]->id, at) == NULL)
+			bundle_in_use(c, at->step, page->entries[list.index]->id);
+	return listing_end(&list);
 }
 
 static void take_problem(struct plan_step *step, const Pb__WriteProblem *problem, struct arena *arena)
@@ -226,7 +219,7 @@ static enum code check_part(const struct check *c, struct part part, struct err 
 	request->dry_run = true;
 	for (size_t i = 0; i < part.n; i++)
 		omit_new_bundles(c, part, request->writes[i], arena);
-	TRY(cli_call(c->cli, &compare_rpc, request, &result, err));
+	TRY(cli_call(c->cli, RPC(CompareAndSet, request, &result), err));
 	for (size_t i = 0; i < result->n_unchanged; i++) {
 		size_t index = result->unchanged[i];
 
@@ -347,7 +340,7 @@ static enum code write_part(struct cli *cli, struct plan *plan, struct part part
 {
 	OWN_STRUCT(arena) arena = arena_new();
 	Pb__CompareAndSetResult *result;
-	enum code rc = cli_call(cli, &compare_rpc, request_of(plan, part, arena), &result, err);
+	enum code rc = cli_call(cli, RPC(CompareAndSet, request_of(plan, part, arena), &result), err);
 
 	if (rc != CODE_OK)
 		return plan_stopped(cli, plan, plan_outcome_unknown(cli, rc) ? part.n : 0, rc, err);

@@ -15,11 +15,6 @@
 #include <inttypes.h>
 #include <string.h>
 
-enum { AGENT_PAGE = 1000 };
-
-static const struct rpc agents_rpc = { "/spire.api.server.agent.v1.Agent/ListAgents",
-				       &pb__list_agents_response__descriptor };
-
 struct undo {
 	struct cli *cli;
 	struct plan *plan;
@@ -50,7 +45,7 @@ static enum code fetch_token_agents(struct undo *u, struct err *err)
 	filter.by_attestation_type = "join_token";
 	request.filter = &filter;
 	request.output_mask = &only_id;
-	rc = listing_read(u->cli, &agents_rpc, &request, AGENT_PAGE, &all, err);
+	rc = listing_read(u->cli, RPC(ListAgents, &request, &all), err);
 	u->agents_denied = rc == CODE_PERMISSION_DENIED;
 	if (rc != CODE_OK)
 		return u->agents_denied ? CODE_OK : err_wrap(err, rc, "cannot list the agents");

@@ -21,30 +21,12 @@
 #include <stdio.h>
 #include <string.h>
 
-#define RPC(method, reply_)                                                                                            \
-	{                                                                                                              \
-		"/" NAME ".cluster.v1.Cluster/" method, &pb__##reply_##__descriptor                                    \
-	}
-
-#define AUTHORITY_RPC(method, message)                                                                                 \
-	{                                                                                                              \
-		"/spire.api.server.localauthority.v1.LocalAuthority/" method, &pb__##message##_response__descriptor    \
-	}
-
-static const struct rpc wait_rpc = RPC("Wait", cluster_waited),
-			token_rpc = RPC("Token", cluster_token_answer), remove_rpc = RPC("Remove", cluster_removed),
-			leave_rpc = RPC("Leave", cluster_removed), rotate_rpc = RPC("RotateKey", cluster_key_rotated),
-			promote_rpc = RPC("Promote", cluster_member), demote_rpc = RPC("Demote", cluster_member),
-			transfer_rpc = RPC("Transfer", cluster_transferred),
-			replace_rpc = RPC("Replace", cluster_replaced),
-			pause_rpc = RPC("PauseAutopilot", cluster_autopilot_paused);
-
 enum { EXIT_UNKNOWN_OUTCOME = 2 };
 
 /* A change that was asked for and of which no refusal has come may have been made. */
-static enum code change(struct cli *cli, const struct rpc *rpc, const void *request, void *reply, struct err *err)
+static enum code change(struct cli *cli, struct rpc rpc, struct err *err)
 {
-	enum code rc = cli_call(cli, rpc, request, reply, err);
+	enum code rc = cli_call(cli, rpc, err);
 
 	if (rc == CODE_OK || !cli->sent)
 		return rc;
@@ -81,7 +63,7 @@ static enum code run_token(struct cli *cli, const void *options, struct err *err
 	request.uses = (uint32_t)o->uses;
 	request.signer = o->signer;
 	request.spare = o->spare;
-	TRY(cli_call(cli, &token_rpc, &request, &answer, err));
+	TRY(cli_call(cli, RPC(Token, &request, &answer), err));
 	if (o->spare && !answer->spare)
 		return err_set(err, CODE_FAILED_PRECONDITION, "the server does not support spares; upgrade it first");
 	if (cli_json(cli)) {
@@ -157,18 +139,15 @@ static bool is_step_done(struct cli *cli, const char *id, bool revoke)
 static enum code end_authority(struct cli *cli, const Pb__StrayAuthority *stray, bool revoke, struct err *err)
 {
 	static const struct rpc rpcs[2][2] = {
-		{ AUTHORITY_RPC("TaintJWTAuthority", taint_jwtauthority),
-		  AUTHORITY_RPC("TaintX509Authority", taint_x509_authority) },
-		{ AUTHORITY_RPC("RevokeJWTAuthority", revoke_jwtauthority),
-		  AUTHORITY_RPC("RevokeX509Authority", revoke_x509_authority) },
+		{ RPC_METHOD(TaintJWTAuthority), RPC_METHOD(TaintX509Authority) },
+		{ RPC_METHOD(RevokeJWTAuthority), RPC_METHOD(RevokeX509Authority) },
 	};
 	Pb__TaintX509AuthorityRequest request = PB__TAINT_X509_AUTHORITY_REQUEST__INIT; /* all four encode alike */
 	bool x509 = strcmp(stray->kind, "x509") == 0;
 	enum code rc;
-	void *reply;
 
 	request.authority_id = stray->authority_id;
-	rc = cli_call(cli, &rpcs[revoke][x509], &request, &reply, err);
+	rc = cli_call(cli, rpc_with(rpcs[revoke][x509], &request, NULL), err);
 	/* After a refusal, the server's state is current. After a timeout, it may be stale. */
 	if (rc == CODE_OK ||
 	    (rc != CODE_UNAVAILABLE && rc != CODE_DEADLINE_EXCEEDED && is_step_done(cli, stray->authority_id, revoke)))
@@ -237,7 +216,7 @@ static enum code ask_another_member(struct cli *cli, const Pb__ClusterRemoveRequ
 {
 	if (reach_by_tcp(cli->reach) && reach_server(cli->reach, 1) != NULL) {
 		client_close(TAKE(cli->client));
-		if (cli_call(cli, &remove_rpc, request, removed, err) == CODE_OK && !(*removed)->is_self)
+		if (cli_call(cli, RPC(Remove, request, removed), err) == CODE_OK && !(*removed)->is_self)
 			return CODE_OK;
 	}
 	return err_set(err, CODE_FAILED_PRECONDITION,
@@ -252,7 +231,7 @@ static enum code run_remove(struct cli *cli, const void *options, struct err *er
 
 	TRY(one_name(cli, "remove", false, &request.name, err));
 	TRY(stranded_agents_warn(cli, request.name, o->yes, err));
-	TRY(change(cli, &remove_rpc, &request, &removed, err));
+	TRY(change(cli, RPC(Remove, &request, &removed), err));
 	print_removed(cli, removed);
 	if (o->revoke && removed->is_self)
 		TRY(ask_another_member(cli, &request, &removed, err));
@@ -270,7 +249,7 @@ static enum code run_leave(struct cli *cli, const void *options, struct err *err
 	Pb__ClusterRemoved *removed;
 
 	TRY(stranded_agents_warn(cli, NULL, ((const struct remove_options *)options)->yes, err));
-	TRY(change(cli, &leave_rpc, &request, &removed, err));
+	TRY(change(cli, RPC(Leave, &request, &removed), err));
 	print_removed(cli, removed);
 	advise_removed_self(cli, removed);
 	return CODE_OK;
@@ -303,7 +282,7 @@ static enum code run_promote(struct cli *cli, const void *options __attribute__(
 	Pb__ClusterMember *member;
 
 	TRY(one_name(cli, "promote", false, &request.name, err));
-	TRY(change(cli, &promote_rpc, &request, &member, err));
+	TRY(change(cli, RPC(Promote, &request, &member), err));
 	cluster_print_member(stdout, member, cli_json(cli));
 	return CODE_OK;
 }
@@ -314,7 +293,7 @@ static enum code run_demote(struct cli *cli, const void *options __attribute__((
 	Pb__ClusterMember *member;
 
 	TRY(one_name(cli, "demote", false, &request.name, err));
-	TRY(change(cli, &demote_rpc, &request, &member, err));
+	TRY(change(cli, RPC(Demote, &request, &member), err));
 	cluster_print_member(stdout, member, cli_json(cli));
 	return CODE_OK;
 }
@@ -338,7 +317,7 @@ static enum code run_replace(struct cli *cli, const void *options __attribute__(
 			       "usage: " NAME " cluster replace OLD [NEW] (OLD is a voter, NEW is a spare)");
 	request.name = cli->rest.argv[0];
 	request.successor = cli->rest.argc == 2 ? cli->rest.argv[1] : "";
-	TRY(change(cli, &replace_rpc, &request, &done, err));
+	TRY(change(cli, RPC(Replace, &request, &done), err));
 	if (cli_json(cli))
 		print_object(stdout, J_STR("replaced", done->name), J_STR("successor", done->successor),
 			     J_NUM("voters", done->voters), J_NUM("survives", done->survives));
@@ -365,7 +344,7 @@ static enum code set_pause(struct cli *cli, int64_t for_s, struct err *err)
 	char until[GO_TIME_MAX] = "";
 
 	request.for_s = for_s;
-	TRY(change(cli, &pause_rpc, &request, &paused, err));
+	TRY(change(cli, RPC(PauseAutopilot, &request, &paused), err));
 	if (paused->until != 0)
 		go_time_rfc3339(paused->until, until);
 	if (cli_json(cli))
@@ -411,7 +390,7 @@ static enum code run_transfer(struct cli *cli, const void *options __attribute__
 	Pb__ClusterTransferred *done;
 
 	TRY(one_name(cli, "transfer", true, &request.name, err));
-	TRY(change(cli, &transfer_rpc, &request, &done, err));
+	TRY(change(cli, RPC(Transfer, &request, &done), err));
 	if (cli_json(cli))
 		print_object(stdout, J_STR("leader", done->leader), J_NUM("term", done->term),
 			     J_NUM("stalled_ms", done->stalled_ms));
@@ -443,7 +422,7 @@ static enum code run_rotate(struct cli *cli, const void *options, struct err *er
 		return err_set(err, CODE_INVALID_ARGUMENT,
 			       "-server must list exactly one server: the node whose peer key to rotate");
 	request.force = ((const struct rotate_options *)options)->force;
-	TRY(change(cli, &rotate_rpc, &request, &rotated, err));
+	TRY(change(cli, RPC(RotateKey, &request, &rotated), err));
 	if (cli_json(cli)) {
 		print_object(stdout, J_STR("node", rotated->name), J_STR("peer_key", rotated->peer_key),
 			     J_STR("pending", rotated->pending));
@@ -496,7 +475,7 @@ static enum code wait_until(struct cli *cli, const Pb__ClusterWaitRequest *reque
 		enum code rc;
 
 		reach_set_timeout(reach, one_call || left_ms < 2 * ask_ms ? left_ms : ask_ms);
-		rc = cli_call(cli, &wait_rpc, request, &reached, err);
+		rc = cli_call(cli, RPC(Wait, request, &reached), err);
 		if (rc == CODE_OK && request->may_stop && !reached->may_stop)
 			return err_set(err, CODE_UNIMPLEMENTED,
 				       "the server is too old for -may-stop; use `" NAME " restart`, or `" NAME

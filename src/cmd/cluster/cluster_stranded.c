@@ -14,8 +14,6 @@
 
 enum { NAMED_MAX = 5 };
 
-static const struct rpc status_rpc = { "/" NAME ".cluster.v1.Cluster/Status", &pb__cluster_status__descriptor };
-
 struct agent_group {
 	size_t n;
 	const struct rotation_agent *named[NAMED_MAX];
@@ -108,7 +106,7 @@ enum code stranded_agents_warn(struct cli *cli, const char *name, bool yes, stru
 {
 	const Pb__ClusterStatusRequest request = PB__CLUSTER_STATUS_REQUEST__INIT;
 	const Pb__ClusterStatus *status;
-	enum code rc = cli_call(cli, &status_rpc, &request, &status, err);
+	enum code rc = cli_call(cli, RPC(Status, &request, &status), err);
 
 	if (rc != CODE_OK) /* the removal has the better error, but would wait for a dead server again */
 		return cli->sent ? CODE_OK : rc;

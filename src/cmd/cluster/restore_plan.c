@@ -14,25 +14,14 @@
 
 enum { BATCH = 200, BATCH_BYTES = 1 << 20 };
 
-#define SPIRE "/spire.api.server."
-static const struct rpc count_rpc = { SPIRE "bundle.v1.Bundle/CountBundles", &pb__count_bundles_response__descriptor };
-static const struct rpc get_entry_rpc = { SPIRE "entry.v1.Entry/GetEntry", &pb__entry__descriptor };
-
-#define CREATE(method, name)                                                                                           \
-	{                                                                                                              \
-		&pb__batch_create_##name##_request__descriptor,                                                        \
-		{                                                                                                      \
-			SPIRE method, &pb__batch_create_##name##_response__descriptor                                  \
-		}                                                                                                      \
-	}
+#define CREATE(method, name) { &pb__batch_create_##name##_request__descriptor, RPC_METHOD(method) }
 static const struct creation {
 	const ProtobufCMessageDescriptor *request;
 	struct rpc rpc;
 } creations[] = {
-	[SNAPSHOT_ENTRY] = CREATE("entry.v1.Entry/BatchCreateEntry", entry),
-	[SNAPSHOT_BUNDLE] = CREATE("bundle.v1.Bundle/BatchCreateFederatedBundle", federated_bundle),
-	[SNAPSHOT_RELATIONSHIP] =
-		CREATE("trustdomain.v1.TrustDomain/BatchCreateFederationRelationship", federation_relationship),
+	[SNAPSHOT_ENTRY] = CREATE(BatchCreateEntry, entry),
+	[SNAPSHOT_BUNDLE] = CREATE(BatchCreateFederatedBundle, federated_bundle),
+	[SNAPSHOT_RELATIONSHIP] = CREATE(BatchCreateFederationRelationship, federation_relationship),
 };
 
 static const char *const actions[] = { "create", "change", "delete" };
@@ -42,10 +31,9 @@ static const char *const kinds[] = {
 
 /* --- comparing --- */
 
-static enum code call_in(struct cli *cli, struct arena *arena, const struct rpc *rpc, const void *request, void *reply,
-			 struct err *err)
+static enum code call_in(struct cli *cli, struct arena *arena, struct rpc rpc, struct err *err)
 {
-	enum code rc = cli_call_in(cli, arena, rpc, request, reply, err);
+	enum code rc = cli_call_in(cli, arena, rpc, err);
 
 	cli->lost = false; /* the caller tracks this for the restore itself */
 	return rc;
@@ -57,7 +45,7 @@ static enum code await_recent_writes(struct cli *cli, struct err *err)
 {
 	Pb__CountBundlesRequest request = PB__COUNT_BUNDLES_REQUEST__INIT;
 	Pb__CountBundlesResponse *reply;
-	enum code rc = call_in(cli, cli->arena, &count_rpc, &request, &reply, err);
+	enum code rc = call_in(cli, cli->arena, RPC(CountBundles, &request, &reply), err);
 
 	return rc == CODE_PERMISSION_DENIED ? CODE_OK : rc;
 }
@@ -78,7 +66,7 @@ static const Pb__Entry *stored_entry(void *ctx, const char *id, struct arena *ar
 	if (lookup->failed)
 		return NULL;
 	request.id = id;
-	rc = call_in(lookup->cli, arena, &get_entry_rpc, &request, &entry, &err);
+	rc = call_in(lookup->cli, arena, RPC(GetEntry, &request, &entry), &err);
 	lookup->failed = rc != CODE_OK && rc != CODE_NOT_FOUND;
 	if (lookup->failed)
 		terminal_say("Warning: the list may be wrong for entries that name an unused join token: %s", err.text);
@@ -320,7 +308,8 @@ static enum code batch_send(struct batch *b, struct err *err)
 
 	for (size_t i = 0; i < b->n; i++)
 		items[i] = snapshot_message(b->changes[i].kind, b->changes[i].bytes, b->arena);
-	TRY(call_in(b->cli, b->arena, &call->rpc, batch_request(call->request, items, b->n, b->arena), &reply, err));
+	TRY(call_in(b->cli, b->arena, rpc_with(call->rpc, batch_request(call->request, items, b->n, b->arena), &reply),
+		    err));
 	for (size_t i = 0; i < b->n; i++) {
 		const Pb__Status *status = batch_status(reply, i);
 

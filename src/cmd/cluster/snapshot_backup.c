@@ -14,9 +14,6 @@ struct backup_options {
 	const char *name;
 };
 
-static const struct rpc backup_rpc = { "/" NAME ".cluster.v1.Cluster/SnapshotBackup",
-				       &pb__snapshot_backed_up__descriptor };
-
 static void print_json(const Pb__SnapshotBackedUp *reply, struct arena *arena)
 {
 	char taken_at[GO_TIME_MAX], usable_until[GO_TIME_MAX];
@@ -68,7 +65,7 @@ static enum code run_backup(struct cli *cli, const void *options, struct err *er
 	size_t printed = 0;
 
 	request.name = ((const struct backup_options *)options)->name;
-	TRY(BUSY("Taking a backup", cli_call(cli, &backup_rpc, &request, &reply, err)));
+	TRY(BUSY("Taking a backup", cli_call(cli, RPC(SnapshotBackup, &request, &reply), err)));
 	if (cli_json(cli))
 		print_json(reply, cli->arena);
 	for (size_t i = 0; i < reply->n_results; i++) {

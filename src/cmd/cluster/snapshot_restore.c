@@ -34,7 +34,7 @@ struct restore_options {
 
 /* --- into the running cluster --- */
 
-#define RESTORE "/" NAME ".cluster.v1.Cluster/SnapshotRestore"
+#define RESTORE CLUSTER_API "SnapshotRestore"
 
 enum { PIECE = 256 << 10, EXIT_UNKNOWN_OUTCOME = 2, ATTEMPTS = 3 };
 

@@ -19,7 +19,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#define SAVE "/" NAME ".cluster.v1.Cluster/SnapshotSave"
+#define SAVE CLUSTER_API "SnapshotSave"
 #define RECIPIENT_SEPARATORS ", \t\r\n"
 
 /* --- the download --- */

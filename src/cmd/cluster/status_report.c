@@ -18,21 +18,6 @@
 
 #include <string.h>
 
-#define SPIRE "/spire.api.server."
-static const struct rpc bundle_rpc = { SPIRE "bundle.v1.Bundle/GetBundle", &pb__bundle__descriptor },
-			entries_rpc = { SPIRE "entry.v1.Entry/CountEntries", &pb__count_entries_response__descriptor },
-			agents_rpc = { SPIRE "agent.v1.Agent/CountAgents", &pb__count_agents_response__descriptor };
-
-static const struct rpc status_rpc = { "/" NAME ".cluster.v1.Cluster/Status", &pb__cluster_status__descriptor };
-static const struct rpc tasks_rpc = { "/" NAME ".cluster.v1.Cluster/Tasks", &pb__cluster_tasks__descriptor };
-static const struct rpc backups_rpc = { "/" NAME ".cluster.v1.Cluster/BackupOverview",
-					&pb__backup_overview__descriptor };
-
-static struct arena *arena_of(const struct cli *cli)
-{
-	return cli->replies != NULL ? cli->replies : cli->arena;
-}
-
 /* --- servers that send no totals and no CAs --- */
 
 static enum code count_records(struct cli *cli, Pb__ClusterStatus *status, struct err *err)
@@ -42,9 +27,9 @@ static enum code count_records(struct cli *cli, Pb__ClusterStatus *status, struc
 	Pb__CountEntriesResponse *entries;
 	Pb__CountAgentsResponse *agents;
 
-	TRY(cli_call(cli, &entries_rpc, &count_entries, &entries, err));
-	TRY(cli_call(cli, &agents_rpc, &count_agents, &agents, err));
-	status->totals = pb_new(&pb__state_totals__descriptor, arena_of(cli));
+	TRY(cli_call(cli, RPC(CountEntries, &count_entries, &entries), err));
+	TRY(cli_call(cli, RPC(CountAgents, &count_agents, &agents), err));
+	status->totals = pb_new(&pb__state_totals__descriptor, cli_replies(cli));
 	status->totals->entries = (uint64_t)entries->count;
 	status->totals->agents = (uint64_t)agents->count;
 	return CODE_OK;
@@ -52,17 +37,17 @@ static enum code count_records(struct cli *cli, Pb__ClusterStatus *status, struc
 
 static enum code describe_older_single(struct cli *cli, Pb__ClusterStatus **out, struct err *err)
 {
-	Pb__ClusterStatus *status = pb_new(&pb__cluster_status__descriptor, arena_of(cli));
+	Pb__ClusterStatus *status = pb_new(&pb__cluster_status__descriptor, cli_replies(cli));
 	Pb__GetBundleRequest get_bundle = PB__GET_BUNDLE_REQUEST__INIT;
 	struct err why = { 0 };
 	Pb__Bundle *bundle;
 	enum code health;
 
-	TRY(cli_call(cli, &bundle_rpc, &get_bundle, &bundle, err));
+	TRY(cli_call(cli, RPC(GetBundle, &get_bundle, &bundle), err));
 	TRY(count_records(cli, status, err));
 	health = health_check_server(cli, &why);
 	if (health != CODE_OK && health != CODE_UNIMPLEMENTED)
-		cluster_add_unhealthy_server(arena_of(cli), status, why.text);
+		cluster_add_unhealthy_server(cli_replies(cli), status, why.text);
 	status->trust_domain = bundle->trust_domain;
 	*out = status;
 	return CODE_OK;
@@ -92,7 +77,7 @@ static void complete_older_member(struct cli *cli, Pb__ClusterStatus *status)
 
 	for (size_t i = 0; i < status->n_members && !has_cas; i++)
 		if (member_state_of(status->members[i]) != STATE_REMOVED)
-			derive_ca(arena_of(cli), status, status->members[i]);
+			derive_ca(cli_replies(cli), status, status->members[i]);
 	if (status->quorum)
 		count_records(cli, status, &ignored);
 }
@@ -108,10 +93,10 @@ static void assess_reported(struct cli *cli, Pb__ClusterStatus *status)
 	enum health_problem kind;
 	Pb__ClusterTasks *tasks;
 
-	if (cli_call(cli, &tasks_rpc, &request, &tasks, &ignored) != CODE_OK)
+	if (cli_call(cli, RPC(Tasks, &request, &tasks), &ignored) != CODE_OK)
 		return;
 	for (size_t i = 0; i < tasks->n_problems; i++)
-		cluster_add_problem(arena_of(cli), status,
+		cluster_add_problem(cli_replies(cli), status,
 				    &(struct cluster_problem){ .code = tasks->problems[i]->code,
 							       .text = tasks->problems[i]->text,
 							       .remedy = tasks->problems[i]->remedy,
@@ -120,10 +105,10 @@ static void assess_reported(struct cli *cli, Pb__ClusterStatus *status)
 		return;
 	kind = tasks->log_stalled ? HEALTH_LOG_STALLED : HEALTH_LOG_FAILING;
 	problem.code = health_code(kind);
-	problem.text = arena_printf(arena_of(cli), "the server cannot write its log: %s",
+	problem.text = arena_printf(cli_replies(cli), "the server cannot write its log: %s",
 				    tasks->log_stalled ? "the write is blocked" : tasks->log_failure);
 	problem.remedy = health_remedy(kind);
-	cluster_add_problem(arena_of(cli), status, &problem);
+	cluster_add_problem(cli_replies(cli), status, &problem);
 }
 
 /* SPIRE and older releases lack the call, and have no scheduled backups. */
@@ -133,10 +118,10 @@ static void assess_backups(struct cli *cli, Pb__ClusterStatus *status)
 	struct err ignored = { 0 };
 	Pb__BackupOverview *backups;
 
-	if (cli_call(cli, &backups_rpc, &request, &backups, &ignored) != CODE_OK)
+	if (cli_call(cli, RPC(BackupOverview, &request, &backups), &ignored) != CODE_OK)
 		return;
 	status->backups = backups;
-	cluster_add_backup_problems(arena_of(cli), status);
+	cluster_add_backup_problems(cli_replies(cli), status);
 }
 
 static void assess_single(struct cli *cli, Pb__ClusterStatus *status)
@@ -144,7 +129,7 @@ static void assess_single(struct cli *cli, Pb__ClusterStatus *status)
 	status->quorum = true;
 	assess_backups(cli, status);
 	assess_reported(cli, status);
-	cluster_conclude(arena_of(cli), status, false);
+	cluster_conclude(cli_replies(cli), status, false);
 }
 
 /* --- all servers --- */
@@ -158,7 +143,7 @@ static enum code collect(struct cli *cli, bool allow_single, struct status_repor
 	enum code rc;
 
 	request.allow_single = allow_single;
-	rc = cli_call(cli, &status_rpc, &request, &status, err);
+	rc = cli_call(cli, RPC(Status, &request, &status), err);
 	if (allow_single && (rc == CODE_FAILED_PRECONDITION || rc == CODE_UNIMPLEMENTED))
 		TRY(describe_older_single(cli, &status, err));
 	else if (rc == CODE_DEADLINE_EXCEEDED && cli->call == NULL)
@@ -174,8 +159,8 @@ static enum code collect(struct cli *cli, bool allow_single, struct status_repor
 	if (status_is_single(status))
 		assess_single(cli, status);
 	else if (status->health[0] == '\0')
-		cluster_conclude(arena_of(cli), status, false);
-	strays_add_problems(arena_of(cli), status);
+		cluster_conclude(cli_replies(cli), status, false);
+	strays_add_problems(cli_replies(cli), status);
 	*out = (struct status_report){ status, contacts, clock_wall_s() };
 	return CODE_OK;
 }

@@ -11,15 +11,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { PAGE_SIZE = 100, INTERVAL_MS = 3000, TIMEOUT_MS = 6000, REST = 5 };
-
-#define SPIRE "/spire.api.server."
-static const struct rpc relationships_rpc = { SPIRE "trustdomain.v1.TrustDomain/ListFederationRelationships",
-					      &pb__list_federation_relationships_response__descriptor };
-static const struct rpc bundles_rpc = { SPIRE "bundle.v1.Bundle/ListFederatedBundles",
-					&pb__list_federated_bundles_response__descriptor };
-static const struct rpc refresh_rpc = { "/" NAME ".cluster.v1.Cluster/Federation",
-					&pb__cluster_federation__descriptor };
+enum { INTERVAL_MS = 3000, TIMEOUT_MS = 6000, REST = 5 };
 
 struct federated_domain {
 	const char *name;
@@ -43,7 +35,7 @@ static enum code list_relationships(struct cli *cli, struct federation *found, s
 	Pb__ListFederationRelationshipsRequest request = PB__LIST_FEDERATION_RELATIONSHIPS_REQUEST__INIT;
 	Pb__ListFederationRelationshipsResponse *all;
 
-	TRY(listing_read(cli, &relationships_rpc, &request, PAGE_SIZE, &all, err));
+	TRY(listing_read(cli, RPC(ListFederationRelationships, &request, &all), err));
 	for (size_t i = 0; i < all->n_federation_relationships; i++) {
 		const Pb__FederationRelationship *relationship = all->federation_relationships[i];
 
@@ -57,7 +49,7 @@ static enum code list_bundles(struct cli *cli, struct federation *found, struct 
 	Pb__ListFederatedBundlesRequest request = PB__LIST_FEDERATED_BUNDLES_REQUEST__INIT;
 	Pb__ListFederatedBundlesResponse *all;
 
-	TRY(listing_read(cli, &bundles_rpc, &request, PAGE_SIZE, &all, err));
+	TRY(listing_read(cli, RPC(ListFederatedBundles, &request, &all), err));
 	for (size_t i = 0; i < all->n_bundles; i++) {
 		struct federated_domain *domain = find_or_add(found, all->bundles[i]->trust_domain, cli->arena);
 
@@ -95,7 +87,8 @@ static enum code put_domain(struct buf *out, struct session *session, const stru
 	enum code rc;
 
 	request.trust_domain = domain->name;
-	rc = domain->url != NULL && allowed ? cli_call(&session->cli, &refresh_rpc, &request, &refresh, err) : CODE_OK;
+	rc = domain->url != NULL && allowed ? cli_call(&session->cli, RPC(Federation, &request, &refresh), err)
+					    : CODE_OK;
 	if (rc != CODE_OK && rc != CODE_UNIMPLEMENTED)
 		return rc;
 	json_write(out, J_BEGIN_OBJECT(NULL), J_STR("trust_domain", domain->name), J_OPT("url", domain->url),

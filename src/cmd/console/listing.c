@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 #include "cmd/console/listing.h"
 
+#include "cli/listing.h"
 #include "cmd/console/join_tokens.h"
 #include "cmd/console/sources.h"
 
@@ -9,11 +10,7 @@
 
 #include <stdlib.h>
 
-enum { PAGE_SIZE = 500, INTERVAL_MS = 1000, TIMEOUT_MS = 8000, REST = 10 };
-
-#define SPIRE "/spire.api.server."
-static const struct rpc entries_rpc = { SPIRE "entry.v1.Entry/ListEntries", &pb__list_entries_response__descriptor };
-static const struct rpc agents_rpc = { SPIRE "agent.v1.Agent/ListAgents", &pb__list_agents_response__descriptor };
+enum { INTERVAL_MS = 1000, TIMEOUT_MS = 8000, REST = 10 };
 
 const char *row_text(const struct row *row, size_t index)
 {
@@ -28,16 +25,13 @@ const char *row_text(const struct row *row, size_t index)
 
 struct builder {
 	struct arena *arena;
-	struct listing *listing;
 	struct buf texts; /* of the next row */
 	uint32_t n_texts;
-	struct buf page_token;
 };
 
 static void builder_done(struct builder *builder)
 {
 	buf_done(&builder->texts);
-	buf_done(&builder->page_token);
 }
 
 static void add_text(struct builder *builder, const char *text)
@@ -65,15 +59,12 @@ static void add_selectors(struct builder *builder, Pb__Selector *const *selector
 static struct row *add_row(struct builder *builder, const struct row *fields)
 {
 	struct row *row = arena_memdup(builder->arena, fields, sizeof *fields);
-	struct listing *listing = builder->listing;
 
 	row->texts = arena_memdup(builder->arena, builder->texts.data, builder->texts.len);
 	row->n_texts = builder->n_texts;
 	row->has_join_token =
 		memmem(builder->texts.data, builder->texts.len, JOIN_TOKEN_PATH, strlen(JOIN_TOKEN_PATH)) != NULL;
 	builder->texts.len = builder->n_texts = 0;
-	listing->rows = arena_grow(builder->arena, listing->rows, listing->n, sizeof *listing->rows);
-	listing->rows[listing->n++] = row;
 	return row;
 }
 
@@ -87,9 +78,8 @@ static bool names_an_agent(const struct row *row)
 	       strcmp(selector + strlen(type), row_text(row, ENTRY_PARENT_ID)) == 0;
 }
 
-static void add_entry(struct builder *builder, const Pb__Entry *entry)
+static struct row *add_entry(struct builder *builder, const Pb__Entry *entry)
 {
-	struct listing *listing = builder->listing;
 	struct row *row;
 
 	add_id(builder, entry->spiffe_id);
@@ -112,58 +102,24 @@ static void add_entry(struct builder *builder, const Pb__Entry *entry)
 					      .downstream = entry->downstream,
 					      .store_svid = entry->store_svid });
 	row->is_alias = entry->parent_id != NULL && strcmp(entry->parent_id->path, "/spire/server") == 0;
-	if (names_an_agent(row)) {
-		row->is_alias = true;
-		listing->names = arena_grow(builder->arena, listing->names, listing->n_names, sizeof *listing->names);
-		listing->names[listing->n_names++] = row;
-	}
+	row->is_alias |= names_an_agent(row);
+	return row;
 }
 
-static void add_agent(struct builder *builder, const Pb__Agent *agent)
+static struct row *add_agent(struct builder *builder, const Pb__Agent *agent)
 {
 	add_id(builder, agent->id);
 	add_text(builder, agent->attestation_type);
 	add_text(builder, agent->x509svid_serial_number);
 	add_text(builder, agent->agent_version);
 	add_selectors(builder, agent->selectors, agent->n_selectors);
-	add_row(builder, &(struct row){ .expires_at = agent->x509svid_expires_at,
-					.n_selectors = (uint32_t)agent->n_selectors,
-					.banned = agent->banned,
-					.can_reattest = agent->can_reattest });
+	return add_row(builder, &(struct row){ .expires_at = agent->x509svid_expires_at,
+					       .n_selectors = (uint32_t)agent->n_selectors,
+					       .banned = agent->banned,
+					       .can_reattest = agent->can_reattest });
 }
 
 /* --- fetching --- */
-
-/* Adds the page at builder->page_token, and returns the next page's token. */
-typedef enum code page_fn(struct cli *cli, struct builder *builder, const char **next_token, struct err *err);
-
-static enum code fetch_entry_page(struct cli *cli, struct builder *builder, const char **next_token, struct err *err)
-{
-	Pb__ListEntriesRequest request = PB__LIST_ENTRIES_REQUEST__INIT;
-	Pb__ListEntriesResponse *page;
-
-	request.page_size = PAGE_SIZE;
-	request.page_token = buf_text(&builder->page_token);
-	TRY(cli_call(cli, &entries_rpc, &request, &page, err));
-	for (size_t i = 0; i < page->n_entries; i++)
-		add_entry(builder, page->entries[i]);
-	*next_token = page->next_page_token;
-	return CODE_OK;
-}
-
-static enum code fetch_agent_page(struct cli *cli, struct builder *builder, const char **next_token, struct err *err)
-{
-	Pb__ListAgentsRequest request = PB__LIST_AGENTS_REQUEST__INIT;
-	Pb__ListAgentsResponse *page;
-
-	request.page_size = PAGE_SIZE;
-	request.page_token = buf_text(&builder->page_token);
-	TRY(cli_call(cli, &agents_rpc, &request, &page, err));
-	for (size_t i = 0; i < page->n_agents; i++)
-		add_agent(builder, page->agents[i]);
-	*next_token = page->next_page_token;
-	return CODE_OK;
-}
 
 static int compare_texts(const void *a, const void *b, size_t index)
 {
@@ -182,28 +138,34 @@ static int by_parent_id(const void *a, const void *b)
 	return compare_texts(a, b, ENTRY_PARENT_ID);
 }
 
-static enum code fetch_listing(struct session *session, enum source_part part, page_fn *fetch_page,
-			       const struct feed_copy *last, struct feed_copy *next, struct err *err)
+static enum code fetch_listing(struct session *session, enum source_part part, const struct feed_copy *last,
+			       struct feed_copy *next, struct err *err)
 {
 	struct listing *listing = arena_zalloc(next->arena, sizeof *listing);
-	__attribute__((cleanup(builder_done))) struct builder builder = { next->arena, listing };
+	__attribute__((cleanup(builder_done))) struct builder builder = { next->arena };
+	Pb__ListEntriesRequest all_entries = PB__LIST_ENTRIES_REQUEST__INIT;
+	Pb__ListAgentsRequest all_agents = PB__LIST_AGENTS_REQUEST__INIT;
+	Pb__ListEntriesResponse *entries;
+	Pb__ListAgentsResponse *agents;
+	struct list_reader list = { &session->cli, part == SOURCE_ENTRIES ? RPC(ListEntries, &all_entries, &entries)
+									  : RPC(ListAgents, &all_agents, &agents) };
 	bool changed;
 
 	TRY(source_check_changes(session, part, last, next, &changed, err));
 	if (!changed)
 		return CODE_OK;
-	do {
-		OWN_STRUCT(arena) replies = arena_new();
-		const char *token;
-		enum code rc;
-
-		session->cli.replies = replies;
-		rc = fetch_page(&session->cli, &builder, &token, err);
-		session->cli.replies = NULL;
-		TRY(rc);
-		builder.page_token.len = 0;
-		buf_puts(&builder.page_token, token);
-	} while (builder.page_token.len > 0);
+	while (listing_next(&list, err))
+		listing_keep(&list, part == SOURCE_ENTRIES ? add_entry(&builder, entries->entries[list.index])
+							   : add_agent(&builder, agents->agents[list.index]));
+	TRY(listing_end(&list));
+	listing->rows = (const struct row **)list.kept;
+	listing->n = list.n_kept;
+	for (size_t i = 0; i < listing->n; i++) {
+		if (!listing->rows[i]->is_alias || !names_an_agent(listing->rows[i]))
+			continue;
+		listing->names = arena_grow(next->arena, listing->names, listing->n_names, sizeof *listing->names);
+		listing->names[listing->n_names++] = listing->rows[i];
+	}
 	if (listing->n > 0)
 		qsort(listing->rows, listing->n, sizeof *listing->rows, by_spiffe_id);
 	if (listing->n_names > 0)
@@ -215,13 +177,13 @@ static enum code fetch_listing(struct session *session, enum source_part part, p
 static enum code fetch_entries(struct session *session, const struct feed_copy *last, struct feed_copy *next,
 			       struct err *err)
 {
-	return fetch_listing(session, SOURCE_ENTRIES, fetch_entry_page, last, next, err);
+	return fetch_listing(session, SOURCE_ENTRIES, last, next, err);
 }
 
 static enum code fetch_agents(struct session *session, const struct feed_copy *last, struct feed_copy *next,
 			      struct err *err)
 {
-	return fetch_listing(session, SOURCE_AGENTS, fetch_agent_page, last, next, err);
+	return fetch_listing(session, SOURCE_AGENTS, last, next, err);
 }
 
 const struct feed_source entries_source = { fetch_entries, INTERVAL_MS, TIMEOUT_MS, REST, PERMIT_ENTRIES_READ };

@@ -202,12 +202,10 @@ static enum code open_connection(struct session *session, const char *address, s
 	return reach_connect(session->reach, address, CONNECT_MS, &session->client, err);
 }
 
-static enum code attempt(struct session *session, const char *address, const struct rpc *rpc, const void *request,
-			 void *reply, struct err *err)
+static enum code attempt(struct session *session, const char *address, struct rpc rpc, struct err *err)
 {
 	const struct cli *cli = &session->cli;
 	int64_t began_ms, took_ms;
-	void *message;
 	enum code rc;
 
 	if (session->client == NULL || session->address != address)
@@ -215,14 +213,11 @@ static enum code attempt(struct session *session, const char *address, const str
 	client_metadata(session->client, METADATA_NODE, cli->node);
 	client_timeout(session->client, session->timeout_ms);
 	began_ms = clock_mono_ms();
-	rc = client_call(session->client, rpc->method, request, rpc->reply,
-			 cli->replies != NULL ? cli->replies : cli->arena, &message, err);
+	rc = client_rpc(session->client, rpc, cli_replies(cli), err);
 	took_ms = clock_mono_ms() - began_ms;
 	session->work_ms += took_ms < CALL_WORK_MAX_MS ? took_ms : CALL_WORK_MAX_MS;
-	if (rc == CODE_OK)
-		memcpy(reply, &message, sizeof message);
-	else if (rc == CODE_UNAVAILABLE || rc == CODE_DEADLINE_EXCEEDED || rc == CODE_UNAUTHENTICATED ||
-		 rc == CODE_PERMISSION_DENIED)
+	if (rc == CODE_UNAVAILABLE || rc == CODE_DEADLINE_EXCEEDED || rc == CODE_UNAUTHENTICATED ||
+	    rc == CODE_PERMISSION_DENIED)
 		session_disconnect(session);
 	if (rc == CODE_DEADLINE_EXCEEDED)
 		return err_set(err, rc, "%s did not answer within %d s", address != NULL ? address : "the server",
@@ -238,22 +233,22 @@ static bool is_declined(const struct session *session, const char *method)
 	return false;
 }
 
-static enum code call(struct cli *cli, const struct rpc *rpc, const void *request, void *reply, struct err *err)
+static enum code call(struct cli *cli, struct rpc rpc, struct err *err)
 {
 	struct session *session = (struct session *)cli;
 	const char *first = chosen_address(session->servers), *second;
 	enum code rc;
 
-	if (is_declined(session, strrchr(rpc->method, '/') + 1))
-		return err_set(err, CODE_CANCELLED, "this session does not call %s", rpc->method);
+	if (is_declined(session, strrchr(rpc.method, '/') + 1))
+		return err_set(err, CODE_CANCELLED, "this session does not call %s", rpc.method);
 	if (session->only_address != NULL)
-		return attempt(session, session->only_address, rpc, request, reply, err);
-	rc = attempt(session, first, rpc, request, reply, err);
+		return attempt(session, session->only_address, rpc, err);
+	rc = attempt(session, first, rpc, err);
 	second = chosen_address(session->servers);
 	/* Another session may have found a working server meanwhile. */
 	if (second == first || (rc != CODE_UNAVAILABLE && rc != CODE_DEADLINE_EXCEEDED))
 		return rc;
-	return attempt(session, second, rpc, request, reply, err);
+	return attempt(session, second, rpc, err);
 }
 
 void session_init(struct session *session, struct servers *servers, int64_t timeout_ms)

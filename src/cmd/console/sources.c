@@ -11,14 +11,12 @@
 
 enum { LIVE_TIMEOUT_MS = 4000, TIMEOUT_MS = 6000, RELIST_MS = 30 * 1000 };
 
-static const struct rpc changes_rpc = { "/" NAME ".cluster.v1.Cluster/ChangeCounts", &pb__change_counts__descriptor };
-
 enum code source_check_changes(struct session *session, enum source_part part, const struct feed_copy *last,
 			       struct feed_copy *next, bool *changed, struct err *err)
 {
 	const Pb__ChangeCountsRequest request = PB__CHANGE_COUNTS_REQUEST__INIT;
 	const Pb__ChangeCounts *counts;
-	enum code rc = cli_call(&session->cli, &changes_rpc, &request, &counts, err);
+	enum code rc = cli_call(&session->cli, RPC(ChangeCounts, &request, &counts), err);
 
 	if (rc == CODE_UNIMPLEMENTED) { /* SPIRE, or release 0.2.0 */
 		*changed = last == NULL || clock_mono_ms() - last->listed_ms >= RELIST_MS;

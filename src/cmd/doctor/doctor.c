@@ -97,7 +97,7 @@ static enum code collect(struct cli *cli, struct evidence *out, struct err *err)
 
 	TRY(status_report_collect(cli, &report, err));
 	*out = (struct evidence){ report.status };
-	rc = cli_call(cli, &diagnostics_rpc, &request, &reply, &why);
+	rc = cli_call(cli, RPC(Diagnostics, &request, &reply), &why);
 	if (rc == CODE_OK) {
 		out->members = reply->members;
 		out->n_members = reply->n_members;

@@ -22,8 +22,6 @@
 #include <time.h>
 #include <unistd.h>
 
-const struct rpc diagnostics_rpc = { "/" NAME ".cluster.v1.Cluster/Diagnostics", &pb__diagnostics__descriptor };
-
 enum { NAME_MAX_LEN = 63 };
 
 struct support_bundle {
@@ -126,7 +124,7 @@ static const Pb__MemberDiagnostics *fetch_files(struct support_bundle *bundle, c
 
 	request.files = true;
 	request.member = member;
-	if (cli_call(bundle->cli, &diagnostics_rpc, &request, &reply, &why) != CODE_OK)
+	if (cli_call(bundle->cli, RPC(Diagnostics, &request, &reply), &why) != CODE_OK)
 		add_note(bundle, member, cli_reason(&why));
 	else if (reply->n_members != 1 || reply->members[0]->files == NULL)
 		add_note(bundle, member, reply->n_members == 1 ? reply->members[0]->error : "it sent no files");

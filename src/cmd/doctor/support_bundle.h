@@ -5,8 +5,6 @@
 #include "cli/cli.h"
 #include "cmd/doctor/checklist.h"
 
-extern const struct rpc diagnostics_rpc;
-
 /* Fails if `path` is unsuitable, so that the command can refuse it before any work. "-" is standard output. */
 enum code support_bundle_check_path(const char *path, struct err *err);
 

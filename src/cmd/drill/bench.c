@@ -27,8 +27,6 @@
 enum { CLIENTS_MAX = 256, SECONDS_MAX = 600, CALL_MS = 12 * 1000, SVID_TTL_S = 300, DELETE_AT_ONCE = 200 };
 enum { CONNECT_MS = 5000 };
 
-#define ENTRY "/spire.api.server.entry.v1.Entry/"
-
 struct bench_options {
 	struct cli_flags cli;
 	const char *loads, *agent_address;
@@ -82,12 +80,10 @@ static Pb__SPIFFEID id_of(const struct bench *bench, const char *path)
 static enum code mint_x509(struct worker *worker, struct arena *arena, struct err *err)
 {
 	Pb__MintX509SVIDRequest request = PB__MINT_X509_SVIDREQUEST__INIT;
-	void *answer;
 
 	request.csr = (ProtobufCBinaryData){ worker->bench->csr.len, worker->bench->csr.data };
 	request.ttl = SVID_TTL_S;
-	return client_call(worker->client, "/spire.api.server.svid.v1.SVID/MintX509SVID", &request, &pb__mint_x509_svidresponse__descriptor,
-			   arena, &answer, err);
+	return client_rpc(worker->client, RPC(MintX509SVID, &request, NULL), arena, err);
 }
 
 static enum code mint_jwt(struct worker *worker, struct arena *arena, struct err *err)
@@ -95,14 +91,12 @@ static enum code mint_jwt(struct worker *worker, struct arena *arena, struct err
 	Pb__MintJWTSVIDRequest request = PB__MINT_JWTSVIDREQUEST__INIT;
 	Pb__SPIFFEID id = id_of(worker->bench, "/bench");
 	const char *audience = "bench";
-	void *answer;
 
 	request.id = &id;
 	request.audience = &audience;
 	request.n_audience = 1;
 	request.ttl = SVID_TTL_S;
-	return client_call(worker->client, "/spire.api.server.svid.v1.SVID/MintJWTSVID", &request, &pb__mint_jwtsvidresponse__descriptor, arena,
-			   &answer, err);
+	return client_rpc(worker->client, RPC(MintJWTSVID, &request, NULL), arena, err);
 }
 
 static enum code renew(struct worker *worker, struct arena *arena __attribute__((unused)), struct err *err)
@@ -130,7 +124,7 @@ static enum code create_entry(struct worker *worker, struct arena *arena, struct
 	Pb__Entry entry = PB__ENTRY__INIT, *entries = &entry;
 	Pb__BatchCreateEntryRequest request = PB__BATCH_CREATE_ENTRY_REQUEST__INIT;
 	const Pb__BatchCreateEntryResponse__Result *result;
-	void *answer;
+	Pb__BatchCreateEntryResponse *reply;
 
 	selector.type = "bench";
 	selector.value = "load";
@@ -140,10 +134,10 @@ static enum code create_entry(struct worker *worker, struct arena *arena, struct
 	entry.n_selectors = 1;
 	request.entries = &entries;
 	request.n_entries = 1;
-	TRY(client_call(worker->client, ENTRY "BatchCreateEntry", &request, &pb__batch_create_entry_response__descriptor, arena, &answer, err));
-	if (((Pb__BatchCreateEntryResponse *)answer)->n_results != 1)
+	TRY(client_rpc(worker->client, RPC(BatchCreateEntry, &request, &reply), arena, err));
+	if (reply->n_results != 1)
 		return err_set(err, CODE_INTERNAL, "the server's response contains no result");
-	result = ((Pb__BatchCreateEntryResponse *)answer)->results[0];
+	result = reply->results[0];
 	if (result->status != NULL && result->status->code != CODE_OK)
 		return err_set(err, (enum code)result->status->code, "%s", result->status->message);
 	if (result->entry != NULL)
@@ -211,23 +205,20 @@ static void *work(void *arg)
 static enum code clean_up(struct worker *worker, struct err *err)
 {
 	OWN_STRUCT(arena) arena = arena_new();
-	void *answer;
 
 	for (uint64_t at = 0; at < worker->n_ids; at += DELETE_AT_ONCE) {
 		Pb__BatchDeleteEntryRequest request = PB__BATCH_DELETE_ENTRY_REQUEST__INIT;
 
 		request.ids = worker->ids + at;
 		request.n_ids = worker->n_ids - at < DELETE_AT_ONCE ? worker->n_ids - at : DELETE_AT_ONCE;
-		TRY(client_call(worker->client, ENTRY "BatchDeleteEntry", &request, &pb__batch_delete_entry_response__descriptor, arena, &answer,
-				err));
+		TRY(client_rpc(worker->client, RPC(BatchDeleteEntry, &request, NULL), arena, err));
 	}
 	if (worker->agent != NULL) {
 		Pb__SPIFFEID id = id_of(worker->bench, probe_agent_path(worker->agent));
 		Pb__DeleteAgentRequest request = PB__DELETE_AGENT_REQUEST__INIT;
 
 		request.id = &id;
-		return client_call(worker->client, "/spire.api.server.agent.v1.Agent/DeleteAgent", &request, &pb__empty__descriptor, arena, &answer,
-				   err);
+		return client_rpc(worker->client, RPC(DeleteAgent, &request, NULL), arena, err);
 	}
 	return CODE_OK;
 }
@@ -340,14 +331,13 @@ static enum code run_one(struct cli *cli, struct bench *bench, struct err *err)
 
 static enum code learn_td(struct cli *cli, struct bench *bench, struct err *err)
 {
-	static const struct rpc get = { "/spire.api.server.bundle.v1.Bundle/GetBundle", &pb__bundle__descriptor };
 	Pb__GetBundleRequest request = PB__GET_BUNDLE_REQUEST__INIT;
 	const struct strings none = { 0 };
 	OWN_BUF key = { 0 };
 	Pb__Bundle *bundle;
 	enum code rc;
 
-	TRY(cli_call(cli, &get, &request, &bundle, err));
+	TRY(cli_call(cli, RPC(GetBundle, &request, &bundle), err));
 	bench->td = bundle->trust_domain;
 	rc = csr_make(arena_printf(cli->arena, "spiffe://%s/bench", bench->td), &none, &bench->csr, &key, err);
 	if (key.len > 0)

@@ -22,22 +22,20 @@ void drill_sleep_ms(int64_t ms)
 
 /* --- calls --- */
 
-enum code drill_call(struct drill *drill, size_t at, const char *method, const void *request,
-		     const ProtobufCMessageDescriptor *type, struct arena *arena, void **out, struct err *err)
+enum code drill_call(struct drill *drill, size_t at, struct rpc rpc, struct arena *arena, struct err *err)
 {
 	enum code rc;
 
 	if (drill->clients[at] == NULL)
 		TRY(drill_target_connect(&drill->targets[at], CONNECT_MS, &drill->clients[at], err));
 	client_timeout(drill->clients[at], CALL_MS);
-	rc = client_call(drill->clients[at], method, request, type, arena, out, err);
+	rc = client_rpc(drill->clients[at], rpc, arena, err);
 	if (rc != CODE_OK && client_trailer(drill->clients[at], "grpc-status") == NULL)
 		client_close(TAKE(drill->clients[at]));
 	return rc;
 }
 
-enum code drill_call_any(struct drill *drill, const char *method, const void *request,
-			 const ProtobufCMessageDescriptor *type, void **out, struct err *err)
+enum code drill_call_any(struct drill *drill, struct rpc rpc, struct err *err)
 {
 	struct err answered = { 0 }; /* explains more than the failure to reach another target */
 	enum code rc = CODE_UNAVAILABLE;
@@ -46,7 +44,7 @@ enum code drill_call_any(struct drill *drill, const char *method, const void *re
 		size_t at = (drill->preferred + i) % drill->n;
 		bool has_answer;
 
-		rc = drill_call(drill, at, method, request, type, drill->arena, out, err);
+		rc = drill_call(drill, at, rpc, drill->arena, err);
 		has_answer = drill->clients[at] != NULL;
 		if (rc != CODE_UNAVAILABLE && (rc != CODE_DEADLINE_EXCEEDED || has_answer)) {
 			drill->preferred = at;
@@ -64,12 +62,8 @@ enum code drill_call_any(struct drill *drill, const char *method, const void *re
 enum code drill_status_of(struct drill *drill, size_t at, Pb__ClusterStatus **out, struct err *err)
 {
 	Pb__ClusterStatusRequest request = PB__CLUSTER_STATUS_REQUEST__INIT;
-	void *answer = NULL;
 
-	TRY(drill_call(drill, at, SERVICE "Status", &request, &pb__cluster_status__descriptor, drill->arena, &answer,
-		       err));
-	*out = answer;
-	return CODE_OK;
+	return drill_call(drill, at, RPC(Status, &request, out), drill->arena, err);
 }
 
 /* --- membership --- */
@@ -192,11 +186,10 @@ static bool can_take_load(const Pb__ClusterMember *member)
 /* This machine may reach the cluster only through a load balancer. The drill then uses the context's addresses. */
 static enum code discover_targets(struct drill *drill, struct cli *cli, struct err *err)
 {
-	static const struct rpc status_rpc = { SERVICE "Status", &pb__cluster_status__descriptor };
 	const Pb__ClusterStatusRequest request = PB__CLUSTER_STATUS_REQUEST__INIT;
 	struct err why = { 0 };
 
-	TRY(cli_call(cli, &status_rpc, &request, &drill->cluster, err));
+	TRY(cli_call(cli, RPC(Status, &request, &drill->cluster), err));
 	drill->cluster_address = "the context's address";
 	for (size_t i = 0; i < drill->cluster->n_members; i++) {
 		const Pb__ClusterMember *member = drill->cluster->members[i];

@@ -14,8 +14,6 @@
 
 enum { POLL_MS = 20, CALL_MS = 12 * 1000, RESTART_MS = 60 * 1000 };
 
-#define SERVICE "/" NAME ".cluster.v1.Cluster/"
-
 struct drill {
 	struct arena *arena;
 	struct drill_target targets[DRILL_TARGETS_MAX];
@@ -37,11 +35,9 @@ struct drill {
 
 /* drill_cluster.c: the members under test, and calls to them */
 void drill_sleep_ms(int64_t ms);
-enum code drill_call(struct drill *drill, size_t at, const char *method, const void *request,
-		     const ProtobufCMessageDescriptor *type, struct arena *arena, void **out, struct err *err);
+enum code drill_call(struct drill *drill, size_t at, struct rpc rpc, struct arena *arena, struct err *err);
 /* Calls one target after the other, until one is available. */
-enum code drill_call_any(struct drill *drill, const char *method, const void *request,
-			 const ProtobufCMessageDescriptor *type, void **out, struct err *err);
+enum code drill_call_any(struct drill *drill, struct rpc rpc, struct err *err);
 enum code drill_status_of(struct drill *drill, size_t at, Pb__ClusterStatus **out, struct err *err);
 const Pb__ClusterMember *drill_find_member(const Pb__ClusterStatus *status, const char *name);
 bool drill_is_member(const struct drill *drill, const Pb__ClusterStatus *status);

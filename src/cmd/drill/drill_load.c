@@ -157,7 +157,6 @@ static enum code try_write(struct worker *worker, unsigned target, uint64_t n, b
 	Pb__Selector selector = PB__SELECTOR__INIT, *selectors[1] = { &selector };
 	Pb__Entry entry = PB__ENTRY__INIT, *entries[1] = { &entry };
 	Pb__BatchCreateEntryRequest request = PB__BATCH_CREATE_ENTRY_REQUEST__INIT;
-	void *answer = NULL;
 	const Pb__BatchCreateEntryResponse *reply;
 	struct err err = { 0 };
 	enum code rc;
@@ -172,14 +171,12 @@ static enum code try_write(struct worker *worker, unsigned target, uint64_t n, b
 	entry.n_selectors = 1;
 	request.entries = entries;
 	request.n_entries = 1;
-	rc = client_call(worker->clients[target], "/spire.api.server.entry.v1.Entry/BatchCreateEntry", &request,
-			 &pb__batch_create_entry_response__descriptor, arena, &answer, &err);
+	rc = client_rpc(worker->clients[target], RPC(BatchCreateEntry, &request, &reply), arena, &err);
 	if (rc != CODE_OK) {
 		note_failure(load, rc, was_lost(worker, target));
 		note_rejection(load, rc, err.text);
 		return rc;
 	}
-	reply = answer;
 	if (reply->n_results != 1 || reply->results[0]->status == NULL) {
 		note_failure(load, CODE_INTERNAL, false);
 		return CODE_INTERNAL;
@@ -285,7 +282,6 @@ static void mint_once(struct worker *worker)
 	OWN_STRUCT(arena) arena = arena_new();
 	Pb__MintX509SVIDRequest request = PB__MINT_X509_SVIDREQUEST__INIT;
 	struct err err = { 0 };
-	void *answer = NULL;
 	enum code rc;
 	bool lost;
 
@@ -293,8 +289,7 @@ static void mint_once(struct worker *worker)
 	request.ttl = SVID_TTL_S;
 	if (client_to(worker, worker->number) == NULL)
 		return; /* a node that is down refuses nothing */
-	rc = client_call(worker->clients[worker->number], "/spire.api.server.svid.v1.SVID/MintX509SVID", &request,
-			 &pb__mint_x509_svidresponse__descriptor, arena, &answer, &err);
+	rc = client_rpc(worker->clients[worker->number], RPC(MintX509SVID, &request, NULL), arena, &err);
 	lost = rc != CODE_OK && was_lost(worker, worker->number);
 	pthread_mutex_lock(&load->lock);
 	load->result.svids += rc == CODE_OK;

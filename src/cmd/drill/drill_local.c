@@ -21,22 +21,21 @@ bool drill_needs_local_server(const struct drill *drill)
 	return drill->report.kind != DRILL_TRANSFER && drill->report.kind != DRILL_STEP_DOWN;
 }
 
-static enum code call_local(struct drill *drill, const char *method, const void *request,
-			    const ProtobufCMessageDescriptor *type, void **out, struct err *err)
+static enum code call_local(struct drill *drill, struct rpc rpc, struct err *err)
 {
 	const struct client_options options = { .unix_path = drill->socket };
 	OWN_STRUCT(client) client = NULL;
 
 	TRY(client_open(&options, &client, err));
 	client_timeout(client, CALL_MS);
-	return client_call(client, method, request, type, drill->arena, out, err);
+	return client_rpc(client, rpc, drill->arena, err);
 }
 
 enum code drill_local_status(struct drill *drill, Pb__ClusterStatus **out, struct err *err)
 {
 	Pb__ClusterStatusRequest request = PB__CLUSTER_STATUS_REQUEST__INIT;
 
-	return call_local(drill, SERVICE "Status", &request, &pb__cluster_status__descriptor, (void **)out, err);
+	return call_local(drill, RPC(Status, &request, out), err);
 }
 
 /* Returns 0 or an errno value. */
@@ -119,10 +118,9 @@ enum code drill_find_local_server(struct drill *drill, pid_t *pid, Pb__ClusterSt
 enum code drill_await_permission(struct drill *drill, struct err *err)
 {
 	Pb__ClusterWaitRequest request = PB__CLUSTER_WAIT_REQUEST__INIT;
-	void *answer;
 
 	request.may_stop = true;
-	if (call_local(drill, SERVICE "Wait", &request, &pb__cluster_waited__descriptor, &answer, err) != CODE_OK)
+	if (call_local(drill, RPC(Wait, &request, NULL), err) != CODE_OK)
 		return err_wrap(err, CODE_FAILED_PRECONDITION, "the drill did not signal %s", drill->local);
 	return CODE_OK;
 }

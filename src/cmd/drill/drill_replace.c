@@ -130,10 +130,8 @@ enum code drill_give_vote_back(struct drill *drill, const struct drill_round *ro
 	while (clock_mono_ms() < end_ms) {
 		const Pb__ClusterMember *self;
 		Pb__ClusterStatus *status;
-		void *answer;
 
-		swapped = swapped || drill_call_any(drill, SERVICE "Replace", &request,
-						    &pb__cluster_replaced__descriptor, &answer, err) == CODE_OK;
+		swapped = swapped || drill_call_any(drill, RPC(Replace, &request, NULL), err) == CODE_OK;
 		if (swapped && drill_local_status(drill, &status, err) == CODE_OK &&
 		    (self = drill_find_member(status, round->replaced)) != NULL && self->voter &&
 		    status->survives >= drill->cluster->survives && drill_check_spare(status, err) == CODE_OK)

@@ -232,15 +232,13 @@ static enum code ask(struct drill *drill, uint64_t *entries, struct err *err)
 	Pb__CountEntriesRequest request = PB__COUNT_ENTRIES_REQUEST__INIT;
 	Pb__HealthCheckRequest health = PB__HEALTH_CHECK_REQUEST__INIT;
 	OWN_STRUCT(client) client = NULL;
-	void *reply = NULL;
+	const Pb__CountEntriesResponse *reply;
 
 	TRY(client_open(&options, &client, err));
 	client_timeout(client, SERVE_MS);
-	TRY(client_call(client, "/grpc.health.v1.Health/Check", &health, &pb__health_check_response__descriptor,
-			drill->cli->arena, &reply, err));
-	TRY(client_call(client, "/spire.api.server.entry.v1.Entry/CountEntries", &request,
-			&pb__count_entries_response__descriptor, drill->cli->arena, &reply, err));
-	*entries = (uint64_t)((const Pb__CountEntriesResponse *)reply)->count;
+	TRY(client_rpc(client, RPC(Check, &health, NULL), drill->cli->arena, err));
+	TRY(client_rpc(client, RPC(CountEntries, &request, &reply), drill->cli->arena, err));
+	*entries = (uint64_t)reply->count;
 	return CODE_OK;
 }
 

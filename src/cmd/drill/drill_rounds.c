@@ -218,13 +218,11 @@ static enum code transfer(struct drill *drill, const char *to, uint64_t *term, s
 {
 	Pb__ClusterTransferRequest request = PB__CLUSTER_TRANSFER_REQUEST__INIT;
 	const Pb__ClusterTransferred *done;
-	void *answer = NULL;
 
 	request.name = to != NULL ? to : "";
 	request.step_down = to == NULL;
 	drill_period_end(&drill->report, NULL, DRILL_LEADER, drill_now_ms(drill));
-	TRY(drill_call_any(drill, SERVICE "Transfer", &request, &pb__cluster_transferred__descriptor, &answer, err));
-	done = answer;
+	TRY(drill_call_any(drill, RPC(Transfer, &request, &done), err));
 	drill_see_leader(drill, done->leader);
 	*term = drill->term = done->term;
 	return CODE_OK;

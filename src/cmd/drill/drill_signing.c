@@ -12,8 +12,6 @@
 
 #include <string.h>
 
-#define SVID_SERVICE "/spire.api.server.svid.v1.SVID/"
-
 enum { CALL_MS = 60 * 1000, SVID_TTL_S = 60 };
 
 bool drill_signing_is_possible(const struct assessment *a)
@@ -34,14 +32,13 @@ static enum code check_x509(const struct assessment *a, struct client *client, c
 	OWN_CERTS chain = { 0 };
 	OWN_SECRET key = { 0 };
 	OWN_BUF csr = { 0 };
-	void *reply;
+	const Pb__MintX509SVIDResponse *reply;
 
 	TRY(csr_make(id, &(struct strings){ 0 }, &csr, &key, err));
 	request.csr = (ProtobufCBinaryData){ csr.len, csr.data };
 	request.ttl = SVID_TTL_S;
-	TRY(client_call(client, SVID_SERVICE "MintX509SVID", &request, &pb__mint_x509_svidresponse__descriptor,
-			a->arena, &reply, err));
-	svid = ((const Pb__MintX509SVIDResponse *)reply)->svid;
+	TRY(client_rpc(client, RPC(MintX509SVID, &request, &reply), a->arena, err));
+	svid = reply->svid;
 	if (svid == NULL || svid->n_cert_chain == 0)
 		return err_set(err, CODE_INTERNAL, "the response has no certificate");
 	for (size_t i = 0; i < svid->n_cert_chain; i++)
@@ -55,15 +52,14 @@ static enum code check_jwt(const struct assessment *a, struct client *client, co
 	const Pb__Bundle *bundle = a->file->authorities.bundle;
 	const Pb__JWTSVID *svid;
 	struct jws token;
-	void *reply;
+	const Pb__MintJWTSVIDResponse *reply;
 
 	TRY(convert_id(id, a->arena, &request.id, err));
 	request.audience = &id;
 	request.n_audience = 1;
 	request.ttl = SVID_TTL_S;
-	TRY(client_call(client, SVID_SERVICE "MintJWTSVID", &request, &pb__mint_jwtsvidresponse__descriptor, a->arena,
-			&reply, err));
-	svid = ((const Pb__MintJWTSVIDResponse *)reply)->svid;
+	TRY(client_rpc(client, RPC(MintJWTSVID, &request, &reply), a->arena, err));
+	svid = reply->svid;
 	TRY(jws_read(svid != NULL ? svid->token : "", a->arena, &token, err));
 	for (size_t i = 0; i < bundle->n_jwt_authorities; i++) {
 		OWN(EVP_PKEY) key = key_of_public(&bundle->jwt_authorities[i]->public_key);

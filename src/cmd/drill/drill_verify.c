@@ -3,6 +3,7 @@
 #include "cmd/drill/drill_inside.h"
 
 #include "base/string_list.h"
+#include "cli/listing.h"
 #include "cli/terminal.h"
 
 #include "agent.pb-c.h"
@@ -13,9 +14,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { PAGE = 1000, DELETE_AT_ONCE = 200 };
-
-#define ENTRY "/spire.api.server.entry.v1.Entry/"
+enum { DELETE_AT_ONCE = 200 };
 
 struct found {
 	uint8_t *there[DRILL_TARGETS_MAX]; /* for each writer, one byte for each of its writes */
@@ -41,42 +40,43 @@ static void note_entry(struct drill *drill, struct found *found, const Pb__Entry
 		found->there[writer][n] = 1;
 }
 
+struct target {
+	struct drill *drill;
+	size_t at;
+};
+
+static enum code fetch_from_target(struct list_reader *list, struct arena *arena, struct err *err)
+{
+	const struct target *target = list->ctx;
+
+	return drill_call(target->drill, target->at, list->rpc, arena, err);
+}
+
 static enum code list_probe(struct drill *drill, size_t at, struct found *found, bool with_ids, struct err *err)
 {
 	Pb__SPIFFEID parent = PB__SPIFFEID__INIT;
 	Pb__ListEntriesRequest__Filter filter = PB__LIST_ENTRIES_REQUEST__FILTER__INIT;
 	Pb__ListEntriesRequest request = PB__LIST_ENTRIES_REQUEST__INIT;
+	const Pb__ListEntriesResponse *page;
+	struct list_reader list = { &(struct cli){ .arena = drill->arena }, RPC(ListEntries, &request, &page),
+				    .fetch = fetch_from_target, .ctx = &(struct target){ drill, at } };
 
 	parent.trust_domain = drill->report.td;
 	parent.path = arena_printf(drill->arena, "/drill/%s", drill->run);
 	filter.by_parent_id = &parent;
 	request.filter = &filter;
-	request.page_size = PAGE;
-	request.page_token = "";
-	do {
-		OWN_STRUCT(arena) arena = arena_new();
-		const Pb__ListEntriesResponse *page;
-		void *answer = NULL;
-
-		TRY(drill_call(drill, at, ENTRY "ListEntries", &request, &pb__list_entries_response__descriptor, arena,
-			       &answer, err));
-		page = answer;
-		for (size_t i = 0; i < page->n_entries; i++)
-			note_entry(drill, found, page->entries[i], with_ids);
-		request.page_token = arena_strdup(drill->arena, page->next_page_token);
-	} while (request.page_token[0] != '\0');
-	return CODE_OK;
+	while (listing_next(&list, err))
+		note_entry(drill, found, page->entries[list.index], with_ids);
+	return listing_end(&list);
 }
 
 /* Waits until the node has applied the revision. */
 static enum code catch_up(struct drill *drill, size_t at, uint64_t revision, struct err *err)
 {
 	Pb__ClusterWaitRequest request = PB__CLUSTER_WAIT_REQUEST__INIT;
-	void *answer = NULL;
 
 	request.revision = revision;
-	return drill_call(drill, at, SERVICE "Wait", &request, &pb__cluster_waited__descriptor, drill->arena, &answer,
-			  err);
+	return drill_call(drill, at, RPC(Wait, &request, NULL), drill->arena, err);
 }
 
 static void compare(struct drill *drill, struct found *found)
@@ -126,13 +126,10 @@ static enum code delete_entries(struct drill *drill, const struct found *found, 
 	for (size_t at = 0; at < found->n_ids; at += DELETE_AT_ONCE) {
 		Pb__BatchDeleteEntryRequest request = PB__BATCH_DELETE_ENTRY_REQUEST__INIT;
 		const Pb__BatchDeleteEntryResponse *reply;
-		void *answer = NULL;
 
 		request.ids = found->ids + at;
 		request.n_ids = found->n_ids - at < DELETE_AT_ONCE ? found->n_ids - at : DELETE_AT_ONCE;
-		TRY(drill_call_any(drill, ENTRY "BatchDeleteEntry", &request,
-				   &pb__batch_delete_entry_response__descriptor, &answer, err));
-		reply = answer;
+		TRY(drill_call_any(drill, RPC(BatchDeleteEntry, &request, &reply), err));
 		for (size_t i = 0; i < reply->n_results; i++) {
 			const Pb__Status *status = reply->results[i]->status;
 
@@ -146,7 +143,6 @@ static enum code delete_entries(struct drill *drill, const struct found *found, 
 void drill_delete_agents(struct drill *drill)
 {
 	struct err err = { 0 };
-	void *answer;
 
 	for (size_t i = 0; i < drill->n; i++) {
 		struct probe_agent *agent = drill->targets[i].agent;
@@ -158,8 +154,7 @@ void drill_delete_agents(struct drill *drill)
 		id.trust_domain = drill->report.td;
 		id.path = probe_agent_path(agent);
 		request.id = &id;
-		if (drill_call_any(drill, "/spire.api.server.agent.v1.Agent/DeleteAgent", &request,
-				   &pb__empty__descriptor, &answer, &err) != CODE_OK)
+		if (drill_call_any(drill, RPC(DeleteAgent, &request, NULL), &err) != CODE_OK)
 			terminal_say("Warning: could not delete a test agent: %s; "
 				     "run `" NAME " agent evict -spiffeID spiffe://%s%s`",
 				     printable(err.text), drill->report.td, id.path);

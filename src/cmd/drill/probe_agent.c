@@ -15,8 +15,6 @@
 #include <string.h>
 #include <time.h>
 
-#define AGENT "/spire.api.server.agent.v1.Agent/"
-
 enum {
 	CALL_MS = 12 * 1000, /* a node waits 10 s for a leader (V7) */
 	CONNECT_MS = 1000,
@@ -97,11 +95,8 @@ static enum code learn_bundle(struct probe_agent *agent, struct client *client, 
 	Pb__GetBundleRequest request = PB__GET_BUNDLE_REQUEST__INIT;
 	OWN_STRUCT(arena) arena = arena_new();
 	const Pb__Bundle *bundle;
-	void *answer;
 
-	TRY(client_call(client, "/spire.api.server.bundle.v1.Bundle/GetBundle", &request, &pb__bundle__descriptor,
-			arena, &answer, err));
-	bundle = answer;
+	TRY(client_rpc(client, RPC(GetBundle, &request, &bundle), arena, err));
 	if (bundle->n_x509_authorities == 0) /* a client without roots would accept any server */
 		return err_set(err, CODE_INTERNAL, "the trust bundle contains no X.509 authority");
 	arena_free(agent->bundle);
@@ -119,7 +114,7 @@ static enum code exchange(struct client *client, const Pb__AttestAgentRequest *r
 			  const Pb__AttestAgentResponse **out, struct err *err)
 {
 	void *answer = NULL;
-	enum code rc = client_stream(client, AGENT "AttestAgent", err);
+	enum code rc = client_stream(client, AGENT_API "AttestAgent", err);
 
 	if (rc == CODE_OK)
 		rc = client_send(client, request, err);
@@ -168,15 +163,15 @@ enum code probe_agent_join(struct client *admin, const char *address, const char
 	Pb__CreateJoinTokenRequest request = PB__CREATE_JOIN_TOKEN_REQUEST__INIT;
 	OWN_STRUCT(arena) arena = arena_new();
 	enum code rc = CODE_OK;
-	void *token;
+	Pb__JoinToken *token;
 
 	agent->address = address;
 	agent->td = td;
 	TRY(learn_bundle(agent, admin, err));
 	request.ttl = TOKEN_TTL_S;
-	TRY(client_call(admin, AGENT "CreateJoinToken", &request, &pb__join_token__descriptor, arena, &token, err));
+	TRY(client_rpc(admin, RPC(CreateJoinToken, &request, &token), arena, err));
 	for (int i = 0; i < ATTEMPTS; i++) {
-		rc = attest(agent, ((Pb__JoinToken *)token)->value, err);
+		rc = attest(agent, token->value, err);
 		if (rc != CODE_RESOURCE_EXHAUSTED && rc != CODE_UNAVAILABLE)
 			break;
 		nanosleep(&(struct timespec){ 1, 0 }, NULL);
@@ -197,7 +192,7 @@ enum code probe_agent_renew(struct probe_agent *agent, bool *answered, struct er
 	OWN_BUF csr = { 0 };
 	OWN(EVP_PKEY) key = NULL;
 	struct arena *arena;
-	void *answer;
+	Pb__RenewAgentResponse *answer;
 	enum code rc;
 
 	*answered = false;
@@ -209,10 +204,10 @@ enum code probe_agent_renew(struct probe_agent *agent, bool *answered, struct er
 	params.csr = (ProtobufCBinaryData){ csr.len, csr.data };
 	request.params = &params;
 	arena = arena_new();
-	rc = client_call(client, AGENT "RenewAgent", &request, &pb__renew_agent_response__descriptor, arena, &answer, err);
+	rc = client_rpc(client, RPC(RenewAgent, &request, &answer), arena, err);
 	*answered = client_trailer(client, "grpc-status") != NULL;
 	if (rc == CODE_OK)
-		return take_svid(agent, ((Pb__RenewAgentResponse *)answer)->svid, TAKE(key), arena, err);
+		return take_svid(agent, answer->svid, TAKE(key), arena, err);
 	arena_free(arena);
 	return rc;
 }

@@ -111,7 +111,6 @@ const struct cli_command cmd_context_use = {
 
 static enum code revoke_login(struct cli *cli, const char *name, struct err *err)
 {
-	static const struct rpc rpc = { LOGIN_METHOD("Revoke"), &pb__logins__descriptor };
 	Pb__LoginRevokeRequest request = PB__LOGIN_REVOKE_REQUEST__INIT;
 	const Pb__Logins *reply;
 	struct context context;
@@ -120,7 +119,7 @@ static enum code revoke_login(struct cli *cli, const char *name, struct err *err
 	TRY(context_read(name, cli->arena, &context, err));
 	TRY(reach_for_context(cli->flags, &context, NULL, cli->arena, &cli->reach, err));
 	request.which = context.login_id;
-	rc = cli_call(cli, &rpc, &request, &reply, err);
+	rc = cli_call(cli, RPC(LoginRevoke, &request, &reply), err);
 	if (rc == CODE_OK || rc == CODE_UNAUTHENTICATED) /* the login is invalid already */
 		return CODE_OK;
 	if (rc == CODE_PERMISSION_DENIED && context_has_expired(&context)) /* and the cluster has deleted it */

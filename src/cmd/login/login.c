@@ -164,14 +164,13 @@ static enum code sign_claim(struct login *login, struct err *err)
 
 static enum code redeem(struct cli *cli, struct login *login, struct err *err)
 {
-	static const struct rpc rpc = { LOGIN_METHOD("Redeem"), &pb__login_summary__descriptor };
 	struct err ignored = { 0 };
 	enum code rc;
 
 	TRY(sign_claim(login, err));
 	TRY(reach_for_context(cli->flags, &login->context, login->is_finished ? NULL : login->keys.proof_key,
 			      cli->arena, &cli->reach, err));
-	rc = cli_call(cli, &rpc, &login->request, &login->summary, err);
+	rc = cli_call(cli, RPC(LoginRedeem, &login->request, &login->summary), err);
 	if (rc == CODE_UNAUTHENTICATED) /* these keys will never be of use */
 		context_delete(login->context.name, &ignored);
 	if (rc == CODE_UNAVAILABLE || rc == CODE_DEADLINE_EXCEEDED)
@@ -190,7 +189,6 @@ static void revoke_replaced(struct cli *cli, const struct context *context, cons
 {
 	struct cli_flags flags = *cli->flags;
 	Pb__LoginRevokeRequest request = PB__LOGIN_REVOKE_REQUEST__INIT;
-	static const struct rpc rpc = { LOGIN_METHOD("Revoke"), &pb__logins__descriptor };
 	struct cli other = { .arena = cli->arena, .flags = &flags };
 	struct err ignored = { 0 };
 	const Pb__Logins *reply;
@@ -198,7 +196,7 @@ static void revoke_replaced(struct cli *cli, const struct context *context, cons
 	flags.timeout_ns = (int64_t)BRIEF_MS * 1000000;
 	request.which = id;
 	if (reach_for_context(&flags, context, NULL, cli->arena, &other.reach, &ignored) == CODE_OK)
-		cli_call(&other, &rpc, &request, &reply, &ignored);
+		cli_call(&other, RPC(LoginRevoke, &request, &reply), &ignored);
 	client_close(other.client);
 	reach_free(other.reach);
 }

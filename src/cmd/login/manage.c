@@ -17,13 +17,9 @@
 
 enum { DAY_S = 24 * 3600, DEFAULT_DAYS = 30, DEFAULT_TOKEN_S = 600, EXIT_OUTCOME_UNKNOWN = 2 };
 
-static const struct rpc create_rpc = { LOGIN_METHOD("Create"), &pb__login_summary__descriptor };
-static const struct rpc list_rpc = { LOGIN_METHOD("List"), &pb__logins__descriptor };
-static const struct rpc revoke_rpc = { LOGIN_METHOD("Revoke"), &pb__logins__descriptor };
-
-static enum code call(struct cli *cli, const struct rpc *rpc, const void *request, void *reply, struct err *err)
+static enum code call(struct cli *cli, struct rpc rpc, struct err *err)
 {
-	enum code rc = cli_call(cli, rpc, request, reply, err);
+	enum code rc = cli_call(cli, rpc, err);
 
 	if (rc == CODE_UNIMPLEMENTED)
 		return err_set(err, rc, "the server does not support logins; upgrade it to version " VERSION);
@@ -132,7 +128,7 @@ static enum code run_token(struct cli *cli, const void *options, struct err *err
 	request.token_ttl_s = o->ttl_ns / GO_SECOND;
 	request.token_public_key = (ProtobufCBinaryData){ LOGIN_KEY_LEN, keys.public_key };
 	request.token_proof_key = (ProtobufCBinaryData){ LOGIN_KEY_LEN, keys.proof_key };
-	TRY(call(cli, &create_rpc, &request, &login, err));
+	TRY(call(cli, RPC(LoginCreate, &request, &login), err));
 	token.addresses = addresses.items;
 	token.n_addresses = addresses.n;
 	token.fixed_addresses = o->addresses[0] != '\0';
@@ -228,7 +224,7 @@ static enum code run_list(struct cli *cli, const void *options, struct err *err)
 	Pb__Logins *list;
 	size_t n = 0;
 
-	TRY(call(cli, &list_rpc, &request, &list, err));
+	TRY(call(cli, RPC(LoginList, &request, &list), err));
 	for (size_t i = 0; i < list->n_logins; i++)
 		if (o->all || strcmp(list->logins[i]->state, "active") == 0 ||
 		    strcmp(list->logins[i]->state, "unused") == 0)
@@ -258,7 +254,7 @@ static enum code run_revoke(struct cli *cli, const void *options, struct err *er
 		return err_set(err, CODE_INVALID_ARGUMENT, "expected either the name or ID of one login, or -all");
 	request.all = o->all;
 	request.which = o->all ? "" : cli->rest.argv[0];
-	rc = call(cli, &revoke_rpc, &request, &list, err);
+	rc = call(cli, RPC(LoginRevoke, &request, &list), err);
 	if (rc != CODE_OK && cli->lost) {
 		cli->exit_code = EXIT_OUTCOME_UNKNOWN;
 		return err_wrap(err, rc, "the login may or may not have been revoked; run the command again");

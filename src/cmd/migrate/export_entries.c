@@ -20,11 +20,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { PAGE = 500 };
-
-static const struct rpc list_rpc = { "/spire.api.server.entry.v1.Entry/ListEntries",
-				     &pb__list_entries_response__descriptor };
-
 struct export_options {
 	struct cli_flags cli;
 	const char *set, *path;
@@ -56,49 +51,34 @@ static bool is_within(const char *path, const char *prefix)
 	       (strncmp(path, prefix, len) == 0 && (prefix[len - 1] == '/' || path[len] == '/' || path[len] == '\0'));
 }
 
-static void select_entry(const struct export_options *o, const Pb__Entry *entry, struct selection *out,
-			 struct arena *arena, struct arena *scratch)
+static bool is_selected(const struct export_options *o, const Pb__Entry *entry, struct arena *scratch)
 {
-	if (entry->spiffe_id == NULL || entry->parent_id == NULL || !is_within(entry->spiffe_id->path, o->path) ||
-	    (o->set != any_set && set_entry_name(o->set, entry->id) == NULL) ||
-	    (o->unmanaged && set_of_id(entry->id, scratch) != NULL))
-		return;
-	if (entry_is_generated(entry)) {
-		out->generated++;
-		return;
-	}
-	out->entries = arena_grow(arena, out->entries, out->n, sizeof *out->entries);
-	out->entries[out->n++] = message_copy(entry_normalized(entry, scratch), arena);
-}
-
-static const char *entry_id(const void *item)
-{
-	return (*(Pb__Entry *const *)item)->id;
+	return entry->spiffe_id != NULL && entry->parent_id != NULL && is_within(entry->spiffe_id->path, o->path) &&
+	       (o->set == any_set || set_entry_name(o->set, entry->id) != NULL) &&
+	       (!o->unmanaged || set_of_id(entry->id, scratch) == NULL);
 }
 
 static enum code fetch_entries(struct cli *cli, const struct export_options *o, struct selection *out, struct err *err)
 {
 	Pb__ListEntriesRequest request = PB__LIST_ENTRIES_REQUEST__INIT;
-	size_t read = 0;
+	Pb__ListEntriesResponse *page;
+	struct list_reader list = { cli, RPC(ListEntries, &request, &page), "Reading from the server" };
+	enum code rc;
 
-	request.page_size = PAGE;
-	do {
-		OWN_STRUCT(arena) scratch = arena_new();
-		Pb__ListEntriesResponse *page;
-		enum code rc = cli_call_in(cli, scratch, &list_rpc, &request, &page, err);
+	while (listing_next(&list, err)) {
+		const Pb__Entry *entry = page->entries[list.index];
 
-		if (rc != CODE_OK)
-			return err_wrap(err, rc, "cannot list the entries");
-		for (size_t i = 0; i < page->n_entries; i++)
-			select_entry(o, page->entries[i], out, cli->arena, scratch);
-		read += page->n_entries;
-		if (page->n_entries == PAGE)
-			terminal_progress("Reading the entries: %zu so far", read);
-		request.page_token = arena_strdup(cli->arena, page->next_page_token);
-	} while (request.page_token[0] != '\0');
-	if (out->entries != NULL)
-		out->n = listing_drop_repeats(out->entries, out->n, sizeof *out->entries, entry_id);
-	return CODE_OK;
+		if (!is_selected(o, entry, list.scratch))
+			continue;
+		if (entry_is_generated(entry))
+			out->generated++;
+		else
+			listing_keep(&list, message_copy(entry_normalized(entry, list.scratch), cli->arena));
+	}
+	rc = listing_end(&list);
+	out->entries = (Pb__Entry **)list.kept;
+	out->n = list.n_kept;
+	return rc == CODE_OK ? rc : err_wrap(err, rc, "cannot list the entries");
 }
 
 static int by_spiffe_id(const void *left, const void *right)

@@ -12,10 +12,6 @@
 
 enum { EXIT_NOT_APPLIED = 2 };
 
-static const struct rpc show_rpc = { "/" NAME ".cluster.v1.Cluster/Settings", &pb__settings__descriptor };
-static const struct rpc change_rpc = { "/" NAME ".cluster.v1.Cluster/SettingsChange",
-				       &pb__settings_changed__descriptor };
-
 void change_add(Pb__SettingsChangeRequest *request, const char *key, const char *value, struct arena *arena)
 {
 	Pb__Setting *setting = pb_new(&pb__setting__descriptor, arena);
@@ -36,9 +32,9 @@ Pb__SettingsChangeRequest change_request(const struct settings *settings)
 	return request;
 }
 
-static enum code call(struct cli *cli, const struct rpc *rpc, const void *request, void *reply, struct err *err)
+static enum code call(struct cli *cli, struct rpc rpc, struct err *err)
 {
-	enum code rc = cli_call(cli, rpc, request, reply, err);
+	enum code rc = cli_call(cli, rpc, err);
 
 	if (rc == CODE_UNIMPLEMENTED)
 		return err_set(err, rc, "the server is too old for shared settings; upgrade all members first");
@@ -49,7 +45,7 @@ enum code change_fetch(struct cli *cli, Pb__Settings **out, struct err *err)
 {
 	const Pb__SettingsRequest request = PB__SETTINGS_REQUEST__INIT;
 
-	return call(cli, &show_rpc, &request, out, err);
+	return call(cli, RPC(Settings, &request, out), err);
 }
 
 enum code change_check(struct cli *cli, Pb__SettingsChangeRequest request, struct err *err)
@@ -57,7 +53,7 @@ enum code change_check(struct cli *cli, Pb__SettingsChangeRequest request, struc
 	Pb__SettingsChanged *changed;
 
 	request.dry_run = true;
-	return call(cli, &change_rpc, &request, &changed, err);
+	return call(cli, RPC(SettingsChange, &request, &changed), err);
 }
 
 static const char *name_of(const Pb__Settings *settings, const Pb__MemberSettings *member)
@@ -143,7 +139,7 @@ enum code change_run(struct cli *cli, const struct change_options *options, Pb__
 	Pb__Settings *settings;
 
 	request.dry_run = options->dry_run;
-	if (call(cli, &change_rpc, &request, &changed, err) != CODE_OK) {
+	if (call(cli, RPC(SettingsChange, &request, &changed), err) != CODE_OK) {
 		if (!cli->lost || options->dry_run)
 			return err->code;
 		cli->exit_code = EXIT_NOT_APPLIED;

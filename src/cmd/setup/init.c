@@ -10,8 +10,6 @@
 #include <inttypes.h>
 #include <string.h>
 
-static const struct rpc token_rpc = { "/" NAME ".cluster.v1.Cluster/Token", &pb__cluster_token_answer__descriptor };
-
 struct init_options {
 	struct node_options node;
 	struct restore_flags restore;
@@ -74,7 +72,7 @@ static enum code create_token(const struct init_options *options, const struct n
 	request.uses = (uint32_t)options->uses;
 	if (is_repair && !status->quorum)
 		err_set(err, CODE_UNAVAILABLE, "it has no quorum yet; `" NAME " status` shows the remedy");
-	else if (node_call(plan, &token_rpc, &request, answer, err) == CODE_OK)
+	else if (node_call(plan, RPC(Token, &request, answer), err) == CODE_OK)
 		return CODE_OK;
 	if (!is_repair)
 		return err_wrap(err, err->code, "the node is running, but cannot create a cluster token");

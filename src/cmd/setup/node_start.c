@@ -19,8 +19,6 @@ enum {
 	SETTLE_MS = 10 * 1000, /* the members' reports follow a change of membership with a delay */
 };
 
-static const struct rpc status_rpc = { "/" NAME ".cluster.v1.Cluster/Status", &pb__cluster_status__descriptor };
-
 /* --- the running node --- */
 
 /* The unit has its own /tmp, where SPIRE's default socket is. */
@@ -36,25 +34,21 @@ static const char *socket_of(const struct node_plan *plan)
 	return arena_printf(plan->setup.arena, "/proc/%d/root%s", (int)state.pid, path);
 }
 
-enum code node_call(const struct node_plan *plan, const struct rpc *rpc, const void *request, void *reply,
-		    struct err *err)
+enum code node_call(const struct node_plan *plan, struct rpc rpc, struct err *err)
 {
 	const struct client_options options = { .unix_path = socket_of(plan), .connect_timeout_ms = CALL_MS };
 	OWN_STRUCT(client) client = NULL;
-	void *message;
 
 	TRY(client_open(&options, &client, err));
 	client_timeout(client, CALL_MS);
-	TRY(client_call(client, rpc->method, request, rpc->reply, plan->setup.arena, &message, err));
-	memcpy(reply, &message, sizeof message);
-	return CODE_OK;
+	return client_rpc(client, rpc, plan->setup.arena, err);
 }
 
 static enum code get_status(const struct node_plan *plan, Pb__ClusterStatus **out, struct err *err)
 {
 	const Pb__ClusterStatusRequest request = PB__CLUSTER_STATUS_REQUEST__INIT;
 
-	return node_call(plan, &status_rpc, &request, out, err);
+	return node_call(plan, RPC(Status, &request, out), err);
 }
 
 /* A removed member may have had the same name. */

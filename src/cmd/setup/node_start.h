@@ -18,8 +18,7 @@ enum code node_write_config(struct node_plan *plan, struct err *err);
 enum code node_start_service(struct node_plan *plan, const char *token, Pb__ClusterStatus **status, struct err *err);
 
 /* One call of the Cluster service at the node's own socket, whatever the environment or a login says. */
-enum code node_call(const struct node_plan *plan, const struct rpc *rpc, const void *request, void *reply,
-		    struct err *err);
+enum code node_call(const struct node_plan *plan, struct rpc rpc, struct err *err);
 
 /* "voter", "spare", "signer" or "learner" */
 const char *node_role(const Pb__ClusterStatus *status);

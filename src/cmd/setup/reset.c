@@ -21,10 +21,6 @@
 
 enum { EXAMINE_MS = 5 * 1000 };
 
-static const struct rpc status_rpc = { "/" NAME ".cluster.v1.Cluster/Status", &pb__cluster_status__descriptor };
-static const struct rpc count_rpc = { "/spire.api.server.entry.v1.Entry/CountEntries",
-				      &pb__count_entries_response__descriptor };
-
 struct reset_options {
 	struct cli_flags cli;
 	const char *config, *data_dir;
@@ -62,7 +58,7 @@ static enum code ask_server(const struct node_plan *node, struct contents *found
 	Pb__ClusterStatus *status;
 
 	request.allow_single = true;
-	TRY(node_call(node, &status_rpc, &request, &status, err));
+	TRY(node_call(node, RPC(Status, &request, &status), err));
 	if (status->totals == NULL)
 		return err_set(err, CODE_UNIMPLEMENTED, "the running server is an older release");
 	found->is_member = status->n_members == 0;
@@ -72,7 +68,7 @@ static enum code ask_server(const struct node_plan *node, struct contents *found
 				   strcmp(status->members[i]->name, status->node) == 0);
 	/* A member that has just been removed still reports a quorum, but refuses ordinary calls. */
 	found->has_quorum =
-		status->quorum && node_call(node, &count_rpc, &count, &counted, &(struct err){ 0 }) == CODE_OK;
+		status->quorum && node_call(node, RPC(CountEntries, &count, &counted), &(struct err){ 0 }) == CODE_OK;
 	found->entries = status->totals->entries;
 	found->agents = status->totals->agents;
 	return CODE_OK;

@@ -60,8 +60,7 @@ static enum code fetch_status(const struct restart_turn *turn, pid_t pid, struct
 
 	TRY(connect_to_service(turn, pid, arena, &client, err));
 	client_timeout(client, CALL_MS);
-	return client_call(client, "/" NAME ".cluster.v1.Cluster/Status", &request, &pb__cluster_status__descriptor,
-			   arena, (void **)out, err);
+	return client_rpc(client, RPC(Status, &request, out), arena, err);
 }
 
 static bool is_up(const Pb__ClusterMember *member)
