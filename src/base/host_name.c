@@ -19,11 +19,15 @@ const char *host_port(const char *address)
 
 const char *host_canonical(const char *address, char out[HOST_NAME_MAX_BYTES])
 {
-	const char *port = host_port(address), *host = address + (address[0] == '[');
-	size_t len = strcspn(host, "]%");
+	const char *port = host_port(address), *host = address;
+	size_t len = port != NULL ? (size_t)(port - 1 - address) : strlen(address);
 
-	if (port != NULL && host + len >= port)
-		len = (size_t)(port - 1 - host);
+	if (len >= 2 && host[0] == '[' && host[len - 1] == ']') {
+		host++;
+		len -= 2;
+	}
+	if (strcspn(host, ":") < strcspn(host, "%") && strcspn(host, "%") < len) /* only IPv6 has zones */
+		len = strcspn(host, "%");
 	if (len > 1 && host[len - 1] == '.')
 		len--;
 	if (len >= HOST_NAME_MAX_BYTES)
@@ -45,15 +49,18 @@ bool host_is_ip(const char *address)
 
 bool host_is_loopback(const char *address)
 {
+	const char *port = host_port(address) ?: "";
 	char host[HOST_NAME_MAX_BYTES];
 	struct in6_addr ip;
 
+	if (strchr(address, '%') != NULL || port[strspn(port, "0123456789")] != '\0')
+		return false;
 	host_canonical(address, host);
 	if (inet_pton(AF_INET, host, &ip) == 1)
 		return ip.s6_addr[0] == IN_LOOPBACKNET;
 	if (inet_pton(AF_INET6, host, &ip) == 1)
 		return IN6_IS_ADDR_LOOPBACK(&ip) || (IN6_IS_ADDR_V4MAPPED(&ip) && ip.s6_addr[12] == IN_LOOPBACKNET);
-	return resolve_is_localhost(host);
+	return host[strspn(host, "abcdefghijklmnopqrstuvwxyz0123456789-_.")] == '\0' && resolve_is_localhost(host);
 }
 
 bool host_same_address(const char *a, const char *b)

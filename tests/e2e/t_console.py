@@ -30,7 +30,8 @@ def guards(w):
     same("a token in a query or a cookie", console.request(
         "/api/status?token=" + console.token, Authorization=None, Cookie="token=" + console.token)[0], 401)
     for path in "/", "/api/status":
-        for host in None, "", "console.test", "127.0.0.1.console.test", "localhost.console.test:%d" % console.port:
+        for host in (None, "", "console.test", "127.0.0.1.console.test", "localhost.console.test:%d" % console.port,
+                     "localhost%.console.test", "127.0.0.1].console.test"):
             same("%s at %r" % (path, host), console.request(path, Host=host)[0], 403)
         for host in "localhost:9", "[::1]:9":
             same("%s through a tunnel" % path, console.request(path, Host=host)[0], 200)

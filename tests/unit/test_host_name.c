@@ -25,6 +25,14 @@ TEST(each_form_of_a_host_has_one_canonical_form)
 		{ "[::1]", "::1", true, true },
 		{ "[FE80::1%eth0]:443", "fe80::1", true, false },
 		{ "[::ffff:127.0.0.1]:1", "::ffff:127.0.0.1", true, true },
+		{ "localhost%.a.test", "localhost%.a.test", false, false },
+		{ "127.0.0.1].a.test", "127.0.0.1].a.test", false, false },
+		{ "127.0.0.1%a.test:80", "127.0.0.1%a.test", false, false },
+		{ "[::1].a.test", "[::1].a.test", false, false },
+		{ "[localhost", "[localhost", false, false },
+		{ "[::1%.a.test]", "::1", true, false },
+		{ "localhost:80@a.test", "localhost", false, false },
+		{ "a.test/.localhost", "a.test/.localhost", false, false },
 		{ "", "", false, false },
 	};
 	char host[HOST_NAME_MAX_BYTES];
