@@ -178,7 +178,7 @@ static void put_text_line(struct buf *b, const struct log_pair *own, const struc
 	put_text(b, own[1].text);
 	for (size_t i = 0; i < n; i++) {
 		buf_put(b, ' ');
-		buf_puts(b, fields[i].key);
+		put_text(b, fields[i].key); /* a plugin chooses its own keys */
 		buf_put(b, '=');
 		put_text_value(b, fields[i].pair);
 	}
@@ -221,6 +221,7 @@ static void put_json_line(struct buf *b, const struct log_pair *own, const struc
 		}
 	}
 	json_write(b, J_END_OBJECT);
+	json_escape_for_terminal(b, 0);
 	buf_put(b, '\n');
 }
 

@@ -2,6 +2,7 @@
 #include "cli/screen.h"
 
 #include "base/arena.h"
+#include "cli/output_filter.h"
 #include "cli/terminal.h"
 
 #include <stdlib.h>
@@ -16,14 +17,14 @@ void screen_compose(struct buf *text, void (*print)(FILE *out, const void *ctx),
 {
 	char *bytes = NULL;
 	size_t len = 0;
-	FILE *out = open_memstream(&bytes, &len);
+	struct output_filter filter;
+	FILE *out = output_filter_open(&filter, open_memstream(&bytes, &len), _IOFBF);
 
-	if (out == NULL)
-		out_of_memory(0);
 	terminal_compose_in(out);
 	print(out, ctx);
 	terminal_compose_in(NULL);
 	fclose(out);
+	fclose(filter.target);
 	text->len = 0;
 	buf_append(text, bytes, len);
 	free(bytes);
@@ -108,5 +109,5 @@ void screen_draw(struct span text)
 	if (omitted > 0)
 		buf_printf(&out, PLAIN "(%zu more lines)" ERASE_LINE_END "\n", omitted);
 	buf_puts(&out, ERASE_BELOW);
-	fwrite(out.data, 1, out.len, stdout);
+	output_unfiltered(stdout, buf_text(&out));
 }

@@ -4,6 +4,7 @@
 #include "cli/terminal.h"
 
 #include "base/cond.h"
+#include "cli/output_filter.h"
 
 #include <stdarg.h>
 #include <stdlib.h>
@@ -33,7 +34,9 @@ void terminal_compose_in(FILE *buffer)
 
 static int descriptor_of(FILE *out)
 {
-	return out == composed ? STDOUT_FILENO : fileno(out);
+	if (out == stderr)
+		return STDERR_FILENO;
+	return out == stdout || out == composed ? STDOUT_FILENO : fileno(out);
 }
 
 int terminal_width(FILE *out)
@@ -70,20 +73,26 @@ static bool has_colors(FILE *out)
 
 void terminal_print(FILE *out, enum terminal_style style, const char *text)
 {
-	static const char *const codes[] = {
-		[STYLE_GOOD] = "32", [STYLE_WARNING] = "33", [STYLE_BAD] = "1;31", [STYLE_BOLD] = "1"
-	};
+	static const char *const codes[] = { [STYLE_GOOD] = "\033[32m",
+					     [STYLE_WARNING] = "\033[33m",
+					     [STYLE_BAD] = "\033[1;31m",
+					     [STYLE_BOLD] = "\033[1m" };
+	bool styled = style != STYLE_PLAIN && has_colors(out);
 
-	if (style != STYLE_PLAIN && has_colors(out))
-		fprintf(out, "\033[%sm%s\033[0m", codes[style], text);
-	else
-		fputs(text, out);
+	if (styled)
+		output_unfiltered(out, codes[style]);
+	fputs(text, out);
+	if (styled)
+		output_unfiltered(out, "\033[0m");
 }
 
 static void erase(void)
 {
-	if (line.drawn > 0)
-		fprintf(stderr, "\r%*s\r", line.drawn, "");
+	if (line.drawn == 0)
+		return;
+	output_unfiltered(stderr, "\r");
+	fprintf(stderr, "%*s", line.drawn, "");
+	output_unfiltered(stderr, "\r");
 	line.drawn = 0;
 }
 
@@ -96,8 +105,9 @@ static void draw(void)
 	if (seconds > 0)
 		room -= snprintf(since, sizeof since, " (%d s)", seconds);
 	erase();
+	output_unfiltered(stderr, "\r");
 	if (room > 0)
-		line.drawn = fprintf(stderr, "\r%.*s%s", room, line.what, since) - 1;
+		line.drawn = fprintf(stderr, "%.*s%s", room, line.what, since);
 }
 
 static void *tick(void *arg)

@@ -8,11 +8,13 @@ from t_states import page
 
 
 class Terminal:
-    """A command on one of 80 columns."""
+    """A command on one of 80 columns. `server` can also be a Laptop."""
 
     def __init__(self, server, *args):
         self.fd, theirs = pty.openpty()
-        self.child = subprocess.Popen(["env", "--default-signal=INT", "TREFOIL_SOCKET=" + server.sock, SERVER, *args], stdin=theirs, stdout=theirs, stderr=theirs)
+        env = {"TREFOIL_SOCKET": server.sock} if hasattr(server, "sock") else server.env
+        self.child = subprocess.Popen(["env", "--default-signal=INT", SERVER, *args], env={**os.environ, **env},
+                                      stdin=theirs, stdout=theirs, stderr=theirs)
         server.world.children.append(self.child)
         os.close(theirs)
         self.text = ""

@@ -95,8 +95,9 @@ static int validate_as_json(const struct config_flags *flags, struct arena *aren
 
 	dup2(STDERR_FILENO, STDOUT_FILENO);
 	valid = load(flags, arena, &config, &err) == CODE_OK;
-	dprintf(out, "%s\n", json_object_text(arena, J_BOOL("valid", valid), J_STR("error", valid ? "" : err.text)));
+	dup2(out, STDOUT_FILENO);
 	close(out);
+	print_object(stdout, J_BOOL("valid", valid), J_STR("error", valid ? "" : err.text));
 	return valid ? 0 : 1;
 }
 

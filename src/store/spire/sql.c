@@ -3,6 +3,8 @@
  * last one is the COMMIT, so that what is cut off changes nothing. The table `migrations` stays: it tells of the tables that are there. */
 #include "store/spire/inside.h"
 
+#include "base/utf8.h"
+
 #include <string.h>
 #include <time.h>
 
@@ -15,6 +17,17 @@ static const char *const beginnings[] = {
 
 static void put_text(struct buf *out, enum spire_dialect dialect, const char *text)
 {
+	/* Standard output escapes control characters in a way that PostgreSQL reads back, but MySQL does not. */
+	for (size_t at = 0, len = strlen(text), size; dialect == SPIRE_MYSQL && at < len; at += size) {
+		uint32_t rune;
+
+		size = utf8_next(text + at, len - at, &rune);
+		if (size == 0 || (!utf8_prints(rune) && strchr("\n\r\t", text[at]) == NULL)) {
+			buf_puts(out, "_utf8mb4 0x");
+			buf_hex(out, (const uint8_t *)text, len);
+			return;
+		}
+	}
 	buf_puts(out, dialect == SPIRE_POSTGRES ? "E'" : "'");
 	for (; *text != '\0'; text++)
 		if (*text == '\n' || *text == '\r')
