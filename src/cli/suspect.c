@@ -78,6 +78,8 @@ const char *suspect_number(const char *key, int64_t value, struct arena *arena)
 {
 	enum meaning meaning = meaning_of(key);
 
+	if (value != 0 && strcasecmp(key, "wit_svid_ttl") == 0)
+		return "wit_svid_ttl is ignored, because WIT-SVIDs are not supported";
 	if (meaning == UNIX_TIME)
 		return check_time(key, value, arena);
 	return meaning == LIFETIME ? check_seconds(key, value, arena) : NULL;

@@ -53,13 +53,14 @@ def other_schemas(w):
     """Columns of later servers; rows that old faults have left."""
     s = filled(w)
     s.stop()
-    s.sql("""UPDATE migrations SET version = 26, code_version = '1.17.0';
+    s.sql("""UPDATE migrations SET version = 28, code_version = '1.17.0';
+        ALTER TABLE ca_journals ADD journal_id varchar(255); ALTER TABLE registered_entries ADD wit_svid_ttl integer;
         ALTER TABLE attested_node_entries ADD agent_version varchar(255); UPDATE attested_node_entries SET agent_version = '1.15.1';
         ALTER TABLE registered_entries ADD colour text; ALTER TABLE registered_entries ADD additional_attributes blob;
         UPDATE registered_entries SET additional_attributes = x'1001', hint = NULL, created_at = '2020-01-01 01:00:00.5+01:00' WHERE entry_id = 'admin';
         UPDATE registered_entries SET spiffe_id = 'spiffe://other.test/a' WHERE entry_id = 'below'; DELETE FROM registered_entries WHERE entry_id = 'store'""")
-    has("the report", s.move(), "schema 26", "registered_entries.colour", "2 selectors without an entry",
-        "1 entry (malformed or of another trust domain)", "below")
+    has("the report", s.move(), "schema 28", "registered_entries.colour", "2 selectors without an entry",
+        "1 entry (malformed or of another trust domain)", "below", "registered_entries.wit_svid_ttl")
     has("the entry", s.cli("entry", "show", "-entryID", "admin", "-output", "json"), '"jwt_svid_include_jti":true', '"created_at":"1577836801"')
     has("agents", s.cli("agent", "list", "-output", "json"), "1.15.1")
     s.stop()

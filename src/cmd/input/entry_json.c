@@ -39,6 +39,7 @@ static const struct json_field entry_keys[] = {
 	{ "created_at", JSON_READ_INT64, offsetof(struct entry_data, created_at), NULL },
 	{ "additional_attributes", JSON_READ_ANY, offsetof(struct entry_data, attributes), &attributes_shape },
 	ENTRY_INPUT_FIELDS(INPUT_KEY) /* the other fields */
+	{ "wit_svid_ttl", JSON_READ_INT32, offsetof(struct entry_data, wit_ttl), NULL },
 	{ 0 },
 };
 const struct json_shape entry_json_shape = { "common", "RegistrationEntry", sizeof(struct entry_data), entry_keys };
@@ -54,6 +55,7 @@ static const struct json_field shown_keys[] = {
 	{ "created_at", JSON_READ_INT64, offsetof(struct entry_data, created_at), NULL },
 	{ "additional_attributes", JSON_READ_ANY, offsetof(struct entry_data, attributes), &attributes_shape },
 	ENTRY_INPUT_FIELDS(SHOWN_KEY) /* the other fields */
+	{ "wit_svid_ttl", JSON_READ_INT32, offsetof(struct entry_data, wit_ttl), NULL },
 	{ 0 },
 };
 const struct json_shape entry_shown_shape = { "types", "Entry", sizeof(struct entry_data), shown_keys };

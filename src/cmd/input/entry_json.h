@@ -14,6 +14,7 @@ struct entry_data {
 	struct entry_input in;
 	const struct json *shown_parent_id, *shown_spiffe_id;
 	const struct json *attributes; /* struct attributes_data */
+	int64_t wit_ttl;               /* ignored */
 };
 
 struct entries_data {

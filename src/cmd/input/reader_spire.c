@@ -111,7 +111,7 @@ struct listed_authority {
 
 struct listed_bundle {
 	const char *trust_domain;
-	struct json_list x509, jwt; /* struct listed_authority */
+	struct json_list x509, jwt, wit; /* struct listed_authority */
 	int64_t refresh_hint, sequence_number;
 };
 
@@ -129,6 +129,7 @@ JSON_SHAPE(jwt_shape, struct listed_authority, JSON_KEY(struct listed_authority,
 JSON_SHAPE(bundle_shape, struct listed_bundle, JSON_KEY(struct listed_bundle, trust_domain, "trust_domain", STRING),
 	   { "x509_authorities", JSON_READ_OBJECTS, offsetof(struct listed_bundle, x509), &x509_shape },
 	   { "jwt_authorities", JSON_READ_OBJECTS, offsetof(struct listed_bundle, jwt), &jwt_shape },
+	   { "wit_authorities", JSON_READ_OBJECTS, offsetof(struct listed_bundle, wit), &jwt_shape },
 	   JSON_KEY(struct listed_bundle, refresh_hint, "refresh_hint", INT64),
 	   JSON_KEY(struct listed_bundle, sequence_number, "sequence_number", INT64));
 JSON_SHAPE(spiffe_profile_shape, const char *, { "endpoint_spiffe_id", JSON_READ_STRING, 0, NULL });
@@ -155,6 +156,8 @@ static Pb__Bundle *read_listed_bundle(struct reader *r, const struct json *value
 
 	if (value == NULL || !reader_object(r, value, value->name, &bundle_shape, ANY_CASE, &data))
 		return NULL;
+	if (data.wit.n > 0)
+		reader_warn(r, value, "wit_authorities is ignored, because WIT-SVIDs are not supported");
 	bundle = pb_new(&pb__bundle__descriptor, r->scratch);
 	bundle->trust_domain = data.trust_domain;
 	bundle->refresh_hint = data.refresh_hint;
