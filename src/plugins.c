@@ -50,6 +50,7 @@ const struct plugin *const plugin_table[] = {
 	LACKS("KeyManager", "azure_key_vault", KEYS_ELSEWHERE),
 	LACKS("KeyManager", "gcp_kms", KEYS_ELSEWHERE),
 	LACKS("KeyManager", "hashicorp_vault", KEYS_ELSEWHERE),
+	LACKS("KeyManager", "kmip", "the plugin is not built in; set plugin_cmd, or use KeyManager \"pkcs11\""),
 	LACKS("NodeAttestor", "aws_iid", NO_ATTESTOR),
 	LACKS("NodeAttestor", "azure_imds", NO_ATTESTOR),
 	LACKS("NodeAttestor", "azure_msi", NO_ATTESTOR),

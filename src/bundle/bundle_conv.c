@@ -3,6 +3,8 @@
 
 #include "base/id.h"
 #include "base/string_list.h"
+#include "bundle/jwks.h"
+#include "bundle/pem.h"
 #include "ca/x509.h"
 #include "proto/pb.h"
 
@@ -102,5 +104,21 @@ enum code bundle_from_proto(struct arena *arena, const Pb__Bundle *from, Pb__Bun
 	bundle->refresh_hint = from->refresh_hint;
 	bundle->sequence_number = from->sequence_number;
 	*out = bundle;
+	return CODE_OK;
+}
+
+enum code bundle_read_bootstrap(struct span text, const char *name, bool is_pem, const char *td, struct arena *arena,
+				Pb__Bundle **out, const char **skipped, struct err *err)
+{
+	struct pem_input pem = { .bytes = text, .name = name };
+	struct jwks_passed passed = { .warnings = "" };
+
+	if (is_pem)
+		TRY(pem_read_bundle(&pem, td, arena, out, err));
+	else
+		TRY(jwks_read(text, name, JWKS_SPIRE, td, arena, out, &passed, err));
+	if ((*out)->n_x509_authorities == 0)
+		return err_set(err, CODE_INVALID_ARGUMENT, "no certificates found in trust bundle");
+	*skipped = pem_skipped_text(&pem, arena) ?: passed.warnings;
 	return CODE_OK;
 }

@@ -3,6 +3,7 @@
 #define BUNDLE_BUNDLE_CONV_H
 
 #include "base/arena.h"
+#include "base/buf.h"
 #include "base/err.h"
 #include "bundle.pb-c.h"
 
@@ -28,5 +29,10 @@ enum code jwt_authorities_from_proto(struct arena *arena, Pb__JWTKey *const *fro
  * is left out. */
 Pb__JWTKey **jwt_keys_missing(const Pb__Bundle *ours, Pb__JWTKey *const *theirs, size_t n, struct arena *arena,
 			      size_t *n_out);
+
+/* Parses a bootstrap bundle, which must have an X.509 authority, from clean text (base/text_file.h). The caller must
+ * report *skipped unless it is empty. */
+enum code bundle_read_bootstrap(struct span text, const char *name, bool is_pem, const char *td, struct arena *arena,
+				Pb__Bundle **out, const char **skipped, struct err *err);
 
 #endif

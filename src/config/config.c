@@ -184,6 +184,7 @@ static void check_audit(struct check *c)
 {
 	c->out->audit_log_enabled = c->raw->server.audit_log_enabled == TRI_TRUE;
 	c->out->audit_log_chain = c->out->audit_log_enabled && c->raw->server.audit_log_chain == TRI_TRUE;
+	c->out->audit_log_exclude_agent_sync = c->raw->server.audit_log_exclude_agent_sync == TRI_TRUE;
 	if (c->raw->server.audit_log_chain == TRI_TRUE && !c->out->audit_log_enabled)
 		NOTE(c, LOG_WARN, "audit_log_chain has no effect without audit_log_enabled = true");
 	if (c->out->audit_log_enabled && c->out->log.level < LOG_INFO)

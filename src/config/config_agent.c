@@ -29,7 +29,7 @@ struct raw_rates {
 struct raw_trial {
 	bool there;
 	const char *sync_interval;
-	enum tri use_sync, require_pq_kem;
+	enum tri use_sync, use_xds, require_pq_kem;
 	struct raw_rates rates;
 };
 
@@ -84,6 +84,7 @@ static const struct option trial_options[] = {
 	OPT(BOOL, raw_trial, require_pq_kem, "require_pq_kem", "false",
 	    "Require a post-quantum TLS key exchange with the servers, and on the metrics endpoint. Needs OpenSSL "
 	    "3.5 or later"),
+	UNSUPPORTED(BOOL, raw_trial, use_xds, "use_xds", NULL),
 	BLOCK(BLOCK, raw_trial, rates, "ratelimit", &section_rates,
 	      "Calls per second that workloads with the same selectors may start together. Further calls fail with "
 	      "`Unavailable` (SPIRE 1.15)"),
@@ -312,6 +313,9 @@ static enum code add_server(struct check *c, const struct raw_agent *raw, const 
 	int64_t port = raw->server_port != 0 ? raw->server_port : raw->default_port;
 	struct config_agent *out = c->out->agent;
 
+	if (raw->experimental.use_xds == TRI_TRUE && (strchr(name, '/') != NULL || (!has_port && port == 0)))
+		return BAD("use_xds has no effect, because the agent has no xDS client; set server_address and "
+			   "server_port to the DNS name and the port of the servers");
 	if (strchr(name, '/') != NULL || (has_port && (raw->server_port != 0 || !token_is_address(name))))
 		return BAD("server_address %s: expected a DNS name or an IP address; put the port in server_port",
 			   go_quoted(c->arena, name));

@@ -28,6 +28,8 @@ static void join(struct raw_federates_with *block, const struct raw_federates_wi
 {
 	if (more->bundle_endpoint_url != NULL)
 		block->bundle_endpoint_url = more->bundle_endpoint_url;
+	block->bootstrap_bundle_path = more->bootstrap_bundle_path ?: block->bootstrap_bundle_path;
+	block->bootstrap_bundle_format = more->bootstrap_bundle_format ?: block->bootstrap_bundle_format;
 	if (more->follow_redirects != TRI_UNSET)
 		block->follow_redirects = more->follow_redirects;
 	if (more->bundle_endpoint_profile.items == NULL)
@@ -242,6 +244,31 @@ static enum code check_other_endpoint(struct check *c, const struct raw_federate
 	return CODE_OK;
 }
 
+/* SPIRE 1.16 refuses these mistakes. Release 0.3.0 starts with them, so they only draw a warning. */
+static void check_bootstrap_bundle(struct check *c, const struct raw_federates_with *raw,
+				   struct config_federates_with *out)
+{
+	const char *format = raw->bootstrap_bundle_format ?: "pem", *mistake = NULL;
+	struct spiffe_id id;
+
+	out->bootstrap_bundle_is_pem = strcasecmp(format, "pem") == 0;
+	if (raw->bootstrap_bundle_path == NULL)
+		mistake = raw->bootstrap_bundle_format != NULL ? "bootstrap_bundle_path is not set" : NULL;
+	else if (!out->bootstrap_bundle_is_pem && strcasecmp(format, "spiffe") != 0)
+		mistake = "bootstrap_bundle_format must be pem or spiffe";
+	else if (out->profile != ENDPOINT_HTTPS_SPIFFE)
+		mistake = "bootstrap_bundle_path needs the profile https_spiffe; https_web uses the system's CAs";
+	else if (id_parse(out->endpoint_spiffe_id, c->arena, &id, NULL) != CODE_OK ||
+		 strcmp(id.td, out->trust_domain) != 0)
+		mistake =
+			"endpoint_spiffe_id is in another trust domain, whose stored bundle authenticates the endpoint";
+	else
+		out->bootstrap_bundle_path = raw->bootstrap_bundle_path;
+	if (mistake != NULL)
+		NOTE(c, LOG_WARN, "Ignoring the bootstrap bundle settings of a federates_with block",
+		     KV("trust_domain", out->trust_domain), KV("reason", mistake));
+}
+
 static enum code check_relationship(struct check *c, const struct raw_federates_with *raw,
 				    struct config_federates_with *out, struct err *err)
 {
@@ -256,6 +283,7 @@ static enum code check_relationship(struct check *c, const struct raw_federates_
 	if (check_other_endpoint(c, raw, out, err) != CODE_OK)
 		return err_wrap(err, CODE_INVALID_ARGUMENT, "error parsing federation relationship for trust domain %s",
 				go_quoted(c->arena, raw->label));
+	check_bootstrap_bundle(c, raw, out);
 	return CODE_OK;
 }
 

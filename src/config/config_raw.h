@@ -58,7 +58,7 @@ struct raw_bundle_endpoint {
 struct raw_federates_with {
 	bool there;
 	const char *label;
-	const char *bundle_endpoint_url;
+	const char *bundle_endpoint_url, *bootstrap_bundle_path, *bootstrap_bundle_format;
 	struct raw_node bundle_endpoint_profile;
 	enum tri follow_redirects;
 	size_t index; /* in the order of the file */
@@ -103,7 +103,7 @@ struct raw_server {
 	const char *agent_ttl, *ca_ttl, *default_x509_svid_ttl, *default_jwt_svid_ttl;
 	const char *ca_key_type, *jwt_key_type, *jwt_issuer;
 	struct raw_ca_subject ca_subject;
-	enum tri audit_log_enabled, audit_log_chain, disable_jwt_svids;
+	enum tri audit_log_enabled, audit_log_chain, audit_log_exclude_agent_sync, disable_jwt_svids;
 	const char *log_file, *log_format, *log_level;
 	struct raw_log_rotation log_rotation;
 	struct raw_ratelimit ratelimit;

@@ -127,6 +127,11 @@ static const struct option federates_with_options[] = {
 	BLOCK(NODE, raw_federates_with, bundle_endpoint_profile, "bundle_endpoint_profile", &section_profile,
 	      "How to authenticate the remote endpoint: `bundle_endpoint_profile \"https_web\" {}` or "
 	      "`bundle_endpoint_profile \"https_spiffe\" { ... }`. Required"),
+	OPT(STRING, raw_federates_with, bootstrap_bundle_path, "bootstrap_bundle_path", NULL,
+	    "File with the bundle that authenticates the endpoint while no bundle of this trust domain is stored. "
+	    "Needs `https_spiffe`, and an `endpoint_spiffe_id` in this trust domain (SPIRE 1.16)"),
+	OPT(STRING, raw_federates_with, bootstrap_bundle_format, "bootstrap_bundle_format", NULL,
+	    "Format of that file: `pem` or `spiffe`. Default: pem (SPIRE 1.16)"),
 	OPT(BOOL, raw_federates_with, follow_redirects, "follow_redirects", NULL,
 	    "Follow this endpoint's redirects to other hosts and ports. Default: `follow_redirects` of the "
 	    "`federation` block"),
@@ -211,6 +216,8 @@ static const struct option server_options[] = {
 	    "Do not issue JWT-SVIDs or create JWT keys. Use the same value on all nodes (SPIRE 1.14)"),
 	OPT(BOOL, raw_server, audit_log_enabled, "audit_log_enabled", "false",
 	    "Log an audit record for each API call, regardless of `log_level`. See docs/audit-log.md"),
+	OPT(BOOL, raw_server, audit_log_exclude_agent_sync, "audit_log_exclude_agent_sync", "false",
+	    "Omit the audit records of successful calls that fetch one bundle or an agent's entries (SPIRE 1.16)"),
 	OPT(BOOL, raw_server, audit_log_chain, "audit_log_chain", "false",
 	    "Link the audit records in a hash chain, so that `" NAME " logger verify` detects changed and deleted "
 	    "records. Needs `audit_log_enabled`"),

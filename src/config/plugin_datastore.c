@@ -20,8 +20,8 @@ struct datastore {
 
 static const struct option options[] = {
 	OPT(NODE, datastore, database_type, "database_type", NULL,
-	    "Type of SPIRE's database: the string `sqlite3`, `postgres` or `mysql`, or a block `aws_postgres` or "
-	    "`aws_mysql`. Required. Used only to migrate from or to SPIRE"),
+	    "Type of SPIRE's database: the string `sqlite3`, `postgres` or `mysql`, or a block `aws_postgres`, "
+	    "`aws_mysql`, `azure_postgres` or `azure_mysql`. Required. Used only to migrate from or to SPIRE"),
 	OPT(STRING, datastore, connection_string, "connection_string", NULL,
 	    "Connection string of SPIRE's database. Required. Used only to migrate from or to SPIRE. See "
 	    "docs/migrate-from-spire.md"),
@@ -42,8 +42,8 @@ static enum code sql_error(struct err *err, const char *text)
 	return err_set(err, CODE_INVALID_ARGUMENT, "datastore-sql: %s", text);
 }
 
-/* aws_mysql { region = ... } as database_type. */
-static enum code aws_type(const struct raw_node *node, const char **out, struct err *err)
+/* aws_mysql { region = ... } or azure_mysql { ... } as database_type. */
+static enum code cloud_type(const struct raw_node *node, const char **out, struct err *err)
 {
 	const struct hcl_item *item = node->items;
 	const char *name;
@@ -52,10 +52,11 @@ static enum code aws_type(const struct raw_node *node, const char **out, struct 
 		return err_set(err, CODE_INVALID_ARGUMENT, "exactly one database type is expected");
 	if (item->n_keys != 1 || item->value->kind != HCL_OBJECT)
 		return err_set(err, CODE_INVALID_ARGUMENT, "exactly one key is expected");
-	name = item->keys[0].text;
+	*out = name = item->keys[0].text;
+	if (strcmp(name, "azure_mysql") == 0 || strcmp(name, "azure_postgres") == 0)
+		return CODE_OK;
 	if (strcmp(name, "aws_mysql") != 0 && strcmp(name, "aws_postgres") != 0)
 		return err_set(err, CODE_INVALID_ARGUMENT, "unknown database type: %s", name);
-	*out = name;
 	for (const struct hcl_item *at = item->value->items; at != NULL; at = at->next)
 		if (strcasecmp(at->keys[0].text, "region") == 0 && at->value->kind == HCL_STRING &&
 		    at->value->text[0] != '\0')
@@ -71,12 +72,13 @@ static enum code database_type(const struct raw_node *node, const char **out, st
 	}
 	if (!node->there || node->literal != NULL)
 		return err_set(err, CODE_INVALID_ARGUMENT, "malformed database type configuration");
-	return aws_type(node, out, err);
+	return cloud_type(node, out, err);
 }
 
 static bool is_database_type(const char *type)
 {
-	static const char *const types[] = { "sqlite3", "postgres", "mysql", "aws_postgres", "aws_mysql" };
+	static const char *const types[] = { "sqlite3",   "postgres",       "mysql",      "aws_postgres",
+					     "aws_mysql", "azure_postgres", "azure_mysql" };
 
 	for (size_t i = 0; i < sizeof types / sizeof types[0]; i++)
 		if (strcmp(types[i], type) == 0)

@@ -11,23 +11,24 @@
 
 /* The keys whose text is no secret in any block that has them. Add a new key only if that holds for it. */
 static const char public_keys[] =
-	" abandon_authorities address admin_ids advertise agent_path_template agent_ttl allow allowed_node_label_keys"
-	" allowed_pod_label_keys AllowedLabels AllowedPrefixes api_advertise api_service_label audience"
-	" authority_spread authorized_spiffe_ids bind_address bind_port BlockedLabels BlockedPrefixes bucket"
-	" bucket_name bundle_endpoint_url bundle_file_path ca_bundle_path ca_bundle_paths ca_key_type ca_ttl cert_file"
-	" cert_file_path cipher_suites client_ca_file common_name config_map config_map_key configmap_key"
-	" configmap_name country curve_preferences data_dir database_type default_jwt_svid_ttl default_x509_svid_ttl"
-	" directory directory_url disabled_namespaces dns_names domain_name drain election_timeout"
-	" encryption_key_credential encryption_key_file endpoint endpoint_spiffe_id environments fail_closed"
-	" feature_flags file_sync_interval format group_path_template groups host initial_entries interval"
-	" join_token_file jwt_issuer jwt_key_type key_file key_file_path key_label_prefix keys_path known_members"
-	" kube_config_file kube_config_file_path kubeconfig_path live_path log_file log_format log_level max_staleness"
-	" MetricPrefix min_tls_version mode module_path name namespace namespaces object object_key object_name"
-	" organization pin_credential pin_file plugin_checksum plugin_cmd plugin_data_file plugin_dir prefix"
-	" previous_keys_path proxy_protocol_trusted_cidrs prune_attested_nodes_expired_for ready_path recipients"
-	" refresh_hint region remove_after replace_after server_address server_port service_account_allow_list"
-	" service_account_file signer_permissions socket_path spiffe_prefix stable_for token_label token_path"
-	" token_serial trust_anchor_id trust_domain webhook_label workload_api_socket zone ";
+	" abandon_authorities address admin_ids advertise agent_path_template agent_ttl allow allowed_groups"
+	" allowed_node_label_keys allowed_pod_label_keys AllowedLabels AllowedPrefixes api_advertise api_service_label"
+	" audience authority_spread authorized_spiffe_ids bind_address bind_port BlockedLabels BlockedPrefixes"
+	" bootstrap_bundle_format bootstrap_bundle_path bucket bucket_name bundle_endpoint_url bundle_file_path"
+	" ca_bundle_path ca_bundle_paths ca_key_type ca_ttl cert_file cert_file_path cipher_suites client_ca_file"
+	" common_name config_map config_map_key configmap_key configmap_name country curve_preferences data_dir"
+	" database_type default_jwt_svid_ttl default_x509_svid_ttl directory directory_url disabled_namespaces"
+	" dns_names domain_name drain election_timeout encryption_key_credential encryption_key_file endpoint"
+	" endpoint_spiffe_id environments fail_closed feature_flags file_sync_interval format group_path_template"
+	" group_template groups host initial_entries interval join_token_file jwt_issuer jwt_key_type key_file"
+	" key_file_path key_label_prefix keys_path known_members kube_config_file kube_config_file_path kubeconfig_path"
+	" live_path log_file log_format log_level max_staleness MetricPrefix min_tls_version mode module_path name"
+	" namespace namespaces object object_key object_name organization pin_credential pin_file plugin_checksum"
+	" plugin_cmd plugin_data_file plugin_dir prefix previous_keys_path proxy_protocol_trusted_cidrs"
+	" prune_attested_nodes_expired_for ready_path recipients refresh_hint region remove_after replace_after"
+	" server_address server_port service_account_allow_list service_account_file signer_permissions socket_path"
+	" spiffe_prefix stable_for token_label token_path token_serial trust_anchor_id trust_domain webhook_label"
+	" workload_api_socket zone ";
 
 bool config_key_is_public(const char *key)
 {

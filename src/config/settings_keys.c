@@ -34,6 +34,7 @@ static const char *const units[] = {
 	"server.agent_ttl",
 	"server.audit_log_chain",
 	"server.audit_log_enabled",
+	"server.audit_log_exclude_agent_sync",
 	"server.ca_key_type",
 	"server.ca_subject",
 	"server.ca_ttl",

@@ -18,6 +18,7 @@
 #define NO_CACHE "each node reads entries and agents from its local state database and has no cache"
 #define NO_PROFILER "Trefoil does not include Go's profiler"
 #define NO_WIT "Trefoil does not issue WIT-SVIDs; workloads can use X509-SVIDs and JWT-SVIDs"
+#define FIXED_TIMEOUTS "the agent's timeouts are fixed (docs/agent-behavior.md)"
 #define NO_PIPE "named pipes exist only on Windows; use socket_path or admin_socket_path"
 #define NO_BROKER                                                                                                      \
 	"the agent does not serve the SPIFFE Broker API, so brokers cannot connect; a trusted process can use the "    \
@@ -42,6 +43,20 @@ const struct unsupported_key unsupported_keys[] = {
 	AGENT(WARN, STRING, "experimental.jwt_svid_cache_hit_timeout",
 	      "How long to wait for a server before returning a cached JWT-SVID", "the timeout is always 1s"),
 
+	/* The agent's connection to the servers */
+	AGENT(WARN, BOOL, "experimental.use_xds", "Find the servers through xDS (SPIRE 1.16)",
+	      "the agent has no xDS client, and resolves server_address with DNS"),
+	AGENT(WARN, STRING, "experimental.server_load_balancing_config", "gRPC load balancing policy (SPIRE 1.16)",
+	      "the agent uses one server at a time, and fails over to the others"),
+	AGENT(WARN, NODE, "experimental.sync_retry_backoff", "Delays between failed syncs (SPIRE 1.16)",
+	      "the agent's retry delays are fixed"),
+	AGENT(WARN, INT, "experimental.max_bundle_workers", "Concurrent requests for bundles (SPIRE 1.16)",
+	      "the number of requests is not configurable"),
+	AGENT(WARN, STRING, "experimental.rpc_timeout", "Timeout of calls to a server (SPIRE 1.16)", FIXED_TIMEOUTS),
+	AGENT(WARN, STRING, "attest_timeout", "Timeout of an attestation", FIXED_TIMEOUTS),
+	AGENT(WARN, STRING, "keepalive_time", "Interval between keepalive pings", FIXED_TIMEOUTS),
+	AGENT(WARN, STRING, "keepalive_timeout", "Timeout of a keepalive ping", FIXED_TIMEOUTS),
+
 	/* Go and Windows */
 	BOTH(WARN, BOOL, "log_source_location", "Add the source file and line to log lines",
 	     "Trefoil does not log source locations"),
@@ -56,7 +71,7 @@ const struct unsupported_key unsupported_keys[] = {
 	SERVER_PLUGIN("UpstreamAuthority.spire", WARN, STRING, "experimental.workload_api_named_pipe_name",
 		      "Named pipe of the Workload API", "named pipes exist only on Windows; use workload_api_socket"),
 
-	/* WIT-SVIDs. SPIRE 1.16 may have each lifetime and size inside or outside of `experimental`. */
+	/* WIT-SVIDs. SPIRE has these keys only in `experimental`, but release 0.3.0 also accepts them outside. */
 	BOTH(WARN, STRINGS, "experimental.feature_flags", "SPIRE's feature flags",
 	     "Trefoil has no feature flags, and does not issue WIT-SVIDs (flag wit-svid)"),
 	BOTH(WARN, BOOL, "experimental.enable_wit_svids", "Issue WIT-SVIDs (SPIRE 1.16)", NO_WIT),
@@ -64,6 +79,8 @@ const struct unsupported_key unsupported_keys[] = {
 	SERVER(WARN, STRING, "experimental.wit_issuer", "Issuer of WIT-SVIDs (SPIRE 1.15)", NO_WIT),
 	SERVER(WARN, STRING, "experimental.default_wit_svid_ttl", "Lifetime of WIT-SVIDs (SPIRE 1.16)", NO_WIT),
 	AGENT(WARN, INT, "experimental.wit_svid_cache_max_size", "Number of WIT-SVIDs to cache (SPIRE 1.16)", NO_WIT),
+	AGENT(WARN, INT, "experimental.ratelimit.fetch_wit_svid", "Limit for `FetchWITSVID`", NO_WIT),
+	AGENT(WARN, INT, "experimental.ratelimit.fetch_wit_bundles", "Limit for `FetchWITBundles`", NO_WIT),
 	SERVER(WARN, STRING, "wit_key_type", "Key type of WIT authorities", NO_WIT),
 	SERVER(WARN, STRING, "wit_issuer", "Issuer of WIT-SVIDs", NO_WIT),
 	SERVER(WARN, STRING, "default_wit_svid_ttl", "Lifetime of WIT-SVIDs", NO_WIT),
@@ -73,19 +90,24 @@ const struct unsupported_key unsupported_keys[] = {
 	SERVER(REFUSE, NODE, "experimental.auth_opa_policy_engine", "Custom OPA authorization policy for the API",
 	       "only the built-in authorization policy would apply to API calls; remove the block, and use roles "
 	       "to limit callers (docs/roles.md)"),
+	SERVER(WARN, BOOL, "experimental.allow_nonconforming_agent_ids", "Allow agent IDs outside `/spire/agent/TYPE`",
+	       "the server always accepts such an ID from an external attestor, and logs a warning"),
+	SERVER_PLUGIN("NodeAttestor.x509pop", REFUSE_IF_NEW, STRING, "group_template",
+		      "Template of an agent's group (SPIRE 1.16)", NO_GROUPS),
+	SERVER_PLUGIN("NodeAttestor.x509pop", REFUSE_IF_NEW, STRINGS, "allowed_groups",
+		      "Groups that become selectors (SPIRE 1.16)", NO_GROUPS),
 	SERVER_PLUGIN("NodeAttestor.x509pop", REFUSE_IF_NEW, STRING, "group_path_template",
-		      "Template of an agent's group (proposed for SPIRE 1.16)", NO_GROUPS),
-	SERVER_PLUGIN("NodeAttestor.x509pop", REFUSE_IF_NEW, STRINGS, "groups",
-		      "Groups that become selectors (proposed for SPIRE 1.16)", NO_GROUPS),
-	AGENT(REFUSE, NODE, "trust_bundle_configmap", "ConfigMap with the bootstrap bundle (proposed for SPIRE 1.16)",
+		      "Draft name of `group_template`", NO_GROUPS),
+	SERVER_PLUGIN("NodeAttestor.x509pop", REFUSE_IF_NEW, STRINGS, "groups", "Draft name of `allowed_groups`",
+		      NO_GROUPS),
+	AGENT(REFUSE, NODE, "trust_bundle_configmap", "ConfigMap with the bootstrap bundle (proposed for SPIRE)",
 	      "the agent could not verify the server; mount the ConfigMap and set trust_bundle_path, or set "
 	      "trust_bundle_url"),
 	ATTESTOR("k8s", REFUSE, NODE, "sigstore", "Verify image signatures", NO_SIGSTORE),
 	ATTESTOR("k8s", REFUSE, NODE, "experimental.sigstore", "Verify image signatures", NO_SIGSTORE),
 	ATTESTOR("docker", REFUSE, NODE, "sigstore", "Verify image signatures", NO_SIGSTORE),
 	ATTESTOR("docker", REFUSE, NODE, "experimental.sigstore", "Verify image signatures", NO_SIGSTORE),
-	ATTESTOR("k8s", WARN, BOOL, "exclude_completed_pods",
-		 "Do not cache pods that have finished (proposed for SPIRE 1.16)",
+	ATTESTOR("k8s", WARN, BOOL, "exclude_completed_pods", "Do not cache pods that have finished",
 		 "the agent keeps only the selectors of each pod, for less than poll_retry_interval"),
 
 	/* The Broker API */

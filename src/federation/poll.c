@@ -9,6 +9,7 @@
 #include "base/log.h"
 #include "base/span_text.h"
 #include "base/text_file.h"
+#include "bundle/bundle_conv.h"
 #include "bundle/consul.h"
 #include "ca/leaf.h"
 #include "ca/svid.h"
@@ -61,6 +62,23 @@ static enum code read_stored(const struct poll *poll, const char *endpoint_td, P
 			       "authority; replace it with 'bundle set -id %s'",
 			       endpoint_td, endpoint_td);
 	return rc;
+}
+
+enum code poll_read_bootstrap(const struct config_federates_with *with, struct arena *arena, Pb__Bundle **out,
+			      struct err *err)
+{
+	const char *path = with->bootstrap_bundle_path, *skipped;
+	bool is_pem = with->bootstrap_bundle_is_pem;
+	struct span text;
+
+	if (text_file_read(path, DOCUMENT_MAX, arena, &text, err) != CODE_OK)
+		return err_wrap(err, err->code, "cannot read bootstrap_bundle_path");
+	if (bundle_read_bootstrap(text, path, is_pem, with->trust_domain, arena, out, &skipped, err) != CODE_OK)
+		return err_wrap(err, err->code, "cannot parse %s, whose bootstrap_bundle_format is %s", path,
+				is_pem ? "pem" : "spiffe");
+	if (skipped[0] != '\0')
+		log_warn("Skipped a part of the bootstrap trust bundle", KV("path", path), KV("error", skipped));
+	return CODE_OK;
 }
 
 static enum code judge_failure(const struct poll *poll, const struct fetch_answer *answer, struct err *err)
@@ -201,16 +219,21 @@ static void warn_of_others(const struct poll *poll, const Pb__Bundle *bundle)
 	ERR_clear_error();
 }
 
-static enum code store_bundle(const struct poll *poll, Pb__Bundle *bundle, struct err *err)
+/* The bootstrap file counts only while no bundle is stored, so its result must not replace one: ALREADY_EXISTS. */
+static enum code store_bundle(const struct poll *poll, Pb__Bundle *bundle, bool bootstraps, struct err *err)
 {
+	Pb__BundleCreate create = PB__BUNDLE_CREATE__INIT;
 	Pb__BundleSet set = PB__BUNDLE_SET__INIT;
 	Pb__Command command = PB__COMMAND__INIT;
 	Pb__Outcome *outcome;
 
-	set.bundle = bundle;
+	create.bundle = set.bundle = bundle;
 	command.format = 1;
-	command.kind_case = PB__COMMAND__KIND_BUNDLE_SET;
-	command.bundle_set = &set;
+	command.kind_case = bootstraps ? PB__COMMAND__KIND_BUNDLE_CREATE : PB__COMMAND__KIND_BUNDLE_SET;
+	if (bootstraps)
+		command.bundle_create = &create;
+	else
+		command.bundle_set = &set;
 	TRY(propose(poll->server->replica, &command, clock_mono_ms() + PROPOSE_MS, poll->arena, &outcome, err));
 	if (outcome->code != CODE_OK)
 		return err_set(err, (enum code)outcome->code, "%s", outcome->message);
@@ -230,19 +253,25 @@ enum code poll_bundle(const struct poll *poll, struct poll_found *found, struct 
 {
 	Pb__Bundle *bundle, *endpoint = NULL;
 	struct spiffe_id id = { 0 };
+	bool bootstraps;
 	enum code rc;
 
 	*found = (struct poll_found){ .passed = { .why = "", .warnings = "" } };
 	if (poll->endpoint_id != NULL)
 		TRY(id_parse(poll->endpoint_id, poll->arena, &id, err));
-	TRY(read_stored(poll, id.td, &found->known, &endpoint, err));
+	rc = read_stored(poll, id.td, &found->known, &endpoint, err);
+	bootstraps =
+		rc == CODE_NOT_FOUND && poll->configured != NULL && poll->configured->bootstrap_bundle_path != NULL;
+	TRY(bootstraps ? poll_read_bootstrap(poll->configured, poll->arena, &endpoint, err) : rc);
 	rc = fetch_bundle(poll, &(struct svid_trust){ .id = id.text, .bundle = endpoint }, found, &bundle, err);
 	if (rc != CODE_OK)
 		return rc == CODE_CANCELLED ? rc : err_wrap(err, rc, "failed to fetch federated bundle from endpoint");
 	if (found->known != NULL && same_bundle(found->known, bundle))
 		return CODE_OK;
 	warn_of_others(poll, bundle);
-	rc = store_bundle(poll, bundle, err);
+	rc = store_bundle(poll, bundle, bootstraps, err);
+	if (rc == CODE_ALREADY_EXISTS)
+		return CODE_OK;
 	if (rc != CODE_OK)
 		return rc == CODE_CANCELLED ? rc : err_wrap(err, rc, "failed to store federated bundle");
 	found->changed = true;

@@ -17,6 +17,8 @@ struct poll {
 	const char *td, *url;
 	const char *endpoint_id; /* https_spiffe; NULL: https_web */
 	bool follow_redirects;   /* to other hosts, too */
+
+	const struct config_federates_with *configured; /* NULL: the relationship is stored */
 };
 
 struct poll_found {
@@ -30,6 +32,10 @@ struct poll_found {
  * Bundle 4.1.3). One whose keys are all damaged is not. Errors have SPIRE's words; the code tells nothing but CANCELLED
  * and whether it is OK. */
 enum code poll_bundle(const struct poll *poll, struct poll_found *found, struct err *err);
+
+/* Reads the bootstrap_bundle_path of a federates_with block. No view may be open. */
+enum code poll_read_bootstrap(const struct config_federates_with *with, struct arena *arena, Pb__Bundle **out,
+			      struct err *err);
 
 /* How long until the next look: a quarter of the bundle's hint; without one five minutes, or a fortieth of its shortest
  * root's life if that is less; 15 s at least; a minute if there is no bundle. `failures` in a row: from 15 s on, doubled

@@ -183,19 +183,19 @@ static void tell_changed(const struct managed *m, const Pb__Bundle *bundle)
 			 SUBSYSTEM, KV("trust_domain", m->td), KV("bundle_endpoint_url", m->url));
 }
 
-/* As federates_with has it; a relationship that was made otherwise, as all of them. */
-static bool follows_redirects(const struct config *config, const char *td)
+static const struct config_federates_with *find_configured(const struct config *config, const char *td)
 {
 	for (size_t i = 0; i < config->n_federates_with; i++)
 		if (strcmp(config->federates_with[i].trust_domain, td) == 0)
-			return config->federates_with[i].follow_redirects;
-	return config->follow_redirects;
+			return &config->federates_with[i];
+	return NULL;
 }
 
 /* What is configured may change while the poll waits: it goes by a copy. */
 static enum code look(struct managed *m, struct arena *arena, int64_t *delay_ms, struct err *err)
 {
 	struct refresher *r = m->refresher;
+	const struct config_federates_with *with = find_configured(r->server->config, m->td);
 	const struct poll poll = {
 		.server = r->server,
 		.reader = r->reader,
@@ -204,7 +204,8 @@ static enum code look(struct managed *m, struct arena *arena, int64_t *delay_ms,
 		.td = m->td,
 		.url = arena_strdup(arena, m->url),
 		.endpoint_id = m->endpoint_id == NULL ? NULL : arena_strdup(arena, m->endpoint_id),
-		.follow_redirects = follows_redirects(r->server->config, m->td),
+		.follow_redirects = with != NULL ? with->follow_redirects : r->server->config->follow_redirects,
+		.configured = with,
 	};
 	int64_t begin_ms = clock_mono_ms();
 	struct poll_found found;

@@ -57,6 +57,7 @@ COMMON = """log_level = "INFO" log_format = "text" log_source_location = false p
 
 EVERY_SERVER_KEY = server(COMMON + """
     admin_ids = ["spiffe://example.org/admin"] agent_ttl = "1h" audit_log_enabled = true bind_port = "8081"
+    audit_log_exclude_agent_sync = true
     ca_key_type = "ec-p384" ca_ttl = "48h" ca_subject { country = ["NL"] organization = ["O"] common_name = "C" }
     default_x509_svid_ttl = "1h" default_jwt_svid_ttl = "5m" disable_jwt_svids = false jwt_issuer = "https://i.test"
     jwt_key_type = "rsa-2048" prune_attested_nodes_expired_for = "72h" prune_attested_nodes_batch_size = 10
@@ -112,14 +113,34 @@ CACHE_KEYS = ["server.experimental." + key for key in ("cache_reload_interval", 
                                                        "events_based_cache", "prune_events_older_than",
                                                        "event_timeout")]
 POP_FILES = 'certificate_path = "DIR/cert" private_key_path = "DIR/key" '
-GROUPS = plugin("NodeAttestor", "x509pop", 'mode = "spiffe" group_path_template = "/a" groups = ["/a"]')
-GROUP_KEYS = ["plugins.NodeAttestor.x509pop.plugin_data." + key for key in ("group_path_template", "groups")]
+GROUPS = plugin("NodeAttestor", "x509pop", 'mode = "spiffe" group_path_template = "/a" groups = ["/a"] '
+                'group_template = "a" allowed_groups = ["a"]')
+GROUP_KEYS = ["plugins.NodeAttestor.x509pop.plugin_data." + key
+              for key in ("group_path_template", "groups", "group_template", "allowed_groups")]
 WIT_SERVER = {"wit_key_type": '"ec-p256"', "wit_issuer": '"https://w.test"', "default_wit_svid_ttl": '"1h"'}
 
 
 def assignments(values):
     return " ".join("%s = %s" % pair for pair in values.items())
 
+
+def federates(keys, endpoint="b.test", profile="https_spiffe"):
+    inner = 'endpoint_spiffe_id = "spiffe://%s/s"' % endpoint if profile == "https_spiffe" else ""
+    return server("""federation { federates_with "b.test" { bundle_endpoint_url = "https://127.0.0.1:1"
+        bundle_endpoint_profile "%s" { %s } } federates_with "b.test" { %s } }""" % (profile, inner, keys))
+
+
+def azure(kind):
+    return server(plugins=plugin("DataStore", "sql", 'connection_string = "c" database_type "azure_%s" '
+                                 '{ auth_type = "system_managed_identity" }' % kind))
+
+
+BOOTSTRAP = 'bootstrap_bundle_path = "DIR/case.conf" '
+TIMEOUTS = {"attest_timeout": '"1m"', "keepalive_time": '"5m"', "keepalive_timeout": '"20s"'}
+CONNECTION = {"use_xds": "true", "server_load_balancing_config": '"[]"', "rpc_timeout": '"1m"', "max_bundle_workers": 4,
+              "sync_retry_backoff": '{ max_interval = "1m" backoff_multiplier = 1.5 jitter = 0.1 }'}
+WIT_RATES = {"fetch_wit_svid": 1, "fetch_wit_bundles": 1}
+XDS = agent("insecure_bootstrap = true experimental { use_xds = true }")[1].replace("server_port = 8081", "")
 
 CASES = [
     valid(EVERY_SERVER_KEY, "server.max_attested_node_info_staleness", *CACHE_KEYS, "telemetry.M3", "telemetry.InMem",
@@ -139,6 +160,26 @@ CASES = [
           "agent.experimental.wit_svid_cache_max_size", says=[WIT]),
     valid(server("experimental { enable_wit_svids = false }")),
     refused(server("experimental { enable_wit_svids = [] }"), "enable_wit_svids: expected true or false"),
+
+    valid(agent("insecure_bootstrap = true %s experimental { %s ratelimit { %s } }"
+                % tuple(map(assignments, (TIMEOUTS, CONNECTION, WIT_RATES)))),
+          *("agent." + key for key in TIMEOUTS), *("agent.experimental." + key for key in CONNECTION),
+          *("agent.experimental.ratelimit." + key for key in WIT_RATES)),
+    refused((OUR_AGENT, XDS), "no xDS client", "server_port"),
+    valid((OUR_AGENT, XDS.replace("127.0.0.1", "127.0.0.1:8081")), "agent.experimental.use_xds"),
+    valid(server("experimental { allow_nonconforming_agent_ids = true }"),
+          "server.experimental.allow_nonconforming_agent_ids"),
+    valid(azure("postgres")),
+    valid(azure("mysql")),
+    refused((SERVER, server()[1].replace("memory", "kmip")), "kmip", "not built in"),
+
+    valid(federates('bootstrap_bundle_path = "DIR/none"'), says=["Cannot load a bootstrap bundle", "no such file"]),
+    valid(federates(BOOTSTRAP), says=["whose bootstrap_bundle_format is pem"]),
+    valid(federates(BOOTSTRAP + 'bootstrap_bundle_format = "SPIFFE"'), says=["bootstrap_bundle_format is spiffe"]),
+    valid(federates(BOOTSTRAP + 'bootstrap_bundle_format = "der"'), says=["must be pem or spiffe"]),
+    valid(federates('bootstrap_bundle_format = "pem"'), says=["bootstrap_bundle_path is not set"]),
+    valid(federates(BOOTSTRAP, profile="https_web"), says=["needs the profile https_spiffe"]),
+    valid(federates(BOOTSTRAP, endpoint="c.test"), says=["is in another trust domain"]),
 
     valid(tls("")),
     valid(tls('min_tls_version = "VersionTLS13" cipher_suites = ["anything"]'), says=["cipher_suites is ignored"]),

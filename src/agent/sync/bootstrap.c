@@ -7,8 +7,7 @@
 #include "base/gotime.h"
 #include "base/limits.h"
 #include "base/text_file.h"
-#include "bundle/jwks.h"
-#include "bundle/pem.h"
+#include "bundle/bundle_conv.h"
 #include "net/http_client.h"
 #include "proto/pb.h"
 
@@ -35,19 +34,16 @@ static enum code parse(const struct config *config, struct span bytes, struct ar
 		       struct err *err)
 {
 	const char *name = config->agent->trust_bundle_url != NULL ? "the response" : config->agent->trust_bundle_path;
-	struct pem_input pem = { .name = name };
-	struct jwks_passed passed = { .warnings = "" };
+	const char *skipped;
+	struct span text;
 
-	TRY(text_decode(bytes, name, LIMIT_INPUT, arena, &pem.bytes, err));
-	if (config->agent->trust_bundle_is_spiffe)
-		TRY(jwks_read(pem.bytes, name, JWKS_SPIRE, config->trust_domain, arena, out, &passed, err));
-	else
-		TRY(pem_read_bundle(&pem, config->trust_domain, arena, out, err));
-	if (pem.skipped.n > 0 || passed.warnings[0] != '\0')
+	TRY(text_decode(bytes, name, LIMIT_INPUT, arena, &text, err));
+	TRY(bundle_read_bootstrap(text, name, !config->agent->trust_bundle_is_spiffe, config->trust_domain, arena, out,
+				  &skipped, err));
+	if (skipped[0] != '\0')
 		log_warn("Skipped a part of the bootstrap trust bundle", ATTESTOR,
-			 KV("path", config->agent->trust_bundle_path),
-			 KV("error", pem.skipped.n > 0 ? pem_skipped_text(&pem, arena) : passed.warnings));
-	return (*out)->n_x509_authorities > 0 ? CODE_OK : err_set(err, CODE_INVALID_ARGUMENT, "no certificates found in trust bundle");
+			 KV("path", config->agent->trust_bundle_path), KV("error", skipped));
+	return CODE_OK;
 }
 
 enum code agent_check_trust_bundle(const struct config *config, struct err *err)

@@ -223,9 +223,19 @@ void call_audit_item(struct call *call, enum code code, const char *text, const 
 		record(call, code, text, pairs);
 }
 
+/* The renewals and signatures within a Sync have their own records (dispatch_part). */
+static bool is_excluded_sync(const struct call *call)
+{
+	static const char *methods[] = { "GetBundle", "GetFederatedBundle", "GetAuthorizedEntries",
+					 "SyncAuthorizedEntries", "Sync" };
+
+	return call->server->config->audit_log_exclude_agent_sync &&
+	       strings_have(&(struct strings){ methods, sizeof methods / sizeof *methods }, call->route->method);
+}
+
 void call_audit(struct call *call, enum code code)
 {
-	if (call_audits(call) && (code != CODE_OK || call->route->audit))
+	if (call_audits(call) && (code != CODE_OK || (call->route->audit && !is_excluded_sync(call))))
 		record(call, code, call->err->text, call->audit);
 }
 

@@ -13,6 +13,7 @@
 #include "config/istio.h"
 #include "config/kubernetes.h"
 #include "config/registrar.h"
+#include "federation/poll.h"
 #include "kube_bootstrap/pod.h"
 #include "net/tls.h"
 #include "net/tls_policy.h"
@@ -127,6 +128,24 @@ enum code checks_endpoint(struct preflight *preflight, struct err *err)
 	if (!endpoint->enabled || endpoint->profile != ENDPOINT_HTTPS_WEB || endpoint->acme)
 		return CODE_OK;
 	return preflight_key_pair(preflight, "bundle endpoint", endpoint->cert_file_path, endpoint->key_file_path, err);
+}
+
+static enum code check_bootstrap_bundles(struct preflight *preflight, struct err *err __attribute__((unused)))
+{
+	for (size_t i = 0; i < preflight->config->n_federates_with; i++) {
+		const struct config_federates_with *with = &preflight->config->federates_with[i];
+		struct err why = { 0 };
+		Pb__Bundle *bundle;
+
+		if (with->bootstrap_bundle_path != NULL &&
+		    !preflight_is_hidden(preflight, with->bootstrap_bundle_path) &&
+		    poll_read_bootstrap(with, preflight->arena, &bundle, &why) != CODE_OK)
+			preflight_warn(
+				preflight, PREFLIGHT_MINOR,
+				"Cannot load a bootstrap bundle, which the server needs until a bundle is stored",
+				"trust_domain", with->trust_domain, why.text);
+	}
+	return CODE_OK;
 }
 
 /* --- Kubernetes: a kubeconfig is read for each use, so the server starts without a usable one --- */
@@ -266,6 +285,7 @@ static const struct preflight_step steps[] = {
 	{ preflight_log_file, .predicts = true },
 	{ preflight_log_rotation, .predicts = true },
 	{ checks_endpoint, .predicts = true },
+	{ check_bootstrap_bundles, .predicts = true },
 	{ check_data_dir, .predicts = true },
 	{ check_keys, .predicts = true },
 	{ initial_entries_check, .predicts = true },

@@ -4,10 +4,11 @@ server:
   "": [server, plugins, telemetry, health_checks, cluster, naming, history, registrar, istio, backup]
   "server": [trust_domain, data_dir, initial_entries, bind_address, bind_port, socket_path, plugin_dir, admin_ids,
     agent_ttl, default_x509_svid_ttl, default_jwt_svid_ttl, ca_ttl, ca_key_type, jwt_key_type, ca_subject, jwt_issuer,
-    disable_jwt_svids, audit_log_enabled, audit_log_chain, log_level, log_format, log_file, log_file_rotation,
-    ratelimit, proxy_protocol_trusted_cidrs, prune_attested_nodes_expired_for, prune_attested_nodes_batch_size,
-    prune_tofu_nodes, max_attested_node_info_staleness, tls_config, federation, experimental, log_source_location,
-    profiling_enabled, profiling_port, profiling_freq, profiling_names, wit_key_type, wit_issuer, default_wit_svid_ttl]
+    disable_jwt_svids, audit_log_enabled, audit_log_exclude_agent_sync, audit_log_chain, log_level, log_format,
+    log_file, log_file_rotation, ratelimit, proxy_protocol_trusted_cidrs, prune_attested_nodes_expired_for,
+    prune_attested_nodes_batch_size, prune_tofu_nodes, max_attested_node_info_staleness, tls_config, federation,
+    experimental, log_source_location, profiling_enabled, profiling_port, profiling_freq, profiling_names, wit_key_type,
+    wit_issuer, default_wit_svid_ttl]
   "server.ca_subject": [country, organization, common_name]
   "server.log_file_rotation": [max_size_mb, max_files, max_age_days]
   "server.ratelimit": [attestation, signing]
@@ -21,12 +22,14 @@ server:
   "server.federation.bundle_endpoint.profile.https_web.serving_cert_file": [cert_file_path, key_file_path,
     file_sync_interval]
   "server.federation.bundle_endpoint.profile.https_spiffe": [endpoint_spiffe_id]
-  "server.federation.federates_with": [bundle_endpoint_url, bundle_endpoint_profile, follow_redirects]
+  "server.federation.federates_with": [bundle_endpoint_url, bundle_endpoint_profile, bootstrap_bundle_path,
+    bootstrap_bundle_format, follow_redirects]
   "server.federation.federates_with.bundle_endpoint_profile": [https_web, https_spiffe]
   "server.federation.federates_with.bundle_endpoint_profile.https_spiffe": [endpoint_spiffe_id]
   "server.experimental": [cache_reload_interval, full_cache_reload_interval, prune_events_older_than, event_timeout,
     sql_transaction_timeout, require_pq_kem, agent_spiffe_id_as_selector, feature_flags, named_pipe_name,
-    events_based_cache, enable_wit_svids, wit_key_type, wit_issuer, default_wit_svid_ttl, auth_opa_policy_engine]
+    events_based_cache, enable_wit_svids, wit_key_type, wit_issuer, default_wit_svid_ttl, auth_opa_policy_engine,
+    allow_nonconforming_agent_ids]
   "telemetry": [Prometheus, DogStatsd, Statsd, M3, InMem, MetricPrefix, EnableTrustDomainLabel, EnableHostnameLabel,
     AllowedPrefixes, BlockedPrefixes, AllowedLabels, BlockedLabels]
   "telemetry.Prometheus": [host, port, tls]
@@ -57,16 +60,16 @@ agent:
     rebootstrap_delay, log_file, log_file_rotation, log_format, log_level, workload_x509_svid_key_type,
     availability_target, x509_svid_cache_max_size, jwt_svid_cache_max_size, allow_unauthenticated_verifiers,
     allowed_foreign_jwt_claims, authorized_delegates, log_selectors, disable_workload_api, disable_sds_api, tls_config,
-    sds, experimental, log_source_location, profiling_enabled, profiling_port, profiling_freq, profiling_names,
-    wit_svid_cache_max_size, trust_bundle_configmap]
+    sds, experimental, attest_timeout, keepalive_time, keepalive_timeout, log_source_location, profiling_enabled,
+    profiling_port, profiling_freq, profiling_names, wit_svid_cache_max_size, trust_bundle_configmap]
   "agent.log_file_rotation": [max_size_mb, max_files, max_age_days]
   "agent.tls_config": [min_tls_version, cipher_suites, curve_preferences]
   "agent.sds": [default_svid_name, default_bundle_name, default_all_bundles_name, disable_spiffe_cert_validation]
-  "agent.experimental": [sync_interval, use_sync_authorized_entries, require_pq_kem, ratelimit,
-    jwt_svid_cache_hit_timeout, named_pipe_name, admin_named_pipe_name, feature_flags, enable_wit_svids,
-    wit_svid_cache_max_size, broker]
+  "agent.experimental": [sync_interval, use_sync_authorized_entries, require_pq_kem, use_xds, ratelimit,
+    jwt_svid_cache_hit_timeout, server_load_balancing_config, sync_retry_backoff, max_bundle_workers, rpc_timeout,
+    named_pipe_name, admin_named_pipe_name, feature_flags, enable_wit_svids, wit_svid_cache_max_size, broker]
   "agent.experimental.ratelimit": [fetch_x509_svid, fetch_jwt_svid, fetch_x509_bundles, fetch_jwt_bundles,
-    stream_secrets, fetch_secrets]
+    stream_secrets, fetch_secrets, fetch_wit_svid, fetch_wit_bundles]
   "telemetry": [Prometheus, DogStatsd, Statsd, M3, InMem, MetricPrefix, EnableTrustDomainLabel, EnableHostnameLabel,
     AllowedPrefixes, BlockedPrefixes, AllowedLabels, BlockedLabels]
   "telemetry.Prometheus": [host, port, tls]
