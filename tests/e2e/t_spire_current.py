@@ -6,7 +6,7 @@ import re
 import signal
 
 from cluster import Cluster
-from lib import TD, answer, check, create_entry, has, same, test, until
+from lib import SERVER, TD, answer, check, create_entry, has, run, same, test, until
 from sites import Site
 from t_settings import Apart
 from t_sync import keys
@@ -130,3 +130,36 @@ def current_output(w):
             check((status, err.count("Warning"), err.count("WIT-SVIDs are not supported")) == (0, n, n), err)
     stored = json.loads(s.cli("bundle", "list", "-id", "b.test", "-output", "json"))
     same("the JWT keys", stored["jwt_authorities"], bundle["jwt_authorities"])
+
+
+@test("apply-classes")
+def classes(w):
+    """Every user of the reader refuses mixed classes. test_desired.c has the table of inputs."""
+    def write(**class_of):
+        return w.write("list.json", json.dumps({"apiVersion": "v1", "kind": "List", "items": [{
+            "apiVersion": "spire.spiffe.io/v1alpha1", "kind": "ClusterStaticEntry", "metadata": {"name": name},
+            "spec": {"className": class_name, "spiffeID": "spiffe://%s/%s" % (TD, name),
+                     "parentID": "spiffe://%s/n" % TD, "selectors": ["unix:uid:1"]}}
+            for name, class_name in class_of.items()]}))
+
+    def names():
+        return sorted(entry["spiffe_id"]["path"] for entry in s.call("Entry.ListEntries")["entries"])
+
+    path = write(a="x", b="y")
+    s = w.server(server='initial_entries = "%s"' % path)
+    for command in ("validate", "run"):
+        status, out, err = run([SERVER, command, "-config", s.conf])
+        check(status == 1 and "different controllers" in out + err, out + err)
+    write(a="x")
+    s.start().stop()
+    write(a="x", b="y", c="")
+    s.start()  # a server with state does not read the file
+    flags = ("-set", "initial", "-prune", "-f", path)
+    for command in ("diff", "apply"):
+        for more, phrase in (((), "different controllers"), (("-className", "z"), "no resource has the class")):
+            status, _, err = s.cli(command, *flags, *more, code=None)
+            check(status == 1 and phrase in err, err)
+    s.cli("diff", *flags, "-className", "x")
+    same("the entries after the refusals", names(), ["/a"])
+    s.cli("apply", *flags, "-className", "y", "-className", "")
+    same("the entries of the chosen classes", names(), ["/b", "/c"])

@@ -493,3 +493,52 @@ TEST(doubtful_values_draw_warnings)
 	check_has(&got.warnings, "b.json:2: x509_svid_ttl 3600000 is 41 days");
 	check_has(&got.warnings, "b.json:3: selector \"k8s:ns:a,k8s:sa:b\" is one selector, not a list");
 }
+
+#define OF(class) "  className: '" class "'\n---\n"
+
+TEST(only_the_chosen_classes_are_read)
+{
+	static const char mixed[] =
+		STATIC("a") OF("x") STATIC("b") OF("y") STATIC("c") OF("") DOMAIN("b.test") WEB OF("y");
+	static const char twins[] = STATIC("a") OF("x") STATIC("a") OF("y");
+	static struct {
+		const char *text, *classes[2];
+		const char *names; /* NULL: exactly one mistake */
+		size_t n_relationships;
+		const char *message;
+	} rows[] = {
+		{ mixed, { 0 }, NULL, 0, "a.yaml:19: the classes \"x\" and \"y\"" },
+		{ twins, { 0 }, NULL, 0, "-className" },
+		{ STATIC("a") OF("x") DOMAIN("b.test") WEB OF("y"), { 0 }, NULL, 0, "-className" },
+		{ STATIC("a") OF("") STATIC("b") OF("x") STATIC("c") OF("y"), { 0 }, NULL, 0, "\"x\" and \"y\"" },
+		{ STATIC("a") OF("x") STATIC("b"), { 0 }, "a b ", 0, "are all read" },
+		{ mixed, { "x" }, "a ", 0, "skipped the resources of the class \"y\"" },
+		{ mixed, { "y" }, "b ", 1, "add -className ''" },
+		{ mixed, { "x", "y" }, "a b ", 1, "add -className ''" },
+		{ mixed, { "x", "" }, "a c ", 0, "skipped" },
+		{ mixed, { "" }, "c ", 0, "skipped" },
+		{ twins, { "y", "" }, "a ", 0, "skipped" },
+		{ twins, { "" }, NULL, 0, "no resource has the class" },
+		{ mixed, { "x", "Y" }, NULL, 0, "no resource has the class \"Y\"" },
+		{ STATIC("a") OF("x") STATIC("b") "  classname: x\n", { "x" }, NULL, 0, "did you mean \"className\"" },
+		{ STATIC("a") OF("x") DOMAIN("example.org") WEB OF("y"), { "x" }, "a ", 0, "skipped" },
+		{ STATIC("a") OF("x") LIST(ITEM("b")), { "x" }, "a b ", 0, "" },
+	};
+
+	for (size_t i = 0; i < sizeof rows / sizeof *rows; i++) {
+		const char **classes = rows[i].classes;
+
+		begin();
+		input.trust_domain = "example.org";
+		input.classes = (struct strings){ classes, (size_t)(classes[0] != NULL) + (classes[1] != NULL) };
+		put("in/a.yaml", rows[i].text);
+		if (rows[i].names == NULL) {
+			check_refused(rows[i].message);
+			CHECK_NUM(got.mistakes.total, 1);
+			continue;
+		}
+		CHECK_STR(read_names(), rows[i].names);
+		CHECK_NUM(got.n_relationships, rows[i].n_relationships);
+		check_has(&got.warnings, rows[i].message);
+	}
+}

@@ -23,7 +23,7 @@ enum {
 
 struct apply_options {
 	struct cli_flags cli;
-	struct strings paths;
+	struct strings paths, classes;
 	const char *set;
 	struct apply_rules rules;
 	int64_t allow_delete;
@@ -80,7 +80,8 @@ static enum code read_trust_domain(struct job *job, struct err *err)
 static enum code read_files(struct job *job, struct err *err)
 {
 	const struct apply_options *o = job->o;
-	const struct desired_input input = { o->paths, o->set, job->td, o->rules.prune || o->rules.prune_federation };
+	const struct desired_input input = { o->paths, o->set, job->td, o->rules.prune || o->rules.prune_federation,
+					     o->classes };
 	enum code rc = BUSY("Reading the files", desired_read(&input, job->cli->arena, &job->desired, err));
 
 	desired_print_messages(&job->desired);
@@ -310,6 +311,8 @@ static enum code run_apply(struct cli *cli, const void *options, struct err *err
 		"File or folder with entries and federation relationships, or - for standard input (repeatable)"),     \
 		FLAG_STRING(struct apply_options, set, "set", "",                                                      \
 			    "Name of the set that owns the entries. Their IDs have the form set.SET.NAME"),            \
+		FLAG_STRINGS(struct apply_options, classes, "className",                                               \
+			     "Read only the Kubernetes resources of this class, or with '' of no class (repeatable)"), \
 		FLAG_BOOL(struct apply_options, rules.prune, "prune",                                                  \
 			  "Delete the entries of the set that are not in the files"),                                  \
 		FLAG_BOOL(struct apply_options, rules.prune_federation, "pruneFederation",                             \

@@ -241,6 +241,18 @@ static void report_skipped(struct reader *r)
 		    r->skipped == 1 ? "entry" : "entries", out->n_entries == 0 ? ", and no entry is left" : "");
 }
 
+/* With a mistyped class, -prune would delete the entries of the intended class. */
+static void check_classes_exist(struct reader *r)
+{
+	const struct strings *chosen = &r->input->classes;
+
+	for (size_t i = 0; i < chosen->n; i++)
+		if (!strings_have(&r->out->classes, chosen->items[i]) &&
+		    (chosen->items[i][0] != '\0' || chosen->n == 1))
+			reader_note(r, &r->out->mistakes, (struct desired_place){ "-className", 0 },
+				    "no resource has the class \"%s\"; check the spelling", chosen->items[i]);
+}
+
 enum code desired_read(const struct desired_input *input, struct arena *arena, struct desired *out, struct err *err)
 {
 	struct reader r = { .input = input, .out = out, .arena = arena };
@@ -254,6 +266,8 @@ enum code desired_read(const struct desired_input *input, struct arena *arena, s
 		sort_entries(&r);
 	if (out->n_relationships > 0)
 		sort_relationships(&r);
+	if (out->classes.n > 0 && out->mistakes.total == 0)
+		check_classes_exist(&r);
 	if (r.skipped > 0)
 		report_skipped(&r);
 	if (out->mistakes.total == 1)

@@ -16,6 +16,7 @@ struct desired_input {
 	const char *set;
 	const char *trust_domain; /* of the server; NULL if it is not known */
 	bool prune;               /* missing objects will be deleted, so refuse a file that may be cut off */
+	struct strings classes;   /* read only the resources with these values of className; none: all resources */
 };
 
 struct desired_place {
@@ -50,6 +51,7 @@ struct desired {
 	size_t n_entries;
 	struct desired_relationship *relationships; /* sorted by trust domain, and unique */
 	size_t n_relationships;
+	struct strings classes; /* of the resources in the files, with "" for no class; the list may be incomplete */
 	struct desired_messages mistakes, warnings;
 };
 

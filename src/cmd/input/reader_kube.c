@@ -45,6 +45,39 @@ JSON_SHAPE(list_metadata_shape, struct metadata, JSON_KEY(struct metadata, next_
 	   IGNORED(struct metadata, "resourceVersion"), IGNORED(struct metadata, "remainingItemCount"),
 	   IGNORED(struct metadata, "selfLink"));
 
+/* Each controller has its own class and its own server, and `kubectl get` lists the resources of all classes. Returns
+ * whether to read a resource. Reports each class once. */
+static bool select_class(struct reader *r, const struct json *spec, const char *name)
+{
+	const struct json *at = reader_member(spec, "className");
+	struct strings *seen = &r->out->classes;
+	const char *first = name; /* the first class that has a name */
+	bool chooses = r->input->classes.n > 0, selected;
+
+	for (size_t i = seen->n; i-- > 0;)
+		first = seen->items[i][0] != '\0' ? seen->items[i] : first;
+	selected = chooses ? strings_have(&r->input->classes, name) : name[0] == '\0' || strcmp(name, first) == 0;
+	if (strings_have(seen, name) || (!selected && seen->n > DESIRED_MESSAGES_MAX))
+		return selected;
+	seen->items = arena_grow(r->arena, seen->items, seen->n, sizeof *seen->items);
+	seen->items[seen->n++] = arena_strdup(r->arena, name);
+	if (!chooses && !selected)
+		reader_mistake(r, at,
+			       "the classes \"%s\" and \"%s\" belong to different controllers; keep only this server's "
+			       "class in the files, or pass it to apply or diff with -className",
+			       first, name);
+	else if (!chooses && seen->n == 2)
+		reader_warn(r, at,
+			    "the resources of the class \"%s\" and those without a className are all read, although "
+			    "they may be for different servers",
+			    first);
+	else if (!selected && name[0] == '\0')
+		reader_warn(r, at, "skipped the resources without a className; to read them too, add -className ''");
+	else if (!selected)
+		reader_warn(r, at, "skipped the resources of the class \"%s\"", name);
+	return selected;
+}
+
 /* --- ClusterStaticEntry --- */
 
 struct entry_spec {
@@ -108,7 +141,8 @@ static void read_entry(struct reader *r, const struct json *document, const stru
 	Pb__Entry *entry = pb_new(&pb__entry__descriptor, r->scratch);
 	struct entry_spec spec;
 
-	if (!reader_object(r, resource->spec, "the spec of a " ENTRY_KIND, &entry_spec_shape, EXACT_CASE, &spec))
+	if (!reader_object(r, resource->spec, "the spec of a " ENTRY_KIND, &entry_spec_shape, EXACT_CASE, &spec) ||
+	    !select_class(r, resource->spec, spec.class_name))
 		return;
 	split_selectors(r, &spec.selectors, entry);
 	entry->federates_with = spec.federates_with.items;
@@ -172,7 +206,7 @@ static void read_domain(struct reader *r, const struct json *document, const str
 	struct err err;
 
 	if (!reader_object(r, fields, "the spec of a " DOMAIN_KIND, &domain_spec_shape, EXACT_CASE, &spec) ||
-	    !read_profile(r, fields, spec.profile, &profile))
+	    !select_class(r, fields, spec.class_name) || !read_profile(r, fields, spec.profile, &profile))
 		return;
 	if (relationship_from_texts(spec.trust_domain, spec.url, profile.type, profile.endpoint_id, r->scratch,
 				    &relationship, &endpoint_td, &err) != CODE_OK) {
